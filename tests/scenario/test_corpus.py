@@ -42,7 +42,7 @@ class Run:
         self.begun = cluster.folder / "begun"
         self.begun.unlink(missing_ok=True)
         self.process = subprocess.Popen(
-            [BENCH, "corpus", "--json", "--quiet", "--begun", self.begun,
+            [BENCH, "corpus", "--json", "--quiet", "--ready-file", self.begun,
              "--gateway", ",".join(n.address for n in nodes),
              "--admin", ",".join(f"{n.data}/admin.sock" for n in nodes),
              "--token-key", cluster.folder / "token.key",
@@ -104,7 +104,7 @@ def test_the_whole_corpus(three, bench, said):
     result = complete(bench("-m", str(MESSAGES)).result(), MESSAGES)
     assert result["reconnects"] == 0
     assert result["replicas"] == 3
-    assert result["fdatasyncs_of_servers"] > 0
+    assert result["server_fdatasyncs"] > 0
 
 
 def test_while_leaders_are_killed(three, bench, said):

@@ -45,7 +45,7 @@ class Tap:
         places = [node.address for node in cluster.nodes.values()]
         places += [cluster.peer_address(i) for i in cluster.nodes]
         self.process = subprocess.Popen(
-            command("tap", "--gateway", ",".join(places), "--begun", begun, *options),
+            command("tap", "--gateway", ",".join(places), "--ready-file", begun, *options),
             stdout=subprocess.PIPE, text=True)
         until(lambda: begun.exists() or self.process.poll() is not None, "the tap")
 
@@ -84,7 +84,7 @@ def keep_log(cluster, process, name):
 def look_everywhere(cluster, *options):
     for i, node in cluster.nodes.items():
         keep_log(cluster, node.process, f"node-{i}")
-    return search("--in", cluster.folder, *memory(cluster.nodes.values()), *options)
+    return search("--paths", cluster.folder, *memory(cluster.nodes.values()), *options)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="reads memory and packets of others: root")
@@ -107,9 +107,9 @@ def test_only_those_it_is_for_can_read_it(three, tap, said):
         result = run.result()
     finally:
         run.end()
-    for trouble in ("undecryptable", "lost", "doubled", "reordered", "changed"):
+    for trouble in ("undecryptable", "lost", "duplicated", "reordered", "corrupted"):
         assert result[trouble] == 0, result
-    assert result["opened"] == result["letters"] > result["messages"]
+    assert result["decrypted"] == result["envelopes"] > result["messages"]
     assert result["devices"] > result["accounts"] and result["groups"] > 0
     assert result["servers_killed"] == 1
     heard = ear.result()

@@ -24,7 +24,7 @@ def test_a_node_goes_and_comes_back(three, folder, how, figure):
     nodes = three.nodes.values()
     bench = subprocess.Popen(
         [BUILD / "quipu-bench", "failover", "--json", "--quiet", "--only", how,
-         "--messages", "1", "--connections", "24", "--rate", str(200 // SLOW),
+         "--rounds", "1", "--connections", "24", "--rate", str(200 // SLOW),
          # The number of the node is the name of the file.
          "--restart", f"cd {folder} && touch",
          "--gateway", ",".join(n.address for n in nodes),
@@ -40,4 +40,4 @@ def test_a_node_goes_and_comes_back(three, folder, how, figure):
     assert bench.returncode == 0 and result["ok"], (result, err)
     assert result[f"{how}s"] == 1
     assert 0 < result[f"{figure}_p50_us"] <= result[f"{figure}_max_us"]
-    assert result["acks"] > 0 and result["fdatasyncs_of_servers"] > 0
+    assert result["acks"] > 0 and result["server_fdatasyncs"] > 0

@@ -43,7 +43,7 @@ def test_a_soak_reaches_its_plateau(folder):
             capture_output=True, text=True, timeout=SECONDS + 4 * WAIT_S)
     result = json.loads(done.stdout)
     assert done.returncode == 0 and result["ok"], result
-    for name in ("kept_percent_per_hour", "memory_percent_per_hour", "ack_p99_us"):
+    for name in ("disk_percent_per_hour", "memory_percent_per_hour", "ack_p99_us"):
         assert name in result
 
     with table.open() as f:

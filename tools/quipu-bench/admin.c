@@ -1,4 +1,5 @@
-/* The admin sockets: one call, or thousands of accounts, pipelined. */
+/* Admin socket client of the benchmark: single requests, and pipelined creation of thousands of
+ * accounts. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/clock.h"
@@ -16,8 +17,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define DEPTH (ADMIN_PIPELINE_MAX / 2)
-#define TRIES_MAX 50
+#define PIPELINE_DEPTH (ADMIN_PIPELINE_MAX / 2)
+#define ATTEMPTS_MAX 50
 #define WAIT_MS 20000
 
 static int admin_connect(const char *path, struct err *e)
@@ -29,11 +30,12 @@ static int admin_connect(const char *path, struct err *e)
 		return err_errno(e, errno, "socket");
 	if (strlen(path) >= sizeof sa.sun_path) {
 		close(fd);
-		return err_set(e, ERR_CONFIG, "%s: too long for a socket", path);
+		return err_set(e, ERR_CONFIG,
+			       "cannot connect to admin socket %s: the path is too long", path);
 	}
 	snprintf(sa.sun_path, sizeof sa.sun_path, "%s", path);
 	if (connect(fd, (struct sockaddr *)&sa, sizeof sa)) {
-		int rv = err_errno(e, errno, "admin socket %s", path);
+		int rv = err_errno(e, errno, "cannot connect to admin socket %s", path);
 
 		close(fd);
 		return rv;
@@ -49,7 +51,7 @@ static int write_all(int fd, const char *p, size_t n, struct err *e)
 		if (w < 0 && errno == EINTR)
 			continue;
 		if (w < 0)
-			return err_errno(e, errno, "admin socket");
+			return err_errno(e, errno, "cannot write to the admin socket");
 		p += w;
 		n -= (size_t)w;
 	}
@@ -72,12 +74,14 @@ json_t *admin_call(const char *path, const char *request, struct err *e)
 		ssize_t n;
 
 		if (poll(&pf, 1, WAIT_MS) <= 0) {
-			err_set(e, ERR_TIMEOUT, "admin socket %s: no answer", path);
+			err_set(e, ERR_TIMEOUT, "admin socket %s: timed out waiting for a response",
+				path);
 			goto out;
 		}
 		n = read(fd, buf_reserve(&in, 65536), 65536);
 		if (n <= 0) {
-			err_set(e, ERR_CLOSED, "admin socket %s: closed", path);
+			err_set(e, ERR_CLOSED, "admin socket %s: connection closed by the server",
+				path);
 			goto out;
 		}
 		in.len += (size_t)n;
@@ -86,153 +90,154 @@ json_t *admin_call(const char *path, const char *request, struct err *e)
 	}
 	j = json_loadb((const char *)in.data, in.len, 0, &je);
 	if (!j)
-		err_set(e, ERR_FORMAT, "admin socket %s: %s", path, je.text);
+		err_set(e, ERR_FORMAT, "admin socket %s: invalid JSON: %s", path, je.text);
 out:
 	buf_release(&in);
 	close(fd);
 	return j;
 }
 
-/* ---- many accounts --------------------------------------------------------------- */
+/* ---- Bulk account creation --------------------------------------------------------------- */
 
-struct maker {
-	struct user *u;
+struct account_batch {
+	struct user *users;
 	size_t n, next_account, done;
-	uint8_t *tries;
-	/* Ready for device-add, and to be tried again. */
-	size_t *ready, n_ready, *again, n_again;
+	uint8_t *attempts;
+	/* Indexes of the users that need device-add, and of those that must retry account-add. */
+	size_t *ready, n_ready, *retry, n_retry;
 	struct err *e;
 };
 
-struct door {
+struct admin_conn {
 	int fd;
 	const char *path;
 	struct buf in;
-	size_t asked[DEPTH]; /* user * 2 + (device-add) */
+	size_t pending
+		[PIPELINE_DEPTH]; /* ring of requests: 2 * user index, plus 1 for device-add */
 	unsigned first, n;
 };
 
-static int ask(struct maker *m, struct door *d, size_t what)
+static int send_request(struct account_batch *batch, struct admin_conn *conn, size_t op)
 {
-	const struct user *u = &m->u[what / 2];
+	const struct user *u = &batch->users[op / 2];
 	char line[128];
 	int n = snprintf(line, sizeof line,
-			 what & 1 ? "{\"command\":\"device-add\",\"account\":\"%016" PRIx64
-				    "\"}\n" :
-				    "{\"command\":\"account-add\",\"id\":\"%016" PRIx64 "\"}\n",
+			 op & 1 ? "{\"command\":\"device-add\",\"account\":\"%016" PRIx64 "\"}\n" :
+				  "{\"command\":\"account-add\",\"id\":\"%016" PRIx64 "\"}\n",
 			 u->account);
 
-	d->asked[(d->first + d->n++) % DEPTH] = what;
-	return write_all(d->fd, line, (size_t)n, m->e);
+	conn->pending[(conn->first + conn->n++) % PIPELINE_DEPTH] = op;
+	return write_all(conn->fd, line, (size_t)n, batch->e);
 }
 
-static int fill(struct maker *m, struct door *d)
+static int fill_pipeline(struct account_batch *batch, struct admin_conn *conn)
 {
 	int rv = 0;
 
-	while (!rv && d->n < DEPTH) {
-		if (m->n_ready)
-			rv = ask(m, d, m->ready[--m->n_ready] * 2 + 1);
-		else if (m->n_again)
-			rv = ask(m, d, m->again[--m->n_again] * 2);
-		else if (m->next_account < m->n)
-			rv = ask(m, d, m->next_account++ * 2);
+	while (!rv && conn->n < PIPELINE_DEPTH) {
+		if (batch->n_ready)
+			rv = send_request(batch, conn, batch->ready[--batch->n_ready] * 2 + 1);
+		else if (batch->n_retry)
+			rv = send_request(batch, conn, batch->retry[--batch->n_retry] * 2);
+		else if (batch->next_account < batch->n)
+			rv = send_request(batch, conn, batch->next_account++ * 2);
 		else
 			break;
 	}
 	return rv;
 }
 
-/* An outcome that is not known is left behind with the account: another one is
- * made, which is certain to have one device. */
-static int answer(struct maker *m, struct door *d, json_t *j)
+/* Handles the response to the oldest request. A failed request may still have been applied, so
+ * the retry uses a new account ID. This guarantees one device per account. */
+static int handle_response(struct account_batch *batch, struct admin_conn *conn, json_t *j)
 {
-	size_t what = d->asked[d->first], i = what / 2;
+	size_t op = conn->pending[conn->first], i = op / 2;
 	const char *error = json_string_value(json_object_get(j, "error"));
 
-	d->first = (d->first + 1) % DEPTH;
-	d->n--;
+	conn->first = (conn->first + 1) % PIPELINE_DEPTH;
+	conn->n--;
 	if (json_is_true(json_object_get(j, "ok"))) {
-		if (what & 1) {
-			m->u[i].device = (uint32_t)json_integer_value(json_object_get(j, "device"));
-			m->u[i].epoch = (uint32_t)json_integer_value(json_object_get(j, "epoch"));
-			m->done++;
+		if (op & 1) {
+			batch->users[i].device =
+				(uint32_t)json_integer_value(json_object_get(j, "device"));
+			batch->users[i].epoch =
+				(uint32_t)json_integer_value(json_object_get(j, "epoch"));
+			batch->done++;
 		} else {
-			m->ready[m->n_ready++] = i;
+			batch->ready[batch->n_ready++] = i;
 		}
 		return 0;
 	}
-	if (!error || strcmp(error, "bad-request") == 0 || ++m->tries[i] > TRIES_MAX) {
+	if (!error || strcmp(error, "bad-request") == 0 || ++batch->attempts[i] > ATTEMPTS_MAX) {
 		const char *detail = json_string_value(json_object_get(j, "detail"));
 
-		return err_set(m->e, ERR_UNAVAILABLE, "%s at %s: %s: %s",
-			       what & 1 ? "device-add" : "account-add", d->path,
+		return err_set(batch->e, ERR_UNAVAILABLE, "%s failed on %s: %s: %s",
+			       op & 1 ? "device-add" : "account-add", conn->path,
 			       error ? error : "?", detail ? detail : "?");
 	}
 	usleep(20000);
-	m->u[i].account = rand_u64(&rand_real) >> 1 | 1;
-	m->again[m->n_again++] = i;
+	batch->users[i].account = rand_u64(&rand_real) >> 1 | 1;
+	batch->retry[batch->n_retry++] = i;
 	return 0;
 }
 
-static int hear(struct maker *m, struct door *d)
+static int read_responses(struct account_batch *batch, struct admin_conn *conn)
 {
-	ssize_t n = read(d->fd, buf_reserve(&d->in, 65536), 65536);
+	ssize_t n = read(conn->fd, buf_reserve(&conn->in, 65536), 65536);
 	size_t at = 0;
 	int rv = 0;
 
 	if (n <= 0)
-		return err_set(m->e, ERR_CLOSED, "admin socket %s: closed", d->path);
-	d->in.len += (size_t)n;
+		return err_set(batch->e, ERR_CLOSED,
+			       "admin socket %s: connection closed by the server", conn->path);
+	conn->in.len += (size_t)n;
 	while (!rv) {
-		char *line = (char *)d->in.data + at;
-		char *end = memchr(line, '\n', d->in.len - at);
+		char *line = (char *)conn->in.data + at;
+		char *end = memchr(line, '\n', conn->in.len - at);
 		json_error_t je;
 		json_t *j;
 
 		if (!end)
 			break;
-		if (!d->n)
-			return err_set(m->e, ERR_PROTOCOL,
-				       "admin socket %s: an "
-				       "answer to nothing",
-				       d->path);
+		if (!conn->n)
+			return err_set(batch->e, ERR_PROTOCOL,
+				       "admin socket %s: unexpected response", conn->path);
 		j = json_loadb(line, (size_t)(end - line), 0, &je);
 		if (!j)
-			return err_set(m->e, ERR_FORMAT, "admin socket %s: %s", d->path, je.text);
-		rv = answer(m, d, j);
+			return err_set(batch->e, ERR_FORMAT, "admin socket %s: invalid JSON: %s",
+				       conn->path, je.text);
+		rv = handle_response(batch, conn, j);
 		json_decref(j);
 		at += (size_t)(end - line) + 1;
 	}
-	buf_consume(&d->in, at);
+	buf_consume(&conn->in, at);
 	return rv;
 }
 
-static int make_all(struct maker *m, struct door *d, unsigned n_doors)
+static int create_accounts(struct account_batch *batch, struct admin_conn *conn, unsigned n_conns)
 {
 	struct pollfd pf[SERVERS_MAX];
 	unsigned i;
 	int rv = 0;
 
-	while (!rv && m->done < m->n) {
-		for (i = 0; i < n_doors && !rv; i++) {
-			rv = fill(m, &d[i]);
-			pf[i] = (struct pollfd){ d[i].fd, POLLIN, 0 };
+	while (!rv && batch->done < batch->n) {
+		for (i = 0; i < n_conns && !rv; i++) {
+			rv = fill_pipeline(batch, &conn[i]);
+			pf[i] = (struct pollfd){ conn[i].fd, POLLIN, 0 };
 		}
 		if (rv)
 			break;
-		if (poll(pf, n_doors, WAIT_MS) <= 0)
-			return err_set(m->e, ERR_TIMEOUT,
-				       "no answer of the admin "
-				       "sockets");
-		for (i = 0; i < n_doors && !rv; i++)
+		if (poll(pf, n_conns, WAIT_MS) <= 0)
+			return err_set(batch->e, ERR_TIMEOUT,
+				       "cannot create accounts: the admin sockets timed out");
+		for (i = 0; i < n_conns && !rv; i++)
 			if (pf[i].revents)
-				rv = hear(m, &d[i]);
+				rv = read_responses(batch, &conn[i]);
 	}
 	return rv;
 }
 
-static int make_tokens(const struct options *o, struct user *u, size_t n, struct err *e)
+static int issue_tokens(const struct options *o, struct user *u, size_t n, struct err *e)
 {
 	uint64_t now = clock_wall_ms(&clock_real) / 1000;
 	struct token_keys *k;
@@ -241,9 +246,7 @@ static int make_tokens(const struct options *o, struct user *u, size_t n, struct
 	int rv;
 
 	if (!o->token_key)
-		return err_set(e, ERR_CONFIG,
-			       "--token-key FILE is needed: the "
-			       "cluster's token.key");
+		return err_set(e, ERR_CONFIG, "cannot issue tokens: --token-key is required");
 	rv = token_keys_open(&k, o->token_key, false, &rand_real, e);
 	if (rv)
 		return rv;
@@ -261,45 +264,45 @@ static int make_tokens(const struct options *o, struct user *u, size_t n, struct
 	return 0;
 }
 
-int users_make(const struct options *o, struct user *u, size_t n, struct err *e)
+int users_create(const struct options *o, struct user *u, size_t n, struct err *e)
 {
-	struct door doors[SERVERS_MAX];
-	struct maker m = { .u = u, .n = n, .e = e };
+	struct admin_conn conns[SERVERS_MAX];
+	struct account_batch batch = { .users = u, .n = n, .e = e };
 	char *copy = xstrdup(o->admins ? o->admins : ""), *save, *t;
-	unsigned n_doors = 0, i;
+	unsigned n_conns = 0, i;
 	size_t k;
 	int rv = 0;
 
-	memset(doors, 0, sizeof doors);
-	for (t = strtok_r(copy, ",", &save); t && n_doors < SERVERS_MAX;
+	memset(conns, 0, sizeof conns);
+	for (t = strtok_r(copy, ",", &save); t && n_conns < SERVERS_MAX;
 	     t = strtok_r(NULL, ",", &save)) {
 		int fd = admin_connect(t, e);
 
 		if (fd < 0)
-			continue; /* another one does as well */
-		doors[n_doors].fd = fd;
-		doors[n_doors++].path = t;
+			continue; /* one reachable node is enough */
+		conns[n_conns].fd = fd;
+		conns[n_conns++].path = t;
 	}
 	for (k = 0; k < n; k++) {
 		memset(&u[k], 0, sizeof u[k]);
-		u[k].account = rand_u64(&rand_real) >> 1 | 1; /* no group id */
+		u[k].account = rand_u64(&rand_real) >> 1 | 1; /* the top bit marks groups */
 	}
-	m.tries = xcalloc(n, 1);
-	m.ready = xcalloc(n, sizeof *m.ready);
-	m.again = xcalloc(n, sizeof *m.again);
-	if (!n_doors)
-		rv = e->code ? e->code : err_set(e, ERR_CONFIG, "--admin SOCKET is needed");
+	batch.attempts = xcalloc(n, 1);
+	batch.ready = xcalloc(n, sizeof *batch.ready);
+	batch.retry = xcalloc(n, sizeof *batch.retry);
+	if (!n_conns)
+		rv = e->code ? e->code : err_set(e, ERR_CONFIG, "--admin is required");
 	if (!rv)
-		rv = make_all(&m, doors, n_doors);
+		rv = create_accounts(&batch, conns, n_conns);
 	if (!rv)
-		rv = make_tokens(o, u, n, e);
-	for (i = 0; i < n_doors; i++) {
-		close(doors[i].fd);
-		buf_release(&doors[i].in);
+		rv = issue_tokens(o, u, n, e);
+	for (i = 0; i < n_conns; i++) {
+		close(conns[i].fd);
+		buf_release(&conns[i].in);
 	}
-	free(m.tries);
-	free(m.ready);
-	free(m.again);
+	free(batch.attempts);
+	free(batch.ready);
+	free(batch.retry);
 	free(copy);
 	return rv;
 }

@@ -1,5 +1,6 @@
-/* Attacks ignore every hint to slow down, and reconnect when a gateway closes the
- * connection. docs/internals/threat-model.md describes each of them. */
+/* The denial-of-service attacks of `quipu-bench abuse`, described in
+ * docs/internals/threat-model.md. They ignore all back-pressure and reconnect whenever a
+ * gateway closes the connection. */
 #include "tools/quipu-bench/attack.h"
 #include "base/alloc.h"
 #include "tools/quipu-bench/http_client.h"
@@ -15,7 +16,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define FLOOD_CONNECTIONS 190 /* per gateway; gateway.connect_burst allows an address 200 */
+#define FLOOD_CONNECTIONS 190 /* per gateway; just below the per-address limit of 200 */
 #define SLOW_CONNECTIONS 1000 /* per gateway */
 #define RECONNECT_US 100000
 #define EVENTS_MAX 256
@@ -32,7 +33,7 @@
 struct flood {
 	const char *request;  /* method and target */
 	unsigned connections; /* per gateway */
-	unsigned accounts;    /* whose tokens are used in turn; 0: no token */
+	unsigned accounts;    /* accounts whose tokens are rotated; 0 sends no token */
 	bool forge;	      /* corrupt the token's signature */
 	bool stall;	      /* withhold the last byte; otherwise repeat the request */
 	struct buf body;
@@ -52,7 +53,7 @@ static void build_header(const struct attacker *a, const struct flood *f, size_t
 	buf_printf(out, "%s HTTP/1.1\r\nHost: quipu\r\n", f->request);
 	if (f->accounts) {
 		buf_printf(out, "Authorization: Bearer %s", a->accounts[i % f->accounts].token);
-		/* In the middle of S, where only a full verification notices. */
+		/* Corrupt the signature's S value, which only a full verification detects. */
 		if (f->forge)
 			out->data[out->len - 20] = out->data[out->len - 20] == 'A' ? 'B' : 'A';
 		buf_puts(out, "\r\n");
@@ -113,9 +114,9 @@ static int open_connection(struct attacker *a, const struct flood *f, size_t i,
 {
 	/* Thousands of full default buffers would exhaust this machine's TCP memory. */
 	const int buffer = 64 << 10;
-	struct ask socket;
+	struct http_client socket;
 
-	if (ask_open(&socket, a->fleet.names[i % a->fleet.n_gateways], &a->err))
+	if (http_client_open(&socket, a->fleet.names[i % a->fleet.n_gateways], &a->err))
 		return a->err.code;
 	c->fd = socket.fd;
 	c->at = c->start;
@@ -226,16 +227,16 @@ static int stalled_many_accounts(struct attacker *a)
 /* ---- WebSocket ---------------------------------------------------------------- */
 
 struct sends {
-	const uint64_t *targets; /* used in turn */
+	const uint64_t *targets; /* recipients, used round-robin */
 	unsigned n_targets;
-	uint32_t gepoch; /* of the targets, if they are groups */
-	uint32_t bytes;	 /* of a body */
-	unsigned voids;	 /* so many of every four sends are voids with 16 KB of keys */
-	uint64_t count;	 /* of a preparation; 0: the sends are the attack */
+	uint32_t gepoch; /* group epoch, if the targets are groups */
+	uint32_t bytes;	 /* body size */
+	unsigned voids;	 /* sends in every four that are void records with 16 KB of keys */
+	uint64_t count;	 /* messages to send as preparation; 0 sends until stopped */
 	struct buf keys;
 };
 
-static void make_void(struct peer *p, struct wire *w)
+static void make_void(struct fleet_device *p, struct wire *w)
 {
 	const struct sends *s = p->arg;
 
@@ -251,31 +252,31 @@ static int run_sends(struct attacker *a, struct sends *s)
 	uint8_t *pool = bench_pool(MESSAGE_BYTES, 1); /* incompressible, like ciphertext */
 	uint64_t until_us = bench_now_us() + PREPARE_US, i;
 	const struct user *u = a->accounts;
-	struct peer p;
+	struct fleet_device p;
 	int rv = 0;
 
 	wire_make_array(&s->keys, 8);
 	for (i = 1; i <= 8; i++)
 		wire_make_key(&s->keys,
 			      &(struct wire_key){ (uint32_t)i, 2, { bench_body(pool, i), 2000 } });
-	peer_init(&p, &a->fleet, u->account, u->device, xstrdup(u->token), 0);
+	device_init(&p, &a->fleet, u->account, u->device, xstrdup(u->token), 0);
 	p.arg = s;
 	p.gepoch = s->gepoch;
 	p.no_recv = true;
 	a->fleet.edit_send = make_void;
-	peer_dial(&p);
+	device_connect(&p);
 	if (!fleet_wait_live(&a->fleet, 1, PREPARE_US / 1000))
 		rv = err_set(&a->err, ERR_TIMEOUT, "cannot connect the attacker: %s",
 			     a->fleet.stats.last_error);
 	atomic_store(&a->started, !s->count);
-	for (i = 0; !rv && !atomic_load(&a->stop); fleet_turn(&a->fleet, 10)) {
-		for (; peer_can_send(&p) && (!s->count || i < s->count); i++)
-			peer_send(&p, s->targets[i % s->n_targets], 0, bench_body(pool, i),
-				  s->bytes, i);
-		if (s->count && (!p.n_open || bench_now_us() > until_us))
+	for (i = 0; !rv && !atomic_load(&a->stop); fleet_poll(&a->fleet, 10)) {
+		for (; device_can_send(&p) && (!s->count || i < s->count); i++)
+			device_send(&p, s->targets[i % s->n_targets], 0, bench_body(pool, i),
+				    s->bytes, i);
+		if (s->count && (!p.in_flight || bench_now_us() > until_us))
 			break;
 	}
-	peer_release(&p);
+	device_release(&p);
 	buf_release(&s->keys);
 	free(pool);
 	return rv;

@@ -1,9 +1,8 @@
-/* One loop for all phones:
+/* Runs many complete client devices on one event loop.
  *
- *	client_os     the socket of each, as in every program with a device
- *	tend()        every TEND_MS: what phones owe each other goes out, and who has something
- *	              to ask of the key directory gets one of LINES connections.  Whoever has
- *	              heard or said nothing is looked at now and then */
+ * Each device has its own WebSocket connection. A timer lets the devices send their pending
+ * control messages, and lends a shared REST connection to each device that has a request for
+ * the key directory. Inactive devices are polled less often. */
 #include "tools/quipu-bench/e2ee_devices.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -15,62 +14,62 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define LINES 128
-#define TEND_MS 20
-#define LOOK_MS 250	  /* at one of whom nothing was heard */
-#define CLASS_OF_SERVER 7 /* docs/reference/protocol.md: events of the own account */
+#define REST_CONNECTIONS 128
+#define POLL_MS 20
+#define IDLE_POLL_MS 250     /* poll interval of an inactive device */
+#define CLASS_SERVER_EVENT 7 /* record class of server-generated events */
 
-struct phone {
-	struct phones *all;
-	size_t i;
-	struct home *home;
-	struct crypt *crypt;
+struct e2ee_device {
+	struct e2ee_pool *pool;
+	size_t index;
+	struct registered_device *registered;
+	struct crypt *messenger;
 	struct client *client;
 	struct client_os *os;
-	bool calling, live, was_live;
-	uint64_t look_us; /* when it is looked at next */
+	bool request_pending, live, was_live;
+	uint64_t next_poll_us;
 };
 
-struct line {
+struct rest_slot {
 	struct client_rest *rest;
-	struct phone *phone;
+	struct e2ee_device *device;
 };
 
-struct phones {
-	struct phones_config cfg;
+struct e2ee_pool {
+	struct e2ee_pool_config cfg;
 	uv_loop_t loop;
-	uv_timer_t tend, turn;
+	uv_timer_t poll_timer, wait_timer;
 	char *gateways[CLIENT_GATEWAYS_MAX];
 	unsigned n_gateways;
-	struct phone *phone;
-	struct line lines[LINES];
-	size_t next; /* who is asked first */
+	struct e2ee_device *devices;
+	struct rest_slot slots[REST_CONNECTIONS];
+	size_t next; /* first device to poll, rotated for fairness */
 	size_t open, live;
-	uint64_t plain, lost, reconnects, calls;
-	char trouble[160];
+	uint64_t plain, lost, reconnects, key_requests;
+	char last_error[160];
 };
 
-/* ---- what a phone hears --------------------------------------------------- */
+/* ---- Device events ----------------------------------------------------------------------- */
 
-static void on_record(struct phone *p, const struct client_record *r)
+static void on_record(struct e2ee_device *dev, const struct client_record *r)
 {
-	struct phones *w = p->all;
+	struct e2ee_pool *pool = dev->pool;
 	struct content *c;
 
-	if (r->cls == CLASS_OF_SERVER) {
+	if (r->cls == CLASS_SERVER_EVENT) {
 		if (r->group)
-			crypt_group_changed(p->crypt, r->group, r->body, r->body_len);
+			crypt_group_changed(dev->messenger, r->group, r->body, r->body_len);
 		else
-			crypt_refresh(p->crypt);
+			crypt_refresh(dev->messenger);
 		return;
 	}
-	w->plain += r->form == CLIENT_PLAIN;
-	w->lost += r->form == CLIENT_UNREADABLE;
+	pool->plain += r->form == CLIENT_PLAIN;
+	pool->lost += r->form == CLIENT_UNREADABLE;
 	if (r->form != CLIENT_SEALED)
 		return;
 	c = xmalloc(sizeof *c);
 	if (content_decode(c, r->body, r->body_len, NULL) == 0 && c->kind == CONTENT_TEXT) {
-		const struct phone_text t = {
+		const struct received_text t = {
 			.from = r->from,
 			.group = r->group,
 			.n = r->n,
@@ -81,181 +80,184 @@ static void on_record(struct phone *p, const struct client_record *r)
 			.len = c->text.n,
 		};
 
-		w->cfg.text(w->cfg.arg, p->i, &t);
+		pool->cfg.text(pool->cfg.arg, dev->index, &t);
 	}
 	free(c);
 }
 
-static void on_state(struct phone *p, const struct client_event *ev)
+static void on_state(struct e2ee_device *dev, const struct client_event *ev)
 {
-	struct phones *w = p->all;
+	struct e2ee_pool *pool = dev->pool;
 	bool live = ev->state == CLIENT_LIVE;
 
-	if (live != p->live)
-		w->live += live ? 1 : (size_t)-1;
-	if (live && !p->live)
-		w->reconnects += p->was_live;
-	p->live = live;
-	p->was_live |= live;
+	if (live != dev->live)
+		pool->live += live ? 1 : (size_t)-1;
+	if (live && !dev->live)
+		pool->reconnects += dev->was_live;
+	dev->live = live;
+	dev->was_live |= live;
 	if (live)
-		crypt_caught_up(p->crypt);
+		crypt_caught_up(dev->messenger);
 	else if (ev->reason && *ev->reason)
-		snprintf(w->trouble, sizeof w->trouble, "%s", ev->reason);
+		snprintf(pool->last_error, sizeof pool->last_error, "%s", ev->reason);
 }
 
 static void on_event(void *arg, const struct client_event *ev)
 {
-	struct phone *p = arg;
-	struct phones *w = p->all;
+	struct e2ee_device *dev = arg;
+	struct e2ee_pool *pool = dev->pool;
 
-	p->look_us = 0;
+	dev->next_poll_us = 0;
 	if (ev->type == CLIENT_EV_STATE)
-		on_state(p, ev);
+		on_state(dev, ev);
 	else if (ev->type == CLIENT_EV_RECORD)
-		on_record(p, ev->record);
+		on_record(dev, ev->record);
 	else if (ev->type == CLIENT_EV_SETTLED)
-		w->cfg.settled(w->cfg.arg, p->i, ev->settled->mid,
-			       ev->settled->outcome == CLIENT_ACKED ? NULL :
-			       ev->settled->problem		    ? ev->settled->problem :
-								      "?");
+		pool->cfg.settled(pool->cfg.arg, dev->index, ev->settled->mid,
+				  ev->settled->outcome == CLIENT_ACKED ? NULL :
+				  ev->settled->problem		       ? ev->settled->problem :
+									 "?");
 }
 
-static void on_crypt(void *arg, const struct crypt_event *ev)
+static void on_messenger_event(void *arg, const struct crypt_event *ev)
 {
-	struct phone *p = arg;
-	const struct phones_config *cfg = &p->all->cfg;
+	struct e2ee_device *dev = arg;
+	const struct e2ee_pool_config *cfg = &dev->pool->cfg;
 
 	if (ev->type == CRYPT_EV_GROUP || ev->type == CRYPT_EV_GROUP_REFUSED)
-		cfg->group(cfg->arg, p->i, ev->account, ev->why);
+		cfg->group(cfg->arg, dev->index, ev->account, ev->why);
 	if (ev->why)
-		snprintf(p->all->trouble, sizeof p->all->trouble, "%s", ev->why);
+		snprintf(dev->pool->last_error, sizeof dev->pool->last_error, "%s", ev->why);
 }
 
-/* ---- the key directory ---------------------------------------------------- */
+/* ---- Key directory requests -------------------------------------------------------------- */
 
-static void on_answer(void *arg, const struct answer *a, const char *why)
+static void on_response(void *arg, const struct answer *a, const char *error)
 {
-	struct line *l = arg;
-	struct phone *p = l->phone;
-	struct phones *w = p->all;
+	struct rest_slot *slot = arg;
+	struct e2ee_device *dev = slot->device;
+	struct e2ee_pool *pool = dev->pool;
 
-	l->phone = NULL;
-	p->calling = false;
-	p->look_us = 0;
+	slot->device = NULL;
+	dev->request_pending = false;
+	dev->next_poll_us = 0;
 	if (!a)
-		snprintf(w->trouble, sizeof w->trouble, "keys: %s", why);
+		snprintf(pool->last_error, sizeof pool->last_error,
+			 "key directory request failed: %s", error);
 	else if (a->status >= 400)
-		snprintf(w->trouble, sizeof w->trouble, "keys: HTTP status %u", a->status);
+		snprintf(pool->last_error, sizeof pool->last_error,
+			 "key directory request failed: HTTP status %u", a->status);
 	if (a)
-		crypt_answer(p->crypt, a->status, answer_body(a), a->length, a->retry_s);
+		crypt_answer(dev->messenger, a->status, answer_body(a), a->length, a->retry_s);
 	else
-		crypt_answer(p->crypt, 0, "", 0, 0);
-	client_os_kick(p->os);
+		crypt_answer(dev->messenger, 0, "", 0, 0);
+	client_os_kick(dev->os);
 }
 
-static struct line *free_line(struct phones *w)
+static struct rest_slot *find_free_slot(struct e2ee_pool *pool)
 {
 	unsigned i;
 
-	for (i = 0; i < LINES; i++)
-		if (!w->lines[i].phone && !client_rest_busy(w->lines[i].rest))
-			return &w->lines[i];
+	for (i = 0; i < REST_CONNECTIONS; i++)
+		if (!pool->slots[i].device && !client_rest_busy(pool->slots[i].rest))
+			return &pool->slots[i];
 	return NULL;
 }
 
-static void tend(uv_timer_t *t)
+static void on_poll_timer(uv_timer_t *t)
 {
-	struct phones *w = t->data;
-	struct line *l = free_line(w);
+	struct e2ee_pool *pool = t->data;
+	struct rest_slot *slot = find_free_slot(pool);
 	uint64_t now = clock_us(&clock_real);
-	size_t k, first = w->next;
+	size_t k, first = pool->next;
 
-	for (k = 0; k < w->cfg.n; k++) {
-		struct phone *p = &w->phone[(first + k) % w->cfg.n];
+	for (k = 0; k < pool->cfg.n; k++) {
+		struct e2ee_device *dev = &pool->devices[(first + k) % pool->cfg.n];
 		struct request r;
 
-		if (!p->os || now < p->look_us)
+		if (!dev->os || now < dev->next_poll_us)
 			continue;
-		if (crypt_turn(p->crypt))
-			client_os_kick(p->os);
-		if (!l || p->calling)
+		if (crypt_turn(dev->messenger))
+			client_os_kick(dev->os);
+		if (!slot || dev->request_pending)
 			continue;
-		if (!crypt_wants(p->crypt, &r)) {
-			p->look_us = now + LOOK_MS * 1000;
+		if (!crypt_wants(dev->messenger, &r)) {
+			dev->next_poll_us = now + IDLE_POLL_MS * 1000;
 			continue;
 		}
-		r.token = p->home->token;
-		l->phone = p;
-		p->calling = true;
-		w->calls++;
-		AN(client_rest_call(l->rest, &r, on_answer, l));
-		w->next = p->i + 1;
-		l = free_line(w);
+		r.token = dev->registered->token;
+		slot->device = dev;
+		dev->request_pending = true;
+		pool->key_requests++;
+		AN(client_rest_call(slot->rest, &r, on_response, slot));
+		pool->next = dev->index + 1;
+		slot = find_free_slot(pool);
 	}
 }
 
-/* ---- phones --------------------------------------------------------------- */
+/* ---- Devices ----------------------------------------------------------------------------- */
 
-int phone_add(struct phones *w, size_t i, struct home *home, struct err *e)
+int e2ee_pool_add(struct e2ee_pool *pool, size_t i, struct registered_device *registered,
+		  struct err *e)
 {
-	struct phone *p = &w->phone[i];
+	struct e2ee_device *dev = &pool->devices[i];
 	struct crypt_config x = {
-		.account = home->account,
-		.device = home->device,
-		.vault = w->cfg.vault,
-		.store = &home->mem.store,
+		.account = registered->account,
+		.device = registered->device,
+		.vault = pool->cfg.vault,
+		.store = &registered->mem.store,
 		.clock = &clock_real,
 		.rand = &rand_real,
-		.event = on_crypt,
-		.arg = p,
+		.event = on_messenger_event,
+		.arg = dev,
 	};
 	struct client_config c = {
-		.account = home->account,
-		.device = home->device,
-		.token = home->token,
+		.account = registered->account,
+		.device = registered->device,
+		.token = registered->token,
 		.agent = "quipu-bench/1",
-		.gateways = (const char *const *)w->gateways,
-		.n_gateways = w->n_gateways,
+		.gateways = (const char *const *)pool->gateways,
+		.n_gateways = pool->n_gateways,
 		.clock = &clock_real,
 		.rand = &rand_real,
-		.store = &home->mem.store,
+		.store = &registered->mem.store,
 		.event = on_event,
-		.arg = p,
+		.arg = dev,
 	};
 	int rv;
 
-	AZ(p->all);
-	p->all = w;
-	p->i = i;
-	p->home = home;
-	rv = crypt_open(&p->crypt, &x, e);
+	AZ(dev->pool);
+	dev->pool = pool;
+	dev->index = i;
+	dev->registered = registered;
+	rv = crypt_open(&dev->messenger, &x, e);
 	if (rv)
 		return rv;
-	c.cipher = crypt_cipher(p->crypt);
-	rv = client_open(&p->client, &c, e);
+	c.cipher = crypt_cipher(dev->messenger);
+	rv = client_open(&dev->client, &c, e);
 	if (rv)
 		return rv;
-	crypt_attach(p->crypt, p->client);
-	rv = client_os_open(&p->os, &w->loop, p->client, NULL, e);
-	w->open += !rv;
+	crypt_attach(dev->messenger, dev->client);
+	rv = client_os_open(&dev->os, &pool->loop, dev->client, NULL, e);
+	pool->open += !rv;
 	return rv;
 }
 
-int phone_group(struct phones *w, size_t i, uint64_t group, const uint64_t *accounts, unsigned n,
-		struct err *e)
+int e2ee_pool_create_group(struct e2ee_pool *pool, size_t i, uint64_t group,
+			   const uint64_t *accounts, unsigned n, struct err *e)
 {
-	const struct crypt_wish wish = { .action = GROUPCHANGE_CREATE,
-					 .accounts = accounts,
-					 .n = n };
+	const struct crypt_wish change = { .action = GROUPCHANGE_CREATE,
+					   .accounts = accounts,
+					   .n = n };
 
-	w->phone[i].look_us = 0;
-	return crypt_group_change(w->phone[i].crypt, group, &wish, e);
+	pool->devices[i].next_poll_us = 0;
+	return crypt_group_change(pool->devices[i].messenger, group, &change, e);
 }
 
-int phone_say(struct phones *w, size_t i, uint64_t to, const uint8_t mid[16], const void *text,
-	      size_t len, struct err *e)
+int e2ee_pool_send(struct e2ee_pool *pool, size_t i, uint64_t to, const uint8_t mid[16],
+		   const void *text, size_t len, struct err *e)
 {
-	struct phone *p = &w->phone[i];
+	struct e2ee_device *dev = &pool->devices[i];
 	struct content *c = xcalloc(1, sizeof *c);
 	uint64_t seq;
 	int rv;
@@ -263,122 +265,123 @@ int phone_say(struct phones *w, size_t i, uint64_t to, const uint8_t mid[16], co
 	c->kind = CONTENT_TEXT;
 	c->text = span_of(text, len);
 	memcpy(c->mid, mid, sizeof c->mid);
-	rv = crypt_send(p->crypt, to, c, 0, &seq, e);
+	rv = crypt_send(dev->messenger, to, c, 0, &seq, e);
 	free(c);
-	p->look_us = 0;
+	dev->next_poll_us = 0;
 	if (!rv)
-		client_os_kick(p->os);
+		client_os_kick(dev->os);
 	return rv;
 }
 
-void phones_count(const struct phones *w, struct phones_counts *c)
+void e2ee_pool_get_stats(const struct e2ee_pool *pool, struct e2ee_pool_stats *c)
 {
 	size_t i;
 
 	memset(c, 0, sizeof *c);
-	for (i = 0; i < w->cfg.n; i++) {
+	for (i = 0; i < pool->cfg.n; i++) {
 		const struct crypt_counts *x;
 
-		if (!w->phone[i].os)
+		if (!pool->devices[i].os)
 			continue;
-		x = crypt_counts(w->phone[i].crypt);
-		c->ready += crypt_ready(w->phone[i].crypt);
-		c->waiting += crypt_waiting(w->phone[i].crypt);
-		c->opened += x->opened;
+		x = crypt_counts(pool->devices[i].messenger);
+		c->ready += crypt_ready(pool->devices[i].messenger);
+		c->waiting += crypt_waiting(pool->devices[i].messenger);
+		c->decrypted += x->opened;
 		c->unreadable += x->unreadable;
 		c->retries += x->retries;
 		c->resets += x->resets;
-		c->misfits += x->misfits;
+		c->device_mismatches += x->misfits;
 	}
-	c->live = w->live;
-	c->plain = w->plain;
-	c->lost = w->lost;
-	c->reconnects = w->reconnects;
-	c->calls = w->calls;
-	memcpy(c->trouble, w->trouble, sizeof c->trouble);
+	c->live = pool->live;
+	c->plain = pool->plain;
+	c->lost = pool->lost;
+	c->reconnects = pool->reconnects;
+	c->key_requests = pool->key_requests;
+	memcpy(c->last_error, pool->last_error, sizeof c->last_error);
 }
 
-/* ---- the loop ------------------------------------------------------------- */
+/* ---- Event loop -------------------------------------------------------------------------- */
 
-static void on_turn(uv_timer_t *t)
+static void on_wait_timer(uv_timer_t *t)
 {
-	(void)t; /* the loop turns: that is all */
+	(void)t; /* the timer only makes uv_run() return */
 }
 
-void phones_turn(struct phones *w, unsigned ms)
+void e2ee_pool_poll(struct e2ee_pool *pool, unsigned ms)
 {
-	uv_timer_start(&w->turn, on_turn, ms, 0);
-	uv_run(&w->loop, UV_RUN_ONCE);
+	uv_timer_start(&pool->wait_timer, on_wait_timer, ms, 0);
+	uv_run(&pool->loop, UV_RUN_ONCE);
 }
 
-static void split_gateways(struct phones *w, const char *list)
+static void split_gateways(struct e2ee_pool *pool, const char *list)
 {
 	char *copy = xstrdup(list), *save, *t;
 
-	for (t = strtok_r(copy, ",", &save); t && w->n_gateways < CLIENT_GATEWAYS_MAX;
+	for (t = strtok_r(copy, ",", &save); t && pool->n_gateways < CLIENT_GATEWAYS_MAX;
 	     t = strtok_r(NULL, ",", &save))
-		w->gateways[w->n_gateways++] = xasprintf("%s%s",
-							 strncmp(t, "ws://", 5) ? "ws://" : "", t);
+		pool->gateways[pool->n_gateways++] =
+			xasprintf("%s%s", strncmp(t, "ws://", 5) ? "ws://" : "", t);
 	free(copy);
 }
 
-int phones_open(struct phones **out, const struct phones_config *cfg, struct err *e)
+int e2ee_pool_open(struct e2ee_pool **out, const struct e2ee_pool_config *cfg, struct err *e)
 {
-	struct phones *w = xcalloc(1, sizeof *w);
+	struct e2ee_pool *pool = xcalloc(1, sizeof *pool);
 	unsigned i;
 	int rv = 0;
 
-	w->cfg = *cfg;
-	w->phone = xcalloc(cfg->n, sizeof *w->phone);
-	split_gateways(w, cfg->gateways);
-	AZ(uv_loop_init(&w->loop));
-	AZ(uv_timer_init(&w->loop, &w->tend));
-	AZ(uv_timer_init(&w->loop, &w->turn));
-	w->tend.data = w;
-	uv_timer_start(&w->tend, tend, TEND_MS, TEND_MS);
-	for (i = 0; i < LINES && !rv; i++)
-		rv = client_rest_open(&w->lines[i].rest, &w->loop, (const char *const *)w->gateways,
-				      w->n_gateways, NULL, e);
-	*out = w;
+	pool->cfg = *cfg;
+	pool->devices = xcalloc(cfg->n, sizeof *pool->devices);
+	split_gateways(pool, cfg->gateways);
+	AZ(uv_loop_init(&pool->loop));
+	AZ(uv_timer_init(&pool->loop, &pool->poll_timer));
+	AZ(uv_timer_init(&pool->loop, &pool->wait_timer));
+	pool->poll_timer.data = pool;
+	uv_timer_start(&pool->poll_timer, on_poll_timer, POLL_MS, POLL_MS);
+	for (i = 0; i < REST_CONNECTIONS && !rv; i++)
+		rv = client_rest_open(&pool->slots[i].rest, &pool->loop,
+				      (const char *const *)pool->gateways, pool->n_gateways, NULL,
+				      e);
+	*out = pool;
 	return rv;
 }
 
 static void on_closed(void *arg)
 {
-	((struct phones *)arg)->open--;
+	((struct e2ee_pool *)arg)->open--;
 }
 
-void phones_close(struct phones *w)
+void e2ee_pool_close(struct e2ee_pool *pool)
 {
 	size_t i;
 
-	if (!w)
+	if (!pool)
 		return;
-	uv_close((uv_handle_t *)&w->tend, NULL);
-	uv_close((uv_handle_t *)&w->turn, NULL);
-	for (i = 0; i < LINES; i++) {
-		if (!w->lines[i].rest)
+	uv_close((uv_handle_t *)&pool->poll_timer, NULL);
+	uv_close((uv_handle_t *)&pool->wait_timer, NULL);
+	for (i = 0; i < REST_CONNECTIONS; i++) {
+		if (!pool->slots[i].rest)
 			continue;
-		w->open++;
-		client_rest_close(w->lines[i].rest, on_closed, w);
+		pool->open++;
+		client_rest_close(pool->slots[i].rest, on_closed, pool);
 	}
-	for (i = 0; i < w->cfg.n; i++)
-		if (w->phone[i].os)
-			client_os_close(w->phone[i].os, on_closed, w);
-	while (w->open)
-		uv_run(&w->loop, UV_RUN_ONCE);
-	uv_run(&w->loop, UV_RUN_DEFAULT);
-	AZ(uv_loop_close(&w->loop));
-	for (i = 0; i < w->cfg.n; i++) {
-		struct phone *p = &w->phone[i];
+	for (i = 0; i < pool->cfg.n; i++)
+		if (pool->devices[i].os)
+			client_os_close(pool->devices[i].os, on_closed, pool);
+	while (pool->open)
+		uv_run(&pool->loop, UV_RUN_ONCE);
+	uv_run(&pool->loop, UV_RUN_DEFAULT);
+	AZ(uv_loop_close(&pool->loop));
+	for (i = 0; i < pool->cfg.n; i++) {
+		struct e2ee_device *dev = &pool->devices[i];
 
-		if (!p->all)
+		if (!dev->pool)
 			continue;
-		client_free(p->client);
-		crypt_free(p->crypt);
+		client_free(dev->client);
+		crypt_free(dev->messenger);
 	}
-	for (i = 0; i < w->n_gateways; i++)
-		free(w->gateways[i]);
-	free(w->phone);
-	free(w);
+	for (i = 0; i < pool->n_gateways; i++)
+		free(pool->gateways[i]);
+	free(pool->devices);
+	free(pool);
 }

@@ -1,8 +1,8 @@
-/* Many devices in one process, each whole: engine, encryption, key store, its own socket.
- * Only what a test of thousands cannot have is left out: their disks (client/store/store_mem.h), and
- * their calls to the key directory share some connections.
+/* A pool of devices that run the real client library: engine, end-to-end encryption and key
+ * store. To fit thousands in one process, their stores are in memory and their key directory
+ * requests share connections.
  *
- * Apart from bench.h, whose peers are others than those of client/e2ee/. */
+ * The pool is single-threaded. Functions that return int return 0 or an ERR_* code. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_E2EE_DEVICES_H
 #define QUIPU_TOOLS_QUIPU_BENCH_E2EE_DEVICES_H
 
@@ -10,54 +10,65 @@
 
 #include <stdbool.h>
 
-struct phones;
+struct e2ee_pool;
 struct vault;
 
-/* A text that a device has received and decrypted. */
-struct phone_text {
-	uint64_t from, group; /* the sender's account; 0: not to a group */
-	uint64_t n, lamport;  /* number in the inbox; place in the conversation */
+/* A text message that a device has received and decrypted. */
+struct received_text {
+	uint64_t from, group; /* sender's account; group ID, or 0 */
+	uint64_t n, lamport;  /* inbox sequence number; Lamport timestamp */
 	uint32_t device;
 	const uint8_t *mid;  /* 16 bytes */
-	const uint8_t *text; /* borrowed */
+	const uint8_t *text; /* valid only during the callback */
 	size_t len;
 };
 
-struct phones_config {
-	const char *gateways;	   /* host:port, several by comma */
-	size_t n;		   /* at most so many phones */
-	const struct vault *vault; /* of all homes */
-	/* Of phone i.  These may call phone_say() and nothing else. */
-	void (*text)(void *arg, size_t i, const struct phone_text *t);
-	/* A send ended; problem NULL: it is in its place. */
+struct e2ee_pool_config {
+	const char *gateways;	   /* comma-separated list of host:port */
+	size_t n;		   /* maximum number of devices */
+	const struct vault *vault; /* encrypts the stores of all devices */
+	/* Called when device `i` decrypts a text. Callbacks may call only e2ee_pool_send(). */
+	void (*text)(void *arg, size_t i, const struct received_text *t);
+	/* Called when a send has completed. `problem` is NULL if it was acknowledged. */
 	void (*settled)(void *arg, size_t i, const uint8_t mid[16], const char *problem);
-	/* The change of a group that was asked for was made; problem: or not. */
+	/* Called when a group change has completed. `problem` is NULL on success. */
 	void (*group)(void *arg, size_t i, uint64_t group, const char *problem);
 	void *arg;
 };
 
-struct phones_counts {
-	size_t live, ready; /* connected and caught up; their keys are published */
-	uint64_t opened, unreadable, retries, resets, misfits; /* as crypt_counts() */
-	uint64_t plain; /* records that came unencrypted, but for the server's own */
-	uint64_t lost;	/* records that nobody could read */
-	size_t waiting; /* letters that wait for their keys */
-	uint64_t reconnects, calls;
-	char trouble[160]; /* the last one */
+struct e2ee_pool_stats {
+	size_t live, ready; /* devices that are caught up; that have published keys */
+	uint64_t decrypted, unreadable, retries, resets,
+		device_mismatches; /* sums of the devices' counters */
+	uint64_t plain;		   /* unencrypted records, excluding server events */
+	uint64_t lost;		   /* records delivered as undecryptable */
+	size_t waiting;		   /* envelopes waiting for keys */
+	uint64_t reconnects, key_requests;
+	char last_error[160];
 };
 
-int phones_open(struct phones **out, const struct phones_config *cfg, struct err *e);
-/* A device that has joined (registration.h) goes live.  Its home is borrowed. */
-int phone_add(struct phones *w, size_t i, struct home *home, struct err *e);
-/* A group, made by phone i with these accounts and its own. */
-int phone_group(struct phones *w, size_t i, uint64_t group, const uint64_t *accounts, unsigned n,
-		struct err *e);
-/* Encrypted for all devices of `to`, an account or a group, as soon as keys are here. */
-int phone_say(struct phones *w, size_t i, uint64_t to, const uint8_t mid[16], const void *text,
-	      size_t len, struct err *e);
-/* Everything that is due, at most ms long. */
-void phones_turn(struct phones *w, unsigned ms);
-void phones_count(const struct phones *w, struct phones_counts *c);
-void phones_close(struct phones *w);
+/* Creates an empty pool. Call e2ee_pool_close() even after an error. */
+int e2ee_pool_open(struct e2ee_pool **out, const struct e2ee_pool_config *cfg, struct err *e);
+
+/* Starts device `i` and connects it. `registered` must outlive the pool. */
+int e2ee_pool_add(struct e2ee_pool *pool, size_t i, struct registered_device *registered,
+		  struct err *e);
+
+/* Makes device `i` create a group of its own account and `n` others. */
+int e2ee_pool_create_group(struct e2ee_pool *pool, size_t i, uint64_t group,
+			   const uint64_t *accounts, unsigned n, struct err *e);
+
+/* Queues an encrypted text from device `i` to `to`, an account or a group. */
+int e2ee_pool_send(struct e2ee_pool *pool, size_t i, uint64_t to, const uint8_t mid[16],
+		   const void *text, size_t len, struct err *e);
+
+/* Runs one iteration of the event loop, waiting at most `ms` milliseconds. */
+void e2ee_pool_poll(struct e2ee_pool *pool, unsigned ms);
+
+/* Sums the statistics of all devices into *c. */
+void e2ee_pool_get_stats(const struct e2ee_pool *pool, struct e2ee_pool_stats *c);
+
+/* Disconnects all devices and frees the pool, which may be NULL. */
+void e2ee_pool_close(struct e2ee_pool *pool);
 
 #endif

@@ -1,4 +1,4 @@
-/* Two devices in this process write letters to each other, without a server. */
+/* Measures two in-process devices that exchange encrypted messages without a server. */
 #include "base/assert.h"
 #include "client/e2ee/envelope.h"
 #include "tools/quipu-bench/commands/e2ee.h"
@@ -11,8 +11,8 @@
 struct device {
 	struct identity self;
 	struct keyring keyring;
-	struct peer peer; /* as the other one sees it */
-	struct buf row;	  /* sessions with the other one */
+	struct peer peer; /* this device's public identity */
+	struct buf row;	  /* encoded sessions with the other device */
 };
 
 static uint64_t cpu_ns(void)
@@ -23,7 +23,7 @@ static uint64_t cpu_ns(void)
 	return (uint64_t)t.tv_sec * 1000000000 + (uint64_t)t.tv_nsec;
 }
 
-static void device_make(struct device *d, uint32_t number, unsigned suites)
+static void device_init(struct device *d, uint32_t number, unsigned suites)
 {
 	static const struct keyring_left none;
 
@@ -44,7 +44,7 @@ static void device_release(struct device *d)
 	prim_wipe_buf(&d->row);
 }
 
-static struct prekey_bundle bundle_of(const struct device *d, enum suite suite)
+static struct prekey_bundle make_bundle(const struct device *d, enum suite suite)
 {
 	struct prekey_bundle b = { .device = d->self.device, .list = 1, .has_one = true };
 	struct prekeys all;
@@ -62,11 +62,11 @@ static struct prekey_bundle bundle_of(const struct device *d, enum suite suite)
 	return b;
 }
 
-static void pass(struct device *from, struct device *to, const void *text, size_t len,
-		 struct letters_cost *c)
+static void exchange_message(struct device *from, struct device *to, const void *text, size_t len,
+			     struct e2ee_cost *c)
 {
 	struct sessions s, r;
-	struct letter_to one = { &to->peer, &s, 0, BUF_INIT };
+	struct letter_to recipient = { &to->peer, &s, 0, BUF_INIT };
 	struct letter_opened opened;
 	struct buf body = BUF_INIT;
 	unsigned failed;
@@ -74,67 +74,69 @@ static void pass(struct device *from, struct device *to, const void *text, size_
 	uint64_t t0 = cpu_ns(), t1;
 
 	AZ(sessions_decode(&s, from->row.data, from->row.len, &e));
-	AZ(letter_seal(&from->self, &one, 1, text, len, NOW_MS, &rand_real, &body, &failed, &e));
+	AZ(letter_seal(&from->self, &recipient, 1, text, len, NOW_MS, &rand_real, &body, &failed,
+		       &e));
 	buf_clear(&from->row);
 	sessions_encode(&s, &from->row);
 	sessions_release(&s);
 	t1 = cpu_ns();
-	c->seal_ns += t1 - t0;
+	c->encrypt_ns += t1 - t0;
 	sessions_init(&r);
 	if (to->row.len)
 		AZ(sessions_decode(&r, to->row.data, to->row.len, &e));
-	AZ(letter_open(&to->self, &to->keyring, &from->peer, &r, one.kind, one.key.data,
-		       one.key.len, body.data, body.len, NOW_MS, &opened, &e));
+	AZ(letter_open(&to->self, &to->keyring, &from->peer, &r, recipient.kind, recipient.key.data,
+		       recipient.key.len, body.data, body.len, NOW_MS, &opened, &e));
 	buf_clear(&to->row);
 	sessions_encode(&r, &to->row);
 	sessions_release(&r);
-	c->open_ns += cpu_ns() - t1;
+	c->decrypt_ns += cpu_ns() - t1;
 	c->n++;
 	AN(opened.content.len == len);
 	prim_wipe_buf(&opened.content);
-	buf_release(&one.key);
+	buf_release(&recipient.key);
 	buf_release(&body);
 }
 
-static void begin(struct device *by, const struct device *with, const struct prekey_bundle *b)
+static void start_session(struct device *initiator, const struct device *responder,
+			  const struct prekey_bundle *b)
 {
 	struct sessions s;
 	struct err e;
 
 	sessions_init(&s);
-	AZ(sessions_begin(&s, &by->self, &with->peer, b, NOW_MS, &rand_real, &e));
-	buf_clear(&by->row);
-	sessions_encode(&s, &by->row);
+	AZ(sessions_begin(&s, &initiator->self, &responder->peer, b, NOW_MS, &rand_real, &e));
+	buf_clear(&initiator->row);
+	sessions_encode(&s, &initiator->row);
 	sessions_release(&s);
 }
 
-void letters_measure(struct letters_figures *f, int suite, const void *text, size_t len,
-		     uint64_t part_ns)
+void e2ee_measure(struct e2ee_results *results, int suite, const void *text, size_t len,
+		  uint64_t budget_ns)
 {
 	struct device ann, bob;
 	struct prekey_bundle b;
 	uint64_t t0, t1;
 
-	memset(f, 0, sizeof *f);
-	device_make(&ann, 1, 1u << suite);
-	device_make(&bob, 2, 1u << suite);
-	b = bundle_of(&bob, (enum suite)suite);
-	for (t0 = cpu_ns(); cpu_ns() - t0 < part_ns / 3;) {
+	memset(results, 0, sizeof *results);
+	device_init(&ann, 1, 1u << suite);
+	device_init(&bob, 2, 1u << suite);
+	b = make_bundle(&bob, (enum suite)suite);
+	for (t0 = cpu_ns(); cpu_ns() - t0 < budget_ns / 3;) {
 		t1 = cpu_ns();
-		begin(&ann, &bob, &b);
-		f->first.seal_ns += cpu_ns() - t1;
+		start_session(&ann, &bob, &b);
+		results->first.encrypt_ns += cpu_ns() - t1;
 		buf_clear(&bob.row);
-		bob.keyring.n_seen = 0; /* the same bundle again and again */
-		pass(&ann, &bob, text, len, &f->first);
+		bob.keyring.n_seen = 0; /* defeat replay detection to reuse the bundle */
+		exchange_message(&ann, &bob, text, len, &results->first);
 	}
-	pass(&bob, &ann, text, len, &f->turn);
-	pass(&ann, &bob, text, len, &f->turn);
-	for (t0 = cpu_ns(); cpu_ns() - t0 < part_ns / 3;)
-		pass(&ann, &bob, text, len, &f->same);
-	memset(&f->turn, 0, sizeof f->turn);
-	for (t0 = cpu_ns(); cpu_ns() - t0 < part_ns / 3;) {
-		pass(&bob, &ann, text, len, &f->turn);
-		pass(&ann, &bob, text, len, &f->turn);
+	exchange_message(&bob, &ann, text, len, &results->new_chain);
+	exchange_message(&ann, &bob, text, len, &results->new_chain);
+	for (t0 = cpu_ns(); cpu_ns() - t0 < budget_ns / 3;)
+		exchange_message(&ann, &bob, text, len, &results->same_chain);
+	memset(&results->new_chain, 0, sizeof results->new_chain);
+	for (t0 = cpu_ns(); cpu_ns() - t0 < budget_ns / 3;) {
+		exchange_message(&bob, &ann, text, len, &results->new_chain);
+		exchange_message(&ann, &bob, text, len, &results->new_chain);
 	}
 	device_release(&ann);
 	device_release(&bob);

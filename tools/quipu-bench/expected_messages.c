@@ -1,3 +1,4 @@
+/* Plans the messages of an encrypted corpus run and tracks their deliveries. */
 #include "tools/quipu-bench/expected_messages.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -10,117 +11,122 @@
 
 #define DEVICES_MAX 3
 
-/* ---- people --------------------------------------------------------------- */
+/* ---- Accounts ---------------------------------------------------------------------------- */
 
-/* Users of the traffic who write or get something; `person` + 1, 0: nobody. */
-static uint32_t *find_people(struct posts *p, struct rand *r)
+/* Assigns an account and devices to each corpus user that sends or receives a message. Returns
+ * an array that maps a user to its account index + 1, or to 0. */
+static uint32_t *assign_accounts(struct message_plan *plan, struct rand *r)
 {
-	const struct traffic *t = p->t;
-	uint32_t *person = xcalloc(t->n_users, sizeof *person), i, k;
+	const struct traffic *t = plan->traffic;
+	uint32_t *account_of = xcalloc(t->n_users, sizeof *account_of), i, k;
 
-	p->devices = xcalloc(t->n_users, sizeof *p->devices);
-	p->first = xcalloc(t->n_users, sizeof *p->first);
-	p->owner = xcalloc((size_t)t->n_users * DEVICES_MAX, sizeof *p->owner);
+	plan->devices = xcalloc(t->n_users, sizeof *plan->devices);
+	plan->first_device = xcalloc(t->n_users, sizeof *plan->first_device);
+	plan->owner = xcalloc((size_t)t->n_users * DEVICES_MAX, sizeof *plan->owner);
 	for (i = 0; i < t->n_users; i++) {
 		if (!t->first[i] && !t->expected[i])
 			continue;
-		p->devices[p->people] = (uint8_t)(1 + rand_below(r, DEVICES_MAX));
-		p->first[p->people] = p->phones;
-		for (k = 0; k < p->devices[p->people]; k++)
-			p->owner[p->phones++] = p->people;
-		person[i] = ++p->people;
+		plan->devices[plan->n_accounts] = (uint8_t)(1 + rand_below(r, DEVICES_MAX));
+		plan->first_device[plan->n_accounts] = plan->n_devices;
+		for (k = 0; k < plan->devices[plan->n_accounts]; k++)
+			plan->owner[plan->n_devices++] = plan->n_accounts;
+		account_of[i] = ++plan->n_accounts;
 	}
-	return person;
+	return account_of;
 }
 
-struct busy {
-	uint32_t person, n, *texts; /* of the traffic */
+struct sender_activity {
+	uint32_t account, n, *texts; /* `texts` has n indexes into the corpus */
 };
 
-static int by_texts(const void *a, const void *b)
+static int compare_activity(const void *a, const void *b)
 {
-	const struct busy *x = a, *y = b;
+	const struct sender_activity *x = a, *y = b;
 
-	return x->n != y->n ? (x->n < y->n ? 1 : -1) : x->person < y->person ? -1 : 1;
+	return x->n != y->n ? (x->n < y->n ? 1 : -1) : x->account < y->account ? -1 : 1;
 }
 
-/* All senders with their texts, the busiest first. */
-static struct busy *find_busy(const struct posts *p, const uint32_t *person)
+/* Returns all accounts with their messages, the most active first. */
+static struct sender_activity *rank_senders(const struct message_plan *plan,
+					    const uint32_t *account_of)
 {
-	struct busy *b = xcalloc(p->people, sizeof *b);
+	struct sender_activity *b = xcalloc(plan->n_accounts, sizeof *b);
 	uint32_t i;
 
-	for (i = 0; i < p->people; i++)
-		b[i].person = i;
-	for (i = 0; i < p->t->n; i++) {
-		struct busy *s = &b[person[p->t->texts[i].from] - 1];
+	for (i = 0; i < plan->n_accounts; i++)
+		b[i].account = i;
+	for (i = 0; i < plan->traffic->n; i++) {
+		struct sender_activity *s = &b[account_of[plan->traffic->messages[i].from] - 1];
 
 		if ((s->n & (s->n - 1)) == 0)
 			s->texts = xrealloc(s->texts,
 					    (s->n ? 2 * (size_t)s->n : 1) * sizeof *s->texts);
 		s->texts[s->n++] = i;
 	}
-	qsort(b, p->people, sizeof *b, by_texts);
+	qsort(b, plan->n_accounts, sizeof *b, compare_activity);
 	return b;
 }
 
-/* ---- what they say -------------------------------------------------------- */
+/* ---- Planning ---------------------------------------------------------------------------- */
 
-static void add(struct posts *p, const struct post *x, struct map *chains)
+static void add_message(struct message_plan *plan, const struct planned_message *msg,
+			struct map *chains)
 {
-	const uint32_t where[4] = { x->from, x->device, x->circle, x->to };
-	struct post *n = &p->post[p->n++];
+	const uint32_t conversation[4] = { msg->from, msg->device, msg->to_group, msg->to };
+	struct planned_message *added = &plan->messages[plan->n++];
 	unsigned i;
 
-	*n = *x;
-	n->prev = (uint32_t)(uintptr_t)map_put(chains, xxh3(where, sizeof where),
-					       (void *)(uintptr_t)p->n);
-	n->n = p->devices[x->to] + p->devices[x->from];
-	if (x->circle) {
-		const struct circle *c = &p->circles[x->to];
+	*added = *msg;
+	added->prev = (uint32_t)(uintptr_t)map_put(chains, xxh3(conversation, sizeof conversation),
+						   (void *)(uintptr_t)plan->n);
+	added->n_slots = plan->devices[msg->to] + plan->devices[msg->from];
+	if (msg->to_group) {
+		const struct planned_group *c = &plan->groups[msg->to];
 
-		for (i = 0, n->n = 0; i < c->n; i++)
-			n->n += p->devices[c->member[i]];
+		for (i = 0, added->n_slots = 0; i < c->n; i++)
+			added->n_slots += plan->devices[c->member[i]];
 	}
-	n->want = n->n - 1; /* not where it was written */
-	p->want += n->want;
+	added->expected = added->n_slots - 1; /* every device except the sending one */
+	plan->expected += added->expected;
 }
 
-/* A conversation is written on one of the sender's devices. */
-static uint32_t device_for(const struct posts *p, uint32_t from, uint32_t to)
+/* Picks the sending device, which is the same throughout a conversation. */
+static uint32_t pick_device(const struct message_plan *plan, uint32_t from, uint32_t to)
 {
 	const uint32_t pair[2] = { from, to };
 
-	return (uint32_t)(xxh3(pair, sizeof pair) % p->devices[from]);
+	return (uint32_t)(xxh3(pair, sizeof pair) % plan->devices[from]);
 }
 
-static void say_in_circle(struct posts *p, uint32_t i, const struct busy *busy, uint32_t n_busy,
-			  struct rand *r, struct map *chains)
+static void add_group_message(struct message_plan *plan, uint32_t i,
+			      const struct sender_activity *senders, uint32_t n_senders,
+			      struct rand *r, struct map *chains)
 {
-	const struct circle *c = &p->circles[i % p->n_circles];
-	struct post x = { .circle = true, .to = i % p->n_circles };
+	const struct planned_group *c = &plan->groups[i % plan->n_groups];
+	struct planned_message msg = { .to_group = true, .to = i % plan->n_groups };
 	uint32_t k;
 
-	x.from = c->member[rand_below(r, c->n)];
-	for (k = 0; busy[k].person != x.from; k++)
-		AN(k < n_busy);
-	x.text = busy[k].texts[rand_below(r, busy[k].n)];
-	x.device = device_for(p, x.from, ~x.to);
-	add(p, &x, chains);
+	msg.from = c->member[rand_below(r, c->n)];
+	for (k = 0; senders[k].account != msg.from; k++)
+		AN(k < n_senders);
+	msg.text = senders[k].texts[rand_below(r, senders[k].n)];
+	msg.device = pick_device(plan, msg.from, ~msg.to);
+	add_message(plan, &msg, chains);
 }
 
-static void make_circles(struct posts *p, const struct busy *busy, uint32_t n_busy, struct rand *r)
+static void plan_groups(struct message_plan *plan, const struct sender_activity *senders,
+			uint32_t n_senders, struct rand *r)
 {
 	uint32_t i, k, m;
 
-	for (i = 0; i < p->n_circles; i++) {
-		struct circle *c = &p->circles[i];
-		uint32_t n = 3 + (uint32_t)rand_below(r, CIRCLE_MEMBERS_MAX - 2);
+	for (i = 0; i < plan->n_groups; i++) {
+		struct planned_group *c = &plan->groups[i];
+		uint32_t n = 3 + (uint32_t)rand_below(r, PLAN_GROUP_MEMBERS_MAX - 2);
 
 		c->id = rand_u64(&rand_real) | 1ull << 63;
-		c->member[c->n++] = busy[i % n_busy].person;
-		while (c->n < n && c->n < n_busy) {
-			m = busy[rand_below(r, n_busy)].person;
+		c->member[c->n++] = senders[i % n_senders].account;
+		while (c->n < n && c->n < n_senders) {
+			m = senders[rand_below(r, n_senders)].account;
 			for (k = 0; k < c->n && c->member[k] != m; k++)
 				;
 			if (k == c->n)
@@ -129,135 +135,142 @@ static void make_circles(struct posts *p, const struct busy *busy, uint32_t n_bu
 	}
 }
 
-void posts_make(struct posts *p, const struct traffic *t, uint32_t circles, uint64_t seed)
+void plan_build(struct message_plan *plan, const struct traffic *t, uint32_t n_groups,
+		uint64_t seed)
 {
-	uint32_t *person, i, said = 0, n_busy, place = 0;
+	uint32_t *account_of, i, group_messages = 0, n_senders, slot = 0;
 	struct map chains;
-	struct busy *busy;
+	struct sender_activity *senders;
 	struct rand r;
 
-	memset(p, 0, sizeof *p);
-	p->t = t;
+	memset(plan, 0, sizeof *plan);
+	plan->traffic = t;
 	rand_seeded(&r, seed);
 	map_init(&chains);
-	person = find_people(p, &r);
-	AN(p->people); /* traffic has messages */
-	busy = find_busy(p, person);
-	for (n_busy = 0; n_busy < BUSIEST_MAX && n_busy < p->people && busy[n_busy].n; n_busy++)
+	account_of = assign_accounts(plan, &r);
+	AN(plan->n_accounts); /* the corpus is never empty */
+	senders = rank_senders(plan, account_of);
+	for (n_senders = 0;
+	     n_senders < PLAN_TOP_SENDERS && n_senders < plan->n_accounts && senders[n_senders].n;
+	     n_senders++)
 		;
-	p->n_circles = n_busy > 1 ? circles : 0;
-	p->circles = xcalloc(p->n_circles + 1, sizeof *p->circles);
-	make_circles(p, busy, n_busy, &r);
-	p->post = xcalloc(t->n + (size_t)p->n_circles * CIRCLE_POSTS, sizeof *p->post);
+	plan->n_groups = n_senders > 1 ? n_groups : 0;
+	plan->groups = xcalloc(plan->n_groups + 1, sizeof *plan->groups);
+	plan_groups(plan, senders, n_senders, &r);
+	plan->messages = xcalloc(t->n + (size_t)plan->n_groups * PLAN_GROUP_MESSAGES,
+				 sizeof *plan->messages);
 	for (i = 0; i < t->n; i++) {
-		struct post x = { .text = i,
-				  .from = person[t->texts[i].from] - 1,
-				  .to = person[t->texts[i].to] - 1 };
+		struct planned_message msg = { .text = i,
+					       .from = account_of[t->messages[i].from] - 1,
+					       .to = account_of[t->messages[i].to] - 1 };
 
-		/* One of the corpus was sent to its own number; devices have other ways to
-		 * keep notes. */
-		if (x.to == x.from)
-			x.to = (x.from + 1) % p->people;
-		x.device = device_for(p, x.from, x.to);
-		add(p, &x, &chains);
-		/* Groups talk all the time. */
-		while ((uint64_t)said * t->n < (uint64_t)p->n_circles * CIRCLE_POSTS * (i + 1))
-			say_in_circle(p, said++, busy, n_busy, &r, &chains);
+		/* The corpus contains a message to its own sender. Redirect it, because the
+		 * slots assume two distinct accounts. */
+		if (msg.to == msg.from)
+			msg.to = (msg.from + 1) % plan->n_accounts;
+		msg.device = pick_device(plan, msg.from, msg.to);
+		add_message(plan, &msg, &chains);
+		/* Spread the group messages evenly over the run. */
+		while ((uint64_t)group_messages * t->n <
+		       (uint64_t)plan->n_groups * PLAN_GROUP_MESSAGES * (i + 1))
+			add_group_message(plan, group_messages++, senders, n_senders, &r, &chains);
 	}
-	for (i = 0; i < p->n; i++) {
-		p->post[i].place = place;
-		place += p->post[i].n;
+	for (i = 0; i < plan->n; i++) {
+		plan->messages[i].first_slot = slot;
+		slot += plan->messages[i].n_slots;
 	}
-	p->places = xcalloc(place, sizeof *p->places);
-	for (i = 0; i < p->people; i++)
-		free(busy[i].texts);
-	free(busy);
-	free(person);
+	plan->slots = xcalloc(slot, sizeof *plan->slots);
+	for (i = 0; i < plan->n_accounts; i++)
+		free(senders[i].texts);
+	free(senders);
+	free(account_of);
 	map_release(&chains);
 }
 
-void posts_release(struct posts *p)
+void plan_release(struct message_plan *plan)
 {
-	free(p->devices);
-	free(p->first);
-	free(p->owner);
-	free(p->circles);
-	free(p->post);
-	free(p->places);
+	free(plan->devices);
+	free(plan->first_device);
+	free(plan->owner);
+	free(plan->groups);
+	free(plan->messages);
+	free(plan->slots);
 }
 
-/* ---- what arrives --------------------------------------------------------- */
+/* ---- Tracking deliveries ----------------------------------------------------------------- */
 
-/* The place of post x on a device; NULL: it has nothing to do there. */
-static uint64_t *place_of(const struct posts *p, const struct post *x, uint32_t phone)
+/* Returns the delivery slot of `msg` on a device, or NULL if the device should not receive it. */
+static uint64_t *find_slot(const struct message_plan *plan, const struct planned_message *msg,
+			   uint32_t device)
 {
-	uint32_t owner = p->owner[phone], device = phone - p->first[owner], at = x->place, i;
-	const struct circle *c = &p->circles[x->to];
+	uint32_t owner = plan->owner[device], ordinal = device - plan->first_device[owner],
+		 at = msg->first_slot, i;
+	const struct planned_group *c = &plan->groups[msg->to];
 
-	if (phone == post_phone(p, x))
+	if (device == plan_sending_device(plan, msg))
 		return NULL;
-	if (!x->circle && owner != x->to && owner != x->from)
+	if (!msg->to_group && owner != msg->to && owner != msg->from)
 		return NULL;
-	if (!x->circle)
-		return &p->places[at + device + (owner == x->to ? 0 : p->devices[x->to])];
+	if (!msg->to_group)
+		return &plan->slots[at + ordinal + (owner == msg->to ? 0 : plan->devices[msg->to])];
 	for (i = 0; i < c->n && c->member[i] != owner; i++)
-		at += p->devices[c->member[i]];
-	return i < c->n ? &p->places[at + device] : NULL;
+		at += plan->devices[c->member[i]];
+	return i < c->n ? &plan->slots[at + ordinal] : NULL;
 }
 
-const char *post_arrived(struct posts *p, uint32_t i, uint32_t phone, uint64_t lamport,
-			 const void *text, size_t len)
+const char *plan_record_delivery(struct message_plan *plan, uint32_t i, uint32_t device,
+				 uint64_t lamport, const void *text, size_t len)
 {
-	struct post *x = &p->post[i];
-	const struct text *t = &p->t->texts[x->text];
-	uint64_t *place = place_of(p, x, phone);
+	struct planned_message *msg = &plan->messages[i];
+	const struct corpus_message *t = &plan->traffic->messages[msg->text];
+	uint64_t *slot = find_slot(plan, msg, device);
 
-	if (!place) {
-		p->astray++;
+	if (!slot) {
+		plan->misdelivered++;
 		return "is not for this device";
 	}
-	if (*place) {
-		p->doubled++;
-		return "came twice";
+	if (*slot) {
+		plan->duplicated++;
+		return "was delivered twice";
 	}
-	*place = lamport;
-	x->got++;
-	p->got++;
-	if (len != t->len || memcmp(text, p->t->bytes.data + t->at, len) != 0) {
-		p->changed++;
-		return "has another text";
+	*slot = lamport;
+	msg->received++;
+	plan->received++;
+	if (len != t->len || memcmp(text, plan->traffic->bytes.data + t->offset, len) != 0) {
+		plan->corrupted++;
+		return "has the wrong text";
 	}
 	return NULL;
 }
 
-void posts_judge(const struct posts *p, uint64_t *lost, uint64_t *reordered)
+void plan_verify(const struct message_plan *plan, uint64_t *lost, uint64_t *reordered)
 {
 	uint32_t i, k;
 
 	*lost = *reordered = 0;
-	for (i = 0; i < p->n; i++) {
-		const struct post *x = &p->post[i];
-		const uint64_t *at = p->places + x->place, *before;
+	for (i = 0; i < plan->n; i++) {
+		const struct planned_message *msg = &plan->messages[i];
+		const uint64_t *at = plan->slots + msg->first_slot, *before;
 
-		*lost += x->want - x->got;
-		if (!x->prev)
+		*lost += msg->expected - msg->received;
+		if (!msg->prev)
 			continue;
-		/* To the same ones, from the same device: the same places. */
-		before = p->places + p->post[x->prev - 1].place;
-		for (k = 0; k < x->n; k++)
+		/* Both messages have the same sender and recipients, so their slots correspond. */
+		before = plan->slots + plan->messages[msg->prev - 1].first_slot;
+		for (k = 0; k < msg->n_slots; k++)
 			*reordered += at[k] && before[k] && at[k] <= before[k];
 	}
 }
 
-bool posts_missing(const struct posts *p, uint32_t *i, uint32_t *phone)
+bool plan_next_missing(const struct message_plan *plan, uint32_t *i, uint32_t *device)
 {
-	for (; *i < p->n; ++*i, *phone = 0) {
-		const struct post *x = &p->post[*i];
+	for (; *i < plan->n; ++*i, *device = 0) {
+		const struct planned_message *msg = &plan->messages[*i];
 
-		for (; x->got < x->want && *phone < p->phones; ++*phone) {
-			const uint64_t *place = place_of(p, x, *phone);
+		for (; msg->received < msg->expected && *device < plan->n_devices; ++*device) {
+			const uint64_t *slot = find_slot(plan, msg, *device);
 
-			if (place && !*place)
+			if (slot && !*slot)
 				return true;
 		}
 	}

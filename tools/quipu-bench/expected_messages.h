@@ -1,6 +1,9 @@
-/* What is said in an encrypted run, by which device, and where it must arrive: on every
- * device of the recipient and on the sender's other ones; in groups on all of all members.
- * The same seed makes the same posts of the same traffic. */
+/* The plan of an encrypted corpus run: which device sends each message, and which devices must
+ * receive it.
+ *
+ * A message must reach every device of its recipients and the sender's other devices. Each
+ * (message, device) pair has a slot that records the delivery. Accounts and devices are
+ * identified by zero-based indexes. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_EXPECTED_MESSAGES_H
 #define QUIPU_TOOLS_QUIPU_BENCH_EXPECTED_MESSAGES_H
 
@@ -8,54 +11,63 @@
 
 #include <stdbool.h>
 
-#define CIRCLE_MEMBERS_MAX 8
-#define CIRCLE_POSTS 20 /* in each group */
-#define BUSIEST_MAX 100 /* senders that groups are made of */
+#define PLAN_GROUP_MEMBERS_MAX 8
+#define PLAN_GROUP_MESSAGES 20 /* messages per group */
+#define PLAN_TOP_SENDERS 100   /* groups are drawn from the most active senders */
 
-struct circle { /* a group */
+struct planned_group {
 	uint64_t id;
-	uint32_t n, member[CIRCLE_MEMBERS_MAX]; /* people; the first one makes it */
+	uint32_t n, member[PLAN_GROUP_MEMBERS_MAX]; /* the first member creates the group */
 };
 
-struct post {
-	uint32_t text;	   /* of the traffic */
-	uint32_t from, to; /* people; to: a circle */
-	uint32_t device;   /* the sender's: 0, 1 ... */
-	bool circle;
-	uint32_t prev;	   /* index + 1 of this device's earlier one to there, or 0 */
-	uint32_t place, n; /* where its places are, one for each device it could reach */
-	uint32_t want, got;
+struct planned_message {
+	uint32_t text;	   /* index into the corpus */
+	uint32_t from, to; /* accounts; `to` is a group if `to_group` is set */
+	uint32_t device;   /* which of the sender's devices, from 0 */
+	bool to_group;
+	uint32_t prev;		      /* index + 1 of the sender's previous message to `to`, or 0 */
+	uint32_t first_slot, n_slots; /* one slot per device of the participants */
+	uint32_t expected, received;
 	bool settled;
 	uint64_t start_us;
 };
 
-struct posts {
-	const struct traffic *t;
-	uint32_t people, phones; /* who takes part; all their devices */
-	uint8_t *devices;	 /* of each of them */
-	uint32_t *first;	 /* phone of each one's first device */
-	uint32_t *owner;	 /* of each phone */
-	struct circle *circles;
-	uint32_t n_circles;
-	struct post *post;
+struct message_plan {
+	const struct traffic *traffic;
+	uint32_t n_accounts, n_devices;
+	uint8_t *devices;	/* per account: its number of devices */
+	uint32_t *first_device; /* per account: the index of its first device */
+	uint32_t *owner;	/* per device: its account */
+	struct planned_group *groups;
+	uint32_t n_groups;
+	struct planned_message *messages;
 	uint32_t n;
-	uint64_t *places; /* Lamport number on that device; 0: not there yet */
-	uint64_t want, got, doubled, changed, astray;
+	uint64_t *slots; /* Lamport timestamp of each delivery; 0 until it happens */
+	uint64_t expected, received, duplicated, corrupted, misdelivered;
 };
 
-void posts_make(struct posts *p, const struct traffic *t, uint32_t circles, uint64_t seed);
-void posts_release(struct posts *p);
-static inline uint32_t post_phone(const struct posts *p, const struct post *x)
+/* Builds the plan, which is reproducible from `seed`. `t` must outlive it. */
+void plan_build(struct message_plan *plan, const struct traffic *t, uint32_t n_groups,
+		uint64_t seed);
+void plan_release(struct message_plan *plan);
+
+/* Returns the index of the device that sends `msg`. */
+static inline uint32_t plan_sending_device(const struct message_plan *plan,
+					   const struct planned_message *msg)
 {
-	return p->first[x->from] + x->device;
+	return plan->first_device[msg->from] + msg->device;
 }
-/* A device has read post i.  NULL, or what is wrong with that. */
-const char *post_arrived(struct posts *p, uint32_t i, uint32_t phone, uint64_t lamport,
-			 const void *text, size_t len);
-/* At the end: places that are empty, and pairs that stand the wrong way round: devices show
- * a conversation in the order of Lamport numbers. */
-void posts_judge(const struct posts *p, uint64_t *lost, uint64_t *reordered);
-/* The next empty place at or behind post *i, phone *phone: for who looks for the cause. */
-bool posts_missing(const struct posts *p, uint32_t *i, uint32_t *phone);
+/* Records that `device` has decrypted message `i`. Returns NULL, or a description of what is
+ * wrong with the delivery. */
+const char *plan_record_delivery(struct message_plan *plan, uint32_t i, uint32_t device,
+				 uint64_t lamport, const void *text, size_t len);
+
+/* Counts the missing deliveries, and those whose Lamport timestamps contradict the sending
+ * order. */
+void plan_verify(const struct message_plan *plan, uint64_t *lost, uint64_t *reordered);
+
+/* Advances (*i, *device) to the first missing delivery at or after that position. Returns false
+ * if there is none. */
+bool plan_next_missing(const struct message_plan *plan, uint32_t *i, uint32_t *device);
 
 #endif

@@ -1,3 +1,4 @@
+/* Starts and stops nginx and nghttpd as child processes. */
 #include "tools/quipu-bench/external.h"
 #include "base/buf.h"
 #include "tools/quipu-bench/http_client.h"
@@ -19,12 +20,12 @@
 
 #define READY_MS 10000
 
-static int start(struct beside *b, char *const argv[], int says, struct err *e)
+static int spawn(struct external_server *b, char *const argv[], int capture, struct err *e)
 {
 	int fds[2] = { -1, -1 };
 	pid_t parent = getpid();
 
-	if (says && pipe2(fds, O_CLOEXEC))
+	if (capture && pipe2(fds, O_CLOEXEC))
 		return err_errno(e, errno, "pipe");
 	b->out = fds[0];
 	b->pid = fork();
@@ -35,41 +36,41 @@ static int start(struct beside *b, char *const argv[], int says, struct err *e)
 
 		prctl(PR_SET_PDEATHSIG, SIGKILL);
 		dup2(null, 0);
-		dup2(says ? fds[1] : null, 1);
+		dup2(capture ? fds[1] : null, 1);
 		dup2(null, 2);
 		if (getppid() == parent)
 			execvp(argv[0], argv);
 		_exit(127);
 	}
-	if (says)
+	if (capture)
 		close(fds[1]);
 	return 0;
 }
 
-static int ready(struct beside *b, const char *name, struct err *e)
+static int wait_until_listening(struct external_server *b, const char *name, struct err *e)
 {
 	uint64_t end = bench_now_us() + READY_MS * 1000ull;
-	struct ask a;
+	struct http_client a;
 	int status;
 
-	while (ask_open(&a, b->address, e)) {
+	while (http_client_open(&a, b->address, e)) {
 		if (waitpid(b->pid, &status, WNOHANG) == b->pid) {
 			b->pid = 0;
-			return err_set(e, ERR_UNAVAILABLE, "%s did not start%s", name,
+			return err_set(e, ERR_UNAVAILABLE, "cannot start %s%s", name,
 				       WIFEXITED(status) && WEXITSTATUS(status) == 127 ?
 					       ": it is not installed" :
 					       "");
 		}
 		if (bench_now_us() > end)
-			return err_set(e, ERR_TIMEOUT, "%s does not listen", name);
+			return err_set(e, ERR_TIMEOUT, "timed out waiting for %s to listen", name);
 		usleep(20000);
 	}
-	ask_close(&a);
+	http_client_close(&a);
 	return 0;
 }
 
-/* One that is free now. */
-static unsigned port_free(void)
+/* Returns a TCP port that is currently unused, or 0 on failure. */
+static unsigned find_free_port(void)
 {
 	struct sockaddr_in sa = { .sin_family = AF_INET,
 				  .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
@@ -82,8 +83,8 @@ static unsigned port_free(void)
 	return ntohs(sa.sin_port);
 }
 
-/* As it is set up for files: large buffers, no log. */
-static void nginx_conf(struct buf *b, const struct beside *n)
+/* Builds a configuration tuned for file transfers: large buffers and no access log. */
+static void build_nginx_conf(struct buf *b, const struct external_server *n)
 {
 	static const char *const temps[] = { "proxy", "fastcgi", "uwsgi", "scgi" };
 	size_t i;
@@ -100,62 +101,63 @@ static void nginx_conf(struct buf *b, const struct beside *n)
 		   n->address, n->dir);
 }
 
-int nginx_start(struct beside *b, const char *where, struct err *e)
+int nginx_start(struct external_server *b, const char *parent_dir, struct err *e)
 {
 	char conf[500], *argv[] = { "nginx", "-c", conf, "-p", b->dir, NULL };
 	struct buf text = BUF_INIT;
-	char *full = realpath(where, NULL);
+	char *full = realpath(parent_dir, NULL);
 	FILE *f;
 
-	*b = (struct beside){ .out = -1 };
+	*b = (struct external_server){ .out = -1 };
 	if (!full)
-		return err_errno(e, errno, "%s", where);
+		return err_errno(e, errno, "%s", parent_dir);
 	snprintf(b->dir, sizeof b->dir, "%.380s/nginx.XXXXXX", full);
 	free(full);
 	if (!mkdtemp(b->dir)) {
 		b->dir[0] = 0;
-		return err_errno(e, errno, "make a folder in %s", where);
+		return err_errno(e, errno, "cannot create a directory in %s", parent_dir);
 	}
 	snprintf(conf, sizeof conf, "%s/files", b->dir);
 	if (mkdir(conf, 0700))
-		return err_errno(e, errno, "make %s", conf);
-	snprintf(b->address, sizeof b->address, "127.0.0.1:%u", port_free());
+		return err_errno(e, errno, "cannot create %s", conf);
+	snprintf(b->address, sizeof b->address, "127.0.0.1:%u", find_free_port());
 	snprintf(conf, sizeof conf, "%s/conf", b->dir);
-	nginx_conf(&text, b);
+	build_nginx_conf(&text, b);
 	f = fopen(conf, "we");
 	if (!f || fwrite(text.data, 1, text.len, f) != text.len || fclose(f)) {
 		buf_release(&text);
-		return err_errno(e, errno, "write %s", conf);
+		return err_errno(e, errno, "cannot write %s", conf);
 	}
 	buf_release(&text);
-	/* Where Debian has it, and few people's PATH. */
+	/* Debian installs nginx in /usr/sbin, which is usually not in a user's PATH. */
 	if (access("/usr/sbin/nginx", X_OK) == 0)
 		argv[0] = "/usr/sbin/nginx";
-	return start(b, argv, 0, e) ? e->code : ready(b, "nginx", e);
+	return spawn(b, argv, 0, e) ? e->code : wait_until_listening(b, "nginx", e);
 }
 
-int nghttpd_start(struct beside *b, unsigned port, const char *key, const char *cert, int says,
-		  struct err *e)
+int nghttpd_start(struct external_server *b, unsigned port, const char *key, const char *cert,
+		  int capture, struct err *e)
 {
-	char number[12], *argv[] = { "nghttpd", "--echo-upload", "-a",	       "127.0.0.1",
-				     number,	(char *)key,	 (char *)cert, says ? "-v" : NULL,
-				     NULL };
+	char number[12],
+		*argv[] = { "nghttpd", "--echo-upload", "-a",	      "127.0.0.1",
+			    number,    (char *)key,	(char *)cert, capture ? "-v" : NULL,
+			    NULL };
 
-	*b = (struct beside){ .out = -1 };
+	*b = (struct external_server){ .out = -1 };
 	snprintf(number, sizeof number, "%u", port);
 	snprintf(b->address, sizeof b->address, "127.0.0.1:%u", port);
-	return start(b, argv, says, e) ? e->code : ready(b, "nghttpd", e);
+	return spawn(b, argv, capture, e) ? e->code : wait_until_listening(b, "nghttpd", e);
 }
 
-static int removed(const char *path, const struct stat *st, int what, struct FTW *at)
+static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *at)
 {
 	(void)st;
-	(void)what;
+	(void)type;
 	(void)at;
 	return remove(path);
 }
 
-void beside_end(struct beside *b)
+void external_server_stop(struct external_server *b)
 {
 	if (b->pid > 0) {
 		kill(b->pid, SIGTERM);
@@ -164,6 +166,6 @@ void beside_end(struct beside *b)
 	if (b->out >= 0)
 		close(b->out);
 	if (b->dir[0])
-		nftw(b->dir, removed, 16, FTW_DEPTH | FTW_PHYS);
-	*b = (struct beside){ .out = -1 };
+		nftw(b->dir, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
+	*b = (struct external_server){ .out = -1 };
 }

@@ -1,5 +1,6 @@
-/* Programs of other people that run beside the servers: who is compared with them, and who
- * stands for a carrier of wake-ups.  They end with the bench, whatever becomes of it. */
+/* Third-party servers used by the benchmarks: nginx as a baseline, and nghttpd as a mock push
+ * provider. They are killed if the benchmark dies. The start functions wait until the server
+ * listens, and return 0 or an ERR_* code. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_EXTERNAL_H
 #define QUIPU_TOOLS_QUIPU_BENCH_EXTERNAL_H
 
@@ -7,20 +8,23 @@
 
 #include <sys/types.h>
 
-struct beside {
+struct external_server {
 	pid_t pid;
-	int out; /* what it says, or -1 */
+	int out; /* pipe from the server's stdout, or -1 */
 	char address[64];
-	char dir[400]; /* its own folder, which goes with it */
+	char dir[400]; /* temporary directory, removed when the server stops */
 };
 
-/* nginx with one process: PUT by its dav module, GET by sendfile; files are in DIR/files.
- * `where` is the folder that gets its own: the disk is the servers'. */
-int nginx_start(struct beside *b, const char *where, struct err *e);
-/* nghttpd, HTTP/2 with TLS, at a port of 127.0.0.1: answers 200 to each POST.  `says`: a
- * line for each field of each request in b->out.  The certificate has no folder. */
-int nghttpd_start(struct beside *b, unsigned port, const char *key, const char *cert, int says,
-		  struct err *e);
-void beside_end(struct beside *b);
+/* Starts a single-process nginx that serves PUT, GET and DELETE from b->dir/files. b->dir is
+ * created in `parent_dir`, which should be on the disk that Quipu uses. */
+int nginx_start(struct external_server *b, const char *parent_dir, struct err *e);
+
+/* Starts nghttpd (HTTP/2 over TLS) on 127.0.0.1. It responds to every POST with status 200.
+ * With `capture`, b->out carries one line per request header. */
+int nghttpd_start(struct external_server *b, unsigned port, const char *key, const char *cert,
+		  int capture, struct err *e);
+
+/* Stops the server and removes its directory. */
+void external_server_stop(struct external_server *b);
 
 #endif

@@ -1,3 +1,5 @@
+/* Connection management and event loop of the load generator. fleet_device.c implements the
+ * messaging protocol on top of it. */
 #include "tools/quipu-bench/fleet.h"
 #include "base/os/addr.h"
 #include "base/alloc.h"
@@ -18,8 +20,8 @@
 #include <unistd.h>
 
 #define TICK_US 5000
-#define DIAL_US 10000000ull
-#define HTTP_HEAD_MAX 4096
+#define HANDSHAKE_TIMEOUT_US 10000000ull
+#define HTTP_HEADER_MAX 4096
 #define EVENTS 256
 #define OUT_KEEP (64u << 10)
 
@@ -31,7 +33,7 @@ uint64_t bench_now_us(void)
 	return (uint64_t)ts.tv_sec * 1000000u + (uint64_t)ts.tv_nsec / 1000u;
 }
 
-/* ---- opening ---------------------------------------------------------------- */
+/* ---- Setup ------------------------------------------------------------------------------- */
 
 static int add_gateway(struct fleet *f, const char *text, struct err *e)
 {
@@ -43,7 +45,8 @@ static int add_gateway(struct fleet *f, const char *text, struct err *e)
 	if (rv)
 		return rv;
 	if (f->n_gateways == FLEET_GATEWAYS_MAX)
-		return err_set(e, ERR_CONFIG, "more than %d gateways", FLEET_GATEWAYS_MAX);
+		return err_set(e, ERR_CONFIG, "too many gateways: the limit is %d",
+			       FLEET_GATEWAYS_MAX);
 	rv = getaddrinfo(a.host, NULL, &hints, &ai);
 	if (rv)
 		return err_set(e, ERR_CONFIG, "cannot resolve %s: %s", a.host, gai_strerror(rv));
@@ -64,7 +67,6 @@ int fleet_init(struct fleet *f, const char *gateways, unsigned window, struct er
 	list_init(&f->all);
 	list_init(&f->dirty);
 	list_init(&f->wait);
-	list_init(&f->dialq);
 	f->window = window;
 	f->epoll = -1;
 	for (t = strtok_r(copy, ",", &save); t && !rv; t = strtok_r(NULL, ",", &save)) {
@@ -74,7 +76,7 @@ int fleet_init(struct fleet *f, const char *gateways, unsigned window, struct er
 	}
 	free(copy);
 	if (!rv && !f->n_gateways)
-		rv = err_set(e, ERR_CONFIG, "no gateway");
+		rv = err_set(e, ERR_CONFIG, "no gateway address was given");
 	if (rv)
 		return rv;
 	f->epoll = epoll_create1(EPOLL_CLOEXEC);
@@ -96,247 +98,243 @@ void fleet_release(struct fleet *f)
 	buf_release(&f->scratch);
 }
 
-void peer_init(struct peer *p, struct fleet *f, uint64_t account, uint32_t device, char *token,
-	       unsigned gateway)
+void device_init(struct fleet_device *dev, struct fleet *f, uint64_t account, uint32_t device,
+		 char *token, unsigned gateway)
 {
-	memset(p, 0, sizeof *p);
-	p->fleet = f;
-	p->fd = -1;
-	list_append(&f->all, &p->all);
-	list_init(&p->dirty);
-	list_init(&p->wait);
-	p->account = account;
-	p->device = device;
-	p->token = token;
-	p->gateway = gateway % f->n_gateways;
-	p->next_seq = p->low_seq = 1;
-	f->n_peers++;
+	memset(dev, 0, sizeof *dev);
+	dev->fleet = f;
+	dev->fd = -1;
+	list_append(&f->all, &dev->all);
+	list_init(&dev->dirty);
+	list_init(&dev->wait);
+	dev->account = account;
+	dev->device = device;
+	dev->token = token;
+	dev->gateway = gateway % f->n_gateways;
+	dev->next_seq = dev->low_seq = 1;
+	f->n_devices++;
 }
 
-void fleet_dirty(struct peer *p)
+void fleet_mark_dirty(struct fleet_device *dev)
 {
-	if (list_empty(&p->dirty))
-		list_append(&p->fleet->dirty, &p->dirty);
+	if (list_empty(&dev->dirty))
+		list_append(&dev->fleet->dirty, &dev->dirty);
 }
 
-void fleet_wake(struct peer *p, uint64_t at_us)
+void fleet_schedule(struct fleet_device *dev, uint64_t at_us)
 {
-	if (list_empty(&p->wait)) {
-		list_append(&p->fleet->wait, &p->wait);
-		p->wake_us = at_us;
-	} else if (at_us < p->wake_us) {
-		p->wake_us = at_us;
+	if (list_empty(&dev->wait)) {
+		list_append(&dev->fleet->wait, &dev->wait);
+		dev->wake_us = at_us;
+	} else if (at_us < dev->wake_us) {
+		dev->wake_us = at_us;
 	}
 }
 
-/* ---- a connection's life ------------------------------------------------------ */
+/* ---- Connections ------------------------------------------------------------------------- */
 
-static void want(struct peer *p, uint32_t events)
+static void set_epoll_events(struct fleet_device *dev, uint32_t events)
 {
-	struct epoll_event ev = { .events = events, .data.ptr = p };
+	struct epoll_event ev = { .events = events, .data.ptr = dev };
 
-	AZ(epoll_ctl(p->fleet->epoll, EPOLL_CTL_MOD, p->fd, &ev));
-	p->writable = events & EPOLLOUT;
+	AZ(epoll_ctl(dev->fleet->epoll, EPOLL_CTL_MOD, dev->fd, &ev));
+	dev->writable = events & EPOLLOUT;
 }
 
-static void drop(struct peer *p)
+static void close_connection(struct fleet_device *dev)
 {
-	struct fleet *f = p->fleet;
+	struct fleet *f = dev->fleet;
 
-	if (p->state == PEER_LIVE)
+	if (dev->state == DEVICE_LIVE)
 		f->live--;
-	else if (p->state >= PEER_DIAL)
-		f->dialing--;
-	p->state = PEER_OFF;
-	if (p->fd >= 0)
-		close(p->fd); /* leaves epoll by itself */
-	p->fd = -1;
-	p->writable = false;
-	list_remove(&p->dirty);
-	list_remove(&p->wait);
-	ws_reader_release(&p->ws);
-	buf_release(&p->head);
-	buf_release(&p->out);
-	p->out_at = 0;
+	else if (dev->state >= DEVICE_UPGRADE)
+		f->connecting--;
+	dev->state = DEVICE_OFF;
+	if (dev->fd >= 0)
+		close(dev->fd); /* also removes it from epoll */
+	dev->fd = -1;
+	dev->writable = false;
+	list_remove(&dev->dirty);
+	list_remove(&dev->wait);
+	ws_reader_release(&dev->ws);
+	buf_release(&dev->header);
+	buf_release(&dev->out);
+	dev->out_at = 0;
 }
 
-void peer_lost(struct peer *p, const char *why)
+void device_connection_lost(struct fleet_device *dev, const char *reason)
 {
-	struct fleet *f = p->fleet;
-	unsigned shift = p->attempts < 6 ? p->attempts : 6;
+	struct fleet *f = dev->fleet;
+	unsigned shift = dev->attempts < 6 ? dev->attempts : 6;
 	uint64_t ms = (uint64_t)FLEET_BACKOFF_MIN_MS << shift;
 
-	snprintf(f->stats.last_error, sizeof f->stats.last_error, "%s: %s", f->names[p->gateway],
-		 why);
-	drop(p);
+	snprintf(f->stats.last_error, sizeof f->stats.last_error, "%s: %s", f->names[dev->gateway],
+		 reason);
+	close_connection(dev);
 	if (ms > FLEET_BACKOFF_MAX_MS)
 		ms = FLEET_BACKOFF_MAX_MS;
-	p->attempts++;
-	p->gateway = (p->gateway + 1) % f->n_gateways;
-	p->state = PEER_WAIT;
-	fleet_wake(p, f->now_us + 1000 * (ms / 2 + rand_below(&f->rand, ms)));
+	dev->attempts++;
+	dev->gateway = (dev->gateway + 1) % f->n_gateways;
+	dev->state = DEVICE_BACKOFF;
+	fleet_schedule(dev, f->now_us + 1000 * (ms / 2 + rand_below(&f->rand, ms)));
 }
 
-void peer_dial(struct peer *p)
+void device_connect(struct fleet_device *dev)
 {
-	AN(p->state == PEER_OFF);
-	p->state = PEER_WAIT;
-	fleet_wake(p, p->fleet->now_us);
+	AN(dev->state == DEVICE_OFF);
+	dev->state = DEVICE_BACKOFF;
+	fleet_schedule(dev, dev->fleet->now_us);
 }
 
-void peer_off(struct peer *p)
+void device_release(struct fleet_device *dev)
 {
-	drop(p);
+	close_connection(dev);
+	list_remove(&dev->all);
+	dev->fleet->n_devices--;
+	free(dev->token);
 }
 
-void peer_release(struct peer *p)
-{
-	drop(p);
-	list_remove(&p->all);
-	p->fleet->n_peers--;
-	free(p->token);
-}
-
-static void say_upgrade(struct peer *p)
+static void send_upgrade_request(struct fleet_device *dev)
 {
 	uint8_t key[16];
 	struct buf text = BUF_INIT;
 
-	rand_fill(&p->fleet->rand, key, sizeof key);
+	rand_fill(&dev->fleet->rand, key, sizeof key);
 	base64_put(&text, key, sizeof key);
-	ws_accept((const char *)text.data, text.len, p->accept);
-	buf_printf(&p->out,
+	ws_accept((const char *)text.data, text.len, dev->accept);
+	buf_printf(&dev->out,
 		   "GET /v1/stream HTTP/1.1\r\nHost: %s\r\n"
 		   "Upgrade: websocket\r\nConnection: Upgrade\r\n"
 		   "Sec-WebSocket-Key: %.*s\r\nSec-WebSocket-Version: 13\r\n"
 		   "Sec-WebSocket-Protocol: " WIRE_SUBPROTOCOL_CBOR "\r\n\r\n",
-		   p->fleet->names[p->gateway], (int)text.len, (const char *)text.data);
+		   dev->fleet->names[dev->gateway], (int)text.len, (const char *)text.data);
 	buf_release(&text);
-	fleet_dirty(p);
+	fleet_mark_dirty(dev);
 }
 
-static void dial(struct peer *p)
+static void start_connect(struct fleet_device *dev)
 {
-	struct fleet *f = p->fleet;
-	struct epoll_event ev = { .events = EPOLLIN, .data.ptr = p };
+	struct fleet *f = dev->fleet;
+	struct epoll_event ev = { .events = EPOLLIN, .data.ptr = dev };
 	int one = 1, fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
-	p->state = PEER_DIAL;
-	f->dialing++;
-	p->tried_us = f->now_us;
-	p->fd = fd;
+	dev->state = DEVICE_UPGRADE;
+	f->connecting++;
+	dev->connect_us = f->now_us;
+	dev->fd = fd;
 	if (fd < 0 || setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one) ||
-	    (connect(fd, (struct sockaddr *)&f->gateways[p->gateway], sizeof f->gateways[0]) &&
+	    (connect(fd, (struct sockaddr *)&f->gateways[dev->gateway], sizeof f->gateways[0]) &&
 	     errno != EINPROGRESS) ||
 	    epoll_ctl(f->epoll, EPOLL_CTL_ADD, fd, &ev)) {
-		peer_lost(p, strerror(errno));
+		device_connection_lost(dev, strerror(errno));
 		return;
 	}
-	say_upgrade(p);
+	send_upgrade_request(dev);
 }
 
-/* The end of the HTTP head: the upgrade, or a refusal.  Returns how many of the n
- * new bytes belong to the head; 0: not all here. */
-static size_t upgrade(struct peer *p, const uint8_t *in, size_t n)
+/* Consumes the HTTP response to the WebSocket upgrade. Returns how many of the `n` new bytes
+ * belong to its header, or 0 if the header is incomplete or the upgrade failed. */
+static size_t read_upgrade_response(struct fleet_device *dev, const uint8_t *in, size_t n)
 {
-	size_t before = p->head.len, used;
+	size_t before = dev->header.len, used;
 	const char *text, *end, *field;
-	char why[120];
+	char reason[120];
 
-	buf_put(&p->head, in, n);
-	buf_u8(&p->head, 0);
-	p->head.len--;
-	text = (const char *)p->head.data;
+	buf_put(&dev->header, in, n);
+	buf_u8(&dev->header, 0);
+	dev->header.len--;
+	text = (const char *)dev->header.data;
 	end = strstr(text, "\r\n\r\n");
 	if (!end) {
-		if (p->head.len > HTTP_HEAD_MAX)
-			peer_lost(p, "an endless HTTP head");
+		if (dev->header.len > HTTP_HEADER_MAX)
+			device_connection_lost(dev, "the HTTP response header is too long");
 		return 0;
 	}
 	used = (size_t)(end + 4 - text) - before;
 	field = strcasestr(text, "\r\nSec-WebSocket-Accept:");
-	if (strncmp(text, "HTTP/1.1 101 ", 13) != 0 || !field || !strstr(field, p->accept)) {
+	if (strncmp(text, "HTTP/1.1 101 ", 13) != 0 || !field || !strstr(field, dev->accept)) {
 		int line = (int)strcspn(text, "\r\n");
 
-		snprintf(why, sizeof why, "no upgrade: %.*s", line < 60 ? line : 60, text);
-		peer_lost(p, why);
+		snprintf(reason, sizeof reason, "WebSocket upgrade failed: %.*s",
+			 line < 60 ? line : 60, text);
+		device_connection_lost(dev, reason);
 		return 0;
 	}
-	buf_release(&p->head);
-	ws_reader_init(&p->ws, false, 512u << 10);
-	p->state = PEER_HELLO;
-	peer_hello(p);
+	buf_release(&dev->header);
+	ws_reader_init(&dev->ws, false, 512u << 10);
+	dev->state = DEVICE_HELLO;
+	device_send_hello(dev);
 	return used;
 }
 
-static void readable(struct peer *p)
+static void on_readable(struct fleet_device *dev)
 {
-	struct fleet *f = p->fleet;
+	struct fleet *f = dev->fleet;
 	struct ws_message m;
-	const char *why = NULL;
+	const char *reason = NULL;
 	unsigned code;
 	uint8_t *at = f->in;
 	size_t left;
-	ssize_t n = recv(p->fd, f->in, FLEET_READ_BYTES, 0);
+	ssize_t n = recv(dev->fd, f->in, FLEET_READ_BYTES, 0);
 	int rv;
 
 	if (n <= 0) {
 		if (n < 0 && (errno == EAGAIN || errno == EINTR))
 			return;
-		peer_lost(p, n == 0 ? "closed" : strerror(errno));
+		device_connection_lost(dev, n == 0 ? "closed" : strerror(errno));
 		return;
 	}
 	f->stats.reads++;
 	f->stats.bytes_in += (size_t)n;
 	left = (size_t)n;
-	if (p->state == PEER_DIAL) {
-		size_t used = upgrade(p, at, left);
+	if (dev->state == DEVICE_UPGRADE) {
+		size_t used = read_upgrade_response(dev, at, left);
 
 		if (!used)
 			return;
 		at += used;
 		left -= used;
 	}
-	while (p->fd >= 0) {
-		rv = ws_read(&p->ws, &at, &left, &m, &code, &why);
+	while (dev->fd >= 0) {
+		rv = ws_read(&dev->ws, &at, &left, &m, &code, &reason);
 		if (rv < 0)
-			peer_lost(p, why);
+			device_connection_lost(dev, reason);
 		if (rv <= 0)
 			break;
-		peer_message(p, &m);
+		device_handle_message(dev, &m);
 	}
 }
 
-static void flush(struct peer *p)
+static void flush_output(struct fleet_device *dev)
 {
-	size_t n = p->out.len - p->out_at;
+	size_t n = dev->out.len - dev->out_at;
 	ssize_t w;
 
-	if (p->fd < 0 || !n)
+	if (dev->fd < 0 || !n)
 		return;
-	w = send(p->fd, p->out.data + p->out_at, n, MSG_NOSIGNAL);
-	p->fleet->stats.writes++;
+	w = send(dev->fd, dev->out.data + dev->out_at, n, MSG_NOSIGNAL);
+	dev->fleet->stats.writes++;
 	if (w < 0) {
-		/* ENOTCONN, EAGAIN: the connect goes on */
+		/* ENOTCONN and EAGAIN can mean that connect() is still in progress. */
 		if (errno != EAGAIN && errno != EINTR && errno != ENOTCONN) {
-			peer_lost(p, strerror(errno));
+			device_connection_lost(dev, strerror(errno));
 			return;
 		}
 		w = 0;
 	}
-	p->fleet->stats.bytes_out += (size_t)w;
-	p->said_us = p->fleet->now_us;
-	p->out_at += (size_t)w;
-	if (p->out_at < p->out.len) {
-		if (!p->writable)
-			want(p, EPOLLIN | EPOLLOUT);
+	dev->fleet->stats.bytes_out += (size_t)w;
+	dev->write_us = dev->fleet->now_us;
+	dev->out_at += (size_t)w;
+	if (dev->out_at < dev->out.len) {
+		if (!dev->writable)
+			set_epoll_events(dev, EPOLLIN | EPOLLOUT);
 		return;
 	}
-	if (p->writable)
-		want(p, EPOLLIN);
-	p->out_at = p->out.len = 0;
-	if (p->out.cap > OUT_KEEP)
-		buf_release(&p->out);
+	if (dev->writable)
+		set_epoll_events(dev, EPOLLIN);
+	dev->out_at = dev->out.len = 0;
+	if (dev->out.cap > OUT_KEEP)
+		buf_release(&dev->out);
 }
 
 static void flush_all(struct fleet *f)
@@ -344,59 +342,59 @@ static void flush_all(struct fleet *f)
 	struct list *l;
 
 	while ((l = list_pop(&f->dirty)))
-		flush(container_of(l, struct peer, dirty));
+		flush_output(container_of(l, struct fleet_device, dirty));
 }
 
-/* ---- turns -------------------------------------------------------------------- */
+/* ---- Event loop -------------------------------------------------------------------------- */
 
-static void each_second(struct fleet *f)
+static void check_timeouts(struct fleet *f)
 {
 	LIST_FOREACH(l, &f->all) {
-		struct peer *p = container_of(l, struct peer, all);
-		struct peer_send *s = &p->ring[p->low_seq % PEER_SPAN];
+		struct fleet_device *dev = container_of(l, struct fleet_device, all);
+		struct pending_send *s = &dev->ring[dev->low_seq % DEVICE_SEND_WINDOW];
 
-		if ((p->state == PEER_DIAL || p->state == PEER_HELLO) &&
-		    f->now_us - p->tried_us > DIAL_US)
-			peer_lost(p, "no welcome within 10 s");
-		else if (p->state >= PEER_CATCHUP && p->n_open && s->open && !s->retry_us &&
-			 f->now_us - s->sent_us > FLEET_ANSWER_MS * 1000ull)
-			peer_lost(p, "no answer to a send");
-		else if (p->state >= PEER_CATCHUP &&
-			 f->now_us - p->said_us > FLEET_PING_S * 1000000ull)
-			peer_ping(p);
+		if ((dev->state == DEVICE_UPGRADE || dev->state == DEVICE_HELLO) &&
+		    f->now_us - dev->connect_us > HANDSHAKE_TIMEOUT_US)
+			device_connection_lost(dev, "the handshake did not complete within 10 s");
+		else if (dev->state >= DEVICE_CATCHUP && dev->in_flight && s->pending &&
+			 !s->retry_us && f->now_us - s->sent_us > FLEET_ACK_TIMEOUT_MS * 1000ull)
+			device_connection_lost(dev, "timed out waiting for an ack");
+		else if (dev->state >= DEVICE_CATCHUP &&
+			 f->now_us - dev->write_us > FLEET_PING_S * 1000000ull)
+			device_send_ping(dev);
 	}
 }
 
-static void tick(struct fleet *f)
+static void run_timers(struct fleet *f)
 {
 	struct list due;
 
 	list_init(&due);
 	LIST_FOREACH_SAFE(l, &f->wait) {
-		struct peer *p = container_of(l, struct peer, wait);
+		struct fleet_device *dev = container_of(l, struct fleet_device, wait);
 
-		if (p->wake_us > f->now_us)
+		if (dev->wake_us > f->now_us)
 			continue;
 		list_remove(l);
 		list_append(&due, l);
 	}
 	while (!list_empty(&due)) {
-		struct peer *p = container_of(list_pop(&due), struct peer, wait);
+		struct fleet_device *dev = container_of(list_pop(&due), struct fleet_device, wait);
 
-		if (p->state != PEER_WAIT)
-			peer_tick(p);
-		else if (f->dialing < FLEET_DIALS_MAX)
-			dial(p);
+		if (dev->state != DEVICE_BACKOFF)
+			device_tick(dev);
+		else if (f->connecting < FLEET_CONNECTING_MAX)
+			start_connect(dev);
 		else
-			fleet_wake(p, f->now_us + TICK_US);
+			fleet_schedule(dev, f->now_us + TICK_US);
 	}
 	if (f->now_us - f->second_us > 1000000) {
 		f->second_us = f->now_us;
-		each_second(f);
+		check_timeouts(f);
 	}
 }
 
-void fleet_turn(struct fleet *f, int ms)
+void fleet_poll(struct fleet *f, int ms)
 {
 	struct epoll_event ev[EVENTS];
 	int i, n;
@@ -407,18 +405,18 @@ void fleet_turn(struct fleet *f, int ms)
 	n = epoll_wait(f->epoll, ev, EVENTS, ms);
 	f->now_us = bench_now_us();
 	for (i = 0; i < n; i++) {
-		struct peer *p = ev[i].data.ptr;
+		struct fleet_device *dev = ev[i].data.ptr;
 
-		if (p->fd < 0)
+		if (dev->fd < 0)
 			continue;
 		if (ev[i].events & EPOLLOUT)
-			flush(p);
-		if (p->fd >= 0 && ev[i].events & ~EPOLLOUT)
-			readable(p);
+			flush_output(dev);
+		if (dev->fd >= 0 && ev[i].events & ~EPOLLOUT)
+			on_readable(dev);
 	}
 	if (f->now_us - f->tick_us >= TICK_US) {
 		f->tick_us = f->now_us;
-		tick(f);
+		run_timers(f);
 	}
 	flush_all(f);
 }
@@ -428,6 +426,6 @@ bool fleet_wait_live(struct fleet *f, unsigned n, unsigned ms)
 	uint64_t end = bench_now_us() + ms * 1000ull;
 
 	while (f->live < n && bench_now_us() < end)
-		fleet_turn(f, 10);
+		fleet_poll(f, 10);
 	return f->live >= n;
 }

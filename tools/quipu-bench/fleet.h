@@ -1,16 +1,16 @@
-/* Many devices of one process over epoll: the load generator's own client.  It
- * shares two cores with the servers that it measures, so it is lean: no engine per
- * device (client/quipu.h is that), no store, one buffer for all reads, one write
- * per device and turn.  The rules of protocol.md 6, 7 and 11 are kept all the
- * same: span < 32, `after`, retries with the same seq and mid, resume by cursor.
+/* The load generator's client: many simulated devices on one epoll loop.
  *
- *          dial            101           welcome          caught_up
- *   WAIT ---------> DIAL --------> HELLO --------> CATCHUP ---------> LIVE
- *    ^                |              |               |                 |
- *    +----------------+--------------+---- closed ---+-----------------+
+ * It competes for CPU with the servers that it measures, so it avoids the client library. It
+ * has no store, shares one read buffer and batches writes. It still follows
+ * docs/reference/protocol.md: the send window, `after` ordering, retries with the same sequence
+ * number and message ID, and resuming from a cursor.
  *
- * A device comes back by itself, each time at the next gateway of the list, and
- * sends what is open again.  Callbacks may submit, never close. */
+ *           connect         HTTP 101         welcome          caught_up
+ *  BACKOFF --------> UPGRADE -------> HELLO --------> CATCHUP ---------> LIVE
+ *
+ * After a disconnect, a device returns to BACKOFF, connects to the next gateway and resends its
+ * unacknowledged messages. Callbacks may send, but must not release a device. A fleet belongs
+ * to one thread. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_FLEET_H
 #define QUIPU_TOOLS_QUIPU_BENCH_FLEET_H
 
@@ -23,70 +23,77 @@
 #include <netinet/in.h>
 #include <stdbool.h>
 
-#define PEER_SPAN 32 /* protocol.md 7 */
+#define DEVICE_SEND_WINDOW 32 /* the protocol's limit on unacknowledged sends */
 #define FLEET_GATEWAYS_MAX 16
-#define FLEET_DIALS_MAX 128 /* on their way to LIVE at one time */
+#define FLEET_CONNECTING_MAX 128 /* devices connecting at the same time */
 #define FLEET_READ_BYTES (256u << 10)
-#define FLEET_PING_S 45	      /* a gateway closes who is silent for 150 s */
-#define FLEET_RETRY_MS 50     /* after an answer that asks to come again */
-#define FLEET_ANSWER_MS 25000 /* a gateway answers within 10 s */
+#define FLEET_PING_S 45		   /* gateways close connections that are idle for 150 s */
+#define FLEET_RETRY_MS 50	   /* delay after a retryable error */
+#define FLEET_ACK_TIMEOUT_MS 25000 /* gateways normally respond within 10 s */
 #define FLEET_BACKOFF_MIN_MS 20
 #define FLEET_BACKOFF_MAX_MS 1000
 
-enum peer_state { PEER_OFF, PEER_WAIT, PEER_DIAL, PEER_HELLO, PEER_CATCHUP, PEER_LIVE };
-
-/* A send that is not settled.  `body` is the caller's until on_ack(). */
-struct peer_send {
-	uint64_t seq, after, to, seen;
-	uint64_t start_us; /* of the first try */
-	uint64_t retry_us; /* 0: on the wire */
-	uint64_t sent_us;  /* of the last try */
-	uint64_t tag;	   /* the caller's; the low half of mid */
-	const void *body;
-	uint32_t len, tries;
-	bool open;
+enum fleet_device_state {
+	DEVICE_OFF,
+	DEVICE_BACKOFF,
+	DEVICE_UPGRADE,
+	DEVICE_HELLO,
+	DEVICE_CATCHUP,
+	DEVICE_LIVE
 };
 
-struct peer {
+/* A send that is waiting for its ack. */
+struct pending_send {
+	uint64_t seq, after, to, seen;
+	uint64_t start_us; /* time of the first attempt */
+	uint64_t retry_us; /* time of the next retry; 0 while awaiting a response */
+	uint64_t sent_us;  /* time of the latest attempt */
+	uint64_t tag;	   /* chosen by the caller; second half of the message ID */
+	const void *body;
+	uint32_t len, attempts;
+	bool pending;
+};
+
+struct fleet_device {
 	struct fleet *fleet;
 	struct list all;
-	struct list dirty; /* has output */
-	struct list wait;  /* timed: dial, retries, a recv to be said */
+	struct list dirty; /* linked while there is output to flush */
+	struct list wait;  /* linked while a connect, retry or recv frame is scheduled */
 	int fd;
-	enum peer_state state;
+	enum fleet_device_state state;
 	unsigned gateway, attempts;
 	uint64_t account;
 	uint32_t device;
 	char *token;
-	uint64_t wake_us;  /* when `wait` wants to be looked at */
-	uint64_t tried_us; /* of the last dial */
-	uint64_t said_us;  /* of the last write */
-	bool writable;	   /* EPOLLOUT is asked for */
+	uint64_t wake_us;    /* when the scheduled work is due */
+	uint64_t connect_us; /* time of the last connection attempt */
+	uint64_t write_us;   /* time of the last write */
+	bool writable;	     /* EPOLLOUT is enabled */
 	bool was_live;
-	/* sending */
-	struct peer_send ring[PEER_SPAN]; /* by seq % PEER_SPAN */
-	uint64_t next_seq, low_seq;	  /* the lowest unsettled, next_seq if none */
-	uint64_t clock;			  /* highest lamport and stamp heard */
-	uint64_t last_to, last_to_seq;	  /* of the caller with one destination */
-	uint32_t gepoch;		  /* of the group that it writes to; 0: to accounts */
-	unsigned n_open;
-	/* receiving */
-	uint64_t cursor, told; /* received; said so */
-	bool no_recv;	       /* the inbox is read, not emptied */
+	/* Sending. */
+	struct pending_send ring[DEVICE_SEND_WINDOW]; /* indexed by seq % DEVICE_SEND_WINDOW */
+	uint64_t next_seq, low_seq; /* low_seq is the oldest pending send, or next_seq */
+	uint64_t clock;		    /* highest Lamport or inbox timestamp seen */
+	uint64_t last_to_seq;	    /* for the caller to track `after` */
+	uint32_t gepoch;	    /* group epoch when sending to a group, otherwise 0 */
+	unsigned in_flight;
+	/* Receiving. */
+	uint64_t cursor, acked_cursor; /* last record received; last one acknowledged */
+	bool no_recv;		       /* do not acknowledge deliveries */
 	struct ws_reader ws;
 	struct buf out;
 	size_t out_at;
-	struct buf head; /* of the HTTP answer */
+	struct buf header; /* partial HTTP response header */
 	char accept[29];
 	void *arg;
 };
 
 struct fleet_stats {
 	uint64_t acks, dups, retries, reconnects, delivered, redelivered;
-	uint64_t refused; /* sends that no retry can help: a failure */
-	uint64_t holes;	  /* deliver with a number that was not next */
+	uint64_t rejected; /* permanent errors and undecodable frames */
+	uint64_t gaps;	   /* deliveries that skipped an inbox number */
 	uint64_t bytes_in, bytes_out, reads, writes;
-	char last_error[200]; /* the most recent refusal or break */
+	char last_error[200]; /* the latest error or disconnect */
 };
 
 struct fleet {
@@ -95,61 +102,72 @@ struct fleet {
 	struct sockaddr_in gateways[FLEET_GATEWAYS_MAX];
 	char names[FLEET_GATEWAYS_MAX][64];
 	unsigned n_gateways;
-	struct list all, dirty, wait, dialq;
-	unsigned dialing, live, n_peers;
+	struct list all, dirty, wait;
+	unsigned connecting, live, n_devices;
 	uint64_t now_us, tick_us, second_us;
 	uint8_t *in;
 	struct buf scratch;
-	struct rand rand; /* seeded: masks, waits */
-	uint8_t nonce[8]; /* the high half of every mid of this run */
+	struct rand rand; /* for WebSocket masks and backoff jitter */
+	uint8_t nonce[8]; /* first half of every message ID in this run */
 	struct fleet_stats stats;
-	/* Each may be NULL. */
-	void (*edit_send)(struct peer *p, struct wire *w); /* before it is encoded */
-	void (*on_live)(struct peer *p);
-	void (*on_ack)(struct peer *p, struct peer_send *s, const struct wire *w);
-	void (*on_deliver)(struct peer *p, const struct wire *w);
-	void (*on_page)(struct peer *p, const struct wire *w);
+	/* Optional callbacks. on_ack() receives a NULL frame if the send was rejected. */
+	void (*edit_send)(struct fleet_device *dev, struct wire *w); /* called before encoding */
+	void (*on_live)(struct fleet_device *dev);
+	void (*on_ack)(struct fleet_device *dev, struct pending_send *s, const struct wire *w);
+	void (*on_deliver)(struct fleet_device *dev, const struct wire *w);
+	void (*on_page)(struct fleet_device *dev, const struct wire *w);
 	void *arg;
 };
 
+/* Returns monotonic time in microseconds. */
 uint64_t bench_now_us(void);
 
-/* `gateways` is a comma list of host:port. */
+/* Initializes an empty fleet. `gateways` is a comma-separated list of host:port, and `window`
+ * is each device's receive window. Returns 0 or an ERR_* code. */
 int fleet_init(struct fleet *f, const char *gateways, unsigned window, struct err *e);
+
+/* Releases the fleet. All of its devices must have been released. */
 void fleet_release(struct fleet *f);
-/* One turn: wait at most `ms`, read, call back, flush. */
-void fleet_turn(struct fleet *f, int ms);
-/* Turn until `n` devices are LIVE; false after `ms`. */
+
+/* Runs one iteration of the event loop, waiting at most `ms` milliseconds. */
+void fleet_poll(struct fleet *f, int ms);
+
+/* Polls until `n` devices are live. Returns false after `ms` milliseconds. */
 bool fleet_wait_live(struct fleet *f, unsigned n, unsigned ms);
 
-/* `token` is taken.  Dials as soon as there is a place. */
-void peer_init(struct peer *p, struct fleet *f, uint64_t account, uint32_t device, char *token,
-	       unsigned gateway);
-void peer_dial(struct peer *p);
-/* Close the socket; no more dialling until peer_dial(). */
-void peer_off(struct peer *p);
-void peer_release(struct peer *p);
+/* Adds a disconnected device, taking ownership of `token`. `gateway`, modulo the number of
+ * gateways, selects the first one to connect to. */
+void device_init(struct fleet_device *dev, struct fleet *f, uint64_t account, uint32_t device,
+		 char *token, unsigned gateway);
 
-static inline bool peer_can_send(const struct peer *p)
+/* Schedules the connection. The device reconnects until it is released. */
+void device_connect(struct fleet_device *dev);
+void device_release(struct fleet_device *dev);
+
+static inline bool device_can_send(const struct fleet_device *dev)
 {
-	return p->next_seq - p->low_seq < PEER_SPAN;
+	return dev->next_seq - dev->low_seq < DEVICE_SEND_WINDOW;
 }
-/* Begin a send; after: the seq of the previous one to `to`, 0: none.  Returns its
- * seq.  peer_can_send() must hold. */
-uint64_t peer_send(struct peer *p, uint64_t to, uint64_t after, const void *body, uint32_t len,
-		   uint64_t tag);
-void peer_sync(struct peer *p, uint64_t id, uint64_t cursor, unsigned limit);
-/* The tag of a message of this run; false: foreign. */
-bool fleet_tag(const struct fleet *f, struct wire_bytes mid, uint64_t *tag);
+/* Starts a send and returns its sequence number. `after` is that of the previous send to `to`,
+ * or 0. `body` must stay valid until on_ack(). Requires device_can_send(). */
+uint64_t device_send(struct fleet_device *dev, uint64_t to, uint64_t after, const void *body,
+		     uint32_t len, uint64_t tag);
 
-/* fleet.c, for fleet_device.c */
-void fleet_dirty(struct peer *p);
-void fleet_wake(struct peer *p, uint64_t at_us);
-void peer_lost(struct peer *p, const char *why);
-/* fleet_device.c */
-void peer_message(struct peer *p, const struct ws_message *m);
-void peer_hello(struct peer *p);
-void peer_ping(struct peer *p);
-void peer_tick(struct peer *p);
+/* Requests up to `limit` inbox records after `cursor`. on_page() receives the response. */
+void device_request_page(struct fleet_device *dev, uint64_t id, uint64_t cursor, unsigned limit);
+
+/* Extracts the tag from a message ID. Returns false if this run did not send the message. */
+bool fleet_parse_tag(const struct fleet *f, struct wire_bytes mid, uint64_t *tag);
+
+/* Internal: implemented in fleet.c. */
+void fleet_mark_dirty(struct fleet_device *dev);
+void fleet_schedule(struct fleet_device *dev, uint64_t at_us);
+void device_connection_lost(struct fleet_device *dev, const char *reason);
+
+/* Internal: implemented in fleet_device.c. */
+void device_handle_message(struct fleet_device *dev, const struct ws_message *m);
+void device_send_hello(struct fleet_device *dev);
+void device_send_ping(struct fleet_device *dev);
+void device_tick(struct fleet_device *dev);
 
 #endif

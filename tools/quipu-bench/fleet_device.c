@@ -1,4 +1,5 @@
-/* One device: frames out, frames in. */
+/* The messaging protocol of one simulated device: encodes its frames, and handles acks, errors
+ * and deliveries. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -8,54 +9,54 @@
 #include <stdio.h>
 #include <string.h>
 
-#define RECV_DELAY_US 100000 /* a recv waits so long for company */
+#define RECV_DELAY_US 100000 /* delay that batches delivery acknowledgements */
 
-static void put_message(struct peer *p, const struct wire *w)
+static void queue_frame(struct fleet_device *dev, const struct wire *w)
 {
-	struct fleet *f = p->fleet;
+	struct fleet *f = dev->fleet;
 	uint8_t mask[4];
 
 	buf_clear(&f->scratch);
 	wire_encode(w, WIRE_CBOR, &f->scratch);
 	put_u32(mask, (uint32_t)rand_u64(&f->rand));
-	ws_frame(&p->out, WS_BINARY, f->scratch.data, f->scratch.len, mask);
-	fleet_dirty(p);
+	ws_frame(&dev->out, WS_BINARY, f->scratch.data, f->scratch.len, mask);
+	fleet_mark_dirty(dev);
 }
 
-void peer_hello(struct peer *p)
+void device_send_hello(struct fleet_device *dev)
 {
 	struct wire w;
 
 	wire_start(&w, WIRE_HELLO);
 	wire_set(&w, W_ID, 1);
-	wire_puts(&w, W_TOKEN, p->token);
+	wire_puts(&w, W_TOKEN, dev->token);
 	wire_puts(&w, W_AGENT, "quipu-bench");
-	wire_set(&w, W_WINDOW, p->fleet->window);
+	wire_set(&w, W_WINDOW, dev->fleet->window);
 	wire_set(&w, W_EPOCH, 1);
-	wire_set(&w, W_CURSOR, p->cursor);
-	put_message(p, &w);
+	wire_set(&w, W_CURSOR, dev->cursor);
+	queue_frame(dev, &w);
 }
 
-static void put_recv(struct peer *p)
+static void queue_recv(struct fleet_device *dev)
 {
 	struct wire w;
 
 	wire_start(&w, WIRE_RECV);
-	wire_set(&w, W_CURSOR, p->cursor);
-	put_message(p, &w);
-	p->told = p->cursor;
+	wire_set(&w, W_CURSOR, dev->cursor);
+	queue_frame(dev, &w);
+	dev->acked_cursor = dev->cursor;
 }
 
-void peer_ping(struct peer *p)
+void device_send_ping(struct fleet_device *dev)
 {
 	struct wire w;
 
 	wire_start(&w, WIRE_PING);
 	wire_set(&w, W_ID, 1);
-	put_message(p, &w);
+	queue_frame(dev, &w);
 }
 
-void peer_sync(struct peer *p, uint64_t id, uint64_t cursor, unsigned limit)
+void device_request_page(struct fleet_device *dev, uint64_t id, uint64_t cursor, unsigned limit)
 {
 	struct wire w;
 
@@ -63,17 +64,17 @@ void peer_sync(struct peer *p, uint64_t id, uint64_t cursor, unsigned limit)
 	wire_set(&w, W_ID, id);
 	wire_set(&w, W_LIMIT, limit);
 	wire_set(&w, W_CURSOR, cursor);
-	put_message(p, &w);
+	queue_frame(dev, &w);
 }
 
-/* ---- sending --------------------------------------------------------------- */
+/* ---- Sending ----------------------------------------------------------------------------- */
 
-static void put_send(struct peer *p, struct peer_send *s)
+static void queue_send(struct fleet_device *dev, struct pending_send *s)
 {
 	struct wire w;
 	uint8_t mid[16];
 
-	memcpy(mid, p->fleet->nonce, 8);
+	memcpy(mid, dev->fleet->nonce, 8);
 	put_u64(mid + 8, s->tag);
 	wire_start(&w, WIRE_SEND);
 	wire_set(&w, W_ID, s->seq);
@@ -84,19 +85,19 @@ static void put_send(struct peer *p, struct peer_send *s)
 	wire_set(&w, W_SEEN, s->seen);
 	wire_set(&w, W_CLASS, 1);
 	wire_put(&w, W_BODY, s->body, s->len);
-	if (p->gepoch)
-		wire_set(&w, W_GEPOCH, p->gepoch);
+	if (dev->gepoch)
+		wire_set(&w, W_GEPOCH, dev->gepoch);
 	else
 		wire_set(&w, W_LIST, 0);
-	if (p->fleet->edit_send)
-		p->fleet->edit_send(p, &w);
-	put_message(p, &w);
+	if (dev->fleet->edit_send)
+		dev->fleet->edit_send(dev, &w);
+	queue_frame(dev, &w);
 	s->retry_us = 0;
-	s->sent_us = p->fleet->now_us;
-	s->tries++;
+	s->sent_us = dev->fleet->now_us;
+	s->attempts++;
 }
 
-bool fleet_tag(const struct fleet *f, struct wire_bytes mid, uint64_t *tag)
+bool fleet_parse_tag(const struct fleet *f, struct wire_bytes mid, uint64_t *tag)
 {
 	if (mid.n != 16 || memcmp(mid.p, f->nonce, 8) != 0)
 		return false;
@@ -104,180 +105,182 @@ bool fleet_tag(const struct fleet *f, struct wire_bytes mid, uint64_t *tag)
 	return true;
 }
 
-uint64_t peer_send(struct peer *p, uint64_t to, uint64_t after, const void *body, uint32_t len,
-		   uint64_t tag)
+uint64_t device_send(struct fleet_device *dev, uint64_t to, uint64_t after, const void *body,
+		     uint32_t len, uint64_t tag)
 {
-	struct peer_send *s = &p->ring[p->next_seq % PEER_SPAN];
+	struct pending_send *s = &dev->ring[dev->next_seq % DEVICE_SEND_WINDOW];
 
-	AN(peer_can_send(p));
-	AN(!s->open);
-	s->open = true;
-	s->seq = p->next_seq++;
+	AN(device_can_send(dev));
+	AN(!s->pending);
+	s->pending = true;
+	s->seq = dev->next_seq++;
 	s->after = after;
 	s->to = to;
-	s->seen = p->clock;
+	s->seen = dev->clock;
 	s->start_us = bench_now_us();
 	s->tag = tag;
 	s->body = body;
 	s->len = len;
-	s->tries = 0;
+	s->attempts = 0;
 	s->retry_us = 0;
-	p->n_open++;
-	if (p->state >= PEER_CATCHUP)
-		put_send(p, s);
+	dev->in_flight++;
+	if (dev->state >= DEVICE_CATCHUP)
+		queue_send(dev, s);
 	return s->seq;
 }
 
-static void hear_clock(struct peer *p, const struct wire *w)
+static void advance_clock(struct fleet_device *dev, const struct wire *w)
 {
-	if (wire_u(w, W_LAMPORT) > p->clock)
-		p->clock = w->u[W_LAMPORT];
-	if (wire_u(w, W_STAMP) > p->clock)
-		p->clock = w->u[W_STAMP];
+	if (wire_u(w, W_LAMPORT) > dev->clock)
+		dev->clock = w->u[W_LAMPORT];
+	if (wire_u(w, W_STAMP) > dev->clock)
+		dev->clock = w->u[W_STAMP];
 }
 
-static void settle(struct peer *p, struct peer_send *s)
+static void complete_send(struct fleet_device *dev, struct pending_send *s)
 {
-	s->open = false;
-	p->n_open--;
-	while (p->low_seq < p->next_seq && !p->ring[p->low_seq % PEER_SPAN].open)
-		p->low_seq++;
+	s->pending = false;
+	dev->in_flight--;
+	while (dev->low_seq < dev->next_seq &&
+	       !dev->ring[dev->low_seq % DEVICE_SEND_WINDOW].pending)
+		dev->low_seq++;
 }
 
-static struct peer_send *send_of(struct peer *p, uint64_t seq)
+static struct pending_send *find_pending(struct fleet_device *dev, uint64_t seq)
 {
-	struct peer_send *s = &p->ring[seq % PEER_SPAN];
+	struct pending_send *s = &dev->ring[seq % DEVICE_SEND_WINDOW];
 
-	return s->open && s->seq == seq ? s : NULL;
+	return s->pending && s->seq == seq ? s : NULL;
 }
 
-static void on_ack(struct peer *p, const struct wire *w)
+static void on_ack(struct fleet_device *dev, const struct wire *w)
 {
-	struct peer_send *s = send_of(p, w->u[W_SEQ]);
+	struct pending_send *s = find_pending(dev, w->u[W_SEQ]);
 
-	hear_clock(p, w);
+	advance_clock(dev, w);
 	if (!s)
-		return; /* a second answer to a send that was repeated */
-	p->fleet->stats.acks++;
-	p->fleet->stats.dups += wire_u(w, W_DUP);
-	settle(p, s);
-	if (p->fleet->on_ack)
-		p->fleet->on_ack(p, s, w);
+		return; /* duplicate ack for a retried send */
+	dev->fleet->stats.acks++;
+	dev->fleet->stats.dups += wire_u(w, W_DUP);
+	complete_send(dev, s);
+	if (dev->fleet->on_ack)
+		dev->fleet->on_ack(dev, s, w);
 }
 
-/* What may pass is tried again with the same seq and mid; the rest is a failure
- * that the command reports. */
-static void on_error(struct peer *p, const struct wire *w)
+/* Retries transient errors with the same sequence number and message ID. Any other error
+ * completes the send as rejected. */
+static void on_error(struct fleet_device *dev, const struct wire *w)
 {
-	static const char *const passing[] = {
+	static const char *const transient[] = {
 		"no-leader", "unavailable", "busy",	     "mailbox-full", "disk-full",
 		"draining",  "rate",	    "too-many-open", "gap",	     "internal",
 	};
-	struct fleet *f = p->fleet;
+	struct fleet *f = dev->fleet;
 	uint64_t seq = wire_has(w, W_SEQ) ? w->u[W_SEQ] : wire_u(w, W_ID);
-	struct peer_send *s = send_of(p, seq);
+	struct pending_send *s = find_pending(dev, seq);
 	unsigned status, i;
 	char name[40];
 
 	wire_problem_name(w, name, sizeof name, &status);
 	snprintf(f->stats.last_error, sizeof f->stats.last_error,
-		 "%s (%u) to seq %" PRIu64 " of %016" PRIx64, name, status, seq, p->account);
+		 "%s (%u) for seq %" PRIu64 " of account %016" PRIx64, name, status, seq,
+		 dev->account);
 	if (!s)
-		return; /* of the session; a close follows */
-	for (i = 0; i < sizeof passing / sizeof *passing; i++)
-		if (strcmp(name, passing[i]) == 0)
+		return; /* a session error; the gateway will close the connection */
+	for (i = 0; i < sizeof transient / sizeof *transient; i++)
+		if (strcmp(name, transient[i]) == 0)
 			break;
-	if (i < sizeof passing / sizeof *passing) {
+	if (i < sizeof transient / sizeof *transient) {
 		f->stats.retries++;
 		s->retry_us = f->now_us + FLEET_RETRY_MS * 1000;
-		fleet_wake(p, s->retry_us);
+		fleet_schedule(dev, s->retry_us);
 		return;
 	}
-	f->stats.refused++;
-	settle(p, s);
+	f->stats.rejected++;
+	complete_send(dev, s);
 	if (f->on_ack)
-		f->on_ack(p, s, NULL);
+		f->on_ack(dev, s, NULL);
 }
 
-/* ---- receiving --------------------------------------------------------------- */
+/* ---- Receiving --------------------------------------------------------------------------- */
 
-static void on_deliver(struct peer *p, const struct wire *w)
+static void on_deliver(struct fleet_device *dev, const struct wire *w)
 {
-	struct fleet *f = p->fleet;
+	struct fleet *f = dev->fleet;
 
-	hear_clock(p, w);
-	if (w->u[W_N] <= p->cursor) {
+	advance_clock(dev, w);
+	if (w->u[W_N] <= dev->cursor) {
 		f->stats.redelivered++;
 		return;
 	}
-	if (w->u[W_N] != p->cursor + 1)
-		f->stats.holes++;
-	p->cursor = w->u[W_N];
+	if (w->u[W_N] != dev->cursor + 1)
+		f->stats.gaps++;
+	dev->cursor = w->u[W_N];
 	f->stats.delivered++;
-	if (!p->no_recv) {
-		if (p->cursor - p->told >= f->window / 4)
-			put_recv(p);
+	if (!dev->no_recv) {
+		if (dev->cursor - dev->acked_cursor >= f->window / 4)
+			queue_recv(dev);
 		else
-			fleet_wake(p, f->now_us + RECV_DELAY_US);
+			fleet_schedule(dev, f->now_us + RECV_DELAY_US);
 	}
 	if (f->on_deliver)
-		f->on_deliver(p, w);
+		f->on_deliver(dev, w);
 }
 
-static void live(struct peer *p)
+static void on_caught_up(struct fleet_device *dev)
 {
-	struct fleet *f = p->fleet;
+	struct fleet *f = dev->fleet;
 
-	if (p->state == PEER_LIVE)
+	if (dev->state == DEVICE_LIVE)
 		return;
-	p->state = PEER_LIVE;
-	p->attempts = 0;
+	dev->state = DEVICE_LIVE;
+	dev->attempts = 0;
 	f->live++;
-	f->dialing--;
-	if (p->was_live)
+	f->connecting--;
+	if (dev->was_live)
 		f->stats.reconnects++;
-	p->was_live = true;
+	dev->was_live = true;
 	if (f->on_live)
-		f->on_live(p);
+		f->on_live(dev);
 }
 
-static void on_welcome(struct peer *p)
+static void on_welcome(struct fleet_device *dev)
 {
 	uint64_t seq;
 
-	if (p->state != PEER_HELLO)
+	if (dev->state != DEVICE_HELLO)
 		return;
-	p->state = PEER_CATCHUP;
-	p->told = p->cursor;
-	for (seq = p->low_seq; seq < p->next_seq; seq++) {
-		struct peer_send *s = &p->ring[seq % PEER_SPAN];
+	dev->state = DEVICE_CATCHUP;
+	dev->acked_cursor = dev->cursor;
+	for (seq = dev->low_seq; seq < dev->next_seq; seq++) {
+		struct pending_send *s = &dev->ring[seq % DEVICE_SEND_WINDOW];
 
-		if (!s->open)
+		if (!s->pending)
 			continue;
-		if (s->tries)
-			p->fleet->stats.retries++;
-		put_send(p, s);
+		if (s->attempts)
+			dev->fleet->stats.retries++;
+		queue_send(dev, s);
 	}
 }
 
-void peer_message(struct peer *p, const struct ws_message *m)
+void device_handle_message(struct fleet_device *dev, const struct ws_message *m)
 {
-	struct fleet *f = p->fleet;
+	struct fleet *f = dev->fleet;
 	struct err e = { 0 };
 	struct wire w;
 	uint8_t mask[4];
-	char why[160];
+	char reason[160];
 
 	switch (m->op) {
 	case WS_PING:
 		put_u32(mask, (uint32_t)rand_u64(&f->rand));
-		ws_frame(&p->out, WS_PONG, m->p, m->n, mask);
-		fleet_dirty(p);
+		ws_frame(&dev->out, WS_PONG, m->p, m->n, mask);
+		fleet_mark_dirty(dev);
 		return;
 	case WS_CLOSE:
-		snprintf(why, sizeof why, "closed by the gateway: %u %.*s", m->code,
+		snprintf(reason, sizeof reason, "closed by the gateway: %u %.*s", m->code,
 			 m->n > 2 && m->n < 120 ? (int)m->n - 2 : 0, m->p + 2);
-		peer_lost(p, why);
+		device_connection_lost(dev, reason);
 		return;
 	case WS_BINARY:
 		break;
@@ -286,57 +289,57 @@ void peer_message(struct peer *p, const struct ws_message *m)
 	}
 	if (wire_decode(&w, WIRE_CBOR, WIRE_SERVER, m->p, m->n, NULL, &e)) {
 		if (e.code == ERR_NOT_FOUND)
-			return; /* an unknown frame: ignored (protocol.md 1) */
-		snprintf(why, sizeof why, "not understood: %.100s", e.msg);
-		f->stats.refused++;
-		peer_lost(p, why);
+			return; /* the protocol requires ignoring unknown frames */
+		snprintf(reason, sizeof reason, "cannot decode frame: %.100s", e.msg);
+		f->stats.rejected++;
+		device_connection_lost(dev, reason);
 		return;
 	}
 	switch (w.u[W_T]) {
 	case WIRE_WELCOME:
-		on_welcome(p);
+		on_welcome(dev);
 		break;
 	case WIRE_ACK:
-		on_ack(p, &w);
+		on_ack(dev, &w);
 		break;
 	case WIRE_DELIVER:
-		on_deliver(p, &w);
+		on_deliver(dev, &w);
 		break;
 	case WIRE_PAGE:
 		if (f->on_page)
-			f->on_page(p, &w);
+			f->on_page(dev, &w);
 		break;
 	case WIRE_CAUGHT_UP:
-		live(p);
+		on_caught_up(dev);
 		break;
 	case WIRE_ERROR:
-		on_error(p, &w);
+		on_error(dev, &w);
 		break;
 	default:
 		break;
 	}
 }
 
-/* Its time came: repeat, say what was received, give up a mute gateway. */
-void peer_tick(struct peer *p)
+/* Runs the device's scheduled work: acknowledges deliveries and retries sends. */
+void device_tick(struct fleet_device *dev)
 {
-	struct fleet *f = p->fleet;
+	struct fleet *f = dev->fleet;
 	uint64_t seq, next = UINT64_MAX;
 
-	if (p->state < PEER_CATCHUP)
+	if (dev->state < DEVICE_CATCHUP)
 		return;
-	if (p->cursor > p->told && !p->no_recv)
-		put_recv(p);
-	for (seq = p->low_seq; seq < p->next_seq; seq++) {
-		struct peer_send *s = &p->ring[seq % PEER_SPAN];
+	if (dev->cursor > dev->acked_cursor && !dev->no_recv)
+		queue_recv(dev);
+	for (seq = dev->low_seq; seq < dev->next_seq; seq++) {
+		struct pending_send *s = &dev->ring[seq % DEVICE_SEND_WINDOW];
 
-		if (!s->open || !s->retry_us)
+		if (!s->pending || !s->retry_us)
 			continue;
 		if (s->retry_us <= f->now_us)
-			put_send(p, s);
+			queue_send(dev, s);
 		else if (s->retry_us < next)
 			next = s->retry_us;
 	}
 	if (next != UINT64_MAX)
-		fleet_wake(p, next);
+		fleet_schedule(dev, next);
 }

@@ -1,312 +1,212 @@
-/* quipu-bench: load against running servers, and figures that say what they stand
- * on.  Commands are in tools/quipu-bench/. */
+/* quipu-bench: load generator and benchmarks for running Quipu servers. This file defines the
+ * command line. The commands are implemented in tools/quipu-bench/commands/. */
 #include "base/alloc.h"
 #include "base/os/stdfd.h"
 #include "client/engine/upgrade.h"
+#include "tools/lib/cli.h"
 #include "tools/quipu-bench/bench.h"
 
-#include <getopt.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
-static const struct command {
-	const char *name;
-	int (*run)(const struct options *o);
-	const char *doc;
-} commands[] = {
-	{ "publish", bench_publish, "durable acks: 1 and 1,024 in flight, 256 B and 1 KiB" },
-	{ "delivery", bench_delivery,
-	  "from a send to its arrival at another device: 1 and 100 pairs" },
-	{ "chat", bench_chat, "1,000 users, each waits for its ack" },
-	{ "sync", bench_sync, "an inbox of 100,000 messages, by stream and by pages" },
-	{ "groups", bench_groups, "one group of 1,024 members: from a send to the last of them" },
-	{ "idle", bench_idle, "memory of 15,000 idle connections" },
-	{ "abuse", bench_abuse, "attack the servers and check that other accounts are unaffected" },
-	{ "soak", bench_soak, "disk and memory under a steady load, as a table and a plot" },
-	{ "failover", bench_failover, "nodes that get SIGKILL, then SIGTERM, under load" },
-	{ "catchup", bench_catchup,
-	  "a node that was away while the others went on, and acks meanwhile" },
-	{ "letters", bench_letters, "end-to-end encryption in this process: handshakes, letters" },
-	{ "keys", bench_keys,
-	  "200 people register, publish keys and begin sessions with each other" },
-	{ "media", bench_media, "files up and down, in turn with a real nginx" },
-	{ "push", bench_push, "devices that sleep are woken, by an nghttpd in Apple's place" },
-	{ "corpus", bench_corpus,
-	  "real messages: all there, once, in order (FILE.tsv.gz; without one,\n"
-	  "           traffic of the same shape)" },
-	{ "search", bench_search,
-	  "is anything of these messages in --in FOLDER,... or the memory of --pids?" },
-	{ "tap", bench_tap, "or on the wire, to and from --gateway, until SIGTERM?" },
+#define SECONDS_DEFAULT 10
+#define SECONDS_PER_ATTACK 15
+#define CONNECTIONS_MAX 200000
+
+typedef int (*command_fn)(const struct options *o);
+
+#define RUN(fn) CLI_HANDLER(command_fn, fn)
+#define FLAG(field) CLI_FLAG(struct options, field)
+#define STRING(field) CLI_STRING(struct options, field)
+#define NUMBER(field, min, max) CLI_NUMBER(struct options, field, min, max)
+
+static const struct cli_option options[] = {
+	{ "json", 'j', NULL, "Print each result as one line of JSON.", FLAG(json), .global = true },
+	{ "quiet", 'q', NULL, "Do not print progress messages.", FLAG(quiet), .global = true },
+	{ "label", 0, "TEXT", "Include TEXT in each result.", STRING(label), .global = true },
+
+	{ "gateway", 'g', "HOST:PORT,...", "Gateway addresses. Default: 127.0.0.1:8080.",
+	  STRING(gateways) },
+	{ "admin", 'a', "SOCKET,...",
+	  "Admin sockets of all nodes, in node ID order. Default: data/admin.sock.",
+	  STRING(admins) },
+	{ "token-key", 'k', "FILE", "The cluster's token signing key. Default: data/token.key.",
+	  STRING(token_key) },
+	{ "data", 'd', "DIR", "Directory in which to measure disk latency. Default: data.",
+	  STRING(data) },
+	{ "pids", 0, "PID,...",
+	  "Server processes to monitor. Default: those that serve the admin sockets.",
+	  STRING(pids) },
+	{ "window", 'w', "N", "Receive window of each device, in messages. Default: 1024.",
+	  NUMBER(window, 1, 1024) },
+
+	{ "seconds", 't', "N", "Duration of each measurement. Default: 10, or 15 for abuse.",
+	  NUMBER(seconds, 1, 86400) },
+	{ "connections", 'c', "N", "Number of client connections.",
+	  NUMBER(connections, 1, CONNECTIONS_MAX) },
+	{ "connections", 'c', "N", "Number of accounts, each with one device.",
+	  NUMBER(connections, 2, CONNECTIONS_MAX), .id = "accounts" },
+	{ "inflight", 'n', "N", "Total number of messages in flight.", NUMBER(inflight, 1, 65536) },
+	{ "bytes", 'b', "N", "Size of each message body. Default: 256, or 512 for soak.",
+	  NUMBER(bytes, 1, 61440) },
+	{ "messages", 'm', "N", "Number of messages.", NUMBER(messages, 1, BENCH_MESSAGES_MAX) },
+	{ "rate", 0, "N", "Messages to send per second.", NUMBER(rate, 0, 10000000) },
+	{ "only", 0, "PART", "Run only this part of the benchmark.", STRING(only) },
+	{ "seed", 0, "N", "Seed for generated data. Default: 1.", NUMBER(seed, 0, UINT32_MAX) },
+	{ "stall", 0, "SECONDS", "Fail after this long without progress. Default: 60.",
+	  NUMBER(stall_s, 0, 86400) },
+	{ "restart", 0, "COMMAND",
+	  "Shell command that starts a node. The node ID is appended. Required.", STRING(restart) },
+
+	{ "inbox-file", 0, "FILE",
+	  "Save the description of the filled inbox in FILE, or load it from there.",
+	  STRING(inbox_file) },
+	{ "procs", 0, "N",
+	  "Use at least N client processes. Default: as the open file limit requires.",
+	  NUMBER(procs, 1, 64) },
+	{ "size", 0, "MIB", "Amount of data to write, in MiB. Default: 1024.",
+	  NUMBER(size_mib, 1, 1u << 20) },
+	{ "rounds", 0, "N", "Number of node restarts in each part. Default: 10.",
+	  NUMBER(rounds, 1, 100000) },
+	{ "minutes", 0, "N", "Duration of the run. Overrides --seconds.",
+	  NUMBER(minutes, 1, 100000) },
+	{ "ttl", 0, "SECONDS", "Set the cluster's retention time before the run.",
+	  NUMBER(ttl_s, 1, 30 * 86400) },
+	{ "csv", 0, "FILE", "Write the samples to FILE as CSV.", STRING(csv) },
+	{ "plot", 0, "FILE", "Plot the samples in FILE as SVG.", STRING(plot) },
+	{ "devices", 0, "N", "Number of devices in the backlog. Default: 100000.",
+	  NUMBER(devices, 1, BENCH_MESSAGES_MAX) },
+	{ "tls-dir", 0, "DIR", "Directory with the mock provider's tls.key and ca.pem. Required.",
+	  STRING(tls_dir) },
+	{ "port", 0, "PORT", "Port of the mock provider. Required.", NUMBER(port, 1, 65535) },
+	{ "grace", 0, "MS", "The node's push grace period, which is subtracted from the latency.",
+	  NUMBER(grace_ms, 0, 600000) },
+	{ "encrypted", 0, NULL, "Use end-to-end encryption, with up to three devices per account.",
+	  FLAG(encrypted) },
+	{ "groups", 0, "N", "Number of groups in an encrypted run. Default: 200.",
+	  NUMBER(groups, 0, 10000) },
+	{ "every", 0, "N", "Use only every Nth message of the corpus file.",
+	  NUMBER(every, 1, 1000000) },
+	{ "ready-file", 0, "FILE", "Create FILE when setup is complete and the run starts.",
+	  STRING(ready_file) },
+	{ "paths", 0, "PATH,...", "Files and directories to search.", STRING(paths) },
+	{ "pids", 0, "PID,...", "Processes whose memory to search.", STRING(pids),
+	  .id = "search-pids" },
+	{ 0 },
 };
 
-static void usage(FILE *f)
-{
-	size_t i;
+/* Options that locate the cluster, and options that select the messages of a corpus. */
+#define CLUSTER " gateway admin token-key data pids"
+#define CORPUS " messages every seed"
 
-	fputs("usage: quipu-bench COMMAND [options] [FILE]\n\ncommands:\n", f);
-	for (i = 0; i < sizeof commands / sizeof *commands; i++)
-		fprintf(f, "  %-8s %s\n", commands[i].name, commands[i].doc);
-	fputs("\noptions:\n"
-	      "  -g, --gateway LIST     host:port, several by comma "
-	      "(127.0.0.1:8080)\n"
-	      "  -a, --admin LIST       admin sockets of all servers "
-	      "(./data/admin.sock)\n"
-	      "  -k, --token-key FILE   the servers' signing key "
-	      "(./data/token.key)\n"
-	      "  -d, --data DIR         folder whose disk is measured "
-	      "(./data)\n"
-	      "      --pids LIST        servers to watch, instead of who serves "
-	      "--admin\n"
-	      "  -t, --seconds N        length of a measurement (10; abuse: 15 per attack)\n"
-	      "  -n, --inflight N       sends not yet acked, all together\n"
-	      "  -b, --bytes N          of a message's body, up to 61440\n"
-	      "  -c, --connections N    devices\n"
-	      "  -m, --messages N       of sync: size of the inbox; of corpus: at "
-	      "most so many;\n"
-	      "                         of failover: kills, and stops (10);\n"
-	      "                         of catchup: MiB that are written (1024);\n"
-	      "                         of media: MiB of the large file (1024);\n"
-	      "                         of push: devices that sleep (100000)\n"
-	      "  -w, --window N         flow window of a device (1024)\n"
-	      "      --only PART        sync: fill, stream or page; failover: kill or "
-	      "stop;\n"
-	      "                         groups: append; media: large, eight or memory;\n"
-	      "                         push: late, many or make; abuse: one attack\n"
-	      "      --users FILE       sync: where fill leaves the inbox's device\n"
-	      "      --seed N           of generated traffic (1)\n"
-	      "      --rate N           corpus: at most N messages a second; soak: so "
-	      "many (200);\n"
-	      "                         failover: 1000; catchup: 400\n"
-	      "      --restart COMMAND  failover, catchup: starts the node whose number "
-	      "follows\n"
-	      "      --minutes N        soak: its length, instead of --seconds\n"
-	      "      --ttl N            soak: seconds that records are kept\n"
-	      "      --csv FILE         soak: a line for each sample\n"
-	      "      --plot FILE        soak: the same as a picture, SVG\n"
-	      "      --begun FILE       corpus, tap: made when sending, listening begins\n"
-	      "      --encrypted        corpus: between devices that encrypt\n"
-	      "      --groups N         of corpus --encrypted (200)\n"
-	      "      --every N          corpus: one message of N\n"
-	      "      --in LIST          search: files and folders; push: folder of the "
-	      "carrier's\n"
-	      "                         tls.key and ca.pem\n"
-	      "      --port N           push: where the carrier is to listen\n"
-	      "      --grace MS         push: the servers' push.grace_ms\n"
-	      "      --label TEXT       printed with the result\n"
-	      "      --stall N          seconds without progress that fail a run "
-	      "(60)\n"
-	      "      --procs N          idle: processes (by itself)\n"
-	      "  -j, --json             one JSON object for each result\n"
-	      "  -q, --quiet            no progress\n",
-	      f);
-}
+static const struct cli_command commands[] = {
+	{ "publish", "", "Measure the throughput and latency of durable acks", RUN(bench_publish),
+	  .section = "Performance", .options = "seconds inflight bytes connections window" CLUSTER,
+	  .description = "The recipients are offline. Without --inflight and --bytes, runs with "
+			 "1 and 1,024 messages in flight, and with bodies of 256 and 1,024 "
+			 "bytes.",
+	  .example = "quipu-bench publish --inflight 1024 --bytes 256" },
+	{ "delivery", "", "Measure the latency from sender to recipient", RUN(bench_delivery),
+	  .options = "seconds bytes connections window" CLUSTER,
+	  .description = "Pairs of devices reply to each other. By default, runs with 1 pair and "
+			 "with 100 pairs.",
+	  .example = "quipu-bench delivery --connections 20" },
+	{ "chat", "", "Measure many online users messaging each other", RUN(bench_chat),
+	  .options = "seconds bytes accounts window" CLUSTER,
+	  .description = "Each user has one message in flight. The default is 1,000 users.",
+	  .example = "quipu-bench chat --connections 5000" },
+	{ "groups", "", "Measure fan-out in a large group", RUN(bench_groups),
+	  .options = "seconds inflight bytes connections only window" CLUSTER,
+	  .description = "The default is 1,024 members. With --only append, only the senders are "
+			 "online.",
+	  .example = "quipu-bench groups --connections 256" },
+	{ "sync", "", "Measure how fast a device reads a full inbox", RUN(bench_sync),
+	  .options = "messages bytes only inbox-file stall window" CLUSTER,
+	  .description = "The parts are fill, stream and page. The default inbox has 100,000 "
+			 "messages.",
+	  .example = "quipu-bench sync --messages 20000" },
+	{ "idle", "", "Measure the memory and CPU cost of idle connections", RUN(bench_idle),
+	  .options = "seconds connections procs window" CLUSTER,
+	  .description = "Use freshly started servers. The default is 15,000 connections.",
+	  .example = "quipu-bench idle --connections 5000" },
+	{ "media", "", "Compare file transfer throughput with nginx", RUN(bench_media),
+	  .options = "only size connections seed" CLUSTER,
+	  .description = "The parts are large (one file of --size), parallel (eight files) and "
+			 "memory (200 uploads by default). Requires nginx.",
+	  .example = "quipu-bench media --only large --size 256" },
+	{ "push", "CONFIG", "Measure push notifications against a mock APNs", RUN(bench_push),
+	  .options = "only devices tls-dir port grace restart stall" CLUSTER,
+	  .description = "CONFIG is the configuration file of a single node. The parts are "
+			 "latency and backlog, and --only populate just creates the backlog. "
+			 "Requires nghttpd.",
+	  .example = "quipu-bench push --tls-dir tls --port 8443 --restart ./start quipud.conf" },
+	{ "keys", "", "Measure registration and prekey claims", RUN(bench_keys),
+	  .options = "accounts" CLUSTER,
+	  .description = "The servers need registration.provider = log. The default is 200 "
+			 "accounts.",
+	  .example = "quipu-bench keys --connections 500" },
+	{ "e2ee", "", "Measure the CPU cost of end-to-end encryption", RUN(bench_e2ee),
+	  .options = "seconds bytes seed", .description = "Needs no server.",
+	  .example = "quipu-bench e2ee --bytes 1024" },
 
-enum {
-	O_PIDS = 256,
-	O_ONLY,
-	O_USERS,
-	O_SEED,
-	O_STALL,
-	O_PROCS,
-	O_RATE,
-	O_LABEL,
-	O_BEGUN,
-	O_MINUTES,
-	O_TTL,
-	O_CSV,
-	O_PLOT,
-	O_RESTART,
-	O_ENCRYPTED,
-	O_IN,
-	O_GROUPS,
-	O_EVERY,
-	O_PORT,
-	O_GRACE
+	{ "failover", "", "Measure recovery after a node is killed or stopped", RUN(bench_failover),
+	  .section = "Resilience", .options = "restart only rounds rate connections window" CLUSTER,
+	  .description = "The parts are kill (SIGKILL) and stop (SIGTERM). By default, 96 "
+			 "devices send a total of 1,000 messages per second. Requires at least "
+			 "three nodes.",
+	  .example = "quipu-bench failover -g $GATEWAYS -a $SOCKETS --restart ./start" },
+	{ "catchup", "", "Measure how fast a lagging node catches up", RUN(bench_catchup),
+	  .options = "restart size rate connections stall window" CLUSTER,
+	  .description = "Kills the last node, writes data to the others and restarts it. By "
+			 "default, 64 devices send a total of 400 messages per second meanwhile. "
+			 "Requires at least three nodes.",
+	  .example = "quipu-bench catchup -g $GATEWAYS -a $SOCKETS --restart ./start" },
+	{ "soak", "", "Track disk and memory use under a steady load", RUN(bench_soak),
+	  .options = "seconds minutes rate bytes connections ttl csv plot window" CLUSTER,
+	  .description = "By default, 32 devices send a total of 200 messages per second.",
+	  .example = "quipu-bench soak --minutes 60 --ttl 60 --plot soak.svg" },
+	{ "abuse", "", "Check that attacks do not affect other accounts", RUN(bench_abuse),
+	  .options = "seconds only window" CLUSTER, .description = "Each attack is one part.",
+	  .example = "quipu-bench abuse --only forged-tokens" },
+
+	{ "corpus", "[CORPUS]", "Verify exactly-once, ordered delivery of a corpus",
+	  RUN(bench_corpus), .section = "Correctness",
+	  .options = "encrypted groups rate inflight ready-file stall window" CORPUS CLUSTER,
+	  .description = "CORPUS is a tab-separated file, optionally gzipped, with the columns "
+			 "id, from, to, time and text. Without it, synthetic messages are used.",
+	  .example = "quipu-bench corpus --encrypted sms.tsv.gz" },
+	{ "search", "[CORPUS]", "Search server files and memory for plaintext", RUN(bench_search),
+	  .options = "paths search-pids" CORPUS,
+	  .description = "Fails if it finds a fragment of any message. Select the same messages "
+			 "as for `quipu-bench corpus`.",
+	  .example = "quipu-bench search --paths data sms.tsv.gz" },
+	{ "tap", "[CORPUS]", "Search loopback traffic for plaintext", RUN(bench_tap),
+	  .options = "gateway ready-file" CORPUS,
+	  .description = "Captures traffic on the --gateway ports until it is interrupted, and "
+			 "fails if it finds a fragment of any message. Requires root.",
+	  .example = "quipu-bench tap --gateway 127.0.0.1:8080 sms.tsv.gz" },
+	{ 0 },
 };
 
-static const struct option longs[] = {
-	{ "gateway", required_argument, NULL, 'g' },
-	{ "admin", required_argument, NULL, 'a' },
-	{ "token-key", required_argument, NULL, 'k' },
-	{ "data", required_argument, NULL, 'd' },
-	{ "pids", required_argument, NULL, O_PIDS },
-	{ "seconds", required_argument, NULL, 't' },
-	{ "inflight", required_argument, NULL, 'n' },
-	{ "bytes", required_argument, NULL, 'b' },
-	{ "connections", required_argument, NULL, 'c' },
-	{ "messages", required_argument, NULL, 'm' },
-	{ "window", required_argument, NULL, 'w' },
-	{ "only", required_argument, NULL, O_ONLY },
-	{ "users", required_argument, NULL, O_USERS },
-	{ "seed", required_argument, NULL, O_SEED },
-	{ "stall", required_argument, NULL, O_STALL },
-	{ "label", required_argument, NULL, O_LABEL },
-	{ "begun", required_argument, NULL, O_BEGUN },
-	{ "rate", required_argument, NULL, O_RATE },
-	{ "restart", required_argument, NULL, O_RESTART },
-	{ "minutes", required_argument, NULL, O_MINUTES },
-	{ "ttl", required_argument, NULL, O_TTL },
-	{ "csv", required_argument, NULL, O_CSV },
-	{ "plot", required_argument, NULL, O_PLOT },
-	{ "procs", required_argument, NULL, O_PROCS },
-	{ "encrypted", no_argument, NULL, O_ENCRYPTED },
-	{ "groups", required_argument, NULL, O_GROUPS },
-	{ "every", required_argument, NULL, O_EVERY },
-	{ "in", required_argument, NULL, O_IN },
-	{ "port", required_argument, NULL, O_PORT },
-	{ "grace", required_argument, NULL, O_GRACE },
-	{ "json", no_argument, NULL, 'j' },
-	{ "quiet", no_argument, NULL, 'q' },
-	{ "help", no_argument, NULL, 'h' },
-	{ NULL, 0, NULL, 0 },
+static const struct cli_program program = {
+	.name = "quipu-bench",
+	.summary = "Benchmark and stress-test a running Quipu cluster",
+	.description = "The commands create accounts, and some of them kill nodes, so use a "
+		       "disposable cluster. `make bench` starts one and supplies the options.",
+	.exit_status = "0 The run succeeded.\n"
+		       "1 The run failed, or one of its checks did.\n"
+		       "2 The command line is invalid.",
+	.options = options,
+	.commands = commands,
 };
 
-static unsigned number(const char *name, const char *text, unsigned max)
-{
-	char *end;
-	unsigned long v = strtoul(text, &end, 10);
-
-	if (*end || end == text || *text == '-' || v > max) {
-		fprintf(stderr,
-			"quipu-bench: %s %s: a number up to %u is "
-			"expected\n",
-			name, text, max);
-		exit(2);
-	}
-	return (unsigned)v;
-}
-
-static void parse(struct options *o, int argc, char **argv)
-{
-	int c;
-
-	while ((c = getopt_long(argc, argv, "g:a:k:d:t:n:b:c:m:w:jqh", longs, NULL)) != -1) {
-		switch (c) {
-		case 'g':
-			o->gateways = optarg;
-			break;
-		case 'a':
-			o->admins = optarg;
-			break;
-		case 'k':
-			o->token_key = optarg;
-			break;
-		case 'd':
-			o->data = optarg;
-			break;
-		case O_PIDS:
-			o->pids = optarg;
-			break;
-		case 't':
-			o->seconds = number("--seconds", optarg, 86400);
-			break;
-		case 'n':
-			o->inflight = number("--inflight", optarg, 65536);
-			break;
-		case 'b':
-			o->bytes = number("--bytes", optarg, 61440);
-			break;
-		case 'c':
-			o->connections = number("--connections", optarg, 200000);
-			break;
-		case 'm':
-			o->messages = number("--messages", optarg, BENCH_MESSAGES_MAX);
-			break;
-		case 'w':
-			o->window = number("--window", optarg, 1024);
-			break;
-		case O_ONLY:
-			o->only = optarg;
-			break;
-		case O_USERS:
-			o->users = optarg;
-			break;
-		case O_SEED:
-			o->seed = number("--seed", optarg, UINT32_MAX);
-			break;
-		case O_STALL:
-			o->stall_s = number("--stall", optarg, 86400);
-			break;
-		case O_LABEL:
-			o->label = optarg;
-			break;
-		case O_BEGUN:
-			o->begun = optarg;
-			break;
-		case O_RATE:
-			o->rate = number("--rate", optarg, 10000000);
-			break;
-		case O_MINUTES:
-			o->minutes = number("--minutes", optarg, 100000);
-			break;
-		case O_TTL:
-			o->ttl_s = number("--ttl", optarg, 30 * 86400);
-			break;
-		case O_RESTART:
-			o->restart = optarg;
-			break;
-		case O_CSV:
-			o->csv = optarg;
-			break;
-		case O_PLOT:
-			o->plot = optarg;
-			break;
-		case O_PROCS:
-			o->procs = number("--procs", optarg, 64);
-			break;
-		case O_ENCRYPTED:
-			o->encrypted = true;
-			break;
-		case O_GROUPS:
-			o->groups = number("--groups", optarg, 10000);
-			break;
-		case O_EVERY:
-			o->every = number("--every", optarg, 1000000);
-			break;
-		case O_IN:
-			o->in = optarg;
-			break;
-		case O_PORT:
-			o->port = number("--port", optarg, 65535);
-			break;
-		case O_GRACE:
-			o->grace_ms = number("--grace", optarg, 600000);
-			break;
-		case 'j':
-			o->json = true;
-			break;
-		case 'q':
-			o->progress = false;
-			break;
-		case 'h':
-			usage(stdout);
-			exit(0);
-		default:
-			exit(2);
-		}
-	}
-	if (optind < argc)
-		o->file = argv[optind++];
-	if (optind < argc) {
-		fprintf(stderr, "quipu-bench: what is \"%s\"?\n", argv[optind]);
-		exit(2);
-	}
-}
-
-/* Checks the constraints that the upper bounds in parse() do not cover. */
-static int check_options(const struct options *o, const struct command *command, struct err *e)
+static int validate_addresses(const struct options *o, struct err *e)
 {
 	char *list, *save, *item;
 	struct gateway_url u;
 	int rv = 0;
 
-	if (!o->seconds || !o->window)
-		return err_set(e, ERR_CONFIG, "%s must be at least 1",
-			       o->seconds ? "--window" : "--seconds");
-	if (command->run == bench_chat && o->connections == 1)
-		return err_set(e, ERR_CONFIG, "--connections must be at least 2");
 	if (!o->admins[strspn(o->admins, ",")])
 		return err_set(e, ERR_CONFIG, "--admin names no socket");
 	if (!o->gateways[strspn(o->gateways, ",")])
@@ -328,33 +228,22 @@ int main(int argc, char **argv)
 			     .admins = "data/admin.sock",
 			     .token_key = "data/token.key",
 			     .data = "data",
-			     .seconds = 10,
 			     .window = 1024,
 			     .seed = 1,
 			     .stall_s = 60,
-			     .groups = 200,
-			     .progress = true };
+			     .groups = 200 };
+	struct cli_call call;
+	command_fn run;
 	struct err e;
-	size_t i;
 
 	stdfd_reserve();
-	if (argc < 2 || strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0) {
-		usage(argc < 2 ? stderr : stdout);
-		return argc < 2 ? 2 : 0;
-	}
+	call = cli_parse(&program, argc, argv, &o);
+	run = (command_fn)call.command->handler;
+	o.file = call.argv[0];
+	if (!o.seconds)
+		o.seconds = run == bench_abuse ? SECONDS_PER_ATTACK : SECONDS_DEFAULT;
+	if (validate_addresses(&o, &e))
+		return cli_usage_error("%s", e.msg);
 	signal(SIGPIPE, SIG_IGN);
-	for (i = 0; i < sizeof commands / sizeof *commands; i++) {
-		if (strcmp(argv[1], commands[i].name) != 0)
-			continue;
-		if (commands[i].run == bench_abuse)
-			o.seconds = 15;
-		parse(&o, argc - 1, argv + 1);
-		if (check_options(&o, &commands[i], &e)) {
-			fprintf(stderr, "quipu-bench: cannot run %s: %s\n", argv[1], e.msg);
-			return 2;
-		}
-		return commands[i].run(&o);
-	}
-	fprintf(stderr, "quipu-bench: no command \"%s\"; --help lists them\n", argv[1]);
-	return 2;
+	return run(&o);
 }

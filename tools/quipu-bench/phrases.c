@@ -1,3 +1,5 @@
+/* Multi-pattern search for corpus fragments. A one-hash Bloom filter rejects most positions,
+ * and a hash table confirms the rest. */
 #include "tools/quipu-bench/phrases.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -7,25 +9,25 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define FILTER_BITS 25 /* one bit for each hash: 4 MiB */
+#define FILTER_BITS 25 /* the filter has 2^25 bits (4 MiB) */
 #define DIFF_MAX (PHRASE_BYTES_MAX - 4)
 
-const char *const phrase_forms[PHRASE_FORMS] = { "as it is", "in base64", "in UTF-16" };
+const char *const phrase_forms[PHRASE_FORMS] = { "as plain text", "in base64", "in UTF-16" };
 
 struct phrase {
-	uint8_t diff[DIFF_MAX]; /* each byte XOR the fourth after it */
-	uint8_t n, form;	/* of diff */
+	uint8_t diff[DIFF_MAX]; /* diff[i] = text[i] ^ text[i + 4] */
+	uint8_t n, form;	/* n is the length of `diff` */
 	uint32_t text;
 };
 
 struct phrases {
 	struct phrase *phrase;
-	uint32_t n, *table, mask; /* index + 1, by hash; open addressing */
+	uint32_t n, *table, mask; /* open-addressing table of phrase index + 1 */
 	uint64_t *filter;
 };
 
-/* Of the first 12 bytes. */
-static inline uint64_t head(const uint8_t *p)
+/* Returns the first 8 difference bytes, which cover 12 input bytes. */
+static inline uint64_t prefix_key(const uint8_t *p)
 {
 	uint64_t a, b;
 
@@ -39,7 +41,7 @@ static inline uint64_t mix(uint64_t v)
 	return (v ^ v >> 29) * 0x9e3779b97f4a7c15u;
 }
 
-static void diff_of(uint8_t *out, const uint8_t *p, size_t n)
+static void compute_diff(uint8_t *out, const uint8_t *p, size_t n)
 {
 	size_t i;
 
@@ -47,64 +49,66 @@ static void diff_of(uint8_t *out, const uint8_t *p, size_t n)
 		out[i] = p[i] ^ p[i + 4];
 }
 
-/* "hahahaha" and rows of dots say too little: other things look like them. */
-static bool says_something(const uint8_t *diff, size_t n)
+/* Rejects repetitive text such as "hahahaha", which would cause false matches. */
+static bool is_distinctive(const uint8_t *diff, size_t n)
 {
 	bool seen[256] = { false };
-	unsigned kinds = 0;
+	unsigned distinct = 0;
 	size_t i;
 
 	for (i = 0; i < n; i++) {
-		kinds += diff[i] && !seen[diff[i]];
+		distinct += diff[i] && !seen[diff[i]];
 		seen[diff[i]] = true;
 	}
-	return kinds >= 7;
+	return distinct >= 7;
 }
 
-static void grow(struct phrases *f)
+static void grow_table(struct phrases *set)
 {
 	uint32_t i, at;
 
-	f->mask = f->mask ? 2 * f->mask + 1 : 65535;
-	free(f->table);
-	f->table = xcalloc((size_t)f->mask + 1, sizeof *f->table);
-	f->phrase = xrealloc(f->phrase, ((size_t)f->mask + 1) / 2 * sizeof *f->phrase);
-	for (i = 0; i < f->n; i++) {
+	set->mask = set->mask ? 2 * set->mask + 1 : 65535;
+	free(set->table);
+	set->table = xcalloc((size_t)set->mask + 1, sizeof *set->table);
+	set->phrase = xrealloc(set->phrase, ((size_t)set->mask + 1) / 2 * sizeof *set->phrase);
+	for (i = 0; i < set->n; i++) {
 		uint64_t h;
 
-		memcpy(&h, f->phrase[i].diff, sizeof h);
-		for (at = (uint32_t)(mix(h) >> 20) & f->mask; f->table[at]; at = (at + 1) & f->mask)
+		memcpy(&h, set->phrase[i].diff, sizeof h);
+		for (at = (uint32_t)(mix(h) >> 20) & set->mask; set->table[at];
+		     at = (at + 1) & set->mask)
 			;
-		f->table[at] = i + 1;
+		set->table[at] = i + 1;
 	}
 }
 
-static void add(struct phrases *f, const uint8_t *p, size_t n, enum phrase_form form, uint32_t text)
+static void add_phrase(struct phrases *set, const uint8_t *p, size_t n, enum phrase_form form,
+		       uint32_t text)
 {
 	struct phrase x = { .n = (uint8_t)(n - 4), .form = (uint8_t)form, .text = text };
-	uint64_t h = head(p);
+	uint64_t h = prefix_key(p);
 	uint32_t at;
 
-	diff_of(x.diff, p, n);
-	if (!says_something(x.diff, x.n))
+	compute_diff(x.diff, p, n);
+	if (!is_distinctive(x.diff, x.n))
 		return;
-	if (f->n == (f->mask + 1) / 2)
-		grow(f);
-	for (at = (uint32_t)(mix(h) >> 20) & f->mask; f->table[at]; at = (at + 1) & f->mask) {
-		const struct phrase *y = &f->phrase[f->table[at] - 1];
+	if (set->n == (set->mask + 1) / 2)
+		grow_table(set);
+	for (at = (uint32_t)(mix(h) >> 20) & set->mask; set->table[at]; at = (at + 1) & set->mask) {
+		const struct phrase *y = &set->phrase[set->table[at] - 1];
 
 		if (y->n == x.n && memcmp(y->diff, x.diff, x.n) == 0)
-			return; /* many say the same */
+			return; /* duplicate phrase */
 	}
-	f->phrase[f->n] = x;
-	f->table[at] = ++f->n;
+	set->phrase[set->n] = x;
+	set->table[at] = ++set->n;
 	h = mix(h) >> (64 - FILTER_BITS);
-	f->filter[h >> 6] |= 1ull << (h & 63);
+	set->filter[h >> 6] |= 1ull << (h & 63);
 }
 
-/* From the character that three bytes begin, at each of the ways to stand in groups of
- * three: what comes before the text is not known. */
-static void add_base64(struct phrases *f, const uint8_t *p, uint32_t text)
+/* Adds the base64 forms for all three alignments, because the text's offset in the encoded data
+ * is unknown. */
+static void add_base64(struct phrases *set, const uint8_t *p, uint32_t text)
 {
 	unsigned skip, i;
 
@@ -113,16 +117,16 @@ static void add_base64(struct phrases *f, const uint8_t *p, uint32_t text)
 
 		base64url_put(&b, p + skip, PHRASE_BYTES / 4 * 3);
 		AN(b.len == PHRASE_BYTES);
-		add(f, b.data, b.len, PHRASE_BASE64, text);
+		add_phrase(set, b.data, b.len, PHRASE_BASE64, text);
 		for (i = 0; i < b.len; i++)
 			b.data[i] = b.data[i] == '-' ? '+' : b.data[i] == '_' ? '/' : b.data[i];
-		add(f, b.data, b.len, PHRASE_BASE64, text);
+		add_phrase(set, b.data, b.len, PHRASE_BASE64, text);
 		buf_release(&b);
 	}
 }
 
-/* ASCII only; that is nearly all of them.  Big-endian is the same one byte later. */
-static void add_utf16(struct phrases *f, const uint8_t *p, uint32_t text)
+/* Adds the UTF-16LE form of ASCII text. It also matches UTF-16BE, one byte later. */
+static void add_utf16(struct phrases *set, const uint8_t *p, uint32_t text)
 {
 	uint8_t wide[PHRASE_BYTES_MAX] = { 0 };
 	unsigned i;
@@ -132,47 +136,47 @@ static void add_utf16(struct phrases *f, const uint8_t *p, uint32_t text)
 			return;
 		wide[2 * i] = p[i];
 	}
-	add(f, wide, sizeof wide, PHRASE_UTF16, text);
+	add_phrase(set, wide, sizeof wide, PHRASE_UTF16, text);
 }
 
 struct phrases *phrases_new(const struct traffic *t)
 {
-	struct phrases *f = xcalloc(1, sizeof *f);
+	struct phrases *set = xcalloc(1, sizeof *set);
 	uint32_t i, at;
 
-	f->filter = xcalloc((1u << FILTER_BITS) / 64, sizeof *f->filter);
-	grow(f);
+	set->filter = xcalloc((1u << FILTER_BITS) / 64, sizeof *set->filter);
+	grow_table(set);
 	for (i = 0; i < t->n; i++) {
-		const uint8_t *p = t->bytes.data + t->texts[i].at;
+		const uint8_t *p = t->bytes.data + t->messages[i].offset;
 
-		if (t->texts[i].len < PHRASE_BYTES)
+		if (t->messages[i].len < PHRASE_BYTES)
 			continue;
-		for (at = 0; at + PHRASE_BYTES <= t->texts[i].len; at += PHRASE_BYTES)
-			add(f, p + at, PHRASE_BYTES, PHRASE_PLAIN, i);
-		add_base64(f, p, i);
-		add_utf16(f, p, i);
+		for (at = 0; at + PHRASE_BYTES <= t->messages[i].len; at += PHRASE_BYTES)
+			add_phrase(set, p + at, PHRASE_BYTES, PHRASE_PLAIN, i);
+		add_base64(set, p, i);
+		add_utf16(set, p, i);
 	}
-	return f;
+	return set;
 }
 
-void phrases_free(struct phrases *f)
+void phrases_free(struct phrases *set)
 {
-	if (!f)
+	if (!set)
 		return;
-	free(f->phrase);
-	free(f->table);
-	free(f->filter);
-	free(f);
+	free(set->phrase);
+	free(set->table);
+	free(set->filter);
+	free(set);
 }
 
-size_t phrases_count(const struct phrases *f)
+size_t phrases_count(const struct phrases *set)
 {
-	return f->n;
+	return set->n;
 }
 
-/* ---- finding -------------------------------------------------------------- */
+/* ---- Searching --------------------------------------------------------------------------- */
 
-static bool is_at(const struct phrase *x, const uint8_t *p, size_t left)
+static bool matches_at(const struct phrase *x, const uint8_t *p, size_t left)
 {
 	unsigned i;
 
@@ -184,36 +188,37 @@ static bool is_at(const struct phrase *x, const uint8_t *p, size_t left)
 	return true;
 }
 
-static const struct phrase *look(const struct phrases *f, uint64_t h, const uint8_t *p, size_t left)
+static const struct phrase *lookup_phrase(const struct phrases *set, uint64_t h, const uint8_t *p,
+					  size_t left)
 {
 	uint32_t at;
 
-	for (at = (uint32_t)(mix(h) >> 20) & f->mask; f->table[at]; at = (at + 1) & f->mask)
-		if (is_at(&f->phrase[f->table[at] - 1], p, left))
-			return &f->phrase[f->table[at] - 1];
+	for (at = (uint32_t)(mix(h) >> 20) & set->mask; set->table[at]; at = (at + 1) & set->mask)
+		if (matches_at(&set->phrase[set->table[at] - 1], p, left))
+			return &set->phrase[set->table[at] - 1];
 	return NULL;
 }
 
-void phrases_find(const struct phrases *f, const void *bytes, size_t n,
-		  bool (*found)(void *arg, const struct phrase_found *x), void *arg)
+void phrases_find(const struct phrases *set, const void *bytes, size_t n,
+		  bool (*found)(void *arg, const struct phrase_match *x), void *arg)
 {
 	const uint8_t *p = bytes;
 	size_t i;
 
 	for (i = 0; i + PHRASE_BYTES <= n; i++) {
-		uint64_t h = head(p + i), bit;
+		uint64_t h = prefix_key(p + i), bit;
 		const struct phrase *x;
 
 		if (h == 0)
-			continue; /* most of a memory is zeros */
+			continue; /* fast path for zero-filled memory */
 		bit = mix(h) >> (64 - FILTER_BITS);
-		if (!(f->filter[bit >> 6] >> (bit & 63) & 1))
+		if (!(set->filter[bit >> 6] >> (bit & 63) & 1))
 			continue;
-		x = look(f, h, p + i, n - i);
+		x = lookup_phrase(set, h, p + i, n - i);
 		if (x) {
-			const struct phrase_found it = { i, x->text, (enum phrase_form)x->form };
+			const struct phrase_match match = { i, x->text, (enum phrase_form)x->form };
 
-			if (!found(arg, &it))
+			if (!found(arg, &match))
 				return;
 			i += x->n;
 		}

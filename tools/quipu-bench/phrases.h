@@ -1,9 +1,9 @@
-/* Pieces of texts, to be found in bytes where only ciphertext belongs.
+/* Finds fragments of corpus messages in data that should contain only ciphertext.
  *
- * Each text gives all its pieces of 24 bytes, and its beginning as base64 (both alphabets,
- * all three ways to stand in it) and as UTF-16.  What is compared is not the bytes but each
- * byte XOR the fourth after it: a mask of four bytes, as WebSocket clients put on all they
- * say (RFC 6455 5.3), is gone from that, and a text without one is found all the same. */
+ * Each message contributes its consecutive 24-byte fragments, and its beginning in base64 (both
+ * alphabets) and UTF-16. The search compares byte[i] XOR byte[i + 4] instead of the bytes
+ * themselves. That cancels the four-byte WebSocket mask (RFC 6455, section 5.3), so masked and
+ * unmasked text both match. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_PHRASES_H
 #define QUIPU_TOOLS_QUIPU_BENCH_PHRASES_H
 
@@ -12,25 +12,26 @@
 #include <stdbool.h>
 
 #define PHRASE_BYTES 24
-#define PHRASE_BYTES_MAX 32 /* in UTF-16 half of them say nothing */
+#define PHRASE_BYTES_MAX 32 /* UTF-16 phrases are longer because half their bytes are zero */
 
 enum phrase_form { PHRASE_PLAIN, PHRASE_BASE64, PHRASE_UTF16, PHRASE_FORMS };
 extern const char *const phrase_forms[PHRASE_FORMS];
 
 struct phrases;
 
+/* Indexes the messages of `t`. Messages shorter than PHRASE_BYTES are skipped. */
 struct phrases *phrases_new(const struct traffic *t);
-void phrases_free(struct phrases *f);
-size_t phrases_count(const struct phrases *f);
+void phrases_free(struct phrases *set);
+size_t phrases_count(const struct phrases *set);
 
-struct phrase_found {
-	size_t at;     /* in the bytes that were given */
-	uint32_t text; /* of the traffic */
+struct phrase_match {
+	size_t offset; /* offset in the searched data */
+	uint32_t text; /* index of the message in the corpus */
 	enum phrase_form form;
 };
-/* `found` is called for each; false: that is enough.  Who gives bytes in parts repeats the
- * last PHRASE_BYTES_MAX - 1 of each in front of the next. */
-void phrases_find(const struct phrases *f, const void *p, size_t n,
-		  bool (*found)(void *arg, const struct phrase_found *x), void *arg);
+/* Calls `found` for each match in the `n` bytes at `p`, until it returns false. To search data
+ * in chunks, overlap them by PHRASE_BYTES_MAX - 1 bytes. */
+void phrases_find(const struct phrases *set, const void *p, size_t n,
+		  bool (*found)(void *arg, const struct phrase_match *match), void *arg);
 
 #endif

@@ -1,4 +1,4 @@
-/* Lines over time as an SVG file: panels below each other over one axis of minutes. */
+/* Line charts in SVG: vertically stacked panels over the same time range. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_PLOT_H
 #define QUIPU_TOOLS_QUIPU_BENCH_PLOT_H
 
@@ -12,10 +12,11 @@ struct plot_panel {
 	const char *title, *unit;
 	unsigned n_lines;
 	const char *names[PLOT_LINES_MAX];
-	const double *values[PLOT_LINES_MAX]; /* n of them each, none below 0 */
+	const double *values[PLOT_LINES_MAX]; /* one non-negative value per sample */
 };
 
-/* `minutes` ascends, n of them from 0 on. */
+/* Writes the chart to `path`. `minutes` holds the times of the n >= 2 samples in ascending
+ * order. Returns 0 or an ERR_* code. */
 int plot_write(const char *path, const char *title, const double *minutes, size_t n,
 	       const struct plot_panel *panels, unsigned n_panels, struct err *e);
 

@@ -1,3 +1,4 @@
+/* Claims prekey bundles from a pool of threads and starts a session with each bundle. */
 #include "tools/quipu-bench/prekey_claims.h"
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -12,16 +13,16 @@
 #include <string.h>
 #include <time.h>
 
-struct all {
-	const struct home *homes;
+struct claim_run {
+	const struct registered_device *devices;
 	size_t n;
-	struct identity self[CREW_HANDS]; /* who takes: any device will do */
-	atomic_uint_fast64_t ns, without_one;
+	struct identity self[WORKER_POOL_SIZE]; /* an arbitrary initiator identity per worker */
+	atomic_uint_fast64_t session_ns, without_one_time_key;
 };
 
-struct taken {
-	struct hand *h;
-	const struct home *from;
+struct claim {
+	struct rest_worker *worker;
+	const struct registered_device *owner;
 	unsigned n;
 	int rv;
 };
@@ -36,74 +37,77 @@ static uint64_t thread_ns(void)
 
 static void on_bundle(void *arg, const void *p, size_t n)
 {
-	struct taken *k = arg;
-	struct all *a = k->h->arg;
+	struct claim *claim = arg;
+	struct claim_run *run = claim->worker->arg;
 	struct prekey_bundle b;
 	struct sessions s;
-	struct peer peer = { .account = k->from->account,
-			     .device = k->from->device,
+	struct peer peer = { .account = claim->owner->account,
+			     .device = claim->owner->device,
 			     .suites = SUITES_ALL };
 	uint64_t t0 = thread_ns();
 
-	k->rv = prekey_bundle_decode(&b, p, n, &k->h->err);
-	if (k->rv)
+	claim->rv = prekey_bundle_decode(&b, p, n, &claim->worker->err);
+	if (claim->rv)
 		return;
-	/* A client has it from the account's signed list. */
+	/* A real client takes this key from the account's signed device list. */
 	memcpy(peer.ik, b.identity, sizeof peer.ik);
 	sessions_init(&s);
-	k->rv = sessions_begin(&s, &a->self[k->h->number], &peer, &b, clock_wall_ms(&clock_real),
-			       &rand_real, &k->h->err);
+	claim->rv = sessions_begin(&s, &run->self[claim->worker->index], &peer, &b,
+				   clock_wall_ms(&clock_real), &rand_real, &claim->worker->err);
 	sessions_release(&s);
-	atomic_fetch_add(&a->ns, thread_ns() - t0);
-	atomic_fetch_add(&a->without_one, !b.has_one);
-	k->n++;
+	atomic_fetch_add(&run->session_ns, thread_ns() - t0);
+	atomic_fetch_add(&run->without_one_time_key, !b.has_one);
+	claim->n++;
 }
 
-static int take_one(struct hand *h, size_t i)
+static int claim_one(struct rest_worker *worker, size_t i)
 {
-	struct all *a = h->arg;
-	const struct home *by = &a->homes[i % a->n];
-	const struct home *from = &a->homes[(i + 1 + i / a->n) % a->n];
-	struct taken k = { .h = h, .from = from };
-	struct request r = { .method = "POST", .token = by->token };
+	struct claim_run *run = worker->arg;
+	const struct registered_device *claimant = &run->devices[i % run->n];
+	const struct registered_device *owner = &run->devices[(i + 1 + i / run->n) % run->n];
+	struct claim claim = { .worker = worker, .owner = owner };
+	struct request r = { .method = "POST", .token = claimant->token };
 	struct buf body = BUF_INIT;
 	char path[64];
 
-	directory_take(&body, &from->device, 1);
-	snprintf(path, sizeof path, "/v1/keys/%016" PRIx64 "/take", from->account);
+	directory_take(&body, &owner->device, 1);
+	snprintf(path, sizeof path, "/v1/keys/%016" PRIx64 "/take", owner->account);
 	r.path = path;
 	r.body = body.data;
 	r.body_len = body.len;
-	hand_call(h, &r);
+	worker_request(worker, &r);
 	buf_release(&body);
-	if (h->status == 200)
-		directory_bundles((const char *)h->body.data, h->body.len, on_bundle, &k);
-	if (k.rv || k.n == 1)
-		return k.rv;
-	return err_set(&h->err, ERR_INVALID, "%s: status %u, %u bundles", path, h->status, k.n);
+	if (worker->status == 200)
+		directory_bundles((const char *)worker->body.data, worker->body.len, on_bundle,
+				  &claim);
+	if (claim.rv || claim.n == 1)
+		return claim.rv;
+	return err_set(&worker->err, ERR_INVALID,
+		       "cannot claim prekeys at %s: status %u, %u bundles", path, worker->status,
+		       claim.n);
 }
 
-int takes_run(const char *gateways, const struct home *homes, size_t n, size_t each,
-	      struct takes_figures *f, struct err *e)
+int prekey_claims_run(const char *gateways, const struct registered_device *devices, size_t n,
+		      size_t per_account, struct claim_stats *stats, struct err *e)
 {
-	struct all *a = xcalloc(1, sizeof *a);
-	struct crew *crew;
+	struct claim_run *run = xcalloc(1, sizeof *run);
+	struct worker_pool *pool;
 	unsigned i;
 	int rv;
 
-	a->homes = homes;
-	a->n = n;
-	for (i = 0; i < CREW_HANDS; i++)
-		identity_make(&a->self[i], SUITES_ALL, &rand_real);
-	rv = crew_open(&crew, gateways, a, e);
+	run->devices = devices;
+	run->n = n;
+	for (i = 0; i < WORKER_POOL_SIZE; i++)
+		identity_make(&run->self[i], SUITES_ALL, &rand_real);
+	rv = worker_pool_open(&pool, gateways, run, e);
 	if (!rv)
-		rv = crew_run(crew, n * each, take_one, NULL, &f->seconds, e);
-	f->takes = n * each;
-	f->without_one = atomic_load(&a->without_one);
-	f->session_ns = atomic_load(&a->ns);
-	crew_close(crew);
-	for (i = 0; i < CREW_HANDS; i++)
-		identity_release(&a->self[i]);
-	free(a);
+		rv = worker_pool_run(pool, n * per_account, claim_one, NULL, &stats->seconds, e);
+	stats->claims = n * per_account;
+	stats->without_one_time_key = atomic_load(&run->without_one_time_key);
+	stats->session_ns = atomic_load(&run->session_ns);
+	worker_pool_close(pool);
+	for (i = 0; i < WORKER_POOL_SIZE; i++)
+		identity_release(&run->self[i]);
+	free(run);
 	return rv;
 }

@@ -1,4 +1,5 @@
-/* Of each: its account, its device, its place, and a message that nobody fetches. */
+/* Creates push targets through an in-process node. Each target takes four commands, which add
+ * an account, a device, a push endpoint and an undelivered message. */
 #include "tools/quipu-bench/push_targets.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -19,133 +20,134 @@
 #include <string.h>
 #include <uv.h>
 
-#define AT_ONCE 8192
+#define IN_FLIGHT_MAX 8192
 #define TOPIC "org.example.quipu"
 #define STALL_US 60000000ull
 
-enum { ACCOUNT, DEVICE, PLACE, MESSAGE };
+enum { ACCOUNT, DEVICE, ENDPOINT, MESSAGE };
 
-struct making {
+struct populator {
 	uv_loop_t loop;
 	uv_prepare_t prepare;
 	uv_timer_t timer;
 	struct conf conf;
 	struct disk *disk;
 	struct node *node;
-	size_t n, next, made, told, refused;
-	uint64_t moved_us;
-	void (*progress)(void *arg, size_t made);
+	size_t n, next, created, reported, n_retries;
+	uint64_t progress_us;
+	void (*progress)(void *arg, size_t created);
 	void *arg;
-	struct one {
+	struct target_job {
 		struct service_call call;
-		struct making *of;
-		uint64_t no, account;
+		struct populator *owner;
+		uint64_t index, account;
 		uint32_t device, epoch;
 		int step;
-		bool again;
-	} one[AT_ONCE];
+		bool retry;
+	} jobs[IN_FLIGHT_MAX];
 };
 
-void sleeper_token(char out[SLEEPER_TOKEN], uint64_t i)
+void push_target_token(char out[PUSH_TARGET_TOKEN_SIZE], uint64_t i)
 {
-	snprintf(out, SLEEPER_TOKEN, "%064" PRIx64, i);
+	snprintf(out, PUSH_TARGET_TOKEN_SIZE, "%064" PRIx64, i);
 }
 
-uint64_t sleeper_no(const char *token)
+uint64_t push_target_index(const char *token)
 {
 	char *end;
 	uint64_t i = strtoull(token, &end, 16);
 
-	return end - token == SLEEPER_TOKEN - 1 ? i : UINT64_MAX;
+	return end - token == PUSH_TARGET_TOKEN_SIZE - 1 ? i : UINT64_MAX;
 }
 
-static void propose(struct one *x);
+static void propose_step(struct target_job *job);
 
-static void begin(struct one *x)
+static void start_next_target(struct target_job *job)
 {
-	struct making *m = x->of;
+	struct populator *m = job->owner;
 
 	if (m->next == m->n)
 		return;
-	x->no = m->next++;
-	x->account = (x->no + 1) * 0x9e3779b97f4a7c15u >> 1 | 1;
-	x->step = ACCOUNT;
-	propose(x);
+	job->index = m->next++;
+	job->account = (job->index + 1) * 0x9e3779b97f4a7c15u >> 1 | 1;
+	job->step = ACCOUNT;
+	propose_step(job);
 }
 
-/* Until the node leads and knows what is asked, it refuses; then the same again, soon. */
+/* The node rejects proposals until it is ready to lead the shard. on_timer() retries them. */
 static void on_done(struct service_call *c, int status, const struct result *r)
 {
-	struct one *x = c->arg;
-	struct making *m = x->of;
+	struct target_job *job = c->arg;
+	struct populator *m = job->owner;
 
 	if (status || (r->status && r->status != ST_EXISTS)) {
-		x->again = true;
-		m->refused++;
+		job->retry = true;
+		m->n_retries++;
 		return;
 	}
-	m->moved_us = bench_now_us();
-	if (x->step == DEVICE) {
-		x->device = r->device;
-		x->epoch = r->epoch;
+	m->progress_us = bench_now_us();
+	if (job->step == DEVICE) {
+		job->device = r->device;
+		job->epoch = r->epoch;
 	}
-	if (x->step++ < MESSAGE) {
-		propose(x);
+	if (job->step++ < MESSAGE) {
+		propose_step(job);
 		return;
 	}
-	m->made++;
-	begin(x);
+	m->created++;
+	start_next_target(job);
 }
 
-static void place(struct one *x, struct cmd *c, struct buf *b, struct buf *out)
+static void build_endpoint_command(struct target_job *job, struct cmd *c, struct buf *b,
+				   struct buf *out)
 {
-	char token[SLEEPER_TOKEN];
+	char token[PUSH_TARGET_TOKEN_SIZE];
 	const struct push_place p = { .kind = PUSH_APNS,
 				      .topic = TOPIC,
 				      .topic_len = sizeof TOPIC - 1,
 				      .token = token,
-				      .token_len = SLEEPER_TOKEN - 1 };
+				      .token_len = PUSH_TARGET_TOKEN_SIZE - 1 };
 
-	sleeper_token(token, x->no);
+	push_target_token(token, job->index);
 	push_place_put(b, &p);
-	sleeper_place_cmd(c, x->account, x->device, x->epoch, b->data, (uint32_t)b->len, out);
+	sleeper_place_cmd(c, job->account, job->device, job->epoch, b->data, (uint32_t)b->len, out);
 }
 
-static void propose(struct one *x)
+static void propose_step(struct target_job *job)
 {
-	struct making *m = x->of;
+	struct populator *m = job->owner;
 	struct buf b = BUF_INIT, out = BUF_INIT;
-	struct cmd c = { .account = x->account };
+	struct cmd c = { .account = job->account };
 
-	switch (x->step) {
+	switch (job->step) {
 	case ACCOUNT:
 		c.type = CMD_ACCOUNT_ADD;
 		break;
 	case DEVICE:
 		c.type = CMD_DEVICE_ADD;
 		break;
-	case PLACE:
-		place(x, &c, &b, &out);
+	case ENDPOINT:
+		build_endpoint_command(job, &c, &b, &out);
 		break;
-	case MESSAGE: /* from somebody else each time: a sender has a pace */
+	case MESSAGE: /* use a different sender each time to avoid the send limit */
 		c.type = CMD_SEND;
-		c.send = (struct cmd_send){ .to = x->account,
-					    .from = x->account ^ 2,
+		c.send = (struct cmd_send){ .to = job->account,
+					    .from = job->account ^ 2,
 					    .device = 1,
 					    .cls = 1,
 					    .seq = 1,
 					    .body = (const uint8_t *)"hello",
 					    .body_len = 5 };
-		memcpy(c.send.mid, &x->account, sizeof x->account);
+		memcpy(c.send.mid, &job->account, sizeof job->account);
 		break;
 	}
-	x->call = (struct service_call){ .cb = on_done, .arg = x };
-	service_propose(node_client(m->node), node_shard_of(m->node, x->account), &c, &x->call);
+	job->call = (struct service_call){ .cb = on_done, .arg = job };
+	service_propose(node_client(m->node), node_shard_of(m->node, job->account), &c, &job->call);
 	buf_release(&b);
 	buf_release(&out);
 }
 
-/* ---- its node ------------------------------------------------------------------------- */
+/* ---- The in-process node ----------------------------------------------------------------- */
 
 static void on_fatal(void *arg, const struct err *e)
 {
@@ -156,26 +158,26 @@ static void on_fatal(void *arg, const struct err *e)
 
 static void on_timer(uv_timer_t *t)
 {
-	struct making *m = t->data;
+	struct populator *m = t->data;
 	unsigned i;
 
 	node_tick(m->node);
-	for (i = 0; i < AT_ONCE && m->refused; i++) {
-		if (!m->one[i].again)
+	for (i = 0; i < IN_FLIGHT_MAX && m->n_retries; i++) {
+		if (!m->jobs[i].retry)
 			continue;
-		m->one[i].again = false;
-		m->refused--;
-		propose(&m->one[i]);
+		m->jobs[i].retry = false;
+		m->n_retries--;
+		propose_step(&m->jobs[i]);
 	}
-	if (m->progress && m->made >= m->told + 50000) {
-		m->told = m->made;
-		m->progress(m->arg, m->made);
+	if (m->progress && m->created >= m->reported + 50000) {
+		m->reported = m->created;
+		m->progress(m->arg, m->created);
 	}
 }
 
 static void on_prepare(uv_prepare_t *p)
 {
-	struct making *m = p->data;
+	struct populator *m = p->data;
 	uint64_t due, now;
 
 	node_turn(m->node);
@@ -185,7 +187,7 @@ static void on_prepare(uv_prepare_t *p)
 	uv_timer_start(&m->timer, on_timer, due <= now ? 0 : (due - now + 999) / 1000, 0);
 }
 
-static int open_node(struct making *m, struct err *e)
+static int open_node(struct populator *m, struct err *e)
 {
 	const struct conf *c = &m->conf;
 	struct node_config nc = {
@@ -217,7 +219,7 @@ static int open_node(struct making *m, struct err *e)
 				      .clock = &clock_real,
 				      .rand = &rand_real,
 				      .fatal = on_fatal };
-	bool made;
+	bool created;
 	int rv;
 
 	conf_cluster_id(c, nc.cluster_id);
@@ -225,11 +227,13 @@ static int open_node(struct making *m, struct err *e)
 	memcpy(nc.store.cluster_id, nc.cluster_id, 16);
 	nc.meta.node_id = c->node.id;
 	memcpy(nc.meta.cluster_id, nc.cluster_id, 16);
-	rv = nodemeta_open(m->disk, &nc.meta, &rand_real, &made, e);
+	rv = nodemeta_open(m->disk, &nc.meta, &rand_real, &created, e);
 	if (rv)
 		return rv;
-	if (made || !nc.meta.shards)
-		return err_set(e, ERR_CONFIG, "%s: start that node once, then stop it",
+	if (created || !nc.meta.shards)
+		return err_set(e, ERR_CONFIG,
+			       "data directory %s is not initialized: start the node once, then "
+			       "stop it",
 			       c->node.data);
 	nc.shards = nc.meta.shards;
 	memcpy(nc.disk_id, nc.meta.disk_id, 16);
@@ -238,12 +242,12 @@ static int open_node(struct making *m, struct err *e)
 
 static void on_stopped(void *arg)
 {
-	struct making *m = arg;
+	struct populator *m = arg;
 
 	uv_stop(&m->loop);
 }
 
-static int run(struct making *m, struct err *e)
+static int run(struct populator *m, struct err *e)
 {
 	unsigned i;
 
@@ -251,15 +255,15 @@ static int run(struct making *m, struct err *e)
 	uv_timer_init(&m->loop, &m->timer);
 	m->prepare.data = m->timer.data = m;
 	uv_prepare_start(&m->prepare, on_prepare);
-	m->moved_us = bench_now_us();
-	for (i = 0; i < AT_ONCE; i++) {
-		m->one[i].of = m;
-		begin(&m->one[i]);
+	m->progress_us = bench_now_us();
+	for (i = 0; i < IN_FLIGHT_MAX; i++) {
+		m->jobs[i].owner = m;
+		start_next_target(&m->jobs[i]);
 	}
-	while (m->made < m->n && bench_now_us() < m->moved_us + STALL_US)
+	while (m->created < m->n && bench_now_us() < m->progress_us + STALL_US)
 		uv_run(&m->loop, UV_RUN_ONCE);
-	if (m->made < m->n)
-		return err_set(e, ERR_TIMEOUT, "the node takes no more devices");
+	if (m->created < m->n)
+		return err_set(e, ERR_TIMEOUT, "cannot create push targets: the node has stalled");
 	node_stop(m->node, on_stopped, m);
 	uv_run(&m->loop, UV_RUN_DEFAULT);
 	uv_prepare_stop(&m->prepare);
@@ -267,14 +271,14 @@ static int run(struct making *m, struct err *e)
 	return 0;
 }
 
-int sleepers_make(const char *conf, size_t n, void (*progress)(void *arg, size_t made), void *arg,
-		  struct err *e)
+int push_targets_create(const char *conf, size_t n, void (*on_progress)(void *arg, size_t created),
+			void *arg, struct err *e)
 {
-	struct making *m = xcalloc(1, sizeof *m);
+	struct populator *m = xcalloc(1, sizeof *m);
 	int rv;
 
 	m->n = n;
-	m->progress = progress;
+	m->progress = on_progress;
 	m->arg = arg;
 	log_set_level(LOG_WARN);
 	AZ(uv_loop_init(&m->loop));

@@ -1,6 +1,6 @@
-/* Many devices that sleep over a message, in the data folder of a node that does not run:
- * made by a node in this process, through journal, shards and checkpoints as ever, without
- * the 4 requests for each. */
+/* Fills the data directory of a stopped node with offline devices that each have a pending push
+ * notification. An in-process node writes them through the normal journal and shards, which
+ * avoids four network requests per device. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_PUSH_TARGETS_H
 #define QUIPU_TOOLS_QUIPU_BENCH_PUSH_TARGETS_H
 
@@ -9,14 +9,16 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* `conf`: the file of that node, which is alone.  Device i wakes by Apple under the token
- * sleeper_token(i).  progress() says how many there are, now and then. */
-int sleepers_make(const char *conf, size_t n, void (*progress)(void *arg, size_t made), void *arg,
-		  struct err *e);
+/* Creates `n` devices. `conf` is the configuration file of a single-node cluster. `on_progress`
+ * is optional and is called periodically. Returns 0 or an ERR_* code. */
+int push_targets_create(const char *conf, size_t n, void (*on_progress)(void *arg, size_t created),
+			void *arg, struct err *e);
 
-#define SLEEPER_TOKEN 65 /* with its NUL */
-void sleeper_token(char out[SLEEPER_TOKEN], uint64_t i);
-/* Which one a token is; UINT64_MAX: none of ours. */
-uint64_t sleeper_no(const char *token);
+#define PUSH_TARGET_TOKEN_SIZE 65 /* including the terminating NUL */
+/* Formats the APNs token of device `i`. */
+void push_target_token(char out[PUSH_TARGET_TOKEN_SIZE], uint64_t i);
+
+/* Returns the device index in a token, or UINT64_MAX if the token is not one of ours. */
+uint64_t push_target_index(const char *token);
 
 #endif

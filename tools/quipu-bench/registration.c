@@ -1,8 +1,6 @@
-/* Steps of a crew, as each one waits for the one before:
- *
- *	register_one   number -> verification -> code -> account, device 1
- *	equip_one      keys published; offer -> let in -> longer list -> grant, for the rest
- */
+/* Registers accounts on a worker pool, in two phases. register_account() verifies a phone
+ * number and creates the account with its primary device. set_up_devices() then publishes that
+ * device's keys and links the other devices. */
 #include "tools/quipu-bench/registration.h"
 #include "base/alloc.h"
 #include "base/codec/base64.h"
@@ -22,21 +20,21 @@
 #include <unistd.h>
 
 #define SERVERS 16
-#define PATIENCE_MS 30000 /* for a code, for keys to be published */
-#define TOKEN_S (7 * 86400)
-#define NUMBERS 10000000 /* +46 70 and seven digits */
+#define TIMEOUT_MS 30000 /* for an SMS code, or for keys to be published */
+#define TOKEN_LIFETIME_S (7 * 86400)
+#define NUMBERS 10000000 /* numbers are +46 70 followed by seven digits */
 
-/* ---- codes, as the servers' logs have them -------------------------------- */
+/* ---- Reading verification codes from the servers' SMS logs ------------------------------- */
 
-struct carrier {
+struct sms_logs {
 	pthread_mutex_t lock;
 	char *path[SERVERS];
-	long at[SERVERS]; /* read up to here */
+	long offset[SERVERS]; /* bytes already read from each log */
 	unsigned n;
-	struct map codes; /* digits of the number -> code + 1 */
+	struct map codes; /* phone number -> code + 1 */
 };
 
-static void carrier_read(struct carrier *c, unsigned i)
+static void read_sms_log(struct sms_logs *c, unsigned i)
 {
 	FILE *f = fopen(c->path[i], "re");
 	uint64_t number;
@@ -44,26 +42,26 @@ static void carrier_read(struct carrier *c, unsigned i)
 	unsigned code;
 
 	if (!f)
-		return; /* that node has sent none */
-	fseek(f, c->at[i], SEEK_SET);
+		return; /* this node has not sent a code yet */
+	fseek(f, c->offset[i], SEEK_SET);
 	while (fgets(line, sizeof line, f) && strchr(line, '\n')) {
 		if (sscanf(line, "{\"to\":\"+%" SCNu64 "\",\"code\":\"%u\"", &number, &code) == 2)
 			map_put(&c->codes, number, (void *)(uintptr_t)(code + 1));
-		c->at[i] = ftell(f);
+		c->offset[i] = ftell(f);
 	}
 	fclose(f);
 }
 
-static int carrier_code(struct carrier *c, uint64_t number, char code[7], struct err *e)
+static int wait_for_code(struct sms_logs *c, uint64_t number, char code[7], struct err *e)
 {
 	unsigned i, ms;
 
-	for (ms = 0; ms < PATIENCE_MS; ms += 2) {
+	for (ms = 0; ms < TIMEOUT_MS; ms += 2) {
 		void *v;
 
 		pthread_mutex_lock(&c->lock);
 		for (i = 0; i < c->n && !map_get(&c->codes, number); i++)
-			carrier_read(c, i);
+			read_sms_log(c, i);
 		v = map_get(&c->codes, number);
 		pthread_mutex_unlock(&c->lock);
 		if (v) {
@@ -78,117 +76,121 @@ static int carrier_code(struct carrier *c, uint64_t number, char code[7], struct
 		       number);
 }
 
-/* ---- an account ----------------------------------------------------------- */
+/* ---- Accounts ---------------------------------------------------------------------------- */
 
-struct desk {
+struct admin_conn {
 	pthread_mutex_t lock;
 	struct admin_client *admin;
 };
 
-struct all {
-	const struct join_config *cfg;
-	struct home *homes;
-	size_t *first;	      /* home of each account's first device */
-	struct identity *ids; /* of these, until their stores have them */
-	struct carrier carrier;
-	struct desk desks[SERVERS]; /* an operator at each server, for all */
-	unsigned n_desks;
-	uint64_t number; /* the first one */
+struct registration_run {
+	const struct registration_config *cfg;
+	struct registered_device *registered;
+	size_t *primary;      /* index of each account's primary device */
+	struct identity *ids; /* primary device keys, held between the two phases */
+	struct sms_logs sms;
+	struct admin_conn admins[SERVERS]; /* one per server, shared by the workers */
+	unsigned n_admins;
+	uint64_t number; /* offset of the first phone number */
 	atomic_size_t devices;
 };
 
-static int operator_token(struct hand *w, struct home *h)
+static int issue_token(struct rest_worker *w, struct registered_device *dev)
 {
-	struct all *a = w->arg;
-	struct desk *d = &a->desks[w->number % a->n_desks];
+	struct registration_run *run = w->arg;
+	struct admin_conn *d = &run->admins[w->index % run->n_admins];
 	char id[17], name[ADMIN_NAME_MAX];
 	json_t *o;
 	int rv;
 
-	snprintf(id, sizeof id, "%016" PRIx64, h->account);
+	snprintf(id, sizeof id, "%016" PRIx64, dev->account);
 	pthread_mutex_lock(&d->lock);
 	rv = admin_client_call(d->admin,
 			       json_pack("{s:s,s:s,s:i,s:i}", "command", "token", "account", id,
-					 "device", (int)h->device, "ttl", TOKEN_S),
+					 "device", (int)dev->device, "ttl", TOKEN_LIFETIME_S),
 			       &o, name, &w->err);
 	pthread_mutex_unlock(&d->lock);
 	if (!rv) {
-		h->token = xstrdup(json_text(o, "token"));
+		dev->token = xstrdup(json_text(o, "token"));
 		json_decref(o);
 	}
 	return rv;
 }
 
-static int register_one(struct hand *w, size_t account)
+static int register_account(struct rest_worker *w, size_t account)
 {
-	struct all *a = w->arg;
-	struct home *h = &a->homes[a->first[account]];
-	struct identity *id = &a->ids[account];
-	uint64_t number = 46700000000u + (a->number + account) % NUMBERS;
+	struct registration_run *run = w->arg;
+	struct registered_device *dev = &run->registered[run->primary[account]];
+	struct identity *id = &run->ids[account];
+	uint64_t number = 46700000000u + (run->number + account) % NUMBERS;
 	uint8_t refresh[32], hash[SHA256_LEN];
 	char text[32], path[1024], code[7];
 	json_t *start, *o;
 	int rv = -1;
 
 	snprintf(text, sizeof text, "+%" PRIu64, number);
-	start = hand_ask(w, "POST", "/v1/verification", NULL, json_pack("{s:s}", "number", text));
+	start = worker_request_json(w, "POST", "/v1/verification", NULL,
+				    json_pack("{s:s}", "number", text));
 	if (!start)
 		return -1;
 	snprintf(path, sizeof path, "/v1/verification/%s/code", json_text(start, "id"));
-	o = hand_ask(w, "POST", path, NULL, json_pack("{s:s}", "locale", "en"));
+	o = worker_request_json(w, "POST", path, NULL, json_pack("{s:s}", "locale", "en"));
 	json_decref(o);
-	if (!o || carrier_code(&a->carrier, number, code, &w->err))
+	if (!o || wait_for_code(&run->sms, number, code, &w->err))
 		goto out;
-	o = hand_ask(w, "PUT", path, NULL, json_pack("{s:s}", "code", code));
+	o = worker_request_json(w, "PUT", path, NULL, json_pack("{s:s}", "code", code));
 	json_decref(o);
 	if (!o)
 		goto out;
 	identity_make(id, SUITES_ALL, &rand_real);
 	rand_fill(&rand_real, refresh, sizeof refresh);
 	sha256(refresh, sizeof refresh, hash);
-	o = hand_ask(w, "POST", "/v1/accounts", NULL,
-		     json_pack("{s:s,s:o,s:o,s:o}", "verification", json_text(start, "id"),
-			       "identity", json_bytes(id->ik.public, PRIM_KEY), "auth_key",
-			       json_bytes(id->auth.public, PRIM_KEY), "refresh",
-			       json_bytes(hash, sizeof hash)));
+	o = worker_request_json(w, "POST", "/v1/accounts", NULL,
+				json_pack("{s:s,s:o,s:o,s:o}", "verification",
+					  json_text(start, "id"), "identity",
+					  json_bytes(id->ik.public, PRIM_KEY), "auth_key",
+					  json_bytes(id->auth.public, PRIM_KEY), "refresh",
+					  json_bytes(hash, sizeof hash)));
 	if (!o)
 		goto out;
-	h->account = strtoull(json_text(o, "account"), NULL, 16);
-	h->device = (uint32_t)json_integer_value(json_object_get(o, "device"));
+	dev->account = strtoull(json_text(o, "account"), NULL, 16);
+	dev->device = (uint32_t)json_integer_value(json_object_get(o, "device"));
 	json_decref(o);
-	rv = operator_token(w, h);
+	rv = issue_token(w, dev);
 out:
 	json_decref(start);
 	return rv;
 }
 
-/* ---- its devices ---------------------------------------------------------- */
+/* ---- Devices ----------------------------------------------------------------------------- */
 
-static struct crypt_config config_of(const struct all *a, struct home *h)
+static struct crypt_config make_config(const struct registration_run *run,
+				       struct registered_device *dev)
 {
 	return (struct crypt_config){
-		.account = h->account,
-		.device = h->device,
-		.vault = a->cfg->vault,
-		.store = &h->mem.store,
+		.account = dev->account,
+		.device = dev->device,
+		.vault = run->cfg->vault,
+		.store = &dev->mem.store,
 		.clock = &clock_real,
 		.rand = &rand_real,
 	};
 }
 
-/* All that the device wants to tell the directory. */
-static int publish(struct hand *w, struct crypt *x, const struct home *h)
+/* Performs the device's key directory requests until its keys are published. */
+static int publish_keys(struct rest_worker *w, struct crypt *messenger,
+			const struct registered_device *dev)
 {
 	struct request r;
 	unsigned ms = 0;
 
-	while (ms < PATIENCE_MS) {
-		if (crypt_wants(x, &r)) {
-			r.token = h->token;
-			hand_call(w, &r);
-			crypt_answer(x, w->status, (const char *)w->body.data, w->body.len,
+	while (ms < TIMEOUT_MS) {
+		if (crypt_wants(messenger, &r)) {
+			r.token = dev->token;
+			worker_request(w, &r);
+			crypt_answer(messenger, w->status, (const char *)w->body.data, w->body.len,
 				     w->retry_s);
-		} else if (crypt_ready(x)) {
+		} else if (crypt_ready(messenger)) {
 			return 0;
 		} else {
 			usleep(10000);
@@ -198,89 +200,91 @@ static int publish(struct hand *w, struct crypt *x, const struct home *h)
 	return err_set(&w->err, ERR_TIMEOUT,
 		       "device %u of %016" PRIx64 " could not publish its "
 		       "keys: status %u",
-		       h->device, h->account, w->status);
+		       dev->device, dev->account, w->status);
 }
 
-struct newcomer {
+struct new_device {
 	struct identity id;
-	struct linking_offer offer;
+	struct linking_offer request;
 	struct linking_code code;
 	uint8_t seed[LINKING_KEM_SEED];
 	char path[64];
 };
 
-static int offer(struct hand *w, struct newcomer *n)
+static int post_link_request(struct rest_worker *w, struct new_device *n)
 {
 	uint8_t refresh[32], hash[SHA256_LEN];
 	struct buf id = BUF_INIT;
 	const char *s;
 	json_t *o;
-	bool good;
+	bool ok;
 
 	identity_make(&n->id, SUITES_ALL, &rand_real);
-	linking_start(&n->offer, n->seed, &rand_real);
-	memcpy(n->offer.ik, n->id.ik.public, PRIM_KEY);
-	memcpy(n->offer.auth, n->id.auth.public, PRIM_KEY);
+	linking_start(&n->request, n->seed, &rand_real);
+	memcpy(n->request.ik, n->id.ik.public, PRIM_KEY);
+	memcpy(n->request.auth, n->id.auth.public, PRIM_KEY);
 	rand_fill(&rand_real, refresh, sizeof refresh);
 	sha256(refresh, sizeof refresh, hash);
-	o = hand_ask(w, "POST", "/v1/devices/link", NULL,
-		     json_pack("{s:o,s:o,s:o,s:o}", "xwing",
-			       json_bytes(n->offer.kem, sizeof n->offer.kem), "identity",
-			       json_bytes(n->offer.ik, PRIM_KEY), "auth_key",
-			       json_bytes(n->offer.auth, PRIM_KEY), "refresh",
-			       json_bytes(hash, sizeof hash)));
+	o = worker_request_json(w, "POST", "/v1/devices/link", NULL,
+				json_pack("{s:o,s:o,s:o,s:o}", "xwing",
+					  json_bytes(n->request.kem, sizeof n->request.kem),
+					  "identity", json_bytes(n->request.ik, PRIM_KEY),
+					  "auth_key", json_bytes(n->request.auth, PRIM_KEY),
+					  "refresh", json_bytes(hash, sizeof hash)));
 	s = json_text(o, "id");
-	good = o && base64url_get(&id, s, strlen(s)) && id.len == LINKING_ID;
-	if (good) {
-		memcpy(n->offer.id, id.data, LINKING_ID);
+	ok = o && base64url_get(&id, s, strlen(s)) && id.len == LINKING_ID;
+	if (ok) {
+		memcpy(n->request.id, id.data, LINKING_ID);
 		snprintf(n->path, sizeof n->path, "/v1/devices/link/%s", s);
-		linking_code_of(&n->code, &n->offer);
+		linking_code_of(&n->code, &n->request);
 	}
 	buf_release(&id);
 	json_decref(o);
-	return good ? 0 : -1;
+	return ok ? 0 : -1;
 }
 
-static json_t *put_signed(struct hand *w, const struct crypt *x, const char *path,
+static json_t *put_signed(struct rest_worker *w, const struct crypt *messenger, const char *path,
 			  const char *token, json_t *body)
 {
 	json_t *response;
 
-	w->signer = crypt_identity(x);
-	response = hand_ask(w, "PUT", path, token, body);
+	w->signer = crypt_identity(messenger);
+	response = worker_request_json(w, "PUT", path, token, body);
 	w->signer = NULL;
 	return response;
 }
 
-/* The first device lets it in: its number, the longer list, the grant for its eyes. */
-static int let_in(struct hand *w, struct crypt *x, const struct home *first,
-		  const struct newcomer *n, uint32_t *device)
+/* On the primary device: approves the link request, publishes the extended device list and
+ * uploads the encrypted grant. */
+static int approve_device(struct rest_worker *w, struct crypt *messenger,
+			  const struct registered_device *primary, const struct new_device *n,
+			  uint32_t *device)
 {
-	struct linking_grant g = { .account = first->account };
+	struct linking_grant g = { .account = primary->account };
 	struct buf list = BUF_INIT, sealed = BUF_INIT;
 	char digits[LINKING_DIGITS + 1];
 	uint8_t proof[SIGN_LEN];
 	struct crypt_person me;
-	json_t *o = put_signed(w, x, n->path, first->token, json_object());
+	json_t *o = put_signed(w, messenger, n->path, primary->token, json_object());
 	int rv;
 
 	if (!o)
 		return -1;
 	*device = (uint32_t)json_integer_value(json_object_get(o, "device"));
 	json_decref(o);
-	crypt_person(x, first->account, &me);
-	devlist_prove(proof, first->account, me.aik, n->offer.auth, &n->id.ik);
-	rv = crypt_list_device(x, *device, n->offer.ik, n->offer.auth, proof, &w->err);
+	crypt_person(messenger, primary->account, &me);
+	devlist_prove(proof, primary->account, me.aik, n->request.auth, &n->id.ik);
+	rv = crypt_list_device(messenger, *device, n->request.ik, n->request.auth, proof, &w->err);
 	if (!rv)
-		rv = publish(w, x, first);
-	crypt_own_list(x, &list);
+		rv = publish_keys(w, messenger, primary);
+	crypt_own_list(messenger, &list);
 	memcpy(g.aik, me.aik, sizeof g.aik);
 	g.list = span_of(list.data, list.len);
-	crypt_state_key(x, g.state_key);
+	crypt_state_key(messenger, g.state_key);
 	if (!rv)
-		rv = linking_seal(&n->offer, &n->code, &g, &rand_real, &sealed, digits, &w->err);
+		rv = linking_seal(&n->request, &n->code, &g, &rand_real, &sealed, digits, &w->err);
 	if (!rv) {
-		o = put_signed(w, x, n->path, first->token,
+		o = put_signed(w, messenger, n->path, primary->token,
 			       json_pack("{s:o}", "sealed", json_bytes(sealed.data, sealed.len)));
 		rv = o ? 0 : -1;
 		json_decref(o);
@@ -290,109 +294,110 @@ static int let_in(struct hand *w, struct crypt *x, const struct home *first,
 	return rv;
 }
 
-/* What was sealed for it is what it begins with. */
-static int move_in(struct hand *w, struct newcomer *n, struct home *h)
+/* On the new device: fetches and decrypts the grant, and initializes the store from it. */
+static int accept_grant(struct rest_worker *w, struct new_device *n, struct registered_device *dev)
 {
-	struct buf sealed = BUF_INIT, clear = BUF_INIT;
+	struct buf sealed = BUF_INIT, plaintext = BUF_INIT;
 	char digits[LINKING_DIGITS + 1];
 	struct linking_grant g;
 	struct crypt_config cfg;
-	json_t *o = hand_ask(w, "GET", n->path, NULL, NULL);
+	json_t *o = worker_request_json(w, "GET", n->path, NULL, NULL);
 	const char *s = json_text(o, "sealed");
 	int rv = o ? 0 : -1;
 
 	if (!rv && !base64url_get(&sealed, s, strlen(s)))
-		rv = err_set(&w->err, ERR_FORMAT, "a grant that is none");
+		rv = err_set(&w->err, ERR_FORMAT, "cannot link device: the grant is not base64url");
 	if (!rv)
-		rv = linking_open(&n->offer, n->seed, sealed.data, sealed.len, &clear, &g, digits,
-				  &w->err);
+		rv = linking_open(&n->request, n->seed, sealed.data, sealed.len, &plaintext, &g,
+				  digits, &w->err);
 	if (!rv) {
 		const struct crypt_grant grant = { .list = g.list.p,
 						   .list_len = g.list.n,
 						   .state_key = g.state_key };
 
-		cfg = config_of(w->arg, h);
+		cfg = make_config(w->arg, dev);
 		rv = crypt_adopt(&cfg, &n->id, &grant, &w->err);
 	}
 	json_decref(o);
 	buf_release(&sealed);
-	prim_wipe_buf(&clear);
+	prim_wipe_buf(&plaintext);
 	return rv;
 }
 
-static int link_one(struct hand *w, struct crypt *x, const struct home *first, struct home *h)
+static int link_device(struct rest_worker *w, struct crypt *messenger,
+		       const struct registered_device *primary, struct registered_device *dev)
 {
-	struct newcomer *n = xcalloc(1, sizeof *n);
+	struct new_device *n = xcalloc(1, sizeof *n);
 	struct crypt_config cfg;
-	struct crypt *own = NULL;
-	int rv = offer(w, n);
+	struct crypt *linked = NULL;
+	int rv = post_link_request(w, n);
 
 	if (!rv)
-		rv = let_in(w, x, first, n, &h->device);
-	h->account = first->account;
+		rv = approve_device(w, messenger, primary, n, &dev->device);
+	dev->account = primary->account;
 	if (!rv)
-		rv = move_in(w, n, h);
+		rv = accept_grant(w, n, dev);
 	if (!rv)
-		rv = operator_token(w, h);
+		rv = issue_token(w, dev);
 	if (!rv) {
-		cfg = config_of(w->arg, h);
-		rv = crypt_open(&own, &cfg, &w->err);
+		cfg = make_config(w->arg, dev);
+		rv = crypt_open(&linked, &cfg, &w->err);
 	}
 	if (!rv)
-		rv = publish(w, own, h);
-	crypt_free(own);
+		rv = publish_keys(w, linked, dev);
+	crypt_free(linked);
 	identity_release(&n->id);
 	prim_wipe(n, sizeof *n);
 	free(n);
 	return rv;
 }
 
-static int equip_one(struct hand *w, size_t account)
+static int set_up_devices(struct rest_worker *w, size_t account)
 {
-	struct all *a = w->arg;
-	struct home *first = &a->homes[a->first[account]];
-	struct crypt_config cfg = config_of(a, first);
-	struct crypt *x = NULL;
+	struct registration_run *run = w->arg;
+	struct registered_device *primary = &run->registered[run->primary[account]];
+	struct crypt_config cfg = make_config(run, primary);
+	struct crypt *messenger = NULL;
 	unsigned i;
-	int rv = crypt_adopt(&cfg, &a->ids[account], NULL, &w->err);
+	int rv = crypt_adopt(&cfg, &run->ids[account], NULL, &w->err);
 
-	identity_release(&a->ids[account]);
+	identity_release(&run->ids[account]);
 	if (!rv)
-		rv = crypt_open(&x, &cfg, &w->err);
+		rv = crypt_open(&messenger, &cfg, &w->err);
 	if (!rv)
-		rv = publish(w, x, first);
-	atomic_fetch_add(&a->devices, 1);
-	for (i = 1; !rv && i < a->cfg->devices[account]; i++) {
-		rv = link_one(w, x, first, first + i);
-		atomic_fetch_add(&a->devices, 1);
+		rv = publish_keys(w, messenger, primary);
+	atomic_fetch_add(&run->devices, 1);
+	for (i = 1; !rv && i < run->cfg->devices[account]; i++) {
+		rv = link_device(w, messenger, primary, primary + i);
+		atomic_fetch_add(&run->devices, 1);
 	}
-	crypt_free(x);
+	crypt_free(messenger);
 	return rv;
 }
 
-/* ---- all of them ---------------------------------------------------------- */
+/* ---- Entry points ------------------------------------------------------------------------ */
 
-static void on_turn(void *arg, size_t done)
+static void on_progress(void *arg, size_t done)
 {
-	struct all *a = arg;
+	struct registration_run *run = arg;
 
-	if (a->cfg->progress)
-		a->cfg->progress(a->cfg->arg, done, atomic_load(&a->devices));
+	if (run->cfg->progress)
+		run->cfg->progress(run->cfg->arg, done, atomic_load(&run->devices));
 }
 
-/* An operator and a carrier at each server. */
-static int open_servers(struct all *a, struct err *e)
+/* Connects to each server's admin socket and locates its SMS log. */
+static int open_servers(struct registration_run *run, struct err *e)
 {
-	char *copy = xstrdup(a->cfg->admins), *save, *t;
+	char *copy = xstrdup(run->cfg->admins), *save, *t;
 	int rv = 0;
 
-	for (t = strtok_r(copy, ",", &save); t && !rv && a->n_desks < SERVERS;
+	for (t = strtok_r(copy, ",", &save); t && !rv && run->n_admins < SERVERS;
 	     t = strtok_r(NULL, ",", &save)) {
 		const char *slash = strrchr(t, '/');
-		struct desk *d = &a->desks[a->n_desks++];
+		struct admin_conn *d = &run->admins[run->n_admins++];
 
-		a->carrier.path[a->carrier.n++] = xasprintf("%.*ssms.log",
-							    slash ? (int)(slash + 1 - t) : 0, t);
+		run->sms.path[run->sms.n++] = xasprintf("%.*ssms.log",
+							slash ? (int)(slash + 1 - t) : 0, t);
 		pthread_mutex_init(&d->lock, NULL);
 		rv = admin_client_open(&d->admin, t, e);
 	}
@@ -400,52 +405,54 @@ static int open_servers(struct all *a, struct err *e)
 	return rv;
 }
 
-int join_people(const struct join_config *cfg, struct home *homes, struct join_figures *f,
-		struct err *e)
+int register_accounts(const struct registration_config *cfg, struct registered_device *registered,
+		      struct registration_stats *stats, struct err *e)
 {
-	struct all *a = xcalloc(1, sizeof *a);
-	struct crew *crew = NULL;
+	struct registration_run *run = xcalloc(1, sizeof *run);
+	struct worker_pool *pool = NULL;
 	size_t i, n = 0;
 	int rv;
 
 	prim_init();
-	a->cfg = cfg;
-	a->homes = homes;
-	a->first = xcalloc(cfg->accounts, sizeof *a->first);
-	a->ids = xcalloc(cfg->accounts, sizeof *a->ids);
-	a->number = rand_below(&rand_real, NUMBERS);
-	pthread_mutex_init(&a->carrier.lock, NULL);
-	map_init(&a->carrier.codes);
+	run->cfg = cfg;
+	run->registered = registered;
+	run->primary = xcalloc(cfg->accounts, sizeof *run->primary);
+	run->ids = xcalloc(cfg->accounts, sizeof *run->ids);
+	run->number = rand_below(&rand_real, NUMBERS);
+	pthread_mutex_init(&run->sms.lock, NULL);
+	map_init(&run->sms.codes);
 	for (i = 0; i < cfg->accounts; i++) {
 		unsigned k;
 
-		a->first[i] = n;
+		run->primary[i] = n;
 		for (k = 0; k < cfg->devices[i]; k++)
-			store_mem_init(&homes[n++].mem);
+			store_mem_init(&registered[n++].mem);
 	}
-	rv = open_servers(a, e);
+	rv = open_servers(run, e);
 	if (!rv)
-		rv = crew_open(&crew, cfg->gateways, a, e);
+		rv = worker_pool_open(&pool, cfg->gateways, run, e);
 	if (!rv)
-		rv = crew_run(crew, cfg->accounts, register_one, on_turn, &f->register_s, e);
+		rv = worker_pool_run(pool, cfg->accounts, register_account, on_progress,
+				     &stats->register_s, e);
 	if (!rv)
-		rv = crew_run(crew, cfg->accounts, equip_one, on_turn, &f->devices_s, e);
-	f->accounts = cfg->accounts;
-	f->linked = n - cfg->accounts;
-	crew_close(crew);
-	for (i = 0; i < a->n_desks; i++) {
-		admin_client_free(a->desks[i].admin);
-		free(a->carrier.path[i]);
+		rv = worker_pool_run(pool, cfg->accounts, set_up_devices, on_progress,
+				     &stats->devices_s, e);
+	stats->accounts = cfg->accounts;
+	stats->linked = n - cfg->accounts;
+	worker_pool_close(pool);
+	for (i = 0; i < run->n_admins; i++) {
+		admin_client_free(run->admins[i].admin);
+		free(run->sms.path[i]);
 	}
-	map_release(&a->carrier.codes);
-	free(a->first);
-	free(a->ids);
-	free(a);
+	map_release(&run->sms.codes);
+	free(run->primary);
+	free(run->ids);
+	free(run);
 	return rv;
 }
 
-void home_release(struct home *h)
+void registered_device_release(struct registered_device *dev)
 {
-	free(h->token);
-	store_mem_release(&h->mem);
+	free(dev->token);
+	store_mem_release(&dev->mem);
 }

@@ -1,10 +1,8 @@
-/* People who join by the front door, many at once: a phone number, the code that was sent
- * to it, an account; then one or two devices more, each let in by the first (docs/reference/protocol.md,
- * Registration and Linking).  What a device of theirs keeps is afterwards in its home.
+/* Registers many accounts concurrently through the public API, including phone verification and
+ * device linking (docs/reference/protocol.md).
  *
- * The servers have registration.provider = log: whoever reads their folders gets the codes.
- *
- * Apart from bench.h, whose peers are others than those of client/e2ee/. */
+ * The servers must run with registration.provider = log, so that the verification codes can be
+ * read from their data directories. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_REGISTRATION_H
 #define QUIPU_TOOLS_QUIPU_BENCH_REGISTRATION_H
 
@@ -14,37 +12,38 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define JOIN_DEVICES_MAX 3
+#define REGISTRATION_DEVICES_MAX 3
 
 struct vault;
 
-struct home {
+struct registered_device {
 	uint64_t account;
 	uint32_t device;
-	char *token;	      /* the operator's, good for days: a run may last for hours */
-	struct store_mem mem; /* must not move */
+	char *token;	      /* a long-lived token from the admin socket */
+	struct store_mem mem; /* the device's store; must not be moved in memory */
 };
 
-struct join_config {
-	const char *gateways; /* host:port, several by comma */
-	const char *admins;   /* admin sockets, in the servers' data folders */
+struct registration_config {
+	const char *gateways; /* comma-separated list of host:port */
+	const char *admins;   /* comma-separated admin sockets, each in its data directory */
 	const struct vault *vault;
-	const uint8_t *devices; /* of each account, 1 to JOIN_DEVICES_MAX */
+	const uint8_t *devices; /* per account, 1 to REGISTRATION_DEVICES_MAX */
 	size_t accounts;
 	void (*progress)(void *arg, size_t accounts, size_t devices); /* may be NULL */
 	void *arg;
 };
 
-struct join_figures {
-	double register_s; /* all accounts, four calls each */
-	double devices_s;  /* all devices: linked, with lists and prekeys published */
+struct registration_stats {
+	double register_s; /* time to create all accounts */
+	double devices_s;  /* time to link all devices and publish their keys */
 	size_t accounts, linked;
 };
 
-/* `homes` has a place for each device, those of one account in a row; the caller releases
- * them, also after an error. */
-int join_people(const struct join_config *cfg, struct home *homes, struct join_figures *f,
-		struct err *e);
-void home_release(struct home *h);
+/* Registers the accounts and blocks until done. `registered` has one zeroed element per device,
+ * and the devices of an account are consecutive. Returns 0 or an ERR_* code. The caller
+ * releases each element in either case. */
+int register_accounts(const struct registration_config *cfg, struct registered_device *registered,
+		      struct registration_stats *stats, struct err *e);
+void registered_device_release(struct registered_device *dev);
 
 #endif

@@ -1,3 +1,4 @@
+/* Collects benchmark results and prints them as aligned text or as JSON. */
 #include "tools/quipu-bench/bench.h"
 
 #include <inttypes.h>
@@ -5,12 +6,12 @@
 #include <string.h>
 #include <unistd.h>
 
-void report_init(struct report *r, const struct options *o, const char *what)
+void report_init(struct report *r, const struct options *o, const char *benchmark)
 {
 	memset(r, 0, sizeof *r);
 	r->root = json_object();
 	r->o = o;
-	report_text(r, "bench", what);
+	report_text(r, "bench", benchmark);
 	if (o->label)
 		report_text(r, "label", o->label);
 }
@@ -35,13 +36,13 @@ void report_hist(struct report *r, const char *name, const struct hist *h)
 	static const struct {
 		const char *name;
 		double p;
-	} ps[] = { { "p50", .5 }, { "p90", .9 }, { "p99", .99 }, { "p999", .999 } };
+	} percentiles[] = { { "p50", .5 }, { "p90", .9 }, { "p99", .99 }, { "p999", .999 } };
 	char key[80];
 	unsigned i;
 
-	for (i = 0; i < sizeof ps / sizeof *ps; i++) {
-		snprintf(key, sizeof key, "%s_%s_us", name, ps[i].name);
-		report_u64(r, key, hist_percentile(h, ps[i].p));
+	for (i = 0; i < sizeof percentiles / sizeof *percentiles; i++) {
+		snprintf(key, sizeof key, "%s_%s_us", name, percentiles[i].name);
+		report_u64(r, key, hist_percentile(h, percentiles[i].p));
 	}
 	snprintf(key, sizeof key, "%s_max_us", name);
 	report_u64(r, key, h->max);
@@ -103,11 +104,11 @@ int report_end(struct report *r)
 	return r->failed;
 }
 
-void progress(const struct options *o, const char *fmt, ...)
+void log_progress(const struct options *o, const char *fmt, ...)
 {
 	va_list ap;
 
-	if (!o->progress)
+	if (o->quiet)
 		return;
 	va_start(ap, fmt);
 	vfprintf(stderr, fmt, ap);

@@ -1,4 +1,5 @@
-/* What a run stands on: the disk's latency, the servers' CPU time and memory. */
+/* Measures the environment of a run: the servers' CPU time and memory, and the disk's sync
+ * latency. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/quipu-bench/bench.h"
@@ -14,15 +15,15 @@
 
 #define PAGE 4096
 #define DISK_PAGES 1024
-#define DISK_EVERY_US 10000
+#define DISK_INTERVAL_US 10000
 
-/* ---- processes -------------------------------------------------------------------- */
+/* ---- Processes --------------------------------------------------------------------------- */
 
-/* CPU time and start time of a process; false: gone. */
+/* Reads the CPU time and start time of a process. Returns false if it does not exist. */
 static bool proc_stat(pid_t pid, uint64_t *cpu_us, uint64_t *start)
 {
 	char path[64], text[1024], *at;
-	unsigned long long utime, stime, began;
+	unsigned long long utime, stime, started;
 	size_t n;
 	FILE *f;
 
@@ -33,18 +34,18 @@ static bool proc_stat(pid_t pid, uint64_t *cpu_us, uint64_t *start)
 	n = fread(text, 1, sizeof text - 1, f);
 	fclose(f);
 	text[n] = 0;
-	at = strrchr(text, ')'); /* the name may hold anything */
+	at = strrchr(text, ')'); /* skip the command name, which may contain spaces */
 	if (!at || sscanf(at + 1,
 			  " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u "
 			  "%llu %llu %*d %*d %*d %*d %*d %*d %llu",
-			  &utime, &stime, &began) != 3)
+			  &utime, &stime, &started) != 3)
 		return false;
 	*cpu_us = (utime + stime) * 1000000u / (uint64_t)sysconf(_SC_CLK_TCK);
-	*start = began;
+	*start = started;
 	return true;
 }
 
-/* The kernel knows who listens at the other end. */
+/* Returns the PID of the process that listens on a Unix socket, or 0. */
 static pid_t pid_of_socket(const char *path)
 {
 	struct sockaddr_un sa = { .sun_family = AF_UNIX };
@@ -62,31 +63,31 @@ static pid_t pid_of_socket(const char *path)
 	return cred.pid;
 }
 
-static void sample(struct servers *v, struct server *s)
+static void sample_server(struct servers *servers, struct server *s)
 {
 	uint64_t cpu, start;
 
-	if (!s->pid || !proc_stat(s->pid, &cpu, &start) || start != s->start) {
+	if (!s->pid || !proc_stat(s->pid, &cpu, &start) || start != s->start_time) {
 		pid_t pid = s->path[0] ? pid_of_socket(s->path) : 0;
 
-		v->deaths += s->pid != 0;
+		servers->exits += s->pid != 0;
 		s->pid = 0;
 		if (!pid || !proc_stat(pid, &cpu, &start))
 			return;
 		s->pid = pid;
-		s->start = start;
-		s->last_us = 0; /* a new process: all it used counts */
+		s->start_time = start;
+		s->last_us = 0; /* count all CPU time of a new process */
 	}
 	s->cpu_us += cpu - s->last_us;
 	s->last_us = cpu;
 }
 
-void servers_sample(struct servers *v)
+void servers_sample(struct servers *servers)
 {
 	unsigned i;
 
-	for (i = 0; i < v->n; i++)
-		sample(v, &v->s[i]);
+	for (i = 0; i < servers->n; i++)
+		sample_server(servers, &servers->node[i]);
 }
 
 static uint64_t journal_syncs(const struct server *s)
@@ -96,7 +97,7 @@ static uint64_t journal_syncs(const struct server *s)
 	return (uint64_t)json_integer_value(json_object_get(j, "syncs"));
 }
 
-static void ask_status(struct server *s)
+static void fetch_status(struct server *s)
 {
 	struct err e;
 
@@ -106,41 +107,41 @@ static void ask_status(struct server *s)
 	s->status = admin_call(s->path, "{\"command\":\"status\"}", &e);
 }
 
-void servers_mark(struct servers *v)
+void servers_reset_counters(struct servers *servers)
 {
 	unsigned i;
 
-	servers_sample(v);
-	for (i = 0; i < v->n; i++) {
-		struct server *s = &v->s[i];
+	servers_sample(servers);
+	for (i = 0; i < servers->n; i++) {
+		struct server *s = &servers->node[i];
 
 		s->cpu_us = 0;
-		ask_status(s);
+		fetch_status(s);
 		s->last_syncs = journal_syncs(s);
 	}
 }
 
-uint64_t servers_cpu_us(const struct servers *v)
+uint64_t servers_cpu_us(const struct servers *servers)
 {
 	uint64_t sum = 0;
 	unsigned i;
 
-	for (i = 0; i < v->n; i++)
-		sum += v->s[i].cpu_us;
+	for (i = 0; i < servers->n; i++)
+		sum += servers->node[i].cpu_us;
 	return sum;
 }
 
-void servers_memory(const struct servers *v, uint64_t *rss, uint64_t *anon)
+void servers_memory(const struct servers *servers, uint64_t *rss, uint64_t *anon)
 {
 	unsigned i;
 
 	*rss = *anon = 0;
-	for (i = 0; i < v->n; i++) {
+	for (i = 0; i < servers->n; i++) {
 		char path[64], line[128];
 		unsigned long long kb;
 		FILE *f;
 
-		snprintf(path, sizeof path, "/proc/%d/smaps_rollup", (int)v->s[i].pid);
+		snprintf(path, sizeof path, "/proc/%d/smaps_rollup", (int)servers->node[i].pid);
 		f = fopen(path, "re");
 		if (!f)
 			continue;
@@ -154,189 +155,192 @@ void servers_memory(const struct servers *v, uint64_t *rss, uint64_t *anon)
 	}
 }
 
-/* ---- opening -------------------------------------------------------------------------- */
+/* ---- Setup ------------------------------------------------------------------------------- */
 
-static void ask_shape(struct servers *v, const char *path)
+static void fetch_topology(struct servers *servers, const char *path)
 {
 	json_t *j, *shards;
 	struct err e;
 
 	j = admin_call(path, "{\"command\":\"shards\"}", &e);
 	shards = json_object_get(j, "shards");
-	v->shards = (unsigned)json_array_size(shards);
-	v->replicas =
+	servers->shards = (unsigned)json_array_size(shards);
+	servers->replicas =
 		(unsigned)json_array_size(json_object_get(json_array_get(shards, 0), "voters"));
 	json_decref(j);
-	if (v->replicas)
+	if (servers->replicas)
 		return;
-	/* A follower may not know the others' progress; it knows who they are. */
+	/* A follower may not report the voters, so fall back to the number of nodes. */
 	j = admin_call(path, "{\"command\":\"nodes\"}", &e);
-	v->replicas = (unsigned)json_array_size(json_object_get(j, "nodes"));
+	servers->replicas = (unsigned)json_array_size(json_object_get(j, "nodes"));
 	json_decref(j);
 }
 
-static int probe_open(struct servers *v, const char *dir);
+static int probe_open(struct servers *servers, const char *dir);
 
-int servers_open(struct servers *v, const struct options *o, struct err *e)
+int servers_open(struct servers *servers, const struct options *o, struct err *e)
 {
 	char *copy = xstrdup(o->pids ? o->pids : o->admins ? o->admins : "");
 	char *save, *t;
 
-	memset(v, 0, sizeof *v);
-	v->disk_fd = -1;
-	v->open = true;
-	for (t = strtok_r(copy, ",", &save); t && v->n < SERVERS_MAX;
+	memset(servers, 0, sizeof *servers);
+	servers->disk_fd = -1;
+	servers->open = true;
+	for (t = strtok_r(copy, ",", &save); t && servers->n < SERVERS_MAX;
 	     t = strtok_r(NULL, ",", &save)) {
-		struct server *s = &v->s[v->n++];
+		struct server *s = &servers->node[servers->n++];
 
 		if (!o->pids) {
 			snprintf(s->path, sizeof s->path, "%s", t);
-			if (!v->shards)
-				ask_shape(v, s->path);
+			if (!servers->shards)
+				fetch_topology(servers, s->path);
 		} else {
 			uint64_t cpu;
 
 			s->pid = (pid_t)strtol(t, NULL, 10);
-			if (!proc_stat(s->pid, &cpu, &s->start)) {
+			if (!proc_stat(s->pid, &cpu, &s->start_time)) {
 				free(copy);
 				return err_set(e, ERR_CONFIG,
-					       "--pids: no "
-					       "process %s",
-					       t);
+					       "invalid --pids: process %s does not exist", t);
 			}
 			s->last_us = cpu;
 		}
 	}
 	free(copy);
-	if (o->data && probe_open(v, o->data) == 0)
-		disk_measure(v, DISK_SAMPLES);
-	servers_mark(v);
+	if (o->data && probe_open(servers, o->data) == 0)
+		disk_measure(servers, DISK_SAMPLES);
+	servers_reset_counters(servers);
 	return 0;
 }
 
-void servers_close(struct servers *v)
+void servers_close(struct servers *servers)
 {
 	unsigned i;
 
-	for (i = 0; i < v->n; i++)
-		json_decref(v->s[i].status);
-	if (v->open && v->disk_fd >= 0)
-		close(v->disk_fd);
-	free(v->page);
+	for (i = 0; i < servers->n; i++)
+		json_decref(servers->node[i].status);
+	if (servers->open && servers->disk_fd >= 0)
+		close(servers->disk_fd);
+	free(servers->page);
 }
 
-/* ---- the disk --------------------------------------------------------------------------- */
+/* ---- Disk latency ------------------------------------------------------------------------ */
 
-/* As a journal writes: pages of a file that was written before, so that a sync has
- * no metadata to carry. */
-static int probe_open(struct servers *v, const char *dir)
+/* Creates and fills the probe file. Like the journal, the probe overwrites allocated pages, so
+ * a sync has no metadata to write. */
+static int probe_open(struct servers *servers, const char *dir)
 {
 	char *path = xasprintf("%s/bench-%d.tmp", dir, (int)getpid());
 	unsigned i;
 	int rv = -1;
 
-	v->disk_fd = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (v->disk_fd < 0)
+	servers->disk_fd = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	if (servers->disk_fd < 0)
 		goto out;
-	unlink(path); /* it lives as long as it is open */
-	if (posix_memalign((void **)&v->page, PAGE, PAGE))
+	unlink(path);
+	if (posix_memalign((void **)&servers->page, PAGE, PAGE))
 		goto out;
-	memset(v->page, 0x5a, PAGE);
+	memset(servers->page, 0x5a, PAGE);
 	for (i = 0; i < DISK_PAGES; i++)
-		if (pwrite(v->disk_fd, v->page, PAGE, (off_t)i * PAGE) != PAGE)
+		if (pwrite(servers->disk_fd, servers->page, PAGE, (off_t)i * PAGE) != PAGE)
 			goto out;
-	rv = fsync(v->disk_fd);
+	rv = fsync(servers->disk_fd);
 out:
 	if (rv)
-		snprintf(v->disk_error, sizeof v->disk_error, "%.100s: %s", path, strerror(errno));
+		snprintf(servers->disk_error, sizeof servers->disk_error, "%.100s: %s", path,
+			 strerror(errno));
 	free(path);
 	return rv;
 }
 
-void disk_measure(struct servers *v, unsigned n)
+void disk_measure(struct servers *servers, unsigned n)
 {
 	unsigned i;
 
-	if (v->disk_error[0] || v->disk_fd < 0)
+	if (servers->disk_error[0] || servers->disk_fd < 0)
 		return;
 	for (i = 0; i < n; i++) {
 		uint64_t t0 = bench_now_us();
-		off_t at = (off_t)(v->disk.count % DISK_PAGES) * PAGE;
+		off_t at = (off_t)(servers->disk.count % DISK_PAGES) * PAGE;
 
-		memcpy(v->page, &t0, sizeof t0);
-		if (pwrite(v->disk_fd, v->page, PAGE, at) != PAGE || fdatasync(v->disk_fd)) {
-			snprintf(v->disk_error, sizeof v->disk_error, "%s", strerror(errno));
+		memcpy(servers->page, &t0, sizeof t0);
+		if (pwrite(servers->disk_fd, servers->page, PAGE, at) != PAGE ||
+		    fdatasync(servers->disk_fd)) {
+			snprintf(servers->disk_error, sizeof servers->disk_error, "%s",
+				 strerror(errno));
 			return;
 		}
-		hist_add(&v->disk, bench_now_us() - t0);
+		hist_add(&servers->disk, bench_now_us() - t0);
 	}
 }
 
 static void *disk_loop(void *arg)
 {
-	struct servers *v = arg;
+	struct servers *servers = arg;
 
-	while (!atomic_load(&v->disk_stop)) {
-		disk_measure(v, 1);
-		usleep(DISK_EVERY_US);
+	while (!atomic_load(&servers->disk_stop)) {
+		disk_measure(servers, 1);
+		usleep(DISK_INTERVAL_US);
 	}
 	return NULL;
 }
 
-void disk_begin(struct servers *v)
+void disk_sampling_start(struct servers *servers)
 {
-	if (v->disk_fd < 0 || v->disk_error[0])
+	if (servers->disk_fd < 0 || servers->disk_error[0])
 		return;
-	hist_clear(&v->disk);
-	atomic_store(&v->disk_stop, false);
-	v->disk_runs = pthread_create(&v->disk_thread, NULL, disk_loop, v) == 0;
+	hist_clear(&servers->disk);
+	atomic_store(&servers->disk_stop, false);
+	servers->disk_sampling = pthread_create(&servers->disk_thread, NULL, disk_loop, servers) ==
+				 0;
 }
 
-void disk_end(struct servers *v)
+void disk_sampling_stop(struct servers *servers)
 {
-	if (!v->disk_runs)
+	if (!servers->disk_sampling)
 		return;
-	atomic_store(&v->disk_stop, true);
-	pthread_join(v->disk_thread, NULL);
-	v->disk_runs = false;
+	atomic_store(&servers->disk_stop, true);
+	pthread_join(servers->disk_thread, NULL);
+	servers->disk_sampling = false;
 }
 
-void report_ground(struct report *r, const struct servers *v, uint64_t messages)
+void report_environment(struct report *r, const struct servers *servers, uint64_t messages)
 {
-	uint64_t syncs = 0, cpu = servers_cpu_us(v);
+	uint64_t syncs = 0, cpu = servers_cpu_us(servers);
 	unsigned i;
 
-	if (v->replicas) {
-		report_u64(r, "replicas", v->replicas);
-		report_u64(r, "shards", v->shards);
+	if (servers->replicas) {
+		report_u64(r, "replicas", servers->replicas);
+		report_u64(r, "shards", servers->shards);
 	}
-	for (i = 0; i < v->n; i++) {
+	for (i = 0; i < servers->n; i++) {
 		struct err e;
 		json_t *st = NULL;
 		uint64_t now;
 
-		if (!v->s[i].path[0])
+		if (!servers->node[i].path[0])
 			continue;
-		st = admin_call(v->s[i].path, "{\"command\":\"status\"}", &e);
+		st = admin_call(servers->node[i].path, "{\"command\":\"status\"}", &e);
 		now = (uint64_t)json_integer_value(
 			json_object_get(json_object_get(st, "journal"), "syncs"));
-		if (now > v->s[i].last_syncs)
-			syncs += now - v->s[i].last_syncs;
+		if (now > servers->node[i].last_syncs)
+			syncs += now - servers->node[i].last_syncs;
 		json_decref(st);
 	}
 	report_text(r, "fsync",
 		    syncs ? "every ack after fdatasync on a quorum" :
 			    "no fdatasync was seen in the run");
-	report_u64(r, "fdatasyncs_of_servers", syncs);
-	if (v->disk.count) {
-		report_u64(r, "fdatasync_4k_p50_us", hist_percentile(&v->disk, 0.5));
-		report_u64(r, "fdatasync_4k_p99_us", hist_percentile(&v->disk, 0.99));
+	report_u64(r, "server_fdatasyncs", syncs);
+	if (servers->disk.count) {
+		report_u64(r, "fdatasync_4k_p50_us", hist_percentile(&servers->disk, 0.5));
+		report_u64(r, "fdatasync_4k_p99_us", hist_percentile(&servers->disk, 0.99));
 	} else {
 		report_text(r, "fdatasync_4k",
-			    v->disk_error[0] ? v->disk_error : "not measured: no --data");
+			    servers->disk_error[0] ? servers->disk_error :
+						     "not measured: no --data");
 	}
-	if (v->n) {
-		report_u64(r, "server_processes", v->n);
+	if (servers->n) {
+		report_u64(r, "server_processes", servers->n);
 		report_real(r, "server_cpu_s", (double)cpu / 1e6);
 		if (messages)
 			report_real(r, "server_cpu_us_per_message", (double)cpu / (double)messages);

@@ -1,3 +1,4 @@
+/* Prepares contacts, identities and groups through the REST API. */
 #include "tools/quipu-bench/setup.h"
 #include "base/alloc.h"
 #include "base/codec/base64.h"
@@ -13,12 +14,12 @@ static int send_json(const char *gateway, const struct user *u, const char *meth
 {
 	char *headers = xasprintf("Authorization: Bearer %s\r\nContent-Type: application/json\r\n",
 				  u->token);
-	struct ask a;
-	int rv = ask_open(&a, gateway, e);
+	struct http_client a;
+	int rv = http_client_open(&a, gateway, e);
 
 	if (!rv)
-		rv = ask(&a, method, path, headers, body, len, e);
-	ask_close(&a);
+		rv = http_client_request(&a, method, path, headers, body, len, e);
+	http_client_close(&a);
 	free(headers);
 	return rv;
 }
@@ -77,14 +78,14 @@ int setup_identity(const char *gateway, const struct user *owner, struct sign_ke
 	return rv;
 }
 
-static int by_account(const void *a, const void *b)
+static int compare_accounts(const void *a, const void *b)
 {
 	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
 
 	return (x > y) - (x < y);
 }
 
-/* A change names at most GROUPCHANGE_TARGETS_MAX members. */
+/* Adds the members in several changes, each limited to GROUPCHANGE_TARGETS_MAX. */
 int setup_group(const char *gateway, const struct user *owner, const struct sign_key *identity,
 		const struct user *members, unsigned n, struct groupstate *state, struct err *e)
 {
@@ -102,7 +103,7 @@ int setup_group(const char *gateway, const struct user *owner, const struct sign
 		c->group = id;
 		for (i = at; i < n && c->n < GROUPCHANGE_TARGETS_MAX; i++)
 			c->targets[c->n++] = members[i].account;
-		qsort(c->targets, c->n, sizeof c->targets[0], by_account);
+		qsort(c->targets, c->n, sizeof c->targets[0], compare_accounts);
 		groupchange_seal(c, identity, NULL);
 		buf_clear(&b);
 		groupchange_encode(&b, c);

@@ -1,3 +1,4 @@
+/* Loads a message corpus from a file, or generates a synthetic one. */
 #include "tools/quipu-bench/traffic.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -16,17 +17,18 @@
 #define LINE_BYTES_MAX 65536
 #define COLUMNS 5
 
-static void add(struct traffic *t, uint32_t from, uint32_t to, size_t at)
+static void add_message(struct traffic *t, uint32_t from, uint32_t to, size_t at)
 {
 	if ((t->n & (t->n - 1)) == 0)
-		t->texts = xrealloc(t->texts, (t->n ? 2 * (size_t)t->n : 1) * sizeof *t->texts);
-	t->texts[t->n++] = (struct text){
-		.from = from, .to = to, .at = (uint32_t)at, .len = (uint32_t)(t->bytes.len - at)
+		t->messages = xrealloc(t->messages,
+				       (t->n ? 2 * (size_t)t->n : 1) * sizeof *t->messages);
+	t->messages[t->n++] = (struct corpus_message){
+		.from = from, .to = to, .offset = (uint32_t)at, .len = (uint32_t)(t->bytes.len - at)
 	};
 }
 
-/* Ranks and chains, once all messages are there. */
-static void link_up(struct traffic *t)
+/* Assigns sequence numbers and links each sender's messages. Call after adding all messages. */
+static void link_messages(struct traffic *t)
 {
 	uint32_t *last = xcalloc(t->n_users, sizeof *last), i;
 	struct map pairs;
@@ -35,14 +37,14 @@ static void link_up(struct traffic *t)
 	t->first = xcalloc(t->n_users, sizeof *t->first);
 	t->expected = xcalloc(t->n_users, sizeof *t->expected);
 	for (i = 0; i < t->n; i++) {
-		struct text *x = &t->texts[i], *prev;
+		struct corpus_message *x = &t->messages[i], *prev;
 		uint64_t pair = ((uint64_t)x->from << 32 | x->to) + 1;
 
-		x->rank = 1;
+		x->seq = 1;
 		if (last[x->from]) {
-			prev = &t->texts[last[x->from] - 1];
+			prev = &t->messages[last[x->from] - 1];
 			prev->next = i + 1;
-			x->rank = prev->rank + 1;
+			x->seq = prev->seq + 1;
 		} else {
 			t->first[x->from] = i + 1;
 			t->n_senders++;
@@ -50,9 +52,9 @@ static void link_up(struct traffic *t)
 		last[x->from] = i + 1;
 		prev = map_put(&pairs, pair, x);
 		if (prev) {
-			/* texts does not move any more */
-			x->after = prev->rank;
-			x->prev = (uint32_t)(prev - t->texts) + 1;
+			/* the array is no longer reallocated */
+			x->after = prev->seq;
+			x->prev = (uint32_t)(prev - t->messages) + 1;
 		}
 		t->n_recipients += !t->expected[x->to]++;
 	}
@@ -60,9 +62,9 @@ static void link_up(struct traffic *t)
 	free(last);
 }
 
-/* ---- from a file ---------------------------------------------------------------------- */
+/* ---- Loading a corpus file --------------------------------------------------------------- */
 
-static uint32_t user_of(struct traffic *t, struct map *names, const char *s, size_t n)
+static uint32_t intern_user(struct traffic *t, struct map *names, const char *s, size_t n)
 {
 	uint64_t key = xxh3(s, n);
 	void *v = map_get(names, key);
@@ -106,7 +108,7 @@ static bool unescape(struct buf *out, const char *s, size_t n)
 	return true;
 }
 
-static bool take_line(struct traffic *t, struct map *names, const char *line, size_t n)
+static bool parse_line(struct traffic *t, struct map *names, const char *line, size_t n)
 {
 	const char *col[COLUMNS], *end = line + n;
 	size_t len[COLUMNS], at = t->bytes.len;
@@ -123,7 +125,8 @@ static bool take_line(struct traffic *t, struct map *names, const char *line, si
 	}
 	if (!unescape(&t->bytes, col[4], len[4]))
 		return false;
-	add(t, user_of(t, names, col[1], len[1]), user_of(t, names, col[2], len[2]), at);
+	add_message(t, intern_user(t, names, col[1], len[1]), intern_user(t, names, col[2], len[2]),
+		    at);
 	return true;
 }
 
@@ -147,17 +150,17 @@ int traffic_load(struct traffic *t, const char *path, uint32_t max, uint32_t eve
 		if (n && line[n - 1] == '\n')
 			n--;
 		if (number++ == 0)
-			continue; /* names of the columns */
+			continue; /* header line */
 		if (every && number % every != 0)
 			continue;
 		if (max && t->n == max)
 			break;
-		if (!take_line(t, &names, line, n))
+		if (!parse_line(t, &names, line, n))
 			rv = err_set(e, ERR_FORMAT,
-				     "%s: line %u is not id, from, "
-				     "to, time, text",
+				     "cannot load %s: line %u must have the tab-separated "
+				     "fields id, from, to, time and text",
 				     path, number);
-		else if (t->texts[t->n - 1].len > CLIENT_BODY_MAX)
+		else if (t->messages[t->n - 1].len > CLIENT_BODY_MAX)
 			rv = err_set(e, ERR_FORMAT,
 				     "cannot load %s: the text on line %u is longer "
 				     "than %u bytes",
@@ -166,30 +169,31 @@ int traffic_load(struct traffic *t, const char *path, uint32_t max, uint32_t eve
 	if (!rv && gzerror(f, &z) && z != Z_OK && z != Z_STREAM_END)
 		rv = err_set(e, ERR_FORMAT, "%s: %s", path, gzerror(f, &z));
 	if (!rv && !t->n)
-		rv = err_set(e, ERR_FORMAT, "%s: no messages", path);
+		rv = err_set(e, ERR_FORMAT, "cannot load %s: the file contains no messages", path);
 	gzclose(f);
 	free(line);
 	map_release(&names);
 	if (!rv)
-		link_up(t);
+		link_messages(t);
 	return rv;
 }
 
-/* ---- made up --------------------------------------------------------------------------- */
+/* ---- Synthetic traffic ------------------------------------------------------------------- */
 
 #define SENDERS 343
 #define RECIPIENTS 2699
-#define UNKNOWN_PERMILLE 215 /* 12,017 of 55,835 go to one recipient */
+#define HOT_RECIPIENT_PERMILLE 215 /* in the corpus, 12,017 of 55,835 messages share a recipient */
 
-static double unit(struct rand *r) /* (0, 1) */
+/* Returns a uniform random number in the open interval (0, 1). */
+static double random_unit(struct rand *r)
 {
 	return ((double)(rand_u64(r) >> 11) + 0.5) / 9007199254740992.0;
 }
 
-/* Median 36 bytes, 99 of 100 under 255, none over 910. */
-static size_t size_of(struct rand *r)
+/* Draws a log-normal message size: median 36 bytes, 99th percentile 255, maximum 910. */
+static size_t random_size(struct rand *r)
 {
-	double z = sqrt(-2 * log(unit(r))) * cos(6.283185307179586 * unit(r));
+	double z = sqrt(-2 * log(random_unit(r))) * cos(6.283185307179586 * random_unit(r));
 	double v = 36 * exp(0.842 * z);
 
 	return v < 1 ? 1 : v > 910 ? 910 : (size_t)v;
@@ -209,7 +213,7 @@ static void put_text(struct buf *out, size_t n, struct rand *r)
 
 	while (out->len - at < n)
 		buf_puts(out, words[rand_below(r, sizeof words / sizeof *words)]);
-	/* Dots for a character that does not fit whole. */
+	/* Replace a truncated UTF-8 character with dots. */
 	if (out->len > end && (out->data[end] & 0xc0) == 0x80) {
 		size_t i = end;
 		bool first;
@@ -222,10 +226,10 @@ static void put_text(struct buf *out, size_t n, struct rand *r)
 	out->len = end;
 }
 
-/* Index with weight 1/(i + shift)^power, of n; `sums` are running sums. */
-static uint32_t pick(const double *sums, uint32_t n, struct rand *r)
+/* Draws an index below `n`. `sums` holds the cumulative weights. */
+static uint32_t pick_weighted(const double *sums, uint32_t n, struct rand *r)
 {
-	double v = unit(r) * sums[n - 1];
+	double v = random_unit(r) * sums[n - 1];
 	uint32_t lo = 0, hi = n - 1;
 
 	while (lo < hi) {
@@ -239,39 +243,39 @@ static uint32_t pick(const double *sums, uint32_t n, struct rand *r)
 	return lo;
 }
 
-void traffic_make(struct traffic *t, uint32_t n, uint64_t seed)
+void traffic_generate(struct traffic *t, uint32_t n, uint64_t seed)
 {
-	double senders[SENDERS], pals[RECIPIENTS / SENDERS + 1], sum = 0;
-	uint32_t counts[SENDERS] = { 0 }, i, k, n_pals = RECIPIENTS / SENDERS + 1;
+	double senders[SENDERS], contacts[RECIPIENTS / SENDERS + 1], sum = 0;
+	uint32_t counts[SENDERS] = { 0 }, i, k, n_contacts = RECIPIENTS / SENDERS + 1;
 	struct rand r;
 
 	memset(t, 0, sizeof *t);
 	rand_seeded(&r, seed);
 	for (i = 0; i < SENDERS; i++)
 		senders[i] = sum += pow(i + 4.0, -1.5);
-	for (i = 0, sum = 0; i < n_pals; i++)
-		pals[i] = sum += 1.0 / (i + 1.0);
+	for (i = 0, sum = 0; i < n_contacts; i++)
+		contacts[i] = sum += 1.0 / (i + 1.0);
 	for (i = 0; i < n; i++)
-		counts[pick(senders, SENDERS, &r)]++;
-	/* As in the corpus, where one giver's messages stand together. */
+		counts[pick_weighted(senders, SENDERS, &r)]++;
+	/* As in the corpus, each sender's messages are consecutive. */
 	for (i = 0; i < SENDERS; i++) {
 		for (k = 0; k < counts[i]; k++) {
-			uint32_t pal = i + SENDERS * pick(pals, n_pals, &r);
+			uint32_t recipient = i + SENDERS * pick_weighted(contacts, n_contacts, &r);
 			size_t at = t->bytes.len;
 
-			put_text(&t->bytes, size_of(&r), &r);
-			if (rand_permille(&r, UNKNOWN_PERMILLE))
-				pal = 0;
-			add(t, i, SENDERS + pal % RECIPIENTS, at);
+			put_text(&t->bytes, random_size(&r), &r);
+			if (rand_permille(&r, HOT_RECIPIENT_PERMILLE))
+				recipient = 0;
+			add_message(t, i, SENDERS + recipient % RECIPIENTS, at);
 		}
 	}
 	t->n_users = SENDERS + RECIPIENTS;
-	link_up(t);
+	link_messages(t);
 }
 
 void traffic_release(struct traffic *t)
 {
-	free(t->texts);
+	free(t->messages);
 	free(t->first);
 	free(t->expected);
 	buf_release(&t->bytes);

@@ -1,3 +1,4 @@
+/* A thread pool for blocking REST requests. Each thread has its own event loop and REST client. */
 #include "tools/quipu-bench/worker_pool.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -13,82 +14,83 @@
 #include <unistd.h>
 
 #define GATEWAYS_MAX 8
-#define TRIES_MAX 60 /* of a call that is refused for now */
+#define ATTEMPTS_MAX 60 /* for a request that fails with a transient error */
 
-struct worker {
-	struct hand hand; /* first */
-	struct crew *crew;
+struct worker_thread {
+	struct rest_worker worker; /* must be first: worker_request() casts from it */
+	struct worker_pool *pool;
 	pthread_t thread;
 	uv_loop_t loop;
 	struct client_rest *rest;
-	bool answered;
+	bool responded;
 };
 
-struct crew {
-	struct worker workers[CREW_HANDS];
+struct worker_pool {
+	struct worker_thread workers[WORKER_POOL_SIZE];
 	char *gateways[GATEWAYS_MAX];
 	unsigned n_gateways;
 	void *arg;
 	size_t n;
-	int (*step)(struct hand *h, size_t i);
+	int (*step)(struct rest_worker *worker, size_t i);
 	atomic_size_t next, done;
 	atomic_bool stop;
 	pthread_mutex_t lock;
-	struct err err; /* the first one */
+	struct err err; /* the first failure */
 };
 
-/* ---- calls ---------------------------------------------------------------- */
+/* ---- Requests ---------------------------------------------------------------------------- */
 
-static void on_answer(void *arg, const struct answer *a, const char *why)
+static void on_response(void *arg, const struct answer *a, const char *error)
 {
-	struct worker *w = arg;
+	struct worker_thread *w = arg;
 
-	w->answered = true;
-	w->hand.status = a ? a->status : 0;
-	w->hand.retry_s = a ? a->retry_s : 0;
-	buf_clear(&w->hand.body);
+	w->responded = true;
+	w->worker.status = a ? a->status : 0;
+	w->worker.retry_s = a ? a->retry_s : 0;
+	buf_clear(&w->worker.body);
 	if (a)
-		buf_put(&w->hand.body, answer_body(a), a->length);
+		buf_put(&w->worker.body, answer_body(a), a->length);
 	else
-		buf_puts(&w->hand.body, why);
+		buf_puts(&w->worker.body, error);
 }
 
-void hand_call(struct hand *h, const struct request *r)
+void worker_request(struct rest_worker *worker, const struct request *r)
 {
-	struct worker *w = (struct worker *)h;
+	struct worker_thread *w = (struct worker_thread *)worker;
 
-	w->answered = false;
-	AN(client_rest_call(w->rest, r, on_answer, w));
-	while (!w->answered)
+	w->responded = false;
+	AN(client_rest_call(w->rest, r, on_response, w));
+	while (!w->responded)
 		uv_run(&w->loop, UV_RUN_ONCE);
 }
 
-json_t *hand_ask(struct hand *h, const char *method, const char *path, const char *token,
-		 json_t *body)
+json_t *worker_request_json(struct rest_worker *worker, const char *method, const char *path,
+			    const char *token, json_t *body)
 {
 	char *text = body ? json_dumps(body, JSON_COMPACT) : NULL;
 	const struct request r = { .method = method,
 				   .path = path,
 				   .token = token,
-				   .signer = h->signer,
+				   .signer = worker->signer,
 				   .body = text,
 				   .body_len = text ? strlen(text) : 0 };
 	json_t *o = NULL;
 	unsigned i;
 
-	for (i = 0; i < TRIES_MAX; i++) {
-		hand_call(h, &r);
-		if (h->status && h->status < 500 && h->status != 429)
+	for (i = 0; i < ATTEMPTS_MAX; i++) {
+		worker_request(worker, &r);
+		if (worker->status && worker->status < 500 && worker->status != 429)
 			break;
 		usleep(50000);
 	}
-	if (h->status >= 200 && h->status < 300)
-		o = h->body.len ? json_loadb((const char *)h->body.data, h->body.len, 0, NULL) :
-				  json_object();
+	if (worker->status >= 200 && worker->status < 300)
+		o = worker->body.len ?
+			    json_loadb((const char *)worker->body.data, worker->body.len, 0, NULL) :
+			    json_object();
 	if (!o)
-		err_set(&h->err, ERR_INVALID, "%s %s: status %u: %.*s", method, path, h->status,
-			(int)(h->body.len < 200 ? h->body.len : 200),
-			h->body.data ? (const char *)h->body.data : "");
+		err_set(&worker->err, ERR_INVALID, "%s %s: status %u: %.*s", method, path,
+			worker->status, (int)(worker->body.len < 200 ? worker->body.len : 200),
+			worker->body.data ? (const char *)worker->body.data : "");
 	json_decref(body);
 	free(text);
 	return o;
@@ -112,96 +114,97 @@ const char *json_text(const json_t *o, const char *name)
 	return s ? s : "";
 }
 
-/* ---- threads -------------------------------------------------------------- */
+/* ---- Threads ----------------------------------------------------------------------------- */
 
-static void *work(void *arg)
+static void *run_worker(void *arg)
 {
-	struct worker *w = arg;
-	struct crew *c = w->crew;
+	struct worker_thread *w = arg;
+	struct worker_pool *pool = w->pool;
 	size_t i;
 
-	while (!atomic_load(&c->stop) && (i = atomic_fetch_add(&c->next, 1)) < c->n) {
-		if (c->step(&w->hand, i)) {
-			pthread_mutex_lock(&c->lock);
-			if (!atomic_exchange(&c->stop, true))
-				c->err = w->hand.err;
-			pthread_mutex_unlock(&c->lock);
+	while (!atomic_load(&pool->stop) && (i = atomic_fetch_add(&pool->next, 1)) < pool->n) {
+		if (pool->step(&w->worker, i)) {
+			pthread_mutex_lock(&pool->lock);
+			if (!atomic_exchange(&pool->stop, true))
+				pool->err = w->worker.err;
+			pthread_mutex_unlock(&pool->lock);
 		}
-		atomic_fetch_add(&c->done, 1);
+		atomic_fetch_add(&pool->done, 1);
 	}
 	return NULL;
 }
 
-int crew_run(struct crew *c, size_t n, int (*step)(struct hand *h, size_t i),
-	     void (*turn)(void *arg, size_t done), double *seconds, struct err *e)
+int worker_pool_run(struct worker_pool *pool, size_t n,
+		    int (*step)(struct rest_worker *worker, size_t i),
+		    void (*on_progress)(void *arg, size_t done), double *seconds, struct err *e)
 {
 	uint64_t t0 = clock_us(&clock_real);
 	unsigned i;
 
-	c->n = n;
-	c->step = step;
-	atomic_store(&c->next, 0);
-	atomic_store(&c->done, 0);
-	for (i = 0; i < CREW_HANDS; i++)
-		AZ(pthread_create(&c->workers[i].thread, NULL, work, &c->workers[i]));
-	while (atomic_load(&c->done) < n && !atomic_load(&c->stop)) {
+	pool->n = n;
+	pool->step = step;
+	atomic_store(&pool->next, 0);
+	atomic_store(&pool->done, 0);
+	for (i = 0; i < WORKER_POOL_SIZE; i++)
+		AZ(pthread_create(&pool->workers[i].thread, NULL, run_worker, &pool->workers[i]));
+	while (atomic_load(&pool->done) < n && !atomic_load(&pool->stop)) {
 		usleep(5000);
-		if (turn)
-			turn(c->arg, atomic_load(&c->done));
+		if (on_progress)
+			on_progress(pool->arg, atomic_load(&pool->done));
 	}
-	for (i = 0; i < CREW_HANDS; i++)
-		pthread_join(c->workers[i].thread, NULL);
+	for (i = 0; i < WORKER_POOL_SIZE; i++)
+		pthread_join(pool->workers[i].thread, NULL);
 	*seconds = (double)(clock_us(&clock_real) - t0) / 1e6;
-	if (!atomic_load(&c->stop))
+	if (!atomic_load(&pool->stop))
 		return 0;
-	*e = c->err;
+	*e = pool->err;
 	return e->code ? e->code : ERR_INVALID;
 }
 
-int crew_open(struct crew **out, const char *gateways, void *arg, struct err *e)
+int worker_pool_open(struct worker_pool **out, const char *gateways, void *arg, struct err *e)
 {
-	struct crew *c = xcalloc(1, sizeof *c);
+	struct worker_pool *pool = xcalloc(1, sizeof *pool);
 	char *copy = xstrdup(gateways), *save, *t;
 	unsigned i;
 	int rv = 0;
 
-	for (t = strtok_r(copy, ",", &save); t && c->n_gateways < GATEWAYS_MAX;
+	for (t = strtok_r(copy, ",", &save); t && pool->n_gateways < GATEWAYS_MAX;
 	     t = strtok_r(NULL, ",", &save))
-		c->gateways[c->n_gateways++] = xasprintf("%s%s",
-							 strncmp(t, "ws://", 5) ? "ws://" : "", t);
+		pool->gateways[pool->n_gateways++] =
+			xasprintf("%s%s", strncmp(t, "ws://", 5) ? "ws://" : "", t);
 	free(copy);
-	c->arg = arg;
-	pthread_mutex_init(&c->lock, NULL);
-	for (i = 0; i < CREW_HANDS && !rv; i++) {
-		struct worker *w = &c->workers[i];
+	pool->arg = arg;
+	pthread_mutex_init(&pool->lock, NULL);
+	for (i = 0; i < WORKER_POOL_SIZE && !rv; i++) {
+		struct worker_thread *w = &pool->workers[i];
 
-		w->crew = c;
-		w->hand.arg = arg;
-		w->hand.number = i;
+		w->pool = pool;
+		w->worker.arg = arg;
+		w->worker.index = i;
 		AZ(uv_loop_init(&w->loop));
-		rv = client_rest_open(&w->rest, &w->loop, (const char *const *)c->gateways,
-				      c->n_gateways, NULL, e);
+		rv = client_rest_open(&w->rest, &w->loop, (const char *const *)pool->gateways,
+				      pool->n_gateways, NULL, e);
 	}
-	*out = c;
+	*out = pool;
 	return rv;
 }
 
-void crew_close(struct crew *c)
+void worker_pool_close(struct worker_pool *pool)
 {
 	unsigned i;
 
-	for (i = 0; c && i < CREW_HANDS; i++) {
-		struct worker *w = &c->workers[i];
+	for (i = 0; pool && i < WORKER_POOL_SIZE; i++) {
+		struct worker_thread *w = &pool->workers[i];
 
-		if (!w->crew)
+		if (!w->pool)
 			continue;
 		if (w->rest)
 			client_rest_close(w->rest, NULL, NULL);
 		uv_run(&w->loop, UV_RUN_DEFAULT);
 		AZ(uv_loop_close(&w->loop));
-		buf_release(&w->hand.body);
+		buf_release(&w->worker.body);
 	}
-	for (i = 0; c && i < c->n_gateways; i++)
-		free(c->gateways[i]);
-	free(c);
+	for (i = 0; pool && i < pool->n_gateways; i++)
+		free(pool->gateways[i]);
+	free(pool);
 }

@@ -1,5 +1,5 @@
-/* Threads that make REST calls, each one after the other: for what people do step by step,
- * many people at once. */
+/* A pool of threads that make blocking REST requests. It runs multi-step flows, such as
+ * registration, for many accounts concurrently. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_WORKER_POOL_H
 #define QUIPU_TOOLS_QUIPU_BENCH_WORKER_POOL_H
 
@@ -8,36 +8,45 @@
 
 #include <jansson.h>
 
-#define CREW_HANDS 64
+#define WORKER_POOL_SIZE 64
 
-struct hand {
-	void *arg;		       /* as given to crew_open() */
-	unsigned number;	       /* 0 .. CREW_HANDS - 1 */
-	struct err err;		       /* why a step failed */
-	const struct identity *signer; /* signs the requests of hand_ask(); may be NULL */
-	/* the last answer; status 0: there was none, and the body says why */
+struct rest_worker {
+	void *arg;		       /* as passed to worker_pool_open() */
+	unsigned index;		       /* from 0 to WORKER_POOL_SIZE - 1 */
+	struct err err;		       /* set by a step that fails */
+	const struct identity *signer; /* signs worker_request_json(); may be NULL */
+	/* The last response. After a transport error, `status` is 0 and `body` describes the
+	 * error. */
 	unsigned status;
 	uint64_t retry_s;
 	struct buf body;
 };
 
-struct crew;
+struct worker_pool;
 
-/* `gateways`: host:port, several by comma. */
-int crew_open(struct crew **out, const char *gateways, void *arg, struct err *e);
-void crew_close(struct crew *c);
-/* step() for 0 .. n - 1, by whoever is free.  The first one that fails is the last one.
- * `turn` is called meanwhile, by the caller's thread; may be NULL. */
-int crew_run(struct crew *c, size_t n, int (*step)(struct hand *h, size_t i),
-	     void (*turn)(void *arg, size_t done), double *seconds, struct err *e);
+/* Creates a pool. `gateways` is a comma-separated list of host:port. Returns 0 or an ERR_*
+ * code. Call worker_pool_close() in either case. */
+int worker_pool_open(struct worker_pool **out, const char *gateways, void *arg, struct err *e);
+void worker_pool_close(struct worker_pool *pool);
 
-void hand_call(struct hand *h, const struct request *r);
-/* Takes `body`, and asks until it is answered for good.  The answer's JSON is the caller's;
- * NULL: refused, see h->err. */
-json_t *hand_ask(struct hand *h, const char *method, const char *path, const char *token,
-		 json_t *body);
-json_t *json_bytes(const void *p, size_t n); /* as base64url */
-/* A member that is a text; "" when there is none. */
+/* Runs step() on the workers for each i from 0 to n - 1, and stores the elapsed time in
+ * *seconds. Stops at the first failure and returns its error. The calling thread blocks and
+ * periodically calls `on_progress`, which may be NULL. */
+int worker_pool_run(struct worker_pool *pool, size_t n,
+		    int (*step)(struct rest_worker *worker, size_t i),
+		    void (*on_progress)(void *arg, size_t done), double *seconds, struct err *e);
+
+/* Performs one request and stores the response in `worker`. */
+void worker_request(struct rest_worker *worker, const struct request *r);
+
+/* Sends `body`, taking ownership of it, and retries transient failures. Returns the response,
+ * which the caller owns, or NULL with worker->err set. */
+json_t *worker_request_json(struct rest_worker *worker, const char *method, const char *path,
+			    const char *token, json_t *body);
+
+/* Returns a new JSON string with the `n` bytes at `p` in base64url. */
+json_t *json_bytes(const void *p, size_t n);
+/* Returns a string field of `o`, or "" if it is absent. */
 const char *json_text(const json_t *o, const char *name);
 
 #endif

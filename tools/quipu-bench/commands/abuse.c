@@ -1,9 +1,10 @@
-/* abuse: runs each attack (tools/quipu-bench/attack.c) against a cluster while bystanders send messages
- * through all of its gateways, and checks that the bystanders are unaffected.
+/* `quipu-bench abuse`: runs each attack in tools/quipu-bench/attack.c against a cluster while
+ * bystanders send messages through all of its gateways, and checks that the bystanders are
+ * unaffected.
  *
  * Bystanders send on a fixed schedule, whether or not earlier sends were acknowledged, so a
- * stall is not hidden by a pause in the load. Any error response or lost connection counts
- * as a failure, even if a retry succeeds. */
+ * stall is not hidden by a pause in the load. Any error response or lost connection counts as a
+ * failure, even if a retry succeeds. */
 #include "base/alloc.h"
 #include "services/command.h"
 #include "tools/quipu-bench/attack.h"
@@ -20,7 +21,7 @@
 #define SEND_EVERY_US 5000
 #define SAMPLE_EVERY 20 /* sends between samples of the servers' memory */
 #define WAIT_MS 15000
-#define SETTLE_S 6 /* without an election: initial leader balancing is over */
+#define SETTLE_S 6 /* election-free time that shows leader balancing has finished */
 #define SETTLE_MAX_S 90
 #define ACK_P99_MAX_US 100000
 #define GROWTH_MAX (128u << 20)
@@ -32,7 +33,7 @@ struct abuse {
 	const uint64_t *rss_before; /* per server, before the first attack */
 	struct user *users;	    /* senders, recipients, attackers */
 	struct fleet fleet;
-	struct peer senders[BYSTANDERS];
+	struct fleet_device senders[BYSTANDERS];
 	struct attacker attacker;
 	struct hist ack;
 	uint64_t sends, growth;
@@ -54,14 +55,15 @@ static uint64_t resident_bytes(pid_t pid)
 }
 
 /* Sums the highest Raft term of each shard. Every election raises a term. */
-static int sum_terms(const struct servers *v, uint64_t *sum, struct err *e)
+static int sum_terms(const struct servers *servers, uint64_t *sum, struct err *e)
 {
 	uint64_t terms[SHARDS_MAX] = { 0 };
 	unsigned i;
 
 	*sum = 0;
-	for (i = 0; i < v->n; i++) {
-		json_t *response = admin_call(v->s[i].path, "{\"command\":\"shards\"}", e), *shard;
+	for (i = 0; i < servers->n; i++) {
+		json_t *response = admin_call(servers->node[i].path, "{\"command\":\"shards\"}", e),
+		       *shard;
 		size_t k;
 
 		if (!response)
@@ -79,23 +81,23 @@ static int sum_terms(const struct servers *v, uint64_t *sum, struct err *e)
 	return 0;
 }
 
-static int wait_for_stable_leaders(const struct servers *v, struct err *e)
+static int wait_for_stable_leaders(const struct servers *servers, struct err *e)
 {
 	uint64_t previous = 0, terms;
 	unsigned s, stable = 0;
 
 	for (s = 0; s < SETTLE_MAX_S; s++, sleep(1)) {
-		if (sum_terms(v, &terms, e))
+		if (sum_terms(servers, &terms, e))
 			return e->code;
 		stable = terms == previous ? stable + 1 : 0;
 		previous = terms;
-		if (stable == SETTLE_S || v->n == 1)
+		if (stable == SETTLE_S || servers->n == 1)
 			return 0;
 	}
 	return err_set(e, ERR_TIMEOUT, "cannot start: elections continue without any attack");
 }
 
-static void on_ack(struct peer *p, struct peer_send *s, const struct wire *w)
+static void on_ack(struct fleet_device *p, struct pending_send *s, const struct wire *w)
 {
 	struct abuse *b = p->fleet->arg;
 
@@ -105,7 +107,7 @@ static void on_ack(struct peer *p, struct peer_send *s, const struct wire *w)
 
 static int connect_bystanders(struct abuse *b, struct err *e)
 {
-	int rv = users_make(b->o, b->users, USERS, e);
+	int rv = users_create(b->o, b->users, USERS, e);
 	unsigned i;
 
 	b->fleet.on_ack = on_ack;
@@ -113,8 +115,8 @@ static int connect_bystanders(struct abuse *b, struct err *e)
 	for (i = 0; i < BYSTANDERS && !rv; i++) {
 		const struct user *u = &b->users[i];
 
-		peer_init(&b->senders[i], &b->fleet, u->account, u->device, xstrdup(u->token), i);
-		peer_dial(&b->senders[i]);
+		device_init(&b->senders[i], &b->fleet, u->account, u->device, xstrdup(u->token), i);
+		device_connect(&b->senders[i]);
 		rv = setup_contact(b->fleet.names[0], u + BYSTANDERS, u->account, false, e);
 	}
 	if (!rv && !fleet_wait_live(&b->fleet, BYSTANDERS, WAIT_MS))
@@ -128,7 +130,7 @@ static void sample_memory(struct abuse *b)
 	unsigned i;
 
 	for (i = 0; i < b->servers->n; i++) {
-		uint64_t rss = resident_bytes(b->servers->s[i].pid);
+		uint64_t rss = resident_bytes(b->servers->node[i].pid);
 
 		if (rss > b->rss_before[i] + b->growth)
 			b->growth = rss - b->rss_before[i];
@@ -142,19 +144,19 @@ static void run_bystanders(struct abuse *b)
 
 	for (; b->sends < total; b->sends++) {
 		size_t i = b->sends % BYSTANDERS;
-		struct peer *p = &b->senders[i];
+		struct fleet_device *p = &b->senders[i];
 
 		while (bench_now_us() < start_us + b->sends * SEND_EVERY_US)
-			fleet_turn(&b->fleet, 1);
-		if (peer_can_send(p))
-			p->last_to_seq = peer_send(p, b->users[BYSTANDERS + i].account,
-						   p->last_to_seq, body, sizeof body, b->sends);
+			fleet_poll(&b->fleet, 1);
+		if (device_can_send(p))
+			p->last_to_seq = device_send(p, b->users[BYSTANDERS + i].account,
+						     p->last_to_seq, body, sizeof body, b->sends);
 		if (b->sends % SAMPLE_EVERY == 0)
 			sample_memory(b);
 	}
 	start_us = bench_now_us();
 	while (b->ack.count < b->sends && bench_now_us() < start_us + WAIT_MS * 1000ull)
-		fleet_turn(&b->fleet, 1);
+		fleet_poll(&b->fleet, 1);
 }
 
 static void *attack_thread(void *arg)
@@ -187,7 +189,7 @@ static void report_results(const struct abuse *b, struct report *r, uint64_t ele
 		report_fail(r, "ack p99 is not under %d ms", ACK_P99_MAX_US / 1000);
 	if (b->growth >= GROWTH_MAX)
 		report_fail(r, "memory growth is not under %u MiB per node", GROWTH_MAX >> 20);
-	if (b->servers->deaths)
+	if (b->servers->exits)
 		report_fail(r, "a server exited");
 }
 
@@ -204,9 +206,9 @@ static int measure_attack(struct abuse *b, struct report *r, struct err *e)
 	b->attacker.victim = &b->users[BYSTANDERS];
 	b->attacker.accounts = &b->users[USERS - ATTACK_ACCOUNTS];
 	AZ(pthread_create(&thread, NULL, attack_thread, b));
-	servers_mark(b->servers);
+	servers_reset_counters(b->servers);
 	while (!atomic_load(&b->attacker.started))
-		fleet_turn(&b->fleet, 1);
+		fleet_poll(&b->fleet, 1);
 	run_bystanders(b);
 	atomic_store(&b->attacker.stop, true);
 	pthread_join(thread, &failed);
@@ -239,7 +241,7 @@ static int run_attack(const struct options *o, const struct attack *attack, stru
 	if (measure_attack(b, &r, &e))
 		report_fail(&r, "%s", e.msg);
 	for (i = 0; i < BYSTANDERS && b->senders[i].fleet; i++)
-		peer_release(&b->senders[i]);
+		device_release(&b->senders[i]);
 	fleet_release(&b->fleet);
 	if (b->attacker.fleet.in)
 		fleet_release(&b->attacker.fleet);
@@ -289,7 +291,7 @@ int bench_abuse(const struct options *o)
 	/* One baseline for all attacks: memory that the allocator kept after one attack
 	 * would hide the growth during the next. */
 	for (i = 0; i < servers.n; i++)
-		rss_before[i] = resident_bytes(servers.s[i].pid);
+		rss_before[i] = resident_bytes(servers.node[i].pid);
 	for (a = attacks; a->name; a++)
 		if (is_selected(o, a))
 			status |= run_attack(o, a, &servers, rss_before);

@@ -1,11 +1,10 @@
-/* catchup: how fast a node that was away for too long comes back, and what that
- * costs those who write meanwhile.
+/* `quipu-bench catchup`: measures how fast a lagging node recovers from snapshots, and how that
+ * affects the latency of concurrent writes.
  *
- * The last server is down while the others get so many MiB that their journals have
- * gone past it; then it starts again, and what it lacks comes by snapshot.  Measured
- * from the first answer of its admin socket until every shard has applied there what
- * was committed when it came.  What the machine could do is measured in the same run:
- * a sequential write with one fdatasync, and bytes through a loopback socket. */
+ * The last node is killed, and the others receive enough data to truncate their journals past
+ * its position. It is then restarted. Catch-up time runs from its first admin response until it
+ * has applied everything that was committed at the restart. For comparison, the run also
+ * measures sequential disk writes and loopback throughput. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/quipu-bench/bench.h"
@@ -22,113 +21,113 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define LANES 64
-#define RATE 400 /* sends a second of those who write on */
+#define SENDERS 64
+#define RATE 400 /* messages per second of the foreground load */
 #define BODY 256
 #define FILL_BODY 16384
 #define FILL_MIB 1024
 #define LIVE_MS 30000
-#define IDLE_MS 8000 /* of the foreground alone */
+#define BASELINE_MS 8000 /* duration of the latency baseline */
 #define START_MS 90000
-#define LOOK_US 100000 /* between two looks at the node that catches up */
+#define POLL_US 100000 /* interval between polls of the recovering node */
 #define PROBE_BYTES (256u << 20)
-#define PIECE (1u << 20)
+#define CHUNK_BYTES (1u << 20)
 
 struct catchup {
 	const struct options *o;
-	struct fleet f;
-	struct servers v;
+	struct fleet fleet;
+	struct servers servers;
 	struct user *users;
-	struct peer *peers;
-	uint64_t *last_seq, *goal; /* by lane; by shard */
-	size_t n, lane, shards;
+	struct fleet_device *devices;
+	uint64_t *last_seq, *target_index; /* per sender; per shard */
+	size_t n, next_sender, shards;
 	uint8_t *pool;
 	uint64_t sent, acked, paced_us;
-	struct hist *into; /* where acks are counted, NULL: nowhere */
+	struct hist *latency; /* receives ack latencies, unless NULL */
 };
 
-static void on_ack(struct peer *p, struct peer_send *x, const struct wire *w)
+static void on_ack(struct fleet_device *p, struct pending_send *x, const struct wire *w)
 {
-	struct catchup *v = p->fleet->arg;
+	struct catchup *b = p->fleet->arg;
 
-	v->acked++;
-	if (w && v->into)
-		hist_add(v->into, p->fleet->now_us - x->start_us);
+	b->acked++;
+	if (w && b->latency)
+		hist_add(b->latency, p->fleet->now_us - x->start_us);
 }
 
-static void send_one(struct catchup *v, size_t i, uint32_t bytes)
+static void send_one(struct catchup *b, size_t i, uint32_t bytes)
 {
-	v->last_seq[i] = peer_send(&v->peers[i], v->users[v->n + i].account, v->last_seq[i],
-				   bench_body(v->pool, v->sent), bytes, v->sent);
-	v->sent++;
+	b->last_seq[i] = device_send(&b->devices[i], b->users[b->n + i].account, b->last_seq[i],
+				     bench_body(b->pool, b->sent), bytes, b->sent);
+	b->sent++;
 }
 
-/* People: at a rate, whoever has room. */
-static void turn(struct catchup *v)
+/* Sends the foreground messages that are due, then polls the connections once. */
+static void drive_load(struct catchup *b)
 {
-	uint64_t rate = v->o->rate ? v->o->rate : RATE, tries = 0, now = bench_now_us();
+	uint64_t rate = b->o->rate ? b->o->rate : RATE, tries = 0, now = bench_now_us();
 
-	while (v->paced_us < now && tries++ < v->n) {
-		size_t i = v->lane++ % v->n;
+	while (b->paced_us < now && tries++ < b->n) {
+		size_t i = b->next_sender++ % b->n;
 
-		v->paced_us += 1000000 / rate;
-		if (peer_can_send(&v->peers[i]))
-			send_one(v, i, BODY);
+		b->paced_us += 1000000 / rate;
+		if (device_can_send(&b->devices[i]))
+			send_one(b, i, BODY);
 	}
-	if (v->paced_us + 1000000 < now) /* what nobody could send is not made up for */
-		v->paced_us = now;
-	fleet_turn(&v->f, 1);
+	if (b->paced_us + 1000000 < now) /* skip the backlog instead of sending a burst */
+		b->paced_us = now;
+	fleet_poll(&b->fleet, 1);
 }
 
-static int fill(struct catchup *v, uint64_t bytes, struct err *e)
+static int write_backlog(struct catchup *b, uint64_t bytes, struct err *e)
 {
-	uint64_t end = v->sent + bytes / FILL_BODY, stall = v->o->stall_s * 1000000ull,
-		 moved_us = bench_now_us(), acked = v->acked;
+	uint64_t end = b->sent + bytes / FILL_BODY, stall = b->o->stall_s * 1000000ull,
+		 progress_us = bench_now_us(), acked = b->acked;
 
-	while (v->acked < end) {
+	while (b->acked < end) {
 		size_t i;
 
-		for (i = 0; i < v->n && v->sent < end; i++)
-			while (v->sent < end && v->peers[i].n_open < 4 &&
-			       peer_can_send(&v->peers[i]))
-				send_one(v, i, FILL_BODY);
-		fleet_turn(&v->f, 1);
-		if (v->acked != acked) {
-			acked = v->acked;
-			moved_us = bench_now_us();
-		} else if (bench_now_us() - moved_us > stall) {
-			return err_set(e, ERR_TIMEOUT, "no ack for %u s: %s", v->o->stall_s,
-				       v->f.stats.last_error);
+		for (i = 0; i < b->n && b->sent < end; i++)
+			while (b->sent < end && b->devices[i].in_flight < 4 &&
+			       device_can_send(&b->devices[i]))
+				send_one(b, i, FILL_BODY);
+		fleet_poll(&b->fleet, 1);
+		if (b->acked != acked) {
+			acked = b->acked;
+			progress_us = bench_now_us();
+		} else if (bench_now_us() - progress_us > stall) {
+			return err_set(e, ERR_TIMEOUT, "no ack for %u s: %s", b->o->stall_s,
+				       b->fleet.stats.last_error);
 		}
 	}
 	return 0;
 }
 
-static void turn_for(struct catchup *v, uint64_t ms)
+static void drive_load_for(struct catchup *b, uint64_t ms)
 {
 	uint64_t end = bench_now_us() + ms * 1000;
 
-	v->paced_us = bench_now_us();
+	b->paced_us = bench_now_us();
 	while (bench_now_us() < end)
-		turn(v);
+		drive_load(b);
 }
 
-/* ---- what the machine can do ---------------------------------------------------- */
+/* ---- Hardware baselines ------------------------------------------------------------------ */
 
 static double mib_per_s(uint64_t bytes, uint64_t us)
 {
 	return (double)bytes / 1048576.0 / ((double)(us ? us : 1) / 1e6);
 }
 
-static int probe_disk(const struct catchup *v, double *out, struct err *e)
+static int probe_disk(const struct catchup *b, double *out, struct err *e)
 {
-	char *path = xasprintf("%s/bench-%d.tmp", v->o->data, (int)getpid());
+	char *path = xasprintf("%s/bench-%d.tmp", b->o->data, (int)getpid());
 	int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	uint64_t t0 = bench_now_us(), done;
 	bool ok = fd >= 0;
 
-	for (done = 0; ok && done < PROBE_BYTES; done += PIECE)
-		ok = write(fd, v->pool + done % POOL_BYTES, PIECE) == PIECE;
+	for (done = 0; ok && done < PROBE_BYTES; done += CHUNK_BYTES)
+		ok = write(fd, b->pool + done % POOL_BYTES, CHUNK_BYTES) == CHUNK_BYTES;
 	ok = ok && fdatasync(fd) == 0;
 	*out = mib_per_s(PROBE_BYTES, bench_now_us() - t0);
 	if (!ok)
@@ -141,90 +140,94 @@ static int probe_disk(const struct catchup *v, double *out, struct err *e)
 	return ok ? 0 : e->code;
 }
 
-static void *drink(void *arg)
+static void *discard_input(void *arg)
 {
-	uint8_t *piece = xmalloc(PIECE);
+	uint8_t *chunk = xmalloc(CHUNK_BYTES);
 	int fd = *(int *)arg;
 
-	while (read(fd, piece, PIECE) > 0)
+	while (read(fd, chunk, CHUNK_BYTES) > 0)
 		;
-	free(piece);
+	free(chunk);
 	return NULL;
 }
 
-static int probe_loopback(const struct catchup *v, double *out, struct err *e)
+static int probe_loopback(const struct catchup *b, double *out, struct err *e)
 {
 	struct sockaddr_in sa = { .sin_family = AF_INET, .sin_addr = { htonl(INADDR_LOOPBACK) } };
 	socklen_t len = sizeof sa;
-	int l = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0),
-	    a = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), b = -1;
+	int listen_fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0),
+	    client_fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), server_fd = -1;
 	uint64_t t0, done = 0;
 	pthread_t reader;
-	bool ok = l >= 0 && a >= 0 && !bind(l, (struct sockaddr *)&sa, len) && !listen(l, 1) &&
-		  !getsockname(l, (struct sockaddr *)&sa, &len) &&
-		  !connect(a, (struct sockaddr *)&sa, len) && (b = accept(l, NULL, NULL)) >= 0 &&
-		  !pthread_create(&reader, NULL, drink, &b);
+	bool ok = listen_fd >= 0 && client_fd >= 0 &&
+		  !bind(listen_fd, (struct sockaddr *)&sa, len) && !listen(listen_fd, 1) &&
+		  !getsockname(listen_fd, (struct sockaddr *)&sa, &len) &&
+		  !connect(client_fd, (struct sockaddr *)&sa, len) &&
+		  (server_fd = accept(listen_fd, NULL, NULL)) >= 0 &&
+		  !pthread_create(&reader, NULL, discard_input, &server_fd);
 
 	t0 = bench_now_us();
 	while (ok && done < 2ull * PROBE_BYTES) {
-		ssize_t n = write(a, v->pool + done % POOL_BYTES, PIECE);
+		ssize_t n = write(client_fd, b->pool + done % POOL_BYTES, CHUNK_BYTES);
 
 		if (n <= 0)
 			break;
 		done += (uint64_t)n;
 	}
 	if (!ok)
-		err_errno(e, errno, "a loopback socket");
-	if (a >= 0)
-		close(a);
+		err_errno(e, errno, "cannot open a loopback connection");
+	if (client_fd >= 0)
+		close(client_fd);
 	if (ok)
 		pthread_join(reader, NULL);
 	*out = mib_per_s(done, bench_now_us() - t0);
-	if (b >= 0)
-		close(b);
-	if (l >= 0)
-		close(l);
+	if (server_fd >= 0)
+		close(server_fd);
+	if (listen_fd >= 0)
+		close(listen_fd);
 	return ok ? 0 : e->code;
 }
 
-/* ---- the node that comes back ------------------------------------------------------- */
+/* ---- The recovering node ----------------------------------------------------------------- */
 
-static uint64_t member(const json_t *o, const char *name)
+static uint64_t get_number(const json_t *o, const char *name)
 {
 	return (uint64_t)json_integer_value(json_object_get(o, name));
 }
 
-/* What is committed now, by shard. */
-static int set_goals(struct catchup *v, struct err *e)
+/* Records each shard's current commit index as the catch-up target. */
+static int record_targets(struct catchup *b, struct err *e)
 {
-	json_t *j = admin_call(v->v.s[0].path, "{\"command\":\"shards\"}", e), *s;
+	json_t *j = admin_call(b->servers.node[0].path, "{\"command\":\"shards\"}", e), *s;
 	size_t i;
 
 	if (!j)
 		return e->code;
-	v->shards = json_array_size(json_object_get(j, "shards"));
-	free(v->goal);
-	v->goal = xcalloc(v->shards + 1, sizeof *v->goal);
+	b->shards = json_array_size(json_object_get(j, "shards"));
+	free(b->target_index);
+	b->target_index = xcalloc(b->shards + 1, sizeof *b->target_index);
 	json_array_foreach(json_object_get(j, "shards"), i, s)
-		v->goal[i] = member(s, "commit");
+		b->target_index[i] = get_number(s, "commit");
 	json_decref(j);
 	return 0;
 }
 
-/* -1: it does not answer; else how many shards have got there. */
-static int level(const struct catchup *v)
+/* Returns the number of shards that have reached their target, or -1 if the node does not
+ * respond. */
+static int count_caught_up(const struct catchup *b)
 {
 	struct err e;
-	json_t *j = admin_call(v->v.s[v->v.n - 1].path, "{\"command\":\"shards\"}", &e), *s;
-	int there = 0;
+	json_t *j = admin_call(b->servers.node[b->servers.n - 1].path, "{\"command\":\"shards\"}", &e),
+	       *s;
+	int caught_up = 0;
 	size_t i;
 
 	if (!j)
 		return -1;
 	json_array_foreach(json_object_get(j, "shards"), i, s)
-		there += i < v->shards && member(s, "applied") >= v->goal[i];
+		caught_up += i < b->shards && get_number(s, "applied") >= b->target_index[i];
 	json_decref(j);
-	return there;
+	return caught_up;
 }
 
 static uint64_t disk_bytes;
@@ -238,10 +241,10 @@ static int add_file(const char *path, const struct stat *st, int type, struct FT
 	return 0;
 }
 
-/* Of all shards of the last server, as they lie on the disk. */
-static uint64_t shard_bytes(const struct catchup *v)
+/* Returns the disk space used by the recovering node's shards. */
+static uint64_t shard_bytes(const struct catchup *b)
 {
-	const char *socket = v->v.s[v->v.n - 1].path, *slash = strrchr(socket, '/');
+	const char *socket = b->servers.node[b->servers.n - 1].path, *slash = strrchr(socket, '/');
 	char *dir = xasprintf("%.*s/shards", slash ? (int)(slash - socket) : 1,
 			      slash ? socket : ".");
 
@@ -251,9 +254,9 @@ static uint64_t shard_bytes(const struct catchup *v)
 	return disk_bytes;
 }
 
-static pid_t start_last(const struct catchup *v)
+static pid_t restart_last_node(const struct catchup *b)
 {
-	char *command = xasprintf("%s %u >/dev/null 2>&1", v->o->restart, v->v.n);
+	char *command = xasprintf("%s %u >/dev/null 2>&1", b->o->restart, b->servers.n);
 	pid_t pid = fork();
 
 	if (pid == 0) {
@@ -264,121 +267,121 @@ static pid_t start_last(const struct catchup *v)
 	return pid;
 }
 
-static int catch_up(struct catchup *v, uint64_t *us, struct err *e)
+static int catch_up(struct catchup *b, uint64_t *us, struct err *e)
 {
-	uint64_t begin = 0, end = bench_now_us() + START_MS * 1000ull, look = 0;
-	int there = -1, status = 0;
+	uint64_t begin = 0, end = bench_now_us() + START_MS * 1000ull, next_poll = 0;
+	int caught_up = -1, status = 0;
 	pid_t pid;
 
-	if (set_goals(v, e))
+	if (record_targets(b, e))
 		return e->code;
-	pid = start_last(v);
+	pid = restart_last_node(b);
 	if (pid < 0)
 		return err_errno(e, errno, "fork");
-	v->paced_us = bench_now_us();
-	while (there < (int)v->shards) {
+	b->paced_us = bench_now_us();
+	while (caught_up < (int)b->shards) {
 		uint64_t now = bench_now_us();
 
-		turn(v);
-		if (now < look)
+		drive_load(b);
+		if (now < next_poll)
 			continue;
-		look = now + LOOK_US;
-		there = level(v);
-		if (there >= 0 && !begin)
+		next_poll = now + POLL_US;
+		caught_up = count_caught_up(b);
+		if (caught_up >= 0 && !begin)
 			begin = now;
 		if (now > end) {
-			err_set(e, ERR_TIMEOUT,
-				"%d of %zu shards are level %u s after the "
-				"start",
-				there, v->shards, START_MS / 1000);
+			err_set(e, ERR_TIMEOUT, "only %d of %zu shards caught up within %u s",
+				caught_up, b->shards, START_MS / 1000);
 			break;
 		}
 	}
 	*us = bench_now_us() - begin;
 	waitpid(pid, &status, 0);
-	return there < (int)v->shards ? e->code : 0;
+	return caught_up < (int)b->shards ? e->code : 0;
 }
 
-/* ---- a run ------------------------------------------------------------------------- */
+/* ---- Running the benchmark --------------------------------------------------------------- */
 
-static int prepare(struct catchup *v, struct err *e)
+static int prepare(struct catchup *b, struct err *e)
 {
 	size_t i;
-	int rv = fleet_init(&v->f, v->o->gateways, v->o->window, e);
+	int rv = fleet_init(&b->fleet, b->o->gateways, b->o->window, e);
 
 	if (!rv)
-		rv = servers_open(&v->v, v->o, e);
+		rv = servers_open(&b->servers, b->o, e);
 	if (rv)
 		return rv;
-	if (!v->o->restart || v->v.n < 3 || !v->v.s[0].path[0])
+	if (!b->o->restart || b->servers.n < 3 || !b->servers.node[0].path[0])
 		return err_set(e, ERR_CONFIG,
-			       "catchup: --admin of three servers or more, "
-			       "in the order of their numbers, and --restart COMMAND");
-	v->f.on_ack = on_ack;
-	v->f.arg = v;
-	v->users = xcalloc(2 * v->n, sizeof *v->users);
-	rv = users_make(v->o, v->users, 2 * v->n, e);
+			       "catchup requires --restart, and --admin with at least three "
+			       "sockets in node ID order");
+	b->fleet.on_ack = on_ack;
+	b->fleet.arg = b;
+	b->users = xcalloc(2 * b->n, sizeof *b->users);
+	rv = users_create(b->o, b->users, 2 * b->n, e);
 	if (rv)
 		return rv;
-	v->pool = bench_pool(FILL_BODY > PIECE ? FILL_BODY : PIECE, rand_u64(&v->f.rand));
-	v->last_seq = xcalloc(v->n, sizeof *v->last_seq);
-	v->peers = xcalloc(v->n, sizeof *v->peers);
-	/* It goes before anybody is connected to it. */
-	servers_sample(&v->v);
-	if (!v->v.s[v->v.n - 1].pid || kill(v->v.s[v->v.n - 1].pid, SIGKILL))
-		return err_set(e, ERR_CLOSED, "server %u does not run", v->v.n);
-	for (i = 0; i < v->n; i++) {
-		peer_init(&v->peers[i], &v->f, v->users[i].account, v->users[i].device,
-			  v->users[i].token, (unsigned)(i % (v->v.n - 1)));
-		v->users[i].token = NULL;
-		peer_dial(&v->peers[i]);
+	b->pool = bench_pool(FILL_BODY > CHUNK_BYTES ? FILL_BODY : CHUNK_BYTES,
+			     rand_u64(&b->fleet.rand));
+	b->last_seq = xcalloc(b->n, sizeof *b->last_seq);
+	b->devices = xcalloc(b->n, sizeof *b->devices);
+	/* Kill the node before any device connects to it. */
+	servers_sample(&b->servers);
+	if (!b->servers.node[b->servers.n - 1].pid ||
+	    kill(b->servers.node[b->servers.n - 1].pid, SIGKILL))
+		return err_set(e, ERR_CLOSED, "node %u is not running", b->servers.n);
+	for (i = 0; i < b->n; i++) {
+		device_init(&b->devices[i], &b->fleet, b->users[i].account, b->users[i].device,
+			    b->users[i].token, (unsigned)(i % (b->servers.n - 1)));
+		b->users[i].token = NULL;
+		device_connect(&b->devices[i]);
 	}
-	if (!fleet_wait_live(&v->f, (unsigned)v->n, LIVE_MS))
-		return err_set(e, ERR_TIMEOUT, "%u of %zu devices are live: %s", v->f.live, v->n,
-			       v->f.stats.last_error);
+	if (!fleet_wait_live(&b->fleet, (unsigned)b->n, LIVE_MS))
+		return err_set(e, ERR_TIMEOUT, "only %u of %zu devices connected: %s",
+			       b->fleet.live, b->n, b->fleet.stats.last_error);
 	return 0;
 }
 
-static int run(struct catchup *v, struct report *r, struct err *e)
+static int run(struct catchup *b, struct report *r, struct err *e)
 {
-	uint64_t mib = v->o->messages ? v->o->messages : FILL_MIB, bytes, us = 0;
+	uint64_t mib = b->o->size_mib ? b->o->size_mib : FILL_MIB, bytes, us = 0;
 	struct hist *before = xcalloc(1, sizeof *before), *during = xcalloc(1, sizeof *during);
-	double disk = 0, loopback = 0, rate, least;
-	int rv = prepare(v, e);
+	double disk = 0, loopback = 0, rate, bottleneck;
+	int rv = prepare(b, e);
 
-	progress(v->o, "catchup: %" PRIu64 " MiB are written", mib);
+	log_progress(b->o, "catchup: writing %" PRIu64 " MiB", mib);
 	if (!rv)
-		rv = fill(v, mib << 20, e);
+		rv = write_backlog(b, mib << 20, e);
 	if (!rv)
-		rv = probe_disk(v, &disk, e);
+		rv = probe_disk(b, &disk, e);
 	if (!rv)
-		rv = probe_loopback(v, &loopback, e);
+		rv = probe_loopback(b, &loopback, e);
 	if (rv)
 		goto out;
-	bytes = shard_bytes(v);
-	turn_for(v, 2000);
-	v->into = before;
-	turn_for(v, IDLE_MS);
-	v->into = during;
-	progress(v->o, "catchup: server %u starts", v->v.n);
-	rv = catch_up(v, &us, e);
-	v->into = NULL;
-	servers_sample(&v->v);
+	bytes = shard_bytes(b);
+	drive_load_for(b, 2000);
+	b->latency = before;
+	drive_load_for(b, BASELINE_MS);
+	b->latency = during;
+	log_progress(b->o, "catchup: restarting node %u", b->servers.n);
+	rv = catch_up(b, &us, e);
+	b->latency = NULL;
+	servers_sample(&b->servers);
 	if (rv)
 		goto out;
-	bytes = shard_bytes(v) - bytes;
+	bytes = shard_bytes(b) - bytes;
 	rate = mib_per_s(bytes, us);
-	least = disk < loopback ? disk : loopback;
+	bottleneck = disk < loopback ? disk : loopback;
 	report_real(r, "caught_up_mib", (double)bytes / 1048576.0);
 	report_real(r, "seconds", (double)us / 1e6);
 	report_real(r, "mib_per_s", rate);
 	report_real(r, "disk_write_mib_per_s", disk);
 	report_real(r, "loopback_mib_per_s", loopback);
-	report_real(r, "percent_of_the_slower", 100 * rate / least);
-	report_u64(r, "sends_per_s", v->o->rate ? v->o->rate : RATE);
+	report_real(r, "percent_of_bottleneck", 100 * rate / bottleneck);
+	report_u64(r, "sends_per_s", b->o->rate ? b->o->rate : RATE);
 	report_hist(r, "ack_before", before);
 	report_hist(r, "ack_during", during);
-	report_real(r, "p99_times",
+	report_real(r, "ack_p99_ratio",
 		    (double)hist_percentile(during, 0.99) / (double)hist_percentile(before, 0.99));
 out:
 	free(before);
@@ -388,31 +391,31 @@ out:
 
 int bench_catchup(const struct options *o)
 {
-	struct catchup *v = xcalloc(1, sizeof *v);
+	struct catchup *b = xcalloc(1, sizeof *b);
 	struct err e = { 0 };
 	struct report r;
 	size_t i;
 
-	v->o = o;
-	v->n = o->connections ? o->connections : LANES;
+	b->o = o;
+	b->n = o->connections ? o->connections : SENDERS;
 	report_init(&r, o, "catchup");
-	if (run(v, &r, &e))
+	if (run(b, &r, &e))
 		report_fail(&r, "%s", e.msg);
 	else
-		report_ground(&r, &v->v, v->acked);
-	if (v->f.stats.refused)
-		report_fail(&r, "%" PRIu64 " refused: %s", v->f.stats.refused,
-			    v->f.stats.last_error);
-	for (i = 0; v->peers && i < v->n; i++)
-		peer_release(&v->peers[i]);
-	if (v->users)
-		users_free(v->users, 2 * v->n);
-	free(v->peers);
-	free(v->last_seq);
-	free(v->goal);
-	free(v->pool);
-	fleet_release(&v->f);
-	servers_close(&v->v);
-	free(v);
+		report_environment(&r, &b->servers, b->acked);
+	if (b->fleet.stats.rejected)
+		report_fail(&r, "%" PRIu64 " sends were rejected: %s", b->fleet.stats.rejected,
+			    b->fleet.stats.last_error);
+	for (i = 0; b->devices && i < b->n; i++)
+		device_release(&b->devices[i]);
+	if (b->users)
+		users_free(b->users, 2 * b->n);
+	free(b->devices);
+	free(b->last_seq);
+	free(b->target_index);
+	free(b->pool);
+	fleet_release(&b->fleet);
+	servers_close(&b->servers);
+	free(b);
 	return report_end(&r);
 }

@@ -1,10 +1,12 @@
-/* corpus: every message of a file through the cluster, and all of them found again:
- *   - each user is an account with a device that stays connected (and comes back);
- *   - each sender sends its messages in the order of the file;
- *   - each message is delivered live; then each inbox is read from its beginning;
- *   - both times compared: all there, once, byte for byte, in the order of each
- *     sender, numbers without holes, Lamport numbers as they must be.
- * Who kills servers meanwhile is not this program's business (tools/dev/corpus). */
+/* `quipu-bench corpus`: sends a corpus of messages through the cluster and verifies the
+ * delivery guarantees.
+ *
+ * Each user is an account with one connected device, and sends its messages in corpus order.
+ * Messages are verified twice: on live delivery, and by reading each inbox from the start.
+ * Every message must appear exactly once, unchanged and in its sender's order, with dense inbox
+ * numbers and increasing Lamport timestamps.
+ *
+ * tools/dev/corpus can kill nodes during the run. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/quipu-bench/bench.h"
@@ -15,502 +17,512 @@
 #include <string.h>
 
 #define LIVE_MS 120000
-#define SYNC_ID (1ull << 52) /* apart from the numbers of sends */
-#define SYNC_MS 3000	     /* a page that did not come is asked for again */
+#define SYNC_ID (1ull << 52) /* base of sync request IDs, above all send IDs */
+#define SYNC_MS 3000	     /* timeout after which a page is requested again */
 #define PAGE_ITEMS 500
-#define N_MESSAGES 55835 /* made up, when there is no file */
-#define OPEN_DEFAULT 1024
+#define N_MESSAGES 55835 /* generated if there is no corpus file */
+#define IN_FLIGHT_DEFAULT 1024
 
-struct fate { /* of a message */
+struct message_state {
 	uint64_t start_us, seen, lamport, stamp, n, delivered_lamport;
 	bool sent, acked, delivered, read;
 };
 
-struct member {
-	struct peer peer;
-	uint32_t next; /* index + 1 of the message to be sent next */
-	bool ready;    /* in run->ready */
+struct participant {
+	struct fleet_device device;
+	uint32_t next; /* index + 1 of the next message to send, or 0 */
+	bool ready;    /* linked into the run's `ready` list */
 	struct list link;
-	uint64_t last_stamp; /* of what was delivered */
-	/* reading back */
-	uint64_t got, asked_us, read_stamp;
+	uint64_t last_stamp; /* inbox timestamp of the last delivery */
+	/* State of the read-back phase. */
+	uint64_t read_cursor, requested_us, read_stamp;
 	bool reading;
 };
 
-struct run {
+struct corpus_run {
 	const struct options *o;
-	struct fleet f;
-	struct servers v;
-	struct traffic t;
-	struct report r;
+	struct fleet fleet;
+	struct servers servers;
+	struct traffic traffic;
+	struct report report;
 	struct user *users;
-	struct member *m;
-	struct fate *fates;
+	struct participant *participants;
+	struct message_state *states;
 	struct list ready;
-	uint32_t open, cap, sent, acked, delivered, read, expected_read;
+	uint32_t in_flight, in_flight_max, sent, acked, delivered, read;
 	uint32_t n_reading;
-	uint64_t begin_us, moved_us;
+	uint64_t begin_us, progress_us;
 	struct hist ack, delivery;
 };
 
-static struct member *of_peer(struct peer *p)
+static struct participant *participant_of(struct fleet_device *p)
 {
-	return container_of(p, struct member, peer);
+	return container_of(p, struct participant, device);
 }
 
-static uint32_t user_of(struct run *c, const struct member *m)
+static uint32_t user_index(struct corpus_run *c, const struct participant *m)
 {
-	return (uint32_t)(m - c->m);
+	return (uint32_t)(m - c->participants);
 }
 
-/* ---- sending -------------------------------------------------------------------------- */
+/* ---- Sending ----------------------------------------------------------------------------- */
 
-static void send_one(struct run *c, struct member *m)
+static void send_one(struct corpus_run *c, struct participant *m)
 {
 	uint32_t i = m->next - 1;
-	const struct text *x = &c->t.texts[i];
-	struct fate *d = &c->fates[i];
+	const struct corpus_message *msg = &c->traffic.messages[i];
+	struct message_state *state = &c->states[i];
 	uint64_t seq;
 
-	d->start_us = bench_now_us();
-	d->seen = m->peer.clock;
-	d->sent = true;
-	m->next = x->next;
-	seq = peer_send(&m->peer, c->users[x->to].account, x->after, c->t.bytes.data + x->at,
-			x->len, i);
-	AN(seq == x->rank);
-	c->open++;
+	state->start_us = bench_now_us();
+	state->seen = m->device.clock;
+	state->sent = true;
+	m->next = msg->next;
+	seq = device_send(&m->device, c->users[msg->to].account, msg->after,
+			  c->traffic.bytes.data + msg->offset, msg->len, i);
+	AN(seq == msg->seq);
+	c->in_flight++;
 	c->sent++;
 }
 
-static void get_ready(struct run *c, struct member *m)
+static void enqueue_if_ready(struct corpus_run *c, struct participant *m)
 {
-	if (m->ready || !m->next || !peer_can_send(&m->peer))
+	if (m->ready || !m->next || !device_can_send(&m->device))
 		return;
 	m->ready = true;
 	list_append(&c->ready, &m->link);
 }
 
-/* How many may have been begun by now. */
-static uint32_t due(const struct run *c)
+/* Returns how many messages --rate allows to have been sent by now. */
+static uint32_t messages_due(const struct corpus_run *c)
 {
-	uint64_t us = c->f.now_us - c->begin_us;
+	uint64_t us = c->fleet.now_us - c->begin_us;
 
-	if (!c->o->rate || us * c->o->rate / 1000000 > c->t.n)
-		return c->t.n;
+	if (!c->o->rate || us * c->o->rate / 1000000 > c->traffic.n)
+		return c->traffic.n;
 	return (uint32_t)(us * c->o->rate / 1000000);
 }
 
-/* Senders take turns. */
-static void pump(struct run *c)
+/* Sends round-robin among the senders, up to the rate and in-flight limits. */
+static void send_due(struct corpus_run *c)
 {
-	uint32_t limit = due(c);
+	uint32_t limit = messages_due(c);
 
-	while (c->open < c->cap && c->sent < limit && !list_empty(&c->ready)) {
-		struct member *m = container_of(list_pop(&c->ready), struct member, link);
+	while (c->in_flight < c->in_flight_max && c->sent < limit && !list_empty(&c->ready)) {
+		struct participant *m = container_of(list_pop(&c->ready), struct participant, link);
 
 		m->ready = false;
 		send_one(c, m);
-		get_ready(c, m);
+		enqueue_if_ready(c, m);
 	}
 }
 
-static void on_ack(struct peer *p, struct peer_send *s, const struct wire *w)
+static void on_ack(struct fleet_device *p, struct pending_send *s, const struct wire *w)
 {
-	struct run *c = p->fleet->arg;
-	struct member *m = of_peer(p);
-	const struct text *x = &c->t.texts[s->tag];
-	struct fate *d = &c->fates[s->tag];
+	struct corpus_run *c = p->fleet->arg;
+	struct participant *m = participant_of(p);
+	const struct corpus_message *msg = &c->traffic.messages[s->tag];
+	struct message_state *state = &c->states[s->tag];
 
-	c->open--;
+	c->in_flight--;
 	if (!w) {
-		report_fail(&c->r, "message %" PRIu64 " was refused: %s", s->tag,
-			    c->f.stats.last_error);
+		report_fail(&c->report, "message %" PRIu64 " was rejected: %s", s->tag,
+			    c->fleet.stats.last_error);
 	} else {
 		c->acked++;
-		d->acked = true;
-		d->lamport = w->u[W_LAMPORT];
-		d->stamp = w->u[W_STAMP];
-		d->n = wire_u(w, W_N);
-		hist_add(&c->ack, c->f.now_us - d->start_us);
-		if (d->lamport <= d->seen)
-			report_fail(&c->r,
-				    "message %" PRIu64 ": Lamport number %" PRIu64
-				    ", but its sender had seen %" PRIu64,
-				    s->tag, d->lamport, d->seen);
-		if (d->delivered && d->delivered_lamport != d->lamport)
-			report_fail(&c->r,
-				    "message %" PRIu64 " was delivered with "
-				    "Lamport number %" PRIu64 ", acked with %" PRIu64,
-				    s->tag, d->delivered_lamport, d->lamport);
-		if (x->prev && c->fates[x->prev - 1].acked &&
-		    c->fates[x->prev - 1].lamport >= d->lamport)
-			report_fail(&c->r,
-				    "messages %u and %" PRIu64 " of one "
-				    "sender to one recipient: Lamport numbers %" PRIu64
-				    ", %" PRIu64,
-				    x->prev - 1, s->tag, c->fates[x->prev - 1].lamport, d->lamport);
+		state->acked = true;
+		state->lamport = w->u[W_LAMPORT];
+		state->stamp = w->u[W_STAMP];
+		state->n = wire_u(w, W_N);
+		hist_add(&c->ack, c->fleet.now_us - state->start_us);
+		if (state->lamport <= state->seen)
+			report_fail(&c->report,
+				    "message %" PRIu64 " has Lamport timestamp %" PRIu64
+				    ", but its sender had already seen %" PRIu64,
+				    s->tag, state->lamport, state->seen);
+		if (state->delivered && state->delivered_lamport != state->lamport)
+			report_fail(&c->report,
+				    "message %" PRIu64
+				    " was delivered with Lamport timestamp %" PRIu64
+				    " but acked with %" PRIu64,
+				    s->tag, state->delivered_lamport, state->lamport);
+		if (msg->prev && c->states[msg->prev - 1].acked &&
+		    c->states[msg->prev - 1].lamport >= state->lamport)
+			report_fail(&c->report,
+				    "messages %u and %" PRIu64
+				    " of one conversation have Lamport timestamps out of "
+				    "order: %" PRIu64 ", %" PRIu64,
+				    msg->prev - 1, s->tag, c->states[msg->prev - 1].lamport,
+				    state->lamport);
 	}
-	get_ready(c, m);
-	pump(c);
+	enqueue_if_ready(c, m);
+	send_due(c);
 }
 
-/* ---- comparing -------------------------------------------------------------------------- */
+/* ---- Verification ------------------------------------------------------------------------ */
 
-/* What both the live stream and the inbox must hold; true: no complaint. */
-static bool compare(struct run *c, struct member *m, const struct wire *w, const char *where,
-		    uint64_t *tag)
+/* Checks a delivered or read-back record against the message that was sent, and stores that
+ * message's index in *tag. Reports a mismatch and returns false. */
+static bool verify_record(struct corpus_run *c, struct participant *m, const struct wire *w,
+			  const char *phase, uint64_t *tag)
 {
-	const struct text *x;
-	const struct fate *d;
-	uint32_t me = user_of(c, m);
+	const struct corpus_message *msg;
+	const struct message_state *state;
+	uint32_t user = user_index(c, m);
 
-	if (!wire_has(w, W_MID) || !fleet_tag(&c->f, w->b[W_MID], tag) || *tag >= c->t.n) {
-		report_fail(&c->r,
-			    "%s of user %u: number %" PRIu64 " is not of "
-			    "this run",
-			    where, me, w->u[W_N]);
+	if (!wire_has(w, W_MID) || !fleet_parse_tag(&c->fleet, w->b[W_MID], tag) ||
+	    *tag >= c->traffic.n) {
+		report_fail(&c->report,
+			    "%s of user %u: record %" PRIu64 " was not sent by this run", phase,
+			    user, w->u[W_N]);
 		return false;
 	}
-	x = &c->t.texts[*tag];
-	d = &c->fates[*tag];
-	if (x->to != me || w->u[W_FROM] != c->users[x->from].account ||
-	    w->u[W_DEV] != c->users[x->from].device || w->u[W_SEQ] != x->rank) {
-		report_fail(&c->r,
-			    "%s of user %u: message %" PRIu64 " has another "
-			    "sender, recipient or number",
-			    where, me, *tag);
+	msg = &c->traffic.messages[*tag];
+	state = &c->states[*tag];
+	if (msg->to != user || w->u[W_FROM] != c->users[msg->from].account ||
+	    w->u[W_DEV] != c->users[msg->from].device || w->u[W_SEQ] != msg->seq) {
+		report_fail(&c->report,
+			    "%s of user %u: message %" PRIu64
+			    " has the wrong sender, recipient or sequence number",
+			    phase, user, *tag);
 		return false;
 	}
-	if (w->b[W_BODY].n != x->len || !wire_has(w, W_BODY) ||
-	    memcmp(w->b[W_BODY].p, c->t.bytes.data + x->at, x->len) != 0) {
-		report_fail(&c->r, "%s of user %u: the bytes of message %" PRIu64 " differ", where,
-			    me, *tag);
+	if (w->b[W_BODY].n != msg->len || !wire_has(w, W_BODY) ||
+	    memcmp(w->b[W_BODY].p, c->traffic.bytes.data + msg->offset, msg->len) != 0) {
+		report_fail(&c->report, "%s of user %u: message %" PRIu64 " has the wrong body",
+			    phase, user, *tag);
 		return false;
 	}
-	if (d->acked && (d->lamport != w->u[W_LAMPORT] || d->stamp != w->u[W_STAMP] ||
-			 (d->n && d->n != w->u[W_N]))) {
-		report_fail(&c->r,
-			    "%s of user %u: message %" PRIu64 " is not where "
-			    "its ack said",
-			    where, me, *tag);
+	if (state->acked && (state->lamport != w->u[W_LAMPORT] || state->stamp != w->u[W_STAMP] ||
+			     (state->n && state->n != w->u[W_N]))) {
+		report_fail(&c->report,
+			    "%s of user %u: the position of message %" PRIu64
+			    " differs from its ack",
+			    phase, user, *tag);
 		return false;
 	}
 	return true;
 }
 
-static void on_deliver(struct peer *p, const struct wire *w)
+static void on_deliver(struct fleet_device *p, const struct wire *w)
 {
-	struct run *c = p->fleet->arg;
-	struct member *m = of_peer(p);
-	struct fate *d;
+	struct corpus_run *c = p->fleet->arg;
+	struct participant *m = participant_of(p);
+	struct message_state *state;
 	uint64_t tag;
 
-	if (!compare(c, m, w, "delivery", &tag))
+	if (!verify_record(c, m, w, "delivery", &tag))
 		return;
-	d = &c->fates[tag];
-	if (d->delivered) {
-		report_fail(&c->r, "message %" PRIu64 " was delivered twice", tag);
+	state = &c->states[tag];
+	if (state->delivered) {
+		report_fail(&c->report, "message %" PRIu64 " was delivered twice", tag);
 		return;
 	}
-	if (c->t.texts[tag].prev && !c->fates[c->t.texts[tag].prev - 1].delivered)
-		report_fail(&c->r,
+	if (c->traffic.messages[tag].prev &&
+	    !c->states[c->traffic.messages[tag].prev - 1].delivered)
+		report_fail(&c->report,
 			    "message %" PRIu64 " was delivered before the "
 			    "sender's earlier one",
 			    tag);
 	if (w->u[W_STAMP] <= m->last_stamp)
-		report_fail(&c->r, "delivery of user %u: stamp %" PRIu64 " after %" PRIu64,
-			    user_of(c, m), w->u[W_STAMP], m->last_stamp);
+		report_fail(&c->report, "delivery of user %u: stamp %" PRIu64 " after %" PRIu64,
+			    user_index(c, m), w->u[W_STAMP], m->last_stamp);
 	m->last_stamp = w->u[W_STAMP];
-	d->delivered = true;
-	d->delivered_lamport = w->u[W_LAMPORT];
+	state->delivered = true;
+	state->delivered_lamport = w->u[W_LAMPORT];
 	c->delivered++;
-	hist_add(&c->delivery, c->f.now_us - d->start_us);
+	hist_add(&c->delivery, c->fleet.now_us - state->start_us);
 }
 
-/* ---- reading back ------------------------------------------------------------------------ */
+/* ---- Reading the inboxes back ------------------------------------------------------------ */
 
-static void ask_page(struct run *c, struct member *m)
+static void request_page(struct corpus_run *c, struct participant *m)
 {
-	m->asked_us = c->f.now_us;
-	peer_sync(&m->peer, SYNC_ID + m->got, m->got, PAGE_ITEMS);
+	m->requested_us = c->fleet.now_us;
+	device_request_page(&m->device, SYNC_ID + m->read_cursor, m->read_cursor, PAGE_ITEMS);
 }
 
-static void on_live(struct peer *p)
+static void on_live(struct fleet_device *p)
 {
-	struct member *m = of_peer(p);
+	struct participant *m = participant_of(p);
 
 	if (m->reading)
-		ask_page(p->fleet->arg, m);
+		request_page(p->fleet->arg, m);
 }
 
-static void end_reading(struct run *c, struct member *m)
+static void end_reading(struct corpus_run *c, struct participant *m)
 {
 	m->reading = false;
 	c->n_reading--;
 }
 
-static void on_page(struct peer *p, const struct wire *w)
+static void on_page(struct fleet_device *p, const struct wire *w)
 {
-	struct run *c = p->fleet->arg;
-	struct member *m = of_peer(p);
-	uint32_t me = user_of(c, m), before = c->read;
+	struct corpus_run *c = p->fleet->arg;
+	struct participant *m = participant_of(p);
+	uint32_t user = user_index(c, m), before = c->read;
 	struct wire_iter it;
 	struct wire item;
 
-	if (!m->reading || w->u[W_ID] != SYNC_ID + m->got)
-		return; /* asked for twice */
+	if (!m->reading || w->u[W_ID] != SYNC_ID + m->read_cursor)
+		return; /* duplicate response to a repeated request */
 	wire_iter_init(&it, w, W_ITEMS);
 	while (wire_iter_item(&it, &item)) {
 		uint64_t tag;
 
-		if (item.u[W_N] != m->got + 1)
-			report_fail(&c->r, "inbox of user %u: number %" PRIu64 " after %" PRIu64,
-				    me, item.u[W_N], m->got);
-		m->got = item.u[W_N];
+		if (item.u[W_N] != m->read_cursor + 1)
+			report_fail(&c->report,
+				    "inbox of user %u: number %" PRIu64 " after %" PRIu64, user,
+				    item.u[W_N], m->read_cursor);
+		m->read_cursor = item.u[W_N];
 		c->read++;
-		if (!compare(c, m, &item, "inbox", &tag))
+		if (!verify_record(c, m, &item, "inbox", &tag))
 			continue;
-		if (c->fates[tag].read)
-			report_fail(&c->r, "inbox of user %u: message %" PRIu64 " is there twice",
-				    me, tag);
-		if (c->t.texts[tag].prev && !c->fates[c->t.texts[tag].prev - 1].read)
-			report_fail(&c->r,
+		if (c->states[tag].read)
+			report_fail(&c->report,
+				    "inbox of user %u: message %" PRIu64 " appears twice", user,
+				    tag);
+		if (c->traffic.messages[tag].prev &&
+		    !c->states[c->traffic.messages[tag].prev - 1].read)
+			report_fail(&c->report,
 				    "inbox of user %u: message %" PRIu64
-				    " stands before the sender's earlier one",
-				    me, tag);
+				    " precedes the sender's earlier one",
+				    user, tag);
 		if (item.u[W_STAMP] <= m->read_stamp)
-			report_fail(&c->r, "inbox of user %u: stamp %" PRIu64 " after %" PRIu64, me,
+			report_fail(&c->report,
+				    "inbox of user %u: stamp %" PRIu64 " after %" PRIu64, user,
 				    item.u[W_STAMP], m->read_stamp);
 		m->read_stamp = item.u[W_STAMP];
-		c->fates[tag].read = true;
+		c->states[tag].read = true;
 	}
 	if (wire_u(w, W_COMPLETE) || c->read == before) {
-		if (m->got != c->t.expected[me])
-			report_fail(&c->r, "inbox of user %u: %" PRIu64 " messages, %u were sent",
-				    me, m->got, c->t.expected[me]);
+		if (m->read_cursor != c->traffic.expected[user])
+			report_fail(&c->report,
+				    "inbox of user %u: %" PRIu64 " messages, %u were sent", user,
+				    m->read_cursor, c->traffic.expected[user]);
 		end_reading(c, m);
 	} else {
-		ask_page(c, m);
+		request_page(c, m);
 	}
 }
 
-static void read_back(struct run *c)
+static void read_back(struct corpus_run *c)
 {
-	uint64_t t0 = bench_now_us(), next = 0, moved = t0;
+	uint64_t t0 = bench_now_us(), next = 0, progress_us = t0;
 	uint32_t i, last = 0;
 
-	for (i = 0; i < c->t.n_users; i++) {
-		struct member *m = &c->m[i];
+	for (i = 0; i < c->traffic.n_users; i++) {
+		struct participant *m = &c->participants[i];
 
 		m->reading = true;
 		c->n_reading++;
-		if (m->peer.state == PEER_LIVE)
-			ask_page(c, m);
+		if (m->device.state == DEVICE_LIVE)
+			request_page(c, m);
 	}
 	while (c->n_reading) {
-		fleet_turn(&c->f, 10);
+		fleet_poll(&c->fleet, 10);
 		if (c->read != last)
-			moved = c->f.now_us;
+			progress_us = c->fleet.now_us;
 		last = c->read;
-		if (c->f.now_us - moved > c->o->stall_s * 1000000ull)
+		if (c->fleet.now_us - progress_us > c->o->stall_s * 1000000ull)
 			break;
-		if (c->f.now_us < next)
+		if (c->fleet.now_us < next)
 			continue;
-		next = c->f.now_us + 1000000;
-		progress(c->o, "read back: %u of %u, %u inboxes to go", c->read, c->t.n,
-			 c->n_reading);
-		for (i = 0; i < c->t.n_users; i++)
-			if (c->m[i].reading && c->m[i].peer.state == PEER_LIVE &&
-			    c->f.now_us - c->m[i].asked_us > SYNC_MS * 1000)
-				ask_page(c, &c->m[i]);
+		next = c->fleet.now_us + 1000000;
+		log_progress(c->o, "read back: %u of %u, %u inboxes to go", c->read, c->traffic.n,
+			     c->n_reading);
+		for (i = 0; i < c->traffic.n_users; i++)
+			if (c->participants[i].reading &&
+			    c->participants[i].device.state == DEVICE_LIVE &&
+			    c->fleet.now_us - c->participants[i].requested_us > SYNC_MS * 1000)
+				request_page(c, &c->participants[i]);
 	}
-	report_u64(&c->r, "read_back", c->read);
-	report_real(&c->r, "read_back_per_s",
+	report_u64(&c->report, "read_back", c->read);
+	report_real(&c->report, "read_back_per_s",
 		    (double)c->read * 1e6 / (double)(bench_now_us() - t0));
 	if (c->n_reading)
-		report_fail(&c->r, "%u inboxes could not be read: %s", c->n_reading,
-			    c->f.stats.last_error);
+		report_fail(&c->report, "%u inboxes could not be read: %s", c->n_reading,
+			    c->fleet.stats.last_error);
 }
 
-/* ---- the run ------------------------------------------------------------------------------ */
+/* ---- Running the benchmark --------------------------------------------------------------- */
 
-int traffic_of(struct traffic *t, const struct options *o, struct err *e)
+int traffic_from_options(struct traffic *t, const struct options *o, struct err *e)
 {
 	if (o->file)
 		return traffic_load(t, o->file, o->messages, o->every, e);
-	traffic_make(t, o->messages ? o->messages : N_MESSAGES, o->seed);
+	traffic_generate(t, o->messages ? o->messages : N_MESSAGES, o->seed);
 	return 0;
 }
 
-static void say_what(const struct run *c)
+static void log_traffic_summary(const struct corpus_run *c)
 {
-	progress(c->o, "%u messages (%zu bytes) of %u senders to %u recipients: %s", c->t.n,
-		 c->t.bytes.len, c->t.n_senders, c->t.n_recipients,
-		 c->o->file ? c->o->file : "no file: made up in the same shape");
+	log_progress(c->o, "%u messages (%zu bytes) from %u senders to %u recipients: %s",
+		     c->traffic.n, c->traffic.bytes.len, c->traffic.n_senders,
+		     c->traffic.n_recipients, c->o->file ? c->o->file : "synthetic traffic");
 }
 
-static int prepare(struct run *c, struct err *e)
+static int prepare(struct corpus_run *c, struct err *e)
 {
 	uint32_t i;
-	int rv = fleet_init(&c->f, c->o->gateways, c->o->window, e);
+	int rv = fleet_init(&c->fleet, c->o->gateways, c->o->window, e);
 
 	if (!rv)
-		rv = servers_open(&c->v, c->o, e);
+		rv = servers_open(&c->servers, c->o, e);
 	if (rv)
 		return rv;
-	c->f.on_ack = on_ack;
-	c->f.on_deliver = on_deliver;
-	c->f.on_live = on_live;
-	c->f.on_page = on_page;
-	c->f.arg = c;
+	c->fleet.on_ack = on_ack;
+	c->fleet.on_deliver = on_deliver;
+	c->fleet.on_live = on_live;
+	c->fleet.on_page = on_page;
+	c->fleet.arg = c;
 	list_init(&c->ready);
-	c->cap = c->o->inflight ? c->o->inflight : OPEN_DEFAULT;
-	c->fates = xcalloc(c->t.n, sizeof *c->fates);
-	c->users = xcalloc(c->t.n_users, sizeof *c->users);
-	rv = users_make(c->o, c->users, c->t.n_users, e);
+	c->in_flight_max = c->o->inflight ? c->o->inflight : IN_FLIGHT_DEFAULT;
+	c->states = xcalloc(c->traffic.n, sizeof *c->states);
+	c->users = xcalloc(c->traffic.n_users, sizeof *c->users);
+	rv = users_create(c->o, c->users, c->traffic.n_users, e);
 	if (rv)
 		return rv;
-	progress(c->o, "%u accounts made", c->t.n_users);
-	c->m = xcalloc(c->t.n_users, sizeof *c->m);
-	for (i = 0; i < c->t.n_users; i++) {
-		struct member *m = &c->m[i];
+	log_progress(c->o, "created %u accounts", c->traffic.n_users);
+	c->participants = xcalloc(c->traffic.n_users, sizeof *c->participants);
+	for (i = 0; i < c->traffic.n_users; i++) {
+		struct participant *m = &c->participants[i];
 
-		peer_init(&m->peer, &c->f, c->users[i].account, c->users[i].device,
-			  c->users[i].token, i);
+		device_init(&m->device, &c->fleet, c->users[i].account, c->users[i].device,
+			    c->users[i].token, i);
 		c->users[i].token = NULL;
 		list_init(&m->link);
-		m->next = c->t.first[i];
-		get_ready(c, m);
-		peer_dial(&m->peer);
+		m->next = c->traffic.first[i];
+		enqueue_if_ready(c, m);
+		device_connect(&m->device);
 	}
-	if (!fleet_wait_live(&c->f, c->t.n_users, LIVE_MS))
-		return err_set(e, ERR_TIMEOUT, "%u of %u devices are live: %s", c->f.live,
-			       c->t.n_users, c->f.stats.last_error);
-	progress(c->o, "%u devices are live", c->f.live);
+	if (!fleet_wait_live(&c->fleet, c->traffic.n_users, LIVE_MS))
+		return err_set(e, ERR_TIMEOUT, "only %u of %u devices connected: %s", c->fleet.live,
+			       c->traffic.n_users, c->fleet.stats.last_error);
+	log_progress(c->o, "%u devices connected", c->fleet.live);
 	return 0;
 }
 
-/* Until all is acked and delivered, or nothing moves any more. */
-static void send_all(struct run *c)
+/* Runs until every message is acknowledged and delivered, or progress stalls. */
+static void send_all(struct corpus_run *c)
 {
 	uint32_t acked = 0, delivered = 0;
 	uint64_t next;
 
-	servers_mark(&c->v);
-	if (c->o->begun) {
-		FILE *f = fopen(c->o->begun, "we");
+	servers_reset_counters(&c->servers);
+	if (c->o->ready_file) {
+		FILE *f = fopen(c->o->ready_file, "we");
 
 		if (f)
 			fclose(f);
 	}
-	c->begin_us = c->moved_us = c->f.now_us = bench_now_us();
+	c->begin_us = c->progress_us = c->fleet.now_us = bench_now_us();
 	next = c->begin_us + 1000000;
-	while (c->acked < c->t.n || c->delivered < c->t.n) {
-		pump(c);
-		fleet_turn(&c->f, c->o->rate ? 1 : 10);
+	while (c->acked < c->traffic.n || c->delivered < c->traffic.n) {
+		send_due(c);
+		fleet_poll(&c->fleet, c->o->rate ? 1 : 10);
 		if (c->acked != acked || c->delivered != delivered)
-			c->moved_us = c->f.now_us;
-		else if (c->f.now_us - c->moved_us > c->o->stall_s * 1000000ull)
+			c->progress_us = c->fleet.now_us;
+		else if (c->fleet.now_us - c->progress_us > c->o->stall_s * 1000000ull)
 			break;
 		acked = c->acked;
 		delivered = c->delivered;
-		if (c->f.now_us < next)
+		if (c->fleet.now_us < next)
 			continue;
-		next = c->f.now_us + 1000000;
-		servers_sample(&c->v);
-		progress(c->o,
-			 "%3.0f s: %u sent, %u acked, %u delivered; %u of %u "
-			 "devices live, %" PRIu64 " reconnects, %" PRIu64 " retries",
-			 (double)(c->f.now_us - c->begin_us) / 1e6, c->sent, c->acked, c->delivered,
-			 c->f.live, c->t.n_users, c->f.stats.reconnects, c->f.stats.retries);
+		next = c->fleet.now_us + 1000000;
+		servers_sample(&c->servers);
+		log_progress(c->o,
+			     "%3.0f s: %u sent, %u acked, %u delivered; %u of %u "
+			     "devices live, %" PRIu64 " reconnects, %" PRIu64 " retries",
+			     (double)(c->fleet.now_us - c->begin_us) / 1e6, c->sent, c->acked,
+			     c->delivered, c->fleet.live, c->traffic.n_users,
+			     c->fleet.stats.reconnects, c->fleet.stats.retries);
 	}
-	servers_sample(&c->v);
+	servers_sample(&c->servers);
 }
 
-static void judge(struct run *c)
+static void verify_totals(struct corpus_run *c)
 {
 	uint32_t i, unread = 0, undelivered = 0, unacked = 0;
 
-	for (i = 0; i < c->t.n; i++) {
-		unacked += !c->fates[i].acked;
-		undelivered += !c->fates[i].delivered;
-		unread += !c->fates[i].read;
+	for (i = 0; i < c->traffic.n; i++) {
+		unacked += !c->states[i].acked;
+		undelivered += !c->states[i].delivered;
+		unread += !c->states[i].read;
 	}
 	if (unacked)
-		report_fail(&c->r, "%u of %u messages were not acked: %s", unacked, c->t.n,
-			    c->f.stats.last_error);
+		report_fail(&c->report, "%u of %u messages were not acked: %s", unacked,
+			    c->traffic.n, c->fleet.stats.last_error);
 	if (undelivered)
-		report_fail(&c->r, "%u of %u messages were not delivered", undelivered, c->t.n);
+		report_fail(&c->report, "%u of %u messages were not delivered", undelivered,
+			    c->traffic.n);
 	if (unread)
-		report_fail(&c->r, "%u of %u messages are in no inbox", unread, c->t.n);
-	if (c->f.stats.holes)
-		report_fail(&c->r,
-			    "%" PRIu64 " holes in the numbers that were "
-			    "delivered",
-			    c->f.stats.holes);
+		report_fail(&c->report, "%u of %u messages are missing from the inboxes", unread,
+			    c->traffic.n);
+	if (c->fleet.stats.gaps)
+		report_fail(&c->report, "%" PRIu64 " gaps in inbox sequence numbers",
+			    c->fleet.stats.gaps);
 }
 
-static void figures(struct run *c, double s)
+static void report_results(struct corpus_run *c, double s)
 {
-	report_text(&c->r, "traffic",
-		    c->o->file ? c->o->file :
-				 "made up in the shape of the NUS corpus (no file was given)");
-	report_u64(&c->r, "messages", c->t.n);
-	report_u64(&c->r, "senders", c->t.n_senders);
-	report_u64(&c->r, "recipients", c->t.n_recipients);
-	report_u64(&c->r, "in_flight", c->cap);
-	report_real(&c->r, "seconds", s);
-	report_real(&c->r, "messages_per_s", c->acked / s);
-	report_hist(&c->r, "ack", &c->ack);
-	report_hist(&c->r, "delivery", &c->delivery);
-	report_u64(&c->r, "reconnects", c->f.stats.reconnects);
-	report_u64(&c->r, "retries", c->f.stats.retries);
-	report_u64(&c->r, "answered_as_duplicates", c->f.stats.dups);
-	report_u64(&c->r, "delivered_again_and_dropped", c->f.stats.redelivered);
-	report_ground(&c->r, &c->v, c->acked);
+	report_text(&c->report, "traffic",
+		    c->o->file ? c->o->file : "synthetic, modelled on the NUS SMS corpus");
+	report_u64(&c->report, "messages", c->traffic.n);
+	report_u64(&c->report, "senders", c->traffic.n_senders);
+	report_u64(&c->report, "recipients", c->traffic.n_recipients);
+	report_u64(&c->report, "in_flight", c->in_flight_max);
+	report_real(&c->report, "seconds", s);
+	report_real(&c->report, "messages_per_s", c->acked / s);
+	report_hist(&c->report, "ack", &c->ack);
+	report_hist(&c->report, "delivery", &c->delivery);
+	report_u64(&c->report, "reconnects", c->fleet.stats.reconnects);
+	report_u64(&c->report, "retries", c->fleet.stats.retries);
+	report_u64(&c->report, "duplicate_acks", c->fleet.stats.dups);
+	report_u64(&c->report, "redeliveries", c->fleet.stats.redelivered);
+	report_environment(&c->report, &c->servers, c->acked);
 }
 
 int bench_corpus(const struct options *o)
 {
-	struct run *c = xcalloc(1, sizeof *c);
+	struct corpus_run *c = xcalloc(1, sizeof *c);
 	struct err e = { 0 };
 	uint32_t i;
 	int rv;
 
 	c->o = o;
-	rv = traffic_of(&c->t, o, &e);
+	rv = traffic_from_options(&c->traffic, o, &e);
 	if (!rv)
-		say_what(c);
+		log_traffic_summary(c);
 	if (!rv && o->encrypted) {
-		rv = bench_secrets(o, &c->t);
-		traffic_release(&c->t);
+		rv = bench_corpus_encrypted(o, &c->traffic);
+		traffic_release(&c->traffic);
 		free(c);
 		return rv;
 	}
-	report_init(&c->r, o, "corpus");
+	report_init(&c->report, o, "corpus");
 	if (rv || prepare(c, &e)) {
-		report_fail(&c->r, "%s", e.msg);
+		report_fail(&c->report, "%s", e.msg);
 	} else {
 		double s;
 
 		send_all(c);
-		s = (double)(c->f.now_us - c->begin_us) / 1e6;
-		figures(c, s);
+		s = (double)(c->fleet.now_us - c->begin_us) / 1e6;
+		report_results(c, s);
 		read_back(c);
-		judge(c);
+		verify_totals(c);
 	}
-	for (i = 0; c->m && i < c->t.n_users; i++)
-		peer_release(&c->m[i].peer);
+	for (i = 0; c->participants && i < c->traffic.n_users; i++)
+		device_release(&c->participants[i].device);
 	if (c->users)
-		users_free(c->users, c->t.n_users);
-	if (c->f.in)
-		fleet_release(&c->f);
-	servers_close(&c->v);
-	traffic_release(&c->t);
-	free(c->m);
-	free(c->fates);
-	rv = report_end(&c->r);
+		users_free(c->users, c->traffic.n_users);
+	if (c->fleet.in)
+		fleet_release(&c->fleet);
+	servers_close(&c->servers);
+	traffic_release(&c->traffic);
+	free(c->participants);
+	free(c->states);
+	rv = report_end(&c->report);
 	free(c);
 	return rv;
 }

@@ -1,22 +1,22 @@
-/* What end-to-end encryption costs between two devices; apart from tools/quipu-bench/bench.h, whose peers
- * are others than those of client/e2ee/. */
+/* Measures the cost of end-to-end encryption between two devices in this process. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_COMMANDS_E2EE_H
 #define QUIPU_TOOLS_QUIPU_BENCH_COMMANDS_E2EE_H
 
 #include <stddef.h>
 #include <stdint.h>
 
-/* CPU time, with the rows read and written again as a client with a store does. */
-struct letters_cost {
-	uint64_t seal_ns, open_ns, n;
+/* Total CPU time for `n` messages, including decoding and encoding the stored session state. */
+struct e2ee_cost {
+	uint64_t encrypt_ns, decrypt_ns, n;
 };
-struct letters_figures {
-	struct letters_cost first; /* with the handshake: bundle checked, session begun */
-	struct letters_cost same;  /* one more in a chain */
-	struct letters_cost turn;  /* the first after the direction has changed */
+struct e2ee_results {
+	struct e2ee_cost first;	     /* first message, including the handshake */
+	struct e2ee_cost same_chain; /* later message in the same ratchet chain */
+	struct e2ee_cost new_chain;  /* first message after a change of direction */
 };
-/* Letters of `len` bytes in a suite, for some CPU time. */
-void letters_measure(struct letters_figures *f, int suite, const void *text, size_t len,
-		     uint64_t cpu_ns);
+/* Exchanges the `len` bytes at `text` with the given cipher suite for about `budget_ns` of CPU
+ * time. */
+void e2ee_measure(struct e2ee_results *results, int suite, const void *text, size_t len,
+		  uint64_t budget_ns);
 
 #endif

@@ -1,8 +1,8 @@
-/* failover: a node that leads a part of the shards gets SIGKILL under load, again and
- * again: how long until every device's sends are acknowledged again; and the same with
- * SIGTERM, by which it hands its leaderships over first: the slowest acks meanwhile.
+/* `quipu-bench failover`: stops and restarts one node after another under load.
  *
- * All is seen by devices: a new connection to another gateway is part of it. */
+ * After SIGKILL it measures the time until every device receives acks again. After SIGTERM,
+ * when the node transfers its leaderships first, it measures ack latency during the shutdown.
+ * Both are measured at the devices and include reconnecting to another gateway. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/quipu-bench/bench.h"
@@ -15,94 +15,94 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define LANES 96
-#define RATE 1000 /* sends a second: some ten of each lane */
+#define SENDERS 96
+#define RATE 1000 /* messages per second, about ten per sender */
 #define BODY 256
 #define LIVE_MS 30000
-#define RESUME_MS 30000 /* that is no failover any more */
+#define RESUME_MS 30000 /* the run fails if recovery takes longer */
 #define START_MS 90000
-#define SETTLE_MS 6000 /* leaderships go home */
+#define SETTLE_MS 6000 /* time for leaderships to rebalance */
 #define AFTER_MS 1000
 
 struct failover {
 	const struct options *o;
-	struct fleet f;
-	struct servers v;
+	struct fleet fleet;
+	struct servers servers;
 	struct user *users;
-	struct peer *peers;
+	struct fleet_device *devices;
 	uint64_t *last_seq;
-	bool *resumed; /* by lane: a send begun after the event was acked */
-	size_t n, lane, n_resumed;
+	bool *resumed; /* per sender: a send started after the signal was acked */
+	size_t n, next_sender, n_resumed;
 	uint8_t *pool;
 	uint64_t sent, acked, paced_us;
-	uint64_t event_us, resume_us; /* 0: none is under way */
-	struct hist calm, during, resume;
+	uint64_t event_us, resume_us; /* event_us is the time of the signal, or 0 */
+	struct hist baseline, during, resume;
 };
 
-static void on_ack(struct peer *p, struct peer_send *x, const struct wire *w)
+static void on_ack(struct fleet_device *p, struct pending_send *x, const struct wire *w)
 {
-	struct failover *v = p->fleet->arg;
+	struct failover *b = p->fleet->arg;
 	uint64_t now = p->fleet->now_us, us = now - x->start_us;
-	size_t i = (size_t)(p - v->peers);
+	size_t i = (size_t)(p - b->devices);
 
-	v->acked++;
+	b->acked++;
 	if (!w)
 		return;
-	hist_add(v->event_us ? &v->during : &v->calm, us);
-	if (!v->event_us || v->resumed[i] || x->start_us < v->event_us)
+	hist_add(b->event_us ? &b->during : &b->baseline, us);
+	if (!b->event_us || b->resumed[i] || x->start_us < b->event_us)
 		return;
-	v->resumed[i] = true;
-	v->n_resumed++;
-	v->resume_us = now - v->event_us;
+	b->resumed[i] = true;
+	b->n_resumed++;
+	b->resume_us = now - b->event_us;
 }
 
-static void pump(struct failover *v)
+static void send_due(struct failover *b)
 {
-	uint64_t rate = v->o->rate ? v->o->rate : RATE, tries = 0;
-	uint64_t due = (bench_now_us() - v->paced_us) * rate / 1000000;
+	uint64_t rate = b->o->rate ? b->o->rate : RATE, tries = 0;
+	uint64_t due = (bench_now_us() - b->paced_us) * rate / 1000000;
 
-	while (v->sent < due && tries++ < v->n) {
-		size_t i = v->lane++ % v->n;
-		struct peer *p = &v->peers[i];
+	while (b->sent < due && tries++ < b->n) {
+		size_t i = b->next_sender++ % b->n;
+		struct fleet_device *p = &b->devices[i];
 
-		if (!peer_can_send(p)) { /* its turn is lost */
-			v->paced_us += 1000000 / rate;
+		if (!device_can_send(p)) { /* skip this send */
+			b->paced_us += 1000000 / rate;
 			due--;
 			continue;
 		}
-		v->last_seq[i] = peer_send(p, v->users[v->n + i].account, v->last_seq[i],
-					   bench_body(v->pool, v->sent), BODY, v->sent);
-		v->sent++;
+		b->last_seq[i] = device_send(p, b->users[b->n + i].account, b->last_seq[i],
+					     bench_body(b->pool, b->sent), BODY, b->sent);
+		b->sent++;
 	}
 }
 
-static void turn(struct failover *v)
+static void drive_load(struct failover *b)
 {
-	pump(v);
-	fleet_turn(&v->f, 1);
+	send_due(b);
+	fleet_poll(&b->fleet, 1);
 }
 
-static void turn_for(struct failover *v, uint64_t ms)
+static void drive_load_for(struct failover *b, uint64_t ms)
 {
 	uint64_t end = bench_now_us() + ms * 1000;
 
 	while (bench_now_us() < end)
-		turn(v);
+		drive_load(b);
 }
 
-static bool await_resumed(struct failover *v)
+static bool await_resumed(struct failover *b)
 {
 	uint64_t end = bench_now_us() + RESUME_MS * 1000ull;
 
-	while (v->n_resumed < v->n && bench_now_us() < end)
-		turn(v);
-	return v->n_resumed == v->n;
+	while (b->n_resumed < b->n && bench_now_us() < end)
+		drive_load(b);
+	return b->n_resumed == b->n;
 }
 
-/* The load goes on while the command works. */
-static int start_again(struct failover *v, unsigned node, struct err *e)
+/* Runs the --restart command while the load continues. */
+static int restart_node(struct failover *b, unsigned node, struct err *e)
 {
-	char *command = xasprintf("%s %u >/dev/null 2>&1", v->o->restart, node);
+	char *command = xasprintf("%s %u >/dev/null 2>&1", b->o->restart, node);
 	uint64_t end = bench_now_us() + START_MS * 1000ull;
 	pid_t pid = fork();
 	int status = 1, rv;
@@ -112,14 +112,16 @@ static int start_again(struct failover *v, unsigned node, struct err *e)
 		_exit(127);
 	}
 	while (pid > 0 && waitpid(pid, &status, WNOHANG) == 0 && bench_now_us() < end)
-		turn(v);
-	rv = pid < 0 || status ? err_set(e, ERR_UNAVAILABLE, "\"%s\" failed", command) : 0;
+		drive_load(b);
+	rv = pid < 0 || status ?
+		     err_set(e, ERR_UNAVAILABLE, "restart command \"%s\" failed", command) :
+		     0;
 	free(command);
 	return rv;
 }
 
-/* One whose parent has not asked for it yet has ended too. */
-static bool runs(pid_t pid)
+/* Returns true if the process exists and is not a zombie. */
+static bool is_running(pid_t pid)
 {
 	char path[64], text[256], *at;
 	size_t n;
@@ -136,135 +138,135 @@ static bool runs(pid_t pid)
 	return at && strncmp(at, ") Z", 3) != 0;
 }
 
-/* One node goes and comes back. */
-static int once(struct failover *v, unsigned i, int sig, struct err *e)
+/* Sends `sig` to node `i`, waits for the cluster to recover, and restarts the node. */
+static int run_round(struct failover *b, unsigned i, int sig, struct err *e)
 {
-	struct server *s = &v->v.s[i];
+	struct server *s = &b->servers.node[i];
 	uint64_t end;
 
-	servers_sample(&v->v);
+	servers_sample(&b->servers);
 	if (!s->pid)
-		return err_set(e, ERR_CLOSED, "node %u does not run", i + 1);
-	memset(v->resumed, 0, v->n * sizeof *v->resumed);
-	v->n_resumed = 0;
-	v->event_us = bench_now_us();
+		return err_set(e, ERR_CLOSED, "node %u is not running", i + 1);
+	memset(b->resumed, 0, b->n * sizeof *b->resumed);
+	b->n_resumed = 0;
+	b->event_us = bench_now_us();
 	if (kill(s->pid, sig))
-		return err_errno(e, errno, "kill %d", (int)s->pid);
-	/* An orderly one takes its time. */
+		return err_errno(e, errno, "cannot signal process %d", (int)s->pid);
+	/* Wait for a graceful shutdown to finish. */
 	end = bench_now_us() + START_MS * 1000ull;
-	while (sig != SIGKILL && runs(s->pid) && bench_now_us() < end)
-		turn(v);
-	if (!await_resumed(v))
+	while (sig != SIGKILL && is_running(s->pid) && bench_now_us() < end)
+		drive_load(b);
+	if (!await_resumed(b))
 		return err_set(e, ERR_TIMEOUT,
-			       "%zu of %zu devices have no ack %u s after "
-			       "node %u went: %s",
-			       v->n - v->n_resumed, v->n, RESUME_MS / 1000, i + 1,
-			       v->f.stats.last_error);
+			       "%zu of %zu devices received no ack within %u s after node "
+			       "%u stopped: %s",
+			       b->n - b->n_resumed, b->n, RESUME_MS / 1000, i + 1,
+			       b->fleet.stats.last_error);
 	if (sig == SIGKILL) {
-		hist_add(&v->resume, v->resume_us);
-		progress(v->o, "failover: node %u: %.0f ms", i + 1, (double)v->resume_us / 1e3);
+		hist_add(&b->resume, b->resume_us);
+		log_progress(b->o, "failover: node %u: %.0f ms", i + 1, (double)b->resume_us / 1e3);
 	}
-	turn_for(v, AFTER_MS);
-	v->event_us = 0;
-	if (start_again(v, i + 1, e))
+	drive_load_for(b, AFTER_MS);
+	b->event_us = 0;
+	if (restart_node(b, i + 1, e))
 		return e->code;
-	turn_for(v, SETTLE_MS);
+	drive_load_for(b, SETTLE_MS);
 	return 0;
 }
 
-static int prepare(struct failover *v, struct err *e)
+static int prepare(struct failover *b, struct err *e)
 {
 	size_t i;
-	int rv = fleet_init(&v->f, v->o->gateways, v->o->window, e);
+	int rv = fleet_init(&b->fleet, b->o->gateways, b->o->window, e);
 
 	if (!rv)
-		rv = servers_open(&v->v, v->o, e);
+		rv = servers_open(&b->servers, b->o, e);
 	if (rv)
 		return rv;
-	if (!v->o->restart || v->v.n < 3 || !v->v.s[0].path[0])
+	if (!b->o->restart || b->servers.n < 3 || !b->servers.node[0].path[0])
 		return err_set(e, ERR_CONFIG,
-			       "failover: --admin of three servers or more, "
-			       "in the order of their numbers, and --restart COMMAND");
-	v->f.on_ack = on_ack;
-	v->f.arg = v;
-	v->users = xcalloc(2 * v->n, sizeof *v->users);
-	rv = users_make(v->o, v->users, 2 * v->n, e);
+			       "failover requires --restart, and --admin with at least "
+			       "three sockets in node ID order");
+	b->fleet.on_ack = on_ack;
+	b->fleet.arg = b;
+	b->users = xcalloc(2 * b->n, sizeof *b->users);
+	rv = users_create(b->o, b->users, 2 * b->n, e);
 	if (rv)
 		return rv;
-	v->pool = bench_pool(BODY, rand_u64(&v->f.rand));
-	v->last_seq = xcalloc(v->n, sizeof *v->last_seq);
-	v->resumed = xcalloc(v->n, sizeof *v->resumed);
-	v->peers = xcalloc(v->n, sizeof *v->peers);
-	for (i = 0; i < v->n; i++) {
-		peer_init(&v->peers[i], &v->f, v->users[i].account, v->users[i].device,
-			  v->users[i].token, (unsigned)i);
-		v->users[i].token = NULL;
-		peer_dial(&v->peers[i]);
+	b->pool = bench_pool(BODY, rand_u64(&b->fleet.rand));
+	b->last_seq = xcalloc(b->n, sizeof *b->last_seq);
+	b->resumed = xcalloc(b->n, sizeof *b->resumed);
+	b->devices = xcalloc(b->n, sizeof *b->devices);
+	for (i = 0; i < b->n; i++) {
+		device_init(&b->devices[i], &b->fleet, b->users[i].account, b->users[i].device,
+			    b->users[i].token, (unsigned)i);
+		b->users[i].token = NULL;
+		device_connect(&b->devices[i]);
 	}
-	if (!fleet_wait_live(&v->f, (unsigned)v->n, LIVE_MS))
-		return err_set(e, ERR_TIMEOUT, "%u of %zu devices are live: %s", v->f.live, v->n,
-			       v->f.stats.last_error);
-	v->paced_us = bench_now_us();
-	turn_for(v, SETTLE_MS);
+	if (!fleet_wait_live(&b->fleet, (unsigned)b->n, LIVE_MS))
+		return err_set(e, ERR_TIMEOUT, "only %u of %zu devices connected: %s",
+			       b->fleet.live, b->n, b->fleet.stats.last_error);
+	b->paced_us = bench_now_us();
+	drive_load_for(b, SETTLE_MS);
 	return 0;
 }
 
-static int run(struct failover *v, struct report *r, struct err *e)
+static int run(struct failover *b, struct report *r, struct err *e)
 {
-	unsigned n = v->o->messages ? v->o->messages : 10, i;
-	bool kills = !v->o->only || strcmp(v->o->only, "kill") == 0,
-	     stops = !v->o->only || strcmp(v->o->only, "stop") == 0;
-	int rv = prepare(v, e);
+	unsigned n = b->o->rounds ? b->o->rounds : 10, i;
+	bool kills = !b->o->only || strcmp(b->o->only, "kill") == 0,
+	     stops = !b->o->only || strcmp(b->o->only, "stop") == 0;
+	int rv = prepare(b, e);
 
 	for (i = 0; kills && i < n && !rv; i++)
-		rv = once(v, i % v->v.n, SIGKILL, e);
+		rv = run_round(b, i % b->servers.n, SIGKILL, e);
 	if (rv)
 		return rv;
 	if (kills) {
 		report_u64(r, "kills", n);
-		report_hist(r, "resume", &v->resume);
-		hist_clear(&v->during);
+		report_hist(r, "resume", &b->resume);
+		hist_clear(&b->during);
 	}
 	for (i = 0; stops && i < n && !rv; i++)
-		rv = once(v, i % v->v.n, SIGTERM, e);
+		rv = run_round(b, i % b->servers.n, SIGTERM, e);
 	if (!rv && stops) {
 		report_u64(r, "stops", n);
-		report_hist(r, "ack_during_stop", &v->during);
+		report_hist(r, "ack_during_stop", &b->during);
 	}
-	report_hist(r, "ack_else", &v->calm);
+	report_hist(r, "ack_baseline", &b->baseline);
 	return rv;
 }
 
 int bench_failover(const struct options *o)
 {
-	struct failover *v = xcalloc(1, sizeof *v);
+	struct failover *b = xcalloc(1, sizeof *b);
 	struct err e = { 0 };
 	struct report r;
 	size_t i;
 
-	v->o = o;
-	v->n = o->connections ? o->connections : LANES;
+	b->o = o;
+	b->n = o->connections ? o->connections : SENDERS;
 	report_init(&r, o, "failover");
-	report_u64(&r, "connections", v->n);
-	if (run(v, &r, &e))
+	report_u64(&r, "connections", b->n);
+	if (run(b, &r, &e))
 		report_fail(&r, "%s", e.msg);
 	else
-		report_ground(&r, &v->v, v->acked);
-	report_u64(&r, "acks", v->acked);
-	report_u64(&r, "reconnects", v->f.stats.reconnects);
-	if (v->f.stats.refused)
-		report_fail(&r, "%" PRIu64 " refused: %s", v->f.stats.refused,
-			    v->f.stats.last_error);
-	for (i = 0; v->peers && i < v->n; i++)
-		peer_release(&v->peers[i]);
-	if (v->users)
-		users_free(v->users, 2 * v->n);
-	free(v->peers);
-	free(v->last_seq);
-	free(v->resumed);
-	free(v->pool);
-	fleet_release(&v->f);
-	servers_close(&v->v);
-	free(v);
+		report_environment(&r, &b->servers, b->acked);
+	report_u64(&r, "acks", b->acked);
+	report_u64(&r, "reconnects", b->fleet.stats.reconnects);
+	if (b->fleet.stats.rejected)
+		report_fail(&r, "%" PRIu64 " sends were rejected: %s", b->fleet.stats.rejected,
+			    b->fleet.stats.last_error);
+	for (i = 0; b->devices && i < b->n; i++)
+		device_release(&b->devices[i]);
+	if (b->users)
+		users_free(b->users, 2 * b->n);
+	free(b->devices);
+	free(b->last_seq);
+	free(b->resumed);
+	free(b->pool);
+	fleet_release(&b->fleet);
+	servers_close(&b->servers);
+	free(b);
 	return report_end(&r);
 }

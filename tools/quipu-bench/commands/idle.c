@@ -1,6 +1,8 @@
-/* idle: what a connection costs that says nothing, session state included.  The
- * connections are held by children, for a process has few descriptors; each tells
- * the parent when all of its own are live. */
+/* `quipu-bench idle`: measures the server memory and CPU used by idle connections, including
+ * their session state.
+ *
+ * Child processes hold the connections, because of the per-process file descriptor limit. Each
+ * child reports its connection count through a pipe. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/quipu-bench/bench.h"
@@ -16,25 +18,26 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define WARM 64 /* connections before the first look at the memory */
+#define WARMUP_CONNECTIONS 64 /* connections open at the baseline sample */
 #define SPARE_FDS 64
 #define LIVE_MS 120000
 #define SETTLE_MS 3000
 #define PROCS_MAX 64
 
-struct holder {
+struct client_process {
 	pid_t pid;
-	int pipe; /* its reports */
+	int pipe; /* carries the child's connection count */
 	unsigned live;
 };
 
-/* A child: n devices, live, for as long as the parent lives. */
-static void hold(const struct options *o, struct user *u, size_t n, unsigned first, int out)
+/* Main loop of a child: keeps `n` devices connected until the parent exits. */
+static void hold_connections(const struct options *o, struct user *u, size_t n, unsigned first,
+			     int out)
 {
 	struct fleet f;
 	struct err e = { 0 };
-	struct peer *p = xcalloc(n, sizeof *p);
-	unsigned said = 0;
+	struct fleet_device *p = xcalloc(n, sizeof *p);
+	unsigned reported = 0;
 	size_t i;
 
 	if (fleet_init(&f, o->gateways, o->window, &e)) {
@@ -42,66 +45,68 @@ static void hold(const struct options *o, struct user *u, size_t n, unsigned fir
 		_exit(1);
 	}
 	for (i = 0; i < n; i++) {
-		peer_init(&p[i], &f, u[i].account, u[i].device, u[i].token, first + (unsigned)i);
-		peer_dial(&p[i]);
+		device_init(&p[i], &f, u[i].account, u[i].device, u[i].token, first + (unsigned)i);
+		device_connect(&p[i]);
 	}
 	for (;;) {
 		struct pollfd pf = { out, 0, 0 };
 
-		fleet_turn(&f, 100);
-		if (f.live != said) {
-			said = f.live;
-			if (write(out, &said, sizeof said) < 0)
+		fleet_poll(&f, 100);
+		if (f.live != reported) {
+			reported = f.live;
+			if (write(out, &reported, sizeof reported) < 0)
 				_exit(0);
 		}
 		if (poll(&pf, 1, 0) > 0 && pf.revents & (POLLERR | POLLHUP))
-			_exit(0); /* the parent ended */
+			_exit(0); /* the parent has exited */
 	}
 }
 
-static int start(const struct options *o, struct holder *h, struct user *u, size_t n,
-		 unsigned first, struct err *e)
+static int start_child(const struct options *o, struct client_process *children, struct user *u,
+		       size_t n, unsigned first, struct err *e)
 {
 	int fds[2];
 
 	if (pipe2(fds, O_CLOEXEC | O_NONBLOCK))
 		return err_errno(e, errno, "pipe");
-	h->pid = fork();
-	if (h->pid < 0)
+	children->pid = fork();
+	if (children->pid < 0)
 		return err_errno(e, errno, "fork");
-	if (h->pid == 0) {
+	if (children->pid == 0) {
 		close(fds[0]);
-		hold(o, u, n, first, fds[1]);
+		hold_connections(o, u, n, first, fds[1]);
 	}
 	close(fds[1]);
-	h->pipe = fds[0];
-	h->live = 0;
+	children->pipe = fds[0];
+	children->live = 0;
 	return 0;
 }
 
-/* All live children together; what they say is their latest count. */
-static unsigned count(struct holder *h, unsigned n)
+/* Returns the sum of the children's latest connection counts. */
+static unsigned count_live(struct client_process *children, unsigned n)
 {
-	unsigned i, sum = 0, v;
+	unsigned i, sum = 0, servers;
 
 	for (i = 0; i < n; i++) {
-		while (read(h[i].pipe, &v, sizeof v) == sizeof v)
-			h[i].live = v;
-		sum += h[i].live;
+		while (read(children[i].pipe, &servers, sizeof servers) == sizeof servers)
+			children[i].live = servers;
+		sum += children[i].live;
 	}
 	return sum;
 }
 
-static bool await(const struct options *o, struct holder *h, unsigned n, unsigned live)
+static bool wait_until_live(const struct options *o, struct client_process *children, unsigned n,
+			    unsigned live)
 {
 	uint64_t end = bench_now_us() + LIVE_MS * 1000ull, next = 0;
 
-	while (count(h, n) < live) {
+	while (count_live(children, n) < live) {
 		if (bench_now_us() > end)
 			return false;
 		if (bench_now_us() > next) {
 			next = bench_now_us() + 2000000;
-			progress(o, "idle: %u of %u are live", count(h, n), live);
+			log_progress(o, "idle: %u of %u devices connected", count_live(children, n),
+				     live);
 		}
 		usleep(50000);
 	}
@@ -109,81 +114,92 @@ static bool await(const struct options *o, struct holder *h, unsigned n, unsigne
 	return true;
 }
 
-struct look {
+struct memory_sample {
 	unsigned live;
 	uint64_t rss, anon;
 };
 
-/* Start what is missing to `n` (of which `have` are there), wait, look. */
-static int grow(const struct options *o, struct user *u, unsigned have, unsigned n, unsigned per,
-		struct holder *h, unsigned *n_held, struct servers *v, struct look *l,
-		struct err *e)
+/* Grows from `current` to `n` connections, waits until they are live, and samples the servers'
+ * memory. */
+static int add_connections(const struct options *o, struct user *u, unsigned current, unsigned n,
+			   unsigned per_child, struct client_process *children,
+			   unsigned *n_children, struct servers *servers,
+			   struct memory_sample *sample, struct err *e)
 {
 	unsigned step;
 	int rv;
 
-	for (; have < n; have += step) {
-		step = n - have < per ? n - have : per;
-		if (*n_held == PROCS_MAX)
-			return err_set(e, ERR_CONFIG, "more than %d processes", PROCS_MAX);
-		rv = start(o, &h[*n_held], u + have, step, have, e);
+	for (; current < n; current += step) {
+		step = n - current < per_child ? n - current : per_child;
+		if (*n_children == PROCS_MAX)
+			return err_set(e, ERR_CONFIG, "cannot start more than %d client processes",
+				       PROCS_MAX);
+		rv = start_child(o, &children[*n_children], u + current, step, current, e);
 		if (rv)
 			return rv;
-		(*n_held)++;
+		(*n_children)++;
 	}
-	if (!await(o, h, *n_held, n))
-		return err_set(e, ERR_TIMEOUT, "%u of %u devices are live", count(h, *n_held), n);
-	servers_sample(v);
-	servers_memory(v, &l->rss, &l->anon);
-	l->live = n;
+	if (!wait_until_live(o, children, *n_children, n))
+		return err_set(e, ERR_TIMEOUT, "only %u of %u devices connected",
+			       count_live(children, *n_children), n);
+	servers_sample(servers);
+	servers_memory(servers, &sample->rss, &sample->anon);
+	sample->live = n;
 	return 0;
 }
 
-/* Twice: what servers had freed before is used up by the first half, so the second
- * half shows the price.  (Memory that earlier loads left free hides all of it: use
- * fresh servers.) */
-static int measure(const struct options *o, struct report *r, struct servers *v, struct holder *h,
-		   unsigned *n_held, struct err *e)
+/* Connects in two halves. The first half uses up memory that the servers had freed, so the
+ * second shows the cost per connection. Use fresh servers: a large free heap would hide the
+ * cost entirely. */
+static int measure(const struct options *o, struct report *r, struct servers *servers,
+		   struct client_process *children, unsigned *n_children, struct err *e)
 {
-	unsigned n = o->connections ? o->connections : 15000, per;
-	struct look l[3];
+	unsigned n = o->connections ? o->connections : 15000, per_child;
+	struct memory_sample sample[3];
 	struct user *u;
 	struct rlimit rl;
 	int rv;
 
-	n = n < 4 * WARM ? 4 * WARM : n;
+	n = n < 4 * WARMUP_CONNECTIONS ? 4 * WARMUP_CONNECTIONS : n;
 	u = xcalloc(n, sizeof *u);
-	rv = users_make(o, u, n, e);
+	rv = users_create(o, u, n, e);
 	getrlimit(RLIMIT_NOFILE, &rl);
-	per = (unsigned)(rl.rlim_cur < 20000 ? rl.rlim_cur : 20000) - SPARE_FDS;
-	if (o->procs && n / o->procs + 1 < per)
-		per = n / o->procs + 1;
+	per_child = (unsigned)(rl.rlim_cur < 20000 ? rl.rlim_cur : 20000) - SPARE_FDS;
+	if (o->procs && n / o->procs + 1 < per_child)
+		per_child = n / o->procs + 1;
 	if (!rv)
-		rv = grow(o, u, 0, WARM, per, h, n_held, v, &l[0], e);
+		rv = add_connections(o, u, 0, WARMUP_CONNECTIONS, per_child, children, n_children,
+				     servers, &sample[0], e);
 	if (!rv)
-		rv = grow(o, u, WARM, n / 2, per, h, n_held, v, &l[1], e);
+		rv = add_connections(o, u, WARMUP_CONNECTIONS, n / 2, per_child, children,
+				     n_children, servers, &sample[1], e);
 	if (!rv)
-		rv = grow(o, u, n / 2, n, per, h, n_held, v, &l[2], e);
+		rv = add_connections(o, u, n / 2, n, per_child, children, n_children, servers,
+				     &sample[2], e);
 	if (rv)
 		goto out;
 	report_u64(r, "connections", n);
-	report_u64(r, "client_processes", *n_held);
+	report_u64(r, "client_processes", *n_children);
 	report_real(r, "bytes_per_connection",
-		    ((double)l[2].anon - (double)l[1].anon) / (l[2].live - l[1].live));
+		    ((double)sample[2].anon - (double)sample[1].anon) /
+			    (sample[2].live - sample[1].live));
 	report_real(r, "rss_bytes_per_connection",
-		    ((double)l[2].rss - (double)l[1].rss) / (l[2].live - l[1].live));
+		    ((double)sample[2].rss - (double)sample[1].rss) /
+			    (sample[2].live - sample[1].live));
 	report_real(r, "bytes_per_connection_first_half",
-		    ((double)l[1].anon - (double)l[0].anon) / (l[1].live - l[0].live));
-	report_u64(r, "anonymous_before", l[0].anon);
-	report_u64(r, "anonymous_after", l[2].anon);
-	/* Idle is also: no CPU. */
-	servers_mark(v);
+		    ((double)sample[1].anon - (double)sample[0].anon) /
+			    (sample[1].live - sample[0].live));
+	report_u64(r, "anonymous_before", sample[0].anon);
+	report_u64(r, "anonymous_after", sample[2].anon);
+	/* Idle connections should not use CPU either. */
+	servers_reset_counters(servers);
 	sleep(o->seconds);
-	servers_sample(v);
+	servers_sample(servers);
 	report_real(r, "server_cpu_permille_of_a_core",
-		    (double)servers_cpu_us(v) / 1000.0 / o->seconds);
-	if (count(h, *n_held) != n)
-		rv = err_set(e, ERR_CLOSED, "only %u of %u stayed live", count(h, *n_held), n);
+		    (double)servers_cpu_us(servers) / 1000.0 / o->seconds);
+	if (count_live(children, *n_children) != n)
+		rv = err_set(e, ERR_CLOSED, "only %u of %u devices stayed connected",
+			     count_live(children, *n_children), n);
 out:
 	users_free(u, n);
 	return rv;
@@ -191,25 +207,25 @@ out:
 
 int bench_idle(const struct options *o)
 {
-	struct holder h[PROCS_MAX];
-	struct servers v;
+	struct client_process children[PROCS_MAX];
+	struct servers servers;
 	struct report r;
 	struct err e = { 0 };
-	unsigned held = 0, i;
-	int rv = servers_open(&v, o, &e);
+	unsigned n_children = 0, i;
+	int rv = servers_open(&servers, o, &e);
 
 	report_init(&r, o, "idle");
 	if (!rv)
-		rv = measure(o, &r, &v, h, &held, &e);
+		rv = measure(o, &r, &servers, children, &n_children, &e);
 	if (rv)
 		report_fail(&r, "%s", e.msg);
-	for (i = 0; i < held; i++) {
-		kill(h[i].pid, SIGKILL);
-		waitpid(h[i].pid, NULL, 0);
-		close(h[i].pipe);
+	for (i = 0; i < n_children; i++) {
+		kill(children[i].pid, SIGKILL);
+		waitpid(children[i].pid, NULL, 0);
+		close(children[i].pipe);
 	}
 	if (!rv)
-		report_ground(&r, &v, 0);
-	servers_close(&v);
+		report_environment(&r, &servers, 0);
+	servers_close(&servers);
 	return report_end(&r);
 }

@@ -1,4 +1,5 @@
-/* publish, chat, delivery: devices that keep a number of sends in flight. */
+/* `quipu-bench publish`, `chat` and `delivery`: closed-loop benchmarks in which devices keep a
+ * fixed number of sends in flight. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/quipu-bench/bench.h"
@@ -7,70 +8,70 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WARM_MS 1000
+#define WARMUP_MS 1000
 #define LIVE_MS 30000
 #define DRAIN_MS 15000
-#define PER_DEVICE \
-	16		  /* in flight: half the span, so that one late ack
-			   * leaves the others room */
-#define STARTS (1u << 21) /* sends whose start is remembered for delivery */
+/* Sends in flight per device. It is half the send window, so that one late ack does not block
+ * the device. */
+#define PER_DEVICE 16
+#define STARTS (1u << 21) /* size of the ring of send start times */
 
-struct lane {
-	struct peer *peer;
+struct sender {
+	struct fleet_device *device;
 	uint64_t to, last_seq;
-	unsigned owed;
+	unsigned backlog;
 };
 
 struct load {
 	const struct options *o;
-	struct fleet f;
-	struct servers v;
+	struct fleet fleet;
+	struct servers servers;
 	struct user *users;
-	struct peer *peers;
-	struct lane *lanes; /* one for each sender; peers[i] is lane i's */
-	size_t n_users, n_peers, n_lanes;
-	unsigned depth;	     /* in flight for each lane */
-	unsigned total;	     /* in flight for all, <= lanes * depth */
-	bool await_delivery; /* the next send waits for the last's arrival */
-	bool chat;	     /* another destination for each send */
+	struct fleet_device *devices;
+	struct sender *senders; /* senders[i] uses devices[i] */
+	size_t n_users, n_devices, n_senders;
+	unsigned depth;	     /* sends in flight per sender */
+	unsigned total;	     /* sends in flight overall; at most n_senders * depth */
+	bool await_delivery; /* send after each delivery instead of each ack */
+	bool chat;	     /* pick a random recipient for each send */
 	bool stop, measure;
-	uint8_t *pool; /* bodies begin anywhere in it */
+	uint8_t *pool; /* source of message bodies */
 	uint32_t bytes;
-	uint64_t next_tag, sent, acked, delivered, wrong;
+	uint64_t next_tag, sent, acked, delivered, mismatches;
 	uint64_t *starts;
 	uint64_t window_acks, window_delivered, load_us, cpu_us;
 	struct hist ack, deliver;
 };
 
-static void one_send(struct load *l, struct lane *lane)
+static void send_one(struct load *l, struct sender *sender)
 {
 	if (l->chat) {
-		size_t me = (size_t)(lane - l->lanes);
-		size_t i = rand_below(&l->f.rand, l->n_peers - 1);
+		size_t self = (size_t)(sender - l->senders);
+		size_t i = rand_below(&l->fleet.rand, l->n_devices - 1);
 
-		/* The previous send, wherever it went, is settled: there is
-		 * none to come `after`. */
-		lane->to = l->peers[i < me ? i : i + 1].account;
-		lane->last_seq = 0;
+		/* The previous send has been acknowledged, so this one needs no `after`
+		 * dependency. */
+		sender->to = l->devices[i < self ? i : i + 1].account;
+		sender->last_seq = 0;
 	}
 	l->starts[l->next_tag % STARTS] = bench_now_us();
-	lane->last_seq = peer_send(lane->peer, lane->to, lane->last_seq,
-				   bench_body(l->pool, l->next_tag), l->bytes, l->next_tag);
+	sender->last_seq = device_send(sender->device, sender->to, sender->last_seq,
+				       bench_body(l->pool, l->next_tag), l->bytes, l->next_tag);
 	l->next_tag++;
 	l->sent++;
 }
 
-/* `more` sends are due now; the span may put them off till the next ack. */
-static void pump(struct load *l, struct lane *lane, unsigned more)
+/* Schedules `more` sends. Those that do not fit in the send window wait for the next ack. */
+static void send_more(struct load *l, struct sender *sender, unsigned more)
 {
-	lane->owed += more;
-	while (lane->owed && !l->stop && peer_can_send(lane->peer)) {
-		lane->owed--;
-		one_send(l, lane);
+	sender->backlog += more;
+	while (sender->backlog && !l->stop && device_can_send(sender->device)) {
+		sender->backlog--;
+		send_one(l, sender);
 	}
 }
 
-static void on_ack(struct peer *p, struct peer_send *s, const struct wire *w)
+static void on_ack(struct fleet_device *p, struct pending_send *s, const struct wire *w)
 {
 	struct load *l = p->fleet->arg;
 
@@ -79,70 +80,71 @@ static void on_ack(struct peer *p, struct peer_send *s, const struct wire *w)
 		l->window_acks++;
 		hist_add(&l->ack, p->fleet->now_us - s->start_us);
 	}
-	pump(l, p->arg, !l->await_delivery);
+	send_more(l, p->arg, !l->await_delivery);
 }
 
-static void on_deliver(struct peer *p, const struct wire *w)
+static void on_deliver(struct fleet_device *p, const struct wire *w)
 {
 	struct load *l = p->fleet->arg;
 	uint64_t tag;
 
-	if (!fleet_tag(&l->f, w->b[W_MID], &tag) || w->b[W_BODY].n != l->bytes ||
+	if (!fleet_parse_tag(&l->fleet, w->b[W_MID], &tag) || w->b[W_BODY].n != l->bytes ||
 	    memcmp(w->b[W_BODY].p, bench_body(l->pool, tag), l->bytes) != 0) {
-		l->wrong++;
+		l->mismatches++;
 		return;
 	}
 	l->delivered++;
 	if (l->measure) {
 		l->window_delivered++;
-		hist_add(&l->deliver, l->f.now_us - l->starts[tag % STARTS]);
+		hist_add(&l->deliver, l->fleet.now_us - l->starts[tag % STARTS]);
 	}
 	if (l->await_delivery)
-		pump(l, p->arg, 1);
+		send_more(l, p->arg, 1);
 }
 
-/* ---- one run ------------------------------------------------------------------------ */
+/* ---- Running a benchmark ----------------------------------------------------------------- */
 
 static int prepare(struct load *l, struct err *e)
 {
-	size_t i, n_peers;
-	int rv = fleet_init(&l->f, l->o->gateways, l->o->window, e);
+	size_t i, n_devices;
+	int rv = fleet_init(&l->fleet, l->o->gateways, l->o->window, e);
 
 	if (rv)
 		return rv;
-	rv = servers_open(&l->v, l->o, e);
+	rv = servers_open(&l->servers, l->o, e);
 	if (rv)
 		return rv;
-	l->f.on_ack = on_ack;
-	l->f.on_deliver = on_deliver;
-	l->f.arg = l;
+	l->fleet.on_ack = on_ack;
+	l->fleet.on_deliver = on_deliver;
+	l->fleet.arg = l;
 	l->users = xcalloc(l->n_users, sizeof *l->users);
-	rv = users_make(l->o, l->users, l->n_users, e);
+	rv = users_create(l->o, l->users, l->n_users, e);
 	if (rv)
 		return rv;
-	n_peers = l->n_peers;
-	AN(n_peers);
-	l->peers = xcalloc(l->n_peers, sizeof *l->peers);
-	l->lanes = xcalloc(l->n_lanes, sizeof *l->lanes);
+	n_devices = l->n_devices;
+	AN(n_devices);
+	l->devices = xcalloc(l->n_devices, sizeof *l->devices);
+	l->senders = xcalloc(l->n_senders, sizeof *l->senders);
 	l->starts = xcalloc(STARTS, sizeof *l->starts);
-	l->pool = bench_pool(l->bytes, rand_u64(&l->f.rand));
-	for (i = 0; i < l->n_peers; i++) {
-		peer_init(&l->peers[i], &l->f, l->users[i].account, l->users[i].device,
-			  l->users[i].token, (unsigned)i);
+	l->pool = bench_pool(l->bytes, rand_u64(&l->fleet.rand));
+	for (i = 0; i < l->n_devices; i++) {
+		device_init(&l->devices[i], &l->fleet, l->users[i].account, l->users[i].device,
+			    l->users[i].token, (unsigned)i);
 		l->users[i].token = NULL;
-		peer_dial(&l->peers[i]);
+		device_connect(&l->devices[i]);
 	}
-	for (i = 0; i < l->n_lanes; i++) {
-		size_t to = l->n_users > l->n_peers ? l->n_peers + i % (l->n_users - l->n_peers) :
-						      (i + n_peers / 2) % n_peers;
+	for (i = 0; i < l->n_senders; i++) {
+		size_t to = l->n_users > l->n_devices ?
+				    l->n_devices + i % (l->n_users - l->n_devices) :
+				    (i + n_devices / 2) % n_devices;
 
-		l->lanes[i].peer = &l->peers[i];
-		l->lanes[i].to = l->users[to].account;
-		l->peers[i].arg = &l->lanes[i];
+		l->senders[i].device = &l->devices[i];
+		l->senders[i].to = l->users[to].account;
+		l->devices[i].arg = &l->senders[i];
 	}
-	if (!fleet_wait_live(&l->f, (unsigned)l->n_peers, LIVE_MS))
-		return err_set(e, ERR_TIMEOUT, "%u of %zu devices are live: %s", l->f.live,
-			       l->n_peers, l->f.stats.last_error);
+	if (!fleet_wait_live(&l->fleet, (unsigned)l->n_devices, LIVE_MS))
+		return err_set(e, ERR_TIMEOUT, "only %u of %zu devices connected: %s",
+			       l->fleet.live, l->n_devices, l->fleet.stats.last_error);
 	return 0;
 }
 
@@ -150,40 +152,40 @@ static void run_for(struct load *l, uint64_t ms)
 {
 	uint64_t end = bench_now_us() + ms * 1000, next = 0;
 
-	while (l->f.now_us < end) {
-		fleet_turn(&l->f, 10);
-		if (l->f.now_us > next) {
-			servers_sample(&l->v);
-			next = l->f.now_us + 500000;
+	while (l->fleet.now_us < end) {
+		fleet_poll(&l->fleet, 10);
+		if (l->fleet.now_us > next) {
+			servers_sample(&l->servers);
+			next = l->fleet.now_us + 500000;
 		}
 	}
 }
 
-static void run(struct load *l)
+static void measure(struct load *l)
 {
 	uint64_t t0;
 	unsigned i, k, n = 0;
 
 	for (k = 0; k < l->depth; k++)
-		for (i = 0; i < l->n_lanes && n < l->total; i++, n++)
-			pump(l, &l->lanes[i], 1);
-	run_for(l, WARM_MS);
-	servers_mark(&l->v);
-	/* One send at a time leaves the disk idle: it is measured meanwhile, so
-	 * that both meet the same machine, whoever else uses it. */
+		for (i = 0; i < l->n_senders && n < l->total; i++, n++)
+			send_more(l, &l->senders[i], 1);
+	run_for(l, WARMUP_MS);
+	servers_reset_counters(&l->servers);
+	/* With one send in flight the disk is mostly idle, so sample its latency during the
+	 * run. Both measurements then see the same background load. */
 	if (l->total == 1)
-		disk_begin(&l->v);
+		disk_sampling_start(&l->servers);
 	t0 = bench_now_us();
 	l->measure = true;
 	run_for(l, l->o->seconds * 1000ull);
 	l->measure = false;
 	l->load_us = bench_now_us() - t0;
-	disk_end(&l->v);
-	servers_sample(&l->v);
-	l->cpu_us = servers_cpu_us(&l->v);
+	disk_sampling_stop(&l->servers);
+	servers_sample(&l->servers);
+	l->cpu_us = servers_cpu_us(&l->servers);
 }
 
-/* What is open gets its answer, what was acked arrives. */
+/* Stops sending and waits for the outstanding acks and, if requested, deliveries. */
 static void drain(struct load *l, bool deliveries)
 {
 	uint64_t end = bench_now_us() + DRAIN_MS * 1000ull;
@@ -191,46 +193,46 @@ static void drain(struct load *l, bool deliveries)
 	l->stop = true;
 	while ((l->acked < l->sent || (deliveries && l->delivered < l->sent)) &&
 	       bench_now_us() < end)
-		fleet_turn(&l->f, 10);
+		fleet_poll(&l->fleet, 10);
 }
 
-static void finish(struct load *l)
+static void release_load(struct load *l)
 {
 	size_t i;
 
-	for (i = 0; i < l->n_peers; i++)
-		if (l->peers)
-			peer_release(&l->peers[i]);
-	free(l->peers);
-	free(l->lanes);
+	for (i = 0; i < l->n_devices; i++)
+		if (l->devices)
+			device_release(&l->devices[i]);
+	free(l->devices);
+	free(l->senders);
 	free(l->starts);
 	free(l->pool);
 	if (l->users)
 		users_free(l->users, l->n_users);
-	fleet_release(&l->f);
-	servers_close(&l->v);
+	fleet_release(&l->fleet);
+	servers_close(&l->servers);
 }
 
-static int go(struct load *l, const char *what)
+static int run_and_report(struct load *l, const char *name)
 {
 	struct report r;
 	struct err e = { 0 };
 	double s;
 
-	report_init(&r, l->o, what);
+	report_init(&r, l->o, name);
 	report_u64(&r, "in_flight", l->total);
 	report_u64(&r, "body_bytes", l->bytes);
-	report_u64(&r, "connections", l->n_peers);
+	report_u64(&r, "connections", l->n_devices);
 	if (prepare(l, &e)) {
 		report_fail(&r, "%s", e.msg);
-		finish(l);
+		release_load(l);
 		return report_end(&r);
 	}
-	run(l);
+	measure(l);
 	drain(l, l->chat || l->await_delivery);
 	s = (double)l->load_us / 1e6;
 	if (l->total > 1)
-		disk_measure(&l->v, DISK_SAMPLES);
+		disk_measure(&l->servers, DISK_SAMPLES);
 	report_real(&r, "seconds", s);
 	report_u64(&r, "acks", l->window_acks);
 	report_real(&r, "acks_per_s", (double)l->window_acks / s);
@@ -239,35 +241,37 @@ static int go(struct load *l, const char *what)
 		report_real(&r, "delivered_per_s", (double)l->window_delivered / s);
 		report_hist(&r, "delivery", &l->deliver);
 	}
-	report_ground(&r, &l->v, l->window_acks);
-	if (l->v.disk.count && l->total == 1)
+	report_environment(&r, &l->servers, l->window_acks);
+	if (l->servers.disk.count && l->total == 1)
 		report_real(&r, "ack_p50_over_fdatasync_p50",
 			    (double)hist_percentile(&l->ack, .5) /
-				    (double)hist_percentile(&l->v.disk, .5));
-	report_u64(&r, "retries", l->f.stats.retries);
-	report_u64(&r, "reconnects", l->f.stats.reconnects);
-	if (l->f.stats.refused || l->acked < l->sent)
-		report_fail(&r, "%" PRIu64 " sends, %" PRIu64 " answered, %" PRIu64 " refused: %s",
-			    l->sent, l->acked, l->f.stats.refused, l->f.stats.last_error);
+				    (double)hist_percentile(&l->servers.disk, .5));
+	report_u64(&r, "retries", l->fleet.stats.retries);
+	report_u64(&r, "reconnects", l->fleet.stats.reconnects);
+	if (l->fleet.stats.rejected || l->acked < l->sent)
+		report_fail(&r,
+			    "%" PRIu64 " sends, %" PRIu64 " responses, %" PRIu64 " rejected: %s",
+			    l->sent, l->acked, l->fleet.stats.rejected, l->fleet.stats.last_error);
 	if ((l->chat || l->await_delivery) && l->delivered != l->sent)
 		report_fail(&r, "%" PRIu64 " sent, %" PRIu64 " delivered", l->sent, l->delivered);
-	if (l->wrong)
-		report_fail(&r, "%" PRIu64 " deliveries are not what was sent", l->wrong);
-	if (l->f.stats.holes)
-		report_fail(&r, "%" PRIu64 " holes in the numbers of inboxes", l->f.stats.holes);
-	finish(l);
+	if (l->mismatches)
+		report_fail(&r, "%" PRIu64 " deliveries do not match the message sent",
+			    l->mismatches);
+	if (l->fleet.stats.gaps)
+		report_fail(&r, "%" PRIu64 " gaps in inbox sequence numbers", l->fleet.stats.gaps);
+	release_load(l);
 	return report_end(&r);
 }
 
-/* As ciphertext is: no two bodies of a batch share bytes, so nothing that
- * compresses does better here than in life. */
-uint8_t *bench_pool(size_t longest, uint64_t seed)
+/* The pool is large, so the bodies in a batch rarely overlap. Like real ciphertext, they gain
+ * nothing from compression. */
+uint8_t *bench_pool(size_t max_body, uint64_t seed)
 {
-	uint8_t *p = xmalloc(POOL_BYTES + longest);
+	uint8_t *p = xmalloc(POOL_BYTES + max_body);
 	struct rand r;
 
 	rand_seeded(&r, seed);
-	rand_fill(&r, p, POOL_BYTES + longest);
+	rand_fill(&r, p, POOL_BYTES + max_body);
 	return p;
 }
 
@@ -280,8 +284,8 @@ static struct load *load_new(const struct options *o)
 	return l;
 }
 
-/* Senders that are connected, recipients that are not: what an ack costs. */
-static int publish(const struct options *o, unsigned inflight, unsigned bytes)
+/* Measures durable acks alone: the senders are connected and the recipients are offline. */
+static int run_publish(const struct options *o, unsigned inflight, unsigned bytes)
 {
 	struct load *l = load_new(o);
 	size_t senders = (inflight + PER_DEVICE - 1) / PER_DEVICE;
@@ -290,12 +294,12 @@ static int publish(const struct options *o, unsigned inflight, unsigned bytes)
 	if (o->connections > senders)
 		senders = o->connections;
 	l->bytes = bytes;
-	l->n_lanes = l->n_peers = senders;
-	/* So many that none fills up (100,000 records) in a run. */
+	l->n_senders = l->n_devices = senders;
+	/* Use enough recipients that no inbox reaches its limit of 100,000 records. */
 	l->n_users = senders + (senders < 64 ? 64 : senders);
 	l->depth = PER_DEVICE;
 	l->total = inflight;
-	rv = go(l, "publish");
+	rv = run_and_report(l, "publish");
 	free(l);
 	return rv;
 }
@@ -307,39 +311,39 @@ int bench_publish(const struct options *o)
 	int rv = 0;
 
 	if (o->inflight || o->bytes)
-		return publish(o, o->inflight ? o->inflight : 1024, o->bytes ? o->bytes : 256);
+		return run_publish(o, o->inflight ? o->inflight : 1024, o->bytes ? o->bytes : 256);
 	for (i = 0; i < 2; i++)
 		for (k = 0; k < 2; k++)
-			rv |= publish(o, inflights[i], bytes[k]);
+			rv |= run_publish(o, inflights[i], bytes[k]);
 	return rv;
 }
 
-/* Users who talk to each other, each waiting for its ack. */
+/* Each user sends to random other users, with one message in flight. */
 int bench_chat(const struct options *o)
 {
 	struct load *l = load_new(o);
 	int rv;
 
 	l->chat = true;
-	l->n_users = l->n_peers = l->n_lanes = o->connections ? o->connections : 1000;
+	l->n_users = l->n_devices = l->n_senders = o->connections ? o->connections : 1000;
 	l->depth = 1;
-	l->total = (unsigned)l->n_lanes;
-	rv = go(l, "chat");
+	l->total = (unsigned)l->n_senders;
+	rv = run_and_report(l, "chat");
 	free(l);
 	return rv;
 }
 
-/* Pairs who answer each other, each on another gateway than the other. */
-static int delivery(const struct options *o, unsigned pairs)
+/* Each pair exchanges messages alternately: a device replies as soon as a message arrives. */
+static int run_delivery(const struct options *o, unsigned pairs)
 {
 	struct load *l = load_new(o);
 	int rv;
 
 	l->await_delivery = true;
-	l->n_users = l->n_peers = l->n_lanes = 2 * pairs;
+	l->n_users = l->n_devices = l->n_senders = 2 * pairs;
 	l->depth = 1;
 	l->total = pairs;
-	rv = go(l, "delivery");
+	rv = run_and_report(l, "delivery");
 	free(l);
 	return rv;
 }
@@ -349,7 +353,7 @@ int bench_delivery(const struct options *o)
 	int rv;
 
 	if (o->connections)
-		return delivery(o, (o->connections + 1) / 2);
-	rv = delivery(o, 1);
-	return delivery(o, 100) | rv;
+		return run_delivery(o, (o->connections + 1) / 2);
+	rv = run_delivery(o, 1);
+	return run_delivery(o, 100) | rv;
 }

@@ -1,14 +1,14 @@
-/* push: a node wakes devices that sleep, by an nghttpd (HTTP/2 with TLS) in Apple's place.
- * It prints every field of a request, so that each wake-up is seen at its arrival.
+/* `quipu-bench push`: measures push notifications from one node to a mock APNs. The mock is
+ * nghttpd, whose verbose output reveals each request as it arrives.
  *
- *	late     messages one after the other, each to another device: from the sender's ack
- *	         to the request, beyond the grace time
- *	many     --messages devices sleep over a message when the node starts.  It gets
- *	         SIGKILL when half of them are woken, and starts again; and once more when
- *	         all are.  Nobody is woken twice but by the same id, and then never
- *	make     only those devices; the node stays down
+ *  latency    time from the sender's ack to the push request, minus the grace period
+ *  backlog    throughput when the node starts with --devices pending notifications
+ *  populate   only creates that backlog, and leaves the node stopped
  *
- * tools/dev/bench makes keys and settings, and says how the node is started. */
+ * The backlog test kills the node halfway through and again at the end. A repeated notification
+ * must keep its ID, and none may be repeated after the second restart.
+ *
+ * tools/dev/bench generates the keys and the node's configuration. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/quipu-bench/http_client.h"
@@ -22,70 +22,71 @@
 #include <string.h>
 #include <unistd.h>
 
-#define LATE 500
-#define MANY 100000
-#define SETTLE_MS 6000 /* for so long a new leader wakes nobody */
+#define LATENCY_MESSAGES 500
+#define BACKLOG_DEVICES 100000
+#define SETTLE_MS 6000 /* a new leader sends no notifications for this long */
 #define QUIET_MS 12000
-#define ID 36
+#define APNS_ID_LEN 36
 
-struct heard {
-	uint64_t at_us; /* of the first request; 0: none */
-	char id[ID];
+struct notification {
+	uint64_t at_us; /* arrival of the first request, or 0 */
+	char id[APNS_ID_LEN];
 };
 
-struct wakes {
+struct push_run {
 	const struct options *o;
-	struct servers v;
-	struct beside apple;
+	struct servers servers;
+	struct external_server provider;
 	pthread_t thread;
-	bool listens;
-	/* The thread's, but for the counts */
-	struct heard *heard;
+	bool listening;
+	/* Written by the listener thread. The main thread polls the atomic counters. */
+	struct notification *received;
 	size_t n;
-	_Atomic uint64_t devices, requests, changed; /* changed: a repeat with another id */
+	_Atomic uint64_t devices, requests, changed; /* changed: repeats with a new ID */
 };
 
-/* ---- in Apple's place ------------------------------------------------------------------- */
+/* ---- Mock provider ----------------------------------------------------------------------- */
 
-static const char *after(const char *line, const char *what)
+static const char *text_after(const char *line, const char *marker)
 {
-	const char *at = strstr(line, what);
+	const char *at = strstr(line, marker);
 
-	return at ? at + strlen(what) : NULL;
+	return at ? at + strlen(marker) : NULL;
 }
 
-static void hear(struct wakes *w, uint64_t no, const char *id)
+static void record_notification(struct push_run *b, uint64_t index, const char *id)
 {
-	struct heard *h = &w->heard[no];
+	struct notification *h = &b->received[index];
 
 	if (!h->at_us) {
 		h->at_us = bench_now_us();
-		memcpy(h->id, id, ID);
-		w->devices++;
-	} else if (memcmp(h->id, id, ID)) {
-		w->changed++;
+		memcpy(h->id, id, APNS_ID_LEN);
+		b->devices++;
+	} else if (memcmp(h->id, id, APNS_ID_LEN)) {
+		b->changed++;
 	}
-	w->requests++;
+	b->requests++;
 }
 
-/* "[id=1] [  0.598] recv (stream_id=1) :path: /3/device/0000..." and, further down in the
- * same block, "apns-id: 0123...". */
-static void *listen_on(void *arg)
+/* Parses nghttpd's output. Each request has a line such as "[id=1] [  0.598] recv (stream_id=1)
+ * :path: /3/device/0000...", followed later by one with "apns-id: 0123...". */
+static void *listener_thread(void *arg)
 {
-	struct wakes *w = arg;
-	FILE *f = fdopen(w->apple.out, "r");
-	uint64_t no = UINT64_MAX;
+	struct push_run *b = arg;
+	FILE *f = fdopen(b->provider.out, "r");
+	uint64_t index = UINT64_MAX;
 	char *line = NULL;
 	const char *at;
 	size_t size = 0;
 
 	while (f && getline(&line, &size, f) > 0) {
 		line[strcspn(line, "\r\n")] = 0;
-		if ((at = after(line, ":path: /3/device/"))) {
-			no = sleeper_no(at);
-		} else if (no < w->n && (at = after(line, " apns-id: ")) && strlen(at) == ID) {
-			hear(w, no, at);
-			no = UINT64_MAX;
+		if ((at = text_after(line, ":path: /3/device/"))) {
+			index = push_target_index(at);
+		} else if (index < b->n && (at = text_after(line, " apns-id: ")) &&
+			   strlen(at) == APNS_ID_LEN) {
+			record_notification(b, index, at);
+			index = UINT64_MAX;
 		}
 	}
 	free(line);
@@ -94,127 +95,130 @@ static void *listen_on(void *arg)
 	return NULL;
 }
 
-static int listen_begin(struct wakes *w, size_t n, struct err *e)
+static int start_provider(struct push_run *b, size_t n, struct err *e)
 {
 	char key[400], cert[400];
 	int rv;
 
-	snprintf(key, sizeof key, "%s/tls.key", w->o->in);
-	snprintf(cert, sizeof cert, "%s/ca.pem", w->o->in);
-	w->n = n;
-	w->heard = xcalloc(n, sizeof *w->heard);
-	w->devices = w->requests = w->changed = 0;
-	rv = nghttpd_start(&w->apple, w->o->port, key, cert, 1, e);
+	snprintf(key, sizeof key, "%s/tls.key", b->o->tls_dir);
+	snprintf(cert, sizeof cert, "%s/ca.pem", b->o->tls_dir);
+	b->n = n;
+	b->received = xcalloc(n, sizeof *b->received);
+	b->devices = b->requests = b->changed = 0;
+	rv = nghttpd_start(&b->provider, b->o->port, key, cert, 1, e);
 	if (rv)
 		return rv;
-	w->listens = !pthread_create(&w->thread, NULL, listen_on, w);
-	AN(w->listens);
+	b->listening = !pthread_create(&b->thread, NULL, listener_thread, b);
+	AN(b->listening);
 	return 0;
 }
 
-static void listen_end(struct wakes *w)
+static void stop_provider(struct push_run *b)
 {
-	int out = w->apple.out;
+	int out = b->provider.out;
 
-	w->apple.out = -1; /* the thread closes it */
-	beside_end(&w->apple);
-	if (w->listens)
-		pthread_join(w->thread, NULL);
+	b->provider.out = -1; /* the listener thread closes it */
+	external_server_stop(&b->provider);
+	if (b->listening)
+		pthread_join(b->thread, NULL);
 	else if (out >= 0)
 		close(out);
-	w->listens = false;
-	free(w->heard);
-	w->heard = NULL;
+	b->listening = false;
+	free(b->received);
+	b->received = NULL;
 }
 
-static bool await(struct wakes *w, uint64_t devices)
+static bool wait_for_notifications(struct push_run *b, uint64_t devices)
 {
-	uint64_t last = 0, moved = bench_now_us();
+	uint64_t last = 0, progress_us = bench_now_us();
 
-	while (w->devices < devices) {
-		if (w->devices != last) {
-			last = w->devices;
-			moved = bench_now_us();
+	while (b->devices < devices) {
+		if (b->devices != last) {
+			last = b->devices;
+			progress_us = bench_now_us();
 		}
-		if (bench_now_us() > moved + w->o->stall_s * 1000000ull)
+		if (bench_now_us() > progress_us + b->o->stall_s * 1000000ull)
 			return false;
 		usleep(1000);
 	}
 	return true;
 }
 
-/* ---- late --------------------------------------------------------------------------------- */
+/* ---- Latency ----------------------------------------------------------------------------- */
 
-static int place(struct ask *a, const struct user *u, uint64_t no, struct err *e)
+static int register_endpoint(struct http_client *a, const struct user *u, uint64_t index,
+			     struct err *e)
 {
-	char token[SLEEPER_TOKEN], body[200], head[700];
+	char token[PUSH_TARGET_TOKEN_SIZE], body[200], headers[700];
 	int n;
 
-	sleeper_token(token, no);
+	push_target_token(token, index);
 	n = snprintf(body, sizeof body,
 		     "{\"kind\":\"apns\",\"topic\":\"org.example.quipu\","
 		     "\"token\":\"%s\"}",
 		     token);
-	snprintf(head, sizeof head,
+	snprintf(headers, sizeof headers,
 		 "Authorization: Bearer %s\r\n"
 		 "Content-Type: application/json\r\n",
 		 u->token);
-	return ask(a, "PUT", "/v1/push", head, body, (size_t)n, e);
+	return http_client_request(a, "PUT", "/v1/push", headers, body, (size_t)n, e);
 }
 
-/* Each user writes to the next one, once. */
-static int say(struct ask *a, const struct user *u, const struct user *to, struct err *e)
+/* Sends the first and only message of `u` through the REST API. */
+static int send_message(struct http_client *a, const struct user *u, const struct user *to,
+			struct err *e)
 {
-	char path[60], body[200], head[700];
+	char path[60], body[200], headers[700];
 	int n = snprintf(body, sizeof body,
 			 "{\"seq\":1,\"after\":0,\"seen\":0,\"class\":1,"
 			 "\"mid\":\"%021" PRIu64 "A\",\"body\":\"aGVsbG8\"}",
 			 to->account);
 
 	snprintf(path, sizeof path, "/v1/messages/%016" PRIx64, to->account);
-	snprintf(head, sizeof head,
+	snprintf(headers, sizeof headers,
 		 "Authorization: Bearer %s\r\n"
 		 "Content-Type: application/json\r\n",
 		 u->token);
-	return ask(a, "PUT", path, head, body, (size_t)n, e);
+	return http_client_request(a, "PUT", path, headers, body, (size_t)n, e);
 }
 
-static int run_late(struct wakes *w, struct user *u, size_t n, uint64_t *acked_us, struct err *e)
+static int run_latency(struct push_run *b, struct user *u, size_t n, uint64_t *acked_us,
+		       struct err *e)
 {
-	const char *gateway = w->o->gateways;
+	const char *gateway = b->o->gateways;
 	char address[64];
-	struct ask a;
+	struct http_client a;
 	size_t i;
 	int rv;
 
 	snprintf(address, sizeof address, "%.*s", (int)strcspn(gateway, ","), gateway);
-	rv = users_make(w->o, u, n, e);
+	rv = users_create(b->o, u, n, e);
 	if (!rv)
-		rv = ask_open(&a, address, e);
+		rv = http_client_open(&a, address, e);
 	if (rv)
 		return rv;
 	for (i = 0; i < n && !rv; i++)
-		rv = place(&a, &u[i], i, e);
+		rv = register_endpoint(&a, &u[i], i, e);
 	usleep(SETTLE_MS * 1000);
-	servers_mark(&w->v);
-	disk_begin(&w->v);
+	servers_reset_counters(&b->servers);
+	disk_sampling_start(&b->servers);
 	for (i = 0; i < n && !rv; i++) {
-		rv = say(&a, &u[(i + 1) % n], &u[i], e);
+		rv = send_message(&a, &u[(i + 1) % n], &u[i], e);
 		acked_us[i] = bench_now_us();
 	}
-	ask_close(&a);
-	if (!rv && !await(w, n))
-		rv = err_set(e, ERR_TIMEOUT, "%" PRIu64 " of %zu devices were woken",
-			     (uint64_t)w->devices, n);
-	disk_end(&w->v);
-	servers_sample(&w->v);
+	http_client_close(&a);
+	if (!rv && !wait_for_notifications(b, n))
+		rv = err_set(e, ERR_TIMEOUT, "only %" PRIu64 " of %zu devices were notified",
+			     (uint64_t)b->devices, n);
+	disk_sampling_stop(&b->servers);
+	servers_sample(&b->servers);
 	return rv;
 }
 
-static int late(struct wakes *w)
+static int measure_latency(struct push_run *b)
 {
-	size_t n = LATE, i;
-	uint64_t *acked_us = xcalloc(n, sizeof *acked_us), grace_us = w->o->grace_ms * 1000ull;
+	size_t n = LATENCY_MESSAGES, i;
+	uint64_t *acked_us = xcalloc(n, sizeof *acked_us), grace_us = b->o->grace_ms * 1000ull;
 	struct user *u = xcalloc(n, sizeof *u);
 	struct err e = { 0 };
 	struct hist h;
@@ -222,15 +226,15 @@ static int late(struct wakes *w)
 	int rv;
 
 	hist_clear(&h);
-	report_init(&r, w->o, "push");
-	report_text(&r, "part", "late");
+	report_init(&r, b->o, "push");
+	report_text(&r, "part", "latency");
 	report_u64(&r, "messages", n);
-	report_u64(&r, "grace_ms", w->o->grace_ms);
-	rv = listen_begin(w, n, &e);
+	report_u64(&r, "grace_ms", b->o->grace_ms);
+	rv = start_provider(b, n, &e);
 	if (!rv)
-		rv = run_late(w, u, n, acked_us, &e);
+		rv = run_latency(b, u, n, acked_us, &e);
 	for (i = 0; i < n && !rv; i++) {
-		uint64_t due = acked_us[i] + grace_us, at = w->heard[i].at_us;
+		uint64_t due = acked_us[i] + grace_us, at = b->received[i].at_us;
 
 		hist_add(&h, at > due ? at - due : 0);
 	}
@@ -238,138 +242,141 @@ static int late(struct wakes *w)
 		report_fail(&r, "%s", e.msg);
 	else
 		report_hist(&r, "commit_to_request", &h);
-	report_ground(&r, &w->v, 0);
-	listen_end(w);
+	report_environment(&r, &b->servers, 0);
+	stop_provider(b);
 	users_free(u, n);
 	free(acked_us);
 	return report_end(&r);
 }
 
-/* ---- many ---------------------------------------------------------------------------------- */
+/* ---- Backlog ----------------------------------------------------------------------------- */
 
-static void on_made(void *arg, size_t made)
+static void on_populate_progress(void *arg, size_t created)
 {
-	progress(arg, "push: %zu devices sleep", made);
+	log_progress(arg, "push: created %zu offline devices", created);
 }
 
-static void gone(struct wakes *w, int signal)
+static void stop_node(struct push_run *b, int signal)
 {
-	pid_t pid = w->v.s[0].pid;
+	pid_t pid = b->servers.node[0].pid;
 
 	if (pid && !kill(pid, signal))
 		while (!kill(pid, 0))
 			usleep(10000);
 }
 
-/* How long until the node serves. */
-static int start(struct wakes *w, const char *what, struct report *r, struct err *e)
+/* Starts the node, and reports its startup time and memory under the prefix `phase`. */
+static int start_node(struct push_run *b, const char *phase, struct report *r, struct err *e)
 {
-	char *command = xasprintf("%s 1 >/dev/null 2>&1", w->o->restart), key[60];
+	char *command = xasprintf("%s 1 >/dev/null 2>&1", b->o->restart), key[60];
 	uint64_t t0 = bench_now_us(), rss, anon;
 	int rv = system(command);
 
 	free(command);
 	if (rv)
-		return err_set(e, ERR_UNAVAILABLE, "--restart did not start the node");
-	snprintf(key, sizeof key, "%s_ready_ms", what);
+		return err_set(e, ERR_UNAVAILABLE,
+			       "cannot start the node: the --restart command failed");
+	snprintf(key, sizeof key, "%s_ready_ms", phase);
 	report_u64(r, key, (bench_now_us() - t0) / 1000);
-	servers_mark(&w->v);
-	servers_memory(&w->v, &rss, &anon);
-	snprintf(key, sizeof key, "%s_rss_mib", what);
+	servers_reset_counters(&b->servers);
+	servers_memory(&b->servers, &rss, &anon);
+	snprintf(key, sizeof key, "%s_rss_mib", phase);
 	report_u64(r, key, rss >> 20);
 	return 0;
 }
 
-static int run_many(struct wakes *w, size_t n, struct report *r, struct err *e)
+static int run_backlog(struct push_run *b, size_t n, struct report *r, struct err *e)
 {
-	uint64_t t0, cpu, from, rss, anon, before;
+	uint64_t t0, cpu, notified, rss, anon, before;
 	int rv;
 
-	gone(w, SIGTERM);
-	rv = sleepers_make(w->o->file, n, on_made, (void *)w->o, e);
-	if (w->o->only && !strcmp(w->o->only, "make"))
+	stop_node(b, SIGTERM);
+	rv = push_targets_create(b->o->file, n, on_populate_progress, (void *)b->o, e);
+	if (b->o->only && !strcmp(b->o->only, "populate"))
 		return rv;
 	if (!rv)
-		rv = start(w, "pending", r, e);
+		rv = start_node(b, "pending", r, e);
 	if (rv)
 		return rv;
-	if (!await(w, n / 100))
-		return err_set(e, ERR_TIMEOUT, "nobody is woken");
-	servers_mark(&w->v);
-	from = w->devices;
+	if (!wait_for_notifications(b, n / 100))
+		return err_set(e, ERR_TIMEOUT, "timed out waiting for the first notifications");
+	servers_reset_counters(&b->servers);
+	notified = b->devices;
 	t0 = bench_now_us();
-	if (!await(w, n / 2))
-		return err_set(e, ERR_TIMEOUT, "%" PRIu64 " are woken, no more",
-			       (uint64_t)w->devices);
-	servers_sample(&w->v);
-	cpu = servers_cpu_us(&w->v);
-	from = w->devices - from;
-	report_real(r, "woken_per_s", (double)from * 1e6 / (double)(bench_now_us() - t0));
-	report_real(r, "server_cpu_us_per_wake", (double)cpu / (double)from);
-	report_real(r, "woken_per_s_and_core", (double)from * 1e6 / (double)cpu);
-	servers_memory(&w->v, &rss, &anon);
-	report_u64(r, "waking_rss_mib", rss >> 20);
-	gone(w, SIGKILL);
-	rv = start(w, "half", r, e);
+	if (!wait_for_notifications(b, n / 2))
+		return err_set(e, ERR_TIMEOUT, "notifications stalled after %" PRIu64 " devices",
+			       (uint64_t)b->devices);
+	servers_sample(&b->servers);
+	cpu = servers_cpu_us(&b->servers);
+	notified = b->devices - notified;
+	report_real(r, "pushes_per_s", (double)notified * 1e6 / (double)(bench_now_us() - t0));
+	report_real(r, "server_cpu_us_per_push", (double)cpu / (double)notified);
+	report_real(r, "pushes_per_cpu_s", (double)notified * 1e6 / (double)cpu);
+	servers_memory(&b->servers, &rss, &anon);
+	report_u64(r, "pushing_rss_mib", rss >> 20);
+	stop_node(b, SIGKILL);
+	rv = start_node(b, "half", r, e);
 	if (rv)
 		return rv;
-	if (!await(w, n))
-		return err_set(e, ERR_TIMEOUT, "%" PRIu64 " of %zu are woken, no more",
-			       (uint64_t)w->devices, n);
-	report_u64(r, "asked_again_by_the_same_id", w->requests - w->devices);
-	usleep(2000000); /* what came of the last ones goes into the log */
-	before = w->requests;
-	gone(w, SIGKILL);
-	rv = start(w, "woken", r, e);
+	if (!wait_for_notifications(b, n))
+		return err_set(e, ERR_TIMEOUT,
+			       "notifications stalled after %" PRIu64 " of %zu devices",
+			       (uint64_t)b->devices, n);
+	report_u64(r, "repeated_with_same_id", b->requests - b->devices);
+	usleep(2000000); /* let the node commit the last results */
+	before = b->requests;
+	stop_node(b, SIGKILL);
+	rv = start_node(b, "complete", r, e);
 	usleep(QUIET_MS * 1000);
-	if (w->requests != before)
-		report_fail(r, "%" PRIu64 " wake-ups after all were woken", w->requests - before);
-	if (w->changed)
-		report_fail(r, "%" PRIu64 " wake-ups came again by another id",
-			    (uint64_t)w->changed);
+	if (b->requests != before)
+		report_fail(r, "%" PRIu64 " notifications were repeated after all had completed",
+			    b->requests - before);
+	if (b->changed)
+		report_fail(r, "%" PRIu64 " notifications were repeated with a different ID",
+			    (uint64_t)b->changed);
 	return rv;
 }
 
-static int many(struct wakes *w)
+static int measure_backlog(struct push_run *b)
 {
-	size_t n = w->o->messages ? w->o->messages : MANY;
+	size_t n = b->o->devices ? b->o->devices : BACKLOG_DEVICES;
 	struct err e = { 0 };
 	struct report r;
 
-	report_init(&r, w->o, "push");
-	report_text(&r, "part", "many");
+	report_init(&r, b->o, "push");
+	report_text(&r, "part", "backlog");
 	report_u64(&r, "devices", n);
-	if (listen_begin(w, n, &e) || run_many(w, n, &r, &e))
+	if (start_provider(b, n, &e) || run_backlog(b, n, &r, &e))
 		report_fail(&r, "%s", e.msg);
-	report_ground(&r, &w->v, 0);
-	listen_end(w);
+	report_environment(&r, &b->servers, 0);
+	stop_provider(b);
 	return report_end(&r);
 }
 
 int bench_push(const struct options *o)
 {
-	struct wakes *w = xcalloc(1, sizeof *w);
+	struct push_run *b = xcalloc(1, sizeof *b);
 	struct err e = { 0 };
 	struct report r;
 	int rv = 0;
 
-	w->o = o;
-	w->apple.out = -1;
-	if (!o->in || !o->port || !o->file || !o->restart || servers_open(&w->v, o, &e)) {
+	b->o = o;
+	b->provider.out = -1;
+	if (!o->tls_dir || !o->port || !o->file || !o->restart ||
+	    servers_open(&b->servers, o, &e)) {
 		report_init(&r, o, "push");
-		report_fail(
-			&r, "%s",
-			e.code ? e.msg :
-				 "it needs --in, --port, --restart and the node's file of settings "
-				 "(make bench ARGS=push)");
+		report_fail(&r, "%s",
+			    e.code ? e.msg :
+				     "push requires --tls-dir, --port and --restart; `make "
+				     "bench ARGS=push` sets them up");
 		rv = report_end(&r);
 	} else {
-		if (!o->only || !strcmp(o->only, "late"))
-			rv |= late(w);
-		if (!o->only || strcmp(o->only, "late"))
-			rv |= many(w);
+		if (!o->only || !strcmp(o->only, "latency"))
+			rv |= measure_latency(b);
+		if (!o->only || strcmp(o->only, "latency"))
+			rv |= measure_backlog(b);
 	}
-	servers_close(&w->v);
-	free(w);
+	servers_close(&b->servers);
+	free(b);
 	return rv;
 }

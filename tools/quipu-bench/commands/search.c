@@ -1,10 +1,9 @@
-/* search: do the servers keep anything of what people wrote?  Looks for pieces of the
- * messages (tools/quipu-bench/phrases.h) in
+/* `quipu-bench search`: checks that the servers hold no plaintext, by searching for fragments
+ * of the corpus (tools/quipu-bench/phrases.h).
  *
- *	--in     files and folders: as they are, and segments also unpacked, frame by frame
- *	--pids   the memory of processes: what a core dump of them has in it (they make none)
- *
- * tap: the same for all that goes over the wire, until SIGTERM (tap.c). */
+ * With --paths it scans files and directories, including the decompressed frames of log
+ * segments. With --pids it scans the process memory that a core dump would contain. tap.c does
+ * the same for network traffic. */
 #include "tools/quipu-bench/commands/search.h"
 #include "base/alloc.h"
 #include "log/segment/frame.h"
@@ -19,87 +18,88 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define PART (8u << 20)
-#define FOUND_MAX 100000 /* of one place: the rest says nothing new */
+#define CHUNK_BYTES (8u << 20)
+#define FOUND_MAX 100000 /* further matches add no information */
 
-int search_begin(struct search *s, const struct options *o, const char *what)
+int search_begin(struct search *s, const struct options *o, const char *benchmark)
 {
 	struct err e;
 
 	memset(s, 0, sizeof *s);
 	s->o = o;
-	report_init(&s->r, o, what);
-	if (traffic_of(&s->t, o, &e))
-		return report_fail(&s->r, "%s", e.msg), -1;
-	s->f = phrases_new(&s->t);
-	report_u64(&s->r, "messages", s->t.n);
-	report_u64(&s->r, "phrases", phrases_count(s->f));
-	s->part = xmalloc(PART + PHRASE_BYTES_MAX);
+	report_init(&s->report, o, benchmark);
+	if (traffic_from_options(&s->traffic, o, &e))
+		return report_fail(&s->report, "%s", e.msg), -1;
+	s->phrases = phrases_new(&s->traffic);
+	report_u64(&s->report, "messages", s->traffic.n);
+	report_u64(&s->report, "phrases", phrases_count(s->phrases));
+	s->chunk = xmalloc(CHUNK_BYTES + PHRASE_BYTES_MAX);
 	return 0;
 }
 
 int search_end(struct search *s)
 {
-	phrases_free(s->f);
-	if (s->t.texts)
-		traffic_release(&s->t);
+	phrases_free(s->phrases);
+	if (s->traffic.messages)
+		traffic_release(&s->traffic);
 	buf_release(&s->raw);
-	free(s->part);
-	return report_end(&s->r);
+	free(s->chunk);
+	return report_end(&s->report);
 }
 
-static bool on_found(void *arg, const struct phrase_found *x)
+static bool on_found(void *arg, const struct phrase_match *x)
 {
 	struct search *s = arg;
-	const struct text *t = &s->t.texts[x->text];
+	const struct corpus_message *t = &s->traffic.messages[x->text];
 
-	if (s->said < 3)
-		report_fail(&s->r, "%s, at %zu: message %u %s: %.*s", s->where, s->at + x->at,
-			    x->text, phrase_forms[x->form], (int)(t->len < 40 ? t->len : 40),
-			    (const char *)s->t.bytes.data + t->at);
-	s->said++;
+	if (s->source_matches < 3)
+		report_fail(&s->report, "%s, offset %zu: found message %u %s: %.*s", s->source,
+			    s->offset + x->offset, x->text, phrase_forms[x->form],
+			    (int)(t->len < 40 ? t->len : 40),
+			    (const char *)s->traffic.bytes.data + t->offset);
+	s->source_matches++;
 	return ++s->found < FOUND_MAX;
 }
 
 void search_bytes(struct search *s, const void *p, size_t n)
 {
-	phrases_find(s->f, p, n, on_found, s);
+	phrases_find(s->phrases, p, n, on_found, s);
 }
 
-/* What can be read from a descriptor between two places, in parts that overlap. */
-static uint64_t read_all(struct search *s, int fd, uint64_t from, uint64_t to)
+/* Searches the range [from, to) of `fd` in overlapping chunks. Returns the bytes read. */
+static uint64_t search_range(struct search *s, int fd, uint64_t from, uint64_t to)
 {
 	uint64_t sum = 0;
 	size_t kept = 0;
 
 	while (from < to) {
-		size_t want = to - from < PART ? (size_t)(to - from) : PART;
-		ssize_t n = pread(fd, s->part + kept, want, (off_t)from);
+		size_t want = to - from < CHUNK_BYTES ? (size_t)(to - from) : CHUNK_BYTES;
+		ssize_t n = pread(fd, s->chunk + kept, want, (off_t)from);
 
 		if (n <= 0)
 			break;
-		s->at = from - kept;
-		search_bytes(s, s->part, kept + (size_t)n);
+		s->offset = from - kept;
+		search_bytes(s, s->chunk, kept + (size_t)n);
 		from += (uint64_t)n;
 		sum += (uint64_t)n;
 		n += (ssize_t)kept;
 		kept = n < PHRASE_BYTES_MAX - 1 ? (size_t)n : PHRASE_BYTES_MAX - 1;
-		memmove(s->part, s->part + n - kept, kept);
+		memmove(s->chunk, s->chunk + n - kept, kept);
 	}
 	return sum;
 }
 
-/* ---- files ---------------------------------------------------------------- */
+/* ---- Files ------------------------------------------------------------------------------- */
 
-struct files {
+struct file_scan {
 	struct search *s;
 	uint64_t files, bytes, unpacked, found, found_unpacked;
 };
 
-/* Frames begin at multiples of 8. */
-static void unpack(struct files *w, const uint8_t *p, size_t n)
+/* Searches the compressed frames of a segment. Frames are aligned to 8 bytes. */
+static void search_frames(struct file_scan *scan, const uint8_t *p, size_t n)
 {
-	struct search *s = w->s;
+	struct search *s = scan->s;
 	uint64_t before = s->found;
 	size_t at = SEGMENT_HEADER;
 	struct frame f;
@@ -110,16 +110,16 @@ static void unpack(struct files *w, const uint8_t *p, size_t n)
 			continue;
 		}
 		if (f.flags & FRAME_LZ4 && frame_unpack(&f, p + at, &s->raw) == 0) {
-			s->at = at;
+			s->offset = at;
 			search_bytes(s, s->raw.data, s->raw.len);
-			w->unpacked += s->raw.len;
+			scan->unpacked += s->raw.len;
 		}
 		at += f.length;
 	}
-	w->found_unpacked += s->found - before;
+	scan->found_unpacked += s->found - before;
 }
 
-static void one_segment(struct files *w, int fd, size_t size)
+static void search_segment(struct file_scan *scan, int fd, size_t size)
 {
 	uint8_t *p = xmalloc(size);
 	struct segment_head h;
@@ -127,39 +127,39 @@ static void one_segment(struct files *w, int fd, size_t size)
 
 	if (size > SEGMENT_HEADER && pread(fd, p, size, 0) == (ssize_t)size &&
 	    !segment_head_decode(&h, p, &e))
-		unpack(w, p, size);
+		search_frames(scan, p, size);
 	free(p);
 }
 
-static void one_file(struct files *w, const char *path)
+static void search_file(struct file_scan *scan, const char *path)
 {
 	size_t len = strlen(path);
 	int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	struct stat st;
 	off_t at = 0, end;
 
-	/* Servers go on meanwhile: what is gone is gone. */
+	/* The servers are running and may delete files during the scan. */
 	if (fd < 0 && errno != ENOENT)
-		report_fail(&w->s->r, "%s: %s", path, strerror(errno));
+		report_fail(&scan->s->report, "%s: %s", path, strerror(errno));
 	if (fd < 0 || fstat(fd, &st)) {
 		if (fd >= 0)
 			close(fd);
 		return;
 	}
-	w->s->where = path;
-	w->s->said = 0;
+	scan->s->source = path;
+	scan->s->source_matches = 0;
 	while (at < st.st_size && (at = lseek(fd, at, SEEK_DATA)) >= 0) {
 		end = lseek(fd, at, SEEK_HOLE);
-		w->bytes += read_all(w->s, fd, (uint64_t)at, (uint64_t)end);
+		scan->bytes += search_range(scan->s, fd, (uint64_t)at, (uint64_t)end);
 		at = end;
 	}
 	if (len > 4 && strcmp(path + len - 4, ".seg") == 0)
-		one_segment(w, fd, (size_t)st.st_size);
-	w->files++;
+		search_segment(scan, fd, (size_t)st.st_size);
+	scan->files++;
 	close(fd);
 }
 
-static void walk(struct files *w, const char *path)
+static void search_tree(struct file_scan *scan, const char *path)
 {
 	struct dirent *d;
 	struct stat st;
@@ -167,11 +167,11 @@ static void walk(struct files *w, const char *path)
 
 	if (lstat(path, &st)) {
 		if (errno != ENOENT)
-			report_fail(&w->s->r, "%s: %s", path, strerror(errno));
+			report_fail(&scan->s->report, "%s: %s", path, strerror(errno));
 		return;
 	}
 	if (S_ISREG(st.st_mode))
-		one_file(w, path);
+		search_file(scan, path);
 	if (!S_ISDIR(st.st_mode) || !(dir = opendir(path)))
 		return;
 	while ((d = readdir(dir))) {
@@ -180,7 +180,7 @@ static void walk(struct files *w, const char *path)
 		if (strcmp(d->d_name, ".") == 0 || strcmp(d->d_name, "..") == 0)
 			continue;
 		name = xasprintf("%s/%s", path, d->d_name);
-		walk(w, name);
+		search_tree(scan, name);
 		free(name);
 	}
 	closedir(dir);
@@ -188,56 +188,56 @@ static void walk(struct files *w, const char *path)
 
 static void search_files(struct search *s)
 {
-	char *copy = xstrdup(s->o->in), *save, *t;
-	struct files w = { .s = s };
+	char *copy = xstrdup(s->o->paths), *save, *t;
+	struct file_scan scan = { .s = s };
 
 	for (t = strtok_r(copy, ",", &save); t; t = strtok_r(NULL, ",", &save)) {
 		if (access(t, F_OK))
-			report_fail(&s->r, "%s: %s", t, strerror(errno));
-		walk(&w, t);
+			report_fail(&s->report, "%s: %s", t, strerror(errno));
+		search_tree(&scan, t);
 	}
 	free(copy);
-	report_u64(&s->r, "files", w.files);
-	report_u64(&s->r, "bytes_of_files", w.bytes);
-	report_u64(&s->r, "bytes_unpacked", w.unpacked);
-	report_u64(&s->r, "found_in_files", s->found - w.found_unpacked);
-	report_u64(&s->r, "found_unpacked", w.found_unpacked);
+	report_u64(&s->report, "files", scan.files);
+	report_u64(&s->report, "file_bytes", scan.bytes);
+	report_u64(&s->report, "bytes_unpacked", scan.unpacked);
+	report_u64(&s->report, "found_in_files", s->found - scan.found_unpacked);
+	report_u64(&s->report, "found_unpacked", scan.found_unpacked);
 	s->found = 0;
 }
 
-/* ---- memory --------------------------------------------------------------- */
+/* ---- Process memory ---------------------------------------------------------------------- */
 
-/* Of a mapping, the pages that are there: most of it never was. */
-static uint64_t read_pages(struct search *s, int fd, int pagemap, uint64_t from, uint64_t to)
+/* Searches the populated pages of a mapping, most of which is typically untouched. */
+static uint64_t search_mapping(struct search *s, int fd, int pagemap, uint64_t from, uint64_t to)
 {
 	const uint64_t page = (uint64_t)sysconf(_SC_PAGESIZE);
-	uint64_t there[512], begin = 0, sum = 0, at;
+	uint64_t entries[512], begin = 0, sum = 0, at;
 	ssize_t n = 0, i = 0;
 
 	for (at = from; at < to; at += page, i++) {
 		if (i * 8 >= n) {
-			n = pread(pagemap, there, sizeof there, (off_t)(at / page * 8));
+			n = pread(pagemap, entries, sizeof entries, (off_t)(at / page * 8));
 			i = 0;
 			if (n < 8)
 				break;
 		}
-		if (there[i] >> 62) { /* present, or swapped out */
+		if (entries[i] >> 62) { /* present, or swapped out */
 			begin = begin ? begin : at;
 			continue;
 		}
-		sum += begin ? read_all(s, fd, begin, at) : 0;
+		sum += begin ? search_range(s, fd, begin, at) : 0;
 		begin = 0;
 	}
-	return sum + (begin ? read_all(s, fd, begin, at) : 0);
+	return sum + (begin ? search_range(s, fd, begin, at) : 0);
 }
 
-/* As a core dump: what is the process's own, not files that it has mapped. */
-static uint64_t one_process(struct search *s, const char *pid)
+/* Searches the anonymous and the private writable mappings of a process. */
+static uint64_t search_process(struct search *s, const char *pid)
 {
 	char *path = xasprintf("/proc/%s/maps", pid), line[512], mode[5];
 	uint64_t from, to, inode, sum = 0;
 	FILE *maps = fopen(path, "re");
-	char *where = xasprintf("memory of process %s", pid);
+	char *source = xasprintf("memory of process %s", pid);
 	int fd, pagemap;
 
 	free(path);
@@ -246,16 +246,16 @@ static uint64_t one_process(struct search *s, const char *pid)
 	free(path);
 	path = xasprintf("/proc/%s/mem", pid);
 	fd = open(path, O_RDONLY | O_CLOEXEC);
-	s->where = where;
-	s->said = 0;
+	s->source = source;
+	s->source_matches = 0;
 	while (maps && fd >= 0 && fgets(line, sizeof line, maps)) {
 		if (sscanf(line, "%" SCNx64 "-%" SCNx64 " %4s %*s %*s %" SCNu64, &from, &to, mode,
 			   &inode) == 4 &&
 		    mode[0] == 'r' && (inode == 0 || (mode[1] == 'w' && mode[3] == 'p')))
-			sum += read_pages(s, fd, pagemap, from, to);
+			sum += search_mapping(s, fd, pagemap, from, to);
 	}
 	if (!sum)
-		report_fail(&s->r, "%s cannot be read: %s", where, strerror(errno));
+		report_fail(&s->report, "cannot read the %s: %s", source, strerror(errno));
 	if (maps)
 		fclose(maps);
 	if (fd >= 0)
@@ -263,7 +263,7 @@ static uint64_t one_process(struct search *s, const char *pid)
 	if (pagemap >= 0)
 		close(pagemap);
 	free(path);
-	free(where);
+	free(source);
 	return sum;
 }
 
@@ -273,11 +273,11 @@ static void search_processes(struct search *s)
 	uint64_t bytes = 0, n = 0;
 
 	for (t = strtok_r(copy, ",", &save); t; t = strtok_r(NULL, ",", &save), n++)
-		bytes += one_process(s, t);
+		bytes += search_process(s, t);
 	free(copy);
-	report_u64(&s->r, "processes", n);
-	report_u64(&s->r, "bytes_of_memory", bytes);
-	report_u64(&s->r, "found_in_memory", s->found);
+	report_u64(&s->report, "processes", n);
+	report_u64(&s->report, "memory_bytes", bytes);
+	report_u64(&s->report, "found_in_memory", s->found);
 	s->found = 0;
 }
 
@@ -286,12 +286,12 @@ int bench_search(const struct options *o)
 	struct search s;
 
 	if (search_begin(&s, o, "search") == 0) {
-		if (o->in)
+		if (o->paths)
 			search_files(&s);
 		if (o->pids)
 			search_processes(&s);
-		if (!o->in && !o->pids)
-			report_fail(&s.r, "where? --in FOLDER,... --pids PID,...");
+		if (!o->paths && !o->pids)
+			report_fail(&s.report, "search requires --paths or --pids");
 	}
 	return search_end(&s);
 }

@@ -1,4 +1,4 @@
-/* What search and tap share: the phrases, and what was found so far. */
+/* The plaintext search shared by `quipu-bench search` and `quipu-bench tap`. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_COMMANDS_SEARCH_H
 #define QUIPU_TOOLS_QUIPU_BENCH_COMMANDS_SEARCH_H
 
@@ -7,21 +7,25 @@
 
 struct search {
 	const struct options *o;
-	struct report r;
-	struct traffic t;
-	struct phrases *f;
-	uint8_t *part;	   /* being read */
-	struct buf raw;	   /* unpacked */
-	const char *where; /* this is from, */
-	uint64_t at;	   /* beginning here; for what is said of a find */
-	unsigned said;
+	struct report report;
+	struct traffic traffic;
+	struct phrases *phrases;
+	uint8_t *chunk;	    /* read buffer */
+	struct buf raw;	    /* decompression buffer */
+	const char *source; /* name of the data being searched, for reports */
+	uint64_t offset;    /* offset of that data in its source */
+	unsigned source_matches;
 	uint64_t found;
 };
 
-/* The messages are those of a run with the same options.  Not 0: no search, but
- * search_end() all the same. */
-int search_begin(struct search *s, const struct options *o, const char *what);
+/* Indexes the messages that `quipu-bench corpus` sends with the same options. Returns 0, or -1
+ * after reporting a failure. Call search_end() in either case. */
+int search_begin(struct search *s, const struct options *o, const char *benchmark);
+
+/* Searches `n` bytes. Any match fails the run. */
 void search_bytes(struct search *s, const void *p, size_t n);
-int search_end(struct search *s); /* an exit code */
+
+/* Prints the report, releases `s` and returns the exit status. */
+int search_end(struct search *s);
 
 #endif

@@ -1,6 +1,8 @@
-/* soak: a steady load for a long time, with records that live briefly, and what the
- * servers' folders and heaps hold meanwhile.  Every second recipient is never there:
- * what it is sent goes by its time, the rest when it was acknowledged. */
+/* `quipu-bench soak`: tracks the servers' disk and memory use under a long, steady load with a
+ * short retention time.
+ *
+ * Half of the recipients stay offline, so their records are deleted when the TTL expires. The
+ * other records are deleted once they are acknowledged. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/quipu-bench/bench.h"
@@ -23,28 +25,28 @@
 enum kind { JOURNAL, SEGMENTS, STATE, KINDS };
 static const char *const kinds[KINDS] = { "journal", "segments", "state" };
 
-/* Columns of the table, one value for each sample. */
+/* Columns of the sample table. */
 enum { MINUTE, DISK, RSS = DISK + KINDS, ACKS = RSS + SERVERS_MAX, P99, COLUMNS };
 
 struct soak {
 	const struct options *o;
-	struct fleet f;
-	struct servers v;
+	struct fleet fleet;
+	struct servers servers;
 	struct user *users;
-	struct peer *peers;
-	size_t n_peers, n_users, pairs, lane;
-	uint64_t *last_seq; /* by lane: of the one before, for `after` */
+	struct fleet_device *devices;
+	size_t n_devices, n_users, pairs, next_sender;
+	uint64_t *last_seq; /* per sender, for the `after` field */
 	uint8_t *pool;
 	uint32_t bytes;
-	uint64_t sent, acked, begun_us, paced_us, late; /* paced_us: what is due counts from */
-	struct hist ack, all;				/* since the last sample; of the run */
-	uint64_t acked_then, sampled_us;
+	uint64_t sent, acked, start_us, paced_us, skipped; /* paced_us is the schedule's origin */
+	struct hist ack, ack_total; /* since the last sample; over the entire run */
+	uint64_t acked_at_sample, sampled_us;
 	double *col[COLUMNS];
 	size_t n, cap;
 	FILE *csv;
 };
 
-/* ---- what lies on the disks --------------------------------------------------------- */
+/* ---- Resource usage ---------------------------------------------------------------------- */
 
 static uint64_t on_disk[KINDS];
 
@@ -65,14 +67,14 @@ static int add_file(const char *path, const struct stat *st, int type, struct FT
 	return 0;
 }
 
-/* Of all servers whose folder is known: where the admin socket lies. */
+/* Sums the disk usage of all servers. A data directory is located by its admin socket. */
 static void measure_disk(const struct soak *s)
 {
 	unsigned i;
 
 	memset(on_disk, 0, sizeof on_disk);
-	for (i = 0; i < s->v.n; i++) {
-		char *dir = xstrdup(s->v.s[i].path), *end = strrchr(dir, '/');
+	for (i = 0; i < s->servers.n; i++) {
+		char *dir = xstrdup(s->servers.node[i].path), *end = strrchr(dir, '/');
 
 		if (end) {
 			*end = 0;
@@ -82,7 +84,7 @@ static void measure_disk(const struct soak *s)
 	}
 }
 
-static uint64_t resident(pid_t pid)
+static uint64_t resident_bytes(pid_t pid)
 {
 	unsigned long long size, pages = 0;
 	char path[64];
@@ -98,21 +100,21 @@ static uint64_t resident(pid_t pid)
 	return pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-/* ---- samples -------------------------------------------------------------------------- */
+/* ---- Samples ----------------------------------------------------------------------------- */
 
-static void csv_head(struct soak *s)
+static void write_csv_header(struct soak *s)
 {
 	unsigned i;
 
 	fputs("minutes", s->csv);
 	for (i = 0; i < KINDS; i++)
 		fprintf(s->csv, ",%s_mib", kinds[i]);
-	for (i = 0; i < s->v.n; i++)
+	for (i = 0; i < s->servers.n; i++)
 		fprintf(s->csv, ",rss_%u_mib", i + 1);
 	fputs(",acks_per_s,ack_p99_ms\n", s->csv);
 }
 
-static void sample(struct soak *s)
+static void take_sample(struct soak *s)
 {
 	uint64_t now = bench_now_us();
 	double *c[COLUMNS];
@@ -129,33 +131,33 @@ static void sample(struct soak *s)
 	}
 	s->n++;
 	measure_disk(s);
-	servers_sample(&s->v);
-	*c[MINUTE] = (double)(now - s->begun_us) / 60e6;
+	servers_sample(&s->servers);
+	*c[MINUTE] = (double)(now - s->start_us) / 60e6;
 	for (i = 0; i < KINDS; i++)
 		*c[DISK + i] = (double)on_disk[i] / MIB;
-	for (i = 0; i < s->v.n; i++)
-		*c[RSS + i] = (double)resident(s->v.s[i].pid) / MIB;
-	*c[ACKS] = (double)(s->acked - s->acked_then) * 1e6 / (double)(now - s->sampled_us);
+	for (i = 0; i < s->servers.n; i++)
+		*c[RSS + i] = (double)resident_bytes(s->servers.node[i].pid) / MIB;
+	*c[ACKS] = (double)(s->acked - s->acked_at_sample) * 1e6 / (double)(now - s->sampled_us);
 	*c[P99] = (double)hist_percentile(&s->ack, .99) / 1e3;
-	s->acked_then = s->acked;
+	s->acked_at_sample = s->acked;
 	s->sampled_us = now;
 	hist_clear(&s->ack);
 	if (s->csv) {
 		fprintf(s->csv, "%.3f", *c[MINUTE]);
 		for (i = DISK; i < COLUMNS; i++)
-			if (i < RSS + s->v.n || i >= ACKS)
+			if (i < RSS + s->servers.n || i >= ACKS)
 				fprintf(s->csv, ",%.3f", *c[i]);
 		fputc('\n', s->csv);
 		fflush(s->csv);
 	}
-	progress(s->o,
-		 "soak: %.1f min, journal %.0f, segments %.1f, state %.1f "
-		 "MiB, %.0f acks/s, p99 %.1f ms",
-		 *c[MINUTE], *c[DISK + JOURNAL], *c[DISK + SEGMENTS], *c[DISK + STATE], *c[ACKS],
-		 *c[P99]);
+	log_progress(s->o,
+		     "soak: %.1f min, journal %.0f, segments %.1f, state %.1f "
+		     "MiB, %.0f acks/s, p99 %.1f ms",
+		     *c[MINUTE], *c[DISK + JOURNAL], *c[DISK + SEGMENTS], *c[DISK + STATE],
+		     *c[ACKS], *c[P99]);
 }
 
-/* Least squares over the second half: what an hour would add. */
+/* Returns the growth per hour: the least-squares slope over the second half of the run. */
 static double slope_per_hour(const struct soak *s, const double *v)
 {
 	size_t from = s->n / 2, i;
@@ -171,7 +173,7 @@ static double slope_per_hour(const struct soak *s, const double *v)
 	return d > 0 ? 60 * (n * xy - x * y) / d : 0;
 }
 
-static double most(const struct soak *s, const double *v)
+static double series_max(const struct soak *s, const double *v)
 {
 	double m = 0;
 	size_t i;
@@ -181,7 +183,7 @@ static double most(const struct soak *s, const double *v)
 	return m;
 }
 
-static double mean(const struct soak *s, const double *v)
+static double second_half_mean(const struct soak *s, const double *v)
 {
 	size_t from = s->n / 2, i;
 	double sum = 0;
@@ -191,121 +193,122 @@ static double mean(const struct soak *s, const double *v)
 	return sum / (double)(s->n - from);
 }
 
-/* ---- the load --------------------------------------------------------------------------- */
+/* ---- Load generation --------------------------------------------------------------------- */
 
-static void on_ack(struct peer *p, struct peer_send *x, const struct wire *w)
+static void on_ack(struct fleet_device *p, struct pending_send *x, const struct wire *w)
 {
 	struct soak *s = p->fleet->arg;
 
 	s->acked++;
 	if (w) {
 		hist_add(&s->ack, p->fleet->now_us - x->start_us);
-		hist_add(&s->all, p->fleet->now_us - x->start_us);
+		hist_add(&s->ack_total, p->fleet->now_us - x->start_us);
 	}
 }
 
-/* What is due by now; a device whose span is full is passed over. */
-static void pump(struct soak *s, uint64_t rate)
+/* Sends the messages that are due, skipping devices whose send window is full. */
+static void send_due(struct soak *s, uint64_t rate)
 {
 	uint64_t due = (bench_now_us() - s->paced_us) * rate / 1000000, tries = 0;
 
 	while (s->sent < due && tries++ < s->pairs) {
-		size_t i = s->lane++ % s->pairs;
-		struct peer *p = &s->peers[i];
+		size_t i = s->next_sender++ % s->pairs;
+		struct fleet_device *p = &s->devices[i];
 
-		if (!peer_can_send(p))
+		if (!device_can_send(p))
 			continue;
 		tries = 0;
-		s->last_seq[i] = peer_send(p, s->users[s->pairs + i].account, s->last_seq[i],
-					   bench_body(s->pool, s->sent), s->bytes, s->sent);
+		s->last_seq[i] = device_send(p, s->users[s->pairs + i].account, s->last_seq[i],
+					     bench_body(s->pool, s->sent), s->bytes, s->sent);
 		s->sent++;
 	}
-	/* What nobody could send in time is not made up for. */
+	/* When more than a second behind, skip the backlog instead of sending a burst. */
 	if (s->sent + rate < due) {
-		s->late += due - s->sent;
+		s->skipped += due - s->sent;
 		s->paced_us += (due - s->sent) * 1000000 / rate;
 	}
 }
 
 static int prepare(struct soak *s, struct err *e)
 {
-	char ask[80];
+	char request[80];
 	json_t *j;
 	size_t i;
-	int rv = fleet_init(&s->f, s->o->gateways, s->o->window, e);
+	int rv = fleet_init(&s->fleet, s->o->gateways, s->o->window, e);
 
 	if (!rv)
-		rv = servers_open(&s->v, s->o, e);
+		rv = servers_open(&s->servers, s->o, e);
 	if (rv)
 		return rv;
-	s->f.on_ack = on_ack;
-	s->f.arg = s;
-	if (!s->v.n || !s->v.s[0].path[0])
-		return err_set(e, ERR_CONFIG, "soak: --admin SOCKET is needed");
+	s->fleet.on_ack = on_ack;
+	s->fleet.arg = s;
+	if (!s->servers.n || !s->servers.node[0].path[0])
+		return err_set(e, ERR_CONFIG, "soak requires --admin");
 	if (s->o->csv) {
 		s->csv = fopen(s->o->csv, "we");
 		if (!s->csv)
 			return err_errno(e, errno, "%s", s->o->csv);
-		csv_head(s);
+		write_csv_header(s);
 	}
 	if (s->o->ttl_s) {
-		snprintf(ask, sizeof ask, "{\"command\":\"retention-ttl\",\"seconds\":%u}",
+		snprintf(request, sizeof request, "{\"command\":\"retention-ttl\",\"seconds\":%u}",
 			 s->o->ttl_s);
-		j = admin_call(s->v.s[0].path, ask, e);
+		j = admin_call(s->servers.node[0].path, request, e);
 		if (!json_is_true(json_object_get(j, "ok"))) {
 			json_decref(j);
-			return err_set(e, ERR_UNAVAILABLE, "soak: no policy of %u s: %s",
-				       s->o->ttl_s, e->msg);
+			return err_set(e, ERR_UNAVAILABLE,
+				       "cannot set the retention time to %u s: %s", s->o->ttl_s,
+				       e->msg);
 		}
 		json_decref(j);
 	}
 	s->users = xcalloc(s->n_users, sizeof *s->users);
-	rv = users_make(s->o, s->users, s->n_users, e);
+	rv = users_create(s->o, s->users, s->n_users, e);
 	if (rv)
 		return rv;
-	s->pool = bench_pool(s->bytes, rand_u64(&s->f.rand));
+	s->pool = bench_pool(s->bytes, rand_u64(&s->fleet.rand));
 	s->last_seq = xcalloc(s->pairs, sizeof *s->last_seq);
-	s->peers = xcalloc(s->n_users, sizeof *s->peers);
+	s->devices = xcalloc(s->n_users, sizeof *s->devices);
 	for (i = 0; i < s->n_users; i++) {
-		if (i >= s->pairs && i % 2) /* never there */
+		if (i >= s->pairs && i % 2) /* this recipient stays offline */
 			continue;
-		peer_init(&s->peers[i], &s->f, s->users[i].account, s->users[i].device,
-			  s->users[i].token, (unsigned)i);
+		device_init(&s->devices[i], &s->fleet, s->users[i].account, s->users[i].device,
+			    s->users[i].token, (unsigned)i);
 		s->users[i].token = NULL;
-		peer_dial(&s->peers[i]);
-		s->n_peers++;
+		device_connect(&s->devices[i]);
+		s->n_devices++;
 	}
-	if (!fleet_wait_live(&s->f, (unsigned)s->n_peers, LIVE_MS))
-		return err_set(e, ERR_TIMEOUT, "%u of %zu devices are live: %s", s->f.live,
-			       s->n_peers, s->f.stats.last_error);
+	if (!fleet_wait_live(&s->fleet, (unsigned)s->n_devices, LIVE_MS))
+		return err_set(e, ERR_TIMEOUT, "only %u of %zu devices connected: %s",
+			       s->fleet.live, s->n_devices, s->fleet.stats.last_error);
 	return 0;
 }
 
 static void run(struct soak *s)
 {
-	uint64_t rate = s->o->rate ? s->o->rate : RATE, every, next, end, now;
+	uint64_t rate = s->o->rate ? s->o->rate : RATE, interval, next, end, now;
 	uint64_t us = s->o->minutes ? s->o->minutes * 60000000ull : s->o->seconds * 1000000ull;
 
-	/* Some 700 points, but none within a second of another. */
-	every = us / 700 > 1000000 ? us / 700 : 1000000;
-	now = s->begun_us = s->paced_us = s->sampled_us = bench_now_us();
+	/* Take about 700 samples, at least one second apart. */
+	interval = us / 700 > 1000000 ? us / 700 : 1000000;
+	now = s->start_us = s->paced_us = s->sampled_us = bench_now_us();
 	end = now + us;
-	for (next = now + every; now < end; now = bench_now_us()) {
-		pump(s, rate);
-		fleet_turn(&s->f, 5);
+	for (next = now + interval; now < end; now = bench_now_us()) {
+		send_due(s, rate);
+		fleet_poll(&s->fleet, 5);
 		if (now >= next) {
-			sample(s);
-			next += every;
+			take_sample(s);
+			next += interval;
 		}
 	}
 	end = bench_now_us() + DRAIN_MS * 1000ull;
 	while (s->acked < s->sent && bench_now_us() < end)
-		fleet_turn(&s->f, 10);
+		fleet_poll(&s->fleet, 10);
 }
 
-/* ---- the result ----------------------------------------------------------------------- */
+/* ---- Results ----------------------------------------------------------------------------- */
 
-static int draw(struct soak *s, const double *memory, struct err *e)
+static int write_plot(struct soak *s, const double *memory, struct err *e)
 {
 	static const char *const server[] = { "all",	"node 1", "node 2", "node 3", "node 4",
 					      "node 5", "node 6", "node 7", "node 8" };
@@ -317,7 +320,7 @@ static int draw(struct soak *s, const double *memory, struct err *e)
 		  .n_lines = 1,
 		  .names = { "acks" },
 		  .values = { s->col[ACKS] } },
-		{ .title = "Time to the ack, p99",
+		{ .title = "Ack latency, p99",
 		  .unit = "ms",
 		  .n_lines = 1,
 		  .names = { "p99" },
@@ -333,7 +336,7 @@ static int draw(struct soak *s, const double *memory, struct err *e)
 	p[0].n_lines = KINDS;
 	p[1].names[0] = server[0];
 	p[1].values[0] = memory;
-	for (i = 1; i <= s->v.n && i < PLOT_LINES_MAX; i++) {
+	for (i = 1; i <= s->servers.n && i < PLOT_LINES_MAX; i++) {
 		p[1].names[i] = server[i];
 		p[1].values[i] = s->col[RSS + i - 1];
 	}
@@ -341,13 +344,13 @@ static int draw(struct soak *s, const double *memory, struct err *e)
 	snprintf(title, sizeof title,
 		 "quipu-bench soak: %u servers, %u shards, records of "
 		 "%u bytes kept for %u s",
-		 s->v.n, s->v.shards, s->bytes, s->o->ttl_s);
+		 s->servers.n, s->servers.shards, s->bytes, s->o->ttl_s);
 	return plot_write(s->o->plot, title, s->col[MINUTE], s->n, p, 4, e);
 }
 
-static void figures(struct soak *s, struct report *r)
+static void report_results(struct soak *s, struct report *r)
 {
-	double *kept = xcalloc(s->n, sizeof *kept), *memory = xcalloc(s->n, sizeof *memory);
+	double *disk = xcalloc(s->n, sizeof *disk), *memory = xcalloc(s->n, sizeof *memory);
 	struct err e = { 0 };
 	char name[60];
 	unsigned k;
@@ -355,49 +358,53 @@ static void figures(struct soak *s, struct report *r)
 
 	for (i = 0; i < s->n; i++) {
 		for (k = 0; k < KINDS; k++)
-			kept[i] += s->col[DISK + k][i];
-		for (k = 0; k < s->v.n; k++)
+			disk[i] += s->col[DISK + k][i];
+		for (k = 0; k < s->servers.n; k++)
 			memory[i] += s->col[RSS + k][i];
 	}
 	for (k = 0; k < KINDS; k++) {
-		snprintf(name, sizeof name, "%s_mib_most", kinds[k]);
-		report_real(r, name, most(s, s->col[DISK + k]));
+		snprintf(name, sizeof name, "%s_mib_max", kinds[k]);
+		report_real(r, name, series_max(s, s->col[DISK + k]));
 		snprintf(name, sizeof name, "%s_mib_per_hour", kinds[k]);
 		report_real(r, name, slope_per_hour(s, s->col[DISK + k]));
 	}
-	report_real(r, "kept_mib_most", most(s, kept));
-	report_real(r, "kept_mib_per_hour", slope_per_hour(s, kept));
-	report_real(r, "memory_mib_most", most(s, memory));
+	report_real(r, "disk_mib_max", series_max(s, disk));
+	report_real(r, "disk_mib_per_hour", slope_per_hour(s, disk));
+	report_real(r, "memory_mib_max", series_max(s, memory));
 	report_real(r, "memory_mib_per_hour", slope_per_hour(s, memory));
-	/* The verdict: what an hour would add to what is there. */
-	report_real(r, "kept_percent_per_hour",
-		    mean(s, kept) > 0 ? 100 * slope_per_hour(s, kept) / mean(s, kept) : 0);
+	/* Relative growth is the main result. It is close to zero in a steady state. */
+	report_real(r, "disk_percent_per_hour",
+		    second_half_mean(s, disk) > 0 ?
+			    100 * slope_per_hour(s, disk) / second_half_mean(s, disk) :
+			    0);
 	report_real(r, "memory_percent_per_hour",
-		    mean(s, memory) > 0 ? 100 * slope_per_hour(s, memory) / mean(s, memory) : 0);
-	if (s->o->plot && draw(s, memory, &e))
+		    second_half_mean(s, memory) > 0 ?
+			    100 * slope_per_hour(s, memory) / second_half_mean(s, memory) :
+			    0);
+	if (s->o->plot && write_plot(s, memory, &e))
 		report_fail(r, "%s", e.msg);
-	free(kept);
+	free(disk);
 	free(memory);
 }
 
-static void finish(struct soak *s)
+static void free_soak(struct soak *s)
 {
 	size_t i;
 
-	for (i = 0; s->peers && i < s->n_users; i++)
-		if (s->peers[i].fleet)
-			peer_release(&s->peers[i]);
+	for (i = 0; s->devices && i < s->n_users; i++)
+		if (s->devices[i].fleet)
+			device_release(&s->devices[i]);
 	for (i = 0; i < COLUMNS; i++)
 		free(s->col[i]);
 	if (s->csv)
 		fclose(s->csv);
 	if (s->users)
 		users_free(s->users, s->n_users);
-	free(s->peers);
+	free(s->devices);
 	free(s->last_seq);
 	free(s->pool);
-	fleet_release(&s->f);
-	servers_close(&s->v);
+	fleet_release(&s->fleet);
+	servers_close(&s->servers);
 	free(s);
 }
 
@@ -416,25 +423,28 @@ int bench_soak(const struct options *o)
 	report_u64(&r, "ttl_s", o->ttl_s);
 	if (prepare(s, &e)) {
 		report_fail(&r, "%s", e.msg);
-		finish(s);
+		free_soak(s);
 		return report_end(&r);
 	}
 	run(s);
 	report_u64(&r, "samples", s->n);
 	report_u64(&r, "acks", s->acked);
-	report_u64(&r, "not_sent_in_time", s->late);
-	report_hist(&r, "ack", &s->all);
+	report_u64(&r, "sends_skipped", s->skipped);
+	report_hist(&r, "ack", &s->ack_total);
 	if (s->n < 2)
-		report_fail(&r, "%zu samples: too short", s->n);
+		report_fail(&r,
+			    "the run was too short: it produced %zu samples, and 2 are required",
+			    s->n);
 	else
-		figures(s, &r);
-	report_ground(&r, &s->v, s->acked);
-	report_u64(&r, "reconnects", s->f.stats.reconnects);
-	if (s->f.stats.refused || s->acked < s->sent)
-		report_fail(&r, "%" PRIu64 " sends, %" PRIu64 " answered, %" PRIu64 " refused: %s",
-			    s->sent, s->acked, s->f.stats.refused, s->f.stats.last_error);
-	if (s->f.stats.holes)
-		report_fail(&r, "%" PRIu64 " holes in the numbers of inboxes", s->f.stats.holes);
-	finish(s);
+		report_results(s, &r);
+	report_environment(&r, &s->servers, s->acked);
+	report_u64(&r, "reconnects", s->fleet.stats.reconnects);
+	if (s->fleet.stats.rejected || s->acked < s->sent)
+		report_fail(&r,
+			    "%" PRIu64 " sends, %" PRIu64 " responses, %" PRIu64 " rejected: %s",
+			    s->sent, s->acked, s->fleet.stats.rejected, s->fleet.stats.last_error);
+	if (s->fleet.stats.gaps)
+		report_fail(&r, "%" PRIu64 " gaps in inbox sequence numbers", s->fleet.stats.gaps);
+	free_soak(s);
 	return report_end(&r);
 }

@@ -1,10 +1,11 @@
-/* sync: an inbox of 100,000 messages, filled, then read as a device that was away
- * does it: as a stream from its cursor, and as pages.  The account has several
- * devices, for each can be away only once.
+/* `quipu-bench sync`: fills an inbox, then measures how fast a device that was offline reads
+ * it, both as a stream and in pages. Streaming advances a device's cursor, so the account has
+ * several devices and each streams once.
  *
- *	quipu-bench sync                           fill, stream, page: warm
- *	quipu-bench sync --only fill --users F     then restart the servers
- *	quipu-bench sync --only stream --users F   cold */
+ * To measure with cold caches, restart the servers between these two commands:
+ *
+ *  quipu-bench sync --only fill --inbox-file FILE
+ *  quipu-bench sync --only stream --inbox-file FILE */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "gateway/auth/token.h"
@@ -20,29 +21,29 @@
 #define DEPTH 16
 #define DEVICES 6
 #define PAGE_ITEMS 500
-#define PAGES_OPEN 4
+#define PAGES_IN_FLIGHT 4
 
 struct inbox {
 	uint64_t account;
 	uint32_t devices[DEVICES], epochs[DEVICES];
-	unsigned n, used; /* devices; how many have streamed */
+	unsigned n, used; /* number of devices; how many have streamed */
 	uint64_t messages, bytes;
-	uint64_t nonce, seed; /* of its message ids and of its bodies */
+	uint64_t nonce, seed; /* message ID prefix; seed of the body pool */
 };
 
-struct sync {
+struct sync_run {
 	const struct options *o;
-	struct fleet f;
-	struct inbox box;
-	struct servers v;
-	uint64_t next_tag, acked, got, items, asked, wrong;
+	struct fleet fleet;
+	struct inbox inbox;
+	struct servers servers;
+	uint64_t next_tag, acked, received, requested, mismatches;
 	uint64_t last_seq[SENDERS];
 	uint8_t *pool;
 	bool *seen;
 	bool failed;
 };
 
-/* ---- the file that remembers an inbox ------------------------------------------------ */
+/* ---- The inbox file ---------------------------------------------------------------------- */
 
 static int inbox_save(const struct inbox *b, const char *path, struct err *e)
 {
@@ -79,36 +80,36 @@ static int inbox_load(struct inbox *b, const char *path, struct err *e)
 		       err_set(e, ERR_FORMAT, "%s: not written by sync --only fill", path);
 }
 
-static char *token_for(const struct options *o, const struct inbox *b, unsigned i, struct err *e)
+static char *issue_token(const struct options *o, const struct inbox *b, unsigned i, struct err *e)
 {
 	return token_issue(o->token_key, b->account, b->devices[i], b->epochs[i], TOKEN_TTL_BENCH_S,
 			   e);
 }
 
-/* ---- filling ------------------------------------------------------------------------- */
+/* ---- Filling the inbox ------------------------------------------------------------------- */
 
-static void fill_more(struct peer *p)
+static void send_more(struct fleet_device *p)
 {
-	struct sync *s = p->fleet->arg;
+	struct sync_run *s = p->fleet->arg;
 	size_t i = (size_t)p->arg;
 
-	while (p->n_open < DEPTH && peer_can_send(p) && s->next_tag < s->box.messages) {
-		s->last_seq[i] = peer_send(p, s->box.account, s->last_seq[i],
-					   bench_body(s->pool, s->next_tag), (uint32_t)s->box.bytes,
-					   s->next_tag);
+	while (p->in_flight < DEPTH && device_can_send(p) && s->next_tag < s->inbox.messages) {
+		s->last_seq[i] = device_send(p, s->inbox.account, s->last_seq[i],
+					     bench_body(s->pool, s->next_tag),
+					     (uint32_t)s->inbox.bytes, s->next_tag);
 		s->next_tag++;
 	}
 }
 
-static void fill_ack(struct peer *p, struct peer_send *snd, const struct wire *w)
+static void on_fill_ack(struct fleet_device *p, struct pending_send *snd, const struct wire *w)
 {
-	struct sync *s = p->fleet->arg;
+	struct sync_run *s = p->fleet->arg;
 
 	(void)snd;
 	if (!w)
 		s->failed = true;
 	s->acked++;
-	fill_more(p);
+	send_more(p);
 }
 
 static int add_devices(const struct options *o, struct inbox *b, struct err *e)
@@ -128,7 +129,7 @@ static int add_devices(const struct options *o, struct inbox *b, struct err *e)
 			b->epochs[b->n++] =
 				(uint32_t)json_integer_value(json_object_get(j, "epoch"));
 		} else {
-			rv = j ? err_set(e, ERR_UNAVAILABLE, "device-add: %s",
+			rv = j ? err_set(e, ERR_UNAVAILABLE, "cannot add a device: %s",
 					 json_string_value(json_object_get(j, "error"))) :
 				 e->code;
 		}
@@ -138,185 +139,188 @@ static int add_devices(const struct options *o, struct inbox *b, struct err *e)
 	return rv;
 }
 
-static int fill(struct sync *s, struct err *e)
+static int fill_inbox(struct sync_run *s, struct err *e)
 {
 	struct user *u = xcalloc(SENDERS + 1, sizeof *u);
-	struct peer *peers = xcalloc(SENDERS, sizeof *peers);
-	uint64_t t0, last = 0, moved;
+	struct fleet_device *senders = xcalloc(SENDERS, sizeof *senders);
+	uint64_t t0, last = 0, progress_us;
 	unsigned i;
-	int rv = users_make(s->o, u, SENDERS + 1, e);
+	int rv = users_create(s->o, u, SENDERS + 1, e);
 
-	s->box.messages = s->o->messages ? s->o->messages : 100000;
-	s->box.bytes = s->o->bytes ? s->o->bytes : 256;
-	s->box.account = u[SENDERS].account;
-	s->box.devices[0] = u[SENDERS].device;
-	s->box.epochs[0] = u[SENDERS].epoch;
-	s->box.n = 1;
-	s->box.used = 0;
+	s->inbox.messages = s->o->messages ? s->o->messages : 100000;
+	s->inbox.bytes = s->o->bytes ? s->o->bytes : 256;
+	s->inbox.account = u[SENDERS].account;
+	s->inbox.devices[0] = u[SENDERS].device;
+	s->inbox.epochs[0] = u[SENDERS].epoch;
+	s->inbox.n = 1;
+	s->inbox.used = 0;
 	if (!rv)
-		rv = add_devices(s->o, &s->box, e);
-	s->box.nonce = get_u64(s->f.nonce);
-	s->box.seed = rand_u64(&s->f.rand);
-	s->pool = bench_pool(s->box.bytes, s->box.seed);
-	s->f.on_ack = fill_ack;
-	s->f.on_live = fill_more;
+		rv = add_devices(s->o, &s->inbox, e);
+	s->inbox.nonce = get_u64(s->fleet.nonce);
+	s->inbox.seed = rand_u64(&s->fleet.rand);
+	s->pool = bench_pool(s->inbox.bytes, s->inbox.seed);
+	s->fleet.on_ack = on_fill_ack;
+	s->fleet.on_live = send_more;
 	for (i = 0; i < SENDERS && !rv; i++) {
-		peer_init(&peers[i], &s->f, u[i].account, u[i].device, u[i].token, i);
+		device_init(&senders[i], &s->fleet, u[i].account, u[i].device, u[i].token, i);
 		u[i].token = NULL;
-		peers[i].arg = (void *)(size_t)i;
-		peer_dial(&peers[i]);
+		senders[i].arg = (void *)(size_t)i;
+		device_connect(&senders[i]);
 	}
-	t0 = moved = bench_now_us();
-	while (!rv && s->acked < s->box.messages) {
-		fleet_turn(&s->f, 10);
+	t0 = progress_us = bench_now_us();
+	while (!rv && s->acked < s->inbox.messages) {
+		fleet_poll(&s->fleet, 10);
 		if (s->acked != last) {
 			if (s->acked / 20000 != last / 20000)
-				progress(s->o, "fill: %" PRIu64 " of %" PRIu64, s->acked,
-					 s->box.messages);
+				log_progress(s->o, "fill: %" PRIu64 " of %" PRIu64, s->acked,
+					     s->inbox.messages);
 			last = s->acked;
-			moved = s->f.now_us;
-		} else if (s->f.now_us - moved > s->o->stall_s * 1000000ull) {
+			progress_us = s->fleet.now_us;
+		} else if (s->fleet.now_us - progress_us > s->o->stall_s * 1000000ull) {
 			rv = err_set(e, ERR_TIMEOUT,
-				     "fill stands at %" PRIu64 " of %" PRIu64 ": %s", s->acked,
-				     s->box.messages, s->f.stats.last_error);
+				     "filling the inbox stalled at %" PRIu64 " of %" PRIu64
+				     " messages: %s",
+				     s->acked, s->inbox.messages, s->fleet.stats.last_error);
 		}
 	}
 	if (!rv && s->failed)
-		rv = err_set(e, ERR_UNAVAILABLE, "fill: a send was refused: %s",
-			     s->f.stats.last_error);
+		rv = err_set(e, ERR_UNAVAILABLE, "cannot fill the inbox: a send was rejected: %s",
+			     s->fleet.stats.last_error);
 	if (!rv)
-		progress(s->o, "fill: %" PRIu64 " messages in %.1f s", s->box.messages,
-			 (double)(bench_now_us() - t0) / 1e6);
+		log_progress(s->o, "fill: %" PRIu64 " messages in %.1f s", s->inbox.messages,
+			     (double)(bench_now_us() - t0) / 1e6);
 	for (i = 0; i < SENDERS; i++)
-		if (peers[i].fleet)
-			peer_release(&peers[i]);
-	s->f.on_ack = NULL;
-	s->f.on_live = NULL;
-	free(peers);
+		if (senders[i].fleet)
+			device_release(&senders[i]);
+	s->fleet.on_ack = NULL;
+	s->fleet.on_live = NULL;
+	free(senders);
 	users_free(u, SENDERS + 1);
 	return rv;
 }
 
-/* ---- reading ------------------------------------------------------------------------- */
+/* ---- Reading the inbox ------------------------------------------------------------------- */
 
-/* The n-th of the inbox: one of those that were sent, each once. */
-static void check(struct sync *s, const struct wire *w, uint64_t n)
+/* Verifies that `w` has inbox number `n` and is an unchanged message not seen before. */
+static void verify_record(struct sync_run *s, const struct wire *w, uint64_t n)
 {
 	uint64_t tag;
 
-	if (w->u[W_N] == n && fleet_tag(&s->f, w->b[W_MID], &tag) && tag < s->box.messages &&
-	    !s->seen[tag] && w->b[W_BODY].n == s->box.bytes &&
-	    memcmp(w->b[W_BODY].p, bench_body(s->pool, tag), s->box.bytes) == 0)
+	if (w->u[W_N] == n && fleet_parse_tag(&s->fleet, w->b[W_MID], &tag) &&
+	    tag < s->inbox.messages && !s->seen[tag] && w->b[W_BODY].n == s->inbox.bytes &&
+	    memcmp(w->b[W_BODY].p, bench_body(s->pool, tag), s->inbox.bytes) == 0)
 		s->seen[tag] = true;
 	else
-		s->wrong++;
+		s->mismatches++;
 }
 
-static void stream_deliver(struct peer *p, const struct wire *w)
+static void on_deliver(struct fleet_device *p, const struct wire *w)
 {
-	struct sync *s = p->fleet->arg;
+	struct sync_run *s = p->fleet->arg;
 
-	check(s, w, ++s->got);
+	verify_record(s, w, ++s->received);
 }
 
-static void page_more(struct peer *p)
+static void request_next_page(struct fleet_device *p)
 {
-	struct sync *s = p->fleet->arg;
+	struct sync_run *s = p->fleet->arg;
 
-	if (s->asked >= s->box.messages)
+	if (s->requested >= s->inbox.messages)
 		return;
-	peer_sync(p, s->asked, s->asked, PAGE_ITEMS);
-	s->asked += PAGE_ITEMS;
+	device_request_page(p, s->requested, s->requested, PAGE_ITEMS);
+	s->requested += PAGE_ITEMS;
 }
 
-static void page_live(struct peer *p)
+static void on_reader_live(struct fleet_device *p)
 {
 	unsigned i;
 
-	for (i = 0; i < PAGES_OPEN; i++)
-		page_more(p);
+	for (i = 0; i < PAGES_IN_FLIGHT; i++)
+		request_next_page(p);
 }
 
-static void page_got(struct peer *p, const struct wire *w)
+static void on_page(struct fleet_device *p, const struct wire *w)
 {
-	struct sync *s = p->fleet->arg;
+	struct sync_run *s = p->fleet->arg;
 	uint64_t at = w->u[W_ID], end = (at / PAGE_ITEMS + 1) * PAGE_ITEMS;
 	struct wire_iter it;
 	struct wire item;
 
 	wire_iter_init(&it, w, W_ITEMS);
 	while (wire_iter_item(&it, &item)) {
-		s->got++;
-		check(s, &item, ++at);
+		s->received++;
+		verify_record(s, &item, ++at);
 	}
-	if (end > s->box.messages)
-		end = s->box.messages;
+	if (end > s->inbox.messages)
+		end = s->inbox.messages;
 	if (at == w->u[W_ID] && at < end)
-		s->wrong++; /* nothing came */
+		s->mismatches++; /* unexpected empty page */
 	else if (at < end)
-		peer_sync(p, at, at, (unsigned)(end - at)); /* cut by its size */
+		device_request_page(p, at, at, (unsigned)(end - at)); /* hit the size limit */
 	else
-		page_more(p);
+		request_next_page(p);
 }
 
-static int read_inbox(struct sync *s, bool pages, struct err *e)
+static int read_inbox(struct sync_run *s, bool pages, struct err *e)
 {
-	uint64_t t0, t1, last = 0, moved;
-	struct peer *p = xcalloc(1, sizeof *p);
+	uint64_t t0, t1, last = 0, progress_us;
+	struct fleet_device *p = xcalloc(1, sizeof *p);
 	struct report r;
-	unsigned device = pages ? s->box.n - 1 : s->box.used;
+	unsigned device = pages ? s->inbox.n - 1 : s->inbox.used;
 	char *token;
 
-	if (!pages && s->box.used >= s->box.n - 1)
+	if (!pages && s->inbox.used >= s->inbox.n - 1)
 		return err_set(e, ERR_CONFIG,
-			       "all devices of this inbox were "
-			       "used: fill another");
-	token = token_for(s->o, &s->box, device, e);
+			       "every device has already streamed this inbox; fill a new one");
+	token = issue_token(s->o, &s->inbox, device, e);
 	if (!token) {
 		free(p);
 		return e->code;
 	}
-	s->got = s->asked = s->wrong = 0;
+	s->received = s->requested = s->mismatches = 0;
 	free(s->seen);
-	s->seen = xcalloc(s->box.messages, sizeof *s->seen);
-	put_u64(s->f.nonce, s->box.nonce);
+	s->seen = xcalloc(s->inbox.messages, sizeof *s->seen);
+	put_u64(s->fleet.nonce, s->inbox.nonce);
 	if (!s->pool)
-		s->pool = bench_pool(s->box.bytes, s->box.seed);
-	peer_init(p, &s->f, s->box.account, s->box.devices[device], token, 0);
-	s->f.on_deliver = pages ? NULL : stream_deliver;
-	s->f.on_page = page_got;
-	s->f.on_live = pages ? page_live : NULL;
+		s->pool = bench_pool(s->inbox.bytes, s->inbox.seed);
+	device_init(p, &s->fleet, s->inbox.account, s->inbox.devices[device], token, 0);
+	s->fleet.on_deliver = pages ? NULL : on_deliver;
+	s->fleet.on_page = on_page;
+	s->fleet.on_live = pages ? on_reader_live : NULL;
 	if (pages) {
-		/* As a reader of history: the stream itself is up to date. */
-		p->cursor = s->box.messages;
+		/* Start the stream at the end of the inbox, so that only pages are transferred. */
+		p->cursor = s->inbox.messages;
 		p->no_recv = true;
 	}
-	servers_mark(&s->v);
-	t0 = moved = bench_now_us();
-	peer_dial(p);
-	while (s->got < s->box.messages && !s->wrong) {
-		fleet_turn(&s->f, 10);
-		if (s->got != last) {
-			last = s->got;
-			moved = s->f.now_us;
-		} else if (s->f.now_us - moved > s->o->stall_s * 1000000ull) {
+	servers_reset_counters(&s->servers);
+	t0 = progress_us = bench_now_us();
+	device_connect(p);
+	while (s->received < s->inbox.messages && !s->mismatches) {
+		fleet_poll(&s->fleet, 10);
+		if (s->received != last) {
+			last = s->received;
+			progress_us = s->fleet.now_us;
+		} else if (s->fleet.now_us - progress_us > s->o->stall_s * 1000000ull) {
 			break;
 		}
 	}
 	t1 = bench_now_us();
-	servers_sample(&s->v);
+	servers_sample(&s->servers);
 	if (!pages)
-		s->box.used++;
+		s->inbox.used++;
 	report_init(&r, s->o, pages ? "sync by pages" : "sync by stream");
-	report_u64(&r, "inbox", s->box.messages);
-	report_u64(&r, "body_bytes", s->box.bytes);
+	report_u64(&r, "inbox", s->inbox.messages);
+	report_u64(&r, "body_bytes", s->inbox.bytes);
 	report_real(&r, "seconds", (double)(t1 - t0) / 1e6);
-	report_real(&r, "messages_per_s", (double)s->got * 1e6 / (double)(t1 - t0));
-	report_ground(&r, &s->v, s->got);
-	if (s->got < s->box.messages || s->wrong)
-		report_fail(&r, "%" PRIu64 " of %" PRIu64 " messages, %" PRIu64 " wrong: %s",
-			    s->got, s->box.messages, s->wrong, s->f.stats.last_error);
-	peer_release(p);
+	report_real(&r, "messages_per_s", (double)s->received * 1e6 / (double)(t1 - t0));
+	report_environment(&r, &s->servers, s->received);
+	if (s->received < s->inbox.messages || s->mismatches)
+		report_fail(&r,
+			    "received %" PRIu64 " of %" PRIu64 " messages, %" PRIu64
+			    " of them incorrect: %s",
+			    s->received, s->inbox.messages, s->mismatches,
+			    s->fleet.stats.last_error);
+	device_release(p);
 	free(p);
 	s->failed |= report_end(&r);
 	return 0;
@@ -324,34 +328,34 @@ static int read_inbox(struct sync *s, bool pages, struct err *e)
 
 int bench_sync(const struct options *o)
 {
-	struct sync *s = xcalloc(1, sizeof *s);
+	struct sync_run *s = xcalloc(1, sizeof *s);
 	struct err e = { 0 };
 	const char *only = o->only;
 	int rv;
 
 	s->o = o;
-	rv = fleet_init(&s->f, o->gateways, o->window, &e);
-	s->f.arg = s;
+	rv = fleet_init(&s->fleet, o->gateways, o->window, &e);
+	s->fleet.arg = s;
 	if (!rv)
-		rv = servers_open(&s->v, o, &e);
+		rv = servers_open(&s->servers, o, &e);
 	if (!rv && (!only || strcmp(only, "fill") == 0))
-		rv = fill(s, &e);
+		rv = fill_inbox(s, &e);
 	else if (!rv)
-		rv = o->users ? inbox_load(&s->box, o->users, &e) :
-				err_set(&e, ERR_CONFIG,
-					"--users FILE, as --only "
-					"fill left it, is needed");
+		rv = o->inbox_file ?
+			     inbox_load(&s->inbox, o->inbox_file, &e) :
+			     err_set(&e, ERR_CONFIG,
+				     "--inbox-file is required; create it with --only fill");
 	if (!rv && (!only || strcmp(only, "stream") == 0))
 		rv = read_inbox(s, false, &e);
 	if (!rv && (!only || strcmp(only, "page") == 0))
 		rv = read_inbox(s, true, &e);
-	if (!rv && o->users)
-		rv = inbox_save(&s->box, o->users, &e);
+	if (!rv && o->inbox_file)
+		rv = inbox_save(&s->inbox, o->inbox_file, &e);
 	if (rv)
 		fprintf(stderr, "quipu-bench: %s\n", e.msg);
 	rv = rv || s->failed;
-	fleet_release(&s->f);
-	servers_close(&s->v);
+	fleet_release(&s->fleet);
+	servers_close(&s->servers);
 	free(s->pool);
 	free(s->seen);
 	free(s);

@@ -1,6 +1,8 @@
-/* tap: every TCP segment on loopback that goes to or comes from one of --gateway, searched
- * for what people wrote as it passes.  A text may begin in one segment and end in the next,
- * so the end of each is kept and goes in front of what follows it. */
+/* `quipu-bench tap`: captures loopback TCP traffic on the --gateway ports and searches it for
+ * plaintext from the corpus.
+ *
+ * A phrase can span two segments, so the tail of each segment is prepended to the next one of
+ * its flow. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/map.h"
@@ -21,47 +23,47 @@
 
 #define PORTS_MAX 32
 #define SEGMENT_MAX 65536
-#define BUFFER_BYTES (512 << 20) /* of the kernel: who is searched through waits there */
+#define BUFFER_BYTES (512 << 20) /* kernel buffer for packets not yet searched */
 
-struct flow {	       /* one direction of a connection */
-	uint32_t next; /* sequence number */
-	uint32_t n;
+struct flow {		   /* one direction of a connection */
+	uint32_t next_seq; /* next expected TCP sequence number */
+	uint32_t tail_len;
 	uint8_t tail[PHRASE_BYTES_MAX - 1];
 };
 
 struct tap {
-	struct search s;
+	struct search search;
 	struct map flows;
 	uint64_t segments, bytes, missed;
 	int fd;
 };
 
-static volatile sig_atomic_t over;
+static volatile sig_atomic_t stop_requested;
 
 static void on_signal(int sig)
 {
 	(void)sig;
-	over = 1;
+	stop_requested = 1;
 }
 
-/* Others on this machine talk too: only our ports, judged by the kernel. */
+/* Attaches a BPF filter that accepts only TCP packets to or from the listed ports. */
 static int filter_ports(int fd, const char *list)
 {
 	struct sock_filter f[2 * PORTS_MAX + 8] = {
-		BPF_STMT(BPF_LD | BPF_B | BPF_ABS, 9), /* of the IP header: protocol */
+		BPF_STMT(BPF_LD | BPF_B | BPF_ABS, 9), /* protocol field of the IP header */
 		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, IPPROTO_TCP, 0, 0),
 		BPF_STMT(BPF_LDX | BPF_B | BPF_MSH, 0),
 	};
 	struct sock_fprog prog = { .filter = f };
-	unsigned ports[PORTS_MAX], n = 0, i, way, at = 3;
+	unsigned ports[PORTS_MAX], n = 0, i, direction, at = 3;
 	char *copy = xstrdup(list), *save, *t;
 
 	for (t = strtok_r(copy, ",", &save); t && n < PORTS_MAX; t = strtok_r(NULL, ",", &save))
 		ports[n++] = (unsigned)strtoul(strrchr(t, ':') ? strrchr(t, ':') + 1 : t, NULL, 10);
 	free(copy);
-	for (way = 0; way < 2; way++) {
-		f[at++] = (struct sock_filter)BPF_STMT(BPF_LD | BPF_H | BPF_IND, 2 * way);
-		for (i = 0; i < n; i++, at++) /* to the last statement */
+	for (direction = 0; direction < 2; direction++) {
+		f[at++] = (struct sock_filter)BPF_STMT(BPF_LD | BPF_H | BPF_IND, 2 * direction);
+		for (i = 0; i < n; i++, at++) /* on a match, jump to the final accept */
 			f[at] = (struct sock_filter)BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, ports[i],
 							     (uint8_t)(2 * n + 5 - at), 0);
 	}
@@ -72,117 +74,118 @@ static int filter_ports(int fd, const char *list)
 	return setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &prog, sizeof prog);
 }
 
-static int tap_open(struct tap *w)
+static int tap_open(struct tap *tap)
 {
-	struct sockaddr_ll here = { .sll_family = AF_PACKET,
-				    .sll_protocol = htons(ETH_P_IP),
-				    .sll_ifindex = (int)if_nametoindex("lo") };
+	struct sockaddr_ll address = { .sll_family = AF_PACKET,
+				       .sll_protocol = htons(ETH_P_IP),
+				       .sll_ifindex = (int)if_nametoindex("lo") };
 	int size = BUFFER_BYTES;
 
-	w->fd = socket(AF_PACKET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-	if (w->fd < 0)
+	tap->fd = socket(AF_PACKET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	if (tap->fd < 0)
 		return -1;
-	if (setsockopt(w->fd, SOL_SOCKET, SO_RCVBUFFORCE, &size, sizeof size) ||
-	    filter_ports(w->fd, w->s.o->gateways))
+	if (setsockopt(tap->fd, SOL_SOCKET, SO_RCVBUFFORCE, &size, sizeof size) ||
+	    filter_ports(tap->fd, tap->search.o->gateways))
 		return -1;
-	return bind(w->fd, (struct sockaddr *)&here, sizeof here);
+	return bind(tap->fd, (struct sockaddr *)&address, sizeof address);
 }
 
-static void on_segment(struct tap *w, uint8_t *ip, size_t n)
+static void on_segment(struct tap *tap, uint8_t *ip, size_t n)
 {
-	size_t head = (size_t)(ip[0] & 15) * 4, len;
-	const uint8_t *tcp = ip + head;
+	size_t header_len = (size_t)(ip[0] & 15) * 4, len;
+	const uint8_t *tcp = ip + header_len;
 	struct flow *f;
 	uint32_t seq;
 	uint64_t key;
 	uint8_t *data;
 
-	if (n < head + 20)
+	if (n < header_len + 20)
 		return;
-	head += (size_t)(tcp[12] >> 4) * 4;
-	data = ip + head;
-	len = n > head ? n - head : 0;
+	header_len += (size_t)(tcp[12] >> 4) * 4;
+	data = ip + header_len;
+	len = n > header_len ? n - header_len : 0;
 	if (!len)
 		return;
 	seq = ntohl(get_u32(tcp + 4));
-	w->segments++;
-	w->bytes += len;
-	/* The addresses of loopback differ in their last three bytes. */
+	tap->segments++;
+	tap->bytes += len;
+	/* The flow key combines both ports with a hash of both addresses. */
 	key = (uint64_t)get_u32(tcp) << 32 | (get_u32(ip + 12) * 31 ^ get_u32(ip + 16));
-	f = map_get(&w->flows, key);
+	f = map_get(&tap->flows, key);
 	if (!f) {
 		f = xcalloc(1, sizeof *f);
-		map_put(&w->flows, key, f);
+		map_put(&tap->flows, key, f);
 	}
-	if (f->next != seq)
-		f->n = 0;
-	/* In front of the data are headers, which have been read. */
-	memcpy(data - f->n, f->tail, f->n);
-	w->s.said = 0;
-	search_bytes(&w->s, data - f->n, len + f->n);
-	f->next = seq + (uint32_t)len;
-	len += f->n;
-	data -= f->n;
-	f->n = len < sizeof f->tail ? (uint32_t)len : (uint32_t)sizeof f->tail;
-	memcpy(f->tail, data + len - f->n, f->n);
+	if (f->next_seq != seq)
+		f->tail_len = 0;
+	/* This overwrites the headers, which are no longer needed. */
+	memcpy(data - f->tail_len, f->tail, f->tail_len);
+	tap->search.source_matches = 0;
+	search_bytes(&tap->search, data - f->tail_len, len + f->tail_len);
+	f->next_seq = seq + (uint32_t)len;
+	len += f->tail_len;
+	data -= f->tail_len;
+	f->tail_len = len < sizeof f->tail ? (uint32_t)len : (uint32_t)sizeof f->tail;
+	memcpy(f->tail, data + len - f->tail_len, f->tail_len);
 }
 
-static void listen_on(struct tap *w)
+static void capture_packets(struct tap *tap)
 {
-	uint8_t *room = xmalloc(SEGMENT_MAX + 256);
-	struct pollfd pf = { w->fd, POLLIN, 0 };
+	uint8_t *buffer = xmalloc(SEGMENT_MAX + 256);
+	struct pollfd pf = { tap->fd, POLLIN, 0 };
 	struct tpacket_stats stats;
 	socklen_t size = sizeof stats;
 	ssize_t n;
 
 	for (;;) {
-		n = recv(w->fd, room + 128, SEGMENT_MAX, MSG_DONTWAIT);
+		n = recv(tap->fd, buffer + 128, SEGMENT_MAX, MSG_DONTWAIT);
 		if (n > 20)
-			on_segment(w, room + 128, (size_t)n);
+			on_segment(tap, buffer + 128, (size_t)n);
 		else if (n < 0 && errno != EAGAIN && errno != EINTR)
 			break;
-		else if (n < 0 && over)
-			break; /* and everything that came before was read */
+		else if (n < 0 && stop_requested)
+			break; /* the capture buffer has been drained */
 		else if (n < 0)
 			poll(&pf, 1, 200);
 	}
-	if (getsockopt(w->fd, SOL_PACKET, PACKET_STATISTICS, &stats, &size) == 0)
-		w->missed = stats.tp_drops;
-	free(room);
+	if (getsockopt(tap->fd, SOL_PACKET, PACKET_STATISTICS, &stats, &size) == 0)
+		tap->missed = stats.tp_drops;
+	free(buffer);
 }
 
 int bench_tap(const struct options *o)
 {
-	struct tap *w = xcalloc(1, sizeof *w);
+	struct tap *tap = xcalloc(1, sizeof *tap);
 	int rv;
 
 	signal(SIGTERM, on_signal);
 	signal(SIGINT, on_signal);
-	map_init(&w->flows);
-	w->fd = -1;
-	if (search_begin(&w->s, o, "tap") == 0) {
-		w->s.where = "on the wire";
-		if (tap_open(w)) {
-			report_fail(&w->s.r, "listening on loopback needs CAP_NET_RAW: %s",
+	map_init(&tap->flows);
+	tap->fd = -1;
+	if (search_begin(&tap->search, o, "tap") == 0) {
+		tap->search.source = "network traffic";
+		if (tap_open(tap)) {
+			report_fail(&tap->search.report,
+				    "cannot capture loopback traffic (requires CAP_NET_RAW): %s",
 				    strerror(errno));
 		} else {
-			FILE *begun = o->begun ? fopen(o->begun, "we") : NULL;
+			FILE *ready = o->ready_file ? fopen(o->ready_file, "we") : NULL;
 
-			if (begun)
-				fclose(begun);
-			listen_on(w);
+			if (ready)
+				fclose(ready);
+			capture_packets(tap);
 		}
-		report_u64(&w->s.r, "segments", w->segments);
-		report_u64(&w->s.r, "bytes_on_the_wire", w->bytes);
-		report_u64(&w->s.r, "segments_missed", w->missed);
-		report_u64(&w->s.r, "found_on_the_wire", w->s.found);
+		report_u64(&tap->search.report, "segments", tap->segments);
+		report_u64(&tap->search.report, "bytes_on_the_wire", tap->bytes);
+		report_u64(&tap->search.report, "segments_missed", tap->missed);
+		report_u64(&tap->search.report, "found_on_the_wire", tap->search.found);
 	}
-	if (w->fd >= 0)
-		close(w->fd);
-	MAP_FOREACH(slot, &w->flows)
+	if (tap->fd >= 0)
+		close(tap->fd);
+	MAP_FOREACH(slot, &tap->flows)
 		free(slot->val);
-	map_release(&w->flows);
-	rv = search_end(&w->s);
-	free(w);
+	map_release(&tap->flows);
+	rv = search_end(&tap->search);
+	free(tap);
 	return rv;
 }
