@@ -129,12 +129,12 @@ def test_quipu_passes_a_challenge_on(node, carrier, folder):
     carrier.answer = {"token": "t", "kinds": ["captcha"], "detail": "Open a page"}
     terminal = Terminal([str(BUILD / "quipu"), "--home", str(folder / "eve"), "--name", "eve",
                          "--gateway", f"ws://{node.address}", "register", number])
-    terminal.shows("the answer: ", terminal.shows("Open a page"))
+    terminal.shows("Answer: ", terminal.shows("Open a page"))
     carrier.answer = 200
     terminal.type("solved")
-    terminal.shows("was sent: ")
+    terminal.shows("Enter the code sent to ")
     terminal.type(carrier.code(number))
-    terminal.shows("eve is account ")
+    terminal.shows("Registered as eve (account ")
     terminal.end()
 
 

@@ -96,11 +96,11 @@ def test_the_key_may_lie_behind_a_passphrase(node, folder, monkeypatch):
 def test_both_see_the_same_safety_number(node, folder):
     two = People(node, folder / "people")
     (a,) = two.json("alice", "safety", "bob")
-    (b,) = two.json("bob", "safety", "alice", "same")
+    (b,) = two.json("bob", "safety", "alice", "verified")
     assert a["digits"] == b["digits"] and len(a["digits"]) == 60
     assert (a["verified"], b["verified"]) == (False, True)
     (device,) = two.json("alice", "devices")
-    assert device["primary"] and device["here"]
+    assert device["primary"] and device["current"]
 
 
 def test_an_account_without_keys_is_written_to_only_by_order(node, folder):
@@ -109,7 +109,7 @@ def test_an_account_without_keys_is_written_to_only_by_order(node, folder):
     ctl(node, "device", "add", account)
     two.run("alice", "contacts", "add", "machine", account)
     done = two.run("alice", "send", "machine", SECRET, want=1)
-    assert "no keys" in done.stderr and "--plain" in done.stderr
+    assert "no encryption keys" in done.stderr and "--plain" in done.stderr
     (sent,) = two.json("alice", "--plain", "send", "machine", "hello, machine")
     assert sent["outcome"] == "acked"
     assert "not encrypted" in two.run("alice", "history", "machine").stdout
@@ -209,8 +209,8 @@ def test_two_devices_of_one_account(node, folder):
     phone.end()
     tablet.end()
     assert phone.events[1]["digits"] == tablet.events[1]["digits"]
-    assert tablet.events[-1] == {"event": "history", "messages": 1, "whole": True}
-    assert [d["here"] for d in two.json("tablet", "devices")] == [False, True]
+    assert tablet.events[-1] == {"event": "history", "messages": 1, "complete": True}
+    assert [d["current"] for d in two.json("tablet", "devices")] == [False, True]
     two.run("tablet", "contacts", "add", "bob",
             json.loads((two.home / "bob" / "profile.json").read_text())["account"])
     # Bob's list of Alice's devices is old: he meets 409, and sends the same number again.

@@ -86,6 +86,6 @@ def test_what_one_device_has_read_is_read(people, node):
 
 def test_what_is_not_understood_is_said(people):
     for args, words in ((("mute", "bob", "soon"), "8h"), (("pin", "bob", "on"), "off"),
-                        (("label", "bob", ""), "label"), (("read",), "WHO")):
+                        (("label", "bob", ""), "label"), (("read",), "CHAT")):
         assert words in people.run("alice", *args, want=2).stderr
     assert "no contact named" in people.run("alice", "pin", "nobody", want=1).stderr

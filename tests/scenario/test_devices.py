@@ -33,7 +33,7 @@ def test_a_group_of_people_with_several_devices(node, folder):
     group = people.json("alice", "contacts")[0]["contacts"]["friends"]
     for name, new in (("alice", "tablet"), ("bob", "laptop")):
         came = link(people, node, name, new)
-        assert came["whole"] and came["messages"] >= 1
+        assert came["complete"] and came["messages"] >= 1
         # A new device has no contacts: to Bob's, the group was named by a stranger.
         people.run(new, "contacts", "add", "friends", group)
         assert texts(people, new) == said
@@ -76,7 +76,7 @@ def test_a_device_that_an_operator_removed_keeps_nothing_from_the_others(node, f
     people.run("bob", "send", "alice", "3")
     # Its place is free.
     came = link(people, node, "alice", "laptop")
-    assert came["whole"]
+    assert came["complete"]
     people.run("bob", "send", "alice", "4")
     assert texts(people, "alice", "bob") == ["1", "2", "3", "4"]
     assert texts(people, "laptop", bob)[-1] == "4"

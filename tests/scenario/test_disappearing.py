@@ -43,13 +43,13 @@ def test_a_timer_that_both_keep(people, node):
     people.run("alice", "--sync", "-q", "follow")
     people.run("alice", "send", "bob", "after")
     assert people.json("alice", "timer", "bob")[0]["timer"] == 0
-    assert "vanishes" not in people.json("alice", "history")[-1]
+    assert "expires" not in people.json("alice", "history")[-1]
 
 
 def test_one_message_with_a_time_of_its_own(people, node):
     people.run("alice", "send", "bob", "this stays")
     people.run("alice", "--ttl", "4s", "send", "bob", "this does not")
-    assert people.json("alice", "history")[-1]["vanishes"] > 0
+    assert people.json("alice", "history")[-1]["expires"] > 0
     # He was away: the server has forgotten it, or his device does.
     until(lambda: texts(people, "alice") == ["this stays"], "gone at alice's")
     assert texts(people, "bob", "--sync") == ["this stays"]

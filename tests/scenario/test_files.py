@@ -153,7 +153,7 @@ def test_a_picture_that_cannot_be_cleaned_is_not_sent(two, folder):
         # Both or none.
         done = two.run("alice", "--file", __file__, "--file", path, "send", "bob", want=1)
         assert path.name in done.stderr and why in done.stderr, done.stderr
-        assert "--original sends it as it is" in done.stderr
+        assert "--original to send it unchanged" in done.stderr
     for how, why in ((signal.SIGSEGV, "process crashed"), (signal.SIGXCPU, "CPU time limit")):
         alice = two.start("alice", "--file", big, "send", "bob")
         (pid,) = until(lambda p=alice.process: children(p), "a decoder")
@@ -172,7 +172,8 @@ def test_without_its_helpers_files_go_as_they_are(two, folder):
     for name, lacks in (("trip.jpg", "quipu-image"), ("trip.mp4", "quipu-video")):
         path = make(folder / name, 5000)
         done = run([alone, *two.args("alice", "--file", path, "send", "bob")[1:]])
-        assert f"{name} goes as it is" in done.stderr and f"{lacks} is not there" in done.stderr
+        assert f"{name} will be sent unchanged" in done.stderr
+        assert f"{lacks} is not installed" in done.stderr
     assert [f[0] for f in files_of(two, "bob").values()] == ["trip.jpg", "trip.mp4"]
 
 
@@ -330,11 +331,11 @@ def test_what_cannot_be_sent_or_fetched_says_why(two, folder):
     done = two.run("alice", "--file", folder / "none", "send", "bob", want=1)
     assert "No such file" in done.stderr or "no such file" in done.stderr
     done = two.run("alice", "--file", folder, "send", "bob", want=1)
-    assert "not a file" in done.stderr
+    assert "not a regular file" in done.stderr
     done = two.run("alice", "--plain", "--file", make(folder / "x", 1), "send", "bob", want=2)
     assert "always encrypted" in done.stderr
     done = two.run("bob", "get", 99, want=1)
-    assert "no file 99" in done.stderr
+    assert "no such attachment 99" in done.stderr
     assert two.json("bob", "get") == []
 
 

@@ -202,7 +202,7 @@ def test_the_terminal_client_renews_its_token_after_each_step(single, folder):
     users, number = People(node, folder, names=("alice", "carol")), "+46705570001"
     terminal = Terminal(users.args("bob", "--name", "bob", "--gateway", f"ws://{node.address}",
                                    "register", number))
-    terminal.shows("was sent: ")
+    terminal.shows("Enter the code sent to ")
     terminal.type(codes_of(node)(number))
     terminal.end()
     alice = json.loads((folder / "alice" / "profile.json").read_text())["account"]

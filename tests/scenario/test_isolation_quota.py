@@ -239,7 +239,7 @@ def test_invited_accounts_are_non_contacts_until_they_are_introduced(start, fold
     node = start("sends.non_contact_burst=1")
     two = People(node, folder / "people", introduce=False)
     two.run("alice", "send", "bob", "hello")
-    assert "has not answered yet" in two.run("alice", "send", "bob", "hello?", want=1).stderr
+    assert "the recipient replies" in two.run("alice", "send", "bob", "hello?", want=1).stderr
     ctl(node, "--home", two.home, "introduce", "alice", "bob")
     two.run("alice", "send", "bob", stdin="one\ntwo\nthree\n")
 

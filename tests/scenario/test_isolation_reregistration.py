@@ -49,7 +49,7 @@ class Friends(People):
         terminal = Terminal(self.args("bob", "--name", "bob", "--gateway",
                                       f"ws://{self.node.address}", *options,
                                       "register", self.number))
-        terminal.shows("was sent: ")
+        terminal.shows("Enter the code sent to ")
         terminal.type(codes_of(self.node)(self.number))
         terminal.end()
         assert "list-epoch" not in terminal.text()
@@ -92,7 +92,7 @@ def test_the_new_holder_cannot_use_the_owners_role(friends, node):
 
 def test_members_see_the_demotion_even_if_the_new_holder_stays_silent(friends, node):
     change(friends, "alice", "approval", friends.group, "on")
-    friends.run("alice", "safety", "bob", "same")
+    friends.run("alice", "safety", "bob", "verified")
     Phone(friends.number, codes_of(node)).register(node.address)
     for name in "alice", "carol":
         friends.wait_for_change(name, "reregistered")
@@ -131,7 +131,7 @@ def test_keys_are_withheld_until_an_admin_approves(friends):
     friends.run("carol", "send", group, "withheld, but fetched after the approval")
     refused(friends, "carol", "role", "approve", group, "bob")
     refused(friends, "alice", "unverified", "approve", group, "bob")
-    friends.run("alice", "safety", "bob", "same")
+    friends.run("alice", "safety", "bob", "verified")
     change(friends, "alice", "approve", group, "bob")
     friends.run("carol", "send", group, "after")
     friends.wait_for_text("bob", "after")

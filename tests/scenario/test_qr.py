@@ -32,8 +32,8 @@ def two(node, folder):
 
 def test_a_second_device_is_linked_by_its_code(two, node):
     phone = Terminal(two.args("alice", "link"))
-    phone.shows("the code that it shows: ")
-    (command,) = re.findall(r"  quipu (--name alice .*)", phone.text())
+    phone.shows("Enter the code that it shows: ")
+    (command,) = re.findall(r"  quipu (link --name alice .*)", phone.text())
     tablet = Terminal(two.args("tablet", *command.split()))
     tablet.shows("\n\n", tablet.shows("&p="))
     code = scan(tablet.text())
@@ -52,8 +52,8 @@ def test_safety_numbers_are_compared_by_camera(two):
     (seen,) = two.json("alice", "safety", "bob", code)
     assert seen["verified"] and scan(two.run("bob", "--qr", "safety", "alice").stdout) == code
     # Bob's code is no proof to himself, and something else is none at all.
-    assert "somebody sits in between" in two.run("bob", "safety", "alice", code, want=1).stderr
-    assert "not what" in two.run("bob", "safety", "alice", "https://x", want=1).stderr
+    assert "numbers do not match" in two.run("bob", "safety", "alice", code, want=1).stderr
+    assert "invalid code" in two.run("bob", "safety", "alice", "https://x", want=1).stderr
     (seen,) = two.json("bob", "safety", "alice")
     assert not seen["verified"] and seen["code"] == code
 
@@ -71,4 +71,4 @@ def test_no_code_where_none_can_be_read(two):
     assert "█" not in two.run("bob", "safety", "alice").stdout
     narrow = Terminal(two.args("bob", "safety", "alice"), columns=40)
     narrow.end()
-    assert "█" not in narrow.text() and "a window of" in narrow.text()
+    assert "█" not in narrow.text() and "Widen the window" in narrow.text()

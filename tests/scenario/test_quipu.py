@@ -237,7 +237,7 @@ def test_send_follow_list_history(two):
     assert [s["outcome"] for s in sent] == ["acked"] and not sent[0]["dup"]
     sent = two.json("alice", "send", "bob", stdin="two\n\nthree\nlast without newline")
     assert [s["seq"] for s in sent] == [2, 3, 4]
-    two.json("alice", "--whole", "send", "bob", stdin="several\nlines\n")
+    two.json("alice", "--multiline", "send", "bob", stdin="several\nlines\n")
     got = [e for e in two.json("bob", "--sync", "follow") if e["event"] == "message"]
     texts = ["one text", "two", "three", "last without newline", "several\nlines\n"]
     assert [m["text"] for m in got] == texts
@@ -250,11 +250,11 @@ def test_send_follow_list_history(two):
                 if e["event"] == "message"]
     again = two.json("bob", "--from", FIRST + 2, "--count", 3, "follow")
     assert [m["text"] for m in again] == texts[2:]
-    (talk,) = two.json("bob", "list")
+    (talk,) = two.json("bob", "chats")
     assert (talk["name"], talk["received"], talk["sent"]) == ("alice", 5, 0)
     assert "last without newline" in two.run("bob", "history", "alice").stdout
     # No line of a text looks like the beginning of another message.
-    two.json("alice", "--whole", "send", "bob", stdin="a\n10:00 carol: b")
+    two.json("alice", "--multiline", "send", "bob", stdin="a\n10:00 carol: b")
     two.run("bob", "--sync", "follow")
     assert re.search("^  10:00 carol: b", two.run("bob", "history", "alice").stdout,
                      re.M)
@@ -272,8 +272,8 @@ def test_history_that_the_server_holds(two):
 
 
 def test_a_message_of_the_greatest_size_and_one_more(two):
-    two.json("alice", "--whole", "send", "bob", stdin="x" * 32768)
-    done = two.run("alice", "--whole", "send", "bob", stdin="x" * 32769, want=1)
+    two.json("alice", "--multiline", "send", "bob", stdin="x" * 32768)
+    done = two.run("alice", "--multiline", "send", "bob", stdin="x" * 32769, want=1)
     assert "too long" in done.stderr
     got = [e for e in two.json("bob", "--sync", "follow") if e["event"] == "message"]
     assert [len(m["text"]) for m in got] == [32768]
@@ -389,7 +389,7 @@ def test_refusals_have_a_message_and_a_status(two, folder):
     assert (event["outcome"], event["problem"]) == ("refused", "unknown-recipient")
     # The refusal holds nothing up.
     assert two.json("alice", "send", "bob", "y")[0]["outcome"] == "acked"
-    done = run([QUIPU, "--home", folder / "none", "list"], want=1)
+    done = run([QUIPU, "--home", folder / "none", "chats"], want=1)
     assert "no profile" in done.stderr
     run([QUIPU, "--home", folder, "dance"], want=2)
     run([QUIPU, "--no-such"], want=2)
@@ -418,7 +418,7 @@ def test_a_bad_token_is_told(two, node):
     assert not profile.is_symlink() and not elsewhere.exists()
     assert two.json("alice", "flush")[0]["outcome"] == "acked"
     done = two.run("bob", "--token", fresh, "login", want=1)
-    assert "another's" in done.stderr
+    assert "belongs to a different device" in done.stderr
 
 
 def test_without_a_server_messages_wait_in_the_outbox(two, node):
@@ -426,7 +426,7 @@ def test_without_a_server_messages_wait_in_the_outbox(two, node):
     two.gateways("alice", ["ws://127.0.0.1:9"])
     done = two.run("alice", "--timeout", SLOW, "send", "bob", "later", want=3)
     assert "not connected" in done.stderr and "kept in the outbox" in done.stderr
-    (talk,) = two.json("alice", "list")
+    (talk,) = two.json("alice", "chats")
     assert talk["waiting"] == 1
     two.gateways("alice", ["ws://127.0.0.1:9", address])
     (event,) = two.json("alice", "flush")
@@ -450,7 +450,7 @@ def test_one_device_has_one_user(two, folder):
     copy = Program([str(QUIPU), "--home", str(folder / "copy"), "--json", "follow"])
     copy.has(event="state", state="live")
     chat.process.wait(WAIT_S)
-    assert b"another place" in chat.process.stderr.read()
+    assert b"another location" in chat.process.stderr.read()
     chat.close()
     copy.process.send_signal(signal.SIGTERM)
     copy.end()
@@ -463,7 +463,7 @@ def test_a_copy_of_an_older_file_is_never_used(two, folder):
     two.run("alice", "send", "bob", "second")
     (two.home / "alice" / "device.log").write_bytes(backup)
     done = two.run("alice", "send", "bob", "third", want=1)
-    assert "older than what it did before" in done.stderr
+    assert "restored from an older copy" in done.stderr
     two.run("bob", "--sync", "-q", "follow")
     assert [t for _, t in two.texts("bob")] == ["first", "second"]
 

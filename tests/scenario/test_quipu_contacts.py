@@ -27,23 +27,23 @@ def met(node, folder):
 
 
 def conversation(people, name, *args):
-    return {c["account"]: c for c in people.json(name, "list", *args)}
+    return {c["account"]: c for c in people.json(name, "chats", *args)}
 
 
 def test_a_stranger_asks_and_is_let_in(met):
     us, them, alice, eve = met
     them.run("eve", "send", alice, "it is me")
     us.run("bob", "send", "alice", "lunch?")
-    shown = us.run("alice", "--sync", "list")
-    assert f"{eve}" in shown.stdout and "[asks to write to you]" in shown.stdout
+    shown = us.run("alice", "--sync", "chats")
+    assert f"{eve}" in shown.stdout and "[message request]" in shown.stdout
     assert "it is me" not in shown.stdout and "quipu accept" in shown.stderr
     talks = conversation(us, "alice")
     assert [talks[who]["request"] for who in (eve, account(us, "bob"))] == [True, False]
     said = us.run("alice", "history").stdout
-    assert f"{eve} asks to write to you: it is me" in said and "bob: lunch?" in said
-    assert "how do you call them?" in us.run("alice", "accept", eve, want=2).stderr
+    assert f"{eve} (message request): it is me" in said and "bob: lunch?" in said
+    assert "contact needs a name" in us.run("alice", "accept", eve, want=2).stderr
     assert us.json("alice", "accept", eve, "evelyn") == [
-        {"event": "standing", "account": eve, "name": "evelyn", "is": "accepted"}]
+        {"event": "contact", "account": eve, "name": "evelyn", "status": "accepted"}]
     assert "evelyn: it is me" in us.run("alice", "history").stdout
     assert not conversation(us, "alice")[eve]["request"]
     them.run("eve", "send", alice, "thanks")
@@ -55,19 +55,19 @@ def test_who_is_answered_is_let_in(met):
     us, them, alice, eve = met
     them.run("eve", "send", alice, "one")
     follow = us.run("alice", "--sync", "follow")
-    assert "asks to write to you: one" in follow.stdout and f"accept {eve}" in follow.stderr
+    assert "(message request): one" in follow.stdout and f"accept {eve}" in follow.stderr
     us.run("alice", "send", eve, "who is this?")
     assert not any("request" in m for m in us.json("alice", "history"))
 
 
 def test_who_is_blocked_is_not_heard(met):
     us, them, alice, eve = met
-    assert "nobody is blocked" in us.run("bob", "block").stderr
+    assert "No blocked contacts" in us.run("bob", "block").stderr
     them.run("eve", "send", alice, "one")
-    us.run("alice", "--sync", "list")
+    us.run("alice", "--sync", "chats")
     us.run("alice", "block", eve)
     assert [b["account"] for b in us.json("alice", "block")] == [eve]
-    assert "[blocked]" in us.run("alice", "list").stdout
+    assert "[blocked]" in us.run("alice", "chats").stdout
     assert "1 sent" in them.run("eve", "send", alice, "two").stdout
     us.run("alice", "unblock", eve)
     assert not conversation(us, "alice")[eve]["blocked"]
@@ -139,10 +139,10 @@ def test_a_stranger_sets_no_timer(met):
 def test_a_chat_with_a_stranger(met):
     us, them, alice, eve = met
     them.run("eve", "send", alice, "hello")
-    us.run("alice", "--sync", "list")
+    us.run("alice", "--sync", "chats")
     chat = Terminal(us.args("alice", "chat", eve))
     chat.shows("[connected]", chat.shows("/accept NAME"))
-    assert f"{eve} asks to write to you: hello" in chat.text()
+    assert f"{eve} (message request): hello" in chat.text()
     chat.type("/block")
     chat.shows(f"[{eve} is blocked")
     them.run("eve", "send", alice, "lost")
@@ -150,7 +150,7 @@ def test_a_chat_with_a_stranger(met):
     us.run("alice", "contacts", "add", "someone", "00000000000000aa")
     chat.type("/accept")
     chat.type("/accept evelyn")
-    chat.shows("[evelyn may write to you]", chat.shows("how do you call them?"))
+    chat.shows("[evelyn can now message you.]", chat.shows("contact needs a name"))
     them.run("eve", "send", alice, "heard")
     chat.shows("evelyn: heard")
     chat.type("/quit")
@@ -196,11 +196,13 @@ def test_an_answer_names_what_it_answers(node, folder):
     us.run("bob", "reply", "alice", "At nine")
     us.run("bob", "--message", first["mid"][:8], "reply", "alice", "I do")
     came = us.run("alice", "--sync", "follow").stdout
-    assert 'bob, to "And when?": At nine' in came and 'bob, to "Who drives?": I do' in came
+    assert 'bob, replying to "And when?": At nine' in came
+    assert 'bob, replying to "Who drives?": I do' in came
     shown = us.run("alice", "history").stdout
-    assert 'bob, to "And when?": At nine' in shown and 'bob, to "Who drives?": I do' in shown
-    assert 'me, to "Who drives?": I do' in us.run("bob", "history").stdout
-    answers = [m.get("answers") for m in us.json("alice", "history")]
+    assert 'bob, replying to "And when?": At nine' in shown
+    assert 'bob, replying to "Who drives?": I do' in shown
+    assert 'me, replying to "Who drives?": I do' in us.run("bob", "history").stdout
+    answers = [m.get("reply_to") for m in us.json("alice", "history")]
     assert answers == [None, None, second["mid"], first["mid"]]
     refused = us.run("bob", "--message", "ffff", "reply", "alice", "what?", want=1)
     assert "no such message" in refused.stderr
@@ -220,32 +222,33 @@ def test_a_locked_number_wants_its_pin(folder):
                             {"salt": text(SALT), "lock": text(LOCK)}).status == 204
 
         def quipu(home, *args):
-            return [str(BUILD / "quipu"), "--home", str(folder / home), "--name", "carol",
-                    "--gateway", f"ws://{node.address}", *args]
+            if "register" in args:
+                args += ("--name", "carol", "--gateway", f"ws://{node.address}")
+            return [str(BUILD / "quipu"), "--home", str(folder / home), *args]
         new = Terminal(quipu("new", "register", phone.number))
-        new.shows("was sent: ")
+        new.shows("Enter the code sent to ")
         new.type(code(phone.number))
-        new.shows("PIN: ", new.shows("this number has a lock"))
+        new.shows("PIN: ", new.shows("This number has a registration lock"))
         new.type("0852")
-        new.shows("PIN: ", new.shows("that is not it"))
+        new.shows("PIN: ", new.shows("Incorrect PIN"))
         new.type("2580")
-        new.shows(f"carol is account {phone.account}")
+        new.shows(f"Registered as carol (account {phone.account}")
         new.end()
         assert "2580" not in new.text()    # whoever looks over a shoulder
 
         new = Terminal(quipu("new", "lock"))
-        new.shows("a PIN: ")
+        new.shows("New PIN: ")
         new.type("bridge7")
-        new.shows("once more: ")
+        new.shows("Confirm PIN: ")
         new.type("bridge7")
-        new.shows("locked: ")
+        new.shows("Registration lock is on")
         new.end()
         (folder / "pin").write_text("bridge7\n")
         again = Terminal(quipu("again", "--pin-file", str(folder / "pin"), "register",
                                phone.number))
-        again.shows("was sent: ")
+        again.shows("Enter the code sent to ")
         again.type(code(phone.number))
-        again.shows(f"carol is account {phone.account}")
+        again.shows(f"Registered as carol (account {phone.account}")
         again.end()
         assert json.loads(run(quipu("again", "--json", "lock", "off")).stdout) == {
             "event": "lock", "on": False}

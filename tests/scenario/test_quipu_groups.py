@@ -90,8 +90,8 @@ def test_roles_are_given_and_taken(four):
 def test_rules_are_for_those_who_are_no_admins(four):
     refused(four, "bob", "role", "rules", "friends", "write", "admins")
     assert change(four, "alice", "rules", "friends", "write", "admins")["rules"] == {
-        "write": "admins", "add": "everybody", "name": "everybody"}
-    assert "only admins write" in four.run("bob", "send", "friends", "may I?", want=1).stderr
+        "write": "admins", "add": "everyone", "name": "everyone"}
+    assert "only admins can send" in four.run("bob", "send", "friends", "may I?", want=1).stderr
     four.run("alice", "send", "friends", "no")
     assert texts(four, "carol") == [("alice", "no")]
     four.run("alice", "group", "rules", "friends", "add", "admins")
@@ -100,8 +100,8 @@ def test_rules_are_for_those_who_are_no_admins(four):
     refused(four, "bob", "role", "add", "friends", "00000000000000aa")
     refused(four, "bob", "role", "rename", "friends", "bobs")
     refused(four, "bob", "role", "timer", "friends", "1d")
-    assert change(four, "alice", "rules", "friends", "write", "everybody")["rules"][
-        "write"] == "everybody"
+    assert change(four, "alice", "rules", "friends", "write", "everyone")["rules"][
+        "write"] == "everyone"
     four.run("bob", "send", "friends", "now I may")
 
 
@@ -126,7 +126,7 @@ def test_who_has_the_invitation_joins(four):
     joined = four.run("dave", "group", "join", invitation)
     assert not joined.stderr and "owner" in joined.stdout
     # He knows none of them: what they call it may be somebody's name.
-    assert "here the group is called friends-group" in joined.stdout
+    assert "The group is saved as friends-group" in joined.stdout
     assert len(change(four, "dave", "join", invitation)["members"]) == 4
     four.run("dave", "send", "friends-group", "here I am")
     assert [text for _, text in texts(four, "carol")] == ["here I am"]
@@ -142,7 +142,7 @@ def test_who_has_the_invitation_joins(four):
     refused(four, "dave", "link", "join", invitation)
     assert not change(four, "bob", "invite", "friends", "off")["invitation"]
     refused(four, "dave", "link", "join", other["invitation"])
-    assert "is no invitation" in four.run("dave", "group", "join", invitation[:-5] + "*",
+    assert "invalid invitation" in four.run("dave", "group", "join", invitation[:-5] + "*",
                                           want=1).stderr
 
 
@@ -152,16 +152,17 @@ def test_a_conversation_tells_who_changed_what(four):
     four.run("bob", "group", "rules", "friends", "write", "admins")
     chat.has(event="change", action="rules")
     made, *changes = [e["text"] for e in chat.events if e["event"] == "change"]
-    assert set(made.split()) == set("alice made the group with bob and you".split())
-    assert changes == ["alice made bob an admin", "bob changed the rules: only admins write"]
+    assert set(made.split()) == set("alice created the group with bob and you".split())
+    assert changes == ["alice made bob an admin",
+                       "bob changed the rules: only admins can send messages"]
     chat.end()
     four.run("alice", "send", "friends", "hello")
     four.run("alice", "group", "timer", "friends", "1w")
     four.run("alice", "group", "remove", "friends", "bob")
     shown = four.run("bob", "--sync", "history", "friends").stdout
     assert [line.partition("in friends: ")[2] for line in shown.splitlines()][1:] == [
-        "alice made you an admin", "you changed the rules: only admins write", "hello",
-        "alice changed the timer: texts vanish 1 week after they were read",
+        "alice made you an admin", "you changed the rules: only admins can send messages", "hello",
+        "alice changed the timer: messages disappear 1 week after they are read",
         "alice removed you"]
 
 
@@ -178,7 +179,7 @@ def test_a_message_says_how_many_have_read_it(four):
     reader.end()
     chat.end()
     shown = four.run("alice", "history", "friends").stdout
-    assert shown.splitlines()[-1].endswith("who comes?  ✓✓ 2 got it, 1 read it")
+    assert shown.splitlines()[-1].endswith("who comes?  ✓✓ delivered to 2, read by 1")
     (said,) = [m for m in four.json("alice", "history", "friends") if m["event"] == "message"]
     ids = {name: four.json(name, "whoami")[0]["account"] for name in ("bob", "carol")}
     assert (set(said["delivered_to"]), said["read_by"]) == (set(ids.values()), [ids["bob"]])

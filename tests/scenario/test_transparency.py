@@ -22,7 +22,7 @@ def between(fresh_node):
 
 
 def alarms(done):
-    return [line for line in done.stderr.splitlines() if "cannot be right" in line]
+    return [line for line in done.stderr.splitlines() if "security alert" in line]
 
 
 def test_proofs_outlive_a_leader(folder):
@@ -66,14 +66,14 @@ def test_the_own_account_is_watched(fresh_node, between, folder):
     *lists, log = people.json("alice", "monitor")
     assert [(one["event"], one["epoch"]) for one in lists] == [("list", 1)]
     assert log["event"] == "log" and log["size"] >= 1
-    assert "proved in the key log" in people.run("alice", "monitor").stdout
+    assert "Verified against the key log" in people.run("alice", "monitor").stdout
 
     def forge(path, answer):
         if "/monitor" in path:
             answer["entries"] = []
         return answer
     between.forge = forge
-    assert "hides something" in people.run("alice", "monitor", want=1).stderr
+    assert "is hiding entries" in people.run("alice", "monitor", want=1).stderr
 
 
 def test_a_log_that_is_denied_to_one_is_found_by_a_message(fresh_node, between, folder):
@@ -122,7 +122,7 @@ def test_a_log_for_one_alone_is_found_by_a_message(folder):
         people.gateways("alice", [f"ws://{node.address}"])
         done = people.run("alice", "--timeout", "20", "send", "bob", "lost", want=1)
         assert "inconsistent with the previously verified" in done.stderr
-        people.run("alice", "monitor", "anew")
+        people.run("alice", "monitor", "reset")
         assert not alarms(people.run("alice", "send", "bob", "again"))
         proxy.close()
     finally:

@@ -316,7 +316,7 @@ def two(node, folder):
 
 def test_a_clip_comes_with_its_poster(two, folder):
     path = film(folder / "trip.mp4", *KINDS["h264.mp4"])
-    assert not two.run("alice", "--file", path, "send", "bob").stderr.count("poster")
+    assert not two.run("alice", "--file", path, "send", "bob").stderr.count("thumbnail")
     two.run("alice", "--original", "--file", path, "send", "bob")
     (folder / "MOV_0001").write_bytes(path.read_bytes())    # its name does not say what it is
     two.run("alice", "--file", folder / "MOV_0001", "send", "bob")
@@ -341,11 +341,11 @@ def test_what_cannot_be_cleaned_is_not_sent(two, folder):
     whole = film(folder / "whole.mp4", *KINDS["h264.mp4"]).read_bytes()
     (folder / "cut.mp4").write_bytes(whole[:len(whole) // 2])
     done = two.run("alice", "--file", folder / "cut.mp4", "send", "bob", want=1)
-    assert "cut.mp4: broken" in done.stderr and "--original sends it" in done.stderr
+    assert "cut.mp4: broken" in done.stderr and "--original to send it" in done.stderr
     two.run("alice", "--original", "--file", folder / "cut.mp4", "send", "bob")
     assert len(two.json("bob", "--sync", "get")) == 1
     # One that no decoder knows is clean all the same.
     path = folder / "old.mov"
     ffmpeg("-f", "lavfi", "-i", "testsrc=d=1", "-c:v", "qtrle", path)
     done = two.run("alice", "--file", path, "send", "bob")
-    assert "old.mov goes without a poster" in done.stderr
+    assert "old.mov will be sent without a thumbnail" in done.stderr

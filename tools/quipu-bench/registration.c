@@ -71,8 +71,8 @@ static int wait_for_code(struct sms_logs *c, uint64_t number, char code[7], stru
 		usleep(2000);
 	}
 	return err_set(e, ERR_TIMEOUT,
-		       "no code for +%" PRIu64 " in any sms.log: is "
-		       "registration.provider = log?",
+		       "no verification code for +%" PRIu64 " appeared in any sms.log; "
+		       "the servers need registration.provider = log",
 		       number);
 }
 

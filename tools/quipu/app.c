@@ -68,18 +68,6 @@ int app_report_error(struct app *a, const char *name, const char *fmt, ...)
 	return APP_FAILED;
 }
 
-int app_usage(const char *fmt, ...)
-{
-	va_list ap;
-
-	fputs("quipu: ", stderr);
-	va_start(ap, fmt);
-	vfprintf(stderr, fmt, ap);
-	va_end(ap);
-	fputs(" (see `quipu --help`)\n", stderr);
-	return APP_USAGE;
-}
-
 int app_load_profile(struct app *a, const struct options *o)
 {
 	struct err e;
@@ -223,13 +211,13 @@ static void on_messenger_event(void *arg, const struct crypt_event *ev)
 					"safety number has changed. The account was "
 					"re-registered, or someone is intercepting your "
 					"messages. Verify it with `quipu safety`" },
-		[CRYPT_EV_ALARM] = { "alarm",
-				     "security alert: the server returned keys that failed verification" },
+		[CRYPT_EV_ALARM] = { "alarm", "security alert: the server returned keys "
+					      "that failed verification" },
 		[CRYPT_EV_UNLISTED] = { "not-linked",
 					"this device is not linked to its account, so it cannot "
 					"send or read encrypted messages" },
-		[CRYPT_EV_UNREADABLE] = { "unreadable",
-					  "cannot decrypt a message; asked the sender to resend it" },
+		[CRYPT_EV_UNREADABLE] = { "unreadable", "cannot decrypt a message; asked the "
+							"sender to resend it" },
 	};
 	struct app *a = arg;
 	const char *name = profile_who(&a->profile, ev->account);

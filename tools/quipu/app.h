@@ -11,6 +11,7 @@
 #include "client/uv/messenger.h"
 #include "client/quipu.h"
 #include "client/store/store_file.h"
+#include "tools/lib/cli.h"
 #include "tools/lib/profile.h"
 
 #include <stdbool.h>
@@ -20,7 +21,7 @@
 enum {
 	APP_OK = 0,
 	APP_FAILED = 1, /* the command failed and printed an error */
-	APP_USAGE = 2,
+	APP_USAGE = CLI_EXIT_USAGE,
 	APP_TIMEOUT = 3, /* timed out; unsent messages stay in the outbox */
 };
 
@@ -93,9 +94,6 @@ struct app {
  * on stdout, in which `name` is the machine-readable error type. */
 int app_fail(const struct options *o, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
-
-/* Prints a usage error on stderr and returns APP_USAGE. */
-int app_usage(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
 /* Like app_fail(), but displays the error through the `notice` callback. */
 int app_report_error(struct app *a, const char *name, const char *fmt, ...)
@@ -174,7 +172,8 @@ char *app_store_path(const struct profile *p);
 /* Implements `quipu devices remove`. */
 int link_remove_device(const struct options *o, uint32_t device);
 
-/* Command entry points. argv[0] is the name of the command. */
+/* Command entry points. argv[0] is the name of the command or subcommand. The parser has already
+ * checked the number of arguments against the table in main.c. */
 int cmd_login(const struct options *o, int argc, char **argv);
 int cmd_whoami(const struct options *o, int argc, char **argv);
 int cmd_contacts(const struct options *o, int argc, char **argv);
@@ -186,7 +185,7 @@ int cmd_send(const struct options *o, int argc, char **argv);
 int cmd_flush(const struct options *o, int argc, char **argv);
 int cmd_follow(const struct options *o, int argc, char **argv);
 int cmd_chat(const struct options *o, int argc, char **argv);
-int cmd_list(const struct options *o, int argc, char **argv);
+int cmd_chats(const struct options *o, int argc, char **argv);
 int cmd_reply(const struct options *o, int argc, char **argv);
 int cmd_edit(const struct options *o, int argc, char **argv);
 int cmd_react(const struct options *o, int argc, char **argv);
@@ -199,6 +198,7 @@ int cmd_label(const struct options *o, int argc, char **argv);
 int cmd_timer(const struct options *o, int argc, char **argv);
 int cmd_read(const struct options *o, int argc, char **argv);
 int cmd_link(const struct options *o, int argc, char **argv);
+int cmd_link_history(const struct options *o, int argc, char **argv);
 int cmd_register(const struct options *o, int argc, char **argv);
 int cmd_group(const struct options *o, int argc, char **argv);
 int cmd_find(const struct options *o, int argc, char **argv);
@@ -206,7 +206,9 @@ int cmd_settings(const struct options *o, int argc, char **argv);
 int cmd_get(const struct options *o, int argc, char **argv);
 int cmd_safety(const struct options *o, int argc, char **argv);
 int cmd_monitor(const struct options *o, int argc, char **argv);
+int cmd_monitor_reset(const struct options *o, int argc, char **argv);
 int cmd_devices(const struct options *o, int argc, char **argv);
+int cmd_devices_remove(const struct options *o, int argc, char **argv);
 int cmd_history(const struct options *o, int argc, char **argv);
 
 #endif

@@ -1,365 +1,350 @@
-/* quipu: the terminal client, for a person and for a script.  Commands are in
- * tools/quipu/. */
+/* quipu: the terminal client, for interactive use and for scripts. This file defines the command
+ * line. The commands are implemented in tools/quipu/commands/. */
 #include "base/alloc.h"
 #include "base/os/stdfd.h"
 #include "client/engine/upgrade.h"
+#include "tools/lib/cli.h"
 #include "tools/quipu/app.h"
 #include "tools/quipu/duration.h"
 
-#include <getopt.h>
-#include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
-static const struct command {
-	const char *name, *args, *doc;
-	int (*run)(const struct options *o, int argc, char **argv);
-} commands[] = {
-	{ "chat", "WHO", "talk with somebody, line by line", cmd_chat },
-	{ "send", "WHO [TEXT...]",
-	  "send a text, or each line of stdin; ends when all is\n"
-	  "                       acknowledged; files with --file",
-	  cmd_send },
-	{ "get", "[WHO|NUMBER...]",
-	  "files that came or were sent: what there is, or fetch those\n"
-	  "                       (--output)",
-	  cmd_get },
-	{ "flush", "", "send what earlier runs left in the outbox", cmd_flush },
-	{ "follow", "", "print messages as they arrive", cmd_follow },
-	{ "chats", "",
-	  "conversations: pinned ones first, then the latest; archived ones\n"
-	  "                       with --all",
-	  cmd_list },
-	{ "list", "", "the same", cmd_list },
-	{ "history", "[WHO]", "what was said, in its order", cmd_history },
-	{ "search", "TEXT", "find it in what was said", cmd_search },
-	{ "reply", "WHO TEXT...", "to the last message of WHO (--message)", cmd_reply },
-	{ "edit", "WHO TEXT...", "your last message to WHO says this now (--message)", cmd_edit },
-	{ "react", "WHO [EMOJI]", "to the last message of WHO (--message)", cmd_react },
-	{ "delete", "WHO", "your last message to WHO is gone for both (--message)", cmd_delete },
-	{ "timer", "WHO [1w|off]", "what you two write vanishes so long after it was read",
-	  cmd_timer },
-	{ "read", "WHO", "all that WHO wrote counts as read, on your other devices too", cmd_read },
-	{ "mute", "WHO [8h|off]", "chats say nothing of it, for so long", cmd_mute },
-	{ "pin", "WHO [off]", "on top of your chats", cmd_pin },
-	{ "archive", "WHO [off]", "out of sight", cmd_archive },
-	{ "label", "WHO [LABEL] [off]", "a word of yours, as many as you like", cmd_label },
-	{ "group", "create NAME WHO...",
-	  "a group, which is a WHO from then on; also\n"
-	  "                       group add|remove GROUP WHO..., leave GROUP,\n"
-	  "                       members GROUP, list; promote|demote|owner GROUP WHO,\n"
-	  "                       rules GROUP write|add|name everybody|admins,\n"
-	  "                       approval GROUP on|off: a member re-registered without\n"
-	  "                       the PIN gets no keys until an admin runs safety WHO\n"
-	  "                       same, then group approve GROUP WHO;\n"
-	  "                       rename GROUP NAME; invite GROUP [new|off], which\n"
-	  "                       shows what others give to: group join INVITATION;\n"
-	  "                       invitations lists groups that non-contacts added you\n"
-	  "                       to; accept|decline GROUP responds to one. Until you\n"
-	  "                       accept, you miss all but the first messages",
-	  cmd_group },
-	{ "safety", "WHO",
-	  "the number that both of you must see; also\n"
-	  "                       safety WHO same, once you have compared it, or\n"
-	  "                       safety WHO CODE, what a camera read from WHO's screen",
-	  cmd_safety },
-	{ "devices", "",
-	  "the devices of this account; also\n"
-	  "                       devices remove NUMBER, for one that is lost",
-	  cmd_devices },
-	{ "monitor", "",
-	  "all device lists that were ever published for this account; also\n"
-	  "                       monitor anew, once the operator has told that a backup was\n"
-	  "                       restored",
-	  cmd_monitor },
-	{ "register", "+NUMBER", "a new account for a phone number (--name, --gateway)",
-	  cmd_register },
-	{ "lock", "[off]",
-	  "a PIN that whoever registers your number anew must know; asked for\n"
-	  "                       here, or read from --pin-file",
-	  cmd_lock },
-	{ "link", "[INVITATION]",
-	  "this account on one device more: without INVITATION on a\n"
-	  "                       device that has it; also\n"
-	  "                       link history N, old messages once more for device N",
-	  cmd_link },
-	{ "login", "[FILE]", "make this profile from another one, or from --token", cmd_login },
-	{ "whoami", "", "name, account and device of this profile", cmd_whoami },
-	{ "contacts", "",
-	  "names that this profile knows; also\n"
-	  "                       contacts add NAME ACCOUNT|+NUMBER, contacts remove NAME",
-	  cmd_contacts },
-	{ "accept", "WHO [NAME]",
-	  "a stranger who has written to you may; NAME is how you call\n"
-	  "                       him",
-	  cmd_accept },
-	{ "block", "[WHO]",
-	  "nothing that WHO writes is shown to you, and nobody tells him;\n"
-	  "                       without WHO: who is blocked",
-	  cmd_block },
-	{ "unblock", "WHO", "WHO may write to you again", cmd_unblock },
-	{ "find", "+NUMBER...", "who of them is here; the server does not learn the numbers",
-	  cmd_find },
-	{ "settings", "[NAME on|off]",
-	  "receipts, presence, requests (strangers are asked\n"
-	  "                       about), discovery (by your number)",
-	  cmd_settings },
-};
-#define N_COMMANDS (sizeof commands / sizeof commands[0])
+#define TTL_MAX_S (30 * 86400) /* the server's maximum retention time */
 
-static void usage(FILE *f)
+typedef int (*command_fn)(const struct options *o, int argc, char **argv);
+
+static int parse_timeout(void *settings, const char *value, struct err *e)
 {
-	size_t i;
-
-	fputs("usage: quipu [options] COMMAND\n\ncommands:\n", f);
-	for (i = 0; i < N_COMMANDS; i++) {
-		char left[64];
-
-		snprintf(left, sizeof left, "%s %s", commands[i].name, commands[i].args);
-		fprintf(f, "  %-19s  %s\n", left, commands[i].doc);
-	}
-	fputs("\nWHO is the name of a contact, or 16 hex digits of an account.\n"
-	      "\noptions:\n"
-	      "  -H, --home DIR       folder of profile.json and device.log\n"
-	      "                       ($QUIPU_HOME, else ~/.quipu)\n"
-	      "  -j, --json           one JSON object a line on stdout\n"
-	      "  -q, --quiet          no notices\n"
-	      "  -T, --timeout S      end after S seconds with status 3; what is not\n"
-	      "                       acknowledged stays in the outbox\n"
-	      "  -i, --id KEY         send: names this batch; a second run with the same\n"
-	      "                       KEY and lines sends nothing twice\n"
-	      "  -w, --whole          send: all of stdin is one message\n"
-	      "  -F, --file PATH      send: this file, several times too; a text goes with it\n"
-	      "      --original       send: pictures and films as they are, with the place where\n"
-	      "                       they were taken\n"
-	      "  -o, --output DIR     get: into this folder, not the present one\n"
-	      "      --ttl 1d         send, chat: it is gone after that time, everywhere\n"
-	      "  -p, --plain          send, chat: not encrypted; the server can read it\n"
-	      "      --pin-file FILE  lock, register: the PIN is its first line\n"
-	      "  -m, --message ID     reply, edit, react, delete: that one; \"mid\" of --json, or\n"
-	      "                       its first digits\n"
-	      "  -n, --count N        follow: end after N; history, chat: the last N\n"
-	      "  -f, --from N         follow: print what is stored from number N on first\n"
-	      "  -s, --sync           list, history: receive what there is first;\n"
-	      "                       follow: end when caught up\n"
-	      "  -r, --remote         history: what the server still holds, instead of the\n"
-	      "                       file: received messages, the last 100 or --count\n"
-	      "  -a, --all            follow, history: not only texts; chats: archived ones too\n"
-	      "      --receipts       follow: tell senders that it was delivered\n"
-	      "      --no-receipts    chat: tell nothing\n"
-	      "      --qr             link, safety, group invite: a QR code also where no\n"
-	      "                       terminal is\n"
-	      "  -t, --token TOKEN    login: a token; makes the profile, or renews it\n"
-	      "  -N, --name NAME      register, login --token: your name\n"
-	      "  -g, --gateway URL    the same: ws://HOST:PORT or wss://HOST:PORT\n"
-	      "      --ca FILE        login --token: CA of wss:// gateways\n"
-	      "  -h, --help\n"
-	      "\nexit status: 0 done; 1 refused, the message says why; 2 wrong usage;\n"
-	      "3 not in time, or interrupted while something was not acknowledged\n",
-	      f);
-}
-
-static bool number(const char *what, const char *s, uint64_t *v)
-{
+	struct options *o = settings;
 	char *end;
 
-	*v = strtoull(s, &end, 10);
-	if (*s >= '0' && *s <= '9' && !*end)
-		return true;
-	app_usage("%s \"%s\": a number is expected", what, s);
-	return false;
+	o->timeout_s = strtod(value, &end);
+	if (*value && !*end && o->timeout_s >= 0 && o->timeout_s < 1e9)
+		return 0;
+	return err_set(e, ERR_INVALID, "expected a number of seconds");
 }
 
-static bool seconds(const char *s, double *v)
+static int parse_ttl(void *settings, const char *value, struct err *e)
 {
-	char *end;
-
-	*v = strtod(s, &end);
-	if (*s && !*end && *v >= 0 && *v < 1e9)
-		return true;
-	app_usage("--timeout \"%s\": seconds are expected", s);
-	return false;
-}
-
-#define LIFE_MAX_S (30 * 86400) /* the server keeps nothing longer */
-
-static bool life(const char *s, uint32_t *v)
-{
+	struct options *o = settings;
 	uint64_t seconds;
 
-	if (duration_parse(s, &seconds) && seconds <= LIFE_MAX_S) {
-		*v = (uint32_t)seconds;
-		return true;
-	}
-	app_usage("--ttl \"%s\": 30s, 5m, 8h, 1d ... are expected, at most 30d", s);
-	return false;
-}
-
-enum { O_CA = 256, O_RECEIPTS, O_NO_RECEIPTS, O_QR, O_ORIGINAL, O_TTL, O_PIN_FILE };
-
-static const struct option longs[] = {
-	{ "home", required_argument, NULL, 'H' },
-	{ "json", no_argument, NULL, 'j' },
-	{ "quiet", no_argument, NULL, 'q' },
-	{ "timeout", required_argument, NULL, 'T' },
-	{ "id", required_argument, NULL, 'i' },
-	{ "whole", no_argument, NULL, 'w' },
-	{ "file", required_argument, NULL, 'F' },
-	{ "original", no_argument, NULL, O_ORIGINAL },
-	{ "output", required_argument, NULL, 'o' },
-	{ "plain", no_argument, NULL, 'p' },
-	{ "ttl", required_argument, NULL, O_TTL },
-	{ "pin-file", required_argument, NULL, O_PIN_FILE },
-	{ "message", required_argument, NULL, 'm' },
-	{ "count", required_argument, NULL, 'n' },
-	{ "from", required_argument, NULL, 'f' },
-	{ "sync", no_argument, NULL, 's' },
-	{ "remote", no_argument, NULL, 'r' },
-	{ "all", no_argument, NULL, 'a' },
-	{ "receipts", no_argument, NULL, O_RECEIPTS },
-	{ "no-receipts", no_argument, NULL, O_NO_RECEIPTS },
-	{ "qr", no_argument, NULL, O_QR },
-	{ "token", required_argument, NULL, 't' },
-	{ "name", required_argument, NULL, 'N' },
-	{ "gateway", required_argument, NULL, 'g' },
-	{ "ca", required_argument, NULL, O_CA },
-	{ "help", no_argument, NULL, 'h' },
-	{ NULL, 0, NULL, 0 },
-};
-
-/* 0, or the exit status + 1. */
-static int parse(struct options *o, int argc, char **argv)
-{
-	int c;
-
-	while ((c = getopt_long(argc, argv, "H:jqT:i:wF:o:pm:n:f:srat:N:g:h", longs, NULL)) != -1) {
-		switch (c) {
-		case 'H':
-			o->home = optarg;
-			break;
-		case 'j':
-			o->json = true;
-			break;
-		case 'q':
-			o->quiet = true;
-			break;
-		case 'T':
-			if (!seconds(optarg, &o->timeout_s))
-				return APP_USAGE + 1;
-			break;
-		case 'i':
-			o->id = optarg;
-			break;
-		case 'w':
-			o->multiline = true;
-			break;
-		case 'F':
-			if (o->n_files == OPTIONS_FILES_MAX)
-				return app_usage("at most %d files", OPTIONS_FILES_MAX) + 1;
-			o->file[o->n_files++] = optarg;
-			break;
-		case O_ORIGINAL:
-			o->original = true;
-			break;
-		case O_TTL:
-			if (!life(optarg, &o->ttl_s))
-				return APP_USAGE + 1;
-			break;
-		case 'o':
-			o->output = optarg;
-			break;
-		case 'p':
-			o->plain = true;
-			break;
-		case O_PIN_FILE:
-			o->pin_file = optarg;
-			break;
-		case 'm':
-			o->message = optarg;
-			break;
-		case 'n':
-			if (!number("--count", optarg, &o->count))
-				return APP_USAGE + 1;
-			break;
-		case 'f':
-			if (!number("--from", optarg, &o->from))
-				return APP_USAGE + 1;
-			o->has_from = true;
-			break;
-		case 's':
-			o->sync = true;
-			break;
-		case 'r':
-			o->remote = true;
-			break;
-		case 'a':
-			o->all = true;
-			break;
-		case O_RECEIPTS:
-			o->receipts = true;
-			break;
-		case O_NO_RECEIPTS:
-			o->no_receipts = true;
-			break;
-		case O_QR:
-			o->qr = true;
-			break;
-		case 't':
-			o->token = optarg;
-			break;
-		case 'N':
-			o->name = optarg;
-			break;
-		case 'g':
-			if (o->n_gateways == PROFILE_GATEWAYS_MAX)
-				return app_usage("at most 8 gateways") + 1;
-			o->gateway[o->n_gateways++] = optarg;
-			break;
-		case O_CA:
-			o->ca = optarg;
-			break;
-		case 'h':
-			usage(stdout);
-			return APP_OK + 1;
-		default:
-			return APP_USAGE + 1;
-		}
-	}
+	if (!duration_parse(value, &seconds) || seconds > TTL_MAX_S)
+		return err_set(e, ERR_INVALID,
+			       "expected a duration such as 30s, 5m, 8h or 1d, at most 30d");
+	o->ttl_s = (uint32_t)seconds;
 	return 0;
 }
+
+static int parse_from(void *settings, const char *value, struct err *e)
+{
+	struct options *o = settings;
+
+	o->has_from = true;
+	return cli_parse_number(value, 0, UINT64_MAX, &o->from, e);
+}
+
+static int add_file(void *settings, const char *value, struct err *e)
+{
+	struct options *o = settings;
+
+	if (o->n_files == OPTIONS_FILES_MAX)
+		return err_set(e, ERR_INVALID, "at most %d files are allowed", OPTIONS_FILES_MAX);
+	o->file[o->n_files++] = value;
+	return 0;
+}
+
+static int add_gateway(void *settings, const char *value, struct err *e)
+{
+	struct options *o = settings;
+
+	if (o->n_gateways == PROFILE_GATEWAYS_MAX)
+		return err_set(e, ERR_INVALID, "at most %d gateways are allowed",
+			       PROFILE_GATEWAYS_MAX);
+	o->gateway[o->n_gateways++] = value;
+	return 0;
+}
+
+#define RUN(fn) CLI_HANDLER(command_fn, fn)
+#define FLAG(field) CLI_FLAG(struct options, field)
+#define STRING(field) CLI_STRING(struct options, field)
+#define NUMBER(field) CLI_NUMBER(struct options, field, 0, UINT64_MAX)
+
+static const struct cli_option options[] = {
+	{ "home", 'H', "DIR",
+	  "Directory of the profile, keys and messages. Default: $QUIPU_HOME, or ~/.quipu.",
+	  STRING(home), .global = true },
+	{ "json", 'j', NULL, "Print one JSON object per line.", FLAG(json), .global = true },
+	{ "quiet", 'q', NULL, "Do not print notices.", FLAG(quiet), .global = true },
+	{ "timeout", 'T', "SECONDS",
+	  "Exit with status 3 after this long. Unsent messages stay in the outbox.",
+	  CLI_CUSTOM(parse_timeout), .global = true },
+
+	{ "file", 'F', "PATH", "Attach a file. May be repeated.", CLI_CUSTOM(add_file) },
+	{ "original", 0, NULL, "Send images and videos unchanged, including any location metadata.",
+	  FLAG(original) },
+	{ "multiline", 0, NULL, "Send all of standard input as one message.", FLAG(multiline) },
+	{ "id", 'i', "KEY",
+	  "Idempotency key. Repeating the command with the same KEY sends no duplicates.",
+	  STRING(id) },
+	{ "ttl", 0, "DURATION", "Make the messages disappear after DURATION, at most 30d.",
+	  CLI_CUSTOM(parse_ttl) },
+	{ "plain", 'p', NULL,
+	  "Send without end-to-end encryption. The server can read the messages.", FLAG(plain) },
+	{ "message", 'm', "ID",
+	  "Select the message by a prefix of its ID: \"mid\" in `quipu history --json`.",
+	  STRING(message) },
+	{ "output", 'o', "DIR", "Save files in DIR. Default: the current directory.",
+	  STRING(output) },
+
+	{ "count", 'n', "N", "Show only the last N messages.", NUMBER(count) },
+	{ "count", 'n', "N", "Exit after N messages.", NUMBER(count), .id = "follow-count" },
+	{ "from", 'f', "N", "First print the stored messages, starting at inbox number N.",
+	  CLI_CUSTOM(parse_from) },
+	{ "sync", 's', NULL, "Receive new messages first.", FLAG(sync) },
+	{ "sync", 's', NULL, "Exit once all waiting messages have been received.", FLAG(sync),
+	  .id = "follow-sync" },
+	{ "remote", 'r', NULL,
+	  "Show incoming messages that the server still stores, by default the last 100.",
+	  FLAG(remote) },
+	{ "all", 'a', NULL, "Include control messages, such as edits and reactions.", FLAG(all) },
+	{ "all", 'a', NULL, "Include archived chats.", FLAG(all), .id = "all-chats" },
+	{ "receipts", 0, NULL, "Send delivery receipts.", FLAG(receipts) },
+	{ "no-receipts", 0, NULL, "Do not send receipts, typing indicators or your online status.",
+	  FLAG(no_receipts) },
+
+	{ "name", 'N', "NAME", "Your name in the new profile.", STRING(name) },
+	{ "gateway", 'g', "URL",
+	  "Server address: ws://HOST:PORT or wss://HOST:PORT. May be repeated.",
+	  CLI_CUSTOM(add_gateway) },
+	{ "ca", 0, "FILE", "CA certificate with which to verify wss:// gateways.", STRING(ca) },
+	{ "token", 't', "TOKEN", "Access token issued by the server's operator.", STRING(token) },
+	{ "pin-file", 0, "FILE", "Read the PIN from the first line of FILE instead of prompting.",
+	  STRING(pin_file) },
+	{ "qr", 0, NULL, "Print the QR code even if the output is not a terminal.", FLAG(qr) },
+	{ 0 },
+};
+
+static const struct cli_command commands[] = {
+	{ "chat", "CHAT", "Chat interactively", RUN(cmd_chat), .section = "Messages",
+	  .options = "count ttl plain original no-receipts",
+	  .description = "Shows the last 20 messages, then sends each line that you type. Type "
+			 "/help for commands and /quit to exit.",
+	  .example = "quipu chat bob" },
+	{ "send", "CHAT [TEXT...]", "Send a message or files", RUN(cmd_send),
+	  .options = "file original multiline id ttl plain",
+	  .description = "Without TEXT or --file, sends each line of standard input as a "
+			 "message. Exits when the server has acknowledged all messages. Put -- "
+			 "before a TEXT that may contain words starting with a dash.",
+	  .example = "quipu send bob 'See you at 8'\n"
+		     "quipu send bob --file beach.jpg 'Our view'" },
+	{ "reply", "CHAT TEXT...", "Reply to the last message received", RUN(cmd_reply),
+	  .options = "message", .example = "quipu reply bob 'Sounds good'" },
+	{ "react", "CHAT [EMOJI]", "React to the last message received", RUN(cmd_react),
+	  .options = "message", .description = "Without EMOJI, removes your reaction.",
+	  .example = "quipu react bob 👍" },
+	{ "edit", "CHAT TEXT...", "Edit your last message", RUN(cmd_edit), .options = "message",
+	  .description = "A message can be edited for 24 hours.",
+	  .example = "quipu edit bob 'See you at 9'" },
+	{ "delete", "CHAT", "Delete your last message for everyone", RUN(cmd_delete),
+	  .options = "message", .example = "quipu delete bob" },
+	{ "history", "[CHAT]", "Show past messages", RUN(cmd_history),
+	  .options = "count sync remote all", .example = "quipu history bob --sync --count 10" },
+	{ "search", "TEXT", "Search the messages on this device", RUN(cmd_search),
+	  .example = "quipu search dinner" },
+	{ "follow", "", "Print messages as they arrive", RUN(cmd_follow),
+	  .options = "follow-count from follow-sync all receipts",
+	  .example = "quipu follow --json" },
+	{ "get", "[CHAT|NUMBER...]", "List or download attachments", RUN(cmd_get),
+	  .options = "output sync",
+	  .description = "Lists all attachments, or those of CHAT. With numbers from that list, "
+			 "downloads the files. Repeat the command to resume an interrupted "
+			 "download.",
+	  .example = "quipu get bob\n"
+		     "quipu get 3 --output ~/Downloads" },
+	{ "flush", "", "Send the messages that are waiting in the outbox", RUN(cmd_flush),
+	  .example = "quipu flush --timeout 30" },
+
+	{ "chats", "", "List your chats", RUN(cmd_chats), .section = "Chats",
+	  .options = "sync all-chats",
+	  .description = "Pinned chats come first, then the most recent ones.",
+	  .example = "quipu chats --sync" },
+	{ "read", "CHAT", "Mark a chat as read on all your devices", RUN(cmd_read),
+	  .example = "quipu read bob" },
+	{ "mute", "CHAT [DURATION|off]", "Mute or unmute a chat", RUN(cmd_mute),
+	  .description = "Without DURATION, the chat stays muted until you unmute it.",
+	  .example = "quipu mute trip 8h" },
+	{ "pin", "CHAT [off]", "Pin a chat to the top of the list", RUN(cmd_pin),
+	  .example = "quipu pin bob" },
+	{ "archive", "CHAT [off]", "Hide a chat from the list", RUN(cmd_archive),
+	  .example = "quipu archive trip" },
+	{ "label", "CHAT [LABEL] [off]", "Show, add or remove the labels of a chat", RUN(cmd_label),
+	  .example = "quipu label bob work\n"
+		     "quipu label bob work off" },
+	{ "timer", "CHAT [DURATION|off]", "Show or set the disappearing-message timer",
+	  RUN(cmd_timer), .description = "New messages disappear DURATION after they are read.",
+	  .example = "quipu timer bob 1w" },
+	{ "group", "", "Create and manage groups",
+	  .description = "Use a group's name as the CHAT of any other command.",
+	  .example = "quipu group create trip bob carol\n"
+		     "quipu send trip 'Who is driving?'" },
+	{ "group create", "NAME CONTACT...", "Create a group", RUN(cmd_group),
+	  .example = "quipu group create trip bob carol" },
+	{ "group list", "", "List your groups", RUN(cmd_group), .example = "quipu group list" },
+	{ "group members", "GROUP", "Show the members and rules of a group", RUN(cmd_group),
+	  .example = "quipu group members trip" },
+	{ "group add", "GROUP CONTACT...", "Add members", RUN(cmd_group),
+	  .example = "quipu group add trip dave" },
+	{ "group remove", "GROUP CONTACT...", "Remove members", RUN(cmd_group),
+	  .example = "quipu group remove trip dave" },
+	{ "group leave", "GROUP", "Leave a group", RUN(cmd_group),
+	  .example = "quipu group leave trip" },
+	{ "group rename", "GROUP NAME", "Rename a group for all members", RUN(cmd_group),
+	  .example = "quipu group rename trip rome" },
+	{ "group timer", "GROUP DURATION|off", "Set the disappearing-message timer", RUN(cmd_group),
+	  .example = "quipu group timer trip 1d" },
+	{ "group promote", "GROUP CONTACT", "Make a member an admin", RUN(cmd_group),
+	  .example = "quipu group promote trip bob" },
+	{ "group demote", "GROUP CONTACT", "Make an admin a regular member", RUN(cmd_group),
+	  .example = "quipu group demote trip bob" },
+	{ "group owner", "GROUP CONTACT", "Transfer ownership to a member", RUN(cmd_group),
+	  .example = "quipu group owner trip bob" },
+	{ "group rules", "GROUP ACTION everyone|admins",
+	  "Choose which members may perform an action", RUN(cmd_group),
+	  .description = "ACTION is write (send messages), add (add members) or name (change the "
+			 "name and timer).",
+	  .example = "quipu group rules trip write admins" },
+	{ "group invite", "GROUP [new|off]", "Show, replace or revoke the invitation code",
+	  RUN(cmd_group), .options = "qr",
+	  .description = "Creates an invitation if the group has none. Anyone who has it can "
+			 "join.",
+	  .example = "quipu group invite trip" },
+	{ "group join", "INVITATION", "Join a group with an invitation code", RUN(cmd_group),
+	  .example = "quipu group join \"$INVITATION\"" },
+	{ "group invitations", "", "List the groups that non-contacts added you to", RUN(cmd_group),
+	  .description = "You receive only the first few messages of such a group until you "
+			 "accept it.",
+	  .example = "quipu group invitations" },
+	{ "group accept", "GROUP", "Accept a group that a non-contact added you to", RUN(cmd_group),
+	  .example = "quipu group accept trip-group" },
+	{ "group decline", "GROUP", "Decline a group that a non-contact added you to",
+	  RUN(cmd_group), .example = "quipu group decline trip-group" },
+	{ "group approval", "GROUP on|off", "Require approval of re-registered members",
+	  RUN(cmd_group),
+	  .description = "A member who re-registers without the PIN cannot read new messages "
+			 "until an admin runs `quipu group approve`.",
+	  .example = "quipu group approval trip on" },
+	{ "group approve", "GROUP CONTACT", "Approve a re-registered member", RUN(cmd_group),
+	  .description = "Verify the member's new safety number first.",
+	  .example = "quipu safety bob verified\n"
+		     "quipu group approve trip bob" },
+
+	{ "contacts", "", "List, add or remove contacts", RUN(cmd_contacts), .section = "Contacts",
+	  .example = "quipu contacts" },
+	{ "contacts add", "NAME ACCOUNT|+NUMBER", "Add a contact by account ID or phone number",
+	  RUN(cmd_contacts), .example = "quipu contacts add bob +4915112345678" },
+	{ "contacts remove", "NAME", "Remove a contact's name from this device", RUN(cmd_contacts),
+	  .example = "quipu contacts remove bob" },
+	{ "find", "+NUMBER...", "Find accounts by phone number", RUN(cmd_find),
+	  .description = "The numbers are not revealed to the server.",
+	  .example = "quipu find +4915112345678" },
+	{ "accept", "CONTACT [NAME]", "Accept a message request", RUN(cmd_accept),
+	  .description = "NAME is required if the sender is not yet in your contacts.",
+	  .example = "quipu accept 3f2a9c0d51b7e846 carol" },
+	{ "block", "[CONTACT]", "Block a contact, or list blocked contacts", RUN(cmd_block),
+	  .description = "The contact is not notified.", .example = "quipu block mallory" },
+	{ "unblock", "CONTACT", "Unblock a contact", RUN(cmd_unblock),
+	  .example = "quipu unblock mallory" },
+	{ "safety", "CONTACT [verified|CODE]", "Show or verify a safety number", RUN(cmd_safety),
+	  .options = "qr",
+	  .description = "If you and your contact see the same number, your messages are not "
+			 "being intercepted. Add \"verified\" after comparing the digits, or pass "
+			 "the CODE scanned from your contact's screen.",
+	  .example = "quipu safety bob\n"
+		     "quipu safety bob verified" },
+
+	{ "register", "+NUMBER", "Create an account with your phone number", RUN(cmd_register),
+	  .section = "Account and devices", .options = "name gateway ca pin-file",
+	  .description = "Requires --name and --gateway, and prompts for the code sent by SMS.",
+	  .example = "quipu register +4915112345678 -N alice -g wss://chat.example.org:443" },
+	{ "login", "[FILE]", "Log in with a profile file or an access token", RUN(cmd_login),
+	  .options = "token name gateway ca",
+	  .description = "Imports FILE, or standard input if FILE is -. With --token, replaces "
+			 "the token of an existing profile, or creates a profile from --name and "
+			 "--gateway.",
+	  .example = "quipu login alice.json\n"
+		     "quipu login --token \"$TOKEN\"" },
+	{ "whoami", "", "Show your name, account and device", RUN(cmd_whoami),
+	  .example = "quipu whoami" },
+	{ "link", "[INVITATION]", "Link a new device to your account", RUN(cmd_link),
+	  .options = "name gateway ca qr",
+	  .description = "Run this without arguments on your primary device. It prints the "
+			 "command to run on the new device, and then transfers your message "
+			 "history.",
+	  .example = "quipu link" },
+	{ "link history", "DEVICE", "Send your message history to a linked device again",
+	  RUN(cmd_link_history), .example = "quipu link history 2" },
+	{ "devices", "", "List or remove your devices", RUN(cmd_devices),
+	  .example = "quipu devices" },
+	{ "devices remove", "DEVICE", "Log out and remove a device", RUN(cmd_devices_remove),
+	  .example = "quipu devices remove 2" },
+	{ "lock", "[off]", "Set or remove the registration lock PIN", RUN(cmd_lock),
+	  .options = "pin-file",
+	  .description = "With the lock on, registering your phone number again requires the "
+			 "PIN.",
+	  .example = "quipu lock" },
+	{ "settings", "[NAME on|off]", "Show or change your privacy settings", RUN(cmd_settings),
+	  .description = "NAME is receipts (read receipts), presence (online status and typing), "
+			 "requests (message requests from non-contacts) or discovery (being "
+			 "found by phone number).",
+	  .example = "quipu settings presence off" },
+	{ "monitor", "", "Audit your account in the key transparency log", RUN(cmd_monitor),
+	  .description = "Lists and verifies every device list that was ever published for your "
+			 "account.",
+	  .example = "quipu monitor" },
+	{ "monitor reset", "", "Trust the next key log that the server presents",
+	  RUN(cmd_monitor_reset),
+	  .description = "Use this only after the operator has announced a restore from backup.",
+	  .example = "quipu monitor reset" },
+	{ 0 },
+};
+
+static const struct cli_program program = {
+	.name = "quipu",
+	.summary = "Send and receive end-to-end encrypted messages",
+	.description = "CONTACT is a contact's name or an account ID of 16 hex digits. CHAT is a "
+		       "contact or a group. DURATION is a value such as 30s, 5m, 8h, 1d or 2w.",
+	.exit_status = "0 The command succeeded.\n"
+		       "1 The command failed.\n"
+		       "2 The command line is invalid.\n"
+		       "3 The command timed out, or was interrupted during a transfer.",
+	.options = options,
+	.commands = commands,
+};
 
 int main(int argc, char **argv)
 {
 	struct options o = { .timeout_s = -1, .home = getenv("QUIPU_HOME") };
-	const char *user = getenv("HOME");
-	char *home = NULL;
-	int rv = parse(&o, argc, argv);
+	const char *user_home = getenv("HOME");
+	char *default_home = NULL;
+	struct cli_call call;
 	struct err e;
-	size_t i;
+	int rv;
 
 	stdfd_reserve();
-	if (rv)
-		return rv - 1;
-	if (optind == argc) {
-		usage(stderr);
-		return APP_USAGE;
-	}
+	call = cli_parse(&program, argc, argv, &o);
 	if (gateway_urls_check(o.gateway, o.n_gateways, &e))
-		return app_usage("cannot use --gateway %s", e.msg);
+		return cli_usage_error("cannot use --gateway %s", e.msg);
 	if (!o.home || !*o.home)
-		o.home = home = xasprintf("%s/.quipu", user ? user : ".");
+		o.home = default_home = xasprintf("%s/.quipu", user_home ? user_home : ".");
 	signal(SIGPIPE, SIG_IGN);
-	rv = -1;
-	for (i = 0; i < N_COMMANDS && rv < 0; i++)
-		if (strcmp(commands[i].name, argv[optind]) == 0)
-			rv = commands[i].run(&o, argc - optind, argv + optind);
-	if (rv < 0)
-		rv = app_usage("no command \"%s\"", argv[optind]);
-	free(home);
+	/* Include the word before the arguments, so that argv[0] is the (sub)command's name. */
+	rv = ((command_fn)call.command->handler)(&o, call.argc + 1, call.argv - 1);
+	free(default_home);
 	if (fflush(stdout) || ferror(stdout)) {
-		perror("quipu: output");
+		perror("quipu: cannot write to standard output");
 		return rv ? rv : APP_FAILED;
 	}
 	return rv;

@@ -533,9 +533,8 @@ int cmd_chat(const struct options *o, int argc, char **argv)
 	size_t waiting;
 	int rv;
 
+	(void)argc;
 	c.opt = o;
-	if (argc != 2)
-		return app_usage("usage: quipu chat CHAT");
 	rv = app_open(&c.app, o, on_event, &c);
 	if (rv)
 		return rv;

@@ -152,11 +152,13 @@ static int resolve_contact(const struct app *a, const char *name, uint64_t *id)
 	if (profile_contact(&a->profile, name, id, &e))
 		return app_fail(a->opt, "not-found", "%s", e.msg);
 	if (group_is(*id))
-		return app_usage("%s is a group; use `quipu group leave` to stop receiving its "
-				 "messages",
-				 name);
-	return *id == a->profile.account ? app_usage("cannot accept or block your own account") :
-					   APP_OK;
+		return cli_usage_error(
+			"%s is a group; use `quipu group leave` to stop receiving its "
+			"messages",
+			name);
+	return *id == a->profile.account ?
+		       cli_usage_error("cannot accept or block your own account") :
+		       APP_OK;
 }
 
 static int update_server(struct app *a, uint64_t account, enum contact_status new_status)
@@ -209,16 +211,15 @@ int cmd_accept(const struct options *o, int argc, char **argv)
 	struct app a;
 	int rv;
 
-	if (argc != 2 && argc != 3)
-		return app_usage("usage: quipu accept CONTACT [NAME]");
 	if (name && !person_name_ok(name))
-		return app_usage("invalid name \"%s\": use letters, digits, dashes and dots", name);
+		return cli_usage_error("invalid name \"%s\": use letters, digits, dashes and dots",
+				       name);
 	rv = app_load_authenticated(&a, o);
 	if (rv)
 		return rv;
 	rv = resolve_contact(&a, argv[1], &account);
 	if (!rv && !name && !profile_knows(&a.profile, account))
-		rv = app_usage("a new contact needs a name: quipu accept %s NAME", argv[1]);
+		rv = cli_usage_error("a new contact needs a name: quipu accept %s NAME", argv[1]);
 	if (!rv)
 		rv = set_status(&a, account, CONTACT_STATUS_ACCEPTED, name);
 	app_release(&a);
@@ -264,8 +265,6 @@ int cmd_block(const struct options *o, int argc, char **argv)
 	struct app a;
 	int rv;
 
-	if (argc > 2)
-		return app_usage("usage: quipu block [CONTACT]");
 	rv = app_load_authenticated(&a, o);
 	if (rv)
 		return rv;
@@ -283,8 +282,7 @@ int cmd_unblock(const struct options *o, int argc, char **argv)
 	struct app a;
 	int rv;
 
-	if (argc != 2)
-		return app_usage("usage: quipu unblock CONTACT");
+	(void)argc;
 	rv = app_load_authenticated(&a, o);
 	if (rv)
 		return rv;

@@ -266,11 +266,9 @@ int cmd_mute(const struct options *o, int argc, char **argv)
 	uint8_t value[8];
 	bool off = argc == 3 && strcmp(argv[2], "off") == 0;
 
-	if (argc != 2 && argc != 3)
-		return app_usage("usage: quipu mute CHAT [DURATION|off]");
 	if (argc == 3 && !off) {
 		if (!duration_parse(argv[2], &s))
-			return app_usage(
+			return cli_usage_error(
 				"invalid duration \"%s\": expected a value such as 30m, 8h, "
 				"2d or 1w, or off",
 				argv[2]);
@@ -285,7 +283,7 @@ static int set_flag(const struct options *o, int argc, char **argv, enum crdt_st
 	bool off = argc == 3 && strcmp(argv[2], "off") == 0;
 
 	if (argc != 2 && !off)
-		return app_usage("usage: quipu %s CHAT [off]", argv[0]);
+		return cli_usage_error("usage: quipu %s CHAT [off]", argv[0]);
 	return write_state(o, argv[1], state, span_of("\1", off ? 0 : 1));
 }
 
@@ -306,10 +304,10 @@ int cmd_label(const struct options *o, int argc, char **argv)
 	struct span key;
 	int rv;
 
-	if (argc < 2 || argc > 4 || (argc == 4 && !off))
-		return app_usage("usage: quipu label CHAT [LABEL [off]]");
+	if (argc == 4 && !off)
+		return cli_usage_error("usage: quipu label CHAT [LABEL [off]]");
 	if (argc > 2 && (!*argv[2] || strlen(argv[2]) > LABEL_MAX))
-		return app_usage("a label must be 1 to %d bytes long", LABEL_MAX);
+		return cli_usage_error("a label must be 1 to %d bytes long", LABEL_MAX);
 	rv = open_command(&m, o, argv[1]);
 	if (rv)
 		return rv;
@@ -348,8 +346,7 @@ int cmd_read(const struct options *o, int argc, char **argv)
 	uint64_t lamport;
 	int rv;
 
-	if (argc != 2)
-		return app_usage("usage: quipu read CHAT");
+	(void)argc;
 	rv = open_command(&m, o, argv[1]);
 	if (rv)
 		return rv;

@@ -118,26 +118,23 @@ static int run_with_text(const struct options *o, int argc, char **argv, enum co
 
 int cmd_reply(const struct options *o, int argc, char **argv)
 {
-	return argc < 3 ? app_usage("usage: quipu reply CHAT TEXT...") :
-			  run_with_text(o, argc, argv, CONTENT_REPLY);
+	return run_with_text(o, argc, argv, CONTENT_REPLY);
 }
 
 int cmd_edit(const struct options *o, int argc, char **argv)
 {
-	return argc < 3 ? app_usage("usage: quipu edit CHAT TEXT...") :
-			  run_with_text(o, argc, argv, CONTENT_EDIT);
+	return run_with_text(o, argc, argv, CONTENT_EDIT);
 }
 
 int cmd_react(const struct options *o, int argc, char **argv)
 {
-	return argc > 3 || argc < 2 ? app_usage("usage: quipu react CHAT [EMOJI]") :
-				      run_with_text(o, argc, argv, CONTENT_REACTION);
+	return run_with_text(o, argc, argv, CONTENT_REACTION);
 }
 
 int cmd_delete(const struct options *o, int argc, char **argv)
 {
-	return argc != 2 ? app_usage("usage: quipu delete CHAT") :
-			   run_command(o, argv[1], CONTENT_DELETE, "");
+	(void)argc;
+	return run_command(o, argv[1], CONTENT_DELETE, "");
 }
 
 /* Searches the local history. Matching is case-insensitive for ASCII letters only. */
@@ -149,8 +146,9 @@ int cmd_search(const struct options *o, int argc, char **argv)
 	size_t i;
 	int rv;
 
-	if (argc != 2 || !*argv[1])
-		return app_usage("usage: quipu search TEXT");
+	(void)argc;
+	if (!*argv[1])
+		return cli_usage_error("the search text is empty");
 	rv = app_load_profile(&a, o);
 	if (rv)
 		return rv;

@@ -161,7 +161,7 @@ static int begin_lookup(struct number_lookup *f, const char *number)
 	struct err e;
 
 	return discovery_begin(&f->d, number, &rand_real, &e) ?
-		       app_usage("\"%s\": %s", number, e.msg) :
+		       cli_usage_error("\"%s\": %s", number, e.msg) :
 		       APP_OK;
 }
 
@@ -205,7 +205,7 @@ int cmd_find(const struct options *o, int argc, char **argv)
 	int rv = APP_OK;
 
 	if (n < 1 || n > DISCOVERY_MAX)
-		rv = app_usage("find requires 1 to %d phone numbers", DISCOVERY_MAX);
+		rv = cli_usage_error("find requires 1 to %d phone numbers", DISCOVERY_MAX);
 	for (i = 0; i < n && !rv; i++)
 		rv = begin_lookup(&f[i], argv[1 + i]);
 	if (!rv)

@@ -135,9 +135,9 @@ int cmd_follow(const struct options *o, int argc, char **argv)
 	struct err e;
 	int rv;
 
+	(void)argc;
+	(void)argv;
 	f.opt = o;
-	if (argc != 1)
-		return app_usage("follow: unexpected argument \"%s\"", argv[1]);
 	rv = app_open(&f.app, o, on_event, &f);
 	if (rv)
 		return rv;

@@ -243,7 +243,7 @@ int cmd_get(const struct options *o, int argc, char **argv)
 
 	for (i = 1; i < argc; i++)
 		if (!is_number(argv[i]) && !is_object_id(argv[i]) && argc > 2)
-			return app_usage("usage: quipu get [CHAT | NUMBER...]");
+			return cli_usage_error("usage: quipu get [CHAT | NUMBER...]");
 	rv = history_open(&g.app, o, &b);
 	if (rv)
 		return rv;

@@ -230,7 +230,8 @@ static int set_rule(struct group_command *g, int n, char **argv)
 	for (i = 0; i < N_GROUP_PERMISSIONS && strcmp(argv[0], group_permissions[i].name) != 0; i++)
 		;
 	if (i == N_GROUP_PERMISSIONS || (!admins && strcmp(argv[1], "everyone") != 0))
-		return app_usage("usage: quipu group rules GROUP write|add|name everyone|admins");
+		return cli_usage_error(
+			"usage: quipu group rules GROUP write|add|name everyone|admins");
 	g->change.number = admins ? group_permissions[i].bit : 0;
 	g->change.keep = GROUPRULES_ALL & ~group_permissions[i].bit;
 	rv = submit_change(g, NULL);
@@ -244,7 +245,7 @@ static int set_approval(struct group_command *g, int n, char **argv)
 
 	(void)n;
 	if (!on && strcmp(argv[0], "off") != 0)
-		return app_usage("usage: quipu group approval GROUP on|off");
+		return cli_usage_error("usage: quipu group approval GROUP on|off");
 	g->change.number = on ? GROUPRULES_APPROVAL : 0;
 	g->change.keep = GROUPRULES_ALL & ~GROUPRULES_APPROVAL;
 	rv = submit_change(g, NULL);
@@ -258,7 +259,7 @@ static int manage_invitation(struct group_command *g, int n, char **argv)
 	int rv;
 
 	if (*mode && strcmp(mode, "new") != 0 && strcmp(mode, "off") != 0)
-		return app_usage("usage: quipu group invite GROUP [new|off]");
+		return cli_usage_error("usage: quipu group invite GROUP [new|off]");
 	rand_fill(&rand_real, g->invite.seed, sizeof g->invite.seed);
 	g->change.link = strcmp(mode, "off") ? &g->invite : NULL;
 	g->change.first = !*mode;
@@ -341,27 +342,26 @@ static int list_members(struct group_command *g, int n, char **argv)
 static const struct subcommand {
 	const char *name;
 	int (*run)(struct group_command *g, int n, char **argv);
-	int min_args, max_args; /* number of arguments after GROUP */
 	enum groupchange_action action;
 	enum group_standing role;
 } subcommands[] = {
-	{ "create", create_group, 1, GROUPCHANGE_TARGETS_MAX, GROUPCHANGE_CREATE, 0 },
-	{ "add", change_members, 1, GROUPCHANGE_TARGETS_MAX, GROUPCHANGE_ADD, 0 },
-	{ "remove", change_members, 1, GROUPCHANGE_TARGETS_MAX, GROUPCHANGE_REMOVE, 0 },
-	{ "promote", change_members, 1, 1, GROUPCHANGE_ROLE, GROUP_ADMIN },
-	{ "demote", change_members, 1, 1, GROUPCHANGE_ROLE, GROUP_PLAIN },
-	{ "owner", change_members, 1, 1, GROUPCHANGE_ROLE, GROUP_OWNER },
-	{ "rules", set_rule, 2, 2, GROUPCHANGE_RULES, 0 },
-	{ "approval", set_approval, 1, 1, GROUPCHANGE_RULES, 0 },
-	{ "approve", change_members, 1, 1, GROUPCHANGE_APPROVE, 0 },
-	{ "rename", rename_group, 1, 1, GROUPCHANGE_TITLE, 0 },
-	{ "invite", manage_invitation, 0, 1, GROUPCHANGE_LINK, 0 },
-	{ "join", join_group, 0, 0, GROUPCHANGE_JOIN, 0 },
-	{ "timer", set_timer, 1, 1, GROUPCHANGE_TIMER, 0 },
-	{ "leave", leave_group, 0, 0, GROUPCHANGE_LEAVE, 0 },
-	{ "accept", accept_invitation, 0, 0, 0, 0 },
-	{ "decline", decline_invitation, 0, 0, GROUPCHANGE_LEAVE, 0 },
-	{ "members", list_members, 0, 0, 0, 0 },
+	{ "create", create_group, GROUPCHANGE_CREATE, 0 },
+	{ "add", change_members, GROUPCHANGE_ADD, 0 },
+	{ "remove", change_members, GROUPCHANGE_REMOVE, 0 },
+	{ "promote", change_members, GROUPCHANGE_ROLE, GROUP_ADMIN },
+	{ "demote", change_members, GROUPCHANGE_ROLE, GROUP_PLAIN },
+	{ "owner", change_members, GROUPCHANGE_ROLE, GROUP_OWNER },
+	{ "rules", set_rule, GROUPCHANGE_RULES, 0 },
+	{ "approval", set_approval, GROUPCHANGE_RULES, 0 },
+	{ "approve", change_members, GROUPCHANGE_APPROVE, 0 },
+	{ "rename", rename_group, GROUPCHANGE_TITLE, 0 },
+	{ "invite", manage_invitation, GROUPCHANGE_LINK, 0 },
+	{ "join", join_group, GROUPCHANGE_JOIN, 0 },
+	{ "timer", set_timer, GROUPCHANGE_TIMER, 0 },
+	{ "leave", leave_group, GROUPCHANGE_LEAVE, 0 },
+	{ "accept", accept_invitation, 0, 0 },
+	{ "decline", decline_invitation, GROUPCHANGE_LEAVE, 0 },
+	{ "members", list_members, 0, 0 },
 };
 #define N_SUBCOMMANDS (sizeof subcommands / sizeof subcommands[0])
 
@@ -373,33 +373,26 @@ static int run_subcommand(struct group_command *g, const struct subcommand *v, i
 	g->change.action = v->action;
 	g->change.role = v->role;
 	if (v->run == create_group || v->run == join_group)
-		return v->run(g, argc - 3, argv + 3);
-	if (profile_contact(&g->app.profile, argv[2], &g->group, &e))
+		return v->run(g, argc - 2, argv + 2);
+	if (profile_contact(&g->app.profile, argv[1], &g->group, &e))
 		return app_fail(g->app.opt, "not-found", "%s", e.msg);
 	if (!group_is(g->group))
-		return app_fail(g->app.opt, "not-found", "%s is not a group", argv[2]);
-	return v->run(g, argc - 3, argv + 3);
+		return app_fail(g->app.opt, "not-found", "%s is not a group", argv[1]);
+	return v->run(g, argc - 2, argv + 2);
 }
 
 int cmd_group(const struct options *o, int argc, char **argv)
 {
-	bool all = argc == 2 && strcmp(argv[1], "list") == 0;
-	bool invitations = argc == 2 && strcmp(argv[1], "invitations") == 0;
+	bool all = strcmp(argv[0], "list") == 0;
+	bool invitations = strcmp(argv[0], "invitations") == 0;
 	struct group_command g = { .group = 0 };
 	size_t i;
 	int rv;
 
 	for (i = 0; !all && !invitations && i < N_SUBCOMMANDS; i++)
-		if (argc >= 3 + subcommands[i].min_args && argc <= 3 + subcommands[i].max_args &&
-		    strcmp(argv[1], subcommands[i].name) == 0)
+		if (strcmp(argv[0], subcommands[i].name) == 0)
 			break;
-	if (i == N_SUBCOMMANDS)
-		return app_usage("group create NAME WHO..., add|remove GROUP WHO..., "
-				 "promote|demote|owner GROUP WHO, rules GROUP write|add|name "
-				 "everybody|admins, rename GROUP NAME, timer GROUP 1w|off, "
-				 "approval GROUP on|off, approve GROUP WHO, "
-				 "invite GROUP, join INVITATION, leave GROUP, members GROUP, "
-				 "accept|decline GROUP, invitations, or list");
+	AN(i < N_SUBCOMMANDS); /* main.c lists the same subcommands */
 	rv = app_open(&g.app, o, on_event, &g);
 	if (rv)
 		return rv;

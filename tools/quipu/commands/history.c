@@ -294,7 +294,7 @@ static void print_chats(const struct app *a, const struct chat_summary *t, size_
 		      stderr);
 }
 
-int cmd_list(const struct options *o, int argc, char **argv)
+int cmd_chats(const struct options *o, int argc, char **argv)
 {
 	struct chat_summary *t = NULL;
 	struct history b;
@@ -304,8 +304,8 @@ int cmd_list(const struct options *o, int argc, char **argv)
 	json_t *v;
 	int rv;
 
-	if (argc != 1)
-		return app_usage("%s: unexpected argument \"%s\"", argv[0], argv[1]);
+	(void)argc;
+	(void)argv;
 	rv = history_open(&a, o, &b);
 	if (rv)
 		return rv;
@@ -360,8 +360,6 @@ int cmd_history(const struct options *o, int argc, char **argv)
 	size_t i;
 	int rv;
 
-	if (argc > 2)
-		return app_usage("usage: quipu history [CHAT]");
 	if (o->remote)
 		return show_remote_history(o, argc == 2 ? argv[1] : NULL);
 	rv = history_open(&a, o, &b);

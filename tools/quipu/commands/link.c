@@ -408,7 +408,8 @@ static int await_grant(struct new_device *j, json_t **o, struct err *e)
 	}
 	return rv ? rv :
 		    err_set(e, ERR_TIMEOUT,
-			    "cannot link device: timed out waiting for approval from the primary device");
+			    "cannot link device: timed out waiting for approval "
+			    "from the primary device");
 }
 
 static int save_profile(struct new_device *j, uint32_t device, const struct linking_grant *g,
@@ -497,8 +498,9 @@ static int accept_invitation(const struct options *o, const char *text)
 			      "with --home",
 			      path);
 	} else if (!decode_exact(text, strlen(text), invitation, sizeof invitation)) {
-		rv = app_usage("invalid invitation: run `quipu link` on your primary device to get "
-			       "one");
+		rv = cli_usage_error(
+			"invalid invitation: run `quipu link` on your primary device to get "
+			"one");
 	} else {
 		j->account = get_be64(invitation);
 		identity_make(&j->id, SUITES_ALL, &rand_real);
@@ -517,12 +519,14 @@ static int accept_invitation(const struct options *o, const char *text)
 }
 
 /* Sends the message history again to a device that is already linked. */
-static int send_history(const struct options *o, const char *device)
+int cmd_link_history(const struct options *o, int argc, char **argv)
 {
+	const char *device = argv[1];
 	uint32_t n = (uint32_t)strtoul(device, NULL, 10);
 	struct app a;
 	int rv = app_open(&a, o, NULL, NULL);
 
+	(void)argc;
 	if (rv)
 		return rv;
 	if (n == a.profile.device || !is_listed(&a, n))
@@ -540,11 +544,8 @@ int cmd_link(const struct options *o, int argc, char **argv)
 {
 	if (argc == 1)
 		return invite_device(o);
-	if (argc == 3 && strcmp(argv[1], "history") == 0)
-		return send_history(o, argv[2]);
-	if (argc != 2)
-		return app_usage("usage: quipu link [INVITATION | history DEVICE]");
 	if (o->n_gateways == 0 || !o->name || !person_name_ok(o->name))
-		return app_usage("linking a new device requires --gateway and a valid --name");
+		return cli_usage_error(
+			"linking a new device requires --gateway and a valid --name");
 	return accept_invitation(o, argv[1]);
 }

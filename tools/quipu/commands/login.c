@@ -90,7 +90,8 @@ static int login_with_token(const struct options *o)
 	if (exists)
 		return replace_token(o, account, device);
 	if (o->n_gateways == 0 || !o->name)
-		return app_usage("creating a profile with --token requires --name and --gateway");
+		return cli_usage_error(
+			"creating a profile with --token requires --name and --gateway");
 	gateways = json_array();
 	for (i = 0; i < o->n_gateways; i++)
 		json_array_append_new(gateways, json_string(o->gateway[i]));
@@ -98,7 +99,7 @@ static int login_with_token(const struct options *o)
 			 view_id(account), "device", (json_int_t)device, "token", o->token,
 			 "gateways", gateways, "contacts");
 	if (!json)
-		return app_usage("--name and --gateway must be UTF-8");
+		return cli_usage_error("--name and --gateway must be UTF-8");
 	if (o->ca) {
 		char *ca = realpath(o->ca, NULL);
 
@@ -121,7 +122,8 @@ int cmd_login(const struct options *o, int argc, char **argv)
 	if (o->token && argc == 1)
 		return login_with_token(o);
 	if (argc != 2 || o->token)
-		return app_usage("login requires either a profile FILE (- for stdin) or --token");
+		return cli_usage_error(
+			"login requires either a profile FILE (- for stdin) or --token");
 	path = xasprintf("%s/profile.json", o->home);
 	if (access(path, F_OK) == 0) {
 		int rv = app_fail(o, "exists",
@@ -145,8 +147,8 @@ int cmd_whoami(const struct options *o, int argc, char **argv)
 	struct app a;
 	int rv = app_load_profile(&a, o);
 
-	if (argc != 1)
-		rv = app_usage("whoami: unexpected argument \"%s\"", argv[1]);
+	(void)argc;
+	(void)argv;
 	if (rv)
 		return rv;
 	if (o->json)
@@ -187,28 +189,27 @@ int cmd_contacts(const struct options *o, int argc, char **argv)
 	struct app a;
 	uint64_t id;
 	struct err e;
-	bool add = argc == 4 && strcmp(argv[1], "add") == 0;
-	bool del = argc == 3 && strcmp(argv[1], "remove") == 0;
+	bool add = strcmp(argv[0], "add") == 0;
+	bool del = strcmp(argv[0], "remove") == 0;
 	int rv = APP_OK;
 
-	if (argc != 1 && !add && !del)
-		return app_usage("usage: quipu contacts [add NAME ACCOUNT | remove NAME]");
-	if (add && argv[3][0] == '+')
-		rv = find_one(o, argv[3], &id);
-	else if (add && !account_parse(argv[3], &id))
-		rv = app_usage("invalid account \"%s\": expected 16 hex digits or a phone number",
-			       argv[3]);
+	if (add && argv[2][0] == '+')
+		rv = find_one(o, argv[2], &id);
+	else if (add && !account_parse(argv[2], &id))
+		rv = cli_usage_error(
+			"invalid account \"%s\": expected 16 hex digits or a phone number",
+			argv[2]);
 	if (!rv)
 		rv = app_load_profile(&a, o);
 	if (rv)
 		return rv;
 	if (argc == 1)
 		rv = contacts_list(&a);
-	if (add && groups_claim_contact_name(&a.profile, argv[2], id, &e))
+	if (add && groups_claim_contact_name(&a.profile, argv[1], id, &e))
 		rv = app_fail(o, "name", "%s", e.msg);
-	if (del && json_object_del(json_object_get(a.profile.json, "contacts"), argv[2]))
+	if (del && json_object_del(json_object_get(a.profile.json, "contacts"), argv[1]))
 		rv = app_fail(o, "not-found", "%s has no contact named \"%s\"", a.profile.name,
-			      argv[2]);
+			      argv[1]);
 	if (argc > 1 && rv == APP_OK && profile_save(&a.profile, &e))
 		rv = app_fail(o, "profile", "%s", e.msg);
 	app_release(&a);
@@ -216,6 +217,6 @@ int cmd_contacts(const struct options *o, int argc, char **argv)
 		fprintf(stderr,
 			"quipu: saved the name, but could not add the contact on the "
 			"server; run `quipu accept %s` later\n",
-			argv[2]);
+			argv[1]);
 	return rv;
 }

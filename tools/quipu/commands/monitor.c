@@ -162,12 +162,14 @@ static void show_summary(const struct monitor *m)
 }
 
 /* Discards the pinned key log state. Works offline. */
-static int reset_pinned_log(const struct options *o)
+int cmd_monitor_reset(const struct options *o, int argc, char **argv)
 {
 	struct app a;
 	struct err e;
 	int rv = app_open(&a, o, NULL, NULL);
 
+	(void)argc;
+	(void)argv;
 	if (rv)
 		return rv;
 	if (crypt_log_forget(a.messenger, &e))
@@ -187,10 +189,8 @@ int cmd_monitor(const struct options *o, int argc, char **argv)
 	struct crypt_person p;
 	int rv;
 
-	if (argc == 2 && strcmp(argv[1], "reset") == 0)
-		return reset_pinned_log(o);
-	if (argc != 1)
-		return app_usage("usage: quipu monitor [reset]");
+	(void)argc;
+	(void)argv;
 	rv = key_lookup_open(&m.lookup, o, NULL, &p);
 	if (rv)
 		return rv;

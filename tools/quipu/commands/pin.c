@@ -182,7 +182,7 @@ int cmd_lock(const struct options *o, int argc, char **argv)
 	int rv;
 
 	if (argc != 1 && !off)
-		return app_usage("usage: quipu lock [off]");
+		return cli_usage_error("usage: quipu lock [off]");
 	rv = app_load_authenticated(&a, o);
 	if (rv)
 		return rv;

@@ -286,12 +286,13 @@ int cmd_register(const struct options *o, int argc, char **argv)
 	char *path;
 	int exists, rv;
 
-	if (argc != 2 || argv[1][0] != '+')
-		return app_usage(
+	(void)argc;
+	if (argv[1][0] != '+')
+		return cli_usage_error(
 			"register requires a phone number in international format, such as "
 			"+4915112345678");
 	if (o->n_gateways == 0 || !o->name || !person_name_ok(o->name))
-		return app_usage("register requires --gateway and a valid --name");
+		return cli_usage_error("register requires --gateway and a valid --name");
 	path = xasprintf("%s/profile.json", o->home);
 	exists = access(path, F_OK) == 0;
 	free(path);

@@ -120,8 +120,6 @@ int cmd_safety(const struct options *o, int argc, char **argv)
 	struct fingerprints s;
 	int rv;
 
-	if (argc != 2 && argc != 3)
-		return app_usage("usage: quipu safety CONTACT [verified|CODE]");
 	rv = key_lookup_open(&l, o, argv[1], &p);
 	if (rv)
 		return rv;
@@ -136,6 +134,17 @@ int cmd_safety(const struct options *o, int argc, char **argv)
 	return l.app.status;
 }
 
+int cmd_devices_remove(const struct options *o, int argc, char **argv)
+{
+	unsigned long n = strtoul(argv[1], NULL, 10);
+
+	(void)argc;
+	if (n == 0 || n > UINT32_MAX)
+		return cli_usage_error(
+			"invalid device: expected a number listed by `quipu devices`");
+	return link_remove_device(o, (uint32_t)n);
+}
+
 int cmd_devices(const struct options *o, int argc, char **argv)
 {
 	struct crypt_person p;
@@ -144,16 +153,8 @@ int cmd_devices(const struct options *o, int argc, char **argv)
 	unsigned i;
 	int rv;
 
-	if (argc == 3 && strcmp(argv[1], "remove") == 0) {
-		unsigned long n = strtoul(argv[2], NULL, 10);
-
-		if (n == 0 || n > UINT32_MAX)
-			return app_usage(
-				"invalid device: expected a number listed by `quipu devices`");
-		return link_remove_device(o, (uint32_t)n);
-	}
-	if (argc != 1)
-		return app_usage("devices: unexpected argument \"%s\"", argv[1]);
+	(void)argc;
+	(void)argv;
 	rv = key_lookup_open(&l, o, NULL, &p);
 	if (rv)
 		return rv;

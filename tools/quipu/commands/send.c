@@ -225,8 +225,8 @@ int cmd_flush(const struct options *o, int argc, char **argv)
 	struct send_command s = { .opt = o };
 	int rv;
 
-	if (argc != 1)
-		return app_usage("flush: unexpected argument \"%s\"", argv[1]);
+	(void)argc;
+	(void)argv;
 	rv = app_open(&s.app, o, on_event, &s);
 	if (rv)
 		return rv;
@@ -244,15 +244,15 @@ int cmd_send(const struct options *o, int argc, char **argv)
 	struct err e;
 	int rv, i;
 
-	if (argc < 2)
-		return app_usage("usage: quipu send CHAT [TEXT...]");
 	if (o->plain && o->n_files)
-		return app_usage("cannot combine --file with --plain: files are always encrypted");
+		return cli_usage_error(
+			"cannot combine --file with --plain: files are always encrypted");
 	if (o->plain && o->ttl_s)
-		return app_usage("cannot combine --ttl with --plain: only encrypted messages can "
-				 "disappear");
+		return cli_usage_error(
+			"cannot combine --ttl with --plain: only encrypted messages can "
+			"disappear");
 	if (o->n_files && o->ttl_s)
-		return app_usage(
+		return cli_usage_error(
 			"cannot combine --ttl with --file; use `quipu timer %s 1d` to make "
 			"files disappear",
 			argv[1]);

@@ -51,13 +51,13 @@ int cmd_settings(const struct options *o, int argc, char **argv)
 	int rv;
 
 	if (argc != 1 && !on && !(argc == 3 && strcmp(argv[2], "off") == 0))
-		return app_usage("usage: quipu settings [NAME on|off]");
+		return cli_usage_error("usage: quipu settings [NAME on|off]");
 	rv = app_open(&a, o, NULL, NULL);
 	if (rv)
 		return rv;
 	rv = send_request(&a, "GET", NULL, &settings);
 	if (!rv && argc == 3 && !json_object_get(settings, argv[1])) {
-		rv = app_usage("unknown setting \"%s\"", argv[1]);
+		rv = cli_usage_error("unknown setting \"%s\"", argv[1]);
 	} else if (!rv && argc == 3) {
 		json_object_set_new(settings, argv[1], json_boolean(on));
 		rv = send_request(&a, "PUT", settings, &response);

@@ -11,8 +11,8 @@ bool timer_parse(const char *text, uint64_t *seconds)
 	*seconds = 0;
 	if (strcmp(text, "off") == 0 || duration_parse(text, seconds))
 		return true;
-	app_usage("invalid duration \"%s\": expected a value such as 5m, 8h, 1d or 1w, or off",
-		  text);
+	cli_usage_error(
+		"invalid duration \"%s\": expected a value such as 5m, 8h, 1d or 1w, or off", text);
 	return false;
 }
 
@@ -63,8 +63,6 @@ int cmd_timer(const struct options *o, int argc, char **argv)
 	struct err e;
 	int rv;
 
-	if (argc != 2 && argc != 3)
-		return app_usage("usage: quipu timer CHAT [DURATION|off]");
 	if (argc == 3 && !timer_parse(argv[2], &seconds))
 		return APP_USAGE;
 	rv = app_open(&a, o, on_event, NULL);
@@ -74,10 +72,8 @@ int cmd_timer(const struct options *o, int argc, char **argv)
 		a.status = app_fail(o, "not-found", "%s", e.msg);
 	} else if (argc == 3 && group_is(peer)) {
 		/* A group's timer is set by a signed group change, which the members verify. */
-		char *change[] = { "group", "timer", argv[1], argv[2], NULL };
-
 		app_close(&a);
-		return cmd_group(o, 4, change);
+		return cmd_group(o, argc, argv);
 	} else if (argc == 3) {
 		a.status = crypt_set_timer(a.messenger, peer, (uint32_t)seconds, &e) ?
 				   app_fail(o, "timer", "%s", e.msg) :
