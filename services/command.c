@@ -1,17 +1,17 @@
-/* Encodings of commands, queries, results and records on links.
+/* Encodes and decodes the commands, queries and results of the services.
  *
- *   command   type u8, then by type:
- *     ACCOUNT_ADD     account u64
- *     DEVICE_ADD      account u64
- *     DEVICE_REMOVE   account u64, device varint
- *     CURSOR          account u64, device varint, cursor varint
- *     RETAIN          op u8, account u64, [HOLD: on u8]
- *     SEND            to u64, from u64, device varint, part u8, class u8,
- *                     flags varint, ttl varint, seq, after, seen varints,
- *                     mid 16, [part 1: origin shard, offset, Lamport varints],
- *                     headers lv, body lv
- *     a family's      account u64, device varint, its bytes lv (services/service.tbl)
- *   lv = varint length, then that many bytes */
+ * A command is a type byte followed by these fields ("lv" is a varint length and that many
+ * bytes). consensus/cmd.c describes the system commands.
+ *
+ *   ACCOUNT_ADD, DEVICE_ADD   account u64
+ *   DEVICE_REMOVE             account u64, device varint
+ *   CURSOR                    account u64, device varint, cursor varint
+ *   RETAIN (HOLD, ERASE)      op u8, account u64, [HOLD: enabled u8]
+ *   SEND                      to u64, from u64, device varint, part u8, class u8;
+ *                             flags, ttl, seq, after, seen varints; message ID 16,
+ *                             [part 1: source shard, offset, Lamport timestamp varints],
+ *                             headers lv, body lv
+ *   types in service.tbl      account u64, device varint, bytes lv */
 #include "services/command.h"
 #include "base/assert.h"
 #include "base/cursor.h"
@@ -42,25 +42,25 @@ static const struct {
 };
 #define N_STATUSES (int)(sizeof statuses / sizeof statuses[0])
 
-/* Numbers have gaps. */
-static bool known(int st)
+/* Status numbers are not contiguous. */
+static bool status_is_defined(int st)
 {
 	return st >= 0 && st < N_STATUSES && statuses[st].problem;
 }
 
 const char *status_problem(int st)
 {
-	return known(st) ? statuses[st].problem : "internal";
+	return status_is_defined(st) ? statuses[st].problem : "internal";
 }
 
 const char *status_title(int st)
 {
-	return known(st) ? statuses[st].title : "Internal error";
+	return status_is_defined(st) ? statuses[st].title : "Internal error";
 }
 
 int status_http(int st)
 {
-	return known(st) ? statuses[st].http : 500;
+	return status_is_defined(st) ? statuses[st].http : 500;
 }
 
 uint32_t feature_of_cmd(unsigned type)
@@ -221,12 +221,13 @@ static int send_decode(struct cmd_send *s, struct cursor *c, struct err *e)
 	s->body = cursor_lv(c, BODY_MAX, &n);
 	s->body_len = (uint32_t)n;
 	if (c->bad)
-		return err_set(e, ERR_FORMAT, "send: cut short or out of range");
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode send: truncated, or a field exceeds its limit");
 	if (!s->to || !s->from || !s->device || !s->seq || s->part > 1 || s->cls > 7 ||
 	    s->after >= s->seq || (s->part == 1 && s->to != s->from))
 		return err_set(e, ERR_FORMAT,
-			       "send: to, from, device, seq, after, part or "
-			       "class is out of range");
+			       "cannot decode send: invalid to, from, device, seq, after, "
+			       "part or class");
 	return 0;
 }
 
@@ -260,7 +261,7 @@ static void account_retention_decode(struct cmd *c, struct cursor *in)
 	in->bad |= c->retain.op > RETAIN_ERASE || hold > 1;
 }
 
-static void family_decode(struct cmd *c, struct cursor *in)
+static void service_cmd_decode(struct cmd *c, struct cursor *in)
 {
 	size_t n;
 
@@ -302,7 +303,7 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 #define X(NAME, number, level) case CMD_##NAME:
 #include "services/service.tbl"
 #undef X
-		family_decode(c, &in);
+		service_cmd_decode(c, &in);
 		break;
 	default:
 		return err_set(e, ERR_FORMAT, "unknown command type %d", (int)c->type);
@@ -310,10 +311,11 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 	if (rv)
 		return rv;
 	if (!cursor_done(&in))
-		return err_set(e, ERR_FORMAT, "command type %d: wrong length or range",
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode command type %d: wrong length or field out of range",
 			       (int)c->type);
 	if (c->type != CMD_SEND && !c->account)
-		return err_set(e, ERR_FORMAT, "account id 0");
+		return err_set(e, ERR_FORMAT, "cannot decode command: the account ID is 0");
 	return 0;
 }
 
@@ -380,10 +382,10 @@ int query_decode(struct query *q, const uint8_t *p, size_t n, struct err *e)
 	return 0;
 }
 
-/* Devices up to here are bits of a field; older programs know no others. */
+/* A result carries device numbers up to this one as a bit mask. */
 #define DEVICE_BITS 32
 
-static uint32_t low_devices(const struct result *r)
+static uint32_t device_mask(const struct result *r)
 {
 	uint32_t bits = 0, i;
 
@@ -393,9 +395,9 @@ static uint32_t low_devices(const struct result *r)
 	return bits;
 }
 
-/* Those above it follow where a page has its records, u32 each: an older program
- * reads over bytes there when no record was announced. */
-static void high_devices(struct buf *out, const struct result *r)
+/* Higher device numbers go into the result's data, as u32 each. Older versions ignore the data
+ * when n_records is 0. */
+static void append_high_devices(struct buf *out, const struct result *r)
 {
 	uint32_t i;
 
@@ -434,13 +436,13 @@ void result_pack(struct fsm_result *out, const struct result *r, struct buf *dat
 	const uint64_t values[RESULT_VALUES] = {
 		r->dup,		r->lamport,   r->stamp,	    r->offset,	     r->time_ms, r->n,
 		r->shard,	r->device,    r->inbox_end, r->inbox_oldest, r->cursor,	 r->epoch,
-		low_devices(r), r->n_devices, r->n_records, r->complete,     r->next,
+		device_mask(r), r->n_devices, r->n_records, r->complete,     r->next,
 	};
 
 	out->status = r->status;
 	memcpy(out->value, values, sizeof values);
 	if (!r->records_len)
-		high_devices(data, r);
+		append_high_devices(data, r);
 }
 
 bool result_unpack(struct result *r, const struct fsm_result *in)

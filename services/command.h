@@ -1,8 +1,8 @@
-/* Commands and queries of a shard, and their results: what gateways send to
- * shard leaders and what the state machine (consensus/shard/fsm.c) executes.  Encodings are
- * little endian with varints (docs/reference/message-format.md); the same bytes go over links and
- * into raft entries.  Decoders borrow from their input and refuse anything that
- * is malformed or out of range with ERR_FORMAT. */
+/* The typed commands, queries and results that gateways exchange with the services of a shard.
+ * The consensus layer carries them as opaque bytes.
+ *
+ * The *_encode functions append to `out`. The *_decode functions check all ranges and return 0
+ * or ERR_FORMAT; their output points into their input. */
 #ifndef QUIPU_SERVICES_COMMAND_H
 #define QUIPU_SERVICES_COMMAND_H
 
@@ -12,50 +12,53 @@
 #include <stdint.h>
 
 #define BODY_MAX (60u << 10)	    /* bytes of a message body */
-#define CMD_BYTES_MAX (96u << 10)   /* bytes of a family's command */
+#define CMD_BYTES_MAX (96u << 10)   /* limit of cmd.bytes_len */
 #define DEVICES_MAX 6		    /* per account */
 #define MAILBOX_RECORDS_MAX 100000  /* unacknowledged records of an account */
-#define SEND_SPAN_MAX 32	    /* highest - lowest unsettled seq, client */
-#define DEDUPE_SET_MAX 64	    /* (seq, part) kept per sending device */
+#define SEND_SPAN_MAX 32	    /* a client's window of unacknowledged sends */
+#define DEDUPE_SET_MAX 64	    /* recent sends remembered per device */
 #define CLOCK_SKEW_MAX (1ull << 32) /* largest Lamport step below FEATURE_ISOLATION */
-#define DISK_FULL_RETRY_MS 2000	    /* what clients are told with ST_DISK_FULL */
+#define DISK_FULL_RETRY_MS 2000	    /* retry delay for clients after ST_DISK_FULL */
 
 enum status {
 #define X(name, num, http, problem, title) name = num,
 #include "services/status.tbl"
 #undef X
 };
-const char *status_problem(int st); /* "seq-conflict"; "internal" if foreign */
+
+/* These return the RFC 9457 problem type, title and HTTP status code of an enum status. The
+ * strings are static. An unknown status maps to an internal error. */
+const char *status_problem(int st);
 const char *status_title(int st);
 int status_http(int st);
 
 enum cmd_type {
-	CMD_ACCOUNT_ADD = 1,   /* account */
-	CMD_DEVICE_ADD = 2,    /* account -> device number */
-	CMD_DEVICE_REMOVE = 3, /* account, device: raises its epoch for good */
+	CMD_ACCOUNT_ADD = 1,   /* creates `account` */
+	CMD_DEVICE_ADD = 2,    /* adds a device to `account` */
+	CMD_DEVICE_REMOVE = 3, /* permanently removes `device` */
 	CMD_SEND = 4,
-	CMD_CURSOR = 5,			      /* account, device, cursor: highest acked number */
-	CMD_META_INIT = SYSTEM_CMD_META_INIT, /* shard 0: slot table and shard count, level */
-	CMD_FEATURE =
-		SYSTEM_CMD_FEATURE, /* shard 0: level; it never falls (consensus/cluster/feature.h) */
-	CMD_NODE_SET = SYSTEM_CMD_NODE_SET, /* shard 0: a row of a node */
-	CMD_RETAIN = SYSTEM_CMD_RETAIN,	    /* enum retain_op */
-					    /* account (whose shard executes it), device, bytes */
+	CMD_CURSOR = 5, /* acknowledges the inbox of `device` up to `cursor` */
+	CMD_META_INIT = SYSTEM_CMD_META_INIT,
+	CMD_FEATURE = SYSTEM_CMD_FEATURE,
+	CMD_NODE_SET = SYSTEM_CMD_NODE_SET,
+	CMD_RETAIN = SYSTEM_CMD_RETAIN,
 #define X(NAME, number, level) CMD_##NAME = number,
 #include "services/service.tbl"
 #undef X
 };
 
 struct cmd_send {
-	uint64_t to; /* part 0: recipient; part 1: the sender */
+	uint64_t to; /* the inbox: the recipient's, or the sender's for part 1 */
 	uint64_t from;
 	uint32_t device;
-	uint8_t part; /* 0 recipient's record, 1 sender's own copy */
-	uint8_t cls;  /* protocol.md 9; 0 void */
-	uint32_t flags, ttl;
-	uint64_t seq, after, seen;
+	uint8_t part;	     /* 0: the message; 1: the copy for the sender's other devices */
+	uint8_t cls;	     /* message class; 0 cancels the send and only consumes its seq */
+	uint32_t flags, ttl; /* ttl is in seconds; 0 selects the shard's TTL */
+	uint64_t seq;	     /* the device's sequence number, for deduplication */
+	uint64_t after;	     /* seq of the send that must precede this one, or 0 */
+	uint64_t seen;	     /* the sender's Lamport clock */
 	uint8_t mid[16];
-	uint64_t origin_offset, origin_lamport; /* part 1 */
+	uint64_t origin_offset, origin_lamport; /* for part 1: the record that part 0 produced */
 	uint32_t origin_shard;
 	const uint8_t *headers, *body;
 	uint32_t headers_len, body_len;
@@ -67,12 +70,14 @@ enum {
 	RETAIN_ERASE = 8,
 };
 
-/* The ack of one send. */
+/* The acknowledgement of a send, saved so that a retry succeeds after its record is trimmed. */
 struct retain_receipt {
 	uint64_t from, id, offset, lamport, stamp, time_ms, n; /* id: seq << 1 | part */
 	uint32_t device;
 	uint8_t mid[16];
 };
+
+/* These two write and read one dedupe result. Reading returns 0 or ERR_FORMAT. */
 void retain_receipt_put(struct buf *out, const struct retain_receipt *r);
 int retain_receipt_get(struct retain_receipt *r, struct cursor *c);
 
@@ -83,40 +88,43 @@ struct cmd {
 	bool hold; /* RETAIN_HOLD */
 	uint64_t cursor;
 	uint32_t shards; /* META_INIT */
-	uint32_t level;	 /* FEATURE; META_INIT: 0 as before there were any */
+	uint32_t level;	 /* FEATURE and META_INIT */
 	struct cmd_send send;
 	struct cmd_retain retain;
 	struct cmd_node node;
-	const uint8_t *bytes; /* of a family (services/service.tbl) */
+	const uint8_t *bytes; /* the encoded operation of a type in service.tbl */
 	uint32_t bytes_len;   /* <= CMD_BYTES_MAX */
 };
 
-/* The command that makes row `m` of one with m->version; both borrow from `m`. */
+/* Returns a CMD_NODE_SET command; see system_cmd_set_node(). */
 struct cmd cmd_node_of(enum node_op op, const struct member *m);
 /* Returns the feature level that introduced a command type of the services. */
 uint32_t feature_of_cmd(unsigned type);
 void cmd_encode(struct buf *out, const struct cmd *c);
 int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e);
 
-/* Result of any command or query; fields beyond `status` by kind. */
+/* The result of any command or query. Each service's header lists the fields that it sets. */
 struct result {
-	int status;				     /* enum status */
-	bool dup;				     /* SEND: the first one's ack */
-	uint64_t lamport, stamp, offset, time_ms, n; /* SEND */
+	int status; /* enum status */
+	bool dup;   /* the command was a retry and had no further effect */
+	/* A send's acknowledgement: the Lamport timestamps of the message and of this record,
+	 * and the record's offset, Unix time and inbox sequence number. */
+	uint64_t lamport, stamp, offset, time_ms, n;
 	uint32_t shard;
-	uint32_t device; /* DEVICE_ADD.  SEND with ST_RATE: enum send_limit */
-	/* QUERY_ACCOUNT, and what a subscription starts with */
-	uint64_t inbox_end, inbox_oldest; /* last number; oldest kept, 1 if all */
-	uint64_t cursor;		  /* the device's, as the shard keeps it */
+	uint32_t device; /* the new device, or the enum send_limit of ST_RATE */
+	/* Set by QUERY_ACCOUNT and at the start of a subscription: */
+	uint64_t inbox_end, inbox_oldest; /* latest and oldest retained sequence numbers */
+	uint64_t cursor;		  /* highest sequence number that the device acknowledged */
 	uint32_t epoch;			  /* device epoch */
-	uint32_t devices[DEVICES_MAX];	  /* numbers, ascending, then 0 */
+	uint32_t devices[DEVICES_MAX];	  /* ascending, padded with zeros */
 	uint32_t n_devices;
-	/* QUERY_PAGE: records follow, encoded by record_put_wire(), n_records.
-	 * Families: n_records is 1 and `records` is what they answer. */
+	/* For QUERY_PAGE, the number of records in `records` (see record_put_wire()). Other
+	 * types set it to 1 if `records` holds a response. */
 	uint32_t n_records;
 	bool complete; /* reached the end of the inbox */
-	uint64_t next; /* first number after this page.  CMD_GROUP: bytes of the
-				* copies that the fan-out will make. KEYS_LIST: groups notified */
+	/* Where the next page starts. CMD_GROUP instead returns the total size of the members'
+	 * copies, and KEYS_LIST the number of groups to notify. */
+	uint64_t next;
 	const uint8_t *records;
 	size_t records_len;
 };
@@ -132,13 +140,11 @@ int result_decode(struct result *r, const uint8_t *p, size_t n, struct err *e);
 enum query_type {
 	QUERY_ACCOUNT = 1,
 	QUERY_PAGE = 2,
-	QUERY_NODES =
-		SYSTEM_QUERY_NODES, /* shard 0: n_records of member_put(); n: the table's epoch,
-			    stamp: its founders, bits by id */
-	/* Of the shard itself, account 0: n: applied index, lamport: its clock,
-	 * offset: records. */
+	/* Returns the node table, with its epoch in n and the bootstrap nodes in stamp. */
+	QUERY_NODES = SYSTEM_QUERY_NODES,
+	/* Returns the shard's applied index in n, its clock in lamport, and its next offset. */
 	QUERY_MARK = SYSTEM_QUERY_READ_INDEX,
-/* `key` says what is asked for */
+/* The arguments of these types are in query.key. */
 #define X(NAME, number, level) QUERY_##NAME = number,
 #include "services/service.tbl"
 #undef X
@@ -147,12 +153,12 @@ enum query_type {
 struct query {
 	enum query_type type;
 	uint64_t account;
-	uint32_t device;    /* 0: none asked for */
-	uint64_t from;	    /* PAGE: first number wanted; with back: before */
+	uint32_t device;    /* 0 if the query is not on behalf of a device */
+	uint64_t from;	    /* first sequence number; with `back`, the exclusive upper bound */
 	bool back;	    /* newest first */
-	uint32_t limit;	    /* <= 500 */
-	uint32_t max_bytes; /* payload bytes, <= 200 KiB */
-	uint8_t key_len;    /* <= QUERY_KEY_MAX; families only */
+	uint32_t limit;	    /* records; at most QUERY_LIMIT_MAX */
+	uint32_t max_bytes; /* payload bytes; at most QUERY_BYTES_MAX */
+	uint8_t key_len;    /* 0 unless the type is in service.tbl */
 	uint8_t key[QUERY_KEY_MAX];
 };
 #define QUERY_LIMIT_MAX 500

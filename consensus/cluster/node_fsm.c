@@ -1,26 +1,29 @@
-/* Rows of the cluster's nodes, in shard 0.  Each change names the version of the row
- * that it was made from; the version is the number of the change, so that one never
- * comes back. */
+/* Applies changes to the node table, which the metadata shard stores as one row per node.
+ *
+ * Each change is a compare-and-set on the row's version. The new version is the table's epoch,
+ * which every change increments, so versions are never reused. Row 0 holds that epoch. */
 #include "consensus/shard/fsm_impl.h"
 
 enum node_row_layout {
-	N_VERSION = 0,	  /* u64 */
-	N_SINCE = 8,	  /* u64, ms: in this state since */
-	N_DISK = 16,	  /* 16; zeros: not known yet */
-	N_FORMER = 32,	  /* 16, the disk before it, which is never taken back */
-	N_STATE = 48,	  /* u8, enum place_state */
-	N_SUCCESSOR = 49, /* u8 */
-	N_REPLACED = 50,  /* u8, 1: by NODE_REPLACE, ever */
-	N_RACK = 56,	  /* 32, zeros behind it */
-	N_ADDRESS = 88,	  /* 304, zeros behind it */
+	N_VERSION = 0,	      /* u64 */
+	N_SINCE = 8,	      /* u64, Unix ms of the last state change */
+	N_DISK = 16,	      /* 16 bytes, disk ID; zeros if not yet known */
+	N_PREVIOUS_DISK = 32, /* 16 bytes, ID of the replaced disk */
+	N_STATE = 48,	      /* u8, enum place_state */
+	N_SUCCESSOR = 49,     /* u8 */
+	N_REPLACED = 50,      /* u8, 1 if the disk was ever replaced */
+	N_RACK = 56,	      /* 32 bytes, zero-padded */
+	N_ADDRESS = 88,	      /* 304 bytes, zero-padded */
 	NODE_ROW = 392,
 };
-_Static_assert(N_ADDRESS - N_RACK >= PLACE_RACK_MAX, "a rack fits");
-_Static_assert(NODE_ROW - N_ADDRESS >= MEMBER_ADDRESS_MAX, "an address fits");
+_Static_assert(N_ADDRESS - N_RACK >= PLACE_RACK_MAX,
+	       "the longest rack name must fit into its field");
+_Static_assert(NODE_ROW - N_ADDRESS >= MEMBER_ADDRESS_MAX,
+	       "the longest address must fit into its field");
 
 enum nodes_row {
-	NS_EPOCH = 0,	 /* u64 */
-	NS_FOUNDERS = 8, /* u64, bits by id */
+	NS_EPOCH = 0,		/* u64 */
+	NS_BOOTSTRAP_NODES = 8, /* u64, one bit per node ID */
 	NODES_ROW = 16,
 };
 
@@ -32,12 +35,12 @@ static uint8_t *node_row(struct machine *m, uint64_t id)
 	return row_get(m->store, SYSTEM_TABLE_NODE, &key, 8, &len);
 }
 
-uint64_t machine_nodes(struct machine *m, uint64_t *founders)
+uint64_t machine_nodes(struct machine *m, uint64_t *bootstrap_nodes)
 {
-	uint8_t *head = node_row(m, 0);
+	uint8_t *header = node_row(m, 0);
 
-	*founders = head ? get_u64(head + NS_FOUNDERS) : 0;
-	return head ? get_u64(head + NS_EPOCH) : 0;
+	*bootstrap_nodes = header ? get_u64(header + NS_BOOTSTRAP_NODES) : 0;
+	return header ? get_u64(header + NS_EPOCH) : 0;
 }
 
 static bool is_zero(const uint8_t disk[16])
@@ -73,7 +76,7 @@ static enum place_state state_of(struct machine *m, uint64_t id)
 	return row ? (enum place_state)row[N_STATE] : PLACE_NONE;
 }
 
-/* A disk that is known stays until it is replaced, and never comes back. */
+/* Only NODE_REPLACE can change a recorded disk ID, and not back to the previous one. */
 static bool disk_allowed(const struct cmd_node *c, const uint8_t *row)
 {
 	static const uint8_t none[16];
@@ -81,7 +84,7 @@ static bool disk_allowed(const struct cmd_node *c, const uint8_t *row)
 
 	if (c->op == NODE_REPLACE)
 		return row && !is_zero(c->disk_id) && memcmp(c->disk_id, disk, 16) &&
-		       memcmp(c->disk_id, row + N_FORMER, 16);
+		       memcmp(c->disk_id, row + N_PREVIOUS_DISK, 16);
 	return is_zero(disk) || memcmp(c->disk_id, disk, 16) == 0;
 }
 
@@ -93,37 +96,38 @@ static bool successor_allowed(struct machine *m, const struct cmd_node *c)
 	       state_of(m, c->successor) == PLACE_ACTIVE;
 }
 
-/* The version of the next change. */
-static uint64_t raise_epoch(struct machine *m, uint64_t founder)
+/* Increments and returns the table's epoch. Also records bootstrap_id, unless it is 0. */
+static uint64_t raise_epoch(struct machine *m, uint64_t bootstrap_id)
 {
 	const uint64_t key = 0;
-	uint8_t *head = node_row(m, 0);
+	uint8_t *header = node_row(m, 0);
 	uint64_t epoch;
 
-	if (!head)
-		head = row_put(m->store, SYSTEM_TABLE_NODE, &key, 8, NODES_ROW);
-	epoch = get_u64(head + NS_EPOCH) + 1;
-	put_u64(head + NS_EPOCH, epoch);
-	if (founder)
-		put_u64(head + NS_FOUNDERS, get_u64(head + NS_FOUNDERS) | 1ull << founder);
-	row_dirty(m->store, head);
+	if (!header)
+		header = row_put(m->store, SYSTEM_TABLE_NODE, &key, 8, NODES_ROW);
+	epoch = get_u64(header + NS_EPOCH) + 1;
+	put_u64(header + NS_EPOCH, epoch);
+	if (bootstrap_id)
+		put_u64(header + NS_BOOTSTRAP_NODES,
+			get_u64(header + NS_BOOTSTRAP_NODES) | 1ull << bootstrap_id);
+	row_dirty(m->store, header);
 	return epoch;
 }
 
-static void fill(struct machine *m, const struct cmd_node *c, uint64_t version)
+static void write_node_row(struct machine *m, const struct cmd_node *c, uint64_t version)
 {
 	uint64_t key = __builtin_bswap64((uint64_t)c->id);
 	uint8_t *row = node_row(m, c->id);
 
 	if (!row) {
 		row = row_put(m->store, SYSTEM_TABLE_NODE, &key, 8, NODE_ROW);
-		memset(row, 0, NODE_ROW); /* the id may have had one before */
+		memset(row, 0, NODE_ROW); /* the ID may have been used before */
 		put_u64(row + N_SINCE, m->time_ms);
 	}
 	if (row[N_STATE] != (uint8_t)c->state)
 		put_u64(row + N_SINCE, m->time_ms);
 	if (c->op == NODE_REPLACE) {
-		memcpy(row + N_FORMER, row + N_DISK, 16);
+		memcpy(row + N_PREVIOUS_DISK, row + N_DISK, 16);
 		row[N_REPLACED] = 1;
 	}
 	put_u64(row + N_VERSION, version);
@@ -139,19 +143,19 @@ static void fill(struct machine *m, const struct cmd_node *c, uint64_t version)
 int node_fsm_apply(struct machine *m, const struct cmd_node *c, struct fsm_result *r)
 {
 	uint8_t *row;
-	enum place_state was;
-	uint64_t version, founders, key = __builtin_bswap64((uint64_t)c->id);
+	enum place_state old_state;
+	uint64_t version, bootstrap_nodes, key = __builtin_bswap64((uint64_t)c->id);
 
 	if (m->shard != 0)
 		return FSM_BAD_REQUEST;
 	row = node_row(m, c->id);
-	was = row ? (enum place_state)row[N_STATE] : PLACE_NONE;
+	old_state = row ? (enum place_state)row[N_STATE] : PLACE_NONE;
 	version = row ? get_u64(row + N_VERSION) : 0;
 	r->value[RESULT_VERSION] = version;
 	if (c->op == NODE_FOUNDER) {
-		/* Once, and never again when it was taken off the list. */
-		machine_nodes(m, &founders);
-		if (founders >> c->id & 1)
+		/* A bootstrap node is added only once, even if it is removed later. */
+		machine_nodes(m, &bootstrap_nodes);
+		if (bootstrap_nodes >> c->id & 1)
 			return FSM_EXISTS;
 		if (row) {
 			raise_epoch(m, c->id);
@@ -166,7 +170,7 @@ int node_fsm_apply(struct machine *m, const struct cmd_node *c, struct fsm_resul
 	if (c->op == NODE_REPLACE) {
 		if (!row)
 			return FSM_NOT_FOUND;
-	} else if (!member_may_become(was, c->state)) {
+	} else if (!member_may_become(old_state, c->state)) {
 		return row ? FSM_WRONG_STATE : FSM_NOT_FOUND;
 	}
 	if (c->state == PLACE_NONE) {
@@ -180,14 +184,14 @@ int node_fsm_apply(struct machine *m, const struct cmd_node *c, struct fsm_resul
 	if (!disk_allowed(c, row) || !successor_allowed(m, c))
 		return FSM_WRONG_STATE;
 	r->value[RESULT_VERSION] = raise_epoch(m, c->op == NODE_FOUNDER ? c->id : 0);
-	fill(m, c, r->value[RESULT_VERSION]);
+	write_node_row(m, c, r->value[RESULT_VERSION]);
 	m->nodes_changed = true;
 	return FSM_OK;
 }
 
 void node_fsm_query(struct machine *m, struct fsm_result *r, struct buf *out)
 {
-	struct member one;
+	struct member node;
 	uint8_t id;
 
 	if (m->shard != 0) {
@@ -196,9 +200,9 @@ void node_fsm_query(struct machine *m, struct fsm_result *r, struct buf *out)
 	}
 	r->value[RESULT_VERSION] = machine_nodes(m, &r->value[RESULT_BOOTSTRAP_NODES]);
 	for (id = 1; id <= CONF_NODE_MAX; id++) {
-		if (!machine_node(m, id, &one))
+		if (!machine_node(m, id, &node))
 			continue;
-		member_put(out, &one);
+		member_put(out, &node);
 		r->value[RESULT_COUNT]++;
 	}
 }

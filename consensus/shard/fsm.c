@@ -1,6 +1,5 @@
-/* An entry of the log is applied: each command of its batch finds who carries it out
- * (machine_*.c), and what they append goes to the store as one.  Nothing here may
- * differ between replicas: same entries, same bytes. */
+/* Decodes batch entries, and dispatches commands and queries to the system handlers or to the
+ * application. The records of one batch are appended to the store atomically. */
 #include "base/slot.h"
 #include "consensus/shard/fsm_impl.h"
 #include "base/assert.h"
@@ -9,7 +8,7 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/raft/raft_group.h"
 
-static void feature_put(struct machine *m, uint32_t level)
+static void store_feature_level(struct machine *m, uint32_t level)
 {
 	uint32_t len;
 	uint8_t *row = row_get(m->store, SYSTEM_TABLE_META, "feature", 7, &len);
@@ -31,7 +30,7 @@ static int apply_feature(struct machine *m, const struct system_cmd *c)
 	row = row_get(m->store, SYSTEM_TABLE_META, "feature", 7, &len);
 	if (row && get_u32(row) >= c->level)
 		return FSM_EXISTS;
-	feature_put(m, c->level);
+	store_feature_level(m, c->level);
 	return FSM_OK;
 }
 
@@ -50,7 +49,7 @@ static int apply_meta_init(struct machine *m, const struct system_cmd *c)
 	for (i = 0; i < SLOT_COUNT; i++)
 		put_u16(row + 8 + 2 * i, (uint16_t)slot_initial_shard(i, c->shards));
 	if (c->level)
-		feature_put(m, c->level);
+		store_feature_level(m, c->level);
 	return FSM_OK;
 }
 
@@ -167,8 +166,8 @@ struct record *fsm_add_record(struct machine *m, uint8_t kind, const uint8_t non
 	return rec;
 }
 
-/* Replies stand one behind the other, in the order of their commands. */
-static void replies_place(struct machine *m, unsigned n)
+/* The data pointers are set after the batch, because m->reply may move while it grows. */
+static void attach_result_data(struct machine *m, unsigned n)
 {
 	size_t at = 0;
 	unsigned i;
@@ -262,7 +261,7 @@ int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *e
 	buf_clear(m->reply);
 	retention_fsm_begin_batch(m);
 	if (in.bad || (m->ops->validate_settings && !m->ops->validate_settings(&h.settings)))
-		return err_set(err, ERR_FORMAT, "batch %llu: bad head",
+		return err_set(err, ERR_FORMAT, "cannot apply batch %llu: invalid header",
 			       (unsigned long long)e->index);
 	for (i = 0; i < h.count; i++) {
 		const uint8_t *nonce = cursor_bytes(&in, 16), *p;
@@ -270,7 +269,7 @@ int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *e
 
 		p = cursor_lv(&in, CMD_MAX, &len);
 		if (!p)
-			return err_set(err, ERR_FORMAT, "batch %llu: cut short",
+			return err_set(err, ERR_FORMAT, "cannot apply batch %llu: it is truncated",
 				       (unsigned long long)e->index);
 		rv = apply_command(m, p, len, nonce, &m->results[i], err);
 		if (rv)
@@ -278,11 +277,11 @@ int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *e
 					(unsigned long long)e->index, i);
 	}
 	if (!cursor_done(&in))
-		return err_set(err, ERR_FORMAT, "batch %llu: trailing bytes",
+		return err_set(err, ERR_FORMAT, "cannot apply batch %llu: it has trailing bytes",
 			       (unsigned long long)e->index);
 	*n = h.count;
 	if (m->reply->len)
-		replies_place(m, *n);
+		attach_result_data(m, *n);
 	rv = store_append(m->store, e->term, e->index, m->recs, m->n_recs, err);
 	return rv || !m->roll ? rv : store_roll(m->store, err);
 }

@@ -13,7 +13,7 @@ enum policy_row {
 	POLICY_ROW = 32,
 };
 
-static uint8_t *policy(struct machine *m)
+static uint8_t *ensure_policy_row(struct machine *m)
 {
 	uint32_t len;
 	uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, &len);
@@ -21,11 +21,11 @@ static uint8_t *policy(struct machine *m)
 	return row ? row : row_put(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, POLICY_ROW);
 }
 
-static void set_policy(struct machine *m, enum policy_row field, uint64_t to)
+static void set_policy(struct machine *m, enum policy_row field, uint64_t value)
 {
-	uint8_t *row = policy(m);
+	uint8_t *row = ensure_policy_row(m);
 
-	put_u64(row + field, to);
+	put_u64(row + field, value);
 	row_dirty(m->store, row);
 }
 
@@ -46,9 +46,9 @@ uint64_t machine_ttl_ms(struct machine *m)
 
 uint64_t machine_ttl_of(const struct survey_fact *f, uint64_t ttl_ms)
 {
-	uint64_t own = f->ttl * 1000ull;
+	uint64_t record_ttl_ms = f->ttl * 1000ull;
 
-	return own && own < ttl_ms ? own : ttl_ms;
+	return record_ttl_ms && record_ttl_ms < ttl_ms ? record_ttl_ms : ttl_ms;
 }
 
 uint64_t machine_retain_epoch(struct machine *m)
@@ -108,14 +108,14 @@ static int apply_trim(struct machine *m, const struct cmd_retain *c, const uint8
 		return FSM_BAD_REQUEST;
 	store_trim(m->store, c->base, c->end, c->end);
 	set_policy(m, POLICY_TRIMS, get_policy(m, POLICY_TRIMS) + 1);
-	/* What the command said, for who asks later why records are missing. */
+	/* Log the command itself, so that an auditor can see why records are missing. */
 	rec = fsm_add_record(m, RECORD_TRIM, nonce);
 	rec->payload = c->raw;
 	rec->payload_len = c->raw_len;
 	return FSM_OK;
 }
 
-static bool next_generation(struct machine *m, const struct cmd_retain *c)
+static bool is_next_generation(struct machine *m, const struct cmd_retain *c)
 {
 	return c->base >= store_trimmed(m->store) && c->base < c->end &&
 	       c->end <= store_meta(m->store)->next_offset &&
@@ -124,15 +124,15 @@ static bool next_generation(struct machine *m, const struct cmd_retain *c)
 
 static int apply_dead(struct machine *m, const struct cmd_retain *c)
 {
-	if (!next_generation(m, c) || (uint64_t)c->block * DEAD_BLOCK >= c->end - c->base)
+	if (!is_next_generation(m, c) || (uint64_t)c->block * DEAD_BLOCK >= c->end - c->base)
 		return FSM_BAD_REQUEST;
 	store_dead(m->store, c->base, c->gen, c->block, c->bytes, c->bytes_len);
 	return FSM_OK;
 }
 
-static int apply_want(struct machine *m, const struct cmd_retain *c)
+static int apply_compact(struct machine *m, const struct cmd_retain *c)
 {
-	if (!next_generation(m, c))
+	if (!is_next_generation(m, c))
 		return FSM_BAD_REQUEST;
 	store_want(m->store, c->base, c->end, c->gen);
 	return FSM_OK;
@@ -145,12 +145,12 @@ int retention_fsm_apply(struct machine *m, const struct cmd_retain *c, const uin
 	case RETAIN_TRIM:
 	case RETAIN_DEAD:
 	case RETAIN_WANT:
-		/* Found under rules that have changed meanwhile. */
+		/* The policy has changed since the scan. */
 		if (c->epoch != get_policy(m, POLICY_EPOCH))
 			return FSM_OBSOLETE;
 		return c->op == RETAIN_TRIM ? apply_trim(m, c, nonce) :
 		       c->op == RETAIN_DEAD ? apply_dead(m, c) :
-					      apply_want(m, c);
+					      apply_compact(m, c);
 	case RETAIN_RECEIPTS:
 		return apply_summaries(m, c);
 	case RETAIN_ROLL:

@@ -6,14 +6,13 @@
 #include "services/chat/chat_impl.h"
 #include "base/assert.h"
 #include "services/events.h"
+#include "base/codec/big_endian.h"
 
 unsigned machine_device_key(uint8_t key[12], uint64_t account, uint32_t device)
 {
-	uint64_t a = __builtin_bswap64(account);
-	uint32_t d = __builtin_bswap32(device);
 
-	memcpy(key, &a, 8);
-	memcpy(key + 8, &d, 4);
+	put_be64(key, account);
+	put_be32(key + 8, device);
 	return 12;
 }
 

@@ -60,7 +60,7 @@ static void on_account_erased(struct machine *m, uint64_t account)
 	uint64_t key = __builtin_bswap64(account);
 
 	row_del(m->store, T_AUTH, &key, 8);
-	row_del(m->store, T_SEEK, &key, 8);
+	row_del(m->store, T_DISCOVERY_LIMIT, &key, 8);
 	if (m->level >= FEATURE_ISOLATION)
 		row_del(m->store, T_INBOX_START, &key, 8);
 }
@@ -303,13 +303,13 @@ static int apply_charge_lookups(struct machine *m, const struct cmd *c, const st
 		return ST_DEVICE_REMOVED;
 	if (!a->m || a->m > AUTH_SEEKS)
 		return ST_BAD_REQUEST;
-	row = row_get(m->store, T_SEEK, &key, 8, &len);
+	row = row_get(m->store, T_DISCOVERY_LIMIT, &key, 8, &len);
 	full_ms = row ? machine_deadline(m, get_u64(row), DAY_MS) : 0;
 	r->n = auth_permits(&full_ms, m->time_ms, AUTH_SEEKS, DAY_MS / AUTH_SEEKS, a->m);
 	if (r->n)
 		return ST_RATE;
 	if (!row)
-		row = row_put(m->store, T_SEEK, &key, 8, 8);
+		row = row_put(m->store, T_DISCOVERY_LIMIT, &key, 8, 8);
 	put_u64(row, full_ms);
 	row_dirty(m->store, row);
 	return ST_OK;
@@ -582,7 +582,8 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 		query_signer(m, q, r, out);
 		break;
 	case AUTH_ASK_OFFER:
-		row = q->key_len == 17 ? row_get(m->store, T_OFFER, q->key + 1, 16, &len) : NULL;
+		row = q->key_len == 17 ? row_get(m->store, T_LINK_REQUEST, q->key + 1, 16, &len) :
+					 NULL;
 		if (row)
 			buf_put(out, row, len);
 		else

@@ -4,6 +4,7 @@
  * profile and the account state are handled in encrypted_state.c. */
 #include "services/account/contact_impl.h"
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
 
@@ -11,7 +12,7 @@ static uint8_t *get_contacts_row(struct machine *m, uint64_t account, uint32_t *
 {
 	uint64_t key = __builtin_bswap64(account);
 
-	return row_get(m->store, T_PEOPLE, &key, 8, len);
+	return row_get(m->store, T_CONTACTS, &key, 8, len);
 }
 
 /* Returns the index at which `other` is stored or would be inserted. */
@@ -74,7 +75,7 @@ static uint8_t *ensure_contacts_row(struct machine *m, uint64_t account, uint32_
 	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_PEOPLE);
 	row_dirty(m->store, row);
 	*len = PEOPLE_ROW + 4 * CONTACT_SIZE;
-	row = row_put(m->store, T_PEOPLE, &key, 8, *len);
+	row = row_put(m->store, T_CONTACTS, &key, 8, *len);
 	put_u64(row + PE_VERSION, 1);
 	put_u64(row + PE_SETTINGS_VERSION, 1);
 	return row;
@@ -102,7 +103,8 @@ static int set_contact_flags(struct machine *m, uint64_t account, uint64_t other
 	if (!found && flags) {
 		if (PEOPLE_ROW + (count + 1) * CONTACT_SIZE > len) {
 			len = count * 2 < CONTACTS_MAX ? count * 2 : CONTACTS_MAX;
-			row = row_put(m->store, T_PEOPLE, &key, 8, PEOPLE_ROW + len * CONTACT_SIZE);
+			row = row_put(m->store, T_CONTACTS, &key, 8,
+				      PEOPLE_ROW + len * CONTACT_SIZE);
 			at = row + PEOPLE_ROW + i * CONTACT_SIZE;
 		}
 		memmove(at + CONTACT_SIZE, at, (count - i) * CONTACT_SIZE);
@@ -153,7 +155,7 @@ static void on_account_erased(struct machine *m, uint64_t account)
 	if (!get_contacts_row(m, account, &len))
 		return; /* no profile or state exists without this row */
 	machine_sealed_drop(m, account);
-	row_del(m->store, T_PEOPLE, &key, 8);
+	row_del(m->store, T_CONTACTS, &key, 8);
 	row_del(m->store, T_PROFILE, &key, 8);
 	row_del(m->store, T_STATE, &key, 8);
 }
@@ -313,7 +315,7 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 		return 0;
 	}
 	if ((kind == CONTACT_ASK_PROFILE || kind == CONTACT_ASK_ADD) && q->key_len == 9) {
-		uint64_t requester = __builtin_bswap64(get_u64(q->key + 1));
+		uint64_t requester = get_be64(q->key + 1);
 
 		if (machine_contact_blocks(m, q->account, requester))
 			r->status = ST_NOT_FOUND; /* do not reveal the block */

@@ -41,7 +41,7 @@ static void find_bucket(struct machine *m, const uint8_t *prefix, unsigned max_b
 
 	for (;; bits++) {
 		make_node_key(t->key, prefix, bits);
-		t->row = row_get(m->store, T_FIND, t->key, sizeof t->key, &t->len);
+		t->row = row_get(m->store, T_DISCOVERY, t->key, sizeof t->key, &t->len);
 		if (!is_split(t) || bits >= max_bits)
 			break;
 	}
@@ -68,7 +68,7 @@ static void split_bucket(struct machine *m, const struct trie_node *t)
 	uint32_t n = t->len, at = 0, from;
 
 	memcpy(entries, t->row, n);
-	row_put(m->store, T_FIND, t->key, sizeof t->key, 1);
+	row_put(m->store, T_DISCOVERY, t->key, sizeof t->key, 1);
 	for (half = 0; half < 2; half++) {
 		for (from = at; at < n; at += ENTRY)
 			if ((entries[at + bits / 8] >> (7 - bits % 8) & 1) != half)
@@ -76,7 +76,7 @@ static void split_bucket(struct machine *m, const struct trie_node *t)
 		if (at == from)
 			continue;
 		make_node_key(key, entries + from, bits + 1);
-		row = row_put(m->store, T_FIND, key, sizeof key, at - from);
+		row = row_put(m->store, T_DISCOVERY, key, sizeof key, at - from);
 		memcpy(row, entries + from, at - from);
 		row_dirty(m->store, row);
 	}
@@ -94,7 +94,7 @@ void auth_find_put(struct machine *m, const uint8_t tag[16], const uint8_t maske
 		/* Tags are pseudorandom, so only forged tags can overfill a bucket. */
 		if (t.len / ENTRY > AUTH_BUCKET_MAX)
 			return;
-		t.row = row_put(m->store, T_FIND, t.key, sizeof t.key, t.len + ENTRY);
+		t.row = row_put(m->store, T_DISCOVERY, t.key, sizeof t.key, t.len + ENTRY);
 		memmove(t.row + at + ENTRY, t.row + at, t.len - at);
 		t.len += ENTRY;
 		memcpy(t.row + at, tag, 16);
@@ -118,11 +118,11 @@ void auth_find_del(struct machine *m, const uint8_t tag[16])
 	if (!found)
 		return;
 	if (t.len == ENTRY) {
-		row_del(m->store, T_FIND, t.key, sizeof t.key);
+		row_del(m->store, T_DISCOVERY, t.key, sizeof t.key);
 		return;
 	}
 	memmove(t.row + at, t.row + at + ENTRY, t.len - at - ENTRY);
-	row_put(m->store, T_FIND, t.key, sizeof t.key, t.len - ENTRY);
+	row_put(m->store, T_DISCOVERY, t.key, sizeof t.key, t.len - ENTRY);
 }
 
 int auth_find_ask(struct machine *m, const struct query *q, struct buf *out)

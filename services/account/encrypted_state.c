@@ -2,6 +2,7 @@
  * (contact.h). The server cannot decrypt either. */
 #include "services/account/contact_impl.h"
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 
 static uint8_t *get_account_keyed_row(struct machine *m, unsigned table, uint64_t account,
 				      uint32_t *len)
@@ -53,8 +54,7 @@ int machine_sealed_profile(struct machine *m, uint64_t account, struct buf *out)
 
 static void part_key(uint8_t key[10], uint64_t account, uint32_t slot, uint64_t part)
 {
-	account = __builtin_bswap64(account);
-	memcpy(key, &account, 8);
+	put_be64(key, account);
 	key[8] = (uint8_t)slot;
 	key[9] = (uint8_t)part;
 }

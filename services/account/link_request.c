@@ -16,7 +16,7 @@ static bool row_expired(struct machine *m, uint32_t table, const uint8_t key[16]
 	const uint8_t *row = row_get(m->store, table, key, 16, &len);
 	unsigned i;
 
-	if (!row || table == T_OFFER)
+	if (!row || table == T_LINK_REQUEST)
 		return !row || request_expired(m, row);
 	if (get_u64(row + V_TAT) > m->time_ms)
 		return false;
@@ -30,7 +30,7 @@ static void put_expiry_entry(struct machine *m, uint64_t position, uint32_t tabl
 			     const uint8_t key[16], uint64_t time_ms)
 {
 	uint64_t k = __builtin_bswap64(position);
-	uint8_t *row = row_put(m->store, T_DUE, &k, 8, DUE_ROW);
+	uint8_t *row = row_put(m->store, T_EXPIRY, &k, 8, DUE_ROW);
 
 	put_u64(row + DU_TIME, time_ms);
 	put_u32(row + DU_TABLE, table);
@@ -45,27 +45,27 @@ void auth_due(struct machine *m, uint32_t table, const uint8_t key[16], uint64_t
 	uint32_t len, t;
 	unsigned i;
 
-	bounds = row_get(m->store, T_DUE, &zero, 8, &len);
+	bounds = row_get(m->store, T_EXPIRY, &zero, 8, &len);
 	first = bounds ? get_u64(bounds) : 1;
 	end = bounds ? get_u64(bounds + 8) : 1;
 	put_expiry_entry(m, end++, table, key, time_ms);
 	for (i = 0; i < 2; i++) {
 		uint64_t k = __builtin_bswap64(first);
-		uint8_t *row = row_get(m->store, T_DUE, &k, 8, &len);
+		uint8_t *row = row_get(m->store, T_EXPIRY, &k, 8, &len);
 
 		/* The row can be missing only if the store is corrupt. */
 		if (!row || machine_deadline(m, get_u64(row + DU_TIME), AUTH_CODE_MS) > m->time_ms)
 			break;
 		t = get_u32(row + DU_TABLE);
 		memcpy(old, row + DU_KEY, 16);
-		row_del(m->store, T_DUE, &k, 8);
+		row_del(m->store, T_EXPIRY, &k, 8);
 		first++;
 		if (row_expired(m, t, old))
 			row_del(m->store, t, old, 16);
 		else
 			put_expiry_entry(m, end++, t, old, m->time_ms + AUTH_CODE_MS);
 	}
-	bounds = row_put(m->store, T_DUE, &zero, 8, 16);
+	bounds = row_put(m->store, T_EXPIRY, &zero, 8, 16);
 	put_u64(bounds, first);
 	put_u64(bounds + 8, end);
 	row_dirty(m->store, bounds);
@@ -73,7 +73,7 @@ void auth_due(struct machine *m, uint32_t table, const uint8_t key[16], uint64_t
 
 static uint8_t *get_live_request(struct machine *m, const struct auth *a, uint32_t *len)
 {
-	uint8_t *row = row_get(m->store, T_OFFER, a->id, 16, len);
+	uint8_t *row = row_get(m->store, T_LINK_REQUEST, a->id, 16, len);
 
 	return row && !request_expired(m, row) ? row : NULL;
 }
@@ -81,7 +81,7 @@ static uint8_t *get_live_request(struct machine *m, const struct auth *a, uint32
 void auth_offer(struct machine *m, const struct auth *a, struct result *r)
 {
 	uint32_t len;
-	uint8_t *row = row_get(m->store, T_OFFER, a->id, 16, &len);
+	uint8_t *row = row_get(m->store, T_LINK_REQUEST, a->id, 16, &len);
 
 	if (!a->bytes_len || a->bytes_len > AUTH_OFFER_MAX) {
 		r->status = ST_BAD_REQUEST;
@@ -92,8 +92,9 @@ void auth_offer(struct machine *m, const struct auth *a, struct result *r)
 		    memcmp(row + AUTH_OFFER_ANSWER, a->bytes, a->bytes_len))
 			r->status = ST_EXISTS;
 	} else {
-		auth_due(m, T_OFFER, a->id, m->time_ms + AUTH_LINK_MS);
-		row = row_put(m->store, T_OFFER, a->id, 16, AUTH_OFFER_ANSWER + a->bytes_len);
+		auth_due(m, T_LINK_REQUEST, a->id, m->time_ms + AUTH_LINK_MS);
+		row = row_put(m->store, T_LINK_REQUEST, a->id, 16,
+			      AUTH_OFFER_ANSWER + a->bytes_len);
 		put_u64(row + AL_EXPIRES, m->time_ms + AUTH_LINK_MS);
 		put_u32(row + AL_OFFER, a->bytes_len);
 		memcpy(row + AUTH_OFFER_ANSWER, a->bytes, a->bytes_len);
@@ -132,7 +133,7 @@ void auth_seal(struct machine *m, const struct auth *a, struct result *r)
 		return;
 	}
 	if (a->bytes_len) {
-		row = row_put(m->store, T_OFFER, a->id, 16, response_offset + a->bytes_len);
+		row = row_put(m->store, T_LINK_REQUEST, a->id, 16, response_offset + a->bytes_len);
 		memcpy(row + response_offset, a->bytes, a->bytes_len);
 	}
 	put_u32(row + AL_DEVICE, (uint32_t)a->m);

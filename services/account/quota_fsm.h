@@ -8,6 +8,7 @@
 #ifndef QUIPU_SERVICES_ACCOUNT_QUOTA_FSM_H
 #define QUIPU_SERVICES_ACCOUNT_QUOTA_FSM_H
 
+#include "base/codec/big_endian.h"
 #include "services/account/quota.h"
 #include "services/chat/chat_impl.h"
 
@@ -64,7 +65,7 @@ uint64_t mailbox_append(struct machine *m, uint64_t account, enum mailbox_pool p
 /* Builds the 9-byte key of T_MAILBOX_POOL and T_SEND_LIMIT. */
 static inline void quota_row_key(uint8_t key[9], uint64_t id, unsigned kind)
 {
-	put_u64(key, __builtin_bswap64(id));
+	put_be64(key, id);
 	key[8] = (uint8_t)kind;
 }
 

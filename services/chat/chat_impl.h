@@ -1,4 +1,7 @@
-/* Rows of the state machine, and what its files (machine*.c) ask of each other. */
+/* Row layouts of the chat state, and the functions that the files of services/ share.
+ *
+ * The enums give byte offsets, followed by the row size. A function that takes a struct err
+ * returns 0 or a store error, and reports the command's status separately. */
 #ifndef QUIPU_SERVICES_CHAT_CHAT_IMPL_H
 #define QUIPU_SERVICES_CHAT_CHAT_IMPL_H
 
@@ -8,8 +11,8 @@
 enum dedupe_row { U_FLOOR = 0, U_COUNT = 8, U_SET = 16, DEDUPE_SLOT = 16 };
 
 enum receipt_row {
-	R_MID = 0,	/* 16 */
-	R_LAMPORT = 16, /* u64s */
+	R_MID = 0,	/* 16 bytes, message ID */
+	R_LAMPORT = 16, /* u64, like the remaining fields */
 	R_STAMP = 24,
 	R_TIME = 32,
 	R_N = 40,
@@ -17,32 +20,32 @@ enum receipt_row {
 };
 
 enum group_row {
-	G_EPOCH = 0,	/* u32, gepoch */
+	G_EPOCH = 0,	/* u32, group epoch */
 	G_RULES = 4,	/* u32, GROUPRULES_* */
-	G_LAST_N = 8,	/* u64, of the group's records */
-	G_CREATED = 16, /* u64, ms */
+	G_LAST_N = 8,	/* u64, sequence number of the group's latest record */
+	G_CREATED = 16, /* u64, Unix ms */
 	GROUP_ROW = 24,
 };
 
-/* Who gets what is a matter of offsets: a record goes to those who were members when
- * it was appended, however late it is fanned out.  Who left is kept until then. */
+/* A membership is a range of offsets. A record therefore reaches the accounts that were members
+ * when it was appended, however late it is fanned out. */
 enum {
 	GM_ACCOUNT = 0, /* u64 */
-	GM_SINCE = 8,	/* u64, first offset that it gets << 8 | role */
-	GM_UNTIL = 16,	/* u64, first that it does not; 0: a member */
+	GM_SINCE = 8,	/* u64, first offset << 8 | role */
+	GM_UNTIL = 16,	/* u64, exclusive end offset; 0 for a current member */
 	MEMBER_SIZE = 24,
 };
 
 enum fanout_row {
-	F_MARK = 0, /* u64, what lies before it has arrived everywhere */
-	F_END = 8,  /* u64, behind the last that has to; F_MARK: nothing waits */
+	F_MARK = 0, /* u64, all records before this offset have been copied */
+	F_END = 8,  /* u64, offset after the last record that needs copies */
 	FANOUT_ROW = 16,
 };
 
 enum fanin_row {
 	FI_OFFSET = 0, /* u64 */
 	FI_MEMBER = 8, /* u64 */
-	FI_EPOCH = 16, /* u64, of the history in which the source's offsets are so */
+	FI_EPOCH = 16, /* u64, the cluster epoch to which the offset belongs */
 	FANIN_ROW = 24,
 };
 
@@ -50,7 +53,7 @@ enum fanin_row {
  * numbered up to *last_n and older than the returned Unix time, which is 0 if none exist. */
 uint64_t machine_auth_since(struct machine *m, uint64_t account, uint64_t *last_n);
 
-/* send.c */
+/* Looks up `id` (seq << 1 | part) in a dedupe row, and returns the offset of its record. */
 bool machine_set_has(const uint8_t *row, uint64_t id, uint64_t *offset);
 /* Computes the Lamport timestamp of the next record. `seen` comes from the client; `origin`
  * is the timestamp that another shard gave the same message, or 0.
@@ -58,37 +61,47 @@ bool machine_set_has(const uint8_t *row, uint64_t id, uint64_t *offset);
  * reaches `seen` (0 if it never will). */
 int machine_stamp(struct machine *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
 		  struct result *r);
-/* protocol.md 6.  To a group when `gepoch` is there. */
-int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *gepoch,
+
+/* Applies a send and stores its status in *st. group_epoch is NULL for a direct message. */
+int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *group_epoch,
 		 const uint8_t nonce[16], struct result *r, struct err *e, int *st);
 
-/* group_fsm.c: the checks of a group, then its next number. */
 bool machine_group_is(struct machine *m, uint64_t group);
-int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t gepoch,
+
+/* Checks the sender's membership, role and group epoch, and returns the status. */
+int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t group_epoch,
 			struct result *r);
+
+/* Allocates the next sequence number of an existing group. */
 uint64_t machine_group_number(struct machine *m, uint64_t group);
 /* Estimates the bytes of all copies of a record with a body of `body_len` bytes. */
 uint64_t machine_group_copy_bytes(struct machine *m, uint64_t group, size_t body_len);
-/* Appends the statement that a CHAT_LOST command reports about a member: its devices changed,
- * it was re-registered, or it was erased. Fails only if the group's row is corrupt. */
+
+/* Appends the group change that a CHAT_ACCOUNT_NOTICE reports about a member: its devices
+ * changed, it was re-registered, or it was erased. Fails only if the group's row is corrupt. */
 struct chat_copy;
 int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
-		       const struct chat_copy *lost, const uint8_t nonce[16], struct err *e);
+		       const struct chat_copy *notice, const uint8_t nonce[16], struct err *e);
 
-/* group_copy.c */
+/* Applies CHAT_COPY or CHAT_ACCOUNT_NOTICE. */
 int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
 		       struct err *e, int *st);
-int machine_apply_mark(struct machine *m, const struct cmd *c);
-/* The record at `offset`, of this batch, is for others too. */
-void machine_fanout_due(struct machine *m, uint64_t offset);
-/* The same of an account here, for its groups' homes. Returns the record that it added to
- * the batch, or NULL if the account is in no group. */
-struct record *machine_groups_tell(struct machine *m, uint64_t account, uint32_t list);
 
-/* services/account/contact_fsm.c */
+/* Applies CHAT_FANOUT_OFFSET and returns the status. */
+int machine_apply_mark(struct machine *m, const struct cmd *c);
+
+/* Schedules fan-out of the record at `offset`, which is in the current batch. */
+void machine_fanout_due(struct machine *m, uint64_t offset);
+
+/* Appends a record that notifies the account's groups of a new device list, or of its erasure
+ * if list_epoch is 0. Returns the record, or NULL if the account is in no group. */
+struct record *machine_groups_tell(struct machine *m, uint64_t account, uint32_t list_epoch);
+
 #define CONTACT_REQUEST 2u /* message flag: the recipient has not accepted the sender or group */
+/* Returns true if `account` has blocked `other`. */
 bool machine_contact_blocks(struct machine *m, uint64_t account, uint64_t other);
-/* The account has a new owner; it is no more. */
+
+/* Resets the accepted contacts, profile and state of an account after a registration. */
 void machine_contact_registered(struct machine *m, uint64_t account);
 
 /* Executes QUERY_ACCOUNT or QUERY_PAGE, with the contract of service_ops.query. */
@@ -97,23 +110,24 @@ int inbox_query(struct machine *m, const struct query *q, struct result *r, stru
 
 extern const struct fsm_retention_ops chat_retention;
 
-/* retention.c */
+/* Applies RETAIN_HOLD or RETAIN_ERASE and returns the status. */
 int machine_apply_retain(struct machine *m, const struct cmd *c, const uint8_t nonce[16]);
-/* The answer to a repeated send whose record was trimmed; NULL: nothing is kept. */
+
+/* Returns the saved acknowledgement of a send whose record was trimmed, or NULL. */
 const uint8_t *machine_receipt(struct machine *m, uint64_t account, uint32_t device, uint64_t id);
 void machine_receipt_drop(struct machine *m, uint64_t account, uint32_t device, uint64_t id);
-/* A mailbox that is full may be full of what is gone.  Raises A_FLOOR. */
+
+/* Raises the account's floor past trimmed records, so that they no longer fill its mailbox. */
 int machine_floor_by_trim(struct machine *m, uint64_t account, struct err *e);
 
-/* event.c: an event by the server in an account's inbox (class 7), about a device
- * or 0.  Its kind (a literal) stands where messages have their keys; `payload` is the
- * entry's or a literal.  No command makes more than COMMAND_RECORDS_MAX. */
+/* Appends a server event about `device` (or 0) to the inbox of an existing account. `kind`
+ * becomes the record's headers. Both `kind` and `payload` must outlive the batch. */
 void machine_event(struct machine *m, uint64_t account, uint32_t device, const char *kind,
 		   const uint8_t nonce[16], const uint8_t *payload, uint32_t len);
 
-uint32_t machine_list_epoch(struct machine *m, uint64_t account); /* 0: no list */
-/* Do the keys of a send name the devices of the recipient's list?  ST_; the differences
- * are the reply. */
+uint32_t machine_list_epoch(struct machine *m, uint64_t account); /* 0 if there is no list */
+/* Checks that a send carries keys for exactly the recipient's listed devices, and returns the
+ * status. On a mismatch, the result's data is a struct keys_mismatch. */
 int machine_keys_admit(struct machine *m, const struct cmd_send *s, struct result *r);
 
 #endif

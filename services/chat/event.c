@@ -1,4 +1,4 @@
-/* What the server itself puts into an inbox: class 7, no ciphertext. */
+/* Appends unencrypted server events (message class 7), such as "prekeys-low", to an inbox. */
 #include "base/assert.h"
 #include "base/crypto/hash.h"
 #include "services/chat/chat_impl.h"
@@ -16,7 +16,7 @@ void machine_event(struct machine *m, uint64_t account, uint32_t device, const c
 	rec->key = rec->sender = account;
 	rec->n = get_u64(row + A_LAST_N);
 	rec->device = device;
-	/* The nonce itself stays a secret of the leaf. */
+	/* The nonce salts the Merkle leaf and must stay secret, so the message ID is its hash. */
 	sha256(nonce, 16, id);
 	memcpy(rec->mid, id, 16);
 	rec->headers = (const uint8_t *)kind;

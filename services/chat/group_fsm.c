@@ -1,6 +1,7 @@
 /* The group chat service (group.h) in a group's own shard: membership, permission checks on
  * sends, and the chain of signed changes. */
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 #include "base/proto/group_rules.h"
 #include "services/chat/group.h"
 #include "consensus/cluster/feature.h"
@@ -187,11 +188,9 @@ static bool update_members(struct machine *m, const struct groupstate *s, uint64
 
 static unsigned change_key(uint8_t key[12], uint64_t group, uint32_t group_epoch)
 {
-	uint64_t g = __builtin_bswap64(group);
-	uint32_t e = __builtin_bswap32(group_epoch);
 
-	memcpy(key, &g, 8);
-	memcpy(key + 8, &e, 4);
+	put_be64(key, group);
+	put_be32(key + 8, group_epoch);
 	return 12;
 }
 

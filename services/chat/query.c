@@ -1,5 +1,4 @@
-/* What a replica answers from its state: an account, its devices, pages of its inbox.
- * Nothing here changes a row. */
+/* Read-only queries for an account's devices and for pages of its inbox. */
 #include "services/chat/chat_impl.h"
 
 uint64_t machine_inbox_end(struct machine *m, uint64_t account)
@@ -35,7 +34,7 @@ static void query_account(struct machine *m, const struct query *q, struct resul
 	for (i = 0; i < DEVICES_MAX; i++) {
 		uint32_t d = get_u32(row + A_DEVICES + 4 * i);
 
-		/* A place that got free was given to a later number. */
+		/* Slots are reused, so the numbers need an insertion sort. */
 		for (at = n; d && at && r->devices[at - 1] > d; at--)
 			r->devices[at] = r->devices[at - 1];
 		if (d) {
@@ -50,24 +49,24 @@ static void query_account(struct machine *m, const struct query *q, struct resul
 struct page {
 	struct result *r;
 	struct buf *out;
-	uint64_t since_ms, last_hidden; /* machine_auth_since() */
+	uint64_t since_ms, last_hidden; /* identify the records of the number's previous owner */
 };
 
-static bool page_record(void *arg, const struct record *rec)
+static bool add_to_page(void *arg, const struct record *rec)
 {
 	struct page *pg = arg;
-	const struct record gone = { .flags = RECORD_STUB, .n = rec->n };
+	const struct record redacted = { .flags = RECORD_STUB, .n = rec->n };
 	bool hidden = rec->n <= pg->last_hidden && rec->time_ms < pg->since_ms;
 
-	/* Who has the number now is not told who wrote to the one before. */
-	record_put_wire(pg->out, hidden ? &gone : rec);
+	/* The new owner of a phone number must not learn the previous owner's senders. */
+	record_put_wire(pg->out, hidden ? &redacted : rec);
 	pg->r->n_records++;
 	pg->r->next = rec->n;
 	return pg->out->len < RESULT_DATA_MAX - 2 * RECORD_PAYLOAD_MAX;
 }
 
-/* The oldest number that is kept, exactly when the device (or who asks for `from`)
- * has not got there yet. */
+/* Finds the oldest retained sequence number. The value is exact only if it is past the reader's
+ * position, which is the only case in which the reader needs it. */
 static int query_oldest(struct machine *m, const struct query *q, struct result *r, struct err *e)
 {
 	uint64_t from = q->from ? q->from : q->device ? r->cursor + 1 : 0;
@@ -90,20 +89,20 @@ int inbox_query(struct machine *m, const struct query *q, struct result *r, stru
 		rv = query_oldest(m, q, r, e);
 	if (rv || q->type == QUERY_ACCOUNT || r->status)
 		return rv;
-	if (q->device) /* operators see all */
+	if (q->device) /* operators query without a device and see all records */
 		pg.since_ms = machine_auth_since(m, q->account, &pg.last_hidden);
 	if (!q->back) {
 		uint64_t from = q->from ? q->from : 1;
 
-		/* What is gone is told, and the page starts behind it. */
+		/* If the start was trimmed, report that and begin at the oldest record. */
 		if (from <= r->inbox_end)
-			rv = store_read_key(m->store, q->account, from, limit, bytes, page_record,
+			rv = store_read_key(m->store, q->account, from, limit, bytes, add_to_page,
 					    &pg, &oldest, e);
 		if (rv == ERR_TRUNCATED) {
 			r->inbox_oldest = from = oldest;
 			rv = from <= r->inbox_end ?
 				     store_read_key(m->store, q->account, from, limit, bytes,
-						    page_record, &pg, &oldest, e) :
+						    add_to_page, &pg, &oldest, e) :
 				     0;
 		}
 		if (!r->n_records)
@@ -111,7 +110,7 @@ int inbox_query(struct machine *m, const struct query *q, struct result *r, stru
 		r->next++;
 		r->complete = r->next > r->inbox_end;
 	} else {
-		rv = store_read_key_back(m->store, q->account, q->from, limit, bytes, page_record,
+		rv = store_read_key_back(m->store, q->account, q->from, limit, bytes, add_to_page,
 					 &pg, &oldest, e);
 		if (rv == ERR_TRUNCATED) {
 			r->inbox_oldest = oldest;

@@ -1,20 +1,19 @@
-/* What retention commands do (cmd.h, RETAIN_*).  The leader looks through its segments
- * and says what may go; here it is done, everywhere alike.  Nothing here reads a
- * segment: what a record is worth was found out by the leader, under a policy epoch
- * that must still hold. */
+/* The retention rules for messages, and the commands for audit holds and account erasure.
+ *
+ * The consensus layer scans, trims and compacts segments (consensus/shard/retention.h). It
+ * calls chat_retention to classify each record, and to save the acknowledgements that retried
+ * sends may still need. */
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 #include "base/cursor.h"
 #include "services/account/quota_fsm.h"
 #include "services/events.h"
 
-static void receipt_key(uint8_t key[20], uint64_t account, uint32_t device, uint64_t id)
+static void dedupe_result_key(uint8_t key[20], uint64_t account, uint32_t device, uint64_t id)
 {
-	account = __builtin_bswap64(account);
-	device = __builtin_bswap32(device);
-	id = __builtin_bswap64(id);
-	memcpy(key, &account, 8);
-	memcpy(key + 8, &device, 4);
-	memcpy(key + 12, &id, 8);
+	put_be64(key, account);
+	put_be32(key + 8, device);
+	put_be64(key + 12, id);
 }
 
 const uint8_t *machine_receipt(struct machine *m, uint64_t account, uint32_t device, uint64_t id)
@@ -22,16 +21,16 @@ const uint8_t *machine_receipt(struct machine *m, uint64_t account, uint32_t dev
 	uint8_t key[20];
 	uint32_t len;
 
-	receipt_key(key, account, device, id);
-	return row_get(m->store, T_RECEIPT, key, 20, &len);
+	dedupe_result_key(key, account, device, id);
+	return row_get(m->store, T_DEDUPE_RESULT, key, 20, &len);
 }
 
 void machine_receipt_drop(struct machine *m, uint64_t account, uint32_t device, uint64_t id)
 {
 	uint8_t key[20];
 
-	receipt_key(key, account, device, id);
-	row_del(m->store, T_RECEIPT, key, 20);
+	dedupe_result_key(key, account, device, id);
+	row_del(m->store, T_DEDUPE_RESULT, key, 20);
 }
 
 bool machine_remembers(struct machine *m, uint64_t account, uint32_t device, uint64_t id,
@@ -81,8 +80,8 @@ static void save_summary(struct machine *m, struct cursor *in)
 	AZ(retain_receipt_get(&r, in));
 	if (!machine_remembers(m, r.from, r.device, r.id, r.offset))
 		return;
-	receipt_key(key, r.from, r.device, r.id);
-	row = row_put(m->store, T_RECEIPT, key, 20, RECEIPT_ROW);
+	dedupe_result_key(key, r.from, r.device, r.id);
+	row = row_put(m->store, T_DEDUPE_RESULT, key, 20, RECEIPT_ROW);
 	memcpy(row + R_MID, r.mid, 16);
 	put_u64(row + R_LAMPORT, r.lamport);
 	put_u64(row + R_STAMP, r.stamp);
@@ -176,27 +175,28 @@ int machine_floor_by_trim(struct machine *m, uint64_t account, struct err *e)
 enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f, uint64_t now_ms,
 				  uint64_t ttl_ms)
 {
-	uint64_t mark, end;
+	uint64_t committed, end;
 	const uint8_t *row;
-	bool over;
+	bool expired;
 
-	if (machine_fanout(m, &mark, &end) && f->offset >= mark && f->offset < end)
+	if (machine_fanout(m, &committed, &end) && f->offset >= committed && f->offset < end)
 		return VERDICT_LIVE;
-	/* What the log says of itself goes with what it is about. */
+	/* A record that belongs to no inbox or group does not keep a segment alive. */
 	if (!f->n)
 		return VERDICT_DEAD;
-	over = now_ms > f->time_ms && now_ms - f->time_ms >= machine_ttl_of(f, ttl_ms);
+	expired = now_ms > f->time_ms && now_ms - f->time_ms >= machine_ttl_of(f, ttl_ms);
 	row = machine_account(m, f->key);
 	if (!row) {
-		/* Normally a group. If the key has a device, a corrupt row may hide a hold. */
+		/* The key is normally a group. If it has a device, the account row was lost and
+		 * may have carried a hold; the lookup then reports corruption. */
 		machine_device_row(m, f->key, 1);
-		return over && !store_check(m->store, NULL) ? VERDICT_DEAD : VERDICT_LIVE;
+		return expired && !store_check(m->store, NULL) ? VERDICT_DEAD : VERDICT_LIVE;
 	}
 	if (get_u32(row + A_FLAGS) & ACCOUNT_HELD)
 		return VERDICT_HELD;
 	if (get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
 		return VERDICT_ERASED;
-	return over || f->n <= get_u64(row + A_FLOOR) ? VERDICT_DEAD : VERDICT_LIVE;
+	return expired || f->n <= get_u64(row + A_FLOOR) ? VERDICT_DEAD : VERDICT_LIVE;
 }
 
 /* Records that still await fan-out must stay in the log. */

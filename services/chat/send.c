@@ -1,5 +1,8 @@
-/* A send becomes a record: the checks of protocol.md section 6 in their order, by their
- * numbers.  A repeat is answered as the first one was. */
+/* Applies a send: deduplicates it, checks its order, timestamp and limits, and appends its
+ * record. Clients depend on the order of the checks (docs/reference/protocol.md).
+ *
+ * Each sending device has a dedupe set, which maps its recent sequence numbers to record
+ * offsets. A retry therefore receives the original acknowledgement. */
 #include "base/assert.h"
 #include "services/account/contact.h"
 #include "consensus/cluster/feature.h"
@@ -14,7 +17,7 @@ struct dup_search {
 	bool found, same;
 };
 
-static void dup_result(struct dup_search *d, const struct record *rec)
+static void copy_acknowledgement(struct dup_search *d, const struct record *rec)
 {
 	d->found = true;
 	d->same = memcmp(rec->mid, d->s->mid, 16) == 0;
@@ -26,54 +29,57 @@ static void dup_result(struct dup_search *d, const struct record *rec)
 	d->r->dup = true;
 }
 
-static bool dup_record(void *arg, const struct record *rec)
+static bool on_original_record(void *arg, const struct record *rec)
 {
-	dup_result(arg, rec);
+	copy_acknowledgement(arg, rec);
 	return false;
 }
 
-/* The first one's ack again; another message under the same number is an error.
- * The first record may still be in this batch. */
-static int answer_duplicate(struct machine *m, const struct cmd_send *s, uint64_t offset,
-			    struct result *r, struct err *e, int *st)
+/* Returns the original acknowledgement, or ST_SEQ_CONFLICT if the sequence number was used for
+ * another message. The original record may be trimmed, in this batch, or in the log. */
+static int acknowledge_duplicate(struct machine *m, const struct cmd_send *s, uint64_t offset,
+				 struct result *r, struct err *e, int *st)
 {
 	struct dup_search d = { r, s, false, false };
 	uint64_t base = store_meta(m->store)->next_offset;
 	int rv;
 
 	if (offset < store_trimmed(m->store)) {
-		const uint8_t *kept = machine_receipt(m, s->from, s->device, s->seq << 1 | s->part);
+		const uint8_t *saved = machine_receipt(m, s->from, s->device,
+						       s->seq << 1 | s->part);
 
-		if (!kept) {
+		if (!saved) {
 			*st = ST_SETTLED;
 			return 0;
 		}
-		d.same = memcmp(kept + R_MID, s->mid, 16) == 0;
-		r->lamport = get_u64(kept + R_LAMPORT);
-		r->stamp = get_u64(kept + R_STAMP);
+		d.same = memcmp(saved + R_MID, s->mid, 16) == 0;
+		r->lamport = get_u64(saved + R_LAMPORT);
+		r->stamp = get_u64(saved + R_STAMP);
 		r->offset = offset;
-		r->time_ms = get_u64(kept + R_TIME);
-		r->n = get_u64(kept + R_N);
+		r->time_ms = get_u64(saved + R_TIME);
+		r->n = get_u64(saved + R_N);
 		r->dup = true;
 	} else if (offset >= base) {
 		AN(offset - base < m->n_recs);
-		dup_result(&d, &m->recs[offset - base]);
+		copy_acknowledgement(&d, &m->recs[offset - base]);
 	} else {
-		rv = store_read(m->store, offset, 1, dup_record, &d, e);
+		rv = store_read(m->store, offset, 1, on_original_record, &d, e);
 		if (rv)
 			return rv;
 		if (!d.found)
-			return err_set(e, ERR_DAMAGED, "record %llu of a dedupe row is missing",
+			return err_set(e, ERR_DAMAGED,
+				       "cannot deduplicate send: the record at offset %llu is "
+				       "missing",
 				       (unsigned long long)offset);
 	}
 	*st = d.same ? ST_OK : ST_SEQ_CONFLICT;
 	return 0;
 }
 
-/* Place of (seq, part) in a set of `count` ascending slots: first slot >= it. */
-static uint32_t set_place(const uint8_t *set, uint32_t count, uint64_t id)
+/* Returns the index of the first slot whose ID is at least `id`. */
+static uint32_t dedupe_search(const uint8_t *set, uint32_t count, uint64_t id)
 {
-	/* Nearly every send has the highest number yet. */
+	/* Search backward, because a send usually has the highest ID so far. */
 	uint32_t i = count;
 
 	while (i > 0 && get_u64(set + (i - 1) * DEDUPE_SLOT) >= id)
@@ -85,7 +91,7 @@ bool machine_set_has(const uint8_t *row, uint64_t id, uint64_t *offset)
 {
 	uint32_t count = get_u32(row + U_COUNT);
 	const uint8_t *set = row + U_SET;
-	uint32_t i = set_place(set, count, id);
+	uint32_t i = dedupe_search(set, count, id);
 
 	if (i == count || get_u64(set + i * DEDUPE_SLOT) != id)
 		return false;
@@ -93,20 +99,20 @@ bool machine_set_has(const uint8_t *row, uint64_t id, uint64_t *offset)
 	return true;
 }
 
-/* Put (id, offset) in; when full the smallest leaves and raises the floor.  The
- * row grows in powers of two up to DEDUPE_SET_MAX slots. */
-static void set_insert(struct machine *m, const struct cmd_send *s, uint8_t *row, uint32_t len,
-		       const uint8_t key[12], uint64_t id, uint64_t offset)
+/* Inserts (id, offset). The row doubles up to DEDUPE_SET_MAX slots. After that the smallest ID
+ * is evicted and becomes the floor, at or below which sends are rejected. */
+static void dedupe_insert(struct machine *m, const struct cmd_send *s, uint8_t *row, uint32_t len,
+			  const uint8_t key[12], uint64_t id, uint64_t offset)
 {
 	uint32_t count = get_u32(row + U_COUNT), i;
-	uint64_t gone = 0;
+	uint64_t evicted = 0;
 	uint8_t *set;
 
 	if (count == DEDUPE_SET_MAX) {
 		uint64_t seq = get_u64(row + U_SET) >> 1;
 
 		if (get_u64(row + U_SET + 8) < m->kept)
-			gone = get_u64(row + U_SET);
+			evicted = get_u64(row + U_SET);
 		if (seq > get_u64(row + U_FLOOR))
 			put_u64(row + U_FLOOR, seq);
 		memmove(row + U_SET, row + U_SET + DEDUPE_SLOT, (count - 1) * DEDUPE_SLOT);
@@ -115,14 +121,14 @@ static void set_insert(struct machine *m, const struct cmd_send *s, uint8_t *row
 		row = row_put(m->store, T_DEDUPE, key, 12, U_SET + 2 * count * DEDUPE_SLOT);
 	}
 	set = row + U_SET;
-	i = set_place(set, count, id);
+	i = dedupe_search(set, count, id);
 	memmove(set + (i + 1) * DEDUPE_SLOT, set + i * DEDUPE_SLOT, (count - i) * DEDUPE_SLOT);
 	put_u64(set + i * DEDUPE_SLOT, id);
 	put_u64(set + i * DEDUPE_SLOT + 8, offset);
 	put_u32(row + U_COUNT, count + 1);
 	row_dirty(m->store, row);
-	if (gone)
-		machine_receipt_drop(m, s->from, s->device, gone);
+	if (evicted)
+		machine_receipt_drop(m, s->from, s->device, evicted);
 }
 
 static uint64_t max_u64(uint64_t a, uint64_t b)
@@ -130,9 +136,8 @@ static uint64_t max_u64(uint64_t a, uint64_t b)
 	return a > b ? a : b;
 }
 
-/* The event of an accepted send. */
-static struct record *record_add(struct machine *m, const struct cmd_send *s,
-				 const uint8_t nonce[16], uint64_t n, uint64_t stamp)
+static struct record *append_message(struct machine *m, const struct cmd_send *s,
+				     const uint8_t nonce[16], uint64_t n, uint64_t stamp)
 {
 	struct record *rec = &m->recs[m->n_recs];
 
@@ -221,7 +226,7 @@ static struct treatment treatment_of(struct machine *m, const struct cmd_send *s
 	return t;
 }
 
-static int refuse_rate(struct result *r, enum send_limit limit, uint64_t wait_ms)
+static int reject_rate_limited(struct result *r, enum send_limit limit, uint64_t wait_ms)
 {
 	r->device = limit;
 	r->n = wait_ms < RETRY_AFTER_MAX_MS ? wait_ms : RETRY_AFTER_MAX_MS;
@@ -233,13 +238,13 @@ static int check_send_limit(struct machine *m, const struct cmd_send *s, enum se
 {
 	uint64_t wait_ms = send_limit_take(m, limit, s->to, s->from, s->headers_len + s->body_len);
 
-	return wait_ms ? refuse_rate(r, limit, wait_ms) : ST_OK;
+	return wait_ms ? reject_rate_limited(r, limit, wait_ms) : ST_OK;
 }
 
-static int place_in_group(struct machine *m, const struct cmd_send *s, uint32_t gepoch, uint64_t *n,
-			  struct result *r)
+static int admit_to_group(struct machine *m, const struct cmd_send *s, uint32_t group_epoch,
+			  uint64_t *n, struct result *r)
 {
-	int st = machine_group_admit(m, s, gepoch, r);
+	int st = machine_group_admit(m, s, group_epoch, r);
 
 	if (!st)
 		st = check_send_limit(m, s, SEND_LIMIT_CONTACT, r);
@@ -250,10 +255,11 @@ static int place_in_group(struct machine *m, const struct cmd_send *s, uint32_t 
 	return ST_OK;
 }
 
-/* Runs checks 5a to 8. *n is the inbox number, or 0 for a void or a dropped message. *flags
- * are added to the message's flags. */
-static int mailbox_place(struct machine *m, const struct cmd_send *s, const uint32_t *gepoch,
-			 uint64_t *n, uint32_t *flags, struct result *r, struct err *e, int *st)
+/* Checks the quota, device list, mailbox capacity and rate limit. Sets *n to the inbox sequence
+ * number, or 0 for a cancelled or dropped message, and *flags to additional message flags. */
+static int admit_to_mailbox(struct machine *m, const struct cmd_send *s,
+			    const uint32_t *group_epoch, uint64_t *n, uint32_t *flags,
+			    struct result *r, struct err *e, int *st)
 {
 	struct treatment t = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
 	uint32_t account_flags;
@@ -264,65 +270,66 @@ static int mailbox_place(struct machine *m, const struct cmd_send *s, const uint
 	*st = storage_quota_exhausted(m, s->from, !s->cls || s->part) ? ST_STORAGE_QUOTA : ST_OK;
 	if (*st || !s->cls)
 		return 0;
-	if (gepoch) {
-		*st = place_in_group(m, s, *gepoch, n, r);
+	if (group_epoch) {
+		*st = admit_to_group(m, s, *group_epoch, n, r);
 		return 0;
 	}
 	account_flags = get_u32(machine_account(m, s->to) + A_FLAGS);
-	if (account_flags & ACCOUNT_LISTED) /* 6 */
+	if (account_flags & ACCOUNT_LISTED)
 		*st = machine_keys_admit(m, s, r);
 	if (*st)
 		return 0;
 	if (account_flags & ACCOUNT_PEOPLE && s->from != s->to)
 		t = treatment_of(m, s);
-	rv = s->part ? 0 : mailbox_check(m, s->to, t.pool, &full, e); /* 7 */
+	rv = s->part ? 0 : mailbox_check(m, s->to, t.pool, &full, e);
 	if (rv)
 		return rv;
 	if (full && (t.pool == POOL_CONTACTS || m->level < FEATURE_ISOLATION))
 		*st = ST_MAILBOX_FULL;
 	else if (full)
-		*st = refuse_rate(r, SEND_LIMIT_POOL, RETRY_AFTER_MAX_MS);
+		*st = reject_rate_limited(r, SEND_LIMIT_POOL, RETRY_AFTER_MAX_MS);
 	else if (s->from != s->to)
 		*st = check_send_limit(m, s, t.limit, r);
-	if (*st || t.dropped) /* 8 */
+	if (*st || t.dropped)
 		return 0;
 	*flags = t.limit == SEND_LIMIT_REQUEST ? CONTACT_REQUEST : 0;
 	*n = mailbox_append(m, s->to, t.pool, s->headers_len + s->body_len);
 	return 0;
 }
 
-int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *gepoch,
+int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *group_epoch,
 		 const uint8_t nonce[16], struct result *r, struct err *e, int *st)
 {
 	uint64_t id = s->seq << 1 | s->part, offset, stamp, n;
 	uint8_t key[12], *row;
 	struct record *rec;
 	uint32_t len = 0, flags;
-	bool there = true;
+	bool recipient_exists = true;
 	int rv;
 
-	/* A group that is not there has no members, and says just that. */
-	if (!gepoch) {
+	/* An unknown group is rejected later, with ST_NOT_MEMBER. */
+	if (!group_epoch) {
 		row = machine_account(m, s->to);
-		there = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
+		recipient_exists = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
 	}
 	machine_device_key(key, s->from, s->device);
 	row = row_get(m->store, T_DEDUPE, key, 12, &len);
-	if (row && machine_set_has(row, id, &offset)) /* 1 */
-		return answer_duplicate(m, s, offset, r, e, st);
-	/* Before gaps: what came before it was refused too, and fills none. */
-	if (!there) { /* 2 */
+	if (row && machine_set_has(row, id, &offset))
+		return acknowledge_duplicate(m, s, offset, r, e, st);
+	/* This check precedes the one for gaps. Earlier sends to an unknown recipient were
+	 * rejected too, so the gap would never close. */
+	if (!recipient_exists) {
 		*st = ST_UNKNOWN_RECIPIENT;
 		return 0;
 	}
 	if (row) {
 		uint64_t floor = get_u64(row + U_FLOOR);
 
-		if (s->seq <= floor) { /* 3 */
+		if (s->seq <= floor) {
 			*st = ST_SETTLED;
 			return 0;
 		}
-		if (s->part == 0 && s->after > floor && /* 4 */
+		if (s->part == 0 && s->after > floor &&
 		    !machine_set_has(row, s->after << 1, &offset)) {
 			*st = ST_GAP;
 			return 0;
@@ -334,10 +341,10 @@ int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *ge
 	*st = machine_stamp(m, s->seen, s->part ? s->origin_lamport : 0, &stamp, r);
 	if (*st)
 		return 0;
-	rv = mailbox_place(m, s, gepoch, &n, &flags, r, e, st);
+	rv = admit_to_mailbox(m, s, group_epoch, &n, &flags, r, e, st);
 	if (rv || *st)
 		return rv;
-	rec = record_add(m, s, nonce, n, stamp);
+	rec = append_message(m, s, nonce, n, stamp);
 	if (n)
 		rec->msg_flags |= flags;
 	else if (m->level >= FEATURE_ISOLATION) /* only the acknowledgement is needed later */
@@ -350,8 +357,8 @@ int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *ge
 	} else {
 		row = row_get(m->store, T_DEDUPE, key, 12, &len);
 	}
-	set_insert(m, s, row, len, key, id, rec->offset);
-	if (gepoch && n)
+	dedupe_insert(m, s, row, len, key, id, rec->offset);
+	if (group_epoch && n)
 		machine_fanout_due(m, rec->offset);
 	r->lamport = s->part ? s->origin_lamport : stamp;
 	r->stamp = stamp;

@@ -6,6 +6,7 @@
  * latest list until the account signs another; a send that still includes it fails with
  * ST_DEVICE_STALE. */
 #include "consensus/cluster/feature.h"
+#include "base/codec/big_endian.h"
 #include "services/keys/keylog_impl.h"
 #include "services/chat/group.h"
 #include "services/keys/keys_impl.h"
@@ -13,10 +14,8 @@
 
 static unsigned list_key(uint8_t key[12], uint64_t account, uint32_t epoch)
 {
-	account = __builtin_bswap64(account);
-	epoch = __builtin_bswap32(epoch);
-	memcpy(key, &account, 8);
-	memcpy(key + 8, &epoch, 4);
+	put_be64(key, account);
+	put_be32(key + 8, epoch);
 	return 12;
 }
 
@@ -28,7 +27,7 @@ static uint8_t *summary_row(struct machine *m, uint64_t account)
 
 	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_LISTED))
 		return NULL;
-	return row_get(m->store, T_LISTED, &key, 8, &len);
+	return row_get(m->store, T_LIST_SUMMARY, &key, 8, &len);
 }
 
 const uint8_t *machine_listed(struct machine *m, uint64_t account)
@@ -40,7 +39,7 @@ static const uint8_t *list_row(struct machine *m, uint64_t account, uint32_t epo
 {
 	uint8_t key[12];
 
-	return row_get(m->store, T_LIST, key, list_key(key, account, epoch), len);
+	return row_get(m->store, T_DEVICE_LIST, key, list_key(key, account, epoch), len);
 }
 
 const uint8_t *machine_newest_list(struct machine *m, uint64_t account, uint32_t *len)
@@ -138,9 +137,9 @@ static void store_list(struct machine *m, const struct devlist *l, const uint8_t
 	uint8_t key[12], *row;
 	uint32_t i, s;
 
-	row = row_put(m->store, T_LIST, key, list_key(key, l->account, l->epoch), n);
+	row = row_put(m->store, T_DEVICE_LIST, key, list_key(key, l->account, l->epoch), n);
 	memcpy(row, p, n);
-	row = row_put(m->store, T_LISTED, &account, 8, LISTED_ROW);
+	row = row_put(m->store, T_LIST_SUMMARY, &account, 8, LISTED_ROW);
 	memset(row, 0, LISTED_ROW);
 	put_u32(row + L_EPOCH, l->epoch);
 	put_u32(row + L_N, l->n);
@@ -251,9 +250,9 @@ static void on_account_erased(struct machine *m, uint64_t account)
 	if (epoch)
 		machine_keylog_add(m, account, epoch + 1, NULL);
 	for (; epoch; epoch--)
-		row_del(m->store, T_LIST, key, list_key(key, account, epoch));
-	row_del(m->store, T_LISTED, &id, 8);
-	row_del(m->store, T_TAKER, &id, 8);
+		row_del(m->store, T_DEVICE_LIST, key, list_key(key, account, epoch));
+	row_del(m->store, T_LIST_SUMMARY, &id, 8);
+	row_del(m->store, T_CLAIM_LIMIT, &id, 8);
 	row = machine_account(m, account);
 	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) & ~ACCOUNT_LISTED);
 	row_dirty(m->store, row);

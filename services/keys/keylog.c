@@ -1,12 +1,12 @@
 /* Stores the shard's key transparency log (base/proto/keylog.h), a Merkle tree as in RFC 9162
  * with one entry per published device list. keylog_impl.h describes the rows. */
 #include "services/keys/keylog_impl.h"
+#include "base/codec/big_endian.h"
 
 static unsigned row_key(uint8_t key[9], unsigned level, uint64_t i)
 {
 	key[0] = (uint8_t)level;
-	i = __builtin_bswap64(i);
-	memcpy(key + 1, &i, 8);
+	put_be64(key + 1, i);
 	return 9;
 }
 

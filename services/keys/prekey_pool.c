@@ -8,6 +8,7 @@
  * or a one-time key, the hybrid suite falls back to the signed prekey and the last-resort KEM
  * key. The classic suite has no fallback. */
 #include "services/keys/keys_impl.h"
+#include "base/codec/big_endian.h"
 
 #define REQUESTERS_MAX 128 /* buckets stored per account */
 #define REQUESTER_SIZE 16  /* account u64, time at which its bucket is full u64 */
@@ -31,11 +32,9 @@ struct device_prekeys {
 
 static unsigned prekey_row_key(uint8_t key[12], const struct device_prekeys *c)
 {
-	uint64_t a = __builtin_bswap64(c->account);
-	uint32_t d = __builtin_bswap32(c->device);
 
-	memcpy(key, &a, 8);
-	memcpy(key + 8, &d, 4);
+	put_be64(key, c->account);
+	put_be32(key + 8, c->device);
 	return 12;
 }
 
@@ -88,8 +87,7 @@ static void pool_key(uint8_t key[POOL_KEY], const struct device_prekeys *c, unsi
 {
 	prekey_row_key(key, c);
 	key[12] = (uint8_t)pool;
-	row = __builtin_bswap64(row);
-	memcpy(key + 13, &row, 8);
+	put_be64(key + 13, row);
 }
 
 static const uint8_t *pool_at(const struct device_prekeys *c, unsigned pool, uint64_t position)
@@ -307,7 +305,7 @@ static bool take_claim_token(struct machine *m, uint64_t account, const struct k
 
 	if (!claim->each.burst && !claim->all.burst)
 		return true;
-	old = row_get(m->store, T_TAKER, &key, 8, &len);
+	old = row_get(m->store, T_CLAIM_LIMIT, &key, 8, &len);
 	total_ms = old ? bucket_load(m, old, &claim->all) : 0;
 	for (i = 8; old && i < len; i += REQUESTER_SIZE) {
 		if (get_u64(old + i) == claim->from) {
@@ -326,7 +324,7 @@ static bool take_claim_token(struct machine *m, uint64_t account, const struct k
 		put_u64(row + n + 8, bucket_spend(requester_ms, &claim->each, m->time_ms));
 		n += REQUESTER_SIZE;
 	}
-	memcpy(row_put(m->store, T_TAKER, &key, 8, n), row, n);
+	memcpy(row_put(m->store, T_CLAIM_LIMIT, &key, 8, n), row, n);
 	return true;
 }
 

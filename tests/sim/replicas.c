@@ -404,8 +404,8 @@ static bool add_row(void *arg, const void *key, unsigned klen, const void *val, 
 void replicas_end(struct run *r)
 {
 	/* 28 and 29: what the store was told to rewrite and to trim. */
-	static const unsigned tables[] = { T_ACCOUNT, T_DEVICE,	 T_DEDUPE, T_META, T_NODE,
-					   T_RETAIN,  T_RECEIPT, 28,	   29 };
+	static const unsigned tables[] = { T_ACCOUNT, T_DEVICE,	       T_DEDUPE, T_META, T_NODE,
+					   T_RETAIN,  T_DEDUPE_RESULT, 28,	 29 };
 	struct node_shard_info first, info;
 	uint64_t rows[9] = { 0 };
 	unsigned node, t;

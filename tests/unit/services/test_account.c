@@ -351,10 +351,10 @@ static void test_malformed_batches(void **state)
 	refused_batch(&b, "trailing bytes");
 	for (n = 1; n < whole; n++) { /* cut short anywhere */
 		b.len = n;
-		refused_batch(&b, n < 10 ? "bad head" : "cut short");
+		refused_batch(&b, n < 10 ? "invalid header" : "truncated");
 	}
 	batch_head(&b, BATCH_RECORDS_MAX + 1);
-	refused_batch(&b, "bad head");
+	refused_batch(&b, "invalid header");
 	batch_of_bytes(&b, "\x09", 1);
 	refused_batch(&b, "unknown command type 9");
 	batch_of_bytes(&b, "", 0);

@@ -193,7 +193,7 @@ static void test_rows_go(void **state)
 	for (i = 41; i <= 80; i++)
 		assert_int_equal(code((uint8_t)i, 1, 5).status, ST_OK);
 	assert_int_equal(n_rows(T_VERIFY), 40);
-	assert_int_equal(n_rows(T_DUE), 41);
+	assert_int_equal(n_rows(T_EXPIRY), 41);
 }
 
 static void test_register(void **state)
@@ -281,7 +281,7 @@ static void test_a_damaged_queue(void **state)
 
 	(void)state;
 	assert_int_equal(code(1, 1, 5).status, ST_OK);
-	row_del(w->m.store, T_DUE, &first, 8); /* as row_get() has it then */
+	row_del(w->m.store, T_EXPIRY, &first, 8); /* as row_get() has it then */
 	assert_int_equal(code(2, 1, 5).status, ST_OK);
 	assert_int_equal(code(3, 1, 5).status, ST_OK);
 }

@@ -440,7 +440,7 @@ static void test_erased(void **state)
 	c.retain = (struct cmd_retain){ .op = RETAIN_ERASE };
 	c.account = BOB;
 	assert_int_equal(one(c).status, ST_OK);
-	assert_int_equal(n_rows(T_PEOPLE), 0);
+	assert_int_equal(n_rows(T_CONTACTS), 0);
 	assert_int_equal(n_rows(T_PROFILE), 0);
 	assert_int_equal(n_rows(T_STATE), 0);
 	assert_int_equal(n_rows(T_STATE_PART), 0);

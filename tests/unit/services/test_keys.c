@@ -555,7 +555,7 @@ static unsigned rows(void)
 	unsigned n = 0, t;
 	struct err e;
 
-	for (t = T_LIST; t <= T_TAKER; t++)
+	for (t = T_DEVICE_LIST; t <= T_CLAIM_LIMIT; t++)
 		assert_int_equal(row_walk(w->m.store, t, count, &n, &e), 0);
 	return n;
 }
