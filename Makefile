@@ -141,6 +141,12 @@ $(B)/tests/unit/%: $(B)/obj/tests/unit/%.o $(B)/libtest.a $(B)/libtools.a $(MODU
 	@echo "  LINK    $@"
 	$(LINK) -lcmocka
 
+# This test links none of the upper layers, to prove that consensus/ does not depend on them.
+$(B)/tests/unit/consensus/test_counter_service: $(B)/obj/tests/unit/consensus/test_counter_service.o \
+		$(B)/libtest.a $(B)/libconsensus.a $(B)/liblog.a $(B)/libbase.a $(DEPS_LIBS)
+	@echo "  LINK    $@"
+	$(LINK) -lcmocka
+
 LIBS_quipu-image = $(shell pkg-config --libs vips libseccomp)
 $(B)/obj/tools/quipu-image/transcode.o: ALL_CFLAGS += \
 	$(patsubst -I%,-isystem %,$(shell pkg-config --cflags vips))

@@ -217,7 +217,8 @@ static int record_targets(struct catchup *b, struct err *e)
 static int count_caught_up(const struct catchup *b)
 {
 	struct err e;
-	json_t *j = admin_call(b->servers.node[b->servers.n - 1].path, "{\"command\":\"shards\"}", &e),
+	json_t *j = admin_call(b->servers.node[b->servers.n - 1].path, "{\"command\":\"shards\"}",
+			       &e),
 	       *s;
 	int caught_up = 0;
 	size_t i;
