@@ -1,4 +1,5 @@
-/* Checkpoints of a shard: when one is due, and the journal's mark that follows it. */
+/* Decides when a shard writes a checkpoint, and records each completed checkpoint in the
+ * journal so that older journal files can be reused. */
 #include "base/crypto/hash.h"
 #include "base/logf.h"
 #include "base/metric.h"
@@ -9,9 +10,9 @@
 
 #include <string.h>
 
-#define CKPT_RETRY_MS 1000   /* after one that found a full disk */
-#define CKPT_DOOMED_MS 2000  /* one that frees space, after the one before */
-#define CKPT_STUCK_MS 600000 /* at most, where the disk does not let files go */
+#define CKPT_RETRY_MS 1000	   /* delay after a checkpoint found the disk full */
+#define CKPT_DELETE_MS 2000	   /* minimum interval of checkpoints that only delete files */
+#define CKPT_BACKOFF_MAX_MS 600000 /* maximum backoff after failed deletions */
 
 /* Each replica has its own interval, between half and all of checkpoint.age_s. Otherwise nodes
  * that started together flush all shards at once, which stalls the journals of a quorum. */
@@ -27,13 +28,13 @@ bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
 {
 	const struct node *n = s->node;
 
-	/* A faulty one may have no store. */
+	/* Check health first, because a faulty replica may have no store. */
 	if (!shard_works(s) || s->marking || install_holds(s))
 		return false;
 	if (s->ckpt_retry_ms && now_ms < s->ckpt_retry_ms)
 		return false;
-	/* Files wait for it to be removed. */
-	if (store_doomed(s->store) && now_ms - s->ckpt_ms >= CKPT_DOOMED_MS + s->doomed_wait_ms)
+	/* Obsolete segment files are deleted only after a checkpoint. */
+	if (store_doomed(s->store) && now_ms - s->ckpt_ms >= CKPT_DELETE_MS + s->doomed_wait_ms)
 		return true;
 	if (store_meta(s->store)->applied_index <= s->durable_index)
 		return false;
@@ -47,12 +48,12 @@ bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
 		store_meta(s->store)->applied_index >= s->wanted_index);
 }
 
-static void on_mark(struct journal_req *r)
+static void on_recorded(struct journal_req *r)
 {
 	struct shard *s = r->arg;
 
 	s->marking = false;
-	/* An install written with it has voided the group and its entries. */
+	/* A concurrent snapshot install has made the Raft group's entries obsolete. */
 	if (node_is_halted(s->node) || install_holds(s))
 		return;
 	group_durable(s->group, s->durable_index, s->durable_term);
@@ -71,24 +72,23 @@ void shard_mark(struct shard *s)
 	s->mark.has_mark = true;
 	s->mark.mark_index = s->durable_index;
 	s->mark.mark_term = s->durable_term;
-	s->mark.cb = on_mark;
+	s->mark.cb = on_recorded;
 	s->mark.arg = s;
 	s->marking = !journal_submit(j, &s->mark);
 }
 
-/* What it removed.  What the disk does not let go is tried again, less and less often;
- * checkpoints that come for another reason try it as well. */
-static void freed(struct shard *s)
+/* Counts the space that a checkpoint freed, and backs off if some files could not be deleted. */
+static void account_deletions(struct shard *s)
 {
 	struct store_stats st;
-	uint32_t stuck = store_stuck(s->store);
-	uint64_t was = s->doomed_wait_ms;
+	uint32_t undeleted = store_stuck(s->store);
+	uint64_t previous_ms = s->doomed_wait_ms;
 
-	s->doomed_wait_ms = stuck ? 2 * was + CKPT_DOOMED_MS : 0;
-	if (s->doomed_wait_ms > CKPT_STUCK_MS)
-		s->doomed_wait_ms = CKPT_STUCK_MS;
-	if (stuck && !was)
-		log_event(LOG_WARN, "segment_delete_failed", "shard=%u files=%u", s->id, stuck);
+	s->doomed_wait_ms = undeleted ? 2 * previous_ms + CKPT_DELETE_MS : 0;
+	if (s->doomed_wait_ms > CKPT_BACKOFF_MAX_MS)
+		s->doomed_wait_ms = CKPT_BACKOFF_MAX_MS;
+	if (undeleted && !previous_ms)
+		log_event(LOG_WARN, "segment_delete_failed", "shard=%u files=%u", s->id, undeleted);
 
 	store_stats(s->store, &st);
 	metric_add(M_RETENTION_FREED_BYTES, st.freed_bytes - s->freed_bytes);
@@ -115,7 +115,7 @@ static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, 
 		return;
 	}
 	metric_add(M_CHECKPOINTS, 1);
-	freed(s);
+	account_deletions(s);
 	s->durable_index = index;
 	s->durable_term = term;
 	shard_mark(s);

@@ -1,4 +1,5 @@
-/* Segments written anew, one at a time for the node's disk (retention.h). */
+/* Schedules segment compaction. A node compacts one segment at a time, in slices that run on
+ * the disk's worker thread. See retention.h. */
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "base/metric.h"
@@ -11,38 +12,38 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define REWRITE_RETRY_MS 10000
+#define COMPACTION_RETRY_MS 10000
 
 struct retain_rewrite {
 	struct node *node;
-	struct shard *shard; /* NULL: its store has gone */
+	struct shard *shard; /* NULL after the shard's store was closed */
 	struct rewrite *job;
 	struct disk_work work;
 	bool running, done;
 	int status;
 	struct err err;
-	uint64_t begun_ms;
+	uint64_t started_ms;
 };
 
-static void rewrite_end(struct retain_rewrite *r, bool drop)
+static void finish_task(struct retain_rewrite *r, bool discard)
 {
 	struct node *n = r->node;
 
 	retention_of(n)->rewrite = NULL;
-	if (drop && !node_is_halted(n))
+	if (discard && !node_is_halted(n))
 		rewrite_drop(r->job);
 	rewrite_free(r->job);
 	free(r);
 }
 
-static void rewrite_run(struct disk_work *w)
+static void run_slice(struct disk_work *w)
 {
 	struct retain_rewrite *r = w->arg;
 
 	r->status = rewrite_step(r->job, RETAIN_SLICE, &r->done, &r->err);
 }
 
-static void rewrite_failed(struct retain_rewrite *r)
+static void handle_failure(struct retain_rewrite *r)
 {
 	struct node *n = r->node;
 	struct err e = r->err;
@@ -52,16 +53,16 @@ static void rewrite_failed(struct retain_rewrite *r)
 		return;
 	}
 	retention_of(n)->rewrites_failed++;
-	retention_of(n)->rewrite_retry_ms = node_now_ms(n) + REWRITE_RETRY_MS;
+	retention_of(n)->rewrite_retry_ms = node_now_ms(n) + COMPACTION_RETRY_MS;
 	log_event(LOG_WARN, "compaction_failed", "shard=%u base=%" PRIu64 " why=%s", r->shard->id,
 		  rewrite_plan(r->job)->base, log_quote(e.msg));
-	/* Bad bytes do not get better; the scrubber finds them too. */
+	/* Only a full disk is worth a retry. The scrubber deals with corruption. */
 	if (r->status != ERR_NOSPACE)
 		store_rewrite_refuse(r->shard->store, r->job);
-	rewrite_end(r, true);
+	finish_task(r, true);
 }
 
-static void rewrite_done(struct disk_work *w)
+static void on_slice_done(struct disk_work *w)
 {
 	struct retain_rewrite *r = w->arg;
 	struct node *n = r->node;
@@ -74,11 +75,11 @@ static void rewrite_done(struct disk_work *w)
 		return;
 	retention_of(n)->due_ms = 0;
 	if (!r->shard || !shard_works(r->shard) || node_is_stopping(n)) {
-		rewrite_end(r, true);
+		finish_task(r, true);
 		return;
 	}
 	if (r->status) {
-		rewrite_failed(r);
+		handle_failure(r);
 		return;
 	}
 	if (!r->done)
@@ -88,15 +89,15 @@ static void rewrite_done(struct disk_work *w)
 		retention_of(n)->rewrites++;
 		metric_add(M_COMPACTIONS, 1);
 		log_event(LOG_INFO, "compacted",
-			  "shard=%u base=%" PRIu64 " generation=%u was=%" PRIu64 " bytes=%" PRIu64
-			  " stubs=%" PRIu64 " ms=%" PRIu64,
+			  "shard=%u base=%" PRIu64 " generation=%u old_bytes=%" PRIu64
+			  " bytes=%" PRIu64 " redacted=%" PRIu64 " ms=%" PRIu64,
 			  r->shard->id, p->base, p->to, p->bytes, res.bytes, res.stubs,
-			  node_now_ms(n) - r->begun_ms);
+			  node_now_ms(n) - r->started_ms);
 	}
-	rewrite_end(r, false);
+	finish_task(r, false);
 }
 
-static void rewrite_next(struct node *n, uint64_t now_ms)
+static void start_next_task(struct node *n, uint64_t now_ms)
 {
 	struct retention *rn = retention_of(n);
 	uint32_t i;
@@ -116,7 +117,7 @@ static void rewrite_next(struct node *n, uint64_t now_ms)
 		r->node = n;
 		r->shard = s;
 		r->job = job;
-		r->begun_ms = now_ms;
+		r->started_ms = now_ms;
 	}
 }
 
@@ -125,20 +126,20 @@ void retain_rewrite_tick(struct node *n, uint64_t now_ms)
 	struct retain_rewrite *r = retention_of(n)->rewrite;
 
 	if (!r) {
-		rewrite_next(n, now_ms);
+		start_next_task(n, now_ms);
 		return;
 	}
 	if (r->running)
 		return;
 	if (!r->shard || !shard_works(r->shard) || node_is_stopping(n)) {
-		rewrite_end(r, true);
+		finish_task(r, true);
 		return;
 	}
-	/* It is read, written, and read again. */
+	/* Each slice is charged to the I/O budget that compaction shares with scans. */
 	if (!retain_budget_take(retention_of(n), RETAIN_SLICE))
 		return;
 	r->running = true;
-	r->work = (struct disk_work){ .run = rewrite_run, .done = rewrite_done, .arg = r };
+	r->work = (struct disk_work){ .run = run_slice, .done = on_slice_done, .arg = r };
 	node_work_submit(n, &r->work);
 }
 
@@ -155,11 +156,11 @@ void retain_rewrite_gone(struct shard *s)
 		return;
 	r->shard = NULL;
 	if (!r->running)
-		rewrite_end(r, true);
+		finish_task(r, true);
 }
 
 void retain_rewrite_close(struct node *n)
 {
 	if (retention_of(n)->rewrite)
-		rewrite_end(retention_of(n)->rewrite, false);
+		finish_task(retention_of(n)->rewrite, false);
 }

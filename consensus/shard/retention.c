@@ -1,4 +1,5 @@
-/* The look (retention.h): what may go is found, judged and proposed. */
+/* Retention scans. A shard's leader classifies the records of one sealed segment, then proposes
+ * to trim or compact that segment. See retention.h. */
 #include "consensus/shard/retention.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -18,43 +19,45 @@
 
 #define TICK_MS 100
 #define RETRY_MS 1000
-#define BACKOFF_MAX 64 /* periods between two looks at one segment */
-#define ROLL_SHARE 4   /* of the records' time: the age of an open segment */
+#define BACKOFF_MAX 64	   /* maximum scan periods between two scans of a segment */
+#define ROLL_TTL_DIVISOR 4 /* the open segment is sealed after TTL / this value */
 
+/* The scan schedule of one segment. */
 struct retain_memo {
 	uint64_t base, next_ms;
-	uint32_t backoff; /* periods */
-	bool dead;	  /* all of it, when it was judged last */
+	uint32_t backoff; /* in scan periods */
+	bool dead;	  /* the last scan found no live record */
 };
 
 struct retain_look {
 	struct node *node;
 	struct shard *shard;
-	bool running, dropped; /* its work is out; give up when it is back */
+	/* A slice is on the worker thread; the scan must end when that slice returns. */
+	bool running, cancelled;
 	struct store_segment seg;
-	bool first; /* nothing lies before it: it may be trimmed */
+	bool first; /* the oldest segment, the only one that can be trimmed */
 	uint64_t epoch, ttl_ms, term, expiry_ms;
-	struct survey *survey;
-	const struct survey_fact *facts;
-	unsigned n_facts;
+	struct survey *reader;
+	const struct survey_fact *records;
+	unsigned n_records;
 	struct disk_work work;
 	int status;
 	struct err err;
-	bool over; /* the survey is */
-	/* what was found */
+	bool complete; /* the whole segment has been read */
+	/* The findings. `bits` has one bit per record, set if compaction may redact it. */
 	uint8_t *bits;
-	uint64_t content, live, held, gain, latest_ms;
-	uint64_t alive, fresh; /* records: not dead; dead and no stub yet */
-	bool erased;	       /* some of them */
-	uint64_t erasures;     /* ROLL: machine.erased by then */
-	struct buf receipts;
-	/* what is proposed */
+	uint64_t content_bytes, live_bytes, held_bytes, reclaimable_bytes, last_expiry_ms;
+	uint64_t n_live, n_newly_dead; /* record counts */
+	bool erased;		       /* a record with an erased key still has its payload */
+	uint64_t erasures;	       /* fsm.erased when RETAIN_ROLL was proposed */
+	struct buf summaries;
+	/* The current proposal. */
 	uint32_t block;
 	struct system_cmd cmd;
 	struct node_call call;
-	size_t chunk; /* of receipts, on its way */
-	bool asked, answered, bits_done;
-	int answer;
+	size_t chunk; /* bytes of `summaries` in the proposal */
+	bool proposed, has_result, bits_done;
+	int result;
 };
 
 static struct retain_shard *shard_state(const struct shard *s)
@@ -62,16 +65,16 @@ static struct retain_shard *shard_state(const struct shard *s)
 	return &retention_of(s->node)->shards[s->id];
 }
 
-/* ---- budget ---------------------------------------------------------------------- */
+/* ---- I/O budget -------------------------------------------------------------------------- */
 
 static void budget_fill(struct retention *rn, uint64_t now_ms)
 {
-	uint64_t gap = now_ms - rn->tokens_ms, most = rn->cfg.rate / 5 + RETAIN_SLICE;
+	uint64_t gap = now_ms - rn->tokens_ms, capacity = rn->cfg.rate / 5 + RETAIN_SLICE;
 
 	rn->tokens_ms = now_ms;
 	rn->tokens += (gap < 1000 ? gap : 1000) * rn->cfg.rate / 1000;
-	if (rn->tokens > most)
-		rn->tokens = most;
+	if (rn->tokens > capacity)
+		rn->tokens = capacity;
 }
 
 bool retain_budget_take(struct retention *rn, uint64_t bytes)
@@ -82,9 +85,9 @@ bool retain_budget_take(struct retention *rn, uint64_t bytes)
 	return true;
 }
 
-/* ---- memos ------------------------------------------------------------------------ */
+/* ---- Scan schedules ---------------------------------------------------------------------- */
 
-static struct retain_memo *memo_of(struct retain_shard *rs, uint64_t base)
+static struct retain_memo *get_schedule(struct retain_shard *rs, uint64_t base)
 {
 	uint32_t lo = 0, hi = rs->n_memos;
 
@@ -104,8 +107,8 @@ static struct retain_memo *memo_of(struct retain_shard *rs, uint64_t base)
 	return &rs->memos[lo];
 }
 
-/* Of segments that are gone. */
-static void memos_trim(struct retain_shard *rs, uint64_t trimmed)
+/* Drops the schedules of trimmed segments. */
+static void trim_schedules(struct retain_shard *rs, uint64_t trimmed)
 {
 	uint32_t n = 0;
 
@@ -117,163 +120,167 @@ static void memos_trim(struct retain_shard *rs, uint64_t trimmed)
 	rs->n_memos -= n;
 }
 
-static void memos_forget(struct retain_shard *rs)
+static void clear_schedules(struct retain_shard *rs)
 {
 	free(rs->memos);
 	rs->memos = NULL;
 	rs->n_memos = 0;
 }
 
-/* ---- the look: ends --------------------------------------------------------------- */
+/* ---- Ending a scan ----------------------------------------------------------------------- */
 
-static void look_free(struct retain_look *l)
+static void free_scan(struct retain_look *scan)
 {
-	survey_free(l->survey);
-	buf_release(&l->receipts);
-	free(l->bits);
-	free(l);
+	survey_free(scan->reader);
+	buf_release(&scan->summaries);
+	free(scan->bits);
+	free(scan);
 }
 
-/* Next for this shard after `ms`. */
-static void look_end(struct retain_look *l, uint64_t ms)
+/* Ends the scan, and delays the shard's next scan by `ms`. */
+static void end_scan(struct retain_look *scan, uint64_t ms)
 {
-	struct node *n = l->node;
+	struct node *n = scan->node;
 
-	if (l->running && !node_is_halted(n)) {
-		l->dropped = true;
+	if (scan->running && !node_is_halted(n)) {
+		scan->cancelled = true;
 		return;
 	}
-	if (l->asked && !l->answered)
-		shard_client_cancel(node_client(n), &l->call);
-	shard_state(l->shard)->next_ms = node_now_ms(n) + ms;
+	if (scan->proposed && !scan->has_result)
+		shard_client_cancel(node_client(n), &scan->call);
+	shard_state(scan->shard)->next_ms = node_now_ms(n) + ms;
 	retention_of(n)->look = NULL;
-	look_free(l);
+	free_scan(scan);
 }
 
-/* Nothing to be done with this segment for now; the others of the shard go on. */
-static void look_later(struct retain_look *l, uint64_t now_ms)
+/* Ends the scan and reschedules its segment with exponential backoff. */
+static void defer_segment(struct retain_look *scan, uint64_t now_ms)
 {
-	struct retain_shard *rs = shard_state(l->shard);
-	struct retain_memo *m = memo_of(rs, l->seg.base);
+	struct retain_shard *rs = shard_state(scan->shard);
+	struct retain_memo *m = get_schedule(rs, scan->seg.base);
 	uint64_t wait;
 
 	m->backoff = m->backoff ? 2 * m->backoff : 1;
 	if (m->backoff > BACKOFF_MAX)
 		m->backoff = BACKOFF_MAX;
-	wait = m->backoff * retention_of(l->node)->cfg.period_ms;
-	/* When all of it is over by then it is found in time. */
-	if (l->latest_ms && l->latest_ms < l->expiry_ms + wait)
-		wait = l->latest_ms > l->expiry_ms ? l->latest_ms - l->expiry_ms : 0;
-	if (wait < retention_of(l->node)->cfg.period_ms)
-		wait = retention_of(l->node)->cfg.period_ms;
+	wait = m->backoff * retention_of(scan->node)->cfg.period_ms;
+	/* Do not wait beyond the expiry of the last live record. */
+	if (scan->last_expiry_ms && scan->last_expiry_ms < scan->expiry_ms + wait)
+		wait = scan->last_expiry_ms > scan->expiry_ms ?
+			       scan->last_expiry_ms - scan->expiry_ms :
+			       0;
+	if (wait < retention_of(scan->node)->cfg.period_ms)
+		wait = retention_of(scan->node)->cfg.period_ms;
 	m->next_ms = now_ms + wait;
-	m->dead = l->over && !l->alive;
-	rs->content += l->content;
-	rs->live += l->live;
-	rs->held += l->held;
-	look_end(l, 0);
+	m->dead = scan->complete && !scan->n_live;
+	rs->content += scan->content_bytes;
+	rs->live += scan->live_bytes;
+	rs->held += scan->held_bytes;
+	end_scan(scan, 0);
 }
 
-/* ---- the look: commands ----------------------------------------------------------- */
+/* ---- Proposals --------------------------------------------------------------------------- */
 
-static void on_answer(struct node_call *c, int status, const struct fsm_result *r)
+static void on_result(struct node_call *c, int status, const struct fsm_result *r)
 {
-	struct retain_look *l = c->arg;
+	struct retain_look *scan = c->arg;
 
-	l->answered = true;
-	l->answer = status ? status : r->status ? ERR_INVALID : 0;
-	retention_of(l->node)->due_ms = 0;
+	scan->has_result = true;
+	scan->result = status ? status : r->status ? ERR_INVALID : 0;
+	retention_of(scan->node)->due_ms = 0;
 }
 
-static void propose(struct retain_look *l, enum retain_op op)
+static void propose(struct retain_look *scan, enum retain_op op)
 {
-	struct cmd_retain *r = &l->cmd.retain;
+	struct cmd_retain *r = &scan->cmd.retain;
 
-	l->cmd.type = SYSTEM_CMD_RETAIN;
+	scan->cmd.type = SYSTEM_CMD_RETAIN;
 	r->op = op;
-	r->base = l->seg.base;
-	r->end = l->seg.end;
-	r->epoch = l->epoch;
-	l->call = (struct node_call){ .cb = on_answer, .arg = l };
-	l->asked = true;
-	l->answered = false;
-	node_propose_system(l->node, l->shard->id, &l->cmd, &l->call);
+	r->base = scan->seg.base;
+	r->end = scan->seg.end;
+	r->epoch = scan->epoch;
+	scan->call = (struct node_call){ .cb = on_result, .arg = scan };
+	scan->proposed = true;
+	scan->has_result = false;
+	node_propose_system(scan->node, scan->shard->id, &scan->cmd, &scan->call);
 }
 
-static void propose_receipts(struct retain_look *l)
+static void propose_summaries(struct retain_look *scan)
 {
-	struct cursor in = cursor_of(l->receipts.data, l->receipts.len);
+	struct cursor in = cursor_of(scan->summaries.data, scan->summaries.len);
 
-	/* Whole ones, as many as a command takes. */
-	l->chunk = 0;
+	/* Take as many complete summaries as fit into one command. */
+	scan->chunk = 0;
 	while (cursor_left(&in)) {
-		l->shard->machine.ops->retention->skip_summary(&in);
+		scan->shard->machine.ops->retention->skip_summary(&in);
 		AZ(in.bad);
-		if ((size_t)(in.p - l->receipts.data) > RETAIN_RECEIPTS_MAX)
+		if ((size_t)(in.p - scan->summaries.data) > RETAIN_RECEIPTS_MAX)
 			break;
-		l->chunk = (size_t)(in.p - l->receipts.data);
+		scan->chunk = (size_t)(in.p - scan->summaries.data);
 	}
-	l->cmd.retain.bytes = l->receipts.data;
-	l->cmd.retain.bytes_len = (uint32_t)l->chunk;
-	propose(l, RETAIN_RECEIPTS);
+	scan->cmd.retain.bytes = scan->summaries.data;
+	scan->cmd.retain.bytes_len = (uint32_t)scan->chunk;
+	propose(scan, RETAIN_RECEIPTS);
 }
 
-static void propose_bits(struct retain_look *l)
+static void propose_bits(struct retain_look *scan)
 {
-	uint64_t n = l->seg.end - l->seg.base, at = (uint64_t)l->block * DEAD_BLOCK,
-		 here = n - at < DEAD_BLOCK ? n - at : DEAD_BLOCK;
+	uint64_t n = scan->seg.end - scan->seg.base, at = (uint64_t)scan->block * DEAD_BLOCK,
+		 count = n - at < DEAD_BLOCK ? n - at : DEAD_BLOCK;
 
-	l->cmd.retain.gen = l->seg.generation + 1;
-	l->cmd.retain.block = l->block;
-	l->cmd.retain.bytes = l->bits + at / 8;
-	l->cmd.retain.bytes_len = (uint32_t)((here + 7) / 8);
-	propose(l, RETAIN_DEAD);
-	l->block++;
-	l->bits_done = at + here == n;
+	scan->cmd.retain.gen = scan->seg.generation + 1;
+	scan->cmd.retain.block = scan->block;
+	scan->cmd.retain.bytes = scan->bits + at / 8;
+	scan->cmd.retain.bytes_len = (uint32_t)((count + 7) / 8);
+	propose(scan, RETAIN_DEAD);
+	scan->block++;
+	scan->bits_done = at + count == n;
 }
 
-/* Rewritten when little of it is alive and that saves something, or when it holds
- * what was erased. */
-static bool worth_rewriting(const struct retain_look *l)
+/* A segment is compacted if it holds erased content, or if it is mostly dead and compaction
+ * would free at least one eighth of it. */
+static bool should_compact(const struct retain_look *scan)
 {
-	if (l->erased)
+	if (scan->erased)
 		return true;
-	return l->fresh && l->live * 100 < l->content * retention_of(l->node)->cfg.live &&
-	       l->gain >= l->seg.bytes / 8;
+	return scan->n_newly_dead &&
+	       scan->live_bytes * 100 < scan->content_bytes * retention_of(scan->node)->cfg.live &&
+	       scan->reclaimable_bytes >= scan->seg.bytes / 8;
 }
 
-/* The whole segment was judged. */
-static void look_decide(struct retain_look *l, uint64_t now_ms)
+/* Takes the next step after all records of the segment have been classified. */
+static void act_on_findings(struct retain_look *scan, uint64_t now_ms)
 {
-	struct node *n = l->node;
+	struct node *n = scan->node;
 
-	if (l->first && !l->alive) {
-		if (l->receipts.len)
-			propose_receipts(l);
+	if (scan->first && !scan->n_live) {
+		if (scan->summaries.len)
+			propose_summaries(scan);
 		else
-			propose(l, RETAIN_TRIM);
+			propose(scan, RETAIN_TRIM);
 		return;
 	}
-	if (!worth_rewriting(l)) {
-		look_later(l, now_ms);
+	if (!should_compact(scan)) {
+		defer_segment(scan, now_ms);
 		return;
 	}
-	/* There must be room for the new file next to the old one, here at least. */
+	/* Compaction needs space for both the old and the new file. */
 	if (disk_monitor_level(n) >= LEVEL_REFUSE &&
-	    disk_monitor_usage(n)->free_bytes < 2 * l->seg.bytes) {
-		look_later(l, now_ms);
+	    disk_monitor_usage(n)->free_bytes < 2 * scan->seg.bytes) {
+		defer_segment(scan, now_ms);
 		return;
 	}
-	if (!l->bits_done) {
-		propose_bits(l);
+	if (!scan->bits_done) {
+		propose_bits(scan);
 		return;
 	}
-	l->cmd.retain.gen = l->seg.generation + 1;
-	propose(l, RETAIN_WANT);
+	scan->cmd.retain.gen = scan->seg.generation + 1;
+	propose(scan, RETAIN_WANT);
 }
 
-/* A trim leaves a record of itself, which by itself is no reason for the next one. */
-static void own_record(struct shard *s)
+/* Counts the record that each trim appends. A segment with only such records is not sealed,
+ * because an idle shard would otherwise seal and trim forever. */
+static void count_trim_record(struct shard *s)
 {
 	struct retain_shard *rs = shard_state(s);
 	uint32_t count = store_segments(s->store);
@@ -288,234 +295,237 @@ static void own_record(struct shard *s)
 	rs->own++;
 }
 
-static void look_answered(struct retain_look *l, uint64_t now_ms)
+static void handle_result(struct retain_look *scan, uint64_t now_ms)
 {
-	struct node *n = l->node;
-	enum retain_op op = l->cmd.retain.op;
+	struct node *n = scan->node;
+	enum retain_op op = scan->cmd.retain.op;
 
-	l->asked = false;
-	if (l->answer) {
-		/* A policy that changed, a leader that did: all is looked at anew. */
-		look_end(l, RETRY_MS);
+	scan->proposed = false;
+	if (scan->result) {
+		/* The policy or the leader may have changed, so scan again. */
+		end_scan(scan, RETRY_MS);
 		return;
 	}
 	switch (op) {
 	case RETAIN_TRIM:
 		retention_of(n)->trims++;
 		metric_add(M_RETENTION_TRIMS, 1);
-		own_record(l->shard);
+		count_trim_record(scan->shard);
 		log_event(LOG_INFO, "segment_trimmed", "shard=%u base=%" PRIu64 " end=%" PRIu64,
-			  l->shard->id, l->seg.base, l->seg.end);
-		look_end(l, 0);
+			  scan->shard->id, scan->seg.base, scan->seg.end);
+		end_scan(scan, 0);
 		return;
 	case RETAIN_WANT:
 		log_event(LOG_INFO, "compaction_requested",
-			  "shard=%u base=%" PRIu64 " generation=%u stubs=%" PRIu64, l->shard->id,
-			  l->seg.base, l->seg.generation + 1, l->fresh);
-		memo_of(shard_state(l->shard), l->seg.base)->backoff = 0;
-		look_later(l, now_ms);
+			  "shard=%u base=%" PRIu64 " generation=%u redacted=%" PRIu64,
+			  scan->shard->id, scan->seg.base, scan->seg.generation + 1,
+			  scan->n_newly_dead);
+		get_schedule(shard_state(scan->shard), scan->seg.base)->backoff = 0;
+		defer_segment(scan, now_ms);
 		return;
 	case RETAIN_ROLL:
-		shard_state(l->shard)->erased = l->erasures;
-		shard_state(l->shard)->open_ms = 0;
-		look_end(l, 0);
+		shard_state(scan->shard)->erased = scan->erasures;
+		shard_state(scan->shard)->open_ms = 0;
+		end_scan(scan, 0);
 		return;
 	case RETAIN_RECEIPTS:
-		buf_consume(&l->receipts, l->chunk);
-		if (!l->over)
+		buf_consume(&scan->summaries, scan->chunk);
+		if (!scan->complete)
 			return;
 		break;
 	default:
 		break;
 	}
-	look_decide(l, now_ms);
+	act_on_findings(scan, now_ms);
 }
 
-/* ---- the look: judging ------------------------------------------------------------ */
+/* ---- Classifying records ----------------------------------------------------------------- */
 
-static void judge(struct retain_look *l, const struct survey_fact *f)
+static void classify_record(struct retain_look *scan, const struct survey_fact *record)
 {
-	struct machine *m = &l->shard->machine;
-	uint64_t i = f->offset - l->seg.base, over;
-	enum retain_verdict v = m->ops->retention->classify(m, f, l->expiry_ms, l->ttl_ms);
+	struct machine *m = &scan->shard->machine;
+	uint64_t i = record->offset - scan->seg.base, expires_ms;
+	enum retain_verdict v = m->ops->retention->classify(m, record, scan->expiry_ms,
+							    scan->ttl_ms);
 
-	l->content += f->content;
+	scan->content_bytes += record->content;
 	switch (v) {
 	case VERDICT_HELD:
-		l->held += f->content;
+		scan->held_bytes += record->content;
 		/* fall through */
 	case VERDICT_LIVE:
-		l->alive++;
-		l->live += f->content;
-		over = f->time_ms + machine_ttl_of(f, l->ttl_ms);
-		if (v == VERDICT_LIVE && over > l->latest_ms)
-			l->latest_ms = over;
-		if (f->stub) /* once gone, always */
+		scan->n_live++;
+		scan->live_bytes += record->content;
+		expires_ms = record->time_ms + machine_ttl_of(record, scan->ttl_ms);
+		if (v == VERDICT_LIVE && expires_ms > scan->last_expiry_ms)
+			scan->last_expiry_ms = expires_ms;
+		if (record->stub) /* a redacted record stays redacted */
 			break;
 		return;
 	case VERDICT_ERASED:
-		l->erased |= !f->stub;
+		scan->erased |= !record->stub;
 		/* fall through */
 	case VERDICT_DEAD:
 		break;
 	}
-	/* The log's own records say why others are gone: they stay as they are. */
-	if (f->n || f->stub) {
-		l->bits[i / 8] |= (uint8_t)(1u << i % 8);
-		if (!f->stub) {
-			l->fresh++;
-			if (f->content > SURVEY_STUB_BYTES)
-				l->gain += f->content - SURVEY_STUB_BYTES;
+	/* System records (n == 0) document deletions, so they are never redacted. */
+	if (record->n || record->stub) {
+		scan->bits[i / 8] |= (uint8_t)(1u << i % 8);
+		if (!record->stub) {
+			scan->n_newly_dead++;
+			if (record->content > SURVEY_STUB_BYTES)
+				scan->reclaimable_bytes += record->content - SURVEY_STUB_BYTES;
 		}
 	}
-	if (l->first && !l->alive)
-		m->ops->retention->summarize(m, f, &l->receipts);
+	if (scan->first && !scan->n_live)
+		m->ops->retention->summarize(m, record, &scan->summaries);
 }
 
-/* ---- the look: reading ------------------------------------------------------------ */
+/* ---- Reading the segment ----------------------------------------------------------------- */
 
-static void look_run(struct disk_work *w)
+static void read_slice(struct disk_work *w)
 {
-	struct retain_look *l = w->arg;
+	struct retain_look *scan = w->arg;
 
-	l->status = survey_step(l->survey, RETAIN_SLICE, &l->facts, &l->n_facts, &l->err);
+	scan->status = survey_step(scan->reader, RETAIN_SLICE, &scan->records, &scan->n_records,
+				   &scan->err);
 }
 
-static bool leads(const struct retain_look *l)
+static bool is_still_leader(const struct retain_look *scan)
 {
-	const struct shard *s = l->shard;
+	const struct shard *s = scan->shard;
 
-	return shard_works(s) && s->role == GROUP_LEADER && s->term == l->term &&
-	       !node_is_stopping(l->node);
+	return shard_works(s) && s->role == GROUP_LEADER && s->term == scan->term &&
+	       !node_is_stopping(scan->node);
 }
 
-static void look_done(struct disk_work *w)
+static void on_slice_read(struct disk_work *w)
 {
-	struct retain_look *l = w->arg;
-	struct node *n = l->node;
+	struct retain_look *scan = w->arg;
+	struct node *n = scan->node;
 	unsigned i;
 
-	l->running = false;
+	scan->running = false;
 	node_work_finished(n);
 	if (node_is_halted(n))
 		return;
 	retention_of(n)->due_ms = 0;
-	if (l->dropped || !leads(l)) {
-		look_end(l, RETRY_MS);
+	if (scan->cancelled || !is_still_leader(scan)) {
+		end_scan(scan, RETRY_MS);
 		return;
 	}
-	if (l->status) {
-		/* The scrubber's business; nothing is made of it here. */
+	if (scan->status) {
+		/* Skip the segment. The scrubber deals with corruption. */
 		log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " why=%s",
-			  l->shard->id, l->seg.base, log_quote(l->err.msg));
-		look_later(l, node_now_ms(n));
+			  scan->shard->id, scan->seg.base, log_quote(scan->err.msg));
+		defer_segment(scan, node_now_ms(n));
 		return;
 	}
-	for (i = 0; i < l->n_facts; i++) {
-		const struct survey_fact *f = &l->facts[i];
+	for (i = 0; i < scan->n_records; i++) {
+		const struct survey_fact *record = &scan->records[i];
 
-		/* What a damaged file says of its own place is no place. */
-		if (f->offset >= l->seg.base && f->offset < l->seg.end)
-			judge(l, f);
+		/* A corrupt file may contain offsets outside the segment. */
+		if (record->offset >= scan->seg.base && record->offset < scan->seg.end)
+			classify_record(scan, record);
 	}
-	if (!l->n_facts) {
-		l->over = true;
-		look_decide(l, node_now_ms(n));
-	} else if (l->receipts.len && (!l->first || l->alive)) {
-		buf_clear(&l->receipts);
+	if (!scan->n_records) {
+		scan->complete = true;
+		act_on_findings(scan, node_now_ms(n));
+	} else if (scan->summaries.len && (!scan->first || scan->n_live)) {
+		buf_clear(&scan->summaries);
 	}
 }
 
-static void look_step(struct retain_look *l, uint64_t now_ms)
+static void advance_scan(struct retain_look *scan, uint64_t now_ms)
 {
-	struct node *n = l->node;
+	struct node *n = scan->node;
 
-	if (l->running)
+	if (scan->running)
 		return;
-	if (!leads(l)) {
-		look_end(l, RETRY_MS);
-		return;
-	}
-	if (l->asked) {
-		if (l->answered)
-			look_answered(l, now_ms);
+	if (!is_still_leader(scan)) {
+		end_scan(scan, RETRY_MS);
 		return;
 	}
-	if (l->over)
+	if (scan->proposed) {
+		if (scan->has_result)
+			handle_result(scan, now_ms);
 		return;
-	/* So that they stay few. */
-	if (l->receipts.len > RETAIN_RECEIPTS_MAX) {
-		propose_receipts(l);
+	}
+	if (scan->complete)
+		return;
+	/* Propose summaries early to bound their memory. */
+	if (scan->summaries.len > RETAIN_RECEIPTS_MAX) {
+		propose_summaries(scan);
 		return;
 	}
 	if (!retain_budget_take(retention_of(n), RETAIN_SLICE))
 		return;
-	l->running = true;
-	l->work = (struct disk_work){ .run = look_run, .done = look_done, .arg = l };
-	node_work_submit(n, &l->work);
+	scan->running = true;
+	scan->work = (struct disk_work){ .run = read_slice, .done = on_slice_read, .arg = scan };
+	node_work_submit(n, &scan->work);
 }
 
-/* ---- the look: whose turn it is --------------------------------------------------- */
+/* ---- Choosing the next segment ----------------------------------------------------------- */
 
-static struct retain_look *look_new(struct node *n, struct shard *s,
+static struct retain_look *new_scan(struct node *n, struct shard *s,
 				    const struct store_segment *seg)
 {
-	struct retain_look *l = xcalloc(1, sizeof *l);
+	struct retain_look *scan = xcalloc(1, sizeof *scan);
 
-	l->node = n;
-	l->shard = s;
-	l->seg = *seg;
-	l->term = s->term;
-	l->epoch = machine_retain_epoch(&s->machine);
-	l->ttl_ms = machine_ttl_ms(&s->machine);
-	l->expiry_ms = clock_expiry_ms(node_env(n)->clock);
-	retention_of(n)->look = l;
-	return l;
+	scan->node = n;
+	scan->shard = s;
+	scan->seg = *seg;
+	scan->term = s->term;
+	scan->epoch = machine_retain_epoch(&s->machine);
+	scan->ttl_ms = machine_ttl_ms(&s->machine);
+	scan->expiry_ms = clock_expiry_ms(node_env(n)->clock);
+	retention_of(n)->look = scan;
+	return scan;
 }
 
-static void look_begin(struct node *n, struct shard *s, uint32_t i)
+static void start_scan(struct node *n, struct shard *s, uint32_t i)
 {
 	struct store_segment seg;
-	struct retain_look *l;
+	struct retain_look *scan;
 	struct err e = { 0 };
 	char path[96];
 	int rv;
 
 	store_segment_info(s->store, i, &seg);
 	store_segment_path(s->store, i, path, sizeof path);
-	l = look_new(n, s, &seg);
-	l->first = i == 0;
-	l->bits = xcalloc(1, (size_t)((seg.end - seg.base + 7) / 8));
-	rv = survey_open(&l->survey, node_env(n)->disk, path, seg.bytes, &e);
+	scan = new_scan(n, s, &seg);
+	scan->first = i == 0;
+	scan->bits = xcalloc(1, (size_t)((seg.end - seg.base + 7) / 8));
+	rv = survey_open(&scan->reader, node_env(n)->disk, path, seg.bytes, &e);
 	retention_of(n)->looks++;
 	if (!rv)
 		return;
 	log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " why=%s", s->id,
 		  seg.base, log_quote(e.msg));
-	look_later(l, node_now_ms(n));
+	defer_segment(scan, node_now_ms(n));
 }
 
-/* What a segment keeps past its time is what its newest record waits for: where records
- * live for less than days, it is sealed after a quarter of that. */
+/* Returns the age at which the open segment is sealed. A segment is kept until its newest
+ * record expires, so a short TTL needs short segments. */
 static uint64_t roll_ms(struct node *n, struct shard *s)
 {
 	const struct retain_config *cfg = &retention_of(n)->cfg;
-	uint64_t ms = machine_ttl_ms(&s->machine) / ROLL_SHARE;
+	uint64_t ms = machine_ttl_ms(&s->machine) / ROLL_TTL_DIVISOR;
 
 	if (ms < cfg->period_ms)
 		ms = cfg->period_ms;
 	return ms < cfg->roll_ms ? ms : cfg->roll_ms;
 }
 
-/* An open segment that is old, or that may hold what was erased, is sealed, or nothing
- * in it could ever go. */
-static bool roll(struct node *n, struct shard *s, uint64_t now_ms)
+/* Proposes to seal the open segment if it is old or may hold erased content, because only
+ * sealed segments can be trimmed or compacted. Returns true if it proposed. */
+static bool maybe_roll(struct node *n, struct shard *s, uint64_t now_ms)
 {
 	struct retain_shard *rs = shard_state(s);
 	uint32_t count = store_segments(s->store);
 	bool erased = rs->erased != s->machine.erased;
 	struct store_segment seg;
-	struct retain_look *l;
+	struct retain_look *scan;
 
 	if (!count)
 		return false;
@@ -529,37 +539,36 @@ static bool roll(struct node *n, struct shard *s, uint64_t now_ms)
 	}
 	if (now_ms - rs->open_ms < roll_ms(n, s) && !erased)
 		return false;
-	if (erased) /* it may be anywhere */
-		memos_forget(rs);
-	l = look_new(n, s, &seg);
-	l->erasures = s->machine.erased;
-	propose(l, RETAIN_ROLL);
+	if (erased) /* any segment may be affected, so rescan all */
+		clear_schedules(rs);
+	scan = new_scan(n, s, &seg);
+	scan->erasures = s->machine.erased;
+	propose(scan, RETAIN_ROLL);
 	return true;
 }
 
-/* Until it is rewritten there is nothing new to be seen, nor before its time.  One that was
- * dead behind others, and is the first now, goes as it is: no backoff holds back all that
- * lies behind it. */
-static bool look_due(struct retain_shard *rs, const struct store_segment *seg, bool first,
-		     uint64_t now_ms)
+/* A segment is due when its backoff has expired and no compaction of it is pending. A dead
+ * segment that has become the oldest is due immediately, because it blocks all later trims. */
+static bool is_scan_due(struct retain_shard *rs, const struct store_segment *seg, bool first,
+			uint64_t now_ms)
 {
-	const struct retain_memo *m = memo_of(rs, seg->base);
+	const struct retain_memo *m = get_schedule(rs, seg->base);
 
 	return (first && m->dead) || (seg->wanted <= seg->generation && m->next_ms <= now_ms);
 }
 
-/* The first segment of the shard whose time it is.  false: none for now. */
-static bool shard_look(struct node *n, struct shard *s, uint64_t now_ms)
+/* Starts work on the shard's first due segment. Returns false if none is due. */
+static bool scan_shard(struct node *n, struct shard *s, uint64_t now_ms)
 {
 	struct retain_shard *rs = shard_state(s);
 	uint32_t i, count = store_segments(s->store);
 
-	if (rs->term != s->term) { /* what another term knew is old */
-		memos_forget(rs);
+	if (rs->term != s->term) { /* schedules from an earlier term are stale */
+		clear_schedules(rs);
 		rs->term = s->term;
 	}
-	memos_trim(rs, store_trimmed(s->store));
-	if (roll(n, s, now_ms))
+	trim_schedules(rs, store_trimmed(s->store));
+	if (maybe_roll(n, s, now_ms))
 		return true;
 	for (i = 0; i < count; i++) {
 		struct store_segment seg;
@@ -567,18 +576,18 @@ static bool shard_look(struct node *n, struct shard *s, uint64_t now_ms)
 		store_segment_info(s->store, i, &seg);
 		if (!seg.sealed || !seg.durable)
 			break;
-		if (!look_due(rs, &seg, i == 0, now_ms))
+		if (!is_scan_due(rs, &seg, i == 0, now_ms))
 			continue;
 		if (i == 0)
 			rs->content = rs->live = rs->held = 0;
-		look_begin(n, s, i);
+		start_scan(n, s, i);
 		return true;
 	}
 	rs->next_ms = now_ms + retention_of(n)->cfg.period_ms;
 	return false;
 }
 
-static void look_next(struct node *n, uint64_t now_ms)
+static void scan_next_shard(struct node *n, uint64_t now_ms)
 {
 	struct retention *rn = retention_of(n);
 	uint32_t k;
@@ -593,12 +602,12 @@ static void look_next(struct node *n, uint64_t now_ms)
 		rn->next_shard++;
 		if (shard_works(s) && s->role == GROUP_LEADER &&
 		    now_ms >= shard_state(s)->next_ms &&
-		    disk_monitor_shard_level(s) < LEVEL_READONLY && shard_look(n, s, now_ms))
+		    disk_monitor_shard_level(s) < LEVEL_READONLY && scan_shard(n, s, now_ms))
 			return;
 	}
 }
 
-/* ---- for the node ----------------------------------------------------------------- */
+/* ---- Node interface ---------------------------------------------------------------------- */
 
 void retain_tick(struct node *n, uint64_t now_ms)
 {
@@ -609,13 +618,13 @@ void retain_tick(struct node *n, uint64_t now_ms)
 	rn->due_ms = now_ms + TICK_MS;
 	budget_fill(rn, now_ms);
 	if (rn->look)
-		look_step(rn->look, now_ms);
+		advance_scan(rn->look, now_ms);
 	else
-		look_next(n, now_ms);
+		scan_next_shard(n, now_ms);
 	if (node_is_halted(n))
 		return;
 	retain_rewrite_tick(n, now_ms);
-	/* A slice that may go at once waits for no grid. */
+	/* If the budget allows another slice, do not wait for the next regular tick. */
 	if ((rn->look || rn->rewrite) && rn->tokens >= RETAIN_SLICE)
 		rn->due_ms = now_ms + 1;
 }
@@ -624,10 +633,11 @@ static uint64_t next_deadline_ms(void *arg)
 {
 	struct node *n = arg;
 	const struct retention *rn = retention_of(n);
-	const struct retain_look *l = rn->look;
+	const struct retain_look *scan = rn->look;
 
-	/* Whoever waits for its work or its answer is woken by it. */
-	if ((l && !l->running && (!l->asked || l->answered)) || retain_rewrite_wants(n))
+	/* No timer is needed while a slice or a proposal is outstanding. */
+	if ((scan && !scan->running && (!scan->proposed || scan->has_result)) ||
+	    retain_rewrite_wants(n))
 		return rn->due_ms;
 	return UINT64_MAX;
 }
@@ -637,9 +647,9 @@ void retain_shard_gone(struct shard *s)
 	struct retention *rn = retention_of(s->node);
 
 	if (rn->look && rn->look->shard == s)
-		look_end(rn->look, RETRY_MS);
+		end_scan(rn->look, RETRY_MS);
 	retain_rewrite_gone(s);
-	memos_forget(shard_state(s));
+	clear_schedules(shard_state(s));
 }
 
 void retain_close(struct node *n)
@@ -648,13 +658,13 @@ void retain_close(struct node *n)
 
 	if (retention_of(n)->look) {
 		retention_of(n)->look->running = false;
-		/* Its command goes with the shard. */
-		retention_of(n)->look->answered = true;
-		look_end(retention_of(n)->look, 0);
+		/* Closing the shard discards the proposal, so do not cancel it. */
+		retention_of(n)->look->has_result = true;
+		end_scan(retention_of(n)->look, 0);
 	}
 	retain_rewrite_close(n);
 	for (i = 0; i < node_shards(n); i++)
-		memos_forget(shard_state(node_shard(n, i)));
+		clear_schedules(shard_state(node_shard(n, i)));
 }
 
 void node_retain_info(struct node *n, uint32_t shard, struct node_retain_info *out)

@@ -1,15 +1,15 @@
-/* Retention: who looks at what may go, and who writes segments anew.
+/* Retention deletes the records that the application no longer needs. It has two parts.
  *
- *   look      on a shard's leader, one segment of one shard at a time: the helper
- *             thread reads it in slices, the loop judges each record by the rows,
- *             and what comes of it are commands (cmd.h, RETAIN_*): TRIM when nothing
- *             is alive up to its end, bits and WANT when little is, ROLL when the
- *             open one is old.  The trim point is the cursor: a new leader begins
- *             behind it.  Nothing is lost when a look is given up.
- *   rewrite   on every replica, one at a time for its disk: what WANT asks for.
+ * The leader scans one sealed segment at a time and asks the state machine to classify each
+ * record. It then proposes a command (consensus/cmd.h): RETAIN_TRIM if the oldest segment has
+ * no live records, or RETAIN_DEAD and RETAIN_COMPACT if a segment has few. It also proposes
+ * RETAIN_ROLL to seal an old open segment. A scan has no durable state and can be abandoned at
+ * any time.
  *
- * Both share one budget of bytes a second and keep out of the way of checkpoints, since
- * each slice is one piece of the helper thread's work. */
+ * Every replica compacts the segments that RETAIN_COMPACT names, one at a time per node.
+ *
+ * Both parts share one I/O rate limit. They run in short slices on the disk's worker thread, so
+ * that they do not delay checkpoints. */
 #ifndef QUIPU_CONSENSUS_SHARD_RETENTION_H
 #define QUIPU_CONSENSUS_SHARD_RETENTION_H
 
@@ -20,17 +20,21 @@ struct node;
 struct shard;
 
 struct retain_config {
-	bool enabled;	    /* look and propose; rewriting is never off */
-	uint64_t period_ms; /* from a look to the next */
-	uint64_t rate;	    /* bytes a second, read and written */
+	bool enabled;	    /* enables scans; committed compactions always run */
+	uint64_t period_ms; /* minimum interval between scans of a segment */
+	uint64_t rate;	    /* I/O limit in bytes per second */
 	uint64_t roll_ms;   /* an open segment is sealed at this age */
-	uint32_t live;	    /* percent: rewritten when less is alive */
+	uint32_t live;	    /* compact segments with less live content than this */
 };
 
+/* Advances the current scan and compaction, or starts new ones. now_ms is monotonic. */
 void retain_tick(struct node *n, uint64_t now_ms);
-/* Its store is about to be closed. */
+
+/* Abandons any work on the shard. Call it before closing the shard's store. */
 void retain_shard_gone(struct shard *s);
-/* Before its shards close; after a simulated crash no work will come back. */
+
+/* Frees the current scan and compaction. Call it before closing the shards, when no slice can
+ * complete any more. */
 void retain_close(struct node *n);
 
 /* Stops starting segment scans, so that a test can inspect a stable log. */

@@ -8,26 +8,26 @@ struct retain_look;
 struct retain_rewrite;
 struct retain_memo;
 
-/* In struct shard: what this leader knows of its segments. */
+/* The leader's scan state for one shard. */
 struct retain_shard {
-	struct retain_memo *memos; /* by base, ascending */
+	struct retain_memo *memos; /* sorted by base offset */
 	uint32_t n_memos;
-	uint64_t next_ms;	     /* not before */
-	uint64_t open_base, open_ms; /* the open segment, since when */
-	uint64_t own_base, own;	     /* a segment, and how many trims it tells of */
-	uint64_t erased;	     /* machine.erased when it was looked at last */
-	uint64_t term;		     /* of the leader that knows this */
-	/* Of the last look, for operators: bytes of content. */
+	uint64_t next_ms;	     /* earliest time of the next scan */
+	uint64_t open_base, open_ms; /* the open segment, and when it was first seen */
+	uint64_t own_base, own;	     /* a segment, and the number of trim records in it */
+	uint64_t erased;	     /* fsm.erased at the last roll */
+	uint64_t term;		     /* the term in which this state was collected */
+	/* Content bytes found by the latest scans: total, live, and under an audit hold. */
 	uint64_t content, live, held;
 };
 
 struct retention {
 	struct retain_config cfg;
-	struct retain_look *look; /* NULL: none */
+	struct retain_look *look; /* NULL if no scan is running */
 	struct retain_rewrite *rewrite;
-	uint32_t next_shard; /* whose turn it is */
+	uint32_t next_shard; /* round-robin position */
 	uint64_t due_ms;
-	uint64_t tokens, tokens_ms; /* bytes */
+	uint64_t tokens, tokens_ms; /* I/O budget in bytes, and its last refill */
 	uint64_t rewrite_retry_ms;
 	uint64_t looks, trims, rewrites, rewrites_failed;
 	struct retain_shard shards[];
@@ -38,11 +38,19 @@ static inline struct retention *retention_of(const struct node *n)
 	return node_modules(n)->retention;
 }
 
-#define RETAIN_SLICE (512u << 10) /* bytes of one piece of the helper thread's work */
+#define RETAIN_SLICE (512u << 10) /* bytes per job of the worker thread */
+/* Takes `bytes` from the I/O budget. Returns false if not enough is available. */
 bool retain_budget_take(struct retention *rn, uint64_t bytes);
+
+/* Starts a compaction, or submits its next slice. */
 void retain_rewrite_tick(struct node *n, uint64_t now_ms);
-bool retain_rewrite_wants(const struct node *n); /* to be ticked */
+
+/* Returns true if a compaction is waiting to submit a slice. */
+bool retain_rewrite_wants(const struct node *n);
+/* Abandons any compaction of the shard. */
 void retain_rewrite_gone(struct shard *s);
+
+/* Frees the current compaction. */
 void retain_rewrite_close(struct node *n);
 
 #endif

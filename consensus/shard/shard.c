@@ -1,3 +1,5 @@
+/* The request path of a shard (batching, applying and queries), and the life cycle of its local
+ * replica. See shard.h. */
 #include "consensus/shard/shard.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -23,7 +25,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- batches ---------------------------------------------------------------- */
+/* ---- Batching ---------------------------------------------------------------------------- */
 
 static void batch_clear(struct batch *b)
 {
@@ -55,43 +57,43 @@ static bool batch_has_room(const struct shard *s, size_t len, const struct comma
 	const struct node_config *c = node_config(s->node);
 	const struct batch *b = &s->forming;
 
-	/* A command larger than a batch travels alone. */
+	/* An empty batch accepts any command, even one above the size limit. */
 	return b->n == 0 || (b->n < c->batch_records && b->bytes.len + len + 24 <= c->batch_bytes &&
 			     b->records + cost->records <= MACHINE_RECORDS_MAX &&
 			     b->raw + cost->extra_bytes <= BATCH_EXTRA_BYTES_MAX);
 }
 
-/* Turn the forming batch into an entry and hand it to the group. */
+/* Submits the open batch to Raft as one entry. Returns false if the batch is empty or must
+ * wait. */
 static bool batch_submit(struct shard *s)
 {
 	const struct node_config *c = node_config(s->node);
 	struct batch *b = &s->forming, *slot, tmp;
-	struct buf head = BUF_INIT;
+	struct buf header = BUF_INIT;
 	struct entry *e;
 	uint8_t *p;
 	int rv;
 
 	if (!b->n || s->fly_n >= c->batch_inflight || !group_room(s->group))
 		return false;
-	batch_header_encode(&head, &(struct batch_header){
-					   .time_ms = clock_wall_ms(node_env(s->node)->clock),
-					   .expiry_ms = clock_expiry_ms(node_env(s->node)->clock),
-					   .lamport_ceiling = time_sync_lamport_ceiling(s->node),
-					   .settings = c->settings,
-					   .level = feature_level(s->node),
-					   .count = b->n });
-	e = entry_new(s->id, (uint32_t)(head.len + b->bytes.len));
+	batch_header_encode(&header, &(struct batch_header){
+					     .time_ms = clock_wall_ms(node_env(s->node)->clock),
+					     .expiry_ms = clock_expiry_ms(node_env(s->node)->clock),
+					     .lamport_ceiling = time_sync_lamport_ceiling(s->node),
+					     .settings = c->settings,
+					     .level = feature_level(s->node),
+					     .count = b->n });
+	e = entry_new(s->id, (uint32_t)(header.len + b->bytes.len));
 	p = entry_payload(e);
-	memcpy(p, head.data, head.len);
-	memcpy(p + head.len, b->bytes.data, b->bytes.len);
-	buf_release(&head);
+	memcpy(p, header.data, header.len);
+	memcpy(p + header.len, b->bytes.data, b->bytes.len);
+	buf_release(&header);
 	entry_ref(e);
 	rv = group_submit(s->group, &e, 1);
 	if (rv) {
 		entry_unref(e);
 		entry_unref(e);
-		/* Nothing was done.  A full journal or window passes by itself;
-		 * the batch waits and new commands are told to. */
+		/* Nothing was appended. ERR_BUSY is temporary, so keep the batch for a retry. */
 		if (rv == ERR_BUSY)
 			return false;
 		batch_fail(s, b, rv == ERR_NOT_LEADER ? rv : ERR_BUSY);
@@ -113,8 +115,8 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 	struct command_cost cost;
 	int rv;
 
-	/* What apply would stop at must never get into the log: every replica
-	 * would end there, now and after each restart. */
+	/* A command that cannot be applied must never enter the log, because it would stop
+	 * every replica, again after each restart. */
 	if (!fsm_validate(node_env(s->node)->fsm, node_env(s->node)->fsm_arg,
 			  feature_supported(s->node), cmd, len, &cost))
 		return ERR_FORMAT;
@@ -144,16 +146,16 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 	return 0;
 }
 
-/* ---- apply -------------------------------------------------------------------- */
+/* ---- Applying ---------------------------------------------------------------------------- */
 
 static uint64_t finish_query(struct read_wait *w, int status);
 
-/* Who waits here is told, and followers look for the next leader. */
-static void drop_all(struct shard *s)
+/* Fails all pending proposals and confirmed queries, and reports the loss of leadership. */
+static void abort_requests(struct shard *s)
 {
 	struct list *l;
 
-	/* What was proposed may still commit under the next leader. */
+	/* Submitted entries may still commit under the next leader. */
 	while (s->fly_n) {
 		batch_fail(s, &s->inflight[s->fly_head], ERR_UNKNOWN_OUTCOME);
 		s->fly_head = (s->fly_head + 1) % SHARD_INFLIGHT_MAX;
@@ -165,42 +167,42 @@ static void drop_all(struct shard *s)
 	node_notify_leadership(s->node, s->id, false);
 }
 
-static void shard_faulty(struct shard *s, enum shard_fault fault, const struct err *why)
+static void mark_faulty(struct shard *s, enum shard_fault fault, const struct err *cause)
 {
-	const char *what = fault == FAULT_LOG	 ? "journal" :
-			   fault == FAULT_UNSURE ? "split" :
+	const char *kind = fault == FAULT_LOG	 ? "journal" :
+			   fault == FAULT_UNSURE ? "diverged" :
 						   "state";
 
 	s->faulty = true;
 	s->fault = fault;
 	s->fault_ms = node_now_ms(s->node);
-	metric_add_label(M_CORRUPTIONS_DETECTED, what, 1);
+	metric_add_label(M_CORRUPTIONS_DETECTED, kind, 1);
 	s->deadline_ms = UINT64_MAX;
-	snprintf(s->why, sizeof s->why, "%.*s", (int)sizeof s->why - 1, why->msg);
-	log_event(LOG_ERROR, "shard_faulty", "shard=%u what=%s why=%s", s->id, what,
-		  log_quote(why->msg));
+	snprintf(s->why, sizeof s->why, "%.*s", (int)sizeof s->why - 1, cause->msg);
+	log_event(LOG_ERROR, "shard_faulty", "shard=%u kind=%s reason=%s", s->id, kind,
+		  log_quote(cause->msg));
 }
 
-/* The same while it runs: the others elect a leader without it. */
-void shard_leave(struct shard *s, enum shard_fault fault, const struct err *why)
+void shard_leave(struct shard *s, enum shard_fault fault, const struct err *cause)
 {
-	shard_faulty(s, fault, why);
+	mark_faulty(s, fault, cause);
 	if (fault == FAULT_STATE)
 		replica_damaged(s);
 	s->role = GROUP_FOLLOWER;
 	s->leader = 0;
 	if (s->group)
-		group_stop(s->group); /* or it would end changes that are gone */
+		/* Stop Raft first, so that it cannot complete the changes that are freed below. */
+		group_stop(s->group);
 	changes_gone(s);
-	drop_all(s);
+	abort_requests(s);
 }
 
-/* A leader that cannot read a record would keep it from its reader for ever; a
- * lone node has nobody who could do better, and serves what it can. */
-void shard_read_failed(struct shard *s, int status, const struct err *why)
+/* Stopping lets a healthy replica take over. A sole replica has no such alternative, so it
+ * keeps serving the records that it can read. */
+void shard_read_failed(struct shard *s, int status, const struct err *cause)
 {
 	if (status == ERR_DAMAGED && !s->faulty && shard_has_peers(s))
-		shard_leave(s, FAULT_STATE, why);
+		shard_leave(s, FAULT_STATE, cause);
 }
 
 static void on_apply(void *arg, struct entry *e)
@@ -226,13 +228,14 @@ static void on_apply(void *arg, struct entry *e)
 		rv = store_append(s->store, e->term, e->index, NULL, 0, &err);
 		break;
 	default:
-		rv = err_set(&err, ERR_FORMAT, "shard %u index %" PRIu64 ": unknown entry type %d",
+		rv = err_set(&err, ERR_FORMAT,
+			     "cannot apply shard %u index %" PRIu64 ": unknown entry type %d",
 			     s->id, e->index, entry_payload(e)[0]);
 		break;
 	}
 	if (rv == ERR_DAMAGED) {
-		/* The record of a dedupe row is not readable.  What apply did to
-		 * rows stays in memory: a faulty shard makes no checkpoint. */
+		/* The partly applied changes never reach the disk, because a faulty replica
+		 * writes no checkpoints. */
 		shard_leave(s, FAULT_STATE, &err);
 		return;
 	}
@@ -246,9 +249,9 @@ static void on_apply(void *arg, struct entry *e)
 	disk_monitor_count_write(n, e->rec_len);
 	metric_add(M_APPLIED, 1);
 	if (s->fly_n) {
-		struct entry *own = s->inflight[s->fly_head].entry;
+		struct entry *oldest = s->inflight[s->fly_head].entry;
 
-		if (own->index == e->index && own->term == e->term)
+		if (oldest->index == e->index && oldest->term == e->term)
 			b = &s->inflight[s->fly_head];
 	}
 	if (b) {
@@ -278,7 +281,7 @@ static void on_apply(void *arg, struct entry *e)
 static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t leader)
 {
 	struct shard *s = arg;
-	bool led = s->role == GROUP_LEADER;
+	bool was_leader = s->role == GROUP_LEADER;
 
 	if (s->faulty)
 		return;
@@ -296,9 +299,9 @@ static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t le
 	s->role = role;
 	s->term = term;
 	s->leader = leader;
-	if (led && role != GROUP_LEADER)
-		drop_all(s);
-	if (!led && role == GROUP_LEADER) {
+	if (was_leader && role != GROUP_LEADER)
+		abort_requests(s);
+	if (!was_leader && role == GROUP_LEADER) {
 		s->led_ms = node_now_ms(s->node);
 		lead_begun(s);
 		node_notify_leadership(s->node, s->id, true);
@@ -307,7 +310,7 @@ static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t le
 
 static const struct group_ops shard_group_ops = { on_apply, on_state, NULL };
 
-/* ---- queries ------------------------------------------------------------------ */
+/* ---- Queries ----------------------------------------------------------------------------- */
 
 #define QUERY_COST 1024 /* bytes charged for any query, whatever it reads */
 
@@ -334,7 +337,7 @@ static uint64_t finish_query(struct read_wait *w, int status)
 		status = ERR_UNAVAILABLE;
 	}
 	waiter_answer(n, &w->waiter, status, status ? NULL : &res);
-	buf_clear(&node_loop(n)->page); /* the next to use it begins with an empty one */
+	buf_clear(&node_loop(n)->page); /* the buffer is shared */
 	free(w);
 	shard_read_failed(s, rv, &err);
 	return cost;
@@ -389,7 +392,7 @@ int shard_query(struct shard *s, const void *query, size_t len, const struct wai
 	return 0;
 }
 
-/* ---- turns ------------------------------------------------------------------------ */
+/* ---- Event loop -------------------------------------------------------------------------- */
 
 static void cancel_waiters(struct batch *b, struct node_call *c)
 {
@@ -421,28 +424,28 @@ void shard_refresh_deadline(struct shard *s)
 bool shard_turn(struct shard *s)
 {
 	struct err err;
-	bool did = false;
+	bool progressed = false;
 
 	if (!shard_works(s))
 		return false;
 	if (s->forming.n)
-		did |= batch_submit(s);
+		progressed |= batch_submit(s);
 	if (group_wants_run(s->group)) {
 		group_run(s->group);
-		did = true;
+		progressed = true;
 	}
 	if (!node_is_halted(s->node))
-		did |= serve_queries(s);
+		progressed |= serve_queries(s);
 	if (!node_is_halted(s->node))
-		did |= shard_streams_serve(s);
+		progressed |= shard_streams_serve(s);
 	if (!s->faulty && store_check(s->store, &err))
 		shard_leave(s, FAULT_STATE, &err);
-	else if (did)
+	else if (progressed)
 		shard_refresh_deadline(s);
-	return did;
+	return progressed;
 }
 
-/* ---- open and close ------------------------------------------------------------------ */
+/* ---- Opening and closing ----------------------------------------------------------------- */
 
 static int open_group(struct shard *s, struct err *e)
 {
@@ -469,33 +472,35 @@ static int open_group(struct shard *s, struct err *e)
 			  node_env(n)->clock, node_env(n)->rand, &shard_group_ops, s, e);
 }
 
-/* Store and group, as journal and folder have them. */
+/* Opens the store and the Raft group. Corruption marks the replica faulty and returns 0. */
 static int open_replica(struct shard *s, struct err *e)
 {
 	struct node *n = s->node;
 	struct store_config sc = node_config(n)->store;
-	struct err why = { 0 };
+	struct err cause = { 0 };
 	uint32_t id = s->id;
 	int rv;
 
-	/* Whatever the journal says by now. */
+	/* A recorded loss of Raft state is permanent, even if the journal is now valid. */
 	if (replica_state_lost(s)) {
-		err_set(&why, ERR_FAULTY,
-			"its journal was damaged and a promise may be lost: it "
-			"waits until its group has replaced it");
-		shard_faulty(s, FAULT_LOG, &why);
+		err_set(&cause, ERR_FAULTY,
+			"journal corruption may have destroyed Raft votes or "
+			"entries; the replica is waiting to be replaced");
+		mark_faulty(s, FAULT_LOG, &cause);
 		return 0;
 	}
 	if (replica_was_damaged(s)) {
-		err_set(&why, ERR_DAMAGED, "damage was found in its folder before the last start");
-		shard_faulty(s, FAULT_STATE, &why);
+		err_set(&cause, ERR_DAMAGED,
+			"corruption was found in the replica's directory before the last "
+			"restart");
+		mark_faulty(s, FAULT_STATE, &cause);
 		return 0;
 	}
 	sc.shard = id;
 	sc.incarnation = journal_shard(node_journal(n), id)->incarnation;
 	memcpy(sc.cluster_id, node_config(n)->cluster_id, 16);
 	rv = store_open(&s->store, node_env(n)->disk, node_env(n)->kv, node_env(n)->kv_arg, &sc,
-			&why);
+			&cause);
 	if (!rv) {
 		s->machine = (struct machine){ .ops = node_env(n)->fsm,
 					       .arg = node_env(n)->fsm_arg,
@@ -508,21 +513,21 @@ static int open_replica(struct shard *s, struct err *e)
 		s->durable_index = store_meta(s->store)->applied_index;
 		s->durable_term = store_meta(s->store)->applied_term;
 		s->ckpt_ms = node_now_ms(n);
-		rv = open_group(s, &why);
+		rv = open_group(s, &cause);
 	}
 	if (rv == ERR_DAMAGED || rv == ERR_FAULTY || rv == ERR_CHECKSUM) {
 		const struct journal_shard *js = journal_shard(node_journal(n), id);
 
-		/* Of both the journal is what counts. */
+		/* Journal corruption takes precedence, because a snapshot cannot repair it. */
 		if (js->faulty)
-			rv = err_set(&why, ERR_FAULTY, "%s", js->why);
-		shard_faulty(s, rv == ERR_FAULTY ? FAULT_LOG : FAULT_STATE, &why);
+			rv = err_set(&cause, ERR_FAULTY, "%s", js->why);
+		mark_faulty(s, rv == ERR_FAULTY ? FAULT_LOG : FAULT_STATE, &cause);
 		if (rv == ERR_FAULTY)
 			replica_forgets(s);
 		return 0;
 	}
 	if (rv) {
-		*e = why;
+		*e = cause;
 		return err_wrap(e, "shard %u", id);
 	}
 	snap_clean(s, sc.incarnation);
@@ -550,7 +555,7 @@ bool shard_has_peers(const struct shard *s)
 	if (!s->group)
 		return false;
 	c = group_conf(s->group);
-	if (!c->n) /* none applied yet */
+	if (!c->n) /* no configuration has been applied yet */
 		return node_config(s->node)->n_members > 1 || s->life;
 	for (i = 0; i < c->n; i++)
 		if (c->members[i].voter && c->members[i].id != node_id(s->node))
@@ -580,7 +585,7 @@ void shard_shut(struct shard *s)
 
 void shard_end(struct shard *s)
 {
-	drop_all(s);
+	abort_requests(s);
 	leader_cache_remember(s);
 	if (s->group || s->store)
 		shard_shut(s);

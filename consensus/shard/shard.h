@@ -1,12 +1,11 @@
-/* One shard on one node: its raft group, its store, its state machine, the
- * commands that wait and the devices that follow.  Internal to consensus/; others
- * use node.h.
+/* The local replica of one shard: its Raft group, store, state machine and pending requests.
+ * This header is internal to consensus/; other layers use shard_client.h.
  *
- *   propose -> forming batch -> entry -> group -> apply -> results to callers
- *                                                      -> records to followers
+ *   propose -> open batch -> Raft entry -> apply -> results to callers
+ *                                                -> records to subscribers
  *
- * Forming needs no timer: up to batch_inflight entries fly, what arrives
- * meanwhile is the next batch. */
+ * Batching needs no timer. Up to batch_inflight entries are in flight, and the commands that
+ * arrive meanwhile form the next batch. */
 #ifndef QUIPU_CONSENSUS_SHARD_SHARD_H
 #define QUIPU_CONSENSUS_SHARD_SHARD_H
 
@@ -16,38 +15,39 @@
 #include "consensus/node.h"
 #include "consensus/shard/subscription_impl.h"
 
-#define SHARD_INFLIGHT_MAX 32 /* entries of own batches un-applied */
+#define SHARD_INFLIGHT_MAX 32 /* batches submitted but not yet applied */
 /* Read cost (store_read_cost) that a shard spends per round on queries, and again on
  * subscriptions. The rest waits, so that readers cannot starve Raft. */
 #define SHARD_ROUND_READ_MAX (256u << 10)
-/* A peer's queue above this makes its followers wait. */
+/* Delivery to a peer's subscribers pauses while its send queue exceeds this many bytes. */
 #define SUB_NET_BACKLOG_MAX (4u << 20)
 
-/* Who waits for the result of a command or query: a caller in this process, or
- * a call id of a peer. */
+/* The recipient of a command's or query's result: a local call, or a call ID on a peer. */
 struct waiter {
-	struct node_call *call; /* NULL: remote */
+	struct node_call *call; /* NULL if the caller is remote or has cancelled */
 	uint64_t peer, id;
-	uint32_t link; /* node_peer(node, peer)->connection when it asked */
+	uint32_t link; /* the peer's connection number when the request arrived */
 };
 
 struct batch {
 	struct buf bytes; /* nonce + command, repeated */
 	struct waiter *waiters;
 	unsigned n, cap;
-	unsigned records; /* that they make, and bytes of these beyond their own */
+	/* Upper bounds on the output of the commands; see struct command_cost. */
+	unsigned records;
 	uint32_t raw;
-	struct entry *entry; /* once submitted */
-	uint64_t formed_us;  /* and when */
+	struct entry *entry; /* NULL until submitted */
+	uint64_t formed_us;  /* monotonic time of the submission */
 };
 
+/* A query or a new subscription that waits for Raft to confirm a linearizable read. */
 struct read_wait {
 	struct group_read read;
 	struct list link;      /* shard->reads */
 	struct list confirmed; /* shard->queries */
 	struct shard *shard;
-	struct waiter waiter;  /* a query, or */
-	struct stream *stream; /* the start of a subscription */
+	struct waiter waiter;  /* for a query */
+	struct stream *stream; /* for a subscription */
 	size_t query_len;
 	uint8_t query[];
 };
@@ -69,70 +69,93 @@ struct shard {
 	enum group_role role;
 	uint64_t leader, term;
 	bool faulty;
-	bool absent;		/* no replica of it is here: no group, no store */
-	uint64_t life;		/* of the replica (consensus/raft/raft_group.h) */
-	enum shard_fault fault; /* in which way */
+	bool absent;   /* this node has no replica; group and store are NULL */
+	uint64_t life; /* see consensus/raft/raft_group.h */
+	enum shard_fault fault;
 	char why[160];
 	uint64_t fault_ms; /* monotonic time at which the fault was found */
 
 	struct batch forming;
-	struct batch inflight[SHARD_INFLIGHT_MAX]; /* ring */
+	struct batch inflight[SHARD_INFLIGHT_MAX]; /* ring buffer */
 	unsigned fly_head, fly_n;
 
 	struct shard_streams streams;
 	struct list reads;   /* all open read_waits */
 	struct list queries; /* those that Raft has confirmed, waiting to be executed */
 
-	uint64_t deadline_ms; /* the group's, cached */
+	uint64_t deadline_ms; /* cached deadline of the Raft group */
 	uint64_t durable_index, durable_term;
 	uint64_t bytes_since_ckpt, ckpt_ms;
-	uint64_t ckpt_retry_ms;	 /* the last one found a full disk: not before */
-	uint64_t doomed_wait_ms; /* before one only for files that it is to remove */
-	uint64_t stop_index;	 /* applied when the node began to stop */
-	uint64_t wanted_index;	 /* a backup waits for a checkpoint of it */
+	uint64_t ckpt_retry_ms;	 /* earliest retry after a checkpoint found the disk full */
+	uint64_t doomed_wait_ms; /* extra delay before retrying failed file deletions */
+	uint64_t stop_index;	 /* applied index when shutdown began */
+	uint64_t wanted_index;	 /* a backup needs a checkpoint at this index or later */
 	uint64_t freed_bytes;	 /* store_stats.freed_bytes at the last checkpoint */
+	/* The journal write that records the latest checkpoint. */
 	struct journal_req mark;
 	bool marking;
-	uint64_t led_ms; /* since when this node leads it */
+	uint64_t led_ms; /* monotonic time at which this node became leader */
 };
 
-/* There is a replica here, and it is not damaged: it has a group and a store. */
+/* Returns true if this node has a replica that is not faulty. Its group and store are then
+ * open. */
 static inline bool shard_works(const struct shard *s)
 {
 	return !s->faulty && !s->absent;
 }
-/* Are there other voters, by the last applied configuration? */
+/* Returns true if the last applied configuration has a voter on another node. */
 bool shard_has_peers(const struct shard *s);
-/* Damage stops this replica, not the node; nothing is cut. */
-void shard_leave(struct shard *s, enum shard_fault fault, const struct err *why);
-/* Close group and store; nothing of theirs may be under way. */
+
+/* Marks a running replica faulty, stops its Raft group and fails its pending requests. The node
+ * keeps running, and no data is deleted. */
+void shard_leave(struct shard *s, enum shard_fault fault, const struct err *cause);
+
+/* Closes the Raft group and the store. The replica must not be leader or have I/O in progress. */
 void shard_shut(struct shard *s);
-/* Close group and store, open them on what the journal says is in force now. */
+
+/* Clears any fault and reopens the replica at the generation that the journal records. */
 void shard_reopen(struct shard *s);
-/* Leave no group and no store behind: the shard is absent. */
+
+/* Closes a replica that was removed from its Raft group, and marks the shard absent. */
 void shard_end(struct shard *s);
+
+/* Opens a new, empty replica of an absent shard and asks to join its Raft group. */
 void shard_begin(struct shard *s);
+
+/* Opens the shard at startup. Corruption marks the replica faulty and is not an error. */
 int shard_open(struct shard *s, struct err *e);
+
+/* Frees the shard's resources without running callbacks. */
 void shard_close(struct shard *s);
 
-/* The command goes into the forming batch; the waiter gets the result.  Returns 0
- * or ERR_ with the waiter not taken; ERR_FORMAT: not a command that apply takes. */
+/* Copies a command into the open batch. Returns 0, and `w` later receives the result. Otherwise
+ * returns ERR_FORMAT, ERR_NOT_LEADER, ERR_UNAVAILABLE, ERR_BUSY or ERR_NOSPACE, and does not
+ * notify `w`. */
 int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w);
-int shard_query(struct shard *s, const void *query, size_t len, const struct waiter *w);
-/* A read of the store said `status`: damage ends a replica that others can cure. */
-void shard_read_failed(struct shard *s, int status, const struct err *why);
 
-/* One round of work: form and submit, apply, serve followers.  True when
- * something was done. */
+/* Starts a linearizable query. Returns as shard_propose() does. */
+int shard_query(struct shard *s, const void *query, size_t len, const struct waiter *w);
+
+/* Reports the status of a store read. Corruption stops the replica if other voters exist. */
+void shard_read_failed(struct shard *s, int status, const struct err *cause);
+
+/* Runs one round of submitting, applying, queries and delivery. Returns true if it did any
+ * work. */
 bool shard_turn(struct shard *s);
 /* Detaches `c` from the command or query for which it waits in this shard, if any. */
 void shard_cancel_call(struct shard *s, struct node_call *c);
+
+/* Updates deadline_ms. Call it after any operation on the Raft group. */
 void shard_refresh_deadline(struct shard *s);
-/* Checkpoint if it is due; called while no other one runs on the disk. */
+
+/* Returns true if the shard needs a checkpoint. now_ms is monotonic. */
 bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms);
+
+/* Starts a checkpoint. No other checkpoint may be running on this event loop. */
 int shard_checkpoint_start(struct shard *s);
-/* Tell the journal what is durable in rows and segments, if it does not know: it
- * learns of it last, and a crash may come between the two. */
+
+/* Records the latest checkpoint in the journal, unless it is already there. This is a
+ * checkpoint's last step, so it is also needed after a crash. */
 void shard_mark(struct shard *s);
 
 #endif

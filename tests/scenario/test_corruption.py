@@ -192,7 +192,7 @@ def test_one_damaged_replica_stops_nobody():
         broken.kill()
         flip(journal, journal.read_bytes().index(b"message 0020 "))
         broken.start(wait=False)
-        broken.process.wait_line("event=shard_faulty.*what=journal")
+        broken.process.wait_line("event=shard_faulty.*kind=journal")
         run(say(cluster.nodes[2], a, b, texts(COUNT, COUNT)))
         for node in (cluster.nodes[1], cluster.nodes[2]):
             assert not faulty_shards(node)
@@ -284,7 +284,7 @@ def test_a_damaged_folder_is_repaired_from_peers(what):
         # Others go on meanwhile.
         run(say(cluster.nodes[2], a, b, texts(COUNT, COUNT)))
         broken.start(wait=False)
-        broken.process.wait_line("event=shard_faulty.*what=state")
+        broken.process.wait_line("event=shard_faulty.*kind=state")
         broken.process.wait_line("event=shard_repaired")
         until(lambda: broken.admin("status")["ready"], "ready")
         assert not faulty_shards(broken)
