@@ -1,8 +1,7 @@
-/* A group opens from what the journal and the store say, and closes.
+/* Opens a Raft group from the journal and the applied state, and closes it.
  *
- * A new group begins with entry 1, its configuration, which is the same on every
- * node and counts as committed.  Entries up to the applied index are known to
- * the core by their terms only. */
+ * A new group starts with its configuration as entry 1, which is identical on every node and
+ * counts as committed. For entries that are already applied, libraft receives only their terms. */
 #include "consensus/raft/raft_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -18,8 +17,8 @@ static int cmp_u64(const void *a, const void *b)
 	return x < y ? -1 : x > y;
 }
 
-/* The last applied one; of a new group the first, in ascending order of ids, so
- * that entry 1 is the same everywhere. */
+/* Builds the last applied configuration, or the initial one. Initial voters are sorted so that
+ * entry 1 is identical on every node. */
 static void conf_build(struct raft_configuration *c, const struct group_boot *boot)
 {
 	uint64_t v[GROUP_VOTERS_MAX];
@@ -56,7 +55,8 @@ void group_conf_founders(const uint64_t *ids, unsigned n, struct buf *out)
 	raft_configuration_close(&c);
 }
 
-/* The newest configuration that is here, committed or not, as raft wants it. */
+/* Loads the applied configuration into g->conf, and the latest one, committed or not, into
+ * `out`. */
 static int conf_newest(struct group *g, const struct group_boot *boot, const struct entry *last,
 		       struct group_conf *out, struct err *e)
 {
@@ -98,8 +98,7 @@ static struct entry *first_entry(struct group *g, const struct group_boot *boot)
 	return e;
 }
 
-/* This node is the only voter of a configuration. */
-static bool is_lone(const struct group_conf *c, uint64_t id)
+static bool is_only_voter(const struct group_conf *c, uint64_t id)
 {
 	unsigned i, voters = 0;
 	bool self = false;
@@ -112,9 +111,9 @@ static bool is_lone(const struct group_conf *c, uint64_t id)
 }
 
 struct boot_log {
-	uint64_t first, last; /* what the core is started with */
+	uint64_t first, last; /* index range passed to libraft */
 	struct raft_entry *re;
-	struct entry **held; /* configurations, whose bytes the core reads */
+	struct entry **held; /* configuration entries, kept while libraft reads them */
 	unsigned n_held;
 };
 
@@ -128,7 +127,7 @@ static void boot_log_release(struct boot_log *b)
 	free(b->re);
 }
 
-/* Terms of what was applied, and the entries after it, from the journal. */
+/* Reads the terms of the applied entries, and all later entries, from the journal. */
 static int boot_load(struct group *g, const struct group_boot *boot, struct boot_log *b,
 		     struct err *e)
 {
@@ -146,12 +145,16 @@ static int boot_load(struct group *g, const struct group_boot *boot, struct boot
 		if (i <= boot->applied_index) {
 			re->term = journal_term(g->journal, g->cfg.shard, i);
 			if (!re->term)
-				return err_set(e, ERR_FAULTY, "journal has no term of %" PRIu64, i);
+				return err_set(
+					e, ERR_FAULTY,
+					"cannot load the Raft log: the journal has no term for "
+					"entry %" PRIu64,
+					i);
 			continue;
 		}
 		if (journal_read(g->journal, g->cfg.shard, i, &en, e)) {
 			e->code = ERR_FAULTY;
-			return err_wrap(e, "entry %" PRIu64, i);
+			return err_wrap(e, "cannot read Raft entry %" PRIu64, i);
 		}
 		type = entry_payload(en)[0];
 		re->term = en->term;
@@ -163,8 +166,9 @@ static int boot_load(struct group *g, const struct group_boot *boot, struct boot
 			re->type = RAFT_CHANGE;
 			if (!conf_valid(re->buf.base, re->buf.len)) {
 				entry_unref(en);
-				return err_set(e, ERR_FAULTY,
-					       "entry %" PRIu64 " is no configuration", i);
+				return err_set(
+					e, ERR_FAULTY,
+					"Raft entry %" PRIu64 " holds an invalid configuration", i);
 			}
 			changes_add(g, i);
 			b->held = xrealloc(b->held, (b->n_held + 1) * sizeof *b->held);
@@ -177,8 +181,7 @@ static int boot_load(struct group *g, const struct group_boot *boot, struct boot
 	return 0;
 }
 
-/* The journal holds what was applied and what follows it, or says with its mark
- * that the store has it. */
+/* Verifies that the journal and the applied state agree and leave no gap between them. */
 static int boot_check(struct group *g, const struct group_boot *boot,
 		      const struct journal_shard *sh, struct err *e)
 {
@@ -186,35 +189,43 @@ static int boot_check(struct group *g, const struct group_boot *boot,
 
 	if (sh->faulty)
 		return err_set(e, ERR_FAULTY, "%s", sh->why);
-	/* What the mark says was durable and is not, with no entries left to make it
-	 * again: the state is at fault, not the journal. */
+	/* The store is behind the recorded checkpoint, and the journal cannot replay the gap.
+	 * This is corruption of the store, not of the journal. */
 	if (applied < sh->mark_index && (!sh->first_index || sh->first_index > applied + 1))
 		return err_set(e, ERR_DAMAGED,
-			       "the state is of %" PRIu64 ", %" PRIu64
-			       " was durable and the journal starts at %" PRIu64,
+			       "the store is at index %" PRIu64
+			       ", behind its checkpoint at %" PRIu64
+			       ", and the journal starts at %" PRIu64,
 			       applied, sh->mark_index, sh->first_index);
 	if (sh->last_index >= sh->first_index && sh->first_index) {
 		if (sh->first_index > applied + 1)
-			return err_set(e, ERR_FAULTY,
-				       "journal starts at %" PRIu64 ", applied is %" PRIu64,
-				       sh->first_index, applied);
+			return err_set(
+				e, ERR_FAULTY,
+				"Raft entries are missing: the journal starts at index %" PRIu64
+				", but the applied index is %" PRIu64,
+				sh->first_index, applied);
 		if (sh->last_index < applied)
-			return err_set(e, ERR_FAULTY,
-				       "journal ends at %" PRIu64 ", applied is %" PRIu64,
-				       sh->last_index, applied);
+			return err_set(
+				e, ERR_FAULTY,
+				"Raft entries are missing: the journal ends at index %" PRIu64
+				", but the applied index is %" PRIu64,
+				sh->last_index, applied);
 		term = journal_term(g->journal, g->cfg.shard, applied);
 		if (term && term != boot->applied_term)
 			return err_set(e, ERR_FAULTY,
 				       "entry %" PRIu64 " has term %" PRIu64
-				       " in the journal, %" PRIu64 " was applied",
+				       " in the journal, but term %" PRIu64 " in the store",
 				       applied, term, boot->applied_term);
 	} else if (applied != sh->mark_index) {
 		return err_set(e, ERR_FAULTY,
-			       "journal has no entries, mark %" PRIu64 ", applied is %" PRIu64,
+			       "the journal has no entries, and its checkpoint index %" PRIu64
+			       " differs from the applied index %" PRIu64,
 			       sh->mark_index, applied);
 	}
 	if (sh->term < sh->last_term || sh->term < boot->applied_term)
-		return err_set(e, ERR_FAULTY, "term %" PRIu64 " is below that of an entry",
+		return err_set(e, ERR_FAULTY,
+			       "the stored Raft term %" PRIu64
+			       " is lower than the term of the last entry",
 			       sh->term);
 	return 0;
 }
@@ -229,7 +240,7 @@ static int boot_start(struct group *g, const struct group_boot *boot, struct err
 	struct raft_entry re1 = { 0 };
 	struct group_conf newest;
 	struct entry *e1 = NULL;
-	bool vote = false, lone, stranger;
+	bool vote = false, sole_voter, not_member;
 	uint64_t applied = boot->applied_index;
 	int rv;
 
@@ -257,7 +268,7 @@ static int boot_start(struct group *g, const struct group_boot *boot, struct err
 		ev.start.n_entries = (unsigned)(b.last - b.first + 1);
 		if (!applied && b.re[0].type != RAFT_CHANGE) {
 			boot_log_release(&b);
-			return err_set(e, ERR_FAULTY, "entry 1 is no configuration");
+			return err_set(e, ERR_FAULTY, "Raft entry 1 is not a configuration");
 		}
 		g->durable = b.last;
 	} else if (applied) {
@@ -265,7 +276,7 @@ static int boot_start(struct group *g, const struct group_boot *boot, struct err
 		ev.start.start_index = applied + 1;
 		g->durable = applied;
 	} else if (g->cfg.life) {
-		/* Born empty: it gets all from a leader. */
+		/* A joining replica starts empty and receives its whole log from the leader. */
 		ev.start.start_index = 1;
 	} else {
 		e1 = first_entry(g, boot);
@@ -282,7 +293,7 @@ static int boot_start(struct group *g, const struct group_boot *boot, struct err
 		b.last = 1;
 		vote = true;
 	}
-	/* The cache may have let go of what the journal can read again. */
+	/* Applied entries are not cached, but the cache must still end at the last index. */
 	if (g->cache.last < b.last) {
 		g->cache.first = b.last + 1;
 		g->cache.last = b.last;
@@ -304,18 +315,17 @@ static int boot_start(struct group *g, const struct group_boot *boot, struct err
 		ev.start.term = 1;
 		vote = true;
 	}
-	/* A lone voter leads at once, without asking anybody; the new term and
-	 * its vote for itself are in front of all its entries in the journal.
-	 * Not so another replica of its node, which came back before it had the
-	 * configurations that made it a member. */
-	lone = is_lone(&newest, g->cfg.self);
-	stranger = !conf_view_has(&newest, g->cfg.self, g->cfg.life);
-	if (lone && !stranger) {
+	/* A sole voter becomes leader immediately, so first persist a new term and its own
+	 * vote. This does not apply if that voter is an earlier replica on the same node. */
+	sole_voter = is_only_voter(&newest, g->cfg.self);
+	not_member = !conf_view_has(&newest, g->cfg.self, g->cfg.life);
+	if (sole_voter && !not_member) {
 		ev.start.term++;
 		ev.start.voted_for = g->cfg.self;
 		vote = true;
 	} else if (!e1) {
-		/* [HOLD] It may have helped a leader just before it stopped. */
+		/* This replica may have acknowledged a leader just before it restarted, so it
+		 * grants no votes for one election timeout. */
 		g->hold_until_ms = g->now_ms + g->cfg.election_ms;
 	}
 	g->raft.current_term = ev.start.term;
@@ -323,18 +333,18 @@ static int boot_start(struct group *g, const struct group_boot *boot, struct err
 	if (vote)
 		disk_write(g, true, 0, &e1, e1 ? 1 : 0);
 	g->heard_leader_ms = g->now_ms;
-	/* A founder has been one since entry 1. */
+	/* A bootstrap replica has been a member since entry 1. */
 	g->was_member = !g->cfg.life || conf_view_has(&g->conf, g->cfg.self, g->cfg.life);
-	/* The core would let that one lead, by the id alone: for the step it has one
-	 * that no node has. */
-	if (lone && stranger)
+	/* libraft compares only node IDs and would elect this non-member. Give it an unused ID
+	 * for this step. */
+	if (sole_voter && not_member)
 		g->raft.id = NET_NODE_MAX;
 	rv = core_step(g, &ev);
 	g->raft.id = g->cfg.self;
 	boot_log_release(&b);
 	entry_unref(e1);
 	if (rv)
-		return err_set(e, ERR_FAULTY, "raft does not start: %s", raft_strerror(rv));
+		return err_set(e, ERR_FAULTY, "cannot start Raft: %s", raft_strerror(rv));
 	update_role(g);
 	return 0;
 }
@@ -368,13 +378,13 @@ int group_open(struct group **out, const struct group_config *cfg, const struct 
 	reads_init(&g->reads_failed);
 	group_now(g);
 	AZ(raft_init(&g->raft, NULL, NULL, cfg->self, raft_addr(addr, cfg->self)));
-	g->raft.tracer = NULL; /* its buffer is static, its work not free */
+	g->raft.tracer = NULL; /* tracing is slow and uses a static buffer */
 	g->raft.now = g->now_ms;
 	raft_seed(&g->raft, (unsigned)rand_u64(rand));
 	raft_set_pre_vote(&g->raft, true);
 	raft_set_heartbeat_timeout(&g->raft, g->cfg.heartbeat_ms);
 	raft_set_election_timeout(&g->raft, g->cfg.election_ms);
-	/* It asks again: offers are repeated while they are needed. */
+	/* After this timeout libraft requests the snapshot again, which repeats the offer. */
 	raft_set_install_snapshot_timeout(&g->raft, 2 * g->cfg.election_ms);
 	raft_set_max_inflight_entries(&g->raft, GROUP_INFLIGHT_MAX);
 	rv = boot_start(g, boot, e);

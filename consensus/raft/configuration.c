@@ -1,9 +1,9 @@
-/* Configurations: who is in the group, as bytes, as the core has them, and as the
- * owner sees them.
+/* Converts Raft configurations between their encoding, libraft's struct and raft_group_conf.
  *
- * The core's encoding: version u8, n u64, then per server id u64, address with NUL,
- * role u8; zeros up to a multiple of 8.  The address is ours to fill: the decimal
- * id of a founder, "id.life" (16 hex digits) of a replica that joined. */
+ * libraft's encoding is: version u8, count u64, then for each server its ID u64, a
+ * NUL-terminated address and its role u8, padded with zeros to a multiple of 8 bytes. The
+ * address field carries the replica's identity: the decimal node ID, followed for a replica
+ * that joined by a dot and its replica ID in 16 hex digits. */
 #include "consensus/raft/raft_impl.h"
 #include "base/assert.h"
 
@@ -13,7 +13,7 @@ const char *raft_addr(char out[24], uint64_t id)
 {
 	char *p = out + 23;
 
-	/* Once per message, so without printf. */
+	/* This runs for every message, so avoid printf. */
 	*p = 0;
 	do
 		*--p = (char)('0' + id % 10);
@@ -21,40 +21,40 @@ const char *raft_addr(char out[24], uint64_t id)
 	return memmove(out, p, (size_t)(out + 24 - p));
 }
 
-const char *conf_addr(char out[24], uint64_t id, uint64_t life)
+const char *conf_addr(char out[24], uint64_t id, uint64_t replica_id)
 {
 	static const char hex[] = "0123456789abcdef";
 	char *p;
 	int i;
 
 	raft_addr(out, id);
-	if (!life)
+	if (!replica_id)
 		return out;
 	AN(id < NET_NODE_MAX);
 	p = out + strlen(out);
 	*p++ = '.';
 	for (i = 60; i >= 0; i -= 4)
-		*p++ = hex[life >> i & 15];
+		*p++ = hex[replica_id >> i & 15];
 	*p = 0;
 	return out;
 }
 
-/* False: not as conf_addr() writes it. */
-static bool addr_life(const char *addr, uint64_t id, uint64_t *life)
+/* Extracts the replica ID. Returns false unless `addr` is exactly as conf_addr() formats it. */
+static bool parse_replica_id(const char *addr, uint64_t id, uint64_t *replica_id)
 {
-	char want[24];
+	char expected[24];
 	const char *p = strchr(addr, '.');
 
-	*life = 0;
+	*replica_id = 0;
 	if (p) {
 		for (p++; *p; p++) {
 			unsigned digit = *p <= '9' ? (unsigned)(*p - '0') :
 						     (unsigned)(*p - 'a' + 10);
 
-			*life = *life << 4 | (digit & 15);
+			*replica_id = *replica_id << 4 | (digit & 15);
 		}
 	}
-	return !strcmp(addr, conf_addr(want, id, *life));
+	return !strcmp(addr, conf_addr(expected, id, *replica_id));
 }
 
 unsigned conf_voters(const struct raft_configuration *c)
@@ -83,12 +83,12 @@ bool conf_has_voter(const struct raft_configuration *c, uint64_t id)
 	return s && s->role == RAFT_VOTER;
 }
 
-bool conf_has(const struct raft_configuration *c, uint64_t id, uint64_t life)
+bool conf_has(const struct raft_configuration *c, uint64_t id, uint64_t replica_id)
 {
 	const struct raft_server *s = conf_server(c, id);
-	char want[24];
+	char expected[24];
 
-	return s && !strcmp(s->address, conf_addr(want, id, life));
+	return s && !strcmp(s->address, conf_addr(expected, id, replica_id));
 }
 
 bool conf_lone(const struct group *g)
@@ -111,11 +111,11 @@ void conf_view(struct group_conf *out, uint64_t index, const struct raft_configu
 
 		m->id = c->servers[i].id;
 		m->voter = c->servers[i].role == RAFT_VOTER;
-		addr_life(c->servers[i].address, m->id, &m->life);
+		parse_replica_id(c->servers[i].address, m->id, &m->life);
 	}
 }
 
-/* The core's decoder trusts its input, so all of it is looked at here. */
+/* libraft's decoder trusts its input, so every field is validated here first. */
 int group_conf_decode(struct group_conf *out, uint64_t index, const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
@@ -142,10 +142,10 @@ int group_conf_decode(struct group_conf *out, uint64_t index, const void *p, siz
 		do
 			addr[k] = (char)cursor_u8(&c);
 		while (!c.bad && addr[k] && ++k < sizeof addr);
-		if (c.bad || k == sizeof addr || !addr_life(addr, m->id, &m->life))
+		if (c.bad || k == sizeof addr || !parse_replica_id(addr, m->id, &m->life))
 			return ERR_FORMAT;
 		role = cursor_u8(&c);
-		/* A spare makes the leader's timer spin (B6). */
+		/* Reject RAFT_SPARE, which makes the leader's timer spin (libraft bug B6). */
 		if (c.bad || (role != RAFT_VOTER && role != RAFT_STANDBY))
 			return ERR_FORMAT;
 		m->voter = role == RAFT_VOTER;

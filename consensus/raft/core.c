@@ -1,10 +1,8 @@
-/* The one caller of raft_step().  raft_impl.h has the order of a step; this file
- * has submit, timers, what the owner is told, and compaction; boot.c opens
- * and closes.
+/* Drives libraft: calls raft_step(), acts on its output, and implements submits, timers,
+ * callbacks and log compaction. Bn refers to a libraft bug listed in docs/decisions/0003.
  *
- * An error of a step other than SUBMIT or TRANSFER means that memory and disk
- * may differ: the group stops for good (group_break) and is whole again after a
- * restart. */
+ * If a step other than a submit or a transfer fails, memory and disk may disagree. The group
+ * then stops until the node restarts. */
 #include "consensus/raft/raft_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -15,7 +13,7 @@
 
 _Static_assert((int)GROUP_COMMAND == RAFT_COMMAND && (int)GROUP_BARRIER == RAFT_BARRIER &&
 		       (int)GROUP_CHANGE == RAFT_CHANGE,
-	       "entry types are the core's");
+	       "entry types must match libraft's");
 
 uint64_t group_now(struct group *g)
 {
@@ -26,7 +24,7 @@ uint64_t group_now(struct group *g)
 	return g->now_ms;
 }
 
-static void serve_no_more(struct group *g)
+static void stop_serving(struct group *g)
 {
 	g->broken = true;
 	reads_fail(g, &g->reads_new, ERR_UNAVAILABLE);
@@ -34,22 +32,22 @@ static void serve_no_more(struct group *g)
 	reads_fail(g, &g->reads_ok, ERR_UNAVAILABLE);
 }
 
-void group_break(struct group *g, const char *why)
+void group_break(struct group *g, const char *reason)
 {
 	if (g->broken)
 		return;
-	log_event(LOG_ERROR, "raft_stopped", "shard=%u why=%s", g->cfg.shard, log_quote(why));
-	serve_no_more(g);
+	log_event(LOG_ERROR, "raft_stopped", "shard=%u why=%s", g->cfg.shard, log_quote(reason));
+	stop_serving(g);
 }
 
 void group_stop(struct group *g)
 {
-	serve_no_more(g);
+	stop_serving(g);
 	g->frozen = true;
 	g->chg = g->chg_before = NULL;
 }
 
-/* ---- one step ------------------------------------------------------------------ */
+/* ---- Stepping libraft -------------------------------------------------------------------- */
 
 void changes_add(struct group *g, uint64_t index)
 {
@@ -60,8 +58,8 @@ void changes_add(struct group *g, uint64_t index)
 	g->changes[g->n_changes++] = index;
 }
 
-/* The no-op of a new leader is the core's own entry; its bytes live in a field of
- * the core that the next one overwrites. */
+/* Creates the no-op entry of a new leader. libraft's own copy is overwritten at the next
+ * election. */
 static struct entry *barrier_new(struct group *g, const struct raft_entry *re)
 {
 	struct entry *e = entry_new(g->cfg.shard, 1);
@@ -72,12 +70,12 @@ static struct entry *barrier_new(struct group *g, const struct raft_entry *re)
 	return e;
 }
 
-/* Entries of an update into the cache; their request to the journal. */
+/* Adds an update's entries to the cache and writes them to the journal. */
 static void update_entries(struct group *g, const struct raft_update *u, bool vote)
 {
 	uint64_t index = u->entries.index, truncate = 0;
 	const struct raft_entry *re = u->entries.batch;
-	struct entry *own = NULL, **es;
+	struct entry *barrier = NULL, **es;
 	unsigned n = u->entries.n, i;
 
 	if (g->in_n && re >= g->in_raft && re < g->in_raft + g->in_n) {
@@ -87,8 +85,8 @@ static void update_entries(struct group *g, const struct raft_update *u, bool vo
 			raft_free(re->batch);
 	} else {
 		AN(n == 1);
-		own = barrier_new(g, re);
-		es = &own;
+		barrier = barrier_new(g, re);
+		es = &barrier;
 	}
 	if (index <= g->cache.last) {
 		truncate = index;
@@ -103,13 +101,14 @@ static void update_entries(struct group *g, const struct raft_update *u, bool vo
 		if (re[i].type == RAFT_CHANGE)
 			changes_add(g, index + i);
 	}
-	/* A change of ours is on our disk before it is on any other: were it only
-	 * with the voter that it demotes, nobody could be elected, that one by its
-	 * own log and we by ours.  With a vote in its request all messages wait. */
-	if (n && re[0].type == RAFT_CHANGE && !g->in_batch && !own && g->raft.state == RAFT_LEADER)
+	/* A leader must persist its configuration change before it sends it. If only the
+	 * demoted voter had the entry after a crash, no replica could win an election. Adding
+	 * the vote to the request holds back all messages until the write is durable. */
+	if (n && re[0].type == RAFT_CHANGE && !g->in_batch && !barrier &&
+	    g->raft.state == RAFT_LEADER)
 		vote = true;
 	disk_write(g, vote, truncate, es, n);
-	entry_unref(own);
+	entry_unref(barrier);
 }
 
 void update_role(struct group *g)
@@ -133,7 +132,7 @@ void update_role(struct group *g)
 	g->was_leader = leads;
 }
 
-/* Tell the core of each committed configuration, in order (rule 8). */
+/* Notifies libraft of each newly committed configuration, in order. */
 static void configurations_commit(struct group *g)
 {
 	while (!g->broken && g->n_changes && g->changes[0] <= g->commit) {
@@ -179,8 +178,7 @@ int core_step(struct group *g, struct raft_event *ev)
 			group_break(g, raft_strerror(rv));
 		return rv;
 	}
-	/* The core flags a repeated vote as a change too; writing it again would
-	 * be harmless, but is not needed. */
+	/* libraft also flags a repeated vote, which need not be written again. */
 	voted = (u.flags & (RAFT_UPDATE_CURRENT_TERM)) | (u.flags & (RAFT_UPDATE_VOTED_FOR));
 	if (voted && ev->type != RAFT_START)
 		voted = term != raft_current_term(&g->raft) || vote != raft_voted_for(&g->raft);
@@ -193,7 +191,7 @@ int core_step(struct group *g, struct raft_event *ev)
 			msg_send(g, &u.messages.batch[i]);
 	if (u.flags & (RAFT_UPDATE_STATE))
 		update_role(g);
-	/* It can go back on a low probe (B3). */
+	/* libraft's commit index can move backward (B3), so keep the maximum. */
 	if (raft_commit_index(&g->raft) > g->commit) {
 		g->commit = raft_commit_index(&g->raft);
 		configurations_commit(g);
@@ -201,7 +199,7 @@ int core_step(struct group *g, struct raft_event *ev)
 	return 0;
 }
 
-/* ---- what the owner asks ---------------------------------------------------------- */
+/* ---- Submits, timers and callbacks ------------------------------------------------------- */
 
 unsigned group_room(const struct group *g)
 {
@@ -210,8 +208,8 @@ unsigned group_room(const struct group *g)
 	if (!group_leads(g) || g->xfer_to || g->raft.leader_state.transferee || g->n_waiting ||
 	    journal_crowded(g->journal))
 		return 0;
-	/* Outstanding entries stay below the window, or followers get nothing
-	 * but empty messages (B15). */
+	/* Keep the uncommitted entries below the in-flight window. Otherwise libraft sends an
+	 * empty message for each submit (B15). */
 	out = g->cache.last - g->commit;
 	return out < GROUP_INFLIGHT_MAX - 1 ? (unsigned)(GROUP_INFLIGHT_MAX - 1 - out) : 0;
 }
@@ -219,7 +217,7 @@ unsigned group_room(const struct group *g)
 int group_submit(struct group *g, struct entry **entries, unsigned n)
 {
 	struct raft_entry re[GROUP_SUBMIT_MAX];
-	static char batch; /* submits keep their memory: only told apart from NULL */
+	static char batch; /* libraft only requires a non-NULL batch pointer */
 	struct raft_event ev = { 0 };
 	unsigned i;
 	int rv;
@@ -231,7 +229,7 @@ int group_submit(struct group *g, struct entry **entries, unsigned n)
 	for (i = 0; i < n; i++) {
 		uint8_t type = entry_payload(entries[i])[0];
 
-		/* Changes have rules of their own (group_change; B14, B20). */
+		/* Configurations must go through raft_group_change() (B14, B20). */
 		if (type != GROUP_COMMAND && type != GROUP_BARRIER)
 			return ERR_INVALID;
 		re[i].type = type == GROUP_COMMAND ? RAFT_COMMAND : RAFT_BARRIER;
@@ -267,7 +265,7 @@ uint64_t group_deadline_ms(const struct group *g)
 		return UINT64_MAX;
 	if (g->frozen)
 		return UINT64_MAX;
-	/* Never in the past for ever (B6): at most one call per millisecond. */
+	/* libraft's deadline can stay in the past (B6), so allow one timeout per millisecond. */
 	t = raft_timeout(&g->raft);
 	if (t <= g->last_timeout_ms)
 		t = g->last_timeout_ms + 1;
@@ -278,8 +276,8 @@ uint64_t group_deadline_ms(const struct group *g)
 	return t;
 }
 
-/* The core never forgets the leader of who is no voter, and would refuse votes for
- * its sake (B17); after an election timeout without a word there is none. */
+/* Clears a non-voter's leader after an election timeout without contact. libraft never does,
+ * and would then reject all vote requests (B17). */
 void leader_forget(struct group *g)
 {
 	if (g->raft.state != RAFT_FOLLOWER || self_votes(g) ||
@@ -290,18 +288,17 @@ void leader_forget(struct group *g)
 	g->raft.follower_state.current_leader.address = NULL;
 }
 
-/* A follower's timer is due. */
+/* Prepares a follower for its election timeout. */
 static void follower_timeout(struct group *g)
 {
 	leader_forget(g);
-	/* Not this replica but another one of this node is the voter, or it knows
-	 * that it was removed: it does not stand. */
+	/* A removed replica must not campaign, nor one that only shares a member's node ID. */
 	if (group_removed(g) || !self_is_member(g)) {
 		g->raft.election_timer_start = g->now_ms;
 		return;
 	}
-	/* The only voter leads without asking anybody, and without a new term: the
-	 * core would give one term two leaders (B5). */
+	/* libraft elects a sole voter without a new term, which could give one term two leaders
+	 * (B5). */
 	if (conf_lone(g) && g->raft.last_stored == g->cache.last) {
 		g->raft.current_term++;
 		g->raft.voted_for = g->cfg.self;
@@ -322,9 +319,9 @@ void group_timeout(struct group *g)
 		if (g->raft.state == RAFT_FOLLOWER)
 			follower_timeout(g);
 
-		/* A candidate that once won a pre-vote would raise its term with
-		 * each timeout, however long it is cut off, and depose a good
-		 * leader on its return: it asks again first. */
+		/* Restart with a pre-vote (dissertation, section 9.6). Otherwise a partitioned
+		 * candidate would raise its term at each timeout, and depose a healthy leader
+		 * when it returns. */
 		if (candidate) {
 			g->raft.candidate_state.in_pre_vote = true;
 			g->raft.candidate_state.disrupt_leader = false;
@@ -383,8 +380,8 @@ bool group_wants_run(const struct group *g)
 	       change_wants_run(g);
 }
 
-/* Applied entries are durable here too, not only on a majority, so that the
- * state never runs ahead of this node's journal (decision 0003). */
+/* Applies entries that are both committed and locally durable, so that the state never gets
+ * ahead of this node's journal. */
 static void run_apply(struct group *g)
 {
 	unsigned n = 0;
@@ -413,8 +410,8 @@ static void run_state(struct group *g)
 
 	if (!state_changed(g))
 		return;
-	/* Leadership that was lost and won again between two runs: entries of
-	 * the old term have an unknown outcome all the same. */
+	/* Leadership was lost and regained between two runs. Report the loss, because the
+	 * outcome of the old term's entries is unknown. */
 	if (g->told_role == GROUP_LEADER && role == GROUP_LEADER)
 		g->ops->state(g->arg, GROUP_FOLLOWER, term, 0);
 	g->told_role = role;
@@ -426,26 +423,26 @@ static void run_state(struct group *g)
 void group_run(struct group *g)
 {
 	run_apply(g);
-	/* Commits of the term before come first; the rest in the next run. */
+	/* Report a state change only after all committed entries have been applied. */
 	if (g->broken || g->applied >= apply_end(g))
 		run_state(g);
 	reads_run(g);
 	change_run(g);
 }
 
-/* ---- compaction --------------------------------------------------------------------- */
+/* ---- Log compaction ---------------------------------------------------------------------- */
 
-/* How many entries below the snapshot the core keeps terms of: as many as the
- * journal can still send to a lagging follower. */
+/* Returns how many entries before the snapshot libraft should track: all that the journal can
+ * still send to a lagging follower. */
 static unsigned trailing(const struct group *g, uint64_t index)
 {
 	const struct journal_shard *sh = journal_shard(g->journal, g->cfg.shard);
-	uint64_t n = GROUP_TRAILING_MIN;
+	uint64_t count = GROUP_TRAILING_MIN;
 
 	if (sh && sh->present && sh->first_index && sh->first_index < index &&
-	    index - sh->first_index >= n)
-		n = index - sh->first_index + 1;
-	return n > UINT32_MAX ? UINT32_MAX : (unsigned)n;
+	    index - sh->first_index >= count)
+		count = index - sh->first_index + 1;
+	return count > UINT32_MAX ? UINT32_MAX : (unsigned)count;
 }
 
 void group_durable(struct group *g, uint64_t index, uint64_t term)
@@ -454,7 +451,7 @@ void group_durable(struct group *g, uint64_t index, uint64_t term)
 	struct raft_snapshot_metadata *m = &ev.snapshot.metadata;
 	const struct raft_configuration *c = &g->raft.configuration_committed;
 
-	/* Twice the same index, or an install under way, would abort (B8). */
+	/* libraft aborts on a repeated index, or during an install (B8). */
 	if (g->broken || index <= g->snap_index || index > apply_end(g) || index > g->applied ||
 	    g->raft.snapshot.installing || g->raft.configuration_committed_index > index)
 		return;
@@ -473,7 +470,7 @@ void group_durable(struct group *g, uint64_t index, uint64_t term)
 	log_evict(g);
 }
 
-/* ---- information ------------------------------------------------------------------------- */
+/* ---- Status ------------------------------------------------------------------------------ */
 
 void group_info(const struct group *g, struct group_info *out)
 {
@@ -528,10 +525,10 @@ uint64_t group_needed_index(const struct group *g)
 
 		if (c->servers[i].id == g->cfg.self)
 			continue;
-		/* The matching entry too: its term goes in front of the next. */
+		/* The matching entry is needed too, for the next AppendEntries' previous term. */
 		if (raft_match_index(&g->raft, c->servers[i].id, &match))
 			continue;
-		/* Behind the log: it goes on after the snapshot. */
+		/* A peer that is installing a snapshot resumes from that snapshot. */
 		if (match < g->peers[c->servers[i].id].offered)
 			match = g->peers[c->servers[i].id].offered;
 		if (match < low)

@@ -1,15 +1,12 @@
-/* From updates to the journal and back.
+/* Persists Raft state in the journal and reports completed writes to libraft. Bn refers to a
+ * libraft bug listed in docs/decisions/0003.
  *
- * - One update becomes one request: vote, truncation, entries, in this order.
- * - Messages leave only while no vote of ours is on its way to the disk
- *   (votes_pending); entries are written while they are being sent.
- * - When the request returns, its entries count as persisted, save those that a
- *   later truncation has voided (B13): the truncation shortens the requests in
- *   flight, so an old write can never vouch for a new entry, not even for one
- *   with the same index and term that came back after being cut.
- * - A full journal takes votes and truncations only.  Entries then wait here, in
- *   order, and the group takes no more of them (group_room() is 0, appends are cut
- *   to none). */
+ * - A request holds a vote, a truncation and entries, in that order.
+ * - No message is sent while a vote is being written. Entries are written and sent in parallel.
+ * - A truncation shortens the requests in flight, so that an old write is never counted for a
+ *   new entry at the same index (B13).
+ * - A full journal accepts only votes and truncations. Entries then wait here in order, and the
+ *   group accepts no more of them. */
 #include "consensus/raft/raft_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -28,8 +25,7 @@ static void req_free(struct disk_req *d)
 	free(d);
 }
 
-/* Nothing above the report before, nothing twice (B12), nothing as candidate:
- * one has everything stored. */
+/* Reports each durable index to libraft at most once (B12). A candidate has no pending entries. */
 static void report_persisted(struct group *g)
 {
 	struct raft_event ev = { 0 };
@@ -87,17 +83,17 @@ static void req_vote(struct group *g, struct disk_req *d)
 	g->votes_pending++;
 }
 
-/* Votes alone are never refused as full; a refusal means a dead journal. */
+/* A vote without entries is accepted even by a full journal, so an error here is fatal. */
 static void vote_submit(struct group *g, struct disk_req *d)
 {
 	d->submitted = true;
 	list_prepend(&g->reqs, &d->link);
 	if (journal_submit(g->journal, &d->jr))
-		group_break(g, "the journal takes no vote");
+		group_break(g, "cannot write a vote to the journal");
 }
 
-/* Its entries were refused as full, and what they replace may be what fills the
- * journal: that goes first, alone, and is not refused. */
+/* Submits the truncation of a request that a full journal rejected. The truncated entries may
+ * be the ones that fill the journal. */
 static void truncation_submit(struct group *g, struct disk_req *d)
 {
 	struct disk_req *t = req_new(g, NULL, 0);
@@ -107,12 +103,12 @@ static void truncation_submit(struct group *g, struct disk_req *d)
 	t->submitted = true;
 	list_prepend(&g->reqs, &t->link);
 	if (journal_submit(g->journal, &t->jr))
-		group_break(g, "the journal takes no truncation");
+		group_break(g, "cannot write a truncation to the journal");
 }
 
 void disk_retry(struct group *g)
 {
-	/* Frozen, what the journal has not taken yet is forgotten with the group. */
+	/* A frozen group starts no writes. */
 	while (g->n_waiting && !g->frozen) {
 		struct disk_req *d = NULL;
 
@@ -125,8 +121,8 @@ void disk_retry(struct group *g)
 		if (journal_submit(g->journal, &d->jr)) {
 			if (d->jr.truncate_from)
 				truncation_submit(g, d);
-			/* A fixed time: counted from each message that comes, it
-			 * would never be. */
+			/* Store an absolute deadline, so that incoming messages cannot postpone
+			 * it. */
 			g->retry_ms = g->now_ms + GROUP_DISK_RETRY_MS;
 			return;
 		}
@@ -135,7 +131,7 @@ void disk_retry(struct group *g)
 	}
 }
 
-/* How many of these make one request. */
+/* Returns how many of the entries fit into one journal request. */
 static unsigned req_fit(const struct group *g, struct entry *const *entries, unsigned n)
 {
 	uint64_t max = journal_request_max(g->journal), bytes = 0;
@@ -166,7 +162,7 @@ void disk_write(struct group *g, bool vote, uint64_t truncate_from, struct entry
 		if (g->durable >= truncate_from)
 			g->durable = truncate_from - 1;
 	}
-	/* A vote does not wait behind entries for which there is no room. */
+	/* A vote must not wait behind entries for which the journal has no space. */
 	if (vote && g->n_waiting) {
 		d = req_new(g, NULL, 0);
 		req_vote(g, d);
@@ -192,7 +188,7 @@ void disk_write(struct group *g, bool vote, uint64_t truncate_from, struct entry
 	}
 	disk_retry(g);
 	if (!d->submitted && vote) {
-		/* Refused as full: the vote goes alone. */
+		/* The journal is full, so write the vote separately. */
 		struct disk_req *v = req_new(g, NULL, 0);
 
 		v->jr.has_vote = true;

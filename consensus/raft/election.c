@@ -1,18 +1,18 @@
-/* Who leads: votes that others ask for, answers to ours, the word of a leader that
- * goes, and links that come and go. */
+/* Handles the election messages (RequestVote, its response and TimeoutNow) and changes of peer
+ * connections. Bn refers to a libraft bug listed in docs/decisions/0003. */
 #include "consensus/raft/raft_impl.h"
 #include "base/assert.h"
 
 #include <string.h>
 
-/* ---- votes ------------------------------------------------------------------------ */
+/* ---- Votes ------------------------------------------------------------------------------- */
 
-/* [VOTE] B17: whoever asks counts its own voters only, so this replica is one by
- * a log that is newer than ours, and the election may hang on it.  For the step
- * the core sees a configuration in which it votes. */
-static void vote_as_stranger(struct group *g, uint64_t from, struct raft_message *m)
+/* Handles a vote request although the local configuration does not make this replica a voter.
+ * The candidate's newer configuration does, and it may need this vote (dissertation, section
+ * 4.1). libraft would refuse (B17), so it gets a temporary configuration for this step. */
+static void vote_as_non_voter(struct group *g, uint64_t from, struct raft_message *m)
 {
-	struct raft_configuration own = g->raft.configuration, self;
+	struct raft_configuration saved = g->raft.configuration, self;
 	char addr[24];
 
 	leader_forget(g);
@@ -21,7 +21,7 @@ static void vote_as_stranger(struct group *g, uint64_t from, struct raft_message
 	g->raft.configuration = self;
 	msg_receive(g, from, m);
 	self = g->raft.configuration;
-	g->raft.configuration = own;
+	g->raft.configuration = saved;
 	raft_configuration_close(&self);
 }
 
@@ -41,8 +41,8 @@ int on_vote(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 		return msg_refuse(e, from, "malformed vote request");
 	v->pre_vote = flags & 1;
 	v->disrupt_leader = flags & 2;
-	/* [HOLD] A restarted server may have forgotten a leader that counts on
-	 * its silence; a transfer is that leader's own wish. */
+	/* A restarted replica does not know whether a leader is active, so it ignores vote
+	 * requests for a while. A leadership transfer is exempt. */
 	if (group_now(g) < g->hold_until_ms && !v->disrupt_leader)
 		return 0;
 	if (v->pre_vote && v->term < raft_current_term(&g->raft))
@@ -50,7 +50,7 @@ int on_vote(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 	if (self_votes(g) || g->raft.state != RAFT_FOLLOWER)
 		msg_receive(g, from, &m);
 	else
-		vote_as_stranger(g, from, &m);
+		vote_as_non_voter(g, from, &m);
 	g->prevote_from = 0;
 	return 0;
 }
@@ -59,26 +59,26 @@ int on_vote_result(struct group *g, uint64_t from, struct cursor *c, struct err 
 {
 	struct raft_message m = { .type = RAFT_REQUEST_VOTE_RESULT };
 	struct raft_request_vote_result *r = &m.request_vote_result;
-	uint64_t life;
+	uint64_t replica_id;
 	uint8_t flags;
 
 	r->version = 2;
 	r->term = cursor_u64(c);
 	flags = cursor_u8(c);
-	life = msg_life_get(c);
+	replica_id = msg_life_get(c);
 	if (!cursor_done(c) || !r->term || flags > 3)
 		return msg_refuse(e, from, "malformed vote result");
 	r->pre_vote = flags & 1;
 	r->vote_granted = flags & 2;
-	if (!peer_is(g, from, life)) {
+	if (!peer_is(g, from, replica_id)) {
 		g->dropped_strange++;
 		return 0;
 	}
-	/* B16: elsewhere the core reads a candidate's flag from other bytes. */
+	/* Outside the candidate state, libraft would read the wrong union member (B16). */
 	if (g->raft.state != RAFT_CANDIDATE)
 		return 0;
 	if (r->vote_granted && r->term > raft_current_term(&g->raft) + 1)
-		return msg_refuse(e, from, "vote for a term that was not asked for");
+		return msg_refuse(e, from, "vote for a term that was not requested");
 	msg_receive(g, from, &m);
 	return 0;
 }
@@ -92,19 +92,18 @@ int on_timeout_now(struct group *g, uint64_t from, struct cursor *c, struct err 
 	m.timeout_now.last_log_term = cursor_u64(c);
 	if (!cursor_done(c) || !m.timeout_now.term)
 		return msg_refuse(e, from, "malformed timeout-now");
-	/* No leader is left to say so to the only voter (B5). */
+	/* A sole voter has no other leader (B5), and a non-member must not campaign. */
 	if (conf_lone(g) || !self_is_member(g))
 		return 0;
 	msg_receive(g, from, &m);
 	return 0;
 }
 
-/* ---- a leader that is gone --------------------------------------------------------
- * A link that breaks tells of a dead process at once, a silent leader only after an
- * election timeout.  Whoever loses the link to its leader asks for votes within a
- * third of that; where the leader lives, the others' pre-votes refuse. */
+/* Starts an election within about a third of the election timeout. A closed connection reveals
+ * a crashed leader sooner than missing heartbeats do. If the leader is alive, the pre-vote
+ * fails. */
 
-static void hurry_up(struct group *g)
+static void shorten_election_timeout(struct group *g)
 {
 	unsigned spread = g->cfg.election_ms / 4;
 	uint64_t at = group_now(g) - g->raft.election_timer_start + g->cfg.election_ms / 20 +
@@ -116,7 +115,7 @@ static void hurry_up(struct group *g)
 	g->hurried = true;
 }
 
-/* A leader was heard: the core keeps the short timeout, which is for once only. */
+/* Restores the normal timeout after contact with a leader. libraft would keep the short one. */
 void calm_down(struct group *g)
 {
 	if (!g->hurried)
@@ -127,7 +126,7 @@ void calm_down(struct group *g)
 			g->cfg.election_ms + (unsigned)rand_below(g->rand, g->cfg.election_ms);
 }
 
-/* ---- links ----------------------------------------------------------------------- */
+/* ---- Connections ------------------------------------------------------------------------- */
 
 static void peer_reset(struct group *g, uint64_t peer)
 {
@@ -154,5 +153,5 @@ void group_peer_down(struct group *g, uint64_t peer)
 	peer_reset(g, peer);
 	if (!g->broken && g->raft.state == RAFT_FOLLOWER &&
 	    g->raft.follower_state.current_leader.id == peer)
-		hurry_up(g);
+		shorten_election_timeout(g);
 }

@@ -1,7 +1,5 @@
-/* Recent entries in memory, older ones from the journal.
- *
- * The ring never drops an entry that is not yet durable and applied: the journal
- * cannot give it back, or apply would have to read it at once. */
+/* Access to the Raft log. Recent entries are cached in a ring buffer, and older ones are read
+ * from the journal. An entry is evicted only after it is both durable and applied. */
 #include "consensus/raft/raft_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"

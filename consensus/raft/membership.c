@@ -1,16 +1,16 @@
-/* Who is in the group: one change at a time, by the leader.
+/* Single-server Raft membership changes, and the detection of a replica's own removal. Bn
+ * refers to a libraft bug listed in docs/decisions/0003.
  *
- *   asked     rules looked at; a barrier goes out if no entry of this leader's own
- *             term is committed yet, else two leaders could change the group from
- *             different ends (B20)
- *   waiting   until one is
- *   sent      the new configuration, alone in its submit (B14), in the order of the
- *             old one (progress in the core goes by place)
- *   applied   done, save for a promotion: the new voter must have it too.  A voter
- *             that does not know that it is one is what elections stall on (B17)
+ * The leader processes one change at a time:
+ * - It validates the change, and waits until an entry of its own term is committed. Otherwise
+ *   the changes of two leaders could produce disjoint quorums (B20).
+ * - It submits the new configuration by itself (B14). The order of the members is preserved,
+ *   because libraft tracks their progress by position.
+ * - It reports success once the entry is applied. A promotion also waits until the new voter
+ *   has the entry, because a voter that is unaware of its role can stall elections (B17).
  *
- * Answers count by life: a replica that was removed, and one that was made anew on
- * the same node, have other names in the configuration (docs/decisions/0010). */
+ * Members are identified by node ID and replica ID, so a recreated replica is never mistaken
+ * for its predecessor (docs/decisions/0010). */
 #include "consensus/raft/raft_impl.h"
 #include "base/assert.h"
 #include "base/logf.h"
@@ -20,16 +20,16 @@
 
 static const char *const op_names[] = { "add", "promote", "demote", "remove" };
 
-/* ---- rules ---------------------------------------------------------------------- */
+/* ---- Validation -------------------------------------------------------------------------- */
 
-static bool heard(const struct group *g, uint64_t id)
+static bool is_responsive(const struct group *g, uint64_t id)
 {
 	return id == g->cfg.self ||
 	       (g->peers[id].heard_ms && g->now_ms - g->peers[id].heard_ms < g->cfg.election_ms);
 }
 
-/* The group as it would be must be able to commit with who is heard of now. */
-static int check_alive(const struct group *g, const struct group_conf *next, struct err *e)
+/* Requires that a majority of the new configuration's voters is responsive. */
+static int check_quorum(const struct group *g, const struct group_conf *next, struct err *e)
 {
 	unsigned i, voters = 0, alive = 0;
 
@@ -37,12 +37,12 @@ static int check_alive(const struct group *g, const struct group_conf *next, str
 		if (!next->members[i].voter)
 			continue;
 		voters++;
-		alive += heard(g, next->members[i].id);
+		alive += is_responsive(g, next->members[i].id);
 	}
 	if (alive <= voters / 2)
 		return err_set(e, ERR_BUSY,
-			       "only %u of the %u voters that it would leave are "
-			       "heard of",
+			       "only %u of the %u voters in the new configuration are "
+			       "responding",
 			       alive, voters);
 	return 0;
 }
@@ -51,7 +51,8 @@ static int check_add(const struct group *g, const struct group_change *c, struct
 		     struct err *e)
 {
 	if (next->n == GROUP_MEMBERS_MAX)
-		return err_set(e, ERR_INVALID, "a group has at most %d members", GROUP_MEMBERS_MAX);
+		return err_set(e, ERR_INVALID, "a Raft group can have at most %d members",
+			       GROUP_MEMBERS_MAX);
 	if (!g->peers[c->id].joining)
 		return err_set(e, ERR_NOT_FOUND,
 			       "no empty replica of shard %u on node %" PRIu64 " has asked to join",
@@ -67,36 +68,40 @@ static int check_promote(const struct group *g, const struct group_change *c,
 	raft_index match = 0;
 
 	if (voters == GROUP_VOTERS_MAX)
-		return err_set(e, ERR_INVALID, "a group has at most %d voters", GROUP_VOTERS_MAX);
-	if (!heard(g, c->id))
-		return err_set(e, ERR_BUSY, "node %" PRIu64 " is silent", c->id);
+		return err_set(e, ERR_INVALID, "a Raft group can have at most %d voters",
+			       GROUP_VOTERS_MAX);
+	if (!is_responsive(g, c->id))
+		return err_set(e, ERR_BUSY, "cannot promote node %" PRIu64 ": it is not responding",
+			       c->id);
 	raft_match_index(&g->raft, c->id, &match);
 	if (match + GROUP_CHANGE_LAG_MAX < g->cache.last || !match)
 		return err_set(e, ERR_BUSY,
-			       "node %" PRIu64 " has the log up to %" PRIu64 " of %" PRIu64, c->id,
-			       (uint64_t)match, g->cache.last);
-	/* One that was added and removed before anything had reached it is added again by
-	 * the same life.  Until its log has that, too, it holds itself for removed, and
-	 * may go. */
+			       "cannot promote node %" PRIu64 ": it has replicated only %" PRIu64
+			       " of %" PRIu64 " entries",
+			       c->id, (uint64_t)match, g->cache.last);
+	/* An empty replica can be added, removed and added again under the same replica ID.
+	 * Until it receives the last of those changes, it may consider itself removed and
+	 * delete itself. */
 	if (match < g->raft.configuration_committed_index)
 		return err_set(e, ERR_BUSY,
-			       "node %" PRIu64 " does not know yet that it "
-			       "is a member",
+			       "cannot promote node %" PRIu64
+			       ": it has not received the configuration that adds it",
 			       c->id);
 	next->members[at].voter = true;
 	return 0;
 }
 
-static int check_less(const struct group *g, const struct group_change *c, struct group_conf *next,
-		      unsigned at, unsigned voters, struct err *e)
+static int check_demote_or_remove(const struct group *g, const struct group_change *c,
+				  struct group_conf *next, unsigned at, unsigned voters,
+				  struct err *e)
 {
 	if (c->id == g->cfg.self)
-		return err_set(e, ERR_INVALID, "node %" PRIu64 " leads: hand leadership over first",
-			       c->id);
+		return err_set(e, ERR_INVALID,
+			       "node %" PRIu64 " is the leader; transfer leadership first", c->id);
 	if (next->members[at].voter && voters == 2 && !c->to_one)
 		return err_set(e, ERR_INVALID,
-			       "one single voter would be left, which must be "
-			       "asked for by name");
+			       "the change would leave a single voter, which must be "
+			       "allowed explicitly");
 	if (c->op == GROUP_DEMOTE) {
 		next->members[at].voter = false;
 		return 0;
@@ -106,7 +111,7 @@ static int check_less(const struct group *g, const struct group_change *c, struc
 	return 0;
 }
 
-/* The configuration that the change would make of the newest one. */
+/* Validates a change against the latest configuration, and computes the resulting one. */
 static int change_plan(const struct group *g, const struct group_change *c, struct group_conf *next,
 		       struct err *e)
 {
@@ -116,29 +121,30 @@ static int change_plan(const struct group *g, const struct group_change *c, stru
 
 	conf_view(next, 0, &g->raft.configuration);
 	if (c->id < 1 || c->id >= NET_NODE_MAX || c->op > GROUP_REMOVE)
-		return err_set(e, ERR_INVALID, "no node has the id %" PRIu64, c->id);
+		return err_set(e, ERR_INVALID, "invalid node ID %" PRIu64, c->id);
 	for (at = 0; at < next->n && next->members[at].id != c->id; at++)
 		;
 	if (c->op == GROUP_ADD) {
 		if (at < next->n)
-			return err_set(e, ERR_EXISTS, "node %" PRIu64 " is a member", c->id);
+			return err_set(e, ERR_EXISTS, "node %" PRIu64 " is already a member",
+				       c->id);
 		rv = check_add(g, c, next, e);
-		return rv ? rv : check_alive(g, next, e);
+		return rv ? rv : check_quorum(g, next, e);
 	}
 	if (at == next->n)
-		return err_set(e, ERR_NOT_FOUND, "node %" PRIu64 " is no member", c->id);
+		return err_set(e, ERR_NOT_FOUND, "node %" PRIu64 " is not a member", c->id);
 	voter = next->members[at].voter;
 	if (c->op == GROUP_PROMOTE ? voter : c->op == GROUP_DEMOTE && !voter)
-		return err_set(e, ERR_EXISTS, "node %" PRIu64 " is a %s", c->id,
+		return err_set(e, ERR_EXISTS, "node %" PRIu64 " is already a %s", c->id,
 			       voter ? "voter" : "standby");
 	if (c->op == GROUP_PROMOTE)
 		rv = check_promote(g, c, next, at, voters, e);
 	else
-		rv = check_less(g, c, next, at, voters, e);
-	return rv ? rv : check_alive(g, next, e);
+		rv = check_demote_or_remove(g, c, next, at, voters, e);
+	return rv ? rv : check_quorum(g, next, e);
 }
 
-/* ---- one change ------------------------------------------------------------------- */
+/* ---- Executing a change ------------------------------------------------------------------ */
 
 static bool own_term_committed(const struct group *g)
 {
@@ -209,7 +215,7 @@ static void change_submit(struct group *g)
 		change_end(g, rv);
 		return;
 	}
-	/* What went out to the replica of before is not here (B22). */
+	/* Reset the send state, which belongs to the node's previous replica (B22). */
 	if (c->op == GROUP_ADD) {
 		g->peers[c->id].sent_upto = 0;
 		g->peers[c->id].ae_any = false;
@@ -235,7 +241,8 @@ int group_change(struct group *g, struct group_change *c, struct err *e)
 	group_now(g);
 	if (!group_leads(g))
 		return err_set(e, ERR_NOT_LEADER, "this node does not lead shard %u", g->cfg.shard);
-	/* A voter that was promoted and never heard of may go again. */
+	/* A promotion that the new voter never confirms can be superseded by its demotion or
+	 * removal. */
 	if (g->chg && !(g->chg_applied && g->chg->id == c->id && c->op >= GROUP_DEMOTE))
 		return err_set(e, ERR_BUSY, "node %" PRIu64 " is being %s", g->chg->id,
 			       g->chg->op == GROUP_ADD	   ? "added" :
@@ -243,17 +250,17 @@ int group_change(struct group *g, struct group_change *c, struct err *e)
 			       g->chg->op == GROUP_DEMOTE  ? "demoted" :
 							     "removed");
 	if (g->chg_ended)
-		return err_set(e, ERR_BUSY, "a change is ending");
+		return err_set(e, ERR_BUSY, "the previous membership change is still completing");
 	if (g->raft.configuration_uncommitted_index)
-		return err_set(e, ERR_BUSY, "a change is not committed yet");
+		return err_set(e, ERR_BUSY, "the previous membership change is not committed yet");
 	rv = change_plan(g, c, &next, e);
 	if (rv)
 		return rv;
 	if (!group_room(g))
-		return err_set(e, ERR_BUSY, "the group takes no entries now");
+		return err_set(e, ERR_BUSY, "the Raft group cannot accept entries at the moment");
 	if (!own_term_committed(g) && log_term(g, g->cache.last) != raft_current_term(&g->raft) &&
 	    barrier_submit(g))
-		return err_set(e, ERR_BUSY, "the group takes no entries now");
+		return err_set(e, ERR_BUSY, "the Raft group cannot accept entries at the moment");
 	if (g->chg) {
 		g->chg_before = g->chg;
 		g->chg = NULL;
@@ -265,37 +272,37 @@ int group_change(struct group *g, struct group_change *c, struct err *e)
 	return 0;
 }
 
-/* What the change can do now. */
-enum change_step { CHG_REST, CHG_SUBMIT, CHG_APPLIED, CHG_OVER, CHG_LOST };
+/* The next action for the pending change. */
+enum change_step { CHG_WAIT, CHG_SUBMIT, CHG_APPLIED, CHG_DONE, CHG_LOST };
 
 static enum change_step change_next(const struct group *g)
 {
 	raft_index match = 0;
 
 	if (!g->chg)
-		return CHG_REST;
+		return CHG_WAIT;
 	if (g->chg_ended)
-		return CHG_OVER;
+		return CHG_DONE;
 	if (!group_leads(g) || raft_current_term(&g->raft) != g->chg_term)
 		return CHG_LOST;
 	if (!g->chg_index)
-		return own_term_committed(g) && group_room(g) ? CHG_SUBMIT : CHG_REST;
+		return own_term_committed(g) && group_room(g) ? CHG_SUBMIT : CHG_WAIT;
 	if (g->applied < g->chg_index)
-		return CHG_REST;
+		return CHG_WAIT;
 	if (g->chg->op != GROUP_PROMOTE)
-		return CHG_OVER;
+		return CHG_DONE;
 	raft_match_index(&g->raft, g->chg->id, &match);
 	if (match >= g->chg_index)
-		return CHG_OVER;
-	return g->chg_applied ? CHG_REST : CHG_APPLIED;
+		return CHG_DONE;
+	return g->chg_applied ? CHG_WAIT : CHG_APPLIED;
 }
 
 bool change_wants_run(const struct group *g)
 {
-	return g->chg_before || change_next(g) != CHG_REST;
+	return g->chg_before || change_next(g) != CHG_WAIT;
 }
 
-static void change_tell(struct group *g, int status)
+static void complete_change(struct group *g, int status)
 {
 	struct group_change *c = g->chg;
 
@@ -306,14 +313,14 @@ static void change_tell(struct group *g, int status)
 
 void change_run(struct group *g)
 {
-	struct group_change *before = g->chg_before;
+	struct group_change *superseded = g->chg_before;
 
-	if (before) {
+	if (superseded) {
 		g->chg_before = NULL;
-		before->cb(before, ERR_TIMEOUT);
+		superseded->cb(superseded, ERR_TIMEOUT);
 	}
 	switch (change_next(g)) {
-	case CHG_REST:
+	case CHG_WAIT:
 		break;
 	case CHG_SUBMIT:
 		change_submit(g);
@@ -321,22 +328,22 @@ void change_run(struct group *g)
 	case CHG_APPLIED:
 		g->chg_applied = true;
 		break;
-	case CHG_OVER:
-		change_tell(g, g->chg_ended ? g->chg_status : 0);
+	case CHG_DONE:
+		complete_change(g, g->chg_ended ? g->chg_status : 0);
 		break;
 	case CHG_LOST:
-		change_tell(g, g->broken    ? ERR_UNAVAILABLE :
-			       g->chg_index ? ERR_UNKNOWN_OUTCOME :
-					      ERR_NOT_LEADER);
+		complete_change(g, g->broken	? ERR_UNAVAILABLE :
+				   g->chg_index ? ERR_UNKNOWN_OUTCOME :
+						  ERR_NOT_LEADER);
 		break;
 	}
 }
 
-/* ---- who answers -------------------------------------------------------------------- */
+/* ---- Membership tests -------------------------------------------------------------------- */
 
-bool peer_is(const struct group *g, uint64_t id, uint64_t life)
+bool peer_is(const struct group *g, uint64_t id, uint64_t replica_id)
 {
-	return conf_has(&g->raft.configuration, id, life);
+	return conf_has(&g->raft.configuration, id, replica_id);
 }
 
 bool self_is_member(const struct group *g)
@@ -349,18 +356,15 @@ bool self_votes(const struct group *g)
 	return self_is_member(g) && conf_has_voter(&g->raft.configuration, g->cfg.self);
 }
 
-/* ---- joining and leaving --------------------------------------------------------------- */
+/* ---- Joining and removal ----------------------------------------------------------------- */
 
 const struct group_conf *group_conf(const struct group *g)
 {
 	return &g->conf;
 }
 
-/* The entry since which this replica is a member by its own log: all configurations
- * in it from there on have it.
- *
- * It starts from what the core knows to be committed: what is applied may be behind
- * that, and g->changes has nothing of what lies in between. */
+/* Returns the entry since which every configuration in the local log contains this replica. The
+ * search starts at the committed configuration, because g->changes lists only later ones. */
 static struct group_since member_since(const struct group *g)
 {
 	uint64_t index = g->raft.configuration_committed_index;
@@ -387,26 +391,22 @@ static struct group_since member_since(const struct group *g)
 	return (struct group_since){ index, log_term(g, index) };
 }
 
-/* Somebody applied all up to (index, term), and is left with a configuration that
- * has not got the replica that is a member since `s`.  Is it out?  A change in its
- * log that adds it again would have been preceded there by the removal, and be the
- * one since which it is a member.  So that one is gone, whatever else its log ends
- * with, when it is behind: by the index it would be among what was applied; by the
- * term it cannot be committed any more, as terms never fall. */
-static bool since_is_over(const struct group_since *s, uint64_t index, uint64_t term)
+/* A peer has applied the log up to (index, term), and its configuration lacks a replica whose
+ * membership starts at `s`. Returns true if that proves the replica's removal: either the peer
+ * has applied past `s`, or it has applied a later term, so that `s` can no longer commit. */
+static bool proves_removal(const struct group_since *s, uint64_t index, uint64_t term)
 {
 	return index > s->index || (s->term && term > s->term);
 }
 
-/* Nothing of what it has acknowledged is missed when it goes now: it had no entry
- * of a configuration that adds it again, and nobody counts it before that one is
- * committed, and with it all that comes before. */
+/* Deleting a removed replica loses no acknowledged entry. Even if it is being added again, it
+ * counts toward no quorum before that change, and all earlier entries, are committed. */
 bool group_removed(const struct group *g)
 {
 	if (g->removed_at) {
 		struct group_since s = member_since(g);
 
-		if (since_is_over(&s, g->removed_at, g->removed_term))
+		if (proves_removal(&s, g->removed_at, g->removed_term))
 			return true;
 	}
 	return g->was_member && !self_is_member(g) &&
@@ -417,28 +417,28 @@ void conf_applied(struct group *g, const struct entry *e)
 {
 	const uint8_t *p = entry_payload((struct entry *)(uintptr_t)e);
 
-	/* It was looked at when it came in. */
+	/* The configuration was validated when it was received. */
 	AZ(group_conf_decode(&g->conf, e->index, p + 1, e->len - 1));
 	g->was_member |= conf_view_has(&g->conf, g->cfg.self, g->cfg.life);
 	if (g->ops->conf)
 		g->ops->conf(g->arg, &g->conf);
 }
 
-bool conf_view_has(const struct group_conf *c, uint64_t id, uint64_t life)
+bool conf_view_has(const struct group_conf *c, uint64_t id, uint64_t replica_id)
 {
 	unsigned i;
 
 	for (i = 0; i < c->n; i++)
 		if (c->members[i].id == id)
-			return c->members[i].life == life;
+			return c->members[i].life == replica_id;
 	return false;
 }
 
-/* The entry that removes a replica is never sent to it, so it asks: one that
- * hears of no leader, those of its configuration; an empty one, everybody. */
+/* The leader never sends a replica the entry that removes it, so a replica without a leader has
+ * to ask its peers. */
 void group_tell_joining(struct group *g)
 {
-	/* An empty one may have had entries from before it was added. */
+	/* A joining replica may already hold entries that precede its addition. */
 	bool joins = g->cfg.life && !g->was_member && !self_is_member(g) &&
 		     !conf_view_has(&g->conf, g->cfg.self, g->cfg.life);
 	struct group_since since;
@@ -454,23 +454,23 @@ void group_tell_joining(struct group *g)
 			msg_send_joining(g, id, &since, joins);
 }
 
-/* A peer says what it is.  Whoever knows that it is none of the members says so. */
-void on_joining_heard(struct group *g, uint64_t from, uint64_t life,
+/* Records a peer's request to join, or notifies the peer if it has been removed. */
+void on_joining_heard(struct group *g, uint64_t from, uint64_t replica_id,
 		      const struct group_since *since, bool joins)
 {
-	if (joins && life && !peer_is(g, from, life))
-		g->peers[from].joining = life;
-	if (!joins && g->conf.index && !conf_view_has(&g->conf, from, life) &&
-	    since_is_over(since, g->applied, g->applied_term))
-		msg_send_removed(g, from, life);
+	if (joins && replica_id && !peer_is(g, from, replica_id))
+		g->peers[from].joining = replica_id;
+	if (!joins && g->conf.index && !conf_view_has(&g->conf, from, replica_id) &&
+	    proves_removal(since, g->applied, g->applied_term))
+		msg_send_removed(g, from, replica_id);
 }
 
-void on_removed_heard(struct group *g, uint64_t life, uint64_t index, uint64_t term)
+void on_removed_heard(struct group *g, uint64_t replica_id, uint64_t index, uint64_t term)
 {
 	struct group_since since = member_since(g);
 
-	if (life != g->cfg.life || !self_is_member(g) || !since_is_over(&since, index, term) ||
-	    group_leads(g))
+	if (replica_id != g->cfg.life || !self_is_member(g) ||
+	    !proves_removal(&since, index, term) || group_leads(g))
 		return;
 	if (!group_removed(g))
 		log_event(LOG_INFO, "replica_removed", "shard=%u index=%" PRIu64, g->cfg.shard,

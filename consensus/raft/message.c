@@ -1,24 +1,21 @@
-/* Raft messages to peers and back.  Little endian, after the group's head:
+/* Encodes, decodes and validates Raft messages. Messages that would trigger a known libraft bug
+ * are filtered here; Bn refers to the list in docs/decisions/0003.
  *
- *   kind u8
+ * After the message header comes the kind (u8), followed by these little-endian fields:
+ *
  *   APPEND         term u64, prev u64, prev_term u64, commit u64, n u32,
  *                  n x (term u64, len u32), then the n payloads
  *   APPEND_RESULT  term u64, rejected u64, last u64
- *   VOTE           term u64, last u64, last_term u64, flags u8 (1 pre-vote,
- *                  2 disrupt the leader)
+ *   VOTE           term u64, last u64, last_term u64, flags u8 (1 pre-vote, 2 disrupt leader)
  *   VOTE_RESULT    term u64, flags u8 (1 pre-vote, 2 granted)
  *   TIMEOUT_NOW    term u64, last u64, last_term u64
  *   PROBE          seq u64
  *   PROBE_RESULT   term u64, seq u64
  *   NEEDED         term u64, index u64
- *   JOINING        life u64, index u64 and term u64 (0: unknown) of the entry since
- *                  which it is a member, joins u8
- *   REMOVED        life u64, index u64, term u64: with all applied up to there, that
- *                  replica is no member
+ *   JOINING        replica ID u64, index u64 and term u64 of the entry that added it, joins u8
+ *   REMOVED        replica ID u64, the sender's applied index u64 and term u64
  *
- * A replica that joined puts its life (u64) behind a RESULT; a founder nothing.
- *
- * What the core must never see is stopped here: each guard names its bug. */
+ * Each RESULT ends with the sender's replica ID (u64), unless that is 0. */
 #include "consensus/raft/raft_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -31,7 +28,7 @@
 
 #define APPEND_ROW 12 /* bytes per entry in an APPEND's table */
 
-/* ---- out ------------------------------------------------------------------------ */
+/* ---- Sending ----------------------------------------------------------------------------- */
 
 void msg_begin(struct group *g, enum group_msg kind)
 {
@@ -41,8 +38,8 @@ void msg_begin(struct group *g, enum group_msg kind)
 	buf_u8(&g->out, (uint8_t)kind);
 }
 
-/* Nothing leaves while a term or vote of ours is not durable.  A message that is
- * lost for want of room is one that the link lost: raft sends again. */
+/* Sends g->out, or holds it until the term and vote are durable. Returns false if the message
+ * was dropped, which is safe because Raft retransmits. */
 bool msg_post(struct group *g, uint64_t peer, struct entry *const *es, unsigned n)
 {
 	struct held_msg *h;
@@ -99,7 +96,7 @@ void msg_release(struct group *g)
 	buf_release(&g->out);
 }
 
-/* Entries of one message, up to the limits; references in es[]. */
+/* Stores references to as many entries as fit into one message, and returns their number. */
 static unsigned append_gather(struct group *g, uint64_t index, unsigned n, struct entry **es)
 {
 	size_t bytes = 0;
@@ -150,9 +147,9 @@ static void lag_report(struct group *g, uint64_t peer, uint64_t index)
 		  g->cfg.shard, peer, index);
 }
 
-/* A link delivers in order or breaks, so what went out in this term on this link
- * need not go again: not when the follower has been slow for a heartbeat (B22).
- * It may have had no room for it, though, hence once per election timeout. */
+/* Omits entries that were already sent in this term on this connection, which is reliable.
+ * libraft would resend them to a slow follower at every heartbeat (B22). They are still resent
+ * once per election timeout, in case the follower had no space for them. */
 static void append_skip_sent(struct group *g, uint64_t peer, struct raft_append_entries *a)
 {
 	struct group_peer *p = &g->peers[peer];
@@ -188,7 +185,7 @@ static void append_send(struct group *g, uint64_t peer, const struct raft_append
 	if (a.n_entries)
 		append_skip_sent(g, peer, &a);
 	left = a.n_entries;
-	/* With a full window each submit makes an empty message (B15). */
+	/* Drop the duplicate empty messages that a full window produces (B15). */
 	if (!left && p->ae_any && p->ae_ms == g->now_ms && p->ae_term == a.term &&
 	    p->ae_prev == a.prev_log_index && p->ae_commit == a.leader_commit)
 		return;
@@ -219,7 +216,7 @@ static void append_send(struct group *g, uint64_t peer, const struct raft_append
 	} while (left && sent);
 }
 
-/* Who answers: binaries from before there were lives send and take none. */
+/* Replica ID 0 is omitted, for compatibility with versions that have no replica IDs. */
 void msg_life_put(struct group *g)
 {
 	if (g->cfg.life)
@@ -228,14 +225,14 @@ void msg_life_put(struct group *g)
 
 uint64_t msg_life_get(struct cursor *c)
 {
-	uint64_t life;
+	uint64_t replica_id;
 
 	if (c->bad || !cursor_left(c))
 		return 0;
-	life = cursor_u64(c);
-	if (!life)
+	replica_id = cursor_u64(c);
+	if (!replica_id)
 		c->bad = true;
-	return life;
+	return replica_id;
 }
 
 void msg_send(struct group *g, const struct raft_message *m)
@@ -264,8 +261,8 @@ void msg_send(struct group *g, const struct raft_message *m)
 		break;
 	case RAFT_REQUEST_VOTE_RESULT:
 		msg_begin(g, GM_VOTE_RESULT);
-		/* A pre-vote's answer repeats the asker's term and so never
-		 * teaches a higher one (B18). */
+		/* libraft echoes a pre-vote's term, so a stale candidate would never learn the
+		 * current one (B18). */
 		buf_u64(&g->out, g->prevote_from == peer ? raft_current_term(&g->raft) :
 							   m->request_vote_result.term);
 		buf_u8(&g->out, (uint8_t)(m->request_vote_result.pre_vote |
@@ -279,12 +276,11 @@ void msg_send(struct group *g, const struct raft_message *m)
 		buf_u64(&g->out, m->timeout_now.last_log_term);
 		break;
 	case RAFT_INSTALL_SNAPSHOT:
-		/* Its fields are uninitialised, and no core ever installs: the
-		 * owner offers what it has (B2, consensus/replica/install.h). */
+		/* Snapshots bypass libraft (B2). Only record that the peer needs one. */
 		lag_report(g, peer, 0);
 		return;
 	default:
-		WRONG("unknown message from the core");
+		WRONG("libraft produced an unknown message type");
 	}
 	msg_post(g, peer, NULL, 0);
 }
@@ -306,20 +302,20 @@ void msg_send_joining(struct group *g, uint64_t peer, const struct group_since *
 	msg_post(g, peer, NULL, 0);
 }
 
-void msg_send_removed(struct group *g, uint64_t peer, uint64_t life)
+void msg_send_removed(struct group *g, uint64_t peer, uint64_t replica_id)
 {
 	msg_begin(g, GM_REMOVED);
-	buf_u64(&g->out, life);
+	buf_u64(&g->out, replica_id);
 	buf_u64(&g->out, g->applied);
 	buf_u64(&g->out, g->applied_term);
 	msg_post(g, peer, NULL, 0);
 }
 
-/* ---- in ------------------------------------------------------------------------- */
+/* ---- Receiving --------------------------------------------------------------------------- */
 
-int msg_refuse(struct err *e, uint64_t from, const char *what)
+int msg_refuse(struct err *e, uint64_t from, const char *problem)
 {
-	return err_set(e, ERR_PROTOCOL, "%s from node %" PRIu64, what, from);
+	return err_set(e, ERR_PROTOCOL, "%s from node %" PRIu64, problem, from);
 }
 
 int msg_receive(struct group *g, uint64_t from, struct raft_message *m)
@@ -333,9 +329,9 @@ int msg_receive(struct group *g, uint64_t from, struct raft_message *m)
 	return core_step(g, &ev);
 }
 
-/* B1, B2: the core answers an append of a lower term with whatever is on its
- * stack as last index, and a leader elected in our term would commit by it. */
-static void append_refuse_stale(struct group *g, uint64_t from)
+/* Rejects an AppendEntries of an earlier term. libraft would respond with an uninitialized last
+ * index, which a newly elected leader could count as an acknowledgement (B1, B2). */
+static void reject_stale_append(struct group *g, uint64_t from)
 {
 	g->dropped_stale++;
 	msg_begin(g, GM_APPEND_RESULT);
@@ -363,34 +359,34 @@ static const char *append_decode(struct cursor *c, struct append *a)
 	a->commit = cursor_u64(c);
 	a->n = cursor_u32(c);
 	if (c->bad || a->n > GROUP_AE_ENTRIES_MAX)
-		return "malformed append";
+		return "malformed AppendEntries";
 	a->table = cursor_bytes(c, (size_t)a->n * APPEND_ROW);
 	if (c->bad)
-		return "short append";
+		return "truncated AppendEntries";
 	a->payloads = c->p;
 	last_term = a->prev_term;
 	if (!a->term || !a->prev != !a->prev_term || last_term > a->term ||
 	    a->prev > UINT64_MAX / 2)
-		return "impossible append";
+		return "AppendEntries with an invalid term or index";
 	for (i = 0; i < a->n; i++) {
 		uint64_t term = get_u64(a->table + i * APPEND_ROW);
 		uint32_t len = get_u32(a->table + i * APPEND_ROW + 8);
 		const uint8_t *p;
 
 		if (!term || term < last_term || term > a->term)
-			return "append with terms out of order";
+			return "AppendEntries with terms out of order";
 		last_term = term;
 		if (!len || len > ENTRY_PAYLOAD_MAX)
-			return "append with a bad length";
+			return "AppendEntries with an invalid entry length";
 		p = cursor_bytes(c, len);
 		if (!p)
-			return "short append";
+			return "truncated AppendEntries";
 		if (p[0] < GROUP_COMMAND || p[0] > GROUP_CHANGE)
 			return "entry of unknown type";
 		if (p[0] == GROUP_CHANGE && !conf_valid(p + 1, len - 1))
-			return "refused configuration";
+			return "invalid configuration";
 	}
-	return cursor_done(c) ? NULL : "append with trailing bytes";
+	return cursor_done(c) ? NULL : "AppendEntries with trailing bytes";
 }
 
 static void append_drop_first(struct append *a)
@@ -402,8 +398,8 @@ static void append_drop_first(struct append *a)
 	a->n--;
 }
 
-/* B9: nothing below our compaction point reaches the core; what is committed
- * there is the leader's too. */
+/* Drops entries below the compaction point, on which libraft would abort (B9). They are
+ * committed, so they match the leader's. */
 static void append_trim(struct group *g, struct append *a)
 {
 	if (a->prev < g->trail_first && a->prev < g->snap_index) {
@@ -414,19 +410,17 @@ static void append_trim(struct group *g, struct append *a)
 			a->prev_term = g->snap_term;
 		}
 	}
-	/* Entries that we hold already need no copy. */
+	/* Skip entries that the log already has. */
 	while (a->n && a->prev < g->cache.last && a->prev >= g->snap_index &&
 	       log_term(g, a->prev + 1) == get_u64(a->table))
 		append_drop_first(a);
-	/* Our journal is full: take the heartbeat, not the entries. */
+	/* If the journal is full, treat the message as a heartbeat. */
 	if (g->n_waiting)
 		a->n = 0;
 }
 
-/* A change that follows another one proves that one committed: its leader made it
- * only then.  The core goes back to the last configuration that it knows to be
- * committed when a tail is cut, and must know of it (B4); entry 1 is committed by
- * agreement. */
+/* A leader appends a configuration only after the previous one is committed. Report that commit
+ * to libraft, which rolls back to the last committed configuration after a truncation (B4). */
 static void append_commit_change(struct group *g, uint64_t from, uint64_t term, uint64_t prev,
 				 uint64_t prev_term)
 {
@@ -444,10 +438,10 @@ static void append_commit_change(struct group *g, uint64_t from, uint64_t term, 
 	msg_receive(g, from, &m);
 }
 
-/* One step per piece, so that each change is the first entry of its step: the
- * core gives a change the index of the first (B4). */
-static void append_pieces(struct group *g, uint64_t from, const struct append *a, struct entry **es,
-			  struct raft_entry *re)
+/* Passes the entries to libraft in runs, starting a new run at each configuration, because
+ * libraft gives a configuration the index of the first entry in its message (B4). */
+static void append_in_runs(struct group *g, uint64_t from, const struct append *a,
+			   struct entry **es, struct raft_entry *re)
 {
 	uint64_t prev_term = a->prev_term;
 	uint32_t at = 0;
@@ -474,13 +468,13 @@ static void append_pieces(struct group *g, uint64_t from, const struct append *a
 		if (!ae->prev_log_index && end > at && !ae->leader_commit)
 			ae->leader_commit = 1;
 		ae->n_entries = end - at;
-		/* B3: a low probe would move the core's commit index back, and
-		 * with it what it defends against conflicts. */
+		/* A message that ends below the commit index would move that index backward
+		 * (B3). */
 		if (ae->prev_log_index + ae->n_entries < raft_commit_index(&g->raft))
 			ae->leader_commit = 0;
 		ae->entries = re + at;
 		if (end > at) {
-			/* The core frees it when it keeps nothing. */
+			/* libraft frees this allocation if it stores none of the entries. */
 			void *batch = raft_malloc(1);
 
 			AN(batch);
@@ -504,19 +498,19 @@ static int on_append(struct group *g, uint64_t from, struct cursor *c, struct er
 	struct entry *small[16], **es = small;
 	struct raft_entry small_re[16], *re = small_re;
 	struct append a;
-	const char *why = append_decode(c, &a);
+	const char *problem = append_decode(c, &a);
 	uint32_t i;
 
-	if (why)
-		return msg_refuse(e, from, why);
+	if (problem)
+		return msg_refuse(e, from, problem);
 	if (a.term < raft_current_term(&g->raft)) {
-		append_refuse_stale(g, from);
+		reject_stale_append(g, from);
 		return 0;
 	}
 	if (a.term == raft_current_term(&g->raft) && group_leads(g)) {
 		log_event(LOG_ERROR, "two_leaders", "shard=%u term=%" PRIu64 " peer=%" PRIu64,
 			  g->cfg.shard, a.term, from);
-		return msg_refuse(e, from, "append of our own term");
+		return msg_refuse(e, from, "AppendEntries from a second leader in the same term");
 	}
 	g->heard_leader_ms = group_now(g);
 	append_trim(g, &a);
@@ -536,7 +530,7 @@ static int on_append(struct group *g, uint64_t from, struct cursor *c, struct er
 		re[i].buf.base = entry_payload(es[i]) + 1;
 		re[i].buf.len = len - 1;
 	}
-	append_pieces(g, from, &a, es, re);
+	append_in_runs(g, from, &a, es, re);
 	if (g->tell) {
 		g->tell = false;
 		group_tell_matched(g, from);
@@ -550,14 +544,12 @@ static int on_append(struct group *g, uint64_t from, struct cursor *c, struct er
 	return 0;
 }
 
-/* The voter to lead next: it answers, keeps what it acks, and has the most.  While a
- * transfer waits for its target nobody writes, and this one is tried again for as
- * long as it takes: one that is slow would stop the group for half of the time.
- * 0: none. */
-static uint64_t follower_best(const struct group *g)
+/* Returns the responsive voter with the highest match index that has lost no entries, or 0.
+ * Writes pause during a transfer, so the target must be able to catch up quickly. */
+static uint64_t best_transfer_target(const struct group *g)
 {
 	const struct raft_configuration *c = &g->raft.configuration;
-	uint64_t best = 0, most = 0;
+	uint64_t best = 0, best_match = 0;
 	unsigned i;
 
 	for (i = 0; i < c->n; i++) {
@@ -570,32 +562,31 @@ static uint64_t follower_best(const struct group *g)
 		    g->now_ms - p->heard_ms >= g->cfg.election_ms)
 			continue;
 		raft_match_index(&g->raft, id, &match);
-		if (match > most) {
-			most = match;
+		if (match > best_match) {
+			best_match = match;
 			best = id;
 		}
 	}
 	return best;
 }
 
-/* It says again and again that it lacks what it had acked: its disk has lost it, with
- * nothing left to see that by.  The core's match index never falls, so under this
- * leader it would stay behind for good; the next one begins without an opinion. */
-static void follower_short(struct group *g, uint64_t from, uint64_t last, uint64_t match)
+/* Handles a follower that lacks entries which it had acknowledged. libraft never lowers a match
+ * index, so only a new leader can bring that follower up to date. */
+static void handle_lost_entries(struct group *g, uint64_t from, uint64_t last, uint64_t match)
 {
 	struct group_peer *p = &g->peers[from];
 	uint64_t now = group_now(g), to;
 
 	if (!p->short_ms)
 		p->short_ms = now;
-	/* Late rejections look the same, but an answer with more follows. */
+	/* Wait before acting, because a delayed rejection has the same symptom. */
 	if (now - p->short_ms < 2 * (uint64_t)g->cfg.election_ms)
 		return;
 	p->short_ms = now;
 	log_event(LOG_ERROR, "follower_lost_entries",
 		  "shard=%u peer=%" PRIu64 " acked=%" PRIu64 " has=%" PRIu64, g->cfg.shard, from,
 		  match, last);
-	to = follower_best(g);
+	to = best_transfer_target(g);
 	if (to)
 		group_transfer(g, to);
 }
@@ -605,32 +596,31 @@ static int on_append_result(struct group *g, uint64_t from, struct cursor *c, st
 	struct raft_message m = { .type = RAFT_APPEND_ENTRIES_RESULT };
 	struct raft_append_entries_result *r = &m.append_entries_result;
 	raft_index match = 0;
-	uint64_t life;
+	uint64_t replica_id;
 
 	r->version = 2;
 	r->term = cursor_u64(c);
 	r->rejected = cursor_u64(c);
 	r->last_log_index = cursor_u64(c);
-	life = msg_life_get(c);
+	replica_id = msg_life_get(c);
 	if (!cursor_done(c) || !r->term)
 		return msg_refuse(e, from, "malformed append result");
-	/* What another replica on that node has, a member's successor has not. */
-	if (!peer_is(g, from, life)) {
+	/* Ignore a response from a different replica on the member's node. */
+	if (!peer_is(g, from, replica_id)) {
 		g->dropped_strange++;
 		return 0;
 	}
 	g->peers[from].heard_ms = group_now(g);
 	if (r->rejected) {
-		/* It has not kept what we sent. */
+		/* The follower did not store the entries, so they must be sent again. */
 		g->peers[from].sent_upto = 0;
-		/* B11: a late rejection of what has matched since aborts, and
-		 * so does the answer of one that has lost what it had. */
+		/* libraft aborts on a rejection below the match index (B11). */
 		if (group_leads(g) && r->term == raft_current_term(&g->raft) &&
 		    !raft_match_index(&g->raft, from, &match) &&
 		    (r->rejected <= match || r->last_log_index < match)) {
 			g->dropped_rej++;
 			if (r->last_log_index < match)
-				follower_short(g, from, r->last_log_index, match);
+				handle_lost_entries(g, from, r->last_log_index, match);
 			return 0;
 		}
 	} else {
@@ -655,8 +645,8 @@ static int on_probe(struct group *g, uint64_t from, struct cursor *c, struct err
 	return 0;
 }
 
-/* What a leader's journal keeps for a slow follower the others must keep too: one
- * of them may lead next, and there is no way to what no leader has. */
+/* Followers must also retain the entries that a slow member needs, because any of them may
+ * become the next leader. */
 void group_tell_needed(struct group *g)
 {
 	const struct raft_configuration *c = &g->raft.configuration;
@@ -676,7 +666,7 @@ static int on_needed(struct group *g, uint64_t from, struct cursor *c, struct er
 {
 	uint64_t term = cursor_u64(c), index = cursor_u64(c);
 
-	/* 0: a leader that has not heard of all followers yet. */
+	/* The index is 0 until every follower has responded to the leader. */
 	if (!cursor_done(c) || !term)
 		return msg_refuse(e, from, "malformed needed index");
 	if (term == raft_current_term(&g->raft) && !group_leads(g))
@@ -686,11 +676,11 @@ static int on_needed(struct group *g, uint64_t from, struct cursor *c, struct er
 
 static int on_probe_result(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
-	uint64_t term = cursor_u64(c), seq = cursor_u64(c), life = msg_life_get(c);
+	uint64_t term = cursor_u64(c), seq = cursor_u64(c), replica_id = msg_life_get(c);
 
 	if (!cursor_done(c))
 		return msg_refuse(e, from, "malformed probe result");
-	if (peer_is(g, from, life))
+	if (peer_is(g, from, replica_id))
 		reads_on_probe_result(g, from, term, seq);
 	else
 		g->dropped_strange++;
@@ -699,26 +689,26 @@ static int on_probe_result(struct group *g, uint64_t from, struct cursor *c, str
 
 static int on_joining(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
-	uint64_t life = cursor_u64(c);
+	uint64_t replica_id = cursor_u64(c);
 	struct group_since since = { .index = cursor_u64(c) };
 	uint8_t joins;
 
 	since.term = cursor_u64(c);
 	joins = cursor_u8(c);
 
-	if (!cursor_done(c) || joins > 1 || (joins && !life))
-		return msg_refuse(e, from, "malformed word of a joining replica");
-	on_joining_heard(g, from, life, &since, joins);
+	if (!cursor_done(c) || joins > 1 || (joins && !replica_id))
+		return msg_refuse(e, from, "malformed replica announcement");
+	on_joining_heard(g, from, replica_id, &since, joins);
 	return 0;
 }
 
 static int on_removed(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 {
-	uint64_t life = cursor_u64(c), index = cursor_u64(c), term = cursor_u64(c);
+	uint64_t replica_id = cursor_u64(c), index = cursor_u64(c), term = cursor_u64(c);
 
 	if (!cursor_done(c) || !index || !term)
-		return msg_refuse(e, from, "malformed word of a removal");
-	on_removed_heard(g, life, index, term);
+		return msg_refuse(e, from, "malformed removal notice");
+	on_removed_heard(g, replica_id, index, term);
 	return 0;
 }
 
@@ -727,7 +717,7 @@ int group_receive(struct group *g, uint64_t from, const uint8_t *p, size_t n, st
 	struct cursor c = cursor_of(p, n);
 
 	if (from < 1 || from >= NET_NODE_MAX || from == g->cfg.self)
-		return msg_refuse(e, from, "message");
+		return msg_refuse(e, from, "unexpected Raft message");
 	if (g->broken || g->frozen)
 		return 0;
 	switch (cursor_u8(&c)) {

@@ -1,13 +1,9 @@
-/* One raft group as the shard sees it: entries in, commits out.  Behind it stand
- * core.c (the one caller of raft_step), disk.c (votes and entries to
- * log/journal), message.c (messages to peers), log.c (recent entries in
- * memory, older ones from the journal), membership.c (who is in the group).  All
- * rules of raft.md section 8 live there, each with the number of the bug it guards
- * against.
+/* One replica of a Raft group: the caller submits entries and receives committed ones. This
+ * module adapts libraft to the journal and the transport. The algorithm is described in Ongaro,
+ * "Consensus: Bridging Theory and Practice" (2014), cited here as the dissertation.
  *
- * Nothing here calls back from inside a call that the owner makes into it, save
- * where a comment says so; callbacks come from group_run(), which the owner
- * calls once per loop turn and group that wants it (group_wants_run). */
+ * Callbacks run only from raft_group_run(), which the owner calls whenever
+ * raft_group_wants_run() is true. Call every function from the owner's event loop. */
 #ifndef QUIPU_CONSENSUS_RAFT_RAFT_GROUP_H
 #define QUIPU_CONSENSUS_RAFT_RAFT_GROUP_H
 
@@ -21,24 +17,24 @@
 
 #define GROUP_VOTERS_MAX 9
 #define GROUP_MEMBERS_MAX 18   /* voters and standbys */
-#define GROUP_INFLIGHT_MAX 256 /* raft entries un-acked per follower */
+#define GROUP_INFLIGHT_MAX 256 /* unacknowledged entries per follower */
 
 enum group_role { GROUP_FOLLOWER, GROUP_CANDIDATE, GROUP_LEADER };
 
-/* First payload byte of an entry (= raft's entry type) */
+/* The first payload byte of an entry. A barrier is a no-op, and a change holds a configuration. */
 enum group_entry_type { GROUP_COMMAND = 1, GROUP_BARRIER = 2, GROUP_CHANGE = 3 };
 
 struct group;
 
-/* One replica.  `life` tells it from other replicas of the shard that this node
- * has had or will have: 0 for the founders, which were made with the group, else
- * 64 random bits, drawn when the empty replica was made (docs/decisions/0010). */
+/* A member of the group. `id` is its node. replica_id distinguishes it from earlier and later
+ * replicas of the shard on that node: it is 0 for a bootstrap replica, and random for a replica
+ * that joined (docs/decisions/0010). */
 struct group_member {
 	uint64_t id, life;
-	bool voter; /* else a standby: it gets the log and counts for nothing */
+	bool voter; /* false for a standby (a learner), which only receives the log */
 };
 struct group_conf {
-	uint64_t index; /* of its entry; 0: none yet (a replica that joins) */
+	uint64_t index; /* log index; 0 if a joining replica has no configuration yet */
 	unsigned n;
 	struct group_member members[GROUP_MEMBERS_MAX]; /* in the order of joining */
 };
@@ -46,201 +42,211 @@ struct group_conf {
 struct group_config {
 	uint32_t shard;
 	uint64_t self;
-	uint64_t life;	       /* 0: a founder.  Else the group is born empty and
-				  asks the others to be added */
+	/* 0 for a bootstrap replica. Any other replica starts empty and asks to be added. */
+	uint64_t life;
 	unsigned election_ms;  /* default 1000, the same on every node */
 	unsigned heartbeat_ms; /* default 100 */
 	size_t cache_bytes;    /* recent entries kept in memory; default 2 MiB */
 };
 
-/* What the shard's durable state says at start. */
+/* The shard's durable state at startup. */
 struct group_boot {
-	uint64_t applied_index, applied_term; /* 0, 0: a new group */
-	/* Of a new group the first configuration, which becomes entry 1
-	 * (identical on every node). */
+	uint64_t applied_index, applied_term; /* both 0 for a new group */
+	/* The initial voters. They become entry 1, and must be the same on every node. */
 	uint64_t voters[GROUP_VOTERS_MAX];
 	unsigned n_voters;
-	/* The last applied configuration and the index of its entry: the entry's
-	 * payload behind the type byte.  Length 0: the first one. */
+	/* The last applied configuration, without its type byte, and its log index. If conf_len
+	 * is 0, the initial configuration applies. */
 	const void *conf;
 	uint32_t conf_len;
 	uint64_t conf_index;
 };
 
 struct group_ops {
-	/* Entry `e` is committed; strictly ascending indexes, each once per
-	 * process life, from boot.applied_index + 1.  Borrowed: take a
-	 * reference to keep it.  Includes barriers and changes. */
+	/* Delivers each committed entry once, in order, from boot.applied_index + 1. This
+	 * includes barriers and configurations. `e` is borrowed; take a reference to keep it. */
 	void (*apply)(void *arg, struct entry *e);
-	/* Role, term or leader changed.  leader 0: unknown.  When role becomes
-	 * GROUP_LEADER, entries proposed in older terms may still commit; when
-	 * it ceases, outcomes of own uncommitted entries are unknown. */
+	/* Reports a change of role, term or leader (0 if unknown). Entries of earlier terms may
+	 * still commit after an election. After a loss of leadership, the outcome of
+	 * uncommitted entries is unknown. */
 	void (*state)(void *arg, enum group_role role, uint64_t term, uint64_t leader);
-	/* NULL, or told right after apply() of a change: the configuration that
-	 * is in force from there on. */
+	/* Optional. Reports the new configuration immediately after apply() of a change. */
 	void (*conf)(void *arg, const struct group_conf *c);
 };
 
-/* Loads term, vote and entries of the shard from the journal.  A new group of
- * one voter (itself) leads at once.  ERR_FAULTY: the journal says rot, or it
- * lacks what was applied or promised.  ERR_DAMAGED: the state lacks what was durable,
- * and the journal starts behind applied_index + 1. */
+/* Loads the shard's term, vote and entries from the journal. A sole voter becomes leader
+ * immediately.
+ *
+ * Returns 0, ERR_FAULTY if the journal is corrupt or has lost entries or votes, or ERR_DAMAGED
+ * if the applied state is malformed or older than the journal's first entry. */
 int group_open(struct group **out, const struct group_config *cfg, const struct group_boot *boot,
 	       struct journal *journal, struct net *net, struct clock *clock, struct rand *rand,
 	       const struct group_ops *ops, void *arg, struct err *e);
-/* Journal requests in flight must have come back (journal_idle). */
+
+/* Frees the group. None of its journal requests may be in flight. */
 void group_close(struct group *g);
 
-/* A message of this group from `from`: the bytes after the node's message header
- * (see GROUP_MSG_HEAD).  Malformed bytes: ERR_PROTOCOL, the link is closed. */
+/* Handles a message from node `from`. `p` starts after the RAFT_MSG_HEADER bytes. Returns 0, or
+ * ERR_PROTOCOL if the message is malformed. */
 int group_receive(struct group *g, uint64_t from, const uint8_t *p, size_t n, struct err *e);
-/* A new link to `peer`: messages of the old one no longer count. */
+
+/* Report that the connection to `peer` was established or lost. Both reset its send state. */
 void group_peer_up(struct group *g, uint64_t peer);
 void group_peer_down(struct group *g, uint64_t peer);
 
-/* Timers: when the next timeout is due (monotonic ms), and the call for it. */
+/* Returns the monotonic time at which raft_group_timeout() must be called next. */
 uint64_t group_deadline_ms(const struct group *g);
 void group_timeout(struct group *g);
 
-/* Deliver what calls and completions have queued: commits to apply(), state().
- * Owner calls it while group_wants_run(). */
+/* Returns true if callbacks are pending. raft_group_run() delivers them. */
 bool group_wants_run(const struct group *g);
 void group_run(struct group *g);
 
-/* Propose entries (type byte set by the caller; term and index are given here).
- * Takes over the caller's references on success.  ERR_NOT_LEADER, ERR_BUSY (window
- * or journal full, or a transfer is going on): nothing taken. */
+/* Appends entries to the log. The caller sets their type bytes, and the group assigns terms and
+ * indexes. On success, takes over the caller's references. Returns 0, ERR_NOT_LEADER,
+ * ERR_INVALID, or ERR_BUSY if n exceeds raft_group_capacity(). */
 int group_submit(struct group *g, struct entry **entries, unsigned n);
-/* How many more entries may be submitted now. */
+
+/* Returns how many entries may be submitted now. The result is 0 on a follower, during a
+ * leadership transfer, and while the journal is nearly full. */
 unsigned group_room(const struct group *g);
 
-/* Linearizable read (read index, raft.md rule 20): cb(arg, 0, index) once this
- * node has confirmed that it led after the call began; the reader then waits for
- * apply of `index` (cb is called only when it is applied).  Else ERR_NOT_LEADER
- * or ERR_UNAVAILABLE.  Many reads share one probe round.  A lone voter answers
- * from group_run without a probe. */
+/* A linearizable read (ReadIndex; dissertation, section 6.4). The callback receives status 0
+ * once a quorum has confirmed the leadership and `index` has been applied, or else
+ * ERR_NOT_LEADER or ERR_UNAVAILABLE. The caller keeps the struct valid until then. */
 struct group_read {
 	void (*cb)(struct group_read *r, int status, uint64_t index);
 	void *arg;
-	struct group_read *next; /* the group's */
+	struct group_read *next; /* private, as is priv */
 	uint64_t priv[3];
 };
 void group_read_index(struct group *g, struct group_read *r);
 
-/* It leads, and has applied all that former leaders left in its log: what it does by
- * itself from now on, it does knowing what they did. */
+/* Returns true if this replica is leader and has applied all entries of earlier terms. */
 bool group_settled(const struct group *g);
 
-/* Hand leadership to `to` (rule 16): stops submits, waits for its log, transfers;
- * gives up after an election timeout.  ERR_NOT_LEADER, ERR_BUSY, ERR_NOT_FOUND. */
+/* Starts transferring leadership to voter `to` (dissertation, section 3.10). Submits are
+ * rejected until the transfer completes or an election timeout passes. Returns 0,
+ * ERR_NOT_LEADER, ERR_BUSY or ERR_NOT_FOUND. */
 int group_transfer(struct group *g, uint64_t to);
 
-/* ---- membership (membership.c, docs/decisions/0010) ---------------------------- */
+/* ---- Membership changes (dissertation, chapter 4) ---------------------------------------- */
 
-/* One step, by the leader.  A replacement is ADD, then PROMOTE once the standby has
- * the log, then REMOVE of the old one: add first, then remove. */
+/* A single-server change. To replace a replica, add the new one, promote it once it has caught
+ * up, and then remove the old one. */
 enum group_change_op {
-	GROUP_ADD,     /* as a standby: the empty replica that asked for it there */
-	GROUP_PROMOTE, /* a standby whose log is near the end becomes a voter */
-	GROUP_DEMOTE,  /* a voter becomes a standby */
-	GROUP_REMOVE,  /* a voter or a standby leaves */
+	GROUP_ADD,     /* add, as a standby, an empty replica that has asked to join */
+	GROUP_PROMOTE, /* make an up-to-date standby a voter */
+	GROUP_DEMOTE,  /* make a voter a standby */
+	GROUP_REMOVE,  /* remove a voter or a standby */
 };
-/* The struct is the caller's and stays put until cb, which runs once, from
- * group_run():
- *   0                    committed and applied here; a promoted voter has it too
- *   ERR_NOT_LEADER, ERR_BUSY, ERR_INVALID   nothing was done (what held when it was
- *                        accepted held no more when its turn came)
- *   ERR_TIMEOUT          promoted; a demotion or removal of the same node has taken
- *                        over before it was heard of
- *   ERR_UNKNOWN_OUTCOME  leadership was lost: go on from what is in force then
+/* A change request. The caller keeps it valid until cb runs, once, with one of:
+ *   0                    applied here and, for a promotion, stored by the new voter
+ *   ERR_NOT_LEADER, ERR_BUSY, ERR_INVALID
+ *                        not submitted, because a precondition no longer held
+ *   ERR_TIMEOUT          promoted, but superseded by a demotion or removal before the new
+ *                        voter confirmed it
+ *   ERR_UNKNOWN_OUTCOME  leadership was lost; check the current configuration
  *   ERR_UNAVAILABLE      the group stopped */
 struct group_change {
 	enum group_change_op op;
 	uint64_t id;
-	bool to_one; /* DEMOTE, REMOVE: this may leave a single voter */
+	bool to_one; /* permit a demotion or removal that leaves one voter */
 	void (*cb)(struct group_change *c, int status);
 	void *arg;
 };
-/* 0: accepted, cb will come.  Else nothing was done, and e says why:
+/* Starts a membership change on the leader. Returns 0 if the callback will run, or:
  *   ERR_NOT_LEADER
- *   ERR_BUSY       later: another change or a transfer is under way, the journal
- *                  is full, the standby is behind or silent, or too few of the
- *                  voters that it would leave are heard of
- *   ERR_NOT_FOUND  no such member; for ADD: no empty replica there has asked
- *   ERR_EXISTS     it is so already
- *   ERR_INVALID    the leader itself (transfer first), the last voter but one
- *                  without to_one, the last one, too many members, no node id */
+ *   ERR_BUSY       another change or a transfer is in progress, the journal is full, the
+ *                  standby is behind, or the new configuration has no responsive quorum
+ *   ERR_NOT_FOUND  the node is not a member or, for an addition, has not asked to join
+ *   ERR_EXISTS     the change is already in effect
+ *   ERR_INVALID    the node is the leader, its ID is invalid, or the group would have too
+ *                  many members or too few voters */
 int group_change(struct group *g, struct group_change *c, struct err *e);
-/* The last applied configuration. */
+
+/* Returns the last applied configuration. */
 const struct group_conf *group_conf(const struct group *g);
-/* This replica was a member, and a committed configuration without it is known, by
- * its own log or from another replica that knows more.  It may go. */
+
+/* Returns true if this replica's removal is known to be committed, so that it can be deleted. */
 bool group_removed(const struct group *g);
-/* Tell the others that this empty replica waits to be added, or ask whether it was
- * removed; now and then.  Nothing where all is well. */
+
+/* Call periodically. An empty replica asks its peers to add it, and a replica without a leader
+ * asks whether it has been removed. */
 void group_tell_joining(struct group *g);
-/* The configuration of a group's founders, as a store's meta row has it. */
+
+/* Appends the encoded initial configuration with the given voters to `out`. */
 void group_conf_founders(const uint64_t *ids, unsigned n, struct buf *out);
+
+/* Appends the encoded configuration to `out`. */
 void group_conf_encode(const struct group_conf *c, struct buf *out);
-/* A configuration as an entry or a store's meta row has it (behind the type byte).
- * ERR_FORMAT. */
+
+/* Decodes and validates a configuration without its type byte. Returns 0 or ERR_FORMAT. */
 int group_conf_decode(struct group_conf *out, uint64_t index, const void *p, size_t n);
 
-/* The applied state up to `index` is durable: entries below may be dropped from
- * memory and, at the journal's pace, from disk (raft SNAPSHOT with trailing). */
+/* Reports that the applied state is durable up to `index`, so that the log can be compacted. */
 void group_durable(struct group *g, uint64_t index, uint64_t term);
 
-/* ---- snapshots (consensus/replica/install.h) ------------------------------------------ */
+/* ---- Snapshots (consensus/replica/install.h) --------------------------------------------- */
 
-/* Peers (bits by id) that need entries which this leader's log has no more; asking
- * forgets them, and they are found again while it lasts. */
+/* Returns and clears the bitmask of peers that need entries which the leader no longer has. A
+ * peer that stays behind is reported again. */
 uint64_t group_take_lagging(struct group *g);
-/* Does the core go on from `index` without a snapshot?  It forgets the term of what
- * lies right before its first entry when it takes a newer snapshot. */
+
+/* Returns true if the leader can still replicate to a follower whose log ends at `index`. */
 bool group_leads_on(const struct group *g, uint64_t index);
-/* The peer was offered a snapshot at `index`: what follows it is needed. */
+
+/* Records that `peer` was offered a snapshot at `index`, so that later entries are retained. */
 void group_offered(struct group *g, uint64_t peer, uint64_t index);
-/* Would a snapshot of committed state at (index, term) bring this node forward?
- * Not where its log has that entry: what follows may be promised already. */
+
+/* Returns true if this replica should install a snapshot at (index, term). It must not if its
+ * log has that entry, because it may have acknowledged later entries. */
 bool group_wants_snapshot(const struct group *g, uint64_t index, uint64_t term);
-/* Tell a leader how far this log is sure to agree with its own: all that is
- * committed and durable here.  Ends its waiting for an install. */
+
+/* Sends leader `peer` the highest index that is committed and durable here. This makes the
+ * leader resume replication after a snapshot install. */
 void group_tell_matched(struct group *g, uint64_t peer);
-/* The same, at the first word of a leader. */
+
+/* Arranges for raft_group_report_match() to run on the next AppendEntries. */
 void group_tell_at_contact(struct group *g);
-/* Deaf to messages and timers; of its own accord it writes nothing more.  After
- * group_void() nothing that is on its way counts any more: an install has taken its
- * place; group_quiet() when all of it has come back.  For a group that is about to be closed. */
+
+/* While frozen, the group ignores messages and timers, and starts no journal writes. */
 void group_freeze(struct group *g, bool on);
+
+/* Freezes the group and disregards its pending writes, because a snapshot replaces its log. */
 void group_void(struct group *g);
+
+/* Returns true if none of the group's journal requests is in flight. */
 bool group_quiet(const struct group *g);
-/* It serves no more, and is frozen: reads fail at the next group_run(), a change is
- * given back without a word.  Also inside of its callbacks. */
+
+/* Stops the group permanently. Pending reads fail in the next raft_group_run(), and a pending
+ * change is dropped without a callback. May be called from a callback. */
 void group_stop(struct group *g);
 
 struct group_info {
 	enum group_role role;
 	uint64_t term, leader, last_index, commit_index, applied_index;
 	uint64_t match[GROUP_VOTERS_MAX], voters[GROUP_VOTERS_MAX];
-	unsigned n_voters;	/* voters of the newest configuration, also uncommitted */
-	struct group_conf conf; /* the newest, also uncommitted */
+	unsigned n_voters;			  /* of `conf` */
+	struct group_conf conf;			  /* the latest, which may be uncommitted */
 	uint64_t member_match[GROUP_MEMBERS_MAX]; /* as known to the leader */
 	bool conf_committed;
-	uint64_t joiners; /* bits of ids: empty replicas that ask to be added */
-	bool changing;	  /* a change is under way */
+	uint64_t joiners; /* bitmask of nodes whose empty replicas ask to be added */
+	bool changing;	  /* a membership change is in progress */
 	bool removed;
 	bool transferring;
 	uint64_t elections, terms_led, dropped_stale, dropped_rej, resent;
 };
 void group_info(const struct group *g, struct group_info *out);
-/* Lowest index that any voter still needs from the leader's log; 0: not known yet.
- * For journal_hold(). */
+
+/* Returns the lowest log index that any member still needs, or 0 if unknown. See
+ * journal_hold(). */
 uint64_t group_needed_index(const struct group *g);
-/* A leader tells its followers what it is; now and then. */
+
+/* On the leader, sends that index to the followers. Call it periodically. */
 void group_tell_needed(struct group *g);
 
-/* Every message between nodes starts with one byte NODE_MSG_*; a group's then
- * has the shard (u32), and group_receive gets what follows. */
+/* Size of the header of a Raft message between nodes: MSG_RAFT (u8) and the shard ID (u32). */
 #define GROUP_MSG_HEAD 5
 
 #endif

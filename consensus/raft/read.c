@@ -1,13 +1,12 @@
-/* Linearizable reads and the hand-over of leadership.
+/* Linearizable reads and leadership transfer.
  *
- * Read index (raft.md rule 20): note the commit index R, ask every voter for its
- * term; when a majority, ourselves included, is still in ours, nobody had been
- * elected when the read began, and R is new enough.  The reader is called when
- * R is applied.  Reads that arrive while a round is out share the next one.
+ * A read (Raft dissertation, section 6.4) records the commit index and probes every voter for
+ * its term. If a majority is still in the leader's term, no other leader existed when the read
+ * began, and the read completes once that index is applied. Reads that arrive during a probe
+ * round share the next round.
  *
- * Transfer (rule 16, B19): the core sends TimeoutNow at the first partial ack
- * and never again, so the target must have everything before the core hears of
- * the transfer.  Submits are refused meanwhile. */
+ * A transfer is passed to libraft only when the target has the whole log, because libraft sends
+ * TimeoutNow just once, at the first acknowledgement (bug B19 in docs/decisions/0003). */
 #include "consensus/raft/raft_impl.h"
 #include "base/assert.h"
 
@@ -61,7 +60,7 @@ bool group_settled(const struct group *g)
 	return group_leads(g) && g->applied >= g->lead_index;
 }
 
-/* No reads before what we had when we were elected is committed. */
+/* The commit index is current only after the entries of earlier terms have committed. */
 static bool round_may_start(const struct group *g)
 {
 	return g->reads_new.head && !g->reads_probing.head && group_leads(g) &&
@@ -71,7 +70,7 @@ static bool round_may_start(const struct group *g)
 static void round_check(struct group *g)
 {
 	const struct raft_configuration *c = &g->raft.configuration;
-	unsigned have = 0, i;
+	unsigned confirmed = 0, i;
 	struct group_read *r;
 
 	if (!g->reads_probing.head || !group_leads(g))
@@ -81,9 +80,9 @@ static void round_check(struct group *g)
 
 		if (c->servers[i].role != RAFT_VOTER)
 			continue;
-		have += id == g->cfg.self || g->peers[id].probe_seq == g->probe_seq;
+		confirmed += id == g->cfg.self || g->peers[id].probe_seq == g->probe_seq;
 	}
-	if (have <= conf_voters(c) / 2)
+	if (confirmed <= conf_voters(c) / 2)
 		return;
 	while ((r = reads_pop(&g->reads_probing))) {
 		r->priv[0] = g->probe_index;
@@ -113,7 +112,7 @@ void reads_on_probe_result(struct group *g, uint64_t from, uint64_t term, uint64
 	if (!group_leads(g) || seq != g->probe_seq)
 		return;
 	if (term != raft_current_term(&g->raft))
-		return; /* a later leader may exist: this voter does not count */
+		return; /* the voter may follow a newer leader */
 	g->peers[from].probe_seq = seq;
 	round_check(g);
 }
@@ -169,7 +168,7 @@ int group_transfer(struct group *g, uint64_t to)
 {
 	if (!group_leads(g))
 		return ERR_NOT_LEADER;
-	/* A change that is under way would lose its outcome. */
+	/* A transfer would leave the outcome of a pending membership change unknown. */
 	if (g->xfer_to || raft_transferee(&g->raft) || (g->chg && !g->chg_applied))
 		return ERR_BUSY;
 	if (to == g->cfg.self || !conf_has_voter(&g->raft.configuration, to))

@@ -1,7 +1,8 @@
-/* What a group says and knows of snapshots, which pass the core by (consensus/replica/install.h). */
+/* The Raft group's part in snapshot installation, which otherwise bypasses libraft. See
+ * consensus/replica/install.h. */
 #include "consensus/raft/raft_impl.h"
 
-/* What is committed is in every leader's log, what is durable is ours to vouch for. */
+/* Committed entries match every leader's log, so the durable ones can always be acknowledged. */
 void group_tell_matched(struct group *g, uint64_t peer)
 {
 	uint64_t upto = g->commit < g->durable ? g->commit : g->durable;
@@ -41,14 +42,14 @@ void group_offered(struct group *g, uint64_t peer, uint64_t index)
 
 bool group_wants_snapshot(const struct group *g, uint64_t index, uint64_t term)
 {
-	uint64_t have = g->commit < g->durable ? g->commit : g->durable;
+	uint64_t matched = g->commit < g->durable ? g->commit : g->durable;
 	const struct journal_shard *sh = journal_shard(g->journal, g->cfg.shard);
 
-	/* An empty replica that has heard of no leader yet: its term would be below
-	 * that of its state, which looks like a lost vote. */
+	/* Wait until the stored term has reached the snapshot's. Otherwise the next startup
+	 * would conclude that the journal has lost a vote. */
 	if (sh->term < term)
 		return false;
-	return !g->broken && !group_leads(g) && index > have && index > g->applied &&
+	return !g->broken && !group_leads(g) && index > matched && index > g->applied &&
 	       log_term(g, index) != term;
 }
 

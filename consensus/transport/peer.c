@@ -1,20 +1,12 @@
-/* The happy path of a link between nodes 1 and 2:
- *   - node 1 dials: resolve, connect, TLS, hello
- *   - node 2 accepts: TLS, hello of node 1 is checked, answers hello
- *   - node 1 checks the hello of node 2, says welcome: both up
- *   - messages are queued by send() and leave at flush(); the timer keeps an idle
- *     link alive
+/* Manages the set of peer connections: listening, dialing, timeouts and configuration.
+ * peer_uv.c implements a single connection, which moves through these states:
  *
- *     RESOLVE -> CONNECT --+-> SHAKE -> HELLO --+-> UP
- *        |          |      |     |        |     |    |
- *        |          |  (accepted)|        +-> ADMIT  |   (accepted: waits for
- *        |          |            |        |     |    |    the welcome)
- *        +----------+------------+--------+-----+----+--> CLOSED (memory goes when
- *                                                         libuv let go of it)
- * What can fail: every step, by error, refusal, deadline or silence; all end in
- * link_conn_close(), and the timer dials again.  A failure met while sending is only
- * marked; the loop closes the link later, so that no callback comes from inside
- * send() or flush(). */
+ *   dialed:    RESOLVE -> CONNECT -> TLS_HANDSHAKE -> HELLO -> UP
+ *   accepted:  TLS_HANDSHAKE -> HELLO -> AWAIT_WELCOME -> UP
+ *
+ * A failure in any state leads to CLOSED, and the timer redials. A failure during send() or
+ * flush() is only recorded, and the event loop closes the connection later, so that these calls
+ * never run a callback. */
 #include "consensus/transport/peer.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -34,17 +26,17 @@
 #define BACKLOG 64
 #define TICK_MAX_MS 50
 
-static const struct net_ops link_ops;
+static const struct net_ops transport_ops;
 
-static struct link_net *of_net(const struct net *n)
+static struct link_net *transport_of(const struct net *n)
 {
-	AN(n->ops == &link_ops);
+	AN(n->ops == &transport_ops);
 	return (struct link_net *)(void *)n;
 }
 
-struct link_peer *link_peer_of(struct link_net *l, uint64_t id)
+struct link_peer *link_peer_of(struct link_net *t, uint64_t id)
 {
-	struct link_peer *p = id < NET_NODE_MAX ? &l->peers[id] : NULL;
+	struct link_peer *p = id < NET_NODE_MAX ? &t->peers[id] : NULL;
 
 	return p && p->id && !p->dropped ? p : NULL;
 }
@@ -59,40 +51,39 @@ void link_peer_gone(struct link_peer *p)
 	memset(p, 0, sizeof *p);
 }
 
-static void net_release(struct link_net *l)
+static void net_release(struct link_net *t)
 {
 	unsigned i;
 
 	for (i = 0; i < NET_NODE_MAX; i++)
-		link_queue_release(&l->peers[i].queue);
-	tls_ctx_free(l->server);
-	tls_ctx_free(l->client);
-	free(l->in);
-	free(l->stage);
-	free(l);
+		link_queue_release(&t->peers[i].queue);
+	tls_ctx_free(t->server);
+	tls_ctx_free(t->client);
+	free(t->in);
+	free(t->stage);
+	free(t);
 }
 
-/* libuv let go of one thing; the last one ends the net. */
-void link_net_put(struct link_net *l)
+void link_net_put(struct link_net *t)
 {
-	AN(l->open);
-	if (--l->open == 0) {
-		void (*closed)(void *arg) = l->closed;
-		void *arg = l->closed_arg;
+	AN(t->open);
+	if (--t->open == 0) {
+		void (*closed)(void *arg) = t->closed;
+		void *arg = t->closed_arg;
 
-		AN(l->closing);
-		net_release(l);
+		AN(t->closing);
+		net_release(t);
 		if (closed)
 			closed(arg);
 	}
 }
 
-void link_node_name(const struct link_net *l, uint64_t id, char out[TLS_NAME_MAX])
+void link_node_name(const struct link_net *t, uint64_t id, char out[TLS_NAME_MAX])
 {
-	snprintf(out, TLS_NAME_MAX, "node-%" PRIu64 ".%s.quipu", id, l->cluster);
+	snprintf(out, TLS_NAME_MAX, "node-%" PRIu64 ".%s.quipu", id, t->cluster);
 }
 
-/* ---- dialling and accepting ---------------------------------------------- */
+/* ---- Dialing and accepting --------------------------------------------------------------- */
 
 static void addr_text(const struct sockaddr *sa, char *out, size_t n)
 {
@@ -116,19 +107,19 @@ static void addr_text(const struct sockaddr *sa, char *out, size_t n)
 
 static void on_connection(uv_stream_t *server, int status)
 {
-	struct link_net *l = server->data;
+	struct link_net *t = server->data;
 	struct sockaddr_storage ss;
 	int n = sizeof ss;
 	struct link_conn *c;
 
-	if (l->closing)
+	if (t->closing)
 		return;
 	if (status < 0) {
 		log_event(LOG_WARN, "peer_accept_failed", "why=%s", log_quote(uv_strerror(status)));
 		return;
 	}
-	c = link_conn_new(l, false);
-	l->n_accepting++;
+	c = link_conn_new(t, false);
+	t->n_accepting++;
 	c->state = SHAKE;
 	snprintf(c->from, sizeof c->from, "?");
 	if (uv_accept(server, (uv_stream_t *)&c->tcp) < 0) {
@@ -137,12 +128,10 @@ static void on_connection(uv_stream_t *server, int status)
 	}
 	if (uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&ss, &n) == 0)
 		addr_text((struct sockaddr *)&ss, c->from, sizeof c->from);
-	if (l->n_accepting > LINK_ACCEPTING_MAX) {
+	if (t->n_accepting > LINK_ACCEPTING_MAX) {
 		struct err e;
 
-		err_set(&e, ERR_FULL,
-			"%d connections are shaking hands "
-			"already",
+		err_set(&e, ERR_FULL, "too many peer handshakes in progress (limit %d)",
 			LINK_ACCEPTING_MAX);
 		link_conn_fail(c, &e);
 		return;
@@ -159,7 +148,7 @@ static void on_connect(uv_connect_t *req, int status)
 	if (status < 0) {
 		struct err e;
 
-		err_set(&e, ERR_UNAVAILABLE, "connect: %s", uv_strerror(status));
+		err_set(&e, ERR_UNAVAILABLE, "cannot connect to the peer: %s", uv_strerror(status));
 		link_conn_fail(c, &e);
 		return;
 	}
@@ -189,7 +178,7 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *ai)
 		link_conn_fail(c, &e);
 		return;
 	}
-	/* Another one of several at each try. */
+	/* Rotate through the addresses on successive attempts. */
 	pick = c->peer->attempts++ % n;
 	for (it = ai; pick--; it = it->ai_next)
 		;
@@ -199,15 +188,15 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *ai)
 	rv = uv_tcp_connect(&c->creq, &c->tcp, it->ai_addr, on_connect);
 	uv_freeaddrinfo(ai);
 	if (rv < 0) {
-		err_set(&e, ERR_UNAVAILABLE, "connect: %s", uv_strerror(rv));
+		err_set(&e, ERR_UNAVAILABLE, "cannot connect to the peer: %s", uv_strerror(rv));
 		link_conn_fail(c, &e);
 	}
 }
 
-static void dial(struct link_net *l, struct link_peer *p)
+static void dial(struct link_net *t, struct link_peer *p)
 {
 	struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV };
-	struct link_conn *c = link_conn_new(l, true);
+	struct link_conn *c = link_conn_new(t, true);
 	char port[8];
 	int rv;
 
@@ -217,7 +206,7 @@ static void dial(struct link_net *l, struct link_peer *p)
 	snprintf(c->from, sizeof c->from, "%.50s:%u", p->addr.host, p->addr.port);
 	snprintf(port, sizeof port, "%u", p->addr.port);
 	c->gai.data = c;
-	rv = uv_getaddrinfo(l->loop, &c->gai, on_resolved, p->addr.host, port, &hints);
+	rv = uv_getaddrinfo(t->loop, &c->gai, on_resolved, p->addr.host, port, &hints);
 	if (rv < 0) {
 		struct err e;
 
@@ -229,59 +218,61 @@ static void dial(struct link_net *l, struct link_peer *p)
 	c->resolving = true;
 }
 
-/* ---- time ----------------------------------------------------------------- */
+/* ---- Timers ------------------------------------------------------------------------------ */
 
 static void conn_tick(struct link_conn *c, uint64_t now)
 {
-	struct link_net *l = c->net;
+	struct link_net *t = c->net;
 	struct err e;
 
-	if (c->state == UP && now >= c->rx_ms + l->dead_ms) {
-		err_set(&e, ERR_TIMEOUT, "silent for %" PRIu64 " ms", now - c->rx_ms);
+	if (c->state == UP && now >= c->rx_ms + t->dead_ms) {
+		err_set(&e, ERR_TIMEOUT, "received nothing from the peer for %" PRIu64 " ms",
+			now - c->rx_ms);
 		link_conn_fail(c, &e);
-	} else if (c->state == UP && now >= c->tx_ms + l->keepalive_ms && !c->writing &&
+	} else if (c->state == UP && now >= c->tx_ms + t->keepalive_ms && !c->writing &&
 		   c->peer->queue.queued == 0) {
 		link_queue_put_empty(&c->peer->queue);
 		link_conn_flush(c);
 	} else if (now >= c->deadline_ms) {
-		err_set(&e, ERR_TIMEOUT, "no hello within %d ms", LINK_HANDSHAKE_MS);
+		err_set(&e, ERR_TIMEOUT, "the peer handshake timed out after %d ms",
+			LINK_HANDSHAKE_MS);
 		link_conn_fail(c, &e);
 	}
 }
 
 static void on_timer(uv_timer_t *h)
 {
-	struct link_net *l = h->data;
-	uint64_t now = uv_now(l->loop), late;
+	struct link_net *t = h->data;
+	uint64_t now = uv_now(t->loop), stall_ms;
 	unsigned i;
 
-	/* When this loop was busy or the process stood still, peers were not
-	 * silent: their bytes wait unread.  Do not count that time. */
-	late = now - l->ticked_ms;
-	late = l->ticked_ms && late > 2 * l->tick_ms ? late - l->tick_ms : 0;
-	l->ticked_ms = now;
-	LIST_FOREACH(it, &l->conns) {
+	/* Time during which this process was stalled does not count toward a peer's timeout,
+	 * because its data may be waiting unread. */
+	stall_ms = now - t->ticked_ms;
+	stall_ms = t->ticked_ms && stall_ms > 2 * t->tick_ms ? stall_ms - t->tick_ms : 0;
+	t->ticked_ms = now;
+	LIST_FOREACH(it, &t->conns) {
 		struct link_conn *c = container_of(it, struct link_conn, link);
 
-		c->rx_ms += late;
+		c->rx_ms += stall_ms;
 		conn_tick(c, now);
-		if (l->closing)
+		if (t->closing)
 			return;
 	}
 	for (i = 1; i < NET_NODE_MAX; i++) {
-		struct link_peer *p = &l->peers[i];
+		struct link_peer *p = &t->peers[i];
 
-		if (p->id > l->self && !p->dropped && !p->dial && now >= p->dial_at_ms)
-			dial(l, p);
+		if (p->id > t->self && !p->dropped && !p->dial && now >= p->dial_at_ms)
+			dial(t, p);
 	}
 }
 
 static void on_async(uv_async_t *h)
 {
-	struct link_net *l = h->data;
+	struct link_net *t = h->data;
 
-	/* on_down may close others, which stay in the list till later. */
-	LIST_FOREACH(it, &l->conns) {
+	/* on_down() may close other connections, but they leave the list only later. */
+	LIST_FOREACH(it, &t->conns) {
 		struct link_conn *c = container_of(it, struct link_conn, link);
 
 		if (c->broken)
@@ -294,7 +285,7 @@ static void on_async(uv_async_t *h)
 static int net_send(struct net *n, uint64_t peer, const void *head, size_t len,
 		    struct entry *const *entries, unsigned n_entries)
 {
-	struct link_peer *p = link_peer_of(of_net(n), peer);
+	struct link_peer *p = link_peer_of(transport_of(n), peer);
 	size_t before;
 	int rv;
 
@@ -313,10 +304,10 @@ static int net_send(struct net *n, uint64_t peer, const void *head, size_t len,
 
 static void net_flush(struct net *n)
 {
-	struct link_net *l = of_net(n);
+	struct link_net *t = transport_of(n);
 
-	/* Links are few; a peer without anything queued costs two loads. */
-	LIST_FOREACH(it, &l->conns) {
+	/* Connections are few, so a linear scan is cheap. */
+	LIST_FOREACH(it, &t->conns) {
 		struct link_conn *c = container_of(it, struct link_conn, link);
 
 		if (c->state == UP && c->peer->queue.queued)
@@ -326,14 +317,14 @@ static void net_flush(struct net *n)
 
 static bool net_is_up(struct net *n, uint64_t peer)
 {
-	struct link_peer *p = link_peer_of(of_net(n), peer);
+	struct link_peer *p = link_peer_of(transport_of(n), peer);
 
 	return p && p->conn && !p->conn->broken;
 }
 
 static size_t net_queued(struct net *n, uint64_t peer)
 {
-	struct link_peer *p = link_peer_of(of_net(n), peer);
+	struct link_peer *p = link_peer_of(transport_of(n), peer);
 
 	if (!p || !p->conn)
 		return 0;
@@ -341,12 +332,12 @@ static size_t net_queued(struct net *n, uint64_t peer)
 	       p->conn->fly_at;
 }
 
-static const struct net_ops link_ops = { net_send, net_flush, net_is_up, net_queued };
+static const struct net_ops transport_ops = { net_send, net_flush, net_is_up, net_queued };
 
-/* ---- open and close ------------------------------------------------------- */
+/* ---- Configuration, opening and closing -------------------------------------------------- */
 
-/* Both contexts of the links, or none. */
-static int load_tls(struct link_net *l, const struct tls_files *files, struct err *e)
+/* Replaces both TLS contexts, or neither on error. */
+static int load_tls(struct link_net *t, const struct tls_files *files, struct err *e)
 {
 	struct tls_ctx *server, *client = NULL;
 	char name[TLS_NAME_MAX];
@@ -354,7 +345,7 @@ static int load_tls(struct link_net *l, const struct tls_files *files, struct er
 
 	if (!rv)
 		rv = tls_ctx_new(&client, TLS_MUTUAL_CLIENT, files, e);
-	link_node_name(l, l->self, name);
+	link_node_name(t, t->self, name);
 	if (!rv && tls_ctx_check_own(server, name, e))
 		rv = err_wrap(e, "certificate file %s", files->cert);
 	if (rv) {
@@ -362,94 +353,94 @@ static int load_tls(struct link_net *l, const struct tls_files *files, struct er
 		tls_ctx_free(client);
 		return rv;
 	}
-	/* Connections keep what they began with. */
-	tls_ctx_free(l->server);
-	tls_ctx_free(l->client);
-	l->server = server;
-	l->client = client;
+	/* Existing connections hold their own references to the old contexts. */
+	tls_ctx_free(t->server);
+	tls_ctx_free(t->client);
+	t->server = server;
+	t->client = client;
 	return 0;
 }
 
 int link_reload(struct net *n, const struct tls_files *files, struct err *e)
 {
-	struct link_net *l = of_net(n);
+	struct link_net *t = transport_of(n);
 
-	return l->server ? load_tls(l, files, e) : 0;
+	return t->server ? load_tls(t, files, e) : 0;
 }
 
 int64_t link_cert_expires(const struct net *n)
 {
-	const struct link_net *l = of_net(n);
+	const struct link_net *t = transport_of(n);
 
-	return l->server ? tls_ctx_expires(l->server) : 0;
+	return t->server ? tls_ctx_expires(t->server) : 0;
 }
 
-static int open_tls(struct link_net *l, const struct link_config *cfg, struct err *e)
+static int open_tls(struct link_net *t, const struct link_config *cfg, struct err *e)
 {
 	struct tls_files files = { .ca = cfg->ca, .cert = cfg->cert, .key = cfg->key };
 
 	if (!cfg->ca && !cfg->cert && !cfg->key) {
-		log_event(LOG_WARN, "peer_tls_disabled", "node=%" PRIu64 " why=%s", l->self,
-			  log_quote("links are not encrypted: for tests on "
-				    "loopback only"));
+		log_event(LOG_WARN, "peer_tls_disabled", "node=%" PRIu64 " why=%s", t->self,
+			  log_quote("peer connections are not encrypted; use this only for tests"));
 		return 0;
 	}
-	return load_tls(l, &files, e);
+	return load_tls(t, &files, e);
 }
 
-/* Not yet `id`: the caller decides whether it may be there already. */
-static int parse_peer(const struct link_net *l, uint64_t id, const char *text, struct addr *a,
+/* Validates a peer's ID and address. The caller checks for duplicates. */
+static int parse_peer(const struct link_net *t, uint64_t id, const char *text, struct addr *a,
 		      struct err *e)
 {
 	int rv;
 
 	if (id == 0 || id >= NET_NODE_MAX)
-		return err_set(e, ERR_CONFIG, "node id %" PRIu64 " is not 1 to %d", id,
-			       NET_NODE_MAX - 1);
+		return err_set(e, ERR_CONFIG, "node ID %" PRIu64 " is outside the range 1 to %d",
+			       id, NET_NODE_MAX - 1);
 	rv = addr_parse(a, text, e);
 	if (rv)
 		return err_wrap(e, "address of node %" PRIu64, id);
-	if (!l->server && !addr_is_loopback(a))
+	if (!t->server && !addr_is_loopback(a))
 		return err_set(e, ERR_CONFIG,
-			       "a plain link to node %" PRIu64
-			       " at %s: only TLS may leave loopback",
+			       "cannot connect to node %" PRIu64
+			       " at %s: a non-loopback address requires TLS",
 			       id, text);
 	return 0;
 }
 
-static int set_peers(struct link_net *l, const struct link_config *cfg, struct err *e)
+static int set_peers(struct link_net *t, const struct link_config *cfg, struct err *e)
 {
 	unsigned i;
 
 	for (i = 0; i < cfg->n_peers; i++) {
 		uint64_t id = cfg->peers[i].id;
 		struct addr a;
-		int rv = parse_peer(l, id, cfg->peers[i].addr, &a, e);
+		int rv = parse_peer(t, id, cfg->peers[i].addr, &a, e);
 
 		if (rv)
 			return rv;
-		if (id == l->self)
+		if (id == t->self)
 			continue;
-		if (l->peers[id].id)
-			return err_set(e, ERR_CONFIG, "node %" PRIu64 " is given twice", id);
-		l->peers[id].addr = a;
-		l->peers[id].id = id;
+		if (t->peers[id].id)
+			return err_set(e, ERR_CONFIG, "node %" PRIu64 " is listed twice as a peer",
+				       id);
+		t->peers[id].addr = a;
+		t->peers[id].id = id;
 	}
 	return 0;
 }
 
 int link_peer_set(struct net *n, uint64_t id, const char *addr, struct err *e)
 {
-	struct link_net *l = of_net(n);
+	struct link_net *t = transport_of(n);
 	struct link_peer *p;
 	struct addr a;
-	int rv = parse_peer(l, id, addr, &a, e);
+	int rv = parse_peer(t, id, addr, &a, e);
 
 	if (rv)
 		return rv;
-	if (id == l->self)
-		return err_set(e, ERR_CONFIG, "node %" PRIu64 " is this node", id);
-	p = &l->peers[id];
+	if (id == t->self)
+		return err_set(e, ERR_CONFIG, "cannot add node %" PRIu64 " as its own peer", id);
+	p = &t->peers[id];
 	if (p->id && !p->dropped && p->addr.port == a.port && !strcmp(p->addr.host, a.host))
 		return 0;
 	log_event(LOG_INFO, "peer_configured", "peer=%" PRIu64 " addr=%s", id, addr);
@@ -457,11 +448,11 @@ int link_peer_set(struct net *n, uint64_t id, const char *addr, struct err *e)
 	p->dropped = false;
 	p->addr = a;
 	p->retry_ms = p->dial_at_ms = 0;
-	/* Whoever is on its way goes to where the peer was. */
+	/* Abort any attempt to connect to the old address. */
 	if (p->dial && p->dial->state < UP) {
 		struct err moved;
 
-		err_set(&moved, ERR_CLOSED, "the peer has another address");
+		err_set(&moved, ERR_CLOSED, "the peer's address has changed");
 		link_conn_break(p->dial, &moved);
 	}
 	return 0;
@@ -469,24 +460,23 @@ int link_peer_set(struct net *n, uint64_t id, const char *addr, struct err *e)
 
 void link_peer_drop(struct net *n, uint64_t id)
 {
-	struct link_net *l = of_net(n);
-	struct link_peer *p = link_peer_of(l, id);
-	struct err why;
+	struct link_net *t = transport_of(n);
+	struct link_peer *p = link_peer_of(t, id);
+	struct err reason;
 
 	if (!p)
 		return;
 	log_event(LOG_INFO, "peer_removed", "peer=%" PRIu64, id);
 	p->dropped = true;
-	err_set(&why, ERR_CLOSED, "it is no peer any more");
+	err_set(&reason, ERR_CLOSED, "the node was removed from the peer list");
 	if (p->conn)
-		link_conn_break(p->conn, &why);
+		link_conn_break(p->conn, &reason);
 	if (p->dial && p->dial != p->conn)
-		link_conn_break(p->dial, &why);
+		link_conn_break(p->dial, &reason);
 	link_peer_gone(p);
 }
 
-/* A socket that is bound and listens.  By hand, so that an error is told before
- * libuv holds anything. */
+/* Creates the listening socket without libuv, so that an error needs no asynchronous cleanup. */
 static int open_socket(const char *text, bool plain, uint16_t *port, int *out, struct err *e)
 {
 	struct addrinfo hints = { .ai_socktype = SOCK_STREAM,
@@ -503,11 +493,11 @@ static int open_socket(const char *text, bool plain, uint16_t *port, int *out, s
 	int fd, one = 1, rv = addr_parse(&a, text, e);
 
 	if (rv)
-		return err_wrap(e, "address to listen at");
+		return err_wrap(e, "peer listen address");
 	if (plain && !addr_is_loopback(&a))
 		return err_set(e, ERR_CONFIG,
-			       "plain links at %s: only TLS may "
-			       "leave loopback",
+			       "cannot listen for peers at %s: a non-loopback address "
+			       "requires TLS",
 			       text);
 	snprintf(service, sizeof service, "%u", a.port);
 	rv = getaddrinfo(a.host, service, &hints, &ai);
@@ -533,71 +523,69 @@ static int open_socket(const char *text, bool plain, uint16_t *port, int *out, s
 	return 0;
 }
 
-static void open_handles(struct link_net *l, int fd)
+static void open_handles(struct link_net *t, int fd)
 {
-	AZ(uv_tcp_init(l->loop, &l->listener));
-	AZ(uv_timer_init(l->loop, &l->timer));
-	AZ(uv_async_init(l->loop, &l->async, on_async));
-	l->listener.data = l->timer.data = l->async.data = l;
-	l->open = 3;
-	AZ(uv_tcp_open(&l->listener, fd));
-	AZ(uv_listen((uv_stream_t *)&l->listener, BACKLOG, on_connection));
-	AZ(uv_timer_start(&l->timer, on_timer, 0, l->tick_ms));
+	AZ(uv_tcp_init(t->loop, &t->listener));
+	AZ(uv_timer_init(t->loop, &t->timer));
+	AZ(uv_async_init(t->loop, &t->async, on_async));
+	t->listener.data = t->timer.data = t->async.data = t;
+	t->open = 3;
+	AZ(uv_tcp_open(&t->listener, fd));
+	AZ(uv_listen((uv_stream_t *)&t->listener, BACKLOG, on_connection));
+	AZ(uv_timer_start(&t->timer, on_timer, 0, t->tick_ms));
 }
 
 int link_open(struct net **out, void *loop, const struct link_config *cfg, struct rand *rand,
 	      struct err *e)
 {
-	struct link_net *l;
+	struct link_net *t;
 	int fd = -1, rv;
 
 	*out = NULL;
 	if (cfg->self == 0 || cfg->self >= NET_NODE_MAX)
-		return err_set(e, ERR_CONFIG, "node id %" PRIu64 " is not 1 to %d", cfg->self,
-			       NET_NODE_MAX - 1);
+		return err_set(e, ERR_CONFIG, "node ID %" PRIu64 " is outside the range 1 to %d",
+			       cfg->self, NET_NODE_MAX - 1);
 	if (strlen(cfg->cluster_name) > LINK_CLUSTER_NAME_MAX)
-		return err_set(e, ERR_CONFIG,
-			       "the cluster's name is longer "
-			       "than %d bytes",
+		return err_set(e, ERR_CONFIG, "the cluster name is longer than %d bytes",
 			       LINK_CLUSTER_NAME_MAX);
 	if (!cfg->listen)
-		return err_set(e, ERR_CONFIG, "no address to listen at");
-	l = xcalloc(1, sizeof *l);
-	l->net.ops = &link_ops;
-	l->loop = loop;
-	l->rand = rand;
-	l->self = cfg->self;
-	l->boot = rand_u64(rand);
-	memcpy(l->cluster_id, cfg->cluster_id, sizeof l->cluster_id);
-	memcpy(l->disk_id, cfg->disk_id, sizeof l->disk_id);
-	l->joined = cfg->joined;
-	l->founders = cfg->founders;
-	l->shards = cfg->shards;
-	l->admit = cfg->admit;
-	snprintf(l->cluster, sizeof l->cluster, "%s", cfg->cluster_name);
-	l->keepalive_ms = cfg->keepalive_ms ? cfg->keepalive_ms : LINK_KEEPALIVE_MS;
-	l->dead_ms = cfg->dead_ms ? cfg->dead_ms : LINK_DEAD_MS;
-	l->tick_ms = l->keepalive_ms / 4 + 1;
-	if (l->tick_ms > TICK_MAX_MS)
-		l->tick_ms = TICK_MAX_MS;
-	list_init(&l->conns);
-	rv = open_tls(l, cfg, e);
+		return err_set(e, ERR_CONFIG, "no peer listen address is configured");
+	t = xcalloc(1, sizeof *t);
+	t->net.ops = &transport_ops;
+	t->loop = loop;
+	t->rand = rand;
+	t->self = cfg->self;
+	t->boot = rand_u64(rand);
+	memcpy(t->cluster_id, cfg->cluster_id, sizeof t->cluster_id);
+	memcpy(t->disk_id, cfg->disk_id, sizeof t->disk_id);
+	t->joined = cfg->joined;
+	t->founders = cfg->founders;
+	t->shards = cfg->shards;
+	t->admit = cfg->admit;
+	snprintf(t->cluster, sizeof t->cluster, "%s", cfg->cluster_name);
+	t->keepalive_ms = cfg->keepalive_ms ? cfg->keepalive_ms : LINK_KEEPALIVE_MS;
+	t->dead_ms = cfg->dead_ms ? cfg->dead_ms : LINK_DEAD_MS;
+	t->tick_ms = t->keepalive_ms / 4 + 1;
+	if (t->tick_ms > TICK_MAX_MS)
+		t->tick_ms = TICK_MAX_MS;
+	list_init(&t->conns);
+	rv = open_tls(t, cfg, e);
 	if (!rv)
-		rv = set_peers(l, cfg, e);
+		rv = set_peers(t, cfg, e);
 	if (!rv)
-		rv = open_socket(cfg->listen, !l->server, &l->port, &fd, e);
+		rv = open_socket(cfg->listen, !t->server, &t->port, &fd, e);
 	if (rv) {
-		net_release(l);
+		net_release(t);
 		return rv;
 	}
-	l->in = xmalloc(LINK_READ_BYTES);
-	l->stage = xmalloc(TLS_RECORD_MAX);
-	open_handles(l, fd);
+	t->in = xmalloc(LINK_READ_BYTES);
+	t->stage = xmalloc(TLS_RECORD_MAX);
+	open_handles(t, fd);
 	log_event(LOG_INFO, "peer_listening",
 		  "node=%" PRIu64 " listen=%s port=%u "
 		  "tls=%s",
-		  l->self, cfg->listen, l->port, l->server ? "yes" : "no");
-	*out = &l->net;
+		  t->self, cfg->listen, t->port, t->server ? "yes" : "no");
+	*out = &t->net;
 	return 0;
 }
 
@@ -608,44 +596,44 @@ static void on_handle_closed(uv_handle_t *h)
 
 void link_close(struct net *n, void (*closed)(void *arg), void *arg)
 {
-	struct link_net *l = of_net(n);
+	struct link_net *t = transport_of(n);
 
-	AN(!l->closing);
-	l->closing = true;
-	l->closed = closed;
-	l->closed_arg = arg;
-	LIST_FOREACH(it, &l->conns)
+	AN(!t->closing);
+	t->closing = true;
+	t->closed = closed;
+	t->closed_arg = arg;
+	LIST_FOREACH(it, &t->conns)
 		link_conn_close(container_of(it, struct link_conn, link));
-	uv_close((uv_handle_t *)&l->listener, on_handle_closed);
-	uv_close((uv_handle_t *)&l->timer, on_handle_closed);
-	uv_close((uv_handle_t *)&l->async, on_handle_closed);
+	uv_close((uv_handle_t *)&t->listener, on_handle_closed);
+	uv_close((uv_handle_t *)&t->timer, on_handle_closed);
+	uv_close((uv_handle_t *)&t->async, on_handle_closed);
 }
 
 uint16_t link_port(const struct net *n)
 {
-	return of_net(n)->port;
+	return transport_of(n)->port;
 }
 
-unsigned link_refused(const struct net *n, char why[160])
+unsigned link_refused(const struct net *n, char reason[160])
 {
-	const struct link_net *l = of_net(n);
+	const struct link_net *t = transport_of(n);
 	unsigned i, count = 0;
 
-	why[0] = 0;
+	reason[0] = 0;
 	for (i = 1; i < NET_NODE_MAX; i++) {
-		const struct link_peer *p = &l->peers[i];
+		const struct link_peer *p = &t->peers[i];
 
 		if (!p->id || !p->stats.refused_there)
 			continue;
 		if (!count++)
-			snprintf(why, 160, "%s", p->stats.last_error);
+			snprintf(reason, 160, "%s", p->stats.last_error);
 	}
 	return count;
 }
 
 int link_stats(const struct net *n, uint64_t peer, struct link_stats *out)
 {
-	struct link_peer *p = link_peer_of(of_net(n), peer);
+	struct link_peer *p = link_peer_of(transport_of(n), peer);
 
 	if (!p)
 		return ERR_NOT_FOUND;

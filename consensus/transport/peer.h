@@ -1,21 +1,15 @@
-/* Links: struct net over TCP and TLS 1.3, one connection for each pair of nodes,
- * both ways, all shards.
+/* Implements struct net with one mutual TLS 1.3 connection per pair of nodes, shared by all
+ * shards.
  *
- *   The node with the lower id dials, the higher one accepts, so there is never
- *   a second link.  After TLS both say hello: version, cluster, who to whom,
- *   boot nonce, disk.  The certificate must be of our CA and named for the node
- *   that hello names: node-N.CLUSTER.quipu.  What does not fit is logged, told to
- *   the peer and closed; the dialer tries again after 50 ms to 2 s.  The dialer's
- *   welcome ends it, so neither side hears a message of who was not admitted.
+ * The node with the lower ID dials. After the TLS handshake, each side sends a hello with its
+ * protocol version, cluster, node ID and disk ID. Its certificate must come from the cluster's
+ * CA and be named node-ID.CLUSTER.quipu. The dialer completes the handshake with a welcome, so
+ * no message is delivered before both sides have accepted. A failed connection is redialed with
+ * backoff.
  *
- *       u32 length | message          length 0: a sign of life
+ * Each message is preceded by its length (u32), and length 0 is a keepalive.
  *
- *   send() queues; flush() encrypts all that waits for a peer into full records
- *   and gives them to the socket in one write.  An idle link says something
- *   every keepalive_ms; one silent for dead_ms is down.
- *
- * Without certificates links are plain; that is for tests, warned of, and
- * refused for addresses that are not loopback. */
+ * Without certificates, connections are unencrypted and restricted to loopback. */
 #ifndef QUIPU_CONSENSUS_TRANSPORT_PEER_H
 #define QUIPU_CONSENSUS_TRANSPORT_PEER_H
 
@@ -26,8 +20,8 @@
 #define LINK_CLUSTER_NAME_MAX 40
 #define LINK_KEEPALIVE_MS 500
 #define LINK_DEAD_MS 2000
-#define LINK_HANDSHAKE_MS 5000 /* from connect to hello */
-#define LINK_ACCEPTING_MAX 32  /* accepted, not yet said hello */
+#define LINK_HANDSHAKE_MS 5000 /* time limit for the whole handshake */
+#define LINK_ACCEPTING_MAX 32  /* incoming handshakes in progress */
 #define LINK_RETRY_MIN_MS 50
 #define LINK_RETRY_MAX_MS 2000
 
@@ -36,75 +30,75 @@ struct link_peer_config {
 	const char *addr; /* host:port */
 };
 
-/* Who may come, beyond what names and certificates say (consensus/transport/peer_disks.h). */
+/* Additional admission checks for peers; see peer_disks.h. */
 struct link_admit {
-	/* 0, or the peer is turned away: ERR_PERM for its disk, which it is told
-	 * apart from all other reasons; ERR_FAULTY because nobody may hear this
-	 * node.  `disk_id` NULL: a version that says none. */
+	/* Returns 0 to accept a peer, ERR_PERM to reject its disk, or ERR_FAULTY if this node
+	 * must not communicate at all. disk_id is NULL for a peer that uses protocol version 1. */
 	int (*admit)(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e);
-	/* A peer has turned this node away for its disk.  true: then nobody may
-	 * hear it, all links end. */
-	bool (*refused)(void *arg, uint64_t id, const char *why);
+	/* Reports that a peer rejected this node's disk. Returns true to close all connections. */
+	bool (*refused)(void *arg, uint64_t id, const char *reason);
 	void *arg;
 };
 
 struct link_config {
 	uint64_t self;
 	uint8_t disk_id[16];
-	bool joined;		 /* not a founder; said in hello, as the next two */
-	uint64_t founders;	 /* bits by id; two that differ do not talk.  0: not known */
-	uint32_t shards;	 /* of the cluster; 0: not known */
-	struct link_admit admit; /* of NULLs: all may come */
+	bool joined;		 /* this node is not a bootstrap node */
+	uint64_t founders;	 /* bitmask that peers must agree on; 0 if unknown */
+	uint32_t shards;	 /* the cluster's shard count; 0 if unknown */
+	struct link_admit admit; /* optional */
 	uint8_t cluster_id[16];
 	const char *cluster_name;	      /* part of the certificates' names */
-	const char *listen;		      /* host:port; port 0: see link_port() */
+	const char *listen;		      /* host:port; port 0 selects a free one */
 	const struct link_peer_config *peers; /* may include self */
 	unsigned n_peers;
-	const char *ca, *cert, *key;	/* PEM files; all NULL: plain */
-	unsigned keepalive_ms, dead_ms; /* 0: the defaults above */
+	const char *ca, *cert, *key;	/* PEM files; all NULL disables TLS */
+	unsigned keepalive_ms, dead_ms; /* 0 selects the default */
 };
 
 struct link_stats {
 	bool up;
-	bool refused_here;    /* this node turned its disk away */
-	bool refused_there;   /* it turned this node's disk away */
-	uint32_t shards;      /* as it said last; 0: not known */
-	uint64_t up_since_ms; /* of the loop's clock */
-	uint64_t ups;	      /* times it came up; reconnects are ups - 1 */
+	bool refused_here;    /* this node rejected the peer's disk */
+	bool refused_there;   /* the peer rejected this node's disk */
+	uint32_t shards;      /* shard count in the peer's last hello, or 0 */
+	uint64_t up_since_ms; /* monotonic */
+	uint64_t ups;	      /* connections established */
 	uint64_t bytes_in, bytes_out, messages_in, messages_out;
-	uint64_t writes;      /* to the socket */
-	char last_error[160]; /* why it is not up, or broke last */
+	uint64_t writes;      /* socket writes */
+	char last_error[160]; /* reason for the last failure; empty while up */
 };
 
-/* `loop` is a uv_loop_t, whose thread makes all calls.  Copies what it needs of
- * the configuration.  The message of an error names the file, the address or
- * the value that is wrong.  Callbacks of struct net come from the loop, never
- * from inside send(), flush() or these calls. */
+/* Starts listening and dialing. `loop` is a uv_loop_t, and all calls must come from its thread.
+ * `cfg` is copied. Returns 0, or an error that names the invalid file, address or value.
+ * Callbacks run from the event loop, never from inside a call to this module. */
 int link_open(struct net **out, void *loop, const struct link_config *cfg, struct rand *rand,
 	      struct err *e);
-/* From now on no callback but closed(), once the loop let go of everything. */
+
+/* Closes all connections. The only later callback is closed(), after everything has been freed. */
 void link_close(struct net *n, void (*closed)(void *arg), void *arg);
 
-/* Read the certificates again: handshakes from now on go by them, links that are
- * up stay.  An error, and nothing has changed: what a file is not good for is found
- * before.  Without certificates (plain links): 0, nothing is read. */
+/* Reloads the certificates for future handshakes. On error the old ones stay in use. Does
+ * nothing if TLS is disabled. */
 struct tls_files;
 int link_reload(struct net *n, const struct tls_files *files, struct err *e);
-/* Unix time at which this node's certificate expires; 0: plain links. */
+
+/* Returns the Unix time at which this node's certificate expires, or 0 without TLS. */
 int64_t link_cert_expires(const struct net *n);
 
-/* Peers that come, move and go while links run.  A new address counts from the next
- * dial on; a link that is up stays.  ERR_CONFIG: no node id, this node, no address, or
- * a plain link off loopback. */
+/* Adds a peer or changes its address. An established connection stays open. Returns 0, or an
+ * error if the ID or address is invalid or the address requires TLS. */
 int link_peer_set(struct net *n, uint64_t id, const char *addr, struct err *e);
-/* Its link ends (on_down() follows from the loop), it is dialled no more and refused
- * as a stranger.  Nothing where there is no such peer. */
+
+/* Removes a peer, if it exists. Its connection is closed, and new ones are rejected. */
 void link_peer_drop(struct net *n, uint64_t id);
 
+/* Returns the listening port. */
 uint16_t link_port(const struct net *n);
-/* How many peers turn this node away for its disk, and what one of them says. */
-unsigned link_refused(const struct net *n, char why[160]);
-/* ERR_NOT_FOUND: no such peer. */
+
+/* Returns how many peers reject this node's disk, and copies one of their reasons. */
+unsigned link_refused(const struct net *n, char reason[160]);
+
+/* Copies a peer's statistics. Returns 0 or ERR_NOT_FOUND. */
 int link_stats(const struct net *n, uint64_t peer, struct link_stats *out);
 
 #endif

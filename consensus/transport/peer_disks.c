@@ -8,29 +8,32 @@
 #include <inttypes.h>
 #include <string.h>
 
-/*    0  8 magic QUIPUKN1      8  4 version        12  4 length 4096
- *   16  8 sequence           24  8 node id        32 16 cluster id
- *   48  8 refused by (node id; 0: nobody)         56  8 zero
- *   64 32 for each node id 0..63:
- *          0 16 disk id   16  4 flags   20  4 zero   24  8 serial
- * 2112    zero
- * 4088  8 XXH3-64 over 0..4087 */
+/* Stores and checks the disk IDs of peers; see peer_disks.h. The file has this layout:
+ *
+ *   offset  size
+ *        0    16  magic "QUIPUKN1", version u32, length u32 (4096)
+ *       16     8  sequence number
+ *       24     8  node ID
+ *       32    16  cluster ID
+ *       48     8  ID of a peer that rejected this node's disk, or 0
+ *       64  2048  per node ID: disk ID (16 bytes), flags u32, zero u32, approval serial u64
+ *     4088     8  XXH3-64 of all preceding bytes; unlisted bytes are zero */
 
 enum { SEEN = 1, JOINED = 2, ANY = 4, ALL_FLAGS = 7 };
 
-static const struct seal form = { "QUIPUKN1", "file of known peers", KNOWN_VERSION };
+static const struct seal file_format = { "QUIPUKN1", "peer disk file", KNOWN_VERSION };
 
-void known_encode(const struct known *k, uint8_t out[KNOWN_SIZE])
+void known_encode(const struct known *disks, uint8_t out[KNOWN_SIZE])
 {
 	unsigned i;
 
-	seal_begin(&form, KNOWN_VERSION, out, KNOWN_SIZE);
-	put_u64(out + 16, k->seq);
-	put_u64(out + 24, k->self);
-	memcpy(out + 32, k->cluster_id, 16);
-	put_u64(out + 48, k->refused_by);
+	seal_begin(&file_format, KNOWN_VERSION, out, KNOWN_SIZE);
+	put_u64(out + 16, disks->seq);
+	put_u64(out + 24, disks->self);
+	memcpy(out + 32, disks->cluster_id, 16);
+	put_u64(out + 48, disks->refused_by);
 	for (i = 0; i < NET_NODE_MAX; i++) {
-		const struct known_peer *p = &k->peers[i];
+		const struct known_peer *p = &disks->peers[i];
 		uint8_t *row = out + KNOWN_ROWS + i * KNOWN_ROW;
 
 		memcpy(row, p->disk_id, 16);
@@ -41,129 +44,128 @@ void known_encode(const struct known *k, uint8_t out[KNOWN_SIZE])
 	seal_end(out, KNOWN_SIZE);
 }
 
-int known_decode(struct known *k, const uint8_t *p, size_t n, struct err *e)
+int known_decode(struct known *disks, const uint8_t *p, size_t n, struct err *e)
 {
 	unsigned i;
-	int rv = seal_check(&form, p, n, KNOWN_SIZE, e);
+	int rv = seal_check(&file_format, p, n, KNOWN_SIZE, e);
 
 	if (rv)
 		return rv;
 	for (i = 0; i < NET_NODE_MAX; i++)
 		if (get_u32(p + KNOWN_ROWS + i * KNOWN_ROW + 16) & ~(uint32_t)ALL_FLAGS)
-			return err_set(e, ERR_FORMAT, "unknown flags of node %u", i);
-	k->seq = get_u64(p + 16);
-	k->self = get_u64(p + 24);
-	memcpy(k->cluster_id, p + 32, 16);
-	k->refused_by = get_u64(p + 48);
+			return err_set(e, ERR_FORMAT,
+				       "the peer disk file has unknown flags for node %u", i);
+	disks->seq = get_u64(p + 16);
+	disks->self = get_u64(p + 24);
+	memcpy(disks->cluster_id, p + 32, 16);
+	disks->refused_by = get_u64(p + 48);
 	for (i = 0; i < NET_NODE_MAX; i++) {
 		const uint8_t *row = p + KNOWN_ROWS + i * KNOWN_ROW;
 		uint32_t flags = get_u32(row + 16);
 
-		memcpy(k->peers[i].disk_id, row, 16);
-		k->peers[i].seen = flags & SEEN;
-		k->peers[i].joined = flags & JOINED;
-		k->peers[i].any = flags & ANY;
-		k->peers[i].serial = get_u64(row + 24);
+		memcpy(disks->peers[i].disk_id, row, 16);
+		disks->peers[i].seen = flags & SEEN;
+		disks->peers[i].joined = flags & JOINED;
+		disks->peers[i].any = flags & ANY;
+		disks->peers[i].serial = get_u64(row + 24);
 	}
 	return 0;
 }
 
-/* ---- the two copies --------------------------------------------------------- */
+/* ---- Storage ----------------------------------------------------------------------------- */
 
-static int look(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
+static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
-	struct known k = { 0 };
-	int rv = known_decode(&k, p, n, e);
+	struct known disks = { 0 };
+	int rv = known_decode(&disks, p, n, e);
 
-	*seq = k.seq;
+	*seq = disks.seq;
 	return rv;
 }
 
-const struct twin_kind known_twin = { { "known", "known.2" }, KNOWN_SIZE, look };
+const struct twin_kind known_twin = { { "known", "known.2" }, KNOWN_SIZE, validate_copy };
 
-int known_save(struct known *k, struct err *e)
+int known_save(struct known *disks, struct err *e)
 {
 	uint8_t bytes[KNOWN_SIZE];
 
-	k->seq++;
-	known_encode(k, bytes);
-	return twin_write(&known_twin, k->disk, bytes, e);
+	disks->seq++;
+	known_encode(disks, bytes);
+	return twin_write(&known_twin, disks->disk, bytes, e);
 }
 
-/* What the disk has not taken is not known: the old row comes back, and the next
- * save writes it over what may have got there. */
-static int save_peer(struct known *k, uint64_t id, const struct known_peer *now, struct err *e)
+/* Updates one peer's row durably. On error the old row is restored in memory, and the next save
+ * overwrites any partial write. */
+static int save_peer(struct known *disks, uint64_t id, const struct known_peer *row, struct err *e)
 {
-	struct known_peer was = k->peers[id];
+	struct known_peer previous = disks->peers[id];
 	int rv;
 
-	k->peers[id] = *now;
-	rv = known_save(k, e);
+	disks->peers[id] = *row;
+	rv = known_save(disks, e);
 	if (rv)
-		k->peers[id] = was;
+		disks->peers[id] = previous;
 	return rv;
 }
 
-static int begin(struct known *k, const struct nodemeta *m, const int rv[2], struct err *e)
+static int create_file(struct known *disks, const struct nodemeta *m, const int rv[2],
+		       struct err *e)
 {
-	bool gone = rv[0] == ERR_NOT_FOUND && rv[1] == ERR_NOT_FOUND;
+	bool missing = rv[0] == ERR_NOT_FOUND && rv[1] == ERR_NOT_FOUND;
 	bool data;
-	int err = nodemeta_data(k->disk, &data, e);
+	int err = nodemeta_data(disks->disk, &data, e);
 
 	if (err)
 		return err;
-	/* Without data, the power went while this node was made. */
-	if (data && !(gone && m->version < 2))
+	/* The file may be absent only if the directory has no data yet, or predates the file. */
+	if (data && !(missing && m->version < 2))
 		return err_set(e, ERR_DAMAGED,
-			       "the files `known` and `known.2` "
-			       "are %s: this node cannot tell a peer that lost "
-			       "its disk from the one it was; nothing was "
-			       "changed",
-			       gone ? "gone" : "damaged");
-	return known_save(k, e);
+			       "cannot verify the disks of peers: the files `known` and "
+			       "`known.2` are %s; nothing was changed",
+			       missing ? "missing" : "corrupt");
+	return known_save(disks, e);
 }
 
-int known_open(struct known *k, struct disk *disk, const struct nodemeta *m, struct err *e)
+int known_open(struct known *disks, struct disk *disk, const struct nodemeta *m, struct err *e)
 {
-	struct known got;
+	struct known loaded;
 	struct twin t;
 	int rv;
 
-	memset(k, 0, sizeof *k);
-	k->disk = disk;
-	k->self = m->node_id;
-	k->founders = m->founders;
-	memcpy(k->cluster_id, m->cluster_id, 16);
+	memset(disks, 0, sizeof *disks);
+	disks->disk = disk;
+	disks->self = m->node_id;
+	disks->founders = m->founders;
+	memcpy(disks->cluster_id, m->cluster_id, 16);
 	rv = twin_read(&t, &known_twin, disk, e);
 	if (rv)
 		return rv;
 	if (t.best < 0)
-		return begin(k, m, t.status, e);
-	got = *k;
-	AZ(known_decode(&got, twin_best(&t), KNOWN_SIZE, e));
-	if (got.self != k->self || memcmp(got.cluster_id, k->cluster_id, 16))
+		return create_file(disks, m, t.status, e);
+	loaded = *disks;
+	AZ(known_decode(&loaded, twin_best(&t), KNOWN_SIZE, e));
+	if (loaded.self != disks->self || memcmp(loaded.cluster_id, disks->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
-			       "%s: of another node or cluster "
-			       "than node.meta",
+			       "file %s belongs to another node or cluster than node.meta",
 			       known_twin.names[t.best]);
-	*k = got;
+	*disks = loaded;
 	return twin_mend(&t, e);
 }
 
-/* ---- who may come ------------------------------------------------------------ */
+/* ---- Admission --------------------------------------------------------------------------- */
 
-static int refuse_disk(uint64_t id, bool joined, struct err *e)
+static int reject_disk(uint64_t id, bool joined, struct err *e)
 {
 	if (joined)
 		return err_set(e, ERR_PERM,
-			       "node %" PRIu64 " joins with another "
-			       "disk than the one known here; to let it in: "
-			       "quipuctl node replace %" PRIu64,
+			       "node %" PRIu64
+			       " is joining with a different disk than the recorded one; to "
+			       "approve it, run quipuctl node replace %" PRIu64,
 			       id, id);
 	return err_set(e, ERR_PERM,
-		       "node %" PRIu64 " came with another disk (an "
-		       "empty one?): it may not vote; quipuctl node replace %" PRIu64
-		       ", and start it with --join on an empty folder",
+		       "node %" PRIu64
+		       " has a different disk and may not vote; run quipuctl node replace %" PRIu64
+		       ", then start it with --join on an empty directory",
 		       id, id);
 }
 
@@ -172,123 +174,125 @@ static bool same_disk(const struct known_peer *p, const uint8_t disk_id[16], boo
 	return p->seen && !memcmp(p->disk_id, disk_id, 16) && p->joined == joined;
 }
 
-int known_check(const struct known *k, uint64_t id, const uint8_t disk_id[16], bool joined,
+int known_check(const struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
 		struct err *e)
 {
 	const struct known_peer *p;
 
 	AN(id > 0 && id < NET_NODE_MAX);
-	p = &k->peers[id];
-	if (k->refused_by)
+	p = &disks->peers[id];
+	if (disks->refused_by)
 		return err_set(e, ERR_FAULTY,
-			       "node %" PRIu64 " was refused by "
-			       "node %" PRIu64 " for its disk and talks to "
-			       "nobody",
-			       k->self, k->refused_by);
+			       "node %" PRIu64 " accepts no peers because node %" PRIu64
+			       " rejected its disk",
+			       disks->self, disks->refused_by);
 	if (!disk_id && p->seen)
 		return err_set(e, ERR_PERM,
-			       "node %" PRIu64 " has named a disk "
-			       "before and names none now: an older version is "
-			       "not let in again",
+			       "node %" PRIu64
+			       " no longer reports a disk ID; it cannot return to an older "
+			       "version",
 			       id);
 	if (!disk_id || same_disk(p, disk_id, joined))
 		return 0;
 	if (p->any ? !joined : p->seen)
-		return refuse_disk(id, joined, e);
-	if (!p->seen && k->founders && !p->any && joined == (k->founders >> id & 1))
+		return reject_disk(id, joined, e);
+	if (!p->seen && disks->founders && !p->any && joined == (disks->founders >> id & 1))
 		return err_set(e, ERR_PERM,
-			       joined ? "node %" PRIu64 " was to be there when the cluster "
-					"was made, and joins now: quipuctl node replace "
-					"%" PRIu64 " first" :
-					"node %" PRIu64 " was not there when the cluster "
-					"was made: start it with --join on an empty "
-					"folder (node %" PRIu64 ")",
+			       joined ? "node %" PRIu64
+					" is a bootstrap node but is trying to join; run quipuctl "
+					"node replace %" PRIu64 " first" :
+					"node %" PRIu64
+					" is not a bootstrap node; start node %" PRIu64
+					" with --join on an empty directory",
 			       id, id);
 	return 0;
 }
 
-int known_admit(struct known *k, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e)
+int known_admit(struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
+		struct err *e)
 {
-	struct known_peer now = { .seen = true, .joined = joined };
-	int rv = known_check(k, id, disk_id, joined, e);
+	struct known_peer row = { .seen = true, .joined = joined };
+	int rv = known_check(disks, id, disk_id, joined, e);
 
-	if (rv || !disk_id || same_disk(&k->peers[id], disk_id, joined))
+	if (rv || !disk_id || same_disk(&disks->peers[id], disk_id, joined))
 		return rv;
-	now.serial = k->peers[id].serial;
-	memcpy(now.disk_id, disk_id, 16);
-	rv = save_peer(k, id, &now, e);
+	row.serial = disks->peers[id].serial;
+	memcpy(row.disk_id, disk_id, 16);
+	rv = save_peer(disks, id, &row, e);
 	if (rv)
-		return err_wrap(e, "node %" PRIu64 " cannot be written down", id);
+		return err_wrap(e, "cannot record the disk ID of node %" PRIu64, id);
 	log_event(LOG_INFO, "peer_disk_recorded", "peer=%" PRIu64 " joined=%s", id,
 		  joined ? "yes" : "no");
 	return 0;
 }
 
-int known_learn(struct known *k, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e)
+int known_learn(struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
+		struct err *e)
 {
-	struct known_peer now = { .seen = true, .joined = joined };
+	struct known_peer row = { .seen = true, .joined = joined };
 
-	if (id == 0 || id >= NET_NODE_MAX || id == k->self || k->peers[id].seen || k->peers[id].any)
+	if (id == 0 || id >= NET_NODE_MAX || id == disks->self || disks->peers[id].seen ||
+	    disks->peers[id].any)
 		return 0;
-	now.serial = k->peers[id].serial;
-	memcpy(now.disk_id, disk_id, 16);
-	return save_peer(k, id, &now, e);
+	row.serial = disks->peers[id].serial;
+	memcpy(row.disk_id, disk_id, 16);
+	return save_peer(disks, id, &row, e);
 }
 
-bool known_refused(struct known *k, uint64_t by)
+bool known_refused(struct known *disks, uint64_t by)
 {
 	struct err e = { 0 };
 
-	/* Who joined has no replica that promised anything: it asks again until
-	 * it is approved. */
-	if (!k->founders)
+	/* A joining node cannot be mistaken for an old voter, so it may retry until it is
+	 * approved. */
+	if (!disks->founders)
 		return false;
-	if (k->refused_by)
+	if (disks->refused_by)
 		return true;
-	k->refused_by = by;
-	if (known_save(k, &e))
+	disks->refused_by = by;
+	if (known_save(disks, &e))
 		log_event(LOG_ERROR, "peer_disks_save_failed", "why=%s", log_quote(e.msg));
 	return true;
 }
 
-int known_approve(struct known *k, uint64_t id, const uint8_t disk_id[16], uint64_t serial,
+int known_approve(struct known *disks, uint64_t id, const uint8_t disk_id[16], uint64_t serial,
 		  struct err *e)
 {
-	struct known_peer now = { .joined = true, .serial = serial };
+	struct known_peer row = { .joined = true, .serial = serial };
 
 	if (id == 0 || id >= NET_NODE_MAX)
-		return err_set(e, ERR_INVALID, "node id %" PRIu64 " is not 1 to %d", id,
-			       NET_NODE_MAX - 1);
-	if (id == k->self || serial <= k->peers[id].serial ||
-	    (disk_id && same_disk(&k->peers[id], disk_id, true)))
+		return err_set(e, ERR_INVALID, "node ID %" PRIu64 " is outside the range 1 to %d",
+			       id, NET_NODE_MAX - 1);
+	if (id == disks->self || serial <= disks->peers[id].serial ||
+	    (disk_id && same_disk(&disks->peers[id], disk_id, true)))
 		return 0;
 	if (disk_id) {
-		now.seen = true;
-		memcpy(now.disk_id, disk_id, 16);
+		row.seen = true;
+		memcpy(row.disk_id, disk_id, 16);
 	} else {
-		/* Until then the old one may come, if it is not lost after all. */
-		now = k->peers[id];
-		now.any = true;
-		now.serial = serial;
+		/* The old disk remains acceptable until a new one joins. */
+		row = disks->peers[id];
+		row.any = true;
+		row.serial = serial;
 	}
-	if (save_peer(k, id, &now, e))
-		return err_wrap(e, "node %" PRIu64 " cannot be approved", id);
+	if (save_peer(disks, id, &row, e))
+		return err_wrap(e, "cannot approve a new disk for node %" PRIu64, id);
 	log_event(LOG_INFO, "peer_disk_approved", "peer=%" PRIu64 " serial=%" PRIu64, id, serial);
 	return 0;
 }
 
-static int link_may(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e)
+static int admit_peer(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e)
 {
 	return known_admit(arg, id, disk_id, joined, e);
 }
 
-static bool link_was_refused(void *arg, uint64_t id, const char *why)
+static bool on_rejected(void *arg, uint64_t id, const char *reason)
 {
-	(void)why; /* the link has logged it */
+	(void)reason; /* the transport has logged it */
 	return known_refused(arg, id);
 }
 
-struct link_admit known_link_admit(struct known *k)
+struct link_admit known_link_admit(struct known *disks)
 {
-	return (struct link_admit){ link_may, link_was_refused, k };
+	return (struct link_admit){ admit_peer, on_rejected, disks };
 }

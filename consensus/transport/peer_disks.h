@@ -1,14 +1,13 @@
-/* Which disk each peer came with: the guard against a node that lost its disk and
- * comes back under its old number, with promises that it no longer knows of.
+/* Pins the disk ID of each peer. A node that lost its disk has also lost its Raft votes and
+ * entries, so it must not return under its old identity.
  *
- * The first disk that a peer shows is written down, before the peer is let in, and no
- * other one is let in from then on, until an operator has approved a replacement that
- * joins (known_approve).  So a founder with an empty disk reaches nobody who knows it,
- * and no vote of it is ever heard.  When it learns that it is refused, it refuses all
- * others too, for good: two that lost their disks must not make a cluster of their own.
+ * A peer's disk ID is recorded before its first connection is accepted. Any other disk is
+ * rejected until an operator approves a replacement, which must join with empty replicas. A
+ * bootstrap node whose disk is rejected permanently rejects all peers, so that two wiped nodes
+ * cannot form a quorum.
  *
- * `known` and `known.2` in the data folder: two equal copies (docs/reference/disk-format.md).  One
- * file of the node; one thread; writes wait for the disk, and are rare. */
+ * The state is mirrored in the files `known` and `known.2`. Writes are rare and synchronous.
+ * The functions are not thread-safe. */
 #ifndef QUIPU_CONSENSUS_TRANSPORT_PEER_DISKS_H
 #define QUIPU_CONSENSUS_TRANSPORT_PEER_DISKS_H
 
@@ -18,65 +17,67 @@
 
 #define KNOWN_SIZE 4096u
 #define KNOWN_VERSION 1
-#define KNOWN_ROWS 64 /* where they begin, and bytes of one */
+#define KNOWN_ROWS 64 /* byte offset of the first row */
 #define KNOWN_ROW 32
 
 struct known_peer {
 	uint8_t disk_id[16];
-	bool seen; /* disk_id and joined are of the disk that may come */
+	bool seen; /* disk_id and joined are valid */
 	bool joined;
-	bool any;	 /* approved: the next disk that joins takes its place */
+	bool any;	 /* the next disk that joins replaces this one */
 	uint64_t serial; /* of the last approval */
 };
 
 struct known {
 	struct disk *disk;
-	uint64_t self, founders; /* bits; 0: this node joined and does not know */
+	uint64_t self, founders; /* bootstrap_nodes is a bitmask, or 0 on a node that joined */
 	uint8_t cluster_id[16];
-	uint64_t seq;	     /* of the copies: the higher one is newer */
-	uint64_t refused_by; /* a peer that turned this disk away; 0: none */
+	uint64_t seq;	     /* incremented by each save */
+	uint64_t refused_by; /* a peer that rejected this node's disk, or 0 */
 	struct known_peer peers[NET_NODE_MAX];
 };
 
-/* As the folder has it; a bad copy is written anew.  Made where nothing is yet: in a
- * folder without data (so whoever makes a folder calls this before data is in it), and
- * in one of node.meta version 1, whose program knew nobody.  ERR_DAMAGED: both copies
- * are bad or gone, and the disks of the others cannot be told from the ones they had;
- * nothing was changed. */
-int known_open(struct known *k, struct disk *disk, const struct nodemeta *m, struct err *e);
+/* Loads the file and repairs a corrupt copy. Creates the file if the directory has no data yet
+ * or predates it. Returns 0, ERR_DAMAGED if both copies are unusable, ERR_CONFIG if they belong
+ * to another node, or a disk error. */
+int known_open(struct known *disks, struct disk *disk, const struct nodemeta *m, struct err *e);
 
-/* May a peer come with this disk?  0: yes; known_admit() also writes it down.  ERR_PERM: another
- * one is known.  ERR_FAULTY: this node's own disk was refused.  Or the disk's error.
- * disk_id NULL: it says none (an older version), good for one that never said one. */
-int known_check(const struct known *k, uint64_t id, const uint8_t disk_id[16], bool joined,
+/* Checks whether peer `id` may connect with this disk. Returns 0, ERR_PERM if not, or
+ * ERR_FAULTY if this node's own disk was rejected. A NULL disk_id, from an older version, is
+ * accepted only if no disk is recorded. */
+int known_check(const struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
 		struct err *e);
-int known_admit(struct known *k, uint64_t id, const uint8_t disk_id[16], bool joined,
-		struct err *e);
-/* A peer refused this node's disk: true where that ends all talk, durably. */
-bool known_refused(struct known *k, uint64_t by);
 
-/* An operator replaces node `id`: from now on this disk is the one that may come, or
- * with NULL the next one that does; only as one that joins, for nothing else makes up
- * for what was lost.  Approvals are numbered by who gives them, from 1 on: one that is
- * not above the last is an old one and changes nothing.  0, or the disk's error. */
-int known_approve(struct known *k, uint64_t id, const uint8_t disk_id[16], uint64_t serial,
+/* Checks the disk as peer_disks_check() does, and records it durably if it is new. */
+int known_admit(struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
+		struct err *e);
+
+/* Records that peer `by` rejected this node's disk. Returns true if this node must now reject
+ * all peers. */
+bool known_refused(struct known *disks, uint64_t by);
+
+/* Approves a replacement disk for node `id`, or the next disk that joins if disk_id is NULL.
+ * Serials start at 1, and an approval whose serial is not the highest so far is ignored.
+ * Returns 0, ERR_INVALID or a disk error. */
+int known_approve(struct known *disks, uint64_t id, const uint8_t disk_id[16], uint64_t serial,
 		  struct err *e);
 
-/* The cluster says which disk node `id` has: written down where this node has not met
- * it yet, so that it need not be believed at first sight.  0, or the disk's error. */
-int known_learn(struct known *k, uint64_t id, const uint8_t disk_id[16], bool joined,
+/* Records a disk ID from the cluster's node table, unless one is already known. Returns 0 or a
+ * disk error. */
+int known_learn(struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
 		struct err *e);
 
-/* known_admit() and known_refused() for a link. */
-struct link_admit known_link_admit(struct known *k);
+/* Returns the admission callbacks for the transport. */
+struct link_admit known_link_admit(struct known *disks);
 
 extern const struct twin_kind known_twin;
-/* Both copies anew, from memory. */
-int known_save(struct known *k, struct err *e);
+/* Rewrites both copies from memory. */
+int known_save(struct known *disks, struct err *e);
 
-void known_encode(const struct known *k, uint8_t out[KNOWN_SIZE]);
-/* ERR_FORMAT, ERR_CHECKSUM, ERR_VERSION (newer: touch nothing).  disk and founders
- * stay as they are. */
-int known_decode(struct known *k, const uint8_t *p, size_t n, struct err *e);
+void known_encode(const struct known *disks, uint8_t out[KNOWN_SIZE]);
+
+/* Decodes one copy, leaving `disk` and `bootstrap_nodes` unchanged. Returns 0, ERR_FORMAT,
+ * ERR_CHECKSUM, or ERR_VERSION for a newer format. */
+int known_decode(struct known *disks, const uint8_t *p, size_t n, struct err *e);
 
 #endif

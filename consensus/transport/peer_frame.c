@@ -1,3 +1,4 @@
+/* Encodes and decodes the handshake frames and the message framing of peer connections. */
 #include "consensus/transport/peer_impl.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -7,7 +8,7 @@
 
 #define FLAG_JOINED 1u
 
-static const char magic_hello[4] = "QPLK", magic_refusal[4] = "QPNO", magic_disk[4] = "QPND",
+static const char magic_hello[4] = "QPLK", magic_rejection[4] = "QPNO", magic_disk[4] = "QPND",
 		  magic_welcome[4] = "QPOK";
 
 void link_hello_put(struct buf *out, const struct link_hello *h)
@@ -30,13 +31,13 @@ void link_hello_put(struct buf *out, const struct link_hello *h)
 	buf_u32(out, 0);
 }
 
-void link_refusal_put(struct buf *out, bool for_disk, const char *why)
+void link_refusal_put(struct buf *out, bool for_disk, const char *reason)
 {
-	size_t n = strnlen(why, LINK_REFUSAL_MAX);
+	size_t n = strnlen(reason, LINK_REFUSAL_MAX);
 
-	buf_u32(out, (uint32_t)(sizeof magic_refusal + n));
-	buf_put(out, for_disk ? magic_disk : magic_refusal, sizeof magic_refusal);
-	buf_put(out, why, n);
+	buf_u32(out, (uint32_t)(sizeof magic_rejection + n));
+	buf_put(out, for_disk ? magic_disk : magic_rejection, sizeof magic_rejection);
+	buf_put(out, reason, n);
 }
 
 void link_welcome_put(struct buf *out)
@@ -50,33 +51,34 @@ bool link_is_welcome(const uint8_t *p, size_t n)
 	return n == sizeof magic_welcome && !memcmp(p, magic_welcome, n);
 }
 
+/* Peers parse this text to negotiate a version, so it must not change. */
 #define WRONG_VERSION "version %u of the link protocol, this node version %u"
 
-unsigned link_refusal_version(const char *why)
+unsigned link_refusal_version(const char *reason)
 {
-	const char *at = strstr(why, "the peer speaks version ");
-	unsigned ours, theirs;
+	const char *at = strstr(reason, "the peer speaks version ");
+	unsigned offered, supported;
 
-	if (!at || sscanf(at, "the peer speaks " WRONG_VERSION, &ours, &theirs) != 2 ||
-	    theirs < LINK_VERSION_OLD || theirs >= ours)
+	if (!at || sscanf(at, "the peer speaks " WRONG_VERSION, &offered, &supported) != 2 ||
+	    supported < LINK_VERSION_OLD || supported >= offered)
 		return 0;
-	return theirs;
+	return supported;
 }
 
-static int get_refusal(struct cursor *c, struct err *e)
+static int decode_rejection(struct cursor *c, struct err *e)
 {
 	char text[LINK_REFUSAL_MAX + 1];
 	size_t i, n = cursor_left(c);
 
 	if (n > LINK_REFUSAL_MAX)
-		return err_set(e, ERR_PROTOCOL, "refusal of %zu bytes", n);
+		return err_set(e, ERR_PROTOCOL, "the peer's rejection is too long (%zu bytes)", n);
 	for (i = 0; i < n; i++) {
 		uint8_t b = c->p[i];
 
 		text[i] = b >= ' ' && b <= '~' ? (char)b : '?';
 	}
 	text[n] = 0;
-	return err_set(e, ERR_PERM, "refused by the peer: %s", text);
+	return err_set(e, ERR_PERM, "rejected by the peer: %s", text);
 }
 
 int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n, struct err *e)
@@ -88,14 +90,12 @@ int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n, struct err 
 	memset(h, 0, sizeof *h);
 	if (magic && memcmp(magic, magic_disk, 4) == 0)
 		h->disk_refused = true;
-	if (magic && (h->disk_refused || memcmp(magic, magic_refusal, 4) == 0))
-		return get_refusal(&c, e);
+	if (magic && (h->disk_refused || memcmp(magic, magic_rejection, 4) == 0))
+		return decode_rejection(&c, e);
 	if (!magic || memcmp(magic, magic_hello, 4) != 0)
-		return err_set(e, ERR_PROTOCOL,
-			       "the first bytes are no hello "
-			       "of a node");
+		return err_set(e, ERR_PROTOCOL, "the connection did not start with a peer hello");
 	h->version = cursor_u16(&c);
-	/* The rest of another version's hello may look different. */
+	/* Check the version first, because it determines the rest of the layout. */
 	if (!c.bad && (h->version < LINK_VERSION_OLD || h->version > LINK_VERSION))
 		return err_set(e, ERR_VERSION, "the peer speaks " WRONG_VERSION, h->version,
 			       LINK_VERSION);
@@ -113,7 +113,7 @@ int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n, struct err 
 		flags &= ~FLAG_JOINED;
 	}
 	if (!cursor_done(&c) || zero != 0 || flags != 0)
-		return err_set(e, ERR_PROTOCOL, "malformed hello");
+		return err_set(e, ERR_PROTOCOL, "malformed peer hello");
 	memcpy(h->cluster_id, id, sizeof h->cluster_id);
 	if (disk)
 		memcpy(h->disk_id, disk, sizeof h->disk_id);

@@ -1,3 +1,4 @@
+/* The bounded queue of messages waiting to be sent to one peer. See peer_impl.h. */
 #include "consensus/transport/peer_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -6,12 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define KEEP_BYTES (256u << 10) /* of an empty batch; more is given back */
+#define KEEP_BYTES (256u << 10) /* an empty batch frees a buffer larger than this */
 
 static void batch_add(struct link_batch *b, struct entry *entry, size_t len)
 {
-	/* Bytes that follow bytes are one piece: many small messages are then
-	 * as cheap as one. */
+	/* Merge adjacent buffered pieces, so that many small messages cost as little as one. */
 	if (!entry && b->n && !b->pieces[b->n - 1].entry) {
 		b->pieces[b->n - 1].len += len;
 		return;
@@ -45,7 +45,7 @@ int link_queue_put(struct link_queue *q, const void *head, size_t len, struct en
 
 	for (i = 0; i < n_entries; i++)
 		total += entries[i]->len;
-	AN(total > 0); /* an empty frame is a sign of life */
+	AN(total > 0); /* an empty frame would be a keepalive */
 	if (len > NET_MESSAGE_MAX || total > NET_MESSAGE_MAX)
 		return ERR_TOO_LARGE;
 	framed = total + LINK_FRAME_HEADER;

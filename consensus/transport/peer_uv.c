@@ -1,4 +1,5 @@
-/* One connection of a link: see peer.c for the story. */
+/* One peer connection on libuv: the handshake, reading, writing and closing. peer.c lists its
+ * states. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -11,14 +12,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define KEEP_PLAIN (1u << 20) /* of an empty read buffer; more is given back */
+#define KEEP_PLAIN (1u << 20) /* an empty read buffer larger than this is freed */
 #define BURST (1u << 20)      /* bytes encrypted ahead of the socket */
 
-/* ---- the end of a connection ---------------------------------------------- */
+/* ---- Closing ----------------------------------------------------------------------------- */
 
 void link_conn_put(struct link_conn *c)
 {
-	struct link_net *l = c->net;
+	struct link_net *t = c->net;
 
 	if (c->tcp_open || c->resolving)
 		return;
@@ -28,7 +29,7 @@ void link_conn_put(struct link_conn *c)
 	buf_release(&c->out);
 	buf_release(&c->fly);
 	free(c);
-	link_net_put(l);
+	link_net_put(t);
 }
 
 static void on_conn_closed(uv_handle_t *h)
@@ -41,33 +42,32 @@ static void on_conn_closed(uv_handle_t *h)
 
 static void redial_later(struct link_peer *p)
 {
-	struct link_net *l = p->dial->net;
+	struct link_net *t = p->dial->net;
 	uint64_t half;
 
 	p->retry_ms = p->retry_ms ? 2 * p->retry_ms : LINK_RETRY_MIN_MS;
 	if (p->retry_ms > LINK_RETRY_MAX_MS)
 		p->retry_ms = LINK_RETRY_MAX_MS;
 	half = p->retry_ms / 2;
-	p->dial_at_ms = uv_now(l->loop) + half + rand_below(l->rand, half + 1);
+	p->dial_at_ms = uv_now(t->loop) + half + rand_below(t->rand, half + 1);
 }
 
-/* The only way out.  A link that was up is told of to the owner. */
 void link_conn_close(struct link_conn *c)
 {
-	struct link_net *l = c->net;
+	struct link_net *t = c->net;
 	struct link_peer *p = c->peer;
-	enum state was = c->state;
+	enum state old_state = c->state;
 
-	if (was == CLOSED)
+	if (old_state == CLOSED)
 		return;
 	c->state = CLOSED;
-	AN(p || (!c->dialed && was != UP));
-	if (!c->dialed && was < UP)
-		l->n_accepting--;
-	if (c->dialed && !l->closing && !p->dropped) {
+	AN(p || (!c->dialed && old_state != UP));
+	if (!c->dialed && old_state < UP)
+		t->n_accepting--;
+	if (c->dialed && !t->closing && !p->dropped) {
 		AN(p->dial == c);
-		/* One that lasted starts the waits anew. */
-		if (was == UP && uv_now(l->loop) - p->stats.up_since_ms > 1000)
+		/* A connection that stayed up for a second resets the backoff. */
+		if (old_state == UP && uv_now(t->loop) - p->stats.up_since_ms > 1000)
 			p->retry_ms = 0;
 		redial_later(p);
 	}
@@ -75,61 +75,61 @@ void link_conn_close(struct link_conn *c)
 		p->dial = NULL;
 	if (c->resolving)
 		uv_cancel((uv_req_t *)&c->gai);
-	if (was == UP) {
+	if (old_state == UP) {
 		p->conn = NULL;
 		p->stats.up = false;
 		link_queue_clear(&p->queue);
 	}
 	uv_close((uv_handle_t *)&c->tcp, on_conn_closed);
-	if (was == UP && !l->closing && l->net.on_down)
-		l->net.on_down(l->net.arg, p->id);
+	if (old_state == UP && !t->closing && t->net.on_down)
+		t->net.on_down(t->net.arg, p->id);
 	if (p && p->dropped)
 		link_peer_gone(p);
 }
 
 static void log_failure(const struct link_conn *c, const struct link_peer *p, const struct err *e,
-			bool again)
+			bool repeated)
 {
 	if (c->disk == REFUSED_HERE)
-		log_event(again ? LOG_DEBUG : LOG_WARN, "peer_disk_rejected",
+		log_event(repeated ? LOG_DEBUG : LOG_WARN, "peer_disk_rejected",
 			  "peer=%" PRIu64 " addr=%s why=%s", p->id, c->from, log_quote(e->msg));
 	else if (c->disk == REFUSED_THERE)
-		log_event(again ? LOG_DEBUG : LOG_ERROR, "disk_rejected",
+		log_event(repeated ? LOG_DEBUG : LOG_ERROR, "disk_rejected",
 			  "peer=%" PRIu64 " addr=%s why=%s", p->id, c->from, log_quote(e->msg));
 	else
-		log_event(again ? LOG_DEBUG : LOG_WARN,
+		log_event(repeated ? LOG_DEBUG : LOG_WARN,
 			  c->state == UP ? "peer_disconnected" : "peer_connect_failed",
 			  "peer=%" PRIu64 " addr=%s err=%s why=%s", p->id, c->from,
 			  err_name(e->code), log_quote(e->msg));
 }
 
-/* Close and say why.  The same trouble of a peer is a warning once, then only
- * of interest to who debugs; strangers fill the log at one line a second. */
+/* A peer's repeated failure is logged at debug level. Failures of unidentified connections are
+ * logged at most once per second. */
 void link_conn_fail(struct link_conn *c, const struct err *e)
 {
-	struct link_net *l = c->net;
+	struct link_net *t = c->net;
 	struct link_peer *p = c->peer ? c->peer : c->from_peer;
-	uint64_t now = uv_now(l->loop);
+	uint64_t now = uv_now(t->loop);
 
-	if (c->state == CLOSED || l->closing)
+	if (c->state == CLOSED || t->closing)
 		return;
 	if (!c->peer)
 		metric_add(M_PEER_REJECTED, 1);
 	if (!p) {
-		l->refusals++;
-		if (l->refusals == 1 || now - l->refusal_log_ms >= 1000) {
+		t->refusals++;
+		if (t->refusals == 1 || now - t->refusal_log_ms >= 1000) {
 			log_event(LOG_WARN, "peer_rejected",
-				  "from=%s refused=%" PRIu64 " err=%s why=%s", c->from, l->refusals,
-				  err_name(e->code), log_quote(e->msg));
-			l->refusal_log_ms = now;
+				  "from=%s rejected=%" PRIu64 " err=%s why=%s", c->from,
+				  t->refusals, err_name(e->code), log_quote(e->msg));
+			t->refusal_log_ms = now;
 		}
 	} else {
-		bool again = c->state < UP && strncmp(p->stats.last_error, e->msg,
-						      sizeof p->stats.last_error - 1) == 0;
+		bool repeated = c->state < UP && strncmp(p->stats.last_error, e->msg,
+							 sizeof p->stats.last_error - 1) == 0;
 
-		log_failure(c, p, e, again);
+		log_failure(c, p, e, repeated);
 		p->stats.refused_here = c->disk == REFUSED_HERE;
-		/* That it does not answer is no change of mind. */
+		/* A failure before the hello does not show that the peer now accepts the disk. */
 		if (c->disk == REFUSED_THERE || c->state >= HELLO)
 			p->stats.refused_there = c->disk == REFUSED_THERE;
 		if (!p->stats.refused_there || c->disk == REFUSED_THERE)
@@ -138,7 +138,6 @@ void link_conn_fail(struct link_conn *c, const struct err *e)
 	link_conn_close(c);
 }
 
-/* As link_conn_fail(), from inside a call of the owner. */
 void link_conn_break(struct link_conn *c, const struct err *e)
 {
 	if (c->broken || c->state == CLOSED)
@@ -148,12 +147,11 @@ void link_conn_break(struct link_conn *c, const struct err *e)
 	uv_async_send(&c->net->async);
 }
 
-/* ---- writing -------------------------------------------------------------- */
+/* ---- Writing ----------------------------------------------------------------------------- */
 
-/* Move up to BURST bytes of the peer's queue to `out`, in full records where
- * there is enough.  Small pieces are gathered, large ones are encrypted from
- * where they lie. */
-static int gather(struct link_conn *c, struct err *e)
+/* Encrypts about BURST bytes from the queue into `out`. Small pieces are combined into full TLS
+ * records, and large ones are encrypted without a copy. */
+static int fill_output(struct link_conn *c, struct err *e)
 {
 	struct link_queue *q = &c->peer->queue;
 	size_t start = c->out.len, staged = 0, n, k;
@@ -195,7 +193,7 @@ static void on_written(uv_write_t *req, int status)
 	if (status < 0) {
 		struct err e;
 
-		err_set(&e, ERR_CLOSED, "write: %s", uv_strerror(status));
+		err_set(&e, ERR_CLOSED, "cannot write to the peer: %s", uv_strerror(status));
 		link_conn_fail(c, &e);
 		return;
 	}
@@ -204,7 +202,7 @@ static void on_written(uv_write_t *req, int status)
 	link_conn_flush(c);
 }
 
-/* What the socket did not take stays with libuv; `out` is free for more. */
+/* Passes the unwritten bytes to libuv, and swaps buffers so that `out` can be refilled. */
 static void conn_write_rest(struct link_conn *c)
 {
 	struct buf taken = c->fly;
@@ -222,15 +220,13 @@ static void conn_write_rest(struct link_conn *c)
 	if (rv < 0) {
 		struct err e;
 
-		err_set(&e, ERR_CLOSED, "write: %s", uv_strerror(rv));
+		err_set(&e, ERR_CLOSED, "cannot write to the peer: %s", uv_strerror(rv));
 		link_conn_break(c, &e);
 		return;
 	}
 	c->writing = true;
 }
 
-/* All that can go now: what is in `out` first, then the queue.  One write for
- * each BURST; what the socket does not take waits with libuv. */
 void link_conn_flush(struct link_conn *c)
 {
 	struct err e = { 0 };
@@ -238,7 +234,7 @@ void link_conn_flush(struct link_conn *c)
 	int n;
 
 	while (!c->writing && !c->broken && c->state != CLOSED) {
-		if (c->state == UP && gather(c, &e)) {
+		if (c->state == UP && fill_output(c, &e)) {
 			link_conn_break(c, &e);
 			return;
 		}
@@ -248,7 +244,7 @@ void link_conn_flush(struct link_conn *c)
 				(unsigned)(c->out.len - c->out_at));
 		n = uv_try_write((uv_stream_t *)&c->tcp, &b, 1);
 		if (n < 0 && n != UV_EAGAIN) {
-			err_set(&e, ERR_CLOSED, "write: %s", uv_strerror(n));
+			err_set(&e, ERR_CLOSED, "cannot write to the peer: %s", uv_strerror(n));
 			link_conn_break(c, &e);
 			return;
 		}
@@ -271,7 +267,7 @@ void link_conn_flush(struct link_conn *c)
 		buf_release(&c->fly);
 }
 
-/* ---- hello ---------------------------------------------------------------- */
+/* ---- Handshake --------------------------------------------------------------------------- */
 
 static int check_name(const struct link_conn *c, uint64_t id, struct err *e)
 {
@@ -288,7 +284,7 @@ static int check_name(const struct link_conn *c, uint64_t id, struct err *e)
 	return 0;
 }
 
-/* Handshake frames go straight to `out`, before anything of the queue. */
+/* Handshake frames bypass the send queue. */
 static int put_frame(struct link_conn *c, const struct buf *frame, struct err *e)
 {
 	if (c->tls)
@@ -297,28 +293,28 @@ static int put_frame(struct link_conn *c, const struct buf *frame, struct err *e
 	return 0;
 }
 
-static int say_hello(struct link_conn *c, uint64_t to, struct err *e)
+static int send_hello(struct link_conn *c, uint64_t to, struct err *e)
 {
-	struct link_net *l = c->net;
+	struct link_net *t = c->net;
 	struct link_hello h = { .version = (uint16_t)c->version,
-				.from = l->self,
+				.from = t->self,
 				.to = to,
-				.boot = l->boot,
-				.joined = l->joined,
-				.founders = l->founders,
-				.shards = l->shards };
+				.boot = t->boot,
+				.joined = t->joined,
+				.founders = t->founders,
+				.shards = t->shards };
 	struct buf frame = BUF_INIT;
 	int rv;
 
-	memcpy(h.cluster_id, l->cluster_id, sizeof h.cluster_id);
-	memcpy(h.disk_id, l->disk_id, sizeof h.disk_id);
+	memcpy(h.cluster_id, t->cluster_id, sizeof h.cluster_id);
+	memcpy(h.disk_id, t->disk_id, sizeof h.disk_id);
 	link_hello_put(&frame, &h);
 	rv = put_frame(c, &frame, e);
 	buf_release(&frame);
 	return rv;
 }
 
-static int say_welcome(struct link_conn *c, struct err *e)
+static int send_welcome(struct link_conn *c, struct err *e)
 {
 	struct buf frame = BUF_INIT;
 	int rv;
@@ -329,36 +325,36 @@ static int say_welcome(struct link_conn *c, struct err *e)
 	return rv;
 }
 
-/* Once, as far as the socket takes it. */
-static void say_no(struct link_conn *c, const struct err *why)
+/* Sends a rejection on a best-effort basis, before the connection is closed. */
+static void send_rejection(struct link_conn *c, const struct err *reason)
 {
 	struct buf frame = BUF_INIT;
-	struct err drop;
+	struct err ignored;
 
 	link_refusal_put(&frame, c->disk == REFUSED_HERE && c->version > LINK_VERSION_OLD,
-			 why->msg);
-	if (put_frame(c, &frame, &drop) == 0)
+			 reason->msg);
+	if (put_frame(c, &frame, &ignored) == 0)
 		link_conn_flush(c);
 	buf_release(&frame);
 }
 
 static void conn_up(struct link_conn *c, struct link_peer *p, uint64_t boot)
 {
-	struct link_net *l = c->net;
+	struct link_net *t = c->net;
 
 	if (p->conn) {
-		/* The dialer would not be here if it had not given up the old
-		 * one, whose end has not been heard of. */
+		/* The peer redialed, so its old connection is dead even if no error has arrived
+		 * yet. */
 		struct err e;
 
-		err_set(&e, ERR_CLOSED, "the peer connected anew%s",
+		err_set(&e, ERR_CLOSED, "the peer reconnected%s",
 			p->boot == boot ? "" : " after a restart");
 		link_conn_fail(p->conn, &e);
-		if (c->state == CLOSED || l->closing)
+		if (c->state == CLOSED || t->closing)
 			return;
 	}
 	if (!c->dialed)
-		l->n_accepting--;
+		t->n_accepting--;
 	c->peer = p;
 	c->from_peer = NULL;
 	c->state = UP;
@@ -368,59 +364,54 @@ static void conn_up(struct link_conn *c, struct link_peer *p, uint64_t boot)
 	p->attempts = 0;
 	p->stats.up = true;
 	p->stats.refused_here = p->stats.refused_there = false;
-	p->stats.up_since_ms = uv_now(l->loop);
+	p->stats.up_since_ms = uv_now(t->loop);
 	p->stats.ups++;
 	p->stats.last_error[0] = 0;
-	l->refusals = 0;
+	t->refusals = 0;
 	metric_add(M_PEER_CONNECTS, 1);
 	log_event(LOG_INFO, "peer_connected", "peer=%" PRIu64 " addr=%s tls=%s", p->id, c->from,
 		  c->tls ? "yes" : "no");
-	if (l->net.on_up)
-		l->net.on_up(l->net.arg, p->id);
+	if (t->net.on_up)
+		t->net.on_up(t->net.arg, p->id);
 }
 
 static int check_hello(struct link_conn *c, const struct link_hello *h, struct link_peer **peer,
 		       struct err *e)
 {
-	struct link_net *l = c->net;
-	struct link_peer *p = link_peer_of(l, h->from);
+	struct link_net *t = c->net;
+	struct link_peer *p = link_peer_of(t, h->from);
 
-	if (memcmp(h->cluster_id, l->cluster_id, sizeof h->cluster_id) != 0)
+	if (memcmp(h->cluster_id, t->cluster_id, sizeof h->cluster_id) != 0)
+		return err_set(e, ERR_PERM, "node %" PRIu64 " belongs to another cluster than %s",
+			       h->from, t->cluster);
+	if (h->to != t->self)
 		return err_set(e, ERR_PERM,
-			       "node %" PRIu64 " belongs to "
-			       "another cluster, this is %s",
-			       h->from, l->cluster);
-	if (h->to != l->self)
-		return err_set(e, ERR_PERM,
-			       "node %" PRIu64 " wants node %" PRIu64 ", this is node %" PRIu64,
-			       h->from, h->to, l->self);
+			       "node %" PRIu64 " expected node %" PRIu64
+			       " but reached node %" PRIu64,
+			       h->from, h->to, t->self);
 	if (!p)
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64 " is not one of "
 			       "the peers of node %" PRIu64,
-			       h->from, l->self);
+			       h->from, t->self);
 	if (c->dialed && p != c->peer)
 		return err_set(e, ERR_PERM,
-			       "node %" PRIu64 " answers at the "
-			       "address of node %" PRIu64,
+			       "node %" PRIu64 " responded at the address of node %" PRIu64,
 			       h->from, c->peer->id);
-	if (!c->dialed && h->from > l->self)
-		return err_set(e, ERR_PERM,
-			       "node %" PRIu64 " dialled, but the "
-			       "lower id dials",
+	if (!c->dialed && h->from > t->self)
+		return err_set(e, ERR_PERM, "node %" PRIu64 " must not dial a node with a lower ID",
 			       h->from);
-	if (h->founders && l->founders && h->founders != l->founders)
+	if (h->founders && t->founders && h->founders != t->founders)
 		return err_set(e, ERR_PERM,
-			       "node %" PRIu64 " says that nodes "
-			       "%" PRIx64 " (bits) made the cluster, here it "
-			       "is %" PRIx64 ": [peers] of one of them was "
-			       "wrong at its first start",
-			       h->from, h->founders, l->founders);
+			       "node %" PRIu64 " has bootstrap node mask %" PRIx64
+			       ", but this node has %" PRIx64
+			       "; [peers] differed at their first start",
+			       h->from, h->founders, t->founders);
 	*peer = p;
 	return check_name(c, h->from, e);
 }
 
-/* The last question, for the answer may be remembered for ever. */
+/* Checks the peer's disk. This check runs last, because it records the disk permanently. */
 static int admit(struct link_conn *c, const struct link_hello *h, struct link_peer *p,
 		 struct err *e)
 {
@@ -441,27 +432,28 @@ static int admit(struct link_conn *c, const struct link_hello *h, struct link_pe
 	return rv;
 }
 
-/* A peer said no.  For the disk: perhaps nobody may hear this node any more. */
-static void on_refusal(struct link_conn *c, const struct link_hello *h, struct err *e)
+/* Handles a rejection by the peer. A rejected disk may require closing all connections. */
+static void on_rejection(struct link_conn *c, const struct link_hello *h, struct err *e)
 {
-	struct link_net *l = c->net;
+	struct link_net *t = c->net;
 	struct link_peer *p = c->peer ? c->peer : c->from_peer;
-	uint64_t id = p->id; /* it may be gone after the end of its link */
-	struct err why = *e;
+	uint64_t id = p->id; /* closing the connection may free the peer */
+	struct err reason = *e;
 
 	if (c->dialed)
 		p->version = link_refusal_version(e->msg);
 	if (h->disk_refused)
 		c->disk = REFUSED_THERE;
 	link_conn_fail(c, e);
-	if (!h->disk_refused || !l->admit.refused || !l->admit.refused(l->admit.arg, id, why.msg))
+	if (!h->disk_refused || !t->admit.refused ||
+	    !t->admit.refused(t->admit.arg, id, reason.msg))
 		return;
-	err_set(&why, ERR_PERM, "this node's disk was refused by node %" PRIu64, id);
-	LIST_FOREACH(it, &l->conns) {
+	err_set(&reason, ERR_PERM, "this node's disk was rejected by node %" PRIu64, id);
+	LIST_FOREACH(it, &t->conns) {
 		struct link_conn *other = container_of(it, struct link_conn, link);
 
 		if (other->state == UP)
-			link_conn_fail(other, &why);
+			link_conn_fail(other, &reason);
 	}
 }
 
@@ -473,7 +465,7 @@ static void on_hello(struct link_conn *c, const uint8_t *msg, size_t n)
 	int rv = link_hello_get(&h, msg, n, &e);
 
 	if (rv == ERR_PERM && c->dialed) {
-		on_refusal(c, &h, &e);
+		on_rejection(c, &h, &e);
 		return;
 	}
 	if (!rv)
@@ -482,29 +474,29 @@ static void on_hello(struct link_conn *c, const uint8_t *msg, size_t n)
 		rv = admit(c, &h, p, &e);
 	if (!c->dialed)
 		c->version = h.version == LINK_VERSION_OLD ? h.version : LINK_VERSION;
-	/* Nobody may hear this node; what the dialer thinks of it is still of
-	 * interest, and said in answer to its hello. */
+	/* This node must reject all peers. Still send its hello first, to learn whether the
+	 * dialer accepts its disk. */
 	if (rv == ERR_FAULTY && !c->dialed && c->version > LINK_VERSION_OLD) {
 		c->why = e;
 		rv = 0;
 	}
 	if (rv && (!c->dialed || c->version > LINK_VERSION_OLD))
-		say_no(c, &e);
+		send_rejection(c, &e);
 	c->boot = h.boot;
 	if (!rv && !c->dialed)
-		rv = say_hello(c, h.from, &e);
+		rv = send_hello(c, h.from, &e);
 	else if (!rv && c->version > LINK_VERSION_OLD)
-		rv = say_welcome(c, &e);
+		rv = send_welcome(c, &e);
 	if (rv)
 		link_conn_fail(c, &e);
 	else if (c->dialed || c->version == LINK_VERSION_OLD) {
-		AN(p); /* check_hello() has found it */
+		AN(p); /* set by check_hello() */
 		conn_up(c, p, h.boot);
 	} else
 		c->state = ADMIT;
 }
 
-/* What the dialer makes of this node's hello. */
+/* Handles the dialer's response to this node's hello. */
 static void on_welcome(struct link_conn *c, const uint8_t *msg, size_t n)
 {
 	struct link_hello h;
@@ -512,14 +504,15 @@ static void on_welcome(struct link_conn *c, const uint8_t *msg, size_t n)
 
 	if (!link_is_welcome(msg, n)) {
 		if (link_hello_get(&h, msg, n, &e) == ERR_PERM) {
-			on_refusal(c, &h, &e);
+			on_rejection(c, &h, &e);
 			return;
 		}
-		err_set(&e, ERR_PROTOCOL, "neither a welcome nor a refusal");
+		err_set(&e, ERR_PROTOCOL,
+			"peer handshake failed: expected a welcome or a rejection");
 	} else if (c->from_peer->dropped) {
-		err_set(&e, ERR_PERM, "it is no peer any more");
+		err_set(&e, ERR_PERM, "the node was removed from the peer list");
 	} else if (c->why.code) {
-		e = c->why; /* the dialer is up and hears no refusal any more */
+		e = c->why; /* too late to send a rejection, so just close */
 	} else {
 		conn_up(c, c->from_peer, c->boot);
 		return;
@@ -527,7 +520,7 @@ static void on_welcome(struct link_conn *c, const uint8_t *msg, size_t n)
 	link_conn_fail(c, &e);
 }
 
-/* ---- reading -------------------------------------------------------------- */
+/* ---- Reading ----------------------------------------------------------------------------- */
 
 static void on_alloc(uv_handle_t *h, size_t hint, uv_buf_t *b)
 {
@@ -540,10 +533,10 @@ static void on_alloc(uv_handle_t *h, size_t hint, uv_buf_t *b)
 		*b = uv_buf_init((char *)buf_reserve(&c->plain, LINK_READ_BYTES), LINK_READ_BYTES);
 }
 
-/* Hand out the whole frames in c->plain.  Any callback may close anything. */
+/* Delivers the complete frames in c->plain. A callback may close any connection. */
 static void deliver(struct link_conn *c)
 {
-	struct link_net *l = c->net;
+	struct link_net *t = c->net;
 	size_t at = 0, len, used;
 	const uint8_t *msg;
 	struct err e;
@@ -556,9 +549,7 @@ static void deliver(struct link_conn *c)
 		if (rv == ERR_AGAIN)
 			break;
 		if (rv) {
-			err_set(&e, rv,
-				"a frame of %u bytes, at most %zu are "
-				"allowed",
+			err_set(&e, rv, "the peer sent a frame of %u bytes; the limit is %zu",
 				get_u32(c->plain.data + at), max);
 			link_conn_fail(c, &e);
 			return;
@@ -573,8 +564,8 @@ static void deliver(struct link_conn *c)
 			c->peer->stats.bytes_in += len;
 			metric_add(M_PEER_IN_MESSAGES, 1);
 			metric_add(M_PEER_IN_BYTES, len);
-			if (l->net.on_message)
-				l->net.on_message(l->net.arg, c->peer->id, msg, len);
+			if (t->net.on_message)
+				t->net.on_message(t->net.arg, c->peer->id, msg, len);
 		}
 	}
 	if (c->state == CLOSED)
@@ -584,7 +575,7 @@ static void deliver(struct link_conn *c)
 		buf_release(&c->plain);
 }
 
-static void shaken(struct link_conn *c)
+static void on_tls_established(struct link_conn *c)
 {
 	struct err e;
 	int rv = tls_peer_name(c->tls, c->name, &e);
@@ -592,7 +583,7 @@ static void shaken(struct link_conn *c)
 	if (!rv && c->dialed)
 		rv = check_name(c, c->peer->id, &e);
 	if (!rv && c->dialed)
-		rv = say_hello(c, c->peer->id, &e);
+		rv = send_hello(c, c->peer->id, &e);
 	if (rv)
 		link_conn_fail(c, &e);
 	else
@@ -619,61 +610,60 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 	else
 		c->plain.len += (size_t)n;
 	if (!rv && c->state == SHAKE && tls_is_up(c->tls))
-		shaken(c);
-	/* What came before the end is still good. */
+		on_tls_established(c);
+	/* Frames that were decrypted before an error are still valid. */
 	deliver(c);
 	if (c->state == CLOSED)
 		return;
-	link_conn_flush(c); /* answers of TLS, hello */
+	link_conn_flush(c); /* send TLS and handshake responses */
 	if (rv)
 		link_conn_fail(c, &e);
 }
 
-/* ---- beginning ------------------------------------------------------------ */
+/* ---- Opening ----------------------------------------------------------------------------- */
 
-struct link_conn *link_conn_new(struct link_net *l, bool dialed)
+struct link_conn *link_conn_new(struct link_net *t, bool dialed)
 {
 	struct link_conn *c = xcalloc(1, sizeof *c);
 
-	c->net = l;
+	c->net = t;
 	c->dialed = dialed;
 	c->version = LINK_VERSION;
-	list_append(&l->conns, &c->link);
-	AZ(uv_tcp_init(l->loop, &c->tcp));
+	list_append(&t->conns, &c->link);
+	AZ(uv_tcp_init(t->loop, &c->tcp));
 	c->tcp.data = c;
 	c->tcp_open = true;
-	l->open++;
-	c->deadline_ms = uv_now(l->loop) + LINK_HANDSHAKE_MS;
-	c->rx_ms = c->tx_ms = uv_now(l->loop);
+	t->open++;
+	c->deadline_ms = uv_now(t->loop) + LINK_HANDSHAKE_MS;
+	c->rx_ms = c->tx_ms = uv_now(t->loop);
 	return c;
 }
 
-/* The socket is connected: TLS, or hello at once. */
 void link_conn_start(struct link_conn *c)
 {
-	struct link_net *l = c->net;
+	struct link_net *t = c->net;
 	struct err e = { 0 };
 	int rv = 0;
 
 	uv_tcp_nodelay(&c->tcp, 1);
 	if (c->dialed && c->peer->version) {
 		c->version = c->peer->version;
-		c->peer->version = 0; /* it may be another one next time */
+		c->peer->version = 0; /* the peer may be upgraded before the next attempt */
 	}
-	if (l->server) {
+	if (t->server) {
 		c->state = SHAKE;
-		rv = tls_new(&c->tls, c->dialed ? l->client : l->server, NULL, &e);
+		rv = tls_new(&c->tls, c->dialed ? t->client : t->server, NULL, &e);
 		if (!rv && c->dialed)
 			rv = tls_start(c->tls, &c->out, &e);
 	} else {
 		c->state = HELLO;
 		if (c->dialed)
-			rv = say_hello(c, c->peer->id, &e);
+			rv = send_hello(c, c->peer->id, &e);
 	}
 	if (!rv) {
 		int s = uv_read_start((uv_stream_t *)&c->tcp, on_alloc, on_read);
 		if (s < 0)
-			rv = err_set(&e, ERR_IO, "read: %s", uv_strerror(s));
+			rv = err_set(&e, ERR_IO, "cannot read from the peer: %s", uv_strerror(s));
 	}
 	if (rv) {
 		link_conn_fail(c, &e);

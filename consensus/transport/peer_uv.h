@@ -1,4 +1,4 @@
-/* Insides of peer.c and peer_uv.c: one connection, a peer, all links. */
+/* State shared by peer.c and peer_uv.c: connections, peers and the transport that owns them. */
 #ifndef QUIPU_CONSENSUS_TRANSPORT_PEER_UV_H
 #define QUIPU_CONSENSUS_TRANSPORT_PEER_UV_H
 
@@ -17,11 +17,11 @@ enum state { RESOLVE, CONNECT, SHAKE, HELLO, ADMIT, UP, CLOSED };
 struct link_conn {
 	struct list link; /* net->conns */
 	struct link_net *net;
-	struct link_peer *peer; /* of an accepted one: known from UP on */
-	/* Of an accepted one: who it says it is, and the certificate agrees. */
+	struct link_peer *peer; /* NULL for an accepted connection until it is UP */
+	/* For an accepted connection, the authenticated peer while the handshake completes. */
 	struct link_peer *from_peer;
-	enum { REFUSED_NOT, REFUSED_HERE, REFUSED_THERE } disk; /* was turned away */
-	unsigned version;					/* of its hello */
+	enum { REFUSED_NOT, REFUSED_HERE, REFUSED_THERE } disk; /* which side rejected a disk */
+	unsigned version;					/* protocol version */
 	uint64_t boot;
 	enum state state;
 	bool dialed, writing, tcp_open, resolving, broken;
@@ -29,27 +29,27 @@ struct link_conn {
 	uv_getaddrinfo_t gai;
 	uv_connect_t creq;
 	uv_write_t wreq;
-	struct tls *tls;	 /* NULL: plain */
+	struct tls *tls;	 /* NULL without TLS */
 	char name[TLS_NAME_MAX]; /* of the peer's certificate */
 	char from[64];		 /* address, for the log */
-	struct buf plain;	 /* read, not yet handed out */
+	struct buf plain;	 /* received plaintext, not yet delivered */
 	struct buf out;		 /* to be written; TLS may add to it at any time */
-	struct buf fly;		 /* with libuv while `writing` */
-	size_t out_at, fly_at;	 /* of them written */
+	struct buf fly;		 /* owned by libuv while `writing` */
+	size_t out_at, fly_at;	 /* bytes already written from each buffer */
 	uint64_t deadline_ms, rx_ms, tx_ms;
-	struct err why; /* of `broken`, or in ADMIT of a refusal to come */
+	struct err why; /* reason for a deferred failure */
 };
 
 struct link_peer {
-	uint64_t id;  /* 0: none */
-	bool dropped; /* goes when its connections are closed */
+	uint64_t id;  /* 0 if the slot is unused */
+	bool dropped; /* removed; freed once its connections are closed */
 	struct addr addr;
-	struct link_conn *conn; /* UP */
-	struct link_conn *dial; /* on its way there */
+	struct link_conn *conn; /* the established connection, or NULL */
+	struct link_conn *dial; /* the outgoing connection, or NULL */
 	struct link_queue queue;
 	uint64_t retry_ms, dial_at_ms, boot;
 	unsigned attempts;
-	unsigned version; /* to be spoken at the next dial; 0: ours */
+	unsigned version; /* protocol version for the next dial; 0 for the latest */
 	struct link_stats stats;
 };
 
@@ -73,35 +73,44 @@ struct link_net {
 	uv_timer_t timer;
 	uv_async_t async;
 	uint64_t ticked_ms, refusal_log_ms, refusals;
-	unsigned open; /* handles and lookups that libuv holds */
+	unsigned open; /* reference count: open libuv handles and lookups */
 	bool closing;
 	void (*closed)(void *arg);
 	void *closed_arg;
 	uint8_t *in, *stage;
 };
 
-/* peer.c: libuv let go of one thing; the last one ends the net. */
-void link_net_put(struct link_net *l);
-/* A connection of a dropped peer is closed: the last one ends the peer. */
-void link_peer_gone(struct link_peer *p);
-/* NULL: none, or dropped. */
-struct link_peer *link_peer_of(struct link_net *l, uint64_t id);
-/* node-N.CLUSTER.quipu */
-void link_node_name(const struct link_net *l, uint64_t id, char out[TLS_NAME_MAX]);
+/* Drops a reference to the transport. The last one frees it. */
+void link_net_put(struct link_net *t);
 
-/* peer_uv.c */
-struct link_conn *link_conn_new(struct link_net *l, bool dialed);
-/* The socket is connected: TLS, or hello at once. */
+/* Frees a removed peer if it has no connections left. */
+void link_peer_gone(struct link_peer *p);
+
+/* Returns the peer, or NULL if it is unknown or removed. */
+struct link_peer *link_peer_of(struct link_net *t, uint64_t id);
+
+/* Formats a node's certificate name: node-ID.CLUSTER.quipu. */
+void link_node_name(const struct link_net *t, uint64_t id, char out[TLS_NAME_MAX]);
+
+/* Allocates a connection and starts its handshake timeout. */
+struct link_conn *link_conn_new(struct link_net *t, bool dialed);
+
+/* Starts the handshake on a connected socket. */
 void link_conn_start(struct link_conn *c);
-/* All that can go now, in one write if the socket takes it. */
+
+/* Writes queued data until the socket would block. */
 void link_conn_flush(struct link_conn *c);
-/* The only way out.  A link that was up is told of to the owner. */
+
+/* Closes the connection, and calls on_down() if it was established. */
 void link_conn_close(struct link_conn *c);
-/* Close and say why. */
+
+/* Logs the error and closes the connection. */
 void link_conn_fail(struct link_conn *c, const struct err *e);
-/* As link_conn_fail(), from inside a call of the owner: soon, from the loop. */
+
+/* Schedules peer_conn_fail() on the event loop, for contexts that must not run callbacks. */
 void link_conn_break(struct link_conn *c, const struct err *e);
-/* A lookup ended after the connection was closed. */
+
+/* Frees a closed connection once libuv has released its socket and address lookup. */
 void link_conn_put(struct link_conn *c);
 
 #endif

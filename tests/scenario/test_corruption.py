@@ -490,7 +490,7 @@ def test_damage_is_remembered():
         until((broken.data / "replicas.meta.2").exists, "a note of it")
         broken.kill()
         broken.start(wait=False)
-        broken.process.wait_line(f"event=shard_faulty shard={shard} .*before the last start")
+        broken.process.wait_line(f"event=shard_faulty shard={shard} .*before the last restart")
         cluster.nodes[1].start(wait=False)
         cluster.nodes[2].start(wait=False)
         broken.process.wait_line("event=shard_repaired")
