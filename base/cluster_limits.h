@@ -3,9 +3,9 @@
 #define QUIPU_BASE_CLUSTER_LIMITS_H
 
 /* Node IDs range from 1 to this value, so a set of nodes fits in a 64-bit mask. */
-#define CONF_NODE_MAX 63
+#define NODE_ID_MAX 63
 /* Length of an array that is indexed by node ID. */
-#define NET_NODE_MAX (CONF_NODE_MAX + 1)
+#define NODE_ID_LIMIT (NODE_ID_MAX + 1)
 
 /* Shards per cluster. They are numbered from 0. */
 #define SHARDS_MAX 256

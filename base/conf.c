@@ -251,7 +251,7 @@ static uint64_t parse_node_id(const char *key)
 	if (*key < '1' || *key > '9')
 		return 0;
 	for (p = key; isdigit((unsigned char)*p); p++)
-		if ((id = id * 10 + (uint64_t)(*p - '0')) > CONF_NODE_MAX)
+		if ((id = id * 10 + (uint64_t)(*p - '0')) > NODE_ID_MAX)
 			return 0;
 	return *p ? 0 : id;
 }
@@ -297,7 +297,7 @@ static int set_key(struct conf *c, const char *section, const char *key, const c
 			return err_set(e, ERR_CONFIG,
 				       "unknown key %s.%s (expected a setting or a node ID from "
 				       "1 to %d)",
-				       section, key, CONF_NODE_MAX);
+				       section, key, NODE_ID_MAX);
 		rv = set_peer(c, id, value, e);
 	} else if (!r) {
 		return err_set(e, ERR_CONFIG, "unknown key %s.%s", section, key);
@@ -340,7 +340,7 @@ struct ini_reader {
 	struct conf *c;
 	const char *path, *p, *end;
 	unsigned line;
-	bool seen[N_SETTINGS], seen_peer[CONF_NODE_MAX + 1];
+	bool seen[N_SETTINGS], seen_peer[NODE_ID_MAX + 1];
 	struct err err;
 };
 
@@ -763,6 +763,6 @@ void conf_doc(FILE *f)
 			fprintf(f,
 				"| 1 .. %d | host:port | | up to %d entries | Address of "
 				"the node with this ID. |\n",
-				CONF_NODE_MAX, CONF_PEERS_MAX);
+				NODE_ID_MAX, CONF_PEERS_MAX);
 	}
 }

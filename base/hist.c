@@ -38,7 +38,7 @@ void hist_clear(struct hist *h)
 
 void hist_add(struct hist *h, uint64_t v)
 {
-	uint64_t *bucket = &h->cells[bucket_index(v)];
+	uint64_t *bucket = &h->buckets[bucket_index(v)];
 
 	if (h->count == 0 || v < h->min)
 		SET(&h->min, v);
@@ -61,8 +61,8 @@ void hist_merge(struct hist *h, const struct hist *from)
 		h->max = GET(&from->max);
 	h->count += GET(&from->count);
 	h->sum += GET(&from->sum);
-	for (i = 0; i < HIST_CELLS; i++)
-		h->cells[i] += GET(&from->cells[i]);
+	for (i = 0; i < HIST_BUCKETS; i++)
+		h->buckets[i] += GET(&from->buckets[i]);
 }
 
 uint64_t hist_percentile(const struct hist *h, double p)
@@ -75,8 +75,8 @@ uint64_t hist_percentile(const struct hist *h, double p)
 	rank = (uint64_t)(p * (double)count);
 	if ((double)rank < p * (double)count || rank == 0)
 		rank++;
-	for (i = 0; i < HIST_CELLS; i++) {
-		seen += GET(&h->cells[i]);
+	for (i = 0; i < HIST_BUCKETS; i++) {
+		seen += GET(&h->buckets[i]);
 		if (seen >= rank) {
 			uint64_t top = bucket_upper_bound(i);
 
@@ -95,10 +95,10 @@ double hist_mean(const struct hist *h)
 
 uint64_t hist_below_pow2(const struct hist *h, unsigned bits)
 {
-	unsigned i, end = bits >= 64 ? HIST_CELLS : bucket_index(1ull << bits);
+	unsigned i, end = bits >= 64 ? HIST_BUCKETS : bucket_index(1ull << bits);
 	uint64_t n = 0;
 
 	for (i = 0; i < end; i++)
-		n += GET(&h->cells[i]);
+		n += GET(&h->buckets[i]);
 	return n;
 }

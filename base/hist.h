@@ -10,11 +10,11 @@
 
 #define HIST_STEP_BITS 5
 #define HIST_STEPS (1u << HIST_STEP_BITS)
-#define HIST_CELLS ((64 - HIST_STEP_BITS + 1) * HIST_STEPS)
+#define HIST_BUCKETS ((64 - HIST_STEP_BITS + 1) * HIST_STEPS)
 
 struct hist {
 	uint64_t count, sum, min, max; /* min is valid only if count > 0. */
-	uint64_t cells[HIST_CELLS];
+	uint64_t buckets[HIST_BUCKETS];
 };
 
 void hist_clear(struct hist *h); /* Equivalent to zero-initialising `h`. */

@@ -42,7 +42,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define CLIENT_SPAN 32			     /* range of sequence numbers that may be in flight */
+#define CLIENT_SEND_WINDOW 32		     /* range of sequence numbers that may be in flight */
 #define CLIENT_OUTBOX_MAX 65536		     /* unsettled messages */
 #define CLIENT_OUTBOX_BYTES_MAX (256u << 20) /* total size of their bodies */
 #define CLIENT_WINDOW 256		     /* default receive window, in records */
@@ -55,13 +55,13 @@
 #define CLIENT_LIVE_RESET_MS 10000 /* time in LIVE that resets the backoff */
 #define CLIENT_DIAL_MS 10000	   /* timeout of each of connect, upgrade and welcome */
 #define CLIENT_PONG_MS 10000
-#define CLIENT_RESEND_MS 20000	  /* retransmission timeout of a message */
-#define CLIENT_RETRY_MIN_MS 200	  /* first backoff after a temporary rejection */
-#define CLIENT_RETRY_MAX_MS 15000 /* limit of that backoff, which doubles */
-#define CLIENT_MENDS_MAX 8	  /* re-encryptions after a device mismatch */
-#define CLIENT_WATCH_MAX 200	  /* accounts per client_watch() call */
-#define CLIENT_DRAIN_MS 10000	  /* time allowed for draining after a goodbye frame */
-#define CLIENT_ANGRY_MS 30000	  /* extra backoff after close code 1008 or 1011 */
+#define CLIENT_RESEND_MS 20000	      /* retransmission timeout of a message */
+#define CLIENT_RETRY_MIN_MS 200	      /* first backoff after a temporary rejection */
+#define CLIENT_RETRY_MAX_MS 15000     /* limit of that backoff, which doubles */
+#define CLIENT_REENCRYPTIONS_MAX 8    /* re-encryptions after a device mismatch */
+#define CLIENT_WATCH_MAX 200	      /* accounts per client_watch() call */
+#define CLIENT_DRAIN_MS 10000	      /* time allowed for draining after a goodbye frame */
+#define CLIENT_ERROR_BACKOFF_MS 30000 /* extra backoff after close code 1008 or 1011 */
 
 enum client_state {
 	CLIENT_IDLE,
@@ -74,21 +74,21 @@ enum client_state {
 const char *client_state_name(enum client_state st);
 
 enum client_event_type {
-	CLIENT_EV_STATE,   /* the state changed; see `state` and `reason` */
-	CLIENT_EV_RECORD,  /* `record` is the next inbox record */
-	CLIENT_EV_SETTLED, /* `settled` is the outcome of an outgoing message */
-	CLIENT_EV_HOLE,	   /* inbox records `from` to `to` are no longer available */
-	CLIENT_EV_PAGE,	   /* `records` is the response to client_fetch() */
-	CLIENT_EV_HINT,	   /* `ephemeral` is a presence update or a signal */
+	CLIENT_EV_STATE,     /* the state changed; see `state` and `reason` */
+	CLIENT_EV_RECORD,    /* `record` is the next inbox record */
+	CLIENT_EV_SETTLED,   /* `settled` is the outcome of an outgoing message */
+	CLIENT_EV_GAP,	     /* inbox records `from` to `to` are no longer available */
+	CLIENT_EV_PAGE,	     /* `records` is the response to client_fetch() */
+	CLIENT_EV_EPHEMERAL, /* `ephemeral` is a presence update or a signal */
 };
 
 /* A presence update or a signal such as "typing". Delivery is best effort. */
-struct client_hint {
+struct client_ephemeral {
 	uint64_t account, group;
 	char kind[33];	/* signal name; empty for a presence update */
 	uint32_t ttl_s; /* lifetime of the signal */
-	bool here;
-	uint64_t last_ms; /* last seen, rounded to the minute; 0 if not disclosed */
+	bool online;
+	uint64_t last_seen_ms; /* last seen, rounded to the minute; 0 if not disclosed */
 };
 
 struct client_event {
@@ -103,7 +103,7 @@ struct client_event {
 	size_t n_records;
 	uint64_t next;
 	bool complete;
-	const struct client_hint *hint;
+	const struct client_ephemeral *ephemeral;
 };
 
 struct client_config {
@@ -139,7 +139,7 @@ struct client_draft {
 	uint64_t to;
 	uint8_t cls; /* record class: 1 message, 2 receipt, and so on */
 	uint32_t ttl, flags;
-	bool sealed; /* the cipher produced the body and will build its envelope */
+	bool encrypted; /* the cipher produced the body and will build its envelope */
 	const void *body;
 	size_t body_len;    /* at most CLIENT_BODY_MAX, or CLIENT_ENCRYPTED_MAX if encrypted */
 	const uint8_t *mid; /* message ID; NULL generates one */
@@ -153,7 +153,7 @@ int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, s
 void client_keys_ready(struct client *c, uint64_t to);
 
 /* Retries the decryption of an envelope that the cipher deferred. */
-void client_open_late(struct client *c, const struct client_letter *l);
+void client_decrypt_deferred(struct client *c, const struct client_in_envelope *l);
 
 /* Requests a page of the inbox without acknowledging anything. If `before` is 0, the page
  * starts at cursor + 1. Returns ERR_UNAVAILABLE outside CATCHUP and LIVE, or ERR_FULL.
@@ -166,7 +166,7 @@ int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t li
 void client_watch(struct client *c, const uint64_t *accounts, unsigned n);
 
 /* Sets whether the application is in the foreground, which contacts see as "online". */
-void client_front(struct client *c, bool foreground);
+void client_set_foreground(struct client *c, bool foreground);
 
 /* Sends an ephemeral signal. `kind` has at most 32 lowercase letters, for example "typing". The
  * signal is dropped while disconnected, and replaces any signal not yet sent. */
@@ -178,7 +178,7 @@ void client_set_token(struct client *c, const char *token);
 
 /* Advances the Lamport clock so that later messages are ordered after `lamport`, a timestamp
  * that the application obtained outside the engine. */
-void client_clock(struct client *c, uint64_t lamport);
+void client_advance_clock(struct client *c, uint64_t lamport);
 
 /* Leaves STOPPED, or skips the reconnection backoff, for example when the network returns. */
 void client_resume(struct client *c);
@@ -205,7 +205,7 @@ const char *client_wants_dial(struct client *c);
 bool client_wants_close(const struct client *c);
 
 /* Returns true from the start of a connection attempt until client_on_closed(). */
-bool client_linked(const struct client *c);
+bool client_has_connection(const struct client *c);
 void client_on_connect(struct client *c);
 void client_on_bytes(struct client *c, const void *p, size_t n);
 

@@ -23,7 +23,7 @@
 #define MASK_DATA (1u << 31)
 #define MASK_VALID (MASK_DATA | (MASK_VALUE(RESULT_VALUES) - 1))
 
-struct system_cmd system_cmd_set_node(enum node_op op, const struct member *m)
+struct system_cmd system_cmd_set_node(enum node_op op, const struct node_row *m)
 {
 	struct system_cmd c = { .type = SYSTEM_CMD_NODE_SET };
 
@@ -57,7 +57,7 @@ static void retain_encode(struct buf *out, const struct cmd_retain *r)
 	switch (r->op) {
 	case RETAIN_TRIM:
 	case RETAIN_DEAD:
-	case RETAIN_WANT:
+	case RETAIN_COMPACT:
 		buf_varint(out, r->base);
 		buf_varint(out, r->end);
 		buf_varint(out, r->epoch);
@@ -70,7 +70,7 @@ static void retain_encode(struct buf *out, const struct cmd_retain *r)
 		break;
 	case RETAIN_ROLL:
 		break;
-	case RETAIN_RECEIPTS:
+	case RETAIN_SUMMARIES:
 		buf_varint(out, r->end);
 		buf_lv(out, r->bytes, r->bytes_len);
 		break;
@@ -122,7 +122,7 @@ static void retain_decode(struct cmd_retain *r, struct cursor *in)
 	switch (r->op) {
 	case RETAIN_TRIM:
 	case RETAIN_DEAD:
-	case RETAIN_WANT:
+	case RETAIN_COMPACT:
 		r->base = cursor_varint_max(in, U53_MAX);
 		r->end = cursor_varint_max(in, U53_MAX);
 		r->epoch = cursor_varint_max(in, U53_MAX);
@@ -137,9 +137,9 @@ static void retain_decode(struct cmd_retain *r, struct cursor *in)
 		break;
 	case RETAIN_ROLL:
 		break;
-	case RETAIN_RECEIPTS:
+	case RETAIN_SUMMARIES:
 		r->end = cursor_varint_max(in, U53_MAX);
-		r->bytes = cursor_lv(in, RETAIN_RECEIPTS_MAX, &n);
+		r->bytes = cursor_lv(in, RETAIN_SUMMARIES_MAX, &n);
 		break;
 	case RETAIN_POLICY:
 		r->ttl_ms = cursor_varint_max(in, TTL_MAX_S * 1000ull);
@@ -158,18 +158,18 @@ static void node_decode(struct cmd_node *n, struct cursor *in)
 
 	n->op = (enum node_op)cursor_u8(in);
 	n->id = cursor_u8(in);
-	n->state = (enum place_state)cursor_u8(in);
+	n->state = (enum node_state)cursor_u8(in);
 	n->successor = cursor_u8(in);
 	n->expect = cursor_varint_max(in, U53_MAX);
 	n->disk_id = cursor_bytes(in, 16);
-	n->address = (const char *)cursor_lv(in, MEMBER_ADDRESS_MAX, &len);
+	n->address = (const char *)cursor_lv(in, NODE_ADDRESS_MAX, &len);
 	n->address_len = (uint32_t)len;
-	in->bad |= !member_address_ok(n->address, len);
-	n->rack = (const char *)cursor_lv(in, PLACE_RACK_MAX, &len);
+	in->bad |= !node_address_valid(n->address, len);
+	n->rack = (const char *)cursor_lv(in, PLACEMENT_RACK_MAX, &len);
 	n->rack_len = (uint32_t)len;
-	in->bad |= !member_rack_ok(n->rack, len);
-	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id || n->id > CONF_NODE_MAX ||
-		   n->successor > CONF_NODE_MAX || (unsigned)n->state >= PLACE_STATES;
+	in->bad |= !node_rack_valid(n->rack, len);
+	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id || n->id > NODE_ID_MAX ||
+		   n->successor > NODE_ID_MAX || (unsigned)n->state >= NODE_STATE_COUNT;
 }
 
 int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct err *e)
@@ -260,10 +260,10 @@ void record_put_wire(struct buf *out, const struct record *r)
 	buf_varint(out, r->seq);
 	buf_varint(out, r->after);
 	buf_put(out, r->mid, 16);
-	if (r->flags & RECORD_HAS_ORIGIN) {
-		buf_varint(out, r->origin_shard);
-		buf_varint(out, r->origin_offset);
-		buf_varint(out, r->origin_lamport);
+	if (r->flags & RECORD_HAS_SOURCE) {
+		buf_varint(out, r->source_shard);
+		buf_varint(out, r->source_offset);
+		buf_varint(out, r->source_lamport);
 	}
 	buf_lv(out, r->headers, r->headers_len);
 	buf_lv(out, r->payload, r->payload_len);
@@ -295,10 +295,10 @@ int record_get_wire(struct record *r, struct cursor *c)
 	mid = cursor_bytes(c, 16);
 	if (mid)
 		memcpy(r->mid, mid, 16);
-	if (r->flags & RECORD_HAS_ORIGIN) {
-		r->origin_shard = (uint32_t)cursor_varint_max(c, UINT32_MAX);
-		r->origin_offset = cursor_varint(c);
-		r->origin_lamport = cursor_varint(c);
+	if (r->flags & RECORD_HAS_SOURCE) {
+		r->source_shard = (uint32_t)cursor_varint_max(c, UINT32_MAX);
+		r->source_offset = cursor_varint(c);
+		r->source_lamport = cursor_varint(c);
 	}
 	r->headers = cursor_lv(c, RECORD_HEADERS_MAX, &n);
 	r->headers_len = (uint32_t)n;

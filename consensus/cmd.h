@@ -79,16 +79,16 @@ enum system_cmd_type {
 /* Operators propose RETAIN_POLICY. The leader's segment scan proposes the others
  * (consensus/shard/retention.h). Higher numbers belong to the application. */
 enum retain_op {
-	RETAIN_TRIM = 1,     /* deletes the records before `end` */
-	RETAIN_DEAD = 2,     /* stores one block of a segment's bitmap of dead records */
-	RETAIN_WANT = 3,     /* requests compaction of a segment with that bitmap */
-	RETAIN_ROLL = 4,     /* seals the open segment */
-	RETAIN_RECEIPTS = 5, /* saves summaries of records that are about to be trimmed */
-	RETAIN_POLICY = 6,   /* sets the shard's TTL */
+	RETAIN_TRIM = 1,      /* deletes the records before `end` */
+	RETAIN_DEAD = 2,      /* stores one block of a segment's bitmap of dead records */
+	RETAIN_COMPACT = 3,   /* requests compaction of a segment with that bitmap */
+	RETAIN_ROLL = 4,      /* seals the open segment */
+	RETAIN_SUMMARIES = 5, /* saves summaries of records that are about to be trimmed */
+	RETAIN_POLICY = 6,    /* sets the shard's TTL */
 };
 
-#define RETAIN_BITS_MAX 8192u		/* bytes in a bitmap block: 65,536 records */
-#define RETAIN_RECEIPTS_MAX (48u << 10) /* bytes of summaries in one command */
+#define RETAIN_BITS_MAX 8192u		 /* bytes in a bitmap block: 65,536 records */
+#define RETAIN_SUMMARIES_MAX (48u << 10) /* bytes of summaries in one command */
 #define RETAIN_TTL_MIN_MS 1000u
 
 struct cmd_retain {
@@ -108,7 +108,7 @@ struct cmd_node {
 	enum node_op op;
 	uint64_t expect;       /* expected version of the row; 0 if it must not exist */
 	uint8_t id, successor; /* node IDs, 1 to 63; successor may be 0 */
-	enum place_state state;
+	enum node_state state;
 	const uint8_t *disk_id;	    /* 16 bytes */
 	const char *address, *rack; /* not NUL-terminated */
 	uint32_t address_len, rack_len;
@@ -124,7 +124,7 @@ struct system_cmd {
 
 /* Returns a command that writes row `m` if the stored row has version m->version. The command
  * points into `m`. */
-struct system_cmd system_cmd_set_node(enum node_op op, const struct member *m);
+struct system_cmd system_cmd_set_node(enum node_op op, const struct node_row *m);
 /* Returns true if the encoded command belongs to the consensus layer. It may be malformed. */
 bool cmd_is_system(const uint8_t *p, size_t n);
 /* Appends the encoding of `c` to `out`. */

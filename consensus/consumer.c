@@ -24,7 +24,7 @@ struct consumer_shard {
 
 	enum { COMMIT_NONE, COMMIT_PROPOSED, COMMIT_BACKOFF } commit;
 	struct buf command;
-	struct node_call call;
+	struct shard_call call;
 	unsigned retries;
 	uint64_t retry_at_ms;
 };
@@ -58,7 +58,7 @@ void consumer_wake(struct consumer *c)
 
 /* ---- Commits ----------------------------------------------------------------------------- */
 
-static void on_commit_result(struct node_call *call, int status, const struct fsm_result *result)
+static void on_commit_result(struct shard_call *call, int status, const struct fsm_result *result)
 {
 	struct consumer_shard *cs = call->arg;
 	struct consumer *c = cs->task->consumer;
@@ -77,7 +77,7 @@ static void on_commit_result(struct node_call *call, int status, const struct fs
 static void propose_commit(struct consumer *c, struct consumer_shard *cs)
 {
 	cs->commit = COMMIT_PROPOSED;
-	cs->call = (struct node_call){ .cb = on_commit_result, .arg = cs };
+	cs->call = (struct shard_call){ .cb = on_commit_result, .arg = cs };
 	shard_client_propose(node_client(c->node), cs->shard->id, cs->command.data, cs->command.len,
 			     &cs->call);
 }
@@ -106,13 +106,14 @@ void consumer_commit(struct consumer_task *task)
 
 /* ---- Tasks ------------------------------------------------------------------------------- */
 
-struct machine *consumer_leader_fsm(const struct consumer *c, uint32_t shard)
+struct fsm *consumer_leader_fsm(const struct consumer *c, uint32_t shard)
 {
 	struct shard *s = c->shards[shard].shard;
 
-	if (!shard_works(s) || s->role != GROUP_LEADER || !group_settled(s->group))
+	if (!shard_is_healthy(s) || s->role != RAFT_GROUP_LEADER ||
+	    !raft_group_leader_ready(s->group))
 		return NULL;
-	return &s->machine;
+	return &s->fsm;
 }
 
 bool consumer_is_draining(const struct consumer *c)
@@ -125,8 +126,8 @@ static void start_task(struct consumer *c, struct consumer_shard *cs, uint64_t c
 	cs->task = c->ops->start(c, committed);
 	*cs->task = (struct consumer_task){ .consumer = c,
 					    .shard = cs->shard->id,
-					    .fsm = &cs->shard->machine,
-					    .leader_since_ms = cs->shard->led_ms,
+					    .fsm = &cs->shard->fsm,
+					    .leader_since_ms = cs->shard->leader_since_ms,
 					    .read_offset = committed };
 	list_append(&c->tasks, &cs->task->link);
 }
@@ -152,7 +153,7 @@ static int process_events(struct consumer *c, struct consumer_shard *cs, struct 
 	uint32_t events = cs->events;
 
 	cs->events = 0;
-	if (c->ops->has_work(c, &cs->shard->machine, &backlog) && !cs->task) {
+	if (c->ops->has_work(c, &cs->shard->fsm, &backlog) && !cs->task) {
 		start_task(c, cs, backlog.committed);
 		events = c->ops->events;
 	}
@@ -182,7 +183,8 @@ static int read_records(struct consumer *c, struct consumer_shard *cs, struct er
 	uint64_t count;
 
 	/* Skip records that retention has already deleted. */
-	task->read_offset = max_u64(task->read_offset, min_u64(store_trimmed(store), cs->read_end));
+	task->read_offset = max_u64(task->read_offset,
+				    min_u64(store_trim_offset(store), cs->read_end));
 	if (task->read_offset >= cs->read_end || !c->ops->has_room(task))
 		return 0;
 	if (c->ops->read_budget && c->records_read >= c->ops->read_budget) {
@@ -210,8 +212,8 @@ static void fetch_work(struct consumer *c, struct consumer_shard *cs)
 	}
 	/* A corrupt row reads as a missing row, so the task may have skipped work. It must not
 	 * commit that as progress. */
-	if (shard_works(s) && store_check(s->store, &e))
-		shard_leave(s, FAULT_STATE, &e);
+	if (shard_is_healthy(s) && store_check(s->store, &e))
+		shard_fail(s, FAULT_STATE, &e);
 }
 
 static bool poll_shard(struct consumer *c, struct consumer_shard *cs)
@@ -260,7 +262,7 @@ static void on_fsm_events(void *arg, uint32_t shard, uint32_t events)
 	struct consumer *c = arg;
 	struct consumer_shard *cs = &c->shards[shard];
 
-	if (!(events & c->ops->events) || cs->shard->role != GROUP_LEADER)
+	if (!(events & c->ops->events) || cs->shard->role != RAFT_GROUP_LEADER)
 		return;
 	cs->events |= events & c->ops->events;
 	if (list_empty(&cs->link))
@@ -335,8 +337,8 @@ void consumer_start(struct consumer *c, const struct consumer_ops *ops, struct n
 	list_init(&c->due);
 	list_init(&c->active);
 	timer_wheel_init(&c->wheel, TIMER_SLOT_MS, clock_ms(c->clock));
-	c->shards = xcalloc(node_shards(node), sizeof *c->shards);
-	for (i = 0; i < node_shards(node); i++) {
+	c->shards = xcalloc(node_shard_count(node), sizeof *c->shards);
+	for (i = 0; i < node_shard_count(node); i++) {
 		list_init(&c->shards[i].link);
 		c->shards[i].shard = node_shard(node, i);
 		on_fsm_events(c, i, ops->events);

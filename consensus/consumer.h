@@ -34,7 +34,7 @@ struct consumer_task {
 	struct list link; /* in consumer->tasks */
 	struct consumer *consumer;
 	uint32_t shard;
-	struct machine *fsm; /* the applied state; do not modify it */
+	struct fsm *fsm; /* the applied state; do not modify it */
 	uint64_t leader_since_ms;
 	uint64_t read_offset; /* first record that has not been read */
 };
@@ -50,7 +50,7 @@ struct consumer_ops {
 	uint32_t events;
 
 	/* Returns true if the shard has pending work. A consumer of records also sets *backlog. */
-	bool (*has_work)(struct consumer *consumer, struct machine *fsm,
+	bool (*has_work)(struct consumer *consumer, struct fsm *fsm,
 			 struct consumer_backlog *backlog);
 	/* Allocates a task that resumes at offset `committed`. */
 	struct consumer_task *(*start)(struct consumer *consumer, uint64_t committed);
@@ -108,7 +108,7 @@ struct consumer *consumer_find(const struct node *node, const struct consumer_op
 
 /* Returns the state machine of `shard` if this node leads it and has applied the entries of
  * earlier terms, or else NULL. Do not keep the pointer. */
-struct machine *consumer_leader_fsm(const struct consumer *consumer, uint32_t shard);
+struct fsm *consumer_leader_fsm(const struct consumer *consumer, uint32_t shard);
 
 /* Returns true if the node is handing over its leaderships. The outcome of work that starts now
  * would probably not be committed. */

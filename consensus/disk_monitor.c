@@ -17,9 +17,9 @@ struct disk_monitor {
 	uint64_t next_poll_ms;
 	uint64_t written;      /* bytes since the last poll */
 	uint64_t write_budget; /* bytes that trigger an early poll */
-	enum level peer_level[NET_NODE_MAX];
-	int sent_level[NET_NODE_MAX]; /* -1 if not yet sent on this connection */
-	enum level shards[];	      /* median of the voters */
+	enum disk_pressure peer_level[NODE_ID_LIMIT];
+	int sent_level[NODE_ID_LIMIT]; /* -1 if not yet sent on this connection */
+	enum disk_pressure shards[];   /* median of the voters */
 };
 
 static struct disk_monitor *state_of(const struct node *n)
@@ -29,13 +29,13 @@ static struct disk_monitor *state_of(const struct node *n)
 
 /* Returns the median level of the shard's voters. A disconnected voter cannot help to commit,
  * so it counts as being as full as the fullest connected one. */
-static enum level median_voter_level(struct node *n, struct shard *s)
+static enum disk_pressure median_voter_level(struct node *n, struct shard *s)
 {
-	enum level v[GROUP_VOTERS_MAX], highest = LEVEL_OK;
-	struct group_info gi;
+	enum disk_pressure v[RAFT_GROUP_VOTERS_MAX], highest = PRESSURE_OK;
+	struct raft_group_info gi;
 	unsigned i, up = 0;
 
-	group_info(s->group, &gi);
+	raft_group_info(s->group, &gi);
 	for (i = 0; i < gi.n_voters; i++) {
 		uint64_t id = gi.voters[i];
 
@@ -51,17 +51,17 @@ static enum level median_voter_level(struct node *n, struct shard *s)
 	}
 	while (up < gi.n_voters)
 		v[up++] = highest;
-	return up ? level_median(v, up) : state_of(n)->usage.level;
+	return up ? disk_pressure_median(v, up) : state_of(n)->usage.level;
 }
 
 void disk_monitor_update_shards(struct node *n)
 {
 	uint32_t i;
 
-	for (i = 0; i < node_shards(n); i++) {
+	for (i = 0; i < node_shard_count(n); i++) {
 		struct shard *s = node_shard(n, i);
 
-		if (shard_works(s))
+		if (shard_is_healthy(s))
 			state_of(s->node)->shards[s->id] = median_voter_level(n, s);
 	}
 }
@@ -69,19 +69,19 @@ void disk_monitor_update_shards(struct node *n)
 int disk_monitor_admit(const struct shard *s, bool needs_space)
 {
 	switch (state_of(s->node)->shards[s->id]) {
-	case LEVEL_OK:
-	case LEVEL_WARN:
+	case PRESSURE_OK:
+	case PRESSURE_WARN:
 		break;
-	case LEVEL_REFUSE:
+	case PRESSURE_REFUSE:
 		if (needs_space)
 			return ERR_NOSPACE;
 		break;
-	case LEVEL_READONLY:
+	case PRESSURE_READONLY:
 		return ERR_NOSPACE;
 	}
 	/* Only the leader's disk is full. Another voter will take over, so the caller should
 	 * retry. */
-	return state_of(s->node)->usage.level == LEVEL_READONLY ? ERR_BUSY : 0;
+	return state_of(s->node)->usage.level == PRESSURE_READONLY ? ERR_BUSY : 0;
 }
 
 /* ---- Peers ------------------------------------------------------------------------------- */
@@ -93,7 +93,7 @@ static void broadcast_level(struct node *n)
 
 	if (!node_env(n)->net)
 		return;
-	for (peer = 1; peer < NET_NODE_MAX; peer++) {
+	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
 		if (!node_peer(n, peer)->connected_ms ||
 		    state_of(n)->sent_level[peer] == (int)state_of(n)->usage.level)
 			continue;
@@ -105,7 +105,7 @@ static void broadcast_level(struct node *n)
 
 void disk_monitor_peer_up(struct node *n, uint64_t peer)
 {
-	state_of(n)->peer_level[peer] = LEVEL_OK;
+	state_of(n)->peer_level[peer] = PRESSURE_OK;
 	state_of(n)->sent_level[peer] = -1;
 	broadcast_level(n);
 	disk_monitor_update_shards(n);
@@ -118,13 +118,14 @@ static void on_peer_level(void *arg, uint64_t peer, struct cursor *c)
 
 	if (c->bad)
 		return;
-	if (l > LEVEL_READONLY) /* a level from a newer version */
-		l = LEVEL_READONLY;
+	if (l > PRESSURE_READONLY) /* a level from a newer version */
+		l = PRESSURE_READONLY;
 	if (state_of(n)->peer_level[peer] == l)
 		return;
 	log_event(LOG_INFO, "peer_disk_pressure", "peer=%" PRIu64 " level=%s previous=%s", peer,
-		  level_name((enum level)l), level_name(state_of(n)->peer_level[peer]));
-	state_of(n)->peer_level[peer] = (enum level)l;
+		  disk_pressure_name((enum disk_pressure)l),
+		  disk_pressure_name(state_of(n)->peer_level[peer]));
+	state_of(n)->peer_level[peer] = (enum disk_pressure)l;
 	disk_monitor_update_shards(n);
 }
 
@@ -135,12 +136,13 @@ static void on_peer_level(void *arg, uint64_t peer, struct cursor *c)
  * writing. */
 static uint64_t compute_write_budget(const struct node *n)
 {
-	const struct level_config *c = &node_config(n)->level;
-	uint64_t reserve = level_reserve(c, state_of(n)->usage.total_bytes), bytes = UINT64_MAX;
-	enum level l;
+	const struct disk_pressure_config *c = &node_config(n)->disk_pressure;
+	uint64_t reserve = disk_pressure_reserve(c, state_of(n)->usage.total_bytes),
+		 bytes = UINT64_MAX;
+	enum disk_pressure l;
 
-	for (l = LEVEL_READONLY; l > state_of(n)->usage.level; l--) {
-		uint64_t threshold = level_begin(c, l, state_of(n)->usage.total_bytes);
+	for (l = PRESSURE_READONLY; l > state_of(n)->usage.level; l--) {
+		uint64_t threshold = disk_pressure_threshold(c, l, state_of(n)->usage.total_bytes);
 
 		if (threshold)
 			bytes = state_of(n)->usage.free_bytes > threshold ?
@@ -157,22 +159,22 @@ static uint64_t compute_write_budget(const struct node *n)
 static void poll_disk(struct node *n)
 {
 	uint64_t free_bytes, min_free;
-	enum level l;
+	enum disk_pressure l;
 
 	state_of(n)->written = 0;
 	/* Ignore a failure: the next write reports any real disk error. */
 	if (node_env(n)->disk->ops->space(node_env(n)->disk, &free_bytes,
 					  &state_of(n)->usage.total_bytes, NULL))
 		return;
-	l = level_of(&node_config(n)->level, state_of(n)->usage.level, free_bytes,
-		     state_of(n)->usage.total_bytes);
+	l = disk_pressure_compute(&node_config(n)->disk_pressure, state_of(n)->usage.level,
+				  free_bytes, state_of(n)->usage.total_bytes);
 	if (l != state_of(n)->usage.level)
-		log_event(l >= LEVEL_REFUSE ? LOG_ERROR :
-			  l == LEVEL_WARN   ? LOG_WARN :
-					      LOG_INFO,
+		log_event(l >= PRESSURE_REFUSE ? LOG_ERROR :
+			  l == PRESSURE_WARN   ? LOG_WARN :
+						 LOG_INFO,
 			  "disk_pressure", "level=%s previous=%s free=%" PRIu64 " total=%" PRIu64,
-			  level_name(l), level_name(state_of(n)->usage.level), free_bytes,
-			  state_of(n)->usage.total_bytes);
+			  disk_pressure_name(l), disk_pressure_name(state_of(n)->usage.level),
+			  free_bytes, state_of(n)->usage.total_bytes);
 	state_of(n)->usage.level = l;
 	state_of(n)->usage.free_bytes = free_bytes;
 	state_of(n)->write_budget = compute_write_budget(n);
@@ -181,10 +183,10 @@ static void poll_disk(struct node *n)
 	metric_set(M_DISK_SIZE, state_of(n)->usage.total_bytes);
 	/* Journal growth must stop at the readonly threshold. The space beyond it is needed for
 	 * votes and for applying committed entries. */
-	min_free = level_begin(&node_config(n)->level, LEVEL_READONLY,
-			       state_of(n)->usage.total_bytes);
-	journal_limit(node_journal(n), free_bytes > min_free ? free_bytes - min_free : 0,
-		      l < LEVEL_READONLY);
+	min_free = disk_pressure_threshold(&node_config(n)->disk_pressure, PRESSURE_READONLY,
+					   state_of(n)->usage.total_bytes);
+	journal_set_disk_limits(node_journal(n), free_bytes > min_free ? free_bytes - min_free : 0,
+				l < PRESSURE_READONLY);
 	broadcast_level(n);
 	/* The voters may have changed even if the local level has not. */
 	disk_monitor_update_shards(n);
@@ -201,7 +203,7 @@ void disk_monitor_tick(struct node *n, uint64_t now_ms)
 void disk_monitor_count_write(struct node *n, uint64_t bytes)
 {
 	state_of(n)->written += bytes;
-	if (state_of(n)->written + journal_grown(node_journal(n)) > state_of(n)->write_budget)
+	if (state_of(n)->written + journal_grown_bytes(node_journal(n)) > state_of(n)->write_budget)
 		poll_disk(n);
 }
 
@@ -210,17 +212,17 @@ const struct disk_usage *disk_monitor_usage(const struct node *n)
 	return &state_of(n)->usage;
 }
 
-enum level disk_monitor_level(const struct node *n)
+enum disk_pressure disk_monitor_level(const struct node *n)
 {
 	return state_of(n)->usage.level;
 }
 
-enum level disk_monitor_peer_level(const struct node *n, uint64_t peer)
+enum disk_pressure disk_monitor_peer_level(const struct node *n, uint64_t peer)
 {
 	return state_of(n)->peer_level[peer];
 }
 
-enum level disk_monitor_shard_level(const struct shard *s)
+enum disk_pressure disk_monitor_shard_level(const struct shard *s)
 {
 	return state_of(s->node)->shards[s->id];
 }
@@ -237,7 +239,7 @@ static const struct subsystem_ops handlers = {
 struct disk_monitor *disk_monitor_create(struct node *n)
 {
 	struct disk_monitor *state =
-		xcalloc(1, sizeof *state + node_shards(n) * sizeof state->shards[0]);
+		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
 
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_DISK_PRESSURE, on_peer_level, n);

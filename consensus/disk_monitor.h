@@ -15,7 +15,7 @@ struct node;
 struct shard;
 
 struct disk_usage {
-	enum level level;
+	enum disk_pressure level;
 	uint64_t free_bytes, total_bytes;
 };
 
@@ -23,9 +23,9 @@ struct disk_usage {
 const struct disk_usage *disk_monitor_usage(const struct node *n);
 
 /* Return the pressure level of this node, of a peer, and of a majority of a shard's voters. */
-enum level disk_monitor_level(const struct node *n);
-enum level disk_monitor_peer_level(const struct node *n, uint64_t peer);
-enum level disk_monitor_shard_level(const struct shard *s);
+enum disk_pressure disk_monitor_level(const struct node *n);
+enum disk_pressure disk_monitor_peer_level(const struct node *n, uint64_t peer);
+enum disk_pressure disk_monitor_shard_level(const struct shard *s);
 
 /* Decides whether the leader of `s` accepts a command. Returns 0, ERR_NOSPACE if a majority of the
  * voters is too full, or ERR_BUSY if only the leader is; leadership will then move. */

@@ -4,9 +4,9 @@
 
 static const char *const names[] = { "ok", "warn", "refuse", "readonly" };
 
-const char *level_name(enum level level)
+const char *disk_pressure_name(enum disk_pressure level)
 {
-	return (unsigned)level <= LEVEL_READONLY ? names[level] : "?";
+	return (unsigned)level <= PRESSURE_READONLY ? names[level] : "?";
 }
 
 static uint64_t percent(uint64_t total, unsigned points)
@@ -14,50 +14,53 @@ static uint64_t percent(uint64_t total, unsigned points)
 	return total / 100 * points + total % 100 * points / 100;
 }
 
-uint64_t level_reserve(const struct level_config *c, uint64_t total)
+uint64_t disk_pressure_reserve(const struct disk_pressure_config *c, uint64_t total)
 {
-	return c->reserve < total / LEVEL_RESERVE_PART ? c->reserve : total / LEVEL_RESERVE_PART;
+	return c->reserve < total / PRESSURE_RESERVE_DIVISOR ? c->reserve :
+							       total / PRESSURE_RESERVE_DIVISOR;
 }
 
-uint64_t level_begin(const struct level_config *c, enum level level, uint64_t total)
+uint64_t disk_pressure_threshold(const struct disk_pressure_config *c, enum disk_pressure level,
+				 uint64_t total)
 {
 	const unsigned used[] = { 0, c->warn, c->refuse, c->readonly };
-	uint64_t reserve = level_reserve(c, total), threshold = 0;
+	uint64_t reserve = disk_pressure_reserve(c, total), threshold = 0;
 
-	AN(level > LEVEL_OK && level <= LEVEL_READONLY);
-	if (level == LEVEL_WARN)
+	AN(level > PRESSURE_OK && level <= PRESSURE_READONLY);
+	if (level == PRESSURE_WARN)
 		reserve *= 2;
-	else if (level == LEVEL_READONLY)
+	else if (level == PRESSURE_READONLY)
 		reserve /= 2;
 	if (used[level] && used[level] < 100)
 		threshold = percent(total, 100 - used[level]);
 	return threshold > reserve ? threshold : reserve;
 }
 
-enum level level_of(const struct level_config *c, enum level previous, uint64_t free_bytes,
-		    uint64_t total)
+enum disk_pressure disk_pressure_compute(const struct disk_pressure_config *c,
+					 enum disk_pressure previous, uint64_t free_bytes,
+					 uint64_t total)
 {
-	enum level level;
+	enum disk_pressure level;
 
-	for (level = LEVEL_READONLY; level > LEVEL_OK; level--) {
-		uint64_t threshold = level_begin(c, level, total);
+	for (level = PRESSURE_READONLY; level > PRESSURE_OK; level--) {
+		uint64_t threshold = disk_pressure_threshold(c, level, total);
 
 		/* Hysteresis applies only to enabled levels that the disk has already reached. */
 		if (threshold && level <= previous)
-			threshold += percent(total, LEVEL_LEAVE_POINTS);
+			threshold += percent(total, PRESSURE_HYSTERESIS_PERCENT);
 		if (free_bytes < threshold)
 			return level;
 	}
-	return LEVEL_OK;
+	return PRESSURE_OK;
 }
 
-enum level level_median(enum level *levels, unsigned n)
+enum disk_pressure disk_pressure_median(enum disk_pressure *levels, unsigned n)
 {
 	unsigned i, k;
 
 	AN(n);
 	for (i = 1; i < n; i++) {
-		enum level x = levels[i];
+		enum disk_pressure x = levels[i];
 
 		for (k = i; k && levels[k - 1] > x; k--)
 			levels[k] = levels[k - 1];

@@ -16,31 +16,34 @@
 
 #include <stdint.h>
 
-enum level { LEVEL_OK, LEVEL_WARN, LEVEL_REFUSE, LEVEL_READONLY };
-#define LEVEL_LEAVE_POINTS 3
+enum disk_pressure { PRESSURE_OK, PRESSURE_WARN, PRESSURE_REFUSE, PRESSURE_READONLY };
+#define PRESSURE_HYSTERESIS_PERCENT 3
 /* The reserve is capped at the disk size divided by this value, so that small disks remain
  * usable. */
-#define LEVEL_RESERVE_PART 8
+#define PRESSURE_RESERVE_DIVISOR 8
 
-struct level_config {
+struct disk_pressure_config {
 	unsigned warn, refuse, readonly; /* percent used; 0 or 100 disables the threshold */
 	uint64_t reserve;		 /* bytes; 0 for no reserve */
 };
 
-const char *level_name(enum level level); /* Returns a static name, or "?" for an invalid level. */
+const char *disk_pressure_name(
+	enum disk_pressure level); /* Returns a static name, or "?" for an invalid level. */
 /* Returns the effective reserve, in bytes, of a disk of `total` bytes. */
-uint64_t level_reserve(const struct level_config *c, uint64_t total);
+uint64_t disk_pressure_reserve(const struct disk_pressure_config *c, uint64_t total);
 
 /* Returns the number of free bytes below which `level` starts, or 0 if the level is disabled.
  * `level` must not be PRESSURE_OK. */
-uint64_t level_begin(const struct level_config *c, enum level level, uint64_t total);
+uint64_t disk_pressure_threshold(const struct disk_pressure_config *c, enum disk_pressure level,
+				 uint64_t total);
 
 /* Returns the current level of a disk whose last level was `previous`. */
-enum level level_of(const struct level_config *c, enum level previous, uint64_t free_bytes,
-		    uint64_t total);
+enum disk_pressure disk_pressure_compute(const struct disk_pressure_config *c,
+					 enum disk_pressure previous, uint64_t free_bytes,
+					 uint64_t total);
 
 /* Returns the lowest level that a majority of `n` voters does not exceed. Leaders use it
  * because a commit needs only a majority. Sorts `levels`. `n` must be at least 1. */
-enum level level_median(enum level *levels, unsigned n);
+enum disk_pressure disk_pressure_median(enum disk_pressure *levels, unsigned n);
 
 #endif

@@ -15,7 +15,7 @@ struct leader_entry {
 };
 
 struct leader_cache {
-	bool announcement_due[NET_NODE_MAX]; /* the last announcement could not be sent */
+	bool announcement_due[NODE_ID_LIMIT]; /* the last announcement could not be sent */
 	struct leader_entry shards[];
 };
 
@@ -30,9 +30,9 @@ static struct leader_entry *entry_of(const struct shard *s)
 }
 
 /* Prefers the leader known to the local Raft group, unless a peer has announced a later term. */
-uint64_t lead_known(const struct shard *s, uint64_t *term)
+uint64_t leader_cache_get(const struct shard *s, uint64_t *term)
 {
-	bool use_raft = shard_works(s) && s->leader && s->term >= entry_of(s)->term;
+	bool use_raft = shard_is_healthy(s) && s->leader && s->term >= entry_of(s)->term;
 
 	*term = use_raft ? s->term : entry_of(s)->term;
 	return use_raft ? s->leader : entry_of(s)->leader;
@@ -43,8 +43,8 @@ static uint64_t guess_leader(struct node *n, struct shard *s)
 {
 	unsigned i;
 
-	for (i = 0; i < NET_NODE_MAX; i++) {
-		uint64_t peer = (entry_of(s)->guess + i) % NET_NODE_MAX;
+	for (i = 0; i < NODE_ID_LIMIT; i++) {
+		uint64_t peer = (entry_of(s)->guess + i) % NODE_ID_LIMIT;
 
 		if (!node_can_send(n, peer))
 			continue;
@@ -54,24 +54,24 @@ static uint64_t guess_leader(struct node *n, struct shard *s)
 	return 0;
 }
 
-uint64_t lead_of(struct node *n, struct shard *s)
+uint64_t leader_cache_route(struct node *n, struct shard *s)
 {
-	uint64_t term, peer = lead_known(s, &term);
+	uint64_t term, peer = leader_cache_get(s, &term);
 
 	if (node_can_send(n, peer))
 		return peer;
 	/* A healthy replica will soon learn the new leader from Raft. */
-	return shard_works(s) ? 0 : guess_leader(n, s);
+	return shard_is_healthy(s) ? 0 : guess_leader(n, s);
 }
 
-void lead_was_wrong(struct node *n, uint32_t shard, uint64_t peer, int status)
+void leader_cache_on_status(struct node *n, uint32_t shard, uint64_t peer, int status)
 {
 	struct shard *s = node_shard(n, shard);
 
 	if (status != ERR_NOT_LEADER && status != ERR_UNAVAILABLE)
 		return;
 	if (entry_of(s)->guess == peer)
-		entry_of(s)->guess = (peer + 1) % NET_NODE_MAX;
+		entry_of(s)->guess = (peer + 1) % NODE_ID_LIMIT;
 	if (entry_of(s)->leader == peer)
 		entry_of(s)->leader = 0;
 }
@@ -80,7 +80,7 @@ static void update_entry(struct node *n, uint32_t shard, uint64_t leader, uint64
 {
 	struct shard *s = node_shard(n, shard);
 
-	if (term < entry_of(s)->term || leader >= NET_NODE_MAX || !term)
+	if (term < entry_of(s)->term || leader >= NODE_ID_LIMIT || !term)
 		return;
 	if (entry_of(s)->leader != leader || entry_of(s)->term != term)
 		node_request_poll(n);
@@ -100,13 +100,14 @@ static void announce_led_shards(struct node *n, uint64_t peer)
 	uint32_t i;
 	struct buf *msg = node_message_begin(n, MSG_LEADERS);
 
-	for (i = 0; i < node_shards(n); i++)
-		if (shard_works(node_shard(n, i)) && node_shard(n, i)->role == GROUP_LEADER)
+	for (i = 0; i < node_shard_count(n); i++)
+		if (shard_is_healthy(node_shard(n, i)) &&
+		    node_shard(n, i)->role == RAFT_GROUP_LEADER)
 			encode_entry(msg, i, node_id(n), node_shard(n, i)->term);
 	state_of(n)->announcement_due[peer] = msg->len > 1 && node_message_send(n, peer);
 }
 
-void lead_begun(struct shard *s)
+void leader_cache_announce(struct shard *s)
 {
 	struct node *n = s->node;
 	uint64_t peer;
@@ -116,14 +117,14 @@ void lead_begun(struct shard *s)
 		return;
 	msg = node_message_begin(n, MSG_LEADERS);
 	encode_entry(msg, s->id, node_id(n), s->term);
-	for (peer = 1; peer < NET_NODE_MAX; peer++)
+	for (peer = 1; peer < NODE_ID_LIMIT; peer++)
 		if (node_peer(n, peer)->connected_ms && node_message_send(n, peer))
 			state_of(n)->announcement_due[peer] = true;
 }
 
-void lead_redirect(struct node *n, const struct shard *s, uint64_t peer)
+void leader_cache_redirect(struct node *n, const struct shard *s, uint64_t peer)
 {
-	uint64_t term, leader = lead_known(s, &term);
+	uint64_t term, leader = leader_cache_get(s, &term);
 	struct buf *msg;
 
 	if (!leader || leader == peer || leader == node_id(n))
@@ -142,7 +143,7 @@ static void on_leaders(void *arg, uint64_t peer, struct cursor *c)
 		uint32_t shard = cursor_u32(c);
 		uint64_t leader = cursor_u64(c), term = cursor_u64(c);
 
-		if (shard < node_shards(n))
+		if (shard < node_shard_count(n))
 			update_entry(n, shard, leader, term);
 	}
 }
@@ -161,7 +162,7 @@ static void on_peer_down(void *arg, uint64_t peer)
 	uint32_t i;
 
 	state_of(n)->announcement_due[peer] = false;
-	for (i = 0; i < node_shards(n); i++)
+	for (i = 0; i < node_shard_count(n); i++)
 		if (entry_of(node_shard(n, i))->leader == peer)
 			entry_of(node_shard(n, i))->leader = 0;
 }
@@ -172,7 +173,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	uint64_t peer;
 
 	(void)now_ms;
-	for (peer = 1; peer < NET_NODE_MAX; peer++)
+	for (peer = 1; peer < NODE_ID_LIMIT; peer++)
 		if (state_of(n)->announcement_due[peer] && node_peer(n, peer)->connected_ms)
 			announce_led_shards(n, peer);
 }
@@ -205,7 +206,7 @@ static const struct subsystem_ops handlers = {
 struct leader_cache *leader_cache_create(struct node *n)
 {
 	struct leader_cache *state =
-		xcalloc(1, sizeof *state + node_shards(n) * sizeof state->shards[0]);
+		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
 
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_LEADERS, on_leaders, n);

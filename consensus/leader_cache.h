@@ -15,19 +15,19 @@ struct node;
 struct shard;
 
 /* Returns the connected peer to which a request for `s` should go, or 0 if there is none. */
-uint64_t lead_of(struct node *n, struct shard *s);
+uint64_t leader_cache_route(struct node *n, struct shard *s);
 
 /* Returns the last known leader, reachable or not, or 0. Stores its term in *term. */
-uint64_t lead_known(const struct shard *s, uint64_t *term);
+uint64_t leader_cache_get(const struct shard *s, uint64_t *term);
 
 /* Reports the status of a request to `peer`. ERR_NOT_LEADER and ERR_UNAVAILABLE evict the peer. */
-void lead_was_wrong(struct node *n, uint32_t shard, uint64_t peer, int status);
+void leader_cache_on_status(struct node *n, uint32_t shard, uint64_t peer, int status);
 
 /* Sends a leader hint to a peer whose request was misdirected. */
-void lead_redirect(struct node *n, const struct shard *s, uint64_t peer);
+void leader_cache_redirect(struct node *n, const struct shard *s, uint64_t peer);
 
 /* Announces that this node has become the leader of `s`. */
-void lead_begun(struct shard *s);
+void leader_cache_announce(struct shard *s);
 
 /* Caches the leader known to the local replica, before that replica is removed. */
 void leader_cache_remember(const struct shard *s);

@@ -45,7 +45,7 @@ static void on_journal_failure(void *arg, const struct err *e)
 	node_fatal(arg, e);
 }
 
-uint32_t node_shards(const struct node *n)
+uint32_t node_shard_count(const struct node *n)
 {
 	return n->n_shards;
 }
@@ -55,7 +55,7 @@ uint32_t node_shard_of(const struct node *n, uint64_t id)
 	return slot_table_lookup(n, slot_of_key(id));
 }
 
-void node_slots_load(struct node *n)
+void node_load_metadata(struct node *n)
 {
 	struct err e = { 0 };
 
@@ -68,8 +68,8 @@ void node_slots_load(struct node *n)
 static void init_loop(struct node *n)
 {
 	n->loop.checkpoint_shard = UINT32_MAX;
-	n->loop.records = xcalloc(MACHINE_RECORDS_MAX, sizeof *n->loop.records);
-	n->loop.results = xcalloc(BATCH_RECORDS_MAX, sizeof *n->loop.results);
+	n->loop.records = xcalloc(FSM_RECORDS_MAX, sizeof *n->loop.records);
+	n->loop.results = xcalloc(BATCH_COMMANDS_MAX, sizeof *n->loop.results);
 	n->loop.shards = xcalloc(n->n_shards, sizeof *n->loop.shards);
 	for (uint32_t i = 0; i < n->n_shards; i++) {
 		n->loop.shards[i].node = n;
@@ -117,22 +117,22 @@ static int open_shards(struct node *n, struct err *e)
 	rv = n->env.disk->ops->mkdir(n->env.disk, "shards", e);
 	if (rv)
 		return rv;
-	rv = replicas_open(n, e);
+	rv = replica_manager_load(n, e);
 	if (rv)
 		n->n_shards = 0;
 	for (i = 0; i < n->n_shards && !rv; i++) {
 		rv = shard_open(&n->loop.shards[i], e);
 		/* Validate the shard count before any further shard is created. */
-		if (!rv && i == 0 && shard_works(&n->loop.shards[0]))
+		if (!rv && i == 0 && shard_is_healthy(&n->loop.shards[0]))
 			rv = slot_table_load(n, e);
-		if (!rv && i == 0 && shard_works(&n->loop.shards[0]))
+		if (!rv && i == 0 && shard_is_healthy(&n->loop.shards[0]))
 			feature_load(n);
 		if (rv) {
 			n->n_shards = i + 1;
 			return rv;
 		}
 	}
-	return rv ? rv : replicas_settle(n, e);
+	return rv ? rv : replica_manager_flush(n, e);
 }
 
 int node_open(struct node **out, const struct node_config *cfg, const struct node_env *env,
@@ -145,21 +145,23 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	*out = NULL;
 	n->cfg = *cfg;
 	n->env = *env;
-	n->n_shards = cfg->shards ? cfg->shards : cfg->n_members > 1 || cfg->joined ? 64 : 16;
+	n->n_shards = cfg->shards				? cfg->shards :
+		      cfg->n_bootstrap_nodes > 1 || cfg->joined ? 64 :
+								  16;
 	AN(n->n_shards <= SHARDS_MAX);
 	AN(cfg->batch_inflight <= SHARD_INFLIGHT_MAX);
 	/* Every replica must be able to apply this node's batches. A record is slightly larger
 	 * than its command, and the records of a batch must fit into one frame. */
-	AN(cfg->batch_records <= BATCH_RECORDS_MAX);
+	AN(cfg->batch_records <= BATCH_COMMANDS_MAX);
 	AN(cfg->batch_bytes <= FRAME_RAW_MAX / 2);
 	init_loop(n);
 	create_modules(n);
 	node_attach_network(n);
 	rv = feature_open(n, e);
 	if (!rv)
-		rv = recovered_begin(n, e);
+		rv = recovery_state_load(n, e);
 	if (!rv)
-		rv = members_open(n, e);
+		rv = node_table_open(n, e);
 	if (!rv)
 		rv = journal_open(&n->loop.journal, env->disk, env->clock, &cfg->journal,
 				  on_journal_failure, n, e);
@@ -188,7 +190,7 @@ void node_close(struct node *n)
 	uint32_t i;
 
 	n->halted = true;
-	retain_close(n);
+	retention_close(n);
 	scrub_close(n);
 	/* Close the journal first: after a simulated crash it still refers to requests of the
 	 * shards. */

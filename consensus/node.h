@@ -32,11 +32,11 @@ struct node_config {
 	/* The bootstrap nodes, which are the initial voters of every shard. Later membership is
 	 * in the Raft configurations. Any node that the transport connects is a peer, even if
 	 * not listed here. */
-	uint64_t members[GROUP_VOTERS_MAX];
-	unsigned n_members;
+	uint64_t bootstrap_nodes[RAFT_GROUP_VOTERS_MAX];
+	unsigned n_bootstrap_nodes;
 	/* Peer addresses of the bootstrap nodes, copied by node_open(). If all are NULL, no
 	 * node table is created. */
-	const char *addresses[GROUP_VOTERS_MAX];
+	const char *addresses[RAFT_GROUP_VOTERS_MAX];
 	uint8_t disk_id[16]; /* ID of the data directory; zeros skip its registration */
 	bool joined;	     /* joined an existing cluster, initially without replicas */
 	uint32_t shards;     /* 0 selects 16 for a single node and 64 for a cluster */
@@ -46,19 +46,19 @@ struct node_config {
 	uint64_t checkpoint_bytes, checkpoint_age_ms;
 	uint32_t batch_bytes, batch_records, batch_inflight;
 	struct fsm_settings settings;
-	struct level_config level;
+	struct disk_pressure_config disk_pressure;
 	uint64_t snapshot_rate; /* bytes per second; 0 is unlimited */
-	struct retain_config retain;
+	struct retention_config retention;
 	uint64_t max_downtime_ms; /* see cluster_time_restore() */
 	struct scrub_config scrub;
-	uint64_t compare_ms; /* interval between consistency checks; 0 disables them */
+	uint64_t consistency_check_ms; /* interval between consistency checks; 0 disables them */
 	struct reconcile_config placement;
 	/* Contents of node.meta, in which the node saves the feature level and the cluster
 	 * epoch. A node_id of 0 means that there is no such file. */
 	struct nodemeta meta;
-	struct recovered recovered; /* marker of an unsafe recovery, or zeros */
-	bool feature_auto;	    /* raise the feature level automatically */
-	uint32_t feature_max;	    /* caps the supported feature level; 0 selects FEATURE_MAX */
+	struct recovery_marker recovered; /* marker of an unsafe recovery, or zeros */
+	bool feature_auto;		  /* raise the feature level automatically */
+	uint32_t feature_max; /* caps the supported feature level; 0 selects FEATURE_MAX */
 };
 
 struct node_env {
@@ -70,7 +70,8 @@ struct node_env {
 	struct net *net; /* NULL on a single node */
 	struct clock *clock;
 	struct rand *rand;
-	struct known *known; /* recorded disk IDs of the peers, for scrubbing; may be NULL */
+	struct peer_disks
+		*peer_disks; /* recorded disk IDs of the peers, for scrubbing; may be NULL */
 	/* Called after an unrecoverable error, such as a failed fsync or an unknown committed
 	 * command. The server exits; the simulator returns and then crashes the node. */
 	void (*fatal)(void *arg, const struct err *e);
@@ -86,7 +87,7 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 /* Starts the first phase of a graceful shutdown: the node transfers its leaderships, a few at a
  * time, and keeps serving requests. done() runs from node_tick() once all shards have other
  * leaders or no peer can take over, and after 5 seconds at the latest. */
-void node_leave(struct node *n, void (*done)(void *arg), void *arg);
+void node_drain(struct node *n, void (*done)(void *arg), void *arg);
 
 /* Starts the final phase: the node rejects proposals, transfers any remaining leaderships and
  * writes checkpoints. done() runs from node_tick() when no disk I/O is outstanding. */
@@ -97,7 +98,7 @@ void node_stop(struct node *n, void (*done)(void *arg), void *arg);
 void node_close(struct node *n);
 
 /* Does a bounded amount of pending work, then flushes the journal and the peer connections. */
-void node_turn(struct node *n);
+void node_poll(struct node *n);
 
 /* Returns the monotonic time at which node_tick() is due, or 0 if work is pending. */
 uint64_t node_deadline_us(const struct node *n);
@@ -109,7 +110,7 @@ void node_tick(struct node *n);
 struct shard_client *node_client(struct node *n);
 
 /* The following functions are equivalent to their counterparts in shard_client.h. */
-uint32_t node_shards(const struct node *n);
+uint32_t node_shard_count(const struct node *n);
 uint32_t node_shard_of(const struct node *n, uint64_t id);
 bool node_ready(const struct node *n);
 

@@ -11,7 +11,7 @@
 
 struct node_shard_info {
 	uint32_t shard;
-	struct group_info raft;
+	struct raft_group_info raft;
 	struct store_stats store;
 	uint64_t records, clock, digest;
 	uint8_t root[32];
@@ -20,38 +20,39 @@ struct node_shard_info {
 	bool present; /* has a local replica; if false, only raft.leader and raft.term are set */
 	bool faulty;
 	/* The replica's journal is corrupt, so it must be replaced instead of repaired. */
-	bool amnesiac;
-	bool split; /* stopped because no majority of the replicas agrees */
+	bool state_lost;
+	bool diverged; /* stopped because no majority of the replicas agrees */
 	char repair[12];
-	char why[160];
+	char reason[160];
 };
 void node_shard_info(struct node *n, uint32_t shard, struct node_shard_info *out);
 struct node_info {
 	/* This node's ID, and the IDs of all expected or connected nodes in ascending order. */
-	uint64_t id, members[NET_NODE_MAX];
-	bool member_up[NET_NODE_MAX];
-	enum level member_level[NET_NODE_MAX]; /* as last reported */
-	unsigned n_members;
+	uint64_t id, nodes[NODE_ID_LIMIT];
+	bool node_up[NODE_ID_LIMIT];
+	enum disk_pressure node_pressure[NODE_ID_LIMIT]; /* as last reported */
+	unsigned n_nodes;
 	uint32_t shards, present, led, faulty;
 	uint64_t calls, subs, dirty_bytes;
-	enum level level;		/* of the local disk */
-	uint64_t disk_free, disk_total; /* bytes, at the last poll */
+	enum disk_pressure disk_pressure; /* of the local disk */
+	uint64_t disk_free, disk_total;	  /* bytes, at the last poll */
 	struct journal_stats journal;
 };
 void node_info(struct node *n, struct node_info *out);
 
 /* Retention status of a replica. `content`, `live` and `held` are byte counts from the last
  * segment scan, and are 0 on followers. */
-struct node_retain_info {
+struct node_retention_info {
 	bool enabled, leader;
 	uint64_t trimmed; /* offset of the first retained record */
 	uint64_t records, segments, bytes;
 	uint64_t content, live, held;
-	uint64_t doomed, waiting; /* files that await deletion; segments that await compaction */
-	uint64_t freed;		  /* bytes freed since the replica was opened */
+	uint64_t pending_delete,
+		pending_compaction; /* files that await deletion; segments that await compaction */
+	uint64_t freed;		    /* bytes freed since the replica was opened */
 	uint64_t ttl_ms;
 };
-void node_retain_info(struct node *n, uint32_t shard, struct node_retain_info *out);
+void node_retention_info(struct node *n, uint32_t shard, struct node_retention_info *out);
 
 /* Starts a leadership transfer from this node to node `to`. Returns 0, ERR_NOT_FOUND if there
  * is no healthy local replica, or the Raft group's error. */
@@ -66,27 +67,27 @@ int node_repair(struct node *n, uint32_t shard, struct err *e);
 
 /* Declares a diverged local replica authoritative and restarts it (replica/consistency.h).
  * Returns 0, ERR_NOT_FOUND if there is no local replica, or ERR_INVALID if it has not diverged. */
-int node_believe(struct node *n, uint32_t shard, struct err *e);
+int node_trust_replica(struct node *n, uint32_t shard, struct err *e);
 
 /* Schedules a scrub of the local replica (replica/scrub.h). Returns 0, ERR_NOT_FOUND if there
  * is no local replica, or ERR_INVALID if it is already faulty. */
 int node_scrub(struct node *n, uint32_t shard, struct err *e);
 struct node_scrub_info {
-	bool waits, runs;     /* a requested pass is unfinished; a pass is running */
-	uint64_t bytes, ms;   /* of the running pass; otherwise `bytes` is of the last pass */
-	uint64_t records, of; /* records verified and in total; 0 while unavailable */
-	uint64_t ended_s;     /* Unix time at which the last pass ended, or 0 */
-	bool found;	      /* the last pass found corruption */
+	bool requested, running; /* a requested pass is unfinished; a pass is running */
+	uint64_t bytes, ms;	 /* of the running pass; otherwise `bytes` is of the last pass */
+	uint64_t records, total_records; /* records verified and in total; 0 while unavailable */
+	uint64_t ended_s;		 /* Unix time at which the last pass ended, or 0 */
+	bool corrupt;			 /* the last pass found corruption */
 };
 void node_scrub_info(struct node *n, uint32_t shard, struct node_scrub_info *out);
 
 /* Schedules a scrub of the journal and the node's metadata files. */
-void node_scrub_own(struct node *n);
+void node_scrub_files(struct node *n);
 
 /* Returns the status of that scrub. *reason describes the latest corruption found and belongs
  * to the node. *repairing is true while a corrupt journal file is still in use. */
-void node_scrub_own_info(struct node *n, struct node_scrub_info *out, const char **reason,
-			 bool *repairing);
+void node_scrub_files_info(struct node *n, struct node_scrub_info *out, const char **reason,
+			   bool *repairing);
 
 /* A request for an immediate consistency check of a shard, which any node can submit. Status:
  *   0              `r` has the result; replicas that differ are being stopped
@@ -95,7 +96,7 @@ void node_scrub_own_info(struct node *n, struct node_scrub_info *out, const char
  *   ERR_TIMEOUT    the leader did not respond
  *   ERR_NOT_FOUND  the shard does not exist */
 struct node_verify {
-	void (*cb)(struct node_verify *v, int status, const struct compare_result *r);
+	void (*cb)(struct node_verify *v, int status, const struct consistency_result *r);
 	void *arg;
 	void *priv;
 };
@@ -117,7 +118,7 @@ struct node_change_call {
 };
 
 /* Changes the membership of node `id` in a shard. A removed replica deletes its own files. */
-void node_change(struct node *n, uint32_t shard, enum group_change_op op, uint64_t id,
+void node_change(struct node *n, uint32_t shard, enum raft_group_change_op op, uint64_t id,
 		 bool allow_single_voter, struct node_change_call *c);
 
 /* Transfers the leadership of a shard to the voter `to`. */
@@ -137,8 +138,8 @@ struct node_feature_info {
 	uint32_t possible; /* highest level that all nodes support */
 	uint32_t epoch;	   /* cluster epoch */
 	bool automatic;
-	uint64_t lacking;		 /* disconnected or older nodes, one bit per node ID */
-	uint32_t peer_max[NET_NODE_MAX]; /* 0 if the peer has announced no level */
+	uint64_t lacking;		  /* disconnected or older nodes, one bit per node ID */
+	uint32_t peer_max[NODE_ID_LIMIT]; /* 0 if the peer has announced no level */
 };
 void node_feature_info(struct node *n, struct node_feature_info *out);
 
@@ -146,7 +147,7 @@ void node_feature_info(struct node *n, struct node_feature_info *out);
 
 struct snap_manifest;
 struct node_backup_info {
-	uint32_t incarnation;		      /* of the shard directory that holds the files */
+	uint32_t generation;		      /* of the shard directory that holds the files */
 	const struct snap_manifest *manifest; /* valid until control returns to the event loop */
 	const uint8_t *bytes;		      /* the encoded manifest */
 	size_t len;
@@ -160,10 +161,10 @@ int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_back
 void node_backup_end(struct node *n, uint32_t shard);
 
 /* Returns the marker of the last unsafe recovery. Its phase is 0 if there was none. */
-const struct recovered *node_recovered(const struct node *n);
+const struct recovery_marker *node_recovery_marker(const struct node *n);
 
 /* Durably acknowledges the unsafe recovery, which clears its warning. Returns 0, ERR_NOT_FOUND
  * if there is nothing to acknowledge, or a disk error. */
-int node_recovered_noted(struct node *n, struct err *e);
+int node_acknowledge_recovery(struct node *n, struct err *e);
 
 #endif

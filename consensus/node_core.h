@@ -54,7 +54,7 @@ void node_log_malformed(uint64_t peer, enum peer_message_type type);
 void node_fatal(struct node *n, const struct err *e);
 
 /* Loads the slot table and the feature level from the local metadata shard. Errors are fatal. */
-void node_slots_load(struct node *n);
+void node_load_metadata(struct node *n);
 
 /* Runs the leadership() handlers of all subsystems. */
 void node_notify_leadership(struct node *n, uint32_t shard, bool leading);

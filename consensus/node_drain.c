@@ -15,17 +15,17 @@
 /* Returns true if a transfer of the shard is running or has now been started. */
 static bool start_transfer(struct node *n, struct shard *s, uint64_t now_ms)
 {
-	struct group_info gi;
+	struct raft_group_info gi;
 	unsigned k;
 
-	group_info(s->group, &gi);
+	raft_group_info(s->group, &gi);
 	if (gi.transferring)
 		return true;
 	for (k = 0; k < gi.n_voters; k++) {
 		uint64_t to = gi.voters[(s->id + k) % gi.n_voters];
 
-		if (to != n->cfg.id && node_peer_fit(n, s, to, now_ms, 0))
-			return group_transfer(s->group, to) == 0;
+		if (to != n->cfg.id && node_peer_can_lead(n, s, to, now_ms, 0))
+			return raft_group_transfer(s->group, to) == 0;
 	}
 	return false;
 }
@@ -38,7 +38,7 @@ static void transfer_leaderships(struct node *n, uint64_t now_ms, unsigned max_t
 	for (i = 0; i < n->n_shards && moving < max_transfers; i++) {
 		struct shard *s = &n->loop.shards[i];
 
-		if (shard_works(s) && s->role == GROUP_LEADER)
+		if (shard_is_healthy(s) && s->role == RAFT_GROUP_LEADER)
 			moving += start_transfer(n, s, now_ms);
 	}
 }
@@ -50,8 +50,9 @@ static unsigned count_undrained(const struct node *n)
 	uint32_t i;
 
 	for (i = 0; i < n->n_shards; i++)
-		count += shard_works(&n->loop.shards[i]) && shard_has_peers(&n->loop.shards[i]) &&
-			 (n->loop.shards[i].role == GROUP_LEADER || !n->loop.shards[i].leader);
+		count += shard_is_healthy(&n->loop.shards[i]) &&
+			 shard_has_peers(&n->loop.shards[i]) &&
+			 (n->loop.shards[i].role == RAFT_GROUP_LEADER || !n->loop.shards[i].leader);
 	return count;
 }
 
@@ -60,7 +61,7 @@ static bool has_available_peer(const struct node *n)
 {
 	uint64_t id;
 
-	for (id = 1; id < NET_NODE_MAX; id++)
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		if (n->peers[id].connected_ms && !n->peers[id].draining)
 			return true;
 	return false;
@@ -81,7 +82,7 @@ static void continue_drain(struct node *n, uint64_t now_ms)
 	done(n->drain.arg);
 }
 
-void node_leave(struct node *n, void (*done)(void *arg), void *arg)
+void node_drain(struct node *n, void (*done)(void *arg), void *arg)
 {
 	n->draining = true;
 	n->drain.done = done;
@@ -105,7 +106,7 @@ void node_stop(struct node *n, void (*done)(void *arg), void *arg)
 	/* The other nodes keep committing, so the final checkpoint only has to cover the
 	 * entries applied so far. */
 	for (i = 0; i < n->n_shards; i++)
-		if (shard_works(&n->loop.shards[i]))
+		if (shard_is_healthy(&n->loop.shards[i]))
 			n->loop.shards[i].stop_index =
 				store_meta(n->loop.shards[i].store)->applied_index;
 	if (n->env.net)
@@ -130,8 +131,8 @@ static bool ready_to_quiesce(const struct node *n, uint64_t now_ms)
 	if (now_ms >= n->stop.started_ms + STOP_TIMEOUT_MS)
 		return true;
 	for (i = 0; i < n->n_shards; i++)
-		if (shard_works(&n->loop.shards[i]) &&
-		    ((n->loop.shards[i].role == GROUP_LEADER &&
+		if (shard_is_healthy(&n->loop.shards[i]) &&
+		    ((n->loop.shards[i].role == RAFT_GROUP_LEADER &&
 		      shard_has_peers(&n->loop.shards[i])) ||
 		     n->loop.shards[i].stop_index > n->loop.shards[i].durable_index))
 			return false;

@@ -33,7 +33,7 @@ struct node {
 	struct node_config cfg;
 	struct node_env env;
 	uint32_t n_shards;
-	struct node_peer peers[NET_NODE_MAX];
+	struct node_peer peers[NODE_ID_LIMIT];
 	struct node_loop loop;
 
 	struct node_modules modules;
@@ -49,7 +49,7 @@ struct node {
 void node_attach_network(struct node *n);
 
 /* Dispatches a peer message to its handler. `arg` is the node. */
-void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len);
+void node_dispatch_message(void *arg, uint64_t peer, const uint8_t *p, size_t len);
 
 /* Notifies `peer`, or all peers if it is 0, that this node no longer accepts leadership. */
 void node_announce_draining(struct node *n, uint64_t peer);

@@ -16,10 +16,10 @@ bool node_ready(const struct node *n)
 {
 	uint32_t i;
 
-	for (i = 0; i < node_shards(n); i++) {
+	for (i = 0; i < node_shard_count(n); i++) {
 		uint64_t term;
 
-		if (node_shard(n, i)->faulty || !lead_known(node_shard(n, i), &term))
+		if (node_shard(n, i)->faulty || !leader_cache_get(node_shard(n, i), &term))
 			return false;
 	}
 	return slot_table_epoch(n) != 0;
@@ -34,14 +34,14 @@ void node_shard_info(struct node *n, uint32_t shard, struct node_shard_info *out
 	out->shard = shard;
 	out->present = !s->absent;
 	out->faulty = s->faulty;
-	out->amnesiac = s->fault == FAULT_LOG;
-	out->split = s->fault == FAULT_UNSURE;
+	out->state_lost = s->fault == FAULT_LOG;
+	out->diverged = s->fault == FAULT_DIVERGED;
 	snprintf(out->repair, sizeof out->repair, "%s", repair_state(s));
-	memcpy(out->why, s->why, sizeof out->why);
+	memcpy(out->reason, s->fault_reason, sizeof out->reason);
 	if (s->group)
-		group_info(s->group, &out->raft);
-	leader = lead_known(s, &term);
-	if (!shard_works(s) || !out->raft.leader)
+		raft_group_info(s->group, &out->raft);
+	leader = leader_cache_get(s, &term);
+	if (!shard_is_healthy(s) || !out->raft.leader)
 		out->raft.leader = leader;
 	if (s->absent)
 		out->raft.term = term;
@@ -60,20 +60,20 @@ void node_shard_info(struct node *n, uint32_t shard, struct node_shard_info *out
 
 static void add_node(const struct node *n, struct node_info *out, uint64_t id)
 {
-	unsigned i = out->n_members++;
+	unsigned i = out->n_nodes++;
 
-	out->members[i] = id;
-	out->member_up[i] = id == node_id(n) || node_peer(n, id)->connected_ms;
-	out->member_level[i] = id == node_id(n) ? disk_monitor_level(n) :
-						  disk_monitor_peer_level(n, id);
+	out->nodes[i] = id;
+	out->node_up[i] = id == node_id(n) || node_peer(n, id)->connected_ms;
+	out->node_pressure[i] = id == node_id(n) ? disk_monitor_level(n) :
+						   disk_monitor_peer_level(n, id);
 }
 
 static bool is_bootstrap_node(const struct node *n, uint64_t id)
 {
 	unsigned i;
 
-	for (i = 0; i < node_config(n)->n_members; i++)
-		if (node_config(n)->members[i] == id)
+	for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
+		if (node_config(n)->bootstrap_nodes[i] == id)
 			return true;
 	return false;
 }
@@ -83,11 +83,12 @@ static bool is_bootstrap_node(const struct node *n, uint64_t id)
  * counts as not yet registered rather than as removed. */
 static bool is_expected(const struct node *n, uint64_t id)
 {
-	const struct members *t = node_members(n);
+	const struct node_table *t = node_table_get(n);
 
-	return t->m[id].state != PLACE_NONE ? t->m[id].state != PLACE_GONE :
-					      t->epoch < 2 * (uint64_t)node_config(n)->n_members &&
-						      is_bootstrap_node(n, id);
+	return t->rows[id].state != NODE_STATE_NONE ?
+		       t->rows[id].state != NODE_STATE_GONE :
+		       t->epoch < 2 * (uint64_t)node_config(n)->n_bootstrap_nodes &&
+			       is_bootstrap_node(n, id);
 }
 
 void node_info(struct node *n, struct node_info *out)
@@ -97,20 +98,20 @@ void node_info(struct node *n, struct node_info *out)
 
 	memset(out, 0, sizeof *out);
 	out->id = node_id(n);
-	out->shards = node_shards(n);
-	for (id = 1; id < NET_NODE_MAX; id++)
+	out->shards = node_shard_count(n);
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		if (id == node_id(n) || node_peer(n, id)->connected_ms || is_expected(n, id))
 			add_node(n, out, id);
-	for (i = 0; i < node_shards(n); i++) {
+	for (i = 0; i < node_shard_count(n); i++) {
 		out->present += !node_shard(n, i)->absent;
-		out->led += node_shard(n, i)->role == GROUP_LEADER;
+		out->led += node_shard(n, i)->role == RAFT_GROUP_LEADER;
 		out->faulty += node_shard(n, i)->faulty;
 		if (node_shard(n, i)->store)
 			out->dirty_bytes += store_dirty_bytes(node_shard(n, i)->store);
 	}
 	out->calls = shard_client_in_flight(node_client(n));
 	out->subs = subscription_client_count(n);
-	out->level = disk_monitor_level(n);
+	out->disk_pressure = disk_monitor_level(n);
 	out->disk_free = disk_monitor_usage(n)->free_bytes;
 	out->disk_total = disk_monitor_usage(n)->total_bytes;
 	journal_stats(node_journal(n), &out->journal);
@@ -123,7 +124,7 @@ uint32_t node_epoch(const struct node *n)
 
 int node_transfer(struct node *n, uint32_t shard, uint64_t to)
 {
-	if (shard >= node_shards(n) || !shard_works(node_shard(n, shard)))
+	if (shard >= node_shard_count(n) || !shard_is_healthy(node_shard(n, shard)))
 		return ERR_NOT_FOUND;
-	return group_transfer(node_shard(n, shard)->group, to);
+	return raft_group_transfer(node_shard(n, shard)->group, to);
 }

@@ -30,7 +30,7 @@ void node_nonce(struct node *n, uint8_t out[16])
 	memset(n->loop.nonces + n->loop.nonces_left, 0, 16);
 }
 
-void node_turn(struct node *n)
+void node_poll(struct node *n)
 {
 	bool progress = true;
 	unsigned round;
@@ -43,7 +43,7 @@ void node_turn(struct node *n)
 	     round++) {
 		progress = n->loop.poll_requested = false;
 		for (i = 0; i < n->n_shards && !n->halted; i++)
-			progress |= shard_turn(&n->loop.shards[i]);
+			progress |= shard_poll(&n->loop.shards[i]);
 		if (n->halted)
 			return;
 		FOREACH_HANDLER(h, n, poll)
@@ -63,10 +63,10 @@ static bool has_pending_work(const struct node *n)
 	if (n->loop.poll_requested || shard_client_has_callbacks(n->modules.shard_client))
 		return true;
 	for (i = 0; i < n->n_shards; i++)
-		if (shard_works(&n->loop.shards[i]) &&
+		if (shard_is_healthy(&n->loop.shards[i]) &&
 		    (!list_empty(&n->loop.shards[i].streams.ready) ||
 		     !list_empty(&n->loop.shards[i].queries) ||
-		     group_wants_run(n->loop.shards[i].group)))
+		     raft_group_wants_run(n->loop.shards[i].group)))
 			return true;
 	return false;
 }
@@ -106,12 +106,12 @@ static void release_journal_entries(struct node *n, uint64_t now_ms)
 	for (i = 0; i < n->n_shards; i++) {
 		struct shard *s = &n->loop.shards[i];
 
-		if (!shard_works(s))
+		if (!shard_is_healthy(s))
 			continue;
-		shard_mark(s);
-		group_tell_needed(s->group);
-		group_tell_joining(s->group);
-		journal_hold(n->loop.journal, i, group_needed_index(s->group));
+		shard_record_checkpoint(s);
+		raft_group_send_needed_index(s->group);
+		raft_group_announce(s->group);
+		journal_hold(n->loop.journal, i, raft_group_needed_index(s->group));
 	}
 }
 
@@ -141,7 +141,7 @@ void node_tick(struct node *n)
 		struct shard *s = &n->loop.shards[i];
 
 		if (s->deadline_ms <= now_ms && !n->quiesced) {
-			group_timeout(s->group);
+			raft_group_timeout(s->group);
 			shard_refresh_deadline(s);
 		}
 	}
@@ -158,7 +158,7 @@ void node_tick(struct node *n)
 	}
 	FOREACH_HANDLER(h, n, timer)
 		h->ops->timer(h->arg, now_ms);
-	retain_tick(n, now_ms);
+	retention_tick(n, now_ms);
 	if (n->halted)
 		return;
 	if (!n->quiesced)

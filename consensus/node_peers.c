@@ -15,9 +15,9 @@ static void on_raft_message(void *arg, uint64_t peer, struct cursor *c)
 	struct shard *s = node_find_shard(n, cursor_u32(c));
 	struct err e = { 0 };
 
-	if (!s || !shard_works(s) || c->bad)
+	if (!s || !shard_is_healthy(s) || c->bad)
 		return;
-	if (group_receive(s->group, peer, c->p, cursor_left(c), &e))
+	if (raft_group_receive(s->group, peer, c->p, cursor_left(c), &e))
 		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " shard=%u reason=%s",
 			  peer, s->id, log_quote(e.msg));
 	shard_refresh_deadline(s);
@@ -33,11 +33,11 @@ static void on_draining(void *arg, uint64_t peer, struct cursor *c)
 
 static void on_features(void *arg, uint64_t peer, struct cursor *c)
 {
-	feature_on_about(arg, peer, c);
+	feature_on_announcement(arg, peer, c);
 	time_sync_peer_ready(arg);
 }
 
-void rpc_on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
+void node_dispatch_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 {
 	struct node *n = arg;
 	struct cursor c = cursor_of(p, len);
@@ -59,7 +59,7 @@ void node_announce_draining(struct node *n, uint64_t to)
 {
 	uint64_t peer;
 
-	for (peer = 1; peer < NET_NODE_MAX; peer++) {
+	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
 		if (!n->peers[peer].connected_ms || (to && peer != to))
 			continue;
 		node_message_begin(n, MSG_DRAINING);
@@ -83,16 +83,16 @@ static void on_peer_up(void *arg, uint64_t peer)
 	 * peer needs the feature level and epoch before anything that depends on them. */
 	feature_peer_up(n, peer);
 	disk_monitor_peer_up(n, peer);
-	members_on_up(n, peer);
+	node_table_peer_up(n, peer);
 	for (i = 0; i < n->n_shards; i++) {
 		struct shard *s = &n->loop.shards[i];
 
-		if (!shard_works(s))
+		if (!shard_is_healthy(s))
 			continue;
-		group_peer_up(s->group, peer);
+		raft_group_peer_up(s->group, peer);
 		shard_refresh_deadline(s);
 	}
-	snap_on_up(n, peer);
+	install_peer_up(n, peer);
 	FOREACH_HANDLER(h, n, peer_up)
 		h->ops->peer_up(h->arg, peer);
 }
@@ -114,9 +114,9 @@ static void on_peer_down(void *arg, uint64_t peer)
 	for (i = 0; i < n->n_shards; i++) {
 		struct shard *s = &n->loop.shards[i];
 
-		if (!shard_works(s))
+		if (!shard_is_healthy(s))
 			continue;
-		group_peer_down(s->group, peer);
+		raft_group_peer_down(s->group, peer);
 		shard_refresh_deadline(s);
 	}
 }
@@ -132,7 +132,7 @@ void node_attach_network(struct node *n)
 		return;
 	net->on_up = on_peer_up;
 	net->on_down = on_peer_down;
-	net->on_message = rpc_on_message;
+	net->on_message = node_dispatch_message;
 	net->arg = n;
 }
 

@@ -3,20 +3,20 @@
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"
 
-void waiter_answer(struct node *n, const struct waiter *w, int status, const struct fsm_result *r)
+void rpc_respond(struct node *n, const struct waiter *w, int status, const struct fsm_result *r)
 {
 	struct buf *msg;
 
 	if (w->call) {
 		if (status || !r)
-			node_call_finish(n, w->call, status);
+			shard_call_defer(n, w->call, status);
 		else
-			node_call_result(n, w->call, r);
+			shard_call_complete(n, w->call, r);
 		return;
 	}
 	/* Drop the result of a cancelled request, or of one from an earlier connection. The
 	 * peer may have restarted and reused the request ID. */
-	if (!w->peer || w->link != node_peer(n, w->peer)->connection)
+	if (!w->peer || w->connection != node_peer(n, w->peer)->connection)
 		return;
 	/* Large results for a slow peer must not crowd small messages out of its send queue. */
 	if (r && r->len &&
@@ -34,7 +34,7 @@ static void on_propose(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
 	struct waiter w = { .peer = peer,
-			    .link = node_peer(n, peer)->connection,
+			    .connection = node_peer(n, peer)->connection,
 			    .id = cursor_u64(c) };
 	uint32_t shard = cursor_u32(c);
 	struct shard *s = node_find_shard(n, shard);
@@ -43,16 +43,16 @@ static void on_propose(void *arg, uint64_t peer, struct cursor *c)
 	if (!c->bad && s)
 		rv = shard_propose(s, c->p, cursor_left(c), &w);
 	if (rv == ERR_NOT_LEADER)
-		lead_redirect(n, s, peer);
+		leader_cache_redirect(n, s, peer);
 	if (rv)
-		waiter_answer(n, &w, rv, NULL);
+		rpc_respond(n, &w, rv, NULL);
 }
 
 static void on_query(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
 	struct waiter w = { .peer = peer,
-			    .link = node_peer(n, peer)->connection,
+			    .connection = node_peer(n, peer)->connection,
 			    .id = cursor_u64(c) };
 	uint32_t shard = cursor_u32(c);
 	struct shard *s = node_find_shard(n, shard);
@@ -61,9 +61,9 @@ static void on_query(void *arg, uint64_t peer, struct cursor *c)
 	if (!c->bad && s && fsm_validate_query(node_env(n)->fsm, c->p, cursor_left(c)))
 		rv = shard_query(s, c->p, cursor_left(c), &w);
 	if (rv == ERR_NOT_LEADER)
-		lead_redirect(n, s, peer);
+		leader_cache_redirect(n, s, peer);
 	if (rv)
-		waiter_answer(n, &w, rv, NULL);
+		rpc_respond(n, &w, rv, NULL);
 }
 
 void rpc_server_register(struct node *n)

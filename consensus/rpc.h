@@ -19,19 +19,19 @@
 void rpc_server_register(struct node *n);
 
 /* Delivers the outcome of a request to its local or remote caller. `r` may be NULL on failure. */
-void waiter_answer(struct node *n, const struct waiter *w, int status, const struct fsm_result *r);
+void rpc_respond(struct node *n, const struct waiter *w, int status, const struct fsm_result *r);
 
 /* ---- Client functions for use inside consensus/ ---- */
 
 /* Encodes a system command and proposes it as shard_client_propose() does. */
 void node_propose_system(struct node *n, uint32_t shard, const struct system_cmd *cmd,
-			 struct node_call *c);
+			 struct shard_call *c);
 
 /* Schedules the callback of a local call with `status` and no result. */
-void node_call_finish(struct node *n, struct node_call *c, int status);
+void shard_call_defer(struct node *n, struct shard_call *c, int status);
 
 /* Runs the callback of a successful local call immediately. */
-void node_call_result(struct node *n, struct node_call *c, const struct fsm_result *r);
+void shard_call_complete(struct node *n, struct shard_call *c, const struct fsm_result *r);
 
 /* Returns the node that owns the client. */
 struct node *shard_client_node(const struct shard_client *client);
@@ -46,6 +46,6 @@ bool shard_client_has_callbacks(const struct shard_client *client);
 struct shard_client *shard_client_create(struct node *n);
 
 /* Returns the request ID of a forwarded call, or 0 for any other call. Used by tests. */
-uint64_t rpc_request_id(struct node_call *c);
+uint64_t rpc_request_id(struct shard_call *c);
 
 #endif

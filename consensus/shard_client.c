@@ -15,7 +15,7 @@
 #define NO_SLOT UINT32_MAX
 
 struct forwarded_call {
-	struct node_call *call; /* NULL if the slot is free */
+	struct shard_call *call; /* NULL if the slot is free */
 	uint64_t peer;
 	uint32_t generation;
 	uint32_t next_free;
@@ -32,20 +32,21 @@ struct shard_client {
 	struct node *node;
 	struct buf request; /* see shard_client_request_buffer() */
 	struct call_table forwarded;
-	struct node_call *done_head, **done_tail; /* failed calls that await their callback */
-	uint64_t calls;				  /* in flight */
+	struct shard_call *done_head, **done_tail; /* failed calls that await their callback */
+	uint64_t calls;				   /* in flight */
 };
 
 /* The client's state of a call, stored in its `priv` field. */
 struct call_priv {
-	struct node_call *next;
+	struct shard_call *next;
 	int status;
 	uint64_t id;
 	uint32_t remote; /* slot + 1 while the call is forwarded, otherwise 0 */
 };
-_Static_assert(sizeof(struct call_priv) <= sizeof(((struct node_call *)0)->priv), "call_priv fits");
+_Static_assert(sizeof(struct call_priv) <= sizeof(((struct shard_call *)0)->priv),
+	       "call_priv fits");
 
-static inline struct call_priv *call_priv(struct node_call *c)
+static inline struct call_priv *call_priv(struct shard_call *c)
 {
 	return (struct call_priv *)(void *)c->priv;
 }
@@ -99,7 +100,7 @@ static struct forwarded_call *call_table_find(struct call_table *r, uint64_t pee
 	return &r->slots[i];
 }
 
-static void release_slot(struct node *n, struct node_call *c)
+static void release_slot(struct node *n, struct shard_call *c)
 {
 	struct call_priv *cp = call_priv(c);
 
@@ -110,7 +111,7 @@ static void release_slot(struct node *n, struct node_call *c)
 
 /* ---- Completion ---- */
 
-void node_call_finish(struct node *n, struct node_call *c, int status)
+void shard_call_defer(struct node *n, struct shard_call *c, int status)
 {
 	struct call_priv *cp = call_priv(c);
 
@@ -120,7 +121,7 @@ void node_call_finish(struct node *n, struct node_call *c, int status)
 	node_client(n)->done_tail = &cp->next;
 }
 
-void node_call_result(struct node *n, struct node_call *c, const struct fsm_result *r)
+void shard_call_complete(struct node *n, struct shard_call *c, const struct fsm_result *r)
 {
 	node_client(n)->calls--;
 	c->cb(c, 0, r);
@@ -129,7 +130,7 @@ void node_call_result(struct node *n, struct node_call *c, const struct fsm_resu
 static bool on_poll(void *arg)
 {
 	struct node *n = arg;
-	struct node_call *c;
+	struct shard_call *c;
 	unsigned remaining = 0;
 	bool progress = false;
 
@@ -155,21 +156,21 @@ static void on_result(void *arg, uint64_t peer, struct cursor *c)
 	uint64_t id = cursor_u64(c);
 	int status = (int)cursor_u32(c);
 	struct forwarded_call *entry = call_table_find(&node_client(n)->forwarded, peer, id);
-	struct node_call *call;
+	struct shard_call *call;
 	struct fsm_result r;
 	struct err e;
 
 	if (!entry || c->bad)
 		return;
 	call = entry->call;
-	lead_was_wrong(n, entry->shard, peer, status);
+	leader_cache_on_status(n, entry->shard, peer, status);
 	release_slot(n, call);
 	if (!status && fsm_result_decode(&r, c->p, cursor_left(c), &e))
 		status = ERR_UNKNOWN_OUTCOME;
 	if (status)
-		node_call_finish(n, call, status);
+		shard_call_defer(n, call, status);
 	else
-		node_call_result(n, call, &r);
+		shard_call_complete(n, call, &r);
 }
 
 static void on_peer_down(void *arg, uint64_t peer)
@@ -179,7 +180,7 @@ static void on_peer_down(void *arg, uint64_t peer)
 
 	for (i = 0; i < node_client(n)->forwarded.used; i++) {
 		struct forwarded_call *entry = &node_client(n)->forwarded.slots[i];
-		struct node_call *call;
+		struct shard_call *call;
 		int status;
 
 		if (!entry->call || entry->peer != peer)
@@ -187,30 +188,30 @@ static void on_peer_down(void *arg, uint64_t peer)
 		call = entry->call;
 		status = entry->is_query ? ERR_UNAVAILABLE : ERR_UNKNOWN_OUTCOME;
 		release_slot(n, call);
-		node_call_finish(n, call, status);
+		shard_call_defer(n, call, status);
 	}
 }
 
 /* ---- Requests ---- */
 
-static struct shard *begin_call(struct node *n, uint32_t shard, struct node_call *c)
+static struct shard *begin_call(struct node *n, uint32_t shard, struct shard_call *c)
 {
 	memset(c->priv, 0, sizeof c->priv);
 	node_request_poll(n);
 	node_client(n)->calls++;
-	AN(shard < node_shards(n));
-	if (node_client(n)->calls > NODE_CALLS_MAX) {
-		node_call_finish(n, c, ERR_BUSY);
+	AN(shard < node_shard_count(n));
+	if (node_client(n)->calls > SHARD_CLIENT_CALLS_MAX) {
+		shard_call_defer(n, c, ERR_BUSY);
 		return NULL;
 	}
 	return node_shard(n, shard);
 }
 
 static int forward_to_leader(struct shard *s, uint8_t type, const void *request, size_t len,
-			     struct node_call *c)
+			     struct shard_call *c)
 {
 	struct node *n = s->node;
-	uint64_t peer = lead_of(n, s);
+	uint64_t peer = leader_cache_route(n, s);
 	struct buf *msg;
 	int rv;
 
@@ -230,7 +231,7 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 }
 
 void shard_client_propose(struct shard_client *client, uint32_t shard, const void *cmd, size_t len,
-			  struct node_call *c)
+			  struct shard_call *c)
 {
 	struct node *n = client->node;
 	struct shard *s = begin_call(n, shard, c);
@@ -241,16 +242,16 @@ void shard_client_propose(struct shard_client *client, uint32_t shard, const voi
 	/* A node with older software could not apply a command above the active feature level. */
 	if (fsm_command_level(node_env(n)->fsm, cmd, len) > feature_level(n))
 		rv = ERR_BUSY;
-	else if (s->role == GROUP_LEADER)
+	else if (s->role == RAFT_GROUP_LEADER)
 		rv = shard_propose(s, cmd, len, &(struct waiter){ .call = c });
 	else
 		rv = forward_to_leader(s, MSG_PROPOSE, cmd, len, c);
 	if (rv)
-		node_call_finish(n, c, rv);
+		shard_call_defer(n, c, rv);
 }
 
 void node_propose_system(struct node *n, uint32_t shard, const struct system_cmd *cmd,
-			 struct node_call *c)
+			 struct shard_call *c)
 {
 	struct buf *request = shard_client_request_buffer(node_client(n));
 
@@ -259,7 +260,7 @@ void node_propose_system(struct node *n, uint32_t shard, const struct system_cmd
 }
 
 void shard_client_query(struct shard_client *client, uint32_t shard, const void *query, size_t len,
-			struct node_call *c)
+			struct shard_call *c)
 {
 	struct node *n = client->node;
 	struct shard *s = begin_call(n, shard, c);
@@ -267,19 +268,19 @@ void shard_client_query(struct shard_client *client, uint32_t shard, const void 
 
 	if (!s)
 		return;
-	if (s->role == GROUP_LEADER)
+	if (s->role == RAFT_GROUP_LEADER)
 		rv = shard_query(s, query, len, &(struct waiter){ .call = c });
 	else
 		rv = forward_to_leader(s, MSG_QUERY, query, len, c);
 	if (rv)
-		node_call_finish(n, c, rv);
+		shard_call_defer(n, c, rv);
 }
 
 /* Cancellation is rare, so a linear search is acceptable. */
-void shard_client_cancel(struct shard_client *client, struct node_call *c)
+void shard_client_cancel(struct shard_client *client, struct shard_call *c)
 {
 	struct node *n = client->node;
-	struct node_call **pp = &node_client(n)->done_head;
+	struct shard_call **pp = &node_client(n)->done_head;
 	uint32_t i;
 
 	node_client(n)->calls--;
@@ -295,7 +296,7 @@ void shard_client_cancel(struct shard_client *client, struct node_call *c)
 			return;
 		}
 	}
-	for (i = 0; i < node_shards(n); i++)
+	for (i = 0; i < node_shard_count(n); i++)
 		shard_cancel_call(node_shard(n, i), c);
 }
 
@@ -303,7 +304,7 @@ void shard_client_cancel(struct shard_client *client, struct node_call *c)
 
 uint32_t shard_client_shard_count(const struct shard_client *client)
 {
-	return node_shards(client->node);
+	return node_shard_count(client->node);
 }
 
 uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
@@ -352,7 +353,7 @@ bool shard_client_has_callbacks(const struct shard_client *client)
 	return client->done_head != NULL;
 }
 
-uint64_t rpc_request_id(struct node_call *c)
+uint64_t rpc_request_id(struct shard_call *c)
 {
 	return call_priv(c)->remote ? call_priv(c)->id : 0;
 }

@@ -10,8 +10,8 @@
 
 #include "consensus/cmd.h"
 
-#define NODE_CALLS_MAX 65536 /* requests in flight per client */
-#define NODE_SUBS_MAX 262144 /* subscriptions per client */
+#define SHARD_CLIENT_CALLS_MAX 65536 /* requests in flight per client */
+#define SUBSCRIPTIONS_MAX 262144     /* subscriptions per client */
 
 struct shard_client;
 
@@ -42,8 +42,8 @@ uint32_t shard_client_feature_level(const struct shard_client *client);
  *   ERR_NOSPACE          not applied: a majority of the voters is short of disk space
  *   ERR_UNAVAILABLE      not applied: the leader is unreachable
  *   ERR_FORMAT           not applied: the request is malformed */
-struct node_call {
-	void (*cb)(struct node_call *c, int status, const struct fsm_result *r);
+struct shard_call {
+	void (*cb)(struct shard_call *c, int status, const struct fsm_result *r);
 	void *arg;
 	void *priv[8];
 };
@@ -55,14 +55,14 @@ struct buf *shard_client_request_buffer(struct shard_client *client);
 /* Proposes `cmd`, which is copied. Success means that the command is durable on a majority and
  * applied. `shard` must be less than the shard count. */
 void shard_client_propose(struct shard_client *client, uint32_t shard, const void *cmd, size_t len,
-			  struct node_call *call);
+			  struct shard_call *call);
 
 /* Runs a linearizable query: it observes every command acknowledged before this call. */
 void shard_client_query(struct shard_client *client, uint32_t shard, const void *query, size_t len,
-			struct node_call *call);
+			struct shard_call *call);
 
 /* Abandons a pending request. Its callback will not run, but a command may still be applied. */
-void shard_client_cancel(struct shard_client *client, struct node_call *call);
+void shard_client_cancel(struct shard_client *client, struct shard_call *call);
 
 /* A subscription to the records of one key, served by the leader of the key's shard. The caller
  * owns the struct and keeps it at the same address until end() or shard_client_unsubscribe().
@@ -72,7 +72,7 @@ void shard_client_cancel(struct shard_client *client, struct node_call *call);
  * end() is the last callback. It reports an error of the policy or the store, or one of these:
  *   ERR_NOT_LEADER, ERR_UNAVAILABLE  subscribe again, from the next sequence number
  *   ERR_TRUNCATED                    retention has deleted the next record */
-struct node_sub {
+struct shard_subscription {
 	uint64_t key;
 	uint64_t from;	 /* first sequence number, or 0 to let the policy choose */
 	uint32_t window; /* limit of unacknowledged records */
@@ -82,31 +82,33 @@ struct node_sub {
 	uint64_t session_ms; /* Unix time at which the reader's session began */
 	bool resumed;	     /* the same session has subscribed before */
 
-	void (*start)(struct node_sub *sub, const struct fsm_result *result);
-	void (*record)(struct node_sub *sub, const struct record *record);
-	void (*flush)(struct node_sub *sub);
-	void (*end)(struct node_sub *sub, int status);
+	void (*start)(struct shard_subscription *sub, const struct fsm_result *result);
+	void (*record)(struct shard_subscription *sub, const struct record *record);
+	void (*flush)(struct shard_subscription *sub);
+	void (*end)(struct shard_subscription *sub, int status);
 	/* Receives a datagram from the policy, between start() and end(). May be NULL. */
-	void (*datagram)(struct node_sub *sub, const uint8_t *data, size_t len);
+	void (*datagram)(struct shard_subscription *sub, const uint8_t *data, size_t len);
 	void *arg;
 	void *priv[8];
 };
 
 /* Starts a subscription on the shard that owns sub->key. Errors are reported through end(). */
-void shard_client_subscribe(struct shard_client *client, uint32_t shard, struct node_sub *sub);
+void shard_client_subscribe(struct shard_client *client, uint32_t shard,
+			    struct shard_subscription *sub);
 
 /* Acknowledges all records up to and including `acked`, and sets the flow-control window. */
-void shard_client_credit(struct shard_client *client, struct node_sub *sub, uint64_t acked,
-			 uint32_t window);
+void shard_client_credit(struct shard_client *client, struct shard_subscription *sub,
+			 uint64_t acked, uint32_t window);
 
 /* Suspends or resumes delivery, for example while a socket buffer is full. */
-void shard_client_pause(struct shard_client *client, struct node_sub *sub, bool paused);
+void shard_client_pause(struct shard_client *client, struct shard_subscription *sub, bool paused);
 
 /* Ends the subscription without any further callback. */
-void shard_client_unsubscribe(struct shard_client *client, struct node_sub *sub);
+void shard_client_unsubscribe(struct shard_client *client, struct shard_subscription *sub);
 
 /* Sets application-defined flags that the policy can read. They start as 0. Best effort. */
-void shard_client_set_flags(struct shard_client *client, struct node_sub *sub, uint8_t flags);
+void shard_client_set_flags(struct shard_client *client, struct shard_subscription *sub,
+			    uint8_t flags);
 
 /* Sends a copy of a small message to the subscription policy of the shard's leader, bypassing the
  * log. The datagram is silently dropped if the leader is unknown or a queue is full. */

@@ -1,7 +1,7 @@
 /* The leader's side of subscriptions, as seen by the application.
  *
  * consensus/ streams the records of a key to its subscribers, with flow control and across nodes
- * (see struct node_sub in shard_client.h). The application's policy decides which readers may
+ * (see struct shard_subscription in shard_client.h). The application's policy decides which readers may
  * subscribe, where they start and what datagrams mean.
  *
  * Call every function from the node's event loop. */
@@ -12,7 +12,7 @@
 
 struct node;
 
-/* A subscription that this node serves. The fields come from the client's struct node_sub. */
+/* A subscription that this node serves. The fields come from the client's struct shard_subscription. */
 struct subscriber {
 	uint64_t key;
 	uint64_t next_seq; /* sequence number of the next record to send */
@@ -26,16 +26,16 @@ struct subscription_policy {
 	/* Decides on a new subscriber, after a linearizable read barrier. To accept it, sets
 	 * next_seq to at least 1, fills *start for the client's start() callback and returns 0. An
 	 * error is passed to the client's end() callback. `data` is an empty buffer for start->data. */
-	int (*admit)(struct node *node, struct machine *fsm, struct subscriber *subscriber,
+	int (*admit)(struct node *node, struct fsm *fsm, struct subscriber *subscriber,
 		     struct fsm_result *start, struct buf *data);
 	/* Returns the sequence number of the key's newest record, or 0. */
-	uint64_t (*last_seq)(struct machine *fsm, uint64_t key);
+	uint64_t (*last_seq)(struct fsm *fsm, uint64_t key);
 	/* After a batch that raised one of revoke_events in fsm->events, each subscriber for which
 	 * is_revoked() returns true ends with ERR_PERM. */
 	uint32_t revoke_events;
-	bool (*is_revoked)(struct machine *fsm, const struct subscriber *subscriber);
+	bool (*is_revoked)(struct fsm *fsm, const struct subscriber *subscriber);
 	/* Receives an unvalidated datagram for a shard that this node leads. May be NULL. */
-	void (*datagram)(struct node *node, struct machine *fsm, const uint8_t *data, size_t len);
+	void (*datagram)(struct node *node, struct fsm *fsm, const uint8_t *data, size_t len);
 };
 
 /* Installs the policy, which is not copied. Without one, subscriptions end with ERR_UNAVAILABLE. */

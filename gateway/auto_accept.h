@@ -9,30 +9,30 @@
 
 #include "gateway/router.h"
 
-#define MET_PAIRS 16384
-#define MET_MS 600000 /* lifetime of a cache entry */
+#define AUTO_ACCEPT_ENTRIES 16384
+#define AUTO_ACCEPT_TTL_MS 600000 /* lifetime of a cache entry */
 
-struct met {
+struct auto_accept {
 	uint64_t seed;
-	struct met_pair {
-		uint64_t key, until_ms;
-	} at[MET_PAIRS];
+	struct auto_accept_entry {
+		uint64_t key, expires_ms;
+	} entries[AUTO_ACCEPT_ENTRIES];
 };
 
-struct contact;
+struct contact_cmd;
 
 /* Accepts `to` as a contact of `account`, unless the pair is cached. Call it for each
  * user-visible message. */
-void met_send(struct met *m, struct route *r, uint64_t account, uint32_t device, uint32_t epoch,
-	      uint64_t to);
+void auto_accept_recipient(struct auto_accept *m, struct router *r, uint64_t account,
+			   uint32_t device, uint32_t epoch, uint64_t to);
 
 /* Proposes a contact update (services/account/contact.h) on a best-effort basis. Does nothing
  * if the account is known to have no contact settings. */
-void met_tell(struct met *m, struct route *r, uint64_t account, uint32_t device,
-	      const struct contact *update);
+void auto_accept_propose(struct auto_accept *m, struct router *r, uint64_t account, uint32_t device,
+			 const struct contact_cmd *update);
 
 /* Invalidates the cache after the account has changed the contact `to`, or its settings (`to` =
  * 0). */
-void met_forget(struct met *m, uint64_t account, uint64_t to);
+void auto_accept_invalidate(struct auto_accept *m, uint64_t account, uint64_t to);
 
 #endif

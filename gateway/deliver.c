@@ -6,8 +6,8 @@
 
 #include <inttypes.h>
 
-size_t deliver_headers(struct buf *out, const struct wire *send, enum wire_field keys,
-		       enum wire_field list)
+size_t deliver_encode_headers(struct buf *out, const struct wire *send, enum wire_field keys,
+			      enum wire_field list)
 {
 	size_t start = out->len, count;
 	struct wire_iter it;
@@ -70,7 +70,7 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 	wire_set(w, W_DEV, r->device);
 	wire_set(w, W_SEQ, r->seq);
 	wire_put(w, W_MID, r->mid, 16);
-	wire_set(w, W_LAMPORT, r->flags & RECORD_HAS_ORIGIN ? r->origin_lamport : r->lamport);
+	wire_set(w, W_LAMPORT, r->flags & RECORD_HAS_SOURCE ? r->source_lamport : r->lamport);
 	wire_set(w, W_STAMP, r->lamport);
 	wire_set(w, W_TIME, r->time_ms);
 	wire_set(w, W_CLASS, r->cls);
@@ -79,12 +79,12 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 	if (group)
 		wire_set(w, W_GROUP, group);
 	if (r->msg_flags & DELIVER_POINTER)
-		wire_set(w, W_OFFSET, r->origin_offset);
+		wire_set(w, W_OFFSET, r->source_offset);
 	if (r->ttl)
 		wire_set(w, W_TTL, r->ttl);
-	if (r->flags & RECORD_STUB || is_expired(r, expiry_ms)) {
+	if (r->flags & RECORD_REDACTED || is_expired(r, expiry_ms)) {
 		w->u[W_FLAGS] |= DELIVER_GONE;
-		wire_puts(w, W_KIND, r->flags & RECORD_STUB ? "erased" : "expired");
+		wire_puts(w, W_KIND, r->flags & RECORD_REDACTED ? "erased" : "expired");
 		return;
 	}
 	if (r->payload_len)
@@ -97,8 +97,8 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 		fill_key(w, r, device, keys);
 }
 
-void deliver_fill(struct wire *w, const struct record *r, uint32_t device, uint64_t expiry_ms,
-		  struct buf *keys)
+void deliver_build_frame(struct wire *w, const struct record *r, uint32_t device,
+			 uint64_t expiry_ms, struct buf *keys)
 {
 	fill_fields(w, r, device, expiry_ms, keys);
 	if (wire_is_valid(w))

@@ -26,13 +26,13 @@ enum deliver_flag {
 /* Appends the record headers for a `send` frame. `keys` is W_KEYS or W_OWN, and `list` is the
  * field with the matching epoch. Returns the number of bytes added, which the caller must check
  * against RECORD_HEADERS_MAX. */
-size_t deliver_headers(struct buf *out, const struct wire *send, enum wire_field keys,
-		       enum wire_field list);
+size_t deliver_encode_headers(struct buf *out, const struct wire *send, enum wire_field keys,
+			      enum wire_field list);
 
 /* Builds a `deliver` frame that borrows from `r` and from the scratch buffer `keys`. A record
  * that expired before expiry_ms loses its payload. A record that the protocol cannot represent
  * is delivered as DELIVER_GONE with kind "invalid", so that it does not block the inbox. */
-void deliver_fill(struct wire *w, const struct record *r, uint32_t device, uint64_t expiry_ms,
-		  struct buf *keys);
+void deliver_build_frame(struct wire *w, const struct record *r, uint32_t device,
+			 uint64_t expiry_ms, struct buf *keys);
 
 #endif

@@ -31,9 +31,9 @@ struct gateway {
 	const struct conf *conf;
 	struct gateway_credentials credentials;
 	struct registration registration;
-	struct route route;
+	struct router route;
 	struct admit admit;
-	struct limits limits;
+	struct rate_limiter limits;
 	struct session_env session_env;
 	struct http_env http_env;
 	struct listener *listener; /* NULL before gateway_listen() and while draining */
@@ -59,7 +59,7 @@ static int load_credentials(struct gateway_credentials *out, const struct conf *
 	rv = token_keys_open(&out->keys, path, create, &rand_real, e);
 	free(path);
 	if (!rv)
-		rv = token_keys_names(out->keys, c->tokens.issuer, c->tokens.audience, e);
+		rv = token_keys_set_names(out->keys, c->tokens.issuer, c->tokens.audience, e);
 	if (!rv && files.cert[0] && tls_ctx_new(&out->tls, TLS_SERVER, &files, e))
 		rv = err_wrap(e, "gateway.tls_cert");
 	if (rv)
@@ -87,8 +87,8 @@ void gateway_set_credentials(struct gateway *g, struct gateway_credentials c)
 	g->http_env.keys = c.keys;
 }
 
-static enum token_verdict verify_token(void *arg, const char *token, size_t len, uint64_t now_s,
-				       struct token_claims *claims, const char **reason)
+static enum token_status verify_token(void *arg, const char *token, size_t len, uint64_t now_s,
+				      struct token_claims *claims, const char **reason)
 {
 	return token_verify(gateway_token_keys(arg), token, len, now_s, claims, reason);
 }
@@ -99,9 +99,9 @@ static void init_router(struct gateway *g, struct shard_client *shards)
 {
 	const struct conf *c = g->conf;
 
-	route_init(&g->route, shards, g->io.clock, g->io.rand);
+	router_init(&g->route, shards, g->io.clock, g->io.rand);
 	g->route.sched = &g->io.sched;
-	g->route.patience_ms = (uint32_t)c->gateway.send_timeout_ms;
+	g->route.timeout_ms = (uint32_t)c->gateway.send_timeout_ms;
 	usage_rate_init(&g->route.writes, c->quota.write_rate, c->quota.write_burst,
 			rand_u64(g->io.rand));
 }
@@ -110,18 +110,18 @@ static void open_websocket_server(struct gateway *g, struct shard_client *shards
 {
 	g->session_env = (struct session_env){
 		.shards = shards,
-		.route = &g->route,
+		.router = &g->route,
 		.clock = g->io.clock,
 		.rand = g->io.rand,
 		.verify = verify_token,
 		.verify_arg = g,
-		.hello_ms = (uint32_t)g->conf->gateway.hello_timeout_ms,
+		.hello_timeout_ms = (uint32_t)g->conf->gateway.hello_timeout_ms,
 		.heartbeat_s = (uint32_t)g->conf->gateway.heartbeat_s,
 		.window_max = (uint32_t)g->conf->gateway.window_max,
-		.history_epoch = shard_client_epoch(shards),
-		.met = xcalloc(1, sizeof(struct met)),
+		.cluster_epoch = shard_client_epoch(shards),
+		.auto_accept = xcalloc(1, sizeof(struct auto_accept)),
 	};
-	g->session_env.met->seed = rand_u64(g->io.rand);
+	g->session_env.auto_accept->seed = rand_u64(g->io.rand);
 	g->ws = ws_server_new(&g->io, &g->session_env);
 }
 
@@ -132,7 +132,7 @@ static int open_http_server(struct gateway *g, struct err *e)
 	g->http_env = (struct http_env){
 		.io = &g->io,
 		.conf = g->conf,
-		.route = &g->route,
+		.router = &g->route,
 		.admit = &g->admit,
 		.limits = &g->limits,
 		.keys = g->credentials.keys,
@@ -142,7 +142,7 @@ static int open_http_server(struct gateway *g, struct err *e)
 	if (rv)
 		return rv;
 	rest_add_websocket(g->http, g->ws);
-	rest_add_messages(g->http, g->session_env.met);
+	rest_add_messages(g->http, g->session_env.auto_accept);
 	rest_add_account(g->http, &g->registration);
 	rest_add_register(g->http, &g->registration);
 	rest_add_tokens(g->http);
@@ -150,7 +150,7 @@ static int open_http_server(struct gateway *g, struct err *e)
 	rest_add_devices(g->http, g->io.rand);
 	rest_add_keys(g->http);
 	rest_add_groups(g->http);
-	rest_add_contacts(g->http, g->session_env.met);
+	rest_add_contacts(g->http, g->session_env.auto_accept);
 	rest_add_discovery(g->http, &g->registration);
 	return rest_add_transparency(g->http, g->conf, g->io.rand, e);
 }
@@ -171,7 +171,7 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct s
 	g->started_ms = clock_ms(io->clock);
 	g->next_reclaim_ms = g->started_ms + RECLAIM_INTERVAL_MS;
 	admit_init(&g->admit, (uint32_t)conf->gateway.connect_burst, rand_u64(io->rand));
-	limits_init(&g->limits, rand_u64(io->rand));
+	rate_limiter_init(&g->limits, rand_u64(io->rand));
 	init_router(g, shards);
 	open_websocket_server(g, shards);
 	rv = conf_trusted_proxies(conf, &g->admit.trusted, e);
@@ -217,7 +217,7 @@ struct http *gateway_http(struct gateway *g)
 	return g->http;
 }
 
-struct route *gateway_router(struct gateway *g)
+struct router *gateway_router(struct gateway *g)
 {
 	return &g->route;
 }
@@ -229,7 +229,7 @@ const struct token_keys *gateway_token_keys(const struct gateway *g)
 
 void gateway_invalidate_contacts(struct gateway *g, uint64_t account)
 {
-	met_forget(g->session_env.met, account, 0);
+	auto_accept_invalidate(g->session_env.auto_accept, account, 0);
 }
 
 struct gateway_info gateway_info(const struct gateway *g)
@@ -256,7 +256,7 @@ void gateway_resume(struct gateway *g)
 void gateway_flush(struct gateway *g)
 {
 	/* The node may have learned a new cluster epoch from its peers. */
-	g->session_env.history_epoch = shard_client_epoch(g->route.shards);
+	g->session_env.cluster_epoch = shard_client_epoch(g->route.shards);
 	http_flush(g->http);
 	ws_server_flush(g->ws);
 }
@@ -277,7 +277,7 @@ uint64_t gateway_deadline_us(const struct gateway *g)
 		ms = min_u64(ms, listener_deadline_ms(g->listener));
 	if (g->drain.active)
 		ms = min_u64(ms, clock_ms(g->io.clock) + DRAIN_STEP_MS);
-	return min_u64(ms * 1000, route_deadline_us(&g->route));
+	return min_u64(ms * 1000, router_deadline_us(&g->route));
 }
 
 static void advance_drain(struct gateway *g, uint64_t now_ms)
@@ -311,7 +311,7 @@ void gateway_tick(struct gateway *g)
 {
 	uint64_t now_ms = clock_ms(g->io.clock);
 
-	route_tick(&g->route);
+	router_tick(&g->route);
 	if (g->listener)
 		listener_tick(g->listener, now_ms);
 	ws_server_tick(g->ws, now_ms);
@@ -358,13 +358,13 @@ void gateway_close(struct gateway *g)
 	http_close(g->http);
 	ws_server_free(g->ws);
 	sched_release(&g->io.sched);
-	route_release(&g->route);
+	router_release(&g->route);
 	gateway_credentials_release(&g->credentials);
 	registration_close(&g->registration);
 	admit_release(&g->admit);
-	limits_release(&g->limits);
+	rate_limiter_release(&g->limits);
 	buf_release(&g->session_env.scratch);
-	free(g->session_env.met);
+	free(g->session_env.auto_accept);
 	free(g->address);
 	free(g);
 }

@@ -16,7 +16,7 @@ struct clock;
 struct conf;
 struct gateway;
 struct http;
-struct route;
+struct router;
 struct shard_client;
 
 /* Loads the certificate and keys, creating missing key files, and registers the core routes.
@@ -71,7 +71,7 @@ struct gateway_info gateway_info(const struct gateway *g);
 /* Returns the token keys, which are valid until the next gateway_set_credentials(). */
 const struct token_keys *gateway_token_keys(const struct gateway *g);
 /* Returns the router through which the gateway calls shards. */
-struct route *gateway_router(struct gateway *g);
+struct router *gateway_router(struct gateway *g);
 /* Invalidates the auto-accept cache of `account` after an outside change to its settings. */
 void gateway_invalidate_contacts(struct gateway *g, uint64_t account);
 

@@ -13,21 +13,21 @@
 
 /* Copies into c->body the message body, the recipient's headers and the headers of the
  * sender's copy, in this order. */
-static int copy_direct_send(struct route_call *c, const struct wire *w)
+static int copy_direct_send(struct router_call *c, const struct wire *w)
 {
 	struct cmd_send *m = &c->cmd.send;
-	int rv = route_keep(c->route, c, m->body, m->body_len);
+	int rv = router_append_body(c->router, c, m->body, m->body_len);
 
 	if (!rv && (wire_has(w, W_KEYS) || wire_has(w, W_OWN))) {
 		struct buf h = BUF_INIT;
 		size_t own_len;
 
-		m->headers_len = (uint32_t)deliver_headers(&h, w, W_KEYS, W_LIST);
-		own_len = deliver_headers(&h, w, W_OWN, W_OWNLIST);
+		m->headers_len = (uint32_t)deliver_encode_headers(&h, w, W_KEYS, W_LIST);
+		own_len = deliver_encode_headers(&h, w, W_OWN, W_OWNLIST);
 		if (m->headers_len > RECORD_HEADERS_MAX || own_len > RECORD_HEADERS_MAX)
 			rv = ERR_TOO_LARGE;
 		else
-			rv = route_keep(c->route, c, h.data, h.len);
+			rv = router_append_body(c->router, c, h.data, h.len);
 		buf_release(&h);
 	}
 	if (rv)
@@ -39,14 +39,14 @@ static int copy_direct_send(struct route_call *c, const struct wire *w)
 }
 
 /* Encodes the group command into c->body.  cmd.send remains set for the callbacks. */
-static int copy_group_send(struct route_call *c, const struct wire *w)
+static int copy_group_send(struct router_call *c, const struct wire *w)
 {
 	struct cmd_send m = c->cmd.send;
 	struct buf b = BUF_INIT;
 	int rv;
 
 	chat_send_cmd(&c->cmd, &m, (uint32_t)w->u[W_GEPOCH], &b);
-	rv = route_keep(c->route, c, b.data, b.len);
+	rv = router_append_body(c->router, c, b.data, b.len);
 	buf_release(&b);
 	c->cmd.bytes = c->body.data;
 	c->cmd.send = m;
@@ -54,7 +54,7 @@ static int copy_group_send(struct route_call *c, const struct wire *w)
 	return rv;
 }
 
-int send_build_command(struct route_call *c, const struct wire *send, uint64_t account,
+int send_build_command(struct router_call *c, const struct wire *send, uint64_t account,
 		       uint32_t device)
 {
 	struct cmd_send *m = &c->cmd.send;
@@ -74,7 +74,7 @@ int send_build_command(struct route_call *c, const struct wire *send, uint64_t a
 		m->body = send->b[W_BODY].p;
 		m->body_len = send->b[W_BODY].n;
 	}
-	return chat_is(m->to) ? copy_group_send(c, send) : copy_direct_send(c, send);
+	return chat_is_group(m->to) ? copy_group_send(c, send) : copy_direct_send(c, send);
 }
 
 struct send_position send_position_of(const struct result *res)
@@ -89,10 +89,10 @@ struct send_position send_position_of(const struct result *res)
 
 bool send_needs_own_copy(const struct cmd_send *m)
 {
-	return (m->cls == 1 || m->cls == 3) && m->to != m->from && !chat_is(m->to);
+	return (m->cls == 1 || m->cls == 3) && m->to != m->from && !chat_is_group(m->to);
 }
 
-void send_build_own_copy(struct route_call *c, const struct send_position *position)
+void send_build_own_copy(struct router_call *c, const struct send_position *position)
 {
 	struct cmd_send *m = &c->cmd.send;
 	size_t own_offset = (size_t)m->body_len + m->headers_len;
@@ -183,7 +183,7 @@ int sync_build_page(struct wire *page, struct buf *items, const struct query *q,
 	buf_clear(items);
 	wire_make_array(items, n);
 	for (i = 0; i < n && !record_get_wire(&r, &in); i++) {
-		deliver_fill(&item, &r, q->device, o->expiry_ms, &keys);
+		deliver_build_frame(&item, &r, q->device, o->expiry_ms, &keys);
 		if (wire_make_item(items, &item))
 			break;
 		next = q->back ? r.n : r.n + 1;

@@ -25,12 +25,12 @@ struct send_position send_position_of(const struct result *res);
  * call owns copies of all bytes, so router_propose() cannot fail for it.
  * Returns 0, ERR_TOO_LARGE if `keys` or `own` exceeds RECORD_HEADERS_MAX, or ERR_FULL if the
  * router has no buffer space. The caller owns the call in every case. */
-int send_build_command(struct route_call *c, const struct wire *send, uint64_t account,
+int send_build_command(struct router_call *c, const struct wire *send, uint64_t account,
 		       uint32_t device);
 /* Whether the sender's other devices, if there are any, receive a copy of this send. */
 bool send_needs_own_copy(const struct cmd_send *m);
 /* Turns the acknowledged call `c` into the command for that copy (part 1). */
-void send_build_own_copy(struct route_call *c, const struct send_position *position);
+void send_build_own_copy(struct router_call *c, const struct send_position *position);
 /* Builds the ack frame.  own_n is the record's number in the sender's inbox, or 0. */
 void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq,
 		    const struct send_position *position, uint64_t own_n);

@@ -1,7 +1,7 @@
 /* Maps the error results of shards to problem details. */
 #include "gateway/problem.h"
 
-void refusal_of(struct refusal *out, const struct result *res)
+void shard_problem_init(struct shard_problem *out, const struct result *res)
 {
 	struct keys_mismatch *mismatch = &out->devices;
 	struct wire_problem *p = &out->problem;
@@ -15,7 +15,7 @@ void refusal_of(struct refusal *out, const struct result *res)
 		if (keys_mismatch_get(mismatch, res->records, res->records_len))
 			break;
 		p->own = mismatch->own;
-		p->list = mismatch->list;
+		p->list = mismatch->list_epoch;
 		p->missing = (struct wire_numbers){ mismatch->missing, mismatch->n_missing };
 		if (res->status == ST_DEVICE_STALE)
 			p->stale = (struct wire_numbers){ mismatch->extra, mismatch->n_extra };

@@ -5,13 +5,13 @@
 #include "base/proto/wire.h"
 #include "services/keys/keys.h"
 
-struct refusal {
+struct shard_problem {
 	struct wire_problem problem; /* points into `devices`, so do not copy the struct */
 	struct keys_mismatch devices;
 };
 
 /* Fills `out` from res->status, and adds the fields that the client needs to correct its
  * request, such as missing devices or the current epoch. */
-void refusal_of(struct refusal *out, const struct result *res);
+void shard_problem_init(struct shard_problem *out, const struct result *res);
 
 #endif

@@ -9,20 +9,20 @@
 
 #define NAME_SHIFT 48 /* the top 16 bits of a key identify its limit */
 
-void limits_init(struct limits *l, uint64_t seed)
+void rate_limiter_init(struct rate_limiter *l, uint64_t seed)
 {
-	l->keys = xcalloc(LIMITS_KEYS, sizeof *l->keys);
+	l->buckets = xcalloc(RATE_LIMITER_BUCKETS, sizeof *l->buckets);
 	l->seed = seed;
 }
 
-void limits_release(struct limits *l)
+void rate_limiter_release(struct rate_limiter *l)
 {
-	free(l->keys);
-	l->keys = NULL;
+	free(l->buckets);
+	l->buckets = NULL;
 }
 
-static uint64_t hash_key(const struct limits *l, const struct limit *limit, const void *key,
-			 size_t n)
+static uint64_t hash_key(const struct rate_limiter *l, const struct rate_limit *limit,
+			 const void *key, size_t n)
 {
 	const struct hash_part parts[] = { { &l->seed, 8 }, { key, n } };
 	uint64_t name = xxh3(limit->name, strlen(limit->name));
@@ -32,29 +32,31 @@ static uint64_t hash_key(const struct limits *l, const struct limit *limit, cons
 
 /* A full bucket is evicted first. Other buckets rank by the number of slots in the set that
  * their limit occupies. */
-static unsigned eviction_rank(const struct limit_key *set, const struct limit_key *k,
+static unsigned eviction_rank(const struct rate_bucket *set, const struct rate_bucket *k,
 			      uint64_t now_ms)
 {
 	unsigned i, n = 0;
 
 	if (k->full_ms <= now_ms)
-		return LIMITS_WAYS + 1;
-	for (i = 0; i < LIMITS_WAYS; i++)
+		return RATE_LIMITER_WAYS + 1;
+	for (i = 0; i < RATE_LIMITER_WAYS; i++)
 		n += set[i].key >> NAME_SHIFT == k->key >> NAME_SHIFT;
 	return n;
 }
 
 /* Returns the bucket of `key`, or the bucket to evict for it. */
-static struct limit_key *find_bucket(struct limits *l, uint64_t key, uint64_t now_ms)
+static struct rate_bucket *find_bucket(struct rate_limiter *l, uint64_t key, uint64_t now_ms)
 {
-	struct limit_key *set = l->keys + key / 2 % (LIMITS_KEYS / LIMITS_WAYS) * LIMITS_WAYS;
-	struct limit_key *k = set;
+	struct rate_bucket *set = l->buckets + key / 2 %
+						       (RATE_LIMITER_BUCKETS / RATE_LIMITER_WAYS) *
+						       RATE_LIMITER_WAYS;
+	struct rate_bucket *k = set;
 	unsigned i, best_rank = 0;
 
-	for (i = 0; i < LIMITS_WAYS; i++)
+	for (i = 0; i < RATE_LIMITER_WAYS; i++)
 		if (set[i].key == key)
 			return &set[i];
-	for (i = 0; i < LIMITS_WAYS; i++) {
+	for (i = 0; i < RATE_LIMITER_WAYS; i++) {
 		unsigned n = eviction_rank(set, &set[i], now_ms);
 
 		if (n < best_rank || (n == best_rank && set[i].full_ms >= k->full_ms))
@@ -65,38 +67,39 @@ static struct limit_key *find_bucket(struct limits *l, uint64_t key, uint64_t no
 	return k;
 }
 
-static void report_status(const struct limit *limit, uint64_t full_ms, uint64_t now_ms,
-			  struct limit_left *status)
+static void report_status(const struct rate_limit *limit, uint64_t full_ms, uint64_t now_ms,
+			  struct rate_status *status)
 {
 	if (!status)
 		return;
 	status->full_ms = full_ms > now_ms ? full_ms - now_ms : 0;
-	status->permits =
-		(uint32_t)((limit->burst * limit->each_ms - status->full_ms) / limit->each_ms);
+	status->tokens =
+		(uint32_t)((limit->burst * limit->refill_ms - status->full_ms) / limit->refill_ms);
 }
 
-uint64_t limits_take(struct limits *l, const struct limit *limit, const void *key, size_t n,
-		     uint64_t now_ms, struct limit_left *status)
+uint64_t rate_limit_take(struct rate_limiter *l, const struct rate_limit *limit, const void *key,
+			 size_t n, uint64_t now_ms, struct rate_status *status)
 {
 	uint64_t id, wait;
-	struct limit_key *k;
+	struct rate_bucket *k;
 
 	if (!limit->burst) /* the limit is disabled */
 		return 0;
 	id = hash_key(l, limit, key, n);
 	k = find_bucket(l, id, now_ms);
 	if (k->key != id)
-		*k = (struct limit_key){ .key = id };
-	wait = token_bucket_take(&k->full_ms, now_ms, limit->burst, limit->each_ms);
+		*k = (struct rate_bucket){ .key = id };
+	wait = token_bucket_take(&k->full_ms, now_ms, limit->burst, limit->refill_ms);
 	report_status(limit, k->full_ms, now_ms, status);
 	return wait;
 }
 
-bool limits_exhausted(struct limits *l, const struct limit *limit, const void *key, size_t n,
-		      uint64_t now_ms)
+bool rate_limit_exhausted(struct rate_limiter *l, const struct rate_limit *limit, const void *key,
+			  size_t n, uint64_t now_ms)
 {
 	uint64_t id = hash_key(l, limit, key, n);
-	const struct limit_key *k = find_bucket(l, id, now_ms);
+	const struct rate_bucket *k = find_bucket(l, id, now_ms);
 
-	return k->key == id && token_bucket_wait(k->full_ms, now_ms, limit->burst, limit->each_ms);
+	return k->key == id &&
+	       token_bucket_wait(k->full_ms, now_ms, limit->burst, limit->refill_ms);
 }

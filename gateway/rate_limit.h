@@ -12,41 +12,41 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define LIMITS_KEYS 32768 /* capacity of the table */
-#define LIMITS_WAYS 8
+#define RATE_LIMITER_BUCKETS 32768 /* capacity of the table */
+#define RATE_LIMITER_WAYS 8
 
-struct limit {
-	const char *name; /* appears in 429 responses and metrics */
-	uint32_t burst;	  /* bucket size; 0 disables the limit */
-	uint64_t each_ms; /* time to regain one token */
+struct rate_limit {
+	const char *name;   /* appears in 429 responses and metrics */
+	uint32_t burst;	    /* bucket size; 0 disables the limit */
+	uint64_t refill_ms; /* time to regain one token */
 };
 
-struct limits {
-	struct limit_key {
+struct rate_limiter {
+	struct rate_bucket {
 		uint64_t key;	  /* hash of the limit and key; 0 if unused */
 		uint64_t full_ms; /* time at which the bucket is full again */
-	} *keys;
+	} *buckets;
 	uint64_t seed;
 };
 
 /* The state of a bucket, for the RateLimit response header. */
-struct limit_left {
-	uint32_t permits;
+struct rate_status {
+	uint32_t tokens;
 	uint64_t full_ms; /* time remaining until the bucket is full */
 };
 
 /* `seed` keys the hash table and must be unpredictable. */
-void limits_init(struct limits *l, uint64_t seed);
-void limits_release(struct limits *l);
+void rate_limiter_init(struct rate_limiter *l, uint64_t seed);
+void rate_limiter_release(struct rate_limiter *l);
 
 /* Takes one token for the n-byte `key`. Returns 0, or the milliseconds until a token is
  * available. now_ms is monotonic. Fills `status`, unless it is NULL or the limit is disabled. */
-uint64_t limits_take(struct limits *l, const struct limit *limit, const void *key, size_t n,
-		     uint64_t now_ms, struct limit_left *status);
+uint64_t rate_limit_take(struct rate_limiter *l, const struct rate_limit *limit, const void *key,
+			 size_t n, uint64_t now_ms, struct rate_status *status);
 
 /* Returns true if the bucket of `key` is empty, without taking a token. The limit must be
  * enabled. */
-bool limits_exhausted(struct limits *l, const struct limit *limit, const void *key, size_t n,
-		      uint64_t now_ms);
+bool rate_limit_exhausted(struct rate_limiter *l, const struct rate_limit *limit, const void *key,
+			  size_t n, uint64_t now_ms);
 
 #endif

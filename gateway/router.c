@@ -16,7 +16,7 @@
 
 struct slab {
 	struct list link;
-	struct route_call calls[SLAB_CALLS];
+	struct router_call calls[SLAB_CALLS];
 };
 
 struct query_window {
@@ -24,27 +24,27 @@ struct query_window {
 	struct list waiting;
 };
 
-void route_init(struct route *r, struct shard_client *shards, struct clock *clock,
-		struct rand *rand)
+void router_init(struct router *r, struct shard_client *shards, struct clock *clock,
+		 struct rand *rand)
 {
 	memset(r, 0, sizeof *r);
 	r->shards = shards;
 	r->clock = clock;
 	r->rand = rand;
 	r->next_ms = UINT64_MAX;
-	r->patience_ms = ROUTE_DEADLINE_MS;
+	r->timeout_ms = ROUTER_TIMEOUT_MS;
 	list_init(&r->open);
 	list_init(&r->waiting);
 	list_init(&r->free);
 	list_init(&r->slabs);
 }
 
-void route_release(struct route *r)
+void router_release(struct router *r)
 {
 	struct list *l;
 
 	while (!list_empty(&r->open))
-		route_cancel(r, container_of(r->open.next, struct route_call, link));
+		router_cancel(r, container_of(r->open.next, struct router_call, link));
 	while ((l = list_pop(&r->slabs)) != NULL) {
 		struct slab *s = container_of(l, struct slab, link);
 		unsigned i;
@@ -58,7 +58,7 @@ void route_release(struct route *r)
 }
 
 /* Slabs are kept until shutdown, so that a send allocates no call in the steady state. */
-static void add_slab(struct route *r)
+static void add_slab(struct router *r)
 {
 	struct slab *s = xcalloc(1, sizeof *s);
 	unsigned i;
@@ -70,25 +70,25 @@ static void add_slab(struct route *r)
 
 static void on_response(struct service_call *nc, int status, const struct result *res);
 
-struct route_call *route_get(struct route *r)
+struct router_call *router_alloc(struct router *r)
 {
-	struct route_call *c;
+	struct router_call *c;
 
-	if (r->n_open >= ROUTE_OPEN_MAX) {
+	if (r->n_open >= ROUTER_CALLS_MAX) {
 		r->full++;
 		return NULL;
 	}
 	if (list_empty(&r->free))
 		add_slab(r);
 	/* Reuse the most recently freed call, which is probably still in the CPU cache. */
-	c = container_of(r->free.next, struct route_call, link);
+	c = container_of(r->free.next, struct router_call, link);
 	list_remove(&c->link);
 	list_init(&c->retry);
 	c->call.cb = on_response;
 	c->call.arg = c;
-	c->route = r;
-	c->tries = 0;
-	c->is_query = c->at_node = c->unknown = c->once = false;
+	c->router = r;
+	c->attempts = 0;
+	c->is_query = c->in_flight = c->outcome_unknown = c->at_most_once = false;
 	c->deadline_ms = c->payer = c->client = 0;
 	memset(&c->cmd, 0, sizeof c->cmd);
 	buf_clear(&c->body);
@@ -96,9 +96,9 @@ struct route_call *route_get(struct route *r)
 	return c;
 }
 
-void route_put(struct route *r, struct route_call *c)
+void router_free(struct router *r, struct router_call *c)
 {
-	AN(!c->at_node);
+	AN(!c->in_flight);
 	AN(r->n_open > 0);
 	list_remove(&c->link);
 	list_remove(&c->retry);
@@ -111,7 +111,7 @@ void route_put(struct route *r, struct route_call *c)
 }
 
 /* Takes a slot in the client's window, or queues the query and returns false. */
-static bool enter_window(struct route *r, struct route_call *c)
+static bool enter_window(struct router *r, struct router_call *c)
 {
 	struct query_window *w = map_get(&r->windows, c->client);
 
@@ -120,7 +120,7 @@ static bool enter_window(struct route *r, struct route_call *c)
 		list_init(&w->waiting);
 		map_put(&r->windows, c->client, w);
 	}
-	if (w->in_flight == ROUTE_CLIENT_QUERIES_MAX) {
+	if (w->in_flight == ROUTER_CLIENT_QUERIES_MAX) {
 		list_append(&w->waiting, &c->retry);
 		return false;
 	}
@@ -128,13 +128,13 @@ static bool enter_window(struct route *r, struct route_call *c)
 	return true;
 }
 
-static void start_attempt(struct route *r, struct route_call *c)
+static void start_attempt(struct router *r, struct router_call *c)
 {
 	uint32_t shard = shard_client_shard_of(r->shards, c->id);
 
 	if (c->is_query && c->client && !enter_window(r, c))
 		return;
-	c->at_node = true;
+	c->in_flight = true;
 	if (c->is_query)
 		service_query(r->shards, shard, &c->query, &c->call);
 	else
@@ -143,7 +143,7 @@ static void start_attempt(struct route *r, struct route_call *c)
 
 /* A command that the shard rejects is in the journal too, so each retry after a rejection is
  * charged again. Retries for lack of a leader are free. */
-static void charge_command(struct route *r, const struct route_call *c, uint64_t now_ms)
+static void charge_command(struct router *r, const struct router_call *c, uint64_t now_ms)
 {
 	uint32_t bytes = c->cmd.type == CMD_SEND ? c->cmd.send.headers_len + c->cmd.send.body_len :
 						   c->cmd.bytes_len;
@@ -153,39 +153,39 @@ static void charge_command(struct route *r, const struct route_call *c, uint64_t
 }
 
 /* Ends an attempt. A query's slot passes to the client's next query. */
-static void end_attempt(struct route *r, struct route_call *c)
+static void end_attempt(struct router *r, struct router_call *c)
 {
 	struct query_window *w;
 
-	c->at_node = false;
+	c->in_flight = false;
 	if (!c->is_query || !c->client)
 		return;
 	w = map_get(&r->windows, c->client);
 	w->in_flight--;
 	if (!list_empty(&w->waiting))
-		start_attempt(r, container_of(list_pop(&w->waiting), struct route_call, retry));
+		start_attempt(r, container_of(list_pop(&w->waiting), struct router_call, retry));
 	else if (!w->in_flight)
 		free(map_del(&r->windows, c->client));
 }
 
 /* All calls have the same timeout, so appending keeps the open list sorted by deadline. */
-static void start_call(struct route *r, struct route_call *c)
+static void start_call(struct router *r, struct router_call *c)
 {
 	uint64_t now_ms = clock_ms(r->clock);
 
 	charge_command(r, c, now_ms);
-	c->deadline_ms = now_ms + r->patience_ms;
-	c->tries = c->ceiling_retries = 0;
-	c->unknown = false;
+	c->deadline_ms = now_ms + r->timeout_ms;
+	c->attempts = c->ceiling_retries = 0;
+	c->outcome_unknown = false;
 	list_remove(&c->link);
 	list_append(&r->open, &c->link);
 	r->calls++;
 	start_attempt(r, c);
 }
 
-int route_keep(struct route *r, struct route_call *c, const void *p, size_t n)
+int router_append_body(struct router *r, struct router_call *c, const void *p, size_t n)
 {
-	if (r->bytes + n > ROUTE_BYTES_MAX) {
+	if (r->bytes + n > ROUTER_BYTES_MAX) {
 		r->full++;
 		return ERR_FULL;
 	}
@@ -194,15 +194,15 @@ int route_keep(struct route *r, struct route_call *c, const void *p, size_t n)
 	return 0;
 }
 
-int route_propose(struct route *r, struct route_call *c)
+int router_propose(struct router *r, struct router_call *c)
 {
 	struct cmd_send *s = &c->cmd.send;
 
-	AN(!c->at_node);
+	AN(!c->in_flight);
 	c->is_query = false;
 	if (c->cmd.type == CMD_SEND && s->body_len && s->body != c->body.data) {
 		AN(c->body.len == 0);
-		if (route_keep(r, c, s->body, s->body_len))
+		if (router_append_body(r, c, s->body, s->body_len))
 			return ERR_FULL;
 		s->body = c->body.data;
 	}
@@ -210,14 +210,14 @@ int route_propose(struct route *r, struct route_call *c)
 	return 0;
 }
 
-void route_query(struct route *r, struct route_call *c)
+void router_query(struct router *r, struct router_call *c)
 {
-	AN(!c->at_node);
+	AN(!c->in_flight);
 	c->is_query = true;
 	start_call(r, c);
 }
 
-static void schedule_retry(struct route *r, struct route_call *c, uint64_t at_ms)
+static void schedule_retry(struct router *r, struct router_call *c, uint64_t at_ms)
 {
 	c->retry_ms = at_ms;
 	if (c->retry_ms < r->next_ms)
@@ -226,23 +226,23 @@ static void schedule_retry(struct route *r, struct route_call *c, uint64_t at_ms
 	r->retries++;
 }
 
-static void retry_with_backoff(struct route *r, struct route_call *c, uint64_t now_ms)
+static void retry_with_backoff(struct router *r, struct router_call *c, uint64_t now_ms)
 {
-	unsigned shift = c->tries < 5 ? c->tries : 5;
-	uint64_t ms = (uint64_t)ROUTE_BACKOFF_MIN_MS << shift;
+	unsigned shift = c->attempts < 5 ? c->attempts : 5;
+	uint64_t ms = (uint64_t)ROUTER_BACKOFF_MIN_MS << shift;
 
-	if (ms > ROUTE_BACKOFF_MAX_MS)
-		ms = ROUTE_BACKOFF_MAX_MS;
+	if (ms > ROUTER_BACKOFF_MAX_MS)
+		ms = ROUTER_BACKOFF_MAX_MS;
 	ms = ms / 2 + rand_below(r->rand, ms / 2 + 1);
-	if (c->tries < UINT8_MAX)
-		c->tries++;
+	if (c->attempts < UINT8_MAX)
+		c->attempts++;
 	schedule_retry(r, c, now_ms + ms);
 }
 
 /* A `seen` value above the Lamport ceiling may come from a shard whose leader has a slightly
  * higher ceiling. It is then valid after wait_ms, or at the latest after the next polling
  * round. Returns false if the rejection is final. */
-static bool wait_for_ceiling(struct route *r, struct route_call *c, uint64_t wait_ms)
+static bool wait_for_ceiling(struct router *r, struct router_call *c, uint64_t wait_ms)
 {
 	if (!wait_ms || c->ceiling_retries == CEILING_RETRIES_MAX)
 		return false;
@@ -254,11 +254,11 @@ static bool wait_for_ceiling(struct route *r, struct route_call *c, uint64_t wai
 	return true;
 }
 
-bool route_again(struct route *r, struct route_call *c)
+bool router_retry(struct router *r, struct router_call *c)
 {
 	uint64_t now_ms = clock_ms(r->clock);
 
-	AN(!c->at_node);
+	AN(!c->in_flight);
 	if (now_ms >= c->deadline_ms)
 		return false;
 	charge_command(r, c, now_ms);
@@ -266,24 +266,24 @@ bool route_again(struct route *r, struct route_call *c)
 	return true;
 }
 
-void route_now(struct route *r, struct route_call *c)
+void router_retry_now(struct router *r, struct router_call *c)
 {
-	AN(!c->at_node);
+	AN(!c->in_flight);
 	AN(list_empty(&c->retry));
 	charge_command(r, c, clock_ms(r->clock));
 	start_attempt(r, c);
 }
 
-static void fail_call(struct route_call *c)
+static void fail_call(struct router_call *c)
 {
-	struct route *r = c->route;
+	struct router *r = c->router;
 
 	r->timeouts++;
-	c->cb(c, c->unknown ? ERR_UNKNOWN_OUTCOME : ERR_UNAVAILABLE, NULL);
+	c->cb(c, c->outcome_unknown ? ERR_UNKNOWN_OUTCOME : ERR_UNAVAILABLE, NULL);
 }
 
 /* Most of a query's cost is the encoding of its response, which the callback does. */
-static void deliver_result(struct route *r, struct route_call *c, int status,
+static void deliver_result(struct router *r, struct router_call *c, int status,
 			   const struct result *res)
 {
 	uint64_t client = r->sched && c->is_query ? c->client : 0;
@@ -296,8 +296,8 @@ static void deliver_result(struct route *r, struct route_call *c, int status,
 
 static void on_response(struct service_call *nc, int status, const struct result *res)
 {
-	struct route_call *c = nc->arg;
-	struct route *r = c->route;
+	struct router_call *c = nc->arg;
+	struct router *r = c->router;
 	uint64_t now_ms;
 
 	end_attempt(r, c);
@@ -305,8 +305,8 @@ static void on_response(struct service_call *nc, int status, const struct result
 		return;
 	switch (status) {
 	case ERR_UNKNOWN_OUTCOME:
-		c->unknown = true;
-		if (c->once) {
+		c->outcome_unknown = true;
+		if (c->at_most_once) {
 			fail_call(c);
 			return;
 		}
@@ -333,36 +333,36 @@ static void on_response(struct service_call *nc, int status, const struct result
 		retry_with_backoff(r, c, now_ms);
 }
 
-static void discard_result(struct route_call *c, int status, const struct result *res)
+static void discard_result(struct router_call *c, int status, const struct result *res)
 {
 	(void)status;
 	(void)res;
-	route_put(c->route, c);
+	router_free(c->router, c);
 }
 
-void route_cancel(struct route *r, struct route_call *c)
+void router_cancel(struct router *r, struct router_call *c)
 {
 	/* Only the result gives the cost of a group's copies. The call stays open, or a
 	 * client could avoid that charge by disconnecting. */
-	if (c->at_node && c->payer && c->cmd.type == CMD_GROUP && r->writes.units_per_s &&
+	if (c->in_flight && c->payer && c->cmd.type == CMD_GROUP && r->writes.units_per_s &&
 	    c->cb != discard_result) {
 		c->cb = discard_result;
-		c->once = true;
+		c->at_most_once = true;
 		return;
 	}
-	if (c->at_node) {
+	if (c->in_flight) {
 		service_cancel(r->shards, &c->call);
 		end_attempt(r, c);
 	}
-	route_put(r, c);
+	router_free(r, c);
 }
 
-uint64_t route_deadline_us(const struct route *r)
+uint64_t router_deadline_us(const struct router *r)
 {
 	uint64_t ms = r->next_ms;
 
 	if (!list_empty(&r->open)) {
-		const struct route_call *c = container_of(r->open.next, struct route_call, link);
+		const struct router_call *c = container_of(r->open.next, struct router_call, link);
 
 		if (c->deadline_ms < ms)
 			ms = c->deadline_ms;
@@ -370,20 +370,20 @@ uint64_t route_deadline_us(const struct route *r)
 	return ms == UINT64_MAX ? UINT64_MAX : ms * 1000;
 }
 
-void route_tick(struct route *r)
+void router_tick(struct router *r)
 {
 	uint64_t now_ms = clock_ms(r->clock);
 	struct list due;
 
 	while (!list_empty(&r->open)) {
-		struct route_call *c = container_of(r->open.next, struct route_call, link);
+		struct router_call *c = container_of(r->open.next, struct router_call, link);
 
 		if (c->deadline_ms > now_ms)
 			break;
-		if (c->at_node) {
+		if (c->in_flight) {
 			service_cancel(r->shards, &c->call);
 			end_attempt(r, c);
-			c->unknown = true;
+			c->outcome_unknown = true;
 		}
 		list_remove(&c->retry);
 		list_remove(&c->link);
@@ -396,7 +396,7 @@ void route_tick(struct route *r)
 	list_init(&due);
 	r->next_ms = UINT64_MAX;
 	LIST_FOREACH_SAFE(l, &r->waiting) {
-		struct route_call *c = container_of(l, struct route_call, retry);
+		struct router_call *c = container_of(l, struct router_call, retry);
 
 		if (c->retry_ms <= now_ms) {
 			list_remove(l);
@@ -406,5 +406,5 @@ void route_tick(struct route *r)
 		}
 	}
 	while (!list_empty(&due))
-		start_attempt(r, container_of(list_pop(&due), struct route_call, retry));
+		start_attempt(r, container_of(list_pop(&due), struct router_call, retry));
 }

@@ -25,25 +25,25 @@
 #define WRITE_RATE_BUCKET "writes" /* the limit's name in responses and metrics */
 #define WRITE_RATE_OVERHEAD 512	   /* bytes added to the size of each command */
 
-#define ROUTE_OPEN_MAX 32768	     /* allocated calls */
-#define ROUTE_BYTES_MAX (128u << 20) /* total size of their bodies */
-#define ROUTE_DEADLINE_MS 10000	     /* default for timeout_ms */
-#define ROUTE_BACKOFF_MIN_MS 10
-#define ROUTE_BACKOFF_MAX_MS 200
-#define ROUTE_PRIV 16
+#define ROUTER_CALLS_MAX 32768	      /* allocated calls */
+#define ROUTER_BYTES_MAX (128u << 20) /* total size of their bodies */
+#define ROUTER_TIMEOUT_MS 10000	      /* default for timeout_ms */
+#define ROUTER_BACKOFF_MIN_MS 10
+#define ROUTER_BACKOFF_MAX_MS 200
+#define ROUTER_PRIV_WORDS 16
 /* Queries of one client that may be at shard leaders at once. The others wait here, so a
  * client cannot fill a leader's queue, or a peer connection with large responses. */
-#define ROUTE_CLIENT_QUERIES_MAX 4
+#define ROUTER_CLIENT_QUERIES_MAX 4
 
-struct route_call;
+struct router_call;
 /* Completes a call. If `status` is 0, `res` is the shard's result and is valid during the
  * callback. Errors:
  *   ERR_UNAVAILABLE      no leader responded in time, and the command was not applied
  *   ERR_UNKNOWN_OUTCOME  the command may have been applied
  *   ERR_FORMAT           the request was malformed, which is a bug in the gateway */
-typedef void route_cb(struct route_call *c, int status, const struct result *res);
+typedef void router_cb(struct router_call *c, int status, const struct result *res);
 
-struct route_call {
+struct router_call {
 	struct service_call call;
 	struct list link;  /* in router.open, ordered by deadline */
 	struct list retry; /* in router.waiting, or in its client's query window */
@@ -54,18 +54,18 @@ struct route_call {
 	struct cmd cmd;
 	struct query query;
 	struct buf body; /* owns the bytes that `cmd` points to */
-	struct route *route;
-	route_cb *cb;
+	struct router *router;
+	router_cb *cb;
 	void *arg;
-	uint8_t tries, ceiling_retries;
-	bool is_query, at_node, unknown;
+	uint8_t attempts, ceiling_retries;
+	bool is_query, in_flight, outcome_unknown;
 	/* Set for commands that the shard does not deduplicate: an unknown outcome is then
 	 * final. */
-	bool once;
-	uint64_t priv[ROUTE_PRIV]; /* storage for the caller */
+	bool at_most_once;
+	uint64_t priv[ROUTER_PRIV_WORDS]; /* storage for the caller */
 };
 
-struct route {
+struct router {
 	struct shard_client *shards;
 	struct clock *clock;
 	struct rand *rand;
@@ -74,52 +74,52 @@ struct route {
 	struct scheduler *sched;  /* charged for the callbacks of queries; may be null */
 	struct map windows;	  /* client -> its queries in flight */
 	uint64_t next_ms;	  /* no retry is due before this time */
-	uint32_t patience_ms;	  /* for all calls; set it before the first one */
+	uint32_t timeout_ms;	  /* for all calls; set it before the first one */
 	uint32_t n_open;
 	size_t bytes;
 	uint64_t calls, retries, timeouts, full;
 };
 
 /* Borrows all arguments until router_release(). */
-void route_init(struct route *r, struct shard_client *shards, struct clock *clock,
-		struct rand *rand);
+void router_init(struct router *r, struct shard_client *shards, struct clock *clock,
+		 struct rand *rand);
 
 /* Cancels all open calls without running their callbacks. */
-void route_release(struct route *r);
+void router_release(struct router *r);
 
 /* Returns an unused call, or NULL if ROUTER_CALLS_MAX calls are allocated. */
-struct route_call *route_get(struct route *r);
+struct router_call *router_alloc(struct router *r);
 
 /* Returns a call that is not in flight to the pool. */
-void route_put(struct route *r, struct route_call *c);
+void router_free(struct router *r, struct router_call *c);
 
 /* Appends n bytes to c->body. The buffer may move, so take pointers into it only after the last
  * append. Returns ERR_FULL if the router would exceed ROUTER_BYTES_MAX. */
-int route_keep(struct route *r, struct route_call *c, const void *p, size_t n);
+int router_append_body(struct router *r, struct router_call *c, const void *p, size_t n);
 
 /* Starts proposing c->cmd, and copies c->cmd.send.body unless it is already in c->body. The
  * callback never runs before this function returns. On ERR_FULL it does not run at all, and the
  * caller still owns the call. */
-int route_propose(struct route *r, struct route_call *c);
+int router_propose(struct router *r, struct router_call *c);
 
 /* Starts c->query. The callback never runs before this function returns. */
-void route_query(struct route *r, struct route_call *c);
+void router_query(struct router *r, struct router_call *c);
 
 /* Retries the call from its callback, after a backoff. Returns false if the original deadline
  * has passed. */
-bool route_again(struct route *r, struct route_call *c);
+bool router_retry(struct router *r, struct router_call *c);
 
 /* Immediately retries a call that the caller has held since its callback. The original deadline
  * applies. */
-void route_now(struct route *r, struct route_call *c);
+void router_retry_now(struct router *r, struct router_call *c);
 
 /* Frees the call without running its callback. A command may still be applied. */
-void route_cancel(struct route *r, struct route_call *c);
+void router_cancel(struct router *r, struct router_call *c);
 
 /* Returns the monotonic time at which router_tick() is due, or UINT64_MAX. */
-uint64_t route_deadline_us(const struct route *r);
+uint64_t router_deadline_us(const struct router *r);
 
 /* Fails the calls that have timed out and starts the retries that are due. */
-void route_tick(struct route *r);
+void router_tick(struct router *r);
 
 #endif

@@ -12,7 +12,7 @@ static const uint32_t ttl_max[] = {
 #define CLASSES (sizeof ttl_max / sizeof ttl_max[0])
 _Static_assert(30 * DAY_S == TTL_MAX_S, "the longest TTL must match the limit of a send command");
 
-const char *send_form(const struct wire *w, uint64_t account)
+const char *send_validate(const struct wire *w, uint64_t account)
 {
 	uint64_t cls = wire_u(w, W_CLASS);
 
@@ -28,9 +28,9 @@ const char *send_form(const struct wire *w, uint64_t account)
 		return "a void message (class 0) must not have a body";
 	if (cls == 0 && (wire_has(w, W_KEYS) || wire_has(w, W_OWN)))
 		return "a void message (class 0) must not have keys";
-	if (chat_is(w->u[W_TO]) && !wire_u(w, W_GEPOCH))
+	if (chat_is_group(w->u[W_TO]) && !wire_u(w, W_GEPOCH))
 		return "a group message requires gepoch";
-	if (chat_is(w->u[W_TO]) && (wire_has(w, W_KEYS) || wire_has(w, W_OWN)))
+	if (chat_is_group(w->u[W_TO]) && (wire_has(w, W_KEYS) || wire_has(w, W_OWN)))
 		return "a group message must not have per-device keys";
 	if (cls == 6 && w->u[W_TO] != account)
 		return "a state message (class 6) must be addressed to the sender's own "

@@ -8,6 +8,6 @@
 #include <stdint.h>
 
 /* Returns NULL if the frame is a valid send from `account`, or else a static error message. */
-const char *send_form(const struct wire *w, uint64_t account);
+const char *send_validate(const struct wire *w, uint64_t account);
 
 #endif

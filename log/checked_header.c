@@ -5,7 +5,8 @@
 
 #include <string.h>
 
-void seal_begin(const struct seal *s, uint32_t version, uint8_t *p, uint32_t size)
+void checked_header_init(const struct checked_format *s, uint32_t version, uint8_t *p,
+			 uint32_t size)
 {
 	memset(p, 0, size);
 	memcpy(p, s->magic, 8);
@@ -13,15 +14,16 @@ void seal_begin(const struct seal *s, uint32_t version, uint8_t *p, uint32_t siz
 	put_u32(p + 12, size);
 }
 
-void seal_end(uint8_t *p, uint32_t size)
+void checked_header_finish(uint8_t *p, uint32_t size)
 {
 	put_u64(p + size - 8, xxh3(p, size - 8));
 }
 
-int seal_check(const struct seal *s, const uint8_t *p, size_t n, size_t size, struct err *e)
+int checked_header_verify(const struct checked_format *s, const uint8_t *p, size_t n, size_t size,
+			  struct err *e)
 {
 	if (n < 16 || memcmp(p, s->magic, 8))
-		return err_set(e, ERR_FORMAT, "not a %s", s->what);
+		return err_set(e, ERR_FORMAT, "not a %s", s->description);
 	/* Check the version first, because a newer format may store its checksum elsewhere. */
 	if (get_u32(p + 8) > s->version)
 		return err_set(e, ERR_VERSION,

@@ -13,20 +13,22 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct seal {
-	const char *magic; /* Exactly 8 characters. */
-	const char *what;  /* The file type, for error messages. */
-	uint32_t version;  /* The newest supported format version. */
+struct checked_format {
+	const char *magic;	 /* Exactly 8 characters. */
+	const char *description; /* The file type, for error messages. */
+	uint32_t version;	 /* The newest supported format version. */
 };
 
 /* Zeroes `size` bytes and writes the header. `version` may be older than s->version. */
-void seal_begin(const struct seal *s, uint32_t version, uint8_t *p, uint32_t size);
+void checked_header_init(const struct checked_format *s, uint32_t version, uint8_t *p,
+			 uint32_t size);
 
 /* Writes the trailing checksum. Call it after filling in the contents. */
-void seal_end(uint8_t *p, uint32_t size);
+void checked_header_finish(uint8_t *p, uint32_t size);
 
 /* Validates n bytes as a file of format `s` and the expected `size`. Returns 0, ERR_FORMAT,
  * ERR_CHECKSUM, or ERR_VERSION for a newer format, which the caller must not modify. */
-int seal_check(const struct seal *s, const uint8_t *p, size_t n, size_t size, struct err *e);
+int checked_header_verify(const struct checked_format *s, const uint8_t *p, size_t n, size_t size,
+			  struct err *e);
 
 #endif

@@ -4,10 +4,10 @@
 
 #include <string.h>
 
-static int read_copy(struct twin *t, int i, uint64_t *seq, struct err *e)
+static int read_copy(struct mirrored_file *t, int i, uint64_t *seq, struct err *e)
 {
 	const struct disk_ops *ops = t->disk->ops;
-	const struct twin_kind *format = t->kind;
+	const struct mirrored_format *format = t->format;
 	struct disk_file *f;
 	size_t n_read;
 	int rv = ops->open(t->disk, format->names[i], DISK_READ, &f, e);
@@ -19,12 +19,12 @@ static int read_copy(struct twin *t, int i, uint64_t *seq, struct err *e)
 	ops->close(f);
 	if (rv)
 		return rv;
-	rv = format->look(t->bytes[i], n_read, seq, e);
+	rv = format->validate(t->bytes[i], n_read, seq, e);
 	return rv ? err_wrap(e, "%s", format->names[i]) : 0;
 }
 
-static int write_copy(const struct twin_kind *format, struct disk *d, int i, const uint8_t *bytes,
-		      struct err *e)
+static int write_copy(const struct mirrored_format *format, struct disk *d, int i,
+		      const uint8_t *bytes, struct err *e)
 {
 	struct iovec iov = { (void *)(uintptr_t)bytes, format->size };
 	struct disk_file *f;
@@ -45,13 +45,14 @@ static int write_copy(const struct twin_kind *format, struct disk *d, int i, con
 	return rv ? rv : d->ops->fsync_dir(d, "", e);
 }
 
-int twin_read(struct twin *t, const struct twin_kind *format, struct disk *d, struct err *e)
+int mirrored_read(struct mirrored_file *t, const struct mirrored_format *format, struct disk *d,
+		  struct err *e)
 {
 	uint64_t seq[2] = { 0, 0 };
 	int i;
 
-	AN(format->size <= TWIN_SIZE_MAX);
-	t->kind = format;
+	AN(format->size <= MIRRORED_SIZE_MAX);
+	t->format = format;
 	t->disk = d;
 	for (i = 0; i < 2; i++) {
 		t->status[i] = read_copy(t, i, &seq[i], e);
@@ -66,28 +67,29 @@ int twin_read(struct twin *t, const struct twin_kind *format, struct disk *d, st
 	return 0;
 }
 
-const uint8_t *twin_best(const struct twin *t)
+const uint8_t *mirrored_contents(const struct mirrored_file *t)
 {
 	AN(t->best >= 0);
 	return t->bytes[t->best];
 }
 
-int twin_mend(const struct twin *t, struct err *e)
+int mirrored_repair(const struct mirrored_file *t, struct err *e)
 {
-	const uint8_t *best = twin_best(t);
+	const uint8_t *best = mirrored_contents(t);
 	int other = !t->best;
 
-	if (!t->status[other] && !memcmp(t->bytes[other], best, t->kind->size))
+	if (!t->status[other] && !memcmp(t->bytes[other], best, t->format->size))
 		return 0;
-	return write_copy(t->kind, t->disk, other, best, e);
+	return write_copy(t->format, t->disk, other, best, e);
 }
 
-bool twin_whole(const struct twin_kind *format, struct disk *d, bool required, struct err *e)
+bool mirrored_is_intact(const struct mirrored_format *format, struct disk *d, bool required,
+			struct err *e)
 {
-	struct twin t;
+	struct mirrored_file t;
 	int i;
 
-	if (twin_read(&t, format, d, e))
+	if (mirrored_read(&t, format, d, e))
 		return false;
 	if (!required && t.status[0] == ERR_NOT_FOUND && t.status[1] == ERR_NOT_FOUND)
 		return true;
@@ -98,13 +100,14 @@ bool twin_whole(const struct twin_kind *format, struct disk *d, bool required, s
 			return false;
 		}
 	if (memcmp(t.bytes[0], t.bytes[1], format->size)) {
-		err_set(e, ERR_DAMAGED, "%s and %s differ", format->names[0], format->names[1]);
+		err_set(e, ERR_CORRUPT, "%s and %s differ", format->names[0], format->names[1]);
 		return false;
 	}
 	return true;
 }
 
-int twin_write(const struct twin_kind *format, struct disk *d, const uint8_t *bytes, struct err *e)
+int mirrored_write(const struct mirrored_format *format, struct disk *d, const uint8_t *bytes,
+		   struct err *e)
 {
 	int rv = write_copy(format, d, 0, bytes, e);
 

@@ -14,7 +14,7 @@ enum record_kind {
 	RECORD_CHECKPOINT = 6,
 	RECORD_FEATURE = 7,
 };
-enum record_flags { RECORD_STUB = 1, RECORD_HAS_ORIGIN = 2 };
+enum record_flags { RECORD_REDACTED = 1, RECORD_HAS_SOURCE = 2 };
 
 struct record {
 	uint8_t kind, flags; /* enum record_kind and enum record_flags. */
@@ -32,8 +32,8 @@ struct record {
 	uint8_t part;
 	uint8_t mid[16];
 	/* With RECORD_HAS_SOURCE: the record that was copied. */
-	uint64_t origin_offset, origin_lamport;
-	uint32_t origin_shard;
+	uint64_t source_offset, source_lamport;
+	uint32_t source_shard;
 	const uint8_t *headers; /* Opaque; at most RECORD_HEADERS_MAX bytes. */
 	uint32_t headers_len;
 	uint8_t nonce[16];
@@ -41,7 +41,7 @@ struct record {
 	uint32_t payload_len;
 	/* With RECORD_REDACTED, the nonce and payload have been deleted and this points to
 	 * SHA-256(nonce | payload). Otherwise unused. */
-	const uint8_t *content;
+	const uint8_t *content_hash;
 };
 
 #define RECORD_HEADERS_MAX (16u << 10)

@@ -9,36 +9,36 @@
 
 #define LIST_ENTRY_SIZE (MEDIA_ID + MEDIA_ROW)
 
-static void check_next_shard(struct check *c);
-static void check_next_object(struct check *c);
+static void check_next_shard(struct media_check *c);
+static void check_next_object(struct media_check *c);
 
-static void query_shard(struct check *c, const void *key, size_t n,
+static void query_shard(struct media_check *c, const void *key, size_t n,
 			void (*cb)(struct service_call *, int, const struct result *))
 {
 	struct query q = { .type = QUERY_MEDIA, .account = 1, .key_len = (uint8_t)n };
 
 	memcpy(q.key, key, n);
 	c->call = (struct service_call){ .cb = cb, .arg = c };
-	c->calling = true;
-	service_query(node_client(c->depot->node), c->shard, &q, &c->call);
+	c->query_pending = true;
+	service_query(node_client(c->media->node), c->shard, &q, &c->call);
 }
 
 /* ---- Objects ----------------------------------------------------------------------------- */
 
-static void record_bad_object(struct check *c, const char *name)
+static void record_bad_object(struct media_check *c, const char *name)
 {
-	if (c->bad.len < CHECK_BAD_MAX * MEDIA_NAME)
-		buf_put(&c->bad, name, MEDIA_NAME);
+	if (c->bad.len < CHECK_BAD_MAX * MEDIA_NAME_SIZE)
+		buf_put(&c->bad, name, MEDIA_NAME_SIZE);
 }
 
-static const uint8_t *current_row(const struct check *c)
+static const uint8_t *current_row(const struct media_check *c)
 {
-	return c->page.data + c->at + MEDIA_ID;
+	return c->page.data + c->page_offset + MEDIA_ID;
 }
 
 static bool on_part(struct media_store_call *sc, const void *p, size_t n)
 {
-	struct check *c = sc->arg;
+	struct media_check *c = sc->arg;
 
 	digest_put(c->hash, p, n);
 	return true;
@@ -46,14 +46,14 @@ static bool on_part(struct media_store_call *sc, const void *p, size_t n)
 
 static void on_object(struct media_store_call *sc, int status, const struct err *e)
 {
-	struct check *c = sc->arg;
+	struct media_check *c = sc->arg;
 	const uint8_t *row = current_row(c);
 	uint8_t actual[DIGEST_LEN];
 	bool intact = !status && sc->size == get_u64(row + MR_SIZE) &&
 		      !memcmp(sc->digest, row + MR_DIGEST, SHA256_LEN);
 
 	(void)e;
-	c->storing = false;
+	c->store_pending = false;
 	if (c->hash) {
 		digest_end(c->hash, actual);
 		c->hash = NULL;
@@ -61,24 +61,24 @@ static void on_object(struct media_store_call *sc, int status, const struct err 
 	}
 	c->seen++;
 	c->missing += status == ERR_NOT_FOUND;
-	c->damaged += !intact && status != ERR_NOT_FOUND;
+	c->corrupt += !intact && status != ERR_NOT_FOUND;
 	if (!intact)
 		record_bad_object(c, sc->name);
-	c->at += LIST_ENTRY_SIZE;
+	c->page_offset += LIST_ENTRY_SIZE;
 	check_next_object(c);
 }
 
-static void read_object(struct check *c)
+static void read_object(struct media_check *c)
 {
-	struct media_store *s = c->depot->store;
+	struct media_store *s = c->media->store;
 
 	memset(&c->store, 0, sizeof c->store);
-	media_name(c->store.name, c->page.data + c->at);
+	media_id_format(c->store.name, c->page.data + c->page_offset);
 	c->store.part = on_part;
 	c->store.done = on_object;
 	c->store.arg = c;
 	c->store.len = get_u64(current_row(c) + MR_SIZE);
-	c->storing = true;
+	c->store_pending = true;
 	if (c->depth == CHECK_BYTES) {
 		c->hash = digest_new(DIGEST_SHA256);
 		s->ops->get(s, &c->store);
@@ -89,11 +89,11 @@ static void read_object(struct check *c)
 
 static void on_page(struct service_call *call, int status, const struct result *r)
 {
-	struct check *c = call->arg;
+	struct media_check *c = call->arg;
 
-	c->calling = false;
+	c->query_pending = false;
 	buf_clear(&c->page);
-	c->at = 0;
+	c->page_offset = 0;
 	if (status || r->status) {
 		c->failed++;
 	} else if (r->records_len) {
@@ -106,19 +106,19 @@ static void on_page(struct service_call *call, int status, const struct result *
 	check_next_shard(c);
 }
 
-static void request_page(struct check *c)
+static void request_page(struct media_check *c)
 {
-	uint8_t key[1 + MEDIA_ID] = { MEDIA_ASK_LIST };
+	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_LIST };
 
 	memcpy(key + 1, c->last, MEDIA_ID);
 	query_shard(c, key, sizeof key, on_page);
 }
 
-static void check_next_object(struct check *c)
+static void check_next_object(struct media_check *c)
 {
-	while (c->at < c->page.len && get_u32(current_row(c) + MR_STATE) != MEDIA_FINAL)
-		c->at += LIST_ENTRY_SIZE;
-	if (c->at < c->page.len)
+	while (c->page_offset < c->page.len && get_u32(current_row(c) + MR_STATE) != MEDIA_FINAL)
+		c->page_offset += LIST_ENTRY_SIZE;
+	if (c->page_offset < c->page.len)
 		read_object(c);
 	else
 		request_page(c);
@@ -128,9 +128,9 @@ static void check_next_object(struct check *c)
 
 static void on_usage(struct service_call *call, int status, const struct result *r)
 {
-	struct check *c = call->arg;
+	struct media_check *c = call->arg;
 
-	c->calling = false;
+	c->query_pending = false;
 	if (status || r->status || r->records_len < 16) {
 		c->failed++;
 		c->shard++;
@@ -148,33 +148,33 @@ static void on_usage(struct service_call *call, int status, const struct result 
 	request_page(c);
 }
 
-static void check_next_shard(struct check *c)
+static void check_next_shard(struct media_check *c)
 {
-	struct node_retain_info ri;
+	struct node_retention_info ri;
 
-	for (; c->shard < node_shards(c->depot->node); c->shard++) {
-		node_retain_info(c->depot->node, c->shard, &ri);
+	for (; c->shard < node_shard_count(c->media->node); c->shard++) {
+		node_retention_info(c->media->node, c->shard, &ri);
 		if (!ri.leader)
 			continue;
 		c->shards++;
-		query_shard(c, (uint8_t[]){ MEDIA_ASK_ALL }, 1, on_usage);
+		query_shard(c, (uint8_t[]){ MEDIA_QUERY_SHARD_USAGE }, 1, on_usage);
 		return;
 	}
 	c->done(c);
 }
 
-void check_begin(struct check *c, struct depot *media)
+void media_check_start(struct media_check *c, struct media_service *media)
 {
-	c->depot = media;
+	c->media = media;
 	check_next_shard(c);
 }
 
-void check_release(struct check *c)
+void media_check_release(struct media_check *c)
 {
-	if (c->calling)
-		service_cancel(node_client(c->depot->node), &c->call);
-	if (c->storing)
-		c->depot->store->ops->cancel(c->depot->store, &c->store);
+	if (c->query_pending)
+		service_cancel(node_client(c->media->node), &c->call);
+	if (c->store_pending)
+		c->media->store->ops->cancel(c->media->store, &c->store);
 	digest_free(c->hash);
 	buf_release(&c->page);
 	buf_release(&c->bad);

@@ -18,32 +18,32 @@ enum check_depth {
 	CHECK_BYTES, /* also read and hash each object */
 };
 
-struct depot;
-struct check {
+struct media_service;
+struct media_check {
 	enum check_depth depth;
 	/* Called once at the end, possibly before media_check_start() returns. */
-	void (*done)(struct check *c);
+	void (*done)(struct media_check *c);
 	void *arg;
 	uint32_t shards, failed; /* shards visited; those whose query failed */
 	uint64_t objects, bytes; /* totals, including unfinished uploads */
-	uint64_t seen, missing, damaged;
+	uint64_t seen, missing, corrupt;
 	struct buf bad; /* names of bad objects, MEDIA_NAME_SIZE bytes each */
 	/* Private to check.c. */
-	struct depot *depot;
+	struct media_service *media;
 	struct service_call call;
 	struct media_store_call store;
 	struct digest *hash;
-	bool calling, storing;
+	bool query_pending, store_pending;
 	uint32_t shard;
 	uint8_t last[MEDIA_ID];
 	struct buf page;
-	size_t at;
+	size_t page_offset;
 };
 
 /* Starts a check. The caller owns `c`, zeroes it and sets depth, done and arg. */
-void check_begin(struct check *c, struct depot *media);
+void media_check_start(struct media_check *c, struct media_service *media);
 
 /* Cancels the check if it is still running, and releases its buffers. Call it exactly once. */
-void check_release(struct check *c);
+void media_check_release(struct media_check *c);
 
 #endif

@@ -16,7 +16,7 @@ void media_encode(struct buf *out, const struct media_cmd *cmd)
 	buf_lv(out, cmd->digest, cmd->digest ? SHA256_LEN : 0);
 	buf_lv(out, cmd->ids, (size_t)cmd->n * MEDIA_ID);
 	if (cmd->op == MEDIA_STUCK)
-		buf_lv(out, cmd->why, cmd->why_len);
+		buf_lv(out, cmd->reason, cmd->reason_len);
 }
 
 bool media_decode(struct media_cmd *cmd, const uint8_t *p, size_t n)
@@ -35,13 +35,13 @@ bool media_decode(struct media_cmd *cmd, const uint8_t *p, size_t n)
 	cmd->digest = cursor_lv(&in, SHA256_LEN, &digest);
 	cmd->ids = cursor_lv(&in, MEDIA_IDS_MAX * MEDIA_ID, &ids);
 	if (cmd->op == MEDIA_STUCK)
-		cmd->why = (const char *)cursor_lv(&in, MEDIA_WHY_MAX, &reason_len);
+		cmd->reason = (const char *)cursor_lv(&in, MEDIA_REASON_MAX, &reason_len);
 	if (!digest)
 		cmd->digest = NULL;
 	cmd->epoch = (uint32_t)epoch;
 	cmd->objects = (uint32_t)objects;
 	cmd->n = (uint32_t)(ids / MEDIA_ID);
-	cmd->why_len = (uint32_t)reason_len;
+	cmd->reason_len = (uint32_t)reason_len;
 	return cursor_done(&in) && cmd->op >= MEDIA_CREATE && cmd->op < MEDIA_OPS &&
 	       epoch <= UINT32_MAX && objects <= UINT32_MAX && cmd->n && !(ids % MEDIA_ID) &&
 	       digest == (cmd->op == MEDIA_CREATE ? SHA256_LEN : 0) &&
@@ -49,21 +49,21 @@ bool media_decode(struct media_cmd *cmd, const uint8_t *p, size_t n)
 	       cmd->size <= MEDIA_SIZE_MAX && cmd->ttl_s <= MEDIA_TTL_MAX_S;
 }
 
-bool media_adds(const uint8_t *p, size_t n)
+bool media_cmd_needs_space(const uint8_t *p, size_t n)
 {
 	return n && p[0] == MEDIA_CREATE;
 }
 
 /* ---- Object IDs -------------------------------------------------------------------------- */
 
-uint64_t media_home(const uint8_t id[MEDIA_ID])
+uint64_t media_routing_key(const uint8_t id[MEDIA_ID])
 {
 	return get_u64(id);
 }
 
-bool media_fits(const uint8_t id[MEDIA_ID], uint64_t account)
+bool media_id_matches_slot(const uint8_t id[MEDIA_ID], uint64_t account)
 {
-	uint64_t routing_key = media_home(id);
+	uint64_t routing_key = media_routing_key(id);
 
 	return routing_key && slot_of_key(routing_key) == slot_of_key(account);
 }
@@ -74,19 +74,19 @@ static void move_to_slot(uint8_t id[MEDIA_ID], uint64_t account)
 {
 	uint64_t routing_key;
 
-	for (routing_key = get_u64(id); !media_fits(id, account); routing_key++)
+	for (routing_key = get_u64(id); !media_id_matches_slot(id, account); routing_key++)
 		put_u64(id, routing_key);
 	id[MEDIA_ID - 1] &= 0xfe;
 }
 
-void media_draw(uint8_t id[MEDIA_ID], uint64_t account, struct rand *r)
+void media_id_generate(uint8_t id[MEDIA_ID], uint64_t account, struct rand *r)
 {
 	rand_fill(r, id, MEDIA_ID);
 	move_to_slot(id, account);
 }
 
-void media_draw_by(uint8_t id[MEDIA_ID], uint64_t account, const char *key,
-		   const uint8_t digest[SHA256_LEN])
+void media_id_derive(uint8_t id[MEDIA_ID], uint64_t account, const char *key,
+		     const uint8_t digest[SHA256_LEN])
 {
 	uint8_t owner[8], hash[SHA256_LEN];
 	const struct hash_part parts[] = { { owner, 8 },
@@ -99,22 +99,22 @@ void media_draw_by(uint8_t id[MEDIA_ID], uint64_t account, const char *key,
 	move_to_slot(id, account);
 }
 
-void media_show(uint8_t id[MEDIA_ID])
+void media_id_set_public(uint8_t id[MEDIA_ID])
 {
 	id[MEDIA_ID - 1] |= 1;
 }
 
-bool media_is_shown(const uint8_t id[MEDIA_ID])
+bool media_id_is_public(const uint8_t id[MEDIA_ID])
 {
 	return id[MEDIA_ID - 1] & 1;
 }
 
-void media_name(char name[2 * MEDIA_ID + 1], const uint8_t id[MEDIA_ID])
+void media_id_format(char name[2 * MEDIA_ID + 1], const uint8_t id[MEDIA_ID])
 {
 	hex_encode(name, id, MEDIA_ID);
 }
 
-bool media_id(uint8_t id[MEDIA_ID], const char *name)
+bool media_id_parse(uint8_t id[MEDIA_ID], const char *name)
 {
 	return hex_decode(id, MEDIA_ID, name);
 }

@@ -29,28 +29,28 @@
 #define MEDIA_ID 16
 #define MEDIA_SIZE_MAX (1ull << 40) /* bytes per object */
 #define MEDIA_IDS_MAX 256	    /* IDs per command or response */
-#define MEDIA_KNOWN_MAX 15	    /* IDs per query */
+#define MEDIA_QUERY_IDS_MAX 15	    /* IDs per query */
 #define MEDIA_TTL_MAX_S (400u * 86400)
-#define MEDIA_WHY_MAX 200 /* length of a failure reason */
+#define MEDIA_REASON_MAX 200 /* length of a failure reason */
 
 enum media_state {
 	MEDIA_NONE = 0,
 	MEDIA_PENDING = 1,
 	MEDIA_FINAL = 2,
-	MEDIA_DOOMED = 3,
-	MEDIA_LEAVING = 4, /* deleted from the store, not yet from the origin */
+	MEDIA_PENDING_DELETE = 3,
+	MEDIA_ORIGIN_DELETE = 4, /* deleted from the store, not yet from the origin */
 };
 
 enum media_op {
-	MEDIA_CREATE = 1, /* id, digest, size, ttl_s, quota, objects, epoch */
-	MEDIA_FINISH = 2, /* id, ttl_s (0: slightly longer than the message TTL) */
-	MEDIA_DROP = 3,	  /* id, epoch */
-	MEDIA_SWEEP = 4,  /* ids; returns a byte each, 1 if it may be deleted */
-	MEDIA_GONE = 5,	  /* ids */
-	MEDIA_PLACED = 6, /* ids; returns a byte each, 0 if it was deleted meanwhile */
-	MEDIA_LEFT = 7,	  /* ids */
-	MEDIA_STUCK = 8,  /* id, reason, and the attempt count in `objects` */
-	MEDIA_AGAIN = 9,  /* ids; result.n counts those that were queued */
+	MEDIA_CREATE = 1,	 /* id, digest, size, ttl_s, quota, objects, epoch */
+	MEDIA_FINISH = 2,	 /* id, ttl_s (0: slightly longer than the message TTL) */
+	MEDIA_DROP = 3,		 /* id, epoch */
+	MEDIA_SWEEP = 4,	 /* ids; returns a byte each, 1 if it may be deleted */
+	MEDIA_DELETED = 5,	 /* ids */
+	MEDIA_UPLOADED = 6,	 /* ids; returns a byte each, 0 if it was deleted meanwhile */
+	MEDIA_STORE_DELETED = 7, /* ids */
+	MEDIA_STUCK = 8,	 /* id, reason, and the attempt count in `objects` */
+	MEDIA_REQUEUE = 9,	 /* ids; result.n counts those that were queued */
 	MEDIA_OPS = 10,
 };
 
@@ -63,8 +63,8 @@ struct media_cmd {
 	uint64_t quota;	       /* the account's limit of bytes */
 	const uint8_t *digest; /* SHA-256; all pointers are borrowed */
 	const uint8_t *ids;    /* MEDIA_ID bytes each */
-	const char *why;       /* not NUL-terminated */
-	uint32_t why_len;
+	const char *reason;    /* not NUL-terminated */
+	uint32_t reason_len;
 };
 
 /* Appends a command: op u8; epoch, objects, size, ttl_s and quota as varints; then the digest,
@@ -75,95 +75,97 @@ void media_encode(struct buf *out, const struct media_cmd *cmd);
 bool media_decode(struct media_cmd *cmd, const uint8_t *p, size_t n);
 
 /* Returns true if the encoded command starts an upload, and thus needs disk space. */
-bool media_adds(const uint8_t *p, size_t n);
+bool media_cmd_needs_space(const uint8_t *p, size_t n);
 
 /* Returns the key that selects the object's shard. */
-uint64_t media_home(const uint8_t id[MEDIA_ID]);
+uint64_t media_routing_key(const uint8_t id[MEDIA_ID]);
 
 /* Generates a random ID in the slot of `account`. */
-void media_draw(uint8_t id[MEDIA_ID], uint64_t account, struct rand *r);
+void media_id_generate(uint8_t id[MEDIA_ID], uint64_t account, struct rand *r);
 
 /* Derives an ID in the slot of `account` from an idempotency key and the content's digest. The
  * ID cannot be predicted without knowing the content. */
-void media_draw_by(uint8_t id[MEDIA_ID], uint64_t account, const char *key,
-		   const uint8_t digest[SHA256_LEN]);
+void media_id_derive(uint8_t id[MEDIA_ID], uint64_t account, const char *key,
+		     const uint8_t digest[SHA256_LEN]);
 
 /* Marks an ID as that of a public image that a gateway has sanitized. Only such objects are
  * served for inline display. */
-void media_show(uint8_t id[MEDIA_ID]);
-bool media_is_shown(const uint8_t id[MEDIA_ID]);
+void media_id_set_public(uint8_t id[MEDIA_ID]);
+bool media_id_is_public(const uint8_t id[MEDIA_ID]);
 
 /* Returns true if the ID hashes to the slot of `account`. */
-bool media_fits(const uint8_t id[MEDIA_ID], uint64_t account);
+bool media_id_matches_slot(const uint8_t id[MEDIA_ID], uint64_t account);
 
 /* Formats an ID as an object name: 32 hex digits and a NUL. */
-void media_name(char name[2 * MEDIA_ID + 1], const uint8_t id[MEDIA_ID]);
+void media_id_format(char name[2 * MEDIA_ID + 1], const uint8_t id[MEDIA_ID]);
 
 /* Parses an object name. Returns false if it is invalid. */
-bool media_id(uint8_t id[MEDIA_ID], const char *name);
+bool media_id_parse(uint8_t id[MEDIA_ID], const char *name);
 
 /* The first byte of a QUERY_MEDIA key; the arguments follow it. Responses are little endian.
  * Only ROW and USAGE use the query's account; the others accept any nonzero value. */
-enum media_ask {
+enum media_query_kind {
 	/* Takes an ID. Returns its row, or ST_NOT_FOUND unless the account owns the object. */
-	MEDIA_ASK_ROW = 'r',
-	MEDIA_ASK_USE = 'u', /* Returns the account's usage: bytes u64, objects u32, rows u32. */
-	MEDIA_ASK_ALL = 'a', /* Returns the usage of the whole shard, in the same format. */
+	MEDIA_QUERY_ROW = 'r',
+	MEDIA_QUERY_USAGE =
+		'u', /* Returns the account's usage: bytes u64, objects u32, rows u32. */
+	MEDIA_QUERY_SHARD_USAGE =
+		'a', /* Returns the usage of the whole shard, in the same format. */
 	/* Takes a Unix time in ms (u64). Returns up to MEDIA_IDS_MAX IDs that are due for
 	 * deletion. */
-	MEDIA_ASK_DUE = 'd',
+	MEDIA_QUERY_EXPIRED = 'd',
 	/* Takes up to MEDIA_QUERY_IDS_MAX IDs. Returns an enum media_state byte for each. */
-	MEDIA_ASK_KNOWN = 'k',
+	MEDIA_QUERY_STATES = 'k',
 	/* Takes an ID. Returns the ID and row of up to MEDIA_IDS_MAX objects that follow it. */
-	MEDIA_ASK_LIST = 'l',
+	MEDIA_QUERY_LIST = 'l',
 	/* Takes up to MEDIA_QUERY_IDS_MAX IDs. Returns an enum media_location byte for each. */
-	MEDIA_ASK_WHERE = 'w',
+	MEDIA_QUERY_LOCATIONS = 'w',
 	/* Takes an enum origin_action (u8) and a queue position (u64). Returns the queue's last
 	 * position (u64), then up to MEDIA_IDS_MAX later entries. */
-	MEDIA_ASK_TODO = 't',
+	MEDIA_QUERY_ORIGIN_QUEUE = 't',
 	/* Takes an ID. Returns a page of the stuck objects that follow it: ID, time u64,
 	 * attempts u32, length-prefixed reason. */
-	MEDIA_ASK_STUCK = 's',
+	MEDIA_QUERY_STUCK = 's',
 	/* Returns the numbers of queued uploads, queued deletions and stuck objects, and the
 	 * time at which the oldest upload was queued, or 0 (u64 each). */
-	MEDIA_ASK_ORIGIN = 'o',
+	MEDIA_QUERY_ORIGIN_STATUS = 'o',
 };
 
 /* The kinds of entry in a shard's queue of work for the CDN origin. */
-enum media_todo {
-	TODO_COMES = 1,
-	TODO_LEAVES = 2,
+enum origin_action {
+	ORIGIN_UPLOAD = 1,
+	ORIGIN_DELETE = 2,
 };
-struct media_todos {
+struct origin_counts {
 	uint64_t last; /* the last position that was assigned */
-	uint64_t comes, leaves, stuck;
+	uint64_t uploads, deletions, stuck;
 };
-enum media_todo_entry {
-	TODO_N = 0,	/* u64 */
-	TODO_SINCE = 8, /* u64, ms */
-	TODO_ID = 16,	/* MEDIA_ID bytes */
-	TODO_ROW = 32,	/* the object's row */
+enum origin_entry {
+	ORIGIN_ENTRY_POSITION = 0, /* u64 */
+	ORIGIN_ENTRY_QUEUED = 8,   /* u64, ms */
+	ORIGIN_ENTRY_ID = 16,	   /* MEDIA_ID bytes */
+	ORIGIN_ENTRY_ROW = 32,	   /* the object's row */
 };
 
 /* Field offsets of an object's row, as stored and as returned by queries. */
 enum media_row {
-	MR_ACCOUNT = 0,	 /* u64 */
-	MR_SIZE = 8,	 /* u64 */
-	MR_CREATED = 16, /* u64, ms */
-	MR_DUE = 24,	 /* u64, expiry time in ms; 0 means immediately */
-	MR_DIGEST = 32,	 /* SHA-256 */
-	MR_STATE = 64,	 /* u32, enum media_state */
-	MR_PLACE = 68,	 /* u32, enum media_location */
-	MR_TODO = 72,	 /* u64, position in the origin queue, or 0 */
+	MR_ACCOUNT = 0,		/* u64 */
+	MR_SIZE = 8,		/* u64 */
+	MR_CREATED = 16,	/* u64, ms */
+	MR_EXPIRES = 24,	/* u64, expiry time in ms; 0 means immediately */
+	MR_DIGEST = 32,		/* SHA-256 */
+	MR_STATE = 64,		/* u32, enum media_state */
+	MR_LOCATION = 68,	/* u32, enum media_location */
+	MR_QUEUE_POSITION = 72, /* u64, position in the origin queue, or 0 */
 	MEDIA_ROW = 80,
 };
-#define MEDIA_TODO (TODO_ROW + MEDIA_ROW)
+#define ORIGIN_ENTRY_SIZE (ORIGIN_ENTRY_ROW + MEDIA_ROW)
 
 /* Whether a final object has been uploaded to the CDN origin. */
-enum media_place {
-	PLACE_HERE = 0,
-	PLACE_ORIGIN = 1, /* for a deleted object: the origin may have a copy */
-	PLACE_STUCK = 2,
+enum media_location {
+	LOCATION_STORE = 0,
+	LOCATION_ORIGIN = 1, /* for a deleted object: the origin may have a copy */
+	LOCATION_STUCK = 2,
 };
 
 #endif

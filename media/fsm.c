@@ -16,7 +16,7 @@ enum usage_row {
 	USAGE_ROW = 16,
 };
 
-static uint8_t *get_usage_row(struct machine *m, uint64_t account)
+static uint8_t *get_usage_row(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
@@ -25,7 +25,7 @@ static uint8_t *get_usage_row(struct machine *m, uint64_t account)
 }
 
 /* Updates the usage of the account and the shard's total, which is stored as account 0. */
-static void update_usage(struct machine *m, uint64_t account, int64_t bytes, int objects, int rows)
+static void update_usage(struct fsm *m, uint64_t account, int64_t bytes, int objects, int rows)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint8_t *row = get_usage_row(m, account);
@@ -52,34 +52,34 @@ static void make_expiry_key(uint8_t key[8 + MEDIA_ID], uint64_t due_ms, const ui
 	memcpy(key + 8, id, MEDIA_ID);
 }
 
-static void insert_expiry(struct machine *m, const uint8_t *id, uint64_t due_ms)
+static void insert_expiry(struct fsm *m, const uint8_t *id, uint64_t due_ms)
 {
-	uint8_t *row = machine_media_row(m, id), key[8 + MEDIA_ID];
+	uint8_t *row = media_get_row(m, id), key[8 + MEDIA_ID];
 	uint64_t account = get_u64(row + MR_ACCOUNT);
 
-	put_u64(row + MR_DUE, due_ms);
+	put_u64(row + MR_EXPIRES, due_ms);
 	row_dirty(m->store, row);
 	make_expiry_key(key, due_ms, id);
 	put_u64(row_put(m->store, T_MEDIA_DUE, key, sizeof key, 8), account);
 }
 
-static void remove_expiry(struct machine *m, const uint8_t *id)
+static void remove_expiry(struct fsm *m, const uint8_t *id)
 {
 	uint8_t key[8 + MEDIA_ID];
 
-	make_expiry_key(key, get_u64(machine_media_row(m, id) + MR_DUE), id);
+	make_expiry_key(key, get_u64(media_get_row(m, id) + MR_EXPIRES), id);
 	row_del(m->store, T_MEDIA_DUE, key, sizeof key);
 }
 
-static void update_expiry(struct machine *m, const uint8_t *id, uint64_t due_ms)
+static void update_expiry(struct fsm *m, const uint8_t *id, uint64_t due_ms)
 {
 	remove_expiry(m, id);
 	insert_expiry(m, id, due_ms);
 }
 
-static void set_state(struct machine *m, const uint8_t *id, enum media_state state)
+static void set_state(struct fsm *m, const uint8_t *id, enum media_state state)
 {
-	uint8_t *row = machine_media_row(m, id);
+	uint8_t *row = media_get_row(m, id);
 
 	put_u32(row + MR_STATE, state);
 	row_dirty(m->store, row);
@@ -87,18 +87,18 @@ static void set_state(struct machine *m, const uint8_t *id, enum media_state sta
 
 /* ---- Accounts ---------------------------------------------------------------------------- */
 
-static uint32_t account_flags(struct machine *m, uint64_t account)
+static uint32_t account_flags(struct fsm *m, uint64_t account)
 {
-	const uint8_t *row = machine_account(m, account);
+	const uint8_t *row = account_get_row(m, account);
 
 	return row ? get_u32(row + A_FLAGS) : ACCOUNT_ERASED;
 }
 
-static bool device_is_current(struct machine *m, uint64_t account, uint32_t device, uint32_t epoch)
+static bool device_is_current(struct fsm *m, uint64_t account, uint32_t device, uint32_t epoch)
 {
 	struct result r = { 0 };
 
-	return machine_account(m, account) && machine_device(m, account, device, &r) &&
+	return account_get_row(m, account) && account_device_active(m, account, device, &r) &&
 	       r.epoch == epoch;
 }
 
@@ -112,7 +112,7 @@ static void make_erasure_key(uint8_t key[16], uint64_t account)
 	memcpy(key + 8, &account, 8);
 }
 
-static void on_account_erased(struct machine *m, uint64_t account)
+static void on_account_erased(struct fsm *m, uint64_t account)
 {
 	uint8_t key[16];
 
@@ -131,18 +131,18 @@ static void make_owner_key(uint8_t key[8 + MEDIA_ID], uint64_t account, const ui
 	memcpy(key + 8, id, MEDIA_ID);
 }
 
-static int apply_create(struct machine *m, const struct cmd *c, const struct media_cmd *args,
+static int apply_create(struct fsm *m, const struct cmd *c, const struct media_cmd *args,
 			struct result *r)
 {
-	uint8_t *row = machine_media_row(m, args->ids), key[8 + MEDIA_ID];
+	uint8_t *row = media_get_row(m, args->ids), key[8 + MEDIA_ID];
 	uint64_t bytes = 0;
 	uint32_t objects = 0;
 
-	if (!args->ttl_s || !media_fits(args->ids, c->account))
+	if (!args->ttl_s || !media_id_matches_slot(args->ids, c->account))
 		return ST_BAD_REQUEST;
 	if (row) { /* a retry, or an ID collision */
 		r->dup = true;
-		r->time_ms = get_u64(row + MR_DUE);
+		r->time_ms = get_u64(row + MR_EXPIRES);
 		return get_u64(row + MR_ACCOUNT) == c->account &&
 				       get_u64(row + MR_SIZE) == args->size &&
 				       !memcmp(row + MR_DIGEST, args->digest, SHA256_LEN) ?
@@ -172,12 +172,12 @@ static int apply_create(struct machine *m, const struct cmd *c, const struct med
 	return ST_OK;
 }
 
-static int apply_finish(struct machine *m, const struct cmd *c, const struct media_cmd *args,
+static int apply_finish(struct fsm *m, const struct cmd *c, const struct media_cmd *args,
 			struct result *r)
 {
 	uint64_t ttl = args->ttl_s ? args->ttl_s * 1000 :
-				     machine_ttl_ms(m) + machine_ttl_ms(m) / TTL_MARGIN_DIVISOR;
-	const uint8_t *row = machine_media_row(m, args->ids);
+				     fsm_ttl_ms(m) + fsm_ttl_ms(m) / TTL_MARGIN_DIVISOR;
+	const uint8_t *row = media_get_row(m, args->ids);
 
 	if (!row || get_u64(row + MR_ACCOUNT) != c->account)
 		return ST_NOT_FOUND;
@@ -185,35 +185,35 @@ static int apply_finish(struct machine *m, const struct cmd *c, const struct med
 	case MEDIA_PENDING:
 		r->time_ms = m->time_ms + ttl;
 		set_state(m, args->ids, MEDIA_FINAL);
-		machine_todo_put(m, args->ids);
+		origin_fsm_enqueue(m, args->ids);
 		update_expiry(m, args->ids, r->time_ms);
 		return ST_OK;
 	case MEDIA_FINAL:
 		r->dup = true;
-		r->time_ms = get_u64(row + MR_DUE);
+		r->time_ms = get_u64(row + MR_EXPIRES);
 		return ST_OK;
 	default:
 		return ST_GONE;
 	}
 }
 
-static void mark_for_deletion(struct machine *m, const uint8_t *id)
+static void mark_for_deletion(struct fsm *m, const uint8_t *id)
 {
-	const uint8_t *row = machine_media_row(m, id);
+	const uint8_t *row = media_get_row(m, id);
 	uint64_t account = get_u64(row + MR_ACCOUNT), size = get_u64(row + MR_SIZE);
 	uint32_t state = get_u32(row + MR_STATE);
 
-	if (state >= MEDIA_DOOMED)
+	if (state >= MEDIA_PENDING_DELETE)
 		return;
-	machine_todo_del(m, id, state == MEDIA_FINAL ? PLACE_ORIGIN : PLACE_HERE);
-	set_state(m, id, MEDIA_DOOMED);
+	origin_fsm_dequeue(m, id, state == MEDIA_FINAL ? LOCATION_ORIGIN : LOCATION_STORE);
+	set_state(m, id, MEDIA_PENDING_DELETE);
 	update_expiry(m, id, 0);
 	update_usage(m, account, -(int64_t)size, -1, 0);
 }
 
-static int apply_drop(struct machine *m, const struct cmd *c, const struct media_cmd *args)
+static int apply_drop(struct fsm *m, const struct cmd *c, const struct media_cmd *args)
 {
-	const uint8_t *row = machine_media_row(m, args->ids);
+	const uint8_t *row = media_get_row(m, args->ids);
 
 	if (!row || get_u64(row + MR_ACCOUNT) != c->account)
 		return ST_NOT_FOUND;
@@ -223,15 +223,15 @@ static int apply_drop(struct machine *m, const struct cmd *c, const struct media
 
 /* Returns true if the object's bytes may be deleted. The object is then marked, so that a
  * delayed FINISH cannot make it available again. */
-static bool sweep_object(struct machine *m, const uint8_t *id)
+static bool sweep_object(struct fsm *m, const uint8_t *id)
 {
-	const uint8_t *row = machine_media_row(m, id);
+	const uint8_t *row = media_get_row(m, id);
 	uint64_t due, account;
 	uint32_t flags;
 
-	if (!row || get_u32(row + MR_STATE) == MEDIA_LEAVING)
+	if (!row || get_u32(row + MR_STATE) == MEDIA_ORIGIN_DELETE)
 		return false;
-	due = get_u64(row + MR_DUE);
+	due = get_u64(row + MR_EXPIRES);
 	account = get_u64(row + MR_ACCOUNT);
 	flags = account_flags(m, account);
 	if (due > m->expiry_ms && !(flags & ACCOUNT_ERASED))
@@ -245,9 +245,9 @@ static bool sweep_object(struct machine *m, const uint8_t *id)
 }
 
 /* Removes the index entries of an object that has been deleted from the main store. */
-static void unindex_object(struct machine *m, const uint8_t *id)
+static void unindex_object(struct fsm *m, const uint8_t *id)
 {
-	uint64_t account = get_u64(machine_media_row(m, id) + MR_ACCOUNT);
+	uint64_t account = get_u64(media_get_row(m, id) + MR_ACCOUNT);
 	uint8_t key[8 + MEDIA_ID];
 
 	remove_expiry(m, id);
@@ -260,26 +260,26 @@ static void unindex_object(struct machine *m, const uint8_t *id)
 	}
 }
 
-static void apply_deleted(struct machine *m, const uint8_t *id, bool everywhere)
+static void apply_deleted(struct fsm *m, const uint8_t *id, bool everywhere)
 {
-	const uint8_t *row = machine_media_row(m, id);
+	const uint8_t *row = media_get_row(m, id);
 	uint32_t state = row ? get_u32(row + MR_STATE) : MEDIA_NONE;
 
-	if (state < MEDIA_DOOMED)
+	if (state < MEDIA_PENDING_DELETE)
 		return;
-	everywhere |= get_u32(row + MR_PLACE) == PLACE_HERE && state == MEDIA_DOOMED;
-	if (state == MEDIA_DOOMED)
+	everywhere |= get_u32(row + MR_LOCATION) == LOCATION_STORE && state == MEDIA_PENDING_DELETE;
+	if (state == MEDIA_PENDING_DELETE)
 		unindex_object(m, id);
 	if (everywhere) {
-		machine_todo_del(m, id, PLACE_HERE);
+		origin_fsm_dequeue(m, id, LOCATION_STORE);
 		row_del(m->store, T_MEDIA, id, MEDIA_ID);
-	} else if (state == MEDIA_DOOMED) {
-		set_state(m, id, MEDIA_LEAVING);
-		machine_todo_put(m, id);
+	} else if (state == MEDIA_PENDING_DELETE) {
+		set_state(m, id, MEDIA_ORIGIN_DELETE);
+		origin_fsm_enqueue(m, id);
 	}
 }
 
-static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			 struct result *r, struct err *e)
 {
 	uint8_t deletable[MEDIA_IDS_MAX];
@@ -309,19 +309,19 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 	case MEDIA_SWEEP:
 		for (i = 0; i < args.n; i++)
 			deletable[i] = sweep_object(m, args.ids + i * MEDIA_ID);
-		machine_reply(m, r, deletable, args.n);
+		service_reply(m, r, deletable, args.n);
 		r->status = ST_OK;
 		break;
-	case MEDIA_GONE:
-	case MEDIA_LEFT:
+	case MEDIA_DELETED:
+	case MEDIA_STORE_DELETED:
 		for (i = 0; i < args.n; i++)
-			apply_deleted(m, args.ids + i * MEDIA_ID, args.op == MEDIA_GONE);
+			apply_deleted(m, args.ids + i * MEDIA_ID, args.op == MEDIA_DELETED);
 		r->status = ST_OK;
 		break;
-	case MEDIA_PLACED:
+	case MEDIA_UPLOADED:
 	case MEDIA_STUCK:
-	case MEDIA_AGAIN:
-		machine_origin_apply(m, &args, r);
+	case MEDIA_REQUEUE:
+		origin_fsm_apply(m, &args, r);
 		break;
 	case MEDIA_OPS:
 		break;
@@ -331,13 +331,13 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 
 /* ---- Queries ----------------------------------------------------------------------------- */
 
-static int query_row(struct machine *m, const struct query *q, struct result *r, struct buf *out)
+static int query_row(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
 {
 	const uint8_t *row;
 
-	if (!machine_account(m, q->account) || !machine_device(m, q->account, q->device, r))
+	if (!account_get_row(m, q->account) || !account_device_active(m, q->account, q->device, r))
 		return ST_DEVICE_REMOVED;
-	row = machine_media_row(m, q->key + 1);
+	row = media_get_row(m, q->key + 1);
 	if (!row || get_u64(row + MR_ACCOUNT) != q->account)
 		return ST_NOT_FOUND;
 	buf_put(out, row, MEDIA_ROW);
@@ -394,7 +394,7 @@ static bool on_owner_row(void *arg, const void *key, unsigned klen, const void *
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static int query_expired(struct machine *m, const struct query *q, struct buf *out, struct err *e)
+static int query_expired(struct fsm *m, const struct query *q, struct buf *out, struct err *e)
 {
 	struct listing l = { .out = out, .now_ms = get_u64(q->key + 1) };
 	uint64_t from;
@@ -412,28 +412,28 @@ static int query_expired(struct machine *m, const struct query *q, struct buf *o
 		       row_walk_from(m->store, T_MEDIA_OF, &from, 8, on_owner_row, &l, e);
 }
 
-static int query_objects(struct machine *m, const struct query *q, struct buf *out)
+static int query_objects(struct fsm *m, const struct query *q, struct buf *out)
 {
-	bool want_location = q->key[0] == MEDIA_ASK_WHERE;
+	bool want_location = q->key[0] == MEDIA_QUERY_LOCATIONS;
 	unsigned i, n = (q->key_len - 1u) / MEDIA_ID;
 
 	if (!n || (q->key_len - 1u) % MEDIA_ID)
 		return ST_BAD_REQUEST;
 	for (i = 0; i < n; i++) {
-		const uint8_t *row = machine_media_row(m, q->key + 1 + i * MEDIA_ID);
+		const uint8_t *row = media_get_row(m, q->key + 1 + i * MEDIA_ID);
 		uint32_t state = row ? get_u32(row + MR_STATE) : MEDIA_NONE;
 
 		if (!want_location)
 			buf_u8(out, (uint8_t)state);
 		else
-			buf_u8(out, state == MEDIA_FINAL ? (uint8_t)get_u32(row + MR_PLACE) :
-							   PLACE_HERE);
+			buf_u8(out, state == MEDIA_FINAL ? (uint8_t)get_u32(row + MR_LOCATION) :
+							   LOCATION_STORE);
 	}
 	return ST_OK;
 }
 
-static int execute_query(struct machine *m, const struct query *q, struct result *r,
-			 struct buf *out, struct err *e)
+static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
+			 struct err *e)
 {
 	struct listing l = { .out = out, .after = q->key + 1 };
 	const uint8_t *row;
@@ -441,35 +441,35 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 
 	r->status = ST_BAD_REQUEST;
 	switch (q->key_len ? q->key[0] : 0) {
-	case MEDIA_ASK_ROW:
+	case MEDIA_QUERY_ROW:
 		if (q->key_len == 1 + MEDIA_ID)
 			r->status = query_row(m, q, r, out);
 		break;
-	case MEDIA_ASK_USE:
-	case MEDIA_ASK_ALL:
-		row = get_usage_row(m, q->key[0] == MEDIA_ASK_ALL ? 0 : q->account);
+	case MEDIA_QUERY_USAGE:
+	case MEDIA_QUERY_SHARD_USAGE:
+		row = get_usage_row(m, q->key[0] == MEDIA_QUERY_SHARD_USAGE ? 0 : q->account);
 		if (row)
 			buf_put(out, row, USAGE_ROW);
 		else
 			memset(buf_extend(out, USAGE_ROW), 0, USAGE_ROW);
 		r->status = ST_OK;
 		break;
-	case MEDIA_ASK_DUE:
+	case MEDIA_QUERY_EXPIRED:
 		if (q->key_len == 9) {
 			r->status = ST_OK;
 			rv = query_expired(m, q, out, e);
 		}
 		break;
-	case MEDIA_ASK_KNOWN:
-	case MEDIA_ASK_WHERE:
+	case MEDIA_QUERY_STATES:
+	case MEDIA_QUERY_LOCATIONS:
 		r->status = query_objects(m, q, out);
 		break;
-	case MEDIA_ASK_TODO:
-	case MEDIA_ASK_STUCK:
-	case MEDIA_ASK_ORIGIN:
-		rv = machine_origin_query(m, q, r, out, e);
+	case MEDIA_QUERY_ORIGIN_QUEUE:
+	case MEDIA_QUERY_STUCK:
+	case MEDIA_QUERY_ORIGIN_STATUS:
+		rv = origin_fsm_query(m, q, r, out, e);
 		break;
-	case MEDIA_ASK_LIST:
+	case MEDIA_QUERY_LIST:
 		if (q->key_len == 1 + MEDIA_ID) {
 			r->status = ST_OK;
 			rv = row_walk_from(m->store, T_MEDIA, q->key + 1, MEDIA_ID, on_row, &l, e);
@@ -482,7 +482,7 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 
 static void estimate_cost(const struct cmd *c, struct command_cost *cost)
 {
-	cost->needs_space = media_adds(c->bytes, c->bytes_len);
+	cost->needs_space = media_cmd_needs_space(c->bytes, c->bytes_len);
 }
 
 const struct service_ops media_service = {

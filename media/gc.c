@@ -24,8 +24,8 @@
 #define CLOCK_SKEW_MARGIN_S 3600
 enum scan_area { AREA_STAGING, AREA_STORE, AREA_ORIGIN, AREA_COUNT };
 
-struct collector {
-	struct depot *media;
+struct media_gc {
+	struct media_service *media;
 	struct service_call call;
 	struct media_store_call store;
 	struct upload_list staged;
@@ -43,33 +43,33 @@ struct collector {
 	/* Orphan scan. */
 	enum scan_area area;
 	struct buf names; /* the current page; processed names are emptied */
-	char last[MEDIA_NAME];
+	char last[MEDIA_NAME_SIZE];
 	bool more;
-	unsigned batch[MEDIA_KNOWN_MAX]; /* page indexes of the names in the current query */
-	unsigned n_orphans;		 /* orphans from that query that remain in `ids` */
+	unsigned batch[MEDIA_QUERY_IDS_MAX]; /* page indexes of the names in the current query */
+	unsigned n_orphans;		     /* orphans from that query that remain in `ids` */
 	struct buf previous, current; /* suspects of the previous scan (sorted) and of this one */
-	struct collector_info info;
+	struct media_gc_info info;
 };
 
-static void query_expired(struct collector *gc);
-static void continue_scan(struct collector *gc);
-static void process_orphans(struct collector *gc);
+static void query_expired(struct media_gc *gc);
+static void continue_scan(struct media_gc *gc);
+static void process_orphans(struct media_gc *gc);
 
-static bool leads_shard(const struct collector *gc, uint32_t shard)
+static bool leads_shard(const struct media_gc *gc, uint32_t shard)
 {
-	struct node_retain_info ri;
+	struct node_retention_info ri;
 
-	node_retain_info(gc->media->node, shard, &ri);
+	node_retention_info(gc->media->node, shard, &ri);
 	return ri.leader;
 }
 
 /* ---- Requests ---------------------------------------------------------------------------- */
 
-static void propose_batch(struct collector *gc, enum media_op op,
+static void propose_batch(struct media_gc *gc, enum media_op op,
 			  void (*cb)(struct service_call *, int, const struct result *))
 {
 	struct media_cmd x = { .op = op, .ids = gc->ids, .n = gc->n };
-	struct cmd cmd = { .type = CMD_MEDIA, .account = media_home(gc->ids) };
+	struct cmd cmd = { .type = CMD_MEDIA, .account = media_routing_key(gc->ids) };
 	struct buf b = BUF_INIT;
 
 	media_encode(&b, &x);
@@ -81,7 +81,7 @@ static void propose_batch(struct collector *gc, enum media_op op,
 	buf_release(&b);
 }
 
-static void query_shard(struct collector *gc, uint32_t shard, const void *key, size_t n,
+static void query_shard(struct media_gc *gc, uint32_t shard, const void *key, size_t n,
 			void (*cb)(struct service_call *, int, const struct result *))
 {
 	struct query q = { .type = QUERY_MEDIA, .account = 1, .key_len = (uint8_t)n };
@@ -92,19 +92,19 @@ static void query_shard(struct collector *gc, uint32_t shard, const void *key, s
 	service_query(node_client(gc->media->node), shard, &q, &gc->call);
 }
 
-static struct media_store *scanned_store(const struct collector *gc)
+static struct media_store *scanned_store(const struct media_gc *gc)
 {
 	return gc->area == AREA_ORIGIN ? gc->media->origin_store : gc->media->store;
 }
 
-static void prepare_store_call(struct collector *gc, struct media_store *s, const char *name,
+static void prepare_store_call(struct media_gc *gc, struct media_store *s, const char *name,
 			       void (*cb)(struct media_store_call *, int, const struct err *))
 {
 	struct buf names = gc->store.names;
 
 	memset(&gc->store, 0, sizeof gc->store);
 	gc->store.names = names;
-	memcpy(gc->store.name, name, MEDIA_NAME);
+	memcpy(gc->store.name, name, MEDIA_NAME_SIZE);
 	gc->store.done = cb;
 	gc->store.arg = gc;
 	gc->active_store = s;
@@ -114,11 +114,11 @@ static void prepare_store_call(struct collector *gc, struct media_store *s, cons
 
 static void on_deletion_committed(struct service_call *call, int status, const struct result *r)
 {
-	struct collector *gc = call->arg;
+	struct media_gc *gc = call->arg;
 
 	gc->call_pending = false;
 	if (!status && !r->status) {
-		gc->info.due += gc->n;
+		gc->info.expired += gc->n;
 		metric_add_label(M_MEDIA_GC_DELETED, "expired", gc->n);
 	}
 	if (status || !gc->full)
@@ -126,11 +126,11 @@ static void on_deletion_committed(struct service_call *call, int status, const s
 	query_expired(gc);
 }
 
-static void remove_next(struct collector *gc);
+static void remove_next(struct media_gc *gc);
 
 static void on_removed(struct media_store_call *sc, int status, const struct err *e)
 {
-	struct collector *gc = sc->arg;
+	struct media_gc *gc = sc->arg;
 
 	gc->active_store = NULL;
 	if (status) { /* the row remains, so the next pass retries */
@@ -140,31 +140,31 @@ static void on_removed(struct media_store_call *sc, int status, const struct err
 		query_expired(gc);
 		return;
 	}
-	if (gc->media->lanes)
-		upload_remove(gc->media->lanes, sc->name);
+	if (gc->media->workers)
+		upload_remove(gc->media->workers, sc->name);
 	gc->i++;
 	remove_next(gc);
 }
 
-static void remove_next(struct collector *gc)
+static void remove_next(struct media_gc *gc)
 {
-	char name[MEDIA_NAME];
+	char name[MEDIA_NAME_SIZE];
 
 	if (gc->i == gc->n) {
 		/* Deletion from the origin is queued separately, so that an outage of the
 		 * origin does not delay freeing space here. */
-		propose_batch(gc, gc->media->origin_store ? MEDIA_LEFT : MEDIA_GONE,
+		propose_batch(gc, gc->media->origin_store ? MEDIA_STORE_DELETED : MEDIA_DELETED,
 			      on_deletion_committed);
 		return;
 	}
-	media_name(name, gc->ids + gc->i * MEDIA_ID);
+	media_id_format(name, gc->ids + gc->i * MEDIA_ID);
 	prepare_store_call(gc, gc->media->store, name, on_removed);
 	gc->active_store->ops->del(gc->active_store, &gc->store);
 }
 
 static void on_swept(struct service_call *call, int status, const struct result *r)
 {
-	struct collector *gc = call->arg;
+	struct media_gc *gc = call->arg;
 	unsigned i, n = 0;
 
 	gc->call_pending = false;
@@ -184,7 +184,7 @@ static void on_swept(struct service_call *call, int status, const struct result 
 
 static void on_expired_ids(struct service_call *call, int status, const struct result *r)
 {
-	struct collector *gc = call->arg;
+	struct media_gc *gc = call->arg;
 
 	gc->call_pending = false;
 	gc->n = !status && !r->status ? (unsigned)(r->records_len / MEDIA_ID) : 0;
@@ -198,15 +198,15 @@ static void on_expired_ids(struct service_call *call, int status, const struct r
 	propose_batch(gc, MEDIA_SWEEP, on_swept);
 }
 
-static void start_scan(struct collector *gc);
+static void start_scan(struct media_gc *gc);
 
-static void query_expired(struct collector *gc)
+static void query_expired(struct media_gc *gc)
 {
-	uint8_t key[9] = { MEDIA_ASK_DUE };
+	uint8_t key[9] = { MEDIA_QUERY_EXPIRED };
 
-	while (gc->shard < node_shards(gc->media->node) && !leads_shard(gc, gc->shard))
+	while (gc->shard < node_shard_count(gc->media->node) && !leads_shard(gc, gc->shard))
 		gc->shard++;
-	if (gc->shard < node_shards(gc->media->node)) {
+	if (gc->shard < node_shard_count(gc->media->node)) {
 		put_u64(key + 1, clock_expiry_ms(gc->media->clock));
 		query_shard(gc, gc->shard, key, sizeof key, on_expired_ids);
 	} else if (gc->scan_due) {
@@ -223,7 +223,7 @@ static int compare_suspects(const void *a, const void *b)
 	return memcmp(a, b, SUSPECT_LEN);
 }
 
-static void finish_scan(struct collector *gc, bool complete)
+static void finish_scan(struct media_gc *gc, bool complete)
 {
 	struct buf b = gc->previous;
 
@@ -245,7 +245,7 @@ static void finish_scan(struct collector *gc, bool complete)
 
 static void on_orphan_removed(struct media_store_call *sc, int status, const struct err *e)
 {
-	struct collector *gc = sc->arg;
+	struct media_gc *gc = sc->arg;
 
 	gc->active_store = NULL;
 	if (status)
@@ -256,28 +256,28 @@ static void on_orphan_removed(struct media_store_call *sc, int status, const str
 
 /* Deletes an orphan that the previous scan also found, and otherwise records it as a suspect.
  * Returns true if a store call was started, whose callback continues the scan. */
-static bool handle_orphan(struct collector *gc, const uint8_t id[MEDIA_ID])
+static bool handle_orphan(struct media_gc *gc, const uint8_t id[MEDIA_ID])
 {
 	uint8_t suspect[SUSPECT_LEN] = { (uint8_t)gc->area };
-	char name[MEDIA_NAME];
+	char name[MEDIA_NAME_SIZE];
 
 	memcpy(suspect + 1, id, MEDIA_ID);
 	if (!gc->previous.len ||
 	    !bsearch(suspect, gc->previous.data, gc->previous.len / SUSPECT_LEN, SUSPECT_LEN,
 		     compare_suspects)) {
-		if (gc->current.len < COLLECT_SUSPECTS_MAX * SUSPECT_LEN)
+		if (gc->current.len < MEDIA_GC_SUSPECTS_MAX * SUSPECT_LEN)
 			buf_put(&gc->current, suspect, SUSPECT_LEN);
 		return false;
 	}
-	media_name(name, id);
-	gc->info.lost++;
+	media_id_format(name, id);
+	gc->info.orphans++;
 	metric_add_label(M_MEDIA_GC_DELETED, "orphan", 1);
 	log_event(LOG_INFO, "media_orphan_deleted", "name=%s location=%s", name,
 		  gc->area == AREA_STAGING ? "staging" :
 		  gc->area == AREA_STORE   ? "store" :
 					     "origin");
 	if (gc->area == AREA_STAGING) {
-		upload_remove(gc->media->lanes, name);
+		upload_remove(gc->media->workers, name);
 		return false;
 	}
 	prepare_store_call(gc, scanned_store(gc), name, on_orphan_removed);
@@ -285,7 +285,7 @@ static bool handle_orphan(struct collector *gc, const uint8_t id[MEDIA_ID])
 	return true;
 }
 
-static void process_orphans(struct collector *gc)
+static void process_orphans(struct media_gc *gc)
 {
 	while (gc->n_orphans)
 		if (handle_orphan(gc, gc->ids + --gc->n_orphans * MEDIA_ID))
@@ -295,19 +295,19 @@ static void process_orphans(struct collector *gc)
 
 /* A staged file is needed only by an unfinished upload. A stored object is needed while it has
  * a row. */
-static bool is_needed(const struct collector *gc, uint8_t state)
+static bool is_needed(const struct media_gc *gc, uint8_t state)
 {
 	return gc->area == AREA_STAGING ? state == MEDIA_PENDING : state != MEDIA_NONE;
 }
 
-static char *name_at(struct collector *gc, unsigned i)
+static char *name_at(struct media_gc *gc, unsigned i)
 {
-	return (char *)gc->names.data + i * MEDIA_NAME;
+	return (char *)gc->names.data + i * MEDIA_NAME_SIZE;
 }
 
 static void on_states(struct service_call *call, int status, const struct result *r)
 {
-	struct collector *gc = call->arg;
+	struct media_gc *gc = call->arg;
 	unsigned i;
 
 	gc->call_pending = false;
@@ -319,30 +319,30 @@ static void on_states(struct service_call *call, int status, const struct result
 		char *name = name_at(gc, gc->batch[i]);
 
 		if (!is_needed(gc, r->records[i]))
-			AN(media_id(gc->ids + gc->n_orphans++ * MEDIA_ID, name));
+			AN(media_id_parse(gc->ids + gc->n_orphans++ * MEDIA_ID, name));
 		name[0] = 0;
 	}
 	process_orphans(gc);
 }
 
-static uint32_t shard_of(const struct collector *gc, const uint8_t id[MEDIA_ID])
+static uint32_t shard_of(const struct media_gc *gc, const uint8_t id[MEDIA_ID])
 {
-	return node_shard_of(gc->media->node, media_home(id));
+	return node_shard_of(gc->media->node, media_routing_key(id));
 }
 
 /* Queries the states of the page's next names that belong to one shard, skipping shards that
  * other nodes lead. Returns false at the end of the page. */
-static bool query_next_batch(struct collector *gc)
+static bool query_next_batch(struct media_gc *gc)
 {
-	uint8_t key[1 + MEDIA_KNOWN_MAX * MEDIA_ID] = { MEDIA_ASK_KNOWN }, id[MEDIA_ID];
-	unsigned i, n = (unsigned)(gc->names.len / MEDIA_NAME);
+	uint8_t key[1 + MEDIA_QUERY_IDS_MAX * MEDIA_ID] = { MEDIA_QUERY_STATES }, id[MEDIA_ID];
+	unsigned i, n = (unsigned)(gc->names.len / MEDIA_NAME_SIZE);
 	uint32_t shard = 0;
 
 	gc->n = 0;
-	for (i = gc->i; i < n && gc->n < MEDIA_KNOWN_MAX; i++) {
+	for (i = gc->i; i < n && gc->n < MEDIA_QUERY_IDS_MAX; i++) {
 		char *name = name_at(gc, i);
 
-		if (!name[0] || !media_id(id, name))
+		if (!name[0] || !media_id_parse(id, name))
 			continue;
 		if (!gc->n) {
 			shard = shard_of(gc, id);
@@ -362,20 +362,20 @@ static bool query_next_batch(struct collector *gc)
 	return gc->n > 0;
 }
 
-static void start_page(struct collector *gc, const struct buf *names)
+static void start_page(struct media_gc *gc, const struct buf *names)
 {
 	buf_clear(&gc->names);
 	buf_put(&gc->names, names->data, names->len);
-	gc->info.names += names->len / MEDIA_NAME;
+	gc->info.names += names->len / MEDIA_NAME_SIZE;
 	if (names->len)
-		memcpy(gc->last, names->data + names->len - MEDIA_NAME, MEDIA_NAME);
+		memcpy(gc->last, names->data + names->len - MEDIA_NAME_SIZE, MEDIA_NAME_SIZE);
 	gc->i = 0;
 	continue_scan(gc);
 }
 
 static void on_page(struct media_store_call *sc, int status, const struct err *e)
 {
-	struct collector *gc = sc->arg;
+	struct media_gc *gc = sc->arg;
 
 	gc->active_store = NULL;
 	if (status) {
@@ -390,7 +390,7 @@ static void on_page(struct media_store_call *sc, int status, const struct err *e
 
 static void on_staged(struct upload_list *l)
 {
-	struct collector *gc = l->arg;
+	struct media_gc *gc = l->arg;
 
 	if (gc->stopped)
 		return;
@@ -398,7 +398,7 @@ static void on_staged(struct upload_list *l)
 	start_page(gc, &l->names);
 }
 
-static void continue_scan(struct collector *gc)
+static void continue_scan(struct media_gc *gc)
 {
 	if (query_next_batch(gc))
 		return;
@@ -412,7 +412,7 @@ static void continue_scan(struct collector *gc)
 	gc->active_store->ops->list(gc->active_store, &gc->store);
 }
 
-static void start_scan(struct collector *gc)
+static void start_scan(struct media_gc *gc)
 {
 	uint64_t age_ms = (gc->media->conf->media.upload_ttl_s + CLOCK_SKEW_MARGIN_S) * 1000;
 
@@ -422,12 +422,13 @@ static void start_scan(struct collector *gc)
 	/* If each node has its own staging directory, a shard's leader cannot see the other
 	 * nodes' files. Each node therefore deletes staged files that are older than any
 	 * unexpired upload can be. */
-	if (gc->media->own_folder)
-		gc->staged.over_s = (int64_t)(node_file_cutoff_ms(gc->media->node, age_ms) / 1000);
+	if (gc->media->private_staging)
+		gc->staged.cutoff_s =
+			(int64_t)(node_file_cutoff_ms(gc->media->node, age_ms) / 1000);
 	gc->staged.done = on_staged;
 	gc->staged.arg = gc;
-	if (gc->media->lanes) {
-		upload_list(gc->media->lanes, &gc->staged);
+	if (gc->media->workers) {
+		upload_list(gc->media->workers, &gc->staged);
 	} else {
 		gc->more = false;
 		buf_clear(&gc->names);
@@ -437,9 +438,9 @@ static void start_scan(struct collector *gc)
 
 /* ---- Lifecycle --------------------------------------------------------------------------- */
 
-struct collector *collector_new(struct depot *media)
+struct media_gc *media_gc_new(struct media_service *media)
 {
-	struct collector *gc = xcalloc(1, sizeof *gc);
+	struct media_gc *gc = xcalloc(1, sizeof *gc);
 	uint64_t now_ms = clock_ms(media->clock);
 
 	gc->media = media;
@@ -448,7 +449,7 @@ struct collector *collector_new(struct depot *media)
 	return gc;
 }
 
-void collector_stop(struct collector *gc)
+void media_gc_stop(struct media_gc *gc)
 {
 	gc->stopped = true;
 	if (gc->call_pending && gc->media->node)
@@ -457,7 +458,7 @@ void collector_stop(struct collector *gc)
 		gc->active_store->ops->cancel(gc->active_store, &gc->store);
 }
 
-void collector_free(struct collector *gc)
+void media_gc_free(struct media_gc *gc)
 {
 	buf_release(&gc->staged.names);
 	buf_release(&gc->store.names);
@@ -467,14 +468,14 @@ void collector_free(struct collector *gc)
 	free(gc);
 }
 
-void collector_ask(struct collector *gc, bool scan_orphans)
+void media_gc_trigger(struct media_gc *gc, bool scan_orphans)
 {
 	gc->next_expiry_ms = 0;
 	if (scan_orphans)
 		gc->next_scan_ms = 0;
 }
 
-void collector_tick(struct collector *gc, uint64_t now_ms)
+void media_gc_tick(struct media_gc *gc, uint64_t now_ms)
 {
 	const struct conf *conf = gc->media->conf;
 
@@ -490,14 +491,14 @@ void collector_tick(struct collector *gc, uint64_t now_ms)
 	query_expired(gc);
 }
 
-uint64_t collector_deadline_ms(const struct collector *gc)
+uint64_t media_gc_deadline_ms(const struct media_gc *gc)
 {
 	return gc->busy				     ? UINT64_MAX :
 	       gc->next_expiry_ms < gc->next_scan_ms ? gc->next_expiry_ms :
 						       gc->next_scan_ms;
 }
 
-void collector_info(const struct collector *gc, struct collector_info *out)
+void media_gc_info(const struct media_gc *gc, struct media_gc_info *out)
 {
 	*out = gc->info;
 	out->running = gc->busy;

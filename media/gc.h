@@ -16,34 +16,34 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define COLLECT_SUSPECTS_MAX 65536 /* orphans recorded per scan; others wait for a later scan */
+#define MEDIA_GC_SUSPECTS_MAX 65536 /* orphans recorded per scan; others wait for a later scan */
 
-struct collector;
-struct depot;
+struct media_gc;
+struct media_service;
 
-struct collector_info {
+struct media_gc_info {
 	bool running;
-	uint64_t passes;	  /* orphan scans completed since startup */
-	uint64_t ended_ms;	  /* Unix time at which the last scan ended, or 0 */
-	uint64_t names, suspects; /* files listed and suspects found by that scan */
-	uint64_t due, lost;	  /* objects deleted since startup */
+	uint64_t passes;	   /* orphan scans completed since startup */
+	uint64_t ended_ms;	   /* Unix time at which the last scan ended, or 0 */
+	uint64_t names, suspects;  /* files listed and suspects found by that scan */
+	uint64_t expired, orphans; /* objects deleted since startup */
 };
 
 /* Creates the collector. Its first pass starts after media.gc_interval_s. */
-struct collector *collector_new(struct depot *media);
+struct media_gc *media_gc_new(struct media_service *media);
 
 /* Cancels outstanding requests. Close the I/O workers before calling media_gc_free(). */
-void collector_stop(struct collector *gc);
-void collector_free(struct collector *gc);
+void media_gc_stop(struct media_gc *gc);
+void media_gc_free(struct media_gc *gc);
 
 /* Starts a pass if one is due. now_ms is monotonic. */
-void collector_tick(struct collector *gc, uint64_t now_ms);
+void media_gc_tick(struct media_gc *gc, uint64_t now_ms);
 
 /* Returns the time of the next pass, or UINT64_MAX while one is running. */
-uint64_t collector_deadline_ms(const struct collector *gc);
+uint64_t media_gc_deadline_ms(const struct media_gc *gc);
 
 /* Makes an expiry pass due now, and optionally an orphan scan. */
-void collector_ask(struct collector *gc, bool scan_orphans);
-void collector_info(const struct collector *gc, struct collector_info *out);
+void media_gc_trigger(struct media_gc *gc, bool scan_orphans);
+void media_gc_info(const struct media_gc *gc, struct media_gc_info *out);
 
 #endif

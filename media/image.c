@@ -18,9 +18,9 @@ static const char *default_program(void)
 	return path;
 }
 
-bool picture_there(void)
+bool image_helper_installed(void)
 {
-	return helper_there(HELPER_NAME);
+	return helper_is_installed(HELPER_NAME);
 }
 
 static bool is_safe_char(char c)
@@ -50,7 +50,7 @@ static bool read_number(uint32_t *out, const json_t *v, uint32_t max)
 }
 
 /* The output is untrusted, because a malicious image may have compromised the decoder. */
-bool picture_read(struct picture *job, const uint8_t *output, size_t n)
+bool image_job_parse_output(struct image_job *job, const uint8_t *output, size_t n)
 {
 	const uint8_t *nl = n ? memchr(output, '\n', n) : NULL;
 	json_t *o = nl ? json_loadb((const char *)output, (size_t)(nl - output),
@@ -58,13 +58,15 @@ bool picture_read(struct picture *job, const uint8_t *output, size_t n)
 			 NULL;
 	uint32_t len, thumbnail_len;
 	bool valid =
-		o && read_string(job->made, sizeof job->made, json_object_get(o, "type")) &&
+		o &&
+		read_string(job->output_type, sizeof job->output_type,
+			    json_object_get(o, "type")) &&
 		read_string(job->blurhash, sizeof job->blurhash, json_object_get(o, "blurhash")) &&
 		read_number(&job->width, json_object_get(o, "width"), INT32_MAX) &&
 		read_number(&job->height, json_object_get(o, "height"), INT32_MAX) &&
 		read_number(&job->frames, json_object_get(o, "frames"), INT32_MAX) &&
-		read_number(&len, json_object_get(o, "length"), PICTURE_OUT_MAX) &&
-		read_number(&thumbnail_len, json_object_get(o, "thumbnail"), PICTURE_THUMB_MAX) &&
+		read_number(&len, json_object_get(o, "length"), IMAGE_OUTPUT_MAX) &&
+		read_number(&thumbnail_len, json_object_get(o, "thumbnail"), IMAGE_THUMBNAIL_MAX) &&
 		n - (size_t)(nl + 1 - output) == (size_t)len + thumbnail_len;
 
 	json_decref(o);
@@ -72,25 +74,25 @@ bool picture_read(struct picture *job, const uint8_t *output, size_t n)
 		return false;
 	job->bytes = nl + 1;
 	job->len = len;
-	job->small = job->bytes + len;
-	job->small_len = thumbnail_len;
+	job->thumbnail = job->bytes + len;
+	job->thumbnail_len = thumbnail_len;
 	return true;
 }
 
 static void on_child_exit(struct child *c, int status, const struct err *e)
 {
-	struct picture *job = c->arg;
+	struct image_job *job = c->arg;
 	struct buf out = c->out; /* done() may free the job */
 	struct err error;
 
-	if (!helper_judge(c, status, e, HELPER_NAME, "this image", &error) &&
-	    !picture_read(job, out.data, out.len))
-		err_set(&error, ERR_DAMAGED, HELPER_NAME " produced invalid output");
+	if (!helper_check_result(c, status, e, HELPER_NAME, "this image", &error) &&
+	    !image_job_parse_output(job, out.data, out.len))
+		err_set(&error, ERR_CORRUPT, HELPER_NAME " produced invalid output");
 	job->done(job, error.code, &error);
 	buf_release(&out);
 }
 
-int picture_run(struct children *cs, struct picture *job)
+int image_job_start(struct child_pool *cs, struct image_job *job)
 {
 	const char **a = job->argv;
 
@@ -110,23 +112,23 @@ int picture_run(struct children *cs, struct picture *job)
 		*a++ = "--thumb";
 	if (job->still)
 		*a++ = "--still";
-	if (job->locked)
+	if (job->require_sandbox)
 		*a++ = "--require-sandbox";
 	*a = NULL;
-	AN(a < job->argv + PICTURE_ARGS);
+	AN(a < job->argv + IMAGE_ARGS_MAX);
 	job->child = (struct child){ .argv = job->argv,
 				     .fd = job->fd,
 				     .in = job->in,
 				     .in_len = job->in_len,
 				     .done = on_child_exit,
 				     .arg = job,
-				     .timeout_ms = PICTURE_TIMEOUT_MS,
+				     .timeout_ms = IMAGE_TIMEOUT_MS,
 				     .owner = job->owner,
-				     .out_max = PICTURE_OUT_MAX + PICTURE_THUMB_MAX + 1024 };
-	return children_run(cs, &job->child);
+				     .out_max = IMAGE_OUTPUT_MAX + IMAGE_THUMBNAIL_MAX + 1024 };
+	return child_pool_run(cs, &job->child);
 }
 
-void picture_cancel(struct picture *job)
+void image_job_cancel(struct image_job *job)
 {
 	child_cancel(&job->child);
 }

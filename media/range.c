@@ -22,7 +22,7 @@ static bool parse_number(const char **s, uint64_t *v)
 	return true;
 }
 
-enum range range_of(const char *s, uint64_t size, uint64_t *from, uint64_t *len)
+enum range range_parse(const char *s, uint64_t size, uint64_t *from, uint64_t *len)
 {
 	uint64_t first, last;
 
@@ -36,7 +36,7 @@ enum range range_of(const char *s, uint64_t size, uint64_t *from, uint64_t *len)
 		if (!parse_number(&s, &last) || *s)
 			return RANGE_ALL;
 		if (!last || !size)
-			return RANGE_NONE;
+			return RANGE_UNSATISFIABLE;
 		*len = last < size ? last : size;
 		*from = size - *len;
 		return RANGE_PART;
@@ -47,7 +47,7 @@ enum range range_of(const char *s, uint64_t size, uint64_t *from, uint64_t *len)
 	if (*s && (!parse_number(&s, &last) || *s || last < first))
 		return RANGE_ALL;
 	if (first >= size)
-		return RANGE_NONE;
+		return RANGE_UNSATISFIABLE;
 	*from = first;
 	*len = (last < size ? last + 1 : size) - first;
 	return RANGE_PART;

@@ -10,9 +10,9 @@
 #include <sys/sendfile.h>
 #include <unistd.h>
 
-struct outflow {
+struct sendfile_job {
 	struct disk_work work;
-	struct lanes *workers;
+	struct io_workers *workers;
 	int file, sock;
 	uint64_t offset, requested, sent;
 	bool running, failed, cancelled;
@@ -22,7 +22,7 @@ struct outflow {
 
 static void run_sendfile(struct disk_work *w)
 {
-	struct outflow *job = w->arg;
+	struct sendfile_job *job = w->arg;
 	off_t offset = (off_t)job->offset;
 
 	while (!job->failed && job->sent < job->requested) {
@@ -38,7 +38,7 @@ static void run_sendfile(struct disk_work *w)
 	}
 }
 
-static void release_job(struct outflow *job)
+static void release_job(struct sendfile_job *job)
 {
 	if (job->file >= 0)
 		close(job->file);
@@ -49,7 +49,7 @@ static void release_job(struct outflow *job)
 
 static void on_worker_done(struct disk_work *w)
 {
-	struct outflow *job = w->arg;
+	struct sendfile_job *job = w->arg;
 
 	job->running = false;
 	if (job->cancelled)
@@ -58,10 +58,10 @@ static void on_worker_done(struct disk_work *w)
 		job->done(job->arg);
 }
 
-struct outflow *outflow_new(struct lanes *workers, int file, int sock, void (*on_done)(void *arg),
-			    void *arg)
+struct sendfile_job *sendfile_job_new(struct io_workers *workers, int file, int sock,
+				      void (*on_done)(void *arg), void *arg)
 {
-	struct outflow *job = xcalloc(1, sizeof *job);
+	struct sendfile_job *job = xcalloc(1, sizeof *job);
 
 	job->work = (struct disk_work){ .run = run_sendfile, .done = on_worker_done, .arg = job };
 	job->workers = workers;
@@ -73,23 +73,23 @@ struct outflow *outflow_new(struct lanes *workers, int file, int sock, void (*on
 	return job;
 }
 
-void outflow_go(struct outflow *job, uint64_t offset, uint64_t n)
+void sendfile_job_step(struct sendfile_job *job, uint64_t offset, uint64_t n)
 {
 	AN(!job->running && !job->cancelled);
 	job->offset = offset;
-	job->requested = n < OUTFLOW_TURN ? n : OUTFLOW_TURN;
+	job->requested = n < SENDFILE_STEP_MAX ? n : SENDFILE_STEP_MAX;
 	job->sent = 0;
 	job->running = true;
-	lanes_any(job->workers, &job->work);
+	io_workers_submit_any(job->workers, &job->work);
 }
 
-uint64_t outflow_went(const struct outflow *job, bool *failed)
+uint64_t sendfile_job_result(const struct sendfile_job *job, bool *failed)
 {
 	*failed = job->failed;
 	return job->sent;
 }
 
-void outflow_free(struct outflow *job)
+void sendfile_job_free(struct sendfile_job *job)
 {
 	if (!job)
 		return;

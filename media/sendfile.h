@@ -5,22 +5,22 @@
 
 #include "media/store/io_workers.h"
 
-#define OUTFLOW_TURN (8u << 20) /* bytes per step, so that other jobs can use the worker */
+#define SENDFILE_STEP_MAX (8u << 20) /* bytes per step, so that other jobs can use the worker */
 
-struct outflow;
+struct sendfile_job;
 
 /* Creates a job with duplicates of `file` and the non-blocking socket `sock`. done() runs on
  * the event loop after each step. */
-struct outflow *outflow_new(struct lanes *workers, int file, int sock, void (*done)(void *arg),
-			    void *arg);
+struct sendfile_job *sendfile_job_new(struct io_workers *workers, int file, int sock,
+				      void (*done)(void *arg), void *arg);
 
 /* Starts a step that sends up to `n` bytes from `offset`. It ends early if the socket is full. */
-void outflow_go(struct outflow *job, uint64_t offset, uint64_t n);
+void sendfile_job_step(struct sendfile_job *job, uint64_t offset, uint64_t n);
 
 /* Returns the bytes sent in the last step. Sets *failed if the connection or the file failed. */
-uint64_t outflow_went(const struct outflow *job, bool *failed);
+uint64_t sendfile_job_result(const struct sendfile_job *job, bool *failed);
 
 /* Frees the job, which may be NULL or running. done() is not called afterwards. */
-void outflow_free(struct outflow *job);
+void sendfile_job_free(struct sendfile_job *job);
 
 #endif

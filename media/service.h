@@ -15,69 +15,70 @@
 #include "media/store/io_workers.h"
 #include "media/store/store.h"
 
-struct collector;
+struct media_gc;
 struct node;
 struct origin;
 struct origin_config;
-struct site;
+struct url_signer;
 
-struct depot {
-	struct lanes *lanes; /* NULL in the simulator, which has no staging directory */
+struct media_service {
+	struct io_workers *workers; /* NULL in the simulator, which has no staging directory */
 	struct media_store *store;
-	bool bucket;			  /* `store` is an S3 bucket */
-	bool own_folder;		  /* each node has its own staging directory */
-	struct lanes *origin_lanes;	  /* set if the origin is a directory */
-	struct media_store *origin_store; /* NULL if no origin is configured */
+	bool bucket;			   /* `store` is an S3 bucket */
+	bool private_staging;		   /* each node has its own staging directory */
+	struct io_workers *origin_workers; /* set if the origin is a directory */
+	struct media_store *origin_store;  /* NULL if no origin is configured */
 	bool origin_bucket;
-	struct origin *origin; /* the consumer that updates origin_store */
-	struct site *site;     /* NULL unless media.origin_url is set */
+	struct origin *origin;	       /* the consumer that updates origin_store */
+	struct url_signer *url_signer; /* NULL unless media.origin_url is set */
 	struct node *node;
 	struct clock *clock;
 	const struct conf *conf;
-	struct collector *collector;
-	enum level level;     /* disk pressure of the media directory */
-	uint64_t left, total; /* at the last poll */
-	uint64_t look_ms;     /* time of the next poll */
-	bool looking;
+	struct media_gc *gc;
+	enum disk_pressure disk_pressure; /* disk pressure of the media directory */
+	uint64_t free_bytes, total_bytes; /* at the last poll */
+	uint64_t next_poll_ms;		  /* time of the next poll */
+	bool polling;
 	bool readonly; /* the staging directory is not writable */
 	/* Equal on all nodes that share the directory. 0 if it is unknown or need not be
 	 * shared. */
-	uint64_t folder;
-	struct disk_work look;
+	uint64_t directory_id;
+	struct disk_work disk_poll;
 };
 
 /* Opens the service. `loop` is a uv_loop_t, and all arguments are borrowed until it is closed.
  * Returns 0, or a configuration or I/O error. A cluster of several nodes needs shared storage:
  * without media.path or media.store, media is disabled and *out is NULL. */
-int depot_open(struct depot **out, void *loop, struct node *node, struct clock *clock,
-	       const struct conf *conf, struct err *e);
+int media_service_open(struct media_service **out, void *loop, struct node *node,
+		       struct clock *clock, const struct conf *conf, struct err *e);
 
 /* Reloads the S3 credentials and the URL signing key. A key that fails to load keeps its
  * previous value. */
-int depot_reload(struct depot *media, struct err *e);
+int media_service_reload(struct media_service *media, struct err *e);
 
 /* Frees the service, which may be NULL. The caller must have ended its uploads and store calls. */
-void depot_close(struct depot *media);
+void media_service_close(struct media_service *media);
 
 /* Creates a service on the caller's stores, without a staging directory, for the simulator.
  * max_attempts is taken from `conf`. */
-struct depot *depot_over(const struct conf *conf, const struct origin_config *o);
+struct media_service *media_service_attach(const struct conf *conf, const struct origin_config *o);
 
 /* Frees a service that media_service_attach() created. */
-void depot_part(struct depot *media, bool node_closed);
+void media_service_detach(struct media_service *media, bool node_closed);
 
 /* Runs periodic work. Call it at the monotonic time media_service_deadline_ms(). */
-void depot_tick(struct depot *media, uint64_t now_ms);
-uint64_t depot_deadline_ms(const struct depot *media);
+void media_service_tick(struct media_service *media, uint64_t now_ms);
+uint64_t media_service_deadline_ms(const struct media_service *media);
 
 /* Appends a URL for downloading the object from the CDN origin, valid for `seconds`. Returns
  * false if only gateways serve objects. */
-bool depot_url(const struct depot *media, const char *name, uint32_t seconds, struct buf *out);
+bool media_service_url(const struct media_service *media, const char *name, uint32_t seconds,
+		       struct buf *out);
 
 /* Returns true if media_service_url() would succeed, without the cost of an RSA signature. */
-bool depot_has_url(const struct depot *media, const char *name);
+bool media_service_has_url(const struct media_service *media, const char *name);
 
 /* Returns true if the disk pressure allows new uploads. */
-bool depot_has_room(const struct depot *media);
+bool media_service_has_space(const struct media_service *media);
 
 #endif

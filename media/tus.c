@@ -6,7 +6,7 @@
 #include <string.h>
 #include <time.h>
 
-bool tus_number(const char *s, uint64_t max, uint64_t *v)
+bool tus_parse_number(const char *s, uint64_t max, uint64_t *v)
 {
 	*v = 0;
 	if (!*s || strlen(s) > 15)
@@ -63,7 +63,7 @@ static bool parse_metadata_pair(const char *p, size_t n, uint8_t digest[SHA256_L
 	return valid && key;
 }
 
-bool tus_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has_digest)
+bool tus_parse_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has_digest)
 {
 	struct {
 		const char *p;
@@ -94,7 +94,7 @@ bool tus_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has_digest)
 	}
 }
 
-bool tus_checksum(const char *s, struct tus_checksum *c)
+bool tus_parse_checksum(const char *s, struct tus_checksum *c)
 {
 	static const struct {
 		const char *name;
@@ -123,7 +123,7 @@ bool tus_checksum(const char *s, struct tus_checksum *c)
 	return valid;
 }
 
-void tus_date(char out[32], uint64_t unix_ms)
+void tus_format_date(char out[32], uint64_t unix_ms)
 {
 	time_t t = (time_t)(unix_ms / 1000);
 	struct tm tm;

@@ -15,12 +15,12 @@
 #define TUS_KEYS_MAX 16
 
 /* Parses an unsigned decimal number of at most `max`. */
-bool tus_number(const char *s, uint64_t max, uint64_t *v);
+bool tus_parse_number(const char *s, uint64_t max, uint64_t *v);
 
 /* Parses Upload-Metadata ("key base64,key base64,key"), whose keys must be unique and not
  * empty. If the key "digest" is present, sets *has_digest and `digest`. Its value is a SHA-256,
  * either raw or as 64 hex digits for client libraries that support only text. */
-bool tus_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has_digest);
+bool tus_parse_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has_digest);
 
 /* The value of Upload-Checksum, such as "sha256 BASE64". */
 struct tus_checksum {
@@ -28,9 +28,9 @@ struct tus_checksum {
 	uint8_t sum[DIGEST_LEN];
 	size_t n;
 };
-bool tus_checksum(const char *s, struct tus_checksum *c);
+bool tus_parse_checksum(const char *s, struct tus_checksum *c);
 
 /* Formats an HTTP date for Upload-Expires (RFC 9110, section 5.6.7). */
-void tus_date(char out[32], uint64_t unix_ms);
+void tus_format_date(char out[32], uint64_t unix_ms);
 
 #endif

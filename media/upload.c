@@ -34,11 +34,11 @@ enum op { IDLE, OPEN, WRITE, PULL, SYNC, TRUNCATE, DIGEST, STORE, UNLOCK, CLOSE 
 
 struct upload {
 	struct disk_work work;
-	struct lanes *workers;
+	struct io_workers *workers;
 	struct media_store *store;
 	struct media_store_call call;
-	struct upload_user callbacks;
-	char name[MEDIA_NAME];
+	struct upload_callbacks callbacks;
+	char name[MEDIA_NAME_SIZE];
 	uint8_t digest[32];
 	uint64_t size;
 	uint64_t offset; /* end of the data that is written or being written */
@@ -288,7 +288,7 @@ static void run_operation(struct disk_work *w)
 static void start_operation(struct upload *u, enum op op)
 {
 	u->running = op;
-	lanes_work(u->workers, u->name, &u->work);
+	io_workers_submit(u->workers, u->name, &u->work);
 }
 
 static void start_write(struct upload *u)
@@ -312,7 +312,7 @@ static void store_put(struct upload *u)
 	struct media_store_call *c = &u->call;
 
 	memset(c, 0, sizeof *c);
-	memcpy(c->name, u->name, MEDIA_NAME);
+	memcpy(c->name, u->name, MEDIA_NAME_SIZE);
 	memcpy(c->digest, u->digest, 32);
 	c->fd = u->fd;
 	c->file = u->name;
@@ -379,7 +379,7 @@ static void on_worker_done(struct disk_work *w)
 		u->full = false;
 		start_next_operation(u);
 		if (notify_writable)
-			u->callbacks.room(u->callbacks.arg);
+			u->callbacks.writable(u->callbacks.arg);
 	} else {
 		complete_request(u);
 	}
@@ -396,9 +396,9 @@ static void on_stored(struct media_store_call *c, int status, const struct err *
 	complete_request(u);
 }
 
-struct upload *upload_new(struct lanes *workers, struct media_store *s, const char *name,
+struct upload *upload_new(struct io_workers *workers, struct media_store *s, const char *name,
 			  uint64_t size, const uint8_t digest[32],
-			  const struct upload_user *callbacks)
+			  const struct upload_callbacks *callbacks)
 {
 	struct upload *u = xcalloc(1, sizeof *u);
 
@@ -408,7 +408,7 @@ struct upload *upload_new(struct lanes *workers, struct media_store *s, const ch
 	u->callbacks = *callbacks;
 	u->fd = u->socket = -1;
 	u->size = size;
-	memcpy(u->name, name, MEDIA_NAME);
+	memcpy(u->name, name, MEDIA_NAME_SIZE);
 	memcpy(u->digest, digest, 32);
 	return u;
 }
@@ -425,18 +425,18 @@ void upload_open(struct upload *u)
 	request_operation(u, OPEN);
 }
 
-uint64_t upload_at(const struct upload *u)
+uint64_t upload_offset(const struct upload *u)
 {
 	return u->offset + u->in.len;
 }
 
-void upload_sum(struct upload *u, enum digest_kind kind)
+void upload_start_checksum(struct upload *u, enum digest_kind kind)
 {
 	AN(!u->running && !u->sum);
 	u->sum = digest_new(kind);
 }
 
-bool upload_sum_is(struct upload *u, const uint8_t *sum, size_t n)
+bool upload_checksum_matches(struct upload *u, const uint8_t *sum, size_t n)
 {
 	uint8_t got[DIGEST_LEN];
 
@@ -466,7 +466,7 @@ void upload_pull(struct upload *u, int fd, uint64_t n)
 {
 	if (u->socket < 0)
 		u->socket = fcntl(fd, F_DUPFD_CLOEXEC, 3);
-	u->pull_limit = n < UPLOAD_TURN ? n : UPLOAD_TURN;
+	u->pull_limit = n < UPLOAD_PULL_MAX ? n : UPLOAD_PULL_MAX;
 	u->pulled = 0;
 	request_operation(u, PULL);
 }
@@ -488,7 +488,7 @@ void upload_sync(struct upload *u)
 	request_operation(u, SYNC);
 }
 
-void upload_cut(struct upload *u, uint64_t offset)
+void upload_truncate(struct upload *u, uint64_t offset)
 {
 	u->truncate_to = offset;
 	request_operation(u, TRUNCATE);
@@ -515,8 +515,8 @@ void upload_end(struct upload *u, bool remove_file)
 
 struct removal {
 	struct disk_work work;
-	struct lanes *workers;
-	char name[MEDIA_NAME];
+	struct io_workers *workers;
+	char name[MEDIA_NAME_SIZE];
 };
 
 static void removal_run(struct disk_work *w)
@@ -531,21 +531,21 @@ static void removal_done(struct disk_work *w)
 	free(w->arg);
 }
 
-void upload_remove(struct lanes *workers, const char *name)
+void upload_remove(struct io_workers *workers, const char *name)
 {
 	struct removal *r = xcalloc(1, sizeof *r);
 
 	r->work = (struct disk_work){ .run = removal_run, .done = removal_done, .arg = r };
 	r->workers = workers;
-	memcpy(r->name, name, MEDIA_NAME);
-	lanes_work(workers, r->name, &r->work);
+	memcpy(r->name, name, MEDIA_NAME_SIZE);
+	io_workers_submit(workers, r->name, &r->work);
 }
 
 static void list_run(struct disk_work *w)
 {
 	struct upload_list *list = w->arg;
 	struct stat st;
-	int fd = openat(list->lanes->staging, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	int fd = openat(list->workers->staging, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	DIR *d = fd < 0 ? NULL : fdopendir(fd);
 	struct dirent *de;
 
@@ -554,14 +554,14 @@ static void list_run(struct disk_work *w)
 			close(fd);
 		return;
 	}
-	while (list->names.len < UPLOAD_LIST_MAX * MEDIA_NAME && (de = readdir(d)))
-		if (strlen(de->d_name) != MEDIA_NAME - 1)
+	while (list->names.len < UPLOAD_LIST_MAX * MEDIA_NAME_SIZE && (de = readdir(d)))
+		if (strlen(de->d_name) != MEDIA_NAME_SIZE - 1)
 			continue;
-		else if (!fstatat(list->lanes->staging, de->d_name, &st, 0) &&
-			 st.st_mtime < list->over_s)
-			unlinkat(list->lanes->staging, de->d_name, 0);
+		else if (!fstatat(list->workers->staging, de->d_name, &st, 0) &&
+			 st.st_mtime < list->cutoff_s)
+			unlinkat(list->workers->staging, de->d_name, 0);
 		else
-			buf_put(&list->names, de->d_name, MEDIA_NAME);
+			buf_put(&list->names, de->d_name, MEDIA_NAME_SIZE);
 	closedir(d);
 }
 
@@ -572,10 +572,10 @@ static void list_done(struct disk_work *w)
 	list->done(list);
 }
 
-void upload_list(struct lanes *workers, struct upload_list *list)
+void upload_list(struct io_workers *workers, struct upload_list *list)
 {
 	list->work = (struct disk_work){ .run = list_run, .done = list_done, .arg = list };
-	list->lanes = workers;
+	list->workers = workers;
 	buf_clear(&list->names);
-	lanes_work(workers, "00", &list->work);
+	io_workers_submit(workers, "00", &list->work);
 }

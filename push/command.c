@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-_Static_assert(SLEEPER_TOLD_BYTES + 64 + SLEEPER_WHY_MAX < CMD_BYTES_MAX, "the last report fits");
+_Static_assert(PUSH_PROGRESS_BYTES + 64 + PUSH_REASON_MAX < CMD_BYTES_MAX, "the last report fits");
 
 static struct cmd make_command(uint64_t account, uint32_t device, const struct buf *b)
 {
@@ -17,61 +17,61 @@ static struct cmd make_command(uint64_t account, uint32_t device, const struct b
 			     .bytes_len = (uint32_t)b->len };
 }
 
-void sleeper_place_cmd(struct cmd *c, uint64_t account, uint32_t device, uint32_t epoch,
+void push_register_cmd(struct cmd *c, uint64_t account, uint32_t device, uint32_t epoch,
 		       const void *endpoint, uint32_t len, struct buf *out)
 {
 	buf_clear(out);
-	buf_u8(out, SLEEPER_PLACE);
+	buf_u8(out, PUSH_OP_REGISTER);
 	buf_varint(out, epoch);
 	buf_lv(out, endpoint, len);
 	*c = make_command(account, device, out);
 }
 
-void sleeper_retry_cmd(struct cmd *c, uint64_t account, struct buf *out)
+void push_requeue_cmd(struct cmd *c, uint64_t account, struct buf *out)
 {
 	buf_clear(out);
-	buf_u8(out, SLEEPER_RETRY);
+	buf_u8(out, PUSH_OP_REQUEUE);
 	*c = make_command(account, 0, out);
 }
 
-void sleeper_told_begin(uint64_t offset, struct buf *out)
+void push_progress_begin(uint64_t offset, struct buf *out)
 {
 	buf_clear(out);
-	buf_u8(out, SLEEPER_TOLD);
+	buf_u8(out, PUSH_OP_PROGRESS);
 	buf_varint(out, offset);
 }
 
-void sleeper_told_put(struct buf *out, const struct sleeper_told *report)
+void push_progress_add(struct buf *out, const struct push_report *report)
 {
 	buf_u64(out, report->account);
 	buf_varint(out, report->device);
 	buf_u8(out, (uint8_t)report->outcome);
-	buf_varint(out, report->n);
+	buf_varint(out, report->seq);
 	switch (report->outcome) {
-	case SLEEPER_WOKEN:
+	case PUSH_REPORT_SENT:
 		buf_varint(out, report->unread);
 		break;
-	case SLEEPER_LATE:
-	case SLEEPER_DEAD:
-		buf_varint(out, report->tries);
+	case PUSH_REPORT_RETRY:
+	case PUSH_REPORT_ABANDONED:
+		buf_varint(out, report->attempts);
 		buf_varint(out, report->since_ms);
-		if (report->outcome == SLEEPER_DEAD)
-			buf_lv(out, report->why, report->why_len);
+		if (report->outcome == PUSH_REPORT_ABANDONED)
+			buf_lv(out, report->reason, report->reason_len);
 		else
 			buf_varint(out, report->newest), buf_varint(out, report->unread);
 		break;
-	case SLEEPER_GONE:
+	case PUSH_REPORT_GONE:
 		buf_varint(out, report->registered_ms);
 		break;
-	case SLEEPER_CAME:
+	case PUSH_REPORT_CANCELLED:
 		break;
 	}
 }
 
-void sleeper_told_end(struct cmd *c, const struct buf *out)
+void push_progress_end(struct cmd *c, const struct buf *out)
 {
 	AN(out->len <= CMD_BYTES_MAX);
-	*c = make_command(SLEEPER_ALL, 0, out);
+	*c = make_command(PUSH_ALL_ACCOUNTS, 0, out);
 }
 
 static uint32_t read_varint32(struct cursor *c)
@@ -82,35 +82,35 @@ static uint32_t read_varint32(struct cursor *c)
 	return (uint32_t)v;
 }
 
-bool sleeper_told_get(struct sleeper_told *report, struct cursor *c)
+bool push_report_decode(struct push_report *report, struct cursor *c)
 {
 	size_t len;
 
 	memset(report, 0, sizeof *report);
 	report->account = cursor_u64(c);
 	report->device = read_varint32(c);
-	report->outcome = (enum sleeper_outcome)cursor_u8(c);
-	report->n = cursor_varint(c);
+	report->outcome = (enum push_report_outcome)cursor_u8(c);
+	report->seq = cursor_varint(c);
 	switch (report->outcome) {
-	case SLEEPER_WOKEN:
+	case PUSH_REPORT_SENT:
 		report->unread = read_varint32(c);
 		break;
-	case SLEEPER_LATE:
-	case SLEEPER_DEAD:
-		report->tries = read_varint32(c);
+	case PUSH_REPORT_RETRY:
+	case PUSH_REPORT_ABANDONED:
+		report->attempts = read_varint32(c);
 		report->since_ms = cursor_varint(c);
-		if (report->outcome == SLEEPER_LATE) {
+		if (report->outcome == PUSH_REPORT_RETRY) {
 			report->newest = cursor_varint(c);
 			report->unread = read_varint32(c);
 			break;
 		}
-		report->why = (const char *)cursor_lv(c, SLEEPER_WHY_MAX, &len);
-		report->why_len = (uint32_t)len;
+		report->reason = (const char *)cursor_lv(c, PUSH_REASON_MAX, &len);
+		report->reason_len = (uint32_t)len;
 		break;
-	case SLEEPER_GONE:
+	case PUSH_REPORT_GONE:
 		report->registered_ms = cursor_varint(c);
 		break;
-	case SLEEPER_CAME:
+	case PUSH_REPORT_CANCELLED:
 		break;
 	default:
 		c->bad = true;
@@ -118,30 +118,30 @@ bool sleeper_told_get(struct sleeper_told *report, struct cursor *c)
 	return !c->bad && report->account && report->device;
 }
 
-bool sleeper_cmd_get(struct sleeper_cmd *s, const struct cmd *c)
+bool push_cmd_decode(struct push_cmd *s, const struct cmd *c)
 {
 	struct cursor in = cursor_of(c->bytes, c->bytes_len), reports;
-	struct sleeper_told report;
+	struct push_report report;
 	size_t len;
 
 	memset(s, 0, sizeof *s);
-	s->op = (enum sleeper_op)cursor_u8(&in);
+	s->op = (enum push_op)cursor_u8(&in);
 	switch (s->op) {
-	case SLEEPER_PLACE:
+	case PUSH_OP_REGISTER:
 		s->epoch = read_varint32(&in);
-		s->bytes = cursor_lv(&in, SLEEPER_PLACE_MAX, &len);
+		s->bytes = cursor_lv(&in, PUSH_CMD_ENDPOINT_MAX, &len);
 		s->len = (uint32_t)len;
 		break;
-	case SLEEPER_TOLD:
-		s->mark = cursor_varint(&in);
+	case PUSH_OP_PROGRESS:
+		s->offset = cursor_varint(&in);
 		s->bytes = in.p;
 		s->len = (uint32_t)cursor_left(&in);
 		for (reports = in; !reports.bad && cursor_left(&reports);)
-			if (!sleeper_told_get(&report, &reports))
+			if (!push_report_decode(&report, &reports))
 				return false;
 		in = reports;
 		break;
-	case SLEEPER_RETRY:
+	case PUSH_OP_REQUEUE:
 		break;
 	default:
 		return false;
@@ -161,24 +161,25 @@ static bool is_prekey_warning(const struct record *r)
 	return r->headers_len == sizeof kind - 1 && memcmp(r->headers, kind, sizeof kind - 1) == 0;
 }
 
-enum sleeper_call sleeper_call(const struct record *r)
+enum push_priority push_priority_of(const struct record *r)
 {
 	bool non_contact = r->msg_flags & FLAG_REQUEST;
 
-	if (!r->n || chat_is(r->key))
-		return SLEEPER_SLEEPS;
+	if (!r->n || chat_is_group(r->key))
+		return PUSH_PRIORITY_NONE;
 	/* The device must upload prekeys, or new sessions with it become weaker or impossible. */
 	if (r->cls == CHAT_CLASS_EVENT)
-		return is_prekey_warning(r) ? SLEEPER_QUIET : SLEEPER_SLEEPS;
+		return is_prekey_warning(r) ? PUSH_PRIORITY_LOW : PUSH_PRIORITY_NONE;
 	if (r->sender == r->key)
-		return SLEEPER_SLEEPS;
+		return PUSH_PRIORITY_NONE;
 	switch (r->cls) {
 	case 1: /* message */
-		return non_contact ? SLEEPER_QUIET : SLEEPER_LOUD;
+		return non_contact ? PUSH_PRIORITY_LOW : PUSH_PRIORITY_HIGH;
 	case 3: /* reaction or edit */
-		return r->msg_flags & FLAG_URGENT && !non_contact ? SLEEPER_LOUD : SLEEPER_QUIET;
+		return r->msg_flags & FLAG_URGENT && !non_contact ? PUSH_PRIORITY_HIGH :
+								    PUSH_PRIORITY_LOW;
 	case 5: /* call */
-		return non_contact ? SLEEPER_QUIET : SLEEPER_RINGS;
+		return non_contact ? PUSH_PRIORITY_LOW : PUSH_PRIORITY_CALL;
 	}
-	return SLEEPER_SLEEPS;
+	return PUSH_PRIORITY_NONE;
 }

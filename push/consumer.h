@@ -20,65 +20,66 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define WAKE_SLEEPERS_MAX 65536	     /* in memory per shard; further work waits in the log */
-#define WAKE_FLYING_MAX 2048	     /* notifications in flight per node */
-#define WAKE_TOLD_MAX 512	     /* outcomes per progress command */
-#define WAKE_DEAD_MS 86400000	     /* give up this long after the first failure */
-#define WAKE_TTL_MAX_S (28u * 86400) /* the longest TTL that providers accept */
+#define PUSH_TARGETS_MAX 65536	     /* in memory per shard; further work waits in the log */
+#define PUSH_IN_FLIGHT_MAX 2048	     /* notifications in flight per node */
+#define PUSH_REPORTS_MAX 512	     /* outcomes per progress command */
+#define PUSH_ABANDON_MS 86400000     /* give up this long after the first failure */
+#define PUSH_TTL_MAX_S (28u * 86400) /* the longest TTL that providers accept */
 
-struct wake_config {
-	uint64_t grace_ms, again_ms, quiet_ms;
-	unsigned tries;
+struct push_consumer_config {
+	uint64_t grace_ms, min_interval_ms, low_priority_delay_ms;
+	unsigned max_attempts;
 	/* For the remaining fields, 0 selects the default. */
-	uint64_t settle_ms, deaf_ms, retry_ms, retry_max_ms;
-	uint64_t flying; /* default: PUSH_IN_FLIGHT_MAX */
+	uint64_t settle_ms, ack_timeout_ms, retry_ms, retry_max_ms;
+	uint64_t max_in_flight; /* default: PUSH_IN_FLIGHT_MAX */
 };
-#define WAKE_SETTLE_MS 5000
-#define WAKE_DEAF_MS 60000
-#define WAKE_RETRY_MS 5000 /* first backoff; it doubles with each attempt */
-#define WAKE_RETRY_MAX_MS 300000
+#define PUSH_SETTLE_MS 5000
+#define PUSH_ACK_TIMEOUT_MS 60000
+#define PUSH_RETRY_MS 5000 /* first backoff; it doubles with each attempt */
+#define PUSH_RETRY_MAX_MS 300000
 
 /* A notification to send. The fields and done() correspond to those of struct push_job. */
-struct wake_job {
-	const uint8_t *place; /* encoded endpoint, valid until done() or cancel() */
-	uint32_t place_len;
+struct push_notification {
+	const uint8_t *endpoint; /* encoded endpoint, valid until done() or cancel() */
+	uint32_t endpoint_len;
 	uint8_t id[16];
 	bool urgent;
 	uint32_t badge; /* number of unread messages */
 	uint32_t ttl_s;
-	void (*done)(struct wake_job *notification, enum push_outcome outcome, uint32_t retry_ms,
-		     uint64_t gone_ms, const char *reason);
+	void (*done)(struct push_notification *notification, enum push_outcome outcome,
+		     uint32_t retry_ms, uint64_t gone_ms, const char *reason);
 	void *priv; /* for use by the sender */
 };
 
 /* The consumer's interface to the providers. push/dispatcher.c and the simulator implement it. */
-struct wake_out {
+struct push_sender {
 	/* Returns 0 and calls done() later, exactly once. Otherwise returns ERR_FULL if the
 	 * queue is full, or ERR_NOT_FOUND if no provider handles the endpoint. */
-	int (*send)(struct wake_out *sender, struct wake_job *notification);
+	int (*send)(struct push_sender *sender, struct push_notification *notification);
 	/* Abandons a notification without calling done(). */
-	void (*cancel)(struct wake_out *sender, struct wake_job *notification);
+	void (*cancel)(struct push_sender *sender, struct push_notification *notification);
 };
 
 /* Derives the ID of the notification for inbox sequence number `n`. Every leader derives the
  * same ID. Without the device's salt, the ID cannot be linked to the account. */
-void wake_id(const uint8_t salt[16], uint32_t shard, uint64_t account, uint32_t device, uint64_t n,
-	     uint8_t id[16]);
+void push_notification_id(const uint8_t salt[16], uint32_t shard, uint64_t account, uint32_t device,
+			  uint64_t n, uint8_t id[16]);
 
 struct node;
 
 /* Starts the node's push consumer, replacing any previous one. `sender` is borrowed and `cfg`
  * is copied. A NULL sender stops the consumer and cancels the notifications in flight. While no
  * consumer runs, the work waits in the log. */
-void node_wake_by(struct node *n, struct wake_out *sender, const struct wake_config *cfg);
+void push_consumer_configure(struct node *n, struct push_sender *sender,
+			     const struct push_consumer_config *cfg);
 
-struct wake_info {
+struct push_consumer_info {
 	uint32_t shards; /* shards with pending work */
-	uint32_t sleepers, flying;
+	uint32_t targets, in_flight;
 	uint64_t lag_ms; /* how long the oldest due target has been waiting */
 };
 
 /* Reports the consumer's load. All fields are 0 if it is not running. */
-void node_wake_info(struct node *n, struct wake_info *out);
+void push_consumer_get_info(struct node *n, struct push_consumer_info *out);
 
 #endif

@@ -11,12 +11,12 @@
 #include "push/command.h"
 #include "push/consumer.h"
 
-struct waker {
+struct push_consumer {
 	struct consumer consumer;
-	struct wake_out *out;
-	struct wake_config cfg;
-	unsigned flying;
-	uint64_t full_ms;	   /* the sender's queue was full: wait until this time */
+	struct push_sender *sender;
+	struct push_consumer_config cfg;
+	unsigned in_flight;
+	uint64_t resume_ms;	   /* the sender's queue was full: wait until this time */
 	uint64_t log_abandoned_ms; /* earliest time to log push_abandoned again */
 	struct buf scratch;
 };
@@ -27,78 +27,79 @@ struct waker {
 #define SPAN_RECORDS 1024
 struct span {
 	struct list link; /* in the task's `spans`, ordered by offset */
-	uint64_t from;
-	unsigned held;
+	uint64_t first_offset;
+	unsigned refs;
 };
 
-enum sleep {
-	SLEEP_WAITS, /* scheduled or due */
-	SLEEP_FLIES, /* a notification is in flight */
-	SLEEP_TOLD,  /* its outcome is being committed */
+enum push_target_state {
+	TARGET_WAITING,	   /* scheduled or due */
+	TARGET_SENDING,	   /* a notification is in flight */
+	TARGET_COMMITTING, /* its outcome is being committed */
 };
 
-struct flight;
+struct push_attempt;
 
 /* A device that may need a notification. */
-struct sleeper {
+struct push_target {
 	struct wheel_timer timer; /* scheduled, or in the task's `finished` or `committing` list */
-	struct sleeper *next;	  /* next device of the same account */
-	struct wakes *of;
+	struct push_target *next; /* next device of the same account */
+	struct push_task *owner;
 	uint64_t account;
 	uint32_t device;
-	enum sleep state;
-	uint64_t want_ms;      /* earliest due time of its unsent records */
-	uint64_t quiet_ms;     /* the same for low-priority records, or UINT64_MAX */
-	uint64_t deaf_ms;      /* notify at this time even if the device is connected */
-	uint64_t until_ms;     /* Unix time at which its last record expires */
-	uint64_t newest;       /* inbox sequence number of its newest record */
-	uint64_t loud, rings;  /* of its newest urgent record, and its newest call */
-	uint64_t cursor;       /* the device's acknowledgement at the last check */
-	uint32_t unread, sent; /* messages since the last push; badge of this attempt */
+	enum push_target_state state;
+	uint64_t record_due_ms;	      /* earliest due time of its unsent records */
+	uint64_t low_priority_due_ms; /* the same for low-priority records, or UINT64_MAX */
+	uint64_t ack_deadline_ms;     /* notify at this time even if the device is connected */
+	uint64_t expires_ms;	      /* Unix time at which its last record expires */
+	uint64_t newest;	      /* inbox sequence number of its newest record */
+	uint64_t newest_urgent, newest_call; /* of its newest urgent record, and its newest call */
+	uint64_t cursor;		     /* the device's acknowledgement at the last check */
+	uint32_t unread, badge; /* messages since the last push; badge of this attempt */
 	/* The current attempt. */
-	uint64_t n;	   /* the sequence number that the notification covers */
+	uint64_t seq;	   /* the sequence number that the notification covers */
 	uint64_t since_ms; /* Unix time of the first failure */
-	uint32_t tries;
-	bool late;		   /* a retry row is committed for the device */
-	uint64_t row_newest;	   /* newest sequence number covered by that row */
-	uint64_t edge;		   /* last sequence number held by `span`, or UINT64_MAX */
-	struct span *span, *later; /* `next_span` holds the records after span_last_seq */
-	struct flight *flight;
-	struct sleeper_told told;
-	char *why;
+	uint32_t attempts;
+	bool has_retry_row;	       /* a retry row is committed for the device */
+	uint64_t row_newest;	       /* newest sequence number covered by that row */
+	uint64_t span_last_seq;	       /* last sequence number held by `span`, or UINT64_MAX */
+	struct span *span, *next_span; /* `next_span` holds the records after span_last_seq */
+	struct push_attempt *attempt;
+	struct push_report report;
+	char *reason;
 };
 
 /* The push work of one shard. */
-struct wakes {
+struct push_task {
 	struct consumer_task task;
-	struct waker *waker;
-	struct map sleepers; /* account -> chain of struct push_target */
-	unsigned n;
+	struct push_consumer *push;
+	struct map targets; /* account -> chain of struct push_target */
+	unsigned n_targets;
 	struct list spans;
-	struct list told, asked; /* targets whose outcome awaits a commit; is being committed */
-	uint64_t marked, mark;	 /* offsets of the last applied and the last proposed commit */
-	uint64_t mark_ms;	 /* earliest time to commit an offset without outcomes */
+	struct list finished,
+		committing; /* targets whose outcome awaits a commit; is being committed */
+	uint64_t committed, proposed; /* offsets of the last applied and the last proposed commit */
+	uint64_t next_commit_ms;      /* earliest time to commit an offset without outcomes */
 };
 
 /* Cancels the target's attempt, releases its spans and frees it. */
-void sleeper_free(struct sleeper *target);
+void push_target_free(struct push_target *target);
 
 /* Drops the reference in *p, if there is one, and sets *p to NULL. */
-void span_release(struct span **p);
+void push_span_release(struct span **p);
 
 /* Frees the target's attempt, if there is one, and optionally cancels its notification. */
-void flight_end(struct wakes *pt, struct sleeper *target, bool cancel);
+void push_target_end_attempt(struct push_task *pt, struct push_target *target, bool cancel);
 
 /* Processes due targets while the sender has capacity. Implements consumer_ops.dispatch. */
-bool wakes_go(struct consumer *consumer);
+bool push_dispatch_targets(struct consumer *consumer);
 
 /* Schedules the target for due_ms. */
-void sleeper_wait(struct sleeper *target, uint64_t due_ms);
+void push_target_schedule(struct push_target *target, uint64_t due_ms);
 
 /* Queues the target's outcome for the next commit. */
-void sleeper_tell(struct sleeper *target, enum sleeper_outcome outcome);
+void push_target_report(struct push_target *target, enum push_report_outcome outcome);
 
 /* Releases the span of the records that have been handled, and keeps that of later records. */
-void holds_move(struct sleeper *target);
+void push_target_shift_spans(struct push_target *target);
 
 #endif

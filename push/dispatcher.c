@@ -11,7 +11,7 @@
 #include <string.h>
 
 struct push_dispatcher {
-	struct wake_out out; /* must be the first member */
+	struct push_sender out; /* must be the first member */
 	struct node *node;
 	struct push *push;
 };
@@ -19,20 +19,20 @@ struct push_dispatcher {
 /* A notification in flight. */
 struct dispatch {
 	struct push_job job;
-	struct wake_job *source;
+	struct push_notification *source;
 };
 
 static void on_done(struct push_job *j, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
 		    const char *reason)
 {
 	struct dispatch *d = container_of(j, struct dispatch, job);
-	struct wake_job *source = d->source;
+	struct push_notification *source = d->source;
 
 	source->done(source, o, retry_ms, gone_ms, reason);
 	free(d);
 }
 
-static int on_send(struct wake_out *out, struct wake_job *j)
+static int on_send(struct push_sender *out, struct push_notification *j)
 {
 	struct push_dispatcher *dispatcher = (struct push_dispatcher *)(void *)out;
 	struct dispatch *d = xcalloc(1, sizeof *d);
@@ -47,7 +47,7 @@ static int on_send(struct wake_out *out, struct wake_job *j)
 	memcpy(d->job.id, j->id, sizeof d->job.id);
 	/* An endpoint that cannot be decoded may come from a newer version. It is treated like
 	 * a missing provider. */
-	rv = push_place_get(&d->job.place, j->place, j->place_len, &error) ?
+	rv = push_endpoint_decode(&d->job.endpoint, j->endpoint, j->endpoint_len, &error) ?
 		     ERR_NOT_FOUND :
 		     push_send(dispatcher->push, &d->job);
 	if (rv)
@@ -57,7 +57,7 @@ static int on_send(struct wake_out *out, struct wake_job *j)
 	return rv;
 }
 
-static void on_cancel(struct wake_out *out, struct wake_job *j)
+static void on_cancel(struct push_sender *out, struct push_notification *j)
 {
 	struct dispatch *d = j->priv;
 
@@ -69,23 +69,25 @@ static void on_cancel(struct wake_out *out, struct wake_job *j)
 struct push_dispatcher *push_dispatcher_start(struct node *node, struct push *push,
 					      const struct conf *c)
 {
-	struct wake_config cfg = { .grace_ms = c->push.grace_ms,
-				   .again_ms = c->push.min_interval_s * 1000,
-				   .quiet_ms = c->push.low_priority_delay_s * 1000,
-				   .tries = (unsigned)c->push.max_attempts };
+	struct push_consumer_config cfg = { .grace_ms = c->push.grace_ms,
+					    .min_interval_ms = c->push.min_interval_s * 1000,
+					    .low_priority_delay_ms = c->push.low_priority_delay_s *
+								     1000,
+					    .max_attempts = (unsigned)c->push.max_attempts };
 	struct push_dispatcher *d;
 
-	if (!push_has(push, PUSH_APNS) && !push_has(push, PUSH_FCM) && !push_has(push, PUSH_WEB))
+	if (!push_has_provider(push, PUSH_APNS) && !push_has_provider(push, PUSH_FCM) &&
+	    !push_has_provider(push, PUSH_WEB))
 		return NULL;
 	d = xmalloc(sizeof *d);
 	*d = (struct push_dispatcher){ { on_send, on_cancel }, node, push };
-	node_wake_by(node, &d->out, &cfg);
+	push_consumer_configure(node, &d->out, &cfg);
 	return d;
 }
 
 void push_dispatcher_stop(struct push_dispatcher *d)
 {
 	if (d)
-		node_wake_by(d->node, NULL, NULL);
+		push_consumer_configure(d->node, NULL, NULL);
 	free(d);
 }

@@ -18,7 +18,7 @@
 #define P256DH_LEN 65
 #define AUTH_LEN 16
 
-_Static_assert(2 + 2 + TOPIC_MAX + 2 + TOKEN_MAX + P256DH_LEN + AUTH_LEN <= PUSH_PLACE_MAX,
+_Static_assert(2 + 2 + TOPIC_MAX + 2 + TOKEN_MAX + P256DH_LEN + AUTH_LEN <= PUSH_ENDPOINT_MAX,
 	       "every valid endpoint fits");
 
 /* ---- Strings ----------------------------------------------------------------------------- */
@@ -161,7 +161,7 @@ char *push_server_name(const char *url)
 
 /* ---- Endpoints --------------------------------------------------------------------------- */
 
-static int check_apns(const struct push_place *p, struct err *e)
+static int check_apns(const struct push_endpoint *p, struct err *e)
 {
 	if (!is_apns_token(p->token, p->token_len))
 		return err_set(e, ERR_INVALID,
@@ -176,7 +176,7 @@ static int check_apns(const struct push_place *p, struct err *e)
 	return 0;
 }
 
-static int check_fcm(const struct push_place *p, struct err *e)
+static int check_fcm(const struct push_endpoint *p, struct err *e)
 {
 	if (!is_safe_string(p->token, p->token_len, TOKEN_MAX, "-_:.%"))
 		return err_set(e, ERR_INVALID,
@@ -186,7 +186,7 @@ static int check_fcm(const struct push_place *p, struct err *e)
 	return 0;
 }
 
-static int check_web(const struct push_place *p, struct err *e)
+static int check_web(const struct push_endpoint *p, struct err *e)
 {
 	if (p->token_len > TOKEN_MAX || !push_url_origin(p->token, p->token_len))
 		return err_set(e, ERR_INVALID,
@@ -195,14 +195,14 @@ static int check_web(const struct push_place *p, struct err *e)
 			       TOKEN_MAX);
 	if (!p->p256dh || !p->auth)
 		return err_set(e, ERR_INVALID, "Web Push needs the keys p256dh and auth");
-	if (!web_point_ok(p->p256dh))
+	if (!webpush_point_is_valid(p->p256dh))
 		return err_set(e, ERR_INVALID,
 			       "p256dh is not a public key on P-256 "
 			       "(65 bytes, uncompressed)");
 	return 0;
 }
 
-int push_place_check(const struct push_place *p, struct err *e)
+int push_endpoint_validate(const struct push_endpoint *p, struct err *e)
 {
 	if (p->flags & ~(p->kind == PUSH_APNS ? PUSH_SANDBOX : 0))
 		return err_set(e, ERR_INVALID, "the sandbox flag is valid only for APNs");
@@ -219,7 +219,7 @@ int push_place_check(const struct push_place *p, struct err *e)
 	return err_set(e, ERR_INVALID, "unknown push provider %d", p->kind);
 }
 
-void push_place_put(struct buf *out, const struct push_place *p)
+void push_endpoint_encode(struct buf *out, const struct push_endpoint *p)
 {
 	buf_u8(out, (uint8_t)p->kind);
 	buf_u8(out, p->flags);
@@ -231,7 +231,7 @@ void push_place_put(struct buf *out, const struct push_place *p)
 	}
 }
 
-int push_place_get(struct push_place *p, const void *bytes, size_t n, struct err *e)
+int push_endpoint_decode(struct push_endpoint *p, const void *bytes, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(bytes, n);
 	struct err cause = { 0 };
@@ -251,7 +251,7 @@ int push_place_get(struct push_place *p, const void *bytes, size_t n, struct err
 	if (!cursor_done(&c))
 		err_set(&cause, ERR_FORMAT, "the data is truncated or has trailing bytes");
 	else
-		push_place_check(p, &cause);
+		push_endpoint_validate(p, &cause);
 	if (!cause.code)
 		return 0;
 	memset(p, 0, sizeof *p);

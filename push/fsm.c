@@ -52,7 +52,7 @@ enum dead_letter_row {
 
 /* ---- Consumer offset --------------------------------------------------------------------- */
 
-static uint8_t *get_progress_row(struct machine *m, bool create)
+static uint8_t *get_progress_row(struct fsm *m, bool create)
 {
 	uint32_t len;
 	uint8_t *row = row_get(m->store, T_WAKE, "mark", 4, &len);
@@ -60,7 +60,7 @@ static uint8_t *get_progress_row(struct machine *m, bool create)
 	return row || !create ? row : row_put(m->store, T_WAKE, "mark", 4, PROGRESS_ROW);
 }
 
-static void on_record_appended(struct machine *m, uint32_t account_flags, uint64_t offset)
+static void on_record_appended(struct fsm *m, uint32_t account_flags, uint64_t offset)
 {
 	uint8_t *row;
 
@@ -75,7 +75,7 @@ static void on_record_appended(struct machine *m, uint32_t account_flags, uint64
 	m->events |= EVENT_PUSH_DUE;
 }
 
-bool machine_wake(struct machine *m, uint64_t *committed, uint64_t *end, uint64_t *retries)
+bool push_fsm_backlog(struct fsm *m, uint64_t *committed, uint64_t *end, uint64_t *retries)
 {
 	const uint8_t *row = get_progress_row(m, false);
 
@@ -87,7 +87,7 @@ bool machine_wake(struct machine *m, uint64_t *committed, uint64_t *end, uint64_
 
 /* ---- Device state ------------------------------------------------------------------------ */
 
-static uint8_t *get_devices_row(struct machine *m, uint64_t account, uint32_t *len)
+static uint8_t *get_devices_row(struct fsm *m, uint64_t account, uint32_t *len)
 {
 	uint64_t key = __builtin_bswap64(account);
 
@@ -95,7 +95,7 @@ static uint8_t *get_devices_row(struct machine *m, uint64_t account, uint32_t *l
 	return row_get(m->store, T_SLEEPER, &key, 8, len);
 }
 
-static uint8_t *find_device_entry(struct machine *m, uint64_t account, uint32_t device)
+static uint8_t *find_device_entry(struct fsm *m, uint64_t account, uint32_t device)
 {
 	uint32_t len, i;
 	uint8_t *row = get_devices_row(m, account, &len);
@@ -106,61 +106,60 @@ static uint8_t *find_device_entry(struct machine *m, uint64_t account, uint32_t 
 	return NULL;
 }
 
-static void mark_devices_dirty(struct machine *m, uint64_t account)
+static void mark_devices_dirty(struct fsm *m, uint64_t account)
 {
 	uint32_t len;
 
 	row_dirty(m->store, get_devices_row(m, account, &len));
 }
 
-static void set_push_flag(struct machine *m, uint64_t account, bool on)
+static void set_push_flag(struct fsm *m, uint64_t account, bool on)
 {
-	uint8_t *row = machine_account(m, account);
+	uint8_t *row = account_get_row(m, account);
 	uint32_t flags = get_u32(row + A_FLAGS) & ~ACCOUNT_PUSH;
 
 	put_u32(row + A_FLAGS, on ? flags | ACCOUNT_PUSH : flags);
 	row_dirty(m->store, row);
 }
 
-unsigned machine_sleepers(struct machine *m, uint64_t account,
-			  struct machine_sleeper out[DEVICES_MAX])
+unsigned push_fsm_devices(struct fsm *m, uint64_t account, struct push_device out[DEVICES_MAX])
 {
 	uint32_t len, i;
-	const uint8_t *row = machine_account(m, account);
+	const uint8_t *row = account_get_row(m, account);
 	unsigned n = 0;
 
 	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_PUSH))
 		return 0;
 	row = get_devices_row(m, account, &len);
 	for (i = 0; i < len; i += DEVICE_ENTRY_SIZE)
-		out[n++] = (struct machine_sleeper){
+		out[n++] = (struct push_device){
 			.device = get_u32(row + i + ENTRY_DEVICE),
 			.unread = get_u32(row + i + ENTRY_UNREAD),
 			.registered_ms = get_u64(row + i + ENTRY_REGISTERED_MS),
-			.n = get_u64(row + i + ENTRY_NOTIFIED_SEQ),
-			.woken_ms = get_u64(row + i + ENTRY_NOTIFIED_MS),
+			.notified_seq = get_u64(row + i + ENTRY_NOTIFIED_SEQ),
+			.notified_ms = get_u64(row + i + ENTRY_NOTIFIED_MS),
 		};
 	for (i = 0; i < n; i++)
 		memcpy(out[i].salt, row + i * DEVICE_ENTRY_SIZE + ENTRY_SALT, 16);
 	for (i = 0; i < n; i++) {
 		struct result r = { 0 };
 
-		machine_device(m, account, out[i].device, &r);
+		account_device_active(m, account, out[i].device, &r);
 		out[i].cursor = r.cursor;
 	}
 	return n;
 }
 
-const uint8_t *machine_place(struct machine *m, uint64_t account, uint32_t device, uint32_t *len)
+const uint8_t *push_fsm_endpoint(struct fsm *m, uint64_t account, uint32_t device, uint32_t *len)
 {
 	uint8_t key[12];
 
-	return row_get(m->store, T_PLACE, key, machine_device_key(key, account, device), len);
+	return row_get(m->store, T_PLACE, key, account_device_key(key, account, device), len);
 }
 
 /* ---- Retries and dead letters ------------------------------------------------------------ */
 
-static void add_retry_count(struct machine *m, int delta)
+static void add_retry_count(struct fsm *m, int delta)
 {
 	uint8_t *row = get_progress_row(m, true);
 
@@ -168,30 +167,30 @@ static void add_retry_count(struct machine *m, int delta)
 	row_dirty(m->store, row);
 }
 
-static void put_retry(struct machine *m, const struct sleeper_told *report)
+static void put_retry(struct fsm *m, const struct push_report *report)
 {
 	uint8_t key[12], *row;
 	uint32_t len;
 	bool existed;
 
-	machine_device_key(key, report->account, report->device);
+	account_device_key(key, report->account, report->device);
 	existed = row_get(m->store, T_WAKE, key, 12, &len);
 	row = row_put(m->store, T_WAKE, key, 12, RETRY_ROW);
-	put_u64(row + RETRY_SEQ, report->n);
+	put_u64(row + RETRY_SEQ, report->seq);
 	put_u64(row + RETRY_SINCE, report->since_ms);
 	put_u64(row + RETRY_NEWEST, report->newest);
-	put_u32(row + RETRY_ATTEMPTS, report->tries);
+	put_u32(row + RETRY_ATTEMPTS, report->attempts);
 	put_u32(row + RETRY_UNREAD, report->unread);
 	if (!existed)
 		add_retry_count(m, 1);
 }
 
-static void delete_retry(struct machine *m, uint64_t account, uint32_t device)
+static void delete_retry(struct fsm *m, uint64_t account, uint32_t device)
 {
 	uint8_t key[12];
 	uint32_t len;
 
-	machine_device_key(key, account, device);
+	account_device_key(key, account, device);
 	if (!row_get(m->store, T_WAKE, key, 12, &len))
 		return;
 	row_del(m->store, T_WAKE, key, 12);
@@ -199,14 +198,14 @@ static void delete_retry(struct machine *m, uint64_t account, uint32_t device)
 }
 
 /* Deletes the retry row, or resets it if it covers records that are newer than the report. */
-static void resolve_retry(struct machine *m, const struct sleeper_told *report)
+static void resolve_retry(struct fsm *m, const struct push_report *report)
 {
 	uint8_t key[12], *row;
 	uint32_t len;
 
-	machine_device_key(key, report->account, report->device);
+	account_device_key(key, report->account, report->device);
 	row = row_get(m->store, T_WAKE, key, 12, &len);
-	if (!row || get_u64(row + RETRY_NEWEST) <= report->n) {
+	if (!row || get_u64(row + RETRY_NEWEST) <= report->seq) {
 		delete_retry(m, report->account, report->device);
 		return;
 	}
@@ -216,7 +215,7 @@ static void resolve_retry(struct machine *m, const struct sleeper_told *report)
 	row_dirty(m->store, row);
 }
 
-static uint8_t *get_dead_letter(struct machine *m, uint32_t slot, uint32_t *len)
+static uint8_t *get_dead_letter(struct fsm *m, uint32_t slot, uint32_t *len)
 {
 	uint32_t key = __builtin_bswap32(slot);
 
@@ -224,7 +223,7 @@ static uint8_t *get_dead_letter(struct machine *m, uint32_t slot, uint32_t *len)
 }
 
 /* Deletes the device's dead letter, unless its slot has been reused. `dead` is the slot plus 1. */
-static void delete_dead_letter(struct machine *m, uint64_t account, uint32_t device, uint32_t dead)
+static void delete_dead_letter(struct fsm *m, uint64_t account, uint32_t device, uint32_t dead)
 {
 	uint32_t len, key = __builtin_bswap32(dead - 1);
 	const uint8_t *row = dead ? get_dead_letter(m, dead - 1, &len) : NULL;
@@ -233,32 +232,32 @@ static void delete_dead_letter(struct machine *m, uint64_t account, uint32_t dev
 		row_del(m->store, T_DEAD, &key, 4);
 }
 
-static uint32_t put_dead_letter(struct machine *m, const struct sleeper_told *report)
+static uint32_t put_dead_letter(struct fsm *m, const struct push_report *report)
 {
 	uint8_t *row = get_progress_row(m, true);
 	uint64_t n = get_u64(row + PROGRESS_DEAD_LETTERS);
-	uint32_t slot = (uint32_t)(n % SLEEPER_DEAD_MAX), key = __builtin_bswap32(slot);
+	uint32_t slot = (uint32_t)(n % PUSH_DEAD_LETTERS_MAX), key = __builtin_bswap32(slot);
 
 	put_u64(row + PROGRESS_DEAD_LETTERS, n + 1);
 	row_dirty(m->store, row);
-	row = row_put(m->store, T_DEAD, &key, 4, DEAD_LETTER_ROW + report->why_len);
+	row = row_put(m->store, T_DEAD, &key, 4, DEAD_LETTER_ROW + report->reason_len);
 	put_u64(row + DL_ACCOUNT, report->account);
-	put_u64(row + DL_SEQ, report->n);
+	put_u64(row + DL_SEQ, report->seq);
 	put_u64(row + DL_SINCE, report->since_ms);
 	put_u64(row + DL_AT, m->time_ms);
 	put_u32(row + DL_DEVICE, report->device);
-	put_u32(row + DL_ATTEMPTS, report->tries);
-	if (report->why_len)
-		memcpy(row + DEAD_LETTER_ROW, report->why, report->why_len);
+	put_u32(row + DL_ATTEMPTS, report->attempts);
+	if (report->reason_len)
+		memcpy(row + DEAD_LETTER_ROW, report->reason, report->reason_len);
 	return slot + 1;
 }
 
 /* ---- Endpoints --------------------------------------------------------------------------- */
 
-static void remove_endpoint(struct machine *m, uint64_t account, uint32_t device)
+static void remove_endpoint(struct fsm *m, uint64_t account, uint32_t device)
 {
 	uint64_t key = __builtin_bswap64(account);
-	uint8_t device_key[12], *row = machine_account(m, account), *entry;
+	uint8_t device_key[12], *row = account_get_row(m, account), *entry;
 	uint32_t len;
 
 	if (!row) {
@@ -272,7 +271,7 @@ static void remove_endpoint(struct machine *m, uint64_t account, uint32_t device
 	delete_retry(m, account, device);
 	entry = find_device_entry(m, account, device); /* changing a row invalidates row pointers */
 	delete_dead_letter(m, account, device, get_u32(entry + ENTRY_DEAD_LETTER));
-	row_del(m->store, T_PLACE, device_key, machine_device_key(device_key, account, device));
+	row_del(m->store, T_PLACE, device_key, account_device_key(device_key, account, device));
 	row = get_devices_row(m, account, &len);
 	entry = find_device_entry(m, account, device);
 	if (len == DEVICE_ENTRY_SIZE) {
@@ -286,22 +285,22 @@ static void remove_endpoint(struct machine *m, uint64_t account, uint32_t device
 
 /* Registering the same endpoint again updates its timestamp, so that a GONE report about the
  * earlier registration does not remove it. */
-static int apply_register(struct machine *m, const struct cmd *c, const struct sleeper_cmd *args,
+static int apply_register(struct fsm *m, const struct cmd *c, const struct push_cmd *args,
 			  const uint8_t nonce[16], struct result *r)
 {
 	uint64_t key = __builtin_bswap64(c->account);
 	uint8_t device_key[12], *entry;
 	uint32_t len;
 
-	if (!machine_account(m, c->account) || !machine_device(m, c->account, c->device, r) ||
-	    r->epoch != args->epoch)
+	if (!account_get_row(m, c->account) ||
+	    !account_device_active(m, c->account, c->device, r) || r->epoch != args->epoch)
 		return ST_DEVICE_REMOVED;
 	if (!args->len) {
 		remove_endpoint(m, c->account, c->device);
 		return ST_OK;
 	}
 	entry = row_put(m->store, T_PLACE, device_key,
-			machine_device_key(device_key, c->account, c->device), args->len);
+			account_device_key(device_key, c->account, c->device), args->len);
 	memcpy(entry, args->bytes, args->len);
 	entry = find_device_entry(m, c->account, c->device);
 	if (!entry) {
@@ -315,7 +314,7 @@ static int apply_register(struct machine *m, const struct cmd *c, const struct s
 	}
 	put_u64(entry + ENTRY_REGISTERED_MS, m->time_ms);
 	mark_devices_dirty(m, c->account);
-	r->n = machine_inbox_end(m, c->account);
+	r->n = account_inbox_end(m, c->account);
 	return ST_OK;
 }
 
@@ -323,13 +322,13 @@ static int apply_register(struct machine *m, const struct cmd *c, const struct s
 
 /* The sequence number only increases, so a delayed report from a former leader cannot rewind
  * it. */
-static void record_outcome(struct machine *m, const struct sleeper_told *report, uint32_t dead)
+static void record_outcome(struct fsm *m, const struct push_report *report, uint32_t dead)
 {
 	uint8_t *entry = find_device_entry(m, report->account, report->device);
 
-	if (report->n > get_u64(entry + ENTRY_NOTIFIED_SEQ))
-		put_u64(entry + ENTRY_NOTIFIED_SEQ, report->n);
-	if (report->outcome == SLEEPER_WOKEN) {
+	if (report->seq > get_u64(entry + ENTRY_NOTIFIED_SEQ))
+		put_u64(entry + ENTRY_NOTIFIED_SEQ, report->seq);
+	if (report->outcome == PUSH_REPORT_SENT) {
 		put_u64(entry + ENTRY_NOTIFIED_MS, m->time_ms);
 		put_u32(entry + ENTRY_UNREAD, report->unread);
 	}
@@ -337,57 +336,58 @@ static void record_outcome(struct machine *m, const struct sleeper_told *report,
 	mark_devices_dirty(m, report->account);
 }
 
-static void apply_report(struct machine *m, const struct sleeper_told *report)
+static void apply_report(struct fsm *m, const struct push_report *report)
 {
 	const uint8_t *entry = find_device_entry(m, report->account, report->device);
 
 	if (!entry) /* the endpoint has been removed since */
 		return;
-	if (report->outcome == SLEEPER_GONE) {
+	if (report->outcome == PUSH_REPORT_GONE) {
 		if (get_u64(entry + ENTRY_REGISTERED_MS) <= report->registered_ms)
 			remove_endpoint(m, report->account, report->device);
 		return;
 	}
-	if (report->outcome == SLEEPER_LATE) {
+	if (report->outcome == PUSH_REPORT_RETRY) {
 		put_retry(m, report);
 		return;
 	}
-	if (report->outcome == SLEEPER_CAME) {
+	if (report->outcome == PUSH_REPORT_CANCELLED) {
 		delete_retry(m, report->account, report->device);
 		return;
 	}
 	delete_dead_letter(m, report->account, report->device, get_u32(entry + ENTRY_DEAD_LETTER));
 	resolve_retry(m, report);
-	record_outcome(m, report, report->outcome == SLEEPER_DEAD ? put_dead_letter(m, report) : 0);
+	record_outcome(m, report,
+		       report->outcome == PUSH_REPORT_ABANDONED ? put_dead_letter(m, report) : 0);
 }
 
-static int apply_progress(struct machine *m, const struct sleeper_cmd *args)
+static int apply_progress(struct fsm *m, const struct push_cmd *args)
 {
 	struct cursor in = cursor_of(args->bytes, args->len);
-	struct sleeper_told report;
+	struct push_report report;
 	uint8_t *row = get_progress_row(m, true);
 
-	if (args->mark > get_u64(row + PROGRESS_END))
+	if (args->offset > get_u64(row + PROGRESS_END))
 		return ST_BAD_REQUEST;
-	if (args->mark > get_u64(row + PROGRESS_COMMITTED)) {
-		put_u64(row + PROGRESS_COMMITTED, args->mark);
+	if (args->offset > get_u64(row + PROGRESS_COMMITTED)) {
+		put_u64(row + PROGRESS_COMMITTED, args->offset);
 		row_dirty(m->store, row);
 	}
 	while (cursor_left(&in)) {
-		AN(sleeper_told_get(&report, &in));
+		AN(push_report_decode(&report, &in));
 		apply_report(m, &report);
 	}
 	return ST_OK;
 }
 
-static void requeue_dead_letter(struct machine *m, uint32_t slot, const uint8_t *row)
+static void requeue_dead_letter(struct fsm *m, uint32_t slot, const uint8_t *row)
 {
-	struct sleeper_told report = { .account = get_u64(row + DL_ACCOUNT),
-				       .device = get_u32(row + DL_DEVICE),
-				       .n = get_u64(row + DL_SEQ),
-				       .newest = get_u64(row + DL_SEQ),
-				       .unread = 1, /* a lower bound */
-				       .since_ms = m->time_ms };
+	struct push_report report = { .account = get_u64(row + DL_ACCOUNT),
+				      .device = get_u32(row + DL_DEVICE),
+				      .seq = get_u64(row + DL_SEQ),
+				      .newest = get_u64(row + DL_SEQ),
+				      .unread = 1, /* a lower bound */
+				      .since_ms = m->time_ms };
 	uint8_t *entry;
 
 	delete_dead_letter(m, report.account, report.device, slot + 1);
@@ -396,20 +396,20 @@ static void requeue_dead_letter(struct machine *m, uint32_t slot, const uint8_t 
 		return; /* superseded by a newer outcome */
 	put_u32(entry + ENTRY_DEAD_LETTER, 0);
 	if (get_u64(entry + ENTRY_NOTIFIED_SEQ) ==
-	    report.n) /* make the record eligible for a notification again */
-		put_u64(entry + ENTRY_NOTIFIED_SEQ, report.n - 1);
+	    report.seq) /* make the record eligible for a notification again */
+		put_u64(entry + ENTRY_NOTIFIED_SEQ, report.seq - 1);
 	mark_devices_dirty(m, report.account);
 	put_retry(m, &report);
 }
 
-static int apply_requeue(struct machine *m, uint64_t account, struct result *r)
+static int apply_requeue(struct fsm *m, uint64_t account, struct result *r)
 {
 	uint32_t slot, len;
 
-	for (slot = 0; slot < SLEEPER_DEAD_MAX; slot++) {
+	for (slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++) {
 		const uint8_t *row = get_dead_letter(m, slot, &len);
 
-		if (!row || (account != SLEEPER_ALL && get_u64(row + DL_ACCOUNT) != account))
+		if (!row || (account != PUSH_ALL_ACCOUNTS && get_u64(row + DL_ACCOUNT) != account))
 			continue;
 		requeue_dead_letter(m, slot, row);
 		r->n++;
@@ -419,23 +419,23 @@ static int apply_requeue(struct machine *m, uint64_t account, struct result *r)
 	return ST_OK;
 }
 
-static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			 struct result *r, struct err *e)
 {
-	struct sleeper_cmd args;
+	struct push_cmd args;
 
 	(void)e;
 	r->status = ST_BAD_REQUEST;
-	if (!sleeper_cmd_get(&args, c))
+	if (!push_cmd_decode(&args, c))
 		return 0;
 	switch (args.op) {
-	case SLEEPER_PLACE:
+	case PUSH_OP_REGISTER:
 		r->status = apply_register(m, c, &args, nonce, r);
 		break;
-	case SLEEPER_TOLD:
+	case PUSH_OP_PROGRESS:
 		r->status = apply_progress(m, &args);
 		break;
-	case SLEEPER_RETRY:
+	case PUSH_OP_REQUEUE:
 		r->status = apply_requeue(m, c->account, r);
 		break;
 	}
@@ -445,7 +445,7 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 /* ---- Listing retries --------------------------------------------------------------------- */
 
 struct retry_walk {
-	void (*cb)(void *arg, const struct machine_late *l);
+	void (*cb)(void *arg, const struct push_retry *l);
 	void *arg;
 };
 
@@ -453,7 +453,7 @@ static bool on_retry_row(void *arg, const void *key, unsigned klen, const void *
 {
 	const struct retry_walk *w = arg;
 	const uint8_t *k = key, *v = val;
-	struct machine_late l;
+	struct push_retry l;
 	uint64_t account;
 	uint32_t device;
 
@@ -461,19 +461,19 @@ static bool on_retry_row(void *arg, const void *key, unsigned klen, const void *
 		return true;
 	memcpy(&account, k, 8);
 	memcpy(&device, k + 8, 4);
-	l = (struct machine_late){ .account = __builtin_bswap64(account),
-				   .device = __builtin_bswap32(device),
-				   .n = get_u64(v + RETRY_SEQ),
-				   .since_ms = get_u64(v + RETRY_SINCE),
-				   .newest = get_u64(v + RETRY_NEWEST),
-				   .tries = get_u32(v + RETRY_ATTEMPTS),
-				   .unread = get_u32(v + RETRY_UNREAD) };
+	l = (struct push_retry){ .account = __builtin_bswap64(account),
+				 .device = __builtin_bswap32(device),
+				 .seq = get_u64(v + RETRY_SEQ),
+				 .since_ms = get_u64(v + RETRY_SINCE),
+				 .newest = get_u64(v + RETRY_NEWEST),
+				 .attempts = get_u32(v + RETRY_ATTEMPTS),
+				 .unread = get_u32(v + RETRY_UNREAD) };
 	w->cb(w->arg, &l);
 	return true;
 }
 
-int machine_late(struct machine *m, void (*cb)(void *arg, const struct machine_late *l), void *arg,
-		 struct err *e)
+int push_fsm_list_retries(struct fsm *m, void (*cb)(void *arg, const struct push_retry *l),
+			  void *arg, struct err *e)
 {
 	struct retry_walk w = { cb, arg };
 
@@ -482,13 +482,12 @@ int machine_late(struct machine *m, void (*cb)(void *arg, const struct machine_l
 
 /* ---- Queries ----------------------------------------------------------------------------- */
 
-static int query_endpoint(struct machine *m, const struct query *q, struct result *r,
-			  struct buf *out)
+static int query_endpoint(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
 {
 	const uint8_t *entry, *p;
 	uint32_t len;
 
-	if (!machine_account(m, q->account) || !machine_device(m, q->account, q->device, r))
+	if (!account_get_row(m, q->account) || !account_device_active(m, q->account, q->device, r))
 		return ST_DEVICE_REMOVED;
 	entry = find_device_entry(m, q->account, q->device);
 	if (!entry)
@@ -496,19 +495,19 @@ static int query_endpoint(struct machine *m, const struct query *q, struct resul
 	buf_u64(out, get_u64(entry + ENTRY_REGISTERED_MS));
 	buf_u64(out, get_u64(entry + ENTRY_NOTIFIED_MS));
 	buf_u64(out, get_u64(entry + ENTRY_NOTIFIED_SEQ));
-	p = machine_place(m, q->account, q->device, &len);
+	p = push_fsm_endpoint(m, q->account, q->device, &len);
 	if (p)
 		buf_put(out, p, len);
 	return ST_OK;
 }
 
-static void query_status(struct machine *m, struct buf *out)
+static void query_status(struct fsm *m, struct buf *out)
 {
 	uint64_t committed, end, retries, dead = 0;
 	uint32_t slot, len;
 
-	machine_wake(m, &committed, &end, &retries);
-	for (slot = 0; slot < SLEEPER_DEAD_MAX; slot++)
+	push_fsm_backlog(m, &committed, &end, &retries);
+	for (slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++)
 		dead += get_dead_letter(m, slot, &len) != NULL;
 	buf_u64(out, committed);
 	buf_u64(out, end);
@@ -516,12 +515,12 @@ static void query_status(struct machine *m, struct buf *out)
 	buf_u64(out, dead);
 }
 
-static void query_dead_letters(struct machine *m, uint32_t slot, struct buf *out)
+static void query_dead_letters(struct fsm *m, uint32_t slot, struct buf *out)
 {
 	uint32_t len;
 
 	buf_u32(out, 0);
-	for (; slot < SLEEPER_DEAD_MAX && out->len < QUERY_BYTES_MAX; slot++) {
+	for (; slot < PUSH_DEAD_LETTERS_MAX && out->len < QUERY_BYTES_MAX; slot++) {
 		const uint8_t *row = get_dead_letter(m, slot, &len);
 
 		if (!row)
@@ -529,20 +528,20 @@ static void query_dead_letters(struct machine *m, uint32_t slot, struct buf *out
 		buf_put(out, row, DEAD_LETTER_ROW);
 		buf_lv(out, row + DEAD_LETTER_ROW, len - DEAD_LETTER_ROW);
 	}
-	put_u32(out->data, slot < SLEEPER_DEAD_MAX ? slot : 0);
+	put_u32(out->data, slot < PUSH_DEAD_LETTERS_MAX ? slot : 0);
 }
 
-static int execute_query(struct machine *m, const struct query *q, struct result *r,
-			 struct buf *out, struct err *e)
+static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
+			 struct err *e)
 {
 	uint8_t kind = q->key_len ? q->key[0] : 0;
 
 	(void)e;
-	if (kind == SLEEPER_ASK_PLACE && q->key_len == 1)
+	if (kind == PUSH_QUERY_ENDPOINT && q->key_len == 1)
 		r->status = query_endpoint(m, q, r, out);
-	else if (kind == SLEEPER_ASK_STATUS && q->key_len == 1)
+	else if (kind == PUSH_QUERY_STATUS && q->key_len == 1)
 		query_status(m, out);
-	else if (kind == SLEEPER_ASK_DEAD && q->key_len == 5)
+	else if (kind == PUSH_QUERY_DEAD_LETTERS && q->key_len == 5)
 		query_dead_letters(m, __builtin_bswap32(get_u32(q->key + 1)), out);
 	else
 		r->status = ST_BAD_REQUEST;

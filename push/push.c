@@ -17,7 +17,7 @@
 
 #define DEVICE_BACKOFF_MS 60000 /* backoff for a throttled device without Retry-After */
 
-static const struct carrier *const providers[PUSH_KINDS] = {
+static const struct push_provider *const providers[PUSH_KINDS] = {
 	[PUSH_APNS] = &push_apns,
 	[PUSH_FCM] = &push_fcm,
 	[PUSH_WEB] = &push_web,
@@ -45,7 +45,7 @@ __attribute__((format(printf, 1, 0))) static char *vformat(const char *fmt, va_l
 	return s;
 }
 
-void trip_url(struct trip *req, const char *fmt, ...)
+void push_request_set_url(struct push_request *req, const char *fmt, ...)
 {
 	va_list ap;
 
@@ -54,25 +54,25 @@ void trip_url(struct trip *req, const char *fmt, ...)
 	va_end(ap);
 }
 
-void trip_field(struct trip *req, const char *fmt, ...)
+void push_request_add_header(struct push_request *req, const char *fmt, ...)
 {
 	va_list ap;
 
-	AN(req->n_fields < FETCH_HEADERS_MAX);
+	AN(req->n_headers < FETCH_HEADERS_MAX);
 	va_start(ap, fmt);
-	req->field[req->n_fields++] = vformat(fmt, ap);
+	req->headers[req->n_headers++] = vformat(fmt, ap);
 	va_end(ap);
 }
 
-void trip_id(const struct trip *req, char out[33])
+void push_request_format_id(const struct push_request *req, char out[33])
 {
 	hex_encode(out, req->job->id, 16);
 }
 
-static void request_clear(struct trip *req)
+static void request_clear(struct push_request *req)
 {
-	while (req->n_fields) {
-		char *s = req->field[--req->n_fields];
+	while (req->n_headers) {
+		char *s = req->headers[--req->n_headers];
 
 		explicit_bzero(s, strlen(s));
 		free(s);
@@ -80,19 +80,19 @@ static void request_clear(struct trip *req)
 	free(req->url);
 	req->url = NULL;
 	buf_clear(&req->body);
-	memset(&req->req, 0, sizeof req->req);
+	memset(&req->http, 0, sizeof req->http);
 }
 
-bool credential_good(const struct credential *c, uint64_t now)
+bool credential_is_valid(const struct credential *c, uint64_t now)
 {
-	return c->field && c->made_ms <= now && now < c->until_ms;
+	return c->header && c->issued_ms <= now && now < c->expires_ms;
 }
 
 void credential_clear(struct credential *c)
 {
-	if (c->field)
-		explicit_bzero(c->field, strlen(c->field));
-	free(c->field);
+	if (c->header)
+		explicit_bzero(c->header, strlen(c->header));
+	free(c->header);
 	*c = (struct credential){ 0 };
 }
 
@@ -103,30 +103,30 @@ void credential_set(struct push *p, struct credential *c, char *header, uint64_t
 	*c = (struct credential){ header, now, now + lifetime_ms, ++p->last_credential };
 }
 
-void verdict_why(struct verdict *result, int kind, const char *fmt, ...)
+void provider_result_set(struct provider_result *result, int kind, const char *fmt, ...)
 {
 	va_list ap;
 
-	result->is = kind;
+	result->kind = kind;
 	va_start(ap, fmt);
-	vsnprintf(result->why, sizeof result->why, fmt, ap);
+	vsnprintf(result->reason, sizeof result->reason, fmt, ap);
 	va_end(ap);
 }
 
 /* ---- Completing requests ----------------------------------------------------------------- */
 
-static void release_server(struct trip *req)
+static void release_server(struct push_request *req)
 {
-	struct server *s = req->server;
+	struct push_server *s = req->server;
 
 	if (!s)
 		return;
-	s->open--;
-	req->push->n_strangers -= req->carrier == &push_web && !s->proven;
+	s->in_flight--;
+	req->push->n_unproven -= req->provider == &push_web && !s->responded;
 	req->server = NULL;
 }
 
-static void request_free(struct trip *req)
+static void request_free(struct push_request *req)
 {
 	release_server(req);
 	list_remove(&req->link);
@@ -137,143 +137,148 @@ static void request_free(struct trip *req)
 	free(req);
 }
 
-static void complete_request(struct trip *req, enum push_outcome outcome,
-			     const struct verdict *result)
+static void complete_request(struct push_request *req, enum push_outcome outcome,
+			     const struct provider_result *result)
 {
 	static const char *const names[] = { "sent", "gone", "rejected", "retry" };
 	struct push_job *job = req->job;
 	char label[METRIC_LABEL_LEN];
 
-	snprintf(label, sizeof label, "%s_%s", req->carrier->name, names[outcome]);
+	snprintf(label, sizeof label, "%s_%s", req->provider->name, names[outcome]);
 	metric_add_label(M_PUSH_COMPLETED, label, 1);
 	/* Only the notification ID is logged. It does not reveal the account or device. */
 	log_event(LOG_DEBUG, "push_completed", "id=%08x%08x%08x%08x outcome=%s reason=%s",
 		  __builtin_bswap32(get_u32(job->id)), __builtin_bswap32(get_u32(job->id + 4)),
 		  __builtin_bswap32(get_u32(job->id + 8)), __builtin_bswap32(get_u32(job->id + 12)),
-		  label, log_quote(outcome == PUSH_SENT ? "" : result->why));
+		  label, log_quote(outcome == PUSH_SENT ? "" : result->reason));
 	request_free(req);
-	job->done(job, outcome, outcome == PUSH_LATER ? result->retry_ms : 0,
+	job->done(job, outcome, outcome == PUSH_RETRY ? result->retry_ms : 0,
 		  outcome == PUSH_GONE ? result->gone_ms : 0,
-		  outcome == PUSH_SENT ? "" : result->why);
+		  outcome == PUSH_SENT ? "" : result->reason);
 }
 
-static void defer_request(struct trip *req, uint32_t ms, const char *reason)
+static void defer_request(struct push_request *req, uint32_t ms, const char *reason)
 {
-	struct verdict result = { .retry_ms = ms };
+	struct provider_result result = { .retry_ms = ms };
 
-	verdict_why(&result, V_LATER, "%s", reason);
-	complete_request(req, PUSH_LATER, &result);
+	provider_result_set(&result, PROVIDER_THROTTLED, "%s", reason);
+	complete_request(req, PUSH_RETRY, &result);
 }
 
 /* ---- Server health ----------------------------------------------------------------------- */
 
-static void record_success(struct trip *req)
+static void record_success(struct push_request *req)
 {
 	struct push *p = req->push;
-	struct server *s = req->server;
+	struct push_server *s = req->server;
 
-	if (s->gate.rests && now_ms(p) >= s->gate.until_ms)
+	if (s->breaker.open_count && now_ms(p) >= s->breaker.until_ms)
 		log_event(LOG_INFO, "push_circuit_closed", "provider=%s server=%s",
-			  req->carrier->name, log_quote(s->name));
-	gate_well(&s->gate, now_ms(p));
-	if (!s->proven && req->carrier == &push_web)
-		p->n_strangers -= s->open;
-	s->proven = true;
+			  req->provider->name, log_quote(s->name));
+	breaker_record_success(&s->breaker, now_ms(p));
+	if (!s->responded && req->provider == &push_web)
+		p->n_unproven -= s->in_flight;
+	s->responded = true;
 }
 
 /* Records a server failure, and delays the job until the circuit breaker admits requests again,
  * plus jitter. */
-static void record_failure(struct trip *req, struct verdict *result)
+static void record_failure(struct push_request *req, struct provider_result *result)
 {
 	struct push *p = req->push;
-	struct gate *breaker = &req->server->gate;
+	struct circuit_breaker *breaker = &req->server->breaker;
 	uint64_t now = now_ms(p);
 	uint32_t backoff_ms;
 
-	if (gate_ill(breaker, now, result->said_ms, p->rand))
+	if (breaker_record_failure(breaker, now, result->retry_after_ms, p->rand))
 		log_event(LOG_WARN, "push_circuit_opened",
-			  "provider=%s server=%s ms=%llu reason=%s", req->carrier->name,
+			  "provider=%s server=%s ms=%llu reason=%s", req->provider->name,
 			  log_quote(req->server->name),
-			  (unsigned long long)(breaker->until_ms - now), log_quote(result->why));
-	backoff_ms = now < breaker->until_ms ? (uint32_t)(breaker->until_ms - now) : GATE_FIRST_MS;
-	backoff_ms += (uint32_t)rand_below(p->rand, GATE_FIRST_MS + backoff_ms / 4);
+			  (unsigned long long)(breaker->until_ms - now), log_quote(result->reason));
+	backoff_ms = now < breaker->until_ms ? (uint32_t)(breaker->until_ms - now) :
+					       BREAKER_BACKOFF_MIN_MS;
+	backoff_ms += (uint32_t)rand_below(p->rand, BREAKER_BACKOFF_MIN_MS + backoff_ms / 4);
 	if (result->retry_ms < backoff_ms)
 		result->retry_ms = backoff_ms;
 }
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
-static void send_request(struct trip *req);
+static void send_request(struct push_request *req);
 
-static void handle_result(struct trip *req, struct verdict *result)
+static void handle_result(struct push_request *req, struct provider_result *result)
 {
-	if (result->is == V_KEY) {
-		if (!req->renewed && req->carrier->renew(req)) {
+	if (result->kind == PROVIDER_BAD_CREDENTIAL) {
+		if (!req->renewed && req->provider->renew(req)) {
 			req->renewed = true;
 			send_request(req);
 			return;
 		}
-		result->is = req->carrier->stale;
+		result->kind = req->provider->renewal_failure;
 	}
-	if (result->is == V_AGAIN) {
-		if (!req->again) {
-			req->again = true;
+	if (result->kind == PROVIDER_RECONNECT) {
+		if (!req->reconnected) {
+			req->reconnected = true;
 			send_request(req);
 			return;
 		}
-		result->is = V_ILL;
+		result->kind = PROVIDER_UNAVAILABLE;
 	}
-	if (result->is == V_LOCKED && !result->said_ms)
-		result->said_ms = PUSH_LOCKED_MS;
-	if (result->is == V_LATER && !result->retry_ms)
-		result->retry_ms = result->said_ms ? result->said_ms : DEVICE_BACKOFF_MS;
-	if (result->is == V_LOCKED || result->is == V_ILL)
+	if (result->kind == PROVIDER_AUTH_FAILED && !result->retry_after_ms)
+		result->retry_after_ms = PUSH_AUTH_BACKOFF_MS;
+	if (result->kind == PROVIDER_THROTTLED && !result->retry_ms)
+		result->retry_ms = result->retry_after_ms ? result->retry_after_ms :
+							    DEVICE_BACKOFF_MS;
+	if (result->kind == PROVIDER_AUTH_FAILED || result->kind == PROVIDER_UNAVAILABLE)
 		record_failure(req, result);
 	else
 		record_success(req);
 	complete_request(req,
-			 result->is == V_SENT	 ? PUSH_SENT :
-			 result->is == V_GONE	 ? PUSH_GONE :
-			 result->is == V_REFUSED ? PUSH_REFUSED :
-						   PUSH_LATER,
+			 result->kind == PROVIDER_SENT	   ? PUSH_SENT :
+			 result->kind == PROVIDER_GONE	   ? PUSH_GONE :
+			 result->kind == PROVIDER_REJECTED ? PUSH_REJECTED :
+							     PUSH_RETRY,
 			 result);
 }
 
 /* Classifies a request that received no HTTP response. */
-static void classify_transport_error(struct trip *req, const char *reason, struct verdict *result)
+static void classify_transport_error(struct push_request *req, const char *reason,
+				     struct provider_result *result)
 {
-	const struct fetch_req *r = &req->req;
+	const struct fetch_req *r = &req->http;
 
-	if (r->refused)
-		verdict_why(result, req->carrier == &push_web ? V_REFUSED : V_LOCKED,
-			    "private address not allowed");
-	else if (r->broken)
-		verdict_why(result, V_AGAIN, "connection lost");
+	if (r->address_rejected)
+		provider_result_set(result,
+				    req->provider == &push_web ? PROVIDER_REJECTED :
+								 PROVIDER_AUTH_FAILED,
+				    "private address not allowed");
+	else if (r->connection_lost)
+		provider_result_set(result, PROVIDER_RECONNECT, "connection lost");
 	else
-		verdict_why(result, V_ILL, "no response");
+		provider_result_set(result, PROVIDER_UNAVAILABLE, "no response");
 	log_event(LOG_DEBUG, "push_no_response", "provider=%s server=%s reason=%s",
-		  req->carrier->name, log_quote(req->server->name), log_quote(reason));
+		  req->provider->name, log_quote(req->server->name), log_quote(reason));
 }
 
 static void on_response(struct fetch_req *r, unsigned status, const struct buf *body,
 			const char *reason)
 {
-	struct trip *req = r->arg;
-	struct verdict result = { .said_ms = r->retry_after_s < UINT32_MAX / 1000 ?
-						     r->retry_after_s * 1000 :
-						     UINT32_MAX };
+	struct push_request *req = r->arg;
+	struct provider_result result = { .retry_after_ms = r->retry_after_s < UINT32_MAX / 1000 ?
+								    r->retry_after_s * 1000 :
+								    UINT32_MAX };
 
 	if (status) {
 		metric_observe_us(M_PUSH_REQUEST_SECONDS,
 				  clock_us(req->push->clock) - req->sent_us);
-		req->carrier->read(req, status, body, &result);
+		req->provider->parse_response(req, status, body, &result);
 	} else {
 		classify_transport_error(req, reason, &result);
 	}
 	handle_result(req, &result);
 }
 
-static void send_request(struct trip *req)
+static void send_request(struct push_request *req)
 {
 	struct push *p = req->push;
 	const struct credential *c;
@@ -281,54 +286,56 @@ static void send_request(struct trip *req)
 
 	list_remove(&req->link);
 	request_clear(req);
-	c = req->carrier->ready(req);
+	c = req->provider->get_credential(req);
 	if (!c) {
 		list_append(&p->parked, &req->link);
 		return;
 	}
 	list_append(&p->sent, &req->link);
-	req->credential = c->no;
-	trip_field(req, "%s", c->field);
-	req->carrier->write(req);
-	req->req.url = req->url;
-	for (i = 0; i < req->n_fields; i++)
-		req->req.headers[i] = req->field[i];
-	req->req.body = req->body.data;
-	req->req.body_len = req->body.len;
-	req->req.timeout_ms = (uint32_t)p->conf->push.timeout_ms;
-	req->req.near = p->conf->push.allow_private_hosts;
-	req->req.ca = *p->conf->push.ca ? p->conf->push.ca : NULL;
-	req->req.done = on_response;
-	req->req.arg = req;
+	req->credential = c->serial;
+	push_request_add_header(req, "%s", c->header);
+	req->provider->build_request(req);
+	req->http.url = req->url;
+	for (i = 0; i < req->n_headers; i++)
+		req->http.headers[i] = req->headers[i];
+	req->http.body = req->body.data;
+	req->http.body_len = req->body.len;
+	req->http.timeout_ms = (uint32_t)p->conf->push.timeout_ms;
+	req->http.allow_private = p->conf->push.allow_private_hosts;
+	req->http.ca = *p->conf->push.ca ? p->conf->push.ca : NULL;
+	req->http.done = on_response;
+	req->http.arg = req;
 	req->sent_us = clock_us(p->clock);
 	/* fetch_send() cannot fail, because its queue is larger than the job limit. */
 	_Static_assert(PUSH_JOBS_MAX < FETCH_WAIT_MAX,
 		       "the queue holds all jobs and a token request");
-	AZ(fetch_send(req->carrier == &push_web ? p->fetch_web : p->fetch, &req->req));
+	AZ(fetch_send(req->provider == &push_web ? p->fetch_web : p->fetch, &req->http));
 }
 
-static void start_request(struct trip *req)
+static void start_request(struct push_request *req)
 {
 	struct push *p = req->push;
-	struct server *s = p->keys[req->job->place.kind] ?
-				   req->carrier->server(p, &req->job->place) :
-				   NULL;
+	struct push_server *s = p->keys[req->job->endpoint.kind] ?
+					req->provider->select_server(p, &req->job->endpoint) :
+					NULL;
 	uint32_t wait;
 
 	if (!s) {
-		defer_request(req, GATE_FIRST_MS + (uint32_t)rand_below(p->rand, 2 * GATE_FIRST_MS),
-			      p->keys[req->job->place.kind] ? "busy" :
-							      "provider no longer configured");
+		defer_request(req,
+			      BREAKER_BACKOFF_MIN_MS +
+				      (uint32_t)rand_below(p->rand, 2 * BREAKER_BACKOFF_MIN_MS),
+			      p->keys[req->job->endpoint.kind] ? "busy" :
+								 "provider no longer configured");
 		return;
 	}
-	wait = gate_enter(&s->gate, now_ms(p), p->rand);
+	wait = breaker_admit(&s->breaker, now_ms(p), p->rand);
 	if (wait) {
 		defer_request(req, wait, "circuit breaker open");
 		return;
 	}
 	req->server = s;
-	s->open++;
-	p->n_strangers += req->carrier == &push_web && !s->proven;
+	s->in_flight++;
+	p->n_unproven += req->provider == &push_web && !s->responded;
 	send_request(req);
 }
 
@@ -340,10 +347,10 @@ static void on_start_timer(uv_timer_t *timer)
 	struct list batch, *l;
 
 	list_init(&batch);
-	while ((l = list_pop(&p->fresh)) != NULL)
+	while ((l = list_pop(&p->queued)) != NULL)
 		list_append(&batch, l);
 	while ((l = list_pop(&batch)) != NULL)
-		start_request(container_of(l, struct trip, link));
+		start_request(container_of(l, struct push_request, link));
 }
 
 static void schedule_start(struct push *p)
@@ -351,22 +358,23 @@ static void schedule_start(struct push *p)
 	uv_timer_start(p->timer, on_start_timer, 0, 0);
 }
 
-void push_unpark(struct push *p, const struct carrier *c, const struct verdict *result)
+void push_unpark(struct push *p, const struct push_provider *c,
+		 const struct provider_result *result)
 {
 	struct list batch, *l;
 
 	list_init(&batch);
 	LIST_FOREACH_SAFE(it, &p->parked) {
-		if (container_of(it, struct trip, link)->carrier == c) {
+		if (container_of(it, struct push_request, link)->provider == c) {
 			list_remove(it);
 			list_append(&batch, it);
 		}
 	}
 	while ((l = list_pop(&batch)) != NULL) {
-		struct trip *req = container_of(l, struct trip, link);
+		struct push_request *req = container_of(l, struct push_request, link);
 
 		if (result) {
-			struct verdict copy = *result;
+			struct provider_result copy = *result;
 
 			handle_result(req, &copy);
 		} else {
@@ -377,18 +385,18 @@ void push_unpark(struct push *p, const struct carrier *c, const struct verdict *
 
 int push_send(struct push *p, struct push_job *job)
 {
-	struct trip *req;
+	struct push_request *req;
 
-	if (!push_has(p, job->place.kind))
+	if (!push_has_provider(p, job->endpoint.kind))
 		return ERR_NOT_FOUND;
 	if (p->n_jobs == PUSH_JOBS_MAX)
 		return ERR_FULL;
 	req = xcalloc(1, sizeof *req);
 	req->push = p;
 	req->job = job;
-	req->carrier = providers[job->place.kind];
+	req->provider = providers[job->endpoint.kind];
 	job->priv[0] = req;
-	list_append(&p->fresh, &req->link);
+	list_append(&p->queued, &req->link);
 	p->n_jobs++;
 	schedule_start(p);
 	return 0;
@@ -396,19 +404,19 @@ int push_send(struct push *p, struct push_job *job)
 
 void push_cancel(struct push_job *job)
 {
-	struct trip *req = job->priv[0];
+	struct push_request *req = job->priv[0];
 
 	if (!req)
 		return;
-	fetch_cancel(&req->req);
+	fetch_cancel(&req->http);
 	if (req->server)
-		gate_left(&req->server->gate);
+		breaker_record_cancel(&req->server->breaker);
 	request_free(req);
 }
 
 /* ---- Credentials ------------------------------------------------------------------------- */
 
-int push_secret(const char *setting, const char *path, struct buf *out, struct err *e)
+int push_read_secret(const char *setting, const char *path, struct buf *out, struct err *e)
 {
 	return secret_read(path, out, e) ? err_wrap(e, "%s", setting) : 0;
 }
@@ -435,10 +443,10 @@ static int load_keys(struct push *p, void *keys[PUSH_KINDS], struct err *e)
 	return rv;
 }
 
-static void server_reset(struct server *s)
+static void server_reset(struct push_server *s)
 {
 	credential_clear(&s->cred);
-	s->gate = (struct gate){ 0 };
+	s->breaker = (struct circuit_breaker){ 0 };
 }
 
 int push_reload(struct push *p, struct err *e)
@@ -459,24 +467,24 @@ int push_reload(struct push *p, struct err *e)
 	while (!list_empty(&p->parked)) {
 		struct list *l = list_pop(&p->parked);
 
-		release_server(container_of(l, struct trip, link));
-		list_append(&p->fresh, l);
+		release_server(container_of(l, struct push_request, link));
+		list_append(&p->queued, l);
 	}
 	schedule_start(p);
 	return 0;
 }
 
-bool push_has(const struct push *p, enum push_kind kind)
+bool push_has_provider(const struct push *p, enum push_kind kind)
 {
 	return (unsigned)kind < PUSH_KINDS && p->keys[kind];
 }
 
-static bool is_backing_off(const struct push *p, const struct server *s)
+static bool is_backing_off(const struct push *p, const struct push_server *s)
 {
-	return s->gate.rests && now_ms(p) < s->gate.until_ms;
+	return s->breaker.open_count && now_ms(p) < s->breaker.until_ms;
 }
 
-bool push_rests(const struct push *p, enum push_kind kind)
+bool push_is_backing_off(const struct push *p, enum push_kind kind)
 {
 	unsigned n = 0, all = 0;
 
@@ -507,7 +515,7 @@ int push_open(struct push **out, void *loop, const struct conf *conf, struct clo
 	p->conf = conf;
 	p->clock = clock;
 	p->rand = rand;
-	list_init(&p->fresh);
+	list_init(&p->queued);
 	list_init(&p->parked);
 	list_init(&p->sent);
 	map_init(&p->web);
@@ -540,10 +548,10 @@ static void on_closed(uv_handle_t *h)
 static void cancel_all(struct list *requests)
 {
 	while (!list_empty(requests))
-		push_cancel(container_of(requests->next, struct trip, link)->job);
+		push_cancel(container_of(requests->next, struct push_request, link)->job);
 }
 
-static void server_free(struct server *s)
+static void server_free(struct push_server *s)
 {
 	credential_clear(&s->cred);
 	free(s->name);
@@ -554,7 +562,7 @@ void push_close(struct push *p)
 {
 	if (!p)
 		return;
-	cancel_all(&p->fresh);
+	cancel_all(&p->queued);
 	cancel_all(&p->parked);
 	cancel_all(&p->sent);
 	unload_keys(p, p->keys);

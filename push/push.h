@@ -25,15 +25,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define PUSH_PLACE_MAX 2560 /* maximum size of an encoded endpoint */
-#define PUSH_JOBS_MAX 4096  /* maximum number of unfinished jobs */
+#define PUSH_ENDPOINT_MAX 2560 /* maximum size of an encoded endpoint */
+#define PUSH_JOBS_MAX 4096     /* maximum number of unfinished jobs */
 
 enum push_kind { PUSH_APNS = 1, PUSH_FCM = 2, PUSH_WEB = 3 };
 #define PUSH_SANDBOX 1u /* APNs only: the token belongs to a development build */
 
 /* The address that a device registered with PUT /v1/push. push/endpoint.c describes its
  * encoding. */
-struct push_place {
+struct push_endpoint {
 	enum push_kind kind;
 	uint8_t flags;
 	const char *topic; /* APNs: the app's bundle ID; otherwise empty */
@@ -45,26 +45,26 @@ struct push_place {
 	const uint8_t *auth;   /* Web Push: authentication secret, 16 bytes */
 };
 /* Validates an endpoint. Returns 0, or ERR_INVALID with a message suitable for the client. */
-int push_place_check(const struct push_place *p, struct err *e);
+int push_endpoint_validate(const struct push_endpoint *p, struct err *e);
 
 /* Appends the encoding of a validated endpoint to `out`. */
-void push_place_put(struct buf *out, const struct push_place *p);
+void push_endpoint_encode(struct buf *out, const struct push_endpoint *p);
 
 /* Decodes and validates an endpoint, which then points into `bytes`. Returns 0 or ERR_FORMAT. */
-int push_place_get(struct push_place *p, const void *bytes, size_t n, struct err *e);
+int push_endpoint_decode(struct push_endpoint *p, const void *bytes, size_t n, struct err *e);
 
 enum push_outcome {
 	PUSH_SENT,
 	/* The endpoint is no longer valid. Remove it if gone_ms is 0 or if it was registered
 	 * before gone_ms (Unix time). */
 	PUSH_GONE,
-	PUSH_REFUSED, /* permanent failure; do not retry */
-	PUSH_LATER,   /* temporary failure; retry after retry_ms */
+	PUSH_REJECTED, /* permanent failure; do not retry */
+	PUSH_RETRY,    /* temporary failure; retry after retry_ms */
 };
 
 struct push_job {
 	/* Its strings must remain valid until done() or push_cancel(). */
-	struct push_place place;
+	struct push_endpoint endpoint;
 	uint8_t id[16]; /* the same for every retry of a notification */
 	bool urgent;	/* show immediately; otherwise deliver in the background */
 	uint32_t badge; /* unread messages, or UINT32_MAX if unknown */
@@ -94,11 +94,11 @@ int push_open(struct push **out, void *loop, const struct conf *conf, struct clo
 int push_reload(struct push *p, struct err *e);
 
 /* Returns true if the provider is configured. */
-bool push_has(const struct push *p, enum push_kind kind);
+bool push_has_provider(const struct push *p, enum push_kind kind);
 
 /* Returns true if a circuit breaker of the provider is open. For Web Push, whose servers are
  * chosen by clients, more than half must be open. */
-bool push_rests(const struct push *p, enum push_kind kind);
+bool push_is_backing_off(const struct push *p, enum push_kind kind);
 
 /* Copies the VAPID public key with which browsers subscribe (RFC 8292, section 3.2). Returns
  * false if Web Push is not configured. */

@@ -1,7 +1,7 @@
 /* Converts between typed requests and the byte strings that the consensus layer carries. */
 #include "services/client.h"
 
-static void on_result(struct node_call *raw, int status, const struct fsm_result *packed)
+static void on_result(struct shard_call *raw, int status, const struct fsm_result *packed)
 {
 	struct service_call *call = raw->arg;
 	struct result r;

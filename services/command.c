@@ -63,7 +63,7 @@ int status_http(int st)
 	return status_is_defined(st) ? statuses[st].http : 500;
 }
 
-uint32_t feature_of_cmd(unsigned type)
+uint32_t cmd_feature_level(unsigned type)
 {
 	switch (type) {
 	case CMD_RETAIN:
@@ -131,14 +131,14 @@ static int decode_system_cmd(struct cmd *c, const uint8_t *p, size_t n, struct e
 	return rv;
 }
 
-struct cmd cmd_node_of(enum node_op op, const struct member *m)
+struct cmd cmd_set_node(enum node_op op, const struct node_row *m)
 {
 	struct system_cmd s = system_cmd_set_node(op, m);
 
 	return from_system_cmd(&s);
 }
 
-void retain_receipt_put(struct buf *out, const struct retain_receipt *r)
+void dedupe_result_put(struct buf *out, const struct dedupe_result *r)
 {
 	buf_u64(out, r->from);
 	buf_varint(out, r->device);
@@ -231,7 +231,7 @@ static int send_decode(struct cmd_send *s, struct cursor *c, struct err *e)
 	return 0;
 }
 
-int retain_receipt_get(struct retain_receipt *r, struct cursor *c)
+int dedupe_result_get(struct dedupe_result *r, struct cursor *c)
 {
 	const uint8_t *p;
 
@@ -338,7 +338,7 @@ static bool query_known(enum query_type type)
 	case QUERY_ACCOUNT:
 	case QUERY_PAGE:
 	case QUERY_NODES:
-	case QUERY_MARK:
+	case QUERY_READ_INDEX:
 #define X(NAME, number, level) case QUERY_##NAME:
 #include "services/service.tbl"
 #undef X
@@ -376,8 +376,8 @@ bool query_parse(struct query *q, const uint8_t *p, size_t n)
 int query_decode(struct query *q, const uint8_t *p, size_t n, struct err *e)
 {
 	if (!query_parse(q, p, n) || q->from > U53_MAX || q->limit > QUERY_LIMIT_MAX ||
-	    q->max_bytes > QUERY_BYTES_MAX || (q->key_len && q->type <= QUERY_MARK) ||
-	    !q->account != (q->type == QUERY_NODES || q->type == QUERY_MARK))
+	    q->max_bytes > QUERY_BYTES_MAX || (q->key_len && q->type <= QUERY_READ_INDEX) ||
+	    !q->account != (q->type == QUERY_NODES || q->type == QUERY_READ_INDEX))
 		return err_set(e, ERR_FORMAT, "cannot decode query: wrong length or invalid field");
 	return 0;
 }

@@ -71,15 +71,15 @@ enum {
 };
 
 /* The acknowledgement of a send, saved so that a retry succeeds after its record is trimmed. */
-struct retain_receipt {
+struct dedupe_result {
 	uint64_t from, id, offset, lamport, stamp, time_ms, n; /* id: seq << 1 | part */
 	uint32_t device;
 	uint8_t mid[16];
 };
 
 /* These two write and read one dedupe result. Reading returns 0 or ERR_FORMAT. */
-void retain_receipt_put(struct buf *out, const struct retain_receipt *r);
-int retain_receipt_get(struct retain_receipt *r, struct cursor *c);
+void dedupe_result_put(struct buf *out, const struct dedupe_result *r);
+int dedupe_result_get(struct dedupe_result *r, struct cursor *c);
 
 struct cmd {
 	enum cmd_type type;
@@ -97,9 +97,9 @@ struct cmd {
 };
 
 /* Returns a CMD_NODE_SET command; see system_cmd_set_node(). */
-struct cmd cmd_node_of(enum node_op op, const struct member *m);
+struct cmd cmd_set_node(enum node_op op, const struct node_row *m);
 /* Returns the feature level that introduced a command type of the services. */
-uint32_t feature_of_cmd(unsigned type);
+uint32_t cmd_feature_level(unsigned type);
 void cmd_encode(struct buf *out, const struct cmd *c);
 int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e);
 
@@ -143,7 +143,7 @@ enum query_type {
 	/* Returns the node table, with its epoch in n and the bootstrap nodes in stamp. */
 	QUERY_NODES = SYSTEM_QUERY_NODES,
 	/* Returns the shard's applied index in n, its clock in lamport, and its next offset. */
-	QUERY_MARK = SYSTEM_QUERY_READ_INDEX,
+	QUERY_READ_INDEX = SYSTEM_QUERY_READ_INDEX,
 /* The arguments of these types are in query.key. */
 #define X(NAME, number, level) QUERY_##NAME = number,
 #include "services/service.tbl"

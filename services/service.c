@@ -11,7 +11,7 @@ static const struct service_ops *find_service(const struct service_ops *const *l
 	return *list;
 }
 
-void services_record_appended(struct machine *m, uint32_t account_flags, uint64_t offset)
+void services_record_appended(struct fsm *m, uint32_t account_flags, uint64_t offset)
 {
 	const struct service_ops *const *s;
 
@@ -20,7 +20,7 @@ void services_record_appended(struct machine *m, uint32_t account_flags, uint64_
 			(*s)->record_appended(m, account_flags, offset);
 }
 
-void services_device_removed(struct machine *m, uint64_t account, uint32_t device)
+void services_device_removed(struct fsm *m, uint64_t account, uint32_t device)
 {
 	const struct service_ops *const *s;
 
@@ -29,7 +29,7 @@ void services_device_removed(struct machine *m, uint64_t account, uint32_t devic
 			(*s)->device_removed(m, account, device);
 }
 
-void services_account_erased(struct machine *m, uint64_t account)
+void services_account_erased(struct fsm *m, uint64_t account)
 {
 	const struct service_ops *const *s;
 
@@ -38,10 +38,10 @@ void services_account_erased(struct machine *m, uint64_t account)
 			(*s)->account_erased(m, account);
 }
 
-void machine_reply(struct machine *m, struct result *r, const void *p, size_t n)
+void service_reply(struct fsm *m, struct result *r, const void *p, size_t n)
 {
 	AN(!r->records_len);
-	buf_put(m->reply, p, n);
+	buf_put(m->result_data, p, n);
 	r->records_len = n;
 	r->n_records = n > 0;
 }
@@ -77,28 +77,28 @@ static bool validate_command(const void *services, const uint8_t *cmd, size_t le
 	}
 }
 
-static int dispatch_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+static int dispatch_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			    struct result *r, struct err *e)
 {
 	const struct service_ops *service;
 
 	switch (c->type) {
 	case CMD_SEND:
-		return machine_send(m, &c->send, NULL, nonce, r, e, &r->status);
+		return chat_apply_send(m, &c->send, NULL, nonce, r, e, &r->status);
 	case CMD_CURSOR:
-		r->status = machine_apply_cursor(m, c);
+		r->status = account_advance_cursor(m, c);
 		return 0;
 	case CMD_ACCOUNT_ADD:
-		r->status = machine_add_account(m, c->account);
+		r->status = account_create(m, c->account);
 		return 0;
 	case CMD_DEVICE_ADD:
-		r->status = machine_add_device(m, c->account, r);
+		r->status = account_add_device(m, c->account, r);
 		return 0;
 	case CMD_DEVICE_REMOVE:
-		r->status = machine_remove_device(m, c->account, c->device);
+		r->status = account_remove_device(m, c->account, c->device);
 		return 0;
 	case CMD_RETAIN:
-		r->status = machine_apply_retain(m, c, nonce);
+		r->status = chat_apply_retention(m, c, nonce);
 		return 0;
 	default:
 		service = find_service(m->arg, c->type);
@@ -109,7 +109,7 @@ static int dispatch_command(struct machine *m, const struct cmd *c, const uint8_
 	}
 }
 
-static int apply_command(struct machine *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
+static int apply_command(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
 			 struct fsm_result *packed, struct err *e)
 {
 	struct result r = { .shard = m->shard };
@@ -118,12 +118,12 @@ static int apply_command(struct machine *m, const uint8_t *cmd, size_t len, cons
 
 	if (!rv)
 		rv = dispatch_command(m, &c, nonce, &r, e);
-	result_pack(packed, &r, m->reply);
+	result_pack(packed, &r, m->result_data);
 	return rv;
 }
 
-int machine_query(struct machine *m, const struct query *q, struct result *r, struct buf *out,
-		  struct err *e)
+int services_query_local(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
+			 struct err *e)
 {
 	const struct service_ops *service = find_service(m->arg, q->type);
 	int rv;
@@ -141,8 +141,8 @@ int machine_query(struct machine *m, const struct query *q, struct result *r, st
 	return rv ? rv : store_check(m->store, e);
 }
 
-static int execute_query(struct machine *m, const uint8_t *query, size_t len,
-			 struct fsm_result *packed, struct buf *out, struct err *e)
+static int execute_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result *packed,
+			 struct buf *out, struct err *e)
 {
 	struct result r;
 	struct query q;
@@ -150,7 +150,7 @@ static int execute_query(struct machine *m, const uint8_t *query, size_t len,
 
 	if (!query_parse(&q, query, len))
 		return err_set(e, ERR_FORMAT, "cannot decode query: wrong length or invalid field");
-	rv = machine_query(m, &q, &r, out, e);
+	rv = services_query_local(m, &q, &r, out, e);
 	result_pack(packed, &r, out);
 	return rv;
 }
@@ -172,7 +172,7 @@ const struct fsm_ops services_fsm = {
 	.validate = validate_command,
 	.apply = apply_command,
 	.query = execute_query,
-	.command_level = feature_of_cmd,
+	.command_level = cmd_feature_level,
 	.validate_query = validate_query,
 	.query_is_cheap = query_is_cheap,
 	.validate_settings = quota_settings_valid,

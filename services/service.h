@@ -12,7 +12,7 @@
 #include "services/command.h"
 
 /* The tables of a shard's store. */
-enum machine_table {
+enum shard_table {
 #define X(NAME, number, name, key, value) T_##NAME = number,
 #define ALSO(key, value)
 #include "services/table.tbl"
@@ -24,11 +24,11 @@ struct service_ops {
 	unsigned type; /* its command and query type, from service.tbl */
 	/* Applies a command and sets r->status; malformed c->bytes give ST_BAD_REQUEST. Returns
 	 * 0, or a store error or ERR_VERSION, which stop the replica. */
-	int (*apply)(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
-		     struct result *r, struct err *e);
+	int (*apply)(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], struct result *r,
+		     struct err *e);
 	/* Executes a query and sets r->status. If it appends a response to `out`, it also sets
 	 * r->n_records. Returns 0 or a store error. */
-	int (*query)(struct machine *m, const struct query *q, struct result *r, struct buf *out,
+	int (*query)(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
 		     struct err *e);
 	/* Optional: adjusts the default cost of a command. c->bytes may be malformed. */
 	void (*cost)(const struct cmd *c, struct command_cost *cost);
@@ -36,10 +36,10 @@ struct service_ops {
 	/* Optional hooks. They run while a command is applied, in the order of the service list. */
 
 	/* The record at `offset` is being added to the inbox of an account with these flags. */
-	void (*record_appended)(struct machine *m, uint32_t account_flags, uint64_t offset);
-	void (*device_removed)(struct machine *m, uint64_t account, uint32_t device);
+	void (*record_appended)(struct fsm *m, uint32_t account_flags, uint64_t offset);
+	void (*device_removed)(struct fsm *m, uint64_t account, uint32_t device);
 	/* Runs after device_removed() has run for each of the account's devices. */
-	void (*account_erased)(struct machine *m, uint64_t account);
+	void (*account_erased)(struct fsm *m, uint64_t account);
 };
 
 /* The state machine for node_env.fsm. Its fsm_arg is a NULL-terminated array of pointers to
@@ -49,17 +49,17 @@ extern const struct fsm_ops services_fsm;
 extern const struct service_ops auth_service, keys_service, group_service, contact_service;
 
 /* Copies `n` bytes into the result of the current command. Call it at most once per command. */
-void machine_reply(struct machine *m, struct result *r, const void *p, size_t n);
+void service_reply(struct fsm *m, struct result *r, const void *p, size_t n);
 
 /* Executes a query, other than a system query, on the local replica's applied state.
  * r->records points into `out`, which is cleared first. Returns 0, ERR_FORMAT for an unknown
  * type, or a store error. */
-int machine_query(struct machine *m, const struct query *q, struct result *r, struct buf *out,
-		  struct err *e);
+int services_query_local(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
+			 struct err *e);
 
 /* These functions call the corresponding hook of every service. */
-void services_record_appended(struct machine *m, uint32_t account_flags, uint64_t offset);
-void services_device_removed(struct machine *m, uint64_t account, uint32_t device);
-void services_account_erased(struct machine *m, uint64_t account);
+void services_record_appended(struct fsm *m, uint32_t account_flags, uint64_t offset);
+void services_device_removed(struct fsm *m, uint64_t account, uint32_t device);
+void services_account_erased(struct fsm *m, uint64_t account);
 
 #endif

@@ -19,7 +19,7 @@ void cbor_put_text(struct buf *b, const char *s)
 	cbor_put_bytes(b, CBOR_TEXT, s, strlen(s));
 }
 
-uint64_t cbor_want(struct cursor *c, enum cbor_major major)
+uint64_t cbor_expect(struct cursor *c, enum cbor_major major)
 {
 	uint64_t v;
 
@@ -34,7 +34,7 @@ uint64_t cbor_want(struct cursor *c, enum cbor_major major)
 
 const uint8_t *cbor_string(struct cursor *c, enum cbor_major major, size_t max, size_t *n)
 {
-	uint64_t v = cbor_want(c, major);
+	uint64_t v = cbor_expect(c, major);
 	const uint8_t *p;
 
 	*n = 0;
@@ -63,9 +63,9 @@ void cbor_put_bytes_at(struct buf *b, unsigned key, const void *p, size_t n)
 	cbor_put_bytes(b, CBOR_BYTES, p, n);
 }
 
-void cbor_want_key(struct cursor *c, unsigned key)
+void cbor_expect_key(struct cursor *c, unsigned key)
 {
-	if (cbor_want(c, CBOR_UINT) != key)
+	if (cbor_expect(c, CBOR_UINT) != key)
 		c->bad = true;
 }
 
@@ -73,8 +73,8 @@ uint64_t cbor_uint_at(struct cursor *c, unsigned key, uint64_t max)
 {
 	uint64_t v;
 
-	cbor_want_key(c, key);
-	v = cbor_want(c, CBOR_UINT);
+	cbor_expect_key(c, key);
+	v = cbor_expect(c, CBOR_UINT);
 	if (v > max)
 		c->bad = true;
 	return c->bad ? 0 : v;
@@ -85,7 +85,7 @@ void cbor_bytes_at(struct cursor *c, unsigned key, void *out, size_t n)
 	const uint8_t *p;
 	size_t len;
 
-	cbor_want_key(c, key);
+	cbor_expect_key(c, key);
 	p = cbor_string(c, CBOR_BYTES, n, &len);
 	if (p && len == n)
 		memcpy(out, p, n);
@@ -108,7 +108,7 @@ static void skip_map(struct cursor *c, uint64_t n, enum cbor_kind kind, unsigned
 
 	for (; n && !c->bad; n--) {
 		key = c->p;
-		if (kind == CBOR_PLAIN && cursor_left(c) && *key >> 5 != CBOR_TEXT)
+		if (kind == CBOR_JSON_SAFE && cursor_left(c) && *key >> 5 != CBOR_TEXT)
 			c->bad = true;
 		cbor_skip(c, kind, depth);
 		if (c->bad)
@@ -132,17 +132,17 @@ void cbor_skip(struct cursor *c, enum cbor_kind kind, unsigned depth)
 
 	switch (cbor_head(c, &v)) {
 	case CBOR_UINT:
-		if (kind == CBOR_PLAIN && v > JSON_INTEGER_MAX)
+		if (kind == CBOR_JSON_SAFE && v > JSON_INTEGER_MAX)
 			c->bad = true;
 		return;
 	case CBOR_NINT:
-		if (kind == CBOR_PLAIN)
+		if (kind == CBOR_JSON_SAFE)
 			c->bad = true;
 		return;
 	case CBOR_SIMPLE:
 		return;
 	case CBOR_BYTES:
-		if (kind == CBOR_PLAIN)
+		if (kind == CBOR_JSON_SAFE)
 			c->bad = true;
 		else if (v > cursor_left(c))
 			c->bad = true;

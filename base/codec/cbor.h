@@ -75,7 +75,7 @@ static inline enum cbor_major cbor_head(struct cursor *c, uint64_t *v)
 }
 /* Reads a head that must have type `major`, and returns its argument, or 0 on error. Rejects an
  * array or map count that cannot fit in the remaining input. */
-uint64_t cbor_want(struct cursor *c, enum cbor_major major);
+uint64_t cbor_expect(struct cursor *c, enum cbor_major major);
 
 /* Reads a byte or text string of at most `max` bytes. Returns a pointer into the input, or NULL
  * on error. */
@@ -85,13 +85,13 @@ const uint8_t *cbor_string(struct cursor *c, enum cbor_major major, size_t max, 
  * the next key is `key`. */
 void cbor_put_uint_at(struct buf *b, unsigned key, uint64_t v);
 void cbor_put_bytes_at(struct buf *b, unsigned key, const void *p, size_t n);
-void cbor_want_key(struct cursor *c, unsigned key);
+void cbor_expect_key(struct cursor *c, unsigned key);
 uint64_t cbor_uint_at(struct cursor *c, unsigned key, uint64_t max);
 void cbor_bytes_at(struct cursor *c, unsigned key, void *out, size_t n); /* Exactly n bytes. */
 
 enum cbor_kind {
 	CBOR_ANY,
-	CBOR_PLAIN /* Text keys, unsigned integers below 2^53, and no byte strings. */
+	CBOR_JSON_SAFE /* Text keys, unsigned integers below 2^53, and no byte strings. */
 };
 /* Validates and skips one complete value, which may nest arrays and maps up to `depth` levels. */
 void cbor_skip(struct cursor *c, enum cbor_kind kind, unsigned depth);

@@ -64,7 +64,7 @@ static bool hash_to_group(const void *input, size_t n, uint8_t point[32])
 	return !sodium_is_zero(point, 32);
 }
 
-void oprf_key(uint8_t key[OPRF_KEY], const uint8_t seed[32], const char *info)
+void oprf_derive_key(uint8_t key[OPRF_KEY], const uint8_t seed[32], const char *info)
 {
 	static const char dst[] = "DeriveKeyPair" CONTEXT;
 	uint8_t in[32 + 2 + 64 + 1], uniform[64];
@@ -132,8 +132,8 @@ static void finalize(const void *input, size_t n, const uint8_t point[32], uint8
 	sodium_memzero(&st, sizeof st);
 }
 
-bool oprf_finish(const void *input, size_t n, const uint8_t blind[OPRF_KEY],
-		 const uint8_t evaluated[OPRF_ELEMENT], uint8_t out[OPRF_OUTPUT])
+bool oprf_finalize(const void *input, size_t n, const uint8_t blind[OPRF_KEY],
+		   const uint8_t evaluated[OPRF_ELEMENT], uint8_t out[OPRF_OUTPUT])
 {
 	uint8_t inverse[32], point[32];
 	bool ok = n <= OPRF_INPUT_MAX &&

@@ -25,7 +25,7 @@ enum {
 };
 
 /* DeriveKeyPair: derives a key deterministically. `info` is at most 64 bytes. */
-void oprf_key(uint8_t key[OPRF_KEY], const uint8_t seed[32], const char *info);
+void oprf_derive_key(uint8_t key[OPRF_KEY], const uint8_t seed[32], const char *info);
 
 /* Blind: generates a secret, single-use `blind` and the element to send to the server. n must
  * not exceed OPRF_INPUT_MAX. Returns false if the input hashes to the identity, which has
@@ -43,8 +43,8 @@ bool oprf_evaluate(const uint8_t key[OPRF_KEY], const uint8_t element[OPRF_ELEME
 		   uint8_t out[OPRF_ELEMENT]);
 
 /* Finalize. Returns false if `evaluated` is not a valid element or the input is too long. */
-bool oprf_finish(const void *input, size_t n, const uint8_t blind[OPRF_KEY],
-		 const uint8_t evaluated[OPRF_ELEMENT], uint8_t out[OPRF_OUTPUT]);
+bool oprf_finalize(const void *input, size_t n, const uint8_t blind[OPRF_KEY],
+		   const uint8_t evaluated[OPRF_ELEMENT], uint8_t out[OPRF_OUTPUT]);
 
 /* Evaluate: computes the output directly from the key and the input. */
 bool oprf(const uint8_t key[OPRF_KEY], const void *input, size_t n, uint8_t out[OPRF_OUTPUT]);

@@ -39,7 +39,7 @@ static int write_secret(const char *path, const void *p, size_t n, bool replace,
 	return rv;
 }
 
-int secret_make(const char *path, const void *p, size_t n, struct err *e)
+int secret_create(const char *path, const void *p, size_t n, struct err *e)
 {
 	return write_secret(path, p, n, false, e);
 }
@@ -83,12 +83,13 @@ static int generate_key_file(const char *path, struct rand *rand, struct err *e)
 	base64url_put(&b, key, sizeof key);
 	buf_u8(&b, '\n');
 	explicit_bzero(key, sizeof key);
-	rv = secret_make(path, b.data, b.len, e);
+	rv = secret_create(path, b.data, b.len, e);
 	secret_release(&b);
 	return rv;
 }
 
-int secret_key(const char *path, uint8_t out[32], bool create, struct rand *rand, struct err *e)
+int secret_load_key(const char *path, uint8_t out[32], bool create, struct rand *rand,
+		    struct err *e)
 {
 	struct buf text = BUF_INIT, key = BUF_INIT;
 	int rv = secret_read(path, &text, e);

@@ -17,14 +17,15 @@ int secret_read(const char *path, struct buf *out, struct err *e);
 
 /* Creates the file atomically and durably. If it already exists, it is kept and the call
  * succeeds, so processes that start concurrently agree on one secret. */
-int secret_make(const char *path, const void *p, size_t n, struct err *e);
+int secret_create(const char *path, const void *p, size_t n, struct err *e);
 
 /* Creates or replaces the file atomically and durably, preserving its owner. */
 int secret_replace(const char *path, const void *p, size_t n, struct err *e);
 
 /* Reads a 32-byte key stored as base64url. If the file is missing and `create` is set,
  * generates it first. Fails like secret_read(). */
-int secret_key(const char *path, uint8_t out[32], bool create, struct rand *rand, struct err *e);
+int secret_load_key(const char *path, uint8_t out[32], bool create, struct rand *rand,
+		    struct err *e);
 
 /* Wipes and frees a buffer. */
 void secret_release(struct buf *b);

@@ -16,7 +16,7 @@ void sign_key_from_seed(struct sign_key *k, const uint8_t seed[SIGN_SEED_LEN])
 	AZ(crypto_sign_seed_keypair(k->public, k->secret, seed));
 }
 
-void sign_key_make(struct sign_key *k, struct rand *r)
+void sign_key_generate(struct sign_key *k, struct rand *r)
 {
 	uint8_t seed[SIGN_SEED_LEN];
 
@@ -30,7 +30,7 @@ void sign_key_wipe(struct sign_key *k)
 	sodium_memzero(k, sizeof *k);
 }
 
-bool sign_public_ok(const uint8_t public[SIGN_PUBLIC_LEN])
+bool sign_public_key_valid(const uint8_t public[SIGN_PUBLIC_LEN])
 {
 	return crypto_core_ed25519_is_valid_point(public) == 1;
 }
@@ -50,8 +50,8 @@ static void wipe_message(struct buf *m)
 	buf_release(m);
 }
 
-void sign_make(uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
-	       const struct sign_key *k)
+void sign_message(uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
+		  const struct sign_key *k)
 {
 	struct buf m;
 
@@ -61,8 +61,8 @@ void sign_make(uint8_t sig[SIGN_LEN], const char *label, const void *body, size_
 	wipe_message(&m);
 }
 
-bool sign_ok(const uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
-	     const uint8_t public[SIGN_PUBLIC_LEN])
+bool sign_verify(const uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
+		 const uint8_t public[SIGN_PUBLIC_LEN])
 {
 	struct buf m;
 	bool ok;
@@ -73,26 +73,26 @@ bool sign_ok(const uint8_t sig[SIGN_LEN], const char *label, const void *body, s
 	return ok;
 }
 
-void sign_key32_make(uint8_t sig[SIGN_LEN], const uint8_t key[32], const struct sign_key *k)
+void sign_key32(uint8_t sig[SIGN_LEN], const uint8_t key[32], const struct sign_key *k)
 {
 	AZ(crypto_sign_detached(sig, NULL, key, 32, k->secret));
 }
 
-bool sign_key32_ok(const uint8_t sig[SIGN_LEN], const uint8_t key[32],
-		   const uint8_t public[SIGN_PUBLIC_LEN])
+bool sign_verify_key32(const uint8_t sig[SIGN_LEN], const uint8_t key[32],
+		       const uint8_t public[SIGN_PUBLIC_LEN])
 {
 	return crypto_sign_verify_detached(sig, key, 32, public) == 0;
 }
 
-void sign_text_make(uint8_t sig[SIGN_LEN], const void *text, size_t n, const struct sign_key *k)
+void sign_text(uint8_t sig[SIGN_LEN], const void *text, size_t n, const struct sign_key *k)
 {
 	AN(n != 32 && !memchr(text, 0, n));
 	AZ(crypto_sign_detached(sig, NULL, text, n, k->secret));
 }
 
 /* Every labelled message contains a NUL, so a text without one cannot be confused with it. */
-bool sign_text_ok(const uint8_t sig[SIGN_LEN], const void *text, size_t n,
-		  const uint8_t public[SIGN_PUBLIC_LEN])
+bool sign_verify_text(const uint8_t sig[SIGN_LEN], const void *text, size_t n,
+		      const uint8_t public[SIGN_PUBLIC_LEN])
 {
 	return n != 32 && !memchr(text, 0, n) &&
 	       crypto_sign_verify_detached(sig, text, n, public) == 0;

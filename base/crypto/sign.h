@@ -36,29 +36,29 @@ struct sign_key {
 
 /* Derive a key pair from a seed, or generate a random one. Call sign_key_wipe() after use. */
 void sign_key_from_seed(struct sign_key *k, const uint8_t seed[SIGN_SEED_LEN]);
-void sign_key_make(struct sign_key *k, struct rand *r);
+void sign_key_generate(struct sign_key *k, struct rand *r);
 void sign_key_wipe(struct sign_key *k);
 
 /* Returns true if the key is a canonical point in the prime-order subgroup, and can therefore
  * also be converted to X25519. */
-bool sign_public_ok(const uint8_t public[SIGN_PUBLIC_LEN]);
+bool sign_public_key_valid(const uint8_t public[SIGN_PUBLIC_LEN]);
 
 /* Sign or verify `body` under one of the labels above. */
-void sign_make(uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
-	       const struct sign_key *k);
-bool sign_ok(const uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
-	     const uint8_t public[SIGN_PUBLIC_LEN]);
+void sign_message(uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
+		  const struct sign_key *k);
+bool sign_verify(const uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
+		 const uint8_t public[SIGN_PUBLIC_LEN]);
 
 /* Sign or verify a bare 32-byte key: the signed prekey of suite 1 (OMEMO, XEP-0384). */
-void sign_key32_make(uint8_t sig[SIGN_LEN], const uint8_t key[32], const struct sign_key *k);
-bool sign_key32_ok(const uint8_t sig[SIGN_LEN], const uint8_t key[32],
-		   const uint8_t public[SIGN_PUBLIC_LEN]);
+void sign_key32(uint8_t sig[SIGN_LEN], const uint8_t key[32], const struct sign_key *k);
+bool sign_verify_key32(const uint8_t sig[SIGN_LEN], const uint8_t key[32],
+		       const uint8_t public[SIGN_PUBLIC_LEN]);
 
 /* Sign or verify text whose first line identifies its purpose, such as a C2SP cosignature. The
  * text must contain no NUL and must not be 32 bytes long. */
-void sign_text_make(uint8_t sig[SIGN_LEN], const void *text, size_t n, const struct sign_key *k);
-bool sign_text_ok(const uint8_t sig[SIGN_LEN], const void *text, size_t n,
-		  const uint8_t public[SIGN_PUBLIC_LEN]);
+void sign_text(uint8_t sig[SIGN_LEN], const void *text, size_t n, const struct sign_key *k);
+bool sign_verify_text(const uint8_t sig[SIGN_LEN], const void *text, size_t n,
+		      const uint8_t public[SIGN_PUBLIC_LEN]);
 
 /* Append a big-endian integer to a body that will be signed. */
 void sign_u32(struct buf *body, uint32_t v);

@@ -68,8 +68,8 @@ static void reverse_proof(tlog_hash *proof, unsigned n)
 	}
 }
 
-unsigned tlog_prove_included(uint64_t index, uint64_t size, tlog_read *read, void *arg,
-			     tlog_hash *proof)
+unsigned tlog_prove_inclusion(uint64_t index, uint64_t size, tlog_read *read, void *arg,
+			      tlog_hash *proof)
 {
 	uint64_t lo = 0, hi = size;
 	unsigned n = 0;
@@ -90,8 +90,8 @@ unsigned tlog_prove_included(uint64_t index, uint64_t size, tlog_read *read, voi
 	return n;
 }
 
-unsigned tlog_prove_extends(uint64_t from, uint64_t size, tlog_read *read, void *arg,
-			    tlog_hash *proof)
+unsigned tlog_prove_consistency(uint64_t from, uint64_t size, tlog_read *read, void *arg,
+				tlog_hash *proof)
 {
 	uint64_t lo = 0, hi = size;
 	unsigned n = 0;
@@ -140,8 +140,8 @@ static bool next_sibling_is_left(struct tree_position *c)
 }
 
 /* RFC 9162 2.1.3.2 */
-bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size, const tlog_hash root,
-		   const tlog_hash *proof, unsigned n)
+bool tlog_verify_inclusion(const tlog_hash leaf, uint64_t index, uint64_t size,
+			   const tlog_hash root, const tlog_hash *proof, unsigned n)
 {
 	struct tree_position c = { index, size - 1 };
 	tlog_hash r;
@@ -163,8 +163,8 @@ bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size, const tl
 }
 
 /* RFC 9162 2.1.4.2 */
-bool tlog_extends(uint64_t from, const tlog_hash from_root, uint64_t size, const tlog_hash root,
-		  const tlog_hash *proof, unsigned n)
+bool tlog_verify_consistency(uint64_t from, const tlog_hash from_root, uint64_t size,
+			     const tlog_hash root, const tlog_hash *proof, unsigned n)
 {
 	struct tree_position c = { from - 1, size - 1 };
 	tlog_hash old_hash, new_hash;

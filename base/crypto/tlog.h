@@ -28,21 +28,21 @@ void tlog_root(uint64_t size, tlog_read *read, void *arg, tlog_hash out);
 
 /* Write a proof of at most TLOG_PROOF_MAX hashes and return its length. They require index <
  * size and 0 < from <= size, respectively. */
-unsigned tlog_prove_included(uint64_t index, uint64_t size, tlog_read *read, void *arg,
-			     tlog_hash *proof);
-unsigned tlog_prove_extends(uint64_t from, uint64_t size, tlog_read *read, void *arg,
-			    tlog_hash *proof);
+unsigned tlog_prove_inclusion(uint64_t index, uint64_t size, tlog_read *read, void *arg,
+			      tlog_hash *proof);
+unsigned tlog_prove_consistency(uint64_t from, uint64_t size, tlog_read *read, void *arg,
+				tlog_hash *proof);
 
 /* ---- Verifying proofs -------------------------------------------------------------------- */
 
 /* Returns true if the proof shows that `leaf` is at `index` in the tree with this size and
  * root. */
-bool tlog_included(const tlog_hash leaf, uint64_t index, uint64_t size, const tlog_hash root,
-		   const tlog_hash *proof, unsigned n);
+bool tlog_verify_inclusion(const tlog_hash leaf, uint64_t index, uint64_t size,
+			   const tlog_hash root, const tlog_hash *proof, unsigned n);
 
 /* Returns true if the proof shows that the tree of `from` leaves is a prefix of the tree of
  * `size` leaves. The empty tree is a prefix of every tree. */
-bool tlog_extends(uint64_t from, const tlog_hash from_root, uint64_t size, const tlog_hash root,
-		  const tlog_hash *proof, unsigned n);
+bool tlog_verify_consistency(uint64_t from, const tlog_hash from_root, uint64_t size,
+			     const tlog_hash root, const tlog_hash *proof, unsigned n);
 
 #endif

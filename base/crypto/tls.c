@@ -310,7 +310,7 @@ static int verify_local_cert(const struct tls_ctx *ctx, X509 *x, const char *pur
 	return rv;
 }
 
-int tls_ctx_check_own(const struct tls_ctx *ctx, const char *name, struct err *e)
+int tls_ctx_check_local_cert(const struct tls_ctx *ctx, const char *name, struct err *e)
 {
 	X509 *x = SSL_CTX_get0_certificate(ctx->ssl);
 	char local_name[TLS_NAME_MAX];
@@ -418,7 +418,7 @@ void tls_free(struct tls *t)
 	free(t);
 }
 
-bool tls_is_up(const struct tls *t)
+bool tls_is_established(const struct tls *t)
 {
 	return !t->failed && SSL_is_init_finished(t->ssl);
 }
@@ -513,7 +513,7 @@ size_t tls_handshake_bytes(const struct tls *t)
 	/* OpenSSL allocates a ClientHello's declared length as soon as it has its header. */
 	const size_t client_hello_max = 129u << 10;
 
-	if (tls_is_up(t))
+	if (tls_is_established(t))
 		return 0;
 	return t->received + (SSL_get_state(t->ssl) == TLS_ST_SR_CLNT_HELLO ? client_hello_max : 0);
 }
@@ -523,7 +523,7 @@ int tls_write(struct tls *t, const void *p, size_t n, struct buf *out, struct er
 	const uint8_t *q = p;
 	int rv = 0;
 
-	AN(tls_is_up(t) || t->failed);
+	AN(tls_is_established(t) || t->failed);
 	if (t->failed)
 		return err_set(e, ERR_TLS, "the TLS connection has already failed");
 	t->out = out;

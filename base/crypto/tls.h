@@ -46,7 +46,7 @@ void tls_ctx_free(struct tls_ctx *ctx);
 /* Checks that the local certificate is for `name` (as both CN and dNSName) and has not expired.
  * In a mutual role it must also verify against `ca` for both client and server use. Returns 0
  * or ERR_TLS. */
-int tls_ctx_check_own(const struct tls_ctx *ctx, const char *name, struct err *e);
+int tls_ctx_check_local_cert(const struct tls_ctx *ctx, const char *name, struct err *e);
 
 /* Returns the earliest expiry in the local certificate chain, in Unix seconds. Not for
  * TLS_CLIENT. */
@@ -68,7 +68,7 @@ int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain, struct b
 	     struct err *e);
 
 /* Returns true if the handshake has completed and the connection has not failed. */
-bool tls_is_up(const struct tls *t);
+bool tls_is_established(const struct tls *t);
 /* Estimates the memory that the peer's handshake messages occupy; 0 after the handshake. */
 size_t tls_handshake_bytes(const struct tls *t);
 

@@ -16,7 +16,7 @@
 #include <string.h>
 #include <uv.h>
 
-struct children {
+struct child_pool {
 	uv_loop_t *loop;
 	uv_timer_t timer;
 	struct list waiting, running;
@@ -25,7 +25,7 @@ struct children {
 };
 
 struct child_process {
-	struct children *pool;
+	struct child_pool *pool;
 	struct child *child; /* NULL once cancelled or completed. */
 	struct list link;
 	uint64_t owner;
@@ -43,20 +43,20 @@ struct child_process {
 	char chunk[65536];
 };
 
-static void start_next(struct children *pool);
+static void start_next(struct child_pool *pool);
 
 static void on_timer(uv_timer_t *t)
 {
 	start_next(t->data);
 }
 
-static void schedule_start(struct children *pool)
+static void schedule_start(struct child_pool *pool)
 {
 	if (!pool->closing)
 		uv_timer_start(&pool->timer, on_timer, 0, 0);
 }
 
-static void free_pool_if_closed(struct children *pool)
+static void free_pool_if_closed(struct child_pool *pool)
 {
 	if (pool->closed && !pool->n_running)
 		free(pool);
@@ -67,7 +67,7 @@ static void free_pool_if_closed(struct children *pool)
 static void on_handle_closed(uv_handle_t *h)
 {
 	struct child_process *r = h->data;
-	struct children *pool = r->pool;
+	struct child_pool *pool = r->pool;
 
 	if (--r->handles)
 		return;
@@ -85,12 +85,12 @@ static void record_exit_status(struct child_process *r)
 	if (!r->error.code && r->signal == SIGXCPU)
 		err_set(&r->error, ERR_TIMEOUT, "the child process exceeded its CPU time limit");
 	else if (!r->error.code && r->signal)
-		err_set(&r->error, ERR_DAMAGED, "the child process crashed: %s",
+		err_set(&r->error, ERR_CORRUPT, "the child process crashed: %s",
 			strsignal(r->signal));
 	c->code = (int)r->code;
-	while (r->stderr_len && c->said[r->stderr_len - 1] == '\n')
+	while (r->stderr_len && c->stderr_text[r->stderr_len - 1] == '\n')
 		r->stderr_len--;
-	c->said[r->stderr_len] = 0;
+	c->stderr_text[r->stderr_len] = 0;
 }
 
 static void complete_if_finished(struct child_process *r)
@@ -111,8 +111,8 @@ static void complete_if_finished(struct child_process *r)
 		return;
 	record_exit_status(r);
 	r->child = NULL;
-	c->run = NULL;
-	c->of = NULL;
+	c->process = NULL;
+	c->pool = NULL;
 	if (r->error.code)
 		buf_release(&c->out);
 	c->done(c, r->error.code, &r->error);
@@ -185,13 +185,13 @@ static void on_stdout(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 static void on_stderr(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 {
 	struct child_process *r = s->data;
-	size_t space = CHILD_SAID_MAX - r->stderr_len;
+	size_t space = CHILD_STDERR_MAX - r->stderr_len;
 
 	if (n < 0) {
 		handle_eof(r, s);
 	} else if (r->child) {
 		space = space < (size_t)n ? space : (size_t)n;
-		memcpy(r->child->said + r->stderr_len, b->base, space);
+		memcpy(r->child->stderr_text + r->stderr_len, b->base, space);
 		r->stderr_len += space;
 	}
 }
@@ -251,7 +251,7 @@ static void write_input(struct child_process *r)
 		uv_close((uv_handle_t *)&r->in, on_handle_closed);
 }
 
-static void start_job(struct children *pool, struct child *c)
+static void start_job(struct child_pool *pool, struct child *c)
 {
 	struct child_process *r = xcalloc(1, sizeof *r);
 	int rv;
@@ -259,7 +259,7 @@ static void start_job(struct children *pool, struct child *c)
 	r->pool = pool;
 	r->child = c;
 	r->owner = c->owner;
-	c->run = r;
+	c->process = r;
 	pool->n_running++;
 	list_append(&pool->running, &r->link);
 	AZ(uv_pipe_init(pool->loop, &r->in, 0));
@@ -287,7 +287,7 @@ static void start_job(struct children *pool, struct child *c)
 	write_input(r);
 }
 
-static bool owner_is_running(struct children *pool, uint64_t owner)
+static bool owner_is_running(struct child_pool *pool, uint64_t owner)
 {
 	LIST_FOREACH(l, &pool->running)
 		if (owner && container_of(l, struct child_process, link)->owner == owner)
@@ -296,7 +296,7 @@ static bool owner_is_running(struct children *pool, uint64_t owner)
 }
 
 /* A job whose owner is busy goes to the back of the queue, behind other owners' jobs. */
-static void start_next(struct children *pool)
+static void start_next(struct child_pool *pool)
 {
 	unsigned n = pool->n_waiting;
 
@@ -315,9 +315,9 @@ static void start_next(struct children *pool)
 
 /* ---- Public interface -------------------------------------------------------------------- */
 
-struct children *children_open(void *loop, unsigned max_running)
+struct child_pool *child_pool_open(void *loop, unsigned max_running)
 {
-	struct children *pool = xcalloc(1, sizeof *pool);
+	struct child_pool *pool = xcalloc(1, sizeof *pool);
 
 	AN(max_running);
 	pool->loop = loop;
@@ -329,16 +329,16 @@ struct children *children_open(void *loop, unsigned max_running)
 	return pool;
 }
 
-int children_run(struct children *pool, struct child *c)
+int child_pool_run(struct child_pool *pool, struct child *c)
 {
 	if (pool->n_waiting == CHILD_WAIT_MAX)
 		return ERR_FULL;
 	AN(c->in_len <= UINT32_MAX);
 	buf_init(&c->out);
-	c->of = pool;
-	c->run = NULL;
+	c->pool = pool;
+	c->process = NULL;
 	c->code = 0;
-	c->said[0] = 0;
+	c->stderr_text[0] = 0;
 	list_append(&pool->waiting, &c->link);
 	pool->n_waiting++;
 	schedule_start(pool);
@@ -347,31 +347,31 @@ int children_run(struct children *pool, struct child *c)
 
 void child_cancel(struct child *c)
 {
-	struct child_process *r = c->run;
+	struct child_process *r = c->process;
 
-	if (!c->of)
+	if (!c->pool)
 		return;
 	if (r) {
 		r->child = NULL;
 		kill_process(r);
 	} else {
 		list_remove(&c->link);
-		c->of->n_waiting--;
+		c->pool->n_waiting--;
 	}
-	c->of = NULL;
-	c->run = NULL;
+	c->pool = NULL;
+	c->process = NULL;
 	buf_release(&c->out);
 }
 
 static void on_closed(uv_handle_t *h)
 {
-	struct children *pool = h->data;
+	struct child_pool *pool = h->data;
 
 	pool->closed = true;
 	free_pool_if_closed(pool);
 }
 
-void children_close(struct children *pool)
+void child_pool_close(struct child_pool *pool)
 {
 	if (!pool)
 		return;

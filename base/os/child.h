@@ -14,10 +14,10 @@
 #include <stdint.h>
 
 #define CHILD_WAIT_MAX 256
-#define CHILD_SAID_MAX 400 /* Bytes of standard error that are kept. */
+#define CHILD_STDERR_MAX 400 /* Bytes of standard error that are kept. */
 #define CHILD_TIMEOUT_MS 30000
 
-struct children;
+struct child_pool;
 
 struct child {
 	/* Set by the caller. Pointers must stay valid until done() or child_cancel(). */
@@ -30,32 +30,32 @@ struct child {
 	uint32_t timeout_ms; /* Measured from process start; 0 means CHILD_TIMEOUT_MS. */
 	uint64_t owner;	     /* Jobs with the same non-zero owner run one at a time. */
 	/* `status` is 0 if the process exited, whatever its exit code. Otherwise it is
-	 * ERR_TIMEOUT, ERR_TOO_LARGE (output exceeded out_max), ERR_DAMAGED (killed by a
+	 * ERR_TIMEOUT, ERR_TOO_LARGE (output exceeded out_max), ERR_CORRUPT (killed by a
 	 * signal), or a spawn error such as ERR_NOT_FOUND. */
 	void (*done)(struct child *c, int status, const struct err *e);
 	void *arg;
 	/* Results, valid in done(). */
-	struct buf out;		       /* If status is 0, the caller must release it. */
-	int code;		       /* Exit code. */
-	char said[CHILD_SAID_MAX + 1]; /* Trailing newlines are removed. */
+	struct buf out;				/* If status is 0, the caller must release it. */
+	int code;				/* Exit code. */
+	char stderr_text[CHILD_STDERR_MAX + 1]; /* Trailing newlines are removed. */
 	/* Private to child.c. */
 	struct list link;
-	struct children *of;
-	struct child_process *run;
+	struct child_pool *pool;
+	struct child_process *process;
 };
 
 /* Creates a pool on `loop` (a uv_loop_t) that runs up to max_running processes, which must be
  * at least 1. */
-struct children *children_open(void *loop, unsigned max_running);
+struct child_pool *child_pool_open(void *loop, unsigned max_running);
 
 /* Queues a job. c->done() is called once, never from inside this call. Returns 0, or ERR_FULL
  * without a callback if CHILD_WAIT_MAX jobs are queued. */
-int children_run(struct children *pool, struct child *c);
+int child_pool_run(struct child_pool *pool, struct child *c);
 
 /* Dequeues or kills a job without calling done(). Does nothing if the job has completed. */
 void child_cancel(struct child *c);
 
 /* Cancels all jobs. The pool is freed during later loop iterations. Accepts NULL. */
-void children_close(struct children *pool);
+void child_pool_close(struct child_pool *pool);
 
 #endif

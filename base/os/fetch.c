@@ -72,7 +72,7 @@ static bool is_private_v4(uint32_t a) /* Host byte order. */
 
 /* Follows RFC 6890. In IPv6, only global unicast (2000::/3) is public, excluding 6to4, IETF
  * protocol assignments such as Teredo, and the documentation prefix. */
-bool fetch_is_near(const struct sockaddr *sa)
+bool fetch_is_private_address(const struct sockaddr *sa)
 {
 	struct sockaddr_in6 sin6;
 	struct sockaddr_in sin;
@@ -100,8 +100,8 @@ static curl_socket_t on_socket_open(void *arg, curlsocktype purpose, struct curl
 	struct fetch_req *r = arg;
 
 	(void)purpose;
-	if (!r->near && fetch_is_near(&a->addr)) {
-		r->refused = true;
+	if (!r->allow_private && fetch_is_private_address(&a->addr)) {
+		r->address_rejected = true;
 		return CURL_SOCKET_BAD;
 	}
 	return socket(a->family, a->socktype | SOCK_CLOEXEC, a->protocol);
@@ -118,11 +118,11 @@ static size_t deliver_chunk(struct fetch_req *r, const void *p, size_t n)
 		return CURL_WRITEFUNC_PAUSE;
 	}
 	r->held = true; /* Set first, because the callback may call fetch_resume(). */
-	switch (r->part(r, p, n)) {
-	case FETCH_MORE:
+	switch (r->on_data(r, p, n)) {
+	case FETCH_CONTINUE:
 		r->held = false;
 		break;
-	case FETCH_HOLD:
+	case FETCH_PAUSE:
 		break;
 	case FETCH_STOP:
 		return 0;
@@ -133,24 +133,24 @@ static size_t deliver_chunk(struct fetch_req *r, const void *p, size_t n)
 static size_t on_response_data(char *p, size_t size, size_t n, void *arg)
 {
 	struct fetch_req *r = arg;
-	size_t max = r->answer_max ? r->answer_max : FETCH_ANSWER_MAX;
+	size_t max = r->response_max ? r->response_max : FETCH_RESPONSE_MAX;
 	long status = 0;
 
 	curl_easy_getinfo(r->curl, CURLINFO_RESPONSE_CODE, &status);
-	if (r->part && status / 100 == 2)
+	if (r->on_data && status / 100 == 2)
 		return deliver_chunk(r, p, size * n);
-	if (r->answer.len + size * n > max) {
-		r->over = true;
+	if (r->response.len + size * n > max) {
+		r->too_large = true;
 		return 0;
 	}
-	buf_put(&r->answer, p, size * n);
+	buf_put(&r->response, p, size * n);
 	return size * n;
 }
 
 static size_t on_read_body(char *to, size_t size, size_t n, void *arg)
 {
 	struct fetch_req *r = arg;
-	size_t got = r->give(r, to, size * n);
+	size_t got = r->read_body(r, to, size * n);
 
 	r->paused = !got;
 	return got ? got : CURL_READFUNC_PAUSE;
@@ -174,7 +174,7 @@ static void prepare_stream(CURL *c, struct fetch_req *r, long timeout_ms)
 	set_num(c, CURLOPT_CONNECTTIMEOUT_MS, timeout_ms);
 	set_num(c, CURLOPT_LOW_SPEED_LIMIT, 1);
 	set_num(c, CURLOPT_LOW_SPEED_TIME, (timeout_ms + 999) / 1000);
-	if (!r->give)
+	if (!r->read_body)
 		return;
 	set_num(c, CURLOPT_UPLOAD, 1);
 	AZ(curl_easy_setopt(c, CURLOPT_INFILESIZE_LARGE, (curl_off_t)r->body_len));
@@ -191,12 +191,12 @@ static CURL *create_handle(struct fetch_req *r)
 
 	AN(c);
 	set_string(c, CURLOPT_URL, r->url);
-	set_string(c, CURLOPT_PROTOCOLS_STR, r->near ? "http,https" : "https");
+	set_string(c, CURLOPT_PROTOCOLS_STR, r->allow_private ? "http,https" : "https");
 	set_string(c, CURLOPT_PROXY, ""); /* Ignore proxy environment variables. */
 	set_string(c, CURLOPT_USERAGENT, "quipu");
 	set_num(c, CURLOPT_FOLLOWLOCATION, 0);
 	set_num(c, CURLOPT_NOSIGNAL, 1);
-	if (r->give || r->part)
+	if (r->read_body || r->on_data)
 		prepare_stream(c, r, timeout_ms);
 	else
 		set_num(c, CURLOPT_TIMEOUT_MS, timeout_ms);
@@ -207,9 +207,9 @@ static CURL *create_handle(struct fetch_req *r)
 	for (i = 0; i < FETCH_HEADERS_MAX && r->headers[i]; i++)
 		header_list = curl_slist_append(header_list, r->headers[i]);
 	/* Allow "Expect: 100-continue" only for streamed uploads. */
-	if (!r->give)
+	if (!r->read_body)
 		header_list = curl_slist_append(header_list, "Expect:");
-	r->fields = header_list;
+	r->header_list = header_list;
 	AZ(curl_easy_setopt(c, CURLOPT_HTTPHEADER, header_list));
 	if (r->body) {
 		set_num(c, CURLOPT_POSTFIELDSIZE, (long)r->body_len);
@@ -234,7 +234,7 @@ static CURL *create_handle(struct fetch_req *r)
 
 static struct pool *pool_of(const struct fetch_req *r)
 {
-	return r->near ? r->fetch->private_pool : r->fetch->public_pool;
+	return r->allow_private ? r->fetch->private_pool : r->fetch->public_pool;
 }
 
 /* Detaches a request from the client. Returns its curl handle, which still holds the response
@@ -249,8 +249,8 @@ static CURL *detach_request(struct fetch_req *r)
 	if (c) {
 		/* This fails inside a streaming callback, where the handle is in use. */
 		AZ(curl_multi_remove_handle(pool_of(r)->multi, c));
-		curl_slist_free_all(r->fields);
-		r->fields = NULL;
+		curl_slist_free_all(r->header_list);
+		r->header_list = NULL;
 		f->n_open--;
 	} else {
 		f->n_waiting--;
@@ -265,10 +265,10 @@ void fetch_cancel(struct fetch_req *r)
 		return;
 	curl_easy_cleanup(detach_request(r));
 	r->curl = NULL;
-	buf_release(&r->answer);
+	buf_release(&r->response);
 }
 
-void fetch_go(struct fetch_req *r)
+void fetch_resume(struct fetch_req *r)
 {
 	if (!r->fetch)
 		return;
@@ -280,7 +280,7 @@ void fetch_go(struct fetch_req *r)
 	uv_timer_start(&pool_of(r)->timer, on_timer, 0, 0);
 }
 
-const char *fetch_field(const struct fetch_req *r, const char *name)
+const char *fetch_response_header(const struct fetch_req *r, const char *name)
 {
 	struct curl_header *h;
 
@@ -320,27 +320,27 @@ static bool is_connection_error(CURLcode rv)
 static void complete_request(struct fetch_req *r, CURLcode rv)
 {
 	CURL *c = detach_request(r);
-	struct buf response = r->answer;
+	struct buf response = r->response;
 	curl_off_t after = 0;
 	long status = 0;
 
-	buf_init(&r->answer);
+	buf_init(&r->response);
 	if (!rv) {
 		curl_easy_getinfo(c, CURLINFO_RESPONSE_CODE, &status);
 		curl_easy_getinfo(c, CURLINFO_RETRY_AFTER, &after);
 	}
 	r->retry_after_s = after > UINT32_MAX ? UINT32_MAX : (uint32_t)after;
-	r->broken = is_connection_error(rv);
-	if (r->over)
+	r->connection_lost = is_connection_error(rv);
+	if (r->too_large)
 		snprintf(r->error, sizeof r->error, "the response is too large");
 	else if (!r->error[0])
 		snprintf(r->error, sizeof r->error, "%s", curl_easy_strerror(rv));
 	/* done() may free or resend `r`. */
 	AZ(curl_easy_setopt(c, CURLOPT_ERRORBUFFER, NULL));
 	r->done(r, (unsigned)status, &response,
-		status	   ? NULL :
-		r->refused ? "the host resolves to a private or reserved address" :
-			     r->error);
+		status		    ? NULL :
+		r->address_rejected ? "the host resolves to a private or reserved address" :
+				      r->error);
 	buf_release(&response);
 	curl_easy_cleanup(c);
 }
@@ -379,12 +379,12 @@ int fetch_send(struct fetch *f, struct fetch_req *r)
 	if (f->n_waiting == FETCH_WAIT_MAX)
 		return ERR_FULL;
 	r->fetch = f;
-	r->refused = r->broken = r->over = r->held = r->paused = false;
+	r->address_rejected = r->connection_lost = r->too_large = r->held = r->paused = false;
 	list_init(&r->resume);
 	r->retry_after_s = 0;
 	r->error[0] = 0;
-	r->curl = r->fields = NULL;
-	buf_init(&r->answer);
+	r->curl = r->header_list = NULL;
+	buf_init(&r->response);
 	list_append(&f->waiting, &r->link);
 	f->n_waiting++;
 	if (f->n_open < FETCH_OPEN_MAX)
@@ -541,7 +541,7 @@ int fetch_open(struct fetch **out, void *loop, struct err *e)
 	return 0;
 }
 
-void fetch_connections(struct fetch *f, unsigned n)
+void fetch_set_connection_limit(struct fetch *f, unsigned n)
 {
 	struct pool *pools[] = { f->public_pool, f->private_pool };
 	unsigned i;

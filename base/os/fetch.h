@@ -23,15 +23,15 @@
 
 #define FETCH_OPEN_MAX 1000 /* Maximum requests in flight. */
 #define FETCH_WAIT_MAX 8192
-#define FETCH_ANSWER_MAX (64u << 10)
+#define FETCH_RESPONSE_MAX (64u << 10)
 #define FETCH_HEADERS_MAX 12
 
 struct fetch;
 
-enum fetch_part {
-	FETCH_MORE,
-	FETCH_HOLD, /* The chunk was consumed; pause until fetch_resume(). */
-	FETCH_STOP, /* Abort the transfer; done() receives status 0. */
+enum fetch_action {
+	FETCH_CONTINUE,
+	FETCH_PAUSE, /* The chunk was consumed; pause until fetch_resume(). */
+	FETCH_STOP,  /* Abort the transfer; done() receives status 0. */
 };
 
 struct fetch_req {
@@ -45,14 +45,14 @@ struct fetch_req {
 	size_t body_len;
 	/* Alternative to `body` that streams body_len bytes. Copies up to n bytes to `to` and
 	 * returns the count; returning 0 pauses the upload. */
-	size_t (*give)(struct fetch_req *r, void *to, size_t n);
+	size_t (*read_body)(struct fetch_req *r, void *to, size_t n);
 	/* If set, receives the body of a 2xx response in chunks. Neither streaming callback may
 	 * cancel a request. */
-	enum fetch_part (*part)(struct fetch_req *r, const void *p, size_t n);
-	size_t answer_max; /* In bytes; 0 means FETCH_RESPONSE_MAX. */
+	enum fetch_action (*on_data)(struct fetch_req *r, const void *p, size_t n);
+	size_t response_max; /* In bytes; 0 means FETCH_RESPONSE_MAX. */
 	/* Total timeout, or inactivity timeout when streaming. 0 means 10 seconds. */
 	uint32_t timeout_ms;
-	bool near;
+	bool allow_private;
 	/* `status` is the HTTP status, or 0 if the transfer failed, in which case `reason`
 	 * describes the failure. `response` is valid only during the call. */
 	void (*done)(struct fetch_req *r, unsigned status, const struct buf *response,
@@ -60,16 +60,16 @@ struct fetch_req {
 	void *arg;
 	/* Results, valid in done(). */
 	uint32_t retry_after_s; /* From the Retry-After header, or 0. */
-	bool refused;		/* The address was rejected because it is not public. */
-	bool broken;		/* The connection was lost; a retry may succeed. */
+	bool address_rejected;	/* The address was rejected because it is not public. */
+	bool connection_lost;	/* The connection was lost; a retry may succeed. */
 	/* Private to fetch.c. */
 	struct list link;
 	struct fetch *fetch;
-	void *curl, *fields;
-	struct buf answer;
+	void *curl, *header_list;
+	struct buf response;
 	struct list resume;
 	bool held, paused; /* held: the caller requested a pause. paused: libcurl has paused. */
-	bool over;	   /* The response exceeded response_max. */
+	bool too_large;	   /* The response exceeded response_max. */
 	char error[256];
 };
 
@@ -89,19 +89,19 @@ void fetch_cancel(struct fetch_req *r);
 
 /* Resumes a paused transfer in a later loop iteration. Harmless if the request is not paused or
  * has completed. */
-void fetch_go(struct fetch_req *r);
+void fetch_resume(struct fetch_req *r);
 /* Returns the default connection limit of a pool: 256, or less if the process may open fewer
  * than 4,096 files. Further requests wait for a connection. */
 unsigned fetch_pool_size(void);
 
 /* Sets both the per-host (default 16) and the total connection limit of each pool to n. */
-void fetch_connections(struct fetch *f, unsigned n);
+void fetch_set_connection_limit(struct fetch *f, unsigned n);
 
 /* Returns a response header, or NULL if it is absent. Call it only from on_data(), or from
  * done() before `r` is reused. */
-const char *fetch_field(const struct fetch_req *r, const char *name);
+const char *fetch_response_header(const struct fetch_req *r, const char *name);
 
 /* Returns true for loopback, private, link-local, multicast and reserved addresses. */
-bool fetch_is_near(const struct sockaddr *sa);
+bool fetch_is_private_address(const struct sockaddr *sa);
 
 #endif

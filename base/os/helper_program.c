@@ -10,9 +10,9 @@
 
 static const int exit_errors[] = {
 	[HELPER_DONE] = 0,
-	[HELPER_BROKEN] = ERR_FORMAT,
+	[HELPER_MALFORMED] = ERR_FORMAT,
 	[HELPER_USAGE] = ERR_CONFIG,
-	[HELPER_REFUSED] = ERR_INVALID,
+	[HELPER_REJECTED] = ERR_INVALID,
 	[HELPER_TOO_LARGE] = ERR_TOO_LARGE,
 	[HELPER_NO_SANDBOX] = ERR_UNAVAILABLE,
 };
@@ -39,7 +39,7 @@ char *helper_path(const char *name)
 	return xasprintf("%.*s/%s", slash ? (int)(slash - self) : 0, self, name);
 }
 
-bool helper_there(const char *name)
+bool helper_is_installed(const char *name)
 {
 	char *path = helper_path(name);
 	bool installed = access(path, X_OK) == 0;
@@ -52,9 +52,9 @@ bool helper_there(const char *name)
  * bytes are replaced, to prevent terminal escape injection. */
 static const char *first_stderr_line(struct child *c)
 {
-	char *at = strstr(c->said, ": "), *p;
+	char *at = strstr(c->stderr_text, ": "), *p;
 
-	at = at ? at + 2 : c->said;
+	at = at ? at + 2 : c->stderr_text;
 	for (p = at; *p && *p != '\n'; p++)
 		if ((uint8_t)*p < ' ' || (uint8_t)*p > '~')
 			*p = '?';
@@ -62,8 +62,8 @@ static const char *first_stderr_line(struct child *c)
 	return at;
 }
 
-int helper_judge(struct child *c, int status, const struct err *e, const char *name,
-		 const char *input_name, struct err *result)
+int helper_check_result(struct child *c, int status, const struct err *e, const char *name,
+			const char *input_name, struct err *result)
 {
 	unsigned code = (unsigned)c->code;
 
@@ -71,7 +71,7 @@ int helper_judge(struct child *c, int status, const struct err *e, const char *n
 	if (status)
 		err_wrap(result, "cannot process %s", input_name);
 	else if (code >= N_EXIT_ERRORS)
-		err_set(result, ERR_DAMAGED, "%s exited with status %u: %s", name, code,
+		err_set(result, ERR_CORRUPT, "%s exited with status %u: %s", name, code,
 			first_stderr_line(c));
 	else if (code)
 		err_set(result, exit_errors[code], "%s", first_stderr_line(c));

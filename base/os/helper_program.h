@@ -10,9 +10,9 @@
 
 enum helper_status {
 	HELPER_DONE,
-	HELPER_BROKEN,
+	HELPER_MALFORMED,
 	HELPER_USAGE,
-	HELPER_REFUSED,
+	HELPER_REJECTED,
 	HELPER_TOO_LARGE,
 	HELPER_NO_SANDBOX
 };
@@ -22,15 +22,15 @@ enum helper_status helper_status(const struct err *e);
 
 /* Returns the path of the helper called `name`. The caller frees it. */
 char *helper_path(const char *name);
-bool helper_there(const char *name);
+bool helper_is_installed(const char *name);
 
 /* Converts the arguments of a child's done() callback into an error for the user, in *result.
  * input_name describes the file, for example "this image".
  *
  * Returns 0, ERR_INVALID (input rejected), ERR_FORMAT (input malformed), ERR_TOO_LARGE,
- * ERR_TIMEOUT, ERR_CONFIG (usage error), ERR_DAMAGED (the helper crashed), ERR_NOT_FOUND (not
+ * ERR_TIMEOUT, ERR_CONFIG (usage error), ERR_CORRUPT (the helper crashed), ERR_NOT_FOUND (not
  * installed) or ERR_UNAVAILABLE (no sandbox). */
-int helper_judge(struct child *c, int status, const struct err *e, const char *name,
-		 const char *input_name, struct err *result);
+int helper_check_result(struct child *c, int status, const struct err *e, const char *name,
+			const char *input_name, struct err *result);
 
 #endif

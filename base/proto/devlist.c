@@ -36,7 +36,7 @@ static void put_body(struct buf *b, const struct devlist *l)
 	uint32_t i;
 
 	AN(l->n <= DEVLIST_DEVICES_MAX);
-	cbor_put_head(b, CBOR_MAP, l->succeeds ? 7 : 6);
+	cbor_put_head(b, CBOR_MAP, l->has_succession ? 7 : 6);
 	cbor_put_uint_at(b, 1, l->account);
 	cbor_put_uint_at(b, 2, l->epoch);
 	cbor_put_bytes_at(b, 3, l->previous, sizeof l->previous);
@@ -46,7 +46,7 @@ static void put_body(struct buf *b, const struct devlist *l)
 	cbor_put_head(b, CBOR_ARRAY, l->n);
 	for (i = 0; i < l->n; i++)
 		put_device(b, &l->devices[i]);
-	if (l->succeeds)
+	if (l->has_succession)
 		cbor_put_bytes_at(b, 7, l->succession, sizeof l->succession);
 }
 
@@ -60,12 +60,12 @@ static void get_suites(struct cursor *c, struct devlist_device *d)
 {
 	uint64_t n, v, i, k;
 
-	cbor_want_key(c, 4);
-	n = cbor_want(c, CBOR_ARRAY);
+	cbor_expect_key(c, 4);
+	n = cbor_expect(c, CBOR_ARRAY);
 	if (n < 1 || n > DEVLIST_SUITES_MAX)
 		c->bad = true;
 	for (i = 0; i < n && !c->bad; i++) {
-		v = cbor_want(c, CBOR_UINT);
+		v = cbor_expect(c, CBOR_UINT);
 		if (v < 1 || v > UINT8_MAX)
 			c->bad = true;
 		for (k = 0; k < i; k++)
@@ -77,7 +77,7 @@ static void get_suites(struct cursor *c, struct devlist_device *d)
 
 static void get_device(struct cursor *c, struct devlist_device *d)
 {
-	if (cbor_want(c, CBOR_MAP) != 6)
+	if (cbor_expect(c, CBOR_MAP) != 6)
 		c->bad = true;
 	d->device = (uint32_t)cbor_uint_at(c, 1, UINT32_MAX);
 	cbor_bytes_at(c, 2, d->identity, sizeof d->identity);
@@ -89,7 +89,7 @@ static void get_device(struct cursor *c, struct devlist_device *d)
 
 static void get_body(struct cursor *c, struct devlist *l)
 {
-	uint64_t fields = cbor_want(c, CBOR_MAP), n;
+	uint64_t fields = cbor_expect(c, CBOR_MAP), n;
 	uint32_t i;
 
 	if (fields != 6 && fields != 7)
@@ -99,15 +99,15 @@ static void get_body(struct cursor *c, struct devlist *l)
 	cbor_bytes_at(c, 3, l->previous, sizeof l->previous);
 	l->day = (uint32_t)cbor_uint_at(c, 4, UINT32_MAX);
 	cbor_bytes_at(c, 5, l->aik, sizeof l->aik);
-	cbor_want_key(c, 6);
-	n = cbor_want(c, CBOR_ARRAY);
+	cbor_expect_key(c, 6);
+	n = cbor_expect(c, CBOR_ARRAY);
 	if (n > DEVLIST_DEVICES_MAX)
 		c->bad = true;
 	for (i = 0; i < n && !c->bad; i++)
 		get_device(c, &l->devices[i]);
 	l->n = c->bad ? 0 : (uint32_t)n;
-	l->succeeds = fields == 7;
-	if (l->succeeds)
+	l->has_succession = fields == 7;
+	if (l->has_succession)
 		cbor_bytes_at(c, 7, l->succession, sizeof l->succession);
 }
 
@@ -122,7 +122,7 @@ static const char *validate_fields(const struct devlist *l)
 		return "the account ID is out of range";
 	if (l->epoch == 0 || first != (l->epoch == 1))
 		return "the epoch is 0 or inconsistent with the previous-list hash";
-	if (l->succeeds && first)
+	if (l->has_succession && first)
 		return "the first list must not have a succession signature";
 	if (l->n == 0)
 		return "no devices are listed";
@@ -180,7 +180,7 @@ void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account, const uint8_t aik[
 	struct buf b;
 
 	build_proof_body(&b, account, aik, auth);
-	sign_make(proof, SIGN_DEVICE, b.data, b.len, identity);
+	sign_message(proof, SIGN_DEVICE, b.data, b.len, identity);
 	buf_release(&b);
 }
 
@@ -194,13 +194,13 @@ static void build_succession_body(struct buf *b, const struct devlist *l, const 
 	buf_put(b, l->previous, SHA256_LEN);
 }
 
-void devlist_succeed(struct devlist *l, const struct sign_key *old_aik)
+void devlist_sign_succession(struct devlist *l, const struct sign_key *old_aik)
 {
 	struct buf b;
 
 	build_succession_body(&b, l, old_aik->public);
-	sign_make(l->succession, SIGN_SUCCESSION, b.data, b.len, old_aik);
-	l->succeeds = true;
+	sign_message(l->succession, SIGN_SUCCESSION, b.data, b.len, old_aik);
+	l->has_succession = true;
 	buf_release(&b);
 }
 
@@ -209,7 +209,7 @@ void devlist_sign(struct devlist *l, const struct sign_key *aik)
 	struct buf b = BUF_INIT;
 
 	put_body(&b, l);
-	sign_make(l->signature, SIGN_DEVICE_LIST, b.data, b.len, aik);
+	sign_message(l->signature, SIGN_DEVICE_LIST, b.data, b.len, aik);
 	buf_put(&b, l->signature, SIGN_LEN);
 	sha256(b.data, b.len, l->hash);
 	buf_release(&b);
@@ -222,10 +222,10 @@ static bool verify_device(const struct devlist *l, const struct devlist_device *
 	struct buf b;
 	bool ok;
 
-	if (!sign_public_ok(d->identity) || !sign_public_ok(d->auth))
+	if (!sign_public_key_valid(d->identity) || !sign_public_key_valid(d->auth))
 		return false;
 	build_proof_body(&b, l->account, l->aik, d->auth);
-	ok = sign_ok(d->proof, SIGN_DEVICE, b.data, b.len, d->identity);
+	ok = sign_verify(d->proof, SIGN_DEVICE, b.data, b.len, d->identity);
 	buf_release(&b);
 	return ok;
 }
@@ -237,8 +237,8 @@ int devlist_verify(const struct devlist *l, struct err *e)
 	bool ok;
 
 	put_body(&b, l);
-	ok = sign_public_ok(l->aik) &&
-	     sign_ok(l->signature, SIGN_DEVICE_LIST, b.data, b.len, l->aik);
+	ok = sign_public_key_valid(l->aik) &&
+	     sign_verify(l->signature, SIGN_DEVICE_LIST, b.data, b.len, l->aik);
 	buf_release(&b);
 	if (!ok)
 		return err_set(e, ERR_SIGNATURE,
@@ -258,12 +258,12 @@ static bool verify_succession(const struct devlist *old, const struct devlist *l
 	bool ok;
 
 	build_succession_body(&b, l, old->aik);
-	ok = sign_ok(l->succession, SIGN_SUCCESSION, b.data, b.len, old->aik);
+	ok = sign_verify(l->succession, SIGN_SUCCESSION, b.data, b.len, old->aik);
 	buf_release(&b);
 	return ok;
 }
 
-enum devlist_step devlist_follows(const struct devlist *old, const struct devlist *l)
+enum devlist_step devlist_compare(const struct devlist *old, const struct devlist *l)
 {
 	bool same_aik = memcmp(old->aik, l->aik, SIGN_PUBLIC_LEN) == 0;
 	uint32_t i;
@@ -278,7 +278,7 @@ enum devlist_step devlist_follows(const struct devlist *old, const struct devlis
 		return DEVLIST_GAP;
 	if (memcmp(l->previous, old->hash, SHA256_LEN))
 		return DEVLIST_FORKED;
-	if (l->succeeds && (same_aik || !verify_succession(old, l)))
+	if (l->has_succession && (same_aik || !verify_succession(old, l)))
 		return DEVLIST_FOREIGN;
 	for (i = 0; i < l->n; i++) {
 		const struct devlist_device *d = &l->devices[i];
@@ -288,16 +288,16 @@ enum devlist_step devlist_follows(const struct devlist *old, const struct devlis
 				   memcmp(old_device->auth, d->auth, SIGN_PUBLIC_LEN)))
 			return DEVLIST_REUSED;
 	}
-	return same_aik ? DEVLIST_NEXT : l->succeeds ? DEVLIST_SUCCEEDED : DEVLIST_REPLACED;
+	return same_aik ? DEVLIST_NEXT : l->has_succession ? DEVLIST_ROTATED : DEVLIST_REPLACED;
 }
 
 const char *devlist_step_name(enum devlist_step s)
 {
 	static const char *const names[] = {
-		[DEVLIST_SAME] = "same",	   [DEVLIST_NEXT] = "next",
-		[DEVLIST_SUCCEEDED] = "succeeded", [DEVLIST_REPLACED] = "replaced",
-		[DEVLIST_OLDER] = "older",	   [DEVLIST_GAP] = "gap",
-		[DEVLIST_FORKED] = "forked",	   [DEVLIST_REUSED] = "reused",
+		[DEVLIST_SAME] = "same",	 [DEVLIST_NEXT] = "next",
+		[DEVLIST_ROTATED] = "succeeded", [DEVLIST_REPLACED] = "replaced",
+		[DEVLIST_OLDER] = "older",	 [DEVLIST_GAP] = "gap",
+		[DEVLIST_FORKED] = "forked",	 [DEVLIST_REUSED] = "reused",
 		[DEVLIST_FOREIGN] = "foreign"
 	};
 
@@ -314,7 +314,7 @@ const struct devlist_device *devlist_device(const struct devlist *l, uint32_t de
 	return NULL;
 }
 
-unsigned devlist_suite(const struct devlist_device *a, const struct devlist_device *b)
+unsigned devlist_common_suite(const struct devlist_device *a, const struct devlist_device *b)
 {
 	unsigned best = 0, i, k;
 

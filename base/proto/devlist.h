@@ -46,8 +46,8 @@ struct devlist {
 	uint64_t account; /* Non-zero, with the top bit clear. */
 	uint32_t epoch;
 	uint32_t day;
-	uint32_t n;    /* Number of devices; at least 1. */
-	bool succeeds; /* Whether `succession` is present. */
+	uint32_t n;	     /* Number of devices; at least 1. */
+	bool has_succession; /* Whether `succession` is present. */
 	uint8_t previous[SHA256_LEN];
 	uint8_t aik[SIGN_PUBLIC_LEN];
 	uint8_t succession[SIGN_LEN];
@@ -68,7 +68,7 @@ void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account, const uint8_t aik[
 		   const uint8_t auth[SIGN_PUBLIC_LEN], const struct sign_key *identity);
 
 /* Authorises a new AIK with the old one. Set l->account, l->aik and l->previous first. */
-void devlist_succeed(struct devlist *l, const struct sign_key *old_aik);
+void devlist_sign_succession(struct devlist *l, const struct sign_key *old_aik);
 
 /* Sets the signature and hash. Call it after all other fields are final. */
 void devlist_sign(struct devlist *l, const struct sign_key *aik);
@@ -80,19 +80,19 @@ void devlist_sign(struct devlist *l, const struct sign_key *aik);
 int devlist_verify(const struct devlist *l, struct err *e);
 
 enum devlist_step {
-	DEVLIST_SAME,	   /* The identical list. */
-	DEVLIST_NEXT,	   /* The next epoch, with the same AIK. */
-	DEVLIST_SUCCEEDED, /* The next epoch, with a new AIK signed by the old one. */
-	DEVLIST_REPLACED,  /* The next epoch, with a new AIK and no succession signature. */
-	DEVLIST_OLDER,	   /* An earlier epoch. */
-	DEVLIST_GAP,	   /* Intermediate lists are missing. */
+	DEVLIST_SAME,	  /* The identical list. */
+	DEVLIST_NEXT,	  /* The next epoch, with the same AIK. */
+	DEVLIST_ROTATED,  /* The next epoch, with a new AIK signed by the old one. */
+	DEVLIST_REPLACED, /* The next epoch, with a new AIK and no succession signature. */
+	DEVLIST_OLDER,	  /* An earlier epoch. */
+	DEVLIST_GAP,	  /* Intermediate lists are missing. */
 	/* A conflicting history. Keep both lists as evidence of server equivocation. */
 	DEVLIST_FORKED,
 	DEVLIST_REUSED, /* An existing device ID has different keys. */
 	DEVLIST_FOREIGN /* A different account, or an invalid succession signature. */
 };
 /* Classifies `l` relative to the known list `old`. Both must have passed devlist_verify(). */
-enum devlist_step devlist_follows(const struct devlist *old, const struct devlist *l);
+enum devlist_step devlist_compare(const struct devlist *old, const struct devlist *l);
 const char *devlist_step_name(enum devlist_step s);
 
 /* Returns the entry for `device`, or NULL if it is not listed. */
@@ -100,6 +100,6 @@ const struct devlist_device *devlist_device(const struct devlist *l, uint32_t de
 
 /* Returns the highest cipher suite that both devices list, or 0 if there is none. Deriving it
  * from signed lists prevents downgrade attacks. */
-unsigned devlist_suite(const struct devlist_device *a, const struct devlist_device *b);
+unsigned devlist_common_suite(const struct devlist_device *a, const struct devlist_device *b);
 
 #endif

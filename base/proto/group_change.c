@@ -18,10 +18,10 @@ static const struct action_schema {
 		[GROUPCHANGE_TITLE] = { .data_max = GROUPCHANGE_DATA_MAX },
 		[GROUPCHANGE_TIMER] = { .number = true },
 		[GROUPCHANGE_RULES] = { .number = true },
-		[GROUPCHANGE_LINK] = { .data_max = SIGN_PUBLIC_LEN },
+		[GROUPCHANGE_INVITE] = { .data_max = SIGN_PUBLIC_LEN },
 		[GROUPCHANGE_JOIN] = { 0 },
 		[GROUPCHANGE_DEVICE] = { .number = true },
-		[GROUPCHANGE_GONE] = { 0 },
+		[GROUPCHANGE_ERASED] = { 0 },
 		[GROUPCHANGE_REREGISTERED] = { .number = true },
 		[GROUPCHANGE_APPROVE] = { .targets_min = 1, .targets_max = 1 } };
 
@@ -56,10 +56,10 @@ static void put_body(struct buf *b, const struct groupchange *c)
 
 static void put_signatures(struct buf *b, const struct groupchange *c)
 {
-	if (!groupchange_is_statement(c))
+	if (!groupchange_is_server_issued(c))
 		buf_put(b, c->signature, SIGN_LEN);
 	if (c->action == GROUPCHANGE_JOIN)
-		buf_put(b, c->link_signature, SIGN_LEN);
+		buf_put(b, c->invite_signature, SIGN_LEN);
 }
 
 void groupchange_encode(struct buf *out, const struct groupchange *c)
@@ -78,12 +78,12 @@ static void get_targets(struct cursor *c, struct groupchange *g)
 {
 	uint64_t n, i;
 
-	cbor_want_key(c, 5);
-	n = cbor_want(c, CBOR_ARRAY);
+	cbor_expect_key(c, 5);
+	n = cbor_expect(c, CBOR_ARRAY);
 	if (n < 1 || n > GROUPCHANGE_TARGETS_MAX)
 		c->bad = true;
 	for (i = 0; i < n && !c->bad; i++) {
-		g->targets[i] = cbor_want(c, CBOR_UINT);
+		g->targets[i] = cbor_expect(c, CBOR_UINT);
 		if (g->targets[i] <= (i ? g->targets[i - 1] : 0) || g->targets[i] >> 63)
 			c->bad = true;
 	}
@@ -95,7 +95,7 @@ static void get_data(struct cursor *c, struct groupchange *g)
 	const uint8_t *p;
 	size_t n;
 
-	cbor_want_key(c, 9);
+	cbor_expect_key(c, 9);
 	p = cbor_string(c, CBOR_BYTES, GROUPCHANGE_DATA_MAX, &n);
 	if (!p || n == 0) {
 		c->bad = true;
@@ -107,7 +107,7 @@ static void get_data(struct cursor *c, struct groupchange *g)
 
 static void get_body(struct cursor *c, struct groupchange *g)
 {
-	uint64_t fields = cbor_want(c, CBOR_MAP);
+	uint64_t fields = cbor_expect(c, CBOR_MAP);
 
 	g->group = cbor_uint_at(c, 1, UINT64_MAX);
 	g->epoch = (uint32_t)cbor_uint_at(c, 2, UINT32_MAX);
@@ -116,7 +116,7 @@ static void get_body(struct cursor *c, struct groupchange *g)
 	if (next_key_is(c, 5))
 		get_targets(c, g);
 	if (next_key_is(c, 6)) {
-		g->role = (uint8_t)cbor_uint_at(c, 6, GROUP_OWNER);
+		g->role = (uint8_t)cbor_uint_at(c, 6, GROUP_ROLE_OWNER);
 		c->bad |= g->role == 0;
 	}
 	g->actor = cbor_uint_at(c, 7, UINT64_MAX >> 1);
@@ -148,14 +148,14 @@ static const char *validate_fields(const struct groupchange *g)
 		return "the action is missing";
 	if (!(g->group >> 63) || g->actor == 0)
 		return "the group or account ID is out of range";
-	if ((g->device == 0) != groupchange_is_statement(g))
+	if ((g->device == 0) != groupchange_is_server_issued(g))
 		return "the device ID must be 0 if and only if the server issued the change";
 	if (g->epoch == 0 || first != (g->epoch == 1) || first != (g->action == GROUPCHANGE_CREATE))
 		return "the epoch or previous hash is inconsistent with the action";
 	if (g->n < s->targets_min || g->n > s->targets_max)
 		return "wrong number of targets for the action";
 	if (g->data_len > s->data_max ||
-	    (g->action == GROUPCHANGE_LINK && g->data_len % SIGN_PUBLIC_LEN))
+	    (g->action == GROUPCHANGE_INVITE && g->data_len % SIGN_PUBLIC_LEN))
 		return "wrong data length for the action";
 	if ((g->role != 0) != s->role || (g->number && !s->number))
 		return "the role or number field does not match the action";
@@ -173,7 +173,7 @@ int groupchange_decode(struct groupchange *g, const void *p, size_t n, struct er
 		return err_set(e, ERR_FORMAT,
 			       "invalid group change: %zu bytes exceeds the size limit", n);
 	get_body(&c, g);
-	if (!groupchange_is_statement(g))
+	if (!groupchange_is_server_issued(g))
 		sig = cursor_bytes(&c, SIGN_LEN);
 	if (g->action == GROUPCHANGE_JOIN)
 		invite = cursor_bytes(&c, SIGN_LEN);
@@ -185,25 +185,25 @@ int groupchange_decode(struct groupchange *g, const void *p, size_t n, struct er
 	if (sig)
 		memcpy(g->signature, sig, SIGN_LEN);
 	if (invite)
-		memcpy(g->link_signature, invite, SIGN_LEN);
+		memcpy(g->invite_signature, invite, SIGN_LEN);
 	sha256(p, n, g->hash);
 	return 0;
 }
 
 /* ---- Signatures -------------------------------------------------------------------------- */
 
-void groupchange_seal(struct groupchange *c, const struct sign_key *identity,
+void groupchange_sign(struct groupchange *c, const struct sign_key *identity,
 		      const struct sign_key *invite)
 {
 	struct buf b = BUF_INIT;
 
-	AN(!identity == groupchange_is_statement(c));
+	AN(!identity == groupchange_is_server_issued(c));
 	AN(!invite == (c->action != GROUPCHANGE_JOIN));
 	put_body(&b, c);
 	if (identity)
-		sign_make(c->signature, SIGN_GROUP_CHANGE, b.data, b.len, identity);
+		sign_message(c->signature, SIGN_GROUP_CHANGE, b.data, b.len, identity);
 	if (invite)
-		sign_make(c->link_signature, SIGN_GROUP_CHANGE, b.data, b.len, invite);
+		sign_message(c->invite_signature, SIGN_GROUP_CHANGE, b.data, b.len, invite);
 	put_signatures(&b, c);
 	sha256(b.data, b.len, c->hash);
 	buf_release(&b);
@@ -215,7 +215,7 @@ static bool verify_signature(const struct groupchange *c, const uint8_t *sig, co
 	bool ok;
 
 	put_body(&b, c);
-	ok = sign_ok(sig, SIGN_GROUP_CHANGE, b.data, b.len, key);
+	ok = sign_verify(sig, SIGN_GROUP_CHANGE, b.data, b.len, key);
 	buf_release(&b);
 	return ok;
 }
@@ -223,12 +223,12 @@ static bool verify_signature(const struct groupchange *c, const uint8_t *sig, co
 int groupchange_verify(const struct groupchange *c, const uint8_t identity[SIGN_PUBLIC_LEN],
 		       struct err *e)
 {
-	if (groupchange_is_statement(c) || verify_signature(c, c->signature, identity))
+	if (groupchange_is_server_issued(c) || verify_signature(c, c->signature, identity))
 		return 0;
 	return err_set(e, ERR_SIGNATURE, "the group change is not signed by device %u", c->device);
 }
 
-bool groupchange_link_ok(const struct groupchange *c, const uint8_t invite[SIGN_PUBLIC_LEN])
+bool groupchange_verify_invite(const struct groupchange *c, const uint8_t invite[SIGN_PUBLIC_LEN])
 {
-	return c->action == GROUPCHANGE_JOIN && verify_signature(c, c->link_signature, invite);
+	return c->action == GROUPCHANGE_JOIN && verify_signature(c, c->invite_signature, invite);
 }

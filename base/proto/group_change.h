@@ -49,7 +49,7 @@
 #define GROUPCHANGE_BYTES_MAX 2958
 
 /* The top bit distinguishes group IDs from account IDs. */
-static inline bool group_is(uint64_t id)
+static inline bool is_group_id(uint64_t id)
 {
 	return id >> 63;
 }
@@ -63,19 +63,19 @@ enum groupchange_action {
 	GROUPCHANGE_TITLE,
 	GROUPCHANGE_TIMER,
 	GROUPCHANGE_RULES,
-	GROUPCHANGE_LINK,
+	GROUPCHANGE_INVITE,
 	GROUPCHANGE_JOIN,
 	GROUPCHANGE_DEVICE,
-	GROUPCHANGE_GONE,
+	GROUPCHANGE_ERASED,
 	GROUPCHANGE_REREGISTERED,
 	GROUPCHANGE_APPROVE
 };
 
-enum group_standing { /* In increasing order of privilege. */
-		      GROUP_NOBODY = 0,
-		      GROUP_PLAIN = 1,
-		      GROUP_ADMIN = 2,
-		      GROUP_OWNER = 3
+enum group_member_role { /* In increasing order of privilege. */
+			 GROUP_ROLE_NONE = 0,
+			 GROUP_ROLE_MEMBER = 1,
+			 GROUP_ROLE_ADMIN = 2,
+			 GROUP_ROLE_OWNER = 3
 };
 
 struct groupchange {
@@ -90,7 +90,7 @@ struct groupchange {
 	uint64_t actor;
 	uint8_t previous[SHA256_LEN];
 	uint8_t signature[SIGN_LEN];
-	uint8_t link_signature[SIGN_LEN];
+	uint8_t invite_signature[SIGN_LEN];
 	uint8_t hash[SHA256_LEN]; /* Set by groupchange_sign() and groupchange_decode(). */
 	uint8_t data[GROUPCHANGE_DATA_MAX];
 	uint64_t targets[GROUPCHANGE_TARGETS_MAX];
@@ -103,7 +103,7 @@ void groupchange_encode(struct buf *out, const struct groupchange *c);
 
 /* Sets the signatures and the hash. `identity` is the acting device's key, or NULL for a
  * server-issued change. `invite` is the invite key for a join, otherwise NULL. */
-void groupchange_seal(struct groupchange *c, const struct sign_key *identity,
+void groupchange_sign(struct groupchange *c, const struct sign_key *identity,
 		      const struct sign_key *invite);
 
 /* Verifies the acting device's signature against its identity key from the device list. Returns
@@ -113,12 +113,12 @@ int groupchange_verify(const struct groupchange *c, const uint8_t identity[SIGN_
 		       struct err *e);
 
 /* Returns true if `c` is a join signed by the given invite key. */
-bool groupchange_link_ok(const struct groupchange *c, const uint8_t invite[SIGN_PUBLIC_LEN]);
+bool groupchange_verify_invite(const struct groupchange *c, const uint8_t invite[SIGN_PUBLIC_LEN]);
 
 /* Returns true for the unsigned actions that the group's shard issues. */
-static inline bool groupchange_is_statement(const struct groupchange *c)
+static inline bool groupchange_is_server_issued(const struct groupchange *c)
 {
-	return c->action == GROUPCHANGE_DEVICE || c->action == GROUPCHANGE_GONE ||
+	return c->action == GROUPCHANGE_DEVICE || c->action == GROUPCHANGE_ERASED ||
 	       c->action == GROUPCHANGE_REREGISTERED;
 }
 

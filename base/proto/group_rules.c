@@ -26,12 +26,12 @@ static uint32_t member_index(const struct groupstate *s, uint64_t account)
 	return lo;
 }
 
-enum group_standing groupstate_standing(const struct groupstate *s, uint64_t account)
+enum group_member_role groupstate_role(const struct groupstate *s, uint64_t account)
 {
 	uint32_t i = member_index(s, account);
 
-	return i < s->n && s->members[i] == account ? (enum group_standing)s->standing[i] :
-						      GROUP_NOBODY;
+	return i < s->n && s->members[i] == account ? (enum group_member_role)s->roles[i] :
+						      GROUP_ROLE_NONE;
 }
 
 bool groupstate_unapproved(const struct groupstate *s, uint64_t account)
@@ -43,20 +43,20 @@ bool groupstate_unapproved(const struct groupstate *s, uint64_t account)
 
 bool groupstate_may_send(const struct groupstate *s, uint64_t account)
 {
-	return groupstate_standing(s, account) >=
-	       (s->rules & GROUPRULES_SEND ? GROUP_ADMIN : GROUP_PLAIN);
+	return groupstate_role(s, account) >=
+	       (s->rules & GROUPRULES_SEND ? GROUP_ROLE_ADMIN : GROUP_ROLE_MEMBER);
 }
 
-static void add_member(struct groupstate *s, uint64_t account, enum group_standing role)
+static void add_member(struct groupstate *s, uint64_t account, enum group_member_role role)
 {
 	uint32_t i = member_index(s, account), after = s->n - i;
 
 	AN(s->n < GROUPSTATE_MEMBERS_MAX);
 	memmove(&s->members[i + 1], &s->members[i], after * sizeof *s->members);
-	memmove(&s->standing[i + 1], &s->standing[i], after);
+	memmove(&s->roles[i + 1], &s->roles[i], after);
 	memmove(&s->unapproved[i + 1], &s->unapproved[i], after * sizeof *s->unapproved);
 	s->members[i] = account;
-	s->standing[i] = (uint8_t)role;
+	s->roles[i] = (uint8_t)role;
 	s->unapproved[i] = false;
 	s->n++;
 }
@@ -66,46 +66,46 @@ static void remove_member(struct groupstate *s, uint64_t account)
 	uint32_t i = member_index(s, account), after = s->n - i - 1;
 
 	memmove(&s->members[i], &s->members[i + 1], after * sizeof *s->members);
-	memmove(&s->standing[i], &s->standing[i + 1], after);
+	memmove(&s->roles[i], &s->roles[i + 1], after);
 	memmove(&s->unapproved[i], &s->unapproved[i + 1], after * sizeof *s->unapproved);
 	s->n--;
 	s->members[s->n] = 0; /* Clear the unused slot, so that states can be compared bytewise. */
-	s->standing[s->n] = 0;
+	s->roles[s->n] = 0;
 	s->unapproved[s->n] = false;
 }
 
-static void set_role(struct groupstate *s, uint64_t account, enum group_standing role)
+static void set_role(struct groupstate *s, uint64_t account, enum group_member_role role)
 {
 	uint32_t i = member_index(s, account);
 
-	s->standing[i] = (uint8_t)role;
-	if (role > GROUP_PLAIN)
+	s->roles[i] = (uint8_t)role;
+	if (role > GROUP_ROLE_MEMBER)
 		s->unapproved[i] = false;
 }
 
 /* Removes a departing member. If that member was the owner, transfers ownership. */
 static void leave_group(struct groupstate *s, uint64_t account)
 {
-	bool was_owner = groupstate_standing(s, account) == GROUP_OWNER;
+	bool was_owner = groupstate_role(s, account) == GROUP_ROLE_OWNER;
 	uint32_t i, successor = 0;
 
 	remove_member(s, account);
 	if (s->n == 0) /* An empty group cannot be joined. */
-		memset(s->link, 0, sizeof s->link);
+		memset(s->invite_key, 0, sizeof s->invite_key);
 	if (!was_owner || s->n == 0)
 		return;
 	for (i = 1; i < s->n; i++)
-		if (s->standing[i] > s->standing[successor] ||
+		if (s->roles[i] > s->roles[successor] ||
 		    (s->unapproved[successor] && !s->unapproved[i]))
 			successor = i;
-	set_role(s, s->members[successor], GROUP_OWNER);
+	set_role(s, s->members[successor], GROUP_ROLE_OWNER);
 }
 
 /* Handles re-registration as if the account's previous holder left and its new holder joined. */
 static void replace_holder(struct groupstate *s, uint64_t account)
 {
 	leave_group(s, account);
-	add_member(s, account, s->n ? GROUP_PLAIN : GROUP_OWNER);
+	add_member(s, account, s->n ? GROUP_ROLE_MEMBER : GROUP_ROLE_OWNER);
 	s->unapproved[member_index(s, account)] = s->n > 1 && s->rules & GROUPRULES_APPROVAL;
 }
 
@@ -117,36 +117,37 @@ static enum group_verdict check_new_members(const struct groupstate *s, const ui
 	uint32_t i;
 
 	for (i = 0; i < n; i++)
-		if (groupstate_standing(s, accounts[i]) != GROUP_NOBODY)
-			return GROUP_MEMBER;
+		if (groupstate_role(s, accounts[i]) != GROUP_ROLE_NONE)
+			return GROUP_ALREADY_MEMBER;
 	return n > GROUPSTATE_MEMBERS_MAX - s->n ? GROUP_FULL : GROUP_ACCEPTED;
 }
 
 /* Checks that every target is a member with a lower role than the actor. */
 static enum group_verdict check_targets_outranked(const struct groupstate *s,
 						  const struct groupchange *c,
-						  enum group_standing actor)
+						  enum group_member_role actor)
 {
 	uint32_t i;
 
 	for (i = 0; i < c->n; i++) {
-		enum group_standing t = groupstate_standing(s, c->targets[i]);
+		enum group_member_role t = groupstate_role(s, c->targets[i]);
 
-		if (t == GROUP_NOBODY)
+		if (t == GROUP_ROLE_NONE)
 			return GROUP_NO_TARGET;
 		if (t >= actor)
-			return GROUP_LOW;
+			return GROUP_FORBIDDEN;
 	}
 	return GROUP_ACCEPTED;
 }
 
 static enum group_verdict check_role_change(const struct groupstate *s, const struct groupchange *c,
-					    enum group_standing actor)
+					    enum group_member_role actor)
 {
 	if (c->targets[0] == c->actor) /* An owner steps down only by transferring ownership. */
-		return actor == GROUP_ADMIN && c->role < actor ? GROUP_ACCEPTED : GROUP_LOW;
+		return actor == GROUP_ROLE_ADMIN && c->role < actor ? GROUP_ACCEPTED :
+								      GROUP_FORBIDDEN;
 	if (c->role > actor)
-		return GROUP_LOW;
+		return GROUP_FORBIDDEN;
 	return check_targets_outranked(s, c, actor);
 }
 
@@ -161,32 +162,32 @@ static bool targets_actor(const struct groupchange *c)
 }
 
 /* Returns the minimum role that the actor needs for this change. */
-static enum group_standing required_role(const struct groupstate *s, const struct groupchange *c)
+static enum group_member_role required_role(const struct groupstate *s, const struct groupchange *c)
 {
 	switch (c->action) {
 	case GROUPCHANGE_ADD:
-		return s->rules & GROUPRULES_ADD ? GROUP_ADMIN : GROUP_PLAIN;
+		return s->rules & GROUPRULES_ADD ? GROUP_ROLE_ADMIN : GROUP_ROLE_MEMBER;
 	case GROUPCHANGE_TITLE:
 	case GROUPCHANGE_TIMER:
-		return s->rules & GROUPRULES_INFO ? GROUP_ADMIN : GROUP_PLAIN;
+		return s->rules & GROUPRULES_INFO ? GROUP_ROLE_ADMIN : GROUP_ROLE_MEMBER;
 	case GROUPCHANGE_REMOVE:
 	case GROUPCHANGE_ROLE:
 	case GROUPCHANGE_RULES:
-	case GROUPCHANGE_LINK:
+	case GROUPCHANGE_INVITE:
 	case GROUPCHANGE_APPROVE:
-		return GROUP_ADMIN;
+		return GROUP_ROLE_ADMIN;
 	case GROUPCHANGE_CREATE:
 	case GROUPCHANGE_JOIN:
-		return GROUP_NOBODY;
+		return GROUP_ROLE_NONE;
 	default: /* Leave, and server-issued changes. */
-		return GROUP_PLAIN;
+		return GROUP_ROLE_MEMBER;
 	}
 }
 
 static enum group_verdict validate_change(const struct groupstate *s, const struct groupchange *c)
 {
-	enum group_standing actor = groupstate_standing(s, c->actor);
-	enum group_standing required = required_role(s, c);
+	enum group_member_role actor = groupstate_role(s, c->actor);
+	enum group_member_role required = required_role(s, c);
 
 	if (c->action == GROUPCHANGE_CREATE) {
 		if (s->group)
@@ -199,19 +200,20 @@ static enum group_verdict validate_change(const struct groupstate *s, const stru
 	if (memcmp(c->previous, s->hash, SHA256_LEN))
 		return GROUP_FORKED;
 	if (actor < required)
-		return actor == GROUP_NOBODY ? GROUP_NOT_MEMBER : GROUP_LOW;
+		return actor == GROUP_ROLE_NONE ? GROUP_NOT_MEMBER : GROUP_FORBIDDEN;
 	/* Otherwise an unapproved member could add a second account and read through it. */
 	if (groupstate_unapproved(s, c->actor) && c->action != GROUPCHANGE_LEAVE &&
-	    !groupchange_is_statement(c))
-		return GROUP_LOW;
+	    !groupchange_is_server_issued(c))
+		return GROUP_FORBIDDEN;
 	switch (c->action) {
 	case GROUPCHANGE_CREATE:
-		return targets_actor(c) ? GROUP_MEMBER : GROUP_ACCEPTED;
+		return targets_actor(c) ? GROUP_ALREADY_MEMBER : GROUP_ACCEPTED;
 	case GROUPCHANGE_ADD:
 		return check_new_members(s, c->targets, c->n);
 	case GROUPCHANGE_JOIN:
-		if (!memcmp(s->link, zeros, sizeof zeros) || !groupchange_link_ok(c, s->link))
-			return GROUP_NO_LINK;
+		if (!memcmp(s->invite_key, zeros, sizeof zeros) ||
+		    !groupchange_verify_invite(c, s->invite_key))
+			return GROUP_BAD_INVITE;
 		return check_new_members(s, &c->actor, 1);
 	case GROUPCHANGE_REMOVE:
 	case GROUPCHANGE_APPROVE:
@@ -232,30 +234,30 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 	switch (c->action) {
 	case GROUPCHANGE_CREATE:
 		s->group = c->group;
-		add_member(s, c->actor, GROUP_OWNER);
+		add_member(s, c->actor, GROUP_ROLE_OWNER);
 		for (i = 0; i < c->n; i++)
-			add_member(s, c->targets[i], GROUP_PLAIN);
+			add_member(s, c->targets[i], GROUP_ROLE_MEMBER);
 		break;
 	case GROUPCHANGE_ADD:
 		for (i = 0; i < c->n; i++)
-			add_member(s, c->targets[i], GROUP_PLAIN);
+			add_member(s, c->targets[i], GROUP_ROLE_MEMBER);
 		return;
 	case GROUPCHANGE_JOIN:
-		add_member(s, c->actor, GROUP_PLAIN);
+		add_member(s, c->actor, GROUP_ROLE_MEMBER);
 		return;
 	case GROUPCHANGE_REMOVE:
 		for (i = 0; i < c->n; i++)
 			remove_member(s, c->targets[i]);
-		memset(s->link, 0, sizeof s->link);
+		memset(s->invite_key, 0, sizeof s->invite_key);
 		return;
 	case GROUPCHANGE_LEAVE:
-	case GROUPCHANGE_GONE:
+	case GROUPCHANGE_ERASED:
 		leave_group(s, c->actor);
 		return;
 	case GROUPCHANGE_ROLE:
-		if (c->role == GROUP_OWNER)
-			set_role(s, c->actor, GROUP_ADMIN);
-		set_role(s, c->targets[0], (enum group_standing)c->role);
+		if (c->role == GROUP_ROLE_OWNER)
+			set_role(s, c->actor, GROUP_ROLE_ADMIN);
+		set_role(s, c->targets[0], (enum group_member_role)c->role);
 		return;
 	case GROUPCHANGE_TIMER:
 		s->timer = c->number;
@@ -271,9 +273,9 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 	case GROUPCHANGE_APPROVE:
 		s->unapproved[member_index(s, c->targets[0])] = false;
 		return;
-	case GROUPCHANGE_LINK:
-		memset(s->link, 0, sizeof s->link);
-		memcpy(s->link, c->data, c->data_len);
+	case GROUPCHANGE_INVITE:
+		memset(s->invite_key, 0, sizeof s->invite_key);
+		memcpy(s->invite_key, c->data, c->data_len);
 		return;
 	/* Only the epoch changes, which makes senders rotate their keys. */
 	case GROUPCHANGE_DEVICE:
@@ -287,7 +289,7 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 	s->title_len = c->data_len;
 }
 
-enum group_verdict group_rules(struct groupstate *s, const struct groupchange *c)
+enum group_verdict groupstate_apply(struct groupstate *s, const struct groupchange *c)
 {
 	enum group_verdict v = validate_change(s, c);
 
@@ -310,8 +312,8 @@ const char *group_verdict_name(enum group_verdict v)
 	return (unsigned)v < sizeof names / sizeof *names ? names[v] : "?";
 }
 
-void groupstate_next(const struct groupstate *s, struct groupchange *c,
-		     enum groupchange_action action, uint64_t actor, uint32_t device)
+void groupstate_init_change(const struct groupstate *s, struct groupchange *c,
+			    enum groupchange_action action, uint64_t actor, uint32_t device)
 {
 	memset(c, 0, sizeof *c);
 	c->group = s->group;
@@ -333,12 +335,12 @@ void groupstate_encode(struct buf *out, const struct groupstate *s)
 	buf_put(out, s->hash, sizeof s->hash);
 	buf_u32(out, s->rules);
 	buf_u32(out, s->timer);
-	buf_put(out, s->link, sizeof s->link);
+	buf_put(out, s->invite_key, sizeof s->invite_key);
 	buf_lv(out, s->title, s->title_len);
 	buf_varint(out, s->n);
 	for (i = 0; i < s->n; i++) {
 		buf_u64(out, s->members[i]);
-		buf_u8(out, (uint8_t)(s->standing[i] | (s->unapproved[i] ? UNAPPROVED_BIT : 0)));
+		buf_u8(out, (uint8_t)(s->roles[i] | (s->unapproved[i] ? UNAPPROVED_BIT : 0)));
 	}
 }
 
@@ -359,17 +361,17 @@ static void get_members(struct cursor *c, struct groupstate *s)
 		c->bad = true;
 	for (i = 0; i < n && !c->bad; i++) {
 		s->members[i] = cursor_u64(c);
-		s->standing[i] = cursor_u8(c);
+		s->roles[i] = cursor_u8(c);
 		s->unapproved[i] = s->rules & GROUPRULES_APPROVAL &&
-				   s->standing[i] == (GROUP_PLAIN | UNAPPROVED_BIT);
+				   s->roles[i] == (GROUP_ROLE_MEMBER | UNAPPROVED_BIT);
 		if (s->unapproved[i])
-			s->standing[i] = GROUP_PLAIN;
+			s->roles[i] = GROUP_ROLE_MEMBER;
 		if (s->members[i] <= (i ? s->members[i - 1] : 0) || s->members[i] >> 63 ||
-		    s->standing[i] < GROUP_PLAIN || s->standing[i] > GROUP_OWNER)
+		    s->roles[i] < GROUP_ROLE_MEMBER || s->roles[i] > GROUP_ROLE_OWNER)
 			c->bad = true;
-		owners += s->standing[i] == GROUP_OWNER;
+		owners += s->roles[i] == GROUP_ROLE_OWNER;
 	}
-	if (owners != (n != 0) || (n == 0 && memcmp(s->link, zeros, sizeof zeros)))
+	if (owners != (n != 0) || (n == 0 && memcmp(s->invite_key, zeros, sizeof zeros)))
 		c->bad = true;
 	s->n = c->bad ? 0 : (uint32_t)n;
 }
@@ -386,7 +388,7 @@ int groupstate_decode(struct groupstate *s, const void *p, size_t n, struct err 
 	read_bytes(&c, s->hash, sizeof s->hash);
 	s->rules = cursor_u32(&c);
 	s->timer = cursor_u32(&c);
-	read_bytes(&c, s->link, sizeof s->link);
+	read_bytes(&c, s->invite_key, sizeof s->invite_key);
 	title = cursor_lv(&c, sizeof s->title, &len);
 	if (len)
 		memcpy(s->title, title, len);

@@ -51,9 +51,9 @@ struct groupstate {
 	uint16_t title_len;
 	uint8_t title[GROUPCHANGE_DATA_MAX];	  /* Encrypted. */
 	uint8_t hash[SHA256_LEN];		  /* Hash of the latest change. */
-	uint8_t link[SIGN_PUBLIC_LEN];		  /* All zeros if invitations are disabled. */
+	uint8_t invite_key[SIGN_PUBLIC_LEN];	  /* All zeros if invitations are disabled. */
 	uint64_t members[GROUPSTATE_MEMBERS_MAX]; /* Sorted account IDs. */
-	uint8_t standing[GROUPSTATE_MEMBERS_MAX]; /* enum group_member_role values. */
+	uint8_t roles[GROUPSTATE_MEMBERS_MAX];	  /* enum group_member_role values. */
 	bool unapproved[GROUPSTATE_MEMBERS_MAX];  /* Never set for admins or the owner. */
 };
 
@@ -65,11 +65,11 @@ struct groupstate {
 	X(GROUP_EXISTS, "exists")	  /* group already created */   \
 	X(GROUP_UNKNOWN, "not-found")	  /* no such group */           \
 	X(GROUP_NOT_MEMBER, "not-member") /* actor is not a member */   \
-	X(GROUP_LOW, "role")		  /* actor's role is too low */ \
+	X(GROUP_FORBIDDEN, "role")	  /* actor's role is too low */ \
 	X(GROUP_NO_TARGET, "no-target")	  /* target is not a member */  \
-	X(GROUP_MEMBER, "member")	  /* account already joined */  \
+	X(GROUP_ALREADY_MEMBER, "member") /* account already joined */  \
 	X(GROUP_FULL, "group-full")                                     \
-	X(GROUP_NO_LINK, "link")    /* revoked or wrong invite key */   \
+	X(GROUP_BAD_INVITE, "link") /* revoked or wrong invite key */   \
 	X(GROUP_BAD_RULES, "rules") /* unknown rule bits */
 
 enum group_verdict {
@@ -83,14 +83,14 @@ const char *group_verdict_name(enum group_verdict v);
  *
  * The caller must first call groupchange_verify(), and check that a server-issued change came
  * from the group's shard. This function verifies the invite signature of a join. */
-enum group_verdict group_rules(struct groupstate *s, const struct groupchange *c);
+enum group_verdict groupstate_apply(struct groupstate *s, const struct groupchange *c);
 
 /* Initialises `c` as the next change of the group. The caller fills in the action's own fields. */
-void groupstate_next(const struct groupstate *s, struct groupchange *c,
-		     enum groupchange_action action, uint64_t actor, uint32_t device);
+void groupstate_init_change(const struct groupstate *s, struct groupchange *c,
+			    enum groupchange_action action, uint64_t actor, uint32_t device);
 
 /* Returns the account's role, or GROUP_ROLE_NONE if it is not a member. */
-enum group_standing groupstate_standing(const struct groupstate *s, uint64_t account);
+enum group_member_role groupstate_role(const struct groupstate *s, uint64_t account);
 /* Returns whether the account is a member that awaits approval by an admin. */
 bool groupstate_unapproved(const struct groupstate *s, uint64_t account);
 

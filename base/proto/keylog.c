@@ -19,7 +19,7 @@ void keylog_entry_put(uint8_t out[KEYLOG_ENTRY_LEN], const struct keylog_entry *
 	memcpy(out, e->path, 32);
 	put_be32(out + 32, e->epoch);
 	put_be64(out + 36, e->time_ms);
-	put_be64(out + 44, e->before);
+	put_be64(out + 44, e->previous);
 	memcpy(out + 52, e->list, 32);
 	memcpy(out + 84, e->map, 32);
 }
@@ -29,7 +29,7 @@ void keylog_entry_get(struct keylog_entry *e, const uint8_t in[KEYLOG_ENTRY_LEN]
 	memcpy(e->path, in, 32);
 	e->epoch = get_be32(in + 32);
 	e->time_ms = get_be64(in + 36);
-	e->before = get_be64(in + 44);
+	e->previous = get_be64(in + 44);
 	memcpy(e->list, in + 52, 32);
 	memcpy(e->map, in + 84, 32);
 }
@@ -43,7 +43,7 @@ uint32_t keylog_shard(uint64_t account, uint32_t shards)
 
 /* ---- Signed tree heads ------------------------------------------------------------------- */
 
-void keylog_no_root(tlog_hash out)
+void keylog_empty_root(tlog_hash out)
 {
 	sha256("", 0, out);
 }
@@ -88,7 +88,7 @@ void keylog_head_sign(struct buf *out, const struct keylog_head *h, const struct
 	memcpy(sig, id, 4);
 	put_be64(sig + 4, h->time_s);
 	build_signed_text(&b, h->time_s, text.data, text.len);
-	sign_text_make(sig + 12, b.data, b.len, k);
+	sign_text(sig + 12, b.data, b.len, k);
 	buf_put(out, text.data, text.len);
 	buf_printf(out, "\n\xe2\x80\x94 %s ", origin);
 	base64_put(out, sig, sizeof sig);
@@ -206,15 +206,15 @@ static bool verify_cosignature(struct keylog_head *h, struct cursor *c, const ch
 			continue;
 		h->time_s = get_be64(sig + 4);
 		build_signed_text(&b, h->time_s, text, text_len);
-		valid = sign_text_ok(sig + 12, b.data, b.len, key);
+		valid = sign_verify_text(sig + 12, b.data, b.len, key);
 		buf_release(&b);
 		return valid;
 	}
 	return false;
 }
 
-int keylog_head_open(struct keylog_head *h, const void *p, size_t n,
-		     const uint8_t key[SIGN_PUBLIC_LEN], struct err *e)
+int keylog_head_verify(struct keylog_head *h, const void *p, size_t n,
+		       const uint8_t key[SIGN_PUBLIC_LEN], struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 	const char *text = p, *s, *end;
@@ -264,22 +264,22 @@ static const tlog_hash *hashes_get(struct cursor *c, unsigned max, unsigned *n)
 	return (const tlog_hash *)(const void *)cursor_bytes(c, *n * sizeof(tlog_hash));
 }
 
-void keylog_growth_put(struct buf *out, const struct keylog_proof *p)
+void keylog_consistency_put(struct buf *out, const struct keylog_proof *p)
 {
 	sign_u64(out, p->size);
 	buf_put(out, p->root, SHA256_LEN);
 	sign_u64(out, p->from);
-	hashes_put(out, p->extends, p->n_extends);
+	hashes_put(out, p->consistency, p->n_consistency);
 }
 
 void keylog_proof_put(struct buf *out, const struct keylog_proof *p)
 {
-	keylog_growth_put(out, p);
+	keylog_consistency_put(out, p);
 	if (!p->size)
 		return;
 	buf_put(out, p->entry, KEYLOG_ENTRY_LEN);
-	hashes_put(out, p->included, p->n_included);
-	hashes_put(out, p->map.beside, p->map.n);
+	hashes_put(out, p->inclusion, p->n_inclusion);
+	hashes_put(out, p->map.siblings, p->map.n);
 	buf_u8(out, p->map.has_leaf);
 	if (!p->map.has_leaf)
 		return;
@@ -313,10 +313,10 @@ static void consistency_get(struct cursor *c, struct keylog_proof *p)
 	p->size = get_be64(head);
 	p->root = head + 8;
 	p->from = get_be64(head + 8 + SHA256_LEN);
-	p->extends = hashes_get(c, TLOG_PROOF_MAX, &p->n_extends);
+	p->consistency = hashes_get(c, TLOG_PROOF_MAX, &p->n_consistency);
 }
 
-int keylog_growth_get(struct keylog_proof *p, const void *in, size_t n, struct err *e)
+int keylog_consistency_get(struct keylog_proof *p, const void *in, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(in, n);
 
@@ -334,8 +334,8 @@ int keylog_proof_get(struct keylog_proof *p, const void *in, size_t n, struct er
 	consistency_get(&c, p);
 	if (p->size) {
 		p->entry = cursor_bytes(&c, KEYLOG_ENTRY_LEN);
-		p->included = hashes_get(&c, TLOG_PROOF_MAX, &p->n_included);
-		p->map.beside = hashes_get(&c, KEYMAP_DEPTH_MAX, &p->map.n);
+		p->inclusion = hashes_get(&c, TLOG_PROOF_MAX, &p->n_inclusion);
+		p->map.siblings = hashes_get(&c, KEYMAP_DEPTH_MAX, &p->map.n);
 		kind = cursor_u8(&c);
 	}
 	if (kind == 1)
@@ -363,9 +363,9 @@ static int check_log_identity(const struct keylog_head *head, const struct keylo
 	return 0;
 }
 
-int keylog_check(const struct keylog_proof *p, const struct keylog_head *head,
-		 const struct keylog_head *known, uint64_t account, struct keymap_leaf *out,
-		 struct err *e)
+int keylog_proof_verify(const struct keylog_proof *p, const struct keylog_head *head,
+			const struct keylog_head *known, uint64_t account, struct keymap_leaf *out,
+			struct err *e)
 {
 	uint64_t from = known ? known->size : 0;
 	uint8_t path[SHA256_LEN];
@@ -379,26 +379,27 @@ int keylog_check(const struct keylog_proof *p, const struct keylog_head *head,
 		return reject_proof(e, "the key log proof does not match the signed tree head");
 	if (head->size < from)
 		return reject_proof(e, "the key log is shorter than at the last verification");
-	if (p->from != from || !tlog_extends(from, known ? known->root : head->root, head->size,
-					     head->root, p->extends, p->n_extends))
+	if (p->from != from ||
+	    !tlog_verify_consistency(from, known ? known->root : head->root, head->size, head->root,
+				     p->consistency, p->n_consistency))
 		return reject_proof(
 			e, "the key log is inconsistent with the previously verified tree head");
 	if (!head->size)
 		return 0;
 	tlog_leaf(p->entry, KEYLOG_ENTRY_LEN, leaf);
-	if (!tlog_included(leaf, head->size - 1, head->size, head->root, p->included,
-			   p->n_included))
+	if (!tlog_verify_inclusion(leaf, head->size - 1, head->size, head->root, p->inclusion,
+				   p->n_inclusion))
 		return reject_proof(e,
 				    "the inclusion proof for the newest key log entry is invalid");
 	keylog_entry_get(&newest, p->entry);
 	keymap_path(account, path);
-	switch (keymap_check(&p->map, path, newest.map)) {
-	case KEYMAP_THERE:
+	switch (keymap_verify(&p->map, path, newest.map)) {
+	case KEYMAP_PRESENT:
 		*out = p->map.leaf;
 		return 0;
 	case KEYMAP_ABSENT:
 		return 0;
-	case KEYMAP_WRONG:
+	case KEYMAP_INVALID:
 		break;
 	}
 	return reject_proof(e, "the key log's map proof for this account is invalid");

@@ -34,7 +34,7 @@
 struct keylog_entry {
 	uint8_t path[SHA256_LEN];
 	uint32_t epoch;
-	uint64_t time_ms, before;
+	uint64_t time_ms, previous;
 	uint8_t list[SHA256_LEN];
 	tlog_hash map;
 };
@@ -61,16 +61,16 @@ void keylog_head_sign(struct buf *out, const struct keylog_head *h, const struct
 
 /* Parses and verifies a signed checkpoint. Returns 0, ERR_FORMAT, or ERR_SIGNATURE if it is not
  * signed by `key`. */
-int keylog_head_open(struct keylog_head *h, const void *p, size_t n,
-		     const uint8_t key[SIGN_PUBLIC_LEN], struct err *e);
-void keylog_no_root(tlog_hash out);
+int keylog_head_verify(struct keylog_head *h, const void *p, size_t n,
+		       const uint8_t key[SIGN_PUBLIC_LEN], struct err *e);
+void keylog_empty_root(tlog_hash out);
 
 struct keylog_proof {
 	uint64_t size;
 	const uint8_t *root;
 	uint64_t from;
-	unsigned n_extends, n_included;
-	const tlog_hash *extends, *included;
+	unsigned n_consistency, n_inclusion;
+	const tlog_hash *consistency, *inclusion;
 	const uint8_t *entry;
 	struct keymap_proof map;
 };
@@ -87,16 +87,16 @@ void keylog_proof_put(struct buf *out, const struct keylog_proof *p);
 int keylog_proof_get(struct keylog_proof *p, const void *in, size_t n, struct err *e);
 
 /* Encode and decode only the first part of a proof, up to the consistency hashes. */
-void keylog_growth_put(struct buf *out, const struct keylog_proof *p);
-int keylog_growth_get(struct keylog_proof *p, const void *in, size_t n, struct err *e);
+void keylog_consistency_put(struct buf *out, const struct keylog_proof *p);
+int keylog_consistency_get(struct keylog_proof *p, const void *in, size_t n, struct err *e);
 
 /* Verifies a proof for `account`. `head` is the verified tree head that accompanied the proof,
  * and `known` is the previous tree head of this log, or NULL.
  *
  * Returns 0 or ERR_SIGNATURE. On success *out is the account's map leaf, with epoch 0 if the
  * account is not in the log. */
-int keylog_check(const struct keylog_proof *p, const struct keylog_head *head,
-		 const struct keylog_head *known, uint64_t account, struct keymap_leaf *out,
-		 struct err *e);
+int keylog_proof_verify(const struct keylog_proof *p, const struct keylog_head *head,
+			const struct keylog_head *known, uint64_t account, struct keymap_leaf *out,
+			struct err *e);
 
 #endif

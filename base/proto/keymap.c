@@ -53,27 +53,27 @@ static bool share_prefix(const uint8_t *a, const uint8_t *b, unsigned bits)
 	return true;
 }
 
-enum keymap_answer keymap_check(const struct keymap_proof *p, const uint8_t path[SHA256_LEN],
-				const tlog_hash root)
+enum keymap_result keymap_verify(const struct keymap_proof *p, const uint8_t path[SHA256_LEN],
+				 const tlog_hash root)
 {
 	tlog_hash hash = { 0 };
 	unsigned i;
 
 	if (p->n > KEYMAP_DEPTH_MAX)
-		return KEYMAP_WRONG;
+		return KEYMAP_INVALID;
 	if (p->has_leaf) {
 		if (!share_prefix(p->leaf.path, path, p->n))
-			return KEYMAP_WRONG;
+			return KEYMAP_INVALID;
 		keymap_leaf_hash(&p->leaf, hash);
 	}
 	for (i = p->n; i-- > 0;) {
 		if (keymap_bit(path, i))
-			keymap_node(p->beside[i], hash, hash);
+			keymap_node(p->siblings[i], hash, hash);
 		else
-			keymap_node(hash, p->beside[i], hash);
+			keymap_node(hash, p->siblings[i], hash);
 	}
 	if (memcmp(hash, root, sizeof hash))
-		return KEYMAP_WRONG;
-	return p->has_leaf && memcmp(p->leaf.path, path, SHA256_LEN) == 0 ? KEYMAP_THERE :
+		return KEYMAP_INVALID;
+	return p->has_leaf && memcmp(p->leaf.path, path, SHA256_LEN) == 0 ? KEYMAP_PRESENT :
 									    KEYMAP_ABSENT;
 }

@@ -25,7 +25,7 @@ struct keymap_leaf {
 
 struct keymap_proof {
 	unsigned n; /* Number of sibling hashes, ordered from the root down. */
-	const tlog_hash *beside;
+	const tlog_hash *siblings;
 	bool has_leaf; /* False if the path ends at an empty subtree. */
 	struct keymap_leaf leaf;
 };
@@ -39,14 +39,14 @@ static inline unsigned keymap_bit(const uint8_t path[SHA256_LEN], unsigned i)
 	return path[i / 8] >> (7 - i % 8) & 1;
 }
 
-enum keymap_answer {
-	KEYMAP_WRONG, /* The proof does not match the root. */
+enum keymap_result {
+	KEYMAP_INVALID, /* The proof does not match the root. */
 	KEYMAP_ABSENT,
-	KEYMAP_THERE, /* The proof's leaf belongs to the account. */
+	KEYMAP_PRESENT, /* The proof's leaf belongs to the account. */
 };
 
 /* Verifies a proof that `path` is present in, or absent from, the tree with this root. */
-enum keymap_answer keymap_check(const struct keymap_proof *p, const uint8_t path[SHA256_LEN],
-				const tlog_hash root);
+enum keymap_result keymap_verify(const struct keymap_proof *p, const uint8_t path[SHA256_LEN],
+				 const tlog_hash root);
 
 #endif

@@ -80,13 +80,13 @@ void prekey_signed_get(struct cursor *c, struct prekey_signed *k)
 		c->bad = true;
 }
 
-void prekey_one_put(struct buf *out, const struct prekey_one *k)
+void prekey_one_time_put(struct buf *out, const struct prekey_one_time *k)
 {
 	buf_u32(out, k->id);
 	buf_put(out, k->key, sizeof k->key);
 }
 
-void prekey_one_get(struct cursor *c, struct prekey_one *k)
+void prekey_one_time_get(struct cursor *c, struct prekey_one_time *k)
 {
 	k->id = cursor_u32(c);
 	read_bytes(c, k->key, sizeof k->key);
@@ -139,8 +139,8 @@ int prekeys_decode(struct prekeys *k, const void *p, size_t n, struct err *e)
 	memset(k, 0, sizeof *k);
 	k->n_signed = get_count(&c, PREKEYS_SIGNED_MAX);
 	for (i = 0; i < k->n_signed && !c.bad; i++) {
-		prekey_signed_get(&c, &k->sign[i]);
-		if (i && k->sign[i].suite <= k->sign[i - 1].suite)
+		prekey_signed_get(&c, &k->signed_keys[i]);
+		if (i && k->signed_keys[i].suite <= k->signed_keys[i - 1].suite)
 			c.bad = true;
 	}
 	k->n_kem = get_count(&c, PREKEYS_KEM_MAX);
@@ -149,10 +149,10 @@ int prekeys_decode(struct prekeys *k, const void *p, size_t n, struct err *e)
 		if (i && !kem_keys_ordered(&k->kem[i - 1], &k->kem[i]))
 			c.bad = true;
 	}
-	k->n_one = get_count(&c, PREKEYS_ONE_MAX);
-	for (i = 0; i < k->n_one && !c.bad; i++) {
-		prekey_one_get(&c, &k->one[i]);
-		if (i && k->one[i].id <= k->one[i - 1].id)
+	k->n_one_time = get_count(&c, PREKEYS_ONE_TIME_MAX);
+	for (i = 0; i < k->n_one_time && !c.bad; i++) {
+		prekey_one_time_get(&c, &k->one_time[i]);
+		if (i && k->one_time[i].id <= k->one_time[i - 1].id)
 			c.bad = true;
 	}
 	if (cursor_done(&c))
@@ -166,16 +166,16 @@ void prekeys_encode(struct buf *out, const struct prekeys *k)
 	unsigned i;
 
 	AN(k->n_signed <= PREKEYS_SIGNED_MAX && k->n_kem <= PREKEYS_KEM_MAX &&
-	   k->n_one <= PREKEYS_ONE_MAX);
+	   k->n_one_time <= PREKEYS_ONE_TIME_MAX);
 	buf_u8(out, (uint8_t)k->n_signed);
 	for (i = 0; i < k->n_signed; i++)
-		prekey_signed_put(out, &k->sign[i]);
+		prekey_signed_put(out, &k->signed_keys[i]);
 	buf_u8(out, (uint8_t)k->n_kem);
 	for (i = 0; i < k->n_kem; i++)
 		prekey_kem_put(out, &k->kem[i]);
-	buf_u8(out, (uint8_t)k->n_one);
-	for (i = 0; i < k->n_one; i++)
-		prekey_one_put(out, &k->one[i]);
+	buf_u8(out, (uint8_t)k->n_one_time);
+	for (i = 0; i < k->n_one_time; i++)
+		prekey_one_time_put(out, &k->one_time[i]);
 }
 
 int prekey_bundle_decode(struct prekey_bundle *b, const void *p, size_t n, struct err *e)
@@ -185,18 +185,18 @@ int prekey_bundle_decode(struct prekey_bundle *b, const void *p, size_t n, struc
 
 	memset(b, 0, sizeof *b);
 	b->device = cursor_u32(&c);
-	b->list = cursor_u32(&c);
+	b->list_epoch = cursor_u32(&c);
 	read_bytes(&c, b->identity, sizeof b->identity);
-	prekey_signed_get(&c, &b->sign);
+	prekey_signed_get(&c, &b->signed_key);
 	flags = cursor_u8(&c);
-	b->has_one = flags & HAS_ONE_TIME;
+	b->has_one_time = flags & HAS_ONE_TIME;
 	b->has_kem = flags & HAS_KEM;
-	if (b->has_one)
-		prekey_one_get(&c, &b->one);
+	if (b->has_one_time)
+		prekey_one_time_get(&c, &b->one_time);
 	if (b->has_kem)
 		prekey_kem_get(&c, &b->kem);
-	if (flags > (HAS_ONE_TIME | HAS_KEM) || b->device == 0 || b->list == 0 ||
-	    (b->sign.suite == PREKEY_SUITE_CLASSIC ? flags != HAS_ONE_TIME : !b->has_kem))
+	if (flags > (HAS_ONE_TIME | HAS_KEM) || b->device == 0 || b->list_epoch == 0 ||
+	    (b->signed_key.suite == PREKEY_SUITE_CLASSIC ? flags != HAS_ONE_TIME : !b->has_kem))
 		c.bad = true;
 	if (cursor_done(&c))
 		return 0;
@@ -207,12 +207,12 @@ int prekey_bundle_decode(struct prekey_bundle *b, const void *p, size_t n, struc
 void prekey_bundle_encode(struct buf *out, const struct prekey_bundle *b)
 {
 	buf_u32(out, b->device);
-	buf_u32(out, b->list);
+	buf_u32(out, b->list_epoch);
 	buf_put(out, b->identity, sizeof b->identity);
-	prekey_signed_put(out, &b->sign);
-	buf_u8(out, (uint8_t)((b->has_one ? HAS_ONE_TIME : 0) | (b->has_kem ? HAS_KEM : 0)));
-	if (b->has_one)
-		prekey_one_put(out, &b->one);
+	prekey_signed_put(out, &b->signed_key);
+	buf_u8(out, (uint8_t)((b->has_one_time ? HAS_ONE_TIME : 0) | (b->has_kem ? HAS_KEM : 0)));
+	if (b->has_one_time)
+		prekey_one_time_put(out, &b->one_time);
 	if (b->has_kem)
 		prekey_kem_put(out, &b->kem);
 }
@@ -233,23 +233,23 @@ void prekey_signed_sign(struct prekey_signed *k, const struct sign_key *identity
 	struct buf b;
 
 	if (k->suite == PREKEY_SUITE_CLASSIC) {
-		sign_key32_make(k->signature, k->key, identity);
+		sign_key32(k->signature, k->key, identity);
 		return;
 	}
 	build_signed_body(&b, k->suite, k->id, k->key, sizeof k->key);
-	sign_make(k->signature, SIGN_SPK, b.data, b.len, identity);
+	sign_message(k->signature, SIGN_SPK, b.data, b.len, identity);
 	buf_release(&b);
 }
 
-bool prekey_signed_ok(const struct prekey_signed *k, const uint8_t identity[SIGN_PUBLIC_LEN])
+bool prekey_signed_verify(const struct prekey_signed *k, const uint8_t identity[SIGN_PUBLIC_LEN])
 {
 	struct buf b;
 	bool ok;
 
 	if (k->suite == PREKEY_SUITE_CLASSIC)
-		return sign_key32_ok(k->signature, k->key, identity);
+		return sign_verify_key32(k->signature, k->key, identity);
 	build_signed_body(&b, k->suite, k->id, k->key, sizeof k->key);
-	ok = sign_ok(k->signature, SIGN_SPK, b.data, b.len, identity);
+	ok = sign_verify(k->signature, SIGN_SPK, b.data, b.len, identity);
 	buf_release(&b);
 	return ok;
 }
@@ -259,17 +259,17 @@ void prekey_kem_sign(struct prekey_kem *k, const struct sign_key *identity)
 	struct buf b;
 
 	build_signed_body(&b, k->kind, k->id, k->key, sizeof k->key);
-	sign_make(k->signature, SIGN_KEM_PREKEY, b.data, b.len, identity);
+	sign_message(k->signature, SIGN_KEM_PREKEY, b.data, b.len, identity);
 	buf_release(&b);
 }
 
-bool prekey_kem_ok(const struct prekey_kem *k, const uint8_t identity[SIGN_PUBLIC_LEN])
+bool prekey_kem_verify(const struct prekey_kem *k, const uint8_t identity[SIGN_PUBLIC_LEN])
 {
 	struct buf b;
 	bool ok;
 
 	build_signed_body(&b, k->kind, k->id, k->key, sizeof k->key);
-	ok = sign_ok(k->signature, SIGN_KEM_PREKEY, b.data, b.len, identity);
+	ok = sign_verify(k->signature, SIGN_KEM_PREKEY, b.data, b.len, identity);
 	buf_release(&b);
 	return ok;
 }
@@ -279,12 +279,12 @@ int prekeys_verify(const struct prekeys *k, const uint8_t identity[SIGN_PUBLIC_L
 	unsigned i;
 
 	for (i = 0; i < k->n_signed; i++)
-		if (!prekey_signed_ok(&k->sign[i], identity))
+		if (!prekey_signed_verify(&k->signed_keys[i], identity))
 			return err_set(e, ERR_SIGNATURE,
 				       "invalid signature on the signed prekey of suite %u",
-				       k->sign[i].suite);
+				       k->signed_keys[i].suite);
 	for (i = 0; i < k->n_kem; i++)
-		if (!prekey_kem_ok(&k->kem[i], identity))
+		if (!prekey_kem_verify(&k->kem[i], identity))
 			return err_set(e, ERR_SIGNATURE, "invalid signature on KEM prekey %u",
 				       k->kem[i].id);
 	return 0;
@@ -294,19 +294,19 @@ int prekey_bundle_verify(const struct prekey_bundle *b, const struct devlist *l,
 			 const struct devlist_device *local, struct err *e)
 {
 	const struct devlist_device *d = devlist_device(l, b->device);
-	unsigned suite = d ? devlist_suite(d, local) : 0;
+	unsigned suite = d ? devlist_common_suite(d, local) : 0;
 
 	if (!d)
 		return err_set(e, ERR_NOT_FOUND,
 			       "invalid prekey bundle: device %u is not in the device list",
 			       b->device);
-	if (b->sign.suite != suite)
+	if (b->signed_key.suite != suite)
 		return err_set(e, ERR_VERSION,
 			       "invalid prekey bundle: it uses suite %u instead of %u",
-			       b->sign.suite, suite);
+			       b->signed_key.suite, suite);
 	if (memcmp(d->identity, b->identity, SIGN_PUBLIC_LEN) ||
-	    !prekey_signed_ok(&b->sign, d->identity) ||
-	    (b->has_kem && !prekey_kem_ok(&b->kem, d->identity)))
+	    !prekey_signed_verify(&b->signed_key, d->identity) ||
+	    (b->has_kem && !prekey_kem_verify(&b->kem, d->identity)))
 		return err_set(e, ERR_SIGNATURE,
 			       "invalid prekey bundle: the identity key or a signature does not "
 			       "match device %u",

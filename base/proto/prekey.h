@@ -33,15 +33,16 @@
 /* Maximum number of keys of each type in one upload. */
 #define PREKEYS_SIGNED_MAX 2
 #define PREKEYS_KEM_MAX 21
-#define PREKEYS_ONE_MAX 100
+#define PREKEYS_ONE_TIME_MAX 100
 
 #define PREKEY_SIGNED_BYTES 101
-#define PREKEY_ONE_BYTES 36
+#define PREKEY_ONE_TIME_BYTES 36
 #define PREKEY_KEM_BYTES 1253
 #define PREKEYS_BYTES_MAX                                                                    \
 	(3 + PREKEYS_SIGNED_MAX * PREKEY_SIGNED_BYTES + PREKEYS_KEM_MAX * PREKEY_KEM_BYTES + \
-	 PREKEYS_ONE_MAX * PREKEY_ONE_BYTES)
-#define PREKEY_BUNDLE_BYTES_MAX (41 + PREKEY_SIGNED_BYTES + PREKEY_ONE_BYTES + PREKEY_KEM_BYTES)
+	 PREKEYS_ONE_TIME_MAX * PREKEY_ONE_TIME_BYTES)
+#define PREKEY_BUNDLE_BYTES_MAX \
+	(41 + PREKEY_SIGNED_BYTES + PREKEY_ONE_TIME_BYTES + PREKEY_KEM_BYTES)
 
 enum prekey_kind { PREKEY_ONE_TIME = 1, PREKEY_LAST_RESORT = 2 };
 
@@ -52,7 +53,7 @@ struct prekey_signed {
 	uint8_t signature[SIGN_LEN];
 };
 
-struct prekey_one {
+struct prekey_one_time {
 	uint32_t id;
 	uint8_t key[PREKEY_DH_LEN];
 };
@@ -67,19 +68,19 @@ struct prekey_kem {
 /* One upload of prekeys. Any array may be empty. Signed prekeys are sorted by suite, KEM
  * prekeys by kind and ID, and one-time prekeys by ID. There is at most one last-resort key. */
 struct prekeys {
-	unsigned n_signed, n_kem, n_one;
-	struct prekey_signed sign[PREKEYS_SIGNED_MAX];
+	unsigned n_signed, n_kem, n_one_time;
+	struct prekey_signed signed_keys[PREKEYS_SIGNED_MAX];
 	struct prekey_kem kem[PREKEYS_KEM_MAX];
-	struct prekey_one one[PREKEYS_ONE_MAX];
+	struct prekey_one_time one_time[PREKEYS_ONE_TIME_MAX];
 };
 
 struct prekey_bundle {
 	uint32_t device;
-	uint32_t list; /* Epoch of the server's current device list. */
+	uint32_t list_epoch; /* Epoch of the server's current device list. */
 	uint8_t identity[SIGN_PUBLIC_LEN];
-	struct prekey_signed sign; /* Determines the suite of the bundle. */
-	bool has_one, has_kem;
-	struct prekey_one one;
+	struct prekey_signed signed_key; /* Determines the suite of the bundle. */
+	bool has_one_time, has_kem;
+	struct prekey_one_time one_time;
 	struct prekey_kem kem;
 };
 
@@ -89,8 +90,8 @@ struct prekey_bundle {
  * or an invalid public key. */
 void prekey_signed_put(struct buf *out, const struct prekey_signed *k);
 void prekey_signed_get(struct cursor *c, struct prekey_signed *k);
-void prekey_one_put(struct buf *out, const struct prekey_one *k);
-void prekey_one_get(struct cursor *c, struct prekey_one *k);
+void prekey_one_time_put(struct buf *out, const struct prekey_one_time *k);
+void prekey_one_time_get(struct cursor *c, struct prekey_one_time *k);
 void prekey_kem_put(struct buf *out, const struct prekey_kem *k);
 void prekey_kem_get(struct cursor *c, struct prekey_kem *k);
 
@@ -108,8 +109,8 @@ void prekey_bundle_encode(struct buf *out, const struct prekey_bundle *b);
 /* Set or verify k->signature with the device's identity key. */
 void prekey_signed_sign(struct prekey_signed *k, const struct sign_key *identity);
 void prekey_kem_sign(struct prekey_kem *k, const struct sign_key *identity);
-bool prekey_signed_ok(const struct prekey_signed *k, const uint8_t identity[SIGN_PUBLIC_LEN]);
-bool prekey_kem_ok(const struct prekey_kem *k, const uint8_t identity[SIGN_PUBLIC_LEN]);
+bool prekey_signed_verify(const struct prekey_signed *k, const uint8_t identity[SIGN_PUBLIC_LEN]);
+bool prekey_kem_verify(const struct prekey_kem *k, const uint8_t identity[SIGN_PUBLIC_LEN]);
 
 /* Verifies all signatures in an upload. Returns 0 or ERR_SIGNATURE. */
 int prekeys_verify(const struct prekeys *k, const uint8_t identity[SIGN_PUBLIC_LEN], struct err *e);

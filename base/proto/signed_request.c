@@ -18,7 +18,7 @@ void signed_request_sign(uint8_t signature[SIGN_LEN], const struct signed_reques
 	struct buf b = BUF_INIT;
 
 	encode_signed_bytes(&b, request);
-	sign_make(signature, SIGN_REQUEST, b.data, b.len, key);
+	sign_message(signature, SIGN_REQUEST, b.data, b.len, key);
 	buf_release(&b);
 }
 
@@ -29,7 +29,7 @@ bool signed_request_verify(const uint8_t signature[SIGN_LEN], const struct signe
 	bool valid;
 
 	encode_signed_bytes(&b, request);
-	valid = sign_ok(signature, SIGN_REQUEST, b.data, b.len, key);
+	valid = sign_verify(signature, SIGN_REQUEST, b.data, b.len, key);
 	buf_release(&b);
 	return valid;
 }

@@ -6,13 +6,13 @@
 #include "base/codec/utf8.h"
 #include "base/proto/wire_impl.h"
 
-const struct wire_field_row wire_fields[WIRE_FIELDS] = {
+const struct wire_field_def wire_fields[WIRE_FIELDS] = {
 #define FIELD(key, NAME, name, type, max) [key] = { #name, WT_##type, max },
 #include "base/proto/wire.tbl"
 };
 
 #define F(NAME) +BIT(W_##NAME)
-const struct wire_frame_row wire_frames[WIRE_FRAMES] = {
+const struct wire_frame_def wire_frames[WIRE_FRAMES] = {
 #define FRAME(num, NAME, name, side, needed, optional) \
 	[num] = { #name, WIRE_##side, needed, optional },
 #include "base/proto/wire.tbl"
@@ -66,7 +66,7 @@ static uint8_t *write_bytes(uint8_t *p, const struct wire_bytes *b)
 
 static uint8_t *write_field(uint8_t *p, const struct wire *w, unsigned k)
 {
-	const struct wire_field_row *f = &wire_fields[k];
+	const struct wire_field_def *f = &wire_fields[k];
 
 	switch (f->type) {
 	case WT_U:
@@ -112,7 +112,7 @@ void wire_fields_put(const struct wire *w, struct buf *out, bool with_type)
 
 static bool field_is_valid(const struct wire *w, unsigned k)
 {
-	const struct wire_field_row *f = &wire_fields[k];
+	const struct wire_field_def *f = &wire_fields[k];
 
 	switch (f->type) {
 	case WT_U:
@@ -134,12 +134,12 @@ static bool field_is_valid(const struct wire *w, unsigned k)
 bool wire_is_valid(const struct wire *w)
 {
 	uint64_t has = w->has & ~BIT(W_T);
-	const struct wire_frame_row *f;
+	const struct wire_frame_def *f;
 
 	if (w->u[W_T] >= WIRE_FRAMES)
 		return false;
 	f = &wire_frames[w->u[W_T]];
-	if (!f->name || wire_needed(w) & ~has || has & ~(f->needed | f->optional))
+	if (!f->name || wire_required_fields(w) & ~has || has & ~(f->required | f->optional))
 		return false;
 	for (; has; has &= has - 1)
 		if (!field_is_valid(w, (unsigned)__builtin_ctzll(has)))
@@ -166,21 +166,21 @@ void wire_encode(const struct wire *w, enum wire_format f, struct buf *out)
 
 static void validate_key(struct cursor *c, unsigned depth)
 {
-	uint64_t n = cbor_want(c, CBOR_MAP), k, last = 0, has = 0, v;
+	uint64_t n = cbor_expect(c, CBOR_MAP), k, last = 0, has = 0, v;
 	size_t len;
 	bool first = true;
 
 	for (; n && !c->bad; n--) {
-		k = cbor_want(c, CBOR_UINT);
+		k = cbor_expect(c, CBOR_UINT);
 		if (!first && k <= last)
 			c->bad = true;
 		first = false;
 		last = k;
 		if (k == 0) {
-			v = cbor_want(c, CBOR_UINT);
+			v = cbor_expect(c, CBOR_UINT);
 			c->bad |= v > UINT32_MAX;
 		} else if (k == 1) {
-			v = cbor_want(c, CBOR_UINT);
+			v = cbor_expect(c, CBOR_UINT);
 			c->bad |= v < 1 || v > 2;
 		} else if (k == 2) {
 			cbor_string(c, CBOR_BYTES, WIRE_KEY_BYTES_MAX, &len);
@@ -196,19 +196,19 @@ static void validate_key(struct cursor *c, unsigned depth)
 static void validate_limits(struct cursor *c, uint64_t max)
 {
 	struct cursor copy = *c;
-	uint64_t n = cbor_want(c, CBOR_MAP);
+	uint64_t n = cbor_expect(c, CBOR_MAP);
 	size_t len;
 
-	cbor_skip(&copy, CBOR_PLAIN, 1); /* Validates the key order. */
+	cbor_skip(&copy, CBOR_JSON_SAFE, 1); /* Validates the key order. */
 	c->bad |= copy.bad || n > max;
 	for (; n && !c->bad; n--) {
 		cbor_string(c, CBOR_TEXT, WORD_MAX, &len);
-		cbor_want(c, CBOR_UINT);
+		cbor_expect(c, CBOR_UINT);
 	}
 }
 
 /* Validates and skips a composite value that may nest up to `depth` levels. */
-static void validate_composite(struct cursor *c, const struct wire_field_row *f, unsigned depth,
+static void validate_composite(struct cursor *c, const struct wire_field_def *f, unsigned depth,
 			       struct err *e)
 {
 	uint64_t n = 1;
@@ -218,7 +218,7 @@ static void validate_composite(struct cursor *c, const struct wire_field_row *f,
 	if (f->type == WT_PROBLEM) {
 		if (cursor_left(c) && *c->p >> 5 != CBOR_MAP)
 			c->bad = true;
-		cbor_skip(c, CBOR_PLAIN, depth);
+		cbor_skip(c, CBOR_JSON_SAFE, depth);
 		return;
 	}
 	if (f->type == WT_LIMITS) {
@@ -226,13 +226,13 @@ static void validate_composite(struct cursor *c, const struct wire_field_row *f,
 		return;
 	}
 	if (f->type != WT_KEY) {
-		n = cbor_want(c, CBOR_ARRAY);
+		n = cbor_expect(c, CBOR_ARRAY);
 		depth--;
 	}
 	c->bad |= n > f->max;
 	for (; n && !c->bad; n--) {
 		if (f->type == WT_IDS)
-			cbor_want(c, CBOR_UINT);
+			cbor_expect(c, CBOR_UINT);
 		else if (f->type == WT_WORDS)
 			cbor_string(c, CBOR_TEXT, WORD_MAX, &len);
 		else if (f->type == WT_ITEMS)
@@ -246,18 +246,18 @@ static void validate_composite(struct cursor *c, const struct wire_field_row *f,
 static void decode_value(struct wire *w, unsigned k, struct cursor *c, unsigned depth,
 			 struct err *e)
 {
-	const struct wire_field_row *f = &wire_fields[k];
+	const struct wire_field_def *f = &wire_fields[k];
 	const uint8_t *p = c->p;
 	uint64_t v;
 	size_t n;
 
 	switch (f->type) {
 	case WT_U:
-		w->u[k] = cbor_want(c, CBOR_UINT);
+		w->u[k] = cbor_expect(c, CBOR_UINT);
 		c->bad |= w->u[k] > f->max;
 		break;
 	case WT_ID:
-		w->u[k] = cbor_want(c, CBOR_UINT);
+		w->u[k] = cbor_expect(c, CBOR_UINT);
 		break;
 	case WT_T:
 		if (cbor_head(c, &v) != CBOR_SIMPLE || v == CBOR_NULL)
@@ -288,7 +288,7 @@ static void decode_fields(struct wire *w, struct cursor *c, uint64_t n, int64_t 
 			  uint64_t allowed, unsigned depth, struct err *e)
 {
 	for (; n; n--) {
-		uint64_t k = cbor_want(c, CBOR_UINT);
+		uint64_t k = cbor_expect(c, CBOR_UINT);
 
 		if (!c->bad && k > INT64_MAX)
 			c->bad = true;
@@ -322,7 +322,7 @@ static void decode_fields(struct wire *w, struct cursor *c, uint64_t n, int64_t 
 
 static void check_required_fields(const struct wire *w, struct cursor *c, struct err *e)
 {
-	uint64_t missing = wire_needed(w) & ~w->has;
+	uint64_t missing = wire_required_fields(w) & ~w->has;
 
 	if (c->bad || !missing)
 		return;
@@ -333,25 +333,25 @@ static void check_required_fields(const struct wire *w, struct cursor *c, struct
 
 void wire_item_get(struct wire *w, struct cursor *c, struct err *e)
 {
-	const struct wire_frame_row *f = &wire_frames[WIRE_DELIVER];
-	uint64_t n = cbor_want(c, CBOR_MAP);
+	const struct wire_frame_def *f = &wire_frames[WIRE_DELIVER];
+	uint64_t n = cbor_expect(c, CBOR_MAP);
 
 	w->has = 0;
 	w->u[W_T] = WIRE_DELIVER;
 	/* The frame, the array and the item itself use three nesting levels. */
-	decode_fields(w, c, n, 0, f->needed | f->optional, WIRE_DEPTH_MAX - 3, e);
+	decode_fields(w, c, n, 0, f->required | f->optional, WIRE_DEPTH_MAX - 3, e);
 	check_required_fields(w, c, e);
 }
 
 static int decode_frame(struct wire *w, enum wire_side from, const void *p, size_t n, struct err *e)
 {
-	const struct wire_frame_row *f;
+	const struct wire_frame_def *f;
 	struct cursor c = cursor_of(p, n);
-	uint64_t n_fields = cbor_want(&c, CBOR_MAP), allowed = BIT(W_ID);
+	uint64_t n_fields = cbor_expect(&c, CBOR_MAP), allowed = BIT(W_ID);
 	bool known;
 
 	w->has = 0;
-	if (!n_fields || cbor_want(&c, CBOR_UINT) != W_T || c.bad)
+	if (!n_fields || cbor_expect(&c, CBOR_UINT) != W_T || c.bad)
 		return err_set(e, ERR_FORMAT,
 			       "a frame must be a map whose first field is the type \"t\"");
 	decode_value(w, W_T, &c, 0, e);
@@ -360,7 +360,7 @@ static int decode_frame(struct wire *w, enum wire_side from, const void *p, size
 	f = w->u[W_T] < WIRE_FRAMES ? &wire_frames[w->u[W_T]] : NULL;
 	known = f && f->name && f->side & from;
 	if (known)
-		allowed = f->needed | f->optional;
+		allowed = f->required | f->optional;
 	decode_fields(w, &c, n_fields - 1, 0, allowed, WIRE_DEPTH_MAX - 1, e);
 	if (known)
 		check_required_fields(w, &c, e);

@@ -168,7 +168,7 @@ void wire_problem_json(struct buf *out, const struct wire_problem *p);
 void wire_problem_name(const struct wire *w, char *name, size_t size, unsigned *status);
 
 /* Returns a text field of the problem, such as "detail". The result is empty if it is absent. */
-struct wire_bytes wire_problem_member(const struct wire *w, const char *name);
+struct wire_bytes wire_problem_text(const struct wire *w, const char *name);
 
 /* Returns an integer field of the problem, or 0 if it is absent. */
 uint64_t wire_problem_number(const struct wire *w, const char *name);

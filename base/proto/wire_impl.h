@@ -22,30 +22,30 @@ enum wire_type {
 	WT_LIMITS,
 	WT_WORDS
 };
-struct wire_field_row {
+struct wire_field_def {
 	const char *name;
 	enum wire_type type;
 	uint64_t max;
 };
-struct wire_frame_row {
+struct wire_frame_def {
 	const char *name;
 	enum wire_side side;
-	uint64_t needed, optional; /* Field masks, excluding the frame type. */
+	uint64_t required, optional; /* Field masks, excluding the frame type. */
 };
-extern const struct wire_field_row wire_fields[WIRE_FIELDS];
-extern const struct wire_frame_row wire_frames[WIRE_FRAMES];
+extern const struct wire_field_def wire_fields[WIRE_FIELDS];
+extern const struct wire_frame_def wire_frames[WIRE_FRAMES];
 
 #define BIT(k) (1ull << (k))
-#define GONE 16u /* In W_FLAGS: the record's contents were deleted. */
+#define WIRE_FLAG_GONE 16u /* In W_FLAGS: the record's contents were deleted. */
 #define WORD_MAX 64u
 
 /* Returns the mask of required fields. The deliver frame of a deleted record needs only its
  * inbox sequence number and flags. */
-static inline uint64_t wire_needed(const struct wire *w)
+static inline uint64_t wire_required_fields(const struct wire *w)
 {
-	uint64_t needed = wire_frames[w->u[W_T]].needed;
+	uint64_t needed = wire_frames[w->u[W_T]].required;
 
-	if (w->u[W_T] == WIRE_DELIVER && wire_u(w, W_FLAGS) & GONE)
+	if (w->u[W_T] == WIRE_DELIVER && wire_u(w, W_FLAGS) & WIRE_FLAG_GONE)
 		needed = BIT(W_N) | BIT(W_FLAGS);
 	return needed;
 }

@@ -160,7 +160,7 @@ static bool element_put(struct buf *out, enum wire_type type, struct wire_iter *
 
 static bool field_put(const struct wire *w, struct buf *out, unsigned k)
 {
-	const struct wire_field_row *f = &wire_fields[k];
+	const struct wire_field_def *f = &wire_fields[k];
 	const struct wire_bytes *b = &w->b[k];
 	struct wire_iter it;
 	struct cursor c;

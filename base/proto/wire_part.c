@@ -37,7 +37,7 @@ void wire_iter_init(struct wire_iter *it, const struct wire *w, enum wire_field 
 	c = cursor_of(w->b[k].p, w->b[k].n);
 	it->left = 1;
 	if (wire_fields[k].type != WT_KEY)
-		it->left = (uint32_t)cbor_want(&c, CBOR_ARRAY);
+		it->left = (uint32_t)cbor_expect(&c, CBOR_ARRAY);
 	it->p = c.p;
 	it->end = c.end;
 }
@@ -51,12 +51,12 @@ bool wire_iter_key(struct wire_iter *it, struct wire_key *key)
 	if (!it->left)
 		return false;
 	memset(key, 0, sizeof *key);
-	for (n = cbor_want(&c, CBOR_MAP); n && !c.bad; n--) {
-		k = cbor_want(&c, CBOR_UINT);
+	for (n = cbor_expect(&c, CBOR_MAP); n && !c.bad; n--) {
+		k = cbor_expect(&c, CBOR_UINT);
 		if (k == 0) {
-			key->device = (uint32_t)cbor_want(&c, CBOR_UINT);
+			key->device = (uint32_t)cbor_expect(&c, CBOR_UINT);
 		} else if (k == 1) {
-			key->kind = (uint8_t)cbor_want(&c, CBOR_UINT);
+			key->kind = (uint8_t)cbor_expect(&c, CBOR_UINT);
 		} else if (k == 2) {
 			key->bytes.p = cbor_string(&c, CBOR_BYTES, WIRE_KEY_BYTES_MAX, &len);
 			key->bytes.n = (uint32_t)len;
@@ -73,7 +73,7 @@ bool wire_iter_id(struct wire_iter *it, uint64_t *id)
 
 	if (!it->left)
 		return false;
-	*id = cbor_want(&c, CBOR_UINT);
+	*id = cbor_expect(&c, CBOR_UINT);
 	return iter_advance(it, &c);
 }
 
@@ -238,19 +238,19 @@ static bool find_problem_field(const struct wire *w, const char *name, struct cu
 	if (!wire_has(w, W_PROBLEM))
 		return false;
 	*c = cursor_of(w->b[W_PROBLEM].p, w->b[W_PROBLEM].n);
-	for (n = cbor_want(c, CBOR_MAP); n; n--) {
+	for (n = cbor_expect(c, CBOR_MAP); n; n--) {
 		const uint8_t *key = cbor_string(c, CBOR_TEXT, SIZE_MAX, &len);
 
 		if (c->bad)
 			return false;
 		if (len == strlen(name) && memcmp(key, name, len) == 0)
 			return true;
-		cbor_skip(c, CBOR_PLAIN, WIRE_DEPTH_MAX);
+		cbor_skip(c, CBOR_JSON_SAFE, WIRE_DEPTH_MAX);
 	}
 	return false;
 }
 
-struct wire_bytes wire_problem_member(const struct wire *w, const char *name)
+struct wire_bytes wire_problem_text(const struct wire *w, const char *name)
 {
 	struct wire_bytes text = { NULL, 0 };
 	struct cursor c;
@@ -270,7 +270,7 @@ uint64_t wire_problem_number(const struct wire *w, const char *name)
 
 	if (!find_problem_field(w, name, &c))
 		return 0;
-	v = cbor_want(&c, CBOR_UINT);
+	v = cbor_expect(&c, CBOR_UINT);
 	return c.bad ? 0 : v;
 }
 
@@ -282,9 +282,9 @@ uint32_t wire_problem_numbers(const struct wire *w, const char *name, uint32_t *
 
 	if (!find_problem_field(w, name, &c))
 		return 0;
-	n = cbor_want(&c, CBOR_ARRAY);
+	n = cbor_expect(&c, CBOR_ARRAY);
 	for (i = 0; i < n && i < max; i++) {
-		value = cbor_want(&c, CBOR_UINT);
+		value = cbor_expect(&c, CBOR_UINT);
 		if (c.bad || value > UINT32_MAX)
 			return 0;
 		v[i] = (uint32_t)value;
@@ -296,7 +296,8 @@ bool wire_problem_flag(const struct wire *w, const char *name)
 {
 	struct cursor c;
 
-	return find_problem_field(w, name, &c) && cbor_want(&c, CBOR_SIMPLE) == CBOR_TRUE && !c.bad;
+	return find_problem_field(w, name, &c) && cbor_expect(&c, CBOR_SIMPLE) == CBOR_TRUE &&
+	       !c.bad;
 }
 
 /* Problem types are displayed and logged, so only lowercase letters, digits and hyphens are
@@ -314,13 +315,13 @@ static bool is_valid_problem_type(const uint8_t *p, size_t n)
 void wire_problem_name(const struct wire *w, char *name, size_t size, unsigned *status)
 {
 	const size_t skip = strlen(PROBLEM_PREFIX);
-	struct wire_bytes type = wire_problem_member(w, "type");
+	struct wire_bytes type = wire_problem_text(w, "type");
 	struct cursor c;
 
 	if (status) {
 		*status = 0;
 		if (find_problem_field(w, "status", &c))
-			*status = (unsigned)cbor_want(&c, CBOR_UINT);
+			*status = (unsigned)cbor_expect(&c, CBOR_UINT);
 	}
 	if (type.n > skip && memcmp(type.p, PROBLEM_PREFIX, skip) == 0 &&
 	    is_valid_problem_type(type.p + skip, type.n - skip))

@@ -30,16 +30,16 @@ int discovery_begin(struct discovery *d, const char *number, struct rand *r, str
 	return 0;
 }
 
-int discovery_tag(struct discovery *d, const uint8_t evaluated[OPRF_ELEMENT], struct err *e)
+int discovery_finalize(struct discovery *d, const uint8_t evaluated[OPRF_ELEMENT], struct err *e)
 {
 	uint8_t out[OPRF_OUTPUT];
 
-	if (!oprf_finish(d->number, strlen(d->number), d->blind, evaluated, out))
+	if (!oprf_finalize(d->number, strlen(d->number), d->blind, evaluated, out))
 		return err_set(e, ERR_FORMAT,
 			       "cannot look up phone number: the server returned an invalid OPRF "
 			       "element");
 	memcpy(d->tag, out, sizeof d->tag);
-	memcpy(d->cover, out + sizeof d->tag, sizeof d->cover);
+	memcpy(d->mask, out + sizeof d->tag, sizeof d->mask);
 	explicit_bzero(out, sizeof out);
 	explicit_bzero(d->blind, sizeof d->blind);
 	return 0;
@@ -54,7 +54,7 @@ void discovery_prefix(const struct discovery *d, unsigned bits, char out[DISCOVE
 	out[i] = 0;
 }
 
-int discovery_look(const struct discovery *d, const void *entries, size_t n, uint64_t *account)
+int discovery_lookup(const struct discovery *d, const void *entries, size_t n, uint64_t *account)
 {
 	const uint8_t *p = entries;
 	size_t offset;
@@ -63,7 +63,7 @@ int discovery_look(const struct discovery *d, const void *entries, size_t n, uin
 		return ERR_FORMAT;
 	for (offset = 0; offset < n; offset += ENTRY_LEN)
 		if (memcmp(p + offset, d->tag, sizeof d->tag) == 0) {
-			*account = get_u64(p + offset + 16) ^ get_u64(d->cover);
+			*account = get_u64(p + offset + 16) ^ get_u64(d->mask);
 			return 0;
 		}
 	return ERR_NOT_FOUND;

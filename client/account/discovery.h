@@ -23,7 +23,7 @@
 struct discovery {
 	char number[17]; /* E.164, for example "+4915112345678" */
 	uint8_t blind[OPRF_KEY], element[OPRF_ELEMENT];
-	uint8_t tag[16], cover[8]; /* directory key, and XOR mask of the account ID */
+	uint8_t tag[16], mask[8]; /* directory key, and XOR mask of the account ID */
 };
 
 /* Normalizes and blinds a phone number, ignoring spaces, dashes, dots and parentheses. Returns
@@ -32,13 +32,13 @@ int discovery_begin(struct discovery *d, const char *number, struct rand *r, str
 
 /* Derives the tag and mask from the server's evaluated element. Returns ERR_FORMAT if the
  * element is invalid. */
-int discovery_tag(struct discovery *d, const uint8_t evaluated[OPRF_ELEMENT], struct err *e);
+int discovery_finalize(struct discovery *d, const uint8_t evaluated[OPRF_ELEMENT], struct err *e);
 
 /* Writes the first `bits` bits of the tag as a string of '0' and '1'. */
 void discovery_prefix(const struct discovery *d, unsigned bits, char out[DISCOVERY_BITS_MAX + 1]);
 
 /* Searches a bucket of n bytes for the number. Returns 0 with *account set, ERR_NOT_FOUND, or
  * ERR_FORMAT if the bucket is malformed. */
-int discovery_look(const struct discovery *d, const void *entries, size_t n, uint64_t *account);
+int discovery_lookup(const struct discovery *d, const void *entries, size_t n, uint64_t *account);
 
 #endif

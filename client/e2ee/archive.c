@@ -1,15 +1,15 @@
 /* Encodes and decodes the chunks of message history sent to a newly linked device. */
 #include "client/e2ee/archive.h"
 
-void archive_head_put(const struct archive_head *h, struct buf *out)
+void archive_encode_header(const struct archive_header *h, struct buf *out)
 {
 	cbor_put_head(out, CBOR_MAP, 3);
 	fields_put_uint(out, 1, h->device);
-	fields_put_uint(out, 2, h->number);
-	fields_put_uint(out, 3, h->pieces);
+	fields_put_uint(out, 2, h->index);
+	fields_put_uint(out, 3, h->n_chunks);
 }
 
-void archive_put(const struct archived *m, struct buf *out)
+void archive_encode_message(const struct archive_message *m, struct buf *out)
 {
 	cbor_put_head(out, CBOR_MAP, 10);
 	fields_put_uint(out, 1, m->conversation);
@@ -26,42 +26,42 @@ void archive_put(const struct archived *m, struct buf *out)
 
 static uint64_t require_uint(struct fields *f, unsigned key, uint64_t max)
 {
-	fields_need(f, key);
+	fields_require(f, key);
 	return fields_uint(f, max);
 }
 
-int archive_open(struct cursor *c, struct archive_head *h, const void *p, size_t n)
+int archive_open(struct cursor *c, struct archive_header *h, const void *p, size_t n)
 {
 	struct fields f;
 
 	*c = cursor_of(p, n);
-	f = fields_of(c);
+	f = fields_begin(c);
 	h->device = (uint32_t)require_uint(&f, 1, UINT32_MAX);
-	h->number = (uint32_t)require_uint(&f, 2, ARCHIVE_PIECES_MAX - 1);
-	h->pieces = (uint32_t)require_uint(&f, 3, ARCHIVE_PIECES_MAX);
+	h->index = (uint32_t)require_uint(&f, 2, ARCHIVE_CHUNKS_MAX - 1);
+	h->n_chunks = (uint32_t)require_uint(&f, 3, ARCHIVE_CHUNKS_MAX);
 	fields_end(&f);
-	return c->bad || h->number >= h->pieces ? ERR_FORMAT : 0;
+	return c->bad || h->index >= h->n_chunks ? ERR_FORMAT : 0;
 }
 
-bool archive_next(struct cursor *c, struct archived *m)
+bool archive_next(struct cursor *c, struct archive_message *m)
 {
 	struct fields f;
 
 	memset(m, 0, sizeof *m);
 	if (c->bad || cursor_left(c) == 0)
 		return false;
-	f = fields_of(c);
+	f = fields_begin(c);
 	m->conversation = require_uint(&f, 1, UINT64_MAX);
 	m->author = require_uint(&f, 2, UINT64_MAX >> 1);
 	m->device = (uint32_t)require_uint(&f, 3, UINT32_MAX);
 	m->seq = require_uint(&f, 4, UINT64_MAX);
 	m->lamport = require_uint(&f, 5, UINT64_MAX);
 	m->time_ms = require_uint(&f, 6, UINT64_MAX);
-	fields_need(&f, 7);
+	fields_require(&f, 7);
 	fields_exact(&f, m->mid, sizeof m->mid);
 	m->cls = (uint8_t)require_uint(&f, 8, 3);
 	m->flags = (uint8_t)require_uint(&f, 9, UINT8_MAX);
-	fields_need(&f, 10);
+	fields_require(&f, 10);
 	m->content = fields_bytes(&f, ARCHIVE_CONTENT_MAX);
 	fields_end(&f);
 	if (m->cls != 1 && m->cls != 3)

@@ -15,31 +15,31 @@
 #include "client/e2ee/content.h"
 
 enum {
-	ARCHIVE_PIECE_MAX = 60000, /* bytes; fits a message body once encrypted */
-	ARCHIVE_PIECES_MAX = 2048, /* 117 MiB; older messages are omitted */
-	ARCHIVE_CONTENT_MAX = ARCHIVE_PIECE_MAX - 256 /* longer messages are omitted */
+	ARCHIVE_CHUNK_MAX = 60000, /* bytes; fits a message body once encrypted */
+	ARCHIVE_CHUNKS_MAX = 2048, /* 117 MiB; older messages are omitted */
+	ARCHIVE_CONTENT_MAX = ARCHIVE_CHUNK_MAX - 256 /* longer messages are omitted */
 };
 enum { ARCHIVE_PLAIN = 1, ARCHIVE_DELIVERED = 2, ARCHIVE_READ = 4 };
 
-struct archive_head {
-	uint32_t device, number, pieces;
+struct archive_header {
+	uint32_t device, index, n_chunks;
 };
-struct archived {
+struct archive_message {
 	uint64_t conversation, author, seq, lamport, time_ms;
 	uint32_t device;
-	uint8_t mid[CONTENT_MID];
+	uint8_t mid[CONTENT_MID_LEN];
 	uint8_t cls, flags;
 	struct span content; /* points into the input */
 };
 
 /* Append a chunk header and a message, respectively. */
-void archive_head_put(const struct archive_head *h, struct buf *out);
-void archive_put(const struct archived *m, struct buf *out);
+void archive_encode_header(const struct archive_header *h, struct buf *out);
+void archive_encode_message(const struct archive_message *m, struct buf *out);
 
 /* Decodes a chunk header and positions `c` at the first message. Returns 0 or ERR_FORMAT. */
-int archive_open(struct cursor *c, struct archive_head *h, const void *p, size_t n);
+int archive_open(struct cursor *c, struct archive_header *h, const void *p, size_t n);
 
 /* Decodes the next message. Returns false at the end, or with c->bad set on malformed input. */
-bool archive_next(struct cursor *c, struct archived *m);
+bool archive_next(struct cursor *c, struct archive_message *m);
 
 #endif

@@ -42,7 +42,7 @@ int attachment_check(const struct attachment *a, struct err *e)
 	return error ? err_set(e, ERR_INVALID, "invalid attachment: %s", error) : 0;
 }
 
-void attachment_put(struct buf *b, const struct attachment *a)
+void attachment_encode(struct buf *b, const struct attachment *a)
 {
 	AZ(validation_error(a));
 	cbor_put_head(b, CBOR_MAP,
@@ -83,20 +83,20 @@ static uint32_t read_nonzero(struct fields *f)
 	return (uint32_t)v;
 }
 
-void attachment_get(struct cursor *c, struct attachment *a)
+void attachment_decode(struct cursor *c, struct attachment *a)
 {
-	struct fields f = fields_of(c);
+	struct fields f = fields_begin(c);
 
 	memset(a, 0, sizeof *a);
-	fields_need(&f, 1);
+	fields_require(&f, 1);
 	fields_exact(&f, a->object, sizeof a->object);
-	fields_need(&f, 2);
+	fields_require(&f, 2);
 	fields_exact(&f, a->key, sizeof a->key);
-	fields_need(&f, 3);
+	fields_require(&f, 3);
 	a->len = fields_uint(&f, ATTACHMENT_LEN_MAX);
-	fields_need(&f, 4);
+	fields_require(&f, 4);
 	fields_exact(&f, a->digest, sizeof a->digest);
-	fields_need(&f, 5);
+	fields_require(&f, 5);
 	a->type = fields_text(&f, ATTACHMENT_TYPE_MAX);
 	if (fields_take(&f, 6))
 		a->name = require_nonempty(&f, fields_text(&f, ATTACHMENT_NAME_MAX));
@@ -117,7 +117,7 @@ void attachment_get(struct cursor *c, struct attachment *a)
 
 /* ---- sizes */
 
-uint64_t attachment_padded(uint64_t len)
+uint64_t attachment_padded_len(uint64_t len)
 {
 	unsigned e, s;
 	uint64_t step;
@@ -136,34 +136,34 @@ static uint64_t chunk_count(uint64_t padded)
 	return padded ? (padded + ATTACHMENT_CHUNK - 1) / ATTACHMENT_CHUNK : 1;
 }
 
-uint64_t attachment_sealed_len(uint64_t len)
+uint64_t attachment_encrypted_len(uint64_t len)
 {
-	uint64_t padded = attachment_padded(len);
+	uint64_t padded = attachment_padded_len(len);
 
 	return padded + chunk_count(padded) * PRIM_AEAD_TAG;
 }
 
-int attachment_place(uint64_t len, uint32_t chunk, struct attachment_place *range)
+int attachment_chunk_range(uint64_t len, uint32_t chunk, struct attachment_range *range)
 {
 	uint64_t padded, from = (uint64_t)chunk * ATTACHMENT_CHUNK;
 
 	if (len > ATTACHMENT_LEN_MAX)
 		return ERR_INVALID;
-	padded = attachment_padded(len);
+	padded = attachment_padded_len(len);
 	if (chunk >= chunk_count(padded))
 		return ERR_INVALID;
 	range->last = chunk == chunk_count(padded) - 1;
-	range->at = (uint64_t)chunk * ATTACHMENT_BOX;
+	range->offset = (uint64_t)chunk * ATTACHMENT_ENCRYPTED_CHUNK;
 	range->n = (uint32_t)(range->last ? padded - from : ATTACHMENT_CHUNK) + PRIM_AEAD_TAG;
-	range->text = (uint32_t)(len <= from		       ? 0 :
-				 len - from < ATTACHMENT_CHUNK ? len - from :
-								 ATTACHMENT_CHUNK);
+	range->plaintext_len = (uint32_t)(len <= from			? 0 :
+					  len - from < ATTACHMENT_CHUNK ? len - from :
+									  ATTACHMENT_CHUNK);
 	return 0;
 }
 
 /* ---- single chunks ----------------------------------------------------------------------- */
 
-void attachment_keys(struct attachment_keys *k, const uint8_t key[PRIM_KEY])
+void attachment_derive_keys(struct attachment_keys *k, const uint8_t key[PRIM_KEY])
 {
 	uint8_t okm[sizeof k->key + sizeof k->prefix];
 
@@ -183,54 +183,54 @@ static void build_nonce(uint8_t nonce[PRIM_AEAD_NONCE], const struct attachment_
 	nonce[PRIM_AEAD_NONCE - 1] = last;
 }
 
-void attachment_chunk_seal(const struct attachment_keys *k, uint32_t chunk, bool last, uint8_t *out,
-			   const void *in, size_t n)
+void attachment_encrypt_chunk(const struct attachment_keys *k, uint32_t chunk, bool last,
+			      uint8_t *out, const void *in, size_t n)
 {
 	uint8_t nonce[PRIM_AEAD_NONCE];
 
 	AN(n <= ATTACHMENT_CHUNK);
 	build_nonce(nonce, k, chunk, last);
-	prim_aead_seal(out, k->key, nonce, NULL, 0, in, n);
+	prim_aead_encrypt(out, k->key, nonce, NULL, 0, in, n);
 }
 
-int attachment_chunk_open(const struct attachment_keys *k, uint32_t chunk, bool last, uint8_t *out,
-			  const void *in, size_t n)
+int attachment_decrypt_chunk(const struct attachment_keys *k, uint32_t chunk, bool last,
+			     uint8_t *out, const void *in, size_t n)
 {
 	uint8_t nonce[PRIM_AEAD_NONCE];
 
-	if (n > ATTACHMENT_BOX)
+	if (n > ATTACHMENT_ENCRYPTED_CHUNK)
 		return ERR_CHECKSUM;
 	build_nonce(nonce, k, chunk, last);
-	return prim_aead_open(out, k->key, nonce, NULL, 0, in, n);
+	return prim_aead_decrypt(out, k->key, nonce, NULL, 0, in, n);
 }
 
 /* Streaming encryption. A full chunk stays buffered until more input arrives, because only then
  * is it known not to be the last. */
 
-void attachment_seal_start(struct attachment_sealer *s, struct attachment *a, struct rand *r)
+void attachment_encrypt_init(struct attachment_encryptor *s, struct attachment *a, struct rand *r)
 {
-	memset(s, 0, offsetof(struct attachment_sealer, text));
+	memset(s, 0, offsetof(struct attachment_encryptor, plaintext));
 	s->a = a;
 	a->len = 0;
 	rand_fill(r, a->object, sizeof a->object);
 	rand_fill(r, a->key, sizeof a->key);
-	attachment_keys(&s->keys, a->key);
-	prim_sha256_start(&s->digest);
+	attachment_derive_keys(&s->keys, a->key);
+	prim_sha256_init(&s->digest);
 }
 
-static size_t flush_chunk(struct attachment_sealer *s, bool last, uint8_t *out)
+static size_t flush_chunk(struct attachment_encryptor *s, bool last, uint8_t *out)
 {
-	size_t n = s->fill;
+	size_t n = s->buffered;
 
-	attachment_chunk_seal(&s->keys, s->chunk++, last, out, s->text, n);
-	prim_sha256_feed(&s->digest, out, n + PRIM_AEAD_TAG);
+	attachment_encrypt_chunk(&s->keys, s->chunk++, last, out, s->plaintext, n);
+	prim_sha256_update(&s->digest, out, n + PRIM_AEAD_TAG);
 	s->done += n;
-	s->fill = 0;
+	s->buffered = 0;
 	return n + PRIM_AEAD_TAG;
 }
 
-size_t attachment_seal_feed(struct attachment_sealer *s, const void *in, size_t n, size_t *consumed,
-			    uint8_t out[ATTACHMENT_BOX])
+size_t attachment_encrypt_update(struct attachment_encryptor *s, const void *in, size_t n,
+				 size_t *consumed, uint8_t out[ATTACHMENT_ENCRYPTED_CHUNK])
 {
 	size_t written = 0, space;
 
@@ -240,54 +240,55 @@ size_t attachment_seal_feed(struct attachment_sealer *s, const void *in, size_t 
 		n = (size_t)(ATTACHMENT_LEN_MAX - s->a->len);
 	if (n == 0)
 		return 0;
-	if (s->fill == ATTACHMENT_CHUNK)
+	if (s->buffered == ATTACHMENT_CHUNK)
 		written = flush_chunk(s, false, out);
-	space = ATTACHMENT_CHUNK - s->fill;
+	space = ATTACHMENT_CHUNK - s->buffered;
 	*consumed = n < space ? n : space;
-	memcpy(s->text + s->fill, in, *consumed);
-	s->fill += *consumed;
+	memcpy(s->plaintext + s->buffered, in, *consumed);
+	s->buffered += *consumed;
 	s->a->len += *consumed;
 	return written;
 }
 
-size_t attachment_seal_end(struct attachment_sealer *s, uint8_t out[ATTACHMENT_BOX])
+size_t attachment_encrypt_final(struct attachment_encryptor *s,
+				uint8_t out[ATTACHMENT_ENCRYPTED_CHUNK])
 {
 	uint64_t left;
 	size_t needed, written;
 
 	if (s->ended)
 		return 0;
-	s->padded = attachment_padded(s->a->len);
+	s->padded = attachment_padded_len(s->a->len);
 	left = s->padded - s->done;
 	needed = left < ATTACHMENT_CHUNK ? (size_t)left : ATTACHMENT_CHUNK;
-	memset(s->text + s->fill, 0, needed - s->fill);
-	s->fill = needed;
+	memset(s->plaintext + s->buffered, 0, needed - s->buffered);
+	s->buffered = needed;
 	s->ended = needed == left;
 	written = flush_chunk(s, s->ended, out);
 	if (s->ended) {
-		prim_sha256_end(&s->digest, s->a->digest);
+		prim_sha256_final(&s->digest, s->a->digest);
 		prim_wipe(&s->keys, sizeof s->keys);
-		prim_wipe(s->text, sizeof s->text);
+		prim_wipe(s->plaintext, sizeof s->plaintext);
 	}
 	return written;
 }
 
 /* ---- streaming decryption ---------------------------------------------------------------- */
 
-void attachment_open_start(struct attachment_opener *o, const struct attachment *a)
+void attachment_decrypt_init(struct attachment_decryptor *o, const struct attachment *a)
 {
-	memset(o, 0, offsetof(struct attachment_opener, box));
+	memset(o, 0, offsetof(struct attachment_decryptor, ciphertext));
 	AN(a->len <= ATTACHMENT_LEN_MAX);
-	attachment_keys(&o->keys, a->key);
-	memcpy(o->want, a->digest, sizeof o->want);
+	attachment_derive_keys(&o->keys, a->key);
+	memcpy(o->expected_digest, a->digest, sizeof o->expected_digest);
 	o->len = a->len;
-	prim_sha256_start(&o->digest);
+	prim_sha256_init(&o->digest);
 }
 
-int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n, size_t *consumed,
-			 uint8_t out[ATTACHMENT_CHUNK], size_t *out_len)
+int attachment_decrypt_update(struct attachment_decryptor *o, const void *in, size_t n,
+			      size_t *consumed, uint8_t out[ATTACHMENT_CHUNK], size_t *out_len)
 {
-	struct attachment_place range;
+	struct attachment_range range;
 	size_t needed;
 
 	*consumed = *out_len = 0;
@@ -295,20 +296,20 @@ int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n, 
 		return 0;
 	if (o->ended)
 		return ERR_FORMAT;
-	AZ(attachment_place(o->len, o->chunk, &range));
-	needed = range.n - o->fill;
+	AZ(attachment_chunk_range(o->len, o->chunk, &range));
+	needed = range.n - o->buffered;
 	*consumed = n < needed ? n : needed;
-	memcpy(o->box + o->fill, in, *consumed);
-	o->fill += *consumed;
-	if (o->fill < range.n)
+	memcpy(o->ciphertext + o->buffered, in, *consumed);
+	o->buffered += *consumed;
+	if (o->buffered < range.n)
 		return 0;
-	prim_sha256_feed(&o->digest, o->box, range.n);
-	if (attachment_chunk_open(&o->keys, o->chunk, range.last, out, o->box, range.n))
+	prim_sha256_update(&o->digest, o->ciphertext, range.n);
+	if (attachment_decrypt_chunk(&o->keys, o->chunk, range.last, out, o->ciphertext, range.n))
 		return ERR_CHECKSUM;
-	if (!prim_is_zero(out + range.text, range.n - PRIM_AEAD_TAG - range.text))
+	if (!prim_is_zero(out + range.plaintext_len, range.n - PRIM_AEAD_TAG - range.plaintext_len))
 		return ERR_FORMAT;
-	*out_len = range.text;
-	o->fill = 0;
+	*out_len = range.plaintext_len;
+	o->buffered = 0;
 	o->chunk++;
 	o->ended = range.last;
 	return 0;
@@ -316,24 +317,26 @@ int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n, 
 
 /* Encryption is deterministic, so re-encrypting the plaintext reproduces the bytes that the
  * digest covers. This also detects changes to the partial file. */
-void attachment_open_had(struct attachment_opener *o, const uint8_t plaintext[ATTACHMENT_CHUNK])
+void attachment_decrypt_skip(struct attachment_decryptor *o,
+			     const uint8_t plaintext[ATTACHMENT_CHUNK])
 {
-	struct attachment_place range;
+	struct attachment_range range;
 
-	AZ(o->fill);
-	AZ(attachment_place(o->len, o->chunk, &range));
-	AN(range.text == ATTACHMENT_CHUNK && !range.last);
-	attachment_chunk_seal(&o->keys, o->chunk++, false, o->box, plaintext, ATTACHMENT_CHUNK);
-	prim_sha256_feed(&o->digest, o->box, ATTACHMENT_BOX);
+	AZ(o->buffered);
+	AZ(attachment_chunk_range(o->len, o->chunk, &range));
+	AN(range.plaintext_len == ATTACHMENT_CHUNK && !range.last);
+	attachment_encrypt_chunk(&o->keys, o->chunk++, false, o->ciphertext, plaintext,
+				 ATTACHMENT_CHUNK);
+	prim_sha256_update(&o->digest, o->ciphertext, ATTACHMENT_ENCRYPTED_CHUNK);
 }
 
-int attachment_open_end(struct attachment_opener *o)
+int attachment_decrypt_final(struct attachment_decryptor *o)
 {
 	uint8_t digest[SHA256_LEN];
 
 	prim_wipe(&o->keys, sizeof o->keys);
 	if (!o->ended)
 		return ERR_AGAIN;
-	prim_sha256_end(&o->digest, digest);
-	return prim_equal(digest, o->want, sizeof digest) ? 0 : ERR_CHECKSUM;
+	prim_sha256_final(&o->digest, digest);
+	return prim_equal(digest, o->expected_digest, sizeof digest) ? 0 : ERR_CHECKSUM;
 }

@@ -20,8 +20,9 @@
 
 enum {
 	ATTACHMENT_CHUNK = 65536,
-	ATTACHMENT_BOX = ATTACHMENT_CHUNK + PRIM_AEAD_TAG, /* a full chunk with its tag */
-	ATTACHMENT_TYPE_MAX = 127,			   /* RFC 6838 4.2 */
+	ATTACHMENT_ENCRYPTED_CHUNK = ATTACHMENT_CHUNK +
+				     PRIM_AEAD_TAG, /* a full chunk with its tag */
+	ATTACHMENT_TYPE_MAX = 127,		    /* RFC 6838 4.2 */
 	ATTACHMENT_NAME_MAX = 255,
 	ATTACHMENT_BLURHASH_MAX = 64,
 	ATTACHMENT_THUMB_MAX = 4096
@@ -46,95 +47,97 @@ struct attachment {
 int attachment_check(const struct attachment *a, struct err *e);
 
 /* Appends the encoded pointer. `a` must have passed attachment_check(). */
-void attachment_put(struct buf *b, const struct attachment *a);
+void attachment_encode(struct buf *b, const struct attachment *a);
 
 /* Decodes a pointer, whose spans then point into the input. Sets c->bad if it is invalid. */
-void attachment_get(struct cursor *c, struct attachment *a);
+void attachment_decode(struct cursor *c, struct attachment *a);
 
 /* ---- sizes */
 
 /* Returns the padded length according to Padmé (Nikitin et al., PURBs, 2019), which adds at
  * most 12 % and reveals only the leading bits of the length. */
-uint64_t attachment_padded(uint64_t len);
+uint64_t attachment_padded_len(uint64_t len);
 
 /* Returns the size of the encrypted object for a file of `len` bytes. */
-uint64_t attachment_sealed_len(uint64_t len);
+uint64_t attachment_encrypted_len(uint64_t len);
 
 /* The byte range of a chunk in the encrypted object, for range requests. Byte x of the file is
  * in chunk x / ATTACHMENT_CHUNK. */
-struct attachment_place {
-	uint64_t at;
-	uint32_t n;    /* length, including the tag */
-	uint32_t text; /* bytes of the file in this chunk, without padding */
+struct attachment_range {
+	uint64_t offset;
+	uint32_t n;		/* length, including the tag */
+	uint32_t plaintext_len; /* bytes of the file in this chunk, without padding */
 	bool last;
 };
 /* Locates a chunk of a file of `len` bytes. Returns ERR_INVALID if it is out of range. */
-int attachment_place(uint64_t len, uint32_t chunk, struct attachment_place *range);
+int attachment_chunk_range(uint64_t len, uint32_t chunk, struct attachment_range *range);
 
 /* ---- single chunks ----------------------------------------------------------------------- */
 
 struct attachment_keys {
 	uint8_t key[PRIM_KEY], prefix[19];
 };
-void attachment_keys(struct attachment_keys *k, const uint8_t key[PRIM_KEY]);
+void attachment_derive_keys(struct attachment_keys *k, const uint8_t key[PRIM_KEY]);
 
 /* Encrypts n <= ATTACHMENT_CHUNK bytes into n + 16 bytes. `out` may equal `in`. */
-void attachment_chunk_seal(const struct attachment_keys *k, uint32_t chunk, bool last, uint8_t *out,
-			   const void *in, size_t n);
+void attachment_encrypt_chunk(const struct attachment_keys *k, uint32_t chunk, bool last,
+			      uint8_t *out, const void *in, size_t n);
 
 /* Decrypts n bytes into n - 16 bytes. Returns ERR_CHECKSUM if authentication fails. */
-int attachment_chunk_open(const struct attachment_keys *k, uint32_t chunk, bool last, uint8_t *out,
-			  const void *in, size_t n);
+int attachment_decrypt_chunk(const struct attachment_keys *k, uint32_t chunk, bool last,
+			     uint8_t *out, const void *in, size_t n);
 
 /* Encrypts a file in constant memory. Call attachment_encrypt_init(), which generates the
  * object ID and key in `a`. Then pass the file to attachment_encrypt_update(), and call
  * attachment_encrypt_final() until it returns 0. a->len and a->digest are then set. */
-struct attachment_sealer {
+struct attachment_encryptor {
 	struct attachment *a;
 	struct attachment_keys keys;
 	struct prim_sha256 digest;
 	uint64_t padded, done; /* padded file size, and bytes encrypted so far */
 	uint32_t chunk;
 	bool ended;
-	size_t fill;
-	uint8_t text[ATTACHMENT_CHUNK];
+	size_t buffered;
+	uint8_t plaintext[ATTACHMENT_CHUNK];
 };
-void attachment_seal_start(struct attachment_sealer *s, struct attachment *a, struct rand *r);
+void attachment_encrypt_init(struct attachment_encryptor *s, struct attachment *a, struct rand *r);
 
 /* Consumes up to n bytes of the file and sets *consumed. Returns the number of bytes written to
  * `out`, which is 0 or one full chunk. Repeat the call until the input is consumed. Once the
  * file reaches ATTACHMENT_LEN_MAX, both results are 0. */
-size_t attachment_seal_feed(struct attachment_sealer *s, const void *in, size_t n, size_t *consumed,
-			    uint8_t out[ATTACHMENT_BOX]);
+size_t attachment_encrypt_update(struct attachment_encryptor *s, const void *in, size_t n,
+				 size_t *consumed, uint8_t out[ATTACHMENT_ENCRYPTED_CHUNK]);
 
 /* Writes the next of the remaining chunks and returns its size, or 0 after the last. */
-size_t attachment_seal_end(struct attachment_sealer *s, uint8_t out[ATTACHMENT_BOX]);
+size_t attachment_encrypt_final(struct attachment_encryptor *s,
+				uint8_t out[ATTACHMENT_ENCRYPTED_CHUNK]);
 
 /* Decrypts an object in constant memory. */
-struct attachment_opener {
+struct attachment_decryptor {
 	struct attachment_keys keys;
 	struct prim_sha256 digest;
-	uint8_t want[SHA256_LEN];
+	uint8_t expected_digest[SHA256_LEN];
 	uint64_t len;
 	uint32_t chunk;
 	bool ended;
-	size_t fill;
-	uint8_t box[ATTACHMENT_BOX];
+	size_t buffered;
+	uint8_t ciphertext[ATTACHMENT_ENCRYPTED_CHUNK];
 };
-void attachment_open_start(struct attachment_opener *o, const struct attachment *a);
+void attachment_decrypt_init(struct attachment_decryptor *o, const struct attachment *a);
 
 /* Consumes up to n bytes of the object and writes *out_len bytes of plaintext, possibly none.
  * The file is authentic only if attachment_decrypt_final() succeeds. Returns ERR_CHECKSUM if a
  * chunk fails authentication, or ERR_FORMAT for nonzero padding or trailing bytes. */
-int attachment_open_feed(struct attachment_opener *o, const void *in, size_t n, size_t *consumed,
-			 uint8_t out[ATTACHMENT_CHUNK], size_t *out_len);
+int attachment_decrypt_update(struct attachment_decryptor *o, const void *in, size_t n,
+			      size_t *consumed, uint8_t out[ATTACHMENT_CHUNK], size_t *out_len);
 
 /* Skips the next chunk when resuming a download, given its previously decrypted plaintext. The
  * chunk must be full and must not be the last. */
-void attachment_open_had(struct attachment_opener *o, const uint8_t plaintext[ATTACHMENT_CHUNK]);
+void attachment_decrypt_skip(struct attachment_decryptor *o,
+			     const uint8_t plaintext[ATTACHMENT_CHUNK]);
 
 /* Verifies the digest and wipes the keys. Returns ERR_AGAIN if the object is incomplete, or
  * ERR_CHECKSUM if its digest differs from that in the pointer. */
-int attachment_open_end(struct attachment_opener *o);
+int attachment_decrypt_final(struct attachment_decryptor *o);
 
 #endif

@@ -14,22 +14,22 @@
 #include "client/e2ee/primitives.h"
 
 enum {
-	BLOB_SEALED_MAX = 1 << 20, /* the server's limit, in bytes */
+	BLOB_ENCRYPTED_MAX = 1 << 20, /* the server's limit, in bytes */
 	/* The largest plaintext: the last Padmé size below 1 MiB, less the 0x80 byte. */
-	BLOB_MAX = BLOB_SEALED_MAX - (1 << 14) - 1
+	BLOB_MAX = BLOB_ENCRYPTED_MAX - (1 << 14) - 1
 };
 
 enum blob_kind { BLOB_STATE, BLOB_PROFILE };
 
-void blob_key(uint8_t key[PRIM_KEY], enum blob_kind kind, const uint8_t state_key[PRIM_KEY]);
+void blob_derive_key(uint8_t key[PRIM_KEY], enum blob_kind kind, const uint8_t state_key[PRIM_KEY]);
 
 /* Encrypts n <= BLOB_MAX bytes and appends the blob to `out`. */
-void blob_seal(const uint8_t key[PRIM_KEY], uint64_t account, const void *p, size_t n,
-	       struct rand *r, struct buf *out);
+void blob_encrypt(const uint8_t key[PRIM_KEY], uint64_t account, const void *p, size_t n,
+		  struct rand *r, struct buf *out);
 
 /* Decrypts a blob and appends the plaintext to `out`. Returns ERR_CHECKSUM if authentication
  * fails, or ERR_FORMAT if the padding is invalid. */
-int blob_open(const uint8_t key[PRIM_KEY], uint64_t account, const void *encrypted, size_t n,
-	      struct buf *out);
+int blob_decrypt(const uint8_t key[PRIM_KEY], uint64_t account, const void *encrypted, size_t n,
+		 struct buf *out);
 
 #endif

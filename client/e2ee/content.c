@@ -27,9 +27,10 @@ const char *content_kind_name(enum content_kind kind)
 	return rules[kind].name;
 }
 
-bool content_fits(const struct content *c, uint64_t to, const uint8_t mid[CONTENT_MID])
+bool content_matches_envelope(const struct content *c, uint64_t to,
+			      const uint8_t mid[CONTENT_MID_LEN])
 {
-	return c->conversation == to && memcmp(c->mid, mid, CONTENT_MID) == 0;
+	return c->conversation == to && memcmp(c->mid, mid, CONTENT_MID_LEN) == 0;
 }
 
 /* ---- validation -------------------------------------------------------------------------- */
@@ -73,9 +74,9 @@ static const char *validation_error(const struct content *c)
 		return "too many attachments";
 	if (c->kind == CONTENT_GROUP && c->attachments_n > 1)
 		return "a group can have only one image";
-	if (c->mentions.n % 8 || content_mentions(c) > CONTENT_MENTIONS_MAX)
+	if (c->mentions.n % 8 || content_mention_count(c) > CONTENT_MENTIONS_MAX)
 		return "too many mentions";
-	if (c->messages.n % CONTENT_MID || content_messages(c) > CONTENT_MESSAGES_MAX)
+	if (c->messages.n % CONTENT_MID_LEN || content_message_count(c) > CONTENT_MESSAGES_MAX)
 		return "too many message IDs";
 	if (c->flags & ~(uint32_t)CONTENT_VIEW_ONCE)
 		return "an unknown flag is set";
@@ -90,7 +91,7 @@ static void encode_fields(struct buf *b, const struct content *c, uint32_t prese
 
 	fields_put_uint(b, CONTENT_F_KIND, c->kind);
 	fields_put_uint(b, CONTENT_F_CONVERSATION, c->conversation);
-	fields_put_bytes(b, CONTENT_F_MID, c->mid, CONTENT_MID);
+	fields_put_bytes(b, CONTENT_F_MID, c->mid, CONTENT_MID_LEN);
 	fields_put_uint(b, CONTENT_F_SENT, c->sent_ms);
 	if (present & F(TEXT))
 		fields_put_text(b, CONTENT_F_TEXT, c->text);
@@ -98,13 +99,13 @@ static void encode_fields(struct buf *b, const struct content *c, uint32_t prese
 		cbor_put_head(b, CBOR_UINT, CONTENT_F_REF);
 		cbor_put_head(b, CBOR_ARRAY, 2);
 		cbor_put_head(b, CBOR_UINT, c->ref.sender);
-		cbor_put_bytes(b, CBOR_BYTES, c->ref.mid, CONTENT_MID);
+		cbor_put_bytes(b, CBOR_BYTES, c->ref.mid, CONTENT_MID_LEN);
 	}
 	if (present & F(ATTACHMENTS)) {
 		cbor_put_head(b, CBOR_UINT, CONTENT_F_ATTACHMENTS);
 		cbor_put_head(b, CBOR_ARRAY, c->attachments_n);
 		for (i = 0; i < c->attachments_n; i++)
-			attachment_put(b, &c->attachments[i]);
+			attachment_encode(b, &c->attachments[i]);
 	}
 	if (present & F(TIMER))
 		fields_put_uint(b, CONTENT_F_TIMER, c->timer_s);
@@ -121,7 +122,7 @@ static void encode_fields(struct buf *b, const struct content *c, uint32_t prese
 	if (present & F(FORWARDED))
 		fields_put_uint(b, CONTENT_F_FORWARDED, c->forwarded);
 	if (present & F(RESEND))
-		fields_put_bytes(b, CONTENT_F_RESEND, c->resend, CONTENT_MID);
+		fields_put_bytes(b, CONTENT_F_RESEND, c->resend, CONTENT_MID_LEN);
 	if (present & F(HEAD)) {
 		cbor_put_head(b, CBOR_UINT, CONTENT_F_HEAD);
 		cbor_put_head(b, CBOR_ARRAY, 2);
@@ -164,7 +165,7 @@ static uint64_t decode_pair(struct fields *f, void *p, size_t n)
 {
 	uint64_t v;
 
-	if (cbor_want(f->c, CBOR_ARRAY) != 2)
+	if (cbor_expect(f->c, CBOR_ARRAY) != 2)
 		f->c->bad = true;
 	v = fields_uint(f, UINT64_MAX);
 	fields_exact(f, p, n);
@@ -181,20 +182,20 @@ static uint32_t decode_fields(struct fields *f, struct content *c)
 	if (TAKE(CONVERSATION))
 		c->conversation = fields_uint(f, UINT64_MAX);
 	if (TAKE(MID))
-		fields_exact(f, c->mid, CONTENT_MID);
+		fields_exact(f, c->mid, CONTENT_MID_LEN);
 	if (TAKE(SENT))
 		c->sent_ms = fields_uint(f, UINT64_MAX);
 	if (TAKE(TEXT))
 		c->text = fields_text(f, CONTENT_TEXT_MAX);
 	if (TAKE(REF))
-		c->ref.sender = decode_pair(f, c->ref.mid, CONTENT_MID);
+		c->ref.sender = decode_pair(f, c->ref.mid, CONTENT_MID_LEN);
 	if (TAKE(ATTACHMENTS)) {
-		uint64_t n = cbor_want(f->c, CBOR_ARRAY);
+		uint64_t n = cbor_expect(f->c, CBOR_ARRAY);
 
 		if (n > CONTENT_ATTACHMENTS_MAX)
 			f->c->bad = true;
 		for (i = 0; i < n && !f->c->bad; i++)
-			attachment_get(f->c, &c->attachments[i]);
+			attachment_decode(f->c, &c->attachments[i]);
 		c->attachments_n = i;
 	}
 	if (TAKE(TIMER))
@@ -202,7 +203,7 @@ static uint32_t decode_fields(struct fields *f, struct content *c)
 	if (TAKE(MENTIONS))
 		c->mentions = fields_bytes(f, 8 * CONTENT_MENTIONS_MAX);
 	if (TAKE(MESSAGES))
-		c->messages = fields_bytes(f, CONTENT_MID * CONTENT_MESSAGES_MAX);
+		c->messages = fields_bytes(f, CONTENT_MID_LEN * CONTENT_MESSAGES_MAX);
 	if (TAKE(DATA))
 		c->data = fields_bytes(f, CONTENT_MAX);
 	if (TAKE(REASON))
@@ -212,7 +213,7 @@ static uint32_t decode_fields(struct fields *f, struct content *c)
 	if (TAKE(FORWARDED))
 		c->forwarded = (uint32_t)fields_uint(f, UINT32_MAX);
 	if (TAKE(RESEND)) {
-		fields_exact(f, c->resend, CONTENT_MID);
+		fields_exact(f, c->resend, CONTENT_MID_LEN);
 		c->resent = true;
 	}
 	if (TAKE(HEAD))
@@ -233,8 +234,8 @@ int content_decode(struct content *c, const void *p, size_t n, struct err *e)
 	if (n > CONTENT_MAX)
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode message: %zu bytes exceed the size limit", n);
-	f = fields_of(&cur);
-	fields_need(&f, CONTENT_F_KIND);
+	f = fields_begin(&cur);
+	fields_require(&f, CONTENT_F_KIND);
 	kind = fields_uint(&f, UINT64_MAX);
 	if (cur.bad || kind == 0)
 		return err_set(e, ERR_FORMAT,

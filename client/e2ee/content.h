@@ -30,7 +30,7 @@
 #include "client/e2ee/attachment.h"
 
 enum {
-	CONTENT_MID = 16,
+	CONTENT_MID_LEN = 16,
 	/* The largest content that fits a 64 KiB body after padding and encryption. */
 	CONTENT_MAX = 511 * 128 - 1,
 	CONTENT_TEXT_MAX = 32768,
@@ -74,7 +74,7 @@ enum content_reason { /* why a CONTENT_RETRY was sent */
 		      CONTENT_BAD_MAC,
 		      CONTENT_NO_PREKEY,
 		      CONTENT_NO_SENDER_KEY,
-		      CONTENT_DAMAGED
+		      CONTENT_CORRUPT
 };
 
 /* Decoded content. Absent fields are zero or empty. The struct does not own its spans; after
@@ -82,12 +82,12 @@ enum content_reason { /* why a CONTENT_RETRY was sent */
 struct content {
 	enum content_kind kind;
 	uint64_t conversation;
-	uint8_t mid[CONTENT_MID];
+	uint8_t mid[CONTENT_MID_LEN];
 	uint64_t sent_ms;
 	struct span text;
 	struct {
 		uint64_t sender; /* 0 if there is no reference */
-		uint8_t mid[CONTENT_MID];
+		uint8_t mid[CONTENT_MID_LEN];
 	} ref;
 	unsigned attachments_n;
 	struct attachment attachments[CONTENT_ATTACHMENTS_MAX];
@@ -97,7 +97,7 @@ struct content {
 	struct span data;
 	uint32_t reason, flags, forwarded;
 	bool resent;
-	uint8_t resend[CONTENT_MID];
+	uint8_t resend[CONTENT_MID_LEN];
 	uint64_t head_size; /* 0 if there is no tree head */
 	uint8_t head_root[SHA256_LEN];
 };
@@ -111,13 +111,14 @@ int content_encode(const struct content *c, struct buf *out, struct err *e);
 int content_decode(struct content *c, const void *p, size_t n, struct err *e);
 
 /* Returns true if the envelope's destination and message ID match the authenticated content. */
-bool content_fits(const struct content *c, uint64_t to, const uint8_t mid[CONTENT_MID]);
+bool content_matches_envelope(const struct content *c, uint64_t to,
+			      const uint8_t mid[CONTENT_MID_LEN]);
 
 /* Returns the record class of a valid kind, or 0 if it is sent as an ephemeral signal. */
 unsigned content_class(enum content_kind kind);
 const char *content_kind_name(enum content_kind kind); /* for example "TEXT" */
 
-static inline size_t content_mentions(const struct content *c)
+static inline size_t content_mention_count(const struct content *c)
 {
 	return c->mentions.n / 8;
 }
@@ -125,13 +126,13 @@ static inline uint64_t content_mention(const struct content *c, size_t i)
 {
 	return get_be64(c->mentions.p + 8 * i);
 }
-static inline size_t content_messages(const struct content *c)
+static inline size_t content_message_count(const struct content *c)
 {
-	return c->messages.n / CONTENT_MID;
+	return c->messages.n / CONTENT_MID_LEN;
 }
 static inline const uint8_t *content_message(const struct content *c, size_t i)
 {
-	return c->messages.p + CONTENT_MID * i;
+	return c->messages.p + CONTENT_MID_LEN * i;
 }
 
 #endif

@@ -10,7 +10,7 @@ enum { VERSION = 1, CASCADE = 1 };
 static const struct rule {
 	bool known;
 	uint8_t type, key_len, cascade;
-} rules[CRDT_STATES_MAX] = {
+} rules[CRDT_TABLES_MAX] = {
 #define X(num, NAME, type, key, cascade) [num] = { true, CRDT_TYPE_##type, key, cascade },
 #include "client/e2ee/crdt.tbl"
 };
@@ -45,7 +45,7 @@ static int compare_bytes(struct span a, struct span b)
 
 static int compare_entries(const struct crdt_entry *a, const struct crdt_entry *b)
 {
-	int rv = a->state - b->state;
+	int rv = a->table - b->table;
 
 	if (rv == 0)
 		rv = compare_bytes(a->key, b->key);
@@ -71,23 +71,23 @@ static size_t lower_bound(const struct crdt *d, const struct crdt_entry *target)
 /* Returns the index of the first entry with this key, or its insertion point. */
 static size_t find_index(const struct crdt *d, unsigned table, struct span key)
 {
-	struct crdt_entry target = { .state = (uint8_t)table, .key = key };
+	struct crdt_entry target = { .table = (uint8_t)table, .key = key };
 
 	return lower_bound(d, &target);
 }
 
 static bool entry_has_key(const struct crdt *d, size_t i, unsigned table, struct span key)
 {
-	return i < d->n && d->entries[i]->state == table &&
+	return i < d->n && d->entries[i]->table == table &&
 	       compare_bytes(d->entries[i]->key, key) == 0;
 }
 
-size_t crdt_first(const struct crdt *d, enum crdt_state table)
+size_t crdt_first(const struct crdt *d, enum crdt_table table)
 {
 	return find_index(d, table, span_of(NULL, 0));
 }
 
-const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_state table, struct span key)
+const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_table table, struct span key)
 {
 	size_t i = find_index(d, table, key);
 
@@ -95,7 +95,7 @@ const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_state table, 
 	return entry_has_key(d, i, table, key) ? d->entries[i] : NULL;
 }
 
-bool crdt_has(const struct crdt *d, enum crdt_state table, struct span key)
+bool crdt_has(const struct crdt *d, enum crdt_table table, struct span key)
 {
 	size_t i;
 
@@ -105,7 +105,7 @@ bool crdt_has(const struct crdt *d, enum crdt_state table, struct span key)
 	return false;
 }
 
-uint64_t crdt_clock(const struct crdt *d)
+uint64_t crdt_max_lamport(const struct crdt *d)
 {
 	uint64_t last = 0;
 	size_t i;
@@ -169,19 +169,19 @@ static void merge_entry(struct crdt *d, const struct crdt_entry *entry)
 	size_t at;
 
 	/* Deleting a message removes its dependent entries, in either order of arrival. */
-	if (rules[entry->state].cascade &&
+	if (rules[entry->table].cascade &&
 	    (crdt_has(d, CRDT_HIDDEN, entry->key) || crdt_has(d, CRDT_ERASED, entry->key)))
 		return;
-	for (i = 0; is_tombstone_table(entry->state) && i < CRDT_STATES_MAX; i++)
+	for (i = 0; is_tombstone_table(entry->table) && i < CRDT_TABLES_MAX; i++)
 		if (rules[i].cascade)
 			remove_key(d, i, entry->key);
 
 	/* Types can conflict only in an unknown table. The higher type number wins. */
-	at = find_index(d, entry->state, entry->key);
-	if (entry_has_key(d, at, entry->state, entry->key) && d->entries[at]->type != entry->type) {
+	at = find_index(d, entry->table, entry->key);
+	if (entry_has_key(d, at, entry->table, entry->key) && d->entries[at]->type != entry->type) {
 		if (d->entries[at]->type > entry->type)
 			return;
-		remove_key(d, entry->state, entry->key);
+		remove_key(d, entry->table, entry->key);
 	}
 	at = lower_bound(d, entry);
 	if (at < d->n && compare_entries(d->entries[at], entry) == 0) {
@@ -212,16 +212,16 @@ void crdt_merge(struct crdt *d, const struct crdt *other)
 
 /* ---- deltas ------------------------------------------------------------------------------ */
 
-static struct crdt_entry make_entry(enum crdt_state table, struct span key)
+static struct crdt_entry make_entry(enum crdt_table table, struct span key)
 {
 	const struct rule *r = &rules[table];
-	struct crdt_entry entry = { .state = (uint8_t)table, .type = r->type, .key = key };
+	struct crdt_entry entry = { .table = (uint8_t)table, .type = r->type, .key = key };
 
 	AN(r->known && key.n <= CRDT_KEY_MAX && (r->key_len == 0 || r->key_len == key.n));
 	return entry;
 }
 
-void crdt_raise(struct crdt *d, enum crdt_state table, struct span key, uint64_t number)
+void crdt_raise(struct crdt *d, enum crdt_table table, struct span key, uint64_t number)
 {
 	struct crdt_entry entry = make_entry(table, key);
 
@@ -230,7 +230,7 @@ void crdt_raise(struct crdt *d, enum crdt_state table, struct span key, uint64_t
 	merge_entry(d, &entry);
 }
 
-void crdt_write(struct crdt *d, enum crdt_state table, struct span key, struct span value)
+void crdt_write(struct crdt *d, enum crdt_table table, struct span key, struct span value)
 {
 	struct crdt_entry entry = make_entry(table, key);
 
@@ -240,7 +240,7 @@ void crdt_write(struct crdt *d, enum crdt_state table, struct span key, struct s
 	merge_entry(d, &entry);
 }
 
-void crdt_add(struct crdt *d, enum crdt_state table, struct span key)
+void crdt_add(struct crdt *d, enum crdt_table table, struct span key)
 {
 	struct crdt_entry entry = make_entry(table, key);
 
@@ -248,7 +248,7 @@ void crdt_add(struct crdt *d, enum crdt_state table, struct span key)
 	merge_entry(d, &entry);
 }
 
-void crdt_remove(struct crdt *d, enum crdt_state table, struct span key,
+void crdt_remove(struct crdt *d, enum crdt_table table, struct span key,
 		 const struct crdt *observed)
 {
 	struct crdt_entry entry = make_entry(table, key);
@@ -273,7 +273,7 @@ static size_t run_end(const struct crdt *d, size_t from, bool same_key)
 	const struct crdt_entry *first = d->entries[from];
 	size_t i = from;
 
-	while (i < d->n && d->entries[i]->state == first->state &&
+	while (i < d->n && d->entries[i]->table == first->table &&
 	       (!same_key || compare_bytes(d->entries[i]->key, first->key) == 0))
 		i++;
 	return i;
@@ -307,7 +307,7 @@ static void encode_value(const struct crdt *d, size_t from, size_t to, struct bu
 	}
 }
 
-void crdt_put(const struct crdt *d, struct buf *out)
+void crdt_encode(const struct crdt *d, struct buf *out)
 {
 	size_t i, k, end, next, count = 1;
 
@@ -319,7 +319,7 @@ void crdt_put(const struct crdt *d, struct buf *out)
 		end = run_end(d, i, false);
 		for (count = 0, k = i; k < end; k = run_end(d, k, true))
 			count++;
-		cbor_put_head(out, CBOR_UINT, d->entries[i]->state);
+		cbor_put_head(out, CBOR_UINT, d->entries[i]->table);
 		cbor_put_head(out, CBOR_MAP, count);
 		for (k = i; k < end; k = next) {
 			next = run_end(d, k, true);
@@ -353,7 +353,7 @@ static void decode_register(struct reader *r, struct crdt_entry *entry)
 {
 	struct fields f = { &r->c, 0 };
 
-	if (cbor_want(&r->c, CBOR_ARRAY) != 3)
+	if (cbor_expect(&r->c, CBOR_ARRAY) != 3)
 		r->c.bad = true;
 	entry->number = fields_uint(&f, UINT64_MAX);
 	entry->device = (uint32_t)fields_uint(&f, UINT32_MAX);
@@ -369,7 +369,7 @@ static void decode_register(struct reader *r, struct crdt_entry *entry)
 
 static void decode_tags(struct reader *r, struct crdt_entry *entry)
 {
-	uint64_t n = cbor_want(&r->c, CBOR_MAP), simple;
+	uint64_t n = cbor_expect(&r->c, CBOR_MAP), simple;
 	struct fields f = { &r->c, 0 };
 	uint8_t last[CRDT_TAG];
 	bool first = true, zero;
@@ -403,13 +403,13 @@ static void decode_value(struct reader *r, struct crdt_entry *entry)
 		      major == CBOR_ARRAY ? CRDT_TYPE_LWW :
 		      major == CBOR_MAP	  ? CRDT_TYPE_ORSET :
 					    CRDT_TYPE_GSET;
-	if (rules[entry->state].known && rules[entry->state].type != entry->type)
+	if (rules[entry->table].known && rules[entry->table].type != entry->type)
 		r->c.bad = true;
 	if (r->c.bad)
 		return;
 	switch ((enum crdt_type)entry->type) {
 	case CRDT_TYPE_MAX:
-		entry->number = cbor_want(&r->c, CBOR_UINT);
+		entry->number = cbor_expect(&r->c, CBOR_UINT);
 		break;
 	case CRDT_TYPE_LWW:
 		decode_register(r, entry);
@@ -427,7 +427,7 @@ static void decode_value(struct reader *r, struct crdt_entry *entry)
 
 static void decode_table(struct reader *r, unsigned table)
 {
-	uint64_t n = cbor_want(&r->c, CBOR_MAP);
+	uint64_t n = cbor_expect(&r->c, CBOR_MAP);
 	struct fields f = { &r->c, 0 };
 	struct span last = { NULL, 0 };
 	bool first = true;
@@ -435,7 +435,7 @@ static void decode_table(struct reader *r, unsigned table)
 	if (n == 0)
 		r->c.bad = true;
 	for (; n && !r->c.bad; n--, first = false) {
-		struct crdt_entry entry = { .state = (uint8_t)table };
+		struct crdt_entry entry = { .table = (uint8_t)table };
 
 		entry.key = fields_bytes(&f, CRDT_KEY_MAX);
 		if (!first && compare_bytes(entry.key, last) <= 0)
@@ -457,14 +457,14 @@ static int decode_document(struct reader *r, const void *p, size_t n, struct err
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode account state: %zu bytes exceed the size limit", n);
 	r->c = cursor_of(p, n);
-	f = fields_of(&r->c);
-	fields_need(&f, 0);
+	f = fields_begin(&r->c);
+	fields_require(&f, 0);
 	version = fields_uint(&f, UINT64_MAX);
 	if (!r->c.bad && version != VERSION)
 		return err_set(e, ERR_VERSION,
 			       "cannot decode account state: unsupported version %llu",
 			       (unsigned long long)version);
-	for (table = 1; table < CRDT_STATES_MAX; table++)
+	for (table = 1; table < CRDT_TABLES_MAX; table++)
 		if (fields_take(&f, table))
 			decode_table(r, table);
 	fields_end(&f);
@@ -473,7 +473,7 @@ static int decode_document(struct reader *r, const void *p, size_t n, struct err
 		       err_set(e, ERR_FORMAT, "cannot decode account state: the data is corrupt");
 }
 
-int crdt_get(struct crdt *d, const void *p, size_t n, struct err *e)
+int crdt_decode(struct crdt *d, const void *p, size_t n, struct err *e)
 {
 	struct reader r = { .d = d };
 	int rv;

@@ -36,20 +36,20 @@ enum {
 	CRDT_TAG = 16,
 	CRDT_KEY_MAX = 128,
 	CRDT_VALUE_MAX = 32768, /* bytes; enough for a draft */
-	CRDT_STATES_MAX = 24,
+	CRDT_TABLES_MAX = 24,
 	CRDT_MAX = BLOB_MAX /* size limit of an encoded document */
 };
 
 enum crdt_type { CRDT_TYPE_MAX, CRDT_TYPE_LWW, CRDT_TYPE_ORSET, CRDT_TYPE_GSET };
-enum crdt_state { /* CRDT_READ and the others come from crdt.tbl */
+enum crdt_table { /* CRDT_READ and the others come from crdt.tbl */
 #define X(num, NAME, type, key, deleted) CRDT_##NAME = num,
 #include "client/e2ee/crdt.tbl"
-		  CRDT_STATES
+		  CRDT_TABLES
 };
 
 /* One value, or one tag of an ORSET element. The document owns the spans. */
 struct crdt_entry {
-	uint8_t state, type;
+	uint8_t table, type;
 	bool removed;	       /* ORSET */
 	uint32_t device;       /* LWW */
 	uint64_t number;       /* MAX: the value; LWW: the Lamport timestamp */
@@ -68,13 +68,13 @@ void crdt_release(struct crdt *d);
 
 /* ---- keys */
 
-static inline struct span crdt_conversation(uint8_t key[8], uint64_t id)
+static inline struct span crdt_conversation_key(uint8_t key[8], uint64_t id)
 {
 	put_be64(key, id);
 	return span_of(key, 8);
 }
-static inline struct span crdt_message(uint8_t key[24], uint64_t sender,
-				       const uint8_t mid[CRDT_TAG])
+static inline struct span crdt_message_key(uint8_t key[24], uint64_t sender,
+					   const uint8_t mid[CRDT_TAG])
 {
 	put_be64(key, sender);
 	memcpy(key + 8, mid, CRDT_TAG);
@@ -84,25 +84,25 @@ static inline struct span crdt_message(uint8_t key[24], uint64_t sender,
 /* ---- reading */
 
 /* Returns the entry for `key`, or NULL. The table must not be an ORSET. */
-const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_state table, struct span key);
+const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_table table, struct span key);
 
 /* Returns true if `key` is an element of an ORSET or GSET table. */
-bool crdt_has(const struct crdt *d, enum crdt_state table, struct span key);
+bool crdt_has(const struct crdt *d, enum crdt_table table, struct span key);
 
 /* Returns the index at which a table's entries start in d->entries. To iterate, continue while
  * the index is below d->n and the table matches, and skip removed entries. */
-size_t crdt_first(const struct crdt *d, enum crdt_state table);
+size_t crdt_first(const struct crdt *d, enum crdt_table table);
 
 /* Returns the greatest Lamport timestamp in the document, or 0. */
-uint64_t crdt_clock(const struct crdt *d);
+uint64_t crdt_max_lamport(const struct crdt *d);
 
 /* ---- building a delta in `d`, which starts empty ----------------------------------------- */
 
-void crdt_raise(struct crdt *d, enum crdt_state table, struct span key, uint64_t number);
-void crdt_write(struct crdt *d, enum crdt_state table, struct span key, struct span value);
-void crdt_add(struct crdt *d, enum crdt_state table, struct span key); /* ORSET or GSET */
+void crdt_raise(struct crdt *d, enum crdt_table table, struct span key, uint64_t number);
+void crdt_write(struct crdt *d, enum crdt_table table, struct span key, struct span value);
+void crdt_add(struct crdt *d, enum crdt_table table, struct span key); /* ORSET or GSET */
 /* Removes an ORSET element by marking the tags that it has in `observed`, the current document. */
-void crdt_remove(struct crdt *d, enum crdt_state table, struct span key,
+void crdt_remove(struct crdt *d, enum crdt_table table, struct span key,
 		 const struct crdt *observed);
 
 /* ---- merging */
@@ -116,9 +116,9 @@ int crdt_apply(struct crdt *d, const void *delta, size_t n, uint64_t lamport, ui
 
 /* ---- encoding ---------------------------------------------------------------------------- */
 
-void crdt_put(const struct crdt *d, struct buf *out);
+void crdt_encode(const struct crdt *d, struct buf *out);
 
 /* Decodes a document into `d`, which must be empty. Returns 0, ERR_FORMAT or ERR_VERSION. */
-int crdt_get(struct crdt *d, const void *p, size_t n, struct err *e);
+int crdt_decode(struct crdt *d, const void *p, size_t n, struct err *e);
 
 #endif

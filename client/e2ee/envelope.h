@@ -17,11 +17,11 @@
 #include "client/e2ee/session_set.h"
 
 /* A device of the recipient, or another device of the sender's account. */
-struct letter_to {
-	const struct peer *peer;
-	struct sessions *sessions; /* modified; must be distinct for each recipient */
-	enum session_kind kind;	   /* output: the type of `key` */
-	struct buf key;		   /* output: the encrypted payload key; the caller releases it */
+struct envelope_recipient {
+	const struct remote_device *peer;
+	struct session_set *sessions; /* modified; must be distinct for each recipient */
+	enum e2ee_message_kind kind;  /* output: the type of `key` */
+	struct buf key; /* output: the encrypted payload key; the caller releases it */
 };
 
 /* Encrypts `content` for n devices and appends the ciphertext to `body`. NULL content produces
@@ -30,12 +30,12 @@ struct letter_to {
  *
  * On failure nothing may be committed or sent, and *failed is the index of the device:
  *   ERR_NO_SESSION  fetch a prekey bundle and call session_set_initiate() first
- *   ERR_DAMAGED     the stored session contains an invalid key */
-int letter_seal(const struct identity *self, struct letter_to *to, unsigned n, const void *content,
-		size_t len, uint64_t now_ms, struct rand *rand, struct buf *body, unsigned *failed,
-		struct err *e);
+ *   ERR_CORRUPT     the stored session contains an invalid key */
+int envelope_encrypt(const struct device_identity *self, struct envelope_recipient *to, unsigned n,
+		     const void *content, size_t len, uint64_t now_ms, struct rand *rand,
+		     struct buf *body, unsigned *failed, struct err *e);
 
-struct letter_opened {
+struct envelope_plaintext {
 	struct buf content;   /* the caller must wipe it with prim_wipe_buf() */
 	bool empty;	      /* the message has no content */
 	bool keyring_changed; /* a new session used prekeys; store the keyring too */
@@ -45,9 +45,10 @@ struct letter_opened {
 /* Decrypts an envelope from `from`, which must come from a verified device list. On failure no
  * state changes. Returns the errors of session_set_try_decrypt(), and also ERR_CHECKSUM if the
  * body does not match the key. */
-int letter_open(const struct identity *self, struct keyring *keyring, const struct peer *from,
-		struct sessions *sessions, enum session_kind kind, const void *key, size_t key_len,
-		const void *body, size_t body_len, uint64_t now_ms, struct letter_opened *result,
-		struct err *e);
+int envelope_decrypt(const struct device_identity *self, struct keyring *keyring,
+		     const struct remote_device *from, struct session_set *sessions,
+		     enum e2ee_message_kind kind, const void *key, size_t key_len, const void *body,
+		     size_t body_len, uint64_t now_ms, struct envelope_plaintext *result,
+		     struct err *e);
 
 #endif

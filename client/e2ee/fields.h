@@ -38,9 +38,9 @@ struct fields {
 	uint64_t left; /* fields not yet read */
 };
 
-static inline struct fields fields_of(struct cursor *c)
+static inline struct fields fields_begin(struct cursor *c)
 {
-	struct fields f = { c, cbor_want(c, CBOR_MAP) };
+	struct fields f = { c, cbor_expect(c, CBOR_MAP) };
 
 	return f;
 }
@@ -54,7 +54,7 @@ static inline bool fields_take(struct fields *f, unsigned key)
 	return true;
 }
 /* Like fields_take(), but a missing key is an error. */
-static inline void fields_need(struct fields *f, unsigned key)
+static inline void fields_require(struct fields *f, unsigned key)
 {
 	if (!fields_take(f, key))
 		f->c->bad = true;
@@ -92,7 +92,7 @@ static inline struct span fields_text(struct fields *f, size_t max)
 }
 static inline uint64_t fields_uint(struct fields *f, uint64_t max)
 {
-	uint64_t v = cbor_want(f->c, CBOR_UINT);
+	uint64_t v = cbor_expect(f->c, CBOR_UINT);
 
 	if (v > max)
 		f->c->bad = true;

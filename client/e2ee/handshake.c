@@ -67,18 +67,19 @@ static void write_ad(struct handshake *h, enum suite suite, const struct party *
 	sha256(kem, PRIM_KEM_PK, p);
 }
 
-static struct party local_party(const struct identity *self)
+static struct party local_party(const struct device_identity *self)
 {
 	return (struct party){ self->ik.public, self->account, self->device };
 }
 
-static struct party remote_party(const struct peer *peer)
+static struct party remote_party(const struct remote_device *peer)
 {
 	return (struct party){ peer->ik, peer->account, peer->device };
 }
 
-int handshake_start(struct handshake *h, enum suite suite, const struct identity *self,
-		    const struct peer *peer, const struct handshake_public *keys, struct rand *rand)
+int handshake_initiate(struct handshake *h, enum suite suite, const struct device_identity *self,
+		       const struct remote_device *peer, const struct handshake_public *keys,
+		       struct rand *rand)
 {
 	struct party a = local_party(self), b = remote_party(peer);
 	uint8_t ek_sk[PRIM_KEY], ik_b[PRIM_KEY];
@@ -96,7 +97,7 @@ int handshake_start(struct handshake *h, enum suite suite, const struct identity
 	if (keys->opk)
 		kdf_input_add_dh(&in, ek_sk, keys->opk);
 	if (suite == SUITE_HYBRID) {
-		if (prim_kem_enc(h->kem_ct, in.bytes + in.len, keys->kem, PRIM_KEM_PK, rand))
+		if (prim_kem_encaps(h->kem_ct, in.bytes + in.len, keys->kem, PRIM_KEM_PK, rand))
 			in.failed = ERR_INVALID;
 		in.len += PRIM_KEY;
 	}
@@ -105,8 +106,8 @@ int handshake_start(struct handshake *h, enum suite suite, const struct identity
 	return derive_secret(h, suite, &in);
 }
 
-int handshake_answer(struct handshake *h, enum suite suite, const struct identity *self,
-		     const struct peer *peer, const struct handshake_secret *keys)
+int handshake_respond(struct handshake *h, enum suite suite, const struct device_identity *self,
+		      const struct remote_device *peer, const struct handshake_secret *keys)
 {
 	struct party a = remote_party(peer), b = local_party(self);
 	uint8_t ik_a[PRIM_KEY], kem[PRIM_KEM_PK], kem_sk[PRIM_KEM_SK];
@@ -128,7 +129,7 @@ int handshake_answer(struct handshake *h, enum suite suite, const struct identit
 	if (suite == SUITE_HYBRID) {
 		prim_kem_from_seed(kem, kem_sk, keys->kem_seed);
 		prim_wipe(kem_sk, sizeof kem_sk);
-		if (prim_kem_dec(in.bytes + in.len, keys->kem_ct, PRIM_KEM_CT, keys->kem_seed))
+		if (prim_kem_decaps(in.bytes + in.len, keys->kem_ct, PRIM_KEM_CT, keys->kem_seed))
 			in.failed = ERR_INVALID;
 		in.len += PRIM_KEY;
 	}

@@ -47,11 +47,11 @@ struct handshake_secret {
 /* Compute the shared secret as initiator and as responder. Both return ERR_INVALID and wipe `h`
  * if a key is missing, not canonical or of low order. The initiator consumes 32 random bytes
  * for EK, and in suite 2 another 32 for the encapsulation. */
-int handshake_start(struct handshake *h, enum suite suite, const struct identity *self,
-		    const struct peer *peer, const struct handshake_public *keys,
-		    struct rand *rand);
-int handshake_answer(struct handshake *h, enum suite suite, const struct identity *self,
-		     const struct peer *peer, const struct handshake_secret *keys);
+int handshake_initiate(struct handshake *h, enum suite suite, const struct device_identity *self,
+		       const struct remote_device *peer, const struct handshake_public *keys,
+		       struct rand *rand);
+int handshake_respond(struct handshake *h, enum suite suite, const struct device_identity *self,
+		      const struct remote_device *peer, const struct handshake_secret *keys);
 void handshake_release(struct handshake *h); /* wipes the secret */
 
 #endif

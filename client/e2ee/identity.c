@@ -4,14 +4,15 @@
 
 enum { VERSION = 1, ENCODED_LEN = 1 + 8 + 4 + 1 + 2 * PRIM_KEY };
 
-static void keys_from_seeds(struct identity *id, const uint8_t *ik_seed, const uint8_t *auth_seed)
+static void keys_from_seeds(struct device_identity *id, const uint8_t *ik_seed,
+			    const uint8_t *auth_seed)
 {
 	sign_key_from_seed(&id->ik, ik_seed);
 	sign_key_from_seed(&id->auth, auth_seed);
 	prim_dh_from_sign_sk(id->dh_sk, id->ik.secret);
 }
 
-void identity_make(struct identity *id, unsigned suites, struct rand *rand)
+void identity_generate(struct device_identity *id, unsigned suites, struct rand *rand)
 {
 	uint8_t seeds[2][PRIM_KEY];
 
@@ -23,12 +24,12 @@ void identity_make(struct identity *id, unsigned suites, struct rand *rand)
 	prim_wipe(seeds, sizeof seeds);
 }
 
-void identity_release(struct identity *id)
+void identity_release(struct device_identity *id)
 {
 	prim_wipe(id, sizeof *id);
 }
 
-void identity_encode(const struct identity *id, struct buf *out)
+void identity_encode(const struct device_identity *id, struct buf *out)
 {
 	buf_reserve(out, ENCODED_LEN);
 	buf_u8(out, VERSION);
@@ -39,7 +40,7 @@ void identity_encode(const struct identity *id, struct buf *out)
 	buf_put(out, id->auth.secret, SIGN_SEED_LEN);
 }
 
-int identity_decode(struct identity *id, const void *in, size_t len, struct err *e)
+int identity_decode(struct device_identity *id, const void *in, size_t len, struct err *e)
 {
 	struct cursor c = cursor_of(in, len);
 	uint8_t version = cursor_u8(&c);
@@ -59,7 +60,8 @@ int identity_decode(struct identity *id, const void *in, size_t len, struct err 
 	return 0;
 }
 
-void peer_from_list(struct peer *p, uint64_t account, const struct devlist_device *d)
+void remote_device_from_list(struct remote_device *p, uint64_t account,
+			     const struct devlist_device *d)
 {
 	unsigned i;
 
@@ -72,7 +74,7 @@ void peer_from_list(struct peer *p, uint64_t account, const struct devlist_devic
 			p->suites |= 1u << d->suites[i];
 }
 
-enum suite suite_between(unsigned local, unsigned remote)
+enum suite suite_negotiate(unsigned local, unsigned remote)
 {
 	unsigned common = local & remote;
 

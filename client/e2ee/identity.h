@@ -21,7 +21,7 @@ enum suite {
 };
 #define SUITES_ALL (1u << SUITE_CLASSIC | 1u << SUITE_HYBRID)
 
-struct identity {
+struct device_identity {
 	uint64_t account;
 	uint32_t device; /* account and device are 0 until registration */
 	unsigned suites; /* bit n is set if suite n is supported */
@@ -30,24 +30,25 @@ struct identity {
 };
 
 /* Another device of any account, taken from a verified device list. */
-struct peer {
+struct remote_device {
 	uint64_t account;
 	uint32_t device;
 	unsigned suites;
 	uint8_t ik[PRIM_KEY];
 };
 
-void peer_from_list(struct peer *p, uint64_t account, const struct devlist_device *d);
+void remote_device_from_list(struct remote_device *p, uint64_t account,
+			     const struct devlist_device *d);
 
 /* Generates the identity key and then the auth key, each from 32 random bytes. */
-void identity_make(struct identity *id, unsigned suites, struct rand *rand);
-void identity_release(struct identity *id); /* wipes the keys */
-void identity_encode(const struct identity *id, struct buf *out);
+void identity_generate(struct device_identity *id, unsigned suites, struct rand *rand);
+void identity_release(struct device_identity *id); /* wipes the keys */
+void identity_encode(const struct device_identity *id, struct buf *out);
 
 /* Decodes a stored identity. Returns 0, ERR_VERSION or ERR_FORMAT. */
-int identity_decode(struct identity *id, const void *in, size_t len, struct err *e);
+int identity_decode(struct device_identity *id, const void *in, size_t len, struct err *e);
 
 /* Returns the strongest suite present in both bit masks, or 0 if there is none. */
-enum suite suite_between(unsigned local, unsigned remote);
+enum suite suite_negotiate(unsigned local, unsigned remote);
 
 #endif

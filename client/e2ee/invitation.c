@@ -11,15 +11,15 @@
 #define VERSION "1"
 #define SEPARATOR "/"
 
-void invitation_put(const struct invitation *i, struct buf *out)
+void invitation_encode(const struct invitation *i, struct buf *out)
 {
 	put_be64(buf_extend(out, 8), i->group);
 	buf_put(out, i->seed, sizeof i->seed);
-	buf_put(out, i->made, sizeof i->made);
+	buf_put(out, i->change_hash, sizeof i->change_hash);
 	buf_puts(out, i->title);
 }
 
-int invitation_get(struct invitation *i, const void *p, size_t n)
+int invitation_decode(struct invitation *i, const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
 	const uint8_t *fixed = cursor_bytes(&c, INVITATION_BYTES);
@@ -31,16 +31,16 @@ int invitation_get(struct invitation *i, const void *p, size_t n)
 		return ERR_FORMAT;
 	i->group = get_be64(fixed);
 	memcpy(i->seed, fixed + 8, sizeof i->seed);
-	memcpy(i->made, fixed + 8 + sizeof i->seed, sizeof i->made);
+	memcpy(i->change_hash, fixed + 8 + sizeof i->seed, sizeof i->change_hash);
 	memcpy(i->title, c.p, title_len);
 	return 0;
 }
 
-void invitation_text(const struct invitation *i, struct buf *out)
+void invitation_format_link(const struct invitation *i, struct buf *out)
 {
 	struct buf b = BUF_INIT;
 
-	invitation_put(i, &b);
+	invitation_encode(i, &b);
 	buf_puts(out, LINK_PREFIX VERSION SEPARATOR);
 	base64url_put(out, b.data, b.len);
 	prim_wipe_buf(&b);
@@ -64,7 +64,7 @@ static int classify_bad_prefix(const char *text, size_t n)
 									    ERR_VERSION;
 }
 
-int invitation_read(struct invitation *i, const char *text, size_t n)
+int invitation_parse_link(struct invitation *i, const char *text, size_t n)
 {
 	static const char prefix[] = LINK_PREFIX VERSION SEPARATOR;
 	struct buf b = BUF_INIT;
@@ -74,7 +74,7 @@ int invitation_read(struct invitation *i, const char *text, size_t n)
 	if (!starts_with(text, n, prefix))
 		return classify_bad_prefix(text, n);
 	if (base64url_get(&b, text + strlen(prefix), n - strlen(prefix)))
-		rv = invitation_get(i, b.data, b.len);
+		rv = invitation_decode(i, b.data, b.len);
 	prim_wipe_buf(&b);
 	return rv;
 }

@@ -14,25 +14,25 @@
 #include "base/crypto/sign.h"
 
 enum {
-	INVITATION_MADE = 16,
-	INVITATION_BYTES = 8 + SIGN_SEED_LEN + INVITATION_MADE, /* without the title */
+	INVITATION_HASH_LEN = 16,
+	INVITATION_BYTES = 8 + SIGN_SEED_LEN + INVITATION_HASH_LEN, /* without the title */
 	INVITATION_TITLE_MAX = 256
 };
 
 struct invitation {
 	uint64_t group; /* 0 if there is no invitation */
 	uint8_t seed[SIGN_SEED_LEN];
-	uint8_t made[INVITATION_MADE];
+	uint8_t change_hash[INVITATION_HASH_LEN];
 	char title[INVITATION_TITLE_MAX + 1]; /* may be empty */
 };
 
 /* Append the binary form and the link, respectively. */
-void invitation_put(const struct invitation *i, struct buf *out);
-void invitation_text(const struct invitation *i, struct buf *out);
+void invitation_encode(const struct invitation *i, struct buf *out);
+void invitation_format_link(const struct invitation *i, struct buf *out);
 
 /* Parse the binary form and the link, respectively. They return ERR_FORMAT for malformed input,
  * or ERR_VERSION for a link of an unsupported version. */
-int invitation_get(struct invitation *i, const void *p, size_t n);
-int invitation_read(struct invitation *i, const char *text, size_t n);
+int invitation_decode(struct invitation *i, const void *p, size_t n);
+int invitation_parse_link(struct invitation *i, const char *text, size_t n);
 
 #endif

@@ -15,45 +15,45 @@
 #include "client/e2ee/sender_key.h"
 
 enum {
-	HANDOUT_MARKS_MAX = 16, /* beyond this the key must be rotated */
-	HANDOUT_ACCOUNTS_MAX = 4096
+	KEY_DIST_CHECKPOINTS_MAX = 16, /* beyond this the key must be rotated */
+	KEY_DIST_RECIPIENTS_MAX = 4096
 };
 
-struct handout {
-	struct senderkey key;
-	unsigned n_marks;
+struct key_dist {
+	struct sender_key key;
+	unsigned n_checkpoints;
 	struct {
 		uint32_t iteration;
 		uint8_t chain[PRIM_KEY];
-	} mark[HANDOUT_MARKS_MAX];
+	} checkpoint[KEY_DIST_CHECKPOINTS_MAX];
 	size_t n, cap;
-	struct handout_given {
+	struct key_dist_recipient {
 		uint64_t account;
-		uint32_t list; /* epoch of the device list used for sending */
-		uint8_t mark;
-	} *given; /* sorted by account */
+		uint32_t list_epoch; /* epoch of the device list used for sending */
+		uint8_t checkpoint;
+	} *recipients; /* sorted by account */
 };
 
-void handout_make(struct handout *dist, uint64_t now_ms, struct rand *r);
-void handout_release(struct handout *dist); /* wipes the keys; `h` may be zeroed */
+void key_dist_generate(struct key_dist *dist, uint64_t now_ms, struct rand *r);
+void key_dist_release(struct key_dist *dist); /* wipes the keys; `h` may be zeroed */
 /* Returns true if a new sender key must be generated before the next message. */
-bool handout_due(const struct handout *dist, uint64_t now_ms);
+bool key_dist_needs_rotation(const struct key_dist *dist, uint64_t now_ms);
 
 /* Returns the entry of `account`, or NULL if the account has not been sent the key. */
-struct handout_given *handout_find(const struct handout *dist, uint64_t account);
+struct key_dist_recipient *key_dist_find(const struct key_dist *dist, uint64_t account);
 
 /* Records `account` as a recipient and appends its sender key distribution message to `out`. An
  * existing recipient keeps its checkpoint. Returns false if a limit is reached, in which case
  * the key must be rotated. */
-bool handout_give(struct handout *dist, uint64_t account, uint32_t list_epoch, uint64_t group,
-		  struct buf *out);
+bool key_dist_add_recipient(struct key_dist *dist, uint64_t account, uint32_t list_epoch,
+			    uint64_t group, struct buf *out);
 
 /* Removes a recipient whose distribution message could not be sent. */
-void handout_take_back(struct handout *dist, uint64_t account);
+void key_dist_remove_recipient(struct key_dist *dist, uint64_t account);
 
-void handout_put(const struct handout *dist, struct buf *out);
+void key_dist_encode(const struct key_dist *dist, struct buf *out);
 
 /* Decodes the stored format. On ERR_FORMAT, `h` is left empty. */
-int handout_get(struct handout *dist, const void *p, size_t n);
+int key_dist_decode(struct key_dist *dist, const void *p, size_t n);
 
 #endif

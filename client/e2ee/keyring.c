@@ -22,7 +22,7 @@ void keyring_release(struct keyring *keyring)
 
 static bool is_kem(unsigned kind)
 {
-	return kind == KEYRING_KEM_ONE_TIME || kind == KEYRING_KEM_LAST;
+	return kind == KEYRING_KEM_ONE_TIME || kind == KEYRING_KEM_LAST_RESORT;
 }
 
 static bool is_one_time(unsigned kind)
@@ -54,7 +54,7 @@ static struct keyring_key *add_key(struct keyring *keyring)
 	return &keyring->keys[keyring->n++];
 }
 
-static struct keyring_seen *add_handshake(struct keyring *keyring)
+static struct keyring_handshake *add_handshake(struct keyring *keyring)
 {
 	if (keyring->n_seen == KEYRING_SEEN_MAX) {
 		keyring->n_seen--;
@@ -86,12 +86,12 @@ static void prune_handshakes(struct keyring *keyring)
 	unsigned i, remaining = 0;
 
 	for (i = 0; i < keyring->n_seen; i++) {
-		const struct keyring_seen *s = &keyring->seen[i];
+		const struct keyring_handshake *s = &keyring->seen[i];
 
 		if (keyring_find(keyring, s->suite, s->spk_id) &&
 		    (!s->opk_id || keyring_find(keyring, KEYRING_ONE_TIME, s->opk_id)) &&
 		    (!s->kem_id || keyring_find(keyring, KEYRING_KEM_ONE_TIME, s->kem_id) ||
-		     keyring_find(keyring, KEYRING_KEM_LAST, s->kem_id)))
+		     keyring_find(keyring, KEYRING_KEM_LAST_RESORT, s->kem_id)))
 			keyring->seen[remaining++] = *s;
 	}
 	keyring->n_seen = remaining;
@@ -120,7 +120,7 @@ static bool is_used_one_time(const struct keyring_key *k, void *arg)
 	return k->used && is_one_time(k->kind);
 }
 
-bool keyring_settle(struct keyring *keyring)
+bool keyring_delete_used(struct keyring *keyring)
 {
 	return delete_keys_if(keyring, is_used_one_time, NULL);
 }
@@ -128,8 +128,8 @@ bool keyring_settle(struct keyring *keyring)
 /* The thresholds that is_expired() applies, indexed by key kind. */
 struct expiry_limits {
 	uint64_t now_ms;
-	uint32_t first_unclaimed[KEYRING_KEM_LAST + 1]; /* lower IDs were claimed */
-	uint32_t first_kept[KEYRING_KEM_LAST + 1];	/* lower IDs exceed the limit */
+	uint32_t first_unclaimed[KEYRING_KEM_LAST_RESORT + 1]; /* lower IDs were claimed */
+	uint32_t first_kept[KEYRING_KEM_LAST_RESORT + 1];      /* lower IDs exceed the limit */
 };
 
 static bool is_expired(const struct keyring_key *k, void *arg)
@@ -141,8 +141,8 @@ static bool is_expired(const struct keyring_key *k, void *arg)
 		       a->now_ms - k->retired_ms > KEYRING_RETIRED_DAYS * KEYRING_DAY_MS;
 	if (k->id < a->first_kept[k->kind])
 		return true;
-	return k->published && k->id < a->first_unclaimed[k->kind] && a->now_ms > k->made_ms &&
-	       a->now_ms - k->made_ms > KEYRING_TAKEN_DAYS * KEYRING_DAY_MS;
+	return k->published && k->id < a->first_unclaimed[k->kind] && a->now_ms > k->created_ms &&
+	       a->now_ms - k->created_ms > KEYRING_CLAIMED_DAYS * KEYRING_DAY_MS;
 }
 
 /* Returns the ID of the n-th newest key of a kind. Unless `all` is set, only published keys
@@ -171,7 +171,7 @@ static void generate_key(struct keyring *keyring, unsigned kind, uint64_t now_ms
 	AN(keyring->next_id < UINT32_MAX);
 	k->kind = (uint8_t)kind;
 	k->id = keyring->next_id++;
-	k->made_ms = now_ms;
+	k->created_ms = now_ms;
 	rand_fill(rand, k->secret, secret_len(kind));
 }
 
@@ -190,7 +190,8 @@ static bool rotate_if_due(struct keyring *keyring, unsigned kind, uint64_t now_m
 {
 	const struct keyring_key *k = newest_key(keyring, kind);
 
-	if (k && (now_ms < k->made_ms || now_ms - k->made_ms < KEYRING_FRESH_DAYS * KEYRING_DAY_MS))
+	if (k && (now_ms < k->created_ms ||
+		  now_ms - k->created_ms < KEYRING_ROTATION_DAYS * KEYRING_DAY_MS))
 		return false;
 	generate_key(keyring, kind, now_ms, rand);
 	return true;
@@ -210,8 +211,8 @@ static bool refill_if_low(struct keyring *keyring, unsigned kind, unsigned remai
 	return true;
 }
 
-bool keyring_tend(struct keyring *keyring, unsigned suites, const struct keyring_left *remaining,
-		  uint64_t now_ms, struct rand *rand)
+bool keyring_maintain(struct keyring *keyring, unsigned suites,
+		      const struct keyring_counts *remaining, uint64_t now_ms, struct rand *rand)
 {
 	bool changed = false;
 	struct expiry_limits limits = { .now_ms = now_ms };
@@ -220,7 +221,7 @@ bool keyring_tend(struct keyring *keyring, unsigned suites, const struct keyring
 		changed |= rotate_if_due(keyring, KEYRING_SIGNED_CLASSIC, now_ms, rand);
 	if (suites & 1u << SUITE_HYBRID) {
 		changed |= rotate_if_due(keyring, KEYRING_SIGNED_HYBRID, now_ms, rand);
-		changed |= rotate_if_due(keyring, KEYRING_KEM_LAST, now_ms, rand);
+		changed |= rotate_if_due(keyring, KEYRING_KEM_LAST_RESORT, now_ms, rand);
 		changed |= refill_if_low(keyring, KEYRING_KEM_ONE_TIME, remaining->kem,
 					 KEYRING_KEM_LOW, KEYRING_KEM_FULL, now_ms, rand);
 	}
@@ -239,10 +240,10 @@ bool keyring_tend(struct keyring *keyring, unsigned suites, const struct keyring
 
 /* ---- publication ------------------------------------------------------------------------- */
 
-static void publish_signed(const struct keyring_key *k, const struct identity *self,
+static void publish_signed(const struct keyring_key *k, const struct device_identity *self,
 			   struct prekeys *out)
 {
-	struct prekey_signed *s = &out->sign[out->n_signed++];
+	struct prekey_signed *s = &out->signed_keys[out->n_signed++];
 
 	s->id = k->id;
 	s->suite = k->kind; /* signed prekey kinds equal the suite numbers */
@@ -250,14 +251,14 @@ static void publish_signed(const struct keyring_key *k, const struct identity *s
 	prekey_signed_sign(s, &self->ik);
 }
 
-static void publish_kem(const struct keyring_key *k, const struct identity *self,
+static void publish_kem(const struct keyring_key *k, const struct device_identity *self,
 			struct prekeys *out)
 {
 	struct prekey_kem *s = &out->kem[out->n_kem++];
 	uint8_t sk[PRIM_KEM_SK];
 
 	s->id = k->id;
-	s->kind = k->kind == KEYRING_KEM_LAST ? PREKEY_LAST_RESORT : PREKEY_ONE_TIME;
+	s->kind = k->kind == KEYRING_KEM_LAST_RESORT ? PREKEY_LAST_RESORT : PREKEY_ONE_TIME;
 	prim_kem_from_seed(s->key, sk, k->secret);
 	prim_wipe(sk, sizeof sk);
 	prekey_kem_sign(s, &self->ik);
@@ -265,14 +266,14 @@ static void publish_kem(const struct keyring_key *k, const struct identity *self
 
 /* The loops produce the order that base/proto/prekey.h requires: by kind, then by ID. The keys
  * fit in `out` because keyring_maintain() counts unpublished keys when it refills. */
-uint32_t keyring_publish(const struct keyring *keyring, const struct identity *self,
-			 struct prekeys *out)
+uint32_t keyring_prepare_upload(const struct keyring *keyring, const struct device_identity *self,
+				struct prekeys *out)
 {
 	uint32_t last_id = 0;
 	unsigned kind, i;
 
 	memset(out, 0, sizeof *out);
-	for (kind = KEYRING_SIGNED_CLASSIC; kind <= KEYRING_KEM_LAST; kind++)
+	for (kind = KEYRING_SIGNED_CLASSIC; kind <= KEYRING_KEM_LAST_RESORT; kind++)
 		for (i = 0; i < keyring->n; i++) {
 			const struct keyring_key *k = &keyring->keys[i];
 
@@ -285,21 +286,22 @@ uint32_t keyring_publish(const struct keyring *keyring, const struct identity *s
 			if (is_kem(kind)) {
 				publish_kem(k, self, out);
 			} else if (kind == KEYRING_ONE_TIME) {
-				struct prekey_one *one = &out->one[out->n_one++];
+				struct prekey_one_time *one = &out->one_time[out->n_one_time++];
 
 				one->id = k->id;
 				prim_dh_public(one->key, k->secret);
 			} else {
 				publish_signed(k, self, out);
 			}
-			AN(out->n_kem <= PREKEYS_KEM_MAX && out->n_one <= PREKEYS_ONE_MAX);
+			AN(out->n_kem <= PREKEYS_KEM_MAX &&
+			   out->n_one_time <= PREKEYS_ONE_TIME_MAX);
 		}
 	return last_id;
 }
 
-void keyring_published(struct keyring *keyring, uint32_t last_id, uint64_t now_ms)
+void keyring_mark_published(struct keyring *keyring, uint32_t last_id, uint64_t now_ms)
 {
-	const struct keyring_key *last[KEYRING_KEM_LAST + 1] = { NULL };
+	const struct keyring_key *last[KEYRING_KEM_LAST_RESORT + 1] = { NULL };
 	unsigned i;
 
 	for (i = keyring->n; i-- > 0;) {
@@ -316,7 +318,7 @@ void keyring_published(struct keyring *keyring, uint32_t last_id, uint64_t now_m
 	}
 }
 
-bool keyring_seen(const struct keyring *keyring, const uint8_t ek[PRIM_KEY])
+bool keyring_is_replay(const struct keyring *keyring, const uint8_t ek[PRIM_KEY])
 {
 	unsigned i;
 
@@ -326,7 +328,7 @@ bool keyring_seen(const struct keyring *keyring, const uint8_t ek[PRIM_KEY])
 	return false;
 }
 
-void keyring_use(struct keyring *keyring, const struct keyring_seen *handshake)
+void keyring_record_handshake(struct keyring *keyring, const struct keyring_handshake *handshake)
 {
 	unsigned i;
 
@@ -361,14 +363,14 @@ void keyring_encode(const struct keyring *keyring, struct buf *out)
 		buf_u8(out, (uint8_t)((k->published ? PUBLISHED : 0) | (k->used ? USED : 0) |
 				      (k->retired_ms ? RETIRED : 0)));
 		buf_varint(out, k->id);
-		buf_varint(out, k->made_ms);
+		buf_varint(out, k->created_ms);
 		if (k->retired_ms)
 			buf_varint(out, k->retired_ms);
 		buf_put(out, k->secret, secret_len(k->kind));
 	}
 	buf_varint(out, keyring->n_seen);
 	for (i = 0; i < keyring->n_seen; i++) {
-		const struct keyring_seen *s = &keyring->seen[i];
+		const struct keyring_handshake *s = &keyring->seen[i];
 
 		buf_put(out, s->ek, PRIM_KEY);
 		buf_u8(out, s->suite);
@@ -398,13 +400,13 @@ static void decode_key(struct keyring *keyring, struct cursor *c)
 	k->published = flags & PUBLISHED;
 	k->used = flags & USED;
 	k->id = decode_id(c);
-	k->made_ms = cursor_varint(c);
+	k->created_ms = cursor_varint(c);
 	if (flags & RETIRED)
 		k->retired_ms = cursor_varint(c);
 	secret = cursor_bytes(c, secret_len(k->kind));
 	if (secret)
 		memcpy(k->secret, secret, secret_len(k->kind));
-	if (k->kind < KEYRING_SIGNED_CLASSIC || k->kind > KEYRING_KEM_LAST ||
+	if (k->kind < KEYRING_SIGNED_CLASSIC || k->kind > KEYRING_KEM_LAST_RESORT ||
 	    flags & ~(PUBLISHED | USED | RETIRED) || !(flags & RETIRED) != !k->retired_ms ||
 	    k->id >= keyring->next_id || k->id <= (keyring->n > 1 ? k[-1].id : 0))
 		c->bad = true;
@@ -412,7 +414,7 @@ static void decode_key(struct keyring *keyring, struct cursor *c)
 
 static void decode_handshake(struct keyring *keyring, struct cursor *c)
 {
-	struct keyring_seen *s = add_handshake(keyring);
+	struct keyring_handshake *s = add_handshake(keyring);
 	const uint8_t *ek = cursor_bytes(c, PRIM_KEY);
 
 	memset(s, 0, sizeof *s);

@@ -32,9 +32,9 @@ enum {
 	KEYRING_ONE_TIME_LOW = 25, /* refill to FULL when the server has this few */
 	KEYRING_KEM_FULL = 20,
 	KEYRING_KEM_LOW = 6,
-	KEYRING_FRESH_DAYS = 7,	   /* rotation interval of signed prekeys */
+	KEYRING_ROTATION_DAYS = 7, /* rotation interval of signed prekeys */
 	KEYRING_RETIRED_DAYS = 30, /* equals the default inbox retention */
-	KEYRING_TAKEN_DAYS = 90,
+	KEYRING_CLAIMED_DAYS = 90,
 	KEYRING_ONE_TIME_MAX = 1000,
 	KEYRING_KEM_MAX = 250,	/* private keys stored; the oldest are evicted */
 	KEYRING_SEEN_MAX = 2000 /* handshakes stored; the oldest are evicted */
@@ -45,20 +45,20 @@ enum keyring_kind {
 	KEYRING_SIGNED_HYBRID = 2, /* these two equal the suite numbers */
 	KEYRING_ONE_TIME = 3,
 	KEYRING_KEM_ONE_TIME = 4,
-	KEYRING_KEM_LAST = 5
+	KEYRING_KEM_LAST_RESORT = 5
 };
 
 struct keyring_key {
 	uint8_t kind;
 	bool published, used;
 	uint32_t id; /* from one counter shared by all kinds */
-	uint64_t made_ms;
+	uint64_t created_ms;
 	uint64_t retired_ms;	       /* when its successor was published, or 0 */
 	uint8_t secret[PRIM_KEM_SEED]; /* X25519 keys use the first 32 bytes */
 };
 
 /* An accepted handshake. It is remembered to detect replays for as long as its prekeys exist. */
-struct keyring_seen {
+struct keyring_handshake {
 	uint8_t ek[PRIM_KEY];
 	uint8_t suite;
 	uint32_t spk_id, opk_id, kem_id; /* 0 if not used */
@@ -67,8 +67,8 @@ struct keyring_seen {
 struct keyring {
 	uint32_t next_id;
 	unsigned n, cap, n_seen, cap_seen;
-	struct keyring_key *keys;  /* sorted by ID */
-	struct keyring_seen *seen; /* oldest first */
+	struct keyring_key *keys;	/* sorted by ID */
+	struct keyring_handshake *seen; /* oldest first */
 };
 
 void keyring_init(struct keyring *keyring);
@@ -78,28 +78,28 @@ int keyring_decode(struct keyring *keyring, const void *in, size_t len, struct e
 
 /* The numbers of unclaimed one-time prekeys on the server (GET /v1/keys/count). Both are zero
  * before the first upload. */
-struct keyring_left {
+struct keyring_counts {
 	unsigned one_time, kem;
 };
 /* Rotates, refills and expires prekeys, and returns true if the keyring changed. Call it after
  * catching up with the inbox, once a day, and when the server reports that prekeys are low. */
-bool keyring_tend(struct keyring *keyring, unsigned suites, const struct keyring_left *remaining,
-		  uint64_t now_ms, struct rand *rand);
+bool keyring_maintain(struct keyring *keyring, unsigned suites,
+		      const struct keyring_counts *remaining, uint64_t now_ms, struct rand *rand);
 
 /* Fills `out` with the signed public keys not yet published, for PUT /v1/keys. Returns the
  * highest ID among them, or 0 if there are none. */
-uint32_t keyring_publish(const struct keyring *keyring, const struct identity *self,
-			 struct prekeys *out);
+uint32_t keyring_prepare_upload(const struct keyring *keyring, const struct device_identity *self,
+				struct prekeys *out);
 
 /* Records that the server has accepted all keys up to last_id, and retires their predecessors. */
-void keyring_published(struct keyring *keyring, uint32_t last_id, uint64_t now_ms);
-bool keyring_settle(struct keyring *keyring); /* returns true if the keyring changed */
+void keyring_mark_published(struct keyring *keyring, uint32_t last_id, uint64_t now_ms);
+bool keyring_delete_used(struct keyring *keyring); /* returns true if the keyring changed */
 
 /* ---- used by session.c and session_set.c ------------------------------------------------- */
 
 const struct keyring_key *keyring_find(const struct keyring *keyring, enum keyring_kind kind,
 				       uint32_t id);
-bool keyring_seen(const struct keyring *keyring, const uint8_t ek[PRIM_KEY]);
-void keyring_use(struct keyring *keyring, const struct keyring_seen *handshake);
+bool keyring_is_replay(const struct keyring *keyring, const uint8_t ek[PRIM_KEY]);
+void keyring_record_handshake(struct keyring *keyring, const struct keyring_handshake *handshake);
 
 #endif

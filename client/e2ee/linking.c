@@ -19,7 +19,7 @@ ASSERT_SIZE(PRIM_KEY, crypto_kem_xwing_SHAREDSECRETBYTES);
 
 /* ---- the link request -------------------------------------------------------------------- */
 
-void linking_start(struct linking_offer *request, uint8_t seed[LINKING_KEM_SEED], struct rand *r)
+void linking_start(struct linking_request *request, uint8_t seed[LINKING_KEM_SEED], struct rand *r)
 {
 	uint8_t sk[crypto_kem_xwing_SECRETKEYBYTES];
 
@@ -31,7 +31,7 @@ void linking_start(struct linking_offer *request, uint8_t seed[LINKING_KEM_SEED]
 	prim_wipe(sk, sizeof sk);
 }
 
-void linking_offer_put(const struct linking_offer *request, struct buf *out)
+void linking_request_encode(const struct linking_request *request, struct buf *out)
 {
 	cbor_put_head(out, CBOR_MAP, 4);
 	fields_put_bytes(out, 1, request->id, sizeof request->id);
@@ -40,18 +40,18 @@ void linking_offer_put(const struct linking_offer *request, struct buf *out)
 	fields_put_bytes(out, 4, request->auth, sizeof request->auth);
 }
 
-int linking_offer_get(struct linking_offer *request, const void *p, size_t n, struct err *e)
+int linking_request_decode(struct linking_request *request, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
-	struct fields f = fields_of(&c);
+	struct fields f = fields_begin(&c);
 
-	fields_need(&f, 1);
+	fields_require(&f, 1);
 	fields_exact(&f, request->id, sizeof request->id);
-	fields_need(&f, 2);
+	fields_require(&f, 2);
 	fields_exact(&f, request->kem, sizeof request->kem);
-	fields_need(&f, 3);
+	fields_require(&f, 3);
 	fields_exact(&f, request->ik, sizeof request->ik);
-	fields_need(&f, 4);
+	fields_require(&f, 4);
 	fields_exact(&f, request->auth, sizeof request->auth);
 	fields_end(&f);
 	return cursor_done(&c) ?
@@ -67,7 +67,7 @@ int linking_offer_get(struct linking_offer *request, const void *p, size_t n, st
 #define QR_HASH "&h="
 enum { ID_CHARS = 22, HASH_CHARS = 43 }; /* base64url of 16 and of 32 bytes */
 
-void linking_code_of(struct linking_code *c, const struct linking_offer *request)
+void linking_code_from_request(struct linking_code *c, const struct linking_request *request)
 {
 	const struct hash_part parts[] = { { request->kem, sizeof request->kem },
 					   { request->ik, sizeof request->ik },
@@ -77,7 +77,7 @@ void linking_code_of(struct linking_code *c, const struct linking_offer *request
 	sha256_parts(parts, 3, c->h);
 }
 
-void linking_qr(char out[LINKING_QR + 1], const struct linking_code *c)
+void linking_qr_format(char out[LINKING_QR + 1], const struct linking_code *c)
 {
 	struct buf b = BUF_INIT;
 
@@ -112,7 +112,7 @@ static bool expect_literal(struct cursor *c, const char *text)
 	return p && memcmp(p, text, n) == 0;
 }
 
-int linking_qr_read(struct linking_code *c, const char *text, size_t n)
+int linking_qr_parse(struct linking_code *c, const char *text, size_t n)
 {
 	struct cursor cur = cursor_of(text, n);
 	size_t version_len;
@@ -143,26 +143,26 @@ static void encode_grant(const struct linking_grant *g, struct buf *out)
 	fields_put_bytes(out, 4, g->state_key, sizeof g->state_key);
 	if (g->has_archive) {
 		cbor_put_head(out, CBOR_UINT, 5);
-		attachment_put(out, &g->archive);
+		attachment_encode(out, &g->archive);
 	}
 }
 
 static int decode_grant(struct linking_grant *g, const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
-	struct fields f = fields_of(&c);
+	struct fields f = fields_begin(&c);
 
 	memset(g, 0, sizeof *g);
-	fields_need(&f, 1);
+	fields_require(&f, 1);
 	g->account = fields_uint(&f, UINT64_MAX);
-	fields_need(&f, 2);
+	fields_require(&f, 2);
 	fields_exact(&f, g->aik, sizeof g->aik);
-	fields_need(&f, 3);
+	fields_require(&f, 3);
 	g->list = fields_bytes(&f, LINKING_LIST_MAX);
-	fields_need(&f, 4);
+	fields_require(&f, 4);
 	fields_exact(&f, g->state_key, sizeof g->state_key);
 	if (fields_take(&f, 5)) {
-		attachment_get(&c, &g->archive);
+		attachment_decode(&c, &g->archive);
 		g->has_archive = true;
 	}
 	fields_end(&f);
@@ -182,9 +182,9 @@ static void derive_key_and_digits(uint8_t key[PRIM_KEY], char digits[LINKING_DIG
 /* Each key encrypts a single grant, so a constant nonce is safe. */
 static const uint8_t nonce[PRIM_AEAD_NONCE];
 
-int linking_seal(const struct linking_offer *request, const struct linking_code *scanned,
-		 const struct linking_grant *g, struct rand *r, struct buf *out,
-		 char digits[LINKING_DIGITS + 1], struct err *e)
+int linking_encrypt_grant(const struct linking_request *request, const struct linking_code *scanned,
+			  const struct linking_grant *g, struct rand *r, struct buf *out,
+			  char digits[LINKING_DIGITS + 1], struct err *e)
 {
 	uint8_t secret[PRIM_KEY], key[PRIM_KEY], kem_randomness[64];
 	struct linking_code code;
@@ -192,7 +192,7 @@ int linking_seal(const struct linking_offer *request, const struct linking_code 
 	int rv;
 
 	AN(g->list.n <= LINKING_LIST_MAX);
-	linking_code_of(&code, request);
+	linking_code_from_request(&code, request);
 	if (!prim_equal(&code, scanned, sizeof code))
 		return err_set(e, ERR_CHECKSUM,
 			       "cannot link device: the keys from the server do not match "
@@ -207,17 +207,18 @@ int linking_seal(const struct linking_offer *request, const struct linking_code 
 	out->len += LINKING_KEM_CT;
 	derive_key_and_digits(key, digits, secret);
 	encode_grant(g, &plaintext);
-	prim_aead_seal(buf_extend(out, plaintext.len + PRIM_AEAD_TAG), key, nonce, &code,
-		       sizeof code, plaintext.data, plaintext.len);
+	prim_aead_encrypt(buf_extend(out, plaintext.len + PRIM_AEAD_TAG), key, nonce, &code,
+			  sizeof code, plaintext.data, plaintext.len);
 	prim_wipe_buf(&plaintext);
 	prim_wipe(secret, sizeof secret);
 	prim_wipe(key, sizeof key);
 	return 0;
 }
 
-int linking_open(const struct linking_offer *request, const uint8_t seed[LINKING_KEM_SEED],
-		 const void *encrypted, size_t n, struct buf *plaintext, struct linking_grant *g,
-		 char digits[LINKING_DIGITS + 1], struct err *e)
+int linking_decrypt_grant(const struct linking_request *request,
+			  const uint8_t seed[LINKING_KEM_SEED], const void *encrypted, size_t n,
+			  struct buf *plaintext, struct linking_grant *g,
+			  char digits[LINKING_DIGITS + 1], struct err *e)
 {
 	uint8_t secret[PRIM_KEY], key[PRIM_KEY], *text;
 	const uint8_t *p = encrypted;
@@ -229,7 +230,7 @@ int linking_open(const struct linking_offer *request, const uint8_t seed[LINKING
 		return err_set(e, ERR_FORMAT,
 			       "cannot link device: the primary device's response is truncated");
 	len = n - LINKING_KEM_CT;
-	linking_code_of(&code, request);
+	linking_code_from_request(&code, request);
 	if (crypto_kem_xwing_dec(secret, p, seed))
 		return err_set(
 			e, ERR_CHECKSUM,
@@ -237,7 +238,7 @@ int linking_open(const struct linking_offer *request, const uint8_t seed[LINKING
 	derive_key_and_digits(key, digits, secret);
 	prim_wipe(secret, sizeof secret);
 	text = buf_reserve(plaintext, len);
-	rv = prim_aead_open(text, key, nonce, &code, sizeof code, p + LINKING_KEM_CT, len);
+	rv = prim_aead_decrypt(text, key, nonce, &code, sizeof code, p + LINKING_KEM_CT, len);
 	prim_wipe(key, sizeof key);
 	if (rv)
 		return err_set(

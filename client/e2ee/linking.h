@@ -33,26 +33,26 @@ enum {
 
 /* ---- A link request: CBOR {1 ID b16, 2 KEM key b1216, 3 identity key b32, 4 auth key b32}.  */
 
-struct linking_offer {
+struct linking_request {
 	uint8_t id[LINKING_ID]; /* assigned by the server */
 	uint8_t kem[LINKING_KEM_PK];
 	uint8_t ik[PRIM_KEY], auth[PRIM_KEY];
 };
 /* Clears the request and generates its KEM key pair. The caller fills in the other fields. */
-void linking_start(struct linking_offer *request, uint8_t seed[LINKING_KEM_SEED], struct rand *r);
-void linking_offer_put(const struct linking_offer *request, struct buf *out);
-int linking_offer_get(struct linking_offer *request, const void *p, size_t n, struct err *e);
+void linking_start(struct linking_request *request, uint8_t seed[LINKING_KEM_SEED], struct rand *r);
+void linking_request_encode(const struct linking_request *request, struct buf *out);
+int linking_request_decode(struct linking_request *request, const void *p, size_t n, struct err *e);
 
 /* ---- the QR code */
 
 struct linking_code {
 	uint8_t id[LINKING_ID], h[SHA256_LEN];
 };
-void linking_code_of(struct linking_code *c, const struct linking_offer *request);
-void linking_qr(char out[LINKING_QR + 1], const struct linking_code *c);
+void linking_code_from_request(struct linking_code *c, const struct linking_request *request);
+void linking_qr_format(char out[LINKING_QR + 1], const struct linking_code *c);
 
 /* Parses a scanned code. Returns ERR_VERSION for an unsupported version, or ERR_FORMAT. */
-int linking_qr_read(struct linking_code *c, const char *text, size_t n);
+int linking_qr_parse(struct linking_code *c, const char *text, size_t n);
 
 /* A grant: CBOR {1 account u, 2 public account identity key b32, 3 signed device list b, 4
  * state key b32, 5 optional history archive (attachment.h)}. */
@@ -67,14 +67,15 @@ struct linking_grant {
 };
 /* Encrypts a grant on the primary device and appends it to `out`. Returns ERR_CHECKSUM if the
  * request does not match the scanned code, or ERR_INVALID if its KEM key is invalid. */
-int linking_seal(const struct linking_offer *request, const struct linking_code *scanned,
-		 const struct linking_grant *g, struct rand *r, struct buf *out,
-		 char digits[LINKING_DIGITS + 1], struct err *e);
+int linking_encrypt_grant(const struct linking_request *request, const struct linking_code *scanned,
+			  const struct linking_grant *g, struct rand *r, struct buf *out,
+			  char digits[LINKING_DIGITS + 1], struct err *e);
 
 /* Decrypts a grant on the new device. The spans of `g` point into `plaintext`, which the caller
  * must wipe. Returns ERR_CHECKSUM if the grant is not for this request, or ERR_FORMAT. */
-int linking_open(const struct linking_offer *request, const uint8_t seed[LINKING_KEM_SEED],
-		 const void *encrypted, size_t n, struct buf *plaintext, struct linking_grant *g,
-		 char digits[LINKING_DIGITS + 1], struct err *e);
+int linking_decrypt_grant(const struct linking_request *request,
+			  const uint8_t seed[LINKING_KEM_SEED], const void *encrypted, size_t n,
+			  struct buf *plaintext, struct linking_grant *g,
+			  char digits[LINKING_DIGITS + 1], struct err *e);
 
 #endif

@@ -47,34 +47,34 @@ static const uint8_t *get_fixed_bytes(struct cursor *c, unsigned field, size_t e
 	return c->bad ? NULL : p;
 }
 
-void omemo_put_message(struct buf *out, const struct omemo_message *m)
+void omemo_encode_message(struct buf *out, const struct omemo_message *m)
 {
 	put_uint32(out, 1, m->n);
 	put_uint32(out, 2, m->pn);
-	put_bytes(out, 3, m->dh, PRIM_KEY);
-	put_bytes(out, 4, m->text, m->text_len);
+	put_bytes(out, 3, m->dh_pub, PRIM_KEY);
+	put_bytes(out, 4, m->ciphertext, m->ciphertext_len);
 }
 
-int omemo_get_message(struct omemo_message *m, const void *in, size_t len)
+int omemo_decode_message(struct omemo_message *m, const void *in, size_t len)
 {
 	struct cursor c = cursor_of(in, len);
 
 	m->n = get_uint32(&c, 1);
 	m->pn = get_uint32(&c, 2);
-	m->dh = get_fixed_bytes(&c, 3, PRIM_KEY);
-	m->text = get_bytes(&c, 4, OMEMO_CIPHERTEXT_MAX, &m->text_len);
-	if (!cursor_done(&c) || m->text_len == 0 || m->text_len % PRIM_AES_BLOCK)
+	m->dh_pub = get_fixed_bytes(&c, 3, PRIM_KEY);
+	m->ciphertext = get_bytes(&c, 4, OMEMO_CIPHERTEXT_MAX, &m->ciphertext_len);
+	if (!cursor_done(&c) || m->ciphertext_len == 0 || m->ciphertext_len % PRIM_AES_BLOCK)
 		return ERR_FORMAT;
 	return 0;
 }
 
-void omemo_put_sealed(struct buf *out, const struct omemo_sealed *s)
+void omemo_encode_authenticated(struct buf *out, const struct omemo_authenticated *s)
 {
 	put_bytes(out, 1, s->mac, PRIM_MAC);
 	put_bytes(out, 2, s->message, s->message_len);
 }
 
-int omemo_get_sealed(struct omemo_sealed *s, const void *in, size_t len)
+int omemo_decode_authenticated(struct omemo_authenticated *s, const void *in, size_t len)
 {
 	struct cursor c = cursor_of(in, len);
 
@@ -83,20 +83,20 @@ int omemo_get_sealed(struct omemo_sealed *s, const void *in, size_t len)
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
-void omemo_put_exchange(struct buf *out, const struct omemo_exchange *x)
+void omemo_encode_key_exchange(struct buf *out, const struct omemo_key_exchange *x)
 {
 	put_uint32(out, 1, x->pk_id);
 	put_uint32(out, 2, x->spk_id);
 	put_bytes(out, 3, x->ik, PRIM_KEY);
 	put_bytes(out, 4, x->ek, PRIM_KEY);
-	put_bytes(out, 5, x->sealed, x->sealed_len);
+	put_bytes(out, 5, x->message, x->message_len);
 	if (x->kem_ct) {
 		put_uint32(out, 6, x->kem_id);
 		put_bytes(out, 7, x->kem_ct, PRIM_KEM_CT);
 	}
 }
 
-int omemo_get_exchange(struct omemo_exchange *x, const void *in, size_t len, bool kem)
+int omemo_decode_key_exchange(struct omemo_key_exchange *x, const void *in, size_t len, bool kem)
 {
 	struct cursor c = cursor_of(in, len);
 
@@ -104,7 +104,7 @@ int omemo_get_exchange(struct omemo_exchange *x, const void *in, size_t len, boo
 	x->spk_id = get_uint32(&c, 2);
 	x->ik = get_fixed_bytes(&c, 3, PRIM_KEY);
 	x->ek = get_fixed_bytes(&c, 4, PRIM_KEY);
-	x->sealed = get_bytes(&c, 5, len, &x->sealed_len);
+	x->message = get_bytes(&c, 5, len, &x->message_len);
 	x->kem_id = kem ? get_uint32(&c, 6) : 0;
 	x->kem_ct = kem ? get_fixed_bytes(&c, 7, PRIM_KEM_CT) : NULL;
 	return cursor_done(&c) ? 0 : ERR_FORMAT;

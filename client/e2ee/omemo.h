@@ -21,40 +21,40 @@
 #define OMEMO_CIPHERTEXT_MAX 1024
 
 struct omemo_message {
-	uint32_t n;	   /* message number in the sending chain, from 0 */
-	uint32_t pn;	   /* length of the previous sending chain */
-	const uint8_t *dh; /* the sender's ratchet key, PRIM_KEY bytes */
-	const uint8_t *text;
-	size_t text_len;
+	uint32_t n;	       /* message number in the sending chain, from 0 */
+	uint32_t pn;	       /* length of the previous sending chain */
+	const uint8_t *dh_pub; /* the sender's ratchet key, PRIM_KEY bytes */
+	const uint8_t *ciphertext;
+	size_t ciphertext_len;
 };
 
-struct omemo_sealed {
+struct omemo_authenticated {
 	const uint8_t *mac; /* PRIM_MAC bytes */
 	const uint8_t *message;
 	size_t message_len;
 };
 
-struct omemo_exchange {
+struct omemo_key_exchange {
 	uint32_t pk_id; /* one-time prekey; suite 2 allows 0 for none */
 	uint32_t spk_id;
-	const uint8_t *ik;     /* the initiator's identity key, Ed25519 form */
-	const uint8_t *ek;     /* its ephemeral X25519 key */
-	const uint8_t *sealed; /* an OMEMOAuthenticatedMessage */
-	size_t sealed_len;
+	const uint8_t *ik;	/* the initiator's identity key, Ed25519 form */
+	const uint8_t *ek;	/* its ephemeral X25519 key */
+	const uint8_t *message; /* an OMEMOAuthenticatedMessage */
+	size_t message_len;
 	uint32_t kem_id;       /* 0 in suite 1 */
 	const uint8_t *kem_ct; /* PRIM_KEM_CT bytes; NULL in suite 1 */
 };
 
-void omemo_put_message(struct buf *out, const struct omemo_message *m);
-void omemo_put_sealed(struct buf *out, const struct omemo_sealed *s);
+void omemo_encode_message(struct buf *out, const struct omemo_message *m);
+void omemo_encode_authenticated(struct buf *out, const struct omemo_authenticated *s);
 
 /* Fields 6 and 7 are encoded only if kem_ct is set. */
-void omemo_put_exchange(struct buf *out, const struct omemo_exchange *x);
+void omemo_encode_key_exchange(struct buf *out, const struct omemo_key_exchange *x);
 
 /* The decoders return 0 or ERR_FORMAT. Fields 6 and 7 are required if `kem` is set, and
  * rejected otherwise. */
-int omemo_get_message(struct omemo_message *m, const void *in, size_t len);
-int omemo_get_sealed(struct omemo_sealed *s, const void *in, size_t len);
-int omemo_get_exchange(struct omemo_exchange *x, const void *in, size_t len, bool kem);
+int omemo_decode_message(struct omemo_message *m, const void *in, size_t len);
+int omemo_decode_authenticated(struct omemo_authenticated *s, const void *in, size_t len);
+int omemo_decode_key_exchange(struct omemo_key_exchange *x, const void *in, size_t len, bool kem);
 
 #endif

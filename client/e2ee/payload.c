@@ -9,8 +9,8 @@ struct payload_keys {
 _Static_assert(sizeof(struct payload_keys) == 80,
 	       "HKDF output must map onto the struct without padding");
 
-void payload_seal(const void *content, size_t len, struct rand *rand, struct buf *body,
-		  uint8_t key[PAYLOAD_KEY])
+void payload_encrypt(const void *content, size_t len, struct rand *rand, struct buf *body,
+		     uint8_t key[PAYLOAD_KEY])
 {
 	size_t padded = (len / PAYLOAD_PAD + 1) * PAYLOAD_PAD;
 	struct payload_keys keys;
@@ -24,7 +24,7 @@ void payload_seal(const void *content, size_t len, struct rand *rand, struct buf
 	rand_fill(rand, key, PRIM_KEY);
 	prim_derive((uint8_t *)&keys, sizeof keys, key, PRIM_KEY, "OMEMO Payload");
 	out = buf_extend(body, prim_cbc_len(padded));
-	prim_cbc_seal(out, keys.cipher, keys.iv, p, padded);
+	prim_cbc_encrypt(out, keys.cipher, keys.iv, p, padded);
 	prim_mac(key + PRIM_KEY, keys.mac, &(struct hash_part){ out, prim_cbc_len(padded) }, 1);
 	prim_wipe(&keys, sizeof keys);
 	prim_wipe_buf(&plain);
@@ -43,7 +43,8 @@ static long unpadded_len(const uint8_t *p, size_t len)
 	return n == 0 || p[n - 1] != 0x80 || len - n >= PAYLOAD_PAD ? -1 : (long)n - 1;
 }
 
-int payload_open(const void *body, size_t len, const uint8_t key[PAYLOAD_KEY], struct buf *content)
+int payload_decrypt(const void *body, size_t len, const uint8_t key[PAYLOAD_KEY],
+		    struct buf *content)
 {
 	uint8_t mac[PRIM_MAC], *out;
 	struct payload_keys keys;
@@ -55,7 +56,7 @@ int payload_open(const void *body, size_t len, const uint8_t key[PAYLOAD_KEY], s
 	prim_mac(mac, keys.mac, &(struct hash_part){ body, len }, 1);
 	if (prim_equal(mac, key + PRIM_KEY, PRIM_MAC)) {
 		out = buf_reserve(content, len);
-		rv = prim_cbc_open(out, &padded_len, keys.cipher, keys.iv, body, len);
+		rv = prim_cbc_decrypt(out, &padded_len, keys.cipher, keys.iv, body, len);
 		if (rv == 0)
 			n = unpadded_len(out, padded_len);
 		if (n >= 0)

@@ -17,11 +17,12 @@ static inline size_t payload_body_len(size_t len)
 }
 
 /* Appends the ciphertext to `body`, and writes the 32-byte random key and the MAC to `key`. */
-void payload_seal(const void *content, size_t len, struct rand *rand, struct buf *body,
-		  uint8_t key[PAYLOAD_KEY]);
+void payload_encrypt(const void *content, size_t len, struct rand *rand, struct buf *body,
+		     uint8_t key[PAYLOAD_KEY]);
 
 /* Appends the plaintext to `content`, which the caller must wipe. Returns ERR_CHECKSUM if the
  * MAC does not match, or ERR_FORMAT if the padding is invalid. */
-int payload_open(const void *body, size_t len, const uint8_t key[PAYLOAD_KEY], struct buf *content);
+int payload_decrypt(const void *body, size_t len, const uint8_t key[PAYLOAD_KEY],
+		    struct buf *content);
 
 #endif

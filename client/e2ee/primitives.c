@@ -99,18 +99,18 @@ void prim_mac(uint8_t out[PRIM_MAC], const uint8_t key[PRIM_KEY], const struct h
 _Static_assert(sizeof(struct prim_sha256) == sizeof(crypto_hash_sha256_state),
 	       "size must match libsodium");
 
-void prim_sha256_start(struct prim_sha256 *h)
+void prim_sha256_init(struct prim_sha256 *h)
 {
 	crypto_hash_sha256_init((crypto_hash_sha256_state *)h);
 }
 
-void prim_sha256_feed(struct prim_sha256 *h, const void *p, size_t n)
+void prim_sha256_update(struct prim_sha256 *h, const void *p, size_t n)
 {
 	if (n)
 		crypto_hash_sha256_update((crypto_hash_sha256_state *)h, p, n);
 }
 
-void prim_sha256_end(struct prim_sha256 *h, uint8_t out[SHA256_LEN])
+void prim_sha256_final(struct prim_sha256 *h, uint8_t out[SHA256_LEN])
 {
 	crypto_hash_sha256_final((crypto_hash_sha256_state *)h, out);
 }
@@ -129,8 +129,8 @@ static EVP_CIPHER_CTX *cbc_start(const uint8_t *key, const uint8_t *iv, int encr
 	return ctx;
 }
 
-void prim_cbc_seal(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t iv[PRIM_IV],
-		   const void *in, size_t len)
+void prim_cbc_encrypt(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t iv[PRIM_IV],
+		      const void *in, size_t len)
 {
 	EVP_CIPHER_CTX *ctx = cbc_start(key, iv, 1);
 	int n = 0, last = 0;
@@ -143,8 +143,8 @@ void prim_cbc_seal(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t iv[P
 	EVP_CIPHER_CTX_free(ctx); /* wipes the key schedule */
 }
 
-int prim_cbc_open(uint8_t *out, size_t *out_len, const uint8_t key[PRIM_KEY],
-		  const uint8_t iv[PRIM_IV], const void *in, size_t len)
+int prim_cbc_decrypt(uint8_t *out, size_t *out_len, const uint8_t key[PRIM_KEY],
+		     const uint8_t iv[PRIM_IV], const void *in, size_t len)
 {
 	EVP_CIPHER_CTX *ctx;
 	uint8_t tail[PRIM_AES_BLOCK];
@@ -170,15 +170,17 @@ int prim_cbc_open(uint8_t *out, size_t *out_len, const uint8_t key[PRIM_KEY],
 
 /* ---- XChaCha20-Poly1305 */
 
-void prim_aead_seal(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t nonce[PRIM_AEAD_NONCE],
-		    const void *ad, size_t ad_len, const void *in, size_t len)
+void prim_aead_encrypt(uint8_t *out, const uint8_t key[PRIM_KEY],
+		       const uint8_t nonce[PRIM_AEAD_NONCE], const void *ad, size_t ad_len,
+		       const void *in, size_t len)
 {
 	AZ(crypto_aead_xchacha20poly1305_ietf_encrypt(out, NULL, in, len, ad, ad_len, NULL, nonce,
 						      key));
 }
 
-int prim_aead_open(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t nonce[PRIM_AEAD_NONCE],
-		   const void *ad, size_t ad_len, const void *in, size_t len)
+int prim_aead_decrypt(uint8_t *out, const uint8_t key[PRIM_KEY],
+		      const uint8_t nonce[PRIM_AEAD_NONCE], const void *ad, size_t ad_len,
+		      const void *in, size_t len)
 {
 	if (len < PRIM_AEAD_TAG)
 		return ERR_CHECKSUM;
@@ -257,8 +259,8 @@ void prim_kem_keypair(uint8_t pk[PRIM_KEM_PK], uint8_t seed[PRIM_KEM_SEED], stru
 	sodium_memzero(sk, sizeof sk);
 }
 
-int prim_kem_enc_with(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
-		      size_t pk_len, const uint8_t m[PRIM_KEY])
+int prim_kem_encaps_deterministic(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
+				  size_t pk_len, const uint8_t m[PRIM_KEY])
 {
 	if (pk_len == PRIM_KEM_PK && crypto_kem_mlkem768_enc_deterministic(ct, secret, pk, m) == 0)
 		return 0;
@@ -267,20 +269,20 @@ int prim_kem_enc_with(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const v
 	return ERR_INVALID;
 }
 
-int prim_kem_enc(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk, size_t pk_len,
-		 struct rand *r)
+int prim_kem_encaps(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
+		    size_t pk_len, struct rand *r)
 {
 	uint8_t m[PRIM_KEY];
 	int rv;
 
 	rand_fill(r, m, sizeof m);
-	rv = prim_kem_enc_with(ct, secret, pk, pk_len, m);
+	rv = prim_kem_encaps_deterministic(ct, secret, pk, pk_len, m);
 	sodium_memzero(m, sizeof m);
 	return rv;
 }
 
-int prim_kem_dec(uint8_t secret[PRIM_KEY], const void *ct, size_t ct_len,
-		 const uint8_t seed[PRIM_KEM_SEED])
+int prim_kem_decaps(uint8_t secret[PRIM_KEY], const void *ct, size_t ct_len,
+		    const uint8_t seed[PRIM_KEM_SEED])
 {
 	uint8_t pk[PRIM_KEM_PK], sk[PRIM_KEM_SK];
 	int rv;

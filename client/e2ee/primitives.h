@@ -67,9 +67,9 @@ void prim_mac(uint8_t out[PRIM_MAC], const uint8_t key[PRIM_KEY], const struct h
 struct prim_sha256 {
 	_Alignas(8) uint8_t state[104]; /* a crypto_hash_sha256_state */
 };
-void prim_sha256_start(struct prim_sha256 *h);
-void prim_sha256_feed(struct prim_sha256 *h, const void *p, size_t n);
-void prim_sha256_end(struct prim_sha256 *h, uint8_t out[SHA256_LEN]);
+void prim_sha256_init(struct prim_sha256 *h);
+void prim_sha256_update(struct prim_sha256 *h, const void *p, size_t n);
+void prim_sha256_final(struct prim_sha256 *h, uint8_t out[SHA256_LEN]);
 
 /* ---- AES-256-CBC with PKCS#7 */
 
@@ -79,24 +79,26 @@ static inline size_t prim_cbc_len(size_t len)
 	return (len / PRIM_AES_BLOCK + 1) * PRIM_AES_BLOCK;
 }
 /* Writes prim_cbc_len(len) bytes to `out`, which must not overlap `in`. */
-void prim_cbc_seal(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t iv[PRIM_IV],
-		   const void *in, size_t len);
+void prim_cbc_encrypt(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t iv[PRIM_IV],
+		      const void *in, size_t len);
 
 /* Writes *out_len bytes to `out`, which must hold `len` bytes and not overlap `in`. Returns
  * ERR_FORMAT for an invalid length or padding. Verify a MAC first, to avoid a padding oracle. */
-int prim_cbc_open(uint8_t *out, size_t *out_len, const uint8_t key[PRIM_KEY],
-		  const uint8_t iv[PRIM_IV], const void *in, size_t len);
+int prim_cbc_decrypt(uint8_t *out, size_t *out_len, const uint8_t key[PRIM_KEY],
+		     const uint8_t iv[PRIM_IV], const void *in, size_t len);
 
 /* ---- XChaCha20-Poly1305 */
 
 /* Writes len + PRIM_AEAD_TAG bytes to `out`, which may equal `in`. */
-void prim_aead_seal(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t nonce[PRIM_AEAD_NONCE],
-		    const void *ad, size_t ad_len, const void *in, size_t len);
+void prim_aead_encrypt(uint8_t *out, const uint8_t key[PRIM_KEY],
+		       const uint8_t nonce[PRIM_AEAD_NONCE], const void *ad, size_t ad_len,
+		       const void *in, size_t len);
 
 /* Writes len - PRIM_AEAD_TAG bytes to `out`, which may equal `in`. Returns ERR_CHECKSUM if
  * authentication fails. */
-int prim_aead_open(uint8_t *out, const uint8_t key[PRIM_KEY], const uint8_t nonce[PRIM_AEAD_NONCE],
-		   const void *ad, size_t ad_len, const void *in, size_t len);
+int prim_aead_decrypt(uint8_t *out, const uint8_t key[PRIM_KEY],
+		      const uint8_t nonce[PRIM_AEAD_NONCE], const void *ad, size_t ad_len,
+		      const void *in, size_t len);
 
 /* ---- X25519 (RFC 7748) */
 
@@ -125,16 +127,16 @@ void prim_kem_keypair(uint8_t pk[PRIM_KEM_PK], uint8_t seed[PRIM_KEM_SEED], stru
 
 /* Encapsulates a secret to an untrusted public key. Returns ERR_INVALID if the key has the
  * wrong length or fails the modulus check. */
-int prim_kem_enc(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk, size_t pk_len,
-		 struct rand *r);
+int prim_kem_encaps(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
+		    size_t pk_len, struct rand *r);
 
 /* Encapsulates with the given randomness `m`, for test vectors. */
-int prim_kem_enc_with(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
-		      size_t pk_len, const uint8_t m[PRIM_KEY]);
+int prim_kem_encaps_deterministic(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
+				  size_t pk_len, const uint8_t m[PRIM_KEY]);
 
 /* Decapsulates a secret. Returns ERR_INVALID for a wrong length. Any other invalid ciphertext
  * yields an unrelated secret (implicit rejection), so the first MAC check fails. */
-int prim_kem_dec(uint8_t secret[PRIM_KEY], const void *ct, size_t ct_len,
-		 const uint8_t seed[PRIM_KEM_SEED]);
+int prim_kem_decaps(uint8_t secret[PRIM_KEY], const void *ct, size_t ct_len,
+		    const uint8_t seed[PRIM_KEM_SEED]);
 
 #endif

@@ -15,24 +15,24 @@ void ratchet_init_initiator(struct ratchet *r, const uint8_t secret[PRIM_KEY],
 			    const uint8_t spk[PRIM_KEY])
 {
 	memset(r, 0, sizeof *r);
-	memcpy(r->root, secret, PRIM_KEY);
-	memcpy(r->peer, spk, PRIM_KEY);
-	r->turn = true;
+	memcpy(r->root_key, secret, PRIM_KEY);
+	memcpy(r->remote_pk, spk, PRIM_KEY);
+	r->dh_step_pending = true;
 }
 
 void ratchet_init_responder(struct ratchet *r, const uint8_t secret[PRIM_KEY],
 			    const uint8_t spk[PRIM_KEY], const uint8_t spk_sk[PRIM_KEY])
 {
 	memset(r, 0, sizeof *r);
-	memcpy(r->root, secret, PRIM_KEY);
+	memcpy(r->root_key, secret, PRIM_KEY);
 	memcpy(r->pk, spk, PRIM_KEY);
 	memcpy(r->sk, spk_sk, PRIM_KEY);
 }
 
 void ratchet_release(struct ratchet *r)
 {
-	prim_wipe(r->kept, r->cap_kept * sizeof *r->kept);
-	free(r->kept);
+	prim_wipe(r->skipped, r->cap_skipped * sizeof *r->skipped);
+	free(r->skipped);
 	prim_wipe(r, sizeof *r);
 }
 
@@ -75,46 +75,47 @@ static void expand_message_key(struct message_keys *m, const uint8_t key[PRIM_KE
 
 /* ---- sending */
 
-int ratchet_turn(struct ratchet *r, struct rand *rand)
+int ratchet_prepare_send(struct ratchet *r, struct rand *rand)
 {
 	uint8_t sk[PRIM_KEY], pk[PRIM_KEY], dh[PRIM_KEY];
 	int rv;
 
-	if (!r->turn)
+	if (!r->dh_step_pending)
 		return 0;
 	prim_dh_keypair(pk, sk, rand);
-	rv = prim_dh(dh, sk, r->peer);
+	rv = prim_dh(dh, sk, r->remote_pk);
 	if (rv == 0) {
-		kdf_rk(r->root, r->send, r->root, dh);
+		kdf_rk(r->root_key, r->send_chain_key, r->root_key, dh);
 		memcpy(r->pk, pk, PRIM_KEY);
 		memcpy(r->sk, sk, PRIM_KEY);
 		r->pn = r->send_n;
 		r->send_n = 0;
-		r->turn = false;
+		r->dh_step_pending = false;
 	}
 	prim_wipe(sk, sizeof sk);
 	prim_wipe(dh, sizeof dh);
-	return rv ? ERR_DAMAGED : 0;
+	return rv ? ERR_CORRUPT : 0;
 }
 
-void ratchet_seal(struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
-		  struct buf *out)
+void ratchet_encrypt(struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
+		     struct buf *out)
 {
-	uint8_t key[PRIM_KEY], ciphertext[RATCHET_TEXT_MAX + PRIM_AES_BLOCK], mac[PRIM_MAC];
+	uint8_t key[PRIM_KEY], ciphertext[RATCHET_PLAINTEXT_MAX + PRIM_AES_BLOCK], mac[PRIM_MAC];
 	struct omemo_message m = { r->send_n, r->pn, r->pk, ciphertext, prim_cbc_len(len) };
 	struct message_keys keys;
 	struct buf message = BUF_INIT;
 
-	AZ(r->turn);
-	AN(len <= RATCHET_TEXT_MAX);
-	kdf_ck(r->send, key);
+	AZ(r->dh_step_pending);
+	AN(len <= RATCHET_PLAINTEXT_MAX);
+	kdf_ck(r->send_chain_key, key);
 	r->send_n++;
 	expand_message_key(&keys, key);
-	prim_cbc_seal(ciphertext, keys.cipher, keys.iv, in, len);
-	omemo_put_message(&message, &m);
+	prim_cbc_encrypt(ciphertext, keys.cipher, keys.iv, in, len);
+	omemo_encode_message(&message, &m);
 	prim_mac(mac, keys.mac,
 		 (struct hash_part[]){ { ad, ad_len }, { message.data, message.len } }, 2);
-	omemo_put_sealed(out, &(struct omemo_sealed){ mac, message.data, message.len });
+	omemo_encode_authenticated(out,
+				   &(struct omemo_authenticated){ mac, message.data, message.len });
 	buf_release(&message);
 	prim_wipe(key, sizeof key);
 	prim_wipe(&keys, sizeof keys);
@@ -133,7 +134,7 @@ static int find_chain(const struct ratchet *r, const uint8_t pk[PRIM_KEY])
 	return -1;
 }
 
-bool ratchet_knows(const struct ratchet *r, const uint8_t pk[PRIM_KEY])
+bool ratchet_has_chain(const struct ratchet *r, const uint8_t pk[PRIM_KEY])
 {
 	return find_chain(r, pk) >= 0;
 }
@@ -142,8 +143,8 @@ static int find_skipped(const struct ratchet *r, const uint8_t *pk, uint32_t n)
 {
 	unsigned i;
 
-	for (i = r->n_kept; i-- > 0;)
-		if (r->kept[i].n == n && same_public_key(r->kept[i].pk, pk))
+	for (i = r->n_skipped; i-- > 0;)
+		if (r->skipped[i].n == n && same_public_key(r->skipped[i].pk, pk))
 			return (int)i;
 	return -1;
 }
@@ -154,7 +155,7 @@ static int derive_message_key(const uint8_t *start_key, uint32_t index, uint32_t
 {
 	uint8_t chain[PRIM_KEY];
 
-	if (n - index > RATCHET_JUMP)
+	if (n - index > RATCHET_MAX_SKIP)
 		return ERR_TOO_LARGE;
 	memcpy(chain, start_key, PRIM_KEY);
 	for (; index < n; index++)
@@ -165,15 +166,15 @@ static int derive_message_key(const uint8_t *start_key, uint32_t index, uint32_t
 }
 
 static int key_from_existing_chain(const struct ratchet *r, const struct omemo_message *m,
-				   struct ratchet_step *update, uint8_t key[PRIM_KEY])
+				   struct ratchet_update *update, uint8_t key[PRIM_KEY])
 {
 	const struct ratchet_chain *c = &r->chains[update->chain];
 
 	if (m->n < c->n) {
-		update->kept = find_skipped(r, m->dh, m->n);
-		if (update->kept < 0)
+		update->skipped = find_skipped(r, m->dh_pub, m->n);
+		if (update->skipped < 0)
 			return ERR_REPEATED;
-		memcpy(key, r->kept[update->kept].key, PRIM_KEY);
+		memcpy(key, r->skipped[update->skipped].key, PRIM_KEY);
 		return 0;
 	}
 	/* The sender declared the length of a closed chain, so a later number is forged. */
@@ -181,27 +182,27 @@ static int key_from_existing_chain(const struct ratchet *r, const struct omemo_m
 }
 
 static int key_from_new_chain(const struct ratchet *r, const struct omemo_message *m,
-			      struct ratchet_step *update, uint8_t key[PRIM_KEY])
+			      struct ratchet_update *update, uint8_t key[PRIM_KEY])
 {
 	uint8_t dh[PRIM_KEY];
 	int rv;
 
 	/* The remote device starts a new chain only in response to a new local ratchet key, and
 	 * that key has not been generated yet. */
-	if (r->turn)
+	if (r->dh_step_pending)
 		return ERR_CHECKSUM;
-	if (r->n_chains && m->pn > r->chains[0].n && m->pn - r->chains[0].n > RATCHET_JUMP)
+	if (r->n_chains && m->pn > r->chains[0].n && m->pn - r->chains[0].n > RATCHET_MAX_SKIP)
 		return ERR_TOO_LARGE;
-	if (prim_dh(dh, r->sk, m->dh))
+	if (prim_dh(dh, r->sk, m->dh_pub))
 		return ERR_FORMAT;
-	kdf_rk(update->root, update->from, r->root, dh);
-	rv = derive_message_key(update->from, 0, m->n, key);
+	kdf_rk(update->root_key, update->chain_key, r->root_key, dh);
+	rv = derive_message_key(update->chain_key, 0, m->n, key);
 	prim_wipe(dh, sizeof dh);
 	return rv;
 }
 
 static int verify_and_decrypt(const uint8_t key[PRIM_KEY], const void *ad, size_t ad_len,
-			      const struct omemo_sealed *s, const struct omemo_message *m,
+			      const struct omemo_authenticated *s, const struct omemo_message *m,
 			      uint8_t *out, size_t *out_len)
 {
 	uint8_t mac[PRIM_MAC];
@@ -212,29 +213,31 @@ static int verify_and_decrypt(const uint8_t key[PRIM_KEY], const void *ad, size_
 	prim_mac(mac, keys.mac,
 		 (struct hash_part[]){ { ad, ad_len }, { s->message, s->message_len } }, 2);
 	if (prim_equal(mac, s->mac, PRIM_MAC))
-		rv = prim_cbc_open(out, out_len, keys.cipher, keys.iv, m->text, m->text_len);
+		rv = prim_cbc_decrypt(out, out_len, keys.cipher, keys.iv, m->ciphertext,
+				      m->ciphertext_len);
 	prim_wipe(&keys, sizeof keys);
 	return rv;
 }
 
-int ratchet_try(const struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
-		uint8_t *out, size_t *out_len, struct ratchet_step *update)
+int ratchet_try_decrypt(const struct ratchet *r, const void *ad, size_t ad_len, const void *in,
+			size_t len, uint8_t *out, size_t *out_len, struct ratchet_update *update)
 {
 	uint8_t key[PRIM_KEY];
-	struct omemo_sealed s;
+	struct omemo_authenticated s;
 	struct omemo_message m;
 	int rv;
 
 	*out_len = 0;
 	memset(update, 0, sizeof *update);
-	update->kept = -1;
-	if (omemo_get_sealed(&s, in, len) || omemo_get_message(&m, s.message, s.message_len) ||
-	    m.text_len > RATCHET_TEXT_MAX + PRIM_AES_BLOCK)
+	update->skipped = -1;
+	if (omemo_decode_authenticated(&s, in, len) ||
+	    omemo_decode_message(&m, s.message, s.message_len) ||
+	    m.ciphertext_len > RATCHET_PLAINTEXT_MAX + PRIM_AES_BLOCK)
 		return ERR_FORMAT;
-	memcpy(update->pk, m.dh, PRIM_KEY);
+	memcpy(update->pk, m.dh_pub, PRIM_KEY);
 	update->n = m.n;
 	update->pn = m.pn;
-	update->chain = find_chain(r, m.dh);
+	update->chain = find_chain(r, m.dh_pub);
 	rv = update->chain < 0 ? key_from_new_chain(r, &m, update, key) :
 				 key_from_existing_chain(r, &m, update, key);
 	if (rv == 0)
@@ -249,40 +252,41 @@ int ratchet_try(const struct ratchet *r, const void *ad, size_t ad_len, const vo
 
 static void remove_skipped(struct ratchet *r, unsigned i)
 {
-	r->n_kept--;
-	memmove(r->kept + i, r->kept + i + 1, (r->n_kept - i) * sizeof *r->kept);
-	prim_wipe(r->kept + r->n_kept, sizeof *r->kept);
+	r->n_skipped--;
+	memmove(r->skipped + i, r->skipped + i + 1, (r->n_skipped - i) * sizeof *r->skipped);
+	prim_wipe(r->skipped + r->n_skipped, sizeof *r->skipped);
 }
 
 /* Grows the array by copying, because realloc() would leave keys in freed memory. */
 static void reserve_skipped(struct ratchet *r, unsigned extra)
 {
-	struct ratchet_kept *old = r->kept;
-	unsigned needed = r->n_kept + extra, cap = needed < 8 ? 8 : needed + needed / 2;
+	struct ratchet_skipped_key *old = r->skipped;
+	unsigned needed = r->n_skipped + extra, cap = needed < 8 ? 8 : needed + needed / 2;
 
-	if (needed <= r->cap_kept)
+	if (needed <= r->cap_skipped)
 		return;
-	if (cap > RATCHET_KEPT)
-		cap = RATCHET_KEPT;
-	r->kept = xcalloc(cap, sizeof *r->kept);
+	if (cap > RATCHET_SKIPPED_MAX)
+		cap = RATCHET_SKIPPED_MAX;
+	r->skipped = xcalloc(cap, sizeof *r->skipped);
 	if (old) {
-		memcpy(r->kept, old, r->n_kept * sizeof *old);
-		prim_wipe(old, r->cap_kept * sizeof *old);
+		memcpy(r->skipped, old, r->n_skipped * sizeof *old);
+		prim_wipe(old, r->cap_skipped * sizeof *old);
 		free(old);
 	}
-	r->cap_kept = cap;
+	r->cap_skipped = cap;
 }
 
 static void evict_and_reserve_skipped(struct ratchet *r, unsigned extra)
 {
 	unsigned excess;
 
-	AN(extra <= RATCHET_KEPT);
-	if (r->n_kept + extra > RATCHET_KEPT) {
-		excess = r->n_kept + extra - RATCHET_KEPT;
-		memmove(r->kept, r->kept + excess, (r->n_kept - excess) * sizeof *r->kept);
-		r->n_kept -= excess;
-		prim_wipe(r->kept + r->n_kept, excess * sizeof *r->kept);
+	AN(extra <= RATCHET_SKIPPED_MAX);
+	if (r->n_skipped + extra > RATCHET_SKIPPED_MAX) {
+		excess = r->n_skipped + extra - RATCHET_SKIPPED_MAX;
+		memmove(r->skipped, r->skipped + excess,
+			(r->n_skipped - excess) * sizeof *r->skipped);
+		r->n_skipped -= excess;
+		prim_wipe(r->skipped + r->n_skipped, excess * sizeof *r->skipped);
 	}
 	reserve_skipped(r, extra);
 }
@@ -294,7 +298,7 @@ static void skip_message_keys(struct ratchet *r, struct ratchet_chain *c, uint32
 		return;
 	evict_and_reserve_skipped(r, n - c->n);
 	for (; c->n < n; c->n++) {
-		struct ratchet_kept *k = &r->kept[r->n_kept++];
+		struct ratchet_skipped_key *k = &r->skipped[r->n_skipped++];
 
 		memcpy(k->pk, c->pk, PRIM_KEY);
 		k->n = c->n;
@@ -307,16 +311,16 @@ static void drop_oldest_chain(struct ratchet *r)
 	struct ratchet_chain *c = &r->chains[--r->n_chains];
 	unsigned i, remaining = 0;
 
-	for (i = 0; i < r->n_kept; i++)
-		if (!same_public_key(r->kept[i].pk, c->pk))
-			r->kept[remaining++] = r->kept[i];
-	if (remaining < r->n_kept)
-		prim_wipe(r->kept + remaining, (r->n_kept - remaining) * sizeof *r->kept);
-	r->n_kept = remaining;
+	for (i = 0; i < r->n_skipped; i++)
+		if (!same_public_key(r->skipped[i].pk, c->pk))
+			r->skipped[remaining++] = r->skipped[i];
+	if (remaining < r->n_skipped)
+		prim_wipe(r->skipped + remaining, (r->n_skipped - remaining) * sizeof *r->skipped);
+	r->n_skipped = remaining;
 	prim_wipe(c, sizeof *c);
 }
 
-static void begin_chain(struct ratchet *r, const struct ratchet_step *update)
+static void begin_chain(struct ratchet *r, const struct ratchet_update *update)
 {
 	struct ratchet_chain *c = r->chains;
 
@@ -330,20 +334,20 @@ static void begin_chain(struct ratchet *r, const struct ratchet_step *update)
 	memmove(c + 1, c, r->n_chains * sizeof *c);
 	memset(c, 0, sizeof *c);
 	memcpy(c->pk, update->pk, PRIM_KEY);
-	memcpy(c->key, update->from, PRIM_KEY);
+	memcpy(c->key, update->chain_key, PRIM_KEY);
 	r->n_chains++;
-	memcpy(r->root, update->root, PRIM_KEY);
-	memcpy(r->peer, update->pk, PRIM_KEY);
-	r->turn = true;
+	memcpy(r->root_key, update->root_key, PRIM_KEY);
+	memcpy(r->remote_pk, update->pk, PRIM_KEY);
+	r->dh_step_pending = true;
 	prim_wipe(r->sk, sizeof r->sk);
 	prim_wipe(r->pk, sizeof r->pk);
-	prim_wipe(r->send, sizeof r->send);
+	prim_wipe(r->send_chain_key, sizeof r->send_chain_key);
 }
 
-void ratchet_take(struct ratchet *r, struct ratchet_step *update)
+void ratchet_commit(struct ratchet *r, struct ratchet_update *update)
 {
-	if (update->kept >= 0) {
-		remove_skipped(r, (unsigned)update->kept);
+	if (update->skipped >= 0) {
+		remove_skipped(r, (unsigned)update->skipped);
 	} else {
 		struct ratchet_chain *c;
 
@@ -366,20 +370,20 @@ enum { FLAG_DH_STEP_PENDING = 1, FLAG_CLOSED = 1 };
 
 size_t ratchet_size_max(const struct ratchet *r)
 {
-	return 256 + RATCHET_CHAINS * 80 + (size_t)r->n_kept * 40;
+	return 256 + RATCHET_CHAINS * 80 + (size_t)r->n_skipped * 40;
 }
 
 void ratchet_encode(const struct ratchet *r, struct buf *out)
 {
 	unsigned i;
 
-	buf_u8(out, r->turn ? FLAG_DH_STEP_PENDING : 0);
-	buf_put(out, r->root, PRIM_KEY);
-	buf_put(out, r->peer, PRIM_KEY);
-	if (!r->turn) {
+	buf_u8(out, r->dh_step_pending ? FLAG_DH_STEP_PENDING : 0);
+	buf_put(out, r->root_key, PRIM_KEY);
+	buf_put(out, r->remote_pk, PRIM_KEY);
+	if (!r->dh_step_pending) {
 		buf_put(out, r->pk, PRIM_KEY);
 		buf_put(out, r->sk, PRIM_KEY);
-		buf_put(out, r->send, PRIM_KEY);
+		buf_put(out, r->send_chain_key, PRIM_KEY);
 	}
 	buf_varint(out, r->send_n);
 	buf_varint(out, r->pn);
@@ -393,14 +397,14 @@ void ratchet_encode(const struct ratchet *r, struct buf *out)
 			buf_put(out, chain->key, PRIM_KEY);
 		buf_varint(out, chain->n);
 	}
-	buf_varint(out, r->n_kept);
-	for (i = 0; i < r->n_kept; i++) {
-		int chain = find_chain(r, r->kept[i].pk);
+	buf_varint(out, r->n_skipped);
+	for (i = 0; i < r->n_skipped; i++) {
+		int chain = find_chain(r, r->skipped[i].pk);
 
 		AN(chain >= 0);
 		buf_u8(out, (uint8_t)chain);
-		buf_varint(out, r->kept[i].n);
-		buf_put(out, r->kept[i].key, PRIM_KEY);
+		buf_varint(out, r->skipped[i].n);
+		buf_put(out, r->skipped[i].key, PRIM_KEY);
 	}
 }
 
@@ -454,7 +458,7 @@ static void decode_chains(struct ratchet *r, struct cursor *c)
 
 static void decode_skipped(struct ratchet *r, struct cursor *c)
 {
-	uint32_t i, n = get_count(c, RATCHET_KEPT);
+	uint32_t i, n = get_count(c, RATCHET_SKIPPED_MAX);
 
 	if (n)
 		reserve_skipped(r, n);
@@ -465,25 +469,25 @@ static void decode_skipped(struct ratchet *r, struct cursor *c)
 			c->bad = true;
 			break;
 		}
-		memcpy(r->kept[i].pk, r->chains[chain].pk, PRIM_KEY);
-		r->kept[i].n = get_count(c, COUNTER_MAX);
-		get_key(c, r->kept[i].key);
-		if (r->kept[i].n >= r->chains[chain].n)
+		memcpy(r->skipped[i].pk, r->chains[chain].pk, PRIM_KEY);
+		r->skipped[i].n = get_count(c, COUNTER_MAX);
+		get_key(c, r->skipped[i].key);
+		if (r->skipped[i].n >= r->chains[chain].n)
 			c->bad = true;
-		r->n_kept++;
+		r->n_skipped++;
 	}
 }
 
 int ratchet_decode(struct ratchet *r, struct cursor *c)
 {
 	memset(r, 0, sizeof *r);
-	r->turn = get_flag(c, FLAG_DH_STEP_PENDING);
-	get_key(c, r->root);
-	get_key(c, r->peer);
-	if (!r->turn) {
+	r->dh_step_pending = get_flag(c, FLAG_DH_STEP_PENDING);
+	get_key(c, r->root_key);
+	get_key(c, r->remote_pk);
+	if (!r->dh_step_pending) {
 		get_key(c, r->pk);
 		get_key(c, r->sk);
-		get_key(c, r->send);
+		get_key(c, r->send_chain_key);
 	}
 	r->send_n = get_count(c, COUNTER_MAX);
 	r->pn = get_count(c, COUNTER_MAX);

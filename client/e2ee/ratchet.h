@@ -17,10 +17,10 @@
 #include "client/e2ee/primitives.h"
 
 enum {
-	RATCHET_JUMP = 1000,   /* MAX_SKIP: keys that one message may skip in a chain */
-	RATCHET_KEPT = 1000,   /* stored skipped keys; the oldest are evicted */
-	RATCHET_CHAINS = 5,    /* receiving chains; the oldest is evicted with its keys */
-	RATCHET_TEXT_MAX = 512 /* bytes per message */
+	RATCHET_MAX_SKIP = 1000,    /* MAX_SKIP: keys that one message may skip in a chain */
+	RATCHET_SKIPPED_MAX = 1000, /* stored skipped keys; the oldest are evicted */
+	RATCHET_CHAINS = 5,	    /* receiving chains; the oldest is evicted with its keys */
+	RATCHET_PLAINTEXT_MAX = 512 /* bytes per message */
 };
 
 /* A receiving chain, identified by the remote ratchet public key. */
@@ -32,33 +32,33 @@ struct ratchet_chain {
 };
 
 /* The key of a skipped message (an entry of MKSKIPPED). */
-struct ratchet_kept {
+struct ratchet_skipped_key {
 	uint8_t pk[PRIM_KEY]; /* identifies the chain */
 	uint8_t key[PRIM_KEY];
 	uint32_t n;
 };
 
 struct ratchet {
-	uint8_t root[PRIM_KEY];
-	uint8_t peer[PRIM_KEY];		    /* DHr: initially the responder's signed prekey */
+	uint8_t root_key[PRIM_KEY];
+	uint8_t remote_pk[PRIM_KEY];	    /* DHr: initially the responder's signed prekey */
 	uint8_t pk[PRIM_KEY], sk[PRIM_KEY]; /* DHs: zero while dh_step_pending */
-	uint8_t send[PRIM_KEY];		    /* CKs: zero while dh_step_pending */
+	uint8_t send_chain_key[PRIM_KEY];   /* CKs: zero while dh_step_pending */
 	uint32_t send_n, pn;
-	bool turn; /* the next send must first perform a DH ratchet step */
+	bool dh_step_pending; /* the next send must first perform a DH ratchet step */
 	unsigned n_chains;
 	struct ratchet_chain chains[RATCHET_CHAINS]; /* newest first */
-	unsigned n_kept, cap_kept;
-	struct ratchet_kept *kept; /* oldest first */
+	unsigned n_skipped, cap_skipped;
+	struct ratchet_skipped_key *skipped; /* oldest first */
 };
 
 /* The state change that a received message causes once it is committed. */
-struct ratchet_step {
-	uint8_t pk[PRIM_KEY];	/* identifies the message's chain */
-	uint8_t root[PRIM_KEY]; /* for a new chain: the next root key */
-	uint8_t from[PRIM_KEY]; /* for a new chain: its first chain key */
+struct ratchet_update {
+	uint8_t pk[PRIM_KEY];	     /* identifies the message's chain */
+	uint8_t root_key[PRIM_KEY];  /* for a new chain: the next root key */
+	uint8_t chain_key[PRIM_KEY]; /* for a new chain: its first chain key */
 	uint32_t n, pn;
-	int chain; /* index in chains[], or -1 for a new chain */
-	int kept;  /* index in skipped[], or -1 */
+	int chain;   /* index in chains[], or -1 for a new chain */
+	int skipped; /* index in skipped[], or -1 */
 };
 
 /* Initialize the ratchet from the handshake's shared secret and the responder's signed prekey. */
@@ -69,28 +69,28 @@ void ratchet_init_responder(struct ratchet *r, const uint8_t secret[PRIM_KEY],
 void ratchet_release(struct ratchet *r); /* wipes the keys */
 
 /* Performs the pending DH ratchet step, if any, using 32 random bytes. This is harmless if no
- * message follows. Returns ERR_DAMAGED if the stored remote key is invalid. */
-int ratchet_turn(struct ratchet *r, struct rand *rand);
+ * message follows. Returns ERR_CORRUPT if the stored remote key is invalid. */
+int ratchet_prepare_send(struct ratchet *r, struct rand *rand);
 
 /* Encrypts at most RATCHET_PLAINTEXT_MAX bytes and appends an OMEMOAuthenticatedMessage. Call
  * ratchet_prepare_send() first. */
-void ratchet_seal(struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
-		  struct buf *out);
+void ratchet_encrypt(struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
+		     struct buf *out);
 
 /* Decrypts an OMEMOAuthenticatedMessage into `out` (RATCHET_PLAINTEXT_MAX + 16 bytes).
  *   ERR_FORMAT     the message is malformed
  *   ERR_REPEATED   its message key was already used or evicted
  *   ERR_TOO_LARGE  it skips more than RATCHET_MAX_SKIP messages
  *   ERR_CHECKSUM   authentication failed: it is forged or belongs to another session */
-int ratchet_try(const struct ratchet *r, const void *ad, size_t ad_len, const void *in, size_t len,
-		uint8_t *out, size_t *out_len, struct ratchet_step *update);
+int ratchet_try_decrypt(const struct ratchet *r, const void *ad, size_t ad_len, const void *in,
+			size_t len, uint8_t *out, size_t *out_len, struct ratchet_update *update);
 
 /* Applies and wipes `update`. The ratchet must not have changed since the ratchet_try_decrypt()
  * call that produced it. */
-void ratchet_take(struct ratchet *r, struct ratchet_step *update);
+void ratchet_commit(struct ratchet *r, struct ratchet_update *update);
 
 /* Returns true if a receiving chain exists for this ratchet public key. */
-bool ratchet_knows(const struct ratchet *r, const uint8_t pk[PRIM_KEY]);
+bool ratchet_has_chain(const struct ratchet *r, const uint8_t pk[PRIM_KEY]);
 
 /* Returns an upper bound of the encoded size, so that the caller can reserve the buffer before
  * secrets are written to it. session_set.h describes the format. */

@@ -5,8 +5,8 @@
 
 enum { PLAINTEXT_MAX = 1 + 10 + 2 * (1 + 2 + PRIM_KEY) };
 
-int recovery_seal(const struct recovery *s, struct span passphrase, struct passbox_cost cost,
-		  struct rand *r, struct buf *out, struct err *e)
+int recovery_encrypt(const struct recovery *s, struct span passphrase, struct key_wrap_cost cost,
+		     struct rand *r, struct buf *out, struct err *e)
 {
 	struct buf plaintext = BUF_INIT;
 	int rv;
@@ -16,13 +16,13 @@ int recovery_seal(const struct recovery *s, struct span passphrase, struct passb
 	fields_put_uint(&plaintext, 1, s->account);
 	fields_put_bytes(&plaintext, 2, s->aik_seed, PRIM_KEY);
 	fields_put_bytes(&plaintext, 3, s->state_key, PRIM_KEY);
-	rv = passbox_seal(out, PURPOSE, passphrase, cost, plaintext.data, plaintext.len, r, e);
+	rv = key_wrap_encrypt(out, PURPOSE, passphrase, cost, plaintext.data, plaintext.len, r, e);
 	prim_wipe_buf(&plaintext);
 	return rv;
 }
 
-int recovery_open(struct recovery *s, const void *p, size_t n, struct span passphrase,
-		  struct err *e)
+int recovery_decrypt(struct recovery *s, const void *p, size_t n, struct span passphrase,
+		     struct err *e)
 {
 	struct cursor wrapped = cursor_of(p, n), c;
 	uint8_t plaintext[PLAINTEXT_MAX];
@@ -31,16 +31,16 @@ int recovery_open(struct recovery *s, const void *p, size_t n, struct span passp
 	int rv;
 
 	memset(s, 0, sizeof *s);
-	rv = passbox_open(&wrapped, PURPOSE, passphrase, plaintext, sizeof plaintext, &len, e);
+	rv = key_wrap_decrypt(&wrapped, PURPOSE, passphrase, plaintext, sizeof plaintext, &len, e);
 	if (rv)
 		return rv;
 	c = cursor_of(plaintext, len);
-	f = fields_of(&c);
-	fields_need(&f, 1);
+	f = fields_begin(&c);
+	fields_require(&f, 1);
 	s->account = fields_uint(&f, UINT64_MAX);
-	fields_need(&f, 2);
+	fields_require(&f, 2);
 	fields_exact(&f, s->aik_seed, PRIM_KEY);
-	fields_need(&f, 3);
+	fields_require(&f, 3);
 	fields_exact(&f, s->state_key, PRIM_KEY);
 	fields_end(&f);
 	prim_wipe(plaintext, sizeof plaintext);

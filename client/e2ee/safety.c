@@ -10,8 +10,8 @@
 
 enum { ITERATIONS = 5200, VERSION = 1 };
 
-void safety_side_of(uint8_t fingerprint[SAFETY_HASH], const void *key, size_t key_len,
-		    const void *id, size_t id_len)
+void safety_fingerprint_raw(uint8_t fingerprint[SAFETY_HASH], const void *key, size_t key_len,
+			    const void *id, size_t id_len)
 {
 	uint8_t h[crypto_hash_sha512_BYTES], first[2 + 256] = { 0, 0 };
 	crypto_hash_sha512_state st;
@@ -32,12 +32,13 @@ void safety_side_of(uint8_t fingerprint[SAFETY_HASH], const void *key, size_t ke
 	memcpy(fingerprint, h, SAFETY_HASH);
 }
 
-void safety_side(uint8_t fingerprint[SAFETY_HASH], const uint8_t aik[PRIM_KEY], uint64_t account)
+void safety_fingerprint(uint8_t fingerprint[SAFETY_HASH], const uint8_t aik[PRIM_KEY],
+			uint64_t account)
 {
 	uint8_t id[8];
 
 	put_be64(id, account);
-	safety_side_of(fingerprint, aik, PRIM_KEY, id, sizeof id);
+	safety_fingerprint_raw(fingerprint, aik, PRIM_KEY, id, sizeof id);
 }
 
 /* Formats one fingerprint as 30 digits. */

@@ -23,11 +23,12 @@ enum {
 };
 
 /* Computes an account's fingerprint. This takes a few milliseconds, so cache the result. */
-void safety_side(uint8_t fingerprint[SAFETY_HASH], const uint8_t aik[PRIM_KEY], uint64_t account);
+void safety_fingerprint(uint8_t fingerprint[SAFETY_HASH], const uint8_t aik[PRIM_KEY],
+			uint64_t account);
 
 /* Computes the fingerprint of an arbitrary key and ID. Requires 0 < key_len + id_len <= 256. */
-void safety_side_of(uint8_t fingerprint[SAFETY_HASH], const void *key, size_t key_len,
-		    const void *id, size_t id_len);
+void safety_fingerprint_raw(uint8_t fingerprint[SAFETY_HASH], const void *key, size_t key_len,
+			    const void *id, size_t id_len);
 
 /* Formats the safety number. The order of the two fingerprints does not matter. */
 void safety_digits(char out[SAFETY_DIGITS + 1], const uint8_t a[SAFETY_HASH],

@@ -15,7 +15,7 @@ enum {
 	ITERATION_MAX = 1 << 30, /* keeps counters far from overflow */
 	MESSAGE_MAX = 65536	 /* the protocol's limit for a message body */
 };
-_Static_assert(SENDERKEY_JUMP_MAX <= SENDERKEY_KEPT_MAX,
+_Static_assert(SENDER_KEY_MAX_SKIP <= SENDER_KEY_SKIPPED_MAX,
 	       "all seeds skipped by one message must fit");
 
 /* ---- derivations shared by sender and recipient ------------------------------------------ */
@@ -38,7 +38,7 @@ static void derive_message_keys(struct message_keys *k, const uint8_t seed[PRIM_
 	prim_derive((uint8_t *)k, sizeof *k, seed, PRIM_KEY, KEY_LABEL);
 }
 
-static void build_ad(uint8_t ad[AD_LEN], const struct senderkey_from *f)
+static void build_ad(uint8_t ad[AD_LEN], const struct sender_key_context *f)
 {
 	uint8_t *p = ad + sizeof AD_LABEL; /* includes the terminating NUL */
 
@@ -67,7 +67,7 @@ static void build_signed_data(struct buf *b, const uint8_t ad[AD_LEN], const uin
 
 /* ---- this device's sender key ------------------------------------------------------------ */
 
-void senderkey_make(struct senderkey *k, uint64_t now_ms, struct rand *r)
+void sender_key_generate(struct sender_key *k, uint64_t now_ms, struct rand *r)
 {
 	uint8_t id[4];
 
@@ -77,22 +77,22 @@ void senderkey_make(struct senderkey *k, uint64_t now_ms, struct rand *r)
 		k->id = get_be32(id);
 	}
 	rand_fill(r, k->chain, sizeof k->chain);
-	sign_key_make(&k->sign, r);
-	k->born_ms = now_ms;
+	sign_key_generate(&k->sign, r);
+	k->created_ms = now_ms;
 }
 
-void senderkey_wipe(struct senderkey *k)
+void sender_key_wipe(struct sender_key *k)
 {
 	prim_wipe(k, sizeof *k);
 }
 
-bool senderkey_due(const struct senderkey *k, uint64_t now_ms)
+bool sender_key_needs_rotation(const struct sender_key *k, uint64_t now_ms)
 {
-	return k->retired || k->iteration >= SENDERKEY_MESSAGES ||
-	       (now_ms > k->born_ms && now_ms - k->born_ms >= SENDERKEY_LIFE_MS);
+	return k->retired || k->iteration >= SENDER_KEY_MESSAGES_MAX ||
+	       (now_ms > k->created_ms && now_ms - k->created_ms >= SENDER_KEY_LIFETIME_MS);
 }
 
-void senderkey_offer(const struct senderkey *k, uint64_t group, struct buf *out)
+void sender_key_encode_distribution(const struct sender_key *k, uint64_t group, struct buf *out)
 {
 	buf_reserve(out, 128);
 	cbor_put_head(out, CBOR_MAP, 5);
@@ -103,15 +103,15 @@ void senderkey_offer(const struct senderkey *k, uint64_t group, struct buf *out)
 	fields_put_bytes(out, 5, k->sign.public, SIGN_PUBLIC_LEN);
 }
 
-int senderkey_seal(struct senderkey *k, const struct senderkey_from *from, const void *content,
-		   size_t n, uint64_t now_ms, struct buf *out)
+int sender_key_encrypt(struct sender_key *k, const struct sender_key_context *from,
+		       const void *content, size_t n, uint64_t now_ms, struct buf *out)
 {
 	uint8_t seed[PRIM_KEY], ad[AD_LEN];
 	struct buf to_sign = BUF_INIT, plaintext = BUF_INIT;
-	size_t start = out->len, padded = (n / SENDERKEY_PAD + 1) * SENDERKEY_PAD, len;
+	size_t start = out->len, padded = (n / SENDER_KEY_PAD + 1) * SENDER_KEY_PAD, len;
 	struct message_keys keys;
 
-	if (senderkey_due(k, now_ms))
+	if (sender_key_needs_rotation(k, now_ms))
 		return ERR_CLOSED;
 	build_ad(ad, from);
 	cbor_put_head(out, CBOR_MAP, 3);
@@ -124,24 +124,25 @@ int senderkey_seal(struct senderkey *k, const struct senderkey_from *from, const
 	derive_message_keys(&keys, seed);
 	buf_reserve(&plaintext, padded);
 	buf_put(&plaintext, content, n);
-	AZ(sodium_pad(&len, plaintext.data, n, SENDERKEY_PAD, padded));
+	AZ(sodium_pad(&len, plaintext.data, n, SENDER_KEY_PAD, padded));
 	AN(len == padded);
-	prim_cbc_seal(buf_extend(out, prim_cbc_len(padded)), keys.cipher, keys.iv, plaintext.data,
-		      padded);
+	prim_cbc_encrypt(buf_extend(out, prim_cbc_len(padded)), keys.cipher, keys.iv,
+			 plaintext.data, padded);
 	prim_wipe_buf(&plaintext);
 
 	len = out->len - start;
 	buf_reserve(out, TRAILER_LEN);
 	compute_mac(buf_extend(out, PRIM_MAC), &keys, ad, out->data + start, len);
 	build_signed_data(&to_sign, ad, out->data + start, len + PRIM_MAC);
-	sign_make(buf_extend(out, SIGN_LEN), SIGN_GROUP_MSG, to_sign.data, to_sign.len, &k->sign);
+	sign_message(buf_extend(out, SIGN_LEN), SIGN_GROUP_MSG, to_sign.data, to_sign.len,
+		     &k->sign);
 	buf_release(&to_sign);
 	prim_wipe(seed, sizeof seed);
 	prim_wipe(&keys, sizeof keys);
 	return 0;
 }
 
-void senderkey_put(const struct senderkey *k, struct buf *out)
+void sender_key_encode(const struct sender_key *k, struct buf *out)
 {
 	buf_reserve(out, 128);
 	cbor_put_head(out, CBOR_MAP, 7);
@@ -150,7 +151,7 @@ void senderkey_put(const struct senderkey *k, struct buf *out)
 	fields_put_uint(out, 3, k->iteration);
 	fields_put_bytes(out, 4, k->chain, PRIM_KEY);
 	fields_put_bytes(out, 5, k->sign.secret, SIGN_SEED_LEN);
-	fields_put_uint(out, 6, k->born_ms);
+	fields_put_uint(out, 6, k->created_ms);
 	fields_put_uint(out, 7, k->retired);
 }
 
@@ -168,7 +169,7 @@ static int get_version(struct fields *f, struct err *e)
 {
 	uint64_t v;
 
-	fields_need(f, 1);
+	fields_require(f, 1);
 	v = fields_uint(f, UINT64_MAX);
 	if (!f->c->bad && v != VERSION)
 		return err_set(e, ERR_VERSION, "cannot load sender key: unsupported version %llu",
@@ -176,26 +177,26 @@ static int get_version(struct fields *f, struct err *e)
 	return 0;
 }
 
-int senderkey_get(struct senderkey *k, const void *p, size_t n, struct err *e)
+int sender_key_decode(struct sender_key *k, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
-	struct fields f = fields_of(&c);
+	struct fields f = fields_begin(&c);
 	uint8_t seed[SIGN_SEED_LEN] = { 0 };
 
 	memset(k, 0, sizeof *k);
 	if (get_version(&f, e))
 		return ERR_VERSION;
-	fields_need(&f, 2);
+	fields_require(&f, 2);
 	k->id = get_id(&f);
-	fields_need(&f, 3);
-	k->iteration = (uint32_t)fields_uint(&f, SENDERKEY_MESSAGES);
-	fields_need(&f, 4);
+	fields_require(&f, 3);
+	k->iteration = (uint32_t)fields_uint(&f, SENDER_KEY_MESSAGES_MAX);
+	fields_require(&f, 4);
 	fields_exact(&f, k->chain, PRIM_KEY);
-	fields_need(&f, 5);
+	fields_require(&f, 5);
 	fields_exact(&f, seed, sizeof seed);
-	fields_need(&f, 6);
-	k->born_ms = fields_uint(&f, UINT64_MAX);
-	fields_need(&f, 7);
+	fields_require(&f, 6);
+	k->created_ms = fields_uint(&f, UINT64_MAX);
+	fields_require(&f, 7);
 	k->retired = fields_uint(&f, 1);
 	fields_end(&f);
 	if (cursor_done(&c)) {
@@ -204,27 +205,28 @@ int senderkey_get(struct senderkey *k, const void *p, size_t n, struct err *e)
 		return 0;
 	}
 	prim_wipe(seed, sizeof seed);
-	senderkey_wipe(k);
+	sender_key_wipe(k);
 	return err_set(e, ERR_FORMAT, "cannot load sender key: the data is corrupt");
 }
 
 /* ---- sender keys of a remote device ------------------------------------------------------ */
 
-int senderkey_offered(struct senderkey_offered *o, const void *p, size_t n, struct err *e)
+int sender_key_decode_distribution(struct sender_key_distribution *o, const void *p, size_t n,
+				   struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
-	struct fields f = fields_of(&c);
+	struct fields f = fields_begin(&c);
 
 	memset(o, 0, sizeof *o);
-	fields_need(&f, 1);
+	fields_require(&f, 1);
 	o->group = fields_uint(&f, UINT64_MAX);
-	fields_need(&f, 2);
+	fields_require(&f, 2);
 	o->id = get_id(&f);
-	fields_need(&f, 3);
+	fields_require(&f, 3);
 	o->iteration = (uint32_t)fields_uint(&f, ITERATION_MAX);
-	fields_need(&f, 4);
+	fields_require(&f, 4);
 	fields_exact(&f, o->chain, PRIM_KEY);
-	fields_need(&f, 5);
+	fields_require(&f, 5);
 	fields_exact(&f, o->sign_pk, PRIM_KEY);
 	fields_end(&f);
 	if (cursor_done(&c))
@@ -235,24 +237,24 @@ int senderkey_offered(struct senderkey_offered *o, const void *p, size_t n, stru
 		"cannot decode sender key distribution message: invalid CBOR or missing field");
 }
 
-void senderkeys_init(struct senderkeys *s)
+void sender_key_record_init(struct sender_key_record *s)
 {
 	memset(s, 0, sizeof *s);
 }
 
-static void chain_release(struct senderkey_chain *c)
+static void chain_release(struct sender_key_chain *c)
 {
-	prim_wipe_buf(&c->kept);
+	prim_wipe_buf(&c->skipped);
 	prim_wipe(c, sizeof *c);
 }
 
-void senderkeys_release(struct senderkeys *s)
+void sender_key_record_release(struct sender_key_record *s)
 {
 	while (s->n)
 		chain_release(&s->chains[--s->n]);
 }
 
-static struct senderkey_chain *chain_find(struct senderkeys *s, uint32_t id)
+static struct sender_key_chain *chain_find(struct sender_key_record *s, uint32_t id)
 {
 	unsigned i;
 
@@ -262,13 +264,13 @@ static struct senderkey_chain *chain_find(struct senderkeys *s, uint32_t id)
 	return NULL;
 }
 
-int senderkeys_add(struct senderkeys *s, const struct senderkey_offered *o)
+int sender_key_record_add(struct sender_key_record *s, const struct sender_key_distribution *o)
 {
-	struct senderkey_chain *c = chain_find(s, o->id);
+	struct sender_key_chain *c = chain_find(s, o->id);
 
 	if (c)
 		return memcmp(c->sign_pk, o->sign_pk, PRIM_KEY) ? ERR_EXISTS : 0;
-	if (s->n == SENDERKEY_CHAINS_MAX) {
+	if (s->n == SENDER_KEY_CHAINS_MAX) {
 		chain_release(&s->chains[0]);
 		memmove(s->chains, s->chains + 1, --s->n * sizeof *s->chains);
 	}
@@ -277,7 +279,7 @@ int senderkeys_add(struct senderkeys *s, const struct senderkey_offered *o)
 	c->iteration = o->iteration;
 	memcpy(c->chain, o->chain, PRIM_KEY);
 	memcpy(c->sign_pk, o->sign_pk, PRIM_KEY);
-	buf_init(&c->kept);
+	buf_init(&c->skipped);
 	return 0;
 }
 
@@ -289,23 +291,23 @@ struct header {
 static int decode_header(struct header *h, const uint8_t *msg, size_t n)
 {
 	struct cursor c = cursor_of(msg, n);
-	struct fields f = fields_of(&c);
+	struct fields f = fields_begin(&c);
 
-	fields_need(&f, 1);
+	fields_require(&f, 1);
 	h->id = get_id(&f);
-	fields_need(&f, 2);
+	fields_require(&f, 2);
 	h->iteration = (uint32_t)fields_uint(&f, ITERATION_MAX);
-	fields_need(&f, 3);
+	fields_require(&f, 3);
 	h->gepoch = (uint32_t)fields_uint(&f, UINT32_MAX);
 	fields_end(&f);
 	h->len = (size_t)(c.p - msg);
 	if (c.bad || n > MESSAGE_MAX ||
-	    cursor_left(&c) < SENDERKEY_PAD + PRIM_AES_BLOCK + TRAILER_LEN)
+	    cursor_left(&c) < SENDER_KEY_PAD + PRIM_AES_BLOCK + TRAILER_LEN)
 		return ERR_FORMAT;
 	return 0;
 }
 
-uint32_t senderkeys_gepoch(const void *msg, size_t n)
+uint32_t sender_key_message_epoch(const void *msg, size_t n)
 {
 	struct header h;
 
@@ -328,27 +330,27 @@ static void append_skipped(struct buf *skipped, uint32_t iteration, const uint8_
 }
 
 /* Takes the seed of an out-of-order message from the skipped list. */
-static int take_skipped_seed(struct chain_update *a, const struct senderkey_chain *c,
+static int take_skipped_seed(struct chain_update *a, const struct sender_key_chain *c,
 			     uint32_t target)
 {
 	size_t offset;
 
-	for (offset = 0; offset < c->kept.len; offset += SKIPPED_ENTRY_LEN)
-		if (get_be32(c->kept.data + offset) == target)
+	for (offset = 0; offset < c->skipped.len; offset += SKIPPED_ENTRY_LEN)
+		if (get_be32(c->skipped.data + offset) == target)
 			break;
-	if (offset == c->kept.len)
+	if (offset == c->skipped.len)
 		return ERR_REPEATED;
-	memcpy(a->seed, c->kept.data + offset + 4, PRIM_KEY);
-	buf_reserve(&a->skipped, c->kept.len);
-	buf_put(&a->skipped, c->kept.data, offset);
-	buf_put(&a->skipped, c->kept.data + offset + SKIPPED_ENTRY_LEN,
-		c->kept.len - offset - SKIPPED_ENTRY_LEN);
+	memcpy(a->seed, c->skipped.data + offset + 4, PRIM_KEY);
+	buf_reserve(&a->skipped, c->skipped.len);
+	buf_put(&a->skipped, c->skipped.data, offset);
+	buf_put(&a->skipped, c->skipped.data + offset + SKIPPED_ENTRY_LEN,
+		c->skipped.len - offset - SKIPPED_ENTRY_LEN);
 	return 0;
 }
 
-static int advance_to(struct chain_update *a, const struct senderkey_chain *c, uint32_t target)
+static int advance_to(struct chain_update *a, const struct sender_key_chain *c, uint32_t target)
 {
-	size_t missing, old = c->kept.len / SKIPPED_ENTRY_LEN, space;
+	size_t missing, old = c->skipped.len / SKIPPED_ENTRY_LEN, space;
 
 	memcpy(a->chain, c->chain, PRIM_KEY);
 	a->iteration = c->iteration;
@@ -356,15 +358,15 @@ static int advance_to(struct chain_update *a, const struct senderkey_chain *c, u
 	if (target < c->iteration)
 		return take_skipped_seed(a, c, target);
 	missing = target - c->iteration;
-	if (missing > SENDERKEY_JUMP_MAX)
+	if (missing > SENDER_KEY_MAX_SKIP)
 		return ERR_TOO_LARGE;
 	/* Evict the oldest seeds if the new ones would exceed the limit. */
-	space = SENDERKEY_KEPT_MAX - missing;
+	space = SENDER_KEY_SKIPPED_MAX - missing;
 	if (old > space)
 		old = space;
 	buf_reserve(&a->skipped, (old + missing) * SKIPPED_ENTRY_LEN + 1);
 	if (old)
-		buf_put(&a->skipped, c->kept.data + c->kept.len - old * SKIPPED_ENTRY_LEN,
+		buf_put(&a->skipped, c->skipped.data + c->skipped.len - old * SKIPPED_ENTRY_LEN,
 			old * SKIPPED_ENTRY_LEN);
 	for (;;) {
 		advance_chain_key(a->seed, a->chain);
@@ -388,8 +390,8 @@ static int verify_and_decrypt(const uint8_t seed[PRIM_KEY], const uint8_t ad[AD_
 	if (!prim_equal(mac, msg + n - TRAILER_LEN, PRIM_MAC))
 		goto end;
 	plaintext = buf_reserve(out, ciphertext_len);
-	rv = prim_cbc_open(plaintext, &len, keys.cipher, keys.iv, msg + header, ciphertext_len);
-	if (rv == 0 && sodium_unpad(&len, plaintext, len, SENDERKEY_PAD))
+	rv = prim_cbc_decrypt(plaintext, &len, keys.cipher, keys.iv, msg + header, ciphertext_len);
+	if (rv == 0 && sodium_unpad(&len, plaintext, len, SENDER_KEY_PAD))
 		rv = ERR_FORMAT;
 	if (rv == 0)
 		out->len += len;
@@ -400,10 +402,10 @@ end:
 	return rv;
 }
 
-int senderkeys_open(struct senderkeys *s, const struct senderkey_from *from, const void *msg,
-		    size_t n, struct buf *out)
+int sender_key_decrypt(struct sender_key_record *s, const struct sender_key_context *from,
+		       const void *msg, size_t n, struct buf *out)
 {
-	struct senderkey_chain *c;
+	struct sender_key_chain *c;
 	struct buf signed_data = BUF_INIT;
 	const uint8_t *m = msg;
 	uint8_t ad[AD_LEN];
@@ -419,8 +421,8 @@ int senderkeys_open(struct senderkeys *s, const struct senderkey_from *from, con
 		return ERR_NO_SESSION;
 	build_ad(ad, from);
 	build_signed_data(&signed_data, ad, m, n - SIGN_LEN);
-	signature_valid = sign_ok(m + n - SIGN_LEN, SIGN_GROUP_MSG, signed_data.data,
-				  signed_data.len, c->sign_pk);
+	signature_valid = sign_verify(m + n - SIGN_LEN, SIGN_GROUP_MSG, signed_data.data,
+				      signed_data.len, c->sign_pk);
 	buf_release(&signed_data);
 	if (!signature_valid || h.gepoch != from->gepoch)
 		return ERR_SIGNATURE;
@@ -429,11 +431,11 @@ int senderkeys_open(struct senderkeys *s, const struct senderkey_from *from, con
 	if (rv == 0)
 		rv = verify_and_decrypt(a.seed, ad, m, n, h.len, out);
 	if (rv == 0) {
-		struct buf old = c->kept;
+		struct buf old = c->skipped;
 
 		memcpy(c->chain, a.chain, PRIM_KEY);
 		c->iteration = a.iteration;
-		c->kept = a.skipped;
+		c->skipped = a.skipped;
 		a.skipped = old;
 	}
 	prim_wipe_buf(&a.skipped);
@@ -441,48 +443,48 @@ int senderkeys_open(struct senderkeys *s, const struct senderkey_from *from, con
 	return rv;
 }
 
-void senderkeys_put(const struct senderkeys *s, struct buf *out)
+void sender_key_record_encode(const struct sender_key_record *s, struct buf *out)
 {
 	size_t size = 32;
 	unsigned i;
 
 	for (i = 0; i < s->n; i++)
-		size += 128 + s->chains[i].kept.len;
+		size += 128 + s->chains[i].skipped.len;
 	buf_reserve(out, size);
 	cbor_put_head(out, CBOR_MAP, 2);
 	fields_put_uint(out, 1, VERSION);
 	cbor_put_head(out, CBOR_UINT, 2);
 	cbor_put_head(out, CBOR_ARRAY, s->n);
 	for (i = 0; i < s->n; i++) {
-		const struct senderkey_chain *c = &s->chains[i];
+		const struct sender_key_chain *c = &s->chains[i];
 
 		cbor_put_head(out, CBOR_MAP, 5);
 		fields_put_uint(out, 1, c->id);
 		fields_put_uint(out, 2, c->iteration);
 		fields_put_bytes(out, 3, c->chain, PRIM_KEY);
 		fields_put_bytes(out, 4, c->sign_pk, PRIM_KEY);
-		fields_put_bytes(out, 5, c->kept.data, c->kept.len);
+		fields_put_bytes(out, 5, c->skipped.data, c->skipped.len);
 	}
 }
 
-static void decode_chain(struct cursor *cur, struct senderkey_chain *c)
+static void decode_chain(struct cursor *cur, struct sender_key_chain *c)
 {
-	struct fields f = fields_of(cur);
+	struct fields f = fields_begin(cur);
 	struct span skipped;
 	size_t offset;
 
-	fields_need(&f, 1);
+	fields_require(&f, 1);
 	c->id = get_id(&f);
-	fields_need(&f, 2);
+	fields_require(&f, 2);
 	c->iteration = (uint32_t)fields_uint(&f, ITERATION_MAX + 1);
-	fields_need(&f, 3);
+	fields_require(&f, 3);
 	fields_exact(&f, c->chain, PRIM_KEY);
-	fields_need(&f, 4);
+	fields_require(&f, 4);
 	fields_exact(&f, c->sign_pk, PRIM_KEY);
-	fields_need(&f, 5);
-	skipped = fields_bytes(&f, SENDERKEY_KEPT_MAX * SKIPPED_ENTRY_LEN);
+	fields_require(&f, 5);
+	skipped = fields_bytes(&f, SENDER_KEY_SKIPPED_MAX * SKIPPED_ENTRY_LEN);
 	fields_end(&f);
-	buf_init(&c->kept);
+	buf_init(&c->skipped);
 	if (skipped.n % SKIPPED_ENTRY_LEN)
 		cur->bad = true;
 	for (offset = 0; !cur->bad && offset < skipped.n; offset += SKIPPED_ENTRY_LEN) {
@@ -493,24 +495,24 @@ static void decode_chain(struct cursor *cur, struct senderkey_chain *c)
 			cur->bad = true;
 	}
 	if (!cur->bad && skipped.n)
-		buf_put(&c->kept, skipped.p, skipped.n);
+		buf_put(&c->skipped, skipped.p, skipped.n);
 }
 
-int senderkeys_get(struct senderkeys *s, const void *p, size_t n, struct err *e)
+int sender_key_record_decode(struct sender_key_record *s, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
-	struct fields f = fields_of(&c);
+	struct fields f = fields_begin(&c);
 	uint64_t chains;
 
 	AZ(s->n);
 	if (get_version(&f, e))
 		return ERR_VERSION;
-	fields_need(&f, 2);
-	chains = cbor_want(&c, CBOR_ARRAY);
-	if (chains > SENDERKEY_CHAINS_MAX)
+	fields_require(&f, 2);
+	chains = cbor_expect(&c, CBOR_ARRAY);
+	if (chains > SENDER_KEY_CHAINS_MAX)
 		c.bad = true;
 	while (!c.bad && s->n < chains) {
-		struct senderkey_chain *chain = &s->chains[s->n];
+		struct sender_key_chain *chain = &s->chains[s->n];
 
 		decode_chain(&c, chain);
 		if (!c.bad && chain_find(s, chain->id))
@@ -520,7 +522,7 @@ int senderkeys_get(struct senderkeys *s, const void *p, size_t n, struct err *e)
 	fields_end(&f);
 	if (cursor_done(&c))
 		return 0;
-	senderkeys_release(s);
+	sender_key_record_release(s);
 	return err_set(e, ERR_FORMAT,
 		       "cannot load a group member's sender keys: the data is corrupt");
 }

@@ -26,16 +26,16 @@
 #include "client/e2ee/primitives.h"
 
 enum {
-	SENDERKEY_MESSAGES = 1000, /* messages before the key is rotated */
-	SENDERKEY_JUMP_MAX = 2000, /* iterations that one message may skip */
-	SENDERKEY_KEPT_MAX = 2000, /* stored seeds per chain; the oldest are evicted */
-	SENDERKEY_CHAINS_MAX = 5,  /* per remote device; the oldest is evicted */
-	SENDERKEY_PAD = 128
+	SENDER_KEY_MESSAGES_MAX = 1000, /* messages before the key is rotated */
+	SENDER_KEY_MAX_SKIP = 2000,	/* iterations that one message may skip */
+	SENDER_KEY_SKIPPED_MAX = 2000,	/* stored seeds per chain; the oldest are evicted */
+	SENDER_KEY_CHAINS_MAX = 5,	/* per remote device; the oldest is evicted */
+	SENDER_KEY_PAD = 128
 };
-#define SENDERKEY_LIFE_MS (7 * 86400000ull) /* age at which the key is rotated */
+#define SENDER_KEY_LIFETIME_MS (7 * 86400000ull) /* age at which the key is rotated */
 
 /* The group and sender of a message, authenticated as associated data. */
-struct senderkey_from {
+struct sender_key_context {
 	uint64_t group;
 	uint32_t gepoch; /* group epoch at the time of encryption */
 	uint64_t account;
@@ -44,68 +44,69 @@ struct senderkey_from {
 
 /* ---- this device's sender key ------------------------------------------------------------ */
 
-struct senderkey {
+struct sender_key {
 	uint32_t id;	    /* random, not 0 */
 	uint32_t iteration; /* of the next message */
 	uint8_t chain[PRIM_KEY];
 	struct sign_key sign;
-	uint64_t born_ms;
+	uint64_t created_ms;
 	bool retired;
 };
 
-void senderkey_make(struct senderkey *k, uint64_t now_ms, struct rand *r);
-void senderkey_wipe(struct senderkey *k);
+void sender_key_generate(struct sender_key *k, uint64_t now_ms, struct rand *r);
+void sender_key_wipe(struct sender_key *k);
 
 /* Forces a rotation, so that a removed member or device cannot read later messages. */
-static inline void senderkey_retire(struct senderkey *k)
+static inline void sender_key_retire(struct sender_key *k)
 {
 	k->retired = true;
 }
 /* Returns true if a new key must be generated and distributed before the next message. */
-bool senderkey_due(const struct senderkey *k, uint64_t now_ms);
+bool sender_key_needs_rotation(const struct sender_key *k, uint64_t now_ms);
 
 /* Appends the sender key distribution message, which is the data of a CONTENT_SENDER_KEY: CBOR
  * {1 group u, 2 key ID u, 3 iteration u, 4 chain key b32, 5 public key b32}. The caller must
  * wipe `out`. */
-void senderkey_offer(const struct senderkey *k, uint64_t group, struct buf *out);
+void sender_key_encode_distribution(const struct sender_key *k, uint64_t group, struct buf *out);
 
 /* Appends an encrypted message and advances the chain. Returns ERR_CLOSED, without changing
  * anything, if the key needs rotation. */
-int senderkey_seal(struct senderkey *k, const struct senderkey_from *from, const void *content,
-		   size_t n, uint64_t now_ms, struct buf *out);
+int sender_key_encrypt(struct sender_key *k, const struct sender_key_context *from,
+		       const void *content, size_t n, uint64_t now_ms, struct buf *out);
 
 /* The stored format is CBOR {1 version u = 1, 2 key ID u, 3 iteration u, 4 chain key b32, 5
  * signing seed b32, 6 creation time in ms u, 7 retired u (0 or 1)}. */
-void senderkey_put(const struct senderkey *k, struct buf *out);
-int senderkey_get(struct senderkey *k, const void *p, size_t n, struct err *e);
+void sender_key_encode(const struct sender_key *k, struct buf *out);
+int sender_key_decode(struct sender_key *k, const void *p, size_t n, struct err *e);
 
 /* ---- sender keys of a remote device ------------------------------------------------------ */
 
-struct senderkey_chain {
+struct sender_key_chain {
 	uint32_t id, iteration;
 	uint8_t chain[PRIM_KEY], sign_pk[SIGN_PUBLIC_LEN];
 	/* Skipped messages in ascending order, each as iteration (4, big-endian) and seed (32). */
-	struct buf kept;
+	struct buf skipped;
 };
-struct senderkeys {
+struct sender_key_record {
 	unsigned n; /* number of chains; the newest is last */
-	struct senderkey_chain chains[SENDERKEY_CHAINS_MAX];
+	struct sender_key_chain chains[SENDER_KEY_CHAINS_MAX];
 };
 
 /* A decoded distribution message. The caller must verify that its sender is a member of `group`
  * before adding it to that device's record. */
-struct senderkey_offered {
+struct sender_key_distribution {
 	uint64_t group;
 	uint32_t id, iteration;
 	uint8_t chain[PRIM_KEY], sign_pk[SIGN_PUBLIC_LEN];
 };
-int senderkey_offered(struct senderkey_offered *o, const void *p, size_t n, struct err *e);
+int sender_key_decode_distribution(struct sender_key_distribution *o, const void *p, size_t n,
+				   struct err *e);
 
-void senderkeys_init(struct senderkeys *s);
-void senderkeys_release(struct senderkeys *s); /* wipes the keys */
+void sender_key_record_init(struct sender_key_record *s);
+void sender_key_record_release(struct sender_key_record *s); /* wipes the keys */
 /* Adds a chain. An existing chain is left unchanged, because it may have advanced. Returns
  * ERR_EXISTS if the key ID is in use with a different signing key. */
-int senderkeys_add(struct senderkeys *s, const struct senderkey_offered *o);
+int sender_key_record_add(struct sender_key_record *s, const struct sender_key_distribution *o);
 
 /* Appends the plaintext to `out`, which the caller must wipe. On failure no state changes:
  *   ERR_FORMAT      the message is malformed
@@ -114,17 +115,17 @@ int senderkeys_add(struct senderkeys *s, const struct senderkey_offered *o);
  *   ERR_CHECKSUM    the signature is valid but the MAC is not
  *   ERR_REPEATED    the message key was already used or evicted
  *   ERR_TOO_LARGE   the message skips too many iterations */
-int senderkeys_open(struct senderkeys *s, const struct senderkey_from *from, const void *msg,
-		    size_t n, struct buf *out);
+int sender_key_decrypt(struct sender_key_record *s, const struct sender_key_context *from,
+		       const void *msg, size_t n, struct buf *out);
 
 /* Returns the unauthenticated group epoch in a message's header, or 0 if it is malformed. */
-uint32_t senderkeys_gepoch(const void *msg, size_t n);
+uint32_t sender_key_message_epoch(const void *msg, size_t n);
 
 /* The stored format is CBOR {1 version u = 1, 2 [{1 key ID u, 2 iteration u, 3 chain key b32, 4
  * public key b32, 5 skipped b}]}. */
-void senderkeys_put(const struct senderkeys *s, struct buf *out);
+void sender_key_record_encode(const struct sender_key_record *s, struct buf *out);
 
 /* Decodes into an initialized, empty record. It stays empty on ERR_FORMAT or ERR_VERSION. */
-int senderkeys_get(struct senderkeys *s, const void *p, size_t n, struct err *e);
+int sender_key_record_decode(struct sender_key_record *s, const void *p, size_t n, struct err *e);
 
 #endif

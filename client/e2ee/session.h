@@ -15,12 +15,12 @@
 #include "client/e2ee/ratchet.h"
 
 /* Values of the `kind` field of a `key` in docs/reference/protocol.md. */
-enum session_kind { SESSION_KEY_EXCHANGE = 1, SESSION_MESSAGE = 2 };
+enum e2ee_message_kind { E2EE_KEY_EXCHANGE = 1, E2EE_RATCHET_MESSAGE = 2 };
 
-struct session {
+struct e2ee_session {
 	enum suite suite;
-	bool initiator, answered;
-	uint64_t made_ms;
+	bool initiator, confirmed;
+	uint64_t created_ms;
 	uint32_t sent;	      /* number of messages encrypted */
 	uint8_t ek[PRIM_KEY]; /* ephemeral public key; identifies the handshake */
 	uint8_t ad[HANDSHAKE_AD_MAX];
@@ -30,24 +30,28 @@ struct session {
 };
 
 /* Creates a session from a verified prekey bundle. Returns NULL if a key is invalid. */
-struct session *session_begin(const struct identity *self, const struct peer *peer,
-			      const struct prekey_bundle *b, uint64_t now_ms, struct rand *rand);
+struct e2ee_session *e2ee_session_initiate(const struct device_identity *self,
+					   const struct remote_device *peer,
+					   const struct prekey_bundle *b, uint64_t now_ms,
+					   struct rand *rand);
 
 /* Creates a session from a received key exchange. Returns 0, ERR_PREKEY if a prekey that it
  * names is missing, or ERR_INVALID. On failure *session is NULL. */
-int session_answer(struct session **session, enum suite suite, const struct identity *self,
-		   const struct peer *peer, const struct keyring *keyring,
-		   const struct omemo_exchange *x, uint64_t now_ms);
-void session_free(struct session *s); /* wipes the keys; accepts NULL */
+int e2ee_session_respond(struct e2ee_session **session, enum suite suite,
+			 const struct device_identity *self, const struct remote_device *peer,
+			 const struct keyring *keyring, const struct omemo_key_exchange *x,
+			 uint64_t now_ms);
+void e2ee_session_free(struct e2ee_session *s); /* wipes the keys; accepts NULL */
 
 /* Returns true if the session was established with the identity key of `peer`. */
-bool session_is_with(const struct session *s, const struct peer *peer);
+bool e2ee_session_matches_peer(const struct e2ee_session *s, const struct remote_device *peer);
 
 /* Appends an encrypted message and returns its kind. Call ratchet_prepare_send() first. */
-enum session_kind session_seal(struct session *s, const void *in, size_t len, struct buf *out);
+enum e2ee_message_kind e2ee_session_encrypt(struct e2ee_session *s, const void *in, size_t len,
+					    struct buf *out);
 
-size_t session_size_max(const struct session *s);
-void session_encode(const struct session *s, struct buf *out);
-struct session *session_decode(struct cursor *c); /* returns NULL on corrupt input */
+size_t e2ee_session_size_max(const struct e2ee_session *s);
+void e2ee_session_encode(const struct e2ee_session *s, struct buf *out);
+struct e2ee_session *e2ee_session_decode(struct cursor *c); /* returns NULL on corrupt input */
 
 #endif

@@ -27,44 +27,45 @@ enum {
 	SESSIONS_ARCHIVED = 8,
 	SESSIONS_RENEW_DAYS = 30, /* a new handshake also refreshes the KEM secret */
 	SESSIONS_RENEW_MESSAGES = 10000,
-	SESSIONS_UNANSWERED_DAYS = 30, /* how long an unconfirmed session may send */
-	SESSIONS_HEARTBEAT = 53	       /* messages without a reply before a heartbeat (OMEMO 2) */
+	SESSIONS_UNCONFIRMED_DAYS = 30, /* how long an unconfirmed session may send */
+	SESSIONS_HEARTBEAT = 53		/* messages without a reply before a heartbeat (OMEMO 2) */
 };
 
-struct sessions {
+struct session_set {
 	unsigned n;
-	struct session *list[1 + SESSIONS_ARCHIVED]; /* the active one first */
+	struct e2ee_session *list[1 + SESSIONS_ARCHIVED]; /* the active one first */
 };
 
-void sessions_init(struct sessions *s);
-void sessions_release(struct sessions *s); /* wipes the keys */
-void sessions_encode(const struct sessions *s, struct buf *out);
-int sessions_decode(struct sessions *s, const void *in, size_t len, struct err *e);
+void session_set_init(struct session_set *s);
+void session_set_release(struct session_set *s); /* wipes the keys */
+void session_set_encode(const struct session_set *s, struct buf *out);
+int session_set_decode(struct session_set *s, const void *in, size_t len, struct err *e);
 
-enum sessions_need {
+enum session_set_status {
 	SESSIONS_READY, /* the active session can encrypt */
 	SESSIONS_STALE, /* it can encrypt, but should be replaced soon */
 	SESSIONS_NONE	/* call session_set_initiate() before encrypting */
 };
-enum sessions_need sessions_need(const struct sessions *s, const struct identity *self,
-				 const struct peer *peer, uint64_t now_ms);
+enum session_set_status session_set_status(const struct session_set *s,
+					   const struct device_identity *self,
+					   const struct remote_device *peer, uint64_t now_ms);
 
 /* Verifies a prekey bundle of `peer` and creates a new active session from it.
  *   ERR_IDENTITY   the device ID or identity key differs from the device list
  *   ERR_DOWNGRADE  the bundle is not for the negotiated suite
  *   ERR_SIGNATURE  a prekey signature is invalid
  *   ERR_INVALID    a key is missing or invalid */
-int sessions_begin(struct sessions *s, const struct identity *self, const struct peer *peer,
-		   const struct prekey_bundle *b, uint64_t now_ms, struct rand *rand,
-		   struct err *e);
+int session_set_initiate(struct session_set *s, const struct device_identity *self,
+			 const struct remote_device *peer, const struct prekey_bundle *b,
+			 uint64_t now_ms, struct rand *rand, struct err *e);
 
 /* The state change caused by a received message. It must be passed to session_set_commit() or
  * session_set_abort(). */
-struct sessions_step {
-	unsigned at;		       /* index in list[] of the session that decrypted */
-	struct session *fresh;	       /* set instead if the message starts a session */
-	struct keyring_seen handshake; /* the handshake of new_session */
-	struct ratchet_step ratchet;
+struct session_set_update {
+	unsigned index;			    /* index in list[] of the session that decrypted */
+	struct e2ee_session *new_session;   /* set instead if the message starts a session */
+	struct keyring_handshake handshake; /* the handshake of new_session */
+	struct ratchet_update ratchet;
 	bool heartbeat; /* the caller should reply with an empty message */
 };
 
@@ -79,13 +80,15 @@ struct sessions_step {
  *   ERR_REPEATED    its message key was already used or evicted
  *   ERR_TOO_LARGE   it skips too many messages
  *   ERR_CHECKSUM    authentication failed */
-int sessions_try(const struct sessions *s, const struct identity *self,
-		 const struct keyring *keyring, const struct peer *peer, enum session_kind kind,
-		 const void *in, size_t len, uint64_t now_ms, uint8_t *out, size_t *out_len,
-		 struct sessions_step *update, struct err *e);
+int session_set_try_decrypt(const struct session_set *s, const struct device_identity *self,
+			    const struct keyring *keyring, const struct remote_device *peer,
+			    enum e2ee_message_kind kind, const void *in, size_t len,
+			    uint64_t now_ms, uint8_t *out, size_t *out_len,
+			    struct session_set_update *update, struct err *e);
 
 /* Applies the update and activates its session. Returns true if the keyring changed too. */
-bool sessions_take(struct sessions *s, struct keyring *keyring, struct sessions_step *update);
-void sessions_drop(struct sessions_step *update);
+bool session_set_commit(struct session_set *s, struct keyring *keyring,
+			struct session_set_update *update);
+void session_set_abort(struct session_set_update *update);
 
 #endif

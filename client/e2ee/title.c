@@ -12,7 +12,7 @@ _Static_assert(CONTENT_TITLE_MAX / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK + PRIM_AEAD
 		       GROUPCHANGE_DATA_MAX,
 	       "an encrypted title must fit in a group change");
 
-void title_seal(const uint8_t key[PRIM_KEY], uint64_t group, struct span text, struct buf *out)
+void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct span text, struct buf *out)
 {
 	static const uint8_t nonce[PRIM_AEAD_NONCE];
 	size_t padded = text.n / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK;
@@ -25,19 +25,19 @@ void title_seal(const uint8_t key[PRIM_KEY], uint64_t group, struct span text, s
 	data[text.n] = 0x80;
 	memcpy(ad, AD_LABEL, sizeof AD_LABEL);
 	put_be64(ad + sizeof AD_LABEL, group);
-	prim_aead_seal(data, key, nonce, ad, sizeof ad, data, padded);
+	prim_aead_encrypt(data, key, nonce, ad, sizeof ad, data, padded);
 }
 
 /* Encryption is deterministic, so comparing ciphertexts is sufficient. */
-bool title_is(const void *ciphertext, size_t n, const struct span *key, uint64_t group,
-	      struct span text)
+bool title_matches(const void *ciphertext, size_t n, const struct span *key, uint64_t group,
+		   struct span text)
 {
 	struct buf b = BUF_INIT;
 	bool same;
 
 	if (key->n != PRIM_KEY || text.n > CONTENT_TITLE_MAX)
 		return false;
-	title_seal(key->p, group, text, &b);
+	title_encrypt(key->p, group, text, &b);
 	same = b.len == n && memcmp(b.data, ciphertext, n) == 0;
 	buf_release(&b);
 	return same;

@@ -14,10 +14,10 @@
 #include "client/e2ee/primitives.h"
 
 /* Appends the ciphertext of a title of at most CONTENT_TITLE_MAX bytes. */
-void title_seal(const uint8_t key[PRIM_KEY], uint64_t group, struct span text, struct buf *out);
+void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct span text, struct buf *out);
 
 /* Returns true if `ciphertext` is the encryption of `text` under `key`. */
-bool title_is(const void *ciphertext, size_t n, const struct span *key, uint64_t group,
-	      struct span text);
+bool title_matches(const void *ciphertext, size_t n, const struct span *key, uint64_t group,
+		   struct span text);
 
 #endif

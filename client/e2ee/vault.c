@@ -44,7 +44,7 @@ struct ad {
 };
 
 /* The encoding is unambiguous, because only the row key has a variable length. */
-static void build_ad(struct ad *ad, const struct vault_place *context)
+static void build_ad(struct ad *ad, const struct vault_context *context)
 {
 	uint8_t *p = ad->bytes + sizeof AD_LABEL;
 
@@ -59,19 +59,19 @@ static void build_ad(struct ad *ad, const struct vault_place *context)
 	ad->n = (size_t)(p + 8 - ad->bytes);
 }
 
-void vault_seal(const struct vault *v, const struct vault_place *context, const void *data,
-		size_t n, struct rand *r, struct buf *out)
+void vault_encrypt(const struct vault *v, const struct vault_context *context, const void *data,
+		   size_t n, struct rand *r, struct buf *out)
 {
 	uint8_t *p = buf_extend(out, n + VAULT_OVERHEAD);
 	struct ad ad;
 
 	build_ad(&ad, context);
 	rand_fill(r, p, PRIM_AEAD_NONCE);
-	prim_aead_seal(p + PRIM_AEAD_NONCE, v->key, p, ad.bytes, ad.n, data, n);
+	prim_aead_encrypt(p + PRIM_AEAD_NONCE, v->key, p, ad.bytes, ad.n, data, n);
 }
 
-int vault_open(const struct vault *v, const struct vault_place *context, const void *encrypted,
-	       size_t n, struct buf *out)
+int vault_decrypt(const struct vault *v, const struct vault_context *context, const void *encrypted,
+		  size_t n, struct buf *out)
 {
 	const uint8_t *p = encrypted;
 	struct ad ad;
@@ -79,8 +79,8 @@ int vault_open(const struct vault *v, const struct vault_place *context, const v
 	if (n < VAULT_OVERHEAD)
 		return ERR_CHECKSUM;
 	build_ad(&ad, context);
-	if (prim_aead_open(buf_reserve(out, n - VAULT_OVERHEAD), v->key, p, ad.bytes, ad.n,
-			   p + PRIM_AEAD_NONCE, n - PRIM_AEAD_NONCE))
+	if (prim_aead_decrypt(buf_reserve(out, n - VAULT_OVERHEAD), v->key, p, ad.bytes, ad.n,
+			      p + PRIM_AEAD_NONCE, n - PRIM_AEAD_NONCE))
 		return ERR_CHECKSUM;
 	out->len += n - VAULT_OVERHEAD;
 	return 0;
@@ -88,8 +88,8 @@ int vault_open(const struct vault *v, const struct vault_place *context, const v
 
 /* ---- the key file */
 
-int vault_key_put(const struct vault *v, const struct span *passphrase, struct passbox_cost cost,
-		  struct rand *r, struct buf *out, struct err *e)
+int vault_export_key(const struct vault *v, const struct span *passphrase,
+		     struct key_wrap_cost cost, struct rand *r, struct buf *out, struct err *e)
 {
 	uint8_t sum[SHA256_LEN];
 	size_t start = out->len;
@@ -101,7 +101,7 @@ int vault_key_put(const struct vault *v, const struct span *passphrase, struct p
 		int rv;
 
 		cbor_put_head(out, CBOR_UINT, 4);
-		rv = passbox_seal(out, PURPOSE, *passphrase, cost, v->key, sizeof v->key, r, e);
+		rv = key_wrap_encrypt(out, PURPOSE, *passphrase, cost, v->key, sizeof v->key, r, e);
 		if (rv)
 			out->len = start;
 		return rv;
@@ -123,14 +123,14 @@ static int decode_key(struct fields *f, uint8_t key[PRIM_KEY], const struct span
 		if (!passphrase)
 			return err_set(e, ERR_PERM,
 				       "cannot read key file: a passphrase is required");
-		rv = passbox_open(f->c, PURPOSE, *passphrase, key, PRIM_KEY, &n, e);
+		rv = key_wrap_decrypt(f->c, PURPOSE, *passphrase, key, PRIM_KEY, &n, e);
 		if (rv == 0 && n != PRIM_KEY)
 			f->c->bad = true;
 		return rv;
 	}
-	fields_need(f, 2);
+	fields_require(f, 2);
 	fields_exact(f, key, PRIM_KEY);
-	fields_need(f, 3);
+	fields_require(f, 3);
 	fields_exact(f, check, CHECKSUM_LEN);
 	sha256(key, PRIM_KEY, sum);
 	if (!prim_equal(sum, check, CHECKSUM_LEN))
@@ -138,17 +138,17 @@ static int decode_key(struct fields *f, uint8_t key[PRIM_KEY], const struct span
 	return 0;
 }
 
-int vault_key_get(struct vault **out, const void *file, size_t n, const struct span *passphrase,
-		  struct err *e)
+int vault_import_key(struct vault **out, const void *file, size_t n, const struct span *passphrase,
+		     struct err *e)
 {
 	struct cursor c = cursor_of(file, n);
-	struct fields f = fields_of(&c);
+	struct fields f = fields_begin(&c);
 	struct vault *v;
 	uint64_t version;
 	int rv;
 
 	*out = NULL;
-	fields_need(&f, 1);
+	fields_require(&f, 1);
 	version = fields_uint(&f, UINT64_MAX);
 	if (!c.bad && version != VERSION)
 		return err_set(e, ERR_VERSION, "cannot read key file: unsupported version %llu",

@@ -25,29 +25,29 @@ struct vault;
 struct vault *vault_new(struct rand *r); /* generates a master key */
 void vault_free(struct vault *v);
 
-struct vault_place {
+struct vault_context {
 	uint32_t table;
 	struct span row; /* row key, at most VAULT_ROW_KEY_MAX bytes */
 	uint64_t version;
 };
 /* Encrypts a row and appends n + VAULT_OVERHEAD bytes to `out`. */
-void vault_seal(const struct vault *v, const struct vault_place *context, const void *data,
-		size_t n, struct rand *r, struct buf *out);
+void vault_encrypt(const struct vault *v, const struct vault_context *context, const void *data,
+		   size_t n, struct rand *r, struct buf *out);
 
 /* Appends the plaintext to `out`, which the caller must wipe. Returns ERR_CHECKSUM if the row
  * is corrupt, or was encrypted with a different context or key. */
-int vault_open(const struct vault *v, const struct vault_place *context, const void *encrypted,
-	       size_t n, struct buf *out);
+int vault_decrypt(const struct vault *v, const struct vault_context *context, const void *encrypted,
+		  size_t n, struct buf *out);
 
 /* Appends the contents of the key file (CBOR, notation in fields.h). With a passphrase this is
  * {1 version u = 1, 4 wrapped key (key_wrap.h)}. If `passphrase` is NULL it is {1 version u =
  * 1, 2 key b32, 3 truncated SHA-256 of the key b8}, and `out` must be wiped. */
-int vault_key_put(const struct vault *v, const struct span *passphrase, struct passbox_cost cost,
-		  struct rand *r, struct buf *out, struct err *e);
+int vault_export_key(const struct vault *v, const struct span *passphrase,
+		     struct key_wrap_cost cost, struct rand *r, struct buf *out, struct err *e);
 
 /* Creates a vault from the contents of a key file. Returns ERR_PERM if the passphrase is wrong
  * or missing, or another error of key_wrap_decrypt(). */
-int vault_key_get(struct vault **out, const void *file, size_t n, const struct span *passphrase,
-		  struct err *e);
+int vault_import_key(struct vault **out, const void *file, size_t n, const struct span *passphrase,
+		     struct err *e);
 
 #endif

@@ -20,47 +20,49 @@
 struct client_cipher;
 
 /* An encrypted inbox record. The pointers are borrowed. */
-struct client_letter {
+struct client_in_envelope {
 	struct client_record record; /* its body is the ciphertext */
 	uint64_t offset;	     /* log offset of a body that must be fetched; 0 if inline */
-	uint32_t list; /* epoch of this account's device list, as used by the sender */
-	uint8_t kind;  /* 1 key exchange, 2 ratchet message, 0 no key for this device */
+	uint32_t list_epoch; /* epoch of this account's device list, as used by the sender */
+	uint8_t kind;	     /* 1 key exchange, 2 ratchet message, 0 no key for this device */
 	const uint8_t *key;
 	uint32_t key_len;
 };
 
-enum client_packed {
-	CLIENT_PACKED,	     /* *out is valid until the next call */
-	CLIENT_PACK_LATER,   /* keys are missing; client_keys_ready() follows */
-	CLIENT_PACK_REFUSED, /* *problem is set to a static problem name */
+enum client_encrypt_result {
+	CLIENT_ENCRYPT_OK,	 /* *out is valid until the next call */
+	CLIENT_ENCRYPT_DEFERRED, /* keys are missing; client_keys_ready() follows */
+	CLIENT_ENCRYPT_REJECTED, /* *problem is set to a static problem name */
 };
 
-enum client_opened {
-	CLIENT_OPENED,	    /* `content` and `stored` are filled */
-	CLIENT_OPEN_LATER,  /* saved for client_decrypt_deferred() */
-	CLIENT_OPEN_SILENT, /* a control message, duplicate or invalid message */
-	CLIENT_OPEN_FAILED, /* reported to the application as unreadable */
+enum client_decrypt_result {
+	CLIENT_DECRYPT_OK,	 /* `content` and `stored` are filled */
+	CLIENT_DECRYPT_DEFERRED, /* saved for client_decrypt_deferred() */
+	CLIENT_DECRYPT_SILENT,	 /* a control message, duplicate or invalid message */
+	CLIENT_DECRYPT_FAILED,	 /* reported to the application as unreadable */
 };
 
 /* The server's report that an envelope does not cover the current devices (409 or 410). */
-struct client_misfit {
+struct client_device_mismatch {
 	bool own;	  /* concerns the copy for the sender's other devices */
 	unsigned n_stale; /* removed devices for which the envelope has keys */
 	uint32_t stale[DEVLIST_DEVICES_MAX];
 };
 
 struct client_cipher_ops {
-	enum client_packed (*pack)(struct client_cipher *cipher, const struct client_entry *e,
-				   struct client_parcel *out, const char **problem);
-	void (*outdated)(struct client_cipher *cipher, const struct client_entry *e,
-			 const struct client_misfit *m);
+	enum client_encrypt_result (*encrypt)(struct client_cipher *cipher,
+					      const struct client_entry *e,
+					      struct client_out_envelope *out,
+					      const char **problem);
+	void (*on_mismatch)(struct client_cipher *cipher, const struct client_entry *e,
+			    const struct client_device_mismatch *m);
 	/* `content` receives the plaintext, which the engine wipes after delivery. `stored`
 	 * receives the same content, encrypted for the local store. */
-	enum client_opened (*open)(struct client_cipher *cipher,
-				   const struct client_letter *envelope, struct buf *content,
-				   struct buf *stored);
+	enum client_decrypt_result (*decrypt)(struct client_cipher *cipher,
+					      const struct client_in_envelope *envelope,
+					      struct buf *content, struct buf *stored);
 	/* Optional. Called in the transaction that settles an encrypted message. */
-	void (*settled)(struct client_cipher *cipher, const struct client_settled *d);
+	void (*on_settled)(struct client_cipher *cipher, const struct client_settled *d);
 };
 
 struct client_cipher {

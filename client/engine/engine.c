@@ -34,7 +34,7 @@ static const uint8_t allowed_transitions[] = {
 };
 #undef S
 
-void client_move(struct client *c, enum client_state st, const char *reason)
+void client_set_state(struct client *c, enum client_state st, const char *reason)
 {
 	struct client_event ev = { .type = CLIENT_EV_STATE, .state = st };
 
@@ -52,8 +52,8 @@ void client_stop(struct client *c, const char *reason)
 {
 	if (c->state == CLIENT_STOPPED)
 		return;
-	c->want_close = c->linked;
-	client_move(c, CLIENT_STOPPED, reason);
+	c->want_close = c->has_connection;
+	client_set_state(c, CLIENT_STOPPED, reason);
 }
 
 void client_store_failed(struct client *c, const struct err *e)
@@ -63,7 +63,7 @@ void client_store_failed(struct client *c, const struct err *e)
 	client_stop(c, "store");
 }
 
-void client_drop(struct client *c, unsigned code, const char *reason)
+void client_disconnect(struct client *c, unsigned code, const char *reason)
 {
 	if (c->want_close)
 		return;
@@ -85,12 +85,12 @@ bool client_sync(struct client *c)
 		return false;
 	}
 	c->dirty = false;
-	c->gen++;
+	c->sync_gen++;
 	outbox_synced(c);
 	return true;
 }
 
-void client_heard_clock(struct client *c, uint64_t lamport, uint64_t stamp)
+void client_observe_timestamps(struct client *c, uint64_t lamport, uint64_t stamp)
 {
 	uint64_t observed = lamport > stamp ? lamport : stamp;
 
@@ -98,9 +98,9 @@ void client_heard_clock(struct client *c, uint64_t lamport, uint64_t stamp)
 		c->lamport = observed + 1;
 }
 
-void client_clock(struct client *c, uint64_t lamport)
+void client_advance_clock(struct client *c, uint64_t lamport)
 {
-	client_heard_clock(c, lamport, 0);
+	client_observe_timestamps(c, lamport, 0);
 }
 
 /* ---- opening and closing -------------------------------------------------- */
@@ -112,9 +112,9 @@ static void load_entry(void *arg, const struct client_entry *e)
 
 static bool entry_is_encodable(const struct client_entry *en)
 {
-	const struct client_parcel *p = &en->parcel;
+	const struct client_out_envelope *p = &en->envelope;
 
-	if (p->body && !p->keys_len && !group_is(en->to))
+	if (p->body && !p->keys_len && !is_group_id(en->to))
 		return false;
 	return en->seq <= WIRE_U_MAX && en->after <= WIRE_U_MAX && en->seen <= WIRE_U_MAX &&
 	       en->cls <= 6;
@@ -124,14 +124,14 @@ static bool entry_is_encodable(const struct client_entry *en)
 static int check_loaded_state(const struct client *c, const struct client_meta *m, struct err *e)
 {
 	if (m->cursor > WIRE_U_MAX || m->lamport > WIRE_U_MAX)
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "cannot load the device store: its inbox cursor "
 			       "or Lamport clock is out of range");
 	LIST_FOREACH(l, &c->outbox.all) {
-		const struct client_entry *en = &container_of(l, struct send, link)->e;
+		const struct client_entry *en = &container_of(l, struct outbox_item, link)->e;
 
 		if (!entry_is_encodable(en))
-			return err_set(e, ERR_DAMAGED,
+			return err_set(e, ERR_CORRUPT,
 				       "cannot load the device store: outbox entry "
 				       "%" PRIu64 " has a field that is out of range",
 				       en->seq);
@@ -160,7 +160,7 @@ int client_open(struct client **out, const struct client_config *cfg, struct err
 		return rv;
 	c = xcalloc(1, sizeof *c);
 	c->cfg = *cfg;
-	c->gen = 1;
+	c->sync_gen = 1;
 	outbox_init(&c->outbox);
 	memset(&m, 0, sizeof m);
 	rv = cfg->store->ops->load(cfg->store, &m, load_entry, c, e);
@@ -177,7 +177,7 @@ int client_open(struct client **out, const struct client_config *cfg, struct err
 	c->lamport = m.lamport;
 	c->inbox.cursor = c->inbox.end = m.cursor;
 	c->inbox.epoch = m.epoch;
-	c->inbox.known = m.known;
+	c->inbox.has_cursor = m.has_cursor;
 	c->inbox.window = cfg->window ? cfg->window : CLIENT_WINDOW;
 	c->token = xstrdup(cfg->token);
 	c->agent = xstrdup(cfg->agent);
@@ -197,8 +197,8 @@ void client_free(struct client *c)
 	if (!c)
 		return;
 	outbox_release(&c->outbox);
-	link_release(c);
-	buf_release(&c->hints.list);
+	client_transport_release(c);
+	buf_release(&c->ephemeral.list);
 	for (i = 0; i < c->cfg.n_gateways; i++)
 		free(c->gateways[i]);
 	free(c->token);
@@ -210,10 +210,10 @@ void client_close(struct client *c)
 {
 	if (c->state == CLIENT_STOPPED)
 		return;
-	if (c->linked && !c->up)
+	if (c->has_connection && !c->upgraded)
 		c->want_close = true;
-	c->closing = c->up;
-	client_move(c, CLIENT_STOPPED, "closed");
+	c->closing = c->upgraded;
+	client_set_state(c, CLIENT_STOPPED, "closed");
 }
 
 void client_resume(struct client *c)
@@ -221,12 +221,12 @@ void client_resume(struct client *c)
 	if (c->err.code)
 		return; /* a store failure is permanent */
 	c->attempt = 0;
-	c->angry = c->has_retry = false;
+	c->error_backoff = c->has_retry = false;
 	c->dial_us = client_now(c);
 	/* If the old connection is still open, client_on_closed() completes the resume. */
-	c->resuming = c->state == CLIENT_STOPPED && c->linked;
-	if (c->state == CLIENT_STOPPED && !c->linked)
-		client_move(c, CLIENT_IDLE, NULL);
+	c->resuming = c->state == CLIENT_STOPPED && c->has_connection;
+	if (c->state == CLIENT_STOPPED && !c->has_connection)
+		client_set_state(c, CLIENT_IDLE, NULL);
 }
 
 void client_set_token(struct client *c, const char *token)
@@ -275,10 +275,10 @@ const struct err *client_error(const struct client *c)
 
 const char *client_wants_dial(struct client *c)
 {
-	if (c->state != CLIENT_IDLE || c->linked || client_now(c) < c->dial_us)
+	if (c->state != CLIENT_IDLE || c->has_connection || client_now(c) < c->dial_us)
 		return NULL;
-	c->linked = true;
-	c->connected = c->up = c->want_close = c->close_sent = c->closing = false;
+	c->has_connection = true;
+	c->connected = c->upgraded = c->want_close = c->close_sent = c->closing = false;
 	c->draining = c->hello_due = c->auth_due = false;
 	c->ping_due = c->pong_due = false;
 	c->ping_us = 0;
@@ -286,31 +286,31 @@ const char *client_wants_dial(struct client *c)
 	c->drop_code = 1000;
 	c->first_id = c->id;
 	c->heartbeat_us = HEARTBEAT_S * 1000 * MS;
-	client_move(c, CLIENT_DIAL, NULL);
+	client_set_state(c, CLIENT_DIAL, NULL);
 	return c->cfg.n_gateways ? c->gateways[c->gateway] : "";
 }
 
 bool client_wants_close(const struct client *c)
 {
-	return c->linked && c->want_close;
+	return c->has_connection && c->want_close;
 }
 
-bool client_linked(const struct client *c)
+bool client_has_connection(const struct client *c)
 {
-	return c->linked;
+	return c->has_connection;
 }
 
 void client_upgraded(struct client *c)
 {
-	c->up = true;
+	c->upgraded = true;
 	c->hello_due = true;
-	c->heard_us = c->sent_us = client_now(c);
-	client_move(c, CLIENT_HELLO, NULL);
+	c->received_us = c->sent_us = client_now(c);
+	client_set_state(c, CLIENT_HELLO, NULL);
 }
 
 void client_on_connect(struct client *c)
 {
-	AN(c->linked && !c->connected);
+	AN(c->has_connection && !c->connected);
 	c->connected = true;
 	if (c->state != CLIENT_DIAL)
 		return; /* the application called client_close() meanwhile */
@@ -318,11 +318,11 @@ void client_on_connect(struct client *c)
 	if (c->cfg.message_mode)
 		client_upgraded(c);
 	else
-		link_start(c);
+		client_transport_start(c);
 }
 
 /* Reacts to a WebSocket close code as specified in docs/reference/protocol.md. */
-void client_close_code(struct client *c, unsigned code)
+void client_on_close_code(struct client *c, unsigned code)
 {
 	c->code = code;
 	if (c->state == CLIENT_STOPPED)
@@ -334,7 +334,7 @@ void client_close_code(struct client *c, unsigned code)
 	else if (code == 4409)
 		client_stop(c, "elsewhere");
 	else if (code == 1008 || code == 1011)
-		c->angry = true;
+		c->error_backoff = true;
 }
 
 /* Exponential backoff with full jitter. A delay requested by the gateway takes precedence. */
@@ -345,11 +345,11 @@ static uint64_t backoff_ms(struct client *c)
 
 	c->attempt++;
 	wait = rand_below(c->cfg.rand, cap + 1);
-	if (c->angry)
-		wait += CLIENT_ANGRY_MS;
+	if (c->error_backoff)
+		wait += CLIENT_ERROR_BACKOFF_MS;
 	if (c->has_retry)
 		wait = c->retry_ms < CLIENT_BACKOFF_MAX_MS ? c->retry_ms : CLIENT_BACKOFF_MAX_MS;
-	c->has_retry = c->angry = false;
+	c->has_retry = c->error_backoff = false;
 	return wait;
 }
 
@@ -358,18 +358,18 @@ void client_on_closed(struct client *c, unsigned code)
 	uint64_t now = client_now(c);
 	char reason[sizeof c->reason];
 
-	AN(c->linked);
+	AN(c->has_connection);
 	if (c->state == CLIENT_LIVE && now - c->since_us >= CLIENT_LIVE_RESET_MS * MS)
 		c->attempt = 0;
 	if (code && !c->code)
-		client_close_code(c, code);
-	c->linked = c->connected = c->up = c->want_close = c->closing = false;
+		client_on_close_code(c, code);
+	c->has_connection = c->connected = c->upgraded = c->want_close = c->closing = false;
 	outbox_disconnected(c);
 	inbox_disconnected(c);
-	link_release(c);
+	client_transport_release(c);
 	if (c->state == CLIENT_STOPPED) {
 		if (c->resuming && !c->err.code)
-			client_move(c, CLIENT_IDLE, NULL);
+			client_set_state(c, CLIENT_IDLE, NULL);
 		c->resuming = false;
 		return;
 	}
@@ -382,7 +382,7 @@ void client_on_closed(struct client *c, unsigned code)
 	c->dial_us = now + backoff_ms(c) * MS;
 	if (c->cfg.n_gateways)
 		c->gateway = (c->gateway + 1) % c->cfg.n_gateways;
-	client_move(c, CLIENT_IDLE, reason);
+	client_set_state(c, CLIENT_IDLE, reason);
 }
 
 /* ---- messages from the gateway -------------------------------------------- */
@@ -390,15 +390,15 @@ void client_on_closed(struct client *c, unsigned code)
 static void on_welcome(struct client *c, const struct wire *w)
 {
 	if (c->state != CLIENT_HELLO || c->hello_due) {
-		client_drop(c, 1002, "unexpected welcome frame");
+		client_disconnect(c, 1002, "unexpected welcome frame");
 		return;
 	}
 	if (wire_u(w, W_HEARTBEAT))
 		c->heartbeat_us = w->u[W_HEARTBEAT] * 1000 * MS;
 	inbox_on_welcome(c, w);
-	hints_on_welcome(c);
+	ephemeral_on_welcome(c);
 	if (c->state == CLIENT_HELLO)
-		client_move(c, CLIENT_CATCHUP, NULL);
+		client_set_state(c, CLIENT_CATCHUP, NULL);
 }
 
 static void on_goodbye(struct client *c, const struct wire *w)
@@ -420,8 +420,8 @@ static void on_error(struct client *c, const struct wire *w)
 	if (!wire_has(w, W_CODE))
 		return;
 	wire_problem_name(w, name, sizeof name, NULL);
-	client_close_code(c, (unsigned)w->u[W_CODE]);
-	client_drop(c, 1000, name);
+	client_on_close_code(c, (unsigned)w->u[W_CODE]);
+	client_disconnect(c, 1000, name);
 }
 
 static void dispatch_frame(struct client *c, const struct wire *w)
@@ -448,7 +448,7 @@ static void dispatch_frame(struct client *c, const struct wire *w)
 		break;
 	case WIRE_CAUGHT_UP:
 		if (c->state == CLIENT_CATCHUP)
-			client_move(c, CLIENT_LIVE, NULL);
+			client_set_state(c, CLIENT_LIVE, NULL);
 		break;
 	case WIRE_PING:
 		c->pong_due = true;
@@ -461,21 +461,21 @@ static void dispatch_frame(struct client *c, const struct wire *w)
 	case WIRE_PRESENCE:
 	case WIRE_SIGNAL:
 		if (in_session)
-			hints_heard(c, w);
+			ephemeral_on_frame(c, w);
 		break;
 	default: /* other frames only show that the connection is alive */
 		break;
 	}
 }
 
-void client_take(struct client *c, const void *p, size_t n)
+void client_handle_message(struct client *c, const void *p, size_t n)
 {
 	struct err e;
 	int rv;
 
-	if (!c->up || c->want_close)
+	if (!c->upgraded || c->want_close)
 		return;
-	c->heard_us = client_now(c);
+	c->received_us = client_now(c);
 	c->ping_us = 0;
 	rv = wire_decode(&c->w, WIRE_CBOR, WIRE_SERVER, p, n, NULL, &e);
 	if (rv == ERR_NOT_FOUND)
@@ -484,7 +484,7 @@ void client_take(struct client *c, const void *p, size_t n)
 	if (rv == 0 && c->state == CLIENT_STOPPED && c->w.u[W_T] != WIRE_ACK)
 		return;
 	if (rv)
-		client_drop(c, 1002, "malformed frame");
+		client_disconnect(c, 1002, "malformed frame");
 	else
 		dispatch_frame(c, &c->w);
 }
@@ -492,7 +492,7 @@ void client_take(struct client *c, const void *p, size_t n)
 void client_on_message(struct client *c, const void *p, size_t n)
 {
 	AN(c->cfg.message_mode);
-	client_take(c, p, n);
+	client_handle_message(c, p, n);
 }
 
 /* ---- messages to the gateway ---------------------------------------------- */
@@ -506,7 +506,7 @@ static void build_hello(struct client *c)
 	wire_puts(w, W_TOKEN, c->token);
 	wire_puts(w, W_AGENT, c->agent);
 	wire_set(w, W_WINDOW, c->cfg.window ? c->cfg.window : CLIENT_WINDOW);
-	if (c->inbox.known) {
+	if (c->inbox.has_cursor) {
 		wire_set(w, W_EPOCH, c->inbox.epoch);
 		wire_set(w, W_CURSOR, c->inbox.cursor);
 	}
@@ -549,12 +549,12 @@ static bool next_frame(struct client *c)
 	}
 	if (inbox_next(c))
 		return true;
-	return !c->closing && !c->draining && (outbox_next(c) || hints_next(c));
+	return !c->closing && !c->draining && (outbox_next(c) || ephemeral_next(c));
 }
 
 bool client_next_message(struct client *c, struct buf *out)
 {
-	if (!c->up || c->want_close)
+	if (!c->upgraded || c->want_close)
 		return false;
 	if (c->state == CLIENT_STOPPED && !c->closing)
 		return false;
@@ -564,7 +564,7 @@ bool client_next_message(struct client *c, struct buf *out)
 		return true;
 	}
 	/* All pending frames have been sent. */
-	if (c->closing || (c->draining && outbox_on_wire(c) == 0))
+	if (c->closing || (c->draining && outbox_in_flight(c) == 0))
 		c->want_close = true;
 	return false;
 }
@@ -579,7 +579,7 @@ static uint64_t earliest(uint64_t a, uint64_t b)
 /* A ping is due when either direction has been idle for the heartbeat interval. */
 static uint64_t next_ping_us(const struct client *c)
 {
-	return earliest(c->heard_us, c->sent_us) + c->heartbeat_us;
+	return earliest(c->received_us, c->sent_us) + c->heartbeat_us;
 }
 
 uint64_t client_deadline_us(const struct client *c)
@@ -597,8 +597,8 @@ uint64_t client_deadline_us(const struct client *c)
 	deadline = c->ping_us ? c->ping_us + CLIENT_PONG_MS * MS : next_ping_us(c);
 	if (c->draining)
 		deadline = earliest(deadline, c->drain_us);
-	if (c->inbox.recv_us)
-		deadline = earliest(deadline, c->inbox.recv_us);
+	if (c->inbox.ack_due_us)
+		deadline = earliest(deadline, c->inbox.ack_due_us);
 	return earliest(deadline, outbox_deadline(c));
 }
 
@@ -610,16 +610,16 @@ void client_tick(struct client *c)
 		return;
 	if (c->state < CLIENT_CATCHUP) {
 		if (now >= c->since_us + CLIENT_DIAL_MS * MS)
-			client_drop(c, 1000,
-				    c->state == CLIENT_HELLO ? "welcome timed out" :
-				    c->connected	     ? "upgrade timed out" :
-							       "connect timed out");
+			client_disconnect(c, 1000,
+					  c->state == CLIENT_HELLO ? "welcome timed out" :
+					  c->connected		   ? "upgrade timed out" :
+								     "connect timed out");
 		return;
 	}
 	if (c->draining && now >= c->drain_us)
-		client_drop(c, 1000, "goodbye");
+		client_disconnect(c, 1000, "goodbye");
 	if (c->ping_us && now >= c->ping_us + CLIENT_PONG_MS * MS) {
-		client_drop(c, 1000, "ping timed out");
+		client_disconnect(c, 1000, "ping timed out");
 	} else if (!c->ping_us && now >= next_ping_us(c)) {
 		c->ping_us = now;
 		c->ping_due = true;

@@ -18,66 +18,66 @@
 #include "client/quipu.h"
 #include "client/engine/upgrade.h"
 
-#define CLIENT_OPEN_BYTES (960u << 10)	/* the gateway allows 1 MiB */
-#define CLIENT_MESSAGE_MAX (256u << 10) /* largest message accepted from the gateway */
+#define CLIENT_IN_FLIGHT_BYTES (960u << 10) /* the gateway allows 1 MiB */
+#define CLIENT_MESSAGE_MAX (256u << 10)	    /* largest message accepted from the gateway */
 
 _Static_assert(CLIENT_RETRY_MIN_MS < CLIENT_RETRY_MAX_MS, "invalid backoff range");
-_Static_assert(CLIENT_OPEN_BYTES > 2 * CLIENT_BODY_MAX, "two messages must fit in flight");
+_Static_assert(CLIENT_IN_FLIGHT_BYTES > 2 * CLIENT_BODY_MAX, "two messages must fit in flight");
 
 enum send_state {
-	SEND_QUEUED,  /* ready to send */
-	SEND_WIRE,    /* sent on this connection; awaiting a response */
-	SEND_WAIT,    /* temporarily rejected; retried at at_us */
-	SEND_BLOCKED, /* rejected with `gap`; awaiting its predecessor */
-	SEND_KEYS,    /* awaiting encryption keys */
+	SEND_QUEUED,	    /* ready to send */
+	SEND_IN_FLIGHT,	    /* sent on this connection; awaiting a response */
+	SEND_BACKOFF,	    /* temporarily rejected; retried at at_us */
+	SEND_BLOCKED,	    /* rejected with `gap`; awaiting its predecessor */
+	SEND_AWAITING_KEYS, /* awaiting encryption keys */
 };
 
-struct send {
-	struct list link;	  /* in outbox.all, ordered by seq */
-	struct send *prev, *next; /* unsettled messages to the same destination */
-	struct client_entry e;	  /* owns its body and envelope */
-	size_t wire_bytes;	  /* its share of outbox.in_flight_bytes */
-	enum send_state st;
-	uint64_t at_us; /* time of sending if in flight, or of the retry in backoff */
-	uint64_t id;	/* request ID of the latest attempt */
-	uint64_t gen;	/* c->sync_gen at its last write; durable once lower than that */
-	unsigned tries, void_tries, mends;
+struct outbox_item {
+	struct list link;		 /* in outbox.all, ordered by seq */
+	struct outbox_item *prev, *next; /* unsettled messages to the same destination */
+	struct client_entry e;		 /* owns its body and envelope */
+	size_t in_flight_bytes;		 /* its share of outbox.in_flight_bytes */
+	enum send_state state;
+	uint64_t at_us;	   /* time of sending if in flight, or of the retry in backoff */
+	uint64_t id;	   /* request ID of the latest attempt */
+	uint64_t sync_gen; /* c->sync_gen at its last write; durable once lower than that */
+	unsigned tries, void_tries, reencryptions;
 	bool loaded;	  /* loaded from the store, so earlier attempts are unknown */
 	char problem[32]; /* the rejection that voided it */
 };
 
-struct outbox {
+struct client_outbox {
 	struct list all;
 	struct map by_seq, tails; /* by sequence number; newest item per destination */
 	size_t n, bytes;	  /* number of items and total size of their bodies */
-	size_t wire_bytes;
+	size_t in_flight_bytes;
 	uint64_t seq;	     /* highest sequence number assigned */
 	uint64_t low_synced; /* lowest unsettled sequence number at the last sync */
 };
 
-struct fetch {
+struct inbox_fetch {
 	uint64_t id, cursor, before;
 	uint32_t limit;
 	bool sent;
 };
 
-struct inbox {
+struct client_inbox {
 	uint64_t cursor; /* last record passed to the store and the application */
 	uint64_t acked;	 /* last cursor sent on this connection */
 	uint64_t end;
-	uint64_t recv_us; /* when the next acknowledgement is due, or 0 */
+	uint64_t ack_due_us; /* when the next acknowledgement is due, or 0 */
 	uint32_t epoch, window;
 	/* has_cursor is false until the inbox position is known. If start_pending is set, the
 	 * first record delivered determines that position. */
-	bool known, open_start;
-	struct fetch fetch[CLIENT_FETCHES_MAX];
+	bool has_cursor, start_pending;
+	struct inbox_fetch fetch[CLIENT_FETCHES_MAX];
 	unsigned n_fetch;
 };
 
-struct hints {
+struct ephemeral_state {
 	uint64_t watch[CLIENT_WATCH_MAX];
 	unsigned n_watch;
-	bool watch_due, front, front_due;
+	bool watch_due, foreground, presence_due;
 	uint64_t to; /* recipient of the pending signal, or 0 */
 	char kind[33];
 	uint32_t ttl_s;
@@ -92,32 +92,32 @@ struct client {
 	struct err err;
 
 	/* connection */
-	bool linked;	    /* from client_wants_dial() to client_on_closed() */
-	bool connected, up; /* the socket is open; the WebSocket is open */
+	bool has_connection;	  /* from client_wants_dial() to client_on_closed() */
+	bool connected, upgraded; /* the socket is open; the WebSocket is open */
 	bool want_close, close_sent, closing, resuming;
 	unsigned gateway, attempt;
 	unsigned code, drop_code; /* close codes received and to be sent */
 	uint64_t dial_us;	  /* time of the next connection attempt */
 	uint64_t since_us;	  /* time of the last state change */
 	uint64_t retry_ms;	  /* delay requested by the gateway; overrides the backoff */
-	bool has_retry, angry;
+	bool has_retry, error_backoff;
 
 	/* session */
 	uint64_t id, first_id; /* latest request ID, and its value when connecting */
 	uint64_t pong_id;
 	bool hello_due, auth_due, ping_due, pong_due, draining;
-	uint64_t heard_us, sent_us; /* times of the last message in each direction */
+	uint64_t received_us, sent_us; /* times of the last message in each direction */
 	uint64_t ping_us, heartbeat_us, drain_us;
 
-	struct outbox outbox;
-	struct inbox inbox;
-	struct hints hints;
+	struct client_outbox outbox;
+	struct client_inbox inbox;
+	struct ephemeral_state ephemeral;
 	uint64_t lamport;
-	uint64_t gen; /* number of store syncs plus 1 */
-	bool dirty;   /* the store has unsynced writes */
+	uint64_t sync_gen; /* number of store syncs plus 1 */
+	bool dirty;	   /* the store has unsynced writes */
 
 	/* transport */
-	struct upgrade upgrade;
+	struct client_upgrade upgrade;
 	struct ws_reader ws;
 	struct buf out, msg;
 	struct wire w; /* the frame being decoded or built */
@@ -128,7 +128,7 @@ static inline uint64_t client_now(const struct client *c)
 	return clock_us(c->cfg.clock);
 }
 /* Changes c->state and emits CLIENT_EV_STATE. No other function may write the state. */
-void client_move(struct client *c, enum client_state st, const char *reason);
+void client_set_state(struct client *c, enum client_state st, const char *reason);
 
 /* Enters STOPPED and requests that the connection be closed. */
 void client_stop(struct client *c, const char *reason);
@@ -137,21 +137,21 @@ void client_stop(struct client *c, const char *reason);
 void client_store_failed(struct client *c, const struct err *e);
 
 /* Closes the connection with `code` (RFC 6455, 7.4). The engine reconnects after a backoff. */
-void client_drop(struct client *c, unsigned code, const char *reason);
+void client_disconnect(struct client *c, unsigned code, const char *reason);
 
 /* Makes all store writes durable. On failure, stops the engine and returns false. */
 bool client_sync(struct client *c);
-void client_heard_clock(struct client *c, uint64_t lamport, uint64_t stamp);
+void client_observe_timestamps(struct client *c, uint64_t lamport, uint64_t stamp);
 
 /* Decodes and dispatches one message from the gateway. */
-void client_take(struct client *c, const void *p, size_t n);
+void client_handle_message(struct client *c, const void *p, size_t n);
 
 /* Called when the WebSocket handshake has completed. */
 void client_upgraded(struct client *c);
-void client_close_code(struct client *c, unsigned code);
+void client_on_close_code(struct client *c, unsigned code);
 
-void outbox_init(struct outbox *o);
-void outbox_release(struct outbox *o);
+void outbox_init(struct client_outbox *o);
+void outbox_release(struct client_outbox *o);
 void outbox_load(struct client *c, const struct client_entry *e);
 void outbox_synced(struct client *c);
 
@@ -162,7 +162,7 @@ void outbox_on_ack(struct client *c, const struct wire *w);
 /* Returns true if the error frame refers to an outgoing message. */
 bool outbox_on_error(struct client *c, const struct wire *w);
 void outbox_disconnected(struct client *c);
-size_t outbox_on_wire(const struct client *c);
+size_t outbox_in_flight(const struct client *c);
 uint64_t outbox_deadline(const struct client *c);
 void outbox_tick(struct client *c);
 
@@ -171,19 +171,19 @@ void inbox_on_deliver(struct client *c, const struct wire *w);
 void inbox_on_page(struct client *c, const struct wire *w);
 bool inbox_on_error(struct client *c, const struct wire *w);
 void inbox_disconnected(struct client *c);
-bool inbox_recv_due(const struct client *c, uint64_t now);
+bool inbox_ack_due(const struct client *c, uint64_t now);
 
 /* Builds a recv or sync frame in c->w. Returns false if none is due. */
 bool inbox_next(struct client *c);
 
-void hints_on_welcome(struct client *c);
-void hints_heard(struct client *c, const struct wire *w);
+void ephemeral_on_welcome(struct client *c);
+void ephemeral_on_frame(struct client *c, const struct wire *w);
 
 /* Builds a presence, watch or signal frame in c->w. Returns false if none is due. */
-bool hints_next(struct client *c);
+bool ephemeral_next(struct client *c);
 
 /* transport.c */
-void link_start(struct client *c);
-void link_release(struct client *c);
+void client_transport_start(struct client *c);
+void client_transport_release(struct client *c);
 
 #endif

@@ -9,7 +9,7 @@
 
 void client_watch(struct client *c, const uint64_t *accounts, unsigned n)
 {
-	struct hints *state = &c->hints;
+	struct ephemeral_state *state = &c->ephemeral;
 
 	AN(n <= CLIENT_WATCH_MAX);
 	memcpy(state->watch, accounts, n * sizeof *accounts);
@@ -17,15 +17,15 @@ void client_watch(struct client *c, const uint64_t *accounts, unsigned n)
 	state->watch_due = true;
 }
 
-void client_front(struct client *c, bool foreground)
+void client_set_foreground(struct client *c, bool foreground)
 {
-	c->hints.front_due |= c->hints.front != foreground;
-	c->hints.front = foreground;
+	c->ephemeral.presence_due |= c->ephemeral.foreground != foreground;
+	c->ephemeral.foreground = foreground;
 }
 
 void client_signal(struct client *c, uint64_t to, const char *kind, uint32_t ttl_s)
 {
-	struct hints *state = &c->hints;
+	struct ephemeral_state *state = &c->ephemeral;
 
 	if (c->state != CLIENT_LIVE)
 		return;
@@ -35,23 +35,23 @@ void client_signal(struct client *c, uint64_t to, const char *kind, uint32_t ttl
 	snprintf(state->kind, sizeof state->kind, "%s", kind);
 }
 
-void hints_on_welcome(struct client *c)
+void ephemeral_on_welcome(struct client *c)
 {
-	c->hints.watch_due = c->hints.n_watch > 0;
-	c->hints.front_due = c->hints.front;
-	c->hints.to = 0;
+	c->ephemeral.watch_due = c->ephemeral.n_watch > 0;
+	c->ephemeral.presence_due = c->ephemeral.foreground;
+	c->ephemeral.to = 0;
 }
 
-bool hints_next(struct client *c)
+bool ephemeral_next(struct client *c)
 {
-	struct hints *state = &c->hints;
+	struct ephemeral_state *state = &c->ephemeral;
 	struct wire *w = &c->w;
 	unsigned i;
 
-	if (state->front_due) {
-		state->front_due = false;
+	if (state->presence_due) {
+		state->presence_due = false;
 		wire_start(w, WIRE_PRESENCE);
-		wire_set(w, W_PRESENCE, state->front);
+		wire_set(w, W_PRESENCE, state->foreground);
 		return true;
 	}
 	if (state->watch_due) {
@@ -77,14 +77,15 @@ bool hints_next(struct client *c)
 	return false;
 }
 
-void hints_heard(struct client *c, const struct wire *w)
+void ephemeral_on_frame(struct client *c, const struct wire *w)
 {
-	struct client_hint update = { .account = wire_u(w, W_FROM), .group = wire_u(w, W_GROUP) };
-	struct client_event ev = { .type = CLIENT_EV_HINT, .hint = &update };
+	struct client_ephemeral update = { .account = wire_u(w, W_FROM),
+					   .group = wire_u(w, W_GROUP) };
+	struct client_event ev = { .type = CLIENT_EV_EPHEMERAL, .ephemeral = &update };
 
 	if (w->u[W_T] == WIRE_PRESENCE) {
-		update.here = w->u[W_PRESENCE];
-		update.last_ms = wire_u(w, W_LAST) * 60000;
+		update.online = w->u[W_PRESENCE];
+		update.last_seen_ms = wire_u(w, W_LAST) * 60000;
 	} else {
 		/* The server validated the characters. snprintf() bounds the length. */
 		snprintf(update.kind, sizeof update.kind, "%.*s", (int)w->b[W_KIND].n,

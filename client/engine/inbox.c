@@ -60,7 +60,7 @@ static bool store_meta(struct client *c)
 				 .lamport = c->lamport,
 				 .seq = c->outbox.seq,
 				 .epoch = c->inbox.epoch,
-				 .known = c->inbox.known };
+				 .has_cursor = c->inbox.has_cursor };
 	struct err e;
 
 	c->dirty = true;
@@ -72,19 +72,19 @@ static bool store_meta(struct client *c)
 
 static void schedule_ack(struct client *c)
 {
-	struct inbox *in = &c->inbox;
+	struct client_inbox *in = &c->inbox;
 	uint64_t now = client_now(c);
 
-	if (in->recv_us == 0)
-		in->recv_us = now + CLIENT_RECV_DELAY_MS * 1000ull;
+	if (in->ack_due_us == 0)
+		in->ack_due_us = now + CLIENT_RECV_DELAY_MS * 1000ull;
 	/* Acknowledge at half the window, so that delivery does not stall. */
 	if (in->cursor - in->acked >= (in->window + 1) / 2)
-		in->recv_us = now;
+		in->ack_due_us = now;
 }
 
 static void skip_gap(struct client *c, uint64_t from, uint64_t to)
 {
-	struct client_event ev = { .type = CLIENT_EV_HOLE, .from = from, .to = to };
+	struct client_event ev = { .type = CLIENT_EV_GAP, .from = from, .to = to };
 
 	c->inbox.cursor = to;
 	if (!store_meta(c))
@@ -95,7 +95,7 @@ static void skip_gap(struct client *c, uint64_t from, uint64_t to)
 
 void inbox_on_welcome(struct client *c, const struct wire *w)
 {
-	struct inbox *in = &c->inbox;
+	struct client_inbox *in = &c->inbox;
 	struct wire_bytes reason = w->b[W_REASON];
 	bool resumed = wire_u(w, W_RESUMED);
 	uint64_t oldest = wire_u(w, W_TRUNCATED);
@@ -117,33 +117,33 @@ void inbox_on_welcome(struct client *c, const struct wire *w)
 		/* This is the first session, or the shard lost history, so start at the
 		 * server's cursor. Stored records remain, and unsettled messages keep their
 		 * sequence numbers. */
-		in->open_start = !wire_has(w, W_CURSOR);
+		in->start_pending = !wire_has(w, W_CURSOR);
 		in->cursor = wire_u(w, W_CURSOR);
 	}
-	if (!resumed || in->epoch != wire_u(w, W_EPOCH) || !in->known) {
+	if (!resumed || in->epoch != wire_u(w, W_EPOCH) || !in->has_cursor) {
 		in->epoch = (uint32_t)wire_u(w, W_EPOCH);
 		/* If the server gave no cursor, there is none to store yet. */
-		in->known = !in->open_start;
-		if (in->known && !store_meta(c))
+		in->has_cursor = !in->start_pending;
+		if (in->has_cursor && !store_meta(c))
 			return;
 	}
 	in->acked = in->cursor;
-	if (oldest > in->cursor + 1 && !in->open_start)
+	if (oldest > in->cursor + 1 && !in->start_pending)
 		skip_gap(c, in->cursor + 1, oldest - 1);
 }
 
 /* ---- encrypted records ------------------------------------------------------------------- */
 
 static void decode_envelope(const struct wire *w, const struct client_record *r,
-			    struct client_letter *envelope)
+			    struct client_in_envelope *envelope)
 {
 	struct wire_iter it;
 	struct wire_key key;
 
 	memset(envelope, 0, sizeof *envelope);
 	envelope->record = *r;
-	envelope->record.form = CLIENT_SEALED;
-	envelope->list = (uint32_t)wire_u(w, W_LIST);
+	envelope->record.form = CLIENT_ENCRYPTED;
+	envelope->list_epoch = (uint32_t)wire_u(w, W_LIST);
 	if (r->flags & FLAG_POINTER)
 		envelope->offset = wire_u(w, W_OFFSET);
 	if (!wire_has(w, W_KEY))
@@ -157,21 +157,21 @@ static void decode_envelope(const struct wire *w, const struct client_record *r,
 }
 
 /* Decrypts a record, and stores its content, the ratchet state and the cursor atomically. */
-static void decrypt_and_store(struct client *c, const struct client_letter *envelope)
+static void decrypt_and_store(struct client *c, const struct client_in_envelope *envelope)
 {
 	struct client_store *store = c->cfg.store;
 	struct client_record r = envelope->record;
 	struct client_event ev = { .type = CLIENT_EV_RECORD, .record = &r };
 	struct buf content = BUF_INIT, stored_body = BUF_INIT;
-	enum client_opened result;
+	enum client_decrypt_result result;
 	bool stored;
 	struct err e;
 	int rv = 0;
 
 	store->ops->begin(store);
-	result = c->cfg.cipher->ops->open(c->cfg.cipher, envelope, &content, &stored_body);
-	if (result == CLIENT_OPENED || result == CLIENT_OPEN_FAILED) {
-		r.form = result == CLIENT_OPENED ? CLIENT_SEALED : CLIENT_UNREADABLE;
+	result = c->cfg.cipher->ops->decrypt(c->cfg.cipher, envelope, &content, &stored_body);
+	if (result == CLIENT_DECRYPT_OK || result == CLIENT_DECRYPT_FAILED) {
+		r.form = result == CLIENT_DECRYPT_OK ? CLIENT_ENCRYPTED : CLIENT_UNREADABLE;
 		r.body = stored_body.data;
 		r.body_len = (uint32_t)stored_body.len;
 		rv = store->ops->record(store, &r, &e);
@@ -183,7 +183,7 @@ static void decrypt_and_store(struct client *c, const struct client_letter *enve
 	if (store->ops->commit(store, &e) || !stored) {
 		if (!c->err.code)
 			client_store_failed(c, &e);
-	} else if (result == CLIENT_OPENED || result == CLIENT_OPEN_FAILED) {
+	} else if (result == CLIENT_DECRYPT_OK || result == CLIENT_DECRYPT_FAILED) {
 		r.body = content.data;
 		r.body_len = (uint32_t)content.len;
 		emit_event(c, &ev);
@@ -194,7 +194,7 @@ static void decrypt_and_store(struct client *c, const struct client_letter *enve
 	buf_release(&stored_body);
 }
 
-void client_open_late(struct client *c, const struct client_letter *envelope)
+void client_decrypt_deferred(struct client *c, const struct client_in_envelope *envelope)
 {
 	if (!c->err.code)
 		decrypt_and_store(c, envelope);
@@ -204,23 +204,23 @@ void client_open_late(struct client *c, const struct client_letter *envelope)
 
 void inbox_on_deliver(struct client *c, const struct wire *w)
 {
-	struct inbox *in = &c->inbox;
+	struct client_inbox *in = &c->inbox;
 	struct client_record r;
 	struct client_event ev = { .type = CLIENT_EV_RECORD, .record = &r };
-	struct client_letter envelope;
+	struct client_in_envelope envelope;
 	struct err e;
 
 	decode_record(c, w, &r);
 	if (r.n == 0)
 		return;
-	if (in->open_start) {
-		in->open_start = false;
-		in->known = true;
+	if (in->start_pending) {
+		in->start_pending = false;
+		in->has_cursor = true;
 		in->cursor = in->acked = r.n - 1;
 		if (!store_meta(c))
 			return;
 	}
-	client_heard_clock(c, r.lamport, r.stamp);
+	client_observe_timestamps(c, r.lamport, r.stamp);
 	if (r.n <= in->cursor) {
 		/* A duplicate shows that the gateway has not received the current cursor. */
 		schedule_ack(c);
@@ -255,36 +255,36 @@ void inbox_on_deliver(struct client *c, const struct wire *w)
 
 void inbox_disconnected(struct client *c)
 {
-	c->inbox.recv_us = 0;
+	c->inbox.ack_due_us = 0;
 	c->inbox.n_fetch = 0;
 }
 
 /* ---- outgoing frames --------------------------------------------------------------------- */
 
-bool inbox_recv_due(const struct client *c, uint64_t now)
+bool inbox_ack_due(const struct client *c, uint64_t now)
 {
-	const struct inbox *in = &c->inbox;
+	const struct client_inbox *in = &c->inbox;
 
-	return in->recv_us && (now >= in->recv_us || c->closing || c->draining);
+	return in->ack_due_us && (now >= in->ack_due_us || c->closing || c->draining);
 }
 
 bool inbox_next(struct client *c)
 {
-	struct inbox *in = &c->inbox;
+	struct client_inbox *in = &c->inbox;
 	struct wire *w = &c->w;
 	unsigned i;
 
-	if (inbox_recv_due(c, client_now(c))) {
+	if (inbox_ack_due(c, client_now(c))) {
 		if (!client_sync(c))
 			return false;
-		in->recv_us = 0;
+		in->ack_due_us = 0;
 		in->acked = in->cursor;
 		wire_start(w, WIRE_RECV);
 		wire_set(w, W_CURSOR, in->cursor);
 		return true;
 	}
 	for (i = 0; i < in->n_fetch && !c->closing && !c->draining; i++) {
-		struct fetch *f = &in->fetch[i];
+		struct inbox_fetch *f = &in->fetch[i];
 
 		if (f->sent)
 			continue;
@@ -303,8 +303,8 @@ bool inbox_next(struct client *c)
 
 int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t limit, struct err *e)
 {
-	struct inbox *in = &c->inbox;
-	struct fetch *f;
+	struct client_inbox *in = &c->inbox;
+	struct inbox_fetch *f;
 
 	if (c->state != CLIENT_CATCHUP && c->state != CLIENT_LIVE)
 		return err_set(e, ERR_UNAVAILABLE, "cannot fetch inbox page: not connected");
@@ -326,7 +326,7 @@ int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t li
 
 static bool remove_fetch(struct client *c, uint64_t id)
 {
-	struct inbox *in = &c->inbox;
+	struct client_inbox *in = &c->inbox;
 	unsigned i;
 
 	for (i = 0; i < in->n_fetch; i++) {
@@ -367,7 +367,7 @@ void inbox_on_page(struct client *c, const struct wire *w)
 			max_stamp = recs[n].stamp;
 		n++;
 	}
-	client_heard_clock(c, max_lamport, max_stamp);
+	client_observe_timestamps(c, max_lamport, max_stamp);
 	ev.records = recs;
 	ev.n_records = n;
 	ev.next = wire_u(w, W_NEXT);

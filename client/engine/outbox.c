@@ -23,47 +23,47 @@
 #include <stdlib.h>
 #include <string.h>
 
-void outbox_init(struct outbox *o)
+void outbox_init(struct client_outbox *o)
 {
 	list_init(&o->all);
 	map_init(&o->by_seq);
 	map_init(&o->tails);
 }
 
-static void free_item(struct send *s)
+static void free_item(struct outbox_item *s)
 {
-	client_parcel_release(&s->e.parcel);
+	client_out_envelope_release(&s->e.envelope);
 	free((void *)(uintptr_t)s->e.body);
 	free(s);
 }
 
-void outbox_release(struct outbox *o)
+void outbox_release(struct client_outbox *o)
 {
 	struct list *l;
 
 	while ((l = list_pop(&o->all)))
-		free_item(container_of(l, struct send, link));
+		free_item(container_of(l, struct outbox_item, link));
 	map_release(&o->by_seq);
 	map_release(&o->tails);
 }
 
-static struct send *first_item(const struct outbox *o)
+static struct outbox_item *first_item(const struct client_outbox *o)
 {
-	return list_empty(&o->all) ? NULL : container_of(o->all.next, struct send, link);
+	return list_empty(&o->all) ? NULL : container_of(o->all.next, struct outbox_item, link);
 }
 
 /* Returns the lowest unsettled sequence number, or the next unused one if the outbox is empty. */
-static uint64_t lowest_unsettled(const struct outbox *o)
+static uint64_t lowest_unsettled(const struct client_outbox *o)
 {
-	const struct send *s = first_item(o);
+	const struct outbox_item *s = first_item(o);
 
 	return s ? s->e.seq : o->seq + 1;
 }
 
-static struct send *add_item(struct client *c, const struct client_entry *e)
+static struct outbox_item *add_item(struct client *c, const struct client_entry *e)
 {
-	struct outbox *o = &c->outbox;
-	struct send *s = xcalloc(1, sizeof *s), *tail;
+	struct client_outbox *o = &c->outbox;
+	struct outbox_item *s = xcalloc(1, sizeof *s), *tail;
 
 	AN(e->seq > 0 && !map_get(&o->by_seq, e->seq));
 	s->e = *e;
@@ -74,7 +74,7 @@ static struct send *add_item(struct client *c, const struct client_entry *e)
 		memcpy(body, e->body, e->body_len);
 		s->e.body = body;
 	}
-	client_parcel_copy(&s->e.parcel, &e->parcel);
+	client_out_envelope_copy(&s->e.envelope, &e->envelope);
 	list_append(&o->all, &s->link);
 	map_put(&o->by_seq, e->seq, s);
 	tail = map_put(&o->tails, e->to, s);
@@ -89,18 +89,18 @@ static struct send *add_item(struct client *c, const struct client_entry *e)
 	return s;
 }
 
-static void set_state(struct client *c, struct send *s, enum send_state st)
+static void set_state(struct client *c, struct outbox_item *s, enum send_state st)
 {
-	if (s->st == SEND_WIRE)
-		c->outbox.wire_bytes -= s->wire_bytes;
-	s->st = st;
+	if (s->state == SEND_IN_FLIGHT)
+		c->outbox.in_flight_bytes -= s->in_flight_bytes;
+	s->state = st;
 }
 
 /* Unlinks an item and unblocks the successors that were waiting for it. */
-static void unlink_item(struct client *c, struct send *s)
+static void unlink_item(struct client *c, struct outbox_item *s)
 {
-	struct outbox *o = &c->outbox;
-	struct send *f;
+	struct client_outbox *o = &c->outbox;
+	struct outbox_item *f;
 
 	set_state(c, s, SEND_QUEUED);
 	if (s->prev)
@@ -112,8 +112,8 @@ static void unlink_item(struct client *c, struct send *s)
 	else
 		map_del(&o->tails, s->e.to);
 	if (!s->prev)
-		for (f = s->next; f && f->st == SEND_BLOCKED; f = f->next)
-			f->st = SEND_QUEUED;
+		for (f = s->next; f && f->state == SEND_BLOCKED; f = f->next)
+			f->state = SEND_QUEUED;
 	list_remove(&s->link);
 	map_del(&o->by_seq, s->e.seq);
 	o->n--;
@@ -124,17 +124,17 @@ static void unlink_item(struct client *c, struct send *s)
 
 static int validate_draft(const struct client *c, const struct client_draft *d, struct err *e)
 {
-	const struct outbox *o = &c->outbox;
+	const struct client_outbox *o = &c->outbox;
 
 	if (d->to == 0 || d->cls < 1 || d->cls > 6)
 		return err_set(e, ERR_INVALID,
 			       "cannot send: a destination and a class from 1 to 6 are "
 			       "required");
-	if (d->body_len > (d->sealed ? CLIENT_SEALED_MAX : CLIENT_BODY_MAX))
+	if (d->body_len > (d->encrypted ? CLIENT_ENCRYPTED_MAX : CLIENT_BODY_MAX))
 		return err_set(e, ERR_TOO_LARGE,
 			       "cannot send: the message is %zu bytes, the limit is %u",
 			       d->body_len, CLIENT_BODY_MAX);
-	AN(!d->sealed || (c->cfg.cipher && d->mid));
+	AN(!d->encrypted || (c->cfg.cipher && d->mid));
 	if (o->n >= CLIENT_OUTBOX_MAX || o->bytes + d->body_len > CLIENT_OUTBOX_BYTES_MAX)
 		return err_set(e, ERR_FULL, "cannot send: the outbox is full with %zu messages",
 			       o->n);
@@ -146,10 +146,10 @@ static int validate_draft(const struct client *c, const struct client_draft *d, 
 
 int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, struct err *e)
 {
-	struct outbox *o = &c->outbox;
+	struct client_outbox *o = &c->outbox;
 	struct client_entry en;
-	const struct send *tail;
-	struct send *s;
+	const struct outbox_item *tail;
+	struct outbox_item *s;
 	struct err local_err;
 	int rv;
 
@@ -168,7 +168,7 @@ int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, s
 	en.cls = d->cls;
 	en.ttl = d->ttl;
 	en.flags = d->flags;
-	en.sealed = d->sealed;
+	en.encrypted = d->encrypted;
 	en.body = d->body;
 	en.body_len = (uint32_t)d->body_len;
 	if (d->mid)
@@ -183,7 +183,7 @@ int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, s
 		return rv;
 	}
 	s = add_item(c, &en);
-	s->gen = c->gen;
+	s->sync_gen = c->sync_gen;
 	c->dirty = true;
 	*seq = en.seq;
 	return 0;
@@ -191,7 +191,7 @@ int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, s
 
 void outbox_load(struct client *c, const struct client_entry *e)
 {
-	struct send *s = add_item(c, e);
+	struct outbox_item *s = add_item(c, e);
 
 	s->loaded = true;
 	if (e->cls == 0)
@@ -200,31 +200,31 @@ void outbox_load(struct client *c, const struct client_entry *e)
 
 /* ---- sending -------------------------------------------------------------- */
 
-static void settle(struct client *c, struct send *s, struct client_settled *d);
-static void make_void(struct client *c, struct send *s, const char *problem);
+static void settle(struct client *c, struct outbox_item *s, struct client_settled *d);
+static void make_void(struct client *c, struct outbox_item *s, const char *problem);
 
 void outbox_synced(struct client *c)
 {
 	c->outbox.low_synced = lowest_unsettled(&c->outbox);
 }
 
-static void put_envelope_fields(struct wire *w, const struct client_parcel *p, bool group)
+static void put_envelope_fields(struct wire *w, const struct client_out_envelope *p, bool group)
 {
 	if (p->body_len)
 		wire_put(w, W_BODY, p->body, p->body_len);
 	if (group) {
-		wire_set(w, W_GEPOCH, p->list);
+		wire_set(w, W_GEPOCH, p->list_epoch);
 		return;
 	}
 	wire_put(w, W_KEYS, p->keys, p->keys_len);
-	wire_set(w, W_LIST, p->list);
-	if (!p->own_len)
+	wire_set(w, W_LIST, p->list_epoch);
+	if (!p->own_keys_len)
 		return;
-	wire_put(w, W_OWN, p->own, p->own_len);
-	wire_set(w, W_OWNLIST, p->ownlist);
+	wire_put(w, W_OWN, p->own_keys, p->own_keys_len);
+	wire_set(w, W_OWNLIST, p->own_list_epoch);
 }
 
-static void build_send_frame(struct client *c, const struct send *s)
+static void build_send_frame(struct client *c, const struct outbox_item *s)
 {
 	struct wire *w = &c->w;
 
@@ -239,8 +239,8 @@ static void build_send_frame(struct client *c, const struct send *s)
 	wire_set(w, W_SEEN, s->e.cls ? s->e.seen : 0);
 	if (s->e.cls == 0)
 		return;
-	if (s->e.sealed)
-		put_envelope_fields(w, &s->e.parcel, group_is(s->e.to));
+	if (s->e.encrypted)
+		put_envelope_fields(w, &s->e.envelope, is_group_id(s->e.to));
 	else
 		wire_put(w, W_BODY, s->e.body, s->e.body_len);
 	if (s->e.ttl)
@@ -250,74 +250,74 @@ static void build_send_frame(struct client *c, const struct send *s)
 }
 
 /* Returns the first message that may be sent now, or NULL. */
-static struct send *next_sendable(struct client *c)
+static struct outbox_item *next_sendable(struct client *c)
 {
-	struct outbox *o = &c->outbox;
+	struct client_outbox *o = &c->outbox;
 	uint64_t low = lowest_unsettled(o);
 
 	LIST_FOREACH(l, &o->all) {
-		struct send *s = container_of(l, struct send, link);
+		struct outbox_item *s = container_of(l, struct outbox_item, link);
 
-		if (s->e.seq - low >= CLIENT_SPAN)
+		if (s->e.seq - low >= CLIENT_SEND_WINDOW)
 			return NULL;
-		if (s->st == SEND_QUEUED && (!s->prev || s->prev->st == SEND_WIRE))
+		if (s->state == SEND_QUEUED && (!s->prev || s->prev->state == SEND_IN_FLIGHT))
 			return s;
 	}
 	return NULL;
 }
 
-static bool needs_encryption(const struct send *s)
+static bool needs_encryption(const struct outbox_item *s)
 {
-	return s->e.sealed && s->e.cls && !s->e.parcel.body;
+	return s->e.encrypted && s->e.cls && !s->e.envelope.body;
 }
 
 /* Builds and stores the envelope. Returns false if the message cannot be sent now. */
-static bool encrypt_item(struct client *c, struct send *s)
+static bool encrypt_item(struct client *c, struct outbox_item *s)
 {
 	struct client_store *store = c->cfg.store;
-	struct client_settled d = { .outcome = CLIENT_REFUSED };
-	struct client_parcel p;
-	enum client_packed result;
+	struct client_settled d = { .outcome = CLIENT_REJECTED };
+	struct client_out_envelope p;
+	enum client_encrypt_result result;
 	struct err e;
 	int rv = 0;
 
 	store->ops->begin(store);
-	result = c->cfg.cipher->ops->pack(c->cfg.cipher, &s->e, &p, &d.problem);
-	if (result == CLIENT_PACKED)
-		rv = store->ops->parcel(store, s->e.seq, &p, &e);
+	result = c->cfg.cipher->ops->encrypt(c->cfg.cipher, &s->e, &p, &d.problem);
+	if (result == CLIENT_ENCRYPT_OK)
+		rv = store->ops->envelope(store, s->e.seq, &p, &e);
 	/* The cipher may have written rows even if it produced no envelope. */
 	c->dirty = true;
 	if (store->ops->commit(store, &e) || rv) {
 		client_store_failed(c, &e);
 		return false;
 	}
-	if (result == CLIENT_PACK_LATER) {
-		s->st = SEND_KEYS;
-	} else if (result == CLIENT_PACK_REFUSED) {
+	if (result == CLIENT_ENCRYPT_DEFERRED) {
+		s->state = SEND_AWAITING_KEYS;
+	} else if (result == CLIENT_ENCRYPT_REJECTED) {
 		/* A message that was never transmitted needs no void. */
 		if (s->tries || s->loaded)
 			make_void(c, s, d.problem);
 		else
 			settle(c, s, &d);
 	} else {
-		client_parcel_copy(&s->e.parcel, &p);
-		s->gen = c->gen;
+		client_out_envelope_copy(&s->e.envelope, &p);
+		s->sync_gen = c->sync_gen;
 	}
-	return result == CLIENT_PACKED;
+	return result == CLIENT_ENCRYPT_OK;
 }
 
 /* Encrypts the following messages in the window, so that one sync covers them all. */
-static void encrypt_ahead(struct client *c, struct send *s)
+static void encrypt_ahead(struct client *c, struct outbox_item *s)
 {
 	uint64_t low = lowest_unsettled(&c->outbox);
 	struct list *l, *next;
 
 	for (l = s->link.next; l != &c->outbox.all && !c->err.code; l = next) {
 		next = l->next;
-		s = container_of(l, struct send, link);
-		if (s->e.seq - low >= CLIENT_SPAN)
+		s = container_of(l, struct outbox_item, link);
+		if (s->e.seq - low >= CLIENT_SEND_WINDOW)
 			break;
-		if (s->st == SEND_QUEUED && needs_encryption(s) &&
+		if (s->state == SEND_QUEUED && needs_encryption(s) &&
 		    (!s->prev || !needs_encryption(s->prev)))
 			encrypt_item(c, s);
 	}
@@ -325,8 +325,8 @@ static void encrypt_ahead(struct client *c, struct send *s)
 
 bool outbox_next(struct client *c)
 {
-	struct outbox *o = &c->outbox;
-	struct send *s;
+	struct client_outbox *o = &c->outbox;
+	struct outbox_item *s;
 	size_t n;
 
 	while ((s = next_sendable(c)) && needs_encryption(s))
@@ -336,20 +336,23 @@ bool outbox_next(struct client *c)
 			return false;
 	if (!s)
 		return false;
-	n = s->e.cls == 0 ? 0 : s->e.sealed ? client_parcel_size(&s->e.parcel) : s->e.body_len;
-	if (o->wire_bytes && o->wire_bytes + n > CLIENT_OPEN_BYTES)
+	n = s->e.cls == 0  ? 0 :
+	    s->e.encrypted ? client_out_envelope_size(&s->e.envelope) :
+			     s->e.body_len;
+	if (o->in_flight_bytes && o->in_flight_bytes + n > CLIENT_IN_FLIGHT_BYTES)
 		return false;
 	/* Measure the window from the lowest number that would be unsettled after a crash. */
-	if ((s->gen >= c->gen || s->e.seq - o->low_synced >= CLIENT_SPAN) && !client_sync(c))
+	if ((s->sync_gen >= c->sync_gen || s->e.seq - o->low_synced >= CLIENT_SEND_WINDOW) &&
+	    !client_sync(c))
 		return false;
-	AN(s->gen < c->gen && s->e.seq - o->low_synced < CLIENT_SPAN);
-	s->st = SEND_WIRE;
+	AN(s->sync_gen < c->sync_gen && s->e.seq - o->low_synced < CLIENT_SEND_WINDOW);
+	s->state = SEND_IN_FLIGHT;
 	s->at_us = client_now(c);
 	s->id = ++c->id;
 	s->tries++;
 	s->void_tries += s->e.cls == 0;
-	s->wire_bytes = n;
-	o->wire_bytes += n;
+	s->in_flight_bytes = n;
+	o->in_flight_bytes += n;
 	build_send_frame(c, s);
 	return true;
 }
@@ -357,33 +360,33 @@ bool outbox_next(struct client *c)
 void client_keys_ready(struct client *c, uint64_t to)
 {
 	LIST_FOREACH(l, &c->outbox.all) {
-		struct send *s = container_of(l, struct send, link);
+		struct outbox_item *s = container_of(l, struct outbox_item, link);
 
-		if (s->st == SEND_KEYS && (to == 0 || s->e.to == to))
-			s->st = SEND_QUEUED;
+		if (s->state == SEND_AWAITING_KEYS && (to == 0 || s->e.to == to))
+			s->state = SEND_QUEUED;
 	}
 }
 
 /* ---- responses --------------------------------------------------------------------------- */
 
 /* Stores the outcome and the cipher's resulting changes in one transaction. */
-static int store_outcome(struct client *c, const struct send *s, const struct client_settled *d,
-			 struct err *e)
+static int store_outcome(struct client *c, const struct outbox_item *s,
+			 const struct client_settled *d, struct err *e)
 {
 	const struct client_store_ops *store = c->cfg.store->ops;
 	struct client_cipher *x = c->cfg.cipher;
 	int rv, commit_rv;
 
-	if (!s->e.sealed || !x->ops->settled)
+	if (!s->e.encrypted || !x->ops->on_settled)
 		return store->settle(c->cfg.store, d, e);
 	store->begin(c->cfg.store);
 	rv = store->settle(c->cfg.store, d, e);
-	x->ops->settled(x, d);
+	x->ops->on_settled(x, d);
 	commit_rv = store->commit(c->cfg.store, rv ? NULL : e);
 	return rv ? rv : commit_rv;
 }
 
-static void settle(struct client *c, struct send *s, struct client_settled *d)
+static void settle(struct client *c, struct outbox_item *s, struct client_settled *d)
 {
 	struct client_event ev = { .type = CLIENT_EV_SETTLED, .settled = d };
 	struct err e;
@@ -394,7 +397,7 @@ static void settle(struct client *c, struct send *s, struct client_settled *d)
 	memcpy(d->mid, s->e.mid, sizeof d->mid);
 	/* A message that left no record cannot be a predecessor. This correction is not stored:
 	 * after a restart the successor receives `gap` and clears its `after` field. */
-	if (d->outcome == CLIENT_REFUSED && d->lamport == 0 && s->next)
+	if (d->outcome == CLIENT_REJECTED && d->lamport == 0 && s->next)
 		s->next->e.after = s->prev ? s->prev->e.seq : 0;
 	unlink_item(c, s);
 	c->dirty = true;
@@ -407,10 +410,10 @@ static void settle(struct client *c, struct send *s, struct client_settled *d)
 
 void outbox_on_ack(struct client *c, const struct wire *w)
 {
-	struct send *s = map_get(&c->outbox.by_seq, wire_u(w, W_SEQ));
+	struct outbox_item *s = map_get(&c->outbox.by_seq, wire_u(w, W_SEQ));
 	struct client_settled d = { 0 };
 
-	client_heard_clock(c, wire_u(w, W_LAMPORT), wire_u(w, W_STAMP));
+	client_observe_timestamps(c, wire_u(w, W_LAMPORT), wire_u(w, W_STAMP));
 	/* Ignore duplicate acks, and acks of messages not sent on this connection. */
 	if (!s || s->id <= c->first_id)
 		return;
@@ -424,23 +427,23 @@ void outbox_on_ack(struct client *c, const struct wire *w)
 	/* If the first attempt of a void is a duplicate, the original message was accepted
 	 * after all. On a later attempt the duplicate is taken to be the void itself. */
 	if (s->e.cls == 0 && (!d.dup || s->loaded || s->void_tries > 1)) {
-		d.outcome = CLIENT_REFUSED;
+		d.outcome = CLIENT_REJECTED;
 		d.problem = s->problem;
 	}
 	settle(c, s, &d);
 }
 
-static void schedule_retry(struct client *c, struct send *s)
+static void schedule_retry(struct client *c, struct outbox_item *s)
 {
 	unsigned retry = s->tries ? s->tries - 1 : 0;
 	uint64_t ms = backoff_delay(CLIENT_RETRY_MIN_MS, CLIENT_RETRY_MAX_MS, retry);
 
-	set_state(c, s, SEND_WAIT);
+	set_state(c, s, SEND_BACKOFF);
 	s->at_us = client_now(c) + backoff_jitter_down(ms * 1000, c->cfg.rand);
 }
 
 /* Honors the server's retry delay, up to CLIENT_BACKOFF_MAX_MS. */
-static void apply_retry_delay(const struct client *c, struct send *s, uint64_t ms)
+static void apply_retry_delay(const struct client *c, struct outbox_item *s, uint64_t ms)
 {
 	if (ms > CLIENT_BACKOFF_MAX_MS)
 		ms = CLIENT_BACKOFF_MAX_MS;
@@ -448,23 +451,23 @@ static void apply_retry_delay(const struct client *c, struct send *s, uint64_t m
 		s->at_us = client_now(c) + ms * 1000;
 }
 
-static void make_void(struct client *c, struct send *s, const char *problem)
+static void make_void(struct client *c, struct outbox_item *s, const char *problem)
 {
 	struct err e;
 
 	set_state(c, s, SEND_QUEUED);
 	snprintf(s->problem, sizeof s->problem, "%s", problem);
-	s->e.void_of = s->e.cls;
+	s->e.original_cls = s->e.cls;
 	s->e.cls = 0;
 	s->void_tries = 0;
 	s->loaded = false;
-	s->gen = c->gen;
+	s->sync_gen = c->sync_gen;
 	c->dirty = true;
 	if (c->cfg.store->ops->put(c->cfg.store, &s->e, &e))
 		client_store_failed(c, &e);
 }
 
-static void on_gap_error(struct client *c, struct send *s)
+static void on_gap_error(struct client *c, struct outbox_item *s)
 {
 	if (s->prev) {
 		set_state(c, s, SEND_BLOCKED);
@@ -479,32 +482,32 @@ static void on_gap_error(struct client *c, struct send *s)
 
 /* Requeues a message for encryption with updated device lists, under the same sequence number.
  * Returns false if it is not encrypted or has reached the retry limit. */
-static bool requeue_for_encryption(struct client *c, struct send *s, const struct wire *w)
+static bool requeue_for_encryption(struct client *c, struct outbox_item *s, const struct wire *w)
 {
-	struct client_misfit m = { .own = wire_problem_flag(w, "own") };
+	struct client_device_mismatch m = { .own = wire_problem_flag(w, "own") };
 
-	if (!s->e.sealed || s->e.cls == 0 || s->mends == CLIENT_MENDS_MAX)
+	if (!s->e.encrypted || s->e.cls == 0 || s->reencryptions == CLIENT_REENCRYPTIONS_MAX)
 		return false;
-	s->mends++;
+	s->reencryptions++;
 	set_state(c, s, SEND_QUEUED);
-	client_parcel_release(&s->e.parcel);
+	client_out_envelope_release(&s->e.envelope);
 	m.n_stale = wire_problem_numbers(w, "stale", m.stale, DEVLIST_DEVICES_MAX);
-	c->cfg.cipher->ops->outdated(c->cfg.cipher, &s->e, &m);
+	c->cfg.cipher->ops->on_mismatch(c->cfg.cipher, &s->e, &m);
 	return true;
 }
 
-static struct send *find_item_for_error(struct client *c, const struct wire *w)
+static struct outbox_item *find_item_for_error(struct client *c, const struct wire *w)
 {
 	if (wire_has(w, W_SEQ))
 		return map_get(&c->outbox.by_seq, w->u[W_SEQ]);
 	if (!wire_has(w, W_ID))
 		return NULL;
 	LIST_FOREACH(l, &c->outbox.all) {
-		struct send *s = container_of(l, struct send, link);
+		struct outbox_item *s = container_of(l, struct outbox_item, link);
 
-		if (s->st == SEND_WIRE && s->id == w->u[W_ID])
+		if (s->state == SEND_IN_FLIGHT && s->id == w->u[W_ID])
 			return s;
-		if (s->e.seq - lowest_unsettled(&c->outbox) >= CLIENT_SPAN)
+		if (s->e.seq - lowest_unsettled(&c->outbox) >= CLIENT_SEND_WINDOW)
 			break;
 	}
 	return NULL;
@@ -515,25 +518,25 @@ static struct send *find_item_for_error(struct client *c, const struct wire *w)
 static bool is_non_contact_limit(const struct wire *w)
 {
 	static const char prefix[] = "strangers"; /* also matches "strangers-quiet" */
-	struct wire_bytes b = wire_problem_member(w, "bucket");
+	struct wire_bytes b = wire_problem_text(w, "bucket");
 
 	return b.n >= sizeof prefix - 1 && !memcmp(b.p, prefix, sizeof prefix - 1);
 }
 
 bool outbox_on_error(struct client *c, const struct wire *w)
 {
-	struct send *s = find_item_for_error(c, w);
+	struct outbox_item *s = find_item_for_error(c, w);
 	char name[32];
 	unsigned status;
 
 	if (!s)
 		return wire_has(w, W_SEQ);
 	/* Ignore a response to an earlier attempt. */
-	if (s->st != SEND_WIRE || (wire_has(w, W_ID) && w->u[W_ID] != s->id))
+	if (s->state != SEND_IN_FLIGHT || (wire_has(w, W_ID) && w->u[W_ID] != s->id))
 		return true;
 	wire_problem_name(w, name, sizeof name, &status);
 	if (status == 404) {
-		struct client_settled d = { .outcome = CLIENT_REFUSED, .problem = name };
+		struct client_settled d = { .outcome = CLIENT_REJECTED, .problem = name };
 
 		settle(c, s, &d);
 	} else if (strcmp(name, "seq-conflict") == 0 || strcmp(name, "settled") == 0) {
@@ -552,7 +555,7 @@ bool outbox_on_error(struct client *c, const struct wire *w)
 		schedule_retry(c, s);
 		apply_retry_delay(c, s, wire_u(w, W_RETRY_MS));
 	} else if (s->e.cls == 0) {
-		struct client_settled d = { .outcome = CLIENT_REFUSED, .problem = s->problem };
+		struct client_settled d = { .outcome = CLIENT_REJECTED, .problem = s->problem };
 
 		settle(c, s, &d);
 	} else {
@@ -566,25 +569,25 @@ bool outbox_on_error(struct client *c, const struct wire *w)
 void outbox_disconnected(struct client *c)
 {
 	LIST_FOREACH(l, &c->outbox.all) {
-		struct send *s = container_of(l, struct send, link);
+		struct outbox_item *s = container_of(l, struct outbox_item, link);
 
-		if (s->st == SEND_WIRE || s->st == SEND_BLOCKED)
+		if (s->state == SEND_IN_FLIGHT || s->state == SEND_BLOCKED)
 			set_state(c, s, SEND_QUEUED);
 	}
-	AZ(c->outbox.wire_bytes);
+	AZ(c->outbox.in_flight_bytes);
 }
 
-size_t outbox_on_wire(const struct client *c)
+size_t outbox_in_flight(const struct client *c)
 {
 	size_t n = 0;
 	uint64_t low = lowest_unsettled(&c->outbox);
 
 	LIST_FOREACH(l, &c->outbox.all) {
-		const struct send *s = container_of(l, struct send, link);
+		const struct outbox_item *s = container_of(l, struct outbox_item, link);
 
-		if (s->e.seq - low >= CLIENT_SPAN)
+		if (s->e.seq - low >= CLIENT_SEND_WINDOW)
 			break;
-		n += s->st == SEND_WIRE;
+		n += s->state == SEND_IN_FLIGHT;
 	}
 	return n;
 }
@@ -594,12 +597,12 @@ uint64_t outbox_deadline(const struct client *c)
 	uint64_t deadline = UINT64_MAX, low = lowest_unsettled(&c->outbox);
 
 	LIST_FOREACH(l, &c->outbox.all) {
-		const struct send *s = container_of(l, struct send, link);
-		uint64_t t = s->st == SEND_WAIT ? s->at_us :
-			     s->st == SEND_WIRE ? s->at_us + CLIENT_RESEND_MS * 1000ull :
-						  UINT64_MAX;
+		const struct outbox_item *s = container_of(l, struct outbox_item, link);
+		uint64_t t = s->state == SEND_BACKOFF	? s->at_us :
+			     s->state == SEND_IN_FLIGHT ? s->at_us + CLIENT_RESEND_MS * 1000ull :
+							  UINT64_MAX;
 
-		if (s->e.seq - low >= CLIENT_SPAN)
+		if (s->e.seq - low >= CLIENT_SEND_WINDOW)
 			break;
 		if (t < deadline)
 			deadline = t;
@@ -612,13 +615,13 @@ void outbox_tick(struct client *c)
 	uint64_t now = client_now(c), low = lowest_unsettled(&c->outbox);
 
 	LIST_FOREACH(l, &c->outbox.all) {
-		struct send *s = container_of(l, struct send, link);
+		struct outbox_item *s = container_of(l, struct outbox_item, link);
 
-		if (s->e.seq - low >= CLIENT_SPAN)
+		if (s->e.seq - low >= CLIENT_SEND_WINDOW)
 			break;
-		if (s->st == SEND_WAIT && now >= s->at_us)
-			s->st = SEND_QUEUED;
-		else if (s->st == SEND_WIRE && now >= s->at_us + CLIENT_RESEND_MS * 1000ull)
+		if (s->state == SEND_BACKOFF && now >= s->at_us)
+			s->state = SEND_QUEUED;
+		else if (s->state == SEND_IN_FLIGHT && now >= s->at_us + CLIENT_RESEND_MS * 1000ull)
 			set_state(c, s, SEND_QUEUED);
 	}
 }

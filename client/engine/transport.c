@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-void link_start(struct client *c)
+void client_transport_start(struct client *c)
 {
 	struct gateway_url u;
 
@@ -18,7 +18,7 @@ void link_start(struct client *c)
 }
 
 /* Safe to call even if the transport was never started. */
-void link_release(struct client *c)
+void client_transport_release(struct client *c)
 {
 	upgrade_release(&c->upgrade);
 	ws_reader_release(&c->ws);
@@ -35,7 +35,7 @@ static void queue_close_frame(struct client *c, unsigned code)
 {
 	uint8_t m[4];
 
-	if (c->close_sent || !c->up)
+	if (c->close_sent || !c->upgraded)
 		return;
 	c->close_sent = true;
 	generate_mask(c, m);
@@ -50,10 +50,10 @@ static void on_ws_message(struct client *c, const struct ws_message *m)
 
 	switch (m->op) {
 	case WS_BINARY:
-		client_take(c, m->p, m->n);
+		client_handle_message(c, m->p, m->n);
 		break;
 	case WS_TEXT:
-		client_drop(c, 1003, "unexpected text frame");
+		client_disconnect(c, 1003, "unexpected text frame");
 		break;
 	case WS_PING:
 		/* Limit the buffered pongs, so that a ping flood cannot exhaust memory. */
@@ -63,7 +63,7 @@ static void on_ws_message(struct client *c, const struct ws_message *m)
 		}
 		break;
 	case WS_CLOSE:
-		client_close_code(c, m->code);
+		client_on_close_code(c, m->code);
 		queue_close_frame(c, m->code == 1005 ? 1000 : m->code);
 		c->want_close = true;
 		break;
@@ -83,7 +83,7 @@ static void read_frames(struct client *c, const void *bytes, size_t n)
 
 	while (!c->want_close && (rv = ws_read(&c->ws, &p, &n, &m, &code, &reason)) != 0) {
 		if (rv < 0) {
-			client_drop(c, code, reason);
+			client_disconnect(c, code, reason);
 			return;
 		}
 		on_ws_message(c, &m);
@@ -103,7 +103,7 @@ static void read_upgrade_response(struct client *c, const uint8_t *p, size_t n)
 			c->has_retry = true;
 			c->retry_ms = c->upgrade.retry_s * 1000;
 		}
-		client_drop(c, 1000, e.msg);
+		client_disconnect(c, 1000, e.msg);
 		return;
 	}
 	client_upgraded(c);
@@ -115,7 +115,7 @@ void client_on_bytes(struct client *c, const void *p, size_t n)
 	AN(!c->cfg.message_mode && c->connected);
 	if (c->want_close)
 		return;
-	if (!c->up) {
+	if (!c->upgraded) {
 		if (c->state == CLIENT_DIAL)
 			read_upgrade_response(c, p, n);
 		return;

@@ -10,18 +10,18 @@
 #include <string.h>
 #include <strings.h>
 
-void upgrade_init(struct upgrade *u)
+void upgrade_init(struct client_upgrade *u)
 {
 	memset(u, 0, sizeof *u);
 }
 
-void upgrade_release(struct upgrade *u)
+void upgrade_release(struct client_upgrade *u)
 {
-	buf_release(&u->head);
+	buf_release(&u->header);
 }
 
-void upgrade_request(struct upgrade *u, const char *host, const char *protocol, struct rand *rand,
-		     struct buf *out)
+void upgrade_request(struct client_upgrade *u, const char *host, const char *protocol,
+		     struct rand *rand, struct buf *out)
 {
 	struct buf key = BUF_INIT;
 	uint8_t nonce[16];
@@ -109,7 +109,7 @@ static bool parse_number(struct line l, uint64_t max, uint64_t *v)
 }
 
 /* Parses a line such as "HTTP/1.1 101 Switching Protocols". */
-static bool parse_status_line(struct upgrade *u, struct line l)
+static bool parse_status_line(struct client_upgrade *u, struct line l)
 {
 	uint64_t status;
 
@@ -120,9 +120,9 @@ static bool parse_status_line(struct upgrade *u, struct line l)
 	return true;
 }
 
-static int parse_header(struct upgrade *u, size_t size, const char *protocol, struct err *e)
+static int parse_header(struct client_upgrade *u, size_t size, const char *protocol, struct err *e)
 {
-	const char *p = (const char *)u->head.data, *end = p + size;
+	const char *p = (const char *)u->header.data, *end = p + size;
 	bool upgrade = false, connection = false, accept = false, proto = false;
 	char expected[29];
 	struct line l;
@@ -165,28 +165,28 @@ static int parse_header(struct upgrade *u, size_t size, const char *protocol, st
 	return 1;
 }
 
-int upgrade_feed(struct upgrade *u, const void *p, size_t n, size_t *used, const char *protocol,
-		 struct err *e)
+int upgrade_feed(struct client_upgrade *u, const void *p, size_t n, size_t *used,
+		 const char *protocol, struct err *e)
 {
-	size_t buffered = u->head.len, copy_len = n, size;
+	size_t buffered = u->header.len, copy_len = n, size;
 	const uint8_t *end;
 	int rv;
 
-	if (copy_len > UPGRADE_HEAD_MAX - buffered)
-		copy_len = UPGRADE_HEAD_MAX - buffered;
-	buf_put(&u->head, p, copy_len);
-	end = u->head.len ? memmem(u->head.data, u->head.len, "\r\n\r\n", 4) : NULL;
+	if (copy_len > UPGRADE_HEADER_MAX - buffered)
+		copy_len = UPGRADE_HEADER_MAX - buffered;
+	buf_put(&u->header, p, copy_len);
+	end = u->header.len ? memmem(u->header.data, u->header.len, "\r\n\r\n", 4) : NULL;
 	if (!end) {
-		if (u->head.len == UPGRADE_HEAD_MAX)
+		if (u->header.len == UPGRADE_HEADER_MAX)
 			return err_set(e, ERR_PROTOCOL,
 				       "upgrade failed: the response header exceeds %u bytes",
-				       UPGRADE_HEAD_MAX);
+				       UPGRADE_HEADER_MAX);
 		return 0;
 	}
-	size = (size_t)(end - u->head.data) + 4;
+	size = (size_t)(end - u->header.data) + 4;
 	*used = size - buffered;
 	rv = parse_header(u, size, protocol, e);
-	buf_release(&u->head);
+	buf_release(&u->header);
 	return rv;
 }
 

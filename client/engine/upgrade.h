@@ -10,28 +10,28 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define UPGRADE_HEAD_MAX 8192
+#define UPGRADE_HEADER_MAX 8192
 #define UPGRADE_PATH "/v1/stream"
 
-struct upgrade {
-	char key[25];	  /* base64 of 16 random bytes */
-	struct buf head;  /* response header received so far */
-	unsigned status;  /* HTTP status, or 0 before it is parsed */
-	uint64_t retry_s; /* Retry-After in seconds, or 0 */
+struct client_upgrade {
+	char key[25];	   /* base64 of 16 random bytes */
+	struct buf header; /* response header received so far */
+	unsigned status;   /* HTTP status, or 0 before it is parsed */
+	uint64_t retry_s;  /* Retry-After in seconds, or 0 */
 };
 
-void upgrade_init(struct upgrade *u);
-void upgrade_release(struct upgrade *u);
+void upgrade_init(struct client_upgrade *u);
+void upgrade_release(struct client_upgrade *u);
 
 /* Appends the upgrade request. `host` is the authority of the URL. */
-void upgrade_request(struct upgrade *u, const char *host, const char *protocol, struct rand *rand,
-		     struct buf *out);
+void upgrade_request(struct client_upgrade *u, const char *host, const char *protocol,
+		     struct rand *rand, struct buf *out);
 
 /* Consumes response bytes. Returns 0 if more are needed, or 1 when the upgrade is complete,
  * with *used set to the number of these bytes that belonged to the response. Returns
  * ERR_PROTOCOL for an invalid response, or ERR_UNAVAILABLE if u->status is not 101. */
-int upgrade_feed(struct upgrade *u, const void *p, size_t n, size_t *used, const char *protocol,
-		 struct err *e);
+int upgrade_feed(struct client_upgrade *u, const void *p, size_t n, size_t *used,
+		 const char *protocol, struct err *e);
 
 struct gateway_url {
 	char host[256];	     /* without IPv6 brackets */

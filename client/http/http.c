@@ -7,17 +7,17 @@
 #include <string.h>
 #include <strings.h>
 
-void request_put(struct buf *out, const struct request *r, const char *authority)
+void client_request_encode(struct buf *out, const struct client_request *r, const char *authority)
 {
 	buf_printf(out, "%s %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n%s", r->method, r->path,
-		   authority, r->fields ? r->fields : "Accept: application/json\r\n");
+		   authority, r->headers ? r->headers : "Accept: application/json\r\n");
 	if (r->token)
 		buf_printf(out, "Authorization: Bearer %s\r\n", r->token);
 	if (r->signature)
 		buf_printf(out, SIGNATURE_HEADER ": %s\r\n", r->signature);
 	if (r->idempotency_key)
 		buf_printf(out, "Idempotency-Key: %s\r\n", r->idempotency_key);
-	if (r->body && !r->fields)
+	if (r->body && !r->headers)
 		buf_puts(out, "Content-Type: application/json\r\n");
 	if (r->body || r->body_len)
 		buf_printf(out, "Content-Length: %zu\r\n", r->body_len);
@@ -26,12 +26,12 @@ void request_put(struct buf *out, const struct request *r, const char *authority
 		buf_put(out, r->body, r->body_len);
 }
 
-void answer_init(struct answer *response)
+void client_response_init(struct client_response *response)
 {
 	memset(response, 0, sizeof *response);
 }
 
-void answer_release(struct answer *response)
+void client_response_release(struct client_response *response)
 {
 	if (response->in.data)
 		explicit_bzero(response->in.data, response->in.cap);
@@ -67,13 +67,13 @@ static bool has_header_name(const char *line, size_t n, const char *name)
 	return n > len && line[len] == ':' && strncasecmp(line, name, len) == 0;
 }
 
-static bool is_streamed(const struct answer *response)
+static bool is_streamed(const struct client_response *response)
 {
-	return response->part && (response->status == 200 || response->status == 206);
+	return response->on_body && (response->status == 200 || response->status == 206);
 }
 
-static int parse_header_line(struct answer *response, const char *p, size_t n, bool *has_length,
-			     struct err *e)
+static int parse_header_line(struct client_response *response, const char *p, size_t n,
+			     bool *has_length, struct err *e)
 {
 	if (has_header_name(p, n, "Transfer-Encoding"))
 		return err_set(e, ERR_PROTOCOL,
@@ -84,11 +84,11 @@ static int parse_header_line(struct answer *response, const char *p, size_t n, b
 		if (!parse_number(p + 15, n - 15, &v) || (*has_length && v != response->length))
 			return err_set(e, ERR_PROTOCOL,
 				       "cannot parse HTTP response: malformed Content-Length");
-		if (v > ANSWER_BODY_MAX && !response->bodyless && !is_streamed(response))
+		if (v > CLIENT_RESPONSE_BODY_MAX && !response->bodyless && !is_streamed(response))
 			return err_set(e, ERR_PROTOCOL,
 				       "cannot read HTTP response: the body is %llu bytes, the "
 				       "limit is %u",
-				       (unsigned long long)v, ANSWER_BODY_MAX);
+				       (unsigned long long)v, CLIENT_RESPONSE_BODY_MAX);
 		response->length = v;
 		*has_length = true;
 	} else if (has_header_name(p, n, "Retry-After") &&
@@ -98,18 +98,18 @@ static int parse_header_line(struct answer *response, const char *p, size_t n, b
 	return 0;
 }
 
-static int parse_header(struct answer *response, struct err *e)
+static int parse_header(struct client_response *response, struct err *e)
 {
-	const char *p = (const char *)response->in.data, *end = p + response->head, *nl;
+	const char *p = (const char *)response->in.data, *end = p + response->header_len, *nl;
 	bool has_length = false;
 	uint64_t status;
 	int rv = 0;
 
-	if (response->head < 14 || memcmp(p, "HTTP/1.", 7) != 0 || p[8] != ' ' ||
+	if (response->header_len < 14 || memcmp(p, "HTTP/1.", 7) != 0 || p[8] != ' ' ||
 	    !parse_number(p + 9, 3, &status) || status < 200 || status > 599)
 		return err_set(e, ERR_PROTOCOL, "cannot parse HTTP response: invalid status line");
 	response->status = (unsigned)status;
-	p = (const char *)memchr(p, '\n', response->head) + 1;
+	p = (const char *)memchr(p, '\n', response->header_len) + 1;
 	while (!rv && p < end && (nl = memchr(p, '\n', (size_t)(end - p)))) {
 		size_t n = (size_t)(nl - p);
 
@@ -127,11 +127,12 @@ static int parse_header(struct answer *response, struct err *e)
 	return rv;
 }
 
-const char *answer_field(const struct answer *response, const char *name, size_t *n)
+const char *client_response_header(const struct client_response *response, const char *name,
+				   size_t *n)
 {
-	const char *p = (const char *)response->in.data, *end = p + response->head, *nl;
+	const char *p = (const char *)response->in.data, *end = p + response->header_len, *nl;
 
-	for (; response->head && (nl = memchr(p, '\n', (size_t)(end - p))); p = nl + 1) {
+	for (; response->header_len && (nl = memchr(p, '\n', (size_t)(end - p))); p = nl + 1) {
 		if (!has_header_name(p, (size_t)(nl - p), name))
 			continue;
 		p += strlen(name) + 1;
@@ -141,56 +142,58 @@ const char *answer_field(const struct answer *response, const char *name, size_t
 	return NULL;
 }
 
-bool answer_number(const struct answer *response, const char *name, uint64_t *v)
+bool client_response_header_u64(const struct client_response *response, const char *name,
+				uint64_t *v)
 {
 	size_t n;
-	const char *p = answer_field(response, name, &n);
+	const char *p = client_response_header(response, name, &n);
 
 	return p && parse_number(p, n, v);
 }
 
 /* Passes the buffered part of the body to the streaming callback. */
-static int stream_body(struct answer *response, struct err *e)
+static int stream_body(struct client_response *response, struct err *e)
 {
-	uint64_t left = response->length - response->parted;
-	size_t n = response->in.len - response->head;
+	uint64_t left = response->length - response->streamed;
+	size_t n = response->in.len - response->header_len;
 
 	if (n > left)
 		n = (size_t)left;
-	response->in.len = response->head;
-	response->parted += n;
-	if (n && !response->part(response->arg, response, response->in.data + response->head, n))
+	response->in.len = response->header_len;
+	response->streamed += n;
+	if (n && !response->on_body(response->arg, response,
+				    response->in.data + response->header_len, n))
 		return err_set(e, ERR_CLOSED, "the transfer was cancelled");
-	return response->parted == response->length;
+	return response->streamed == response->length;
 }
 
-int answer_feed(struct answer *response, const void *p, size_t n, struct err *e)
+int client_response_feed(struct client_response *response, const void *p, size_t n, struct err *e)
 {
 	size_t from = response->in.len > 3 ? response->in.len - 3 : 0;
 	const uint8_t *end;
 	int rv;
 
-	if (n > ANSWER_HEAD_MAX + ANSWER_BODY_MAX - response->in.len)
+	if (n > CLIENT_RESPONSE_HEADER_MAX + CLIENT_RESPONSE_BODY_MAX - response->in.len)
 		return err_set(e, ERR_PROTOCOL,
 			       "cannot read HTTP response: the size limit is exceeded");
 	buf_put(&response->in, p, n);
-	if (!response->head) {
+	if (!response->header_len) {
 		end = response->in.len ? memmem(response->in.data + from, response->in.len - from,
 						"\r\n\r\n", 4) :
 					 NULL;
 		if (!end)
-			return response->in.len <= ANSWER_HEAD_MAX ?
+			return response->in.len <= CLIENT_RESPONSE_HEADER_MAX ?
 				       0 :
 				       err_set(e, ERR_PROTOCOL,
 					       "cannot read HTTP response: "
 					       "the header exceeds %u bytes",
-					       ANSWER_HEAD_MAX);
-		response->head = (size_t)(end - response->in.data) + 4;
+					       CLIENT_RESPONSE_HEADER_MAX);
+		response->header_len = (size_t)(end - response->in.data) + 4;
 		rv = parse_header(response, e);
 		if (rv)
 			return rv;
 	}
 	if (is_streamed(response))
 		return stream_body(response, e);
-	return response->in.len - response->head >= response->length;
+	return response->in.len - response->header_len >= response->length;
 }

@@ -16,27 +16,28 @@
 
 /* Applies a delta and sends it to the other devices. Returns ERR_FULL if the state would exceed
  * its size limit, or an error of messenger_send(). */
-int crypt_share(struct crypt *m, const struct crdt *delta, struct err *e);
+int account_state_update(struct messenger *m, const struct crdt *delta, struct err *e);
 
 /* Returns the state including pending deltas. It is valid until the next call into the engine
  * or the messenger. */
-const struct crdt *crypt_shared(struct crypt *m);
+const struct crdt *account_state_get(struct messenger *m);
 
 /* Appends the encrypted snapshot for PUT /v1/state. */
-void crypt_snapshot_put(struct crypt *m, struct buf *out);
+void account_state_export_snapshot(struct messenger *m, struct buf *out);
 
 /* Merges a snapshot from the server, and sets *needs_upload if it lacks local changes. Returns
  * 0, ERR_CHECKSUM, ERR_FORMAT, ERR_VERSION or ERR_FULL. */
-int crypt_snapshot_take(struct crypt *m, const void *encrypted, size_t n, bool *needs_upload,
-			struct err *e);
+int account_state_merge_snapshot(struct messenger *m, const void *encrypted, size_t n,
+				 bool *needs_upload, struct err *e);
 
 /* Returns true if the account has other devices and the snapshot has not been checked today. */
-bool crypt_snapshot_due(const struct crypt *m);
-void crypt_snapshot_seen(struct crypt *m);
+bool account_state_snapshot_due(const struct messenger *m);
+void account_state_snapshot_checked(struct messenger *m);
 
 /* For read-only users of the store: collect the rows whose table account_state_uses_table()
  * accepts, then call account_state_read() to rebuild the state in an empty document. */
-bool shared_row(uint8_t table);
-int shared_read(struct crdt *d, const struct keyrows *rows, const struct vault *v, struct err *e);
+bool account_state_uses_table(uint8_t table);
+int account_state_read(struct crdt *d, const struct key_rows *rows, const struct vault *v,
+		       struct err *e);
 
 #endif

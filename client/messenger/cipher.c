@@ -12,9 +12,9 @@
 
 #define TARGETS_MAX (2 * DEVLIST_DEVICES_MAX)
 
-static struct crypt *as_messenger(struct client_cipher *c)
+static struct messenger *as_messenger(struct client_cipher *c)
 {
-	return (struct crypt *)c;
+	return (struct messenger *)c;
 }
 
 /* ---- encryption -------------------------------------------------------------------------- */
@@ -22,34 +22,34 @@ static struct crypt *as_messenger(struct client_cipher *c)
 /* The devices that receive a message: the recipient's, then the sender's other devices. */
 struct targets {
 	unsigned n, n_recipient;
-	struct peer peer[TARGETS_MAX];
-	struct sessions sessions[TARGETS_MAX];
-	struct letter_to to[TARGETS_MAX];
+	struct remote_device peer[TARGETS_MAX];
+	struct session_set sessions[TARGETS_MAX];
+	struct envelope_recipient to[TARGETS_MAX];
 };
 
 /* Adds the devices of an account. If a session is missing, requests prekeys and returns false. */
-static bool add_targets(struct crypt *m, struct targets *t, struct person *contact)
+static bool add_targets(struct messenger *m, struct targets *t, struct messenger_contact *contact)
 {
 	bool complete = true;
 	unsigned i;
 
 	for (i = 0; i < contact->list.n; i++) {
 		const struct devlist_device *d = &contact->list.devices[i];
-		struct peer *peer = &t->peer[t->n];
-		struct sessions *s = &t->sessions[t->n];
-		enum sessions_need status;
+		struct remote_device *peer = &t->peer[t->n];
+		struct session_set *s = &t->sessions[t->n];
+		enum session_set_status status;
 
 		if ((contact->account == m->cfg.account && d->device == m->cfg.device) ||
-		    contact->gone >> i & 1)
+		    contact->removed_mask >> i & 1)
 			continue;
-		crypt_peer(peer, contact->account, d);
+		contacts_describe_device(peer, contact->account, d);
 		/* Treat corrupt sessions as missing. The next handshake replaces them. */
-		if (crypt_sessions_get(m, contact->account, d->device, s))
-			sessions_init(s);
+		if (contacts_load_sessions(m, contact->account, d->device, s))
+			session_set_init(s);
 		t->to[t->n].peer = peer;
 		t->to[t->n].sessions = s;
 		t->n++;
-		status = sessions_need(s, &m->self, peer, crypt_now_ms(m));
+		status = session_set_status(s, &m->self, peer, messenger_now_ms(m));
 		if (status != SESSIONS_READY)
 			contact->want_keys = true;
 		complete = complete && status != SESSIONS_NONE;
@@ -70,7 +70,7 @@ static bool may_send_to_self(uint8_t cls)
 	return cls == 3 || cls == 4 || cls == 6;
 }
 
-static void encode_keys(struct buf *b, const struct letter_to *to, unsigned n)
+static void encode_keys(struct buf *b, const struct envelope_recipient *to, unsigned n)
 {
 	unsigned i;
 
@@ -89,166 +89,169 @@ static void encode_keys(struct buf *b, const struct letter_to *to, unsigned n)
 	}
 }
 
-static int encrypt_for_targets(struct crypt *m, struct targets *t, const struct client_entry *e)
+static int encrypt_for_targets(struct messenger *m, struct targets *t, const struct client_entry *e)
 {
 	struct buf plain = BUF_INIT;
 	unsigned i, failed;
-	int rv = crypt_unseal(m->cfg.vault, e->mid, e->body, e->body_len, &plain);
+	int rv = messenger_decrypt_stored(m->cfg.vault, e->mid, e->body, e->body_len, &plain);
 
-	buf_clear(&m->parcel);
+	buf_clear(&m->ciphertext);
 	if (!rv)
-		rv = letter_seal(&m->self, t->to, t->n, plain.len ? plain.data : NULL, plain.len,
-				 crypt_now_ms(m), m->cfg.rand, &m->parcel, &failed, NULL);
+		rv = envelope_encrypt(&m->self, t->to, t->n, plain.len ? plain.data : NULL,
+				      plain.len, messenger_now_ms(m), m->cfg.rand, &m->ciphertext,
+				      &failed, NULL);
 	prim_wipe_buf(&plain);
 	if (rv)
 		return rv;
 	encode_keys(&m->keys, t->to, t->n_recipient);
-	encode_keys(&m->own, t->to + t->n_recipient, t->n - t->n_recipient);
+	encode_keys(&m->own_keys, t->to + t->n_recipient, t->n - t->n_recipient);
 	for (i = 0; i < t->n; i++) {
-		crypt_sessions_put(m, t->peer[i].account, t->peer[i].device, &t->sessions[i]);
+		contacts_store_sessions(m, t->peer[i].account, t->peer[i].device, &t->sessions[i]);
 		buf_release(&t->to[i].key);
 	}
 	return 0;
 }
 
 /* Determines whether a message to this contact can be encrypted, must wait or is rejected. */
-static enum client_packed check_recipient(struct crypt *m, struct person *contact, uint8_t cls,
-					  const char **problem)
+static enum client_encrypt_result check_recipient(struct messenger *m,
+						  struct messenger_contact *contact, uint8_t cls,
+						  const char **problem)
 {
 	if (contact->account == m->cfg.account &&
-	    (!may_send_to_self(cls) || (contact->has_list && !crypt_has_readers(m, contact)))) {
+	    (!may_send_to_self(cls) ||
+	     (contact->has_list && !contacts_has_other_devices(m, contact)))) {
 		*problem = "yourself";
-		return CLIENT_PACK_REFUSED;
+		return CLIENT_ENCRYPT_REJECTED;
 	}
 	if (contact->want_list)
-		return CLIENT_PACK_LATER;
-	if ((contact->flags & PERSON_UNPROVEN) && contact->refused) {
-		crypt_look_up(m, contact->account);
-		return CLIENT_PACK_LATER;
+		return CLIENT_ENCRYPT_DEFERRED;
+	if ((contact->flags & CONTACT_FLAG_UNPROVEN) && contact->recheck_proof) {
+		messenger_lookup(m, contact->account);
+		return CLIENT_ENCRYPT_DEFERRED;
 	}
-	if (contact->flags & PERSON_UNPROVEN) {
-		contact->refused = true;
+	if (contact->flags & CONTACT_FLAG_UNPROVEN) {
+		contact->recheck_proof = true;
 		*problem = "unproven";
-		return CLIENT_PACK_REFUSED;
+		return CLIENT_ENCRYPT_REJECTED;
 	}
-	if (!contact->has_list && contact->absent) {
+	if (!contact->has_list && contact->not_found) {
 		*problem = "no-keys";
-		return CLIENT_PACK_REFUSED;
+		return CLIENT_ENCRYPT_REJECTED;
 	}
 	if (!contact->has_list) {
-		crypt_look_up(m, contact->account);
-		return CLIENT_PACK_LATER;
+		messenger_lookup(m, contact->account);
+		return CLIENT_ENCRYPT_DEFERRED;
 	}
-	if (!crypt_has_readers(m, contact)) {
+	if (!contacts_has_other_devices(m, contact)) {
 		/* All listed devices were removed. Clear the mask so that the next message
 		 * checks again. */
-		contact->gone = 0;
+		contact->removed_mask = 0;
 		*problem = "no-keys";
-		return CLIENT_PACK_REFUSED;
+		return CLIENT_ENCRYPT_REJECTED;
 	}
-	if ((contact->flags & PERSON_VERIFIED) && (contact->flags & PERSON_CHANGED)) {
+	if ((contact->flags & CONTACT_FLAG_VERIFIED) && (contact->flags & CONTACT_FLAG_CHANGED)) {
 		*problem = "identity-changed";
-		return CLIENT_PACK_REFUSED;
+		return CLIENT_ENCRYPT_REJECTED;
 	}
-	return CLIENT_PACKED;
+	return CLIENT_ENCRYPT_OK;
 }
 
-static enum client_packed on_encrypt(struct client_cipher *c, const struct client_entry *e,
-				     struct client_parcel *out, const char **problem)
+static enum client_encrypt_result on_encrypt(struct client_cipher *c, const struct client_entry *e,
+					     struct client_out_envelope *out, const char **problem)
 {
-	struct crypt *m = as_messenger(c);
-	struct person *contact, *me = crypt_meet(m, m->cfg.account);
-	enum client_packed result;
+	struct messenger *m = as_messenger(c);
+	struct messenger_contact *contact, *me = contacts_find_or_add(m, m->cfg.account);
+	enum client_encrypt_result result;
 	struct targets *t;
 	bool complete;
 	unsigned i;
 
-	if (group_is(e->to))
-		return room_pack(m, e, out, problem);
-	contact = crypt_meet(m, e->to);
+	if (is_group_id(e->to))
+		return groups_encrypt(m, e, out, problem);
+	contact = contacts_find_or_add(m, e->to);
 	result = check_recipient(m, contact, e->cls, problem);
-	if (result != CLIENT_PACKED)
+	if (result != CLIENT_ENCRYPT_OK)
 		return result;
-	if (me->want_list || m->succeeding)
-		return CLIENT_PACK_LATER;
+	if (me->want_list || m->reregistering)
+		return CLIENT_ENCRYPT_DEFERRED;
 	if (m->unlisted) {
 		*problem = "not-linked";
-		return CLIENT_PACK_REFUSED;
+		return CLIENT_ENCRYPT_REJECTED;
 	}
 	t = xcalloc(1, sizeof *t);
 	complete = add_targets(m, t, contact);
 	t->n_recipient = t->n;
 	if (is_copied_to_own_devices(e->cls) && contact != me)
 		complete = add_targets(m, t, me) && complete;
-	if (!complete && contact->barren) {
+	if (!complete && contact->no_prekeys) {
 		/* Allow the next message to request prekeys again. */
-		contact->barren = false;
+		contact->no_prekeys = false;
 		*problem = "no-prekeys";
-		result = CLIENT_PACK_REFUSED;
+		result = CLIENT_ENCRYPT_REJECTED;
 	} else if (!complete) {
-		result = CLIENT_PACK_LATER;
+		result = CLIENT_ENCRYPT_DEFERRED;
 	} else if (encrypt_for_targets(m, t, e)) {
 		*problem = "damaged";
-		result = CLIENT_PACK_REFUSED;
+		result = CLIENT_ENCRYPT_REJECTED;
 	} else {
 		memset(out, 0, sizeof *out);
-		out->list = contact->list.epoch;
-		out->ownlist = me->list.epoch;
+		out->list_epoch = contact->list.epoch;
+		out->own_list_epoch = me->list.epoch;
 		/* An empty message needs a non-NULL body, because NULL means "no envelope". */
-		out->body = m->parcel.len ? m->parcel.data : (const uint8_t *)"";
-		out->body_len = (uint32_t)m->parcel.len;
+		out->body = m->ciphertext.len ? m->ciphertext.data : (const uint8_t *)"";
+		out->body_len = (uint32_t)m->ciphertext.len;
 		out->keys = m->keys.data;
 		out->keys_len = (uint32_t)m->keys.len;
-		out->own = m->own.data;
-		out->own_len = (uint32_t)m->own.len;
+		out->own_keys = m->own_keys.data;
+		out->own_keys_len = (uint32_t)m->own_keys.len;
 	}
 	for (i = 0; i < t->n; i++)
-		sessions_release(&t->sessions[i]);
+		session_set_release(&t->sessions[i]);
 	prim_wipe(t, sizeof *t);
 	free(t);
 	return result;
 }
 
 static void on_mismatch(struct client_cipher *c, const struct client_entry *e,
-			const struct client_misfit *mismatch)
+			const struct client_device_mismatch *mismatch)
 {
-	struct crypt *m = as_messenger(c);
-	struct person *contact;
+	struct messenger *m = as_messenger(c);
+	struct messenger_contact *contact;
 	unsigned i;
 
-	m->counts.repacked++;
-	if (group_is(e->to)) {
-		room_want_changes(room_meet(m, e->to));
+	m->counts.reencrypted++;
+	if (is_group_id(e->to)) {
+		groups_request_changes(groups_find_or_add(m, e->to));
 		return;
 	}
-	contact = crypt_meet(m, mismatch->own ? m->cfg.account : e->to);
+	contact = contacts_find_or_add(m, mismatch->own ? m->cfg.account : e->to);
 	/* The envelope lacked a device, possibly one that was wrongly marked as removed. */
 	if (!mismatch->n_stale)
-		contact->gone = 0;
+		contact->removed_mask = 0;
 	for (i = 0; i < mismatch->n_stale; i++)
-		contact->gone |= crypt_bit(contact, mismatch->stale[i]);
+		contact->removed_mask |= contacts_device_bit(contact, mismatch->stale[i]);
 	/* Refresh both device lists, because the server also validates the sender's copies. */
-	crypt_look_up(m, e->to);
-	crypt_look_up(m, m->cfg.account);
+	messenger_lookup(m, e->to);
+	messenger_lookup(m, m->cfg.account);
 }
 
 /* ---- decryption -------------------------------------------------------------------------- */
 
 /* The row holds kind u8, list epoch u32, offset u64, the length-prefixed key, and the record
  * encoded as a store operation. */
-void crypt_keep_letter(struct crypt *m, const struct client_letter *envelope)
+void messenger_defer_envelope(struct messenger *m, const struct client_in_envelope *envelope)
 {
 	struct client_record r = envelope->record;
 	struct buf b = BUF_INIT;
 
 	r.form = CLIENT_PLAIN;
 	buf_u8(&b, envelope->kind);
-	buf_u32(&b, envelope->list);
+	buf_u32(&b, envelope->list_epoch);
 	buf_u64(&b, envelope->offset);
 	buf_lv(&b, envelope->key, envelope->key_len);
 	store_encode_record(&b, &r);
-	crypt_row_put(m, CRYPT_LETTER, r.n, 0, b.data, b.len);
-	m->waiting += r.group == 0;
+	messenger_row_put(m, KEYSTORE_DEFERRED, r.n, 0, b.data, b.len);
+	m->n_deferred += r.group == 0;
 	buf_release(&b);
 }
 
@@ -257,80 +260,81 @@ static uint32_t retry_reason(int rv)
 	return rv == ERR_NO_SESSION ? CONTENT_NO_SESSION :
 	       rv == ERR_PREKEY	    ? CONTENT_NO_PREKEY :
 	       rv == ERR_CHECKSUM   ? CONTENT_BAD_MAC :
-				      CONTENT_DAMAGED;
+				      CONTENT_CORRUPT;
 }
 
-static void renew_session(struct person *contact, uint32_t device)
+static void renew_session(struct messenger_contact *contact, uint32_t device)
 {
-	contact->renew |= crypt_bit(contact, device);
+	contact->renew_mask |= contacts_device_bit(contact, device);
 	contact->want_keys = true;
 }
 
 /* Requests the retransmission of a message or sender key that failed to decrypt. Lost receipts
  * are not requested. */
-static enum client_opened handle_decrypt_failure(struct crypt *m,
-						 const struct client_letter *envelope,
-						 struct person *contact, int rv)
+static enum client_decrypt_result handle_decrypt_failure(struct messenger *m,
+							 const struct client_in_envelope *envelope,
+							 struct messenger_contact *contact, int rv)
 {
-	struct todo t = { .what = TODO_RETRY,
-			  .account = envelope->record.from,
-			  .reason = retry_reason(rv) };
+	struct messenger_task t = { .type = TASK_REQUEST_RESEND,
+				    .account = envelope->record.from,
+				    .reason = retry_reason(rv) };
 
 	m->counts.unreadable++;
 	if (envelope->record.cls != 1 && envelope->record.cls != 3 && envelope->record.cls != 4)
-		return CLIENT_OPEN_SILENT;
+		return CLIENT_DECRYPT_SILENT;
 	if (envelope->record.cls == 4)
-		t.what = TODO_ASK_KEY; /* the sender resends all its sender keys */
+		t.type = TASK_REQUEST_KEY; /* the sender resends all its sender keys */
 	else
 		memcpy(t.mid, envelope->record.mid, 16);
 	if (contact->has_list &&
 	    (envelope->record.from != m->cfg.account || envelope->record.cls == 4) &&
-	    crypt_may_reset(m, contact)) {
+	    contacts_allow_reset(m, contact)) {
 		/* Start a new session, because the current one may have caused the failure. */
 		renew_session(contact, envelope->record.device);
-		crypt_owe(m, &t);
+		messenger_queue_task(m, &t);
 	}
 	if (envelope->record.cls == 4)
-		return CLIENT_OPEN_SILENT;
-	crypt_tell(m, CRYPT_EV_UNREADABLE, envelope->record.from, err_text(rv));
-	return CLIENT_OPEN_FAILED;
+		return CLIENT_DECRYPT_SILENT;
+	messenger_emit(m, MESSENGER_EV_UNREADABLE, envelope->record.from, err_text(rv));
+	return CLIENT_DECRYPT_FAILED;
 }
 
 /* A history chunk reaches all devices of the account, but is addressed to only one. */
-static bool history_is_for_this_device(const struct crypt *m, const struct content *c)
+static bool history_is_for_this_device(const struct messenger *m, const struct content *c)
 {
-	struct archive_head h;
+	struct archive_header h;
 	struct cursor cursor;
 
 	return archive_open(&cursor, &h, c->data.p, c->data.n) == 0 && h.device == m->cfg.device;
 }
 
 /* Handles protocol-internal content. Returns true if the application should not see it. */
-static bool handle_control_message(struct crypt *m, struct person *contact,
-				   const struct client_letter *envelope, const struct content *c)
+static bool handle_control_message(struct messenger *m, struct messenger_contact *contact,
+				   const struct client_in_envelope *envelope,
+				   const struct content *c)
 {
-	struct todo t = { .what = TODO_RESEND, .account = envelope->record.from };
+	struct messenger_task t = { .type = TASK_RESEND, .account = envelope->record.from };
 	bool own = envelope->record.from == m->cfg.account;
 
 	if (c->kind == CONTENT_HISTORY)
 		return !history_is_for_this_device(m, c);
 	if (c->kind == CONTENT_STATE) {
-		crypt_shared_heard(m, &envelope->record, c);
+		account_state_on_received(m, &envelope->record, c);
 		return true;
 	}
 	if (c->kind == CONTENT_SENDER_KEY) {
-		room_take_key(m, envelope->record.from, envelope->record.device, &c->data);
+		groups_on_sender_key(m, envelope->record.from, envelope->record.device, &c->data);
 		return true;
 	}
 	if (c->kind != CONTENT_RETRY && c->kind != CONTENT_RESET)
 		return false;
 	/* Ignore copies of requests that this account's other devices sent to a contact. */
-	if ((own && c->conversation != m->cfg.account) || !crypt_may_reset(m, contact))
+	if ((own && c->conversation != m->cfg.account) || !contacts_allow_reset(m, contact))
 		return true;
 	m->counts.resets++;
 	if (c->kind == CONTENT_RETRY && c->reason == CONTENT_NO_SENDER_KEY) {
-		t.what = TODO_GIVE_KEYS;
-		crypt_owe(m, &t);
+		t.type = TASK_RESEND_KEYS;
+		messenger_queue_task(m, &t);
 		return true;
 	}
 	if (own)
@@ -338,83 +342,87 @@ static bool handle_control_message(struct crypt *m, struct person *contact,
 	renew_session(contact, envelope->record.device);
 	memcpy(t.mid, c->ref.mid, 16);
 	if (c->kind == CONTENT_RETRY && c->ref.sender == m->cfg.account)
-		crypt_owe(m, &t);
+		messenger_queue_task(m, &t);
 	return true;
 }
 
 /* Compares the content with the envelope. A copy from this account's other device names the
  * original recipient, so only its message ID can be compared. */
-static bool matches_envelope(const struct crypt *m, const struct client_letter *envelope,
+static bool matches_envelope(const struct messenger *m, const struct client_in_envelope *envelope,
 			     const struct content *c)
 {
 	if (envelope->record.from == m->cfg.account)
 		return memcmp(c->mid, envelope->record.mid, 16) == 0;
-	return content_fits(c, m->cfg.account, envelope->record.mid);
+	return content_matches_envelope(c, m->cfg.account, envelope->record.mid);
 }
 
-static enum client_opened validate_content(struct crypt *m, struct person *contact,
-					   const struct client_letter *envelope,
-					   struct buf *content)
+static enum client_decrypt_result validate_content(struct messenger *m,
+						   struct messenger_contact *contact,
+						   const struct client_in_envelope *envelope,
+						   struct buf *content)
 {
 	struct content c;
 	int rv = content_decode(&c, content->data, content->len, NULL);
 
 	/* Store an unknown kind, so that the application can report it as unsupported. */
 	if (rv == ERR_VERSION)
-		return CLIENT_OPENED;
+		return CLIENT_DECRYPT_OK;
 	if (rv || !matches_envelope(m, envelope, &c) ||
 	    content_class(c.kind) != envelope->record.cls ||
 	    (envelope->record.cls == 6 && envelope->record.from != m->cfg.account)) {
-		m->counts.misfits++;
-		return CLIENT_OPEN_SILENT;
+		m->counts.invalid++;
+		return CLIENT_DECRYPT_SILENT;
 	}
-	crypt_log_heard(m, contact, &c);
-	return handle_control_message(m, contact, envelope, &c) ? CLIENT_OPEN_SILENT :
-								  CLIENT_OPENED;
+	transparency_on_gossip(m, contact, &c);
+	return handle_control_message(m, contact, envelope, &c) ? CLIENT_DECRYPT_SILENT :
+								  CLIENT_DECRYPT_OK;
 }
 
-static enum client_opened decrypt_from_device(struct crypt *m, struct person *contact,
-					      const struct devlist_device *d,
-					      const struct client_letter *envelope,
-					      struct buf *content, struct buf *stored)
+static enum client_decrypt_result decrypt_from_device(struct messenger *m,
+						      struct messenger_contact *contact,
+						      const struct devlist_device *d,
+						      const struct client_in_envelope *envelope,
+						      struct buf *content, struct buf *stored)
 {
 	const struct client_record *r = &envelope->record;
-	struct letter_opened decrypted;
-	enum client_opened result;
-	struct sessions s;
-	struct peer peer;
+	struct envelope_plaintext decrypted;
+	enum client_decrypt_result result;
+	struct session_set s;
+	struct remote_device peer;
 	struct err e;
 	int rv;
 
-	crypt_peer(&peer, contact->account, d);
-	if (crypt_sessions_get(m, contact->account, d->device, &s))
-		sessions_init(&s);
-	rv = letter_open(&m->self, &m->keyring, &peer, &s, (enum session_kind)envelope->kind,
-			 envelope->key, envelope->key_len, r->body, r->body_len, crypt_now_ms(m),
-			 &decrypted, &e);
+	contacts_describe_device(&peer, contact->account, d);
+	if (contacts_load_sessions(m, contact->account, d->device, &s))
+		session_set_init(&s);
+	rv = envelope_decrypt(&m->self, &m->keyring, &peer, &s,
+			      (enum e2ee_message_kind)envelope->kind, envelope->key,
+			      envelope->key_len, r->body, r->body_len, messenger_now_ms(m),
+			      &decrypted, &e);
 	if (rv) {
-		sessions_release(&s);
+		session_set_release(&s);
 		if (rv != ERR_REPEATED)
 			return handle_decrypt_failure(m, envelope, contact, rv);
-		m->counts.repeated++;
-		return CLIENT_OPEN_SILENT;
+		m->counts.duplicates++;
+		return CLIENT_DECRYPT_SILENT;
 	}
-	crypt_sessions_put(m, contact->account, d->device, &s);
-	sessions_release(&s);
+	contacts_store_sessions(m, contact->account, d->device, &s);
+	session_set_release(&s);
 	if (decrypted.keyring_changed)
-		crypt_keep_keyring(m);
+		messenger_store_keyring(m);
 	if (decrypted.heartbeat) {
-		const struct todo t = { .what = TODO_EMPTY, .account = contact->account };
+		const struct messenger_task t = { .type = TASK_HEARTBEAT,
+						  .account = contact->account };
 
-		crypt_owe(m, &t);
+		messenger_queue_task(m, &t);
 	}
-	m->counts.opened++;
+	m->counts.decrypted++;
 	if (decrypted.empty)
-		return CLIENT_OPEN_SILENT;
+		return CLIENT_DECRYPT_SILENT;
 	result = validate_content(m, contact, envelope, &decrypted.content);
-	if (result == CLIENT_OPENED) {
-		crypt_seal_content(m, r->mid, decrypted.content.data, decrypted.content.len,
-				   stored);
+	if (result == CLIENT_DECRYPT_OK) {
+		messenger_encrypt_stored(m, r->mid, decrypted.content.data, decrypted.content.len,
+					 stored);
 		*content = decrypted.content;
 	} else {
 		prim_wipe_buf(&decrypted.content);
@@ -422,46 +430,49 @@ static enum client_opened decrypt_from_device(struct crypt *m, struct person *co
 	return result;
 }
 
-static enum client_opened decrypt_envelope(struct crypt *m, const struct client_letter *envelope,
-					   struct buf *content, struct buf *stored)
+static enum client_decrypt_result decrypt_envelope(struct messenger *m,
+						   const struct client_in_envelope *envelope,
+						   struct buf *content, struct buf *stored)
 {
 	const struct devlist_device *d;
-	struct person *contact;
+	struct messenger_contact *contact;
 
 	/* The inbox also contains the copies that this device sent to the other devices. */
 	if (envelope->record.from == m->cfg.account && envelope->record.device == m->cfg.device)
-		return CLIENT_OPEN_SILENT;
+		return CLIENT_DECRYPT_SILENT;
 	if (envelope->record.group) {
-		if (m->late)
-			crypt_row_put(m, CRYPT_LETTER, envelope->record.n, 0, NULL, 0);
-		return room_open(m, envelope, content, stored);
+		if (m->retrying_deferred)
+			messenger_row_put(m, KEYSTORE_DEFERRED, envelope->record.n, 0, NULL, 0);
+		return groups_decrypt(m, envelope, content, stored);
 	}
-	contact = crypt_meet(m, envelope->record.from);
+	contact = contacts_find_or_add(m, envelope->record.from);
 	d = contact->has_list ? devlist_device(&contact->list, envelope->record.device) : NULL;
 	if (envelope->kind == 0) {
 		/* The message was sent before this device was linked. */
 		m->counts.unreadable++;
-		return envelope->record.cls == 1 ? CLIENT_OPEN_FAILED : CLIENT_OPEN_SILENT;
+		return envelope->record.cls == 1 ? CLIENT_DECRYPT_FAILED : CLIENT_DECRYPT_SILENT;
 	}
-	if (!d && !m->late) {
-		crypt_keep_letter(m, envelope);
-		crypt_look_up(m, envelope->record.from);
-		return CLIENT_OPEN_LATER;
+	if (!d && !m->retrying_deferred) {
+		messenger_defer_envelope(m, envelope);
+		messenger_lookup(m, envelope->record.from);
+		return CLIENT_DECRYPT_DEFERRED;
 	}
-	if (m->late)
-		crypt_row_put(m, CRYPT_LETTER, envelope->record.n, 0, NULL, 0);
+	if (m->retrying_deferred)
+		messenger_row_put(m, KEYSTORE_DEFERRED, envelope->record.n, 0, NULL, 0);
 	if (!d)
 		return handle_decrypt_failure(m, envelope, contact, ERR_IDENTITY);
 	return decrypt_from_device(m, contact, d, envelope, content, stored);
 }
 
-static enum client_opened on_decrypt(struct client_cipher *c, const struct client_letter *envelope,
-				     struct buf *content, struct buf *stored)
+static enum client_decrypt_result on_decrypt(struct client_cipher *c,
+					     const struct client_in_envelope *envelope,
+					     struct buf *content, struct buf *stored)
 {
-	enum client_opened result = decrypt_envelope(as_messenger(c), envelope, content, stored);
+	enum client_decrypt_result result = decrypt_envelope(as_messenger(c), envelope, content,
+							     stored);
 
-	if (result == CLIENT_OPENED)
-		crypt_fading_opened(as_messenger(c), &envelope->record, content);
+	if (result == CLIENT_DECRYPT_OK)
+		expiry_on_received(as_messenger(c), &envelope->record, content);
 	return result;
 }
 
@@ -476,7 +487,7 @@ static void collect_deferred(void *arg, const struct client_row *r)
 {
 	struct deferred_list *w = arg;
 
-	if (r->table != CRYPT_LETTER)
+	if (r->table != KEYSTORE_DEFERRED)
 		return;
 	if (w->count == w->cap) {
 		w->cap = w->cap ? 2 * w->cap : 16;
@@ -499,36 +510,37 @@ static bool copy_record(void *arg, const struct store_op *op)
 	return true;
 }
 
-static bool decode_deferred(const struct buf *b, struct client_letter *envelope)
+static bool decode_deferred(const struct buf *b, struct client_in_envelope *envelope)
 {
 	struct cursor c = cursor_of(b->data, b->len);
 	size_t n;
 
 	memset(envelope, 0, sizeof *envelope);
 	envelope->kind = cursor_u8(&c);
-	envelope->list = cursor_u32(&c);
+	envelope->list_epoch = cursor_u32(&c);
 	envelope->offset = cursor_u64(&c);
 	envelope->key = cursor_lv(&c, WIRE_KEY_BYTES_MAX, &n);
 	envelope->key_len = (uint32_t)n;
 	if (c.bad || store_each(c.p, cursor_left(&c), copy_record, &envelope->record, 0, NULL))
 		return false;
-	envelope->record.form = CLIENT_SEALED;
+	envelope->record.form = CLIENT_ENCRYPTED;
 	return envelope->record.n != 0;
 }
 
-static void retry_decryption(struct crypt *m, const struct client_letter *envelope)
+static void retry_decryption(struct messenger *m, const struct client_in_envelope *envelope)
 {
-	m->late = true;
-	client_open_late(m->client, envelope);
-	m->late = false;
+	m->retrying_deferred = true;
+	client_decrypt_deferred(m->client, envelope);
+	m->retrying_deferred = false;
 }
 
-void crypt_open_body(struct crypt *m, uint64_t n, const struct buf *body)
+void messenger_decrypt_fetched(struct messenger *m, uint64_t n, const struct buf *body)
 {
 	struct buf b = BUF_INIT;
-	struct client_letter envelope;
+	struct client_in_envelope envelope;
 
-	if (crypt_row_get(m, CRYPT_LETTER, n, 0, &b) == 0 && decode_deferred(&b, &envelope)) {
+	if (messenger_row_get(m, KEYSTORE_DEFERRED, n, 0, &b) == 0 &&
+	    decode_deferred(&b, &envelope)) {
 		envelope.offset = 0;
 		envelope.record.body = body->data;
 		envelope.record.body_len = (uint32_t)body->len;
@@ -538,51 +550,51 @@ void crypt_open_body(struct crypt *m, uint64_t n, const struct buf *body)
 }
 
 /* Group envelopes are excluded from n_deferred, because their keys may never arrive. */
-void crypt_open_waiting(struct crypt *m, uint64_t source)
+void messenger_retry_deferred(struct messenger *m, uint64_t source)
 {
 	struct deferred_list w = { 0 };
-	size_t i, before = m->waiting;
+	size_t i, before = m->n_deferred;
 
-	keyrows_each(&m->rows, collect_deferred, &w);
-	m->waiting = w.count;
+	key_rows_each(&m->rows, collect_deferred, &w);
+	m->n_deferred = w.count;
 	if (w.count)
 		qsort(w.n, w.count, sizeof *w.n, compare_u64);
 	for (i = 0; i < w.count; i++) {
 		struct buf b = BUF_INIT;
-		struct client_letter envelope;
+		struct client_in_envelope envelope;
 
-		if (crypt_row_get(m, CRYPT_LETTER, w.n[i], 0, &b) ||
+		if (messenger_row_get(m, KEYSTORE_DEFERRED, w.n[i], 0, &b) ||
 		    !decode_deferred(&b, &envelope)) {
-			crypt_row_put(m, CRYPT_LETTER, w.n[i], 0, NULL, 0);
-			m->waiting--;
+			messenger_row_put(m, KEYSTORE_DEFERRED, w.n[i], 0, NULL, 0);
+			m->n_deferred--;
 		} else if (envelope.record.group) {
-			m->waiting--;
+			m->n_deferred--;
 			if (source == 0)
-				room_meet(m, envelope.record.group)->want_open = true;
+				groups_find_or_add(m, envelope.record.group)->want_decrypt = true;
 			else if (envelope.record.group == source && m->client)
 				retry_decryption(m, &envelope);
 		} else if (source == 0) {
-			crypt_look_up(m, envelope.record.from);
+			messenger_lookup(m, envelope.record.from);
 		} else if (envelope.record.from == source && m->client) {
 			retry_decryption(m, &envelope);
-			m->waiting--;
+			m->n_deferred--;
 		}
 		buf_release(&b);
 	}
 	free(w.n);
-	if (before && !m->waiting)
-		crypt_tell(m, CRYPT_EV_OPENED, source, NULL);
+	if (before && !m->n_deferred)
+		messenger_emit(m, MESSENGER_EV_CAUGHT_UP, source, NULL);
 }
 
 static void on_settled(struct client_cipher *c, const struct client_settled *d)
 {
-	crypt_shared_settled(as_messenger(c), d);
-	crypt_fading_settled(as_messenger(c), d);
+	account_state_on_settled(as_messenger(c), d);
+	expiry_on_settled(as_messenger(c), d);
 }
 
-const struct client_cipher_ops crypt_ops = {
-	.pack = on_encrypt,
-	.outdated = on_mismatch,
-	.open = on_decrypt,
-	.settled = on_settled,
+const struct client_cipher_ops messenger_cipher_ops = {
+	.encrypt = on_encrypt,
+	.on_mismatch = on_mismatch,
+	.decrypt = on_decrypt,
+	.on_settled = on_settled,
 };

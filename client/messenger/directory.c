@@ -14,17 +14,17 @@ static void encode_single_field(struct buf *body, const char *name, const struct
 	buf_puts(body, "\"}");
 }
 
-void directory_put_list(struct buf *body, const struct buf *list)
+void directory_encode_list(struct buf *body, const struct buf *list)
 {
 	encode_single_field(body, "list", list);
 }
 
-void directory_put_keys(struct buf *body, const struct buf *prekeys)
+void directory_encode_keys(struct buf *body, const struct buf *prekeys)
 {
 	encode_single_field(body, "keys", prekeys);
 }
 
-void directory_take(struct buf *body, const uint32_t *devices, unsigned n)
+void directory_encode_claim(struct buf *body, const uint32_t *devices, unsigned n)
 {
 	unsigned i;
 
@@ -34,14 +34,14 @@ void directory_take(struct buf *body, const uint32_t *devices, unsigned n)
 	buf_puts(body, "]}");
 }
 
-void directory_post_change(struct buf *body, const struct buf *change, uint64_t seen)
+void directory_encode_change(struct buf *body, const struct buf *change, uint64_t seen)
 {
 	buf_puts(body, "{\"change\":\"");
 	base64url_put(body, change->data, change->len);
 	buf_printf(body, "\",\"seen\":%" PRIu64 "}", seen);
 }
 
-int directory_body(const void *json, size_t n, struct buf *body)
+int directory_parse_body(const void *json, size_t n, struct buf *body)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *v = json_object_get(o, "body");
@@ -52,8 +52,8 @@ int directory_body(const void *json, size_t n, struct buf *body)
 	return valid ? 0 : ERR_FORMAT;
 }
 
-int directory_change(const void *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
-		     void *arg)
+int directory_parse_change(const void *json, size_t n,
+			   void (*item)(void *arg, const void *p, size_t n), void *arg)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *v = json_object_get(o, "change");
@@ -94,8 +94,8 @@ static int parse_base64_array(const char *json, size_t n, const char *name,
 	return rv;
 }
 
-int directory_lists(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
-		    void *arg)
+int directory_parse_lists(const char *json, size_t n,
+			  void (*item)(void *arg, const void *p, size_t n), void *arg)
 {
 	return parse_base64_array(json, n, "lists", item, arg);
 }
@@ -105,7 +105,8 @@ static bool parse_base64(const json_t *v, struct buf *out)
 	return json_is_string(v) && base64url_get(out, json_string_value(v), json_string_length(v));
 }
 
-int directory_last_change(const char *json, size_t n, uint32_t *epoch, uint8_t hash[SHA256_LEN])
+int directory_parse_last_change(const char *json, size_t n, uint32_t *epoch,
+				uint8_t hash[SHA256_LEN])
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	json_int_t number = json_integer_value(json_object_get(o, "gepoch"));
@@ -122,7 +123,7 @@ int directory_last_change(const char *json, size_t n, uint32_t *epoch, uint8_t h
 	return valid ? 0 : ERR_FORMAT;
 }
 
-int directory_search(const char *json, size_t n, struct directory_search *s)
+int directory_parse_search(const char *json, size_t n, struct directory_search *s)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *head = json_object_get(o, "head"), *lists = json_object_get(o, "lists");
@@ -159,7 +160,7 @@ static void on_hash(void *arg, const void *p, size_t n)
 		memcpy(proof->hashes[proof->n++], p, n);
 }
 
-int directory_growth(const char *json, size_t n, tlog_hash *hashes, unsigned *count)
+int directory_parse_consistency(const char *json, size_t n, tlog_hash *hashes, unsigned *count)
 {
 	struct consistency_proof proof = { .hashes = hashes };
 	int rv = parse_base64_array(json, n, "hashes", on_hash, &proof);
@@ -175,14 +176,14 @@ void directory_search_release(struct directory_search *s)
 	buf_release(&s->list);
 }
 
-int directory_changes(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
-		      void *arg)
+int directory_parse_changes(const char *json, size_t n,
+			    void (*item)(void *arg, const void *p, size_t n), void *arg)
 {
 	return parse_base64_array(json, n, "changes", item, arg);
 }
 
-int directory_bundles(const char *json, size_t n, void (*item)(void *arg, const void *p, size_t n),
-		      void *arg)
+int directory_parse_bundles(const char *json, size_t n,
+			    void (*item)(void *arg, const void *p, size_t n), void *arg)
 {
 	return parse_base64_array(json, n, "bundles", item, arg);
 }
@@ -195,7 +196,8 @@ static bool parse_positive_u32(const json_t *v, uint32_t *out)
 	return i > 0 && i <= UINT32_MAX;
 }
 
-int directory_empty(const char *json, size_t n, uint32_t *epoch, uint32_t *devices, unsigned *count)
+int directory_parse_empty_devices(const char *json, size_t n, uint32_t *epoch, uint32_t *devices,
+				  unsigned *count)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL), *v;
 	const json_t *list = json_object_get(o, "empty");
@@ -210,7 +212,7 @@ int directory_empty(const char *json, size_t n, uint32_t *epoch, uint32_t *devic
 	return valid ? 0 : ERR_FORMAT;
 }
 
-int directory_count(const char *json, size_t n, unsigned *one_time, unsigned *kem)
+int directory_parse_count(const char *json, size_t n, unsigned *one_time, unsigned *kem)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	const json_t *a = json_object_get(o, "onetime"), *b = json_object_get(o, "kem");

@@ -18,37 +18,39 @@
 #define TRANSACTION_ENTRIES_MAX 10000
 
 /* A message does not expire while it is in the outbox. */
-static bool is_expired(const struct fading *entry, uint64_t now_ms)
+static bool is_expired(const struct expiry_entry *entry, uint64_t now_ms)
 {
-	return entry->end_ms && entry->end_ms <= now_ms && !entry->open;
+	return entry->expires_ms && entry->expires_ms <= now_ms && !entry->unsettled;
 }
 
-static void update_next_expiry(struct crypt *m, const struct fading *entry)
+static void update_next_expiry(struct messenger *m, const struct expiry_entry *entry)
 {
-	if (is_expired(entry, m->fading.next_ms))
-		m->fading.next_ms = entry->end_ms;
+	if (is_expired(entry, m->expiry.next_ms))
+		m->expiry.next_ms = entry->expires_ms;
 }
 
-static void store_entry(struct crypt *m, const struct fading *entry)
+static void store_entry(struct messenger *m, const struct expiry_entry *entry)
 {
 	struct buf b = BUF_INIT;
 
 	buf_u64(&b, entry->conversation);
 	buf_u64(&b, entry->author);
 	buf_u64(&b, entry->lamport);
-	buf_u64(&b, entry->end_ms);
+	buf_u64(&b, entry->expires_ms);
 	buf_u32(&b, entry->timer_s);
-	buf_u8(&b, entry->open);
+	buf_u8(&b, entry->unsettled);
 	buf_put(&b, entry->mid, sizeof entry->mid);
-	crypt_row_put(m, CRYPT_FADING, entry->id, entry->sent, b.data, b.len);
+	messenger_row_put(m, KEYSTORE_EXPIRY, entry->id, entry->sent, b.data, b.len);
 	buf_release(&b);
 	update_next_expiry(m, entry);
 }
 
-static bool load_entry(const struct keyrows *rows, const struct vault *v, struct fading *entry)
+static bool load_entry(const struct key_rows *rows, const struct vault *v,
+		       struct expiry_entry *entry)
 {
 	struct buf b = BUF_INIT;
-	bool valid = crypt_row_open(rows, v, CRYPT_FADING, entry->id, entry->sent, &b) == 0 &&
+	bool valid = messenger_row_decrypt(rows, v, KEYSTORE_EXPIRY, entry->id, entry->sent, &b) ==
+			     0 &&
 		     b.len == ROW_LEN;
 	struct cursor c = cursor_of(b.data, b.len);
 
@@ -56,89 +58,90 @@ static bool load_entry(const struct keyrows *rows, const struct vault *v, struct
 		entry->conversation = cursor_u64(&c);
 		entry->author = cursor_u64(&c);
 		entry->lamport = cursor_u64(&c);
-		entry->end_ms = cursor_u64(&c);
+		entry->expires_ms = cursor_u64(&c);
 		entry->timer_s = cursor_u32(&c);
-		entry->open = cursor_u8(&c);
+		entry->unsettled = cursor_u8(&c);
 		memcpy(entry->mid, cursor_bytes(&c, sizeof entry->mid), sizeof entry->mid);
 	}
 	buf_release(&b);
 	return valid;
 }
 
-bool fading_row(uint8_t table)
+bool expiry_uses_table(uint8_t table)
 {
-	return table == CRYPT_FADING;
+	return table == KEYSTORE_EXPIRY;
 }
 
-bool fading_find(const struct keyrows *rows, const struct vault *v, uint64_t n, uint64_t seq,
+bool expiry_find(const struct key_rows *rows, const struct vault *v, uint64_t n, uint64_t seq,
 		 uint64_t *expires_ms)
 {
-	struct fading entry = { .id = n ? n : seq, .sent = !n };
+	struct expiry_entry entry = { .id = n ? n : seq, .sent = !n };
 
-	if (!keyrows_get(rows, CRYPT_FADING, entry.id, entry.sent) || !load_entry(rows, v, &entry))
+	if (!key_rows_get(rows, KEYSTORE_EXPIRY, entry.id, entry.sent) ||
+	    !load_entry(rows, v, &entry))
 		return false;
-	*expires_ms = entry.end_ms;
+	*expires_ms = entry.expires_ms;
 	return true;
 }
 
-static struct fading *append_entry(struct crypt *m)
+static struct expiry_entry *append_entry(struct messenger *m)
 {
-	struct fadings *list = &m->fading;
+	struct expiry_list *list = &m->expiry;
 
 	if (list->n == list->cap) {
 		list->cap = list->cap ? 2 * list->cap : 16;
-		list->of = xrealloc(list->of, list->cap * sizeof *list->of);
+		list->entries = xrealloc(list->entries, list->cap * sizeof *list->entries);
 	}
-	return memset(&list->of[list->n++], 0, sizeof *list->of);
+	return memset(&list->entries[list->n++], 0, sizeof *list->entries);
 }
 
 static void on_row(void *arg, const struct client_row *r)
 {
-	struct crypt *m = arg;
-	struct fading *entry;
+	struct messenger *m = arg;
+	struct expiry_entry *entry;
 
-	if (r->table != CRYPT_FADING)
+	if (r->table != KEYSTORE_EXPIRY)
 		return;
 	entry = append_entry(m);
 	entry->id = r->id;
 	entry->sent = r->sub;
 	if (!load_entry(&m->rows, m->cfg.vault, entry))
-		m->fading.n--;
+		m->expiry.n--;
 }
 
-void crypt_fading_load(struct crypt *m)
+void expiry_load(struct messenger *m)
 {
-	keyrows_each(&m->rows, on_row, m);
+	key_rows_each(&m->rows, on_row, m);
 	/* Start the timers of messages that were read just before a crash. */
-	crypt_fading_read(m, crypt_now_ms(m));
-	m->fading.next_ms = 0;
-	crypt_fade(m);
+	expiry_on_read(m, messenger_now_ms(m));
+	m->expiry.next_ms = 0;
+	expiry_erase_due(m);
 }
 
-void crypt_fading_free(struct crypt *m)
+void expiry_free(struct messenger *m)
 {
-	free(m->fading.of);
+	free(m->expiry.entries);
 }
 
 /* ---- erasing expired messages ------------------------------------------------------------ */
 
-void crypt_fade(struct crypt *m)
+void expiry_erase_due(struct messenger *m)
 {
 	struct client_store *store = m->cfg.store;
-	uint64_t now = crypt_now_ms(m);
+	uint64_t now = messenger_now_ms(m);
 	size_t i, kept = 0, erased = 0;
 
-	if (m->fading.next_ms > now)
+	if (m->expiry.next_ms > now)
 		return;
-	m->fading.next_ms = UINT64_MAX;
+	m->expiry.next_ms = UINT64_MAX;
 	store->ops->begin(store);
-	for (i = 0; i < m->fading.n; i++) {
-		const struct fading *entry = &m->fading.of[i];
+	for (i = 0; i < m->expiry.n; i++) {
+		const struct expiry_entry *entry = &m->expiry.entries[i];
 
 		if (is_expired(entry, now)) {
-			store->ops->forget(store, entry->sent ? 0 : entry->id,
-					   entry->sent ? entry->id : 0, NULL);
-			crypt_row_put(m, CRYPT_FADING, entry->id, entry->sent, NULL, 0);
+			store->ops->erase(store, entry->sent ? 0 : entry->id,
+					  entry->sent ? entry->id : 0, NULL);
+			messenger_row_put(m, KEYSTORE_EXPIRY, entry->id, entry->sent, NULL, 0);
 			if (++erased % TRANSACTION_ENTRIES_MAX == 0) {
 				store->ops->commit(store, NULL);
 				store->ops->begin(store);
@@ -146,34 +149,34 @@ void crypt_fade(struct crypt *m)
 			continue;
 		}
 		update_next_expiry(m, entry);
-		m->fading.of[kept++] = *entry;
+		m->expiry.entries[kept++] = *entry;
 	}
-	m->fading.n = kept;
+	m->expiry.n = kept;
 	store->ops->commit(store, NULL);
 }
 
 /* ---- starting timers --------------------------------------------------------------------- */
 
-static uint64_t last_read_lamport(struct crypt *m, uint64_t conversation)
+static uint64_t last_read_lamport(struct messenger *m, uint64_t conversation)
 {
 	uint8_t key[8];
-	const struct crdt_entry *en = crdt_find(crypt_shared(m), CRDT_READ,
-						crdt_conversation(key, conversation));
+	const struct crdt_entry *en = crdt_find(account_state_get(m), CRDT_READ,
+						crdt_conversation_key(key, conversation));
 
 	return en ? en->number : 0;
 }
 
-void crypt_fading_read(struct crypt *m, uint64_t at_ms)
+void expiry_on_read(struct messenger *m, uint64_t at_ms)
 {
 	size_t i, started = 0;
 
-	for (i = 0; i < m->fading.n; i++) {
-		struct fading *entry = &m->fading.of[i];
+	for (i = 0; i < m->expiry.n; i++) {
+		struct expiry_entry *entry = &m->expiry.entries[i];
 
-		if (entry->end_ms || entry->author == m->cfg.account ||
+		if (entry->expires_ms || entry->author == m->cfg.account ||
 		    entry->lamport > last_read_lamport(m, entry->conversation))
 			continue;
-		entry->end_ms = at_ms + entry->timer_s * 1000ull;
+		entry->expires_ms = at_ms + entry->timer_s * 1000ull;
 		/* The caller may hold a transaction, so limit the writes. A timer that is not
 		 * stored restarts when the store is next opened. */
 		if (started++ < TRANSACTION_ENTRIES_MAX)
@@ -184,22 +187,24 @@ void crypt_fading_read(struct crypt *m, uint64_t at_ms)
 }
 
 /* Returns the entry of the message that `c` refers to, or NULL if that message has no timer. */
-static const struct fading *find_referenced(const struct crypt *m, const struct content *c)
+static const struct expiry_entry *find_referenced(const struct messenger *m,
+						  const struct content *c)
 {
 	size_t i;
 
-	for (i = 0; c->ref.sender && i < m->fading.n; i++)
-		if (m->fading.of[i].author == c->ref.sender &&
-		    memcmp(m->fading.of[i].mid, c->ref.mid, sizeof c->ref.mid) == 0)
-			return &m->fading.of[i];
+	for (i = 0; c->ref.sender && i < m->expiry.n; i++)
+		if (m->expiry.entries[i].author == c->ref.sender &&
+		    memcmp(m->expiry.entries[i].mid, c->ref.mid, sizeof c->ref.mid) == 0)
+			return &m->expiry.entries[i];
 	return NULL;
 }
 
 /* Initializes an entry from the content's timer. An edit or reaction inherits the entry of its
  * target. Returns false if the message does not expire. */
-static bool init_entry(struct crypt *m, const struct content *c, struct fading *entry)
+static bool init_entry(struct messenger *m, const struct content *c, struct expiry_entry *entry)
 {
-	const struct fading *target = content_class(c->kind) == 1 ? NULL : find_referenced(m, c);
+	const struct expiry_entry *target = content_class(c->kind) == 1 ? NULL :
+									  find_referenced(m, c);
 
 	memset(entry, 0, sizeof *entry);
 	if (target)
@@ -210,9 +215,9 @@ static bool init_entry(struct crypt *m, const struct content *c, struct fading *
 	return entry->timer_s;
 }
 
-void crypt_fading_sent(struct crypt *m, uint64_t to, uint64_t seq, const struct content *c)
+void expiry_on_sent(struct messenger *m, uint64_t to, uint64_t seq, const struct content *c)
 {
-	struct fading entry;
+	struct expiry_entry entry;
 
 	if (!init_entry(m, c, &entry))
 		return;
@@ -221,35 +226,36 @@ void crypt_fading_sent(struct crypt *m, uint64_t to, uint64_t seq, const struct 
 		entry.author = m->cfg.account;
 	}
 	entry.id = seq;
-	entry.sent = entry.open = true;
+	entry.sent = entry.unsettled = true;
 	*append_entry(m) = entry;
 	store_entry(m, &entry);
 }
 
-void crypt_fading_settled(struct crypt *m, const struct client_settled *d)
+void expiry_on_settled(struct messenger *m, const struct client_settled *d)
 {
 	uint64_t start_ms = d->outcome == CLIENT_ACKED ?
-				    crypt_said_ms(m, d->time_ms, d->composed_ms) :
-				    crypt_now_ms(m);
+				    messenger_clamp_server_time(m, d->time_ms, d->composed_ms) :
+				    messenger_now_ms(m);
 	size_t i;
 
-	for (i = 0; i < m->fading.n; i++) {
-		struct fading *entry = &m->fading.of[i];
+	for (i = 0; i < m->expiry.n; i++) {
+		struct expiry_entry *entry = &m->expiry.entries[i];
 
 		if (!entry->sent || entry->id != d->seq)
 			continue;
-		if (!entry->end_ms && entry->author == m->cfg.account)
-			entry->end_ms = start_ms + entry->timer_s * 1000ull;
-		entry->open = false;
+		if (!entry->expires_ms && entry->author == m->cfg.account)
+			entry->expires_ms = start_ms + entry->timer_s * 1000ull;
+		entry->unsettled = false;
 		store_entry(m, entry);
 	}
 }
 
-static void track_received(struct crypt *m, const struct client_record *r, const struct content *c)
+static void track_received(struct messenger *m, const struct client_record *r,
+			   const struct content *c)
 {
-	uint64_t start_ms = crypt_said_ms(m, r->time_ms, c->sent_ms);
+	uint64_t start_ms = messenger_clamp_server_time(m, r->time_ms, c->sent_ms);
 	bool own = r->from == m->cfg.account;
-	struct fading entry;
+	struct expiry_entry entry;
 
 	if (!init_entry(m, c, &entry))
 		return;
@@ -260,20 +266,21 @@ static void track_received(struct crypt *m, const struct client_record *r, const
 		/* The duration comes from the authenticated content, never from the server's
 		 * TTL. */
 		if (own || r->ttl)
-			entry.end_ms = start_ms + entry.timer_s * 1000ull;
+			entry.expires_ms = start_ms + entry.timer_s * 1000ull;
 		else if (entry.lamport <= last_read_lamport(m, entry.conversation))
-			entry.end_ms = crypt_now_ms(m) + entry.timer_s * 1000ull;
+			entry.expires_ms = messenger_now_ms(m) + entry.timer_s * 1000ull;
 	}
 	entry.id = r->n;
-	entry.sent = entry.open = false;
+	entry.sent = entry.unsettled = false;
 	*append_entry(m) = entry;
 	store_entry(m, &entry);
 }
 
-static void on_timer_message(struct crypt *m, const struct client_record *r,
+static void on_timer_message(struct messenger *m, const struct client_record *r,
 			     const struct content *c);
 
-void crypt_fading_opened(struct crypt *m, const struct client_record *r, const struct buf *content)
+void expiry_on_received(struct messenger *m, const struct client_record *r,
+			const struct buf *content)
 {
 	struct content *c;
 
@@ -291,17 +298,17 @@ void crypt_fading_opened(struct crypt *m, const struct client_record *r, const s
 
 /* ---- conversation timers ----------------------------------------------------------------- */
 
-uint32_t crypt_timer(struct crypt *m, uint64_t conversation)
+uint32_t expiry_get_timer(struct messenger *m, uint64_t conversation)
 {
 	const struct groupstate *group;
 	const struct crdt_entry *en;
 	uint8_t key[8];
 
-	if (group_is(conversation)) {
-		group = crypt_group(m, conversation);
+	if (is_group_id(conversation)) {
+		group = messenger_group_state(m, conversation);
 		return group ? group->timer : 0;
 	}
-	en = crdt_find(crypt_shared(m), CRDT_TIMER, crdt_conversation(key, conversation));
+	en = crdt_find(account_state_get(m), CRDT_TIMER, crdt_conversation_key(key, conversation));
 	return en && en->value.n == 4 ? get_be32(en->value.p) : 0;
 }
 
@@ -312,33 +319,34 @@ static void encode_timer_delta(struct buf *b, uint64_t conversation, uint32_t se
 
 	crdt_init(&delta);
 	put_be32(value, seconds);
-	crdt_write(&delta, CRDT_TIMER, crdt_conversation(key, conversation),
+	crdt_write(&delta, CRDT_TIMER, crdt_conversation_key(key, conversation),
 		   span_of(value, seconds ? sizeof value : 0));
-	crdt_put(&delta, b);
+	crdt_encode(&delta, b);
 	crdt_release(&delta);
 }
 
-int crypt_set_timer(struct crypt *m, uint64_t account, uint32_t seconds, struct err *e)
+int expiry_set_timer(struct messenger *m, uint64_t account, uint32_t seconds, struct err *e)
 {
 	struct content c = { .kind = CONTENT_TIMER, .timer_s = seconds };
 	struct buf b = BUF_INIT;
 	int rv;
 
 	encode_timer_delta(&b, account, seconds);
-	rv = crypt_send_change(m, account, &c, span_of(b.data, b.len), e);
+	rv = account_state_send_delta(m, account, &c, span_of(b.data, b.len), e);
 	buf_release(&b);
 	return rv;
 }
 
-static void on_timer_message(struct crypt *m, const struct client_record *r,
+static void on_timer_message(struct messenger *m, const struct client_record *r,
 			     const struct content *c)
 {
 	struct buf b = BUF_INIT;
 
 	/* A sender that has not been accepted may not set the timer of this account's messages. */
-	if (r->flags & FLAG_REQUEST && !(m->cfg.knows && m->cfg.knows(m->cfg.arg, r->from)))
+	if (r->flags & FLAG_REQUEST &&
+	    !(m->cfg.is_contact && m->cfg.is_contact(m->cfg.arg, r->from)))
 		return;
 	encode_timer_delta(&b, r->from == m->cfg.account ? c->conversation : r->from, c->timer_s);
-	crypt_shared_merge(m, span_of(b.data, b.len), r);
+	account_state_merge_delta(m, span_of(b.data, b.len), r);
 	buf_release(&b);
 }

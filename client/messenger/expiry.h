@@ -18,17 +18,17 @@
 #include "client/store/key_rows.h"
 
 /* Returns the conversation's timer in seconds, or 0 if messages do not expire. */
-uint32_t crypt_timer(struct crypt *m, uint64_t conversation);
+uint32_t expiry_get_timer(struct messenger *m, uint64_t conversation);
 
 /* Sets the timer for future messages of both parties. For a group, use GROUPCHANGE_TIMER. */
-int crypt_set_timer(struct crypt *m, uint64_t account, uint32_t seconds, struct err *e);
+int expiry_set_timer(struct messenger *m, uint64_t account, uint32_t seconds, struct err *e);
 
 /* For read-only users of the store: returns true if expiry_find() needs this table's rows. */
-bool fading_row(uint8_t table);
+bool expiry_uses_table(uint8_t table);
 
 /* Returns true if inbox record n or sent message seq (the other must be 0) has a timer. Sets
  * *expires_ms to the Unix time of expiry, or to 0 if the timer has not started. */
-bool fading_find(const struct keyrows *rows, const struct vault *v, uint64_t n, uint64_t seq,
+bool expiry_find(const struct key_rows *rows, const struct vault *v, uint64_t n, uint64_t seq,
 		 uint64_t *expires_ms);
 
 #endif

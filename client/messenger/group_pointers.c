@@ -12,54 +12,56 @@
 #include <stdlib.h>
 #include <string.h>
 
-void pointers_release(struct pointers *p)
+void group_pointers_release(struct group_pointers *p)
 {
-	free(p->of);
+	free(p->entries);
 	memset(p, 0, sizeof *p);
 }
 
-bool pointers_hold(const struct pointers *p, const struct client_letter *envelope)
+bool group_pointers_must_wait(const struct group_pointers *p,
+			      const struct client_in_envelope *envelope)
 {
-	return p->next < p->n && envelope->record.n > p->of[p->next].n;
+	return p->next < p->n && envelope->record.n > p->entries[p->next].n;
 }
 
-void pointers_add(struct pointers *p, const struct client_letter *envelope)
+void group_pointers_add(struct group_pointers *p, const struct client_in_envelope *envelope)
 {
 	/* Deferred envelopes are retried repeatedly, so ignore those already queued. */
-	if (p->n && envelope->record.n <= p->of[p->n - 1].n)
+	if (p->n && envelope->record.n <= p->entries[p->n - 1].n)
 		return;
 	if (p->n == p->cap) {
 		p->cap = p->cap ? 2 * p->cap : 16;
-		p->of = xrealloc(p->of, p->cap * sizeof *p->of);
+		p->entries = xrealloc(p->entries, p->cap * sizeof *p->entries);
 	}
-	p->of[p->n].n = envelope->record.n;
-	p->of[p->n++].offset = envelope->offset;
+	p->entries[p->n].n = envelope->record.n;
+	p->entries[p->n++].offset = envelope->offset;
 }
 
-bool room_body_due(struct crypt *m, const struct room *g)
+bool groups_prepare_body_request(struct messenger *m, const struct messenger_group *g)
 {
-	const struct pointers *p = &g->pointers;
+	const struct group_pointers *p = &g->pointers;
 
 	if (p->next == p->n)
 		return false;
 	snprintf(m->path, sizeof m->path, "/v1/groups/%016" PRIx64 "/messages?offset=%" PRIu64,
-		 g->group, p->of[p->next].offset);
+		 g->group, p->entries[p->next].offset);
 	return true;
 }
 
-void room_body_answer(struct crypt *m, struct room *g, unsigned status, const char *json, size_t n)
+void groups_on_body_response(struct messenger *m, struct messenger_group *g, unsigned status,
+			     const char *json, size_t n)
 {
-	struct pointers *p = &g->pointers;
-	uint64_t record_n = p->of[p->next++].n;
+	struct group_pointers *p = &g->pointers;
+	uint64_t record_n = p->entries[p->next++].n;
 	struct buf body = BUF_INIT;
 
 	/* If the body is no longer available, the message is reported as unreadable. */
 	if (status == 200)
-		directory_body(json, n, &body);
-	crypt_open_body(m, record_n, &body);
+		directory_parse_body(json, n, &body);
+	messenger_decrypt_fetched(m, record_n, &body);
 	buf_release(&body);
 	if (p->next == p->n) {
-		pointers_release(p);
-		g->want_open = true;
+		group_pointers_release(p);
+		g->want_decrypt = true;
 	}
 }

@@ -14,112 +14,119 @@
 #include "client/e2ee/invitation.h"
 
 /* A queue of inbox records whose bodies must be fetched. */
-struct pointers {
+struct group_pointers {
 	size_t n, cap, next; /* `next` is the index of the record being fetched */
 	struct {
 		uint64_t n, offset;
-	} *of;
+	} *entries;
 };
 
 /* A change requested by the user that is not yet complete. */
-struct wish {
+struct pending_group_change {
 	struct groupchange change; /* the epoch and previous hash are set when signing */
-	uint32_t keep;		   /* for a rules change: bits to preserve */
-	struct invitation link;	   /* for a new invite: its seed */
-	bool first;		   /* for a new invite: do not replace an existing one */
+	uint32_t preserve_rules;   /* for a rules change: bits to preserve */
+	struct invitation invite;  /* for a new invite: its seed */
+	bool only_if_absent;	   /* for a new invite: do not replace an existing one */
 	/* For a join: the epoch and hash of the latest change, as reported by the server. */
-	uint32_t last;
+	uint32_t last_epoch;
 	uint8_t hash[SHA256_LEN];
-	bool made;
-	bool misled; /* for a join: the invitation has the wrong change hash */
+	bool committed;
+	bool invite_mismatch; /* for a join: the invitation has the wrong change hash */
 };
 
-struct room {
+struct messenger_group {
 	uint64_t group;
-	struct groupstate state; /* its epoch is 0 until a change is verified */
-	struct handout own;	 /* key.id is 0 until the first key is generated */
+	struct groupstate state;    /* its epoch is 0 until a change is verified */
+	struct key_dist sender_key; /* key.id is 0 until the first key is generated */
 	/* Maps an account to the latest device list epoch recorded in the group. Later changes
 	 * by that account must be signed by a device on that list or a newer one. */
-	struct map lists;
+	struct map list_epochs;
 	/* The invite that this device created or joined with. For another member's invite only
 	 * the change hash is known. invite.group is 0 if there is none. */
-	struct invitation link;
+	struct invitation invite;
 	/* Messages of earlier group epochs were not encrypted for this account. */
 	uint32_t readable_from;
 	/* The remaining fields are not persisted. */
-	struct wish *wish; /* may be NULL */
-	bool want_changes, want_hand, want_open;
-	bool absent;	 /* the server returned 404 for the group */
-	bool broken;	 /* the server returned an invalid change */
-	uint64_t looked; /* account whose device list the next change requires */
-	bool unvouched;	 /* the latest changes have no verifiable signature */
-	struct pointers pointers;
+	struct pending_group_change *pending; /* may be NULL */
+	bool want_changes, want_distribution, want_decrypt;
+	bool not_found;		 /* the server returned 404 for the group */
+	bool invalid_history;	 /* the server returned an invalid change */
+	uint64_t lookup_account; /* account whose device list the next change requires */
+	bool unverified;	 /* the latest changes have no verifiable signature */
+	struct group_pointers pointers;
 	unsigned tries;
 	uint64_t retry_us;
-	uint64_t ask_us; /* when to request missing sender keys, or 0 */
-	unsigned asks;
-	bool asking;
+	uint64_t key_request_us; /* when to request missing sender keys, or 0 */
+	unsigned key_requests;
+	bool requesting_keys;
 };
 
 /* groups.c */
-struct room *room_find(const struct crypt *m, uint64_t group);
-struct room *room_meet(struct crypt *m, uint64_t group);
-int room_load(struct crypt *m, uint64_t group);
-void room_keep(struct crypt *m, const struct room *g);
-void room_free(struct room *g);
-void room_want_changes(struct room *g);
+struct messenger_group *groups_find(const struct messenger *m, uint64_t group);
+struct messenger_group *groups_find_or_add(struct messenger *m, uint64_t group);
+int groups_load(struct messenger *m, uint64_t group);
+void groups_store(struct messenger *m, const struct messenger_group *g);
+void groups_free(struct messenger_group *g);
+void groups_request_changes(struct messenger_group *g);
 
 /* Returns the request that is due for this group, after filling in m->path and m->body. */
-enum call room_due(struct crypt *m, struct room *g);
-void room_answer(struct crypt *m, enum call call, struct room *g, unsigned status, const char *body,
-		 size_t n);
+enum messenger_call groups_next_request(struct messenger *m, struct messenger_group *g);
+void groups_on_response(struct messenger *m, enum messenger_call call, struct messenger_group *g,
+			unsigned status, const char *body, size_t n);
 
 /* Applies the change in m->body after the server has accepted it. */
-void room_wish_made(struct crypt *m, struct room *g);
+void groups_on_change_committed(struct messenger *m, struct messenger_group *g);
 
 /* Completes the pending change and notifies the application. `problem` is NULL on success. */
-void room_wish_ends(struct crypt *m, struct room *g, const char *problem);
+void groups_finish_change(struct messenger *m, struct messenger_group *g, const char *problem);
 
 /* group_change.c */
-void room_load_link(const struct crypt *m, struct room *g);
+void groups_load_invite(const struct messenger *m, struct messenger_group *g);
 
 /* Returns true if `c` creates this device's invite key but does not have the hash given in the
  * invitation, which means that the server substituted the group. */
-bool room_is_misled(const struct room *g, const struct groupchange *c);
+bool groups_invite_hash_mismatch(const struct messenger_group *g, const struct groupchange *c);
 
 /* Records the hash of a change that created an invite, to validate later invitations. */
-void room_link_made(struct crypt *m, struct room *g, const struct groupchange *c);
-enum call room_wish_due(struct crypt *m, struct room *g);
-void room_wish_answer(struct crypt *m, struct room *g, unsigned status, const char *body, size_t n);
+void groups_on_invite_created(struct messenger *m, struct messenger_group *g,
+			      const struct groupchange *c);
+enum messenger_call groups_prepare_change_request(struct messenger *m, struct messenger_group *g);
+void groups_on_change_response(struct messenger *m, struct messenger_group *g, unsigned status,
+			       const char *body, size_t n);
 
 /* group_pointers.c */
-void pointers_release(struct pointers *p);
-void pointers_add(struct pointers *p, const struct client_letter *envelope);
+void group_pointers_release(struct group_pointers *p);
+void group_pointers_add(struct group_pointers *p, const struct client_in_envelope *envelope);
 
 /* Returns true if the envelope must wait for the body of an earlier record. */
-bool pointers_hold(const struct pointers *p, const struct client_letter *envelope);
-bool room_body_due(struct crypt *m, const struct room *g);
-void room_body_answer(struct crypt *m, struct room *g, unsigned status, const char *json, size_t n);
+bool group_pointers_must_wait(const struct group_pointers *p,
+			      const struct client_in_envelope *envelope);
+bool groups_prepare_body_request(struct messenger *m, const struct messenger_group *g);
+void groups_on_body_response(struct messenger *m, struct messenger_group *g, unsigned status,
+			     const char *json, size_t n);
 
 /* sender_keys.c */
-void room_keep_own(struct crypt *m, struct room *g);
-void room_load_own(struct crypt *m, struct room *g);
-enum client_packed room_pack(struct crypt *m, const struct client_entry *e,
-			     struct client_parcel *out, const char **problem);
-enum client_opened room_open(struct crypt *m, const struct client_letter *envelope,
-			     struct buf *content, struct buf *stored);
+void groups_store_sender_key(struct messenger *m, struct messenger_group *g);
+void groups_load_sender_key(struct messenger *m, struct messenger_group *g);
+enum client_encrypt_result groups_encrypt(struct messenger *m, const struct client_entry *e,
+					  struct client_out_envelope *out, const char **problem);
+enum client_decrypt_result groups_decrypt(struct messenger *m,
+					  const struct client_in_envelope *envelope,
+					  struct buf *content, struct buf *stored);
 
 /* Stores a sender key received from a member's device. */
-void room_take_key(struct crypt *m, uint64_t account, uint32_t device, const struct span *data);
+void groups_on_sender_key(struct messenger *m, uint64_t account, uint32_t device,
+			  const struct span *data);
 
 /* Resends the current and recent sender keys to a member that requested them. */
-void room_hand_again(struct crypt *m, struct room *g, const struct person *contact);
+void groups_resend_keys(struct messenger *m, struct messenger_group *g,
+			const struct messenger_contact *contact);
 /* The account has a new holder, who must not obtain the sender keys that the previous holder
  * received. Rotates the current key if the account has it. */
-void room_revoke_keys(struct crypt *m, struct room *g, uint64_t account);
+void groups_revoke_keys(struct messenger *m, struct messenger_group *g, uint64_t account);
 
 /* Retries deferred messages and distributes keys. Returns true if it made progress. Must not be
  * called from an engine callback. */
-bool room_turn(struct crypt *m, struct room *g);
+bool groups_poll(struct messenger *m, struct messenger_group *g);
 
 #endif

@@ -22,7 +22,7 @@
 #define ROW_VERSION 1
 #define ROW_LEN (1 + SIGN_PUBLIC_LEN + 16 + 4 + 8 + SHA256_LEN + 8)
 
-static struct keylog_head *pinned_head(const struct crypt *m, uint64_t account)
+static struct keylog_head *pinned_head(const struct messenger *m, uint64_t account)
 {
 	return m->log.shards ? map_get(&m->log.heads, 1 + keylog_shard(account, m->log.shards)) :
 			       NULL;
@@ -31,8 +31,8 @@ static struct keylog_head *pinned_head(const struct crypt *m, uint64_t account)
 /* ID of the row that holds the day on which this account's log entry was last checked. */
 #define MONITOR_ROW (1ull << 32)
 
-const struct keylog_head *crypt_log_head(const struct crypt *m, uint64_t account,
-					 const uint8_t **key)
+const struct keylog_head *messenger_key_log_head(const struct messenger *m, uint64_t account,
+						 const uint8_t **key)
 {
 	*key = m->log.key;
 	return pinned_head(m, account);
@@ -40,7 +40,7 @@ const struct keylog_head *crypt_log_head(const struct crypt *m, uint64_t account
 
 /* ---- storage ----------------------------------------------------------------------------- */
 
-static void pin_head(struct crypt *m, const struct keylog_head *head)
+static void pin_head(struct messenger *m, const struct keylog_head *head)
 {
 	struct keylog_head *h = map_get(&m->log.heads, 1 + head->shard);
 	struct buf b = BUF_INIT;
@@ -58,28 +58,28 @@ static void pin_head(struct crypt *m, const struct keylog_head *head)
 	buf_u64(&b, h->size);
 	buf_put(&b, h->root, sizeof h->root);
 	buf_u64(&b, h->time_s);
-	crypt_row_put(m, CRYPT_LOG, h->shard, 0, b.data, b.len);
+	messenger_row_put(m, KEYSTORE_KEY_LOG, h->shard, 0, b.data, b.len);
 	buf_release(&b);
 }
 
-static void record_monitor_day(struct crypt *m)
+static void record_monitor_day(struct messenger *m)
 {
 	uint8_t day[8];
 
-	m->log.watched_day = crypt_now_ms(m) / DAY_MS;
-	put_u64(day, m->log.watched_day);
-	crypt_row_put(m, CRYPT_LOG, MONITOR_ROW, 0, day, sizeof day);
+	m->log.monitored_day = messenger_now_ms(m) / DAY_MS;
+	put_u64(day, m->log.monitored_day);
+	messenger_row_put(m, KEYSTORE_KEY_LOG, MONITOR_ROW, 0, day, sizeof day);
 }
 
-int crypt_log_load(struct crypt *m, uint64_t shard)
+int transparency_load(struct messenger *m, uint64_t shard)
 {
 	struct keylog_head *h = xcalloc(1, sizeof *h);
 	struct buf b = BUF_INIT;
-	int rv = crypt_row_get(m, CRYPT_LOG, shard, 0, &b);
+	int rv = messenger_row_get(m, KEYSTORE_KEY_LOG, shard, 0, &b);
 	struct cursor c;
 
 	if (!rv && shard == MONITOR_ROW && b.len == 8) {
-		m->log.watched_day = get_u64(b.data);
+		m->log.monitored_day = get_u64(b.data);
 		free(h);
 		buf_release(&b);
 		return 0;
@@ -104,7 +104,7 @@ int crypt_log_load(struct crypt *m, uint64_t shard)
 	return 0;
 }
 
-void crypt_log_free(struct crypt *m)
+void transparency_free(struct messenger *m)
 {
 	struct keylog_head *h;
 
@@ -115,29 +115,29 @@ void crypt_log_free(struct crypt *m)
 	map_release(&m->log.heads);
 }
 
-int crypt_log_forget(struct crypt *m, struct err *e)
+int messenger_key_log_reset(struct messenger *m, struct err *e)
 {
 	MAP_FOREACH(slot, &m->log.heads)
-		crypt_row_put(m, CRYPT_LOG, slot->key - 1, 0, NULL, 0);
-	crypt_log_free(m);
+		messenger_row_put(m, KEYSTORE_KEY_LOG, slot->key - 1, 0, NULL, 0);
+	transparency_free(m);
 	map_init(&m->log.heads);
 	m->log.shards = 0;
-	MAP_FOREACH(slot, &m->people) {
-		struct person *contact = slot->val;
+	MAP_FOREACH(slot, &m->contacts) {
+		struct messenger_contact *contact = slot->val;
 
-		contact->refused = true;
-		contact->heard_day = 0;
+		contact->recheck_proof = true;
+		contact->gossip_day = 0;
 	}
 	return m->cfg.store->ops->sync(m->cfg.store, e);
 }
 
 /* ---- device list lookups ----------------------------------------------------------------- */
 
-void crypt_log_path(const struct crypt *m, uint64_t account, char *path, size_t size)
+void transparency_lookup_path(const struct messenger *m, uint64_t account, char *path, size_t size)
 {
 	const struct keylog_head *h = pinned_head(m, account);
 
-	if (m->log.none)
+	if (m->log.unsupported)
 		snprintf(path, size, "/v1/keys/%016" PRIx64, account);
 	else
 		snprintf(path, size, "/v1/transparency/search?account=%016" PRIx64 "&from=%" PRIu64,
@@ -145,12 +145,12 @@ void crypt_log_path(const struct crypt *m, uint64_t account, char *path, size_t 
 }
 
 /* Verifies a tree head against the key and cluster pinned from any shard. */
-static int verify_head(const struct crypt *m, const struct directory_search *s,
+static int verify_head(const struct messenger *m, const struct directory_search *s,
 		       struct keylog_head *head, struct err *e)
 {
 	const struct keylog_head *any = NULL;
-	int rv = keylog_head_open(head, s->head.data, s->head.len,
-				  m->log.shards ? m->log.key : s->key, e);
+	int rv = keylog_head_verify(head, s->head.data, s->head.len,
+				    m->log.shards ? m->log.key : s->key, e);
 
 	MAP_FOREACH(slot, &m->log.heads)
 		any = slot->val;
@@ -162,7 +162,7 @@ static int verify_head(const struct crypt *m, const struct directory_search *s,
 	return rv;
 }
 
-static int verify_search(struct crypt *m, uint64_t account, const struct directory_search *s,
+static int verify_search(struct messenger *m, uint64_t account, const struct directory_search *s,
 			 struct err *e)
 {
 	static const uint8_t erased[SHA256_LEN];
@@ -175,7 +175,7 @@ static int verify_search(struct crypt *m, uint64_t account, const struct directo
 	if (!rv)
 		rv = keylog_proof_get(&proof, s->proof.data, s->proof.len, e);
 	if (!rv)
-		rv = keylog_check(&proof, &head, pinned_head(m, account), account, &leaf, e);
+		rv = keylog_proof_verify(&proof, &head, pinned_head(m, account), account, &leaf, e);
 	if (rv)
 		return rv;
 	if (s->list.len)
@@ -189,44 +189,45 @@ static int verify_search(struct crypt *m, uint64_t account, const struct directo
 	return 0;
 }
 
-static void mark_unproven(struct crypt *m, struct person *contact, const char *reason)
+static void mark_unproven(struct messenger *m, struct messenger_contact *contact,
+			  const char *reason)
 {
-	contact->flags |= PERSON_UNPROVEN;
-	contact->refused = false;
-	contact->absent = !contact->has_list; /* do not block group messages on this member */
+	contact->flags |= CONTACT_FLAG_UNPROVEN;
+	contact->recheck_proof = false;
+	contact->not_found = !contact->has_list; /* do not block group messages on this member */
 	if (contact->has_list)
-		crypt_keep_person(m, contact);
-	crypt_tell(m, CRYPT_EV_ALARM, contact->account, reason);
+		contacts_store_entry(m, contact);
+	messenger_emit(m, MESSENGER_EV_ALARM, contact->account, reason);
 }
 
-bool crypt_log_answer(struct crypt *m, struct person *contact, unsigned status, const char *body,
-		      size_t n)
+bool transparency_on_lookup(struct messenger *m, struct messenger_contact *contact, unsigned status,
+			    const char *body, size_t n)
 {
 	struct directory_search s = { 0 };
 	struct err e = { 0 };
 
 	if (status == 404 && !m->log.shards) {
-		m->log.none = true;
+		m->log.unsupported = true;
 		return false;
 	}
 	if (status != 200)
 		err_set(&e, ERR_SIGNATURE,
 			"the server no longer provides key log proofs for device lists");
-	else if (directory_search(body, n, &s))
+	else if (directory_parse_search(body, n, &s))
 		err_set(&e, ERR_FORMAT, "the server returned a malformed key log proof");
 	else
 		verify_search(m, contact->account, &s, &e);
 	if (e.code) {
 		mark_unproven(m, contact, e.msg);
 	} else {
-		bool was_unproven = contact->flags & PERSON_UNPROVEN;
+		bool was_unproven = contact->flags & CONTACT_FLAG_UNPROVEN;
 
-		contact->flags &= (uint8_t)~PERSON_UNPROVEN;
-		contact->absent = !s.list.len && !contact->has_list;
+		contact->flags &= (uint8_t)~CONTACT_FLAG_UNPROVEN;
+		contact->not_found = !s.list.len && !contact->has_list;
 		if (s.list.len)
-			crypt_take_list(m, contact, s.list.data, s.list.len);
+			contacts_accept_list(m, contact, s.list.data, s.list.len);
 		if (was_unproven && contact->has_list)
-			crypt_keep_person(m, contact);
+			contacts_store_entry(m, contact);
 		if (contact->account == m->cfg.account)
 			record_monitor_day(m);
 	}
@@ -235,17 +236,17 @@ bool crypt_log_answer(struct crypt *m, struct person *contact, unsigned status, 
 }
 
 /* An account takeover appears in the log as a device list that this account did not create. */
-void crypt_log_watch(struct crypt *m)
+void transparency_monitor_self(struct messenger *m)
 {
-	if (m->published && m->log.watched_day != crypt_now_ms(m) / DAY_MS)
-		crypt_look_up(m, m->cfg.account);
+	if (m->published_epoch && m->log.monitored_day != messenger_now_ms(m) / DAY_MS)
+		messenger_lookup(m, m->cfg.account);
 }
 
 /* ---- tree head gossip -------------------------------------------------------------------- */
 
-void crypt_log_tell(const struct crypt *m, uint64_t to, struct content *c)
+void transparency_attach_head(const struct messenger *m, uint64_t to, struct content *c)
 {
-	const struct keylog_head *h = group_is(to) ? NULL : pinned_head(m, to);
+	const struct keylog_head *h = is_group_id(to) ? NULL : pinned_head(m, to);
 
 	if (!h || !h->size || content_class(c->kind) != 1)
 		return;
@@ -253,69 +254,72 @@ void crypt_log_tell(const struct crypt *m, uint64_t to, struct content *c)
 	memcpy(c->head_root, h->root, sizeof c->head_root);
 }
 
-static void finish_comparison(struct crypt *m, struct person *contact, bool consistent)
+static void finish_comparison(struct messenger *m, struct messenger_contact *contact,
+			      bool consistent)
 {
-	contact->want_growth = false;
+	contact->want_consistency = false;
 	if (!consistent)
 		mark_unproven(m, contact,
-			      m->log.none ?
+			      m->log.unsupported ?
 				      "this contact sees a key log, but the server reports to "
 				      "this device that it has none" :
 				      "this contact and this device see different key logs "
 				      "from the server");
 	/* The comparison counts towards messenger_pending_count(), so report its completion. */
-	crypt_tell(m, CRYPT_EV_OPENED, contact->account, NULL);
+	messenger_emit(m, MESSENGER_EV_CAUGHT_UP, contact->account, NULL);
 }
 
 /* One check per contact and day is enough, because forked logs never become consistent again. */
-void crypt_log_heard(struct crypt *m, struct person *contact, const struct content *c)
+void transparency_on_gossip(struct messenger *m, struct messenger_contact *contact,
+			    const struct content *c)
 {
 	const struct keylog_head *h = pinned_head(m, m->cfg.account);
-	uint64_t day = crypt_now_ms(m) / DAY_MS;
+	uint64_t day = messenger_now_ms(m) / DAY_MS;
 
 	if (!c->head_size || c->head_size > TLOG_SIZE_MAX || contact->account == m->cfg.account ||
-	    contact->want_growth || contact->heard_day == day)
+	    contact->want_consistency || contact->gossip_day == day)
 		return;
 	if (!h)
-		crypt_look_up(m, m->cfg.account);
-	m->log.none = false; /* the server may have enabled the log since */
-	contact->heard_day = day;
-	contact->heard_size = c->head_size;
-	memcpy(contact->heard_root, c->head_root, sizeof contact->heard_root);
-	contact->want_growth = true;
+		messenger_lookup(m, m->cfg.account);
+	m->log.unsupported = false; /* the server may have enabled the log since */
+	contact->gossip_day = day;
+	contact->gossip_size = c->head_size;
+	memcpy(contact->gossip_root, c->head_root, sizeof contact->gossip_root);
+	contact->want_consistency = true;
 }
 
-bool crypt_log_due(struct crypt *m, struct person *contact)
+bool transparency_consistency_due(struct messenger *m, struct messenger_contact *contact)
 {
 	const struct keylog_head *h = pinned_head(m, m->cfg.account);
-	const struct person *own_account = crypt_find(m, m->cfg.account);
+	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
 
-	if (!contact->want_growth)
+	if (!contact->want_consistency)
 		return false;
-	if (h && h->size != contact->heard_size)
+	if (h && h->size != contact->gossip_size)
 		return true;
 	if (h)
 		finish_comparison(m, contact,
-				  memcmp(h->root, contact->heard_root, sizeof h->root) == 0);
+				  memcmp(h->root, contact->gossip_root, sizeof h->root) == 0);
 	else if (!own_account || !own_account->want_list)
-		finish_comparison(m, contact,
-				  !m->log.none); /* a failed proof has already raised an alarm */
+		finish_comparison(
+			m, contact,
+			!m->log.unsupported); /* a failed proof has already raised an alarm */
 	return false;
 }
 
-void crypt_log_growth_path(const struct crypt *m, const struct person *contact, char *path,
-			   size_t size)
+void transparency_consistency_path(const struct messenger *m,
+				   const struct messenger_contact *contact, char *path, size_t size)
 {
 	const struct keylog_head *h = pinned_head(m, m->cfg.account);
-	bool newer = contact->heard_size > h->size;
+	bool newer = contact->gossip_size > h->size;
 
 	snprintf(path, size, "/v1/transparency/consistency?shard=%u&from=%" PRIu64 "&to=%" PRIu64,
-		 h->shard, newer ? h->size : contact->heard_size,
-		 newer ? contact->heard_size : h->size);
+		 h->shard, newer ? h->size : contact->gossip_size,
+		 newer ? contact->gossip_size : h->size);
 }
 
-void crypt_log_grown(struct crypt *m, struct person *contact, unsigned status, const char *body,
-		     size_t n)
+void transparency_on_consistency(struct messenger *m, struct messenger_contact *contact,
+				 unsigned status, const char *body, size_t n)
 {
 	const struct keylog_head *h = pinned_head(m, m->cfg.account);
 	tlog_hash hashes[TLOG_PROOF_MAX];
@@ -323,16 +327,16 @@ void crypt_log_grown(struct crypt *m, struct person *contact, unsigned status, c
 	bool consistent;
 
 	if (!h || (status != 200 && status != 404)) {
-		contact->heard_day = 0; /* check again on the next message */
+		contact->gossip_day = 0; /* check again on the next message */
 		consistent = true;
-	} else if (status == 404 || directory_growth(body, n, hashes, &count)) {
+	} else if (status == 404 || directory_parse_consistency(body, n, hashes, &count)) {
 		consistent = false;
-	} else if (contact->heard_size > h->size) {
-		consistent = tlog_extends(h->size, h->root, contact->heard_size,
-					  contact->heard_root, hashes, count);
+	} else if (contact->gossip_size > h->size) {
+		consistent = tlog_verify_consistency(h->size, h->root, contact->gossip_size,
+						     contact->gossip_root, hashes, count);
 	} else {
-		consistent = tlog_extends(contact->heard_size, contact->heard_root, h->size,
-					  h->root, hashes, count);
+		consistent = tlog_verify_consistency(contact->gossip_size, contact->gossip_root,
+						     h->size, h->root, hashes, count);
 	}
 	finish_comparison(m, contact, consistent);
 }

@@ -29,40 +29,40 @@
 #include "client/e2ee/vault.h"
 #include "client/quipu.h"
 
-#define CRYPT_RESETS_MAX 10	 /* session resets that one account can cause per day */
-#define CRYPT_RETRY_MIN_MS 500	 /* first backoff after a failed request */
-#define CRYPT_RETRY_MAX_MS 30000 /* limit of that backoff, which doubles */
-#define CRYPT_TRIES_MAX 20	 /* rejected requests before waiting messages fail */
+#define MESSENGER_RESETS_MAX 10	     /* session resets that one account can cause per day */
+#define MESSENGER_RETRY_MIN_MS 500   /* first backoff after a failed request */
+#define MESSENGER_RETRY_MAX_MS 30000 /* limit of that backoff, which doubles */
+#define MESSENGER_TRIES_MAX 20	     /* rejected requests before waiting messages fail */
 
-struct crypt;
+struct messenger;
 
-enum crypt_event_type {
-	CRYPT_EV_NEW,	  /* an account's identity key was pinned */
-	CRYPT_EV_DEVICES, /* an account's device list changed */
+enum messenger_event_type {
+	MESSENGER_EV_NEW_CONTACT, /* an account's identity key was pinned */
+	MESSENGER_EV_DEVICES,	  /* an account's device list changed */
 	/* An account's identity key changed, through re-registration or an attack. The user
 	 * should compare safety numbers. */
-	CRYPT_EV_IDENTITY,
-	CRYPT_EV_ALARM, /* data from the server failed verification; see `reason` */
-	CRYPT_EV_READY, /* this device's list and prekeys are published */
+	MESSENGER_EV_IDENTITY,
+	MESSENGER_EV_ALARM, /* data from the server failed verification; see `reason` */
+	MESSENGER_EV_READY, /* this device's list and prekeys are published */
 	/* This device is not on the account's device list and must be linked. */
-	CRYPT_EV_UNLISTED,
+	MESSENGER_EV_UNLISTED,
 	/* A device list lookup completed, whether or not it found a list. */
-	CRYPT_EV_LOOKED_UP,
-	CRYPT_EV_OPENED,	/* deferred work completed; see messenger_pending_count() */
-	CRYPT_EV_UNREADABLE,	/* a message could not be decrypted; see `reason` */
-	CRYPT_EV_GROUP,		/* the requested change of group `account` succeeded */
-	CRYPT_EV_GROUP_REFUSED, /* it failed; `reason` is the problem name */
+	MESSENGER_EV_LOOKED_UP,
+	MESSENGER_EV_CAUGHT_UP,	     /* deferred work completed; see messenger_pending_count() */
+	MESSENGER_EV_UNREADABLE,     /* a message could not be decrypted; see `reason` */
+	MESSENGER_EV_GROUP_DONE,     /* the requested change of group `account` succeeded */
+	MESSENGER_EV_GROUP_REJECTED, /* it failed; `reason` is the problem name */
 	/* `change`, made by any member, was verified and applied to group `account`. */
-	CRYPT_EV_CHANGE,
+	MESSENGER_EV_GROUP_CHANGE,
 };
-struct crypt_event {
-	enum crypt_event_type type;
+struct messenger_event {
+	enum messenger_event_type type;
 	uint64_t account;
-	const char *why;
+	const char *reason;
 	const struct groupchange *change;
 };
 
-struct crypt_config {
+struct messenger_config {
 	uint64_t account;
 	uint32_t device;
 	const struct vault *vault;
@@ -70,38 +70,38 @@ struct crypt_config {
 	struct clock *clock;
 	struct rand *rand;
 	/* The callback must not call into the messenger or the engine. */
-	void (*event)(void *arg, const struct crypt_event *ev);
+	void (*event)(void *arg, const struct messenger_event *ev);
 	/* Optional. Looks up a message that this device sent in the last 30 days, in order to
 	 * resend it. Returns true with its stored body and its class, or false if it is not
 	 * available. */
-	bool (*sent)(void *arg, const uint8_t mid[16], uint64_t to, struct buf *stored,
-		     uint8_t *cls);
+	bool (*find_sent)(void *arg, const uint8_t mid[16], uint64_t to, struct buf *stored,
+			  uint8_t *cls);
 	/* Optional. Returns true if the account is in the user's address book. It is then
 	 * treated as a contact even if the server has no record of its acceptance. */
-	bool (*knows)(void *arg, uint64_t account);
+	bool (*is_contact)(void *arg, uint64_t account);
 	void *arg;
 };
 
-struct crypt_counts {
-	uint64_t opened, unreadable, repeated, misfits, retries, resets, resent, repacked;
+struct messenger_counts {
+	uint64_t decrypted, unreadable, duplicates, invalid, retries, resets, resent, reencrypted;
 };
 
 /* Loads the messenger from the store. The vault, store, clock and generator must outlive it.
  * Returns ERR_CHECKSUM if the vault's key does not match the store, or a decoding or store
  * error. */
-int crypt_open(struct crypt **out, const struct crypt_config *cfg, struct err *e);
-void crypt_free(struct crypt *m);
-struct client_cipher *crypt_cipher(struct crypt *m);
-void crypt_attach(struct crypt *m, struct client *c);
+int messenger_open(struct messenger **out, const struct messenger_config *cfg, struct err *e);
+void messenger_free(struct messenger *m);
+struct client_cipher *messenger_cipher(struct messenger *m);
+void messenger_attach(struct messenger *m, struct client *c);
 
 /* Sets the content's conversation and time, and its message ID if that is zero, and adds it to
  * the outbox. `to` is an account or a group. `ttl` is in seconds; 0 selects the server's
  * default. Returns the errors of content_encode() and client_send(). */
-int crypt_send(struct crypt *m, uint64_t to, struct content *c, uint32_t ttl, uint64_t *seq,
-	       struct err *e);
+int messenger_send(struct messenger *m, uint64_t to, struct content *c, uint32_t ttl, uint64_t *seq,
+		   struct err *e);
 
 /* The data that a newly linked device receives from the primary device. */
-struct crypt_grant {
+struct messenger_grant {
 	const void *list; /* signed device list that includes this device */
 	size_t list_len;
 	const uint8_t *state_key; /* 32 bytes */
@@ -109,82 +109,84 @@ struct crypt_grant {
 /* Initializes an empty store with the keys used for registration (g is NULL) or linking. Call
  * it before messenger_open(). Returns ERR_SIGNATURE if the granted list is not correctly signed
  * or lacks this device. */
-int crypt_adopt(const struct crypt_config *cfg, const struct identity *id,
-		const struct crypt_grant *g, struct err *e);
+int messenger_import_identity(const struct messenger_config *cfg, const struct device_identity *id,
+			      const struct messenger_grant *g, struct err *e);
 
 /* Signs a POST /v1/tokens/refresh request with the device's auth key. `current` is the current
  * refresh secret, and `next` the SHA-256 of its successor. */
-void crypt_sign_refresh(const struct crypt *m, const uint8_t current[32], const uint8_t next[32],
-			uint8_t signature[64]);
-/* Returns this device's keys, for request.signer. Valid until crypt_free(). */
-const struct identity *crypt_identity(const struct crypt *m);
+void messenger_sign_refresh(const struct messenger *m, const uint8_t current[32],
+			    const uint8_t next[32], uint8_t signature[64]);
+/* Returns this device's keys, for request.signer. Valid until messenger_free(). */
+const struct device_identity *messenger_identity(const struct messenger *m);
 /* Decodes the same keys from a row of a store that is only being read. The caller wipes *id.
  * Returns 0, ERR_NOT_FOUND if the row holds something else, or a decryption or format error. */
-int crypt_read_identity(const struct vault *v, const struct client_row *row, struct identity *id);
+int messenger_read_identity(const struct vault *v, const struct client_row *row,
+			    struct device_identity *id);
 
 /* Decrypts a message body from the local store and appends it to `content`, which the caller
  * must wipe. Returns 0 or ERR_CHECKSUM. */
-int crypt_unseal(const struct vault *v, const uint8_t mid[16], const void *stored, size_t n,
-		 struct buf *content);
+int messenger_decrypt_stored(const struct vault *v, const uint8_t mid[16], const void *stored,
+			     size_t n, struct buf *content);
 
 /* ---- event loop integration -------------------------------------------------------------- */
 
 /* Returns true if an HTTP request is due. The caller adds the access token, performs the
  * request and calls messenger_on_response() exactly once. *r is valid until then. */
-bool crypt_wants(struct crypt *m, struct request *r);
+bool messenger_next_request(struct messenger *m, struct client_request *r);
 
 /* Reports the response. `status` is 0 if none arrived, and retry_s is its Retry-After or 0. */
-void crypt_answer(struct crypt *m, unsigned status, const char *body, size_t n, uint64_t retry_s);
+void messenger_on_response(struct messenger *m, unsigned status, const char *body, size_t n,
+			   uint64_t retry_s);
 
 /* Performs deferred work, such as resending messages and distributing keys. Call it once per
  * loop iteration, outside engine callbacks. Returns true if the engine may have new output. */
-bool crypt_turn(struct crypt *m);
+bool messenger_poll(struct messenger *m);
 
 /* Returns the monotonic time at which the messenger must be polled again. */
-uint64_t crypt_deadline_us(const struct crypt *m);
+uint64_t messenger_deadline_us(const struct messenger *m);
 
 /* Reports that the inbox has been read to its end, so that used one-time prekeys can be wiped. */
-void crypt_caught_up(struct crypt *m);
+void messenger_caught_up(struct messenger *m);
 
 /* ---- this account's devices -------------------------------------------------------------- */
 
 /* Adds a device to the device list, unless it is present, and schedules the list's publication.
  * `proof` comes from devlist_prove() on the new device. Returns ERR_PERM if this is not the
  * primary device, ERR_FULL if the list is full, or ERR_SIGNATURE for an invalid proof. */
-int crypt_list_device(struct crypt *m, uint32_t device, const uint8_t ik[32],
-		      const uint8_t auth[32], const uint8_t proof[64], struct err *e);
+int messenger_add_device(struct messenger *m, uint32_t device, const uint8_t ik[32],
+			 const uint8_t auth[32], const uint8_t proof[64], struct err *e);
 
 /* Removes a device from the list. Senders that see the new list stop encrypting for the device
  * and rotate their sender keys. Returns ERR_PERM if this is not the primary device, or is the
  * device to be removed. */
-int crypt_unlist_device(struct crypt *m, uint32_t device, struct err *e);
+int messenger_remove_device(struct messenger *m, uint32_t device, struct err *e);
 
 /* Reports which devices are registered on the server. The others are omitted from the next
  * device list, which the server would otherwise reject. */
-void crypt_devices_are(struct crypt *m, const uint32_t *devices, unsigned n);
-void crypt_own_list(const struct crypt *m, struct buf *out);
+void messenger_set_registered_devices(struct messenger *m, const uint32_t *devices, unsigned n);
+void messenger_encode_own_list(const struct messenger *m, struct buf *out);
 
 /* Returns the key that encrypts the account's state snapshot, generating it if necessary. */
-void crypt_state_key(struct crypt *m, uint8_t key[32]);
+void messenger_state_key(struct messenger *m, uint8_t key[32]);
 
 /* ---- groups --------------------------------------------------------------- */
 
 /* A requested group change. Set only the fields that the action uses
  * (base/proto/group_change.h). */
-struct crypt_wish {
+struct messenger_group_request {
 	enum groupchange_action action;
 	const uint64_t *accounts; /* in any order */
 	unsigned n;
-	enum group_standing role;
+	enum group_member_role role;
 	uint32_t number;
-	uint32_t keep;	  /* for rules: bits to preserve, which must be clear in `number` */
-	struct span data; /* the encrypted title (client/e2ee/title.h) */
+	uint32_t preserve_rules; /* for rules: bits to preserve, which must be clear in `number` */
+	struct span data;	 /* the encrypted title (client/e2ee/title.h) */
 	/* To create an invite: an invitation with a new random seed, or NULL to revoke the
 	 * invite. To join: the invitation received. */
-	const struct invitation *link;
+	const struct invitation *invite;
 	/* Creates the invite only if the group has none. If it has one, the request succeeds
 	 * when this device knows the seed, and otherwise fails with "exists". */
-	bool first;
+	bool only_if_absent;
 };
 /* Starts a group change. To create a group, pass a new random group ID. The result is reported
  * by MESSENGER_EV_GROUP_DONE or MESSENGER_EV_GROUP_REJECTED, and messages to the group wait
@@ -192,26 +194,26 @@ struct crypt_wish {
  *
  * An approval is rejected with "unverified" unless the user has verified the member's new
  * identity. */
-int crypt_group_change(struct crypt *m, uint64_t group, const struct crypt_wish *request,
-		       struct err *e);
+int messenger_group_change(struct messenger *m, uint64_t group,
+			   const struct messenger_group_request *request, struct err *e);
 
 /* Fills *out with the group's current invitation, without a title. Returns false if there is
  * none or if this device does not know its seed. */
-bool crypt_group_link(const struct crypt *m, uint64_t group, struct invitation *out);
+bool messenger_group_invite(const struct messenger *m, uint64_t group, struct invitation *out);
 
 /* Handles a server notice (class 7) of a group change. n is 0 if the change was not included. */
-void crypt_group_changed(struct crypt *m, uint64_t group, const void *change, size_t n);
+void messenger_on_group_notice(struct messenger *m, uint64_t group, const void *change, size_t n);
 
 /* Returns the group's state, which is valid until the group changes, or NULL if it is unknown. */
-const struct groupstate *crypt_group(const struct crypt *m, uint64_t group);
+const struct groupstate *messenger_group_state(const struct messenger *m, uint64_t group);
 
 /* Decodes a group's state from a row, for read-only users of the store. Returns ERR_NOT_FOUND
  * if the row belongs to another table. */
-int crypt_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s);
+int messenger_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s);
 
 /* ---- contacts ---------------------------------------------------------------------------- */
 
-struct crypt_person {
+struct messenger_contact_info {
 	bool known;    /* a device list is pinned */
 	bool verified; /* the user has compared safety numbers */
 	bool changed;  /* the identity key changed and has not been accepted */
@@ -226,35 +228,36 @@ struct crypt_person {
 	} device[6];
 };
 /* Describes an account, which may be the device's own. */
-void crypt_person(const struct crypt *m, uint64_t account, struct crypt_person *p);
+void messenger_get_contact(const struct messenger *m, uint64_t account,
+			   struct messenger_contact_info *p);
 
 /* Returns the latest verified tree head of the account's key log, or NULL, and sets *key to the
  * log's public key. Both are valid until the next call into the messenger. */
-const struct keylog_head *crypt_log_head(const struct crypt *m, uint64_t account,
-					 const uint8_t **key);
+const struct keylog_head *messenger_key_log_head(const struct messenger *m, uint64_t account,
+						 const uint8_t **key);
 
 /* Discards the pinned key logs, so that the next ones are trusted on first use. Call it only
  * when the user has reliably learned that the cluster was restored from a backup. */
-int crypt_log_forget(struct crypt *m, struct err *e);
+int messenger_key_log_reset(struct messenger *m, struct err *e);
 
 /* Accepts an account's current identity key. `verified` records whether the user compared
  * safety numbers. Returns ERR_NOT_FOUND if no key is known, or a store error. */
-int crypt_accept(struct crypt *m, uint64_t account, bool verified, struct err *e);
+int messenger_accept_identity(struct messenger *m, uint64_t account, bool verified, struct err *e);
 
 /* Schedules a lookup of the account's latest device list. */
-void crypt_look_up(struct crypt *m, uint64_t account);
+void messenger_lookup(struct messenger *m, uint64_t account);
 
 /* Returns 1 if the account has published keys, 0 if it has not, or -1 if that is not yet known. */
-int crypt_has_keys(const struct crypt *m, uint64_t account);
+int messenger_has_keys(const struct messenger *m, uint64_t account);
 
 /* Returns the number of deferred envelopes and unfinished checks. It is 0 once the messenger
  * has caught up. */
-size_t crypt_waiting(const struct crypt *m);
+size_t messenger_pending_count(const struct messenger *m);
 
 /* Refetches this account's device list and prekey count, after a server notice (class 7). */
-void crypt_refresh(struct crypt *m);
-bool crypt_ready(const struct crypt *m);    /* this device's keys are published */
-bool crypt_unlisted(const struct crypt *m); /* see CRYPT_EV_UNLISTED */
-const struct crypt_counts *crypt_counts(const struct crypt *m);
+void messenger_refresh(struct messenger *m);
+bool messenger_ready(const struct messenger *m);    /* this device's keys are published */
+bool messenger_unlisted(const struct messenger *m); /* see MESSENGER_EV_UNLISTED */
+const struct messenger_counts *messenger_counts(const struct messenger *m);
 
 #endif

@@ -25,35 +25,35 @@
 #include "client/messenger/account_state.h"
 
 /* Tables of the key store. The comments give the row key as (id, sub), then the value. */
-enum crypt_table {
-	CRYPT_IDENTITY = 1, /* (0, 0): this device's identity */
-	CRYPT_ACCOUNT,	    /* (0, 0): account identity key seed; primary device only */
-	CRYPT_KEYRING,	    /* (0, 0): private prekeys */
-	CRYPT_SESSIONS,	    /* (account, device): session set */
+enum messenger_table {
+	KEYSTORE_IDENTITY = 1, /* (0, 0): this device's identity */
+	KEYSTORE_ACCOUNT_KEY,  /* (0, 0): account identity key seed; primary device only */
+	KEYSTORE_KEYRING,      /* (0, 0): private prekeys */
+	KEYSTORE_SESSIONS,     /* (account, device): session set */
 	/* (account, 0): version u8 = 1, flags u8, reset_day u32, resets u8, device list */
-	CRYPT_PERSON,
-	CRYPT_LETTER,	   /* (inbox number, 0): envelope awaiting decryption */
-	CRYPT_PUBLISHED,   /* (0, 0): u32 epoch of the published device list */
-	CRYPT_STATE_KEY,   /* (0, 0): the account's state key */
-	CRYPT_ROOM,	   /* (group, 0): group state */
-	CRYPT_SENDER_KEY,  /* (group, 0): own sender key; sub 1 to 3: older ones */
-	CRYPT_SENDER_KEYS, /* (hash of group and account, device): sender keys */
-	CRYPT_ROOM_LISTS,  /* (group, 0): list_epochs; (group, 1): readable_from */
-	CRYPT_LOG,	   /* (shard, 0): pinned tree head */
-	CRYPT_SHIPMENT,	   /* (upload ID, 0): message awaiting its attachments */
-	CRYPT_INVITATION,  /* (group, 0): invitation */
+	KEYSTORE_CONTACT,
+	KEYSTORE_DEFERRED,     /* (inbox number, 0): envelope awaiting decryption */
+	KEYSTORE_PUBLISHED,    /* (0, 0): u32 epoch of the published device list */
+	KEYSTORE_STATE_KEY,    /* (0, 0): the account's state key */
+	KEYSTORE_GROUP,	       /* (group, 0): group state */
+	KEYSTORE_SENDER_KEY,   /* (group, 0): own sender key; sub 1 to 3: older ones */
+	KEYSTORE_SENDER_KEYS,  /* (hash of group and account, device): sender keys */
+	KEYSTORE_GROUP_EPOCHS, /* (group, 0): list_epochs; (group, 1): readable_from */
+	KEYSTORE_KEY_LOG,      /* (shard, 0): pinned tree head */
+	KEYSTORE_UPLOAD,       /* (upload ID, 0): message awaiting its attachments */
+	KEYSTORE_INVITATION,   /* (group, 0): invitation */
 	/* (0, 0 to 3): chunks of the account state; (1, 0): u64 day of the last snapshot check */
-	CRYPT_SHARED,
-	CRYPT_CHANGE, /* (seq, 0): message ID (16) and account state delta */
+	KEYSTORE_ACCOUNT_STATE,
+	KEYSTORE_PENDING_DELTA, /* (seq, 0): message ID (16) and account state delta */
 	/* (inbox number, 0) or (seq, 1): timer of a disappearing message */
-	CRYPT_FADING,
-	CRYPT_CONTENT = 64, /* no rows; the vault context of message bodies */
+	KEYSTORE_EXPIRY,
+	KEYSTORE_CONTENT = 64, /* no rows; the vault context of message bodies */
 };
 
 /* Contact flags. struct messenger_contact_info explains them. */
-enum { PERSON_VERIFIED = 1, PERSON_CHANGED = 2, PERSON_UNPROVEN = 4 };
+enum { CONTACT_FLAG_VERIFIED = 1, CONTACT_FLAG_CHANGED = 2, CONTACT_FLAG_UNPROVEN = 4 };
 
-struct person {
+struct messenger_contact {
 	uint64_t account;
 	bool has_list;
 	struct devlist list;
@@ -62,98 +62,104 @@ struct person {
 	uint8_t resets;
 	/* The remaining fields are not persisted. */
 	bool want_list, want_keys; /* a device list or prekeys must be fetched */
-	bool absent;		   /* the account has no device list */
-	bool barren;		   /* a listed device has published no prekeys */
-	bool refused;		   /* if unproven, the next send repeats the lookup */
+	bool not_found;		   /* the account has no device list */
+	bool no_prekeys;	   /* a listed device has published no prekeys */
+	bool recheck_proof;	   /* if unproven, the next send repeats the lookup */
 	/* A tree head gossiped by this contact, to be checked for consistency with the pinned
 	 * one. */
-	bool want_growth;
-	uint64_t heard_day, heard_size;
-	tlog_hash heard_root;
-	unsigned renew; /* bit i: list.devices[i] needs a new session */
+	bool want_consistency;
+	uint64_t gossip_day, gossip_size;
+	tlog_hash gossip_root;
+	unsigned renew_mask; /* bit i: list.devices[i] needs a new session */
 	/* Bit i: the server reports that list.devices[i] was removed. This needs no signature,
 	 * because the server can withhold messages from a device in any case. */
-	unsigned gone;
+	unsigned removed_mask;
 	uint64_t retry_us;
 	unsigned tries;
-	uint8_t token[8];  /* idempotency key of the current prekey claim */
-	struct past *past; /* earlier device lists; NULL until requested */
-	bool want_past;
+	uint8_t claim_key[8];		/* idempotency key of the current prekey claim */
+	struct device_history *history; /* earlier device lists; NULL until requested */
+	bool want_history;
 };
 
 /* A send that is deferred to messenger_poll(), because callbacks cannot re-enter the engine. */
-struct todo {
-	enum { TODO_EMPTY, TODO_RETRY, TODO_RESEND, TODO_ASK_KEY, TODO_GIVE_KEYS } what;
+struct messenger_task {
+	enum {
+		TASK_HEARTBEAT,
+		TASK_REQUEST_RESEND,
+		TASK_RESEND,
+		TASK_REQUEST_KEY,
+		TASK_RESEND_KEYS
+	} type;
 	uint64_t account;
 	uint8_t mid[16];
 	uint32_t reason;
 };
-#define CRYPT_TODO_MAX 256 /* further tasks are dropped */
+#define MESSENGER_TASKS_MAX 256 /* further tasks are dropped */
 
-enum call {
+enum messenger_call {
 	CALL_NONE,
-	CALL_LIST,
-	CALL_TAKE,
+	CALL_GET_LIST,
+	CALL_CLAIM_PREKEYS,
 	CALL_PUT_LIST,
 	CALL_PUT_KEYS,
-	CALL_COUNT,
-	CALL_CHANGES,
-	CALL_CHANGE,
-	CALL_BODY,
-	CALL_PAST,
-	CALL_GROWTH
+	CALL_COUNT_PREKEYS,
+	CALL_GET_GROUP_CHANGES,
+	CALL_POST_GROUP_CHANGE,
+	CALL_GET_GROUP_BODY,
+	CALL_GET_LIST_HISTORY,
+	CALL_GET_CONSISTENCY
 };
 
-struct crypt_logs {
+struct pinned_key_logs {
 	uint32_t shards;	      /* number of shards; 0 until a log is pinned */
 	uint8_t key[SIGN_PUBLIC_LEN]; /* verifies all tree heads */
 	struct map heads;	      /* shard + 1 -> latest verified tree head */
-	bool none;		      /* the server has no key log; not persisted */
-	uint64_t watched_day;	      /* Unix day of the last check of this account */
+	bool unsupported;	      /* the server has no key log; not persisted */
+	uint64_t monitored_day;	      /* Unix day of the last check of this account */
 };
 
-struct fading {
-	uint64_t id;	 /* sequence number if `sent`, or else inbox number */
-	bool sent, open; /* sent by this device; still in the outbox */
+struct expiry_entry {
+	uint64_t id;	      /* sequence number if `sent`, or else inbox number */
+	bool sent, unsettled; /* sent by this device; still in the outbox */
 	/* An edit or reaction copies the next five fields from its target. */
 	uint64_t conversation, author, lamport;
-	uint64_t end_ms; /* 0 until the timer starts */
+	uint64_t expires_ms; /* 0 until the timer starts */
 	uint32_t timer_s;
 	uint8_t mid[16];
 };
-struct fadings {
-	struct fading *of;
+struct expiry_list {
+	struct expiry_entry *entries;
 	size_t n, cap;
 	uint64_t next_ms; /* earliest expiry, or UINT64_MAX */
 };
 
-struct crypt {
+struct messenger {
 	struct client_cipher cipher; /* must be first */
-	struct crypt_config cfg;
+	struct messenger_config cfg;
 	struct client *client;
-	struct keyrows rows; /* encrypted copy of the key store */
-	struct identity self;
+	struct key_rows rows; /* encrypted copy of the key store */
+	struct device_identity self;
 	struct sign_key aik; /* account identity key; primary device only */
 	bool primary;
 	struct keyring keyring;
-	struct map people; /* account ID -> struct messenger_contact */
-	struct map rooms;  /* group ID -> struct messenger_group */
-	struct crypt_logs log;
-	struct crdt shared;	/* without pending deltas */
-	struct crdt shared_now; /* with pending deltas; rebuilt if view_stale */
-	bool shared_stale;
-	struct fadings fading;
-	uint32_t published; /* epoch of this account's list on the server */
-	bool counted, ready;
-	bool succeeding;  /* the device list must succeed a previous registration's */
-	bool unlisted;	  /* this device is not on the account's list */
-	bool publish_due; /* some prekeys may be unpublished */
-	bool late;	  /* a deferred envelope is being decrypted */
-	uint64_t tend_us; /* time of the next prekey maintenance */
-	struct keyring_left left;
+	struct map contacts; /* account ID -> struct messenger_contact */
+	struct map groups;   /* group ID -> struct messenger_group */
+	struct pinned_key_logs log;
+	struct crdt account_state; /* without pending deltas */
+	struct crdt account_view;  /* with pending deltas; rebuilt if view_stale */
+	bool view_stale;
+	struct expiry_list expiry;
+	uint32_t published_epoch; /* epoch of this account's list on the server */
+	bool prekeys_counted, ready;
+	bool reregistering;	 /* the device list must succeed a previous registration's */
+	bool unlisted;		 /* this device is not on the account's list */
+	bool publish_due;	 /* some prekeys may be unpublished */
+	bool retrying_deferred;	 /* a deferred envelope is being decrypted */
+	uint64_t maintenance_us; /* time of the next prekey maintenance */
+	struct keyring_counts server_prekeys;
 
 	/* The HTTP request in flight. */
-	enum call call;
+	enum messenger_call call;
 	uint64_t call_account;
 	uint32_t call_last;    /* last prekey ID, or list epoch, being published */
 	unsigned call_devices; /* bit mask of the devices in a prekey claim */
@@ -162,151 +168,162 @@ struct crypt {
 	uint64_t own_retry_us;
 	unsigned own_tries;
 
-	struct buf parcel, keys, own; /* storage for the last envelope built */
-	struct todo todo[CRYPT_TODO_MAX];
-	unsigned n_todo;
-	size_t waiting; /* deferred one-to-one envelopes */
-	struct crypt_counts counts;
+	struct buf ciphertext, keys, own_keys; /* storage for the last envelope built */
+	struct messenger_task tasks[MESSENGER_TASKS_MAX];
+	unsigned n_tasks;
+	size_t n_deferred; /* deferred one-to-one envelopes */
+	struct messenger_counts counts;
 };
 
 /* messenger.c */
-int crypt_row_put(struct crypt *m, enum crypt_table t, uint64_t id, uint32_t sub, const void *p,
-		  size_t n);
+int messenger_row_put(struct messenger *m, enum messenger_table t, uint64_t id, uint32_t sub,
+		      const void *p, size_t n);
 
 /* Like messenger_send(), but within the caller's store transaction. */
-int crypt_send_part(struct crypt *m, uint64_t to, struct content *c, uint32_t ttl, uint64_t *seq,
-		    struct err *e);
+int messenger_send_in_transaction(struct messenger *m, uint64_t to, struct content *c, uint32_t ttl,
+				  uint64_t *seq, struct err *e);
 
 /* Decrypts a row and appends it to `out`. Returns 0, ERR_NOT_FOUND or ERR_CHECKSUM. */
-int crypt_row_get(const struct crypt *m, enum crypt_table t, uint64_t id, uint32_t sub,
-		  struct buf *out);
+int messenger_row_get(const struct messenger *m, enum messenger_table t, uint64_t id, uint32_t sub,
+		      struct buf *out);
 
 /* Like messenger_row_get(), but without a messenger. */
-int crypt_row_open(const struct keyrows *rows, const struct vault *v, enum crypt_table t,
-		   uint64_t id, uint32_t sub, struct buf *out);
-void crypt_tell(struct crypt *m, enum crypt_event_type type, uint64_t account, const char *reason);
-void crypt_seal_content(struct crypt *m, const uint8_t mid[16], const void *p, size_t n,
-			struct buf *out);
-void crypt_owe(struct crypt *m, const struct todo *t);
-void crypt_keep_keyring(struct crypt *m);
+int messenger_row_decrypt(const struct key_rows *rows, const struct vault *v,
+			  enum messenger_table t, uint64_t id, uint32_t sub, struct buf *out);
+void messenger_emit(struct messenger *m, enum messenger_event_type type, uint64_t account,
+		    const char *reason);
+void messenger_encrypt_stored(struct messenger *m, const uint8_t mid[16], const void *p, size_t n,
+			      struct buf *out);
+void messenger_queue_task(struct messenger *m, const struct messenger_task *t);
+void messenger_store_keyring(struct messenger *m);
 
 /* Creates and signs a list of only this device. `before` is its predecessor, or NULL. */
-void crypt_make_list(struct crypt *m, const struct devlist *before);
+void messenger_create_own_list(struct messenger *m, const struct devlist *before);
 
 /* Gives up the primary role because the account has active devices. This device must be linked. */
-void crypt_give_up_list(struct crypt *m);
+void messenger_resign_primary(struct messenger *m);
 
 /* Signs a new device list without the devices that the server reports as removed. */
-void crypt_drop_removed(struct crypt *m);
+void messenger_prune_own_list(struct messenger *m);
 
 /* own_keys.c */
-int crypt_load_own(struct crypt *m, struct err *e);
+int messenger_load_own_keys(struct messenger *m, struct err *e);
 
 /* contacts.c */
-struct person *crypt_find(const struct crypt *m, uint64_t account);
-struct person *crypt_meet(struct crypt *m, uint64_t account);
-int crypt_load_person(struct crypt *m, uint64_t account);
-void crypt_keep_person(struct crypt *m, const struct person *contact);
+struct messenger_contact *contacts_find(const struct messenger *m, uint64_t account);
+struct messenger_contact *contacts_find_or_add(struct messenger *m, uint64_t account);
+int contacts_load_entry(struct messenger *m, uint64_t account);
+void contacts_store_entry(struct messenger *m, const struct messenger_contact *contact);
 
 /* Verifies a device list from the server and pins it if it is newer. Returns 0, ERR_SIGNATURE,
  * or ERR_NOT_FOUND if this account's list lacks this device. */
-int crypt_take_list(struct crypt *m, struct person *contact, const void *bytes, size_t n);
-void crypt_peer(struct peer *out, uint64_t account, const struct devlist_device *d);
-int crypt_sessions_get(const struct crypt *m, uint64_t account, uint32_t device,
-		       struct sessions *s);
-void crypt_sessions_put(struct crypt *m, uint64_t account, uint32_t device,
-			const struct sessions *s);
+int contacts_accept_list(struct messenger *m, struct messenger_contact *contact, const void *bytes,
+			 size_t n);
+void contacts_describe_device(struct remote_device *out, uint64_t account,
+			      const struct devlist_device *d);
+int contacts_load_sessions(const struct messenger *m, uint64_t account, uint32_t device,
+			   struct session_set *s);
+void contacts_store_sessions(struct messenger *m, uint64_t account, uint32_t device,
+			     const struct session_set *s);
 
 /* Returns the device's bit in renew_mask and removed_mask, or 0 if it is not listed. */
-unsigned crypt_bit(const struct person *contact, uint32_t device);
+unsigned contacts_device_bit(const struct messenger_contact *contact, uint32_t device);
 
 /* Returns true if the account has an active device other than this one. */
-bool crypt_has_readers(const struct crypt *m, const struct person *contact);
+bool contacts_has_other_devices(const struct messenger *m, const struct messenger_contact *contact);
 
 /* Counts a session reset. Returns false if the account has reached its daily limit. */
-bool crypt_may_reset(struct crypt *m, struct person *contact);
+bool contacts_allow_reset(struct messenger *m, struct messenger_contact *contact);
 
 /* removed_devices.c. The history is fetched on request, and cleared when a new list is pinned. */
-void crypt_past_want(struct person *contact);
-void crypt_past_forget(struct person *contact);
-bool crypt_past_known(const struct person *contact); /* the fetch has ended, successfully or not */
-uint32_t crypt_past_next(const struct person *contact);
+void device_history_request(struct messenger_contact *contact);
+void device_history_clear(struct messenger_contact *contact);
+bool device_history_fetched(
+	const struct messenger_contact *contact); /* the fetch has ended, successfully or not */
+uint32_t device_history_next_epoch(const struct messenger_contact *contact);
 
 /* Adds the next device list. Returns false if it breaks the hash chain to the pinned list. */
-bool crypt_past_take(struct person *contact, const void *bytes, size_t n);
+bool device_history_add_list(struct messenger_contact *contact, const void *bytes, size_t n);
 
 /* Returns the identity key of a device that was listed at epoch `from` or later, or NULL. */
-const uint8_t *crypt_past_device(const struct person *contact, uint32_t device, uint32_t from);
+const uint8_t *device_history_find_key(const struct messenger_contact *contact, uint32_t device,
+				       uint32_t from);
 /* key_log.c */
-int crypt_log_load(struct crypt *m, uint64_t shard);
-void crypt_log_free(struct crypt *m);
+int transparency_load(struct messenger *m, uint64_t shard);
+void transparency_free(struct messenger *m);
 
 /* Build the path of a device list lookup, and handle its response. The handler returns false if
  * the server has no key log, in which case the lookup is repeated without a proof. */
-void crypt_log_path(const struct crypt *m, uint64_t account, char *path, size_t size);
-bool crypt_log_answer(struct crypt *m, struct person *contact, unsigned status, const char *body,
-		      size_t n);
+void transparency_lookup_path(const struct messenger *m, uint64_t account, char *path, size_t size);
+bool transparency_on_lookup(struct messenger *m, struct messenger_contact *contact, unsigned status,
+			    const char *body, size_t n);
 
 /* Schedules the daily check of this account's entry in the key log. */
-void crypt_log_watch(struct crypt *m);
+void transparency_monitor_self(struct messenger *m);
 
 /* Gossip: attach a tree head to outgoing content, and check the tree head of incoming content. */
-void crypt_log_tell(const struct crypt *m, uint64_t to, struct content *c);
-void crypt_log_heard(struct crypt *m, struct person *contact, const struct content *c);
-bool crypt_log_due(struct crypt *m, struct person *contact);
-void crypt_log_growth_path(const struct crypt *m, const struct person *contact, char *path,
-			   size_t size);
-void crypt_log_grown(struct crypt *m, struct person *contact, unsigned status, const char *body,
-		     size_t n);
+void transparency_attach_head(const struct messenger *m, uint64_t to, struct content *c);
+void transparency_on_gossip(struct messenger *m, struct messenger_contact *contact,
+			    const struct content *c);
+bool transparency_consistency_due(struct messenger *m, struct messenger_contact *contact);
+void transparency_consistency_path(const struct messenger *m,
+				   const struct messenger_contact *contact, char *path,
+				   size_t size);
+void transparency_on_consistency(struct messenger *m, struct messenger_contact *contact,
+				 unsigned status, const char *body, size_t n);
 
 /* account_state.c */
-int crypt_shared_load(struct crypt *m, struct err *e);
-void crypt_shared_free(struct crypt *m);
+int account_state_load(struct messenger *m, struct err *e);
+void account_state_free(struct messenger *m);
 
 /* Merges a received delta, in the transaction that consumes its record. */
-void crypt_shared_heard(struct crypt *m, const struct client_record *r, const struct content *c);
-void crypt_shared_settled(struct crypt *m, const struct client_settled *d);
+void account_state_on_received(struct messenger *m, const struct client_record *r,
+			       const struct content *c);
+void account_state_on_settled(struct messenger *m, const struct client_settled *d);
 
 /* Sends a message and stores its pending delta in one transaction. */
-int crypt_send_change(struct crypt *m, uint64_t to, struct content *c, struct span delta,
-		      struct err *e);
-void crypt_shared_merge(struct crypt *m, struct span delta, const struct client_record *r);
+int account_state_send_delta(struct messenger *m, uint64_t to, struct content *c, struct span delta,
+			     struct err *e);
+void account_state_merge_delta(struct messenger *m, struct span delta,
+			       const struct client_record *r);
 
 /* expiry.c */
-void crypt_fading_load(struct crypt *m);
-void crypt_fading_free(struct crypt *m);
+void expiry_load(struct messenger *m);
+void expiry_free(struct messenger *m);
 
 /* Called in the transaction that sends, settles or receives a message. */
-void crypt_fading_sent(struct crypt *m, uint64_t to, uint64_t seq, const struct content *c);
-void crypt_fading_settled(struct crypt *m, const struct client_settled *d);
-void crypt_fading_opened(struct crypt *m, const struct client_record *r, const struct buf *content);
+void expiry_on_sent(struct messenger *m, uint64_t to, uint64_t seq, const struct content *c);
+void expiry_on_settled(struct messenger *m, const struct client_settled *d);
+void expiry_on_received(struct messenger *m, const struct client_record *r,
+			const struct buf *content);
 
 /* Starts, as of at_ms, the timers of messages that the read markers now cover. */
-void crypt_fading_read(struct crypt *m, uint64_t at_ms);
+void expiry_on_read(struct messenger *m, uint64_t at_ms);
 
 /* Erases all expired messages from the store. */
-void crypt_fade(struct crypt *m);
+void expiry_erase_due(struct messenger *m);
 
 /* cipher.c */
-extern const struct client_cipher_ops crypt_ops;
+extern const struct client_cipher_ops messenger_cipher_ops;
 /* Retries the deferred envelopes from an account or group. At startup `source` is 0, which
  * schedules the lookups that all deferred envelopes need. */
-void crypt_open_waiting(struct crypt *m, uint64_t source);
+void messenger_retry_deferred(struct messenger *m, uint64_t source);
 
 /* Decrypts deferred record n with its fetched body, which is empty if it was unavailable. */
-void crypt_open_body(struct crypt *m, uint64_t n, const struct buf *body);
-void crypt_keep_letter(struct crypt *m, const struct client_letter *envelope);
+void messenger_decrypt_fetched(struct messenger *m, uint64_t n, const struct buf *body);
+void messenger_defer_envelope(struct messenger *m, const struct client_in_envelope *envelope);
 
-static inline uint64_t crypt_now_ms(const struct crypt *m)
+static inline uint64_t messenger_now_ms(const struct messenger *m)
 {
 	return clock_wall_ms(m->cfg.clock);
 }
 
 /* Clamps the server's timestamp between the sender's timestamp and now, so that the server
  * cannot make a message expire early or keep it indefinitely. */
-static inline uint64_t crypt_said_ms(const struct crypt *m, uint64_t server_ms, uint64_t sent_ms)
+static inline uint64_t messenger_clamp_server_time(const struct messenger *m, uint64_t server_ms,
+						   uint64_t sent_ms)
 {
-	uint64_t now = crypt_now_ms(m), at = server_ms > sent_ms ? server_ms : sent_ms;
+	uint64_t now = messenger_now_ms(m), at = server_ms > sent_ms ? server_ms : sent_ms;
 
 	return at < now ? at : now;
 }

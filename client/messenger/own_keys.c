@@ -6,12 +6,12 @@
 
 #define DAY_MS 86400000ull
 
-void crypt_keep_keyring(struct crypt *m)
+void messenger_store_keyring(struct messenger *m)
 {
 	struct buf b = BUF_INIT;
 
 	keyring_encode(&m->keyring, &b);
-	crypt_row_put(m, CRYPT_KEYRING, 0, 0, b.data, b.len);
+	messenger_row_put(m, KEYSTORE_KEYRING, 0, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
@@ -21,9 +21,9 @@ static void set_default_suites(struct devlist_device *d)
 	d->suites[1] = SUITE_CLASSIC;
 }
 
-void crypt_make_list(struct crypt *m, const struct devlist *before)
+void messenger_create_own_list(struct messenger *m, const struct devlist *before)
 {
-	struct person *contact = crypt_meet(m, m->cfg.account);
+	struct messenger_contact *contact = contacts_find_or_add(m, m->cfg.account);
 	struct devlist *l = &contact->list;
 	struct devlist_device *d = &l->devices[0];
 	uint8_t previous[SHA256_LEN] = { 0 };
@@ -35,7 +35,7 @@ void crypt_make_list(struct crypt *m, const struct devlist *before)
 	l->account = m->cfg.account;
 	l->epoch = epoch;
 	memcpy(l->previous, previous, sizeof l->previous);
-	l->day = (uint32_t)(crypt_now_ms(m) / DAY_MS);
+	l->day = (uint32_t)(messenger_now_ms(m) / DAY_MS);
 	memcpy(l->aik, m->aik.public, sizeof l->aik);
 	l->n = 1;
 	d->device = m->cfg.device;
@@ -46,64 +46,64 @@ void crypt_make_list(struct crypt *m, const struct devlist *before)
 	devlist_prove(d->proof, l->account, l->aik, d->auth, &m->self.ik);
 	devlist_sign(l, &m->aik);
 	contact->has_list = true;
-	crypt_keep_person(m, contact);
+	contacts_store_entry(m, contact);
 }
 
-void crypt_give_up_list(struct crypt *m)
+void messenger_resign_primary(struct messenger *m)
 {
-	struct person *own_account = crypt_meet(m, m->cfg.account);
+	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 
-	crypt_row_put(m, CRYPT_ACCOUNT, 0, 0, NULL, 0);
-	crypt_row_put(m, CRYPT_PERSON, m->cfg.account, 0, NULL, 0);
+	messenger_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, NULL, 0);
+	messenger_row_put(m, KEYSTORE_CONTACT, m->cfg.account, 0, NULL, 0);
 	sign_key_wipe(&m->aik);
 	m->primary = own_account->has_list = false;
-	crypt_look_up(m, m->cfg.account);
+	messenger_lookup(m, m->cfg.account);
 }
 
-static void store_identity(struct crypt *m)
+static void store_identity(struct messenger *m)
 {
 	struct buf b = BUF_INIT;
 
 	m->self.account = m->cfg.account;
 	m->self.device = m->cfg.device;
 	identity_encode(&m->self, &b);
-	crypt_row_put(m, CRYPT_IDENTITY, 0, 0, b.data, b.len);
+	messenger_row_put(m, KEYSTORE_IDENTITY, 0, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
 /* Generates the account identity key, assuming that this is the account's first device. */
-static void create_account(struct crypt *m)
+static void create_account(struct messenger *m)
 {
-	sign_key_make(&m->aik, m->cfg.rand);
+	sign_key_generate(&m->aik, m->cfg.rand);
 	m->primary = true;
-	crypt_row_put(m, CRYPT_ACCOUNT, 0, 0, m->aik.secret, SIGN_SEED_LEN);
-	crypt_make_list(m, NULL);
+	messenger_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, m->aik.secret, SIGN_SEED_LEN);
+	messenger_create_own_list(m, NULL);
 }
 
 /* Stores the state key and pins the device list that the primary device granted. */
-static int join_account(struct crypt *m, const struct crypt_grant *g, struct err *e)
+static int join_account(struct messenger *m, const struct messenger_grant *g, struct err *e)
 {
-	struct person *own_account = crypt_meet(m, m->cfg.account);
+	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	int rv;
 
-	crypt_row_put(m, CRYPT_STATE_KEY, 0, 0, g->state_key, 32);
-	rv = crypt_take_list(m, own_account, g->list, g->list_len);
+	messenger_row_put(m, KEYSTORE_STATE_KEY, 0, 0, g->state_key, 32);
+	rv = contacts_accept_list(m, own_account, g->list, g->list_len);
 	return rv ? err_set(e, ERR_SIGNATURE,
 			    "cannot link device: the granted device list "
 			    "is invalid or lacks this device") :
 		    0;
 }
 
-int crypt_adopt(const struct crypt_config *cfg, const struct identity *id,
-		const struct crypt_grant *g, struct err *e)
+int messenger_import_identity(const struct messenger_config *cfg, const struct device_identity *id,
+			      const struct messenger_grant *g, struct err *e)
 {
-	struct crypt *m = xcalloc(1, sizeof *m);
+	struct messenger *m = xcalloc(1, sizeof *m);
 	int rv = 0;
 
 	prim_init();
 	m->cfg = *cfg;
-	keyrows_init(&m->rows);
-	map_init(&m->people);
+	key_rows_init(&m->rows);
+	map_init(&m->contacts);
 	keyring_init(&m->keyring);
 	m->self = *id;
 	store_identity(m);
@@ -113,12 +113,12 @@ int crypt_adopt(const struct crypt_config *cfg, const struct identity *id,
 		create_account(m);
 	if (!rv)
 		rv = cfg->store->ops->sync(cfg->store, e);
-	crypt_free(m);
+	messenger_free(m);
 	return rv;
 }
 
-void crypt_sign_refresh(const struct crypt *m, const uint8_t current[32], const uint8_t next[32],
-			uint8_t signature[64])
+void messenger_sign_refresh(const struct messenger *m, const uint8_t current[32],
+			    const uint8_t next[32], uint8_t signature[64])
 {
 	struct buf b = BUF_INIT;
 
@@ -126,22 +126,22 @@ void crypt_sign_refresh(const struct crypt *m, const uint8_t current[32], const 
 	sign_u32(&b, m->cfg.device);
 	buf_put(&b, current, 32);
 	buf_put(&b, next, 32);
-	sign_make(signature, SIGN_REFRESH, b.data, b.len, &m->self.auth);
+	sign_message(signature, SIGN_REFRESH, b.data, b.len, &m->self.auth);
 	prim_wipe_buf(&b);
 }
 
-const struct identity *crypt_identity(const struct crypt *m)
+const struct device_identity *messenger_identity(const struct messenger *m)
 {
 	return &m->self;
 }
 
-int crypt_load_own(struct crypt *m, struct err *e)
+int messenger_load_own_keys(struct messenger *m, struct err *e)
 {
 	struct buf b = BUF_INIT;
-	int rv = crypt_row_get(m, CRYPT_IDENTITY, 0, 0, &b);
+	int rv = messenger_row_get(m, KEYSTORE_IDENTITY, 0, 0, &b);
 
 	if (rv == ERR_NOT_FOUND) {
-		identity_make(&m->self, SUITES_ALL, m->cfg.rand);
+		identity_generate(&m->self, SUITES_ALL, m->cfg.rand);
 		store_identity(m);
 		create_account(m);
 		return 0;
@@ -151,16 +151,17 @@ int crypt_load_own(struct crypt *m, struct err *e)
 	else
 		err_set(e, rv, "cannot decrypt the key store: the key file does not match it");
 	prim_wipe_buf(&b);
-	if (!rv && crypt_row_get(m, CRYPT_ACCOUNT, 0, 0, &b) == 0 && b.len == SIGN_SEED_LEN) {
+	if (!rv && messenger_row_get(m, KEYSTORE_ACCOUNT_KEY, 0, 0, &b) == 0 &&
+	    b.len == SIGN_SEED_LEN) {
 		sign_key_from_seed(&m->aik, b.data);
 		m->primary = true;
 	}
 	prim_wipe_buf(&b);
-	if (!rv && crypt_row_get(m, CRYPT_KEYRING, 0, 0, &b) == 0)
+	if (!rv && messenger_row_get(m, KEYSTORE_KEYRING, 0, 0, &b) == 0)
 		rv = keyring_decode(&m->keyring, b.data, b.len, e);
 	prim_wipe_buf(&b);
-	if (!rv && crypt_row_get(m, CRYPT_PUBLISHED, 0, 0, &b) == 0 && b.len == 4)
-		m->published = get_u32(b.data);
+	if (!rv && messenger_row_get(m, KEYSTORE_PUBLISHED, 0, 0, &b) == 0 && b.len == 4)
+		m->published_epoch = get_u32(b.data);
 	buf_release(&b);
 	return rv;
 }
@@ -168,25 +169,25 @@ int crypt_load_own(struct crypt *m, struct err *e)
 /* ---- adding and removing devices --------------------------------------------------------- */
 
 /* Signs and stores `l` as the successor of the current device list. */
-static int sign_next_list(struct crypt *m, struct person *own_account, struct devlist *l,
-			  struct err *e)
+static int sign_next_list(struct messenger *m, struct messenger_contact *own_account,
+			  struct devlist *l, struct err *e)
 {
 	l->epoch++;
-	l->succeeds = false;
+	l->has_succession = false;
 	memcpy(l->previous, own_account->list.hash, sizeof l->previous);
-	l->day = (uint32_t)(crypt_now_ms(m) / DAY_MS);
+	l->day = (uint32_t)(messenger_now_ms(m) / DAY_MS);
 	devlist_sign(l, &m->aik);
 	if (devlist_verify(l, e))
 		return ERR_SIGNATURE;
 	own_account->list = *l;
-	own_account->renew = own_account->gone = 0;
-	crypt_past_forget(own_account);
-	crypt_keep_person(m, own_account);
+	own_account->renew_mask = own_account->removed_mask = 0;
+	device_history_clear(own_account);
+	contacts_store_entry(m, own_account);
 	return m->cfg.store->ops->sync(m->cfg.store, e);
 }
 
 /* Removes the devices in the bit mask, except this device. */
-static void remove_devices(const struct crypt *m, struct devlist *l, unsigned mask)
+static void remove_devices(const struct messenger *m, struct devlist *l, unsigned mask)
 {
 	unsigned i, n = 0;
 
@@ -197,34 +198,34 @@ static void remove_devices(const struct crypt *m, struct devlist *l, unsigned ma
 	l->n = n;
 }
 
-void crypt_drop_removed(struct crypt *m)
+void messenger_prune_own_list(struct messenger *m)
 {
-	struct person *own_account = crypt_meet(m, m->cfg.account);
+	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list;
 
-	remove_devices(m, &l, own_account->gone);
+	remove_devices(m, &l, own_account->removed_mask);
 	if (l.n == own_account->list.n)
-		own_account->gone = 0;
+		own_account->removed_mask = 0;
 	else if (sign_next_list(m, own_account, &l, NULL) == 0)
-		crypt_tell(m, CRYPT_EV_DEVICES, own_account->account, NULL);
+		messenger_emit(m, MESSENGER_EV_DEVICES, own_account->account, NULL);
 }
 
-void crypt_devices_are(struct crypt *m, const uint32_t *devices, unsigned n)
+void messenger_set_registered_devices(struct messenger *m, const uint32_t *devices, unsigned n)
 {
-	struct person *own_account = crypt_meet(m, m->cfg.account);
+	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	unsigned i, registered = 0;
 
 	for (i = 0; i < n; i++)
-		registered |= crypt_bit(own_account, devices[i]);
-	own_account->gone = own_account->has_list ?
-				    ((1u << own_account->list.n) - 1) & ~registered :
-				    0;
+		registered |= contacts_device_bit(own_account, devices[i]);
+	own_account->removed_mask = own_account->has_list ?
+					    ((1u << own_account->list.n) - 1) & ~registered :
+					    0;
 }
 
-int crypt_list_device(struct crypt *m, uint32_t device, const uint8_t ik[32],
-		      const uint8_t auth[32], const uint8_t proof[64], struct err *e)
+int messenger_add_device(struct messenger *m, uint32_t device, const uint8_t ik[32],
+			 const uint8_t auth[32], const uint8_t proof[64], struct err *e)
 {
-	struct person *own_account = crypt_meet(m, m->cfg.account);
+	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list;
 	struct devlist_device *d;
 
@@ -234,7 +235,7 @@ int crypt_list_device(struct crypt *m, uint32_t device, const uint8_t ik[32],
 			       "list");
 	if (devlist_device(&l, device))
 		return 0;
-	remove_devices(m, &l, own_account->gone);
+	remove_devices(m, &l, own_account->removed_mask);
 	if (l.n == DEVLIST_DEVICES_MAX)
 		return err_set(e, ERR_FULL, "cannot add device: an account has at most %u devices",
 			       DEVLIST_DEVICES_MAX);
@@ -249,9 +250,9 @@ int crypt_list_device(struct crypt *m, uint32_t device, const uint8_t ik[32],
 	return sign_next_list(m, own_account, &l, e);
 }
 
-int crypt_unlist_device(struct crypt *m, uint32_t device, struct err *e)
+int messenger_remove_device(struct messenger *m, uint32_t device, struct err *e)
 {
-	struct person *own_account = crypt_meet(m, m->cfg.account);
+	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list;
 
 	if (!m->primary || !own_account->has_list || device == m->cfg.device)
@@ -260,25 +261,25 @@ int crypt_unlist_device(struct crypt *m, uint32_t device, struct err *e)
 			       "devices, and it cannot remove itself");
 	if (!devlist_device(&l, device))
 		return 0;
-	remove_devices(m, &l, own_account->gone | crypt_bit(own_account, device));
+	remove_devices(m, &l, own_account->removed_mask | contacts_device_bit(own_account, device));
 	return sign_next_list(m, own_account, &l, e);
 }
 
-void crypt_own_list(const struct crypt *m, struct buf *out)
+void messenger_encode_own_list(const struct messenger *m, struct buf *out)
 {
-	const struct person *own_account = crypt_find(m, m->cfg.account);
+	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
 
 	if (own_account && own_account->has_list)
 		devlist_encode(out, &own_account->list);
 }
 
-void crypt_state_key(struct crypt *m, uint8_t key[32])
+void messenger_state_key(struct messenger *m, uint8_t key[32])
 {
 	struct buf b = BUF_INIT;
 
-	if (crypt_row_get(m, CRYPT_STATE_KEY, 0, 0, &b) || b.len != 32) {
+	if (messenger_row_get(m, KEYSTORE_STATE_KEY, 0, 0, &b) || b.len != 32) {
 		rand_fill(m->cfg.rand, key, 32);
-		crypt_row_put(m, CRYPT_STATE_KEY, 0, 0, key, 32);
+		messenger_row_put(m, KEYSTORE_STATE_KEY, 0, 0, key, 32);
 		m->cfg.store->ops->sync(m->cfg.store, NULL);
 	} else {
 		memcpy(key, b.data, 32);

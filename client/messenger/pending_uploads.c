@@ -8,7 +8,7 @@
 #define TREE_HEAD_RESERVE 64 /* bytes reserved for the gossiped tree head */
 
 struct upload_visitor {
-	const struct crypt *messenger;
+	const struct messenger *messenger;
 	void (*each)(void *arg, uint64_t id, struct buf *bytes);
 	void *arg;
 };
@@ -18,29 +18,29 @@ static void on_row(void *arg, const struct client_row *r)
 	struct upload_visitor *e = arg;
 	struct buf b = BUF_INIT;
 
-	if (r->table != CRYPT_SHIPMENT)
+	if (r->table != KEYSTORE_UPLOAD)
 		return;
-	if (crypt_row_get(e->messenger, CRYPT_SHIPMENT, r->id, 0, &b) == 0)
+	if (messenger_row_get(e->messenger, KEYSTORE_UPLOAD, r->id, 0, &b) == 0)
 		e->each(e->arg, r->id, &b);
 	prim_wipe_buf(&b);
 }
 
-void crypt_ship_each(const struct crypt *m, void (*each)(void *arg, uint64_t id, struct buf *bytes),
-		     void *arg)
+void pending_upload_each(const struct messenger *m,
+			 void (*each)(void *arg, uint64_t id, struct buf *bytes), void *arg)
 {
 	struct upload_visitor e = { m, each, arg };
 
-	keyrows_each(&m->rows, on_row, &e);
+	key_rows_each(&m->rows, on_row, &e);
 }
 
 /* Validates the message before its attachments are uploaded, so that it fails early. */
-static int validate_message(const struct shipment *upload, struct err *e)
+static int validate_message(const struct pending_upload *upload, struct err *e)
 {
 	struct content *c = xmalloc(sizeof *c);
 	struct buf b = BUF_INIT;
 	int rv;
 
-	shipment_content(c, upload);
+	pending_upload_content(c, upload);
 	rv = content_encode(c, &b, e);
 	if (!rv && b.len > CLIENT_BODY_MAX - 256 - TREE_HEAD_RESERVE)
 		rv = err_set(e, ERR_TOO_LARGE,
@@ -51,36 +51,37 @@ static int validate_message(const struct shipment *upload, struct err *e)
 	return rv;
 }
 
-int crypt_ship_keep(struct crypt *m, const struct shipment *upload, struct err *e)
+int pending_upload_store(struct messenger *m, const struct pending_upload *upload, struct err *e)
 {
 	struct buf b = BUF_INIT;
 	int rv = validate_message(upload, e);
 
 	if (rv)
 		return rv;
-	shipment_put(&b, upload);
-	crypt_row_put(m, CRYPT_SHIPMENT, upload->id, 0, b.data, b.len);
+	pending_upload_encode(&b, upload);
+	messenger_row_put(m, KEYSTORE_UPLOAD, upload->id, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 	return m->cfg.store->ops->sync(m->cfg.store, e);
 }
 
-int crypt_ship_drop(struct crypt *m, uint64_t id, struct err *e)
+int pending_upload_delete(struct messenger *m, uint64_t id, struct err *e)
 {
-	crypt_row_put(m, CRYPT_SHIPMENT, id, 0, NULL, 0);
+	messenger_row_put(m, KEYSTORE_UPLOAD, id, 0, NULL, 0);
 	return m->cfg.store->ops->sync(m->cfg.store, e);
 }
 
-int crypt_ship_send(struct crypt *m, const struct shipment *upload, uint64_t *seq, struct err *e)
+int pending_upload_send(struct messenger *m, const struct pending_upload *upload, uint64_t *seq,
+			struct err *e)
 {
 	struct client_store *store = m->cfg.store;
 	struct content *c = xmalloc(sizeof *c);
 	int rv, commit_rv;
 
-	shipment_content(c, upload);
+	pending_upload_content(c, upload);
 	store->ops->begin(store);
-	rv = crypt_send_part(m, upload->to, c, 0, seq, e);
+	rv = messenger_send_in_transaction(m, upload->to, c, 0, seq, e);
 	if (!rv)
-		crypt_row_put(m, CRYPT_SHIPMENT, upload->id, 0, NULL, 0);
+		messenger_row_put(m, KEYSTORE_UPLOAD, upload->id, 0, NULL, 0);
 	commit_rv = store->ops->commit(store, rv ? NULL : e);
 	free(c);
 	if (!rv)

@@ -12,7 +12,7 @@
 
 #define HISTORY_DEVICES_MAX 256 /* further devices are ignored */
 
-struct past {
+struct device_history {
 	bool verified;		  /* the hash chain has reached the pinned list */
 	uint32_t next;		  /* epoch of the next list expected */
 	uint8_t hash[SHA256_LEN]; /* hash of the previous list */
@@ -24,35 +24,36 @@ struct past {
 	} devices[HISTORY_DEVICES_MAX];
 };
 
-void crypt_past_forget(struct person *contact)
+void device_history_clear(struct messenger_contact *contact)
 {
-	free(contact->past);
-	contact->past = NULL;
-	contact->want_past = false;
+	free(contact->history);
+	contact->history = NULL;
+	contact->want_history = false;
 }
 
-void crypt_past_want(struct person *contact)
+void device_history_request(struct messenger_contact *contact)
 {
-	crypt_past_forget(contact);
-	contact->past = xcalloc(1, sizeof *contact->past);
-	contact->past->next = 1;
-	contact->want_past = true;
+	device_history_clear(contact);
+	contact->history = xcalloc(1, sizeof *contact->history);
+	contact->history->next = 1;
+	contact->want_history = true;
 	contact->tries = 0;
 }
 
-bool crypt_past_known(const struct person *contact)
+bool device_history_fetched(const struct messenger_contact *contact)
 {
-	return contact->past && !contact->want_past;
+	return contact->history && !contact->want_history;
 }
 
-uint32_t crypt_past_next(const struct person *contact)
+uint32_t device_history_next_epoch(const struct messenger_contact *contact)
 {
-	return contact->past->next;
+	return contact->history->next;
 }
 
-const uint8_t *crypt_past_device(const struct person *contact, uint32_t device, uint32_t from)
+const uint8_t *device_history_find_key(const struct messenger_contact *contact, uint32_t device,
+				       uint32_t from)
 {
-	const struct past *history = contact->past;
+	const struct device_history *history = contact->history;
 	unsigned i;
 
 	for (i = 0; history && history->verified && i < history->n; i++)
@@ -63,7 +64,7 @@ const uint8_t *crypt_past_device(const struct person *contact, uint32_t device, 
 	return NULL;
 }
 
-static void record_devices(struct past *history, const struct devlist *l)
+static void record_devices(struct device_history *history, const struct devlist *l)
 {
 	unsigned i, k;
 
@@ -82,12 +83,12 @@ static void record_devices(struct past *history, const struct devlist *l)
 	}
 }
 
-bool crypt_past_take(struct person *contact, const void *bytes, size_t n)
+bool device_history_add_list(struct messenger_contact *contact, const void *bytes, size_t n)
 {
-	struct past *history = contact->past;
+	struct device_history *history = contact->history;
 	struct devlist l;
 
-	if (!contact->want_past || history->next > contact->list.epoch)
+	if (!contact->want_history || history->next > contact->list.epoch)
 		return true; /* newer lists are handled by contacts.c */
 	/* No signature check is needed, because the pinned list authenticates the hash chain. */
 	if (devlist_decode(&l, bytes, n, NULL) || l.account != contact->account ||
@@ -95,7 +96,7 @@ bool crypt_past_take(struct person *contact, const void *bytes, size_t n)
 	    memcmp(l.previous, history->hash, sizeof history->hash) != 0 ||
 	    (l.epoch == contact->list.epoch &&
 	     memcmp(l.hash, contact->list.hash, sizeof l.hash) != 0)) {
-		contact->want_past = false;
+		contact->want_history = false;
 		return false;
 	}
 	record_devices(history, &l);
@@ -103,7 +104,7 @@ bool crypt_past_take(struct person *contact, const void *bytes, size_t n)
 	history->next++;
 	if (l.epoch == contact->list.epoch) {
 		history->verified = true;
-		contact->want_past = false;
+		contact->want_history = false;
 	}
 	return true;
 }

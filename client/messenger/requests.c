@@ -23,17 +23,17 @@
 
 #define MAINTENANCE_INTERVAL_US (86400ull * 1000000)
 
-static uint64_t now_us(const struct crypt *m)
+static uint64_t now_us(const struct messenger *m)
 {
 	return clock_us(m->cfg.clock);
 }
 
-static uint64_t backoff_deadline(struct crypt *m, unsigned tries, uint64_t retry_s)
+static uint64_t backoff_deadline(struct messenger *m, unsigned tries, uint64_t retry_s)
 {
-	uint64_t ms = (uint64_t)CRYPT_RETRY_MIN_MS << (tries < 8 ? tries : 8);
+	uint64_t ms = (uint64_t)MESSENGER_RETRY_MIN_MS << (tries < 8 ? tries : 8);
 
-	if (ms > CRYPT_RETRY_MAX_MS)
-		ms = CRYPT_RETRY_MAX_MS;
+	if (ms > MESSENGER_RETRY_MAX_MS)
+		ms = MESSENGER_RETRY_MAX_MS;
 	ms = ms / 2 + rand_below(m->cfg.rand, ms / 2 + 1);
 	if (retry_s && retry_s < 3600 && ms < retry_s * 1000)
 		ms = retry_s * 1000;
@@ -43,30 +43,31 @@ static uint64_t backoff_deadline(struct crypt *m, unsigned tries, uint64_t retry
 /* ---- choosing the next request ----------------------------------------------------------- */
 
 /* Lists the devices whose session is missing or due for renewal, and returns their number. */
-static unsigned devices_needing_session(struct crypt *m, struct person *contact, uint32_t *devices)
+static unsigned devices_needing_session(struct messenger *m, struct messenger_contact *contact,
+					uint32_t *devices)
 {
 	unsigned i, n = 0;
 
 	for (i = 0; contact->has_list && i < contact->list.n; i++) {
 		const struct devlist_device *d = &contact->list.devices[i];
-		struct sessions s;
-		struct peer peer;
+		struct session_set s;
+		struct remote_device peer;
 
 		if ((contact->account == m->cfg.account && d->device == m->cfg.device) ||
-		    contact->gone >> i & 1)
+		    contact->removed_mask >> i & 1)
 			continue;
-		crypt_peer(&peer, contact->account, d);
-		if (crypt_sessions_get(m, contact->account, d->device, &s))
-			sessions_init(&s);
-		if (contact->renew >> i & 1 ||
-		    sessions_need(&s, &m->self, &peer, crypt_now_ms(m)) != SESSIONS_READY)
+		contacts_describe_device(&peer, contact->account, d);
+		if (contacts_load_sessions(m, contact->account, d->device, &s))
+			session_set_init(&s);
+		if (contact->renew_mask >> i & 1 ||
+		    session_set_status(&s, &m->self, &peer, messenger_now_ms(m)) != SESSIONS_READY)
 			devices[n++] = d->device;
-		sessions_release(&s);
+		session_set_release(&s);
 	}
 	return n;
 }
 
-static enum call next_contact_call(struct crypt *m, struct person *contact)
+static enum messenger_call next_contact_call(struct messenger *m, struct messenger_contact *contact)
 {
 	uint32_t devices[DEVLIST_DEVICES_MAX];
 	unsigned n, i;
@@ -74,11 +75,11 @@ static enum call next_contact_call(struct crypt *m, struct person *contact)
 	if (now_us(m) < contact->retry_us)
 		return CALL_NONE;
 	if (contact->want_list)
-		return CALL_LIST;
-	if (contact->want_past)
-		return CALL_PAST;
-	if (crypt_log_due(m, contact))
-		return CALL_GROWTH;
+		return CALL_GET_LIST;
+	if (contact->want_history)
+		return CALL_GET_LIST_HISTORY;
+	if (transparency_consistency_due(m, contact))
+		return CALL_GET_CONSISTENCY;
 	if (!contact->want_keys)
 		return CALL_NONE;
 	n = devices_needing_session(m, contact, devices);
@@ -92,79 +93,79 @@ static enum call next_contact_call(struct crypt *m, struct person *contact)
 		return CALL_NONE;
 	}
 	buf_clear(&m->body);
-	directory_take(&m->body, devices, n);
+	directory_encode_claim(&m->body, devices, n);
 	m->call_devices = 0;
 	for (i = 0; i < n; i++)
-		m->call_devices |= crypt_bit(contact, devices[i]);
-	return CALL_TAKE;
+		m->call_devices |= contacts_device_bit(contact, devices[i]);
+	return CALL_CLAIM_PREKEYS;
 }
 
 /* Builds the request body and returns true if the primary device has a list to publish. */
-static bool prepare_list_upload(struct crypt *m)
+static bool prepare_list_upload(struct messenger *m)
 {
-	const struct person *own_account = crypt_find(m, m->cfg.account);
+	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
 	struct buf list = BUF_INIT;
 
 	if (!m->primary || !own_account || !own_account->has_list)
 		return false;
-	if (own_account->gone && m->published == own_account->list.epoch)
-		crypt_drop_removed(m);
-	if (m->published >= own_account->list.epoch)
+	if (own_account->removed_mask && m->published_epoch == own_account->list.epoch)
+		messenger_prune_own_list(m);
+	if (m->published_epoch >= own_account->list.epoch)
 		return false;
 	devlist_encode(&list, &own_account->list);
 	buf_clear(&m->body);
-	directory_put_list(&m->body, &list);
+	directory_encode_list(&m->body, &list);
 	m->call_last = own_account->list.epoch;
 	buf_release(&list);
 	return true;
 }
 
-static bool prepare_prekey_upload(struct crypt *m)
+static bool prepare_prekey_upload(struct messenger *m)
 {
 	struct prekeys *k;
 	struct buf b = BUF_INIT;
 
-	if (now_us(m) >= m->tend_us) {
-		m->tend_us = now_us(m) + MAINTENANCE_INTERVAL_US;
+	if (now_us(m) >= m->maintenance_us) {
+		m->maintenance_us = now_us(m) + MAINTENANCE_INTERVAL_US;
 		m->publish_due = true;
-		crypt_log_watch(m);
-		if (keyring_tend(&m->keyring, m->self.suites, &m->left, crypt_now_ms(m),
-				 m->cfg.rand))
-			crypt_keep_keyring(m);
+		transparency_monitor_self(m);
+		if (keyring_maintain(&m->keyring, m->self.suites, &m->server_prekeys,
+				     messenger_now_ms(m), m->cfg.rand))
+			messenger_store_keyring(m);
 	}
 	if (!m->publish_due)
 		return false;
 	k = xmalloc(sizeof *k);
-	m->call_last = keyring_publish(&m->keyring, &m->self, k);
+	m->call_last = keyring_prepare_upload(&m->keyring, &m->self, k);
 	if (m->call_last) {
 		prekeys_encode(&b, k);
 		buf_clear(&m->body);
-		directory_put_keys(&m->body, &b);
+		directory_encode_keys(&m->body, &b);
 		buf_release(&b);
 	} else {
 		m->publish_due = false;
 		if (!m->ready)
-			crypt_tell(m, CRYPT_EV_READY, m->cfg.account, NULL);
+			messenger_emit(m, MESSENGER_EV_READY, m->cfg.account, NULL);
 		m->ready = true;
 	}
 	free(k);
 	return m->call_last != 0;
 }
 
-static enum call next_own_call(struct crypt *m)
+static enum messenger_call next_own_call(struct messenger *m)
 {
 	if (now_us(m) < m->own_retry_us)
 		return CALL_NONE;
 	if (prepare_list_upload(m))
 		return CALL_PUT_LIST;
-	if (m->unlisted || m->succeeding)
+	if (m->unlisted || m->reregistering)
 		return CALL_NONE;
-	if (!m->counted)
-		return CALL_COUNT;
+	if (!m->prekeys_counted)
+		return CALL_COUNT_PREKEYS;
 	return prepare_prekey_upload(m) ? CALL_PUT_KEYS : CALL_NONE;
 }
 
-bool crypt_wants(struct crypt *m, struct request *r)
+bool messenger_next_request(struct messenger *m, struct client_request *r)
 {
 	static const char *const method[] = { "",    "GET",  "POST", "PUT", "PUT", "GET",
 					      "GET", "POST", "GET",  "GET", "GET" };
@@ -174,8 +175,8 @@ bool crypt_wants(struct crypt *m, struct request *r)
 	m->call_account = m->cfg.account;
 	m->call = next_own_call(m);
 	if (m->call == CALL_NONE) {
-		MAP_FOREACH(slot, &m->people) {
-			struct person *contact = slot->val;
+		MAP_FOREACH(slot, &m->contacts) {
+			struct messenger_contact *contact = slot->val;
 
 			m->call = next_contact_call(m, contact);
 			m->call_account = contact->account;
@@ -184,10 +185,10 @@ bool crypt_wants(struct crypt *m, struct request *r)
 		}
 	}
 	if (m->call == CALL_NONE) {
-		MAP_FOREACH(slot, &m->rooms) {
-			struct room *group = slot->val;
+		MAP_FOREACH(slot, &m->groups) {
+			struct messenger_group *group = slot->val;
 
-			m->call = room_due(m, group);
+			m->call = groups_next_request(m, group);
 			m->call_account = group->group;
 			if (m->call != CALL_NONE)
 				break;
@@ -210,32 +211,34 @@ bool crypt_wants(struct crypt *m, struct request *r)
 	case CALL_PUT_KEYS:
 		snprintf(m->path, sizeof m->path, "/v1/keys");
 		break;
-	case CALL_CHANGES:
-	case CALL_CHANGE:
-	case CALL_BODY:
+	case CALL_GET_GROUP_CHANGES:
+	case CALL_POST_GROUP_CHANGE:
+	case CALL_GET_GROUP_BODY:
 		break; /* groups_next_request() has set the path */
-	case CALL_COUNT:
+	case CALL_COUNT_PREKEYS:
 		snprintf(m->path, sizeof m->path, "/v1/keys/count");
 		break;
-	case CALL_PAST:
+	case CALL_GET_LIST_HISTORY:
 		snprintf(m->path, sizeof m->path, "/v1/keys/%016" PRIx64 "?from=%u",
-			 m->call_account, crypt_past_next(crypt_find(m, m->call_account)));
+			 m->call_account,
+			 device_history_next_epoch(contacts_find(m, m->call_account)));
 		break;
-	case CALL_GROWTH:
-		crypt_log_growth_path(m, crypt_find(m, m->call_account), m->path, sizeof m->path);
+	case CALL_GET_CONSISTENCY:
+		transparency_consistency_path(m, contacts_find(m, m->call_account), m->path,
+					      sizeof m->path);
 		break;
-	case CALL_TAKE: {
-		struct person *contact = crypt_find(m, m->call_account);
+	case CALL_CLAIM_PREKEYS: {
+		struct messenger_contact *contact = contacts_find(m, m->call_account);
 
-		if (prim_is_zero(contact->token, sizeof contact->token))
-			rand_fill(m->cfg.rand, contact->token, sizeof contact->token);
-		snprintf(m->key, sizeof m->key, "%016" PRIx64, get_be64(contact->token));
+		if (prim_is_zero(contact->claim_key, sizeof contact->claim_key))
+			rand_fill(m->cfg.rand, contact->claim_key, sizeof contact->claim_key);
+		snprintf(m->key, sizeof m->key, "%016" PRIx64, get_be64(contact->claim_key));
 		r->idempotency_key = m->key;
 		snprintf(m->path, sizeof m->path, "/v1/keys/%016" PRIx64 "/take", m->call_account);
 		break;
 	}
 	default:
-		crypt_log_path(m, m->call_account, m->path, sizeof m->path);
+		transparency_lookup_path(m, m->call_account, m->path, sizeof m->path);
 		break;
 	}
 	if (strcmp(r->method, "GET") != 0) {
@@ -248,8 +251,8 @@ bool crypt_wants(struct crypt *m, struct request *r)
 /* ---- responses --------------------------------------------------------------------------- */
 
 struct response_context {
-	struct crypt *messenger;
-	struct person *contact;
+	struct messenger *messenger;
+	struct messenger_contact *contact;
 	int rv;
 	unsigned n;
 	unsigned present_mask; /* bit mask of the devices named in the response */
@@ -261,39 +264,40 @@ static void on_list(void *arg, const void *p, size_t n)
 
 	ctx->n++;
 	if (ctx->rv == 0)
-		ctx->rv = crypt_take_list(ctx->messenger, ctx->contact, p, n);
+		ctx->rv = contacts_accept_list(ctx->messenger, ctx->contact, p, n);
 }
 
 static void on_bundle(void *arg, const void *bytes, size_t n)
 {
 	struct response_context *ctx = arg;
-	struct crypt *m = ctx->messenger;
+	struct messenger *m = ctx->messenger;
 	const struct devlist_device *d;
 	struct prekey_bundle *b = xmalloc(sizeof *b);
-	struct sessions s;
-	struct peer peer;
+	struct session_set s;
+	struct remote_device peer;
 	struct err e;
 
 	if (prekey_bundle_decode(b, bytes, n, &e) == 0 &&
 	    (d = devlist_device(&ctx->contact->list, b->device))) {
-		ctx->present_mask |= crypt_bit(ctx->contact, b->device);
-		crypt_peer(&peer, ctx->contact->account, d);
-		if (crypt_sessions_get(m, ctx->contact->account, d->device, &s))
-			sessions_init(&s);
-		if (sessions_begin(&s, &m->self, &peer, b, crypt_now_ms(m), m->cfg.rand, &e) == 0) {
-			crypt_sessions_put(m, ctx->contact->account, d->device, &s);
-			ctx->contact->renew &= ~crypt_bit(ctx->contact, b->device);
+		ctx->present_mask |= contacts_device_bit(ctx->contact, b->device);
+		contacts_describe_device(&peer, ctx->contact->account, d);
+		if (contacts_load_sessions(m, ctx->contact->account, d->device, &s))
+			session_set_init(&s);
+		if (session_set_initiate(&s, &m->self, &peer, b, messenger_now_ms(m), m->cfg.rand,
+					 &e) == 0) {
+			contacts_store_sessions(m, ctx->contact->account, d->device, &s);
+			ctx->contact->renew_mask &= ~contacts_device_bit(ctx->contact, b->device);
 			ctx->n++;
 		} else {
-			crypt_tell(m, CRYPT_EV_ALARM, ctx->contact->account, e.msg);
+			messenger_emit(m, MESSENGER_EV_ALARM, ctx->contact->account, e.msg);
 		}
-		sessions_release(&s);
+		session_set_release(&s);
 	}
 	free(b);
 }
 
 /* Resumes the messages waiting for this contact. They are then encrypted or rejected. */
-static void resume_messages(struct crypt *m, struct person *contact)
+static void resume_messages(struct messenger *m, struct messenger_contact *contact)
 {
 	contact->tries = 0;
 	contact->retry_us = 0;
@@ -305,7 +309,7 @@ static void resume_messages(struct crypt *m, struct person *contact)
 
 /* Transient failures are retried indefinitely. After MESSENGER_TRIES_MAX other failures, the
  * waiting messages are rejected. */
-static void retry_or_fail(struct crypt *m, struct person *contact, unsigned status,
+static void retry_or_fail(struct messenger *m, struct messenger_contact *contact, unsigned status,
 			  uint64_t retry_s)
 {
 	bool transient = status == 0 || status >= 500 || status == 429 || status == 401;
@@ -313,34 +317,34 @@ static void retry_or_fail(struct crypt *m, struct person *contact, unsigned stat
 	contact->retry_us = backoff_deadline(m, contact->tries, retry_s);
 	if (!transient || contact->tries < 8) /* 8 tries reach the maximum backoff */
 		contact->tries++;
-	if (transient || contact->tries < CRYPT_TRIES_MAX)
+	if (transient || contact->tries < MESSENGER_TRIES_MAX)
 		return;
-	contact->absent = !contact->has_list;
-	contact->barren = contact->has_list;
-	contact->want_list = contact->want_keys = contact->want_past = false;
+	contact->not_found = !contact->has_list;
+	contact->no_prekeys = contact->has_list;
+	contact->want_list = contact->want_keys = contact->want_history = false;
 	resume_messages(m, contact);
 }
 
-static void on_list_response(struct crypt *m, struct person *contact, unsigned status,
-			     const char *body, size_t n)
+static void on_list_response(struct messenger *m, struct messenger_contact *contact,
+			     unsigned status, const char *body, size_t n)
 {
 	struct response_context ctx = { .messenger = m, .contact = contact };
 
-	if (!m->log.none && !crypt_log_answer(m, contact, status, body, n))
+	if (!m->log.unsupported && !transparency_on_lookup(m, contact, status, body, n))
 		return; /* want_list stays set, so the lookup repeats without a proof */
 	contact->want_list = false;
-	if (m->log.none)
-		contact->refused = false; /* an unproven contact stays unproven */
-	if (!m->log.none) {
+	if (m->log.unsupported)
+		contact->recheck_proof = false; /* an unproven contact stays unproven */
+	if (!m->log.unsupported) {
 		/* transparency_on_lookup() has handled the response. */
-	} else if (status == 200 && directory_lists(body, n, on_list, &ctx) == 0 && ctx.n) {
-		contact->absent = false;
+	} else if (status == 200 && directory_parse_lists(body, n, on_list, &ctx) == 0 && ctx.n) {
+		contact->not_found = false;
 	} else {
 		/* The server does not distinguish an account without keys from an unknown one. */
-		contact->absent = !contact->has_list;
+		contact->not_found = !contact->has_list;
 	}
-	crypt_tell(m, CRYPT_EV_LOOKED_UP, contact->account, NULL);
-	crypt_open_waiting(m, contact->account);
+	messenger_emit(m, MESSENGER_EV_LOOKED_UP, contact->account, NULL);
+	messenger_retry_deferred(m, contact->account);
 	resume_messages(m, contact);
 }
 
@@ -349,24 +353,26 @@ static void on_earlier_list(void *arg, const void *bytes, size_t n)
 	struct response_context *ctx = arg;
 
 	ctx->n++;
-	if (ctx->rv == 0 && !crypt_past_take(ctx->contact, bytes, n)) {
+	if (ctx->rv == 0 && !device_history_add_list(ctx->contact, bytes, n)) {
 		ctx->rv = ERR_SIGNATURE;
-		crypt_tell(ctx->messenger, CRYPT_EV_ALARM, ctx->contact->account,
-			   "the server returned earlier device lists that do not lead "
-			   "to the account's current list");
+		messenger_emit(ctx->messenger, MESSENGER_EV_ALARM, ctx->contact->account,
+			       "the server returned earlier device lists that do not lead "
+			       "to the account's current list");
 	}
 }
 
 /* Handles one page of earlier device lists. */
-static void on_history_response(struct crypt *m, struct person *contact, const char *body, size_t n)
+static void on_history_response(struct messenger *m, struct messenger_contact *contact,
+				const char *body, size_t n)
 {
 	struct response_context ctx = { .messenger = m, .contact = contact };
 	uint32_t before;
 
-	if (!contact->want_past)
+	if (!contact->want_history)
 		return; /* a new list was pinned meanwhile */
-	before = crypt_past_next(contact);
-	if (directory_lists(body, n, on_earlier_list, &ctx) || crypt_past_next(contact) == before)
+	before = device_history_next_epoch(contact);
+	if (directory_parse_lists(body, n, on_earlier_list, &ctx) ||
+	    device_history_next_epoch(contact) == before)
 		retry_or_fail(m, contact, 409, 0); /* no progress; the replica may be lagging */
 	else
 		contact->tries = 0;
@@ -379,24 +385,26 @@ static bool mark_removed_devices(struct response_context *ctx, const char *body,
 	uint32_t empty[DEVLIST_DEVICES_MAX], epoch;
 	unsigned n_empty, i, removed;
 
-	if (directory_empty(body, n, &epoch, empty, &n_empty) || epoch != ctx->contact->list.epoch)
+	if (directory_parse_empty_devices(body, n, &epoch, empty, &n_empty) ||
+	    epoch != ctx->contact->list.epoch)
 		return false;
 	for (i = 0; i < n_empty; i++)
-		ctx->present_mask |= crypt_bit(ctx->contact, empty[i]);
+		ctx->present_mask |= contacts_device_bit(ctx->contact, empty[i]);
 	removed = ctx->messenger->call_devices & ~ctx->present_mask;
-	ctx->contact->gone |= removed;
+	ctx->contact->removed_mask |= removed;
 	return removed;
 }
 
-static void on_claim_response(struct crypt *m, struct person *contact, const char *body, size_t n)
+static void on_claim_response(struct messenger *m, struct messenger_contact *contact,
+			      const char *body, size_t n)
 {
 	struct response_context ctx = { .messenger = m, .contact = contact };
 
-	memset(contact->token, 0, sizeof contact->token);
-	directory_bundles(body, n, on_bundle, &ctx);
+	memset(contact->claim_key, 0, sizeof contact->claim_key);
+	directory_parse_bundles(body, n, on_bundle, &ctx);
 	contact->want_keys = false;
 	if (mark_removed_devices(&ctx, body, n) || ctx.n) {
-		contact->barren = false;
+		contact->no_prekeys = false;
 		resume_messages(m, contact);
 		return;
 	}
@@ -405,21 +413,21 @@ static void on_claim_response(struct crypt *m, struct person *contact, const cha
 	retry_or_fail(m, contact, 409, 0);
 }
 
-static void on_own_response(struct crypt *m, enum call call, unsigned status, const char *body,
-			    size_t n, uint64_t retry_s)
+static void on_own_response(struct messenger *m, enum messenger_call call, unsigned status,
+			    const char *body, size_t n, uint64_t retry_s)
 {
-	struct person *own_account = crypt_meet(m, m->cfg.account);
+	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
 
 	/* The account already has a device list. First assume a re-registration and try to
 	 * publish its successor. If that fails too, this device must be linked. */
-	if (call == CALL_PUT_LIST && (status == 409 || status == 403) && !m->published) {
-		if (m->succeeding) {
-			m->succeeding = false;
-			crypt_give_up_list(m);
+	if (call == CALL_PUT_LIST && (status == 409 || status == 403) && !m->published_epoch) {
+		if (m->reregistering) {
+			m->reregistering = false;
+			messenger_resign_primary(m);
 		} else {
-			m->succeeding = true;
+			m->reregistering = true;
 			own_account->has_list = false;
-			crypt_look_up(m, m->cfg.account);
+			messenger_lookup(m, m->cfg.account);
 		}
 		return;
 	}
@@ -431,54 +439,57 @@ static void on_own_response(struct crypt *m, enum call call, unsigned status, co
 	if (call == CALL_PUT_LIST) {
 		uint8_t epoch[4];
 
-		m->succeeding = false;
+		m->reregistering = false;
 		/* Use the epoch that was sent, because the local list may have changed since. */
-		m->published = m->call_last;
-		put_u32(epoch, m->published);
-		crypt_row_put(m, CRYPT_PUBLISHED, 0, 0, epoch, sizeof epoch);
+		m->published_epoch = m->call_last;
+		put_u32(epoch, m->published_epoch);
+		messenger_row_put(m, KEYSTORE_PUBLISHED, 0, 0, epoch, sizeof epoch);
 		resume_messages(m, own_account);
-	} else if (call == CALL_COUNT) {
-		m->counted = directory_count(body, n, &m->left.one_time, &m->left.kem) == 0;
-		if (!m->counted)
+	} else if (call == CALL_COUNT_PREKEYS) {
+		m->prekeys_counted = directory_parse_count(body, n, &m->server_prekeys.one_time,
+							   &m->server_prekeys.kem) == 0;
+		if (!m->prekeys_counted)
 			m->own_retry_us = backoff_deadline(m, m->own_tries++, 0);
 	} else {
-		keyring_published(&m->keyring, m->call_last, crypt_now_ms(m));
-		crypt_keep_keyring(m);
+		keyring_mark_published(&m->keyring, m->call_last, messenger_now_ms(m));
+		messenger_store_keyring(m);
 	}
 }
 
-static void on_group_response(struct crypt *m, enum call call, unsigned status, const char *body,
-			      size_t n, uint64_t retry_s)
+static void on_group_response(struct messenger *m, enum messenger_call call, unsigned status,
+			      const char *body, size_t n, uint64_t retry_s)
 {
-	struct room *g = room_find(m, m->call_account);
+	struct messenger_group *g = groups_find(m, m->call_account);
 
 	if (status == 0 || status >= 500 || status == 429 || status == 401) {
 		g->retry_us = backoff_deadline(m, g->tries, retry_s);
 		g->tries += g->tries < 8;
 	} else {
-		room_answer(m, call, g, status, body, n);
+		groups_on_response(m, call, g, status, body, n);
 	}
 }
 
-void crypt_answer(struct crypt *m, unsigned status, const char *body, size_t n, uint64_t retry_s)
+void messenger_on_response(struct messenger *m, unsigned status, const char *body, size_t n,
+			   uint64_t retry_s)
 {
-	struct person *contact = crypt_find(m, m->call_account);
-	enum call call = m->call;
+	struct messenger_contact *contact = contacts_find(m, m->call_account);
+	enum messenger_call call = m->call;
 
 	m->call = CALL_NONE;
-	if (call == CALL_CHANGES || call == CALL_CHANGE || call == CALL_BODY)
+	if (call == CALL_GET_GROUP_CHANGES || call == CALL_POST_GROUP_CHANGE ||
+	    call == CALL_GET_GROUP_BODY)
 		on_group_response(m, call, status, body, n, retry_s);
-	else if (call == CALL_PAST && status == 200)
+	else if (call == CALL_GET_LIST_HISTORY && status == 200)
 		on_history_response(m, contact, body, n);
-	else if (call == CALL_GROWTH)
-		crypt_log_grown(m, contact, status, body, n);
-	else if (call == CALL_PAST)
+	else if (call == CALL_GET_CONSISTENCY)
+		transparency_on_consistency(m, contact, status, body, n);
+	else if (call == CALL_GET_LIST_HISTORY)
 		retry_or_fail(m, contact, status, retry_s);
 	else if (call >= CALL_PUT_LIST)
 		on_own_response(m, call, status, body, n, retry_s);
-	else if (call == CALL_LIST && (status == 200 || status == 404))
+	else if (call == CALL_GET_LIST && (status == 200 || status == 404))
 		on_list_response(m, contact, status, body, n);
-	else if (call == CALL_TAKE && status == 200)
+	else if (call == CALL_CLAIM_PREKEYS && status == 200)
 		on_claim_response(m, contact, body, n);
 	else
 		retry_or_fail(m, contact, status, retry_s);
@@ -487,34 +498,34 @@ void crypt_answer(struct crypt *m, unsigned status, const char *body, size_t n, 
 
 /* ---- timers and status ------------------------------------------------------------------- */
 
-uint64_t crypt_deadline_us(const struct crypt *m)
+uint64_t messenger_deadline_us(const struct messenger *m)
 {
-	uint64_t deadline = m->own_retry_us > now_us(m) ? m->own_retry_us : m->tend_us;
+	uint64_t deadline = m->own_retry_us > now_us(m) ? m->own_retry_us : m->maintenance_us;
 
 	if (deadline == 0)
 		deadline = UINT64_MAX;
-	MAP_FOREACH(slot, &m->people) {
-		const struct person *contact = slot->val;
+	MAP_FOREACH(slot, &m->contacts) {
+		const struct messenger_contact *contact = slot->val;
 
-		if ((contact->want_list || contact->want_keys || contact->want_past) &&
+		if ((contact->want_list || contact->want_keys || contact->want_history) &&
 		    contact->retry_us < deadline)
 			deadline = contact->retry_us;
 		/* Without a backoff, the check either runs now or waits for this account's
 		 * list. */
-		if (contact->want_growth && contact->retry_us > now_us(m) &&
+		if (contact->want_consistency && contact->retry_us > now_us(m) &&
 		    contact->retry_us < deadline)
 			deadline = contact->retry_us;
 	}
-	MAP_FOREACH(slot, &m->rooms) {
-		const struct room *g = slot->val;
+	MAP_FOREACH(slot, &m->groups) {
+		const struct messenger_group *g = slot->val;
 
-		if ((g->want_changes || g->wish || g->pointers.n) && g->retry_us < deadline)
+		if ((g->want_changes || g->pending || g->pointers.n) && g->retry_us < deadline)
 			deadline = g->retry_us;
-		if (g->ask_us && g->ask_us < deadline)
-			deadline = g->ask_us;
+		if (g->key_request_us && g->key_request_us < deadline)
+			deadline = g->key_request_us;
 	}
-	if (m->fading.next_ms != UINT64_MAX) {
-		uint64_t now = crypt_now_ms(m), end = m->fading.next_ms;
+	if (m->expiry.next_ms != UINT64_MAX) {
+		uint64_t now = messenger_now_ms(m), end = m->expiry.next_ms;
 		uint64_t expiry_us = now_us(m) + (end > now ? (end - now) * 1000 : 0);
 
 		if (expiry_us < deadline)
@@ -523,37 +534,37 @@ uint64_t crypt_deadline_us(const struct crypt *m)
 	return deadline;
 }
 
-void crypt_caught_up(struct crypt *m)
+void messenger_caught_up(struct messenger *m)
 {
-	if (keyring_settle(&m->keyring))
-		crypt_keep_keyring(m);
+	if (keyring_delete_used(&m->keyring))
+		messenger_store_keyring(m);
 }
 
-void crypt_refresh(struct crypt *m)
+void messenger_refresh(struct messenger *m)
 {
-	crypt_look_up(m, m->cfg.account);
-	m->counted = false;
-	m->tend_us = 0;
+	messenger_lookup(m, m->cfg.account);
+	m->prekeys_counted = false;
+	m->maintenance_us = 0;
 }
 
-size_t crypt_waiting(const struct crypt *m)
+size_t messenger_pending_count(const struct messenger *m)
 {
-	size_t n = m->waiting;
+	size_t n = m->n_deferred;
 
-	MAP_FOREACH(slot, &m->people) {
-		const struct person *contact = slot->val;
+	MAP_FOREACH(slot, &m->contacts) {
+		const struct messenger_contact *contact = slot->val;
 
-		n += contact->want_growth;
+		n += contact->want_consistency;
 	}
-	MAP_FOREACH(slot, &m->rooms) {
-		const struct room *g = slot->val;
+	MAP_FOREACH(slot, &m->groups) {
+		const struct messenger_group *g = slot->val;
 
-		n += g->want_changes || g->want_open || g->pointers.n;
+		n += g->want_changes || g->want_decrypt || g->pointers.n;
 	}
 	return n;
 }
 
-bool crypt_ready(const struct crypt *m)
+bool messenger_ready(const struct messenger *m)
 {
 	return m->ready;
 }

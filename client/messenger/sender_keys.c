@@ -12,52 +12,53 @@
 
 /* ---- storage ----------------------------------------------------------------------------- */
 
-static void store_own_key(struct crypt *m, uint64_t group, uint32_t slot,
-			  const struct handout *dist)
+static void store_own_key(struct messenger *m, uint64_t group, uint32_t slot,
+			  const struct key_dist *dist)
 {
 	struct buf b = BUF_INIT;
 
-	handout_put(dist, &b);
-	crypt_row_put(m, CRYPT_SENDER_KEY, group, slot, b.data, b.len);
+	key_dist_encode(dist, &b);
+	messenger_row_put(m, KEYSTORE_SENDER_KEY, group, slot, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
 /* A corrupt key is treated as missing, which causes a new one to be generated. */
-static bool load_own_key(const struct crypt *m, uint64_t group, uint32_t slot, struct handout *dist)
+static bool load_own_key(const struct messenger *m, uint64_t group, uint32_t slot,
+			 struct key_dist *dist)
 {
 	struct buf b = BUF_INIT;
-	int rv = crypt_row_get(m, CRYPT_SENDER_KEY, group, slot, &b);
+	int rv = messenger_row_get(m, KEYSTORE_SENDER_KEY, group, slot, &b);
 
 	if (!rv)
-		rv = handout_get(dist, b.data, b.len);
+		rv = key_dist_decode(dist, b.data, b.len);
 	prim_wipe_buf(&b);
 	return rv == 0;
 }
 
-void room_keep_own(struct crypt *m, struct room *g)
+void groups_store_sender_key(struct messenger *m, struct messenger_group *g)
 {
-	store_own_key(m, g->group, 0, &g->own);
+	store_own_key(m, g->group, 0, &g->sender_key);
 }
 
-void room_load_own(struct crypt *m, struct room *g)
+void groups_load_sender_key(struct messenger *m, struct messenger_group *g)
 {
-	load_own_key(m, g->group, 0, &g->own);
+	load_own_key(m, g->group, 0, &g->sender_key);
 }
 
 /* Generates a new key, and retains the previous ones for members that missed them. */
-static void rotate_key(struct crypt *m, struct room *g)
+static void rotate_key(struct messenger *m, struct messenger_group *g)
 {
-	struct handout old = { 0 };
+	struct key_dist old = { 0 };
 	uint32_t slot;
 
-	for (slot = OLD_KEYS; g->own.key.iteration && slot; slot--) {
+	for (slot = OLD_KEYS; g->sender_key.key.iteration && slot; slot--) {
 		if (load_own_key(m, g->group, slot - 1, &old))
 			store_own_key(m, g->group, slot, &old);
-		handout_release(&old);
+		key_dist_release(&old);
 	}
-	handout_release(&g->own);
-	handout_make(&g->own, crypt_now_ms(m), m->cfg.rand);
-	room_keep_own(m, g);
+	key_dist_release(&g->sender_key);
+	key_dist_generate(&g->sender_key, messenger_now_ms(m), m->cfg.rand);
+	groups_store_sender_key(m, g);
 }
 
 /* Derives the row ID from the group and account. The device ID is the row's `sub`. */
@@ -71,125 +72,128 @@ static uint64_t remote_row_id(uint64_t group, uint64_t account)
 	return get_be64(hash);
 }
 
-static void load_remote_keys(const struct crypt *m, uint64_t group, uint64_t account,
-			     uint32_t device, struct senderkeys *s)
+static void load_remote_keys(const struct messenger *m, uint64_t group, uint64_t account,
+			     uint32_t device, struct sender_key_record *s)
 {
 	struct buf b = BUF_INIT;
 
-	senderkeys_init(s);
-	if (crypt_row_get(m, CRYPT_SENDER_KEYS, remote_row_id(group, account), device, &b) == 0)
-		senderkeys_get(s, b.data, b.len, NULL);
+	sender_key_record_init(s);
+	if (messenger_row_get(m, KEYSTORE_SENDER_KEYS, remote_row_id(group, account), device, &b) ==
+	    0)
+		sender_key_record_decode(s, b.data, b.len, NULL);
 	prim_wipe_buf(&b);
 }
 
-static void store_remote_keys(struct crypt *m, uint64_t group, uint64_t account, uint32_t device,
-			      const struct senderkeys *s)
+static void store_remote_keys(struct messenger *m, uint64_t group, uint64_t account,
+			      uint32_t device, const struct sender_key_record *s)
 {
 	struct buf b = BUF_INIT;
 
-	senderkeys_put(s, &b);
-	crypt_row_put(m, CRYPT_SENDER_KEYS, remote_row_id(group, account), device, b.data, b.len);
+	sender_key_record_encode(s, &b);
+	messenger_row_put(m, KEYSTORE_SENDER_KEYS, remote_row_id(group, account), device, b.data,
+			  b.len);
 	prim_wipe_buf(&b);
 }
 
 /* ---- distribution ------------------------------------------------------------------------ */
 
 /* Unapproved members receive no keys. This account's other devices always do. */
-static bool keys_withheld(const struct crypt *m, const struct room *g, uint64_t account)
+static bool keys_withheld(const struct messenger *m, const struct messenger_group *g,
+			  uint64_t account)
 {
 	return account != m->cfg.account && groupstate_unapproved(&g->state, account);
 }
 
-void room_revoke_keys(struct crypt *m, struct room *g, uint64_t account)
+void groups_revoke_keys(struct messenger *m, struct messenger_group *g, uint64_t account)
 {
-	struct handout old = { 0 };
+	struct key_dist old = { 0 };
 	uint32_t slot;
 
 	for (slot = 1; slot <= OLD_KEYS; slot++) {
-		if (load_own_key(m, g->group, slot, &old) && handout_find(&old, account)) {
-			handout_take_back(&old, account);
+		if (load_own_key(m, g->group, slot, &old) && key_dist_find(&old, account)) {
+			key_dist_remove_recipient(&old, account);
 			store_own_key(m, g->group, slot, &old);
 		}
-		handout_release(&old);
+		key_dist_release(&old);
 	}
-	if (handout_find(&g->own, account)) {
-		handout_take_back(&g->own, account);
-		senderkey_retire(&g->own.key);
-		room_keep_own(m, g);
+	if (key_dist_find(&g->sender_key, account)) {
+		key_dist_remove_recipient(&g->sender_key, account);
+		sender_key_retire(&g->sender_key.key);
+		groups_store_sender_key(m, g);
 	}
 }
 
 /* Returns true if a recipient's device list has changed, or the key is retired or expired. */
-static bool needs_rotation(const struct crypt *m, const struct room *g)
+static bool needs_rotation(const struct messenger *m, const struct messenger_group *g)
 {
 	size_t i;
 
-	for (i = 0; i < g->own.n; i++) {
-		const struct handout_given *recipient = &g->own.given[i];
-		const struct person *contact = crypt_find(m, recipient->account);
+	for (i = 0; i < g->sender_key.n; i++) {
+		const struct key_dist_recipient *recipient = &g->sender_key.recipients[i];
+		const struct messenger_contact *contact = contacts_find(m, recipient->account);
 
-		if (contact && contact->has_list && contact->list.epoch != recipient->list)
+		if (contact && contact->has_list && contact->list.epoch != recipient->list_epoch)
 			return true;
 	}
-	return handout_due(&g->own, crypt_now_ms(m));
+	return key_dist_needs_rotation(&g->sender_key, messenger_now_ms(m));
 }
 
 /* Returns true if the key was sent to every approved member that has a device list. */
-static bool is_fully_distributed(const struct crypt *m, const struct room *g)
+static bool is_fully_distributed(const struct messenger *m, const struct messenger_group *g)
 {
 	uint32_t i;
 
 	for (i = 0; i < g->state.n; i++) {
-		const struct person *contact = crypt_find(m, g->state.members[i]);
+		const struct messenger_contact *contact = contacts_find(m, g->state.members[i]);
 
 		if (keys_withheld(m, g, g->state.members[i]))
 			continue;
-		if (!contact || contact->want_list || (!contact->has_list && !contact->absent) ||
-		    (contact->has_list && !handout_find(&g->own, contact->account)))
+		if (!contact || contact->want_list || (!contact->has_list && !contact->not_found) ||
+		    (contact->has_list && !key_dist_find(&g->sender_key, contact->account)))
 			return false;
 	}
 	return true;
 }
 
-static bool ensure_device_lists(struct crypt *m, const struct room *g)
+static bool ensure_device_lists(struct messenger *m, const struct messenger_group *g)
 {
 	bool complete = true;
 	uint32_t i;
 
 	for (i = 0; i < g->state.n; i++) {
-		struct person *contact = crypt_meet(m, g->state.members[i]);
+		struct messenger_contact *contact = contacts_find_or_add(m, g->state.members[i]);
 
-		if (!contact->has_list && !contact->absent && !contact->want_list)
-			crypt_look_up(m, contact->account);
+		if (!contact->has_list && !contact->not_found && !contact->want_list)
+			messenger_lookup(m, contact->account);
 		complete = complete && !contact->want_list;
 	}
 	return complete;
 }
 
 /* Queues a sender key distribution message for the account's devices, excluding this one. */
-static bool send_key_to(struct crypt *m, uint64_t group, struct handout *dist,
-			const struct person *contact)
+static bool send_key_to(struct messenger *m, uint64_t group, struct key_dist *dist,
+			const struct messenger_contact *contact)
 {
 	struct content c = { .kind = CONTENT_SENDER_KEY };
 	struct buf message = BUF_INIT;
 	uint64_t seq;
 	int rv = 0;
 
-	if (!handout_give(dist, contact->account, contact->list.epoch, group, &message)) {
-		senderkey_retire(&dist->key);
+	if (!key_dist_add_recipient(dist, contact->account, contact->list.epoch, group, &message)) {
+		sender_key_retire(&dist->key);
 		return false;
 	}
 	c.data = span_of(message.data, message.len);
-	if (contact->account != m->cfg.account || crypt_has_readers(m, contact))
-		rv = crypt_send(m, contact->account, &c, 0, &seq, NULL);
+	if (contact->account != m->cfg.account || contacts_has_other_devices(m, contact))
+		rv = messenger_send(m, contact->account, &c, 0, &seq, NULL);
 	prim_wipe_buf(&message);
 	if (rv)
-		handout_take_back(dist, contact->account);
+		key_dist_remove_recipient(dist, contact->account);
 	return rv == 0;
 }
 
 /* Sends the key to the members that lack it. Returns true when distribution is complete. */
-static bool distribute_key(struct crypt *m, struct room *g)
+static bool distribute_key(struct messenger *m, struct messenger_group *g)
 {
 	uint32_t i;
 
@@ -198,97 +202,98 @@ static bool distribute_key(struct crypt *m, struct room *g)
 	if (needs_rotation(m, g))
 		rotate_key(m, g);
 	for (i = 0; i < g->state.n; i++) {
-		const struct person *contact = crypt_find(m, g->state.members[i]);
+		const struct messenger_contact *contact = contacts_find(m, g->state.members[i]);
 
-		if (contact->has_list && !handout_find(&g->own, contact->account) &&
+		if (contact->has_list && !key_dist_find(&g->sender_key, contact->account) &&
 		    !keys_withheld(m, g, contact->account) &&
-		    !send_key_to(m, g->group, &g->own, contact))
+		    !send_key_to(m, g->group, &g->sender_key, contact))
 			return false; /* the outbox is full or the key needs rotation */
 	}
-	g->want_hand = false;
-	room_keep_own(m, g);
+	g->want_distribution = false;
+	groups_store_sender_key(m, g);
 	client_keys_ready(m->client, g->group);
 	return true;
 }
 
 /* Keys are resent oldest first, each from the iteration that the account first received. */
-void room_hand_again(struct crypt *m, struct room *g, const struct person *contact)
+void groups_resend_keys(struct messenger *m, struct messenger_group *g,
+			const struct messenger_contact *contact)
 {
-	struct handout old = { 0 };
+	struct key_dist old = { 0 };
 	uint32_t slot;
 
-	if (!contact->has_list ||
-	    groupstate_standing(&g->state, contact->account) == GROUP_NOBODY ||
+	if (!contact->has_list || groupstate_role(&g->state, contact->account) == GROUP_ROLE_NONE ||
 	    keys_withheld(m, g, contact->account))
 		return;
 	for (slot = OLD_KEYS; slot; slot--) {
-		if (load_own_key(m, g->group, slot, &old) && handout_find(&old, contact->account) &&
-		    crypt_now_ms(m) < old.key.born_ms + OLD_KEYS_MS)
+		if (load_own_key(m, g->group, slot, &old) &&
+		    key_dist_find(&old, contact->account) &&
+		    messenger_now_ms(m) < old.key.created_ms + OLD_KEYS_MS)
 			send_key_to(m, g->group, &old, contact);
-		handout_release(&old);
+		key_dist_release(&old);
 	}
 	/* Do not resend a key that is due for rotation. The next message replaces it. */
-	if (!needs_rotation(m, g) && handout_find(&g->own, contact->account))
-		send_key_to(m, g->group, &g->own, contact);
+	if (!needs_rotation(m, g) && key_dist_find(&g->sender_key, contact->account))
+		send_key_to(m, g->group, &g->sender_key, contact);
 }
 
 /* ---- encryption -------------------------------------------------------------------------- */
 
-static enum client_packed check_may_send(struct crypt *m, struct room *g, uint8_t cls,
-					 const char **problem)
+static enum client_encrypt_result check_may_send(struct messenger *m, struct messenger_group *g,
+						 uint8_t cls, const char **problem)
 {
-	if (g->want_changes || g->wish)
-		return CLIENT_PACK_LATER;
+	if (g->want_changes || g->pending)
+		return CLIENT_ENCRYPT_DEFERRED;
 	*problem = NULL;
-	if (g->broken)
+	if (g->invalid_history)
 		*problem = "group-history";
-	else if (g->absent ||
-		 (g->state.epoch && groupstate_standing(&g->state, m->cfg.account) == GROUP_NOBODY))
+	else if (g->not_found ||
+		 (g->state.epoch && groupstate_role(&g->state, m->cfg.account) == GROUP_ROLE_NONE))
 		*problem = "not-member";
 	else if (cls == 1 && g->state.epoch && !groupstate_may_send(&g->state, m->cfg.account))
 		*problem = "role";
 	if (*problem)
-		return CLIENT_PACK_REFUSED;
+		return CLIENT_ENCRYPT_REJECTED;
 	if (g->state.epoch)
-		return CLIENT_PACKED;
-	room_want_changes(g);
-	return CLIENT_PACK_LATER;
+		return CLIENT_ENCRYPT_OK;
+	groups_request_changes(g);
+	return CLIENT_ENCRYPT_DEFERRED;
 }
 
-enum client_packed room_pack(struct crypt *m, const struct client_entry *e,
-			     struct client_parcel *out, const char **problem)
+enum client_encrypt_result groups_encrypt(struct messenger *m, const struct client_entry *e,
+					  struct client_out_envelope *out, const char **problem)
 {
-	struct room *g = room_meet(m, e->to);
-	struct senderkey_from from = { .group = e->to,
-				       .gepoch = g->state.epoch,
-				       .account = m->cfg.account,
-				       .device = m->cfg.device };
-	enum client_packed result = check_may_send(m, g, e->cls, problem);
+	struct messenger_group *g = groups_find_or_add(m, e->to);
+	struct sender_key_context from = { .group = e->to,
+					   .gepoch = g->state.epoch,
+					   .account = m->cfg.account,
+					   .device = m->cfg.device };
+	enum client_encrypt_result result = check_may_send(m, g, e->cls, problem);
 	struct buf plain = BUF_INIT;
 	int rv;
 
-	if (result != CLIENT_PACKED)
+	if (result != CLIENT_ENCRYPT_OK)
 		return result;
 	if (needs_rotation(m, g) || !is_fully_distributed(m, g)) {
-		g->want_hand = true;
-		return CLIENT_PACK_LATER;
+		g->want_distribution = true;
+		return CLIENT_ENCRYPT_DEFERRED;
 	}
-	rv = crypt_unseal(m->cfg.vault, e->mid, e->body, e->body_len, &plain);
-	buf_clear(&m->parcel);
+	rv = messenger_decrypt_stored(m->cfg.vault, e->mid, e->body, e->body_len, &plain);
+	buf_clear(&m->ciphertext);
 	if (!rv)
-		rv = senderkey_seal(&g->own.key, &from, plain.data, plain.len, crypt_now_ms(m),
-				    &m->parcel);
+		rv = sender_key_encrypt(&g->sender_key.key, &from, plain.data, plain.len,
+					messenger_now_ms(m), &m->ciphertext);
 	prim_wipe_buf(&plain);
 	if (rv) {
 		*problem = "damaged";
-		return CLIENT_PACK_REFUSED;
+		return CLIENT_ENCRYPT_REJECTED;
 	}
-	room_keep_own(m, g);
+	groups_store_sender_key(m, g);
 	memset(out, 0, sizeof *out);
-	out->list = g->state.epoch;
-	out->body = m->parcel.data;
-	out->body_len = (uint32_t)m->parcel.len;
-	return CLIENT_PACKED;
+	out->list_epoch = g->state.epoch;
+	out->body = m->ciphertext.data;
+	out->body_len = (uint32_t)m->ciphertext.len;
+	return CLIENT_ENCRYPT_OK;
 }
 
 /* A missing sender key may still be in transit. It is requested after this delay, and then
@@ -297,37 +302,39 @@ enum client_packed room_pack(struct crypt *m, const struct client_entry *e,
 #define KEY_REQUESTS_MAX 3
 
 /* Returns true if it is time to retry deferred messages and request their keys. */
-static bool key_request_due(const struct crypt *m, const struct room *g)
+static bool key_request_due(const struct messenger *m, const struct messenger_group *g)
 {
-	return g->ask_us && clock_us(m->cfg.clock) >= g->ask_us;
+	return g->key_request_us && clock_us(m->cfg.clock) >= g->key_request_us;
 }
 
-static void schedule_key_request(const struct crypt *m, struct room *g)
+static void schedule_key_request(const struct messenger *m, struct messenger_group *g)
 {
-	g->ask_us = g->asks == KEY_REQUESTS_MAX ?
-			    0 :
-			    clock_us(m->cfg.clock) + (KEY_DELAY_US << 6 * g->asks);
+	g->key_request_us = g->key_requests == KEY_REQUESTS_MAX ?
+				    0 :
+				    clock_us(m->cfg.clock) + (KEY_DELAY_US << 6 * g->key_requests);
 }
 
 /* ---- decryption -------------------------------------------------------------------------- */
 
-void room_take_key(struct crypt *m, uint64_t account, uint32_t device, const struct span *data)
+void groups_on_sender_key(struct messenger *m, uint64_t account, uint32_t device,
+			  const struct span *data)
 {
-	struct senderkey_offered received;
-	struct senderkeys s;
+	struct sender_key_distribution received;
+	struct sender_key_record s;
 
-	if (senderkey_offered(&received, data->p, data->n, NULL) || !group_is(received.group)) {
-		m->counts.misfits++;
+	if (sender_key_decode_distribution(&received, data->p, data->n, NULL) ||
+	    !is_group_id(received.group)) {
+		m->counts.invalid++;
 		return;
 	}
 	load_remote_keys(m, received.group, account, device, &s);
-	if (senderkeys_add(&s, &received) == 0)
+	if (sender_key_record_add(&s, &received) == 0)
 		store_remote_keys(m, received.group, account, device, &s);
 	else
-		m->counts.misfits++;
-	senderkeys_release(&s);
+		m->counts.invalid++;
+	sender_key_record_release(&s);
 	prim_wipe(&received, sizeof received);
-	room_meet(m, received.group)->want_open = true;
+	groups_find_or_add(m, received.group)->want_decrypt = true;
 }
 
 /* Sender keys (class 4), and account state and history (class 6), are never sent to a group. */
@@ -336,126 +343,131 @@ static bool is_pairwise_only(uint8_t cls)
 	return cls == 4 || cls == 6;
 }
 
-static enum client_opened validate_content(struct crypt *m, const struct client_letter *envelope,
-					   struct buf *content, struct buf *stored)
+static enum client_decrypt_result validate_content(struct messenger *m,
+						   const struct client_in_envelope *envelope,
+						   struct buf *content, struct buf *stored)
 {
 	struct content c;
 	int rv = content_decode(&c, content->data, content->len, NULL);
 
 	if (is_pairwise_only(envelope->record.cls) ||
 	    (rv != ERR_VERSION &&
-	     (rv || !content_fits(&c, envelope->record.group, envelope->record.mid) ||
+	     (rv || !content_matches_envelope(&c, envelope->record.group, envelope->record.mid) ||
 	      content_class(c.kind) != envelope->record.cls || c.kind == CONTENT_RETRY ||
 	      c.kind == CONTENT_RESET))) {
-		m->counts.misfits++;
+		m->counts.invalid++;
 		prim_wipe_buf(content);
-		return CLIENT_OPEN_SILENT;
+		return CLIENT_DECRYPT_SILENT;
 	}
-	m->counts.opened++;
-	crypt_seal_content(m, envelope->record.mid, content->data, content->len, stored);
-	return CLIENT_OPENED;
+	m->counts.decrypted++;
+	messenger_encrypt_stored(m, envelope->record.mid, content->data, content->len, stored);
+	return CLIENT_DECRYPT_OK;
 }
 
-static enum client_opened handle_decrypt_failure(struct crypt *m,
-						 const struct client_letter *envelope, int rv)
+static enum client_decrypt_result handle_decrypt_failure(struct messenger *m,
+							 const struct client_in_envelope *envelope,
+							 int rv)
 {
 	m->counts.unreadable++;
 	if (envelope->record.cls != 1)
-		return CLIENT_OPEN_SILENT;
-	crypt_tell(m, CRYPT_EV_UNREADABLE, envelope->record.from, err_text(rv));
-	return CLIENT_OPEN_FAILED;
+		return CLIENT_DECRYPT_SILENT;
+	messenger_emit(m, MESSENGER_EV_UNREADABLE, envelope->record.from, err_text(rv));
+	return CLIENT_DECRYPT_FAILED;
 }
 
 /* After the server's 30-day retention period, a missing key can no longer arrive. */
-static bool retention_expired(const struct crypt *m, const struct client_letter *envelope)
+static bool retention_expired(const struct messenger *m, const struct client_in_envelope *envelope)
 {
-	return crypt_now_ms(m) > envelope->record.time_ms + 30ull * 86400000;
+	return messenger_now_ms(m) > envelope->record.time_ms + 30ull * 86400000;
 }
 
-enum client_opened room_open(struct crypt *m, const struct client_letter *envelope,
-			     struct buf *content, struct buf *stored)
+enum client_decrypt_result groups_decrypt(struct messenger *m,
+					  const struct client_in_envelope *envelope,
+					  struct buf *content, struct buf *stored)
 {
 	const struct client_record *rec = &envelope->record;
-	struct room *g = room_meet(m, rec->group);
-	struct senderkey_from from = { .group = rec->group,
-				       .account = rec->from,
-				       .device = rec->device };
-	struct senderkeys s;
+	struct messenger_group *g = groups_find_or_add(m, rec->group);
+	struct sender_key_context from = { .group = rec->group,
+					   .account = rec->from,
+					   .device = rec->device };
+	struct sender_key_record s;
 	int rv;
 
 	if (envelope->offset)
-		pointers_add(&g->pointers, envelope);
-	if (envelope->offset || pointers_hold(&g->pointers, envelope)) {
-		crypt_keep_letter(m, envelope);
-		return CLIENT_OPEN_LATER;
+		group_pointers_add(&g->pointers, envelope);
+	if (envelope->offset || group_pointers_must_wait(&g->pointers, envelope)) {
+		messenger_defer_envelope(m, envelope);
+		return CLIENT_DECRYPT_DEFERRED;
 	}
-	from.gepoch = senderkeys_gepoch(rec->body, rec->body_len);
+	from.gepoch = sender_key_message_epoch(rec->body, rec->body_len);
 	if (from.gepoch == 0)
 		return handle_decrypt_failure(m, envelope, ERR_FORMAT);
 	if (from.gepoch > g->state.epoch) {
 		/* The message depends on group changes that this device has not fetched. */
-		if (m->late && (g->absent || g->broken))
+		if (m->retrying_deferred && (g->not_found || g->invalid_history))
 			return handle_decrypt_failure(m, envelope, ERR_PERM);
-		room_want_changes(g);
-		crypt_keep_letter(m, envelope);
-		return CLIENT_OPEN_LATER;
+		groups_request_changes(g);
+		messenger_defer_envelope(m, envelope);
+		return CLIENT_DECRYPT_DEFERRED;
 	}
 	/* Check membership only for the current epoch, because a former member may have sent an
 	 * older message before leaving. */
 	if (from.gepoch == g->state.epoch &&
-	    groupstate_standing(&g->state, rec->from) == GROUP_NOBODY) {
-		m->counts.misfits++;
-		return CLIENT_OPEN_SILENT;
+	    groupstate_role(&g->state, rec->from) == GROUP_ROLE_NONE) {
+		m->counts.invalid++;
+		return CLIENT_DECRYPT_SILENT;
 	}
 	load_remote_keys(m, rec->group, rec->from, rec->device, &s);
-	rv = senderkeys_open(&s, &from, rec->body, rec->body_len, content);
+	rv = sender_key_decrypt(&s, &from, rec->body, rec->body_len, content);
 	if (!rv)
 		store_remote_keys(m, rec->group, rec->from, rec->device, &s);
-	senderkeys_release(&s);
+	sender_key_record_release(&s);
 	if (!rv)
 		return validate_content(m, envelope, content, stored);
 	/* The key was withheld on purpose, so do not wait for it or request it. */
 	if (rec->from != m->cfg.account &&
 	    (from.gepoch < g->readable_from || groupstate_unapproved(&g->state, m->cfg.account)))
-		return rec->cls == 1 ? CLIENT_OPEN_FAILED : CLIENT_OPEN_SILENT;
+		return rec->cls == 1 ? CLIENT_DECRYPT_FAILED : CLIENT_DECRYPT_SILENT;
 	if (rv == ERR_NO_SESSION && !retention_expired(m, envelope)) {
-		const struct todo t = { .what = TODO_ASK_KEY, .account = rec->from };
+		const struct messenger_task t = { .type = TASK_REQUEST_KEY, .account = rec->from };
 
 		/* The delay has already elapsed, for example before a restart. */
-		if (m->late && !g->asks && crypt_now_ms(m) > rec->time_ms + KEY_DELAY_US / 1000)
-			g->asking = true;
-		if (g->asking)
-			crypt_owe(m, &t);
-		else if (!g->ask_us)
+		if (m->retrying_deferred && !g->key_requests &&
+		    messenger_now_ms(m) > rec->time_ms + KEY_DELAY_US / 1000)
+			g->requesting_keys = true;
+		if (g->requesting_keys)
+			messenger_queue_task(m, &t);
+		else if (!g->key_request_us)
 			schedule_key_request(m, g);
-		crypt_keep_letter(m, envelope);
-		return CLIENT_OPEN_LATER;
+		messenger_defer_envelope(m, envelope);
+		return CLIENT_DECRYPT_DEFERRED;
 	}
-	if (rv == ERR_NO_SESSION || (rv == ERR_REPEATED && m->late) || rv == ERR_TOO_LARGE)
+	if (rv == ERR_NO_SESSION || (rv == ERR_REPEATED && m->retrying_deferred) ||
+	    rv == ERR_TOO_LARGE)
 		return handle_decrypt_failure(m, envelope, rv);
-	m->counts.misfits++;
-	return CLIENT_OPEN_SILENT;
+	m->counts.invalid++;
+	return CLIENT_DECRYPT_SILENT;
 }
 
-bool room_turn(struct crypt *m, struct room *g)
+bool groups_poll(struct messenger *m, struct messenger_group *g)
 {
 	bool retried;
 
 	if (key_request_due(m, g) && !g->want_changes) {
-		g->want_open = g->asking = true;
-		g->ask_us = 0;
+		g->want_decrypt = g->requesting_keys = true;
+		g->key_request_us = 0;
 	}
-	retried = g->want_open && !g->want_changes;
+	retried = g->want_decrypt && !g->want_changes;
 	if (retried) {
-		g->want_open = false;
-		crypt_open_waiting(m, g->group);
-		if (crypt_waiting(m) == 0)
-			crypt_tell(m, CRYPT_EV_OPENED, g->group, NULL);
+		g->want_decrypt = false;
+		messenger_retry_deferred(m, g->group);
+		if (messenger_pending_count(m) == 0)
+			messenger_emit(m, MESSENGER_EV_CAUGHT_UP, g->group, NULL);
 	}
-	if (g->asking) {
-		g->asking = false;
-		g->asks++;
+	if (g->requesting_keys) {
+		g->requesting_keys = false;
+		g->key_requests++;
 		schedule_key_request(m, g);
 	}
-	return (g->want_hand && distribute_key(m, g)) || retried;
+	return (g->want_distribution && distribute_key(m, g)) || retried;
 }

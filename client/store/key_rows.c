@@ -24,13 +24,13 @@ static bool has_key(const struct client_row *r, uint8_t table, uint64_t id, uint
 	return r->table == table && r->id == id && r->sub == sub;
 }
 
-void keyrows_init(struct keyrows *r)
+void key_rows_init(struct key_rows *r)
 {
 	memset(r, 0, sizeof *r);
 	map_init(&r->map);
 }
 
-void keyrows_release(struct keyrows *r)
+void key_rows_release(struct key_rows *r)
 {
 	MAP_FOREACH(slot, &r->map) {
 		struct row *node = slot->val, *next;
@@ -44,8 +44,8 @@ void keyrows_release(struct keyrows *r)
 	r->n = r->bytes = 0;
 }
 
-const struct client_row *keyrows_get(const struct keyrows *r, uint8_t table, uint64_t id,
-				     uint32_t sub)
+const struct client_row *key_rows_get(const struct key_rows *r, uint8_t table, uint64_t id,
+				      uint32_t sub)
 {
 	struct row *node = map_get(&r->map, hash_key(table, id, sub));
 
@@ -54,7 +54,7 @@ const struct client_row *keyrows_get(const struct keyrows *r, uint8_t table, uin
 	return node ? &node->r : NULL;
 }
 
-static size_t remove_row(struct keyrows *r, uint64_t h, const struct client_row *row)
+static size_t remove_row(struct key_rows *r, uint64_t h, const struct client_row *row)
 {
 	struct row *chain = map_get(&r->map, h), **link = &chain, *node;
 	size_t n;
@@ -76,7 +76,7 @@ static size_t remove_row(struct keyrows *r, uint64_t h, const struct client_row 
 	return n;
 }
 
-size_t keyrows_put(struct keyrows *r, const struct client_row *row)
+size_t key_rows_put(struct key_rows *r, const struct client_row *row)
 {
 	uint64_t h = hash_key(row->table, row->id, row->sub);
 	struct row *node = NULL;
@@ -99,8 +99,8 @@ size_t keyrows_put(struct keyrows *r, const struct client_row *row)
 	return old_len;
 }
 
-void keyrows_each(const struct keyrows *r, void (*row)(void *arg, const struct client_row *r),
-		  void *arg)
+void key_rows_each(const struct key_rows *r, void (*row)(void *arg, const struct client_row *r),
+		   void *arg)
 {
 	MAP_FOREACH(slot, &r->map)
 		for (const struct row *node = slot->val; node; node = node->next)

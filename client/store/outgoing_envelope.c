@@ -15,20 +15,21 @@ static const uint8_t *append(uint8_t **next, const uint8_t *p, uint32_t n)
 	return to;
 }
 
-void client_parcel_copy(struct client_parcel *to, const struct client_parcel *from)
+void client_out_envelope_copy(struct client_out_envelope *to,
+			      const struct client_out_envelope *from)
 {
 	uint8_t *next;
 
 	*to = *from;
 	if (!from->body)
 		return;
-	next = xmalloc(client_parcel_size(from) + 1);
+	next = xmalloc(client_out_envelope_size(from) + 1);
 	to->body = append(&next, from->body, from->body_len);
 	to->keys = append(&next, from->keys, from->keys_len);
-	to->own = append(&next, from->own, from->own_len);
+	to->own_keys = append(&next, from->own_keys, from->own_keys_len);
 }
 
-void client_parcel_release(struct client_parcel *p)
+void client_out_envelope_release(struct client_out_envelope *p)
 {
 	free((void *)(uintptr_t)p->body);
 	memset(p, 0, sizeof *p);

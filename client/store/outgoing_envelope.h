@@ -7,23 +7,25 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct client_parcel {
+struct client_out_envelope {
 	/* Epochs of the recipient's and the sender's device lists. For a group message,
 	 * list_epoch is the group epoch and there are no keys. */
-	uint32_t list, ownlist;
-	const uint8_t *body;	   /* NULL if there is no envelope */
-	const uint8_t *keys, *own; /* CBOR arrays for the recipient's and the sender's devices */
-	uint32_t body_len, keys_len, own_len;
+	uint32_t list_epoch, own_list_epoch;
+	const uint8_t *body; /* NULL if there is no envelope */
+	const uint8_t *keys,
+		*own_keys; /* CBOR arrays for the recipient's and the sender's devices */
+	uint32_t body_len, keys_len, own_keys_len;
 };
 
 #define CLIENT_KEYS_MAX (8 * 2100u) /* size limit of each key array, in bytes */
 
 /* Makes a deep copy in one allocation, which client_out_envelope_release() frees. */
-void client_parcel_copy(struct client_parcel *to, const struct client_parcel *from);
-void client_parcel_release(struct client_parcel *p);
-static inline size_t client_parcel_size(const struct client_parcel *p)
+void client_out_envelope_copy(struct client_out_envelope *to,
+			      const struct client_out_envelope *from);
+void client_out_envelope_release(struct client_out_envelope *p);
+static inline size_t client_out_envelope_size(const struct client_out_envelope *p)
 {
-	return (size_t)p->body_len + p->keys_len + p->own_len;
+	return (size_t)p->body_len + p->keys_len + p->own_keys_len;
 }
 
 #endif

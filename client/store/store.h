@@ -15,28 +15,28 @@
 #include <stdint.h>
 
 #define CLIENT_BODY_MAX (60u << 10)
-#define CLIENT_SEALED_MAX (CLIENT_BODY_MAX + 256) /* a body encrypted for the store */
-#define CLIENT_ROW_MAX (512u << 10)		  /* nine sessions of 1,000 skipped keys */
+#define CLIENT_ENCRYPTED_MAX (CLIENT_BODY_MAX + 256) /* a body encrypted for the store */
+#define CLIENT_ROW_MAX (512u << 10)		     /* nine sessions of 1,000 skipped keys */
 
 /* An outgoing message that is not yet settled (acknowledged or permanently rejected). */
 struct client_entry {
 	uint64_t seq, after, to, seen;
 	uint64_t composed_ms; /* Unix time, for display */
 	uint8_t mid[16];
-	uint8_t cls;	 /* record class; 0 once the message is voided */
-	uint8_t void_of; /* the class before it was voided */
+	uint8_t cls;	      /* record class; 0 once the message is voided */
+	uint8_t original_cls; /* the class before it was voided */
 	uint32_t ttl, flags;
 	/* If set, `body` is encrypted with the device's vault key. It serves as local history
 	 * and as the source of `envelope`, which is transmitted instead. */
-	bool sealed;
+	bool encrypted;
 	const uint8_t *body;
 	uint32_t body_len;
-	struct client_parcel parcel; /* its body is NULL until it is built */
+	struct client_out_envelope envelope; /* its body is NULL until it is built */
 };
 
 enum client_outcome {
 	CLIENT_ACKED = 1, /* durably stored by the server */
-	CLIENT_REFUSED,	  /* will never be delivered */
+	CLIENT_REJECTED,  /* will never be delivered */
 };
 
 /* The final outcome of an outgoing message. */
@@ -56,7 +56,7 @@ enum client_form {
 	CLIENT_PLAIN, /* sent without end-to-end encryption */
 	/* End-to-end encrypted. The body is plaintext in events, and is encrypted with the
 	 * vault key in the store. */
-	CLIENT_SEALED,
+	CLIENT_ENCRYPTED,
 	CLIENT_UNREADABLE, /* decryption failed; the body is empty */
 };
 
@@ -85,7 +85,7 @@ struct client_meta {
 	uint64_t lamport; /* the device's Lamport clock */
 	uint64_t seq;	  /* highest sequence number assigned */
 	uint32_t epoch;	  /* the server's epoch, within which the cursor is valid */
-	bool known;	  /* false before the first session */
+	bool has_cursor;  /* false before the first session */
 };
 
 struct client_store;
@@ -104,12 +104,12 @@ struct client_store_ops {
 	int (*record)(struct client_store *s, const struct client_record *r, struct err *e);
 	int (*meta)(struct client_store *s, const struct client_meta *m, struct err *e);
 	/* Sets or replaces the envelope of an encrypted entry. */
-	int (*parcel)(struct client_store *s, uint64_t seq, const struct client_parcel *p,
-		      struct err *e);
+	int (*envelope)(struct client_store *s, uint64_t seq, const struct client_out_envelope *p,
+			struct err *e);
 	int (*row)(struct client_store *s, const struct client_row *r, struct err *e);
 	/* Erases inbox record n or settled message seq; the other argument must be 0. The bytes
 	 * are physically removed by the next compaction. */
-	int (*forget)(struct client_store *s, uint64_t n, uint64_t seq, struct err *e);
+	int (*erase)(struct client_store *s, uint64_t n, uint64_t seq, struct err *e);
 	/* Enumerates all rows. Call it once, before the first row(). */
 	void (*rows)(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
 		     void *arg);

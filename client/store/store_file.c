@@ -76,7 +76,7 @@ static int end_record(struct store_file *f, size_t offset, struct err *e)
 	put_u32(h + 4, (uint32_t)n);
 	put_u64(h + 16, store_file_checksum(f->size + offset, h, h + STORE_FILE_RECORD, n));
 	buf_put(&f->pending, zeros, -n & 7);
-	f->unmarked = true;
+	f->needs_close_marker = true;
 	if (f->failed.code)
 		return err_set(e, f->failed.code, "%s", f->failed.msg);
 	return f->pending.len > STORE_FILE_PENDING_MAX ? flush(f, e) : 0;
@@ -87,7 +87,7 @@ static void file_begin(struct client_store *s)
 	struct store_file *f = as_file(s);
 
 	AZ(f->batch);
-	f->batch_at = begin_record(f);
+	f->batch_offset = begin_record(f);
 	store_batch_open(&f->pending);
 	f->batch = true;
 }
@@ -98,9 +98,9 @@ static int file_commit(struct client_store *s, struct err *e)
 
 	AN(f->batch);
 	f->batch = false;
-	if (f->pending.len > f->batch_at + STORE_FILE_RECORD + 1)
-		return end_record(f, f->batch_at, e);
-	f->pending.len = f->batch_at;
+	if (f->pending.len > f->batch_offset + STORE_FILE_RECORD + 1)
+		return end_record(f, f->batch_offset, e);
+	f->pending.len = f->batch_offset;
 	return 0;
 }
 
@@ -153,12 +153,12 @@ static int file_meta(struct client_store *s, const struct client_meta *m, struct
 	return end_record(as_file(s), offset, e);
 }
 
-static int file_envelope(struct client_store *s, uint64_t seq, const struct client_parcel *p,
+static int file_envelope(struct client_store *s, uint64_t seq, const struct client_out_envelope *p,
 			 struct err *e)
 {
 	size_t offset = begin_record(as_file(s));
 
-	store_encode_parcel(&as_file(s)->pending, seq, p);
+	store_encode_envelope(&as_file(s)->pending, seq, p);
 	return end_record(as_file(s), offset, e);
 }
 
@@ -175,8 +175,8 @@ static int file_erase(struct client_store *s, uint64_t n, uint64_t seq, struct e
 {
 	size_t offset = begin_record(as_file(s));
 
-	store_encode_forget(&as_file(s)->pending, n, seq);
-	as_file(s)->forgot = true;
+	store_encode_erase(&as_file(s)->pending, n, seq);
+	as_file(s)->has_erased = true;
 	return end_record(as_file(s), offset, e);
 }
 
@@ -184,9 +184,9 @@ static int file_erase(struct client_store *s, uint64_t n, uint64_t seq, struct e
 static void file_rows(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
 		      void *arg)
 {
-	keyrows_each(&as_file(s)->state.rows, row, arg);
-	keyrows_release(&as_file(s)->state.rows);
-	keyrows_init(&as_file(s)->state.rows);
+	key_rows_each(&as_file(s)->state.rows, row, arg);
+	key_rows_release(&as_file(s)->state.rows);
+	key_rows_init(&as_file(s)->state.rows);
 }
 
 /* Hands over the state read on opening. The engine calls this once, before any write. */
@@ -198,7 +198,7 @@ static int file_load(struct client_store *s, struct client_meta *m,
 
 	(void)e;
 	store_state_load(&f->state, m, entry, arg);
-	store_state_forget(&f->state);
+	store_state_release_entries(&f->state);
 	return 0;
 }
 
@@ -209,18 +209,18 @@ const struct client_store_ops store_file_ops = {
 	.record = file_record,
 	.meta = file_meta,
 	.sync = file_sync,
-	.parcel = file_envelope,
+	.envelope = file_envelope,
 	.row = file_row,
 	.rows = file_rows,
-	.forget = file_erase,
+	.erase = file_erase,
 	.begin = file_begin,
 	.commit = file_commit,
 };
 
 /* ---- opening -------------------------------------------------------------- */
 
-int store_file_make(struct store_file *f, uint64_t account, uint32_t device, uint64_t created_ms,
-		    struct err *e)
+int store_file_write_header(struct store_file *f, uint64_t account, uint32_t device,
+			    uint64_t created_ms, struct err *e)
 {
 	uint8_t h[STORE_FILE_HEADER] = "quipudev";
 	int rv;
@@ -302,7 +302,7 @@ static int recover_file(struct store_file *f, uint64_t account, uint32_t device,
 		return err_set(e, ERR_INVALID,
 			       "cannot open %s: it belongs to device %u of account %016" PRIx64,
 			       f->path, file_device, file_account);
-	f->cut = n - valid_len;
+	f->truncated_bytes = n - valid_len;
 	/* Restore any missing padding, so that the next record is aligned. */
 	f->size = (valid_len + 7) & ~(size_t)7;
 	if (f->size != n &&
@@ -313,11 +313,12 @@ static int recover_file(struct store_file *f, uint64_t account, uint32_t device,
 		return err_errno(e, errno, "cannot sync %s", f->path);
 	f->durable = f->size;
 	if (get_u32(p + 8) < STORE_FILE_VERSION)
-		return store_file_tidy(f, p, valid_len, e);
-	f->forgot = store_state_forgot(&f->state);
-	if ((f->forgot || (f->state.dead > STORE_FILE_DEAD_MIN && f->state.dead > valid_len / 2)) &&
-	    store_file_tidy(f, p, valid_len, e) == 0)
-		f->forgot = false;
+		return store_file_compact(f, p, valid_len, e);
+	f->has_erased = store_state_has_erased(&f->state);
+	if ((f->has_erased ||
+	     (f->state.dead_bytes > STORE_FILE_DEAD_MIN && f->state.dead_bytes > valid_len / 2)) &&
+	    store_file_compact(f, p, valid_len, e) == 0)
+		f->has_erased = false;
 	return f->failed.code;
 }
 
@@ -368,7 +369,7 @@ int store_file_open(struct store_file **out, const char *path, uint64_t account,
 	if (rv)
 		goto failed;
 	rv = header_is_torn(p, n) ?
-		     store_file_make(f, account, device, clock_wall_ms(&clock_real), e) :
+		     store_file_write_header(f, account, device, clock_wall_ms(&clock_real), e) :
 		     recover_file(f, account, device, p, n, e);
 	free(p);
 	if (rv)
@@ -390,12 +391,12 @@ struct client_store *store_file_store(struct store_file *f)
 	return &f->store;
 }
 
-uint64_t store_file_cut(const struct store_file *f)
+uint64_t store_file_truncated_bytes(const struct store_file *f)
 {
-	return f->cut;
+	return f->truncated_bytes;
 }
 
-int store_file_clean(struct store_file *f, struct err *e)
+int store_file_purge_erased(struct store_file *f, struct err *e)
 {
 	uint64_t account;
 	uint32_t device;
@@ -403,7 +404,7 @@ int store_file_clean(struct store_file *f, struct err *e)
 	uint8_t *p;
 	int rv = file_sync(&f->store, e);
 
-	if (rv || !f->forgot)
+	if (rv || !f->has_erased)
 		return rv;
 	rv = read_file(f->fd, f->path, &p, &n, e);
 	if (rv)
@@ -412,12 +413,12 @@ int store_file_clean(struct store_file *f, struct err *e)
 	store_state_init(&f->state);
 	rv = store_file_parse(p, n, &account, &device, apply_op, &f->state, &valid_len, e);
 	if (!rv)
-		rv = store_file_tidy(f, p, valid_len, e);
+		rv = store_file_compact(f, p, valid_len, e);
 	free(p);
 	/* The engine has already loaded this state, so free it. */
 	store_state_release(&f->state);
 	store_state_init(&f->state);
-	f->forgot = rv;
+	f->has_erased = rv;
 	return rv;
 }
 
@@ -429,11 +430,11 @@ int store_file_close(struct store_file *f, struct err *e)
 		return 0;
 	rv = file_sync(&f->store, e);
 	if (rv == 0)
-		store_file_clean(f, NULL);
-	if (rv == 0 && f->unmarked) {
+		store_file_purge_erased(f, NULL);
+	if (rv == 0 && f->needs_close_marker) {
 		size_t offset = begin_record(f);
 
-		buf_u8(&f->pending, STORE_FILE_MARK);
+		buf_u8(&f->pending, STORE_FILE_CLOSE_MARKER);
 		rv = end_record(f, offset, e);
 		if (rv == 0)
 			rv = file_sync(&f->store, e);

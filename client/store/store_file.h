@@ -20,7 +20,7 @@
  *   24  payload (store_state.h), or the single byte 5 as a close marker
  *
  * Recovery stops at the first invalid record, at offset X. If a later valid record has durable
- * > X, then X had been synced and is corrupt: opening fails with ERR_DAMAGED and leaves the
+ * > X, then X had been synced and is corrupt: opening fails with ERR_CORRUPT and leaves the
  * file unchanged. Otherwise X is a torn write, and the file is truncated there and synced. The
  * close marker extends this detection to the last records. The checksum includes the offset in
  * order to reject misplaced records. */
@@ -39,17 +39,17 @@ struct store_file;
 
 /* Opens or creates the file (mode 0600) and locks it. Returns ERR_LOCKED if another process
  * holds the lock, ERR_VERSION for a newer format, ERR_INVALID if the file belongs to another
- * device, ERR_DAMAGED, ERR_FORMAT or an I/O error. */
+ * device, ERR_CORRUPT, ERR_FORMAT or an I/O error. */
 int store_file_open(struct store_file **out, const char *path, uint64_t account, uint32_t device,
 		    struct err *e);
 struct client_store *store_file_store(struct store_file *f);
 
 /* Returns the number of torn bytes that were truncated on opening. */
-uint64_t store_file_cut(const struct store_file *f);
+uint64_t store_file_truncated_bytes(const struct store_file *f);
 
 /* Compacts the file if it contains erased messages. Long-running programs should call this
  * periodically, outside a transaction. */
-int store_file_clean(struct store_file *f, struct err *e);
+int store_file_purge_erased(struct store_file *f, struct err *e);
 
 /* Syncs, purges erased messages and writes the close marker. Frees `f` even on error. */
 int store_file_close(struct store_file *f, struct err *e);
@@ -60,7 +60,7 @@ int store_file_scan(const char *path, bool (*op)(void *arg, const struct store_o
 		    struct err *e);
 
 /* Like store_file_scan(), but for bytes in memory. Sets *end to the end of the valid prefix.
- * Returns 0, ERR_DAMAGED, ERR_VERSION, or ERR_FORMAT if the header is missing. */
+ * Returns 0, ERR_CORRUPT, ERR_VERSION, or ERR_FORMAT if the header is missing. */
 int store_file_parse(const uint8_t *p, size_t n, uint64_t *account, uint32_t *device,
 		     bool (*op)(void *arg, const struct store_op *op), void *arg, size_t *end,
 		     struct err *e);

@@ -26,10 +26,10 @@ struct compaction {
 
 static bool is_erased(const struct store_state *s, const struct store_op *op)
 {
-	return op->kind == STORE_PUT	? map_get(&s->gone_seq, op->put.seq) != NULL :
-	       op->kind == STORE_SETTLE ? map_get(&s->gone_seq, op->settle.seq) != NULL :
+	return op->kind == STORE_PUT	? map_get(&s->erased_seq, op->put.seq) != NULL :
+	       op->kind == STORE_SETTLE ? map_get(&s->erased_seq, op->settle.seq) != NULL :
 					  op->kind == STORE_RECORD &&
-						  map_get(&s->gone_n, op->record.n);
+						  map_get(&s->erased_n, op->record.n);
 }
 
 static bool copy_op(void *arg, const struct store_op *op)
@@ -41,7 +41,7 @@ static bool copy_op(void *arg, const struct store_op *op)
 		return true;
 	switch (op->kind) {
 	case STORE_PUT:
-		if (store_passes(&op->put) && !map_get(&c->state->entries, op->put.seq))
+		if (store_entry_is_transient(&op->put) && !map_get(&c->state->entries, op->put.seq))
 			break;
 		c->rv = o->put(c->to, &op->put, c->e);
 		break;
@@ -72,8 +72,8 @@ static void copy_envelope(void *arg, const struct client_entry *entry)
 {
 	struct compaction *c = arg;
 
-	if (c->rv == 0 && entry->parcel.body)
-		c->rv = c->to->ops->parcel(c->to, entry->seq, &entry->parcel, c->e);
+	if (c->rv == 0 && entry->envelope.body)
+		c->rv = c->to->ops->envelope(c->to, entry->seq, &entry->envelope, c->e);
 }
 
 static int copy_all(struct store_file *to, const struct store_state *state, const uint8_t *p,
@@ -88,15 +88,15 @@ static int copy_all(struct store_file *to, const struct store_state *state, cons
 
 	if (rv || c.rv)
 		return rv ? rv : c.rv;
-	keyrows_each(&state->rows, copy_row, &c);
+	key_rows_each(&state->rows, copy_row, &c);
 	store_state_load(state, &m, copy_envelope, &c);
 	/* Erased records may have advanced the counters, so store the counters explicitly. */
-	if (!c.rv && store_state_forgot(state))
+	if (!c.rv && store_state_has_erased(state))
 		c.rv = to->store.ops->meta(&to->store, &m, e);
 	return c.rv ? c.rv : to->store.ops->sync(&to->store, e);
 }
 
-int store_file_tidy(struct store_file *f, const uint8_t *p, size_t n, struct err *e)
+int store_file_compact(struct store_file *f, const uint8_t *p, size_t n, struct err *e)
 {
 	struct store_file to = { .store.ops = &store_file_ops, .fd = -1 };
 	int rv;
@@ -107,7 +107,8 @@ int store_file_tidy(struct store_file *f, const uint8_t *p, size_t n, struct err
 	if (to.fd < 0 || flock(to.fd, LOCK_EX | LOCK_NB))
 		rv = err_errno(e, errno, "%s", to.path);
 	else
-		rv = store_file_make(&to, get_u64(p + 16), get_u32(p + 24), get_u64(p + 32), e);
+		rv = store_file_write_header(&to, get_u64(p + 16), get_u32(p + 24), get_u64(p + 32),
+					     e);
 	if (!rv)
 		rv = copy_all(&to, &f->state, p, n, e);
 	if (!rv && rename(to.path, f->path))
@@ -120,7 +121,7 @@ int store_file_tidy(struct store_file *f, const uint8_t *p, size_t n, struct err
 		f->fd = to.fd;
 		f->size = to.size;
 		f->durable = to.durable;
-		f->unmarked = true;
+		f->needs_close_marker = true;
 		/* If this sync fails, a power cut could restore the old file. The error
 		 * therefore disables further writes. */
 		rv = file_sync_parent(f->path, &f->failed);

@@ -53,7 +53,7 @@ static int parse_header(const uint8_t *p, size_t n, uint64_t *account, uint32_t 
 	if (n < STORE_FILE_HEADER || memcmp(p, "quipudev", 8) != 0)
 		return err_set(e, ERR_FORMAT, "not a Quipu device store");
 	if (get_u64(p + 56) != xxh3(p, 56))
-		return err_set(e, ERR_DAMAGED, "the device store header is corrupt");
+		return err_set(e, ERR_CORRUPT, "the device store header is corrupt");
 	if (get_u32(p + 8) < 1 || get_u32(p + 8) > STORE_FILE_VERSION ||
 	    get_u32(p + 12) != STORE_FILE_HEADER)
 		return err_set(e, ERR_VERSION,
@@ -78,7 +78,7 @@ int store_file_parse(const uint8_t *p, size_t n, uint64_t *account, uint32_t *de
 		const uint8_t *payload = p + offset + STORE_FILE_RECORD;
 		uint32_t len = get_u32(p + offset + 4);
 
-		if (len == 1 && payload[0] == STORE_FILE_MARK) {
+		if (len == 1 && payload[0] == STORE_FILE_CLOSE_MARKER) {
 			offset += size;
 			continue;
 		}
@@ -87,7 +87,7 @@ int store_file_parse(const uint8_t *p, size_t n, uint64_t *account, uint32_t *de
 			/* The checksum is valid, so this is not a torn write and must not be
 			 * truncated. */
 			*end = offset;
-			return err_set(e, ERR_DAMAGED,
+			return err_set(e, ERR_CORRUPT,
 				       "cannot decode the record at byte %zu: unknown or "
 				       "malformed operation",
 				       offset);
@@ -101,7 +101,7 @@ int store_file_parse(const uint8_t *p, size_t n, uint64_t *account, uint32_t *de
 	*end = offset < n ? offset : n;
 	later = offset < n ? find_proof_of_sync(p, n, offset) : 0;
 	if (later)
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "the record at byte %zu is corrupt: the record at byte %zu "
 			       "shows that it had been synced",
 			       offset, later);

@@ -29,7 +29,7 @@ static void mem_begin(struct client_store *s)
 	struct store_mem *m = as_mem(s);
 
 	AZ(m->batch);
-	m->batch_at = begin_op(m);
+	m->batch_offset = begin_op(m);
 	m->batch = true;
 	store_batch_open(&m->pending);
 }
@@ -41,9 +41,9 @@ static int mem_commit(struct client_store *s, struct err *e)
 	(void)e;
 	AN(m->batch);
 	m->batch = false;
-	if (m->pending.len > m->batch_at + 5)
-		return end_op(m, m->batch_at);
-	m->pending.len = m->batch_at;
+	if (m->pending.len > m->batch_offset + 5)
+		return end_op(m, m->batch_offset);
+	m->pending.len = m->batch_offset;
 	return 0;
 }
 
@@ -93,13 +93,13 @@ static int mem_meta(struct client_store *s, const struct client_meta *m, struct 
 	return end_op(as_mem(s), offset);
 }
 
-static int mem_envelope(struct client_store *s, uint64_t seq, const struct client_parcel *p,
+static int mem_envelope(struct client_store *s, uint64_t seq, const struct client_out_envelope *p,
 			struct err *e)
 {
 	size_t offset = begin_op(as_mem(s));
 
 	(void)e;
-	store_encode_parcel(&as_mem(s)->pending, seq, p);
+	store_encode_envelope(&as_mem(s)->pending, seq, p);
 	return end_op(as_mem(s), offset);
 }
 
@@ -117,14 +117,14 @@ static int mem_erase(struct client_store *s, uint64_t n, uint64_t seq, struct er
 	size_t offset = begin_op(as_mem(s));
 
 	(void)e;
-	store_encode_forget(&as_mem(s)->pending, n, seq);
+	store_encode_erase(&as_mem(s)->pending, n, seq);
 	return end_op(as_mem(s), offset);
 }
 
 static void mem_rows(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
 		     void *arg)
 {
-	keyrows_each(&as_mem(s)->state.rows, row, arg);
+	key_rows_each(&as_mem(s)->state.rows, row, arg);
 }
 
 static bool make_durable(void *arg, const struct store_op *op)
@@ -172,10 +172,10 @@ static const struct client_store_ops mem_ops = {
 	.record = mem_record,
 	.meta = mem_meta,
 	.sync = mem_sync,
-	.parcel = mem_envelope,
+	.envelope = mem_envelope,
 	.row = mem_row,
 	.rows = mem_rows,
-	.forget = mem_erase,
+	.erase = mem_erase,
 	.begin = mem_begin,
 	.commit = mem_commit,
 };

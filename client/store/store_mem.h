@@ -12,7 +12,7 @@ struct store_mem {
 	struct buf pending;	   /* unsynced operations, each after its u32 length */
 	size_t n_pending;	   /* a transaction counts as one */
 	bool batch;
-	size_t batch_at;
+	size_t batch_offset;
 	uint64_t syncs;
 	int fail_sync; /* if nonzero, sync() fails with this error code */
 	/* Called for each op when it becomes durable; may be NULL. */

@@ -12,7 +12,7 @@
 
 void store_encode_put(struct buf *b, const struct client_entry *e)
 {
-	buf_u8(b, e->sealed ? STORE_PUT_SEALED : STORE_PUT);
+	buf_u8(b, e->encrypted ? STORE_PUT_ENCRYPTED : STORE_PUT);
 	buf_varint(b, e->seq);
 	buf_varint(b, e->after);
 	buf_varint(b, e->to);
@@ -20,7 +20,7 @@ void store_encode_put(struct buf *b, const struct client_entry *e)
 	buf_varint(b, e->composed_ms);
 	buf_put(b, e->mid, sizeof e->mid);
 	buf_u8(b, e->cls);
-	buf_u8(b, e->void_of);
+	buf_u8(b, e->original_cls);
 	buf_varint(b, e->ttl);
 	buf_varint(b, e->flags);
 	buf_lv(b, e->body, e->body_len);
@@ -46,7 +46,7 @@ void store_encode_settle(struct buf *b, const struct client_settled *d)
 
 void store_encode_record(struct buf *b, const struct client_record *r)
 {
-	buf_u8(b, r->form == CLIENT_SEALED     ? STORE_RECORD_SEALED :
+	buf_u8(b, r->form == CLIENT_ENCRYPTED  ? STORE_RECORD_ENCRYPTED :
 		  r->form == CLIENT_UNREADABLE ? STORE_RECORD_UNREADABLE :
 						 STORE_RECORD);
 	buf_varint(b, r->n);
@@ -71,17 +71,17 @@ void store_encode_meta(struct buf *b, const struct client_meta *m)
 	buf_varint(b, m->lamport);
 	buf_varint(b, m->seq);
 	buf_varint(b, m->epoch);
-	buf_u8(b, m->known);
+	buf_u8(b, m->has_cursor);
 }
 
-void store_encode_parcel(struct buf *b, uint64_t seq, const struct client_parcel *p)
+void store_encode_envelope(struct buf *b, uint64_t seq, const struct client_out_envelope *p)
 {
-	buf_u8(b, STORE_PARCEL);
+	buf_u8(b, STORE_ENVELOPE);
 	buf_varint(b, seq);
-	buf_varint(b, p->list);
-	buf_varint(b, p->ownlist);
+	buf_varint(b, p->list_epoch);
+	buf_varint(b, p->own_list_epoch);
 	buf_lv(b, p->keys, p->keys_len);
-	buf_lv(b, p->own, p->own_len);
+	buf_lv(b, p->own_keys, p->own_keys_len);
 	buf_lv(b, p->body, p->body_len);
 }
 
@@ -94,9 +94,9 @@ void store_encode_row(struct buf *b, const struct client_row *r)
 	buf_lv(b, r->value, r->len);
 }
 
-void store_encode_forget(struct buf *b, uint64_t n, uint64_t seq)
+void store_encode_erase(struct buf *b, uint64_t n, uint64_t seq)
 {
-	buf_u8(b, STORE_FORGET);
+	buf_u8(b, STORE_ERASE);
 	buf_varint(b, n);
 	buf_varint(b, seq);
 }
@@ -160,10 +160,11 @@ static void decode_put(struct cursor *c, struct client_entry *e)
 	e->composed_ms = cursor_varint(c);
 	read_mid(c, e->mid);
 	e->cls = cursor_u8(c);
-	e->void_of = cursor_u8(c);
+	e->original_cls = cursor_u8(c);
 	e->ttl = read_varint32(c);
 	e->flags = read_varint32(c);
-	read_bytes(c, e->sealed ? CLIENT_SEALED_MAX : CLIENT_BODY_MAX, &e->body, &e->body_len);
+	read_bytes(c, e->encrypted ? CLIENT_ENCRYPTED_MAX : CLIENT_BODY_MAX, &e->body,
+		   &e->body_len);
 	c->bad |= e->seq == 0;
 }
 
@@ -188,7 +189,7 @@ static void decode_settle(struct cursor *c, struct store_op *op)
 		memcpy(op->problem, p, n);
 		d->problem = op->problem;
 	}
-	c->bad |= d->outcome != CLIENT_ACKED && d->outcome != CLIENT_REFUSED;
+	c->bad |= d->outcome != CLIENT_ACKED && d->outcome != CLIENT_REJECTED;
 }
 
 static void decode_record(struct cursor *c, struct client_record *r)
@@ -205,19 +206,19 @@ static void decode_record(struct cursor *c, struct client_record *r)
 	r->ttl = read_varint32(c);
 	read_mid(c, r->mid);
 	r->cls = cursor_u8(c);
-	read_bytes(c, r->form == CLIENT_SEALED ? CLIENT_SEALED_MAX : CLIENT_BODY_MAX, &r->body,
-		   &r->body_len);
+	read_bytes(c, r->form == CLIENT_ENCRYPTED ? CLIENT_ENCRYPTED_MAX : CLIENT_BODY_MAX,
+		   &r->body, &r->body_len);
 }
 
 static void decode_envelope(struct cursor *c, struct store_op *op)
 {
-	struct client_parcel *p = &op->parcel.p;
+	struct client_out_envelope *p = &op->envelope.p;
 
-	op->parcel.seq = cursor_varint(c);
-	p->list = read_varint32(c);
-	p->ownlist = read_varint32(c);
+	op->envelope.seq = cursor_varint(c);
+	p->list_epoch = read_varint32(c);
+	p->own_list_epoch = read_varint32(c);
 	read_bytes(c, CLIENT_KEYS_MAX, &p->keys, &p->keys_len);
-	read_bytes(c, CLIENT_KEYS_MAX, &p->own, &p->own_len);
+	read_bytes(c, CLIENT_KEYS_MAX, &p->own_keys, &p->own_keys_len);
 	read_bytes(c, CLIENT_BODY_MAX, &p->body, &p->body_len);
 }
 
@@ -237,21 +238,21 @@ static int decode_op(struct store_op *op, struct cursor c, struct err *e)
 	op->kind = kind;
 	switch (kind) {
 	case STORE_PUT:
-	case STORE_PUT_SEALED:
+	case STORE_PUT_ENCRYPTED:
 		op->kind = STORE_PUT;
-		op->put.sealed = kind == STORE_PUT_SEALED;
+		op->put.encrypted = kind == STORE_PUT_ENCRYPTED;
 		decode_put(&c, &op->put);
 		break;
 	case STORE_SETTLE:
 		decode_settle(&c, op);
 		break;
 	case STORE_RECORD:
-	case STORE_RECORD_SEALED:
+	case STORE_RECORD_ENCRYPTED:
 	case STORE_RECORD_UNREADABLE:
 		op->kind = STORE_RECORD;
-		op->record.form = kind == STORE_RECORD	      ? CLIENT_PLAIN :
-				  kind == STORE_RECORD_SEALED ? CLIENT_SEALED :
-								CLIENT_UNREADABLE;
+		op->record.form = kind == STORE_RECORD		 ? CLIENT_PLAIN :
+				  kind == STORE_RECORD_ENCRYPTED ? CLIENT_ENCRYPTED :
+								   CLIENT_UNREADABLE;
 		decode_record(&c, &op->record);
 		break;
 	case STORE_META:
@@ -259,18 +260,18 @@ static int decode_op(struct store_op *op, struct cursor c, struct err *e)
 		op->meta.lamport = cursor_varint(&c);
 		op->meta.seq = cursor_varint(&c);
 		op->meta.epoch = read_varint32(&c);
-		op->meta.known = read_bool(&c);
+		op->meta.has_cursor = read_bool(&c);
 		break;
-	case STORE_PARCEL:
+	case STORE_ENVELOPE:
 		decode_envelope(&c, op);
 		break;
 	case STORE_ROW:
 		decode_row(&c, &op->row);
 		break;
-	case STORE_FORGET:
-		op->forget.n = cursor_varint(&c);
-		op->forget.seq = cursor_varint(&c);
-		c.bad |= !op->forget.n == !op->forget.seq;
+	case STORE_ERASE:
+		op->erase.n = cursor_varint(&c);
+		op->erase.seq = cursor_varint(&c);
+		c.bad |= !op->erase.n == !op->erase.seq;
 		break;
 	default:
 		return err_set(e, ERR_FORMAT, "cannot decode store operation: unknown kind %u",
@@ -298,7 +299,7 @@ static int each_in_batch(struct cursor c, bool (*op)(void *arg, const struct sto
 				e, ERR_FORMAT,
 				"cannot decode store transaction: an operation is truncated");
 		rv = decode_op(&o, cursor_of(p, len), e);
-		o.at = offset;
+		o.offset = offset;
 		if (rv == 0 && !op(arg, &o))
 			rv = 1;
 	}
@@ -314,7 +315,7 @@ int store_each(const void *p, size_t n, bool (*op)(void *arg, const struct store
 	if (n && *(const uint8_t *)p == STORE_BATCH)
 		return each_in_batch(cursor_of(p, n), op, arg, offset, e);
 	rv = decode_op(&o, cursor_of(p, n), e);
-	o.at = offset;
+	o.offset = offset;
 	return rv ? rv : !op(arg, &o);
 }
 
@@ -329,35 +330,35 @@ struct store_entry {
 void store_state_init(struct store_state *s)
 {
 	memset(s, 0, sizeof *s);
-	keyrows_init(&s->rows);
+	key_rows_init(&s->rows);
 	map_init(&s->entries);
-	map_init(&s->gone_n);
-	map_init(&s->gone_seq);
+	map_init(&s->erased_n);
+	map_init(&s->erased_seq);
 	list_init(&s->order);
 }
 
 static void entry_free(struct store_entry *n)
 {
-	client_parcel_release(&n->e.parcel);
+	client_out_envelope_release(&n->e.envelope);
 	free(n);
 }
 
-void store_state_forget(struct store_state *s)
+void store_state_release_entries(struct store_state *s)
 {
 	struct list *l;
 
 	while ((l = list_pop(&s->order)))
 		entry_free(container_of(l, struct store_entry, link));
 	map_release(&s->entries);
-	map_release(&s->gone_n);
-	map_release(&s->gone_seq);
+	map_release(&s->erased_n);
+	map_release(&s->erased_seq);
 	memset(&s->meta, 0, sizeof s->meta);
 }
 
 void store_state_release(struct store_state *s)
 {
-	store_state_forget(s);
-	keyrows_release(&s->rows);
+	store_state_release_entries(s);
+	key_rows_release(&s->rows);
 }
 
 /* A replacement keeps the position of the old entry, which preserves sequence order. */
@@ -366,7 +367,7 @@ static void apply_put(struct store_state *s, const struct client_entry *e)
 	struct store_entry *n = xmalloc(sizeof *n + e->body_len), *old;
 
 	n->e = *e;
-	memset(&n->e.parcel, 0, sizeof n->e.parcel);
+	memset(&n->e.envelope, 0, sizeof n->e.envelope);
 	n->e.body = n->body;
 	if (e->body_len)
 		memcpy(n->body, e->body, e->body_len);
@@ -401,9 +402,9 @@ void store_state_apply(struct store_state *s, const struct store_op *op)
 		advance_clock(s, op->settle.lamport, op->settle.stamp);
 		old = map_del(&s->entries, op->settle.seq);
 		if (old) {
-			s->dead += client_parcel_size(&old->e.parcel);
-			if (store_passes(&old->e))
-				s->dead += old->e.body_len;
+			s->dead_bytes += client_out_envelope_size(&old->e.envelope);
+			if (store_entry_is_transient(&old->e))
+				s->dead_bytes += old->e.body_len;
 			list_remove(&old->link);
 			entry_free(old);
 		}
@@ -417,23 +418,23 @@ void store_state_apply(struct store_state *s, const struct store_op *op)
 	case STORE_META:
 		s->meta = op->meta;
 		break;
-	case STORE_PARCEL:
-		old = map_get(&s->entries, op->parcel.seq);
+	case STORE_ENVELOPE:
+		old = map_get(&s->entries, op->envelope.seq);
 		if (!old)
 			break;
-		s->dead += client_parcel_size(&old->e.parcel);
-		client_parcel_release(&old->e.parcel);
-		client_parcel_copy(&old->e.parcel, &op->parcel.p);
+		s->dead_bytes += client_out_envelope_size(&old->e.envelope);
+		client_out_envelope_release(&old->e.envelope);
+		client_out_envelope_copy(&old->e.envelope, &op->envelope.p);
 		break;
 	case STORE_ROW:
-		s->dead += keyrows_put(&s->rows, &op->row);
+		s->dead_bytes += key_rows_put(&s->rows, &op->row);
 		break;
-	case STORE_FORGET:
+	case STORE_ERASE:
 		/* An unsettled message cannot be erased, because it must still be sent. */
-		if (op->forget.n)
-			map_put(&s->gone_n, op->forget.n, s);
-		else if (!map_get(&s->entries, op->forget.seq))
-			map_put(&s->gone_seq, op->forget.seq, s);
+		if (op->erase.n)
+			map_put(&s->erased_n, op->erase.n, s);
+		else if (!map_get(&s->entries, op->erase.seq))
+			map_put(&s->erased_seq, op->erase.seq, s);
 		break;
 	default:
 		break;

@@ -36,13 +36,13 @@ enum store_op_kind {
 	STORE_RECORD,
 	STORE_META,
 	/* The next three are decoded as STORE_PUT or STORE_RECORD. */
-	STORE_PUT_SEALED = 6,
-	STORE_RECORD_SEALED,
+	STORE_PUT_ENCRYPTED = 6,
+	STORE_RECORD_ENCRYPTED,
 	STORE_RECORD_UNREADABLE,
-	STORE_PARCEL,
+	STORE_ENVELOPE,
 	STORE_ROW,
 	STORE_BATCH, /* store_each() yields its operations one by one */
-	STORE_FORGET,
+	STORE_ERASE,
 };
 
 #define STORE_PROBLEM_MAX 32
@@ -58,24 +58,24 @@ struct store_op {
 		struct client_meta meta;
 		struct {
 			uint64_t seq;
-			struct client_parcel p;
-		} parcel;
+			struct client_out_envelope p;
+		} envelope;
 		struct client_row row;
 		struct {
 			uint64_t n, seq;
-		} forget;
+		} erase;
 	};
 	char problem[STORE_PROBLEM_MAX]; /* storage for settle.problem */
-	uint64_t at;			 /* file offset of the enclosing record */
+	uint64_t offset;		 /* file offset of the enclosing record */
 };
 
 void store_encode_put(struct buf *b, const struct client_entry *e);
 void store_encode_settle(struct buf *b, const struct client_settled *d);
 void store_encode_record(struct buf *b, const struct client_record *r);
 void store_encode_meta(struct buf *b, const struct client_meta *m);
-void store_encode_parcel(struct buf *b, uint64_t seq, const struct client_parcel *p);
+void store_encode_envelope(struct buf *b, uint64_t seq, const struct client_out_envelope *p);
 void store_encode_row(struct buf *b, const struct client_row *r);
-void store_encode_forget(struct buf *b, uint64_t n, uint64_t seq);
+void store_encode_erase(struct buf *b, uint64_t n, uint64_t seq);
 
 /* Starts a batch. Enclose each of its operations in the following two calls. */
 void store_batch_open(struct buf *b);
@@ -92,17 +92,17 @@ struct store_state {
 	struct client_meta meta;
 	struct map entries; /* seq -> struct store_entry */
 	struct list order;  /* entries in order of insertion */
-	struct keyrows rows;
-	uint64_t dead;		     /* bytes that compaction would reclaim */
-	struct map gone_n, gone_seq; /* sets of erased records and messages */
+	struct key_rows rows;
+	uint64_t dead_bytes;		 /* bytes that compaction would reclaim */
+	struct map erased_n, erased_seq; /* sets of erased records and messages */
 };
 /* Returns true if the log contains erased messages. */
-static inline bool store_state_forgot(const struct store_state *s)
+static inline bool store_state_has_erased(const struct store_state *s)
 {
-	return s->gone_n.len || s->gone_seq.len;
+	return s->erased_n.len || s->erased_seq.len;
 }
 /* Messages between the account's devices (class 6) are not kept once they are settled. */
-static inline bool store_passes(const struct client_entry *e)
+static inline bool store_entry_is_transient(const struct client_entry *e)
 {
 	return e->cls == 6;
 }
@@ -111,7 +111,7 @@ void store_state_release(struct store_state *s);
 void store_state_apply(struct store_state *s, const struct store_op *op);
 
 /* Frees everything except the rows. */
-void store_state_forget(struct store_state *s);
+void store_state_release_entries(struct store_state *s);
 
 /* Implements the load() operation of store.h. */
 void store_state_load(const struct store_state *s, struct client_meta *m,

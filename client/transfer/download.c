@@ -14,13 +14,13 @@
 
 #define COPIES_MAX 10000 /* highest number tried in "NAME (2)" */
 
-struct landing {
+struct download_file {
 	int dir_fd, fd;
 	char *dir_path, part_name[64];
-	char name[LANDING_NAME_MAX + 1];
+	char name[DOWNLOAD_NAME_MAX + 1];
 	uint64_t len, object_offset,
 		file_offset; /* file size; encrypted bytes consumed; plaintext bytes written */
-	struct attachment_opener decryptor;
+	struct attachment_decryptor decryptor;
 	uint8_t plaintext[ATTACHMENT_CHUNK];
 };
 
@@ -61,7 +61,7 @@ static size_t extension_len(const char *s, size_t n)
 	return 0;
 }
 
-void landing_name(char out[LANDING_NAME_MAX + 1], struct span name)
+void download_sanitize_name(char out[DOWNLOAD_NAME_MAX + 1], struct span name)
 {
 	char clean[ATTACHMENT_NAME_MAX + 1];
 	size_t i, n = 0, ext_len;
@@ -84,7 +84,7 @@ void landing_name(char out[LANDING_NAME_MAX + 1], struct span name)
 		return;
 	}
 	ext_len = extension_len(clean, n);
-	i = utf8_prefix_len(clean, n - ext_len, LANDING_NAME_MAX - ext_len);
+	i = utf8_prefix_len(clean, n - ext_len, DOWNLOAD_NAME_MAX - ext_len);
 	memcpy(out, clean, i);
 	memcpy(out + i, clean + n - ext_len, ext_len);
 	out[i + ext_len] = 0;
@@ -92,7 +92,7 @@ void landing_name(char out[LANDING_NAME_MAX + 1], struct span name)
 
 /* ---- the partial file -------------------------------------------------------------------- */
 
-static int append_plaintext(struct landing *file, const uint8_t *p, size_t n, struct err *e)
+static int append_plaintext(struct download_file *file, const uint8_t *p, size_t n, struct err *e)
 {
 	int rv = file_pwrite_all(file->fd, p, n, &file->file_offset, file->part_name, e);
 
@@ -101,7 +101,7 @@ static int append_plaintext(struct landing *file, const uint8_t *p, size_t n, st
 	return rv;
 }
 
-static bool read_chunk(struct landing *file)
+static bool read_chunk(struct download_file *file)
 {
 	size_t n = 0;
 
@@ -120,21 +120,21 @@ static bool read_chunk(struct landing *file)
 
 /* Skips the complete chunks of an earlier attempt. If they are corrupt, the final digest check
  * fails and the caller starts over. */
-static void resume_partial_file(struct landing *file)
+static void resume_partial_file(struct download_file *file)
 {
-	struct attachment_place range;
+	struct attachment_range range;
 	uint32_t chunk = 0;
 
-	while (attachment_place(file->len, chunk, &range) == 0 && !range.last &&
-	       range.text == ATTACHMENT_CHUNK && read_chunk(file)) {
-		attachment_open_had(&file->decryptor, file->plaintext);
+	while (attachment_chunk_range(file->len, chunk, &range) == 0 && !range.last &&
+	       range.plaintext_len == ATTACHMENT_CHUNK && read_chunk(file)) {
+		attachment_decrypt_skip(&file->decryptor, file->plaintext);
 		file->file_offset += ATTACHMENT_CHUNK;
-		file->object_offset += ATTACHMENT_BOX;
+		file->object_offset += ATTACHMENT_ENCRYPTED_CHUNK;
 		chunk++;
 	}
 }
 
-static int open_part(struct landing *file, const uint8_t object[16], struct err *e)
+static int open_part(struct download_file *file, const uint8_t object[16], struct err *e)
 {
 	char id[33];
 
@@ -157,43 +157,45 @@ static int open_part(struct landing *file, const uint8_t object[16], struct err 
 	return 0;
 }
 
-int landing_open(struct landing **out, const char *dir, const struct attachment *a, struct err *e)
+int download_file_open(struct download_file **out, const char *dir, const struct attachment *a,
+		       struct err *e)
 {
-	struct landing *file = xcalloc(1, sizeof *file);
+	struct download_file *file = xcalloc(1, sizeof *file);
 	int rv;
 
 	file->dir_fd = file->fd = -1;
 	file->dir_path = xstrdup(dir);
 	file->len = a->len;
-	landing_name(file->name, a->name);
+	download_sanitize_name(file->name, a->name);
 	rv = open_part(file, a->object, e);
 	if (!rv) {
-		attachment_open_start(&file->decryptor, a);
+		attachment_decrypt_init(&file->decryptor, a);
 		resume_partial_file(file);
 		if (ftruncate(file->fd, (off_t)file->file_offset))
 			rv = err_errno(e, errno, "%s/%s", file->dir_path, file->part_name);
 	}
 	if (rv) {
-		landing_close(file, false);
+		download_file_close(file, false);
 		return rv;
 	}
 	*out = file;
 	return 0;
 }
 
-uint64_t landing_next(const struct landing *file)
+uint64_t download_file_offset(const struct download_file *file)
 {
 	return file->object_offset;
 }
 
-int landing_feed(struct landing *file, const void *p, size_t n, struct err *e)
+int download_file_feed(struct download_file *file, const void *p, size_t n, struct err *e)
 {
 	const uint8_t *q = p;
 	size_t consumed, len;
 	int rv;
 
 	while (n) {
-		rv = attachment_open_feed(&file->decryptor, q, n, &consumed, file->plaintext, &len);
+		rv = attachment_decrypt_update(&file->decryptor, q, n, &consumed, file->plaintext,
+					       &len);
 		if (rv)
 			return err_set(e, rv, "cannot download %s: the data failed authentication",
 				       file->name);
@@ -210,7 +212,7 @@ int landing_feed(struct landing *file, const void *p, size_t n, struct err *e)
 /* ---- completion -------------------------------------------------------------------------- */
 
 /* Renames without overwriting. Falls back to link() where RENAME_NOREPLACE is unsupported. */
-static int rename_no_replace(struct landing *file, const char *name)
+static int rename_no_replace(struct download_file *file, const char *name)
 {
 	if (renameat2(file->dir_fd, file->part_name, file->dir_fd, name, RENAME_NOREPLACE) == 0)
 		return 0;
@@ -222,10 +224,10 @@ static int rename_no_replace(struct landing *file, const char *name)
 	return 0;
 }
 
-static int rename_to_free_name(struct landing *file, char **path, struct err *e)
+static int rename_to_free_name(struct download_file *file, char **path, struct err *e)
 {
 	size_t n = strlen(file->name), ext_len = extension_len(file->name, n);
-	char name[LANDING_NAME_MAX + 16];
+	char name[DOWNLOAD_NAME_MAX + 16];
 	unsigned i;
 
 	snprintf(name, sizeof name, "%s", file->name);
@@ -242,9 +244,9 @@ static int rename_to_free_name(struct landing *file, char **path, struct err *e)
 	return 0;
 }
 
-int landing_end(struct landing *file, char **path, struct err *e)
+int download_file_finish(struct download_file *file, char **path, struct err *e)
 {
-	int rv = attachment_open_end(&file->decryptor);
+	int rv = attachment_decrypt_final(&file->decryptor);
 
 	if (rv)
 		return err_set(e, rv, "cannot download %s: %s", file->name,
@@ -256,7 +258,7 @@ int landing_end(struct landing *file, char **path, struct err *e)
 	return rename_to_free_name(file, path, e);
 }
 
-void landing_close(struct landing *file, bool discard)
+void download_file_close(struct download_file *file, bool discard)
 {
 	if (!file)
 		return;

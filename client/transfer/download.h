@@ -8,31 +8,32 @@
 
 #include "client/e2ee/attachment.h"
 
-#define LANDING_NAME_MAX 200 /* bytes; leaves space for a suffix such as " (2)" */
+#define DOWNLOAD_NAME_MAX 200 /* bytes; leaves space for a suffix such as " (2)" */
 
-struct landing;
+struct download_file;
 
 /* Creates or resumes the partial file. Returns ERR_LOCKED if the attachment is already being
  * downloaded into `dir`, or an I/O error. */
-int landing_open(struct landing **out, const char *dir, const struct attachment *a, struct err *e);
+int download_file_open(struct download_file **out, const char *dir, const struct attachment *a,
+		       struct err *e);
 
 /* Returns the offset of the next byte needed from the encrypted object. The download is
  * complete when this equals attachment_encrypted_len(). */
-uint64_t landing_next(const struct landing *file);
+uint64_t download_file_offset(const struct download_file *file);
 
 /* Decrypts and writes the next n bytes of the object. Returns ERR_CHECKSUM or ERR_FORMAT if
  * they fail verification, or an I/O error. */
-int landing_feed(struct landing *file, const void *p, size_t n, struct err *e);
+int download_file_feed(struct download_file *file, const void *p, size_t n, struct err *e);
 
 /* Verifies, syncs and renames the file, and sets *path, which the caller frees. Returns
  * ERR_AGAIN if the file is incomplete, ERR_CHECKSUM if its digest is wrong, or an I/O error. */
-int landing_end(struct landing *file, char **path, struct err *e);
+int download_file_finish(struct download_file *file, char **path, struct err *e);
 
 /* Frees the download, and deletes the partial file if `discard` is set. */
-void landing_close(struct landing *file, bool discard);
+void download_file_close(struct download_file *file, bool discard);
 
 /* Makes a sender's file name safe to use. Path separators, control and bidirectional formatting
  * characters, and a leading dot, dash or space are replaced by '_'. */
-void landing_name(char out[LANDING_NAME_MAX + 1], struct span name);
+void download_sanitize_name(char out[DOWNLOAD_NAME_MAX + 1], struct span name);
 
 #endif

@@ -25,33 +25,33 @@ void tus_init(struct tus *t, uint64_t len, const uint8_t digest[SHA256_LEN], con
 	t->len = len;
 	memcpy(t->digest, digest, sizeof t->digest);
 	t->rand = r;
-	t->state = object ? TUS_ASK : TUS_CREATE;
+	t->state = object ? TUS_QUERY : TUS_CREATE;
 	if (object)
 		memcpy(t->object, object, sizeof t->object);
 }
 
 /* ---- requests ---------------------------------------------------------------------------- */
 
-static void build_create_request(struct tus *t, struct request *request)
+static void build_create_request(struct tus *t, struct client_request *request)
 {
 	struct buf digest = BUF_INIT;
 
 	base64_put(&digest, t->digest, sizeof t->digest);
-	snprintf(t->fields, sizeof t->fields,
+	snprintf(t->headers, sizeof t->headers,
 		 VERSION_HEADER "Upload-Length: %" PRIu64 "\r\nUpload-Metadata: digest %.*s\r\n",
 		 t->len, (int)digest.len, (const char *)digest.data);
 	buf_release(&digest);
 	/* The server combines this key with the digest. A restart needs a new key, or it would
 	 * return the discarded upload. */
-	snprintf(t->key, sizeof t->key, "upload-%u", t->anew);
-	*request = (struct request){ .method = "POST",
-				     .path = TUS_PATH,
-				     .fields = t->fields,
-				     .idempotency_key = t->key,
-				     .body = "" };
+	snprintf(t->key, sizeof t->key, "upload-%u", t->restarts);
+	*request = (struct client_request){ .method = "POST",
+					    .path = TUS_PATH,
+					    .headers = t->headers,
+					    .idempotency_key = t->key,
+					    .body = "" };
 }
 
-void tus_next(struct tus *t, struct request *request)
+void tus_next_request(struct tus *t, struct client_request *request)
 {
 	AN(t->state < TUS_DONE);
 	if (t->state == TUS_CREATE) {
@@ -59,15 +59,15 @@ void tus_next(struct tus *t, struct request *request)
 		return;
 	}
 	tus_object_path(t->path, t->object);
-	*request = (struct request){ .path = t->path, .fields = t->fields };
-	if (t->state == TUS_ASK) {
+	*request = (struct client_request){ .path = t->path, .headers = t->headers };
+	if (t->state == TUS_QUERY) {
 		request->method = "HEAD";
-		snprintf(t->fields, sizeof t->fields, VERSION_HEADER);
+		snprintf(t->headers, sizeof t->headers, VERSION_HEADER);
 		return;
 	}
 	request->method = "PATCH";
 	request->body_len = t->len - t->offset;
-	snprintf(t->fields, sizeof t->fields,
+	snprintf(t->headers, sizeof t->headers,
 		 VERSION_HEADER "Upload-Offset: %" PRIu64 "\r\n"
 				"Content-Type: application/offset+octet-stream\r\n",
 		 t->offset);
@@ -87,13 +87,13 @@ static void schedule_retry(struct tus *t, uint64_t retry_s)
 		t->wait_ms = retry_s * 1000;
 }
 
-void tus_problem(char *name, size_t size, const struct answer *response)
+void tus_problem(char *name, size_t size, const struct client_response *response)
 {
 	static const char type[] = "/problems/";
-	const char *body = answer_body(response), *p;
-	size_t body_len = response->in.len - response->head, n = 0;
+	const char *body = client_response_body(response), *p;
+	size_t body_len = response->in.len - response->header_len, n = 0;
 
-	p = response->head && body_len ? memmem(body, body_len, type, sizeof type - 1) : NULL;
+	p = response->header_len && body_len ? memmem(body, body_len, type, sizeof type - 1) : NULL;
 	snprintf(name, size, "http-%u", response->status);
 	if (!p)
 		return;
@@ -107,7 +107,7 @@ void tus_problem(char *name, size_t size, const struct answer *response)
 
 static void set_rejected(struct tus *t, const char *problem)
 {
-	t->state = TUS_REFUSED;
+	t->state = TUS_REJECTED;
 	snprintf(t->problem, sizeof t->problem, "%s", problem);
 }
 
@@ -117,10 +117,10 @@ static int parse_hex_digit(char c)
 }
 
 /* Extracts only the object ID from Location, so that the upload cannot be redirected. */
-static bool parse_location(struct tus *t, const struct answer *response)
+static bool parse_location(struct tus *t, const struct client_response *response)
 {
 	size_t n, i;
-	const char *p = answer_field(response, "Location", &n);
+	const char *p = client_response_header(response, "Location", &n);
 
 	if (!p || n < 33 || p[n - 33] != '/')
 		return false;
@@ -134,7 +134,7 @@ static bool parse_location(struct tus *t, const struct answer *response)
 	return true;
 }
 
-static void on_created(struct tus *t, const struct answer *response)
+static void on_created(struct tus *t, const struct client_response *response)
 {
 	if (!parse_location(t, response)) {
 		set_rejected(t, "no-location");
@@ -142,17 +142,18 @@ static void on_created(struct tus *t, const struct answer *response)
 	}
 	t->tries = 0;
 	/* The offset can be nonzero if this request repeated an earlier creation. */
-	if (!answer_number(response, "Upload-Offset", &t->offset) || t->offset > t->len)
+	if (!client_response_header_u64(response, "Upload-Offset", &t->offset) ||
+	    t->offset > t->len)
 		t->offset = 0;
 	t->state = t->offset && t->offset == t->len ? TUS_DONE : TUS_SEND;
 }
 
 /* Adopts the offset reported by the server. */
-static void on_offset(struct tus *t, const struct answer *response)
+static void on_offset(struct tus *t, const struct client_response *response)
 {
 	uint64_t offset;
 
-	if (!answer_number(response, "Upload-Offset", &offset) || offset > t->len) {
+	if (!client_response_header_u64(response, "Upload-Offset", &offset) || offset > t->len) {
 		set_rejected(t, "no-offset");
 		return;
 	}
@@ -164,10 +165,10 @@ static void on_offset(struct tus *t, const struct answer *response)
 	t->state = offset == t->len ? TUS_DONE : TUS_SEND;
 }
 
-static void restart_upload(struct tus *t, const struct answer *response)
+static void restart_upload(struct tus *t, const struct client_response *response)
 {
 	tus_problem(t->problem, sizeof t->problem, response);
-	t->state = t->anew++ == TUS_ANEW_MAX ? TUS_REFUSED : TUS_CREATE;
+	t->state = t->restarts++ == TUS_RESTARTS_MAX ? TUS_REJECTED : TUS_CREATE;
 	t->offset = 0;
 	schedule_retry(t, 0);
 }
@@ -180,7 +181,7 @@ static bool is_transient(unsigned status)
 	       (status >= 500 && status != 501 && status != 505);
 }
 
-void tus_answer(struct tus *t, const struct answer *response)
+void tus_on_response(struct tus *t, const struct client_response *response)
 {
 	unsigned status = response ? response->status : 0;
 
@@ -195,12 +196,12 @@ void tus_answer(struct tus *t, const struct answer *response)
 		if (response)
 			tus_problem(t->problem, sizeof t->problem, response);
 		if (t->state == TUS_SEND)
-			t->state = TUS_ASK;
+			t->state = TUS_QUERY;
 		schedule_retry(t, response ? response->retry_s : 0);
 	} else if (status == 410 || ((status == 404 || status == 422) && t->state != TUS_CREATE)) {
 		restart_upload(t, response);
 	} else {
 		tus_problem(t->problem, sizeof t->problem, response);
-		t->state = TUS_REFUSED;
+		t->state = TUS_REJECTED;
 	}
 }

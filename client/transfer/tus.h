@@ -22,9 +22,9 @@
 #define TUS_PATH "/v1/media"
 #define TUS_RETRY_MIN_MS 500   /* first backoff after a failed request */
 #define TUS_RETRY_MAX_MS 30000 /* limit of the backoff, which doubles until progress */
-#define TUS_ANEW_MAX 3	       /* restarts after the server discarded the upload */
+#define TUS_RESTARTS_MAX 3     /* restarts after the server discarded the upload */
 
-enum tus_state { TUS_CREATE, TUS_ASK, TUS_SEND, TUS_DONE, TUS_REFUSED };
+enum tus_state { TUS_CREATE, TUS_QUERY, TUS_SEND, TUS_DONE, TUS_REJECTED };
 
 struct tus {
 	enum tus_state state;
@@ -35,8 +35,8 @@ struct tus {
 	uint64_t wait_ms;	    /* delay before the next request */
 	char problem[48];	    /* problem name of the last error response */
 	struct rand *rand;
-	unsigned tries, anew;
-	char path[64], fields[320], key[24];
+	unsigned tries, restarts;
+	char path[64], headers[320], key[24];
 };
 
 /* Starts a new upload if `object` is NULL, and otherwise resumes that upload. */
@@ -45,16 +45,16 @@ void tus_init(struct tus *t, uint64_t len, const uint8_t digest[SHA256_LEN], con
 
 /* Fills in the next request, except for its token. It is valid until the response. In SEND the
  * caller streams body_len bytes starting at t->offset. Do not call this in DONE or REJECTED. */
-void tus_next(struct tus *t, struct request *request);
+void tus_next_request(struct tus *t, struct client_request *request);
 
 /* Advances the state machine. `response` is NULL if none was received. */
-void tus_answer(struct tus *t, const struct answer *response);
+void tus_on_response(struct tus *t, const struct client_response *response);
 
 /* Formats "/v1/media/" followed by the object ID in hex. */
 void tus_object_path(char path[64], const uint8_t object[16]);
 
 /* Extracts the name of an RFC 9457 problem, such as "quota" from "/problems/quota". Falls back
  * to "http-" followed by the status code. */
-void tus_problem(char *name, size_t size, const struct answer *response);
+void tus_problem(char *name, size_t size, const struct client_response *response);
 
 #endif

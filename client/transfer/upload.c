@@ -11,7 +11,7 @@
 
 /* ---- serialization ----------------------------------------------------------------------- */
 
-void shipment_put(struct buf *out, const struct shipment *s)
+void pending_upload_encode(struct buf *out, const struct pending_upload *s)
 {
 	unsigned i;
 
@@ -22,51 +22,51 @@ void shipment_put(struct buf *out, const struct shipment *s)
 	cbor_put_head(out, CBOR_UINT, 4);
 	cbor_put_head(out, CBOR_ARRAY, s->n);
 	for (i = 0; i < s->n; i++) {
-		const struct shipment_file *f = &s->file[i];
+		const struct pending_upload_file *f = &s->file[i];
 
 		cbor_put_head(out, CBOR_MAP, 5);
 		cbor_put_head(out, CBOR_UINT, 1);
-		attachment_put(out, &f->a);
-		fields_put_uint(out, 2, f->made);
+		attachment_encode(out, &f->attachment);
+		fields_put_uint(out, 2, f->created);
 		fields_put_bytes(out, 3, f->source.p, f->source.n);
 		fields_put_uint(out, 4, f->size);
 		fields_put_uint(out, 5, f->mtime_ns);
 	}
 }
 
-static void decode_file(struct cursor *c, struct shipment_file *f)
+static void decode_file(struct cursor *c, struct pending_upload_file *f)
 {
-	struct fields m = fields_of(c);
+	struct fields m = fields_begin(c);
 
-	fields_need(&m, 1);
-	attachment_get(c, &f->a);
-	fields_need(&m, 2);
-	f->made = fields_uint(&m, 1);
-	fields_need(&m, 3);
-	f->source = fields_bytes(&m, SHIPMENT_SOURCE_MAX);
-	fields_need(&m, 4);
+	fields_require(&m, 1);
+	attachment_decode(c, &f->attachment);
+	fields_require(&m, 2);
+	f->created = fields_uint(&m, 1);
+	fields_require(&m, 3);
+	f->source = fields_bytes(&m, UPLOAD_SOURCE_PATH_MAX);
+	fields_require(&m, 4);
 	f->size = fields_uint(&m, UINT64_MAX);
-	fields_need(&m, 5);
+	fields_require(&m, 5);
 	f->mtime_ns = fields_uint(&m, UINT64_MAX);
 	fields_end(&m);
 }
 
-int shipment_get(struct shipment *s, uint64_t id, const void *p, size_t n)
+int pending_upload_decode(struct pending_upload *s, uint64_t id, const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
-	struct fields m = fields_of(&c);
+	struct fields m = fields_begin(&c);
 	uint64_t files;
 
 	memset(s, 0, sizeof *s);
 	s->id = id;
-	fields_need(&m, 1);
+	fields_require(&m, 1);
 	s->to = fields_uint(&m, UINT64_MAX);
-	fields_need(&m, 2);
+	fields_require(&m, 2);
 	fields_exact(&m, s->mid, sizeof s->mid);
-	fields_need(&m, 3);
+	fields_require(&m, 3);
 	s->text = fields_text(&m, CONTENT_TEXT_MAX);
-	fields_need(&m, 4);
-	files = cbor_want(&c, CBOR_ARRAY);
+	fields_require(&m, 4);
+	files = cbor_expect(&c, CBOR_ARRAY);
 	if (files == 0 || files > CONTENT_ATTACHMENTS_MAX)
 		c.bad = true;
 	for (; s->n < files && !c.bad; s->n++)
@@ -75,7 +75,7 @@ int shipment_get(struct shipment *s, uint64_t id, const void *p, size_t n)
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
-void shipment_content(struct content *c, const struct shipment *s)
+void pending_upload_content(struct content *c, const struct pending_upload *s)
 {
 	unsigned i;
 
@@ -86,23 +86,23 @@ void shipment_content(struct content *c, const struct shipment *s)
 	c->text = s->text;
 	c->attachments_n = s->n;
 	for (i = 0; i < s->n; i++)
-		c->attachments[i] = s->file[i].a;
+		c->attachments[i] = s->file[i].attachment;
 }
 
 /* ---- staging files ----------------------------------------------------------------------- */
 
-char *shipment_path(const char *dir, uint64_t id, unsigned index)
+char *pending_upload_path(const char *dir, uint64_t id, unsigned index)
 {
 	return xasprintf("%s/%" PRIu64 "-%u", dir, id, index);
 }
 
 struct staging_buffers {
-	struct attachment_sealer encryptor;
-	uint8_t in[ATTACHMENT_CHUNK], out[ATTACHMENT_BOX];
+	struct attachment_encryptor encryptor;
+	uint8_t in[ATTACHMENT_CHUNK], out[ATTACHMENT_ENCRYPTED_CHUNK];
 };
 
 /* Reads and encrypts one block. Sets *eof at the end of the input. */
-static int encrypt_block(struct sealing *s, struct staging_buffers *w, int out_fd, bool *eof,
+static int encrypt_block(struct staging_job *s, struct staging_buffers *w, int out_fd, bool *eof,
 			 struct err *e)
 {
 	ssize_t n_read = read(s->fd, w->in, sizeof w->in);
@@ -115,8 +115,8 @@ static int encrypt_block(struct sealing *s, struct staging_buffers *w, int out_f
 		return err_errno(e, errno, "cannot read attachment");
 	*eof = n_read == 0;
 	while (!rv && offset < (size_t)n_read) {
-		n = attachment_seal_feed(&w->encryptor, w->in + offset, (size_t)n_read - offset,
-					 &consumed, w->out);
+		n = attachment_encrypt_update(&w->encryptor, w->in + offset,
+					      (size_t)n_read - offset, &consumed, w->out);
 		if (consumed == 0 && n == 0)
 			return err_set(e, ERR_TOO_LARGE,
 				       "cannot attach file: it exceeds %llu bytes",
@@ -128,26 +128,26 @@ static int encrypt_block(struct sealing *s, struct staging_buffers *w, int out_f
 	return rv;
 }
 
-static int encrypt_file(struct sealing *s, struct staging_buffers *w, int out_fd, struct err *e)
+static int encrypt_file(struct staging_job *s, struct staging_buffers *w, int out_fd, struct err *e)
 {
 	bool eof = false;
 	size_t n;
 	int rv = 0;
 
-	attachment_seal_start(&w->encryptor, s->a, s->rand);
+	attachment_encrypt_init(&w->encryptor, s->attachment, s->rand);
 	while (!rv && !eof) {
 		if (__atomic_load_n(&s->stop, __ATOMIC_RELAXED))
 			return err_set(e, ERR_CLOSED, "the upload was cancelled");
 		rv = encrypt_block(s, w, out_fd, &eof, e);
 	}
-	while (!rv && (n = attachment_seal_end(&w->encryptor, w->out)) > 0)
+	while (!rv && (n = attachment_encrypt_final(&w->encryptor, w->out)) > 0)
 		rv = file_write_all(out_fd, w->out, n, s->path, e);
 	if (!rv && fsync(out_fd))
 		rv = err_errno(e, errno, "cannot sync %s", s->path);
 	return rv;
 }
 
-int sealing_run(struct sealing *s, struct err *e)
+int staging_job_run(struct staging_job *s, struct err *e)
 {
 	struct staging_buffers *w;
 	int rv, out_fd;

@@ -16,40 +16,40 @@
 
 #include "client/messenger/messenger.h"
 
-#define SHIPMENT_SOURCE_MAX 4096
+#define UPLOAD_SOURCE_PATH_MAX 4096
 
-struct shipment_file {
-	struct attachment a;
-	bool made;	    /* the server has assigned the object ID */
+struct pending_upload_file {
+	struct attachment attachment;
+	bool created;	    /* the server has assigned the object ID */
 	struct span source; /* source path; with size and mtime, detects a repeated send */
 	uint64_t size, mtime_ns;
 };
 
-struct shipment {
+struct pending_upload {
 	uint64_t id; /* row ID, increasing from 1 */
 	uint64_t to;
-	uint8_t mid[CONTENT_MID];
+	uint8_t mid[CONTENT_MID_LEN];
 	struct span text;
 	unsigned n; /* number of files, 1 to CONTENT_ATTACHMENTS_MAX */
-	struct shipment_file file[CONTENT_ATTACHMENTS_MAX];
+	struct pending_upload_file file[CONTENT_ATTACHMENTS_MAX];
 };
 
-void shipment_put(struct buf *out, const struct shipment *s);
+void pending_upload_encode(struct buf *out, const struct pending_upload *s);
 
 /* Decodes a row. The spans point into the input. Returns 0 or ERR_FORMAT. */
-int shipment_get(struct shipment *s, uint64_t id, const void *p, size_t n);
+int pending_upload_decode(struct pending_upload *s, uint64_t id, const void *p, size_t n);
 
 /* Builds the message content, which borrows from the upload. */
-void shipment_content(struct content *c, const struct shipment *s);
+void pending_upload_content(struct content *c, const struct pending_upload *s);
 
 /* Returns the path of a staging file, which the caller frees. */
-char *shipment_path(const char *dir, uint64_t id, unsigned index);
+char *pending_upload_path(const char *dir, uint64_t id, unsigned index);
 
 /* The arguments of staging_job_run(). Another thread may access `done` and `stop` atomically. */
-struct sealing {
+struct staging_job {
 	int fd;
 	const char *path;
-	struct attachment *a;
+	struct attachment *attachment;
 	struct rand *rand;
 	uint64_t done; /* bytes read so far */
 	bool stop;     /* set to cancel the job */
@@ -57,21 +57,22 @@ struct sealing {
 
 /* Encrypts the rest of `fd` into a new, synced file at `path`, and sets the attachment's object
  * ID, key, length and digest. Returns ERR_CLOSED if cancelled, ERR_TOO_LARGE or an I/O error. */
-int sealing_run(struct sealing *s, struct err *e);
+int staging_job_run(struct staging_job *s, struct err *e);
 
 /* ---- persistence (client/messenger/pending_uploads.c) ------------------------------------ */
 
 /* Calls `each` for every row, in unspecified order. The callback may take over `bytes`, and
  * must then wipe it. */
-void crypt_ship_each(const struct crypt *m, void (*each)(void *arg, uint64_t id, struct buf *bytes),
-		     void *arg);
+void pending_upload_each(const struct messenger *m,
+			 void (*each)(void *arg, uint64_t id, struct buf *bytes), void *arg);
 
 /* Inserts or replaces the row and syncs. Returns ERR_INVALID or ERR_TOO_LARGE, storing nothing,
  * if the message could not be sent. */
-int crypt_ship_keep(struct crypt *m, const struct shipment *s, struct err *e);
-int crypt_ship_drop(struct crypt *m, uint64_t id, struct err *e);
+int pending_upload_store(struct messenger *m, const struct pending_upload *s, struct err *e);
+int pending_upload_delete(struct messenger *m, uint64_t id, struct err *e);
 
 /* Atomically moves the message to the outbox and syncs. On ERR_FULL, retry later. */
-int crypt_ship_send(struct crypt *m, const struct shipment *s, uint64_t *seq, struct err *e);
+int pending_upload_send(struct messenger *m, const struct pending_upload *s, uint64_t *seq,
+			struct err *e);
 
 #endif

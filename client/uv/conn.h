@@ -11,64 +11,64 @@
 
 #include <uv.h>
 
-struct os_conn;
+struct client_conn;
 struct tls_ctx;
 
-struct os_conn_events {
-	void (*up)(struct os_conn *c);
-	void (*heard)(struct os_conn *c, const void *p, size_t n);
-	void (*wrote)(struct os_conn *c);  /* optional; a write has completed */
-	void (*closed)(struct os_conn *c); /* the owner may now free or reuse the struct */
+struct client_conn_events {
+	void (*connected)(struct client_conn *c);
+	void (*received)(struct client_conn *c, const void *p, size_t n);
+	void (*written)(struct client_conn *c); /* optional; a write has completed */
+	void (*closed)(struct client_conn *c);	/* the owner may now free or reuse the struct */
 };
 
-struct os_conn {
-	const struct os_conn_events *on;
+struct client_conn {
+	const struct client_conn_events *on;
 	struct gateway_url url;
-	char why[200]; /* error message; empty after an orderly close */
+	char error[200]; /* error message; empty after an orderly close */
 	/* If the owner sets this after opening, reading continues after a write error. A server
 	 * may send an error response and close before it has read the request body. */
-	bool hears_on;
+	bool ignore_write_errors;
 
 	/* The remaining fields are private. */
 	uv_loop_t *loop;
 	struct tls_ctx *ctx;
 	uv_tcp_t tcp;
-	uv_timer_t limit;
+	uv_timer_t timeout;
 	uv_getaddrinfo_t lookup;
 	uv_connect_t connect;
 	uv_write_t write;
 	uv_shutdown_t shutdown;
-	struct addrinfo *found, *next; /* resolved addresses, and the next to try */
+	struct addrinfo *addresses, *next; /* resolved addresses, and the next to try */
 	struct tls *tls;
-	struct buf out;	  /* bytes queued for the socket */
-	struct buf sent;  /* bytes that libuv is writing */
-	struct buf clear; /* decrypted TLS input */
-	char *read;
-	size_t answers;	  /* TLS protocol replies queued since `out` was last empty */
-	unsigned handles; /* open libuv handles and pending lookups */
-	bool looking, tcp_open, up, writing, mute, ending, dead;
+	struct buf out;	      /* bytes queued for the socket */
+	struct buf in_flight; /* bytes that libuv is writing */
+	struct buf plaintext; /* decrypted TLS input */
+	char *read_buf;
+	size_t tls_reply_bytes; /* TLS protocol replies queued since `out` was last empty */
+	unsigned handles;	/* open libuv handles and pending lookups */
+	bool resolving, tcp_open, up, writing, write_failed, shutting_down, closing;
 };
 
 /* Starts connecting. A malformed URL fails like an unreachable host. `ctx` is borrowed. */
-void os_conn_open(struct os_conn *c, uv_loop_t *loop, struct tls_ctx *ctx, const char *gateway,
-		  const struct os_conn_events *on);
+void client_conn_open(struct client_conn *c, uv_loop_t *loop, struct tls_ctx *ctx,
+		      const char *gateway, const struct client_conn_events *on);
 
 /* Fails the connection unless it closes within `ms`. Replaces any earlier timeout. */
-void os_conn_limit(struct os_conn *c, uint64_t ms);
+void client_conn_set_timeout(struct client_conn *c, uint64_t ms);
 
 /* Returns true if the connection is established and accepts writes. */
-bool os_conn_is_up(const struct os_conn *c);
-void os_conn_write(struct os_conn *c, const void *p, size_t n);
-size_t os_conn_unsent(const struct os_conn *c);
+bool client_conn_is_up(const struct client_conn *c);
+void client_conn_write(struct client_conn *c, const void *p, size_t n);
+size_t client_conn_unsent(const struct client_conn *c);
 
 /* Closes gracefully: queued bytes are sent and further input is discarded. */
-void os_conn_end(struct os_conn *c);
+void client_conn_shutdown(struct client_conn *c);
 
 /* Closes immediately. */
-void os_conn_close(struct os_conn *c);
+void client_conn_close(struct client_conn *c);
 
 /* Closes immediately, and sets `error` to "HOST:PORT: operation: reason". `operation` may be
  * empty. */
-void os_conn_fail(struct os_conn *c, const char *operation, const char *reason);
+void client_conn_fail(struct client_conn *c, const char *operation, const char *reason);
 
 #endif

@@ -13,13 +13,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct land {
-	struct land_config cfg;
+struct downloader {
+	struct downloader_config cfg;
 	char *token, *dir;
 	struct attachment file; /* its name points to `name`; other spans are empty */
 	uint8_t name[ATTACHMENT_NAME_MAX];
 	uint64_t total;
-	struct landing *part;
+	struct download_file *part;
 	struct client_rest *rest;
 	uv_timer_t retry_timer;
 	uv_work_t work;
@@ -34,10 +34,10 @@ struct land {
 	void *arg;
 };
 
-static void request_remainder(struct land *d);
+static void request_remainder(struct downloader *d);
 static void release_ref(void *arg);
 
-static void finish(struct land *d, const char *path)
+static void finish(struct downloader *d, const char *path)
 {
 	AZ(d->finished);
 	d->finished = true;
@@ -46,7 +46,7 @@ static void finish(struct land *d, const char *path)
 
 /* ---- thread pool work -------------------------------------------------------------------- */
 
-static void queue_work(struct land *d, uv_work_cb work, uv_after_work_cb after)
+static void queue_work(struct downloader *d, uv_work_cb work, uv_after_work_cb after)
 {
 	d->work.data = d;
 	d->refs++;
@@ -55,21 +55,21 @@ static void queue_work(struct land *d, uv_work_cb work, uv_after_work_cb after)
 
 static void open_part(uv_work_t *w)
 {
-	struct land *d = w->data;
+	struct downloader *d = w->data;
 
-	d->rv = landing_open(&d->part, d->dir, &d->file, &d->e);
+	d->rv = download_file_open(&d->part, d->dir, &d->file, &d->e);
 }
 
 static void finish_part(uv_work_t *w)
 {
-	struct land *d = w->data;
+	struct downloader *d = w->data;
 
-	d->rv = landing_end(d->part, &d->path, &d->e);
+	d->rv = download_file_finish(d->part, &d->path, &d->e);
 }
 
 static void on_part_opened(uv_work_t *w, int status)
 {
-	struct land *d = w->data;
+	struct downloader *d = w->data;
 
 	(void)status;
 	if (!d->closing && d->rv)
@@ -80,12 +80,12 @@ static void on_part_opened(uv_work_t *w, int status)
 }
 
 /* Discards a corrupt partial file and restarts once. Other errors end the download. */
-static void handle_file_error(struct land *d)
+static void handle_file_error(struct downloader *d)
 {
 	bool restart = !d->restarted && (d->rv == ERR_CHECKSUM || d->rv == ERR_FORMAT);
 
 	if (restart || d->rv == ERR_CHECKSUM || d->rv == ERR_FORMAT) {
-		landing_close(d->part, true);
+		download_file_close(d->part, true);
 		d->part = NULL;
 	}
 	d->restarted = true;
@@ -97,7 +97,7 @@ static void handle_file_error(struct land *d)
 
 static void on_part_finished(uv_work_t *w, int status)
 {
-	struct land *d = w->data;
+	struct downloader *d = w->data;
 
 	(void)status;
 	if (!d->closing && d->rv)
@@ -114,7 +114,7 @@ static void on_retry_timer(uv_timer_t *t)
 	request_remainder(t->data);
 }
 
-static void schedule_retry(struct land *d, const char *reason, uint64_t retry_s)
+static void schedule_retry(struct downloader *d, const char *reason, uint64_t retry_s)
 {
 	uint64_t ms = (uint64_t)TUS_RETRY_MIN_MS << (d->tries < 8 ? d->tries : 8);
 
@@ -124,27 +124,28 @@ static void schedule_retry(struct land *d, const char *reason, uint64_t retry_s)
 	ms = ms / 2 + rand_below(&rand_real, ms / 2 + 1);
 	if (retry_s < 3600 && ms < retry_s * 1000)
 		ms = retry_s * 1000;
-	if (d->cfg.waits)
-		d->cfg.waits(d->cfg.arg, reason);
+	if (d->cfg.retrying)
+		d->cfg.retrying(d->cfg.arg, reason);
 	if (!d->closing)
 		uv_timer_start(&d->retry_timer, on_retry_timer, ms, 0);
 }
 
 /* Returns true if the received bytes start at the next offset that the file needs. */
-static bool range_is_expected(const struct land *d, const struct answer *response, size_t len)
+static bool range_is_expected(const struct downloader *d, const struct client_response *response,
+			      size_t len)
 {
 	uint64_t from = 0;
 	size_t n;
-	const char *p = answer_field(response, "Content-Range", &n);
+	const char *p = client_response_header(response, "Content-Range", &n);
 
 	if (response->status == 206 && (!p || n < 7 || sscanf(p, "bytes %" SCNu64 "-", &from) != 1))
 		return false;
-	return from + response->parted - len == landing_next(d->part);
+	return from + response->streamed - len == download_file_offset(d->part);
 }
 
-static bool on_body(void *arg, const struct answer *response, const void *p, size_t n)
+static bool on_body(void *arg, const struct client_response *response, const void *p, size_t n)
 {
-	struct land *d = arg;
+	struct downloader *d = arg;
 
 	if (!range_is_expected(d, response, n)) {
 		d->rv = err_set(&d->e, ERR_PROTOCOL,
@@ -152,21 +153,21 @@ static bool on_body(void *arg, const struct answer *response, const void *p, siz
 				"wrong byte range");
 		return false;
 	}
-	d->rv = landing_feed(d->part, p, n, &d->e);
+	d->rv = download_file_feed(d->part, p, n, &d->e);
 	d->tries = 0;
 	if (d->cfg.progress)
-		d->cfg.progress(d->cfg.arg, landing_next(d->part), d->total);
+		d->cfg.progress(d->cfg.arg, download_file_offset(d->part), d->total);
 	return d->rv == 0 && !d->closing;
 }
 
-static void on_response(void *arg, const struct answer *response, const char *reason)
+static void on_response(void *arg, const struct client_response *response, const char *reason)
 {
-	struct land *d = arg;
+	struct downloader *d = arg;
 	char problem[48];
 
 	if (d->rv) {
 		handle_file_error(d);
-	} else if (landing_next(d->part) == d->total) {
+	} else if (download_file_offset(d->part) == d->total) {
 		queue_work(d, finish_part, on_part_finished);
 	} else if (!response || response->status / 100 == 2) {
 		schedule_retry(d, response ? "the response was incomplete" : reason, 0);
@@ -188,34 +189,35 @@ static void on_response(void *arg, const struct answer *response, const char *re
 	}
 }
 
-static void request_remainder(struct land *d)
+static void request_remainder(struct downloader *d)
 {
-	const struct client_flow stream = { .take = on_body, .arg = d };
-	struct request request = { .method = "GET", .token = d->token, .fields = d->range };
+	const struct client_stream stream = { .on_body = on_body, .arg = d };
+	struct client_request request = { .method = "GET", .token = d->token, .headers = d->range };
 	char path[64];
 
-	if (landing_next(d->part) == d->total) {
+	if (download_file_offset(d->part) == d->total) {
 		queue_work(d, finish_part, on_part_finished);
 		return;
 	}
 	tus_object_path(path, d->file.object);
 	request.path = path;
-	snprintf(d->range, sizeof d->range, "Range: bytes=%" PRIu64 "-\r\n", landing_next(d->part));
-	AN(client_rest_flow(d->rest, &request, &stream, on_response, d));
+	snprintf(d->range, sizeof d->range, "Range: bytes=%" PRIu64 "-\r\n",
+		 download_file_offset(d->part));
+	AN(client_rest_stream(d->rest, &request, &stream, on_response, d));
 }
 
 /* ---- setup and shutdown ------------------------------------------------------------------ */
 
-void land_token(struct land *d, const char *token)
+void downloader_set_token(struct downloader *d, const char *token)
 {
 	explicit_bzero(d->token, strlen(d->token));
 	free(d->token);
 	d->token = xstrdup(token);
 }
 
-int land_open(struct land **out, const struct land_config *cfg, struct err *e)
+int downloader_open(struct downloader **out, const struct downloader_config *cfg, struct err *e)
 {
-	struct land *d = xcalloc(1, sizeof *d);
+	struct downloader *d = xcalloc(1, sizeof *d);
 	int rv = client_rest_open(&d->rest, cfg->loop, cfg->gateways, cfg->n_gateways, cfg->ca, e);
 
 	if (rv) {
@@ -230,7 +232,7 @@ int land_open(struct land **out, const struct land_config *cfg, struct err *e)
 	if (d->file.name.n)
 		memcpy(d->name, d->file.name.p, d->file.name.n);
 	d->file.name.p = d->name;
-	d->total = attachment_sealed_len(d->file.len);
+	d->total = attachment_encrypted_len(d->file.len);
 	AZ(uv_timer_init(cfg->loop, &d->retry_timer));
 	d->retry_timer.data = d;
 	d->refs = 2;
@@ -241,13 +243,13 @@ int land_open(struct land **out, const struct land_config *cfg, struct err *e)
 
 static void release_ref(void *arg)
 {
-	struct land *d = arg;
+	struct downloader *d = arg;
 	void (*closed)(void *) = d->closed;
 
 	if (--d->refs)
 		return;
 	AN(d->closing);
-	landing_close(d->part, false);
+	download_file_close(d->part, false);
 	explicit_bzero(d->token, strlen(d->token));
 	free(d->token);
 	free(d->dir);
@@ -264,7 +266,7 @@ static void on_handle_closed(uv_handle_t *h)
 	release_ref(h->data);
 }
 
-void land_close(struct land *d, void (*closed)(void *arg), void *arg)
+void downloader_close(struct downloader *d, void (*closed)(void *arg), void *arg)
 {
 	AZ(d->closing);
 	d->closing = true;

@@ -6,9 +6,9 @@
 #include "client/transfer/download.h"
 #include "client/uv/rest.h"
 
-struct land;
+struct downloader;
 
-struct land_config {
+struct downloader_config {
 	uv_loop_t *loop;
 	const char *const *gateways; /* borrowed */
 	unsigned n_gateways;
@@ -19,7 +19,7 @@ struct land_config {
 	/* Optional. Both counts are bytes of the encrypted object. */
 	void (*progress)(void *arg, uint64_t done, uint64_t total);
 	/* Optional. A request failed and will be retried. */
-	void (*waits)(void *arg, const char *reason);
+	void (*retrying)(void *arg, const char *reason);
 	/* Called once, with the path of the verified file, or with NULL and an error.
 	 * ERR_NOT_FOUND means that the server no longer has the attachment. */
 	void (*done)(void *arg, const char *path, const struct err *e);
@@ -27,11 +27,11 @@ struct land_config {
 };
 
 /* Starts the download. Returns 0 or ERR_TLS. */
-int land_open(struct land **out, const struct land_config *cfg, struct err *e);
-void land_token(struct land *d, const char *token);
+int downloader_open(struct downloader **out, const struct downloader_config *cfg, struct err *e);
+void downloader_set_token(struct downloader *d, const char *token);
 
 /* Cancels the download if necessary and frees it, keeping the partial file. May be called at
  * any time, including from done(). */
-void land_close(struct land *d, void (*closed)(void *arg), void *arg);
+void downloader_close(struct downloader *d, void (*closed)(void *arg), void *arg);
 
 #endif

@@ -11,35 +11,35 @@
 
 #define FULL_WAIT_MS 50
 
-struct client_os {
+struct client_uv {
 	uv_loop_t *loop;
 	struct client *client;
 	struct tls_ctx *ctx;
 	uv_timer_t timer;
-	struct os_conn conn;
-	char error[sizeof((struct os_conn *)0)->why];
+	struct client_conn conn;
+	char error[sizeof((struct client_conn *)0)->error];
 	bool conn_open;
 	bool timer_open, closing, in_engine, poll_pending;
 	void (*closed)(void *arg);
 	void *arg;
 };
 
-static void poll_engine(struct client_os *driver);
+static void poll_engine(struct client_uv *driver);
 
 /* While the engine is running, a poll requested by one of its events is deferred. */
-static void enter_engine(struct client_os *driver)
+static void enter_engine(struct client_uv *driver)
 {
 	AN(!driver->in_engine);
 	driver->in_engine = true;
 }
 
-static void leave_engine(struct client_os *driver)
+static void leave_engine(struct client_uv *driver)
 {
 	driver->in_engine = false;
 	poll_engine(driver);
 }
 
-static void free_if_closed(struct client_os *driver)
+static void free_if_closed(struct client_uv *driver)
 {
 	void (*closed)(void *) = driver->closed;
 	void *arg = driver->arg;
@@ -54,14 +54,14 @@ static void free_if_closed(struct client_os *driver)
 
 /* ---- the connection ------------------------------------------------------- */
 
-static struct client_os *driver_of(struct os_conn *c)
+static struct client_uv *driver_of(struct client_conn *c)
 {
-	return container_of(c, struct client_os, conn);
+	return container_of(c, struct client_uv, conn);
 }
 
-static void on_connected(struct os_conn *c)
+static void on_connected(struct client_conn *c)
 {
-	struct client_os *driver = driver_of(c);
+	struct client_uv *driver = driver_of(c);
 
 	driver->error[0] = 0;
 	enter_engine(driver);
@@ -69,27 +69,27 @@ static void on_connected(struct os_conn *c)
 	leave_engine(driver);
 }
 
-static void on_received(struct os_conn *c, const void *p, size_t n)
+static void on_received(struct client_conn *c, const void *p, size_t n)
 {
-	struct client_os *driver = driver_of(c);
+	struct client_uv *driver = driver_of(c);
 
 	enter_engine(driver);
 	client_on_bytes(driver->client, p, n);
 	leave_engine(driver);
 }
 
-static void on_written(struct os_conn *c)
+static void on_written(struct client_conn *c)
 {
 	poll_engine(driver_of(c));
 }
 
-static void on_conn_closed(struct os_conn *c)
+static void on_conn_closed(struct client_conn *c)
 {
-	struct client_os *driver = driver_of(c);
+	struct client_uv *driver = driver_of(c);
 
 	driver->conn_open = false;
-	if (*c->why)
-		memcpy(driver->error, c->why, sizeof driver->error);
+	if (*c->error)
+		memcpy(driver->error, c->error, sizeof driver->error);
 	if (driver->closing) {
 		free_if_closed(driver);
 		return;
@@ -99,23 +99,23 @@ static void on_conn_closed(struct os_conn *c)
 	leave_engine(driver);
 }
 
-static const struct os_conn_events events = { on_connected, on_received, on_written,
-					      on_conn_closed };
+static const struct client_conn_events events = { on_connected, on_received, on_written,
+						  on_conn_closed };
 
-static bool can_write(const struct client_os *driver)
+static bool can_write(const struct client_uv *driver)
 {
-	return os_conn_unsent(&driver->conn) <= CLIENT_OS_WRITE_MAX;
+	return client_conn_unsent(&driver->conn) <= CLIENT_UV_WRITE_MAX;
 }
 
-static void pull_output(struct client_os *driver)
+static void pull_output(struct client_uv *driver)
 {
 	struct buf b = BUF_INIT;
 
-	if (!os_conn_is_up(&driver->conn) || !can_write(driver))
+	if (!client_conn_is_up(&driver->conn) || !can_write(driver))
 		return;
 	client_output(driver->client, &b);
 	if (b.len)
-		os_conn_write(&driver->conn, b.data, b.len);
+		client_conn_write(&driver->conn, b.data, b.len);
 	buf_release(&b);
 }
 
@@ -123,14 +123,14 @@ static void pull_output(struct client_os *driver)
 
 static void on_timer(uv_timer_t *t)
 {
-	struct client_os *driver = t->data;
+	struct client_uv *driver = t->data;
 
 	enter_engine(driver);
 	client_tick(driver->client);
 	leave_engine(driver);
 }
 
-static void arm_timer(struct client_os *driver)
+static void arm_timer(struct client_uv *driver)
 {
 	uint64_t deadline = client_deadline_us(driver->client), now = clock_us(&clock_real), wait;
 
@@ -147,7 +147,7 @@ static void arm_timer(struct client_os *driver)
 }
 
 /* Events may call client_uv_poll(). The loop below handles that without recursion. */
-static void poll_engine(struct client_os *driver)
+static void poll_engine(struct client_uv *driver)
 {
 	const char *url;
 
@@ -163,26 +163,26 @@ static void poll_engine(struct client_os *driver)
 		if (driver->conn_open) {
 			pull_output(driver);
 			if (client_wants_close(driver->client))
-				os_conn_end(&driver->conn);
+				client_conn_shutdown(&driver->conn);
 		} else if ((url = client_wants_dial(driver->client))) {
 			driver->conn_open = true;
-			os_conn_open(&driver->conn, driver->loop, driver->ctx, url, &events);
+			client_conn_open(&driver->conn, driver->loop, driver->ctx, url, &events);
 		}
 	} while (driver->poll_pending);
 	driver->in_engine = false;
 	arm_timer(driver);
 }
 
-void client_os_kick(struct client_os *driver)
+void client_uv_poll(struct client_uv *driver)
 {
 	poll_engine(driver);
 }
 
-int client_os_open(struct client_os **out, uv_loop_t *loop, struct client *c, const char *ca,
+int client_uv_open(struct client_uv **out, uv_loop_t *loop, struct client *c, const char *ca,
 		   struct err *e)
 {
 	const struct tls_files files = { .ca = ca };
-	struct client_os *driver = xcalloc(1, sizeof *driver);
+	struct client_uv *driver = xcalloc(1, sizeof *driver);
 	int rv = tls_ctx_new(&driver->ctx, TLS_CLIENT, &files, e);
 
 	if (rv) {
@@ -201,24 +201,24 @@ int client_os_open(struct client_os **out, uv_loop_t *loop, struct client *c, co
 
 static void on_timer_closed(uv_handle_t *h)
 {
-	struct client_os *driver = h->data;
+	struct client_uv *driver = h->data;
 
 	driver->timer_open = false;
 	free_if_closed(driver);
 }
 
-void client_os_close(struct client_os *driver, void (*closed)(void *arg), void *arg)
+void client_uv_close(struct client_uv *driver, void (*closed)(void *arg), void *arg)
 {
 	AN(!driver->closing);
 	driver->closing = true;
 	driver->closed = closed;
 	driver->arg = arg;
 	if (driver->conn_open)
-		os_conn_close(&driver->conn);
+		client_conn_close(&driver->conn);
 	uv_close((uv_handle_t *)&driver->timer, on_timer_closed);
 }
 
-const char *client_os_error(const struct client_os *driver)
+const char *client_uv_error(const struct client_uv *driver)
 {
 	return driver->error;
 }

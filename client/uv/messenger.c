@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct crypt_os {
-	struct crypt_os_config cfg;
+struct messenger_uv {
+	struct messenger_uv_config cfg;
 	char *token;
 	struct client_rest *rest;
 	uv_prepare_t prepare; /* polls the messenger before the loop blocks */
@@ -21,22 +21,22 @@ struct crypt_os {
 	void *arg;
 };
 
-static void poll_engine(struct crypt_os *driver)
+static void poll_engine(struct messenger_uv *driver)
 {
-	if (driver->cfg.os)
-		client_os_kick(driver->cfg.os);
+	if (driver->cfg.engine)
+		client_uv_poll(driver->cfg.engine);
 }
 
 /* Reports an error response to the user, with two exceptions. "prekeys-empty" is normal for a
  * newly linked device, and the messenger reports rejected group requests itself. */
-static void report_error(struct crypt_os *driver, unsigned status, const char *body, size_t n)
+static void report_error(struct messenger_uv *driver, unsigned status, const char *body, size_t n)
 {
 	static const char type[] = "/problems/", no_prekeys[] = "prekeys-empty\"";
 	const char *p = memmem(body, n, type, sizeof type - 1);
 	char reason[80];
 	size_t len = 0;
 
-	if (!driver->cfg.trouble || (driver->is_group_request && status < 429))
+	if (!driver->cfg.on_error || (driver->is_group_request && status < 429))
 		return;
 	if (p) {
 		p += sizeof type - 1;
@@ -54,23 +54,24 @@ static void report_error(struct crypt_os *driver, unsigned status, const char *b
 	}
 	snprintf(reason, sizeof reason, "key directory request failed: HTTP status %u %.*s", status,
 		 (int)len, p ? p : "");
-	driver->cfg.trouble(driver->cfg.arg, reason);
+	driver->cfg.on_error(driver->cfg.arg, reason);
 }
 
-static void on_response(void *arg, const struct answer *response, const char *reason)
+static void on_response(void *arg, const struct client_response *response, const char *reason)
 {
-	struct crypt_os *driver = arg;
+	struct messenger_uv *driver = arg;
 
 	if (!response) {
-		if (driver->cfg.trouble)
-			driver->cfg.trouble(driver->cfg.arg, reason);
-		crypt_answer(driver->cfg.crypt, 0, "", 0, 0);
+		if (driver->cfg.on_error)
+			driver->cfg.on_error(driver->cfg.arg, reason);
+		messenger_on_response(driver->cfg.messenger, 0, "", 0, 0);
 	} else {
 		if (response->status >= 400 && response->status != 404)
-			report_error(driver, response->status, answer_body(response),
+			report_error(driver, response->status, client_response_body(response),
 				     response->length);
-		crypt_answer(driver->cfg.crypt, response->status, answer_body(response),
-			     response->length, response->retry_s);
+		messenger_on_response(driver->cfg.messenger, response->status,
+				      client_response_body(response), response->length,
+				      response->retry_s);
 	}
 	poll_engine(driver);
 }
@@ -82,10 +83,10 @@ static void on_timer(uv_timer_t *t)
 
 static void on_prepare(uv_prepare_t *h)
 {
-	struct crypt_os *driver = h->data;
+	struct messenger_uv *driver = h->data;
 	uint64_t deadline, now = clock_us(&clock_real);
-	struct request r;
-	bool progress = crypt_turn(driver->cfg.crypt);
+	struct client_request r;
+	bool progress = messenger_poll(driver->cfg.messenger);
 
 	if (progress) {
 		poll_engine(driver);
@@ -94,15 +95,15 @@ static void on_prepare(uv_prepare_t *h)
 	}
 	if (client_rest_busy(driver->rest))
 		return;
-	if (crypt_wants(driver->cfg.crypt, &r)) {
+	if (messenger_next_request(driver->cfg.messenger, &r)) {
 		r.token = driver->token;
 		driver->is_group_request = strncmp(r.path, "/v1/groups", 10) == 0;
 		AN(client_rest_call(driver->rest, &r, on_response, driver));
 		return;
 	}
-	deadline = crypt_deadline_us(driver->cfg.crypt);
+	deadline = messenger_deadline_us(driver->cfg.messenger);
 	/* The application polls for readiness between loop iterations, so force another one. */
-	if (crypt_ready(driver->cfg.crypt) && !driver->ready) {
+	if (messenger_ready(driver->cfg.messenger) && !driver->ready) {
 		driver->ready = true;
 		deadline = now;
 	}
@@ -115,9 +116,10 @@ static void on_prepare(uv_prepare_t *h)
 			       deadline > now ? (deadline - now) / 1000 + 1 : 1, 0);
 }
 
-int crypt_os_open(struct crypt_os **out, const struct crypt_os_config *cfg, struct err *e)
+int messenger_uv_open(struct messenger_uv **out, const struct messenger_uv_config *cfg,
+		      struct err *e)
 {
-	struct crypt_os *driver = xcalloc(1, sizeof *driver);
+	struct messenger_uv *driver = xcalloc(1, sizeof *driver);
 	int rv = client_rest_open(&driver->rest, cfg->loop, cfg->gateways, cfg->n_gateways, cfg->ca,
 				  e);
 
@@ -137,7 +139,7 @@ int crypt_os_open(struct crypt_os **out, const struct crypt_os_config *cfg, stru
 	return 0;
 }
 
-void crypt_os_token(struct crypt_os *driver, const char *token)
+void messenger_uv_set_token(struct messenger_uv *driver, const char *token)
 {
 	free(driver->token);
 	driver->token = xstrdup(token);
@@ -145,7 +147,7 @@ void crypt_os_token(struct crypt_os *driver, const char *token)
 
 static void release_ref(void *arg)
 {
-	struct crypt_os *driver = arg;
+	struct messenger_uv *driver = arg;
 	void (*closed)(void *) = driver->closed;
 
 	arg = driver->arg;
@@ -163,7 +165,7 @@ static void on_handle_closed(uv_handle_t *h)
 	release_ref(h->data);
 }
 
-void crypt_os_close(struct crypt_os *driver, void (*closed)(void *arg), void *arg)
+void messenger_uv_close(struct messenger_uv *driver, void (*closed)(void *arg), void *arg)
 {
 	driver->closed = closed;
 	driver->arg = arg;

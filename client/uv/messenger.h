@@ -7,26 +7,27 @@
 #include "client/uv/rest.h"
 #include "client/uv/engine.h"
 
-struct crypt_os;
+struct messenger_uv;
 
-struct crypt_os_config {
+struct messenger_uv_config {
 	uv_loop_t *loop;
-	struct crypt *crypt;
-	struct client_os *os;	     /* may be NULL */
+	struct messenger *messenger;
+	struct client_uv *engine;    /* may be NULL */
 	const char *const *gateways; /* borrowed */
 	unsigned n_gateways;
 	const char *ca, *token; /* copied */
 	/* Optional. Reports a failed request with a message for the user. */
-	void (*trouble)(void *arg, const char *reason);
+	void (*on_error)(void *arg, const char *reason);
 	void *arg;
 };
 
 /* Starts polling the messenger, which is borrowed until the close callback. Returns 0 or
  * ERR_TLS. */
-int crypt_os_open(struct crypt_os **out, const struct crypt_os_config *cfg, struct err *e);
-void crypt_os_token(struct crypt_os *driver, const char *token);
+int messenger_uv_open(struct messenger_uv **out, const struct messenger_uv_config *cfg,
+		      struct err *e);
+void messenger_uv_set_token(struct messenger_uv *driver, const char *token);
 
 /* Frees the driver. Call it before client_uv_close(). `closed` runs in a later loop iteration. */
-void crypt_os_close(struct crypt_os *driver, void (*closed)(void *arg), void *arg);
+void messenger_uv_close(struct messenger_uv *driver, void (*closed)(void *arg), void *arg);
 
 #endif

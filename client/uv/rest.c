@@ -31,11 +31,11 @@ struct client_rest {
 
 struct client_rest_call {
 	struct client_rest *r;
-	struct os_conn conn;
-	struct request request; /* owns its strings and body */
-	struct answer response;
+	struct client_conn conn;
+	struct client_request request; /* owns its strings and body */
+	struct client_response response;
 	bool streaming;
-	struct client_flow stream;
+	struct client_stream stream;
 	uint64_t body_remaining; /* bytes of the streamed request body still to send */
 	unsigned tried;
 	unsigned challenges;  /* signed so far */
@@ -43,7 +43,7 @@ struct client_rest_call {
 	bool complete;
 	char *redirect_origin, *redirect_path; /* NULL unless following a redirect */
 	bool redirect_disabled;		       /* the redirect target failed */
-	void (*done)(void *arg, const struct answer *response, const char *error);
+	void (*done)(void *arg, const struct client_response *response, const char *error);
 	void *arg;
 };
 
@@ -58,12 +58,12 @@ static void free_secret_string(const char *s)
 
 static void call_free(struct client_rest_call *c)
 {
-	answer_release(&c->response);
+	client_response_release(&c->response);
 	free((char *)(uintptr_t)c->request.method);
 	free((char *)(uintptr_t)c->request.path);
 	free_secret_string(c->request.token);
 	free((char *)(uintptr_t)c->request.idempotency_key);
-	free((char *)(uintptr_t)c->request.fields);
+	free((char *)(uintptr_t)c->request.headers);
 	free((void *)(uintptr_t)c->request.body);
 	free(c->redirect_origin);
 	free(c->redirect_path);
@@ -85,7 +85,7 @@ static void free_client(struct client_rest *r)
 
 /* ---- the connection ------------------------------------------------------- */
 
-static struct client_rest_call *call_of(struct os_conn *conn)
+static struct client_rest_call *call_of(struct client_conn *conn)
 {
 	return container_of(conn, struct client_rest_call, conn);
 }
@@ -93,16 +93,17 @@ static struct client_rest_call *call_of(struct os_conn *conn)
 /* Sends the next chunk of a streamed body, once the previous chunk has been written. */
 static void send_next_chunk(struct client_rest_call *c)
 {
-	size_t n = c->body_remaining < REST_PIECE ? (size_t)c->body_remaining : REST_PIECE;
+	size_t n = c->body_remaining < REST_STREAM_CHUNK ? (size_t)c->body_remaining :
+							   REST_STREAM_CHUNK;
 	struct buf b = BUF_INIT;
 
-	if (n == 0 || !os_conn_is_up(&c->conn) || os_conn_unsent(&c->conn))
+	if (n == 0 || !client_conn_is_up(&c->conn) || client_conn_unsent(&c->conn))
 		return;
-	if (c->stream.give(c->stream.arg, buf_reserve(&b, n), n)) {
+	if (c->stream.read_body(c->stream.arg, buf_reserve(&b, n), n)) {
 		c->body_remaining -= n;
-		os_conn_write(&c->conn, b.data, n);
+		client_conn_write(&c->conn, b.data, n);
 	} else {
-		os_conn_fail(&c->conn, "", "cannot read the request body");
+		client_conn_fail(&c->conn, "", "cannot read the request body");
 	}
 	buf_release(&b);
 }
@@ -110,27 +111,27 @@ static void send_next_chunk(struct client_rest_call *c)
 static void reset_idle_timeout(struct client_rest_call *c)
 {
 	if (c->streaming)
-		os_conn_limit(&c->conn, REST_IDLE_MS);
+		client_conn_set_timeout(&c->conn, REST_IDLE_MS);
 }
 
-static void on_connected(struct os_conn *conn)
+static void on_connected(struct client_conn *conn)
 {
 	struct client_rest_call *c = call_of(conn);
-	struct request q = c->request;
+	struct client_request q = c->request;
 	struct buf b = BUF_INIT;
 
 	if (c->redirect_origin) {
 		q.path = c->redirect_path;
 		q.token = NULL;
 	}
-	request_put(&b, &q, conn->url.authority);
-	os_conn_write(conn, b.data, b.len);
+	client_request_encode(&b, &q, conn->url.authority);
+	client_conn_write(conn, b.data, b.len);
 	explicit_bzero(b.data, b.len); /* contains the access token */
 	buf_release(&b);
 	send_next_chunk(c);
 }
 
-static void on_written(struct os_conn *conn)
+static void on_written(struct client_conn *conn)
 {
 	struct client_rest_call *c = call_of(conn);
 
@@ -138,19 +139,19 @@ static void on_written(struct os_conn *conn)
 	send_next_chunk(c);
 }
 
-static void on_received(struct os_conn *conn, const void *p, size_t n)
+static void on_received(struct client_conn *conn, const void *p, size_t n)
 {
 	struct client_rest_call *c = call_of(conn);
 	struct err e;
 	int rv;
 
 	reset_idle_timeout(c);
-	rv = answer_feed(&c->response, p, n, &e);
+	rv = client_response_feed(&c->response, p, n, &e);
 	c->complete = rv > 0;
 	if (rv < 0)
-		os_conn_fail(conn, "", e.msg);
+		client_conn_fail(conn, "", e.msg);
 	else if (rv)
-		os_conn_close(conn);
+		client_conn_close(conn);
 }
 
 static void start_attempt(struct client_rest_call *c);
@@ -168,7 +169,7 @@ static bool follow_redirect(struct client_rest_call *c)
 	    strcmp(c->request.method, "GET") || c->response.status < 301 ||
 	    c->response.status > 308)
 		return false;
-	to = answer_field(&c->response, "Location", &n);
+	to = client_response_header(&c->response, "Location", &n);
 	host = to && n > 8 && !strncmp(to, "https://", 8)		     ? 8 :
 	       to && n > 7 && !strncmp(to, "http://", 7) && !c->conn.url.tls ? 7 :
 									       0;
@@ -188,7 +189,7 @@ static bool fall_back_to_gateway(struct client_rest_call *c)
 {
 	char *path;
 
-	if (!c->redirect_origin || c->response.parted ||
+	if (!c->redirect_origin || c->response.streamed ||
 	    (c->complete && c->response.status / 100 == 2))
 		return false;
 	path = xasprintf("%s%shere=1", c->request.path, strchr(c->request.path, '?') ? "&" : "?");
@@ -204,7 +205,7 @@ static bool fall_back_to_gateway(struct client_rest_call *c)
 /* If the response is a challenge, signs the request and returns true. */
 static bool sign_challenge(struct client_rest_call *c)
 {
-	const struct identity *signer = c->request.signer;
+	const struct device_identity *signer = c->request.signer;
 	struct buf raw = BUF_INIT;
 	const char *text;
 	bool valid;
@@ -212,7 +213,7 @@ static bool sign_challenge(struct client_rest_call *c)
 
 	if (!signer || !c->complete || c->response.status != 403 || c->challenges == CHALLENGES_MAX)
 		return false;
-	text = answer_field(&c->response, CHALLENGE_HEADER, &n);
+	text = client_response_header(&c->response, CHALLENGE_HEADER, &n);
 	valid = text && base64url_get(&raw, text, n) && raw.len == CHALLENGE_LEN;
 	if (valid) {
 		uint8_t *signature = buf_extend(&raw, SIGN_LEN);
@@ -237,7 +238,7 @@ static bool sign_challenge(struct client_rest_call *c)
 	return valid;
 }
 
-static void on_closed(struct os_conn *conn)
+static void on_closed(struct client_conn *conn)
 {
 	struct client_rest_call *c = call_of(conn);
 	struct client_rest *r = c->r;
@@ -258,19 +259,19 @@ static void on_closed(struct os_conn *conn)
 			return;
 		}
 	}
-	if (!c->complete && !*conn->why)
-		snprintf(conn->why, sizeof conn->why,
+	if (!c->complete && !*conn->error)
+		snprintf(conn->error, sizeof conn->error,
 			 "%.80s: the connection closed before the response was complete",
 			 conn->url.authority);
 	r->call = NULL;
-	c->done(c->arg, c->complete ? &c->response : NULL, conn->why);
+	c->done(c->arg, c->complete ? &c->response : NULL, conn->error);
 	call_free(c);
 }
 
-static const struct os_conn_events events = {
-	.up = on_connected,
-	.heard = on_received,
-	.wrote = on_written,
+static const struct client_conn_events events = {
+	.connected = on_connected,
+	.received = on_received,
+	.written = on_written,
 	.closed = on_closed,
 };
 
@@ -279,27 +280,28 @@ static void start_attempt(struct client_rest_call *c)
 	struct client_rest *r = c->r;
 
 	c->complete = false;
-	answer_release(&c->response);
-	answer_init(&c->response);
+	client_response_release(&c->response);
+	client_response_init(&c->response);
 	c->response.bodyless = strcmp(c->request.method, "HEAD") == 0;
-	c->response.part = c->stream.take;
+	c->response.on_body = c->stream.on_body;
 	c->response.arg = c->stream.arg;
-	c->body_remaining = c->stream.give ? c->request.body_len : 0;
-	os_conn_open(&c->conn, r->loop, c->redirect_origin ? r->redirect_ctx : r->ctx,
-		     c->redirect_origin ? c->redirect_origin : r->gateways[r->gateway], &events);
-	c->conn.hears_on = c->streaming;
-	os_conn_limit(&c->conn, c->streaming ? REST_IDLE_MS : REST_CALL_MS);
+	c->body_remaining = c->stream.read_body ? c->request.body_len : 0;
+	client_conn_open(&c->conn, r->loop, c->redirect_origin ? r->redirect_ctx : r->ctx,
+			 c->redirect_origin ? c->redirect_origin : r->gateways[r->gateway],
+			 &events);
+	c->conn.ignore_write_errors = c->streaming;
+	client_conn_set_timeout(&c->conn, c->streaming ? REST_IDLE_MS : REST_CALL_MS);
 }
 
 /* ---- requests ---------------------------------------------------------------------------- */
 
-static void copy_request(struct request *to, const struct request *q)
+static void copy_request(struct client_request *to, const struct client_request *q)
 {
 	to->method = xstrdup(q->method);
 	to->path = xstrdup(q->path);
 	to->token = q->token ? xstrdup(q->token) : NULL;
 	to->idempotency_key = q->idempotency_key ? xstrdup(q->idempotency_key) : NULL;
-	to->fields = q->fields ? xstrdup(q->fields) : NULL;
+	to->headers = q->headers ? xstrdup(q->headers) : NULL;
 	to->signer = q->signer;
 	to->body_len = q->body_len;
 	if (q->body) {
@@ -310,8 +312,9 @@ static void copy_request(struct request *to, const struct request *q)
 	}
 }
 
-static struct client_rest_call *create_call(struct client_rest *r, const struct request *q,
-					    void (*done)(void *arg, const struct answer *response,
+static struct client_rest_call *create_call(struct client_rest *r, const struct client_request *q,
+					    void (*done)(void *arg,
+							 const struct client_response *response,
 							 const char *error),
 					    void *arg)
 {
@@ -329,8 +332,9 @@ static struct client_rest_call *create_call(struct client_rest *r, const struct 
 	return c;
 }
 
-bool client_rest_call(struct client_rest *r, const struct request *q,
-		      void (*done)(void *arg, const struct answer *response, const char *error),
+bool client_rest_call(struct client_rest *r, const struct client_request *q,
+		      void (*done)(void *arg, const struct client_response *response,
+				   const char *error),
 		      void *arg)
 {
 	struct client_rest_call *c = create_call(r, q, done, arg);
@@ -340,9 +344,11 @@ bool client_rest_call(struct client_rest *r, const struct request *q,
 	return c;
 }
 
-bool client_rest_flow(struct client_rest *r, const struct request *q, const struct client_flow *f,
-		      void (*done)(void *arg, const struct answer *response, const char *error),
-		      void *arg)
+bool client_rest_stream(struct client_rest *r, const struct client_request *q,
+			const struct client_stream *f,
+			void (*done)(void *arg, const struct client_response *response,
+				     const char *error),
+			void *arg)
 {
 	struct client_rest_call *c = create_call(r, q, done, arg);
 
@@ -386,7 +392,7 @@ void client_rest_close(struct client_rest *r, void (*closed)(void *arg), void *a
 	r->closed = closed;
 	r->arg = arg;
 	if (r->call)
-		os_conn_close(&r->call->conn);
+		client_conn_close(&r->call->conn);
 	else
 		free_client(r);
 }

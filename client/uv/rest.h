@@ -12,9 +12,9 @@
 
 #include <uv.h>
 
-#define REST_CALL_MS 10000	/* timeout of a request, per gateway */
-#define REST_IDLE_MS 30000	/* idle timeout of a streaming request */
-#define REST_PIECE (128u << 10) /* bytes of a streamed body buffered at a time */
+#define REST_CALL_MS 10000	       /* timeout of a request, per gateway */
+#define REST_IDLE_MS 30000	       /* idle timeout of a streaming request */
+#define REST_STREAM_CHUNK (128u << 10) /* bytes of a streamed body buffered at a time */
 
 struct client_rest;
 
@@ -26,25 +26,27 @@ int client_rest_open(struct client_rest **out, uv_loop_t *loop, const char *cons
 /* Copies and starts a request, or returns false if one is in progress. `done` runs once, in a
  * later loop iteration. If no gateway responded, `response` is NULL and `error` gives the
  * cause. */
-bool client_rest_call(struct client_rest *r, const struct request *request,
-		      void (*done)(void *arg, const struct answer *response, const char *error),
+bool client_rest_call(struct client_rest *r, const struct client_request *request,
+		      void (*done)(void *arg, const struct client_response *response,
+				   const char *error),
 		      void *arg);
 
 /* Callbacks for bodies that are too large to buffer or to transfer within REST_CALL_MS. */
-struct client_flow {
+struct client_stream {
 	/* Optional. Fills p with the next n bytes of the request body, whose total size is
 	 * body_len. Returning false fails the request. */
-	bool (*give)(void *arg, void *p, size_t n);
+	bool (*read_body)(void *arg, void *p, size_t n);
 	/* Optional. Receives the response body in parts. Returning false aborts the request. */
-	bool (*take)(void *arg, const struct answer *response, const void *p, size_t n);
+	bool (*on_body)(void *arg, const struct client_response *response, const void *p, size_t n);
 	void *arg;
 };
 /* Like client_rest_call(), but streams the bodies and tries only one gateway. After a failure,
  * the next request uses the next gateway. */
-bool client_rest_flow(struct client_rest *r, const struct request *request,
-		      const struct client_flow *stream,
-		      void (*done)(void *arg, const struct answer *response, const char *error),
-		      void *arg);
+bool client_rest_stream(struct client_rest *r, const struct client_request *request,
+			const struct client_stream *stream,
+			void (*done)(void *arg, const struct client_response *response,
+				     const char *error),
+			void *arg);
 bool client_rest_busy(const struct client_rest *r);
 
 /* Frees the client. A request in progress is cancelled without calling its `done`. `closed`

@@ -26,22 +26,22 @@
 
 struct upload_job {
 	struct list link; /* in uploader.jobs, oldest first */
-	struct ship *uploader;
-	struct shipment upload;
+	struct uploader *uploader;
+	struct pending_upload upload;
 	struct buf bytes; /* storage for the spans of `upload` */
 	bool staged, encrypting;
 	unsigned n_uploaded; /* files uploaded so far; also the index of the next */
 	/* The remaining fields are used during encryption. */
 	uv_work_t work;
 	int fd[CONTENT_ATTACHMENTS_MAX];
-	struct sealing staging;
+	struct staging_job staging;
 	uint64_t total; /* bytes of all files */
 	int rv;
 	struct err e;
 };
 
-struct ship {
-	struct ship_config cfg;
+struct uploader {
+	struct uploader_config cfg;
 	char *token, *staging_dir;
 	struct list jobs;
 	unsigned n;
@@ -59,19 +59,19 @@ struct ship {
 	void *arg;
 };
 
-static void start_next_request(struct ship *u);
+static void start_next_request(struct uploader *u);
 
 /* ---- jobs -------------------------------------------------------------------------------- */
 
-static void emit_event(struct ship *u, enum ship_event_type type, struct upload_job *job,
+static void emit_event(struct uploader *u, enum uploader_event_type type, struct upload_job *job,
 		       uint64_t done, uint64_t total, const char *reason)
 {
-	const struct ship_event ev = { .type = type,
-				       .shipment = &job->upload,
-				       .file = job->n_uploaded,
-				       .done = done,
-				       .total = total,
-				       .why = reason };
+	const struct uploader_event ev = { .type = type,
+					   .upload = &job->upload,
+					   .file = job->n_uploaded,
+					   .done = done,
+					   .total = total,
+					   .reason = reason };
 
 	if (u->cfg.event && !u->closing)
 		u->cfg.event(u->cfg.arg, &ev);
@@ -83,8 +83,8 @@ static void copy_borrowed_data(struct upload_job *job)
 	struct buf b = BUF_INIT;
 
 	buf_reserve(&b, 65536);
-	shipment_put(&b, &job->upload);
-	AZ(shipment_get(&job->upload, job->upload.id, b.data, b.len));
+	pending_upload_encode(&b, &job->upload);
+	AZ(pending_upload_decode(&job->upload, job->upload.id, b.data, b.len));
 	prim_wipe_buf(&job->bytes);
 	job->bytes = b;
 }
@@ -99,19 +99,19 @@ static void free_job(struct upload_job *job)
 	free(job);
 }
 
-static void remove_files(const struct ship *u, const struct upload_job *job)
+static void remove_files(const struct uploader *u, const struct upload_job *job)
 {
 	unsigned i;
 
 	for (i = 0; i < job->upload.n; i++) {
-		char *path = shipment_path(u->staging_dir, job->upload.id, i);
+		char *path = pending_upload_path(u->staging_dir, job->upload.id, i);
 
 		unlink(path);
 		free(path);
 	}
 }
 
-static struct upload_job *add_job(struct ship *u, uint64_t id)
+static struct upload_job *add_job(struct uploader *u, uint64_t id)
 {
 	struct upload_job *job = xcalloc(1, sizeof *job);
 	struct list *node = u->jobs.prev;
@@ -128,7 +128,7 @@ static struct upload_job *add_job(struct ship *u, uint64_t id)
 	return job;
 }
 
-static void stop_upload(struct ship *u)
+static void stop_upload(struct uploader *u)
 {
 	if (u->fd >= 0)
 		close(u->fd);
@@ -137,14 +137,14 @@ static void stop_upload(struct ship *u)
 }
 
 /* Fails a job permanently, and deletes its row and staging files. */
-static void fail_job(struct ship *u, struct upload_job *job, const char *reason)
+static void fail_job(struct uploader *u, struct upload_job *job, const char *reason)
 {
 	struct err e;
 
 	stop_upload(u);
-	crypt_ship_drop(u->cfg.crypt, job->upload.id, &e);
+	pending_upload_delete(u->cfg.messenger, job->upload.id, &e);
 	remove_files(u, job);
-	emit_event(u, SHIP_FAILED, job, 0, 0, reason);
+	emit_event(u, UPLOADER_EV_FAILED, job, 0, 0, reason);
 	free_job(job);
 }
 
@@ -156,16 +156,16 @@ static void encrypt_files(uv_work_t *work)
 	unsigned i;
 
 	for (i = 0; i < job->upload.n && !job->rv; i++) {
-		char *path = shipment_path(job->uploader->staging_dir, job->upload.id, i);
+		char *path = pending_upload_path(job->uploader->staging_dir, job->upload.id, i);
 
 		job->staging.fd = job->fd[i];
 		job->staging.path = path;
-		job->staging.a = &job->upload.file[i].a;
-		job->rv = sealing_run(&job->staging, &job->e);
+		job->staging.attachment = &job->upload.file[i].attachment;
+		job->rv = staging_job_run(&job->staging, &job->e);
 		free(path);
 	}
 	if (!job->rv) {
-		char *path = shipment_path(job->uploader->staging_dir, job->upload.id, 0);
+		char *path = pending_upload_path(job->uploader->staging_dir, job->upload.id, 0);
 
 		job->rv = file_sync_parent(path, &job->e);
 		free(path);
@@ -177,7 +177,7 @@ static void release_ref(void *arg);
 static void on_encrypted(uv_work_t *work, int status)
 {
 	struct upload_job *job = work->data;
-	struct ship *u = job->uploader;
+	struct uploader *u = job->uploader;
 	unsigned i;
 
 	for (i = 0; i < job->upload.n; i++)
@@ -187,15 +187,15 @@ static void on_encrypted(uv_work_t *work, int status)
 		job->rv = err_set(&job->e, ERR_CLOSED, "the upload was cancelled");
 	if (!job->rv) {
 		copy_borrowed_data(job);
-		job->rv = crypt_ship_keep(u->cfg.crypt, &job->upload, &job->e);
+		job->rv = pending_upload_store(u->cfg.messenger, &job->upload, &job->e);
 	}
 	if (job->rv) {
 		remove_files(u, job);
-		emit_event(u, SHIP_FAILED, job, 0, 0, job->e.msg);
+		emit_event(u, UPLOADER_EV_FAILED, job, 0, 0, job->e.msg);
 		free_job(job);
 	} else {
 		job->staged = true;
-		emit_event(u, SHIP_KEPT, job, 0, 0, NULL);
+		emit_event(u, UPLOADER_EV_STAGED, job, 0, 0, NULL);
 	}
 	if (!u->closing)
 		start_next_request(u);
@@ -204,7 +204,7 @@ static void on_encrypted(uv_work_t *work, int status)
 
 static void on_progress_timer(uv_timer_t *t)
 {
-	struct ship *u = t->data;
+	struct uploader *u = t->data;
 	bool active = false;
 
 	LIST_FOREACH(node, &u->jobs) {
@@ -213,22 +213,22 @@ static void on_progress_timer(uv_timer_t *t)
 		if (!job->encrypting)
 			continue;
 		active = true;
-		emit_event(u, SHIP_SEALING, job,
+		emit_event(u, UPLOADER_EV_ENCRYPTING, job,
 			   __atomic_load_n(&job->staging.done, __ATOMIC_RELAXED), job->total, NULL);
 	}
 	if (!active)
 		uv_timer_stop(t);
 }
 
-static int validate_message(const struct ship *u, struct span text, const struct ship_source *src,
-			    unsigned n, struct err *e)
+static int validate_message(const struct uploader *u, struct span text,
+			    const struct uploader_source *src, unsigned n, struct err *e)
 {
 	unsigned i;
 
-	if (u->n == SHIP_MAX)
+	if (u->n == UPLOADER_PENDING_MAX)
 		return err_set(e, ERR_FULL,
 			       "cannot send: %d messages are already waiting for uploads",
-			       SHIP_MAX);
+			       UPLOADER_PENDING_MAX);
 	if (n == 0 || n > CONTENT_ATTACHMENTS_MAX || text.n > CONTENT_TEXT_MAX)
 		return err_set(e, ERR_INVALID,
 			       "cannot send: the message must have 1 to %d files and at "
@@ -237,18 +237,18 @@ static int validate_message(const struct ship *u, struct span text, const struct
 	if (!utf8_valid(text.p, text.n))
 		return err_set(e, ERR_INVALID, "cannot send: the text is not valid UTF-8");
 	for (i = 0; i < n; i++) {
-		if (attachment_check(&src[i].about, e))
+		if (attachment_check(&src[i].metadata, e))
 			return ERR_INVALID;
-		if (strlen(src[i].path) > SHIPMENT_SOURCE_MAX)
+		if (strlen(src[i].path) > UPLOAD_SOURCE_PATH_MAX)
 			return err_set(e, ERR_INVALID,
 				       "cannot attach file: the path exceeds %d bytes",
-				       SHIPMENT_SOURCE_MAX);
+				       UPLOAD_SOURCE_PATH_MAX);
 	}
 	return 0;
 }
 
-int ship_send(struct ship *u, uint64_t to, const uint8_t *mid, struct span text,
-	      const struct ship_source *src, unsigned n, uint64_t *id, struct err *e)
+int uploader_send(struct uploader *u, uint64_t to, const uint8_t *mid, struct span text,
+		  const struct uploader_source *src, unsigned n, uint64_t *id, struct err *e)
 {
 	int rv = validate_message(u, text, src, n, e);
 	struct upload_job *job;
@@ -268,11 +268,11 @@ int ship_send(struct ship *u, uint64_t to, const uint8_t *mid, struct span text,
 	else
 		rand_fill(&rand_real, job->upload.mid, sizeof job->upload.mid);
 	for (i = 0; i < n; i++) {
-		struct shipment_file *f = &job->upload.file[i];
+		struct pending_upload_file *f = &job->upload.file[i];
 		struct stat st;
 
 		job->total += fstat(src[i].fd, &st) ? 0 : (uint64_t)st.st_size;
-		f->a = src[i].about;
+		f->attachment = src[i].metadata;
 		f->source = span_text(src[i].path);
 		f->size = src[i].size;
 		f->mtime_ns = src[i].mtime_ns;
@@ -292,7 +292,7 @@ int ship_send(struct ship *u, uint64_t to, const uint8_t *mid, struct span text,
 
 /* ---- uploading ----------------------------------------------------------- */
 
-static struct upload_job *first_staged_job(const struct ship *u)
+static struct upload_job *first_staged_job(const struct uploader *u)
 {
 	LIST_FOREACH(node, &u->jobs)
 		if (container_of(node, struct upload_job, link)->staged)
@@ -302,7 +302,7 @@ static struct upload_job *first_staged_job(const struct ship *u)
 
 static bool read_body(void *arg, void *p, size_t n)
 {
-	struct ship *u = arg;
+	struct uploader *u = arg;
 	uint8_t *q = p;
 
 	while (n) {
@@ -316,7 +316,7 @@ static bool read_body(void *arg, void *p, size_t n)
 		n -= (size_t)r;
 		u->offset += (uint64_t)r;
 	}
-	emit_event(u, SHIP_UPLOAD, u->current, u->offset, u->tus.len, NULL);
+	emit_event(u, UPLOADER_EV_PROGRESS, u->current, u->offset, u->tus.len, NULL);
 	return true;
 }
 
@@ -326,46 +326,48 @@ static void on_retry_timer(uv_timer_t *t)
 }
 
 /* Persists the server's object ID before any data is sent, so that the upload can resume. */
-static int store_object_id(struct ship *u, struct upload_job *job, struct err *e)
+static int store_object_id(struct uploader *u, struct upload_job *job, struct err *e)
 {
-	struct shipment_file *f = &job->upload.file[job->n_uploaded];
+	struct pending_upload_file *f = &job->upload.file[job->n_uploaded];
 
-	if (f->made && memcmp(f->a.object, u->tus.object, sizeof f->a.object) == 0)
+	if (f->created &&
+	    memcmp(f->attachment.object, u->tus.object, sizeof f->attachment.object) == 0)
 		return 0;
-	memcpy(f->a.object, u->tus.object, sizeof f->a.object);
-	f->made = true;
-	return crypt_ship_keep(u->cfg.crypt, &job->upload, e);
+	memcpy(f->attachment.object, u->tus.object, sizeof f->attachment.object);
+	f->created = true;
+	return pending_upload_store(u->cfg.messenger, &job->upload, e);
 }
 
-static void on_response(void *arg, const struct answer *response, const char *reason)
+static void on_response(void *arg, const struct client_response *response, const char *reason)
 {
-	struct ship *u = arg;
+	struct uploader *u = arg;
 	struct upload_job *job = u->current;
 	struct tus *t = &u->tus;
 	struct err e;
 
-	tus_answer(t, response);
-	if (t->state == TUS_REFUSED) {
+	tus_on_response(t, response);
+	if (t->state == TUS_REJECTED) {
 		fail_job(u, job, t->problem);
 	} else if (t->state != TUS_CREATE && store_object_id(u, job, &e)) {
-		emit_event(u, SHIP_WAITS, job, 0, 0, e.msg); /* the store failed, so do not retry */
+		emit_event(u, UPLOADER_EV_RETRYING, job, 0, 0,
+			   e.msg); /* the store failed, so do not retry */
 		return;
 	} else if (t->state == TUS_DONE) {
-		emit_event(u, SHIP_UPLOAD, job, t->len, t->len, NULL);
+		emit_event(u, UPLOADER_EV_PROGRESS, job, t->len, t->len, NULL);
 		stop_upload(u);
 		job->n_uploaded++;
 	} else if (t->wait_ms) {
-		emit_event(u, SHIP_WAITS, job, 0, 0, response ? t->problem : reason);
+		emit_event(u, UPLOADER_EV_RETRYING, job, 0, 0, response ? t->problem : reason);
 		uv_timer_start(&u->retry_timer, on_retry_timer, t->wait_ms, 0);
 		return;
 	}
 	start_next_request(u);
 }
 
-static void begin_file(struct ship *u, struct upload_job *job)
+static void begin_file(struct uploader *u, struct upload_job *job)
 {
-	const struct shipment_file *f = &job->upload.file[job->n_uploaded];
-	char *path = shipment_path(u->staging_dir, job->upload.id, job->n_uploaded);
+	const struct pending_upload_file *f = &job->upload.file[job->n_uploaded];
+	char *path = pending_upload_path(u->staging_dir, job->upload.id, job->n_uploaded);
 
 	u->fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	free(path);
@@ -373,17 +375,17 @@ static void begin_file(struct ship *u, struct upload_job *job)
 		fail_job(u, job, "cannot open the encrypted copy of the attachment");
 		return;
 	}
-	tus_init(&u->tus, attachment_sealed_len(f->a.len), f->a.digest,
-		 f->made ? f->a.object : NULL, &rand_real);
+	tus_init(&u->tus, attachment_encrypted_len(f->attachment.len), f->attachment.digest,
+		 f->created ? f->attachment.object : NULL, &rand_real);
 	u->uploading = true;
 }
 
 /* Moves a fully uploaded message to the outbox. Returns false if it must be retried later. */
-static bool send_message(struct ship *u, struct upload_job *job)
+static bool send_message(struct uploader *u, struct upload_job *job)
 {
-	struct ship_event ev = { .type = SHIP_SENT, .shipment = &job->upload };
+	struct uploader_event ev = { .type = UPLOADER_EV_SENT, .upload = &job->upload };
 	struct err e;
-	int rv = crypt_ship_send(u->cfg.crypt, &job->upload, &ev.seq, &e);
+	int rv = pending_upload_send(u->cfg.messenger, &job->upload, &ev.seq, &e);
 
 	if (rv == ERR_FULL) { /* wait for the outbox to drain */
 		uv_timer_start(&u->retry_timer, on_retry_timer, TUS_RETRY_MIN_MS, 0);
@@ -401,10 +403,10 @@ static bool send_message(struct ship *u, struct upload_job *job)
 }
 
 /* Starts the next request, unless a request or a retry delay is in progress. */
-static void start_next_request(struct ship *u)
+static void start_next_request(struct uploader *u)
 {
-	const struct client_flow stream = { .give = read_body, .arg = u };
-	struct request q;
+	const struct client_stream stream = { .read_body = read_body, .arg = u };
+	struct client_request q;
 
 	if (u->closing || client_rest_busy(u->rest) || uv_is_active((uv_handle_t *)&u->retry_timer))
 		return;
@@ -417,11 +419,11 @@ static void start_next_request(struct ship *u)
 		else if (!send_message(u, u->current))
 			return;
 	}
-	tus_next(&u->tus, &q);
+	tus_next_request(&u->tus, &q);
 	q.token = u->token;
 	u->offset = u->tus.offset;
 	if (u->tus.state == TUS_SEND)
-		AN(client_rest_flow(u->rest, &q, &stream, on_response, u));
+		AN(client_rest_stream(u->rest, &q, &stream, on_response, u));
 	else
 		AN(client_rest_call(u->rest, &q, on_response, u));
 }
@@ -430,18 +432,18 @@ static void start_next_request(struct ship *u)
 
 static void on_row(void *arg, uint64_t id, struct buf *bytes)
 {
-	struct ship *u = arg;
+	struct uploader *u = arg;
 	struct upload_job *job = add_job(u, id);
 
 	job->bytes = *bytes;
 	buf_init(bytes);
-	if (shipment_get(&job->upload, id, job->bytes.data, job->bytes.len))
+	if (pending_upload_decode(&job->upload, id, job->bytes.data, job->bytes.len))
 		free_job(job); /* probably a newer format; keep the row */
 	else
 		job->staged = true;
 }
 
-static bool file_has_job(const struct ship *u, const char *name)
+static bool file_has_job(const struct uploader *u, const char *name)
 {
 	char *end;
 	uint64_t id = strtoull(name, &end, 10);
@@ -453,7 +455,7 @@ static bool file_has_job(const struct ship *u, const char *name)
 }
 
 /* Creates the staging directory, and deletes files that a crash left without a job. */
-static int prepare_staging_dir(struct ship *u, struct err *e)
+static int prepare_staging_dir(struct uploader *u, struct err *e)
 {
 	struct dirent *d;
 	DIR *dir;
@@ -474,17 +476,17 @@ static int prepare_staging_dir(struct ship *u, struct err *e)
 	return 0;
 }
 
-int ship_open(struct ship **out, const struct ship_config *cfg, struct err *e)
+int uploader_open(struct uploader **out, const struct uploader_config *cfg, struct err *e)
 {
-	struct ship *u = xcalloc(1, sizeof *u);
+	struct uploader *u = xcalloc(1, sizeof *u);
 	int rv;
 
 	u->cfg = *cfg;
 	u->fd = -1;
-	u->staging_dir = xstrdup(cfg->folder);
+	u->staging_dir = xstrdup(cfg->staging_dir);
 	u->token = xstrdup(cfg->token);
 	list_init(&u->jobs);
-	crypt_ship_each(cfg->crypt, on_row, u);
+	pending_upload_each(cfg->messenger, on_row, u);
 	rv = prepare_staging_dir(u, e);
 	if (!rv)
 		rv = client_rest_open(&u->rest, cfg->loop, cfg->gateways, cfg->n_gateways, cfg->ca,
@@ -505,15 +507,15 @@ int ship_open(struct ship **out, const struct ship_config *cfg, struct err *e)
 	return 0;
 }
 
-static bool is_same_message(const struct shipment *s, struct span text,
-			    const struct ship_source *src, unsigned n)
+static bool is_same_message(const struct pending_upload *s, struct span text,
+			    const struct uploader_source *src, unsigned n)
 {
 	unsigned i;
 
 	if (s->n != n || s->text.n != text.n || (text.n && memcmp(s->text.p, text.p, text.n)))
 		return false;
 	for (i = 0; i < n; i++) {
-		const struct shipment_file *f = &s->file[i];
+		const struct pending_upload_file *f = &s->file[i];
 
 		if (f->size != src[i].size || f->mtime_ns != src[i].mtime_ns ||
 		    f->source.n != strlen(src[i].path) ||
@@ -523,8 +525,8 @@ static bool is_same_message(const struct shipment *s, struct span text,
 	return true;
 }
 
-uint64_t ship_find(const struct ship *u, uint64_t to, const uint8_t *mid, struct span text,
-		   const struct ship_source *src, unsigned n)
+uint64_t uploader_find(const struct uploader *u, uint64_t to, const uint8_t *mid, struct span text,
+		       const struct uploader_source *src, unsigned n)
 {
 	LIST_FOREACH(node, &u->jobs) {
 		const struct upload_job *job = container_of(node, struct upload_job, link);
@@ -537,12 +539,12 @@ uint64_t ship_find(const struct ship *u, uint64_t to, const uint8_t *mid, struct
 	return 0;
 }
 
-unsigned ship_waiting(const struct ship *u)
+unsigned uploader_pending_count(const struct uploader *u)
 {
 	return u->n;
 }
 
-unsigned ship_unsealed(const struct ship *u)
+unsigned uploader_unstaged_count(const struct uploader *u)
 {
 	unsigned n = 0;
 
@@ -551,7 +553,7 @@ unsigned ship_unsealed(const struct ship *u)
 	return n;
 }
 
-void ship_token(struct ship *u, const char *token)
+void uploader_set_token(struct uploader *u, const char *token)
 {
 	explicit_bzero(u->token, strlen(u->token));
 	free(u->token);
@@ -560,7 +562,7 @@ void ship_token(struct ship *u, const char *token)
 
 static void release_ref(void *arg)
 {
-	struct ship *u = arg;
+	struct uploader *u = arg;
 	void (*closed)(void *) = u->closed;
 
 	AN(u->refs > 0);
@@ -584,7 +586,7 @@ static void on_handle_closed(uv_handle_t *h)
 	release_ref(h->data);
 }
 
-void ship_close(struct ship *u, void (*closed)(void *arg), void *arg)
+void uploader_close(struct uploader *u, void (*closed)(void *arg), void *arg)
 {
 	u->closing = true;
 	u->closed = closed;

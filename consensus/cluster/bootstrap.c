@@ -9,7 +9,7 @@
 #include <stdlib.h>
 
 struct bootstrap {
-	struct node_call call;
+	struct shard_call call;
 	bool proposing;
 };
 
@@ -18,7 +18,7 @@ static struct bootstrap *state_of(const struct node *n)
 	return node_modules(n)->bootstrap;
 }
 
-static void on_proposed(struct node_call *c, int status, const struct fsm_result *r)
+static void on_proposed(struct shard_call *c, int status, const struct fsm_result *r)
 {
 	struct node *n = c->arg;
 
@@ -31,22 +31,22 @@ static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
 	struct shard *s = node_shard(n, 0);
-	struct system_cmd cmd = { .type = SYSTEM_CMD_META_INIT, .shards = node_shards(n) };
-	struct group_info raft;
+	struct system_cmd cmd = { .type = SYSTEM_CMD_META_INIT, .shards = node_shard_count(n) };
+	struct raft_group_info raft;
 
-	if (!shard_works(s) || slot_table_epoch(n) || state_of(n)->proposing ||
-	    s->role != GROUP_LEADER || s->fly_n || s->forming.n)
+	if (!shard_is_healthy(s) || slot_table_epoch(n) || state_of(n)->proposing ||
+	    s->role != RAFT_GROUP_LEADER || s->n_inflight || s->open_batch.n)
 		return;
 	/* An unapplied entry may already create the cluster. A second one, with a level
 	 * chosen while an older node is down, would stop that node. */
-	group_info(s->group, &raft);
+	raft_group_info(s->group, &raft);
 	if (raft.applied_index < raft.last_index)
 		return;
-	cmd.level = feature_of_birth(n, now_ms);
+	cmd.level = feature_initial_level(n, now_ms);
 	if (!cmd.level)
 		return;
 	state_of(n)->proposing = true;
-	state_of(n)->call = (struct node_call){ .cb = on_proposed, .arg = n };
+	state_of(n)->call = (struct shard_call){ .cb = on_proposed, .arg = n };
 	node_propose_system(n, 0, &cmd, &state_of(n)->call);
 }
 

@@ -10,11 +10,11 @@
 #include <stdlib.h>
 
 #define MIN_UPTIME_MS 3000 /* a peer becomes eligible after being connected this long */
-#define STEPS_MAX (3 * PLACE_STEPS_MAX) /* includes timed-out steps of earlier plans */
+#define STEPS_MAX (3 * PLACEMENT_STEPS_MAX) /* includes timed-out steps of earlier plans */
 
 struct pending_step {
 	struct node_change_call call;
-	struct place_step step;
+	struct placement_step step;
 	struct controller *controller;
 	uint32_t round;
 	bool used;
@@ -23,7 +23,7 @@ struct pending_step {
 struct controller {
 	struct node *n;
 	struct reconcile reconciler;
-	struct node_look poll;
+	struct replica_poll_request poll;
 	uint32_t poll_round;
 	bool polling;
 	struct pending_step steps[STEPS_MAX];
@@ -34,44 +34,44 @@ static struct controller *state_of(const struct node *n)
 	return node_modules(n)->controller;
 }
 
-bool node_is_kept(const struct node *n)
+bool controller_manages_placement(const struct node *n)
 {
-	const struct members *t = node_members(n);
+	const struct node_table *t = node_table_get(n);
 
 	return t->epoch && reconcile_needed(t);
 }
 
-uint64_t node_unfit(const struct node *n)
+uint64_t controller_ineligible_nodes(const struct node *n)
 {
 	uint64_t ineligible = 0, id, now_ms = node_now_ms(n);
 
-	for (id = 1; id < NET_NODE_MAX; id++) {
+	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		uint64_t up = node_peer(n, id)->connected_ms;
 
 		if (id == node_id(n) ?
-			    node_is_draining(n) || disk_monitor_level(n) >= LEVEL_REFUSE :
+			    node_is_draining(n) || disk_monitor_level(n) >= PRESSURE_REFUSE :
 			    node_peer(n, id)->draining ||
-				    disk_monitor_peer_level(n, id) >= LEVEL_REFUSE ||
+				    disk_monitor_peer_level(n, id) >= PRESSURE_REFUSE ||
 				    (up && now_ms - up < MIN_UPTIME_MS))
 			ineligible |= 1ull << id;
 	}
 	return ineligible;
 }
 
-const struct place_plan *node_plan(const struct node *n)
+const struct placement_plan *controller_plan(const struct node *n)
 {
 	return &state_of(n)->reconciler.plan;
 }
 
-static void on_poll_done(struct node_look *l)
+static void on_poll_done(struct replica_poll_request *l)
 {
 	struct controller *controller = l->arg;
 	uint32_t i;
 
 	controller->polling = false;
-	for (i = 0; i < node_shards(controller->n); i++)
-		reconcile_viewed(&controller->reconciler, controller->poll_round, i,
-				 node_picture(controller->n, i));
+	for (i = 0; i < node_shard_count(controller->n); i++)
+		reconcile_on_report(&controller->reconciler, controller->poll_round, i,
+				    replica_report_get(controller->n, i));
 }
 
 /* One poll reports on all shards, so only the request for shard 0 starts one. */
@@ -85,8 +85,8 @@ static void request_report(void *arg, uint32_t shard)
 	if (controller->polling)
 		return;
 	controller->polling = true;
-	controller->poll = (struct node_look){ .cb = on_poll_done, .arg = controller };
-	node_look(controller->n, &controller->poll);
+	controller->poll = (struct replica_poll_request){ .cb = on_poll_done, .arg = controller };
+	replica_poll_start(controller->n, &controller->poll);
 }
 
 static void on_step_done(struct node_change_call *c, int status, const char *reason)
@@ -94,16 +94,16 @@ static void on_step_done(struct node_change_call *c, int status, const char *rea
 	struct pending_step *pending = c->arg;
 
 	pending->used = false;
-	reconcile_stepped(&pending->controller->reconciler, pending->round, &pending->step, status,
-			  reason);
+	reconcile_on_step_done(&pending->controller->reconciler, pending->round, &pending->step,
+			       status, reason);
 }
 
-static void execute_step(void *arg, const struct place_step *s, bool allow_single_voter)
+static void execute_step(void *arg, const struct placement_step *s, bool allow_single_voter)
 {
-	static const enum group_change_op change[] = {
-		[PLACE_ADD] = GROUP_ADD,
-		[PLACE_PROMOTE] = GROUP_PROMOTE,
-		[PLACE_REMOVE] = GROUP_REMOVE,
+	static const enum raft_group_change_op change[] = {
+		[PLACEMENT_ADD] = RAFT_GROUP_ADD,
+		[PLACEMENT_PROMOTE] = RAFT_GROUP_PROMOTE,
+		[PLACEMENT_REMOVE] = RAFT_GROUP_REMOVE,
 	};
 	struct controller *controller = arg;
 	struct pending_step *pending;
@@ -112,8 +112,8 @@ static void execute_step(void *arg, const struct place_step *s, bool allow_singl
 	for (i = 0; i < STEPS_MAX && controller->steps[i].used; i++)
 		;
 	if (i == STEPS_MAX) {
-		reconcile_stepped(&controller->reconciler, controller->reconciler.round, s,
-				  ERR_BUSY, "too many placement steps are in progress");
+		reconcile_on_step_done(&controller->reconciler, controller->reconciler.round, s,
+				       ERR_BUSY, "too many placement steps are in progress");
 		return;
 	}
 	pending = &controller->steps[i];
@@ -122,7 +122,7 @@ static void execute_step(void *arg, const struct place_step *s, bool allow_singl
 					  .used = true,
 					  .step = *s };
 	pending->call = (struct node_change_call){ .cb = on_step_done, .arg = pending };
-	if (s->op == PLACE_TRANSFER)
+	if (s->op == PLACEMENT_TRANSFER)
 		node_transfer_to(controller->n, s->shard, s->node, &pending->call);
 	else
 		node_change(controller->n, s->shard, change[s->op], s->node, allow_single_voter,
@@ -133,7 +133,7 @@ static bool replica_missing(void *arg, uint8_t id, uint32_t shard)
 {
 	struct controller *controller = arg;
 
-	return node_lacks(controller->n, id, shard);
+	return replica_report_missing(controller->n, id, shard);
 }
 
 static const struct reconcile_ops ops = { request_report, execute_step, replica_missing };
@@ -142,21 +142,21 @@ static bool is_controller(const struct node *n)
 {
 	const struct shard *s = node_shard(n, 0);
 
-	return s->group && !s->faulty && s->role == GROUP_LEADER && !node_is_draining(n);
+	return s->group && !s->faulty && s->role == RAFT_GROUP_LEADER && !node_is_draining(n);
 }
 
 static int check_accepts_requests(const struct node *n, struct err *e)
 {
 	if (!is_controller(n))
 		return err_set(e, ERR_NOT_LEADER, "the node is no longer the controller");
-	if (!node_is_kept(n))
+	if (!controller_manages_placement(n))
 		return err_set(e, ERR_INVALID,
 			       "placement is fixed while the cluster consists only of its "
 			       "active bootstrap nodes");
 	return 0;
 }
 
-int steward_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct err *e)
+int controller_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct err *e)
 {
 	int rv = check_accepts_requests(n, e);
 
@@ -165,7 +165,7 @@ int steward_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struc
 	return rv;
 }
 
-int steward_balance(struct node *n, struct err *e)
+int controller_balance(struct node *n, struct err *e)
 {
 	int rv = check_accepts_requests(n, e);
 
@@ -179,8 +179,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct node *n = arg;
 	bool active = is_controller(n);
 
-	reconcile_tick(&state_of(n)->reconciler, now_ms, active, node_members(n), node_reach(n),
-		       node_unfit(n));
+	reconcile_tick(&state_of(n)->reconciler, now_ms, active, node_table_get(n),
+		       node_reachable_set(n), controller_ineligible_nodes(n));
 }
 
 static void on_close(void *arg)
@@ -198,7 +198,8 @@ struct controller *controller_create(struct node *n)
 	struct controller *state = xcalloc(1, sizeof *state);
 
 	state->n = n;
-	reconcile_init(&state->reconciler, node_shards(n), &node_config(n)->placement, &ops, state);
+	reconcile_init(&state->reconciler, node_shard_count(n), &node_config(n)->placement, &ops,
+		       state);
 	node_register(n, &handlers, n);
 	return state;
 }

@@ -10,20 +10,20 @@ struct node;
 
 /* Returns true if the controller places replicas and leaders, which it does once the cluster
  * differs from its bootstrap membership. */
-bool node_is_kept(const struct node *n);
+bool controller_manages_placement(const struct node *n);
 
 /* Returns the nodes that should currently neither lead nor receive replicas, one bit per node
  * ID. Such a node is short of disk space, is shutting down, or has only just connected. */
-uint64_t node_unfit(const struct node *n);
+uint64_t controller_ineligible_nodes(const struct node *n);
 
 /* Returns the current or most recent plan. It is meaningful only on the controller. */
-const struct place_plan *node_plan(const struct node *n);
+const struct placement_plan *controller_plan(const struct node *n);
 
 /* Submit an operator's request to move a replica or to balance the leaders. They return 0,
  * ERR_NOT_LEADER if this node is not the controller, ERR_INVALID if the controller does not
  * manage placement, or an error of reconcile_move(). */
-int steward_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct err *e);
-int steward_balance(struct node *n, struct err *e);
+int controller_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to, struct err *e);
+int controller_balance(struct node *n, struct err *e);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct controller *controller_create(struct node *n);

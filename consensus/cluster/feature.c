@@ -23,10 +23,10 @@ struct feature_gate {
 	uint32_t max;	 /* highest level that this node supports */
 	uint64_t opened_ms;
 	bool raising;
-	struct node_call call;
+	struct shard_call call;
 	/* Highest level of each peer, or 0 if it has announced none on this connection. */
-	uint32_t peer_max[NET_NODE_MAX];
-	uint32_t announced[NET_NODE_MAX]; /* level last sent to each peer, or 0 */
+	uint32_t peer_max[NODE_ID_LIMIT];
+	uint32_t announced[NODE_ID_LIMIT]; /* level last sent to each peer, or 0 */
 };
 
 static struct feature_gate *state_of(const struct node *n)
@@ -52,10 +52,10 @@ static void save_level(struct node *n)
 	struct err e = { 0 };
 
 	if (!m->node_id ||
-	    (m->feature_level == state_of(n)->level && m->history_epoch == state_of(n)->epoch))
+	    (m->feature_level == state_of(n)->level && m->cluster_epoch == state_of(n)->epoch))
 		return;
 	m->feature_level = state_of(n)->level;
-	m->history_epoch = state_of(n)->epoch;
+	m->cluster_epoch = state_of(n)->epoch;
 	if (nodemeta_save(node_env(n)->disk, m, &e))
 		node_fatal(n, &e);
 }
@@ -108,7 +108,7 @@ int feature_open(struct node *n, struct err *e)
 			 node_config(n)->feature_max :
 			 FEATURE_MAX;
 	f->level = m->node_id && m->feature_level > 1 ? m->feature_level : 1;
-	f->epoch = m->history_epoch ? (uint32_t)m->history_epoch : !m->joined;
+	f->epoch = m->cluster_epoch ? (uint32_t)m->cluster_epoch : !m->joined;
 	if (f->level > f->max) {
 		unsupported_level_error(n, f->level, e);
 		return err_wrap(e, "cannot use node.meta; nothing was changed");
@@ -149,7 +149,7 @@ void feature_peer_down(struct node *n, uint64_t peer)
 	state_of(n)->peer_max[peer] = 0;
 }
 
-void feature_on_about(struct node *n, uint64_t peer, struct cursor *c)
+void feature_on_announcement(struct node *n, uint64_t peer, struct cursor *c)
 {
 	uint32_t min = cursor_u32(c), max = cursor_u32(c), level = cursor_u32(c),
 		 epoch = cursor_u32(c);
@@ -175,22 +175,23 @@ void feature_on_about(struct node *n, uint64_t peer, struct cursor *c)
 
 /* ---- Raising the level ------------------------------------------------------------------- */
 
-uint64_t feature_other_members(struct node *n)
+uint64_t feature_other_nodes(struct node *n)
 {
-	const struct members *t = node_members(n);
+	const struct node_table *t = node_table_get(n);
 	uint64_t bits = 0;
-	struct group_info gi;
+	struct raft_group_info gi;
 	unsigned i;
 
 	if (t->epoch)
-		for (i = 1; i < NET_NODE_MAX; i++)
-			if (t->m[i].state != PLACE_NONE && t->m[i].state != PLACE_GONE)
+		for (i = 1; i < NODE_ID_LIMIT; i++)
+			if (t->rows[i].state != NODE_STATE_NONE &&
+			    t->rows[i].state != NODE_STATE_GONE)
 				bits |= 1ull << i;
 	if (!bits)
-		for (i = 0; i < node_config(n)->n_members; i++)
-			bits |= 1ull << node_config(n)->members[i];
-	if (shard_works(node_shard(n, 0))) {
-		group_info(node_shard(n, 0)->group, &gi);
+		for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
+			bits |= 1ull << node_config(n)->bootstrap_nodes[i];
+	if (shard_is_healthy(node_shard(n, 0))) {
+		raft_group_info(node_shard(n, 0)->group, &gi);
 		for (i = 0; i < gi.conf.n; i++)
 			bits |= 1ull << gi.conf.members[i].id;
 	}
@@ -205,7 +206,7 @@ static uint32_t common_level(const struct node *n, uint64_t nodes, uint64_t *lac
 	uint64_t peer;
 
 	*lacking = 0;
-	for (peer = 1; peer < NET_NODE_MAX; peer++) {
+	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
 		uint32_t max = state_of(n)->peer_max[peer];
 
 		if (!(nodes >> peer & 1))
@@ -218,11 +219,11 @@ static uint32_t common_level(const struct node *n, uint64_t nodes, uint64_t *lac
 	return level;
 }
 
-uint32_t feature_of_birth(struct node *n, uint64_t now_ms)
+uint32_t feature_initial_level(struct node *n, uint64_t now_ms)
 {
-	uint64_t nodes = feature_other_members(n), lacking, peer;
+	uint64_t nodes = feature_other_nodes(n), lacking, peer;
 
-	for (peer = 1; peer < NET_NODE_MAX; peer++) {
+	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
 		if (!(nodes >> peer & 1) || node_peer(n, peer)->connected_ms)
 			continue;
 		if (now_ms - state_of(n)->opened_ms < BOOTSTRAP_WAIT_MS)
@@ -232,12 +233,12 @@ uint32_t feature_of_birth(struct node *n, uint64_t now_ms)
 	return common_level(n, nodes, &lacking);
 }
 
-uint32_t feature_possible(struct node *n, uint64_t *lacking)
+uint32_t feature_common_level(struct node *n, uint64_t *lacking)
 {
-	return common_level(n, feature_other_members(n), lacking);
+	return common_level(n, feature_other_nodes(n), lacking);
 }
 
-static void on_raise_done(struct node_call *c, int status, const struct fsm_result *r)
+static void on_raise_done(struct shard_call *c, int status, const struct fsm_result *r)
 {
 	struct node *n = c->arg;
 
@@ -256,17 +257,17 @@ static void on_tick(void *arg, uint64_t now_ms)
 
 	(void)now_ms;
 	if (node_env(n)->net)
-		for (peer = 1; peer < NET_NODE_MAX; peer++)
+		for (peer = 1; peer < NODE_ID_LIMIT; peer++)
 			if (node_peer(n, peer)->connected_ms && f->announced[peer] != f->level)
 				announce_features(n, peer);
-	if (f->raising || !node_config(n)->feature_auto || node_is_stopping(n) || !shard_works(s) ||
-	    s->role != GROUP_LEADER || !slot_table_epoch(n))
+	if (f->raising || !node_config(n)->feature_auto || node_is_stopping(n) ||
+	    !shard_is_healthy(s) || s->role != RAFT_GROUP_LEADER || !slot_table_epoch(n))
 		return;
-	cmd.level = feature_possible(n, &lacking);
+	cmd.level = feature_common_level(n, &lacking);
 	if (cmd.level <= f->level)
 		return;
 	f->raising = true;
-	f->call = (struct node_call){ .cb = on_raise_done, .arg = n };
+	f->call = (struct shard_call){ .cb = on_raise_done, .arg = n };
 	node_propose_system(n, 0, &cmd, &f->call);
 }
 
@@ -307,7 +308,7 @@ void node_feature_info(struct node *n, struct node_feature_info *out)
 	memset(out, 0, sizeof *out);
 	out->level = f->level;
 	out->max = f->max;
-	out->possible = feature_possible(n, &out->lacking);
+	out->possible = feature_common_level(n, &out->lacking);
 	out->epoch = node_epoch(n);
 	out->automatic = node_config(n)->feature_auto;
 	memcpy(out->peer_max, f->peer_max, sizeof out->peer_max);

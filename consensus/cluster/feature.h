@@ -44,17 +44,17 @@ void feature_load(struct node *n);
 /* Handle a new connection, a lost connection and a FEATURES message. */
 void feature_peer_up(struct node *n, uint64_t peer);
 void feature_peer_down(struct node *n, uint64_t peer);
-void feature_on_about(struct node *n, uint64_t peer, struct cursor *c);
+void feature_on_announcement(struct node *n, uint64_t peer, struct cursor *c);
 /* Returns the members of the cluster other than this node, one bit per node ID. */
-uint64_t feature_other_members(struct node *n);
+uint64_t feature_other_nodes(struct node *n);
 
 /* Returns the level for a new cluster, or 0 while the node still waits for other bootstrap
  * nodes. */
-uint32_t feature_of_birth(struct node *n, uint64_t now_ms);
+uint32_t feature_initial_level(struct node *n, uint64_t now_ms);
 
 /* Returns the highest level that all nodes support. *lacking receives the nodes that have not
  * announced support for this node's maximum, one bit per node ID. */
-uint32_t feature_possible(struct node *n, uint64_t *lacking);
+uint32_t feature_common_level(struct node *n, uint64_t *lacking);
 
 /* Returns the active feature level as far as this node knows, which is at least 1. */
 uint32_t feature_level(const struct node *n);

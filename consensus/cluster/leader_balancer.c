@@ -22,18 +22,19 @@ static struct leader_balancer *state_of(const struct node *n)
 	return node_modules(n)->leader_balancer;
 }
 
-bool node_peer_fit(struct node *n, struct shard *s, uint64_t peer, uint64_t now_ms, uint64_t up_ms)
+bool node_peer_can_lead(struct node *n, struct shard *s, uint64_t peer, uint64_t now_ms,
+			uint64_t up_ms)
 {
-	struct group_info gi;
+	struct raft_group_info gi;
 	unsigned i;
 
 	if (!node_peer(n, peer)->connected_ms || node_peer(n, peer)->draining ||
 	    now_ms - node_peer(n, peer)->connected_ms < up_ms)
 		return false;
-	group_info(s->group, &gi);
+	raft_group_info(s->group, &gi);
 	for (i = 0; i < gi.n_voters; i++)
 		if (gi.voters[i] == peer)
-			return gi.match[i] + GROUP_INFLIGHT_MAX >= gi.last_index;
+			return gi.match[i] + RAFT_GROUP_INFLIGHT_MAX >= gi.last_index;
 	return false;
 }
 
@@ -41,22 +42,22 @@ bool node_peer_fit(struct node *n, struct shard *s, uint64_t peer, uint64_t now_
  * follows from the shard number. A leader with a full disk also considers the other voters. */
 static uint64_t choose_leader(struct node *n, struct shard *s, uint64_t now_ms)
 {
-	const struct group_conf *c = group_conf(s->group);
-	uint64_t voters[GROUP_VOTERS_MAX];
+	const struct raft_group_conf *c = raft_group_conf(s->group);
+	uint64_t voters[RAFT_GROUP_VOTERS_MAX];
 	unsigned i, k, n_voters = 0;
 
-	if (node_is_kept(n))
+	if (controller_manages_placement(n))
 		return 0;
-	for (i = 0; i < c->n && n_voters < GROUP_VOTERS_MAX; i++)
+	for (i = 0; i < c->n && n_voters < RAFT_GROUP_VOTERS_MAX; i++)
 		if (c->members[i].voter)
 			voters[n_voters++] = c->members[i].id;
 	for (k = 0; k < n_voters; k++) {
 		uint64_t to = voters[(s->id + k) % n_voters];
 
-		if (to != node_id(n) && disk_monitor_peer_level(n, to) < LEVEL_REFUSE &&
-		    node_peer_fit(n, s, to, now_ms, MIN_UPTIME_MS))
+		if (to != node_id(n) && disk_monitor_peer_level(n, to) < PRESSURE_REFUSE &&
+		    node_peer_can_lead(n, s, to, now_ms, MIN_UPTIME_MS))
 			return to;
-		if (disk_monitor_level(n) < LEVEL_REFUSE)
+		if (disk_monitor_level(n) < PRESSURE_REFUSE)
 			break;
 	}
 	return 0;
@@ -72,18 +73,18 @@ static void on_tick(void *arg, uint64_t now_ms)
 	if (!node_env(n)->net || now_ms < state_of(n)->next_pass_ms || node_is_draining(n))
 		return;
 	state_of(n)->next_pass_ms = now_ms + 200;
-	for (i = 0; i < node_shards(n) && moved < 4; i++) {
+	for (i = 0; i < node_shard_count(n) && moved < 4; i++) {
 		struct shard *s = node_shard(n, i);
 		uint64_t to;
 
-		if (!shard_works(s) || s->role != GROUP_LEADER ||
+		if (!shard_is_healthy(s) || s->role != RAFT_GROUP_LEADER ||
 		    now_ms < state_of(n)->shards[i].retry_ms)
 			continue;
 		to = choose_leader(n, s, now_ms);
 		if (!to)
 			continue;
 		state_of(n)->shards[i].retry_ms = now_ms + TRANSFER_RETRY_MS;
-		moved += !group_transfer(s->group, to);
+		moved += !raft_group_transfer(s->group, to);
 	}
 }
 
@@ -100,7 +101,7 @@ static const struct subsystem_ops handlers = {
 struct leader_balancer *leader_balancer_create(struct node *n)
 {
 	struct leader_balancer *state =
-		xcalloc(1, sizeof *state + node_shards(n) * sizeof state->shards[0]);
+		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
 
 	node_register(n, &handlers, n);
 	return state;

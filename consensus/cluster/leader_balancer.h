@@ -11,7 +11,8 @@ struct shard;
 
 /* Returns true if `peer` can take over `s`, which this node leads: it is a caught-up voter, is not
  * draining, and has been connected for at least up_ms. */
-bool node_peer_fit(struct node *n, struct shard *s, uint64_t peer, uint64_t now_ms, uint64_t up_ms);
+bool node_peer_can_lead(struct node *n, struct shard *s, uint64_t peer, uint64_t now_ms,
+			uint64_t up_ms);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct leader_balancer *leader_balancer_create(struct node *n);

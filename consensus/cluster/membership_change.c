@@ -26,7 +26,7 @@ struct change {
 	uint64_t peer, id;	       /* the other node, and the request ID */
 	uint32_t connection;	       /* the requester's connection counter */
 	bool sent, done, in_raft;
-	struct group_change raft;
+	struct raft_group_change raft;
 	uint8_t op;
 	int status;
 	char reason[REASON_MAX];
@@ -90,7 +90,7 @@ static void finish_change(struct node *n, struct change *change, int status, con
 
 /* ---- Execution on the leader ------------------------------------------------------------- */
 
-static void on_raft_change_done(struct group_change *c, int status)
+static void on_raft_change_done(struct raft_group_change *c, int status)
 {
 	struct change *change = c->arg;
 
@@ -105,7 +105,7 @@ static int request_empty_replica(struct shard *s, uint64_t id, struct err *e)
 
 	if (!node_peer(n, id)->connected_ms)
 		return err_set(e, ERR_BUSY, "node %" PRIu64 " is not connected", id);
-	replica_ask(n, s->id, id);
+	replica_request_creation(n, s->id, id);
 	return err_set(e, ERR_BUSY,
 		       "node %" PRIu64 " is still creating an empty replica of shard %u", id,
 		       s->id);
@@ -113,7 +113,7 @@ static int request_empty_replica(struct shard *s, uint64_t id, struct err *e)
 
 static int transfer_leadership(struct shard *s, uint64_t to, struct err *e)
 {
-	int rv = group_transfer(s->group, to);
+	int rv = raft_group_transfer(s->group, to);
 
 	if (rv)
 		return err_set(e, rv,
@@ -130,9 +130,9 @@ static bool is_controller_request(uint8_t op)
 static int submit_to_controller(struct node *n, const struct change *change, struct err *e)
 {
 	if (change->op == OP_BALANCE)
-		return steward_balance(n, e);
-	return steward_move(n, change->target_shard, (uint8_t)change->raft.id,
-			    (uint8_t)(change->raft.id >> 8), e);
+		return controller_balance(n, e);
+	return controller_move(n, change->target_shard, (uint8_t)change->raft.id,
+			       (uint8_t)(change->raft.id >> 8), e);
 }
 
 static void execute_change(struct node *n, struct change *change)
@@ -141,7 +141,7 @@ static void execute_change(struct node *n, struct change *change)
 	struct err e = { 0 };
 	int rv;
 
-	if (!shard_works(s) || replica_is_retiring(s) || s->role != GROUP_LEADER) {
+	if (!shard_is_healthy(s) || replica_is_retiring(s) || s->role != RAFT_GROUP_LEADER) {
 		finish_change(n, change, ERR_NOT_LEADER, "the node no longer leads the shard");
 		return;
 	}
@@ -153,11 +153,11 @@ static void execute_change(struct node *n, struct change *change)
 		finish_change(n, change, transfer_leadership(s, change->raft.id, &e), e.msg);
 		return;
 	}
-	change->raft.op = (enum group_change_op)change->op;
+	change->raft.op = (enum raft_group_change_op)change->op;
 	change->raft.cb = on_raft_change_done;
 	change->raft.arg = change;
-	rv = group_change(s->group, &change->raft, &e);
-	if (rv == ERR_NOT_FOUND && change->op == GROUP_ADD)
+	rv = raft_group_change(s->group, &change->raft, &e);
+	if (rv == ERR_NOT_FOUND && change->op == RAFT_GROUP_ADD)
 		rv = request_empty_replica(s, change->raft.id, &e);
 	if (rv) {
 		finish_change(n, change, rv, e.msg);
@@ -173,7 +173,7 @@ static bool is_valid_request(uint8_t op, uint64_t id)
 		return id == 0;
 	if (op == OP_MOVE)
 		return id < 1u << 16; /* The controller validates the two node IDs. */
-	return (op <= GROUP_REMOVE || op == OP_TRANSFER) && id && id < NET_NODE_MAX;
+	return (op <= RAFT_GROUP_REMOVE || op == OP_TRANSFER) && id && id < NODE_ID_LIMIT;
 }
 
 static void on_request(void *arg, uint64_t peer, struct cursor *c)
@@ -186,7 +186,7 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 
 	node = cursor_u64(c);
 	allow_single_voter = cursor_u8(c);
-	if (!cursor_done(c) || shard >= node_shards(n) || allow_single_voter > 1 ||
+	if (!cursor_done(c) || shard >= node_shard_count(n) || allow_single_voter > 1 ||
 	    !is_valid_request(op, node)) {
 		node_log_malformed(peer, MSG_CHANGE_REQUEST);
 		return;
@@ -198,9 +198,9 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 	change->connection = node_peer(n, peer)->connection;
 	change->op = op;
 	change->raft.id = node;
-	change->raft.to_one = allow_single_voter;
-	if (change->shard->role != GROUP_LEADER)
-		lead_redirect(n, change->shard, peer);
+	change->raft.allow_single_voter = allow_single_voter;
+	if (change->shard->role != RAFT_GROUP_LEADER)
+		leader_cache_redirect(n, change->shard, peer);
 	node_request_poll(n);
 	execute_change(n, change);
 }
@@ -219,7 +219,7 @@ static void forward_change(struct node *n, struct change *change, uint64_t peer)
 	buf_u32(msg, change->target_shard);
 	buf_u8(msg, change->op);
 	buf_u64(msg, change->raft.id);
-	buf_u8(msg, change->raft.to_one);
+	buf_u8(msg, change->raft.allow_single_voter);
 	if (node_message_send(n, peer))
 		finish_change(n, change, ERR_UNAVAILABLE, "the shard's leader is unreachable");
 }
@@ -230,34 +230,34 @@ static void submit_change(struct node *n, uint32_t shard, uint8_t op, uint64_t i
 	struct change *change;
 	uint64_t peer;
 
-	if (shard >= node_shards(n))
-		shard = node_shards(n); /* The callback reports the invalid shard. */
-	change = change_new(n, shard < node_shards(n) ?
+	if (shard >= node_shard_count(n))
+		shard = node_shard_count(n); /* The callback reports the invalid shard. */
+	change = change_new(n, shard < node_shard_count(n) ?
 				       node_shard(n, is_controller_request(op) ? 0 : shard) :
 				       NULL);
 	change->target_shard = shard;
 	change->call = call;
 	change->op = op;
 	change->raft.id = id;
-	change->raft.to_one = allow_single_voter;
+	change->raft.allow_single_voter = allow_single_voter;
 	node_request_poll(n);
 	if (!change->shard || !is_valid_request(op, id)) {
 		finish_change(n, change, ERR_INVALID,
 			      change->shard ? "no such node" : "no such shard");
 		return;
 	}
-	if (change->shard->role == GROUP_LEADER) {
+	if (change->shard->role == RAFT_GROUP_LEADER) {
 		execute_change(n, change);
 		return;
 	}
-	peer = lead_of(n, change->shard);
+	peer = leader_cache_route(n, change->shard);
 	if (peer)
 		forward_change(n, change, peer);
 	else
 		finish_change(n, change, ERR_NOT_LEADER, "the shard has no known leader");
 }
 
-void node_change(struct node *n, uint32_t shard, enum group_change_op op, uint64_t id,
+void node_change(struct node *n, uint32_t shard, enum raft_group_change_op op, uint64_t id,
 		 bool allow_single_voter, struct node_change_call *c)
 {
 	submit_change(n, shard, (uint8_t)op, id, allow_single_voter, c);
@@ -297,7 +297,7 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 
 		if (!change->sent || change->peer != peer || change->id != id)
 			continue;
-		lead_was_wrong(n, change->shard->id, peer, status);
+		leader_cache_on_status(n, change->shard->id, peer, status);
 		finish_change(n, change, status, reason);
 		return;
 	}
@@ -364,7 +364,7 @@ static void fail_changes(struct node *n, const struct shard *s, uint64_t peer, c
 	}
 }
 
-void changes_gone(struct shard *s)
+void change_router_abort(struct shard *s)
 {
 	fail_changes(s->node, s, 0, "the leader's replica stopped during the change");
 }

@@ -13,7 +13,7 @@ struct node;
 struct shard;
 
 /* Fails the running changes of a stopped Raft group with ERR_UNKNOWN_OUTCOME. */
-void changes_gone(struct shard *s);
+void change_router_abort(struct shard *s);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct change_router *change_router_create(struct node *n);

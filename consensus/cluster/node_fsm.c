@@ -9,16 +9,16 @@ enum node_row_layout {
 	N_SINCE = 8,	      /* u64, Unix ms of the last state change */
 	N_DISK = 16,	      /* 16 bytes, disk ID; zeros if not yet known */
 	N_PREVIOUS_DISK = 32, /* 16 bytes, ID of the replaced disk */
-	N_STATE = 48,	      /* u8, enum place_state */
+	N_STATE = 48,	      /* u8, enum node_state */
 	N_SUCCESSOR = 49,     /* u8 */
 	N_REPLACED = 50,      /* u8, 1 if the disk was ever replaced */
 	N_RACK = 56,	      /* 32 bytes, zero-padded */
 	N_ADDRESS = 88,	      /* 304 bytes, zero-padded */
 	NODE_ROW = 392,
 };
-_Static_assert(N_ADDRESS - N_RACK >= PLACE_RACK_MAX,
+_Static_assert(N_ADDRESS - N_RACK >= PLACEMENT_RACK_MAX,
 	       "the longest rack name must fit into its field");
-_Static_assert(NODE_ROW - N_ADDRESS >= MEMBER_ADDRESS_MAX,
+_Static_assert(NODE_ROW - N_ADDRESS >= NODE_ADDRESS_MAX,
 	       "the longest address must fit into its field");
 
 enum nodes_row {
@@ -27,7 +27,7 @@ enum nodes_row {
 	NODES_ROW = 16,
 };
 
-static uint8_t *node_row(struct machine *m, uint64_t id)
+static uint8_t *node_row(struct fsm *m, uint64_t id)
 {
 	uint64_t key = __builtin_bswap64(id);
 	uint32_t len;
@@ -35,7 +35,7 @@ static uint8_t *node_row(struct machine *m, uint64_t id)
 	return row_get(m->store, SYSTEM_TABLE_NODE, &key, 8, &len);
 }
 
-uint64_t machine_nodes(struct machine *m, uint64_t *bootstrap_nodes)
+uint64_t fsm_node_table_epoch(struct fsm *m, uint64_t *bootstrap_nodes)
 {
 	uint8_t *header = node_row(m, 0);
 
@@ -50,7 +50,7 @@ static bool is_zero(const uint8_t disk[16])
 	return memcmp(disk, none, 16) == 0;
 }
 
-bool machine_node(struct machine *m, uint8_t id, struct member *out)
+bool fsm_get_node(struct fsm *m, uint8_t id, struct node_row *out)
 {
 	const uint8_t *row = node_row(m, id);
 
@@ -58,22 +58,22 @@ bool machine_node(struct machine *m, uint8_t id, struct member *out)
 		return false;
 	memset(out, 0, sizeof *out);
 	out->id = id;
-	out->state = (enum place_state)row[N_STATE];
+	out->state = (enum node_state)row[N_STATE];
 	out->successor = row[N_SUCCESSOR];
 	memcpy(out->disk_id, row + N_DISK, 16);
 	out->replaced = row[N_REPLACED];
 	out->version = get_u64(row + N_VERSION);
 	out->since_ms = get_u64(row + N_SINCE);
-	memcpy(out->rack, row + N_RACK, PLACE_RACK_MAX);
-	memcpy(out->address, row + N_ADDRESS, MEMBER_ADDRESS_MAX);
+	memcpy(out->rack, row + N_RACK, PLACEMENT_RACK_MAX);
+	memcpy(out->address, row + N_ADDRESS, NODE_ADDRESS_MAX);
 	return true;
 }
 
-static enum place_state state_of(struct machine *m, uint64_t id)
+static enum node_state state_of(struct fsm *m, uint64_t id)
 {
 	const uint8_t *row = node_row(m, id);
 
-	return row ? (enum place_state)row[N_STATE] : PLACE_NONE;
+	return row ? (enum node_state)row[N_STATE] : NODE_STATE_NONE;
 }
 
 /* Only NODE_REPLACE can change a recorded disk ID, and not back to the previous one. */
@@ -88,16 +88,16 @@ static bool disk_allowed(const struct cmd_node *c, const uint8_t *row)
 	return is_zero(disk) || memcmp(c->disk_id, disk, 16) == 0;
 }
 
-static bool successor_allowed(struct machine *m, const struct cmd_node *c)
+static bool successor_allowed(struct fsm *m, const struct cmd_node *c)
 {
 	if (!c->successor)
 		return true;
-	return (c->state == PLACE_LEAVING || c->state == PLACE_GONE) && c->successor != c->id &&
-	       state_of(m, c->successor) == PLACE_ACTIVE;
+	return (c->state == NODE_STATE_LEAVING || c->state == NODE_STATE_GONE) &&
+	       c->successor != c->id && state_of(m, c->successor) == NODE_STATE_ACTIVE;
 }
 
 /* Increments and returns the table's epoch. Also records bootstrap_id, unless it is 0. */
-static uint64_t raise_epoch(struct machine *m, uint64_t bootstrap_id)
+static uint64_t raise_epoch(struct fsm *m, uint64_t bootstrap_id)
 {
 	const uint64_t key = 0;
 	uint8_t *header = node_row(m, 0);
@@ -114,7 +114,7 @@ static uint64_t raise_epoch(struct machine *m, uint64_t bootstrap_id)
 	return epoch;
 }
 
-static void write_node_row(struct machine *m, const struct cmd_node *c, uint64_t version)
+static void write_node_row(struct fsm *m, const struct cmd_node *c, uint64_t version)
 {
 	uint64_t key = __builtin_bswap64((uint64_t)c->id);
 	uint8_t *row = node_row(m, c->id);
@@ -140,21 +140,21 @@ static void write_node_row(struct machine *m, const struct cmd_node *c, uint64_t
 	row_dirty(m->store, row);
 }
 
-int node_fsm_apply(struct machine *m, const struct cmd_node *c, struct fsm_result *r)
+int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct fsm_result *r)
 {
 	uint8_t *row;
-	enum place_state old_state;
+	enum node_state old_state;
 	uint64_t version, bootstrap_nodes, key = __builtin_bswap64((uint64_t)c->id);
 
 	if (m->shard != 0)
 		return FSM_BAD_REQUEST;
 	row = node_row(m, c->id);
-	old_state = row ? (enum place_state)row[N_STATE] : PLACE_NONE;
+	old_state = row ? (enum node_state)row[N_STATE] : NODE_STATE_NONE;
 	version = row ? get_u64(row + N_VERSION) : 0;
 	r->value[RESULT_VERSION] = version;
-	if (c->op == NODE_FOUNDER) {
+	if (c->op == NODE_BOOTSTRAP) {
 		/* A bootstrap node is added only once, even if it is removed later. */
-		machine_nodes(m, &bootstrap_nodes);
+		fsm_node_table_epoch(m, &bootstrap_nodes);
 		if (bootstrap_nodes >> c->id & 1)
 			return FSM_EXISTS;
 		if (row) {
@@ -165,15 +165,15 @@ int node_fsm_apply(struct machine *m, const struct cmd_node *c, struct fsm_resul
 	}
 	if (version != c->expect)
 		return FSM_CHANGED;
-	if (c->op != NODE_SET && c->state != PLACE_ACTIVE)
+	if (c->op != NODE_SET && c->state != NODE_STATE_ACTIVE)
 		return FSM_BAD_REQUEST;
 	if (c->op == NODE_REPLACE) {
 		if (!row)
 			return FSM_NOT_FOUND;
-	} else if (!member_may_become(old_state, c->state)) {
+	} else if (!node_transition_allowed(old_state, c->state)) {
 		return row ? FSM_WRONG_STATE : FSM_NOT_FOUND;
 	}
-	if (c->state == PLACE_NONE) {
+	if (c->state == NODE_STATE_NONE) {
 		raise_epoch(m, 0);
 		row_del(m->store, SYSTEM_TABLE_NODE, &key, 8);
 		r->value[RESULT_VERSION] = 0;
@@ -183,26 +183,26 @@ int node_fsm_apply(struct machine *m, const struct cmd_node *c, struct fsm_resul
 	row = node_row(m, c->id);
 	if (!disk_allowed(c, row) || !successor_allowed(m, c))
 		return FSM_WRONG_STATE;
-	r->value[RESULT_VERSION] = raise_epoch(m, c->op == NODE_FOUNDER ? c->id : 0);
+	r->value[RESULT_VERSION] = raise_epoch(m, c->op == NODE_BOOTSTRAP ? c->id : 0);
 	write_node_row(m, c, r->value[RESULT_VERSION]);
 	m->nodes_changed = true;
 	return FSM_OK;
 }
 
-void node_fsm_query(struct machine *m, struct fsm_result *r, struct buf *out)
+void node_fsm_query(struct fsm *m, struct fsm_result *r, struct buf *out)
 {
-	struct member node;
+	struct node_row node;
 	uint8_t id;
 
 	if (m->shard != 0) {
 		r->status = FSM_BAD_REQUEST;
 		return;
 	}
-	r->value[RESULT_VERSION] = machine_nodes(m, &r->value[RESULT_BOOTSTRAP_NODES]);
-	for (id = 1; id <= CONF_NODE_MAX; id++) {
-		if (!machine_node(m, id, &node))
+	r->value[RESULT_VERSION] = fsm_node_table_epoch(m, &r->value[RESULT_BOOTSTRAP_NODES]);
+	for (id = 1; id <= NODE_ID_MAX; id++) {
+		if (!fsm_get_node(m, id, &node))
 			continue;
-		member_put(out, &node);
+		node_row_encode(out, &node);
 		r->value[RESULT_COUNT]++;
 	}
 }

@@ -3,11 +3,11 @@
 
 #include <string.h>
 
-bool member_address_ok(const char *p, size_t n)
+bool node_address_valid(const char *p, size_t n)
 {
 	size_t i;
 
-	if (n > MEMBER_ADDRESS_MAX)
+	if (n > NODE_ADDRESS_MAX)
 		return false;
 	for (i = 0; i < n; i++)
 		if (p[i] <= ' ' || p[i] > '~' || p[i] == '"' || p[i] == '\\')
@@ -21,11 +21,11 @@ static bool is_rack_char(char c)
 	       c == '.' || c == '_' || c == '-';
 }
 
-bool member_rack_ok(const char *p, size_t n)
+bool node_rack_valid(const char *p, size_t n)
 {
 	size_t i;
 
-	if (n > PLACE_RACK_MAX)
+	if (n > PLACEMENT_RACK_MAX)
 		return false;
 	for (i = 0; i < n; i++)
 		if (!is_rack_char(p[i]))
@@ -33,35 +33,39 @@ bool member_rack_ok(const char *p, size_t n)
 	return true;
 }
 
-bool member_has_disk(const struct member *row)
+bool node_row_has_disk(const struct node_row *row)
 {
 	static const uint8_t zero_id[16];
 
 	return memcmp(row->disk_id, zero_id, 16) != 0;
 }
 
-bool member_may_become(enum place_state from, enum place_state to)
+bool node_transition_allowed(enum node_state from, enum node_state to)
 {
 	/* A gone node returns only through NODE_REPLACE, because its old disk must never vote
 	 * again. A leaving node may still be reactivated. */
-	static const uint8_t allowed[PLACE_STATES] = {
-		[PLACE_NONE] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED,
-		[PLACE_ACTIVE] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED | 1 << PLACE_DRAINING |
-				 1 << PLACE_LEAVING | 1 << PLACE_GONE,
-		[PLACE_CORDONED] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED | 1 << PLACE_DRAINING |
-				   1 << PLACE_LEAVING | 1 << PLACE_GONE,
-		[PLACE_DRAINING] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED | 1 << PLACE_DRAINING |
-				   1 << PLACE_LEAVING | 1 << PLACE_GONE,
-		[PLACE_LEAVING] = 1 << PLACE_ACTIVE | 1 << PLACE_CORDONED | 1 << PLACE_DRAINING |
-				  1 << PLACE_LEAVING | 1 << PLACE_GONE | 1 << PLACE_NONE,
-		[PLACE_GONE] = 1 << PLACE_GONE | 1 << PLACE_NONE,
+	static const uint8_t allowed[NODE_STATE_COUNT] = {
+		[NODE_STATE_NONE] = 1 << NODE_STATE_ACTIVE | 1 << NODE_STATE_CORDONED,
+		[NODE_STATE_ACTIVE] = 1 << NODE_STATE_ACTIVE | 1 << NODE_STATE_CORDONED |
+				      1 << NODE_STATE_DRAINING | 1 << NODE_STATE_LEAVING |
+				      1 << NODE_STATE_GONE,
+		[NODE_STATE_CORDONED] = 1 << NODE_STATE_ACTIVE | 1 << NODE_STATE_CORDONED |
+					1 << NODE_STATE_DRAINING | 1 << NODE_STATE_LEAVING |
+					1 << NODE_STATE_GONE,
+		[NODE_STATE_DRAINING] = 1 << NODE_STATE_ACTIVE | 1 << NODE_STATE_CORDONED |
+					1 << NODE_STATE_DRAINING | 1 << NODE_STATE_LEAVING |
+					1 << NODE_STATE_GONE,
+		[NODE_STATE_LEAVING] = 1 << NODE_STATE_ACTIVE | 1 << NODE_STATE_CORDONED |
+				       1 << NODE_STATE_DRAINING | 1 << NODE_STATE_LEAVING |
+				       1 << NODE_STATE_GONE | 1 << NODE_STATE_NONE,
+		[NODE_STATE_GONE] = 1 << NODE_STATE_GONE | 1 << NODE_STATE_NONE,
 	};
 
-	return (unsigned)from < PLACE_STATES && (unsigned)to < PLACE_STATES &&
+	return (unsigned)from < NODE_STATE_COUNT && (unsigned)to < NODE_STATE_COUNT &&
 	       allowed[from] >> to & 1;
 }
 
-void member_put(struct buf *out, const struct member *row)
+void node_row_encode(struct buf *out, const struct node_row *row)
 {
 	buf_u8(out, row->id);
 	buf_u8(out, (uint8_t)row->state);
@@ -74,7 +78,7 @@ void member_put(struct buf *out, const struct member *row)
 	buf_lv(out, row->rack, strlen(row->rack));
 }
 
-int member_get(struct member *row, struct cursor *c)
+int node_row_decode(struct node_row *row, struct cursor *c)
 {
 	const uint8_t *disk, *p;
 	uint8_t replaced;
@@ -82,7 +86,7 @@ int member_get(struct member *row, struct cursor *c)
 
 	memset(row, 0, sizeof *row);
 	row->id = cursor_u8(c);
-	row->state = (enum place_state)cursor_u8(c);
+	row->state = (enum node_state)cursor_u8(c);
 	row->successor = cursor_u8(c);
 	replaced = cursor_u8(c);
 	row->replaced = replaced;
@@ -91,16 +95,16 @@ int member_get(struct member *row, struct cursor *c)
 		memcpy(row->disk_id, disk, 16);
 	row->version = cursor_varint(c);
 	row->since_ms = cursor_varint(c);
-	p = cursor_lv(c, MEMBER_ADDRESS_MAX, &n);
-	c->bad |= !member_address_ok((const char *)p, n);
+	p = cursor_lv(c, NODE_ADDRESS_MAX, &n);
+	c->bad |= !node_address_valid((const char *)p, n);
 	if (n && !c->bad)
 		memcpy(row->address, p, n);
-	p = cursor_lv(c, PLACE_RACK_MAX, &n);
-	c->bad |= !member_rack_ok((const char *)p, n);
+	p = cursor_lv(c, PLACEMENT_RACK_MAX, &n);
+	c->bad |= !node_rack_valid((const char *)p, n);
 	if (n && !c->bad)
 		memcpy(row->rack, p, n);
-	c->bad |= !row->id || row->id > CONF_NODE_MAX || row->state == PLACE_NONE ||
-		  (unsigned)row->state >= PLACE_STATES || row->successor > CONF_NODE_MAX ||
+	c->bad |= !row->id || row->id > NODE_ID_MAX || row->state == NODE_STATE_NONE ||
+		  (unsigned)row->state >= NODE_STATE_COUNT || row->successor > NODE_ID_MAX ||
 		  replaced > 1 || !row->version;
 	return c->bad ? ERR_FORMAT : 0;
 }

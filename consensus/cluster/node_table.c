@@ -31,16 +31,17 @@ struct save_job {
 
 struct node_table_cache {
 	struct node *n;
-	struct members table;
+	struct node_table table;
 	uint64_t saved_epoch;	  /* epoch of the table on disk */
 	uint64_t announced_epoch; /* highest epoch that a peer has announced */
 	uint64_t due_ms, changed_ms;
-	char *address[GROUP_VOTERS_MAX]; /* of the bootstrap nodes; NULL disables registration */
-	struct node_call query;		 /* reads the table */
-	struct node_call registration;	 /* registers a bootstrap node or the local disk */
+	char *address
+		[RAFT_GROUP_VOTERS_MAX]; /* of the bootstrap nodes; NULL disables registration */
+	struct shard_call query;	 /* reads the table */
+	struct shard_call registration;	 /* registers a bootstrap node or the local disk */
 	bool querying, registering;
 	struct save_job save;
-	uint8_t rejected_disk[NET_NODE_MAX][16];
+	uint8_t rejected_disk[NODE_ID_LIMIT][16];
 	uint64_t rejected; /* nodes with an entry in rejected_disk, one bit per ID */
 	void (*cb)(void *arg);
 	void *arg;
@@ -51,27 +52,27 @@ static struct node_table_cache *state_of(const struct node *n)
 	return node_modules(n)->node_table_cache;
 }
 
-const struct members *node_members(const struct node *n)
+const struct node_table *node_table_get(const struct node *n)
 {
 	return &state_of(n)->table;
 }
 
-void node_members_watch(struct node *n, void (*cb)(void *arg), void *arg)
+void node_table_watch(struct node *n, void (*cb)(void *arg), void *arg)
 {
 	state_of(n)->cb = cb;
 	state_of(n)->arg = arg;
 }
 
-void node_members_refresh(struct node *n)
+void node_table_refresh(struct node *n)
 {
 	state_of(n)->due_ms = 0;
 }
 
 /* ---- Peer admission ---------------------------------------------------------------------- */
 
-const uint8_t *node_knocked(const struct node *n, uint64_t id)
+const uint8_t *node_rejected_disk(const struct node *n, uint64_t id)
 {
-	if (id >= NET_NODE_MAX || !(state_of(n)->rejected >> id & 1))
+	if (id >= NODE_ID_LIMIT || !(state_of(n)->rejected >> id & 1))
 		return NULL;
 	return state_of(n)->rejected_disk[id];
 }
@@ -79,19 +80,19 @@ const uint8_t *node_knocked(const struct node *n, uint64_t id)
 int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct err *e)
 {
 	struct node_table_cache *cache = state_of(n);
-	const struct member *m;
+	const struct node_row *m;
 
 	if (!cache->table.epoch)
 		return 0;
-	if (!id || id >= NET_NODE_MAX)
+	if (!id || id >= NODE_ID_LIMIT)
 		return err_set(e, ERR_PERM, "node ID %" PRIu64 " is out of range", id);
-	m = &cache->table.m[id];
-	if (m->state == PLACE_NONE)
+	m = &cache->table.rows[id];
+	if (m->state == NODE_STATE_NONE)
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64
 			       " is not in the cluster; add it with quipuctl node add",
 			       id);
-	if (member_has_disk(m) && memcmp(m->disk_id, disk_id, 16)) {
+	if (node_row_has_disk(m) && memcmp(m->disk_id, disk_id, 16)) {
 		memcpy(cache->rejected_disk[id], disk_id, 16);
 		cache->rejected |= 1ull << id;
 		return err_set(e, ERR_PERM,
@@ -101,7 +102,7 @@ int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct er
 			       id);
 	}
 	cache->rejected &= ~(1ull << id);
-	if (m->state == PLACE_GONE)
+	if (m->state == NODE_STATE_GONE)
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64
 			       " is marked as permanently lost; use quipuctl node replace",
@@ -124,12 +125,12 @@ static void broadcast_epoch(struct node *n)
 {
 	uint64_t peer;
 
-	for (peer = 1; peer < NET_NODE_MAX && node_env(n)->net; peer++)
+	for (peer = 1; peer < NODE_ID_LIMIT && node_env(n)->net; peer++)
 		if (peer != node_id(n) && node_peer(n, peer)->connected_ms)
 			announce_epoch(n, peer);
 }
 
-void members_on_up(struct node *n, uint64_t peer)
+void node_table_peer_up(struct node *n, uint64_t peer)
 {
 	/* Without a table, the peer may run a version that lacks this message. */
 	if (state_of(n)->table.epoch)
@@ -138,7 +139,7 @@ void members_on_up(struct node *n, uint64_t peer)
 
 /* ---- Refreshing the table ---------------------------------------------------------------- */
 
-static void adopt_table(struct node_table_cache *cache, const struct members *t)
+static void adopt_table(struct node_table_cache *cache, const struct node_table *t)
 {
 	struct node *n = cache->n;
 	unsigned id, rows = 0;
@@ -146,10 +147,10 @@ static void adopt_table(struct node_table_cache *cache, const struct members *t)
 	/* A table from a peer may have overtaken the result of a query. */
 	if (t->epoch <= cache->table.epoch)
 		return;
-	for (id = 1; id < NET_NODE_MAX; id++) {
-		rows += t->m[id].state != PLACE_NONE;
+	for (id = 1; id < NODE_ID_LIMIT; id++) {
+		rows += t->rows[id].state != NODE_STATE_NONE;
 		/* A changed row makes an earlier rejection obsolete. */
-		if (t->m[id].version != cache->table.m[id].version)
+		if (t->rows[id].version != cache->table.rows[id].version)
 			cache->rejected &= ~(1ull << id);
 	}
 	cache->table = *t;
@@ -165,7 +166,7 @@ static void send_table_message(struct node *n, uint64_t peer, uint8_t type)
 	struct buf *msg = node_message_begin(n, type);
 
 	if (type == MSG_NODE_TABLE_RESPONSE)
-		members_encode(msg, &state_of(n)->table, node_config(n)->cluster_id);
+		node_table_encode(msg, &state_of(n)->table, node_config(n)->cluster_id);
 	node_message_send(n, peer); /* The next announcement or refresh makes up for a failure. */
 }
 
@@ -189,14 +190,14 @@ static void on_table_epoch(void *arg, uint64_t peer, struct cursor *c)
 static void on_table_response(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
-	struct members *t;
+	struct node_table *t;
 	size_t len = cursor_left(c);
 	struct err e = { 0 };
 
-	if (len > MEMBERS_FILE_MAX)
+	if (len > NODE_TABLE_FILE_MAX)
 		return;
 	t = xcalloc(1, sizeof *t);
-	if (members_decode(t, node_config(n)->cluster_id, cursor_bytes(c, len), len, &e))
+	if (node_table_decode(t, node_config(n)->cluster_id, cursor_bytes(c, len), len, &e))
 		log_event(LOG_WARN, "node_table_rejected", "peer=%" PRIu64 " reason=%s", peer,
 			  log_quote(e.msg));
 	else if (t->epoch > state_of(n)->table.epoch)
@@ -211,10 +212,10 @@ static void on_table_request(void *arg, uint64_t peer, struct cursor *c)
 		send_table_message(arg, peer, MSG_NODE_TABLE_RESPONSE);
 }
 
-static void on_query_done(struct node_call *call, int status, const struct fsm_result *r)
+static void on_query_done(struct shard_call *call, int status, const struct fsm_result *r)
 {
 	struct node_table_cache *cache = call->arg;
-	struct members *t;
+	struct node_table *t;
 	struct cursor c;
 	uint64_t now_ms = node_now_ms(cache->n);
 	uint32_t i;
@@ -225,14 +226,14 @@ static void on_query_done(struct node_call *call, int status, const struct fsm_r
 		return;
 	t = xcalloc(1, sizeof *t);
 	t->epoch = r->value[RESULT_VERSION];
-	t->founders = r->value[RESULT_BOOTSTRAP_NODES];
+	t->bootstrap_nodes = r->value[RESULT_BOOTSTRAP_NODES];
 	c = cursor_of(r->data, r->len);
 	for (i = 0; i < r->value[RESULT_COUNT]; i++) {
-		struct member m;
+		struct node_row m;
 
-		if (member_get(&m, &c))
+		if (node_row_decode(&m, &c))
 			break;
-		t->m[m.id] = m;
+		t->rows[m.id] = m;
 	}
 	if (cursor_done(&c)) {
 		adopt_table(cache, t);
@@ -251,13 +252,13 @@ static void refresh_if_due(struct node_table_cache *cache, uint64_t now_ms)
 	    feature_level(cache->n) < FEATURE_NODE_TABLE)
 		return;
 	cache->querying = true;
-	cache->query = (struct node_call){ .cb = on_query_done, .arg = cache };
+	cache->query = (struct shard_call){ .cb = on_query_done, .arg = cache };
 	shard_client_query(node_client(cache->n), 0, query, sizeof query, &cache->query);
 }
 
 /* ---- Automatic registration -------------------------------------------------------------- */
 
-static void on_registered(struct node_call *call, int status, const struct fsm_result *r)
+static void on_registered(struct shard_call *call, int status, const struct fsm_result *r)
 {
 	struct node_table_cache *cache = call->arg;
 
@@ -267,12 +268,12 @@ static void on_registered(struct node_call *call, int status, const struct fsm_r
 	cache->due_ms = 0;
 }
 
-static void propose_row(struct node_table_cache *cache, enum node_op op, const struct member *m)
+static void propose_row(struct node_table_cache *cache, enum node_op op, const struct node_row *m)
 {
 	struct system_cmd c = system_cmd_set_node(op, m);
 
 	cache->registering = true;
-	cache->registration = (struct node_call){ .cb = on_registered, .arg = cache };
+	cache->registration = (struct shard_call){ .cb = on_registered, .arg = cache };
 	node_propose_system(cache->n, 0, &c, &cache->registration);
 }
 
@@ -280,35 +281,35 @@ static void register_bootstrap_nodes(struct node_table_cache *cache)
 {
 	struct node *n = cache->n;
 	struct shard *s = node_shard(n, 0);
-	struct member m = { .state = PLACE_ACTIVE };
+	struct node_row m = { .state = NODE_STATE_ACTIVE };
 	uint64_t registered;
 	unsigned i;
 
-	if (cache->registering || !s->store || s->faulty || s->role != GROUP_LEADER ||
+	if (cache->registering || !s->store || s->faulty || s->role != RAFT_GROUP_LEADER ||
 	    !cache->address[0] || !slot_table_epoch(n) || feature_level(n) < FEATURE_NODE_TABLE)
 		return;
-	machine_nodes(&s->machine, &registered);
-	for (i = 0; i < node_config(n)->n_members; i++)
-		if (!(registered >> node_config(n)->members[i] & 1))
+	fsm_node_table_epoch(&s->fsm, &registered);
+	for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
+		if (!(registered >> node_config(n)->bootstrap_nodes[i] & 1))
 			break;
-	if (i == node_config(n)->n_members)
+	if (i == node_config(n)->n_bootstrap_nodes)
 		return;
-	m.id = (uint8_t)node_config(n)->members[i];
+	m.id = (uint8_t)node_config(n)->bootstrap_nodes[i];
 	if (cache->address[i])
 		snprintf(m.address, sizeof m.address, "%s", cache->address[i]);
-	propose_row(cache, NODE_FOUNDER, &m);
+	propose_row(cache, NODE_BOOTSTRAP, &m);
 }
 
 /* Registers the local disk ID if the row has none. Only an operator may replace an existing
  * one. */
 static void register_disk(struct node_table_cache *cache)
 {
-	struct member m = cache->table.m[node_id(cache->n)];
+	struct node_row m = cache->table.rows[node_id(cache->n)];
 	static const uint8_t zero_id[16];
 
-	if (cache->registering || m.state == PLACE_NONE || member_has_disk(&m) ||
+	if (cache->registering || m.state == NODE_STATE_NONE || node_row_has_disk(&m) ||
 	    memcmp(node_config(cache->n)->disk_id, zero_id, 16) == 0 ||
-	    !member_may_become(m.state, m.state))
+	    !node_transition_allowed(m.state, m.state))
 		return;
 	memcpy(m.disk_id, node_config(cache->n)->disk_id, 16);
 	propose_row(cache, NODE_SET, &m);
@@ -347,13 +348,13 @@ static void save_if_changed(struct node_table_cache *cache, uint64_t now_ms)
 	struct node *n = cache->n;
 
 	if (s->running || cache->saved_epoch == cache->table.epoch || now_ms < s->retry_ms ||
-	    disk_monitor_level(n) >= LEVEL_READONLY || node_is_stopping(n))
+	    disk_monitor_level(n) >= PRESSURE_READONLY || node_is_stopping(n))
 		return;
 	s->running = true;
 	s->disk = node_env(n)->disk;
 	s->epoch = cache->table.epoch;
 	buf_clear(&s->bytes);
-	members_encode(&s->bytes, &cache->table, node_config(n)->cluster_id);
+	node_table_encode(&s->bytes, &cache->table, node_config(n)->cluster_id);
 	s->work = (struct disk_work){ .run = write_file, .done = on_file_written, .arg = s };
 	node_work_submit(n, &s->work);
 }
@@ -366,8 +367,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct node_table_cache *cache = state_of(n);
 	struct shard *s = node_shard(n, 0);
 
-	if (s->store && s->machine.nodes_changed) {
-		s->machine.nodes_changed = false;
+	if (s->store && s->fsm.nodes_changed) {
+		s->fsm.nodes_changed = false;
 		cache->due_ms = 0;
 	}
 	save_if_changed(cache, now_ms);
@@ -378,17 +379,17 @@ static void on_tick(void *arg, uint64_t now_ms)
 	refresh_if_due(cache, now_ms);
 }
 
-int members_open(struct node *n, struct err *e)
+int node_table_open(struct node *n, struct err *e)
 {
 	struct node_table_cache *cache = state_of(n);
 	unsigned i;
 	int rv;
 
-	for (i = 0; i < node_config(n)->n_members; i++) {
+	for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++) {
 		if (node_config(n)->addresses[i])
 			cache->address[i] = xstrdup(node_config(n)->addresses[i]);
 	}
-	rv = members_load(&cache->table, node_env(n)->disk, node_config(n)->cluster_id, e);
+	rv = node_table_load(&cache->table, node_env(n)->disk, node_config(n)->cluster_id, e);
 	cache->saved_epoch = cache->announced_epoch = cache->table.epoch;
 	return rv;
 }
@@ -397,7 +398,7 @@ static void on_close(void *arg)
 {
 	struct node_table_cache *state = state_of(arg);
 
-	for (unsigned i = 0; i < GROUP_VOTERS_MAX; i++)
+	for (unsigned i = 0; i < RAFT_GROUP_VOTERS_MAX; i++)
 		free(state->address[i]);
 	buf_release(&state->save.bytes);
 	free(state);

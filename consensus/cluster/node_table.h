@@ -18,33 +18,34 @@
 
 struct node;
 
-#define MEMBERS_FILE_MAX (32u << 10) /* bytes */
-#define MEMBERS_VERSION 1
+#define NODE_TABLE_FILE_MAX (32u << 10) /* bytes */
+#define NODE_TABLE_VERSION 1
 
-struct members {
-	uint64_t epoch;		       /* grows with each change; 0 if no table is known */
-	uint64_t founders;	       /* one bit per node ID, including nodes that have left */
-	struct member m[NET_NODE_MAX]; /* indexed by node ID */
+struct node_table {
+	uint64_t epoch;		  /* grows with each change; 0 if no table is known */
+	uint64_t bootstrap_nodes; /* one bit per node ID, including nodes that have left */
+	struct node_row rows[NODE_ID_LIMIT]; /* indexed by node ID */
 };
 
 /* Appends the table in the format described in node_table_file.c. */
-void members_encode(struct buf *out, const struct members *table, const uint8_t cluster_id[16]);
+void node_table_encode(struct buf *out, const struct node_table *table,
+		       const uint8_t cluster_id[16]);
 
 /* Decodes a table. A NULL cluster_id accepts any cluster. Returns 0, ERR_FORMAT, ERR_CHECKSUM,
  * ERR_CONFIG for another cluster's table, or ERR_VERSION for a newer format. */
-int members_decode(struct members *table, const uint8_t cluster_id[16], const uint8_t *p, size_t n,
-		   struct err *e);
+int node_table_decode(struct node_table *table, const uint8_t cluster_id[16], const uint8_t *p,
+		      size_t n, struct err *e);
 
 /* Reads the `members` file. A missing or corrupt file yields an empty table, because the
  * cluster can supply it again. Returns 0, ERR_VERSION or a disk error. */
-int members_load(struct members *table, struct disk *disk, const uint8_t cluster_id[16],
-		 struct err *e);
+int node_table_load(struct node_table *table, struct disk *disk, const uint8_t cluster_id[16],
+		    struct err *e);
 
 /* Returns the cached table. It is updated in place and valid until node_close(). */
-const struct members *node_members(const struct node *n);
+const struct node_table *node_table_get(const struct node *n);
 
 /* Sets the one callback that runs on the event loop after each change of the table. */
-void node_members_watch(struct node *n, void (*cb)(void *arg), void *arg);
+void node_table_watch(struct node *n, void (*cb)(void *arg), void *arg);
 
 /* Decides whether a peer with this node ID and disk ID may connect. Returns 0 or ERR_PERM.
  * While no table is known, every peer passes. */
@@ -52,16 +53,16 @@ int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct er
 
 /* Returns the 16-byte disk ID with which node `id` was last rejected for a disk mismatch, or
  * NULL. */
-const uint8_t *node_knocked(const struct node *n, uint64_t id);
+const uint8_t *node_rejected_disk(const struct node *n, uint64_t id);
 
 /* Schedules a refresh for the next tick. */
-void node_members_refresh(struct node *n);
+void node_table_refresh(struct node *n);
 
 /* Loads the saved table during node_open(). Fails like node_table_load(). */
-int members_open(struct node *n, struct err *e);
+int node_table_open(struct node *n, struct err *e);
 
 /* Announces the table's epoch to a newly connected peer. */
-void members_on_up(struct node *n, uint64_t peer);
+void node_table_peer_up(struct node *n, uint64_t peer);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct node_table_cache *node_table_cache_create(struct node *n);

@@ -21,9 +21,10 @@
 
 #define HEADER_SIZE 56
 
-static const struct seal file_format = { "QUIPUMB1", "members file", MEMBERS_VERSION };
+static const struct checked_format file_format = { "QUIPUMB1", "members file", NODE_TABLE_VERSION };
 
-void members_encode(struct buf *out, const struct members *table, const uint8_t cluster_id[16])
+void node_table_encode(struct buf *out, const struct node_table *table,
+		       const uint8_t cluster_id[16])
 {
 	size_t start = out->len;
 	uint32_t rows = 0;
@@ -31,25 +32,25 @@ void members_encode(struct buf *out, const struct members *table, const uint8_t 
 	unsigned id;
 
 	p = buf_extend(out, HEADER_SIZE);
-	seal_begin(&file_format, MEMBERS_VERSION, p, HEADER_SIZE);
+	checked_header_init(&file_format, NODE_TABLE_VERSION, p, HEADER_SIZE);
 	memcpy(p + 16, cluster_id, 16);
 	put_u64(p + 32, table->epoch);
-	put_u64(p + 40, table->founders);
-	for (id = 1; id < NET_NODE_MAX; id++) {
-		if (table->m[id].state == PLACE_NONE)
+	put_u64(p + 40, table->bootstrap_nodes);
+	for (id = 1; id < NODE_ID_LIMIT; id++) {
+		if (table->rows[id].state == NODE_STATE_NONE)
 			continue;
-		member_put(out, &table->m[id]);
+		node_row_encode(out, &table->rows[id]);
 		rows++;
 	}
 	p = out->data + start;
 	put_u32(p + 12, (uint32_t)(out->len - start + 8));
 	put_u32(p + 48, rows);
 	buf_u64(out, 0);
-	seal_end(out->data + start, (uint32_t)(out->len - start));
+	checked_header_finish(out->data + start, (uint32_t)(out->len - start));
 }
 
-int members_decode(struct members *table, const uint8_t cluster_id[16], const uint8_t *p, size_t n,
-		   struct err *e)
+int node_table_decode(struct node_table *table, const uint8_t cluster_id[16], const uint8_t *p,
+		      size_t n, struct err *e)
 {
 	struct cursor c;
 	uint32_t rows;
@@ -57,24 +58,25 @@ int members_decode(struct members *table, const uint8_t cluster_id[16], const ui
 	int rv;
 
 	memset(table, 0, sizeof *table);
-	rv = seal_check(&file_format, p, n, n < HEADER_SIZE + 8 ? HEADER_SIZE + 8 : n, e);
+	rv = checked_header_verify(&file_format, p, n, n < HEADER_SIZE + 8 ? HEADER_SIZE + 8 : n,
+				   e);
 	if (rv)
 		return rv;
 	if (cluster_id && memcmp(p + 16, cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
 			       "cannot decode the node table: it belongs to another cluster");
 	table->epoch = get_u64(p + 32);
-	table->founders = get_u64(p + 40);
+	table->bootstrap_nodes = get_u64(p + 40);
 	c = cursor_of(p + HEADER_SIZE, n - HEADER_SIZE - 8);
 	for (rows = get_u32(p + 48); rows && !c.bad; rows--) {
-		struct member m;
+		struct node_row m;
 
-		if (member_get(&m, &c) || m.id <= last) {
+		if (node_row_decode(&m, &c) || m.id <= last) {
 			c.bad = true;
 			break;
 		}
 		last = m.id;
-		table->m[m.id] = m;
+		table->rows[m.id] = m;
 	}
 	if (!cursor_done(&c) || !table->epoch) {
 		memset(table, 0, sizeof *table);
@@ -83,8 +85,8 @@ int members_decode(struct members *table, const uint8_t cluster_id[16], const ui
 	return 0;
 }
 
-int members_load(struct members *table, struct disk *disk, const uint8_t cluster_id[16],
-		 struct err *e)
+int node_table_load(struct node_table *table, struct disk *disk, const uint8_t cluster_id[16],
+		    struct err *e)
 {
 	struct disk_file *f;
 	uint8_t *p;
@@ -95,11 +97,11 @@ int members_load(struct members *table, struct disk *disk, const uint8_t cluster
 	rv = disk->ops->open(disk, "members", DISK_READ, &f, e);
 	if (rv)
 		return rv == ERR_NOT_FOUND ? 0 : rv;
-	p = xmalloc(MEMBERS_FILE_MAX + 1);
-	rv = disk->ops->pread(f, p, MEMBERS_FILE_MAX + 1, 0, &len, e);
+	p = xmalloc(NODE_TABLE_FILE_MAX + 1);
+	rv = disk->ops->pread(f, p, NODE_TABLE_FILE_MAX + 1, 0, &len, e);
 	disk->ops->close(f);
 	if (!rv)
-		rv = members_decode(table, cluster_id, p, len, e);
+		rv = node_table_decode(table, cluster_id, p, len, e);
 	free(p);
 	if (rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_CONFIG) {
 		log_event(LOG_WARN, "node_table_corrupt", "reason=%s", log_quote(e->msg));

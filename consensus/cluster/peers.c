@@ -14,11 +14,11 @@
  * added their rows. */
 static int check_node_table(struct peers *p, uint64_t id, const uint8_t disk_id[16], struct err *e)
 {
-	const struct member *m = &node_members(p->node)->m[id];
-	bool disk_differs = member_has_disk(m) && memcmp(m->disk_id, disk_id, 16);
+	const struct node_row *m = &node_table_get(p->node)->rows[id];
+	bool disk_differs = node_row_has_disk(m) && memcmp(m->disk_id, disk_id, 16);
 	int rv;
 
-	if (m->state == PLACE_NONE && p->known->founders >> id & 1)
+	if (m->state == NODE_STATE_NONE && p->disks->bootstrap_nodes >> id & 1)
 		return 0;
 	rv = node_admit(p->node, id, disk_id, e);
 	if (rv == ERR_PERM && !disk_differs)
@@ -33,7 +33,7 @@ static int admit_peer(void *arg, uint64_t id, const uint8_t disk_id[16], bool jo
 {
 	struct peers *p = arg;
 	struct err table_error = { 0 };
-	int local_rv = known_check(p->known, id, disk_id, joined, e), rv = 0;
+	int local_rv = peer_disks_check(p->disks, id, disk_id, joined, e), rv = 0;
 
 	if (local_rv && (local_rv != ERR_PERM || !joined))
 		return local_rv;
@@ -45,7 +45,7 @@ static int admit_peer(void *arg, uint64_t id, const uint8_t disk_id[16], bool jo
 		*e = table_error;
 		return rv;
 	}
-	return known_admit(p->known, id, disk_id, joined, e);
+	return peer_disks_admit(p->disks, id, disk_id, joined, e);
 }
 
 static bool on_rejected(void *arg, uint64_t id, const char *reason)
@@ -53,27 +53,27 @@ static bool on_rejected(void *arg, uint64_t id, const char *reason)
 	struct peers *p = arg;
 
 	(void)reason; /* the transport has logged it */
-	return known_refused(p->known, id);
+	return peer_disks_on_rejected(p->disks, id);
 }
 
-struct link_admit peers_admit(struct peers *p)
+struct peer_admission peers_admit(struct peers *p)
 {
-	return (struct link_admit){ admit_peer, on_rejected, p };
+	return (struct peer_admission){ admit_peer, on_rejected, p };
 }
 
 /* ---- node table changes ------------------------------------------------------------------ */
 
-static void record_disk(struct peers *p, const struct members *t, const struct member *m)
+static void record_disk(struct peers *p, const struct node_table *t, const struct node_row *m)
 {
-	bool joined = m->replaced || !(t->founders >> m->id & 1);
-	const uint8_t *disk = member_has_disk(m) ? m->disk_id : NULL;
+	bool joined = m->replaced || !(t->bootstrap_nodes >> m->id & 1);
+	const uint8_t *disk = node_row_has_disk(m) ? m->disk_id : NULL;
 	struct err e = { 0 };
 	int rv = 0;
 
 	if (m->replaced)
-		rv = known_approve(p->known, m->id, disk, m->version, &e);
+		rv = peer_disks_approve(p->disks, m->id, disk, m->version, &e);
 	else if (disk)
-		rv = known_learn(p->known, m->id, disk, joined, &e);
+		rv = peer_disks_learn(p->disks, m->id, disk, joined, &e);
 	if (rv)
 		log_event(LOG_WARN, "peer_disks_save_failed", "reason=%s", log_quote(e.msg));
 }
@@ -81,28 +81,28 @@ static void record_disk(struct peers *p, const struct members *t, const struct m
 static void on_table_changed(void *arg)
 {
 	struct peers *p = arg;
-	const struct members *t = node_members(p->node);
+	const struct node_table *t = node_table_get(p->node);
 	struct node_info ni;
 	unsigned id;
 
 	if (!t->epoch)
 		return;
 	node_info(p->node, &ni);
-	for (id = 1; id < NET_NODE_MAX; id++) {
-		const struct member *m = &t->m[id];
+	for (id = 1; id < NODE_ID_LIMIT; id++) {
+		const struct node_row *m = &t->rows[id];
 		struct err e = { 0 };
 
 		if (id == ni.id)
 			continue;
-		if (m->state == PLACE_GONE ||
-		    (m->state == PLACE_NONE && !(p->configured >> id & 1))) {
-			link_peer_drop(p->net, id);
+		if (m->state == NODE_STATE_GONE ||
+		    (m->state == NODE_STATE_NONE && !(p->configured >> id & 1))) {
+			transport_remove_peer(p->net, id);
 			continue;
 		}
-		if (m->state == PLACE_NONE)
+		if (m->state == NODE_STATE_NONE)
 			continue;
 		record_disk(p, t, m);
-		if (m->address[0] && link_peer_set(p->net, id, m->address, &e))
+		if (m->address[0] && transport_set_peer(p->net, id, m->address, &e))
 			log_event(LOG_WARN, "peer_address_invalid", "peer=%u reason=%s", id,
 				  log_quote(e.msg));
 	}
@@ -114,6 +114,6 @@ void peers_watch(struct peers *p, struct net *net, struct node *node)
 	p->node = node;
 	if (!net)
 		return;
-	node_members_watch(node, on_table_changed, p);
+	node_table_watch(node, on_table_changed, p);
 	on_table_changed(p);
 }

@@ -8,7 +8,7 @@
 #include "consensus/node.h"
 
 struct peers {
-	struct known *known;
+	struct peer_disks *disks;
 	struct net *net;   /* NULL on a node without peers */
 	struct node *node; /* NULL until the node is open */
 	/* Bit set of the node IDs in [peers], which are dialled even without a table row. */
@@ -16,7 +16,7 @@ struct peers {
 };
 
 /* Returns the admission callbacks for the transport. `p` must outlive the transport. */
-struct link_admit peers_admit(struct peers *p);
+struct peer_admission peers_admit(struct peers *p);
 
 /* Applies the node table now and whenever it changes: updates addresses, disconnects removed
  * nodes and approves replacement disks. */

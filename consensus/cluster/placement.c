@@ -14,20 +14,20 @@
 #include <stdio.h>
 #include <string.h>
 
-const struct place_limits place_usual = {
+const struct placement_limits placement_default_limits = {
 	.moves_max = 4, .transfers_max = 4, .replica_slack = 2, .leader_slack = 2
 };
 
-const char *place_state_name(enum place_state s)
+const char *node_state_name(enum node_state s)
 {
-	static const char *const names[PLACE_STATES] = {
+	static const char *const names[NODE_STATE_COUNT] = {
 		"none", "active", "cordoned", "draining", "leaving", "gone",
 	};
 
-	return (unsigned)s < PLACE_STATES ? names[s] : "?";
+	return (unsigned)s < NODE_STATE_COUNT ? names[s] : "?";
 }
 
-const char *place_op_name(enum place_op op)
+const char *placement_op_name(enum placement_op op)
 {
 	static const char *const names[] = { "add", "promote", "remove", "transfer" };
 
@@ -37,12 +37,12 @@ const char *place_op_name(enum place_op op)
 #define VICTIM_ROUNDS 8
 
 struct planner {
-	const struct place_world *cluster;
-	const struct place_limits *limits;
-	struct place_plan *out;
-	uint8_t rack[NET_NODE_MAX]; /* rack of each node, named by its lowest node ID */
-	int load[NET_NODE_MAX];	    /* replicas per node after all moves have finished */
-	int leads[NET_NODE_MAX];    /* shards led per node after the steps planned so far */
+	const struct placement_cluster *cluster;
+	const struct placement_limits *limits;
+	struct placement_plan *out;
+	uint8_t rack[NODE_ID_LIMIT]; /* rack of each node, named by its lowest node ID */
+	int load[NODE_ID_LIMIT];     /* replicas per node after all moves have finished */
+	int leads[NODE_ID_LIMIT];    /* shards led per node after the steps planned so far */
 	/* For each shard with surplus replicas, the node to remove first. */
 	uint8_t victim[SHARDS_MAX];
 	uint64_t victims[SHARDS_MAX]; /* all nodes to remove, one bit per node ID */
@@ -51,32 +51,32 @@ struct planner {
 
 /* ---- Cluster state ----------------------------------------------------------------------- */
 
-static const struct place_node *node_of(const struct planner *p, uint8_t id)
+static const struct placement_node *node_of(const struct planner *p, uint8_t id)
 {
-	AN(id < NET_NODE_MAX);
+	AN(id < NODE_ID_LIMIT);
 	return &p->cluster->node[id];
 }
 
 static bool is_departing(const struct planner *p, uint8_t id)
 {
-	enum place_state s = node_of(p, id)->state;
+	enum node_state s = node_of(p, id)->state;
 
-	return s == PLACE_LEAVING || s == PLACE_GONE || s == PLACE_NONE;
+	return s == NODE_STATE_LEAVING || s == NODE_STATE_GONE || s == NODE_STATE_NONE;
 }
 
 static bool accepts_replicas(const struct planner *p, uint8_t id)
 {
-	return node_of(p, id)->state == PLACE_ACTIVE && node_of(p, id)->up;
+	return node_of(p, id)->state == NODE_STATE_ACTIVE && node_of(p, id)->up;
 }
 
 static bool may_lead(const struct planner *p, uint8_t id)
 {
-	enum place_state s = node_of(p, id)->state;
+	enum node_state s = node_of(p, id)->state;
 
-	return s == PLACE_ACTIVE || s == PLACE_CORDONED;
+	return s == NODE_STATE_ACTIVE || s == NODE_STATE_CORDONED;
 }
 
-static int find_replica(const struct place_shard *s, uint8_t id)
+static int find_replica(const struct placement_shard *s, uint8_t id)
 {
 	unsigned i;
 
@@ -86,7 +86,7 @@ static int find_replica(const struct place_shard *s, uint8_t id)
 	return -1;
 }
 
-static unsigned count_voters(const struct place_shard *s)
+static unsigned count_voters(const struct placement_shard *s)
 {
 	unsigned i, n = 0;
 
@@ -95,7 +95,7 @@ static unsigned count_voters(const struct place_shard *s)
 	return n;
 }
 
-static bool has_standby(const struct place_shard *s)
+static bool has_standby(const struct placement_shard *s)
 {
 	return count_voters(s) < s->n;
 }
@@ -104,7 +104,7 @@ static void number_racks(struct planner *p)
 {
 	uint8_t i, k;
 
-	for (i = 1; i < NET_NODE_MAX; i++) {
+	for (i = 1; i < NODE_ID_LIMIT; i++) {
 		p->rack[i] = i;
 		for (k = 1; k < i && node_of(p, i)->rack[0]; k++) {
 			if (strcmp(node_of(p, k)->rack, node_of(p, i)->rack) == 0) {
@@ -117,7 +117,7 @@ static void number_racks(struct planner *p)
 
 /* Counts the replicas in the rack of node `id`, apart from those on `id`, on `except` and on
  * departing nodes. */
-static int count_in_rack(const struct planner *p, const struct place_shard *s, uint8_t id,
+static int count_in_rack(const struct planner *p, const struct placement_shard *s, uint8_t id,
 			 uint8_t except)
 {
 	unsigned i;
@@ -135,7 +135,7 @@ static int count_in_rack(const struct planner *p, const struct place_shard *s, u
 
 static bool plan_is_full(const struct planner *p)
 {
-	return p->out->n == PLACE_STEPS_MAX;
+	return p->out->n == PLACEMENT_STEPS_MAX;
 }
 
 static bool has_step(const struct planner *p, uint32_t shard)
@@ -148,22 +148,22 @@ static bool has_step(const struct planner *p, uint32_t shard)
 	return false;
 }
 
-static void add_step(struct planner *p, enum place_op op, uint32_t shard, uint8_t node,
+static void add_step(struct planner *p, enum placement_op op, uint32_t shard, uint8_t node,
 		     const char *fmt, ...) __attribute__((format(printf, 5, 6)));
-static void add_step(struct planner *p, enum place_op op, uint32_t shard, uint8_t node,
+static void add_step(struct planner *p, enum placement_op op, uint32_t shard, uint8_t node,
 		     const char *fmt, ...)
 {
-	struct place_step *s = &p->out->step[p->out->n];
+	struct placement_step *s = &p->out->step[p->out->n];
 	va_list ap;
 
-	AN(p->out->n < PLACE_STEPS_MAX);
+	AN(p->out->n < PLACEMENT_STEPS_MAX);
 	p->out->n++;
 	s->op = op;
 	s->shard = shard;
 	s->node = node;
-	s->from = op == PLACE_TRANSFER ? p->cluster->shard[shard].leader : 0;
+	s->from = op == PLACEMENT_TRANSFER ? p->cluster->shard[shard].leader : 0;
 	va_start(ap, fmt);
-	vsnprintf(s->why, sizeof s->why, fmt, ap);
+	vsnprintf(s->reason, sizeof s->reason, fmt, ap);
 	va_end(ap);
 }
 
@@ -177,7 +177,7 @@ static void report_stuck(struct planner *p, uint32_t shard, const char *fmt, ...
 	if (p->out->n_stuck < max) {
 		p->out->stuck[p->out->n_stuck].shard = shard;
 		va_start(ap, fmt);
-		vsnprintf(p->out->stuck[p->out->n_stuck].why, PLACE_WHY_MAX, fmt, ap);
+		vsnprintf(p->out->stuck[p->out->n_stuck].reason, PLACEMENT_REASON_MAX, fmt, ap);
 		va_end(ap);
 	}
 	p->out->n_stuck++;
@@ -186,19 +186,19 @@ static void report_stuck(struct planner *p, uint32_t shard, const char *fmt, ...
 /* ---- Choosing surplus replicas ----------------------------------------------------------- */
 
 /* Returns true if `id` is the source of a requested move whose target already has a replica. */
-static bool is_move_source(const struct place_shard *s, uint8_t id)
+static bool is_move_source(const struct placement_shard *s, uint8_t id)
 {
 	return id && s->from == id && find_replica(s, s->to) >= 0;
 }
 
 /* Returns true if enough other voters are up and caught up to commit the removal and later
  * entries. */
-static bool may_remove(const struct planner *p, const struct place_shard *s, uint8_t id)
+static bool may_remove(const struct planner *p, const struct placement_shard *s, uint8_t id)
 {
 	unsigned i, n = 0, up = 0;
 
 	for (i = 0; i < s->n; i++) {
-		const struct place_replica *r = &s->replica[i];
+		const struct placement_replica *r = &s->replica[i];
 
 		if (!r->voter || r->node == id)
 			continue;
@@ -209,11 +209,11 @@ static bool may_remove(const struct planner *p, const struct place_shard *s, uin
 }
 
 /* Returns true if the replica on node `a` should be removed before the one on node `b`. */
-static bool remove_before(const struct planner *p, const struct place_shard *s, uint8_t a,
+static bool remove_before(const struct planner *p, const struct placement_shard *s, uint8_t a,
 			  uint8_t b)
 {
-	const int gone_a = node_of(p, a)->state == PLACE_GONE ? 2 : is_departing(p, a);
-	const int gone_b = node_of(p, b)->state == PLACE_GONE ? 2 : is_departing(p, b);
+	const int gone_a = node_of(p, a)->state == NODE_STATE_GONE ? 2 : is_departing(p, a);
+	const int gone_b = node_of(p, b)->state == NODE_STATE_GONE ? 2 : is_departing(p, b);
 	const int rack_a = count_in_rack(p, s, a, 0), rack_b = count_in_rack(p, s, b, 0);
 
 	if (gone_a != gone_b)
@@ -230,7 +230,7 @@ static bool remove_before(const struct planner *p, const struct place_shard *s, 
 }
 
 /* Returns the best replica to remove eventually, whether or not it can be removed now. */
-static uint8_t eventual_victim(const struct planner *p, const struct place_shard *s)
+static uint8_t eventual_victim(const struct planner *p, const struct placement_shard *s)
 {
 	uint8_t best = 0;
 	unsigned i;
@@ -242,7 +242,7 @@ static uint8_t eventual_victim(const struct planner *p, const struct place_shard
 }
 
 /* Returns the best voter other than `except` that can be removed now, or 0. */
-static uint8_t removable_victim(const struct planner *p, const struct place_shard *s,
+static uint8_t removable_victim(const struct planner *p, const struct placement_shard *s,
 				uint8_t except)
 {
 	uint8_t best = 0;
@@ -259,7 +259,7 @@ static uint8_t removable_victim(const struct planner *p, const struct place_shar
 	return best;
 }
 
-static void drop_replica(struct place_shard *s, uint8_t id)
+static void drop_replica(struct placement_shard *s, uint8_t id)
 {
 	int i = find_replica(s, id);
 
@@ -271,7 +271,7 @@ static void drop_replica(struct place_shard *s, uint8_t id)
 /* Chooses the replicas that shard `i` will lose. Returns true if the choice has changed. */
 static bool choose_victims(struct planner *p, uint32_t i)
 {
-	struct place_shard s = p->cluster->shard[i];
+	struct placement_shard s = p->cluster->shard[i];
 	uint64_t previous = p->victims[i], chosen = 0;
 	unsigned k;
 
@@ -300,7 +300,7 @@ static void compute_loads(struct planner *p)
 	unsigned k;
 
 	for (i = 0; i < p->cluster->n_shards; i++) {
-		const struct place_shard *s = &p->cluster->shard[i];
+		const struct placement_shard *s = &p->cluster->shard[i];
 
 		for (k = 0; k < s->n; k++)
 			p->load[s->replica[k].node]++;
@@ -318,18 +318,18 @@ static void compute_loads(struct planner *p)
 
 /* ---- Leadership -------------------------------------------------------------------------- */
 
-static uint8_t least_loaded_voter(const struct planner *p, const struct place_shard *s,
+static uint8_t least_loaded_voter(const struct planner *p, const struct placement_shard *s,
 				  bool draining)
 {
 	uint8_t best = 0;
 	unsigned i;
 
 	for (i = 0; i < s->n; i++) {
-		const struct place_replica *r = &s->replica[i];
-		const struct place_node *n = node_of(p, r->node);
+		const struct placement_replica *r = &s->replica[i];
+		const struct placement_node *n = node_of(p, r->node);
 
 		if (r->node == s->leader || !r->voter || !r->ready || !n->up ||
-		    !(draining ? n->state == PLACE_DRAINING : may_lead(p, r->node)))
+		    !(draining ? n->state == NODE_STATE_DRAINING : may_lead(p, r->node)))
 			continue;
 		if (!best || p->leads[r->node] < p->leads[best])
 			best = r->node;
@@ -339,7 +339,7 @@ static uint8_t least_loaded_voter(const struct planner *p, const struct place_sh
 
 /* Returns the voter that should take over leadership, or 0. A draining node is a last resort
  * when the leader's node is departing permanently. */
-static uint8_t choose_next_leader(const struct planner *p, const struct place_shard *s)
+static uint8_t choose_next_leader(const struct planner *p, const struct placement_shard *s)
 {
 	uint8_t id = least_loaded_voter(p, s, false);
 
@@ -355,7 +355,7 @@ static void count_transfer(struct planner *p, uint32_t shard, uint8_t to)
 
 static bool can_plan_step(const struct planner *p, uint32_t shard)
 {
-	const struct place_shard *s = &p->cluster->shard[shard];
+	const struct placement_shard *s = &p->cluster->shard[shard];
 
 	return s->leader && !s->busy && !plan_is_full(p) && !has_step(p, shard);
 }
@@ -365,7 +365,7 @@ static void evacuate_leaders(struct planner *p)
 	uint32_t i;
 
 	for (i = 0; i < p->cluster->n_shards; i++) {
-		const struct place_shard *s = &p->cluster->shard[i];
+		const struct placement_shard *s = &p->cluster->shard[i];
 		uint8_t to;
 
 		if (!can_plan_step(p, i) || may_lead(p, s->leader))
@@ -375,13 +375,13 @@ static void evacuate_leaders(struct planner *p)
 			report_stuck(p, i,
 				     "leader node %u is %s, but no other voter is up, caught up "
 				     "and allowed to lead",
-				     s->leader, place_state_name(node_of(p, s->leader)->state));
+				     s->leader, node_state_name(node_of(p, s->leader)->state));
 			continue;
 		}
 		if (p->transfers >= p->limits->transfers_max)
 			continue;
-		add_step(p, PLACE_TRANSFER, i, to, "leader node %u is %s", s->leader,
-			 place_state_name(node_of(p, s->leader)->state));
+		add_step(p, PLACEMENT_TRANSFER, i, to, "leader node %u is %s", s->leader,
+			 node_state_name(node_of(p, s->leader)->state));
 		count_transfer(p, i, to);
 	}
 }
@@ -393,7 +393,7 @@ static bool balance_one_leader(struct planner *p)
 	uint8_t to = 0;
 
 	for (i = 0; i < p->cluster->n_shards; i++) {
-		const struct place_shard *s = &p->cluster->shard[i];
+		const struct placement_shard *s = &p->cluster->shard[i];
 		uint8_t successor;
 
 		if (!can_plan_step(p, i) || has_standby(s))
@@ -407,7 +407,8 @@ static bool balance_one_leader(struct planner *p)
 	}
 	if (!to || max_gap < (int)p->limits->leader_slack)
 		return false;
-	add_step(p, PLACE_TRANSFER, best_shard, to, "node %u leads %d shards, but node %u only %d",
+	add_step(p, PLACEMENT_TRANSFER, best_shard, to,
+		 "node %u leads %d shards, but node %u only %d",
 		 p->cluster->shard[best_shard].leader,
 		 p->leads[p->cluster->shard[best_shard].leader], to, p->leads[to]);
 	count_transfer(p, best_shard, to);
@@ -424,7 +425,7 @@ static void balance_leaders(struct planner *p)
 
 static void remove_surplus(struct planner *p, uint32_t i)
 {
-	const struct place_shard *s = &p->cluster->shard[i];
+	const struct placement_shard *s = &p->cluster->shard[i];
 	uint8_t id = p->victim[i], to;
 	int k = find_replica(s, id);
 
@@ -441,7 +442,7 @@ static void remove_surplus(struct planner *p, uint32_t i)
 		return;
 	}
 	if (id != s->leader) {
-		add_step(p, PLACE_REMOVE, i, id,
+		add_step(p, PLACEMENT_REMOVE, i, id,
 			 is_departing(p, id) ?
 				 "%u voters exceed the target of %u, and node %u is %s" :
 			 is_move_source(s, id) ?
@@ -450,7 +451,7 @@ static void remove_surplus(struct planner *p, uint32_t i)
 				 "%u voters exceed the target of %u, and node %u (%s) or "
 				 "its rack has the most replicas",
 			 count_voters(s), p->cluster->factor, id,
-			 place_state_name(node_of(p, id)->state));
+			 node_state_name(node_of(p, id)->state));
 		return;
 	}
 	to = choose_next_leader(p, s);
@@ -462,33 +463,33 @@ static void remove_surplus(struct planner *p, uint32_t i)
 	}
 	if (p->transfers >= p->limits->transfers_max)
 		return;
-	add_step(p, PLACE_TRANSFER, i, to, "the leader's replica on node %u is about to be removed",
-		 id);
+	add_step(p, PLACEMENT_TRANSFER, i, to,
+		 "the leader's replica on node %u is about to be removed", id);
 	count_transfer(p, i, to);
 }
 
 static void finish_standby(struct planner *p, uint32_t i)
 {
-	const struct place_shard *s = &p->cluster->shard[i];
+	const struct placement_shard *s = &p->cluster->shard[i];
 	unsigned k;
 
 	for (k = 0; k < s->n; k++) {
-		const struct place_replica *r = &s->replica[k];
+		const struct placement_replica *r = &s->replica[k];
 
 		if (r->voter)
 			continue;
 		if (count_voters(s) > p->cluster->factor) /* the standby is no longer needed */
-			add_step(p, PLACE_REMOVE, i, r->node,
+			add_step(p, PLACEMENT_REMOVE, i, r->node,
 				 "%u voters exceed the target of %u, so no standby is needed",
 				 count_voters(s), p->cluster->factor);
 		else if (is_departing(p, r->node) || !node_of(p, r->node)->up)
-			add_step(p, PLACE_REMOVE, i, r->node, "the standby's node %u is %s",
+			add_step(p, PLACEMENT_REMOVE, i, r->node, "the standby's node %u is %s",
 				 r->node,
 				 is_departing(p, r->node) ?
-					 place_state_name(node_of(p, r->node)->state) :
+					 node_state_name(node_of(p, r->node)->state) :
 					 "down");
 		else if (r->ready)
-			add_step(p, PLACE_PROMOTE, i, r->node,
+			add_step(p, PLACEMENT_PROMOTE, i, r->node,
 				 "the standby on node %u has caught up", r->node);
 		else
 			continue;
@@ -501,7 +502,7 @@ static void finish_moves(struct planner *p)
 	uint32_t i;
 
 	for (i = 0; i < p->cluster->n_shards; i++) {
-		const struct place_shard *s = &p->cluster->shard[i];
+		const struct placement_shard *s = &p->cluster->shard[i];
 
 		if (!can_plan_step(p, i))
 			continue;
@@ -516,17 +517,18 @@ static void finish_moves(struct planner *p)
 
 /* Returns the best node for a new replica of `s`, or 0 if there is none. `replaced` is the node
  * whose replica it replaces, or 0 for an additional replica. */
-static uint8_t choose_target(const struct planner *p, const struct place_shard *s, uint8_t replaced)
+static uint8_t choose_target(const struct planner *p, const struct placement_shard *s,
+			     uint8_t replaced)
 {
 	uint8_t id, best = 0, successor = replaced ? node_of(p, replaced)->successor : 0;
 
 	if (replaced && s->from == replaced && accepts_replicas(p, s->to) &&
 	    find_replica(s, s->to) < 0)
 		return s->to;
-	if (successor && successor < NET_NODE_MAX && accepts_replicas(p, successor) &&
+	if (successor && successor < NODE_ID_LIMIT && accepts_replicas(p, successor) &&
 	    find_replica(s, successor) < 0)
 		return successor;
-	for (id = 1; id < NET_NODE_MAX; id++) {
+	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		int a, b;
 
 		if (!accepts_replicas(p, id) || find_replica(s, id) >= 0)
@@ -542,12 +544,12 @@ static uint8_t choose_target(const struct planner *p, const struct place_shard *
 /* Returns true if the shard has no change in progress, so that a move may start. */
 static bool can_start_move(const struct planner *p, uint32_t i)
 {
-	const struct place_shard *s = &p->cluster->shard[i];
+	const struct placement_shard *s = &p->cluster->shard[i];
 
 	return can_plan_step(p, i) && !has_standby(s) && count_voters(s) <= p->cluster->factor;
 }
 
-static uint8_t find_departing(const struct planner *p, const struct place_shard *s)
+static uint8_t find_departing(const struct planner *p, const struct placement_shard *s)
 {
 	uint8_t best = 0;
 	unsigned i;
@@ -561,7 +563,7 @@ static uint8_t find_departing(const struct planner *p, const struct place_shard 
 	return best;
 }
 
-static unsigned count_reachable_voters(const struct planner *p, const struct place_shard *s)
+static unsigned count_reachable_voters(const struct planner *p, const struct placement_shard *s)
 {
 	unsigned i, n = 0;
 
@@ -586,9 +588,9 @@ static void restore_replication(struct planner *p)
 	unsigned up;
 	uint32_t i;
 
-	for (up = 0; up < PLACE_REPLICAS_MAX; up++) {
+	for (up = 0; up < PLACEMENT_REPLICAS_MAX; up++) {
 		for (i = 0; i < p->cluster->n_shards; i++) {
-			const struct place_shard *s = &p->cluster->shard[i];
+			const struct placement_shard *s = &p->cluster->shard[i];
 			unsigned n = count_voters(s);
 			uint8_t departing, to;
 
@@ -600,10 +602,10 @@ static void restore_replication(struct planner *p)
 			to = choose_target(p, s, departing);
 			if (!to) {
 				if (departing)
-					report_stuck(
-						p, i, "no node can replace node %u, which is %s",
-						departing,
-						place_state_name(node_of(p, departing)->state));
+					report_stuck(p, i,
+						     "no node can replace node %u, which is %s",
+						     departing,
+						     node_state_name(node_of(p, departing)->state));
 				else
 					report_stuck(p, i, "only %u voters; no node can take more",
 						     n);
@@ -612,12 +614,13 @@ static void restore_replication(struct planner *p)
 			if (p->moves >= p->limits->moves_max)
 				continue;
 			if (departing)
-				add_step(p, PLACE_ADD, i, to,
+				add_step(p, PLACEMENT_ADD, i, to,
 					 "replaces the replica on node %u, which is %s", departing,
-					 place_state_name(node_of(p, departing)->state));
+					 node_state_name(node_of(p, departing)->state));
 			else
-				add_step(p, PLACE_ADD, i, to, "the shard has only %u of %u voters",
-					 n, p->cluster->factor);
+				add_step(p, PLACEMENT_ADD, i, to,
+					 "the shard has only %u of %u voters", n,
+					 p->cluster->factor);
 			/* If the shard is also short of voters, the departing replica stays
 			 * until a later step has restored the voter count. */
 			count_move(p, to, n >= p->cluster->factor ? departing : 0);
@@ -631,7 +634,7 @@ static void start_requested_moves(struct planner *p)
 	uint32_t i;
 
 	for (i = 0; i < p->cluster->n_shards; i++) {
-		const struct place_shard *s = &p->cluster->shard[i];
+		const struct placement_shard *s = &p->cluster->shard[i];
 
 		if (!s->from || find_replica(s, s->from) < 0 || find_replica(s, s->to) >= 0 ||
 		    !can_start_move(p, i))
@@ -639,13 +642,13 @@ static void start_requested_moves(struct planner *p)
 		if (!accepts_replicas(p, s->to)) {
 			report_stuck(
 				p, i, "cannot move the replica to node %u: the node is %s", s->to,
-				node_of(p, s->to)->up ? place_state_name(node_of(p, s->to)->state) :
+				node_of(p, s->to)->up ? node_state_name(node_of(p, s->to)->state) :
 							"down");
 			continue;
 		}
 		if (p->moves >= p->limits->moves_max)
 			continue;
-		add_step(p, PLACE_ADD, i, s->to, "requested move from node %u", s->from);
+		add_step(p, PLACEMENT_ADD, i, s->to, "requested move from node %u", s->from);
 		count_move(p, s->to, s->from);
 	}
 }
@@ -664,7 +667,7 @@ static bool is_better_move(const struct move *a, const struct move *b)
 
 static void find_best_move(const struct planner *p, uint32_t i, struct move *best)
 {
-	const struct place_shard *s = &p->cluster->shard[i];
+	const struct placement_shard *s = &p->cluster->shard[i];
 	unsigned k;
 
 	for (k = 0; k < s->n; k++) {
@@ -673,9 +676,9 @@ static void find_best_move(const struct planner *p, uint32_t i, struct move *bes
 		uint8_t id;
 
 		/* Only active nodes give up replicas for balancing. */
-		if (node_of(p, m.from)->state != PLACE_ACTIVE)
+		if (node_of(p, m.from)->state != NODE_STATE_ACTIVE)
 			continue;
-		for (id = 1; id < NET_NODE_MAX; id++) {
+		for (id = 1; id < NODE_ID_LIMIT; id++) {
 			if (!accepts_replicas(p, id) || find_replica(s, id) >= 0)
 				continue;
 			m.to = id;
@@ -702,12 +705,12 @@ static void balance_replicas(struct planner *p)
 		if (!best.to)
 			return;
 		if (best.rack_gain)
-			add_step(p, PLACE_ADD, best.shard, best.to,
+			add_step(p, PLACEMENT_ADD, best.shard, best.to,
 				 "the replica on node %u shares a rack; the rack of node %u "
 				 "has fewer replicas of the shard",
 				 best.from, best.to);
 		else
-			add_step(p, PLACE_ADD, best.shard, best.to,
+			add_step(p, PLACEMENT_ADD, best.shard, best.to,
 				 "node %u has %d replicas, but node %u only %d", best.from,
 				 p->load[best.from], best.to, p->load[best.to]);
 		count_move(p, best.to, best.from);
@@ -716,12 +719,12 @@ static void balance_replicas(struct planner *p)
 
 /* ---- Public interface -------------------------------------------------------------------- */
 
-void place_plan(const struct place_world *cluster, const struct place_limits *limits,
-		struct place_plan *out)
+void placement_plan(const struct placement_cluster *cluster, const struct placement_limits *limits,
+		    struct placement_plan *out)
 {
 	struct planner p = { .cluster = cluster, .limits = limits, .out = out };
 
-	AN(cluster->factor >= 1 && cluster->factor < PLACE_REPLICAS_MAX);
+	AN(cluster->factor >= 1 && cluster->factor < PLACEMENT_REPLICAS_MAX);
 	AN(cluster->n_shards <= SHARDS_MAX);
 	AN(limits->replica_slack >= 2 && limits->leader_slack >= 2);
 	memset(out, 0, sizeof *out);
@@ -735,31 +738,31 @@ void place_plan(const struct place_world *cluster, const struct place_limits *li
 	balance_leaders(&p);
 }
 
-void place_apply(struct place_world *cluster, const struct place_step *st)
+void placement_apply(struct placement_cluster *cluster, const struct placement_step *st)
 {
-	struct place_shard *s = &cluster->shard[st->shard];
+	struct placement_shard *s = &cluster->shard[st->shard];
 	int i = find_replica(s, st->node);
 
 	switch (st->op) {
-	case PLACE_ADD:
-		AN(i < 0 && s->n < PLACE_REPLICAS_MAX);
-		s->replica[s->n++] = (struct place_replica){ .node = st->node };
+	case PLACEMENT_ADD:
+		AN(i < 0 && s->n < PLACEMENT_REPLICAS_MAX);
+		s->replica[s->n++] = (struct placement_replica){ .node = st->node };
 		break;
-	case PLACE_PROMOTE:
+	case PLACEMENT_PROMOTE:
 		AN(i >= 0);
 		s->replica[i].voter = true;
 		break;
-	case PLACE_REMOVE:
+	case PLACEMENT_REMOVE:
 		drop_replica(s, st->node);
 		break;
-	case PLACE_TRANSFER:
+	case PLACEMENT_TRANSFER:
 		AN(i >= 0);
 		s->leader = st->node;
 		break;
 	}
 }
 
-unsigned place_replicas(const struct place_world *cluster, uint8_t id)
+unsigned placement_count_replicas(const struct placement_cluster *cluster, uint8_t id)
 {
 	unsigned n = 0;
 	uint32_t i;
@@ -769,7 +772,7 @@ unsigned place_replicas(const struct place_world *cluster, uint8_t id)
 	return n;
 }
 
-unsigned place_leads(const struct place_world *cluster, uint8_t id)
+unsigned placement_count_leaders(const struct placement_cluster *cluster, uint8_t id)
 {
 	unsigned n = 0;
 	uint32_t i;

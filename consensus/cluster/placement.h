@@ -27,40 +27,40 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define PLACE_REPLICAS_MAX 9 /* replicas per shard */
-#define PLACE_RACK_MAX 32    /* length of a rack label */
-#define PLACE_STEPS_MAX 32   /* steps per plan */
-#define PLACE_WHY_MAX 120
+#define PLACEMENT_REPLICAS_MAX 9 /* replicas per shard */
+#define PLACEMENT_RACK_MAX 32	 /* length of a rack label */
+#define PLACEMENT_STEPS_MAX 32	 /* steps per plan */
+#define PLACEMENT_REASON_MAX 120
 
-enum place_state {
-	PLACE_NONE, /* no such node */
-	PLACE_ACTIVE,
-	PLACE_CORDONED, /* keeps its replicas, but receives no new ones */
-	PLACE_DRAINING, /* cordoned, and also gives up leadership */
-	PLACE_LEAVING,	/* being decommissioned or replaced; its replicas move away */
-	PLACE_GONE,	/* permanently lost */
-	PLACE_STATES
+enum node_state {
+	NODE_STATE_NONE, /* no such node */
+	NODE_STATE_ACTIVE,
+	NODE_STATE_CORDONED, /* keeps its replicas, but receives no new ones */
+	NODE_STATE_DRAINING, /* cordoned, and also gives up leadership */
+	NODE_STATE_LEAVING,  /* being decommissioned or replaced; its replicas move away */
+	NODE_STATE_GONE,     /* permanently lost */
+	NODE_STATE_COUNT
 };
 /* Returns a static name, or "?" for an invalid state. */
-const char *place_state_name(enum place_state s);
+const char *node_state_name(enum node_state s);
 
-struct place_node {
-	enum place_state state;
+struct placement_node {
+	enum node_state state;
 	bool up; /* reachable; the caller smooths over brief outages */
 	/* Preferred target for the replicas of a leaving or gone node, or 0 to let the planner
 	 * choose. */
 	uint8_t successor;
-	char rack[PLACE_RACK_MAX + 1]; /* empty if the node shares no rack */
+	char rack[PLACEMENT_RACK_MAX + 1]; /* empty if the node shares no rack */
 };
 
-struct place_replica {
+struct placement_replica {
 	uint8_t node;
 	bool voter; /* false for a standby (Raft learner) */
 	bool ready; /* caught up with the leader's log */
 };
 
-struct place_shard {
-	struct place_replica replica[PLACE_REPLICAS_MAX];
+struct placement_shard {
+	struct placement_replica replica[PLACEMENT_REPLICAS_MAX];
 	unsigned n;
 	uint8_t leader; /* 0 if unknown; the planner then skips the shard */
 	bool busy;	/* a membership change or leadership transfer is running */
@@ -69,58 +69,58 @@ struct place_shard {
 	bool held; /* exempt from rack and replica balancing */
 };
 
-struct place_world {
-	struct place_node node[NET_NODE_MAX]; /* indexed by node ID */
-	struct place_shard *shard;	      /* n_shards entries, owned by the caller */
+struct placement_cluster {
+	struct placement_node node[NODE_ID_LIMIT]; /* indexed by node ID */
+	struct placement_shard *shard;		   /* n_shards entries, owned by the caller */
 	uint32_t n_shards;
 	unsigned factor; /* target number of voters, 1..PLACEMENT_REPLICAS_MAX - 1 */
 };
 
-struct place_limits {
+struct placement_limits {
 	unsigned moves_max;	/* shards that may copy data to a standby at once */
 	unsigned transfers_max; /* leadership transfers per plan */
 	unsigned replica_slack; /* difference in replica counts that causes a move; at least 2 */
 	unsigned leader_slack;	/* difference in leader counts that causes a transfer; at least 2 */
 };
-extern const struct place_limits place_usual;
+extern const struct placement_limits placement_default_limits;
 
-enum place_op {
-	PLACE_ADD,	/* add a standby on `node` */
-	PLACE_PROMOTE,	/* promote the standby on `node` to a voter */
-	PLACE_REMOVE,	/* remove the replica on `node` */
-	PLACE_TRANSFER, /* transfer leadership from `from` to `node` */
+enum placement_op {
+	PLACEMENT_ADD,	    /* add a standby on `node` */
+	PLACEMENT_PROMOTE,  /* promote the standby on `node` to a voter */
+	PLACEMENT_REMOVE,   /* remove the replica on `node` */
+	PLACEMENT_TRANSFER, /* transfer leadership from `from` to `node` */
 };
 /* Returns a static name, or "?" for an invalid operation. */
-const char *place_op_name(enum place_op op);
+const char *placement_op_name(enum placement_op op);
 
-struct place_step {
-	enum place_op op;
+struct placement_step {
+	enum placement_op op;
 	uint32_t shard;
 	uint8_t node, from;
-	char why[PLACE_WHY_MAX];
+	char reason[PLACEMENT_REASON_MAX];
 };
 
-struct place_plan {
-	struct place_step step[PLACE_STEPS_MAX];
+struct placement_plan {
+	struct placement_step step[PLACEMENT_STEPS_MAX];
 	unsigned n;
 	/* The first shards that need a step which is currently impossible. n_stuck counts all
 	 * of them and may exceed the size of the array. */
 	struct placement_obstacle {
 		uint32_t shard;
-		char why[PLACE_WHY_MAX];
+		char reason[PLACEMENT_REASON_MAX];
 	} stuck[8];
 	unsigned n_stuck;
 };
 
 /* Computes the next steps. An empty plan means that nothing can or needs to be done now. */
-void place_plan(const struct place_world *cluster, const struct place_limits *limits,
-		struct place_plan *out);
+void placement_plan(const struct placement_cluster *cluster, const struct placement_limits *limits,
+		    struct placement_plan *out);
 
 /* Applies a step to the model, for dry runs and tests. A new standby is not ready. */
-void place_apply(struct place_world *cluster, const struct place_step *s);
+void placement_apply(struct placement_cluster *cluster, const struct placement_step *s);
 
 /* Return the number of replicas that node `id` holds, and the number of shards that it leads. */
-unsigned place_replicas(const struct place_world *cluster, uint8_t id);
-unsigned place_leads(const struct place_world *cluster, uint8_t id);
+unsigned placement_count_replicas(const struct placement_cluster *cluster, uint8_t id);
+unsigned placement_count_leaders(const struct placement_cluster *cluster, uint8_t id);
 
 #endif

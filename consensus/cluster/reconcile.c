@@ -12,15 +12,15 @@
 
 /* ---- Planner input ----------------------------------------------------------------------- */
 
-bool reconcile_needed(const struct members *table)
+bool reconcile_needed(const struct node_table *table)
 {
 	unsigned id;
 
-	for (id = 1; id < NET_NODE_MAX; id++) {
-		const struct member *m = &table->m[id];
+	for (id = 1; id < NODE_ID_LIMIT; id++) {
+		const struct node_row *m = &table->rows[id];
 
-		if ((m->state != PLACE_NONE) != (table->founders >> id & 1) ||
-		    m->state > PLACE_ACTIVE || m->replaced)
+		if ((m->state != NODE_STATE_NONE) != (table->bootstrap_nodes >> id & 1) ||
+		    m->state > NODE_STATE_ACTIVE || m->replaced)
 			return true;
 	}
 	return false;
@@ -28,68 +28,69 @@ bool reconcile_needed(const struct members *table)
 
 /* Returns true if every replica is on a bootstrap node that is registered in the node table.
  * Until then, the planner would mistake the replicas of unregistered nodes for surplus. */
-static bool all_nodes_registered(const struct members *table, const struct shard_picture *p,
+static bool all_nodes_registered(const struct node_table *table, const struct shard_report *p,
 				 uint32_t n)
 {
 	unsigned k;
 
 	for (; n--; p++)
 		for (k = 0; p->known && k < p->n; k++)
-			if (!(table->founders >> p->member[k].id & 1))
+			if (!(table->bootstrap_nodes >> p->member[k].id & 1))
 				return false;
 	return true;
 }
 
 /* Returns true if the shard has as many voters as there are bootstrap nodes. */
-static bool has_all_voters(const struct members *table, const struct shard_picture *p)
+static bool has_all_voters(const struct node_table *table, const struct shard_report *p)
 {
 	unsigned i, voters = 0;
 
 	for (i = 0; i < p->n; i++)
 		voters += p->member[i].voter;
-	return voters == (unsigned)__builtin_popcountll(table->founders);
+	return voters == (unsigned)__builtin_popcountll(table->bootstrap_nodes);
 }
 
-static bool remains_in_cluster(const struct member *m)
+static bool remains_in_cluster(const struct node_row *m)
 {
-	return m->state == PLACE_ACTIVE || m->state == PLACE_CORDONED || m->state == PLACE_DRAINING;
+	return m->state == NODE_STATE_ACTIVE || m->state == NODE_STATE_CORDONED ||
+	       m->state == NODE_STATE_DRAINING;
 }
 
-unsigned reconcile_factor(const struct members *table, unsigned replicas)
+unsigned reconcile_factor(const struct node_table *table, unsigned replicas)
 {
-	unsigned founders = (unsigned)__builtin_popcountll(table->founders);
+	unsigned founders = (unsigned)__builtin_popcountll(table->bootstrap_nodes);
 	unsigned id, n = 0;
 
-	for (id = 1; id < NET_NODE_MAX; id++)
-		n += remains_in_cluster(&table->m[id]);
+	for (id = 1; id < NODE_ID_LIMIT; id++)
+		n += remains_in_cluster(&table->rows[id]);
 	if (!replicas)
 		replicas = founders > 1 ? founders : 3;
 	if (replicas > n)
 		replicas = n;
-	if (replicas >= PLACE_REPLICAS_MAX)
-		replicas = PLACE_REPLICAS_MAX - 1;
+	if (replicas >= PLACEMENT_REPLICAS_MAX)
+		replicas = PLACEMENT_REPLICAS_MAX - 1;
 	return replicas ? replicas : 1;
 }
 
-void reconcile_nodes(struct place_world *cluster, const struct members *table, uint64_t up,
+void reconcile_nodes(struct placement_cluster *cluster, const struct node_table *table, uint64_t up,
 		     uint64_t ineligible, unsigned replicas)
 {
 	unsigned id;
 
-	for (id = 1; id < NET_NODE_MAX; id++) {
-		const struct member *m = &table->m[id];
+	for (id = 1; id < NODE_ID_LIMIT; id++) {
+		const struct node_row *m = &table->rows[id];
 
-		cluster->node[id] = (struct place_node){ .state = m->state,
-							 .up = up >> id & 1,
-							 .successor = m->successor };
+		cluster->node[id] = (struct placement_node){ .state = m->state,
+							     .up = up >> id & 1,
+							     .successor = m->successor };
 		if (ineligible >> id & 1 && remains_in_cluster(m))
-			cluster->node[id].state = PLACE_DRAINING;
+			cluster->node[id].state = NODE_STATE_DRAINING;
 		memcpy(cluster->node[id].rack, m->rack, sizeof cluster->node[id].rack);
 	}
 	cluster->factor = reconcile_factor(table, replicas);
 }
 
-bool reconcile_shard(struct place_shard *out, const struct shard_picture *p)
+bool reconcile_shard(struct placement_shard *out, const struct shard_report *p)
 {
 	unsigned i;
 
@@ -100,55 +101,56 @@ bool reconcile_shard(struct place_shard *out, const struct shard_picture *p)
 	out->busy = p->busy;
 	out->n = p->n;
 	for (i = 0; i < p->n; i++)
-		out->replica[i] = (struct place_replica){ p->member[i].id, p->member[i].voter,
-							  p->member[i].ready };
+		out->replica[i] = (struct placement_replica){ p->member[i].id, p->member[i].voter,
+							      p->member[i].ready };
 	return true;
 }
 
-struct place_limits reconcile_limits(struct place_world *cluster, enum reconcile_mode mode)
+struct placement_limits reconcile_limits(struct placement_cluster *cluster,
+					 enum reconcile_mode mode)
 {
-	struct place_limits limits = place_usual;
+	struct placement_limits limits = placement_default_limits;
 	unsigned id;
 
 	if (mode == RECONCILE_ALL)
 		return limits;
 	limits.replica_slack = 1000000;
-	if (mode == RECONCILE_DEMANDED)
+	if (mode == RECONCILE_REQUIRED)
 		limits.leader_slack = 1000000;
-	for (id = 1; id < NET_NODE_MAX; id++)
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		cluster->node[id].rack[0] = 0;
 	return limits;
 }
 
-static void mark_caught_up(struct place_world *cluster, uint32_t shard)
+static void mark_caught_up(struct placement_cluster *cluster, uint32_t shard)
 {
-	struct place_shard *s = &cluster->shard[shard];
+	struct placement_shard *s = &cluster->shard[shard];
 	unsigned k;
 
 	for (k = 0; k < s->n; k++)
 		s->replica[k].ready |= cluster->node[s->replica[k].node].up;
 }
 
-unsigned reconcile_foresee(struct place_world *cluster, enum reconcile_mode mode,
-			   void (*cb)(void *arg, const struct place_step *s), void *arg,
-			   struct place_plan *last)
+unsigned reconcile_dry_run(struct placement_cluster *cluster, enum reconcile_mode mode,
+			   void (*cb)(void *arg, const struct placement_step *s), void *arg,
+			   struct placement_plan *last)
 {
-	struct place_limits limits = reconcile_limits(cluster, mode);
+	struct placement_limits limits = reconcile_limits(cluster, mode);
 	unsigned n = 0, round, i;
 	uint32_t s;
 
 	/* A dry run copies no data, so it needs no concurrency limits. It treats every
 	 * reachable replica as caught up; otherwise it would stop at the first standby. */
 	limits.moves_max = SHARDS_MAX;
-	limits.transfers_max = PLACE_STEPS_MAX;
+	limits.transfers_max = PLACEMENT_STEPS_MAX;
 	for (s = 0; s < cluster->n_shards; s++) {
 		cluster->shard[s].busy = false;
 		mark_caught_up(cluster, s);
 	}
 	for (round = 0; round < DRY_RUN_ROUNDS_MAX; round++) {
-		place_plan(cluster, &limits, last);
+		placement_plan(cluster, &limits, last);
 		for (i = 0; i < last->n; i++) {
-			place_apply(cluster, &last->step[i]);
+			placement_apply(cluster, &last->step[i]);
 			mark_caught_up(cluster, last->step[i].shard);
 			if (cb)
 				cb(arg, &last->step[i]);
@@ -162,7 +164,7 @@ unsigned reconcile_foresee(struct place_world *cluster, enum reconcile_mode mode
 
 /* ---- Operator requests ------------------------------------------------------------------- */
 
-static const struct place_replica *replica_on(const struct place_shard *s, uint8_t id)
+static const struct placement_replica *replica_on(const struct placement_shard *s, uint8_t id)
 {
 	unsigned i;
 
@@ -172,33 +174,33 @@ static const struct place_replica *replica_on(const struct place_shard *s, uint8
 	return NULL;
 }
 
-static bool node_exists(const struct place_world *cluster, uint8_t id)
+static bool node_exists(const struct placement_cluster *cluster, uint8_t id)
 {
-	return id && id < NET_NODE_MAX && cluster->node[id].state != PLACE_NONE;
+	return id && id < NODE_ID_LIMIT && cluster->node[id].state != NODE_STATE_NONE;
 }
 
-static int validate_target(const struct place_world *cluster, uint8_t id, struct err *e)
+static int validate_target(const struct placement_cluster *cluster, uint8_t id, struct err *e)
 {
-	const struct place_node *n = &cluster->node[id];
+	const struct placement_node *n = &cluster->node[id];
 
 	/* A temporarily ineligible node also appears as draining. */
-	if (n->state == PLACE_DRAINING)
+	if (n->state == NODE_STATE_DRAINING)
 		return err_set(e, ERR_UNAVAILABLE,
 			       "node %u does not accept replicas: it is draining, has just "
 			       "connected, is shutting down, or has a full disk",
 			       id);
-	if (n->state != PLACE_ACTIVE)
+	if (n->state != NODE_STATE_ACTIVE)
 		return err_set(e, ERR_UNAVAILABLE, "node %u does not accept replicas: it is %s", id,
-			       place_state_name(n->state));
+			       node_state_name(n->state));
 	if (!n->up)
 		return err_set(e, ERR_UNAVAILABLE, "node %u is down", id);
 	return 0;
 }
 
-static int validate_shard(const struct place_world *cluster, uint32_t shard, uint8_t from,
+static int validate_shard(const struct placement_cluster *cluster, uint32_t shard, uint8_t from,
 			  uint8_t to, struct err *e)
 {
-	const struct place_shard *s = &cluster->shard[shard];
+	const struct placement_shard *s = &cluster->shard[shard];
 	unsigned i, voters = 0, up = 0;
 
 	if (!s->leader)
@@ -225,12 +227,13 @@ static int validate_shard(const struct place_world *cluster, uint32_t shard, uin
 	return 0;
 }
 
-int reconcile_may_move(struct place_world *cluster, enum reconcile_mode mode, uint32_t shard,
-		       uint8_t from, uint8_t to, void (*cb)(void *arg, const struct place_step *s),
-		       void *arg, unsigned *n, struct err *e)
+int reconcile_validate_move(struct placement_cluster *cluster, enum reconcile_mode mode,
+			    uint32_t shard, uint8_t from, uint8_t to,
+			    void (*cb)(void *arg, const struct placement_step *s), void *arg,
+			    unsigned *n, struct err *e)
 {
-	struct place_plan last;
-	struct place_limits limits;
+	struct placement_plan last;
+	struct placement_limits limits;
 	int rv;
 
 	*n = 0;
@@ -246,41 +249,41 @@ int reconcile_may_move(struct place_world *cluster, enum reconcile_mode mode, ui
 	cluster->shard[shard].from = from;
 	cluster->shard[shard].to = to;
 	cluster->shard[shard].held = true;
-	*n = reconcile_foresee(cluster, mode, cb, arg, &last);
+	*n = reconcile_dry_run(cluster, mode, cb, arg, &last);
 	cluster->shard[shard].held = false;
 	cluster->shard[shard].from = cluster->shard[shard].to = 0;
 	if (!replica_on(&cluster->shard[shard], to) || replica_on(&cluster->shard[shard], from))
 		return err_set(e, ERR_UNAVAILABLE, "the move of shard %u would not complete: %s",
 			       shard,
-			       last.n_stuck ? last.stuck[0].why : "other moves take priority");
+			       last.n_stuck ? last.stuck[0].reason : "other moves take priority");
 	limits = reconcile_limits(cluster, mode);
-	place_plan(cluster, &limits, &last);
+	placement_plan(cluster, &limits, &last);
 	if (last.n)
 		return err_set(e, ERR_INVALID,
 			       "automatic placement would undo the move: %s "
 			       "(placement.automatic)",
-			       last.step[0].why);
+			       last.step[0].reason);
 	return 0;
 }
 
 int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint8_t from, uint8_t to,
 		   struct err *e)
 {
-	struct reconcile_wish *request;
+	struct move_request *request;
 
-	if (shard >= r->n_shards || !from || from >= NET_NODE_MAX || !to || to >= NET_NODE_MAX ||
+	if (shard >= r->n_shards || !from || from >= NODE_ID_LIMIT || !to || to >= NODE_ID_LIMIT ||
 	    from == to)
 		return err_set(
 			e, ERR_INVALID,
 			"cannot move the replica: invalid shard, source node or target node");
-	request = &r->wish[shard];
+	request = &r->requests[shard];
 	if (request->from && !request->done && (request->from != from || request->to != to))
 		return err_set(e, ERR_BUSY, "shard %u is already moving from node %u to node %u",
 			       shard, request->from, request->to);
 	if (request->from == from && request->to == to && !request->done)
 		return 0;
-	*request = (struct reconcile_wish){ from, to, false, now_ms };
-	r->wishes = true;
+	*request = (struct move_request){ from, to, false, now_ms };
+	r->has_requests = true;
 	if (r->state == RECONCILE_IDLE)
 		r->due_ms = now_ms;
 	log_event(LOG_INFO, "placement_requested", "op=move shard=%u from=%u to=%u", shard, from,
@@ -298,7 +301,7 @@ void reconcile_balance(struct reconcile *r, uint64_t now_ms)
 
 static void abandon_move(struct reconcile *r, uint32_t shard, const char *reason)
 {
-	struct reconcile_wish *request = &r->wish[shard];
+	struct move_request *request = &r->requests[shard];
 
 	log_event(LOG_WARN, "placement_abandoned", "shard=%u from=%u to=%u reason=%s", shard,
 		  request->from, request->to, log_quote(reason));
@@ -307,11 +310,11 @@ static void abandon_move(struct reconcile *r, uint32_t shard, const char *reason
 
 /* Passes the shard's move request to the planner, and detects its completion or failure. */
 static void update_move_request(struct reconcile *r, uint32_t shard, uint64_t now_ms,
-				const struct members *table)
+				const struct node_table *table)
 {
-	struct reconcile_wish *request = &r->wish[shard];
-	struct place_shard *s = &r->places[shard];
-	const struct place_replica *to = replica_on(s, request->to);
+	struct move_request *request = &r->requests[shard];
+	struct placement_shard *s = &r->placements[shard];
+	const struct placement_replica *to = replica_on(s, request->to);
 	uint64_t age = now_ms - request->since_ms;
 
 	if (!request->from)
@@ -328,14 +331,14 @@ static void update_move_request(struct reconcile *r, uint32_t shard, uint64_t no
 	if (!s->leader)
 		return;
 	if (to && to->voter && !replica_on(s, request->from)) {
-		*request = (struct reconcile_wish){ request->from, request->to, true, now_ms };
+		*request = (struct move_request){ request->from, request->to, true, now_ms };
 		log_event(LOG_INFO, "placement_done", "shard=%u from=%u to=%u", shard,
 			  request->from, request->to);
-	} else if (table->m[request->to].state != PLACE_ACTIVE) {
+	} else if (table->rows[request->to].state != NODE_STATE_ACTIVE) {
 		abandon_move(r, shard, "the target node no longer accepts replicas");
 	} else if (!to && !replica_on(s, request->from)) {
 		abandon_move(r, shard, "the replica has moved to another node");
-	} else if (!to && age >= RECONCILE_WISH_MS) {
+	} else if (!to && age >= RECONCILE_REQUEST_MS) {
 		abandon_move(r, shard, "the move could not start before its deadline");
 	}
 }
@@ -346,11 +349,11 @@ static void release_completed_requests(struct reconcile *r)
 	uint32_t i;
 
 	r->balance_ms = 0;
-	r->wishes = false;
+	r->has_requests = false;
 	for (i = 0; i < r->n_shards; i++) {
-		if (r->wish[i].done)
-			memset(&r->wish[i], 0, sizeof r->wish[i]);
-		r->wishes |= r->wish[i].from;
+		if (r->requests[i].done)
+			memset(&r->requests[i], 0, sizeof r->requests[i]);
+		r->has_requests |= r->requests[i].from;
 	}
 }
 
@@ -359,12 +362,12 @@ static void abandon_requests(struct reconcile *r)
 	uint32_t i;
 
 	r->balance_ms = 0;
-	for (i = 0; i < r->n_shards && r->wishes; i++)
-		if (r->wish[i].from && !r->wish[i].done)
+	for (i = 0; i < r->n_shards && r->has_requests; i++)
+		if (r->requests[i].from && !r->requests[i].done)
 			abandon_move(r, i, "this node is no longer the controller");
-	if (r->wishes)
-		memset(r->wish, 0, sizeof r->wish);
-	r->wishes = false;
+	if (r->has_requests)
+		memset(r->requests, 0, sizeof r->requests);
+	r->has_requests = false;
 }
 
 /* ---- Reconciliation loop ----------------------------------------------------------------- */
@@ -374,7 +377,7 @@ void reconcile_init(struct reconcile *r, uint32_t n_shards, const struct reconci
 {
 	memset(r, 0, sizeof *r);
 	AN(n_shards <= SHARDS_MAX);
-	AN(cfg->replicas < PLACE_REPLICAS_MAX);
+	AN(cfg->replicas < PLACEMENT_REPLICAS_MAX);
 	r->n_shards = n_shards;
 	r->cfg = *cfg;
 	r->ops = ops;
@@ -393,21 +396,21 @@ static void start_poll(struct reconcile *r, uint64_t now_ms)
 {
 	uint32_t i;
 
-	r->state = RECONCILE_LOOK;
+	r->state = RECONCILE_POLL;
 	r->round++;
-	r->due_ms = now_ms + RECONCILE_LOOK_MS;
+	r->due_ms = now_ms + RECONCILE_POLL_MS;
 	r->waiting = r->n_shards;
-	memset(r->shard, 0, sizeof r->shard);
+	memset(r->reports, 0, sizeof r->reports);
 	for (i = 0; i < r->n_shards; i++)
-		r->ops->view(r->arg, i);
+		r->ops->request_report(r->arg, i);
 }
 
-void reconcile_viewed(struct reconcile *r, uint32_t round, uint32_t shard,
-		      const struct shard_picture *p)
+void reconcile_on_report(struct reconcile *r, uint32_t round, uint32_t shard,
+			 const struct shard_report *p)
 {
-	if (r->state != RECONCILE_LOOK || round != r->round || shard >= r->n_shards)
+	if (r->state != RECONCILE_POLL || round != r->round || shard >= r->n_shards)
 		return;
-	r->shard[shard] = *p;
+	r->reports[shard] = *p;
 	r->waiting--;
 }
 
@@ -415,7 +418,7 @@ void reconcile_viewed(struct reconcile *r, uint32_t round, uint32_t shard,
 static bool standby_stalled(struct reconcile *r, uint32_t i, uint64_t now_ms, uint8_t *node_id)
 {
 	struct reconcile_standby *sb = &r->standby[i];
-	const struct shard_picture *p = &r->shard[i];
+	const struct shard_report *p = &r->reports[i];
 	unsigned k;
 
 	if (!p->known)
@@ -439,16 +442,16 @@ static bool standby_stalled(struct reconcile *r, uint32_t i, uint64_t now_ms, ui
 /* Plans a removal for a problem that the planner cannot see: a stalled standby, or a replica
  * that was lost with its disk or journal. Returns false if there is none. */
 static bool plan_forced_removal(struct reconcile *r, uint32_t i, uint64_t now_ms,
-				struct place_step *out)
+				struct placement_step *out)
 {
-	const struct shard_picture *p = &r->shard[i];
+	const struct shard_report *p = &r->reports[i];
 	uint8_t node_id = 0;
 	unsigned k;
 
-	*out = (struct place_step){ .op = PLACE_REMOVE, .shard = i };
+	*out = (struct placement_step){ .op = PLACEMENT_REMOVE, .shard = i };
 	if (standby_stalled(r, i, now_ms, &node_id) && !p->busy) {
 		out->node = node_id;
-		snprintf(out->why, sizeof out->why,
+		snprintf(out->reason, sizeof out->reason,
 			 "the standby on node %u made no progress for %u min", node_id,
 			 RECONCILE_STALL_MS / 60000);
 		return true;
@@ -459,95 +462,96 @@ static bool plan_forced_removal(struct reconcile *r, uint32_t i, uint64_t now_ms
 		uint8_t id = p->member[k].id;
 
 		/* Ignore `ready`: the leader still has the match index of the lost replica. */
-		if (id == p->leader || !r->ops->lacks(r->arg, id, i))
+		if (id == p->leader || !r->ops->replica_missing(r->arg, id, i))
 			continue;
 		out->node = id;
-		snprintf(out->why, sizeof out->why, "node %u has lost its replica", id);
+		snprintf(out->reason, sizeof out->reason, "node %u has lost its replica", id);
 		return true;
 	}
 	return false;
 }
 
-static void update_cluster_model(struct reconcile *r, uint64_t now_ms, const struct members *table,
-				 uint64_t up, uint64_t ineligible)
+static void update_cluster_model(struct reconcile *r, uint64_t now_ms,
+				 const struct node_table *table, uint64_t up, uint64_t ineligible)
 {
 	uint64_t seen = 0;
 	unsigned id;
 
-	for (id = 1; id < NET_NODE_MAX; id++)
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		if (up >> id & 1 || (r->up_ms[id] && now_ms - r->up_ms[id] < RECONCILE_DOWN_MS))
 			seen |= 1ull << id;
-	r->world.shard = r->places;
-	r->world.n_shards = r->n_shards;
-	reconcile_nodes(&r->world, table, seen, ineligible, r->cfg.replicas);
+	r->cluster.shard = r->placements;
+	r->cluster.n_shards = r->n_shards;
+	reconcile_nodes(&r->cluster, table, seen, ineligible, r->cfg.replicas);
 }
 
-static void execute_step(struct reconcile *r, const struct place_step *s, bool managed)
+static void execute_step(struct reconcile *r, const struct placement_step *s, bool managed)
 {
 	r->steps++;
 	r->waiting++;
 	metric_add(M_PLACE_STEPS, 1);
 	log_event(LOG_INFO, "placement_step", "op=%s shard=%u node=%u from=%u reason=%s",
-		  place_op_name(s->op), s->shard, s->node, s->from, log_quote(s->why));
-	r->ops->step(r->arg, s, r->world.factor == 1 && managed);
+		  placement_op_name(s->op), s->shard, s->node, s->from, log_quote(s->reason));
+	r->ops->execute_step(r->arg, s, r->cluster.factor == 1 && managed);
 }
 
 /* Drops all steps except those that add or promote a replica. */
-static void keep_only_additions(struct place_plan *p)
+static void keep_only_additions(struct placement_plan *p)
 {
 	unsigned i, n = 0;
 
 	for (i = 0; i < p->n; i++)
-		if (p->step[i].op == PLACE_ADD || p->step[i].op == PLACE_PROMOTE)
+		if (p->step[i].op == PLACEMENT_ADD || p->step[i].op == PLACEMENT_PROMOTE)
 			p->step[n++] = p->step[i];
 	p->n = n;
 }
 
-static void plan_and_execute(struct reconcile *r, uint64_t now_ms, const struct members *table,
+static void plan_and_execute(struct reconcile *r, uint64_t now_ms, const struct node_table *table,
 			     uint64_t up, uint64_t ineligible)
 {
-	struct place_step removals[PLACE_STEPS_MAX];
-	struct place_limits limits;
+	struct placement_step removals[PLACEMENT_STEPS_MAX];
+	struct placement_limits limits;
 	bool managed = reconcile_needed(table), degraded = false;
 	unsigned n = 0, i;
 	uint32_t s;
 
 	update_cluster_model(r, now_ms, table, up, ineligible);
 	for (s = 0; s < r->n_shards; s++) {
-		reconcile_shard(&r->places[s], &r->shard[s]);
-		if (r->wishes)
+		reconcile_shard(&r->placements[s], &r->reports[s]);
+		if (r->has_requests)
 			update_move_request(r, s, now_ms, table);
-		degraded |= r->shard[s].known && !has_all_voters(table, &r->shard[s]);
-		if (n < PLACE_STEPS_MAX && plan_forced_removal(r, s, now_ms, &removals[n])) {
-			r->places[s].busy = true;
+		degraded |= r->reports[s].known && !has_all_voters(table, &r->reports[s]);
+		if (n < PLACEMENT_STEPS_MAX && plan_forced_removal(r, s, now_ms, &removals[n])) {
+			r->placements[s].busy = true;
 			n++;
 		}
 	}
 	/* With the bootstrap membership, the only task is to restore lost voters. */
 	if (!managed &&
-	    ((!degraded && !n) || !all_nodes_registered(table, r->shard, r->n_shards))) {
+	    ((!degraded && !n) || !all_nodes_registered(table, r->reports, r->n_shards))) {
 		r->plan.n = r->plan.n_stuck = 0;
 		metric_set(M_PLACE_STUCK, 0);
-		enter_idle(r, now_ms + RECONCILE_REST_MS);
+		enter_idle(r, now_ms + RECONCILE_IDLE_MS);
 		return;
 	}
 	if (r->balance_ms && now_ms >= r->balance_ms)
 		r->balance_ms = 0;
-	limits = reconcile_limits(&r->world, managed && r->cfg.automatic ? RECONCILE_ALL :
-					     r->balance_ms		 ? RECONCILE_LEADERS :
-									   RECONCILE_DEMANDED);
+	limits = reconcile_limits(&r->cluster, managed && r->cfg.automatic ? RECONCILE_ALL :
+					       r->balance_ms		   ? RECONCILE_LEADERS :
+									     RECONCILE_REQUIRED);
 	if (r->balance_ms)
 		limits.transfers_max = RECONCILE_BALANCE_AT_ONCE;
-	place_plan(&r->world, &limits, &r->plan);
+	placement_plan(&r->cluster, &limits, &r->plan);
 	if (!managed)
 		keep_only_additions(&r->plan);
 	metric_set(M_PLACE_STUCK, r->plan.n_stuck);
 	if (r->plan.n_stuck)
 		log_event(LOG_DEBUG, "placement_stuck", "shards=%u shard=%u reason=%s",
-			  r->plan.n_stuck, r->plan.stuck[0].shard, log_quote(r->plan.stuck[0].why));
+			  r->plan.n_stuck, r->plan.stuck[0].shard,
+			  log_quote(r->plan.stuck[0].reason));
 	if (!n && !r->plan.n) {
 		release_completed_requests(r);
-		enter_idle(r, now_ms + RECONCILE_REST_MS);
+		enter_idle(r, now_ms + RECONCILE_IDLE_MS);
 		return;
 	}
 	r->state = RECONCILE_ACT;
@@ -560,14 +564,14 @@ static void plan_and_execute(struct reconcile *r, uint64_t now_ms, const struct 
 		execute_step(r, &r->plan.step[i], managed);
 }
 
-void reconcile_stepped(struct reconcile *r, uint32_t round, const struct place_step *s, int status,
-		       const char *reason)
+void reconcile_on_step_done(struct reconcile *r, uint32_t round, const struct placement_step *s,
+			    int status, const char *reason)
 {
 	if (status) {
 		r->failed++;
 		/* ERR_BUSY is normal while the target node creates its empty replica. */
 		log_event(status == ERR_BUSY ? LOG_DEBUG : LOG_WARN, "placement_step_failed",
-			  "op=%s shard=%u node=%u code=%s reason=%s", place_op_name(s->op),
+			  "op=%s shard=%u node=%u code=%s reason=%s", placement_op_name(s->op),
 			  s->shard, s->node, err_name(status), log_quote(reason));
 	}
 	if (r->state == RECONCILE_ACT && round == r->round && r->waiting)
@@ -575,11 +579,11 @@ void reconcile_stepped(struct reconcile *r, uint32_t round, const struct place_s
 }
 
 void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
-		    const struct members *table, uint64_t up, uint64_t ineligible)
+		    const struct node_table *table, uint64_t up, uint64_t ineligible)
 {
 	unsigned id;
 
-	for (id = 1; id < NET_NODE_MAX; id++)
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		if (up >> id & 1)
 			r->up_ms[id] = now_ms;
 	if (!is_controller || !table->epoch) {
@@ -603,7 +607,7 @@ void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
 		if (now_ms >= r->due_ms)
 			start_poll(r, now_ms);
 		break;
-	case RECONCILE_LOOK:
+	case RECONCILE_POLL:
 		if (!r->waiting || now_ms >= r->due_ms)
 			plan_and_execute(r, now_ms, table, up, ineligible);
 		break;

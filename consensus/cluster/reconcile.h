@@ -17,18 +17,18 @@
 #include "consensus/cluster/node_table.h"
 
 #define RECONCILE_ACT_MS 1000	     /* pause between rounds while there is work */
-#define RECONCILE_REST_MS 5000	     /* pause between rounds otherwise */
-#define RECONCILE_LOOK_MS 5000	     /* timeout for shard reports */
+#define RECONCILE_IDLE_MS 5000	     /* pause between rounds otherwise */
+#define RECONCILE_POLL_MS 5000	     /* timeout for shard reports */
 #define RECONCILE_STEPS_MS 30000     /* timeout for the steps of a plan */
 #define RECONCILE_DOWN_MS 10000	     /* an unreachable node then counts as down */
 #define RECONCILE_STALL_MS 600000    /* a standby without progress is then removed */
-#define RECONCILE_WISH_MS 3600000    /* a move that has not started is then dropped */
+#define RECONCILE_REQUEST_MS 3600000 /* a move that has not started is then dropped */
 #define RECONCILE_HOLD_MS 600000     /* longest exemption of a moved shard from balancing */
 #define RECONCILE_BALANCE_MS 60000   /* longest duration of requested leader balancing */
 #define RECONCILE_BALANCE_AT_ONCE 16 /* transfers per plan during that time */
 
 /* The membership of a shard, as reported by its leader. */
-struct shard_picture {
+struct shard_report {
 	bool known; /* false if no leader responded */
 	uint8_t leader;
 	bool busy; /* a membership change or leadership transfer is running */
@@ -37,19 +37,19 @@ struct shard_picture {
 		uint8_t id;
 		bool voter, ready;
 		uint64_t match;
-	} member[PLACE_REPLICAS_MAX];
+	} member[PLACEMENT_REPLICAS_MAX];
 };
 
 struct reconcile_ops {
 	/* Requests a shard's report. The owner calls reconcile_on_report() once, after
 	 * returning. */
-	void (*view)(void *arg, uint32_t shard);
+	void (*request_report)(void *arg, uint32_t shard);
 	/* Executes a step. The owner calls reconcile_on_step_done() once. `allow_single_voter`
 	 * permits a removal that leaves only one voter. */
-	void (*step)(void *arg, const struct place_step *s, bool allow_single_voter);
+	void (*execute_step)(void *arg, const struct placement_step *s, bool allow_single_voter);
 	/* Returns true if node `id` reported in the last poll that it has no replica of
 	 * `shard`. */
-	bool (*lacks)(void *arg, uint8_t id, uint32_t shard);
+	bool (*replica_missing)(void *arg, uint8_t id, uint32_t shard);
 };
 
 struct reconcile_config {
@@ -64,13 +64,13 @@ struct reconcile_standby {
 };
 
 /* An operator's request to move a shard's replica between two nodes. */
-struct reconcile_wish {
+struct move_request {
 	uint8_t from, to;  /* 0 if there is no request */
 	bool done;	   /* complete; the shard is temporarily exempt from balancing */
 	uint64_t since_ms; /* time of the request, or of its completion */
 };
 
-enum reconcile_state { RECONCILE_IDLE, RECONCILE_LOOK, RECONCILE_ACT };
+enum reconcile_state { RECONCILE_IDLE, RECONCILE_POLL, RECONCILE_ACT };
 
 struct reconcile {
 	const struct reconcile_ops *ops;
@@ -79,17 +79,17 @@ struct reconcile {
 	uint32_t n_shards;
 	enum reconcile_state state;
 	uint64_t due_ms, epoch;
-	unsigned waiting;	      /* outstanding reports or steps */
-	uint32_t round;		      /* responses from earlier rounds are ignored */
-	uint64_t up_ms[NET_NODE_MAX]; /* when each node was last reachable */
-	struct shard_picture shard[SHARDS_MAX];
+	unsigned waiting;	       /* outstanding reports or steps */
+	uint32_t round;		       /* responses from earlier rounds are ignored */
+	uint64_t up_ms[NODE_ID_LIMIT]; /* when each node was last reachable */
+	struct shard_report reports[SHARDS_MAX];
 	struct reconcile_standby standby[SHARDS_MAX];
-	struct reconcile_wish wish[SHARDS_MAX];
-	bool wishes;
+	struct move_request requests[SHARDS_MAX];
+	bool has_requests;
 	uint64_t balance_ms; /* end of requested leader balancing, or 0 */
-	struct place_shard places[SHARDS_MAX];
-	struct place_world world;
-	struct place_plan plan; /* the most recent plan */
+	struct placement_shard placements[SHARDS_MAX];
+	struct placement_cluster cluster;
+	struct placement_plan plan; /* the most recent plan */
 	uint64_t steps, failed;
 };
 
@@ -100,14 +100,14 @@ void reconcile_init(struct reconcile *r, uint32_t n_shards, const struct reconci
 /* Advances the loop. `up` holds the reachable nodes, and `ineligible` those that should
  * currently neither lead nor receive replicas, with one bit per node ID. now_ms is monotonic. */
 void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
-		    const struct members *table, uint64_t up, uint64_t ineligible);
+		    const struct node_table *table, uint64_t up, uint64_t ineligible);
 
 /* Complete the operations of reconcile_ops. `round` is the value that r->round had when the
  * operation started. */
-void reconcile_viewed(struct reconcile *r, uint32_t round, uint32_t shard,
-		      const struct shard_picture *report);
-void reconcile_stepped(struct reconcile *r, uint32_t round, const struct place_step *s, int status,
-		       const char *reason);
+void reconcile_on_report(struct reconcile *r, uint32_t round, uint32_t shard,
+			 const struct shard_report *report);
+void reconcile_on_step_done(struct reconcile *r, uint32_t round, const struct placement_step *s,
+			    int status, const char *reason);
 
 /* Records a move request. Repeating a pending request succeeds. Returns 0, ERR_INVALID for
  * invalid arguments, or ERR_BUSY if a different move of the shard is pending. */
@@ -121,27 +121,28 @@ void reconcile_balance(struct reconcile *r, uint64_t now_ms);
 
 /* Returns false while the cluster consists of its bootstrap nodes, all active and on their
  * original disks. */
-bool reconcile_needed(const struct members *table);
+bool reconcile_needed(const struct node_table *table);
 
 /* Returns the target number of voters per shard, given the configured value `replicas`. */
-unsigned reconcile_factor(const struct members *table, unsigned replicas);
+unsigned reconcile_factor(const struct node_table *table, unsigned replicas);
 
 /* Fills in the nodes and the replication factor of `cluster`. Ineligible nodes become draining. */
-void reconcile_nodes(struct place_world *cluster, const struct members *table, uint64_t up,
+void reconcile_nodes(struct placement_cluster *cluster, const struct node_table *table, uint64_t up,
 		     uint64_t ineligible, unsigned replicas);
 
 /* Converts a report to planner input. Returns false if the shard's state is unknown. */
-bool reconcile_shard(struct place_shard *out, const struct shard_picture *report);
+bool reconcile_shard(struct placement_shard *out, const struct shard_report *report);
 
 /* How much the planner may do on its own initiative. */
 enum reconcile_mode {
-	RECONCILE_DEMANDED, /* only what node states require; racks are ignored */
+	RECONCILE_REQUIRED, /* only what node states require; racks are ignored */
 	RECONCILE_LEADERS,  /* also balance leaders */
 	RECONCILE_ALL,
 };
 
 /* Returns the planner limits for `mode`. Except for RECONCILE_ALL, it clears the rack labels. */
-struct place_limits reconcile_limits(struct place_world *cluster, enum reconcile_mode mode);
+struct placement_limits reconcile_limits(struct placement_cluster *cluster,
+					 enum reconcile_mode mode);
 
 /* Validates a move by simulating it on `cluster`, which is modified. Passes each step to `cb`,
  * which may be NULL, and stores the number of steps in *n. Returns 0 or:
@@ -150,15 +151,16 @@ struct place_limits reconcile_limits(struct place_world *cluster, enum reconcile
  *   ERR_BUSY         the shard has a change in progress
  *   ERR_UNAVAILABLE  the shard has no majority, or the target accepts no replicas
  *   ERR_INVALID      automatic placement would undo the move */
-int reconcile_may_move(struct place_world *cluster, enum reconcile_mode mode, uint32_t shard,
-		       uint8_t from, uint8_t to, void (*cb)(void *arg, const struct place_step *s),
-		       void *arg, unsigned *n, struct err *e);
+int reconcile_validate_move(struct placement_cluster *cluster, enum reconcile_mode mode,
+			    uint32_t shard, uint8_t from, uint8_t to,
+			    void (*cb)(void *arg, const struct placement_step *s), void *arg,
+			    unsigned *n, struct err *e);
 
 /* Plans and applies steps to `cluster` until none remain, passing each to `cb`, which may be
  * NULL. Returns the number of steps. `last` receives the final plan, which lists the stuck
  * shards. */
-unsigned reconcile_foresee(struct place_world *cluster, enum reconcile_mode mode,
-			   void (*cb)(void *arg, const struct place_step *s), void *arg,
-			   struct place_plan *last);
+unsigned reconcile_dry_run(struct placement_cluster *cluster, enum reconcile_mode mode,
+			   void (*cb)(void *arg, const struct placement_step *s), void *arg,
+			   struct placement_plan *last);
 
 #endif

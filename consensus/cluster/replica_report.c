@@ -22,7 +22,7 @@ struct replica_poller {
 	bool polling;
 	uint64_t pending, deadline_ms;
 	uint64_t unresponsive; /* peers that timed out, one bit per node ID */
-	struct placing view;
+	struct cluster_view view;
 };
 
 static struct replica_poller *state_of(const struct node *n)
@@ -30,41 +30,41 @@ static struct replica_poller *state_of(const struct node *n)
 	return node_modules(n)->replica_poller;
 }
 
-uint64_t node_reach(const struct node *n)
+uint64_t node_reachable_set(const struct node *n)
 {
 	uint64_t up = 1ull << node_id(n), id;
 
-	for (id = 1; id < NET_NODE_MAX; id++)
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		if (node_peer(n, id)->connected_ms)
 			up |= 1ull << id;
 	return up;
 }
 
-const struct shard_picture *node_picture(const struct node *n, uint32_t shard)
+const struct shard_report *replica_report_get(const struct node *n, uint32_t shard)
 {
 	return &state_of(n)->view.shard[shard];
 }
 
-bool node_lacks(const struct node *n, uint8_t id, uint32_t shard)
+bool replica_report_missing(const struct node *n, uint8_t id, uint32_t shard)
 {
-	const struct placing_peer *p = &state_of(n)->view.peer[id];
+	const struct cluster_view_node *p = &state_of(n)->view.peer[id];
 
-	return p->answered && !(p->holds[shard / 8] >> shard % 8 & 1);
+	return p->responded && !(p->replicas[shard / 8] >> shard % 8 & 1);
 }
 
 /* ---- Encoding the local report ----------------------------------------------------------- */
 
 static bool has_replica(const struct shard *s)
 {
-	return (s->group || s->faulty) && !replica_is_lost(s);
+	return (s->group || s->faulty) && !replica_loss_is_durable(s);
 }
 
 static bool is_leader(const struct shard *s)
 {
-	return !s->faulty && s->group && s->role == GROUP_LEADER;
+	return !s->faulty && s->group && s->role == RAFT_GROUP_LEADER;
 }
 
-static bool is_caught_up(const struct node *n, const struct group_info *gi, unsigned i)
+static bool is_caught_up(const struct node *n, const struct raft_group_info *gi, unsigned i)
 {
 	uint64_t id = gi->conf.members[i].id;
 
@@ -74,16 +74,16 @@ static bool is_caught_up(const struct node *n, const struct group_info *gi, unsi
 
 static void encode_shard(struct node *n, const struct shard *s, struct buf *out)
 {
-	struct group_info gi;
+	struct raft_group_info gi;
 	unsigned i;
 
-	group_info(s->group, &gi);
+	raft_group_info(s->group, &gi);
 	buf_u16(out, (uint16_t)s->id);
 	buf_u64(out, gi.term);
 	buf_u8(out, gi.changing || gi.transferring || !gi.conf_committed ? SHARD_BUSY : 0);
 	buf_u8(out, (uint8_t)gi.conf.n);
 	for (i = 0; i < gi.conf.n; i++) {
-		const struct group_member *m = &gi.conf.members[i];
+		const struct raft_group_member *m = &gi.conf.members[i];
 
 		buf_u8(out, (uint8_t)m->id);
 		buf_u8(out, (uint8_t)((m->voter ? MEMBER_VOTER : 0) |
@@ -99,7 +99,7 @@ static void encode_report(struct node *n, uint32_t round, struct buf *out)
 	uint16_t led = 0;
 	uint32_t i;
 
-	for (i = 0; i < node_shards(n); i++) {
+	for (i = 0; i < node_shard_count(n); i++) {
 		if (has_replica(node_shard(n, i)))
 			replicas[i / 8] |= (uint8_t)(1 << i % 8);
 		if (is_leader(node_shard(n, i)))
@@ -109,7 +109,7 @@ static void encode_report(struct node *n, uint32_t round, struct buf *out)
 	buf_put(out, node_config(n)->disk_id, 16);
 	buf_put(out, replicas, sizeof replicas);
 	buf_u16(out, led);
-	for (i = 0; led && i < node_shards(n); i++)
+	for (i = 0; led && i < node_shard_count(n); i++)
 		if (is_leader(node_shard(n, i)))
 			encode_shard(n, node_shard(n, i), out);
 }
@@ -117,9 +117,10 @@ static void encode_report(struct node *n, uint32_t round, struct buf *out)
 /* ---- Merging reports --------------------------------------------------------------------- */
 
 /* Merges one shard's report. If two nodes claim the leadership, the higher term wins. */
-static bool merge_shard(struct placing *view, uint32_t n_shards, uint64_t from, struct cursor *c)
+static bool merge_shard(struct cluster_view *view, uint32_t n_shards, uint64_t from,
+			struct cursor *c)
 {
-	struct shard_picture p = { .known = true, .leader = (uint8_t)from };
+	struct shard_report p = { .known = true, .leader = (uint8_t)from };
 	uint32_t shard = cursor_u16(c);
 	uint64_t term = cursor_u64(c);
 	uint8_t members, k;
@@ -130,10 +131,10 @@ static bool merge_shard(struct placing *view, uint32_t n_shards, uint64_t from, 
 		uint8_t id = cursor_u8(c), flags = cursor_u8(c);
 		uint64_t match = cursor_u64(c);
 
-		if (!id || id >= NET_NODE_MAX)
+		if (!id || id >= NODE_ID_LIMIT)
 			c->bad = true;
 		/* The planner cannot represent this many replicas, so it must skip the shard. */
-		if (p.n == PLACE_REPLICAS_MAX) {
+		if (p.n == PLACEMENT_REPLICAS_MAX) {
 			p.busy = true;
 			continue;
 		}
@@ -151,13 +152,13 @@ static bool merge_shard(struct placing *view, uint32_t n_shards, uint64_t from, 
 	return true;
 }
 
-bool placing_take(struct placing *view, uint32_t n_shards, const struct member *m, uint64_t from,
-		  struct cursor *c)
+bool cluster_view_merge(struct cluster_view *view, uint32_t n_shards, const struct node_row *m,
+			uint64_t from, struct cursor *c)
 {
 	static const uint8_t zero_id[16];
-	struct placing_peer *p = &view->peer[from];
+	struct cluster_view_node *p = &view->peer[from];
 	const uint8_t *disk = cursor_bytes(c, 16);
-	const uint8_t *replicas = cursor_bytes(c, sizeof p->holds);
+	const uint8_t *replicas = cursor_bytes(c, sizeof p->replicas);
 	uint16_t led = cursor_u16(c);
 
 	if (c->bad)
@@ -168,16 +169,17 @@ bool placing_take(struct placing *view, uint32_t n_shards, const struct member *
 		return false;
 	/* A missing replica is meaningful only if the report is about the node's registered
 	 * disk. */
-	if (!memcmp(disk, zero_id, 16) || !member_has_disk(m) || !memcmp(disk, m->disk_id, 16)) {
-		memcpy(p->holds, replicas, sizeof p->holds);
-		p->answered = true;
+	if (!memcmp(disk, zero_id, 16) || !node_row_has_disk(m) || !memcmp(disk, m->disk_id, 16)) {
+		memcpy(p->replicas, replicas, sizeof p->replicas);
+		p->responded = true;
 	}
 	return true;
 }
 
 static void merge_report(struct node *n, uint64_t from, struct cursor *c)
 {
-	if (!placing_take(&state_of(n)->view, node_shards(n), &node_members(n)->m[from], from, c))
+	if (!cluster_view_merge(&state_of(n)->view, node_shard_count(n),
+				&node_table_get(n)->rows[from], from, c))
 		node_log_malformed(from, MSG_REPORT_RESPONSE);
 }
 
@@ -218,8 +220,8 @@ static void start_poll(struct node *n, uint64_t now_ms)
 
 	poller->polling = true;
 	poller->round++;
-	poller->pending = node_reach(n) & ~(1ull << node_id(n));
-	poller->deadline_ms = now_ms + PLACING_WAIT_MS;
+	poller->pending = node_reachable_set(n) & ~(1ull << node_id(n));
+	poller->deadline_ms = now_ms + REPLICA_POLL_TIMEOUT_MS;
 	memset(poller->view.peer, 0, sizeof poller->view.peer);
 	memset(poller->view.shard, 0, sizeof poller->view.shard);
 	/* Process the local report like a response from a peer. */
@@ -228,7 +230,7 @@ static void start_poll(struct node *n, uint64_t now_ms)
 	c = cursor_of(msg->data + 1, msg->len - 1);
 	cursor_u32(&c);
 	merge_report(n, node_id(n), &c);
-	for (id = 1; id < NET_NODE_MAX; id++) {
+	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		if (!(poller->pending >> id & 1))
 			continue;
 		msg = node_message_begin(n, MSG_REPORT_REQUEST);
@@ -238,14 +240,14 @@ static void start_poll(struct node *n, uint64_t now_ms)
 	}
 }
 
-void node_look(struct node *n, struct node_look *request)
+void replica_poll_start(struct node *n, struct replica_poll_request *request)
 {
 	list_append(&state_of(n)->queued, &request->link);
 	node_request_tick(n);
 	node_request_poll(n);
 }
 
-void node_look_cancel(struct node *n, struct node_look *request)
+void replica_poll_cancel(struct node *n, struct replica_poll_request *request)
 {
 	(void)n;
 	list_remove(&request->link);
@@ -257,7 +259,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct replica_poller *poller = state_of(n);
 	struct list *it;
 
-	poller->pending &= node_reach(n);
+	poller->pending &= node_reachable_set(n);
 	if (poller->polling &&
 	    (!(poller->pending & ~poller->unresponsive) || now_ms >= poller->deadline_ms)) {
 		poller->polling = false;
@@ -266,7 +268,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 				  poller->pending & ~poller->unresponsive);
 		poller->unresponsive |= poller->pending;
 		while ((it = list_pop(&poller->waiting))) {
-			struct node_look *request = container_of(it, struct node_look, link);
+			struct replica_poll_request *request =
+				container_of(it, struct replica_poll_request, link);
 
 			request->cb(request);
 		}

@@ -16,46 +16,46 @@
 #include "base/list.h"
 #include "consensus/cluster/reconcile.h"
 
-#define PLACING_WAIT_MS 3000
+#define REPLICA_POLL_TIMEOUT_MS 3000
 
 struct node;
 
 /* A request for a fresh cluster view. The caller owns it, and keeps it valid until `cb` runs
  * from node_tick() or the request is cancelled. */
-struct node_look {
-	void (*cb)(struct node_look *request);
+struct replica_poll_request {
+	void (*cb)(struct replica_poll_request *request);
 	void *arg;
 	struct list link;
 };
-void node_look(struct node *n, struct node_look *request);
-void node_look_cancel(struct node *n, struct node_look *request);
+void replica_poll_start(struct node *n, struct replica_poll_request *request);
+void replica_poll_cancel(struct node *n, struct replica_poll_request *request);
 
 /* Returns the report on `shard` from the latest poll. */
-const struct shard_picture *node_picture(const struct node *n, uint32_t shard);
+const struct shard_report *replica_report_get(const struct node *n, uint32_t shard);
 
 /* Returns true if node `id` responded to the latest poll and has no replica of `shard`. */
-bool node_lacks(const struct node *n, uint8_t id, uint32_t shard);
+bool replica_report_missing(const struct node *n, uint8_t id, uint32_t shard);
 
 /* Returns this node and its connected peers, one bit per node ID. */
-uint64_t node_reach(const struct node *n);
+uint64_t node_reachable_set(const struct node *n);
 
 /* The cluster view and its decoder are exposed for fuzzing. */
-struct placing_peer {
-	bool answered;
-	uint8_t holds[SHARDS_MAX / 8];
+struct cluster_view_node {
+	bool responded;
+	uint8_t replicas[SHARDS_MAX / 8];
 };
 
-struct placing {
-	struct placing_peer peer[NET_NODE_MAX];
-	struct shard_picture shard[SHARDS_MAX];
+struct cluster_view {
+	struct cluster_view_node peer[NODE_ID_LIMIT];
+	struct shard_report shard[SHARDS_MAX];
 	uint64_t term[SHARDS_MAX];
 };
 
 /* Merges the report of node `from`, whose node table entry is `row`. The cursor starts after
  * the round number. Returns false if the report is malformed; shards decoded before the error
  * remain merged. */
-bool placing_take(struct placing *view, uint32_t n_shards, const struct member *row, uint64_t from,
-		  struct cursor *c);
+bool cluster_view_merge(struct cluster_view *view, uint32_t n_shards, const struct node_row *row,
+			uint64_t from, struct cursor *c);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct replica_poller *replica_poller_create(struct node *n);

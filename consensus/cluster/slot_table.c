@@ -38,11 +38,11 @@ int slot_table_load(struct node *n, struct err *e)
 
 	if (!row)
 		return 0;
-	if (get_u32(row + 4) != node_shards(n))
+	if (get_u32(row + 4) != node_shard_count(n))
 		return err_set(e, ERR_CONFIG,
 			       "the cluster was created with %u shards, but shards.count is "
 			       "%u",
-			       get_u32(row + 4), node_shards(n));
+			       get_u32(row + 4), node_shard_count(n));
 	state_of(n)->epoch = get_u32(row);
 	for (i = 0; i < SLOT_COUNT; i++)
 		state_of(n)->shards[i] = get_u16(row + 8 + 2 * i);
@@ -55,11 +55,11 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct node *n = arg;
 	unsigned i;
 
-	if (state_of(n)->epoch || shard_works(node_shard(n, 0)) || !node_env(n)->net ||
+	if (state_of(n)->epoch || shard_is_healthy(node_shard(n, 0)) || !node_env(n)->net ||
 	    now_ms < state_of(n)->next_request_ms)
 		return;
-	for (i = 1; i <= NET_NODE_MAX; i++) {
-		uint64_t peer = (state_of(n)->last_peer + i) % NET_NODE_MAX;
+	for (i = 1; i <= NODE_ID_LIMIT; i++) {
+		uint64_t peer = (state_of(n)->last_peer + i) % NODE_ID_LIMIT;
 
 		if (!node_can_send(n, peer))
 			continue;
@@ -83,7 +83,7 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 		return;
 	msg = node_message_begin(n, MSG_SLOT_TABLE_RESPONSE);
 	buf_u32(msg, state_of(n)->epoch);
-	buf_u32(msg, node_shards(n));
+	buf_u32(msg, node_shard_count(n));
 	for (i = 0; i < SLOT_COUNT; i++)
 		buf_u16(msg, state_of(n)->shards[i]);
 	node_message_send(n, peer);
@@ -97,16 +97,16 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 
 	if (c->bad || cursor_left(c) != 2 * SLOT_COUNT || epoch <= state_of(n)->epoch)
 		return;
-	if (shards != node_shards(n)) {
+	if (shards != node_shard_count(n)) {
 		struct err e = { 0 };
 
 		err_set(&e, ERR_CONFIG, "node %" PRIu64 " has %u shards, but shards.count is %u",
-			peer, shards, node_shards(n));
+			peer, shards, node_shard_count(n));
 		node_fatal(n, &e);
 		return;
 	}
 	for (i = 0; i < SLOT_COUNT; i++)
-		if (cursor_u16(&lookahead) >= node_shards(n))
+		if (cursor_u16(&lookahead) >= node_shard_count(n))
 			return;
 	for (i = 0; i < SLOT_COUNT; i++)
 		state_of(n)->shards[i] = cursor_u16(c);
@@ -136,7 +136,7 @@ struct slot_table *slot_table_create(struct node *n)
 	struct slot_table *state = xcalloc(1, sizeof *state);
 
 	for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
-		state->shards[slot] = (uint16_t)slot_initial_shard(slot, node_shards(n));
+		state->shards[slot] = (uint16_t)slot_initial_shard(slot, node_shard_count(n));
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_SLOT_TABLE_REQUEST, on_request, n);
 	node_register_message(n, MSG_SLOT_TABLE_RESPONSE, on_response, n);

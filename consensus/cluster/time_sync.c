@@ -27,7 +27,7 @@ struct time_sync {
 	 * after the other could form a majority. */
 	struct {
 		uint64_t started_ms, pending; /* pending: one bit per node ID */
-		int64_t offsets[NET_NODE_MAX];
+		int64_t offsets[NODE_ID_LIMIT];
 		unsigned count;
 	} round;
 	struct {
@@ -76,8 +76,8 @@ static void update_ceiling(struct node *n)
 	/* The date covers timestamps that clients still hold after a restore from backup. */
 	if (s->time.confirmed || !s->peers)
 		minimum = (ms < CEILING_TIME_MAX_MS ? ms : CEILING_TIME_MAX_MS) * LAMPORT_PER_MS;
-	for (i = 0; i < node_shards(n); i++)
-		if (shard_works(node_shard(n, i)) &&
+	for (i = 0; i < node_shard_count(n); i++)
+		if (shard_is_healthy(node_shard(n, i)) &&
 		    store_meta(node_shard(n, i)->store)->clock >= minimum)
 			minimum = store_meta(node_shard(n, i)->store)->clock + 1;
 	raise_ceiling(s, minimum);
@@ -88,9 +88,9 @@ static void update_ceiling(struct node *n)
 static void update_membership(struct node *n)
 {
 	struct time_sync *s = state_of(n);
-	bool unknown = node_config(n)->joined && !node_members(n)->epoch;
+	bool unknown = node_config(n)->joined && !node_table_get(n)->epoch;
 
-	s->peers = unknown ? ~(1ull << node_id(n)) : feature_other_members(n);
+	s->peers = unknown ? ~(1ull << node_id(n)) : feature_other_nodes(n);
 	/* Below this level, some members may be unable to respond. */
 	s->time.needs_majority = s->peers && feature_level(n) >= FEATURE_ISOLATION;
 	if (!s->peers)
@@ -120,7 +120,7 @@ static void start_round(struct node *n)
 	s->round.offsets[0] = cluster_time_system_offset(&s->time);
 	s->round.count = 1;
 	s->round.pending = 0;
-	for (peer = 1; peer < NET_NODE_MAX; peer++) {
+	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
 		if (!(s->peers >> peer & 1) || feature_peer_supported(n, peer) < FEATURE_ISOLATION)
 			continue;
 		msg = node_message_begin(n, MSG_TIME_REQUEST);
@@ -207,7 +207,7 @@ static void save_if_due(struct node *n, uint64_t now_ms)
 	bool stepped = llabs(s->time.reference - s->save.reference) > CLOCK_STEP_MS ||
 		       llabs(s->time.floor - s->save.floor) > CLOCK_STEP_MS;
 
-	if (s->save.running || node_is_quiesced(n) || disk_monitor_level(n) >= LEVEL_READONLY ||
+	if (s->save.running || node_is_quiesced(n) || disk_monitor_level(n) >= PRESSURE_READONLY ||
 	    (now_ms < s->save.due_ms && !stepped))
 		return;
 	file.reference_ms = cluster_time_reference_ms(&s->time);
@@ -241,8 +241,8 @@ static uint64_t newest_record_ms(const struct node *n)
 	uint64_t ms = 0;
 	uint32_t i;
 
-	for (i = 0; i < node_shards(n); i++)
-		if (shard_works(node_shard(n, i)) &&
+	for (i = 0; i < node_shard_count(n); i++)
+		if (shard_is_healthy(node_shard(n, i)) &&
 		    store_meta(node_shard(n, i)->store)->last_time_ms > ms)
 			ms = store_meta(node_shard(n, i)->store)->last_time_ms;
 	return ms;

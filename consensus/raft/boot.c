@@ -19,9 +19,9 @@ static int cmp_u64(const void *a, const void *b)
 
 /* Builds the last applied configuration, or the initial one. Initial voters are sorted so that
  * entry 1 is identical on every node. */
-static void conf_build(struct raft_configuration *c, const struct group_boot *boot)
+static void conf_build(struct raft_configuration *c, const struct raft_group_boot *boot)
 {
-	uint64_t v[GROUP_VOTERS_MAX];
+	uint64_t v[RAFT_GROUP_VOTERS_MAX];
 	char addr[24];
 	unsigned i;
 
@@ -32,7 +32,7 @@ static void conf_build(struct raft_configuration *c, const struct group_boot *bo
 		AZ(raft_configuration_decode(&buf, c));
 		return;
 	}
-	AN(boot->n_voters >= 1 && boot->n_voters <= GROUP_VOTERS_MAX);
+	AN(boot->n_voters >= 1 && boot->n_voters <= RAFT_GROUP_VOTERS_MAX);
 	memcpy(v, boot->voters, boot->n_voters * sizeof *v);
 	qsort(v, boot->n_voters, sizeof *v, cmp_u64);
 	raft_configuration_init(c);
@@ -40,13 +40,13 @@ static void conf_build(struct raft_configuration *c, const struct group_boot *bo
 		AZ(raft_configuration_add(c, v[i], raft_addr(addr, v[i]), RAFT_VOTER));
 }
 
-void group_conf_founders(const uint64_t *ids, unsigned n, struct buf *out)
+void raft_group_conf_initial(const uint64_t *ids, unsigned n, struct buf *out)
 {
-	struct group_boot boot = { .n_voters = n };
+	struct raft_group_boot boot = { .n_voters = n };
 	struct raft_configuration c;
 	struct raft_buffer bytes;
 
-	AN(n >= 1 && n <= GROUP_VOTERS_MAX);
+	AN(n >= 1 && n <= RAFT_GROUP_VOTERS_MAX);
 	memcpy(boot.voters, ids, n * sizeof *ids);
 	conf_build(&c, &boot);
 	AZ(raft_configuration_encode(&c, &bytes));
@@ -57,16 +57,16 @@ void group_conf_founders(const uint64_t *ids, unsigned n, struct buf *out)
 
 /* Loads the applied configuration into g->conf, and the latest one, committed or not, into
  * `out`. */
-static int conf_newest(struct group *g, const struct group_boot *boot, const struct entry *last,
-		       struct group_conf *out, struct err *e)
+static int conf_newest(struct raft_group *g, const struct raft_group_boot *boot,
+		       const struct entry *last, struct raft_group_conf *out, struct err *e)
 {
 	struct raft_configuration c;
 	int rv = 0;
 
 	if (boot->applied_index && boot->conf_len) {
-		rv = group_conf_decode(&g->conf, boot->conf_index, boot->conf, boot->conf_len);
+		rv = raft_group_conf_decode(&g->conf, boot->conf_index, boot->conf, boot->conf_len);
 		if (rv)
-			return err_set(e, ERR_DAMAGED, "the applied configuration is malformed");
+			return err_set(e, ERR_CORRUPT, "the applied configuration is malformed");
 	} else if (boot->n_voters) {
 		conf_build(&c, boot);
 		conf_view(&g->conf, boot->applied_index ? 1 : 0, &c);
@@ -78,14 +78,14 @@ static int conf_newest(struct group *g, const struct group_boot *boot, const str
 	if (last) {
 		const uint8_t *p = entry_payload((struct entry *)(uintptr_t)last);
 
-		AZ(group_conf_decode(out, last->index, p + 1, last->len - 1));
-	} else if (!boot->applied_index && g->cfg.life) {
+		AZ(raft_group_conf_decode(out, last->index, p + 1, last->len - 1));
+	} else if (!boot->applied_index && g->cfg.replica_id) {
 		memset(out, 0, sizeof *out);
 	}
 	return rv;
 }
 
-static struct entry *first_entry(struct group *g, const struct group_boot *boot)
+static struct entry *first_entry(struct raft_group *g, const struct raft_group_boot *boot)
 {
 	struct raft_configuration c;
 	struct entry *e;
@@ -98,7 +98,7 @@ static struct entry *first_entry(struct group *g, const struct group_boot *boot)
 	return e;
 }
 
-static bool is_only_voter(const struct group_conf *c, uint64_t id)
+static bool is_only_voter(const struct raft_group_conf *c, uint64_t id)
 {
 	unsigned i, voters = 0;
 	bool self = false;
@@ -128,7 +128,7 @@ static void boot_log_release(struct boot_log *b)
 }
 
 /* Reads the terms of the applied entries, and all later entries, from the journal. */
-static int boot_load(struct group *g, const struct group_boot *boot, struct boot_log *b,
+static int boot_load(struct raft_group *g, const struct raft_group_boot *boot, struct boot_log *b,
 		     struct err *e)
 {
 	static char batch;
@@ -160,9 +160,9 @@ static int boot_load(struct group *g, const struct group_boot *boot, struct boot
 		re->term = en->term;
 		re->buf.base = entry_payload(en) + 1;
 		re->buf.len = en->len - 1;
-		if (type == GROUP_BARRIER)
+		if (type == RAFT_GROUP_BARRIER)
 			re->type = RAFT_BARRIER;
-		if (type == GROUP_CHANGE) {
+		if (type == RAFT_GROUP_CHANGE) {
 			re->type = RAFT_CHANGE;
 			if (!conf_valid(re->buf.base, re->buf.len)) {
 				entry_unref(en);
@@ -182,21 +182,21 @@ static int boot_load(struct group *g, const struct group_boot *boot, struct boot
 }
 
 /* Verifies that the journal and the applied state agree and leave no gap between them. */
-static int boot_check(struct group *g, const struct group_boot *boot,
+static int boot_check(struct raft_group *g, const struct raft_group_boot *boot,
 		      const struct journal_shard *sh, struct err *e)
 {
 	uint64_t applied = boot->applied_index, term;
 
 	if (sh->faulty)
-		return err_set(e, ERR_FAULTY, "%s", sh->why);
+		return err_set(e, ERR_FAULTY, "%s", sh->fault_reason);
 	/* The store is behind the recorded checkpoint, and the journal cannot replay the gap.
 	 * This is corruption of the store, not of the journal. */
-	if (applied < sh->mark_index && (!sh->first_index || sh->first_index > applied + 1))
-		return err_set(e, ERR_DAMAGED,
+	if (applied < sh->checkpoint_index && (!sh->first_index || sh->first_index > applied + 1))
+		return err_set(e, ERR_CORRUPT,
 			       "the store is at index %" PRIu64
 			       ", behind its checkpoint at %" PRIu64
 			       ", and the journal starts at %" PRIu64,
-			       applied, sh->mark_index, sh->first_index);
+			       applied, sh->checkpoint_index, sh->first_index);
 	if (sh->last_index >= sh->first_index && sh->first_index) {
 		if (sh->first_index > applied + 1)
 			return err_set(
@@ -216,11 +216,11 @@ static int boot_check(struct group *g, const struct group_boot *boot,
 				       "entry %" PRIu64 " has term %" PRIu64
 				       " in the journal, but term %" PRIu64 " in the store",
 				       applied, term, boot->applied_term);
-	} else if (applied != sh->mark_index) {
+	} else if (applied != sh->checkpoint_index) {
 		return err_set(e, ERR_FAULTY,
 			       "the journal has no entries, and its checkpoint index %" PRIu64
 			       " differs from the applied index %" PRIu64,
-			       sh->mark_index, applied);
+			       sh->checkpoint_index, applied);
 	}
 	if (sh->term < sh->last_term || sh->term < boot->applied_term)
 		return err_set(e, ERR_FAULTY,
@@ -230,7 +230,7 @@ static int boot_check(struct group *g, const struct group_boot *boot,
 	return 0;
 }
 
-static int boot_start(struct group *g, const struct group_boot *boot, struct err *e)
+static int boot_start(struct raft_group *g, const struct raft_group_boot *boot, struct err *e)
 {
 	const struct journal_shard *sh = journal_shard(g->journal, g->cfg.shard);
 	static const struct journal_shard none;
@@ -238,7 +238,7 @@ static int boot_start(struct group *g, const struct group_boot *boot, struct err
 	struct raft_event ev = { 0 };
 	struct boot_log b = { 0 };
 	struct raft_entry re1 = { 0 };
-	struct group_conf newest;
+	struct raft_group_conf newest;
 	struct entry *e1 = NULL;
 	bool vote = false, sole_voter, not_member;
 	uint64_t applied = boot->applied_index;
@@ -275,7 +275,7 @@ static int boot_start(struct group *g, const struct group_boot *boot, struct err
 		b.last = applied;
 		ev.start.start_index = applied + 1;
 		g->durable = applied;
-	} else if (g->cfg.life) {
+	} else if (g->cfg.replica_id) {
 		/* A joining replica starts empty and receives its whole log from the leader. */
 		ev.start.start_index = 1;
 	} else {
@@ -318,7 +318,7 @@ static int boot_start(struct group *g, const struct group_boot *boot, struct err
 	/* A sole voter becomes leader immediately, so first persist a new term and its own
 	 * vote. This does not apply if that voter is an earlier replica on the same node. */
 	sole_voter = is_only_voter(&newest, g->cfg.self);
-	not_member = !conf_view_has(&newest, g->cfg.self, g->cfg.life);
+	not_member = !conf_view_has(&newest, g->cfg.self, g->cfg.replica_id);
 	if (sole_voter && !not_member) {
 		ev.start.term++;
 		ev.start.voted_for = g->cfg.self;
@@ -332,13 +332,14 @@ static int boot_start(struct group *g, const struct group_boot *boot, struct err
 	g->raft.voted_for = ev.start.voted_for;
 	if (vote)
 		disk_write(g, true, 0, &e1, e1 ? 1 : 0);
-	g->heard_leader_ms = g->now_ms;
+	g->leader_contact_ms = g->now_ms;
 	/* A bootstrap replica has been a member since entry 1. */
-	g->was_member = !g->cfg.life || conf_view_has(&g->conf, g->cfg.self, g->cfg.life);
+	g->was_member = !g->cfg.replica_id ||
+			conf_view_has(&g->conf, g->cfg.self, g->cfg.replica_id);
 	/* libraft compares only node IDs and would elect this non-member. Give it an unused ID
 	 * for this step. */
 	if (sole_voter && not_member)
-		g->raft.id = NET_NODE_MAX;
+		g->raft.id = NODE_ID_LIMIT;
 	rv = core_step(g, &ev);
 	g->raft.id = g->cfg.self;
 	boot_log_release(&b);
@@ -349,11 +350,12 @@ static int boot_start(struct group *g, const struct group_boot *boot, struct err
 	return 0;
 }
 
-int group_open(struct group **out, const struct group_config *cfg, const struct group_boot *boot,
-	       struct journal *journal, struct net *net, struct clock *clock, struct rand *rand,
-	       const struct group_ops *ops, void *arg, struct err *e)
+int raft_group_open(struct raft_group **out, const struct raft_group_config *cfg,
+		    const struct raft_group_boot *boot, struct journal *journal, struct net *net,
+		    struct clock *clock, struct rand *rand, const struct raft_group_ops *ops,
+		    void *arg, struct err *e)
 {
-	struct group *g = xcalloc(1, sizeof *g);
+	struct raft_group *g = xcalloc(1, sizeof *g);
 	char addr[24];
 	int rv;
 
@@ -386,17 +388,17 @@ int group_open(struct group **out, const struct group_config *cfg, const struct 
 	raft_set_election_timeout(&g->raft, g->cfg.election_ms);
 	/* After this timeout libraft requests the snapshot again, which repeats the offer. */
 	raft_set_install_snapshot_timeout(&g->raft, 2 * g->cfg.election_ms);
-	raft_set_max_inflight_entries(&g->raft, GROUP_INFLIGHT_MAX);
+	raft_set_max_inflight_entries(&g->raft, RAFT_GROUP_INFLIGHT_MAX);
 	rv = boot_start(g, boot, e);
 	if (rv) {
-		group_close(g);
+		raft_group_close(g);
 		return rv;
 	}
 	*out = g;
 	return 0;
 }
 
-void group_close(struct group *g)
+void raft_group_close(struct raft_group *g)
 {
 	raft_close(&g->raft, NULL);
 	disk_release(g);

@@ -30,7 +30,7 @@ const char *conf_addr(char out[24], uint64_t id, uint64_t replica_id)
 	raft_addr(out, id);
 	if (!replica_id)
 		return out;
-	AN(id < NET_NODE_MAX);
+	AN(id < NODE_ID_LIMIT);
 	p = out + strlen(out);
 	*p++ = '.';
 	for (i = 60; i >= 0; i -= 4)
@@ -91,32 +91,32 @@ bool conf_has(const struct raft_configuration *c, uint64_t id, uint64_t replica_
 	return s && !strcmp(s->address, conf_addr(expected, id, replica_id));
 }
 
-bool conf_lone(const struct group *g)
+bool is_sole_voter(const struct raft_group *g)
 {
 	const struct raft_configuration *c = &g->raft.configuration;
 
 	return conf_voters(c) == 1 && conf_has_voter(c, g->cfg.self) &&
-	       conf_has(c, g->cfg.self, g->cfg.life);
+	       conf_has(c, g->cfg.self, g->cfg.replica_id);
 }
 
-void conf_view(struct group_conf *out, uint64_t index, const struct raft_configuration *c)
+void conf_view(struct raft_group_conf *out, uint64_t index, const struct raft_configuration *c)
 {
 	unsigned i;
 
-	AN(c->n <= GROUP_MEMBERS_MAX);
+	AN(c->n <= RAFT_GROUP_MEMBERS_MAX);
 	out->index = index;
 	out->n = c->n;
 	for (i = 0; i < c->n; i++) {
-		struct group_member *m = &out->members[i];
+		struct raft_group_member *m = &out->members[i];
 
 		m->id = c->servers[i].id;
 		m->voter = c->servers[i].role == RAFT_VOTER;
-		parse_replica_id(c->servers[i].address, m->id, &m->life);
+		parse_replica_id(c->servers[i].address, m->id, &m->replica_id);
 	}
 }
 
 /* libraft's decoder trusts its input, so every field is validated here first. */
-int group_conf_decode(struct group_conf *out, uint64_t index, const void *p, size_t n)
+int raft_group_conf_decode(struct raft_group_conf *out, uint64_t index, const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
 	uint64_t seen = 0, count, i;
@@ -127,22 +127,22 @@ int group_conf_decode(struct group_conf *out, uint64_t index, const void *p, siz
 	if (cursor_u8(&c) != 1)
 		return ERR_FORMAT;
 	count = cursor_u64(&c);
-	if (c.bad || count < 1 || count > GROUP_MEMBERS_MAX)
+	if (c.bad || count < 1 || count > RAFT_GROUP_MEMBERS_MAX)
 		return ERR_FORMAT;
 	for (i = 0; i < count; i++) {
-		struct group_member *m = &out->members[i];
+		struct raft_group_member *m = &out->members[i];
 		char addr[24];
 		unsigned k = 0;
 		uint8_t role;
 
 		m->id = cursor_u64(&c);
-		if (c.bad || m->id < 1 || m->id >= NET_NODE_MAX || seen >> m->id & 1)
+		if (c.bad || m->id < 1 || m->id >= NODE_ID_LIMIT || seen >> m->id & 1)
 			return ERR_FORMAT;
 		seen |= 1ull << m->id;
 		do
 			addr[k] = (char)cursor_u8(&c);
 		while (!c.bad && addr[k] && ++k < sizeof addr);
-		if (c.bad || k == sizeof addr || !parse_replica_id(addr, m->id, &m->life))
+		if (c.bad || k == sizeof addr || !parse_replica_id(addr, m->id, &m->replica_id))
 			return ERR_FORMAT;
 		role = cursor_u8(&c);
 		/* Reject RAFT_SPARE, which makes the leader's timer spin (libraft bug B6). */
@@ -157,10 +157,10 @@ int group_conf_decode(struct group_conf *out, uint64_t index, const void *p, siz
 	while (cursor_left(&c))
 		if (cursor_u8(&c))
 			return ERR_FORMAT;
-	return voters >= 1 && voters <= GROUP_VOTERS_MAX ? 0 : ERR_FORMAT;
+	return voters >= 1 && voters <= RAFT_GROUP_VOTERS_MAX ? 0 : ERR_FORMAT;
 }
 
-void group_conf_encode(const struct group_conf *gc, struct buf *out)
+void raft_group_conf_encode(const struct raft_group_conf *gc, struct buf *out)
 {
 	struct raft_configuration c;
 	struct raft_buffer bytes;
@@ -169,9 +169,10 @@ void group_conf_encode(const struct group_conf *gc, struct buf *out)
 
 	raft_configuration_init(&c);
 	for (i = 0; i < gc->n; i++)
-		AZ(raft_configuration_add(&c, gc->members[i].id,
-					  conf_addr(addr, gc->members[i].id, gc->members[i].life),
-					  gc->members[i].voter ? RAFT_VOTER : RAFT_STANDBY));
+		AZ(raft_configuration_add(
+			&c, gc->members[i].id,
+			conf_addr(addr, gc->members[i].id, gc->members[i].replica_id),
+			gc->members[i].voter ? RAFT_VOTER : RAFT_STANDBY));
 	AZ(raft_configuration_encode(&c, &bytes));
 	buf_put(out, bytes.base, bytes.len);
 	raft_free(bytes.base);
@@ -180,9 +181,9 @@ void group_conf_encode(const struct group_conf *gc, struct buf *out)
 
 bool conf_valid(const uint8_t *p, size_t n)
 {
-	struct group_conf c;
+	struct raft_group_conf c;
 
-	return !group_conf_decode(&c, 0, p, n);
+	return !raft_group_conf_decode(&c, 0, p, n);
 }
 
 void conf_copy(struct raft_configuration *out, const struct raft_configuration *c)
@@ -202,7 +203,7 @@ struct entry *conf_entry(uint32_t shard, const struct raft_configuration *c)
 
 	AZ(raft_configuration_encode(c, &buf));
 	e = entry_new(shard, (uint32_t)buf.len + 1);
-	entry_payload(e)[0] = GROUP_CHANGE;
+	entry_payload(e)[0] = RAFT_GROUP_CHANGE;
 	memcpy(entry_payload(e) + 1, buf.base, buf.len);
 	raft_free(buf.base);
 	return e;

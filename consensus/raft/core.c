@@ -11,11 +11,11 @@
 #include <inttypes.h>
 #include <string.h>
 
-_Static_assert((int)GROUP_COMMAND == RAFT_COMMAND && (int)GROUP_BARRIER == RAFT_BARRIER &&
-		       (int)GROUP_CHANGE == RAFT_CHANGE,
+_Static_assert((int)RAFT_GROUP_COMMAND == RAFT_COMMAND && (int)RAFT_GROUP_BARRIER == RAFT_BARRIER &&
+		       (int)RAFT_GROUP_CHANGE == RAFT_CHANGE,
 	       "entry types must match libraft's");
 
-uint64_t group_now(struct group *g)
+uint64_t group_now(struct raft_group *g)
 {
 	uint64_t now = clock_ms(g->clock);
 
@@ -24,32 +24,32 @@ uint64_t group_now(struct group *g)
 	return g->now_ms;
 }
 
-static void stop_serving(struct group *g)
+static void stop_serving(struct raft_group *g)
 {
-	g->broken = true;
+	g->stopped = true;
 	reads_fail(g, &g->reads_new, ERR_UNAVAILABLE);
 	reads_fail(g, &g->reads_probing, ERR_UNAVAILABLE);
 	reads_fail(g, &g->reads_ok, ERR_UNAVAILABLE);
 }
 
-void group_break(struct group *g, const char *reason)
+void group_fail(struct raft_group *g, const char *reason)
 {
-	if (g->broken)
+	if (g->stopped)
 		return;
-	log_event(LOG_ERROR, "raft_stopped", "shard=%u why=%s", g->cfg.shard, log_quote(reason));
+	log_event(LOG_ERROR, "raft_stopped", "shard=%u reason=%s", g->cfg.shard, log_quote(reason));
 	stop_serving(g);
 }
 
-void group_stop(struct group *g)
+void raft_group_stop(struct raft_group *g)
 {
 	stop_serving(g);
 	g->frozen = true;
-	g->chg = g->chg_before = NULL;
+	g->chg = g->chg_superseded = NULL;
 }
 
 /* ---- Stepping libraft -------------------------------------------------------------------- */
 
-void changes_add(struct group *g, uint64_t index)
+void changes_add(struct raft_group *g, uint64_t index)
 {
 	if (g->n_changes == g->cap_changes) {
 		g->cap_changes = g->cap_changes ? 2 * g->cap_changes : 4;
@@ -60,18 +60,18 @@ void changes_add(struct group *g, uint64_t index)
 
 /* Creates the no-op entry of a new leader. libraft's own copy is overwritten at the next
  * election. */
-static struct entry *barrier_new(struct group *g, const struct raft_entry *re)
+static struct entry *barrier_new(struct raft_group *g, const struct raft_entry *re)
 {
 	struct entry *e = entry_new(g->cfg.shard, 1);
 
 	AN(re->type == RAFT_BARRIER);
-	entry_payload(e)[0] = GROUP_BARRIER;
+	entry_payload(e)[0] = RAFT_GROUP_BARRIER;
 	raft_free(re->batch);
 	return e;
 }
 
 /* Adds an update's entries to the cache and writes them to the journal. */
-static void update_entries(struct group *g, const struct raft_update *u, bool vote)
+static void update_entries(struct raft_group *g, const struct raft_update *u, bool vote)
 {
 	uint64_t index = u->entries.index, truncate = 0;
 	const struct raft_entry *re = u->entries.batch;
@@ -111,15 +111,15 @@ static void update_entries(struct group *g, const struct raft_update *u, bool vo
 	entry_unref(barrier);
 }
 
-void update_role(struct group *g)
+void update_role(struct raft_group *g)
 {
-	bool leads = group_leads(g);
+	bool leads = group_is_leader(g);
 	unsigned i;
 
 	if (leads && !g->was_leader) {
 		g->terms_led++;
-		g->lead_index = raft_last_index(&g->raft);
-		for (i = 0; i < NET_NODE_MAX; i++)
+		g->election_index = raft_last_index(&g->raft);
+		for (i = 0; i < NODE_ID_LIMIT; i++)
 			g->peers[i].probe_seq = 0;
 	}
 	if (g->raft.state == RAFT_CANDIDATE && !leads)
@@ -133,9 +133,9 @@ void update_role(struct group *g)
 }
 
 /* Notifies libraft of each newly committed configuration, in order. */
-static void configurations_commit(struct group *g)
+static void configurations_commit(struct raft_group *g)
 {
-	while (!g->broken && g->n_changes && g->changes[0] <= g->commit) {
+	while (!g->stopped && g->n_changes && g->changes[0] <= g->commit) {
 		uint64_t index = g->changes[0];
 		struct raft_event ev = { 0 };
 		struct entry *e = log_get(g, index);
@@ -143,7 +143,7 @@ static void configurations_commit(struct group *g)
 		int rv;
 
 		if (!e) {
-			group_break(g, "a committed configuration is unreadable");
+			group_fail(g, "a committed configuration is unreadable");
 			return;
 		}
 		g->n_changes--;
@@ -155,14 +155,14 @@ static void configurations_commit(struct group *g)
 		rv = raft_configuration_decode(&buf, &ev.configuration.conf);
 		entry_unref(e);
 		if (rv) {
-			group_break(g, "a committed configuration is malformed");
+			group_fail(g, "a committed configuration is malformed");
 			return;
 		}
 		core_step(g, &ev);
 	}
 }
 
-int core_step(struct group *g, struct raft_event *ev)
+int core_step(struct raft_group *g, struct raft_event *ev)
 {
 	struct raft_update u = { 0 };
 	uint64_t term = raft_current_term(&g->raft);
@@ -175,7 +175,7 @@ int core_step(struct group *g, struct raft_event *ev)
 	rv = raft_step(&g->raft, ev, &u);
 	if (rv) {
 		if (ev->type != RAFT_SUBMIT && ev->type != RAFT_TRANSFER)
-			group_break(g, raft_strerror(rv));
+			group_fail(g, raft_strerror(rv));
 		return rv;
 	}
 	/* libraft also flags a repeated vote, which need not be written again. */
@@ -201,20 +201,21 @@ int core_step(struct group *g, struct raft_event *ev)
 
 /* ---- Submits, timers and callbacks ------------------------------------------------------- */
 
-unsigned group_room(const struct group *g)
+unsigned raft_group_capacity(const struct raft_group *g)
 {
 	uint64_t out;
 
-	if (!group_leads(g) || g->xfer_to || g->raft.leader_state.transferee || g->n_waiting ||
-	    journal_crowded(g->journal))
+	if (!group_is_leader(g) || g->xfer_to || g->raft.leader_state.transferee || g->n_waiting ||
+	    journal_nearly_full(g->journal))
 		return 0;
 	/* Keep the uncommitted entries below the in-flight window. Otherwise libraft sends an
 	 * empty message for each submit (B15). */
 	out = g->cache.last - g->commit;
-	return out < GROUP_INFLIGHT_MAX - 1 ? (unsigned)(GROUP_INFLIGHT_MAX - 1 - out) : 0;
+	return out < RAFT_GROUP_INFLIGHT_MAX - 1 ? (unsigned)(RAFT_GROUP_INFLIGHT_MAX - 1 - out) :
+						   0;
 }
 
-int group_submit(struct group *g, struct entry **entries, unsigned n)
+int raft_group_submit(struct raft_group *g, struct entry **entries, unsigned n)
 {
 	struct raft_entry re[GROUP_SUBMIT_MAX];
 	static char batch; /* libraft only requires a non-NULL batch pointer */
@@ -222,7 +223,7 @@ int group_submit(struct group *g, struct entry **entries, unsigned n)
 	unsigned i;
 	int rv;
 
-	if (!group_leads(g))
+	if (!group_is_leader(g))
 		return ERR_NOT_LEADER;
 	if (!n || n > GROUP_SUBMIT_MAX)
 		return ERR_INVALID;
@@ -230,15 +231,15 @@ int group_submit(struct group *g, struct entry **entries, unsigned n)
 		uint8_t type = entry_payload(entries[i])[0];
 
 		/* Configurations must go through raft_group_change() (B14, B20). */
-		if (type != GROUP_COMMAND && type != GROUP_BARRIER)
+		if (type != RAFT_GROUP_COMMAND && type != RAFT_GROUP_BARRIER)
 			return ERR_INVALID;
-		re[i].type = type == GROUP_COMMAND ? RAFT_COMMAND : RAFT_BARRIER;
+		re[i].type = type == RAFT_GROUP_COMMAND ? RAFT_COMMAND : RAFT_BARRIER;
 		re[i].term = raft_current_term(&g->raft);
 		re[i].buf.base = entry_payload(entries[i]);
 		re[i].buf.len = entries[i]->len;
 		re[i].batch = &batch;
 	}
-	if (n > group_room(g))
+	if (n > raft_group_capacity(g))
 		return ERR_BUSY;
 	g->in_raft = re;
 	g->in_entries = entries;
@@ -257,11 +258,11 @@ int group_submit(struct group *g, struct entry **entries, unsigned n)
 	return 0;
 }
 
-uint64_t group_deadline_ms(const struct group *g)
+uint64_t raft_group_deadline_ms(const struct raft_group *g)
 {
 	uint64_t t;
 
-	if (g->broken)
+	if (g->stopped)
 		return UINT64_MAX;
 	if (g->frozen)
 		return UINT64_MAX;
@@ -278,10 +279,10 @@ uint64_t group_deadline_ms(const struct group *g)
 
 /* Clears a non-voter's leader after an election timeout without contact. libraft never does,
  * and would then reject all vote requests (B17). */
-void leader_forget(struct group *g)
+void expire_leader(struct raft_group *g)
 {
-	if (g->raft.state != RAFT_FOLLOWER || self_votes(g) ||
-	    group_now(g) - g->heard_leader_ms < g->cfg.election_ms)
+	if (g->raft.state != RAFT_FOLLOWER || self_is_voter(g) ||
+	    group_now(g) - g->leader_contact_ms < g->cfg.election_ms)
 		return;
 	g->raft.follower_state.current_leader.id = 0;
 	raft_free(g->raft.follower_state.current_leader.address);
@@ -289,29 +290,29 @@ void leader_forget(struct group *g)
 }
 
 /* Prepares a follower for its election timeout. */
-static void follower_timeout(struct group *g)
+static void follower_timeout(struct raft_group *g)
 {
-	leader_forget(g);
+	expire_leader(g);
 	/* A removed replica must not campaign, nor one that only shares a member's node ID. */
-	if (group_removed(g) || !self_is_member(g)) {
+	if (raft_group_is_removed(g) || !self_is_member(g)) {
 		g->raft.election_timer_start = g->now_ms;
 		return;
 	}
 	/* libraft elects a sole voter without a new term, which could give one term two leaders
 	 * (B5). */
-	if (conf_lone(g) && g->raft.last_stored == g->cache.last) {
+	if (is_sole_voter(g) && g->raft.last_stored == g->cache.last) {
 		g->raft.current_term++;
 		g->raft.voted_for = g->cfg.self;
 		disk_write(g, true, 0, NULL, 0);
 	}
 }
 
-void group_timeout(struct group *g)
+void raft_group_timeout(struct raft_group *g)
 {
 	uint64_t now = group_now(g);
 	struct raft_event ev = { 0 };
 
-	if (g->broken || g->frozen)
+	if (g->stopped || g->frozen)
 		return;
 	if (now >= raft_timeout(&g->raft)) {
 		bool candidate = g->raft.state == RAFT_CANDIDATE;
@@ -334,97 +335,97 @@ void group_timeout(struct group *g)
 	}
 	disk_retry(g);
 	transfer_poll(g);
-	if (g->reads_probing.head && group_leads(g) && now - g->probe_ms >= g->cfg.heartbeat_ms)
+	if (g->reads_probing.head && group_is_leader(g) && now - g->probe_ms >= g->cfg.heartbeat_ms)
 		reads_resend(g, 0);
 }
 
-static enum group_role role_of(const struct group *g)
+static enum raft_group_role role_of(const struct raft_group *g)
 {
-	if (g->broken)
-		return GROUP_FOLLOWER;
+	if (g->stopped)
+		return RAFT_GROUP_FOLLOWER;
 	switch (g->raft.state) {
 	case RAFT_LEADER:
-		return GROUP_LEADER;
+		return RAFT_GROUP_LEADER;
 	case RAFT_CANDIDATE:
-		return GROUP_CANDIDATE;
+		return RAFT_GROUP_CANDIDATE;
 	default:
-		return GROUP_FOLLOWER;
+		return RAFT_GROUP_FOLLOWER;
 	}
 }
 
-static uint64_t leader_of(const struct group *g)
+static uint64_t leader_of(const struct raft_group *g)
 {
 	raft_id id = 0;
 	const char *address = NULL;
 
-	if (g->broken)
+	if (g->stopped)
 		return 0;
 	raft_leader((struct raft *)&g->raft, &id, &address);
 	return id;
 }
 
-static uint64_t apply_end(const struct group *g)
+static uint64_t apply_end(const struct raft_group *g)
 {
 	return g->commit < g->durable ? g->commit : g->durable;
 }
 
-static bool state_changed(const struct group *g)
+static bool state_changed(const struct raft_group *g)
 {
-	return g->told_role != role_of(g) || g->told_term != raft_current_term(&g->raft) ||
-	       g->told_leader != leader_of(g);
+	return g->reported_role != role_of(g) || g->reported_term != raft_current_term(&g->raft) ||
+	       g->reported_leader != leader_of(g);
 }
 
-bool group_wants_run(const struct group *g)
+bool raft_group_wants_run(const struct raft_group *g)
 {
-	return (!g->broken && g->applied < apply_end(g)) || state_changed(g) || reads_want_run(g) ||
-	       change_wants_run(g);
+	return (!g->stopped && g->applied < apply_end(g)) || state_changed(g) ||
+	       reads_want_run(g) || change_wants_run(g);
 }
 
 /* Applies entries that are both committed and locally durable, so that the state never gets
  * ahead of this node's journal. */
-static void run_apply(struct group *g)
+static void run_apply(struct raft_group *g)
 {
 	unsigned n = 0;
 
-	while (!g->broken && g->applied < apply_end(g) && n++ < GROUP_RUN_APPLY_MAX) {
+	while (!g->stopped && g->applied < apply_end(g) && n++ < GROUP_RUN_APPLY_MAX) {
 		struct entry *e = log_get(g, g->applied + 1);
 
 		if (!e) {
-			group_break(g, "a committed entry is unreadable");
+			group_fail(g, "a committed entry is unreadable");
 			return;
 		}
 		g->applied = e->index;
 		g->applied_term = e->term;
 		g->ops->apply(g->arg, e);
-		if (entry_payload(e)[0] == GROUP_CHANGE && !g->broken)
+		if (entry_payload(e)[0] == RAFT_GROUP_CHANGE && !g->stopped)
 			conf_applied(g, e);
 		entry_unref(e);
 	}
 	log_evict(g);
 }
 
-static void run_state(struct group *g)
+static void run_state(struct raft_group *g)
 {
-	enum group_role role = role_of(g);
+	enum raft_group_role role = role_of(g);
 	uint64_t term = raft_current_term(&g->raft), leader = leader_of(g);
 
 	if (!state_changed(g))
 		return;
 	/* Leadership was lost and regained between two runs. Report the loss, because the
 	 * outcome of the old term's entries is unknown. */
-	if (g->told_role == GROUP_LEADER && role == GROUP_LEADER)
-		g->ops->state(g->arg, GROUP_FOLLOWER, term, 0);
-	g->told_role = role;
-	g->told_term = term;
-	g->told_leader = leader;
+	if (g->reported_role == RAFT_GROUP_LEADER && role == RAFT_GROUP_LEADER)
+		g->ops->state(g->arg, RAFT_GROUP_FOLLOWER, term, 0);
+	g->reported_role = role;
+	g->reported_term = term;
+	g->reported_leader = leader;
 	g->ops->state(g->arg, role, term, leader);
 }
 
-void group_run(struct group *g)
+void raft_group_run(struct raft_group *g)
 {
 	run_apply(g);
 	/* Report a state change only after all committed entries have been applied. */
-	if (g->broken || g->applied >= apply_end(g))
+	if (g->stopped || g->applied >= apply_end(g))
 		run_state(g);
 	reads_run(g);
 	change_run(g);
@@ -434,7 +435,7 @@ void group_run(struct group *g)
 
 /* Returns how many entries before the snapshot libraft should track: all that the journal can
  * still send to a lagging follower. */
-static unsigned trailing(const struct group *g, uint64_t index)
+static unsigned trailing(const struct raft_group *g, uint64_t index)
 {
 	const struct journal_shard *sh = journal_shard(g->journal, g->cfg.shard);
 	uint64_t count = GROUP_TRAILING_MIN;
@@ -445,14 +446,14 @@ static unsigned trailing(const struct group *g, uint64_t index)
 	return count > UINT32_MAX ? UINT32_MAX : (unsigned)count;
 }
 
-void group_durable(struct group *g, uint64_t index, uint64_t term)
+void raft_group_checkpointed(struct raft_group *g, uint64_t index, uint64_t term)
 {
 	struct raft_event ev = { 0 };
 	struct raft_snapshot_metadata *m = &ev.snapshot.metadata;
 	const struct raft_configuration *c = &g->raft.configuration_committed;
 
 	/* libraft aborts on a repeated index, or during an install (B8). */
-	if (g->broken || index <= g->snap_index || index > apply_end(g) || index > g->applied ||
+	if (g->stopped || index <= g->snap_index || index > apply_end(g) || index > g->applied ||
 	    g->raft.snapshot.installing || g->raft.configuration_committed_index > index)
 		return;
 	AN(log_term(g, index) == term);
@@ -472,7 +473,7 @@ void group_durable(struct group *g, uint64_t index, uint64_t term)
 
 /* ---- Status ------------------------------------------------------------------------------ */
 
-void group_info(const struct group *g, struct group_info *out)
+void raft_group_info(const struct raft_group *g, struct raft_group_info *out)
 {
 	const struct raft_configuration *c = &g->raft.configuration;
 	unsigned i;
@@ -484,41 +485,41 @@ void group_info(const struct group *g, struct group_info *out)
 	out->last_index = g->cache.last;
 	out->commit_index = g->commit;
 	out->applied_index = g->applied;
-	out->transferring = g->xfer_to || (group_leads(g) && raft_transferee(&g->raft));
+	out->transferring = g->xfer_to || (group_is_leader(g) && raft_transferee(&g->raft));
 	conf_view(&out->conf, conf_newest_index(g), c);
 	for (i = 0; i < c->n; i++) {
 		raft_index match = 0;
 
 		if (c->servers[i].id == g->cfg.self)
 			match = g->durable;
-		else if (group_leads(g))
+		else if (group_is_leader(g))
 			raft_match_index(&g->raft, c->servers[i].id, &match);
 		out->member_match[i] = match;
-		if (c->servers[i].role != RAFT_VOTER || out->n_voters == GROUP_VOTERS_MAX)
+		if (c->servers[i].role != RAFT_VOTER || out->n_voters == RAFT_GROUP_VOTERS_MAX)
 			continue;
 		out->match[out->n_voters] = match;
 		out->voters[out->n_voters++] = c->servers[i].id;
 	}
 	out->conf_committed = !g->raft.configuration_uncommitted_index;
-	for (i = 1; i < NET_NODE_MAX; i++)
+	for (i = 1; i < NODE_ID_LIMIT; i++)
 		if (g->peers[i].joining)
 			out->joiners |= 1ull << i;
 	out->changing = g->chg || !out->conf_committed;
-	out->removed = group_removed(g);
+	out->removed = raft_group_is_removed(g);
 	out->elections = g->elections;
 	out->terms_led = g->terms_led;
 	out->dropped_stale = g->dropped_stale;
-	out->dropped_rej = g->dropped_rej;
+	out->dropped_rejections = g->dropped_rejections;
 	out->resent = g->resent;
 }
 
-uint64_t group_needed_index(const struct group *g)
+uint64_t raft_group_needed_index(const struct raft_group *g)
 {
 	const struct raft_configuration *c = &g->raft.configuration;
 	uint64_t low = g->cache.last;
 	unsigned i;
 
-	if (!group_leads(g))
+	if (!group_is_leader(g))
 		return g->needed;
 	for (i = 0; i < c->n; i++) {
 		raft_index match = 0;

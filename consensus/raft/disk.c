@@ -26,11 +26,11 @@ static void req_free(struct disk_req *d)
 }
 
 /* Reports each durable index to libraft at most once (B12). A candidate has no pending entries. */
-static void report_persisted(struct group *g)
+static void report_persisted(struct raft_group *g)
 {
 	struct raft_event ev = { 0 };
 
-	if (g->broken || g->durable <= g->raft.last_stored)
+	if (g->stopped || g->durable <= g->raft.last_stored)
 		return;
 	AN(g->raft.state == RAFT_LEADER || g->raft.state == RAFT_FOLLOWER);
 	AN(g->durable <= g->cache.last);
@@ -42,12 +42,12 @@ static void report_persisted(struct group *g)
 static void on_disk(struct journal_req *r)
 {
 	struct disk_req *d = r->arg;
-	struct group *g = d->g;
+	struct raft_group *g = d->g;
 
 	list_remove(&d->link);
 	if (r->has_vote)
 		g->votes_pending--;
-	if (!g->voided && d->count && d->first + d->count - 1 > g->durable)
+	if (!g->discarded && d->count && d->first + d->count - 1 > g->durable)
 		g->durable = d->first + d->count - 1;
 	req_free(d);
 	if (!g->votes_pending)
@@ -57,7 +57,7 @@ static void on_disk(struct journal_req *r)
 	transfer_poll(g);
 }
 
-static struct disk_req *req_new(struct group *g, struct entry *const *entries, unsigned n)
+static struct disk_req *req_new(struct raft_group *g, struct entry *const *entries, unsigned n)
 {
 	struct disk_req *d = xcalloc(1, sizeof *d + n * sizeof(struct entry *));
 	unsigned i;
@@ -75,7 +75,7 @@ static struct disk_req *req_new(struct group *g, struct entry *const *entries, u
 	return d;
 }
 
-static void req_vote(struct group *g, struct disk_req *d)
+static void req_vote(struct raft_group *g, struct disk_req *d)
 {
 	d->jr.has_vote = true;
 	d->jr.term = raft_current_term(&g->raft);
@@ -84,17 +84,17 @@ static void req_vote(struct group *g, struct disk_req *d)
 }
 
 /* A vote without entries is accepted even by a full journal, so an error here is fatal. */
-static void vote_submit(struct group *g, struct disk_req *d)
+static void vote_submit(struct raft_group *g, struct disk_req *d)
 {
 	d->submitted = true;
 	list_prepend(&g->reqs, &d->link);
 	if (journal_submit(g->journal, &d->jr))
-		group_break(g, "cannot write a vote to the journal");
+		group_fail(g, "cannot write a vote to the journal");
 }
 
 /* Submits the truncation of a request that a full journal rejected. The truncated entries may
  * be the ones that fill the journal. */
-static void truncation_submit(struct group *g, struct disk_req *d)
+static void truncation_submit(struct raft_group *g, struct disk_req *d)
 {
 	struct disk_req *t = req_new(g, NULL, 0);
 
@@ -103,10 +103,10 @@ static void truncation_submit(struct group *g, struct disk_req *d)
 	t->submitted = true;
 	list_prepend(&g->reqs, &t->link);
 	if (journal_submit(g->journal, &t->jr))
-		group_break(g, "cannot write a truncation to the journal");
+		group_fail(g, "cannot write a truncation to the journal");
 }
 
-void disk_retry(struct group *g)
+void disk_retry(struct raft_group *g)
 {
 	/* A frozen group starts no writes. */
 	while (g->n_waiting && !g->frozen) {
@@ -132,7 +132,7 @@ void disk_retry(struct group *g)
 }
 
 /* Returns how many of the entries fit into one journal request. */
-static unsigned req_fit(const struct group *g, struct entry *const *entries, unsigned n)
+static unsigned req_fit(const struct raft_group *g, struct entry *const *entries, unsigned n)
 {
 	uint64_t max = journal_request_max(g->journal), bytes = 0;
 	unsigned i;
@@ -145,8 +145,8 @@ static unsigned req_fit(const struct group *g, struct entry *const *entries, uns
 	return i;
 }
 
-void disk_write(struct group *g, bool vote, uint64_t truncate_from, struct entry *const *entries,
-		unsigned n)
+void disk_write(struct raft_group *g, bool vote, uint64_t truncate_from,
+		struct entry *const *entries, unsigned n)
 {
 	struct disk_req *d;
 	unsigned at, k;
@@ -199,7 +199,7 @@ void disk_write(struct group *g, bool vote, uint64_t truncate_from, struct entry
 	}
 }
 
-void disk_release(struct group *g)
+void disk_release(struct raft_group *g)
 {
 	struct list *it;
 

@@ -10,12 +10,12 @@
 /* Handles a vote request although the local configuration does not make this replica a voter.
  * The candidate's newer configuration does, and it may need this vote (dissertation, section
  * 4.1). libraft would refuse (B17), so it gets a temporary configuration for this step. */
-static void vote_as_non_voter(struct group *g, uint64_t from, struct raft_message *m)
+static void vote_as_non_voter(struct raft_group *g, uint64_t from, struct raft_message *m)
 {
 	struct raft_configuration saved = g->raft.configuration, self;
 	char addr[24];
 
-	leader_forget(g);
+	expire_leader(g);
 	raft_configuration_init(&self);
 	AZ(raft_configuration_add(&self, g->cfg.self, raft_addr(addr, g->cfg.self), RAFT_VOTER));
 	g->raft.configuration = self;
@@ -25,7 +25,7 @@ static void vote_as_non_voter(struct group *g, uint64_t from, struct raft_messag
 	raft_configuration_close(&self);
 }
 
-int on_vote(struct group *g, uint64_t from, struct cursor *c, struct err *e)
+int on_vote(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct raft_message m = { .type = RAFT_REQUEST_VOTE };
 	struct raft_request_vote *v = &m.request_vote;
@@ -38,7 +38,7 @@ int on_vote(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 	v->last_log_term = cursor_u64(c);
 	flags = cursor_u8(c);
 	if (!cursor_done(c) || !v->term || flags > 3)
-		return msg_refuse(e, from, "malformed vote request");
+		return msg_reject(e, from, "malformed vote request");
 	v->pre_vote = flags & 1;
 	v->disrupt_leader = flags & 2;
 	/* A restarted replica does not know whether a leader is active, so it ignores vote
@@ -47,7 +47,7 @@ int on_vote(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 		return 0;
 	if (v->pre_vote && v->term < raft_current_term(&g->raft))
 		g->prevote_from = from;
-	if (self_votes(g) || g->raft.state != RAFT_FOLLOWER)
+	if (self_is_voter(g) || g->raft.state != RAFT_FOLLOWER)
 		msg_receive(g, from, &m);
 	else
 		vote_as_non_voter(g, from, &m);
@@ -55,7 +55,7 @@ int on_vote(struct group *g, uint64_t from, struct cursor *c, struct err *e)
 	return 0;
 }
 
-int on_vote_result(struct group *g, uint64_t from, struct cursor *c, struct err *e)
+int on_vote_result(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct raft_message m = { .type = RAFT_REQUEST_VOTE_RESULT };
 	struct raft_request_vote_result *r = &m.request_vote_result;
@@ -65,25 +65,25 @@ int on_vote_result(struct group *g, uint64_t from, struct cursor *c, struct err 
 	r->version = 2;
 	r->term = cursor_u64(c);
 	flags = cursor_u8(c);
-	replica_id = msg_life_get(c);
+	replica_id = msg_get_replica_id(c);
 	if (!cursor_done(c) || !r->term || flags > 3)
-		return msg_refuse(e, from, "malformed vote result");
+		return msg_reject(e, from, "malformed vote result");
 	r->pre_vote = flags & 1;
 	r->vote_granted = flags & 2;
-	if (!peer_is(g, from, replica_id)) {
-		g->dropped_strange++;
+	if (!peer_is_member(g, from, replica_id)) {
+		g->dropped_non_member++;
 		return 0;
 	}
 	/* Outside the candidate state, libraft would read the wrong union member (B16). */
 	if (g->raft.state != RAFT_CANDIDATE)
 		return 0;
 	if (r->vote_granted && r->term > raft_current_term(&g->raft) + 1)
-		return msg_refuse(e, from, "vote for a term that was not requested");
+		return msg_reject(e, from, "vote for a term that was not requested");
 	msg_receive(g, from, &m);
 	return 0;
 }
 
-int on_timeout_now(struct group *g, uint64_t from, struct cursor *c, struct err *e)
+int on_timeout_now(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct raft_message m = { .type = RAFT_TIMEOUT_NOW };
 
@@ -91,9 +91,9 @@ int on_timeout_now(struct group *g, uint64_t from, struct cursor *c, struct err 
 	m.timeout_now.last_log_index = cursor_u64(c);
 	m.timeout_now.last_log_term = cursor_u64(c);
 	if (!cursor_done(c) || !m.timeout_now.term)
-		return msg_refuse(e, from, "malformed timeout-now");
+		return msg_reject(e, from, "malformed timeout-now");
 	/* A sole voter has no other leader (B5), and a non-member must not campaign. */
-	if (conf_lone(g) || !self_is_member(g))
+	if (is_sole_voter(g) || !self_is_member(g))
 		return 0;
 	msg_receive(g, from, &m);
 	return 0;
@@ -103,7 +103,7 @@ int on_timeout_now(struct group *g, uint64_t from, struct cursor *c, struct err 
  * a crashed leader sooner than missing heartbeats do. If the leader is alive, the pre-vote
  * fails. */
 
-static void shorten_election_timeout(struct group *g)
+static void shorten_election_timeout(struct raft_group *g)
 {
 	unsigned spread = g->cfg.election_ms / 4;
 	uint64_t at = group_now(g) - g->raft.election_timer_start + g->cfg.election_ms / 20 +
@@ -112,15 +112,15 @@ static void shorten_election_timeout(struct group *g)
 	if (at >= g->raft.follower_state.randomized_election_timeout)
 		return;
 	g->raft.follower_state.randomized_election_timeout = (unsigned)at;
-	g->hurried = true;
+	g->early_election = true;
 }
 
 /* Restores the normal timeout after contact with a leader. libraft would keep the short one. */
-void calm_down(struct group *g)
+void restore_election_timeout(struct raft_group *g)
 {
-	if (!g->hurried)
+	if (!g->early_election)
 		return;
-	g->hurried = false;
+	g->early_election = false;
 	if (g->raft.state == RAFT_FOLLOWER)
 		g->raft.follower_state.randomized_election_timeout =
 			g->cfg.election_ms + (unsigned)rand_below(g->rand, g->cfg.election_ms);
@@ -128,7 +128,7 @@ void calm_down(struct group *g)
 
 /* ---- Connections ------------------------------------------------------------------------- */
 
-static void peer_reset(struct group *g, uint64_t peer)
+static void peer_reset(struct raft_group *g, uint64_t peer)
 {
 	struct group_peer *p = &g->peers[peer];
 	bool reported = p->lag_reported;
@@ -139,19 +139,19 @@ static void peer_reset(struct group *g, uint64_t peer)
 	p->probe_seq = seq;
 }
 
-void group_peer_up(struct group *g, uint64_t peer)
+void raft_group_peer_up(struct raft_group *g, uint64_t peer)
 {
-	AN(peer > 0 && peer < NET_NODE_MAX);
+	AN(peer > 0 && peer < NODE_ID_LIMIT);
 	peer_reset(g, peer);
-	if (group_leads(g))
+	if (group_is_leader(g))
 		reads_resend(g, peer);
 }
 
-void group_peer_down(struct group *g, uint64_t peer)
+void raft_group_peer_down(struct raft_group *g, uint64_t peer)
 {
-	AN(peer > 0 && peer < NET_NODE_MAX);
+	AN(peer > 0 && peer < NODE_ID_LIMIT);
 	peer_reset(g, peer);
-	if (!g->broken && g->raft.state == RAFT_FOLLOWER &&
+	if (!g->stopped && g->raft.state == RAFT_FOLLOWER &&
 	    g->raft.follower_state.current_leader.id == peer)
 		shorten_election_timeout(g);
 }

@@ -83,7 +83,7 @@ struct entry *raft_cache_get(const struct raft_cache *c, uint64_t index)
 	return c->ring[index & (c->cap - 1)];
 }
 
-struct entry *log_get(struct group *g, uint64_t index)
+struct entry *log_get(struct raft_group *g, uint64_t index)
 {
 	struct entry *e = raft_cache_get(&g->cache, index);
 	struct err err = { 0 };
@@ -95,12 +95,12 @@ struct entry *log_get(struct group *g, uint64_t index)
 	if (!rv)
 		return e;
 	if (rv != ERR_NOT_FOUND)
-		log_event(LOG_ERROR, "entry_unreadable", "shard=%u index=%" PRIu64 " why=%s",
+		log_event(LOG_ERROR, "entry_unreadable", "shard=%u index=%" PRIu64 " reason=%s",
 			  g->cfg.shard, index, log_quote(err.msg));
 	return NULL;
 }
 
-uint64_t log_term(const struct group *g, uint64_t index)
+uint64_t log_term(const struct raft_group *g, uint64_t index)
 {
 	const struct entry *e = raft_cache_get(&g->cache, index);
 
@@ -113,7 +113,7 @@ uint64_t log_term(const struct group *g, uint64_t index)
 	return journal_term(g->journal, g->cfg.shard, index);
 }
 
-void log_evict(struct group *g)
+void log_evict(struct raft_group *g)
 {
 	uint64_t upto = g->applied < g->durable ? g->applied : g->durable;
 

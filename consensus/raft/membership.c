@@ -22,14 +22,15 @@ static const char *const op_names[] = { "add", "promote", "demote", "remove" };
 
 /* ---- Validation -------------------------------------------------------------------------- */
 
-static bool is_responsive(const struct group *g, uint64_t id)
+static bool is_responsive(const struct raft_group *g, uint64_t id)
 {
-	return id == g->cfg.self ||
-	       (g->peers[id].heard_ms && g->now_ms - g->peers[id].heard_ms < g->cfg.election_ms);
+	return id == g->cfg.self || (g->peers[id].response_ms &&
+				     g->now_ms - g->peers[id].response_ms < g->cfg.election_ms);
 }
 
 /* Requires that a majority of the new configuration's voters is responsive. */
-static int check_quorum(const struct group *g, const struct group_conf *next, struct err *e)
+static int check_quorum(const struct raft_group *g, const struct raft_group_conf *next,
+			struct err *e)
 {
 	unsigned i, voters = 0, alive = 0;
 
@@ -47,29 +48,29 @@ static int check_quorum(const struct group *g, const struct group_conf *next, st
 	return 0;
 }
 
-static int check_add(const struct group *g, const struct group_change *c, struct group_conf *next,
-		     struct err *e)
+static int check_add(const struct raft_group *g, const struct raft_group_change *c,
+		     struct raft_group_conf *next, struct err *e)
 {
-	if (next->n == GROUP_MEMBERS_MAX)
+	if (next->n == RAFT_GROUP_MEMBERS_MAX)
 		return err_set(e, ERR_INVALID, "a Raft group can have at most %d members",
-			       GROUP_MEMBERS_MAX);
+			       RAFT_GROUP_MEMBERS_MAX);
 	if (!g->peers[c->id].joining)
 		return err_set(e, ERR_NOT_FOUND,
 			       "no empty replica of shard %u on node %" PRIu64 " has asked to join",
 			       g->cfg.shard, c->id);
-	next->members[next->n++] = (struct group_member){ .id = c->id,
-							  .life = g->peers[c->id].joining };
+	next->members[next->n++] =
+		(struct raft_group_member){ .id = c->id, .replica_id = g->peers[c->id].joining };
 	return 0;
 }
 
-static int check_promote(const struct group *g, const struct group_change *c,
-			 struct group_conf *next, unsigned at, unsigned voters, struct err *e)
+static int check_promote(const struct raft_group *g, const struct raft_group_change *c,
+			 struct raft_group_conf *next, unsigned at, unsigned voters, struct err *e)
 {
 	raft_index match = 0;
 
-	if (voters == GROUP_VOTERS_MAX)
+	if (voters == RAFT_GROUP_VOTERS_MAX)
 		return err_set(e, ERR_INVALID, "a Raft group can have at most %d voters",
-			       GROUP_VOTERS_MAX);
+			       RAFT_GROUP_VOTERS_MAX);
 	if (!is_responsive(g, c->id))
 		return err_set(e, ERR_BUSY, "cannot promote node %" PRIu64 ": it is not responding",
 			       c->id);
@@ -91,18 +92,18 @@ static int check_promote(const struct group *g, const struct group_change *c,
 	return 0;
 }
 
-static int check_demote_or_remove(const struct group *g, const struct group_change *c,
-				  struct group_conf *next, unsigned at, unsigned voters,
+static int check_demote_or_remove(const struct raft_group *g, const struct raft_group_change *c,
+				  struct raft_group_conf *next, unsigned at, unsigned voters,
 				  struct err *e)
 {
 	if (c->id == g->cfg.self)
 		return err_set(e, ERR_INVALID,
 			       "node %" PRIu64 " is the leader; transfer leadership first", c->id);
-	if (next->members[at].voter && voters == 2 && !c->to_one)
+	if (next->members[at].voter && voters == 2 && !c->allow_single_voter)
 		return err_set(e, ERR_INVALID,
 			       "the change would leave a single voter, which must be "
 			       "allowed explicitly");
-	if (c->op == GROUP_DEMOTE) {
+	if (c->op == RAFT_GROUP_DEMOTE) {
 		next->members[at].voter = false;
 		return 0;
 	}
@@ -112,19 +113,19 @@ static int check_demote_or_remove(const struct group *g, const struct group_chan
 }
 
 /* Validates a change against the latest configuration, and computes the resulting one. */
-static int change_plan(const struct group *g, const struct group_change *c, struct group_conf *next,
-		       struct err *e)
+static int change_plan(const struct raft_group *g, const struct raft_group_change *c,
+		       struct raft_group_conf *next, struct err *e)
 {
 	unsigned at, voters = conf_voters(&g->raft.configuration);
 	bool voter;
 	int rv;
 
 	conf_view(next, 0, &g->raft.configuration);
-	if (c->id < 1 || c->id >= NET_NODE_MAX || c->op > GROUP_REMOVE)
+	if (c->id < 1 || c->id >= NODE_ID_LIMIT || c->op > RAFT_GROUP_REMOVE)
 		return err_set(e, ERR_INVALID, "invalid node ID %" PRIu64, c->id);
 	for (at = 0; at < next->n && next->members[at].id != c->id; at++)
 		;
-	if (c->op == GROUP_ADD) {
+	if (c->op == RAFT_GROUP_ADD) {
 		if (at < next->n)
 			return err_set(e, ERR_EXISTS, "node %" PRIu64 " is already a member",
 				       c->id);
@@ -134,10 +135,10 @@ static int change_plan(const struct group *g, const struct group_change *c, stru
 	if (at == next->n)
 		return err_set(e, ERR_NOT_FOUND, "node %" PRIu64 " is not a member", c->id);
 	voter = next->members[at].voter;
-	if (c->op == GROUP_PROMOTE ? voter : c->op == GROUP_DEMOTE && !voter)
+	if (c->op == RAFT_GROUP_PROMOTE ? voter : c->op == RAFT_GROUP_DEMOTE && !voter)
 		return err_set(e, ERR_EXISTS, "node %" PRIu64 " is already a %s", c->id,
 			       voter ? "voter" : "standby");
-	if (c->op == GROUP_PROMOTE)
+	if (c->op == RAFT_GROUP_PROMOTE)
 		rv = check_promote(g, c, next, at, voters, e);
 	else
 		rv = check_demote_or_remove(g, c, next, at, voters, e);
@@ -146,30 +147,30 @@ static int change_plan(const struct group *g, const struct group_change *c, stru
 
 /* ---- Executing a change ------------------------------------------------------------------ */
 
-static bool own_term_committed(const struct group *g)
+static bool own_term_committed(const struct raft_group *g)
 {
 	return log_term(g, g->commit) == raft_current_term(&g->raft);
 }
 
-static void change_end(struct group *g, int status)
+static void change_end(struct raft_group *g, int status)
 {
 	g->chg_ended = true;
 	g->chg_status = status;
 }
 
-static int barrier_submit(struct group *g)
+static int barrier_submit(struct raft_group *g)
 {
 	struct entry *e = entry_new(g->cfg.shard, 1);
 	int rv;
 
-	entry_payload(e)[0] = GROUP_BARRIER;
-	rv = group_submit(g, &e, 1);
+	entry_payload(e)[0] = RAFT_GROUP_BARRIER;
+	rv = raft_group_submit(g, &e, 1);
 	if (rv)
 		entry_unref(e);
 	return rv;
 }
 
-static int conf_submit(struct group *g, const struct group_conf *next)
+static int conf_submit(struct raft_group *g, const struct raft_group_conf *next)
 {
 	struct raft_entry re = { .type = RAFT_CHANGE, .batch = &re };
 	struct raft_event ev = { .type = RAFT_SUBMIT };
@@ -181,9 +182,9 @@ static int conf_submit(struct group *g, const struct group_conf *next)
 
 	raft_configuration_init(&c);
 	for (i = 0; i < next->n; i++) {
-		const struct group_member *m = &next->members[i];
+		const struct raft_group_member *m = &next->members[i];
 
-		AZ(raft_configuration_add(&c, m->id, conf_addr(addr, m->id, m->life),
+		AZ(raft_configuration_add(&c, m->id, conf_addr(addr, m->id, m->replica_id),
 					  m->voter ? RAFT_VOTER : RAFT_STANDBY));
 	}
 	e = conf_entry(g->cfg.shard, &c);
@@ -204,10 +205,10 @@ static int conf_submit(struct group *g, const struct group_conf *next)
 	return rv;
 }
 
-static void change_submit(struct group *g)
+static void change_submit(struct raft_group *g)
 {
-	struct group_change *c = g->chg;
-	struct group_conf next;
+	struct raft_group_change *c = g->chg;
+	struct raft_group_conf next;
 	struct err e = { 0 };
 	int rv = change_plan(g, c, &next, &e);
 
@@ -216,7 +217,7 @@ static void change_submit(struct group *g)
 		return;
 	}
 	/* Reset the send state, which belongs to the node's previous replica (B22). */
-	if (c->op == GROUP_ADD) {
+	if (c->op == RAFT_GROUP_ADD) {
 		g->peers[c->id].sent_upto = 0;
 		g->peers[c->id].ae_any = false;
 		g->peers[c->id].offered = 0;
@@ -233,22 +234,22 @@ static void change_submit(struct group *g)
 		  g->cfg.shard, op_names[c->op], c->id, g->chg_index);
 }
 
-int group_change(struct group *g, struct group_change *c, struct err *e)
+int raft_group_change(struct raft_group *g, struct raft_group_change *c, struct err *e)
 {
-	struct group_conf next;
+	struct raft_group_conf next;
 	int rv;
 
 	group_now(g);
-	if (!group_leads(g))
+	if (!group_is_leader(g))
 		return err_set(e, ERR_NOT_LEADER, "this node does not lead shard %u", g->cfg.shard);
 	/* A promotion that the new voter never confirms can be superseded by its demotion or
 	 * removal. */
-	if (g->chg && !(g->chg_applied && g->chg->id == c->id && c->op >= GROUP_DEMOTE))
+	if (g->chg && !(g->chg_applied && g->chg->id == c->id && c->op >= RAFT_GROUP_DEMOTE))
 		return err_set(e, ERR_BUSY, "node %" PRIu64 " is being %s", g->chg->id,
-			       g->chg->op == GROUP_ADD	   ? "added" :
-			       g->chg->op == GROUP_PROMOTE ? "promoted" :
-			       g->chg->op == GROUP_DEMOTE  ? "demoted" :
-							     "removed");
+			       g->chg->op == RAFT_GROUP_ADD	? "added" :
+			       g->chg->op == RAFT_GROUP_PROMOTE ? "promoted" :
+			       g->chg->op == RAFT_GROUP_DEMOTE	? "demoted" :
+								  "removed");
 	if (g->chg_ended)
 		return err_set(e, ERR_BUSY, "the previous membership change is still completing");
 	if (g->raft.configuration_uncommitted_index)
@@ -256,13 +257,13 @@ int group_change(struct group *g, struct group_change *c, struct err *e)
 	rv = change_plan(g, c, &next, e);
 	if (rv)
 		return rv;
-	if (!group_room(g))
+	if (!raft_group_capacity(g))
 		return err_set(e, ERR_BUSY, "the Raft group cannot accept entries at the moment");
 	if (!own_term_committed(g) && log_term(g, g->cache.last) != raft_current_term(&g->raft) &&
 	    barrier_submit(g))
 		return err_set(e, ERR_BUSY, "the Raft group cannot accept entries at the moment");
 	if (g->chg) {
-		g->chg_before = g->chg;
+		g->chg_superseded = g->chg;
 		g->chg = NULL;
 	}
 	g->chg = c;
@@ -275,7 +276,7 @@ int group_change(struct group *g, struct group_change *c, struct err *e)
 /* The next action for the pending change. */
 enum change_step { CHG_WAIT, CHG_SUBMIT, CHG_APPLIED, CHG_DONE, CHG_LOST };
 
-static enum change_step change_next(const struct group *g)
+static enum change_step change_next(const struct raft_group *g)
 {
 	raft_index match = 0;
 
@@ -283,13 +284,13 @@ static enum change_step change_next(const struct group *g)
 		return CHG_WAIT;
 	if (g->chg_ended)
 		return CHG_DONE;
-	if (!group_leads(g) || raft_current_term(&g->raft) != g->chg_term)
+	if (!group_is_leader(g) || raft_current_term(&g->raft) != g->chg_term)
 		return CHG_LOST;
 	if (!g->chg_index)
-		return own_term_committed(g) && group_room(g) ? CHG_SUBMIT : CHG_WAIT;
+		return own_term_committed(g) && raft_group_capacity(g) ? CHG_SUBMIT : CHG_WAIT;
 	if (g->applied < g->chg_index)
 		return CHG_WAIT;
-	if (g->chg->op != GROUP_PROMOTE)
+	if (g->chg->op != RAFT_GROUP_PROMOTE)
 		return CHG_DONE;
 	raft_match_index(&g->raft, g->chg->id, &match);
 	if (match >= g->chg_index)
@@ -297,26 +298,26 @@ static enum change_step change_next(const struct group *g)
 	return g->chg_applied ? CHG_WAIT : CHG_APPLIED;
 }
 
-bool change_wants_run(const struct group *g)
+bool change_wants_run(const struct raft_group *g)
 {
-	return g->chg_before || change_next(g) != CHG_WAIT;
+	return g->chg_superseded || change_next(g) != CHG_WAIT;
 }
 
-static void complete_change(struct group *g, int status)
+static void complete_change(struct raft_group *g, int status)
 {
-	struct group_change *c = g->chg;
+	struct raft_group_change *c = g->chg;
 
 	g->chg = NULL;
 	g->chg_ended = g->chg_applied = false;
 	c->cb(c, status);
 }
 
-void change_run(struct group *g)
+void change_run(struct raft_group *g)
 {
-	struct group_change *superseded = g->chg_before;
+	struct raft_group_change *superseded = g->chg_superseded;
 
 	if (superseded) {
-		g->chg_before = NULL;
+		g->chg_superseded = NULL;
 		superseded->cb(superseded, ERR_TIMEOUT);
 	}
 	switch (change_next(g)) {
@@ -332,7 +333,7 @@ void change_run(struct group *g)
 		complete_change(g, g->chg_ended ? g->chg_status : 0);
 		break;
 	case CHG_LOST:
-		complete_change(g, g->broken	? ERR_UNAVAILABLE :
+		complete_change(g, g->stopped	? ERR_UNAVAILABLE :
 				   g->chg_index ? ERR_UNKNOWN_OUTCOME :
 						  ERR_NOT_LEADER);
 		break;
@@ -341,35 +342,35 @@ void change_run(struct group *g)
 
 /* ---- Membership tests -------------------------------------------------------------------- */
 
-bool peer_is(const struct group *g, uint64_t id, uint64_t replica_id)
+bool peer_is_member(const struct raft_group *g, uint64_t id, uint64_t replica_id)
 {
 	return conf_has(&g->raft.configuration, id, replica_id);
 }
 
-bool self_is_member(const struct group *g)
+bool self_is_member(const struct raft_group *g)
 {
-	return peer_is(g, g->cfg.self, g->cfg.life);
+	return peer_is_member(g, g->cfg.self, g->cfg.replica_id);
 }
 
-bool self_votes(const struct group *g)
+bool self_is_voter(const struct raft_group *g)
 {
 	return self_is_member(g) && conf_has_voter(&g->raft.configuration, g->cfg.self);
 }
 
 /* ---- Joining and removal ----------------------------------------------------------------- */
 
-const struct group_conf *group_conf(const struct group *g)
+const struct raft_group_conf *raft_group_conf(const struct raft_group *g)
 {
 	return &g->conf;
 }
 
 /* Returns the entry since which every configuration in the local log contains this replica. The
  * search starts at the committed configuration, because g->changes lists only later ones. */
-static struct group_since member_since(const struct group *g)
+static struct membership_start member_since(const struct raft_group *g)
 {
 	uint64_t index = g->raft.configuration_committed_index;
-	bool in = conf_has(&g->raft.configuration_committed, g->cfg.self, g->cfg.life);
-	struct group_conf c;
+	bool in = conf_has(&g->raft.configuration_committed, g->cfg.self, g->cfg.replica_id);
+	struct raft_group_conf c;
 	unsigned i;
 
 	for (i = 0; i < g->n_changes; i++) {
@@ -378,9 +379,9 @@ static struct group_since member_since(const struct group *g)
 
 		if (g->changes[i] <= g->raft.configuration_committed_index)
 			continue;
-		e = log_get((struct group *)(uintptr_t)g, g->changes[i]);
-		has = e && !group_conf_decode(&c, 0, entry_payload(e) + 1, e->len - 1) &&
-		      conf_view_has(&c, g->cfg.self, g->cfg.life);
+		e = log_get((struct raft_group *)(uintptr_t)g, g->changes[i]);
+		has = e && !raft_group_conf_decode(&c, 0, entry_payload(e) + 1, e->len - 1) &&
+		      conf_view_has(&c, g->cfg.self, g->cfg.replica_id);
 		entry_unref(e);
 		if (has && !in)
 			index = g->changes[i];
@@ -388,98 +389,99 @@ static struct group_since member_since(const struct group *g)
 	}
 	if (!in)
 		index = conf_newest_index(g);
-	return (struct group_since){ index, log_term(g, index) };
+	return (struct membership_start){ index, log_term(g, index) };
 }
 
 /* A peer has applied the log up to (index, term), and its configuration lacks a replica whose
  * membership starts at `s`. Returns true if that proves the replica's removal: either the peer
  * has applied past `s`, or it has applied a later term, so that `s` can no longer commit. */
-static bool proves_removal(const struct group_since *s, uint64_t index, uint64_t term)
+static bool proves_removal(const struct membership_start *s, uint64_t index, uint64_t term)
 {
 	return index > s->index || (s->term && term > s->term);
 }
 
 /* Deleting a removed replica loses no acknowledged entry. Even if it is being added again, it
  * counts toward no quorum before that change, and all earlier entries, are committed. */
-bool group_removed(const struct group *g)
+bool raft_group_is_removed(const struct raft_group *g)
 {
 	if (g->removed_at) {
-		struct group_since s = member_since(g);
+		struct membership_start s = member_since(g);
 
 		if (proves_removal(&s, g->removed_at, g->removed_term))
 			return true;
 	}
 	return g->was_member && !self_is_member(g) &&
-	       !conf_view_has(&g->conf, g->cfg.self, g->cfg.life);
+	       !conf_view_has(&g->conf, g->cfg.self, g->cfg.replica_id);
 }
 
-void conf_applied(struct group *g, const struct entry *e)
+void conf_applied(struct raft_group *g, const struct entry *e)
 {
 	const uint8_t *p = entry_payload((struct entry *)(uintptr_t)e);
 
 	/* The configuration was validated when it was received. */
-	AZ(group_conf_decode(&g->conf, e->index, p + 1, e->len - 1));
-	g->was_member |= conf_view_has(&g->conf, g->cfg.self, g->cfg.life);
+	AZ(raft_group_conf_decode(&g->conf, e->index, p + 1, e->len - 1));
+	g->was_member |= conf_view_has(&g->conf, g->cfg.self, g->cfg.replica_id);
 	if (g->ops->conf)
 		g->ops->conf(g->arg, &g->conf);
 }
 
-bool conf_view_has(const struct group_conf *c, uint64_t id, uint64_t replica_id)
+bool conf_view_has(const struct raft_group_conf *c, uint64_t id, uint64_t replica_id)
 {
 	unsigned i;
 
 	for (i = 0; i < c->n; i++)
 		if (c->members[i].id == id)
-			return c->members[i].life == replica_id;
+			return c->members[i].replica_id == replica_id;
 	return false;
 }
 
 /* The leader never sends a replica the entry that removes it, so a replica without a leader has
  * to ask its peers. */
-void group_tell_joining(struct group *g)
+void raft_group_announce(struct raft_group *g)
 {
 	/* A joining replica may already hold entries that precede its addition. */
-	bool joins = g->cfg.life && !g->was_member && !self_is_member(g) &&
-		     !conf_view_has(&g->conf, g->cfg.self, g->cfg.life);
-	struct group_since since;
+	bool joins = g->cfg.replica_id && !g->was_member && !self_is_member(g) &&
+		     !conf_view_has(&g->conf, g->cfg.self, g->cfg.replica_id);
+	struct membership_start since;
 	uint64_t id;
 
-	if (g->broken || g->frozen || group_removed(g) || !g->net || g->raft.state == RAFT_LEADER)
+	if (g->stopped || g->frozen || raft_group_is_removed(g) || !g->net ||
+	    g->raft.state == RAFT_LEADER)
 		return;
-	if (!joins && group_now(g) - g->heard_leader_ms < 2 * g->cfg.election_ms)
+	if (!joins && group_now(g) - g->leader_contact_ms < 2 * g->cfg.election_ms)
 		return;
 	since = member_since(g);
-	for (id = 1; id < NET_NODE_MAX; id++)
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		if (id != g->cfg.self && g->net->ops->is_up(g->net, id))
 			msg_send_joining(g, id, &since, joins);
 }
 
 /* Records a peer's request to join, or notifies the peer if it has been removed. */
-void on_joining_heard(struct group *g, uint64_t from, uint64_t replica_id,
-		      const struct group_since *since, bool joins)
+void handle_announcement(struct raft_group *g, uint64_t from, uint64_t replica_id,
+			 const struct membership_start *since, bool joins)
 {
-	if (joins && replica_id && !peer_is(g, from, replica_id))
+	if (joins && replica_id && !peer_is_member(g, from, replica_id))
 		g->peers[from].joining = replica_id;
 	if (!joins && g->conf.index && !conf_view_has(&g->conf, from, replica_id) &&
 	    proves_removal(since, g->applied, g->applied_term))
 		msg_send_removed(g, from, replica_id);
 }
 
-void on_removed_heard(struct group *g, uint64_t replica_id, uint64_t index, uint64_t term)
+void handle_removal_notice(struct raft_group *g, uint64_t replica_id, uint64_t index, uint64_t term)
 {
-	struct group_since since = member_since(g);
+	struct membership_start since = member_since(g);
 
-	if (replica_id != g->cfg.life || !self_is_member(g) ||
-	    !proves_removal(&since, index, term) || group_leads(g))
+	if (replica_id != g->cfg.replica_id || !self_is_member(g) ||
+	    !proves_removal(&since, index, term) || group_is_leader(g))
 		return;
-	if (!group_removed(g))
+	if (!raft_group_is_removed(g))
 		log_event(LOG_INFO, "replica_removed", "shard=%u index=%" PRIu64, g->cfg.shard,
 			  index);
 	g->removed_at = index;
 	g->removed_term = term;
 }
 
-uint64_t conf_newest_index(const struct group *g)
+uint64_t conf_newest_index(const struct raft_group *g)
 {
 	return g->raft.configuration_uncommitted_index ? g->raft.configuration_uncommitted_index :
 							 g->raft.configuration_committed_index;

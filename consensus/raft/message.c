@@ -30,7 +30,7 @@
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
-void msg_begin(struct group *g, enum group_msg kind)
+void msg_begin(struct raft_group *g, enum group_msg kind)
 {
 	buf_clear(&g->out);
 	buf_u8(&g->out, MSG_RAFT);
@@ -40,7 +40,7 @@ void msg_begin(struct group *g, enum group_msg kind)
 
 /* Sends g->out, or holds it until the term and vote are durable. Returns false if the message
  * was dropped, which is safe because Raft retransmits. */
-bool msg_post(struct group *g, uint64_t peer, struct entry *const *es, unsigned n)
+bool msg_post(struct raft_group *g, uint64_t peer, struct entry *const *es, unsigned n)
 {
 	struct held_msg *h;
 	unsigned i;
@@ -53,7 +53,7 @@ bool msg_post(struct group *g, uint64_t peer, struct entry *const *es, unsigned 
 		return false;
 	h = xcalloc(1, sizeof *h + n * sizeof(struct entry *));
 	h->peer = peer;
-	buf_put(&h->head, g->out.data, g->out.len);
+	buf_put(&h->header, g->out.data, g->out.len);
 	h->n = n;
 	for (i = 0; i < n; i++)
 		h->entries[i] = entry_ref(es[i]);
@@ -68,26 +68,26 @@ static void held_free(struct held_msg *h)
 
 	for (i = 0; i < h->n; i++)
 		entry_unref(h->entries[i]);
-	buf_release(&h->head);
+	buf_release(&h->header);
 	free(h);
 }
 
-void msg_held_flush(struct group *g)
+void msg_held_flush(struct raft_group *g)
 {
 	struct list *it;
 
 	while ((it = list_pop(&g->held))) {
 		struct held_msg *h = container_of(it, struct held_msg, link);
 
-		if (!g->broken)
-			g->net->ops->send(g->net, h->peer, h->head.data, h->head.len, h->entries,
-					  h->n);
+		if (!g->stopped)
+			g->net->ops->send(g->net, h->peer, h->header.data, h->header.len,
+					  h->entries, h->n);
 		held_free(h);
 	}
 	g->n_held = 0;
 }
 
-void msg_release(struct group *g)
+void msg_release(struct raft_group *g)
 {
 	struct list *it;
 
@@ -97,13 +97,13 @@ void msg_release(struct group *g)
 }
 
 /* Stores references to as many entries as fit into one message, and returns their number. */
-static unsigned append_gather(struct group *g, uint64_t index, unsigned n, struct entry **es)
+static unsigned append_gather(struct raft_group *g, uint64_t index, unsigned n, struct entry **es)
 {
 	size_t bytes = 0;
 	unsigned k = 0;
 
-	if (n > GROUP_INFLIGHT_MAX)
-		n = GROUP_INFLIGHT_MAX;
+	if (n > RAFT_GROUP_INFLIGHT_MAX)
+		n = RAFT_GROUP_INFLIGHT_MAX;
 	while (k < n && bytes < GROUP_AE_BYTES_MAX) {
 		struct entry *e = log_get(g, index + k);
 
@@ -119,7 +119,7 @@ static unsigned append_gather(struct group *g, uint64_t index, unsigned n, struc
 	return k;
 }
 
-static bool append_one(struct group *g, uint64_t peer, const struct raft_append_entries *a,
+static bool append_one(struct raft_group *g, uint64_t peer, const struct raft_append_entries *a,
 		       struct entry *const *es, unsigned n)
 {
 	unsigned i;
@@ -137,7 +137,7 @@ static bool append_one(struct group *g, uint64_t peer, const struct raft_append_
 	return msg_post(g, peer, es, n);
 }
 
-static void lag_report(struct group *g, uint64_t peer, uint64_t index)
+static void lag_report(struct raft_group *g, uint64_t peer, uint64_t index)
 {
 	g->lagging |= 1ull << peer;
 	if (g->peers[peer].lag_reported)
@@ -150,7 +150,7 @@ static void lag_report(struct group *g, uint64_t peer, uint64_t index)
 /* Omits entries that were already sent in this term on this connection, which is reliable.
  * libraft would resend them to a slow follower at every heartbeat (B22). They are still resent
  * once per election timeout, in case the follower had no space for them. */
-static void append_skip_sent(struct group *g, uint64_t peer, struct raft_append_entries *a)
+static void append_skip_sent(struct raft_group *g, uint64_t peer, struct raft_append_entries *a)
 {
 	struct group_peer *p = &g->peers[peer];
 	uint64_t end = a->prev_log_index + a->n_entries, term;
@@ -172,11 +172,11 @@ static void append_skip_sent(struct group *g, uint64_t peer, struct raft_append_
 	a->prev_log_term = term;
 }
 
-static void append_send(struct group *g, uint64_t peer, const struct raft_append_entries *msg)
+static void append_send(struct raft_group *g, uint64_t peer, const struct raft_append_entries *msg)
 {
 	struct group_peer *p = &g->peers[peer];
 	struct raft_append_entries a = *msg;
-	struct entry *es[GROUP_INFLIGHT_MAX];
+	struct entry *es[RAFT_GROUP_INFLIGHT_MAX];
 	unsigned left, n, i;
 	bool sent;
 
@@ -217,13 +217,13 @@ static void append_send(struct group *g, uint64_t peer, const struct raft_append
 }
 
 /* Replica ID 0 is omitted, for compatibility with versions that have no replica IDs. */
-void msg_life_put(struct group *g)
+void msg_put_replica_id(struct raft_group *g)
 {
-	if (g->cfg.life)
-		buf_u64(&g->out, g->cfg.life);
+	if (g->cfg.replica_id)
+		buf_u64(&g->out, g->cfg.replica_id);
 }
 
-uint64_t msg_life_get(struct cursor *c)
+uint64_t msg_get_replica_id(struct cursor *c)
 {
 	uint64_t replica_id;
 
@@ -235,11 +235,11 @@ uint64_t msg_life_get(struct cursor *c)
 	return replica_id;
 }
 
-void msg_send(struct group *g, const struct raft_message *m)
+void msg_send(struct raft_group *g, const struct raft_message *m)
 {
 	uint64_t peer = m->server_id;
 
-	AN(peer > 0 && peer < NET_NODE_MAX);
+	AN(peer > 0 && peer < NODE_ID_LIMIT);
 	switch (m->type) {
 	case RAFT_APPEND_ENTRIES:
 		append_send(g, peer, &m->append_entries);
@@ -249,7 +249,7 @@ void msg_send(struct group *g, const struct raft_message *m)
 		buf_u64(&g->out, m->append_entries_result.term);
 		buf_u64(&g->out, m->append_entries_result.rejected);
 		buf_u64(&g->out, m->append_entries_result.last_log_index);
-		msg_life_put(g);
+		msg_put_replica_id(g);
 		break;
 	case RAFT_REQUEST_VOTE:
 		msg_begin(g, GM_VOTE);
@@ -267,7 +267,7 @@ void msg_send(struct group *g, const struct raft_message *m)
 							   m->request_vote_result.term);
 		buf_u8(&g->out, (uint8_t)(m->request_vote_result.pre_vote |
 					  m->request_vote_result.vote_granted << 1));
-		msg_life_put(g);
+		msg_put_replica_id(g);
 		break;
 	case RAFT_TIMEOUT_NOW:
 		msg_begin(g, GM_TIMEOUT_NOW);
@@ -285,24 +285,25 @@ void msg_send(struct group *g, const struct raft_message *m)
 	msg_post(g, peer, NULL, 0);
 }
 
-void msg_send_probe(struct group *g, uint64_t peer)
+void msg_send_probe(struct raft_group *g, uint64_t peer)
 {
 	msg_begin(g, GM_PROBE);
 	buf_u64(&g->out, g->probe_seq);
 	msg_post(g, peer, NULL, 0);
 }
 
-void msg_send_joining(struct group *g, uint64_t peer, const struct group_since *since, bool joins)
+void msg_send_joining(struct raft_group *g, uint64_t peer, const struct membership_start *since,
+		      bool joins)
 {
 	msg_begin(g, GM_JOINING);
-	buf_u64(&g->out, g->cfg.life);
+	buf_u64(&g->out, g->cfg.replica_id);
 	buf_u64(&g->out, since->index);
 	buf_u64(&g->out, since->term);
 	buf_u8(&g->out, joins);
 	msg_post(g, peer, NULL, 0);
 }
 
-void msg_send_removed(struct group *g, uint64_t peer, uint64_t replica_id)
+void msg_send_removed(struct raft_group *g, uint64_t peer, uint64_t replica_id)
 {
 	msg_begin(g, GM_REMOVED);
 	buf_u64(&g->out, replica_id);
@@ -313,12 +314,12 @@ void msg_send_removed(struct group *g, uint64_t peer, uint64_t replica_id)
 
 /* ---- Receiving --------------------------------------------------------------------------- */
 
-int msg_refuse(struct err *e, uint64_t from, const char *problem)
+int msg_reject(struct err *e, uint64_t from, const char *problem)
 {
 	return err_set(e, ERR_PROTOCOL, "%s from node %" PRIu64, problem, from);
 }
 
-int msg_receive(struct group *g, uint64_t from, struct raft_message *m)
+int msg_receive(struct raft_group *g, uint64_t from, struct raft_message *m)
 {
 	struct raft_event ev = { 0 };
 
@@ -331,14 +332,14 @@ int msg_receive(struct group *g, uint64_t from, struct raft_message *m)
 
 /* Rejects an AppendEntries of an earlier term. libraft would respond with an uninitialized last
  * index, which a newly elected leader could count as an acknowledgement (B1, B2). */
-static void reject_stale_append(struct group *g, uint64_t from)
+static void reject_stale_append(struct raft_group *g, uint64_t from)
 {
 	g->dropped_stale++;
 	msg_begin(g, GM_APPEND_RESULT);
 	buf_u64(&g->out, raft_current_term(&g->raft));
 	buf_u64(&g->out, UINT64_MAX);
 	buf_u64(&g->out, 0);
-	msg_life_put(g);
+	msg_put_replica_id(g);
 	msg_post(g, from, NULL, 0);
 }
 
@@ -381,9 +382,9 @@ static const char *append_decode(struct cursor *c, struct append *a)
 		p = cursor_bytes(c, len);
 		if (!p)
 			return "truncated AppendEntries";
-		if (p[0] < GROUP_COMMAND || p[0] > GROUP_CHANGE)
+		if (p[0] < RAFT_GROUP_COMMAND || p[0] > RAFT_GROUP_CHANGE)
 			return "entry of unknown type";
-		if (p[0] == GROUP_CHANGE && !conf_valid(p + 1, len - 1))
+		if (p[0] == RAFT_GROUP_CHANGE && !conf_valid(p + 1, len - 1))
 			return "invalid configuration";
 	}
 	return cursor_done(c) ? NULL : "AppendEntries with trailing bytes";
@@ -400,7 +401,7 @@ static void append_drop_first(struct append *a)
 
 /* Drops entries below the compaction point, on which libraft would abort (B9). They are
  * committed, so they match the leader's. */
-static void append_trim(struct group *g, struct append *a)
+static void append_trim(struct raft_group *g, struct append *a)
 {
 	if (a->prev < g->trail_first && a->prev < g->snap_index) {
 		while (a->n && a->prev < g->snap_index)
@@ -421,7 +422,7 @@ static void append_trim(struct group *g, struct append *a)
 
 /* A leader appends a configuration only after the previous one is committed. Report that commit
  * to libraft, which rolls back to the last committed configuration after a truncation (B4). */
-static void append_commit_change(struct group *g, uint64_t from, uint64_t term, uint64_t prev,
+static void append_commit_change(struct raft_group *g, uint64_t from, uint64_t term, uint64_t prev,
 				 uint64_t prev_term)
 {
 	struct raft_message m = { .type = RAFT_APPEND_ENTRIES };
@@ -440,13 +441,13 @@ static void append_commit_change(struct group *g, uint64_t from, uint64_t term, 
 
 /* Passes the entries to libraft in runs, starting a new run at each configuration, because
  * libraft gives a configuration the index of the first entry in its message (B4). */
-static void append_in_runs(struct group *g, uint64_t from, const struct append *a,
+static void append_in_runs(struct raft_group *g, uint64_t from, const struct append *a,
 			   struct entry **es, struct raft_entry *re)
 {
 	uint64_t prev_term = a->prev_term;
 	uint32_t at = 0;
 
-	calm_down(g);
+	restore_election_timeout(g);
 	do {
 		struct raft_message m = { .type = RAFT_APPEND_ENTRIES };
 		struct raft_append_entries *ae = &m.append_entries;
@@ -462,7 +463,7 @@ static void append_in_runs(struct group *g, uint64_t from, const struct append *
 		ae->leader_commit = a->commit;
 		if (end > at && re[at].type == RAFT_CHANGE) {
 			append_commit_change(g, from, a->term, a->prev + at, prev_term);
-			if (g->broken)
+			if (g->stopped)
 				break;
 		}
 		if (!ae->prev_log_index && end > at && !ae->leader_commit)
@@ -490,10 +491,10 @@ static void append_in_runs(struct group *g, uint64_t from, const struct append *
 		g->in_raft = NULL;
 		g->in_n = 0;
 		at = end;
-	} while (at < a->n && !g->broken && g->cache.last >= a->prev + at);
+	} while (at < a->n && !g->stopped && g->cache.last >= a->prev + at);
 }
 
-static int on_append(struct group *g, uint64_t from, struct cursor *c, struct err *e)
+static int on_append(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct entry *small[16], **es = small;
 	struct raft_entry small_re[16], *re = small_re;
@@ -502,17 +503,17 @@ static int on_append(struct group *g, uint64_t from, struct cursor *c, struct er
 	uint32_t i;
 
 	if (problem)
-		return msg_refuse(e, from, problem);
+		return msg_reject(e, from, problem);
 	if (a.term < raft_current_term(&g->raft)) {
 		reject_stale_append(g, from);
 		return 0;
 	}
-	if (a.term == raft_current_term(&g->raft) && group_leads(g)) {
+	if (a.term == raft_current_term(&g->raft) && group_is_leader(g)) {
 		log_event(LOG_ERROR, "two_leaders", "shard=%u term=%" PRIu64 " peer=%" PRIu64,
 			  g->cfg.shard, a.term, from);
-		return msg_refuse(e, from, "AppendEntries from a second leader in the same term");
+		return msg_reject(e, from, "AppendEntries from a second leader in the same term");
 	}
-	g->heard_leader_ms = group_now(g);
+	g->leader_contact_ms = group_now(g);
 	append_trim(g, &a);
 	if (a.n > 16) {
 		es = xmalloc(a.n * sizeof *es);
@@ -531,9 +532,9 @@ static int on_append(struct group *g, uint64_t from, struct cursor *c, struct er
 		re[i].buf.len = len - 1;
 	}
 	append_in_runs(g, from, &a, es, re);
-	if (g->tell) {
-		g->tell = false;
-		group_tell_matched(g, from);
+	if (g->report_match) {
+		g->report_match = false;
+		raft_group_report_match(g, from);
 	}
 	for (i = 0; i < a.n; i++)
 		entry_unref(es[i]);
@@ -546,7 +547,7 @@ static int on_append(struct group *g, uint64_t from, struct cursor *c, struct er
 
 /* Returns the responsive voter with the highest match index that has lost no entries, or 0.
  * Writes pause during a transfer, so the target must be able to catch up quickly. */
-static uint64_t best_transfer_target(const struct group *g)
+static uint64_t best_transfer_target(const struct raft_group *g)
 {
 	const struct raft_configuration *c = &g->raft.configuration;
 	uint64_t best = 0, best_match = 0;
@@ -558,8 +559,8 @@ static uint64_t best_transfer_target(const struct group *g)
 		raft_index match = 0;
 
 		if (id == g->cfg.self || c->servers[i].role != RAFT_VOTER ||
-		    !g->net->ops->is_up(g->net, id) || p->short_ms || !p->heard_ms ||
-		    g->now_ms - p->heard_ms >= g->cfg.election_ms)
+		    !g->net->ops->is_up(g->net, id) || p->lost_since_ms || !p->response_ms ||
+		    g->now_ms - p->response_ms >= g->cfg.election_ms)
 			continue;
 		raft_match_index(&g->raft, id, &match);
 		if (match > best_match) {
@@ -572,26 +573,26 @@ static uint64_t best_transfer_target(const struct group *g)
 
 /* Handles a follower that lacks entries which it had acknowledged. libraft never lowers a match
  * index, so only a new leader can bring that follower up to date. */
-static void handle_lost_entries(struct group *g, uint64_t from, uint64_t last, uint64_t match)
+static void handle_lost_entries(struct raft_group *g, uint64_t from, uint64_t last, uint64_t match)
 {
 	struct group_peer *p = &g->peers[from];
 	uint64_t now = group_now(g), to;
 
-	if (!p->short_ms)
-		p->short_ms = now;
+	if (!p->lost_since_ms)
+		p->lost_since_ms = now;
 	/* Wait before acting, because a delayed rejection has the same symptom. */
-	if (now - p->short_ms < 2 * (uint64_t)g->cfg.election_ms)
+	if (now - p->lost_since_ms < 2 * (uint64_t)g->cfg.election_ms)
 		return;
-	p->short_ms = now;
+	p->lost_since_ms = now;
 	log_event(LOG_ERROR, "follower_lost_entries",
 		  "shard=%u peer=%" PRIu64 " acked=%" PRIu64 " has=%" PRIu64, g->cfg.shard, from,
 		  match, last);
 	to = best_transfer_target(g);
 	if (to)
-		group_transfer(g, to);
+		raft_group_transfer(g, to);
 }
 
-static int on_append_result(struct group *g, uint64_t from, struct cursor *c, struct err *e)
+static int on_append_result(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct raft_message m = { .type = RAFT_APPEND_ENTRIES_RESULT };
 	struct raft_append_entries_result *r = &m.append_entries_result;
@@ -602,123 +603,124 @@ static int on_append_result(struct group *g, uint64_t from, struct cursor *c, st
 	r->term = cursor_u64(c);
 	r->rejected = cursor_u64(c);
 	r->last_log_index = cursor_u64(c);
-	replica_id = msg_life_get(c);
+	replica_id = msg_get_replica_id(c);
 	if (!cursor_done(c) || !r->term)
-		return msg_refuse(e, from, "malformed append result");
+		return msg_reject(e, from, "malformed append result");
 	/* Ignore a response from a different replica on the member's node. */
-	if (!peer_is(g, from, replica_id)) {
-		g->dropped_strange++;
+	if (!peer_is_member(g, from, replica_id)) {
+		g->dropped_non_member++;
 		return 0;
 	}
-	g->peers[from].heard_ms = group_now(g);
+	g->peers[from].response_ms = group_now(g);
 	if (r->rejected) {
 		/* The follower did not store the entries, so they must be sent again. */
 		g->peers[from].sent_upto = 0;
 		/* libraft aborts on a rejection below the match index (B11). */
-		if (group_leads(g) && r->term == raft_current_term(&g->raft) &&
+		if (group_is_leader(g) && r->term == raft_current_term(&g->raft) &&
 		    !raft_match_index(&g->raft, from, &match) &&
 		    (r->rejected <= match || r->last_log_index < match)) {
-			g->dropped_rej++;
+			g->dropped_rejections++;
 			if (r->last_log_index < match)
 				handle_lost_entries(g, from, r->last_log_index, match);
 			return 0;
 		}
 	} else {
-		g->peers[from].short_ms = 0;
+		g->peers[from].lost_since_ms = 0;
 	}
 	msg_receive(g, from, &m);
 	transfer_poll(g);
 	return 0;
 }
 
-static int on_probe(struct group *g, uint64_t from, struct cursor *c, struct err *e)
+static int on_probe(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	uint64_t seq = cursor_u64(c);
 
 	if (!cursor_done(c))
-		return msg_refuse(e, from, "malformed probe");
+		return msg_reject(e, from, "malformed probe");
 	msg_begin(g, GM_PROBE_RESULT);
 	buf_u64(&g->out, raft_current_term(&g->raft));
 	buf_u64(&g->out, seq);
-	msg_life_put(g);
+	msg_put_replica_id(g);
 	msg_post(g, from, NULL, 0);
 	return 0;
 }
 
 /* Followers must also retain the entries that a slow member needs, because any of them may
  * become the next leader. */
-void group_tell_needed(struct group *g)
+void raft_group_send_needed_index(struct raft_group *g)
 {
 	const struct raft_configuration *c = &g->raft.configuration;
 	unsigned i;
 
-	if (g->broken || !g->net || !group_leads(g))
+	if (g->stopped || !g->net || !group_is_leader(g))
 		return;
 	msg_begin(g, GM_NEEDED);
 	buf_u64(&g->out, raft_current_term(&g->raft));
-	buf_u64(&g->out, group_needed_index(g));
+	buf_u64(&g->out, raft_group_needed_index(g));
 	for (i = 0; i < c->n; i++)
 		if (c->servers[i].id != g->cfg.self && g->net->ops->is_up(g->net, c->servers[i].id))
 			msg_post(g, c->servers[i].id, NULL, 0);
 }
 
-static int on_needed(struct group *g, uint64_t from, struct cursor *c, struct err *e)
+static int on_needed(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	uint64_t term = cursor_u64(c), index = cursor_u64(c);
 
 	/* The index is 0 until every follower has responded to the leader. */
 	if (!cursor_done(c) || !term)
-		return msg_refuse(e, from, "malformed needed index");
-	if (term == raft_current_term(&g->raft) && !group_leads(g))
+		return msg_reject(e, from, "malformed needed index");
+	if (term == raft_current_term(&g->raft) && !group_is_leader(g))
 		g->needed = index;
 	return 0;
 }
 
-static int on_probe_result(struct group *g, uint64_t from, struct cursor *c, struct err *e)
+static int on_probe_result(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
-	uint64_t term = cursor_u64(c), seq = cursor_u64(c), replica_id = msg_life_get(c);
+	uint64_t term = cursor_u64(c), seq = cursor_u64(c), replica_id = msg_get_replica_id(c);
 
 	if (!cursor_done(c))
-		return msg_refuse(e, from, "malformed probe result");
-	if (peer_is(g, from, replica_id))
+		return msg_reject(e, from, "malformed probe result");
+	if (peer_is_member(g, from, replica_id))
 		reads_on_probe_result(g, from, term, seq);
 	else
-		g->dropped_strange++;
+		g->dropped_non_member++;
 	return 0;
 }
 
-static int on_joining(struct group *g, uint64_t from, struct cursor *c, struct err *e)
+static int on_joining(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	uint64_t replica_id = cursor_u64(c);
-	struct group_since since = { .index = cursor_u64(c) };
+	struct membership_start since = { .index = cursor_u64(c) };
 	uint8_t joins;
 
 	since.term = cursor_u64(c);
 	joins = cursor_u8(c);
 
 	if (!cursor_done(c) || joins > 1 || (joins && !replica_id))
-		return msg_refuse(e, from, "malformed replica announcement");
-	on_joining_heard(g, from, replica_id, &since, joins);
+		return msg_reject(e, from, "malformed replica announcement");
+	handle_announcement(g, from, replica_id, &since, joins);
 	return 0;
 }
 
-static int on_removed(struct group *g, uint64_t from, struct cursor *c, struct err *e)
+static int on_removed(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	uint64_t replica_id = cursor_u64(c), index = cursor_u64(c), term = cursor_u64(c);
 
 	if (!cursor_done(c) || !index || !term)
-		return msg_refuse(e, from, "malformed removal notice");
-	on_removed_heard(g, replica_id, index, term);
+		return msg_reject(e, from, "malformed removal notice");
+	handle_removal_notice(g, replica_id, index, term);
 	return 0;
 }
 
-int group_receive(struct group *g, uint64_t from, const uint8_t *p, size_t n, struct err *e)
+int raft_group_receive(struct raft_group *g, uint64_t from, const uint8_t *p, size_t n,
+		       struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 
-	if (from < 1 || from >= NET_NODE_MAX || from == g->cfg.self)
-		return msg_refuse(e, from, "unexpected Raft message");
-	if (g->broken || g->frozen)
+	if (from < 1 || from >= NODE_ID_LIMIT || from == g->cfg.self)
+		return msg_reject(e, from, "unexpected Raft message");
+	if (g->stopped || g->frozen)
 		return 0;
 	switch (cursor_u8(&c)) {
 	case GM_APPEND:
@@ -742,6 +744,6 @@ int group_receive(struct group *g, uint64_t from, const uint8_t *p, size_t n, st
 	case GM_REMOVED:
 		return on_removed(g, from, &c, e);
 	default:
-		return msg_refuse(e, from, "unknown message kind");
+		return msg_reject(e, from, "unknown message kind");
 	}
 }

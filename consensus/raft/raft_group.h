@@ -15,45 +15,49 @@
 
 #include <stdbool.h>
 
-#define GROUP_VOTERS_MAX 9
-#define GROUP_MEMBERS_MAX 18   /* voters and standbys */
-#define GROUP_INFLIGHT_MAX 256 /* unacknowledged entries per follower */
+#define RAFT_GROUP_VOTERS_MAX 9
+#define RAFT_GROUP_MEMBERS_MAX 18   /* voters and standbys */
+#define RAFT_GROUP_INFLIGHT_MAX 256 /* unacknowledged entries per follower */
 
-enum group_role { GROUP_FOLLOWER, GROUP_CANDIDATE, GROUP_LEADER };
+enum raft_group_role { RAFT_GROUP_FOLLOWER, RAFT_GROUP_CANDIDATE, RAFT_GROUP_LEADER };
 
 /* The first payload byte of an entry. A barrier is a no-op, and a change holds a configuration. */
-enum group_entry_type { GROUP_COMMAND = 1, GROUP_BARRIER = 2, GROUP_CHANGE = 3 };
+enum raft_group_entry_type {
+	RAFT_GROUP_COMMAND = 1,
+	RAFT_GROUP_BARRIER = 2,
+	RAFT_GROUP_CHANGE = 3
+};
 
-struct group;
+struct raft_group;
 
 /* A member of the group. `id` is its node. replica_id distinguishes it from earlier and later
  * replicas of the shard on that node: it is 0 for a bootstrap replica, and random for a replica
  * that joined (docs/decisions/0010). */
-struct group_member {
-	uint64_t id, life;
+struct raft_group_member {
+	uint64_t id, replica_id;
 	bool voter; /* false for a standby (a learner), which only receives the log */
 };
-struct group_conf {
+struct raft_group_conf {
 	uint64_t index; /* log index; 0 if a joining replica has no configuration yet */
 	unsigned n;
-	struct group_member members[GROUP_MEMBERS_MAX]; /* in the order of joining */
+	struct raft_group_member members[RAFT_GROUP_MEMBERS_MAX]; /* in the order of joining */
 };
 
-struct group_config {
+struct raft_group_config {
 	uint32_t shard;
 	uint64_t self;
 	/* 0 for a bootstrap replica. Any other replica starts empty and asks to be added. */
-	uint64_t life;
+	uint64_t replica_id;
 	unsigned election_ms;  /* default 1000, the same on every node */
 	unsigned heartbeat_ms; /* default 100 */
 	size_t cache_bytes;    /* recent entries kept in memory; default 2 MiB */
 };
 
 /* The shard's durable state at startup. */
-struct group_boot {
+struct raft_group_boot {
 	uint64_t applied_index, applied_term; /* both 0 for a new group */
 	/* The initial voters. They become entry 1, and must be the same on every node. */
-	uint64_t voters[GROUP_VOTERS_MAX];
+	uint64_t voters[RAFT_GROUP_VOTERS_MAX];
 	unsigned n_voters;
 	/* The last applied configuration, without its type byte, and its log index. If conf_len
 	 * is 0, the initial configuration applies. */
@@ -62,83 +66,85 @@ struct group_boot {
 	uint64_t conf_index;
 };
 
-struct group_ops {
+struct raft_group_ops {
 	/* Delivers each committed entry once, in order, from boot.applied_index + 1. This
 	 * includes barriers and configurations. `e` is borrowed; take a reference to keep it. */
 	void (*apply)(void *arg, struct entry *e);
 	/* Reports a change of role, term or leader (0 if unknown). Entries of earlier terms may
 	 * still commit after an election. After a loss of leadership, the outcome of
 	 * uncommitted entries is unknown. */
-	void (*state)(void *arg, enum group_role role, uint64_t term, uint64_t leader);
+	void (*state)(void *arg, enum raft_group_role role, uint64_t term, uint64_t leader);
 	/* Optional. Reports the new configuration immediately after apply() of a change. */
-	void (*conf)(void *arg, const struct group_conf *c);
+	void (*conf)(void *arg, const struct raft_group_conf *c);
 };
 
 /* Loads the shard's term, vote and entries from the journal. A sole voter becomes leader
  * immediately.
  *
- * Returns 0, ERR_FAULTY if the journal is corrupt or has lost entries or votes, or ERR_DAMAGED
+ * Returns 0, ERR_FAULTY if the journal is corrupt or has lost entries or votes, or ERR_CORRUPT
  * if the applied state is malformed or older than the journal's first entry. */
-int group_open(struct group **out, const struct group_config *cfg, const struct group_boot *boot,
-	       struct journal *journal, struct net *net, struct clock *clock, struct rand *rand,
-	       const struct group_ops *ops, void *arg, struct err *e);
+int raft_group_open(struct raft_group **out, const struct raft_group_config *cfg,
+		    const struct raft_group_boot *boot, struct journal *journal, struct net *net,
+		    struct clock *clock, struct rand *rand, const struct raft_group_ops *ops,
+		    void *arg, struct err *e);
 
 /* Frees the group. None of its journal requests may be in flight. */
-void group_close(struct group *g);
+void raft_group_close(struct raft_group *g);
 
 /* Handles a message from node `from`. `p` starts after the RAFT_MSG_HEADER bytes. Returns 0, or
  * ERR_PROTOCOL if the message is malformed. */
-int group_receive(struct group *g, uint64_t from, const uint8_t *p, size_t n, struct err *e);
+int raft_group_receive(struct raft_group *g, uint64_t from, const uint8_t *p, size_t n,
+		       struct err *e);
 
 /* Report that the connection to `peer` was established or lost. Both reset its send state. */
-void group_peer_up(struct group *g, uint64_t peer);
-void group_peer_down(struct group *g, uint64_t peer);
+void raft_group_peer_up(struct raft_group *g, uint64_t peer);
+void raft_group_peer_down(struct raft_group *g, uint64_t peer);
 
 /* Returns the monotonic time at which raft_group_timeout() must be called next. */
-uint64_t group_deadline_ms(const struct group *g);
-void group_timeout(struct group *g);
+uint64_t raft_group_deadline_ms(const struct raft_group *g);
+void raft_group_timeout(struct raft_group *g);
 
 /* Returns true if callbacks are pending. raft_group_run() delivers them. */
-bool group_wants_run(const struct group *g);
-void group_run(struct group *g);
+bool raft_group_wants_run(const struct raft_group *g);
+void raft_group_run(struct raft_group *g);
 
 /* Appends entries to the log. The caller sets their type bytes, and the group assigns terms and
  * indexes. On success, takes over the caller's references. Returns 0, ERR_NOT_LEADER,
  * ERR_INVALID, or ERR_BUSY if n exceeds raft_group_capacity(). */
-int group_submit(struct group *g, struct entry **entries, unsigned n);
+int raft_group_submit(struct raft_group *g, struct entry **entries, unsigned n);
 
 /* Returns how many entries may be submitted now. The result is 0 on a follower, during a
  * leadership transfer, and while the journal is nearly full. */
-unsigned group_room(const struct group *g);
+unsigned raft_group_capacity(const struct raft_group *g);
 
 /* A linearizable read (ReadIndex; dissertation, section 6.4). The callback receives status 0
  * once a quorum has confirmed the leadership and `index` has been applied, or else
  * ERR_NOT_LEADER or ERR_UNAVAILABLE. The caller keeps the struct valid until then. */
-struct group_read {
-	void (*cb)(struct group_read *r, int status, uint64_t index);
+struct raft_group_read {
+	void (*cb)(struct raft_group_read *r, int status, uint64_t index);
 	void *arg;
-	struct group_read *next; /* private, as is priv */
+	struct raft_group_read *next; /* private, as is priv */
 	uint64_t priv[3];
 };
-void group_read_index(struct group *g, struct group_read *r);
+void raft_group_read_index(struct raft_group *g, struct raft_group_read *r);
 
 /* Returns true if this replica is leader and has applied all entries of earlier terms. */
-bool group_settled(const struct group *g);
+bool raft_group_leader_ready(const struct raft_group *g);
 
 /* Starts transferring leadership to voter `to` (dissertation, section 3.10). Submits are
  * rejected until the transfer completes or an election timeout passes. Returns 0,
  * ERR_NOT_LEADER, ERR_BUSY or ERR_NOT_FOUND. */
-int group_transfer(struct group *g, uint64_t to);
+int raft_group_transfer(struct raft_group *g, uint64_t to);
 
 /* ---- Membership changes (dissertation, chapter 4) ---------------------------------------- */
 
 /* A single-server change. To replace a replica, add the new one, promote it once it has caught
  * up, and then remove the old one. */
-enum group_change_op {
-	GROUP_ADD,     /* add, as a standby, an empty replica that has asked to join */
-	GROUP_PROMOTE, /* make an up-to-date standby a voter */
-	GROUP_DEMOTE,  /* make a voter a standby */
-	GROUP_REMOVE,  /* remove a voter or a standby */
+enum raft_group_change_op {
+	RAFT_GROUP_ADD,	    /* add, as a standby, an empty replica that has asked to join */
+	RAFT_GROUP_PROMOTE, /* make an up-to-date standby a voter */
+	RAFT_GROUP_DEMOTE,  /* make a voter a standby */
+	RAFT_GROUP_REMOVE,  /* remove a voter or a standby */
 };
 /* A change request. The caller keeps it valid until cb runs, once, with one of:
  *   0                    applied here and, for a promotion, stored by the new voter
@@ -148,11 +154,11 @@ enum group_change_op {
  *                        voter confirmed it
  *   ERR_UNKNOWN_OUTCOME  leadership was lost; check the current configuration
  *   ERR_UNAVAILABLE      the group stopped */
-struct group_change {
-	enum group_change_op op;
+struct raft_group_change {
+	enum raft_group_change_op op;
 	uint64_t id;
-	bool to_one; /* permit a demotion or removal that leaves one voter */
-	void (*cb)(struct group_change *c, int status);
+	bool allow_single_voter; /* permit a demotion or removal that leaves one voter */
+	void (*cb)(struct raft_group_change *c, int status);
 	void *arg;
 };
 /* Starts a membership change on the leader. Returns 0 if the callback will run, or:
@@ -163,90 +169,90 @@ struct group_change {
  *   ERR_EXISTS     the change is already in effect
  *   ERR_INVALID    the node is the leader, its ID is invalid, or the group would have too
  *                  many members or too few voters */
-int group_change(struct group *g, struct group_change *c, struct err *e);
+int raft_group_change(struct raft_group *g, struct raft_group_change *c, struct err *e);
 
 /* Returns the last applied configuration. */
-const struct group_conf *group_conf(const struct group *g);
+const struct raft_group_conf *raft_group_conf(const struct raft_group *g);
 
 /* Returns true if this replica's removal is known to be committed, so that it can be deleted. */
-bool group_removed(const struct group *g);
+bool raft_group_is_removed(const struct raft_group *g);
 
 /* Call periodically. An empty replica asks its peers to add it, and a replica without a leader
  * asks whether it has been removed. */
-void group_tell_joining(struct group *g);
+void raft_group_announce(struct raft_group *g);
 
 /* Appends the encoded initial configuration with the given voters to `out`. */
-void group_conf_founders(const uint64_t *ids, unsigned n, struct buf *out);
+void raft_group_conf_initial(const uint64_t *ids, unsigned n, struct buf *out);
 
 /* Appends the encoded configuration to `out`. */
-void group_conf_encode(const struct group_conf *c, struct buf *out);
+void raft_group_conf_encode(const struct raft_group_conf *c, struct buf *out);
 
 /* Decodes and validates a configuration without its type byte. Returns 0 or ERR_FORMAT. */
-int group_conf_decode(struct group_conf *out, uint64_t index, const void *p, size_t n);
+int raft_group_conf_decode(struct raft_group_conf *out, uint64_t index, const void *p, size_t n);
 
 /* Reports that the applied state is durable up to `index`, so that the log can be compacted. */
-void group_durable(struct group *g, uint64_t index, uint64_t term);
+void raft_group_checkpointed(struct raft_group *g, uint64_t index, uint64_t term);
 
 /* ---- Snapshots (consensus/replica/install.h) --------------------------------------------- */
 
 /* Returns and clears the bitmask of peers that need entries which the leader no longer has. A
  * peer that stays behind is reported again. */
-uint64_t group_take_lagging(struct group *g);
+uint64_t raft_group_take_lagging(struct raft_group *g);
 
 /* Returns true if the leader can still replicate to a follower whose log ends at `index`. */
-bool group_leads_on(const struct group *g, uint64_t index);
+bool raft_group_can_resume_at(const struct raft_group *g, uint64_t index);
 
 /* Records that `peer` was offered a snapshot at `index`, so that later entries are retained. */
-void group_offered(struct group *g, uint64_t peer, uint64_t index);
+void raft_group_snapshot_offered(struct raft_group *g, uint64_t peer, uint64_t index);
 
 /* Returns true if this replica should install a snapshot at (index, term). It must not if its
  * log has that entry, because it may have acknowledged later entries. */
-bool group_wants_snapshot(const struct group *g, uint64_t index, uint64_t term);
+bool raft_group_wants_snapshot(const struct raft_group *g, uint64_t index, uint64_t term);
 
 /* Sends leader `peer` the highest index that is committed and durable here. This makes the
  * leader resume replication after a snapshot install. */
-void group_tell_matched(struct group *g, uint64_t peer);
+void raft_group_report_match(struct raft_group *g, uint64_t peer);
 
 /* Arranges for raft_group_report_match() to run on the next AppendEntries. */
-void group_tell_at_contact(struct group *g);
+void raft_group_report_match_later(struct raft_group *g);
 
 /* While frozen, the group ignores messages and timers, and starts no journal writes. */
-void group_freeze(struct group *g, bool on);
+void raft_group_freeze(struct raft_group *g, bool on);
 
 /* Freezes the group and disregards its pending writes, because a snapshot replaces its log. */
-void group_void(struct group *g);
+void raft_group_discard(struct raft_group *g);
 
 /* Returns true if none of the group's journal requests is in flight. */
-bool group_quiet(const struct group *g);
+bool raft_group_is_idle(const struct raft_group *g);
 
 /* Stops the group permanently. Pending reads fail in the next raft_group_run(), and a pending
  * change is dropped without a callback. May be called from a callback. */
-void group_stop(struct group *g);
+void raft_group_stop(struct raft_group *g);
 
-struct group_info {
-	enum group_role role;
+struct raft_group_info {
+	enum raft_group_role role;
 	uint64_t term, leader, last_index, commit_index, applied_index;
-	uint64_t match[GROUP_VOTERS_MAX], voters[GROUP_VOTERS_MAX];
-	unsigned n_voters;			  /* of `conf` */
-	struct group_conf conf;			  /* the latest, which may be uncommitted */
-	uint64_t member_match[GROUP_MEMBERS_MAX]; /* as known to the leader */
+	uint64_t match[RAFT_GROUP_VOTERS_MAX], voters[RAFT_GROUP_VOTERS_MAX];
+	unsigned n_voters;			       /* of `conf` */
+	struct raft_group_conf conf;		       /* the latest, which may be uncommitted */
+	uint64_t member_match[RAFT_GROUP_MEMBERS_MAX]; /* as known to the leader */
 	bool conf_committed;
 	uint64_t joiners; /* bitmask of nodes whose empty replicas ask to be added */
 	bool changing;	  /* a membership change is in progress */
 	bool removed;
 	bool transferring;
-	uint64_t elections, terms_led, dropped_stale, dropped_rej, resent;
+	uint64_t elections, terms_led, dropped_stale, dropped_rejections, resent;
 };
-void group_info(const struct group *g, struct group_info *out);
+void raft_group_info(const struct raft_group *g, struct raft_group_info *out);
 
 /* Returns the lowest log index that any member still needs, or 0 if unknown. See
  * journal_hold(). */
-uint64_t group_needed_index(const struct group *g);
+uint64_t raft_group_needed_index(const struct raft_group *g);
 
 /* On the leader, sends that index to the followers. Call it periodically. */
-void group_tell_needed(struct group *g);
+void raft_group_send_needed_index(struct raft_group *g);
 
 /* Size of the header of a Raft message between nodes: MSG_RAFT (u8) and the shard ID (u32). */
-#define GROUP_MSG_HEAD 5
+#define RAFT_MSG_HEADER 5
 
 #endif

@@ -27,9 +27,9 @@
 #define GROUP_AE_BYTES_MAX (1u << 20) /* per AppendEntries; a single entry may exceed it */
 #define GROUP_AE_ENTRIES_MAX 1024     /* per AppendEntries */
 #define GROUP_HELD_MAX 1024	      /* messages waiting for a vote's fsync */
-#define GROUP_SUBMIT_MAX 64	      /* entries of one group_submit() */
-#define GROUP_RUN_APPLY_MAX 16	      /* entries applied per group_run(); 2 MiB */
-#define GROUP_TRAILING_MIN (2 * GROUP_INFLIGHT_MAX)
+#define GROUP_SUBMIT_MAX 64	      /* entries of one raft_group_submit() */
+#define GROUP_RUN_APPLY_MAX 16	      /* entries applied per raft_group_run(); 2 MiB */
+#define GROUP_TRAILING_MIN (2 * RAFT_GROUP_INFLIGHT_MAX)
 #define GROUP_DISK_RETRY_MS 10	/* retry delay when the journal is full */
 #define GROUP_CHANGE_LAG_MAX 64 /* maximum lag, in entries, for a promotion */
 
@@ -59,7 +59,7 @@ struct raft_cache {
 struct disk_req {
 	struct list link; /* group->reqs, oldest first */
 	struct journal_req jr;
-	struct group *g;
+	struct raft_group *g;
 	bool submitted;
 	uint64_t first; /* index of entries[0] */
 	unsigned count; /* entries that have not been truncated since */
@@ -70,7 +70,7 @@ struct disk_req {
 struct held_msg {
 	struct list link;
 	uint64_t peer;
-	struct buf head;
+	struct buf header;
 	unsigned n;
 	struct entry *entries[];
 };
@@ -82,36 +82,36 @@ struct group_peer {
 	uint64_t ae_ms, ae_term, ae_prev, ae_commit;
 	bool ae_any;
 	bool lag_reported;
-	uint64_t offered;   /* index of the snapshot that it was offered */
-	uint64_t probe_seq; /* latest read probe confirmed in this term */
-	uint64_t heard_ms;  /* time of the last AppendEntries response, or 0 */
-	uint64_t short_ms;  /* when it first reported missing acknowledged entries */
-	uint64_t joining;   /* ID of the empty replica that asks to be added, or 0 */
+	uint64_t offered;	/* index of the snapshot that it was offered */
+	uint64_t probe_seq;	/* latest read probe confirmed in this term */
+	uint64_t response_ms;	/* time of the last AppendEntries response, or 0 */
+	uint64_t lost_since_ms; /* when it first reported missing acknowledged entries */
+	uint64_t joining;	/* ID of the empty replica that asks to be added, or 0 */
 };
 
 struct group_reads {
-	struct group_read *head, **tail;
+	struct raft_group_read *head, **tail;
 };
 
-struct group {
+struct raft_group {
 	struct raft raft;
-	struct group_config cfg;
+	struct raft_group_config cfg;
 	struct journal *journal;
 	struct net *net;
 	struct clock *clock;
 	struct rand *rand;
-	const struct group_ops *ops;
+	const struct raft_group_ops *ops;
 	void *arg;
-	char addr[24];	  /* sender of the message that libraft is handling */
-	uint64_t lagging; /* bitmask of peers that need a snapshot */
-	bool tell;	  /* report the match index on the next AppendEntries */
-	bool frozen, voided;
-	bool broken;	 /* the group has stopped permanently */
+	char addr[24];	   /* sender of the message that libraft is handling */
+	uint64_t lagging;  /* bitmask of peers that need a snapshot */
+	bool report_match; /* report the match index on the next AppendEntries */
+	bool frozen, discarded;
+	bool stopped;	 /* the group has stopped permanently */
 	uint64_t now_ms; /* never decreases */
 	uint64_t hold_until_ms;
 	uint64_t last_timeout_ms;
-	bool hurried; /* shortened because the leader disconnected */
-	uint64_t heard_leader_ms;
+	bool early_election; /* shortened because the leader disconnected */
+	uint64_t leader_contact_ms;
 
 	/* Entries */
 	struct raft_cache cache;
@@ -136,14 +136,14 @@ struct group {
 
 	/* Messages */
 	struct buf out;
-	struct group_peer peers[NET_NODE_MAX];
+	struct group_peer peers[NODE_ID_LIMIT];
 	uint64_t prevote_from; /* sender of the stale pre-vote being handled (B18) */
 
 	/* Progress and state as last reported to the owner */
 	uint64_t commit, applied, applied_term;
-	enum group_role told_role;
-	uint64_t told_term, told_leader;
-	uint64_t lead_index; /* last log index at the time of the election */
+	enum raft_group_role reported_role;
+	uint64_t reported_term, reported_leader;
+	uint64_t election_index; /* last log index at the time of the election */
 	bool was_leader;
 
 	/* Reads */
@@ -157,29 +157,29 @@ struct group {
 	bool xfer_sent;
 
 	/* Membership */
-	struct group_conf conf; /* the last applied one */
-	bool was_member;	/* an applied configuration contained this replica */
+	struct raft_group_conf conf; /* the last applied one */
+	bool was_member;	     /* an applied configuration contained this replica */
 	/* The applied position of a peer that reported this replica as removed. */
 	uint64_t removed_at, removed_term;
-	struct group_change *chg, *chg_before;
+	struct raft_group_change *chg, *chg_superseded;
 	uint64_t chg_index, chg_term; /* chg_index is 0 until the change is submitted */
 	bool chg_applied, chg_ended;
 	int chg_status;
 
-	uint64_t elections, terms_led, dropped_stale, dropped_rej, resent;
-	uint64_t dropped_strange; /* responses from replicas that are not members */
+	uint64_t elections, terms_led, dropped_stale, dropped_rejections, resent;
+	uint64_t dropped_non_member; /* responses from replicas that are not members */
 };
 
 /* core.c */
-int core_step(struct group *g, struct raft_event *ev);
-void update_role(struct group *g); /* after a step that changed the state */
-void changes_add(struct group *g, uint64_t index);
-void leader_forget(struct group *g);
-void group_break(struct group *g, const char *reason);
-uint64_t group_now(struct group *g);
-static inline bool group_leads(const struct group *g)
+int core_step(struct raft_group *g, struct raft_event *ev);
+void update_role(struct raft_group *g); /* after a step that changed the state */
+void changes_add(struct raft_group *g, uint64_t index);
+void expire_leader(struct raft_group *g);
+void group_fail(struct raft_group *g, const char *reason);
+uint64_t group_now(struct raft_group *g);
+static inline bool group_is_leader(const struct raft_group *g)
 {
-	return !g->broken && g->raft.state == RAFT_LEADER;
+	return !g->stopped && g->raft.state == RAFT_LEADER;
 }
 
 /* configuration.c */
@@ -190,9 +190,9 @@ bool conf_has_voter(const struct raft_configuration *c, uint64_t id);
 bool conf_has(const struct raft_configuration *c, uint64_t id, uint64_t replica_id);
 
 /* Returns true if this replica is the only voter in the latest configuration. */
-bool conf_lone(const struct group *g);
-void conf_view(struct group_conf *out, uint64_t index, const struct raft_configuration *c);
-bool conf_view_has(const struct group_conf *c, uint64_t id, uint64_t replica_id);
+bool is_sole_voter(const struct raft_group *g);
+void conf_view(struct raft_group_conf *out, uint64_t index, const struct raft_configuration *c);
+bool conf_view_has(const struct raft_group_conf *c, uint64_t id, uint64_t replica_id);
 
 /* Returns true if the bytes encode a supported configuration. */
 bool conf_valid(const uint8_t *p, size_t n);
@@ -200,45 +200,47 @@ void conf_copy(struct raft_configuration *out, const struct raft_configuration *
 struct entry *conf_entry(uint32_t shard, const struct raft_configuration *c);
 
 /* membership.c */
-struct group_since {	      /* the entry that made a replica a member */
+struct membership_start {     /* the entry that made a replica a member */
 	uint64_t index, term; /* term is 0 if unknown */
 };
-uint64_t conf_newest_index(const struct group *g);
-bool change_wants_run(const struct group *g);
-void change_run(struct group *g);
-bool peer_is(const struct group *g, uint64_t id, uint64_t replica_id);
-bool self_is_member(const struct group *g);
-bool self_votes(const struct group *g); /* according to the latest configuration */
-void conf_applied(struct group *g, const struct entry *e);
-void on_joining_heard(struct group *g, uint64_t from, uint64_t replica_id,
-		      const struct group_since *since, bool joins);
-void on_removed_heard(struct group *g, uint64_t replica_id, uint64_t index, uint64_t term);
+uint64_t conf_newest_index(const struct raft_group *g);
+bool change_wants_run(const struct raft_group *g);
+void change_run(struct raft_group *g);
+bool peer_is_member(const struct raft_group *g, uint64_t id, uint64_t replica_id);
+bool self_is_member(const struct raft_group *g);
+bool self_is_voter(const struct raft_group *g); /* according to the latest configuration */
+void conf_applied(struct raft_group *g, const struct entry *e);
+void handle_announcement(struct raft_group *g, uint64_t from, uint64_t replica_id,
+			 const struct membership_start *since, bool joins);
+void handle_removal_notice(struct raft_group *g, uint64_t replica_id, uint64_t index,
+			   uint64_t term);
 
 /* disk.c */
-void disk_write(struct group *g, bool vote, uint64_t truncate_from, struct entry *const *entries,
-		unsigned n);
-void disk_retry(struct group *g);
-void disk_release(struct group *g);
+void disk_write(struct raft_group *g, bool vote, uint64_t truncate_from,
+		struct entry *const *entries, unsigned n);
+void disk_retry(struct raft_group *g);
+void disk_release(struct raft_group *g);
 
 /* message.c */
-void msg_send(struct group *g, const struct raft_message *m);
-void msg_send_probe(struct group *g, uint64_t peer);
-void msg_held_flush(struct group *g);
-void msg_release(struct group *g);
-void msg_begin(struct group *g, enum group_msg kind);
-bool msg_post(struct group *g, uint64_t peer, struct entry *const *es, unsigned n);
-void msg_life_put(struct group *g);
-uint64_t msg_life_get(struct cursor *c);
-int msg_refuse(struct err *e, uint64_t from, const char *problem);
-int msg_receive(struct group *g, uint64_t from, struct raft_message *m);
-void msg_send_joining(struct group *g, uint64_t peer, const struct group_since *since, bool joins);
-void msg_send_removed(struct group *g, uint64_t peer, uint64_t replica_id);
+void msg_send(struct raft_group *g, const struct raft_message *m);
+void msg_send_probe(struct raft_group *g, uint64_t peer);
+void msg_held_flush(struct raft_group *g);
+void msg_release(struct raft_group *g);
+void msg_begin(struct raft_group *g, enum group_msg kind);
+bool msg_post(struct raft_group *g, uint64_t peer, struct entry *const *es, unsigned n);
+void msg_put_replica_id(struct raft_group *g);
+uint64_t msg_get_replica_id(struct cursor *c);
+int msg_reject(struct err *e, uint64_t from, const char *problem);
+int msg_receive(struct raft_group *g, uint64_t from, struct raft_message *m);
+void msg_send_joining(struct raft_group *g, uint64_t peer, const struct membership_start *since,
+		      bool joins);
+void msg_send_removed(struct raft_group *g, uint64_t peer, uint64_t replica_id);
 
 /* election.c */
-int on_vote(struct group *g, uint64_t from, struct cursor *c, struct err *e);
-int on_vote_result(struct group *g, uint64_t from, struct cursor *c, struct err *e);
-int on_timeout_now(struct group *g, uint64_t from, struct cursor *c, struct err *e);
-void calm_down(struct group *g);
+int on_vote(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e);
+int on_vote_result(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e);
+int on_timeout_now(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e);
+void restore_election_timeout(struct raft_group *g);
 
 /* log.c */
 void raft_cache_init(struct raft_cache *c, size_t max_bytes, uint64_t next);
@@ -249,17 +251,17 @@ void raft_cache_evict(struct raft_cache *c, uint64_t upto);
 struct entry *raft_cache_get(const struct raft_cache *c, uint64_t index);
 
 /* Returns a new reference to an entry from the cache or the journal, or NULL. */
-struct entry *log_get(struct group *g, uint64_t index);
-uint64_t log_term(const struct group *g, uint64_t index); /* 0: unknown */
-void log_evict(struct group *g);
+struct entry *log_get(struct raft_group *g, uint64_t index);
+uint64_t log_term(const struct raft_group *g, uint64_t index); /* 0: unknown */
+void log_evict(struct raft_group *g);
 
 /* read.c */
 void reads_init(struct group_reads *q);
-void reads_fail(struct group *g, struct group_reads *q, int status);
-void reads_on_probe_result(struct group *g, uint64_t from, uint64_t term, uint64_t seq);
-bool reads_want_run(const struct group *g);
-void reads_run(struct group *g);
-void reads_resend(struct group *g, uint64_t peer); /* peer 0 means all */
-void transfer_poll(struct group *g);
+void reads_fail(struct raft_group *g, struct group_reads *q, int status);
+void reads_on_probe_result(struct raft_group *g, uint64_t from, uint64_t term, uint64_t seq);
+bool reads_want_run(const struct raft_group *g);
+void reads_run(struct raft_group *g);
+void reads_resend(struct raft_group *g, uint64_t peer); /* peer 0 means all */
+void transfer_poll(struct raft_group *g);
 
 #endif

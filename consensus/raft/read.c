@@ -16,16 +16,16 @@ void reads_init(struct group_reads *q)
 	q->tail = &q->head;
 }
 
-static void reads_push(struct group_reads *q, struct group_read *r)
+static void reads_push(struct group_reads *q, struct raft_group_read *r)
 {
 	r->next = NULL;
 	*q->tail = r;
 	q->tail = &r->next;
 }
 
-static struct group_read *reads_pop(struct group_reads *q)
+static struct raft_group_read *reads_pop(struct group_reads *q)
 {
-	struct group_read *r = q->head;
+	struct raft_group_read *r = q->head;
 
 	if (r) {
 		q->head = r->next;
@@ -35,9 +35,9 @@ static struct group_read *reads_pop(struct group_reads *q)
 	return r;
 }
 
-void reads_fail(struct group *g, struct group_reads *q, int status)
+void reads_fail(struct raft_group *g, struct group_reads *q, int status)
 {
-	struct group_read *r;
+	struct raft_group_read *r;
 
 	while ((r = reads_pop(q))) {
 		r->priv[0] = (uint64_t)(int64_t)status;
@@ -45,35 +45,35 @@ void reads_fail(struct group *g, struct group_reads *q, int status)
 	}
 }
 
-void group_read_index(struct group *g, struct group_read *r)
+void raft_group_read_index(struct raft_group *g, struct raft_group_read *r)
 {
 	r->priv[0] = 0;
-	if (g->broken)
+	if (g->stopped)
 		r->priv[0] = (uint64_t)(int64_t)ERR_UNAVAILABLE;
-	else if (!group_leads(g))
+	else if (!group_is_leader(g))
 		r->priv[0] = (uint64_t)(int64_t)ERR_NOT_LEADER;
 	reads_push(r->priv[0] ? &g->reads_failed : &g->reads_new, r);
 }
 
-bool group_settled(const struct group *g)
+bool raft_group_leader_ready(const struct raft_group *g)
 {
-	return group_leads(g) && g->applied >= g->lead_index;
+	return group_is_leader(g) && g->applied >= g->election_index;
 }
 
 /* The commit index is current only after the entries of earlier terms have committed. */
-static bool round_may_start(const struct group *g)
+static bool round_may_start(const struct raft_group *g)
 {
-	return g->reads_new.head && !g->reads_probing.head && group_leads(g) &&
-	       g->commit >= g->lead_index;
+	return g->reads_new.head && !g->reads_probing.head && group_is_leader(g) &&
+	       g->commit >= g->election_index;
 }
 
-static void round_check(struct group *g)
+static void round_check(struct raft_group *g)
 {
 	const struct raft_configuration *c = &g->raft.configuration;
 	unsigned confirmed = 0, i;
-	struct group_read *r;
+	struct raft_group_read *r;
 
-	if (!g->reads_probing.head || !group_leads(g))
+	if (!g->reads_probing.head || !group_is_leader(g))
 		return;
 	for (i = 0; i < c->n; i++) {
 		uint64_t id = c->servers[i].id;
@@ -90,7 +90,7 @@ static void round_check(struct group *g)
 	}
 }
 
-void reads_resend(struct group *g, uint64_t peer)
+void reads_resend(struct raft_group *g, uint64_t peer)
 {
 	const struct raft_configuration *c = &g->raft.configuration;
 	unsigned i;
@@ -107,9 +107,9 @@ void reads_resend(struct group *g, uint64_t peer)
 	g->probe_ms = g->now_ms;
 }
 
-void reads_on_probe_result(struct group *g, uint64_t from, uint64_t term, uint64_t seq)
+void reads_on_probe_result(struct raft_group *g, uint64_t from, uint64_t term, uint64_t seq)
 {
-	if (!group_leads(g) || seq != g->probe_seq)
+	if (!group_is_leader(g) || seq != g->probe_seq)
 		return;
 	if (term != raft_current_term(&g->raft))
 		return; /* the voter may follow a newer leader */
@@ -117,15 +117,15 @@ void reads_on_probe_result(struct group *g, uint64_t from, uint64_t term, uint64
 	round_check(g);
 }
 
-bool reads_want_run(const struct group *g)
+bool reads_want_run(const struct raft_group *g)
 {
 	return g->reads_failed.head || round_may_start(g) ||
 	       (g->reads_ok.head && g->reads_ok.head->priv[0] <= g->applied);
 }
 
-void reads_run(struct group *g)
+void reads_run(struct raft_group *g)
 {
-	struct group_read *r;
+	struct raft_group_read *r;
 
 	if (round_may_start(g)) {
 		g->reads_probing = g->reads_new;
@@ -143,14 +143,14 @@ void reads_run(struct group *g)
 		r->cb(r, (int)(int64_t)r->priv[0], 0);
 }
 
-void transfer_poll(struct group *g)
+void transfer_poll(struct raft_group *g)
 {
 	struct raft_event ev = { 0 };
 	raft_index match = 0;
 
 	if (!g->xfer_to)
 		return;
-	if (!group_leads(g) || group_now(g) >= g->xfer_deadline_ms) {
+	if (!group_is_leader(g) || group_now(g) >= g->xfer_deadline_ms) {
 		g->xfer_to = 0;
 		return;
 	}
@@ -164,9 +164,9 @@ void transfer_poll(struct group *g)
 		g->xfer_to = 0;
 }
 
-int group_transfer(struct group *g, uint64_t to)
+int raft_group_transfer(struct raft_group *g, uint64_t to)
 {
-	if (!group_leads(g))
+	if (!group_is_leader(g))
 		return ERR_NOT_LEADER;
 	/* A transfer would leave the outcome of a pending membership change unknown. */
 	if (g->xfer_to || raft_transferee(&g->raft) || (g->chg && !g->chg_applied))

@@ -3,44 +3,44 @@
 #include "consensus/raft/raft_impl.h"
 
 /* Committed entries match every leader's log, so the durable ones can always be acknowledged. */
-void group_tell_matched(struct group *g, uint64_t peer)
+void raft_group_report_match(struct raft_group *g, uint64_t peer)
 {
 	uint64_t upto = g->commit < g->durable ? g->commit : g->durable;
 
-	if (g->broken || g->frozen || g->raft.state != RAFT_FOLLOWER || !upto)
+	if (g->stopped || g->frozen || g->raft.state != RAFT_FOLLOWER || !upto)
 		return;
 	msg_begin(g, GM_APPEND_RESULT);
 	buf_u64(&g->out, raft_current_term(&g->raft));
 	buf_u64(&g->out, 0);
 	buf_u64(&g->out, upto);
-	msg_life_put(g);
+	msg_put_replica_id(g);
 	msg_post(g, peer, NULL, 0);
 }
 
-void group_tell_at_contact(struct group *g)
+void raft_group_report_match_later(struct raft_group *g)
 {
-	g->tell = true;
+	g->report_match = true;
 }
 
-uint64_t group_take_lagging(struct group *g)
+uint64_t raft_group_take_lagging(struct raft_group *g)
 {
-	uint64_t lagging = group_leads(g) ? g->lagging : 0;
+	uint64_t lagging = group_is_leader(g) ? g->lagging : 0;
 
 	g->lagging = 0;
 	return lagging;
 }
 
-bool group_leads_on(const struct group *g, uint64_t index)
+bool raft_group_can_resume_at(const struct raft_group *g, uint64_t index)
 {
 	return index >= g->trail_first || index == g->snap_index;
 }
 
-void group_offered(struct group *g, uint64_t peer, uint64_t index)
+void raft_group_snapshot_offered(struct raft_group *g, uint64_t peer, uint64_t index)
 {
 	g->peers[peer].offered = index;
 }
 
-bool group_wants_snapshot(const struct group *g, uint64_t index, uint64_t term)
+bool raft_group_wants_snapshot(const struct raft_group *g, uint64_t index, uint64_t term)
 {
 	uint64_t matched = g->commit < g->durable ? g->commit : g->durable;
 	const struct journal_shard *sh = journal_shard(g->journal, g->cfg.shard);
@@ -49,21 +49,21 @@ bool group_wants_snapshot(const struct group *g, uint64_t index, uint64_t term)
 	 * would conclude that the journal has lost a vote. */
 	if (sh->term < term)
 		return false;
-	return !g->broken && !group_leads(g) && index > matched && index > g->applied &&
+	return !g->stopped && !group_is_leader(g) && index > matched && index > g->applied &&
 	       log_term(g, index) != term;
 }
 
-void group_freeze(struct group *g, bool on)
+void raft_group_freeze(struct raft_group *g, bool on)
 {
 	g->frozen = on;
 }
 
-void group_void(struct group *g)
+void raft_group_discard(struct raft_group *g)
 {
-	g->frozen = g->voided = true;
+	g->frozen = g->discarded = true;
 }
 
-bool group_quiet(const struct group *g)
+bool raft_group_is_idle(const struct raft_group *g)
 {
 	LIST_FOREACH(it, &g->reqs)
 		if (container_of(it, struct disk_req, link)->submitted)

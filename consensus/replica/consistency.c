@@ -24,8 +24,8 @@ struct check_run {
 	uint64_t id, index, term, started_ms;
 	unsigned tries, n_requesters;
 	bool retry; /* a replica had already passed the index */
-	struct compare_poll poll;
-	struct requester requesters[COMPARE_ASKERS_MAX];
+	struct consistency_poll poll;
+	struct requester requesters[CONSISTENCY_REQUESTERS_MAX];
 };
 
 /* A local node_verify() request. */
@@ -35,7 +35,7 @@ struct verify_request {
 	uint64_t id, peer, due_ms;
 	bool done;
 	int status;
-	struct compare_result result;
+	struct consistency_result result;
 };
 
 struct shard_check {
@@ -66,12 +66,12 @@ static struct shard_check *shard_state(const struct shard *s)
 
 /* ---- Replica ----------------------------------------------------------------------------- */
 
-static void record_hashes(struct shard *s, uint64_t peer, const struct compare_roots *r);
+static void record_hashes(struct shard *s, uint64_t peer, const struct consistency_hashes *r);
 
 static void report_hashes(struct shard *s, uint64_t peer, uint64_t run, bool index_passed)
 {
 	struct node *n = s->node;
-	struct compare_roots r = { .shard = s->id, .run = run, .past = index_passed };
+	struct consistency_hashes r = { .shard = s->id, .run = run, .index_passed = index_passed };
 	struct buf *msg;
 
 	store_roots(s->store, &r.roots);
@@ -82,7 +82,7 @@ static void report_hashes(struct shard *s, uint64_t peer, uint64_t run, bool ind
 		return;
 	}
 	msg = node_message_begin(n, MSG_HASH_RESPONSE);
-	compare_roots_put(msg, &r);
+	consistency_hashes_encode(msg, &r);
 	node_message_send(n, peer);
 }
 
@@ -101,7 +101,7 @@ static void report_at_index(struct shard *s, uint64_t peer, uint64_t run, uint64
 	shard_state(s)->pending_peer = peer;
 }
 
-void compare_applied(struct shard *s, uint64_t index)
+void consistency_on_applied(struct shard *s, uint64_t index)
 {
 	if (shard_state(s)->pending_index != index)
 		return;
@@ -115,27 +115,27 @@ static void on_hash_request(void *arg, uint64_t peer, struct cursor *c)
 	uint32_t shard = cursor_u32(c);
 	uint64_t run = cursor_u64(c), index = cursor_u64(c);
 
-	if (!cursor_done(c) || shard >= node_shards(n) || !index) {
+	if (!cursor_done(c) || shard >= node_shard_count(n) || !index) {
 		node_log_malformed(peer, MSG_HASH_REQUEST);
 		return;
 	}
 	/* A replica that cannot respond is left out of the comparison. */
-	if (shard_works(node_shard(n, shard)) && !replica_is_retiring(node_shard(n, shard)))
+	if (shard_is_healthy(node_shard(n, shard)) && !replica_is_retiring(node_shard(n, shard)))
 		report_at_index(node_shard(n, shard), peer, run, index);
 }
 
-static void stop_replica(struct shard *s, enum compare_verdict verdict)
+static void stop_replica(struct shard *s, enum consistency_verdict verdict)
 {
 	struct err reason = { 0 };
 
-	if (verdict == COMPARE_DIFFERS)
-		err_set(&reason, ERR_DAMAGED,
+	if (verdict == CONSISTENCY_DIFFERS)
+		err_set(&reason, ERR_CORRUPT,
 			"the replica differs from the majority of the replicas");
 	else
-		err_set(&reason, ERR_DAMAGED,
+		err_set(&reason, ERR_CORRUPT,
 			"the replicas have diverged and no majority agrees; choose "
 			"the authoritative one with quipuctl repair");
-	shard_leave(s, verdict == COMPARE_DIFFERS ? FAULT_STATE : FAULT_UNSURE, &reason);
+	shard_fail(s, verdict == CONSISTENCY_DIFFERS ? FAULT_STATE : FAULT_DIVERGED, &reason);
 }
 
 static void on_mismatch(void *arg, uint64_t peer, struct cursor *c)
@@ -146,15 +146,15 @@ static void on_mismatch(void *arg, uint64_t peer, struct cursor *c)
 	uint8_t verdict = cursor_u8(c);
 	struct shard *s;
 
-	if (!cursor_done(c) || shard >= node_shards(n) ||
-	    (verdict != COMPARE_DIFFERS && verdict != COMPARE_SPLIT)) {
+	if (!cursor_done(c) || shard >= node_shard_count(n) ||
+	    (verdict != CONSISTENCY_DIFFERS && verdict != CONSISTENCY_DIVERGED)) {
 		node_log_malformed(peer, MSG_HASH_MISMATCH);
 		return;
 	}
 	s = node_shard(n, shard);
 	/* Accept a mismatch only from the current leader, and only for the hashes last sent to
 	 * it. */
-	if (shard_works(s) && s->leader == peer && s->role != GROUP_LEADER &&
+	if (shard_is_healthy(s) && s->leader == peer && s->role != RAFT_GROUP_LEADER &&
 	    shard_state(s)->reported_peer == peer && shard_state(s)->reported_run == run)
 		stop_replica(s, verdict);
 }
@@ -162,7 +162,7 @@ static void on_mismatch(void *arg, uint64_t peer, struct cursor *c)
 /* ---- Leader ------------------------------------------------------------------------------ */
 
 static void deliver_result(struct node *n, const struct requester *requester, int status,
-			   const struct compare_result *res)
+			   const struct consistency_result *res)
 {
 	struct buf *msg;
 
@@ -184,13 +184,13 @@ static void deliver_result(struct node *n, const struct requester *requester, in
 	msg = node_message_begin(n, MSG_VERIFY_RESPONSE);
 	buf_u64(msg, requester->id);
 	buf_u32(msg, (uint32_t)status);
-	compare_result_put(msg, res);
+	consistency_result_encode(msg, res);
 	node_message_send(n, requester->peer);
 }
 
-static void finish_run(struct shard *s, int status, const struct compare_result *res)
+static void finish_run(struct shard *s, int status, const struct consistency_result *res)
 {
-	static const struct compare_result none;
+	static const struct consistency_result none;
 	struct check_run *r = shard_state(s)->run;
 	unsigned i;
 
@@ -200,7 +200,7 @@ static void finish_run(struct shard *s, int status, const struct compare_result 
 	free(r);
 }
 
-void compare_gone(struct shard *s)
+void consistency_cancel(struct shard *s)
 {
 	shard_state(s)->pending_index = shard_state(s)->reported_run = 0;
 	if (shard_state(s)->run)
@@ -214,12 +214,12 @@ static void format_node_ids(uint64_t bits, char out[128])
 
 	out[0] = '-';
 	out[1] = 0;
-	for (i = 1; i < NET_NODE_MAX && at < 120; i++)
+	for (i = 1; i < NODE_ID_LIMIT && at < 120; i++)
 		if (bits >> i & 1)
 			at += (size_t)snprintf(out + at, 128 - at, "%s%u", at ? "," : "", i);
 }
 
-static void send_mismatch(struct shard *s, uint64_t peer, uint64_t run, enum compare_verdict v)
+static void send_mismatch(struct shard *s, uint64_t peer, uint64_t run, enum consistency_verdict v)
 {
 	struct node *n = s->node;
 	struct buf *msg = node_message_begin(n, MSG_HASH_MISMATCH);
@@ -230,12 +230,12 @@ static void send_mismatch(struct shard *s, uint64_t peer, uint64_t run, enum com
 	node_message_send(n, peer);
 }
 
-static void enforce_result(struct shard *s, uint64_t run, const struct compare_result *res)
+static void enforce_result(struct shard *s, uint64_t run, const struct consistency_result *res)
 {
 	struct node *n = s->node;
 	char same[128], differ[128], silent[128];
-	uint64_t to_stop = res->split ? res->same | res->differ : res->differ, peer;
-	enum compare_verdict v = res->split ? COMPARE_SPLIT : COMPARE_DIFFERS;
+	uint64_t to_stop = res->diverged ? res->same | res->differ : res->differ, peer;
+	enum consistency_verdict v = res->diverged ? CONSISTENCY_DIVERGED : CONSISTENCY_DIFFERS;
 
 	metric_add(M_CONSISTENCY_CHECKS, 1);
 	if (!to_stop)
@@ -243,11 +243,11 @@ static void enforce_result(struct shard *s, uint64_t run, const struct compare_r
 	metric_add(M_CONSISTENCY_MISMATCHES, 1);
 	format_node_ids(res->same, same);
 	format_node_ids(res->differ, differ);
-	format_node_ids(res->silent, silent);
-	log_event(LOG_ERROR, res->split ? "replicas_diverged" : "replicas_differ",
+	format_node_ids(res->unresponsive, silent);
+	log_event(LOG_ERROR, res->diverged ? "replicas_diverged" : "replicas_differ",
 		  "shard=%u index=%" PRIu64 " same=%s differ=%s unresponsive=%s", s->id, res->index,
 		  same, differ, silent);
-	for (peer = 1; peer < NET_NODE_MAX; peer++)
+	for (peer = 1; peer < NODE_ID_LIMIT; peer++)
 		if (to_stop >> peer & 1 && peer != node_id(n))
 			send_mismatch(s, peer, run, v);
 	if (to_stop >> node_id(n) & 1)
@@ -258,21 +258,21 @@ static void request_hashes(struct shard *s)
 {
 	struct node *n = s->node;
 	struct check_run *r = shard_state(s)->run;
-	const struct group_conf *conf = group_conf(s->group);
-	struct group_info gi;
+	const struct raft_group_conf *conf = raft_group_conf(s->group);
+	struct raft_group_info gi;
 	uint64_t run, index;
 	unsigned i;
 	struct buf *msg;
 
-	group_info(s->group, &gi);
+	raft_group_info(s->group, &gi);
 	run = r->id = ++state_of(n)->next_run;
 	index = r->index = gi.last_index;
 	r->term = s->term;
 	r->retry = false;
 	memset(&r->poll, 0, sizeof r->poll);
 	for (i = 0; i < conf->n; i++) {
-		r->poll.of[i].id = conf->members[i].id;
-		r->poll.of[i].voter = conf->members[i].voter;
+		r->poll.replicas[i].id = conf->members[i].id;
+		r->poll.replicas[i].voter = conf->members[i].voter;
 	}
 	r->poll.n = conf->n;
 	for (i = 0; i < conf->n; i++) {
@@ -296,9 +296,9 @@ static int start_check(struct shard *s, const struct requester *requester, uint6
 	struct check_run *r = shard_state(s)->run;
 	bool fresh = !r;
 
-	if (!shard_works(s) || s->role != GROUP_LEADER || node_is_stopping(s->node))
+	if (!shard_is_healthy(s) || s->role != RAFT_GROUP_LEADER || node_is_stopping(s->node))
 		return ERR_NOT_LEADER;
-	if (!group_conf(s->group)->n || (r && r->n_requesters == COMPARE_ASKERS_MAX))
+	if (!raft_group_conf(s->group)->n || (r && r->n_requesters == CONSISTENCY_REQUESTERS_MAX))
 		return ERR_BUSY;
 	if (fresh) {
 		r = shard_state(s)->run = xcalloc(1, sizeof *r);
@@ -316,8 +316,9 @@ static bool all_responded(const struct node *n, const struct check_run *r)
 	unsigned i;
 
 	for (i = 0; i < r->poll.n; i++)
-		if (!r->poll.of[i].told && (r->poll.of[i].id == node_id(n) ||
-					    node_peer(n, r->poll.of[i].id)->connected_ms))
+		if (!r->poll.replicas[i].responded &&
+		    (r->poll.replicas[i].id == node_id(n) ||
+		     node_peer(n, r->poll.replicas[i].id)->connected_ms))
 			return false;
 	return true;
 }
@@ -325,51 +326,52 @@ static bool all_responded(const struct node *n, const struct check_run *r)
 static void advance_check(struct shard *s, uint64_t now_ms)
 {
 	struct check_run *r = shard_state(s)->run;
-	struct compare_result res;
+	struct consistency_result res;
 	uint64_t id = r->id;
 
-	if (!shard_works(s) || s->role != GROUP_LEADER || s->term != r->term) {
+	if (!shard_is_healthy(s) || s->role != RAFT_GROUP_LEADER || s->term != r->term) {
 		finish_run(s, ERR_NOT_LEADER, NULL);
 		return;
 	}
-	if (!r->retry && !all_responded(s->node, r) && now_ms - r->started_ms < COMPARE_WAIT_MS)
+	if (!r->retry && !all_responded(s->node, r) &&
+	    now_ms - r->started_ms < CONSISTENCY_TIMEOUT_MS)
 		return;
-	if (r->retry && ++r->tries < COMPARE_TRIES) {
+	if (r->retry && ++r->tries < CONSISTENCY_ATTEMPTS) {
 		r->started_ms = now_ms;
 		request_hashes(s);
 		return;
 	}
-	compare_judge(&r->poll, &res);
+	consistency_evaluate(&r->poll, &res);
 	res.index = r->index;
 	finish_run(s, 0, &res);
 	enforce_result(s, id, &res);
 }
 
-static void record_hashes(struct shard *s, uint64_t peer, const struct compare_roots *in)
+static void record_hashes(struct shard *s, uint64_t peer, const struct consistency_hashes *in)
 {
 	struct check_run *r = shard_state(s)->run;
 	unsigned i;
 
 	if (!r || in->run != r->id)
 		return;
-	for (i = 0; i < r->poll.n && r->poll.of[i].id != peer; i++)
+	for (i = 0; i < r->poll.n && r->poll.replicas[i].id != peer; i++)
 		;
 	if (i == r->poll.n)
 		return;
-	if (in->past || in->roots.index != r->index) {
+	if (in->index_passed || in->roots.index != r->index) {
 		r->retry = true;
 		return;
 	}
-	r->poll.of[i].told = true;
-	r->poll.of[i].roots = in->roots;
+	r->poll.replicas[i].responded = true;
+	r->poll.replicas[i].roots = in->roots;
 }
 
 static void on_hash_response(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
-	struct compare_roots r;
+	struct consistency_hashes r;
 
-	if (!compare_roots_get(&r, c) || r.shard >= node_shards(n)) {
+	if (!consistency_hashes_decode(&r, c) || r.shard >= node_shard_count(n)) {
 		node_log_malformed(peer, MSG_HASH_RESPONSE);
 		return;
 	}
@@ -381,20 +383,20 @@ static void on_hash_response(void *arg, uint64_t peer, struct cursor *c)
 static void on_verify_request(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
-	static const struct compare_result none;
+	static const struct consistency_result none;
 	struct requester requester = { .peer = peer, .connection = node_peer(n, peer)->connection };
 	uint32_t shard;
 	int rv;
 
 	requester.id = cursor_u64(c);
 	shard = cursor_u32(c);
-	if (!cursor_done(c) || shard >= node_shards(n)) {
+	if (!cursor_done(c) || shard >= node_shard_count(n)) {
 		node_log_malformed(peer, MSG_VERIFY_REQUEST);
 		return;
 	}
 	rv = start_check(node_shard(n, shard), &requester, node_now_ms(n));
 	if (rv == ERR_NOT_LEADER)
-		lead_redirect(n, node_shard(n, shard), peer);
+		leader_cache_redirect(n, node_shard(n, shard), peer);
 	if (rv)
 		deliver_result(n, &requester, rv, &none);
 }
@@ -404,9 +406,9 @@ static void on_verify_response(void *arg, uint64_t peer, struct cursor *c)
 	struct node *n = arg;
 	uint64_t id = cursor_u64(c);
 	int status = (int)cursor_u32(c);
-	struct compare_result res;
+	struct consistency_result res;
 
-	if (!compare_result_get(&res, c) || status > 0) {
+	if (!consistency_result_decode(&res, c) || status > 0) {
 		node_log_malformed(peer, MSG_VERIFY_RESPONSE);
 		return;
 	}
@@ -427,7 +429,7 @@ void node_verify(struct node *n, uint32_t shard, struct node_verify *call)
 	struct verify_request *v = xcalloc(1, sizeof *v);
 	uint64_t now_ms = node_now_ms(n);
 	struct requester requester = { .id = ++state_of(n)->next_id };
-	struct shard *s = shard < node_shards(n) ? node_shard(n, shard) : NULL;
+	struct shard *s = shard < node_shard_count(n) ? node_shard(n, shard) : NULL;
 	struct buf *msg;
 
 	v->call = call;
@@ -438,10 +440,10 @@ void node_verify(struct node *n, uint32_t shard, struct node_verify *call)
 	node_request_poll(n);
 	if (!s) {
 		v->status = ERR_NOT_FOUND;
-	} else if (s->role == GROUP_LEADER) {
+	} else if (s->role == RAFT_GROUP_LEADER) {
 		v->status = start_check(s, &requester, now_ms);
 	} else {
-		v->peer = lead_of(n, s);
+		v->peer = leader_cache_route(n, s);
 		msg = node_message_begin(n, MSG_VERIFY_REQUEST);
 		buf_u64(msg, v->id);
 		buf_u32(msg, shard);
@@ -508,7 +510,7 @@ static void start_periodic_check(struct shard *s, uint64_t now_ms)
 	if (now_ms < shard_state(s)->next_ms)
 		return;
 	shard_state(s)->next_ms = now_ms + interval_ms;
-	if (s->role == GROUP_LEADER && shard_has_peers(s))
+	if (s->role == RAFT_GROUP_LEADER && shard_has_peers(s))
 		start_check(s, NULL, now_ms);
 }
 
@@ -526,12 +528,12 @@ static void on_tick(void *arg, uint64_t now_ms)
 		v->status = ERR_TIMEOUT;
 		node_request_poll(n);
 	}
-	for (i = 0; i < node_shards(n); i++) {
+	for (i = 0; i < node_shard_count(n); i++) {
 		struct shard *s = node_shard(n, i);
 
 		if (shard_state(s)->run)
 			advance_check(s, now_ms);
-		else if (state_of(n)->interval_ms && shard_works(s) && !node_is_stopping(n))
+		else if (state_of(n)->interval_ms && shard_is_healthy(s) && !node_is_stopping(n))
 			start_periodic_check(s, now_ms);
 	}
 }
@@ -542,7 +544,7 @@ static void on_close(void *arg)
 	struct list *it;
 	uint32_t i;
 
-	for (i = 0; i < node_shards(n); i++) {
+	for (i = 0; i < node_shard_count(n); i++) {
 		free(shard_state(node_shard(n, i))->run);
 		shard_state(node_shard(n, i))->run = NULL;
 	}
@@ -571,9 +573,9 @@ static const struct subsystem_ops handlers = {
 struct consistency_checker *consistency_checker_create(struct node *n)
 {
 	struct consistency_checker *state =
-		xcalloc(1, sizeof *state + node_shards(n) * sizeof state->shards[0]);
+		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
 
-	state->interval_ms = node_config(n)->compare_ms;
+	state->interval_ms = node_config(n)->consistency_check_ms;
 	list_init(&state->verifies);
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_HASH_REQUEST, on_hash_request, n);

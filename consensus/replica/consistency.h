@@ -18,9 +18,9 @@
 #include "consensus/raft/raft_group.h"
 #include "log/store/store.h"
 
-#define COMPARE_WAIT_MS 5000
-#define COMPARE_TRIES 4	     /* attempts if a replica has already passed the index */
-#define COMPARE_ASKERS_MAX 8 /* requests that can share one check */
+#define CONSISTENCY_TIMEOUT_MS 5000
+#define CONSISTENCY_ATTEMPTS 4	     /* attempts if a replica has already passed the index */
+#define CONSISTENCY_REQUESTERS_MAX 8 /* requests that can share one check */
 
 /* Peer messages, little-endian, after the type byte:
  *   HASH_REQUEST     shard u32, run u64, index u64
@@ -30,53 +30,53 @@
  *   VERIFY_REQUEST   request ID u64, shard u32; asks the leader to run a check
  *   VERIFY_RESPONSE  request ID u64, status i32; index, same, differ and unresponsive
  *                    as u64; diverged u8 */
-enum compare_verdict {
-	COMPARE_DIFFERS = 1, /* the replica differs from the majority */
-	COMPARE_SPLIT = 2,   /* no majority agrees */
+enum consistency_verdict {
+	CONSISTENCY_DIFFERS = 1,  /* the replica differs from the majority */
+	CONSISTENCY_DIVERGED = 2, /* no majority agrees */
 };
 
-struct compare_result {
+struct consistency_result {
 	uint64_t index;
-	uint64_t same, differ, silent; /* one bit per node ID */
-	bool split;
+	uint64_t same, differ, unresponsive; /* one bit per node ID */
+	bool diverged;
 };
 
 /* The responses collected during one check. */
-struct compare_poll {
+struct consistency_poll {
 	unsigned n;
 	struct consistency_response {
 		uint64_t id;
-		bool voter, told;
+		bool voter, responded;
 		struct store_roots roots;
-	} of[GROUP_MEMBERS_MAX];
+	} replicas[RAFT_GROUP_MEMBERS_MAX];
 };
 
 /* Determines which replicas agree with the majority. Has no side effects, and leaves out->index
  * 0. */
-void compare_judge(const struct compare_poll *p, struct compare_result *out);
+void consistency_evaluate(const struct consistency_poll *p, struct consistency_result *out);
 
 /* The body of a HASH_RESPONSE. */
-struct compare_roots {
+struct consistency_hashes {
 	uint32_t shard;
 	uint64_t run;
-	bool past;
+	bool index_passed;
 	struct store_roots roots;
 };
 
 /* Encoders and decoders of message bodies. A decoder returns false for malformed input. */
-void compare_roots_put(struct buf *b, const struct compare_roots *r);
-bool compare_roots_get(struct compare_roots *r, struct cursor *c);
-void compare_result_put(struct buf *b, const struct compare_result *r);
-bool compare_result_get(struct compare_result *r, struct cursor *c);
+void consistency_hashes_encode(struct buf *b, const struct consistency_hashes *r);
+bool consistency_hashes_decode(struct consistency_hashes *r, struct cursor *c);
+void consistency_result_encode(struct buf *b, const struct consistency_result *r);
+bool consistency_result_decode(struct consistency_result *r, struct cursor *c);
 
 struct node;
 struct shard;
 
 /* Call after each applied entry. Sends the hashes if a check waits for `index`. */
-void compare_applied(struct shard *s, uint64_t index);
+void consistency_on_applied(struct shard *s, uint64_t index);
 
 /* Abandons the shard's check because its Raft group is closing. */
-void compare_gone(struct shard *s);
+void consistency_cancel(struct shard *s);
 
 /* Returns the ID of the last check that this node started. Used by tests. */
 uint64_t consistency_last_started(const struct node *n);

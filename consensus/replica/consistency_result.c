@@ -25,20 +25,22 @@ static bool rows_conflict(const struct store_roots *a, const struct store_roots 
 /* Returns the index of a voter that has the most common log, or p->n if no voter responded. If
  * `log` is not NULL, finds the most common rows among the voters with that log instead. *votes
  * receives the number of voters that agree. */
-static unsigned find_plurality(const struct compare_poll *p, const struct store_roots *log,
+static unsigned find_plurality(const struct consistency_poll *p, const struct store_roots *log,
 			       unsigned *votes)
 {
 	unsigned best = p->n, i, k, n;
 
 	*votes = 0;
 	for (i = 0; i < p->n; i++) {
-		const struct store_roots *a = &p->of[i].roots;
+		const struct store_roots *a = &p->replicas[i].roots;
 
-		if (!p->of[i].told || !p->of[i].voter || (log && !same_log(a, log)))
+		if (!p->replicas[i].responded || !p->replicas[i].voter ||
+		    (log && !same_log(a, log)))
 			continue;
 		for (k = n = 0; k < p->n; k++)
-			n += p->of[k].told && p->of[k].voter && same_log(&p->of[k].roots, a) &&
-			     (!log || same_rows(&p->of[k].roots, a));
+			n += p->replicas[k].responded && p->replicas[k].voter &&
+			     same_log(&p->replicas[k].roots, a) &&
+			     (!log || same_rows(&p->replicas[k].roots, a));
 		if (n > *votes) {
 			*votes = n;
 			best = i;
@@ -48,65 +50,67 @@ static unsigned find_plurality(const struct compare_poll *p, const struct store_
 }
 
 /* Returns true if two voters with the given log have conflicting rows. */
-static bool any_rows_conflict(const struct compare_poll *p, const struct store_roots *log)
+static bool any_rows_conflict(const struct consistency_poll *p, const struct store_roots *log)
 {
 	unsigned i, k;
 
 	for (i = 0; i < p->n; i++)
 		for (k = 0; k < i; k++)
-			if (p->of[i].told && p->of[k].told && p->of[i].voter && p->of[k].voter &&
-			    same_log(&p->of[i].roots, log) && same_log(&p->of[k].roots, log) &&
-			    rows_conflict(&p->of[i].roots, &p->of[k].roots))
+			if (p->replicas[i].responded && p->replicas[k].responded &&
+			    p->replicas[i].voter && p->replicas[k].voter &&
+			    same_log(&p->replicas[i].roots, log) &&
+			    same_log(&p->replicas[k].roots, log) &&
+			    rows_conflict(&p->replicas[i].roots, &p->replicas[k].roots))
 				return true;
 	return false;
 }
 
-void compare_judge(const struct compare_poll *p, struct compare_result *out)
+void consistency_evaluate(const struct consistency_poll *p, struct consistency_result *out)
 {
 	const struct store_roots *log, *rows = NULL;
 	unsigned voters = 0, missing = 0, quorum, votes, best, i;
 
 	memset(out, 0, sizeof *out);
 	for (i = 0; i < p->n; i++) {
-		voters += p->of[i].voter;
-		missing += p->of[i].voter && !p->of[i].told;
-		if (!p->of[i].told)
-			out->silent |= 1ull << p->of[i].id;
+		voters += p->replicas[i].voter;
+		missing += p->replicas[i].voter && !p->replicas[i].responded;
+		if (!p->replicas[i].responded)
+			out->unresponsive |= 1ull << p->replicas[i].id;
 	}
 	quorum = voters / 2 + 1;
 	best = find_plurality(p, NULL, &votes);
 	if (best == p->n || votes < quorum) {
-		out->split = best < p->n && votes + missing < quorum;
-		for (i = 0; i < p->n && out->split; i++)
-			if (p->of[i].told)
-				out->differ |= 1ull << p->of[i].id;
+		out->diverged = best < p->n && votes + missing < quorum;
+		for (i = 0; i < p->n && out->diverged; i++)
+			if (p->replicas[i].responded)
+				out->differ |= 1ull << p->replicas[i].id;
 		return;
 	}
-	log = &p->of[best].roots;
+	log = &p->replicas[best].roots;
 	best = find_plurality(p, log, &votes);
 	if (votes >= quorum)
-		rows = &p->of[best].roots;
+		rows = &p->replicas[best].roots;
 	else
-		out->split = !missing && any_rows_conflict(p, log);
+		out->diverged = !missing && any_rows_conflict(p, log);
 	for (i = 0; i < p->n; i++) {
-		const struct store_roots *r = &p->of[i].roots;
+		const struct store_roots *r = &p->replicas[i].roots;
 
-		if (!p->of[i].told)
+		if (!p->replicas[i].responded)
 			continue;
-		if (!same_log(r, log) || (rows && rows_conflict(r, rows)) || out->split)
-			out->differ |= 1ull << p->of[i].id;
+		if (!same_log(r, log) || (rows && rows_conflict(r, rows)) || out->diverged)
+			out->differ |= 1ull << p->replicas[i].id;
 		else
-			out->same |= 1ull << p->of[i].id;
+			out->same |= 1ull << p->replicas[i].id;
 	}
 }
 
 /* ---- Encoding ---------------------------------------------------------------------------- */
 
-void compare_roots_put(struct buf *b, const struct compare_roots *r)
+void consistency_hashes_encode(struct buf *b, const struct consistency_hashes *r)
 {
 	buf_u32(b, r->shard);
 	buf_u64(b, r->run);
-	buf_u8(b, r->past);
+	buf_u8(b, r->index_passed);
 	buf_u64(b, r->roots.index);
 	buf_u64(b, r->roots.leaves);
 	buf_u64(b, r->roots.digest);
@@ -115,7 +119,7 @@ void compare_roots_put(struct buf *b, const struct compare_roots *r)
 	buf_put(b, r->roots.chain, 32);
 }
 
-bool compare_roots_get(struct compare_roots *r, struct cursor *c)
+bool consistency_hashes_decode(struct consistency_hashes *r, struct cursor *c)
 {
 	const uint8_t *p;
 	uint8_t past;
@@ -124,7 +128,7 @@ bool compare_roots_get(struct compare_roots *r, struct cursor *c)
 	r->shard = cursor_u32(c);
 	r->run = cursor_u64(c);
 	past = cursor_u8(c);
-	r->past = past;
+	r->index_passed = past;
 	r->roots.index = cursor_u64(c);
 	r->roots.leaves = cursor_u64(c);
 	r->roots.digest = cursor_u64(c);
@@ -137,16 +141,16 @@ bool compare_roots_get(struct compare_roots *r, struct cursor *c)
 	return true;
 }
 
-void compare_result_put(struct buf *b, const struct compare_result *r)
+void consistency_result_encode(struct buf *b, const struct consistency_result *r)
 {
 	buf_u64(b, r->index);
 	buf_u64(b, r->same);
 	buf_u64(b, r->differ);
-	buf_u64(b, r->silent);
-	buf_u8(b, r->split);
+	buf_u64(b, r->unresponsive);
+	buf_u8(b, r->diverged);
 }
 
-bool compare_result_get(struct compare_result *r, struct cursor *c)
+bool consistency_result_decode(struct consistency_result *r, struct cursor *c)
 {
 	uint8_t split;
 
@@ -154,8 +158,8 @@ bool compare_result_get(struct compare_result *r, struct cursor *c)
 	r->index = cursor_u64(c);
 	r->same = cursor_u64(c);
 	r->differ = cursor_u64(c);
-	r->silent = cursor_u64(c);
+	r->unresponsive = cursor_u64(c);
 	split = cursor_u8(c);
-	r->split = split;
+	r->diverged = split;
 	return cursor_done(c) && split <= 1;
 }

@@ -35,7 +35,7 @@
 #define RETRY_MS 5000	       /* delay after a failure such as a full disk */
 #define CORRUPT_RETRY_MS 500   /* delay after a corrupt snapshot */
 
-bool install_holds(const struct shard *s)
+bool install_blocks_checkpoint(const struct shard *s)
 {
 	return replica_is_retiring(s) ||
 	       (install_slot(s)->active && install_slot(s)->active->state >= RECORD);
@@ -54,7 +54,7 @@ static void install_free(struct install *in)
 	snap_check_free(in->check);
 	if (in->out)
 		node_env(in->node)->disk->ops->close(in->out);
-	snap_release(&in->m);
+	snap_release(&in->manifest);
 	free(in);
 }
 
@@ -64,7 +64,7 @@ void install_end(struct install *in)
 	struct shard *s = in->shard;
 
 	if (in->running) {
-		in->dropped = true;
+		in->cancelled = true;
 		return;
 	}
 	AN(install_slot(s)->active == in);
@@ -82,7 +82,7 @@ static void report_corruption(struct install *in)
 
 	b = node_message_begin(n, MSG_SNAPSHOT_CORRUPT);
 	buf_u32(b, in->shard->id);
-	buf_u64(b, in->m.id);
+	buf_u64(b, in->manifest.id);
 	node_message_send(n, in->peer);
 }
 
@@ -90,20 +90,20 @@ static void install_failed(struct install *in, int status, const char *reason)
 {
 	struct node *n = in->node;
 
-	if (status == ERR_DAMAGED && install_slot(in->shard)->last_was_corrupt)
+	if (status == ERR_CORRUPT && install_slot(in->shard)->last_was_corrupt)
 		report_corruption(in);
 	log_event(LOG_WARN, "install_failed",
 		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " reason=%s", in->shard->id,
-		  in->m.index, in->peer, log_quote(reason));
-	install_slot(in->shard)->last_was_corrupt |= status == ERR_DAMAGED;
+		  in->manifest.index, in->peer, log_quote(reason));
+	install_slot(in->shard)->last_was_corrupt |= status == ERR_CORRUPT;
 	install_slot(in->shard)->retry_ms = node_now_ms(n) +
-					    (status == ERR_DAMAGED ? CORRUPT_RETRY_MS : RETRY_MS);
+					    (status == ERR_CORRUPT ? CORRUPT_RETRY_MS : RETRY_MS);
 	install_end(in);
 }
 
 void install_error(struct install *in, int status, const struct err *e)
 {
-	if (status == ERR_NOSPACE || status == ERR_DAMAGED || status == ERR_NOT_FOUND ||
+	if (status == ERR_NOSPACE || status == ERR_CORRUPT || status == ERR_NOT_FOUND ||
 	    status == ERR_FORMAT || status == ERR_CHECKSUM || status == ERR_VERSION)
 		install_failed(in, status, e->msg);
 	else
@@ -120,7 +120,7 @@ void install_work(struct install *in, void (*run)(struct disk_work *w),
 	node_work_submit(in->node, &in->work);
 }
 
-bool install_work_over(struct install *in)
+bool install_work_finish(struct install *in)
 {
 	struct node *n = in->node;
 
@@ -128,11 +128,11 @@ bool install_work_over(struct install *in)
 	node_work_finished(n);
 	if (node_is_halted(n))
 		return false;
-	if (in->dropped || node_is_stopping(n)) {
+	if (in->cancelled || node_is_stopping(n)) {
 		install_end(in);
 		return false;
 	}
-	in->heard_ms = node_now_ms(n);
+	in->progress_ms = node_now_ms(n);
 	if (in->status) {
 		install_error(in, in->status, &in->err);
 		return false;
@@ -151,7 +151,7 @@ static void on_files_verified(struct disk_work *w)
 {
 	struct install *in = w->arg;
 
-	if (!install_work_over(in))
+	if (!install_work_finish(in))
 		return;
 	if (!in->done) {
 		install_work(in, verify_files, on_files_verified);
@@ -168,8 +168,8 @@ void install_check(struct install *in)
 	struct node *n = in->node;
 
 	in->state = CHECK;
-	in->check = snap_check_new(node_env(n)->disk, node_env(n)->kv, node_env(n)->kv_arg, &in->m,
-				   in->incarnation);
+	in->check = snap_check_new(node_env(n)->disk, node_env(n)->kv, node_env(n)->kv_arg,
+				   &in->manifest, in->generation);
 	install_work(in, verify_files, on_files_verified);
 }
 
@@ -190,10 +190,10 @@ static void submit_install_record(struct install *in)
 
 	in->state = RECORD;
 	in->req = (struct journal_req){ .cb = on_recorded, .arg = in };
-	repair_record(in->shard, &in->m, in->incarnation, &in->req);
+	repair_record(in->shard, &in->manifest, in->generation, &in->req);
 	/* A healthy replica installs a snapshot only if its log lacks the snapshot's last
 	 * entry. */
-	AN(in->repair || !in->req.install_keeps);
+	AN(in->repair || !in->req.install_keeps_log);
 	if (journal_submit(node_journal(n), &in->req)) {
 		err_set(&e, ERR_IO,
 			"cannot activate the snapshot: the journal rejected the install "
@@ -208,24 +208,25 @@ static void quiesce_replica(struct install *in)
 	struct node *n = in->node;
 
 	if (in->repair) {
-		if (node_is_stopping(n) || !repair_takes(s, &in->m))
+		if (node_is_stopping(n) || !repair_accepts_snapshot(s, &in->manifest))
 			install_end(in);
 		else
 			submit_install_record(in);
 		return;
 	}
-	if (node_is_stopping(n) || !group_wants_snapshot(s->group, in->m.index, in->m.term)) {
-		group_freeze(s->group, false);
+	if (node_is_stopping(n) ||
+	    !raft_group_wants_snapshot(s->group, in->manifest.index, in->manifest.term)) {
+		raft_group_freeze(s->group, false);
 		shard_refresh_deadline(s);
 		install_end(in);
 		return;
 	}
-	group_freeze(s->group, true);
+	raft_group_freeze(s->group, true);
 	shard_refresh_deadline(s);
-	if (store_checkpoint_running(s->store) || source_busy(s))
+	if (store_checkpoint_running(s->store) || snapshot_sender_busy(s))
 		return;
-	source_drop(s); /* The export refers to the old directory. */
-	group_void(s->group);
+	snapshot_sender_discard(s); /* The export refers to the old directory. */
+	raft_group_discard(s->group);
 	submit_install_record(in);
 }
 
@@ -237,10 +238,10 @@ static void activate_snapshot(struct install *in)
 	install_slot(s)->last_was_corrupt = false;
 	install_end(in);
 	shard_reopen(s);
-	if (node_is_halted(n) || s->id || !shard_works(s)) /* Reopening may have failed. */
+	if (node_is_halted(n) || s->id || !shard_is_healthy(s)) /* Reopening may have failed. */
 		return;
 	if (!slot_table_epoch(n))
-		node_slots_load(n);
+		node_load_metadata(n);
 	else
 		feature_load(n);
 }
@@ -249,8 +250,8 @@ static void quarantine_files(struct disk_work *w)
 {
 	struct install *in = w->arg;
 
-	in->status = repair_keep(node_env(in->node)->disk, in->shard->id, in->incarnation - 1,
-				 &in->kept, &in->err);
+	in->status = repair_quarantine(node_env(in->node)->disk, in->shard->id, in->generation - 1,
+				       &in->quarantine_id, &in->err);
 }
 
 static void finish_repair(struct install *in)
@@ -261,8 +262,8 @@ static void finish_repair(struct install *in)
 	log_event(LOG_INFO, "shard_repaired",
 		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64
 		  " log=%s quarantine=%06u",
-		  s->id, in->m.index, in->peer, in->fetched, now_ms - s->fault_ms,
-		  in->req.install_keeps ? "kept" : "replaced", in->kept);
+		  s->id, in->manifest.index, in->peer, in->fetched, now_ms - s->fault_ms,
+		  in->req.install_keeps_log ? "kept" : "replaced", in->quarantine_id);
 	metric_add(M_REPAIRS, 1);
 	metric_observe_us(M_REPAIR_SECONDS, (now_ms - s->fault_ms) * 1000);
 	activate_snapshot(in);
@@ -277,9 +278,9 @@ static void on_quarantined(struct disk_work *w)
 		log_event(LOG_WARN, "quarantine_failed", "shard=%u reason=%s", in->shard->id,
 			  log_quote(in->err.msg));
 		in->status = 0;
-		in->kept = 0;
+		in->quarantine_id = 0;
 	}
-	if (install_work_over(in))
+	if (install_work_finish(in))
 		finish_repair(in);
 }
 
@@ -290,7 +291,7 @@ static void swap_directories(struct install *in)
 
 	if (in->repair) {
 		/* Skip the quarantine when disk space is short. */
-		if (disk_monitor_level(n) >= LEVEL_WARN) {
+		if (disk_monitor_level(n) >= PRESSURE_WARN) {
 			finish_repair(in);
 		} else {
 			in->state = QUARANTINE;
@@ -299,13 +300,14 @@ static void swap_directories(struct install *in)
 		return;
 	}
 	/* Complete the requests that still wait for the old Raft group. */
-	group_run(s->group);
-	if (node_is_halted(n) || s->absent || !list_empty(&s->reads) || s->marking ||
-	    !group_quiet(s->group) || s->role == GROUP_LEADER)
+	raft_group_run(s->group);
+	if (node_is_halted(n) || s->absent || !list_empty(&s->reads) || s->recording_ckpt ||
+	    !raft_group_is_idle(s->group) || s->role == RAFT_GROUP_LEADER)
 		return;
 	log_event(LOG_INFO, "snapshot_installed",
 		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64,
-		  s->id, in->m.index, in->peer, in->fetched, node_now_ms(n) - in->begun_ms);
+		  s->id, in->manifest.index, in->peer, in->fetched,
+		  node_now_ms(n) - in->started_ms);
 	installer_of(n)->installed++;
 	metric_add(M_SNAP_INSTALLED, 1);
 	activate_snapshot(in);
@@ -317,11 +319,11 @@ static void install_tick(struct install *in, uint64_t now_ms)
 
 	switch (in->state) {
 	case FETCH:
-		if (node_is_stopping(n) || disk_monitor_level(n) >= LEVEL_READONLY ||
-		    now_ms - in->heard_ms >= FETCH_TIMEOUT_MS) {
+		if (node_is_stopping(n) || disk_monitor_level(n) >= PRESSURE_READONLY ||
+		    now_ms - in->progress_ms >= FETCH_TIMEOUT_MS) {
 			install_end(in);
-		} else if (now_ms - in->heard_ms >= RESEND_MS) {
-			install_ask_again(in);
+		} else if (now_ms - in->progress_ms >= RESEND_MS) {
+			install_resend_requests(in);
 		}
 		break;
 	case FREEZE:
@@ -347,7 +349,7 @@ static void on_offer(void *arg, uint64_t peer, struct cursor *c)
 	uint64_t now_ms = node_now_ms(n);
 	const struct journal_shard *js;
 
-	if (snap_decode(&m, c->p, cursor_left(c), &e) || m.shard >= node_shards(n) ||
+	if (snap_decode(&m, c->p, cursor_left(c), &e) || m.shard >= node_shard_count(n) ||
 	    memcmp(m.cluster_id, node_config(n)->cluster_id, 16)) {
 		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " reason=%s", peer,
 			  log_quote(e.code ? e.msg : "snapshot of another cluster or shard"));
@@ -359,20 +361,21 @@ static void on_offer(void *arg, uint64_t peer, struct cursor *c)
 	in = install_slot(s)->active;
 	/* Under disk pressure, the reserve must not be spent on snapshots. */
 	if (s->absent || replica_is_retiring(s) || node_is_stopping(n) ||
-	    disk_monitor_level(n) >= LEVEL_REFUSE || (s->faulty && !repair_takes(s, &m)))
+	    disk_monitor_level(n) >= PRESSURE_REFUSE ||
+	    (s->faulty && !repair_accepts_snapshot(s, &m)))
 		goto decline;
-	if (!s->faulty && !group_wants_snapshot(s->group, m.index, m.term)) {
-		group_tell_matched(s->group, peer);
+	if (!s->faulty && !raft_group_wants_snapshot(s->group, m.index, m.term)) {
+		raft_group_report_match(s->group, peer);
 		goto decline;
 	}
 	/* A new snapshot supersedes a download from the same peer, or one that has stalled. */
-	if (in && in->state == FETCH && in->m.id != m.id &&
-	    (in->peer == peer || now_ms - in->heard_ms >= RESEND_MS)) {
+	if (in && in->state == FETCH && in->manifest.id != m.id &&
+	    (in->peer == peer || now_ms - in->progress_ms >= RESEND_MS)) {
 		install_end(in);
 		in = NULL;
 	}
 	if (in || install_slot(s)->active || now_ms < install_slot(s)->retry_ms ||
-	    installer_of(n)->installs >= SNAP_INSTALLS_MAX)
+	    installer_of(n)->installs >= SNAPSHOT_INSTALLS_MAX)
 		goto decline;
 	js = journal_shard(node_journal(n), s->id);
 	in = install_slot(s)->active = xcalloc(1, sizeof *in);
@@ -381,9 +384,9 @@ static void on_offer(void *arg, uint64_t peer, struct cursor *c)
 	in->node = n;
 	in->repair = s->faulty;
 	in->peer = peer;
-	in->m = m;
-	in->incarnation = (js->incarnation ? js->incarnation : 1) + 1;
-	in->begun_ms = in->heard_ms = now_ms;
+	in->manifest = m;
+	in->generation = (js->generation ? js->generation : 1) + 1;
+	in->started_ms = in->progress_ms = now_ms;
 	log_event(LOG_INFO, in->repair ? "repair_started" : "install_started",
 		  "shard=%u index=%" PRIu64 " peer=%" PRIu64 " segments=%u"
 		  " id=%016" PRIx64,
@@ -397,15 +400,15 @@ decline:
 /* ---- Event handlers ---------------------------------------------------------------------- */
 
 /* Requests sent on the previous connection are lost. */
-void snap_on_up(struct node *n, uint64_t peer)
+void install_peer_up(struct node *n, uint64_t peer)
 {
 	uint32_t i;
 
-	for (i = 0; i < node_shards(n) && installer_of(n)->installs; i++) {
+	for (i = 0; i < node_shard_count(n) && installer_of(n)->installs; i++) {
 		struct install *in = install_slot(node_shard(n, i))->active;
 
 		if (in && in->state == FETCH && in->peer == peer)
-			install_ask_again(in);
+			install_resend_requests(in);
 	}
 }
 
@@ -414,7 +417,7 @@ void snap_on_up(struct node *n, uint64_t peer)
  * replica. */
 static void tick_faulty_replica(struct shard *s, uint64_t now_ms)
 {
-	source_drop(s);
+	snapshot_sender_discard(s);
 	if (install_slot(s)->active &&
 	    (install_slot(s)->active->repair || install_slot(s)->active->state == SWAP))
 		install_tick(install_slot(s)->active, now_ms);
@@ -432,14 +435,14 @@ static void on_timer(void *arg, uint64_t now_ms)
 	if (now_ms < installer_of(n)->due_ms)
 		return;
 	installer_of(n)->due_ms = now_ms + TICK_MS;
-	for (i = 0; i < node_shards(n) && !node_is_halted(n); i++) {
+	for (i = 0; i < node_shard_count(n) && !node_is_halted(n); i++) {
 		struct shard *s = node_shard(n, i);
 		bool swapping;
 
 		if (s->absent) {
 			if (install_slot(s)->active && install_slot(s)->active->state < RECORD)
 				install_end(install_slot(s)->active);
-			source_drop(s);
+			snapshot_sender_discard(s);
 			continue;
 		}
 		if (s->faulty) {
@@ -452,8 +455,8 @@ static void on_timer(void *arg, uint64_t now_ms)
 			install_tick(install_slot(s)->active, now_ms);
 		if (swapping)
 			installer_of(n)->due_ms = now_ms + FREEZE_TICK_MS;
-		else if (shard_works(s) && !node_is_halted(n))
-			source_tick(s, now_ms);
+		else if (shard_is_healthy(s) && !node_is_halted(n))
+			snapshot_sender_tick(s, now_ms);
 	}
 	if (snapshot_sender_has_requests(n))
 		installer_of(n)->due_ms = now_ms + FREEZE_TICK_MS;
@@ -467,23 +470,23 @@ static uint64_t next_deadline_ms(void *arg)
 								       UINT64_MAX;
 }
 
-bool snap_gone(struct shard *s)
+bool install_abort_transfers(struct shard *s)
 {
 	if (install_slot(s)->active && install_slot(s)->active->state < RECORD)
 		install_end(install_slot(s)->active);
-	if (!source_busy(s))
-		source_drop(s);
+	if (!snapshot_sender_busy(s))
+		snapshot_sender_discard(s);
 	return !install_slot(s)->active && !snapshot_sender_has_export(s) &&
 	       !install_slot(s)->removal;
 }
 
-void snap_close(struct shard *s)
+void install_close(struct shard *s)
 {
 	if (install_slot(s)->active) {
 		install_slot(s)->active->running = false;
 		install_end(install_slot(s)->active);
 	}
-	source_drop(s);
+	snapshot_sender_discard(s);
 	free(install_slot(s)->removal);
 	install_slot(s)->removal = NULL;
 }
@@ -526,8 +529,8 @@ static const struct subsystem_ops handlers = {
 
 struct installer *installer_create(struct node *n)
 {
-	struct installer *state = xcalloc(1,
-					  sizeof *state + node_shards(n) * sizeof state->shards[0]);
+	struct installer *state =
+		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
 
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_SNAPSHOT_OFFER, on_offer, n);

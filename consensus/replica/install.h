@@ -16,10 +16,10 @@
 
 #include "consensus/shard/shard.h"
 
-#define SNAP_CHUNK (256u << 10)	     /* bytes per message */
-#define SNAP_WINDOW (8 * SNAP_CHUNK) /* requested bytes in flight per installation */
-#define SNAP_INSTALLS_MAX 4	     /* concurrent installations per node */
-#define SNAP_ASKS_MAX 32	     /* requests in flight per installation */
+#define SNAPSHOT_CHUNK_SIZE (256u << 10)	  /* bytes per message */
+#define SNAPSHOT_WINDOW (8 * SNAPSHOT_CHUNK_SIZE) /* requested bytes in flight per installation */
+#define SNAPSHOT_INSTALLS_MAX 4			  /* concurrent installations per node */
+#define SNAPSHOT_REQUESTS_MAX 32		  /* requests in flight per installation */
 
 /* Peer messages, little-endian, after the type byte:
  *   SNAPSHOT_OFFER    manifest
@@ -31,23 +31,23 @@
 struct node;
 
 /* Resumes the downloads from a peer that has reconnected. */
-void snap_on_up(struct node *n, uint64_t peer);
+void install_peer_up(struct node *n, uint64_t peer);
 
 /* Returns true while the shard's directory is being replaced or deleted. No checkpoint may
  * start or be recorded then. */
-bool install_holds(const struct shard *s);
+bool install_blocks_checkpoint(const struct shard *s);
 
 /* Returns the name of the installation's current state, or NULL if none is running. */
 const char *install_state(const struct shard *s);
 
 /* Frees the shard's snapshot state in node_close(). No helper thread job may be running. */
-void snap_close(struct shard *s);
+void install_close(struct shard *s);
 
 /* Aborts the transfers to and from a retiring replica. Returns true once all have ended. */
-bool snap_gone(struct shard *s);
+bool install_abort_transfers(struct shard *s);
 
 /* Deletes the files of all generations below `generation`, on the helper thread. */
-void snap_clean(struct shard *s, uint32_t generation);
+void install_cleanup(struct shard *s, uint32_t generation);
 
 /* Returns true while the shard installs a snapshot. */
 bool install_running(const struct shard *s);

@@ -27,7 +27,7 @@ static void clear_if_obsolete(void *arg, const char *name, bool is_dir)
 	if (!is_dir || r->status || sscanf(name, "%4u-%u%n", &shard, &generation, &end) != 2 ||
 	    name[end] || shard != r->shard_no || generation >= r->current_generation)
 		return;
-	r->status = snap_folder_clear(r->disk, shard, generation, false, &r->err);
+	r->status = snap_dir_clear(r->disk, shard, generation, false, &r->err);
 }
 
 static void clear_old_directories(struct disk_work *w)
@@ -53,7 +53,7 @@ static void on_cleared(struct disk_work *w)
 	free(r);
 }
 
-void snap_clean(struct shard *s, uint32_t generation)
+void install_cleanup(struct shard *s, uint32_t generation)
 {
 	struct node *n = s->node;
 	struct snap_removal *r;

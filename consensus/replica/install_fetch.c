@@ -18,7 +18,7 @@
 
 static uint32_t file_at(const struct install *in, uint32_t position)
 {
-	return position + 1 < snap_files(&in->m) ? position + 1 : 0;
+	return position + 1 < snap_files(&in->manifest) ? position + 1 : 0;
 }
 
 /* Returns the number of bytes of `file` that are already on disk and can be reused. */
@@ -29,7 +29,7 @@ static uint64_t reusable_bytes(const struct install *in, uint32_t file, uint64_t
 	uint64_t existing = 0;
 	char path[96];
 
-	snap_file_path(&in->m, file, in->incarnation, path, sizeof path);
+	snap_file_path(&in->manifest, file, in->generation, path, sizeof path);
 	if (!file || d->ops->open(d, path, DISK_READ, &f, NULL))
 		return 0;
 	if (d->ops->size(f, &existing, NULL) || existing > size)
@@ -43,12 +43,13 @@ static bool advance_request_file(struct install *in)
 {
 	uint32_t file;
 
-	in->ask_size = in->asked = 0;
-	while (in->ask_nth < snap_files(&in->m) && ++in->ask_nth < snap_files(&in->m)) {
-		file = file_at(in, in->ask_nth);
-		in->ask_size = snap_file_bytes(&in->m, file);
-		in->asked = reusable_bytes(in, file, in->ask_size);
-		if (in->asked < in->ask_size)
+	in->request_file_size = in->request_offset = 0;
+	while (in->request_file < snap_files(&in->manifest) &&
+	       ++in->request_file < snap_files(&in->manifest)) {
+		file = file_at(in, in->request_file);
+		in->request_file_size = snap_file_bytes(&in->manifest, file);
+		in->request_offset = reusable_bytes(in, file, in->request_file_size);
+		if (in->request_offset < in->request_file_size)
 			return true;
 	}
 	return false;
@@ -61,33 +62,34 @@ static void request_chunks(struct install *in)
 	struct node *n = in->node;
 	struct buf *b;
 
-	while (in->ahead < SNAP_WINDOW && in->asks < SNAP_ASKS_MAX &&
-	       (in->asked < in->ask_size || advance_request_file(in))) {
-		uint64_t len = in->ask_size - in->asked;
+	while (in->bytes_in_flight < SNAPSHOT_WINDOW &&
+	       in->requests_in_flight < SNAPSHOT_REQUESTS_MAX &&
+	       (in->request_offset < in->request_file_size || advance_request_file(in))) {
+		uint64_t len = in->request_file_size - in->request_offset;
 
-		if (len > SNAP_CHUNK)
-			len = SNAP_CHUNK;
+		if (len > SNAPSHOT_CHUNK_SIZE)
+			len = SNAPSHOT_CHUNK_SIZE;
 		b = node_message_begin(n, MSG_SNAPSHOT_GET);
 		buf_u32(b, in->shard->id);
-		buf_u64(b, in->m.id);
-		buf_u32(b, file_at(in, in->ask_nth));
+		buf_u64(b, in->manifest.id);
+		buf_u32(b, file_at(in, in->request_file));
 		buf_u32(b, (uint32_t)len);
-		buf_u64(b, in->asked);
+		buf_u64(b, in->request_offset);
 		if (node_message_send(n, in->peer))
 			return;
-		in->asked += len;
-		in->ahead += len;
-		in->asks++;
+		in->request_offset += len;
+		in->bytes_in_flight += len;
+		in->requests_in_flight++;
 	}
 }
 
-void install_ask_again(struct install *in)
+void install_resend_requests(struct install *in)
 {
-	in->ask_nth = in->nth;
-	in->ask_size = in->size;
-	in->asked = in->got;
-	in->ahead = 0;
-	in->asks = 0;
+	in->request_file = in->write_file;
+	in->request_file_size = in->size;
+	in->request_offset = in->written;
+	in->bytes_in_flight = 0;
+	in->requests_in_flight = 0;
 	request_chunks(in);
 }
 
@@ -100,38 +102,38 @@ static void open_next_file(struct install *in)
 	char path[96];
 	int rv = 0;
 
-	while (in->nth < snap_files(&in->m)) {
-		uint32_t file = file_at(in, in->nth);
+	while (in->write_file < snap_files(&in->manifest)) {
+		uint32_t file = file_at(in, in->write_file);
 
-		in->size = snap_file_bytes(&in->m, file);
-		in->got = 0;
+		in->size = snap_file_bytes(&in->manifest, file);
+		in->written = 0;
 		if (!in->size) {
-			in->nth++;
+			in->write_file++;
 			continue;
 		}
-		snap_file_path(&in->m, file, in->incarnation, path, sizeof path);
+		snap_file_path(&in->manifest, file, in->generation, path, sizeof path);
 		rv = ops->open(node_env(in->node)->disk, path, DISK_WRITE | DISK_CREATE, &in->out,
 			       &e);
 		if (!rv)
-			rv = ops->size(in->out, &in->got, &e);
-		if (!rv && (in->got > in->size || !file)) {
-			in->got = 0;
+			rv = ops->size(in->out, &in->written, &e);
+		if (!rv && (in->written > in->size || !file)) {
+			in->written = 0;
 			rv = ops->truncate(in->out, 0, &e);
 		}
 		if (rv) {
 			install_error(in, rv, &e);
 			return;
 		}
-		if (in->got < in->size) {
-			if (in->asks)
+		if (in->written < in->size) {
+			if (in->requests_in_flight)
 				request_chunks(in);
 			else
-				install_ask_again(in);
+				install_resend_requests(in);
 			return;
 		}
 		ops->close(in->out);
 		in->out = NULL;
-		in->nth++;
+		in->write_file++;
 	}
 	install_check(in);
 }
@@ -142,10 +144,11 @@ static struct install *find_download(struct node *n, uint64_t peer, struct curso
 	uint64_t id = cursor_u64(c);
 	struct install *in;
 
-	if (c->bad || shard >= node_shards(n))
+	if (c->bad || shard >= node_shard_count(n))
 		return NULL;
 	in = install_slot(node_shard(n, shard))->active;
-	return in && in->state == FETCH && !in->dropped && in->peer == peer && in->m.id == id ?
+	return in && in->state == FETCH && !in->cancelled && in->peer == peer &&
+			       in->manifest.id == id ?
 		       in :
 		       NULL;
 }
@@ -162,26 +165,26 @@ void install_on_data(void *arg, uint64_t peer, struct cursor *c)
 	int rv;
 
 	/* Data that is out of order belongs to a request that has since been resent. */
-	if (!in || c->bad || !len || !in->out || file != file_at(in, in->nth) || off != in->got ||
-	    len > in->size - in->got)
+	if (!in || c->bad || !len || !in->out || file != file_at(in, in->write_file) ||
+	    off != in->written || len > in->size - in->written)
 		return;
 	rv = node_env(n)->disk->ops->pwritev(in->out, &iov, 1, off, &e);
 	if (rv) {
 		install_error(in, rv, &e);
 		return;
 	}
-	in->got += len;
+	in->written += len;
 	in->fetched += len;
-	in->heard_ms = node_now_ms(n);
-	in->ahead -= len < in->ahead ? len : in->ahead;
-	in->asks -= in->asks != 0;
-	if (in->got < in->size) {
+	in->progress_ms = node_now_ms(n);
+	in->bytes_in_flight -= len < in->bytes_in_flight ? len : in->bytes_in_flight;
+	in->requests_in_flight -= in->requests_in_flight != 0;
+	if (in->written < in->size) {
 		request_chunks(in);
 		return;
 	}
 	node_env(n)->disk->ops->close(in->out);
 	in->out = NULL;
-	in->nth++;
+	in->write_file++;
 	open_next_file(in);
 }
 
@@ -244,22 +247,22 @@ static void prepare_directory(struct disk_work *w)
 	memset(&in->err, 0, sizeof in->err);
 	if (!in->step) {
 		in->step = 1;
-		in->status = snap_folder_make(d, shard, in->incarnation, &in->err);
+		in->status = snap_dir_create(d, shard, in->generation, &in->err);
 		if (!in->status)
-			in->status = snap_folder_clear(d, shard, in->incarnation, true, &in->err);
+			in->status = snap_dir_clear(d, shard, in->generation, true, &in->err);
 		return;
 	}
 	/* Sealed segments come first in the manifest. */
-	for (; in->step <= in->m.n_segments && copied < COPY_BYTES_PER_JOB && !in->status;
+	for (; in->step <= in->manifest.n_segments && copied < COPY_BYTES_PER_JOB && !in->status;
 	     in->step++) {
 		for (f = 1; f <= 2 && !in->status; f++) {
 			uint32_t file = 2 * (in->step - 1) + f;
-			uint64_t size = snap_file_bytes(&in->m, file);
+			uint64_t size = snap_file_bytes(&in->manifest, file);
 
-			if (!size || !in->m.segments[in->step - 1].sealed)
+			if (!size || !in->manifest.segments[in->step - 1].sealed)
 				continue;
-			snap_file_path(&in->m, file, in->incarnation - 1, from, sizeof from);
-			snap_file_path(&in->m, file, in->incarnation, to, sizeof to);
+			snap_file_path(&in->manifest, file, in->generation - 1, from, sizeof from);
+			snap_file_path(&in->manifest, file, in->generation, to, sizeof to);
 			in->status = copy_file(in, from, to, size, &copied);
 		}
 	}
@@ -269,10 +272,10 @@ static void on_prepared(struct disk_work *w)
 {
 	struct install *in = w->arg;
 
-	if (!install_work_over(in))
+	if (!install_work_finish(in))
 		return;
 	/* After a corrupt attempt, skip the copying: the old directory may have been the cause. */
-	if (in->step <= in->m.n_segments && !install_slot(in->shard)->last_was_corrupt) {
+	if (in->step <= in->manifest.n_segments && !install_slot(in->shard)->last_was_corrupt) {
 		install_work(in, prepare_directory, on_prepared);
 		return;
 	}

@@ -13,26 +13,26 @@ struct install {
 	enum install_state state;
 	bool repair;
 	uint64_t peer;
-	struct snap_manifest m;
-	uint32_t incarnation;
+	struct snap_manifest manifest;
+	uint32_t generation;
 	/* Download progress. Files are fetched in the order 1, 2, ..., and finally 0 (the
 	 * rows). */
-	uint32_t nth, ask_nth; /* positions in that order */
+	uint32_t write_file, request_file; /* positions in that order */
 	struct disk_file *out;
-	uint64_t size, got;
-	uint64_t ask_size, asked;
-	uint64_t ahead;
-	unsigned asks;
-	uint64_t begun_ms, heard_ms, fetched;
+	uint64_t size, written;
+	uint64_t request_file_size, request_offset;
+	uint64_t bytes_in_flight;
+	unsigned requests_in_flight;
+	uint64_t started_ms, progress_ms, fetched;
 	/* The helper thread job. */
 	struct disk_work work;
-	bool running, dropped, done;
+	bool running, cancelled, done;
 	uint32_t step;
 	int status;
 	struct err err;
 	struct snap_check *check;
 	struct journal_req req;
-	unsigned kept; /* 0 if nothing was quarantined */
+	unsigned quarantine_id; /* 0 if nothing was quarantined */
 };
 
 struct install_slot {
@@ -71,7 +71,7 @@ void install_work(struct install *in, void (*run)(struct disk_work *w),
 
 /* Call first in done(). Returns true if the job succeeded and the installation continues.
  * Otherwise `in` may have been freed. */
-bool install_work_over(struct install *in);
+bool install_work_finish(struct install *in);
 
 /* Starts verification once all files are complete. */
 void install_check(struct install *in);
@@ -80,7 +80,7 @@ void install_check(struct install *in);
 void install_prepare(struct install *in);
 
 /* Treats all outstanding requests as lost and sends them again. */
-void install_ask_again(struct install *in);
+void install_resend_requests(struct install *in);
 
 /* Handlers of SNAPSHOT_DATA and SNAPSHOT_GONE. `arg` is the node. */
 void install_on_data(void *arg, uint64_t peer, struct cursor *c);

@@ -14,8 +14,8 @@
 #define RETRY_MS 500 /* interval between attempts */
 
 struct recovery_state {
-	struct recovered marker;
-	struct node_call call;
+	struct recovery_marker marker;
+	struct shard_call call;
 	bool proposing;
 	uint64_t retry_ms;
 };
@@ -25,42 +25,42 @@ static struct recovery_state *state_of(const struct node *n)
 	return node_modules(n)->recovery_state;
 }
 
-int recovered_begin(struct node *n, struct err *e)
+int recovery_state_load(struct node *n, struct err *e)
 {
-	const struct recovered *r = &node_config(n)->recovered;
+	const struct recovery_marker *r = &node_config(n)->recovered;
 
-	if (r->phase == RECOVERED_BEGUN)
+	if (r->phase == RECOVERY_STARTED)
 		return err_set(e, ERR_CONFIG,
 			       "cannot start: quipuctl unsafe-recover was interrupted on "
 			       "this data directory; run it again");
 	state_of(n)->marker = *r;
-	if (r->phase == RECOVERED_DONE)
+	if (r->phase == RECOVERY_DONE)
 		log_event(LOG_WARN, "unsafe_recovered",
 			  "epoch=%u dead=%" PRIx64 " shards=%u yielded=%u", r->epoch, r->dead,
-			  recovered_count(r->takes), recovered_count(r->yields));
+			  shard_bitmap_count(r->kept), shard_bitmap_count(r->discarded));
 	return 0;
 }
 
-static void on_proposed(struct node_call *c, int status, const struct fsm_result *r)
+static void on_proposed(struct shard_call *c, int status, const struct fsm_result *r)
 {
 	struct node *n = c->arg;
 
 	(void)status; /* A later tick retries until the table shows the change. */
 	(void)r;
 	state_of(n)->proposing = false;
-	node_members_refresh(n);
+	node_table_refresh(n);
 }
 
-static void propose_node_gone(struct node *n, const struct member *m)
+static void propose_node_gone(struct node *n, const struct node_row *m)
 {
-	struct member gone = *m;
+	struct node_row gone = *m;
 	struct system_cmd cmd;
 
-	gone.state = PLACE_GONE;
+	gone.state = NODE_STATE_GONE;
 	gone.successor = 0;
 	cmd = system_cmd_set_node(NODE_SET, &gone);
 	state_of(n)->proposing = true;
-	state_of(n)->call = (struct node_call){ .cb = on_proposed, .arg = n };
+	state_of(n)->call = (struct shard_call){ .cb = on_proposed, .arg = n };
 	node_propose_system(n, 0, &cmd, &state_of(n)->call);
 }
 
@@ -72,7 +72,7 @@ static void record_node_gone(struct node *n, unsigned id)
 
 	state_of(n)->marker.marked |= 1ull << id;
 	log_event(LOG_INFO, "node_abandoned", "peer=%u", id);
-	if (recovered_save(node_env(n)->disk, &state_of(n)->marker, &e))
+	if (recovery_marker_save(node_env(n)->disk, &state_of(n)->marker, &e))
 		node_fatal(n, &e);
 }
 
@@ -80,44 +80,45 @@ static void record_node_gone(struct node *n, unsigned id)
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
-	const struct members *t = node_members(n);
-	struct recovered *r = &state_of(n)->marker;
+	const struct node_table *t = node_table_get(n);
+	struct recovery_marker *r = &state_of(n)->marker;
 	uint64_t remaining = r->dead & ~r->marked;
 	unsigned id;
 
-	if (!r->phase || !remaining || !recovered_bit(r->takes, 0) || state_of(n)->proposing ||
+	if (!r->phase || !remaining || !shard_bitmap_test(r->kept, 0) || state_of(n)->proposing ||
 	    now_ms < state_of(n)->retry_ms || node_is_stopping(n) ||
-	    !shard_works(node_shard(n, 0)) || node_shard(n, 0)->role != GROUP_LEADER || !t->epoch)
+	    !shard_is_healthy(node_shard(n, 0)) || node_shard(n, 0)->role != RAFT_GROUP_LEADER ||
+	    !t->epoch)
 		return;
 	state_of(n)->retry_ms = now_ms + RETRY_MS;
 	for (id = 1; !(remaining >> id & 1); id++)
 		;
 	/* Wait until the bootstrap node has been registered. */
-	if (t->m[id].state == PLACE_NONE && node_config(n)->meta.founders >> id & 1 &&
-	    !(t->founders >> id & 1))
+	if (t->rows[id].state == NODE_STATE_NONE &&
+	    node_config(n)->meta.bootstrap_nodes >> id & 1 && !(t->bootstrap_nodes >> id & 1))
 		return;
-	if (t->m[id].state == PLACE_NONE || t->m[id].state == PLACE_GONE)
+	if (t->rows[id].state == NODE_STATE_NONE || t->rows[id].state == NODE_STATE_GONE)
 		record_node_gone(n, id);
 	else
-		propose_node_gone(n, &t->m[id]);
+		propose_node_gone(n, &t->rows[id]);
 }
 
-const struct recovered *node_recovered(const struct node *n)
+const struct recovery_marker *node_recovery_marker(const struct node *n)
 {
 	return &state_of(n)->marker;
 }
 
-int node_recovered_noted(struct node *n, struct err *e)
+int node_acknowledge_recovery(struct node *n, struct err *e)
 {
-	struct recovered r = state_of(n)->marker;
+	struct recovery_marker r = state_of(n)->marker;
 	int rv;
 
-	if (r.phase != RECOVERED_DONE)
+	if (r.phase != RECOVERY_DONE)
 		return err_set(e, ERR_NOT_FOUND,
 			       r.phase ? "the unsafe recovery has already been acknowledged" :
 					 "this node has no unsafe recovery to acknowledge");
-	r.phase = RECOVERED_NOTED;
-	rv = recovered_save(node_env(n)->disk, &r, e);
+	r.phase = RECOVERY_ACKNOWLEDGED;
+	rv = recovery_marker_save(node_env(n)->disk, &r, e);
 	if (!rv)
 		state_of(n)->marker = r;
 	return rv;
@@ -125,9 +126,9 @@ int node_recovered_noted(struct node *n, struct err *e)
 
 int recovery_state_save(struct node *n, struct err *e)
 {
-	struct recovered *marker = &state_of(n)->marker;
+	struct recovery_marker *marker = &state_of(n)->marker;
 
-	return marker->phase ? recovered_save(node_env(n)->disk, marker, e) : 0;
+	return marker->phase ? recovery_marker_save(node_env(n)->disk, marker, e) : 0;
 }
 
 static void on_close(void *arg)

@@ -9,7 +9,7 @@ struct node;
 
 /* Loads the recovery marker. Call before the journal is opened. Returns 0, or ERR_CONFIG if an
  * unsafe recovery was interrupted. */
-int recovered_begin(struct node *n, struct err *e);
+int recovery_state_load(struct node *n, struct err *e);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct recovery_state *recovery_state_create(struct node *n);

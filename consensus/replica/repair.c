@@ -51,15 +51,15 @@ static bool try_close_replica(struct shard *s)
 	if (!s->group && !s->store)
 		return true;
 	if (s->group) {
-		group_stop(s->group);
-		group_run(s->group); /* completes pending requests */
-		if (!group_quiet(s->group))
+		raft_group_stop(s->group);
+		raft_group_run(s->group); /* completes pending requests */
+		if (!raft_group_is_idle(s->group))
 			return false;
 	}
-	if (snapshot_sender_has_export(s) || s->marking || scrub_busy(s) ||
+	if (snapshot_sender_has_export(s) || s->recording_ckpt || scrub_busy(s) ||
 	    !list_empty(&s->reads) || (s->store && store_checkpoint_running(s->store)))
 		return false;
-	shard_shut(s);
+	shard_close_replica(s);
 	return true;
 }
 
@@ -67,8 +67,8 @@ static uint64_t next_peer(const struct node *n, uint64_t after)
 {
 	uint64_t k, peer;
 
-	for (k = 1; k <= NET_NODE_MAX; k++) {
-		peer = (after + k) % NET_NODE_MAX;
+	for (k = 1; k <= NODE_ID_LIMIT; k++) {
+		peer = (after + k) % NODE_ID_LIMIT;
 		if (peer && peer != node_id(n) &&
 		    node_env(n)->net->ops->is_up(node_env(n)->net, peer))
 			return peer;
@@ -82,13 +82,13 @@ static void request_snapshot(struct shard *s, uint64_t now_ms)
 	struct buf *b;
 	uint64_t peer = next_peer(n, shard_state(s)->last_peer);
 
-	shard_state(s)->next_request_ms = now_ms + REPAIR_ASK_MS;
+	shard_state(s)->next_request_ms = now_ms + REPAIR_RETRY_MS;
 	if (!peer)
 		return;
 	shard_state(s)->last_peer = peer;
 	b = node_message_begin(n, MSG_REPAIR_REQUEST);
 	buf_u32(b, s->id);
-	buf_u64(b, journal_shard(node_journal(n), s->id)->mark_index);
+	buf_u64(b, journal_shard(node_journal(n), s->id)->checkpoint_index);
 	node_message_send(n, peer);
 }
 
@@ -96,7 +96,7 @@ void repair_tick(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
 
-	if (shard_state(s)->trusted && s->fault == FAULT_UNSURE && !replica_is_retiring(s) &&
+	if (shard_state(s)->trusted && s->fault == FAULT_DIVERGED && !replica_is_retiring(s) &&
 	    !node_is_stopping(n) && !install_running(s) && try_close_replica(s)) {
 		shard_state(s)->trusted = false;
 		shard_reopen(s);
@@ -109,10 +109,10 @@ void repair_tick(struct shard *s, uint64_t now_ms)
 		request_snapshot(s, now_ms);
 }
 
-bool repair_takes(const struct shard *s, const struct snap_manifest *m)
+bool repair_accepts_snapshot(const struct shard *s, const struct snap_manifest *m)
 {
 	return s->fault == FAULT_STATE && !s->group && !s->store &&
-	       m->index >= journal_shard(node_journal(s->node), s->id)->mark_index;
+	       m->index >= journal_shard(node_journal(s->node), s->id)->checkpoint_index;
 }
 
 void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_t generation,
@@ -122,14 +122,14 @@ void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_
 	const struct journal_shard *js = journal_shard(j, s->id);
 
 	r->shard = s->id;
-	r->install = generation;
+	r->install_generation = generation;
 	r->install_index = m->index;
 	r->install_term = m->term;
 	/* Keep the log if it matches the snapshot. Indexes before its first entry are
 	 * checkpointed, so they match. */
-	r->install_keeps = m->index <= js->last_index &&
-			   (m->index < js->first_index ||
-			    journal_term(j, s->id, m->index) == m->term);
+	r->install_keeps_log = m->index <= js->last_index &&
+			       (m->index < js->first_index ||
+				journal_term(j, s->id, m->index) == m->term);
 	/* Adopt the snapshot's newer term, without a vote. */
 	if (js->term < m->term) {
 		r->has_vote = true;
@@ -139,7 +139,7 @@ void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_
 
 const char *repair_state(const struct shard *s)
 {
-	if (s->fault == FAULT_UNSURE)
+	if (s->fault == FAULT_DIVERGED)
 		return "diverged";
 	if (s->fault != FAULT_STATE)
 		return replica_state_lost(s) ? "replace" : "";
@@ -155,7 +155,7 @@ int node_repair(struct node *n, uint32_t shard, struct err *e)
 	struct shard *s;
 	uint64_t peer;
 
-	if (shard >= node_shards(n) || node_shard(n, shard)->absent)
+	if (shard >= node_shard_count(n) || node_shard(n, shard)->absent)
 		return err_set(e, ERR_NOT_FOUND, "this node has no replica of shard %u", shard);
 	s = node_shard(n, shard);
 	if (s->fault == FAULT_STATE)
@@ -172,34 +172,34 @@ int node_repair(struct node *n, uint32_t shard, struct err *e)
 		return err_set(e, ERR_BUSY,
 			       "cannot repair the replica during its creation, removal, snapshot "
 			       "installation or shutdown");
-	if (s->fault == FAULT_UNSURE) {
+	if (s->fault == FAULT_DIVERGED) {
 		/* The operator has chosen another replica as authoritative. */
 		s->fault = FAULT_STATE;
 		shard_state(s)->trusted = false;
 		return 0;
 	}
-	if (s->role == GROUP_LEADER) {
-		for (peer = 1; peer < NET_NODE_MAX; peer++)
-			if (node_peer_fit(n, s, peer, node_now_ms(n), 0) &&
-			    !group_transfer(s->group, peer))
+	if (s->role == RAFT_GROUP_LEADER) {
+		for (peer = 1; peer < NODE_ID_LIMIT; peer++)
+			if (node_peer_can_lead(n, s, peer, node_now_ms(n), 0) &&
+			    !raft_group_transfer(s->group, peer))
 				break;
 		return err_set(
 			e, ERR_BUSY,
 			"cannot repair the replica until its leadership has been transferred");
 	}
-	err_set(&reason, ERR_DAMAGED, "an operator requested a repair");
-	shard_leave(s, FAULT_STATE, &reason);
+	err_set(&reason, ERR_CORRUPT, "an operator requested a repair");
+	shard_fail(s, FAULT_STATE, &reason);
 	return 0;
 }
 
-int node_believe(struct node *n, uint32_t shard, struct err *e)
+int node_trust_replica(struct node *n, uint32_t shard, struct err *e)
 {
 	struct shard *s;
 
-	if (shard >= node_shards(n) || node_shard(n, shard)->absent)
+	if (shard >= node_shard_count(n) || node_shard(n, shard)->absent)
 		return err_set(e, ERR_NOT_FOUND, "this node has no replica of shard %u", shard);
 	s = node_shard(n, shard);
-	if (s->fault != FAULT_UNSURE)
+	if (s->fault != FAULT_DIVERGED)
 		return err_set(e, ERR_INVALID,
 			       "cannot declare the replica authoritative: it has not "
 			       "diverged");
@@ -214,7 +214,7 @@ struct quarantine_job {
 	uint32_t shard, generation;
 	const char *dir; /* the directory being moved */
 	/* Existing quarantine IDs, and the newest. */
-	unsigned numbers[2 * REPAIR_KEPT_MAX], n, last;
+	unsigned numbers[2 * REPAIR_QUARANTINE_MAX], n, last;
 	unsigned delete_through; /* IDs up to this one are deleted */
 	int rv;
 	struct err *e;
@@ -234,7 +234,7 @@ static void collect_quarantine_id(void *arg, const char *name, bool is_dir)
 		return;
 	/* The listing is sorted by name, and therefore by ID. */
 	k->last = number;
-	if (k->n == 2 * REPAIR_KEPT_MAX)
+	if (k->n == 2 * REPAIR_QUARANTINE_MAX)
 		memmove(k->numbers, k->numbers + 1, --k->n * sizeof k->numbers[0]);
 	k->numbers[k->n++] = number;
 }
@@ -265,7 +265,8 @@ static void quarantine_file(void *arg, const char *name, bool is_dir)
 	k->rv = k->disk->ops->rename(k->disk, from, to, k->e);
 }
 
-int repair_keep(struct disk *d, uint32_t shard, uint32_t generation, unsigned *n, struct err *e)
+int repair_quarantine(struct disk *d, uint32_t shard, uint32_t generation, unsigned *n,
+		      struct err *e)
 {
 	static const char *const dirs[] = { "", "/seg" };
 	struct quarantine_job k = { .disk = d, .shard = shard, .generation = generation, .e = e };
@@ -275,8 +276,8 @@ int repair_keep(struct disk *d, uint32_t shard, uint32_t generation, unsigned *n
 	k.rv = d->ops->mkdir(d, QUARANTINE_DIR, e);
 	if (!k.rv)
 		k.rv = d->ops->list(d, QUARANTINE_DIR, collect_quarantine_id, &k, e);
-	if (!k.rv && k.n >= REPAIR_KEPT_MAX) {
-		k.delete_through = k.numbers[k.n - REPAIR_KEPT_MAX];
+	if (!k.rv && k.n >= REPAIR_QUARANTINE_MAX) {
+		k.delete_through = k.numbers[k.n - REPAIR_QUARANTINE_MAX];
 		k.rv = d->ops->list(d, QUARANTINE_DIR, delete_if_expired, &k, e);
 	}
 	*n = ++k.last;
@@ -301,14 +302,14 @@ static void on_repair_request(void *arg, uint64_t peer, struct cursor *c)
 	uint64_t min_index = cursor_u64(c);
 	struct shard *s;
 
-	if (!cursor_done(c) || shard >= node_shards(n)) {
+	if (!cursor_done(c) || shard >= node_shard_count(n)) {
 		log_event(LOG_WARN, "peer_message_invalid",
 			  "peer=%" PRIu64 " reason=\"malformed repair request\"", peer);
 		return;
 	}
 	s = node_shard(n, shard);
 	/* No response is needed: the requester moves on to its next peer. */
-	if (!shard_works(s) || node_is_stopping(n) ||
+	if (!shard_is_healthy(s) || node_is_stopping(n) ||
 	    store_meta(s->store)->applied_index < min_index)
 		return;
 	if (!shard_state(s)->requesters || min_index > shard_state(s)->min_index)
@@ -317,18 +318,18 @@ static void on_repair_request(void *arg, uint64_t peer, struct cursor *c)
 	shard_state(s)->requested_ms = node_now_ms(n);
 }
 
-bool repair_wants_checkpoint(const struct shard *s)
+bool repair_needs_checkpoint(const struct shard *s)
 {
 	/* A snapshot needs at least one checkpoint. */
 	return shard_state(s)->requesters &&
 	       (!s->durable_index || s->durable_index < shard_state(s)->min_index);
 }
 
-uint64_t repair_askers(struct shard *s, uint64_t now_ms)
+uint64_t repair_waiting_peers(struct shard *s, uint64_t now_ms)
 {
-	if (now_ms - shard_state(s)->requested_ms > REPAIR_ASKED_MS)
+	if (now_ms - shard_state(s)->requested_ms > REPAIR_REQUEST_TTL_MS)
 		shard_state(s)->requesters = 0;
-	return repair_wants_checkpoint(s) ? 0 : shard_state(s)->requesters;
+	return repair_needs_checkpoint(s) ? 0 : shard_state(s)->requesters;
 }
 
 uint64_t repair_min_index(const struct shard *s)

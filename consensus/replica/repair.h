@@ -22,9 +22,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define REPAIR_ASK_MS 1000    /* interval between requests to successive peers */
-#define REPAIR_ASKED_MS 10000 /* lifetime of a received request */
-#define REPAIR_KEPT_MAX 4     /* shard directories kept in quarantine per node */
+#define REPAIR_RETRY_MS 1000	    /* interval between requests to successive peers */
+#define REPAIR_REQUEST_TTL_MS 10000 /* lifetime of a received request */
+#define REPAIR_QUARANTINE_MAX 4	    /* shard directories kept in quarantine per node */
 
 struct node;
 struct shard;
@@ -37,7 +37,7 @@ struct journal_req;
 void repair_tick(struct shard *s, uint64_t now_ms);
 
 /* Returns true if the faulty replica is closed and the snapshot is recent enough to repair it. */
-bool repair_takes(const struct shard *s, const struct snap_manifest *m);
+bool repair_accepts_snapshot(const struct shard *s, const struct snap_manifest *m);
 
 /* Fills in the journal request that activates directory `generation`. The caller sets the
  * callback. */
@@ -47,17 +47,18 @@ void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_
 /* Moves the files of a shard directory to quarantine/ID-SHARD-GENERATION-NAME, deletes the
  * oldest sets beyond REPAIR_QUARANTINE_MAX, and stores the new ID in *n. Blocks, so call it on
  * the helper thread. Returns 0 or a disk error. */
-int repair_keep(struct disk *d, uint32_t shard, uint32_t generation, unsigned *n, struct err *e);
+int repair_quarantine(struct disk *d, uint32_t shard, uint32_t generation, unsigned *n,
+		      struct err *e);
 
 /* Returns the name of the current repair phase, or "" if the replica needs no repair. */
 const char *repair_state(const struct shard *s);
 
 /* Returns the peers that wait for a snapshot of this healthy replica, one bit per node ID.
  * Returns 0 while a checkpoint is needed first. */
-uint64_t repair_askers(struct shard *s, uint64_t now_ms);
+uint64_t repair_waiting_peers(struct shard *s, uint64_t now_ms);
 
 /* Returns true if a waiting peer needs a newer checkpoint than the replica has. */
-bool repair_wants_checkpoint(const struct shard *s);
+bool repair_needs_checkpoint(const struct shard *s);
 
 /* Returns the lowest snapshot index that satisfies all waiting peers. */
 uint64_t repair_min_index(const struct shard *s);

@@ -74,8 +74,8 @@ static void set_replica_state(struct shard *s, enum replica_state state, uint64_
 	struct replicameta *m = &state_of(s->node)->meta;
 
 	m->shard[s->id].state = state;
-	m->shard[s->id].life = replica_id;
-	shard_state(s)->meta_generation = ++m->generation;
+	m->shard[s->id].replica_id = replica_id;
+	shard_state(s)->meta_generation = ++m->seq;
 }
 
 /* Returns true if the replica's last state change is on disk. */
@@ -109,7 +109,7 @@ static void on_meta_written(struct disk_work *w)
 		node_fatal(n, &r->err);
 		return;
 	}
-	r->durable = r->write_copy.generation;
+	r->durable = r->write_copy.seq;
 	node_request_tick(n);
 }
 
@@ -117,7 +117,7 @@ static void save_if_changed(struct node *n, uint64_t now_ms)
 {
 	struct replica_manager *r = state_of(n);
 
-	if (r->writing || r->durable == r->meta.generation || now_ms < r->retry_ms)
+	if (r->writing || r->durable == r->meta.seq || now_ms < r->retry_ms)
 		return;
 	r->writing = true;
 	r->write_copy = r->meta;
@@ -142,7 +142,7 @@ static void on_log_discarded(struct journal_req *req)
 static void discard_log(struct shard *s)
 {
 	struct node *n = s->node;
-	uint32_t generation = journal_shard(node_journal(n), s->id)->incarnation;
+	uint32_t generation = journal_shard(node_journal(n), s->id)->generation;
 	struct err e = { 0 };
 
 	if (generation < shard_state(s)->max_generation)
@@ -151,7 +151,7 @@ static void discard_log(struct shard *s)
 	shard_state(s)->phase = RETIRE_DISCARDING;
 	shard_state(s)->discard =
 		(struct journal_req){ .shard = s->id,
-				      .install = (generation ? generation : 1) + 2,
+				      .install_generation = (generation ? generation : 1) + 2,
 				      .cb = on_log_discarded,
 				      .arg = s };
 	if (journal_submit(node_journal(n), &shard_state(s)->discard)) {
@@ -164,10 +164,11 @@ static void discard_log(struct shard *s)
 static void quiesce_replica(struct shard *s)
 {
 	if (s->group) {
-		group_freeze(s->group, true);
+		raft_group_freeze(s->group, true);
 		shard_refresh_deadline(s);
 	}
-	if (!snap_gone(s) || s->marking || (s->store && store_checkpoint_running(s->store)))
+	if (!install_abort_transfers(s) || s->recording_ckpt ||
+	    (s->store && store_checkpoint_running(s->store)))
 		return;
 	shard_state(s)->phase = RETIRE_SAVING;
 	set_replica_state(s, REPLICA_ABSENT, 0);
@@ -178,19 +179,19 @@ static void close_replica(struct shard *s)
 	struct node *n = s->node;
 
 	if (s->group) {
-		group_run(s->group);
-		if (node_is_halted(n) || !list_empty(&s->reads) || !group_quiet(s->group) ||
-		    s->role == GROUP_LEADER)
+		raft_group_run(s->group);
+		if (node_is_halted(n) || !list_empty(&s->reads) || !raft_group_is_idle(s->group) ||
+		    s->role == RAFT_GROUP_LEADER)
 			return;
 	}
 	if (!s->absent) {
 		log_event(LOG_INFO, "replica_retired", "shard=%u", s->id);
-		shard_end(s);
+		shard_retire_replica(s);
 		shard_state(s)->state_lost = false;
 	}
 	journal_hold(node_journal(n), s->id, UINT64_MAX);
 	shard_state(s)->phase = RETIRE_DELETING;
-	snap_clean(s, journal_shard(node_journal(n), s->id)->incarnation);
+	install_cleanup(s, journal_shard(node_journal(n), s->id)->generation);
 }
 
 static void advance_retirement(struct shard *s)
@@ -203,7 +204,7 @@ static void advance_retirement(struct shard *s)
 		if (!state_is_durable(s))
 			break;
 		if (s->group)
-			group_void(s->group);
+			raft_group_discard(s->group);
 		discard_log(s);
 		break;
 	case RETIRE_CLOSING:
@@ -225,13 +226,13 @@ static void start_creation(struct node *n, struct shard *s)
 	uint64_t replica_id = 0;
 
 	if (!s->absent || shard_state(s)->phase || shard_state(s)->creating ||
-	    node_is_stopping(n) || disk_monitor_level(n) >= LEVEL_REFUSE ||
+	    node_is_stopping(n) || disk_monitor_level(n) >= PRESSURE_REFUSE ||
 	    journal_shard(node_journal(n), s->id)->faulty)
 		return; /* The leader repeats its request. */
 	while (!replica_id)
 		replica_id = rand_u64(node_env(n)->rand);
 	shard_state(s)->creating = true;
-	set_replica_state(s, REPLICA_HERE, replica_id);
+	set_replica_state(s, REPLICA_PRESENT, replica_id);
 	node_request_tick(n);
 }
 
@@ -242,9 +243,10 @@ static void finish_creation(struct shard *s)
 	if (!state_is_durable(s))
 		return;
 	shard_state(s)->creating = false;
-	s->life = m->shard[s->id].life;
-	log_event(LOG_INFO, "replica_created", "shard=%u replica_id=%016" PRIx64, s->id, s->life);
-	shard_begin(s);
+	s->replica_id = m->shard[s->id].replica_id;
+	log_event(LOG_INFO, "replica_created", "shard=%u replica_id=%016" PRIx64, s->id,
+		  s->replica_id);
+	shard_create_replica(s);
 }
 
 /* ---- Lost Raft state and corruption (decision 0018) -------------------------------------- */
@@ -252,53 +254,53 @@ static void finish_creation(struct shard *s)
 static bool has_other_replicas(const struct shard *s)
 {
 	const struct store_meta *m = s->store ? store_meta(s->store) : NULL;
-	struct group_conf c;
+	struct raft_group_conf c;
 	unsigned i;
 
-	if (!m || !m->conf_len || group_conf_decode(&c, m->conf_index, m->conf, m->conf_len))
-		return node_config(s->node)->n_members > 1 || s->life;
+	if (!m || !m->conf_len || raft_group_conf_decode(&c, m->conf_index, m->conf, m->conf_len))
+		return node_config(s->node)->n_bootstrap_nodes > 1 || s->replica_id;
 	for (i = 0; i < c.n; i++)
 		if (c.members[i].id != node_id(s->node))
 			return true;
 	return false;
 }
 
-void replica_forgets(struct shard *s)
+void replica_mark_state_lost(struct shard *s)
 {
 	/* A sole replica cannot be replaced, and an operator may still be able to fix its disk. */
 	if (shard_state(s)->state_lost || !has_other_replicas(s))
 		return;
 	shard_state(s)->state_lost = true;
-	set_replica_state(s, REPLICA_FORGOT, s->life);
+	set_replica_state(s, REPLICA_STATE_LOST, s->replica_id);
 	log_event(LOG_ERROR, "replica_state_lost", "shard=%u replica_id=%016" PRIx64, s->id,
-		  s->life);
+		  s->replica_id);
 }
 
-bool replica_is_lost(const struct shard *s)
+bool replica_loss_is_durable(const struct shard *s)
 {
 	return shard_state(s)->state_lost && state_is_durable(s);
 }
 
 static uint32_t current_generation(const struct shard *s)
 {
-	uint32_t i = journal_shard(node_journal(s->node), s->id)->incarnation;
+	uint32_t i = journal_shard(node_journal(s->node), s->id)->generation;
 
 	return i ? i : 1;
 }
 
-void replica_damaged(struct shard *s)
+void replica_mark_corrupt(struct shard *s)
 {
 	struct replicameta *m = &state_of(s->node)->meta;
 
-	if (replica_was_damaged(s))
+	if (replica_is_marked_corrupt(s))
 		return;
-	m->shard[s->id].damaged = current_generation(s);
-	m->generation++;
+	m->shard[s->id].corrupt_generation = current_generation(s);
+	m->seq++;
 }
 
-bool replica_was_damaged(const struct shard *s)
+bool replica_is_marked_corrupt(const struct shard *s)
 {
-	return state_of(s->node)->meta.shard[s->id].damaged == current_generation(s);
+	return state_of(s->node)->meta.shard[s->id].corrupt_generation == current_generation(s);
 }
 
 /* The leader asks for a new replica here, which shows that the lost one has left the group. */
@@ -309,16 +311,16 @@ static void retire_lost_replica(struct shard *s)
 	node_request_tick(s->node);
 }
 
-int replicas_settle(struct node *n, struct err *e)
+int replica_manager_flush(struct node *n, struct err *e)
 {
 	struct replica_manager *r = state_of(n);
 	int rv;
 
-	if (r->durable == r->meta.generation)
+	if (r->durable == r->meta.seq)
 		return 0;
 	rv = replicameta_save(node_env(n)->disk, &r->meta, e);
 	if (!rv)
-		r->durable = r->meta.generation;
+		r->durable = r->meta.seq;
 	/* On a full disk the save is retried later. The loss is not reported until then. */
 	return rv == ERR_NOSPACE ? 0 : rv;
 }
@@ -331,22 +333,22 @@ static void on_create_request(void *arg, uint64_t peer, struct cursor *c)
 	uint32_t shard = cursor_u32(c);
 	struct shard *s;
 
-	if (!cursor_done(c) || shard >= node_shards(n)) {
+	if (!cursor_done(c) || shard >= node_shard_count(n)) {
 		node_log_malformed(peer, MSG_REPLICA_CREATE);
 		return;
 	}
 	s = node_shard(n, shard);
 	/* An existing replica contacts the leader, which adds it or reports that it was
 	 * removed. */
-	if (shard_works(s) && !shard_state(s)->phase)
-		group_tell_joining(s->group);
-	else if (replica_is_lost(s))
+	if (shard_is_healthy(s) && !shard_state(s)->phase)
+		raft_group_announce(s->group);
+	else if (replica_loss_is_durable(s))
 		retire_lost_replica(s);
 	else
 		start_creation(n, s);
 }
 
-void replica_ask(struct node *n, uint32_t shard, uint64_t peer)
+void replica_request_creation(struct node *n, uint32_t shard, uint64_t peer)
 {
 	struct buf *msg = node_message_begin(n, MSG_REPLICA_CREATE);
 
@@ -361,11 +363,11 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct node *n = arg;
 	uint32_t i;
 
-	for (i = 0; i < node_shards(n) && !node_is_halted(n); i++) {
+	for (i = 0; i < node_shard_count(n) && !node_is_halted(n); i++) {
 		struct shard *s = node_shard(n, i);
 
-		if (!shard_state(s)->phase && shard_works(s) && !node_is_stopping(n) &&
-		    group_removed(s->group))
+		if (!shard_state(s)->phase && shard_is_healthy(s) && !node_is_stopping(n) &&
+		    raft_group_is_removed(s->group))
 			shard_state(s)->phase = RETIRE_QUIESCING;
 		/* During shutdown, the early phases are left for the next start. */
 		if (shard_state(s)->phase &&
@@ -385,7 +387,7 @@ static void on_shard_directory(void *arg, const char *name, bool is_dir)
 	int end = 0;
 
 	if (!is_dir || sscanf(name, "%4u-%u%n", &shard, &generation, &end) != 2 || name[end] ||
-	    shard >= node_shards(n))
+	    shard >= node_shard_count(n))
 		return;
 	if (generation > shard_state(node_shard(n, shard))->max_generation)
 		shard_state(node_shard(n, shard))->max_generation = generation;
@@ -393,7 +395,7 @@ static void on_shard_directory(void *arg, const char *name, bool is_dir)
 		shard_state(node_shard(n, shard))->phase = RETIRE_CLOSING;
 }
 
-int replicas_open(struct node *n, struct err *e)
+int replica_manager_load(struct node *n, struct err *e)
 {
 	struct replica_manager *r = state_of(n);
 	uint32_t i;
@@ -404,25 +406,25 @@ int replicas_open(struct node *n, struct err *e)
 	rv = replicameta_open(node_env(n)->disk, &r->meta, e);
 	if (rv)
 		return rv;
-	r->durable = r->meta.generation;
-	for (i = 0; i < node_shards(n); i++) {
+	r->durable = r->meta.seq;
+	for (i = 0; i < node_shard_count(n); i++) {
 		const struct journal_shard *js = journal_shard(node_journal(n), i);
 		struct shard *s = node_shard(n, i);
 		enum replica_state state = r->meta.shard[i].state;
-		bool has_log = js->last_index || js->mark_index;
+		bool has_log = js->last_index || js->checkpoint_index;
 
 		/* The journal shows a creation or retirement, which replicas.meta must have
 		 * recorded. */
-		if (state == REPLICA_UNTOLD &&
-		    (node_config(n)->joined ? has_log : js->incarnation > 1 && !has_log))
-			return err_set(e, ERR_DAMAGED,
+		if (state == REPLICA_INITIAL &&
+		    (node_config(n)->joined ? has_log : js->generation > 1 && !has_log))
+			return err_set(e, ERR_CORRUPT,
 				       "cannot identify the local replica of shard %u: "
 				       "replicas.meta is missing; nothing was changed",
 				       i);
 		s->absent = state == REPLICA_ABSENT ||
-			    (state == REPLICA_UNTOLD && node_config(n)->joined);
-		shard_state(s)->state_lost = state == REPLICA_FORGOT;
-		s->life = r->meta.shard[i].life;
+			    (state == REPLICA_INITIAL && node_config(n)->joined);
+		shard_state(s)->state_lost = state == REPLICA_STATE_LOST;
+		s->replica_id = r->meta.shard[i].replica_id;
 		/* Discard the log again if its discard record is missing or may be corrupt. */
 		if (s->absent && (has_log || js->faulty))
 			shard_state(s)->phase = RETIRE_SAVING;
@@ -447,7 +449,7 @@ bool replica_is_retiring(const struct shard *s)
 
 void replica_manager_rewrite(struct node *n)
 {
-	state_of(n)->meta.generation++;
+	state_of(n)->meta.seq++;
 }
 
 static void on_close(void *arg)
@@ -463,7 +465,7 @@ static const struct subsystem_ops handlers = {
 struct replica_manager *replica_manager_create(struct node *n)
 {
 	struct replica_manager *state =
-		xcalloc(1, sizeof *state + node_shards(n) * sizeof state->shards[0]);
+		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
 
 	state->node = n;
 	node_register(n, &handlers, n);

@@ -13,27 +13,27 @@ struct node;
 struct shard;
 
 /* Reads replicas.meta and determines which replicas exist. Call before the shards are opened.
- * Returns 0, ERR_DAMAGED if the file is needed but missing, or an error from reading it. */
-int replicas_open(struct node *n, struct err *e);
+ * Returns 0, ERR_CORRUPT if the file is needed but missing, or an error from reading it. */
+int replica_manager_load(struct node *n, struct err *e);
 
 /* Synchronously saves the faults that were found while the shards were opened. On a full disk it
  * returns 0 and retries in the background. */
-int replicas_settle(struct node *n, struct err *e);
+int replica_manager_flush(struct node *n, struct err *e);
 
 /* Asks `peer` to create an empty replica of `shard`. There is no response; the caller retries. */
-void replica_ask(struct node *n, uint32_t shard, uint64_t peer);
+void replica_request_creation(struct node *n, uint32_t shard, uint64_t peer);
 
 /* Records that the replica may have lost votes or entries and must be replaced. Does nothing if
  * the replica is the only one of its shard. */
-void replica_forgets(struct shard *s);
+void replica_mark_state_lost(struct shard *s);
 
 /* Returns true once that loss is durable in replicas.meta, and may therefore be reported. */
-bool replica_is_lost(const struct shard *s);
+bool replica_loss_is_durable(const struct shard *s);
 
 /* Record and test that the replica's current directory is corrupt. The record is saved, so that a
  * restart does not serve the corrupt data again. */
-void replica_damaged(struct shard *s);
-bool replica_was_damaged(const struct shard *s);
+void replica_mark_corrupt(struct shard *s);
+bool replica_is_marked_corrupt(const struct shard *s);
 
 /* Returns true if the replica may have lost Raft state, even if that is not saved yet. */
 bool replica_state_lost(const struct shard *s);

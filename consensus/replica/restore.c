@@ -35,14 +35,14 @@ int restore_shard(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
 	int rv;
 
 	put_u32(epoch_row, config->epoch);
-	group_conf_founders(config->founders, config->n_founders, &conf);
+	raft_group_conf_initial(config->bootstrap_nodes, config->n_bootstrap_nodes, &conf);
 	edit.conf = conf.data;
 	edit.conf_len = (uint32_t)conf.len;
-	rv = snap_edit_rows(disk, m, RESTORE_INCARNATION, RESTORE_ROWS, &edit, e);
+	rv = snap_edit_rows(disk, m, RESTORE_GENERATION, RESTORE_ROWS, &edit, e);
 	buf_release(&conf);
 	if (rv)
 		return rv;
-	check = snap_check_new(disk, kv, kv_arg, m, RESTORE_INCARNATION);
+	check = snap_check_new(disk, kv, kv_arg, m, RESTORE_GENERATION);
 	while (!rv && !done)
 		rv = snap_check_step(check, &done, e);
 	snap_check_free(check);
@@ -58,7 +58,7 @@ void restore_requests(const struct snap_manifest *m, struct journal_req *vote,
 	/* Record the term without a vote. The next leader is elected in a later term. */
 	vote->has_vote = true;
 	vote->term = m->term;
-	install->install = RESTORE_INCARNATION;
+	install->install_generation = RESTORE_GENERATION;
 	install->install_index = m->index;
 	install->install_term = m->term;
 }

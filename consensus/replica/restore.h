@@ -20,11 +20,11 @@
 #include "log/store/snapshot.h"
 
 #define RESTORE_ROWS "rows.in"
-#define RESTORE_INCARNATION 1u
+#define RESTORE_GENERATION 1u
 
 struct restore_config {
-	const uint64_t *founders; /* node IDs, at least one */
-	unsigned n_founders;
+	const uint64_t *bootstrap_nodes; /* node IDs, at least one */
+	unsigned n_bootstrap_nodes;
 	uint32_t epoch; /* must exceed the backup's cluster epoch */
 };
 
@@ -33,7 +33,7 @@ struct restore_config {
 uint32_t restore_epoch(uint32_t old, const void *salt, size_t n);
 
 /* Rewrites the shard's rows for the new cluster, then verifies and syncs all files, so that
- * store_open() can open them. Updates `m` to match. Blocks. Returns 0, ERR_DAMAGED if the files
+ * store_open() can open them. Updates `m` to match. Blocks. Returns 0, ERR_CORRUPT if the files
  * do not match the manifest, or a disk error. */
 int restore_shard(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
 		  const struct restore_config *config, struct snap_manifest *m, struct err *e);

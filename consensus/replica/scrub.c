@@ -72,7 +72,7 @@ static void free_pass(struct scrub_pass *p)
 	free(p);
 }
 
-void scrub_gone(struct shard *s)
+void scrub_cancel(struct shard *s)
 {
 	struct scrub_pass *p = state_of(s->node)->pass;
 
@@ -115,10 +115,10 @@ static void record_outcome(struct scrub_pass *p, bool corrupt)
 	shard_state(s)->ended_wall_ms = clock_wall_ms(node_env(n)->clock);
 	metric_add(M_SCRUB_PASSES, 1);
 	metric_set(M_SCRUB_LAST, shard_state(s)->ended_wall_ms / 1000);
-	if (progress.indexes) {
-		metric_add(M_SCRUB_ERRORS, progress.indexes);
+	if (progress.deleted_indexes) {
+		metric_add(M_SCRUB_ERRORS, progress.deleted_indexes);
 		log_event(LOG_WARN, "scrub_index_removed", "shard=%u removed=%u", s->id,
-			  progress.indexes);
+			  progress.deleted_indexes);
 	}
 	log_event(LOG_INFO, "scrubbed", "shard=%u bytes=%" PRIu64 " ms=%" PRIu64 " corrupt=%s",
 		  s->id, progress.bytes, node_now_ms(n) - p->started_ms, corrupt ? "yes" : "no");
@@ -134,8 +134,8 @@ static void handle_corruption(struct scrub_pass *p)
 		  log_quote(reason.msg));
 	record_outcome(p, true);
 	free_pass(p);
-	if (shard_works(s) && shard_has_peers(s))
-		shard_leave(s, FAULT_STATE, &reason);
+	if (shard_is_healthy(s) && shard_has_peers(s))
+		shard_fail(s, FAULT_STATE, &reason);
 }
 
 static void verify_slice(struct disk_work *w)
@@ -156,11 +156,11 @@ static void on_slice_done(struct disk_work *w)
 	node_work_finished(n);
 	if (node_is_halted(n))
 		return;
-	if (!shard_works(p->shard) || node_is_stopping(n) || replica_is_retiring(p->shard)) {
+	if (!shard_is_healthy(p->shard) || node_is_stopping(n) || replica_is_retiring(p->shard)) {
 		free_pass(p); /* A request for a pass stays pending. */
 		return;
 	}
-	if (p->status == ERR_DAMAGED) {
+	if (p->status == ERR_CORRUPT) {
 		handle_corruption(p);
 	} else if (p->status) {
 		struct err e = p->err;
@@ -178,7 +178,7 @@ static void on_slice_done(struct disk_work *w)
 /* Snapshot transfers take priority over scrubbing. */
 static bool can_scrub(const struct shard *s)
 {
-	return shard_works(s) && !replica_is_retiring(s) && !install_running(s) &&
+	return shard_is_healthy(s) && !replica_is_retiring(s) && !install_running(s) &&
 	       !snapshot_sender_has_export(s) && !node_is_stopping(s->node);
 }
 
@@ -208,7 +208,7 @@ static void continue_pass(struct scrub_pass *p)
 
 static bool pass_is_due(struct shard *s, uint64_t now_ms)
 {
-	uint64_t interval_ms = node_config(s->node)->scrub.every_ms;
+	uint64_t interval_ms = node_config(s->node)->scrub.interval_ms;
 
 	if (!can_scrub(s))
 		return false;
@@ -235,14 +235,14 @@ static void on_tick(void *arg, uint64_t now_ms)
 	struct scrub_pass *p = state_of(n)->pass;
 	uint32_t k;
 
-	if (scrub_own_tick(n, now_ms, bytes_per_tick(n), !p))
+	if (file_scrubber_tick(n, now_ms, bytes_per_tick(n), !p))
 		return;
-	for (k = 0; k < node_shards(n) && !p; k++) {
-		struct shard *s = node_shard(n, state_of(n)->next_shard++ % node_shards(n));
+	for (k = 0; k < node_shard_count(n) && !p; k++) {
+		struct shard *s = node_shard(n, state_of(n)->next_shard++ % node_shard_count(n));
 
 		if (!pass_is_due(s, now_ms))
 			continue;
-		shard_state(s)->next_ms = now_ms + node_config(n)->scrub.every_ms;
+		shard_state(s)->next_ms = now_ms + node_config(n)->scrub.interval_ms;
 		p = state_of(n)->pass = xcalloc(1, sizeof *p);
 		p->node = n;
 		p->shard = s;
@@ -260,7 +260,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 
 int node_scrub(struct node *n, uint32_t shard, struct err *e)
 {
-	if (shard >= node_shards(n) || node_shard(n, shard)->absent)
+	if (shard >= node_shard_count(n) || node_shard(n, shard)->absent)
 		return err_set(e, ERR_NOT_FOUND, "this node has no replica of shard %u", shard);
 	if (node_shard(n, shard)->faulty)
 		return err_set(e, ERR_INVALID,
@@ -275,14 +275,14 @@ void node_scrub_info(struct node *n, uint32_t shard, struct node_scrub_info *out
 	const struct scrub_pass *p = state_of(n)->pass;
 
 	memset(out, 0, sizeof *out);
-	out->waits = shard_state(s)->requested;
-	out->found = shard_state(s)->corrupt;
+	out->requested = shard_state(s)->requested;
+	out->corrupt = shard_state(s)->corrupt;
 	out->ended_s = shard_state(s)->ended_wall_ms / 1000;
 	out->bytes = shard_state(s)->bytes;
 	if (p && p->shard == s) {
 		struct scrub_progress progress;
 
-		out->runs = true;
+		out->running = true;
 		/* While a slice is running, only the helper thread may access the job's
 		 * counters. */
 		out->bytes = p->counted;
@@ -290,7 +290,7 @@ void node_scrub_info(struct node *n, uint32_t shard, struct node_scrub_info *out
 		if (!p->running) {
 			scrub_progress(p->job, &progress);
 			out->records = progress.records;
-			out->of = progress.of;
+			out->total_records = progress.total_records;
 		}
 	}
 }
@@ -317,8 +317,8 @@ static const struct subsystem_ops handlers = {
 
 struct scrubber *scrubber_create(struct node *n)
 {
-	struct scrubber *state = xcalloc(1,
-					 sizeof *state + node_shards(n) * sizeof state->shards[0]);
+	struct scrubber *state =
+		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
 
 	node_register(n, &handlers, n);
 	return state;

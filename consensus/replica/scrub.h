@@ -17,15 +17,15 @@ struct node;
 struct shard;
 
 struct scrub_config {
-	uint64_t every_ms; /* 0 disables periodic passes */
-	uint64_t rate;	   /* bytes per second; 0 selects the maximum */
+	uint64_t interval_ms; /* 0 disables periodic passes */
+	uint64_t rate;	      /* bytes per second; 0 selects the maximum */
 };
 
 /* Returns true while the helper thread reads the shard's store, which must then stay open. */
 bool scrub_busy(const struct shard *s);
 
 /* Abandons the shard's pass before its store closes. scrub_busy() must be false. */
-void scrub_gone(struct shard *s);
+void scrub_cancel(struct shard *s);
 
 /* Frees the running pass. node_close() calls this before it closes the stores. */
 void scrub_close(struct node *n);

@@ -59,12 +59,12 @@ static int save_meta(struct node *n, struct err *e)
 
 static bool has_peer_disks(const struct node *n)
 {
-	return node_env(n)->known != NULL;
+	return node_env(n)->peer_disks != NULL;
 }
 
 static int save_peer_disks(struct node *n, struct err *e)
 {
-	return has_peer_disks(n) ? known_save(node_env(n)->known, e) : 0;
+	return has_peer_disks(n) ? peer_disks_save(node_env(n)->peer_disks, e) : 0;
 }
 
 /* The replica manager writes this file on the helper thread. */
@@ -76,33 +76,33 @@ static int save_replicas(struct node *n, struct err *e)
 }
 
 static const struct {
-	const struct twin_kind *kind;
+	const struct mirrored_format *kind;
 	int (*save)(struct node *n, struct err *e);
 	bool async_writer;
 	/* Returns true if the file must exist. NULL for an optional file. */
 	bool (*required)(const struct node *n);
 } mirrors[MIRRORED_FILES] = {
-	{ &nodemeta_twin, save_meta, false, has_meta },
-	{ &known_twin, save_peer_disks, false, has_peer_disks },
-	{ &recovered_twin, recovery_state_save, false, NULL },
-	{ &replicameta_twin, save_replicas, true, NULL },
+	{ &nodemeta_format, save_meta, false, has_meta },
+	{ &peer_disks_file, save_peer_disks, false, has_peer_disks },
+	{ &recovery_marker_format, recovery_state_save, false, NULL },
+	{ &replicameta_format, save_replicas, true, NULL },
 };
 
 static bool mirror_is_intact(const struct node *n, unsigned i, struct err *reason)
 {
 	bool required = mirrors[i].required && mirrors[i].required(n);
 
-	return twin_whole(mirrors[i].kind, node_env(n)->disk, required, reason);
+	return mirrored_is_intact(mirrors[i].kind, node_env(n)->disk, required, reason);
 }
 
 /* Repairs a mirrored file from its intact copy if possible, and otherwise from memory. */
 static int repair_mirror(struct node *n, unsigned i, struct err *e)
 {
-	struct twin t;
+	struct mirrored_file t;
 
-	if (!mirrors[i].async_writer && !twin_read(&t, mirrors[i].kind, node_env(n)->disk, e) &&
+	if (!mirrors[i].async_writer && !mirrored_read(&t, mirrors[i].kind, node_env(n)->disk, e) &&
 	    t.best >= 0)
-		return twin_mend(&t, e);
+		return mirrored_repair(&t, e);
 	return mirrors[i].save(n, e);
 }
 
@@ -110,7 +110,8 @@ static void record_corruption(struct file_scrubber *scrub, const char *reason)
 {
 	metric_add(M_SCRUB_ERRORS, 1);
 	scrub->corruptions++;
-	snprintf(scrub->reason, sizeof scrub->reason, "%s", reason);
+	snprintf(scrub->reason, sizeof scrub->reason, "%.*s", (int)sizeof scrub->reason - 1,
+		 reason);
 }
 
 static void handle_mirror_results(struct node *n)
@@ -159,9 +160,9 @@ static void handle_journal_result(struct node *n)
 	scrub->bytes = scrub->check.bytes;
 	scrub->budget -= bytes < scrub->budget ? bytes : scrub->budget;
 	metric_add(M_SCRUB_BYTES, bytes);
-	if (!journal_check_judge(node_journal(n), &scrub->check))
+	if (!journal_check_result(node_journal(n), &scrub->check))
 		return;
-	record_corruption(scrub, scrub->check.bad.msg);
+	record_corruption(scrub, scrub->check.error.msg);
 	log_event(LOG_ERROR, "scrub_journal_corrupt", "reason=%s", log_quote(scrub->reason));
 }
 
@@ -217,7 +218,7 @@ static void start_pass(struct node *n, uint64_t now_ms)
 {
 	struct file_scrubber *scrub = state_of(n);
 
-	scrub->next_ms = now_ms + node_config(n)->scrub.every_ms;
+	scrub->next_ms = now_ms + node_config(n)->scrub.interval_ms;
 	scrub->running = true;
 	scrub->rerun = scrub->mirrors_done = false;
 	scrub->started_ms = now_ms;
@@ -230,7 +231,7 @@ static void start_pass(struct node *n, uint64_t now_ms)
 static bool pass_is_due(struct node *n, uint64_t now_ms)
 {
 	struct file_scrubber *scrub = state_of(n);
-	uint64_t interval_ms = node_config(n)->scrub.every_ms;
+	uint64_t interval_ms = node_config(n)->scrub.interval_ms;
 
 	if (scrub->requested || !interval_ms)
 		return scrub->requested;
@@ -244,8 +245,8 @@ static void advance_journal_repair(struct node *n, uint64_t now_ms)
 	struct file_scrubber *scrub = state_of(n);
 	bool repairing;
 
-	journal_renew(node_journal(n));
-	repairing = journal_renews(node_journal(n));
+	journal_recycle_corrupt(node_journal(n));
+	repairing = journal_recycle_pending(node_journal(n));
 	if (repairing == scrub->repairing)
 		return;
 	scrub->repairing = repairing;
@@ -257,7 +258,7 @@ static void advance_journal_repair(struct node *n, uint64_t now_ms)
 			  now_ms - scrub->repair_started_ms);
 }
 
-bool scrub_own_tick(struct node *n, uint64_t now_ms, uint64_t slice, bool may_start)
+bool file_scrubber_tick(struct node *n, uint64_t now_ms, uint64_t slice, bool may_start)
 {
 	struct file_scrubber *scrub = state_of(n);
 
@@ -276,22 +277,22 @@ bool scrub_own_tick(struct node *n, uint64_t now_ms, uint64_t slice, bool may_st
 
 /* ---- Operator requests ------------------------------------------------------------------- */
 
-void node_scrub_own(struct node *n)
+void node_scrub_files(struct node *n)
 {
 	/* A running pass would miss new corruption in the part that it has already read. */
 	state_of(n)->rerun = state_of(n)->running;
 	state_of(n)->requested = true;
 }
 
-void node_scrub_own_info(struct node *n, struct node_scrub_info *out, const char **reason,
-			 bool *repairing)
+void node_scrub_files_info(struct node *n, struct node_scrub_info *out, const char **reason,
+			   bool *repairing)
 {
 	const struct file_scrubber *scrub = state_of(n);
 
 	*out = (struct node_scrub_info){
-		.waits = scrub->requested,
-		.runs = scrub->running,
-		.found = scrub->corrupt,
+		.requested = scrub->requested,
+		.running = scrub->running,
+		.corrupt = scrub->corrupt,
 		.bytes = scrub->bytes,
 		.ms = scrub->running ? node_now_ms(n) - scrub->started_ms : 0,
 		.ended_s = scrub->ended_wall_ms / 1000,

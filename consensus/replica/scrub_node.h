@@ -9,7 +9,7 @@ struct node;
 
 /* Continues the current pass for about `slice` bytes, or starts one if it is due and `may_start` is
  * true. Returns true if a pass is running, in which case no shard should be scrubbed. */
-bool scrub_own_tick(struct node *n, uint64_t now_ms, uint64_t slice, bool may_start);
+bool file_scrubber_tick(struct node *n, uint64_t now_ms, uint64_t slice, bool may_start);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct file_scrubber *file_scrubber_create(struct node *n);

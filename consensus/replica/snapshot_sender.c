@@ -38,7 +38,7 @@ struct exported_snapshot {
 	struct buf offer; /* the encoded SNAPSHOT_OFFER message */
 	uint32_t generation;
 	uint64_t used_ms;
-	uint64_t offered_ms[NET_NODE_MAX];
+	uint64_t offered_ms[NODE_ID_LIMIT];
 	struct disk_file *file; /* the most recently requested file */
 	uint32_t file_no;
 };
@@ -55,7 +55,7 @@ struct sender_shard {
 
 struct snapshot_sender {
 	unsigned n_exports;
-	struct chunk_request queue[SNAP_GETS_MAX]; /* ring buffer */
+	struct chunk_request queue[SNAPSHOT_QUEUE_MAX]; /* ring buffer */
 	unsigned queue_head, queue_len;
 	uint64_t rate, tokens, tokens_us; /* token bucket in bytes; rate 0 is unlimited */
 	struct sender_shard shards[];
@@ -80,12 +80,12 @@ static void free_export(struct exported_snapshot *snapshot)
 	free(snapshot);
 }
 
-bool source_busy(const struct shard *s)
+bool snapshot_sender_busy(const struct shard *s)
 {
 	return (shard_state(s)->snapshot && shard_state(s)->snapshot->running) || scrub_busy(s);
 }
 
-void source_drop(struct shard *s)
+void snapshot_sender_discard(struct shard *s)
 {
 	struct exported_snapshot *snapshot = shard_state(s)->snapshot;
 
@@ -130,10 +130,10 @@ static void on_exported(struct disk_work *w)
 			log_event(LOG_WARN, "snapshot_failed", "shard=%u reason=%s", s->id,
 				  log_quote(reason.msg));
 		shard_state(s)->retry_ms = node_now_ms(n) + RETRY_MS;
-		source_drop(s);
+		snapshot_sender_discard(s);
 		/* A corrupt replica must step down, or its followers would wait for a snapshot
 		 * forever. */
-		if (shard_works(s))
+		if (shard_is_healthy(s))
 			shard_read_failed(s, status, &reason);
 		return;
 	}
@@ -155,7 +155,7 @@ static void start_export(struct shard *s)
 
 	snapshot->shard = s;
 	snapshot->node = n;
-	snapshot->generation = js->incarnation ? js->incarnation : 1;
+	snapshot->generation = js->generation ? js->generation : 1;
 	snapshot->running = true;
 	snapshot->work =
 		(struct disk_work){ .run = write_export, .done = on_exported, .arg = snapshot };
@@ -173,7 +173,7 @@ static bool export_is_stale(const struct exported_snapshot *snapshot)
 						       snapshot->shard->id);
 
 	return snapshot->manifest.index + 1 < js->first_index ||
-	       !group_leads_on(snapshot->shard->group, snapshot->manifest.index);
+	       !raft_group_can_resume_at(snapshot->shard->group, snapshot->manifest.index);
 }
 
 /* Returns true if another export may start, evicting the least recently used idle one if
@@ -183,9 +183,9 @@ static bool reserve_export(struct node *n, uint64_t now_ms)
 	struct shard *idle = NULL;
 	uint32_t i;
 
-	if (state_of(n)->n_exports < SNAP_SOURCES_MAX)
+	if (state_of(n)->n_exports < SNAPSHOT_EXPORTS_MAX)
 		return true;
-	for (i = 0; i < node_shards(n); i++) {
+	for (i = 0; i < node_shard_count(n); i++) {
 		const struct exported_snapshot *snapshot = shard_state(node_shard(n, i))->snapshot;
 
 		if (snapshot && snapshot->ready && !snapshot->pinned &&
@@ -195,21 +195,21 @@ static bool reserve_export(struct node *n, uint64_t now_ms)
 	}
 	if (!idle)
 		return false;
-	source_drop(idle);
+	snapshot_sender_discard(idle);
 	return true;
 }
 
-void source_tick(struct shard *s, uint64_t now_ms)
+void snapshot_sender_tick(struct shard *s, uint64_t now_ms)
 {
 	struct node *n = s->node;
 	struct exported_snapshot *snapshot = shard_state(s)->snapshot;
-	uint64_t lagging = group_take_lagging(s->group), peer;
-	uint64_t repairing = repair_askers(s, now_ms);
+	uint64_t lagging = raft_group_take_lagging(s->group), peer;
+	uint64_t repairing = repair_waiting_peers(s, now_ms);
 
 	if (snapshot && snapshot->ready &&
 	    ((export_is_stale(snapshot) && !snapshot->pinned) || node_is_stopping(n) ||
 	     now_ms - snapshot->used_ms > EXPORT_IDLE_MS)) {
-		source_drop(s);
+		snapshot_sender_discard(s);
 		snapshot = NULL;
 	}
 	if (!(lagging | repairing) || node_is_stopping(n) || !node_env(n)->net ||
@@ -217,19 +217,19 @@ void source_tick(struct shard *s, uint64_t now_ms)
 		return;
 	if (snapshot && snapshot->ready && repairing &&
 	    snapshot->manifest.index < repair_min_index(s)) {
-		source_drop(s);
+		snapshot_sender_discard(s);
 		snapshot = NULL;
 	}
 	if (!snapshot) {
 		if (s->durable_index && now_ms >= shard_state(s)->retry_ms &&
-		    disk_monitor_level(n) < LEVEL_READONLY && !install_holds(s) &&
+		    disk_monitor_level(n) < PRESSURE_READONLY && !install_blocks_checkpoint(s) &&
 		    reserve_export(n, now_ms))
 			start_export(s);
 		return;
 	}
 	if (!snapshot->ready)
 		return;
-	for (peer = 1; peer < NET_NODE_MAX; peer++) {
+	for (peer = 1; peer < NODE_ID_LIMIT; peer++) {
 		if (!((lagging | repairing) >> peer & 1) ||
 		    (snapshot->offered_ms[peer] &&
 		     now_ms - snapshot->offered_ms[peer] < OFFER_MS) ||
@@ -240,7 +240,7 @@ void source_tick(struct shard *s, uint64_t now_ms)
 		snapshot->used_ms = now_ms;
 		repair_on_offer_sent(s, peer);
 		if (lagging >> peer & 1)
-			group_offered(s->group, peer, snapshot->manifest.index);
+			raft_group_snapshot_offered(s->group, peer, snapshot->manifest.index);
 	}
 }
 
@@ -253,7 +253,7 @@ int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_back
 	struct exported_snapshot *snapshot = shard_state(s)->snapshot;
 	uint64_t now_ms = node_now_ms(n);
 
-	if (!shard_works(s))
+	if (!shard_is_healthy(s))
 		return err_set(e, ERR_NOT_FOUND, "this node has no healthy replica of shard %u",
 			       shard);
 	if (node_is_stopping(n))
@@ -262,7 +262,7 @@ int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_back
 	if (snapshot && snapshot->ready && snapshot->manifest.index >= index) {
 		snapshot->pinned = true;
 		snapshot->used_ms = now_ms;
-		out->incarnation = snapshot->generation;
+		out->generation = snapshot->generation;
 		out->manifest = &snapshot->manifest;
 		out->bytes = snapshot->offer.data + 1; /* skips the message type */
 		out->len = snapshot->offer.len - 1;
@@ -270,15 +270,15 @@ int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_back
 	}
 	if (snapshot && snapshot->running)
 		return ERR_AGAIN;
-	source_drop(s); /* A peer that is downloading it will be offered the new one. */
+	snapshot_sender_discard(s); /* A peer that is downloading it will be offered the new one. */
 	if (s->durable_index < index) {
-		if (s->wanted_index < index)
-			s->wanted_index = index;
+		if (s->backup_index < index)
+			s->backup_index = index;
 		return ERR_AGAIN;
 	}
-	if (disk_monitor_level(n) >= LEVEL_READONLY)
+	if (disk_monitor_level(n) >= PRESSURE_READONLY)
 		return err_set(e, ERR_NOSPACE, "cannot export a snapshot: the disk is full");
-	if (!install_holds(s) && reserve_export(n, now_ms))
+	if (!install_blocks_checkpoint(s) && reserve_export(n, now_ms))
 		start_export(s);
 	return ERR_AGAIN;
 }
@@ -288,7 +288,7 @@ void node_backup_end(struct node *n, uint32_t shard)
 	struct shard *s = node_shard(n, shard);
 
 	if (shard_state(s)->snapshot && shard_state(s)->snapshot->pinned)
-		source_drop(s);
+		snapshot_sender_discard(s);
 }
 
 /* ---- Serving chunks ---------------------------------------------------------------------- */
@@ -355,7 +355,7 @@ static void send_chunk(struct node *n, const struct chunk_request *req)
 	if (rv || n_read != req->len) {
 		log_event(LOG_WARN, "snapshot_unreadable", "shard=%u file=%u reason=%s", req->shard,
 			  req->file, log_quote(rv ? e.msg : "the file is truncated"));
-		source_drop(node_shard(n, req->shard));
+		snapshot_sender_discard(node_shard(n, req->shard));
 		send_gone(n, req);
 		return;
 	}
@@ -370,8 +370,8 @@ static void refill_tokens(struct snapshot_sender *sender, uint64_t now_us)
 	uint64_t gap = now_us - sender->tokens_us;
 
 	sender->tokens += (gap < 1000000 ? gap : 1000000) * sender->rate / 1000000;
-	if (sender->tokens > sender->rate / 10 + SNAP_CHUNK)
-		sender->tokens = sender->rate / 10 + SNAP_CHUNK;
+	if (sender->tokens > sender->rate / 10 + SNAPSHOT_CHUNK_SIZE)
+		sender->tokens = sender->rate / 10 + SNAPSHOT_CHUNK_SIZE;
 	sender->tokens_us = now_us;
 }
 
@@ -384,16 +384,16 @@ static void serve_requests(struct node *n)
 		return;
 	if (sender->rate)
 		refill_tokens(sender, clock_us(node_env(n)->clock));
-	while (left-- && (!sender->rate || sender->tokens >= SNAP_CHUNK)) {
+	while (left-- && (!sender->rate || sender->tokens >= SNAPSHOT_CHUNK_SIZE)) {
 		struct chunk_request req = sender->queue[sender->queue_head];
 
-		sender->queue_head = (sender->queue_head + 1) % SNAP_GETS_MAX;
+		sender->queue_head = (sender->queue_head + 1) % SNAPSHOT_QUEUE_MAX;
 		sender->queue_len--;
 		if (!node_env(n)->net->ops->is_up(node_env(n)->net, req.peer))
 			continue;
 		if (node_env(n)->net->ops->queued(node_env(n)->net, req.peer) > BACKLOG_MAX)
-			sender->queue[(sender->queue_head + sender->queue_len++) % SNAP_GETS_MAX] =
-				req;
+			sender->queue[(sender->queue_head + sender->queue_len++) %
+				      SNAPSHOT_QUEUE_MAX] = req;
 		else
 			send_chunk(n, &req);
 	}
@@ -406,15 +406,15 @@ static void on_corruption_report(void *arg, uint64_t peer, struct cursor *c)
 	uint64_t id = cursor_u64(c);
 	struct shard *s;
 
-	if (!cursor_done(c) || shard >= node_shards(n))
+	if (!cursor_done(c) || shard >= node_shard_count(n))
 		return;
 	s = node_shard(n, shard);
 	if (!shard_state(s)->snapshot || !shard_state(s)->snapshot->ready ||
 	    shard_state(s)->snapshot->pinned || shard_state(s)->snapshot->manifest.id != id ||
-	    !shard_works(s))
+	    !shard_is_healthy(s))
 		return;
 	log_event(LOG_WARN, "snapshot_mismatch", "shard=%u peer=%" PRIu64, shard, peer);
-	source_drop(s);
+	snapshot_sender_discard(s);
 	scrub_mark_suspect(s);
 }
 
@@ -430,10 +430,10 @@ static void on_chunk_request(void *arg, uint64_t peer, struct cursor *c)
 	req.len = cursor_u32(c);
 	req.off = cursor_u64(c);
 	/* If the queue is full, the peer resends the request after a timeout. */
-	if (!cursor_done(c) || req.shard >= node_shards(n) || !req.len || req.len > SNAP_CHUNK ||
-	    sender->queue_len == SNAP_GETS_MAX)
+	if (!cursor_done(c) || req.shard >= node_shard_count(n) || !req.len ||
+	    req.len > SNAPSHOT_CHUNK_SIZE || sender->queue_len == SNAPSHOT_QUEUE_MAX)
 		return;
-	sender->queue[(sender->queue_head + sender->queue_len++) % SNAP_GETS_MAX] = req;
+	sender->queue[(sender->queue_head + sender->queue_len++) % SNAPSHOT_QUEUE_MAX] = req;
 	serve_requests(n);
 }
 
@@ -471,7 +471,7 @@ static const struct subsystem_ops handlers = {
 struct snapshot_sender *snapshot_sender_create(struct node *n)
 {
 	struct snapshot_sender *state =
-		xcalloc(1, sizeof *state + node_shards(n) * sizeof state->shards[0]);
+		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
 
 	state->rate = node_config(n)->snapshot_rate;
 	node_register(n, &handlers, n);

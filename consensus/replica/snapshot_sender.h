@@ -8,17 +8,17 @@
 struct node;
 struct shard;
 
-#define SNAP_SOURCES_MAX 8 /* exported snapshots per node */
-#define SNAP_GETS_MAX 1024 /* queued chunk requests per node */
+#define SNAPSHOT_EXPORTS_MAX 8	/* exported snapshots per node */
+#define SNAPSHOT_QUEUE_MAX 1024 /* queued chunk requests per node */
 
 /* Exports, offers or discards the snapshot of a healthy replica, as its peers require. */
-void source_tick(struct shard *s, uint64_t now_ms);
+void snapshot_sender_tick(struct shard *s, uint64_t now_ms);
 
 /* Discards the shard's exported snapshot, if any. A running export is discarded when it ends. */
-void source_drop(struct shard *s);
+void snapshot_sender_discard(struct shard *s);
 
 /* Returns true while an export or the scrubber reads the shard's store on the helper thread. */
-bool source_busy(const struct shard *s);
+bool snapshot_sender_busy(const struct shard *s);
 
 /* Returns true if the shard has an exported snapshot, or an export is running. */
 bool snapshot_sender_has_export(const struct shard *s);

@@ -9,24 +9,24 @@
 
 static void mark_unusable(struct recover_replica *r, const char *reason)
 {
-	snprintf(r->why, sizeof r->why, "%.*s", (int)sizeof r->why - 1, reason);
+	snprintf(r->reason, sizeof r->reason, "%.*s", (int)sizeof r->reason - 1, reason);
 }
 
 /* Builds the initial configuration, which is entry 1 and consists of the bootstrap nodes. */
-static int bootstrap_conf(const struct nodemeta *m, struct group_conf *out)
+static int bootstrap_conf(const struct nodemeta *m, struct raft_group_conf *out)
 {
-	uint64_t ids[GROUP_VOTERS_MAX];
+	uint64_t ids[RAFT_GROUP_VOTERS_MAX];
 	struct buf b = BUF_INIT;
 	unsigned i, n = 0;
 	int rv;
 
-	for (i = 1; i < NET_NODE_MAX && n < GROUP_VOTERS_MAX; i++)
-		if (m->founders >> i & 1)
+	for (i = 1; i < NODE_ID_LIMIT && n < RAFT_GROUP_VOTERS_MAX; i++)
+		if (m->bootstrap_nodes >> i & 1)
 			ids[n++] = i;
 	if (!n)
 		return ERR_FORMAT;
-	group_conf_founders(ids, n, &b);
-	rv = group_conf_decode(out, 1, b.data, b.len);
+	raft_group_conf_initial(ids, n, &b);
+	rv = raft_group_conf_decode(out, 1, b.data, b.len);
 	buf_release(&b);
 	return rv;
 }
@@ -41,7 +41,7 @@ static int read_applied_state(const struct recover_env *env, uint32_t shard,
 	int rv;
 
 	sc.shard = shard;
-	sc.incarnation = js->incarnation;
+	sc.generation = js->generation;
 	memcpy(sc.cluster_id, env->meta->cluster_id, 16);
 	rv = store_open(&s, env->disk, env->kv, env->kv_arg, &sc, e);
 	if (rv)
@@ -50,9 +50,9 @@ static int read_applied_state(const struct recover_env *env, uint32_t shard,
 	r->applied = m->applied_index;
 	r->last_term = m->applied_term;
 	if (m->conf_len) {
-		if (group_conf_decode(&r->conf, m->conf_index, m->conf, m->conf_len))
-			rv = err_set(e, ERR_DAMAGED, "the applied configuration is malformed");
-	} else if (!r->life && bootstrap_conf(env->meta, &r->conf)) {
+		if (raft_group_conf_decode(&r->conf, m->conf_index, m->conf, m->conf_len))
+			rv = err_set(e, ERR_CORRUPT, "the applied configuration is malformed");
+	} else if (!r->replica_id && bootstrap_conf(env->meta, &r->conf)) {
 		mark_unusable(r, "the replica has no Raft configuration");
 	}
 	store_close(s);
@@ -72,11 +72,12 @@ static int read_newest_conf(const struct recover_env *env, uint32_t shard,
 
 		if (rv)
 			return err_wrap(e, "entry %" PRIu64, i);
-		if (entry_payload(en)[0] == GROUP_CHANGE)
-			rv = group_conf_decode(&r->conf, i, entry_payload(en) + 1, en->len - 1);
+		if (entry_payload(en)[0] == RAFT_GROUP_CHANGE)
+			rv = raft_group_conf_decode(&r->conf, i, entry_payload(en) + 1,
+						    en->len - 1);
 		entry_unref(en);
 		if (rv)
-			return err_set(e, ERR_DAMAGED,
+			return err_set(e, ERR_CORRUPT,
 				       "entry %" PRIu64 " contains a malformed configuration", i);
 	}
 	return 0;
@@ -87,7 +88,7 @@ static void validate_membership(struct recover_replica *r, uint64_t self)
 	unsigned i;
 
 	for (i = 0; i < r->conf.n; i++)
-		if (r->conf.members[i].id == self && r->conf.members[i].life == r->life)
+		if (r->conf.members[i].id == self && r->conf.members[i].replica_id == r->replica_id)
 			break;
 	if (!r->conf.n)
 		mark_unusable(r, "the replica is empty and was waiting to be added");
@@ -99,26 +100,26 @@ static void validate_membership(struct recover_replica *r, uint64_t self)
 		mark_unusable(r, "the replica is a standby and may lack acknowledged entries");
 }
 
-int recover_look(const struct recover_env *env, uint32_t shard, struct recover_replica *r,
-		 struct err *e)
+int recover_inspect(const struct recover_env *env, uint32_t shard, struct recover_replica *r,
+		    struct err *e)
 {
 	const struct journal_shard *js = journal_shard(env->journal, shard);
 	enum replica_state recorded = env->replicas->shard[shard].state;
 	int rv;
 
 	memset(r, 0, sizeof *r);
-	r->life = env->replicas->shard[shard].life;
-	if (recorded == REPLICA_ABSENT || (recorded == REPLICA_UNTOLD && env->meta->joined))
+	r->replica_id = env->replicas->shard[shard].replica_id;
+	if (recorded == REPLICA_ABSENT || (recorded == REPLICA_INITIAL && env->meta->joined))
 		return 0;
-	r->here = true;
-	r->unsure = true;
-	if (recorded == REPLICA_FORGOT) {
+	r->present = true;
+	r->log_unknown = true;
+	if (recorded == REPLICA_STATE_LOST) {
 		mark_unusable(r, "the replica awaits replacement: its journal was corrupt, or an "
 				 "earlier recovery chose a longer log");
 		return 0;
 	}
 	if (js->faulty) {
-		mark_unusable(r, js->why);
+		mark_unusable(r, js->fault_reason);
 		return 0;
 	}
 	if (!js->present) {
@@ -135,28 +136,28 @@ int recover_look(const struct recover_env *env, uint32_t shard, struct recover_r
 						 "applied index");
 			r->last_index = js->last_index;
 			r->last_term = js->last_term;
-		} else if (r->applied != js->mark_index) {
+		} else if (r->applied != js->checkpoint_index) {
 			mark_unusable(r, "the replica's applied index differs from the journal's "
 					 "checkpoint index");
 		}
-		if (!r->why[0])
+		if (!r->reason[0])
 			rv = read_newest_conf(env, shard, r, e);
 	}
-	if (rv == ERR_DAMAGED || rv == ERR_CHECKSUM || rv == ERR_FAULTY || rv == ERR_NOT_FOUND) {
+	if (rv == ERR_CORRUPT || rv == ERR_CHECKSUM || rv == ERR_FAULTY || rv == ERR_NOT_FOUND) {
 		mark_unusable(r, e->msg);
 		rv = 0;
 	}
-	if (!rv && !r->why[0]) {
-		r->unsure = false;
+	if (!rv && !r->reason[0]) {
+		r->log_unknown = false;
 		validate_membership(r, env->meta->node_id);
 	}
 	return rv ? err_wrap(e, "shard %u", shard) : 0;
 }
 
-bool recover_alone(const struct recover_replica *r, uint64_t self)
+bool recover_is_sole_voter(const struct recover_replica *r, uint64_t self)
 {
-	return r->here && r->conf.n == 1 && r->conf.members[0].voter &&
-	       r->conf.members[0].id == self && r->conf.members[0].life == r->life;
+	return r->present && r->conf.n == 1 && r->conf.members[0].voter &&
+	       r->conf.members[0].id == self && r->conf.members[0].replica_id == r->replica_id;
 }
 
 int recover_compare(const struct recover_replica *a, const struct recover_replica *b)
@@ -171,16 +172,16 @@ int recover_compare(const struct recover_replica *a, const struct recover_replic
 void recover_request(const struct recover_replica *r, uint32_t shard, uint64_t self, uint64_t term,
 		     struct journal_req *req, struct entry **entry)
 {
-	struct group_conf c = { .n = 1, .members = { { self, r->life, true } } };
+	struct raft_group_conf c = { .n = 1, .members = { { self, r->replica_id, true } } };
 	struct buf b = BUF_INIT;
 	struct entry *en;
 
-	AN(r->here && !r->why[0]);
+	AN(r->present && !r->reason[0]);
 	if (term < r->term)
 		term = r->term;
-	group_conf_encode(&c, &b);
+	raft_group_conf_encode(&c, &b);
 	en = entry_new(shard, (uint32_t)b.len + 1);
-	entry_payload(en)[0] = GROUP_CHANGE;
+	entry_payload(en)[0] = RAFT_GROUP_CHANGE;
 	memcpy(entry_payload(en) + 1, b.data, b.len);
 	buf_release(&b);
 	en->term = term + 1;

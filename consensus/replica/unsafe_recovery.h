@@ -19,13 +19,13 @@
 #include "log/store/store.h"
 
 struct recover_replica {
-	bool here;     /* this node has a replica of the shard */
-	char why[160]; /* why the replica cannot be used; empty if it can */
-	bool unsure;   /* the length of its log could not be determined */
-	uint64_t life;
+	bool present;	  /* this node has a replica of the shard */
+	char reason[160]; /* why the replica cannot be used; empty if it can */
+	bool log_unknown; /* the length of its log could not be determined */
+	uint64_t replica_id;
 	uint64_t term; /* current Raft term */
 	uint64_t last_index, last_term, applied;
-	struct group_conf conf; /* newest configuration in the log, committed or not */
+	struct raft_group_conf conf; /* newest configuration in the log, committed or not */
 };
 
 struct recover_env {
@@ -40,11 +40,11 @@ struct recover_env {
 
 /* Reads the state of a replica. Blocks. Returns 0 even if the replica is absent or unusable;
  * fails only with errors such as ERR_VERSION or ERR_IO. */
-int recover_look(const struct recover_env *env, uint32_t shard, struct recover_replica *out,
-		 struct err *e);
+int recover_inspect(const struct recover_env *env, uint32_t shard, struct recover_replica *out,
+		    struct err *e);
 
 /* Returns true if the replica is a voter and the only member of its newest configuration. */
-bool recover_alone(const struct recover_replica *r, uint64_t self);
+bool recover_is_sole_voter(const struct recover_replica *r, uint64_t self);
 
 /* Compares two logs by last term, then by last index (Raft paper, section 5.4.1). The result is
  * positive if `a` is more up to date, negative if `b` is, and 0 otherwise. */

@@ -29,64 +29,65 @@ bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
 	const struct node *n = s->node;
 
 	/* Check health first, because a faulty replica may have no store. */
-	if (!shard_works(s) || s->marking || install_holds(s))
+	if (!shard_is_healthy(s) || s->recording_ckpt || install_blocks_checkpoint(s))
 		return false;
 	if (s->ckpt_retry_ms && now_ms < s->ckpt_retry_ms)
 		return false;
 	/* Obsolete segment files are deleted only after a checkpoint. */
-	if (store_doomed(s->store) && now_ms - s->ckpt_ms >= CKPT_DELETE_MS + s->doomed_wait_ms)
+	if (store_pending_deletes(s->store) &&
+	    now_ms - s->ckpt_ms >= CKPT_DELETE_MS + s->delete_backoff_ms)
 		return true;
 	if (store_meta(s->store)->applied_index <= s->durable_index)
 		return false;
-	if (s->ckpt_retry_ms || repair_wants_checkpoint(s))
+	if (s->ckpt_retry_ms || repair_needs_checkpoint(s))
 		return true;
 	return s->bytes_since_ckpt >= node_config(n)->checkpoint_bytes ||
 	       now_ms - s->ckpt_ms >= checkpoint_interval_ms(s) ||
 	       store_dirty_bytes(s->store) > node_config(n)->store.dirty_max_bytes / 4 * 3 ||
 	       journal_pinned_by(node_journal(n)) == s->id || s->stop_index > s->durable_index ||
-	       (s->wanted_index > s->durable_index &&
-		store_meta(s->store)->applied_index >= s->wanted_index);
+	       (s->backup_index > s->durable_index &&
+		store_meta(s->store)->applied_index >= s->backup_index);
 }
 
 static void on_recorded(struct journal_req *r)
 {
 	struct shard *s = r->arg;
 
-	s->marking = false;
+	s->recording_ckpt = false;
 	/* A concurrent snapshot install has made the Raft group's entries obsolete. */
-	if (node_is_halted(s->node) || install_holds(s))
+	if (node_is_halted(s->node) || install_blocks_checkpoint(s))
 		return;
-	group_durable(s->group, s->durable_index, s->durable_term);
-	journal_hold(node_journal(s->node), s->id, group_needed_index(s->group));
+	raft_group_checkpointed(s->group, s->durable_index, s->durable_term);
+	journal_hold(node_journal(s->node), s->id, raft_group_needed_index(s->group));
 }
 
-void shard_mark(struct shard *s)
+void shard_record_checkpoint(struct shard *s)
 {
 	struct journal *j = node_journal(s->node);
 
-	if (!shard_works(s) || s->marking || install_holds(s) ||
-	    journal_shard(j, s->id)->mark_index >= s->durable_index)
+	if (!shard_is_healthy(s) || s->recording_ckpt || install_blocks_checkpoint(s) ||
+	    journal_shard(j, s->id)->checkpoint_index >= s->durable_index)
 		return;
-	memset(&s->mark, 0, sizeof s->mark);
-	s->mark.shard = s->id;
-	s->mark.has_mark = true;
-	s->mark.mark_index = s->durable_index;
-	s->mark.mark_term = s->durable_term;
-	s->mark.cb = on_recorded;
-	s->mark.arg = s;
-	s->marking = !journal_submit(j, &s->mark);
+	memset(&s->ckpt_record, 0, sizeof s->ckpt_record);
+	s->ckpt_record.shard = s->id;
+	s->ckpt_record.has_checkpoint = true;
+	s->ckpt_record.checkpoint_index = s->durable_index;
+	s->ckpt_record.checkpoint_term = s->durable_term;
+	s->ckpt_record.cb = on_recorded;
+	s->ckpt_record.arg = s;
+	s->recording_ckpt = !journal_submit(j, &s->ckpt_record);
 }
 
 /* Counts the space that a checkpoint freed, and backs off if some files could not be deleted. */
 static void account_deletions(struct shard *s)
 {
 	struct store_stats st;
-	uint32_t undeleted = store_stuck(s->store);
-	uint64_t previous_ms = s->doomed_wait_ms;
+	uint32_t undeleted = store_failed_deletes(s->store);
+	uint64_t previous_ms = s->delete_backoff_ms;
 
-	s->doomed_wait_ms = undeleted ? 2 * previous_ms + CKPT_DELETE_MS : 0;
-	if (s->doomed_wait_ms > CKPT_BACKOFF_MAX_MS)
-		s->doomed_wait_ms = CKPT_BACKOFF_MAX_MS;
+	s->delete_backoff_ms = undeleted ? 2 * previous_ms + CKPT_DELETE_MS : 0;
+	if (s->delete_backoff_ms > CKPT_BACKOFF_MAX_MS)
+		s->delete_backoff_ms = CKPT_BACKOFF_MAX_MS;
 	if (undeleted && !previous_ms)
 		log_event(LOG_WARN, "segment_delete_failed", "shard=%u files=%u", s->id, undeleted);
 
@@ -106,7 +107,7 @@ static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, 
 		return;
 	if (status == ERR_NOSPACE) {
 		s->ckpt_retry_ms = s->ckpt_ms + CKPT_RETRY_MS;
-		log_event(LOG_WARN, "checkpoint_nospace", "shard=%u why=%s", s->id,
+		log_event(LOG_WARN, "checkpoint_nospace", "shard=%u reason=%s", s->id,
 			  log_quote(e->msg));
 		return;
 	}
@@ -118,7 +119,7 @@ static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, 
 	account_deletions(s);
 	s->durable_index = index;
 	s->durable_term = term;
-	shard_mark(s);
+	shard_record_checkpoint(s);
 }
 
 int shard_checkpoint_start(struct shard *s)

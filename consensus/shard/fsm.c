@@ -8,7 +8,7 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/raft/raft_group.h"
 
-static void store_feature_level(struct machine *m, uint32_t level)
+static void store_feature_level(struct fsm *m, uint32_t level)
 {
 	uint32_t len;
 	uint8_t *row = row_get(m->store, SYSTEM_TABLE_META, "feature", 7, &len);
@@ -20,7 +20,7 @@ static void store_feature_level(struct machine *m, uint32_t level)
 	m->feature_raised = true;
 }
 
-static int apply_feature(struct machine *m, const struct system_cmd *c)
+static int apply_feature(struct fsm *m, const struct system_cmd *c)
 {
 	uint32_t len;
 	const uint8_t *row;
@@ -34,7 +34,7 @@ static int apply_feature(struct machine *m, const struct system_cmd *c)
 	return FSM_OK;
 }
 
-static int apply_meta_init(struct machine *m, const struct system_cmd *c)
+static int apply_meta_init(struct fsm *m, const struct system_cmd *c)
 {
 	uint32_t len, i;
 	uint8_t *row;
@@ -83,12 +83,11 @@ bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_m
 		return false;
 	if (cmd_is_system(cmd, len))
 		return !decode_system_cmd(ops, &c, cmd, len, NULL) && c.level <= feature_max;
-	return ops->validate(arg, cmd, len, cost) && cost->records <= MACHINE_RECORDS_MAX &&
+	return ops->validate(arg, cmd, len, cost) && cost->records <= FSM_RECORDS_MAX &&
 	       cost->extra_bytes <= BATCH_EXTRA_BYTES_MAX;
 }
 
-static int check_command_level(const struct machine *m, unsigned type, uint32_t level,
-			       struct err *e)
+static int check_command_level(const struct fsm *m, unsigned type, uint32_t level, struct err *e)
 {
 	if (level <= (m->feature_max ? m->feature_max : FEATURE_MAX))
 		return 0;
@@ -98,8 +97,8 @@ static int check_command_level(const struct machine *m, unsigned type, uint32_t 
 		       type, level);
 }
 
-static int apply_system_cmd(struct machine *m, const uint8_t *cmd, size_t len,
-			    const uint8_t nonce[16], struct fsm_result *r, struct err *e)
+static int apply_system_cmd(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
+			    struct fsm_result *r, struct err *e)
 {
 	struct system_cmd c;
 	int rv = decode_system_cmd(m->ops, &c, cmd, len, e);
@@ -126,10 +125,10 @@ static int apply_system_cmd(struct machine *m, const uint8_t *cmd, size_t len,
 }
 
 /* An unknown command is an error. Skipping it would diverge from replicas that support it. */
-static int apply_command(struct machine *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
+static int apply_command(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
 			 struct fsm_result *r, struct err *e)
 {
-	size_t data_start = m->reply->len;
+	size_t data_start = m->result_data->len;
 	int rv;
 
 	if (!len)
@@ -143,37 +142,37 @@ static int apply_command(struct machine *m, const uint8_t *cmd, size_t len, cons
 	else
 		rv = m->ops->apply(m, cmd, len, nonce, r, e);
 	r->value[RESULT_SHARD] = m->shard;
-	r->len = m->reply->len - data_start;
+	r->len = m->result_data->len - data_start;
 	return rv;
 }
 
-uint64_t machine_clock(const struct machine *m)
+uint64_t fsm_lamport(const struct fsm *m)
 {
 	return m->n_recs ? m->recs[m->n_recs - 1].lamport : store_meta(m->store)->clock;
 }
 
-struct record *fsm_add_record(struct machine *m, uint8_t kind, const uint8_t nonce[16])
+struct record *fsm_add_record(struct fsm *m, uint8_t kind, const uint8_t nonce[16])
 {
 	struct record *rec = &m->recs[m->n_recs];
 
-	AN(m->n_recs < MACHINE_RECORDS_MAX);
+	AN(m->n_recs < FSM_RECORDS_MAX);
 	*rec = (struct record){ .kind = kind,
 				.offset = store_meta(m->store)->next_offset + m->n_recs,
 				.time_ms = m->time_ms,
-				.lamport = machine_clock(m) + 1 };
+				.lamport = fsm_lamport(m) + 1 };
 	memcpy(rec->nonce, nonce, 16);
 	m->n_recs++;
 	return rec;
 }
 
 /* The data pointers are set after the batch, because m->reply may move while it grows. */
-static void attach_result_data(struct machine *m, unsigned n)
+static void attach_result_data(struct fsm *m, unsigned n)
 {
 	size_t at = 0;
 	unsigned i;
 
 	for (i = 0; i < n; i++) {
-		m->results[i].data = m->reply->data + at;
+		m->results[i].data = m->result_data->data + at;
 		at += m->results[i].len;
 	}
 }
@@ -183,7 +182,7 @@ void batch_header_encode(struct buf *out, const struct batch_header *h)
 	uint64_t time_ms = h->time_ms < BATCH_TIME_MAX ? h->time_ms : BATCH_TIME_MAX;
 	unsigned i;
 
-	buf_u8(out, GROUP_COMMAND);
+	buf_u8(out, RAFT_GROUP_COMMAND);
 	if (h->level >= FEATURE_ISOLATION) {
 		buf_u64(out, time_ms | (uint64_t)h->level << BATCH_TIME_BITS);
 		buf_varint(out, time_ms > h->expiry_ms ? time_ms - h->expiry_ms : 0);
@@ -212,13 +211,13 @@ void batch_header_decode(struct batch_header *h, struct cursor *in)
 	count = cursor_varint(in);
 	for (i = 0; h->level >= FEATURE_ISOLATION && i < FSM_SETTINGS; i++)
 		h->settings.value[i] = cursor_varint(in);
-	in->bad |= count > BATCH_RECORDS_MAX || lag_ms > h->time_ms ||
+	in->bad |= count > BATCH_COMMANDS_MAX || lag_ms > h->time_ms ||
 		   h->lamport_ceiling > LAMPORT_CEILING_MAX;
 	h->expiry_ms = h->time_ms - lag_ms;
 	h->count = (unsigned)count;
 }
 
-uint64_t machine_deadline(const struct machine *m, uint64_t stored_ms, uint64_t horizon_ms)
+uint64_t fsm_checked_deadline(const struct fsm *m, uint64_t stored_ms, uint64_t horizon_ms)
 {
 	bool too_far = stored_ms > m->time_ms + horizon_ms + CLOCK_STEP_MS;
 
@@ -227,18 +226,18 @@ uint64_t machine_deadline(const struct machine *m, uint64_t stored_ms, uint64_t 
 
 /* Small differences between leaders do not move a shard's time backward. The correction of
  * a clock step does; otherwise the shard's time would stand still until the wrong date. */
-static void set_batch_time(struct machine *m, const struct batch_header *h)
+static void set_batch_time(struct fsm *m, const struct batch_header *h)
 {
 	uint64_t last_ms;
 
 	m->time_ms = h->time_ms;
-	last_ms = machine_deadline(m, store_meta(m->store)->last_time_ms, 0);
+	last_ms = fsm_checked_deadline(m, store_meta(m->store)->last_time_ms, 0);
 	if (m->time_ms < last_ms)
 		m->time_ms = last_ms;
 	m->expiry_ms = m->level >= FEATURE_ISOLATION ? h->expiry_ms : m->time_ms;
 }
 
-int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *err)
+int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err)
 {
 	struct cursor in = cursor_of(entry_payload(e), e->len);
 	struct batch_header h;
@@ -258,7 +257,7 @@ int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *e
 	m->settings = h.settings;
 	m->n_recs = 0;
 	m->roll = false;
-	buf_clear(m->reply);
+	buf_clear(m->result_data);
 	retention_fsm_begin_batch(m);
 	if (in.bad || (m->ops->validate_settings && !m->ops->validate_settings(&h.settings)))
 		return err_set(err, ERR_FORMAT, "cannot apply batch %llu: invalid header",
@@ -280,7 +279,7 @@ int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *e
 		return err_set(err, ERR_FORMAT, "cannot apply batch %llu: it has trailing bytes",
 			       (unsigned long long)e->index);
 	*n = h.count;
-	if (m->reply->len)
+	if (m->result_data->len)
 		attach_result_data(m, *n);
 	rv = store_append(m->store, e->term, e->index, m->recs, m->n_recs, err);
 	return rv || !m->roll ? rv : store_roll(m->store, err);
@@ -295,7 +294,7 @@ bool fsm_validate_query(const struct fsm_ops *ops, const uint8_t *query, size_t 
 	return !ops->validate_query || ops->validate_query(query, len);
 }
 
-int fsm_query(struct machine *m, const uint8_t *query, size_t len, struct fsm_result *r,
+int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result *r,
 	      struct buf *out, struct err *e)
 {
 	int rv = 0;

@@ -29,9 +29,9 @@
 
 #define BATCH_TIME_BITS 56
 #define BATCH_TIME_MAX ((1ull << BATCH_TIME_BITS) - 1)
-#define BATCH_RECORDS_MAX 1024 /* commands in a batch */
-#define COMMAND_RECORDS_MAX 8  /* default of command_cost.records */
-#define MACHINE_RECORDS_MAX (COMMAND_RECORDS_MAX * BATCH_RECORDS_MAX) /* records per batch */
+#define BATCH_COMMANDS_MAX 1024 /* commands in a batch */
+#define COMMAND_RECORDS_MAX 8	/* default of command_cost.records */
+#define FSM_RECORDS_MAX (COMMAND_RECORDS_MAX * BATCH_COMMANDS_MAX) /* records per batch */
 #define BATCH_EXTRA_BYTES_MAX (384u << 10) /* sum of command_cost.extra_bytes */
 #define FSM_RECORD_OVERHEAD 160		   /* bytes of a record besides its headers and payload */
 #define FSM_SETTINGS 5
@@ -48,7 +48,7 @@ struct fsm_settings {
 	uint64_t value[FSM_SETTINGS];
 };
 
-struct machine {
+struct fsm {
 	const struct fsm_ops *ops;
 	const void *arg; /* for use by `ops` */
 	struct store *store;
@@ -59,13 +59,13 @@ struct machine {
 	uint64_t time_ms, expiry_ms, lamport_ceiling;
 	uint32_t level;
 	struct fsm_settings settings;
-	uint64_t kept; /* only records before this offset can have saved summaries */
+	uint64_t summarized_end; /* only records before this offset can have saved summaries */
 
 	/* The output of the batch. All state machines of a thread share these buffers. */
-	struct record *recs; /* capacity: MACHINE_RECORDS_MAX */
+	struct record *recs; /* capacity: FSM_RECORDS_MAX */
 	unsigned n_recs;
-	struct fsm_result *results; /* capacity: BATCH_RECORDS_MAX */
-	struct buf *reply;	    /* the data of all results, concatenated */
+	struct fsm_result *results; /* capacity: BATCH_COMMANDS_MAX */
+	struct buf *result_data;    /* the data of all results, concatenated */
 	bool roll;		    /* seal the open segment after the batch */
 
 	/* The application increments this when it erases a key, to trigger a segment scan. */
@@ -96,17 +96,17 @@ enum retain_verdict {
 struct fsm_retention_ops {
 	/* Decides on the leader whether a record is still needed. now_ms is Unix time, and
 	 * ttl_ms is the shard's TTL. */
-	enum retain_verdict (*classify)(struct machine *m, const struct survey_fact *record,
+	enum retain_verdict (*classify)(struct fsm *m, const struct record_summary *record,
 					uint64_t now_ms, uint64_t ttl_ms);
 	/* Returns false to veto, while it is applied, a trim of the records before `end`. */
-	bool (*may_trim)(struct machine *m, uint64_t end);
+	bool (*may_trim)(struct fsm *m, uint64_t end);
 	/* Called on the leader for a record that may be trimmed. If some of its metadata must
 	 * outlive it, appends a short, self-delimiting summary to `out`. */
-	void (*summarize)(struct machine *m, const struct survey_fact *record, struct buf *out);
+	void (*summarize)(struct fsm *m, const struct record_summary *record, struct buf *out);
 	/* Skips one summary. Sets in->bad if it is malformed. */
 	void (*skip_summary)(struct cursor *in);
 	/* Reads one valid summary and stores it. Runs on every replica before the trim. */
-	void (*save_summary)(struct machine *m, struct cursor *in);
+	void (*save_summary)(struct fsm *m, struct cursor *in);
 };
 
 /* The application's state machine. It keeps all of its state in m->store, so checkpoints,
@@ -118,13 +118,13 @@ struct fsm_ops {
 			 struct command_cost *cost);
 	/* Applies a committed command. `nonce` is random, and the same on every replica. Fills
 	 * in the status and values of `r`, which start as zero, and appends the result's data
-	 * to m->reply. Returns 0 even if it rejects the command: ERR_DAMAGED stops the replica
+	 * to m->reply. Returns 0 even if it rejects the command: ERR_CORRUPT stops the replica
 	 * for repair, and any other error stops the node. */
-	int (*apply)(struct machine *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
+	int (*apply)(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
 		     struct fsm_result *r, struct err *e);
 	/* Executes a read-only query. Fills in `r` as apply() does, and appends the result's
 	 * data to `out`. Returns 0 or an error, which the caller sees as ERR_UNAVAILABLE. */
-	int (*query)(struct machine *m, const uint8_t *query, size_t len, struct fsm_result *r,
+	int (*query)(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result *r,
 		     struct buf *out, struct err *e);
 
 	/* The remaining members may be NULL. */
@@ -144,24 +144,24 @@ struct fsm_ops {
 /* Functions for the application's callbacks. */
 
 /* Returns the Lamport timestamp of the latest record, including those of the current batch. */
-uint64_t machine_clock(const struct machine *m);
+uint64_t fsm_lamport(const struct fsm *m);
 /* Adds a record with the next offset and Lamport timestamp to the current batch. The caller
  * fills in the other fields; the payload must stay valid until the batch has been applied. */
-struct record *fsm_add_record(struct machine *m, uint8_t kind, const uint8_t nonce[16]);
+struct record *fsm_add_record(struct fsm *m, uint8_t kind, const uint8_t nonce[16]);
 /* Validates a stored Unix time that was at most horizon_ms ahead when it was written, such
  * as an expiry time or the state of a rate limit. Returns stored_ms, or 0 (long past) if it is
  * so far ahead that it must predate the correction of a clock. */
-uint64_t machine_deadline(const struct machine *m, uint64_t stored_ms, uint64_t horizon_ms);
+uint64_t fsm_checked_deadline(const struct fsm *m, uint64_t stored_ms, uint64_t horizon_ms);
 /* Returns the shard's TTL: the longest lifetime of a record. */
-uint64_t machine_ttl_ms(struct machine *m);
+uint64_t fsm_ttl_ms(struct fsm *m);
 /* Returns the lifetime of a record in milliseconds: its own TTL, limited to ttl_ms. */
-uint64_t machine_ttl_of(const struct survey_fact *f, uint64_t ttl_ms);
+uint64_t fsm_record_ttl_ms(const struct record_summary *f, uint64_t ttl_ms);
 /* Returns the epoch of the retention policy. Scan results of an older epoch are rejected. */
-uint64_t machine_retain_epoch(struct machine *m);
+uint64_t fsm_retention_epoch(struct fsm *m);
 /* Increments that epoch. Call it from a command that can make a dead record live again. */
-void fsm_invalidate_scans(struct machine *m);
+void fsm_invalidate_scans(struct fsm *m);
 /* Returns how often the shard's log has been trimmed. */
-uint64_t fsm_trim_count(struct machine *m);
+uint64_t fsm_trim_count(struct fsm *m);
 
 /* Functions for the code that drives the state machine. */
 
@@ -194,16 +194,16 @@ bool fsm_validate_query(const struct fsm_ops *ops, const uint8_t *query, size_t 
  * another entry, and may point into `e`. Returns 0, ERR_FORMAT for a malformed entry,
  * ERR_VERSION for an unsupported feature level, or a store error. After an error the replica
  * must stop. */
-int machine_apply(struct machine *m, struct entry *e, unsigned *n, struct err *err);
+int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err);
 /* Executes a non-empty query on the applied state. The result's data replaces the contents of
  * `out`. Returns 0, or an error from the application or the store. */
-int fsm_query(struct machine *m, const uint8_t *query, size_t len, struct fsm_result *r,
+int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result *r,
 	      struct buf *out, struct err *e);
 
 /* Returns the epoch of the metadata shard's node table, or 0 if there is none. Also returns
  * the bootstrap nodes, one bit per node ID. */
-uint64_t machine_nodes(struct machine *m, uint64_t *bootstrap_nodes);
+uint64_t fsm_node_table_epoch(struct fsm *m, uint64_t *bootstrap_nodes);
 /* Reads a node's row from the metadata shard. Returns false if there is none. */
-bool machine_node(struct machine *m, uint8_t id, struct member *out);
+bool fsm_get_node(struct fsm *m, uint8_t id, struct node_row *out);
 
 #endif

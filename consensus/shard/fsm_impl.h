@@ -5,15 +5,15 @@
 #include "consensus/shard/fsm.h"
 
 /* Applies SYSTEM_CMD_NODE_SET and returns an enum fsm_status. */
-int node_fsm_apply(struct machine *m, const struct cmd_node *c, struct fsm_result *r);
+int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct fsm_result *r);
 /* Executes SYSTEM_QUERY_NODES, appending the rows to `out`. */
-void node_fsm_query(struct machine *m, struct fsm_result *r, struct buf *out);
+void node_fsm_query(struct fsm *m, struct fsm_result *r, struct buf *out);
 
 /* Returns false if `c` carries summaries that the application cannot decode. */
 bool retention_fsm_validate(const struct fsm_ops *ops, const struct cmd_retain *c);
 /* Loads the part of the retention policy that `m` caches during a batch. */
-void retention_fsm_begin_batch(struct machine *m);
+void retention_fsm_begin_batch(struct fsm *m);
 /* Applies SYSTEM_CMD_RETAIN and returns an enum fsm_status. */
-int retention_fsm_apply(struct machine *m, const struct cmd_retain *c, const uint8_t nonce[16]);
+int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16]);
 
 #endif

@@ -23,13 +23,13 @@
 #define ROLL_TTL_DIVISOR 4 /* the open segment is sealed after TTL / this value */
 
 /* The scan schedule of one segment. */
-struct retain_memo {
+struct scan_schedule {
 	uint64_t base, next_ms;
 	uint32_t backoff; /* in scan periods */
 	bool dead;	  /* the last scan found no live record */
 };
 
-struct retain_look {
+struct retention_scan {
 	struct node *node;
 	struct shard *shard;
 	/* A slice is on the worker thread; the scan must end when that slice returns. */
@@ -37,8 +37,8 @@ struct retain_look {
 	struct store_segment seg;
 	bool first; /* the oldest segment, the only one that can be trimmed */
 	uint64_t epoch, ttl_ms, term, expiry_ms;
-	struct survey *reader;
-	const struct survey_fact *records;
+	struct segment_scanner *reader;
+	const struct record_summary *records;
 	unsigned n_records;
 	struct disk_work work;
 	int status;
@@ -54,13 +54,13 @@ struct retain_look {
 	/* The current proposal. */
 	uint32_t block;
 	struct system_cmd cmd;
-	struct node_call call;
+	struct shard_call call;
 	size_t chunk; /* bytes of `summaries` in the proposal */
 	bool proposed, has_result, bits_done;
 	int result;
 };
 
-static struct retain_shard *shard_state(const struct shard *s)
+static struct retention_shard *shard_state(const struct shard *s)
 {
 	return &retention_of(s->node)->shards[s->id];
 }
@@ -77,7 +77,7 @@ static void budget_fill(struct retention *rn, uint64_t now_ms)
 		rn->tokens = capacity;
 }
 
-bool retain_budget_take(struct retention *rn, uint64_t bytes)
+bool retention_take_budget(struct retention *rn, uint64_t bytes)
 {
 	if (rn->tokens < bytes)
 		return false;
@@ -87,58 +87,59 @@ bool retain_budget_take(struct retention *rn, uint64_t bytes)
 
 /* ---- Scan schedules ---------------------------------------------------------------------- */
 
-static struct retain_memo *get_schedule(struct retain_shard *rs, uint64_t base)
+static struct scan_schedule *get_schedule(struct retention_shard *rs, uint64_t base)
 {
-	uint32_t lo = 0, hi = rs->n_memos;
+	uint32_t lo = 0, hi = rs->n_schedules;
 
 	while (lo < hi) {
 		uint32_t mid = (lo + hi) / 2;
 
-		if (rs->memos[mid].base < base)
+		if (rs->schedules[mid].base < base)
 			lo = mid + 1;
 		else
 			hi = mid;
 	}
-	if (lo < rs->n_memos && rs->memos[lo].base == base)
-		return &rs->memos[lo];
-	rs->memos = xrealloc(rs->memos, (rs->n_memos + 1) * sizeof *rs->memos);
-	memmove(rs->memos + lo + 1, rs->memos + lo, (rs->n_memos++ - lo) * sizeof *rs->memos);
-	rs->memos[lo] = (struct retain_memo){ .base = base };
-	return &rs->memos[lo];
+	if (lo < rs->n_schedules && rs->schedules[lo].base == base)
+		return &rs->schedules[lo];
+	rs->schedules = xrealloc(rs->schedules, (rs->n_schedules + 1) * sizeof *rs->schedules);
+	memmove(rs->schedules + lo + 1, rs->schedules + lo,
+		(rs->n_schedules++ - lo) * sizeof *rs->schedules);
+	rs->schedules[lo] = (struct scan_schedule){ .base = base };
+	return &rs->schedules[lo];
 }
 
 /* Drops the schedules of trimmed segments. */
-static void trim_schedules(struct retain_shard *rs, uint64_t trimmed)
+static void trim_schedules(struct retention_shard *rs, uint64_t trimmed)
 {
 	uint32_t n = 0;
 
-	while (n < rs->n_memos && rs->memos[n].base < trimmed)
+	while (n < rs->n_schedules && rs->schedules[n].base < trimmed)
 		n++;
 	if (!n)
 		return;
-	memmove(rs->memos, rs->memos + n, (rs->n_memos - n) * sizeof *rs->memos);
-	rs->n_memos -= n;
+	memmove(rs->schedules, rs->schedules + n, (rs->n_schedules - n) * sizeof *rs->schedules);
+	rs->n_schedules -= n;
 }
 
-static void clear_schedules(struct retain_shard *rs)
+static void clear_schedules(struct retention_shard *rs)
 {
-	free(rs->memos);
-	rs->memos = NULL;
-	rs->n_memos = 0;
+	free(rs->schedules);
+	rs->schedules = NULL;
+	rs->n_schedules = 0;
 }
 
 /* ---- Ending a scan ----------------------------------------------------------------------- */
 
-static void free_scan(struct retain_look *scan)
+static void free_scan(struct retention_scan *scan)
 {
-	survey_free(scan->reader);
+	segment_scanner_free(scan->reader);
 	buf_release(&scan->summaries);
 	free(scan->bits);
 	free(scan);
 }
 
 /* Ends the scan, and delays the shard's next scan by `ms`. */
-static void end_scan(struct retain_look *scan, uint64_t ms)
+static void end_scan(struct retention_scan *scan, uint64_t ms)
 {
 	struct node *n = scan->node;
 
@@ -149,15 +150,15 @@ static void end_scan(struct retain_look *scan, uint64_t ms)
 	if (scan->proposed && !scan->has_result)
 		shard_client_cancel(node_client(n), &scan->call);
 	shard_state(scan->shard)->next_ms = node_now_ms(n) + ms;
-	retention_of(n)->look = NULL;
+	retention_of(n)->scan = NULL;
 	free_scan(scan);
 }
 
 /* Ends the scan and reschedules its segment with exponential backoff. */
-static void defer_segment(struct retain_look *scan, uint64_t now_ms)
+static void defer_segment(struct retention_scan *scan, uint64_t now_ms)
 {
-	struct retain_shard *rs = shard_state(scan->shard);
-	struct retain_memo *m = get_schedule(rs, scan->seg.base);
+	struct retention_shard *rs = shard_state(scan->shard);
+	struct scan_schedule *m = get_schedule(rs, scan->seg.base);
 	uint64_t wait;
 
 	m->backoff = m->backoff ? 2 * m->backoff : 1;
@@ -181,16 +182,16 @@ static void defer_segment(struct retain_look *scan, uint64_t now_ms)
 
 /* ---- Proposals --------------------------------------------------------------------------- */
 
-static void on_result(struct node_call *c, int status, const struct fsm_result *r)
+static void on_result(struct shard_call *c, int status, const struct fsm_result *r)
 {
-	struct retain_look *scan = c->arg;
+	struct retention_scan *scan = c->arg;
 
 	scan->has_result = true;
 	scan->result = status ? status : r->status ? ERR_INVALID : 0;
 	retention_of(scan->node)->due_ms = 0;
 }
 
-static void propose(struct retain_look *scan, enum retain_op op)
+static void propose(struct retention_scan *scan, enum retain_op op)
 {
 	struct cmd_retain *r = &scan->cmd.retain;
 
@@ -199,31 +200,31 @@ static void propose(struct retain_look *scan, enum retain_op op)
 	r->base = scan->seg.base;
 	r->end = scan->seg.end;
 	r->epoch = scan->epoch;
-	scan->call = (struct node_call){ .cb = on_result, .arg = scan };
+	scan->call = (struct shard_call){ .cb = on_result, .arg = scan };
 	scan->proposed = true;
 	scan->has_result = false;
 	node_propose_system(scan->node, scan->shard->id, &scan->cmd, &scan->call);
 }
 
-static void propose_summaries(struct retain_look *scan)
+static void propose_summaries(struct retention_scan *scan)
 {
 	struct cursor in = cursor_of(scan->summaries.data, scan->summaries.len);
 
 	/* Take as many complete summaries as fit into one command. */
 	scan->chunk = 0;
 	while (cursor_left(&in)) {
-		scan->shard->machine.ops->retention->skip_summary(&in);
+		scan->shard->fsm.ops->retention->skip_summary(&in);
 		AZ(in.bad);
-		if ((size_t)(in.p - scan->summaries.data) > RETAIN_RECEIPTS_MAX)
+		if ((size_t)(in.p - scan->summaries.data) > RETAIN_SUMMARIES_MAX)
 			break;
 		scan->chunk = (size_t)(in.p - scan->summaries.data);
 	}
 	scan->cmd.retain.bytes = scan->summaries.data;
 	scan->cmd.retain.bytes_len = (uint32_t)scan->chunk;
-	propose(scan, RETAIN_RECEIPTS);
+	propose(scan, RETAIN_SUMMARIES);
 }
 
-static void propose_bits(struct retain_look *scan)
+static void propose_bits(struct retention_scan *scan)
 {
 	uint64_t n = scan->seg.end - scan->seg.base, at = (uint64_t)scan->block * DEAD_BLOCK,
 		 count = n - at < DEAD_BLOCK ? n - at : DEAD_BLOCK;
@@ -239,17 +240,18 @@ static void propose_bits(struct retain_look *scan)
 
 /* A segment is compacted if it holds erased content, or if it is mostly dead and compaction
  * would free at least one eighth of it. */
-static bool should_compact(const struct retain_look *scan)
+static bool should_compact(const struct retention_scan *scan)
 {
 	if (scan->erased)
 		return true;
 	return scan->n_newly_dead &&
-	       scan->live_bytes * 100 < scan->content_bytes * retention_of(scan->node)->cfg.live &&
+	       scan->live_bytes * 100 <
+		       scan->content_bytes * retention_of(scan->node)->cfg.min_live_percent &&
 	       scan->reclaimable_bytes >= scan->seg.bytes / 8;
 }
 
 /* Takes the next step after all records of the segment have been classified. */
-static void act_on_findings(struct retain_look *scan, uint64_t now_ms)
+static void act_on_findings(struct retention_scan *scan, uint64_t now_ms)
 {
 	struct node *n = scan->node;
 
@@ -265,7 +267,7 @@ static void act_on_findings(struct retain_look *scan, uint64_t now_ms)
 		return;
 	}
 	/* Compaction needs space for both the old and the new file. */
-	if (disk_monitor_level(n) >= LEVEL_REFUSE &&
+	if (disk_monitor_level(n) >= PRESSURE_REFUSE &&
 	    disk_monitor_usage(n)->free_bytes < 2 * scan->seg.bytes) {
 		defer_segment(scan, now_ms);
 		return;
@@ -275,27 +277,27 @@ static void act_on_findings(struct retain_look *scan, uint64_t now_ms)
 		return;
 	}
 	scan->cmd.retain.gen = scan->seg.generation + 1;
-	propose(scan, RETAIN_WANT);
+	propose(scan, RETAIN_COMPACT);
 }
 
 /* Counts the record that each trim appends. A segment with only such records is not sealed,
  * because an idle shard would otherwise seal and trim forever. */
 static void count_trim_record(struct shard *s)
 {
-	struct retain_shard *rs = shard_state(s);
+	struct retention_shard *rs = shard_state(s);
 	uint32_t count = store_segments(s->store);
 	struct store_segment seg;
 
 	if (!count)
 		return;
 	store_segment_info(s->store, count - 1, &seg);
-	if (rs->own_base != seg.base)
-		rs->own = 0;
-	rs->own_base = seg.base;
-	rs->own++;
+	if (rs->trim_records_base != seg.base)
+		rs->n_trim_records = 0;
+	rs->trim_records_base = seg.base;
+	rs->n_trim_records++;
 }
 
-static void handle_result(struct retain_look *scan, uint64_t now_ms)
+static void handle_result(struct retention_scan *scan, uint64_t now_ms)
 {
 	struct node *n = scan->node;
 	enum retain_op op = scan->cmd.retain.op;
@@ -315,7 +317,7 @@ static void handle_result(struct retain_look *scan, uint64_t now_ms)
 			  scan->shard->id, scan->seg.base, scan->seg.end);
 		end_scan(scan, 0);
 		return;
-	case RETAIN_WANT:
+	case RETAIN_COMPACT:
 		log_event(LOG_INFO, "compaction_requested",
 			  "shard=%u base=%" PRIu64 " generation=%u redacted=%" PRIu64,
 			  scan->shard->id, scan->seg.base, scan->seg.generation + 1,
@@ -328,7 +330,7 @@ static void handle_result(struct retain_look *scan, uint64_t now_ms)
 		shard_state(scan->shard)->open_ms = 0;
 		end_scan(scan, 0);
 		return;
-	case RETAIN_RECEIPTS:
+	case RETAIN_SUMMARIES:
 		buf_consume(&scan->summaries, scan->chunk);
 		if (!scan->complete)
 			return;
@@ -341,40 +343,41 @@ static void handle_result(struct retain_look *scan, uint64_t now_ms)
 
 /* ---- Classifying records ----------------------------------------------------------------- */
 
-static void classify_record(struct retain_look *scan, const struct survey_fact *record)
+static void classify_record(struct retention_scan *scan, const struct record_summary *record)
 {
-	struct machine *m = &scan->shard->machine;
+	struct fsm *m = &scan->shard->fsm;
 	uint64_t i = record->offset - scan->seg.base, expires_ms;
 	enum retain_verdict v = m->ops->retention->classify(m, record, scan->expiry_ms,
 							    scan->ttl_ms);
 
-	scan->content_bytes += record->content;
+	scan->content_bytes += record->content_bytes;
 	switch (v) {
 	case VERDICT_HELD:
-		scan->held_bytes += record->content;
+		scan->held_bytes += record->content_bytes;
 		/* fall through */
 	case VERDICT_LIVE:
 		scan->n_live++;
-		scan->live_bytes += record->content;
-		expires_ms = record->time_ms + machine_ttl_of(record, scan->ttl_ms);
+		scan->live_bytes += record->content_bytes;
+		expires_ms = record->time_ms + fsm_record_ttl_ms(record, scan->ttl_ms);
 		if (v == VERDICT_LIVE && expires_ms > scan->last_expiry_ms)
 			scan->last_expiry_ms = expires_ms;
-		if (record->stub) /* a redacted record stays redacted */
+		if (record->redacted) /* a redacted record stays redacted */
 			break;
 		return;
 	case VERDICT_ERASED:
-		scan->erased |= !record->stub;
+		scan->erased |= !record->redacted;
 		/* fall through */
 	case VERDICT_DEAD:
 		break;
 	}
 	/* System records (n == 0) document deletions, so they are never redacted. */
-	if (record->n || record->stub) {
+	if (record->n || record->redacted) {
 		scan->bits[i / 8] |= (uint8_t)(1u << i % 8);
-		if (!record->stub) {
+		if (!record->redacted) {
 			scan->n_newly_dead++;
-			if (record->content > SURVEY_STUB_BYTES)
-				scan->reclaimable_bytes += record->content - SURVEY_STUB_BYTES;
+			if (record->content_bytes > REDACTED_CONTENT_BYTES)
+				scan->reclaimable_bytes += record->content_bytes -
+							   REDACTED_CONTENT_BYTES;
 		}
 	}
 	if (scan->first && !scan->n_live)
@@ -385,23 +388,23 @@ static void classify_record(struct retain_look *scan, const struct survey_fact *
 
 static void read_slice(struct disk_work *w)
 {
-	struct retain_look *scan = w->arg;
+	struct retention_scan *scan = w->arg;
 
-	scan->status = survey_step(scan->reader, RETAIN_SLICE, &scan->records, &scan->n_records,
-				   &scan->err);
+	scan->status = segment_scanner_step(scan->reader, RETAIN_SLICE, &scan->records,
+					    &scan->n_records, &scan->err);
 }
 
-static bool is_still_leader(const struct retain_look *scan)
+static bool is_still_leader(const struct retention_scan *scan)
 {
 	const struct shard *s = scan->shard;
 
-	return shard_works(s) && s->role == GROUP_LEADER && s->term == scan->term &&
+	return shard_is_healthy(s) && s->role == RAFT_GROUP_LEADER && s->term == scan->term &&
 	       !node_is_stopping(scan->node);
 }
 
 static void on_slice_read(struct disk_work *w)
 {
-	struct retain_look *scan = w->arg;
+	struct retention_scan *scan = w->arg;
 	struct node *n = scan->node;
 	unsigned i;
 
@@ -416,13 +419,13 @@ static void on_slice_read(struct disk_work *w)
 	}
 	if (scan->status) {
 		/* Skip the segment. The scrubber deals with corruption. */
-		log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " why=%s",
+		log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " reason=%s",
 			  scan->shard->id, scan->seg.base, log_quote(scan->err.msg));
 		defer_segment(scan, node_now_ms(n));
 		return;
 	}
 	for (i = 0; i < scan->n_records; i++) {
-		const struct survey_fact *record = &scan->records[i];
+		const struct record_summary *record = &scan->records[i];
 
 		/* A corrupt file may contain offsets outside the segment. */
 		if (record->offset >= scan->seg.base && record->offset < scan->seg.end)
@@ -436,7 +439,7 @@ static void on_slice_read(struct disk_work *w)
 	}
 }
 
-static void advance_scan(struct retain_look *scan, uint64_t now_ms)
+static void advance_scan(struct retention_scan *scan, uint64_t now_ms)
 {
 	struct node *n = scan->node;
 
@@ -454,11 +457,11 @@ static void advance_scan(struct retain_look *scan, uint64_t now_ms)
 	if (scan->complete)
 		return;
 	/* Propose summaries early to bound their memory. */
-	if (scan->summaries.len > RETAIN_RECEIPTS_MAX) {
+	if (scan->summaries.len > RETAIN_SUMMARIES_MAX) {
 		propose_summaries(scan);
 		return;
 	}
-	if (!retain_budget_take(retention_of(n), RETAIN_SLICE))
+	if (!retention_take_budget(retention_of(n), RETAIN_SLICE))
 		return;
 	scan->running = true;
 	scan->work = (struct disk_work){ .run = read_slice, .done = on_slice_read, .arg = scan };
@@ -467,26 +470,26 @@ static void advance_scan(struct retain_look *scan, uint64_t now_ms)
 
 /* ---- Choosing the next segment ----------------------------------------------------------- */
 
-static struct retain_look *new_scan(struct node *n, struct shard *s,
-				    const struct store_segment *seg)
+static struct retention_scan *new_scan(struct node *n, struct shard *s,
+				       const struct store_segment *seg)
 {
-	struct retain_look *scan = xcalloc(1, sizeof *scan);
+	struct retention_scan *scan = xcalloc(1, sizeof *scan);
 
 	scan->node = n;
 	scan->shard = s;
 	scan->seg = *seg;
 	scan->term = s->term;
-	scan->epoch = machine_retain_epoch(&s->machine);
-	scan->ttl_ms = machine_ttl_ms(&s->machine);
+	scan->epoch = fsm_retention_epoch(&s->fsm);
+	scan->ttl_ms = fsm_ttl_ms(&s->fsm);
 	scan->expiry_ms = clock_expiry_ms(node_env(n)->clock);
-	retention_of(n)->look = scan;
+	retention_of(n)->scan = scan;
 	return scan;
 }
 
 static void start_scan(struct node *n, struct shard *s, uint32_t i)
 {
 	struct store_segment seg;
-	struct retain_look *scan;
+	struct retention_scan *scan;
 	struct err e = { 0 };
 	char path[96];
 	int rv;
@@ -496,11 +499,11 @@ static void start_scan(struct node *n, struct shard *s, uint32_t i)
 	scan = new_scan(n, s, &seg);
 	scan->first = i == 0;
 	scan->bits = xcalloc(1, (size_t)((seg.end - seg.base + 7) / 8));
-	rv = survey_open(&scan->reader, node_env(n)->disk, path, seg.bytes, &e);
-	retention_of(n)->looks++;
+	rv = segment_scanner_open(&scan->reader, node_env(n)->disk, path, seg.bytes, &e);
+	retention_of(n)->scans++;
 	if (!rv)
 		return;
-	log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " why=%s", s->id,
+	log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " reason=%s", s->id,
 		  seg.base, log_quote(e.msg));
 	defer_segment(scan, node_now_ms(n));
 }
@@ -509,8 +512,8 @@ static void start_scan(struct node *n, struct shard *s, uint32_t i)
  * record expires, so a short TTL needs short segments. */
 static uint64_t roll_ms(struct node *n, struct shard *s)
 {
-	const struct retain_config *cfg = &retention_of(n)->cfg;
-	uint64_t ms = machine_ttl_ms(&s->machine) / ROLL_TTL_DIVISOR;
+	const struct retention_config *cfg = &retention_of(n)->cfg;
+	uint64_t ms = fsm_ttl_ms(&s->fsm) / ROLL_TTL_DIVISOR;
 
 	if (ms < cfg->period_ms)
 		ms = cfg->period_ms;
@@ -521,11 +524,11 @@ static uint64_t roll_ms(struct node *n, struct shard *s)
  * sealed segments can be trimmed or compacted. Returns true if it proposed. */
 static bool maybe_roll(struct node *n, struct shard *s, uint64_t now_ms)
 {
-	struct retain_shard *rs = shard_state(s);
+	struct retention_shard *rs = shard_state(s);
 	uint32_t count = store_segments(s->store);
-	bool erased = rs->erased != s->machine.erased;
+	bool erased = rs->erased != s->fsm.erased;
 	struct store_segment seg;
-	struct retain_look *scan;
+	struct retention_scan *scan;
 
 	if (!count)
 		return false;
@@ -533,7 +536,7 @@ static bool maybe_roll(struct node *n, struct shard *s, uint64_t now_ms)
 	if (seg.sealed || seg.end == seg.base)
 		return false;
 	if (rs->open_base != seg.base || !rs->open_ms ||
-	    (rs->own_base == seg.base && rs->own == seg.end - seg.base)) {
+	    (rs->trim_records_base == seg.base && rs->n_trim_records == seg.end - seg.base)) {
 		rs->open_base = seg.base;
 		rs->open_ms = now_ms;
 	}
@@ -542,32 +545,33 @@ static bool maybe_roll(struct node *n, struct shard *s, uint64_t now_ms)
 	if (erased) /* any segment may be affected, so rescan all */
 		clear_schedules(rs);
 	scan = new_scan(n, s, &seg);
-	scan->erasures = s->machine.erased;
+	scan->erasures = s->fsm.erased;
 	propose(scan, RETAIN_ROLL);
 	return true;
 }
 
 /* A segment is due when its backoff has expired and no compaction of it is pending. A dead
  * segment that has become the oldest is due immediately, because it blocks all later trims. */
-static bool is_scan_due(struct retain_shard *rs, const struct store_segment *seg, bool first,
+static bool is_scan_due(struct retention_shard *rs, const struct store_segment *seg, bool first,
 			uint64_t now_ms)
 {
-	const struct retain_memo *m = get_schedule(rs, seg->base);
+	const struct scan_schedule *m = get_schedule(rs, seg->base);
 
-	return (first && m->dead) || (seg->wanted <= seg->generation && m->next_ms <= now_ms);
+	return (first && m->dead) ||
+	       (seg->target_generation <= seg->generation && m->next_ms <= now_ms);
 }
 
 /* Starts work on the shard's first due segment. Returns false if none is due. */
 static bool scan_shard(struct node *n, struct shard *s, uint64_t now_ms)
 {
-	struct retain_shard *rs = shard_state(s);
+	struct retention_shard *rs = shard_state(s);
 	uint32_t i, count = store_segments(s->store);
 
 	if (rs->term != s->term) { /* schedules from an earlier term are stale */
 		clear_schedules(rs);
 		rs->term = s->term;
 	}
-	trim_schedules(rs, store_trimmed(s->store));
+	trim_schedules(rs, store_trim_offset(s->store));
 	if (maybe_roll(n, s, now_ms))
 		return true;
 	for (i = 0; i < count; i++) {
@@ -594,22 +598,22 @@ static void scan_next_shard(struct node *n, uint64_t now_ms)
 
 	if (!rn->cfg.enabled || !node_env(n)->fsm->retention ||
 	    feature_level(n) < FEATURE_RETENTION || node_is_stopping(n) ||
-	    disk_monitor_level(n) >= LEVEL_READONLY)
+	    disk_monitor_level(n) >= PRESSURE_READONLY)
 		return;
-	for (k = 0; k < node_shards(n); k++) {
-		struct shard *s = node_shard(n, rn->next_shard % node_shards(n));
+	for (k = 0; k < node_shard_count(n); k++) {
+		struct shard *s = node_shard(n, rn->next_shard % node_shard_count(n));
 
 		rn->next_shard++;
-		if (shard_works(s) && s->role == GROUP_LEADER &&
+		if (shard_is_healthy(s) && s->role == RAFT_GROUP_LEADER &&
 		    now_ms >= shard_state(s)->next_ms &&
-		    disk_monitor_shard_level(s) < LEVEL_READONLY && scan_shard(n, s, now_ms))
+		    disk_monitor_shard_level(s) < PRESSURE_READONLY && scan_shard(n, s, now_ms))
 			return;
 	}
 }
 
 /* ---- Node interface ---------------------------------------------------------------------- */
 
-void retain_tick(struct node *n, uint64_t now_ms)
+void retention_tick(struct node *n, uint64_t now_ms)
 {
 	struct retention *rn = retention_of(n);
 
@@ -617,15 +621,15 @@ void retain_tick(struct node *n, uint64_t now_ms)
 		return;
 	rn->due_ms = now_ms + TICK_MS;
 	budget_fill(rn, now_ms);
-	if (rn->look)
-		advance_scan(rn->look, now_ms);
+	if (rn->scan)
+		advance_scan(rn->scan, now_ms);
 	else
 		scan_next_shard(n, now_ms);
 	if (node_is_halted(n))
 		return;
-	retain_rewrite_tick(n, now_ms);
+	compaction_task_tick(n, now_ms);
 	/* If the budget allows another slice, do not wait for the next regular tick. */
-	if ((rn->look || rn->rewrite) && rn->tokens >= RETAIN_SLICE)
+	if ((rn->scan || rn->compaction) && rn->tokens >= RETAIN_SLICE)
 		rn->due_ms = now_ms + 1;
 }
 
@@ -633,41 +637,41 @@ static uint64_t next_deadline_ms(void *arg)
 {
 	struct node *n = arg;
 	const struct retention *rn = retention_of(n);
-	const struct retain_look *scan = rn->look;
+	const struct retention_scan *scan = rn->scan;
 
 	/* No timer is needed while a slice or a proposal is outstanding. */
 	if ((scan && !scan->running && (!scan->proposed || scan->has_result)) ||
-	    retain_rewrite_wants(n))
+	    compaction_task_is_ready(n))
 		return rn->due_ms;
 	return UINT64_MAX;
 }
 
-void retain_shard_gone(struct shard *s)
+void retention_on_shard_close(struct shard *s)
 {
 	struct retention *rn = retention_of(s->node);
 
-	if (rn->look && rn->look->shard == s)
-		end_scan(rn->look, RETRY_MS);
-	retain_rewrite_gone(s);
+	if (rn->scan && rn->scan->shard == s)
+		end_scan(rn->scan, RETRY_MS);
+	compaction_task_cancel(s);
 	clear_schedules(shard_state(s));
 }
 
-void retain_close(struct node *n)
+void retention_close(struct node *n)
 {
 	uint32_t i;
 
-	if (retention_of(n)->look) {
-		retention_of(n)->look->running = false;
+	if (retention_of(n)->scan) {
+		retention_of(n)->scan->running = false;
 		/* Closing the shard discards the proposal, so do not cancel it. */
-		retention_of(n)->look->has_result = true;
-		end_scan(retention_of(n)->look, 0);
+		retention_of(n)->scan->has_result = true;
+		end_scan(retention_of(n)->scan, 0);
 	}
-	retain_rewrite_close(n);
-	for (i = 0; i < node_shards(n); i++)
+	compaction_task_close(n);
+	for (i = 0; i < node_shard_count(n); i++)
 		clear_schedules(shard_state(node_shard(n, i)));
 }
 
-void node_retain_info(struct node *n, uint32_t shard, struct node_retain_info *out)
+void node_retention_info(struct node *n, uint32_t shard, struct node_retention_info *out)
 {
 	struct shard *s = node_shard(n, shard);
 	struct store_stats st;
@@ -675,11 +679,11 @@ void node_retain_info(struct node *n, uint32_t shard, struct node_retain_info *o
 
 	memset(out, 0, sizeof *out);
 	out->enabled = retention_of(n)->cfg.enabled;
-	if (!shard_works(s))
+	if (!shard_is_healthy(s))
 		return;
 	store_stats(s->store, &st);
-	out->leader = s->role == GROUP_LEADER;
-	out->trimmed = store_trimmed(s->store);
+	out->leader = s->role == RAFT_GROUP_LEADER;
+	out->trimmed = store_trim_offset(s->store);
 	out->records = st.records - out->trimmed;
 	out->segments = store_segments(s->store);
 	for (i = 0; i < out->segments; i++) {
@@ -687,16 +691,16 @@ void node_retain_info(struct node *n, uint32_t shard, struct node_retain_info *o
 
 		store_segment_info(s->store, i, &seg);
 		out->bytes += seg.bytes;
-		out->waiting += seg.wanted > seg.generation;
+		out->pending_compaction += seg.target_generation > seg.generation;
 	}
 	if (out->leader) {
 		out->content = shard_state(s)->content;
 		out->live = shard_state(s)->live;
 		out->held = shard_state(s)->held;
 	}
-	out->doomed = store_doomed(s->store);
+	out->pending_delete = store_pending_deletes(s->store);
 	out->freed = st.freed_bytes;
-	out->ttl_ms = machine_ttl_ms(&s->machine);
+	out->ttl_ms = fsm_ttl_ms(&s->fsm);
 }
 
 void retention_disable(struct node *n)
@@ -716,10 +720,10 @@ static const struct subsystem_ops handlers = {
 
 struct retention *retention_create(struct node *n)
 {
-	struct retention *state = xcalloc(1,
-					  sizeof *state + node_shards(n) * sizeof state->shards[0]);
+	struct retention *state =
+		xcalloc(1, sizeof *state + node_shard_count(n) * sizeof state->shards[0]);
 
-	state->cfg = node_config(n)->retain;
+	state->cfg = node_config(n)->retention;
 	state->tokens = state->cfg.rate / 10;
 	node_register(n, &handlers, n);
 	return state;

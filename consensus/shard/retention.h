@@ -19,23 +19,23 @@
 struct node;
 struct shard;
 
-struct retain_config {
-	bool enabled;	    /* enables scans; committed compactions always run */
-	uint64_t period_ms; /* minimum interval between scans of a segment */
-	uint64_t rate;	    /* I/O limit in bytes per second */
-	uint64_t roll_ms;   /* an open segment is sealed at this age */
-	uint32_t live;	    /* compact segments with less live content than this */
+struct retention_config {
+	bool enabled;		   /* enables scans; committed compactions always run */
+	uint64_t period_ms;	   /* minimum interval between scans of a segment */
+	uint64_t rate;		   /* I/O limit in bytes per second */
+	uint64_t roll_ms;	   /* an open segment is sealed at this age */
+	uint32_t min_live_percent; /* compact segments with less live content than this */
 };
 
 /* Advances the current scan and compaction, or starts new ones. now_ms is monotonic. */
-void retain_tick(struct node *n, uint64_t now_ms);
+void retention_tick(struct node *n, uint64_t now_ms);
 
 /* Abandons any work on the shard. Call it before closing the shard's store. */
-void retain_shard_gone(struct shard *s);
+void retention_on_shard_close(struct shard *s);
 
 /* Frees the current scan and compaction. Call it before closing the shards, when no slice can
  * complete any more. */
-void retain_close(struct node *n);
+void retention_close(struct node *n);
 
 /* Stops starting segment scans, so that a test can inspect a stable log. */
 void retention_disable(struct node *n);

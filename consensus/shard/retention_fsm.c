@@ -13,7 +13,7 @@ enum policy_row {
 	POLICY_ROW = 32,
 };
 
-static uint8_t *ensure_policy_row(struct machine *m)
+static uint8_t *ensure_policy_row(struct fsm *m)
 {
 	uint32_t len;
 	uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, &len);
@@ -21,7 +21,7 @@ static uint8_t *ensure_policy_row(struct machine *m)
 	return row ? row : row_put(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, POLICY_ROW);
 }
 
-static void set_policy(struct machine *m, enum policy_row field, uint64_t value)
+static void set_policy(struct fsm *m, enum policy_row field, uint64_t value)
 {
 	uint8_t *row = ensure_policy_row(m);
 
@@ -29,7 +29,7 @@ static void set_policy(struct machine *m, enum policy_row field, uint64_t value)
 	row_dirty(m->store, row);
 }
 
-static uint64_t get_policy(struct machine *m, enum policy_row field)
+static uint64_t get_policy(struct fsm *m, enum policy_row field)
 {
 	uint32_t len;
 	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, &len);
@@ -37,45 +37,45 @@ static uint64_t get_policy(struct machine *m, enum policy_row field)
 	return row ? get_u64(row + field) : 0;
 }
 
-uint64_t machine_ttl_ms(struct machine *m)
+uint64_t fsm_ttl_ms(struct fsm *m)
 {
 	uint64_t ttl = get_policy(m, POLICY_TTL);
 
 	return ttl ? ttl : TTL_MAX_S * 1000ull;
 }
 
-uint64_t machine_ttl_of(const struct survey_fact *f, uint64_t ttl_ms)
+uint64_t fsm_record_ttl_ms(const struct record_summary *f, uint64_t ttl_ms)
 {
 	uint64_t record_ttl_ms = f->ttl * 1000ull;
 
 	return record_ttl_ms && record_ttl_ms < ttl_ms ? record_ttl_ms : ttl_ms;
 }
 
-uint64_t machine_retain_epoch(struct machine *m)
+uint64_t fsm_retention_epoch(struct fsm *m)
 {
 	return get_policy(m, POLICY_EPOCH);
 }
 
-void fsm_invalidate_scans(struct machine *m)
+void fsm_invalidate_scans(struct fsm *m)
 {
 	set_policy(m, POLICY_EPOCH, get_policy(m, POLICY_EPOCH) + 1);
 }
 
-uint64_t fsm_trim_count(struct machine *m)
+uint64_t fsm_trim_count(struct fsm *m)
 {
 	return get_policy(m, POLICY_TRIMS);
 }
 
-void retention_fsm_begin_batch(struct machine *m)
+void retention_fsm_begin_batch(struct fsm *m)
 {
-	m->kept = get_policy(m, POLICY_SUMMARIZED_END);
+	m->summarized_end = get_policy(m, POLICY_SUMMARIZED_END);
 }
 
 bool retention_fsm_validate(const struct fsm_ops *ops, const struct cmd_retain *c)
 {
 	struct cursor in;
 
-	if (c->op != RETAIN_RECEIPTS)
+	if (c->op != RETAIN_SUMMARIES)
 		return true;
 	in = cursor_of(c->bytes, c->bytes_len);
 	while (ops->retention && !in.bad && cursor_left(&in))
@@ -83,7 +83,7 @@ bool retention_fsm_validate(const struct fsm_ops *ops, const struct cmd_retain *
 	return cursor_done(&in);
 }
 
-static int apply_summaries(struct machine *m, const struct cmd_retain *c)
+static int apply_summaries(struct fsm *m, const struct cmd_retain *c)
 {
 	struct cursor in = cursor_of(c->bytes, c->bytes_len);
 
@@ -93,17 +93,17 @@ static int apply_summaries(struct machine *m, const struct cmd_retain *c)
 		m->ops->retention->save_summary(m, &in);
 	if (c->end > get_policy(m, POLICY_SUMMARIZED_END))
 		set_policy(m, POLICY_SUMMARIZED_END, c->end);
-	m->kept = get_policy(m, POLICY_SUMMARIZED_END);
+	m->summarized_end = get_policy(m, POLICY_SUMMARIZED_END);
 	return FSM_OK;
 }
 
-static int apply_trim(struct machine *m, const struct cmd_retain *c, const uint8_t nonce[16])
+static int apply_trim(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16])
 {
 	struct record *rec;
 
 	if (!m->ops->retention || !m->ops->retention->may_trim(m, c->end))
 		return FSM_HELD;
-	if (c->base < store_trimmed(m->store) || c->base >= c->end ||
+	if (c->base < store_trim_offset(m->store) || c->base >= c->end ||
 	    c->end > store_meta(m->store)->next_offset)
 		return FSM_BAD_REQUEST;
 	store_trim(m->store, c->base, c->end, c->end);
@@ -115,43 +115,43 @@ static int apply_trim(struct machine *m, const struct cmd_retain *c, const uint8
 	return FSM_OK;
 }
 
-static bool is_next_generation(struct machine *m, const struct cmd_retain *c)
+static bool is_next_generation(struct fsm *m, const struct cmd_retain *c)
 {
-	return c->base >= store_trimmed(m->store) && c->base < c->end &&
+	return c->base >= store_trim_offset(m->store) && c->base < c->end &&
 	       c->end <= store_meta(m->store)->next_offset &&
-	       c->gen == store_wanted(m->store, c->base) + 1;
+	       c->gen == store_target_generation(m->store, c->base) + 1;
 }
 
-static int apply_dead(struct machine *m, const struct cmd_retain *c)
+static int apply_dead(struct fsm *m, const struct cmd_retain *c)
 {
 	if (!is_next_generation(m, c) || (uint64_t)c->block * DEAD_BLOCK >= c->end - c->base)
 		return FSM_BAD_REQUEST;
-	store_dead(m->store, c->base, c->gen, c->block, c->bytes, c->bytes_len);
+	store_mark_dead(m->store, c->base, c->gen, c->block, c->bytes, c->bytes_len);
 	return FSM_OK;
 }
 
-static int apply_compact(struct machine *m, const struct cmd_retain *c)
+static int apply_compact(struct fsm *m, const struct cmd_retain *c)
 {
 	if (!is_next_generation(m, c))
 		return FSM_BAD_REQUEST;
-	store_want(m->store, c->base, c->end, c->gen);
+	store_request_compaction(m->store, c->base, c->end, c->gen);
 	return FSM_OK;
 }
 
-int retention_fsm_apply(struct machine *m, const struct cmd_retain *c, const uint8_t nonce[16])
+int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16])
 {
 
 	switch (c->op) {
 	case RETAIN_TRIM:
 	case RETAIN_DEAD:
-	case RETAIN_WANT:
+	case RETAIN_COMPACT:
 		/* The policy has changed since the scan. */
 		if (c->epoch != get_policy(m, POLICY_EPOCH))
 			return FSM_OBSOLETE;
 		return c->op == RETAIN_TRIM ? apply_trim(m, c, nonce) :
 		       c->op == RETAIN_DEAD ? apply_dead(m, c) :
 					      apply_compact(m, c);
-	case RETAIN_RECEIPTS:
+	case RETAIN_SUMMARIES:
 		return apply_summaries(m, c);
 	case RETAIN_ROLL:
 		m->roll = true;

@@ -4,33 +4,34 @@
 
 #include "consensus/node_core.h"
 
-struct retain_look;
-struct retain_rewrite;
-struct retain_memo;
+struct retention_scan;
+struct compaction_task;
+struct scan_schedule;
 
 /* The leader's scan state for one shard. */
-struct retain_shard {
-	struct retain_memo *memos; /* sorted by base offset */
-	uint32_t n_memos;
+struct retention_shard {
+	struct scan_schedule *schedules; /* sorted by base offset */
+	uint32_t n_schedules;
 	uint64_t next_ms;	     /* earliest time of the next scan */
 	uint64_t open_base, open_ms; /* the open segment, and when it was first seen */
-	uint64_t own_base, own;	     /* a segment, and the number of trim records in it */
-	uint64_t erased;	     /* fsm.erased at the last roll */
-	uint64_t term;		     /* the term in which this state was collected */
+	uint64_t trim_records_base,
+		n_trim_records; /* a segment, and the number of trim records in it */
+	uint64_t erased;	/* fsm.erased at the last roll */
+	uint64_t term;		/* the term in which this state was collected */
 	/* Content bytes found by the latest scans: total, live, and under an audit hold. */
 	uint64_t content, live, held;
 };
 
 struct retention {
-	struct retain_config cfg;
-	struct retain_look *look; /* NULL if no scan is running */
-	struct retain_rewrite *rewrite;
+	struct retention_config cfg;
+	struct retention_scan *scan; /* NULL if no scan is running */
+	struct compaction_task *compaction;
 	uint32_t next_shard; /* round-robin position */
 	uint64_t due_ms;
 	uint64_t tokens, tokens_ms; /* I/O budget in bytes, and its last refill */
-	uint64_t rewrite_retry_ms;
-	uint64_t looks, trims, rewrites, rewrites_failed;
-	struct retain_shard shards[];
+	uint64_t compaction_retry_ms;
+	uint64_t scans, trims, compactions, compactions_failed;
+	struct retention_shard shards[];
 };
 
 static inline struct retention *retention_of(const struct node *n)
@@ -40,17 +41,17 @@ static inline struct retention *retention_of(const struct node *n)
 
 #define RETAIN_SLICE (512u << 10) /* bytes per job of the worker thread */
 /* Takes `bytes` from the I/O budget. Returns false if not enough is available. */
-bool retain_budget_take(struct retention *rn, uint64_t bytes);
+bool retention_take_budget(struct retention *rn, uint64_t bytes);
 
 /* Starts a compaction, or submits its next slice. */
-void retain_rewrite_tick(struct node *n, uint64_t now_ms);
+void compaction_task_tick(struct node *n, uint64_t now_ms);
 
 /* Returns true if a compaction is waiting to submit a slice. */
-bool retain_rewrite_wants(const struct node *n);
+bool compaction_task_is_ready(const struct node *n);
 /* Abandons any compaction of the shard. */
-void retain_rewrite_gone(struct shard *s);
+void compaction_task_cancel(struct shard *s);
 
 /* Frees the current compaction. */
-void retain_rewrite_close(struct node *n);
+void compaction_task_close(struct node *n);
 
 #endif

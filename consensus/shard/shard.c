@@ -30,7 +30,7 @@
 static void batch_clear(struct batch *b)
 {
 	buf_clear(&b->bytes);
-	b->n = b->records = b->raw = 0;
+	b->n = b->records = b->extra_bytes = 0;
 	if (b->entry)
 		entry_unref(b->entry);
 	b->entry = NULL;
@@ -48,19 +48,19 @@ static void batch_fail(struct shard *s, struct batch *b, int status)
 	unsigned i;
 
 	for (i = 0; i < b->n; i++)
-		waiter_answer(s->node, &b->waiters[i], status, NULL);
+		rpc_respond(s->node, &b->waiters[i], status, NULL);
 	batch_clear(b);
 }
 
 static bool batch_has_room(const struct shard *s, size_t len, const struct command_cost *cost)
 {
 	const struct node_config *c = node_config(s->node);
-	const struct batch *b = &s->forming;
+	const struct batch *b = &s->open_batch;
 
 	/* An empty batch accepts any command, even one above the size limit. */
 	return b->n == 0 || (b->n < c->batch_records && b->bytes.len + len + 24 <= c->batch_bytes &&
-			     b->records + cost->records <= MACHINE_RECORDS_MAX &&
-			     b->raw + cost->extra_bytes <= BATCH_EXTRA_BYTES_MAX);
+			     b->records + cost->records <= FSM_RECORDS_MAX &&
+			     b->extra_bytes + cost->extra_bytes <= BATCH_EXTRA_BYTES_MAX);
 }
 
 /* Submits the open batch to Raft as one entry. Returns false if the batch is empty or must
@@ -68,13 +68,13 @@ static bool batch_has_room(const struct shard *s, size_t len, const struct comma
 static bool batch_submit(struct shard *s)
 {
 	const struct node_config *c = node_config(s->node);
-	struct batch *b = &s->forming, *slot, tmp;
+	struct batch *b = &s->open_batch, *slot, tmp;
 	struct buf header = BUF_INIT;
 	struct entry *e;
 	uint8_t *p;
 	int rv;
 
-	if (!b->n || s->fly_n >= c->batch_inflight || !group_room(s->group))
+	if (!b->n || s->n_inflight >= c->batch_inflight || !raft_group_capacity(s->group))
 		return false;
 	batch_header_encode(&header, &(struct batch_header){
 					     .time_ms = clock_wall_ms(node_env(s->node)->clock),
@@ -89,7 +89,7 @@ static bool batch_submit(struct shard *s)
 	memcpy(p + header.len, b->bytes.data, b->bytes.len);
 	buf_release(&header);
 	entry_ref(e);
-	rv = group_submit(s->group, &e, 1);
+	rv = raft_group_submit(s->group, &e, 1);
 	if (rv) {
 		entry_unref(e);
 		entry_unref(e);
@@ -99,19 +99,19 @@ static bool batch_submit(struct shard *s)
 		batch_fail(s, b, rv == ERR_NOT_LEADER ? rv : ERR_BUSY);
 		return true;
 	}
-	slot = &s->inflight[(s->fly_head + s->fly_n) % SHARD_INFLIGHT_MAX];
+	slot = &s->inflight[(s->inflight_head + s->n_inflight) % SHARD_INFLIGHT_MAX];
 	tmp = *slot;
 	*slot = *b;
 	slot->entry = e;
-	slot->formed_us = clock_us(node_env(s->node)->clock);
+	slot->submitted_us = clock_us(node_env(s->node)->clock);
 	*b = tmp;
-	s->fly_n++;
+	s->n_inflight++;
 	return true;
 }
 
 int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w)
 {
-	struct batch *b = &s->forming;
+	struct batch *b = &s->open_batch;
 	struct command_cost cost;
 	int rv;
 
@@ -120,9 +120,9 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 	if (!fsm_validate(node_env(s->node)->fsm, node_env(s->node)->fsm_arg,
 			  feature_supported(s->node), cmd, len, &cost))
 		return ERR_FORMAT;
-	if (!shard_works(s))
+	if (!shard_is_healthy(s))
 		return s->absent ? ERR_NOT_LEADER : ERR_UNAVAILABLE;
-	if (s->role != GROUP_LEADER || node_is_stopping(s->node))
+	if (s->role != RAFT_GROUP_LEADER || node_is_stopping(s->node))
 		return ERR_NOT_LEADER;
 	rv = disk_monitor_admit(s, cost.needs_space);
 	if (rv)
@@ -140,7 +140,7 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 	}
 	b->waiters[b->n++] = *w;
 	b->records += cost.records;
-	b->raw += cost.extra_bytes;
+	b->extra_bytes += cost.extra_bytes;
 	node_nonce(s->node, buf_extend(&b->bytes, 16));
 	buf_lv(&b->bytes, cmd, len);
 	return 0;
@@ -156,12 +156,12 @@ static void abort_requests(struct shard *s)
 	struct list *l;
 
 	/* Submitted entries may still commit under the next leader. */
-	while (s->fly_n) {
-		batch_fail(s, &s->inflight[s->fly_head], ERR_UNKNOWN_OUTCOME);
-		s->fly_head = (s->fly_head + 1) % SHARD_INFLIGHT_MAX;
-		s->fly_n--;
+	while (s->n_inflight) {
+		batch_fail(s, &s->inflight[s->inflight_head], ERR_UNKNOWN_OUTCOME);
+		s->inflight_head = (s->inflight_head + 1) % SHARD_INFLIGHT_MAX;
+		s->n_inflight--;
 	}
-	batch_fail(s, &s->forming, ERR_NOT_LEADER);
+	batch_fail(s, &s->open_batch, ERR_NOT_LEADER);
 	while ((l = list_pop(&s->queries)))
 		finish_query(container_of(l, struct read_wait, confirmed), ERR_NOT_LEADER);
 	node_notify_leadership(s->node, s->id, false);
@@ -169,31 +169,32 @@ static void abort_requests(struct shard *s)
 
 static void mark_faulty(struct shard *s, enum shard_fault fault, const struct err *cause)
 {
-	const char *kind = fault == FAULT_LOG	 ? "journal" :
-			   fault == FAULT_UNSURE ? "diverged" :
-						   "state";
+	const char *kind = fault == FAULT_LOG	   ? "journal" :
+			   fault == FAULT_DIVERGED ? "diverged" :
+						     "state";
 
 	s->faulty = true;
 	s->fault = fault;
 	s->fault_ms = node_now_ms(s->node);
 	metric_add_label(M_CORRUPTIONS_DETECTED, kind, 1);
 	s->deadline_ms = UINT64_MAX;
-	snprintf(s->why, sizeof s->why, "%.*s", (int)sizeof s->why - 1, cause->msg);
+	snprintf(s->fault_reason, sizeof s->fault_reason, "%.*s", (int)sizeof s->fault_reason - 1,
+		 cause->msg);
 	log_event(LOG_ERROR, "shard_faulty", "shard=%u kind=%s reason=%s", s->id, kind,
 		  log_quote(cause->msg));
 }
 
-void shard_leave(struct shard *s, enum shard_fault fault, const struct err *cause)
+void shard_fail(struct shard *s, enum shard_fault fault, const struct err *cause)
 {
 	mark_faulty(s, fault, cause);
 	if (fault == FAULT_STATE)
-		replica_damaged(s);
-	s->role = GROUP_FOLLOWER;
+		replica_mark_corrupt(s);
+	s->role = RAFT_GROUP_FOLLOWER;
 	s->leader = 0;
 	if (s->group)
 		/* Stop Raft first, so that it cannot complete the changes that are freed below. */
-		group_stop(s->group);
-	changes_gone(s);
+		raft_group_stop(s->group);
+	change_router_abort(s);
 	abort_requests(s);
 }
 
@@ -201,8 +202,8 @@ void shard_leave(struct shard *s, enum shard_fault fault, const struct err *caus
  * keeps serving the records that it can read. */
 void shard_read_failed(struct shard *s, int status, const struct err *cause)
 {
-	if (status == ERR_DAMAGED && !s->faulty && shard_has_peers(s))
-		shard_leave(s, FAULT_STATE, cause);
+	if (status == ERR_CORRUPT && !s->faulty && shard_has_peers(s))
+		shard_fail(s, FAULT_STATE, cause);
 }
 
 static void on_apply(void *arg, struct entry *e)
@@ -214,17 +215,17 @@ static void on_apply(void *arg, struct entry *e)
 	unsigned count = 0, i;
 	int rv;
 
-	if (node_is_halted(n) || !shard_works(s))
+	if (node_is_halted(n) || !shard_is_healthy(s))
 		return;
 	switch (entry_payload(e)[0]) {
-	case GROUP_COMMAND:
-		rv = machine_apply(&s->machine, e, &count, &err);
+	case RAFT_GROUP_COMMAND:
+		rv = fsm_apply(&s->fsm, e, &count, &err);
 		break;
-	case GROUP_CHANGE:
+	case RAFT_GROUP_CHANGE:
 		store_set_conf(s->store, e->index, entry_payload(e) + 1, e->len - 1);
 		rv = store_append(s->store, e->term, e->index, NULL, 0, &err);
 		break;
-	case GROUP_BARRIER:
+	case RAFT_GROUP_BARRIER:
 		rv = store_append(s->store, e->term, e->index, NULL, 0, &err);
 		break;
 	default:
@@ -233,82 +234,82 @@ static void on_apply(void *arg, struct entry *e)
 			     s->id, e->index, entry_payload(e)[0]);
 		break;
 	}
-	if (rv == ERR_DAMAGED) {
+	if (rv == ERR_CORRUPT) {
 		/* The partly applied changes never reach the disk, because a faulty replica
 		 * writes no checkpoints. */
-		shard_leave(s, FAULT_STATE, &err);
+		shard_fail(s, FAULT_STATE, &err);
 		return;
 	}
 	if (rv) {
 		node_fatal(n, &err);
 		return;
 	}
-	compare_applied(s, e->index);
+	consistency_on_applied(s, e->index);
 	s->bytes_since_ckpt += e->rec_len;
 	node_loop(n)->applied_bytes += e->rec_len;
 	disk_monitor_count_write(n, e->rec_len);
 	metric_add(M_APPLIED, 1);
-	if (s->fly_n) {
-		struct entry *oldest = s->inflight[s->fly_head].entry;
+	if (s->n_inflight) {
+		struct entry *oldest = s->inflight[s->inflight_head].entry;
 
 		if (oldest->index == e->index && oldest->term == e->term)
-			b = &s->inflight[s->fly_head];
+			b = &s->inflight[s->inflight_head];
 	}
 	if (b) {
 		AN(b->n == count);
-		metric_observe_us(M_COMMIT_SECONDS, clock_us(node_env(n)->clock) - b->formed_us);
+		metric_observe_us(M_COMMIT_SECONDS, clock_us(node_env(n)->clock) - b->submitted_us);
 		for (i = 0; i < count; i++)
-			waiter_answer(n, &b->waiters[i], 0, &s->machine.results[i]);
+			rpc_respond(n, &b->waiters[i], 0, &s->fsm.results[i]);
 		batch_clear(b);
-		s->fly_head = (s->fly_head + 1) % SHARD_INFLIGHT_MAX;
-		s->fly_n--;
+		s->inflight_head = (s->inflight_head + 1) % SHARD_INFLIGHT_MAX;
+		s->n_inflight--;
 	}
-	if (entry_payload(e)[0] != GROUP_COMMAND)
+	if (entry_payload(e)[0] != RAFT_GROUP_COMMAND)
 		return;
 	if (s->id == 0 && !slot_table_epoch(n))
-		node_slots_load(n);
-	if (s->machine.feature_raised) {
-		s->machine.feature_raised = false;
+		node_load_metadata(n);
+	if (s->fsm.feature_raised) {
+		s->fsm.feature_raised = false;
 		feature_load(n);
 	}
 	shard_streams_notify(s);
-	if (s->machine.events) {
-		node_notify_events(n, s->id, s->machine.events);
-		s->machine.events = 0;
+	if (s->fsm.events) {
+		node_notify_events(n, s->id, s->fsm.events);
+		s->fsm.events = 0;
 	}
 }
 
-static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t leader)
+static void on_state(void *arg, enum raft_group_role role, uint64_t term, uint64_t leader)
 {
 	struct shard *s = arg;
-	bool was_leader = s->role == GROUP_LEADER;
+	bool was_leader = s->role == RAFT_GROUP_LEADER;
 
 	if (s->faulty)
 		return;
 	if (s->leader != leader || s->role != role)
 		log_event(LOG_INFO, "shard_state",
 			  "shard=%u role=%s term=%" PRIu64 " leader=%" PRIu64, s->id,
-			  role == GROUP_LEADER	  ? "leader" :
-			  role == GROUP_CANDIDATE ? "candidate" :
-						    "follower",
+			  role == RAFT_GROUP_LEADER    ? "leader" :
+			  role == RAFT_GROUP_CANDIDATE ? "candidate" :
+							 "follower",
 			  term, leader);
 	if (leader && leader != s->leader)
 		metric_add(M_LEADER_CHANGES, 1);
-	if (role == GROUP_CANDIDATE && (s->role != role || s->term != term))
+	if (role == RAFT_GROUP_CANDIDATE && (s->role != role || s->term != term))
 		metric_add(M_ELECTIONS, 1);
 	s->role = role;
 	s->term = term;
 	s->leader = leader;
-	if (was_leader && role != GROUP_LEADER)
+	if (was_leader && role != RAFT_GROUP_LEADER)
 		abort_requests(s);
-	if (!was_leader && role == GROUP_LEADER) {
-		s->led_ms = node_now_ms(s->node);
-		lead_begun(s);
+	if (!was_leader && role == RAFT_GROUP_LEADER) {
+		s->leader_since_ms = node_now_ms(s->node);
+		leader_cache_announce(s);
 		node_notify_leadership(s->node, s->id, true);
 	}
 }
 
-static const struct group_ops shard_group_ops = { on_apply, on_state, NULL };
+static const struct raft_group_ops shard_group_ops = { on_apply, on_state, NULL };
 
 /* ---- Queries ----------------------------------------------------------------------------- */
 
@@ -328,15 +329,15 @@ static uint64_t finish_query(struct read_wait *w, int status)
 	if (!status) {
 		uint64_t before = store_read_cost(s->store);
 
-		rv = fsm_query(&s->machine, w->query, w->query_len, &res, &node_loop(n)->page,
-			       &err);
+		rv = fsm_query(&s->fsm, w->query, w->query_len, &res, &node_loop(n)->page, &err);
 		cost += store_read_cost(s->store) - before + node_loop(n)->page.len;
 	}
 	if (rv) {
-		log_event(LOG_ERROR, "query_failed", "shard=%u why=%s", s->id, log_quote(err.msg));
+		log_event(LOG_ERROR, "query_failed", "shard=%u reason=%s", s->id,
+			  log_quote(err.msg));
 		status = ERR_UNAVAILABLE;
 	}
-	waiter_answer(n, &w->waiter, status, status ? NULL : &res);
+	rpc_respond(n, &w->waiter, status, status ? NULL : &res);
 	buf_clear(&node_loop(n)->page); /* the buffer is shared */
 	free(w);
 	shard_read_failed(s, rv, &err);
@@ -344,14 +345,14 @@ static uint64_t finish_query(struct read_wait *w, int status)
 }
 
 /* A confirmed read stays linearizable while it waits: the state only moves forward. */
-static void on_read(struct group_read *r, int status, uint64_t index)
+static void on_read(struct raft_group_read *r, int status, uint64_t index)
 {
 	struct read_wait *w = r->arg;
 	struct shard *s = w->shard;
 	const struct fsm_ops *ops = node_env(s->node)->fsm;
 
 	(void)index;
-	if (!status && s->role != GROUP_LEADER)
+	if (!status && s->role != RAFT_GROUP_LEADER)
 		status = ERR_NOT_LEADER;
 	if (status || (ops->query_is_cheap && ops->query_is_cheap(w->query[0])))
 		finish_query(w, status);
@@ -376,9 +377,9 @@ int shard_query(struct shard *s, const void *query, size_t len, const struct wai
 
 	if (!len)
 		return ERR_FORMAT;
-	if (!shard_works(s))
+	if (!shard_is_healthy(s))
 		return s->absent ? ERR_NOT_LEADER : ERR_UNAVAILABLE;
-	if (s->role != GROUP_LEADER)
+	if (s->role != RAFT_GROUP_LEADER)
 		return ERR_NOT_LEADER;
 	rw = xcalloc(1, sizeof *rw + len);
 	rw->shard = s;
@@ -388,13 +389,13 @@ int shard_query(struct shard *s, const void *query, size_t len, const struct wai
 	rw->read.cb = on_read;
 	rw->read.arg = rw;
 	list_append(&s->reads, &rw->link);
-	group_read_index(s->group, &rw->read);
+	raft_group_read_index(s->group, &rw->read);
 	return 0;
 }
 
 /* ---- Event loop -------------------------------------------------------------------------- */
 
-static void cancel_waiters(struct batch *b, struct node_call *c)
+static void cancel_waiters(struct batch *b, struct shard_call *c)
 {
 	unsigned i;
 
@@ -403,11 +404,11 @@ static void cancel_waiters(struct batch *b, struct node_call *c)
 			b->waiters[i].call = NULL;
 }
 
-void shard_cancel_call(struct shard *s, struct node_call *c)
+void shard_cancel_call(struct shard *s, struct shard_call *c)
 {
-	cancel_waiters(&s->forming, c);
-	for (unsigned i = 0; i < s->fly_n; i++)
-		cancel_waiters(&s->inflight[(s->fly_head + i) % SHARD_INFLIGHT_MAX], c);
+	cancel_waiters(&s->open_batch, c);
+	for (unsigned i = 0; i < s->n_inflight; i++)
+		cancel_waiters(&s->inflight[(s->inflight_head + i) % SHARD_INFLIGHT_MAX], c);
 	LIST_FOREACH(it, &s->reads) {
 		struct read_wait *w = container_of(it, struct read_wait, link);
 
@@ -418,20 +419,20 @@ void shard_cancel_call(struct shard *s, struct node_call *c)
 
 void shard_refresh_deadline(struct shard *s)
 {
-	s->deadline_ms = shard_works(s) ? group_deadline_ms(s->group) : UINT64_MAX;
+	s->deadline_ms = shard_is_healthy(s) ? raft_group_deadline_ms(s->group) : UINT64_MAX;
 }
 
-bool shard_turn(struct shard *s)
+bool shard_poll(struct shard *s)
 {
 	struct err err;
 	bool progressed = false;
 
-	if (!shard_works(s))
+	if (!shard_is_healthy(s))
 		return false;
-	if (s->forming.n)
+	if (s->open_batch.n)
 		progressed |= batch_submit(s);
-	if (group_wants_run(s->group)) {
-		group_run(s->group);
+	if (raft_group_wants_run(s->group)) {
+		raft_group_run(s->group);
 		progressed = true;
 	}
 	if (!node_is_halted(s->node))
@@ -439,7 +440,7 @@ bool shard_turn(struct shard *s)
 	if (!node_is_halted(s->node))
 		progressed |= shard_streams_serve(s);
 	if (!s->faulty && store_check(s->store, &err))
-		shard_leave(s, FAULT_STATE, &err);
+		shard_fail(s, FAULT_STATE, &err);
 	else if (progressed)
 		shard_refresh_deadline(s);
 	return progressed;
@@ -451,25 +452,25 @@ static int open_group(struct shard *s, struct err *e)
 {
 	const struct node *n = s->node;
 	const struct store_meta *m = store_meta(s->store);
-	struct group_config gc = {
+	struct raft_group_config gc = {
 		.shard = s->id,
 		.self = node_id(n),
-		.life = s->life,
+		.replica_id = s->replica_id,
 		.election_ms = node_config(n)->election_ms,
 		.heartbeat_ms = node_config(n)->heartbeat_ms,
 	};
-	struct group_boot boot = {
+	struct raft_group_boot boot = {
 		.applied_index = m->applied_index,
 		.applied_term = m->applied_term,
-		.n_voters = node_config(n)->n_members,
+		.n_voters = node_config(n)->n_bootstrap_nodes,
 		.conf = m->conf,
 		.conf_len = m->conf_len,
 		.conf_index = m->conf_index,
 	};
 
-	memcpy(boot.voters, node_config(n)->members, sizeof boot.voters);
-	return group_open(&s->group, &gc, &boot, node_journal(n), node_env(n)->net,
-			  node_env(n)->clock, node_env(n)->rand, &shard_group_ops, s, e);
+	memcpy(boot.voters, node_config(n)->bootstrap_nodes, sizeof boot.voters);
+	return raft_group_open(&s->group, &gc, &boot, node_journal(n), node_env(n)->net,
+			       node_env(n)->clock, node_env(n)->rand, &shard_group_ops, s, e);
 }
 
 /* Opens the store and the Raft group. Corruption marks the replica faulty and returns 0. */
@@ -489,48 +490,48 @@ static int open_replica(struct shard *s, struct err *e)
 		mark_faulty(s, FAULT_LOG, &cause);
 		return 0;
 	}
-	if (replica_was_damaged(s)) {
-		err_set(&cause, ERR_DAMAGED,
+	if (replica_is_marked_corrupt(s)) {
+		err_set(&cause, ERR_CORRUPT,
 			"corruption was found in the replica's directory before the last "
 			"restart");
 		mark_faulty(s, FAULT_STATE, &cause);
 		return 0;
 	}
 	sc.shard = id;
-	sc.incarnation = journal_shard(node_journal(n), id)->incarnation;
+	sc.generation = journal_shard(node_journal(n), id)->generation;
 	memcpy(sc.cluster_id, node_config(n)->cluster_id, 16);
 	rv = store_open(&s->store, node_env(n)->disk, node_env(n)->kv, node_env(n)->kv_arg, &sc,
 			&cause);
 	if (!rv) {
-		s->machine = (struct machine){ .ops = node_env(n)->fsm,
-					       .arg = node_env(n)->fsm_arg,
-					       .store = s->store,
-					       .shard = id,
-					       .recs = node_loop(n)->records,
-					       .results = node_loop(n)->results,
-					       .reply = &node_loop(n)->result_data,
-					       .feature_max = feature_supported(n) };
+		s->fsm = (struct fsm){ .ops = node_env(n)->fsm,
+				       .arg = node_env(n)->fsm_arg,
+				       .store = s->store,
+				       .shard = id,
+				       .recs = node_loop(n)->records,
+				       .results = node_loop(n)->results,
+				       .result_data = &node_loop(n)->result_data,
+				       .feature_max = feature_supported(n) };
 		s->durable_index = store_meta(s->store)->applied_index;
 		s->durable_term = store_meta(s->store)->applied_term;
 		s->ckpt_ms = node_now_ms(n);
 		rv = open_group(s, &cause);
 	}
-	if (rv == ERR_DAMAGED || rv == ERR_FAULTY || rv == ERR_CHECKSUM) {
+	if (rv == ERR_CORRUPT || rv == ERR_FAULTY || rv == ERR_CHECKSUM) {
 		const struct journal_shard *js = journal_shard(node_journal(n), id);
 
 		/* Journal corruption takes precedence, because a snapshot cannot repair it. */
 		if (js->faulty)
-			rv = err_set(&cause, ERR_FAULTY, "%s", js->why);
+			rv = err_set(&cause, ERR_FAULTY, "%s", js->fault_reason);
 		mark_faulty(s, rv == ERR_FAULTY ? FAULT_LOG : FAULT_STATE, &cause);
 		if (rv == ERR_FAULTY)
-			replica_forgets(s);
+			replica_mark_state_lost(s);
 		return 0;
 	}
 	if (rv) {
 		*e = cause;
 		return err_wrap(e, "shard %u", id);
 	}
-	snap_clean(s, sc.incarnation);
+	install_cleanup(s, sc.generation);
 	shard_refresh_deadline(s);
 	return 0;
 }
@@ -549,57 +550,57 @@ int shard_open(struct shard *s, struct err *e)
 
 bool shard_has_peers(const struct shard *s)
 {
-	const struct group_conf *c;
+	const struct raft_group_conf *c;
 	unsigned i;
 
 	if (!s->group)
 		return false;
-	c = group_conf(s->group);
+	c = raft_group_conf(s->group);
 	if (!c->n) /* no configuration has been applied yet */
-		return node_config(s->node)->n_members > 1 || s->life;
+		return node_config(s->node)->n_bootstrap_nodes > 1 || s->replica_id;
 	for (i = 0; i < c->n; i++)
 		if (c->members[i].voter && c->members[i].id != node_id(s->node))
 			return true;
 	return false;
 }
 
-void shard_shut(struct shard *s)
+void shard_close_replica(struct shard *s)
 {
-	AN(s->role != GROUP_LEADER && list_empty(&s->reads));
-	retain_shard_gone(s);
-	scrub_gone(s);
-	changes_gone(s);
-	compare_gone(s);
+	AN(s->role != RAFT_GROUP_LEADER && list_empty(&s->reads));
+	retention_on_shard_close(s);
+	scrub_cancel(s);
+	change_router_abort(s);
+	consistency_cancel(s);
 	if (s->group)
-		group_close(s->group);
+		raft_group_close(s->group);
 	s->group = NULL;
 	if (s->store)
 		store_close(s->store);
 	s->store = NULL;
-	s->role = GROUP_FOLLOWER;
+	s->role = RAFT_GROUP_FOLLOWER;
 	s->leader = 0;
 	leader_cache_reset_guess(s);
-	s->bytes_since_ckpt = s->ckpt_retry_ms = s->doomed_wait_ms = 0;
+	s->bytes_since_ckpt = s->ckpt_retry_ms = s->delete_backoff_ms = 0;
 	s->freed_bytes = 0;
 }
 
-void shard_end(struct shard *s)
+void shard_retire_replica(struct shard *s)
 {
 	abort_requests(s);
 	leader_cache_remember(s);
 	if (s->group || s->store)
-		shard_shut(s);
+		shard_close_replica(s);
 	s->absent = true;
 	s->faulty = false;
 	s->fault = FAULT_NONE;
-	s->why[0] = 0;
-	s->life = 0;
+	s->fault_reason[0] = 0;
+	s->replica_id = 0;
 	s->stop_index = s->durable_index = s->durable_term = 0;
 	install_reset(s);
 	shard_refresh_deadline(s);
 }
 
-void shard_begin(struct shard *s)
+void shard_create_replica(struct shard *s)
 {
 	struct err e = { 0 };
 
@@ -607,24 +608,24 @@ void shard_begin(struct shard *s)
 	journal_hold(node_journal(s->node), s->id, 0);
 	if (open_replica(s, &e))
 		node_fatal(s->node, &e);
-	else if (shard_works(s))
-		group_tell_joining(s->group);
+	else if (shard_is_healthy(s))
+		raft_group_announce(s->group);
 }
 
 void shard_reopen(struct shard *s)
 {
 	struct err e = { 0 };
 
-	shard_shut(s);
+	shard_close_replica(s);
 	s->faulty = false;
 	s->fault = FAULT_NONE;
-	s->why[0] = 0;
+	s->fault_reason[0] = 0;
 	if (open_replica(s, &e)) {
 		node_fatal(s->node, &e);
 		return;
 	}
-	if (shard_works(s))
-		group_tell_at_contact(s->group);
+	if (shard_is_healthy(s))
+		raft_group_report_match_later(s->group);
 }
 
 void shard_close(struct shard *s)
@@ -638,12 +639,12 @@ void shard_close(struct shard *s)
 
 		free(w);
 	}
-	batch_release(&s->forming);
+	batch_release(&s->open_batch);
 	for (i = 0; i < SHARD_INFLIGHT_MAX; i++)
 		batch_release(&s->inflight[i]);
-	snap_close(s);
+	install_close(s);
 	if (s->group)
-		group_close(s->group);
+		raft_group_close(s->group);
 	if (s->store)
 		store_close(s->store);
 }

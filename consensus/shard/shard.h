@@ -24,9 +24,9 @@
 
 /* The recipient of a command's or query's result: a local call, or a call ID on a peer. */
 struct waiter {
-	struct node_call *call; /* NULL if the caller is remote or has cancelled */
+	struct shard_call *call; /* NULL if the caller is remote or has cancelled */
 	uint64_t peer, id;
-	uint32_t link; /* the peer's connection number when the request arrived */
+	uint32_t connection; /* the peer's connection number when the request arrived */
 };
 
 struct batch {
@@ -35,14 +35,14 @@ struct batch {
 	unsigned n, cap;
 	/* Upper bounds on the output of the commands; see struct command_cost. */
 	unsigned records;
-	uint32_t raw;
-	struct entry *entry; /* NULL until submitted */
-	uint64_t formed_us;  /* monotonic time of the submission */
+	uint32_t extra_bytes;
+	struct entry *entry;   /* NULL until submitted */
+	uint64_t submitted_us; /* monotonic time of the submission */
 };
 
 /* A query or a new subscription that waits for Raft to confirm a linearizable read. */
 struct read_wait {
-	struct group_read read;
+	struct raft_group_read read;
 	struct list link;      /* shard->reads */
 	struct list confirmed; /* shard->queries */
 	struct shard *shard;
@@ -55,29 +55,29 @@ struct read_wait {
 /* Why a replica is faulty. */
 enum shard_fault {
 	FAULT_NONE,
-	FAULT_STATE,  /* its rows or segments are corrupt, but its journal is intact */
-	FAULT_LOG,    /* its journal is corrupt, so votes or entries may be lost */
-	FAULT_UNSURE, /* the replicas have diverged, and no majority agrees */
+	FAULT_STATE,	/* its rows or segments are corrupt, but its journal is intact */
+	FAULT_LOG,	/* its journal is corrupt, so votes or entries may be lost */
+	FAULT_DIVERGED, /* the replicas have diverged, and no majority agrees */
 };
 
 struct shard {
 	struct node *node;
 	uint32_t id;
-	struct group *group;
+	struct raft_group *group;
 	struct store *store;
-	struct machine machine;
-	enum group_role role;
+	struct fsm fsm;
+	enum raft_group_role role;
 	uint64_t leader, term;
 	bool faulty;
-	bool absent;   /* this node has no replica; group and store are NULL */
-	uint64_t life; /* see consensus/raft/raft_group.h */
+	bool absent;	     /* this node has no replica; group and store are NULL */
+	uint64_t replica_id; /* see consensus/raft/raft_group.h */
 	enum shard_fault fault;
-	char why[160];
+	char fault_reason[160];
 	uint64_t fault_ms; /* monotonic time at which the fault was found */
 
-	struct batch forming;
+	struct batch open_batch;
 	struct batch inflight[SHARD_INFLIGHT_MAX]; /* ring buffer */
-	unsigned fly_head, fly_n;
+	unsigned inflight_head, n_inflight;
 
 	struct shard_streams streams;
 	struct list reads;   /* all open read_waits */
@@ -86,20 +86,20 @@ struct shard {
 	uint64_t deadline_ms; /* cached deadline of the Raft group */
 	uint64_t durable_index, durable_term;
 	uint64_t bytes_since_ckpt, ckpt_ms;
-	uint64_t ckpt_retry_ms;	 /* earliest retry after a checkpoint found the disk full */
-	uint64_t doomed_wait_ms; /* extra delay before retrying failed file deletions */
-	uint64_t stop_index;	 /* applied index when shutdown began */
-	uint64_t wanted_index;	 /* a backup needs a checkpoint at this index or later */
-	uint64_t freed_bytes;	 /* store_stats.freed_bytes at the last checkpoint */
+	uint64_t ckpt_retry_ms;	    /* earliest retry after a checkpoint found the disk full */
+	uint64_t delete_backoff_ms; /* extra delay before retrying failed file deletions */
+	uint64_t stop_index;	    /* applied index when shutdown began */
+	uint64_t backup_index;	    /* a backup needs a checkpoint at this index or later */
+	uint64_t freed_bytes;	    /* store_stats.freed_bytes at the last checkpoint */
 	/* The journal write that records the latest checkpoint. */
-	struct journal_req mark;
-	bool marking;
-	uint64_t led_ms; /* monotonic time at which this node became leader */
+	struct journal_req ckpt_record;
+	bool recording_ckpt;
+	uint64_t leader_since_ms; /* monotonic time at which this node became leader */
 };
 
 /* Returns true if this node has a replica that is not faulty. Its group and store are then
  * open. */
-static inline bool shard_works(const struct shard *s)
+static inline bool shard_is_healthy(const struct shard *s)
 {
 	return !s->faulty && !s->absent;
 }
@@ -108,19 +108,19 @@ bool shard_has_peers(const struct shard *s);
 
 /* Marks a running replica faulty, stops its Raft group and fails its pending requests. The node
  * keeps running, and no data is deleted. */
-void shard_leave(struct shard *s, enum shard_fault fault, const struct err *cause);
+void shard_fail(struct shard *s, enum shard_fault fault, const struct err *cause);
 
 /* Closes the Raft group and the store. The replica must not be leader or have I/O in progress. */
-void shard_shut(struct shard *s);
+void shard_close_replica(struct shard *s);
 
 /* Clears any fault and reopens the replica at the generation that the journal records. */
 void shard_reopen(struct shard *s);
 
 /* Closes a replica that was removed from its Raft group, and marks the shard absent. */
-void shard_end(struct shard *s);
+void shard_retire_replica(struct shard *s);
 
 /* Opens a new, empty replica of an absent shard and asks to join its Raft group. */
-void shard_begin(struct shard *s);
+void shard_create_replica(struct shard *s);
 
 /* Opens the shard at startup. Corruption marks the replica faulty and is not an error. */
 int shard_open(struct shard *s, struct err *e);
@@ -141,9 +141,9 @@ void shard_read_failed(struct shard *s, int status, const struct err *cause);
 
 /* Runs one round of submitting, applying, queries and delivery. Returns true if it did any
  * work. */
-bool shard_turn(struct shard *s);
+bool shard_poll(struct shard *s);
 /* Detaches `c` from the command or query for which it waits in this shard, if any. */
-void shard_cancel_call(struct shard *s, struct node_call *c);
+void shard_cancel_call(struct shard *s, struct shard_call *c);
 
 /* Updates deadline_ms. Call it after any operation on the Raft group. */
 void shard_refresh_deadline(struct shard *s);
@@ -156,6 +156,6 @@ int shard_checkpoint_start(struct shard *s);
 
 /* Records the latest checkpoint in the journal, unless it is already there. This is a
  * checkpoint's last step, so it is also needed after a crash. */
-void shard_mark(struct shard *s);
+void shard_record_checkpoint(struct shard *s);
 
 #endif

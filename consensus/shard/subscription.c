@@ -24,8 +24,8 @@ struct stream {
 	struct list link;    /* in shard_streams.ready */
 	struct stream *next; /* with the same key */
 	struct shard *shard;
-	struct node_sub *local; /* NULL for a remote client */
-	uint64_t peer, id;	/* of a remote client */
+	struct shard_subscription *local; /* NULL for a remote client */
+	uint64_t peer, id;		  /* of a remote client */
 	uint64_t acked;
 	uint32_t window;
 	bool admitted, paused, closed;
@@ -128,8 +128,7 @@ static int stream_admit(struct stream *st)
 	if (!policy)
 		return ERR_UNAVAILABLE;
 	buf_clear(&server_of(n)->start_data);
-	rv = policy->admit(n, &st->shard->machine, &st->subscriber, &start,
-			   &server_of(n)->start_data);
+	rv = policy->admit(n, &st->shard->fsm, &st->subscriber, &start, &server_of(n)->start_data);
 	if (rv)
 		return rv;
 	st->admitted = true;
@@ -143,7 +142,7 @@ static int stream_admit(struct stream *st)
 	return 0;
 }
 
-static void on_read_index(struct group_read *read, int status, uint64_t index)
+static void on_read_index(struct raft_group_read *read, int status, uint64_t index)
 {
 	struct read_wait *wait = read->arg;
 	struct stream *st = wait->stream;
@@ -177,11 +176,11 @@ static struct stream *stream_open(struct shard *s, const struct stream *request)
 	wait->read.cb = on_read_index;
 	wait->read.arg = wait;
 	list_append(&s->reads, &wait->link);
-	group_read_index(s->group, &wait->read);
+	raft_group_read_index(s->group, &wait->read);
 	return st;
 }
 
-struct stream *stream_open_local(struct shard *s, struct node_sub *sub)
+struct stream *stream_open_local(struct shard *s, struct shard_subscription *sub)
 {
 	struct stream request = { .subscriber = { .key = sub->key,
 						  .reader = sub->reader,
@@ -264,7 +263,7 @@ static void send_page(struct stream *st)
 {
 	struct shard *s = st->shard;
 	struct subscription_server *server = server_of(s->node);
-	uint64_t last = server->policy->last_seq(&s->machine, st->subscriber.key);
+	uint64_t last = server->policy->last_seq(&s->fsm, st->subscriber.key);
 	uint64_t first = st->subscriber.next_seq, oldest = 0;
 	struct err e = { 0 };
 	unsigned limit;
@@ -317,8 +316,8 @@ void shard_streams_notify(struct shard *s)
 {
 	unsigned i;
 
-	for (i = 0; s->streams.count && i < s->machine.n_recs; i++) {
-		const struct record *record = &s->machine.recs[i];
+	for (i = 0; s->streams.count && i < s->fsm.n_recs; i++) {
+		const struct record *record = &s->fsm.recs[i];
 		struct stream *st;
 
 		if (!record->n)
@@ -377,8 +376,8 @@ void shard_receive_datagram(struct shard *s, const uint8_t *data, size_t len)
 {
 	const struct subscription_policy *policy = server_of(s->node)->policy;
 
-	if (s->role == GROUP_LEADER && shard_works(s) && policy && policy->datagram)
-		policy->datagram(s->node, &s->machine, data, len);
+	if (s->role == RAFT_GROUP_LEADER && shard_is_healthy(s) && policy && policy->datagram)
+		policy->datagram(s->node, &s->fsm, data, len);
 }
 
 /* ---- Peer messages ----------------------------------------------------------------------- */
@@ -397,12 +396,12 @@ static void on_subscribe(void *arg, uint64_t peer, struct cursor *body)
 	request.subscriber.next_seq = cursor_u64(body);
 	request.subscriber.session_ms = cursor_u64(body);
 	request.subscriber.resumed = cursor_u8(body);
-	if (!cursor_done(body) || shard >= node_shards(n) || map_get(&server->remote, key) ||
-	    server->remote.len >= NODE_SUBS_MAX) {
+	if (!cursor_done(body) || shard >= node_shard_count(n) || map_get(&server->remote, key) ||
+	    server->remote.len >= SUBSCRIPTIONS_MAX) {
 		send_end(n, peer, request.id, ERR_UNAVAILABLE);
-	} else if (node_shard(n, shard)->role != GROUP_LEADER ||
-		   !shard_works(node_shard(n, shard))) {
-		lead_redirect(n, node_shard(n, shard), peer);
+	} else if (node_shard(n, shard)->role != RAFT_GROUP_LEADER ||
+		   !shard_is_healthy(node_shard(n, shard))) {
+		leader_cache_redirect(n, node_shard(n, shard), peer);
 		send_end(n, peer, request.id, ERR_NOT_LEADER);
 	} else {
 		map_put(&server->remote, key, stream_open(node_shard(n, shard), &request));
@@ -450,10 +449,10 @@ static void on_datagram(void *arg, uint64_t peer, struct cursor *body)
 	struct node *n = server->node;
 	uint32_t shard = cursor_u32(body);
 
-	if (body->bad || shard >= node_shards(n))
+	if (body->bad || shard >= node_shard_count(n))
 		return;
-	if (node_shard(n, shard)->role != GROUP_LEADER)
-		lead_redirect(n, node_shard(n, shard), peer);
+	if (node_shard(n, shard)->role != RAFT_GROUP_LEADER)
+		leader_cache_redirect(n, node_shard(n, shard), peer);
 	shard_receive_datagram(node_shard(n, shard), body->p, cursor_left(body));
 }
 
@@ -465,7 +464,7 @@ static struct stream *find_revoked(const struct subscription_policy *policy, str
 
 	MAP_FOREACH(slot, &s->streams.by_key)
 		for (st = slot->val; st; st = st->next)
-			if (st->admitted && policy->is_revoked(&s->machine, &st->subscriber))
+			if (st->admitted && policy->is_revoked(&s->fsm, &st->subscriber))
 				return st;
 	return NULL;
 }

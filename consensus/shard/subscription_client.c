@@ -13,14 +13,14 @@
 
 struct subscription_client {
 	struct node *node;
-	struct map by_id;   /* ID -> struct node_sub that a peer serves */
+	struct map by_id;   /* ID -> struct shard_subscription that a peer serves */
 	struct list remote; /* the same subscriptions, oldest first */
 	struct list ended;  /* subscriptions whose end() callback is due */
 	uint64_t count, last_id;
 	struct buf datagrams; /* for local leaders: shard u32, length u32, payload */
 };
 
-/* Stored in node_sub.priv. */
+/* Stored in shard_subscription.priv. */
 struct sub_state {
 	struct list link;      /* in `remote` or `ended` */
 	struct stream *stream; /* set if this node is the leader */
@@ -28,21 +28,23 @@ struct sub_state {
 	uint32_t shard;
 	int end_status;
 };
-_Static_assert(sizeof(struct sub_state) <= sizeof(((struct node_sub *)0)->priv), "sub_state fits");
+_Static_assert(sizeof(struct sub_state) <= sizeof(((struct shard_subscription *)0)->priv),
+	       "sub_state fits");
 
 static struct subscription_client *subscriptions_of(const struct shard_client *client)
 {
 	return node_modules(shard_client_node(client))->subscription_client;
 }
 
-static struct sub_state *state_of(struct node_sub *sub)
+static struct sub_state *state_of(struct shard_subscription *sub)
 {
 	return (struct sub_state *)(void *)sub->priv;
 }
 
-static struct node_sub *sub_of(struct list *link)
+static struct shard_subscription *sub_of(struct list *link)
 {
-	return container_of(container_of(link, struct sub_state, link), struct node_sub, priv);
+	return container_of(container_of(link, struct sub_state, link), struct shard_subscription,
+			    priv);
 }
 
 static struct buf *begin_message(struct node *n, uint8_t type, const struct sub_state *state)
@@ -68,7 +70,7 @@ static void detach_from_leader(struct node *n, struct sub_state *state)
 	node_request_poll(n);
 }
 
-void subscription_client_end(struct node *n, struct node_sub *sub, int status)
+void subscription_client_end(struct node *n, struct shard_subscription *sub, int status)
 {
 	struct sub_state *state = state_of(sub);
 
@@ -82,20 +84,20 @@ uint64_t subscription_client_count(const struct node *n)
 	return node_modules(n)->subscription_client->count;
 }
 
-uint64_t subscription_client_id(struct node_sub *sub)
+uint64_t subscription_client_id(struct shard_subscription *sub)
 {
 	return state_of(sub)->id;
 }
 
 /* ---- Client operations ------------------------------------------------------------------- */
 
-static int subscribe_remote(struct subscription_client *subs, struct node_sub *sub)
+static int subscribe_remote(struct subscription_client *subs, struct shard_subscription *sub)
 {
 	struct sub_state *state = state_of(sub);
 	struct node *n = subs->node;
 	struct buf *message;
 
-	state->peer = lead_of(n, node_shard(n, state->shard));
+	state->peer = leader_cache_route(n, node_shard(n, state->shard));
 	if (!state->peer)
 		return ERR_NOT_LEADER;
 	state->id = ++subs->last_id;
@@ -112,20 +114,21 @@ static int subscribe_remote(struct subscription_client *subs, struct node_sub *s
 	return node_message_send(n, state->peer) ? ERR_UNAVAILABLE : 0;
 }
 
-void shard_client_subscribe(struct shard_client *client, uint32_t shard, struct node_sub *sub)
+void shard_client_subscribe(struct shard_client *client, uint32_t shard,
+			    struct shard_subscription *sub)
 {
 	struct sub_state *state = state_of(sub);
 	struct node *n = shard_client_node(client);
 	int rv = 0;
 
-	AN(shard < node_shards(n));
+	AN(shard < node_shard_count(n));
 	memset(sub->priv, 0, sizeof sub->priv);
 	list_init(&state->link);
 	state->shard = shard;
 	node_request_poll(n);
-	if (subscriptions_of(client)->count++ >= NODE_SUBS_MAX)
+	if (subscriptions_of(client)->count++ >= SUBSCRIPTIONS_MAX)
 		rv = ERR_UNAVAILABLE;
-	else if (node_shard(n, shard)->role == GROUP_LEADER)
+	else if (node_shard(n, shard)->role == RAFT_GROUP_LEADER)
 		state->stream = stream_open_local(node_shard(n, shard), sub);
 	else
 		rv = subscribe_remote(subscriptions_of(client), sub);
@@ -133,13 +136,13 @@ void shard_client_subscribe(struct shard_client *client, uint32_t shard, struct 
 		subscription_client_end(n, sub, rv);
 }
 
-void shard_client_unsubscribe(struct shard_client *client, struct node_sub *sub)
+void shard_client_unsubscribe(struct shard_client *client, struct shard_subscription *sub)
 {
 	subscriptions_of(client)->count--;
 	detach_from_leader(shard_client_node(client), state_of(sub));
 }
 
-static void send_credit(struct node *n, struct node_sub *sub, uint64_t acked,
+static void send_credit(struct node *n, struct shard_subscription *sub, uint64_t acked,
 			enum stream_pause pause)
 {
 	struct sub_state *state = state_of(sub);
@@ -159,19 +162,20 @@ static void send_credit(struct node *n, struct node_sub *sub, uint64_t acked,
 	}
 }
 
-void shard_client_credit(struct shard_client *client, struct node_sub *sub, uint64_t acked,
-			 uint32_t window)
+void shard_client_credit(struct shard_client *client, struct shard_subscription *sub,
+			 uint64_t acked, uint32_t window)
 {
 	sub->window = window;
 	send_credit(shard_client_node(client), sub, acked, STREAM_UNCHANGED);
 }
 
-void shard_client_pause(struct shard_client *client, struct node_sub *sub, bool paused)
+void shard_client_pause(struct shard_client *client, struct shard_subscription *sub, bool paused)
 {
 	send_credit(shard_client_node(client), sub, 0, paused ? STREAM_PAUSE : STREAM_RESUME);
 }
 
-void shard_client_set_flags(struct shard_client *client, struct node_sub *sub, uint8_t flags)
+void shard_client_set_flags(struct shard_client *client, struct shard_subscription *sub,
+			    uint8_t flags)
 {
 	struct sub_state *state = state_of(sub);
 
@@ -190,8 +194,8 @@ void shard_client_send_datagram(struct shard_client *client, uint32_t shard, con
 	struct node *n = shard_client_node(client);
 	uint64_t peer;
 
-	AN(shard < node_shards(n));
-	if (node_shard(n, shard)->role == GROUP_LEADER) {
+	AN(shard < node_shard_count(n));
+	if (node_shard(n, shard)->role == RAFT_GROUP_LEADER) {
 		/* Deliver it from on_poll(), so that no callback runs inside this call. */
 		if (queue->len > DATAGRAM_QUEUE_MAX)
 			return;
@@ -201,7 +205,7 @@ void shard_client_send_datagram(struct shard_client *client, uint32_t shard, con
 		node_request_poll(n);
 		return;
 	}
-	peer = lead_of(n, node_shard(n, shard));
+	peer = leader_cache_route(n, node_shard(n, shard));
 	if (!peer || shard_client_feature_level(client) < DATAGRAM_FEATURE_LEVEL ||
 	    subscription_peer_congested(n, peer))
 		return;
@@ -214,10 +218,10 @@ void shard_client_send_datagram(struct shard_client *client, uint32_t shard, con
 /* ---- Peer messages ----------------------------------------------------------------------- */
 
 /* Reads the ID at the start of a message. Returns NULL if that subscription has ended. */
-static struct node_sub *find_sub(struct subscription_client *subs, uint64_t peer,
-				 struct cursor *body)
+static struct shard_subscription *find_sub(struct subscription_client *subs, uint64_t peer,
+					   struct cursor *body)
 {
-	struct node_sub *sub = map_get(&subs->by_id, cursor_u64(body));
+	struct shard_subscription *sub = map_get(&subs->by_id, cursor_u64(body));
 
 	return sub && !body->bad && state_of(sub)->peer == peer ? sub : NULL;
 }
@@ -225,7 +229,7 @@ static struct node_sub *find_sub(struct subscription_client *subs, uint64_t peer
 static void on_start(void *arg, uint64_t peer, struct cursor *body)
 {
 	struct subscription_client *subs = arg;
-	struct node_sub *sub = find_sub(subs, peer, body);
+	struct shard_subscription *sub = find_sub(subs, peer, body);
 	struct fsm_result start;
 	struct err e;
 
@@ -240,7 +244,7 @@ static void on_start(void *arg, uint64_t peer, struct cursor *body)
 static void on_records(void *arg, uint64_t peer, struct cursor *body)
 {
 	struct subscription_client *subs = arg;
-	struct node_sub *sub = find_sub(subs, peer, body);
+	struct shard_subscription *sub = find_sub(subs, peer, body);
 	struct record record;
 	uint64_t id;
 
@@ -261,7 +265,7 @@ static void on_records(void *arg, uint64_t peer, struct cursor *body)
 
 static void on_datagram(void *arg, uint64_t peer, struct cursor *body)
 {
-	struct node_sub *sub = find_sub(arg, peer, body);
+	struct shard_subscription *sub = find_sub(arg, peer, body);
 
 	if (sub && sub->datagram)
 		sub->datagram(sub, body->p, cursor_left(body));
@@ -270,12 +274,12 @@ static void on_datagram(void *arg, uint64_t peer, struct cursor *body)
 static void on_end(void *arg, uint64_t peer, struct cursor *body)
 {
 	struct subscription_client *subs = arg;
-	struct node_sub *sub = find_sub(subs, peer, body);
+	struct shard_subscription *sub = find_sub(subs, peer, body);
 	int status = (int)cursor_u32(body);
 
 	if (!sub)
 		return;
-	lead_was_wrong(subs->node, state_of(sub)->shard, peer, status);
+	leader_cache_on_status(subs->node, state_of(sub)->shard, peer, status);
 	subscription_client_end(subs->node, sub, body->bad || !status ? ERR_UNAVAILABLE : status);
 }
 
@@ -308,7 +312,7 @@ static bool on_poll(void *arg)
 		deliver_datagrams(subs);
 	list_append(&subs->ended, &marker);
 	while ((l = list_pop(&subs->ended)) != &marker) {
-		struct node_sub *sub = sub_of(l);
+		struct shard_subscription *sub = sub_of(l);
 
 		subs->count--;
 		sub->end(sub, state_of(sub)->end_status);

@@ -51,7 +51,7 @@ bool shard_streams_serve(struct shard *s);
 void shard_streams_release(struct shard *s);
 
 /* Equivalents of SUB, CREDIT, SUB_FLAGS, UNSUB and DATAGRAM for a local client. */
-struct stream *stream_open_local(struct shard *s, struct node_sub *sub);
+struct stream *stream_open_local(struct shard *s, struct shard_subscription *sub);
 void stream_credit(struct stream *st, uint64_t acked, uint32_t window, enum stream_pause pause);
 void stream_set_flags(struct stream *st, uint8_t flags);
 void stream_close(struct stream *st);
@@ -65,10 +65,10 @@ bool subscription_peer_congested(struct node *n, uint64_t peer);
 /* Registers the subsystem, which node_close() frees. */
 struct subscription_client *subscription_client_create(struct node *n);
 /* Detaches `sub` from its leader and schedules its end() callback. */
-void subscription_client_end(struct node *n, struct node_sub *sub, int status);
+void subscription_client_end(struct node *n, struct shard_subscription *sub, int status);
 /* Returns the number of subscriptions of local clients. */
 uint64_t subscription_client_count(const struct node *n);
 /* Returns the ID of a subscription that a peer serves, or 0. */
-uint64_t subscription_client_id(struct node_sub *sub);
+uint64_t subscription_client_id(struct shard_subscription *sub);
 
 #endif

@@ -28,35 +28,35 @@
 
 static const struct net_ops transport_ops;
 
-static struct link_net *transport_of(const struct net *n)
+static struct peer_transport *transport_of(const struct net *n)
 {
 	AN(n->ops == &transport_ops);
-	return (struct link_net *)(void *)n;
+	return (struct peer_transport *)(void *)n;
 }
 
-struct link_peer *link_peer_of(struct link_net *t, uint64_t id)
+struct transport_peer *transport_find_peer(struct peer_transport *t, uint64_t id)
 {
-	struct link_peer *p = id < NET_NODE_MAX ? &t->peers[id] : NULL;
+	struct transport_peer *p = id < NODE_ID_LIMIT ? &t->peers[id] : NULL;
 
 	return p && p->id && !p->dropped ? p : NULL;
 }
 
-void link_peer_gone(struct link_peer *p)
+void transport_reap_peer(struct transport_peer *p)
 {
-	struct link_queue queue = p->queue;
+	struct peer_queue queue = p->queue;
 
 	if (!p->dropped || p->conn || p->dial)
 		return;
-	link_queue_release(&queue);
+	peer_queue_release(&queue);
 	memset(p, 0, sizeof *p);
 }
 
-static void net_release(struct link_net *t)
+static void net_release(struct peer_transport *t)
 {
 	unsigned i;
 
-	for (i = 0; i < NET_NODE_MAX; i++)
-		link_queue_release(&t->peers[i].queue);
+	for (i = 0; i < NODE_ID_LIMIT; i++)
+		peer_queue_release(&t->peers[i].queue);
 	tls_ctx_free(t->server);
 	tls_ctx_free(t->client);
 	free(t->in);
@@ -64,7 +64,7 @@ static void net_release(struct link_net *t)
 	free(t);
 }
 
-void link_net_put(struct link_net *t)
+void transport_unref(struct peer_transport *t)
 {
 	AN(t->open);
 	if (--t->open == 0) {
@@ -78,7 +78,7 @@ void link_net_put(struct link_net *t)
 	}
 }
 
-void link_node_name(const struct link_net *t, uint64_t id, char out[TLS_NAME_MAX])
+void transport_node_name(const struct peer_transport *t, uint64_t id, char out[TLS_NAME_MAX])
 {
 	snprintf(out, TLS_NAME_MAX, "node-%" PRIu64 ".%s.quipu", id, t->cluster);
 }
@@ -107,41 +107,42 @@ static void addr_text(const struct sockaddr *sa, char *out, size_t n)
 
 static void on_connection(uv_stream_t *server, int status)
 {
-	struct link_net *t = server->data;
+	struct peer_transport *t = server->data;
 	struct sockaddr_storage ss;
 	int n = sizeof ss;
-	struct link_conn *c;
+	struct peer_conn *c;
 
 	if (t->closing)
 		return;
 	if (status < 0) {
-		log_event(LOG_WARN, "peer_accept_failed", "why=%s", log_quote(uv_strerror(status)));
+		log_event(LOG_WARN, "peer_accept_failed", "reason=%s",
+			  log_quote(uv_strerror(status)));
 		return;
 	}
-	c = link_conn_new(t, false);
+	c = peer_conn_new(t, false);
 	t->n_accepting++;
-	c->state = SHAKE;
+	c->state = TLS_HANDSHAKE;
 	snprintf(c->from, sizeof c->from, "?");
 	if (uv_accept(server, (uv_stream_t *)&c->tcp) < 0) {
-		link_conn_close(c);
+		peer_conn_close(c);
 		return;
 	}
 	if (uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&ss, &n) == 0)
 		addr_text((struct sockaddr *)&ss, c->from, sizeof c->from);
-	if (t->n_accepting > LINK_ACCEPTING_MAX) {
+	if (t->n_accepting > PEER_ACCEPTING_MAX) {
 		struct err e;
 
 		err_set(&e, ERR_FULL, "too many peer handshakes in progress (limit %d)",
-			LINK_ACCEPTING_MAX);
-		link_conn_fail(c, &e);
+			PEER_ACCEPTING_MAX);
+		peer_conn_fail(c, &e);
 		return;
 	}
-	link_conn_start(c);
+	peer_conn_start(c);
 }
 
 static void on_connect(uv_connect_t *req, int status)
 {
-	struct link_conn *c = req->data;
+	struct peer_conn *c = req->data;
 
 	if (c->state == CLOSED)
 		return;
@@ -149,15 +150,15 @@ static void on_connect(uv_connect_t *req, int status)
 		struct err e;
 
 		err_set(&e, ERR_UNAVAILABLE, "cannot connect to the peer: %s", uv_strerror(status));
-		link_conn_fail(c, &e);
+		peer_conn_fail(c, &e);
 		return;
 	}
-	link_conn_start(c);
+	peer_conn_start(c);
 }
 
 static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *ai)
 {
-	struct link_conn *c = req->data;
+	struct peer_conn *c = req->data;
 	struct addrinfo *it;
 	unsigned n = 0, pick;
 	struct err e;
@@ -166,7 +167,7 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *ai)
 	c->resolving = false;
 	if (c->state == CLOSED) {
 		uv_freeaddrinfo(ai);
-		link_conn_put(c);
+		peer_conn_release(c);
 		return;
 	}
 	for (it = ai; it; it = it->ai_next)
@@ -175,7 +176,7 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *ai)
 		err_set(&e, ERR_UNAVAILABLE, "cannot resolve %s: %s", c->peer->addr.host,
 			status < 0 ? uv_strerror(status) : "no address");
 		uv_freeaddrinfo(ai);
-		link_conn_fail(c, &e);
+		peer_conn_fail(c, &e);
 		return;
 	}
 	/* Rotate through the addresses on successive attempts. */
@@ -189,14 +190,14 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *ai)
 	uv_freeaddrinfo(ai);
 	if (rv < 0) {
 		err_set(&e, ERR_UNAVAILABLE, "cannot connect to the peer: %s", uv_strerror(rv));
-		link_conn_fail(c, &e);
+		peer_conn_fail(c, &e);
 	}
 }
 
-static void dial(struct link_net *t, struct link_peer *p)
+static void dial(struct peer_transport *t, struct transport_peer *p)
 {
 	struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV };
-	struct link_conn *c = link_conn_new(t, true);
+	struct peer_conn *c = peer_conn_new(t, true);
 	char port[8];
 	int rv;
 
@@ -212,7 +213,7 @@ static void dial(struct link_net *t, struct link_peer *p)
 
 		err_set(&e, ERR_UNAVAILABLE, "cannot resolve %s: %s", p->addr.host,
 			uv_strerror(rv));
-		link_conn_fail(c, &e);
+		peer_conn_fail(c, &e);
 		return;
 	}
 	c->resolving = true;
@@ -220,29 +221,29 @@ static void dial(struct link_net *t, struct link_peer *p)
 
 /* ---- Timers ------------------------------------------------------------------------------ */
 
-static void conn_tick(struct link_conn *c, uint64_t now)
+static void conn_tick(struct peer_conn *c, uint64_t now)
 {
-	struct link_net *t = c->net;
+	struct peer_transport *t = c->net;
 	struct err e;
 
-	if (c->state == UP && now >= c->rx_ms + t->dead_ms) {
+	if (c->state == UP && now >= c->rx_ms + t->timeout_ms) {
 		err_set(&e, ERR_TIMEOUT, "received nothing from the peer for %" PRIu64 " ms",
 			now - c->rx_ms);
-		link_conn_fail(c, &e);
+		peer_conn_fail(c, &e);
 	} else if (c->state == UP && now >= c->tx_ms + t->keepalive_ms && !c->writing &&
 		   c->peer->queue.queued == 0) {
-		link_queue_put_empty(&c->peer->queue);
-		link_conn_flush(c);
+		peer_queue_put_empty(&c->peer->queue);
+		peer_conn_flush(c);
 	} else if (now >= c->deadline_ms) {
 		err_set(&e, ERR_TIMEOUT, "the peer handshake timed out after %d ms",
-			LINK_HANDSHAKE_MS);
-		link_conn_fail(c, &e);
+			PEER_HANDSHAKE_MS);
+		peer_conn_fail(c, &e);
 	}
 }
 
 static void on_timer(uv_timer_t *h)
 {
-	struct link_net *t = h->data;
+	struct peer_transport *t = h->data;
 	uint64_t now = uv_now(t->loop), stall_ms;
 	unsigned i;
 
@@ -252,15 +253,15 @@ static void on_timer(uv_timer_t *h)
 	stall_ms = t->ticked_ms && stall_ms > 2 * t->tick_ms ? stall_ms - t->tick_ms : 0;
 	t->ticked_ms = now;
 	LIST_FOREACH(it, &t->conns) {
-		struct link_conn *c = container_of(it, struct link_conn, link);
+		struct peer_conn *c = container_of(it, struct peer_conn, link);
 
 		c->rx_ms += stall_ms;
 		conn_tick(c, now);
 		if (t->closing)
 			return;
 	}
-	for (i = 1; i < NET_NODE_MAX; i++) {
-		struct link_peer *p = &t->peers[i];
+	for (i = 1; i < NODE_ID_LIMIT; i++) {
+		struct transport_peer *p = &t->peers[i];
 
 		if (p->id > t->self && !p->dropped && !p->dial && now >= p->dial_at_ms)
 			dial(t, p);
@@ -269,14 +270,14 @@ static void on_timer(uv_timer_t *h)
 
 static void on_async(uv_async_t *h)
 {
-	struct link_net *t = h->data;
+	struct peer_transport *t = h->data;
 
 	/* on_down() may close other connections, but they leave the list only later. */
 	LIST_FOREACH(it, &t->conns) {
-		struct link_conn *c = container_of(it, struct link_conn, link);
+		struct peer_conn *c = container_of(it, struct peer_conn, link);
 
 		if (c->broken)
-			link_conn_fail(c, &c->why);
+			peer_conn_fail(c, &c->error);
 	}
 }
 
@@ -285,51 +286,51 @@ static void on_async(uv_async_t *h)
 static int net_send(struct net *n, uint64_t peer, const void *head, size_t len,
 		    struct entry *const *entries, unsigned n_entries)
 {
-	struct link_peer *p = link_peer_of(transport_of(n), peer);
+	struct transport_peer *p = transport_find_peer(transport_of(n), peer);
 	size_t before;
 	int rv;
 
 	if (!p || !p->conn || p->conn->broken)
 		return ERR_CLOSED;
 	before = p->queue.queued;
-	rv = link_queue_put(&p->queue, head, len, entries, n_entries);
+	rv = peer_queue_put(&p->queue, head, len, entries, n_entries);
 	if (rv)
 		return rv;
 	p->stats.messages_out++;
-	p->stats.bytes_out += p->queue.queued - before - LINK_FRAME_HEADER;
+	p->stats.bytes_out += p->queue.queued - before - PEER_FRAME_HEADER;
 	metric_add(M_PEER_OUT_MESSAGES, 1);
-	metric_add(M_PEER_OUT_BYTES, p->queue.queued - before - LINK_FRAME_HEADER);
+	metric_add(M_PEER_OUT_BYTES, p->queue.queued - before - PEER_FRAME_HEADER);
 	return 0;
 }
 
 static void net_flush(struct net *n)
 {
-	struct link_net *t = transport_of(n);
+	struct peer_transport *t = transport_of(n);
 
 	/* Connections are few, so a linear scan is cheap. */
 	LIST_FOREACH(it, &t->conns) {
-		struct link_conn *c = container_of(it, struct link_conn, link);
+		struct peer_conn *c = container_of(it, struct peer_conn, link);
 
 		if (c->state == UP && c->peer->queue.queued)
-			link_conn_flush(c);
+			peer_conn_flush(c);
 	}
 }
 
 static bool net_is_up(struct net *n, uint64_t peer)
 {
-	struct link_peer *p = link_peer_of(transport_of(n), peer);
+	struct transport_peer *p = transport_find_peer(transport_of(n), peer);
 
 	return p && p->conn && !p->conn->broken;
 }
 
 static size_t net_queued(struct net *n, uint64_t peer)
 {
-	struct link_peer *p = link_peer_of(transport_of(n), peer);
+	struct transport_peer *p = transport_find_peer(transport_of(n), peer);
 
 	if (!p || !p->conn)
 		return 0;
-	return p->queue.queued + p->conn->out.len - p->conn->out_at + p->conn->fly.len -
-	       p->conn->fly_at;
+	return p->queue.queued + p->conn->out.len - p->conn->out_at + p->conn->inflight.len -
+	       p->conn->inflight_at;
 }
 
 static const struct net_ops transport_ops = { net_send, net_flush, net_is_up, net_queued };
@@ -337,7 +338,7 @@ static const struct net_ops transport_ops = { net_send, net_flush, net_is_up, ne
 /* ---- Configuration, opening and closing -------------------------------------------------- */
 
 /* Replaces both TLS contexts, or neither on error. */
-static int load_tls(struct link_net *t, const struct tls_files *files, struct err *e)
+static int load_tls(struct peer_transport *t, const struct tls_files *files, struct err *e)
 {
 	struct tls_ctx *server, *client = NULL;
 	char name[TLS_NAME_MAX];
@@ -345,8 +346,8 @@ static int load_tls(struct link_net *t, const struct tls_files *files, struct er
 
 	if (!rv)
 		rv = tls_ctx_new(&client, TLS_MUTUAL_CLIENT, files, e);
-	link_node_name(t, t->self, name);
-	if (!rv && tls_ctx_check_own(server, name, e))
+	transport_node_name(t, t->self, name);
+	if (!rv && tls_ctx_check_local_cert(server, name, e))
 		rv = err_wrap(e, "certificate file %s", files->cert);
 	if (rv) {
 		tls_ctx_free(server);
@@ -361,26 +362,26 @@ static int load_tls(struct link_net *t, const struct tls_files *files, struct er
 	return 0;
 }
 
-int link_reload(struct net *n, const struct tls_files *files, struct err *e)
+int transport_reload(struct net *n, const struct tls_files *files, struct err *e)
 {
-	struct link_net *t = transport_of(n);
+	struct peer_transport *t = transport_of(n);
 
 	return t->server ? load_tls(t, files, e) : 0;
 }
 
-int64_t link_cert_expires(const struct net *n)
+int64_t transport_cert_expires(const struct net *n)
 {
-	const struct link_net *t = transport_of(n);
+	const struct peer_transport *t = transport_of(n);
 
 	return t->server ? tls_ctx_expires(t->server) : 0;
 }
 
-static int open_tls(struct link_net *t, const struct link_config *cfg, struct err *e)
+static int open_tls(struct peer_transport *t, const struct transport_config *cfg, struct err *e)
 {
 	struct tls_files files = { .ca = cfg->ca, .cert = cfg->cert, .key = cfg->key };
 
 	if (!cfg->ca && !cfg->cert && !cfg->key) {
-		log_event(LOG_WARN, "peer_tls_disabled", "node=%" PRIu64 " why=%s", t->self,
+		log_event(LOG_WARN, "peer_tls_disabled", "node=%" PRIu64 " reason=%s", t->self,
 			  log_quote("peer connections are not encrypted; use this only for tests"));
 		return 0;
 	}
@@ -388,14 +389,14 @@ static int open_tls(struct link_net *t, const struct link_config *cfg, struct er
 }
 
 /* Validates a peer's ID and address. The caller checks for duplicates. */
-static int parse_peer(const struct link_net *t, uint64_t id, const char *text, struct addr *a,
+static int parse_peer(const struct peer_transport *t, uint64_t id, const char *text, struct addr *a,
 		      struct err *e)
 {
 	int rv;
 
-	if (id == 0 || id >= NET_NODE_MAX)
+	if (id == 0 || id >= NODE_ID_LIMIT)
 		return err_set(e, ERR_CONFIG, "node ID %" PRIu64 " is outside the range 1 to %d",
-			       id, NET_NODE_MAX - 1);
+			       id, NODE_ID_LIMIT - 1);
 	rv = addr_parse(a, text, e);
 	if (rv)
 		return err_wrap(e, "address of node %" PRIu64, id);
@@ -407,7 +408,7 @@ static int parse_peer(const struct link_net *t, uint64_t id, const char *text, s
 	return 0;
 }
 
-static int set_peers(struct link_net *t, const struct link_config *cfg, struct err *e)
+static int set_peers(struct peer_transport *t, const struct transport_config *cfg, struct err *e)
 {
 	unsigned i;
 
@@ -429,10 +430,10 @@ static int set_peers(struct link_net *t, const struct link_config *cfg, struct e
 	return 0;
 }
 
-int link_peer_set(struct net *n, uint64_t id, const char *addr, struct err *e)
+int transport_set_peer(struct net *n, uint64_t id, const char *addr, struct err *e)
 {
-	struct link_net *t = transport_of(n);
-	struct link_peer *p;
+	struct peer_transport *t = transport_of(n);
+	struct transport_peer *p;
 	struct addr a;
 	int rv = parse_peer(t, id, addr, &a, e);
 
@@ -453,15 +454,15 @@ int link_peer_set(struct net *n, uint64_t id, const char *addr, struct err *e)
 		struct err moved;
 
 		err_set(&moved, ERR_CLOSED, "the peer's address has changed");
-		link_conn_break(p->dial, &moved);
+		peer_conn_fail_later(p->dial, &moved);
 	}
 	return 0;
 }
 
-void link_peer_drop(struct net *n, uint64_t id)
+void transport_remove_peer(struct net *n, uint64_t id)
 {
-	struct link_net *t = transport_of(n);
-	struct link_peer *p = link_peer_of(t, id);
+	struct peer_transport *t = transport_of(n);
+	struct transport_peer *p = transport_find_peer(t, id);
 	struct err reason;
 
 	if (!p)
@@ -470,10 +471,10 @@ void link_peer_drop(struct net *n, uint64_t id)
 	p->dropped = true;
 	err_set(&reason, ERR_CLOSED, "the node was removed from the peer list");
 	if (p->conn)
-		link_conn_break(p->conn, &reason);
+		peer_conn_fail_later(p->conn, &reason);
 	if (p->dial && p->dial != p->conn)
-		link_conn_break(p->dial, &reason);
-	link_peer_gone(p);
+		peer_conn_fail_later(p->dial, &reason);
+	transport_reap_peer(p);
 }
 
 /* Creates the listening socket without libuv, so that an error needs no asynchronous cleanup. */
@@ -523,7 +524,7 @@ static int open_socket(const char *text, bool plain, uint16_t *port, int *out, s
 	return 0;
 }
 
-static void open_handles(struct link_net *t, int fd)
+static void open_handles(struct peer_transport *t, int fd)
 {
 	AZ(uv_tcp_init(t->loop, &t->listener));
 	AZ(uv_timer_init(t->loop, &t->timer));
@@ -535,19 +536,19 @@ static void open_handles(struct link_net *t, int fd)
 	AZ(uv_timer_start(&t->timer, on_timer, 0, t->tick_ms));
 }
 
-int link_open(struct net **out, void *loop, const struct link_config *cfg, struct rand *rand,
-	      struct err *e)
+int transport_open(struct net **out, void *loop, const struct transport_config *cfg,
+		   struct rand *rand, struct err *e)
 {
-	struct link_net *t;
+	struct peer_transport *t;
 	int fd = -1, rv;
 
 	*out = NULL;
-	if (cfg->self == 0 || cfg->self >= NET_NODE_MAX)
+	if (cfg->self == 0 || cfg->self >= NODE_ID_LIMIT)
 		return err_set(e, ERR_CONFIG, "node ID %" PRIu64 " is outside the range 1 to %d",
-			       cfg->self, NET_NODE_MAX - 1);
-	if (strlen(cfg->cluster_name) > LINK_CLUSTER_NAME_MAX)
+			       cfg->self, NODE_ID_LIMIT - 1);
+	if (strlen(cfg->cluster_name) > PEER_CLUSTER_NAME_MAX)
 		return err_set(e, ERR_CONFIG, "the cluster name is longer than %d bytes",
-			       LINK_CLUSTER_NAME_MAX);
+			       PEER_CLUSTER_NAME_MAX);
 	if (!cfg->listen)
 		return err_set(e, ERR_CONFIG, "no peer listen address is configured");
 	t = xcalloc(1, sizeof *t);
@@ -559,12 +560,12 @@ int link_open(struct net **out, void *loop, const struct link_config *cfg, struc
 	memcpy(t->cluster_id, cfg->cluster_id, sizeof t->cluster_id);
 	memcpy(t->disk_id, cfg->disk_id, sizeof t->disk_id);
 	t->joined = cfg->joined;
-	t->founders = cfg->founders;
+	t->bootstrap_nodes = cfg->bootstrap_nodes;
 	t->shards = cfg->shards;
 	t->admit = cfg->admit;
 	snprintf(t->cluster, sizeof t->cluster, "%s", cfg->cluster_name);
-	t->keepalive_ms = cfg->keepalive_ms ? cfg->keepalive_ms : LINK_KEEPALIVE_MS;
-	t->dead_ms = cfg->dead_ms ? cfg->dead_ms : LINK_DEAD_MS;
+	t->keepalive_ms = cfg->keepalive_ms ? cfg->keepalive_ms : PEER_KEEPALIVE_MS;
+	t->timeout_ms = cfg->timeout_ms ? cfg->timeout_ms : PEER_TIMEOUT_MS;
 	t->tick_ms = t->keepalive_ms / 4 + 1;
 	if (t->tick_ms > TICK_MAX_MS)
 		t->tick_ms = TICK_MAX_MS;
@@ -578,7 +579,7 @@ int link_open(struct net **out, void *loop, const struct link_config *cfg, struc
 		net_release(t);
 		return rv;
 	}
-	t->in = xmalloc(LINK_READ_BYTES);
+	t->in = xmalloc(PEER_READ_BYTES);
 	t->stage = xmalloc(TLS_RECORD_MAX);
 	open_handles(t, fd);
 	log_event(LOG_INFO, "peer_listening",
@@ -591,39 +592,39 @@ int link_open(struct net **out, void *loop, const struct link_config *cfg, struc
 
 static void on_handle_closed(uv_handle_t *h)
 {
-	link_net_put(h->data);
+	transport_unref(h->data);
 }
 
-void link_close(struct net *n, void (*closed)(void *arg), void *arg)
+void transport_close(struct net *n, void (*closed)(void *arg), void *arg)
 {
-	struct link_net *t = transport_of(n);
+	struct peer_transport *t = transport_of(n);
 
 	AN(!t->closing);
 	t->closing = true;
 	t->closed = closed;
 	t->closed_arg = arg;
 	LIST_FOREACH(it, &t->conns)
-		link_conn_close(container_of(it, struct link_conn, link));
+		peer_conn_close(container_of(it, struct peer_conn, link));
 	uv_close((uv_handle_t *)&t->listener, on_handle_closed);
 	uv_close((uv_handle_t *)&t->timer, on_handle_closed);
 	uv_close((uv_handle_t *)&t->async, on_handle_closed);
 }
 
-uint16_t link_port(const struct net *n)
+uint16_t transport_port(const struct net *n)
 {
 	return transport_of(n)->port;
 }
 
-unsigned link_refused(const struct net *n, char reason[160])
+unsigned transport_disk_rejections(const struct net *n, char reason[160])
 {
-	const struct link_net *t = transport_of(n);
+	const struct peer_transport *t = transport_of(n);
 	unsigned i, count = 0;
 
 	reason[0] = 0;
-	for (i = 1; i < NET_NODE_MAX; i++) {
-		const struct link_peer *p = &t->peers[i];
+	for (i = 1; i < NODE_ID_LIMIT; i++) {
+		const struct transport_peer *p = &t->peers[i];
 
-		if (!p->id || !p->stats.refused_there)
+		if (!p->id || !p->stats.rejected_by_peer)
 			continue;
 		if (!count++)
 			snprintf(reason, 160, "%s", p->stats.last_error);
@@ -631,9 +632,9 @@ unsigned link_refused(const struct net *n, char reason[160])
 	return count;
 }
 
-int link_stats(const struct net *n, uint64_t peer, struct link_stats *out)
+int transport_stats(const struct net *n, uint64_t peer, struct peer_stats *out)
 {
-	struct link_peer *p = link_peer_of(transport_of(n), peer);
+	struct transport_peer *p = transport_find_peer(transport_of(n), peer);
 
 	if (!p)
 		return ERR_NOT_FOUND;

@@ -17,52 +17,52 @@
 #include "base/rand.h"
 #include "consensus/transport/net.h"
 
-#define LINK_CLUSTER_NAME_MAX 40
-#define LINK_KEEPALIVE_MS 500
-#define LINK_DEAD_MS 2000
-#define LINK_HANDSHAKE_MS 5000 /* time limit for the whole handshake */
-#define LINK_ACCEPTING_MAX 32  /* incoming handshakes in progress */
-#define LINK_RETRY_MIN_MS 50
-#define LINK_RETRY_MAX_MS 2000
+#define PEER_CLUSTER_NAME_MAX 40
+#define PEER_KEEPALIVE_MS 500
+#define PEER_TIMEOUT_MS 2000
+#define PEER_HANDSHAKE_MS 5000 /* time limit for the whole handshake */
+#define PEER_ACCEPTING_MAX 32  /* incoming handshakes in progress */
+#define PEER_RETRY_MIN_MS 50
+#define PEER_RETRY_MAX_MS 2000
 
-struct link_peer_config {
+struct peer_address {
 	uint64_t id;
 	const char *addr; /* host:port */
 };
 
 /* Additional admission checks for peers; see peer_disks.h. */
-struct link_admit {
+struct peer_admission {
 	/* Returns 0 to accept a peer, ERR_PERM to reject its disk, or ERR_FAULTY if this node
 	 * must not communicate at all. disk_id is NULL for a peer that uses protocol version 1. */
 	int (*admit)(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e);
 	/* Reports that a peer rejected this node's disk. Returns true to close all connections. */
-	bool (*refused)(void *arg, uint64_t id, const char *reason);
+	bool (*on_rejected)(void *arg, uint64_t id, const char *reason);
 	void *arg;
 };
 
-struct link_config {
+struct transport_config {
 	uint64_t self;
 	uint8_t disk_id[16];
-	bool joined;		 /* this node is not a bootstrap node */
-	uint64_t founders;	 /* bitmask that peers must agree on; 0 if unknown */
-	uint32_t shards;	 /* the cluster's shard count; 0 if unknown */
-	struct link_admit admit; /* optional */
+	bool joined;		     /* this node is not a bootstrap node */
+	uint64_t bootstrap_nodes;    /* bitmask that peers must agree on; 0 if unknown */
+	uint32_t shards;	     /* the cluster's shard count; 0 if unknown */
+	struct peer_admission admit; /* optional */
 	uint8_t cluster_id[16];
-	const char *cluster_name;	      /* part of the certificates' names */
-	const char *listen;		      /* host:port; port 0 selects a free one */
-	const struct link_peer_config *peers; /* may include self */
+	const char *cluster_name;	  /* part of the certificates' names */
+	const char *listen;		  /* host:port; port 0 selects a free one */
+	const struct peer_address *peers; /* may include self */
 	unsigned n_peers;
-	const char *ca, *cert, *key;	/* PEM files; all NULL disables TLS */
-	unsigned keepalive_ms, dead_ms; /* 0 selects the default */
+	const char *ca, *cert, *key;	   /* PEM files; all NULL disables TLS */
+	unsigned keepalive_ms, timeout_ms; /* 0 selects the default */
 };
 
-struct link_stats {
+struct peer_stats {
 	bool up;
-	bool refused_here;    /* this node rejected the peer's disk */
-	bool refused_there;   /* the peer rejected this node's disk */
-	uint32_t shards;      /* shard count in the peer's last hello, or 0 */
-	uint64_t up_since_ms; /* monotonic */
-	uint64_t ups;	      /* connections established */
+	bool rejected_locally; /* this node rejected the peer's disk */
+	bool rejected_by_peer; /* the peer rejected this node's disk */
+	uint32_t shards;       /* shard count in the peer's last hello, or 0 */
+	uint64_t up_since_ms;  /* monotonic */
+	uint64_t connects;     /* connections established */
 	uint64_t bytes_in, bytes_out, messages_in, messages_out;
 	uint64_t writes;      /* socket writes */
 	char last_error[160]; /* reason for the last failure; empty while up */
@@ -71,34 +71,34 @@ struct link_stats {
 /* Starts listening and dialing. `loop` is a uv_loop_t, and all calls must come from its thread.
  * `cfg` is copied. Returns 0, or an error that names the invalid file, address or value.
  * Callbacks run from the event loop, never from inside a call to this module. */
-int link_open(struct net **out, void *loop, const struct link_config *cfg, struct rand *rand,
-	      struct err *e);
+int transport_open(struct net **out, void *loop, const struct transport_config *cfg,
+		   struct rand *rand, struct err *e);
 
 /* Closes all connections. The only later callback is closed(), after everything has been freed. */
-void link_close(struct net *n, void (*closed)(void *arg), void *arg);
+void transport_close(struct net *n, void (*closed)(void *arg), void *arg);
 
 /* Reloads the certificates for future handshakes. On error the old ones stay in use. Does
  * nothing if TLS is disabled. */
 struct tls_files;
-int link_reload(struct net *n, const struct tls_files *files, struct err *e);
+int transport_reload(struct net *n, const struct tls_files *files, struct err *e);
 
 /* Returns the Unix time at which this node's certificate expires, or 0 without TLS. */
-int64_t link_cert_expires(const struct net *n);
+int64_t transport_cert_expires(const struct net *n);
 
 /* Adds a peer or changes its address. An established connection stays open. Returns 0, or an
  * error if the ID or address is invalid or the address requires TLS. */
-int link_peer_set(struct net *n, uint64_t id, const char *addr, struct err *e);
+int transport_set_peer(struct net *n, uint64_t id, const char *addr, struct err *e);
 
 /* Removes a peer, if it exists. Its connection is closed, and new ones are rejected. */
-void link_peer_drop(struct net *n, uint64_t id);
+void transport_remove_peer(struct net *n, uint64_t id);
 
 /* Returns the listening port. */
-uint16_t link_port(const struct net *n);
+uint16_t transport_port(const struct net *n);
 
 /* Returns how many peers reject this node's disk, and copies one of their reasons. */
-unsigned link_refused(const struct net *n, char reason[160]);
+unsigned transport_disk_rejections(const struct net *n, char reason[160]);
 
 /* Copies a peer's statistics. Returns 0 or ERR_NOT_FOUND. */
-int link_stats(const struct net *n, uint64_t peer, struct link_stats *out);
+int transport_stats(const struct net *n, uint64_t peer, struct peer_stats *out);
 
 #endif

@@ -21,52 +21,54 @@
 
 enum { SEEN = 1, JOINED = 2, ANY = 4, ALL_FLAGS = 7 };
 
-static const struct seal file_format = { "QUIPUKN1", "peer disk file", KNOWN_VERSION };
+static const struct checked_format file_format = { "QUIPUKN1", "peer disk file",
+						   PEER_DISKS_VERSION };
 
-void known_encode(const struct known *disks, uint8_t out[KNOWN_SIZE])
+void peer_disks_encode(const struct peer_disks *disks, uint8_t out[PEER_DISKS_SIZE])
 {
 	unsigned i;
 
-	seal_begin(&file_format, KNOWN_VERSION, out, KNOWN_SIZE);
+	checked_header_init(&file_format, PEER_DISKS_VERSION, out, PEER_DISKS_SIZE);
 	put_u64(out + 16, disks->seq);
 	put_u64(out + 24, disks->self);
 	memcpy(out + 32, disks->cluster_id, 16);
-	put_u64(out + 48, disks->refused_by);
-	for (i = 0; i < NET_NODE_MAX; i++) {
-		const struct known_peer *p = &disks->peers[i];
-		uint8_t *row = out + KNOWN_ROWS + i * KNOWN_ROW;
+	put_u64(out + 48, disks->rejected_by);
+	for (i = 0; i < NODE_ID_LIMIT; i++) {
+		const struct peer_disk *p = &disks->peers[i];
+		uint8_t *row = out + PEER_DISKS_ROWS_OFFSET + i * PEER_DISKS_ROW_SIZE;
 
 		memcpy(row, p->disk_id, 16);
-		put_u32(row + 16,
-			(p->seen ? SEEN : 0) | (p->joined ? JOINED : 0) | (p->any ? ANY : 0));
+		put_u32(row + 16, (p->seen ? SEEN : 0) | (p->joined ? JOINED : 0) |
+					  (p->replaceable ? ANY : 0));
 		put_u64(row + 24, p->serial);
 	}
-	seal_end(out, KNOWN_SIZE);
+	checked_header_finish(out, PEER_DISKS_SIZE);
 }
 
-int known_decode(struct known *disks, const uint8_t *p, size_t n, struct err *e)
+int peer_disks_decode(struct peer_disks *disks, const uint8_t *p, size_t n, struct err *e)
 {
 	unsigned i;
-	int rv = seal_check(&file_format, p, n, KNOWN_SIZE, e);
+	int rv = checked_header_verify(&file_format, p, n, PEER_DISKS_SIZE, e);
 
 	if (rv)
 		return rv;
-	for (i = 0; i < NET_NODE_MAX; i++)
-		if (get_u32(p + KNOWN_ROWS + i * KNOWN_ROW + 16) & ~(uint32_t)ALL_FLAGS)
+	for (i = 0; i < NODE_ID_LIMIT; i++)
+		if (get_u32(p + PEER_DISKS_ROWS_OFFSET + i * PEER_DISKS_ROW_SIZE + 16) &
+		    ~(uint32_t)ALL_FLAGS)
 			return err_set(e, ERR_FORMAT,
 				       "the peer disk file has unknown flags for node %u", i);
 	disks->seq = get_u64(p + 16);
 	disks->self = get_u64(p + 24);
 	memcpy(disks->cluster_id, p + 32, 16);
-	disks->refused_by = get_u64(p + 48);
-	for (i = 0; i < NET_NODE_MAX; i++) {
-		const uint8_t *row = p + KNOWN_ROWS + i * KNOWN_ROW;
+	disks->rejected_by = get_u64(p + 48);
+	for (i = 0; i < NODE_ID_LIMIT; i++) {
+		const uint8_t *row = p + PEER_DISKS_ROWS_OFFSET + i * PEER_DISKS_ROW_SIZE;
 		uint32_t flags = get_u32(row + 16);
 
 		memcpy(disks->peers[i].disk_id, row, 16);
 		disks->peers[i].seen = flags & SEEN;
 		disks->peers[i].joined = flags & JOINED;
-		disks->peers[i].any = flags & ANY;
+		disks->peers[i].replaceable = flags & ANY;
 		disks->peers[i].serial = get_u64(row + 24);
 	}
 	return 0;
@@ -76,80 +78,84 @@ int known_decode(struct known *disks, const uint8_t *p, size_t n, struct err *e)
 
 static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
-	struct known disks = { 0 };
-	int rv = known_decode(&disks, p, n, e);
+	struct peer_disks disks = { 0 };
+	int rv = peer_disks_decode(&disks, p, n, e);
 
 	*seq = disks.seq;
 	return rv;
 }
 
-const struct twin_kind known_twin = { { "known", "known.2" }, KNOWN_SIZE, validate_copy };
+const struct mirrored_format peer_disks_file = { { "known", "known.2" },
+						 PEER_DISKS_SIZE,
+						 validate_copy };
 
-int known_save(struct known *disks, struct err *e)
+int peer_disks_save(struct peer_disks *disks, struct err *e)
 {
-	uint8_t bytes[KNOWN_SIZE];
+	uint8_t bytes[PEER_DISKS_SIZE];
 
 	disks->seq++;
-	known_encode(disks, bytes);
-	return twin_write(&known_twin, disks->disk, bytes, e);
+	peer_disks_encode(disks, bytes);
+	return mirrored_write(&peer_disks_file, disks->disk, bytes, e);
 }
 
 /* Updates one peer's row durably. On error the old row is restored in memory, and the next save
  * overwrites any partial write. */
-static int save_peer(struct known *disks, uint64_t id, const struct known_peer *row, struct err *e)
+static int save_peer(struct peer_disks *disks, uint64_t id, const struct peer_disk *row,
+		     struct err *e)
 {
-	struct known_peer previous = disks->peers[id];
+	struct peer_disk previous = disks->peers[id];
 	int rv;
 
 	disks->peers[id] = *row;
-	rv = known_save(disks, e);
+	rv = peer_disks_save(disks, e);
 	if (rv)
 		disks->peers[id] = previous;
 	return rv;
 }
 
-static int create_file(struct known *disks, const struct nodemeta *m, const int rv[2],
+static int create_file(struct peer_disks *disks, const struct nodemeta *m, const int rv[2],
 		       struct err *e)
 {
 	bool missing = rv[0] == ERR_NOT_FOUND && rv[1] == ERR_NOT_FOUND;
 	bool data;
-	int err = nodemeta_data(disks->disk, &data, e);
+	int err = nodemeta_has_data(disks->disk, &data, e);
 
 	if (err)
 		return err;
 	/* The file may be absent only if the directory has no data yet, or predates the file. */
 	if (data && !(missing && m->version < 2))
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "cannot verify the disks of peers: the files `known` and "
 			       "`known.2` are %s; nothing was changed",
 			       missing ? "missing" : "corrupt");
-	return known_save(disks, e);
+	return peer_disks_save(disks, e);
 }
 
-int known_open(struct known *disks, struct disk *disk, const struct nodemeta *m, struct err *e)
+int peer_disks_open(struct peer_disks *disks, struct disk *disk, const struct nodemeta *m,
+		    struct err *e)
 {
-	struct known loaded;
-	struct twin t;
+	struct peer_disks loaded;
+	struct mirrored_file t;
 	int rv;
 
 	memset(disks, 0, sizeof *disks);
 	disks->disk = disk;
 	disks->self = m->node_id;
-	disks->founders = m->founders;
+	disks->bootstrap_nodes = m->bootstrap_nodes;
 	memcpy(disks->cluster_id, m->cluster_id, 16);
-	rv = twin_read(&t, &known_twin, disk, e);
+	rv = mirrored_read(&t, &peer_disks_file, disk, e);
 	if (rv)
 		return rv;
 	if (t.best < 0)
 		return create_file(disks, m, t.status, e);
 	loaded = *disks;
-	AZ(known_decode(&loaded, twin_best(&t), KNOWN_SIZE, e));
+	AZ(peer_disks_decode(&loaded, mirrored_contents(&t), PEER_DISKS_SIZE, e));
 	if (loaded.self != disks->self || memcmp(loaded.cluster_id, disks->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
 			       "file %s belongs to another node or cluster than node.meta",
-			       known_twin.names[t.best]);
+			       peer_disks_file.names[t.best]);
 	*disks = loaded;
-	return twin_mend(&t, e);
+	return mirrored_repair(&t, e);
 }
 
 /* ---- Admission --------------------------------------------------------------------------- */
@@ -169,23 +175,23 @@ static int reject_disk(uint64_t id, bool joined, struct err *e)
 		       id, id);
 }
 
-static bool same_disk(const struct known_peer *p, const uint8_t disk_id[16], bool joined)
+static bool same_disk(const struct peer_disk *p, const uint8_t disk_id[16], bool joined)
 {
 	return p->seen && !memcmp(p->disk_id, disk_id, 16) && p->joined == joined;
 }
 
-int known_check(const struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
-		struct err *e)
+int peer_disks_check(const struct peer_disks *disks, uint64_t id, const uint8_t disk_id[16],
+		     bool joined, struct err *e)
 {
-	const struct known_peer *p;
+	const struct peer_disk *p;
 
-	AN(id > 0 && id < NET_NODE_MAX);
+	AN(id > 0 && id < NODE_ID_LIMIT);
 	p = &disks->peers[id];
-	if (disks->refused_by)
+	if (disks->rejected_by)
 		return err_set(e, ERR_FAULTY,
 			       "node %" PRIu64 " accepts no peers because node %" PRIu64
 			       " rejected its disk",
-			       disks->self, disks->refused_by);
+			       disks->self, disks->rejected_by);
 	if (!disk_id && p->seen)
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64
@@ -194,9 +200,10 @@ int known_check(const struct known *disks, uint64_t id, const uint8_t disk_id[16
 			       id);
 	if (!disk_id || same_disk(p, disk_id, joined))
 		return 0;
-	if (p->any ? !joined : p->seen)
+	if (p->replaceable ? !joined : p->seen)
 		return reject_disk(id, joined, e);
-	if (!p->seen && disks->founders && !p->any && joined == (disks->founders >> id & 1))
+	if (!p->seen && disks->bootstrap_nodes && !p->replaceable &&
+	    joined == (disks->bootstrap_nodes >> id & 1))
 		return err_set(e, ERR_PERM,
 			       joined ? "node %" PRIu64
 					" is a bootstrap node but is trying to join; run quipuctl "
@@ -208,11 +215,11 @@ int known_check(const struct known *disks, uint64_t id, const uint8_t disk_id[16
 	return 0;
 }
 
-int known_admit(struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
-		struct err *e)
+int peer_disks_admit(struct peer_disks *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
+		     struct err *e)
 {
-	struct known_peer row = { .seen = true, .joined = joined };
-	int rv = known_check(disks, id, disk_id, joined, e);
+	struct peer_disk row = { .seen = true, .joined = joined };
+	int rv = peer_disks_check(disks, id, disk_id, joined, e);
 
 	if (rv || !disk_id || same_disk(&disks->peers[id], disk_id, joined))
 		return rv;
@@ -226,43 +233,43 @@ int known_admit(struct known *disks, uint64_t id, const uint8_t disk_id[16], boo
 	return 0;
 }
 
-int known_learn(struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
-		struct err *e)
+int peer_disks_learn(struct peer_disks *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
+		     struct err *e)
 {
-	struct known_peer row = { .seen = true, .joined = joined };
+	struct peer_disk row = { .seen = true, .joined = joined };
 
-	if (id == 0 || id >= NET_NODE_MAX || id == disks->self || disks->peers[id].seen ||
-	    disks->peers[id].any)
+	if (id == 0 || id >= NODE_ID_LIMIT || id == disks->self || disks->peers[id].seen ||
+	    disks->peers[id].replaceable)
 		return 0;
 	row.serial = disks->peers[id].serial;
 	memcpy(row.disk_id, disk_id, 16);
 	return save_peer(disks, id, &row, e);
 }
 
-bool known_refused(struct known *disks, uint64_t by)
+bool peer_disks_on_rejected(struct peer_disks *disks, uint64_t by)
 {
 	struct err e = { 0 };
 
 	/* A joining node cannot be mistaken for an old voter, so it may retry until it is
 	 * approved. */
-	if (!disks->founders)
+	if (!disks->bootstrap_nodes)
 		return false;
-	if (disks->refused_by)
+	if (disks->rejected_by)
 		return true;
-	disks->refused_by = by;
-	if (known_save(disks, &e))
-		log_event(LOG_ERROR, "peer_disks_save_failed", "why=%s", log_quote(e.msg));
+	disks->rejected_by = by;
+	if (peer_disks_save(disks, &e))
+		log_event(LOG_ERROR, "peer_disks_save_failed", "reason=%s", log_quote(e.msg));
 	return true;
 }
 
-int known_approve(struct known *disks, uint64_t id, const uint8_t disk_id[16], uint64_t serial,
-		  struct err *e)
+int peer_disks_approve(struct peer_disks *disks, uint64_t id, const uint8_t disk_id[16],
+		       uint64_t serial, struct err *e)
 {
-	struct known_peer row = { .joined = true, .serial = serial };
+	struct peer_disk row = { .joined = true, .serial = serial };
 
-	if (id == 0 || id >= NET_NODE_MAX)
+	if (id == 0 || id >= NODE_ID_LIMIT)
 		return err_set(e, ERR_INVALID, "node ID %" PRIu64 " is outside the range 1 to %d",
-			       id, NET_NODE_MAX - 1);
+			       id, NODE_ID_LIMIT - 1);
 	if (id == disks->self || serial <= disks->peers[id].serial ||
 	    (disk_id && same_disk(&disks->peers[id], disk_id, true)))
 		return 0;
@@ -272,7 +279,7 @@ int known_approve(struct known *disks, uint64_t id, const uint8_t disk_id[16], u
 	} else {
 		/* The old disk remains acceptable until a new one joins. */
 		row = disks->peers[id];
-		row.any = true;
+		row.replaceable = true;
 		row.serial = serial;
 	}
 	if (save_peer(disks, id, &row, e))
@@ -283,16 +290,16 @@ int known_approve(struct known *disks, uint64_t id, const uint8_t disk_id[16], u
 
 static int admit_peer(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined, struct err *e)
 {
-	return known_admit(arg, id, disk_id, joined, e);
+	return peer_disks_admit(arg, id, disk_id, joined, e);
 }
 
 static bool on_rejected(void *arg, uint64_t id, const char *reason)
 {
 	(void)reason; /* the transport has logged it */
-	return known_refused(arg, id);
+	return peer_disks_on_rejected(arg, id);
 }
 
-struct link_admit known_link_admit(struct known *disks)
+struct peer_admission peer_disks_admission(struct peer_disks *disks)
 {
-	return (struct link_admit){ admit_peer, on_rejected, disks };
+	return (struct peer_admission){ admit_peer, on_rejected, disks };
 }

@@ -15,69 +15,71 @@
 #include "log/disk.h"
 #include "log/meta/node_meta.h"
 
-#define KNOWN_SIZE 4096u
-#define KNOWN_VERSION 1
-#define KNOWN_ROWS 64 /* byte offset of the first row */
-#define KNOWN_ROW 32
+#define PEER_DISKS_SIZE 4096u
+#define PEER_DISKS_VERSION 1
+#define PEER_DISKS_ROWS_OFFSET 64 /* byte offset of the first row */
+#define PEER_DISKS_ROW_SIZE 32
 
-struct known_peer {
+struct peer_disk {
 	uint8_t disk_id[16];
 	bool seen; /* disk_id and joined are valid */
 	bool joined;
-	bool any;	 /* the next disk that joins replaces this one */
-	uint64_t serial; /* of the last approval */
+	bool replaceable; /* the next disk that joins replaces this one */
+	uint64_t serial;  /* of the last approval */
 };
 
-struct known {
+struct peer_disks {
 	struct disk *disk;
-	uint64_t self, founders; /* bootstrap_nodes is a bitmask, or 0 on a node that joined */
+	uint64_t self,
+		bootstrap_nodes; /* bootstrap_nodes is a bitmask, or 0 on a node that joined */
 	uint8_t cluster_id[16];
-	uint64_t seq;	     /* incremented by each save */
-	uint64_t refused_by; /* a peer that rejected this node's disk, or 0 */
-	struct known_peer peers[NET_NODE_MAX];
+	uint64_t seq;	      /* incremented by each save */
+	uint64_t rejected_by; /* a peer that rejected this node's disk, or 0 */
+	struct peer_disk peers[NODE_ID_LIMIT];
 };
 
 /* Loads the file and repairs a corrupt copy. Creates the file if the directory has no data yet
- * or predates it. Returns 0, ERR_DAMAGED if both copies are unusable, ERR_CONFIG if they belong
+ * or predates it. Returns 0, ERR_CORRUPT if both copies are unusable, ERR_CONFIG if they belong
  * to another node, or a disk error. */
-int known_open(struct known *disks, struct disk *disk, const struct nodemeta *m, struct err *e);
+int peer_disks_open(struct peer_disks *disks, struct disk *disk, const struct nodemeta *m,
+		    struct err *e);
 
 /* Checks whether peer `id` may connect with this disk. Returns 0, ERR_PERM if not, or
  * ERR_FAULTY if this node's own disk was rejected. A NULL disk_id, from an older version, is
  * accepted only if no disk is recorded. */
-int known_check(const struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
-		struct err *e);
+int peer_disks_check(const struct peer_disks *disks, uint64_t id, const uint8_t disk_id[16],
+		     bool joined, struct err *e);
 
 /* Checks the disk as peer_disks_check() does, and records it durably if it is new. */
-int known_admit(struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
-		struct err *e);
+int peer_disks_admit(struct peer_disks *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
+		     struct err *e);
 
 /* Records that peer `by` rejected this node's disk. Returns true if this node must now reject
  * all peers. */
-bool known_refused(struct known *disks, uint64_t by);
+bool peer_disks_on_rejected(struct peer_disks *disks, uint64_t by);
 
 /* Approves a replacement disk for node `id`, or the next disk that joins if disk_id is NULL.
  * Serials start at 1, and an approval whose serial is not the highest so far is ignored.
  * Returns 0, ERR_INVALID or a disk error. */
-int known_approve(struct known *disks, uint64_t id, const uint8_t disk_id[16], uint64_t serial,
-		  struct err *e);
+int peer_disks_approve(struct peer_disks *disks, uint64_t id, const uint8_t disk_id[16],
+		       uint64_t serial, struct err *e);
 
 /* Records a disk ID from the cluster's node table, unless one is already known. Returns 0 or a
  * disk error. */
-int known_learn(struct known *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
-		struct err *e);
+int peer_disks_learn(struct peer_disks *disks, uint64_t id, const uint8_t disk_id[16], bool joined,
+		     struct err *e);
 
 /* Returns the admission callbacks for the transport. */
-struct link_admit known_link_admit(struct known *disks);
+struct peer_admission peer_disks_admission(struct peer_disks *disks);
 
-extern const struct twin_kind known_twin;
+extern const struct mirrored_format peer_disks_file;
 /* Rewrites both copies from memory. */
-int known_save(struct known *disks, struct err *e);
+int peer_disks_save(struct peer_disks *disks, struct err *e);
 
-void known_encode(const struct known *disks, uint8_t out[KNOWN_SIZE]);
+void peer_disks_encode(const struct peer_disks *disks, uint8_t out[PEER_DISKS_SIZE]);
 
 /* Decodes one copy, leaving `disk` and `bootstrap_nodes` unchanged. Returns 0, ERR_FORMAT,
  * ERR_CHECKSUM, or ERR_VERSION for a newer format. */
-int known_decode(struct known *disks, const uint8_t *p, size_t n, struct err *e);
+int peer_disks_decode(struct peer_disks *disks, const uint8_t *p, size_t n, struct err *e);
 
 #endif

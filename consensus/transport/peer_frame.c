@@ -11,11 +11,11 @@
 static const char magic_hello[4] = "QPLK", magic_rejection[4] = "QPNO", magic_disk[4] = "QPND",
 		  magic_welcome[4] = "QPOK";
 
-void link_hello_put(struct buf *out, const struct link_hello *h)
+void peer_hello_put(struct buf *out, const struct peer_hello *h)
 {
-	bool old = h->version == LINK_VERSION_OLD;
+	bool old = h->version == PEER_VERSION_OLD;
 
-	buf_u32(out, old ? LINK_HELLO_LEN_1 : LINK_HELLO_LEN);
+	buf_u32(out, old ? PEER_HELLO_LEN_1 : PEER_HELLO_LEN);
 	buf_put(out, magic_hello, sizeof magic_hello);
 	buf_u16(out, h->version);
 	buf_u16(out, h->joined && !old ? FLAG_JOINED : 0);
@@ -26,27 +26,27 @@ void link_hello_put(struct buf *out, const struct link_hello *h)
 	if (old)
 		return;
 	buf_put(out, h->disk_id, sizeof h->disk_id);
-	buf_u64(out, h->founders);
+	buf_u64(out, h->bootstrap_nodes);
 	buf_u32(out, h->shards);
 	buf_u32(out, 0);
 }
 
-void link_refusal_put(struct buf *out, bool for_disk, const char *reason)
+void peer_rejection_put(struct buf *out, bool for_disk, const char *reason)
 {
-	size_t n = strnlen(reason, LINK_REFUSAL_MAX);
+	size_t n = strnlen(reason, PEER_REJECTION_MAX);
 
 	buf_u32(out, (uint32_t)(sizeof magic_rejection + n));
 	buf_put(out, for_disk ? magic_disk : magic_rejection, sizeof magic_rejection);
 	buf_put(out, reason, n);
 }
 
-void link_welcome_put(struct buf *out)
+void peer_welcome_put(struct buf *out)
 {
 	buf_u32(out, sizeof magic_welcome);
 	buf_put(out, magic_welcome, sizeof magic_welcome);
 }
 
-bool link_is_welcome(const uint8_t *p, size_t n)
+bool peer_is_welcome(const uint8_t *p, size_t n)
 {
 	return n == sizeof magic_welcome && !memcmp(p, magic_welcome, n);
 }
@@ -54,23 +54,23 @@ bool link_is_welcome(const uint8_t *p, size_t n)
 /* Peers parse this text to negotiate a version, so it must not change. */
 #define WRONG_VERSION "version %u of the link protocol, this node version %u"
 
-unsigned link_refusal_version(const char *reason)
+unsigned peer_rejection_version(const char *reason)
 {
 	const char *at = strstr(reason, "the peer speaks version ");
 	unsigned offered, supported;
 
 	if (!at || sscanf(at, "the peer speaks " WRONG_VERSION, &offered, &supported) != 2 ||
-	    supported < LINK_VERSION_OLD || supported >= offered)
+	    supported < PEER_VERSION_OLD || supported >= offered)
 		return 0;
 	return supported;
 }
 
 static int decode_rejection(struct cursor *c, struct err *e)
 {
-	char text[LINK_REFUSAL_MAX + 1];
+	char text[PEER_REJECTION_MAX + 1];
 	size_t i, n = cursor_left(c);
 
-	if (n > LINK_REFUSAL_MAX)
+	if (n > PEER_REJECTION_MAX)
 		return err_set(e, ERR_PROTOCOL, "the peer's rejection is too long (%zu bytes)", n);
 	for (i = 0; i < n; i++) {
 		uint8_t b = c->p[i];
@@ -81,7 +81,7 @@ static int decode_rejection(struct cursor *c, struct err *e)
 	return err_set(e, ERR_PERM, "rejected by the peer: %s", text);
 }
 
-int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n, struct err *e)
+int peer_hello_get(struct peer_hello *h, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 	const uint8_t *magic = cursor_bytes(&c, 4), *id, *disk = NULL;
@@ -89,24 +89,24 @@ int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n, struct err 
 
 	memset(h, 0, sizeof *h);
 	if (magic && memcmp(magic, magic_disk, 4) == 0)
-		h->disk_refused = true;
-	if (magic && (h->disk_refused || memcmp(magic, magic_rejection, 4) == 0))
+		h->disk_rejected = true;
+	if (magic && (h->disk_rejected || memcmp(magic, magic_rejection, 4) == 0))
 		return decode_rejection(&c, e);
 	if (!magic || memcmp(magic, magic_hello, 4) != 0)
 		return err_set(e, ERR_PROTOCOL, "the connection did not start with a peer hello");
 	h->version = cursor_u16(&c);
 	/* Check the version first, because it determines the rest of the layout. */
-	if (!c.bad && (h->version < LINK_VERSION_OLD || h->version > LINK_VERSION))
+	if (!c.bad && (h->version < PEER_VERSION_OLD || h->version > PEER_VERSION))
 		return err_set(e, ERR_VERSION, "the peer speaks " WRONG_VERSION, h->version,
-			       LINK_VERSION);
+			       PEER_VERSION);
 	flags = cursor_u16(&c);
 	id = cursor_bytes(&c, sizeof h->cluster_id);
 	h->from = cursor_u64(&c);
 	h->to = cursor_u64(&c);
 	h->boot = cursor_u64(&c);
-	if (h->version > LINK_VERSION_OLD) {
+	if (h->version > PEER_VERSION_OLD) {
 		disk = cursor_bytes(&c, sizeof h->disk_id);
-		h->founders = cursor_u64(&c);
+		h->bootstrap_nodes = cursor_u64(&c);
 		h->shards = cursor_u32(&c);
 		zero = cursor_u32(&c);
 		h->joined = flags & FLAG_JOINED;
@@ -120,20 +120,20 @@ int link_hello_get(struct link_hello *h, const uint8_t *p, size_t n, struct err 
 	return 0;
 }
 
-int link_frame_next(const uint8_t *p, size_t n, size_t max, const uint8_t **msg, size_t *len,
+int peer_frame_next(const uint8_t *p, size_t n, size_t max, const uint8_t **msg, size_t *len,
 		    size_t *used)
 {
 	uint32_t l;
 
-	if (n < LINK_FRAME_HEADER)
+	if (n < PEER_FRAME_HEADER)
 		return ERR_AGAIN;
 	l = get_u32(p);
 	if (l > max)
 		return ERR_TOO_LARGE;
-	if (n - LINK_FRAME_HEADER < l)
+	if (n - PEER_FRAME_HEADER < l)
 		return ERR_AGAIN;
-	*msg = p + LINK_FRAME_HEADER;
+	*msg = p + PEER_FRAME_HEADER;
 	*len = l;
-	*used = LINK_FRAME_HEADER + (size_t)l;
+	*used = PEER_FRAME_HEADER + (size_t)l;
 	return 0;
 }

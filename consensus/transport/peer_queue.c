@@ -9,7 +9,7 @@
 
 #define KEEP_BYTES (256u << 10) /* an empty batch frees a buffer larger than this */
 
-static void batch_add(struct link_batch *b, struct entry *entry, size_t len)
+static void batch_add(struct peer_batch *b, struct entry *entry, size_t len)
 {
 	/* Merge adjacent buffered pieces, so that many small messages cost as little as one. */
 	if (!entry && b->n && !b->pieces[b->n - 1].entry) {
@@ -25,7 +25,7 @@ static void batch_add(struct link_batch *b, struct entry *entry, size_t len)
 	b->n++;
 }
 
-static void batch_clear(struct link_batch *b)
+static void batch_clear(struct peer_batch *b)
 {
 	for (; b->at < b->n; b->at++)
 		entry_unref(b->pieces[b->at].entry);
@@ -35,10 +35,10 @@ static void batch_clear(struct link_batch *b)
 		buf_release(&b->bytes);
 }
 
-int link_queue_put(struct link_queue *q, const void *head, size_t len, struct entry *const *entries,
+int peer_queue_put(struct peer_queue *q, const void *head, size_t len, struct entry *const *entries,
 		   unsigned n_entries)
 {
-	struct link_batch *b = &q->fill;
+	struct peer_batch *b = &q->fill;
 	size_t max = NET_QUEUE_MAX - (n_entries ? NET_QUEUE_RESERVE : 0);
 	size_t total = len, framed;
 	unsigned i;
@@ -48,32 +48,32 @@ int link_queue_put(struct link_queue *q, const void *head, size_t len, struct en
 	AN(total > 0); /* an empty frame would be a keepalive */
 	if (len > NET_MESSAGE_MAX || total > NET_MESSAGE_MAX)
 		return ERR_TOO_LARGE;
-	framed = total + LINK_FRAME_HEADER;
+	framed = total + PEER_FRAME_HEADER;
 	if (q->queued + framed > max)
 		return ERR_FULL;
 	buf_u32(&b->bytes, (uint32_t)total);
 	buf_put(&b->bytes, head, len);
-	batch_add(b, NULL, LINK_FRAME_HEADER + len);
+	batch_add(b, NULL, PEER_FRAME_HEADER + len);
 	for (i = 0; i < n_entries; i++)
 		batch_add(b, entry_ref(entries[i]), entries[i]->len);
 	q->queued += framed;
 	return 0;
 }
 
-void link_queue_put_empty(struct link_queue *q)
+void peer_queue_put_empty(struct peer_queue *q)
 {
 	buf_u32(&q->fill.bytes, 0);
-	batch_add(&q->fill, NULL, LINK_FRAME_HEADER);
-	q->queued += LINK_FRAME_HEADER;
+	batch_add(&q->fill, NULL, PEER_FRAME_HEADER);
+	q->queued += PEER_FRAME_HEADER;
 }
 
-bool link_queue_peek(struct link_queue *q, const uint8_t **p, size_t *n)
+bool peer_queue_peek(struct peer_queue *q, const uint8_t **p, size_t *n)
 {
-	struct link_batch *b = &q->drain;
-	struct link_piece *piece;
+	struct peer_batch *b = &q->drain;
+	struct peer_piece *piece;
 
 	if (b->at == b->n) {
-		struct link_batch full = q->fill;
+		struct peer_batch full = q->fill;
 
 		if (full.n == 0)
 			return false;
@@ -87,10 +87,10 @@ bool link_queue_peek(struct link_queue *q, const uint8_t **p, size_t *n)
 	return true;
 }
 
-void link_queue_take(struct link_queue *q, size_t n)
+void peer_queue_take(struct peer_queue *q, size_t n)
 {
-	struct link_batch *b = &q->drain;
-	struct link_piece *piece = &b->pieces[b->at];
+	struct peer_batch *b = &q->drain;
+	struct peer_piece *piece = &b->pieces[b->at];
 
 	AN(b->at < b->n && n <= piece->len - b->at_off);
 	q->queued -= n;
@@ -105,16 +105,16 @@ void link_queue_take(struct link_queue *q, size_t n)
 		batch_clear(b);
 }
 
-void link_queue_clear(struct link_queue *q)
+void peer_queue_clear(struct peer_queue *q)
 {
 	batch_clear(&q->fill);
 	batch_clear(&q->drain);
 	q->queued = 0;
 }
 
-void link_queue_release(struct link_queue *q)
+void peer_queue_release(struct peer_queue *q)
 {
-	link_queue_clear(q);
+	peer_queue_clear(q);
 	buf_release(&q->fill.bytes);
 	buf_release(&q->drain.bytes);
 	free(q->fill.pieces);

@@ -17,9 +17,9 @@
 
 /* ---- Closing ----------------------------------------------------------------------------- */
 
-void link_conn_put(struct link_conn *c)
+void peer_conn_release(struct peer_conn *c)
 {
-	struct link_net *t = c->net;
+	struct peer_transport *t = c->net;
 
 	if (c->tcp_open || c->resolving)
 		return;
@@ -27,35 +27,35 @@ void link_conn_put(struct link_conn *c)
 	tls_free(c->tls);
 	buf_release(&c->plain);
 	buf_release(&c->out);
-	buf_release(&c->fly);
+	buf_release(&c->inflight);
 	free(c);
-	link_net_put(t);
+	transport_unref(t);
 }
 
 static void on_conn_closed(uv_handle_t *h)
 {
-	struct link_conn *c = h->data;
+	struct peer_conn *c = h->data;
 
 	c->tcp_open = false;
-	link_conn_put(c);
+	peer_conn_release(c);
 }
 
-static void redial_later(struct link_peer *p)
+static void redial_later(struct transport_peer *p)
 {
-	struct link_net *t = p->dial->net;
+	struct peer_transport *t = p->dial->net;
 	uint64_t half;
 
-	p->retry_ms = p->retry_ms ? 2 * p->retry_ms : LINK_RETRY_MIN_MS;
-	if (p->retry_ms > LINK_RETRY_MAX_MS)
-		p->retry_ms = LINK_RETRY_MAX_MS;
+	p->retry_ms = p->retry_ms ? 2 * p->retry_ms : PEER_RETRY_MIN_MS;
+	if (p->retry_ms > PEER_RETRY_MAX_MS)
+		p->retry_ms = PEER_RETRY_MAX_MS;
 	half = p->retry_ms / 2;
 	p->dial_at_ms = uv_now(t->loop) + half + rand_below(t->rand, half + 1);
 }
 
-void link_conn_close(struct link_conn *c)
+void peer_conn_close(struct peer_conn *c)
 {
-	struct link_net *t = c->net;
-	struct link_peer *p = c->peer;
+	struct peer_transport *t = c->net;
+	struct transport_peer *p = c->peer;
 	enum state old_state = c->state;
 
 	if (old_state == CLOSED)
@@ -78,37 +78,37 @@ void link_conn_close(struct link_conn *c)
 	if (old_state == UP) {
 		p->conn = NULL;
 		p->stats.up = false;
-		link_queue_clear(&p->queue);
+		peer_queue_clear(&p->queue);
 	}
 	uv_close((uv_handle_t *)&c->tcp, on_conn_closed);
 	if (old_state == UP && !t->closing && t->net.on_down)
 		t->net.on_down(t->net.arg, p->id);
 	if (p && p->dropped)
-		link_peer_gone(p);
+		transport_reap_peer(p);
 }
 
-static void log_failure(const struct link_conn *c, const struct link_peer *p, const struct err *e,
-			bool repeated)
+static void log_failure(const struct peer_conn *c, const struct transport_peer *p,
+			const struct err *e, bool repeated)
 {
-	if (c->disk == REFUSED_HERE)
+	if (c->disk == REJECTED_LOCALLY)
 		log_event(repeated ? LOG_DEBUG : LOG_WARN, "peer_disk_rejected",
-			  "peer=%" PRIu64 " addr=%s why=%s", p->id, c->from, log_quote(e->msg));
-	else if (c->disk == REFUSED_THERE)
+			  "peer=%" PRIu64 " addr=%s reason=%s", p->id, c->from, log_quote(e->msg));
+	else if (c->disk == REJECTED_BY_PEER)
 		log_event(repeated ? LOG_DEBUG : LOG_ERROR, "disk_rejected",
-			  "peer=%" PRIu64 " addr=%s why=%s", p->id, c->from, log_quote(e->msg));
+			  "peer=%" PRIu64 " addr=%s reason=%s", p->id, c->from, log_quote(e->msg));
 	else
 		log_event(repeated ? LOG_DEBUG : LOG_WARN,
 			  c->state == UP ? "peer_disconnected" : "peer_connect_failed",
-			  "peer=%" PRIu64 " addr=%s err=%s why=%s", p->id, c->from,
+			  "peer=%" PRIu64 " addr=%s err=%s reason=%s", p->id, c->from,
 			  err_name(e->code), log_quote(e->msg));
 }
 
 /* A peer's repeated failure is logged at debug level. Failures of unidentified connections are
  * logged at most once per second. */
-void link_conn_fail(struct link_conn *c, const struct err *e)
+void peer_conn_fail(struct peer_conn *c, const struct err *e)
 {
-	struct link_net *t = c->net;
-	struct link_peer *p = c->peer ? c->peer : c->from_peer;
+	struct peer_transport *t = c->net;
+	struct transport_peer *p = c->peer ? c->peer : c->from_peer;
 	uint64_t now = uv_now(t->loop);
 
 	if (c->state == CLOSED || t->closing)
@@ -116,34 +116,34 @@ void link_conn_fail(struct link_conn *c, const struct err *e)
 	if (!c->peer)
 		metric_add(M_PEER_REJECTED, 1);
 	if (!p) {
-		t->refusals++;
-		if (t->refusals == 1 || now - t->refusal_log_ms >= 1000) {
+		t->rejections++;
+		if (t->rejections == 1 || now - t->rejection_log_ms >= 1000) {
 			log_event(LOG_WARN, "peer_rejected",
-				  "from=%s rejected=%" PRIu64 " err=%s why=%s", c->from,
-				  t->refusals, err_name(e->code), log_quote(e->msg));
-			t->refusal_log_ms = now;
+				  "from=%s rejected=%" PRIu64 " err=%s reason=%s", c->from,
+				  t->rejections, err_name(e->code), log_quote(e->msg));
+			t->rejection_log_ms = now;
 		}
 	} else {
 		bool repeated = c->state < UP && strncmp(p->stats.last_error, e->msg,
 							 sizeof p->stats.last_error - 1) == 0;
 
 		log_failure(c, p, e, repeated);
-		p->stats.refused_here = c->disk == REFUSED_HERE;
+		p->stats.rejected_locally = c->disk == REJECTED_LOCALLY;
 		/* A failure before the hello does not show that the peer now accepts the disk. */
-		if (c->disk == REFUSED_THERE || c->state >= HELLO)
-			p->stats.refused_there = c->disk == REFUSED_THERE;
-		if (!p->stats.refused_there || c->disk == REFUSED_THERE)
+		if (c->disk == REJECTED_BY_PEER || c->state >= HELLO)
+			p->stats.rejected_by_peer = c->disk == REJECTED_BY_PEER;
+		if (!p->stats.rejected_by_peer || c->disk == REJECTED_BY_PEER)
 			snprintf(p->stats.last_error, sizeof p->stats.last_error, "%.159s", e->msg);
 	}
-	link_conn_close(c);
+	peer_conn_close(c);
 }
 
-void link_conn_break(struct link_conn *c, const struct err *e)
+void peer_conn_fail_later(struct peer_conn *c, const struct err *e)
 {
 	if (c->broken || c->state == CLOSED)
 		return;
 	c->broken = true;
-	c->why = *e;
+	c->error = *e;
 	uv_async_send(&c->net->async);
 }
 
@@ -151,15 +151,15 @@ void link_conn_break(struct link_conn *c, const struct err *e)
 
 /* Encrypts about BURST bytes from the queue into `out`. Small pieces are combined into full TLS
  * records, and large ones are encrypted without a copy. */
-static int fill_output(struct link_conn *c, struct err *e)
+static int fill_output(struct peer_conn *c, struct err *e)
 {
-	struct link_queue *q = &c->peer->queue;
+	struct peer_queue *q = &c->peer->queue;
 	size_t start = c->out.len, staged = 0, n, k;
 	uint8_t *stage = c->net->stage;
 	const uint8_t *p;
 	int rv = 0;
 
-	while (!rv && c->out.len - start < BURST && link_queue_peek(q, &p, &n)) {
+	while (!rv && c->out.len - start < BURST && peer_queue_peek(q, &p, &n)) {
 		if (!c->tls) {
 			k = n < BURST ? n : BURST;
 			buf_put(&c->out, p, k);
@@ -176,7 +176,7 @@ static int fill_output(struct link_conn *c, struct err *e)
 				staged = 0;
 			}
 		}
-		link_queue_take(q, k);
+		peer_queue_take(q, k);
 	}
 	if (!rv && staged)
 		rv = tls_write(c->tls, stage, staged, &c->out, e);
@@ -185,7 +185,7 @@ static int fill_output(struct link_conn *c, struct err *e)
 
 static void on_written(uv_write_t *req, int status)
 {
-	struct link_conn *c = req->data;
+	struct peer_conn *c = req->data;
 
 	c->writing = false;
 	if (c->state == CLOSED)
@@ -194,40 +194,41 @@ static void on_written(uv_write_t *req, int status)
 		struct err e;
 
 		err_set(&e, ERR_CLOSED, "cannot write to the peer: %s", uv_strerror(status));
-		link_conn_fail(c, &e);
+		peer_conn_fail(c, &e);
 		return;
 	}
-	buf_clear(&c->fly);
-	c->fly_at = 0;
-	link_conn_flush(c);
+	buf_clear(&c->inflight);
+	c->inflight_at = 0;
+	peer_conn_flush(c);
 }
 
 /* Passes the unwritten bytes to libuv, and swaps buffers so that `out` can be refilled. */
-static void conn_write_rest(struct link_conn *c)
+static void conn_write_rest(struct peer_conn *c)
 {
-	struct buf taken = c->fly;
+	struct buf taken = c->inflight;
 	uv_buf_t b;
 	int rv;
 
-	c->fly = c->out;
-	c->fly_at = c->out_at;
+	c->inflight = c->out;
+	c->inflight_at = c->out_at;
 	buf_clear(&taken);
 	c->out = taken;
 	c->out_at = 0;
-	b = uv_buf_init((char *)c->fly.data + c->fly_at, (unsigned)(c->fly.len - c->fly_at));
+	b = uv_buf_init((char *)c->inflight.data + c->inflight_at,
+			(unsigned)(c->inflight.len - c->inflight_at));
 	c->wreq.data = c;
 	rv = uv_write(&c->wreq, (uv_stream_t *)&c->tcp, &b, 1, on_written);
 	if (rv < 0) {
 		struct err e;
 
 		err_set(&e, ERR_CLOSED, "cannot write to the peer: %s", uv_strerror(rv));
-		link_conn_break(c, &e);
+		peer_conn_fail_later(c, &e);
 		return;
 	}
 	c->writing = true;
 }
 
-void link_conn_flush(struct link_conn *c)
+void peer_conn_flush(struct peer_conn *c)
 {
 	struct err e = { 0 };
 	uv_buf_t b;
@@ -235,7 +236,7 @@ void link_conn_flush(struct link_conn *c)
 
 	while (!c->writing && !c->broken && c->state != CLOSED) {
 		if (c->state == UP && fill_output(c, &e)) {
-			link_conn_break(c, &e);
+			peer_conn_fail_later(c, &e);
 			return;
 		}
 		if (c->out.len == c->out_at)
@@ -245,7 +246,7 @@ void link_conn_flush(struct link_conn *c)
 		n = uv_try_write((uv_stream_t *)&c->tcp, &b, 1);
 		if (n < 0 && n != UV_EAGAIN) {
 			err_set(&e, ERR_CLOSED, "cannot write to the peer: %s", uv_strerror(n));
-			link_conn_break(c, &e);
+			peer_conn_fail_later(c, &e);
 			return;
 		}
 		c->tx_ms = uv_now(c->net->loop);
@@ -263,19 +264,19 @@ void link_conn_flush(struct link_conn *c)
 	}
 	if (!c->writing && c->out.len == 0 && c->out.cap > 2 * BURST)
 		buf_release(&c->out);
-	if (!c->writing && c->fly.cap > 2 * BURST)
-		buf_release(&c->fly);
+	if (!c->writing && c->inflight.cap > 2 * BURST)
+		buf_release(&c->inflight);
 }
 
 /* ---- Handshake --------------------------------------------------------------------------- */
 
-static int check_name(const struct link_conn *c, uint64_t id, struct err *e)
+static int check_name(const struct peer_conn *c, uint64_t id, struct err *e)
 {
 	char expected[TLS_NAME_MAX];
 
 	if (!c->tls)
 		return 0;
-	link_node_name(c->net, id, expected);
+	transport_node_name(c->net, id, expected);
 	if (strcmp(c->name, expected) != 0)
 		return err_set(e, ERR_TLS,
 			       "the peer's certificate is for %s, "
@@ -285,7 +286,7 @@ static int check_name(const struct link_conn *c, uint64_t id, struct err *e)
 }
 
 /* Handshake frames bypass the send queue. */
-static int put_frame(struct link_conn *c, const struct buf *frame, struct err *e)
+static int put_frame(struct peer_conn *c, const struct buf *frame, struct err *e)
 {
 	if (c->tls)
 		return tls_write(c->tls, frame->data, frame->len, &c->out, e);
@@ -293,54 +294,54 @@ static int put_frame(struct link_conn *c, const struct buf *frame, struct err *e
 	return 0;
 }
 
-static int send_hello(struct link_conn *c, uint64_t to, struct err *e)
+static int send_hello(struct peer_conn *c, uint64_t to, struct err *e)
 {
-	struct link_net *t = c->net;
-	struct link_hello h = { .version = (uint16_t)c->version,
+	struct peer_transport *t = c->net;
+	struct peer_hello h = { .version = (uint16_t)c->version,
 				.from = t->self,
 				.to = to,
 				.boot = t->boot,
 				.joined = t->joined,
-				.founders = t->founders,
+				.bootstrap_nodes = t->bootstrap_nodes,
 				.shards = t->shards };
 	struct buf frame = BUF_INIT;
 	int rv;
 
 	memcpy(h.cluster_id, t->cluster_id, sizeof h.cluster_id);
 	memcpy(h.disk_id, t->disk_id, sizeof h.disk_id);
-	link_hello_put(&frame, &h);
+	peer_hello_put(&frame, &h);
 	rv = put_frame(c, &frame, e);
 	buf_release(&frame);
 	return rv;
 }
 
-static int send_welcome(struct link_conn *c, struct err *e)
+static int send_welcome(struct peer_conn *c, struct err *e)
 {
 	struct buf frame = BUF_INIT;
 	int rv;
 
-	link_welcome_put(&frame);
+	peer_welcome_put(&frame);
 	rv = put_frame(c, &frame, e);
 	buf_release(&frame);
 	return rv;
 }
 
 /* Sends a rejection on a best-effort basis, before the connection is closed. */
-static void send_rejection(struct link_conn *c, const struct err *reason)
+static void send_rejection(struct peer_conn *c, const struct err *reason)
 {
 	struct buf frame = BUF_INIT;
 	struct err ignored;
 
-	link_refusal_put(&frame, c->disk == REFUSED_HERE && c->version > LINK_VERSION_OLD,
-			 reason->msg);
+	peer_rejection_put(&frame, c->disk == REJECTED_LOCALLY && c->version > PEER_VERSION_OLD,
+			   reason->msg);
 	if (put_frame(c, &frame, &ignored) == 0)
-		link_conn_flush(c);
+		peer_conn_flush(c);
 	buf_release(&frame);
 }
 
-static void conn_up(struct link_conn *c, struct link_peer *p, uint64_t boot)
+static void conn_up(struct peer_conn *c, struct transport_peer *p, uint64_t boot)
 {
-	struct link_net *t = c->net;
+	struct peer_transport *t = c->net;
 
 	if (p->conn) {
 		/* The peer redialed, so its old connection is dead even if no error has arrived
@@ -349,7 +350,7 @@ static void conn_up(struct link_conn *c, struct link_peer *p, uint64_t boot)
 
 		err_set(&e, ERR_CLOSED, "the peer reconnected%s",
 			p->boot == boot ? "" : " after a restart");
-		link_conn_fail(p->conn, &e);
+		peer_conn_fail(p->conn, &e);
 		if (c->state == CLOSED || t->closing)
 			return;
 	}
@@ -363,11 +364,11 @@ static void conn_up(struct link_conn *c, struct link_peer *p, uint64_t boot)
 	p->boot = boot;
 	p->attempts = 0;
 	p->stats.up = true;
-	p->stats.refused_here = p->stats.refused_there = false;
+	p->stats.rejected_locally = p->stats.rejected_by_peer = false;
 	p->stats.up_since_ms = uv_now(t->loop);
-	p->stats.ups++;
+	p->stats.connects++;
 	p->stats.last_error[0] = 0;
-	t->refusals = 0;
+	t->rejections = 0;
 	metric_add(M_PEER_CONNECTS, 1);
 	log_event(LOG_INFO, "peer_connected", "peer=%" PRIu64 " addr=%s tls=%s", p->id, c->from,
 		  c->tls ? "yes" : "no");
@@ -375,11 +376,11 @@ static void conn_up(struct link_conn *c, struct link_peer *p, uint64_t boot)
 		t->net.on_up(t->net.arg, p->id);
 }
 
-static int check_hello(struct link_conn *c, const struct link_hello *h, struct link_peer **peer,
-		       struct err *e)
+static int check_hello(struct peer_conn *c, const struct peer_hello *h,
+		       struct transport_peer **peer, struct err *e)
 {
-	struct link_net *t = c->net;
-	struct link_peer *p = link_peer_of(t, h->from);
+	struct peer_transport *t = c->net;
+	struct transport_peer *p = transport_find_peer(t, h->from);
 
 	if (memcmp(h->cluster_id, t->cluster_id, sizeof h->cluster_id) != 0)
 		return err_set(e, ERR_PERM, "node %" PRIu64 " belongs to another cluster than %s",
@@ -401,22 +402,22 @@ static int check_hello(struct link_conn *c, const struct link_hello *h, struct l
 	if (!c->dialed && h->from > t->self)
 		return err_set(e, ERR_PERM, "node %" PRIu64 " must not dial a node with a lower ID",
 			       h->from);
-	if (h->founders && t->founders && h->founders != t->founders)
+	if (h->bootstrap_nodes && t->bootstrap_nodes && h->bootstrap_nodes != t->bootstrap_nodes)
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64 " has bootstrap node mask %" PRIx64
 			       ", but this node has %" PRIx64
 			       "; [peers] differed at their first start",
-			       h->from, h->founders, t->founders);
+			       h->from, h->bootstrap_nodes, t->bootstrap_nodes);
 	*peer = p;
 	return check_name(c, h->from, e);
 }
 
 /* Checks the peer's disk. This check runs last, because it records the disk permanently. */
-static int admit(struct link_conn *c, const struct link_hello *h, struct link_peer *p,
+static int admit(struct peer_conn *c, const struct peer_hello *h, struct transport_peer *p,
 		 struct err *e)
 {
-	const struct link_admit *a = &c->net->admit;
-	bool old = h->version == LINK_VERSION_OLD;
+	const struct peer_admission *a = &c->net->admit;
+	bool old = h->version == PEER_VERSION_OLD;
 	int rv;
 
 	if (!c->dialed)
@@ -426,43 +427,43 @@ static int admit(struct link_conn *c, const struct link_hello *h, struct link_pe
 		return 0;
 	rv = a->admit(a->arg, p->id, old ? NULL : h->disk_id, h->joined, e);
 	if (rv == ERR_PERM) {
-		c->disk = REFUSED_HERE;
+		c->disk = REJECTED_LOCALLY;
 		metric_add(M_PEER_DISKS_REJECTED, 1);
 	}
 	return rv;
 }
 
 /* Handles a rejection by the peer. A rejected disk may require closing all connections. */
-static void on_rejection(struct link_conn *c, const struct link_hello *h, struct err *e)
+static void on_rejection(struct peer_conn *c, const struct peer_hello *h, struct err *e)
 {
-	struct link_net *t = c->net;
-	struct link_peer *p = c->peer ? c->peer : c->from_peer;
+	struct peer_transport *t = c->net;
+	struct transport_peer *p = c->peer ? c->peer : c->from_peer;
 	uint64_t id = p->id; /* closing the connection may free the peer */
 	struct err reason = *e;
 
 	if (c->dialed)
-		p->version = link_refusal_version(e->msg);
-	if (h->disk_refused)
-		c->disk = REFUSED_THERE;
-	link_conn_fail(c, e);
-	if (!h->disk_refused || !t->admit.refused ||
-	    !t->admit.refused(t->admit.arg, id, reason.msg))
+		p->version = peer_rejection_version(e->msg);
+	if (h->disk_rejected)
+		c->disk = REJECTED_BY_PEER;
+	peer_conn_fail(c, e);
+	if (!h->disk_rejected || !t->admit.on_rejected ||
+	    !t->admit.on_rejected(t->admit.arg, id, reason.msg))
 		return;
 	err_set(&reason, ERR_PERM, "this node's disk was rejected by node %" PRIu64, id);
 	LIST_FOREACH(it, &t->conns) {
-		struct link_conn *other = container_of(it, struct link_conn, link);
+		struct peer_conn *other = container_of(it, struct peer_conn, link);
 
 		if (other->state == UP)
-			link_conn_fail(other, &reason);
+			peer_conn_fail(other, &reason);
 	}
 }
 
-static void on_hello(struct link_conn *c, const uint8_t *msg, size_t n)
+static void on_hello(struct peer_conn *c, const uint8_t *msg, size_t n)
 {
-	struct link_hello h;
-	struct link_peer *p = NULL;
+	struct peer_hello h;
+	struct transport_peer *p = NULL;
 	struct err e = { 0 };
-	int rv = link_hello_get(&h, msg, n, &e);
+	int rv = peer_hello_get(&h, msg, n, &e);
 
 	if (rv == ERR_PERM && c->dialed) {
 		on_rejection(c, &h, &e);
@@ -473,37 +474,37 @@ static void on_hello(struct link_conn *c, const uint8_t *msg, size_t n)
 	if (!rv)
 		rv = admit(c, &h, p, &e);
 	if (!c->dialed)
-		c->version = h.version == LINK_VERSION_OLD ? h.version : LINK_VERSION;
+		c->version = h.version == PEER_VERSION_OLD ? h.version : PEER_VERSION;
 	/* This node must reject all peers. Still send its hello first, to learn whether the
 	 * dialer accepts its disk. */
-	if (rv == ERR_FAULTY && !c->dialed && c->version > LINK_VERSION_OLD) {
-		c->why = e;
+	if (rv == ERR_FAULTY && !c->dialed && c->version > PEER_VERSION_OLD) {
+		c->error = e;
 		rv = 0;
 	}
-	if (rv && (!c->dialed || c->version > LINK_VERSION_OLD))
+	if (rv && (!c->dialed || c->version > PEER_VERSION_OLD))
 		send_rejection(c, &e);
 	c->boot = h.boot;
 	if (!rv && !c->dialed)
 		rv = send_hello(c, h.from, &e);
-	else if (!rv && c->version > LINK_VERSION_OLD)
+	else if (!rv && c->version > PEER_VERSION_OLD)
 		rv = send_welcome(c, &e);
 	if (rv)
-		link_conn_fail(c, &e);
-	else if (c->dialed || c->version == LINK_VERSION_OLD) {
+		peer_conn_fail(c, &e);
+	else if (c->dialed || c->version == PEER_VERSION_OLD) {
 		AN(p); /* set by check_hello() */
 		conn_up(c, p, h.boot);
 	} else
-		c->state = ADMIT;
+		c->state = AWAIT_WELCOME;
 }
 
 /* Handles the dialer's response to this node's hello. */
-static void on_welcome(struct link_conn *c, const uint8_t *msg, size_t n)
+static void on_welcome(struct peer_conn *c, const uint8_t *msg, size_t n)
 {
-	struct link_hello h;
+	struct peer_hello h;
 	struct err e = { 0 };
 
-	if (!link_is_welcome(msg, n)) {
-		if (link_hello_get(&h, msg, n, &e) == ERR_PERM) {
+	if (!peer_is_welcome(msg, n)) {
+		if (peer_hello_get(&h, msg, n, &e) == ERR_PERM) {
 			on_rejection(c, &h, &e);
 			return;
 		}
@@ -511,53 +512,53 @@ static void on_welcome(struct link_conn *c, const uint8_t *msg, size_t n)
 			"peer handshake failed: expected a welcome or a rejection");
 	} else if (c->from_peer->dropped) {
 		err_set(&e, ERR_PERM, "the node was removed from the peer list");
-	} else if (c->why.code) {
-		e = c->why; /* too late to send a rejection, so just close */
+	} else if (c->error.code) {
+		e = c->error; /* too late to send a rejection, so just close */
 	} else {
 		conn_up(c, c->from_peer, c->boot);
 		return;
 	}
-	link_conn_fail(c, &e);
+	peer_conn_fail(c, &e);
 }
 
 /* ---- Reading ----------------------------------------------------------------------------- */
 
 static void on_alloc(uv_handle_t *h, size_t hint, uv_buf_t *b)
 {
-	struct link_conn *c = h->data;
+	struct peer_conn *c = h->data;
 
 	(void)hint;
 	if (c->tls)
-		*b = uv_buf_init((char *)c->net->in, LINK_READ_BYTES);
+		*b = uv_buf_init((char *)c->net->in, PEER_READ_BYTES);
 	else
-		*b = uv_buf_init((char *)buf_reserve(&c->plain, LINK_READ_BYTES), LINK_READ_BYTES);
+		*b = uv_buf_init((char *)buf_reserve(&c->plain, PEER_READ_BYTES), PEER_READ_BYTES);
 }
 
 /* Delivers the complete frames in c->plain. A callback may close any connection. */
-static void deliver(struct link_conn *c)
+static void deliver(struct peer_conn *c)
 {
-	struct link_net *t = c->net;
+	struct peer_transport *t = c->net;
 	size_t at = 0, len, used;
 	const uint8_t *msg;
 	struct err e;
 	int rv;
 
-	while (c->state == HELLO || c->state == ADMIT || c->state == UP) {
-		size_t max = c->state == UP ? NET_MESSAGE_MAX : LINK_HELLO_MAX;
+	while (c->state == HELLO || c->state == AWAIT_WELCOME || c->state == UP) {
+		size_t max = c->state == UP ? NET_MESSAGE_MAX : PEER_HELLO_MAX;
 
-		rv = link_frame_next(c->plain.data + at, c->plain.len - at, max, &msg, &len, &used);
+		rv = peer_frame_next(c->plain.data + at, c->plain.len - at, max, &msg, &len, &used);
 		if (rv == ERR_AGAIN)
 			break;
 		if (rv) {
 			err_set(&e, rv, "the peer sent a frame of %u bytes; the limit is %zu",
 				get_u32(c->plain.data + at), max);
-			link_conn_fail(c, &e);
+			peer_conn_fail(c, &e);
 			return;
 		}
 		at += used;
 		if (c->state == HELLO) {
 			on_hello(c, msg, len);
-		} else if (c->state == ADMIT) {
+		} else if (c->state == AWAIT_WELCOME) {
 			on_welcome(c, msg, len);
 		} else if (len) {
 			c->peer->stats.messages_in++;
@@ -575,7 +576,7 @@ static void deliver(struct link_conn *c)
 		buf_release(&c->plain);
 }
 
-static void on_tls_established(struct link_conn *c)
+static void on_tls_established(struct peer_conn *c)
 {
 	struct err e;
 	int rv = tls_peer_name(c->tls, c->name, &e);
@@ -585,14 +586,14 @@ static void on_tls_established(struct link_conn *c)
 	if (!rv && c->dialed)
 		rv = send_hello(c, c->peer->id, &e);
 	if (rv)
-		link_conn_fail(c, &e);
+		peer_conn_fail(c, &e);
 	else
 		c->state = HELLO;
 }
 
 static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 {
-	struct link_conn *c = s->data;
+	struct peer_conn *c = s->data;
 	struct err e = { 0 };
 	int rv = 0;
 
@@ -601,7 +602,7 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 	if (n < 0) {
 		err_set(&e, ERR_CLOSED, "%s",
 			n == UV_EOF ? "closed by the peer" : uv_strerror((int)n));
-		link_conn_fail(c, &e);
+		peer_conn_fail(c, &e);
 		return;
 	}
 	c->rx_ms = uv_now(c->net->loop);
@@ -609,39 +610,39 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 		rv = tls_feed(c->tls, b->base, (size_t)n, &c->plain, &c->out, &e);
 	else
 		c->plain.len += (size_t)n;
-	if (!rv && c->state == SHAKE && tls_is_up(c->tls))
+	if (!rv && c->state == TLS_HANDSHAKE && tls_is_established(c->tls))
 		on_tls_established(c);
 	/* Frames that were decrypted before an error are still valid. */
 	deliver(c);
 	if (c->state == CLOSED)
 		return;
-	link_conn_flush(c); /* send TLS and handshake responses */
+	peer_conn_flush(c); /* send TLS and handshake responses */
 	if (rv)
-		link_conn_fail(c, &e);
+		peer_conn_fail(c, &e);
 }
 
 /* ---- Opening ----------------------------------------------------------------------------- */
 
-struct link_conn *link_conn_new(struct link_net *t, bool dialed)
+struct peer_conn *peer_conn_new(struct peer_transport *t, bool dialed)
 {
-	struct link_conn *c = xcalloc(1, sizeof *c);
+	struct peer_conn *c = xcalloc(1, sizeof *c);
 
 	c->net = t;
 	c->dialed = dialed;
-	c->version = LINK_VERSION;
+	c->version = PEER_VERSION;
 	list_append(&t->conns, &c->link);
 	AZ(uv_tcp_init(t->loop, &c->tcp));
 	c->tcp.data = c;
 	c->tcp_open = true;
 	t->open++;
-	c->deadline_ms = uv_now(t->loop) + LINK_HANDSHAKE_MS;
+	c->deadline_ms = uv_now(t->loop) + PEER_HANDSHAKE_MS;
 	c->rx_ms = c->tx_ms = uv_now(t->loop);
 	return c;
 }
 
-void link_conn_start(struct link_conn *c)
+void peer_conn_start(struct peer_conn *c)
 {
-	struct link_net *t = c->net;
+	struct peer_transport *t = c->net;
 	struct err e = { 0 };
 	int rv = 0;
 
@@ -651,7 +652,7 @@ void link_conn_start(struct link_conn *c)
 		c->peer->version = 0; /* the peer may be upgraded before the next attempt */
 	}
 	if (t->server) {
-		c->state = SHAKE;
+		c->state = TLS_HANDSHAKE;
 		rv = tls_new(&c->tls, c->dialed ? t->client : t->server, NULL, &e);
 		if (!rv && c->dialed)
 			rv = tls_start(c->tls, &c->out, &e);
@@ -666,8 +667,8 @@ void link_conn_start(struct link_conn *c)
 			rv = err_set(&e, ERR_IO, "cannot read from the peer: %s", uv_strerror(s));
 	}
 	if (rv) {
-		link_conn_fail(c, &e);
+		peer_conn_fail(c, &e);
 		return;
 	}
-	link_conn_flush(c);
+	peer_conn_flush(c);
 }

@@ -10,18 +10,18 @@
 
 #include <uv.h>
 
-#define LINK_READ_BYTES (256u << 10)
+#define PEER_READ_BYTES (256u << 10)
 
-enum state { RESOLVE, CONNECT, SHAKE, HELLO, ADMIT, UP, CLOSED };
+enum state { RESOLVE, CONNECT, TLS_HANDSHAKE, HELLO, AWAIT_WELCOME, UP, CLOSED };
 
-struct link_conn {
+struct peer_conn {
 	struct list link; /* net->conns */
-	struct link_net *net;
-	struct link_peer *peer; /* NULL for an accepted connection until it is UP */
+	struct peer_transport *net;
+	struct transport_peer *peer; /* NULL for an accepted connection until it is UP */
 	/* For an accepted connection, the authenticated peer while the handshake completes. */
-	struct link_peer *from_peer;
-	enum { REFUSED_NOT, REFUSED_HERE, REFUSED_THERE } disk; /* which side rejected a disk */
-	unsigned version;					/* protocol version */
+	struct transport_peer *from_peer;
+	enum { DISK_OK, REJECTED_LOCALLY, REJECTED_BY_PEER } disk; /* which side rejected a disk */
+	unsigned version;					   /* protocol version */
 	uint64_t boot;
 	enum state state;
 	bool dialed, writing, tcp_open, resolving, broken;
@@ -29,50 +29,50 @@ struct link_conn {
 	uv_getaddrinfo_t gai;
 	uv_connect_t creq;
 	uv_write_t wreq;
-	struct tls *tls;	 /* NULL without TLS */
-	char name[TLS_NAME_MAX]; /* of the peer's certificate */
-	char from[64];		 /* address, for the log */
-	struct buf plain;	 /* received plaintext, not yet delivered */
-	struct buf out;		 /* to be written; TLS may add to it at any time */
-	struct buf fly;		 /* owned by libuv while `writing` */
-	size_t out_at, fly_at;	 /* bytes already written from each buffer */
+	struct tls *tls;	    /* NULL without TLS */
+	char name[TLS_NAME_MAX];    /* of the peer's certificate */
+	char from[64];		    /* address, for the log */
+	struct buf plain;	    /* received plaintext, not yet delivered */
+	struct buf out;		    /* to be written; TLS may add to it at any time */
+	struct buf inflight;	    /* owned by libuv while `writing` */
+	size_t out_at, inflight_at; /* bytes already written from each buffer */
 	uint64_t deadline_ms, rx_ms, tx_ms;
-	struct err why; /* reason for a deferred failure */
+	struct err error; /* reason for a deferred failure */
 };
 
-struct link_peer {
+struct transport_peer {
 	uint64_t id;  /* 0 if the slot is unused */
 	bool dropped; /* removed; freed once its connections are closed */
 	struct addr addr;
-	struct link_conn *conn; /* the established connection, or NULL */
-	struct link_conn *dial; /* the outgoing connection, or NULL */
-	struct link_queue queue;
+	struct peer_conn *conn; /* the established connection, or NULL */
+	struct peer_conn *dial; /* the outgoing connection, or NULL */
+	struct peer_queue queue;
 	uint64_t retry_ms, dial_at_ms, boot;
 	unsigned attempts;
 	unsigned version; /* protocol version for the next dial; 0 for the latest */
-	struct link_stats stats;
+	struct peer_stats stats;
 };
 
-struct link_net {
+struct peer_transport {
 	struct net net;
 	uv_loop_t *loop;
 	struct rand *rand;
-	uint64_t self, boot, founders;
+	uint64_t self, boot, bootstrap_nodes;
 	uint8_t cluster_id[16], disk_id[16];
 	uint32_t shards;
 	bool joined;
-	struct link_admit admit;
-	char cluster[LINK_CLUSTER_NAME_MAX + 1];
-	unsigned keepalive_ms, dead_ms, tick_ms;
+	struct peer_admission admit;
+	char cluster[PEER_CLUSTER_NAME_MAX + 1];
+	unsigned keepalive_ms, timeout_ms, tick_ms;
 	struct tls_ctx *server, *client;
-	struct link_peer peers[NET_NODE_MAX];
+	struct transport_peer peers[NODE_ID_LIMIT];
 	struct list conns;
 	unsigned n_accepting;
 	uint16_t port;
 	uv_tcp_t listener;
 	uv_timer_t timer;
 	uv_async_t async;
-	uint64_t ticked_ms, refusal_log_ms, refusals;
+	uint64_t ticked_ms, rejection_log_ms, rejections;
 	unsigned open; /* reference count: open libuv handles and lookups */
 	bool closing;
 	void (*closed)(void *arg);
@@ -81,36 +81,36 @@ struct link_net {
 };
 
 /* Drops a reference to the transport. The last one frees it. */
-void link_net_put(struct link_net *t);
+void transport_unref(struct peer_transport *t);
 
 /* Frees a removed peer if it has no connections left. */
-void link_peer_gone(struct link_peer *p);
+void transport_reap_peer(struct transport_peer *p);
 
 /* Returns the peer, or NULL if it is unknown or removed. */
-struct link_peer *link_peer_of(struct link_net *t, uint64_t id);
+struct transport_peer *transport_find_peer(struct peer_transport *t, uint64_t id);
 
 /* Formats a node's certificate name: node-ID.CLUSTER.quipu. */
-void link_node_name(const struct link_net *t, uint64_t id, char out[TLS_NAME_MAX]);
+void transport_node_name(const struct peer_transport *t, uint64_t id, char out[TLS_NAME_MAX]);
 
 /* Allocates a connection and starts its handshake timeout. */
-struct link_conn *link_conn_new(struct link_net *t, bool dialed);
+struct peer_conn *peer_conn_new(struct peer_transport *t, bool dialed);
 
 /* Starts the handshake on a connected socket. */
-void link_conn_start(struct link_conn *c);
+void peer_conn_start(struct peer_conn *c);
 
 /* Writes queued data until the socket would block. */
-void link_conn_flush(struct link_conn *c);
+void peer_conn_flush(struct peer_conn *c);
 
 /* Closes the connection, and calls on_down() if it was established. */
-void link_conn_close(struct link_conn *c);
+void peer_conn_close(struct peer_conn *c);
 
 /* Logs the error and closes the connection. */
-void link_conn_fail(struct link_conn *c, const struct err *e);
+void peer_conn_fail(struct peer_conn *c, const struct err *e);
 
 /* Schedules peer_conn_fail() on the event loop, for contexts that must not run callbacks. */
-void link_conn_break(struct link_conn *c, const struct err *e);
+void peer_conn_fail_later(struct peer_conn *c, const struct err *e);
 
 /* Frees a closed connection once libuv has released its socket and address lookup. */
-void link_conn_put(struct link_conn *c);
+void peer_conn_release(struct peer_conn *c);
 
 #endif

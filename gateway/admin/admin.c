@@ -50,7 +50,7 @@ static void read_more(struct admin_conn *c);
 static void req_free(struct admin_req *r)
 {
 	if (r->call)
-		route_cancel(r->env->route, r->call);
+		router_cancel(r->env->route, r->call);
 	if (r->cleanup)
 		r->cleanup(r);
 	list_remove(&r->link);

@@ -31,8 +31,8 @@ struct admin_env {
 	struct node *node;
 	struct net *links; /* NULL on a node without peers */
 	struct gateway *gateway;
-	struct route *route;
-	struct depot *depot; /* NULL if media is disabled */
+	struct router *route;
+	struct media_service *depot; /* NULL if media is disabled */
 	struct push *push;
 
 	/* Control of the process. Each callback receives `arg`. */

@@ -26,7 +26,7 @@ struct admin_req {
 	json_t *in; /* the request object */
 	char *out;  /* the encoded response, or NULL until the request is complete */
 	size_t out_len;
-	struct route_call *call; /* the shard request in flight, if any */
+	struct router_call *call; /* the shard request in flight, if any */
 	uint64_t account;
 	uint32_t device;
 	bool generated_id; /* the account ID was generated here */
@@ -81,8 +81,8 @@ void admin_media_verify(struct admin_req *r);
 void admin_account_protect(struct admin_req *r);
 
 /* origin.c */
-struct depot;
-json_t *admin_origin_json(const struct depot *d);
+struct media_service;
+json_t *admin_origin_json(const struct media_service *d);
 void admin_media_stuck(struct admin_req *r);
 void admin_media_retry(struct admin_req *r);
 
@@ -115,12 +115,12 @@ struct admin_steps {
 	uint64_t max, total;
 	bool transfers_only;
 };
-void admin_collect_step(void *arg, const struct place_step *s);
+void admin_collect_step(void *arg, const struct placement_step *s);
 
 /* Builds the planner's input from the last poll. `up` is a bit mask of reachable node IDs.
  * Returns the number of shards whose state is unknown. The caller frees w->shard. */
-uint64_t admin_planner_input(struct admin_req *r, const struct members *t, uint64_t up,
-			     struct place_world *w);
+uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, uint64_t up,
+			     struct placement_cluster *w);
 
 /* move.c */
 void admin_shard_move(struct admin_req *r);
@@ -137,7 +137,7 @@ bool admin_require_uint(struct admin_req *r, const char *name, uint64_t min, uin
 bool admin_require_account(struct admin_req *r);
 
 /* Allocates a call to the shard of r->account. The caller fills it in and submits it. */
-struct route_call *admin_new_call(struct admin_req *r, route_cb *cb);
+struct router_call *admin_new_call(struct admin_req *r, router_cb *cb);
 
 /* Releases r->call from its callback. Returns true if the shard responded; the caller must
  * still check res->status. */

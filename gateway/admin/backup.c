@@ -14,9 +14,9 @@ static bool require_shard(struct admin_req *r, uint32_t *shard)
 	const json_t *v = json_object_get(r->in, "shard");
 	json_int_t n = json_integer_value(v);
 
-	if (!json_is_integer(v) || n < 0 || n >= node_shards(r->env->node)) {
+	if (!json_is_integer(v) || n < 0 || n >= node_shard_count(r->env->node)) {
 		admin_fail(r, "bad-request", "\"shard\" must be a number below %u",
-			   node_shards(r->env->node));
+			   node_shard_count(r->env->node));
 		return false;
 	}
 	*shard = (uint32_t)n;
@@ -38,16 +38,16 @@ void admin_backup(struct admin_req *r)
 	hex_encode(hex, id, 16);
 	json_object_set_new(o, "cluster", json_string(r->env->conf->node.cluster));
 	json_object_set_new(o, "cluster_id", json_string(hex));
-	admin_set_uint(o, "shards", node_shards(r->env->node));
+	admin_set_uint(o, "shards", node_shard_count(r->env->node));
 	admin_set_uint(o, "level", fi.level);
 	admin_set_uint(o, "epoch", fi.epoch);
-	for (i = 0; i < ni.n_members; i++)
-		json_array_append_new(nodes, json_integer((json_int_t)ni.members[i]));
+	for (i = 0; i < ni.n_nodes; i++)
+		json_array_append_new(nodes, json_integer((json_int_t)ni.nodes[i]));
 	json_object_set_new(o, "nodes", nodes);
 	admin_ok(r, o);
 }
 
-static void on_read_index(struct route_call *c, int err, const struct result *res)
+static void on_read_index(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
@@ -63,7 +63,7 @@ static void on_read_index(struct route_call *c, int err, const struct result *re
 void admin_backup_index(struct admin_req *r)
 {
 	struct node_feature_info fi;
-	struct route_call *c;
+	struct router_call *c;
 	uint32_t shard;
 	uint64_t id = 1;
 
@@ -84,8 +84,8 @@ void admin_backup_index(struct admin_req *r)
 		id++;
 	c->id = id;
 	memset(&c->query, 0, sizeof c->query);
-	c->query.type = QUERY_MARK;
-	route_query(r->env->route, c);
+	c->query.type = QUERY_READ_INDEX;
+	router_query(r->env->route, c);
 }
 
 void admin_backup_shard(struct admin_req *r)
@@ -120,7 +120,7 @@ void admin_backup_shard(struct admin_req *r)
 	}
 	base64url_put(&text, bi.bytes, bi.len);
 	o = json_pack("{s:b,s:s#}", "ready", 1, "manifest", (char *)text.data, (int)text.len);
-	admin_set_uint(o, "generation", bi.incarnation);
+	admin_set_uint(o, "generation", bi.generation);
 	buf_release(&text);
 	admin_ok(r, o);
 }

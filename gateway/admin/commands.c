@@ -85,16 +85,16 @@ void admin_set_uint(json_t *o, const char *name, uint64_t n)
 static void add_disk_rejections(const struct admin_env *env, json_t *o)
 {
 	json_t *list = json_array();
-	struct link_stats st;
+	struct peer_stats st;
 	char reason[160] = "";
 	unsigned by, i;
 
-	by = env->links ? link_refused(env->links, reason) : 0;
+	by = env->links ? transport_disk_rejections(env->links, reason) : 0;
 	admin_set_uint(o, "by", by);
 	if (by)
 		json_object_set_new(o, "reason", json_string(reason));
-	for (i = 1; env->links && i < NET_NODE_MAX; i++)
-		if (link_stats(env->links, i, &st) == 0 && st.refused_here)
+	for (i = 1; env->links && i < NODE_ID_LIMIT; i++)
+		if (transport_stats(env->links, i, &st) == 0 && st.rejected_locally)
 			json_array_append_new(list, json_integer(i));
 	if (json_array_size(list))
 		json_object_set(o, "peers", list);
@@ -104,24 +104,25 @@ static void add_disk_rejections(const struct admin_env *env, json_t *o)
 /* Adds the details of an unsafe recovery, if this node has been through one. */
 static void add_recovery_status(const struct admin_env *env, json_t *o)
 {
-	const struct recovered *rec = node_recovered(env->node);
+	const struct recovery_marker *rec = node_recovery_marker(env->node);
 	json_t *info;
 	char dead[256] = "";
 	unsigned id;
 
 	if (!rec->phase)
 		return;
-	for (id = 1; id < NET_NODE_MAX; id++)
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		if (rec->dead >> id & 1)
 			snprintf(dead + strlen(dead), sizeof dead - strlen(dead), "%s%u",
 				 *dead ? "," : "", id);
 	info = json_object();
 	admin_set_uint(info, "epoch", rec->epoch);
 	json_object_set_new(info, "dead", json_string(dead));
-	admin_set_uint(info, "shards", recovered_count(rec->takes));
-	admin_set_uint(info, "discarded", recovered_count(rec->yields));
+	admin_set_uint(info, "shards", shard_bitmap_count(rec->kept));
+	admin_set_uint(info, "discarded", shard_bitmap_count(rec->discarded));
 	admin_set_uint(info, "time_ms", rec->time_ms);
-	json_object_set_new(info, "acknowledged", json_boolean(rec->phase == RECOVERED_NOTED));
+	json_object_set_new(info, "acknowledged",
+			    json_boolean(rec->phase == RECOVERY_ACKNOWLEDGED));
 	json_object_set_new(o, "recovered", info);
 }
 
@@ -129,7 +130,7 @@ static void handle_recovery_acknowledge(struct admin_req *r)
 {
 	struct err e = { 0 };
 
-	if (node_recovered_noted(r->env->node, &e))
+	if (node_acknowledge_recovery(r->env->node, &e))
 		admin_fail(r, e.code == ERR_NOT_FOUND ? "not-found" : "unavailable", "%s", e.msg);
 	else
 		admin_ok(r, NULL);
@@ -162,14 +163,14 @@ static void handle_status(struct admin_req *r)
 	admin_set_uint(o, "http", gi.http_connections);
 	admin_set_uint(o, "sends_open", env->route->n_open);
 	json_object_set_new(o, "listen", json_string(gi.address));
-	json_object_set_new(d, "level", json_string(level_name(ni.level)));
+	json_object_set_new(d, "level", json_string(disk_pressure_name(ni.disk_pressure)));
 	admin_set_uint(d, "free_bytes", ni.disk_free);
 	admin_set_uint(d, "size_bytes", ni.disk_total);
 	json_object_set_new(o, "disk", d);
 	add_disk_rejections(env, rejected);
 	json_object_set_new(o, "disk_rejected", rejected);
 	add_recovery_status(env, o);
-	admin_set_uint(j, "batches", ni.journal.groups);
+	admin_set_uint(j, "batches", ni.journal.batches);
 	admin_set_uint(j, "requests", ni.journal.requests);
 	admin_set_uint(j, "entries", ni.journal.entries);
 	admin_set_uint(j, "bytes", ni.journal.bytes);
@@ -190,24 +191,25 @@ static void handle_nodes(struct admin_req *r)
 	unsigned i;
 
 	node_info(r->env->node, &ni);
-	for (i = 0; i < ni.n_members; i++) {
+	for (i = 0; i < ni.n_nodes; i++) {
 		json_t *o = json_object();
 
-		admin_set_uint(o, "id", ni.members[i]);
-		json_object_set_new(o, "self", json_boolean(ni.members[i] == ni.id));
-		json_object_set_new(o, "up", json_boolean(ni.member_up[i]));
-		json_object_set_new(o, "disk", json_string(level_name(ni.member_level[i])));
+		admin_set_uint(o, "id", ni.nodes[i]);
+		json_object_set_new(o, "self", json_boolean(ni.nodes[i] == ni.id));
+		json_object_set_new(o, "up", json_boolean(ni.node_up[i]));
+		json_object_set_new(o, "disk",
+				    json_string(disk_pressure_name(ni.node_pressure[i])));
 		json_array_append_new(list, o);
 	}
 	admin_ok(r, json_pack("{s:o}", "nodes", list));
 }
 
-static const char *role_name(enum group_role role)
+static const char *role_name(enum raft_group_role role)
 {
 	switch (role) {
-	case GROUP_LEADER:
+	case RAFT_GROUP_LEADER:
 		return "leader";
-	case GROUP_CANDIDATE:
+	case RAFT_GROUP_CANDIDATE:
 		return "candidate";
 	default:
 		return "follower";
@@ -237,8 +239,8 @@ static json_t *shard_json(struct node *n, uint32_t shard)
 	json_object_set_new(o, "digest", id_json(si.digest));
 	admin_set_uint(o, "subs", si.subs);
 	json_object_set_new(o, "faulty", json_boolean(si.faulty));
-	json_object_set_new(o, "diverged", json_boolean(si.split));
-	json_object_set_new(o, "reason", json_string(si.why));
+	json_object_set_new(o, "diverged", json_boolean(si.diverged));
+	json_object_set_new(o, "reason", json_string(si.reason));
 	for (i = 0; i < si.raft.n_voters; i++) {
 		json_t *v = json_object();
 
@@ -252,7 +254,7 @@ static json_t *shard_json(struct node *n, uint32_t shard)
 
 static void handle_shards(struct admin_req *r)
 {
-	uint32_t n = node_shards(r->env->node), i;
+	uint32_t n = node_shard_count(r->env->node), i;
 	json_t *list;
 	uint64_t shard;
 
@@ -271,7 +273,7 @@ static void handle_shards(struct admin_req *r)
 
 static void handle_leaders(struct admin_req *r)
 {
-	uint32_t n = node_shards(r->env->node), i;
+	uint32_t n = node_shard_count(r->env->node), i;
 	json_t *list = json_array();
 
 	for (i = 0; i < n; i++) {
@@ -291,8 +293,8 @@ static void handle_transfer(struct admin_req *r)
 	uint64_t shard, to;
 	int rv;
 
-	if (!admin_require_uint(r, "shard", 0, node_shards(r->env->node) - 1, &shard) ||
-	    !admin_require_uint(r, "to", 1, CONF_NODE_MAX, &to))
+	if (!admin_require_uint(r, "shard", 0, node_shard_count(r->env->node) - 1, &shard) ||
+	    !admin_require_uint(r, "to", 1, NODE_ID_MAX, &to))
 		return;
 	rv = node_transfer(r->env->node, (uint32_t)shard, to);
 	switch (rv) {
@@ -446,16 +448,16 @@ void admin_fail_status(struct admin_req *r, int status)
 
 bool admin_finish_call(struct admin_req *r, int err, const struct result *res)
 {
-	route_put(r->env->route, r->call);
+	router_free(r->env->route, r->call);
 	r->call = NULL;
 	if (err)
 		fail_unavailable(r, err);
 	return !err && res;
 }
 
-struct route_call *admin_new_call(struct admin_req *r, route_cb *cb)
+struct router_call *admin_new_call(struct admin_req *r, router_cb *cb)
 {
-	struct route_call *c = route_get(r->env->route);
+	struct router_call *c = router_alloc(r->env->route);
 
 	if (!c) {
 		admin_fail(r, "busy", "too many shard requests are in flight");
@@ -468,9 +470,9 @@ struct route_call *admin_new_call(struct admin_req *r, route_cb *cb)
 	return c;
 }
 
-static void propose_command(struct admin_req *r, enum cmd_type type, route_cb *cb)
+static void propose_command(struct admin_req *r, enum cmd_type type, router_cb *cb)
 {
-	struct route_call *c = admin_new_call(r, cb);
+	struct router_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
@@ -478,13 +480,13 @@ static void propose_command(struct admin_req *r, enum cmd_type type, route_cb *c
 	c->cmd.account = r->account;
 	c->cmd.device = r->device;
 	/* Only the creation of an account with a generated ID is safe to retry. */
-	c->once = !r->generated_id;
-	AZ(route_propose(r->env->route, c));
+	c->at_most_once = !r->generated_id;
+	AZ(router_propose(r->env->route, c));
 }
 
-static void query_account(struct admin_req *r, route_cb *cb)
+static void query_account(struct admin_req *r, router_cb *cb)
 {
-	struct route_call *c = admin_new_call(r, cb);
+	struct router_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
@@ -492,15 +494,15 @@ static void query_account(struct admin_req *r, route_cb *cb)
 	c->query.type = QUERY_ACCOUNT;
 	c->query.account = r->account;
 	c->query.device = r->device;
-	route_query(r->env->route, c);
+	router_query(r->env->route, c);
 }
 
-static void on_account_added(struct route_call *c, int err, const struct result *res)
+static void on_account_added(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	/* After a retry, ST_EXISTS means that an earlier attempt succeeded: a collision of 63
 	 * random bits is negligible. */
-	bool retried = r->generated_id && c->tries > 0;
+	bool retried = r->generated_id && c->attempts > 0;
 
 	if (!admin_finish_call(r, err, res))
 		return;
@@ -529,7 +531,7 @@ static void handle_account_add(struct admin_req *r)
 	propose_command(r, CMD_ACCOUNT_ADD, on_account_added);
 }
 
-static void on_device_added(struct route_call *c, int err, const struct result *res)
+static void on_device_added(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
@@ -548,7 +550,7 @@ static void handle_device_add(struct admin_req *r)
 		propose_command(r, CMD_DEVICE_ADD, on_device_added);
 }
 
-static void on_device_removed(struct route_call *c, int err, const struct result *res)
+static void on_device_removed(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
@@ -578,7 +580,7 @@ static void handle_device_remove(struct admin_req *r)
 		propose_command(r, CMD_DEVICE_REMOVE, on_device_removed);
 }
 
-static void on_account_read(struct route_call *c, int err, const struct result *res)
+static void on_account_read(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	json_t *o, *devices;
@@ -620,13 +622,13 @@ static void respond_with_token(struct admin_req *r, uint32_t epoch)
 
 	c.issued_s = clock_wall_ms(r->env->clock) / 1000;
 	c.expires_s = c.issued_s + seconds;
-	token_make(gateway_token_keys(r->env->gateway), &c, r->env->rand, &b);
+	token_create(gateway_token_keys(r->env->gateway), &c, r->env->rand, &b);
 	admin_ok(r, json_pack("{s:s%,s:I}", "token", (const char *)b.data, b.len, "expires_s",
 			      (json_int_t)c.expires_s));
 	buf_release(&b);
 }
 
-static void on_device_epoch(struct route_call *c, int err, const struct result *res)
+static void on_device_epoch(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 

@@ -4,7 +4,7 @@
 #include "services/account/contact.h"
 #include "gateway/admin/admin_impl.h"
 
-static void on_protected(struct route_call *c, int err, const struct result *res)
+static void on_protected(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
@@ -20,9 +20,9 @@ static void on_protected(struct route_call *c, int err, const struct result *res
 void admin_account_protect(struct admin_req *r)
 {
 	/* A device has epoch 1 until it is revoked. `expect` 1 means "only if absent". */
-	const struct contact defaults = { .op = CONTACT_SETTINGS, .epoch = 1, .expect = 1 };
+	const struct contact_cmd defaults = { .op = CONTACT_SETTINGS, .epoch = 1, .expect = 1 };
 	struct buf bytes = BUF_INIT;
-	struct route_call *c;
+	struct router_call *c;
 	uint64_t device;
 
 	if (!admin_require_account(r) || !admin_require_uint(r, "device", 1, UINT32_MAX, &device))
@@ -31,7 +31,7 @@ void admin_account_protect(struct admin_req *r)
 	if (!c)
 		return;
 	contact_encode(&bytes, &defaults);
-	if (route_keep(c->route, c, bytes.data, bytes.len)) {
+	if (router_append_body(c->router, c, bytes.data, bytes.len)) {
 		admin_finish_call(r, ERR_UNAVAILABLE, NULL);
 	} else {
 		c->cmd = (struct cmd){ .type = CMD_CONTACT,
@@ -39,7 +39,7 @@ void admin_account_protect(struct admin_req *r)
 				       .device = (uint32_t)device,
 				       .bytes = c->body.data,
 				       .bytes_len = (uint32_t)c->body.len };
-		AZ(route_propose(c->route, c));
+		AZ(router_propose(c->router, c));
 	}
 	buf_release(&bytes);
 }

@@ -21,7 +21,7 @@ void admin_feature(struct admin_req *r)
 	admin_set_uint(o, "supported", fi.possible);
 	json_object_set_new(o, "auto", json_boolean(fi.automatic));
 	admin_set_uint(o, "epoch", fi.epoch);
-	for (id = 1; id < NET_NODE_MAX; id++) {
+	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		uint32_t max = id == ni.id ? fi.max : fi.peer_max[id];
 		json_t *n;
 
@@ -37,7 +37,7 @@ void admin_feature(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-static void on_level_raised(struct route_call *c, int err, const struct result *res)
+static void on_level_raised(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	uint32_t level = c->cmd.level;
@@ -55,7 +55,7 @@ void admin_feature_raise(struct admin_req *r)
 	const json_t *v = json_object_get(r->in, "level");
 	json_int_t target = json_integer_value(v);
 	struct node_feature_info fi;
-	struct route_call *c;
+	struct router_call *c;
 	uint64_t id = 1;
 
 	node_feature_info(r->env->node, &fi);
@@ -87,5 +87,5 @@ void admin_feature_raise(struct admin_req *r)
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_FEATURE;
 	c->cmd.level = (uint32_t)target;
-	AZ(route_propose(r->env->route, c));
+	AZ(router_propose(r->env->route, c));
 }

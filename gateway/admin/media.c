@@ -9,44 +9,44 @@
 
 #include <stdlib.h>
 
-static json_t *gc_json(const struct depot *d)
+static json_t *gc_json(const struct media_service *d)
 {
-	struct collector_info ci;
+	struct media_gc_info ci;
 	json_t *o = json_object();
 
-	collector_info(d->collector, &ci);
+	media_gc_info(d->gc, &ci);
 	json_object_set_new(o, "running", json_boolean(ci.running));
 	admin_set_uint(o, "passes", ci.passes);
 	admin_set_uint(o, "ended_s", ci.ended_ms / 1000);
 	admin_set_uint(o, "scanned", ci.names);
 	admin_set_uint(o, "orphan_candidates", ci.suspects);
-	admin_set_uint(o, "expired", ci.due);
-	admin_set_uint(o, "orphans", ci.lost);
+	admin_set_uint(o, "expired", ci.expired);
+	admin_set_uint(o, "orphans", ci.orphans);
 	return o;
 }
 
-static json_t *bucket_json(const struct depot *d)
+static json_t *bucket_json(const struct media_service *d)
 {
 	struct s3_info si;
 	json_t *o = json_object();
 
 	s3_info(d->store, &si);
-	json_object_set_new(o, "name", json_string(si.place->bucket));
-	json_object_set_new(o, "prefix", json_string(si.place->prefix));
-	json_object_set_new(o, "server", json_string(si.place->server));
+	json_object_set_new(o, "name", json_string(si.config->bucket));
+	json_object_set_new(o, "prefix", json_string(si.config->prefix));
+	json_object_set_new(o, "server", json_string(si.config->server));
 	admin_set_uint(o, "calls", si.calls);
 	admin_set_uint(o, "requests", si.requests);
 	admin_set_uint(o, "failed", si.failed);
-	admin_set_uint(o, "retries", si.again);
+	admin_set_uint(o, "retries", si.retries);
 	admin_set_uint(o, "down_s", (si.down_ms + 999) / 1000);
-	json_object_set_new(o, "reason", json_string(si.why));
+	json_object_set_new(o, "reason", json_string(si.last_error));
 	return o;
 }
 
-static void on_check_done(struct check *c)
+static void on_check_done(struct media_check *c)
 {
 	struct admin_req *r = c->arg;
-	const struct depot *d = r->env->depot;
+	const struct media_service *d = r->env->depot;
 	json_t *o = json_object(), *names = json_array();
 	size_t i;
 
@@ -55,11 +55,11 @@ static void on_check_done(struct check *c)
 	admin_set_uint(o, "objects", c->objects);
 	admin_set_uint(o, "bytes", c->bytes);
 	if (c->depth == CHECK_COUNT) {
-		json_object_set_new(o, "level", json_string(level_name(d->level)));
-		admin_set_uint(o, "free_bytes", d->left);
-		admin_set_uint(o, "size_bytes", d->total);
+		json_object_set_new(o, "level", json_string(disk_pressure_name(d->disk_pressure)));
+		admin_set_uint(o, "free_bytes", d->free_bytes);
+		admin_set_uint(o, "size_bytes", d->total_bytes);
 		admin_set_uint(o, "open", gateway_info(r->env->gateway).media_transfers);
-		admin_set_uint(o, "directory_id", d->folder);
+		admin_set_uint(o, "directory_id", d->directory_id);
 		json_object_set_new(o, "readonly", json_boolean(d->readonly));
 		json_object_set_new(o, "gc", gc_json(d));
 		if (d->bucket)
@@ -69,22 +69,22 @@ static void on_check_done(struct check *c)
 	} else {
 		admin_set_uint(o, "checked", c->seen);
 		admin_set_uint(o, "missing", c->missing);
-		admin_set_uint(o, "corrupt", c->damaged);
-		for (i = 0; i < c->bad.len; i += MEDIA_NAME)
+		admin_set_uint(o, "corrupt", c->corrupt);
+		for (i = 0; i < c->bad.len; i += MEDIA_NAME_SIZE)
 			json_array_append_new(names, json_string((char *)c->bad.data + i));
 		json_object_set(o, "failed_objects", names);
 	}
 	json_decref(names);
 	r->cleanup = NULL;
 	r->state = NULL;
-	check_release(c);
+	media_check_release(c);
 	free(c);
 	admin_ok(r, o);
 }
 
 static void cancel_check(struct admin_req *r)
 {
-	check_release(r->state);
+	media_check_release(r->state);
 	free(r->state);
 }
 
@@ -99,14 +99,14 @@ static bool require_media(struct admin_req *r)
 
 static void start_check(struct admin_req *r, enum check_depth depth)
 {
-	struct check *c = xcalloc(1, sizeof *c);
+	struct media_check *c = xcalloc(1, sizeof *c);
 
 	c->depth = depth;
 	c->done = on_check_done;
 	c->arg = r;
 	r->state = c;
 	r->cleanup = cancel_check;
-	check_begin(c, r->env->depot);
+	media_check_start(c, r->env->depot);
 }
 
 void admin_media(struct admin_req *r)
@@ -131,6 +131,6 @@ void admin_media_gc(struct admin_req *r)
 {
 	if (!require_media(r))
 		return;
-	collector_ask(r->env->depot->collector, true);
+	media_gc_trigger(r->env->depot->gc, true);
 	admin_ok(r, json_pack("{s:o}", "gc", gc_json(r->env->depot)));
 }

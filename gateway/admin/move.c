@@ -76,7 +76,7 @@ static struct node_change_call *new_controller_call(struct admin_req *r)
 
 static enum reconcile_mode placement_mode(const struct admin_req *r)
 {
-	return admin_placement_config(r->env)->automatic ? RECONCILE_ALL : RECONCILE_DEMANDED;
+	return admin_placement_config(r->env)->automatic ? RECONCILE_ALL : RECONCILE_REQUIRED;
 }
 
 static bool get_flag(const struct admin_req *r, const char *name)
@@ -88,7 +88,7 @@ static bool get_flag(const struct admin_req *r, const char *name)
  * changes, replicas and leaders are assigned statically by shard number. */
 static bool require_managed_placement(struct admin_req *r)
 {
-	const struct members *t = node_members(r->env->node);
+	const struct node_table *t = node_table_get(r->env->node);
 
 	if (!t->epoch)
 		admin_fail(r, "unavailable",
@@ -112,7 +112,7 @@ static void respond_with_plan(struct admin_req *r, struct admin_steps *plan, uin
 
 /* ---- Moving a replica -------------------------------------------------------------------- */
 
-static bool has_replica(const struct shard_picture *p, uint64_t id, bool voter)
+static bool has_replica(const struct shard_report *p, uint64_t id, bool voter)
 {
 	unsigned i;
 
@@ -135,7 +135,7 @@ static uint64_t get_uint(const struct admin_req *r, const char *name)
 
 /* Handles a repeated request for a move that is partly or fully done. A waiting client repeats
  * its request because the controller loses it when the metadata shard changes its leader. */
-static void resume_move(struct admin_req *r, const struct move *m, const struct shard_picture *p)
+static void resume_move(struct admin_req *r, const struct move *m, const struct shard_report *p)
 {
 	if (has_replica(p, m->to, true) && !has_replica(p, m->from, false))
 		admin_ok(r, json_pack("{s:b}", "complete", 1));
@@ -149,9 +149,9 @@ static void start_move(struct admin_req *r)
 	const struct move m = { (uint32_t)get_uint(r, "shard"), (uint8_t)get_uint(r, "from"),
 				(uint8_t)get_uint(r, "to"), get_flag(r, "dry_run"),
 				get_flag(r, "resume") };
-	const struct shard_picture *p = node_picture(n, m.shard);
+	const struct shard_report *p = replica_report_get(n, m.shard);
 	struct admin_steps plan = { .max = STEPS_SHOWN };
-	struct place_world w;
+	struct placement_cluster w;
 	struct err e = { 0 };
 	uint64_t unknown;
 	unsigned steps;
@@ -162,11 +162,11 @@ static void start_move(struct admin_req *r)
 		return;
 	}
 	plan.list = json_array();
-	unknown = admin_planner_input(r, node_members(n), node_reach(n), &w);
-	rv = reconcile_may_move(&w, placement_mode(r), m.shard, m.from, m.to, admin_collect_step,
-				&plan, &steps, &e);
+	unknown = admin_planner_input(r, node_table_get(n), node_reachable_set(n), &w);
+	rv = reconcile_validate_move(&w, placement_mode(r), m.shard, m.from, m.to,
+				     admin_collect_step, &plan, &steps, &e);
 	free(w.shard);
-	if (!rv && m.dry_run && reconcile_needed(node_members(n))) {
+	if (!rv && m.dry_run && reconcile_needed(node_table_get(n))) {
 		respond_with_plan(r, &plan, unknown);
 		return;
 	}
@@ -181,9 +181,9 @@ void admin_shard_move(struct admin_req *r)
 {
 	uint64_t shard, from, to;
 
-	if (!admin_require_uint(r, "shard", 0, node_shards(r->env->node) - 1, &shard) ||
-	    !admin_require_uint(r, "from", 1, CONF_NODE_MAX, &from) ||
-	    !admin_require_uint(r, "to", 1, CONF_NODE_MAX, &to))
+	if (!admin_require_uint(r, "shard", 0, node_shard_count(r->env->node) - 1, &shard) ||
+	    !admin_require_uint(r, "from", 1, NODE_ID_MAX, &from) ||
+	    !admin_require_uint(r, "to", 1, NODE_ID_MAX, &to))
 		return;
 	if (from == to)
 		admin_fail(r, "bad-request", "\"from\" and \"to\" are the same node");
@@ -197,8 +197,8 @@ static void start_balance(struct admin_req *r)
 {
 	struct node *n = r->env->node;
 	struct admin_steps plan = { .max = STEPS_SHOWN, .transfers_only = true };
-	struct place_plan last;
-	struct place_world w;
+	struct placement_plan last;
+	struct placement_cluster w;
 	uint64_t unknown;
 
 	if (!require_managed_placement(r))
@@ -208,8 +208,8 @@ static void start_balance(struct admin_req *r)
 		return;
 	}
 	plan.list = json_array();
-	unknown = admin_planner_input(r, node_members(n), node_reach(n), &w);
-	reconcile_foresee(&w,
+	unknown = admin_planner_input(r, node_table_get(n), node_reachable_set(n), &w);
+	reconcile_dry_run(&w,
 			  placement_mode(r) == RECONCILE_ALL ? RECONCILE_ALL : RECONCILE_LEADERS,
 			  admin_collect_step, &plan, &last);
 	free(w.shard);

@@ -8,7 +8,7 @@
 
 static json_t *cert_expiry_json(const struct admin_env *env)
 {
-	int64_t peer_s = env->links ? link_cert_expires(env->links) : 0;
+	int64_t peer_s = env->links ? transport_cert_expires(env->links) : 0;
 
 	return json_pack("{s:I,s:I}", "peer_expires", (json_int_t)(peer_s > 0 ? peer_s : 0),
 			 "gateway_expires", (json_int_t)gateway_info(env->gateway).cert_expires_s);
@@ -38,10 +38,10 @@ static json_t *buckets_json(const struct hist *h)
 	json_t *list = json_array();
 	unsigned i;
 
-	for (i = 0; i < HIST_CELLS; i++)
-		if (h->cells[i])
-			json_array_append_new(list,
-					      json_pack("[i,I]", (int)i, (json_int_t)h->cells[i]));
+	for (i = 0; i < HIST_BUCKETS; i++)
+		if (h->buckets[i])
+			json_array_append_new(
+				list, json_pack("[i,I]", (int)i, (json_int_t)h->buckets[i]));
 	return list;
 }
 

@@ -19,21 +19,21 @@ static json_t *uint_json(uint64_t n)
 	return json_integer((json_int_t)n);
 }
 
-json_t *admin_origin_json(const struct depot *d)
+json_t *admin_origin_json(const struct media_service *d)
 {
 	struct origin_info oi;
 	json_t *o = json_object(), *reason;
 
 	origin_info(d->origin, &oi);
-	reason = json_string(oi.why);
-	json_object_set_new(o, "to_upload", uint_json(oi.comes));
-	json_object_set_new(o, "to_delete", uint_json(oi.leaves));
+	reason = json_string(oi.last_error);
+	json_object_set_new(o, "to_upload", uint_json(oi.uploads));
+	json_object_set_new(o, "to_delete", uint_json(oi.deletions));
 	json_object_set_new(o, "stuck", uint_json(oi.stuck));
-	json_object_set_new(o, "retrying", uint_json(oi.late));
-	json_object_set_new(o, "in_flight", uint_json(oi.flying));
+	json_object_set_new(o, "retrying", uint_json(oi.retrying));
+	json_object_set_new(o, "in_flight", uint_json(oi.in_flight));
 	json_object_set_new(o, "lag_ms", uint_json(oi.lag_ms));
-	json_object_set_new(o, "backing_off", json_boolean(oi.rests));
-	json_object_set_new(o, "uploaded", uint_json(oi.placed));
+	json_object_set_new(o, "backing_off", json_boolean(oi.backing_off));
+	json_object_set_new(o, "uploaded", uint_json(oi.uploaded));
 	json_object_set_new(o, "removed", uint_json(oi.removed));
 	json_object_set_new(o, "reason", reason ? reason : json_string("(invalid UTF-8)"));
 	return o;
@@ -81,10 +81,10 @@ static struct shard_scan *start_scan(struct admin_req *r)
 	return scan;
 }
 
-static void query_shard(struct admin_req *r, enum media_ask kind, route_cb *cb)
+static void query_shard(struct admin_req *r, enum media_query_kind kind, router_cb *cb)
 {
 	struct shard_scan *scan = r->state;
-	struct route_call *c = admin_new_call(r, cb);
+	struct router_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
@@ -97,7 +97,7 @@ static void query_shard(struct admin_req *r, enum media_ask kind, route_cb *cb)
 	c->query.key_len = 1 + MEDIA_ID;
 	c->query.key[0] = (uint8_t)kind;
 	memcpy(c->query.key + 1, scan->last, MEDIA_ID);
-	route_query(r->env->route, c);
+	router_query(r->env->route, c);
 }
 
 /* Moves to the next shard unless the current one has `more` pages. Returns false after the last
@@ -108,7 +108,7 @@ static bool advance_scan(struct admin_req *r, struct shard_scan *scan, bool more
 		scan->shard++;
 		memset(scan->last, 0, sizeof scan->last);
 	}
-	return scan->shard < node_shards(r->env->node);
+	return scan->shard < node_shard_count(r->env->node);
 }
 
 static bool call_succeeded(struct admin_req *r, int err, const struct result *res)
@@ -130,14 +130,14 @@ static const uint8_t *decode_stuck_object(struct cursor *in, json_t **out)
 	uint64_t at_ms = cursor_u64(in);
 	uint32_t attempts = cursor_u32(in);
 	size_t len;
-	const char *reason = (const char *)cursor_lv(in, MEDIA_WHY_MAX, &len);
+	const char *reason = (const char *)cursor_lv(in, MEDIA_REASON_MAX, &len);
 	char name[2 * MEDIA_ID + 1];
 	json_t *text;
 
 	if (in->bad)
 		return NULL;
 	if (out) {
-		media_name(name, id);
+		media_id_format(name, id);
 		text = json_stringn(reason ? reason : "", len);
 		*out = json_object();
 		json_object_set_new(*out, "object", json_string(name));
@@ -148,7 +148,7 @@ static const uint8_t *decode_stuck_object(struct cursor *in, json_t **out)
 	return id;
 }
 
-static void on_stuck_page(struct route_call *c, int err, const struct result *res)
+static void on_stuck_page(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	struct shard_scan *scan = r->state;
@@ -165,7 +165,7 @@ static void on_stuck_page(struct route_call *c, int err, const struct result *re
 		memcpy(scan->last, id, MEDIA_ID);
 	}
 	if (json_array_size(scan->list) < RESULTS_MAX && advance_scan(r, scan, res->records_len)) {
-		query_shard(r, MEDIA_ASK_STUCK, on_stuck_page);
+		query_shard(r, MEDIA_QUERY_STUCK, on_stuck_page);
 		return;
 	}
 	o = json_object();
@@ -179,12 +179,12 @@ void admin_media_stuck(struct admin_req *r)
 	if (!require_origin(r))
 		return;
 	start_scan(r);
-	query_shard(r, MEDIA_ASK_STUCK, on_stuck_page);
+	query_shard(r, MEDIA_QUERY_STUCK, on_stuck_page);
 }
 
 /* ---- Retrying uploads -------------------------------------------------------------------- */
 
-static void on_retry_page(struct route_call *c, int err, const struct result *res);
+static void on_retry_page(struct router_call *c, int err, const struct result *res);
 
 static void finish_retry(struct admin_req *r)
 {
@@ -200,12 +200,12 @@ static void continue_retry(struct admin_req *r, bool more)
 	struct shard_scan *scan = r->state;
 
 	if (advance_scan(r, scan, more))
-		query_shard(r, scan->all ? MEDIA_ASK_LIST : MEDIA_ASK_STUCK, on_retry_page);
+		query_shard(r, scan->all ? MEDIA_QUERY_LIST : MEDIA_QUERY_STUCK, on_retry_page);
 	else
 		finish_retry(r);
 }
 
-static void on_page_retried(struct route_call *c, int err, const struct result *res)
+static void on_page_retried(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	struct shard_scan *scan = r->state;
@@ -216,33 +216,33 @@ static void on_page_retried(struct route_call *c, int err, const struct result *
 	continue_retry(r, true);
 }
 
-static void propose_retry(struct admin_req *r, route_cb *cb)
+static void propose_retry(struct admin_req *r, router_cb *cb)
 {
 	struct shard_scan *scan = r->state;
-	struct media_cmd x = { .op = MEDIA_AGAIN, .ids = scan->ids, .n = scan->n };
-	struct route_call *c = admin_new_call(r, cb);
+	struct media_cmd x = { .op = MEDIA_REQUEUE, .ids = scan->ids, .n = scan->n };
+	struct router_call *c = admin_new_call(r, cb);
 	struct buf b = BUF_INIT;
 	int rv;
 
 	if (!c)
 		return;
 	media_encode(&b, &x);
-	rv = route_keep(r->env->route, c, b.data, b.len);
+	rv = router_append_body(r->env->route, c, b.data, b.len);
 	buf_release(&b);
 	if (rv) { /* client requests have used up the router's buffer space */
 		admin_finish_call(r, ERR_UNAVAILABLE, NULL);
 		return;
 	}
-	c->id = media_home(scan->ids);
+	c->id = media_routing_key(scan->ids);
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_MEDIA;
 	c->cmd.account = c->id;
 	c->cmd.bytes = c->body.data;
 	c->cmd.bytes_len = (uint32_t)c->body.len;
-	AZ(route_propose(r->env->route, c));
+	AZ(router_propose(r->env->route, c));
 }
 
-static void on_retry_page(struct route_call *c, int err, const struct result *res)
+static void on_retry_page(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	struct shard_scan *scan = r->state;
@@ -268,7 +268,7 @@ static void on_retry_page(struct route_call *c, int err, const struct result *re
 		continue_retry(r, res->records_len);
 }
 
-static void on_object_retried(struct route_call *c, int err, const struct result *res)
+static void on_object_retried(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	struct shard_scan *scan = r->state;
@@ -291,8 +291,8 @@ void admin_media_retry(struct admin_req *r)
 	scan = start_scan(r);
 	scan->all = json_is_true(all);
 	scan->n = 1;
-	if ((all && !json_is_boolean(all)) ||
-	    (object && (!name || strlen(name) != 2 * MEDIA_ID || !media_id(scan->ids, name)))) {
+	if ((all && !json_is_boolean(all)) || (object && (!name || strlen(name) != 2 * MEDIA_ID ||
+							  !media_id_parse(scan->ids, name)))) {
 		free_scan(r);
 		admin_fail(r, "bad-request",
 			   "\"all\" must be true or false, and \"object\" must be 32 "
@@ -300,6 +300,6 @@ void admin_media_retry(struct admin_req *r)
 	} else if (object) {
 		propose_retry(r, on_object_retried);
 	} else {
-		query_shard(r, scan->all ? MEDIA_ASK_LIST : MEDIA_ASK_STUCK, on_retry_page);
+		query_shard(r, scan->all ? MEDIA_QUERY_LIST : MEDIA_QUERY_STUCK, on_retry_page);
 	}
 }

@@ -30,12 +30,12 @@ static void set_hex(json_t *o, const char *name, const uint8_t *p, size_t n)
 	json_object_set_new(o, name, json_string(text));
 }
 
-static bool parse_state(const char *name, enum place_state *out)
+static bool parse_state(const char *name, enum node_state *out)
 {
-	enum place_state s;
+	enum node_state s;
 
-	for (s = PLACE_NONE; s < PLACE_STATES; s++) {
-		if (name && strcmp(name, place_state_name(s)) == 0) {
+	for (s = NODE_STATE_NONE; s < NODE_STATE_COUNT; s++) {
+		if (name && strcmp(name, node_state_name(s)) == 0) {
 			*out = s;
 			return true;
 		}
@@ -55,7 +55,7 @@ const struct reconcile_config *admin_placement_config(const struct admin_env *en
 /* ---- Polling the nodes for replica state ------------------------------------------------- */
 
 struct replica_poll {
-	struct node_look poll;
+	struct replica_poll_request poll;
 	struct admin_req *r;
 	void (*then)(struct admin_req *r);
 };
@@ -64,13 +64,13 @@ static void cancel_poll(struct admin_req *r)
 {
 	struct replica_poll *s = r->state;
 
-	node_look_cancel(r->env->node, &s->poll);
+	replica_poll_cancel(r->env->node, &s->poll);
 	free(s);
 	r->state = NULL;
 	r->cleanup = NULL;
 }
 
-static void on_poll_done(struct node_look *l)
+static void on_poll_done(struct replica_poll_request *l)
 {
 	struct replica_poll *s = l->arg;
 	struct admin_req *r = s->r;
@@ -86,10 +86,10 @@ void admin_poll_replicas(struct admin_req *r, void (*then)(struct admin_req *r))
 
 	s->r = r;
 	s->then = then;
-	s->poll = (struct node_look){ .cb = on_poll_done, .arg = s };
+	s->poll = (struct replica_poll_request){ .cb = on_poll_done, .arg = s };
 	r->state = s;
 	r->cleanup = cancel_poll;
-	node_look(r->env->node, &s->poll);
+	replica_poll_start(r->env->node, &s->poll);
 }
 
 /* ---- node-list --------------------------------------------------------------------------- */
@@ -100,8 +100,8 @@ static unsigned count_replicas(struct node *n, unsigned id, unsigned *leads)
 	uint32_t i;
 
 	*leads = 0;
-	for (i = 0; i < node_shards(n); i++) {
-		const struct shard_picture *p = node_picture(n, i);
+	for (i = 0; i < node_shard_count(n); i++) {
+		const struct shard_report *p = replica_report_get(n, i);
 
 		*leads += p->known && p->leader == id;
 		for (k = 0; k < p->n; k++)
@@ -110,24 +110,24 @@ static unsigned count_replicas(struct node *n, unsigned id, unsigned *leads)
 	return replicas;
 }
 
-static json_t *node_json(struct node *n, const struct member *m, uint64_t self)
+static json_t *node_json(struct node *n, const struct node_row *m, uint64_t self)
 {
 	unsigned leads, replicas = count_replicas(n, m->id, &leads);
 	json_t *o = json_object();
 
 	admin_set_uint(o, "id", m->id);
-	json_object_set_new(o, "state", json_string(place_state_name(m->state)));
+	json_object_set_new(o, "state", json_string(node_state_name(m->state)));
 	json_object_set_new(o, "address", json_string(m->address));
 	json_object_set_new(o, "rack", json_string(m->rack));
-	set_hex(o, "disk", member_has_disk(m) ? m->disk_id : NULL, 16);
-	set_bool(o, "up", node_reach(n) >> m->id & 1);
+	set_hex(o, "disk", node_row_has_disk(m) ? m->disk_id : NULL, 16);
+	set_bool(o, "up", node_reachable_set(n) >> m->id & 1);
 	set_bool(o, "self", m->id == self);
 	admin_set_uint(o, "successor", m->successor);
 	admin_set_uint(o, "version", m->version);
 	admin_set_uint(o, "since_ms", m->since_ms);
 	admin_set_uint(o, "replicas", replicas);
 	admin_set_uint(o, "leads", leads);
-	set_hex(o, "pending_disk", node_knocked(n, m->id), 16);
+	set_hex(o, "pending_disk", node_rejected_disk(n, m->id), 16);
 	return o;
 }
 
@@ -137,8 +137,8 @@ static unsigned count_shards_at_risk(const struct node *n, unsigned factor)
 	unsigned at_risk = 0, k;
 	uint32_t i;
 
-	for (i = 0; i < node_shards(n); i++) {
-		const struct shard_picture *p = node_picture(n, i);
+	for (i = 0; i < node_shard_count(n); i++) {
+		const struct shard_report *p = replica_report_get(n, i);
 		unsigned voters = 0, ready = 0;
 
 		for (k = 0; k < p->n; k++) {
@@ -154,15 +154,15 @@ static unsigned count_shards_at_risk(const struct node *n, unsigned factor)
 static void respond_with_nodes(struct admin_req *r)
 {
 	struct node *n = r->env->node;
-	const struct members *t = node_members(n);
+	const struct node_table *t = node_table_get(n);
 	json_t *o = json_object(), *list = json_array();
 	struct node_info ni;
 	unsigned id, factor = 0;
 
 	node_info(n, &ni);
-	for (id = 1; id < NET_NODE_MAX; id++)
-		if (t->m[id].state != PLACE_NONE)
-			json_array_append_new(list, node_json(n, &t->m[id], ni.id));
+	for (id = 1; id < NODE_ID_LIMIT; id++)
+		if (t->rows[id].state != NODE_STATE_NONE)
+			json_array_append_new(list, node_json(n, &t->rows[id], ni.id));
 	if (t->epoch)
 		factor = reconcile_factor(t, admin_placement_config(r->env)->replicas);
 	admin_set_uint(o, "epoch", t->epoch);
@@ -202,10 +202,10 @@ static bool read_text_field(struct admin_req *r, const char *name, char *out, si
 
 /* Takes the disk ID from the request. For a replacement, it defaults to the rejected ID with
  * which the node last tried to connect. */
-static bool read_disk_id(struct admin_req *r, struct member *m, bool replace)
+static bool read_disk_id(struct admin_req *r, struct node_row *m, bool replace)
 {
 	const char *hex = json_string_value(json_object_get(r->in, "disk"));
-	const uint8_t *pending = node_knocked(r->env->node, m->id);
+	const uint8_t *pending = node_rejected_disk(r->env->node, m->id);
 
 	if (hex) {
 		if (hex_decode(m->disk_id, 16, hex))
@@ -226,7 +226,7 @@ static bool read_disk_id(struct admin_req *r, struct member *m, bool replace)
 	return false;
 }
 
-static bool apply_request_to_row(struct admin_req *r, struct member *m, enum node_op *op)
+static bool apply_request_to_row(struct admin_req *r, struct node_row *m, enum node_op *op)
 {
 	const char *op_name = json_string_value(json_object_get(r->in, "op"));
 	const char *state = json_string_value(json_object_get(r->in, "state"));
@@ -256,30 +256,31 @@ static bool apply_request_to_row(struct admin_req *r, struct member *m, enum nod
 		}
 	}
 	if (!m->version)
-		m->state = PLACE_ACTIVE;
+		m->state = NODE_STATE_ACTIVE;
 	if (state && !parse_state(state, &m->state)) {
 		admin_fail(r, "bad-request", "unknown node state \"%s\"", state);
 		return false;
 	}
 	n = m->successor;
 	if (json_object_get(r->in, "successor") &&
-	    !admin_require_uint(r, "successor", 0, CONF_NODE_MAX, &n))
+	    !admin_require_uint(r, "successor", 0, NODE_ID_MAX, &n))
 		return false;
-	m->successor = m->state == PLACE_LEAVING || m->state == PLACE_GONE ? (uint8_t)n : 0;
+	m->successor = m->state == NODE_STATE_LEAVING || m->state == NODE_STATE_GONE ? (uint8_t)n :
+										       0;
 	if (replace)
-		m->state = PLACE_ACTIVE;
-	return read_text_field(r, "address", m->address, sizeof m->address, member_address_ok) &&
-	       read_text_field(r, "rack", m->rack, sizeof m->rack, member_rack_ok) &&
+		m->state = NODE_STATE_ACTIVE;
+	return read_text_field(r, "address", m->address, sizeof m->address, node_address_valid) &&
+	       read_text_field(r, "rack", m->rack, sizeof m->rack, node_rack_valid) &&
 	       read_disk_id(r, m, replace);
 }
 
-static void on_row_written(struct route_call *c, int err, const struct result *res)
+static void on_row_written(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
 	if (!admin_finish_call(r, err, res))
 		return;
-	node_members_refresh(r->env->node);
+	node_table_refresh(r->env->node);
 	if (res->status == ST_WRONG_STATE)
 		admin_fail(r, "wrong-state",
 			   "cannot update node %" PRIu64
@@ -309,10 +310,10 @@ static void free_row(struct admin_req *r)
 	r->cleanup = NULL;
 }
 
-static void on_table_read(struct route_call *c, int err, const struct result *res)
+static void on_table_read(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	struct member *m = r->state, row;
+	struct node_row *m = r->state, row;
 	enum node_op op;
 	struct cursor in;
 	uint32_t i;
@@ -330,7 +331,7 @@ static void on_table_read(struct route_call *c, int err, const struct result *re
 		return;
 	}
 	in = cursor_of(res->records, res->records_len);
-	for (i = 0; i < res->n_records && !member_get(&row, &in); i++)
+	for (i = 0; i < res->n_records && !node_row_decode(&row, &in); i++)
 		if (row.id == m->id)
 			*m = row;
 	if (!apply_request_to_row(r, m, &op))
@@ -339,15 +340,15 @@ static void on_table_read(struct route_call *c, int err, const struct result *re
 	if (!c)
 		return;
 	c->id = metadata_shard_key(r->env->node);
-	c->once = true; /* a retry would fail the version check */
-	c->cmd = cmd_node_of(op, m);
-	AZ(route_propose(r->env->route, c));
+	c->at_most_once = true; /* a retry would fail the version check */
+	c->cmd = cmd_set_node(op, m);
+	AZ(router_propose(r->env->route, c));
 }
 
 static void update_node(struct admin_req *r, uint64_t id)
 {
-	struct route_call *c;
-	struct member *m;
+	struct router_call *c;
+	struct node_row *m;
 
 	c = admin_new_call(r, on_table_read);
 	if (!c)
@@ -359,7 +360,7 @@ static void update_node(struct admin_req *r, uint64_t id)
 	c->id = metadata_shard_key(r->env->node);
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_NODES;
-	route_query(r->env->route, c);
+	router_query(r->env->route, c);
 }
 
 /* Removes a node from the table only if every shard is known to have no replica on it. */
@@ -370,8 +371,8 @@ static void remove_node_if_empty(struct admin_req *r)
 	unsigned leads, replicas = count_replicas(n, (unsigned)id, &leads), unknown = 0;
 	uint32_t i;
 
-	for (i = 0; i < node_shards(n); i++)
-		unknown += !node_picture(n, i)->known;
+	for (i = 0; i < node_shard_count(n); i++)
+		unknown += !replica_report_get(n, i)->known;
 	if (replicas)
 		admin_fail(r, "in-use",
 			   "node %" PRIu64
@@ -391,7 +392,7 @@ void admin_node_set(struct admin_req *r)
 	const char *state = json_string_value(json_object_get(r->in, "state"));
 	uint64_t id;
 
-	if (!admin_require_uint(r, "id", 1, CONF_NODE_MAX, &id))
+	if (!admin_require_uint(r, "id", 1, NODE_ID_MAX, &id))
 		return;
 	if (state && strcmp(state, "none") == 0)
 		admin_poll_replicas(r, remove_node_if_empty);
@@ -401,7 +402,7 @@ void admin_node_set(struct admin_req *r)
 
 /* ---- placement --------------------------------------------------------------------------- */
 
-static json_t *shard_placement_json(uint32_t shard, const struct shard_picture *p)
+static json_t *shard_placement_json(uint32_t shard, const struct shard_report *p)
 {
 	json_t *o = json_object(), *list = json_array();
 	unsigned k;
@@ -426,13 +427,14 @@ static void respond_with_placement(struct admin_req *r)
 {
 	struct node *n = r->env->node;
 	json_t *list = json_array();
-	uint64_t first = 0, last = node_shards(n) - 1, i;
+	uint64_t first = 0, last = node_shard_count(n) - 1, i;
 
 	if (json_object_get(r->in, "shard"))
 		first = last = (uint64_t)json_integer_value(json_object_get(r->in, "shard"));
 	for (i = first; i <= last; i++)
 		json_array_append_new(
-			list, shard_placement_json((uint32_t)i, node_picture(n, (uint32_t)i)));
+			list,
+			shard_placement_json((uint32_t)i, replica_report_get(n, (uint32_t)i)));
 	admin_ok(r, json_pack("{s:o}", "shards", list));
 }
 
@@ -441,75 +443,76 @@ void admin_placement(struct admin_req *r)
 	uint64_t shard;
 
 	if (!json_object_get(r->in, "shard") ||
-	    admin_require_uint(r, "shard", 0, node_shards(r->env->node) - 1, &shard))
+	    admin_require_uint(r, "shard", 0, node_shard_count(r->env->node) - 1, &shard))
 		admin_poll_replicas(r, respond_with_placement);
 }
 
 /* ---- plan -------------------------------------------------------------------------------- */
 
-void admin_collect_step(void *arg, const struct place_step *s)
+void admin_collect_step(void *arg, const struct placement_step *s)
 {
 	struct admin_steps *steps = arg;
 	json_t *o;
 
-	if (steps->transfers_only && s->op != PLACE_TRANSFER)
+	if (steps->transfers_only && s->op != PLACEMENT_TRANSFER)
 		return;
 	steps->total++;
 	if (json_array_size(steps->list) >= steps->max)
 		return;
 	o = json_object();
-	json_object_set_new(o, "op", json_string(place_op_name(s->op)));
+	json_object_set_new(o, "op", json_string(placement_op_name(s->op)));
 	admin_set_uint(o, "shard", s->shard);
 	admin_set_uint(o, "node", s->node);
 	admin_set_uint(o, "from", s->from);
-	json_object_set_new(o, "reason", json_string(s->why));
+	json_object_set_new(o, "reason", json_string(s->reason));
 	json_array_append_new(steps->list, o);
 }
 
-uint64_t admin_planner_input(struct admin_req *r, const struct members *t, uint64_t up,
-			     struct place_world *w)
+uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, uint64_t up,
+			     struct placement_cluster *w)
 {
 	struct node *n = r->env->node;
 	uint64_t unknown = 0;
 	uint32_t i;
 
 	memset(w, 0, sizeof *w);
-	w->n_shards = node_shards(n);
+	w->n_shards = node_shard_count(n);
 	w->shard = xcalloc(w->n_shards, sizeof *w->shard);
 	for (i = 0; i < w->n_shards; i++)
-		unknown += !reconcile_shard(&w->shard[i], node_picture(n, i));
-	reconcile_nodes(w, t, up, node_unfit(n), admin_placement_config(r->env)->replicas);
+		unknown += !reconcile_shard(&w->shard[i], replica_report_get(n, i));
+	reconcile_nodes(w, t, up, controller_ineligible_nodes(n),
+			admin_placement_config(r->env)->replicas);
 	return unknown;
 }
 
 /* Applies the request's hypothetical node change to `t`, a copy of the node table. A new node
  * is assumed to be up. */
-static bool apply_hypothetical_change(struct admin_req *r, struct members *t, uint64_t *up)
+static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t, uint64_t *up)
 {
 	const char *state = json_string_value(json_object_get(r->in, "state"));
 	uint64_t id, successor = 0;
-	struct member *m;
+	struct node_row *m;
 
 	if (!json_object_get(r->in, "id"))
 		return true;
-	if (!admin_require_uint(r, "id", 1, CONF_NODE_MAX, &id))
+	if (!admin_require_uint(r, "id", 1, NODE_ID_MAX, &id))
 		return false;
-	m = &t->m[id];
+	m = &t->rows[id];
 	m->id = (uint8_t)id;
-	if (m->state == PLACE_NONE)
+	if (m->state == NODE_STATE_NONE)
 		*up |= 1ull << id;
 	if (!parse_state(state, &m->state)) {
 		admin_fail(r, "bad-request", "\"state\" must be a node state, such as \"active\"");
 		return false;
 	}
 	if (json_object_get(r->in, "successor") &&
-	    !admin_require_uint(r, "successor", 0, CONF_NODE_MAX, &successor))
+	    !admin_require_uint(r, "successor", 0, NODE_ID_MAX, &successor))
 		return false;
 	m->successor = (uint8_t)successor;
-	return read_text_field(r, "rack", m->rack, sizeof m->rack, member_rack_ok);
+	return read_text_field(r, "rack", m->rack, sizeof m->rack, node_rack_valid);
 }
 
-static json_t *stuck_json(const struct place_plan *p)
+static json_t *stuck_json(const struct placement_plan *p)
 {
 	const unsigned max = sizeof p->stuck / sizeof p->stuck[0];
 	json_t *list = json_array();
@@ -518,21 +521,21 @@ static json_t *stuck_json(const struct place_plan *p)
 	for (i = 0; i < p->n_stuck && i < max; i++)
 		json_array_append_new(list,
 				      json_pack("{s:I,s:s}", "shard", (json_int_t)p->stuck[i].shard,
-						"reason", p->stuck[i].why));
+						"reason", p->stuck[i].reason));
 	return list;
 }
 
 static void respond_with_plan(struct admin_req *r)
 {
 	struct node *n = r->env->node;
-	struct members *t = xmalloc(sizeof *t);
-	struct place_world w;
+	struct node_table *t = xmalloc(sizeof *t);
+	struct placement_cluster w;
 	struct admin_steps steps = { .max = STEPS_SHOWN };
-	struct place_plan last = { 0 };
-	uint64_t up = node_reach(n), total = 0, unknown;
+	struct placement_plan last = { 0 };
+	uint64_t up = node_reachable_set(n), total = 0, unknown;
 	json_t *o;
 
-	*t = *node_members(n);
+	*t = *node_table_get(n);
 	if ((json_object_get(r->in, "max") &&
 	     !admin_require_uint(r, "max", 0, STEPS_SHOWN_MAX, &steps.max)) ||
 	    !apply_hypothetical_change(r, t, &up)) {
@@ -542,10 +545,10 @@ static void respond_with_plan(struct admin_req *r)
 	steps.list = json_array();
 	unknown = admin_planner_input(r, t, up, &w);
 	if (t->epoch && reconcile_needed(t))
-		total = reconcile_foresee(&w,
+		total = reconcile_dry_run(&w,
 					  admin_placement_config(r->env)->automatic ?
 						  RECONCILE_ALL :
-						  RECONCILE_DEMANDED,
+						  RECONCILE_REQUIRED,
 					  admin_collect_step, &steps, &last);
 	o = json_object();
 	admin_set_uint(o, "total", total);

@@ -48,17 +48,17 @@ static struct shard_scan *start_scan(struct admin_req *r)
 /* Finds an ID that routes to the current shard. Returns false after the last shard. */
 static bool select_shard(struct admin_req *r, struct shard_scan *scan)
 {
-	if (scan->shard >= node_shards(r->env->node))
+	if (scan->shard >= node_shard_count(r->env->node))
 		return false;
 	for (scan->id = 2; node_shard_of(r->env->node, scan->id) != scan->shard;)
 		scan->id++;
 	return true;
 }
 
-static void query_shard(struct admin_req *r, const void *key, uint8_t len, route_cb *cb)
+static void query_shard(struct admin_req *r, const void *key, uint8_t len, router_cb *cb)
 {
 	struct shard_scan *scan = r->state;
-	struct route_call *c = admin_new_call(r, cb);
+	struct router_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
@@ -68,7 +68,7 @@ static void query_shard(struct admin_req *r, const void *key, uint8_t len, route
 	c->query.account = scan->id;
 	c->query.key_len = len;
 	memcpy(c->query.key, key, len);
-	route_query(r->env->route, c);
+	router_query(r->env->route, c);
 }
 
 static json_t *uint_json(uint64_t n)
@@ -96,8 +96,8 @@ static json_t *settings_fingerprint(const struct admin_env *env)
 
 	push_web_key(env->push, web);
 	buf_put(&b, web, sizeof web);
-	buf_printf(&b, "%d %d %s %s %s %s %s ", push_has(env->push, PUSH_APNS),
-		   push_has(env->push, PUSH_FCM), c->push.apns_key_id, c->push.apns_team,
+	buf_printf(&b, "%d %d %s %s %s %s %s ", push_has_provider(env->push, PUSH_APNS),
+		   push_has_provider(env->push, PUSH_FCM), c->push.apns_key_id, c->push.apns_team,
 		   c->push.apns_url, c->push.fcm_url, c->push.web_contact);
 	buf_printf(&b, "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64, c->push.grace_ms,
 		   c->push.min_interval_s, c->push.low_priority_delay_s, c->push.max_attempts);
@@ -115,28 +115,28 @@ static void respond_with_status(struct admin_req *r)
 	} all[] = { { PUSH_APNS, "apns" }, { PUSH_FCM, "fcm" }, { PUSH_WEB, "web" } };
 	struct shard_scan *scan = r->state;
 	json_t *o = json_object(), *providers = json_array(), *open_circuits = json_array();
-	struct wake_info wi;
+	struct push_consumer_info wi;
 	unsigned i;
 
 	for (i = 0; i < 3; i++) {
-		if (push_has(r->env->push, all[i].kind))
+		if (push_has_provider(r->env->push, all[i].kind))
 			json_array_append_new(providers, json_string(all[i].name));
-		if (push_rests(r->env->push, all[i].kind))
+		if (push_is_backing_off(r->env->push, all[i].kind))
 			json_array_append_new(open_circuits, json_string(all[i].name));
 	}
-	node_wake_info(r->env->node, &wi);
+	push_consumer_get_info(r->env->node, &wi);
 	json_object_set_new(o, "providers", providers);
 	json_object_set_new(o, "open_circuits", open_circuits);
 	json_object_set_new(o, "settings", settings_fingerprint(r->env));
-	json_object_set_new(o, "waiting", uint_json(wi.sleepers));
-	json_object_set_new(o, "in_flight", uint_json(wi.flying));
+	json_object_set_new(o, "waiting", uint_json(wi.targets));
+	json_object_set_new(o, "in_flight", uint_json(wi.in_flight));
 	json_object_set_new(o, "lag_ms", uint_json(wi.lag_ms));
 	json_object_set(o, "shards", scan->list);
 	free_scan(r);
 	admin_ok(r, o);
 }
 
-static void on_shard_status(struct route_call *c, int err, const struct result *res)
+static void on_shard_status(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	struct shard_scan *scan = r->state;
@@ -144,7 +144,7 @@ static void on_shard_status(struct route_call *c, int err, const struct result *
 
 	if (!admin_finish_call(r, err, res))
 		return;
-	if (res->status || res->records_len < SLEEPER_STATUS) {
+	if (res->status || res->records_len < PUSH_STATUS_LEN) {
 		admin_fail_status(r, res->status ? res->status : ST_BAD_REQUEST);
 		return;
 	}
@@ -181,7 +181,7 @@ static void append_abandoned(struct shard_scan *scan, struct cursor *in)
 {
 	const uint8_t *p = cursor_bytes(in, ABANDONED_HEADER);
 	size_t len;
-	const char *reason = (const char *)cursor_lv(in, SLEEPER_WHY_MAX, &len);
+	const char *reason = (const char *)cursor_lv(in, PUSH_REASON_MAX, &len);
 	json_t *o = json_object(), *text;
 
 	if (!in->bad) {
@@ -199,7 +199,7 @@ static void append_abandoned(struct shard_scan *scan, struct cursor *in)
 	json_decref(o);
 }
 
-static void on_abandoned_page(struct route_call *c, int err, const struct result *res)
+static void on_abandoned_page(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	struct shard_scan *scan = r->state;
@@ -222,7 +222,7 @@ static void on_abandoned_page(struct route_call *c, int err, const struct result
 static void query_next_abandoned(struct admin_req *r)
 {
 	struct shard_scan *scan = r->state;
-	uint8_t key[5] = { SLEEPER_ASK_DEAD };
+	uint8_t key[5] = { PUSH_QUERY_DEAD_LETTERS };
 	json_t *o;
 
 	if (json_array_size(scan->list) < RESULTS_MAX && select_shard(r, scan)) {
@@ -246,7 +246,7 @@ void admin_push_abandoned(struct admin_req *r)
 
 static void retry_next_shard(struct admin_req *r);
 
-static void on_shard_retried(struct route_call *c, int err, const struct result *res)
+static void on_shard_retried(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 	struct shard_scan *scan = r->state;
@@ -264,9 +264,9 @@ static void on_shard_retried(struct route_call *c, int err, const struct result 
 
 static void retry_next_shard(struct admin_req *r)
 {
-	static const uint8_t bytes = SLEEPER_RETRY;
+	static const uint8_t bytes = PUSH_OP_REQUEUE;
 	struct shard_scan *scan = r->state;
-	struct route_call *c;
+	struct router_call *c;
 	json_t *o;
 
 	if (!select_shard(r, scan)) {
@@ -282,10 +282,10 @@ static void retry_next_shard(struct admin_req *r)
 	c->id = r->account ? r->account : scan->id;
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_PUSH;
-	c->cmd.account = r->account ? r->account : SLEEPER_ALL;
+	c->cmd.account = r->account ? r->account : PUSH_ALL_ACCOUNTS;
 	c->cmd.bytes = &bytes;
 	c->cmd.bytes_len = 1;
-	AZ(route_propose(r->env->route, c));
+	AZ(router_propose(r->env->route, c));
 }
 
 void admin_push_retry(struct admin_req *r)
@@ -348,7 +348,7 @@ static void send_test(struct admin_req *r, const uint8_t *endpoint, size_t len)
 		.urgent = true, .badge = UINT32_MAX, .ttl_s = TEST_TTL_S, .done = on_test_done
 	};
 	rand_fill(r->env->rand, t->job.id, sizeof t->job.id);
-	rv = push_place_get(&t->job.place, t->endpoint.data, t->endpoint.len, &e);
+	rv = push_endpoint_decode(&t->job.endpoint, t->endpoint.data, t->endpoint.len, &e);
 	if (!rv)
 		rv = push_send(r->env->push, &t->job);
 	if (!rv) {
@@ -365,7 +365,7 @@ static void send_test(struct admin_req *r, const uint8_t *endpoint, size_t len)
 			   "the device's push provider is not configured in [push]");
 }
 
-static void on_endpoint_read(struct route_call *c, int err, const struct result *res)
+static void on_endpoint_read(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
@@ -374,16 +374,16 @@ static void on_endpoint_read(struct route_call *c, int err, const struct result 
 	if (res->status == ST_NOT_FOUND)
 		admin_fail(r, "not-found",
 			   "the device has not registered a push endpoint (PUT /v1/push)");
-	else if (res->status || res->records_len < SLEEPER_PLACE_HEAD)
+	else if (res->status || res->records_len < PUSH_ENDPOINT_HEADER_LEN)
 		admin_fail_status(r, res->status ? res->status : ST_BAD_REQUEST);
 	else
-		send_test(r, res->records + SLEEPER_PLACE_HEAD,
-			  res->records_len - SLEEPER_PLACE_HEAD);
+		send_test(r, res->records + PUSH_ENDPOINT_HEADER_LEN,
+			  res->records_len - PUSH_ENDPOINT_HEADER_LEN);
 }
 
 void admin_push_test(struct admin_req *r)
 {
-	struct route_call *c;
+	struct router_call *c;
 	uint64_t device;
 
 	if (!admin_require_account(r) || !admin_require_uint(r, "device", 1, UINT32_MAX, &device))
@@ -397,6 +397,6 @@ void admin_push_test(struct admin_req *r)
 	c->query.account = r->account;
 	c->query.device = (uint32_t)device;
 	c->query.key_len = 1;
-	c->query.key[0] = SLEEPER_ASK_PLACE;
-	route_query(r->env->route, c);
+	c->query.key[0] = PUSH_QUERY_ENDPOINT;
+	router_query(r->env->route, c);
 }

@@ -13,32 +13,32 @@
  * the feature level is too low, because older nodes could not apply the command. */
 static bool require_retention(struct admin_req *r)
 {
-	struct node_retain_info ri;
+	struct node_retention_info ri;
 	struct node_feature_info fi;
 
-	node_retain_info(r->env->node, 0, &ri);
+	node_retention_info(r->env->node, 0, &ri);
 	node_feature_info(r->env->node, &fi);
 	if (!ri.enabled)
 		admin_fail(r, "not-enabled",
 			   "retention is disabled: set retain.enabled on all nodes first");
-	else if (fi.level < feature_of_cmd(CMD_RETAIN))
+	else if (fi.level < cmd_feature_level(CMD_RETAIN))
 		admin_fail(r, "feature-level",
 			   "the cluster is at feature level %u, but retention needs "
 			   "level %u (see quipuctl feature status)",
-			   fi.level, feature_of_cmd(CMD_RETAIN));
-	return ri.enabled && fi.level >= feature_of_cmd(CMD_RETAIN);
+			   fi.level, cmd_feature_level(CMD_RETAIN));
+	return ri.enabled && fi.level >= cmd_feature_level(CMD_RETAIN);
 }
 
 void admin_retention(struct admin_req *r)
 {
 	json_t *o = json_object(), *list = json_array();
-	struct node_retain_info ri = { 0 };
+	struct node_retention_info ri = { 0 };
 	uint32_t i;
 
-	for (i = 0; i < node_shards(r->env->node); i++) {
+	for (i = 0; i < node_shard_count(r->env->node); i++) {
 		json_t *s = json_object();
 
-		node_retain_info(r->env->node, i, &ri);
+		node_retention_info(r->env->node, i, &ri);
 		admin_set_uint(s, "shard", i);
 		json_object_set_new(s, "leader", json_boolean(ri.leader));
 		admin_set_uint(s, "oldest", ri.trimmed);
@@ -48,8 +48,8 @@ void admin_retention(struct admin_req *r)
 		admin_set_uint(s, "content", ri.content);
 		admin_set_uint(s, "live", ri.live);
 		admin_set_uint(s, "held", ri.held);
-		admin_set_uint(s, "pending_delete", ri.doomed);
-		admin_set_uint(s, "waiting", ri.waiting);
+		admin_set_uint(s, "pending_delete", ri.pending_delete);
+		admin_set_uint(s, "waiting", ri.pending_compaction);
 		admin_set_uint(s, "freed", ri.freed);
 		admin_set_uint(s, "ttl_s", ri.ttl_ms / 1000);
 		json_array_append_new(list, s);
@@ -60,9 +60,9 @@ void admin_retention(struct admin_req *r)
 }
 
 static void propose_retention(struct admin_req *r, unsigned op, bool on, uint64_t ttl_s,
-			      uint64_t id, route_cb *cb)
+			      uint64_t id, router_cb *cb)
 {
-	struct route_call *c = admin_new_call(r, cb);
+	struct router_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
@@ -73,14 +73,14 @@ static void propose_retention(struct admin_req *r, unsigned op, bool on, uint64_
 	c->cmd.retain.op = op;
 	c->cmd.hold = on;
 	c->cmd.retain.ttl_ms = ttl_s * 1000;
-	AZ(route_propose(r->env->route, c));
+	AZ(router_propose(r->env->route, c));
 }
 
 /* After a retried erasure, ST_EXISTS means that an earlier attempt succeeded. */
-static void on_account_updated(struct route_call *c, int err, const struct result *res)
+static void on_account_updated(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	bool retried_erase = c->cmd.retain.op == RETAIN_ERASE && c->tries > 0;
+	bool retried_erase = c->cmd.retain.op == RETAIN_ERASE && c->attempts > 0;
 
 	if (!admin_finish_call(r, err, res))
 		return;
@@ -113,7 +113,7 @@ void admin_account_hold(struct admin_req *r)
 
 static void set_next_shard_ttl(struct admin_req *r);
 
-static void on_ttl_set(struct route_call *c, int err, const struct result *res)
+static void on_ttl_set(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
 
@@ -131,7 +131,7 @@ static void set_next_shard_ttl(struct admin_req *r)
 {
 	uint64_t id = 1, ttl = (uint64_t)json_integer_value(json_object_get(r->in, "seconds"));
 
-	if (r->device >= node_shards(r->env->node)) {
+	if (r->device >= node_shard_count(r->env->node)) {
 		admin_ok(r, NULL);
 		return;
 	}

@@ -10,7 +10,7 @@ static bool require_shard(struct admin_req *r, uint32_t *shard)
 {
 	uint64_t n;
 
-	if (!admin_require_uint(r, "shard", 0, node_shards(r->env->node) - 1, &n))
+	if (!admin_require_uint(r, "shard", 0, node_shard_count(r->env->node) - 1, &n))
 		return false;
 	*shard = (uint32_t)n;
 	return true;
@@ -30,11 +30,11 @@ static void respond(struct admin_req *r, int rv, const char *reason)
 
 static json_t *info_json(const struct node_scrub_info *si)
 {
-	json_t *o = json_pack("{s:b,s:b,s:I,s:I}", "pending", si->waits, "running", si->runs,
+	json_t *o = json_pack("{s:b,s:b,s:I,s:I}", "pending", si->requested, "running", si->running,
 			      "bytes", (json_int_t)si->bytes, "ms", (json_int_t)si->ms);
 
 	json_object_set_new(o, "ended_s", json_integer((json_int_t)si->ended_s));
-	json_object_set_new(o, "corrupt", json_boolean(si->found));
+	json_object_set_new(o, "corrupt", json_boolean(si->corrupt));
 	return o;
 }
 
@@ -47,7 +47,7 @@ static json_t *scrub_json(struct node *n, uint32_t shard)
 	o = info_json(&si);
 	json_object_set_new(o, "shard", json_integer((json_int_t)shard));
 	json_object_set_new(o, "records", json_integer((json_int_t)si.records));
-	json_object_set_new(o, "total_records", json_integer((json_int_t)si.of));
+	json_object_set_new(o, "total_records", json_integer((json_int_t)si.total_records));
 	return o;
 }
 
@@ -58,7 +58,7 @@ static json_t *node_files_json(struct node *n)
 	bool repairing;
 	json_t *o;
 
-	node_scrub_own_info(n, &si, &reason, &repairing);
+	node_scrub_files_info(n, &si, &reason, &repairing);
 	o = info_json(&si);
 	json_object_set_new(o, "reason", json_string(reason));
 	json_object_set_new(o, "repairing", json_boolean(repairing));
@@ -71,7 +71,7 @@ void admin_scrub(struct admin_req *r)
 	bool single_shard = json_object_get(r->in, "shard") != NULL;
 	bool node_files_only = json_is_true(json_object_get(r->in, "node"));
 	bool status_only = json_is_true(json_object_get(r->in, "status"));
-	uint32_t i = 0, end = node_files_only ? 0 : node_shards(r->env->node);
+	uint32_t i = 0, end = node_files_only ? 0 : node_shard_count(r->env->node);
 	struct err e = { 0 };
 	json_t *list, *o;
 	int rv;
@@ -94,7 +94,7 @@ void admin_scrub(struct admin_req *r)
 	}
 	o = json_pack("{s:o}", "shards", list);
 	if (!single_shard && !status_only)
-		node_scrub_own(r->env->node);
+		node_scrub_files(r->env->node);
 	if (!single_shard)
 		json_object_set_new(o, "node", node_files_json(r->env->node));
 	admin_ok(r, o);
@@ -112,7 +112,7 @@ void admin_repair(struct admin_req *r)
 		admin_fail(r, "bad-request", "\"force\" must be true or false");
 	else
 		respond(r,
-			json_is_true(force) ? node_believe(r->env->node, shard, &e) :
+			json_is_true(force) ? node_trust_replica(r->env->node, shard, &e) :
 					      node_repair(r->env->node, shard, &e),
 			e.msg);
 }
@@ -124,13 +124,13 @@ static json_t *node_ids_json(uint64_t bits)
 	json_t *list = json_array();
 	unsigned i;
 
-	for (i = 1; i < NET_NODE_MAX; i++)
+	for (i = 1; i < NODE_ID_LIMIT; i++)
 		if (bits >> i & 1)
 			json_array_append_new(list, json_integer(i));
 	return list;
 }
 
-static void on_verified(struct node_verify *v, int status, const struct compare_result *res)
+static void on_verified(struct node_verify *v, int status, const struct consistency_result *res)
 {
 	struct admin_req *r = v->arg;
 	json_t *o;
@@ -154,8 +154,8 @@ static void on_verified(struct node_verify *v, int status, const struct compare_
 	json_object_set_new(o, "index", json_integer((json_int_t)res->index));
 	json_object_set_new(o, "same", node_ids_json(res->same));
 	json_object_set_new(o, "differ", node_ids_json(res->differ));
-	json_object_set_new(o, "unreachable", node_ids_json(res->silent));
-	json_object_set_new(o, "diverged", json_boolean(res->split));
+	json_object_set_new(o, "unreachable", node_ids_json(res->unresponsive));
+	json_object_set_new(o, "diverged", json_boolean(res->diverged));
 	admin_ok(r, o);
 }
 

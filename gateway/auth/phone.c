@@ -29,13 +29,13 @@ static const struct country *find_country(const char *digits)
 	return best;
 }
 
-bool phone_of(struct phone *p, uint64_t digits)
+bool phone_from_digits(struct phone *p, uint64_t digits)
 {
 	const struct country *c;
 	char text[PHONE_MAX];
 	size_t n;
 
-	phone_text(digits, text);
+	phone_format(digits, text);
 	c = find_country(text + 1);
 	n = strlen(text + 1);
 	if (!c || n < c->min_digits || n > c->max_digits)
@@ -67,10 +67,10 @@ bool phone_parse(struct phone *p, const char *text, const char **reason)
 	if (*text)
 		return false;
 	*reason = "the phone number has an unknown country code or an invalid length";
-	return phone_of(p, digits);
+	return phone_from_digits(p, digits);
 }
 
-void phone_text(uint64_t digits, char out[PHONE_MAX])
+void phone_format(uint64_t digits, char out[PHONE_MAX])
 {
 	snprintf(out, PHONE_MAX, "+%" PRIu64, digits);
 }

@@ -20,9 +20,9 @@ struct phone {
 bool phone_parse(struct phone *p, const char *text, const char **reason);
 
 /* Like phone_parse(), for a number given as an integer. */
-bool phone_of(struct phone *p, uint64_t digits);
+bool phone_from_digits(struct phone *p, uint64_t digits);
 
 /* Formats a number as in "+46701234567". */
-void phone_text(uint64_t digits, char out[PHONE_MAX]);
+void phone_format(uint64_t digits, char out[PHONE_MAX]);
 
 #endif

@@ -21,7 +21,7 @@ int registration_open(struct registration *reg, struct io_context *io, const str
 			       "must name a file that is identical on all nodes");
 	path = *c->registration.key ? xstrdup(c->registration.key) :
 				      xasprintf("%s/number.key", c->node.data);
-	rv = ticket_key_open(&reg->ticket_key, path, true, io->rand, e);
+	rv = verification_key_open(&reg->key, path, true, io->rand, e);
 	free(path);
 	if (rv)
 		return rv;
@@ -41,5 +41,5 @@ void registration_close(struct registration *reg)
 {
 	if (reg->sms)
 		reg->sms->close(reg->sms_state);
-	ticket_key_free(reg->ticket_key);
+	verification_key_free(reg->key);
 }

@@ -7,7 +7,7 @@
 
 /* All fields are NULL if registration.provider is not set. */
 struct registration {
-	struct ticket_key *ticket_key;
+	struct verification_key *key;
 	const struct sms_provider *sms;
 	void *sms_state;
 };

@@ -16,12 +16,12 @@
 #include "base/err.h"
 #include "gateway/auth/phone.h"
 
-#define SMS_ANSWER_MAX 2048 /* characters */
+#define SMS_SOLUTION_MAX 2048 /* characters */
 
 enum sms_outcome {
 	SMS_ACCEPTED,
-	SMS_REFUSED,   /* permanent failure for this number */
-	SMS_LATER,     /* the provider is unavailable or rate limited */
+	SMS_REJECTED,  /* permanent failure for this number */
+	SMS_RETRY,     /* the provider is unavailable or rate limited */
 	SMS_CHALLENGE, /* m->response describes a challenge that the user must solve */
 };
 
@@ -32,11 +32,11 @@ struct sms {
 	char text[120];
 	char ref[33]; /* verification ID, unchanged when the code is resent */
 	/* Solution to a challenge, without spaces, quotes or backslashes. */
-	char answer[SMS_ANSWER_MAX + 1];
-	const struct buf *said; /* the provider's response; valid during done() */
+	char solution[SMS_SOLUTION_MAX + 1];
+	const struct buf *response; /* the provider's response; valid during done() */
 	void (*done)(struct sms *m, enum sms_outcome outcome);
 	void *arg;
-	void *sending; /* private to the provider */
+	void *request; /* private to the provider */
 };
 
 struct conf;

@@ -40,11 +40,11 @@ static enum sms_outcome classify_status(unsigned status)
 	case 404:
 	case 410:
 	case 422:
-		return SMS_REFUSED;
+		return SMS_REJECTED;
 	case 428:
 		return SMS_CHALLENGE;
 	default:
-		return SMS_LATER;
+		return SMS_RETRY;
 	}
 }
 
@@ -58,11 +58,11 @@ static void on_response(struct fetch_req *r, unsigned status, const struct buf *
 
 	metric_add_label(M_SMS, names[outcome], 1);
 	/* The response body is not logged, because it may contain the phone number. */
-	if (outcome == SMS_REFUSED || outcome == SMS_LATER)
+	if (outcome == SMS_REJECTED || outcome == SMS_RETRY)
 		log_event(LOG_WARN, "sms_failed", "status=%u reason=%s", status,
 			  log_quote(reason ? reason : "rejected by the provider"));
 	free_request(s);
-	m->said = response;
+	m->response = response;
 	m->done(m, outcome);
 }
 
@@ -73,25 +73,25 @@ static void send_request(struct sms_http *p, struct sms *m, struct sms_request *
 	s->req.body = s->body.data;
 	s->req.body_len = s->body.len;
 	s->req.timeout_ms = (uint32_t)p->conf->registration.timeout_ms;
-	s->req.near = p->conf->registration.allow_private_hosts;
+	s->req.allow_private = p->conf->registration.allow_private_hosts;
 	s->req.done = on_response;
 	s->req.arg = s;
-	m->sending = s;
+	m->request = s;
 	if (fetch_send(p->fetch, &s->req)) {
 		metric_add_label(M_SMS, "retry", 1);
 		free_request(s);
-		m->done(m, SMS_LATER);
+		m->done(m, SMS_RETRY);
 	}
 }
 
 static void cancel_request(void *state, struct sms *m)
 {
-	struct sms_request *s = m->sending;
+	struct sms_request *s = m->request;
 
 	(void)state;
 	fetch_cancel(&s->req);
 	free_request(s);
-	m->sending = NULL;
+	m->request = NULL;
 }
 
 static void close_provider(void *state)
@@ -170,8 +170,8 @@ static void webhook_send(void *state, struct sms *m)
 		   "{\"to\":\"%s\",\"text\":\"%s\",\"code\":\"%s\","
 		   "\"locale\":\"%s\",\"ref\":\"%s\"",
 		   m->to, m->text, m->code, m->locale, m->ref);
-	if (*m->answer)
-		buf_printf(&s->body, ",\"answer\":\"%s\"", m->answer);
+	if (*m->solution)
+		buf_printf(&s->body, ",\"answer\":\"%s\"", m->solution);
 	buf_u8(&s->body, '}');
 	s->req.headers[0] = "Content-Type: application/json";
 	s->req.headers[1] = p->bearer;

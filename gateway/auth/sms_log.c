@@ -58,7 +58,7 @@ static void log_send(void *state, struct sms *m)
 	buf_printf(&b, "{\"to\":\"%s\",\"code\":\"%s\",\"text\":\"%s\",\"time\":%" PRIu64 "}\n",
 		   m->to, m->code, m->text, clock_wall_ms(f->clock));
 	n = write(f->fd, b.data, b.len);
-	m->done(m, n == (ssize_t)b.len ? SMS_ACCEPTED : SMS_LATER);
+	m->done(m, n == (ssize_t)b.len ? SMS_ACCEPTED : SMS_RETRY);
 	buf_release(&b);
 }
 

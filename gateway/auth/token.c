@@ -33,7 +33,7 @@ struct token_keys {
 	char issuer[TOKEN_NAME_MAX + 1], audience[TOKEN_NAME_MAX + 1];
 };
 
-const char *token_problem(enum token_verdict v)
+const char *token_problem(enum token_status v)
 {
 	switch (v) {
 	case TOKEN_MISSING:
@@ -183,7 +183,7 @@ static int parse_key_set(struct token_keys *k, const struct buf *text, struct er
 
 static void generate_key(struct token_key *key, struct rand *rand)
 {
-	sign_key_make(&key->pair, rand);
+	sign_key_generate(&key->pair, rand);
 	derive_public_fields(key);
 }
 
@@ -210,7 +210,7 @@ static int create_key_file(const char *path, struct rand *rand, struct err *e)
 	buf_puts(&b, "{\"keys\":[");
 	put_private_jwk(&b, &key, "");
 	buf_puts(&b, "]}\n");
-	rv = secret_make(path, b.data, b.len, e);
+	rv = secret_create(path, b.data, b.len, e);
 	sign_key_wipe(&key.pair);
 	secret_release(&b);
 	return rv;
@@ -265,7 +265,7 @@ unsigned token_keys_count(const struct token_keys *k)
 	return k->n;
 }
 
-int token_keys_change(const char *path, enum token_step step, struct rand *rand, struct err *e)
+int token_keys_rotate(const char *path, enum token_step step, struct rand *rand, struct err *e)
 {
 	struct token_keys *k;
 	struct token_key last;
@@ -320,7 +320,8 @@ static bool is_valid_name(const char *s)
 	return n > 0 && n <= TOKEN_NAME_MAX;
 }
 
-int token_keys_names(struct token_keys *k, const char *issuer, const char *audience, struct err *e)
+int token_keys_set_names(struct token_keys *k, const char *issuer, const char *audience,
+			 struct err *e)
 {
 	if (!is_valid_name(issuer) || !is_valid_name(audience))
 		return err_set(e, ERR_INVALID,
@@ -347,8 +348,8 @@ void token_keys_jwks(const struct token_keys *k, struct buf *out)
 
 /* ---- tokens ----------------------------------------------------------------- */
 
-void token_make(const struct token_keys *k, const struct token_claims *c, struct rand *rand,
-		struct buf *out)
+void token_create(const struct token_keys *k, const struct token_claims *c, struct rand *rand,
+		  struct buf *out)
 {
 	const struct token_key *key = &k->key[0];
 	struct buf part = BUF_INIT;
@@ -372,7 +373,7 @@ void token_make(const struct token_keys *k, const struct token_claims *c, struct
 	buf_printf(&part, "\",\"scope\":\"device\",\"sub\":\"%016" PRIx64 "\"}", c->account);
 	base64url_put(out, part.data, part.len);
 	buf_release(&part);
-	sign_text_make(sig, out->data + start, out->len - start, &k->key[0].pair);
+	sign_text(sig, out->data + start, out->len - start, &k->key[0].pair);
 	buf_u8(out, '.');
 	base64url_put(out, sig, sizeof sig);
 }
@@ -381,12 +382,12 @@ void token_sign_text(const struct token_keys *k, const void *p, size_t n, struct
 {
 	uint8_t sig[SIGN_LEN];
 
-	sign_text_make(sig, p, n, &k->key[0].pair);
+	sign_text(sig, p, n, &k->key[0].pair);
 	buf_printf(out, "%s.", k->key[0].kid);
 	base64url_put(out, sig, sizeof sig);
 }
 
-bool token_text_ok(const struct token_keys *k, const void *p, size_t n, const char *sig)
+bool token_verify_text(const struct token_keys *k, const void *p, size_t n, const char *sig)
 {
 	const char *dot = strchr(sig, '.');
 	struct buf raw = BUF_INIT;
@@ -400,7 +401,7 @@ bool token_text_ok(const struct token_keys *k, const void *p, size_t n, const ch
 	for (i = 0; i < k->n && !valid; i++)
 		valid = strlen(k->key[i].kid) == (size_t)(dot - sig) &&
 			!memcmp(k->key[i].kid, sig, (size_t)(dot - sig)) &&
-			sign_text_ok(raw.data, p, n, k->key[i].pair.public);
+			sign_verify_text(raw.data, p, n, k->key[i].pair.public);
 	buf_release(&raw);
 	return valid;
 }
@@ -458,9 +459,9 @@ static const struct token_key *select_key(const struct token_keys *k, const json
 	return NULL;
 }
 
-static enum token_verdict validate_claims(const struct token_keys *k, const json_t *o,
-					  uint64_t now_s, struct token_claims *c,
-					  const char **reason)
+static enum token_status validate_claims(const struct token_keys *k, const json_t *o,
+					 uint64_t now_s, struct token_claims *c,
+					 const char **reason)
 {
 	uint64_t sub = get_subject(o), did, dep, exp, iat, nbf = 0;
 
@@ -498,13 +499,13 @@ static enum token_verdict validate_claims(const struct token_keys *k, const json
 	return TOKEN_OK;
 }
 
-static enum token_verdict verify_parts(const struct token_keys *k, const char *token, size_t len,
-				       uint64_t now_s, struct buf *scratch,
-				       struct token_claims *claims, const char **reason)
+static enum token_status verify_parts(const struct token_keys *k, const char *token, size_t len,
+				      uint64_t now_s, struct buf *scratch,
+				      struct token_claims *claims, const char **reason)
 {
 	const struct token_key *key;
 	const char *dot1, *dot2;
-	enum token_verdict status;
+	enum token_status status;
 	json_t *o;
 
 	dot1 = memchr(token, '.', len);
@@ -528,7 +529,7 @@ static enum token_verdict verify_parts(const struct token_keys *k, const char *t
 		*reason = "the token signature is malformed";
 		return TOKEN_INVALID;
 	}
-	if (!sign_text_ok(scratch->data, token, (size_t)(dot2 - token), key->pair.public)) {
+	if (!sign_verify_text(scratch->data, token, (size_t)(dot2 - token), key->pair.public)) {
 		*reason = "the token signature is invalid";
 		return TOKEN_INVALID;
 	}
@@ -542,11 +543,11 @@ static enum token_verdict verify_parts(const struct token_keys *k, const char *t
 	return status;
 }
 
-enum token_verdict token_verify(const struct token_keys *k, const char *token, size_t len,
-				uint64_t now_s, struct token_claims *claims, const char **reason)
+enum token_status token_verify(const struct token_keys *k, const char *token, size_t len,
+			       uint64_t now_s, struct token_claims *claims, const char **reason)
 {
 	struct buf scratch = BUF_INIT;
-	enum token_verdict v;
+	enum token_status v;
 
 	if (!len) {
 		*reason = "the token is missing";
@@ -583,7 +584,7 @@ char *token_issue(const char *key_file, uint64_t account, uint32_t device, uint3
 	c.epoch = device_epoch;
 	c.issued_s = clock_wall_ms(&clock_real) / 1000;
 	c.expires_s = c.issued_s + ttl_s;
-	token_make(k, &c, &rand_real, &b);
+	token_create(k, &c, &rand_real, &b);
 	buf_u8(&b, 0);
 	token_keys_free(k);
 	return (char *)buf_take(&b, &len);

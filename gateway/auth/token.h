@@ -37,14 +37,14 @@ struct token_claims {
 	uint64_t issued_s, expires_s;
 };
 
-enum token_verdict {
+enum token_status {
 	TOKEN_OK,
 	TOKEN_MISSING,
 	TOKEN_EXPIRED,
 	TOKEN_INVALID,
 };
 /* Returns the problem type for a failure: "token-missing", "token-expired" or "token-invalid". */
-const char *token_problem(enum token_verdict v);
+const char *token_problem(enum token_status v);
 
 struct token_keys;
 
@@ -64,23 +64,24 @@ unsigned token_keys_count(const struct token_keys *k);
 enum token_step { TOKEN_KEYS_ADD, TOKEN_KEYS_SWITCH, TOKEN_KEYS_RETIRE };
 
 /* Applies one rotation step and replaces the key file atomically. */
-int token_keys_change(const char *path, enum token_step step, struct rand *rand, struct err *e);
+int token_keys_rotate(const char *path, enum token_step step, struct rand *rand, struct err *e);
 
 /* Overrides TOKEN_ISSUER and TOKEN_AUDIENCE for issuing and verifying. Returns ERR_INVALID if a
  * name is empty, too long, or not representable in ASCII JSON without escapes. */
-int token_keys_names(struct token_keys *k, const char *issuer, const char *audience, struct err *e);
+int token_keys_set_names(struct token_keys *k, const char *issuer, const char *audience,
+			 struct err *e);
 
 /* Appends the public keys as a JWK Set. */
 void token_keys_jwks(const struct token_keys *k, struct buf *out);
 
 /* Appends a signed token to `out`, without a terminating NUL. */
-void token_make(const struct token_keys *k, const struct token_claims *c, struct rand *rand,
-		struct buf *out);
+void token_create(const struct token_keys *k, const struct token_claims *c, struct rand *rand,
+		  struct buf *out);
 
 /* Verifies a token at the Unix time now_s, allowing TOKEN_SKEW_S of clock skew. Fills `claims`
  * only on success. Sets *reason to a static message. */
-enum token_verdict token_verify(const struct token_keys *k, const char *token, size_t len,
-				uint64_t now_s, struct token_claims *claims, const char **reason);
+enum token_status token_verify(const struct token_keys *k, const char *token, size_t len,
+			       uint64_t now_s, struct token_claims *claims, const char **reason);
 
 /* Signs the text of a signed URL and appends KID "." SIGNATURE to `out`. For domain separation,
  * the text must begin with a line that names its purpose, be longer than 32 bytes, and contain
@@ -88,7 +89,7 @@ enum token_verdict token_verify(const struct token_keys *k, const char *token, s
 void token_sign_text(const struct token_keys *k, const void *p, size_t n, struct buf *out);
 
 /* Verifies a signature from token_sign_text(). */
-bool token_text_ok(const struct token_keys *k, const void *p, size_t n, const char *sig);
+bool token_verify_text(const struct token_keys *k, const void *p, size_t n, const char *sig);
 
 /* Issues a token directly from the key file, for offline tools. It is valid for ttl_s seconds
  * from now. Returns a string that the caller frees, or NULL with `e` set. */

@@ -16,10 +16,10 @@
 #define NONCE_LEN crypto_aead_chacha20poly1305_ietf_NPUBBYTES
 #define PLAINTEXT_LEN 12 /* u64 phone number, u32 Unix time in seconds */
 #define RAW_LEN (NONCE_LEN + PLAINTEXT_LEN + crypto_aead_chacha20poly1305_ietf_ABYTES)
-_Static_assert((RAW_LEN * 4 + 2) / 3 == TICKET_LEN,
+_Static_assert((RAW_LEN * 4 + 2) / 3 == VERIFICATION_TOKEN_LEN,
 	       "the text length must match the base64url encoding");
 
-struct ticket_key {
+struct verification_key {
 	uint8_t aead[32], number[OPRF_KEY], id[32], code[32];
 };
 
@@ -28,18 +28,18 @@ static void derive_key(uint8_t out[32], const uint8_t key[32], const char *label
 	crypto_generichash(out, 32, (const uint8_t *)label, strlen(label), key, 32);
 }
 
-int ticket_key_open(struct ticket_key **out, const char *path, bool create, struct rand *rand,
-		    struct err *e)
+int verification_key_open(struct verification_key **out, const char *path, bool create,
+			  struct rand *rand, struct err *e)
 {
 	uint8_t key[32];
-	struct ticket_key *k;
+	struct verification_key *k;
 
 	AN(sodium_init() >= 0);
-	if (secret_key(path, key, create, rand, e))
+	if (secret_load_key(path, key, create, rand, e))
 		return err_wrap(e, "registration.key");
 	k = xcalloc(1, sizeof *k);
 	derive_key(k->aead, key, "quipu/1 verification");
-	oprf_key(k->number, key, "quipu/1 number");
+	oprf_derive_key(k->number, key, "quipu/1 number");
 	derive_key(k->id, key, "quipu/1 verification-id");
 	derive_key(k->code, key, "quipu/1 code");
 	sodium_memzero(key, sizeof key);
@@ -47,32 +47,32 @@ int ticket_key_open(struct ticket_key **out, const char *path, bool create, stru
 	return 0;
 }
 
-void ticket_key_free(struct ticket_key *k)
+void verification_key_free(struct verification_key *k)
 {
 	if (k)
 		sodium_memzero(k, sizeof *k);
 	free(k);
 }
 
-void ticket_number_key(const struct ticket_key *k, uint8_t out[32])
+void verification_oprf_key(const struct verification_key *k, uint8_t out[32])
 {
 	memcpy(out, k->number, OPRF_KEY);
 }
 
-static void derive_number_tag(const struct ticket_key *k, struct ticket *t)
+static void derive_number_tag(const struct verification_key *k, struct verification_token *t)
 {
 	uint8_t out[OPRF_OUTPUT];
 	char text[PHONE_MAX];
 
-	phone_text(t->digits, text);
+	phone_format(t->digits, text);
 	AN(oprf(k->number, text, strlen(text), out));
 	memcpy(t->tag, out, sizeof t->tag);
-	memcpy(t->cover, out + sizeof t->tag, sizeof t->cover);
+	memcpy(t->mask, out + sizeof t->tag, sizeof t->mask);
 	sodium_memzero(out, sizeof out);
 }
 
-void ticket_make(const struct ticket_key *k, uint64_t digits, uint64_t now_s, struct rand *rand,
-		 char out[TICKET_LEN + 1])
+void verification_token_create(const struct verification_key *k, uint64_t digits, uint64_t now_s,
+			       struct rand *rand, char out[VERIFICATION_TOKEN_LEN + 1])
 {
 	uint8_t raw[RAW_LEN], in[PLAINTEXT_LEN];
 	struct buf b = BUF_INIT;
@@ -83,26 +83,27 @@ void ticket_make(const struct ticket_key *k, uint64_t digits, uint64_t now_s, st
 	crypto_aead_chacha20poly1305_ietf_encrypt(raw + NONCE_LEN, NULL, in, PLAINTEXT_LEN, NULL, 0,
 						  NULL, raw, k->aead);
 	base64url_put(&b, raw, RAW_LEN);
-	memcpy(out, b.data, TICKET_LEN);
-	out[TICKET_LEN] = 0;
+	memcpy(out, b.data, VERIFICATION_TOKEN_LEN);
+	out[VERIFICATION_TOKEN_LEN] = 0;
 	buf_release(&b);
 }
 
-bool ticket_open(const struct ticket_key *k, const char *text, uint64_t now_s, struct ticket *t)
+bool verification_token_decrypt(const struct verification_key *k, const char *text, uint64_t now_s,
+				struct verification_token *t)
 {
 	struct buf b = BUF_INIT;
 	uint8_t in[PLAINTEXT_LEN];
 	uint64_t issued_s;
 	bool valid;
 
-	valid = strlen(text) == TICKET_LEN && base64url_get(&b, text, TICKET_LEN) &&
-		b.len == RAW_LEN &&
+	valid = strlen(text) == VERIFICATION_TOKEN_LEN &&
+		base64url_get(&b, text, VERIFICATION_TOKEN_LEN) && b.len == RAW_LEN &&
 		!crypto_aead_chacha20poly1305_ietf_decrypt(in, NULL, NULL, b.data + NONCE_LEN,
 							   RAW_LEN - NONCE_LEN, NULL, 0, b.data,
 							   k->aead);
 	if (valid) {
 		issued_s = get_u32(in + 8);
-		valid = issued_s <= now_s + 60 && issued_s + TICKET_MAX_S > now_s;
+		valid = issued_s <= now_s + 60 && issued_s + VERIFICATION_TTL_S > now_s;
 		t->digits = get_u64(in);
 		derive_number_tag(k, t);
 		crypto_generichash(t->id, 16, b.data, RAW_LEN, k->id, 32);
@@ -111,13 +112,13 @@ bool ticket_open(const struct ticket_key *k, const char *text, uint64_t now_s, s
 	return valid;
 }
 
-void ticket_code(const struct ticket_key *k, const struct ticket *t,
-		 const char code[TICKET_CODE_LEN], uint8_t out[32])
+void verification_hash_code(const struct verification_key *k, const struct verification_token *t,
+			    const char code[VERIFICATION_CODE_LEN], uint8_t out[32])
 {
-	uint8_t in[16 + TICKET_CODE_LEN];
+	uint8_t in[16 + VERIFICATION_CODE_LEN];
 
 	memcpy(in, t->id, 16);
-	memcpy(in + 16, code, TICKET_CODE_LEN);
+	memcpy(in + 16, code, VERIFICATION_CODE_LEN);
 	crypto_generichash(out, 32, in, sizeof in, k->code, 32);
 	sodium_memzero(in, sizeof in);
 }

@@ -16,38 +16,40 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define TICKET_LEN 54 /* base64url of a 12-byte nonce, 12 bytes of ciphertext and a 16-byte MAC */
-#define TICKET_MAX_S 3600 /* lifetime of a token */
-#define TICKET_CODE_LEN 6
+#define VERIFICATION_TOKEN_LEN \
+	54 /* base64url of a 12-byte nonce, 12 bytes of ciphertext and a 16-byte MAC */
+#define VERIFICATION_TTL_S 3600 /* lifetime of a token */
+#define VERIFICATION_CODE_LEN 6
 
-struct ticket_key;
+struct verification_key;
 
-struct ticket {
-	uint64_t digits;  /* the phone number */
-	uint8_t tag[16];  /* first part of the number's OPRF output */
-	uint8_t cover[8]; /* next part, which masks the account ID in the discovery directory */
-	uint8_t id[16];	  /* identifies the verification at the shard */
+struct verification_token {
+	uint64_t digits; /* the phone number */
+	uint8_t tag[16]; /* first part of the number's OPRF output */
+	uint8_t mask[8]; /* next part, which masks the account ID in the discovery directory */
+	uint8_t id[16];	 /* identifies the verification at the shard */
 };
 
 /* Loads the key file. If `create` is set, a missing file is created. */
-int ticket_key_open(struct ticket_key **out, const char *path, bool create, struct rand *rand,
-		    struct err *e);
+int verification_key_open(struct verification_key **out, const char *path, bool create,
+			  struct rand *rand, struct err *e);
 
 /* Wipes and frees the key. Accepts NULL. */
-void ticket_key_free(struct ticket_key *k);
+void verification_key_free(struct verification_key *k);
 
 /* Writes a NUL-terminated token for a phone number. now_s is the Unix time. */
-void ticket_make(const struct ticket_key *k, uint64_t digits, uint64_t now_s, struct rand *rand,
-		 char out[TICKET_LEN + 1]);
+void verification_token_create(const struct verification_key *k, uint64_t digits, uint64_t now_s,
+			       struct rand *rand, char out[VERIFICATION_TOKEN_LEN + 1]);
 
 /* Decrypts a token. Returns false if it is malformed, forged or expired. */
-bool ticket_open(const struct ticket_key *k, const char *text, uint64_t now_s, struct ticket *t);
+bool verification_token_decrypt(const struct verification_key *k, const char *text, uint64_t now_s,
+				struct verification_token *t);
 
 /* Copies the secret OPRF key. The caller wipes the copy after use. */
-void ticket_number_key(const struct ticket_key *k, uint8_t out[32]);
+void verification_oprf_key(const struct verification_key *k, uint8_t out[32]);
 
 /* Computes a keyed hash of `code` that is bound to the verification `t`. */
-void ticket_code(const struct ticket_key *k, const struct ticket *t,
-		 const char code[TICKET_CODE_LEN], uint8_t out[32]);
+void verification_hash_code(const struct verification_key *k, const struct verification_token *t,
+			    const char code[VERIFICATION_CODE_LEN], uint8_t out[32]);
 
 #endif

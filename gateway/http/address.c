@@ -59,8 +59,8 @@ bool http_client_is_private(struct http_req *r)
 
 	/* Forwarding information that was not evaluated indicates an untrusted proxy,
 	 * whose private address reveals nothing about its client. */
-	if (chain.relayed || (!chain.entries && http_field(r, FORWARDED_FOR)) ||
-	    http_field(r, "Forwarded"))
+	if (chain.relayed || (!chain.entries && http_header(r, FORWARDED_FOR)) ||
+	    http_header(r, "Forwarded"))
 		return false;
 	return ipaddr_is_private(&chain.client);
 }
@@ -68,13 +68,13 @@ bool http_client_is_private(struct http_req *r)
 bool http_admit_proxied(struct http_req *r, const char *path)
 {
 	struct admit *admit = r->env->admit;
-	struct peer *p = http_peer(r);
+	struct http_conn *p = http_conn_of(r);
 	struct in6_addr a = connection_address(r);
 
 	if (!p || !admit_hides_client(admit, &a))
 		return true; /* the listener has charged the client */
 	/* An upgrade takes the connection out of the proxy's pool, so it always counts. */
-	if (p->charged && !http_field(r, "Upgrade"))
+	if (p->charged && !http_header(r, "Upgrade"))
 		return true;
 	a = resolve_client(r).client;
 	/* A rate-limited health check would take this node out of service. */

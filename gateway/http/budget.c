@@ -21,10 +21,10 @@
 #define DELAY_STEP_MS 20
 
 /* Two expiring sets of devices, kept in the rate limiter's bounded table. */
-static const struct limit checked_devices = { "checked-devices", 1, 2000 };
-static const struct limit removed_devices = { "removed-devices", 1, 86400000 };
+static const struct rate_limit checked_devices = { "checked-devices", 1, 2000 };
+static const struct rate_limit removed_devices = { "removed-devices", 1, 86400000 };
 
-static const struct limit prompt_rejections = { "prompt-rejections", 100, 100 };
+static const struct rate_limit prompt_rejections = { "prompt-rejections", 100, 100 };
 
 struct http_usage {
 	uint64_t key;
@@ -55,26 +55,26 @@ static void release_usage(struct http *h, struct http_usage **u)
 
 uint64_t http_client(const struct http_req *r)
 {
-	return http_peer(r)->sched.client->key;
+	return http_conn_of(r)->sched.client->key;
 }
 
 void http_report_buffers(struct http_req *r)
 {
-	sched_set_buffered(&r->env->io->sched, &http_peer(r)->sched,
-			   r->reserved + r->keep.cap + r->reply.cap +
+	sched_set_buffered(&r->env->io->sched, &http_conn_of(r)->sched,
+			   r->reserved + r->saved.cap + r->reply.cap +
 				   (r->delayed ? MHD_MEMORY : 0) +
-				   (r->transfers || r->part ? HTTP_BLOCK : 0));
+				   (r->transfers || r->on_data ? HTTP_BLOCK : 0));
 }
 
-static void on_device_checked(struct route_call *c, int err, const struct result *res)
+static void on_device_checked(struct router_call *c, int err, const struct result *res)
 {
 	const uint64_t device[] = { c->query.account, c->query.device };
 	struct http *h = c->arg;
 
 	if (!err && res->status == ST_DEVICE_REMOVED)
-		limits_take(h->env->limits, &removed_devices, device, sizeof device,
-			    clock_ms(h->env->io->clock), NULL);
-	route_put(h->env->route, c);
+		rate_limit_take(h->env->limits, &removed_devices, device, sizeof device,
+				clock_ms(h->env->io->clock), NULL);
+	router_free(h->env->router, c);
 }
 
 /* Handlers charge the account's rate limits before the shard rejects a removed device. To
@@ -83,13 +83,13 @@ static bool device_is_known_removed(struct http *h, const struct token_claims *c
 {
 	const uint64_t device[] = { claims->account, claims->device };
 	uint64_t now_ms = clock_ms(h->env->io->clock);
-	struct route_call *c;
+	struct router_call *c;
 
-	if (limits_exhausted(h->env->limits, &removed_devices, device, sizeof device, now_ms))
+	if (rate_limit_exhausted(h->env->limits, &removed_devices, device, sizeof device, now_ms))
 		return true;
-	if (limits_take(h->env->limits, &checked_devices, device, sizeof device, now_ms, NULL))
+	if (rate_limit_take(h->env->limits, &checked_devices, device, sizeof device, now_ms, NULL))
 		return false;
-	c = route_get(h->env->route);
+	c = router_alloc(h->env->router);
 	if (c) {
 		c->id = claims->account;
 		c->cb = on_device_checked;
@@ -97,7 +97,7 @@ static bool device_is_known_removed(struct http *h, const struct token_claims *c
 		c->query = (struct query){ .type = QUERY_ACCOUNT,
 					   .account = claims->account,
 					   .device = claims->device };
-		route_query(h->env->route, c);
+		router_query(h->env->router, c);
 	}
 	return false;
 }
@@ -112,7 +112,7 @@ bool http_admit_device(struct http_req *r)
 		http_problem_status(r, ST_DEVICE_REMOVED);
 		return false;
 	}
-	sched_assign(&r->env->io->sched, &http_peer(r)->sched, r->claims.account);
+	sched_assign(&r->env->io->sched, &http_conn_of(r)->sched, r->claims.account);
 	r->usage = acquire_usage(r->server, xxh3(device, sizeof device));
 	r->usage->body_bytes += r->reserved;
 	/* A stolen token must not be able to block the signed request that revokes it. */
@@ -128,7 +128,7 @@ bool http_reserve_body(struct http_req *r)
 		/* The last body may overshoot, so that one of any permitted size fits. */
 		if (r->length > HTTP_BODY_SMALL &&
 		    (r->usage->body_bytes >= DEVICE_BODY_BYTES_MAX ||
-		     !sched_may_buffer(&r->env->io->sched, &http_peer(r)->sched, r->length))) {
+		     !sched_may_buffer(&r->env->io->sched, &http_conn_of(r)->sched, r->length))) {
 			http_rate_limited(r, "request-bodies", RETRY_MS);
 			return false;
 		}
@@ -186,18 +186,19 @@ bool http_delay_rejection(struct http_req *r)
 	uint64_t delay_ms = r->env->conf->gateway.reject_delay_ms;
 
 	if (r->delayed || !delay_ms || r->server->closing ||
-	    !limits_take(r->env->limits, &prompt_rejections, &client, sizeof client, now_ms, NULL))
+	    !rate_limit_take(r->env->limits, &prompt_rejections, &client, sizeof client, now_ms,
+			     NULL))
 		return false;
 	r->delayed = true;
-	if (r->drop) /* a rejected upload must not keep its files and its lock while it waits */
-		r->drop(r);
-	r->drop = NULL;
+	if (r->cleanup) /* a rejected upload must not keep its files and its lock while it waits */
+		r->cleanup(r);
+	r->cleanup = NULL;
 	http_release_budget(r);
 	http_report_buffers(r);
 	metric_add(M_REJECTIONS_DELAYED, 1);
 	/* Jitter spreads out the reconnections, and rounding lets requests share a wake-up. */
 	delay_ms += rand_below(r->env->io->rand, delay_ms) + DELAY_STEP_MS;
-	http_later(r, delay_ms - (now_ms + delay_ms) % DELAY_STEP_MS, http_wake);
+	http_set_timer(r, delay_ms - (now_ms + delay_ms) % DELAY_STEP_MS, http_resume);
 	return true;
 }
 
@@ -206,10 +207,10 @@ bool http_delay_rejection(struct http_req *r)
  * discards pipelined requests, and gateway.connect_burst limits new connections. */
 void http_auth_failed(struct http_req *r, const char *detail)
 {
-	const struct limit failures = { "auth-failures",
-					(uint32_t)r->env->conf->gateway.auth_failures, 1000 };
-	uint64_t wait_ms = limits_take(r->env->limits, &failures, &http_peer(r)->address, 8,
-				       http_now_ms(r), NULL);
+	const struct rate_limit failures = { "auth-failures",
+					     (uint32_t)r->env->conf->gateway.auth_failures, 1000 };
+	uint64_t wait_ms = rate_limit_take(r->env->limits, &failures, &http_conn_of(r)->address, 8,
+					   http_now_ms(r), NULL);
 
 	if (!wait_ms) {
 		http_problem(r, 401, "token-invalid", "The token was rejected", detail);

@@ -18,23 +18,23 @@
 
 #define READ_LOW_WATER (16u << 10) /* bytes that must be readable before the poll fires */
 
-void http_body_past(struct http_req *r, void (*transfer)(struct http_req *r))
+void http_enable_direct_body(struct http_req *r, void (*transfer)(struct http_req *r))
 {
-	r->pass = transfer;
+	r->transfer = transfer;
 }
 
-bool http_goes_past(struct http_req *r)
+bool http_direct_applies(struct http_req *r)
 {
-	return r->pass && !r->status && r->length >= r->got + HTTP_PAST_MIN;
+	return r->transfer && !r->status && r->length >= r->received + HTTP_DIRECT_MIN;
 }
 
-enum MHD_Result http_past(struct http_req *r)
+enum MHD_Result http_direct_begin(struct http_req *r)
 {
-	enum MHD_Result rv = http_wait(r);
+	enum MHD_Result rv = http_suspend(r);
 
-	r->past = true;
-	r->left = r->length - r->got;
-	r->pass(r);
+	r->direct = true;
+	r->remaining = r->length - r->received;
+	r->transfer(r);
 	return rv;
 }
 
@@ -44,7 +44,7 @@ static bool send_header(struct http_req *r)
 	struct buf b = BUF_INIT;
 	ssize_t n;
 
-	http_answer_text(r, &b);
+	http_serialize_response(r, &b);
 	do
 		n = send(http_socket(r), b.data, b.len, MSG_NOSIGNAL | MSG_DONTWAIT | MSG_MORE);
 	while (n < 0 && errno == EINTR);
@@ -53,24 +53,24 @@ static bool send_header(struct http_req *r)
 	return !n;
 }
 
-void http_reply_past(struct http_req *r, unsigned status, const char *type, uint64_t len,
-		     void (*transfer)(struct http_req *r))
+void http_reply_direct(struct http_req *r, unsigned status, const char *type, uint64_t len,
+		       void (*transfer)(struct http_req *r))
 {
 	AN(r->suspended && !r->status && !r->stream && len);
 	r->status = status;
 	r->type = type;
-	r->fill_len = r->left = len;
-	r->pass = transfer;
-	r->past = r->queued = true;
+	r->fill_len = r->remaining = len;
+	r->transfer = transfer;
+	r->direct = r->queued = true;
 	if (send_header(r))
 		transfer(r);
 	else
-		http_wake(r);
+		http_resume(r);
 }
 
 int http_socket(const struct http_req *r)
 {
-	return http_peer(r)->fd;
+	return http_conn_of(r)->fd;
 }
 
 /* ---- waiting for the client -------------------------------------------------------------- */
@@ -80,7 +80,7 @@ static void on_closed(uv_handle_t *h)
 	free(h);
 }
 
-void http_past_free(struct http_req *r)
+void http_direct_free(struct http_req *r)
 {
 	if (r->poll)
 		uv_close(r->poll, on_closed);
@@ -90,22 +90,22 @@ void http_past_free(struct http_req *r)
 static void on_ready(uv_poll_t *poll, int status, int events)
 {
 	struct http_req *r = poll->data;
-	struct peer *p = http_peer(r);
+	struct http_conn *p = http_conn_of(r);
 	uint64_t now_ms = http_now_ms(r);
 
 	(void)status; /* the next read or write reports the error */
 	(void)events;
 	uv_poll_stop(poll);
-	r->left_ms = p->deadline_ms > now_ms ? p->deadline_ms - now_ms : 1;
+	r->timeout_ms = p->deadline_ms > now_ms ? p->deadline_ms - now_ms : 1;
 	p->deadline_ms = UINT64_MAX;
-	r->pass(r);
+	r->transfer(r);
 }
 
 /* Polls the socket. The client's timeout runs only during this wait. */
 static void wait_for_socket(struct http_req *r)
 {
-	int low = r->left < READ_LOW_WATER ? (int)r->left : (int)READ_LOW_WATER;
-	struct peer *p = http_peer(r);
+	int low = r->remaining < READ_LOW_WATER ? (int)r->remaining : (int)READ_LOW_WATER;
+	struct http_conn *p = http_conn_of(r);
 	uv_poll_t *poll = r->poll;
 
 	/* Best effort: the option has no effect on the TLS proxy's socket pair. */
@@ -116,21 +116,21 @@ static void wait_for_socket(struct http_req *r)
 		poll->data = r;
 		r->poll = poll;
 	}
-	p->deadline_ms = http_now_ms(r) + r->left_ms;
+	p->deadline_ms = http_now_ms(r) + r->timeout_ms;
 	uv_poll_start(poll, r->status ? UV_WRITABLE : UV_READABLE, on_ready);
 }
 
-void http_passed(struct http_req *r, uint64_t n, bool disconnected)
+void http_transferred(struct http_req *r, uint64_t n, bool disconnected)
 {
-	AN(r->past && n <= r->left);
-	r->left -= n;
-	r->left_ms += n * 1000 / HTTP_RATE_MIN;
-	if (r->left_ms > IO_BODY_TIMEOUT_MS)
-		r->left_ms = IO_BODY_TIMEOUT_MS;
-	if (!r->left && !r->status)
-		r->end(r);
-	else if (disconnected || !r->left)
-		http_wake(r);
+	AN(r->direct && n <= r->remaining);
+	r->remaining -= n;
+	r->timeout_ms += n * 1000 / HTTP_RATE_MIN;
+	if (r->timeout_ms > IO_BODY_TIMEOUT_MS)
+		r->timeout_ms = IO_BODY_TIMEOUT_MS;
+	if (!r->remaining && !r->status)
+		r->on_end(r);
+	else if (disconnected || !r->remaining)
+		http_resume(r);
 	else
 		wait_for_socket(r);
 }
@@ -138,14 +138,14 @@ void http_passed(struct http_req *r, uint64_t n, bool disconnected)
 /* ---- completion -------------------------------------------------------------------------- */
 
 /* The socket buffer is empty at this point, so a single write suffices for the response. */
-void http_past_end(struct http_req *r)
+void http_direct_end(struct http_req *r)
 {
-	struct peer *p = http_peer(r);
+	struct http_conn *p = http_conn_of(r);
 	struct buf b = BUF_INIT;
 
-	http_past_free(r);
+	http_direct_free(r);
 	if (r->status && !r->queued) {
-		http_answer_text(r, &b);
+		http_serialize_response(r, &b);
 		while (send(p->fd, b.data, b.len, MSG_NOSIGNAL | MSG_DONTWAIT) < 0 &&
 		       errno == EINTR)
 			;

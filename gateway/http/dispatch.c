@@ -13,7 +13,7 @@ static enum MHD_Result on_field(void *cls, enum MHD_ValueKind kind, const char *
 				size_t name_len, const char *value, size_t value_len)
 {
 	(void)kind;
-	head_field(cls, name, name_len, value, value_len);
+	header_check_field(cls, name, name_len, value, value_len);
 	return MHD_YES;
 }
 
@@ -80,8 +80,8 @@ static const struct http_route *find_route(struct http_req *r, const char *metho
 {
 	const struct http_route *t = match_route(r, method, path);
 
-	r->head = strcmp(method, "HEAD") == 0;
-	return t || !r->head ? t : match_route(r, "GET", path);
+	r->is_head = strcmp(method, "HEAD") == 0;
+	return t || !r->is_head ? t : match_route(r, "GET", path);
 }
 
 /* Responds with 405 if the path has routes for other methods, and with 404 otherwise. */
@@ -100,7 +100,7 @@ static void reject_unmatched(struct http_req *r, const char *path)
 	}
 	if (allowed.len) {
 		buf_u8(&allowed, 0);
-		http_say(r, "Allow", "%s", (char *)allowed.data);
+		http_set_header(r, "Allow", "%s", (char *)allowed.data);
 		http_problem(r, 405, "method-not-allowed",
 			     "The resource does not support this method", NULL);
 	} else {
@@ -118,11 +118,11 @@ static bool is_json(const char *type)
 	       (type[n] == 0 || type[n] == ';' || type[n] == ' ');
 }
 
-bool http_bearer(struct http_req *r)
+bool http_authenticate(struct http_req *r)
 {
-	const char *auth = http_field(r, MHD_HTTP_HEADER_AUTHORIZATION);
+	const char *auth = http_header(r, MHD_HTTP_HEADER_AUTHORIZATION);
 	const char *reason = "the request has no bearer token";
-	enum token_verdict v = TOKEN_MISSING;
+	enum token_status v = TOKEN_MISSING;
 
 	if (auth && strncasecmp(auth, "Bearer ", 7) == 0)
 		v = token_verify(r->env->keys, auth + 7, strlen(auth + 7), http_wall_ms(r) / 1000,
@@ -157,16 +157,16 @@ static void reject_large_body(struct http_req *r)
  * error. */
 static bool check_body_headers(struct http_req *r)
 {
-	const char *length = http_field(r, MHD_HTTP_HEADER_CONTENT_LENGTH);
+	const char *length = http_header(r, MHD_HTTP_HEADER_CONTENT_LENGTH);
 	bool stream = r->route->body == HTTP_STREAM;
 
 	r->length = length ? strtoull(length, NULL, 10) : 0;
-	if (http_field(r, "Transfer-Encoding") || (r->route->body && !stream && !length))
+	if (http_header(r, "Transfer-Encoding") || (r->route->body && !stream && !length))
 		http_problem(r, 411, "length-required",
 			     "The request requires a Content-Length header", NULL);
 	else if (r->length > http_body_max(r->route))
 		reject_large_body(r);
-	else if (r->route->body && !stream && !is_json(http_field(r, "Content-Type")))
+	else if (r->route->body && !stream && !is_json(http_header(r, "Content-Type")))
 		http_problem(r, 415, "media-type", "The Content-Type must be application/json",
 			     NULL);
 	return !r->status;
@@ -178,18 +178,19 @@ static bool header_too_large(const struct http_req *r)
 	const union MHD_ConnectionInfo *info =
 		MHD_get_connection_info(r->mc, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
 
-	return info && info->header_size > HEAD_MAX;
+	return info && info->header_size > HTTP_HEADER_MAX;
 }
 
-void http_head(struct http_req *r, const char *url, const char *method, const char *version)
+void http_process_header(struct http_req *r, const char *url, const char *method,
+			 const char *version)
 {
 	const char *reason;
-	struct head h;
+	struct header_check h;
 
-	head_begin(&h, method, version, r->target, r->target_len);
+	header_check_begin(&h, method, version, r->target, r->target_len);
 	MHD_get_connection_values_n(r->mc, MHD_HEADER_KIND, on_field, &h);
-	reason = head_end(&h);
-	r->v10 = h.v10;
+	reason = header_check_end(&h);
+	r->http_1_0 = h.http_1_0;
 	if (header_too_large(r)) {
 		r->close = true;
 		http_problem(r, 431, "bad-request", "Malformed request header",
@@ -205,14 +206,14 @@ void http_head(struct http_req *r, const char *url, const char *method, const ch
 		return;
 	r->route = find_route(r, method, url);
 	if (!r->route) {
-		r->close = http_field(r, MHD_HTTP_HEADER_CONTENT_LENGTH) ||
-			   http_field(r, "Transfer-Encoding");
+		r->close = http_header(r, MHD_HTTP_HEADER_CONTENT_LENGTH) ||
+			   http_header(r, "Transfer-Encoding");
 		reject_unmatched(r, url);
 		return;
 	}
 	if (!check_body_headers(r))
 		r->close = true;
-	else if (r->route->bearer && !http_bearer(r))
+	else if (r->route->bearer && !http_authenticate(r))
 		/* Do not read the body of an unauthenticated request. */
 		r->close |= r->length > 0;
 	else if (r->route->body != HTTP_STREAM && !http_reserve_body(r))

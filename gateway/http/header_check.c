@@ -51,7 +51,7 @@ static const char *check_target(const char *p, size_t n)
 
 	if (n == 0 || p[0] != '/')
 		return "the request target is not an absolute path";
-	if (n > HEAD_TARGET_MAX)
+	if (n > HTTP_TARGET_MAX)
 		return "the request target is too long";
 	for (i = 1; i < n; i++) {
 		unsigned char c = (unsigned char)p[i];
@@ -85,20 +85,20 @@ static const char *check_target(const char *p, size_t n)
 	return !query && is_dot_segment(dots) ? "the request target contains a dot segment" : NULL;
 }
 
-void head_begin(struct head *h, const char *method, const char *version, const char *target,
-		size_t target_len)
+void header_check_begin(struct header_check *h, const char *method, const char *version,
+			const char *target, size_t target_len)
 {
 	memset(h, 0, sizeof *h);
 	if (!is_token(method, strlen(method)) || strlen(method) > 16)
-		h->why = "the request method is invalid";
+		h->error = "the request method is invalid";
 	else if (strcmp(version, "HTTP/1.1") == 0)
-		h->v10 = false;
+		h->http_1_0 = false;
 	else if (strcmp(version, "HTTP/1.0") == 0)
-		h->v10 = true;
+		h->http_1_0 = true;
 	else
-		h->why = "the HTTP version is not recognized";
-	if (!h->why)
-		h->why = check_target(target, target_len);
+		h->error = "the HTTP version is not recognized";
+	if (!h->error)
+		h->error = check_target(target, target_len);
 }
 
 enum unique_field {
@@ -151,7 +151,7 @@ static const char *check_unique_field(enum unique_field s, const char *p, size_t
 		for (i = 0; i < n; i++)
 			if (p[i] < '0' || p[i] > '9')
 				return "the Content-Length header is malformed";
-		return n > 0 && n <= HEAD_LENGTH_DIGITS_MAX ?
+		return n > 0 && n <= HTTP_LENGTH_DIGITS_MAX ?
 			       NULL :
 			       "the Content-Length header is malformed";
 	case ENCODING:
@@ -163,27 +163,27 @@ static const char *check_unique_field(enum unique_field s, const char *p, size_t
 	}
 }
 
-void head_field(struct head *h, const char *name, size_t name_len, const char *value,
-		size_t value_len)
+void header_check_field(struct header_check *h, const char *name, size_t name_len,
+			const char *value, size_t value_len)
 {
 	size_t i;
 	unsigned s;
 
-	if (h->why)
+	if (h->error)
 		return;
-	if (++h->fields > HEAD_FIELDS_MAX) {
-		h->why = "the request has too many header fields";
+	if (++h->fields > HTTP_FIELDS_MAX) {
+		h->error = "the request has too many header fields";
 		return;
 	}
 	if (!is_token(name, name_len)) {
-		h->why = "a header field name is invalid";
+		h->error = "a header field name is invalid";
 		return;
 	}
 	for (i = 0; i < value_len; i++) {
 		unsigned char c = (unsigned char)value[i];
 
 		if ((c < 0x20 && c != '\t') || c == 0x7f) {
-			h->why = "a header field contains a control character";
+			h->error = "a header field contains a control character";
 			return;
 		}
 	}
@@ -192,24 +192,24 @@ void head_field(struct head *h, const char *name, size_t name_len, const char *v
 		    strncasecmp(unique_fields[s], name, name_len) != 0)
 			continue;
 		if (h->seen & 1u << s) {
-			h->why = "a header field that must be unique appears twice";
+			h->error = "a header field that must be unique appears twice";
 			return;
 		}
 		h->seen |= 1u << s;
-		h->why = check_unique_field((enum unique_field)s, value, value_len);
+		h->error = check_unique_field((enum unique_field)s, value, value_len);
 		return;
 	}
 }
 
-const char *head_end(const struct head *h)
+const char *header_check_end(const struct header_check *h)
 {
-	if (h->why)
-		return h->why;
-	if (!h->v10 && !(h->seen & 1u << HOST))
+	if (h->error)
+		return h->error;
+	if (!h->http_1_0 && !(h->seen & 1u << HOST))
 		return "the Host header is missing";
 	if (h->seen & 1u << ENCODING && h->seen & 1u << LENGTH)
 		return "Content-Length and Transfer-Encoding must not be used together";
-	if (h->seen & 1u << ENCODING && h->v10)
+	if (h->seen & 1u << ENCODING && h->http_1_0)
 		return "Transfer-Encoding is not allowed in HTTP/1.0";
 	return NULL;
 }
@@ -255,7 +255,8 @@ static bool copy_word(char out[24], const char *p, size_t n)
 	return true;
 }
 
-static const char *check_request_line(struct head *h, const char *p, size_t n, unsigned *status)
+static const char *check_request_line(struct header_check *h, const char *p, size_t n,
+				      unsigned *status)
 {
 	const char *first = memchr(p, ' ', n), *second = NULL;
 	char method[24], version[24];
@@ -275,11 +276,11 @@ static const char *check_request_line(struct head *h, const char *p, size_t n, u
 		*status = 505;
 		return "only HTTP/1.0 and HTTP/1.1 are supported";
 	}
-	head_begin(h, method, version, first + 1, target_len);
-	return h->why;
+	header_check_begin(h, method, version, first + 1, target_len);
+	return h->error;
 }
 
-static const char *check_field_line(struct head *h, const char *p, size_t n)
+static const char *check_field_line(struct header_check *h, const char *p, size_t n)
 {
 	const char *colon = memchr(p, ':', n), *end = p + n, *value;
 
@@ -292,15 +293,15 @@ static const char *check_field_line(struct head *h, const char *p, size_t n)
 		value++;
 	while (end > value && (end[-1] == ' ' || end[-1] == '\t'))
 		end--;
-	head_field(h, p, (size_t)(colon - p), value, (size_t)(end - value));
-	return h->why;
+	header_check_field(h, p, (size_t)(colon - p), value, (size_t)(end - value));
+	return h->error;
 }
 
 static const char *check_lines(const char *p, const char *end, unsigned *status)
 {
 	static const char bare_line_feed[] =
 		"a header line ends in a line feed without a carriage return";
-	struct head h = { 0 };
+	struct header_check h = { 0 };
 	const char *line, *reason;
 	size_t n;
 
@@ -311,26 +312,26 @@ static const char *check_lines(const char *p, const char *end, unsigned *status)
 		if (!next_line(&p, end, &line, &n))
 			return bare_line_feed;
 		if (n == 0)
-			return head_end(&h);
+			return header_check_end(&h);
 		reason = check_field_line(&h, line, n);
 	}
 	return reason;
 }
 
-enum head_state head_look(const char *p, size_t n, unsigned *status, const char **reason)
+enum header_result header_check_raw(const char *p, size_t n, unsigned *status, const char **reason)
 {
 	/* Ignore one leading empty line (RFC 9112 section 2.2). */
 	size_t start = n >= 2 && p[0] == '\r' && p[1] == '\n' ? 2 : 0, end;
 
-	end = find_header_end(p, start, n < HEAD_MAX ? n : HEAD_MAX);
+	end = find_header_end(p, start, n < HTTP_HEADER_MAX ? n : HTTP_HEADER_MAX);
 	*status = 400;
 	if (!end) {
-		if (n < HEAD_MAX)
-			return HEAD_PART;
+		if (n < HTTP_HEADER_MAX)
+			return HEADER_INCOMPLETE;
 		*status = 431;
 		*reason = "the request header is too long";
-		return HEAD_BAD;
+		return HEADER_INVALID;
 	}
 	*reason = check_lines(p + start, p + end, status);
-	return *reason ? HEAD_BAD : HEAD_GOOD;
+	return *reason ? HEADER_INVALID : HEADER_VALID;
 }

@@ -46,12 +46,12 @@ static void on_resume(struct sched_conn *sc);
 /* The library notices the shutdown and frees the connection. */
 static void on_evict(struct sched_conn *sc)
 {
-	shutdown(container_of(sc, struct peer, sched)->fd, SHUT_RDWR);
+	shutdown(container_of(sc, struct http_conn, sched)->fd, SHUT_RDWR);
 }
 
 static const struct sched_ops http_sched_ops = { on_resume, on_evict };
 
-static struct peer *conn_of(struct MHD_Connection *mc)
+static struct http_conn *conn_of(struct MHD_Connection *mc)
 {
 	const union MHD_ConnectionInfo *i =
 		MHD_get_connection_info(mc, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
@@ -59,7 +59,7 @@ static struct peer *conn_of(struct MHD_Connection *mc)
 	return i ? i->socket_context : NULL;
 }
 
-struct peer *http_peer(const struct http_req *r)
+struct http_conn *http_conn_of(const struct http_req *r)
 {
 	return conn_of(r->mc);
 }
@@ -68,7 +68,7 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 			  enum MHD_ConnectionNotificationCode event)
 {
 	struct http *h = cls;
-	struct peer *p = *ctx;
+	struct http_conn *p = *ctx;
 
 	if (event == MHD_CONNECTION_NOTIFY_STARTED) {
 		const union MHD_ConnectionInfo *from =
@@ -80,14 +80,14 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 		p->h = h;
 		p->fd = MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
 		p->deadline_ms = clock_ms(h->env->io->clock) + IO_HEADER_TIMEOUT_MS;
-		list_append(&h->peers, &p->link);
-		h->n_peers++;
+		list_append(&h->conns, &p->link);
+		h->n_conns++;
 		io_socket_opened(h->env->io);
 		*ctx = p;
 	} else if (p) {
 		list_remove(&p->link);
 		sched_remove(&h->env->io->sched, &p->sched);
-		h->n_peers--;
+		h->n_conns--;
 		io_socket_closed(h->env->io);
 		tls_proxy_backend_closed(h->tls_proxy, p->fd);
 		free(p);
@@ -99,7 +99,7 @@ static void *on_target(void *cls, const char *uri, struct MHD_Connection *mc)
 {
 	struct http *h = cls;
 	struct http_req *r = xcalloc(1, sizeof *r);
-	struct peer *p = conn_of(mc);
+	struct http_conn *p = conn_of(mc);
 
 	if (p)
 		p->req = r;
@@ -144,7 +144,7 @@ static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 {
 	struct http *h = cls;
 	struct http_req *r = *con_cls;
-	struct peer *p = conn_of(mc);
+	struct http_conn *p = conn_of(mc);
 
 	(void)reason;
 	if (p) {
@@ -156,16 +156,16 @@ static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 		return;
 	AN(r->magic == HTTP_REQ_MAGIC);
 	if (r->call)
-		route_cancel(r->env->route, r->call);
-	if (r->drop)
-		r->drop(r);
-	http_past_free(r);
+		router_cancel(r->env->router, r->call);
+	if (r->cleanup)
+		r->cleanup(r);
+	http_direct_free(r);
 	http_release_budget(r);
 	list_remove(&r->link);
 	http_release_body(r);
 	buf_release(&r->reply);
-	buf_release(&r->keep);
-	buf_release(&r->fields);
+	buf_release(&r->saved);
+	buf_release(&r->headers);
 	free(r->target);
 	r->magic = 0;
 	free(r);
@@ -185,16 +185,16 @@ static void on_log(void *cls, const char *fmt, va_list ap)
 
 /* ---- suspension -------------------------------------------------------------------------- */
 
-enum MHD_Result http_wait(struct http_req *r)
+enum MHD_Result http_suspend(struct http_req *r)
 {
-	struct peer *p = http_peer(r);
+	struct http_conn *p = http_conn_of(r);
 	uint64_t now_ms = http_now_ms(r);
 
 	/* The client's timeout is paused while the request is suspended. */
-	r->left_ms = IO_BODY_TIMEOUT_MS;
+	r->timeout_ms = IO_BODY_TIMEOUT_MS;
 	if (p) {
 		if (r->stream && p->deadline_ms < now_ms + IO_BODY_TIMEOUT_MS)
-			r->left_ms = p->deadline_ms > now_ms ? p->deadline_ms - now_ms : 1;
+			r->timeout_ms = p->deadline_ms > now_ms ? p->deadline_ms - now_ms : 1;
 		p->deadline_ms = UINT64_MAX;
 	}
 	r->suspended = true;
@@ -202,18 +202,18 @@ enum MHD_Result http_wait(struct http_req *r)
 	return MHD_YES;
 }
 
-void http_wake(struct http_req *r)
+void http_resume(struct http_req *r)
 {
-	struct peer *p;
+	struct http_conn *p;
 
 	if (!r->suspended)
 		return;
 	r->suspended = false;
-	if (r->past)
-		http_past_end(r);
-	p = http_peer(r);
+	if (r->direct)
+		http_direct_end(r);
+	p = http_conn_of(r);
 	if (p)
-		p->deadline_ms = http_now_ms(r) + r->left_ms;
+		p->deadline_ms = http_now_ms(r) + r->timeout_ms;
 	MHD_resume_connection(r->mc);
 	r->server->run_again = true;
 }
@@ -222,7 +222,7 @@ void http_wake(struct http_req *r)
 
 /* Until its token is verified, a request is charged to the same client as the previous one
  * on its connection, unless a proxy forwards it for a different address. */
-static void identify_address(struct http_req *r, struct peer *p)
+static void identify_address(struct http_req *r, struct http_conn *p)
 {
 	uint8_t address[8] = { 0 };
 	uint64_t key;
@@ -235,7 +235,7 @@ static void identify_address(struct http_req *r, struct peer *p)
 }
 
 /* Runs the next step of the request: first the check of its header, then its handler. */
-static void run_step(struct http_req *r, struct peer *p)
+static void run_step(struct http_req *r, struct http_conn *p)
 {
 	sched_charge(&r->env->io->sched, STEP_COST_US);
 	if (r->checked) {
@@ -247,26 +247,26 @@ static void run_step(struct http_req *r, struct peer *p)
 	}
 	r->checked = true;
 	p->deadline_ms = http_now_ms(r) + IO_BODY_TIMEOUT_MS;
-	http_head(r, r->url, r->method, r->version);
+	http_process_header(r, r->url, r->method, r->version);
 	if (!r->usage)
 		sched_assign(&r->env->io->sched, &p->sched, p->address);
 	if (!r->status && r->route->body == HTTP_STREAM)
 		http_stream_begin(r);
-	http_wake(r);
+	http_resume(r);
 }
 
 static void on_resume(struct sched_conn *sc)
 {
-	struct peer *p = container_of(sc, struct peer, sched);
+	struct http_conn *p = container_of(sc, struct http_conn, sched);
 
 	if (sc->evicted)
-		http_wake(p->req);
+		http_resume(p->req);
 	else
 		run_step(p->req, p);
 }
 
 /* Returns false if the step was deferred; the caller then suspends the connection. */
-static bool schedule_step(struct http_req *r, struct peer *p)
+static bool schedule_step(struct http_req *r, struct http_conn *p)
 {
 	if (!sched_begin(&r->env->io->sched, &p->sched))
 		return false;
@@ -280,16 +280,16 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const ch
 				  size_t *size, void **con_cls)
 {
 	struct http_req *r = *con_cls;
-	struct peer *p = conn_of(mc);
+	struct http_conn *p = conn_of(mc);
 
 	(void)cls;
 	AN(p && r && r->magic == HTTP_REQ_MAGIC);
 	if (p->sched.evicted || (p->h->closing && !r->status))
 		return MHD_NO;
 	if (r->queued) {
-		if (r->past && !r->stream) /* http_reply_direct() has sent the response */
+		if (r->direct && !r->stream) /* http_reply_direct() has sent the response */
 			return MHD_NO;
-		if (r->past) /* discard the body that follows an early response */
+		if (r->direct) /* discard the body that follows an early response */
 			*size = 0;
 		return MHD_YES;
 	}
@@ -299,17 +299,17 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const ch
 		r->version = version;
 		identify_address(r, p);
 		if (!schedule_step(r, p))
-			return http_wait(r);
+			return http_suspend(r);
 	}
 	if (r->stream)
-		return http_stream(r, data, size);
-	if (!r->begun) {
+		return http_stream_continue(r, data, size);
+	if (!r->body_started) {
 		if (r->status && r->close && http_delay_rejection(r))
-			return http_wait(r);
-		r->begun = true;
+			return http_suspend(r);
+		r->body_started = true;
 		/* Responding before the body closes the connection, so wait unless that is
 		 * intended. */
-		return r->status && r->close ? http_queue(r) : MHD_YES;
+		return r->status && r->close ? http_queue_response(r) : MHD_YES;
 	}
 	if (*size) {
 		/* The library enforces Content-Length; this check is a safeguard. */
@@ -328,7 +328,7 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const ch
 		schedule_step(r, p);
 	if (r->upgrade)
 		return MHD_YES;
-	return r->status ? http_queue(r) : http_wait(r);
+	return r->status ? http_queue_response(r) : http_suspend(r);
 }
 
 /* ---- WebSocket -------------------------------------------------------------- */
@@ -339,7 +339,7 @@ static void on_upgraded(void *cls, struct MHD_Connection *mc, void *con_cls, con
 	struct http *h = cls;
 	struct http_req *r = con_cls;
 	struct buf in = BUF_INIT;
-	struct tlsconn *tls = NULL;
+	struct tls_conn *tls = NULL;
 	int fd;
 
 	if (extra_len)
@@ -365,9 +365,9 @@ void http_upgrade(struct http_req *r, const char *accept, const char *protocol)
 	struct MHD_Response *resp = MHD_create_response_for_upgrade(on_upgraded, r->server);
 
 	AN(resp);
-	http_add(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
-	http_add(resp, "Sec-WebSocket-Accept", accept);
-	http_add(resp, "Sec-WebSocket-Protocol", protocol);
+	http_add_mhd_header(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
+	http_add_mhd_header(resp, "Sec-WebSocket-Accept", accept);
+	http_add_mhd_header(resp, "Sec-WebSocket-Protocol", protocol);
 	metric_add_label(M_HTTP_REQUESTS, "101", 1);
 	r->queued = r->upgrade = true;
 	AN(MHD_queue_response(r->mc, MHD_HTTP_SWITCHING_PROTOCOLS, resp) == MHD_YES);
@@ -429,8 +429,8 @@ int http_open(struct http **out, const struct http_env *env, struct err *e)
 
 	h->env = env;
 	h->tls = env->conf->gateway.tls_cert[0];
-	h->deadline_ms = h->later_ms = UINT64_MAX;
-	list_init(&h->peers);
+	h->deadline_ms = h->next_timer_ms = UINT64_MAX;
+	list_init(&h->conns);
 	list_init(&h->reqs);
 	h->daemon = MHD_start_daemon(
 		MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_UPGRADE |
@@ -474,29 +474,29 @@ void http_flush(struct http *h)
 
 uint32_t http_connections(const struct http *h)
 {
-	return h->n_peers;
+	return h->n_conns;
 }
 
 uint64_t http_deadline_ms(const struct http *h)
 {
 	if (h->run_again)
 		return 0;
-	return h->later_ms < h->deadline_ms ? h->later_ms : h->deadline_ms;
+	return h->next_timer_ms < h->deadline_ms ? h->next_timer_ms : h->deadline_ms;
 }
 
-void http_later(struct http_req *r, uint64_t ms, void (*on_timer)(struct http_req *))
+void http_set_timer(struct http_req *r, uint64_t ms, void (*on_timer)(struct http_req *))
 {
 	struct http *h = r->server;
 
-	r->later = on_timer;
-	r->later_ms = http_now_ms(r) + ms;
-	if (r->later_ms < h->later_ms)
-		h->later_ms = r->later_ms;
+	r->on_timer = on_timer;
+	r->timer_ms = http_now_ms(r) + ms;
+	if (r->timer_ms < h->next_timer_ms)
+		h->next_timer_ms = r->timer_ms;
 }
 
-bool http_gone(const struct http_req *r)
+bool http_client_disconnected(const struct http_req *r)
 {
-	const struct peer *p = conn_of(r->mc);
+	const struct http_conn *p = conn_of(r->mc);
 	char byte;
 	ssize_t n;
 
@@ -508,30 +508,30 @@ bool http_gone(const struct http_req *r)
 
 static void run_timers(struct http *h, uint64_t now_ms)
 {
-	h->later_ms = UINT64_MAX;
+	h->next_timer_ms = UINT64_MAX;
 	LIST_FOREACH(l, &h->reqs) {
 		struct http_req *r = container_of(l, struct http_req, link);
 
-		if (!r->later_ms)
+		if (!r->timer_ms)
 			continue;
-		if (r->later_ms <= now_ms || h->env->io->draining) {
-			r->later_ms = 0;
-			r->later(r); /* may respond, but cannot free the request */
+		if (r->timer_ms <= now_ms || h->env->io->draining) {
+			r->timer_ms = 0;
+			r->on_timer(r); /* may respond, but cannot free the request */
 		}
-		if (r->later_ms && r->later_ms < h->later_ms)
-			h->later_ms = r->later_ms;
+		if (r->timer_ms && r->timer_ms < h->next_timer_ms)
+			h->next_timer_ms = r->timer_ms;
 	}
 }
 
 void http_tick(struct http *h, uint64_t now_ms)
 {
-	if (h->later_ms <= now_ms || h->env->io->draining)
+	if (h->next_timer_ms <= now_ms || h->env->io->draining)
 		run_timers(h, now_ms);
 	/* Scanning the connection deadlines once per second is precise enough. */
-	if (h->look_ms <= now_ms || h->env->io->draining) {
-		h->look_ms = now_ms + SCAN_INTERVAL_MS;
-		LIST_FOREACH(l, &h->peers) {
-			struct peer *p = container_of(l, struct peer, link);
+	if (h->next_scan_ms <= now_ms || h->env->io->draining) {
+		h->next_scan_ms = now_ms + SCAN_INTERVAL_MS;
+		LIST_FOREACH(l, &h->conns) {
+			struct http_conn *p = container_of(l, struct http_conn, link);
 
 			if (p->deadline_ms > now_ms && (p->req || !h->env->io->draining))
 				continue;
@@ -539,7 +539,7 @@ void http_tick(struct http *h, uint64_t now_ms)
 			shutdown(p->fd, SHUT_RDWR);
 		}
 		LIST_FOREACH(l, &h->reqs)
-			http_stream_look(container_of(l, struct http_req, link));
+			http_stream_check_eof(container_of(l, struct http_req, link));
 	}
 	if (h->deadline_ms <= now_ms)
 		run_daemon(h);
@@ -565,13 +565,13 @@ void http_close(struct http *h)
 
 		if (!r->suspended)
 			continue;
-		sched_cancel(&http_peer(r)->sched);
+		sched_cancel(&http_conn_of(r)->sched);
 		if (r->call)
-			route_cancel(h->env->route, r->call);
+			router_cancel(h->env->router, r->call);
 		r->call = NULL;
-		r->close = r->broken = true;
+		r->close = r->aborted = true;
 		if (r->status) { /* the response has already started */
-			http_wake(r);
+			http_resume(r);
 			continue;
 		}
 		http_problem(r, 503, "draining", "The server is shutting down", NULL);

@@ -14,11 +14,11 @@
 #define HTTP_BODY_KEYS (96u << 10)     /* batches of keys, and small encrypted objects */
 #define HTTP_BODY_MESSAGE (192u << 10) /* a message and its keys in base64url */
 #define HTTP_PARAM_MAX 64
-#define HTTP_RATE_MIN 2048	 /* bytes per second that a streamed body must sustain */
-#define HTTP_SAY_MAX 512	 /* bytes of a formatted response header value */
-#define HTTP_STREAM UINT32_MAX	 /* for http_route.body: see http_stream_body() */
-#define HTTP_BLOCK (128u << 10)	 /* block size of a streamed response */
-#define HTTP_PAST_MIN (8u << 20) /* smallest transfer that uses direct I/O */
+#define HTTP_RATE_MIN 2048	   /* bytes per second that a streamed body must sustain */
+#define HTTP_HEADER_VALUE_MAX 512  /* bytes of a formatted response header value */
+#define HTTP_STREAM UINT32_MAX	   /* for http_route.body: see http_stream_body() */
+#define HTTP_BLOCK (128u << 10)	   /* block size of a streamed response */
+#define HTTP_DIRECT_MIN (8u << 20) /* smallest transfer that uses direct I/O */
 
 struct MHD_Connection;
 struct http_req;
@@ -52,19 +52,19 @@ struct http_req {
 	char *target; /* before percent-decoding */
 	size_t target_len;
 	struct buf body, reply;
-	struct buf keep;   /* data that the handler keeps between callbacks */
-	struct buf fields; /* response headers from http_set_header() */
-	uint64_t length;   /* Content-Length of the request */
-	unsigned status;   /* 0 until the handler responds */
-	const char *type;  /* Content-Type of the response */
-	unsigned retry_s;  /* Retry-After, or 0 */
-	char etag[24];	   /* ETag, or empty */
+	struct buf saved;   /* data that the handler keeps between callbacks */
+	struct buf headers; /* response headers from http_set_header() */
+	uint64_t length;    /* Content-Length of the request */
+	unsigned status;    /* 0 until the handler responds */
+	const char *type;   /* Content-Type of the response */
+	unsigned retry_s;   /* Retry-After, or 0 */
+	char etag[24];	    /* ETag, or empty */
 	/* The limit reported in the RateLimit headers. Its name is NULL if no limit was
 	 * checked. */
-	struct limit limit_of;
-	struct limit_left limit_left;
-	bool checked, delayed, begun, close, suspended, queued, upgrade, v10;
-	bool head;			    /* the method is HEAD */
+	struct rate_limit rate_limit;
+	struct rate_status rate_status;
+	bool checked, delayed, body_started, close, suspended, queued, upgrade, http_1_0;
+	bool is_head;			    /* the method is HEAD */
 	const char *url, *method, *version; /* borrowed from the library */
 	/* Resource accounting (budget.c). */
 	struct http_usage *usage;     /* of the authenticated device, or NULL */
@@ -72,36 +72,36 @@ struct http_req {
 	uint64_t reserved;	      /* bytes reserved for the body */
 	/* Streaming (stream.c). */
 	uint8_t stream;
-	bool broken;	  /* the response must be cut off */
-	uint64_t left_ms; /* remaining timeout while the request is suspended */
-	uint64_t got;	  /* body bytes that on_data() has consumed */
-	size_t (*part)(struct http_req *r, const void *p, size_t n);
-	void (*end)(struct http_req *r);
+	bool aborted;	     /* the response must be cut off */
+	uint64_t timeout_ms; /* remaining timeout while the request is suspended */
+	uint64_t received;   /* body bytes that on_data() has consumed */
+	size_t (*on_data)(struct http_req *r, const void *p, size_t n);
+	void (*on_end)(struct http_req *r);
 	ssize_t (*fill)(struct http_req *r, uint64_t offset, void *to, size_t n);
 	uint64_t fill_len;
 	/* Direct I/O (direct_io.c). */
-	void (*pass)(struct http_req *r);
-	uint64_t left; /* bytes still to be transferred */
-	void *poll;    /* uv_poll_t */
-	bool past;
+	void (*transfer)(struct http_req *r);
+	uint64_t remaining; /* bytes still to be transferred */
+	void *poll;	    /* uv_poll_t */
+	bool direct;
 	char param[HTTP_PARAM_MAX];
 	char id[17]; /* request ID, also the `instance` of problem details */
 	struct token_claims claims;
 	uint64_t start_us;
 	/* The shard call in flight. It is cancelled if the request ends. */
-	struct route_call *call;
+	struct router_call *call;
 	bool write_admitted; /* passed the byte rate check in rest_submit() */
-	void *aside;	     /* the handler's own data; cleanup() frees it when the request ends */
-	void (*drop)(struct http_req *r);
+	void *data;	     /* the handler's own data; cleanup() frees it when the request ends */
+	void (*cleanup)(struct http_req *r);
 	/* Variables that handlers may use freely between callbacks. */
 	struct result ack;
 	uint64_t account, from, to;
 	uint32_t device, n_devices, limit, index, settings, prefix_bits;
 	enum wire_format format;
 	bool wants_proof;
-	uint64_t until_ms; /* deadline of a long poll */
-	uint64_t later_ms; /* when on_timer() is due, or 0 */
-	void (*later)(struct http_req *r);
+	uint64_t poll_deadline_ms; /* deadline of a long poll */
+	uint64_t timer_ms;	   /* when on_timer() is due, or 0 */
+	void (*on_timer)(struct http_req *r);
 };
 
 /* Returns the monotonic time. */
@@ -121,11 +121,11 @@ void http_reply(struct http_req *r, unsigned status, const char *type);
 
 /* Adds a response header. The value must be shorter than HTTP_HEADER_VALUE_MAX and must not
  * contain unvalidated client input. */
-void http_say(struct http_req *r, const char *name, const char *fmt, ...)
+void http_set_header(struct http_req *r, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
 
 /* Like http_set_header(), for a value of any length. */
-void http_say_text(struct http_req *r, const char *name, const char *value);
+void http_set_header_text(struct http_req *r, const char *name, const char *value);
 
 /* Responds with problem details (RFC 9457) of type /problems/NAME. Only `detail`, which may be
  * NULL, is escaped. */
@@ -149,22 +149,22 @@ void http_rate_limited(struct http_req *r, const char *bucket, uint64_t ms);
 
 /* Responds to a failed shard call: 500 for ERR_FORMAT, or else 503 with a field that states
  * whether the command may have been applied. */
-void http_problem_route(struct http_req *r, int err);
+void http_problem_call(struct http_req *r, int err);
 
 /* Returns a query parameter, or NULL if it is absent. */
-const char *http_arg(struct http_req *r, const char *name);
+const char *http_query_param(struct http_req *r, const char *name);
 
 /* Parses a decimal query parameter of at most `max`. Returns false and leaves *v unchanged if
  * the parameter is absent or invalid. In the latter case it also sets *invalid, which the
  * caller initializes to false. */
-bool http_arg_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *invalid);
+bool http_query_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *invalid);
 
 /* Returns a request header, or NULL if it is absent. */
-const char *http_field(struct http_req *r, const char *name);
+const char *http_header(struct http_req *r, const char *name);
 
 /* Verifies the access token and fills r->claims, for routes on which the token is optional.
  * Returns false after responding with an error. */
-bool http_bearer(struct http_req *r);
+bool http_authenticate(struct http_req *r);
 /* Responds to invalid credentials: 401, or 429 if the address has failed too often. */
 void http_auth_failed(struct http_req *r, const char *detail);
 /* Returns the scheduler's key of the account or address that is charged for the request. */
@@ -193,35 +193,36 @@ void http_release_body(struct http_req *r);
  *
  * A client that stalls for IO_BODY_TIMEOUT_MS or stays below HTTP_RATE_MIN is disconnected, and
  * r->cleanup runs. */
-void http_body(struct http_req *r, size_t (*on_data)(struct http_req *r, const void *p, size_t n),
-	       void (*on_end)(struct http_req *r));
+void http_stream_body(struct http_req *r,
+		      size_t (*on_data)(struct http_req *r, const void *p, size_t n),
+		      void (*on_end)(struct http_req *r));
 
 /* Enables direct I/O for a streamed body. If at least HTTP_DIRECT_MIN bytes remain after an
  * on_data() call, transfer() takes over. It reads up to r->remaining bytes from http_socket(),
  * on any thread, and then calls http_transferred() on the event loop. This repeats until
  * on_end() runs or the client disconnects. The connection closes after the response. */
-void http_body_past(struct http_req *r, void (*transfer)(struct http_req *r));
+void http_enable_direct_body(struct http_req *r, void (*transfer)(struct http_req *r));
 
 /* Returns the request's socket. A thread that may outlive the request must use a duplicate. */
 int http_socket(const struct http_req *r);
 
 /* Reports that transfer() has moved n bytes, and whether it encountered EOF or an error. */
-void http_passed(struct http_req *r, uint64_t n, bool disconnected);
+void http_transferred(struct http_req *r, uint64_t n, bool disconnected);
 
 /* Responds with a streamed body of `len` bytes. fill() writes up to n bytes from `offset` on
  * and returns their number. It returns 0 to pause until http_stream_resume(), or -1 to close
  * the connection. */
-void http_reply_parts(struct http_req *r, unsigned status, const char *type, uint64_t len,
-		      ssize_t (*fill)(struct http_req *r, uint64_t offset, void *to, size_t n));
+void http_reply_stream(struct http_req *r, unsigned status, const char *type, uint64_t len,
+		       ssize_t (*fill)(struct http_req *r, uint64_t offset, void *to, size_t n));
 
 /* Resumes a paused request or response body. */
-void http_more(struct http_req *r);
+void http_stream_resume(struct http_req *r);
 
 /* Responds to a suspended request with `len` bytes through direct I/O. transfer() writes up to
  * r->remaining bytes to http_socket() and calls http_transferred(). The connection closes
  * afterwards. */
-void http_reply_past(struct http_req *r, unsigned status, const char *type, uint64_t len,
-		     void (*transfer)(struct http_req *r));
+void http_reply_direct(struct http_req *r, unsigned status, const char *type, uint64_t len,
+		       void (*transfer)(struct http_req *r));
 
 /* Writes the key under which per-address limits count the client, resolved through any
  * trusted proxies. Clients that a proxy fails to identify share a key. Returns false if
@@ -233,11 +234,11 @@ bool http_client_is_private(struct http_req *r);
 
 /* Calls on_timer() after `ms`, or as soon as the gateway starts draining. A request has one
  * timer. */
-void http_later(struct http_req *r, uint64_t ms, void (*on_timer)(struct http_req *r));
+void http_set_timer(struct http_req *r, uint64_t ms, void (*on_timer)(struct http_req *r));
 
 /* True if the client has closed its side. The library does not detect this for a suspended
  * request. */
-bool http_gone(const struct http_req *r);
+bool http_client_disconnected(const struct http_req *r);
 
 /* Responds with 101 and the given Sec-WebSocket-Accept and Sec-WebSocket-Protocol values. The
  * socket then passes to the route's upgrade callback. */

@@ -26,17 +26,17 @@ struct http {
 	unsigned n_tables;
 	struct MHD_Daemon *daemon;
 	uv_poll_t poll;
-	struct list peers, reqs;
+	struct list conns, reqs;
 	struct map usage; /* hash of a device -> struct http_usage */
-	uint32_t n_peers, n_transfers;
-	uint64_t deadline_ms; /* when MHD must run next */
-	uint64_t later_ms;    /* earliest request timer */
-	uint64_t look_ms;     /* next scan of the connection deadlines */
+	uint32_t n_conns, n_transfers;
+	uint64_t deadline_ms;	/* when MHD must run next */
+	uint64_t next_timer_ms; /* earliest request timer */
+	uint64_t next_scan_ms;	/* next scan of the connection deadlines */
 	bool tls, run_again, closing;
 };
 
 /* A connection that MHD owns. */
-struct peer {
+struct http_conn {
 	struct list link;
 	struct http *h;
 	int fd;
@@ -48,13 +48,14 @@ struct peer {
 };
 
 /* Returns the request's connection, or NULL if it has been closed. */
-struct peer *http_peer(const struct http_req *r);
+struct http_conn *http_conn_of(const struct http_req *r);
 /* Suspends the connection, and pauses its timeout, until http_resume(). */
-enum MHD_Result http_wait(struct http_req *r);
-void http_wake(struct http_req *r);
+enum MHD_Result http_suspend(struct http_req *r);
+void http_resume(struct http_req *r);
 
 /* Validates the header, sets r->route and verifies the token. Responds if any step fails. */
-void http_head(struct http_req *r, const char *url, const char *method, const char *version);
+void http_process_header(struct http_req *r, const char *url, const char *method,
+			 const char *version);
 
 /* Returns the route's body size limit in bytes. */
 size_t http_body_max(const struct http_route *t);
@@ -67,32 +68,33 @@ bool http_admit_proxied(struct http_req *r, const char *path);
 bool http_admit_device(struct http_req *r);
 void http_release_budget(struct http_req *r);
 /* Called before a rejection that closes the connection. If the client has had many, schedules
- * http_wake() and returns true, once per request; the caller then suspends the connection.
+ * http_resume() and returns true, once per request; the caller then suspends the connection.
  * This slows down clients that reconnect at once. */
 bool http_delay_rejection(struct http_req *r);
 
 /* Passes the request's response to MHD. */
-enum MHD_Result http_queue(struct http_req *r);
+enum MHD_Result http_queue_response(struct http_req *r);
 
 /* Appends the response to `out`, with "Connection: close", for sending without MHD. */
-void http_answer_text(struct http_req *r, struct buf *out);
+void http_serialize_response(struct http_req *r, struct buf *out);
 /* Appends a Date header line for the Unix time wall_ms. */
 void http_put_date(struct buf *out, uint64_t wall_ms);
-void http_add(struct MHD_Response *resp, const char *name, const char *value);
+void http_add_mhd_header(struct MHD_Response *resp, const char *name, const char *value);
 
 /* Runs the handler of an HTTP_STREAM route once the header has been validated. */
 void http_stream_begin(struct http_req *r);
 /* Handles a call from MHD for an HTTP_STREAM route. */
-enum MHD_Result http_stream(struct http_req *r, const char *data, size_t *size);
+enum MHD_Result http_stream_continue(struct http_req *r, const char *data, size_t *size);
 
 /* Creates a response whose body comes from r->fill. */
-struct MHD_Response *http_stream_answer(struct http_req *r);
-void http_stream_look(struct http_req *r); /* call once per second */
+struct MHD_Response *http_stream_response(struct http_req *r);
+void http_stream_check_eof(struct http_req *r); /* call once per second */
 
 /* True if the rest of the request body should use direct I/O, which http_direct_begin() starts. */
-bool http_goes_past(struct http_req *r);
-enum MHD_Result http_past(struct http_req *r);
-void http_past_end(struct http_req *r); /* Sends any pending response and shuts the socket down. */
-void http_past_free(struct http_req *r);
+bool http_direct_applies(struct http_req *r);
+enum MHD_Result http_direct_begin(struct http_req *r);
+void http_direct_end(
+	struct http_req *r); /* Sends any pending response and shuts the socket down. */
+void http_direct_free(struct http_req *r);
 
 #endif

@@ -78,7 +78,7 @@ bool peek_reject(struct io_context *io, bool tls, const void *p, size_t n, struc
 	unsigned status;
 	const char *reason;
 
-	if (head_look(p, n, &status, &reason) != HEAD_BAD)
+	if (header_check_raw(p, n, &status, &reason) != HEADER_INVALID)
 		return false;
 	put_error_response(io, tls, p, n, status, reason, out);
 	return true;

@@ -20,7 +20,7 @@ static const char *status_name(unsigned status)
 	return text;
 }
 
-void http_add(struct MHD_Response *resp, const char *name, const char *value)
+void http_add_mhd_header(struct MHD_Response *resp, const char *name, const char *value)
 {
 	AN(MHD_add_response_header(resp, name, value) == MHD_YES);
 }
@@ -33,21 +33,21 @@ static unsigned ceil_seconds(uint64_t ms)
 /* Adds the RateLimit headers of draft-ietf-httpapi-ratelimit-headers-10. */
 static void add_rate_limit_headers(struct MHD_Response *resp, const struct http_req *r)
 {
-	const struct limit *b = &r->limit_of;
+	const struct rate_limit *b = &r->rate_limit;
 	char text[96];
 
 	snprintf(text, sizeof text, "\"%s\";q=%u;w=%u", b->name, b->burst,
-		 ceil_seconds(b->burst * b->each_ms));
-	http_add(resp, "RateLimit-Policy", text);
-	snprintf(text, sizeof text, "\"%s\";r=%u;t=%u", b->name, r->limit_left.permits,
-		 ceil_seconds(r->limit_left.full_ms));
-	http_add(resp, "RateLimit", text);
+		 ceil_seconds(b->burst * b->refill_ms));
+	http_add_mhd_header(resp, "RateLimit-Policy", text);
+	snprintf(text, sizeof text, "\"%s\";r=%u;t=%u", b->name, r->rate_status.tokens,
+		 ceil_seconds(r->rate_status.full_ms));
+	http_add_mhd_header(resp, "RateLimit", text);
 }
 
 /* r->headers holds alternating names and values, each terminated by NUL. */
 static bool has_response_header(const struct http_req *r, const char *name)
 {
-	const char *p = (const char *)r->fields.data, *end = p + r->fields.len;
+	const char *p = (const char *)r->headers.data, *end = p + r->headers.len;
 
 	while (p < end) {
 		if (strcasecmp(p, name) == 0)
@@ -58,9 +58,9 @@ static bool has_response_header(const struct http_req *r, const char *name)
 	return false;
 }
 
-void http_say(struct http_req *r, const char *name, const char *fmt, ...)
+void http_set_header(struct http_req *r, const char *name, const char *fmt, ...)
 {
-	char value[HTTP_SAY_MAX];
+	char value[HTTP_HEADER_VALUE_MAX];
 	va_list ap;
 	int n;
 
@@ -68,42 +68,42 @@ void http_say(struct http_req *r, const char *name, const char *fmt, ...)
 	n = vsnprintf(value, sizeof value, fmt, ap);
 	va_end(ap);
 	AN(n >= 0 && n < (int)sizeof value);
-	http_say_text(r, name, value);
+	http_set_header_text(r, name, value);
 }
 
-void http_say_text(struct http_req *r, const char *name, const char *value)
+void http_set_header_text(struct http_req *r, const char *name, const char *value)
 {
-	buf_put(&r->fields, name, strlen(name) + 1);
-	buf_put(&r->fields, value, strlen(value) + 1);
+	buf_put(&r->headers, name, strlen(name) + 1);
+	buf_put(&r->headers, value, strlen(value) + 1);
 }
 
 static void add_handler_headers(struct MHD_Response *resp, const struct http_req *r)
 {
-	const char *p = (const char *)r->fields.data, *end = p + r->fields.len;
+	const char *p = (const char *)r->headers.data, *end = p + r->headers.len;
 
 	while (p < end) {
 		const char *name = p;
 
 		p += strlen(p) + 1;
-		http_add(resp, name, p);
+		http_add_mhd_header(resp, name, p);
 		p += strlen(p) + 1;
 	}
 	if (!has_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL))
-		http_add(resp, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+		http_add_mhd_header(resp, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
 }
 
 static void add_common_headers(struct MHD_Response *resp, const struct http_req *r)
 {
-	http_add(resp, "X-Content-Type-Options", "nosniff");
-	http_add(resp, "X-Request-Id", r->id);
-	http_add(resp, "Content-Security-Policy",
-		 "default-src 'none'; frame-ancestors 'none'; sandbox");
-	http_add(resp, "Referrer-Policy", "no-referrer");
-	http_add(resp, "Cross-Origin-Resource-Policy", "same-origin");
+	http_add_mhd_header(resp, "X-Content-Type-Options", "nosniff");
+	http_add_mhd_header(resp, "X-Request-Id", r->id);
+	http_add_mhd_header(resp, "Content-Security-Policy",
+			    "default-src 'none'; frame-ancestors 'none'; sandbox");
+	http_add_mhd_header(resp, "Referrer-Policy", "no-referrer");
+	http_add_mhd_header(resp, "Cross-Origin-Resource-Policy", "same-origin");
 	if (r->server->tls)
-		http_add(resp, "Strict-Transport-Security", "max-age=31536000");
+		http_add_mhd_header(resp, "Strict-Transport-Security", "max-age=31536000");
 	if (r->close || r->env->io->draining)
-		http_add(resp, MHD_HTTP_HEADER_CONNECTION, "close");
+		http_add_mhd_header(resp, MHD_HTTP_HEADER_CONNECTION, "close");
 }
 
 static struct MHD_Response *build_response(struct http_req *r)
@@ -112,42 +112,42 @@ static struct MHD_Response *build_response(struct http_req *r)
 	char num[16];
 
 	if (r->fill)
-		resp = http_stream_answer(r);
+		resp = http_stream_response(r);
 	else
 		resp = MHD_create_response_from_buffer(
 			r->reply.len, r->reply.data ? (void *)r->reply.data : (void *)"",
 			MHD_RESPMEM_PERSISTENT); /* the request outlives its response */
 	AN(resp);
 	if (r->type)
-		http_add(resp, MHD_HTTP_HEADER_CONTENT_TYPE, r->type);
+		http_add_mhd_header(resp, MHD_HTTP_HEADER_CONTENT_TYPE, r->type);
 	add_handler_headers(resp, r);
 	add_common_headers(resp, r);
 	if (r->status == 401)
-		http_add(resp, MHD_HTTP_HEADER_WWW_AUTHENTICATE, "Bearer");
+		http_add_mhd_header(resp, MHD_HTTP_HEADER_WWW_AUTHENTICATE, "Bearer");
 	if (r->status == 426) {
-		http_add(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
-		http_add(resp, "Sec-WebSocket-Version", "13");
+		http_add_mhd_header(resp, MHD_HTTP_HEADER_UPGRADE, "websocket");
+		http_add_mhd_header(resp, "Sec-WebSocket-Version", "13");
 	}
 	if (r->retry_s) {
 		snprintf(num, sizeof num, "%u", r->retry_s);
-		http_add(resp, MHD_HTTP_HEADER_RETRY_AFTER, num);
+		http_add_mhd_header(resp, MHD_HTTP_HEADER_RETRY_AFTER, num);
 	}
-	if (r->limit_of.name)
+	if (r->rate_limit.name)
 		add_rate_limit_headers(resp, r);
 	if (r->etag[0])
-		http_add(resp, MHD_HTTP_HEADER_ETAG, r->etag);
+		http_add_mhd_header(resp, MHD_HTTP_HEADER_ETAG, r->etag);
 	metric_add_label(M_HTTP_REQUESTS, status_name(r->status), 1);
 	return resp;
 }
 
-enum MHD_Result http_queue(struct http_req *r)
+enum MHD_Result http_queue_response(struct http_req *r)
 {
 	struct MHD_Response *resp;
 	enum MHD_Result rv;
 
 	/* An oversized header can leave the library no buffer space for a response. */
 	if (r->status == 431) {
-		http_past_end(r);
+		http_direct_end(r);
 		return MHD_NO;
 	}
 	resp = build_response(r);
@@ -179,7 +179,7 @@ void http_put_date(struct buf *out, uint64_t wall_ms)
 
 /* The library normally adds Date (RFC 9110 section 6.6.1) and Content-Length while sending, so
  * they are added explicitly here. */
-void http_answer_text(struct http_req *r, struct buf *out)
+void http_serialize_response(struct http_req *r, struct buf *out)
 {
 	struct MHD_Response *resp;
 
@@ -201,7 +201,7 @@ void http_reply(struct http_req *r, unsigned status, const char *type)
 	AN(!r->status);
 	r->status = status;
 	r->type = type;
-	http_wake(r);
+	http_resume(r);
 }
 
 /* Appends a JSON string. Details may quote client input, so unprintable bytes are replaced. */
@@ -240,9 +240,9 @@ void http_problem(struct http_req *r, unsigned status, const char *name, const c
 
 void http_problem_result(struct http_req *r, const struct result *res)
 {
-	struct refusal f;
+	struct shard_problem f;
 
-	refusal_of(&f, res);
+	shard_problem_init(&f, res);
 	f.problem.instance = r->id;
 	buf_clear(&r->reply);
 	wire_problem_json(&r->reply, &f.problem);
@@ -258,7 +258,7 @@ void http_problem_status(struct http_req *r, int status)
 	http_problem_result(r, &(struct result){ .status = status });
 }
 
-void http_problem_route(struct http_req *r, int err)
+void http_problem_call(struct http_req *r, int err)
 {
 	bool unknown = err == ERR_UNKNOWN_OUTCOME;
 
@@ -276,19 +276,19 @@ void http_problem_route(struct http_req *r, int err)
 	http_reply(r, 503, "application/problem+json");
 }
 
-const char *http_field(struct http_req *r, const char *name)
+const char *http_header(struct http_req *r, const char *name)
 {
 	return MHD_lookup_connection_value(r->mc, MHD_HEADER_KIND, name);
 }
 
-const char *http_arg(struct http_req *r, const char *name)
+const char *http_query_param(struct http_req *r, const char *name)
 {
 	return MHD_lookup_connection_value(r->mc, MHD_GET_ARGUMENT_KIND, name);
 }
 
-bool http_arg_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *invalid)
+bool http_query_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *invalid)
 {
-	const char *s = http_arg(r, name);
+	const char *s = http_query_param(r, name);
 	uint64_t n = 0;
 
 	if (!s)

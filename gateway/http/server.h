@@ -13,15 +13,15 @@
 struct http;
 struct http_req;
 struct http_route;
-struct tlsconn;
+struct tls_conn;
 
 /* The dependencies that the server and all handlers share. */
 struct http_env {
 	struct io_context *io;
 	const struct conf *conf;
-	struct route *route;
+	struct router *router;
 	struct admit *admit;
-	struct limits *limits;
+	struct rate_limiter *limits;
 	const struct token_keys *keys; /* the owner may replace them between callbacks */
 	/* Runs in place of the handler of an HTTP_SIGNED route. Calls that handler if the
 	 * signature is valid, and responds otherwise. */
@@ -41,7 +41,7 @@ void http_add_routes(struct http *h, const struct http_route *routes, void *stat
 
 /* Receives ownership of a connection after its 101 response. `tls` is NULL for plaintext.
  * `client` is the scheduler's key for the address, and `in` holds the bytes after the request. */
-typedef void http_upgrade_cb(struct http_req *r, int fd, struct tlsconn *tls, uint64_t client,
+typedef void http_upgrade_cb(struct http_req *r, int fd, struct tls_conn *tls, uint64_t client,
 			     const struct buf *in);
 /* Registers routes whose handlers either respond or call http_upgrade() before they return. */
 void http_add_upgrade_routes(struct http *h, const struct http_route *routes, void *state,

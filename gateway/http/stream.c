@@ -17,7 +17,7 @@ enum { STREAM_HEADER = 1, STREAM_BODY, STREAM_COMPLETE };
 
 static void extend_deadline(struct http_req *r, size_t n)
 {
-	struct peer *p = http_peer(r);
+	struct http_conn *p = http_conn_of(r);
 	uint64_t max_ms = http_now_ms(r) + IO_BODY_TIMEOUT_MS;
 
 	if (!p)
@@ -29,37 +29,38 @@ static void extend_deadline(struct http_req *r, size_t n)
 
 /* ---- request bodies ---------------------------------------------------------------------- */
 
-void http_body(struct http_req *r, size_t (*on_data)(struct http_req *r, const void *p, size_t n),
-	       void (*on_end)(struct http_req *r))
+void http_stream_body(struct http_req *r,
+		      size_t (*on_data)(struct http_req *r, const void *p, size_t n),
+		      void (*on_end)(struct http_req *r))
 {
-	AN(r->stream == STREAM_HEADER && !r->part && !r->status);
-	r->part = on_data;
-	r->end = on_end;
+	AN(r->stream == STREAM_HEADER && !r->on_data && !r->status);
+	r->on_data = on_data;
+	r->on_end = on_end;
 	http_report_buffers(r);
-	http_wake(r);
+	http_resume(r);
 }
 
-void http_more(struct http_req *r)
+void http_stream_resume(struct http_req *r)
 {
-	http_wake(r);
+	http_resume(r);
 }
 
 static enum MHD_Result await_handler(struct http_req *r)
 {
 	if (r->status && r->length) {
 		r->close = true;
-		return http_delay_rejection(r) ? http_wait(r) : http_queue(r);
+		return http_delay_rejection(r) ? http_suspend(r) : http_queue_response(r);
 	}
 	/* For a request without a body, responding in the next call keeps the connection open. */
-	if (!r->status && !r->part)
-		return http_wait(r);
+	if (!r->status && !r->on_data)
+		return http_suspend(r);
 	r->stream = STREAM_BODY;
 	return MHD_YES;
 }
 
 static enum MHD_Result consume_body(struct http_req *r, const char *data, size_t *size)
 {
-	size_t n = r->status ? 0 : r->part(r, data, *size);
+	size_t n = r->status ? 0 : r->on_data(r, data, *size);
 
 	if (r->status) { /* the library accepts no response until the body has ended */
 		r->close = true;
@@ -67,11 +68,11 @@ static enum MHD_Result consume_body(struct http_req *r, const char *data, size_t
 		return r->length > DISCARD_MAX ? MHD_NO : MHD_YES;
 	}
 	extend_deadline(r, n);
-	r->got += n;
+	r->received += n;
 	*size -= n;
-	if (!*size && http_goes_past(r))
-		return http_past(r);
-	return *size ? http_wait(r) : MHD_YES;
+	if (!*size && http_direct_applies(r))
+		return http_direct_begin(r);
+	return *size ? http_suspend(r) : MHD_YES;
 }
 
 void http_stream_begin(struct http_req *r)
@@ -80,7 +81,7 @@ void http_stream_begin(struct http_req *r)
 	r->route->handle(r);
 }
 
-enum MHD_Result http_stream(struct http_req *r, const char *data, size_t *size)
+enum MHD_Result http_stream_continue(struct http_req *r, const char *data, size_t *size)
 {
 	if (r->stream == STREAM_HEADER)
 		return await_handler(r);
@@ -88,26 +89,26 @@ enum MHD_Result http_stream(struct http_req *r, const char *data, size_t *size)
 		return consume_body(r, data, size);
 	if (!r->status && r->stream == STREAM_BODY) {
 		r->stream = STREAM_COMPLETE;
-		r->end(r);
+		r->on_end(r);
 	}
-	return r->status ? http_queue(r) : http_wait(r);
+	return r->status ? http_queue_response(r) : http_suspend(r);
 }
 
 /* The library misses an EOF that arrives together with the last bytes, because it treats a
  * short read as an empty socket. Without this check, a retried upload would find the lock of
  * the disconnected one still held. */
-void http_stream_look(struct http_req *r)
+void http_stream_check_eof(struct http_req *r)
 {
-	struct peer *p = http_peer(r);
+	struct http_conn *p = http_conn_of(r);
 
-	if (r->stream == STREAM_BODY && !r->suspended && p && http_gone(r))
+	if (r->stream == STREAM_BODY && !r->suspended && p && http_client_disconnected(r))
 		shutdown(p->fd, SHUT_RDWR);
 }
 
 /* ---- response bodies --------------------------------------------------------------------- */
 
-void http_reply_parts(struct http_req *r, unsigned status, const char *type, uint64_t len,
-		      ssize_t (*fill)(struct http_req *r, uint64_t offset, void *out, size_t n))
+void http_reply_stream(struct http_req *r, unsigned status, const char *type, uint64_t len,
+		       ssize_t (*fill)(struct http_req *r, uint64_t offset, void *out, size_t n))
 {
 	r->fill = fill;
 	r->fill_len = len;
@@ -117,7 +118,7 @@ void http_reply_parts(struct http_req *r, unsigned status, const char *type, uin
 static ssize_t on_fill(void *cls, uint64_t offset, char *out, size_t n)
 {
 	struct http_req *r = cls;
-	ssize_t filled = r->broken ? -1 : r->fill(r, offset, out, n);
+	ssize_t filled = r->aborted ? -1 : r->fill(r, offset, out, n);
 
 	r->stream = STREAM_COMPLETE;
 	if (filled < 0)
@@ -125,11 +126,11 @@ static ssize_t on_fill(void *cls, uint64_t offset, char *out, size_t n)
 	if (filled)
 		extend_deadline(r, (size_t)filled);
 	else
-		http_wait(r);
+		http_suspend(r);
 	return filled;
 }
 
-struct MHD_Response *http_stream_answer(struct http_req *r)
+struct MHD_Response *http_stream_response(struct http_req *r)
 {
 	return MHD_create_response_from_callback(r->fill_len, HTTP_BLOCK, on_fill, r, NULL);
 }

@@ -6,12 +6,12 @@
 void admit_init(struct admit *a, uint32_t burst, uint64_t seed)
 {
 	*a = (struct admit){ .burst = burst };
-	limits_init(&a->buckets, seed);
+	rate_limiter_init(&a->buckets, seed);
 }
 
 void admit_release(struct admit *a)
 {
-	limits_release(&a->buckets);
+	rate_limiter_release(&a->buckets);
 }
 
 void admit_key(const struct in6_addr *client, uint8_t out[8])
@@ -26,11 +26,11 @@ void admit_key(const struct in6_addr *client, uint8_t out[8])
 bool admit_connect(struct admit *a, const struct in6_addr *client, uint64_t now_ms)
 {
 	/* Time is counted in units of 1/burst ms, which makes the refill interval an integer. */
-	const struct limit limit = { "connections", a->burst, ADMIT_REFILL_S * 1000 };
+	const struct rate_limit limit = { "connections", a->burst, ADMIT_REFILL_S * 1000 };
 	uint8_t key[8];
 
 	admit_key(client, key);
-	return !limits_take(&a->buckets, &limit, key, sizeof key, now_ms * a->burst, NULL);
+	return !rate_limit_take(&a->buckets, &limit, key, sizeof key, now_ms * a->burst, NULL);
 }
 
 bool admit_hides_client(const struct admit *a, const struct in6_addr *address)

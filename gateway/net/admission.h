@@ -12,7 +12,7 @@
 
 struct admit {
 	struct cidr_list trusted; /* set by the owner; empty if there is no proxy */
-	struct limits buckets;
+	struct rate_limiter buckets;
 	uint32_t burst; /* connections per address; 0 disables the limit */
 };
 

@@ -10,9 +10,9 @@
 
 #define COMPACT_THRESHOLD (256u << 10) /* bytes already sent before `out` is compacted */
 
-struct tlsconn *tlsconn_new(struct tls *tls, struct buf *out)
+struct tls_conn *tls_conn_new(struct tls *tls, struct buf *out)
 {
-	struct tlsconn *t = xcalloc(1, sizeof *t);
+	struct tls_conn *t = xcalloc(1, sizeof *t);
 
 	t->tls = tls;
 	t->out = *out;
@@ -20,7 +20,7 @@ struct tlsconn *tlsconn_new(struct tls *tls, struct buf *out)
 	return t;
 }
 
-void tlsconn_free(struct tlsconn *t)
+void tls_conn_free(struct tls_conn *t)
 {
 	if (!t)
 		return;
@@ -29,7 +29,7 @@ void tlsconn_free(struct tlsconn *t)
 	free(t);
 }
 
-bool tlsconn_open(struct tlsconn *t, const void *p, size_t n, struct buf *plain)
+bool tls_conn_decrypt(struct tls_conn *t, const void *p, size_t n, struct buf *plain)
 {
 	struct err e = { 0 };
 	int rv = tls_feed(t->tls, p, n, plain, &t->out, &e);
@@ -56,9 +56,9 @@ static ssize_t send_nonblocking(int fd, const uint8_t *p, size_t n)
 	return written;
 }
 
-static ssize_t send_queued(struct tlsconn *t, int fd)
+static ssize_t send_queued(struct tls_conn *t, int fd)
 {
-	ssize_t written = send_nonblocking(fd, t->out.data + t->sent, tlsconn_unsent(t));
+	ssize_t written = send_nonblocking(fd, t->out.data + t->sent, tls_conn_unsent(t));
 
 	if (written < 0)
 		return -1;
@@ -73,13 +73,13 @@ static ssize_t send_queued(struct tlsconn *t, int fd)
 	return written;
 }
 
-ssize_t tlsconn_write(struct tlsconn *t, int fd, const void *p, size_t n, struct buf *scratch)
+ssize_t tls_conn_write(struct tls_conn *t, int fd, const void *p, size_t n, struct buf *scratch)
 {
 	struct err e = { 0 };
 	ssize_t written;
 
 	/* TLS records must be sent in order, so append to the queue if it is not empty. */
-	if (tlsconn_unsent(t)) {
+	if (tls_conn_unsent(t)) {
 		if (n && tls_write(t->tls, p, n, &t->out, &e))
 			return -1;
 		return send_queued(t, fd);
@@ -95,11 +95,11 @@ ssize_t tlsconn_write(struct tlsconn *t, int fd, const void *p, size_t n, struct
 	return written;
 }
 
-void tlsconn_end(struct tlsconn *t, int fd, struct buf *scratch)
+void tls_conn_shutdown(struct tls_conn *t, int fd, struct buf *scratch)
 {
-	if (!t->shut) {
-		t->shut = true;
+	if (!t->shutdown_sent) {
+		t->shutdown_sent = true;
 		tls_close(t->tls, &t->out);
 	}
-	(void)tlsconn_write(t, fd, NULL, 0, scratch);
+	(void)tls_conn_write(t, fd, NULL, 0, scratch);
 }

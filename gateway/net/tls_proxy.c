@@ -388,7 +388,7 @@ static void reclaim_unread_input(struct proxy_conn *c, struct buf *in)
 	buf_put(in, c->backend.out.data, c->backend.out.len);
 }
 
-int tls_proxy_detach(struct tls_proxy *proxy, int backend_fd, struct tlsconn **tls, struct buf *in)
+int tls_proxy_detach(struct tls_proxy *proxy, int backend_fd, struct tls_conn **tls, struct buf *in)
 {
 	struct proxy_conn *c = map_get(&proxy->by_backend_fd, (uint64_t)backend_fd);
 	int fd;
@@ -400,7 +400,7 @@ int tls_proxy_detach(struct tls_proxy *proxy, int backend_fd, struct tlsconn **t
 		return -1;
 	}
 	reclaim_unread_input(c, in);
-	*tls = tlsconn_new(c->tls, &c->client.out);
+	*tls = tls_conn_new(c->tls, &c->client.out);
 	(*tls)->eof = c->client.eof;
 	c->tls = NULL;
 	fd = c->client.fd;

@@ -8,7 +8,7 @@
 #include "gateway/net/io.h"
 
 struct tls_proxy;
-struct tlsconn;
+struct tls_conn;
 
 struct tls_backend {
 	/* Inspects the first plaintext of a connection. To reject the connection, appends a
@@ -31,7 +31,8 @@ void tls_proxy_accept(struct tls_proxy *proxy, int fd, const struct sockaddr_in6
 /* Takes the connection behind `backend_fd` out of the proxy, for a protocol upgrade. Returns the
  * client's socket and sets *tls; the caller owns both. Plaintext that the backend has not read is
  * appended to `in`. Returns -1 if the connection has failed. */
-int tls_proxy_detach(struct tls_proxy *proxy, int backend_fd, struct tlsconn **tls, struct buf *in);
+int tls_proxy_detach(struct tls_proxy *proxy, int backend_fd, struct tls_conn **tls,
+		     struct buf *in);
 
 /* Reports that the backend is closing `backend_fd`. The proxy counts the connection again and has
  * a limited time to send the rest of the response. Unknown descriptors are ignored. */

@@ -32,16 +32,16 @@ static bool check_device_active(struct http_req *r, const struct result *res)
 	return false;
 }
 
-static void on_account_loaded(struct route_call *c, int err, const struct result *res)
+static void on_account_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	const char *comma = "";
 	unsigned i;
 
-	route_put(r->env->route, c);
+	router_free(r->env->router, c);
 	r->call = NULL;
 	if (err) {
-		http_problem_route(r, err);
+		http_problem_call(r, err);
 		return;
 	}
 	if (!check_device_active(r, res))
@@ -62,10 +62,10 @@ static void on_account_loaded(struct route_call *c, int err, const struct result
 
 static void get_account(struct http_req *r)
 {
-	struct route_call *c = route_get(r->env->route);
+	struct router_call *c = router_alloc(r->env->router);
 
 	if (!c) {
-		http_problem_route(r, ERR_UNAVAILABLE);
+		http_problem_call(r, ERR_UNAVAILABLE);
 		return;
 	}
 	memset(&c->query, 0, sizeof c->query);
@@ -76,14 +76,14 @@ static void get_account(struct http_req *r)
 	c->cb = on_account_loaded;
 	c->arg = r;
 	r->call = c;
-	route_query(r->env->route, c);
+	router_query(r->env->router, c);
 }
 
 /* ---- authorization ----------------------------------------------------------------------- */
 
-static void query_account(struct http_req *r, route_cb *cb)
+static void query_account(struct http_req *r, router_cb *cb)
 {
-	static const uint8_t query = AUTH_ASK_ACCOUNT;
+	static const uint8_t query = AUTH_QUERY_ACCOUNT;
 
 	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1, cb);
 }
@@ -94,7 +94,7 @@ static bool require_primary_device(struct http_req *r, const struct result *res)
 {
 	int st = ST_OK;
 
-	if (res->status || res->records_len != AUTH_ACCOUNT_ANSWER ||
+	if (res->status || res->records_len != AUTH_ACCOUNT_RESPONSE_SIZE ||
 	    get_u32(res->records + AA_EPOCH) != r->claims.epoch)
 		st = ST_DEVICE_REMOVED;
 	else if (get_u32(res->records + AA_LINKED))
@@ -106,11 +106,11 @@ static bool require_primary_device(struct http_req *r, const struct result *res)
 
 /* ---- registration lock ------------------------------------------------------------------- */
 
-static void on_applied(struct route_call *c, int err, const struct result *res)
+static void on_applied(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status)
 		http_problem_status(r, res->status);
@@ -120,13 +120,13 @@ static void on_applied(struct route_call *c, int err, const struct result *res)
 
 static void put_lock(struct http_req *r)
 {
-	struct auth a = { .op = AUTH_LOCK, .n = r->claims.epoch };
+	struct auth_cmd a = { .op = AUTH_LOCK, .n = r->claims.epoch };
 	struct buf b = BUF_INIT;
 	uint8_t lock[32];
-	json_t *o = rest_body(r);
+	json_t *o = rest_parse_body(r);
 
-	if (o && json_object_size(o) && rest_fixed(r, o, "salt", a.id, 16) &&
-	    rest_fixed(r, o, "lock", lock, 32))
+	if (o && json_object_size(o) && rest_get_fixed(r, o, "salt", a.id, 16) &&
+	    rest_get_fixed(r, o, "lock", lock, 32))
 		sha256(lock, 32, a.proof);
 	json_decref(o);
 	if (r->status)
@@ -138,7 +138,8 @@ static void put_lock(struct http_req *r)
 
 /* ---- changing the phone number ----------------------------------------------------------- */
 
-static void propose_auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
+static void propose_auth(struct http_req *r, uint64_t account, const struct auth_cmd *a,
+			 router_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -150,7 +151,7 @@ static void propose_auth(struct http_req *r, uint64_t account, const struct auth
 /* Stored in r->saved. */
 struct number_change {
 	uint8_t old_tag[16]; /* tag of the old number, or zeros if there is none */
-	struct ticket token;
+	struct verification_token token;
 };
 
 /* Releases the number whose tag is at the start of r->saved. If this step is lost, the next
@@ -158,21 +159,21 @@ struct number_change {
 static void release_old_number(struct http_req *r)
 {
 	static const uint8_t none[16];
-	struct auth a = { .op = AUTH_RELEASE, .n = r->claims.account };
+	struct auth_cmd a = { .op = AUTH_RELEASE, .n = r->claims.account };
 
-	memcpy(a.tag, r->keep.data, 16);
+	memcpy(a.tag, r->saved.data, 16);
 	if (memcmp(a.tag, none, 16) == 0)
 		http_reply(r, 204, NULL);
 	else
-		propose_auth(r, auth_number_home(a.tag), &a, on_applied);
+		propose_auth(r, auth_number_shard_key(a.tag), &a, on_applied);
 }
 
-static void on_number_changed(struct route_call *c, int err, const struct result *res)
+static void on_number_changed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct number_change *m = (const struct number_change *)(void *)r->keep.data;
+	const struct number_change *m = (const struct number_change *)(void *)r->saved.data;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status)
 		http_problem_status(r, res->status);
@@ -182,13 +183,13 @@ static void on_number_changed(struct route_call *c, int err, const struct result
 		release_old_number(r);
 }
 
-static void on_number_claimed(struct route_call *c, int err, const struct result *res)
+static void on_number_claimed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct number_change *m = (const struct number_change *)(void *)r->keep.data;
-	struct auth a = { .op = AUTH_MOVE, .n = r->claims.epoch };
+	const struct number_change *m = (const struct number_change *)(void *)r->saved.data;
+	struct auth_cmd a = { .op = AUTH_CHANGE_NUMBER, .n = r->claims.epoch };
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status || res->n != r->claims.account) {
 		/* If the number belongs to another account, that account must be erased first. */
@@ -201,28 +202,28 @@ static void on_number_claimed(struct route_call *c, int err, const struct result
 }
 
 /* The new number inherits the account's discovery setting. */
-static void on_settings_loaded(struct route_call *c, int err, const struct result *res)
+static void on_settings_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct number_change *m = (const struct number_change *)(void *)r->keep.data;
-	struct auth a = { .op = AUTH_CLAIM, .n = r->claims.account };
+	const struct number_change *m = (const struct number_change *)(void *)r->saved.data;
+	struct auth_cmd a = { .op = AUTH_CLAIM, .n = r->claims.account };
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
-	a.m = res->records_len < 12 || get_u32(res->records + 8) & SETTING_UNFOUND;
+	a.m = res->records_len < 12 || get_u32(res->records + 8) & SETTING_UNDISCOVERABLE;
 	memcpy(a.tag, m->token.tag, 16);
 	memcpy(a.id, m->token.id, 16);
-	memcpy(a.cover, m->token.cover, 8);
-	propose_auth(r, auth_number_home(a.tag), &a, on_number_claimed);
+	memcpy(a.mask, m->token.mask, 8);
+	propose_auth(r, auth_number_shard_key(a.tag), &a, on_number_claimed);
 }
 
-static void on_account_for_number_change(struct route_call *c, int err, const struct result *res)
+static void on_account_for_number_change(struct router_call *c, int err, const struct result *res)
 {
-	static const uint8_t query = CONTACT_ASK_SETTINGS;
+	static const uint8_t query = CONTACT_QUERY_SETTINGS;
 	struct http_req *r = c->arg;
-	struct number_change *m = (struct number_change *)(void *)r->keep.data;
+	struct number_change *m = (struct number_change *)(void *)r->saved.data;
 
-	if (!rest_came(r, err) || !require_primary_device(r, res))
+	if (!rest_end_call(r, err) || !require_primary_device(r, res))
 		return;
 	memcpy(m->old_tag, res->records + AA_TAG, 16);
 	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, &query, 1,
@@ -234,14 +235,14 @@ static void put_number(struct http_req *r)
 	const struct registration *reg = r->state;
 	struct number_change *m;
 	const char *text;
-	json_t *o = rest_body(r);
+	json_t *o = rest_parse_body(r);
 
-	text = o ? rest_text(r, o, "verification", TICKET_LEN, true) : NULL;
-	buf_clear(&r->keep);
-	m = (struct number_change *)(void *)buf_extend(&r->keep, sizeof *m);
+	text = o ? rest_get_string(r, o, "verification", VERIFICATION_TOKEN_LEN, true) : NULL;
+	buf_clear(&r->saved);
+	m = (struct number_change *)(void *)buf_extend(&r->saved, sizeof *m);
 	memset(m, 0, sizeof *m);
-	if (text && reg->ticket_key &&
-	    ticket_open(reg->ticket_key, text, http_wall_ms(r) / 1000, &m->token))
+	if (text && reg->key &&
+	    verification_token_decrypt(reg->key, text, http_wall_ms(r) / 1000, &m->token))
 		query_account(r, on_account_for_number_change);
 	else if (text)
 		http_problem_status(r, ST_NOT_FOUND);
@@ -250,11 +251,11 @@ static void put_number(struct http_req *r)
 
 /* ---- erasing the account ----------------------------------------------------------------- */
 
-static void on_erased(struct route_call *c, int err, const struct result *res)
+static void on_erased(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status && res->status != ST_EXISTS)
 		http_problem_status(r, res->status);
@@ -262,14 +263,14 @@ static void on_erased(struct route_call *c, int err, const struct result *res)
 		release_old_number(r);
 }
 
-static void on_account_for_erase(struct route_call *c, int err, const struct result *res)
+static void on_account_for_erase(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err) || !require_primary_device(r, res))
+	if (!rest_end_call(r, err) || !require_primary_device(r, res))
 		return;
-	buf_put(&r->keep, res->records + AA_TAG, 16);
-	c = rest_call(r, r->claims.account, on_erased);
+	buf_put(&r->saved, res->records + AA_TAG, 16);
+	c = rest_begin_call(r, r->claims.account, on_erased);
 	if (!c)
 		return;
 	c->cmd.type = CMD_RETAIN;

@@ -31,8 +31,8 @@
 #define STATE_BODY_MAX (CONTACT_STATE_MAX / 3 * 4 + 64) /* base64url plus JSON syntax */
 #define READS_MAX 3 /* attempts to read a state that is being replaced */
 
-static const struct limit state_write_limit = { "states", 12, 300000 };
-static const struct limit profile_read_limit = { "profiles", 300, 200 };
+static const struct rate_limit state_write_limit = { "states", 12, 300000 };
+static const struct rate_limit profile_read_limit = { "profiles", 300, 200 };
 
 /* ---- conditional requests ---------------------------------------------------------------- */
 
@@ -45,8 +45,8 @@ static void set_etag(struct http_req *r, uint64_t version)
  * false after responding with 400. */
 static bool parse_precondition(struct http_req *r, uint64_t *expect)
 {
-	const char *match = http_field(r, "If-Match");
-	const char *none = http_field(r, "If-None-Match");
+	const char *match = http_header(r, "If-Match");
+	const char *none = http_header(r, "If-None-Match");
 	uint64_t version = 0;
 	unsigned i;
 
@@ -66,15 +66,16 @@ static bool parse_precondition(struct http_req *r, uint64_t *expect)
 	*expect = version + 1;
 	return true;
 bad:
-	rest_bad(r, "If-Match must be a single ETag from this server, If-None-Match must be *, "
-		    "and only one of them may be present");
+	rest_bad_request(
+		r, "If-Match must be a single ETag from this server, If-None-Match must be *, "
+		   "and only one of them may be present");
 	return false;
 }
 
 /* Responds with 304 and returns true if the client has the current version. */
 static bool reply_if_unchanged(struct http_req *r)
 {
-	const char *none = http_field(r, "If-None-Match");
+	const char *none = http_header(r, "If-None-Match");
 
 	if (!none || strcmp(none, r->etag) != 0)
 		return false;
@@ -85,7 +86,7 @@ static bool reply_if_unchanged(struct http_req *r)
 
 /* ---- helpers ----------------------------------------------------------------------------- */
 
-static void propose_contact(struct http_req *r, struct contact *x, route_cb *cb)
+static void propose_contact(struct http_req *r, struct contact_cmd *x, router_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -95,11 +96,11 @@ static void propose_contact(struct http_req *r, struct contact *x, route_cb *cb)
 	buf_release(&b);
 }
 
-static void on_changed(struct route_call *c, int err, const struct result *res)
+static void on_changed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (!res->status || res->status == ST_IF_MATCH)
 		set_etag(r, res->n);
@@ -109,7 +110,7 @@ static void on_changed(struct route_call *c, int err, const struct result *res)
 		http_reply(r, 204, NULL);
 }
 
-static void query_contact(struct http_req *r, enum contact_ask kind, route_cb *cb)
+static void query_contact(struct http_req *r, enum contact_query_kind kind, router_cb *cb)
 {
 	uint8_t key = (uint8_t)kind;
 
@@ -120,7 +121,7 @@ static void query_contact(struct http_req *r, enum contact_ask kind, route_cb *c
  * the result has at least min_len bytes. */
 static bool check_result(struct http_req *r, int err, const struct result *res, size_t min_len)
 {
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return false;
 	if (!res->status && res->epoch == r->claims.epoch && res->records_len >= min_len)
 		return true;
@@ -139,8 +140,9 @@ static bool parse_flag(struct http_req *r, json_t *o, const char *name, bool *va
 	json_t *v = json_object_get(o, name);
 
 	if (v && !json_is_boolean(v)) {
-		rest_bad(r, "accepted, blocked, receipts, presence, requests and discovery must "
-			    "be booleans");
+		rest_bad_request(
+			r, "accepted, blocked, receipts, presence, requests and discovery must "
+			   "be booleans");
 		return false;
 	}
 	if (v)
@@ -150,7 +152,7 @@ static bool parse_flag(struct http_req *r, json_t *o, const char *name, bool *va
 
 /* ---- contacts --------------------------------------------------------------------------- */
 
-static void on_contacts_loaded(struct route_call *c, int err, const struct result *res)
+static void on_contacts_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	size_t offset;
@@ -176,28 +178,29 @@ static void on_contacts_loaded(struct route_call *c, int err, const struct resul
 
 static void get_contacts(struct http_req *r)
 {
-	query_contact(r, CONTACT_ASK_ALL, on_contacts_loaded);
+	query_contact(r, CONTACT_QUERY_ALL, on_contacts_loaded);
 }
 
 static void set_contact(struct http_req *r, uint32_t flags)
 {
-	struct met *auto_accept = r->state;
-	struct contact x = { .op = CONTACT_SET, .flags = flags };
+	struct auto_accept *auto_accept = r->state;
+	struct contact_cmd x = { .op = CONTACT_SET, .flags = flags };
 
-	if (!rest_id(r->param, &x.other) || x.other == r->claims.account) {
-		rest_bad(r, "the account ID must be 16 hex digits and differ from the caller's");
+	if (!rest_parse_id(r->param, &x.other) || x.other == r->claims.account) {
+		rest_bad_request(
+			r, "the account ID must be 16 hex digits and differ from the caller's");
 		return;
 	}
 	if (!parse_precondition(r, &x.expect))
 		return;
-	met_forget(auto_accept, r->claims.account, x.other);
+	auto_accept_invalidate(auto_accept, r->claims.account, x.other);
 	propose_contact(r, &x, on_changed);
 }
 
 static void put_contact(struct http_req *r)
 {
 	bool accepted = false, blocked = false;
-	json_t *o = rest_body(r);
+	json_t *o = rest_parse_body(r);
 
 	if (!o)
 		return;
@@ -206,8 +209,9 @@ static void put_contact(struct http_req *r)
 			set_contact(r, (accepted ? CONTACT_ACCEPTED : 0) |
 					       (blocked ? CONTACT_BLOCKED : 0));
 		else
-			rest_bad(r, "accepted or blocked must be true; use DELETE to remove a "
-				    "contact");
+			rest_bad_request(r,
+					 "accepted or blocked must be true; use DELETE to remove a "
+					 "contact");
 	}
 	json_decref(o);
 }
@@ -219,7 +223,7 @@ static void delete_contact(struct http_req *r)
 
 /* ---- group invitations ------------------------------------------------------------------ */
 
-static void on_invitations(struct route_call *c, int err, const struct result *res)
+static void on_invitations(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	size_t offset;
@@ -238,25 +242,25 @@ static void on_invitations(struct route_call *c, int err, const struct result *r
 
 static void get_invitations(struct http_req *r)
 {
-	query_contact(r, CONTACT_ASK_INVITATIONS, on_invitations);
+	query_contact(r, CONTACT_QUERY_INVITATIONS, on_invitations);
 }
 
-static void on_invitation_resolved(struct route_call *c, int err, const struct result *res)
+static void on_invitation_resolved(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_done(r, err, res))
+	if (rest_call_succeeded(r, err, res))
 		http_reply(r, 204, NULL);
 }
 
 static void resolve_invitation(struct http_req *r, uint32_t flags)
 {
-	struct contact x = { .op = CONTACT_INVITATION, .flags = flags };
+	struct contact_cmd x = { .op = CONTACT_INVITATION, .flags = flags };
 
-	if (rest_id(r->param, &x.other))
+	if (rest_parse_id(r->param, &x.other))
 		propose_contact(r, &x, on_invitation_resolved);
 	else
-		rest_bad(r, "the group id must be 16 hex digits");
+		rest_bad_request(r, "the group id must be 16 hex digits");
 }
 
 static void accept_invitation(struct http_req *r)
@@ -271,7 +275,7 @@ static void decline_invitation(struct http_req *r)
 
 /* ---- settings ----------------------------------------------------------------------------- */
 
-static void on_settings_loaded(struct route_call *c, int err, const struct result *res)
+static void on_settings_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	uint32_t flags;
@@ -285,46 +289,48 @@ static void on_settings_loaded(struct route_call *c, int err, const struct resul
 	buf_printf(&r->reply,
 		   "{\"receipts\":%s,\"presence\":%s,\"requests\":%s,"
 		   "\"discovery\":%s}",
-		   bool_text(!(flags & SETTING_NO_RECEIPTS)), bool_text(!(flags & SETTING_HIDDEN)),
-		   bool_text(!(flags & SETTING_OPEN)), bool_text(!(flags & SETTING_UNFOUND)));
+		   bool_text(!(flags & SETTING_NO_RECEIPTS)),
+		   bool_text(!(flags & SETTING_HIDE_PRESENCE)), bool_text(!(flags & SETTING_OPEN)),
+		   bool_text(!(flags & SETTING_UNDISCOVERABLE)));
 	http_reply(r, 200, "application/json");
 }
 
 static void get_settings(struct http_req *r)
 {
-	query_contact(r, CONTACT_ASK_SETTINGS, on_settings_loaded);
+	query_contact(r, CONTACT_QUERY_SETTINGS, on_settings_loaded);
 }
 
 /* The discovery setting must also reach the shard that owns the phone number. */
-static void on_settings_changed(struct route_call *c, int err, const struct result *res)
+static void on_settings_changed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (!res->status || res->status == ST_IF_MATCH)
 		set_etag(r, res->n);
 	if (res->status)
 		http_problem_status(r, res->status);
 	else
-		rest_show_number(r, r->settings);
+		rest_update_discovery(r, r->settings);
 }
 
 static void put_settings(struct http_req *r)
 {
-	struct met *auto_accept = r->state;
-	struct contact x = { .op = CONTACT_SETTINGS };
+	struct auto_accept *auto_accept = r->state;
+	struct contact_cmd x = { .op = CONTACT_SETTINGS };
 	bool receipts = true, presence = true, requests = true, discovery = true;
-	json_t *o = rest_body(r);
+	json_t *o = rest_parse_body(r);
 
 	if (!o)
 		return;
 	if (parse_flag(r, o, "receipts", &receipts) && parse_flag(r, o, "presence", &presence) &&
 	    parse_flag(r, o, "requests", &requests) && parse_flag(r, o, "discovery", &discovery) &&
 	    parse_precondition(r, &x.expect)) {
-		x.flags = (receipts ? 0u : SETTING_NO_RECEIPTS) | (presence ? 0u : SETTING_HIDDEN) |
-			  (requests ? 0u : SETTING_OPEN) | (discovery ? 0u : SETTING_UNFOUND);
-		met_forget(auto_accept, r->claims.account, 0);
+		x.flags = (receipts ? 0u : SETTING_NO_RECEIPTS) |
+			  (presence ? 0u : SETTING_HIDE_PRESENCE) | (requests ? 0u : SETTING_OPEN) |
+			  (discovery ? 0u : SETTING_UNDISCOVERABLE);
+		auto_accept_invalidate(auto_accept, r->claims.account, 0);
 		r->settings = x.flags;
 		propose_contact(r, &x, on_settings_changed);
 	}
@@ -333,11 +339,11 @@ static void put_settings(struct http_req *r)
 
 /* ---- profile ------------------------------------------------------------------------------ */
 
-static void on_profile_loaded(struct route_call *c, int err, const struct result *res)
+static void on_profile_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status || res->records_len < 8) {
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
@@ -352,13 +358,13 @@ static void on_profile_loaded(struct route_call *c, int err, const struct result
 	http_reply(r, 200, "application/json");
 }
 
-static void on_profile_authorized(struct route_call *c, int err, const struct result *res)
+static void on_profile_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	uint8_t key[9] = { CONTACT_ASK_PROFILE };
+	uint8_t key[9] = { CONTACT_QUERY_PROFILE };
 
 	put_be64(key + 1, r->claims.account);
-	if (rest_is_own(r, err, res))
+	if (rest_device_is_active(r, err, res))
 		rest_query(r, QUERY_CONTACT, r->account, 0, key, sizeof key, on_profile_loaded);
 }
 
@@ -366,7 +372,7 @@ static void load_profile(struct http_req *r, uint64_t account)
 {
 	r->account = account;
 	if (rest_limit(r, &profile_read_limit, &r->claims.account, 8))
-		rest_own(r, on_profile_authorized);
+		rest_check_device(r, on_profile_authorized);
 }
 
 static void get_profile(struct http_req *r)
@@ -378,26 +384,26 @@ static void get_other_profile(struct http_req *r)
 {
 	uint64_t account;
 
-	if (rest_id(r->param, &account))
+	if (rest_parse_id(r->param, &account))
 		load_profile(r, account);
 	else
-		rest_bad(r, "the account ID must be 16 hex digits");
+		rest_bad_request(r, "the account ID must be 16 hex digits");
 }
 
 /* Decodes a field of the body and appends it to r->saved. Returns false after responding with
  * an error. */
 static bool parse_ciphertext(struct http_req *r, const char *name, size_t max)
 {
-	json_t *o = rest_body(r), *v = json_object_get(o, name);
-	size_t before = r->keep.len;
+	json_t *o = rest_parse_body(r), *v = json_object_get(o, name);
+	size_t before = r->saved.len;
 	bool valid = false;
 
 	if (!o)
 		return false;
 	if (!json_is_string(v) ||
-	    !base64url_get(&r->keep, json_string_value(v), json_string_length(v)))
-		rest_bad(r, "the encrypted data must be a base64url string");
-	else if (r->keep.len - before > max)
+	    !base64url_get(&r->saved, json_string_value(v), json_string_length(v)))
+		rest_bad_request(r, "the encrypted data must be a base64url string");
+	else if (r->saved.len - before > max)
 		http_problem_extended(r, ST_TOO_LARGE, "\"limit\":%zu", max);
 	else
 		valid = true;
@@ -407,14 +413,14 @@ static bool parse_ciphertext(struct http_req *r, const char *name, size_t max)
 
 static void put_profile(struct http_req *r)
 {
-	struct contact x = { .op = CONTACT_PROFILE };
+	struct contact_cmd x = { .op = CONTACT_PROFILE };
 
-	buf_clear(&r->keep);
+	buf_clear(&r->saved);
 	if (!parse_ciphertext(r, "profile", CONTACT_PROFILE_MAX) ||
 	    !parse_precondition(r, &x.expect))
 		return;
-	x.bytes = r->keep.data;
-	x.bytes_len = (uint32_t)r->keep.len;
+	x.bytes = r->saved.data;
+	x.bytes_len = (uint32_t)r->saved.len;
 	propose_contact(r, &x, on_changed);
 }
 
@@ -430,17 +436,17 @@ struct state_transfer {
 
 static struct state_transfer *transfer_of(struct http_req *r)
 {
-	return (struct state_transfer *)(void *)r->keep.data;
+	return (struct state_transfer *)(void *)r->saved.data;
 }
 
-static void on_part_written(struct route_call *c, int err, const struct result *res);
+static void on_part_written(struct router_call *c, int err, const struct result *res);
 
 static void write_next_part(struct http_req *r)
 {
 	struct state_transfer *s = transfer_of(r);
-	const uint8_t *bytes = r->keep.data + sizeof *s;
-	size_t n = r->keep.len - sizeof *s;
-	struct contact x = {
+	const uint8_t *bytes = r->saved.data + sizeof *s;
+	size_t n = r->saved.len - sizeof *s;
+	struct contact_cmd x = {
 		.op = CONTACT_STATE, .upload = s->upload, .n = n, .expect = s->expect
 	};
 
@@ -457,11 +463,11 @@ static void write_next_part(struct http_req *r)
 	propose_contact(r, &x, on_part_written);
 }
 
-static void on_part_written(struct route_call *c, int err, const struct result *res)
+static void on_part_written(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status)
 		http_problem_status(r, res->status);
@@ -473,8 +479,8 @@ static void put_state(struct http_req *r)
 {
 	struct state_transfer *s;
 
-	buf_clear(&r->keep);
-	memset(buf_extend(&r->keep, sizeof *s), 0, sizeof *s);
+	buf_clear(&r->saved);
+	memset(buf_extend(&r->saved, sizeof *s), 0, sizeof *s);
 	if (!parse_ciphertext(r, "state", CONTACT_STATE_MAX))
 		return;
 	http_release_body(r);
@@ -487,7 +493,7 @@ static void put_state(struct http_req *r)
 
 static void read_next_part(struct http_req *r);
 
-static void on_part_read(struct route_call *c, int err, const struct result *res)
+static void on_part_read(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct state_transfer *s = transfer_of(r);
@@ -496,7 +502,7 @@ static void on_part_read(struct route_call *c, int err, const struct result *res
 				       res->records_len < 8 || get_u64(res->records) != s->version);
 
 	if (replaced) { /* the state changed between two parts, so start again */
-		rest_came(r, 0);
+		rest_end_call(r, 0);
 		s->offset = 0;
 		if (++s->reads < READS_MAX)
 			read_next_part(r);
@@ -529,7 +535,7 @@ _Static_assert(CONTACT_PART_MAX % 3 == 0, "encoded parts must concatenate withou
 
 static void read_next_part(struct http_req *r)
 {
-	uint8_t key[2] = { CONTACT_ASK_STATE,
+	uint8_t key[2] = { CONTACT_QUERY_STATE,
 			   (uint8_t)(transfer_of(r)->offset / CONTACT_PART_MAX) };
 
 	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, key, 2, on_part_read);
@@ -537,8 +543,8 @@ static void read_next_part(struct http_req *r)
 
 static void get_state(struct http_req *r)
 {
-	buf_clear(&r->keep);
-	memset(buf_extend(&r->keep, sizeof(struct state_transfer)), 0,
+	buf_clear(&r->saved);
+	memset(buf_extend(&r->saved, sizeof(struct state_transfer)), 0,
 	       sizeof(struct state_transfer));
 	read_next_part(r);
 }
@@ -560,7 +566,7 @@ static const struct http_route routes[] = {
 	{ NULL, NULL, NULL, false, false },
 };
 
-void rest_add_contacts(struct http *h, struct met *auto_accept)
+void rest_add_contacts(struct http *h, struct auto_accept *auto_accept)
 {
 	http_add_routes(h, routes, auto_accept, NULL);
 }

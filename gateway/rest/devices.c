@@ -31,7 +31,7 @@
 #define LIST_WAIT_MS 3000
 
 static void query_keys(struct http_req *r, uint64_t account, uint8_t kind, uint32_t arg,
-		       route_cb *cb)
+		       router_cb *cb)
 {
 	uint8_t key[KEYS_QUERY_LEN];
 
@@ -50,7 +50,7 @@ static void put_time(struct buf *out, uint64_t ms)
 	buf_printf(out, "\"%s\"", text);
 }
 
-static void on_devices_loaded(struct route_call *rc, int err, const struct result *res)
+static void on_devices_loaded(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct keys_device d;
@@ -59,7 +59,7 @@ static void on_devices_loaded(struct route_call *rc, int err, const struct resul
 	const char *comma = "";
 	size_t n;
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	c = cursor_of(res->records, res->records_len);
 	list = cursor_lv(&c, DEVLIST_BYTES_MAX, &n);
@@ -82,33 +82,33 @@ static void on_devices_loaded(struct route_call *rc, int err, const struct resul
 	http_reply(r, 200, "application/json");
 }
 
-static void on_get_authorized(struct route_call *c, int err, const struct result *res)
+static void on_get_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res))
+	if (rest_device_is_active(r, err, res))
 		query_keys(r, r->claims.account, KEYS_Q_DEVICES, 0, on_devices_loaded);
 }
 
 static void get_devices(struct http_req *r)
 {
-	rest_own(r, on_get_authorized);
+	rest_check_device(r, on_get_authorized);
 }
 
 static void propose_list(struct http_req *r);
 
-static void on_list_stored(struct route_call *c, int err, const struct result *res)
+static void on_list_stored(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct usage_rate *statements = r->state;
 
-	if (!err && res->status == ST_GROUP_BUSY && http_now_ms(r) < r->until_ms &&
+	if (!err && res->status == ST_GROUP_BUSY && http_now_ms(r) < r->poll_deadline_ms &&
 	    !r->env->io->draining) {
-		rest_came(r, 0);
-		http_later(r, LIST_RETRY_MS, propose_list);
+		rest_end_call(r, 0);
+		http_set_timer(r, LIST_RETRY_MS, propose_list);
 		return;
 	}
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	usage_rate_charge(statements, r->claims.account, (uint32_t)res->next, http_now_ms(r));
 	buf_printf(&r->reply, "{\"epoch\":%u}", res->epoch);
@@ -117,16 +117,16 @@ static void on_list_stored(struct route_call *c, int err, const struct result *r
 
 static void propose_list(struct http_req *r)
 {
-	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->keep, on_list_stored);
+	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->saved, on_list_stored);
 }
 
-static void on_publisher_loaded(struct route_call *c, int err, const struct result *res)
+static void on_publisher_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
-	if (res->records_len == AUTH_ACCOUNT_ANSWER && get_u32(res->records + AA_LINKED))
+	if (res->records_len == AUTH_ACCOUNT_RESPONSE_SIZE && get_u32(res->records + AA_LINKED))
 		http_problem_status(r, ST_IDENTITY);
 	else
 		propose_list(r);
@@ -134,9 +134,9 @@ static void on_publisher_loaded(struct route_call *c, int err, const struct resu
 
 /* Only a device that registered the phone number may replace the identity key without a
  * signature from the previous one. Otherwise a linked device could take over the account. */
-static void on_current_list_loaded(struct route_call *c, int err, const struct result *res)
+static void on_current_list_loaded(struct router_call *c, int err, const struct result *res)
 {
-	static const uint8_t kind = AUTH_ASK_ACCOUNT;
+	static const uint8_t kind = AUTH_QUERY_ACCOUNT;
 	struct http_req *r = c->arg;
 	struct devlist old, l;
 	struct cursor in;
@@ -144,24 +144,24 @@ static void on_current_list_loaded(struct route_call *c, int err, const struct r
 	struct err e;
 	size_t n;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	in = cursor_of(res->records, res->records_len);
 	p = cursor_lv(&in, DEVLIST_BYTES_MAX, &n);
-	AZ(devlist_decode(&l, r->keep.data + 1, r->keep.len - 1, &e));
+	AZ(devlist_decode(&l, r->saved.data + 1, r->saved.len - 1, &e));
 	if (!res->status && p && !devlist_decode(&old, p, n, &e) &&
-	    devlist_follows(&old, &l) == DEVLIST_REPLACED)
+	    devlist_compare(&old, &l) == DEVLIST_REPLACED)
 		rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &kind, 1,
 			   on_publisher_loaded);
 	else
 		propose_list(r);
 }
 
-static void on_put_authorized(struct route_call *c, int err, const struct result *res)
+static void on_put_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res))
+	if (rest_device_is_active(r, err, res))
 		query_keys(r, r->claims.account, KEYS_Q_LISTS, 0, on_current_list_loaded);
 }
 
@@ -171,25 +171,25 @@ static void put_list(struct http_req *r)
 
 	/* Per device, so that a stolen one cannot block the list that revokes it. */
 	const uint64_t device[] = { r->claims.account, r->claims.device };
-	static const struct limit limit = { "device-lists", 20, 600000 };
+	static const struct rate_limit limit = { "device-lists", 20, 600000 };
 	uint64_t wait_ms = usage_rate_wait_ms(statements, r->claims.account, http_now_ms(r));
-	json_t *o = rest_body(r);
+	json_t *o = rest_parse_body(r);
 	struct devlist l;
 	struct err e = { 0 };
 	bool valid;
 
 	if (!o)
 		return;
-	r->until_ms = http_now_ms(r) + LIST_WAIT_MS;
-	buf_u8(&r->keep, KEYS_LIST);
-	valid = rest_bytes(r, o, "list");
+	r->poll_deadline_ms = http_now_ms(r) + LIST_WAIT_MS;
+	buf_u8(&r->saved, KEYS_LIST);
+	valid = rest_get_bytes(r, o, "list");
 	json_decref(o);
 	if (!valid)
 		return;
-	if (devlist_decode(&l, r->keep.data + 1, r->keep.len - 1, &e))
-		rest_bad(r, e.msg);
+	if (devlist_decode(&l, r->saved.data + 1, r->saved.len - 1, &e))
+		rest_bad_request(r, e.msg);
 	else if (l.account != r->claims.account)
-		rest_bad(r, "the device list belongs to another account");
+		rest_bad_request(r, "the device list belongs to another account");
 	else if (wait_ms)
 		http_rate_limited(r, "group-statements", wait_ms);
 	else if (!rest_limit(r, &limit, device, sizeof device))
@@ -197,17 +197,17 @@ static void put_list(struct http_req *r)
 	else if (devlist_verify(&l, &e))
 		http_problem(r, 422, "signature", status_title(ST_SIGNATURE), e.msg);
 	else
-		rest_own(r, on_put_authorized);
+		rest_check_device(r, on_put_authorized);
 }
 
 /* ST_NOT_FOUND counts as success, because a retried command may find the device already
  * removed. */
-static void on_device_removed(struct route_call *c, int err, const struct result *res)
+static void on_device_removed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct result success = { .status = ST_OK };
 
-	if (rest_done(r, err, !err && res->status == ST_NOT_FOUND ? &success : res))
+	if (rest_call_succeeded(r, err, !err && res->status == ST_NOT_FOUND ? &success : res))
 		http_reply(r, 204, NULL);
 }
 
@@ -227,16 +227,16 @@ static bool is_primary(const struct http_req *r, const uint8_t *list, size_t n)
 	return d && d->flags & DEVLIST_PRIMARY;
 }
 
-static void on_devices_for_removal(struct route_call *rc, int err, const struct result *res)
+static void on_devices_for_removal(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct keys_device d = { 0 };
-	struct route_call *c;
+	struct router_call *c;
 	struct cursor in;
 	const uint8_t *list;
 	size_t n;
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	in = cursor_of(res->records, res->records_len);
 	list = cursor_lv(&in, DEVLIST_BYTES_MAX, &n);
@@ -248,7 +248,7 @@ static void on_devices_for_removal(struct route_call *rc, int err, const struct 
 	} else if (r->device != r->claims.device && !is_primary(r, list, n)) {
 		http_problem(r, 403, "forbidden", status_title(ST_FORBIDDEN),
 			     "only a primary device may remove another device");
-	} else if ((c = rest_call(r, r->claims.account, on_device_removed)) != NULL) {
+	} else if ((c = rest_begin_call(r, r->claims.account, on_device_removed)) != NULL) {
 		c->cmd.type = CMD_DEVICE_REMOVE;
 		c->cmd.account = r->claims.account;
 		c->cmd.device = r->device;
@@ -256,11 +256,11 @@ static void on_devices_for_removal(struct route_call *rc, int err, const struct 
 	}
 }
 
-static void on_delete_authorized(struct route_call *c, int err, const struct result *res)
+static void on_delete_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res))
+	if (rest_device_is_active(r, err, res))
 		query_keys(r, r->claims.account, KEYS_Q_DEVICES, 0, on_devices_for_removal);
 }
 
@@ -270,11 +270,11 @@ static void delete_device(struct http_req *r)
 	unsigned long number = strtoul(r->param, NULL, 10);
 
 	if (n > 9 || strspn(r->param, "0123456789") != n || !number) {
-		rest_bad(r, "the device ID must be a positive integer");
+		rest_bad_request(r, "the device ID must be a positive integer");
 		return;
 	}
 	r->device = (uint32_t)number;
-	rest_own(r, on_delete_authorized);
+	rest_check_device(r, on_delete_authorized);
 }
 
 static const struct http_route routes[] = {

@@ -26,13 +26,13 @@
 
 #define ELEMENTS_MAX 200
 
-static const struct limit bucket_limit = { "discovery-buckets", 1000, 5000 };
+static const struct rate_limit bucket_limit = { "discovery-buckets", 1000, 5000 };
 
 static bool require_registration(struct http_req *r)
 {
 	const struct registration *reg = r->state;
 
-	if (reg->ticket_key)
+	if (reg->key)
 		return true;
 	http_problem(r, 404, "not-found", "No such resource",
 		     "registration by phone number is disabled on this server");
@@ -70,11 +70,12 @@ static void on_evaluated(uv_work_t *work, int status)
 
 	AZ(status); /* the work is never cancelled */
 	if (r) {
-		r->aside = NULL;
-		r->drop = NULL;
+		r->data = NULL;
+		r->cleanup = NULL;
 	}
 	if (r && !v->valid) {
-		rest_bad(r, "each element must be a ristretto255 point other than the identity");
+		rest_bad_request(
+			r, "each element must be a ristretto255 point other than the identity");
 	} else if (r) {
 		buf_puts(&r->reply, "{\"elements\":[");
 		for (i = 0; i < v->n; i++) {
@@ -90,16 +91,16 @@ static void on_evaluated(uv_work_t *work, int status)
 
 static void detach_evaluation(struct http_req *r)
 {
-	((struct evaluation *)r->aside)->r = NULL;
+	((struct evaluation *)r->data)->r = NULL;
 }
 
-static void on_quota_charged(struct route_call *c, int err, const struct result *res)
+static void on_quota_charged(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	const struct registration *reg = r->state;
 	struct evaluation *v;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status == ST_RATE) {
 		http_rate_limited(r, "discovery", res->n);
@@ -112,18 +113,18 @@ static void on_quota_charged(struct route_call *c, int err, const struct result 
 	v = xcalloc(1, sizeof *v);
 	v->work.data = v;
 	v->r = r;
-	v->n = (unsigned)(r->keep.len / OPRF_ELEMENT);
-	memcpy(v->element, r->keep.data, r->keep.len);
-	ticket_number_key(reg->ticket_key, v->key);
-	r->aside = v;
-	r->drop = detach_evaluation;
+	v->n = (unsigned)(r->saved.len / OPRF_ELEMENT);
+	memcpy(v->element, r->saved.data, r->saved.len);
+	verification_oprf_key(reg->key, v->key);
+	r->data = v;
+	r->cleanup = detach_evaluation;
 	AZ(uv_queue_work(r->env->io->loop, &v->work, evaluate_elements, on_evaluated));
 }
 
 static void post_evaluate(struct http_req *r)
 {
-	struct auth a = { .op = AUTH_SEEK, .n = r->claims.epoch };
-	json_t *o = require_registration(r) ? rest_body(r) : NULL, *list, *v;
+	struct auth_cmd a = { .op = AUTH_CHARGE_LOOKUPS, .n = r->claims.epoch };
+	json_t *o = require_registration(r) ? rest_parse_body(r) : NULL, *list, *v;
 	struct buf b = BUF_INIT;
 	size_t i, n;
 
@@ -131,15 +132,16 @@ static void post_evaluate(struct http_req *r)
 		return;
 	list = json_object_get(o, "elements");
 	n = json_array_size(list);
-	buf_clear(&r->keep);
+	buf_clear(&r->saved);
 	json_array_foreach(list, i, v)
 		if (n > ELEMENTS_MAX || !json_is_string(v) ||
-		    !base64url_get(&r->keep, json_string_value(v), json_string_length(v)) ||
-		    r->keep.len != (i + 1) * OPRF_ELEMENT)
+		    !base64url_get(&r->saved, json_string_value(v), json_string_length(v)) ||
+		    r->saved.len != (i + 1) * OPRF_ELEMENT)
 			break;
 	if (!n || i < n) {
-		rest_bad(r, "elements must be an array of 1 to 200 strings, each 32 bytes in "
-			    "base64url");
+		rest_bad_request(r,
+				 "elements must be an array of 1 to 200 strings, each 32 bytes in "
+				 "base64url");
 	} else {
 		a.m = n;
 		auth_encode(&b, &a);
@@ -152,15 +154,15 @@ static void post_evaluate(struct http_req *r)
 
 /* ---- buckets ---------------------------------------------------------------- */
 
-static void on_bucket_loaded(struct route_call *c, int err, const struct result *res)
+static void on_bucket_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	uint32_t bits;
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	if (res->records_len < 4) {
-		http_problem_route(r, ERR_FORMAT);
+		http_problem_call(r, ERR_FORMAT);
 		return;
 	}
 	bits = get_u32(res->records);
@@ -174,26 +176,27 @@ static void on_bucket_loaded(struct route_call *c, int err, const struct result 
 }
 
 /* r->saved holds the query key. */
-static void on_bucket_authorized(struct route_call *c, int err, const struct result *res)
+static void on_bucket_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	uint8_t key[6];
 
-	if (!rest_is_own(r, err, res))
+	if (!rest_device_is_active(r, err, res))
 		return;
-	memcpy(key, r->keep.data, sizeof key);
-	rest_query(r, QUERY_AUTH, auth_number_home(key + 2), 0, key, sizeof key, on_bucket_loaded);
+	memcpy(key, r->saved.data, sizeof key);
+	rest_query(r, QUERY_AUTH, auth_number_shard_key(key + 2), 0, key, sizeof key,
+		   on_bucket_loaded);
 }
 
 static void get_bucket(struct http_req *r)
 {
-	uint8_t key[6] = { AUTH_ASK_BUCKET };
+	uint8_t key[6] = { AUTH_QUERY_BUCKET };
 	size_t i, n = strlen(r->param);
 
 	if (!require_registration(r))
 		return;
-	if (n < AUTH_FIND_BITS || n > 32 || strspn(r->param, "01") != n) {
-		rest_bad(r, "the bucket prefix must be 4 to 32 binary digits");
+	if (n < AUTH_PREFIX_BITS_MIN || n > 32 || strspn(r->param, "01") != n) {
+		rest_bad_request(r, "the bucket prefix must be 4 to 32 binary digits");
 		return;
 	}
 	if (!rest_limit(r, &bucket_limit, &r->claims.account, sizeof r->claims.account))
@@ -201,35 +204,35 @@ static void get_bucket(struct http_req *r)
 	r->prefix_bits = key[1] = (uint8_t)n;
 	for (i = 0; i < n; i++)
 		key[2 + i / 8] |= (uint8_t)((r->param[i] == '1') << (7 - i % 8));
-	buf_clear(&r->keep);
-	buf_put(&r->keep, key, sizeof key);
-	rest_own(r, on_bucket_authorized);
+	buf_clear(&r->saved);
+	buf_put(&r->saved, key, sizeof key);
+	rest_check_device(r, on_bucket_authorized);
 }
 
 /* ---- the discovery setting --------------------------------------------------------------- */
 
-static void on_visibility_set(struct route_call *c, int err, const struct result *res)
+static void on_visibility_set(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	(void)res; /* ST_NOT_FOUND only means that the number has changed meanwhile */
-	if (rest_came(r, err))
+	if (rest_end_call(r, err))
 		http_reply(r, 204, NULL);
 }
 
-static void on_number_loaded(struct route_call *c, int err, const struct result *res)
+static void on_number_loaded(struct router_call *c, int err, const struct result *res)
 {
 	static const uint8_t none[16];
 	struct http_req *r = c->arg;
-	struct auth a = { .op = AUTH_SHOW,
-			  .n = r->claims.account,
-			  .m = !(r->settings & SETTING_UNFOUND) };
+	struct auth_cmd a = { .op = AUTH_SET_DISCOVERABLE,
+			      .n = r->claims.account,
+			      .m = !(r->settings & SETTING_UNDISCOVERABLE) };
 	struct buf b = BUF_INIT;
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
-	if (res->records_len != AUTH_ACCOUNT_ANSWER) {
-		http_problem_route(r, ERR_FORMAT);
+	if (res->records_len != AUTH_ACCOUNT_RESPONSE_SIZE) {
+		http_problem_call(r, ERR_FORMAT);
 		return;
 	}
 	memcpy(a.tag, res->records + AA_TAG, 16);
@@ -238,13 +241,13 @@ static void on_number_loaded(struct route_call *c, int err, const struct result 
 		return;
 	}
 	auth_encode(&b, &a);
-	rest_propose(r, CMD_AUTH, auth_number_home(a.tag), 0, &b, on_visibility_set);
+	rest_propose(r, CMD_AUTH, auth_number_shard_key(a.tag), 0, &b, on_visibility_set);
 	buf_release(&b);
 }
 
-void rest_show_number(struct http_req *r, uint32_t settings)
+void rest_update_discovery(struct http_req *r, uint32_t settings)
 {
-	static const uint8_t query = AUTH_ASK_ACCOUNT;
+	static const uint8_t query = AUTH_QUERY_ACCOUNT;
 
 	r->settings = settings;
 	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1, on_number_loaded);

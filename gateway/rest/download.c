@@ -26,8 +26,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-static const struct limit download_limit = { "downloads", 300, 100 };
-static const struct limit image_view_limit = { "views", 600, 50 };
+static const struct rate_limit download_limit = { "downloads", 300, 100 };
+static const struct rate_limit image_view_limit = { "views", 600, 50 };
 
 #define READ_AHEAD (1u << 20) /* bytes read from the store after a page cache miss */
 
@@ -38,14 +38,14 @@ struct download {
 	uint64_t from;
 	struct buf part; /* data from the store; unsent from offset `sent` on */
 	size_t sent;
-	struct outflow *sendfile; /* for large responses from `fd` */
+	struct sendfile_job *sendfile; /* for large responses from `fd` */
 	bool in_flight, failed;
 	bool is_public; /* a public image (images.c) */
 };
 
 static struct download *download_of(struct http_req *r)
 {
-	return r->aside;
+	return r->data;
 }
 
 static void free_download(struct http_req *r)
@@ -58,17 +58,17 @@ static void free_download(struct http_req *r)
 		s->ops->cancel(s, &d->call);
 	if (d->fd >= 0)
 		close(d->fd);
-	outflow_free(d->sendfile);
+	sendfile_job_free(d->sendfile);
 	buf_release(&d->part);
 	free(d);
 }
 
-void rest_no_media(struct http_req *r)
+void rest_media_disabled(struct http_req *r)
 {
 	http_problem(r, 404, "no-media", "Media is disabled on this cluster", NULL);
 }
 
-void rest_store_down(struct http_req *r)
+void rest_store_unavailable(struct http_req *r)
 {
 	r->retry_s = 5;
 	http_problem(r, 503, "unavailable", "The media store is unavailable", NULL);
@@ -83,7 +83,7 @@ static bool on_part(struct media_store_call *c, const void *p, size_t n)
 	struct http_req *r = c->arg;
 
 	buf_put(&download_of(r)->part, p, n);
-	http_more(r);
+	http_stream_resume(r);
 	return false; /* pause delivery until this part has been sent */
 }
 
@@ -94,7 +94,7 @@ static void on_read_done(struct media_store_call *c, int status, const struct er
 	(void)e; /* the client detects the truncated response */
 	download_of(r)->in_flight = false;
 	download_of(r)->failed = status != 0;
-	http_more(r);
+	http_stream_resume(r);
 }
 
 static size_t copy_buffered(struct http_req *r, void *out, size_t n)
@@ -111,7 +111,7 @@ static size_t copy_buffered(struct http_req *r, void *out, size_t n)
 		buf_clear(&d->part);
 		d->sent = 0;
 		if (d->in_flight)
-			s->ops->go(s, &d->call);
+			s->ops->resume(s, &d->call);
 	}
 	return n;
 }
@@ -155,10 +155,10 @@ static void on_file_sent(void *arg)
 {
 	struct http_req *r = arg;
 	bool disconnected;
-	uint64_t n = outflow_went(download_of(r)->sendfile, &disconnected);
+	uint64_t n = sendfile_job_result(download_of(r)->sendfile, &disconnected);
 
 	metric_add(M_MEDIA_OUT, n);
-	http_passed(r, n, disconnected);
+	http_transferred(r, n, disconnected);
 }
 
 static void send_file(struct http_req *r)
@@ -167,9 +167,9 @@ static void send_file(struct http_req *r)
 	struct download *d = download_of(r);
 
 	if (!d->sendfile)
-		d->sendfile = outflow_new(api->service->lanes, d->fd, http_socket(r), on_file_sent,
-					  r);
-	outflow_go(d->sendfile, d->from + r->fill_len - r->left, r->left);
+		d->sendfile = sendfile_job_new(api->service->workers, d->fd, http_socket(r),
+					       on_file_sent, r);
+	sendfile_job_step(d->sendfile, d->from + r->fill_len - r->remaining, r->remaining);
 }
 
 /* ---- conditional and range requests ------------------------------------------------------ */
@@ -193,11 +193,11 @@ static bool etag_matches(const char *list, const char *etag)
 static enum range parse_range(struct http_req *r, const struct download *d, uint64_t *from,
 			      uint64_t *len)
 {
-	const char *if_range = http_field(r, "If-Range");
+	const char *if_range = http_header(r, "If-Range");
 
 	/* A date in If-Range never matches, because responses have no Last-Modified. */
-	return range_of(if_range && strcmp(if_range, d->etag) ? NULL : http_field(r, "Range"),
-			d->call.size, from, len);
+	return range_parse(if_range && strcmp(if_range, d->etag) ? NULL : http_header(r, "Range"),
+			   d->call.size, from, len);
 }
 
 /* Redirects to a presigned URL and returns true if the store offers one. The URL is valid only
@@ -207,12 +207,13 @@ static bool redirect_to_store(struct http_req *r)
 	struct media_api *api = r->state;
 	struct media_store *s = api->service->store;
 	struct buf url = BUF_INIT;
-	bool redirected = !download_of(r)->is_public && !r->head && !http_arg(r, "here") &&
+	bool redirected = !download_of(r)->is_public && !r->is_head &&
+			  !http_query_param(r, "here") &&
 			  s->ops->url(s, r->param, (uint32_t)r->env->conf->media.url_ttl_s, &url);
 
 	if (redirected) {
 		buf_u8(&url, 0);
-		http_say_text(r, "Location", (char *)url.data);
+		http_set_header_text(r, "Location", (char *)url.data);
 		metric_add(M_MEDIA_REDIRECTS, 1);
 		http_reply(r, 302, NULL);
 	}
@@ -223,44 +224,45 @@ static bool redirect_to_store(struct http_req *r)
 static void send_object(struct http_req *r)
 {
 	struct download *d = download_of(r);
-	const char *none_match = http_field(r, "If-None-Match"), *match = http_field(r, "If-Match");
+	const char *none_match = http_header(r, "If-None-Match"),
+		   *match = http_header(r, "If-Match");
 	const char *type = d->is_public ? "image/webp" : "application/octet-stream";
 	uint64_t from, len, size = d->call.size;
 	unsigned status = 200;
 
-	http_say(r, "ETag", "%s", d->etag);
+	http_set_header(r, "ETag", "%s", d->etag);
 	if (match && !etag_matches(match, d->etag)) {
 		http_problem_status(r, ST_IF_MATCH);
 		return;
 	}
 	if (!(none_match && etag_matches(none_match, d->etag)) && redirect_to_store(r))
 		return;
-	http_say(r, "Accept-Ranges", "bytes");
-	http_say(r, "Cache-Control", "public, max-age=31536000, immutable");
+	http_set_header(r, "Accept-Ranges", "bytes");
+	http_set_header(r, "Cache-Control", "public, max-age=31536000, immutable");
 	if (none_match && etag_matches(none_match, d->etag)) {
 		http_reply(r, 304, NULL);
 		return;
 	}
 	switch (parse_range(r, d, &from, &len)) {
-	case RANGE_NONE:
-		http_say(r, "Content-Range", "bytes */%" PRIu64, size);
+	case RANGE_UNSATISFIABLE:
+		http_set_header(r, "Content-Range", "bytes */%" PRIu64, size);
 		http_problem(r, 416, "range", "The requested range is outside the object", NULL);
 		return;
 	case RANGE_PART:
-		http_say(r, "Content-Range", "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, from,
-			 from + len - 1, size);
+		http_set_header(r, "Content-Range", "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, from,
+				from + len - 1, size);
 		status = 206;
 		break;
 	case RANGE_ALL:
 		break;
 	}
 	if (!d->is_public)
-		http_say(r, "Content-Disposition", "attachment");
+		http_set_header(r, "Content-Disposition", "attachment");
 	d->from = from;
-	if (d->fd >= 0 && len >= HTTP_PAST_MIN && !r->head)
-		http_reply_past(r, status, type, len, send_file);
+	if (d->fd >= 0 && len >= HTTP_DIRECT_MIN && !r->is_head)
+		http_reply_direct(r, status, type, len, send_file);
 	else
-		http_reply_parts(r, status, type, len, fill_response);
+		http_reply_stream(r, status, type, len, fill_response);
 }
 
 static void on_head(struct media_store_call *c, int status, const struct err *e)
@@ -274,7 +276,7 @@ static void on_head(struct media_store_call *c, int status, const struct err *e)
 		if (status == ERR_NOT_FOUND)
 			http_problem_status(r, ST_NOT_FOUND);
 		else
-			rest_store_down(r);
+			rest_store_unavailable(r);
 		return;
 	}
 	d->fd = c->fd;
@@ -294,9 +296,9 @@ static void open_object(struct http_req *r, bool is_public)
 		return;
 	d = xcalloc(1, sizeof *d);
 	d->is_public = is_public;
-	r->aside = d;
-	r->drop = free_download;
-	memcpy(d->call.name, r->param, MEDIA_NAME);
+	r->data = d;
+	r->cleanup = free_download;
+	memcpy(d->call.name, r->param, MEDIA_NAME_SIZE);
 	d->fd = -1;
 	d->call.open = true;
 	d->call.done = on_head;
@@ -314,40 +316,40 @@ static bool resolve_cdn_url(struct http_req *r, int err, const struct result *re
 	struct media_api *api = r->state;
 	uint32_t url_s = (uint32_t)r->env->conf->media.url_ttl_s;
 
-	route_put(r->env->route, r->call);
+	router_free(r->env->router, r->call);
 	r->call = NULL;
-	buf_clear(&r->keep);
-	if (err || res->status || res->records_len != 1 || res->records[0] != PLACE_ORIGIN ||
-	    !depot_url(api->service, r->param, url_s, &r->keep))
+	buf_clear(&r->saved);
+	if (err || res->status || res->records_len != 1 || res->records[0] != LOCATION_ORIGIN ||
+	    !media_service_url(api->service, r->param, url_s, &r->saved))
 		return false;
-	buf_u8(&r->keep, 0);
+	buf_u8(&r->saved, 0);
 	return true;
 }
 
 /* Queries whether the object is at the CDN origin. Returns false without a query if no CDN URL
  * could be issued. */
-static bool query_location(struct http_req *r, route_cb *cb)
+static bool query_location(struct http_req *r, router_cb *cb)
 {
 	struct media_api *api = r->state;
-	uint8_t key[1 + MEDIA_ID] = { MEDIA_ASK_WHERE };
+	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_LOCATIONS };
 
-	if (!depot_has_url(api->service, r->param))
+	if (!media_service_has_url(api->service, r->param))
 		return false;
-	AN(media_id(key + 1, r->param));
-	rest_query(r, QUERY_MEDIA, media_home(key + 1), 0, key, sizeof key, cb);
+	AN(media_id_parse(key + 1, r->param));
+	rest_query(r, QUERY_MEDIA, media_routing_key(key + 1), 0, key, sizeof key, cb);
 	return true;
 }
 
 static void redirect_to_cdn(struct http_req *r)
 {
-	http_say_text(r, "Location", (char *)r->keep.data);
-	http_say(r, "Cache-Control", "private, max-age=%" PRIu64,
-		 r->env->conf->media.url_ttl_s / 2);
+	http_set_header_text(r, "Location", (char *)r->saved.data);
+	http_set_header(r, "Cache-Control", "private, max-age=%" PRIu64,
+			r->env->conf->media.url_ttl_s / 2);
 	metric_add(M_MEDIA_REDIRECTS, 1);
 	http_reply(r, 302, NULL);
 }
 
-static void on_attachment_located(struct route_call *c, int err, const struct result *res)
+static void on_attachment_located(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
@@ -357,7 +359,7 @@ static void on_attachment_located(struct route_call *c, int err, const struct re
 		open_object(r, false);
 }
 
-static void on_image_located(struct route_call *c, int err, const struct result *res)
+static void on_image_located(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
@@ -369,7 +371,7 @@ static void on_image_located(struct route_call *c, int err, const struct result 
 
 static void serve_object(struct http_req *r, bool is_public)
 {
-	if (r->head || http_arg(r, "here") ||
+	if (r->is_head || http_query_param(r, "here") ||
 	    !query_location(r, is_public ? on_image_located : on_attachment_located))
 		open_object(r, is_public);
 }
@@ -393,16 +395,16 @@ void rest_sign_url(struct http_req *r, const char *purpose, const char *name, ui
 	buf_release(&text);
 }
 
-bool rest_url_signed(struct http_req *r, const char *purpose)
+bool rest_verify_url(struct http_req *r, const char *purpose)
 {
-	const char *sig = http_arg(r, "sig");
+	const char *sig = http_query_param(r, "sig");
 	uint64_t expires_s = 0, now_s = http_wall_ms(r) / 1000;
 	struct buf text = BUF_INIT;
 	bool invalid = false, verified;
 
-	http_arg_u64(r, "expires", (1ull << 53) - 1, &expires_s, &invalid);
+	http_query_u64(r, "expires", (1ull << 53) - 1, &expires_s, &invalid);
 	put_signed_text(&text, purpose, r->param, expires_s);
-	verified = !invalid && sig && token_text_ok(r->env->keys, text.data, text.len, sig);
+	verified = !invalid && sig && token_verify_text(r->env->keys, text.data, text.len, sig);
 	buf_release(&text);
 	if (!verified)
 		http_problem(r, 403, "url-signature", "The URL signature is invalid", NULL);
@@ -417,39 +419,39 @@ static bool check_media_id(struct http_req *r)
 	uint8_t id[MEDIA_ID];
 
 	if (!api->service)
-		rest_no_media(r);
-	else if (strlen(r->param) != MEDIA_NAME - 1 || !media_id(id, r->param))
+		rest_media_disabled(r);
+	else if (strlen(r->param) != MEDIA_NAME_SIZE - 1 || !media_id_parse(id, r->param))
 		http_problem_status(r, ST_NOT_FOUND);
 	return !r->status;
 }
 
-static void on_download_authorized(struct route_call *c, int err, const struct result *res)
+static void on_download_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res))
+	if (rest_device_is_active(r, err, res))
 		serve_object(r, false);
 }
 
-void rest_object(struct http_req *r)
+void rest_get_object(struct http_req *r)
 {
-	if (http_arg(r, "sig")) {
-		if (check_media_id(r) && rest_url_signed(r, "url"))
+	if (http_query_param(r, "sig")) {
+		if (check_media_id(r) && rest_verify_url(r, "url"))
 			serve_object(r, false);
-	} else if (http_bearer(r) && check_media_id(r) &&
+	} else if (http_authenticate(r) && check_media_id(r) &&
 		   rest_limit(r, &download_limit, &r->claims.account, 8)) {
-		rest_own(r, on_download_authorized);
+		rest_check_device(r, on_download_authorized);
 	}
 }
 
 /* A marker in the ID distinguishes public images from attachments. */
-void rest_shown(struct http_req *r)
+void rest_get_image(struct http_req *r)
 {
 	uint8_t id[MEDIA_ID];
 
 	if (!check_media_id(r))
 		return;
-	if (!media_id(id, r->param) || !media_is_shown(id))
+	if (!media_id_parse(id, r->param) || !media_id_is_public(id))
 		http_problem_status(r, ST_NOT_FOUND);
 	else if (rest_limit_address(r, &image_view_limit))
 		serve_object(r, true);
@@ -463,7 +465,7 @@ static void reply_with_url(struct http_req *r, bool at_cdn)
 
 	buf_puts(&r->reply, "{\"url\":\"");
 	if (at_cdn) {
-		buf_puts(&r->reply, (char *)r->keep.data);
+		buf_puts(&r->reply, (char *)r->saved.data);
 	} else if (!s->ops->url(s, r->param, (uint32_t)ttl_s, &r->reply)) {
 		buf_printf(&r->reply, "/v1/media/%s?", r->param);
 		rest_sign_url(r, "url", r->param, expires_s, &r->reply);
@@ -472,23 +474,23 @@ static void reply_with_url(struct http_req *r, bool at_cdn)
 	http_reply(r, 200, "application/json");
 }
 
-static void on_url_located(struct route_call *c, int err, const struct result *res)
+static void on_url_located(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	reply_with_url(r, resolve_cdn_url(r, err, res));
 }
 
-static void on_url_authorized(struct route_call *c, int err, const struct result *res)
+static void on_url_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res) && !query_location(r, on_url_located))
+	if (rest_device_is_active(r, err, res) && !query_location(r, on_url_located))
 		reply_with_url(r, false);
 }
 
-void rest_object_url(struct http_req *r)
+void rest_post_object_url(struct http_req *r)
 {
 	if (check_media_id(r) && rest_limit(r, &download_limit, &r->claims.account, 8))
-		rest_own(r, on_url_authorized);
+		rest_check_device(r, on_url_authorized);
 }

@@ -26,7 +26,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-static const struct limit change_limit = { "group-changes", 60, 1000 };
+static const struct rate_limit change_limit = { "group-changes", 60, 1000 };
 
 static void put_bytes_field(struct buf *out, const char *name, const uint8_t *p, size_t n)
 {
@@ -38,7 +38,7 @@ static void put_bytes_field(struct buf *out, const char *name, const uint8_t *p,
 /* Parses the group ID in the path. Returns false after responding with 404. */
 static bool parse_group_id(struct http_req *r, uint64_t *group)
 {
-	if (rest_id(r->param, group) && chat_is(*group))
+	if (rest_parse_id(r->param, group) && chat_is_group(*group))
 		return true;
 	http_problem_status(r, ST_NOT_FOUND);
 	return false;
@@ -46,11 +46,11 @@ static bool parse_group_id(struct http_req *r, uint64_t *group)
 
 /* ---- submitting changes ------------------------------------------------------------------ */
 
-static void on_change_applied(struct route_call *c, int err, const struct result *res)
+static void on_change_applied(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status && res->records_len == SHA256_LEN) {
 		struct buf hash = BUF_INIT;
@@ -69,10 +69,10 @@ static void on_change_applied(struct route_call *c, int err, const struct result
 }
 
 /* The caller's newest device list contains the key that verifies the change. */
-static void on_device_list_loaded(struct route_call *c, int err, const struct result *res)
+static void on_device_list_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct chat_change ch = { .seen = r->from, .bytes = r->keep.data, .len = r->keep.len };
+	struct chat_change ch = { .seen = r->from, .bytes = r->saved.data, .len = r->saved.len };
 	const struct devlist_device *d = NULL;
 	struct buf b = BUF_INIT;
 	struct devlist l;
@@ -82,7 +82,7 @@ static void on_device_list_loaded(struct route_call *c, int err, const struct re
 	struct err e;
 	size_t n;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	in = cursor_of(res->records, res->records_len);
 	p = cursor_lv(&in, DEVLIST_BYTES_MAX, &n);
@@ -99,17 +99,17 @@ static void on_device_list_loaded(struct route_call *c, int err, const struct re
 	buf_release(&b);
 }
 
-static void on_target_checked(struct route_call *c, int err, const struct result *res);
+static void on_target_checked(struct router_call *c, int err, const struct result *res);
 
 /* An account cannot be added to a group by an account that it has blocked. Checks the target at
  * r->index and, after the last target, loads the caller's device list. */
 static void check_next_target(struct http_req *r)
 {
-	uint8_t list[KEYS_QUERY_LEN], key[9] = { CONTACT_ASK_ADD };
+	uint8_t list[KEYS_QUERY_LEN], key[9] = { CONTACT_QUERY_ADD };
 	struct groupchange gc;
 	struct err e;
 
-	AZ(groupchange_decode(&gc, r->keep.data, r->keep.len, &e));
+	AZ(groupchange_decode(&gc, r->saved.data, r->saved.len, &e));
 	if ((gc.action == GROUPCHANGE_CREATE || gc.action == GROUPCHANGE_ADD) && r->index < gc.n) {
 		put_be64(key + 1, r->claims.account);
 		r->to = gc.targets[r->index++];
@@ -122,11 +122,11 @@ static void check_next_target(struct http_req *r)
 }
 
 /* A block is reported as an unknown account, so that it is not revealed. */
-static void on_target_checked(struct route_call *c, int err, const struct result *res)
+static void on_target_checked(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status)
 		http_problem_extended(r, ST_UNKNOWN_RECIPIENT, "\"account\":\"%016" PRIx64 "\"",
@@ -136,9 +136,9 @@ static void on_target_checked(struct route_call *c, int err, const struct result
 }
 
 /* The device is checked separately, because the list may still contain a removed device. */
-static void on_change_authorized(struct route_call *c, int err, const struct result *res)
+static void on_change_authorized(struct router_call *c, int err, const struct result *res)
 {
-	if (rest_is_own(c->arg, err, res))
+	if (rest_device_is_active(c->arg, err, res))
 		check_next_target(c->arg);
 }
 
@@ -152,24 +152,26 @@ static void submit_change(struct http_req *r, uint64_t group)
 
 	if (!rest_limit(r, &change_limit, &r->claims.account, 8))
 		return;
-	in = rest_body(r);
+	in = rest_parse_body(r);
 	if (!in)
 		return;
-	text = rest_text(r, in, "change", 2 * GROUPCHANGE_BYTES_MAX, true);
+	text = rest_get_string(r, in, "change", 2 * GROUPCHANGE_BYTES_MAX, true);
 	r->from = (uint64_t)json_integer_value(json_object_get(in, "seen"));
 	if (!text) {
 		/* The error response has been sent. */
-	} else if (!base64url_get(&r->keep, text, strlen(text)) ||
-		   groupchange_decode(&gc, r->keep.data, r->keep.len, &e) || r->from > WIRE_U_MAX) {
-		rest_bad(r, "change must be a signed group change in base64url, and seen a "
-			    "non-negative integer");
+	} else if (!base64url_get(&r->saved, text, strlen(text)) ||
+		   groupchange_decode(&gc, r->saved.data, r->saved.len, &e) ||
+		   r->from > WIRE_U_MAX) {
+		rest_bad_request(r, "change must be a signed group change in base64url, and seen a "
+				    "non-negative integer");
 	} else if (gc.actor != r->claims.account || gc.device != r->claims.device) {
 		http_problem_status(r, ST_FORBIDDEN);
 	} else if (group ? gc.group != group : gc.action != GROUPCHANGE_CREATE) {
-		rest_bad(r, "the change does not match the group or action of the request path");
+		rest_bad_request(
+			r, "the change does not match the group or action of the request path");
 	} else {
 		r->account = gc.group;
-		rest_own(r, on_change_authorized);
+		rest_check_device(r, on_change_authorized);
 	}
 	json_decref(in);
 }
@@ -190,39 +192,39 @@ static void post_change(struct http_req *r)
 /* ---- group state ------------------------------------------------------------------------- */
 
 struct read_op {
-	enum chat_question kind;
-	route_cb *cb;
+	enum chat_query_kind kind;
+	router_cb *cb;
 };
 
 /* The group's shard does not track devices, so the account's shard has checked the device
  * first. */
-static void on_read_authorized(struct route_call *c, int err, const struct result *res)
+static void on_read_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct read_op *q = r->aside;
+	const struct read_op *q = r->data;
 
-	if (!rest_is_own(r, err, res))
+	if (!rest_device_is_active(r, err, res))
 		return;
-	c = rest_call(r, r->account, q->cb);
+	c = rest_begin_call(r, r->account, q->cb);
 	if (!c)
 		return;
 	chat_query(&c->query, q->kind, r->account, r->claims.account);
 	c->query.from = r->from;
 	c->query.limit = r->limit;
-	route_query(r->env->route, c);
+	router_query(r->env->router, c);
 }
 
 static void read_group(struct http_req *r, const struct read_op *q, uint64_t from, uint32_t limit)
 {
 	if (!parse_group_id(r, &r->account))
 		return;
-	r->aside = (void *)(uintptr_t)q; /* static, so it needs no cleanup */
+	r->data = (void *)(uintptr_t)q; /* static, so it needs no cleanup */
 	r->from = from;
 	r->limit = limit;
-	rest_own(r, on_read_authorized);
+	rest_check_device(r, on_read_authorized);
 }
 
-static void on_state_loaded(struct route_call *c, int err, const struct result *res)
+static void on_state_loaded(struct router_call *c, int err, const struct result *res)
 {
 	static const char *const roles[] = { "", "member", "admin", "owner" };
 	struct http_req *r = c->arg;
@@ -230,7 +232,7 @@ static void on_state_loaded(struct route_call *c, int err, const struct result *
 	struct err e;
 	uint32_t i;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status || groupstate_decode(&gs, res->records, res->records_len, &e)) {
 		http_problem_status(r, res->status ? res->status : -1);
@@ -246,7 +248,7 @@ static void on_state_loaded(struct route_call *c, int err, const struct result *
 	buf_puts(&r->reply, ",\"members\":[");
 	for (i = 0; i < gs.n; i++)
 		buf_printf(&r->reply, "%s{\"account\":\"%016" PRIx64 "\",\"role\":\"%s\"%s}",
-			   i ? "," : "", gs.members[i], roles[gs.standing[i]],
+			   i ? "," : "", gs.members[i], roles[gs.roles[i]],
 			   gs.unapproved[i] ? ",\"unapproved\":true" : "");
 	buf_puts(&r->reply, "]}");
 	http_reply(r, 200, "application/json");
@@ -261,13 +263,13 @@ static void get_group(struct http_req *r)
 
 /* ---- change history ---------------------------------------------------------------------- */
 
-static void on_changes_loaded(struct route_call *c, int err, const struct result *res)
+static void on_changes_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct cursor in;
 	const char *comma = "";
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status) {
 		http_problem_status(r, res->status);
@@ -295,17 +297,18 @@ static void get_changes(struct http_req *r)
 	uint64_t from = 1, limit = 100;
 	bool invalid = false;
 
-	http_arg_u64(r, "from", UINT32_MAX, &from, &invalid);
-	http_arg_u64(r, "limit", QUERY_LIMIT_MAX, &limit, &invalid);
+	http_query_u64(r, "from", UINT32_MAX, &from, &invalid);
+	http_query_u64(r, "limit", QUERY_LIMIT_MAX, &limit, &invalid);
 	if (invalid || !from || !limit)
-		rest_bad(r, "from must be a positive group epoch, and limit must be 1 to 500");
+		rest_bad_request(r,
+				 "from must be a positive group epoch, and limit must be 1 to 500");
 	else
 		read_group(r, &q, from, (uint32_t)limit);
 }
 
 /* ---- messages by offset ------------------------------------------------------------------ */
 
-static void on_record_loaded(struct route_call *c, int err, const struct result *res)
+static void on_record_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct buf keys = BUF_INIT;
@@ -313,14 +316,14 @@ static void on_record_loaded(struct route_call *c, int err, const struct result 
 	struct cursor in;
 	struct wire w;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	in = cursor_of(res->records, res->records_len);
 	if (res->status || record_get_wire(&rec, &in)) {
 		http_problem_status(r, res->status ? res->status : -1);
 		return;
 	}
-	deliver_fill(&w, &rec, r->claims.device, clock_expiry_ms(r->env->io->clock), &keys);
+	deliver_build_frame(&w, &rec, r->claims.device, clock_expiry_ms(r->env->io->clock), &keys);
 	wire_set(&w, W_GROUP, r->account);
 	rest_reply_frame(r, &w);
 	buf_release(&keys);
@@ -332,8 +335,8 @@ static void get_record(struct http_req *r)
 	uint64_t offset = 0;
 	bool invalid = false;
 
-	if (!http_arg_u64(r, "offset", WIRE_U_MAX, &offset, &invalid) || invalid)
-		rest_bad(r, "offset must be the log offset from a pointer record");
+	if (!http_query_u64(r, "offset", WIRE_U_MAX, &offset, &invalid) || invalid)
+		rest_bad_request(r, "offset must be the log offset from a pointer record");
 	else
 		read_group(r, &q, offset, 0);
 }

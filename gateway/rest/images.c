@@ -18,18 +18,18 @@
 #define IMAGE_BODY_MAX (16u << 20)
 #define EDGE_MAX 1024 /* maximum length of the longer side, in pixels */
 
-static const struct limit upload_limit = { "pictures", 10, 60000 };
+static const struct rate_limit upload_limit = { "pictures", 10, 60000 };
 
 struct image_upload {
-	struct picture job;
+	struct image_job job;
 	struct buf in;
 };
 
 static void free_upload(struct http_req *r)
 {
-	struct image_upload *upload = r->aside;
+	struct image_upload *upload = r->data;
 
-	picture_cancel(&upload->job);
+	image_job_cancel(&upload->job);
 	buf_release(&upload->in);
 	free(upload);
 }
@@ -42,7 +42,7 @@ static void reject_image(struct http_req *r, int status, const struct err *e)
 		break;
 	case ERR_INVALID:
 	case ERR_FORMAT:
-	case ERR_DAMAGED: /* the decoder process crashed */
+	case ERR_CORRUPT: /* the decoder process crashed */
 	case ERR_TIMEOUT:
 		http_problem(r, 422, "picture", "The image is invalid or has an unsupported format",
 			     e->msg);
@@ -53,43 +53,43 @@ static void reject_image(struct http_req *r, int status, const struct err *e)
 	}
 }
 
-static void on_transcoded(struct picture *p, int status, const struct err *e)
+static void on_transcoded(struct image_job *p, int status, const struct err *e)
 {
 	struct http_req *r = p->arg;
-	const char *key = http_field(r, "Idempotency-Key");
+	const char *key = http_header(r, "Idempotency-Key");
 	uint8_t id[MEDIA_ID], digest[SHA256_LEN];
-	char name[MEDIA_NAME];
+	char name[MEDIA_NAME_SIZE];
 
 	if (status) {
 		reject_image(r, status, e);
 		return;
 	}
 	if (!p->len) { /* the image may have taken over the decoder process */
-		reject_image(r, ERR_DAMAGED,
+		reject_image(r, ERR_CORRUPT,
 			     &(struct err){ .msg = "the decoder returned no image" });
 		return;
 	}
 	if (key) {
 		sha256(p->bytes, p->len, digest);
-		media_draw_by(id, r->claims.account, key, digest);
+		media_id_derive(id, r->claims.account, key, digest);
 	} else {
-		media_draw(id, r->claims.account, r->env->io->rand);
+		media_id_generate(id, r->claims.account, r->env->io->rand);
 	}
-	media_show(id);
-	media_name(name, id);
+	media_id_set_public(id);
+	media_id_format(name, id);
 	buf_printf(&r->reply,
 		   "{\"id\":\"%s\",\"width\":%u,\"height\":%u,\"blurhash\":\"%s\","
 		   "\"thumbnail\":",
 		   name, p->width, p->height, p->blurhash);
-	rest_put_bytes(r, p->small, p->small_len);
+	rest_put_bytes(r, p->thumbnail, p->thumbnail_len);
 	buf_u8(&r->reply, '}');
-	http_say(r, "Location", "/v1/pictures/%s", name);
-	rest_keep(r, id, p->bytes, p->len);
+	http_set_header(r, "Location", "/v1/pictures/%s", name);
+	rest_store_object(r, id, p->bytes, p->len);
 }
 
 static size_t on_body_data(struct http_req *r, const void *bytes, size_t n)
 {
-	struct image_upload *upload = r->aside;
+	struct image_upload *upload = r->data;
 
 	buf_put(&upload->in, bytes, n); /* bounded by Content-Length */
 	return n;
@@ -98,25 +98,25 @@ static size_t on_body_data(struct http_req *r, const void *bytes, size_t n)
 static void on_body_end(struct http_req *r)
 {
 	struct media_api *api = r->state;
-	struct image_upload *upload = r->aside;
+	struct image_upload *upload = r->data;
 
 	upload->job.in = upload->in.data;
 	upload->job.in_len = upload->in.len;
-	if (picture_run(api->children, &upload->job))
+	if (image_job_start(api->transcoders, &upload->job))
 		http_problem(r, 503, "busy", "The server is busy", NULL);
 }
 
 static void post_image(struct http_req *r)
 {
 	struct media_api *api = r->state;
-	const char *type = http_field(r, "Content-Type"), *key;
+	const char *type = http_header(r, "Content-Type"), *key;
 	struct image_upload *upload;
 
-	if (!rest_key(r, &key))
+	if (!rest_idempotency_key(r, &key))
 		return;
 	if (!api->service)
-		rest_no_media(r);
-	else if (!picture_there())
+		rest_media_disabled(r);
+	else if (!image_helper_installed())
 		http_problem(r, 404, "no-pictures",
 			     "Image uploads are disabled: quipu-image is not installed", NULL);
 	else if (!type || strncasecmp(type, "image/", 6) != 0)
@@ -124,30 +124,30 @@ static void post_image(struct http_req *r)
 	else if (!r->length || r->length > IMAGE_BODY_MAX)
 		http_problem(r, 413, "too-large", "The image must be between 1 byte and 16 MiB",
 			     NULL);
-	else if (!depot_has_room(api->service))
+	else if (!media_service_has_space(api->service))
 		http_problem_status(r, ST_DISK_FULL);
 	if (r->status || !http_reserve_body(r) ||
 	    !rest_limit(r, &upload_limit, &r->claims.account, 8))
 		return;
 	upload = xcalloc(1, sizeof *upload);
-	upload->job = (struct picture){ .fd = -1,
-					.type = type,
-					.format = "webp",
-					.edge = EDGE_MAX,
-					.thumb = true,
-					.still = true,
-					.locked = true,
-					.owner = r->claims.account,
-					.done = on_transcoded,
-					.arg = r };
-	r->aside = upload;
-	r->drop = free_upload;
-	http_body(r, on_body_data, on_body_end);
+	upload->job = (struct image_job){ .fd = -1,
+					  .type = type,
+					  .format = "webp",
+					  .edge = EDGE_MAX,
+					  .thumb = true,
+					  .still = true,
+					  .require_sandbox = true,
+					  .owner = r->claims.account,
+					  .done = on_transcoded,
+					  .arg = r };
+	r->data = upload;
+	r->cleanup = free_upload;
+	http_stream_body(r, on_body_data, on_body_end);
 }
 
 static const struct http_route routes[] = {
 	{ "POST", "/v1/pictures", post_image, true, HTTP_STREAM },
-	{ "GET", "/v1/pictures/{}", rest_shown, false, false },
+	{ "GET", "/v1/pictures/{}", rest_get_image, false, false },
 	{ NULL, NULL, NULL, false, false },
 };
 

@@ -25,7 +25,7 @@
 #define SUITES (1u << PREKEY_SUITE_CLASSIC | 1u << PREKEY_SUITE_HYBRID)
 
 static void query_keys(struct http_req *r, uint64_t account, uint8_t kind, uint32_t arg,
-		       route_cb *cb)
+		       router_cb *cb)
 {
 	uint8_t key[KEYS_QUERY_LEN];
 
@@ -51,21 +51,21 @@ static void reply_with_counts(struct http_req *r, const struct result *res)
 	buf_printf(&r->reply,
 		   "{\"onetime\":%u,\"kem\":%u,\"onetime_id\":%u,\"kem_id\":%u,"
 		   "\"signed\":{\"1\":%u,\"2\":%u},\"last_resort\":%u}",
-		   k.one, k.kem, k.one_id, k.kem_id, k.classic, k.hybrid, k.last);
+		   k.one_time, k.kem, k.one_time_id, k.kem_id, k.classic, k.hybrid, k.last_resort);
 	reply_json(r);
 }
 
-static void on_counts_loaded(struct route_call *c, int err, const struct result *res)
+static void on_counts_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_done(r, err, res))
+	if (rest_call_succeeded(r, err, res))
 		reply_with_counts(r, res);
 }
 
 /* Verifies the prekeys against the device's identity key in the newest list, then proposes
  * them. */
-static void on_identity_loaded(struct route_call *rc, int err, const struct result *res)
+static void on_identity_loaded(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	const struct devlist_device *d = NULL;
@@ -79,10 +79,10 @@ static void on_identity_loaded(struct route_call *rc, int err, const struct resu
 	size_t n;
 
 	if (!err && res->status == ST_UNKNOWN_RECIPIENT) {
-		rest_done(r, 0, &(struct result){ .status = ST_NOT_LISTED });
+		rest_call_succeeded(r, 0, &(struct result){ .status = ST_NOT_LISTED });
 		return;
 	}
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	c = cursor_of(res->records, res->records_len);
 	list = cursor_lv(&c, DEVLIST_BYTES_MAX, &n);
@@ -92,60 +92,60 @@ static void on_identity_loaded(struct route_call *rc, int err, const struct resu
 		http_problem_status(r, ST_NOT_LISTED);
 		return;
 	}
-	AZ(prekeys_decode(&k, r->keep.data, r->keep.len, &e));
+	AZ(prekeys_decode(&k, r->saved.data, r->saved.len, &e));
 	if (prekeys_verify(&k, d->identity, &e)) {
 		http_problem(r, 422, "signature", status_title(ST_SIGNATURE), e.msg);
 		return;
 	}
 	p.identity = d->identity;
-	p.prekeys = r->keep.data;
-	p.prekeys_len = (uint32_t)r->keep.len;
+	p.prekeys = r->saved.data;
+	p.prekeys_len = (uint32_t)r->saved.len;
 	keys_publish_put(&out, &p);
-	buf_release(&r->keep);
-	r->keep = out;
-	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->keep, on_counts_loaded);
+	buf_release(&r->saved);
+	r->saved = out;
+	rest_propose(r, CMD_KEYS, r->claims.account, r->claims.device, &r->saved, on_counts_loaded);
 }
 
-static void on_publish_authorized(struct route_call *c, int err, const struct result *res)
+static void on_publish_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res))
+	if (rest_device_is_active(r, err, res))
 		query_keys(r, r->claims.account, KEYS_Q_LISTS, 0, on_identity_loaded);
 }
 
 static void put_keys(struct http_req *r)
 {
-	static const struct limit limit = { "prekeys", 20, 60000 };
+	static const struct rate_limit limit = { "prekeys", 20, 60000 };
 	uint64_t device_key[] = { r->claims.account, r->claims.device };
-	json_t *o = rest_body(r);
+	json_t *o = rest_parse_body(r);
 	struct prekeys k;
 	struct err e = { 0 };
 	bool valid;
 
 	if (!o)
 		return;
-	valid = rest_bytes(r, o, "keys");
+	valid = rest_get_bytes(r, o, "keys");
 	json_decref(o);
 	if (!valid)
 		return;
-	if (prekeys_decode(&k, r->keep.data, r->keep.len, &e))
-		rest_bad(r, e.msg);
+	if (prekeys_decode(&k, r->saved.data, r->saved.len, &e))
+		rest_bad_request(r, e.msg);
 	else if (rest_limit(r, &limit, device_key, sizeof device_key))
-		rest_own(r, on_publish_authorized);
+		rest_check_device(r, on_publish_authorized);
 }
 
-static void on_count_authorized(struct route_call *c, int err, const struct result *res)
+static void on_count_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res))
+	if (rest_device_is_active(r, err, res))
 		query_keys(r, r->claims.account, KEYS_Q_COUNT, 0, on_counts_loaded);
 }
 
 static void get_count(struct http_req *r)
 {
-	rest_own(r, on_count_authorized);
+	rest_check_device(r, on_count_authorized);
 }
 
 /* ---- checking for changed device lists --------------------------------------------------- */
@@ -165,12 +165,12 @@ static int compare_shards(const void *a, const void *b)
 
 static void check_next_batch(struct http_req *r);
 
-static void on_batch_checked(struct route_call *rc, int err, const struct result *res)
+static void on_batch_checked(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct cursor c;
 
-	if (!rest_done(r, err, res)) /* an error replaces the partial response */
+	if (!rest_call_succeeded(r, err, res)) /* an error replaces the partial response */
 		return;
 	c = cursor_of(res->records, res->records_len);
 	while (cursor_left(&c) >= KEYS_CHANGED_LEN) {
@@ -191,9 +191,9 @@ static void on_batch_checked(struct route_call *rc, int err, const struct result
 /* Queries the next batch of contacts, starting at index r->from. */
 static void check_next_batch(struct http_req *r)
 {
-	const struct list_check *all = (const void *)r->keep.data, *first = all + r->from;
+	const struct list_check *all = (const void *)r->saved.data, *first = all + r->from;
 	uint8_t key[1 + KEYS_CHECK_MAX * KEYS_KNOWN_LEN];
-	size_t n = r->keep.len / sizeof *all, len = 1;
+	size_t n = r->saved.len / sizeof *all, len = 1;
 
 	if (r->from == n) {
 		buf_puts(&r->reply, "]}");
@@ -208,11 +208,11 @@ static void check_next_batch(struct http_req *r)
 	rest_query(r, QUERY_KEYS, get_u64(first->known), 0, key, len, on_batch_checked);
 }
 
-static void on_check_authorized(struct route_call *c, int err, const struct result *res)
+static void on_check_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_is_own(r, err, res))
+	if (!rest_device_is_active(r, err, res))
 		return;
 	buf_puts(&r->reply, "{\"changed\":[");
 	check_next_batch(r);
@@ -234,14 +234,14 @@ static const char *parse_contacts(struct http_req *r, json_t *all)
 		bool valid;
 
 		buf_clear(&hash);
-		valid = rest_id(name, &id) && json_is_string(v) &&
+		valid = rest_parse_id(name, &id) && json_is_string(v) &&
 			base64url_get(&hash, json_string_value(v), json_string_length(v)) &&
 			hash.len == SHA256_LEN;
 		if (valid) {
-			c.shard = shard_client_shard_of(r->env->route->shards, id);
+			c.shard = shard_client_shard_of(r->env->router->shards, id);
 			put_u64(c.known, id);
 			memcpy(c.known + 8, hash.data, KEYS_KNOWN_LEN - 8);
-			buf_put(&r->keep, &c, sizeof c);
+			buf_put(&r->saved, &c, sizeof c);
 		}
 		if (!valid) {
 			buf_release(&hash);
@@ -250,15 +250,15 @@ static const char *parse_contacts(struct http_req *r, json_t *all)
 		}
 	}
 	buf_release(&hash);
-	if (r->keep.len)
-		qsort(r->keep.data, r->keep.len / sizeof(struct list_check),
+	if (r->saved.len)
+		qsort(r->saved.data, r->saved.len / sizeof(struct list_check),
 		      sizeof(struct list_check), compare_shards);
 	return NULL;
 }
 
 static void post_check(struct http_req *r)
 {
-	json_t *o = rest_body(r);
+	json_t *o = rest_parse_body(r);
 	const char *error;
 
 	if (!o)
@@ -266,9 +266,9 @@ static void post_check(struct http_req *r)
 	error = parse_contacts(r, json_object_get(o, "contacts"));
 	json_decref(o);
 	if (error)
-		rest_bad(r, error);
+		rest_bad_request(r, error);
 	else
-		rest_own(r, on_check_authorized);
+		rest_check_device(r, on_check_authorized);
 }
 
 /* ---- fetching the keys of other accounts ------------------------------------------------- */
@@ -288,39 +288,39 @@ static void reply_with_bundles(struct http_req *r, const struct result *res)
 	}
 	buf_printf(&r->reply, "\"epoch\":%u,\"bundles\":[", b.epoch);
 	for (i = 0; i < b.n; i++) {
-		if (!b.of[i].len)
+		if (!b.devices[i].len)
 			continue;
 		buf_puts(&r->reply, comma);
-		rest_put_bytes(r, b.of[i].bytes, b.of[i].len);
+		rest_put_bytes(r, b.devices[i].bytes, b.devices[i].len);
 		comma = ",";
 	}
 	buf_puts(&r->reply, "],\"empty\":[");
 	for (i = 0, comma = ""; i < b.n; i++) {
-		if (b.of[i].len)
+		if (b.devices[i].len)
 			continue;
-		buf_printf(&r->reply, "%s%u", comma, b.of[i].device);
+		buf_printf(&r->reply, "%s%u", comma, b.devices[i].device);
 		comma = ",";
 	}
 	buf_puts(&r->reply, "]}");
 	reply_json(r);
 }
 
-static void on_bundles_loaded(struct route_call *c, int err, const struct result *res)
+static void on_bundles_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_done(r, err, res))
+	if (rest_call_succeeded(r, err, res))
 		reply_with_bundles(r, res);
 }
 
-static void on_lists_loaded(struct route_call *rc, int err, const struct result *res)
+static void on_lists_loaded(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	const char *comma = "";
 	struct cursor c;
 	size_t n;
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	c = cursor_of(res->records, res->records_len);
 	buf_puts(&r->reply, "{\"lists\":[");
@@ -339,11 +339,11 @@ static void on_lists_loaded(struct route_call *rc, int err, const struct result 
 	query_keys(r, r->account, KEYS_Q_BUNDLES, SUITES, on_bundles_loaded);
 }
 
-static void on_lists_authorized(struct route_call *c, int err, const struct result *res)
+static void on_lists_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res))
+	if (rest_device_is_active(r, err, res))
 		query_keys(r, r->account, KEYS_Q_LISTS, (uint32_t)r->from, on_lists_loaded);
 }
 
@@ -351,13 +351,13 @@ static void get_keys(struct http_req *r)
 {
 	bool invalid = false;
 
-	http_arg_u64(r, "from", UINT32_MAX, &r->from, &invalid);
-	if (!rest_id(r->param, &r->account))
-		rest_bad(r, "the account ID must be 16 hex digits and nonzero");
+	http_query_u64(r, "from", UINT32_MAX, &r->from, &invalid);
+	if (!rest_parse_id(r->param, &r->account))
+		rest_bad_request(r, "the account ID must be 16 hex digits and nonzero");
 	else if (invalid)
-		rest_bad(r, "from must be a device list epoch");
+		rest_bad_request(r, "from must be a device list epoch");
 	else
-		rest_own(r, on_lists_authorized);
+		rest_check_device(r, on_lists_authorized);
 }
 
 static void count_claimed(const struct result *res)
@@ -371,35 +371,35 @@ static void count_claimed(const struct result *res)
 	if (keys_bundles_get(&all, res->records, res->records_len))
 		return;
 	for (i = 0; i < all.n; i++) {
-		if (prekey_bundle_decode(&b, all.of[i].bytes, all.of[i].len, &e))
+		if (prekey_bundle_decode(&b, all.devices[i].bytes, all.devices[i].len, &e))
 			continue;
-		shared = !b.has_one && b.kem.kind == PREKEY_LAST_RESORT;
+		shared = !b.has_one_time && b.kem.kind == PREKEY_LAST_RESORT;
 		metric_add_label(M_PREKEYS_CLAIMED, shared ? "shared" : "one_time", 1);
 	}
 }
 
-static void on_claimed(struct route_call *c, int err, const struct result *res)
+static void on_claimed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	count_claimed(res);
 	buf_u8(&r->reply, '{');
 	reply_with_bundles(r, res);
 }
 
-static void on_claim_authorized(struct route_call *c, int err, const struct result *res)
+static void on_claim_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res))
-		rest_propose(r, CMD_KEYS, r->account, r->claims.device, &r->keep, on_claimed);
+	if (rest_device_is_active(r, err, res))
+		rest_propose(r, CMD_KEYS, r->account, r->claims.device, &r->saved, on_claimed);
 }
 
 /* Parses {"devices": [1, 3], "suites": [2]}, where a missing field means all. Returns NULL, or
  * an error message. */
-static const char *parse_claim(struct keys_take *t, json_t *o)
+static const char *parse_claim(struct keys_claim *t, json_t *o)
 {
 	json_t *devices = json_object_get(o, "devices"), *suites = json_object_get(o, "suites"), *v;
 	size_t i;
@@ -426,7 +426,7 @@ static const char *parse_claim(struct keys_take *t, json_t *o)
 
 /* Sets the token by which the shard recognizes a repeated claim. Without an Idempotency-Key, it
  * covers only the gateway's own retries. */
-static void set_claim_token(struct http_req *r, struct keys_take *t, const char *key)
+static void set_claim_token(struct http_req *r, struct keys_claim *t, const char *key)
 {
 	uint8_t hash[SHA256_LEN], device_key[12];
 	struct hash_part parts[] = { { device_key, sizeof device_key },
@@ -446,34 +446,34 @@ static void post_claim(struct http_req *r)
 {
 	const char *key, *error;
 	const struct conf *conf = r->env->conf;
-	struct keys_take t = {
+	struct keys_claim t = {
 		.from = r->claims.account,
 		.from_device = r->claims.device,
-		.each = { (uint32_t)conf->prekeys.requester_burst,
-			  (uint32_t)conf->prekeys.requester_refill_ms },
-		.all = { (uint32_t)conf->prekeys.total_burst,
-			 (uint32_t)conf->prekeys.total_refill_ms },
+		.per_requester = { (uint32_t)conf->prekeys.requester_burst,
+				   (uint32_t)conf->prekeys.requester_refill_ms },
+		.total = { (uint32_t)conf->prekeys.total_burst,
+			   (uint32_t)conf->prekeys.total_refill_ms },
 	};
 	json_t *o;
 
-	if (!rest_id(r->param, &r->account)) {
-		rest_bad(r, "the account ID must be 16 hex digits and nonzero");
+	if (!rest_parse_id(r->param, &r->account)) {
+		rest_bad_request(r, "the account ID must be 16 hex digits and nonzero");
 		return;
 	}
-	if (!rest_key(r, &key))
+	if (!rest_idempotency_key(r, &key))
 		return;
-	o = rest_body(r);
+	o = rest_parse_body(r);
 	if (!o)
 		return;
 	error = parse_claim(&t, o);
 	json_decref(o);
 	if (error) {
-		rest_bad(r, error);
+		rest_bad_request(r, error);
 		return;
 	}
 	set_claim_token(r, &t, key);
-	keys_take_put(&r->keep, &t);
-	rest_own(r, on_claim_authorized);
+	keys_claim_put(&r->saved, &t);
+	rest_check_device(r, on_claim_authorized);
 }
 
 static const struct http_route routes[] = {

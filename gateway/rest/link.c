@@ -28,9 +28,9 @@
 #define WAIT_MAX_S 25
 #define POLL_INTERVAL_MS 500
 
-static const struct limit request_limit = { "device-offers", 30, 10000 };
-static const struct limit poll_limit = { "device-offers-read", 60, 1000 };
-static const struct limit approval_limit = { "device-links", 6, 120000 };
+static const struct rate_limit request_limit = { "device-offers", 30, 10000 };
+static const struct rate_limit poll_limit = { "device-offers-read", 60, 1000 };
+static const struct rate_limit approval_limit = { "device-links", 6, 120000 };
 
 /* Byte offsets in a stored link request. */
 enum {
@@ -40,7 +40,7 @@ enum {
 	REQ_REFRESH = REQ_AUTH + 32,
 	REQ_LEN = REQ_REFRESH + 32
 };
-_Static_assert(REQ_LEN <= AUTH_OFFER_MAX, "the shard must be able to store a link request");
+_Static_assert(REQ_LEN <= AUTH_LINK_REQUEST_MAX, "the shard must be able to store a link request");
 
 static void put_bytes_field(struct buf *out, const char *name, const uint8_t *p, size_t n)
 {
@@ -49,7 +49,8 @@ static void put_bytes_field(struct buf *out, const char *name, const uint8_t *p,
 	buf_u8(out, '"');
 }
 
-static void propose_auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
+static void propose_auth(struct http_req *r, uint64_t account, const struct auth_cmd *a,
+			 router_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -73,42 +74,44 @@ static bool parse_link_id(struct http_req *r, uint8_t id[16])
 
 /* ---- the new device --------------------------------------------------------- */
 
-static void on_request_stored(struct route_call *c, int err, const struct result *res)
+static void on_request_stored(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status) {
 		http_problem_status(r, res->status);
 		return;
 	}
 	buf_u8(&r->reply, '{');
-	put_bytes_field(&r->reply, "id", r->keep.data, 16);
+	put_bytes_field(&r->reply, "id", r->saved.data, 16);
 	buf_printf(&r->reply, ",\"expires_in\":%u}", AUTH_LINK_MS / 1000);
 	http_reply(r, 201, "application/json");
 }
 
 static void post_link(struct http_req *r)
 {
-	struct auth a = { .op = AUTH_OFFER, .bytes_len = REQ_LEN };
+	struct auth_cmd a = { .op = AUTH_LINK_REQUEST, .bytes_len = REQ_LEN };
 	uint8_t o[REQ_LEN];
 	json_t *in;
 
 	if (!rest_limit_address(r, &request_limit))
 		return;
-	in = rest_body(r);
-	if (in && rest_fixed(r, in, "xwing", o + REQ_XWING, XWING_LEN) &&
-	    rest_fixed(r, in, "identity", o + REQ_IDENTITY, 32) &&
-	    rest_fixed(r, in, "auth_key", o + REQ_AUTH, 32) &&
-	    rest_fixed(r, in, "refresh", o + REQ_REFRESH, 32)) {
-		if (sign_public_ok(o + REQ_IDENTITY) && sign_public_ok(o + REQ_AUTH)) {
+	in = rest_parse_body(r);
+	if (in && rest_get_fixed(r, in, "xwing", o + REQ_XWING, XWING_LEN) &&
+	    rest_get_fixed(r, in, "identity", o + REQ_IDENTITY, 32) &&
+	    rest_get_fixed(r, in, "auth_key", o + REQ_AUTH, 32) &&
+	    rest_get_fixed(r, in, "refresh", o + REQ_REFRESH, 32)) {
+		if (sign_public_key_valid(o + REQ_IDENTITY) &&
+		    sign_public_key_valid(o + REQ_AUTH)) {
 			rand_fill(r->env->io->rand, a.id, 16);
-			buf_put(&r->keep, a.id, 16);
+			buf_put(&r->saved, a.id, 16);
 			a.bytes = o;
-			propose_auth(r, auth_home(a.id), &a, on_request_stored);
+			propose_auth(r, auth_link_shard_key(a.id), &a, on_request_stored);
 		} else {
-			rest_bad(r, "identity and auth_key must be valid Ed25519 public keys");
+			rest_bad_request(r,
+					 "identity and auth_key must be valid Ed25519 public keys");
 		}
 	}
 	json_decref(in);
@@ -116,25 +119,26 @@ static void post_link(struct http_req *r)
 
 static void poll_request(struct http_req *r);
 
-static void on_request_loaded(struct route_call *c, int err, const struct result *res)
+static void on_request_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	uint64_t wall_ms = http_wall_ms(r);
 	const uint8_t *p, *o;
 	size_t sealed_len;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
-	if (res->status || res->records_len < AUTH_OFFER_ANSWER + REQ_LEN ||
+	if (res->status || res->records_len < AUTH_LINK_HEADER_SIZE + REQ_LEN ||
 	    get_u64(res->records + AL_EXPIRES) <= wall_ms) {
 		http_problem_status(r, ST_NOT_FOUND);
 		return;
 	}
 	p = res->records;
-	o = p + AUTH_OFFER_ANSWER;
-	sealed_len = res->records_len - AUTH_OFFER_ANSWER - REQ_LEN;
-	if (!sealed_len && http_now_ms(r) < r->until_ms && !r->env->io->draining && !http_gone(r)) {
-		http_later(r, POLL_INTERVAL_MS, poll_request);
+	o = p + AUTH_LINK_HEADER_SIZE;
+	sealed_len = res->records_len - AUTH_LINK_HEADER_SIZE - REQ_LEN;
+	if (!sealed_len && http_now_ms(r) < r->poll_deadline_ms && !r->env->io->draining &&
+	    !http_client_disconnected(r)) {
+		http_set_timer(r, POLL_INTERVAL_MS, poll_request);
 		return;
 	}
 	buf_u8(&r->reply, '{');
@@ -156,10 +160,11 @@ static void on_request_loaded(struct route_call *c, int err, const struct result
 
 static void poll_request(struct http_req *r)
 {
-	uint8_t key[17] = { AUTH_ASK_OFFER };
+	uint8_t key[17] = { AUTH_QUERY_LINK };
 
 	if (parse_link_id(r, key + 1))
-		rest_query(r, QUERY_AUTH, auth_home(key + 1), 0, key, 17, on_request_loaded);
+		rest_query(r, QUERY_AUTH, auth_link_shard_key(key + 1), 0, key, 17,
+			   on_request_loaded);
 }
 
 static void get_link(struct http_req *r)
@@ -169,12 +174,12 @@ static void get_link(struct http_req *r)
 
 	if (!rest_limit_address(r, &poll_limit))
 		return;
-	http_arg_u64(r, "wait", WAIT_MAX_S, &wait_s, &invalid);
+	http_query_u64(r, "wait", WAIT_MAX_S, &wait_s, &invalid);
 	if (invalid) {
-		rest_bad(r, "wait must be 0 to 25 seconds");
+		rest_bad_request(r, "wait must be 0 to 25 seconds");
 		return;
 	}
-	r->until_ms = http_now_ms(r) + wait_s * 1000;
+	r->poll_deadline_ms = http_now_ms(r) + wait_s * 1000;
 	poll_request(r);
 }
 
@@ -188,18 +193,18 @@ struct approval {
 
 static void free_approval(struct http_req *r)
 {
-	struct approval *p = r->aside;
+	struct approval *p = r->data;
 
 	buf_release(&p->sealed);
 	free(p);
 }
 
-static void on_approval_stored(struct route_call *c, int err, const struct result *res)
+static void on_approval_stored(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct approval *p = r->aside;
+	const struct approval *p = r->data;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status) {
 		http_problem_status(r, res->status);
@@ -209,13 +214,13 @@ static void on_approval_stored(struct route_call *c, int err, const struct resul
 	http_reply(r, 200, "application/json");
 }
 
-static void on_device_added(struct route_call *c, int err, const struct result *res)
+static void on_device_added(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct approval *p = r->aside;
-	struct auth a = { .op = AUTH_SEAL, .n = r->claims.account };
+	struct approval *p = r->data;
+	struct auth_cmd a = { .op = AUTH_LINK_RESPOND, .n = r->claims.account };
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status) {
 		http_problem_status(r, res->status);
@@ -226,16 +231,16 @@ static void on_device_added(struct route_call *c, int err, const struct result *
 	a.m = p->device;
 	a.bytes = p->sealed.data;
 	a.bytes_len = (uint32_t)p->sealed.len;
-	propose_auth(r, auth_home(p->id), &a, on_approval_stored);
+	propose_auth(r, auth_link_shard_key(p->id), &a, on_approval_stored);
 }
 
-static void on_request_claimed(struct route_call *c, int err, const struct result *res)
+static void on_request_claimed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct approval *p = r->aside;
-	struct auth a = { .op = AUTH_LINK, .n = r->claims.epoch };
+	const struct approval *p = r->data;
+	struct auth_cmd a = { .op = AUTH_LINK, .n = r->claims.epoch };
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status || res->records_len != REQ_LEN) {
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
@@ -249,24 +254,24 @@ static void on_request_claimed(struct route_call *c, int err, const struct resul
 
 static void put_link(struct http_req *r)
 {
-	struct auth a = { .op = AUTH_TAKE, .n = r->claims.account };
+	struct auth_cmd a = { .op = AUTH_LINK_CLAIM, .n = r->claims.account };
 	struct approval *p = xcalloc(1, sizeof *p);
 	const char *text;
 	json_t *o;
 
-	r->aside = p;
-	r->drop = free_approval;
+	r->data = p;
+	r->cleanup = free_approval;
 	if (!parse_link_id(r, p->id) || !rest_limit(r, &approval_limit, &r->claims.account, 8))
 		return;
-	o = rest_body(r);
-	text = o ? rest_text(r, o, "sealed", AUTH_SEALED_MAX / 3 * 4, false) : NULL;
+	o = rest_parse_body(r);
+	text = o ? rest_get_string(r, o, "sealed", AUTH_LINK_RESPONSE_MAX / 3 * 4, false) : NULL;
 	if (text && (!*text || !base64url_get(&p->sealed, text, strlen(text))))
-		rest_bad(r, "sealed must be a non-empty base64url string");
+		rest_bad_request(r, "sealed must be a non-empty base64url string");
 	json_decref(o);
 	if (r->status)
 		return;
 	memcpy(a.id, p->id, 16);
-	propose_auth(r, auth_home(p->id), &a, on_request_claimed);
+	propose_auth(r, auth_link_shard_key(p->id), &a, on_request_claimed);
 }
 
 static const struct http_route routes[] = {

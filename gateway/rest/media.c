@@ -33,11 +33,11 @@
 #include <string.h>
 #include <strings.h>
 
-static const struct limit create_limit = { "attachments", 50, 1200 };
+static const struct rate_limit create_limit = { "attachments", 50, 1200 };
 
 struct tus_request {
 	uint8_t id[MEDIA_ID], digest[SHA256_LEN];
-	char name[MEDIA_NAME];
+	char name[MEDIA_NAME_SIZE];
 	uint64_t size, expires_ms;
 	uint64_t offset; /* Upload-Offset of the request */
 	struct tus_checksum checksum;
@@ -54,7 +54,7 @@ struct tus_request {
 
 static struct tus_request *tus_of(struct http_req *r)
 {
-	return r->aside;
+	return r->data;
 }
 
 static void free_tus_request(struct http_req *r)
@@ -71,7 +71,7 @@ static void free_tus_request(struct http_req *r)
 
 static void set_version_header(struct http_req *r)
 {
-	http_say(r, "Tus-Resumable", TUS_VERSION);
+	http_set_header(r, "Tus-Resumable", TUS_VERSION);
 }
 
 /* Responds with a tus protocol error. */
@@ -87,11 +87,11 @@ static void set_offset_headers(struct http_req *r, uint64_t offset)
 	char date[32];
 
 	set_version_header(r);
-	http_say(r, "Upload-Offset", "%" PRIu64, offset);
+	http_set_header(r, "Upload-Offset", "%" PRIu64, offset);
 	if (offset == tus->size)
 		return;
-	tus_date(date, tus->expires_ms);
-	http_say(r, "Upload-Expires", "%s", date);
+	tus_format_date(date, tus->expires_ms);
+	http_set_header(r, "Upload-Expires", "%s", date);
 }
 
 static void reply_success(struct http_req *r, uint64_t offset)
@@ -104,7 +104,7 @@ static void reply_success(struct http_req *r, uint64_t offset)
 	}
 	set_offset_headers(r, offset);
 	if (tus->success_status == 200)
-		http_say(r, "Upload-Length", "%" PRIu64, tus->size);
+		http_set_header(r, "Upload-Length", "%" PRIu64, tus->size);
 	http_reply(r, tus->success_status, NULL);
 }
 
@@ -119,17 +119,17 @@ static void reply_store_error(struct http_req *r, int status, const struct err *
 	if (status == ERR_NOSPACE)
 		http_problem_status(r, ST_DISK_FULL);
 	else
-		rest_store_down(r);
+		rest_store_unavailable(r);
 }
 
 /* ---- finishing an upload ----------------------------------------------------------------- */
 
-static void on_finalized(struct route_call *c, int err, const struct result *res)
+static void on_finalized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct tus_request *tus = tus_of(r);
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	upload_end(tus->file, true);
 	tus->file = NULL;
@@ -137,7 +137,7 @@ static void on_finalized(struct route_call *c, int err, const struct result *res
 	reply_success(r, tus->size);
 }
 
-static void propose_media(struct http_req *r, const struct media_cmd *cmd, route_cb *cb)
+static void propose_media(struct http_req *r, const struct media_cmd *cmd, router_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -201,7 +201,7 @@ static size_t on_body_data(struct http_req *r, const void *p, size_t n)
 static void receive_direct(struct http_req *r)
 {
 	tus_of(r)->step = RECEIVING;
-	upload_pull(tus_of(r)->file, http_socket(r), r->left);
+	upload_pull(tus_of(r)->file, http_socket(r), r->remaining);
 }
 
 static void on_received(struct http_req *r)
@@ -210,7 +210,7 @@ static void on_received(struct http_req *r)
 	uint64_t n = upload_pulled(tus_of(r)->file, &disconnected);
 
 	charge_upload(r, n);
-	http_passed(r, n, disconnected);
+	http_transferred(r, n, disconnected);
 }
 
 static void on_body_end(struct http_req *r)
@@ -234,10 +234,11 @@ static void on_synced(struct http_req *r)
 {
 	struct tus_request *tus = tus_of(r);
 
-	if (tus->has_checksum && !upload_sum_is(tus->file, tus->checksum.sum, tus->checksum.n)) {
+	if (tus->has_checksum &&
+	    !upload_checksum_matches(tus->file, tus->checksum.sum, tus->checksum.n)) {
 		tus->step = TRUNCATING;
-		upload_cut(tus->file, tus->offset);
-	} else if (upload_at(tus->file) == tus->size) {
+		upload_truncate(tus->file, tus->offset);
+	} else if (upload_offset(tus->file) == tus->size) {
 		finish_upload(r);
 	} else {
 		unlock_upload(r);
@@ -247,7 +248,7 @@ static void on_synced(struct http_req *r)
 static void on_opened(struct http_req *r)
 {
 	struct tus_request *tus = tus_of(r);
-	uint64_t offset = upload_at(tus->file);
+	uint64_t offset = upload_offset(tus->file);
 
 	if (tus->offset_only || (tus->content.len && offset == tus->size)) {
 		if (offset == tus->size)
@@ -265,9 +266,9 @@ static void on_opened(struct http_req *r)
 		reject_upload(r, 413, "too-large", "The body extends beyond Upload-Length");
 	} else {
 		if (tus->has_checksum)
-			upload_sum(tus->file, tus->checksum.kind);
-		http_body(r, on_body_data, on_body_end);
-		http_body_past(r, receive_direct);
+			upload_start_checksum(tus->file, tus->checksum.kind);
+		http_stream_body(r, on_body_data, on_body_end);
+		http_enable_direct_body(r, receive_direct);
 	}
 }
 
@@ -302,7 +303,7 @@ static void on_step_done(void *arg, int status, const struct err *e)
 		on_stored(r);
 		break;
 	case UNLOCKING:
-		reply_success(r, upload_at(tus_of(r)->file));
+		reply_success(r, upload_offset(tus_of(r)->file));
 		break;
 	}
 }
@@ -314,18 +315,20 @@ static void on_writable(void *arg)
 	if (tus_of(r)->content_written < tus_of(r)->content.len)
 		write_content(r);
 	else
-		http_more(r);
+		http_stream_resume(r);
 }
 
 static void open_file(struct http_req *r)
 {
 	struct media_api *api = r->state;
 	struct tus_request *tus = tus_of(r);
-	const struct upload_user user = { .done = on_step_done, .room = on_writable, .arg = r };
+	const struct upload_callbacks user = { .done = on_step_done,
+					       .writable = on_writable,
+					       .arg = r };
 
 	if (!http_admit_transfer(r))
 		return;
-	tus->file = upload_new(api->service->lanes, api->service->store, tus->name, tus->size,
+	tus->file = upload_new(api->service->workers, api->service->store, tus->name, tus->size,
 			       tus->digest, &user);
 	tus->step = OPENING;
 	upload_open(tus->file);
@@ -338,16 +341,16 @@ static void open_file(struct http_req *r)
 static bool begin_tus_request(struct http_req *r)
 {
 	struct media_api *api = r->state;
-	const char *v = http_field(r, "Tus-Resumable");
+	const char *v = http_header(r, "Tus-Resumable");
 
 	if (!api->service) {
-		rest_no_media(r);
+		rest_media_disabled(r);
 	} else if (!v || strcmp(v, TUS_VERSION)) {
-		http_say(r, "Tus-Version", TUS_VERSION);
+		http_set_header(r, "Tus-Version", TUS_VERSION);
 		reject_upload(r, 412, "tus-version", "Tus-Resumable: " TUS_VERSION " is required");
 	} else {
-		r->aside = xcalloc(1, sizeof(struct tus_request));
-		r->drop = free_tus_request;
+		r->data = xcalloc(1, sizeof(struct tus_request));
+		r->cleanup = free_tus_request;
 	}
 	return !r->status;
 }
@@ -357,16 +360,17 @@ static bool begin_tus_request(struct http_req *r)
 static bool check_body_headers(struct http_req *r)
 {
 	struct media_api *api = r->state;
-	const char *type = http_field(r, "Content-Type"), *sum = http_field(r, "Upload-Checksum");
+	const char *type = http_header(r, "Content-Type"), *sum = http_header(r, "Upload-Checksum");
 	uint64_t wait_ms = usage_rate_wait_ms(&api->uploads, r->claims.account, http_now_ms(r));
 	struct tus_request *tus = tus_of(r);
 
 	if (!type || strcasecmp(type, "application/offset+octet-stream"))
 		reject_upload(r, 415, "media-type",
 			      "The Content-Type must be application/offset+octet-stream");
-	else if (sum && !tus_checksum(sum, &tus->checksum))
-		rest_bad(r, "Upload-Checksum must be sha256 or sha1, followed by the checksum in "
-			    "base64");
+	else if (sum && !tus_parse_checksum(sum, &tus->checksum))
+		rest_bad_request(
+			r, "Upload-Checksum must be sha256 or sha1, followed by the checksum in "
+			   "base64");
 	else if (wait_ms)
 		http_rate_limited(r, "upload-bytes", wait_ms);
 	tus->has_checksum = sum != NULL;
@@ -386,7 +390,7 @@ static void set_location_header(struct http_req *r)
 	char purpose[64];
 
 	buf_printf(&url, "/v1/media/%s", tus_of(r)->name);
-	if (http_arg(r, "ticket")) {
+	if (http_query_param(r, "ticket")) {
 		/* The URL expires no later than the upload. */
 		if (expires_s > tus_of(r)->expires_ms / 1000)
 			expires_s = tus_of(r)->expires_ms / 1000;
@@ -396,7 +400,7 @@ static void set_location_header(struct http_req *r)
 		rest_sign_url(r, purpose, tus_of(r)->name, expires_s, &url);
 	}
 	buf_u8(&url, 0);
-	http_say_text(r, "Location", (char *)url.data);
+	http_set_header_text(r, "Location", (char *)url.data);
 	buf_release(&url);
 }
 
@@ -404,17 +408,17 @@ static void set_location_header(struct http_req *r)
  * an error. */
 static bool authenticate_uploader(struct http_req *r)
 {
-	const char *by = http_arg(r, "by");
+	const char *by = http_query_param(r, "by");
 	struct token_claims *c = &r->claims;
 	char purpose[64];
 
 	if (!by)
-		return http_bearer(r);
+		return http_authenticate(r);
 	snprintf(purpose, sizeof purpose, "upload %s", by);
-	if (!rest_url_signed(r, purpose))
+	if (!rest_verify_url(r, purpose))
 		return false;
 	if (sscanf(by, "%" SCNx64 ".%" SCNu32 ".%" SCNu32, &c->account, &c->device, &c->epoch) != 3)
-		rest_bad(r, "by must have the form ACCOUNT.DEVICE.EPOCH");
+		rest_bad_request(r, "by must have the form ACCOUNT.DEVICE.EPOCH");
 	return !r->status;
 }
 
@@ -422,12 +426,12 @@ static bool authenticate_uploader(struct http_req *r)
 
 static void load_upload(struct http_req *r);
 
-static void on_created(struct route_call *c, int err, const struct result *res)
+static void on_created(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct tus_request *tus = tus_of(r);
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	tus->expires_ms = res->time_ms;
 	if (!tus->content.len)
@@ -449,7 +453,7 @@ static void create_upload(struct http_req *r)
 	const struct conf *conf = r->env->conf;
 	struct tus_request *tus = tus_of(r);
 
-	media_name(tus->name, tus->id);
+	media_id_format(tus->name, tus->id);
 	propose_media(r,
 		      &(struct media_cmd){ .op = MEDIA_CREATE,
 					   .ids = tus->id,
@@ -463,15 +467,15 @@ static void create_upload(struct http_req *r)
 		      on_created);
 }
 
-void rest_keep(struct http_req *r, const uint8_t id[MEDIA_ID], const void *p, size_t n)
+void rest_store_object(struct http_req *r, const uint8_t id[MEDIA_ID], const void *p, size_t n)
 {
 	struct tus_request *tus = xcalloc(1, sizeof *tus);
 
 	AN(n);
 	buf_put(&tus->content, p, n);
-	r->drop(r);
-	r->aside = tus;
-	r->drop = free_tus_request;
+	r->cleanup(r);
+	r->data = tus;
+	r->cleanup = free_tus_request;
 	memcpy(tus->id, id, MEDIA_ID);
 	tus->size = n;
 	tus->success_status = 201;
@@ -482,39 +486,41 @@ void rest_keep(struct http_req *r, const uint8_t id[MEDIA_ID], const void *p, si
 static void post_media(struct http_req *r)
 {
 	struct media_api *api = r->state;
-	const char *length = http_field(r, "Upload-Length"),
-		   *metadata = http_field(r, "Upload-Metadata");
+	const char *length = http_header(r, "Upload-Length"),
+		   *metadata = http_header(r, "Upload-Metadata");
 	struct tus_request *tus;
 	const char *key;
 	bool has_digest = false;
 
-	if (!rest_key(r, &key) || !begin_tus_request(r))
+	if (!rest_idempotency_key(r, &key) || !begin_tus_request(r))
 		return;
 	tus = tus_of(r);
 	tus->success_status = 201;
-	if (!length || !tus_number(length, UINT64_MAX, &tus->size))
-		rest_bad(r, "Upload-Length is required and must be a number of bytes");
+	if (!length || !tus_parse_number(length, UINT64_MAX, &tus->size))
+		rest_bad_request(r, "Upload-Length is required and must be a number of bytes");
 	else if (tus->size > r->env->conf->media.max)
 		reject_upload(r, 413, "too-large", "Upload-Length exceeds Tus-Max-Size");
-	else if (!metadata || !tus_metadata(metadata, tus->digest, &has_digest) || !has_digest)
-		rest_bad(r, "Upload-Metadata must contain a digest: the SHA-256 of the upload in "
-			    "base64");
+	else if (!metadata || !tus_parse_metadata(metadata, tus->digest, &has_digest) ||
+		 !has_digest)
+		rest_bad_request(
+			r, "Upload-Metadata must contain a digest: the SHA-256 of the upload in "
+			   "base64");
 	else if (r->length > tus->size)
 		reject_upload(r, 413, "too-large", "The body extends beyond Upload-Length");
-	else if (!depot_has_room(api->service))
+	else if (!media_service_has_space(api->service))
 		http_problem_status(r, ST_DISK_FULL);
 	if (r->status || (r->length && !check_body_headers(r)) ||
 	    !rest_limit(r, &create_limit, &r->claims.account, 8))
 		return;
 	if (key)
-		media_draw_by(tus->id, r->claims.account, key, tus->digest);
+		media_id_derive(tus->id, r->claims.account, key, tus->digest);
 	else
-		media_draw(tus->id, r->claims.account, r->env->io->rand);
+		media_id_generate(tus->id, r->claims.account, r->env->io->rand);
 	create_upload(r);
 }
 
 /* Continues according to the state of the upload in the caller's shard. */
-static void on_upload_loaded(struct route_call *c, int err, const struct result *res)
+static void on_upload_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct tus_request *tus = tus_of(r);
@@ -522,14 +528,14 @@ static void on_upload_loaded(struct route_call *c, int err, const struct result 
 
 	if (!err && res->epoch != r->claims.epoch)
 		res = &removed;
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	if (res->records_len != MEDIA_ROW) { /* the shard's leader runs an older version */
-		http_problem_route(r, ERR_UNAVAILABLE);
+		http_problem_call(r, ERR_UNAVAILABLE);
 		return;
 	}
 	tus->size = get_u64(res->records + MR_SIZE);
-	tus->expires_ms = get_u64(res->records + MR_DUE);
+	tus->expires_ms = get_u64(res->records + MR_EXPIRES);
 	memcpy(tus->digest, res->records + MR_DIGEST, SHA256_LEN);
 	switch (get_u32(res->records + MR_STATE)) {
 	case MEDIA_PENDING:
@@ -552,7 +558,7 @@ static void on_upload_loaded(struct route_call *c, int err, const struct result 
 static void load_upload(struct http_req *r)
 {
 	struct tus_request *tus = tus_of(r);
-	uint8_t key[1 + MEDIA_ID] = { MEDIA_ASK_ROW };
+	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_ROW };
 
 	memcpy(key + 1, tus->id, MEDIA_ID);
 	rest_query(r, QUERY_MEDIA, r->claims.account, r->claims.device, key, sizeof key,
@@ -564,17 +570,17 @@ static bool parse_upload_id(struct http_req *r)
 {
 	struct tus_request *tus = tus_of(r);
 
-	if (strlen(r->param) != MEDIA_NAME - 1 || !media_id(tus->id, r->param)) {
+	if (strlen(r->param) != MEDIA_NAME_SIZE - 1 || !media_id_parse(tus->id, r->param)) {
 		http_problem_status(r, ST_NOT_FOUND);
 		return false;
 	}
-	memcpy(tus->name, r->param, MEDIA_NAME);
+	memcpy(tus->name, r->param, MEDIA_NAME_SIZE);
 	return true;
 }
 
 static void patch_media(struct http_req *r)
 {
-	const char *offset = http_field(r, "Upload-Offset");
+	const char *offset = http_header(r, "Upload-Offset");
 
 	if (!authenticate_uploader(r)) {
 		r->close = r->length > 0;
@@ -583,16 +589,16 @@ static void patch_media(struct http_req *r)
 	if (!begin_tus_request(r) || !parse_upload_id(r) || !check_body_headers(r))
 		return;
 	tus_of(r)->success_status = 204;
-	if (offset && tus_number(offset, UINT64_MAX, &tus_of(r)->offset))
+	if (offset && tus_parse_number(offset, UINT64_MAX, &tus_of(r)->offset))
 		load_upload(r);
 	else
-		rest_bad(r, "Upload-Offset is required and must be a number of bytes");
+		rest_bad_request(r, "Upload-Offset is required and must be a number of bytes");
 }
 
 static void head_media(struct http_req *r)
 {
-	if (!http_field(r, "Tus-Resumable")) {
-		rest_object(r);
+	if (!http_header(r, "Tus-Resumable")) {
+		rest_get_object(r);
 		return;
 	}
 	if (!authenticate_uploader(r) || !begin_tus_request(r) || !parse_upload_id(r))
@@ -602,14 +608,14 @@ static void head_media(struct http_req *r)
 	load_upload(r);
 }
 
-static void on_deleted(struct route_call *c, int err, const struct result *res)
+static void on_deleted(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct media_api *api = r->state;
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
-	collector_ask(api->service->collector, false);
+	media_gc_trigger(api->service->gc, false);
 	set_version_header(r);
 	http_reply(r, 204, NULL);
 }
@@ -620,8 +626,8 @@ static void delete_media(struct http_req *r)
 	uint8_t id[MEDIA_ID];
 
 	if (!api->service)
-		rest_no_media(r);
-	else if (strlen(r->param) != MEDIA_NAME - 1 || !media_id(id, r->param))
+		rest_media_disabled(r);
+	else if (strlen(r->param) != MEDIA_NAME_SIZE - 1 || !media_id_parse(id, r->param))
 		http_problem_status(r, ST_NOT_FOUND);
 	else
 		propose_media(
@@ -636,14 +642,14 @@ static void options_media(struct http_req *r)
 	struct media_api *api = r->state;
 
 	if (!api->service) {
-		rest_no_media(r);
+		rest_media_disabled(r);
 		return;
 	}
 	set_version_header(r);
-	http_say(r, "Tus-Version", TUS_VERSION);
-	http_say(r, "Tus-Extension", TUS_EXTENSIONS);
-	http_say(r, "Tus-Max-Size", "%" PRIu64, r->env->conf->media.max);
-	http_say(r, "Tus-Checksum-Algorithm", TUS_CHECKSUMS);
+	http_set_header(r, "Tus-Version", TUS_VERSION);
+	http_set_header(r, "Tus-Extension", TUS_EXTENSIONS);
+	http_set_header(r, "Tus-Max-Size", "%" PRIu64, r->env->conf->media.max);
+	http_set_header(r, "Tus-Checksum-Algorithm", TUS_CHECKSUMS);
 	http_reply(r, 204, NULL);
 }
 
@@ -653,8 +659,8 @@ static const struct http_route routes[] = {
 	{ "PATCH", "/v1/media/{}", patch_media, false, HTTP_STREAM },
 	{ "HEAD", "/v1/media/{}", head_media, false, false },
 	{ "DELETE", "/v1/media/{}", delete_media, true, false },
-	{ "GET", "/v1/media/{}", rest_object, false, false },
-	{ "POST", "/v1/media/{}/url", rest_object_url, true, false },
+	{ "GET", "/v1/media/{}", rest_get_object, false, false },
+	{ "POST", "/v1/media/{}/url", rest_post_object_url, true, false },
 	{ NULL, NULL, NULL, false, false },
 };
 
@@ -662,17 +668,18 @@ static void free_api(void *state)
 {
 	struct media_api *api = state;
 
-	children_close(api->children);
+	child_pool_close(api->transcoders);
 	usage_rate_release(&api->uploads);
 	free(api);
 }
 
-void rest_add_media(struct http *h, struct depot *media, uv_loop_t *loop, const struct conf *conf)
+void rest_add_media(struct http *h, struct media_service *media, uv_loop_t *loop,
+		    const struct conf *conf)
 {
 	struct media_api *api = xcalloc(1, sizeof *api);
 
 	api->service = media;
-	api->children = children_open(loop, PICTURE_AT_ONCE);
+	api->transcoders = child_pool_open(loop, IMAGE_CONCURRENCY);
 	usage_rate_init(&api->uploads, conf->quota.upload_rate, conf->quota.upload_burst,
 			rand_u64(&rand_real));
 	http_add_routes(h, routes, api, free_api);

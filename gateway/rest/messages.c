@@ -24,7 +24,7 @@
 #define SYNC_WAIT_MAX_S 25
 #define SYNC_POLL_MS 250 /* interval between the queries of a long poll */
 #define SYNC_LIMIT 100
-#define PRIV_GAPS 0 /* index in route_call.priv: ST_GAP results of a send */
+#define PRIV_GAPS 0 /* index in router_call.priv: ST_GAP results of a send */
 
 /* ---- helpers ----------------------------------------------------------------------------- */
 
@@ -38,7 +38,7 @@ static bool check_device_active(struct http_req *r, const struct result *res)
 
 static void release_call(struct http_req *r)
 {
-	route_put(r->env->route, r->call);
+	router_free(r->env->router, r->call);
 	r->call = NULL;
 }
 
@@ -84,20 +84,20 @@ static bool decode_send(struct http_req *r, struct wire *w, struct buf *scratch)
 	return decode_body(r, prefix, w, scratch);
 }
 
-static void on_send_applied(struct route_call *c, int err, const struct result *res);
+static void on_send_applied(struct router_call *c, int err, const struct result *res);
 
 static void propose_send(struct http_req *r)
 {
-	struct met *auto_accept = r->state;
+	struct auto_accept *auto_accept = r->state;
 	struct buf scratch = BUF_INIT;
-	struct route_call *c;
+	struct router_call *c;
 	struct wire w;
 	uint8_t cls;
 	int rv;
 
 	if (!decode_send(r, &w, &scratch))
 		goto out;
-	c = rest_call(r, r->account, on_send_applied);
+	c = rest_begin_call(r, r->account, on_send_applied);
 	if (!c)
 		goto out;
 	rv = send_build_command(c, &w, r->claims.account, r->claims.device);
@@ -112,9 +112,10 @@ static void propose_send(struct http_req *r)
 	} else {
 		cls = c->cmd.send.cls;
 		c->priv[PRIV_GAPS] = 0;
-		if (rest_submit(r) && !chat_is(r->account) && (cls == 1 || cls == 3 || cls == 5))
-			met_send(auto_accept, r->env->route, r->claims.account, r->claims.device,
-				 r->claims.epoch, r->account);
+		if (rest_submit(r) && !chat_is_group(r->account) &&
+		    (cls == 1 || cls == 3 || cls == 5))
+			auto_accept_recipient(auto_accept, r->env->router, r->claims.account,
+					      r->claims.device, r->claims.epoch, r->account);
 	}
 out:
 	buf_release(&scratch);
@@ -133,16 +134,16 @@ static void reply_with_ack(struct http_req *r, uint64_t seq, uint64_t own_n)
 	rest_reply_frame(r, &w);
 }
 
-static void on_send_applied(struct route_call *c, int err, const struct result *res)
+static void on_send_applied(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	const struct cmd_send *s = &c->cmd.send;
 
 	if (!err && res->status == ST_GAP && c->priv[PRIV_GAPS]++ < SEND_GAP_RETRIES &&
-	    route_again(r->env->route, c))
+	    router_retry(r->env->router, c))
 		return;
 	if (err) {
-		http_problem_route(r, err);
+		http_problem_call(r, err);
 	} else if (res->status) {
 		metric_add_label(M_SENDS_REJECTED, status_problem(res->status), 1);
 		if (res->status == ST_RATE)
@@ -157,7 +158,7 @@ static void on_send_applied(struct route_call *c, int err, const struct result *
 		r->ack = *res;
 		if (r->n_devices > 1 && send_needs_own_copy(s)) {
 			send_build_own_copy(c, &position);
-			AZ(route_propose(r->env->route, c));
+			AZ(router_propose(r->env->router, c));
 			return;
 		}
 		reply_with_ack(r, s->seq, s->to == s->from ? res->n : 0);
@@ -165,13 +166,13 @@ static void on_send_applied(struct route_call *c, int err, const struct result *
 	release_call(r);
 }
 
-static void on_sender_loaded(struct route_call *c, int err, const struct result *res)
+static void on_sender_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	release_call(r);
 	if (err) {
-		http_problem_route(r, err);
+		http_problem_call(r, err);
 	} else if (check_device_active(r, res)) {
 		r->n_devices = res->n_devices;
 		propose_send(r);
@@ -180,7 +181,7 @@ static void on_sender_loaded(struct route_call *c, int err, const struct result 
 
 static void load_sender(struct http_req *r)
 {
-	struct route_call *c = rest_call(r, r->claims.account, on_sender_loaded);
+	struct router_call *c = rest_begin_call(r, r->claims.account, on_sender_loaded);
 
 	if (!c)
 		return;
@@ -188,7 +189,7 @@ static void load_sender(struct http_req *r)
 	c->query.type = QUERY_ACCOUNT;
 	c->query.account = r->claims.account;
 	c->query.device = r->claims.device;
-	route_query(r->env->route, c);
+	router_query(r->env->router, c);
 }
 
 static void handle_send(struct http_req *r, bool to_group)
@@ -201,14 +202,14 @@ static void handle_send(struct http_req *r, bool to_group)
 	if (r->env->io->draining) {
 		r->retry_s = 1;
 		http_problem(r, 503, "draining", "The server is shutting down", NULL);
-	} else if (!rest_id(r->param, &r->account)) {
+	} else if (!rest_parse_id(r->param, &r->account)) {
 		http_problem(r, 400, "bad-request", "Malformed request",
 			     "the account ID must be 16 hex digits and nonzero");
-	} else if (chat_is(r->account) != to_group) {
-		rest_bad(r, to_group ? "the path must name a group, not an account" :
-				       "the path must name an account, not a group");
+	} else if (chat_is_group(r->account) != to_group) {
+		rest_bad_request(r, to_group ? "the path must name a group, not an account" :
+					       "the path must name an account, not a group");
 	} else if (decode_send(r, &w, &scratch)) {
-		error = send_form(&w, r->claims.account);
+		error = send_validate(&w, r->claims.account);
 		if (error)
 			http_problem(r, 400, "bad-request", "Malformed request", error);
 		else
@@ -240,26 +241,27 @@ static void reply_with_page(struct http_req *r, const struct result *res)
 	struct wire w;
 
 	if (sync_build_page(&w, &items, &r->call->query, res, &o))
-		http_problem_route(r, ERR_FORMAT);
+		http_problem_call(r, ERR_FORMAT);
 	else
 		rest_reply_frame(r, &w);
 	buf_release(&items);
 }
 
-static void on_page_loaded(struct route_call *c, int err, const struct result *res)
+static void on_page_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	uint64_t now_ms = http_now_ms(r);
 
-	if (!err && !res->status && !res->n_records && now_ms < r->until_ms &&
-	    !r->env->io->draining && res->epoch == r->claims.epoch && !http_gone(r)) {
+	if (!err && !res->status && !res->n_records && now_ms < r->poll_deadline_ms &&
+	    !r->env->io->draining && res->epoch == r->claims.epoch &&
+	    !http_client_disconnected(r)) {
 		release_call(r);
-		http_later(r, SYNC_POLL_MS, load_page);
+		http_set_timer(r, SYNC_POLL_MS, load_page);
 		return;
 	}
 	/* Respond before releasing the call, because the response reads its query and result. */
 	if (err)
-		http_problem_route(r, err);
+		http_problem_call(r, err);
 	else if (check_device_active(r, res))
 		reply_with_page(r, res);
 	release_call(r);
@@ -267,12 +269,12 @@ static void on_page_loaded(struct route_call *c, int err, const struct result *r
 
 static void load_page(struct http_req *r)
 {
-	struct route_call *c = rest_call(r, r->claims.account, on_page_loaded);
+	struct router_call *c = rest_begin_call(r, r->claims.account, on_page_loaded);
 
 	if (!c)
 		return;
-	memcpy(&c->query, r->keep.data, sizeof c->query);
-	route_query(r->env->route, c);
+	memcpy(&c->query, r->saved.data, sizeof c->query);
+	router_query(r->env->router, c);
 }
 
 static void get_sync(struct http_req *r)
@@ -287,32 +289,32 @@ static void get_sync(struct http_req *r)
 
 	wire_start(&w, WIRE_SYNC);
 	wire_set(&w, W_LIMIT, SYNC_LIMIT);
-	if (!http_arg(r, "before"))
+	if (!http_query_param(r, "before"))
 		wire_set(&w, W_CURSOR, 0);
 	for (i = 0; i < sizeof args / sizeof args[0]; i++)
-		if (http_arg_u64(r, wire_field_name(args[i]), UINT64_MAX, &value, &invalid))
+		if (http_query_u64(r, wire_field_name(args[i]), UINT64_MAX, &value, &invalid))
 			wire_set(&w, args[i], value);
-	http_arg_u64(r, "wait", SYNC_WAIT_MAX_S, &wait_s, &invalid);
+	http_query_u64(r, "wait", SYNC_WAIT_MAX_S, &wait_s, &invalid);
 	error = invalid ? "parameters must be integers of up to 16 digits, wait at most 25" :
 			  sync_build_query(&q, &w, r->claims.account, r->claims.device);
 	if (error) {
-		rest_bad(r, error);
+		rest_bad_request(r, error);
 		return;
 	}
-	buf_put(&r->keep, &q, sizeof q); /* a long poll repeats the query */
-	r->until_ms = q.back ? 0 : http_now_ms(r) + wait_s * 1000;
+	buf_put(&r->saved, &q, sizeof q); /* a long poll repeats the query */
+	r->poll_deadline_ms = q.back ? 0 : http_now_ms(r) + wait_s * 1000;
 	load_page(r);
 }
 
 /* ---- recv ------------------------------------------------------------------- */
 
-static void on_cursor_stored(struct route_call *c, int err, const struct result *res)
+static void on_cursor_stored(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	release_call(r);
 	if (err)
-		http_problem_route(r, err);
+		http_problem_call(r, err);
 	else if (res->status)
 		http_problem_status(r, res->status);
 	else
@@ -322,13 +324,13 @@ static void on_cursor_stored(struct route_call *c, int err, const struct result 
 static void post_ack(struct http_req *r)
 {
 	struct buf scratch = BUF_INIT;
-	struct route_call *c;
+	struct router_call *c;
 	struct wire w;
 	char prefix[16];
 
 	snprintf(prefix, sizeof prefix, "{\"t\":%d", WIRE_RECV);
 	if (decode_body(r, prefix, &w, &scratch)) {
-		c = rest_call(r, r->claims.account, on_cursor_stored);
+		c = rest_begin_call(r, r->claims.account, on_cursor_stored);
 		if (c) {
 			c->cmd.type = CMD_CURSOR;
 			c->cmd.account = r->claims.account;
@@ -349,7 +351,7 @@ static const struct http_route routes[] = {
 	{ NULL, NULL, NULL, false, false },
 };
 
-void rest_add_messages(struct http *h, struct met *auto_accept)
+void rest_add_messages(struct http *h, struct auto_accept *auto_accept)
 {
 	http_add_routes(h, routes, auto_accept, NULL);
 }

@@ -19,9 +19,9 @@
 #include <string.h>
 #include <time.h>
 
-static const struct limit endpoint_limit = { "push-places", 60, 60000 };
+static const struct rate_limit endpoint_limit = { "push-places", 60, 60000 };
 
-_Static_assert(SLEEPER_PLACE_MAX >= PUSH_PLACE_MAX,
+_Static_assert(PUSH_CMD_ENDPOINT_MAX >= PUSH_ENDPOINT_MAX,
 	       "the shard must be able to store every endpoint");
 
 static const char *const kinds[] = { [PUSH_APNS] = "apns", [PUSH_FCM] = "fcm", [PUSH_WEB] = "web" };
@@ -34,11 +34,11 @@ static void reply_no_provider(struct http_req *r)
 
 /* ---- PUT --------------------------------------------------------------------------- */
 
-static void on_endpoint_stored(struct route_call *c, int err, const struct result *res)
+static void on_endpoint_stored(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_done(r, err, res))
+	if (rest_call_succeeded(r, err, res))
 		http_reply(r, 204, NULL);
 }
 
@@ -47,7 +47,7 @@ static void store_endpoint(struct http_req *r, const void *endpoint, size_t len)
 	struct buf b = BUF_INIT;
 	struct cmd c;
 
-	sleeper_place_cmd(&c, r->claims.account, r->claims.device, r->claims.epoch, endpoint,
+	push_register_cmd(&c, r->claims.account, r->claims.device, r->claims.epoch, endpoint,
 			  (uint32_t)len, &b);
 	AN(c.bytes == b.data && c.bytes_len == b.len);
 	rest_propose(r, c.type, c.account, c.device, &b, on_endpoint_stored);
@@ -56,14 +56,14 @@ static void store_endpoint(struct http_req *r, const void *endpoint, size_t len)
 
 static bool parse_kind(struct http_req *r, json_t *o, enum push_kind *kind)
 {
-	const char *name = rest_text(r, o, "kind", 8, true);
+	const char *name = rest_get_string(r, o, "kind", 8, true);
 
 	if (!name)
 		return false;
 	for (*kind = PUSH_APNS; *kind <= PUSH_WEB; (*kind)++)
 		if (!strcmp(name, kinds[*kind]))
 			return true;
-	rest_bad(r, "kind must be apns, fcm or web");
+	rest_bad_request(r, "kind must be apns, fcm or web");
 	return false;
 }
 
@@ -71,7 +71,7 @@ static bool parse_kind(struct http_req *r, json_t *o, enum push_kind *kind)
 static bool parse_string(struct http_req *r, json_t *o, const char *name, size_t max,
 			 const char **p, uint32_t *len)
 {
-	*p = rest_text(r, o, name, max, true);
+	*p = rest_get_string(r, o, name, max, true);
 	*len = *p ? (uint32_t)strlen(*p) : 0;
 	return *p;
 }
@@ -81,17 +81,17 @@ static bool parse_web_keys(struct http_req *r, json_t *o, uint8_t p256dh[65], ui
 	json_t *keys = json_object_get(o, "keys");
 
 	if (json_is_object(keys))
-		return rest_fixed(r, keys, "p256dh", p256dh, 65) &&
-		       rest_fixed(r, keys, "auth", auth, 16);
-	rest_bad(r, "keys must be an object with p256dh and auth");
+		return rest_get_fixed(r, keys, "p256dh", p256dh, 65) &&
+		       rest_get_fixed(r, keys, "auth", auth, 16);
+	rest_bad_request(r, "keys must be an object with p256dh and auth");
 	return false;
 }
 
-static bool parse_endpoint(struct http_req *r, json_t *o, struct push_place *p, uint8_t keys[81])
+static bool parse_endpoint(struct http_req *r, json_t *o, struct push_endpoint *p, uint8_t keys[81])
 {
 	json_t *sandbox = json_object_get(o, "sandbox");
 
-	*p = (struct push_place){ .topic = "" };
+	*p = (struct push_endpoint){ .topic = "" };
 	if (!parse_kind(r, o, &p->kind))
 		return false;
 	if (p->kind == PUSH_WEB) {
@@ -103,7 +103,7 @@ static bool parse_endpoint(struct http_req *r, json_t *o, struct push_place *p, 
 	if (p->kind == PUSH_APNS && !parse_string(r, o, "topic", 255, &p->topic, &p->topic_len))
 		return false;
 	if (sandbox && !json_is_boolean(sandbox)) {
-		rest_bad(r, "sandbox must be a boolean");
+		rest_bad_request(r, "sandbox must be a boolean");
 		return false;
 	}
 	if (p->kind == PUSH_APNS && json_is_true(sandbox))
@@ -115,25 +115,25 @@ static void put_push(struct http_req *r)
 {
 	struct push *push = r->state;
 	struct buf b = BUF_INIT;
-	struct push_place p;
+	struct push_endpoint p;
 	struct err e = { 0 };
 	uint8_t keys[81];
 	json_t *o;
 
 	if (!rest_limit(r, &endpoint_limit, &r->claims.account, 8))
 		return;
-	o = rest_body(r);
+	o = rest_parse_body(r);
 	if (!o)
 		return;
 	if (!parse_endpoint(r, o, &p, keys)) {
 		;
-	} else if (!push_has(push, p.kind)) {
+	} else if (!push_has_provider(push, p.kind)) {
 		reply_no_provider(r);
-	} else if (push_place_check(&p, &e)) {
-		rest_bad(r, e.msg);
+	} else if (push_endpoint_validate(&p, &e)) {
+		rest_bad_request(r, e.msg);
 	} else {
-		push_place_put(&b, &p);
-		AN(b.len && b.len <= SLEEPER_PLACE_MAX);
+		push_endpoint_encode(&b, &p);
+		AN(b.len && b.len <= PUSH_CMD_ENDPOINT_MAX);
 		store_endpoint(r, b.data, b.len);
 	}
 	buf_release(&b);
@@ -159,21 +159,21 @@ static void put_time_field(struct buf *out, const char *name, uint64_t ms)
 	buf_printf(out, ",\"%s\":\"%s\"", name, formatted);
 }
 
-static void on_endpoint_loaded(struct route_call *c, int err, const struct result *res)
+static void on_endpoint_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct push_place p;
+	struct push_endpoint p;
 	struct err e;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->epoch != r->claims.epoch || res->status == ST_DEVICE_REMOVED) {
 		http_problem_status(r, ST_DEVICE_REMOVED);
 		return;
 	}
-	if (res->status || res->records_len < SLEEPER_PLACE_HEAD ||
-	    push_place_get(&p, res->records + SLEEPER_PLACE_HEAD,
-			   res->records_len - SLEEPER_PLACE_HEAD, &e)) {
+	if (res->status || res->records_len < PUSH_ENDPOINT_HEADER_LEN ||
+	    push_endpoint_decode(&p, res->records + PUSH_ENDPOINT_HEADER_LEN,
+				 res->records_len - PUSH_ENDPOINT_HEADER_LEN, &e)) {
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
 		return;
 	}
@@ -187,7 +187,7 @@ static void on_endpoint_loaded(struct route_call *c, int err, const struct resul
 
 static void get_push(struct http_req *r)
 {
-	static const uint8_t query = SLEEPER_ASK_PLACE;
+	static const uint8_t query = PUSH_QUERY_ENDPOINT;
 
 	rest_query(r, QUERY_PUSH, r->claims.account, r->claims.device, &query, 1,
 		   on_endpoint_loaded);

@@ -27,18 +27,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-static const struct limit start_limit = { "registrations", 60, 1000 };
-static const struct limit check_limit = { "verification", 60, 1000 };
-static const struct limit address_check_limit = { "verification-address", 200, 250 };
+static const struct rate_limit start_limit = { "registrations", 60, 1000 };
+static const struct rate_limit check_limit = { "verification", 60, 1000 };
+static const struct rate_limit address_check_limit = { "verification-address", 200, 250 };
 
 /* Each check is a write to the log, and one address can hold thousands of verification tokens. */
-static bool admit_check(struct http_req *r, const struct ticket *t)
+static bool admit_check(struct http_req *r, const struct verification_token *t)
 {
 	return rest_limit_address(r, &address_check_limit) &&
 	       rest_limit(r, &check_limit, t->id, 16);
 }
 
-static void propose_auth(struct http_req *r, uint64_t account, const struct auth *a, route_cb *cb)
+static void propose_auth(struct http_req *r, uint64_t account, const struct auth_cmd *a,
+			 router_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
@@ -58,14 +59,14 @@ static bool require_registration(struct http_req *r)
 	return false;
 }
 
-static bool parse_verification(struct http_req *r, const char *text, struct ticket *t)
+static bool parse_verification(struct http_req *r, const char *text, struct verification_token *t)
 {
 	const struct registration *reg = r->state;
 	uint64_t now_s = http_wall_ms(r) / 1000;
 
 	if (!require_registration(r))
 		return false;
-	if (ticket_open(reg->ticket_key, text, now_s, t))
+	if (verification_token_decrypt(reg->key, text, now_s, t))
 		return true;
 	http_problem_status(r, ST_NOT_FOUND);
 	return false;
@@ -76,24 +77,24 @@ static bool parse_verification(struct http_req *r, const char *text, struct tick
 static void post_verification(struct http_req *r)
 {
 	const struct registration *reg = r->state;
-	char id[TICKET_LEN + 1];
+	char id[VERIFICATION_TOKEN_LEN + 1];
 	const char *text, *reason;
 	struct phone p;
 	json_t *o;
 
 	if (!require_registration(r) || !rest_limit_address(r, &start_limit))
 		return;
-	o = rest_body(r);
-	text = o ? rest_text(r, o, "number", 40, true) : NULL;
+	o = rest_parse_body(r);
+	text = o ? rest_get_string(r, o, "number", 40, true) : NULL;
 	if (text && !phone_parse(&p, text, &reason)) {
-		rest_bad(r, reason);
+		rest_bad_request(r, reason);
 	} else if (text) {
-		ticket_make(reg->ticket_key, p.digits, http_wall_ms(r) / 1000, r->env->io->rand,
-			    id);
+		verification_token_create(reg->key, p.digits, http_wall_ms(r) / 1000,
+					  r->env->io->rand, id);
 		buf_printf(&r->reply,
 			   "{\"id\":\"%s\",\"country\":\"%s\","
 			   "\"expires_in\":%d}",
-			   id, p.country, TICKET_MAX_S);
+			   id, p.country, VERIFICATION_TTL_S);
 		http_reply(r, 201, "application/json");
 	}
 	json_decref(o);
@@ -104,9 +105,9 @@ static void post_verification(struct http_req *r)
 static void free_sms(struct http_req *r)
 {
 	const struct registration *reg = r->state;
-	struct sms *m = r->aside;
+	struct sms *m = r->data;
 
-	if (m->sending)
+	if (m->request)
 		reg->sms->cancel(reg->sms_state, m);
 	explicit_bzero(m, sizeof *m);
 	free(m);
@@ -148,21 +149,21 @@ static void on_sms_done(struct sms *m, enum sms_outcome outcome)
 {
 	struct http_req *r = m->arg;
 
-	m->sending = NULL;
+	m->request = NULL;
 	switch (outcome) {
 	case SMS_ACCEPTED:
 		buf_printf(&r->reply, "{\"expires_in\":%u,\"length\":%d}", AUTH_CODE_MS / 1000,
-			   TICKET_CODE_LEN);
+			   VERIFICATION_CODE_LEN);
 		http_reply(r, 202, "application/json");
 		break;
-	case SMS_REFUSED:
+	case SMS_REJECTED:
 		http_problem(r, 422, "not-reachable", "The phone number cannot receive SMS", NULL);
 		break;
-	case SMS_LATER:
+	case SMS_RETRY:
 		reply_sms_unavailable(r);
 		break;
 	case SMS_CHALLENGE:
-		relay_challenge(r, m->said);
+		relay_challenge(r, m->response);
 		break;
 	}
 }
@@ -171,26 +172,26 @@ static void on_sms_done(struct sms *m, enum sms_outcome outcome)
 static bool country_allowed(struct http_req *r, const char *to)
 {
 	uint64_t per_hour = r->env->conf->registration.country_hourly_limit;
-	struct limit limit = { "codes-country", (uint32_t)per_hour,
-			       per_hour ? 3600000 / per_hour + 1 : 0 };
+	struct rate_limit limit = { "codes-country", (uint32_t)per_hour,
+				    per_hour ? 3600000 / per_hour + 1 : 0 };
 	const char *reason;
 	struct phone p;
 
 	/* Another gateway, with a newer country table, may have accepted the number. */
 	if (!phone_parse(&p, to, &reason)) {
-		rest_bad(r, reason);
+		rest_bad_request(r, reason);
 		return false;
 	}
 	return rest_limit(r, &limit, p.prefix, strlen(p.prefix));
 }
 
-static void on_code_stored(struct route_call *c, int err, const struct result *res)
+static void on_code_stored(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	const struct registration *reg = r->state;
-	struct sms *m = r->aside;
+	struct sms *m = r->data;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status == ST_RATE)
 		http_rate_limited(r, "codes-number", res->n);
@@ -217,14 +218,15 @@ static void copy_locale(char *out, size_t size, const char *in)
 
 /* Copies the optional challenge solution, which must not need JSON escaping. Returns false
  * after responding with 400. */
-static bool copy_solution(struct http_req *r, json_t *o, char out[SMS_ANSWER_MAX + 1])
+static bool copy_solution(struct http_req *r, json_t *o, char out[SMS_SOLUTION_MAX + 1])
 {
-	const char *s = rest_text(r, o, "answer", SMS_ANSWER_MAX, false), *p;
+	const char *s = rest_get_string(r, o, "answer", SMS_SOLUTION_MAX, false), *p;
 
 	for (p = s; p && *p > ' ' && *p < 127 && *p != '"' && *p != '\\'; p++)
 		;
 	if (p && *p)
-		rest_bad(r, "answer must be printable ASCII without spaces, quotes or backslashes");
+		rest_bad_request(
+			r, "answer must be printable ASCII without spaces, quotes or backslashes");
 	else if (s)
 		memcpy(out, s, (size_t)(p - s) + 1);
 	return !r->status;
@@ -234,34 +236,34 @@ static void post_code(struct http_req *r)
 {
 	const struct registration *reg = r->state;
 	const struct conf *conf = r->env->conf;
-	struct limit limit = { "codes-address", (uint32_t)conf->registration.address_codes,
-			       conf->registration.address_refill_s * 1000 };
-	struct auth a = { .op = AUTH_CODE };
+	struct rate_limit limit = { "codes-address", (uint32_t)conf->registration.address_codes,
+				    conf->registration.address_refill_s * 1000 };
+	struct auth_cmd a = { .op = AUTH_CODE };
 	const char *locale;
-	struct ticket t;
+	struct verification_token t;
 	struct sms *m;
 	json_t *o;
 	bool valid;
 
 	if (!parse_verification(r, r->param, &t))
 		return;
-	o = rest_body(r);
+	o = rest_parse_body(r);
 	if (!o)
 		return;
-	locale = rest_text(r, o, "locale", 35, false);
+	locale = rest_get_string(r, o, "locale", 35, false);
 	/* Each SMS costs money, and the caller is unauthenticated. */
 	if (r->status || !rest_limit_address(r, &limit)) {
 		json_decref(o);
 		return;
 	}
 	m = xcalloc(1, sizeof *m);
-	r->aside = m;
-	r->drop = free_sms;
+	r->data = m;
+	r->cleanup = free_sms;
 	m->done = on_sms_done;
 	m->arg = r;
-	phone_text(t.digits, m->to);
+	phone_format(t.digits, m->to);
 	copy_locale(m->locale, sizeof m->locale, locale);
-	valid = copy_solution(r, o, m->answer);
+	valid = copy_solution(r, o, m->solution);
 	json_decref(o);
 	if (!valid)
 		return;
@@ -270,17 +272,17 @@ static void post_code(struct http_req *r)
 	hex_encode(m->ref, t.id, 16);
 	memcpy(a.tag, t.tag, 16);
 	memcpy(a.id, t.id, 16);
-	ticket_code(reg->ticket_key, &t, m->code, a.proof);
+	verification_hash_code(reg->key, &t, m->code, a.proof);
 	a.n = conf->registration.number_codes;
 	a.m = conf->registration.number_refill_s * 1000;
-	propose_auth(r, auth_number_home(t.tag), &a, on_code_stored);
+	propose_auth(r, auth_number_shard_key(t.tag), &a, on_code_stored);
 }
 
-static void on_code_checked(struct route_call *c, int err, const struct result *res)
+static void on_code_checked(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status == ST_WRONG_CODE) {
 		http_problem_extended(r, res->status, "\"tries\":%" PRIu64, res->n);
@@ -295,23 +297,23 @@ static void on_code_checked(struct route_call *c, int err, const struct result *
 static void put_code(struct http_req *r)
 {
 	const struct registration *reg = r->state;
-	struct auth a = { .op = AUTH_CHECK };
+	struct auth_cmd a = { .op = AUTH_CHECK };
 	const char *code;
-	struct ticket t;
+	struct verification_token t;
 	json_t *o;
 
 	if (!parse_verification(r, r->param, &t) || !admit_check(r, &t))
 		return;
-	o = rest_body(r);
-	code = o ? rest_text(r, o, "code", TICKET_CODE_LEN, true) : NULL;
-	if (code && strlen(code) == TICKET_CODE_LEN) {
+	o = rest_parse_body(r);
+	code = o ? rest_get_string(r, o, "code", VERIFICATION_CODE_LEN, true) : NULL;
+	if (code && strlen(code) == VERIFICATION_CODE_LEN) {
 		memcpy(a.tag, t.tag, 16);
 		memcpy(a.id, t.id, 16);
-		ticket_code(reg->ticket_key, &t, code, a.proof);
+		verification_hash_code(reg->key, &t, code, a.proof);
 		a.n = rand_u64(r->env->io->rand) | 1;
-		propose_auth(r, auth_number_home(t.tag), &a, on_code_checked);
+		propose_auth(r, auth_number_shard_key(t.tag), &a, on_code_checked);
 	} else if (code) {
-		rest_bad(r, "code must have six digits");
+		rest_bad_request(r, "code must have six digits");
 	}
 	json_decref(o);
 }
@@ -322,43 +324,43 @@ static void put_code(struct http_req *r)
  * device in that account's shard. If the account is gone, it releases the number and starts
  * over once. Every step is idempotent, also across requests with the same verification. */
 struct signup {
-	struct ticket token;
-	struct auth cmd;
+	struct verification_token token;
+	struct auth_cmd cmd;
 	uint64_t account;
 	bool restarted;
 };
 
 static void free_signup(struct http_req *r)
 {
-	explicit_bzero(r->aside, sizeof(struct signup));
-	free(r->aside);
+	explicit_bzero(r->data, sizeof(struct signup));
+	free(r->data);
 }
 
 static void claim_number(struct http_req *r);
 
-static void on_number_released(struct route_call *c, int err, const struct result *res)
+static void on_number_released(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
 	(void)res;
-	if (rest_came(r, err))
+	if (rest_end_call(r, err))
 		claim_number(r);
 }
 
-static void on_registered(struct route_call *c, int err, const struct result *res)
+static void on_registered(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct signup *s = r->aside;
+	struct signup *s = r->data;
 	struct buf salt = BUF_INIT;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status == ST_GONE && !s->restarted) {
-		struct auth a = { .op = AUTH_RELEASE, .n = s->account };
+		struct auth_cmd a = { .op = AUTH_RELEASE, .n = s->account };
 
 		s->restarted = true;
 		memcpy(a.tag, s->token.tag, 16);
-		propose_auth(r, auth_number_home(s->token.tag), &a, on_number_released);
+		propose_auth(r, auth_number_shard_key(s->token.tag), &a, on_number_released);
 		return;
 	}
 	if (res->status == ST_LOCKED) {
@@ -380,12 +382,12 @@ static void on_registered(struct route_call *c, int err, const struct result *re
 	}
 }
 
-static void on_number_claimed(struct route_call *c, int err, const struct result *res)
+static void on_number_claimed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct signup *s = r->aside;
+	struct signup *s = r->data;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status) {
 		http_problem_status(r, res->status);
@@ -398,17 +400,17 @@ static void on_number_claimed(struct route_call *c, int err, const struct result
 
 static void claim_number(struct http_req *r)
 {
-	struct signup *s = r->aside;
-	struct auth a = { .op = AUTH_CLAIM };
+	struct signup *s = r->data;
+	struct auth_cmd a = { .op = AUTH_CLAIM };
 
 	memcpy(a.tag, s->token.tag, 16);
 	memcpy(a.id, s->token.id, 16);
-	memcpy(a.cover, s->token.cover, 8);
+	memcpy(a.mask, s->token.mask, 8);
 	/* IDs with the top bit set are reserved for groups. */
 	do
 		a.n = rand_u64(r->env->io->rand) >> 1;
 	while (!a.n);
-	propose_auth(r, auth_number_home(s->token.tag), &a, on_number_claimed);
+	propose_auth(r, auth_number_shard_key(s->token.tag), &a, on_number_claimed);
 }
 
 static void post_account(struct http_req *r)
@@ -418,21 +420,22 @@ static void post_account(struct http_req *r)
 	const char *text;
 	json_t *o;
 
-	r->aside = s;
-	r->drop = free_signup;
-	o = require_registration(r) ? rest_body(r) : NULL;
-	text = o ? rest_text(r, o, "verification", TICKET_LEN, true) : NULL;
+	r->data = s;
+	r->cleanup = free_signup;
+	o = require_registration(r) ? rest_parse_body(r) : NULL;
+	text = o ? rest_get_string(r, o, "verification", VERIFICATION_TOKEN_LEN, true) : NULL;
 	if (text && parse_verification(r, text, &s->token) && admit_check(r, &s->token) &&
-	    rest_fixed(r, o, "identity", s->cmd.identity, 32) &&
-	    rest_fixed(r, o, "auth_key", s->cmd.key, 32) &&
-	    rest_fixed(r, o, "refresh", s->cmd.refresh, 32) &&
-	    (!json_object_get(o, "lock") || rest_fixed(r, o, "lock", lock, 32))) {
+	    rest_get_fixed(r, o, "identity", s->cmd.identity, 32) &&
+	    rest_get_fixed(r, o, "auth_key", s->cmd.key, 32) &&
+	    rest_get_fixed(r, o, "refresh", s->cmd.refresh, 32) &&
+	    (!json_object_get(o, "lock") || rest_get_fixed(r, o, "lock", lock, 32))) {
 		s->cmd.op = AUTH_REGISTER;
 		memcpy(s->cmd.tag, s->token.tag, 16);
 		if (json_object_get(o, "lock"))
 			sha256(lock, 32, s->cmd.proof);
-		if (!sign_public_ok(s->cmd.identity) || !sign_public_ok(s->cmd.key))
-			rest_bad(r, "identity and auth_key must be valid Ed25519 public keys");
+		if (!sign_public_key_valid(s->cmd.identity) || !sign_public_key_valid(s->cmd.key))
+			rest_bad_request(r,
+					 "identity and auth_key must be valid Ed25519 public keys");
 		else
 			claim_number(r);
 	}

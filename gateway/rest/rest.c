@@ -14,7 +14,7 @@
 #define IDEMPOTENCY_KEY_MAX 64
 #define JSON_VALUES_MAX 2048
 
-void rest_bad(struct http_req *r, const char *detail)
+void rest_bad_request(struct http_req *r, const char *detail)
 {
 	http_problem(r, 400, "bad-request", "Malformed request", detail);
 }
@@ -30,24 +30,25 @@ static size_t count_json_values(const struct buf *body)
 	return n;
 }
 
-json_t *rest_body(struct http_req *r)
+json_t *rest_parse_body(struct http_req *r)
 {
 	json_error_t e;
 	json_t *o;
 
 	if (count_json_values(&r->body) > JSON_VALUES_MAX) {
-		rest_bad(r, "cannot parse the body: it has more than 2048 JSON values");
+		rest_bad_request(r, "cannot parse the body: it has more than 2048 JSON values");
 		return NULL;
 	}
 	o = json_loadb((const char *)r->body.data, r->body.len, JSON_REJECT_DUPLICATES, &e);
 	if (json_is_object(o))
 		return o;
 	json_decref(o);
-	rest_bad(r, "the body must be a JSON object without duplicate keys");
+	rest_bad_request(r, "the body must be a JSON object without duplicate keys");
 	return NULL;
 }
 
-const char *rest_text(struct http_req *r, json_t *o, const char *name, size_t max, bool required)
+const char *rest_get_string(struct http_req *r, json_t *o, const char *name, size_t max,
+			    bool required)
 {
 	json_t *v = json_object_get(o, name);
 	char detail[96];
@@ -57,11 +58,11 @@ const char *rest_text(struct http_req *r, json_t *o, const char *name, size_t ma
 	if (json_is_string(v) && json_string_length(v) <= max)
 		return json_string_value(v);
 	snprintf(detail, sizeof detail, "%s must be a string of at most %zu bytes", name, max);
-	rest_bad(r, detail);
+	rest_bad_request(r, detail);
 	return NULL;
 }
 
-bool rest_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out, size_t n)
+bool rest_get_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out, size_t n)
 {
 	json_t *v = json_object_get(o, name);
 	struct buf b = BUF_INIT;
@@ -73,22 +74,22 @@ bool rest_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out, s
 		memcpy(out, b.data, n);
 	} else {
 		snprintf(detail, sizeof detail, "%s must be %zu bytes in base64url", name, n);
-		rest_bad(r, detail);
+		rest_bad_request(r, detail);
 	}
 	buf_release(&b);
 	return valid;
 }
 
-bool rest_bytes(struct http_req *r, json_t *o, const char *name)
+bool rest_get_bytes(struct http_req *r, json_t *o, const char *name)
 {
 	json_t *v = json_object_get(o, name);
 	char detail[96];
 
 	if (json_is_string(v) &&
-	    base64url_get(&r->keep, json_string_value(v), json_string_length(v)))
+	    base64url_get(&r->saved, json_string_value(v), json_string_length(v)))
 		return true;
 	snprintf(detail, sizeof detail, "%s must be a base64url string", name);
-	rest_bad(r, detail);
+	rest_bad_request(r, detail);
 	return false;
 }
 
@@ -104,13 +105,13 @@ void rest_reply_frame(struct http_req *r, const struct wire *w)
 	if (wire_try_encode(w, WIRE_JSON, &r->reply)) {
 		log_event(LOG_ERROR, "encode_failed", "account=%016" PRIx64 " frame=%s",
 			  r->claims.account, wire_frame_name((unsigned)w->u[W_T]));
-		http_problem_route(r, ERR_FORMAT);
+		http_problem_call(r, ERR_FORMAT);
 		return;
 	}
 	http_reply(r, 200, "application/json");
 }
 
-bool rest_id(const char *s, uint64_t *id)
+bool rest_parse_id(const char *s, uint64_t *id)
 {
 	uint8_t bytes[8];
 
@@ -118,23 +119,23 @@ bool rest_id(const char *s, uint64_t *id)
 	return *id != 0;
 }
 
-bool rest_key(struct http_req *r, const char **key)
+bool rest_idempotency_key(struct http_req *r, const char **key)
 {
-	*key = http_field(r, "Idempotency-Key");
+	*key = http_header(r, "Idempotency-Key");
 	if (!*key || (**key && strlen(*key) <= IDEMPOTENCY_KEY_MAX))
 		return true;
-	rest_bad(r, "Idempotency-Key must have 1 to 64 characters");
+	rest_bad_request(r, "Idempotency-Key must have 1 to 64 characters");
 	return false;
 }
 
 /* ---- shard calls ------------------------------------------------------------------------- */
 
-struct route_call *rest_call(struct http_req *r, uint64_t id, route_cb *cb)
+struct router_call *rest_begin_call(struct http_req *r, uint64_t id, router_cb *cb)
 {
-	struct route_call *c = route_get(r->env->route);
+	struct router_call *c = router_alloc(r->env->router);
 
 	if (!c) {
-		http_problem_route(r, ERR_UNAVAILABLE);
+		http_problem_call(r, ERR_UNAVAILABLE);
 		return NULL;
 	}
 	c->id = id;
@@ -146,36 +147,36 @@ struct route_call *rest_call(struct http_req *r, uint64_t id, route_cb *cb)
 	return c;
 }
 
-bool rest_came(struct http_req *r, int err)
+bool rest_end_call(struct http_req *r, int err)
 {
-	route_put(r->env->route, r->call);
+	router_free(r->env->router, r->call);
 	r->call = NULL;
 	if (err)
-		http_problem_route(r, err);
+		http_problem_call(r, err);
 	return !err;
 }
 
-bool rest_done(struct http_req *r, int err, const struct result *res)
+bool rest_call_succeeded(struct http_req *r, int err, const struct result *res)
 {
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return false;
 	if (res->status)
 		http_problem_result(r, res);
 	return !res->status;
 }
 
-void rest_own(struct http_req *r, route_cb *cb)
+void rest_check_device(struct http_req *r, router_cb *cb)
 {
 	rest_query(r, QUERY_ACCOUNT, r->claims.account, r->claims.device, NULL, 0, cb);
 }
 
-bool rest_is_own(struct http_req *r, int err, const struct result *res)
+bool rest_device_is_active(struct http_req *r, int err, const struct result *res)
 {
 	struct result removed = { .status = ST_DEVICE_REMOVED };
 
 	if (!err && (res->status || res->epoch != r->claims.epoch))
 		res = &removed;
-	return rest_done(r, err, res);
+	return rest_call_succeeded(r, err, res);
 }
 
 /* Commands that free space or secure the account have a bucket per device. Otherwise a stolen
@@ -192,39 +193,39 @@ static uint64_t payer_of(const struct token_claims *claims, enum cmd_type type)
 
 bool rest_submit(struct http_req *r)
 {
-	struct route *route = r->env->route;
-	struct route_call *c = r->call;
+	struct router *route = r->env->router;
+	struct router_call *c = r->call;
 	uint64_t wait_ms = 0;
 
 	c->payer = payer_of(&r->claims, c->cmd.type);
 	if (c->payer && !r->write_admitted)
 		wait_ms = usage_rate_wait_ms(&route->writes, c->payer, http_now_ms(r));
 	if (wait_ms) {
-		rest_came(r, 0);
+		rest_end_call(r, 0);
 		http_rate_limited(r, WRITE_RATE_BUCKET, wait_ms);
 		return false;
 	}
 	r->write_admitted = true;
-	if (!route_propose(route, c))
+	if (!router_propose(route, c))
 		return true;
-	rest_came(r, 0);
+	rest_end_call(r, 0);
 	r->retry_s = 1;
 	http_problem(r, 503, "busy", "The server is busy", NULL);
 	return false;
 }
 
 void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account, uint32_t device,
-		  const struct buf *bytes, route_cb *cb)
+		  const struct buf *bytes, router_cb *cb)
 {
-	struct route_call *c = rest_call(r, account, cb);
+	struct router_call *c = rest_begin_call(r, account, cb);
 
 	if (!c)
 		return;
 	c->cmd.type = type;
 	c->cmd.account = account;
 	c->cmd.device = device;
-	if (route_keep(r->env->route, c, bytes->data, bytes->len)) {
-		rest_came(r, ERR_UNAVAILABLE);
+	if (router_append_body(r->env->router, c, bytes->data, bytes->len)) {
+		rest_end_call(r, ERR_UNAVAILABLE);
 		return;
 	}
 	c->cmd.bytes = c->body.data;
@@ -233,9 +234,9 @@ void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account, uint
 }
 
 void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint32_t device,
-		const void *key, size_t key_len, route_cb *cb)
+		const void *key, size_t key_len, router_cb *cb)
 {
-	struct route_call *c = rest_call(r, account, cb);
+	struct router_call *c = rest_begin_call(r, account, cb);
 
 	if (!c)
 		return;
@@ -247,25 +248,25 @@ void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint
 	c->query.key_len = (uint8_t)key_len;
 	if (key_len)
 		memcpy(c->query.key, key, key_len);
-	route_query(r->env->route, c);
+	router_query(r->env->router, c);
 }
 
 /* ---- rate limits and tokens -------------------------------------------------------------- */
 
 /* The RateLimit headers report the limit that has the fewest tokens left. */
-static void record_limit_status(struct http_req *r, const struct limit *b,
-				const struct limit_left *status)
+static void record_limit_status(struct http_req *r, const struct rate_limit *b,
+				const struct rate_status *status)
 {
-	if (b->burst && (!r->limit_of.name || status->permits < r->limit_left.permits)) {
-		r->limit_of = *b;
-		r->limit_left = *status;
+	if (b->burst && (!r->rate_limit.name || status->tokens < r->rate_status.tokens)) {
+		r->rate_limit = *b;
+		r->rate_status = *status;
 	}
 }
 
-bool rest_limit(struct http_req *r, const struct limit *b, const void *key, size_t n)
+bool rest_limit(struct http_req *r, const struct rate_limit *b, const void *key, size_t n)
 {
-	struct limit_left status = { 0, 0 };
-	uint64_t ms = limits_take(r->env->limits, b, key, n, http_now_ms(r), &status);
+	struct rate_status status = { 0, 0 };
+	uint64_t ms = rate_limit_take(r->env->limits, b, key, n, http_now_ms(r), &status);
 
 	record_limit_status(r, b, &status);
 	if (ms)
@@ -273,7 +274,7 @@ bool rest_limit(struct http_req *r, const struct limit *b, const void *key, size
 	return !ms;
 }
 
-bool rest_limit_address(struct http_req *r, const struct limit *b)
+bool rest_limit_address(struct http_req *r, const struct rate_limit *b)
 {
 	uint8_t address[8];
 
@@ -287,6 +288,6 @@ void rest_put_token(struct http_req *r, uint64_t account, uint32_t device, uint3
 	c.issued_s = http_wall_ms(r) / 1000;
 	c.expires_s = c.issued_s + TOKEN_TTL_S;
 	buf_puts(&r->reply, "\"token\":\"");
-	token_make(r->env->keys, &c, r->env->io->rand, &r->reply);
+	token_create(r->env->keys, &c, r->env->io->rand, &r->reply);
 	buf_printf(&r->reply, "\",\"expires_in\":%d", TOKEN_TTL_S);
 }

@@ -10,17 +10,18 @@
 
 /* Parses the body as a JSON object without duplicate keys. The caller releases the result with
  * json_decref(). Returns NULL on error. */
-json_t *rest_body(struct http_req *r);
+json_t *rest_parse_body(struct http_req *r);
 
 /* Returns a string field of at most `max` bytes, borrowed from `o`. Returns NULL on error or if
  * an optional field is absent; r->status distinguishes the two. */
-const char *rest_text(struct http_req *r, json_t *o, const char *name, size_t max, bool required);
+const char *rest_get_string(struct http_req *r, json_t *o, const char *name, size_t max,
+			    bool required);
 
 /* Decodes a base64url field of exactly n bytes. Returns false on error. */
-bool rest_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out, size_t n);
+bool rest_get_fixed(struct http_req *r, json_t *o, const char *name, uint8_t *out, size_t n);
 
 /* Decodes a base64url field of any length and appends it to r->saved. Returns false on error. */
-bool rest_bytes(struct http_req *r, json_t *o, const char *name);
+bool rest_get_bytes(struct http_req *r, json_t *o, const char *name);
 
 /* Appends n bytes to the response as a quoted base64url string. */
 void rest_put_bytes(struct http_req *r, const void *p, size_t n);
@@ -28,56 +29,56 @@ void rest_put_bytes(struct http_req *r, const void *p, size_t n);
 void rest_reply_frame(struct http_req *r, const struct wire *w);
 
 /* Parses a nonzero account or group ID of 16 lowercase hex digits. */
-bool rest_id(const char *s, uint64_t *id);
+bool rest_parse_id(const char *s, uint64_t *id);
 
 /* Responds with 400. */
-void rest_bad(struct http_req *r, const char *detail);
+void rest_bad_request(struct http_req *r, const char *detail);
 
 /* Allocates a call to the shard that owns `id` and stores it in r->call. The callback finds the
  * request in c->arg. Returns NULL if too many calls are open. */
-struct route_call *rest_call(struct http_req *r, uint64_t id, route_cb *cb);
+struct router_call *rest_begin_call(struct http_req *r, uint64_t id, router_cb *cb);
 
 /* Releases r->call from within its callback. The result stays valid until the callback returns.
  * Fails if `err` is nonzero. */
-bool rest_came(struct http_req *r, int err);
+bool rest_end_call(struct http_req *r, int err);
 
 /* Like rest_end_call(), but also fails if the shard returned an error status. */
-bool rest_done(struct http_req *r, int err, const struct result *res);
+bool rest_call_succeeded(struct http_req *r, int err, const struct result *res);
 
 /* Queries whether the device in the access token is still active. `cb` passes its result to
  * rest_device_is_active(). */
-void rest_own(struct http_req *r, route_cb *cb);
+void rest_check_device(struct http_req *r, router_cb *cb);
 
 /* Like rest_end_call(), but also fails if the device was removed or its epoch has changed. */
-bool rest_is_own(struct http_req *r, int err, const struct result *res);
+bool rest_device_is_active(struct http_req *r, int err, const struct result *res);
 /* Proposes the command in r->call and charges it to the caller's byte rate. Handlers use this
- * instead of route_propose(). Returns false after responding with 429 `rate` (only for the
+ * instead of router_propose(). Returns false after responding with 429 `rate` (only for the
  * first command of a request) or 503 `busy`; the call is released in that case. */
 bool rest_submit(struct http_req *r);
 
 /* Proposes a service command to the shard of `account`, and copies `bytes`. If the call cannot
  * be started, `cb` does not run. */
 void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account, uint32_t device,
-		  const struct buf *bytes, route_cb *cb);
+		  const struct buf *bytes, router_cb *cb);
 
 /* Like rest_propose(), for a query. key_len must not exceed QUERY_KEY_MAX. */
 void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint32_t device,
-		const void *key, size_t key_len, route_cb *cb);
+		const void *key, size_t key_len, router_cb *cb);
 
 /* Takes a token from the bucket of the n-byte `key`. If the bucket is empty, responds with 429
  * and Retry-After and returns false. */
-bool rest_limit(struct http_req *r, const struct limit *b, const void *key, size_t n);
+bool rest_limit(struct http_req *r, const struct rate_limit *b, const void *key, size_t n);
 
 /* Sets *key to the Idempotency-Key header, or to NULL if it is absent. Returns false if it is
  * invalid. */
-bool rest_key(struct http_req *r, const char **key);
+bool rest_idempotency_key(struct http_req *r, const char **key);
 
 /* Like rest_limit(), keyed by http_address(). Exempt clients always pass. */
-bool rest_limit_address(struct http_req *r, const struct limit *b);
+bool rest_limit_address(struct http_req *r, const struct rate_limit *b);
 
 /* Applies the discovery flag in `settings` to the account's phone number, then responds with
  * 204. */
-void rest_show_number(struct http_req *r, uint32_t settings);
+void rest_update_discovery(struct http_req *r, uint32_t settings);
 
 /* Issues an access token and appends the fields "token" and "expires_in" (in seconds) to the
  * response. */

@@ -5,8 +5,8 @@
 
 #include "gateway/http/server.h"
 
-struct depot;
-struct met;
+struct media_service;
+struct auto_accept;
 struct push;
 struct registration;
 struct ws_server;
@@ -17,8 +17,8 @@ void rest_verify_signature(struct http_req *r);
 /* gateway_open() registers the following routes. */
 
 void rest_add_websocket(struct http *h, struct ws_server *server);
-void rest_add_messages(struct http *h, struct met *auto_accept);
-void rest_add_contacts(struct http *h, struct met *auto_accept);
+void rest_add_messages(struct http *h, struct auto_accept *auto_accept);
+void rest_add_contacts(struct http *h, struct auto_accept *auto_accept);
 void rest_add_account(struct http *h, struct registration *registration);
 void rest_add_register(struct http *h, struct registration *registration);
 void rest_add_discovery(struct http *h, struct registration *registration);
@@ -34,7 +34,8 @@ int rest_add_transparency(struct http *h, const struct conf *conf, struct rand *
 /* The program registers the following routes, because it owns the services behind them. */
 
 /* `media` is NULL if media is disabled; the routes then respond with an error. */
-void rest_add_media(struct http *h, struct depot *media, uv_loop_t *loop, const struct conf *conf);
+void rest_add_media(struct http *h, struct media_service *media, uv_loop_t *loop,
+		    const struct conf *conf);
 void rest_add_push(struct http *h, struct push *push);
 
 #define READINESS_DETAIL_MAX 160

@@ -20,7 +20,7 @@
 /* Applies in both directions, because another gateway may have issued the challenge. */
 #define CHALLENGE_TTL_MS 120000u
 
-static const struct limit signed_requests = { "signed-requests", 60, 1000 };
+static const struct rate_limit signed_requests = { "signed-requests", 60, 1000 };
 
 static void send_challenge(struct http_req *r, uint64_t counter, const char *reason)
 {
@@ -30,7 +30,7 @@ static void send_challenge(struct http_req *r, uint64_t counter, const char *rea
 	put_u64(challenge, counter);
 	put_u64(challenge + 8, http_wall_ms(r));
 	base64url_put(&text, challenge, sizeof challenge);
-	http_say(r, CHALLENGE_HEADER, "%.*s", (int)text.len, (const char *)text.data);
+	http_set_header(r, CHALLENGE_HEADER, "%.*s", (int)text.len, (const char *)text.data);
 	buf_release(&text);
 	http_problem(r, 403, "signature-required", "The request needs a device signature", reason);
 }
@@ -43,11 +43,11 @@ static bool challenge_is_fresh(const struct http_req *r, const uint8_t *challeng
 	       (now > issued ? now - issued : issued - now) <= CHALLENGE_TTL_MS;
 }
 
-static void on_counter_advanced(struct route_call *c, int err, const struct result *res)
+static void on_counter_advanced(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status == ST_CHANGED)
 		send_challenge(r, res->n, "another request has used the challenge");
@@ -59,7 +59,9 @@ static void on_counter_advanced(struct route_call *c, int err, const struct resu
 
 static void advance_counter(struct http_req *r, uint64_t counter)
 {
-	struct auth a = { .op = AUTH_SIGNED, .n = counter, .m = rand_u64(r->env->io->rand) | 1 };
+	struct auth_cmd a = { .op = AUTH_SIGNED,
+			      .n = counter,
+			      .m = rand_u64(r->env->io->rand) | 1 };
 	struct buf b = BUF_INIT;
 	uint8_t device[12];
 
@@ -71,7 +73,7 @@ static void advance_counter(struct http_req *r, uint64_t counter)
 	r->write_admitted = true;
 	/* Older replicas cannot apply AUTH_SIGNED. Until the upgrade is complete, only the
 	 * expiry of the challenge limits replay. */
-	if (shard_client_feature_level(r->env->route->shards) < FEATURE_ISOLATION) {
+	if (shard_client_feature_level(r->env->router->shards) < FEATURE_ISOLATION) {
 		r->route->handle(r);
 		return;
 	}
@@ -97,16 +99,16 @@ static bool signature_is_valid(const struct http_req *r, const uint8_t *header,
 	return signed_request_verify(header + CHALLENGE_LEN, &request, key);
 }
 
-static void on_signer_loaded(struct route_call *c, int err, const struct result *res)
+static void on_signer_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const char *text = http_field(r, SIGNATURE_HEADER);
+	const char *text = http_header(r, SIGNATURE_HEADER);
 	struct buf header = BUF_INIT;
 
 	/* The shard's leader has not been upgraded yet and does not know the query. */
 	if (!err && res->status == ST_BAD_REQUEST)
 		err = ERR_UNAVAILABLE;
-	if (!rest_is_own(r, err, res))
+	if (!rest_device_is_active(r, err, res))
 		return;
 	if (res->records_len != SIGN_PUBLIC_LEN)
 		http_problem(r, 403, "no-device-key", "The device has no key to sign with",
@@ -115,7 +117,7 @@ static void on_signer_loaded(struct route_call *c, int err, const struct result 
 		send_challenge(r, res->n, "the " SIGNATURE_HEADER " header is missing");
 	else if (!base64url_get(&header, text, strlen(text)) ||
 		 header.len != CHALLENGE_LEN + SIGN_LEN)
-		rest_bad(r, SIGNATURE_HEADER " must be 80 bytes in base64url");
+		rest_bad_request(r, SIGNATURE_HEADER " must be 80 bytes in base64url");
 	else if (!challenge_is_fresh(r, header.data, res->n))
 		send_challenge(r, res->n, "the challenge has expired or has been used");
 	else if (!signature_is_valid(r, header.data, res->records))
@@ -127,7 +129,7 @@ static void on_signer_loaded(struct route_call *c, int err, const struct result 
 
 void rest_verify_signature(struct http_req *r)
 {
-	static const uint8_t query = AUTH_ASK_SIGNER;
+	static const uint8_t query = AUTH_QUERY_SIGNER;
 
 	rest_query(r, QUERY_AUTH, r->claims.account, r->claims.device, &query, 1, on_signer_loaded);
 }

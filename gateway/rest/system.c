@@ -41,7 +41,7 @@ static void get_readyz(struct http_req *r)
 static void get_metrics(struct http_req *r)
 {
 	const struct health_source *health = r->state;
-	const char *accept = http_field(r, "Accept");
+	const char *accept = http_header(r, "Accept");
 	bool openmetrics = accept && strstr(accept, "application/openmetrics-text");
 
 	if (!http_client_is_private(r)) {

@@ -21,8 +21,8 @@
 #include <inttypes.h>
 #include <string.h>
 
-static const struct limit device_limit = { "refreshes", 60, 10000 };
-static const struct limit address_limit = { "refreshes-address", 600, 100 };
+static const struct rate_limit device_limit = { "refreshes", 60, 10000 };
+static const struct rate_limit address_limit = { "refreshes-address", 600, 100 };
 
 /* Stored in r->saved. */
 struct refresh_request {
@@ -31,12 +31,12 @@ struct refresh_request {
 	uint8_t present[32], next[32], signature[SIGN_LEN];
 };
 
-static void on_refreshed(struct route_call *c, int err, const struct result *res)
+static void on_refreshed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct refresh_request *f = (const struct refresh_request *)(void *)r->keep.data;
+	const struct refresh_request *f = (const struct refresh_request *)(void *)r->saved.data;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	if (res->status) {
 		http_problem_status(r, res->status);
@@ -57,22 +57,22 @@ static bool signature_is_valid(const struct refresh_request *f, const uint8_t ke
 	sign_u32(&b, f->device);
 	buf_put(&b, f->present, 32);
 	buf_put(&b, f->next, 32);
-	valid = sign_ok(f->signature, SIGN_REFRESH, b.data, b.len, key);
+	valid = sign_verify(f->signature, SIGN_REFRESH, b.data, b.len, key);
 	buf_release(&b);
 	return valid;
 }
 
-static void on_auth_key_loaded(struct route_call *c, int err, const struct result *res)
+static void on_auth_key_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct refresh_request *f = (const struct refresh_request *)(void *)r->keep.data;
-	struct auth a = { .op = AUTH_REFRESH };
+	const struct refresh_request *f = (const struct refresh_request *)(void *)r->saved.data;
+	struct auth_cmd a = { .op = AUTH_REFRESH };
 	struct buf b = BUF_INIT;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	/* Both failures get the same response, so that devices cannot be enumerated. */
-	if (res->status || res->records_len != AUTH_DEVICE_ANSWER ||
+	if (res->status || res->records_len != AUTH_DEVICE_RESPONSE_SIZE ||
 	    !signature_is_valid(f, res->records + AD_KEY)) {
 		http_auth_failed(r, "unknown device or invalid signature");
 		return;
@@ -89,38 +89,38 @@ static void on_auth_key_loaded(struct route_call *c, int err, const struct resul
 
 static void post_refresh(struct http_req *r)
 {
-	static const uint8_t query = AUTH_ASK_DEVICE;
+	static const uint8_t query = AUTH_QUERY_DEVICE;
 	struct refresh_request *f;
 	const char *account;
 	json_t *o, *device;
 
 	if (!rest_limit_address(r, &address_limit))
 		return;
-	o = rest_body(r);
+	o = rest_parse_body(r);
 	device = json_object_get(o, "device");
 	if (!o)
 		return;
-	buf_clear(&r->keep);
-	f = (struct refresh_request *)(void *)buf_extend(&r->keep, sizeof *f);
-	account = rest_text(r, o, "account", 16, true);
+	buf_clear(&r->saved);
+	f = (struct refresh_request *)(void *)buf_extend(&r->saved, sizeof *f);
+	account = rest_get_string(r, o, "account", 16, true);
 	if (account &&
-	    (!rest_id(account, &f->account) || !json_is_integer(device) ||
+	    (!rest_parse_id(account, &f->account) || !json_is_integer(device) ||
 	     json_integer_value(device) < 1 || json_integer_value(device) > UINT32_MAX)) {
-		rest_bad(r, "account must be 16 hex digits, and device a positive integer");
-	} else if (account && rest_fixed(r, o, "present", f->present, 32) &&
-		   rest_fixed(r, o, "next", f->next, 32) &&
-		   rest_fixed(r, o, "signature", f->signature, SIGN_LEN)) {
+		rest_bad_request(r, "account must be 16 hex digits, and device a positive integer");
+	} else if (account && rest_get_fixed(r, o, "present", f->present, 32) &&
+		   rest_get_fixed(r, o, "next", f->next, 32) &&
+		   rest_get_fixed(r, o, "signature", f->signature, SIGN_LEN)) {
 		f->device = (uint32_t)json_integer_value(device);
 		rest_query(r, QUERY_AUTH, f->account, f->device, &query, 1, on_auth_key_loaded);
 	}
 	json_decref(o);
 }
 
-static void on_device_removed(struct route_call *c, int err, const struct result *res)
+static void on_device_removed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (!rest_came(r, err))
+	if (!rest_end_call(r, err))
 		return;
 	/* ST_NOT_FOUND counts as success, because this may be a retry. */
 	if (res->status && res->status != ST_NOT_FOUND)
@@ -131,7 +131,7 @@ static void on_device_removed(struct route_call *c, int err, const struct result
 
 static void delete_tokens(struct http_req *r)
 {
-	struct route_call *c = rest_call(r, r->claims.account, on_device_removed);
+	struct router_call *c = rest_begin_call(r, r->claims.account, on_device_removed);
 
 	if (!c)
 		return;

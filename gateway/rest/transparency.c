@@ -39,7 +39,7 @@ static bool require_log_key(struct http_req *r)
 }
 
 static void query_log(struct http_req *r, uint64_t account, uint8_t kind, uint64_t a, uint64_t b,
-		      route_cb *cb)
+		      router_cb *cb)
 {
 	uint8_t key[KEYS_LOG_QUERY_LEN];
 
@@ -52,7 +52,7 @@ static void put_tree_head(struct http_req *r, uint32_t shard, uint64_t size, con
 {
 	const struct sign_key *log_key = r->state;
 	struct keylog_head h = { .shard = shard,
-				 .shards = shard_client_shard_count(r->env->route->shards),
+				 .shards = shard_client_shard_count(r->env->router->shards),
 				 .size = size };
 	struct buf text = BUF_INIT;
 	size_t i;
@@ -89,20 +89,20 @@ static void reply_internal_error(struct http_req *r)
 
 static bool parse_account_params(struct http_req *r)
 {
-	const char *account = http_arg(r, "account");
+	const char *account = http_query_param(r, "account");
 	bool invalid = false;
 
-	http_arg_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
-	if (!account || !rest_id(account, &r->account))
-		rest_bad(r, "account must be 16 hex digits and nonzero");
+	http_query_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
+	if (!account || !rest_parse_id(account, &r->account))
+		rest_bad_request(r, "account must be 16 hex digits and nonzero");
 	else if (invalid)
-		rest_bad(r, "from must be a non-negative integer");
+		rest_bad_request(r, "from must be a non-negative integer");
 	else
 		return true;
 	return false;
 }
 
-static void on_search_result(struct route_call *rc, int err, const struct result *res)
+static void on_search_result(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct keylog_proof p;
@@ -110,7 +110,7 @@ static void on_search_result(struct route_call *rc, int err, const struct result
 	struct cursor c;
 	size_t n;
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	c = cursor_of(res->records, res->records_len);
 	proof = cursor_lv(&c, res->records_len, &n);
@@ -129,22 +129,22 @@ static void on_search_result(struct route_call *rc, int err, const struct result
 	finish_reply(r);
 }
 
-static void on_search_authorized(struct route_call *c, int err, const struct result *res)
+static void on_search_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res))
+	if (rest_device_is_active(r, err, res))
 		query_log(r, r->account, KEYS_Q_LOG_ACCOUNT, r->from, 0, on_search_result);
 }
 
 static void get_search(struct http_req *r)
 {
-	static const struct limit limit = { "transparency-search", 3000, 100 };
+	static const struct rate_limit limit = { "transparency-search", 3000, 100 };
 	uint64_t device_key[] = { r->claims.account, r->claims.device };
 
 	if (require_log_key(r) && parse_account_params(r) &&
 	    rest_limit(r, &limit, device_key, sizeof device_key))
-		rest_own(r, on_search_authorized);
+		rest_check_device(r, on_search_authorized);
 }
 
 static void put_hashes(struct http_req *r, const uint8_t *h, unsigned n)
@@ -159,13 +159,13 @@ static void put_hashes(struct http_req *r, const uint8_t *h, unsigned n)
 	buf_u8(&r->reply, ']');
 }
 
-static void on_history_loaded(struct route_call *rc, int err, const struct result *res)
+static void on_history_loaded(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	const char *comma = "";
 	struct cursor c;
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	c = cursor_of(res->records, res->records_len);
 	buf_puts(&r->reply, "{\"entries\":[");
@@ -189,35 +189,35 @@ static void on_history_loaded(struct route_call *rc, int err, const struct resul
 }
 
 /* r->saved holds the requested tree size. */
-static void on_monitor_authorized(struct route_call *c, int err, const struct result *res)
+static void on_monitor_authorized(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 
-	if (rest_is_own(r, err, res))
-		query_log(r, r->account, KEYS_Q_LOG_HISTORY, r->from, get_u64(r->keep.data),
+	if (rest_device_is_active(r, err, res))
+		query_log(r, r->account, KEYS_Q_LOG_HISTORY, r->from, get_u64(r->saved.data),
 			  on_history_loaded);
 }
 
 static void get_monitor(struct http_req *r)
 {
-	static const struct limit limit = { "transparency-monitor", 100, 10000 };
+	static const struct rate_limit limit = { "transparency-monitor", 100, 10000 };
 	uint64_t device_key[] = { r->claims.account, r->claims.device }, size = 0;
 	bool invalid = false;
 
 	if (!require_log_key(r) || !parse_account_params(r))
 		return;
-	http_arg_u64(r, "size", SIZE_ARG_MAX, &size, &invalid);
+	http_query_u64(r, "size", SIZE_ARG_MAX, &size, &invalid);
 	if (invalid) {
-		rest_bad(r, "size must be a current or earlier size of the log");
+		rest_bad_request(r, "size must be a current or earlier size of the log");
 	} else if (rest_limit(r, &limit, device_key, sizeof device_key)) {
-		buf_u64(&r->keep, size);
-		rest_own(r, on_monitor_authorized);
+		buf_u64(&r->saved, size);
+		rest_check_device(r, on_monitor_authorized);
 	}
 }
 
 /* ---- the log of a shard ------------------------------------------------------------------ */
 
-static const struct limit address_limit = { "transparency", 100, 15000 };
+static const struct rate_limit address_limit = { "transparency", 100, 15000 };
 
 /* Returns a routing key that maps to the requested shard, or 0 after responding with an error. */
 static uint64_t parse_shard_param(struct http_req *r)
@@ -227,25 +227,25 @@ static uint64_t parse_shard_param(struct http_req *r)
 
 	if (!require_log_key(r) || !rest_limit_address(r, &address_limit))
 		return 0;
-	http_arg_u64(r, "shard", shard_client_shard_count(r->env->route->shards) - 1, &shard,
-		     &invalid);
+	http_query_u64(r, "shard", shard_client_shard_count(r->env->router->shards) - 1, &shard,
+		       &invalid);
 	if (invalid) {
-		rest_bad(r, "shard must be the number of an existing shard");
+		rest_bad_request(r, "shard must be the number of an existing shard");
 		return 0;
 	}
-	while (shard_client_shard_of(r->env->route->shards, id) != shard)
+	while (shard_client_shard_of(r->env->router->shards, id) != shard)
 		id++;
 	return id;
 }
 
-static void on_tree_loaded(struct route_call *c, int err, const struct result *res)
+static void on_tree_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
 	struct keylog_proof p;
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
-	if (keylog_growth_get(&p, res->records, res->records_len, NULL)) {
+	if (keylog_consistency_get(&p, res->records, res->records_len, NULL)) {
 		reply_internal_error(r);
 		return;
 	}
@@ -253,7 +253,7 @@ static void on_tree_loaded(struct route_call *c, int err, const struct result *r
 	if (!r->wants_proof) {
 		put_tree_head(r, res->shard, p.size, p.root);
 		buf_printf(&r->reply, ",\"shards\":%u",
-			   shard_client_shard_count(r->env->route->shards));
+			   shard_client_shard_count(r->env->router->shards));
 		finish_reply(r);
 		return;
 	}
@@ -261,7 +261,7 @@ static void on_tree_loaded(struct route_call *c, int err, const struct result *r
 		   p.size);
 	rest_put_bytes(r, p.root, SHA256_LEN);
 	buf_u8(&r->reply, ',');
-	put_hashes(r, (const uint8_t *)p.extends, p.n_extends);
+	put_hashes(r, (const uint8_t *)p.consistency, p.n_consistency);
 	finish_reply(r);
 }
 
@@ -270,7 +270,7 @@ static void get_head(struct http_req *r)
 	uint64_t id = parse_shard_param(r);
 
 	if (id)
-		query_log(r, id, KEYS_Q_LOG_GROWTH, 0, 0, on_tree_loaded);
+		query_log(r, id, KEYS_Q_LOG_CONSISTENCY, 0, 0, on_tree_loaded);
 }
 
 static void get_consistency(struct http_req *r)
@@ -280,22 +280,22 @@ static void get_consistency(struct http_req *r)
 
 	if (!id)
 		return;
-	http_arg_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
-	http_arg_u64(r, "to", SIZE_ARG_MAX, &to, &invalid);
+	http_query_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
+	http_query_u64(r, "to", SIZE_ARG_MAX, &to, &invalid);
 	r->wants_proof = true;
 	if (invalid)
-		rest_bad(r, "from and to must be sizes of the log");
+		rest_bad_request(r, "from and to must be sizes of the log");
 	else
-		query_log(r, id, KEYS_Q_LOG_GROWTH, r->from, to, on_tree_loaded);
+		query_log(r, id, KEYS_Q_LOG_CONSISTENCY, r->from, to, on_tree_loaded);
 }
 
-static void on_entries_loaded(struct route_call *rc, int err, const struct result *res)
+static void on_entries_loaded(struct router_call *rc, int err, const struct result *res)
 {
 	struct http_req *r = rc->arg;
 	struct cursor c;
 	const char *comma = "";
 
-	if (!rest_done(r, err, res))
+	if (!rest_call_succeeded(r, err, res))
 		return;
 	c = cursor_of(res->records, res->records_len);
 	buf_puts(&r->reply, "{\"entries\":[");
@@ -315,9 +315,9 @@ static void get_entries(struct http_req *r)
 
 	if (!id)
 		return;
-	http_arg_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
+	http_query_u64(r, "from", SIZE_ARG_MAX, &r->from, &invalid);
 	if (invalid)
-		rest_bad(r, "from must be the index of an entry");
+		rest_bad_request(r, "from must be the index of an entry");
 	else
 		query_log(r, id, KEYS_Q_LOG_ENTRIES, r->from, 0, on_entries_loaded);
 }
@@ -351,7 +351,7 @@ int rest_add_transparency(struct http *h, const struct conf *c, struct rand *ran
 	}
 	path = *c->transparency.key ? xstrdup(c->transparency.key) :
 				      xasprintf("%s/log.key", c->node.data);
-	rv = secret_key(path, seed, true, rand, e);
+	rv = secret_load_key(path, seed, true, rand, e);
 	free(path);
 	if (rv)
 		return err_wrap(e, "transparency.key");

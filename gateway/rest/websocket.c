@@ -57,8 +57,8 @@ static bool key_is_valid(const char *key)
  * match Host or gateway.origins. Other clients send none. */
 static bool origin_is_allowed(struct http_req *r)
 {
-	const char *origin = http_field(r, "Origin");
-	const char *host = http_field(r, "Host");
+	const char *origin = http_header(r, "Origin");
+	const char *host = http_header(r, "Host");
 	const char *list = r->env->conf->gateway.origins, *p, *separator;
 	size_t n;
 
@@ -96,20 +96,20 @@ static const char *select_subprotocol(const char *list, enum wire_format *format
 
 static bool is_websocket_upgrade(struct http_req *r)
 {
-	const char *version = http_field(r, "Sec-WebSocket-Version");
+	const char *version = http_header(r, "Sec-WebSocket-Version");
 
-	return has_token(http_field(r, "Upgrade"), "websocket") &&
-	       has_token(http_field(r, "Connection"), "upgrade") && version &&
+	return has_token(http_header(r, "Upgrade"), "websocket") &&
+	       has_token(http_header(r, "Connection"), "upgrade") && version &&
 	       strcmp(version, "13") == 0;
 }
 
 static void handle_upgrade(struct http_req *r)
 {
-	const char *key = http_field(r, "Sec-WebSocket-Key"), *protocol;
+	const char *key = http_header(r, "Sec-WebSocket-Key"), *protocol;
 	enum wire_format format = WIRE_CBOR;
 	char accept[29];
 
-	if (r->v10 || r->head || !is_websocket_upgrade(r)) {
+	if (r->http_1_0 || r->is_head || !is_websocket_upgrade(r)) {
 		http_problem(r, 426, "upgrade-required",
 			     "This resource requires an upgrade to WebSocket version 13", NULL);
 		return;
@@ -123,7 +123,7 @@ static void handle_upgrade(struct http_req *r)
 		http_problem(r, 403, "forbidden", "This origin may not open a stream", NULL);
 		return;
 	}
-	protocol = select_subprotocol(http_field(r, "Sec-WebSocket-Protocol"), &format);
+	protocol = select_subprotocol(http_header(r, "Sec-WebSocket-Protocol"), &format);
 	if (!protocol) {
 		http_problem(r, 400, "subprotocol",
 			     "None of the requested subprotocols is supported",
@@ -141,7 +141,7 @@ static void handle_upgrade(struct http_req *r)
 	http_upgrade(r, accept, protocol);
 }
 
-static void on_upgraded(struct http_req *r, int fd, struct tlsconn *tls, uint64_t client,
+static void on_upgraded(struct http_req *r, int fd, struct tls_conn *tls, uint64_t client,
 			const struct buf *in)
 {
 	ws_server_accept(r->state, fd, tls, client, r->format, in->data, in->len);

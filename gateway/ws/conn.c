@@ -53,7 +53,7 @@ struct ws_conn {
 	struct ws_server *server;
 	struct list link, dirty;
 	struct wheel_timer timer;
-	struct tlsconn *tls;	/* NULL for plaintext */
+	struct tls_conn *tls;	/* NULL for plaintext */
 	struct out_buffer *out; /* NULL if no plaintext is queued */
 	uint32_t sent;		/* bytes of `out` already written */
 	uint32_t frame_start;	/* offset of the frame being built */
@@ -66,7 +66,7 @@ struct ws_conn {
 	uint64_t address; /* the scheduler's key for the client's address */
 	struct ws_reader reader;
 	uv_poll_t poll;
-	struct session session;
+	struct ws_session session;
 };
 
 static void on_poll(uv_poll_t *p, int status, int events);
@@ -113,7 +113,7 @@ static size_t unsent_bytes(const struct ws_conn *c)
 {
 	size_t n = c->out ? c->out->b.len - c->sent : 0;
 
-	return c->tls ? n + tlsconn_unsent(c->tls) : n;
+	return c->tls ? n + tls_conn_unsent(c->tls) : n;
 }
 
 static void mark_dirty(struct ws_conn *c)
@@ -160,8 +160,8 @@ static void conn_destroy(struct ws_conn *c)
 	if (c->out)
 		release_output(c);
 	if (c->tls && !c->broken)
-		tlsconn_end(c->tls, c->fd, &server->ciphertext);
-	tlsconn_free(c->tls);
+		tls_conn_shutdown(c->tls, c->fd, &server->ciphertext);
+	tls_conn_free(c->tls);
 	uv_close((uv_handle_t *)&c->poll, on_closed);
 	close(c->fd);
 	io_socket_closed(server->io);
@@ -210,7 +210,7 @@ static void update_poll(struct ws_conn *c)
 	int events = c->paused || sched_is_waiting(&c->sched) ? 0 : UV_READABLE;
 
 	/* TLS responds to some records by itself, so its queue must limit reading too. */
-	if (c->tls && (c->tls->eof || tlsconn_unsent(c->tls) > CONN_QUEUE_MAX))
+	if (c->tls && (c->tls->eof || tls_conn_unsent(c->tls) > CONN_QUEUE_MAX))
 		events = 0;
 	set_poll_events(c, unsent_bytes(c) && !c->broken ? events | UV_WRITABLE : events);
 }
@@ -262,8 +262,8 @@ static ssize_t write_plain(struct ws_conn *c)
 static ssize_t write_tls(struct ws_conn *c)
 {
 	struct buf *b = c->out ? &c->out->b : NULL;
-	ssize_t n = tlsconn_write(c->tls, c->fd, b ? b->data : NULL, b ? b->len : 0,
-				  &c->server->ciphertext);
+	ssize_t n = tls_conn_write(c->tls, c->fd, b ? b->data : NULL, b ? b->len : 0,
+				   &c->server->ciphertext);
 
 	if (b) {
 		metric_add(M_WS_BYTES_OUT, b->len);
@@ -276,8 +276,8 @@ static ssize_t write_tls(struct ws_conn *c)
  * client to disconnect. */
 static void end_output(struct ws_conn *c)
 {
-	if (c->tls && !c->tls->shut)
-		tlsconn_end(c->tls, c->fd, &c->server->ciphertext);
+	if (c->tls && !c->tls->shutdown_sent)
+		tls_conn_shutdown(c->tls, c->fd, &c->server->ciphertext);
 	if (!unsent_bytes(c))
 		shutdown(c->fd, SHUT_WR);
 }
@@ -369,17 +369,17 @@ static void on_ws_message(struct ws_conn *c, const struct ws_message *m)
 				      c->text ? "this subprotocol allows only text messages" :
 						"this subprotocol allows only binary messages");
 		else
-			session_message(&c->session, m->p, m->n);
+			session_on_message(&c->session, m->p, m->n);
 		break;
 	case WS_PING:
-		session_heard(&c->session);
+		session_on_activity(&c->session);
 		if (!c->closing && unsent_bytes(c) <= CONN_QUEUE_MAX) {
 			ws_frame(acquire_output(c), WS_PONG, m->p, m->n, NULL);
 			mark_dirty(c);
 		}
 		break;
 	case WS_PONG:
-		session_heard(&c->session);
+		session_on_activity(&c->session);
 		break;
 	case WS_CLOSE:
 		c->close_received = true;
@@ -422,13 +422,13 @@ static void process_tls(struct ws_conn *c, const uint8_t *p, size_t n)
 	bool ok;
 
 	buf_clear(plain);
-	ok = tlsconn_open(c->tls, p, n, plain);
+	ok = tls_conn_decrypt(c->tls, p, n, plain);
 	metric_add(M_WS_BYTES_IN, plain->len);
 	process_frames(c, plain->data, plain->len);
 	if (!ok) {
 		write_out(c); /* send the TLS alert */
 		c->broken = true;
-	} else if (tlsconn_unsent(c->tls)) {
+	} else if (tls_conn_unsent(c->tls)) {
 		mark_dirty(c);
 	}
 }
@@ -523,7 +523,7 @@ struct ws_server *ws_server_new(struct io_context *io, struct session_env *env)
 	return server;
 }
 
-void ws_server_accept(struct ws_server *server, int fd, struct tlsconn *tls, uint64_t client,
+void ws_server_accept(struct ws_server *server, int fd, struct tls_conn *tls, uint64_t client,
 		      enum wire_format format, const uint8_t *p, size_t n)
 {
 	struct ws_conn *c = xcalloc(1, sizeof *c);

@@ -13,7 +13,7 @@
 #define CONN_LINGER_MS 5000	    /* how long to wait for the client's close frame */
 #define CONN_TIMER_MS 128	    /* resolution of connection timers */
 
-struct tlsconn;
+struct tls_conn;
 struct ws_server;
 
 /* Borrows both arguments until ws_server_free(), which closes all connections. */
@@ -23,7 +23,7 @@ void ws_server_free(struct ws_server *server);
 /* Takes ownership of `fd` and `tls`, which is NULL for plaintext. The n plaintext bytes at `p`
  * followed the upgrade request and are copied. `client` is the scheduler's key for the client
  * address, which is charged until the session has an account. */
-void ws_server_accept(struct ws_server *server, int fd, struct tlsconn *tls, uint64_t client,
+void ws_server_accept(struct ws_server *server, int fd, struct tls_conn *tls, uint64_t client,
 		      enum wire_format format, const uint8_t *p, size_t n);
 
 /* Writes the output of this loop iteration, with one system call per connection. */

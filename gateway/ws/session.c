@@ -26,7 +26,7 @@ static const struct {
 	[P_DRAINING] = { "draining", "The server is shutting down", 503 },
 };
 
-void session_init(struct session *s, struct session_env *env, enum wire_format format,
+void session_init(struct ws_session *s, struct session_env *env, enum wire_format format,
 		  const struct session_io *io, void *arg)
 {
 	uint64_t now_ms = clock_ms(env->clock);
@@ -37,8 +37,8 @@ void session_init(struct session *s, struct session_env *env, enum wire_format f
 	s->arg = arg;
 	s->format = (uint8_t)format;
 	s->state = SESSION_OPEN;
-	s->heard_ms = now_ms;
-	s->state_ms = now_ms + env->hello_ms;
+	s->activity_ms = now_ms;
+	s->state_ms = now_ms + env->hello_timeout_ms;
 	s->token_ms = UINT64_MAX;
 	list_init(&s->sends);
 	list_init(&s->pages);
@@ -46,7 +46,7 @@ void session_init(struct session *s, struct session_env *env, enum wire_format f
 
 /* ---- output ------------------------------------------------------------------------------ */
 
-void session_sooner(struct session *s, uint64_t deadline_ms)
+void session_arm_timer(struct ws_session *s, uint64_t deadline_ms)
 {
 	s->io->arm(s->arg, deadline_ms);
 }
@@ -63,7 +63,7 @@ static struct wire_problem problem_of(enum session_problem p, const char *detail
 
 /* Writes a final error frame in place of `failed`.  Later frames are dropped, because the
  * client must not acknowledge past a record that it did not receive. */
-static void report_encode_failure(struct session *s, const struct wire *failed, struct buf *out)
+static void report_encode_failure(struct ws_session *s, const struct wire *failed, struct buf *out)
 {
 	const struct wire_problem p = problem_of(P_INTERNAL, NULL, NULL);
 	struct buf problem = BUF_INIT;
@@ -78,10 +78,10 @@ static void report_encode_failure(struct session *s, const struct wire *failed, 
 	wire_encode(&w, (enum wire_format)s->format, out);
 	buf_release(&problem);
 	s->encode_failed = true;
-	session_sooner(s, session_now(s));
+	session_arm_timer(s, session_now(s));
 }
 
-void session_put(struct session *s, const struct wire *w)
+void session_send_frame(struct ws_session *s, const struct wire *w)
 {
 	struct buf *out;
 
@@ -93,8 +93,8 @@ void session_put(struct session *s, const struct wire *w)
 	s->io->end(s->arg);
 }
 
-static void put_problem(struct session *s, const struct wire_problem *p, uint64_t id, uint64_t seq,
-			unsigned code, uint64_t retry_ms)
+static void put_problem(struct ws_session *s, const struct wire_problem *p, uint64_t id,
+			uint64_t seq, unsigned code, uint64_t retry_ms)
 {
 	struct buf *scratch = &s->env->scratch;
 	struct wire w;
@@ -111,10 +111,10 @@ static void put_problem(struct session *s, const struct wire_problem *p, uint64_
 		wire_set(&w, W_CODE, code);
 	if (retry_ms)
 		wire_set(&w, W_RETRY_MS, retry_ms);
-	session_put(s, &w);
+	session_send_frame(s, &w);
 }
 
-void session_error(struct session *s, enum session_problem p, uint64_t id, uint64_t seq,
+void session_error(struct ws_session *s, enum session_problem p, uint64_t id, uint64_t seq,
 		   const char *detail, const char *outcome)
 {
 	struct wire_problem wp = problem_of(p, detail, outcome);
@@ -124,18 +124,18 @@ void session_error(struct session *s, enum session_problem p, uint64_t id, uint6
 	put_problem(s, &wp, id, seq, 0, 0);
 }
 
-void session_error_result(struct session *s, const struct result *res, uint64_t id, uint64_t seq)
+void session_error_result(struct ws_session *s, const struct result *res, uint64_t id, uint64_t seq)
 {
-	struct refusal f;
+	struct shard_problem f;
 
-	refusal_of(&f, res);
+	shard_problem_init(&f, res);
 	if (seq != SESSION_NO_ID)
 		metric_add_label(M_SENDS_REJECTED, f.problem.type, 1);
 	put_problem(s, &f.problem, id, seq, 0,
 		    res->status == ST_DISK_FULL ? DISK_FULL_RETRY_MS : 0);
 }
 
-void session_error_rate(struct session *s, const char *bucket, uint64_t wait_ms, uint64_t id,
+void session_error_rate(struct ws_session *s, const char *bucket, uint64_t wait_ms, uint64_t id,
 			uint64_t seq)
 {
 	const struct wire_problem p = { .type = status_problem(ST_RATE),
@@ -149,7 +149,7 @@ void session_error_rate(struct session *s, const char *bucket, uint64_t wait_ms,
 	put_problem(s, &p, id, seq, 0, wait_ms);
 }
 
-void session_error_status(struct session *s, int status, uint64_t id, uint64_t seq)
+void session_error_status(struct ws_session *s, int status, uint64_t id, uint64_t seq)
 {
 	session_error_result(s, &(struct result){ .status = status }, id, seq);
 }
@@ -157,24 +157,24 @@ void session_error_status(struct session *s, int status, uint64_t id, uint64_t s
 /* ---- closing ----------------------------------------------------------------------------- */
 
 /* Cancels all subscriptions and calls, so that no callback refers to the session afterwards. */
-static void release_resources(struct session *s)
+static void release_resources(struct ws_session *s)
 {
 	if (s->state == SESSION_CLOSED)
 		return;
 	if (s->state != SESSION_OPEN)
 		metric_set(M_SESSIONS, --s->env->live);
 	s->state = SESSION_CLOSED;
-	sub_stop(s);
-	sub_report(s);
-	send_cancel_all(s);
-	sync_cancel_all(s);
-	people_stop(s);
+	session_unsubscribe(s);
+	session_flush_cursor(s);
+	session_cancel_sends(s);
+	session_cancel_syncs(s);
+	session_presence_stop(s);
 	if (s->info_call)
-		route_cancel(s->env->route, s->info_call);
+		router_cancel(s->env->router, s->info_call);
 	s->info_call = NULL;
 }
 
-void session_release(struct session *s)
+void session_release(struct ws_session *s)
 {
 	release_resources(s);
 }
@@ -194,7 +194,7 @@ static const char *protocol_error_label(unsigned code)
 	return NULL;
 }
 
-void session_close(struct session *s, unsigned code, const char *reason)
+void session_close(struct ws_session *s, unsigned code, const char *reason)
 {
 	if (s->state == SESSION_CLOSED)
 		return;
@@ -204,8 +204,8 @@ void session_close(struct session *s, unsigned code, const char *reason)
 	s->io->close(s->arg, code, reason);
 }
 
-void session_refuse(struct session *s, enum session_problem p, uint64_t id, unsigned code,
-		    const char *detail)
+void session_fail(struct ws_session *s, enum session_problem p, uint64_t id, unsigned code,
+		  const char *detail)
 {
 	struct wire_problem wp = problem_of(p, detail, NULL);
 
@@ -215,21 +215,21 @@ void session_refuse(struct session *s, enum session_problem p, uint64_t id, unsi
 	session_close(s, code, wp.type);
 }
 
-void session_abort(struct session *s, unsigned code, const char *reason)
+void session_abort(struct ws_session *s, unsigned code, const char *reason)
 {
 	if (code == CLOSE_BAD_FRAME) /* the framing is intact, so an error frame can be sent */
-		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, code, reason);
+		session_fail(s, P_BAD_FRAME, SESSION_NO_ID, code, reason);
 	else
 		session_close(s, code, reason);
 }
 
-void session_answered(struct session *s)
+void session_close_if_drained(struct ws_session *s)
 {
 	if (s->state == SESSION_DRAINING && s->n_sends == 0)
 		session_close(s, s->drain_code, "draining");
 }
 
-void session_drain(struct session *s, uint64_t retry_ms)
+void session_drain(struct ws_session *s, uint64_t retry_ms)
 {
 	struct wire w;
 
@@ -239,7 +239,7 @@ void session_drain(struct session *s, uint64_t retry_ms)
 	wire_set(&w, W_CODE, CLOSE_RESTART);
 	wire_puts(&w, W_REASON, "draining");
 	wire_set(&w, W_RETRY_MS, retry_ms);
-	session_put(s, &w);
+	session_send_frame(s, &w);
 	if (s->state == SESSION_OPEN) {
 		session_close(s, CLOSE_RESTART, "draining");
 		return;
@@ -248,14 +248,14 @@ void session_drain(struct session *s, uint64_t retry_ms)
 	s->drain_code = CLOSE_RESTART;
 	s->state_ms = session_now(s) + SESSION_DRAIN_MS;
 	s->resub_ms = s->stall_ms = 0;
-	sub_stop(s);
-	session_sooner(s, s->state_ms);
-	session_answered(s);
+	session_unsubscribe(s);
+	session_arm_timer(s, s->state_ms);
+	session_close_if_drained(s);
 }
 
 /* ---- tokens -------------------------------------------------------------------------- */
 
-static bool verify_token(struct session *s, const struct wire *w, struct token_claims *claims)
+static bool verify_token(struct ws_session *s, const struct wire *w, struct token_claims *claims)
 {
 	static const enum session_problem names[] = {
 		[TOKEN_MISSING] = P_TOKEN_MISSING,
@@ -263,20 +263,20 @@ static bool verify_token(struct session *s, const struct wire *w, struct token_c
 		[TOKEN_INVALID] = P_TOKEN_INVALID,
 	};
 	const char *reason = NULL;
-	enum token_verdict v;
+	enum token_status v;
 
 	v = s->env->verify(s->env->verify_arg, (const char *)w->b[W_TOKEN].p, w->b[W_TOKEN].n,
 			   clock_wall_ms(s->env->clock) / 1000, claims, &reason);
 	if (v == TOKEN_OK)
 		return true;
 	metric_add_label(M_TOKENS_REJECTED, token_problem(v), 1);
-	session_refuse(s, names[v], w->u[W_ID], CLOSE_TOKEN, reason);
+	session_fail(s, names[v], w->u[W_ID], CLOSE_TOKEN, reason);
 	return false;
 }
 
 /* Converts the expiry to monotonic time, so that a later jump of the wall clock does not close
  * the session. */
-static void set_token_deadline(struct session *s, const struct token_claims *claims)
+static void set_token_deadline(struct ws_session *s, const struct token_claims *claims)
 {
 	uint64_t wall_s = clock_wall_ms(s->env->clock) / 1000;
 	uint64_t until_s = claims->expires_s + SESSION_TOKEN_GRACE_S;
@@ -287,11 +287,11 @@ static void set_token_deadline(struct session *s, const struct token_claims *cla
 				       (claims->expires_s - wall_s - SESSION_TOKEN_NOTICE_S) *
 					       1000 :
 			       0;
-	session_sooner(s, s->notice_ms ? s->notice_ms : s->token_ms);
+	session_arm_timer(s, s->notice_ms ? s->notice_ms : s->token_ms);
 }
 
 /* Warns the client so that it can renew its token without reconnecting. */
-static void notify_token_expiry(struct session *s, uint64_t now_ms)
+static void notify_token_expiry(struct ws_session *s, uint64_t now_ms)
 {
 	struct wire w;
 
@@ -302,19 +302,19 @@ static void notify_token_expiry(struct session *s, uint64_t now_ms)
 		return;
 	wire_start(&w, WIRE_NOTICE);
 	wire_puts(&w, W_KIND, "token-expiring");
-	session_put(s, &w);
+	session_send_frame(s, &w);
 }
 
-bool session_check_device(struct session *s, const struct result *r)
+bool session_check_device(struct ws_session *s, const struct result *r)
 {
 	if (r->status || r->epoch > s->epoch) {
-		session_refuse(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
+		session_fail(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
 		return false;
 	}
 	if (r->epoch < s->epoch) {
 		/* The token is authentic, but the shard has never reached its epoch. */
-		session_refuse(s, P_TOKEN_INVALID, SESSION_NO_ID, CLOSE_TOKEN,
-			       "the token's device epoch does not match the device");
+		session_fail(s, P_TOKEN_INVALID, SESSION_NO_ID, CLOSE_TOKEN,
+			     "the token's device epoch does not match the device");
 		return false;
 	}
 	return true;
@@ -322,18 +322,18 @@ bool session_check_device(struct session *s, const struct result *r)
 
 /* ---- frames ---------------------------------------------------------------------------- */
 
-static void on_hello(struct session *s, const struct wire *w)
+static void on_hello(struct ws_session *s, const struct wire *w)
 {
 	struct token_claims claims;
 	uint64_t now_ms = session_now(s);
 
 	if (!wire_u(w, W_WINDOW)) {
-		session_refuse(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME, "window must not be 0");
+		session_fail(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME, "window must not be 0");
 		return;
 	}
 	if (!verify_token(s, w, &claims))
 		return;
-	s->said_hello = true;
+	s->hello_received = true;
 	s->sub.session_ms = clock_wall_ms(s->env->clock);
 	s->account = claims.account;
 	s->device = claims.device;
@@ -346,12 +346,12 @@ static void on_hello(struct session *s, const struct wire *w)
 	s->has_epoch = wire_has(w, W_EPOCH);
 	s->hello_cursor = wire_u(w, W_CURSOR);
 	s->hello_epoch = (uint32_t)wire_u(w, W_EPOCH);
-	s->state_ms = now_ms + s->env->route->patience_ms; /* to send `welcome` */
+	s->state_ms = now_ms + s->env->router->timeout_ms; /* to send `welcome` */
 	set_token_deadline(s, &claims);
-	sub_begin(s);
+	session_subscribe(s);
 }
 
-static void on_auth(struct session *s, const struct wire *w)
+static void on_auth(struct ws_session *s, const struct wire *w)
 {
 	struct token_claims claims;
 	struct wire ok;
@@ -360,23 +360,23 @@ static void on_auth(struct session *s, const struct wire *w)
 		return;
 	if (claims.account != s->account || claims.device != s->device ||
 	    claims.epoch != s->epoch) {
-		session_refuse(s, P_TOKEN_INVALID, w->u[W_ID], CLOSE_TOKEN,
-			       "the token belongs to another device");
+		session_fail(s, P_TOKEN_INVALID, w->u[W_ID], CLOSE_TOKEN,
+			     "the token belongs to another device");
 		return;
 	}
 	set_token_deadline(s, &claims);
 	wire_start(&ok, WIRE_OK);
 	wire_set(&ok, W_ID, w->u[W_ID]);
-	session_put(s, &ok);
+	session_send_frame(s, &ok);
 }
 
-static void on_ping(struct session *s, const struct wire *w)
+static void on_ping(struct ws_session *s, const struct wire *w)
 {
 	struct wire pong;
 
 	wire_start(&pong, WIRE_PONG);
 	wire_set(&pong, W_ID, w->u[W_ID]);
-	session_put(s, &pong);
+	session_send_frame(s, &pong);
 }
 
 static uint64_t request_id(const struct wire *w)
@@ -384,16 +384,16 @@ static uint64_t request_id(const struct wire *w)
 	return wire_has(w, W_ID) ? w->u[W_ID] : SESSION_NO_ID;
 }
 
-static void on_frame(struct session *s, const struct wire *w)
+static void on_frame(struct ws_session *s, const struct wire *w)
 {
 	bool draining = s->state == SESSION_DRAINING;
 
 	switch (w->u[W_T]) {
 	case WIRE_SEND:
-		send_on_frame(s, w);
+		session_on_send(s, w);
 		break;
 	case WIRE_RECV:
-		sub_on_recv(s, w);
+		session_on_recv(s, w);
 		break;
 	case WIRE_PING:
 		on_ping(s, w);
@@ -404,32 +404,32 @@ static void on_frame(struct session *s, const struct wire *w)
 		if (draining)
 			session_error(s, P_DRAINING, w->u[W_ID], SESSION_NO_ID, NULL, NULL);
 		else
-			sync_on_frame(s, w);
+			session_on_sync(s, w);
 		break;
 	case WIRE_CREDIT:
 		if (!draining)
-			sub_on_credit(s, w);
+			session_on_credit(s, w);
 		break;
 	case WIRE_AUTH:
 		on_auth(s, w);
 		break;
 	case WIRE_HELLO:
-		session_refuse(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME,
-			       "hello may be sent only once");
+		session_fail(s, P_BAD_FRAME, w->u[W_ID], CLOSE_BAD_FRAME,
+			     "hello may be sent only once");
 		break;
 	case WIRE_SIGNAL:
 		if (!draining)
-			people_on_signal(s, w);
+			session_on_signal(s, w);
 		break;
 	case WIRE_PRESENCE:
 		if (!draining)
-			people_on_presence(s, w);
+			session_on_presence(s, w);
 		break;
 	case WIRE_WATCH:
 		if (draining)
 			session_error(s, P_DRAINING, w->u[W_ID], SESSION_NO_ID, NULL, NULL);
 		else
-			people_on_watch(s, w);
+			session_on_watch(s, w);
 		break;
 	default: /* a known frame type that only the server sends */
 		session_error(s, P_UNKNOWN_FRAME, request_id(w), SESSION_NO_ID,
@@ -437,7 +437,7 @@ static void on_frame(struct session *s, const struct wire *w)
 	}
 }
 
-void session_message(struct session *s, const uint8_t *p, size_t n)
+void session_on_message(struct ws_session *s, const uint8_t *p, size_t n)
 {
 	struct wire w;
 	struct err e;
@@ -446,14 +446,14 @@ void session_message(struct session *s, const uint8_t *p, size_t n)
 	if (s->state == SESSION_CLOSED || s->encode_failed)
 		return;
 	s->env->now_us = clock_us(s->env->clock);
-	s->heard_ms = s->env->now_us / 1000;
+	s->activity_ms = s->env->now_us / 1000;
 	rv = wire_decode(&w, (enum wire_format)s->format, WIRE_CLIENT, p, n, &s->env->scratch, &e);
 	if (rv && rv != ERR_NOT_FOUND)
-		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME, e.msg);
-	else if (s->state == SESSION_OPEN && (rv || s->said_hello || w.u[W_T] != WIRE_HELLO))
-		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
-			       s->said_hello ? "no frame may be sent between hello and welcome" :
-					       "the first frame must be hello");
+		session_fail(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME, e.msg);
+	else if (s->state == SESSION_OPEN && (rv || s->hello_received || w.u[W_T] != WIRE_HELLO))
+		session_fail(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
+			     s->hello_received ? "no frame may be sent between hello and welcome" :
+						 "the first frame must be hello");
 	else if (rv)
 		session_error(s, P_UNKNOWN_FRAME, request_id(&w), SESSION_NO_ID, NULL, NULL);
 	else if (s->state == SESSION_OPEN)
@@ -462,12 +462,12 @@ void session_message(struct session *s, const uint8_t *p, size_t n)
 		on_frame(s, &w);
 }
 
-void session_heard(struct session *s)
+void session_on_activity(struct ws_session *s)
 {
-	s->heard_ms = session_now(s);
+	s->activity_ms = session_now(s);
 }
 
-void session_pause(struct session *s, bool paused)
+void session_pause(struct ws_session *s, bool paused)
 {
 	bool changed = s->paused != paused;
 
@@ -476,14 +476,14 @@ void session_pause(struct session *s, bool paused)
 	s->paused = paused;
 	if (changed && s->subscribed)
 		shard_client_pause(s->env->shards, &s->sub, paused);
-	sub_stall(s, true);
+	session_update_stall_timer(s, true);
 }
 
 /* ---- timers ------------------------------------------------------------------------------ */
 
-static uint64_t heartbeat_deadline_ms(const struct session *s)
+static uint64_t heartbeat_deadline_ms(const struct ws_session *s)
 {
-	return s->heard_ms + s->env->heartbeat_s * 2500ull;
+	return s->activity_ms + s->env->heartbeat_s * 2500ull;
 }
 
 /* A deadline `b` of 0 is inactive. */
@@ -492,14 +492,14 @@ static uint64_t earliest(uint64_t a, uint64_t b)
 	return b && b < a ? b : a;
 }
 
-uint64_t session_deadline_ms(const struct session *s)
+uint64_t session_deadline_ms(const struct ws_session *s)
 {
 	uint64_t ms = UINT64_MAX;
 
 	if (s->state == SESSION_CLOSED)
 		return ms;
 	if (s->encode_failed)
-		return s->heard_ms; /* already due */
+		return s->activity_ms; /* already due */
 	if (s->state == SESSION_OPEN || s->state == SESSION_DRAINING)
 		ms = s->state_ms;
 	if (s->state != SESSION_OPEN)
@@ -512,7 +512,7 @@ uint64_t session_deadline_ms(const struct session *s)
 	return s->cursor_call ? ms : earliest(ms, s->cursor_ms);
 }
 
-void session_tick(struct session *s)
+void session_tick(struct ws_session *s)
 {
 	uint64_t now_ms = session_now(s);
 
@@ -523,8 +523,8 @@ void session_tick(struct session *s)
 		return;
 	}
 	if (s->state == SESSION_OPEN && now_ms >= s->state_ms) {
-		if (s->said_hello)
-			session_refuse(s, P_NO_LEADER, s->hello_id, CLOSE_OVERLOADED, NULL);
+		if (s->hello_received)
+			session_fail(s, P_NO_LEADER, s->hello_id, CLOSE_OVERLOADED, NULL);
 		else
 			session_close(s, CLOSE_NO_HELLO, "hello timeout");
 		return;
@@ -534,7 +534,7 @@ void session_tick(struct session *s)
 		return;
 	}
 	if (now_ms >= s->token_ms) {
-		session_refuse(s, P_TOKEN_EXPIRED, SESSION_NO_ID, CLOSE_TOKEN, NULL);
+		session_fail(s, P_TOKEN_EXPIRED, SESSION_NO_ID, CLOSE_TOKEN, NULL);
 		return;
 	}
 	if (s->state != SESSION_OPEN && now_ms >= heartbeat_deadline_ms(s)) {
@@ -546,8 +546,8 @@ void session_tick(struct session *s)
 		return;
 	}
 	if (s->resub_ms && now_ms >= s->resub_ms)
-		sub_again(s);
+		session_resubscribe(s);
 	notify_token_expiry(s, now_ms);
-	people_tick(s, now_ms);
-	sub_cursor_tick(s, now_ms);
+	session_presence_tick(s, now_ms);
+	session_cursor_tick(s, now_ms);
 }

@@ -41,23 +41,23 @@ enum session_state {
 	SESSION_CLOSED,
 };
 
-struct met;
+struct auto_accept;
 
 /* State that all sessions of a gateway share. The owner initializes it. */
 struct session_env {
 	struct shard_client *shards;
-	struct route *route;
+	struct router *router;
 	struct clock *clock;
 	struct rand *rand;
-	enum token_verdict (*verify)(void *arg, const char *token, size_t len, uint64_t now_s,
-				     struct token_claims *claims, const char **reason);
+	enum token_status (*verify)(void *arg, const char *token, size_t len, uint64_t now_s,
+				    struct token_claims *claims, const char **reason);
 	void *verify_arg;
-	uint32_t hello_ms, heartbeat_s, window_max;
-	uint32_t history_epoch; /* see shard_client_epoch() */
-	struct buf scratch;	/* for encoding and decoding; the owner releases it */
-	struct met *met;	/* NULL disables automatic contact updates */
-	uint64_t now_us;	/* arrival time of the current message */
-	uint64_t live;		/* number of sessions between welcome and close */
+	uint32_t hello_timeout_ms, heartbeat_s, window_max;
+	uint32_t cluster_epoch;		 /* see shard_client_epoch() */
+	struct buf scratch;		 /* for encoding and decoding; the owner releases it */
+	struct auto_accept *auto_accept; /* NULL disables automatic contact updates */
+	uint64_t now_us;		 /* arrival time of the current message */
+	uint64_t live;			 /* number of sessions between welcome and close */
 };
 
 struct session_io {
@@ -71,22 +71,22 @@ struct session_io {
 	void (*arm)(void *arg, uint64_t deadline_ms);
 };
 
-struct session {
+struct ws_session {
 	struct session_env *env;
 	const struct session_io *io;
 	void *arg;
-	struct node_sub sub;
+	struct shard_subscription sub;
 	struct list sends; /* in flight, oldest first */
 	struct list pages;
-	struct route_call *cursor_call, *info_call;
+	struct router_call *cursor_call, *info_call;
 	uint64_t account, hello_id, hello_cursor;
 	uint64_t next_n;	     /* next inbox sequence number to deliver */
 	uint64_t base;		     /* last number before the start of the current subscription */
-	uint64_t heard;		     /* highest number that the client has acknowledged */
+	uint64_t client_cursor;	     /* highest number that the client has acknowledged */
 	uint64_t acked;		     /* client_cursor, advanced past any truncated records */
 	uint64_t credited, proposed; /* last cursors given to the subscription and the shard */
 	uint64_t welcome_n, end;     /* end of the inbox at `welcome`, and its latest known end */
-	uint64_t heard_ms;
+	uint64_t activity_ms;
 	uint64_t state_ms; /* deadline of the OPEN or DRAINING state */
 	uint64_t token_ms; /* token expiry plus the grace period */
 	/* Timer deadlines; 0 means inactive. */
@@ -98,44 +98,44 @@ struct session {
 	struct watch *watch; /* accounts whose presence the client watches, or NULL */
 	uint64_t signals_ms; /* token bucket for ephemeral signals */
 	uint16_t drain_code;
-	uint8_t state, format, n_sends, n_aside, n_pages, sub_tries;
-	bool said_hello, subscribed_once, has_cursor, has_epoch;
+	uint8_t state, format, n_sends, n_parked, n_pages, subscribe_attempts;
+	bool hello_received, subscribed_once, has_cursor, has_epoch;
 	/* `started` is set once the leader has accepted the subscription. */
 	bool subscribed, started;
-	bool barren; /* the session stays subscribed but delivers no records */
+	bool cursor_rejected; /* the session stays subscribed but delivers no records */
 	bool paused;
 	bool encode_failed; /* frames are dropped until the next tick closes the session */
-	bool here;	    /* the app is in the foreground */
+	bool online;	    /* the app is in the foreground */
 };
 
 /* Starts a session in the OPEN state. Borrows `env` and `io`. `format` is the negotiated
  * encoding. */
-void session_init(struct session *s, struct session_env *env, enum wire_format format,
+void session_init(struct ws_session *s, struct session_env *env, enum wire_format format,
 		  const struct session_io *io, void *arg);
 
 /* Ends the session without calling `io`, cancels its requests and proposes its final cursor. It
  * is idempotent and does not free `s`. */
-void session_release(struct session *s);
+void session_release(struct ws_session *s);
 
 /* Processes one complete message, which is borrowed during the call. */
-void session_message(struct session *s, const uint8_t *p, size_t n);
+void session_on_message(struct ws_session *s, const uint8_t *p, size_t n);
 
 /* Closes the session with `code` after a transport error, such as invalid framing or UTF-8. */
-void session_abort(struct session *s, unsigned code, const char *reason);
+void session_abort(struct ws_session *s, unsigned code, const char *reason);
 
 /* Pauses or resumes delivery for backpressure. Pausing a paused session reports that the socket
  * made progress, and resets the stall timer. */
-void session_pause(struct session *s, bool paused);
+void session_pause(struct ws_session *s, bool paused);
 
 /* Resets the heartbeat timeout, for example after a WebSocket ping or pong. */
-void session_heard(struct session *s);
+void session_on_activity(struct ws_session *s);
 
 /* Sends `goodbye` with a reconnection delay of retry_ms, and closes with 1012 once the sends in
  * flight have completed. */
-void session_drain(struct session *s, uint64_t retry_ms);
+void session_drain(struct ws_session *s, uint64_t retry_ms);
 
 /* Returns the monotonic time at which session_tick() is due, or UINT64_MAX. */
-uint64_t session_deadline_ms(const struct session *s);
-void session_tick(struct session *s);
+uint64_t session_deadline_ms(const struct ws_session *s);
+void session_tick(struct ws_session *s);
 
 #endif

@@ -27,7 +27,7 @@ enum session_close {
 	CLOSE_TOKEN = 4401,
 	CLOSE_REMOVED = 4403,
 	CLOSE_NO_HELLO = 4408,
-	CLOSE_ELSEWHERE = 4409,
+	CLOSE_REPLACED = 4409,
 };
 
 /* Errors that originate in the gateway. Errors from shards are listed in status.tbl. */
@@ -48,71 +48,72 @@ enum session_problem {
 	P_DRAINING,
 };
 
-static inline uint64_t session_now(const struct session *s)
+static inline uint64_t session_now(const struct ws_session *s)
 {
 	return clock_ms(s->env->clock);
 }
 /* Ensures that session_tick() runs no later than deadline_ms. */
-void session_sooner(struct session *s, uint64_t deadline_ms);
+void session_arm_timer(struct ws_session *s, uint64_t deadline_ms);
 
 /* Sends a frame, which may borrow from env->scratch. A frame that cannot be encoded ends the
  * session at its next tick, so the caller's state remains valid. */
-void session_put(struct session *s, const struct wire *w);
+void session_send_frame(struct ws_session *s, const struct wire *w);
 
 /* Sends an error frame. `id` and `seq` may be SESSION_NO_ID, and `detail` and `outcome` may be
  * NULL. Overwrites env->scratch, which invalidates a decoded JSON frame. */
-void session_error(struct session *s, enum session_problem p, uint64_t id, uint64_t seq,
+void session_error(struct ws_session *s, enum session_problem p, uint64_t id, uint64_t seq,
 		   const char *detail, const char *outcome);
 
 /* Sends the error frame for a shard status code. */
-void session_error_status(struct session *s, int status, uint64_t id, uint64_t seq);
+void session_error_status(struct ws_session *s, int status, uint64_t id, uint64_t seq);
 
 /* Sends a rate limit error, with the time until a retry can succeed. */
-void session_error_rate(struct session *s, const char *bucket, uint64_t wait_ms, uint64_t id,
+void session_error_rate(struct ws_session *s, const char *bucket, uint64_t wait_ms, uint64_t id,
 			uint64_t seq);
 
 /* Sends the error frame for a shard result, including its extension fields. */
-void session_error_result(struct session *s, const struct result *res, uint64_t id, uint64_t seq);
+void session_error_result(struct ws_session *s, const struct result *res, uint64_t id,
+			  uint64_t seq);
 
 /* Sends an error frame and closes the session with `code`. */
-void session_refuse(struct session *s, enum session_problem p, uint64_t id, unsigned code,
-		    const char *detail);
-void session_close(struct session *s, unsigned code, const char *reason);
+void session_fail(struct ws_session *s, enum session_problem p, uint64_t id, unsigned code,
+		  const char *detail);
+void session_close(struct ws_session *s, unsigned code, const char *reason);
 
 /* Closes a draining session if it has no more sends in flight. */
-void session_answered(struct session *s);
+void session_close_if_drained(struct ws_session *s);
 
 /* Compares the token's device epoch with a shard result. On a mismatch, closes the session and
  * returns false. */
-bool session_check_device(struct session *s, const struct result *r);
+bool session_check_device(struct ws_session *s, const struct result *r);
 
 /* session_inbox.c */
-void sub_begin(struct session *s); /* after hello */
-void sub_again(struct session *s); /* at resub_ms */
-void sub_stop(struct session *s);
-void sub_on_recv(struct session *s, const struct wire *w);
-void sub_on_credit(struct session *s, const struct wire *w);
-void sub_stall(struct session *s, bool progress);
-void sub_cursor_tick(struct session *s, uint64_t now_ms);
+void session_subscribe(struct ws_session *s);	/* after hello */
+void session_resubscribe(struct ws_session *s); /* at resub_ms */
+void session_unsubscribe(struct ws_session *s);
+void session_on_recv(struct ws_session *s, const struct wire *w);
+void session_on_credit(struct ws_session *s, const struct wire *w);
+void session_update_stall_timer(struct ws_session *s, bool progress);
+void session_cursor_tick(struct ws_session *s, uint64_t now_ms);
 
 /* Proposes the client's cursor without waiting for the result. */
-void sub_report(struct session *s);
+void session_flush_cursor(struct ws_session *s);
 
 /* session_send.c */
-void send_on_frame(struct session *s, const struct wire *w);
-void send_cancel_all(struct session *s);
+void session_on_send(struct ws_session *s, const struct wire *w);
+void session_cancel_sends(struct ws_session *s);
 
 /* session_sync.c */
-void sync_on_frame(struct session *s, const struct wire *w);
-void sync_cancel_all(struct session *s);
+void session_on_sync(struct ws_session *s, const struct wire *w);
+void session_cancel_syncs(struct ws_session *s);
 
 /* session_presence.c */
-void people_on_signal(struct session *s, const struct wire *w);
-void people_on_watch(struct session *s, const struct wire *w);
-void people_on_presence(struct session *s, const struct wire *w);
-void presence_on_datagram(struct node_sub *sub, const uint8_t *data, size_t len);
-void people_started(struct session *s); /* after each start of the subscription */
-void people_tick(struct session *s, uint64_t now_ms);
-void people_stop(struct session *s);
+void session_on_signal(struct ws_session *s, const struct wire *w);
+void session_on_watch(struct ws_session *s, const struct wire *w);
+void session_on_presence(struct ws_session *s, const struct wire *w);
+void presence_on_datagram(struct shard_subscription *sub, const uint8_t *data, size_t len);
+void session_presence_start(struct ws_session *s); /* after each start of the subscription */
+void session_presence_tick(struct ws_session *s, uint64_t now_ms);
+void session_presence_stop(struct ws_session *s);
 
 #endif

@@ -20,19 +20,19 @@
 /* ---- subscribing ------------------------------------------------------------------ */
 
 /* Returns how many records after number `received` still fit into the client's window. */
-static uint32_t remaining_window(const struct session *s, uint64_t received)
+static uint32_t remaining_window(const struct ws_session *s, uint64_t received)
 {
 	uint64_t limit = s->acked + s->window;
 
 	return limit > received ? (uint32_t)(limit - received) : 0;
 }
 
-static void on_start(struct node_sub *sub, const struct fsm_result *result);
-static void on_record(struct node_sub *sub, const struct record *r);
-static void on_flush(struct node_sub *sub);
-static void on_end(struct node_sub *sub, int reason);
+static void on_start(struct shard_subscription *sub, const struct fsm_result *result);
+static void on_record(struct shard_subscription *sub, const struct record *r);
+static void on_flush(struct shard_subscription *sub);
+static void on_end(struct shard_subscription *sub, int reason);
 
-static void subscribe(struct session *s, uint64_t from, uint32_t window)
+static void subscribe(struct ws_session *s, uint64_t from, uint32_t window)
 {
 	s->sub.key = s->account;
 	s->sub.reader = s->device;
@@ -53,35 +53,35 @@ static void subscribe(struct session *s, uint64_t from, uint32_t window)
 			       &s->sub);
 }
 
-static bool same_epoch(const struct session *s)
+static bool same_epoch(const struct ws_session *s)
 {
-	return s->has_cursor && s->has_epoch && s->hello_epoch == s->env->history_epoch;
+	return s->has_cursor && s->has_epoch && s->hello_epoch == s->env->cluster_epoch;
 }
 
-void sub_begin(struct session *s)
+void session_subscribe(struct ws_session *s)
 {
 	subscribe(s, same_epoch(s) ? s->hello_cursor + 1 : 0, s->window);
 }
 
-void sub_again(struct session *s)
+void session_resubscribe(struct ws_session *s)
 {
 	if (s->state == SESSION_OPEN) {
-		sub_begin(s);
+		session_subscribe(s);
 		return;
 	}
 	s->base = s->next_n - 1;
 	s->credited = s->acked;
-	subscribe(s, s->next_n, s->barren ? 0 : remaining_window(s, s->base));
+	subscribe(s, s->next_n, s->cursor_rejected ? 0 : remaining_window(s, s->base));
 }
 
-void sub_stop(struct session *s)
+void session_unsubscribe(struct ws_session *s)
 {
 	if (s->subscribed)
 		shard_client_unsubscribe(s->env->shards, &s->sub);
 	s->subscribed = s->started = false;
 }
 
-static void grant_credit(struct session *s)
+static void grant_credit(struct ws_session *s)
 {
 	uint64_t received = s->acked > s->base ? s->acked : s->base;
 
@@ -92,7 +92,7 @@ static void grant_credit(struct session *s)
 /* ---- stalls ------------------------------------------------------------------------- */
 
 /* Runs the stall timer while the window or the socket is full. `progress` restarts it. */
-void sub_stall(struct session *s, bool progress)
+void session_update_stall_timer(struct ws_session *s, bool progress)
 {
 	bool blocked = s->paused ||
 		       (s->subscribed && s->started && s->next_n > s->acked + s->window);
@@ -101,30 +101,30 @@ void sub_stall(struct session *s, bool progress)
 		s->stall_ms = 0;
 	} else if (!s->stall_ms || progress) {
 		s->stall_ms = session_now(s) + SESSION_STALL_MS;
-		session_sooner(s, s->stall_ms);
+		session_arm_timer(s, s->stall_ms);
 	}
 }
 
 /* ---- welcome -------------------------------------------------------------------------- */
 
-static void check_caught_up(struct session *s)
+static void check_caught_up(struct ws_session *s)
 {
 	struct wire w;
 
-	if (s->state != SESSION_CATCHING_UP || s->barren || s->next_n <= s->welcome_n)
+	if (s->state != SESSION_CATCHING_UP || s->cursor_rejected || s->next_n <= s->welcome_n)
 		return;
 	s->state = SESSION_LIVE;
 	wire_start(&w, WIRE_CAUGHT_UP);
 	wire_set(&w, W_N, s->welcome_n);
-	session_put(s, &w);
+	session_send_frame(s, &w);
 }
 
 /* Sets the position from which delivery starts. Returns NULL if the client's cursor is
  * accepted, or else the `reason` field of the welcome frame. */
-static const char *choose_start(struct session *s, const struct result *r)
+static const char *choose_start(struct ws_session *s, const struct result *r)
 {
 	if (same_epoch(s)) {
-		s->acked = s->heard = s->hello_cursor;
+		s->acked = s->client_cursor = s->hello_cursor;
 		s->next_n = s->hello_cursor + 1;
 		if (s->hello_cursor < r->cursor)
 			return "rollback";
@@ -132,7 +132,7 @@ static const char *choose_start(struct session *s, const struct result *r)
 			return "ahead";
 		return NULL;
 	}
-	s->acked = s->heard = r->cursor;
+	s->acked = s->client_cursor = r->cursor;
 	s->next_n = r->cursor + 1;
 	return s->has_cursor ? "epoch" : "new";
 }
@@ -140,7 +140,7 @@ static const char *choose_start(struct session *s, const struct result *r)
 /* Truncated records count as acknowledged, so that they do not fill the window. The persisted
  * cursor does not move: a client that disconnects before it learns of the gap returns with its
  * old cursor, which must not look like a rollback. */
-static void skip_to(struct session *s, uint64_t oldest)
+static void skip_to(struct ws_session *s, uint64_t oldest)
 {
 	s->next_n = oldest;
 	if (s->acked < oldest - 1)
@@ -160,7 +160,7 @@ static void put_limits(struct wire *w, struct buf *scratch)
 	wire_put(w, W_LIMITS, scratch->data, scratch->len);
 }
 
-static void send_welcome(struct session *s, const struct result *r)
+static void send_welcome(struct ws_session *s, const struct result *r)
 {
 	const char *reason = choose_start(s, r);
 	uint8_t session_id[16];
@@ -170,19 +170,19 @@ static void send_welcome(struct session *s, const struct result *r)
 	s->credited = s->acked;
 	s->proposed = r->cursor;
 	s->welcome_n = s->end = r->inbox_end;
-	s->barren = reason && (reason[0] == 'r' || reason[0] == 'a');
+	s->cursor_rejected = reason && (reason[0] == 'r' || reason[0] == 'a');
 	rand_fill(s->env->rand, session_id, sizeof session_id);
 	wire_start(&w, WIRE_WELCOME);
 	wire_set(&w, W_ID, s->hello_id);
 	wire_put(&w, W_SESSION, session_id, sizeof session_id);
-	wire_set(&w, W_EPOCH, s->env->history_epoch);
+	wire_set(&w, W_EPOCH, s->env->cluster_epoch);
 	wire_set(&w, W_N, r->inbox_end);
 	wire_set(&w, W_RESUMED, !reason);
 	wire_set(&w, W_HEARTBEAT, s->env->heartbeat_s);
 	wire_set(&w, W_WINDOW, s->window);
 	wire_set(&w, W_TIME, clock_wall_ms(s->env->clock));
 	put_limits(&w, &s->env->scratch);
-	if (!s->barren && s->next_n < r->inbox_oldest) {
+	if (!s->cursor_rejected && s->next_n < r->inbox_oldest) {
 		wire_set(&w, W_TRUNCATED, r->inbox_oldest);
 		skip_to(s, r->inbox_oldest);
 	}
@@ -192,9 +192,9 @@ static void send_welcome(struct session *s, const struct result *r)
 	}
 	s->state = SESSION_CATCHING_UP;
 	metric_set(M_SESSIONS, ++s->env->live);
-	session_put(s, &w);
-	session_sooner(s, s->heard_ms + s->env->heartbeat_s * 2500ull);
-	if (s->barren) {
+	session_send_frame(s, &w);
+	session_arm_timer(s, s->activity_ms + s->env->heartbeat_s * 2500ull);
+	if (s->cursor_rejected) {
 		/* Clamping the cursor would hide data loss. The client must register as a new
 		 * device, and an operator should investigate. */
 		log_event(LOG_ERROR, "cursor_rejected",
@@ -206,16 +206,16 @@ static void send_welcome(struct session *s, const struct result *r)
 		shard_client_credit(s->env->shards, &s->sub, 0, 0);
 		return;
 	}
-	if (s->heard > s->proposed) {
+	if (s->client_cursor > s->proposed) {
 		s->cursor_ms = session_now(s) + SESSION_CURSOR_MS;
-		session_sooner(s, s->cursor_ms);
+		session_arm_timer(s, s->cursor_ms);
 	}
 	check_caught_up(s);
 }
 
-static void on_start(struct node_sub *sub, const struct fsm_result *result)
+static void on_start(struct shard_subscription *sub, const struct fsm_result *result)
 {
-	struct session *s = sub->arg;
+	struct ws_session *s = sub->arg;
 	struct result account, *r = &account;
 
 	if (!result_unpack(r, result)) {
@@ -223,7 +223,7 @@ static void on_start(struct node_sub *sub, const struct fsm_result *result)
 		on_end(sub, ERR_UNAVAILABLE);
 		return;
 	}
-	s->sub_tries = 0;
+	s->subscribe_attempts = 0;
 	s->started = true;
 	if (!session_check_device(s, r))
 		return;
@@ -231,7 +231,7 @@ static void on_start(struct node_sub *sub, const struct fsm_result *result)
 	s->info_ms = session_now(s);
 	if (s->state == SESSION_OPEN) {
 		send_welcome(s, r);
-	} else if (!s->barren) {
+	} else if (!s->cursor_rejected) {
 		if (r->inbox_end > s->end)
 			s->end = r->inbox_end;
 		/* Undelivered records have expired. The next welcome reports the truncation. */
@@ -243,30 +243,30 @@ static void on_start(struct node_sub *sub, const struct fsm_result *result)
 		check_caught_up(s);
 	}
 	if (s->subscribed)
-		people_started(s);
+		session_presence_start(s);
 	if (s->paused && s->subscribed)
 		shard_client_pause(s->env->shards, &s->sub, true);
-	sub_stall(s, false);
+	session_update_stall_timer(s, false);
 }
 
 /* ---- records ----------------------------------------------------------------------------- */
 
-static void on_end(struct node_sub *sub, int reason);
+static void on_end(struct shard_subscription *sub, int reason);
 
-static void on_record(struct node_sub *sub, const struct record *r)
+static void on_record(struct shard_subscription *sub, const struct record *r)
 {
-	struct session *s = sub->arg;
+	struct ws_session *s = sub->arg;
 	struct wire w;
 
 	/* Drop duplicates, and records that were in flight when the cursor was rejected. */
-	if (s->barren || r->n < s->next_n)
+	if (s->cursor_rejected || r->n < s->next_n)
 		return;
 	if (r->n > s->next_n) {
 		/* Never skip a record, because the next `recv` would acknowledge it unseen. */
 		log_event(LOG_ERROR, "inbox_gap",
 			  "account=%016" PRIx64 " expected=%" PRIu64 " received=%" PRIu64,
 			  s->account, s->next_n, r->n);
-		sub_stop(s);
+		session_unsubscribe(s);
 		on_end(sub, ERR_UNAVAILABLE);
 		return;
 	}
@@ -275,34 +275,34 @@ static void on_record(struct node_sub *sub, const struct record *r)
 		s->end = r->n;
 	/* The client may already have fetched and acknowledged the record through `sync`. */
 	if (r->n > s->acked) {
-		deliver_fill(&w, r, s->device, r->ttl ? clock_expiry_ms(s->env->clock) : 0,
-			     &s->env->scratch);
-		session_put(s, &w);
+		deliver_build_frame(&w, r, s->device, r->ttl ? clock_expiry_ms(s->env->clock) : 0,
+				    &s->env->scratch);
+		session_send_frame(s, &w);
 		metric_add(M_DELIVERIES, 1);
 	}
 	check_caught_up(s);
 	if (s->next_n > s->acked + s->window)
-		sub_stall(s, false);
+		session_update_stall_timer(s, false);
 }
 
-static void on_flush(struct node_sub *sub)
+static void on_flush(struct shard_subscription *sub)
 {
 	(void)sub; /* the transport writes at the end of the loop iteration */
 }
 
-static void on_end(struct node_sub *sub, int reason)
+static void on_end(struct shard_subscription *sub, int reason)
 {
-	struct session *s = sub->arg;
+	struct ws_session *s = sub->arg;
 	uint64_t ms;
 
 	s->subscribed = s->started = false;
 	switch (reason) {
 	case ERR_EXISTS:
-		session_close(s, CLOSE_ELSEWHERE, "connected elsewhere");
+		session_close(s, CLOSE_REPLACED, "connected elsewhere");
 		return;
 	case ERR_PERM:
 	case ERR_NOT_FOUND:
-		session_refuse(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
+		session_fail(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
 		return;
 	case ERR_NOT_LEADER:
 	case ERR_UNAVAILABLE:
@@ -312,76 +312,76 @@ static void on_end(struct node_sub *sub, int reason)
 		log_event(LOG_WARN, "subscription_ended", "account=%016" PRIx64 " reason=%s",
 			  s->account, err_name(reason));
 	}
-	ms = (uint64_t)RESUB_MIN_MS << (s->sub_tries < 5 ? s->sub_tries : 5);
+	ms = (uint64_t)RESUB_MIN_MS << (s->subscribe_attempts < 5 ? s->subscribe_attempts : 5);
 	if (ms > RESUB_MAX_MS)
 		ms = RESUB_MAX_MS;
-	if (s->sub_tries < UINT8_MAX)
-		s->sub_tries++;
+	if (s->subscribe_attempts < UINT8_MAX)
+		s->subscribe_attempts++;
 	ms = ms / 2 + rand_below(s->env->rand, ms / 2 + 1);
 	s->resub_ms = session_now(s) + ms;
-	session_sooner(s, s->resub_ms);
-	sub_stall(s, false);
+	session_arm_timer(s, s->resub_ms);
+	session_update_stall_timer(s, false);
 }
 
 /* ---- recv and credit ---------------------------------------------------------------------- */
 
-void sub_on_recv(struct session *s, const struct wire *w)
+void session_on_recv(struct ws_session *s, const struct wire *w)
 {
 	uint64_t cursor = w->u[W_CURSOR];
 
-	if (cursor <= s->heard)
+	if (cursor <= s->client_cursor)
 		return;
-	if (cursor > s->end || s->barren) {
-		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
-			       "cursor is beyond the end of the inbox");
+	if (cursor > s->end || s->cursor_rejected) {
+		session_fail(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
+			     "cursor is beyond the end of the inbox");
 		return;
 	}
-	metric_add(M_DEVICE_ACKS, cursor - s->heard);
-	s->heard = cursor;
+	metric_add(M_DEVICE_ACKS, cursor - s->client_cursor);
+	s->client_cursor = cursor;
 	if (s->acked < cursor)
 		s->acked = cursor;
 	/* Grant credit in batches of a quarter window, or when the subscription is blocked. */
 	if (s->subscribed && s->started &&
 	    (s->acked - s->credited >= s->window / 4 + 1 || s->next_n > s->credited + s->window))
 		grant_credit(s);
-	sub_stall(s, true);
+	session_update_stall_timer(s, true);
 	if (!s->cursor_ms) {
 		s->cursor_ms = session_now(s) + SESSION_CURSOR_MS;
-		session_sooner(s, s->cursor_ms);
+		session_arm_timer(s, s->cursor_ms);
 	}
-	if (s->heard - s->proposed >= SESSION_CURSOR_RECORDS)
-		sub_cursor_tick(s, s->cursor_ms);
+	if (s->client_cursor - s->proposed >= SESSION_CURSOR_RECORDS)
+		session_cursor_tick(s, s->cursor_ms);
 }
 
-void sub_on_credit(struct session *s, const struct wire *w)
+void session_on_credit(struct ws_session *s, const struct wire *w)
 {
 	uint64_t window = w->u[W_WINDOW];
 
 	if (window == 0) {
-		session_refuse(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
-			       "window must not be 0");
+		session_fail(s, P_BAD_FRAME, SESSION_NO_ID, CLOSE_BAD_FRAME,
+			     "window must not be 0");
 		return;
 	}
 	s->window = (uint32_t)(window > s->env->window_max ? s->env->window_max : window);
-	if (s->subscribed && s->started && !s->barren)
+	if (s->subscribed && s->started && !s->cursor_rejected)
 		grant_credit(s);
-	sub_stall(s, true);
+	session_update_stall_timer(s, true);
 }
 
 /* ---- persisting the cursor --------------------------------------------------------------- */
 
-static void on_cursor_stored(struct route_call *c, int status, const struct result *res)
+static void on_cursor_stored(struct router_call *c, int status, const struct result *res)
 {
-	struct session *s = c->arg;
+	struct ws_session *s = c->arg;
 	uint64_t cursor = c->cmd.cursor;
 
 	s->cursor_call = NULL;
-	route_put(s->env->route, c);
+	router_free(s->env->router, c);
 	if (status == 0 && res->status == ST_OK) {
 		s->proposed = cursor;
 	} else if (status == 0 && res->status != ST_DISK_FULL) {
 		if (res->status == ST_DEVICE_REMOVED || res->status == ST_NOT_FOUND) {
-			session_refuse(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
+			session_fail(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
 			return;
 		}
 		log_event(LOG_ERROR, "cursor_rejected",
@@ -389,21 +389,21 @@ static void on_cursor_stored(struct route_call *c, int status, const struct resu
 			  s->device, status_problem(res->status), cursor);
 		s->proposed = cursor; /* do not retry this value */
 	}
-	s->cursor_ms = s->heard > s->proposed ? session_now(s) + SESSION_CURSOR_MS : 0;
+	s->cursor_ms = s->client_cursor > s->proposed ? session_now(s) + SESSION_CURSOR_MS : 0;
 	if (s->cursor_ms)
-		session_sooner(s, s->cursor_ms);
+		session_arm_timer(s, s->cursor_ms);
 }
 
-static void on_final_cursor_stored(struct route_call *c, int status, const struct result *res)
+static void on_final_cursor_stored(struct router_call *c, int status, const struct result *res)
 {
 	(void)status; /* after a failure, the next hello supplies the cursor again */
 	(void)res;
-	route_put(c->route, c);
+	router_free(c->router, c);
 }
 
-static struct route_call *propose_cursor(struct session *s, route_cb *cb)
+static struct router_call *propose_cursor(struct ws_session *s, router_cb *cb)
 {
-	struct route_call *c = route_get(s->env->route);
+	struct router_call *c = router_alloc(s->env->router);
 
 	if (!c)
 		return NULL;
@@ -413,31 +413,31 @@ static struct route_call *propose_cursor(struct session *s, route_cb *cb)
 	c->cmd.type = CMD_CURSOR;
 	c->cmd.account = s->account;
 	c->cmd.device = s->device;
-	c->cmd.cursor = s->heard;
-	AZ(route_propose(s->env->route, c));
+	c->cmd.cursor = s->client_cursor;
+	AZ(router_propose(s->env->router, c));
 	return c;
 }
 
-void sub_cursor_tick(struct session *s, uint64_t now_ms)
+void session_cursor_tick(struct ws_session *s, uint64_t now_ms)
 {
 	if (s->cursor_call || !s->cursor_ms || now_ms < s->cursor_ms)
 		return;
 	s->cursor_ms = 0;
-	if (s->heard <= s->proposed)
+	if (s->client_cursor <= s->proposed)
 		return;
 	s->cursor_call = propose_cursor(s, on_cursor_stored);
 	if (!s->cursor_call) {
 		s->cursor_ms = now_ms + SESSION_CURSOR_MS;
-		session_sooner(s, s->cursor_ms);
+		session_arm_timer(s, s->cursor_ms);
 	}
 }
 
-void sub_report(struct session *s)
+void session_flush_cursor(struct ws_session *s)
 {
-	bool reported = s->heard <= s->proposed || !s->said_hello || s->barren;
+	bool reported = s->client_cursor <= s->proposed || !s->hello_received || s->cursor_rejected;
 
 	if (s->cursor_call) {
-		reported |= s->cursor_call->cmd.cursor == s->heard;
+		reported |= s->cursor_call->cmd.cursor == s->client_cursor;
 		s->cursor_call->cb = on_final_cursor_stored;
 		s->cursor_call = NULL;
 	}

@@ -36,7 +36,7 @@ struct watch {
 };
 
 /* Applies the session's rate limit. Dropping a signal is harmless, because clients repeat them. */
-static bool admit_signal(struct session *s)
+static bool admit_signal(struct ws_session *s)
 {
 	if (token_bucket_take(&s->signals_ms, session_now(s), SIGNAL_BURST, SIGNAL_REFILL_MS)) {
 		metric_add_label(M_RATE_LIMITED, "signals", 1);
@@ -58,7 +58,7 @@ static bool is_valid_kind(const uint8_t *p, size_t n)
 
 /* ---- signals -------------------------------------------------------------------------- */
 
-void people_on_signal(struct session *s, const struct wire *w)
+void session_on_signal(struct ws_session *s, const struct wire *w)
 {
 	struct ephemeral x = { .kind = EPHEMERAL_SIGNAL,
 			       .to = w->u[W_TO],
@@ -87,7 +87,7 @@ void people_on_signal(struct session *s, const struct wire *w)
 	buf_release(&b);
 }
 
-static void deliver_signal(struct session *s, const struct ephemeral *x)
+static void deliver_signal(struct ws_session *s, const struct ephemeral *x)
 {
 	struct cursor c = cursor_of(x->bytes, x->len);
 	uint64_t ttl = cursor_varint(&c), group = cursor_u64(&c);
@@ -107,12 +107,12 @@ static void deliver_signal(struct session *s, const struct ephemeral *x)
 	wire_set(&w, W_DEV, x->from_device);
 	if (group)
 		wire_set(&w, W_GROUP, group);
-	session_put(s, &w);
+	session_send_frame(s, &w);
 }
 
 /* ---- presence of other accounts ---------------------------------------------------------- */
 
-static void put_presence(struct session *s, const struct watched *p)
+static void put_presence(struct ws_session *s, const struct watched *p)
 {
 	struct wire w;
 
@@ -121,10 +121,10 @@ static void put_presence(struct session *s, const struct watched *p)
 	wire_set(&w, W_FROM, p->account);
 	if (p->last_seen)
 		wire_set(&w, W_LAST, p->last_seen);
-	session_put(s, &w);
+	session_send_frame(s, &w);
 }
 
-static void update_presence(struct session *s, const struct ephemeral *x)
+static void update_presence(struct ws_session *s, const struct ephemeral *x)
 {
 	struct cursor c = cursor_of(x->bytes, x->len);
 	bool online = cursor_u8(&c);
@@ -148,9 +148,9 @@ static void update_presence(struct session *s, const struct ephemeral *x)
 	}
 }
 
-void presence_on_datagram(struct node_sub *sub, const uint8_t *data, size_t len)
+void presence_on_datagram(struct shard_subscription *sub, const uint8_t *data, size_t len)
 {
-	struct session *s = sub->arg;
+	struct ws_session *s = sub->arg;
 	struct ephemeral signal;
 
 	if (s->state != SESSION_CATCHING_UP && s->state != SESSION_LIVE)
@@ -165,7 +165,7 @@ void presence_on_datagram(struct node_sub *sub, const uint8_t *data, size_t len)
 
 /* ---- watching ------------------------------------------------------------------------------ */
 
-static void poll_watched(struct session *s)
+static void poll_watched(struct ws_session *s)
 {
 	unsigned i;
 
@@ -184,10 +184,10 @@ static void poll_watched(struct session *s)
 		ephemeral_send(s->env->shards, &x);
 	}
 	s->watch_ms = session_now(s) + WATCH_POLL_MS;
-	session_sooner(s, s->watch_ms);
+	session_arm_timer(s, s->watch_ms);
 }
 
-void people_on_watch(struct session *s, const struct wire *w)
+void session_on_watch(struct ws_session *s, const struct wire *w)
 {
 	struct wire_iter it;
 	struct watch *list;
@@ -204,7 +204,7 @@ void people_on_watch(struct session *s, const struct wire *w)
 	s->watch_ms = 0;
 	wire_start(&ok, WIRE_OK);
 	wire_set(&ok, W_ID, w->u[W_ID]);
-	session_put(s, &ok);
+	session_send_frame(s, &ok);
 	list = xcalloc(1, sizeof *list);
 	wire_iter_init(&it, w, W_ACCOUNTS);
 	while (list->n < WATCH_MAX && wire_iter_id(&it, &account))
@@ -219,7 +219,7 @@ void people_on_watch(struct session *s, const struct wire *w)
 	poll_watched(s);
 }
 
-void people_tick(struct session *s, uint64_t now_ms)
+void session_presence_tick(struct ws_session *s, uint64_t now_ms)
 {
 	if (s->watch_ms && now_ms >= s->watch_ms)
 		poll_watched(s);
@@ -228,37 +228,37 @@ void people_tick(struct session *s, uint64_t now_ms)
 /* ---- presence of this device ------------------------------------------------------------- */
 
 /* The last-seen time goes through the log, so that it survives a leader change. */
-static void go_offline(struct session *s)
+static void go_offline(struct ws_session *s)
 {
-	struct contact x = { .op = CONTACT_SEEN, .epoch = s->epoch };
+	struct contact_cmd x = { .op = CONTACT_SEEN, .epoch = s->epoch };
 
-	s->here = false;
-	if (s->env->met)
-		met_tell(s->env->met, s->env->route, s->account, s->device, &x);
+	s->online = false;
+	if (s->env->auto_accept)
+		auto_accept_propose(s->env->auto_accept, s->env->router, s->account, s->device, &x);
 }
 
-void people_on_presence(struct session *s, const struct wire *w)
+void session_on_presence(struct ws_session *s, const struct wire *w)
 {
 	bool online = w->u[W_PRESENCE];
 
-	if (s->here == online || (online && !admit_signal(s)))
+	if (s->online == online || (online && !admit_signal(s)))
 		return;
-	if (s->here)
+	if (s->online)
 		go_offline(s);
-	s->here = online;
+	s->online = online;
 	if (s->started)
 		ephemeral_set_online(s->env->shards, &s->sub, online);
 }
 
-void people_started(struct session *s)
+void session_presence_start(struct ws_session *s)
 {
-	if (s->here)
+	if (s->online)
 		ephemeral_set_online(s->env->shards, &s->sub, true);
 }
 
-void people_stop(struct session *s)
+void session_presence_stop(struct ws_session *s)
 {
-	if (s->here)
+	if (s->online)
 		go_offline(s);
 	free(s->watch);
 	s->watch = NULL;

@@ -29,57 +29,57 @@ struct pending_send {
 	bool needs_copy, awaits_info; /* awaits_info: waiting for on_account_loaded() */
 	bool parked;		      /* waiting for its predecessor */
 };
-_Static_assert(sizeof(struct pending_send) <= sizeof(((struct route_call *)0)->priv),
+_Static_assert(sizeof(struct pending_send) <= sizeof(((struct router_call *)0)->priv),
 	       "the send state must fit into the call's private storage");
 
-static struct pending_send *send_of(struct route_call *c)
+static struct pending_send *send_of(struct router_call *c)
 {
 	return (struct pending_send *)(void *)c->priv;
 }
 
-static struct route_call *call_of(struct list *l)
+static struct router_call *call_of(struct list *l)
 {
 	struct pending_send *send = container_of(l, struct pending_send, link);
 
-	return (struct route_call *)(void *)((char *)send - offsetof(struct route_call, priv));
+	return (struct router_call *)(void *)((char *)send - offsetof(struct router_call, priv));
 }
 
 /* ---- completion -------------------------------------------------------------------------- */
 
-static void untrack_send(struct session *s, struct route_call *c)
+static void untrack_send(struct ws_session *s, struct router_call *c)
 {
 	struct pending_send *send = send_of(c);
 
 	list_remove(&send->link);
 	s->n_sends--;
-	s->n_aside -= send->parked;
+	s->n_parked -= send->parked;
 	s->send_bytes -= send->bytes;
 }
 
-void send_cancel_all(struct session *s)
+void session_cancel_sends(struct ws_session *s)
 {
 	while (!list_empty(&s->sends)) {
-		struct route_call *c = call_of(s->sends.next);
+		struct router_call *c = call_of(s->sends.next);
 
 		untrack_send(s, c);
-		route_cancel(s->env->route, c);
+		router_cancel(s->env->router, c);
 	}
 }
 
-static void finish_send(struct session *s, struct route_call *c)
+static void finish_send(struct ws_session *s, struct router_call *c)
 {
 	untrack_send(s, c);
-	route_put(s->env->route, c);
-	session_answered(s);
+	router_free(s->env->router, c);
+	session_close_if_drained(s);
 }
 
-static void acknowledge_send(struct session *s, struct route_call *c, uint64_t n)
+static void acknowledge_send(struct ws_session *s, struct router_call *c, uint64_t n)
 {
 	const struct pending_send *send = send_of(c);
 	struct wire w;
 
 	send_build_ack(&w, send->id, c->cmd.send.seq, &send->position, n);
-	session_put(s, &w);
+	session_send_frame(s, &w);
 	metric_add(M_ACKS, 1);
 	if (send->position.dup)
 		metric_add(M_DUP_ACKS, 1);
@@ -88,22 +88,22 @@ static void acknowledge_send(struct session *s, struct route_call *c, uint64_t n
 }
 
 /* Retries the parked sends to `to` once their predecessor has succeeded or failed. */
-static void retry_parked(struct session *s, uint64_t to)
+static void retry_parked(struct ws_session *s, uint64_t to)
 {
-	if (!s->n_aside)
+	if (!s->n_parked)
 		return;
 	LIST_FOREACH(l, &s->sends) {
-		struct route_call *c = call_of(l);
+		struct router_call *c = call_of(l);
 
 		if (!send_of(c)->parked || c->cmd.send.to != to)
 			continue;
 		send_of(c)->parked = false;
-		s->n_aside--;
-		route_now(s->env->route, c);
+		s->n_parked--;
+		router_retry_now(s->env->router, c);
 	}
 }
 
-static void reject_send(struct session *s, struct route_call *c, const struct result *res)
+static void reject_send(struct ws_session *s, struct router_call *c, const struct result *res)
 {
 	uint64_t to = c->cmd.send.to;
 
@@ -118,7 +118,7 @@ static void reject_send(struct session *s, struct route_call *c, const struct re
 
 /* Reports a failed call. If part 0 has succeeded, the outcome is reported as unknown, so that
  * the client's retry adds the missing copy. */
-static void fail_send(struct session *s, struct route_call *c, int err)
+static void fail_send(struct ws_session *s, struct router_call *c, int err)
 {
 	const struct pending_send *send = send_of(c);
 	bool not_applied = err == ERR_UNAVAILABLE && send->part == 0 && !send->awaits_info;
@@ -135,7 +135,7 @@ static void fail_send(struct session *s, struct route_call *c, int err)
 
 /* ---- part 1: the sender's copy ----------------------------------------------------------- */
 
-static void propose_own_copy(struct session *s, struct route_call *c)
+static void propose_own_copy(struct ws_session *s, struct router_call *c)
 {
 	struct pending_send *send = send_of(c);
 
@@ -147,31 +147,31 @@ static void propose_own_copy(struct session *s, struct route_call *c)
 	send->part = 1;
 	send->gaps = 0;
 	send_build_own_copy(c, &send->position);
-	AZ(route_propose(s->env->route, c)); /* the call already owns its bytes */
+	AZ(router_propose(s->env->router, c)); /* the call already owns its bytes */
 }
 
 /* True if the cached device count was too old when the send arrived at at_us. */
-static bool info_is_stale(const struct session *s, uint64_t at_us)
+static bool info_is_stale(const struct ws_session *s, uint64_t at_us)
 {
 	return at_us / 1000 > s->info_ms + SESSION_INFO_MS;
 }
 
-static void on_account_loaded(struct route_call *c, int status, const struct result *res)
+static void on_account_loaded(struct router_call *c, int status, const struct result *res)
 {
-	struct session *s = c->arg;
+	struct ws_session *s = c->arg;
 
 	s->info_call = NULL;
 	if (status == 0 && !session_check_device(s, res)) {
-		route_put(c->route, c);
+		router_free(c->router, c);
 		return;
 	}
 	if (status == 0) {
 		s->n_devices = res->n_devices;
 		s->info_ms = session_now(s);
 	}
-	route_put(c->route, c);
+	router_free(c->router, c);
 	LIST_FOREACH_SAFE(l, &s->sends) {
-		struct route_call *call = call_of(l);
+		struct router_call *call = call_of(l);
 
 		if (!send_of(call)->awaits_info)
 			continue;
@@ -184,13 +184,13 @@ static void on_account_loaded(struct route_call *c, int status, const struct res
 	}
 }
 
-static void load_account(struct session *s)
+static void load_account(struct ws_session *s)
 {
-	struct route_call *c;
+	struct router_call *c;
 
 	if (s->info_call)
 		return;
-	c = route_get(s->env->route);
+	c = router_alloc(s->env->router);
 	if (!c)
 		return;
 	memset(&c->query, 0, sizeof c->query);
@@ -201,12 +201,12 @@ static void load_account(struct session *s)
 	c->query.account = s->account;
 	c->query.device = s->device;
 	s->info_call = c;
-	route_query(s->env->route, c);
+	router_query(s->env->router, c);
 }
 
 /* ---- part 0: the recipient's record ------------------------------------------------------ */
 
-static bool predecessor_in_flight(struct session *s, const struct cmd_send *m)
+static bool predecessor_in_flight(struct ws_session *s, const struct cmd_send *m)
 {
 	LIST_FOREACH(l, &s->sends) {
 		const struct cmd_send *o = &call_of(l)->cmd.send;
@@ -217,9 +217,9 @@ static bool predecessor_in_flight(struct session *s, const struct cmd_send *m)
 	return false;
 }
 
-static void on_part_done(struct route_call *c, int status, const struct result *res)
+static void on_part_done(struct router_call *c, int status, const struct result *res)
 {
-	struct session *s = c->arg;
+	struct ws_session *s = c->arg;
 	struct pending_send *send = send_of(c);
 
 	if (status) {
@@ -229,10 +229,10 @@ static void on_part_done(struct route_call *c, int status, const struct result *
 	if (res->status == ST_GAP && send->part == 0) {
 		if (predecessor_in_flight(s, &c->cmd.send)) {
 			send->parked = true; /* the router still enforces the deadline */
-			s->n_aside++;
+			s->n_parked++;
 			return;
 		}
-		if (send->gaps++ < SEND_GAP_RETRIES && route_again(s->env->route, c))
+		if (send->gaps++ < SEND_GAP_RETRIES && router_retry(s->env->router, c))
 			return;
 	}
 	if (res->status != ST_OK) {
@@ -259,9 +259,9 @@ static void on_part_done(struct route_call *c, int status, const struct result *
 
 /* ---- frame handling ---------------------------------------------------------------------- */
 
-static int start_send(struct session *s, const struct wire *w)
+static int start_send(struct ws_session *s, const struct wire *w)
 {
-	struct route_call *c = route_get(s->env->route);
+	struct router_call *c = router_alloc(s->env->router);
 	uint64_t cls = w->u[W_CLASS];
 	struct pending_send *send;
 	int rv;
@@ -272,7 +272,7 @@ static int start_send(struct session *s, const struct wire *w)
 	memset(send, 0, sizeof *send);
 	rv = send_build_command(c, w, s->account, s->device);
 	if (rv) {
-		route_put(s->env->route, c);
+		router_free(s->env->router, c);
 		return rv;
 	}
 	send->id = w->u[W_ID];
@@ -285,15 +285,16 @@ static int start_send(struct session *s, const struct wire *w)
 	list_append(&s->sends, &send->link);
 	s->n_sends++;
 	s->send_bytes += send->bytes;
-	AZ(route_propose(s->env->route, c));
-	if (s->env->met && (cls == 1 || cls == 3 || cls == 5) && !chat_is(w->u[W_TO]))
-		met_send(s->env->met, s->env->route, s->account, s->device, s->epoch, w->u[W_TO]);
+	AZ(router_propose(s->env->router, c));
+	if (s->env->auto_accept && (cls == 1 || cls == 3 || cls == 5) && !chat_is_group(w->u[W_TO]))
+		auto_accept_recipient(s->env->auto_accept, s->env->router, s->account, s->device,
+				      s->epoch, w->u[W_TO]);
 	if (send->needs_copy && info_is_stale(s, send->start_us))
 		load_account(s);
 	return 0;
 }
 
-void send_on_frame(struct session *s, const struct wire *w)
+void session_on_send(struct ws_session *s, const struct wire *w)
 {
 	uint64_t id = w->u[W_ID], seq = w->u[W_SEQ], wait_ms;
 	size_t n = wire_has(w, W_BODY) ? w->b[W_BODY].n : 0;
@@ -304,7 +305,7 @@ void send_on_frame(struct session *s, const struct wire *w)
 		session_error(s, P_DRAINING, id, seq, NULL, "none");
 		return;
 	}
-	error = send_form(w, s->account);
+	error = send_validate(w, s->account);
 	if (error) {
 		session_error(s, P_BAD_REQUEST, id, seq, error, NULL);
 		return;
@@ -313,7 +314,7 @@ void send_on_frame(struct session *s, const struct wire *w)
 		session_error(s, P_TOO_MANY_OPEN, id, seq, NULL, "none");
 		return;
 	}
-	wait_ms = usage_rate_wait_ms(&s->env->route->writes, s->account, s->env->now_us / 1000);
+	wait_ms = usage_rate_wait_ms(&s->env->router->writes, s->account, s->env->now_us / 1000);
 	if (wait_ms) {
 		session_error_rate(s, WRITE_RATE_BUCKET, wait_ms, id, seq);
 		return;

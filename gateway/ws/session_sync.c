@@ -9,35 +9,35 @@ struct page {
 	uint64_t id;
 };
 
-static struct page *page_of(struct route_call *c)
+static struct page *page_of(struct router_call *c)
 {
 	return (struct page *)(void *)c->priv;
 }
 
-static struct route_call *call_of(struct list *l)
+static struct router_call *call_of(struct list *l)
 {
 	struct page *page = container_of(l, struct page, link);
 
-	return (struct route_call *)(void *)((char *)page - offsetof(struct route_call, priv));
+	return (struct router_call *)(void *)((char *)page - offsetof(struct router_call, priv));
 }
 
-static void untrack_page(struct session *s, struct route_call *c)
+static void untrack_page(struct ws_session *s, struct router_call *c)
 {
 	list_remove(&page_of(c)->link);
 	s->n_pages--;
 }
 
-void sync_cancel_all(struct session *s)
+void session_cancel_syncs(struct ws_session *s)
 {
 	while (!list_empty(&s->pages)) {
-		struct route_call *c = call_of(s->pages.next);
+		struct router_call *c = call_of(s->pages.next);
 
 		untrack_page(s, c);
-		route_cancel(s->env->route, c);
+		router_cancel(s->env->router, c);
 	}
 }
 
-static void put_page(struct session *s, const struct route_call *c, uint64_t id,
+static void put_page(struct ws_session *s, const struct router_call *c, uint64_t id,
 		     const struct result *res)
 {
 	const struct page_options o = { .id = id,
@@ -49,12 +49,12 @@ static void put_page(struct session *s, const struct route_call *c, uint64_t id,
 	if (sync_build_page(&w, &s->env->scratch, &c->query, res, &o))
 		session_error(s, P_INTERNAL, id, SESSION_NO_ID, NULL, NULL);
 	else
-		session_put(s, &w);
+		session_send_frame(s, &w);
 }
 
-static void on_page(struct route_call *c, int status, const struct result *res)
+static void on_page(struct router_call *c, int status, const struct result *res)
 {
-	struct session *s = c->arg;
+	struct ws_session *s = c->arg;
 	uint64_t id = page_of(c)->id;
 
 	untrack_page(s, c);
@@ -69,13 +69,13 @@ static void on_page(struct route_call *c, int status, const struct result *res)
 			s->end = res->inbox_end;
 		put_page(s, c, id, res);
 	}
-	route_put(s->env->route, c);
+	router_free(s->env->router, c);
 }
 
-void sync_on_frame(struct session *s, const struct wire *w)
+void session_on_sync(struct ws_session *s, const struct wire *w)
 {
 	uint64_t id = w->u[W_ID];
-	struct route_call *c;
+	struct router_call *c;
 	struct query q;
 	const char *error = sync_build_query(&q, w, s->account, s->device);
 
@@ -87,7 +87,7 @@ void sync_on_frame(struct session *s, const struct wire *w)
 		session_error(s, P_TOO_MANY_OPEN, id, SESSION_NO_ID, NULL, NULL);
 		return;
 	}
-	c = route_get(s->env->route);
+	c = router_alloc(s->env->router);
 	if (!c) {
 		session_error(s, P_BUSY, id, SESSION_NO_ID, NULL, NULL);
 		return;
@@ -99,5 +99,5 @@ void sync_on_frame(struct session *s, const struct wire *w)
 	page_of(c)->id = id;
 	list_append(&s->pages, &page_of(c)->link);
 	s->n_pages++;
-	route_query(s->env->route, c);
+	router_query(s->env->router, c);
 }

@@ -35,21 +35,21 @@
 #define JF_BLOCK 4096u
 #define JF_SHARD 64u
 #define JF_SHARDS_AT 64u
-#define JG_HEADER 40u
-#define JG_ROW 24u
-#define JG_RECORDS_MAX 16384u
+#define JB_HEADER 40u
+#define JB_ROW 24u
+#define JB_RECORDS_MAX 16384u
 
 _Static_assert(JF_SHARDS_AT + SHARDS_MAX * JF_SHARD + 8 <= JF_HEADER,
 	       "all shards must fit in the file header");
 
 struct jf_header {
-	uint64_t use, node_id, last_group;
+	uint64_t file_seq, node_id, first_batch;
 	uint8_t cluster_id[16];
 	uint32_t n_shards;
 };
 
-struct jg_header {
-	uint64_t use, group;
+struct jb_header {
+	uint64_t file_seq, number;
 	uint32_t length;
 	uint16_t records, rows;
 };
@@ -63,34 +63,34 @@ static inline uint64_t jf_round(uint64_t n)
  * jf_put_checksum(). */
 void jf_put_shard(uint8_t *p, uint32_t id, const struct journal_shard *s);
 void jf_put_header(uint8_t *p, const struct jf_header *h);
-void jf_seal_header(uint8_t *p);
+void jf_put_checksum(uint8_t *p);
 
 /* Decodes JF_HEADER bytes. Returns 0, ERR_FORMAT (no magic, as in an unused file), ERR_CHECKSUM
  * or ERR_VERSION. */
 int jf_get_header(struct jf_header *h, const uint8_t *p);
 
 /* Encodes a batch header. The summary rows that follow it must already be written. */
-void jg_put(uint8_t *p, const struct jg_header *h);
+void jb_put(uint8_t *p, const struct jb_header *h);
 
 /* Returns the total length of the batch whose header is at `p`, or 0 if the header is invalid. */
-uint32_t jg_length(const uint8_t *p);
+uint32_t jb_length(const uint8_t *p);
 
 /* Decodes a batch header and verifies its summary rows. Returns 0, ERR_FORMAT, or ERR_CHECKSUM,
  * which includes a batch longer than `avail` bytes. */
-int jg_get(struct jg_header *h, const uint8_t *p, size_t avail);
+int jb_get(struct jb_header *h, const uint8_t *p, size_t avail);
 
 /* Encodes a record header. The payload is checksummed but not copied. */
 void jr_put(uint8_t *p, uint8_t type, uint64_t file_seq, uint32_t shard, uint64_t term,
 	    uint64_t index, const void *payload, uint32_t len);
-struct jr {
+struct journal_record {
 	uint8_t type;
 	uint32_t shard, len, total; /* `total` includes the header and padding. */
-	uint64_t use, term, index;
+	uint64_t file_seq, term, index;
 	const uint8_t *payload;
 };
 
 /* Decodes and verifies a record, which then points into `p`. Returns 0, ERR_FORMAT or
  * ERR_CHECKSUM. */
-int jr_get(struct jr *r, const uint8_t *p, size_t avail);
+int jr_get(struct journal_record *r, const uint8_t *p, size_t avail);
 
 #endif

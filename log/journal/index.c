@@ -4,11 +4,11 @@
 
 #include <string.h>
 
-struct jplace *jindex_place(const struct jindex *x, uint64_t index)
+struct jlocation *jindex_lookup(const struct jindex *x, uint64_t index)
 {
 	if (!x->n || index < x->s.first_index || index > x->s.last_index)
 		return NULL;
-	return &x->at[x->head + (index - x->s.first_index)];
+	return &x->locations[x->head + (index - x->s.first_index)];
 }
 
 void jindex_truncate(struct jindex *x, uint64_t from)
@@ -24,7 +24,7 @@ void jindex_truncate(struct jindex *x, uint64_t from)
 	}
 	x->n = (uint32_t)(from - x->s.first_index);
 	x->s.last_index = from - 1;
-	x->s.last_term = jindex_place(x, from - 1)->term;
+	x->s.last_term = jindex_lookup(x, from - 1)->term;
 }
 
 /* A vote can overtake an older one that is queued together with entries. Ignore a record that
@@ -50,21 +50,21 @@ void jindex_drop_below(struct jindex *x, uint64_t index)
 	x->n -= (uint32_t)k;
 	x->s.first_index += k;
 	if (x->head > 1024 && x->head > x->cap / 2) {
-		memmove(x->at, x->at + x->head, x->n * sizeof *x->at);
+		memmove(x->locations, x->locations + x->head, x->n * sizeof *x->locations);
 		x->head = 0;
 	}
 }
 
-void jindex_moved(struct jindex *x, uint32_t from, uint32_t to)
+void jindex_renumber_file(struct jindex *x, uint32_t from, uint32_t to)
 {
 	uint32_t i;
 
 	for (i = x->head; i < x->head + x->n; i++)
-		if (x->at[i].file == from)
-			x->at[i].file = to;
+		if (x->locations[i].file == from)
+			x->locations[i].file = to;
 }
 
-void jindex_append(struct jindex *x, uint64_t index, const struct jplace *p)
+void jindex_append(struct jindex *x, uint64_t index, const struct jlocation *p)
 {
 	jindex_truncate(x, index); /* A new entry replaces any conflicting suffix. */
 	if (!x->n || index != x->s.last_index + 1) {
@@ -75,9 +75,9 @@ void jindex_append(struct jindex *x, uint64_t index, const struct jplace *p)
 	}
 	if (x->head + x->n == x->cap) {
 		x->cap = x->cap ? 2 * x->cap : 64;
-		x->at = xrealloc(x->at, x->cap * sizeof *x->at);
+		x->locations = xrealloc(x->locations, x->cap * sizeof *x->locations);
 	}
-	x->at[x->head + x->n++] = *p;
+	x->locations[x->head + x->n++] = *p;
 	x->s.last_index = index;
 	x->s.last_term = p->term;
 }

@@ -44,13 +44,13 @@ static uint8_t *get_summary_row(struct summary_rows *rows, uint8_t *base, uint32
 
 	if (!rows->by_shard[shard]) {
 		rows->by_shard[shard] = ++rows->n;
-		p = base + (size_t)(rows->n - 1) * JG_ROW;
+		p = base + (size_t)(rows->n - 1) * JB_ROW;
 		put_u32(p, shard);
 		put_u32(p + 4, 0);
 		put_u64(p + 8, s->last_index);
 		put_u64(p + 16, s->last_term);
 	}
-	return base + (size_t)(rows->by_shard[shard] - 1) * JG_ROW;
+	return base + (size_t)(rows->by_shard[shard] - 1) * JB_ROW;
 }
 
 static void iov_add(struct journal *j, unsigned *n, const void *p, size_t len)
@@ -65,9 +65,9 @@ static void iov_add(struct journal *j, unsigned *n, const void *p, size_t len)
 
 static void put_file_header(struct journal *j, uint8_t *p)
 {
-	struct jf_header h = { .use = j->files[j->cur].use,
+	struct jf_header h = { .file_seq = j->files[j->cur].file_seq,
 			       .node_id = j->cfg.node_id,
-			       .last_group = j->next_group - 1 };
+			       .first_batch = j->next_batch - 1 };
 	uint32_t s;
 
 	memcpy(h.cluster_id, j->cfg.cluster_id, 16);
@@ -91,7 +91,8 @@ static void put_control_record(struct journal *j, unsigned *n, uint8_t type, uin
 
 	if (len)
 		memcpy(p + JOURNAL_RECORD_HEADER, payload, len);
-	jr_put(p, type, j->files[j->cur].use, shard, term, index, p + JOURNAL_RECORD_HEADER, len);
+	jr_put(p, type, j->files[j->cur].file_seq, shard, term, index, p + JOURNAL_RECORD_HEADER,
+	       len);
 	iov_add(j, n, p, JOURNAL_RECORD_HEADER + len);
 }
 
@@ -116,31 +117,34 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n, u
 	for (i = 0; i < r->n_entries; i++) {
 		struct entry *e = rp->entries[i];
 
-		jr_put(e->rec, JR_ENTRY, j->files[j->cur].use, r->shard, e->term, e->index,
+		jr_put(e->rec, JR_ENTRY, j->files[j->cur].file_seq, r->shard, e->term, e->index,
 		       entry_payload(e), e->len);
 		iov_add(j, n, e->rec, e->rec_len);
-		if (j->held_n == j->held_cap) {
-			j->held_cap = j->held_cap ? 2 * j->held_cap : 256;
-			j->held_off = xrealloc(j->held_off, j->held_cap * sizeof(uint64_t));
+		if (j->n_entry_offsets == j->cap_entry_offsets) {
+			j->cap_entry_offsets = j->cap_entry_offsets ? 2 * j->cap_entry_offsets :
+								      256;
+			j->entry_offsets = xrealloc(j->entry_offsets,
+						    j->cap_entry_offsets * sizeof(uint64_t));
 		}
-		j->held_off[j->held_n++] = *off;
+		j->entry_offsets[j->n_entry_offsets++] = *off;
 		*off += e->rec_len;
 		put_u32(row + 4, get_u32(row + 4) + 1);
 		put_u64(row + 8, e->index);
 		put_u64(row + 16, e->term);
 	}
-	if (r->install) {
-		put_u64(vote, r->install);
-		put_control_record(j, n, r->install_keeps ? JR_REPAIR : JR_INSTALL, r->shard,
+	if (r->install_generation) {
+		put_u64(vote, r->install_generation);
+		put_control_record(j, n, r->install_keeps_log ? JR_REPAIR : JR_INSTALL, r->shard,
 				   r->install_term, r->install_index, vote, 8);
 		*off += 64;
-		if (!r->install_keeps) {
+		if (!r->install_keeps_log) {
 			put_u64(row + 8, r->install_index);
 			put_u64(row + 16, r->install_term);
 		}
 	}
-	if (r->has_mark) {
-		put_control_record(j, n, JR_MARK, r->shard, r->mark_term, r->mark_index, NULL, 0);
+	if (r->has_checkpoint) {
+		put_control_record(j, n, JR_CHECKPOINT, r->shard, r->checkpoint_term,
+				   r->checkpoint_index, NULL, 0);
 		*off += 56;
 	}
 }
@@ -152,8 +156,8 @@ static void write_batch(struct journal *j, unsigned records, unsigned n_control)
 	struct summary_rows rows = { { 0 }, 0 };
 	bool first = j->cur_off == 0;
 	uint32_t header_len = first ? JF_HEADER : 0, n_rows = 0;
-	struct jg_header batch = { .use = j->files[j->cur].use,
-				   .group = j->next_group++,
+	struct jb_header batch = { .file_seq = j->files[j->cur].file_seq,
+				   .number = j->next_batch++,
 				   .records = (uint16_t)records };
 	uint8_t seen[SHARDS_MAX] = { 0 };
 	struct journal_req *r;
@@ -168,21 +172,21 @@ static void write_batch(struct journal *j, unsigned records, unsigned n_control)
 	/* Reserve all space now: the I/O vector points into the buffer, so it must not move. */
 	buf_clear(&j->scratch);
 	buf_reserve(&j->scratch,
-		    header_len + JG_HEADER + (size_t)n_rows * JG_ROW + n_control * 64u);
-	base = buf_extend(&j->scratch, header_len + JG_HEADER + n_rows * JG_ROW);
+		    header_len + JB_HEADER + (size_t)n_rows * JB_ROW + n_control * 64u);
+	base = buf_extend(&j->scratch, header_len + JB_HEADER + n_rows * JB_ROW);
 	if (first)
 		put_file_header(j, base);
-	iov_add(j, &n, base, header_len + JG_HEADER + (size_t)n_rows * JG_ROW);
-	off = j->cur_off + header_len + JG_HEADER + (uint64_t)n_rows * JG_ROW;
-	j->held_n = 0;
+	iov_add(j, &n, base, header_len + JB_HEADER + (size_t)n_rows * JB_ROW);
+	off = j->cur_off + header_len + JB_HEADER + (uint64_t)n_rows * JB_ROW;
+	j->n_entry_offsets = 0;
 	for (r = j->w_head; r; r = jreq_priv(r)->next)
-		put_request(j, r, &n, &off, &rows, base + header_len + JG_HEADER);
+		put_request(j, r, &n, &off, &rows, base + header_len + JB_HEADER);
 	AN(rows.n == n_rows);
 	if (first)
-		jf_seal_header(base);
+		jf_put_checksum(base);
 	batch.length = (uint32_t)(off - j->cur_off - header_len);
 	batch.rows = (uint16_t)n_rows;
-	jg_put(base + header_len, &batch);
+	jb_put(base + header_len, &batch);
 	end = jf_round(off);
 	if (end > off)
 		iov_add(j, &n, zeros, end - off);
@@ -196,7 +200,7 @@ static void write_batch(struct journal *j, unsigned records, unsigned n_control)
 	j->cur_off = end;
 	j->write_start_us = clock_us(j->clock);
 	j->idle_at_us = UINT64_MAX;
-	j->stats.groups++;
+	j->stats.batches++;
 	metric_add(M_JOURNAL_BATCHES, 1);
 	j->stats.bytes += end - j->write.offset;
 	metric_add(M_JOURNAL_BYTES, end - j->write.offset);
@@ -212,7 +216,7 @@ static uint64_t batch_header_size(const struct journal *j)
 
 	for (; r && rows < SHARDS_MAX; r = jreq_priv((struct journal_req *)(uintptr_t)r)->next)
 		rows++;
-	return JG_HEADER + (uint64_t)rows * JG_ROW;
+	return JB_HEADER + (uint64_t)rows * JB_ROW;
 }
 
 /* Returns true if a batch with `bytes` of records can be written, switching files if necessary. */
@@ -231,7 +235,7 @@ static bool ensure_space(struct journal *j, uint64_t bytes)
 		jring_grow(j);
 		return false;
 	}
-	jring_begin(j, next);
+	jring_switch_file(j, next);
 	return true;
 }
 
@@ -254,15 +258,15 @@ static void start_batch(struct journal *j)
 	if (j->writing || j->failed || !j->q_head)
 		return;
 	j->w_head = NULL;
-	jring_renew(j);
-	if (ensure_space(j, jqueue_group(j))) {
+	jring_recycle_corrupt(j);
+	if (ensure_space(j, jqueue_batch_bytes(j))) {
 		bytes = jqueue_take(j, UINT64_MAX, &records, &n_control);
 	} else {
 		/* Give priority to requests that can unpin the oldest file. */
 		space = space_before_reserve(j);
 		fits = space && space >= jreq_priv(j->q_head)->bytes;
-		if (!fits || jqueue_pinned_waits(j))
-			bytes = jqueue_take_small(j, &records, &n_control);
+		if (!fits || jqueue_has_pinning_shard(j))
+			bytes = jqueue_take_priority(j, &records, &n_control);
 		if (!j->w_head && fits)
 			bytes = jqueue_take(j, space, &records, &n_control);
 	}
@@ -286,35 +290,35 @@ static void apply_durable_request(struct journal *j, struct journal_req *r, unsi
 	if (r->has_vote)
 		jindex_vote(x, r->term, r->vote);
 	if (r->truncate_from) {
-		journal_truncated(j, r->shard, r->truncate_from);
+		journal_apply_truncate(j, r->shard, r->truncate_from);
 		jring_count_free(j);
 	}
 	for (i = 0; i < r->n_entries; i++) {
 		struct entry *e = rp->entries[i];
-		struct jplace p = { e->term, j->held_off[(*at)++], j->cur, e->len };
+		struct jlocation p = { e->term, j->entry_offsets[(*at)++], j->cur, e->len };
 
 		jindex_append(x, e->index, &p);
-		if (e->index > j->files[j->cur].last[r->shard])
-			j->files[j->cur].last[r->shard] = e->index;
+		if (e->index > j->files[j->cur].last_index[r->shard])
+			j->files[j->cur].last_index[r->shard] = e->index;
 		entry_unref(e);
 	}
 	free(rp->entries);
 	rp->entries = NULL;
 	j->stats.entries += r->n_entries;
-	if (r->install) {
-		(r->install_keeps ? journal_repaired : journal_installed)(
-			j, r->shard, r->install, r->install_index, r->install_term);
+	if (r->install_generation) {
+		(r->install_keeps_log ? journal_apply_repair : journal_apply_install)(
+			j, r->shard, r->install_generation, r->install_index, r->install_term);
 		/* The replica was removed, so corruption of its old state no longer matters. */
-		if (!r->install_keeps && !r->install_index) {
+		if (!r->install_keeps_log && !r->install_index) {
 			x->s.faulty = false;
-			x->s.why[0] = 0;
+			x->s.fault_reason[0] = 0;
 		}
 		jring_count_free(j);
 	}
-	if (r->has_mark && r->mark_index >= x->s.mark_index) {
-		x->s.mark_index = r->mark_index;
-		x->s.mark_term = r->mark_term;
-		j->marked = true;
+	if (r->has_checkpoint && r->checkpoint_index >= x->s.checkpoint_index) {
+		x->s.checkpoint_index = r->checkpoint_index;
+		x->s.checkpoint_term = r->checkpoint_term;
+		j->checkpointed = true;
 		jring_count_free(j);
 	}
 }
@@ -370,14 +374,14 @@ int journal_submit(struct journal *j, struct journal_req *r)
 
 	AN(r->shard < SHARDS_MAX);
 	AN(r->n_entries <= JOURNAL_REQ_ENTRIES_MAX);
-	AN(!r->install || !r->n_entries);
-	if (r->install && !r->install_keeps)
-		jqueue_void(j, r->shard);
+	AN(!r->install_generation || !r->n_entries);
+	if (r->install_generation && !r->install_keeps_log)
+		jqueue_discard_entries(j, r->shard);
 	if (r->n_entries && !jqueue_is_barrier(r->entries, r->n_entries)) {
 		if (j->no_entries || j->q_bytes >= j->cfg.queue_bytes)
 			return ERR_FULL;
-		if (ring_full(j) && !jqueue_reserve_takes(j, r)) {
-			j->refused_us = clock_us(j->clock);
+		if (ring_full(j) && !jqueue_fits_reserve(j, r)) {
+			j->rejected_us = clock_us(j->clock);
 			return ERR_FULL;
 		}
 	}
@@ -411,7 +415,7 @@ uint64_t journal_tick(struct journal *j, uint64_t now_us)
 		return UINT64_MAX;
 	if (!j->writing && j->q_head)
 		start_batch(j);
-	jring_outgrow(j, now_us);
+	jring_grow_if_stuck(j, now_us);
 	if (j->full_us && !j->writing)
 		return now_us + STALLED_US;
 	if (j->writing || j->q_head || j->idle_at_us == UINT64_MAX)
@@ -429,9 +433,9 @@ uint64_t journal_tick(struct journal *j, uint64_t now_us)
 	return UINT64_MAX;
 }
 
-void journal_renew(struct journal *j)
+void journal_recycle_corrupt(struct journal *j)
 {
-	if (j->writing || j->failed || j->closing || j->q_head || !jring_renew(j))
+	if (j->writing || j->failed || j->closing || j->q_head || !jring_recycle_corrupt(j))
 		return;
 	/* A file's new sequence number takes effect only when a batch is written to it. */
 	j->w_head = NULL;
@@ -456,7 +460,7 @@ const struct journal_shard *journal_shard(const struct journal *j, uint32_t shar
 
 uint64_t journal_term(const struct journal *j, uint32_t shard, uint64_t index)
 {
-	const struct jplace *p = jindex_place(&j->shards[shard], index);
+	const struct jlocation *p = jindex_lookup(&j->shards[shard], index);
 
 	return p ? p->term : 0;
 }
@@ -464,9 +468,9 @@ uint64_t journal_term(const struct journal *j, uint32_t shard, uint64_t index)
 int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry **out,
 		 struct err *e)
 {
-	const struct jplace *p = jindex_place(&j->shards[shard], index);
+	const struct jlocation *p = jindex_lookup(&j->shards[shard], index);
 	struct entry *en;
-	struct jr r;
+	struct journal_record r;
 	size_t n_read;
 	int rv;
 
@@ -479,7 +483,7 @@ int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry
 	rv = j->disk->ops->pread(j->files[p->file].file, en->rec, en->rec_len, p->off, &n_read, e);
 	if (!rv && (n_read != en->rec_len || jr_get(&r, en->rec, n_read) || r.shard != shard ||
 		    r.index != index || r.term != p->term || r.len != p->len))
-		rv = err_set(e, ERR_DAMAGED,
+		rv = err_set(e, ERR_CORRUPT,
 			     "journal file %08u at offset %" PRIu64 ": entry %" PRIu64
 			     " of shard %u is corrupt",
 			     j->files[p->file].number, p->off, index, shard);
@@ -507,7 +511,7 @@ void journal_stats(const struct journal *j, struct journal_stats *out)
 	out->queued_bytes = j->q_bytes;
 	out->files_used = 0;
 	for (i = 0; i < j->n_files; i++)
-		out->files_used += j->files[i].use != 0;
+		out->files_used += j->files[i].file_seq != 0;
 }
 
 int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
@@ -528,7 +532,7 @@ int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
 	j->cur = NONE;
 	j->idle_at_us = UINT64_MAX;
 	j->grow_left = UINT64_MAX;
-	j->next_group = 1;
+	j->next_batch = 1;
 	for (s = 0; s < SHARDS_MAX; s++) {
 		j->shards[s].hold = UINT64_MAX;
 		j->shards[s].s.first_index = 1;
@@ -538,7 +542,7 @@ int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
 		rv = journal_scan(j, e);
 	jring_count_free(j);
 	if (!rv && !j->n_files)
-		rv = jring_first(j, e);
+		rv = jring_create_first(j, e);
 	if (rv) {
 		journal_close(j);
 		return rv;
@@ -570,20 +574,20 @@ void journal_close(struct journal *j)
 			entry_unref(jreq_priv(r)->entries[k]);
 		free(jreq_priv(r)->entries);
 	}
-	if (j->grown)
-		j->disk->ops->close(j->grown);
-	if (j->gone.file)
-		j->disk->ops->close(j->gone.file);
-	free(j->gone.last);
+	if (j->new_file)
+		j->disk->ops->close(j->new_file);
+	if (j->removed_file.file)
+		j->disk->ops->close(j->removed_file.file);
+	free(j->removed_file.last_index);
 	for (i = 0; i < j->n_files; i++) {
 		if (j->files[i].file)
 			j->disk->ops->close(j->files[i].file);
-		free(j->files[i].last);
+		free(j->files[i].last_index);
 	}
 	for (i = 0; i < SHARDS_MAX; i++)
-		free(j->shards[i].at);
+		free(j->shards[i].locations);
 	buf_release(&j->scratch);
 	free(j->iov);
-	free(j->held_off);
+	free(j->entry_offsets);
 	free(j);
 }

@@ -42,12 +42,12 @@ struct journal_config {
 struct journal_shard {
 	bool present; /* The journal has state for this shard. */
 	bool faulty;  /* Corrupt: the replica must not vote, acknowledge or lead. */
-	char why[160];
+	char fault_reason[160];
 	uint64_t term, vote; /* 0 if none was recorded. */
 	uint64_t first_index, last_index;
-	uint64_t last_term;		/* Term of the entry at last_index. */
-	uint64_t mark_index, mark_term; /* The last recorded checkpoint. */
-	uint32_t incarnation;		/* Of the shard's directory; 0 before any install. */
+	uint64_t last_term;			    /* Term of the entry at last_index. */
+	uint64_t checkpoint_index, checkpoint_term; /* The last recorded checkpoint. */
+	uint32_t generation; /* Of the shard's directory; 0 before any install. */
 };
 
 /* A write request for one shard. It may combine a vote, a truncation, entries and a checkpoint
@@ -64,8 +64,8 @@ struct journal_req {
 	uint64_t truncate_from;	      /* Discard entries from this index on; 0 for none. */
 	struct entry *const *entries; /* Indexes must be consecutive. */
 	unsigned n_entries;
-	bool has_mark;
-	uint64_t mark_index, mark_term;
+	bool has_checkpoint;
+	uint64_t checkpoint_index, checkpoint_term;
 	/* A non-zero install_generation switches the shard to that directory generation, which
 	 * holds a snapshot at install_index and install_term. All earlier entries, including
 	 * queued ones, are discarded, and the log resumes at install_index + 1. An index of 0
@@ -73,8 +73,8 @@ struct journal_req {
 	 *
 	 * With install_keeps_log (a repair), no entries are discarded. The log must then
 	 * contain install_index or start immediately after it. */
-	uint32_t install;
-	bool install_keeps;
+	uint32_t install_generation;
+	bool install_keeps_log;
 	uint64_t install_index, install_term;
 	void (*cb)(struct journal_req *r);
 	void *arg;
@@ -85,7 +85,7 @@ struct journal_req {
 typedef void (*journal_fatal_cb)(void *arg, const struct err *e);
 
 /* Opens or creates the directory journal/ and recovers its contents. Blocks. Returns 0,
- * ERR_VERSION (newer format; nothing is modified), ERR_DAMAGED (all file headers are corrupt),
+ * ERR_VERSION (newer format; nothing is modified), ERR_CORRUPT (all file headers are corrupt),
  * ERR_CONFIG (different cluster or node ID), ERR_NOSPACE or ERR_IO. */
 int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
 		 const struct journal_config *cfg, journal_fatal_cb fatal, void *fatal_arg,
@@ -98,7 +98,7 @@ void journal_close(struct journal *j);
 const struct journal_shard *journal_shard(const struct journal *j, uint32_t shard);
 
 /* Reads and verifies an entry, blocking on the disk. The caller owns the reference in *out.
- * Returns 0, ERR_NOT_FOUND if the index is out of range, ERR_DAMAGED, or a read error. */
+ * Returns 0, ERR_NOT_FOUND if the index is out of range, ERR_CORRUPT, or a read error. */
 int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry **out,
 		 struct err *e);
 
@@ -134,7 +134,7 @@ bool journal_stalled(const struct journal *j);
 /* Returns true if less than an eighth of the ring is free, in which case new client writes
  * should be rejected. The remainder is for replication and for the entries that a new leader
  * needs to commit its log; a ring full of uncommitted entries could never be recycled. */
-bool journal_crowded(const struct journal *j);
+bool journal_nearly_full(const struct journal *j);
 
 /* Returns a shard that should checkpoint because it pins the oldest file, or UINT32_MAX. A
  * shard is reported only if the ring is 3/4 used or a corrupt file needs recycling. */
@@ -147,11 +147,12 @@ void journal_hold(struct journal *j, uint32_t shard, uint64_t index);
 /* Applies disk pressure limits: the ring may grow by at most grow_bytes, and unless
  * accept_entries is set, journal_submit() rejects entries other than barriers. Initially there
  * are no limits. */
-void journal_limit(struct journal *j, uint64_t grow_bytes, bool accept_entries);
-uint64_t journal_grown(const struct journal *j); /* Bytes added since journal_set_disk_limits(). */
+void journal_set_disk_limits(struct journal *j, uint64_t grow_bytes, bool accept_entries);
+uint64_t journal_grown_bytes(
+	const struct journal *j); /* Bytes added since journal_set_disk_limits(). */
 
 struct journal_stats {
-	uint64_t groups, requests, entries, bytes, syncs;
+	uint64_t batches, requests, entries, bytes, syncs;
 	uint64_t files, files_used, queued_bytes;
 	uint64_t torn_tails, sync_us_last;
 	uint64_t sync_us_hist[32]; /* Write plus sync latency, in log2 microsecond buckets. */
@@ -164,12 +165,13 @@ void journal_stats(const struct journal *j, struct journal_stats *out);
  * the helper thread, and journal_check_result() on the loop. */
 struct journal_check {
 	struct disk_file *file;
-	uint32_t number;       /* The number in the file's name. */
-	uint64_t use, at, end; /* The file's sequence number, read position and durable length. */
-	uint64_t group;	       /* The expected number of the next batch. */
-	uint64_t last_use;     /* The last file of this pass. */
-	uint64_t bytes;	       /* Total bytes verified. */
-	struct err bad;	       /* Its code is 0 if the last read was valid. */
+	uint32_t number; /* The number in the file's name. */
+	uint64_t file_seq, offset,
+		end;		/* The file's sequence number, read position and durable length. */
+	uint64_t next_batch;	/* The expected number of the next batch. */
+	uint64_t last_file_seq; /* The last file of this pass. */
+	uint64_t bytes;		/* Total bytes verified. */
+	struct err error;	/* Its code is 0 if the last read was valid. */
 };
 void journal_check_begin(const struct journal *j, struct journal_check *c);
 
@@ -181,26 +183,26 @@ void journal_check_read(struct journal_check *c, const struct disk *disk, uint64
 
 /* Returns true if the last read found corruption, which c->error describes. The in-memory state
  * is still correct, so the file and all older ones are scheduled for recycling. */
-bool journal_check_judge(struct journal *j, struct journal_check *c);
+bool journal_check_result(struct journal *j, struct journal_check *c);
 
 /* Recycles the next file that is scheduled because of corruption, unless it is pinned. Call it
  * periodically. */
-void journal_renew(struct journal *j);
-bool journal_renews(const struct journal *j); /* True while such a file remains. */
+void journal_recycle_corrupt(struct journal *j);
+bool journal_recycle_pending(const struct journal *j); /* True while such a file remains. */
 
 /* A file, batch, record or corrupt region found by journal_walk(). `corruption` is NULL or
  * describes the problem at this offset. */
 struct journal_walk_event {
 	const char *file;
 	uint64_t offset;
-	enum { JW_FILE, JW_GROUP, JW_RECORD, JW_DAMAGE } what;
-	uint64_t use, group;
+	enum { JW_FILE, JW_BATCH, JW_RECORD, JW_CORRUPTION } kind;
+	uint64_t file_seq, batch;
 	uint32_t shard;
 	uint8_t type; /* An enum journal_record_type. */
 	uint64_t term, index;
 	const uint8_t *payload;
 	uint32_t len;
-	const char *damage;
+	const char *corruption;
 };
 
 /* Reports the contents of the journal files in `dir` in file name order, for offline
@@ -214,7 +216,7 @@ enum journal_record_type {
 	JR_ENTRY = 1,
 	JR_VOTE = 2,
 	JR_TRUNCATE = 3,
-	JR_MARK = 4,
+	JR_CHECKPOINT = 4,
 	JR_INSTALL = 5,
 	JR_SIGNED = 6,
 	JR_REPAIR = 7,

@@ -10,7 +10,7 @@
 #define JOURNAL_DIR "journal"
 
 /* The location of an entry. */
-struct jplace {
+struct jlocation {
 	uint64_t term, off; /* `off` is the file offset of the record header. */
 	uint32_t file, len;
 };
@@ -18,7 +18,7 @@ struct jplace {
 /* The index of one shard. locations[head + i] describes entry s.first_index + i, for i < n. */
 struct jindex {
 	struct journal_shard s; /* Returned by journal_shard(). */
-	struct jplace *at;
+	struct jlocation *locations;
 	uint32_t head, n, cap;
 	uint64_t hold; /* See journal_hold(). */
 };
@@ -27,10 +27,10 @@ struct jindex {
 
 struct jfile {
 	struct disk_file *file;
-	uint32_t number; /* The number in the file's name. */
-	uint64_t use;	 /* 0 if the file holds no data. */
-	uint64_t end;	 /* Durable length since the file was last recycled. */
-	uint64_t *last;	 /* The highest entry index in this file, per shard. */
+	uint32_t number;      /* The number in the file's name. */
+	uint64_t file_seq;    /* 0 if the file holds no data. */
+	uint64_t end;	      /* Durable length since the file was last recycled. */
+	uint64_t *last_index; /* The highest entry index in this file, per shard. */
 };
 
 struct journal {
@@ -45,7 +45,7 @@ struct journal {
 	uint32_t n_files;
 	uint32_t n_free; /* Files that can be recycled now. */
 	uint32_t next_number;
-	uint64_t next_use, next_group;
+	uint64_t next_file_seq, next_batch;
 	uint32_t cur; /* The file being written, or JOURNAL_NO_FILE. */
 	uint64_t cur_off;
 
@@ -59,12 +59,12 @@ struct journal {
 	unsigned iov_cap;
 	struct buf scratch; /* Headers and control records of the batch in flight. */
 	uint64_t write_start_us;
-	uint64_t *held_off; /* File offsets of the entries in that batch. */
-	unsigned held_n, held_cap;
-	uint64_t idle_at_us; /* When to write an empty batch, or UINT64_MAX. */
-	uint64_t full_us;    /* When the ring became full, or 0. */
-	uint64_t refused_us; /* When entries were last rejected for lack of space. */
-	uint64_t outgrown;   /* Bytes by which the ring may exceed max_bytes. */
+	uint64_t *entry_offsets; /* File offsets of the entries in that batch. */
+	unsigned n_entry_offsets, cap_entry_offsets;
+	uint64_t idle_at_us;   /* When to write an empty batch, or UINT64_MAX. */
+	uint64_t full_us;      /* When the ring became full, or 0. */
+	uint64_t rejected_us;  /* When entries were last rejected for lack of space. */
+	uint64_t excess_bytes; /* Bytes by which the ring may exceed max_bytes. */
 
 	struct disk_work grow;
 	bool growing;
@@ -72,15 +72,15 @@ struct journal {
 	bool no_entries;
 	int grow_status;
 	struct err grow_err;
-	struct disk_file *grown;
+	struct disk_file *new_file;
 	uint64_t grow_retry_us;
 
 	/* Recycle files up to this sequence number because of corruption; 0 for none. */
-	uint64_t renew;
+	uint64_t recycle_through;
 
 	struct disk_work shrink;
-	bool shrinking, marked; /* `checkpointed` is cleared by each attempt to shrink. */
-	struct jfile gone;
+	bool shrinking, checkpointed; /* `checkpointed` is cleared by each attempt to shrink. */
+	struct jfile removed_file;
 	int shrink_status;
 	bool unlinked;
 	struct err shrink_err;
@@ -103,13 +103,13 @@ static inline struct jreq_priv *jreq_priv(struct journal_req *r)
 
 /* index.c: updated in log order, both by the writer and by recovery. */
 /* Returns the location of an entry, or NULL if the index is out of range. */
-struct jplace *jindex_place(const struct jindex *x, uint64_t index);
-void jindex_append(struct jindex *x, uint64_t index, const struct jplace *p);
+struct jlocation *jindex_lookup(const struct jindex *x, uint64_t index);
+void jindex_append(struct jindex *x, uint64_t index, const struct jlocation *p);
 void jindex_truncate(struct jindex *x, uint64_t from);
 void jindex_drop_below(struct jindex *x, uint64_t index);
 
 /* Updates the locations after a file has moved within journal.files. */
-void jindex_moved(struct jindex *x, uint32_t from, uint32_t to);
+void jindex_renumber_file(struct jindex *x, uint32_t from, uint32_t to);
 void jindex_vote(struct jindex *x, uint64_t term, uint64_t vote);
 
 /* Stops all further writes and calls the fatal error callback, once. */
@@ -117,15 +117,15 @@ void journal_fail(struct journal *j, const struct err *e);
 
 /* ring.c */
 /* Discards the shard's entries from index `from` on, so that they no longer pin files. */
-void journal_truncated(struct journal *j, uint32_t shard, uint64_t from);
+void journal_apply_truncate(struct journal *j, uint32_t shard, uint64_t from);
 
 /* Replaces all entries of the shard with a snapshot at `index`. */
-void journal_installed(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
-		       uint64_t term);
+void journal_apply_install(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
+			   uint64_t term);
 
 /* Switches the shard to a repaired directory whose state is at `index`, keeping its entries. */
-void journal_repaired(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
-		      uint64_t term);
+void journal_apply_repair(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
+			  uint64_t term);
 
 /* Returns the next file in recycling order (unused files first), or JOURNAL_NO_FILE if there is
  * only the current file. */
@@ -136,7 +136,8 @@ uint32_t jring_next(const struct journal *j);
 
 /* Recomputes n_free. Call it after any change that can pin or unpin a file. */
 void jring_count_free(struct journal *j);
-void jring_begin(struct journal *j, uint32_t file); /* Recycles `file` and makes it current. */
+void jring_switch_file(struct journal *j,
+		       uint32_t file); /* Recycles `file` and makes it current. */
 bool jring_may_grow(const struct journal *j);
 void jring_grow(struct journal *j); /* Adds a file in the background, if the limits allow. */
 /* Removes the oldest file if the ring is oversized and at least half free. No write may be in
@@ -145,26 +146,26 @@ void jring_shrink(struct journal *j);
 
 /* Switches to the next file early if a corrupt file needs recycling. Returns true if it
  * switched. No write may be in flight. */
-bool jring_renew(struct journal *j);
+bool jring_recycle_corrupt(struct journal *j);
 
 /* Lets a ring that has been full for too long exceed max_bytes. Called on every tick. */
-void jring_outgrow(struct journal *j, uint64_t now_us);
+void jring_grow_if_stuck(struct journal *j, uint64_t now_us);
 
 /* Creates the first file of a new journal. Blocks. */
-int jring_first(struct journal *j, struct err *e);
+int jring_create_first(struct journal *j, struct err *e);
 
 /* Returns an upper bound on the size of a request's records. */
 uint64_t jqueue_bytes(struct journal_req *r);
 
 /* Drops the shard's queued entries and truncations, which a snapshot install supersedes. The
  * install may need the space that they are waiting for. */
-void jqueue_void(struct journal *j, uint32_t shard);
+void jqueue_discard_entries(struct journal *j, uint32_t shard);
 
 /* Returns true for a lone Raft barrier: one entry that has only its type byte. */
 bool jqueue_is_barrier(struct entry *const *entries, unsigned n);
 
 /* Returns an upper bound on the record bytes of the next batch. The queue must not be empty. */
-uint64_t jqueue_group(const struct journal *j);
+uint64_t jqueue_batch_bytes(const struct journal *j);
 
 /* Moves requests from the head of the queue to w_head, up to `space` bytes or the batch limit,
  * but always at least one. Returns their size in bytes. */
@@ -177,14 +178,14 @@ uint64_t jqueue_take(struct journal *j, uint64_t space, unsigned *records, unsig
  * requests of other shards: barriers, with which a new leader commits its log; truncations; and
  * entries of a shard that pins the oldest file, whose older entries may be able to commit only
  * together with them. */
-uint64_t jqueue_take_small(struct journal *j, unsigned *records, unsigned *n_control);
+uint64_t jqueue_take_priority(struct journal *j, unsigned *records, unsigned *n_control);
 
 /* Returns true if entries are queued for a shard that pins the oldest file. */
-bool jqueue_pinned_waits(const struct journal *j);
+bool jqueue_has_pinning_shard(const struct journal *j);
 
 /* Returns true if the shard of `r` pins the oldest file and its entries fit in the reserved
  * space. */
-bool jqueue_reserve_takes(const struct journal *j, const struct journal_req *r);
+bool jqueue_fits_reserve(const struct journal *j, const struct journal_req *r);
 
 /* Recovers the in-memory state from the files (scan.c). Fails like journal_open(). */
 int journal_scan(struct journal *j, struct err *e);

@@ -9,7 +9,8 @@
 /* Counts the records of a request other than its entries. */
 static unsigned count_control_records(const struct journal_req *r)
 {
-	return r->has_vote + (r->truncate_from != 0) + r->has_mark + (r->install != 0);
+	return r->has_vote + (r->truncate_from != 0) + r->has_checkpoint +
+	       (r->install_generation != 0);
 }
 
 uint64_t jqueue_bytes(struct journal_req *r)
@@ -27,7 +28,7 @@ bool jqueue_is_barrier(struct entry *const *entries, unsigned n)
 	return n == 1 && entries[0]->len == 1;
 }
 
-void jqueue_void(struct journal *j, uint32_t shard)
+void jqueue_discard_entries(struct journal *j, uint32_t shard)
 {
 	struct journal_req *r;
 	unsigned i;
@@ -56,7 +57,7 @@ static uint64_t max_batch_bytes(const struct journal *j)
 	return half < BATCH_BYTES_MAX ? half : BATCH_BYTES_MAX;
 }
 
-uint64_t jqueue_group(const struct journal *j)
+uint64_t jqueue_batch_bytes(const struct journal *j)
 {
 	uint64_t first = jreq_priv(j->q_head)->bytes, max = max_batch_bytes(j);
 	uint64_t n = j->q_bytes < max ? j->q_bytes : max;
@@ -107,7 +108,7 @@ uint64_t jqueue_take(struct journal *j, uint64_t space, unsigned *records, unsig
 		unsigned n = r->n_entries + count_control_records(r);
 
 		if (j->w_head &&
-		    (t.bytes + jreq_priv(j->q_head)->bytes > max || *records + n > JG_RECORDS_MAX))
+		    (t.bytes + jreq_priv(j->q_head)->bytes > max || *records + n > JB_RECORDS_MAX))
 			break;
 		move_to_batch(j, &t, &j->q_head);
 	}
@@ -118,7 +119,7 @@ uint64_t jqueue_take(struct journal *j, uint64_t space, unsigned *records, unsig
 static bool shard_pins_file(const struct journal *j, uint32_t oldest, uint32_t shard)
 {
 	return oldest != JOURNAL_NO_FILE &&
-	       j->files[oldest].last[shard] > j->shards[shard].s.mark_index;
+	       j->files[oldest].last_index[shard] > j->shards[shard].s.checkpoint_index;
 }
 
 /* Returns how many bytes of a full ring's last file a request may use. Other shards can write
@@ -142,7 +143,7 @@ static uint64_t usable_reserve(const struct journal *j, uint32_t oldest,
 	space = j->cfg.file_size - j->cur_off;
 	if (entries)
 		reserved = j->cfg.file_size / 16 * 3;
-	else if (r->has_mark || r->install || r->truncate_from)
+	else if (r->has_checkpoint || r->install_generation || r->truncate_from)
 		reserved = shard_pins_file(j, oldest, r->shard) ? 0 : j->cfg.file_size / 16;
 	else
 		reserved = shard_pins_file(j, oldest, r->shard) ? j->cfg.file_size / 16 :
@@ -150,9 +151,9 @@ static uint64_t usable_reserve(const struct journal *j, uint32_t oldest,
 	return space > reserved ? space - reserved : 0;
 }
 
-bool jqueue_reserve_takes(const struct journal *j, const struct journal_req *r)
+bool jqueue_fits_reserve(const struct journal *j, const struct journal_req *r)
 {
-	uint64_t bytes = JG_HEADER + 2 * JG_ROW + count_control_records(r) * 64;
+	uint64_t bytes = JB_HEADER + 2 * JB_ROW + count_control_records(r) * 64;
 	uint32_t oldest = jring_oldest(j);
 	struct journal_req *q;
 	unsigned i;
@@ -167,7 +168,7 @@ bool jqueue_reserve_takes(const struct journal *j, const struct journal_req *r)
 	return bytes <= usable_reserve(j, oldest, r, true);
 }
 
-bool jqueue_pinned_waits(const struct journal *j)
+bool jqueue_has_pinning_shard(const struct journal *j)
 {
 	uint32_t oldest = jring_oldest(j);
 	struct journal_req *r;
@@ -178,7 +179,7 @@ bool jqueue_pinned_waits(const struct journal *j)
 	return false;
 }
 
-uint64_t jqueue_take_small(struct journal *j, unsigned *records, unsigned *n_control)
+uint64_t jqueue_take_priority(struct journal *j, unsigned *records, unsigned *n_control)
 {
 	struct batch_builder t = begin_batch(j, records, n_control);
 	struct journal_req **pp = &j->q_head;
@@ -198,8 +199,8 @@ uint64_t jqueue_take_small(struct journal *j, unsigned *records, unsigned *n_con
 
 		/* Assume the worst case of one summary row per request. */
 		if (must_wait ||
-		    *records + r->n_entries + count_control_records(r) > JG_RECORDS_MAX ||
-		    JG_HEADER + t.bytes + jreq_priv(*pp)->bytes + rows * JG_ROW >
+		    *records + r->n_entries + count_control_records(r) > JB_RECORDS_MAX ||
+		    JB_HEADER + t.bytes + jreq_priv(*pp)->bytes + rows * JB_ROW >
 			    usable_reserve(j, oldest, r, entries)) {
 			blocked[r->shard / 64] |= bit;
 			pp = &jreq_priv(*pp)->next;

@@ -26,8 +26,8 @@
 
 /* ---- Recycling files --------------------------------------------------------------------- */
 
-void journal_installed(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
-		       uint64_t term)
+void journal_apply_install(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
+			   uint64_t term)
 {
 	struct jindex *x = &j->shards[shard];
 	uint32_t i;
@@ -36,49 +36,49 @@ void journal_installed(struct journal *j, uint32_t shard, uint32_t generation, u
 	x->s.first_index = index + 1;
 	x->s.last_index = index;
 	x->s.last_term = term;
-	x->s.incarnation = generation;
+	x->s.generation = generation;
 	/* This raises the checkpoint index, except that removing a replica resets it to 0. */
-	x->s.mark_index = index;
-	x->s.mark_term = term;
+	x->s.checkpoint_index = index;
+	x->s.checkpoint_term = term;
 	/* The discarded entries no longer pin any file. */
 	for (i = 0; i < j->n_files; i++)
-		j->files[i].last[shard] = 0;
+		j->files[i].last_index[shard] = 0;
 }
 
 /* The entries are kept, and replay starts after the repaired state. */
-void journal_repaired(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
-		      uint64_t term)
+void journal_apply_repair(struct journal *j, uint32_t shard, uint32_t generation, uint64_t index,
+			  uint64_t term)
 {
 	struct journal_shard *s = &j->shards[shard].s;
 
-	s->incarnation = generation;
-	if (index >= s->mark_index) {
-		s->mark_index = index;
-		s->mark_term = term;
+	s->generation = generation;
+	if (index >= s->checkpoint_index) {
+		s->checkpoint_index = index;
+		s->checkpoint_term = term;
 	}
 }
 
-void journal_truncated(struct journal *j, uint32_t shard, uint64_t from)
+void journal_apply_truncate(struct journal *j, uint32_t shard, uint64_t from)
 {
 	uint32_t i;
 
 	jindex_truncate(&j->shards[shard], from);
 	for (i = 0; i < j->n_files; i++)
-		if (j->files[i].last[shard] >= from)
-			j->files[i].last[shard] = from - 1;
+		if (j->files[i].last_index[shard] >= from)
+			j->files[i].last_index[shard] = from - 1;
 }
 
 static bool file_is_recyclable(const struct journal *j, const struct jfile *f, bool ignore_holds)
 {
 	uint32_t s;
 
-	if (!f->use)
+	if (!f->file_seq)
 		return true;
 	for (s = 0; s < SHARDS_MAX; s++) {
 		const struct jindex *x = &j->shards[s];
 
-		if (f->last[s] > x->s.mark_index ||
-		    (!ignore_holds && f->last[s] >= x->hold && f->last[s]))
+		if (f->last_index[s] > x->s.checkpoint_index ||
+		    (!ignore_holds && f->last_index[s] >= x->hold && f->last_index[s]))
 			return false;
 	}
 	return true;
@@ -92,7 +92,7 @@ static uint64_t ring_bytes(const struct journal *j)
 static bool below_max(const struct journal *j)
 {
 	return j->n_files < JOURNAL_FILES_MAX &&
-	       ring_bytes(j) + j->cfg.file_size <= j->cfg.max_bytes + j->outgrown;
+	       ring_bytes(j) + j->cfg.file_size <= j->cfg.max_bytes + j->excess_bytes;
 }
 
 /* A second file is allowed even under disk pressure, because recycling needs at least two. */
@@ -118,7 +118,8 @@ uint32_t jring_oldest(const struct journal *j)
 	uint32_t i, oldest = NONE;
 
 	for (i = 0; i < j->n_files; i++)
-		if (i != j->cur && (oldest == NONE || j->files[i].use < j->files[oldest].use))
+		if (i != j->cur &&
+		    (oldest == NONE || j->files[i].file_seq < j->files[oldest].file_seq))
 			oldest = i;
 	return oldest;
 }
@@ -144,24 +145,24 @@ void jring_count_free(struct journal *j)
 
 	for (i = 0; i < j->n_files; i++)
 		if (i == j->cur || !file_is_recyclable(j, &j->files[i], true))
-			if (j->files[i].use < stop)
-				stop = j->files[i].use;
+			if (j->files[i].file_seq < stop)
+				stop = j->files[i].file_seq;
 	j->n_free = 0;
 	for (i = 0; i < j->n_files; i++)
-		j->n_free += i != j->cur && j->files[i].use < stop;
+		j->n_free += i != j->cur && j->files[i].file_seq < stop;
 }
 
-void jring_begin(struct journal *j, uint32_t i)
+void jring_switch_file(struct journal *j, uint32_t i)
 {
 	struct jfile *f = &j->files[i];
 	uint32_t s;
 
 	for (s = 0; s < SHARDS_MAX; s++) {
-		if (f->use && f->last[s])
-			jindex_drop_below(&j->shards[s], f->last[s] + 1);
-		f->last[s] = 0;
+		if (f->file_seq && f->last_index[s])
+			jindex_drop_below(&j->shards[s], f->last_index[s] + 1);
+		f->last_index[s] = 0;
 	}
-	f->use = j->next_use++;
+	f->file_seq = j->next_file_seq++;
 	f->end = 0;
 	j->cur = i;
 	j->cur_off = 0;
@@ -176,12 +177,12 @@ static uint64_t ring_free_bytes(const struct journal *j)
 	return jring_may_grow(j) ? space + ring_max(j) - ring_bytes(j) : space;
 }
 
-bool journal_renews(const struct journal *j)
+bool journal_recycle_pending(const struct journal *j)
 {
 	uint32_t i;
 
-	for (i = 0; j->renew && i < j->n_files; i++)
-		if (j->files[i].use && j->files[i].use <= j->renew)
+	for (i = 0; j->recycle_through && i < j->n_files; i++)
+		if (j->files[i].file_seq && j->files[i].file_seq <= j->recycle_through)
 			return true;
 	return false;
 }
@@ -201,26 +202,26 @@ static bool any_shard_faulty(const struct journal *j)
 /* To reach the corrupt file, every older file is recycled too, each receiving one batch. That
  * wastes space temporarily, so it is skipped in a nearly full ring, which will wrap around soon
  * anyway. */
-bool jring_renew(struct journal *j)
+bool jring_recycle_corrupt(struct journal *j)
 {
 	uint32_t oldest = jring_oldest(j);
 
 	/* If cur_off is 0, the previous switch has not been written yet. */
-	if (!journal_renews(j) || any_shard_faulty(j) || j->shrinking || !j->cur_off)
+	if (!journal_recycle_pending(j) || any_shard_faulty(j) || j->shrinking || !j->cur_off)
 		return false;
 	if (oldest == NONE || !file_is_recyclable(j, &j->files[oldest], true)) {
 		/* If the current file is the corrupt one, add a file to switch to. */
-		if (j->files[j->cur].use <= j->renew)
+		if (j->files[j->cur].file_seq <= j->recycle_through)
 			jring_grow(j);
 		return false;
 	}
 	if (j->n_free + 1 < j->n_files && ring_free_bytes(j) < j->cfg.file_size + ring_max(j) / 4)
 		return false;
-	jring_begin(j, oldest);
+	jring_switch_file(j, oldest);
 	return true;
 }
 
-bool journal_crowded(const struct journal *j)
+bool journal_nearly_full(const struct journal *j)
 {
 	uint64_t space = ring_free_bytes(j);
 
@@ -234,17 +235,17 @@ uint32_t journal_pinned_by(const struct journal *j)
 	uint32_t i, s, oldest = NONE, used = 0;
 
 	for (i = 0; i < j->n_files; i++) {
-		if (!j->files[i].use || i == j->cur)
+		if (!j->files[i].file_seq || i == j->cur)
 			continue;
 		used++;
-		if (oldest == NONE || j->files[i].use < j->files[oldest].use)
+		if (oldest == NONE || j->files[i].file_seq < j->files[oldest].file_seq)
 			oldest = i;
 	}
-	if (oldest == NONE || (j->files[oldest].use > j->renew &&
+	if (oldest == NONE || (j->files[oldest].file_seq > j->recycle_through &&
 			       (uint64_t)(used + 1) * j->cfg.file_size * 4 < ring_max(j) * 3))
 		return NONE;
 	for (s = 0; s < SHARDS_MAX; s++)
-		if (j->files[oldest].last[s] > j->shards[s].s.mark_index)
+		if (j->files[oldest].last_index[s] > j->shards[s].s.checkpoint_index)
 			return s;
 	return NONE;
 }
@@ -278,16 +279,16 @@ static void grow_run(struct disk_work *w)
 
 	memset(&j->grow_err, 0, sizeof j->grow_err);
 	snprintf(path, sizeof path, JOURNAL_DIR "/%08u.jnl", j->next_number);
-	j->grown = NULL;
-	j->grow_status = j->disk->ops->open(j->disk, path, DISK_WRITE | DISK_CREATE, &j->grown,
+	j->new_file = NULL;
+	j->grow_status = j->disk->ops->open(j->disk, path, DISK_WRITE | DISK_CREATE, &j->new_file,
 					    &j->grow_err);
 	if (!j->grow_status)
-		j->grow_status = zero_file(j, j->grown, &j->grow_err);
+		j->grow_status = zero_file(j, j->new_file, &j->grow_err);
 	if (!j->grow_status)
 		j->grow_status = j->disk->ops->fsync_dir(j->disk, JOURNAL_DIR, &j->grow_err);
-	if (j->grow_status && j->grown) {
-		j->disk->ops->close(j->grown);
-		j->grown = NULL;
+	if (j->grow_status && j->new_file) {
+		j->disk->ops->close(j->new_file);
+		j->new_file = NULL;
 		if (j->grow_status == ERR_NOSPACE)
 			j->disk->ops->unlink(j->disk, path, NULL);
 	}
@@ -299,8 +300,8 @@ static void files_add(struct journal *j, struct disk_file *file)
 
 	f->file = file;
 	f->number = j->next_number++;
-	f->use = 0;
-	f->last = xcalloc(SHARDS_MAX, sizeof *f->last);
+	f->file_seq = 0;
+	f->last_index = xcalloc(SHARDS_MAX, sizeof *f->last_index);
 	jring_count_free(j);
 }
 
@@ -321,8 +322,8 @@ static void grow_done(struct disk_work *w)
 		journal_fail(j, &j->grow_err);
 		return;
 	}
-	files_add(j, j->grown);
-	j->grown = NULL;
+	files_add(j, j->new_file);
+	j->new_file = NULL;
 	journal_flush(j);
 }
 
@@ -343,7 +344,7 @@ static void shrink_run(struct disk_work *w)
 	char path[64];
 
 	memset(&j->shrink_err, 0, sizeof j->shrink_err);
-	snprintf(path, sizeof path, JOURNAL_DIR "/%08u.jnl", j->gone.number);
+	snprintf(path, sizeof path, JOURNAL_DIR "/%08u.jnl", j->removed_file.number);
 	j->shrink_status = j->disk->ops->unlink(j->disk, path, &j->shrink_err);
 	j->unlinked = !j->shrink_status;
 	if (j->unlinked)
@@ -364,17 +365,17 @@ static void shrink_done(struct disk_work *w)
 	if (j->unlinked) {
 		log_event(LOG_INFO, "journal_shrunk", "bytes=%" PRIu64 " max=%" PRIu64,
 			  ring_bytes(j), j->cfg.max_bytes);
-		j->disk->ops->close(j->gone.file);
-		free(j->gone.last);
+		j->disk->ops->close(j->removed_file.file);
+		free(j->removed_file.last_index);
 	} else {
 		/* The file still exists, so return it to the ring as the oldest one. */
 		log_event(LOG_WARN, "journal_shrink_failed", "reason=%s",
 			  log_quote(j->shrink_err.msg));
 		j->shrink_retry_us = clock_us(j->clock) + SHRINK_RETRY_US;
-		j->files[j->n_files++] = j->gone;
+		j->files[j->n_files++] = j->removed_file;
 		jring_count_free(j);
 	}
-	memset(&j->gone, 0, sizeof j->gone);
+	memset(&j->removed_file, 0, sizeof j->removed_file);
 	journal_flush(j);
 }
 
@@ -385,13 +386,13 @@ static void detach_file(struct journal *j, uint32_t i)
 	uint32_t s, last = j->n_files - 1;
 
 	for (s = 0; s < SHARDS_MAX; s++) {
-		if (f->use && f->last[s])
-			jindex_drop_below(&j->shards[s], f->last[s] + 1);
-		f->last[s] = 0;
+		if (f->file_seq && f->last_index[s])
+			jindex_drop_below(&j->shards[s], f->last_index[s] + 1);
+		f->last_index[s] = 0;
 		if (i != last)
-			jindex_moved(&j->shards[s], last, i);
+			jindex_renumber_file(&j->shards[s], last, i);
 	}
-	j->gone = *f;
+	j->removed_file = *f;
 	*f = j->files[last];
 	memset(&j->files[last], 0, sizeof j->files[last]);
 	j->n_files--;
@@ -406,14 +407,14 @@ void jring_shrink(struct journal *j)
 	uint32_t i = jring_oldest(j);
 
 	/* Recycling pauses during the removal, so the current file must be at least half empty. */
-	if (!j->marked || j->shrinking || j->growing || j->failed || j->closing || i == NONE ||
-	    left < j->cfg.max_bytes || j->n_files < 3 || j->n_free * 2 < j->n_files ||
+	if (!j->checkpointed || j->shrinking || j->growing || j->failed || j->closing ||
+	    i == NONE || left < j->cfg.max_bytes || j->n_files < 3 || j->n_free * 2 < j->n_files ||
 	    j->cur_off * 2 > j->cfg.file_size || clock_us(j->clock) < j->shrink_retry_us)
 		return;
-	j->marked = false;
+	j->checkpointed = false;
 	if (jring_next(j) != i)
 		return;
-	j->outgrown = left - j->cfg.max_bytes;
+	j->excess_bytes = left - j->cfg.max_bytes;
 	detach_file(j, i);
 	j->shrinking = true;
 	j->shrink = (struct disk_work){ .run = shrink_run, .done = shrink_done, .arg = j };
@@ -423,10 +424,10 @@ void jring_shrink(struct journal *j)
 /* Full journals can deadlock across nodes: each is pinned by entries that can commit only when
  * another full node accepts them. This is detected by a timeout and resolved by adding a file.
  * New client writes are already being rejected, but the queued entries must still fit. */
-void jring_outgrow(struct journal *j, uint64_t now_us)
+void jring_grow_if_stuck(struct journal *j, uint64_t now_us)
 {
 	bool full = (j->q_head && !j->writing && !j->growing && !j->shrinking) ||
-		    (j->refused_us && now_us - j->refused_us < RECENT_REJECTION_US);
+		    (j->rejected_us && now_us - j->rejected_us < RECENT_REJECTION_US);
 
 	if (!full) {
 		j->full_us = 0;
@@ -435,7 +436,7 @@ void jring_outgrow(struct journal *j, uint64_t now_us)
 	} else if (now_us - j->full_us >= FULL_US && !below_max(j) &&
 		   ring_bytes(j) < 2 * j->cfg.max_bytes + j->cfg.queue_bytes && j->cur != NONE &&
 		   jring_next(j) == NONE) {
-		j->outgrown = ring_bytes(j) + j->cfg.file_size - j->cfg.max_bytes;
+		j->excess_bytes = ring_bytes(j) + j->cfg.file_size - j->cfg.max_bytes;
 		j->full_us = 0;
 		log_event(LOG_WARN, "journal_over_limit", "bytes=%" PRIu64 " max=%" PRIu64,
 			  ring_bytes(j) + j->cfg.file_size, j->cfg.max_bytes);
@@ -443,7 +444,7 @@ void jring_outgrow(struct journal *j, uint64_t now_us)
 	}
 }
 
-void journal_limit(struct journal *j, uint64_t grow_bytes, bool accept_entries)
+void journal_set_disk_limits(struct journal *j, uint64_t grow_bytes, bool accept_entries)
 {
 	/* The file being preallocated is not yet fully reflected in the free space. */
 	if (j->growing)
@@ -453,18 +454,18 @@ void journal_limit(struct journal *j, uint64_t grow_bytes, bool accept_entries)
 	j->no_entries = !accept_entries;
 }
 
-uint64_t journal_grown(const struct journal *j)
+uint64_t journal_grown_bytes(const struct journal *j)
 {
 	return j->grown_bytes;
 }
 
-int jring_first(struct journal *j, struct err *e)
+int jring_create_first(struct journal *j, struct err *e)
 {
 	grow_run(&(struct disk_work){ .arg = j });
 	if (j->grow_status)
 		*e = j->grow_err;
 	else
-		files_add(j, j->grown);
-	j->grown = NULL;
+		files_add(j, j->new_file);
+	j->new_file = NULL;
 	return j->grow_status;
 }

@@ -62,7 +62,7 @@ static void add_batch(struct scan *sc, struct scanned_batch f)
 	sc->batches[sc->n++] = f;
 }
 
-static void add_record(struct scan *sc, const struct jr *r, uint64_t off)
+static void add_record(struct scan *sc, const struct journal_record *r, uint64_t off)
 {
 	if (sc->n_recs == sc->cap_recs) {
 		sc->cap_recs = sc->cap_recs ? 2 * sc->cap_recs : 1024;
@@ -82,17 +82,17 @@ static void add_record(struct scan *sc, const struct jr *r, uint64_t off)
 	};
 }
 
-static bool scan_records(struct scan *sc, const uint8_t *p, const struct jg_header *header,
+static bool scan_records(struct scan *sc, const uint8_t *p, const struct jb_header *header,
 			 uint64_t off)
 {
-	uint32_t at = JG_HEADER + (uint32_t)header->rows * JG_ROW;
+	uint32_t at = JB_HEADER + (uint32_t)header->rows * JB_ROW;
 	size_t before = sc->n_recs;
 	unsigned i;
 
 	for (i = 0; i < header->records; i++) {
-		struct jr r;
+		struct journal_record r;
 
-		if (jr_get(&r, p + at, header->length - at) || r.use != header->use) {
+		if (jr_get(&r, p + at, header->length - at) || r.file_seq != header->file_seq) {
 			sc->n_recs = before;
 			return false;
 		}
@@ -110,13 +110,13 @@ static void scan_batches(struct scan *sc, uint32_t file, const uint8_t *p, uint6
 	bool gap = false;
 	uint64_t gap_at = 0;
 
-	while (off + JG_HEADER <= size) {
-		struct jg_header header;
-		int rv = jg_get(&header, p + off, size - off);
+	while (off + JB_HEADER <= size) {
+		struct jb_header header;
+		int rv = jb_get(&header, p + off, size - off);
 		size_t rec = sc->n_recs;
 		bool ok;
 
-		if (rv || (file_seq && header.use != file_seq)) {
+		if (rv || (file_seq && header.file_seq != file_seq)) {
 			/* Either the data ends here, or this block is corrupt and a valid batch
 			 * follows. */
 			if (!gap)
@@ -126,16 +126,16 @@ static void scan_batches(struct scan *sc, uint32_t file, const uint8_t *p, uint6
 			continue;
 		}
 		if (!file_seq)
-			file_seq = header.use; /* Take it from the first valid batch. */
+			file_seq = header.file_seq; /* Take it from the first valid batch. */
 		if (gap)
-			add_batch(sc, (struct scanned_batch){ .number = header.group - 1,
+			add_batch(sc, (struct scanned_batch){ .number = header.number - 1,
 							      .file_seq = file_seq,
 							      .off = gap_at,
 							      .file = file,
 							      .unreadable = true });
 		gap = false;
 		ok = scan_records(sc, p + off, &header, off);
-		add_batch(sc, (struct scanned_batch){ .number = header.group,
+		add_batch(sc, (struct scanned_batch){ .number = header.number,
 						      .file_seq = file_seq,
 						      .off = off,
 						      .file = file,
@@ -167,12 +167,12 @@ static void load_header_shards(struct journal *j, const uint8_t *p, uint32_t n)
 		}
 		/* Compare generations first, because a new replica restarts at checkpoint index
 		 * 0. */
-		if (get_u32(q + 4) < s->incarnation)
+		if (get_u32(q + 4) < s->generation)
 			continue;
-		if (get_u32(q + 4) > s->incarnation || get_u64(q + 40) > s->mark_index) {
-			s->incarnation = get_u32(q + 4);
-			s->mark_index = get_u64(q + 40);
-			s->mark_term = get_u64(q + 48);
+		if (get_u32(q + 4) > s->generation || get_u64(q + 40) > s->checkpoint_index) {
+			s->generation = get_u32(q + 4);
+			s->checkpoint_index = get_u64(q + 40);
+			s->checkpoint_term = get_u64(q + 48);
 		}
 	}
 }
@@ -227,15 +227,15 @@ static int scan_file(struct scan *sc, uint32_t i)
 		}
 		load_header_shards(j, p, h.n_shards);
 	}
-	scan_batches(sc, i, p, size, h.use);
+	scan_batches(sc, i, p, size, h.file_seq);
 	/* A file is in use only if it has a batch; the first one is written together with the
 	 * header. */
-	f->use = sc->n > before ? sc->batches[sc->n - 1].file_seq : 0;
-	if (h.use >= j->next_use)
-		j->next_use = h.use + 1;
-	if (f->use >= j->next_use)
-		j->next_use = f->use + 1;
-	if (!rv || !f->use)
+	f->file_seq = sc->n > before ? sc->batches[sc->n - 1].file_seq : 0;
+	if (h.file_seq >= j->next_file_seq)
+		j->next_file_seq = h.file_seq + 1;
+	if (f->file_seq >= j->next_file_seq)
+		j->next_file_seq = f->file_seq + 1;
+	if (!rv || !f->file_seq)
 		return 0;
 	log_event(LOG_WARN, "journal_header_corrupt", "file=%08u", f->number);
 	sc->bad_headers += sc->n > before + 1;
@@ -270,17 +270,19 @@ static void mark_faulty(struct scan *sc, uint32_t shard, uint64_t last, const ch
 
 	if (batch && batch < sc->removed_at_batch[shard])
 		return;
-	if (last && last <= s->mark_index) {
+	if (last && last <= s->checkpoint_index) {
 		log_event(LOG_WARN, "journal_corrupt_harmless",
 			  "shard=%u batch=%" PRIu64 " checkpoint=%" PRIu64, shard, batch,
-			  s->mark_index);
+			  s->checkpoint_index);
 		return;
 	}
 	if (s->faulty)
 		return;
 	s->faulty = true;
-	snprintf(s->why, sizeof s->why, "journal: %s (batch %" PRIu64 ")", reason, batch);
-	log_event(LOG_ERROR, "journal_corrupt", "shard=%u reason=%s", shard, log_quote(s->why));
+	snprintf(s->fault_reason, sizeof s->fault_reason, "journal: %s (batch %" PRIu64 ")", reason,
+		 batch);
+	log_event(LOG_ERROR, "journal_corrupt", "shard=%u reason=%s", shard,
+		  log_quote(s->fault_reason));
 }
 
 static void mark_all_faulty(struct scan *sc, const char *reason, uint64_t batch)
@@ -293,16 +295,16 @@ static void mark_all_faulty(struct scan *sc, const char *reason, uint64_t batch)
 
 /* Uses the intact summary rows of a corrupt batch to find the affected shards. */
 static void mark_batch_shards_faulty(struct scan *sc, const uint8_t *p,
-				     const struct jg_header *header)
+				     const struct jb_header *header)
 {
 	unsigned i;
 
 	for (i = 0; i < header->rows; i++) {
-		const uint8_t *row = p + JG_HEADER + i * JG_ROW;
+		const uint8_t *row = p + JB_HEADER + i * JB_ROW;
 
 		if (get_u32(row) < SHARDS_MAX)
 			mark_faulty(sc, get_u32(row), get_u32(row + 4) ? get_u64(row + 8) : 0,
-				    "corrupt record", header->group);
+				    "corrupt record", header->number);
 	}
 }
 
@@ -314,7 +316,7 @@ static void replay_record(struct scan *sc, const struct scanned_record *r,
 	struct journal *j = sc->j;
 	struct jindex *x = &j->shards[r->shard];
 	bool newest = f->file_seq == sc->newest_file_seq;
-	struct jplace at = { r->term, r->off, f->file, r->len };
+	struct jlocation at = { r->term, r->off, f->file, r->len };
 
 	x->s.present = true;
 	switch (r->type) {
@@ -322,37 +324,37 @@ static void replay_record(struct scan *sc, const struct scanned_record *r,
 		jindex_append(x, r->index, &at);
 		if (newest)
 			sc->expected_last[r->shard] = r->index;
-		if (r->index > j->files[f->file].last[r->shard])
-			j->files[f->file].last[r->shard] = r->index;
+		if (r->index > j->files[f->file].last_index[r->shard])
+			j->files[f->file].last_index[r->shard] = r->index;
 		break;
 	case JR_VOTE:
 		if (r->len == 8)
 			jindex_vote(x, r->term, r->value);
 		break;
 	case JR_TRUNCATE:
-		journal_truncated(j, r->shard, r->index);
+		journal_apply_truncate(j, r->shard, r->index);
 		if (newest && sc->expected_last[r->shard] >= r->index)
 			sc->expected_last[r->shard] = r->index - 1;
 		break;
-	case JR_MARK:
-		if (r->index >= x->s.mark_index) {
-			x->s.mark_index = r->index;
-			x->s.mark_term = r->term;
+	case JR_CHECKPOINT:
+		if (r->index >= x->s.checkpoint_index) {
+			x->s.checkpoint_index = r->index;
+			x->s.checkpoint_term = r->term;
 		}
 		break;
 	case JR_INSTALL:
 		if (!r->index && f->number > sc->removed_at_batch[r->shard])
 			sc->removed_at_batch[r->shard] = f->number;
 		/* Skip an install that a later generation has superseded. */
-		if (r->len != 8 || r->value < x->s.incarnation || r->value > UINT32_MAX)
+		if (r->len != 8 || r->value < x->s.generation || r->value > UINT32_MAX)
 			break;
-		journal_installed(j, r->shard, (uint32_t)r->value, r->index, r->term);
+		journal_apply_install(j, r->shard, (uint32_t)r->value, r->index, r->term);
 		if (newest)
 			sc->expected_last[r->shard] = r->index;
 		break;
 	case JR_REPAIR:
-		if (r->len == 8 && r->value >= x->s.incarnation && r->value <= UINT32_MAX)
-			journal_repaired(j, r->shard, (uint32_t)r->value, r->index, r->term);
+		if (r->len == 8 && r->value >= x->s.generation && r->value <= UINT32_MAX)
+			journal_apply_repair(j, r->shard, (uint32_t)r->value, r->index, r->term);
 		break;
 	default:
 		break;
@@ -384,17 +386,17 @@ static int replay_batches(struct scan *sc, size_t n, bool checkpoints_only)
 
 	for (i = 0; i < n && !rv; i++) {
 		const struct scanned_batch *f = &sc->batches[i];
-		struct jg_header header;
+		struct jb_header header;
 
 		for (k = 0; k < f->n_recs; k++)
-			if (!checkpoints_only || sc->recs[f->rec + k].type == JR_MARK ||
+			if (!checkpoints_only || sc->recs[f->rec + k].type == JR_CHECKPOINT ||
 			    sc->recs[f->rec + k].type == JR_INSTALL ||
 			    sc->recs[f->rec + k].type == JR_REPAIR)
 				replay_record(sc, &sc->recs[f->rec + k], f);
 		if (checkpoints_only || !f->bad_record)
 			continue;
 		rv = read_batch(j, f, &b, sc->e);
-		if (!rv && !jg_get(&header, b.data, b.len))
+		if (!rv && !jb_get(&header, b.data, b.len))
 			mark_batch_shards_faulty(sc, b.data, &header);
 	}
 	buf_release(&b);
@@ -447,24 +449,24 @@ static void release_torn_files(struct scan *sc, size_t end)
 			if (sc->batches[k].file == sc->batches[i].file)
 				break;
 		if (k == end)
-			sc->j->files[sc->batches[i].file].use = 0;
+			sc->j->files[sc->batches[i].file].file_seq = 0;
 	}
 }
 
 /* Returns true if every entry in a batch is checkpointed or belongs to a removed replica. */
 static bool batch_is_checkpointed(const struct scan *sc, const uint8_t *p,
-				  const struct jg_header *header)
+				  const struct jb_header *header)
 {
 	const struct journal *j = sc->j;
 	unsigned i;
 
 	for (i = 0; i < header->rows; i++) {
-		const uint8_t *row = p + JG_HEADER + i * JG_ROW;
+		const uint8_t *row = p + JB_HEADER + i * JB_ROW;
 		uint32_t shard = get_u32(row);
 
 		if (shard < SHARDS_MAX && get_u32(row + 4) &&
-		    header->group >= sc->removed_at_batch[shard] &&
-		    get_u64(row + 8) > j->shards[shard].s.mark_index)
+		    header->number >= sc->removed_at_batch[shard] &&
+		    get_u64(row + 8) > j->shards[shard].s.checkpoint_index)
 			return false;
 	}
 	return true;
@@ -481,7 +483,7 @@ static void drop_file(struct scan *sc, uint32_t file, size_t *end)
 	}
 	sc->n = n;
 	*end -= cut;
-	sc->j->files[file].use = 0;
+	sc->j->files[file].file_seq = 0;
 }
 
 /* Determines whether torn writes explain the invalid data in the oldest file. There are two
@@ -506,7 +508,7 @@ static int oldest_is_torn(struct scan *sc, size_t end, bool *torn)
 
 	for (i = 0; i < end && !rv; i++) {
 		const struct scanned_batch *f = &sc->batches[i];
-		struct jg_header header;
+		struct jb_header header;
 
 		if (f->file != file)
 			continue;
@@ -516,7 +518,7 @@ static int oldest_is_torn(struct scan *sc, size_t end, bool *torn)
 		if (f->unreadable || !checkpointed)
 			continue;
 		rv = read_batch(j, f, &b, sc->e);
-		checkpointed = !rv && !jg_get(&header, b.data, b.len) &&
+		checkpointed = !rv && !jb_get(&header, b.data, b.len) &&
 			       batch_is_checkpointed(sc, b.data, &header);
 	}
 	buf_release(&b);
@@ -582,11 +584,11 @@ static int recover_log(struct scan *sc)
 			j->files[f->file].end = to;
 	}
 	/* Resume at the end of the log, reusing the position and number of any torn batch. */
-	j->next_group = 1;
+	j->next_batch = 1;
 	if (end) {
 		const struct scanned_batch *f = &sc->batches[end - 1];
 
-		j->next_group = f->number + 1;
+		j->next_batch = f->number + 1;
 		j->cur = f->file;
 		j->cur_off = f->off + jf_round(f->length);
 		/* The previous process may have crashed between write and sync. Its data is now
@@ -605,7 +607,8 @@ static void check_last_indexes(struct scan *sc)
 	for (i = 0; i < SHARDS_MAX; i++) {
 		struct journal_shard *s = &j->shards[i].s;
 
-		if (sc->expected_last[i] > s->last_index && sc->expected_last[i] > s->mark_index)
+		if (sc->expected_last[i] > s->last_index &&
+		    sc->expected_last[i] > s->checkpoint_index)
 			mark_faulty(sc, i, 0, "entries listed in a file header are missing", 0);
 	}
 }
@@ -634,7 +637,7 @@ static void on_dir_entry(void *arg, const char *name, bool is_dir)
 	}
 	f = &j->files[j->n_files++];
 	f->number = number;
-	f->last = xcalloc(SHARDS_MAX, sizeof *f->last);
+	f->last_index = xcalloc(SHARDS_MAX, sizeof *f->last_index);
 	if (number >= j->next_number)
 		j->next_number = number + 1;
 	snprintf(path, sizeof path, JOURNAL_DIR "/%08u.jnl", number);
@@ -653,11 +656,12 @@ static int load_expected_indexes(struct scan *sc)
 	int rv = 0;
 
 	for (i = 0; i < j->n_files; i++)
-		if (j->files[i].use && (best == UINT32_MAX || j->files[i].use > j->files[best].use))
+		if (j->files[i].file_seq &&
+		    (best == UINT32_MAX || j->files[i].file_seq > j->files[best].file_seq))
 			best = i;
 	if (best == UINT32_MAX)
 		return 0;
-	sc->newest_file_seq = j->files[best].use;
+	sc->newest_file_seq = j->files[best].file_seq;
 	p = xmalloc(JF_HEADER);
 	rv = j->disk->ops->pread(j->files[best].file, p, JF_HEADER, 0, &n_read, sc->e);
 	if (!rv && n_read == JF_HEADER && !jf_get_header(&h, p))
@@ -678,7 +682,7 @@ int journal_scan(struct journal *j, struct err *e)
 	uint32_t i;
 	int rv;
 
-	j->next_use = 1;
+	j->next_file_seq = 1;
 	rv = j->disk->ops->list(j->disk, JOURNAL_DIR, on_dir_entry, &l, e);
 	if (rv || l.rv)
 		return rv ? rv : l.rv;
@@ -686,11 +690,11 @@ int journal_scan(struct journal *j, struct err *e)
 	rv = j->disk->ops->fsync_dir(j->disk, JOURNAL_DIR, e);
 	for (i = 0; i < j->n_files && !rv; i++) {
 		rv = scan_file(&sc, i);
-		if (j->files[i].use >= j->next_use)
-			j->next_use = j->files[i].use + 1;
+		if (j->files[i].file_seq >= j->next_file_seq)
+			j->next_file_seq = j->files[i].file_seq + 1;
 	}
 	if (!rv && sc.bad_headers && sc.bad_headers == j->n_files)
-		rv = err_set(e, ERR_DAMAGED, "all %u journal file headers are corrupt",
+		rv = err_set(e, ERR_CORRUPT, "all %u journal file headers are corrupt",
 			     sc.bad_headers);
 	if (!rv)
 		rv = load_expected_indexes(&sc);

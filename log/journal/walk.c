@@ -20,27 +20,28 @@ struct walk {
 };
 
 static void walk_records(struct walk *w, struct journal_walk_event *ev, const uint8_t *p,
-			 const struct jg_header *batch)
+			 const struct jb_header *batch)
 {
-	uint32_t at = JG_HEADER + (uint32_t)batch->rows * JG_ROW;
+	uint32_t at = JB_HEADER + (uint32_t)batch->rows * JB_ROW;
 	uint64_t start = ev->offset;
 	unsigned i;
 
 	for (i = 0; i < batch->records; i++) {
-		struct jr r;
+		struct journal_record r;
 		int rv = jr_get(&r, p + at, batch->length - at);
 
 		ev->offset = start + at;
 		if (rv) {
 			/* The record's length cannot be trusted, so skip the rest of the batch. */
-			ev->what = JW_DAMAGE;
-			ev->damage = "a record's checksum does not match";
+			ev->kind = JW_CORRUPTION;
+			ev->corruption = "a record's checksum does not match";
 			w->cb(w->arg, ev);
 			break;
 		}
-		ev->what = JW_RECORD;
-		ev->damage = r.use == batch->use ? NULL :
-						   "the record has the wrong file sequence number";
+		ev->kind = JW_RECORD;
+		ev->corruption = r.file_seq == batch->file_seq ?
+					 NULL :
+					 "the record has the wrong file sequence number";
 		ev->shard = r.shard;
 		ev->type = r.type;
 		ev->term = r.term;
@@ -57,12 +58,14 @@ static void walk_batches(struct walk *w, const char *name, const uint8_t *p, uin
 {
 	uint64_t off = JF_HEADER, gap = 0;
 
-	while (off + JG_HEADER <= size) {
-		struct journal_walk_event ev = { .file = name, .use = file_seq, .offset = off };
-		struct jg_header batch;
-		int rv = jg_get(&batch, p + off, size - off);
+	while (off + JB_HEADER <= size) {
+		struct journal_walk_event ev = { .file = name,
+						 .file_seq = file_seq,
+						 .offset = off };
+		struct jb_header batch;
+		int rv = jb_get(&batch, p + off, size - off);
 
-		if (rv || (file_seq && batch.use != file_seq)) {
+		if (rv || (file_seq && batch.file_seq != file_seq)) {
 			/* Either the data ends here, or this block is corrupt and a valid batch
 			 * follows. */
 			if (!gap)
@@ -72,16 +75,16 @@ static void walk_batches(struct walk *w, const char *name, const uint8_t *p, uin
 		}
 		if (gap) {
 			ev.offset = gap;
-			ev.what = JW_DAMAGE;
-			ev.damage = "unreadable data before a valid batch";
+			ev.kind = JW_CORRUPTION;
+			ev.corruption = "unreadable data before a valid batch";
 			w->cb(w->arg, &ev);
 			ev.offset = off;
 			gap = 0;
 		}
-		file_seq = ev.use = batch.use;
-		ev.damage = NULL;
-		ev.what = JW_GROUP;
-		ev.group = batch.group;
+		file_seq = ev.file_seq = batch.file_seq;
+		ev.corruption = NULL;
+		ev.kind = JW_BATCH;
+		ev.batch = batch.number;
 		ev.len = batch.length;
 		w->cb(w->arg, &ev);
 		walk_records(w, &ev, p + off, &batch);
@@ -91,7 +94,7 @@ static void walk_batches(struct walk *w, const char *name, const uint8_t *p, uin
 
 static void walk_file(struct walk *w, const char *name)
 {
-	struct journal_walk_event ev = { .file = name, .what = JW_FILE };
+	struct journal_walk_event ev = { .file = name, .kind = JW_FILE };
 	struct jf_header h = { 0 };
 	struct disk_file *f;
 	uint64_t size;
@@ -114,16 +117,16 @@ static void walk_file(struct walk *w, const char *name)
 	w->disk->ops->close(f);
 	if (!w->rv) {
 		rv = jf_get_header(&h, p);
-		ev.use = h.use;
-		ev.group = h.last_group;
+		ev.file_seq = h.file_seq;
+		ev.batch = h.first_batch;
 		if (rv)
-			ev.damage = rv == ERR_VERSION ?
-					    "the format is newer than this program supports" :
-				    rv == ERR_FORMAT ? "no header: never used" :
-						       "the header's checksum does not match";
+			ev.corruption = rv == ERR_VERSION ?
+						"the format is newer than this program supports" :
+					rv == ERR_FORMAT ? "no header: never used" :
+							   "the header's checksum does not match";
 		w->cb(w->arg, &ev);
 		if (rv != ERR_VERSION)
-			walk_batches(w, name, p, size, h.use);
+			walk_batches(w, name, p, size, h.file_seq);
 	}
 	free(p);
 }

@@ -4,15 +4,15 @@
 #include "base/clock.h"
 
 enum { AT_REFERENCE = 16, AT_CEILING = 24, AT_FLOOR = 32 };
-static const struct seal format = { "QUIPUCK1", "clock file", 1 };
+static const struct checked_format format = { "QUIPUCK1", "clock file", 1 };
 
 void clock_file_encode(const struct clock_file *c, uint8_t out[CLOCK_FILE_SIZE])
 {
-	seal_begin(&format, format.version, out, CLOCK_FILE_SIZE);
+	checked_header_init(&format, format.version, out, CLOCK_FILE_SIZE);
 	put_u64(out + AT_REFERENCE, c->reference_ms);
 	put_u64(out + AT_CEILING, c->ceiling);
 	put_u64(out + AT_FLOOR, c->floor_ms);
-	seal_end(out, CLOCK_FILE_SIZE);
+	checked_header_finish(out, CLOCK_FILE_SIZE);
 }
 
 static uint64_t get_time(const uint8_t *p)
@@ -22,7 +22,7 @@ static uint64_t get_time(const uint8_t *p)
 
 int clock_file_decode(struct clock_file *c, const uint8_t *p, size_t n, struct err *e)
 {
-	int rv = seal_check(&format, p, n, CLOCK_FILE_SIZE, e);
+	int rv = checked_header_verify(&format, p, n, CLOCK_FILE_SIZE, e);
 
 	if (rv)
 		return rv;

@@ -19,29 +19,29 @@
 
 #define JOINED 1u
 
-static const struct seal format = { "QUIPUNM1", "node.meta file", NODEMETA_VERSION };
+static const struct checked_format format = { "QUIPUNM1", "node.meta file", NODEMETA_VERSION };
 
 void nodemeta_encode(const struct nodemeta *m, uint8_t out[NODEMETA_SIZE])
 {
 	uint32_t version = m->version ? m->version : NODEMETA_VERSION;
 
-	seal_begin(&format, version, out, NODEMETA_SIZE);
+	checked_header_init(&format, version, out, NODEMETA_SIZE);
 	put_u64(out + 16, m->node_id);
 	memcpy(out + 24, m->cluster_id, 16);
 	memcpy(out + 40, m->disk_id, 16);
 	if (version >= 2) {
 		put_u32(out + 56, m->joined ? JOINED : 0);
 		put_u32(out + 60, m->feature_level);
-		put_u64(out + 64, m->history_epoch);
-		put_u64(out + 72, m->founders);
+		put_u64(out + 64, m->cluster_epoch);
+		put_u64(out + 72, m->bootstrap_nodes);
 		put_u32(out + 80, m->shards);
 	}
-	seal_end(out, NODEMETA_SIZE);
+	checked_header_finish(out, NODEMETA_SIZE);
 }
 
 int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n, struct err *e)
 {
-	int rv = seal_check(&format, p, n, NODEMETA_SIZE, e);
+	int rv = checked_header_verify(&format, p, n, NODEMETA_SIZE, e);
 
 	if (rv)
 		return rv;
@@ -56,8 +56,8 @@ int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n, struct err *
 		return err_set(e, ERR_FORMAT, "unknown flags 0x%x", get_u32(p + 56));
 	m->joined = get_u32(p + 56) & JOINED;
 	m->feature_level = get_u32(p + 60);
-	m->history_epoch = get_u64(p + 64);
-	m->founders = get_u64(p + 72);
+	m->cluster_epoch = get_u64(p + 64);
+	m->bootstrap_nodes = get_u64(p + 72);
 	m->shards = get_u32(p + 80);
 	return 0;
 }
@@ -70,9 +70,9 @@ static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *
 	return nodemeta_decode(&m, p, n, e);
 }
 
-const struct twin_kind nodemeta_twin = { { "node.meta", "node.meta.2" },
-					 NODEMETA_SIZE,
-					 validate_copy };
+const struct mirrored_format nodemeta_format = { { "node.meta", "node.meta.2" },
+						 NODEMETA_SIZE,
+						 validate_copy };
 
 static void on_dir_entry(void *arg, const char *name, bool is_dir)
 {
@@ -82,7 +82,7 @@ static void on_dir_entry(void *arg, const char *name, bool is_dir)
 		*has_data = true;
 }
 
-int nodemeta_data(struct disk *disk, bool *has_data, struct err *e)
+int nodemeta_has_data(struct disk *disk, bool *has_data, struct err *e)
 {
 	*has_data = false;
 	return disk->ops->list(disk, "", on_dir_entry, has_data, e);
@@ -94,21 +94,21 @@ int nodemeta_save(struct disk *disk, struct nodemeta *m, struct err *e)
 
 	m->version = NODEMETA_VERSION;
 	nodemeta_encode(m, bytes);
-	return twin_write(&nodemeta_twin, disk, bytes, e);
+	return mirrored_write(&nodemeta_format, disk, bytes, e);
 }
 
 int nodemeta_read(struct disk *disk, struct nodemeta *m, struct err *e)
 {
-	struct twin t;
-	int rv = twin_read(&t, &nodemeta_twin, disk, e);
+	struct mirrored_file t;
+	int rv = mirrored_read(&t, &nodemeta_format, disk, e);
 
 	if (rv)
 		return rv;
 	if (t.best < 0)
 		return t.status[0] == ERR_NOT_FOUND && t.status[1] == ERR_NOT_FOUND ?
 			       err_set(e, ERR_NOT_FOUND, "node.meta does not exist") :
-			       err_set(e, ERR_DAMAGED, "no valid copy of node.meta exists");
-	AZ(nodemeta_decode(m, twin_best(&t), NODEMETA_SIZE, e));
+			       err_set(e, ERR_CORRUPT, "no valid copy of node.meta exists");
+	AZ(nodemeta_decode(m, mirrored_contents(&t), NODEMETA_SIZE, e));
 	return 0;
 }
 
@@ -116,23 +116,23 @@ int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand, bool
 		  struct err *e)
 {
 	struct nodemeta stored;
-	struct twin t;
+	struct mirrored_file t;
 	bool has_data;
 	int rv;
 
 	*created = false;
-	rv = twin_read(&t, &nodemeta_twin, disk, e);
+	rv = mirrored_read(&t, &nodemeta_format, disk, e);
 	if (rv)
 		return rv;
 	if (t.best < 0) {
-		rv = nodemeta_data(disk, &has_data, e);
+		rv = nodemeta_has_data(disk, &has_data, e);
 		if (rv)
 			return rv;
 		/* The second copy is written after the first is durable. If there is neither a
 		 * second copy nor data, the directory is new or its initialisation was
 		 * interrupted. */
 		if (has_data || t.status[1] != ERR_NOT_FOUND)
-			return err_set(e, ERR_DAMAGED,
+			return err_set(e, ERR_CORRUPT,
 				       "node.meta is %s, but the data directory has been used "
 				       "before; nothing was changed",
 				       t.status[0] == ERR_NOT_FOUND ? "missing" : "corrupt");
@@ -140,7 +140,7 @@ int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand, bool
 		*created = true;
 		return nodemeta_save(disk, m, e);
 	}
-	AZ(nodemeta_decode(&stored, twin_best(&t), NODEMETA_SIZE, e));
+	AZ(nodemeta_decode(&stored, mirrored_contents(&t), NODEMETA_SIZE, e));
 	if (stored.node_id != m->node_id)
 		return err_set(e, ERR_CONFIG,
 			       "the data directory belongs to node %" PRIu64
@@ -151,9 +151,9 @@ int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand, bool
 			       "the data directory belongs to another cluster; check "
 			       "node.cluster");
 	if (stored.version < 2) {
-		stored.founders = m->founders;
+		stored.bootstrap_nodes = m->bootstrap_nodes;
 		stored.shards = m->shards;
 	}
 	*m = stored;
-	return twin_mend(&t, e);
+	return mirrored_repair(&t, e);
 }

@@ -18,12 +18,12 @@ struct nodemeta {
 	 * nodemeta_save(), so that a downgrade remains possible. */
 	bool joined; /* The node joined an existing cluster. */
 	uint32_t feature_level;
-	uint64_t history_epoch;
-	uint64_t founders; /* Bitmap of the initial node IDs; 0 if `joined`. */
-	uint32_t shards;   /* Number of shards in the cluster; 0 if unknown. */
+	uint64_t cluster_epoch;
+	uint64_t bootstrap_nodes; /* Bitmap of the initial node IDs; 0 if `joined`. */
+	uint32_t shards;	  /* Number of shards in the cluster; 0 if unknown. */
 };
 
-extern const struct twin_kind nodemeta_twin;
+extern const struct mirrored_format nodemeta_format;
 
 void nodemeta_encode(const struct nodemeta *m, uint8_t out[NODEMETA_SIZE]);
 
@@ -36,17 +36,17 @@ int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n, struct err *
  * and cluster IDs, overwrites `m` with the stored values, and repairs an invalid copy. A
  * version 1 file leaves bootstrap_nodes and shards unchanged.
  *
- * Returns 0, ERR_CONFIG (different node or cluster), ERR_VERSION, ERR_DAMAGED (no valid copy in
+ * Returns 0, ERR_CONFIG (different node or cluster), ERR_VERSION, ERR_CORRUPT (no valid copy in
  * a used directory), or a disk error. */
 int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand, bool *created,
 		  struct err *e);
 
 /* Reads node.meta without checking its IDs or repairing it. Returns 0, ERR_NOT_FOUND,
- * ERR_DAMAGED (no valid copy), ERR_VERSION, or a disk error. */
+ * ERR_CORRUPT (no valid copy), ERR_VERSION, or a disk error. */
 int nodemeta_read(struct disk *disk, struct nodemeta *m, struct err *e);
 
 /* Sets *has_data if the data directory contains journal/ or shards/. */
-int nodemeta_data(struct disk *disk, bool *has_data, struct err *e);
+int nodemeta_has_data(struct disk *disk, bool *has_data, struct err *e);
 
 /* Durably writes both copies in the current format version. */
 int nodemeta_save(struct disk *disk, struct nodemeta *m, struct err *e);

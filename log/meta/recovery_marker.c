@@ -18,20 +18,21 @@
 #define KEPT_AT 96
 #define DISCARDED_AT 128
 
-static const struct seal format = { "QUIPURC1", "recovery marker file", RECOVERED_VERSION };
+static const struct checked_format format = { "QUIPURC1", "recovery marker file",
+					      RECOVERY_MARKER_VERSION };
 
-unsigned recovered_count(const uint8_t *bits)
+unsigned shard_bitmap_count(const uint8_t *bits)
 {
 	unsigned i, n = 0;
 
 	for (i = 0; i < SHARDS_MAX; i++)
-		n += recovered_bit(bits, i);
+		n += shard_bitmap_test(bits, i);
 	return n;
 }
 
-void recovered_encode(const struct recovered *r, uint8_t out[RECOVERED_SIZE])
+void recovery_marker_encode(const struct recovery_marker *r, uint8_t out[RECOVERY_MARKER_SIZE])
 {
-	seal_begin(&format, RECOVERED_VERSION, out, RECOVERED_SIZE);
+	checked_header_init(&format, RECOVERY_MARKER_VERSION, out, RECOVERY_MARKER_SIZE);
 	put_u64(out + 16, r->seq);
 	memcpy(out + 24, r->cluster_id, 16);
 	put_u64(out + 40, r->node_id);
@@ -41,23 +42,23 @@ void recovered_encode(const struct recovered *r, uint8_t out[RECOVERED_SIZE])
 	put_u64(out + 64, r->survivors);
 	put_u64(out + 72, r->marked);
 	put_u64(out + 80, r->time_ms);
-	memcpy(out + KEPT_AT, r->takes, RECOVERED_BITS);
-	memcpy(out + DISCARDED_AT, r->yields, RECOVERED_BITS);
-	seal_end(out, RECOVERED_SIZE);
+	memcpy(out + KEPT_AT, r->kept, SHARD_BITMAP_BYTES);
+	memcpy(out + DISCARDED_AT, r->discarded, SHARD_BITMAP_BYTES);
+	checked_header_finish(out, RECOVERY_MARKER_SIZE);
 }
 
-int recovered_decode(struct recovered *r, const uint8_t *p, size_t n, struct err *e)
+int recovery_marker_decode(struct recovery_marker *r, const uint8_t *p, size_t n, struct err *e)
 {
 	uint32_t phase, i;
-	int rv = seal_check(&format, p, n, RECOVERED_SIZE, e);
+	int rv = checked_header_verify(&format, p, n, RECOVERY_MARKER_SIZE, e);
 
 	memset(r, 0, sizeof *r);
 	if (rv)
 		return rv;
 	phase = get_u32(p + 48);
-	if (phase < RECOVERED_BEGUN || phase > RECOVERED_NOTED)
+	if (phase < RECOVERY_STARTED || phase > RECOVERY_ACKNOWLEDGED)
 		return err_set(e, ERR_FORMAT, "invalid recovery phase %u", phase);
-	r->phase = (enum recovered_phase)phase;
+	r->phase = (enum recovery_phase)phase;
 	r->seq = get_u64(p + 16);
 	memcpy(r->cluster_id, p + 24, 16);
 	r->node_id = get_u64(p + 40);
@@ -66,13 +67,13 @@ int recovered_decode(struct recovered *r, const uint8_t *p, size_t n, struct err
 	r->survivors = get_u64(p + 64);
 	r->marked = get_u64(p + 72);
 	r->time_ms = get_u64(p + 80);
-	memcpy(r->takes, p + KEPT_AT, RECOVERED_BITS);
-	memcpy(r->yields, p + DISCARDED_AT, RECOVERED_BITS);
+	memcpy(r->kept, p + KEPT_AT, SHARD_BITMAP_BYTES);
+	memcpy(r->discarded, p + DISCARDED_AT, SHARD_BITMAP_BYTES);
 	if (!r->seq || r->epoch < 2 || !r->dead || r->dead & r->survivors || r->marked & ~r->dead ||
 	    r->node_id < 1 || r->node_id > 63 || !(r->survivors >> r->node_id & 1))
 		return err_set(e, ERR_FORMAT, "invalid sequence number, cluster epoch or node set");
-	for (i = 0; i < RECOVERED_BITS; i++)
-		if (r->takes[i] & r->yields[i])
+	for (i = 0; i < SHARD_BITMAP_BYTES; i++)
+		if (r->kept[i] & r->discarded[i])
 			return err_set(e, ERR_FORMAT,
 				       "a shard is marked as both kept and discarded");
 	return 0;
@@ -80,31 +81,31 @@ int recovered_decode(struct recovered *r, const uint8_t *p, size_t n, struct err
 
 static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
-	struct recovered r;
-	int rv = recovered_decode(&r, p, n, e);
+	struct recovery_marker r;
+	int rv = recovery_marker_decode(&r, p, n, e);
 
 	*seq = r.seq;
 	return rv;
 }
 
-const struct twin_kind recovered_twin = { { "recovered", "recovered.2" },
-					  RECOVERED_SIZE,
-					  validate_copy };
+const struct mirrored_format recovery_marker_format = { { "recovered", "recovered.2" },
+							RECOVERY_MARKER_SIZE,
+							validate_copy };
 
-int recovered_save(struct disk *disk, struct recovered *r, struct err *e)
+int recovery_marker_save(struct disk *disk, struct recovery_marker *r, struct err *e)
 {
-	uint8_t bytes[RECOVERED_SIZE];
+	uint8_t bytes[RECOVERY_MARKER_SIZE];
 
 	r->seq++;
-	recovered_encode(r, bytes);
-	return twin_write(&recovered_twin, disk, bytes, e);
+	recovery_marker_encode(r, bytes);
+	return mirrored_write(&recovery_marker_format, disk, bytes, e);
 }
 
-int recovered_open(struct disk *disk, struct recovered *r, struct err *e)
+int recovery_marker_open(struct disk *disk, struct recovery_marker *r, struct err *e)
 {
-	struct recovered stored;
-	struct twin t;
-	int rv = twin_read(&t, &recovered_twin, disk, e);
+	struct recovery_marker stored;
+	struct mirrored_file t;
+	int rv = mirrored_read(&t, &recovery_marker_format, disk, e);
 
 	if (rv)
 		return rv;
@@ -112,20 +113,20 @@ int recovered_open(struct disk *disk, struct recovered *r, struct err *e)
 		/* The second copy is written after the first is durable. If it is missing, no
 		 * recovery has modified this directory. */
 		if (t.status[1] != ERR_NOT_FOUND)
-			return err_set(e, ERR_DAMAGED,
+			return err_set(e, ERR_CORRUPT,
 				       "cannot determine whether an unsafe recovery completed: "
 				       "no valid copy of the file `recovered` exists; nothing "
 				       "was changed");
 		r->seq = 0;
-		r->phase = RECOVERED_NONE;
+		r->phase = RECOVERY_NONE;
 		return 0;
 	}
-	AZ(recovered_decode(&stored, twin_best(&t), RECOVERED_SIZE, e));
+	AZ(recovery_marker_decode(&stored, mirrored_contents(&t), RECOVERY_MARKER_SIZE, e));
 	if (stored.node_id != r->node_id || memcmp(stored.cluster_id, r->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
 			       "the file `recovered` belongs to another cluster or node "
 			       "(its node ID is %" PRIu64 ")",
 			       stored.node_id);
 	*r = stored;
-	return twin_mend(&t, e);
+	return mirrored_repair(&t, e);
 }

@@ -13,22 +13,22 @@
 
 #include <stdbool.h>
 
-#define RECOVERED_SIZE 512u
-#define RECOVERED_VERSION 1
-#define RECOVERED_BITS (SHARDS_MAX / 8) /* Size of a shard bitmap. */
+#define RECOVERY_MARKER_SIZE 512u
+#define RECOVERY_MARKER_VERSION 1
+#define SHARD_BITMAP_BYTES (SHARDS_MAX / 8) /* Size of a shard bitmap. */
 
-enum recovered_phase {
-	RECOVERED_NONE = 0,  /* No marker exists. */
-	RECOVERED_BEGUN = 1, /* Planned, but not completed. */
-	RECOVERED_DONE = 2,  /* Completed. */
-	RECOVERED_NOTED = 3, /* Acknowledged by an operator. */
+enum recovery_phase {
+	RECOVERY_NONE = 0,	   /* No marker exists. */
+	RECOVERY_STARTED = 1,	   /* Planned, but not completed. */
+	RECOVERY_DONE = 2,	   /* Completed. */
+	RECOVERY_ACKNOWLEDGED = 3, /* Acknowledged by an operator. */
 };
 
-struct recovered {
+struct recovery_marker {
 	uint64_t seq;
 	uint64_t node_id;
 	uint8_t cluster_id[16];
-	enum recovered_phase phase;
+	enum recovery_phase phase;
 	uint32_t epoch;	    /* The new cluster epoch. */
 	uint64_t dead;	    /* Bitmap of the lost node IDs. */
 	uint64_t survivors; /* Bitmap of the nodes that took part. */
@@ -36,35 +36,35 @@ struct recovered {
 	uint64_t time_ms;   /* Unix time of the recovery. */
 	/* Shard bitmaps. kept: this node's replica becomes the only member of the Raft group.
 	 * discarded: another survivor has a longer log. */
-	uint8_t takes[RECOVERED_BITS], yields[RECOVERED_BITS];
+	uint8_t kept[SHARD_BITMAP_BYTES], discarded[SHARD_BITMAP_BYTES];
 };
 
-static inline bool recovered_bit(const uint8_t *bits, uint32_t shard)
+static inline bool shard_bitmap_test(const uint8_t *bits, uint32_t shard)
 {
 	return bits[shard / 8] >> shard % 8 & 1;
 }
-static inline void recovered_bit_set(uint8_t *bits, uint32_t shard)
+static inline void shard_bitmap_set(uint8_t *bits, uint32_t shard)
 {
 	bits[shard / 8] = (uint8_t)(bits[shard / 8] | 1u << shard % 8);
 }
 /* Returns the number of shards in a bitmap. */
-unsigned recovered_count(const uint8_t *bits);
+unsigned shard_bitmap_count(const uint8_t *bits);
 
-extern const struct twin_kind recovered_twin;
+extern const struct mirrored_format recovery_marker_format;
 
-void recovered_encode(const struct recovered *r, uint8_t out[RECOVERED_SIZE]);
+void recovery_marker_encode(const struct recovery_marker *r, uint8_t out[RECOVERY_MARKER_SIZE]);
 
 /* Returns 0, ERR_FORMAT, ERR_CHECKSUM, or ERR_VERSION for a newer format. */
-int recovered_decode(struct recovered *r, const uint8_t *p, size_t n, struct err *e);
+int recovery_marker_decode(struct recovery_marker *r, const uint8_t *p, size_t n, struct err *e);
 
 /* Loads the marker and repairs an invalid or outdated copy. The caller sets node_id and
  * cluster_id. If no marker exists, the phase is RECOVERY_NONE.
  *
- * Returns 0, ERR_CONFIG (different node or cluster), ERR_VERSION, ERR_DAMAGED (no valid copy),
+ * Returns 0, ERR_CONFIG (different node or cluster), ERR_VERSION, ERR_CORRUPT (no valid copy),
  * or a disk error. */
-int recovered_open(struct disk *disk, struct recovered *r, struct err *e);
+int recovery_marker_open(struct disk *disk, struct recovery_marker *r, struct err *e);
 
 /* Increments r->seq and durably writes both copies. Blocks. */
-int recovered_save(struct disk *disk, struct recovered *r, struct err *e);
+int recovery_marker_save(struct disk *disk, struct recovery_marker *r, struct err *e);
 
 #endif

@@ -19,54 +19,58 @@
 
 _Static_assert(SHARDS_AT + SHARDS_MAX * ROW_SIZE <= CHECKSUM_AT, "all shards must fit in the file");
 
-_Static_assert(REPLICAMETA_SIZE <= TWIN_SIZE_MAX, "the file must fit in a struct mirrored_file");
+_Static_assert(REPLICAMETA_SIZE <= MIRRORED_SIZE_MAX,
+	       "the file must fit in a struct mirrored_file");
 
-static const struct seal format = { "QUIPURP1", "replicas.meta file", REPLICAMETA_VERSION };
+static const struct checked_format format = { "QUIPURP1", "replicas.meta file",
+					      REPLICAMETA_VERSION };
 
 void replicameta_encode(const struct replicameta *m, uint8_t out[REPLICAMETA_SIZE])
 {
 	uint32_t i;
 
-	seal_begin(&format, 1, out, REPLICAMETA_SIZE);
-	put_u64(out + 16, m->generation);
+	checked_header_init(&format, 1, out, REPLICAMETA_SIZE);
+	put_u64(out + 16, m->seq);
 	memcpy(out + 24, m->cluster_id, 16);
 	put_u64(out + 40, m->node_id);
 	for (i = 0; i < SHARDS_MAX; i++) {
 		out[SHARDS_AT + i * ROW_SIZE] = (uint8_t)m->shard[i].state;
 		/* Version 2 keeps an older server from opening the replica and letting it vote. */
-		if (m->shard[i].state == REPLICA_FORGOT)
+		if (m->shard[i].state == REPLICA_STATE_LOST)
 			put_u32(out + 8, 2);
-		put_u32(out + SHARDS_AT + i * ROW_SIZE + 4, m->shard[i].damaged);
-		put_u64(out + SHARDS_AT + i * ROW_SIZE + 8, m->shard[i].life);
+		put_u32(out + SHARDS_AT + i * ROW_SIZE + 4, m->shard[i].corrupt_generation);
+		put_u64(out + SHARDS_AT + i * ROW_SIZE + 8, m->shard[i].replica_id);
 	}
-	seal_end(out, REPLICAMETA_SIZE);
+	checked_header_finish(out, REPLICAMETA_SIZE);
 }
 
 int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct err *e)
 {
 	uint32_t i;
-	int rv = seal_check(&format, p, n, REPLICAMETA_SIZE, e);
+	int rv = checked_header_verify(&format, p, n, REPLICAMETA_SIZE, e);
 
 	memset(m, 0, sizeof *m);
 	if (rv)
 		return rv;
-	m->generation = get_u64(p + 16);
+	m->seq = get_u64(p + 16);
 	memcpy(m->cluster_id, p + 24, 16);
 	m->node_id = get_u64(p + 40);
-	if (!m->generation)
+	if (!m->seq)
 		return err_set(e, ERR_FORMAT, "invalid sequence number 0");
 	for (i = 0; i < SHARDS_MAX; i++) {
 		uint8_t state = p[SHARDS_AT + i * ROW_SIZE];
 		uint64_t replica_id = get_u64(p + SHARDS_AT + i * ROW_SIZE + 8);
 
-		if (state > REPLICA_FORGOT || (state == REPLICA_FORGOT && get_u32(p + 8) < 2) ||
-		    (state != REPLICA_FORGOT && (state == REPLICA_HERE) != (replica_id != 0)))
+		if (state > REPLICA_STATE_LOST ||
+		    (state == REPLICA_STATE_LOST && get_u32(p + 8) < 2) ||
+		    (state != REPLICA_STATE_LOST &&
+		     (state == REPLICA_PRESENT) != (replica_id != 0)))
 			return err_set(e, ERR_FORMAT,
 				       "shard %u: invalid state %u for replica ID %016" PRIx64, i,
 				       state, replica_id);
 		m->shard[i].state = (enum replica_state)state;
-		m->shard[i].life = replica_id;
-		m->shard[i].damaged = get_u32(p + SHARDS_AT + i * ROW_SIZE + 4);
+		m->shard[i].replica_id = replica_id;
+		m->shard[i].corrupt_generation = get_u32(p + SHARDS_AT + i * ROW_SIZE + 4);
 	}
 	return 0;
 }
@@ -76,27 +80,27 @@ static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *
 	struct replicameta m;
 	int rv = replicameta_decode(&m, p, n, e);
 
-	*seq = m.generation;
+	*seq = m.seq;
 	return rv;
 }
 
-const struct twin_kind replicameta_twin = { { "replicas.meta", "replicas.meta.2" },
-					    REPLICAMETA_SIZE,
-					    validate_copy };
+const struct mirrored_format replicameta_format = { { "replicas.meta", "replicas.meta.2" },
+						    REPLICAMETA_SIZE,
+						    validate_copy };
 
 int replicameta_save(struct disk *disk, const struct replicameta *m, struct err *e)
 {
 	uint8_t bytes[REPLICAMETA_SIZE];
 
 	replicameta_encode(m, bytes);
-	return twin_write(&replicameta_twin, disk, bytes, e);
+	return mirrored_write(&replicameta_format, disk, bytes, e);
 }
 
 int replicameta_open(struct disk *disk, struct replicameta *m, struct err *e)
 {
 	struct replicameta stored;
-	struct twin t;
-	int rv = twin_read(&t, &replicameta_twin, disk, e);
+	struct mirrored_file t;
+	int rv = mirrored_read(&t, &replicameta_format, disk, e);
 
 	if (rv)
 		return rv;
@@ -104,19 +108,19 @@ int replicameta_open(struct disk *disk, struct replicameta *m, struct err *e)
 		/* The second copy is written after the first is durable. If it is missing, no
 		 * save has ever completed and the initial state applies. */
 		if (t.status[1] != ERR_NOT_FOUND)
-			return err_set(e, ERR_DAMAGED,
+			return err_set(e, ERR_CORRUPT,
 				       "no valid copy of replicas.meta exists; nothing was "
 				       "changed");
-		m->generation = 0;
+		m->seq = 0;
 		memset(m->shard, 0, sizeof m->shard);
 		return 0;
 	}
-	AZ(replicameta_decode(&stored, twin_best(&t), REPLICAMETA_SIZE, e));
+	AZ(replicameta_decode(&stored, mirrored_contents(&t), REPLICAMETA_SIZE, e));
 	if (stored.node_id != m->node_id || memcmp(stored.cluster_id, m->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
 			       "replicas.meta belongs to another cluster or node (its node "
 			       "ID is %" PRIu64 ")",
 			       stored.node_id);
 	*m = stored;
-	return twin_mend(&t, e);
+	return mirrored_repair(&t, e);
 }

@@ -11,28 +11,28 @@
 #define REPLICAMETA_VERSION 2 /* Version 1 is written unless a replica has lost state. */
 
 enum replica_state {
-	REPLICA_UNTOLD = 0, /* A bootstrap replica, or none on a node that joined. */
-	REPLICA_HERE = 1,   /* Created at run time, with a replica ID. */
-	REPLICA_ABSENT = 2, /* Removed; any remaining files must be deleted. */
+	REPLICA_INITIAL = 0, /* A bootstrap replica, or none on a node that joined. */
+	REPLICA_PRESENT = 1, /* Created at run time, with a replica ID. */
+	REPLICA_ABSENT = 2,  /* Removed; any remaining files must be deleted. */
 	/* Durable Raft state may be lost. The replica must not take part in Raft under this ID,
 	 * and waits to be replaced. */
-	REPLICA_FORGOT = 3,
+	REPLICA_STATE_LOST = 3,
 };
 
 struct replicameta {
-	uint64_t generation; /* The copy with the higher value wins; 0 if no file exists. */
+	uint64_t seq; /* The copy with the higher value wins; 0 if no file exists. */
 	uint64_t node_id;
 	uint8_t cluster_id[16];
 	struct {
 		enum replica_state state;
-		uint64_t life; /* Non-zero for a replica created at run time, otherwise 0. */
+		uint64_t replica_id; /* Non-zero for a replica created at run time, otherwise 0. */
 		/* The generation of a shard directory that was found corrupt and must not be
 		 * used again, or 0. Older versions ignore this field. */
-		uint32_t damaged;
+		uint32_t corrupt_generation;
 	} shard[SHARDS_MAX];
 };
 
-extern const struct twin_kind replicameta_twin;
+extern const struct mirrored_format replicameta_format;
 
 void replicameta_encode(const struct replicameta *m, uint8_t out[REPLICAMETA_SIZE]);
 
@@ -41,7 +41,7 @@ int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct
 
 /* Loads the file, if it exists, and repairs an invalid or outdated copy. The caller sets
  * node_id and cluster_id. Returns 0, ERR_CONFIG (different node or cluster), ERR_VERSION,
- * ERR_DAMAGED (no valid copy), or a disk error. */
+ * ERR_CORRUPT (no valid copy), or a disk error. */
 int replicameta_open(struct disk *disk, struct replicameta *m, struct err *e);
 
 /* Durably writes both copies; the caller increments m->seq first. Blocks, so use the helper

@@ -13,7 +13,7 @@
 
 /* ---- Compacting a frame ------------------------------------------------------------------ */
 
-void frame_rewriter_release(struct frame_rewriter *fr)
+void frame_compactor_release(struct frame_compactor *fr)
 {
 	free(fr->recs);
 	free(fr->leaves);
@@ -27,7 +27,7 @@ static bool is_dead(const uint8_t *dead, uint64_t i)
 	return dead[i / 8] >> i % 8 & 1;
 }
 
-int frame_rewrite(struct frame_rewriter *fr, struct buf *out, const struct frame *f,
+int frame_compact(struct frame_compactor *fr, struct buf *out, const struct frame *f,
 		  const uint8_t header[FRAME_HEADER], const struct buf *raw,
 		  const uint8_t prev_chain[SHA256_LEN], const uint8_t *dead, uint64_t first,
 		  struct frame *new_frame)
@@ -38,7 +38,7 @@ int frame_rewrite(struct frame_rewriter *fr, struct buf *out, const struct frame
 	uint32_t i;
 
 	if (!f->count || f->count > raw->len)
-		return ERR_DAMAGED;
+		return ERR_CORRUPT;
 	if (f->count > fr->cap) {
 		fr->cap = f->count;
 		fr->recs = xrealloc(fr->recs, fr->cap * sizeof *fr->recs);
@@ -50,32 +50,32 @@ int frame_rewrite(struct frame_rewriter *fr, struct buf *out, const struct frame
 		struct record *r = &fr->recs[i];
 
 		if (frame_next(&it, r) != 1)
-			return ERR_DAMAGED;
-		if (!(r->flags & RECORD_STUB) && is_dead(dead, first + i)) {
+			return ERR_CORRUPT;
+		if (!(r->flags & RECORD_REDACTED) && is_dead(dead, first + i)) {
 			uint8_t *content = fr->content + 32 * (size_t)i;
 
-			record_content(r, content);
-			r->flags |= RECORD_STUB;
-			r->content = content;
+			record_content_hash(r, content);
+			r->flags |= RECORD_REDACTED;
+			r->content_hash = content;
 		}
-		n_redacted += r->flags & RECORD_STUB;
+		n_redacted += r->flags & RECORD_REDACTED;
 	}
 	/* The Merkle root and chain hash are recomputed from the records, so comparing the new
 	 * header with the old one verifies them. */
 	*new_frame = (struct frame){ .term = f->term, .index = f->index, .base = f->base };
 	if (frame_next(&it, fr->recs) || fr->recs[0].lamport != f->lamport_first ||
 	    fr->recs[0].time_ms != f->time_ms)
-		return ERR_DAMAGED;
-	frame_body(&fr->raw, fr->recs, f->count, fr->leaves);
+		return ERR_CORRUPT;
+	frame_encode_body(&fr->raw, fr->recs, f->count, fr->leaves);
 	/* The body can grow, because a hash is longer than a very short payload and its nonce. */
 	if (fr->raw.len > FRAME_RAW_MAX)
 		return ERR_FULL;
 	frame_encode(out, new_frame, &fr->raw, fr->recs, f->count, fr->leaves, prev_chain);
 	if (memcmp(out->data + start + 32, header + 32, FRAME_HEADER - 32)) {
 		out->len = start;
-		return ERR_DAMAGED;
+		return ERR_CORRUPT;
 	}
-	fr->stubs += n_redacted;
+	fr->n_redacted += n_redacted;
 	return 0;
 }
 
@@ -83,28 +83,28 @@ int frame_rewrite(struct frame_rewriter *fr, struct buf *out, const struct frame
 
 enum phase { OPEN, COPY, INDEX, VERIFY, DONE };
 
-struct rewrite {
+struct compaction {
 	struct disk *disk;
-	struct rewrite_plan plan;
+	struct compaction_plan plan;
 	uint8_t *dead;
 	enum phase phase;
 	struct disk_file *old, *file;
-	struct segment_walk reader;
-	struct frame_rewriter fr;
-	struct segment_head header;
-	struct segment_foot footer; /* Read from the old file, then updated for the new one. */
+	struct frame_reader reader;
+	struct frame_compactor fr;
+	struct segment_header header;
+	struct segment_footer footer; /* Read from the old file, then updated for the new one. */
 	uint8_t chain[SHA256_LEN];
 	uint64_t next; /* Offset of the next record. */
 	uint32_t frames;
-	struct place *locations; /* Frame locations in the new file. */
+	struct frame_location *locations; /* Frame locations in the new file. */
 	uint32_t n_locations, cap_locations;
 	struct buf out;
-	struct rewrite_result res;
+	struct compaction_result res;
 };
 
-struct rewrite *rewrite_new(struct disk *disk, const struct rewrite_plan *p)
+struct compaction *compaction_new(struct disk *disk, const struct compaction_plan *p)
 {
-	struct rewrite *r = xcalloc(1, sizeof *r);
+	struct compaction *r = xcalloc(1, sizeof *r);
 	size_t n = (size_t)((p->end - p->base + 7) / 8);
 
 	AN(p->to > p->from);
@@ -116,9 +116,9 @@ struct rewrite *rewrite_new(struct disk *disk, const struct rewrite_plan *p)
 	return r;
 }
 
-static void files_close(struct rewrite *r)
+static void files_close(struct compaction *r)
 {
-	segment_walk_release(&r->reader);
+	frame_reader_release(&r->reader);
 	memset(&r->reader, 0, sizeof r->reader);
 	if (r->old)
 		r->disk->ops->close(r->old);
@@ -127,37 +127,37 @@ static void files_close(struct rewrite *r)
 	r->old = r->file = NULL;
 }
 
-void rewrite_free(struct rewrite *r)
+void compaction_free(struct compaction *r)
 {
 	if (!r)
 		return;
 	files_close(r);
-	frame_rewriter_release(&r->fr);
+	frame_compactor_release(&r->fr);
 	buf_release(&r->out);
 	free(r->locations);
 	free(r->dead);
 	free(r);
 }
 
-const struct rewrite_plan *rewrite_plan(const struct rewrite *r)
+const struct compaction_plan *compaction_plan(const struct compaction *r)
 {
 	return &r->plan;
 }
 
-void rewrite_result(const struct rewrite *r, struct rewrite_result *out)
+void compaction_result(const struct compaction *r, struct compaction_result *out)
 {
 	AN(r->phase == DONE);
 	*out = r->res;
 }
 
-static void format_path(const struct rewrite *r, uint32_t generation, const char *ext,
+static void format_path(const struct compaction *r, uint32_t generation, const char *ext,
 			char path[96])
 {
 	snprintf(path, 96, "%s/seg/%016" PRIx64 ".%u.%s", r->plan.dir, r->plan.base, generation,
 		 ext);
 }
 
-void rewrite_drop(struct rewrite *r)
+void compaction_discard(struct compaction *r)
 {
 	char path[96];
 
@@ -168,58 +168,58 @@ void rewrite_drop(struct rewrite *r)
 	r->disk->ops->unlink(r->disk, path, NULL);
 }
 
-static int corruption_error(const struct rewrite *r, uint32_t generation, uint64_t at,
+static int corruption_error(const struct compaction *r, uint32_t generation, uint64_t at,
 			    struct err *e)
 {
-	return err_set(e, ERR_DAMAGED,
+	return err_set(e, ERR_CORRUPT,
 		       "shard %u: segment %016" PRIx64 ".%u is corrupt at byte %" PRIu64,
 		       r->plan.shard, r->plan.base, generation, at);
 }
 
-static int write_output(struct rewrite *r, const void *p, size_t n, uint64_t off, struct err *e)
+static int write_output(struct compaction *r, const void *p, size_t n, uint64_t off, struct err *e)
 {
 	struct iovec iov = { (void *)(uintptr_t)p, n };
 
 	return r->disk->ops->pwritev(r->file, &iov, 1, off, e);
 }
 
-static int read_page(struct rewrite *r, struct disk_file *f, uint64_t off, uint8_t page[4096],
+static int read_page(struct compaction *r, struct disk_file *f, uint64_t off, uint8_t page[4096],
 		     struct err *e)
 {
 	size_t n_read;
 	int rv = r->disk->ops->pread(f, page, 4096, off, &n_read, e);
 
-	return rv ? rv : n_read == 4096 ? 0 : ERR_DAMAGED;
+	return rv ? rv : n_read == 4096 ? 0 : ERR_CORRUPT;
 }
 
 /* Reads the header and footer of a segment file and checks them against the plan. */
-static int read_header_and_footer(struct rewrite *r, struct disk_file *f, uint32_t generation,
-				  uint64_t bytes, struct segment_head *h,
-				  struct segment_foot *footer, struct err *e)
+static int read_header_and_footer(struct compaction *r, struct disk_file *f, uint32_t generation,
+				  uint64_t bytes, struct segment_header *h,
+				  struct segment_footer *footer, struct err *e)
 {
 	uint8_t page[4096];
 	int rv = read_page(r, f, 0, page, e);
 
-	if (!rv && segment_head_decode(h, page, NULL))
-		rv = ERR_DAMAGED;
+	if (!rv && segment_header_decode(h, page, NULL))
+		rv = ERR_CORRUPT;
 	if (!rv)
 		rv = read_page(r, f, bytes, page, e);
-	if (!rv && segment_foot_decode(footer, page, NULL))
-		rv = ERR_DAMAGED;
+	if (!rv && segment_footer_decode(footer, page, NULL))
+		rv = ERR_CORRUPT;
 	if (!rv && (h->generation != generation || footer->generation != generation ||
 		    h->shard != r->plan.shard || footer->shard != r->plan.shard ||
 		    h->base != r->plan.base || footer->base != r->plan.base ||
 		    footer->end != r->plan.end || footer->bytes != bytes ||
 		    memcmp(h->cluster_id, r->plan.cluster_id, 16)))
-		rv = ERR_DAMAGED;
-	return rv == ERR_DAMAGED ? corruption_error(r, generation, 0, e) : rv;
+		rv = ERR_CORRUPT;
+	return rv == ERR_CORRUPT ? corruption_error(r, generation, 0, e) : rv;
 }
 
-static int open_files(struct rewrite *r, struct err *e)
+static int open_files(struct compaction *r, struct err *e)
 {
 	const struct disk_ops *ops = r->disk->ops;
 	uint8_t page[SEGMENT_HEADER];
-	struct segment_head h;
+	struct segment_header h;
 	char path[96];
 	int rv;
 
@@ -240,27 +240,27 @@ static int open_files(struct rewrite *r, struct err *e)
 		return rv;
 	h = r->header;
 	h.generation = r->plan.to;
-	segment_head_encode(&h, page);
+	segment_header_encode(&h, page);
 	rv = write_output(r, page, sizeof page, 0, e);
 	r->res.bytes = SEGMENT_HEADER;
 	memcpy(r->chain, r->header.chain, 32);
 	r->next = r->plan.base;
-	segment_walk_init(&r->reader, r->disk, r->old, r->plan.bytes);
+	frame_reader_init(&r->reader, r->disk, r->old, r->plan.bytes);
 	r->phase = COPY;
 	return rv;
 }
 
-static void add_location(struct rewrite *r, const struct frame *f)
+static void add_location(struct compaction *r, const struct frame *f)
 {
 	if (r->n_locations == r->cap_locations) {
 		r->cap_locations = r->cap_locations ? 2 * r->cap_locations : 256;
 		r->locations = xrealloc(r->locations, r->cap_locations * sizeof *r->locations);
 	}
-	r->locations[r->n_locations++] = (struct place){ f->base, (uint32_t)r->res.bytes,
-							 f->count };
+	r->locations[r->n_locations++] = (struct frame_location){ f->base, (uint32_t)r->res.bytes,
+								  f->count };
 }
 
-static int copy_frames(struct rewrite *r, uint64_t budget, struct err *e)
+static int copy_frames(struct compaction *r, uint64_t budget, struct err *e)
 {
 	uint64_t until = r->reader.off + budget, start = r->res.bytes;
 	int rv;
@@ -271,11 +271,11 @@ static int copy_frames(struct rewrite *r, uint64_t budget, struct err *e)
 		struct frame f, new_frame;
 		const uint8_t *header;
 
-		rv = segment_walk_next(&r->reader, &f, &header, e);
+		rv = frame_reader_next(&r->reader, &f, &header, e);
 		if (rv == 1 && (f.base != r->next || f.count > r->plan.end - f.base))
-			rv = ERR_DAMAGED;
+			rv = ERR_CORRUPT;
 		if (rv == 1) {
-			rv = frame_rewrite(&r->fr, &r->out, &f, header, &r->reader.raw, r->chain,
+			rv = frame_compact(&r->fr, &r->out, &f, header, &r->reader.raw, r->chain,
 					   r->dead, f.base - r->plan.base, &new_frame);
 			if (rv == ERR_FULL)
 				return err_set(e, ERR_FULL,
@@ -284,7 +284,7 @@ static int copy_frames(struct rewrite *r, uint64_t budget, struct err *e)
 					       at);
 			rv = rv ? rv : 1;
 		}
-		if (rv == ERR_DAMAGED)
+		if (rv == ERR_CORRUPT)
 			return corruption_error(r, r->plan.from, at, e);
 		if (rv != 1)
 			break;
@@ -292,7 +292,7 @@ static int copy_frames(struct rewrite *r, uint64_t budget, struct err *e)
 		memcpy(r->chain, new_frame.chain, 32);
 		r->next += new_frame.count;
 		r->res.bytes += new_frame.length;
-		r->res.logical += FRAME_HEADER + new_frame.raw_len;
+		r->res.raw_bytes += FRAME_HEADER + new_frame.raw_len;
 		if (r->reader.off >= until) {
 			rv = 0;
 			break;
@@ -310,7 +310,7 @@ static int copy_frames(struct rewrite *r, uint64_t budget, struct err *e)
 
 /* Copies the old index with updated frame locations. If the old index is missing or invalid,
  * none is written; readers rebuild it on demand. */
-static int write_index(struct rewrite *r, struct err *e)
+static int write_index(struct compaction *r, struct err *e)
 {
 	const struct disk_ops *ops = r->disk->ops;
 	struct disk_file *f;
@@ -322,7 +322,7 @@ static int write_index(struct rewrite *r, struct err *e)
 	uint32_t i;
 	int rv;
 
-	r->footer.index_sum = 0;
+	r->footer.index_checksum = 0;
 	format_path(r, r->plan.from, "idx", path);
 	if (ops->open(r->disk, path, DISK_READ, &f, NULL))
 		return 0;
@@ -332,14 +332,14 @@ static int write_index(struct rewrite *r, struct err *e)
 	ops->close(f);
 	if (rv || n_read != size || index_open(&ir, in.data, n_read, NULL) ||
 	    ir.base != r->plan.base || ir.end != r->plan.end || ir.shard != r->plan.shard ||
-	    ir.n_places != r->n_locations)
+	    ir.n_locations != r->n_locations)
 		goto out;
-	index_head_put(&out, ir.shard, ir.base, ir.end, ir.n_places, ir.n_keys);
+	index_header_put(&out, ir.shard, ir.base, ir.end, ir.n_locations, ir.n_keys);
 	for (i = 0; i < r->n_locations; i++)
-		index_place_put(&out, &r->locations[i]);
+		index_location_put(&out, &r->locations[i]);
 	/* The key entries refer to frames by number, so they are copied unchanged. */
 	buf_put(&out, ir.p, (size_t)(ir.limit - ir.p));
-	r->footer.index_sum = index_end_put(&out);
+	r->footer.index_checksum = index_checksum_put(&out);
 	format_path(r, r->plan.to, "idx", path);
 	rv = ops->open(r->disk, path, DISK_WRITE | DISK_CREATE, &f, e);
 	if (!rv) {
@@ -359,7 +359,7 @@ out:
 }
 
 /* Writes the index and footer, syncs the new files, and starts the verification phase. */
-static int seal_output(struct rewrite *r, struct err *e)
+static int seal_output(struct compaction *r, struct err *e)
 {
 	uint8_t page[SEGMENT_FOOTER];
 	char dir[48];
@@ -369,8 +369,8 @@ static int seal_output(struct rewrite *r, struct err *e)
 		return rv;
 	r->footer.generation = r->plan.to;
 	r->footer.bytes = r->res.bytes;
-	r->footer.logical = r->res.logical;
-	segment_foot_encode(&r->footer, page);
+	r->footer.raw_bytes = r->res.raw_bytes;
+	segment_footer_encode(&r->footer, page);
 	rv = write_output(r, page, sizeof page, r->res.bytes, e);
 	if (!rv)
 		rv = r->disk->ops->fdatasync(r->file, e);
@@ -379,9 +379,9 @@ static int seal_output(struct rewrite *r, struct err *e)
 		rv = r->disk->ops->fsync_dir(r->disk, dir, e);
 	if (rv)
 		return rv;
-	r->res.stubs = r->fr.stubs;
-	segment_walk_release(&r->reader);
-	segment_walk_init(&r->reader, r->disk, r->file, r->res.bytes);
+	r->res.n_redacted = r->fr.n_redacted;
+	frame_reader_release(&r->reader);
+	frame_reader_init(&r->reader, r->disk, r->file, r->res.bytes);
 	memcpy(r->chain, r->header.chain, 32);
 	r->next = r->plan.base;
 	r->phase = VERIFY;
@@ -390,35 +390,35 @@ static int seal_output(struct rewrite *r, struct err *e)
 
 /* Checks the redactions, Merkle root and chain hash of a frame that was read back from the new
  * file. */
-static int verify_frame(struct rewrite *r, const struct frame *f, const uint8_t *header)
+static int verify_frame(struct compaction *r, const struct frame *f, const uint8_t *header)
 {
 	struct frame_iter it;
 	uint8_t root[32];
 	uint32_t i;
 
 	if (f->base != r->next || !f->count || f->count > r->fr.cap ||
-	    f->count > r->plan.end - f->base || !frame_follows(header, r->chain))
-		return ERR_DAMAGED;
+	    f->count > r->plan.end - f->base || !frame_verify_chain(header, r->chain))
+		return ERR_CORRUPT;
 	frame_iter_init(&it, f, &r->reader.raw);
 	for (i = 0; i < f->count; i++)
 		if (frame_next(&it, &r->fr.recs[i]) != 1 ||
 		    (is_dead(r->dead, f->base - r->plan.base + i) &&
-		     !(r->fr.recs[i].flags & RECORD_STUB)))
-			return ERR_DAMAGED;
-	frame_body(&r->fr.raw, r->fr.recs, f->count, r->fr.leaves);
+		     !(r->fr.recs[i].flags & RECORD_REDACTED)))
+			return ERR_CORRUPT;
+	frame_encode_body(&r->fr.raw, r->fr.recs, f->count, r->fr.leaves);
 	merkle_root(r->fr.leaves, f->count, root);
 	if (memcmp(root, f->root, 32))
-		return ERR_DAMAGED;
+		return ERR_CORRUPT;
 	memcpy(r->chain, f->chain, 32);
 	r->next += f->count;
 	return 0;
 }
 
-static int verify_frames(struct rewrite *r, uint64_t budget, struct err *e)
+static int verify_frames(struct compaction *r, uint64_t budget, struct err *e)
 {
 	uint64_t until = r->reader.off + budget;
-	struct segment_head h;
-	struct segment_foot f;
+	struct segment_header h;
+	struct segment_footer f;
 	int rv;
 
 	do {
@@ -426,10 +426,10 @@ static int verify_frames(struct rewrite *r, uint64_t budget, struct err *e)
 		const uint8_t *header;
 		struct frame fr;
 
-		rv = segment_walk_next(&r->reader, &fr, &header, e);
+		rv = frame_reader_next(&r->reader, &fr, &header, e);
 		if (rv == 1 && verify_frame(r, &fr, header))
-			rv = ERR_DAMAGED;
-		if (rv == ERR_DAMAGED)
+			rv = ERR_CORRUPT;
+		if (rv == ERR_CORRUPT)
 			return corruption_error(r, r->plan.to, at, e);
 		if (rv < 0)
 			return rv;
@@ -448,7 +448,7 @@ static int verify_frames(struct rewrite *r, uint64_t budget, struct err *e)
 	return 0;
 }
 
-int rewrite_step(struct rewrite *r, uint64_t budget, bool *done, struct err *e)
+int compaction_step(struct compaction *r, uint64_t budget, bool *done, struct err *e)
 {
 	int rv = 0;
 

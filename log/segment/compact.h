@@ -13,7 +13,7 @@
 #include "log/segment/frame.h"
 #include "log/segment/segment.h"
 
-struct rewrite_plan {
+struct compaction_plan {
 	char dir[32]; /* The shard's directory. */
 	uint8_t cluster_id[16];
 	uint32_t shard, from, to; /* `from` and `to` are the old and new generation. */
@@ -24,48 +24,48 @@ struct rewrite_plan {
 	const uint8_t *dead;
 };
 
-struct rewrite_result {
+struct compaction_result {
 	/* File size without the footer; uncompressed size of the frames. */
-	uint64_t bytes, logical;
-	uint64_t stubs; /* Redacted records in the new file. */
+	uint64_t bytes, raw_bytes;
+	uint64_t n_redacted; /* Redacted records in the new file. */
 };
 
 /* Reusable buffers for frame_compact(). Zero-initialise before use. */
-struct frame_rewriter {
+struct frame_compactor {
 	struct record *recs;
 	uint8_t *leaves, *content;
 	uint32_t cap;
 	struct buf raw;
-	uint64_t stubs; /* Running total. */
+	uint64_t n_redacted; /* Running total. */
 };
 
 /* Appends a copy of a frame to `out`, redacting record i if bit first + i of `dead` is set.
  * `header` and `raw` are the old header and uncompressed body, and prev_chain is the chain hash
  * before the frame.
  *
- * Returns 0, ERR_DAMAGED if the records do not match the header's hashes, or ERR_FULL if the
+ * Returns 0, ERR_CORRUPT if the records do not match the header's hashes, or ERR_FULL if the
  * new body would exceed FRAME_RAW_MAX. */
-int frame_rewrite(struct frame_rewriter *fr, struct buf *out, const struct frame *f,
+int frame_compact(struct frame_compactor *fr, struct buf *out, const struct frame *f,
 		  const uint8_t header[FRAME_HEADER], const struct buf *raw,
 		  const uint8_t prev_chain[SHA256_LEN], const uint8_t *dead, uint64_t first,
 		  struct frame *new_frame);
-void frame_rewriter_release(struct frame_rewriter *fr);
+void frame_compactor_release(struct frame_compactor *fr);
 
-struct rewrite;
+struct compaction;
 /* Creates a compaction. The plan and its bitmap are copied. */
-struct rewrite *rewrite_new(struct disk *disk, const struct rewrite_plan *p);
-void rewrite_free(struct rewrite *r);
-const struct rewrite_plan *rewrite_plan(const struct rewrite *r);
+struct compaction *compaction_new(struct disk *disk, const struct compaction_plan *p);
+void compaction_free(struct compaction *r);
+const struct compaction_plan *compaction_plan(const struct compaction *r);
 
 /* Processes about `budget` bytes. Sets *done once the new files are complete, verified and
  * durable.
  *
- * Returns 0, ERR_DAMAGED (either file is corrupt), ERR_FULL (see frame_compact()), ERR_NOSPACE
+ * Returns 0, ERR_CORRUPT (either file is corrupt), ERR_FULL (see frame_compact()), ERR_NOSPACE
  * (retry later), or a fatal disk error. */
-int rewrite_step(struct rewrite *r, uint64_t budget, bool *done, struct err *e);
-void rewrite_result(const struct rewrite *r, struct rewrite_result *out);
+int compaction_step(struct compaction *r, uint64_t budget, bool *done, struct err *e);
+void compaction_result(const struct compaction *r, struct compaction_result *out);
 
 /* Deletes the output files of a compaction that will not be committed. */
-void rewrite_drop(struct rewrite *r);
+void compaction_discard(struct compaction *r);
 
 #endif

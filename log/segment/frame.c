@@ -22,7 +22,7 @@ static void put_canonical(struct buf *b, const struct record *r, uint64_t time_m
 	uint8_t *p = buf_extend(b, 4);
 
 	p[0] = r->kind;
-	p[1] = r->flags & ~RECORD_STUB;
+	p[1] = r->flags & ~RECORD_REDACTED;
 	p[2] = r->cls;
 	p[3] = r->part;
 	buf_varint(b, r->time_ms - time_ms);
@@ -36,20 +36,20 @@ static void put_canonical(struct buf *b, const struct record *r, uint64_t time_m
 	buf_put(b, r->mid, 16);
 	buf_varint(b, r->msg_flags);
 	buf_varint(b, r->ttl);
-	if (r->flags & RECORD_HAS_ORIGIN) {
-		buf_varint(b, r->origin_shard);
-		buf_varint(b, r->origin_offset);
-		buf_varint(b, r->origin_lamport);
+	if (r->flags & RECORD_HAS_SOURCE) {
+		buf_varint(b, r->source_shard);
+		buf_varint(b, r->source_offset);
+		buf_varint(b, r->source_lamport);
 	}
 	buf_lv(b, r->headers, r->headers_len);
 }
 
-void record_content(const struct record *r, uint8_t out[SHA256_LEN])
+void record_content_hash(const struct record *r, uint8_t out[SHA256_LEN])
 {
 	struct hash_part content[] = { { r->nonce, 16 }, { r->payload, r->payload_len } };
 
-	if (r->flags & RECORD_STUB)
-		memcpy(out, r->content, SHA256_LEN);
+	if (r->flags & RECORD_REDACTED)
+		memcpy(out, r->content_hash, SHA256_LEN);
 	else
 		sha256_parts(content, 2, out);
 }
@@ -69,11 +69,11 @@ static bool has_same_content(const struct record *r, const struct record *previo
 {
 	return r->payload && r->payload == previous->payload &&
 	       r->payload_len == previous->payload_len &&
-	       !((r->flags | previous->flags) & RECORD_STUB) &&
+	       !((r->flags | previous->flags) & RECORD_REDACTED) &&
 	       !memcmp(r->nonce, previous->nonce, 16);
 }
 
-void frame_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves)
+void frame_encode_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves)
 {
 	uint64_t lamport = n ? recs[0].lamport : 0;
 	uint8_t content[SHA256_LEN];
@@ -89,11 +89,11 @@ void frame_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t 
 		start = raw->len;
 		put_canonical(raw, r, recs[0].time_ms, lamport);
 		if (!i || !has_same_content(r, &recs[i - 1]))
-			record_content(r, content);
+			record_content_hash(r, content);
 		leaf_hash(raw->data + start, raw->len - start, content, leaves + 32 * (size_t)i);
-		if (r->flags & RECORD_STUB) {
-			raw->data[start + 1] |= RECORD_STUB;
-			buf_put(raw, r->content, SHA256_LEN);
+		if (r->flags & RECORD_REDACTED) {
+			raw->data[start + 1] |= RECORD_REDACTED;
+			buf_put(raw, r->content_hash, SHA256_LEN);
 		} else {
 			buf_put(raw, r->nonce, 16);
 			buf_lv(raw, r->payload, r->payload_len);
@@ -131,11 +131,11 @@ int frame_next(struct frame_iter *it, struct record *r)
 	size_t n;
 
 	if (it->i == it->f->count)
-		return it->p == it->end ? 0 : ERR_DAMAGED;
+		return it->p == it->end ? 0 : ERR_CORRUPT;
 	len = cursor_u32(&all);
 	p = cursor_bytes(&all, len);
 	if (!p)
-		return ERR_DAMAGED;
+		return ERR_CORRUPT;
 	c = cursor_of(p, len);
 	r->kind = cursor_u8(&c);
 	r->flags = cursor_u8(&c);
@@ -154,24 +154,24 @@ int frame_next(struct frame_iter *it, struct record *r)
 		memcpy(r->mid, p, 16);
 	r->msg_flags = read_varint32(&c);
 	r->ttl = read_varint32(&c);
-	r->origin_shard = 0;
-	r->origin_offset = r->origin_lamport = 0;
-	if (r->flags & RECORD_HAS_ORIGIN) {
-		r->origin_shard = read_varint32(&c);
-		r->origin_offset = cursor_varint(&c);
-		r->origin_lamport = cursor_varint(&c);
+	r->source_shard = 0;
+	r->source_offset = r->source_lamport = 0;
+	if (r->flags & RECORD_HAS_SOURCE) {
+		r->source_shard = read_varint32(&c);
+		r->source_offset = cursor_varint(&c);
+		r->source_lamport = cursor_varint(&c);
 	}
 	r->headers = cursor_lv(&c, RECORD_HEADERS_MAX, &n);
 	r->headers_len = (uint32_t)n;
-	if (r->flags & RECORD_STUB) {
-		if (!(it->f->flags & FRAME_STUBS))
-			return ERR_DAMAGED;
-		r->content = cursor_bytes(&c, SHA256_LEN);
+	if (r->flags & RECORD_REDACTED) {
+		if (!(it->f->flags & FRAME_HAS_REDACTED))
+			return ERR_CORRUPT;
+		r->content_hash = cursor_bytes(&c, SHA256_LEN);
 		memset(r->nonce, 0, 16);
 		r->payload = NULL;
 		r->payload_len = 0;
 	} else {
-		r->content = NULL;
+		r->content_hash = NULL;
 		p = cursor_bytes(&c, 16);
 		if (p)
 			memcpy(r->nonce, p, 16);
@@ -179,7 +179,7 @@ int frame_next(struct frame_iter *it, struct record *r)
 		r->payload_len = (uint32_t)n;
 	}
 	if (!cursor_done(&c))
-		return ERR_DAMAGED;
+		return ERR_CORRUPT;
 	r->offset = it->f->base + it->i;
 	it->lamport = r->lamport;
 	it->p = all.p;
@@ -209,8 +209,8 @@ void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 
 	AN(n && raw->len <= FRAME_RAW_MAX);
 	for (i = 0; i < n; i++)
-		if (recs[i].flags & RECORD_STUB)
-			flags = FRAME_STUBS;
+		if (recs[i].flags & RECORD_REDACTED)
+			flags = FRAME_HAS_REDACTED;
 	memset(p, 0, FRAME_HEADER);
 	f->raw_len = f->stored_len = (uint32_t)raw->len;
 	f->flags = flags;
@@ -260,7 +260,7 @@ void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 	put_u32(p + 4, (uint32_t)xxh3(p + 8, FRAME_HEADER - 8));
 }
 
-int frame_header(struct frame *f, const uint8_t *p, size_t avail)
+int frame_decode_header(struct frame *f, const uint8_t *p, size_t avail)
 {
 	if (avail < FRAME_HEADER || memcmp(p, "QFR1", 4))
 		return ERR_FORMAT;
@@ -280,7 +280,7 @@ int frame_header(struct frame *f, const uint8_t *p, size_t avail)
 	memcpy(f->root, p + 88, 32);
 	memcpy(f->chain, p + 120, 32);
 	if (get_u16(p + 12) != FRAME_HEADER || f->raw_len > FRAME_RAW_MAX ||
-	    f->stored_len > f->raw_len || (f->flags & ~(FRAME_LZ4 | FRAME_STUBS)) ||
+	    f->stored_len > f->raw_len || (f->flags & ~(FRAME_LZ4 | FRAME_HAS_REDACTED)) ||
 	    f->length != ((FRAME_HEADER + f->stored_len + 7) & ~7u))
 		return ERR_CHECKSUM;
 	return 0;
@@ -305,7 +305,7 @@ int frame_unpack(const struct frame *f, const uint8_t *p, struct buf *raw)
 	return 0;
 }
 
-bool frame_follows(const uint8_t *header, const uint8_t chain[SHA256_LEN])
+bool frame_verify_chain(const uint8_t *header, const uint8_t chain[SHA256_LEN])
 {
 	struct hash_part chain_input[] = { { chain, 32 }, { header + 32, 88 } };
 	uint8_t expected[32];

@@ -12,8 +12,8 @@
 #include <stdbool.h>
 
 #define FRAME_HEADER 152u
-#define FRAME_LZ4 1u   /* Flag: the body is LZ4-compressed. */
-#define FRAME_STUBS 2u /* Flag: some records are redacted. */
+#define FRAME_LZ4 1u	      /* Flag: the body is LZ4-compressed. */
+#define FRAME_HAS_REDACTED 2u /* Flag: some records are redacted. */
 
 struct frame {
 	uint32_t length; /* Size on disk: header, body and padding to a multiple of 8. */
@@ -26,11 +26,11 @@ struct frame {
 };
 
 /* Computes SHA-256(nonce | payload), or copies the stored hash of a redacted record. */
-void record_content(const struct record *r, uint8_t out[SHA256_LEN]);
+void record_content_hash(const struct record *r, uint8_t out[SHA256_LEN]);
 
 /* Replaces `raw` with the uncompressed encoding of n records, and writes their 32-byte leaf
  * hashes to `leaves`. */
-void frame_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves);
+void frame_encode_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves);
 
 /* Appends a frame to `out`, given the results of frame_encode_body() and the previous chain
  * hash. The caller sets f->term, f->index and f->base; the other fields are filled in. Requires
@@ -40,14 +40,14 @@ void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 		  const uint8_t chain[SHA256_LEN]);
 
 /* Decodes and verifies a frame header. Returns 0, ERR_FORMAT or ERR_CHECKSUM. */
-int frame_header(struct frame *f, const uint8_t *p, size_t avail);
+int frame_decode_header(struct frame *f, const uint8_t *p, size_t avail);
 
 /* Verifies the body of the complete frame at `p` and decompresses it into `raw`. Returns 0 or
  * ERR_CHECKSUM. */
 int frame_unpack(const struct frame *f, const uint8_t *p, struct buf *raw);
 
 /* Returns true if the frame's chain hash is correct, given the previous one in `chain`. */
-bool frame_follows(const uint8_t *header, const uint8_t chain[SHA256_LEN]);
+bool frame_verify_chain(const uint8_t *header, const uint8_t chain[SHA256_LEN]);
 
 /* Iterates over the records of an uncompressed body. The records point into the body. */
 struct frame_iter {
@@ -58,7 +58,7 @@ struct frame_iter {
 };
 void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct buf *raw);
 
-/* Returns 1 with the next record in *r, 0 at the end, or ERR_DAMAGED. */
+/* Returns 1 with the next record in *r, 0 at the end, or ERR_CORRUPT. */
 int frame_next(struct frame_iter *it, struct record *r);
 
 /* Computes the hash of an interior Merkle node. */

@@ -4,58 +4,60 @@
 
 #define READ_CHUNK (1u << 20)
 
-void segment_walk_init(struct segment_walk *w, struct disk *disk, struct disk_file *file,
+void frame_reader_init(struct frame_reader *w, struct disk *disk, struct disk_file *file,
 		       uint64_t end)
 {
-	*w = (struct segment_walk){
-		.disk = disk, .file = file, .off = SEGMENT_HEADER, .at = SEGMENT_HEADER, .end = end
-	};
+	*w = (struct frame_reader){ .disk = disk,
+				    .file = file,
+				    .off = SEGMENT_HEADER,
+				    .buffer_off = SEGMENT_HEADER,
+				    .end = end };
 }
 
-void segment_walk_release(struct segment_walk *w)
+void frame_reader_release(struct frame_reader *w)
 {
 	buf_release(&w->in);
 	buf_release(&w->raw);
 }
 
 /* Discards the consumed input and reads the next chunk. */
-static int refill_buffer(struct segment_walk *w, struct err *e)
+static int refill_buffer(struct frame_reader *w, struct err *e)
 {
 	uint64_t left;
 	size_t to_read = READ_CHUNK, n_read = 0;
 	int rv;
 
-	buf_consume(&w->in, (size_t)(w->off - w->at));
-	w->at = w->off;
-	left = w->end - w->at - w->in.len;
+	buf_consume(&w->in, (size_t)(w->off - w->buffer_off));
+	w->buffer_off = w->off;
+	left = w->end - w->buffer_off - w->in.len;
 	if (to_read > left)
 		to_read = (size_t)left;
-	rv = w->disk->ops->pread(w->file, buf_reserve(&w->in, to_read), to_read, w->at + w->in.len,
-				 &n_read, e);
+	rv = w->disk->ops->pread(w->file, buf_reserve(&w->in, to_read), to_read,
+				 w->buffer_off + w->in.len, &n_read, e);
 	w->in.len += n_read;
-	return rv ? rv : n_read ? 0 : ERR_DAMAGED;
+	return rv ? rv : n_read ? 0 : ERR_CORRUPT;
 }
 
-int segment_walk_next(struct segment_walk *w, struct frame *f, const uint8_t **header,
+int frame_reader_next(struct frame_reader *w, struct frame *f, const uint8_t **header,
 		      struct err *e)
 {
 	if (w->off >= w->end)
-		return w->off == w->end ? 0 : ERR_DAMAGED;
+		return w->off == w->end ? 0 : ERR_CORRUPT;
 	for (;;) {
-		size_t buffered = w->in.len - (size_t)(w->off - w->at);
-		const uint8_t *p = buffered ? w->in.data + (w->off - w->at) : NULL;
-		int rv = buffered < FRAME_HEADER ? ERR_AGAIN : frame_header(f, p, buffered);
+		size_t buffered = w->in.len - (size_t)(w->off - w->buffer_off);
+		const uint8_t *p = buffered ? w->in.data + (w->off - w->buffer_off) : NULL;
+		int rv = buffered < FRAME_HEADER ? ERR_AGAIN : frame_decode_header(f, p, buffered);
 
 		if (!rv && f->length > buffered)
 			rv = ERR_AGAIN;
-		if (rv == ERR_AGAIN && w->at + w->in.len < w->end) {
+		if (rv == ERR_AGAIN && w->buffer_off + w->in.len < w->end) {
 			rv = refill_buffer(w, e);
 			if (rv)
 				return rv;
 			continue;
 		}
 		if (rv || frame_unpack(f, p, &w->raw))
-			return ERR_DAMAGED;
+			return ERR_CORRUPT;
 		*header = p;
 		w->off += f->length;
 		return 1;

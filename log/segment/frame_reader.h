@@ -6,23 +6,23 @@
 #include "log/disk.h"
 #include "log/segment/frame.h"
 
-struct segment_walk {
+struct frame_reader {
 	struct disk *disk;
 	struct disk_file *file; /* Owned by the caller. */
 	uint64_t off, end;	/* File offsets of the next frame and of the end of the last one. */
-	uint64_t at;		/* File offset of the first byte of `in`. */
+	uint64_t buffer_off;	/* File offset of the first byte of `in`. */
 	struct buf in, raw;
 };
 /* Starts at the first frame. `end` is the file size without the footer. The reader must be
  * released even after an error. */
-void segment_walk_init(struct segment_walk *w, struct disk *disk, struct disk_file *file,
+void frame_reader_init(struct frame_reader *w, struct disk *disk, struct disk_file *file,
 		       uint64_t end);
-void segment_walk_release(struct segment_walk *w);
+void frame_reader_release(struct frame_reader *w);
 
 /* Returns 1 with the next frame in *f, its encoded header in *header and its uncompressed body
  * in w->raw, valid until the next call. Otherwise returns 0 at the end, a read error, or
- * ERR_DAMAGED. For ERR_DAMAGED, `e` is not set and w->off locates the corrupt frame. */
-int segment_walk_next(struct segment_walk *w, struct frame *f, const uint8_t **header,
+ * ERR_CORRUPT. For ERR_CORRUPT, `e` is not set and w->off locates the corrupt frame. */
+int frame_reader_next(struct frame_reader *w, struct frame *f, const uint8_t **header,
 		      struct err *e);
 
 #endif

@@ -7,18 +7,18 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct survey {
+struct segment_scanner {
 	struct disk *disk;
 	struct disk_file *file;
-	struct segment_walk reader;
-	struct survey_fact *summaries;
+	struct frame_reader reader;
+	struct record_summary *summaries;
 	unsigned n, cap;
 };
 
-int survey_open(struct survey **out, struct disk *disk, const char *path, uint64_t bytes,
-		struct err *e)
+int segment_scanner_open(struct segment_scanner **out, struct disk *disk, const char *path,
+			 uint64_t bytes, struct err *e)
 {
-	struct survey *s = xcalloc(1, sizeof *s);
+	struct segment_scanner *s = xcalloc(1, sizeof *s);
 	int rv = disk->ops->open(disk, path, DISK_READ, &s->file, e);
 
 	if (rv) {
@@ -26,53 +26,53 @@ int survey_open(struct survey **out, struct disk *disk, const char *path, uint64
 		return rv;
 	}
 	s->disk = disk;
-	segment_walk_init(&s->reader, disk, s->file, bytes);
+	frame_reader_init(&s->reader, disk, s->file, bytes);
 	*out = s;
 	return 0;
 }
 
-void survey_free(struct survey *s)
+void segment_scanner_free(struct segment_scanner *s)
 {
 	if (!s)
 		return;
-	segment_walk_release(&s->reader);
+	frame_reader_release(&s->reader);
 	s->disk->ops->close(s->file);
 	free(s->summaries);
 	free(s);
 }
 
-static void add_summary(struct survey *s, const struct record *r)
+static void add_summary(struct segment_scanner *s, const struct record *r)
 {
-	struct survey_fact *f;
+	struct record_summary *f;
 
 	if (s->n == s->cap) {
 		s->cap = s->cap ? 2 * s->cap : 1024;
 		s->summaries = xrealloc(s->summaries, s->cap * sizeof *s->summaries);
 	}
 	f = &s->summaries[s->n++];
-	*f = (struct survey_fact){
+	*f = (struct record_summary){
 		.offset = r->offset,
 		.key = r->key,
 		.n = r->n,
 		.time_ms = r->time_ms,
 		.sender = r->sender,
 		.seq = r->seq,
-		.lamport = r->flags & RECORD_HAS_ORIGIN ? r->origin_lamport : r->lamport,
+		.lamport = r->flags & RECORD_HAS_SOURCE ? r->source_lamport : r->lamport,
 		.stamp = r->lamport,
 		.device = r->device,
 		.ttl = r->ttl,
-		.content = 16 + r->payload_len,
+		.content_bytes = 16 + r->payload_len,
 		.kind = r->kind,
 		.part = r->part,
-		.stub = r->flags & RECORD_STUB,
+		.redacted = r->flags & RECORD_REDACTED,
 	};
 	memcpy(f->mid, r->mid, 16);
-	if (f->stub)
-		f->content = 0;
+	if (f->redacted)
+		f->content_bytes = 0;
 }
 
-int survey_step(struct survey *s, uint64_t budget, const struct survey_fact **summaries,
-		unsigned *n, struct err *e)
+int segment_scanner_step(struct segment_scanner *s, uint64_t budget,
+			 const struct record_summary **summaries, unsigned *n, struct err *e)
 {
 	uint64_t until = s->reader.off + budget, at;
 	int rv;
@@ -85,7 +85,7 @@ int survey_step(struct survey *s, uint64_t budget, const struct survey_fact **su
 		struct frame f;
 
 		at = s->reader.off;
-		rv = segment_walk_next(&s->reader, &f, &header, e);
+		rv = frame_reader_next(&s->reader, &f, &header, e);
 		if (rv == 1) {
 			int status;
 
@@ -93,12 +93,12 @@ int survey_step(struct survey *s, uint64_t budget, const struct survey_fact **su
 			while ((status = frame_next(&it, &r)) == 1)
 				add_summary(s, &r);
 			if (status)
-				rv = ERR_DAMAGED;
+				rv = ERR_CORRUPT;
 		}
 	} while (rv == 1 && s->reader.off < until);
 	*summaries = s->summaries;
 	*n = s->n;
-	if (rv == ERR_DAMAGED)
-		return err_set(e, ERR_DAMAGED, "the segment is corrupt at byte %" PRIu64, at);
+	if (rv == ERR_CORRUPT)
+		return err_set(e, ERR_CORRUPT, "the segment is corrupt at byte %" PRIu64, at);
 	return rv < 0 ? rv : 0;
 }

@@ -6,27 +6,27 @@
 #include "log/disk.h"
 #include "log/record.h"
 
-struct survey_fact {
+struct record_summary {
 	uint64_t offset, key, n, time_ms, sender, seq;
 	/* Lamport timestamps: as acknowledged to the sender, and in this shard. */
 	uint64_t lamport, stamp;
-	uint32_t device, ttl; /* The TTL is in seconds; 0 selects the default. */
-	uint32_t content;     /* Size of the nonce and payload; 0 if redacted. */
+	uint32_t device, ttl;	/* The TTL is in seconds; 0 selects the default. */
+	uint32_t content_bytes; /* Size of the nonce and payload; 0 if redacted. */
 	uint8_t kind, part, mid[16];
-	bool stub;
+	bool redacted;
 };
-#define SURVEY_STUB_BYTES 32u /* Size of the hash that replaces redacted content. */
+#define REDACTED_CONTENT_BYTES 32u /* Size of the hash that replaces redacted content. */
 
-struct survey;
+struct segment_scanner;
 /* Opens a segment file for scanning. `bytes` is its size without the footer. Returns 0 or a
  * disk error. */
-int survey_open(struct survey **out, struct disk *disk, const char *path, uint64_t bytes,
-		struct err *e);
-void survey_free(struct survey *s);
+int segment_scanner_open(struct segment_scanner **out, struct disk *disk, const char *path,
+			 uint64_t bytes, struct err *e);
+void segment_scanner_free(struct segment_scanner *s);
 
 /* Scans about `budget` bytes and returns *n summaries, valid until the next step. *n is 0 at
- * the end. Returns 0, ERR_DAMAGED or a read error. */
-int survey_step(struct survey *s, uint64_t budget, const struct survey_fact **summaries,
-		unsigned *n, struct err *e);
+ * the end. Returns 0, ERR_CORRUPT or a read error. */
+int segment_scanner_step(struct segment_scanner *s, uint64_t budget,
+			 const struct record_summary **summaries, unsigned *n, struct err *e);
 
 #endif

@@ -26,7 +26,7 @@ static int verify_page(const uint8_t *p, const char *magic, const char *page_nam
 
 #define HEADER_TREE_OFFSET 136u /* Bytes 120 to 135 are reserved for encryption at rest. */
 
-void segment_head_encode(const struct segment_head *h, uint8_t out[SEGMENT_HEADER])
+void segment_header_encode(const struct segment_header *h, uint8_t out[SEGMENT_HEADER])
 {
 	memset(out, 0, SEGMENT_HEADER);
 	memcpy(out, "QUIPUSG1", 8);
@@ -47,7 +47,7 @@ void segment_head_encode(const struct segment_head *h, uint8_t out[SEGMENT_HEADE
 	put_page_checksum(out);
 }
 
-int segment_head_decode(struct segment_head *h, const uint8_t p[SEGMENT_HEADER], struct err *e)
+int segment_header_decode(struct segment_header *h, const uint8_t p[SEGMENT_HEADER], struct err *e)
 {
 	int rv = verify_page(p, "QUIPUSG1", "header", e);
 
@@ -69,7 +69,7 @@ int segment_head_decode(struct segment_head *h, const uint8_t p[SEGMENT_HEADER],
 	return 0;
 }
 
-void segment_foot_encode(const struct segment_foot *f, uint8_t out[SEGMENT_FOOTER])
+void segment_footer_encode(const struct segment_footer *f, uint8_t out[SEGMENT_FOOTER])
 {
 	memset(out, 0, SEGMENT_FOOTER);
 	memcpy(out, "QUIPUSF1", 8);
@@ -81,17 +81,17 @@ void segment_foot_encode(const struct segment_foot *f, uint8_t out[SEGMENT_FOOTE
 	put_u64(out + 32, f->base);
 	put_u64(out + 40, f->end);
 	put_u64(out + 48, f->bytes);
-	put_u64(out + 56, f->logical);
+	put_u64(out + 56, f->raw_bytes);
 	put_u64(out + 64, f->frames);
 	put_u64(out + 72, f->lamport);
 	put_u64(out + 80, f->time_ms);
 	memcpy(out + 88, f->chain, 32);
 	memcpy(out + 120, f->root, 32);
-	put_u64(out + 152, f->index_sum);
+	put_u64(out + 152, f->index_checksum);
 	put_page_checksum(out);
 }
 
-int segment_foot_decode(struct segment_foot *f, const uint8_t p[SEGMENT_FOOTER], struct err *e)
+int segment_footer_decode(struct segment_footer *f, const uint8_t p[SEGMENT_FOOTER], struct err *e)
 {
 	int rv = verify_page(p, "QUIPUSF1", "footer", e);
 
@@ -103,13 +103,13 @@ int segment_foot_decode(struct segment_foot *f, const uint8_t p[SEGMENT_FOOTER],
 	f->base = get_u64(p + 32);
 	f->end = get_u64(p + 40);
 	f->bytes = get_u64(p + 48);
-	f->logical = get_u64(p + 56);
+	f->raw_bytes = get_u64(p + 56);
 	f->frames = get_u64(p + 64);
 	f->lamport = get_u64(p + 72);
 	f->time_ms = get_u64(p + 80);
 	memcpy(f->chain, p + 88, 32);
 	memcpy(f->root, p + 120, 32);
-	f->index_sum = get_u64(p + 152);
+	f->index_checksum = get_u64(p + 152);
 	return 0;
 }
 
@@ -120,8 +120,8 @@ int segment_foot_decode(struct segment_foot *f, const uint8_t p[SEGMENT_FOOTER],
 #define INDEX_KEY 40u
 #define INDEX_FRAME 12u
 
-void index_head_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, uint32_t n_frames,
-		    uint32_t keys)
+void index_header_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, uint32_t n_frames,
+		      uint32_t keys)
 {
 	buf_put(b, "QUIPUIX1", 8);
 	buf_u32(b, INDEX_VERSION);
@@ -132,14 +132,14 @@ void index_head_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, 
 	buf_u32(b, keys);
 }
 
-void index_place_put(struct buf *b, const struct place *p)
+void index_location_put(struct buf *b, const struct frame_location *p)
 {
 	buf_u64(b, p->base);
 	buf_u32(b, p->off);
 	buf_u32(b, p->count);
 }
 
-void index_key_put(struct buf *b, const struct kidx *k)
+void index_key_put(struct buf *b, const struct key_index *k)
 {
 	uint32_t i;
 
@@ -150,12 +150,12 @@ void index_key_put(struct buf *b, const struct kidx *k)
 	buf_u32(b, k->n);
 	buf_u32(b, 0);
 	for (i = 0; i < k->n; i++) {
-		buf_u64(b, k->firsts[i]);
+		buf_u64(b, k->first_seqs[i]);
 		buf_u32(b, k->frames[i]);
 	}
 }
 
-uint64_t index_end_put(struct buf *b)
+uint64_t index_checksum_put(struct buf *b)
 {
 	uint64_t checksum = xxh3(b->data, b->len);
 
@@ -173,42 +173,42 @@ int index_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *e
 		return err_set(e, ERR_VERSION,
 			       "index format version %u is newer than this program supports",
 			       get_u32(p + 8));
-	r->sum = get_u64(p + n - 8);
-	if (r->sum != xxh3(p, n - 8))
+	r->checksum = get_u64(p + n - 8);
+	if (r->checksum != xxh3(p, n - 8))
 		return err_set(e, ERR_CHECKSUM, "checksum mismatch");
 	r->shard = get_u32(p + 12);
 	r->base = get_u64(p + 16);
 	r->end = get_u64(p + 24);
-	r->n_places = get_u32(p + 32);
+	r->n_locations = get_u32(p + 32);
 	r->n_keys = r->left = get_u32(p + 36);
 	left = n - INDEX_HEADER - 8;
-	if ((uint64_t)r->n_places * INDEX_LOCATION > left)
-		return err_set(e, ERR_DAMAGED, "the index file is too short for its frame count");
-	r->places = p + INDEX_HEADER;
-	r->p = r->places + (size_t)r->n_places * INDEX_LOCATION;
+	if ((uint64_t)r->n_locations * INDEX_LOCATION > left)
+		return err_set(e, ERR_CORRUPT, "the index file is too short for its frame count");
+	r->locations = p + INDEX_HEADER;
+	r->p = r->locations + (size_t)r->n_locations * INDEX_LOCATION;
 	r->limit = p + n - 8;
 	if ((uint64_t)r->n_keys * INDEX_KEY > (uint64_t)(r->limit - r->p))
-		return err_set(e, ERR_DAMAGED, "the index file is too short for its key count");
+		return err_set(e, ERR_CORRUPT, "the index file is too short for its key count");
 	return 0;
 }
 
-void index_place(const struct index_reader *r, uint32_t i, struct place *out)
+void index_read_location(const struct index_reader *r, uint32_t i, struct frame_location *out)
 {
-	const uint8_t *p = r->places + (size_t)i * INDEX_LOCATION;
+	const uint8_t *p = r->locations + (size_t)i * INDEX_LOCATION;
 
 	out->base = get_u64(p);
 	out->off = get_u32(p + 8);
 	out->count = get_u32(p + 12);
 }
 
-int index_key(struct index_reader *r, struct kidx *k, const uint8_t **frames)
+int index_next_key(struct index_reader *r, struct key_index *k, const uint8_t **frames)
 {
 	uint32_t i;
 
 	if (!r->left)
-		return r->p == r->limit ? 0 : ERR_DAMAGED;
+		return r->p == r->limit ? 0 : ERR_CORRUPT;
 	if ((size_t)(r->limit - r->p) < INDEX_KEY)
-		return ERR_DAMAGED;
+		return ERR_CORRUPT;
 	k->key = get_u64(r->p);
 	k->first_n = get_u64(r->p + 8);
 	k->last_n = get_u64(r->p + 16);
@@ -216,11 +216,11 @@ int index_key(struct index_reader *r, struct kidx *k, const uint8_t **frames)
 	k->n = get_u32(r->p + 32);
 	r->p += INDEX_KEY;
 	if (!k->n || (uint64_t)k->n * INDEX_FRAME > (uint64_t)(r->limit - r->p))
-		return ERR_DAMAGED;
+		return ERR_CORRUPT;
 	*frames = r->p;
 	for (i = 0; i < k->n; i++)
-		if (get_u32(r->p + (size_t)i * INDEX_FRAME + 8) >= r->n_places)
-			return ERR_DAMAGED;
+		if (get_u32(r->p + (size_t)i * INDEX_FRAME + 8) >= r->n_locations)
+			return ERR_CORRUPT;
 	r->p += (size_t)k->n * INDEX_FRAME;
 	r->left--;
 	return 1;

@@ -18,7 +18,7 @@
 #define SEGMENT_VERSION 3 /* Versions 1 and 2 were never released. */
 #define INDEX_VERSION 1
 
-struct segment_head {
+struct segment_header {
 	uint8_t cluster_id[16];
 	uint32_t shard, generation;
 	uint64_t number, base;	   /* Ordinal within the shard; offset of the first record. */
@@ -29,40 +29,40 @@ struct segment_head {
 	 * they are trimmed. */
 	struct frontier tree;
 };
-void segment_head_encode(const struct segment_head *h, uint8_t out[SEGMENT_HEADER]);
+void segment_header_encode(const struct segment_header *h, uint8_t out[SEGMENT_HEADER]);
 
 /* Returns 0, ERR_FORMAT, ERR_VERSION or ERR_CHECKSUM, as does segment_footer_decode(). */
-int segment_head_decode(struct segment_head *h, const uint8_t p[SEGMENT_HEADER], struct err *e);
+int segment_header_decode(struct segment_header *h, const uint8_t p[SEGMENT_HEADER], struct err *e);
 
-struct segment_foot {
+struct segment_footer {
 	uint32_t shard, generation;
 	uint64_t number, base, end; /* Record offsets [base, end). */
 	uint64_t bytes;		    /* File size without the footer. */
-	uint64_t logical, frames;
+	uint64_t raw_bytes, frames;
 	uint64_t lamport, time_ms; /* The shard's clocks when the segment was sealed. */
 	uint8_t chain[SHA256_LEN], root[SHA256_LEN]; /* After the last record. */
-	uint64_t index_sum;			     /* Checksum of the .idx file. */
+	uint64_t index_checksum;		     /* Checksum of the .idx file. */
 };
-void segment_foot_encode(const struct segment_foot *f, uint8_t out[SEGMENT_FOOTER]);
-int segment_foot_decode(struct segment_foot *f, const uint8_t p[SEGMENT_FOOTER], struct err *e);
+void segment_footer_encode(const struct segment_footer *f, uint8_t out[SEGMENT_FOOTER]);
+int segment_footer_decode(struct segment_footer *f, const uint8_t p[SEGMENT_FOOTER], struct err *e);
 
 /* ---- Index files ------------------------------------------------------------------------- */
 
 /* The location of a frame within a segment. */
-struct place {
+struct frame_location {
 	uint64_t base;	     /* Offset of its first record. */
 	uint32_t off, count; /* Byte position in the file; number of records. */
 };
 /* The frames of one segment that hold the records of a key, with inbox sequence numbers first_n
  * to last_n. */
-struct kidx {
+struct key_index {
 	uint64_t key, first_n, last_n;
 	uint64_t prev;	  /* Base of the previous segment with this key, or KEY_INDEX_NO_PREV. */
 	uint32_t *frames; /* Frame numbers, ascending. */
-	uint64_t *firsts; /* The key's first sequence number in each frame. */
+	uint64_t *first_seqs; /* The key's first sequence number in each frame. */
 	uint32_t n, cap;
 };
-#define KIDX_NO_PREV UINT64_MAX
+#define KEY_INDEX_NO_PREV UINT64_MAX
 
 /* Append the parts of an index file, in this order:
  *
@@ -71,25 +71,25 @@ struct kidx {
  *   keys       ascending: key, first_n, last_n, prev (u64 each), n u32, zero u32,
  *              n x { first sequence number u64, frame number u32 }
  *   checksum   XXH3-64 of all preceding bytes */
-void index_head_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, uint32_t n_frames,
-		    uint32_t keys);
-void index_place_put(struct buf *b, const struct place *p);
-void index_key_put(struct buf *b, const struct kidx *k);
-uint64_t index_end_put(struct buf *b); /* Returns the checksum. */
+void index_header_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, uint32_t n_frames,
+		      uint32_t keys);
+void index_location_put(struct buf *b, const struct frame_location *p);
+void index_key_put(struct buf *b, const struct key_index *k);
+uint64_t index_checksum_put(struct buf *b); /* Returns the checksum. */
 
 struct index_reader {
-	uint32_t shard, n_places, n_keys;
-	uint64_t base, end, sum;
-	const uint8_t *places, *p, *limit;
+	uint32_t shard, n_locations, n_keys;
+	uint64_t base, end, checksum;
+	const uint8_t *locations, *p, *limit;
 	uint32_t left;
 };
 /* Validates an index file in memory and initialises `r` to point into it. Returns 0,
- * ERR_FORMAT, ERR_VERSION, ERR_CHECKSUM or ERR_DAMAGED. */
+ * ERR_FORMAT, ERR_VERSION, ERR_CHECKSUM or ERR_CORRUPT. */
 int index_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *e);
-void index_place(const struct index_reader *r, uint32_t i, struct place *out);
+void index_read_location(const struct index_reader *r, uint32_t i, struct frame_location *out);
 
 /* Reads the next key and points *frames at its k->n encoded 12-byte frame entries. Returns 1, 0
- * at the end, or ERR_DAMAGED. */
-int index_key(struct index_reader *r, struct kidx *k, const uint8_t **frames);
+ * at the end, or ERR_CORRUPT. */
+int index_next_key(struct index_reader *r, struct key_index *k, const uint8_t **frames);
 
 #endif

@@ -15,8 +15,8 @@ static uint64_t current_digest(const struct store *s)
 		if (row_is_local(r->table))
 			continue;
 		if (!r->absent)
-			digest += row_sum(r->table, r->key, r->klen, r->val, r->len);
-		digest -= r->sum;
+			digest += row_checksum(r->table, r->key, r->klen, r->val, r->len);
+		digest -= r->checksum;
 	}
 	return digest;
 }

@@ -32,30 +32,30 @@ void sindex_free(struct sindex *x)
 	if (!x)
 		return;
 	MAP_FOREACH(slot, &x->keys) {
-		struct kidx *k = slot->val;
+		struct key_index *k = slot->val;
 
 		free(k->frames);
-		free(k->firsts);
+		free(k->first_seqs);
 		free(k);
 	}
 	map_release(&x->keys);
-	free(x->places);
+	free(x->locations);
 	free(x);
 }
 
 static uint32_t add_location(struct sindex *x, uint64_t base, uint32_t off, uint32_t count)
 {
-	if (x->n_places == x->cap_places) {
-		x->cap_places = x->cap_places ? 2 * x->cap_places : 64;
-		x->places = xrealloc(x->places, x->cap_places * sizeof *x->places);
+	if (x->n_locations == x->cap_locations) {
+		x->cap_locations = x->cap_locations ? 2 * x->cap_locations : 64;
+		x->locations = xrealloc(x->locations, x->cap_locations * sizeof *x->locations);
 	}
-	x->places[x->n_places] = (struct place){ base, off, count };
-	return x->n_places++;
+	x->locations[x->n_locations] = (struct frame_location){ base, off, count };
+	return x->n_locations++;
 }
 
-static struct kidx *add_key(struct sindex *x, uint64_t key, uint64_t first, uint64_t prev)
+static struct key_index *add_key(struct sindex *x, uint64_t key, uint64_t first, uint64_t prev)
 {
-	struct kidx *k = xcalloc(1, sizeof *k);
+	struct key_index *k = xcalloc(1, sizeof *k);
 
 	k->key = key;
 	k->first_n = first;
@@ -64,15 +64,15 @@ static struct kidx *add_key(struct sindex *x, uint64_t key, uint64_t first, uint
 	return k;
 }
 
-static void add_key_frame(struct kidx *k, uint32_t frame, uint64_t first)
+static void add_key_frame(struct key_index *k, uint32_t frame, uint64_t first)
 {
 	if (k->n == k->cap) {
 		k->cap = k->cap ? 2 * k->cap : 2;
 		k->frames = xrealloc(k->frames, k->cap * sizeof *k->frames);
-		k->firsts = xrealloc(k->firsts, k->cap * sizeof *k->firsts);
+		k->first_seqs = xrealloc(k->first_seqs, k->cap * sizeof *k->first_seqs);
 	}
 	k->frames[k->n] = frame;
-	k->firsts[k->n++] = first;
+	k->first_seqs[k->n++] = first;
 }
 
 /* Records `r` as the latest record of its key. Returns the base of the key's previous segment. */
@@ -86,7 +86,7 @@ static uint64_t update_key_row(struct store *s, uint64_t seg, const struct recor
 	if (!row) {
 		row = row_put(s, T_STORE_KEY, key, 8, KEY_ROW);
 		put_u64(row + 16, seg);
-		put_u64(row + 24, KIDX_NO_PREV);
+		put_u64(row + 24, KEY_INDEX_NO_PREV);
 	} else {
 		AN(len == KEY_ROW);
 		if (get_u64(row + 16) != seg) {
@@ -111,7 +111,7 @@ static uint64_t lookup_prev_segment(struct store *s, uint64_t seg, uint64_t key)
 	put_be64(k, key);
 	row = row_get(s, T_STORE_KEY, k, 8, &len);
 	if (!row || len != KEY_ROW || get_u64(row + 16) != seg)
-		return KIDX_NO_PREV;
+		return KEY_INDEX_NO_PREV;
 	return get_u64(row + 24);
 }
 
@@ -123,7 +123,7 @@ void sindex_add(struct store *s, struct sindex *x, uint64_t seg, const struct fr
 
 	for (i = 0; i < n; i++) {
 		const struct record *r = &recs[i];
-		struct kidx *k;
+		struct key_index *k;
 		uint64_t prev = 0;
 
 		if (!r->n)
@@ -144,7 +144,8 @@ void sindex_add(struct store *s, struct sindex *x, uint64_t seg, const struct fr
 
 static int compare_keys(const void *a, const void *b)
 {
-	const struct kidx *x = *(struct kidx *const *)a, *y = *(struct kidx *const *)b;
+	const struct key_index *x = *(struct key_index *const *)a,
+			       *y = *(struct key_index *const *)b;
 
 	return x->key < y->key ? -1 : x->key > y->key;
 }
@@ -152,7 +153,7 @@ static int compare_keys(const void *a, const void *b)
 int sindex_write(struct store *s, struct segment *g, uint64_t *checksum, struct err *e)
 {
 	struct sindex *x = g->index;
-	struct kidx **keys = xmalloc((x->keys.len + 1) * sizeof(void *));
+	struct key_index **keys = xmalloc((x->keys.len + 1) * sizeof(void *));
 	struct buf b = BUF_INIT;
 	struct disk_file *file;
 	struct iovec iov;
@@ -163,13 +164,13 @@ int sindex_write(struct store *s, struct segment *g, uint64_t *checksum, struct 
 	MAP_FOREACH(slot, &x->keys)
 		keys[n++] = slot->val;
 	qsort(keys, n, sizeof *keys, compare_keys);
-	index_head_put(&b, s->cfg.shard, g->base, g->end, x->n_places, n);
-	for (i = 0; i < x->n_places; i++)
-		index_place_put(&b, &x->places[i]);
+	index_header_put(&b, s->cfg.shard, g->base, g->end, x->n_locations, n);
+	for (i = 0; i < x->n_locations; i++)
+		index_location_put(&b, &x->locations[i]);
 	for (i = 0; i < n; i++)
 		index_key_put(&b, keys[i]);
 	free(keys);
-	*checksum = index_end_put(&b);
+	*checksum = index_checksum_put(&b);
 	segment_path(s, g, "idx", path, sizeof path);
 	rv = s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &file, e);
 	if (!rv) {
@@ -185,19 +186,19 @@ int sindex_write(struct store *s, struct segment *g, uint64_t *checksum, struct 
 
 static int index_fill(struct sindex *x, struct index_reader *r)
 {
-	struct kidx k = { 0 };
+	struct key_index k = { 0 };
 	const uint8_t *p;
 	uint32_t i;
 	int rv;
 
-	for (i = 0; i < r->n_places; i++) {
-		struct place location;
+	for (i = 0; i < r->n_locations; i++) {
+		struct frame_location location;
 
-		index_place(r, i, &location);
+		index_read_location(r, i, &location);
 		add_location(x, location.base, location.off, location.count);
 	}
-	while ((rv = index_key(r, &k, &p)) == 1) {
-		struct kidx *to = add_key(x, k.key, k.first_n, k.prev);
+	while ((rv = index_next_key(r, &k, &p)) == 1) {
+		struct key_index *to = add_key(x, k.key, k.first_n, k.prev);
 
 		to->last_n = k.last_n;
 		for (i = 0; i < k.n; i++)
@@ -225,7 +226,7 @@ static int index_load(struct store *s, const struct segment *g, struct sindex **
 		return rv;
 	rv = s->disk->ops->size(file, &size, NULL);
 	if (!rv && size > 1u << 30)
-		rv = ERR_DAMAGED;
+		rv = ERR_CORRUPT;
 	p = rv ? NULL : xmalloc(size + 1);
 	if (!rv)
 		rv = s->disk->ops->pread(file, p, size, 0, &n_read, NULL);
@@ -233,7 +234,7 @@ static int index_load(struct store *s, const struct segment *g, struct sindex **
 	if (!rv)
 		rv = index_open(&r, p, n_read, NULL);
 	if (!rv && (r.base != g->base || r.end != g->end || r.shard != s->cfg.shard))
-		rv = ERR_DAMAGED;
+		rv = ERR_CORRUPT;
 	if (!rv) {
 		x = sindex_new();
 		rv = index_fill(x, &r);
@@ -277,7 +278,7 @@ static int rebuild_frame(void *arg, const struct frame *f, uint32_t off, const s
 		   true);
 	return 0;
 corrupt:
-	return err_set(e, ERR_DAMAGED,
+	return err_set(e, ERR_CORRUPT,
 		       "shard %u: segment %016" PRIx64 " has a corrupt record at byte %u",
 		       b->s->cfg.shard, b->g->base, off);
 }
@@ -286,17 +287,17 @@ int sindex_recover(struct store *s, struct segment *g, struct err *e)
 {
 	struct rebuild b = { .s = s, .g = g, .x = sindex_new(), .open = true };
 	uint8_t bytes[SEGMENT_HEADER];
-	struct segment_head h;
+	struct segment_header h;
 	size_t n_read;
 	int rv = s->disk->ops->pread(g->file, bytes, sizeof bytes, 0, &n_read, e);
 
 	if (!rv)
-		rv = segment_head_decode(&h, bytes, e);
+		rv = segment_header_decode(&h, bytes, e);
 	if (!rv)
 		rv = segment_scan(s, g, g->bytes, h.chain, rebuild_frame, &b, e);
 	free(b.recs);
 	if (!rv && memcmp(h.chain, s->meta.chain, 32))
-		rv = err_set(e, ERR_DAMAGED,
+		rv = err_set(e, ERR_CORRUPT,
 			     "shard %u: the hash chain of segment %016" PRIx64
 			     " does not match the checkpoint",
 			     s->cfg.shard, g->base);
@@ -313,7 +314,7 @@ int sindex_recover(struct store *s, struct segment *g, struct err *e)
 static int index_rebuild(struct store *s, struct segment *g, struct sindex **out, struct err *e)
 {
 	struct rebuild b = { .s = s, .g = g, .x = sindex_new() };
-	uint64_t prev = g > s->segs ? g[-1].base : KIDX_NO_PREV;
+	uint64_t prev = g > s->segs ? g[-1].base : KEY_INDEX_NO_PREV;
 	int rv = segment_scan(s, g, g->bytes, NULL, rebuild_frame, &b, e);
 
 	free(b.recs);
@@ -322,19 +323,19 @@ static int index_rebuild(struct store *s, struct segment *g, struct sindex **out
 		return rv;
 	}
 	MAP_FOREACH(slot, &b.x->keys)
-		((struct kidx *)slot->val)->prev = prev;
+		((struct key_index *)slot->val)->prev = prev;
 	*out = b.x;
 	return 0;
 }
 
-int segment_index(struct store *s, struct segment *g, struct sindex **out, struct err *e)
+int segment_load_index(struct store *s, struct segment *g, struct sindex **out, struct err *e)
 {
 	struct segment *lru = NULL;
 	unsigned loaded = 0;
 	uint32_t i;
 	int rv;
 
-	g->used = ++s->use_clock;
+	g->last_used = ++s->use_clock;
 	if (g->index) {
 		*out = g->index;
 		return 0;
@@ -350,7 +351,7 @@ int segment_index(struct store *s, struct segment *g, struct sindex **out, struc
 		if (!x->sealed || !x->index || x == g)
 			continue;
 		loaded++;
-		if (!lru || x->used < lru->used)
+		if (!lru || x->last_used < lru->last_used)
 			lru = x;
 	}
 	if (loaded >= SEALED_INDEXES_MAX) {

@@ -15,7 +15,7 @@ struct kv;
 
 struct kv_ops {
 	/* Opens or creates the database at `path`, relative to the disk's root. Returns
-	 * ERR_DAMAGED if an existing database is corrupt or unreadable. */
+	 * ERR_CORRUPT if an existing database is corrupt or unreadable. */
 	int (*open)(void *arg, struct disk *disk, const char *path, struct kv **out, struct err *e);
 	void (*close)(struct kv *kv);
 	/* Looks up a key, or returns ERR_NOT_FOUND. *val is valid until the next read or

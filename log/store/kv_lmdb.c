@@ -30,9 +30,9 @@ static int lmdb_err(const struct kv *kv, int rc, const char *operation, struct e
 	int code = rc == ENOSPC		      ? ERR_NOSPACE :
 		   rc == MDB_MAP_FULL	      ? ERR_NOSPACE :
 		   rc == MDB_NOTFOUND	      ? ERR_NOT_FOUND :
-		   rc == MDB_CORRUPTED	      ? ERR_DAMAGED :
-		   rc == MDB_PAGE_NOTFOUND    ? ERR_DAMAGED :
-		   rc == MDB_INVALID	      ? ERR_DAMAGED :
+		   rc == MDB_CORRUPTED	      ? ERR_CORRUPT :
+		   rc == MDB_PAGE_NOTFOUND    ? ERR_CORRUPT :
+		   rc == MDB_INVALID	      ? ERR_CORRUPT :
 		   rc == MDB_VERSION_MISMATCH ? ERR_VERSION :
 						ERR_IO;
 
@@ -132,7 +132,7 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 			mdb_txn_abort(txn);
 		rc = lmdb_err(kv, rc, "open", e);
 		if (unreadable)
-			e->code = rc = ERR_DAMAGED;
+			e->code = rc = ERR_CORRUPT;
 		kv_close_env(kv);
 		return rc;
 	}

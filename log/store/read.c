@@ -17,7 +17,7 @@ uint64_t store_read_cost(const struct store *s)
 
 static uint64_t frame_end(const struct segment *g, const struct sindex *x, uint32_t i)
 {
-	return i + 1 < x->n_places ? x->places[i + 1].off : g->bytes;
+	return i + 1 < x->n_locations ? x->locations[i + 1].off : g->bytes;
 }
 
 /* Decodes record i of a cached frame. */
@@ -41,7 +41,8 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 	struct record r;
 
 	while (limit && from_offset < s->meta.next_offset) {
-		struct segment *g = from_offset < s->trim ? NULL : segment_of(s, from_offset);
+		struct segment *g = from_offset < s->trim ? NULL :
+							    segment_by_offset(s, from_offset);
 		uint32_t lo = 0, hi, i;
 		int rv;
 
@@ -49,25 +50,25 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 			return err_set(e, ERR_TRUNCATED,
 				       "record %" PRIu64 " has been deleted by retention",
 				       from_offset);
-		rv = segment_index(s, g, &x, e);
+		rv = segment_load_index(s, g, &x, e);
 		if (rv)
 			return rv;
-		for (hi = x->n_places; hi - lo > 1;) {
+		for (hi = x->n_locations; hi - lo > 1;) {
 			uint32_t mid = (lo + hi) / 2;
 
-			if (x->places[mid].base <= from_offset)
+			if (x->locations[mid].base <= from_offset)
 				lo = mid;
 			else
 				hi = mid;
 		}
-		for (; lo < x->n_places && limit; lo++) {
-			const struct place *p = &x->places[lo];
+		for (; lo < x->n_locations && limit; lo++) {
+			const struct frame_location *p = &x->locations[lo];
 
-			rv = segment_frame(s, g, p, frame_end(g, x, lo), &c, e);
+			rv = segment_read_frame(s, g, p, frame_end(g, x, lo), &c, e);
 			if (rv)
 				return rv;
 			if (from_offset < p->base || from_offset >= p->base + p->count)
-				return err_set(e, ERR_DAMAGED,
+				return err_set(e, ERR_CORRUPT,
 					       "shard %u: the index of segment "
 					       "%016" PRIx64 " has a gap",
 					       s->cfg.shard, g->base);
@@ -127,7 +128,7 @@ static void emit_record(struct store *s, struct key_read *k, const struct record
 
 static int index_mismatch_error(struct store *s, struct segment *g, uint64_t n, struct err *e)
 {
-	return err_set(e, ERR_DAMAGED,
+	return err_set(e, ERR_CORRUPT,
 		       "shard %u: inbox sequence number %" PRIu64
 		       " is not at its indexed location in segment %016" PRIx64,
 		       s->cfg.shard, n, g->base);
@@ -135,7 +136,7 @@ static int index_mismatch_error(struct store *s, struct segment *g, uint64_t n, 
 
 /* Emits the key's records in one segment, starting at sequence number k->from. */
 static int read_segment(struct store *s, struct segment *g, const struct sindex *x,
-			const struct kidx *ki, struct key_read *k, struct err *e)
+			const struct key_index *ki, struct key_read *k, struct err *e)
 {
 	const struct cached_frame *c;
 	uint32_t lo = 0, hi, i;
@@ -144,14 +145,14 @@ static int read_segment(struct store *s, struct segment *g, const struct sindex 
 	for (hi = ki->n; hi - lo > 1;) {
 		uint32_t mid = (lo + hi) / 2;
 
-		if (ki->firsts[mid] <= k->from)
+		if (ki->first_seqs[mid] <= k->from)
 			lo = mid;
 		else
 			hi = mid;
 	}
 	for (; lo < ki->n && !k->stop; lo++) {
 		uint32_t at = ki->frames[lo];
-		int rv = segment_frame(s, g, &x->places[at], frame_end(g, x, at), &c, e);
+		int rv = segment_read_frame(s, g, &x->locations[at], frame_end(g, x, at), &c, e);
 
 		if (rv)
 			return rv;
@@ -173,25 +174,25 @@ static int read_segment(struct store *s, struct segment *g, const struct sindex 
 /* Returns the key's first untrimmed sequence number in a segment, or 0 if there is none. The
  * trim offset always lies on a frame boundary. */
 static uint64_t first_retained_seq(const struct store *s, const struct segment *g,
-				   const struct sindex *x, const struct kidx *ki)
+				   const struct sindex *x, const struct key_index *ki)
 {
 	uint32_t i;
 
 	if (g->base >= s->trim)
 		return ki->first_n;
 	for (i = 0; i < ki->n; i++)
-		if (x->places[ki->frames[i]].base >= s->trim)
-			return ki->firsts[i];
+		if (x->locations[ki->frames[i]].base >= s->trim)
+			return ki->first_seqs[i];
 	return 0;
 }
 
 /* Finds the segment that holds sequence number n of a key, following the links back from its
  * newest segment. */
 static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segment **out,
-			struct sindex **x, struct kidx **ki, struct err *e)
+			struct sindex **x, struct key_index **ki, struct err *e)
 {
 	const uint8_t *row = key_row(s, key);
-	uint64_t base = row ? get_u64(row + 16) : KIDX_NO_PREV;
+	uint64_t base = row ? get_u64(row + 16) : KEY_INDEX_NO_PREV;
 
 	for (;;) {
 		struct segment *g = segment_by_base(s, base);
@@ -200,7 +201,7 @@ static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segmen
 
 		if (!g)
 			return ERR_TRUNCATED;
-		rv = segment_index(s, g, x, e);
+		rv = segment_load_index(s, g, x, e);
 		if (rv)
 			return rv;
 		*ki = map_get(&(*x)->keys, key);
@@ -215,7 +216,7 @@ static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segmen
 		if (*ki)
 			base = (*ki)->prev;
 		else
-			base = g > s->segs ? g[-1].base : KIDX_NO_PREV;
+			base = g > s->segs ? g[-1].base : KEY_INDEX_NO_PREV;
 	}
 }
 
@@ -228,17 +229,17 @@ int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *old
 	if (!row)
 		return 0;
 	*oldest = get_u64(row) + 1;
-	base = get_u64(row + 8) < s->trim ? KIDX_NO_PREV : get_u64(row + 16);
+	base = get_u64(row + 8) < s->trim ? KEY_INDEX_NO_PREV : get_u64(row + 16);
 	while (*oldest > from) {
 		struct segment *g = segment_by_base(s, base);
 		struct sindex *x;
-		struct kidx *ki;
+		struct key_index *ki;
 		uint64_t first;
 		int rv;
 
 		if (!g)
 			break;
-		rv = segment_index(s, g, &x, e);
+		rv = segment_load_index(s, g, &x, e);
 		if (rv)
 			return rv;
 		ki = map_get(&x->keys, key);
@@ -250,7 +251,7 @@ int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *old
 		if (ki)
 			base = ki->prev;
 		else
-			base = g > s->segs ? g[-1].base : KIDX_NO_PREV;
+			base = g > s->segs ? g[-1].base : KEY_INDEX_NO_PREV;
 	}
 	return 0;
 }
@@ -261,7 +262,7 @@ static int missing_record_error(struct store *s, uint64_t key, uint64_t from, ui
 	int rv = store_key_oldest(s, key, from, oldest, e);
 
 	if (!rv && *oldest <= from) /* Trimming does not explain the gap. */
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "shard %u: inbox sequence number %" PRIu64 " is missing",
 			       s->cfg.shard, from);
 	return rv ? rv :
@@ -288,7 +289,7 @@ int store_read_key(struct store *s, uint64_t key, uint64_t from, unsigned limit,
 	while (limit && !k.stop && k.from <= last) {
 		struct segment *g;
 		struct sindex *x;
-		struct kidx *ki;
+		struct key_index *ki;
 		uint64_t before = k.from;
 		int rv = find_segment(s, key, k.from, &g, &x, &ki, e);
 
@@ -311,7 +312,7 @@ static int read_frame_backwards(struct store *s, struct segment *g, const struct
 	const struct cached_frame *c;
 	struct record r;
 	uint32_t i;
-	int rv = segment_frame(s, g, &x->places[at], frame_end(g, x, at), &c, e);
+	int rv = segment_read_frame(s, g, &x->locations[at], frame_end(g, x, at), &c, e);
 
 	if (rv)
 		return rv;
@@ -346,7 +347,7 @@ int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned
 	while (limit && !k.stop && k.before > 1) {
 		struct segment *g;
 		struct sindex *x;
-		struct kidx *ki;
+		struct key_index *ki;
 		uint64_t start = k.before;
 		uint32_t i;
 		int rv = find_segment(s, key, k.before - 1, &g, &x, &ki, e);
@@ -354,9 +355,9 @@ int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned
 		if (rv == ERR_TRUNCATED)
 			return missing_record_error(s, key, k.before - 1, oldest, e);
 		for (i = rv ? 0 : ki->n; i-- > 0 && !k.stop && !rv;)
-			if (x->places[ki->frames[i]].base < s->trim)
+			if (x->locations[ki->frames[i]].base < s->trim)
 				break;
-			else if (ki->firsts[i] < k.before)
+			else if (ki->first_seqs[i] < k.before)
 				rv = read_frame_backwards(s, g, x, ki->frames[i], &k, e);
 		if (rv)
 			return rv;

@@ -51,35 +51,36 @@ static unsigned bitmap_key(uint8_t key[16], uint64_t base, uint32_t gen, uint32_
 
 static void add_pending_delete(struct store *s, uint64_t base, uint32_t gen, uint64_t bytes)
 {
-	if (s->n_doomed == s->cap_doomed) {
-		s->cap_doomed = s->cap_doomed ? 2 * s->cap_doomed : 8;
-		s->doomed = xrealloc(s->doomed, s->cap_doomed * sizeof *s->doomed);
+	if (s->n_pending_deletes == s->cap_pending_deletes) {
+		s->cap_pending_deletes = s->cap_pending_deletes ? 2 * s->cap_pending_deletes : 8;
+		s->pending_deletes = xrealloc(s->pending_deletes,
+					      s->cap_pending_deletes * sizeof *s->pending_deletes);
 	}
-	s->doomed[s->n_doomed++] = (struct doomed){ base, bytes, gen };
+	s->pending_deletes[s->n_pending_deletes++] = (struct pending_delete){ base, bytes, gen };
 }
 
 static void schedule_delete(struct store *s, uint64_t base, uint32_t gen, uint64_t bytes)
 {
 	uint8_t key[16];
-	uint8_t *row = row_put(s, T_STORE_DOOMED, key, generation_key(key, base, gen), 8);
+	uint8_t *row = row_put(s, T_STORE_PENDING_DELETE, key, generation_key(key, base, gen), 8);
 
 	put_u64(row, bytes);
 	add_pending_delete(s, base, gen, bytes);
 }
 
-void doomed_gone(struct store *s, uint64_t base, uint32_t gen)
+void pending_delete_complete(struct store *s, uint64_t base, uint32_t gen)
 {
 	uint8_t key[16];
 	uint32_t i;
 
-	for (i = 0; i < s->n_doomed; i++) {
-		if (s->doomed[i].base != base || s->doomed[i].gen != gen)
+	for (i = 0; i < s->n_pending_deletes; i++) {
+		if (s->pending_deletes[i].base != base || s->pending_deletes[i].gen != gen)
 			continue;
-		s->stats.freed_bytes += s->doomed[i].bytes;
-		s->doomed[i] = s->doomed[--s->n_doomed];
+		s->stats.freed_bytes += s->pending_deletes[i].bytes;
+		s->pending_deletes[i] = s->pending_deletes[--s->n_pending_deletes];
 		break;
 	}
-	row_del(s, T_STORE_DOOMED, key, generation_key(key, base, gen));
+	row_del(s, T_STORE_PENDING_DELETE, key, generation_key(key, base, gen));
 }
 
 /* Defers the close while a checkpoint is running, because it may be syncing the file. */
@@ -94,7 +95,7 @@ static void file_close(struct store *s, struct segment *g)
 	g->file = NULL;
 }
 
-void closing_close(struct store *s)
+void close_deferred_files(struct store *s)
 {
 	while (s->n_closing)
 		s->disk->ops->close(s->closing[--s->n_closing]);
@@ -108,7 +109,7 @@ static void unload_segment(struct store *s, struct segment *g)
 	file_close(s, g);
 	sindex_free(g->index);
 	g->index = NULL;
-	frame_cache_forget(s, g->base);
+	frame_cache_evict_segment(s, g->base);
 }
 
 static uint64_t file_bytes(const struct segment *g)
@@ -116,14 +117,14 @@ static uint64_t file_bytes(const struct segment *g)
 	return g->bytes + SEGMENT_FOOTER;
 }
 
-uint32_t store_doomed(const struct store *s)
+uint32_t store_pending_deletes(const struct store *s)
 {
-	return s->hold ? 0 : s->n_doomed;
+	return s->hold ? 0 : s->n_pending_deletes;
 }
 
-uint32_t store_stuck(const struct store *s)
+uint32_t store_failed_deletes(const struct store *s)
 {
-	return s->n_stuck;
+	return s->n_failed_deletes;
 }
 
 void store_hold(struct store *s, bool on)
@@ -134,7 +135,7 @@ void store_hold(struct store *s, bool on)
 
 /* ---- Trimming ---------------------------------------------------------------------------- */
 
-uint64_t store_trimmed(const struct store *s)
+uint64_t store_trim_offset(const struct store *s)
 {
 	return s->trim;
 }
@@ -155,11 +156,11 @@ static void drop_first_segment(struct store *s)
 	uint8_t key[16], *row;
 
 	schedule_delete(s, g->base, g->generation, file_bytes(g));
-	if (g->wanted > g->generation) /* A compaction may have left a partial file. */
-		schedule_delete(s, g->base, g->wanted, 0);
+	if (g->target_generation > g->generation) /* A compaction may have left a partial file. */
+		schedule_delete(s, g->base, g->target_generation, 0);
 	row_del(s, T_STORE_SEGMENT, key, segment_key(key, g->base));
 	if (s->n_segs == 1) {
-		row = row_put(s, T_STORE_DOOMED, "number", 6, 8);
+		row = row_put(s, T_STORE_PENDING_DELETE, "number", 6, 8);
 		put_u64(row, g->number + 1);
 		s->next_number = g->number + 1;
 	}
@@ -174,7 +175,7 @@ void store_trim(struct store *s, uint64_t base, uint64_t end, uint64_t offset)
 	uint32_t gen;
 
 	AN(base <= end && end <= s->meta.next_offset && offset <= s->meta.next_offset);
-	gen = store_wanted(s, base);
+	gen = store_target_generation(s, base);
 	delete_dead_bitmap(s, base, end, gen);
 	delete_dead_bitmap(s, base, end, gen + 1);
 	row_del(s, T_STORE_DEAD, key, segment_key(key, base));
@@ -198,7 +199,7 @@ int store_roll(struct store *s, struct err *e)
 
 /* ---- Marking dead records ---------------------------------------------------------------- */
 
-uint32_t store_wanted(struct store *s, uint64_t base)
+uint32_t store_target_generation(struct store *s, uint64_t base)
 {
 	uint8_t key[16];
 	uint32_t len;
@@ -207,8 +208,8 @@ uint32_t store_wanted(struct store *s, uint64_t base)
 	return row && len == TARGET_ROW_SIZE ? get_u32(row) : 0;
 }
 
-void store_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block, const uint8_t *bits,
-		uint32_t len)
+void store_mark_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block,
+		     const uint8_t *bits, uint32_t len)
 {
 	uint8_t key[16], *row;
 
@@ -217,9 +218,9 @@ void store_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block, co
 	memcpy(row, bits, len);
 }
 
-void store_want(struct store *s, uint64_t base, uint64_t end, uint32_t gen)
+void store_request_compaction(struct store *s, uint64_t base, uint64_t end, uint32_t gen)
 {
-	uint32_t previous = store_wanted(s, base);
+	uint32_t previous = store_target_generation(s, base);
 	uint8_t key[16], *row;
 	struct segment *g;
 
@@ -231,7 +232,7 @@ void store_want(struct store *s, uint64_t base, uint64_t end, uint32_t gen)
 	put_u64(row + 8, end);
 	g = segment_by_base(s, base);
 	if (g && g->sealed && g->end == end)
-		g->wanted = gen;
+		g->target_generation = gen;
 }
 
 /* ---- Compaction -------------------------------------------------------------------------- */
@@ -243,17 +244,18 @@ static struct segment *next_segment_to_compact(struct store *s)
 	for (i = 0; i < s->n_segs; i++) {
 		struct segment *g = &s->segs[i];
 
-		if (g->sealed && g->synced && g->wanted > g->generation && !g->refused)
+		if (g->sealed && g->synced && g->target_generation > g->generation &&
+		    !g->skip_compaction)
 			return g;
 	}
 	return NULL;
 }
 
-struct rewrite *store_rewrite_begin(struct store *s)
+struct compaction *store_compaction_begin(struct store *s)
 {
-	struct segment *g = s->ckpt || s->bad.code ? NULL : next_segment_to_compact(s);
-	struct rewrite_plan p = { .shard = s->cfg.shard };
-	struct rewrite *r;
+	struct segment *g = s->ckpt || s->corruption.code ? NULL : next_segment_to_compact(s);
+	struct compaction_plan p = { .shard = s->cfg.shard };
+	struct compaction *r;
 	uint64_t n, i;
 	uint8_t *dead;
 
@@ -262,7 +264,7 @@ struct rewrite *store_rewrite_begin(struct store *s)
 	memcpy(p.dir, s->dir, sizeof p.dir);
 	memcpy(p.cluster_id, s->cfg.cluster_id, 16);
 	p.from = g->generation;
-	p.to = g->wanted;
+	p.to = g->target_generation;
 	p.base = g->base;
 	p.end = g->end;
 	p.bytes = g->bytes;
@@ -280,47 +282,50 @@ struct rewrite *store_rewrite_begin(struct store *s)
 			memcpy(dead + i / 8, row, len < block_bytes ? len : block_bytes);
 	}
 	p.dead = dead;
-	r = rewrite_new(s->disk, &p);
+	r = compaction_new(s->disk, &p);
 	free(dead);
 	return r;
 }
 
-static struct segment *find_compacted_segment(struct store *s, const struct rewrite *r)
+static struct segment *find_compacted_segment(struct store *s, const struct compaction *r)
 {
-	const struct rewrite_plan *p = rewrite_plan(r);
+	const struct compaction_plan *p = compaction_plan(r);
 	struct segment *g = segment_by_base(s, p->base);
 
-	return g && g->generation == p->from && g->wanted == p->to && g->end == p->end ? g : NULL;
+	return g && g->generation == p->from && g->target_generation == p->to && g->end == p->end ?
+		       g :
+		       NULL;
 }
 
-bool store_rewrite_commit(struct store *s, struct rewrite *r)
+bool store_compaction_commit(struct store *s, struct compaction *r)
 {
 	struct segment *g = find_compacted_segment(s, r);
-	struct rewrite_result res;
+	struct compaction_result res;
 
 	if (!g) { /* The segment was trimmed, or the compaction was superseded. */
-		if (!segment_by_base(s, rewrite_plan(r)->base) ||
-		    segment_by_base(s, rewrite_plan(r)->base)->generation != rewrite_plan(r)->to)
-			rewrite_drop(r);
+		if (!segment_by_base(s, compaction_plan(r)->base) ||
+		    segment_by_base(s, compaction_plan(r)->base)->generation !=
+			    compaction_plan(r)->to)
+			compaction_discard(r);
 		return false;
 	}
-	rewrite_result(r, &res);
+	compaction_result(r, &res);
 	schedule_delete(s, g->base, g->generation, g->bytes > res.bytes ? g->bytes - res.bytes : 0);
-	s->stats.rewritten_segments++;
+	s->stats.compacted_segments++;
 	unload_segment(s, g);
-	g->generation = rewrite_plan(r)->to;
+	g->generation = compaction_plan(r)->to;
 	g->bytes = res.bytes;
-	g->logical = res.logical;
-	segment_row(s, g);
+	g->raw_bytes = res.raw_bytes;
+	segment_save_row(s, g);
 	return true;
 }
 
-void store_rewrite_refuse(struct store *s, const struct rewrite *r)
+void store_compaction_skip(struct store *s, const struct compaction *r)
 {
 	struct segment *g = find_compacted_segment(s, r);
 
 	if (g)
-		g->refused = true;
+		g->skip_compaction = true;
 }
 
 /* ---- Listing segments -------------------------------------------------------------------- */
@@ -339,7 +344,7 @@ void store_segment_info(const struct store *s, uint32_t i, struct store_segment 
 				       .end = g->end,
 				       .bytes = g->bytes,
 				       .generation = g->generation,
-				       .wanted = g->wanted,
+				       .target_generation = g->target_generation,
 				       .sealed = g->sealed,
 				       .durable = g->sealed && g->synced && !s->ckpt };
 }
@@ -369,7 +374,7 @@ static bool load_compaction_target(void *arg, const void *key, unsigned klen, co
 		return !(l->bad = true);
 	g = segment_by_base(l->s, get_be64(key));
 	if (g && g->sealed && g->end == get_u64((const uint8_t *)val + 8))
-		g->wanted = get_u32(val);
+		g->target_generation = get_u32(val);
 	return true;
 }
 
@@ -394,22 +399,22 @@ int trim_load(struct store *s)
 	const uint8_t *row = row_get(s, T_STORE_TRIM, "trim", 4, &len);
 
 	if (!row)
-		return s->bad.code;
+		return s->corruption.code;
 	if (len != 8)
-		return ERR_DAMAGED;
+		return ERR_CORRUPT;
 	s->trim = get_u64(row);
 	return 0;
 }
 
-int retain_load(struct store *s, struct err *e)
+int retention_state_load(struct store *s, struct err *e)
 {
 	struct load l = { .s = s };
 	int rv = row_walk(s, T_STORE_DEAD, load_compaction_target, &l, e);
 
 	if (!rv)
-		rv = row_walk(s, T_STORE_DOOMED, load_pending_delete, &l, e);
+		rv = row_walk(s, T_STORE_PENDING_DELETE, load_pending_delete, &l, e);
 	if (!rv && l.bad)
-		rv = err_set(e, ERR_DAMAGED, "shard %u: a retention state row is corrupt",
+		rv = err_set(e, ERR_CORRUPT, "shard %u: a retention state row is corrupt",
 			     s->cfg.shard);
 	return rv;
 }

@@ -10,7 +10,7 @@
 /* The tables reserved by the store. All other numbers belong to the state machine. */
 enum {
 	T_STORE_META = 0,
-	T_STORE_DOOMED = 27, /* Replica-local, like T_STORE_SEGMENT. */
+	T_STORE_PENDING_DELETE = 27, /* Replica-local, like T_STORE_SEGMENT. */
 	T_STORE_DEAD = 28,
 	T_STORE_TRIM = 29,
 	T_STORE_SEGMENT = 30,
@@ -18,12 +18,12 @@ enum {
 };
 
 /* Returns the checksum that is stored after the value of a row. */
-uint64_t row_sum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len);
+uint64_t row_checksum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len);
 
 /* Returns true for tables that differ between replicas and are excluded from the digest. */
 static inline bool row_is_local(uint8_t table)
 {
-	return table == T_STORE_SEGMENT || table == T_STORE_DOOMED;
+	return table == T_STORE_SEGMENT || table == T_STORE_PENDING_DELETE;
 }
 
 #endif

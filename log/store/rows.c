@@ -16,7 +16,7 @@
 #define ROW_OVERHEAD 128u
 #define EVICT_SCAN_MAX 64
 
-uint64_t row_sum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len)
+uint64_t row_checksum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	uint8_t full_key[1 + ROW_KEY_MAX];
 	struct hash_part parts[] = { { full_key, 1 + klen }, { val, len } };
@@ -83,7 +83,7 @@ static void evict_rows(struct store *s)
 
 		list_remove(&r->all);
 		list_append(&s->all, &r->all);
-		if (r->is_dirty || r->pinned || r == s->keep)
+		if (r->is_dirty || r->pinned || r == s->last_row)
 			continue;
 		if (r->referenced) {
 			r->referenced = false;
@@ -129,15 +129,16 @@ static struct row *row_load(struct store *s, uint64_t hash, unsigned table, cons
 		return NULL;
 	if (rv || len < 8 || len - 8 > VALUE_MAX ||
 	    get_u64((const uint8_t *)val + len - 8) !=
-		    row_sum((uint8_t)table, key, klen, val, (uint32_t)len - 8)) {
-		if (!s->bad.code)
-			err_set(&s->bad, ERR_DAMAGED, "shard %u: a row of table %u is corrupt%s%s",
-				s->cfg.shard, table, rv ? ": " : "", rv ? e.msg : "");
+		    row_checksum((uint8_t)table, key, klen, val, (uint32_t)len - 8)) {
+		if (!s->corruption.code)
+			err_set(&s->corruption, ERR_CORRUPT,
+				"shard %u: a row of table %u is corrupt%s%s", s->cfg.shard, table,
+				rv ? ": " : "", rv ? e.msg : "");
 		return NULL;
 	}
 	r = row_new(s, hash, table, key, klen, (uint32_t)len - 8);
 	memcpy(r->val, val, len - 8);
-	r->sum = get_u64((const uint8_t *)val + len - 8);
+	r->checksum = get_u64((const uint8_t *)val + len - 8);
 	return r;
 }
 
@@ -150,7 +151,7 @@ static struct row *row_fetch(struct store *s, unsigned table, const void *key, u
 		r = row_load(s, hash, table, key, klen);
 	if (r)
 		r->referenced = true;
-	s->keep = r;
+	s->last_row = r;
 	if (s->n_rows > s->cfg.row_cache_max)
 		evict_rows(s);
 	return r;
@@ -191,7 +192,7 @@ void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, u
 
 		r = row_new(s, old->hash, table, key, klen, len);
 		memcpy(r->val, old->val, old->len);
-		r->sum = old->sum;
+		r->checksum = old->checksum;
 		r->pinned = old->pinned;
 		if (old->is_dirty)
 			s->dirty_bytes -= old->len + ROW_OVERHEAD;
@@ -205,7 +206,7 @@ void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, u
 		memset(r->val + r->len, 0, len - r->len);
 	r->len = len;
 	mark_dirty(s, r);
-	s->keep = r;
+	s->last_row = r;
 	return r->val;
 }
 
@@ -226,13 +227,13 @@ void row_del(struct store *s, unsigned table, const void *key, unsigned klen)
 
 int store_check(const struct store *s, struct err *e)
 {
-	return s->bad.code ? err_set(e, s->bad.code, "%s", s->bad.msg) : 0;
+	return s->corruption.code ? err_set(e, s->corruption.code, "%s", s->corruption.msg) : 0;
 }
 
 void store_report_missing_row(struct store *s, unsigned table)
 {
-	if (!s->bad.code)
-		err_set(&s->bad, ERR_DAMAGED, "shard %u: a row of table %u is missing",
+	if (!s->corruption.code)
+		err_set(&s->corruption, ERR_CORRUPT, "shard %u: a row of table %u is missing",
 			s->cfg.shard, table);
 }
 
@@ -303,8 +304,8 @@ static bool on_stored_row(void *arg, const void *key, size_t klen, const void *v
 		return true;
 	}
 	if (vlen < 8 || get_u64((const uint8_t *)val + vlen - 8) !=
-				row_sum((uint8_t)w->table, k + 1, (unsigned)klen - 1, val,
-					(uint32_t)vlen - 8)) {
+				row_checksum((uint8_t)w->table, k + 1, (unsigned)klen - 1, val,
+					     (uint32_t)vlen - 8)) {
 		w->corrupt = true;
 		return false;
 	}
@@ -339,7 +340,7 @@ int row_walk_from(struct store *s, unsigned table, const void *from, unsigned fl
 			break;
 	free(w.cached);
 	if (!rv && w.corrupt)
-		rv = err_set(e, ERR_DAMAGED, "shard %u: a row of table %u is corrupt", s->cfg.shard,
+		rv = err_set(e, ERR_CORRUPT, "shard %u: a row of table %u is corrupt", s->cfg.shard,
 			     table);
 	return rv;
 }
@@ -358,7 +359,7 @@ int row_walk(struct store *s, unsigned table,
 static void checkpoint_add_row(struct store *s, struct checkpoint *c, struct row *r)
 {
 	uint8_t *p = buf_extend(&c->rows, 8);
-	uint64_t checksum = r->absent ? 0 : row_sum(r->table, r->key, r->klen, r->val, r->len);
+	uint64_t checksum = r->absent ? 0 : row_checksum(r->table, r->key, r->klen, r->val, r->len);
 
 	p[0] = r->table;
 	p[1] = r->klen;
@@ -370,8 +371,8 @@ static void checkpoint_add_row(struct store *s, struct checkpoint *c, struct row
 		buf_put(&c->rows, r->val, r->len);
 	buf_u64(&c->rows, checksum);
 	if (!row_is_local(r->table))
-		s->meta.digest += checksum - r->sum;
-	r->sum = checksum;
+		s->meta.digest += checksum - r->checksum;
+	r->checksum = checksum;
 }
 
 static int checkpoint_commit_rows(struct store *s, struct checkpoint *c)
@@ -410,8 +411,8 @@ static void checkpoint_delete_files(struct store *s, struct checkpoint *c)
 	char path[96];
 	uint32_t i, k, n = 0;
 
-	for (i = 0; i < c->n_gone; i++) {
-		struct segment g = { .base = c->gone[i].base, .generation = c->gone[i].gen };
+	for (i = 0; i < c->n_deletes; i++) {
+		struct segment g = { .base = c->deletes[i].base, .generation = c->deletes[i].gen };
 		int rv = 0;
 
 		for (k = 0; k < 2 && !rv; k++) {
@@ -421,10 +422,10 @@ static void checkpoint_delete_files(struct store *s, struct checkpoint *c)
 				rv = 0;
 		}
 		if (!rv)
-			c->gone[n++] = c->gone[i];
+			c->deletes[n++] = c->deletes[i];
 	}
-	c->n_stuck = c->n_gone - n;
-	c->n_gone = n;
+	c->n_failed_deletes = c->n_deletes - n;
+	c->n_deletes = n;
 	snprintf(path, sizeof path, "%s/seg", s->dir);
 	if (n)
 		c->status = s->disk->ops->fsync_dir(s->disk, path, &c->err);
@@ -448,19 +449,19 @@ static void checkpoint_run(struct disk_work *w)
 		c->status = ERR_IO;
 	if (!c->status)
 		c->status = checkpoint_commit_rows(s, c);
-	if (!c->status && c->n_gone)
+	if (!c->status && c->n_deletes)
 		checkpoint_delete_files(s, c);
 }
 
 static void checkpoint_free(struct checkpoint *c)
 {
-	free(c->gone);
+	free(c->deletes);
 	buf_release(&c->rows);
 	free(c->sync);
 	free(c);
 }
 
-void ckpt_abandon(struct store *s)
+void checkpoint_abandon(struct store *s)
 {
 	if (s->ckpt)
 		checkpoint_free(s->ckpt);
@@ -495,12 +496,12 @@ static void on_checkpoint_done(struct disk_work *w)
 	if (c->status)
 		s->new_files |= c->new_files;
 	if (!c->status)
-		s->n_stuck = c->n_stuck;
-	for (i = 0; i < c->n_gone && !c->status; i++)
-		doomed_gone(s, c->gone[i].base, c->gone[i].gen);
+		s->n_failed_deletes = c->n_failed_deletes;
+	for (i = 0; i < c->n_deletes && !c->status; i++)
+		pending_delete_complete(s, c->deletes[i].base, c->deletes[i].gen);
 	s->pinned_bytes = 0;
 	s->ckpt = NULL;
-	closing_close(s);
+	close_deferred_files(s);
 	c->done(c->arg, c->status, c->index, c->term, c->status ? &c->err : NULL);
 	checkpoint_free(c);
 }
@@ -524,8 +525,8 @@ int store_checkpoint(struct store *s,
 
 	if (s->ckpt)
 		return ERR_BUSY;
-	if (s->bad.code)
-		return s->bad.code;
+	if (s->corruption.code)
+		return s->corruption.code;
 	c = s->ckpt = xcalloc(1, sizeof *c);
 	c->gen = ++s->gen;
 	c->index = s->meta.applied_index;
@@ -549,7 +550,7 @@ int store_checkpoint(struct store *s,
 	put_u32(p + 4, (uint32_t)meta.len);
 	buf_put(&c->rows, "meta", 4);
 	buf_put(&c->rows, meta.data, meta.len);
-	buf_u64(&c->rows, row_sum(T_STORE_META, "meta", 4, meta.data, (uint32_t)meta.len));
+	buf_u64(&c->rows, row_checksum(T_STORE_META, "meta", 4, meta.data, (uint32_t)meta.len));
 	buf_release(&meta);
 	for (i = 0; i < s->n_segs; i++) {
 		struct segment *g = &s->segs[i];
@@ -561,10 +562,10 @@ int store_checkpoint(struct store *s,
 	}
 	c->new_files = s->new_files;
 	s->new_files = false;
-	if (store_doomed(s)) {
-		c->n_gone = s->n_doomed;
-		c->gone = xmalloc(c->n_gone * sizeof *c->gone);
-		memcpy(c->gone, s->doomed, c->n_gone * sizeof *c->gone);
+	if (store_pending_deletes(s)) {
+		c->n_deletes = s->n_pending_deletes;
+		c->deletes = xmalloc(c->n_deletes * sizeof *c->deletes);
+		memcpy(c->deletes, s->pending_deletes, c->n_deletes * sizeof *c->deletes);
 	}
 	c->work = (struct disk_work){ .run = checkpoint_run, .done = on_checkpoint_done, .arg = s };
 	s->disk->ops->work(s->disk, &c->work);
@@ -595,7 +596,7 @@ int rows_open(struct store *s, void *kv_arg, struct buf *meta, struct err *e)
 		return err_set(e, ERR_IO, "cannot open %s: its directory no longer exists", path);
 	if (rv)
 		return rv;
-	rv = unreadable_is_damage(s->kv_ops->get(s->kv, key, 5, &val, &len, e), e);
+	rv = classify_read_error(s->kv_ops->get(s->kv, key, 5, &val, &len, e), e);
 	if (rv == ERR_NOT_FOUND) {
 		/* Make the new file's directory entry durable before the first checkpoint lets
 		 * the journal discard entries. */
@@ -605,8 +606,8 @@ int rows_open(struct store *s, void *kv_arg, struct buf *meta, struct err *e)
 	if (rv)
 		return rv;
 	if (len < 8 || get_u64((const uint8_t *)val + len - 8) !=
-			       row_sum(T_STORE_META, "meta", 4, val, (uint32_t)len - 8))
-		return err_set(e, ERR_DAMAGED, "%s: the metadata row is corrupt", path);
+			       row_checksum(T_STORE_META, "meta", 4, val, (uint32_t)len - 8))
+		return err_set(e, ERR_CORRUPT, "%s: the metadata row is corrupt", path);
 	buf_put(meta, val, len - 8);
 	return 0;
 }

@@ -34,7 +34,7 @@ struct scrub {
 	uint64_t until; /* Record offset at which its verification ends. */
 	char path[96];
 	struct disk_file *file;
-	struct segment_walk reader;
+	struct frame_reader reader;
 
 	struct record *recs;
 	uint8_t *leaves;
@@ -59,7 +59,7 @@ struct scrub *scrub_new(struct store *s)
 static void close_segment(struct scrub *x)
 {
 	if (x->file) {
-		segment_walk_release(&x->reader);
+		frame_reader_release(&x->reader);
 		x->disk->ops->close(x->file);
 	}
 	x->file = NULL;
@@ -82,13 +82,13 @@ void scrub_progress(const struct scrub *x, struct scrub_progress *out)
 {
 	*out = x->progress;
 	out->records = x->next;
-	out->of = x->meta->meta.next_offset;
+	out->total_records = x->meta->meta.next_offset;
 }
 
 static int corruption_error(const struct scrub *x, const char *path, uint64_t at,
 			    const char *reason, struct err *e)
 {
-	return err_set(e, ERR_DAMAGED, "shard %u: %s at byte %" PRIu64 ": %s", x->meta->cfg.shard,
+	return err_set(e, ERR_CORRUPT, "shard %u: %s at byte %" PRIu64 ": %s", x->meta->cfg.shard,
 		       path, at, reason);
 }
 
@@ -98,8 +98,8 @@ static int read_error(const struct scrub *x, const char *path, int rv, struct er
 	struct err reason = *e;
 
 	if (rv == ERR_NOT_FOUND)
-		return err_set(e, ERR_DAMAGED, "shard %u: %s is missing", x->meta->cfg.shard, path);
-	return err_set(e, ERR_DAMAGED, "shard %u: %s cannot be read: %s", x->meta->cfg.shard, path,
+		return err_set(e, ERR_CORRUPT, "shard %u: %s is missing", x->meta->cfg.shard, path);
+	return err_set(e, ERR_CORRUPT, "shard %u: %s cannot be read: %s", x->meta->cfg.shard, path,
 		       reason.msg);
 }
 
@@ -121,8 +121,8 @@ static bool verify_row(void *arg, const void *key, size_t klen, const void *val,
 	x->progress.bytes += klen + vlen;
 	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 || vlen > 64u << 10 ||
 	    (checksum = get_u64(v + vlen - 8)) !=
-		    row_sum(k[0], k + 1, (unsigned)klen - 1, v, (uint32_t)vlen - 8)) {
-		r->rv = err_set(r->e, ERR_DAMAGED,
+		    row_checksum(k[0], k + 1, (unsigned)klen - 1, v, (uint32_t)vlen - 8)) {
+		r->rv = err_set(r->e, ERR_CORRUPT,
 				"shard %u: %s/state.mdb: a row of table %u is corrupt",
 				x->meta->cfg.shard, x->dir, klen ? k[0] : 0u);
 		return false;
@@ -145,11 +145,11 @@ static int rows_step(struct scrub *x, struct err *e)
 	rv = x->kv_ops->walk_all(x->kv, verify_row, &r, e);
 	x->rows_done = true;
 	if (rv) {
-		e->code = ERR_DAMAGED;
+		e->code = ERR_CORRUPT;
 		return err_wrap(e, "shard %u: cannot read the state rows", x->meta->cfg.shard);
 	}
 	if (!r.rv && x->has_meta && x->digest != x->meta->meta.digest)
-		r.rv = err_set(e, ERR_DAMAGED,
+		r.rv = err_set(e, ERR_CORRUPT,
 			       "shard %u: %s/state.mdb: the rows do not match the "
 			       "checkpoint's digest",
 			       x->meta->cfg.shard, x->dir);
@@ -161,17 +161,17 @@ static int rows_step(struct scrub *x, struct err *e)
 static int start_segment(struct scrub *x, struct err *e)
 {
 	uint8_t page[SEGMENT_HEADER];
-	struct segment_head h;
+	struct segment_header h;
 	size_t n_read = 0;
 	int rv = x->disk->ops->open(x->disk, x->path, DISK_READ, &x->file, e);
 
 	if (rv)
 		return read_error(x, x->path, rv, e);
-	segment_walk_init(&x->reader, x->disk, x->file, x->seg.bytes);
+	frame_reader_init(&x->reader, x->disk, x->file, x->seg.bytes);
 	rv = x->disk->ops->pread(x->file, page, sizeof page, 0, &n_read, e);
 	if (rv)
 		return read_error(x, x->path, rv, e);
-	if (n_read != sizeof page || segment_head_decode(&h, page, NULL) ||
+	if (n_read != sizeof page || segment_header_decode(&h, page, NULL) ||
 	    memcmp(h.cluster_id, x->meta->cfg.cluster_id, 16) || h.shard != x->meta->cfg.shard ||
 	    h.base != x->seg.base || h.generation != x->seg.generation ||
 	    (x->chained && (memcmp(h.chain, x->chain, 32) ||
@@ -194,7 +194,7 @@ static int verify_frame(struct scrub *x, const struct frame *f, const uint8_t *h
 	uint32_t i;
 
 	if (f->base != x->next || !f->count || f->count > x->reader.raw.len ||
-	    f->count > x->until - x->next || !frame_follows(header, x->chain))
+	    f->count > x->until - x->next || !frame_verify_chain(header, x->chain))
 		return corruption_error(
 			x, x->path, off,
 			"the frame's offsets or chain hash do not follow from the previous "
@@ -214,7 +214,7 @@ static int verify_frame(struct scrub *x, const struct frame *f, const uint8_t *h
 	for (i = 0; i < f->count; i++)
 		if (frame_next(&it, &x->recs[i]) != 1)
 			return corruption_error(x, x->path, off, "a record is corrupt", e);
-	frame_body(&x->raw, x->recs, f->count, x->leaves);
+	frame_encode_body(&x->raw, x->recs, f->count, x->leaves);
 	merkle_root(x->leaves, f->count, root);
 	if (memcmp(root, f->root, 32))
 		return corruption_error(x, x->path, off,
@@ -252,7 +252,7 @@ static int verify_index(struct scrub *x, struct err *e)
 	x->progress.bytes += n_read;
 	if (valid)
 		return 0;
-	x->progress.indexes++;
+	x->progress.deleted_indexes++;
 	return ops->unlink(x->disk, path, e);
 }
 
@@ -260,7 +260,7 @@ static int finish_segment(struct scrub *x, struct err *e)
 {
 	const struct store_meta *m = &x->meta->meta;
 	uint8_t page[SEGMENT_FOOTER], root[32];
-	struct segment_foot f;
+	struct segment_footer f;
 	size_t n_read = 0;
 	int rv;
 
@@ -277,7 +277,7 @@ static int finish_segment(struct scrub *x, struct err *e)
 	rv = x->disk->ops->pread(x->file, page, sizeof page, x->seg.bytes, &n_read, e);
 	if (rv)
 		return read_error(x, x->path, rv, e);
-	if (n_read != sizeof page || segment_foot_decode(&f, page, NULL) ||
+	if (n_read != sizeof page || segment_footer_decode(&f, page, NULL) ||
 	    f.shard != x->meta->cfg.shard || f.base != x->seg.base || f.end != x->seg.end ||
 	    f.bytes != x->seg.bytes || memcmp(f.chain, x->chain, 32) || memcmp(f.root, root, 32))
 		return corruption_error(x, x->path, x->seg.bytes, "the footer is corrupt", e);
@@ -298,8 +298,8 @@ static int segment_step(struct scrub *x, uint64_t budget, struct err *e)
 		const uint8_t *header;
 		struct frame f;
 
-		rv = segment_walk_next(&x->reader, &f, &header, e);
-		if (rv == ERR_DAMAGED)
+		rv = frame_reader_next(&x->reader, &f, &header, e);
+		if (rv == ERR_CORRUPT)
 			return corruption_error(x, x->path, off, "the frame is corrupt", e);
 		if (rv < 0)
 			return read_error(x, x->path, rv, e);

@@ -18,14 +18,14 @@ struct scrub *scrub_new(struct store *s);
 bool scrub_next(struct scrub *x);
 
 /* Verifies about `budget` bytes of a segment; the first step verifies all rows instead. Returns
- * ERR_DAMAGED, with the file and position in `e`, for corrupt or unreadable data. */
+ * ERR_CORRUPT, with the file and position in `e`, for corrupt or unreadable data. */
 int scrub_step(struct scrub *x, uint64_t budget, struct err *e);
 void scrub_free(struct scrub *x);
 
 struct scrub_progress {
-	uint64_t bytes;	      /* Bytes read so far. */
-	uint64_t records, of; /* Records verified, and their total (0 until known). */
-	unsigned indexes;     /* Invalid index files that were deleted. */
+	uint64_t bytes;			 /* Bytes read so far. */
+	uint64_t records, total_records; /* Records verified, and their total (0 until known). */
+	unsigned deleted_indexes;	 /* Invalid index files that were deleted. */
 };
 void scrub_progress(const struct scrub *x, struct scrub_progress *out);
 

@@ -21,7 +21,7 @@ void segment_path(const struct store *s, const struct segment *g, const char *ex
 
 /* ---- The segment list -------------------------------------------------------------------- */
 
-struct segment *segment_of(struct store *s, uint64_t offset)
+struct segment *segment_by_offset(struct store *s, uint64_t offset)
 {
 	uint32_t lo = 0, hi = s->n_segs;
 
@@ -64,7 +64,7 @@ static struct segment *append_segment(struct store *s)
 	return g;
 }
 
-void segment_row(struct store *s, const struct segment *g)
+void segment_save_row(struct store *s, const struct segment *g)
 {
 	uint8_t key[8], *row;
 
@@ -73,7 +73,7 @@ void segment_row(struct store *s, const struct segment *g)
 	put_u64(row, g->number);
 	put_u64(row + 8, g->end);
 	put_u64(row + 16, g->bytes);
-	put_u64(row + 24, g->logical);
+	put_u64(row + 24, g->raw_bytes);
 	put_u32(row + 32, g->generation);
 	put_u32(row + 36, g->sealed);
 	row_dirty(s, row);
@@ -96,7 +96,7 @@ static void close_idle_file(struct store *s)
 		if (!g->file || !g->sealed || !g->synced)
 			continue;
 		open++;
-		if (!victim || g->used < victim->used)
+		if (!victim || g->last_used < victim->last_used)
 			victim = g;
 	}
 	if (open > SEALED_FILES_MAX) {
@@ -105,26 +105,26 @@ static void close_idle_file(struct store *s)
 	}
 }
 
-int segment_file(struct store *s, struct segment *g, struct err *e)
+int segment_open_file(struct store *s, struct segment *g, struct err *e)
 {
 	char path[96];
 	int rv;
 
-	g->used = ++s->use_clock;
+	g->last_used = ++s->use_clock;
 	if (g->file)
 		return 0;
 	close_idle_file(s);
 	segment_path(s, g, "seg", path, sizeof path);
 	rv = s->disk->ops->open(s->disk, path, DISK_WRITE, &g->file, e);
 	if (rv == ERR_NOT_FOUND)
-		return err_set(e, ERR_DAMAGED, "%s is missing", path);
+		return err_set(e, ERR_CORRUPT, "%s is missing", path);
 	return rv;
 }
 
 struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint64_t time_ms,
 			    struct err *e)
 {
-	struct segment_head h = { .shard = s->cfg.shard };
+	struct segment_header h = { .shard = s->cfg.shard };
 	struct segment *g = append_segment(s);
 	uint8_t bytes[SEGMENT_HEADER];
 	struct iovec iov = { bytes, sizeof bytes };
@@ -139,7 +139,7 @@ struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint
 	h.index = index;
 	memcpy(h.chain, s->meta.chain, 32);
 	h.tree = s->tree;
-	segment_head_encode(&h, bytes);
+	segment_header_encode(&h, bytes);
 	g->bytes = SEGMENT_HEADER;
 	g->index = sindex_new();
 	s->new_files = true;
@@ -147,34 +147,34 @@ struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint
 	if (s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &g->file, e) ||
 	    s->disk->ops->pwritev(g->file, &iov, 1, 0, e))
 		return NULL;
-	segment_row(s, g);
+	segment_save_row(s, g);
 	s->stats.segments++;
 	return g;
 }
 
 int segment_seal(struct store *s, struct segment *g, struct err *e)
 {
-	struct segment_foot f = {
+	struct segment_footer f = {
 		.shard = s->cfg.shard,
 		.generation = g->generation,
 		.number = g->number,
 		.base = g->base,
 		.end = g->end,
 		.bytes = g->bytes,
-		.logical = g->logical,
-		.frames = g->index->n_places,
+		.raw_bytes = g->raw_bytes,
+		.frames = g->index->n_locations,
 		.lamport = s->meta.clock,
 		.time_ms = s->meta.last_time_ms,
 	};
 	uint8_t bytes[SEGMENT_FOOTER];
 	struct iovec iov = { bytes, sizeof bytes };
-	int rv = sindex_write(s, g, &f.index_sum, e);
+	int rv = sindex_write(s, g, &f.index_checksum, e);
 
 	if (rv)
 		return rv;
 	memcpy(f.chain, s->meta.chain, 32);
 	frontier_root(&s->tree, f.root);
-	segment_foot_encode(&f, bytes);
+	segment_footer_encode(&f, bytes);
 	rv = s->disk->ops->pwritev(g->file, &iov, 1, g->bytes, e);
 	/* Remove any stale data that was written before a crash. */
 	if (!rv)
@@ -182,8 +182,8 @@ int segment_seal(struct store *s, struct segment *g, struct err *e)
 	if (rv)
 		return rv;
 	g->sealed = true;
-	g->used = ++s->use_clock;
-	segment_row(s, g);
+	g->last_used = ++s->use_clock;
+	segment_save_row(s, g);
 	return 0;
 }
 
@@ -208,7 +208,7 @@ static bool load_segment_row(void *arg, const void *key, unsigned klen, const vo
 	g->number = get_u64(p);
 	g->end = get_u64(p + 8);
 	g->bytes = get_u64(p + 16);
-	g->logical = get_u64(p + 24);
+	g->raw_bytes = get_u64(p + 24);
 	g->generation = get_u32(p + 32);
 	g->sealed = g->synced = get_u32(p + 36) & 1;
 	return true;
@@ -218,11 +218,11 @@ static bool load_segment_row(void *arg, const void *key, unsigned klen, const vo
 static int verify_segment_identity(struct store *s, struct segment *g, struct err *e)
 {
 	uint8_t bytes[SEGMENT_HEADER];
-	struct segment_head h;
-	struct segment_foot f;
+	struct segment_header h;
+	struct segment_footer f;
 	char path[96];
 	size_t n_read;
-	int rv = segment_file(s, g, e);
+	int rv = segment_open_file(s, g, e);
 
 	if (rv)
 		return rv;
@@ -230,22 +230,22 @@ static int verify_segment_identity(struct store *s, struct segment *g, struct er
 	rv = s->disk->ops->pread(g->file, bytes, sizeof bytes, g->sealed ? g->bytes : 0, &n_read,
 				 e);
 	if (!rv && n_read != sizeof bytes)
-		rv = err_set(e, ERR_DAMAGED, "the file is too short");
+		rv = err_set(e, ERR_CORRUPT, "the file is too short");
 	if (!rv && g->sealed) {
-		rv = segment_foot_decode(&f, bytes, e);
+		rv = segment_footer_decode(&f, bytes, e);
 		if (!rv && (f.shard != s->cfg.shard || f.base != g->base || f.end != g->end ||
 			    f.bytes != g->bytes))
-			rv = err_set(e, ERR_DAMAGED, "the footer belongs to another segment");
+			rv = err_set(e, ERR_CORRUPT, "the footer belongs to another segment");
 	} else if (!rv) {
-		rv = segment_head_decode(&h, bytes, e);
+		rv = segment_header_decode(&h, bytes, e);
 		if (!rv && (h.shard != s->cfg.shard || h.base != g->base ||
 			    memcmp(h.cluster_id, s->cfg.cluster_id, 16)))
-			rv = err_set(e, ERR_DAMAGED, "the header belongs to another segment");
+			rv = err_set(e, ERR_CORRUPT, "the header belongs to another segment");
 	}
 	/* An unknown version is corruption here: a newer segment format would come with a newer
 	 * STATE_VERSION, which was already checked. */
 	if (rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION)
-		e->code = rv = ERR_DAMAGED;
+		e->code = rv = ERR_CORRUPT;
 	if (rv)
 		err_wrap(e, "shard %u: %s", s->cfg.shard, path);
 	return rv;
@@ -261,7 +261,7 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 	int rv = row_walk(s, T_STORE_SEGMENT, load_segment_row, &a, e);
 
 	if (!rv && trim_load(s))
-		rv = err_set(e, ERR_DAMAGED, "shard %u: the trim offset row is corrupt",
+		rv = err_set(e, ERR_CORRUPT, "shard %u: the trim offset row is corrupt",
 			     s->cfg.shard);
 	if (rv)
 		return rv;
@@ -274,13 +274,13 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 		if (!g->sealed) {
 			a.bad |= g->base != open_base;
 			g->bytes = open_bytes;
-			g->logical = open_raw_bytes;
+			g->raw_bytes = open_raw_bytes;
 			g->end = s->meta.next_offset;
 		}
 		next = g->end;
 	}
 	if (a.bad || next != s->meta.next_offset)
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "shard %u: the list of segments has a gap at "
 			       "record %" PRIu64,
 			       s->cfg.shard, next);
@@ -291,7 +291,7 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 		close_idle_file(s);
 	}
 	s->stats.segments = s->n_segs;
-	rv = retain_load(s, e);
+	rv = retention_state_load(s, e);
 	if (rv)
 		return rv;
 	if (s->n_segs && !s->segs[s->n_segs - 1].sealed)
@@ -309,8 +309,8 @@ void segments_close(struct store *s)
 		sindex_free(s->segs[i].index);
 	}
 	free(s->segs);
-	free(s->doomed);
-	closing_close(s);
+	free(s->pending_deletes);
+	close_deferred_files(s);
 	for (i = 0; i < FRAME_CACHE_SLOTS; i++) {
 		buf_release(&s->cache[i].raw);
 		free(s->cache[i].slots);
@@ -394,7 +394,7 @@ static struct cached_frame *cache_fill(struct store *s, uint64_t seg, uint32_t o
 	return c;
 }
 
-void frame_cache_forget(struct store *s, uint64_t seg)
+void frame_cache_evict_segment(struct store *s, uint64_t seg)
 {
 	unsigned i;
 
@@ -409,8 +409,8 @@ void frame_cache_put(struct store *s, uint64_t seg, uint32_t off, const struct f
 	AN(cache_fill(s, seg, off, f, raw));
 }
 
-int segment_frame(struct store *s, struct segment *g, const struct place *location, uint64_t next,
-		  const struct cached_frame **out, struct err *e)
+int segment_read_frame(struct store *s, struct segment *g, const struct frame_location *location,
+		       uint64_t next, const struct cached_frame **out, struct err *e)
 {
 	struct cached_frame *c = cache_slot(s, g->base, location->off);
 	struct frame f;
@@ -424,11 +424,11 @@ int segment_frame(struct store *s, struct segment *g, const struct place *locati
 		return 0;
 	}
 	s->stats.tail_misses++;
-	rv = segment_file(s, g, e);
+	rv = segment_open_file(s, g, e);
 	if (rv)
 		return rv;
 	if (next <= location->off || next > g->bytes || next - location->off > 2u << 20)
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "shard %u: the index of segment %016" PRIx64 " is corrupt",
 			       s->cfg.shard, g->base);
 	n = next - location->off;
@@ -437,14 +437,14 @@ int segment_frame(struct store *s, struct segment *g, const struct place *locati
 	rv = s->disk->ops->pread(g->file, p, n, location->off, &n_read, e);
 	if (rv)
 		return rv;
-	rv = n_read == n ? frame_header(&f, p, n) : ERR_CHECKSUM;
+	rv = n_read == n ? frame_decode_header(&f, p, n) : ERR_CHECKSUM;
 	if (!rv && (f.length != n || f.base != location->base || f.count != location->count))
 		rv = ERR_CHECKSUM;
 	if (!rv)
 		rv = frame_unpack(&f, p, &s->raw);
 	c = rv ? NULL : cache_fill(s, g->base, location->off, &f, &s->raw);
 	if (!c)
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "shard %u: segment %016" PRIx64
 			       " is corrupt at byte %u (record offset %" PRIu64 ")",
 			       s->cfg.shard, g->base, location->off, location->base);
@@ -458,22 +458,22 @@ int segment_scan(struct store *s, struct segment *g, uint64_t end, uint8_t *chai
 			   struct err *e),
 		 void *arg, struct err *e)
 {
-	struct segment_walk w;
+	struct frame_reader w;
 	const uint8_t *header;
 	struct frame f;
 	uint64_t off;
-	int rv = segment_file(s, g, e);
+	int rv = segment_open_file(s, g, e);
 
 	if (rv)
 		return rv;
-	segment_walk_init(&w, s->disk, g->file, end);
+	frame_reader_init(&w, s->disk, g->file, end);
 	for (;;) {
 		off = w.off;
-		rv = segment_walk_next(&w, &f, &header, e);
-		if (rv == 1 && chain && !frame_follows(header, chain))
-			rv = ERR_DAMAGED;
-		if (rv == ERR_DAMAGED)
-			err_set(e, ERR_DAMAGED,
+		rv = frame_reader_next(&w, &f, &header, e);
+		if (rv == 1 && chain && !frame_verify_chain(header, chain))
+			rv = ERR_CORRUPT;
+		if (rv == ERR_CORRUPT)
+			err_set(e, ERR_CORRUPT,
 				"shard %u: segment %016" PRIx64 " is corrupt at byte %" PRIu64,
 				s->cfg.shard, g->base, off);
 		if (rv != 1)
@@ -484,6 +484,6 @@ int segment_scan(struct store *s, struct segment *g, uint64_t end, uint8_t *chai
 		if (rv)
 			break;
 	}
-	segment_walk_release(&w);
+	frame_reader_release(&w);
 	return rv;
 }

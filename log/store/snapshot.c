@@ -80,7 +80,7 @@ static bool manifest_is_consistent(const struct snap_manifest *m)
 			return false;
 		next = g->end;
 	}
-	return next == m->leaves && m->index && m->term && m->rows_bytes >= SNAP_ROWS_HEAD &&
+	return next == m->leaves && m->index && m->term && m->rows_bytes >= SNAP_ROWS_HEADER &&
 	       m->rows_bytes <= SNAP_ROWS_MAX && m->rows &&
 	       (!m->n_segments || !memcmp(m->segments[m->n_segments - 1].chain, m->chain, 32));
 }
@@ -173,7 +173,7 @@ void snap_file_path(const struct snap_manifest *m, uint32_t file, uint32_t gener
 	const struct snap_segment *g;
 	char dir[32];
 
-	store_folder(dir, m->shard, generation);
+	store_dir_path(dir, m->shard, generation);
 	if (!file) {
 		snprintf(path, size, "%s/" SNAP_ROWS, dir);
 		return;
@@ -232,8 +232,8 @@ static bool export_row(void *arg, const void *key, size_t klen, const void *val,
 
 	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 ||
 	    get_u64(v + vlen - 8) !=
-		    row_sum(k[0], k + 1, (unsigned)klen - 1, v, (uint32_t)vlen - 8)) {
-		x->rv = err_set(x->e, ERR_DAMAGED,
+		    row_checksum(k[0], k + 1, (unsigned)klen - 1, v, (uint32_t)vlen - 8)) {
+		x->rv = err_set(x->e, ERR_CORRUPT,
 				"cannot export a snapshot: a state row is corrupt");
 		return false;
 	}
@@ -242,7 +242,7 @@ static bool export_row(void *arg, const void *key, size_t klen, const void *val,
 		x->rv = meta_decode(x->meta, v, vlen - 8, &x->open, x->e);
 	} else if (k[0] == T_STORE_SEGMENT && klen == 9 && vlen >= 48) {
 		export_segment(x, k, v);
-	} else if (k[0] == T_STORE_DOOMED) {
+	} else if (k[0] == T_STORE_PENDING_DELETE) {
 		return true; /* Pending deletes concern only this replica's files. */
 	}
 	buf_u32(&x->out, (uint32_t)klen);
@@ -267,7 +267,7 @@ static int export_chains(struct export *x, uint32_t generation)
 	for (i = 0; i < m->n_segments && !rv; i++) {
 		struct snap_segment *g = &m->segments[i];
 		uint8_t bytes[SEGMENT_FOOTER];
-		struct segment_foot f;
+		struct segment_footer f;
 		struct disk_file *file;
 		char path[96];
 		size_t n_read;
@@ -285,9 +285,9 @@ static int export_chains(struct export *x, uint32_t generation)
 		rv = ops->pread(file, bytes, sizeof bytes, g->bytes, &n_read, x->e);
 		ops->close(file);
 		if (!rv && n_read != sizeof bytes)
-			rv = err_set(x->e, ERR_DAMAGED, "%s is too short", path);
+			rv = err_set(x->e, ERR_CORRUPT, "%s is too short", path);
 		if (!rv)
-			rv = segment_foot_decode(&f, bytes, x->e);
+			rv = segment_footer_decode(&f, bytes, x->e);
 		if (!rv)
 			memcpy(g->chain, f.chain, 32);
 		snap_file_path(m, 2 + 2 * i, generation, path, sizeof path);
@@ -304,7 +304,7 @@ static int export_chains(struct export *x, uint32_t generation)
 int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 {
 	struct export x = { .s = s, .m = m, .e = e };
-	uint32_t generation = s->cfg.incarnation ? s->cfg.incarnation : 1;
+	uint32_t generation = s->cfg.generation ? s->cfg.generation : 1;
 	char path[96];
 	int rv;
 
@@ -319,7 +319,7 @@ int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 	if (!rv)
 		rv = s->disk->ops->truncate(x.file, 0, e);
 	if (!rv) {
-		buf_put(&x.out, SNAP_ROWS_MAGIC, SNAP_ROWS_HEAD);
+		buf_put(&x.out, SNAP_ROWS_MAGIC, SNAP_ROWS_HEADER);
 		rv = s->kv_ops->walk_all(s->kv, export_row, &x, e);
 	}
 	if (!rv)
@@ -345,7 +345,7 @@ int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 		rv = export_chains(&x, generation);
 	}
 	if (!rv && !manifest_is_consistent(m))
-		rv = err_set(e, ERR_DAMAGED,
+		rv = err_set(e, ERR_CORRUPT,
 			     "cannot export a snapshot: the segment list is inconsistent");
 	if (x.file)
 		s->disk->ops->close(x.file);
@@ -362,7 +362,7 @@ void snap_export_drop(struct disk *disk, uint32_t shard, uint32_t generation)
 {
 	char dir[32], path[64];
 
-	store_folder(dir, shard, generation);
+	store_dir_path(dir, shard, generation);
 	snprintf(path, sizeof path, "%s/" SNAP_ROWS, dir);
 	disk->ops->unlink(disk, path, NULL);
 }

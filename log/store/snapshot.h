@@ -67,13 +67,13 @@ void snap_export_drop(struct disk *disk, uint32_t shard, uint32_t generation);
 
 /* Deletes the files in a shard directory, which need not exist. With keep_segments, segment
  * files are kept so that an interrupted transfer can resume. */
-int snap_folder_clear(struct disk *disk, uint32_t shard, uint32_t generation, bool keep_segments,
-		      struct err *e);
-int snap_folder_make(struct disk *disk, uint32_t shard, uint32_t generation, struct err *e);
+int snap_dir_clear(struct disk *disk, uint32_t shard, uint32_t generation, bool keep_segments,
+		   struct err *e);
+int snap_dir_create(struct disk *disk, uint32_t shard, uint32_t generation, struct err *e);
 
 /* Verifies received snapshot files and turns them into a durable directory that store_open()
  * accepts. Call snap_check_step() on the helper thread until it sets *done. It returns
- * ERR_DAMAGED if a file does not match the manifest, after deleting any corrupt segments. The
+ * ERR_CORRUPT if a file does not match the manifest, after deleting any corrupt segments. The
  * manifest must outlive the check. */
 struct snap_check;
 struct snap_check *snap_check_new(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
@@ -98,7 +98,7 @@ struct snap_edit {
 };
 /* Applies `edits` to the row stream named `from` in the shard directory, writes the result as
  * file 0 without syncing it, and deletes `from`. Updates `m` except for its ID. Returns 0,
- * ERR_DAMAGED or a disk error. */
+ * ERR_CORRUPT or a disk error. */
 int snap_edit_rows(struct disk *disk, struct snap_manifest *m, uint32_t generation,
 		   const char *from, const struct snap_edit *edits, struct err *e);
 

@@ -59,9 +59,9 @@ struct snap_check *snap_check_new(struct disk *disk, const struct kv_ops *kv, vo
 	c->s = xcalloc(1, sizeof *c->s);
 	c->s->disk = disk;
 	c->s->cfg.shard = m->shard;
-	c->s->cfg.incarnation = generation;
+	c->s->cfg.generation = generation;
 	memcpy(c->s->cfg.cluster_id, m->cluster_id, 16);
-	store_folder(c->s->dir, m->shard, generation);
+	store_dir_path(c->s->dir, m->shard, generation);
 	c->meta = xcalloc(1, sizeof *c->meta);
 	c->meta->cfg = c->s->cfg;
 	put_u32(shard, m->shard);
@@ -111,7 +111,7 @@ static int check_frame(void *arg, const struct frame *f, uint32_t off, const str
 	for (i = 0; i < f->count; i++)
 		if (frame_next(&it, &c->recs[i]) != 1)
 			goto corrupt;
-	frame_body(&c->raw, c->recs, f->count, c->leaves);
+	frame_encode_body(&c->raw, c->recs, f->count, c->leaves);
 	merkle_root(c->leaves, f->count, root);
 	if (memcmp(root, f->root, 32))
 		goto corrupt;
@@ -120,7 +120,7 @@ static int check_frame(void *arg, const struct frame *f, uint32_t off, const str
 	c->next += f->count;
 	return 0;
 corrupt:
-	return err_set(e, ERR_DAMAGED,
+	return err_set(e, ERR_CORRUPT,
 		       "the records of the frame at byte %u do not match its header", off);
 }
 
@@ -143,7 +143,7 @@ static int check_index(struct snap_check *c, uint32_t k, uint64_t checksum, cons
 	p = xmalloc(g->idx_bytes);
 	rv = c->disk->ops->pread(f, p, g->idx_bytes, 0, &n_read, e);
 	valid = !rv && n_read == g->idx_bytes && !index_open(&r, p, n_read, NULL) &&
-		r.sum == checksum && r.base == g->base && r.end == g->end;
+		r.checksum == checksum && r.base == g->base && r.end == g->end;
 	free(p);
 	if (!rv && valid)
 		rv = c->disk->ops->fdatasync(f, e);
@@ -163,8 +163,8 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 			       .bytes = g->bytes,
 			       .generation = g->generation };
 	uint8_t bytes[SEGMENT_HEADER], root[32];
-	struct segment_head h;
-	struct segment_foot f = { 0 };
+	struct segment_header h;
+	struct segment_footer f = { 0 };
 	char path[96];
 	size_t n_read;
 	int rv;
@@ -180,9 +180,9 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 		return rv;
 	rv = ops->pread(seg.file, bytes, sizeof bytes, 0, &n_read, e);
 	if (!rv && n_read != sizeof bytes)
-		rv = ERR_DAMAGED;
+		rv = ERR_CORRUPT;
 	if (!rv)
-		rv = segment_head_decode(&h, bytes, e);
+		rv = segment_header_decode(&h, bytes, e);
 	if (!rv && !k && c->m->base) {
 		memcpy(c->chain, h.chain, 32);
 		c->s->tree = h.tree;
@@ -191,32 +191,32 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 	    (memcmp(h.cluster_id, c->m->cluster_id, 16) || h.shard != c->m->shard ||
 	     h.base != g->base || h.generation != g->generation || memcmp(h.chain, c->chain, 32) ||
 	     (!c->first_error.code && memcmp(h.tree.peak, c->s->tree.peak, 32 * (size_t)h.tree.n))))
-		rv = ERR_DAMAGED;
+		rv = ERR_CORRUPT;
 	if (!rv)
 		rv = segment_scan(c->s, &seg, g->bytes, c->chain, check_frame, c, e);
 	if (!rv && (c->next != g->end || memcmp(c->chain, g->chain, 32)))
-		rv = ERR_DAMAGED;
+		rv = ERR_CORRUPT;
 	if (!rv && g->sealed) {
 		rv = ops->pread(seg.file, bytes, sizeof bytes, g->bytes, &n_read, e);
 		frontier_root(&c->s->tree, root);
-		if (!rv && (n_read != sizeof bytes || segment_foot_decode(&f, bytes, NULL) ||
+		if (!rv && (n_read != sizeof bytes || segment_footer_decode(&f, bytes, NULL) ||
 			    f.shard != c->m->shard || f.base != g->base || f.end != g->end ||
 			    f.bytes != g->bytes || memcmp(f.chain, g->chain, 32) ||
 			    (!c->first_error.code && memcmp(f.root, root, 32))))
-			rv = ERR_DAMAGED;
+			rv = ERR_CORRUPT;
 	}
 	if (!rv)
 		rv = ops->fdatasync(seg.file, e);
 	ops->close(seg.file);
-	if (rv == ERR_DAMAGED || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION) {
+	if (rv == ERR_CORRUPT || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION) {
 		/* Delete the file, so that the next attempt fetches only the corrupt segments. */
 		ops->unlink(c->disk, path, NULL);
-		return err_set(e, ERR_DAMAGED, "%s does not match the snapshot manifest", path);
+		return err_set(e, ERR_CORRUPT, "%s does not match the snapshot manifest", path);
 	}
 	if (rv || !g->sealed)
 		return rv;
 	segment_path(c->s, &seg, "idx", path, sizeof path);
-	return check_index(c, k, f.index_sum, path, e);
+	return check_index(c, k, f.index_checksum, path, e);
 }
 
 /* ---- Rows -------------------------------------------------------------------------------- */
@@ -233,14 +233,14 @@ static int rows_begin(struct snap_check *c, struct err *e)
 	rv = ops->open(c->disk, path, DISK_READ, &c->rows, e);
 	if (rv)
 		return rv;
-	p = buf_extend(&c->in, SNAP_ROWS_HEAD);
-	rv = ops->pread(c->rows, p, SNAP_ROWS_HEAD, 0, &n_read, e);
+	p = buf_extend(&c->in, SNAP_ROWS_HEADER);
+	rv = ops->pread(c->rows, p, SNAP_ROWS_HEADER, 0, &n_read, e);
 	if (rv)
 		return rv;
-	if (n_read != SNAP_ROWS_HEAD || memcmp(p, SNAP_ROWS_MAGIC, SNAP_ROWS_HEAD))
-		return err_set(e, ERR_DAMAGED, "%s is not a snapshot row stream", path);
+	if (n_read != SNAP_ROWS_HEADER || memcmp(p, SNAP_ROWS_MAGIC, SNAP_ROWS_HEADER))
+		return err_set(e, ERR_CORRUPT, "%s is not a snapshot row stream", path);
 	buf_clear(&c->in);
-	c->rows_at = SNAP_ROWS_HEAD;
+	c->rows_at = SNAP_ROWS_HEADER;
 	snprintf(path, sizeof path, "%s/state.mdb", c->s->dir);
 	rv = c->kv_ops->open(c->kv_arg, c->disk, path, &c->kv, e);
 	if (rv)
@@ -267,21 +267,21 @@ static int row_import(struct snap_check *c, const uint8_t *p, size_t n, size_t *
 	k = p + 8;
 	v = k + klen;
 	checksum = get_u64(v + vlen - 8);
-	if (checksum != row_sum(k[0], k + 1, klen - 1, v, vlen - 8))
+	if (checksum != row_checksum(k[0], k + 1, klen - 1, v, vlen - 8))
 		goto corrupt;
 	if (k[0] == T_STORE_META) {
 		if (klen != 5 || memcmp(k + 1, "meta", 4) || c->meta_seen ||
 		    meta_decode(c->meta, v, vlen - 8, &c->open, e))
 			goto corrupt;
 		c->meta_seen = true;
-	} else if (k[0] != T_STORE_SEGMENT && k[0] != T_STORE_DOOMED) {
+	} else if (k[0] != T_STORE_SEGMENT && k[0] != T_STORE_PENDING_DELETE) {
 		c->digest += checksum;
 	}
 	c->n_rows++;
 	*used = 8 + (size_t)klen + vlen;
 	return c->kv_ops->put(c->kv, k, klen, v, vlen, e);
 corrupt:
-	return err_set(e, ERR_DAMAGED, "row %" PRIu64 " of the snapshot is corrupt", c->n_rows);
+	return err_set(e, ERR_CORRUPT, "row %" PRIu64 " of the snapshot is corrupt", c->n_rows);
 }
 
 static int refill_rows(struct snap_check *c, size_t *at, struct err *e)
@@ -293,12 +293,12 @@ static int refill_rows(struct snap_check *c, size_t *at, struct err *e)
 	buf_consume(&c->in, *at);
 	*at = 0;
 	if (!to_read)
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "the snapshot row stream ends in the middle of a row");
 	rv = c->disk->ops->pread(c->rows, buf_reserve(&c->in, to_read), to_read, c->rows_at,
 				 &n_read, e);
 	if (!rv && n_read != to_read)
-		rv = err_set(e, ERR_DAMAGED,
+		rv = err_set(e, ERR_CORRUPT,
 			     "the snapshot row stream is shorter than its size in the manifest");
 	c->in.len += n_read;
 	c->rows_at += n_read;
@@ -359,7 +359,7 @@ static int finish_import(struct snap_check *c, struct err *e)
 	    sm->conf_len != m->conf_len || memcmp(sm->conf, m->conf, m->conf_len) ||
 	    memcmp(sm->chain, m->chain, 32) || memcmp(sm->root, m->root, 32) ||
 	    memcmp(c->chain, m->chain, 32) || memcmp(root, m->root, 32))
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "the snapshot's rows or records do not match its manifest");
 	c->kv_ops->close(c->kv);
 	c->kv = NULL;
@@ -386,7 +386,7 @@ int snap_check_step(struct snap_check *c, bool *done, struct err *e)
 		rv = check_segment(c, c->segment++, e);
 		/* Continue, to find all corrupt segments in one pass. A power failure during
 		 * the transfer can corrupt many, and every pass reads the entire snapshot. */
-		if (rv == ERR_DAMAGED) {
+		if (rv == ERR_CORRUPT) {
 			if (!c->first_error.code)
 				c->first_error = *e;
 			rv = 0;
@@ -425,15 +425,15 @@ static void unlink_entry(void *arg, const char *name, bool is_dir)
 	x->rv = x->disk->ops->unlink(x->disk, path, x->e);
 }
 
-int snap_folder_clear(struct disk *disk, uint32_t shard, uint32_t generation, bool keep_segments,
-		      struct err *e)
+int snap_dir_clear(struct disk *disk, uint32_t shard, uint32_t generation, bool keep_segments,
+		   struct err *e)
 {
 	static const char *const dirs[] = { "", "/seg" };
 	char dir[32], path[48];
 	struct clear_context x = { .disk = disk, .dir = path, .e = e };
 	unsigned i;
 
-	store_folder(dir, shard, generation);
+	store_dir_path(dir, shard, generation);
 	for (i = 0; i < 2; i++) {
 		if (keep_segments && i == 1)
 			continue;
@@ -447,14 +447,14 @@ int snap_folder_clear(struct disk *disk, uint32_t shard, uint32_t generation, bo
 	return x.rv;
 }
 
-int snap_folder_make(struct disk *disk, uint32_t shard, uint32_t generation, struct err *e)
+int snap_dir_create(struct disk *disk, uint32_t shard, uint32_t generation, struct err *e)
 {
 	static const char *const dirs[] = { "", "/seg" };
 	char dir[32], path[48];
 	unsigned i;
 	int rv = 0;
 
-	store_folder(dir, shard, generation);
+	store_dir_path(dir, shard, generation);
 	for (i = 0; i < 2 && !rv; i++) {
 		snprintf(path, sizeof path, "%s%s", dir, dirs[i]);
 		rv = disk->ops->mkdir(disk, path, e);

@@ -49,7 +49,7 @@ static void put_row(struct edit *x, const uint8_t *key, uint32_t klen, const uin
 /* The digest excludes the metadata row and replica-local tables. */
 static bool table_in_digest(uint8_t table)
 {
-	return table != T_STORE_META && table != T_STORE_SEGMENT && table != T_STORE_DOOMED;
+	return table != T_STORE_META && table != T_STORE_SEGMENT && table != T_STORE_PENDING_DELETE;
 }
 
 static const struct snap_put *find_replacement(const struct edit *x, const uint8_t *key,
@@ -73,7 +73,7 @@ static int edit_meta(struct edit *x, const uint8_t *val, uint32_t vlen, struct e
 	uint32_t old_conf_len = vlen >= META_DIGEST + 8 ? get_u32(val + 4) : UINT32_MAX, prefix_len;
 
 	if (x->meta || old_conf_len > vlen - META_DIGEST - 8)
-		return err_set(e, ERR_DAMAGED, "the snapshot's metadata row is corrupt");
+		return err_set(e, ERR_CORRUPT, "the snapshot's metadata row is corrupt");
 	prefix_len = vlen - old_conf_len;
 	x->meta_len = prefix_len + edits->conf_len;
 	x->meta = xmalloc(x->meta_len);
@@ -87,14 +87,14 @@ static int edit_meta(struct edit *x, const uint8_t *val, uint32_t vlen, struct e
 static int edit_row(struct edit *x, const uint8_t *key, uint32_t klen, const uint8_t *val,
 		    uint32_t vlen, struct err *e)
 {
-	uint64_t checksum = row_sum(key[0], key + 1, klen - 1, val, vlen);
+	uint64_t checksum = row_checksum(key[0], key + 1, klen - 1, val, vlen);
 
 	if (get_u64(val + vlen) != checksum)
-		return err_set(e, ERR_DAMAGED, "a snapshot row is corrupt");
+		return err_set(e, ERR_CORRUPT, "a snapshot row is corrupt");
 	if (key[0] == T_STORE_META)
 		return edit_meta(x, val, vlen, e);
 	if (!x->meta)
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "the snapshot row stream does not start with the metadata row");
 	if (find_replacement(x, key, klen) ||
 	    (x->edits->drop && x->edits->drop(key[0], key + 1, klen - 1)))
@@ -112,7 +112,7 @@ static int refill_input(struct edit *x, struct err *e)
 	int rv;
 
 	if (!to_read)
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "the snapshot row stream ends in the middle of a row");
 	rv = x->disk->ops->pread(x->in, buf_reserve(&x->in_buf, to_read), to_read, x->in_at,
 				 &n_read, e);
@@ -120,25 +120,25 @@ static int refill_input(struct edit *x, struct err *e)
 	x->in_at += n_read;
 	return rv		 ? rv :
 	       n_read == to_read ? 0 :
-				   err_set(e, ERR_DAMAGED, "the snapshot row stream is truncated");
+				   err_set(e, ERR_CORRUPT, "the snapshot row stream is truncated");
 }
 
 static int edit_all(struct edit *x, struct err *e)
 {
-	size_t at = SNAP_ROWS_HEAD;
+	size_t at = SNAP_ROWS_HEADER;
 	int rv = refill_input(x, e);
 
-	if (!rv && (x->in_buf.len < SNAP_ROWS_HEAD ||
-		    memcmp(x->in_buf.data, SNAP_ROWS_MAGIC, SNAP_ROWS_HEAD)))
-		rv = err_set(e, ERR_DAMAGED, "not a snapshot row stream");
-	buf_put(&x->out, SNAP_ROWS_MAGIC, SNAP_ROWS_HEAD);
+	if (!rv && (x->in_buf.len < SNAP_ROWS_HEADER ||
+		    memcmp(x->in_buf.data, SNAP_ROWS_MAGIC, SNAP_ROWS_HEADER)))
+		rv = err_set(e, ERR_CORRUPT, "not a snapshot row stream");
+	buf_put(&x->out, SNAP_ROWS_MAGIC, SNAP_ROWS_HEADER);
 	while (!rv && (at < x->in_buf.len || x->in_at < x->in_size)) {
 		const uint8_t *p = x->in_buf.data + at;
 		size_t n = x->in_buf.len - at;
 		uint32_t klen = n >= 8 ? get_u32(p) : 1, vlen = n >= 8 ? get_u32(p + 4) : 8;
 
 		if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 || vlen > (64u << 10))
-			return err_set(e, ERR_DAMAGED,
+			return err_set(e, ERR_CORRUPT,
 				       "a snapshot row has an invalid key or value length");
 		if (n < 8 || n < 8 + (size_t)klen + vlen) {
 			buf_consume(&x->in_buf, at);
@@ -165,7 +165,7 @@ static int finish_output(struct edit *x, struct err *e)
 	for (i = 0; i < edits->n_puts; i++) {
 		const struct snap_put *p = &edits->puts[i];
 		uint8_t key[1 + ROW_KEY_MAX];
-		uint64_t checksum = row_sum(p->table, p->key, p->klen, p->val, p->vlen);
+		uint64_t checksum = row_checksum(p->table, p->key, p->klen, p->val, p->vlen);
 
 		key[0] = p->table;
 		memcpy(key + 1, p->key, p->klen);
@@ -178,9 +178,9 @@ static int finish_output(struct edit *x, struct err *e)
 		return rv;
 	put_u64(x->meta + META_DIGEST, x->digest);
 	buf_put(&meta, x->meta, x->meta_len);
-	buf_u64(&meta, row_sum(T_STORE_META, "meta", 4, x->meta, x->meta_len));
+	buf_u64(&meta, row_checksum(T_STORE_META, "meta", 4, x->meta, x->meta_len));
 	iov = (struct iovec){ meta.data, meta.len };
-	rv = x->disk->ops->pwritev(x->out_file, &iov, 1, SNAP_ROWS_HEAD + 8 + 5, e);
+	rv = x->disk->ops->pwritev(x->out_file, &iov, 1, SNAP_ROWS_HEADER + 8 + 5, e);
 	buf_release(&meta);
 	if (rv)
 		return rv;
@@ -199,14 +199,14 @@ int snap_edit_rows(struct disk *disk, struct snap_manifest *m, uint32_t generati
 	char dir[32], in[64], out[64];
 	int rv;
 
-	store_folder(dir, m->shard, generation);
+	store_dir_path(dir, m->shard, generation);
 	snprintf(in, sizeof in, "%s/%s", dir, from);
 	snprintf(out, sizeof out, "%s/" SNAP_ROWS, dir);
 	rv = disk->ops->open(disk, in, DISK_READ, &x.in, e);
 	if (!rv)
 		rv = disk->ops->size(x.in, &x.in_size, e);
 	if (!rv && x.in_size != m->rows_bytes)
-		rv = err_set(e, ERR_DAMAGED,
+		rv = err_set(e, ERR_CORRUPT,
 			     "%s: the file size does not match the snapshot manifest", in);
 	if (!rv)
 		rv = disk->ops->open(disk, out, DISK_WRITE | DISK_CREATE, &x.out_file, e);
@@ -215,7 +215,7 @@ int snap_edit_rows(struct disk *disk, struct snap_manifest *m, uint32_t generati
 	if (!rv)
 		rv = edit_all(&x, e);
 	if (!rv && !x.meta)
-		rv = err_set(e, ERR_DAMAGED, "%s: the metadata row is missing", in);
+		rv = err_set(e, ERR_CORRUPT, "%s: the metadata row is missing", in);
 	if (!rv)
 		rv = finish_output(&x, e);
 	if (x.in)

@@ -7,6 +7,6 @@
 
 #define SNAP_ROWS "rows.snap"
 #define SNAP_ROWS_MAGIC "QUIPURS1"
-#define SNAP_ROWS_HEAD 8u
+#define SNAP_ROWS_HEADER 8u
 
 #endif

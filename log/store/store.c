@@ -38,7 +38,7 @@ void meta_encode(const struct store *s, struct buf *b)
 	buf_u64(b, m->conf_index);
 	buf_u64(b, g ? g->base : UINT64_MAX);
 	buf_u64(b, g ? g->bytes : 0);
-	buf_u64(b, g ? g->logical : 0);
+	buf_u64(b, g ? g->raw_bytes : 0);
 	buf_put(b, m->chain, 32);
 	frontier_root(&s->tree, root);
 	buf_put(b, root, 32);
@@ -70,7 +70,7 @@ int meta_decode(struct store *s, const void *p, size_t n, struct open_segment *o
 	m->conf_index = cursor_u64(&c);
 	open->base = cursor_u64(&c);
 	open->bytes = cursor_u64(&c);
-	open->logical = cursor_u64(&c);
+	open->raw_bytes = cursor_u64(&c);
 	q = cursor_bytes(&c, 64);
 	if (q) {
 		memcpy(m->chain, q, 32);
@@ -95,7 +95,7 @@ int meta_decode(struct store *s, const void *p, size_t n, struct open_segment *o
 		goto corrupt;
 	return 0;
 corrupt:
-	return err_set(e, ERR_DAMAGED, "shard %u: the metadata row is corrupt", s->cfg.shard);
+	return err_set(e, ERR_CORRUPT, "shard %u: the metadata row is corrupt", s->cfg.shard);
 }
 
 /* ---- Opening and closing ----------------------------------------------------------------- */
@@ -109,7 +109,7 @@ static void init_chain_hash(struct store *s)
 	sha256_parts(parts, 2, s->meta.chain);
 }
 
-void store_folder(char out[32], uint32_t shard, uint32_t generation)
+void store_dir_path(char out[32], uint32_t shard, uint32_t generation)
 {
 	snprintf(out, 32, "shards/%04u-%u", shard, generation ? generation : 1);
 }
@@ -146,7 +146,7 @@ int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, v
 	s->cfg = *cfg;
 	s->kv_ops = kv;
 	AN(cfg->segment_bytes && cfg->segment_bytes < UINT32_MAX - (4u << 20));
-	store_folder(s->dir, cfg->shard, cfg->incarnation);
+	store_dir_path(s->dir, cfg->shard, cfg->generation);
 	rows_init(s);
 	rv = create_directories(s, e);
 	if (!rv) {
@@ -160,8 +160,8 @@ int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, v
 	}
 	buf_release(&meta);
 	if (!rv)
-		rv = unreadable_is_damage(segments_open(s, open.base, open.bytes, open.logical, e),
-					  e);
+		rv = classify_read_error(segments_open(s, open.base, open.bytes, open.raw_bytes, e),
+					 e);
 	if (rv) {
 		store_close(s);
 		return rv;
@@ -172,7 +172,7 @@ int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, v
 
 void store_close(struct store *s)
 {
-	ckpt_abandon(s);
+	checkpoint_abandon(s);
 	segments_close(s);
 	rows_close(s);
 	buf_release(&s->raw);
@@ -249,7 +249,7 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 	}
 	for (i = 0; i < n; i++)
 		recs[i].offset = m->next_offset + i;
-	frame_body(&s->raw, recs, n, s->leaves);
+	frame_encode_body(&s->raw, recs, n, s->leaves);
 	buf_clear(&s->out);
 	frame_encode(&s->out, &f, &s->raw, recs, n, s->leaves, m->chain);
 	off = (uint32_t)g->bytes;
@@ -260,7 +260,7 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 	for (i = 0; i < n; i++)
 		frontier_add(&s->tree, s->leaves + 32 * (size_t)i);
 	g->bytes += s->out.len;
-	g->logical += FRAME_HEADER + s->raw.len;
+	g->raw_bytes += FRAME_HEADER + s->raw.len;
 	g->end += n;
 	memcpy(m->chain, f.chain, 32);
 	m->next_offset += n;
@@ -272,7 +272,7 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 	s->stats.stored_bytes += s->out.len;
 	sindex_add(s, g->index, g->base, &f, off, recs, n, false);
 	frame_cache_put(s, g->base, off, &f, &s->raw);
-	if (g->logical >= s->cfg.segment_bytes)
+	if (g->raw_bytes >= s->cfg.segment_bytes)
 		return segment_seal(s, g, e);
 	return 0;
 }

@@ -27,7 +27,7 @@ struct store;
 struct store_config {
 	uint8_t cluster_id[16];
 	uint32_t shard;
-	uint32_t incarnation;	   /* Of the shard's directory; 0 means 1. */
+	uint32_t generation;	   /* Of the shard's directory; 0 means 1. */
 	uint64_t segment_bytes;	   /* Uncompressed size at which a segment is sealed. */
 	uint64_t dirty_max_bytes;  /* store_full() is true above twice this size. */
 	uint64_t tail_cache_bytes; /* Size of the cache of decoded frames. */
@@ -49,7 +49,7 @@ struct store_meta {
 };
 
 /* Opens or creates a store. `kv` is normally &kv_lmdb, and kv_arg is passed to its open().
- * Blocks. Returns 0, ERR_VERSION, ERR_DAMAGED (corrupt or unreadable data), or a disk error. */
+ * Blocks. Returns 0, ERR_VERSION, ERR_CORRUPT (corrupt or unreadable data), or a disk error. */
 int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, void *kv_arg,
 	       const struct store_config *cfg, struct err *e);
 
@@ -67,7 +67,7 @@ void store_root(const struct store *s, uint8_t out[32]);
  * 0.
  *
  * The store sets each record's offset. The records must have increasing Lamport timestamps and
- * equal times, and must encode to at most FRAME_RAW_MAX bytes. Returns 0, ERR_DAMAGED (see
+ * equal times, and must encode to at most FRAME_RAW_MAX bytes. Returns 0, ERR_CORRUPT (see
  * store_check()), or a write error, which is fatal. */
 int store_append(struct store *s, uint64_t term, uint64_t index, struct record *recs, unsigned n,
 		 struct err *e);
@@ -76,7 +76,7 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 void store_raise_clock(struct store *s, uint64_t lamport);
 void store_set_conf(struct store *s, uint64_t index, const void *conf, uint32_t len);
 
-/* Returns ERR_DAMAGED once a corrupt row has been encountered. Results of row_get() since then
+/* Returns ERR_CORRUPT once a corrupt row has been encountered. Results of row_get() since then
  * are unreliable, and the store rejects appends and checkpoints. */
 int store_check(const struct store *s, struct err *e);
 /* Reports that a row of `table` is missing although another row refers to it, which means
@@ -93,41 +93,42 @@ void store_report_missing_row(struct store *s, unsigned table);
 void store_trim(struct store *s, uint64_t base, uint64_t end, uint64_t offset);
 
 /* Returns the offset of the first retained record. */
-uint64_t store_trimmed(const struct store *s);
+uint64_t store_trim_offset(const struct store *s);
 
 /* Seals the open segment, unless it is empty. Returns 0 or a write error. */
 int store_roll(struct store *s, struct err *e);
 
 /* Stores one block of the bitmap of records to redact in generation `gen` of the segment at
  * `base`. `gen` is store_target_generation() + 1, and `len` is 1 to DEAD_BLOCK / 8 bytes. */
-void store_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block, const uint8_t *bits,
-		uint32_t len);
+void store_mark_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t block,
+		     const uint8_t *bits, uint32_t len);
 
 /* Requests compaction of segment [base, end) to generation `gen`, once its bitmap is complete.
  * Each replica compacts in the background. */
-void store_want(struct store *s, uint64_t base, uint64_t end, uint32_t gen);
-uint32_t store_wanted(struct store *s, uint64_t base); /* 0 if no compaction was requested. */
+void store_request_compaction(struct store *s, uint64_t base, uint64_t end, uint32_t gen);
+uint32_t store_target_generation(struct store *s,
+				 uint64_t base); /* 0 if no compaction was requested. */
 
 /* ---- Retention: this replica's files ----------------------------------------------------- */
 
 /* Creates a compaction for the first segment that needs one. Returns NULL if there is none or a
  * checkpoint is running. The caller owns the compaction. It may outlive the store, but can be
  * committed only to this one. */
-struct rewrite *store_rewrite_begin(struct store *s);
+struct compaction *store_compaction_begin(struct store *s);
 
 /* Switches to the compacted file; the next checkpoint makes that durable. Returns false,
  * discarding the output, if the compaction has become obsolete. */
-bool store_rewrite_commit(struct store *s, struct rewrite *r);
+bool store_compaction_commit(struct store *s, struct compaction *r);
 
 /* Excludes the segment of a failed compaction from further attempts until the store is
  * reopened. */
-void store_rewrite_refuse(struct store *s, const struct rewrite *r);
+void store_compaction_skip(struct store *s, const struct compaction *r);
 
 /* Returns the number of segment files that the next checkpoint will delete; 0 during a hold. */
-uint32_t store_doomed(const struct store *s);
+uint32_t store_pending_deletes(const struct store *s);
 
 /* Returns the number of segment files that the last checkpoint failed to delete. */
-uint32_t store_stuck(const struct store *s);
+uint32_t store_failed_deletes(const struct store *s);
 
 /* Acquires or releases a counted hold that prevents file deletion, for example while a snapshot
  * is sent. */
@@ -135,7 +136,7 @@ void store_hold(struct store *s, bool on);
 
 struct store_segment {
 	uint64_t base, end, bytes;
-	uint32_t generation, wanted; /* Compaction is due if the target is higher. */
+	uint32_t generation, target_generation; /* Compaction is due if the target is higher. */
 	bool sealed, durable;
 };
 uint32_t store_segments(const struct store *s);
@@ -156,7 +157,7 @@ void row_del(struct store *s, unsigned table, const void *key, unsigned klen);
 
 /* Visits the rows of a table in key order, including uncheckpointed changes, until `cb` returns
  * false. It scans the whole row cache, so do not use it when applying entries. Returns 0,
- * ERR_DAMAGED or a read error. */
+ * ERR_CORRUPT or a read error. */
 int row_walk(struct store *s, unsigned table,
 	     bool (*cb)(void *arg, const void *key, unsigned klen, const void *val, uint32_t len),
 	     void *arg, struct err *e);
@@ -175,7 +176,7 @@ bool store_full(const struct store *s);
 bool store_checkpoint_running(const struct store *s);
 uint64_t store_dirty_bytes(const struct store *s);
 
-/* Starts a checkpoint. Returns 0, ERR_BUSY if one is running, or ERR_DAMAGED (see
+/* Starts a checkpoint. Returns 0, ERR_BUSY if one is running, or ERR_CORRUPT (see
  * store_check()).
  *
  * done() runs on the event loop. Status 0 means that the state up to `index` is durable. After
@@ -198,7 +199,7 @@ uint64_t store_read_cost(const struct store *s);
  * The read stops when `cb` returns false, after `limit` records, at max_bytes of payloads and
  * headers, or at a cost of STORE_READ_COST_MAX. The last two limits allow at least one record.
  *
- * Returns 0, ERR_DAMAGED, a read error, or ERR_TRUNCATED if `from` was trimmed. *oldest is then
+ * Returns 0, ERR_CORRUPT, a read error, or ERR_TRUNCATED if `from` was trimmed. *oldest is then
  * the first retained sequence number, or the next to be assigned if none is retained. */
 int store_read_key(struct store *s, uint64_t key, uint64_t from, unsigned limit, size_t max_bytes,
 		   bool (*cb)(void *arg, const struct record *r), void *arg, uint64_t *oldest,
@@ -211,7 +212,7 @@ int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned
 			uint64_t *oldest, struct err *e);
 
 /* Passes up to `limit` records to `cb` in offset order, until it returns false or the log ends.
- * Returns 0, ERR_TRUNCATED, ERR_DAMAGED or a read error. */
+ * Returns 0, ERR_TRUNCATED, ERR_CORRUPT or a read error. */
 int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 	       bool (*cb)(void *arg, const struct record *r), void *arg, struct err *e);
 
@@ -227,7 +228,7 @@ struct store_stats {
 	uint64_t dirty_bytes, cached_rows, checkpoints;
 	uint64_t tail_hits, tail_misses, read_cost;
 	/* Since the store was opened: */
-	uint64_t trimmed_segments, rewritten_segments, freed_bytes;
+	uint64_t trimmed_segments, compacted_segments, freed_bytes;
 };
 void store_stats(const struct store *s, struct store_stats *out);
 

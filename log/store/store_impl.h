@@ -17,8 +17,8 @@
 struct row {
 	struct row *next; /* The next row with the same hash. */
 	struct list all, dirty;
-	uint64_t hash, sum; /* `checksum` is the row's contribution to the digest, or 0. */
-	uint64_t pinned;    /* The running checkpoint that contains the row, or 0. */
+	uint64_t hash, checksum; /* `checksum` is the row's contribution to the digest, or 0. */
+	uint64_t pinned;	 /* The running checkpoint that contains the row, or 0. */
 	uint32_t len, cap;
 	uint8_t table, klen, key[ROW_KEY_MAX];
 	bool is_dirty, absent, referenced;
@@ -27,8 +27,8 @@ struct row {
 
 /* The in-memory index of a segment. */
 struct sindex {
-	struct place *places;
-	uint32_t n_places, cap_places;
+	struct frame_location *locations;
+	uint32_t n_locations, cap_locations;
 	struct map keys; /* Maps a key to its struct key_index. */
 };
 
@@ -36,14 +36,14 @@ struct segment {
 	uint64_t number;    /* Ordinal within the shard. */
 	uint64_t base, end; /* Record offsets [base, end). */
 	uint64_t bytes;	    /* File size without the footer. */
-	uint64_t logical;
+	uint64_t raw_bytes;
 	uint32_t generation;
-	uint32_t wanted; /* Compaction is due if this exceeds `generation`. */
+	uint32_t target_generation; /* Compaction is due if this exceeds `generation`. */
 	bool sealed, synced;
-	bool refused; /* See store_compaction_skip(). */
+	bool skip_compaction; /* See store_compaction_skip(). */
 	struct disk_file *file;
 	struct sindex *index; /* Loaded on demand for a sealed segment. */
-	uint64_t used;	      /* Value of use_clock at the last access, for LRU eviction. */
+	uint64_t last_used;   /* Value of use_clock at the last access, for LRU eviction. */
 };
 #define SEALED_INDEXES_MAX 8
 #define SEALED_FILES_MAX 16 /* Sealed segment files that are kept open. */
@@ -62,7 +62,7 @@ struct cached_frame {
 	struct rec_slot *slots; /* One per record. */
 };
 
-struct doomed {
+struct pending_delete {
 	uint64_t base, bytes; /* The segment's base, and the bytes that deletion frees. */
 	uint32_t gen;
 };
@@ -73,8 +73,9 @@ struct checkpoint {
 	struct disk_file **sync;
 	unsigned n_sync;
 	bool new_files;
-	struct doomed *gone; /* Files to delete after the commit; then those actually deleted. */
-	uint32_t n_gone, n_stuck;
+	struct pending_delete
+		*deletes; /* Files to delete after the commit; then those actually deleted. */
+	uint32_t n_deletes, n_failed_deletes;
 	uint64_t gen, index, term;
 	int status;
 	struct err err;
@@ -98,15 +99,15 @@ struct store {
 	struct map rows; /* Maps a hash to a chain of struct row. */
 	struct list all, dirty;
 	uint64_t n_rows, dirty_bytes, pinned_bytes, gen;
-	struct row *keep; /* The row returned most recently, which must not be evicted. */
+	struct row *last_row; /* The row returned most recently, which must not be evicted. */
 	struct checkpoint *ckpt;
-	struct err bad; /* Set when a corrupt row is first encountered. */
+	struct err corruption; /* Set when a corrupt row is first encountered. */
 
 	uint64_t trim;	      /* Offset of the first retained record. */
 	uint64_t next_number; /* Number of the next segment if the list is empty. */
-	struct doomed *doomed;
-	uint32_t n_doomed, cap_doomed;
-	uint32_t n_stuck;	    /* In the last checkpoint. */
+	struct pending_delete *pending_deletes;
+	uint32_t n_pending_deletes, cap_pending_deletes;
+	uint32_t n_failed_deletes;  /* In the last checkpoint. */
 	unsigned hold;		    /* Number of store_hold() holders. */
 	struct disk_file **closing; /* Files to close when the running checkpoint ends. */
 	unsigned n_closing;
@@ -122,12 +123,12 @@ struct store {
 };
 
 /* store.c */
-void store_folder(char out[32], uint32_t shard, uint32_t generation);
+void store_dir_path(char out[32], uint32_t shard, uint32_t generation);
 struct open_segment {
-	uint64_t base, bytes, logical; /* `base` is UINT64_MAX if no segment is open. */
+	uint64_t base, bytes, raw_bytes; /* `base` is UINT64_MAX if no segment is open. */
 };
 /* Decodes the metadata row into s->meta, s->tree and *open. Returns 0, ERR_VERSION or
- * ERR_DAMAGED. */
+ * ERR_CORRUPT. */
 int meta_decode(struct store *s, const void *p, size_t n, struct open_segment *open, struct err *e);
 
 /* rows.c */
@@ -138,22 +139,22 @@ void rows_init(struct store *s);
 int rows_open(struct store *s, void *kv_arg, struct buf *meta, struct err *e);
 void rows_close(struct store *s);
 
-/* Converts EIO from a read to ERR_DAMAGED: an unreadable sector is repaired like other
+/* Converts EIO from a read to ERR_CORRUPT: an unreadable sector is repaired like other
  * corruption, whereas ERR_IO is fatal. */
-static inline int unreadable_is_damage(int rv, struct err *e)
+static inline int classify_read_error(int rv, struct err *e)
 {
-	return rv == ERR_IO && e->sys == EIO ? (e->code = ERR_DAMAGED) : rv;
+	return rv == ERR_IO && e->sys == EIO ? (e->code = ERR_CORRUPT) : rv;
 }
 /* Frees a checkpoint that will never complete because the disk was stopped. */
-void ckpt_abandon(struct store *s);
+void checkpoint_abandon(struct store *s);
 void meta_encode(const struct store *s, struct buf *b);
 
 /* retention.c */
-int trim_load(struct store *s);			 /* Call before validating the segment list. */
-int retain_load(struct store *s, struct err *e); /* Call after loading the segment list. */
+int trim_load(struct store *s); /* Call before validating the segment list. */
+int retention_state_load(struct store *s, struct err *e); /* Call after loading the segment list. */
 /* Removes a pending delete whose files have been unlinked. */
-void doomed_gone(struct store *s, uint64_t base, uint32_t gen);
-void closing_close(struct store *s);
+void pending_delete_complete(struct store *s, uint64_t base, uint32_t gen);
+void close_deferred_files(struct store *s);
 
 /* index.c */
 struct sindex *sindex_new(void);
@@ -168,7 +169,7 @@ int sindex_write(struct store *s, struct segment *g, uint64_t *checksum, struct 
 
 /* Returns a segment's index, loading or rebuilding it if necessary. May evict another segment's
  * index. */
-int segment_index(struct store *s, struct segment *g, struct sindex **out, struct err *e);
+int segment_load_index(struct store *s, struct segment *g, struct sindex **out, struct err *e);
 
 /* Rebuilds the open segment's index up to the checkpoint, verifying its frames and hash chain. */
 int sindex_recover(struct store *s, struct segment *g, struct err *e);
@@ -176,26 +177,26 @@ int sindex_recover(struct store *s, struct segment *g, struct err *e);
 /* segments.c */
 /* Find the segment that contains an offset, or that starts at `base`. Return NULL if there is
  * none. */
-struct segment *segment_of(struct store *s, uint64_t offset);
+struct segment *segment_by_offset(struct store *s, uint64_t offset);
 struct segment *segment_by_base(struct store *s, uint64_t base);
 void segment_path(const struct store *s, const struct segment *g, const char *ext, char *path,
 		  size_t size);
-int segment_file(struct store *s, struct segment *g, struct err *e);
+int segment_open_file(struct store *s, struct segment *g, struct err *e);
 struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint64_t time_ms,
 			    struct err *e);
 int segment_seal(struct store *s, struct segment *g, struct err *e);
 
 /* Updates the segment's row in T_STORE_SEGMENT. */
-void segment_row(struct store *s, const struct segment *g);
+void segment_save_row(struct store *s, const struct segment *g);
 int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint64_t open_raw_bytes,
 		  struct err *e);
 void segments_close(struct store *s);
 
 /* Returns a decoded frame, valid until the cache is next used. `next` is the file offset at
  * which the frame ends. */
-int segment_frame(struct store *s, struct segment *g, const struct place *location, uint64_t next,
-		  const struct cached_frame **out, struct err *e);
-void frame_cache_forget(struct store *s, uint64_t seg);
+int segment_read_frame(struct store *s, struct segment *g, const struct frame_location *location,
+		       uint64_t next, const struct cached_frame **out, struct err *e);
+void frame_cache_evict_segment(struct store *s, uint64_t seg);
 
 /* Caches a frame. Takes over the memory of `raw` and leaves an empty buffer in its place. */
 void frame_cache_put(struct store *s, uint64_t seg, uint32_t off, const struct frame *f,

@@ -7,30 +7,30 @@
 #include <string.h>
 #include <unistd.h>
 
-static void prepare_call(struct carry *copy, struct media_store *s,
+static void prepare_call(struct object_copy *copy, struct media_store *s,
 			 void (*done)(struct media_store_call *, int, const struct err *))
 {
 	memset(&copy->call, 0, sizeof copy->call);
-	memcpy(copy->call.name, copy->name, MEDIA_NAME);
+	memcpy(copy->call.name, copy->name, MEDIA_NAME_SIZE);
 	copy->call.fd = -1;
 	copy->call.done = done;
 	copy->call.arg = copy;
-	copy->asked = s;
+	copy->active_store = s;
 }
 
-static void release_resources(struct carry *copy, bool remove_staged)
+static void release_resources(struct object_copy *copy, bool remove_staged)
 {
 	if (copy->fd >= 0)
 		close(copy->fd);
-	if (copy->down)
-		upload_end(copy->down, remove_staged);
+	if (copy->staging)
+		upload_end(copy->staging, remove_staged);
 	copy->fd = -1;
-	copy->down = NULL;
-	copy->asked = NULL;
-	buf_release(&copy->rest);
+	copy->staging = NULL;
+	copy->active_store = NULL;
+	buf_release(&copy->pending);
 }
 
-static void finish_copy(struct carry *copy, int status, bool from_source, const struct err *e)
+static void finish_copy(struct object_copy *copy, int status, bool from_source, const struct err *e)
 {
 	struct err error = { 0 }; /* `e` may point into memory that is released below */
 
@@ -47,62 +47,62 @@ static void on_destination_done(struct media_store_call *call, int status, const
 
 /* ---- Copying through a staged file ------------------------------------------------------- */
 
-static void write_pending(struct carry *copy)
+static void write_pending(struct object_copy *copy)
 {
-	size_t n = upload_put(copy->down, copy->rest.data, copy->rest.len);
+	size_t n = upload_put(copy->staging, copy->pending.data, copy->pending.len);
 
-	memmove(copy->rest.data, copy->rest.data + n, copy->rest.len - n);
-	copy->rest.len -= n;
+	memmove(copy->pending.data, copy->pending.data + n, copy->pending.len - n);
+	copy->pending.len -= n;
 }
 
 static void on_writable(void *arg)
 {
-	struct carry *copy = arg;
+	struct object_copy *copy = arg;
 
-	if (copy->rest.len)
+	if (copy->pending.len)
 		write_pending(copy);
-	if (copy->rest.len)
+	if (copy->pending.len)
 		return;
-	if (copy->read)
-		upload_finish(copy->down);
+	if (copy->downloaded)
+		upload_finish(copy->staging);
 	else
-		copy->from->ops->go(copy->from, &copy->call);
+		copy->from->ops->resume(copy->from, &copy->call);
 }
 
 static bool on_part(struct media_store_call *call, const void *p, size_t n)
 {
-	struct carry *copy = call->arg;
+	struct object_copy *copy = call->arg;
 
-	buf_put(&copy->rest, p, n);
+	buf_put(&copy->pending, p, n);
 	write_pending(copy);
-	return !copy->rest.len;
+	return !copy->pending.len;
 }
 
 static void on_downloaded(struct media_store_call *call, int status, const struct err *e)
 {
-	struct carry *copy = call->arg;
+	struct object_copy *copy = call->arg;
 
-	copy->asked = NULL;
+	copy->active_store = NULL;
 	if (status) {
 		finish_copy(copy, status, true, e);
 		return;
 	}
-	copy->read = true;
-	if (!copy->rest.len)
-		upload_finish(copy->down);
+	copy->downloaded = true;
+	if (!copy->pending.len)
+		upload_finish(copy->staging);
 }
 
 /* Called when the staged file has been opened, and again when the copy has ended. */
 static void on_staging_done(void *arg, int status, const struct err *e)
 {
-	struct carry *copy = arg;
-	uint64_t offset = status ? 0 : upload_at(copy->down);
+	struct object_copy *copy = arg;
+	uint64_t offset = status ? 0 : upload_offset(copy->staging);
 
-	if (status || copy->read) {
+	if (status || copy->downloaded) {
 		finish_copy(copy, status, status == ERR_CHECKSUM, e);
 	} else if (offset == copy->size) { /* an earlier attempt completed the download */
-		copy->read = true;
-		upload_finish(copy->down);
+		copy->downloaded = true;
+		upload_finish(copy->staging);
 	} else {
 		prepare_call(copy, copy->from, on_downloaded);
 		copy->call.from = offset;
@@ -112,29 +112,29 @@ static void on_staging_done(void *arg, int status, const struct err *e)
 	}
 }
 
-static void start_staging(struct carry *copy)
+static void start_staging(struct object_copy *copy)
 {
-	const struct upload_user callbacks = { .done = on_staging_done,
-					       .room = on_writable,
-					       .arg = copy };
+	const struct upload_callbacks callbacks = { .done = on_staging_done,
+						    .writable = on_writable,
+						    .arg = copy };
 
-	copy->asked = NULL;
-	copy->down = upload_new(copy->lanes, copy->to, copy->name, copy->size, copy->digest,
-				&callbacks);
-	upload_open(copy->down);
+	copy->active_store = NULL;
+	copy->staging = upload_new(copy->workers, copy->to, copy->name, copy->size, copy->digest,
+				   &callbacks);
+	upload_open(copy->staging);
 }
 
 /* ---- Starting and cancelling ------------------------------------------------------------- */
 
 static void on_head(struct media_store_call *call, int status, const struct err *e)
 {
-	struct carry *copy = call->arg;
+	struct object_copy *copy = call->arg;
 	struct err mismatch = { 0 };
 
 	copy->fd = status ? -1 : call->fd;
 	if (!status && (call->size != copy->size || memcmp(call->digest, copy->digest, 32))) {
 		status = err_set(
-			&mismatch, ERR_DAMAGED,
+			&mismatch, ERR_CORRUPT,
 			"stored object %s does not match the size or digest in its metadata",
 			copy->name);
 		e = &mismatch;
@@ -154,7 +154,7 @@ static void on_head(struct media_store_call *call, int status, const struct err 
 	copy->to->ops->put(copy->to, &copy->call);
 }
 
-void carry_begin(struct carry *copy)
+void object_copy_start(struct object_copy *copy)
 {
 	prepare_call(copy, copy->from, on_head);
 	copy->fd = -1;
@@ -162,16 +162,16 @@ void carry_begin(struct carry *copy)
 	copy->from->ops->head(copy->from, &copy->call);
 }
 
-void carry_remove(struct carry *copy)
+void object_copy_delete(struct object_copy *copy)
 {
 	prepare_call(copy, copy->to, on_destination_done);
 	copy->fd = -1;
 	copy->to->ops->del(copy->to, &copy->call);
 }
 
-void carry_cancel(struct carry *copy)
+void object_copy_cancel(struct object_copy *copy)
 {
-	if (copy->asked)
-		copy->asked->ops->cancel(copy->asked, &copy->call);
+	if (copy->active_store)
+		copy->active_store->ops->cancel(copy->active_store, &copy->call);
 	release_resources(copy, false);
 }

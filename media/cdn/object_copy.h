@@ -5,35 +5,35 @@
 #include "media/store/io_workers.h"
 #include "media/store/store.h"
 
-struct carry {
+struct object_copy {
 	/* Set by the caller, which zeroes the remaining fields. */
 	struct media_store *from, *to;
 	/* Provides the staging directory for objects that have no local file. */
-	struct lanes *lanes;
-	char name[MEDIA_NAME];
+	struct io_workers *workers;
+	char name[MEDIA_NAME_SIZE];
 	uint64_t size;
 	uint8_t digest[32];
 	/* Called once, after the starting function has returned. `from_source` attributes an
-	 * error to the source store. ERR_DAMAGED means that the source does not match `size`
+	 * error to the source store. ERR_CORRUPT means that the source does not match `size`
 	 * and `digest`; media/store/store.h lists the other errors. */
-	void (*done)(struct carry *copy, int status, bool from_source, const struct err *e);
+	void (*done)(struct object_copy *copy, int status, bool from_source, const struct err *e);
 	void *arg;
 	/* Private to object_copy.c. */
 	struct media_store_call call;
-	struct media_store *asked; /* the store with an outstanding call, or NULL */
+	struct media_store *active_store; /* the store with an outstanding call, or NULL */
 	int fd;
-	struct upload *down;
-	struct buf rest; /* downloaded bytes that are not yet staged */
-	bool read;	 /* the download is complete */
+	struct upload *staging;
+	struct buf pending; /* downloaded bytes that are not yet staged */
+	bool downloaded;    /* the download is complete */
 };
 
 /* Starts the copy. The bytes are verified against the digest before they are stored. */
-void carry_begin(struct carry *copy);
+void object_copy_start(struct object_copy *copy);
 
 /* Starts deleting the object from `to`. */
-void carry_remove(struct carry *copy);
+void object_copy_delete(struct object_copy *copy);
 
 /* Cancels the operation without calling done(). */
-void carry_cancel(struct carry *copy);
+void object_copy_cancel(struct object_copy *copy);
 
 #endif

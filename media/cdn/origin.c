@@ -32,7 +32,7 @@ struct origin_job {
 	struct list link;	  /* in queue->jobs */
 	struct wheel_timer timer; /* scheduled, or in `in_flight`, `finished` or `committing` */
 	struct origin_queue *queue;
-	enum media_todo kind;
+	enum origin_action kind;
 	bool rollback; /* deletes an unwanted upload, and has no entry in the durable queue */
 	bool delayed;  /* waiting for a retry */
 	uint64_t position, size;
@@ -46,7 +46,7 @@ struct origin_job {
 };
 
 struct origin_transfer {
-	struct carry copy;
+	struct object_copy copy;
 	struct origin_job *job;
 	uint64_t started_us;
 };
@@ -56,8 +56,8 @@ struct origin_queue {
 	struct consumer_task task;
 	struct list link; /* in origin->read_order */
 	struct origin *origin;
-	struct media_todos counts;
-	uint64_t read_position[TODO_LEAVES + 1]; /* last position read, by kind */
+	struct origin_counts counts;
+	uint64_t read_position[ORIGIN_DELETE + 1]; /* last position read, by kind */
 	struct list jobs, finished, committing;
 };
 
@@ -72,7 +72,7 @@ struct origin {
 	struct list read_order;
 	struct service_call read_call;
 	struct origin_queue *reading;
-	enum media_todo reading_kind;
+	enum origin_action reading_kind;
 
 	unsigned failures;    /* consecutive */
 	uint64_t probe_at_ms; /* next attempt during an outage, or 0 if there is no outage */
@@ -117,18 +117,18 @@ static void delay_job(struct origin_job *job, uint64_t delay_ms)
 	consumer_schedule(consumer, &job->timer, clock_ms(consumer->clock) + delay_ms);
 }
 
-static void add_job(struct origin_queue *queue, enum media_todo kind, const uint8_t *entry)
+static void add_job(struct origin_queue *queue, enum origin_action kind, const uint8_t *entry)
 {
 	struct origin_job *job = xcalloc(1, sizeof *job);
-	const uint8_t *row = entry + TODO_ROW;
+	const uint8_t *row = entry + ORIGIN_ENTRY_ROW;
 	struct origin *o = queue->origin;
 
 	job->queue = queue;
 	job->kind = kind;
-	job->position = get_u64(entry + TODO_N);
-	job->queued_ms = get_u64(entry + TODO_SINCE);
+	job->position = get_u64(entry + ORIGIN_ENTRY_POSITION);
+	job->queued_ms = get_u64(entry + ORIGIN_ENTRY_QUEUED);
 	job->size = get_u64(row + MR_SIZE);
-	memcpy(job->id, entry + TODO_ID, MEDIA_ID);
+	memcpy(job->id, entry + ORIGIN_ENTRY_ID, MEDIA_ID);
 	memcpy(job->digest, row + MR_DIGEST, sizeof job->digest);
 	list_init(&job->timer.link);
 	list_append(&queue->jobs, &job->link);
@@ -136,7 +136,7 @@ static void add_job(struct origin_queue *queue, enum media_todo kind, const uint
 	if (o->cfg.to)
 		move_job(job, &o->consumer.due);
 	else
-		finish_job(job, MEDIA_GONE);
+		finish_job(job, MEDIA_DELETED);
 }
 
 static void free_job(struct origin_job *job)
@@ -144,7 +144,7 @@ static void free_job(struct origin_job *job)
 	struct origin *o = job->queue->origin;
 
 	if (job->transfer) {
-		carry_cancel(&job->transfer->copy);
+		object_copy_cancel(&job->transfer->copy);
 		free(job->transfer);
 		o->n_in_flight--;
 	}
@@ -169,16 +169,18 @@ static void on_page(struct service_call *call, int status, const struct result *
 	if (status || r->status || r->records_len < 8)
 		return;
 	entries = r->records + 8;
-	count = (r->records_len - 8) / MEDIA_TODO;
+	count = (r->records_len - 8) / ORIGIN_ENTRY_SIZE;
 	for (i = 0; i < count; i++)
-		add_job(queue, o->reading_kind, entries + i * MEDIA_TODO);
+		add_job(queue, o->reading_kind, entries + i * ORIGIN_ENTRY_SIZE);
 	/* A partial page reaches the end of the queue, whose position precedes the entries. */
-	queue->read_position[o->reading_kind] = get_u64(
-		count < MEDIA_IDS_MAX ? r->records : entries + (count - 1) * MEDIA_TODO + TODO_N);
+	queue->read_position[o->reading_kind] =
+		get_u64(count < MEDIA_IDS_MAX ?
+				r->records :
+				entries + (count - 1) * ORIGIN_ENTRY_SIZE + ORIGIN_ENTRY_POSITION);
 }
 
 /* Requests the next entries of one kind. Returns false if all have been read. */
-static bool request_page(struct origin_queue *queue, enum media_todo kind, uint64_t pending)
+static bool request_page(struct origin_queue *queue, enum origin_action kind, uint64_t pending)
 {
 	struct query query = { .type = QUERY_MEDIA, .account = 1, .key_len = 10 };
 	struct origin *o = queue->origin;
@@ -188,7 +190,7 @@ static bool request_page(struct origin_queue *queue, enum media_todo kind, uint6
 						     queue->counts.last);
 	if (queue->read_position[kind] >= queue->counts.last)
 		return false;
-	query.key[0] = MEDIA_ASK_TODO;
+	query.key[0] = MEDIA_QUERY_ORIGIN_QUEUE;
 	query.key[1] = (uint8_t)kind;
 	put_u64(query.key + 2, queue->read_position[kind]);
 	o->reading = queue;
@@ -200,13 +202,13 @@ static bool request_page(struct origin_queue *queue, enum media_todo kind, uint6
 
 static void read_next_page(struct origin *o)
 {
-	if (o->reading || o->n_jobs + MEDIA_IDS_MAX > ORIGIN_KEPT_MAX)
+	if (o->reading || o->n_jobs + MEDIA_IDS_MAX > ORIGIN_JOBS_MAX)
 		return;
 	LIST_FOREACH(l, &o->read_order) {
 		struct origin_queue *queue = container_of(l, struct origin_queue, link);
 
-		if (request_page(queue, TODO_LEAVES, queue->counts.leaves) ||
-		    (o->cfg.to && request_page(queue, TODO_COMES, queue->counts.comes))) {
+		if (request_page(queue, ORIGIN_DELETE, queue->counts.deletions) ||
+		    (o->cfg.to && request_page(queue, ORIGIN_UPLOAD, queue->counts.uploads))) {
 			list_remove(l);
 			list_append(&o->read_order, l);
 			return;
@@ -225,7 +227,7 @@ static uint64_t retry_delay_ms(struct origin *o, uint64_t initial_ms, unsigned r
 /* Returns true if the error concerns only this object and does not indicate an outage. */
 static bool is_object_error(int status, bool from_source)
 {
-	return status == ERR_EXISTS || status == ERR_CHECKSUM || status == ERR_DAMAGED ||
+	return status == ERR_EXISTS || status == ERR_CHECKSUM || status == ERR_CORRUPT ||
 	       status == ERR_INVALID || status == ERR_TOO_LARGE ||
 	       (from_source && status == ERR_NOT_FOUND);
 }
@@ -244,7 +246,7 @@ static void record_origin_failure(struct origin *o, uint64_t now_ms)
 	if (++o->failures < OUTAGE_FAILURES)
 		return;
 	if (o->failures == OUTAGE_FAILURES)
-		log_event(LOG_WARN, "origin_backoff", "reason=%s", log_quote(o->info.why));
+		log_event(LOG_WARN, "origin_backoff", "reason=%s", log_quote(o->info.last_error));
 	o->probe_at_ms = now_ms +
 			 retry_delay_ms(o, OUTAGE_BACKOFF_MS, o->failures - OUTAGE_FAILURES);
 }
@@ -260,19 +262,20 @@ static void handle_job_failure(struct origin_job *job, bool object_error, uint64
 	if (!job->attempts++)
 		job->first_failure_ms = now_ms;
 	/* The attempt limit applies neither during an outage nor to queued deletions. */
-	if (job->attempts < o->cfg.tries ||
+	if (job->attempts < o->cfg.max_attempts ||
 	    (!object_error && o->last_success_ms <= job->first_failure_ms) ||
-	    (job->kind == TODO_LEAVES && !job->rollback)) {
+	    (job->kind == ORIGIN_DELETE && !job->rollback)) {
 		delay_job(job, retry_delay_ms(o, o->cfg.retry_ms, job->attempts - 1));
 	} else if (job->rollback) {
 		free_job(job); /* the orphan scan will delete the object */
 	} else {
-		job->reason = xstrdup(o->info.why);
+		job->reason = xstrdup(o->info.last_error);
 		finish_job(job, MEDIA_STUCK);
 	}
 }
 
-static void on_transfer_done(struct carry *copy, int status, bool from_source, const struct err *e)
+static void on_transfer_done(struct object_copy *copy, int status, bool from_source,
+			     const struct err *e)
 {
 	struct origin_transfer *transfer = container_of(copy, struct origin_transfer, copy);
 	struct origin_job *job = transfer->job;
@@ -284,14 +287,15 @@ static void on_transfer_done(struct carry *copy, int status, bool from_source, c
 	job->transfer = NULL;
 	o->n_in_flight--;
 	if (status) {
-		snprintf(o->info.why, sizeof o->info.why, "%.159s", e->msg);
+		snprintf(o->info.last_error, sizeof o->info.last_error, "%.159s", e->msg);
 		handle_job_failure(job, is_object_error(status, from_source), now_ms);
 	} else {
 		record_origin_success(o, now_ms);
 		if (job->rollback)
 			free_job(job);
 		else
-			finish_job(job, job->kind == TODO_COMES ? MEDIA_PLACED : MEDIA_GONE);
+			finish_job(job,
+				   job->kind == ORIGIN_UPLOAD ? MEDIA_UPLOADED : MEDIA_DELETED);
 	}
 	free(transfer);
 	consumer_wake(&o->consumer);
@@ -308,38 +312,38 @@ static bool object_is_in_flight(const struct origin *o, const uint8_t id[MEDIA_I
 static void start_transfer(struct origin *o, struct origin_job *job)
 {
 	struct origin_transfer *transfer = xcalloc(1, sizeof *transfer);
-	struct carry *copy = &transfer->copy;
+	struct object_copy *copy = &transfer->copy;
 
 	transfer->job = job;
 	transfer->started_us = clock_us(o->consumer.clock);
 	copy->from = o->cfg.from;
 	copy->to = o->cfg.to;
-	copy->lanes = o->cfg.lanes;
+	copy->workers = o->cfg.workers;
 	copy->size = job->size;
 	copy->done = on_transfer_done;
-	media_name(copy->name, job->id);
+	media_id_format(copy->name, job->id);
 	memcpy(copy->digest, job->digest, sizeof job->digest);
 	job->transfer = transfer;
 	o->n_in_flight++;
 	move_job(job, &o->in_flight);
-	if (job->kind == TODO_COMES)
-		carry_begin(copy);
+	if (job->kind == ORIGIN_UPLOAD)
+		object_copy_start(copy);
 	else
-		carry_remove(copy);
+		object_copy_delete(copy);
 }
 
 static bool start_due_jobs(struct origin *o)
 {
-	unsigned limit = o->probe_at_ms ? 1 : ORIGIN_FLYING_MAX;
+	unsigned limit = o->probe_at_ms ? 1 : ORIGIN_IN_FLIGHT_MAX;
 	bool progress = false;
 
 	while (!list_empty(&o->consumer.due) && o->n_in_flight < limit &&
 	       !consumer_must_wait(&o->consumer, o->probe_at_ms)) {
 		struct origin_job *job = to_job(list_pop(&o->consumer.due));
-		struct machine *fsm = job->queue->task.fsm;
+		struct fsm *fsm = job->queue->task.fsm;
 
 		job->delayed = false;
-		if (!job->rollback && !machine_media_waits(fsm, job->kind, job->position))
+		if (!job->rollback && !origin_fsm_is_queued(fsm, job->kind, job->position))
 			free_job(job); /* the entry was removed after it was read */
 		else if (object_is_in_flight(o, job->id))
 			delay_job(job, CONFLICT_DELAY_MS);
@@ -368,8 +372,8 @@ static bool commit_outcomes(struct consumer_task *task)
 	batch.op = job->outcome;
 	if (batch.op == MEDIA_STUCK) {
 		batch.objects = job->attempts;
-		batch.why = job->reason;
-		batch.why_len = (uint32_t)strlen(job->reason);
+		batch.reason = job->reason;
+		batch.reason_len = (uint32_t)strlen(job->reason);
 		log_event(LOG_WARN, "origin_stuck", "shard=%u attempts=%u reason=%s", task->shard,
 			  job->attempts, log_quote(job->reason));
 	}
@@ -382,7 +386,7 @@ static bool commit_outcomes(struct consumer_task *task)
 		move_job(job, &queue->committing);
 	}
 	media_encode(&body, &batch);
-	cmd.account = media_home(ids);
+	cmd.account = media_routing_key(ids);
 	cmd.bytes = body.data;
 	cmd.bytes_len = (uint32_t)body.len;
 	cmd_encode(consumer_commit_buffer(task), &cmd);
@@ -395,7 +399,7 @@ static bool commit_outcomes(struct consumer_task *task)
  * upload did, so it is repeated. */
 static void roll_back_upload(struct origin_job *job)
 {
-	job->kind = TODO_LEAVES;
+	job->kind = ORIGIN_DELETE;
 	job->rollback = true;
 	job->attempts = 0;
 	job->outcome = 0;
@@ -405,7 +409,7 @@ static void roll_back_upload(struct origin_job *job)
 static void on_committed(struct consumer_task *task, const struct fsm_result *result)
 {
 	static const char *const labels[MEDIA_OPS] = {
-		[MEDIA_PLACED] = "uploaded", [MEDIA_GONE] = "removed", [MEDIA_STUCK] = "stuck"
+		[MEDIA_UPLOADED] = "uploaded", [MEDIA_DELETED] = "removed", [MEDIA_STUCK] = "stuck"
 	};
 	struct origin_queue *queue = to_queue(task);
 	struct origin *o = queue->origin;
@@ -419,9 +423,9 @@ static void on_committed(struct consumer_task *task, const struct fsm_result *re
 		struct origin_job *job = to_job(l);
 
 		metric_add_label(M_MEDIA_ORIGIN, labels[job->outcome], 1);
-		o->info.placed += job->outcome == MEDIA_PLACED;
-		o->info.removed += job->outcome == MEDIA_GONE;
-		if (job->outcome == MEDIA_PLACED && i < r.records_len && !r.records[i])
+		o->info.uploaded += job->outcome == MEDIA_UPLOADED;
+		o->info.removed += job->outcome == MEDIA_DELETED;
+		if (job->outcome == MEDIA_UPLOADED && i < r.records_len && !r.records[i])
 			roll_back_upload(job);
 		else
 			free_job(job);
@@ -431,18 +435,17 @@ static void on_committed(struct consumer_task *task, const struct fsm_result *re
 /* ---- Consumer interface ------------------------------------------------------------------ */
 
 /* Uploads stay in the queue until an origin is configured. */
-static bool has_pending_entries(const struct origin *o, const struct media_todos *counts)
+static bool has_pending_entries(const struct origin *o, const struct origin_counts *counts)
 {
-	return counts->leaves || (counts->comes && o->cfg.to);
+	return counts->deletions || (counts->uploads && o->cfg.to);
 }
 
-static bool has_work(struct consumer *consumer, struct machine *fsm,
-		     struct consumer_backlog *backlog)
+static bool has_work(struct consumer *consumer, struct fsm *fsm, struct consumer_backlog *backlog)
 {
-	struct media_todos counts;
+	struct origin_counts counts;
 
 	(void)backlog;
-	machine_media_todo(fsm, &counts);
+	origin_fsm_counts(fsm, &counts);
 	return has_pending_entries(to_origin(consumer), &counts);
 }
 
@@ -463,7 +466,7 @@ static int load_counts(struct consumer_task *task, uint32_t events, struct err *
 {
 	(void)events;
 	(void)e;
-	machine_media_todo(task->fsm, &to_queue(task)->counts);
+	origin_fsm_counts(task->fsm, &to_queue(task)->counts);
 	return 0;
 }
 
@@ -493,18 +496,18 @@ static void stop_task(struct consumer_task *task)
 /* Sums the queue lengths of the shards that this node leads. */
 static void count_backlog(struct origin *o)
 {
-	struct media_todos counts;
+	struct origin_counts counts;
 	uint32_t shard;
 
-	o->info.comes = o->info.leaves = o->info.stuck = 0;
+	o->info.uploads = o->info.deletions = o->info.stuck = 0;
 	for (shard = 0; shard < shard_client_shard_count(o->client); shard++) {
-		struct machine *fsm = consumer_leader_fsm(&o->consumer, shard);
+		struct fsm *fsm = consumer_leader_fsm(&o->consumer, shard);
 
 		if (!fsm)
 			continue;
-		machine_media_todo(fsm, &counts);
-		o->info.comes += counts.comes;
-		o->info.leaves += counts.leaves;
+		origin_fsm_counts(fsm, &counts);
+		o->info.uploads += counts.uploads;
+		o->info.deletions += counts.deletions;
 		o->info.stuck += counts.stuck;
 	}
 }
@@ -516,7 +519,7 @@ static bool dispatch_jobs(struct consumer *consumer)
 	if (!consumer_must_wait(consumer, o->metrics_due_ms)) {
 		o->metrics_due_ms = clock_ms(consumer->clock) + METRICS_INTERVAL_MS;
 		count_backlog(o);
-		metric_set(M_MEDIA_ORIGIN_WAITING, o->info.comes + o->info.leaves);
+		metric_set(M_MEDIA_ORIGIN_WAITING, o->info.uploads + o->info.deletions);
 	}
 	read_next_page(o);
 	return start_due_jobs(o);
@@ -568,15 +571,15 @@ void origin_info(struct origin *o, struct origin_info *out)
 		LIST_FOREACH(l, &container_of(q, struct origin_queue, link)->jobs) {
 			const struct origin_job *job = container_of(l, struct origin_job, link);
 
-			out->late += job->delayed;
-			if (job->kind == TODO_COMES && !job->outcome)
+			out->retrying += job->delayed;
+			if (job->kind == ORIGIN_UPLOAD && !job->outcome)
 				oldest_ms = min_u64(oldest_ms, job->queued_ms);
 		}
 	}
 	out->lag_ms = now_ms - oldest_ms;
-	out->kept = o->n_jobs;
-	out->flying = o->n_in_flight;
-	out->rests = o->probe_at_ms != 0;
-	if (!out->late && !out->rests)
-		out->why[0] = 0;
+	out->jobs = o->n_jobs;
+	out->in_flight = o->n_in_flight;
+	out->backing_off = o->probe_at_ms != 0;
+	if (!out->retrying && !out->backing_off)
+		out->last_error[0] = 0;
 }

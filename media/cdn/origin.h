@@ -16,12 +16,12 @@
 #include "base/clock.h"
 #include "media/store/store.h"
 
-#define ORIGIN_KEPT_MAX 4096 /* jobs in memory per node; the rest stay in the queues */
-#define ORIGIN_FLYING_MAX 8  /* concurrent transfers per node */
-#define ORIGIN_RETRY_MS 5000 /* first backoff; it doubles with each attempt */
+#define ORIGIN_JOBS_MAX 4096   /* jobs in memory per node; the rest stay in the queues */
+#define ORIGIN_IN_FLIGHT_MAX 8 /* concurrent transfers per node */
+#define ORIGIN_RETRY_MS 5000   /* first backoff; it doubles with each attempt */
 #define ORIGIN_RETRY_MAX_MS 300000
 
-struct lanes;
+struct io_workers;
 struct node;
 struct origin;
 
@@ -29,20 +29,21 @@ struct origin_config {
 	struct node *node;
 	struct clock *clock;
 	struct media_store *from;
-	struct lanes *lanes; /* for staging; see object_copy.h */
+	struct io_workers *workers; /* for staging; see object_copy.h */
 	/* The origin. If it is NULL, uploads stay queued and queued deletions are discarded. */
 	struct media_store *to;
-	unsigned tries;
+	unsigned max_attempts;
 	uint64_t retry_ms, retry_max_ms; /* 0 selects the default */
 };
 
 struct origin_info {
-	uint64_t comes, leaves, stuck; /* totals of the shards that this node leads */
-	uint64_t lag_ms;	       /* age of the oldest pending upload in memory */
-	unsigned kept, late, flying;   /* jobs in memory; those awaiting a retry; those running */
-	bool rests;		       /* the origin is considered down */
-	uint64_t placed, removed;      /* since startup */
-	char why[160];		       /* the latest failure, while any retry is pending */
+	uint64_t uploads, deletions, stuck; /* totals of the shards that this node leads */
+	uint64_t lag_ms;		    /* age of the oldest pending upload in memory */
+	unsigned jobs, retrying,
+		in_flight;	    /* jobs in memory; those awaiting a retry; those running */
+	bool backing_off;	    /* the origin is considered down */
+	uint64_t uploaded, removed; /* since startup */
+	char last_error[160];	    /* the latest failure, while any retry is pending */
 };
 
 /* Starts the consumer. `cfg` is copied; the objects that it points to are borrowed. */

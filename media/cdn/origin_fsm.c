@@ -17,14 +17,14 @@ enum counters_row {			/* stored under a zero byte; u64 fields */
 };
 enum stuck_row { STUCK_AT = 0 /* u64 */, STUCK_ATTEMPTS = 8 /* u32 */, STUCK_REASON = 12 };
 
-static uint8_t *get_counters(struct machine *m)
+static uint8_t *get_counters(struct fsm *m)
 {
 	uint32_t len;
 
 	return row_get(m->store, T_MEDIA_TODO, "", 1, &len);
 }
 
-static uint64_t add_to_counter(struct machine *m, unsigned field, uint64_t n)
+static uint64_t add_to_counter(struct fsm *m, unsigned field, uint64_t n)
 {
 	uint8_t *row = get_counters(m);
 
@@ -36,25 +36,25 @@ static uint64_t add_to_counter(struct machine *m, unsigned field, uint64_t n)
 	return get_u64(row + field);
 }
 
-static void make_queue_key(uint8_t key[9], enum media_todo action, uint64_t n)
+static void make_queue_key(uint8_t key[9], enum origin_action action, uint64_t n)
 {
 	n = __builtin_bswap64(n);
 	key[0] = (uint8_t)action;
 	memcpy(key + 1, &n, 8);
 }
 
-static enum media_todo action_for_row(const uint8_t *media_row)
+static enum origin_action action_for_row(const uint8_t *media_row)
 {
-	return get_u32(media_row + MR_STATE) == MEDIA_LEAVING ? TODO_LEAVES : TODO_COMES;
+	return get_u32(media_row + MR_STATE) == MEDIA_ORIGIN_DELETE ? ORIGIN_DELETE : ORIGIN_UPLOAD;
 }
 
-void machine_todo_put(struct machine *m, const uint8_t *id)
+void origin_fsm_enqueue(struct fsm *m, const uint8_t *id)
 {
 	uint64_t n = add_to_counter(m, COUNTER_LAST, 1);
-	uint8_t *row = machine_media_row(m, id), key[9];
-	enum media_todo action = action_for_row(row);
+	uint8_t *row = media_get_row(m, id), key[9];
+	enum origin_action action = action_for_row(row);
 
-	put_u64(row + MR_TODO, n);
+	put_u64(row + MR_QUEUE_POSITION, n);
 	row_dirty(m->store, row);
 	make_queue_key(key, action, n);
 	row = row_put(m->store, T_MEDIA_TODO, key, sizeof key, QUEUE_ROW);
@@ -63,15 +63,15 @@ void machine_todo_put(struct machine *m, const uint8_t *id)
 	add_to_counter(m, COUNTER_QUEUED + 8 * action, 1);
 }
 
-void machine_todo_del(struct machine *m, const uint8_t *id, enum media_place location)
+void origin_fsm_dequeue(struct fsm *m, const uint8_t *id, enum media_location location)
 {
-	uint8_t *row = machine_media_row(m, id), key[9];
-	enum media_todo action = action_for_row(row);
-	uint64_t n = get_u64(row + MR_TODO);
-	bool was_stuck = get_u32(row + MR_PLACE) == PLACE_STUCK;
+	uint8_t *row = media_get_row(m, id), key[9];
+	enum origin_action action = action_for_row(row);
+	uint64_t n = get_u64(row + MR_QUEUE_POSITION);
+	bool was_stuck = get_u32(row + MR_LOCATION) == LOCATION_STUCK;
 
-	put_u64(row + MR_TODO, 0);
-	put_u32(row + MR_PLACE, location);
+	put_u64(row + MR_QUEUE_POSITION, 0);
+	put_u32(row + MR_LOCATION, location);
 	row_dirty(m->store, row);
 	if (n) {
 		make_queue_key(key, action, n);
@@ -84,20 +84,20 @@ void machine_todo_del(struct machine *m, const uint8_t *id, enum media_place loc
 	}
 }
 
-void machine_media_todo(struct machine *m, struct media_todos *out)
+void origin_fsm_counts(struct fsm *m, struct origin_counts *out)
 {
 	const uint8_t *row = get_counters(m);
 
-	*out = (struct media_todos){ 0 };
+	*out = (struct origin_counts){ 0 };
 	if (!row)
 		return;
 	out->last = get_u64(row + COUNTER_LAST);
-	out->comes = get_u64(row + COUNTER_QUEUED + 8 * TODO_COMES);
-	out->leaves = get_u64(row + COUNTER_QUEUED + 8 * TODO_LEAVES);
+	out->uploads = get_u64(row + COUNTER_QUEUED + 8 * ORIGIN_UPLOAD);
+	out->deletions = get_u64(row + COUNTER_QUEUED + 8 * ORIGIN_DELETE);
 	out->stuck = get_u64(row + COUNTER_STUCK);
 }
 
-bool machine_media_waits(struct machine *m, enum media_todo action, uint64_t position)
+bool origin_fsm_is_queued(struct fsm *m, enum origin_action action, uint64_t position)
 {
 	uint8_t key[9];
 	uint32_t len;
@@ -108,38 +108,39 @@ bool machine_media_waits(struct machine *m, enum media_todo action, uint64_t pos
 
 /* ---- Commands ---------------------------------------------------------------------------- */
 
-static bool is_final(struct machine *m, const uint8_t *id)
+static bool is_final(struct fsm *m, const uint8_t *id)
 {
-	const uint8_t *row = machine_media_row(m, id);
+	const uint8_t *row = media_get_row(m, id);
 
 	return row && get_u32(row + MR_STATE) == MEDIA_FINAL;
 }
 
-static void mark_stuck(struct machine *m, const struct media_cmd *args)
+static void mark_stuck(struct fsm *m, const struct media_cmd *args)
 {
 	uint8_t *row;
 
-	if (!is_final(m, args->ids) || !get_u64(machine_media_row(m, args->ids) + MR_TODO))
+	if (!is_final(m, args->ids) || !get_u64(media_get_row(m, args->ids) + MR_QUEUE_POSITION))
 		return;
-	machine_todo_del(m, args->ids, PLACE_STUCK);
-	row = row_put(m->store, T_MEDIA_STUCK, args->ids, MEDIA_ID, STUCK_REASON + args->why_len);
+	origin_fsm_dequeue(m, args->ids, LOCATION_STUCK);
+	row = row_put(m->store, T_MEDIA_STUCK, args->ids, MEDIA_ID,
+		      STUCK_REASON + args->reason_len);
 	put_u64(row + STUCK_AT, m->time_ms);
 	put_u32(row + STUCK_ATTEMPTS, args->objects);
-	if (args->why_len)
-		memcpy(row + STUCK_REASON, args->why, args->why_len);
+	if (args->reason_len)
+		memcpy(row + STUCK_REASON, args->reason, args->reason_len);
 	add_to_counter(m, COUNTER_STUCK, 1);
 }
 
-static bool requeue_upload(struct machine *m, const uint8_t *id)
+static bool requeue_upload(struct fsm *m, const uint8_t *id)
 {
 	if (!is_final(m, id))
 		return false;
-	machine_todo_del(m, id, PLACE_HERE);
-	machine_todo_put(m, id);
+	origin_fsm_dequeue(m, id, LOCATION_STORE);
+	origin_fsm_enqueue(m, id);
 	return true;
 }
 
-void machine_origin_apply(struct machine *m, const struct media_cmd *args, struct result *r)
+void origin_fsm_apply(struct fsm *m, const struct media_cmd *args, struct result *r)
 {
 	uint8_t wanted[MEDIA_IDS_MAX];
 	uint32_t i;
@@ -147,16 +148,16 @@ void machine_origin_apply(struct machine *m, const struct media_cmd *args, struc
 	for (i = 0; i < args->n; i++) {
 		const uint8_t *id = args->ids + i * MEDIA_ID;
 
-		if (args->op == MEDIA_AGAIN) {
+		if (args->op == MEDIA_REQUEUE) {
 			r->n += requeue_upload(m, id);
-		} else if (args->op == MEDIA_PLACED) {
+		} else if (args->op == MEDIA_UPLOADED) {
 			wanted[i] = is_final(m, id);
 			if (wanted[i])
-				machine_todo_del(m, id, PLACE_ORIGIN);
+				origin_fsm_dequeue(m, id, LOCATION_ORIGIN);
 		}
 	}
-	if (args->op == MEDIA_PLACED)
-		machine_reply(m, r, wanted, args->n);
+	if (args->op == MEDIA_UPLOADED)
+		service_reply(m, r, wanted, args->n);
 	if (args->op == MEDIA_STUCK)
 		mark_stuck(m, args);
 	r->status = ST_OK;
@@ -185,25 +186,25 @@ static bool on_queue_row(void *arg, const void *key, unsigned klen, const void *
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static int query_queue(struct machine *m, const struct query *q, struct buf *out, struct err *e)
+static int query_queue(struct fsm *m, const struct query *q, struct buf *out, struct err *e)
 {
 	struct listing l = { .out = out, .key = q->key };
-	struct media_todos counts;
+	struct origin_counts counts;
 	const uint8_t *row;
 	uint8_t key[9], *p;
 	unsigned i;
 	int rv;
 
-	machine_media_todo(m, &counts);
+	origin_fsm_counts(m, &counts);
 	buf_u64(out, counts.last);
-	make_queue_key(key, (enum media_todo)q->key[1], get_u64(q->key + 2) + 1);
+	make_queue_key(key, (enum origin_action)q->key[1], get_u64(q->key + 2) + 1);
 	rv = row_walk_from(m->store, T_MEDIA_TODO, key, sizeof key, on_queue_row, &l, e);
 	/* Add the objects' rows afterwards, because a walk must not access other rows. */
 	for (i = 0; !rv && i < l.n; i++) {
-		p = out->data + 8 + i * MEDIA_TODO;
-		row = machine_media_row(m, p + TODO_ID);
+		p = out->data + 8 + i * ORIGIN_ENTRY_SIZE;
+		row = media_get_row(m, p + ORIGIN_ENTRY_ID);
 		if (row)
-			memcpy(p + TODO_ROW, row, MEDIA_ROW);
+			memcpy(p + ORIGIN_ENTRY_ROW, row, MEDIA_ROW);
 	}
 	return rv;
 }
@@ -211,23 +212,23 @@ static int query_queue(struct machine *m, const struct query *q, struct buf *out
 static bool on_oldest_upload(void *arg, const void *key, unsigned klen, const void *val,
 			     uint32_t len)
 {
-	if (klen == 9 && len == QUEUE_ROW && *(const uint8_t *)key == TODO_COMES)
+	if (klen == 9 && len == QUEUE_ROW && *(const uint8_t *)key == ORIGIN_UPLOAD)
 		*(uint64_t *)arg = get_u64((const uint8_t *)val + QUEUE_SINCE);
 	return false;
 }
 
-static int query_status(struct machine *m, struct buf *out, struct err *e)
+static int query_status(struct fsm *m, struct buf *out, struct err *e)
 {
-	struct media_todos counts;
+	struct origin_counts counts;
 	uint64_t since = 0;
 	uint8_t key[9];
 	int rv;
 
-	machine_media_todo(m, &counts);
-	make_queue_key(key, TODO_COMES, 0);
+	origin_fsm_counts(m, &counts);
+	make_queue_key(key, ORIGIN_UPLOAD, 0);
 	rv = row_walk_from(m->store, T_MEDIA_TODO, key, sizeof key, on_oldest_upload, &since, e);
-	buf_u64(out, counts.comes);
-	buf_u64(out, counts.leaves);
+	buf_u64(out, counts.uploads);
+	buf_u64(out, counts.deletions);
 	buf_u64(out, counts.stuck);
 	buf_u64(out, since);
 	return rv;
@@ -245,17 +246,17 @@ static bool on_stuck_row(void *arg, const void *key, unsigned klen, const void *
 	return l->out->len < QUERY_BYTES_MAX;
 }
 
-int machine_origin_query(struct machine *m, const struct query *q, struct result *r,
-			 struct buf *out, struct err *e)
+int origin_fsm_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
+		     struct err *e)
 {
 	struct listing l = { .out = out, .key = q->key };
 
 	r->status = ST_OK;
-	if (q->key[0] == MEDIA_ASK_ORIGIN)
+	if (q->key[0] == MEDIA_QUERY_ORIGIN_STATUS)
 		return query_status(m, out, e);
-	if (q->key[0] == MEDIA_ASK_TODO && q->key_len == 10)
+	if (q->key[0] == MEDIA_QUERY_ORIGIN_QUEUE && q->key_len == 10)
 		return query_queue(m, q, out, e);
-	if (q->key[0] == MEDIA_ASK_STUCK && q->key_len == 1 + MEDIA_ID)
+	if (q->key[0] == MEDIA_QUERY_STUCK && q->key_len == 1 + MEDIA_ID)
 		return row_walk_from(m->store, T_MEDIA_STUCK, q->key + 1, MEDIA_ID, on_stuck_row,
 				     &l, e);
 	r->status = ST_BAD_REQUEST;

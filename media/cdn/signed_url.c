@@ -15,7 +15,7 @@
 #define SECRET_MIN 16
 #define SECRET_MAX 200
 
-struct site {
+struct url_signer {
 	char *url;
 	const char *path; /* the path within `url`; may be empty */
 	char *key;	  /* path of the key file; empty for unsigned URLs */
@@ -36,7 +36,7 @@ static bool is_safe_string(const char *s, const char *extra)
 	return true;
 }
 
-static int parse_secret(struct site *s, struct buf *b, struct err *e)
+static int parse_secret(struct url_signer *s, struct buf *b, struct err *e)
 {
 	while (b->len && (b->data[b->len - 1] == '\n' || b->data[b->len - 1] == '\r'))
 		b->len--;
@@ -49,7 +49,7 @@ static int parse_secret(struct site *s, struct buf *b, struct err *e)
 	return 0;
 }
 
-int site_reload(struct site *s, struct err *e)
+int url_signer_reload(struct url_signer *s, struct err *e)
 {
 	struct buf b = BUF_INIT, old = s->secret;
 	struct jws_key *rsa = NULL;
@@ -75,13 +75,13 @@ int site_reload(struct site *s, struct err *e)
 	return rv ? err_wrap(e, "media.origin_key") : 0;
 }
 
-int site_open(struct site **out, const char *url, const char *key, const char *key_id, bool flat,
-	      struct err *e)
+int url_signer_open(struct url_signer **out, const char *url, const char *key, const char *key_id,
+		    bool flat, struct err *e)
 {
 	const char *host = !strncmp(url, "https://", 8) ? url + 8 :
 			   !strncmp(url, "http://", 7)	? url + 7 :
 							  "";
-	struct site *s;
+	struct url_signer *s;
 	size_t n;
 	int rv;
 
@@ -103,16 +103,16 @@ int site_open(struct site **out, const char *url, const char *key, const char *k
 	s->path = strchr(s->url + (host - url), '/');
 	if (!s->path)
 		s->path = "";
-	rv = site_reload(s, e);
+	rv = url_signer_reload(s, e);
 	if (rv) {
-		site_free(s);
+		url_signer_free(s);
 		return rv;
 	}
 	*out = s;
 	return 0;
 }
 
-void site_free(struct site *s)
+void url_signer_free(struct url_signer *s)
 {
 	if (!s)
 		return;
@@ -125,7 +125,7 @@ void site_free(struct site *s)
 }
 
 /* Appends the query string for nginx secure_link. */
-static void put_md5(const struct site *s, const struct buf *path, uint64_t expires_s,
+static void put_md5(const struct url_signer *s, const struct buf *path, uint64_t expires_s,
 		    struct buf *out)
 {
 	struct digest *d = digest_new(DIGEST_MD5);
@@ -145,7 +145,7 @@ static void put_md5(const struct site *s, const struct buf *path, uint64_t expir
 
 /* Signs the URL that starts at offset url_start of `out`. CloudFront's base64 uses '-', '~' and
  * '_' in place of '+', '/' and '='. */
-static void put_cloudfront(const struct site *s, uint64_t expires_s, size_t url_start,
+static void put_cloudfront(const struct url_signer *s, uint64_t expires_s, size_t url_start,
 			   struct buf *out)
 {
 	struct buf policy = BUF_INIT, sig = BUF_INIT;
@@ -170,7 +170,8 @@ static void put_cloudfront(const struct site *s, uint64_t expires_s, size_t url_
 	buf_release(&policy);
 }
 
-void site_url(const struct site *s, const char *name, uint64_t expires_s, struct buf *out)
+void url_signer_sign(const struct url_signer *s, const char *name, uint64_t expires_s,
+		     struct buf *out)
 {
 	struct buf path = BUF_INIT;
 	size_t url_start = out->len;

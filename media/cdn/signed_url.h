@@ -17,20 +17,21 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-struct site;
+struct url_signer;
 
 /* Creates a signer for the base URL `url`. `key` is the path of the key file, or empty for
  * unsigned URLs. If `key_id` is empty, the file holds a secret of 16 to 200 letters, digits,
  * '-' and '_'; otherwise it holds a CloudFront RSA key in PEM. With `flat`, objects are at
  * URL/NAME. Returns 0, ERR_CONFIG or an error from reading the key. */
-int site_open(struct site **out, const char *url, const char *key, const char *key_id, bool flat,
-	      struct err *e);
-void site_free(struct site *s);
+int url_signer_open(struct url_signer **out, const char *url, const char *key, const char *key_id,
+		    bool flat, struct err *e);
+void url_signer_free(struct url_signer *s);
 
 /* Reloads the key file. On error, the previous key remains in use. */
-int site_reload(struct site *s, struct err *e);
+int url_signer_reload(struct url_signer *s, struct err *e);
 
 /* Appends the URL of an object, valid until the Unix time expires_s. */
-void site_url(const struct site *s, const char *name, uint64_t expires_s, struct buf *out);
+void url_signer_sign(const struct url_signer *s, const char *name, uint64_t expires_s,
+		     struct buf *out);
 
 #endif

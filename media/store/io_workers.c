@@ -73,7 +73,7 @@ static int create_id_file(int root, const char *line, struct err *e)
 	return rv ? rv : sync_fd(root, "the directory", e);
 }
 
-static int check_id_file(struct lanes *workers, const uint8_t cluster_id[16], struct err *e)
+static int check_id_file(struct io_workers *workers, const uint8_t cluster_id[16], struct err *e)
 {
 	char expected[96], actual[96] = "";
 	struct entry_count entries = { 0 };
@@ -104,7 +104,7 @@ static int check_id_file(struct lanes *workers, const uint8_t cluster_id[16], st
 	return create_id_file(workers->root, expected, e);
 }
 
-static int create_subdirs(struct lanes *workers, struct err *e)
+static int create_subdirs(struct io_workers *workers, struct err *e)
 {
 	char name[3];
 	int i, fd, rv;
@@ -128,15 +128,15 @@ static int create_subdirs(struct lanes *workers, struct err *e)
 	return rv ? rv : sync_fd(workers->root, "the directory", e);
 }
 
-int lanes_open(struct lanes **out, void *loop, const char *path, const uint8_t cluster_id[16],
-	       struct err *e)
+int io_workers_open(struct io_workers **out, void *loop, const char *path,
+		    const uint8_t cluster_id[16], struct err *e)
 {
-	struct lanes *workers = xcalloc(1, sizeof *workers);
+	struct io_workers *workers = xcalloc(1, sizeof *workers);
 	unsigned i;
 	int rv = 0;
 
 	workers->root = workers->staging = workers->objects = -1;
-	for (i = 0; i < LANES && !rv; i++)
+	for (i = 0; i < IO_WORKER_COUNT && !rv; i++)
 		rv = disk_uv_open(&workers->disk[i], loop, path, e);
 	if (!rv) {
 		workers->root = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -148,14 +148,14 @@ int lanes_open(struct lanes **out, void *loop, const char *path, const uint8_t c
 	if (!rv)
 		rv = create_subdirs(workers, e);
 	if (rv) {
-		lanes_close(workers);
+		io_workers_close(workers);
 		return err_wrap(e, "media directory %s", path);
 	}
 	*out = workers;
 	return 0;
 }
 
-int lanes_publish(struct lanes *workers, struct err *e)
+int io_workers_publish_dir(struct io_workers *workers, struct err *e)
 {
 	struct stat st;
 	char name[3];
@@ -175,12 +175,12 @@ int lanes_publish(struct lanes *workers, struct err *e)
 	return 0;
 }
 
-void lanes_close(struct lanes *workers)
+void io_workers_close(struct io_workers *workers)
 {
 	unsigned i;
 
 	workers->closing = true;
-	for (i = 0; i < LANES; i++)
+	for (i = 0; i < IO_WORKER_COUNT; i++)
 		if (workers->disk[i])
 			disk_uv_close(workers->disk[i]);
 	if (workers->objects >= 0)
@@ -192,9 +192,9 @@ void lanes_close(struct lanes *workers)
 	free(workers);
 }
 
-static void submit_job(struct lanes *workers, unsigned index, struct disk_work *w)
+static void submit_job(struct io_workers *workers, unsigned index, struct disk_work *w)
 {
-	struct disk *d = workers->disk[index % LANES];
+	struct disk *d = workers->disk[index % IO_WORKER_COUNT];
 
 	if (workers->closing) { /* the threads have exited */
 		w->run(w);
@@ -204,12 +204,12 @@ static void submit_job(struct lanes *workers, unsigned index, struct disk_work *
 	d->ops->work(d, w);
 }
 
-void lanes_work(struct lanes *workers, const char *name, struct disk_work *w)
+void io_workers_submit(struct io_workers *workers, const char *name, struct disk_work *w)
 {
 	submit_job(workers, (unsigned char)name[1], w);
 }
 
-void lanes_any(struct lanes *workers, struct disk_work *w)
+void io_workers_submit_any(struct io_workers *workers, struct disk_work *w)
 {
 	submit_job(workers, workers->next++, w);
 }

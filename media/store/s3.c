@@ -30,104 +30,106 @@ static struct s3 *to_s3(const struct media_store *s)
 
 /* ---- Job lifecycle ----------------------------------------------------------------------- */
 
-static void job_free(struct trip *job)
+static void job_free(struct s3_job *job)
 {
-	s3_hush(job);
-	job->over = true;
-	if (job->working || job->inside)
+	s3_cancel_request(job);
+	job->finished = true;
+	if (job->working || job->in_callback)
 		return; /* called again when the worker or callback returns */
 	list_remove(&job->link);
-	job->s3->n_trips--;
+	job->s3->n_jobs--;
 	if (job->fd >= 0)
 		close(job->fd);
 	digest_free(job->hash);
 	digest_free(job->part_hash);
 	s3_page_release(&job->page);
-	buf_release(&job->line);
-	if (job->text.data) /* the headers contain a signature that could be replayed */
-		explicit_bzero(job->text.data, job->text.cap);
-	buf_release(&job->text);
-	buf_release(&job->ahead);
-	buf_release(&job->id);
-	buf_release(&job->tags);
-	buf_release(&job->list);
+	buf_release(&job->url);
+	if (job->headers.data) /* the headers contain a signature that could be replayed */
+		explicit_bzero(job->headers.data, job->headers.cap);
+	buf_release(&job->headers);
+	buf_release(&job->read_ahead);
+	buf_release(&job->upload_id);
+	buf_release(&job->etags);
+	buf_release(&job->complete_body);
 	free(job->chunk);
 	free(job);
 }
 
-void s3_finish(struct trip *job, int status)
+void s3_finish(struct s3_job *job, int status)
 {
-	struct media_store_call *c = job->c;
+	struct media_store_call *c = job->call;
 	struct err e = job->err;
 
 	if (c) {
 		c->priv[0] = NULL;
-		job->c = NULL;
+		job->call = NULL;
 	}
 	job_free(job);
 	if (c)
 		c->done(c, status, status ? &e : NULL);
 }
 
-struct ask *s3_ask(struct trip *job, const char *method, const char *name,
-		   void (*done)(struct trip *job, unsigned status, const struct buf *body))
+struct s3_request *s3_begin_request(struct s3_job *job, const char *method, const char *name,
+				    void (*done)(struct s3_job *job, unsigned status,
+						 const struct buf *body))
 {
-	job->ask = (struct ask){ .method = method, .name = name, .done = done };
-	return &job->ask;
+	job->request = (struct s3_request){ .method = method, .name = name, .done = done };
+	return &job->request;
 }
 
-void s3_query(struct trip *job, const char *name, const char *value)
+void s3_add_query(struct s3_job *job, const char *name, const char *value)
 {
-	AN(job->ask.n_query < sizeof job->ask.query / sizeof job->ask.query[0]);
-	job->ask.query[job->ask.n_query++] = (struct sigv4_pair){ name, value };
+	AN(job->request.n_query < sizeof job->request.query / sizeof job->request.query[0]);
+	job->request.query[job->request.n_query++] = (struct sigv4_pair){ name, value };
 }
 
 /* ---- Ownership marker -------------------------------------------------------------------- */
 
-static void on_marker_written(struct trip *job, unsigned status, const struct buf *body)
+static void on_marker_written(struct s3_job *job, unsigned status, const struct buf *body)
 {
 	if (status != 200) {
-		s3_finish(job, s3_refused(job, status, body,
-					  "cannot write the bucket's ownership marker"));
+		s3_finish(job, s3_set_response_error(job, status, body,
+						     "cannot write the bucket's ownership marker"));
 		return;
 	}
-	job->s3->ours = true;
-	job->first(job);
+	job->s3->owner_verified = true;
+	job->start(job);
 }
 
-static void on_marker_read(struct trip *job, unsigned status, const struct buf *body)
+static void on_marker_read(struct s3_job *job, unsigned status, const struct buf *body)
 {
 	const char *cluster = job->s3->cluster;
 	uint8_t digest[32];
-	struct s3_fault f;
-	struct ask *request;
+	struct s3_error f;
+	struct s3_request *request;
 
-	s3_fault(body->data, body->len, &f);
+	s3_parse_error(body->data, body->len, &f);
 	if (status == 200 && body->len == 32 && !memcmp(body->data, cluster, 32)) {
-		job->s3->ours = true;
-		job->first(job);
+		job->s3->owner_verified = true;
+		job->start(job);
 	} else if (status == 200) {
-		s3_finish(job, err_set(&job->err, ERR_UNAVAILABLE,
-				       "%s%s in bucket %s belongs to another cluster: choose a "
-				       "different prefix",
-				       job->s3->place.prefix, OWNER_MARKER, job->s3->place.bucket));
+		s3_finish(job,
+			  err_set(&job->err, ERR_UNAVAILABLE,
+				  "%s%s in bucket %s belongs to another cluster: choose a "
+				  "different prefix",
+				  job->s3->config.prefix, OWNER_MARKER, job->s3->config.bucket));
 	} else if (status == 404 && !strcmp(f.code, "NoSuchKey")) {
 		sha256(cluster, 32, digest);
 		hex_encode(job->digest_hex, digest, 32);
-		request = s3_ask(job, "PUT", OWNER_MARKER, on_marker_written);
-		request->payload = job->digest_hex;
+		request = s3_begin_request(job, "PUT", OWNER_MARKER, on_marker_written);
+		request->payload_hash = job->digest_hex;
 		request->body = cluster;
 		request->len = 32;
-		request->fields[request->n_fields++] = (struct sigv4_pair){ "content-type",
-									    "text/plain" };
+		request->headers[request->n_headers++] = (struct sigv4_pair){ "content-type",
+									      "text/plain" };
 		s3_send(job);
 	} else {
-		s3_finish(job, s3_refused(job, status, body,
-					  "cannot read the bucket's ownership marker"));
+		s3_finish(job, s3_set_response_error(job, status, body,
+						     "cannot read the bucket's ownership marker"));
 	}
 }
 
-static void on_call_limit(struct trip *job, unsigned status, const struct buf *body)
+static void on_call_limit(struct s3_job *job, unsigned status, const struct buf *body)
 {
 	(void)status;
 	(void)body;
@@ -137,26 +139,26 @@ static void on_call_limit(struct trip *job, unsigned status, const struct buf *b
 }
 
 static void start_job(struct media_store *store, struct media_store_call *c,
-		      void (*start)(struct trip *job))
+		      void (*start)(struct s3_job *job))
 {
-	struct trip *job = xcalloc(1, sizeof *job);
+	struct s3_job *job = xcalloc(1, sizeof *job);
 	struct s3 *s = to_s3(store);
 
 	job->s3 = s;
-	job->c = c;
-	job->first = start;
+	job->call = c;
+	job->start = start;
 	job->fd = -1;
-	list_init(&job->rest);
-	list_append(&s->trips, &job->link);
-	memcpy(job->name, c->name, MEDIA_NAME);
+	list_init(&job->retry_link);
+	list_append(&s->jobs, &job->link);
+	memcpy(job->name, c->name, MEDIA_NAME_SIZE);
 	c->priv[0] = job;
-	if (s->n_trips++ >= S3_CALLS_MAX) {
-		s3_ask(job, NULL, NULL, on_call_limit);
-		s3_later(job);
-	} else if (s->ours) {
+	if (s->n_jobs++ >= S3_CALLS_MAX) {
+		s3_begin_request(job, NULL, NULL, on_call_limit);
+		s3_fail_async(job);
+	} else if (s->owner_verified) {
 		start(job);
 	} else {
-		s3_ask(job, "GET", OWNER_MARKER, on_marker_read);
+		s3_begin_request(job, "GET", OWNER_MARKER, on_marker_read);
 		s3_send(job);
 	}
 }
@@ -173,214 +175,214 @@ static bool parse_number(const char *s, uint64_t *v)
 	return !*end && *v < 1ull << 63;
 }
 
-static bool parse_digest(const struct trip *job, uint8_t digest[32])
+static bool parse_digest(const struct s3_job *job, uint8_t digest[32])
 {
-	const char *s = fetch_field(&job->req, S3_META);
+	const char *s = fetch_response_header(&job->http, S3_DIGEST_HEADER);
 
 	return s && hex_decode(digest, 32, s);
 }
 
-bool s3_object(struct trip *job, uint64_t *size, uint8_t digest[32])
+bool s3_parse_object_headers(struct s3_job *job, uint64_t *size, uint8_t digest[32])
 {
-	return parse_number(fetch_field(&job->req, "content-length"), size) &&
+	return parse_number(fetch_response_header(&job->http, "content-length"), size) &&
 	       parse_digest(job, digest);
 }
 
-static int set_lookup_error(struct trip *job, unsigned status, const struct buf *body)
+static int set_lookup_error(struct s3_job *job, unsigned status, const struct buf *body)
 {
-	struct s3_fault f;
+	struct s3_error f;
 
-	s3_fault(body->data, body->len, &f);
+	s3_parse_error(body->data, body->len, &f);
 	/* A response to HEAD has no body and therefore no error code. */
 	if (status == 404 && (!*f.code || !strcmp(f.code, "NoSuchKey")))
 		return err_set(&job->err, ERR_NOT_FOUND, "object %s is not in the bucket",
 			       job->name);
-	return s3_refused(job, status, body, job->name);
+	return s3_set_response_error(job, status, body, job->name);
 }
 
-static int set_metadata_error(struct trip *job)
+static int set_metadata_error(struct s3_job *job)
 {
-	return err_set(&job->err, ERR_DAMAGED,
+	return err_set(&job->err, ERR_CORRUPT,
 		       "invalid response for object %s: the length, range or digest is missing",
 		       job->name);
 }
 
-static void on_head(struct trip *job, unsigned status, const struct buf *body)
+static void on_head(struct s3_job *job, unsigned status, const struct buf *body)
 {
-	struct media_store_call *c = job->c;
+	struct media_store_call *c = job->call;
 
 	if (status != 200)
 		s3_finish(job, set_lookup_error(job, status, body));
-	else if (!s3_object(job, &c->size, c->digest))
+	else if (!s3_parse_object_headers(job, &c->size, c->digest))
 		s3_finish(job, set_metadata_error(job));
 	else
 		s3_finish(job, 0);
 }
 
-static void start_head(struct trip *job)
+static void start_head(struct s3_job *job)
 {
-	job->c->fd = -1;
-	s3_ask(job, "HEAD", job->name, on_head);
+	job->call->fd = -1;
+	s3_begin_request(job, "HEAD", job->name, on_head);
 	s3_send(job);
 }
 
 /* Checks that Content-Range matches the request, and reports the object's size and digest. */
-static bool check_content_range(struct trip *job)
+static bool check_content_range(struct s3_job *job)
 {
-	const char *s = fetch_field(&job->req, "content-range");
+	const char *s = fetch_response_header(&job->http, "content-range");
 	uint64_t from, to, size;
 	char end;
 
 	if (!s ||
 	    sscanf(s, "bytes %" SCNu64 "-%" SCNu64 "/%" SCNu64 "%c", &from, &to, &size, &end) !=
 		    3 ||
-	    from != job->at || to != job->end - 1 || size <= to)
+	    from != job->offset || to != job->end - 1 || size <= to)
 		return false;
-	job->c->size = size;
-	return parse_digest(job, job->c->digest);
+	job->call->size = size;
+	return parse_digest(job, job->call->digest);
 }
 
 /* Passes data to the caller. Returns false if the caller paused or cancelled the call. */
-static bool deliver_part(struct trip *job, const void *p, size_t n)
+static bool deliver_part(struct s3_job *job, const void *p, size_t n)
 {
 	bool more;
 
-	job->go = false;
-	job->inside = true;
-	more = job->c->part(job->c, p, n);
-	job->inside = false;
-	job->go = job->c && (job->go || more);
-	return job->go;
+	job->caller_ready = false;
+	job->in_callback = true;
+	more = job->call->part(job->call, p, n);
+	job->in_callback = false;
+	job->caller_ready = job->call && (job->caller_ready || more);
+	return job->caller_ready;
 }
 
-static enum fetch_part on_part(struct fetch_req *r, const void *p, size_t n)
+static enum fetch_action on_part(struct fetch_req *r, const void *p, size_t n)
 {
-	struct trip *job = r->arg;
+	struct s3_job *job = r->arg;
 
-	if (!job->moved && !check_content_range(job)) {
-		job->given_up = true;
-		err_set(&job->err, ERR_DAMAGED,
+	if (!job->progressed && !check_content_range(job)) {
+		job->fatal = true;
+		err_set(&job->err, ERR_CORRUPT,
 			"cannot read object %s: the response has the wrong range or no digest",
 			job->name);
 		return FETCH_STOP;
 	}
-	job->moved = true;
-	if (n > job->end - job->at) {
-		job->given_up = true;
-		err_set(&job->err, ERR_DAMAGED,
+	job->progressed = true;
+	if (n > job->end - job->offset) {
+		job->fatal = true;
+		err_set(&job->err, ERR_CORRUPT,
 			"cannot read object %s: the response exceeds the requested range",
 			job->name);
 		return FETCH_STOP;
 	}
-	job->at += n;
-	if (job->go && !job->ahead.len) {
+	job->offset += n;
+	if (job->caller_ready && !job->read_ahead.len) {
 		deliver_part(job, p, n);
-		job->given_up = !job->c;
-		return job->c ? FETCH_MORE : FETCH_STOP;
+		job->fatal = !job->call;
+		return job->call ? FETCH_CONTINUE : FETCH_STOP;
 	}
-	buf_put(&job->ahead, p, n);
-	return job->ahead.len < READ_AHEAD_MAX ? FETCH_MORE : FETCH_HOLD;
+	buf_put(&job->read_ahead, p, n);
+	return job->read_ahead.len < READ_AHEAD_MAX ? FETCH_CONTINUE : FETCH_PAUSE;
 }
 
-static void on_get_done(struct trip *job, unsigned status, const struct buf *body)
+static void on_get_done(struct s3_job *job, unsigned status, const struct buf *body)
 {
-	if (!job->c) { /* cancelled inside part() */
+	if (!job->call) { /* cancelled inside part() */
 		job_free(job);
 	} else if (status != 206) {
 		s3_finish(job, status == 200 ? set_metadata_error(job) :
 					       set_lookup_error(job, status, body));
-	} else if (job->at < job->end) {
+	} else if (job->offset < job->end) {
 		s3_finish(job,
-			  err_set(&job->err, ERR_DAMAGED, "object %s is truncated", job->name));
-	} else if (job->ahead.len) {
-		job->whole = true;
+			  err_set(&job->err, ERR_CORRUPT, "object %s is truncated", job->name));
+	} else if (job->read_ahead.len) {
+		job->received_all = true;
 	} else {
 		s3_finish(job, 0);
 	}
 }
 
-static void format_range(struct trip *job)
+static void format_range(struct s3_job *job)
 {
-	snprintf(job->range, sizeof job->range, "bytes=%" PRIu64 "-%" PRIu64, job->at,
+	snprintf(job->range, sizeof job->range, "bytes=%" PRIu64 "-%" PRIu64, job->offset,
 		 job->end - 1);
 }
 
-static void start_get(struct trip *job)
+static void start_get(struct s3_job *job)
 {
-	struct ask *request;
+	struct s3_request *request;
 
-	job->at = job->c->from;
-	job->end = job->at + job->c->len;
-	job->go = true;
-	if (job->at == job->end) { /* HTTP cannot express an empty range */
+	job->offset = job->call->from;
+	job->end = job->offset + job->call->len;
+	job->caller_ready = true;
+	if (job->offset == job->end) { /* HTTP cannot express an empty range */
 		start_head(job);
 		return;
 	}
-	request = s3_ask(job, "GET", job->name, on_get_done);
-	request->fields[request->n_fields++] = (struct sigv4_pair){ "range", job->range };
+	request = s3_begin_request(job, "GET", job->name, on_get_done);
+	request->headers[request->n_headers++] = (struct sigv4_pair){ "range", job->range };
 	request->part = on_part;
-	request->before = format_range;
+	request->before_attempt = format_range;
 	s3_send(job);
 }
 
 static void s3_resume(struct media_store *s, struct media_store_call *c)
 {
-	struct trip *job = c->priv[0];
+	struct s3_job *job = c->priv[0];
 	struct buf b;
 
 	(void)s;
 	if (!job)
 		return;
-	job->go = true;
-	if (job->inside)
+	job->caller_ready = true;
+	if (job->in_callback)
 		return;
-	if (job->ahead.len) {
-		b = job->ahead;
-		buf_init(&job->ahead);
+	if (job->read_ahead.len) {
+		b = job->read_ahead;
+		buf_init(&job->read_ahead);
 		deliver_part(job, b.data, b.len);
 		buf_release(&b);
-		if (!job->c) {
+		if (!job->call) {
 			job_free(job);
 			return;
 		}
 	}
-	if (job->whole)
+	if (job->received_all)
 		s3_finish(job, 0);
 	else
-		fetch_go(&job->req);
+		fetch_resume(&job->http);
 }
 
 /* ---- Abandoned multipart uploads --------------------------------------------------------- */
 
-static void abort_next_upload(struct trip *job);
+static void abort_next_upload(struct s3_job *job);
 
-static void on_aborted(struct trip *job, unsigned status, const struct buf *body)
+static void on_aborted(struct s3_job *job, unsigned status, const struct buf *body)
 {
 	(void)status; /* after a failure, the next cleanup retries */
 	(void)body;
 	abort_next_upload(job);
 }
 
-static void abort_next_upload(struct trip *job)
+static void abort_next_upload(struct s3_job *job)
 {
 	while (job->page_at < job->page.keys.len && job->id_at < job->page.ids.len) {
 		const char *key = (char *)job->page.keys.data + job->page_at,
 			   *id = (char *)job->page.ids.data + job->id_at;
-		size_t n = strlen(job->s3->place.prefix);
+		size_t n = strlen(job->s3->config.prefix);
 
 		job->page_at += strlen(key) + 1;
 		job->id_at += strlen(id) + 1;
-		if (strncmp(key, job->s3->place.prefix, n) || strcmp(key + n, job->name))
+		if (strncmp(key, job->s3->config.prefix, n) || strcmp(key + n, job->name))
 			continue;
-		s3_ask(job, "DELETE", job->name, on_aborted);
-		s3_query(job, "uploadId", id);
+		s3_begin_request(job, "DELETE", job->name, on_aborted);
+		s3_add_query(job, "uploadId", id);
 		s3_send(job);
 		return;
 	}
-	job->tidied(job);
+	job->on_uploads_aborted(job);
 }
 
-static void on_uploads(struct trip *job, unsigned status, const struct buf *body)
+static void on_uploads(struct s3_job *job, unsigned status, const struct buf *body)
 {
 	/* Some services do not support this listing, and some keys may not use it. A lifecycle
 	 * rule of the bucket must then abort old uploads (docs/internals/media.md). */
@@ -388,62 +390,62 @@ static void on_uploads(struct trip *job, unsigned status, const struct buf *body
 		s3_finish(job, job->err.code);
 		return;
 	}
-	if (status != 200 || s3_page(body->data, body->len, &job->page, &job->err))
+	if (status != 200 || s3_parse_page(body->data, body->len, &job->page, &job->err))
 		buf_clear(&job->page.keys);
 	job->page_at = job->id_at = 0;
 	abort_next_upload(job);
 }
 
-void s3_tidy(struct trip *job, void (*done)(struct trip *job))
+void s3_abort_uploads(struct s3_job *job, void (*done)(struct s3_job *job))
 {
-	struct ask *request = s3_ask(job, "GET", NULL, on_uploads);
+	struct s3_request *request = s3_begin_request(job, "GET", NULL, on_uploads);
 
-	job->tidied = done;
-	request->answer_max = S3_LIST_BYTES;
-	snprintf(job->after, sizeof job->after, "%s%s", job->s3->place.prefix, job->name);
-	s3_query(job, "uploads", "");
-	s3_query(job, "prefix", job->after);
-	s3_query(job, "encoding-type", "url");
+	job->on_uploads_aborted = done;
+	request->response_max = S3_LIST_BYTES;
+	snprintf(job->after, sizeof job->after, "%s%s", job->s3->config.prefix, job->name);
+	s3_add_query(job, "uploads", "");
+	s3_add_query(job, "prefix", job->after);
+	s3_add_query(job, "encoding-type", "url");
 	s3_send(job);
 }
 
 /* ---- DELETE ---------------------------------------------------------------------- */
 
-static void on_deleted(struct trip *job, unsigned status, const struct buf *body)
+static void on_deleted(struct s3_job *job, unsigned status, const struct buf *body)
 {
 	int rv = status / 100 == 2 ? 0 : set_lookup_error(job, status, body);
 
 	s3_finish(job, rv == ERR_NOT_FOUND ? 0 : rv);
 }
 
-static void delete_object(struct trip *job)
+static void delete_object(struct s3_job *job)
 {
-	s3_ask(job, "DELETE", job->name, on_deleted);
+	s3_begin_request(job, "DELETE", job->name, on_deleted);
 	s3_send(job);
 }
 
-static void start_delete(struct trip *job)
+static void start_delete(struct s3_job *job)
 {
-	s3_tidy(job, delete_object);
+	s3_abort_uploads(job, delete_object);
 }
 
 /* ---- LIST ------------------------------------------------------------------------ */
 
-static void list_next(struct trip *job);
+static void list_next(struct s3_job *job);
 
 /* Keys that are not object names are skipped. If that leaves a page empty, the next page is
  * fetched, so that an empty result always means the end of the listing. */
-static void on_list(struct trip *job, unsigned status, const struct buf *body)
+static void on_list(struct s3_job *job, unsigned status, const struct buf *body)
 {
-	size_t n = strlen(job->s3->place.prefix), at;
-	struct media_store_call *c = job->c;
+	size_t n = strlen(job->s3->config.prefix), at;
+	struct media_store_call *c = job->call;
 	const char *key = "";
 
 	if (status != 200) {
-		s3_finish(job, s3_refused(job, status, body, "cannot list the bucket"));
+		s3_finish(job, s3_set_response_error(job, status, body, "cannot list the bucket"));
 		return;
 	}
-	if (s3_page(body->data, body->len, &job->page, &job->err)) {
+	if (s3_parse_page(body->data, body->len, &job->page, &job->err)) {
 		err_wrap(&job->err, "cannot list the bucket");
 		s3_finish(job, ERR_UNAVAILABLE);
 		return;
@@ -452,9 +454,10 @@ static void on_list(struct trip *job, unsigned status, const struct buf *body)
 		uint8_t id[MEDIA_ID];
 
 		key = (char *)job->page.keys.data + at;
-		if (!strncmp(key, job->s3->place.prefix, n) && strlen(key + n) == MEDIA_NAME - 1 &&
-		    media_id(id, key + n) && c->names.len < MEDIA_LIST_MAX * MEDIA_NAME)
-			buf_put(&c->names, key + n, MEDIA_NAME);
+		if (!strncmp(key, job->s3->config.prefix, n) &&
+		    strlen(key + n) == MEDIA_NAME_SIZE - 1 && media_id_parse(id, key + n) &&
+		    c->names.len < MEDIA_LIST_MAX * MEDIA_NAME_SIZE)
+			buf_put(&c->names, key + n, MEDIA_NAME_SIZE);
 	}
 	c->more = job->page.more;
 	if (!c->more || c->names.len) {
@@ -469,27 +472,27 @@ static void on_list(struct trip *job, unsigned status, const struct buf *body)
 	}
 }
 
-static void list_next(struct trip *job)
+static void list_next(struct s3_job *job)
 {
-	struct ask *request = s3_ask(job, "GET", NULL, on_list);
+	struct s3_request *request = s3_begin_request(job, "GET", NULL, on_list);
 
-	request->answer_max = S3_LIST_BYTES;
-	snprintf(job->many, sizeof job->many, "%d", MEDIA_LIST_MAX);
-	s3_query(job, "list-type", "2");
-	s3_query(job, "max-keys", job->many);
-	s3_query(job, "encoding-type", "url");
-	if (*job->s3->place.prefix)
-		s3_query(job, "prefix", job->s3->place.prefix);
+	request->response_max = S3_LIST_BYTES;
+	snprintf(job->max_keys, sizeof job->max_keys, "%d", MEDIA_LIST_MAX);
+	s3_add_query(job, "list-type", "2");
+	s3_add_query(job, "max-keys", job->max_keys);
+	s3_add_query(job, "encoding-type", "url");
+	if (*job->s3->config.prefix)
+		s3_add_query(job, "prefix", job->s3->config.prefix);
 	if (*job->after)
-		s3_query(job, "start-after", job->after);
+		s3_add_query(job, "start-after", job->after);
 	s3_send(job);
 }
 
-static void start_list(struct trip *job)
+static void start_list(struct s3_job *job)
 {
-	buf_clear(&job->c->names);
+	buf_clear(&job->call->names);
 	if (*job->name)
-		snprintf(job->after, sizeof job->after, "%s%s", job->s3->place.prefix, job->name);
+		snprintf(job->after, sizeof job->after, "%s%s", job->s3->config.prefix, job->name);
 	list_next(job);
 }
 
@@ -522,14 +525,14 @@ static void s3_list(struct media_store *s, struct media_store_call *c)
 
 static void s3_cancel(struct media_store *s, struct media_store_call *c)
 {
-	struct trip *job = c->priv[0];
+	struct s3_job *job = c->priv[0];
 
 	(void)s;
 	if (!job)
 		return;
 	c->priv[0] = NULL;
-	job->c = NULL;
-	if (!job->inside && !s3_put_left(job))
+	job->call = NULL;
+	if (!job->in_callback && !s3_put_cancel(job))
 		job_free(job);
 }
 
@@ -538,22 +541,22 @@ static bool s3_url(struct media_store *store, const char *name, uint32_t seconds
 	const struct s3 *s = to_s3(store);
 	struct sigv4 q = { .id = s->key.id,
 			   .secret = s->key.secret,
-			   .region = s->place.region,
+			   .region = s->config.region,
 			   .service = "s3",
 			   .time_s = clock_wall_ms(s->clock) / 1000,
 			   .method = "GET",
-			   .fields = { { "host", s->place.host } },
-			   .n_fields = 1 };
+			   .headers = { { "host", s->config.host } },
+			   .n_headers = 1 };
 	struct buf path = BUF_INIT;
 
-	if (!s->place.direct)
+	if (!s->config.direct)
 		return false;
-	if (!s->place.in_host)
-		buf_printf(&path, "/%s", s->place.bucket);
-	buf_printf(&path, "/%s%s", s->place.prefix, name);
+	if (!s->config.virtual_hosted)
+		buf_printf(&path, "/%s", s->config.bucket);
+	buf_printf(&path, "/%s%s", s->config.prefix, name);
 	buf_u8(&path, 0);
 	q.path = (char *)path.data;
-	buf_puts(out, s->place.server);
+	buf_puts(out, s->config.server);
 	sigv4_presign(out, &q, seconds, *s->key.token ? s->key.token : NULL);
 	buf_release(&path);
 	return true;
@@ -564,17 +567,17 @@ void s3_stop(struct media_store *store)
 	struct list visited, *l; /* jobs that an I/O worker still uses free themselves later */
 
 	list_init(&visited);
-	while ((l = list_pop(&to_s3(store)->trips))) {
-		struct trip *job = container_of(l, struct trip, link);
+	while ((l = list_pop(&to_s3(store)->jobs))) {
+		struct s3_job *job = container_of(l, struct s3_job, link);
 
 		list_append(&visited, l);
-		if (job->over)
+		if (job->finished)
 			continue;
 		err_set(&job->err, ERR_CLOSED, "the server is shutting down");
 		s3_finish(job, ERR_CLOSED);
 	}
 	while ((l = list_pop(&visited)))
-		list_append(&to_s3(store)->trips, l);
+		list_append(&to_s3(store)->jobs, l);
 }
 
 static void s3_close(struct media_store *store)
@@ -582,7 +585,7 @@ static void s3_close(struct media_store *store)
 	struct s3 *s = to_s3(store);
 
 	s3_stop(store);
-	AN(list_empty(&s->trips));
+	AN(list_empty(&s->jobs));
 	fetch_close(s->fetch);
 	s3_timer_close(s);
 	explicit_bzero(&s->key, sizeof s->key);
@@ -595,7 +598,7 @@ static const struct media_store_ops s3_ops = {
 	.head = s3_head,
 	.del = s3_del,
 	.list = s3_list,
-	.go = s3_resume,
+	.resume = s3_resume,
 	.cancel = s3_cancel,
 	.url = s3_url,
 	.close = s3_close,
@@ -605,7 +608,7 @@ int s3_reload(struct media_store *store, struct err *e)
 {
 	struct s3 *s = to_s3(store);
 	struct s3_key key;
-	int rv = s3_key_read(&key, s->place.key, e);
+	int rv = s3_key_read(&key, s->config.key, e);
 
 	if (!rv)
 		s->key = key;
@@ -617,30 +620,30 @@ void s3_info(const struct media_store *store, struct s3_info *out)
 {
 	const struct s3 *s = to_s3(store);
 
-	*out = (struct s3_info){ .place = &s->place,
-				 .calls = s->n_trips,
+	*out = (struct s3_info){ .config = &s->config,
+				 .calls = s->n_jobs,
 				 .requests = s->requests,
 				 .failed = s->failed,
-				 .again = s->again,
-				 .why = s->why };
+				 .retries = s->retries,
+				 .last_error = s->last_error };
 	if (s->down)
 		out->down_ms = clock_ms(s->clock) - s->down_since_ms + 1;
 }
 
-int s3_open(struct media_store **out, const char *url, void *loop, struct lanes *workers,
+int s3_open(struct media_store **out, const char *url, void *loop, struct io_workers *workers,
 	    const uint8_t cluster_id[16], struct clock *clock, struct rand *rand, struct err *e)
 {
 	struct s3 *s = xcalloc(1, sizeof *s);
 	int rv;
 
 	s->store.ops = &s3_ops;
-	s->lanes = workers;
+	s->workers = workers;
 	s->clock = clock;
 	s->rand = rand;
-	list_init(&s->trips);
-	list_init(&s->resting);
+	list_init(&s->jobs);
+	list_init(&s->retrying);
 	hex_encode(s->cluster, cluster_id, 16);
-	rv = s3_place(&s->place, url, e);
+	rv = s3_config_parse(&s->config, url, e);
 	if (!rv)
 		rv = s3_reload(&s->store, e);
 	if (!rv)
@@ -649,7 +652,7 @@ int s3_open(struct media_store **out, const char *url, void *loop, struct lanes 
 		free(s);
 		return rv;
 	}
-	fetch_connections(s->fetch, S3_CALLS_MAX);
+	fetch_set_connection_limit(s->fetch, S3_CALLS_MAX);
 	s3_timer_open(s, loop);
 	*out = &s->store;
 	return 0;

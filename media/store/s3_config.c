@@ -11,7 +11,7 @@
 /* Characters that need no escaping in paths and host names. */
 #define SAFE_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
 
-bool s3_is_place(const char *text)
+bool s3_is_url(const char *text)
 {
 	return !strncmp(text, SCHEME, strlen(SCHEME));
 }
@@ -45,7 +45,7 @@ static bool parse_choice(bool *to, const char *s, size_t n, const char *yes, con
 	return *to || (n == strlen(no) && !memcmp(s, no, n));
 }
 
-static bool parse_parameter(struct s3_place *p, const char *name, size_t name_len, const char *s,
+static bool parse_parameter(struct s3_config *p, const char *name, size_t name_len, const char *s,
 			    size_t n)
 {
 	uint64_t v = 0;
@@ -61,26 +61,26 @@ static bool parse_parameter(struct s3_place *p, const char *name, size_t name_le
 	if (IS("server"))
 		return n && copy_string(p->server, sizeof p->server, s, n, SAFE_CHARS ":/[]");
 	if (IS("allow_private"))
-		return parse_choice(&p->near, s, n, "yes", "no");
+		return parse_choice(&p->allow_private, s, n, "yes", "no");
 	if (IS("direct"))
 		return parse_choice(&p->direct, s, n, "yes", "no");
 	if (IS("names"))
-		return parse_choice(&p->in_host, s, n, "host", "path");
+		return parse_choice(&p->virtual_hosted, s, n, "host", "path");
 	if (IS("part_mib")) {
 		valid = parse_number(&v, s, n, S3_PART_MIN_MIB, S3_PART_MAX_MIB);
-		p->part = v << 20;
+		p->part_size = v << 20;
 		return valid;
 	}
 	if (IS("timeout_s")) {
 		valid = parse_number(&v, s, n, 1, 3600);
-		p->silent_ms = (uint32_t)v * 1000;
+		p->timeout_ms = (uint32_t)v * 1000;
 		return valid;
 	}
 #undef IS
 	return false;
 }
 
-static int parse_query(struct s3_place *p, const char *s, struct err *e)
+static int parse_query(struct s3_config *p, const char *s, struct err *e)
 {
 	size_t n, name;
 
@@ -95,7 +95,7 @@ static int parse_query(struct s3_place *p, const char *s, struct err *e)
 }
 
 /* Validates and normalizes the server URL, which must have no path. */
-static int normalize_server(struct s3_place *p, struct err *e)
+static int normalize_server(struct s3_config *p, struct err *e)
 {
 	char given[sizeof p->server], *host, *end;
 	bool is_http;
@@ -107,7 +107,7 @@ static int normalize_server(struct s3_place *p, struct err *e)
 	is_http = !strncmp(given, "http://", 7);
 	if (!is_http && strncmp(given, "https://", 8))
 		return err_set(e, ERR_CONFIG, "server=%s: expected https://HOST", given);
-	if (is_http && !p->near)
+	if (is_http && !p->allow_private)
 		return err_set(e, ERR_CONFIG, "server=%s: plain http requires allow_private=yes",
 			       given);
 	host = given + (is_http ? 7 : 8);
@@ -123,24 +123,24 @@ static int normalize_server(struct s3_place *p, struct err *e)
 		return err_set(e, ERR_CONFIG, "server=%s: expected a host name without a path",
 			       given);
 	if (snprintf(p->server, sizeof p->server, "%s%s%s%s", is_http ? "http://" : "https://",
-		     p->in_host ? p->bucket : "", p->in_host ? "." : "",
+		     p->virtual_hosted ? p->bucket : "", p->virtual_hosted ? "." : "",
 		     host) >= (int)sizeof p->server)
 		return err_set(e, ERR_CONFIG, "server=%s: the URL is too long", given);
 	p->host = p->server + (is_http ? 7 : 8);
 	return 0;
 }
 
-int s3_place(struct s3_place *p, const char *text, struct err *e)
+int s3_config_parse(struct s3_config *p, const char *text, struct err *e)
 {
 	const char *s = text + strlen(SCHEME);
 	size_t n = strcspn(s, "/?"), add_slash;
 	int rv;
 
-	AN(s3_is_place(text));
+	AN(s3_is_url(text));
 	memset(p, 0, sizeof *p);
 	memcpy(p->region, "us-east-1", 10);
-	p->part = 16u << 20;
-	p->silent_ms = 10000;
+	p->part_size = 16u << 20;
+	p->timeout_ms = 10000;
 	if (n < 3 || !copy_string(p->bucket, sizeof p->bucket, s, n, SAFE_CHARS))
 		return err_set(e, ERR_CONFIG,
 			       "%.100s: expected s3://BUCKET/PREFIX?key=FILE, where BUCKET "

@@ -25,22 +25,22 @@
 #define S3_PART_MIN_MIB 5 /* imposed by S3 on all parts but the last */
 #define S3_PART_MAX_MIB 5120
 
-struct s3_place {
+struct s3_config {
 	char bucket[64], prefix[256], region[40]; /* a non-empty prefix ends with a slash */
 	char server[256];			  /* base URL; includes the bucket if names=host */
 	const char *host; /* value of the Host header; points into `server` */
 	char key[S3_PATH_MAX], ca[S3_PATH_MAX];
-	bool near, in_host, direct;
-	uint64_t part; /* bytes */
-	uint32_t silent_ms;
+	bool allow_private, virtual_hosted, direct;
+	uint64_t part_size; /* bytes */
+	uint32_t timeout_ms;
 };
 
 /* Returns true if `text` starts with s3://. */
-bool s3_is_place(const char *text);
+bool s3_is_url(const char *text);
 
 /* Parses an s3:// URL without opening any file. *p points into itself and must not be moved
  * afterwards. Returns 0 or ERR_CONFIG. */
-int s3_place(struct s3_place *p, const char *text, struct err *e);
+int s3_config_parse(struct s3_config *p, const char *text, struct err *e);
 
 struct s3_key {
 	char id[256], secret[256], token[2560]; /* the session token may be empty */

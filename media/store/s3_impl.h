@@ -11,142 +11,144 @@
 #include "media/store/sigv4.h"
 
 #define S3_HEX (2 * SHA256_LEN + 1)
-#define S3_EMPTY "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
-#define S3_META "x-amz-meta-sha256"
+#define S3_EMPTY_SHA256 "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+#define S3_DIGEST_HEADER "x-amz-meta-sha256"
 #define S3_LIST_BYTES (2u << 20) /* limit of a listing response: 1,000 URL-encoded keys */
 #define S3_CHUNK (128u << 10)	 /* buffer size for file reads and downloads */
 
 struct s3 {
 	struct media_store store; /* must be first */
-	struct s3_place place;
+	struct s3_config config;
 	struct s3_key key;
 	struct fetch *fetch;
-	struct lanes *lanes;
+	struct io_workers *workers;
 	struct clock *clock;
 	struct rand *rand;
-	char cluster[33];    /* cluster ID in hex */
-	bool ours;	     /* PREFIX/media.id names this cluster */
-	struct list trips;   /* all jobs, including cancelled ones that are cleaning up */
-	struct list resting; /* jobs that are waiting to retry */
-	void *timer;	     /* uv_timer_t */
-	unsigned n_trips;
-	uint64_t requests, failed, again;
+	char cluster[33];     /* cluster ID in hex */
+	bool owner_verified;  /* PREFIX/media.id names this cluster */
+	struct list jobs;     /* all jobs, including cancelled ones that are cleaning up */
+	struct list retrying; /* jobs that are waiting to retry */
+	void *timer;	      /* uv_timer_t */
+	unsigned n_jobs;
+	uint64_t requests, failed, retries;
 	/* First failure of the outage (0 if none); latest failure. */
 	uint64_t down_since_ms, failed_ms;
 	bool down; /* the outage has been logged */
-	char why[ERR_MSG_MAX];
+	char last_error[ERR_MSG_MAX];
 };
 
-struct trip;
+struct s3_job;
 
 /* One HTTP request. Its strings are borrowed until done() is called. */
-struct ask {
+struct s3_request {
 	const char *method;
 	const char *name; /* key without the prefix, or NULL for the bucket itself */
-	struct sigv4_pair query[6], fields[6];
-	unsigned n_query, n_fields;
-	const char *payload; /* SHA-256 of the body in hex, or NULL for an empty body */
+	struct sigv4_pair query[6], headers[6];
+	unsigned n_query, n_headers;
+	const char *payload_hash; /* SHA-256 of the body in hex, or NULL for an empty body */
 	const void *body;
 	uint64_t len;
-	size_t (*give)(struct fetch_req *r, void *to, size_t n);
-	enum fetch_part (*part)(struct fetch_req *r, const void *p, size_t n);
-	size_t answer_max;
+	size_t (*read_body)(struct fetch_req *r, void *to, size_t n);
+	enum fetch_action (*part)(struct fetch_req *r, const void *p, size_t n);
+	size_t response_max;
 	/* 0 selects the configured timeout. Any other value marks a slow operation, for which
 	 * S3 may send status 200 at once and an error in the body later. */
 	uint32_t timeout_ms;
 	/* Called before each attempt to reset the transfer. May be NULL. */
-	void (*before)(struct trip *job);
+	void (*before_attempt)(struct s3_job *job);
 	/* `status` is the HTTP status, or 0 if the request failed with job->err. */
-	void (*done)(struct trip *job, unsigned status, const struct buf *body);
+	void (*done)(struct s3_job *job, unsigned status, const struct buf *body);
 };
 
 /* The state of one store call. */
-struct trip {
-	struct list link, rest;
+struct s3_job {
+	struct list link, retry_link;
 	struct s3 *s3;
-	struct media_store_call *c;	 /* NULL after cancellation */
-	void (*first)(struct trip *job); /* runs once bucket ownership is verified */
-	char name[MEDIA_NAME];
+	struct media_store_call *call;	   /* NULL after cancellation */
+	void (*start)(struct s3_job *job); /* runs once bucket ownership is verified */
+	char name[MEDIA_NAME_SIZE];
 	struct err err;
 	/* The current request. */
-	struct ask ask;
-	struct fetch_req req;
-	struct buf line, text; /* the URL; the NUL-terminated header lines */
-	uint64_t again_ms, until_ms;
-	unsigned tries;
-	bool moved;    /* this attempt has received object data */
-	bool given_up; /* part() set `err`, and a retry would not help */
+	struct s3_request request;
+	struct fetch_req http;
+	struct buf url, headers; /* the URL; the NUL-terminated header lines */
+	uint64_t retry_at_ms, deadline_ms;
+	unsigned attempts;
+	bool progressed; /* this attempt has received object data */
+	bool fatal;	 /* part() set `err`, and a retry would not help */
 	/* GET. */
-	uint64_t at, end; /* next offset to receive; end of the range, exclusive */
-	struct buf ahead;
-	bool go, inside, whole;
+	uint64_t offset, end; /* next offset to receive; end of the range, exclusive */
+	struct buf read_ahead;
+	bool caller_ready, in_callback, received_all;
 	char range[64];
 	/* LIST, and the listing of abandoned multipart uploads. */
 	struct s3_page page;
 	char after[S3_TEXT_MAX];
-	char many[8];
+	char max_keys[8];
 	size_t page_at, id_at;
-	void (*tidied)(struct trip *job);
+	void (*on_uploads_aborted)(struct s3_job *job);
 	/* PUT. */
 	struct disk_work work;
-	bool working, over; /* an I/O worker is using the job; free it afterwards */
+	bool working, finished; /* an I/O worker is using the job; free it afterwards */
 	int fd;
-	uint64_t size, part_at, part_len, read_at;
-	uint64_t job_at; /* the worker's read offset, unaffected by a concurrent retry */
-	size_t job_len;
+	uint64_t size, part_offset, part_len, read_offset;
+	uint64_t io_offset; /* the worker's read offset, unaffected by a concurrent retry */
+	size_t io_len;
 	uint8_t digest[32];
 	uint8_t *chunk;
-	size_t have, sent; /* bytes in `chunk`; bytes of it already sent */
-	bool stale;	   /* the read in progress belongs to an earlier attempt */
-	int result;	   /* status of the worker's last task */
-	struct err lane_err;
-	bool leaving; /* aborting the multipart upload; the call then fails with `status` */
+	size_t chunk_len, sent; /* bytes in `chunk`; bytes of it already sent */
+	bool stale;		/* the read in progress belongs to an earlier attempt */
+	int io_status;		/* status of the worker's last task */
+	struct err io_err;
+	bool aborting; /* aborting the multipart upload; the call then fails with `status` */
 	int status;
-	struct err left_err;
+	struct err abort_cause;
 	struct digest *hash, *part_hash; /* of the whole object; of the current part */
 	char digest_hex[S3_HEX], part_hex[S3_HEX], number[8];
 	/* Upload ID; ETags of the parts; CompleteMultipartUpload body. */
-	struct buf id, tags, list;
+	struct buf upload_id, etags, complete_body;
 	unsigned part;
 };
 
 /* Sends job->request, retrying transient failures. Its done() runs after this call returns. */
-void s3_send(struct trip *job);
+void s3_send(struct s3_job *job);
 
 /* Calls the request's done() with status 0 from the event loop. Its method must be NULL. */
-void s3_later(struct trip *job);
+void s3_fail_async(struct s3_job *job);
 
 /* Create and destroy the retry timer. */
 void s3_timer_open(struct s3 *s, void *loop);
 void s3_timer_close(struct s3 *s);
 
 /* Cancels the current request or its pending retry. */
-void s3_hush(struct trip *job);
+void s3_cancel_request(struct s3_job *job);
 
 /* Describes a failed response in job->err, prefixed with `context`. Returns the error code. */
-int s3_refused(struct trip *job, unsigned status, const struct buf *body, const char *context);
+int s3_set_response_error(struct s3_job *job, unsigned status, const struct buf *body,
+			  const char *context);
 
 /* Completes the call and frees the job. If `status` is not 0, job->err describes the failure. */
-void s3_finish(struct trip *job, int status);
+void s3_finish(struct s3_job *job, int status);
 
 /* Resets job->request and returns it for the caller to fill in. */
-struct ask *s3_ask(struct trip *job, const char *method, const char *name,
-		   void (*done)(struct trip *job, unsigned status, const struct buf *body));
+struct s3_request *s3_begin_request(struct s3_job *job, const char *method, const char *name,
+				    void (*done)(struct s3_job *job, unsigned status,
+						 const struct buf *body));
 
 /* Adds a query parameter to the current request. */
-void s3_query(struct trip *job, const char *name, const char *value);
+void s3_add_query(struct s3_job *job, const char *name, const char *value);
 
 /* Reads the object's size and digest from the response headers. Returns false if either is
  * missing. */
-bool s3_object(struct trip *job, uint64_t *size, uint8_t digest[32]);
+bool s3_parse_object_headers(struct s3_job *job, uint64_t *size, uint8_t digest[32]);
 
 /* Aborts the object's unfinished multipart uploads, then calls done(). */
-void s3_tidy(struct trip *job, void (*done)(struct trip *job));
+void s3_abort_uploads(struct s3_job *job, void (*done)(struct s3_job *job));
 
 /* Starts a PUT. */
-void s3_put(struct trip *job);
+void s3_put(struct s3_job *job);
 
 /* Cancels a PUT. Returns true if the job lives on to abort its multipart upload. */
-bool s3_put_left(struct trip *job);
+bool s3_put_cancel(struct s3_job *job);
 
 #endif

@@ -20,106 +20,107 @@ static void on_done(struct fetch_req *r, unsigned status, const struct buf *body
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
-static void add_header(struct trip *job, struct sigv4 *s, const char *name, const char *value)
+static void add_header(struct s3_job *job, struct sigv4 *s, const char *name, const char *value)
 {
 	if (!strncmp(name, "x-amz-", 6) || !strcmp(name, "host"))
-		s->fields[s->n_fields++] = (struct sigv4_pair){ name, value };
+		s->headers[s->n_headers++] = (struct sigv4_pair){ name, value };
 	if (strcmp(name, "host")) {
-		buf_printf(&job->text, "%s: %s", name, value);
-		buf_u8(&job->text, 0);
+		buf_printf(&job->headers, "%s: %s", name, value);
+		buf_u8(&job->headers, 0);
 	}
 }
 
-static void sign_request(struct trip *job)
+static void sign_request(struct s3_job *job)
 {
 	struct s3 *s3 = job->s3;
-	const struct ask *request = &job->ask;
+	const struct s3_request *request = &job->request;
 	struct sigv4 s = { .id = s3->key.id,
 			   .secret = s3->key.secret,
-			   .region = s3->place.region,
+			   .region = s3->config.region,
 			   .service = "s3",
 			   .time_s = clock_wall_ms(s3->clock) / 1000,
 			   .method = request->method,
 			   .n_query = request->n_query,
-			   .payload = request->payload ? request->payload : S3_EMPTY };
+			   .payload = request->payload_hash ? request->payload_hash :
+							      S3_EMPTY_SHA256 };
 	struct buf path = BUF_INIT;
 	char date[SIGV4_DATE];
 	unsigned i;
 
 	memcpy(s.query, request->query, sizeof request->query);
-	if (!s3->place.in_host)
-		buf_printf(&path, "/%s", s3->place.bucket);
+	if (!s3->config.virtual_hosted)
+		buf_printf(&path, "/%s", s3->config.bucket);
 	if (request->name)
-		buf_printf(&path, "/%s%s", s3->place.prefix, request->name);
+		buf_printf(&path, "/%s%s", s3->config.prefix, request->name);
 	if (!path.len)
 		buf_puts(&path, "/");
 	buf_u8(&path, 0);
 	s.path = (char *)path.data;
 	sigv4_date(date, s.time_s);
-	buf_clear(&job->text);
-	add_header(job, &s, "host", s3->place.host);
+	buf_clear(&job->headers);
+	add_header(job, &s, "host", s3->config.host);
 	add_header(job, &s, "x-amz-date", date);
 	add_header(job, &s, "x-amz-content-sha256", s.payload);
 	if (*s3->key.token)
 		add_header(job, &s, "x-amz-security-token", s3->key.token);
-	for (i = 0; i < request->n_fields; i++)
-		add_header(job, &s, request->fields[i].name, request->fields[i].value);
-	buf_puts(&job->text, "authorization: ");
-	sigv4_authorization(&job->text, &s);
-	buf_u8(&job->text, 0);
-	buf_clear(&job->line);
-	buf_puts(&job->line, s3->place.server);
-	sigv4_target(&job->line, &s);
-	buf_u8(&job->line, 0);
+	for (i = 0; i < request->n_headers; i++)
+		add_header(job, &s, request->headers[i].name, request->headers[i].value);
+	buf_puts(&job->headers, "authorization: ");
+	sigv4_authorization(&job->headers, &s);
+	buf_u8(&job->headers, 0);
+	buf_clear(&job->url);
+	buf_puts(&job->url, s3->config.server);
+	sigv4_target(&job->url, &s);
+	buf_u8(&job->url, 0);
 	buf_release(&path);
 }
 
-static void send_now(struct trip *job)
+static void send_now(struct s3_job *job)
 {
-	const struct s3_place *p = &job->s3->place;
-	const struct ask *request = &job->ask;
+	const struct s3_config *p = &job->s3->config;
+	const struct s3_request *request = &job->request;
 	const char *header;
 	unsigned i;
 
-	job->moved = job->given_up = false;
-	if (request->before)
-		request->before(job);
+	job->progressed = job->fatal = false;
+	if (request->before_attempt)
+		request->before_attempt(job);
 	sign_request(job);
-	job->req = (struct fetch_req){
-		.url = (char *)job->line.data,
+	job->http = (struct fetch_req){
+		.url = (char *)job->url.data,
 		.method = request->method,
 		.body = request->body,
 		.body_len = request->len,
-		.give = request->give,
-		.part = request->part,
-		.answer_max = request->answer_max,
-		.near = p->near,
+		.read_body = request->read_body,
+		.on_data = request->part,
+		.response_max = request->response_max,
+		.allow_private = p->allow_private,
 		.ca = *p->ca ? p->ca : NULL,
-		.timeout_ms = request->timeout_ms ? request->timeout_ms : p->silent_ms,
+		.timeout_ms = request->timeout_ms ? request->timeout_ms : p->timeout_ms,
 		.done = on_done,
 		.arg = job,
 	};
-	header = (char *)job->text.data;
-	for (i = 0; header < (char *)job->text.data + job->text.len; i++) {
+	header = (char *)job->headers.data;
+	for (i = 0; header < (char *)job->headers.data + job->headers.len; i++) {
 		AN(i < FETCH_HEADERS_MAX);
-		job->req.headers[i] = header;
+		job->http.headers[i] = header;
 		header += strlen(header) + 1;
 	}
 	job->s3->requests++;
 	/* This cannot fail, because S3_CALLS_MAX is below the limit of the fetch queue. */
-	AZ(fetch_send(job->s3->fetch, &job->req));
+	AZ(fetch_send(job->s3->fetch, &job->http));
 }
 
-void s3_send(struct trip *job)
+void s3_send(struct s3_job *job)
 {
-	job->tries = 0;
+	job->attempts = 0;
 	send_now(job);
 }
 
-void s3_hush(struct trip *job)
+void s3_cancel_request(struct s3_job *job)
 {
-	fetch_cancel(&job->req);
-	list_remove(&job->rest);
+	fetch_cancel(&job->http);
+	list_remove(&job->retry_link);
 }
 
 /* ---- Retries ----------------------------------------------------------------------------- */
@@ -130,22 +131,22 @@ static void arm_timer(struct s3 *s)
 {
 	uint64_t now_ms = clock_ms(s->clock), first_ms = UINT64_MAX;
 
-	LIST_FOREACH(l, &s->resting) {
-		const struct trip *job = container_of(l, struct trip, rest);
+	LIST_FOREACH(l, &s->retrying) {
+		const struct s3_job *job = container_of(l, struct s3_job, retry_link);
 
-		if (job->again_ms < first_ms)
-			first_ms = job->again_ms;
+		if (job->retry_at_ms < first_ms)
+			first_ms = job->retry_at_ms;
 	}
 	if (first_ms != UINT64_MAX)
 		uv_timer_start(s->timer, on_timer, first_ms > now_ms ? first_ms - now_ms : 0, 0);
 }
 
-static struct trip *find_due_retry(struct s3 *s, uint64_t now_ms)
+static struct s3_job *find_due_retry(struct s3 *s, uint64_t now_ms)
 {
-	LIST_FOREACH(l, &s->resting) {
-		struct trip *job = container_of(l, struct trip, rest);
+	LIST_FOREACH(l, &s->retrying) {
+		struct s3_job *job = container_of(l, struct s3_job, retry_link);
 
-		if (job->again_ms <= now_ms)
+		if (job->retry_at_ms <= now_ms)
 			return job;
 	}
 	return NULL;
@@ -155,23 +156,23 @@ static void on_timer(uv_timer_t *timer)
 {
 	struct s3 *s = timer->data;
 	uint64_t now_ms = clock_ms(s->clock);
-	struct trip *job;
+	struct s3_job *job;
 
 	/* Search from the start each time, because a callback may cancel other jobs. */
 	while ((job = find_due_retry(s, now_ms)) != NULL) {
-		list_remove(&job->rest);
-		if (job->ask.method)
+		list_remove(&job->retry_link);
+		if (job->request.method)
 			send_now(job);
 		else
-			job->ask.done(job, 0, NULL);
+			job->request.done(job, 0, NULL);
 	}
 	arm_timer(s);
 }
 
-void s3_later(struct trip *job)
+void s3_fail_async(struct s3_job *job)
 {
-	job->again_ms = clock_ms(job->s3->clock) + 1;
-	list_append(&job->s3->resting, &job->rest);
+	job->retry_at_ms = clock_ms(job->s3->clock) + 1;
+	list_append(&job->s3->retrying, &job->retry_link);
 	arm_timer(job->s3);
 }
 
@@ -195,26 +196,26 @@ void s3_timer_close(struct s3 *s)
 }
 
 /* Schedules the next attempt. Returns false if the attempts or the deadline are exhausted. */
-static bool schedule_retry(struct trip *job, uint32_t retry_after_s)
+static bool schedule_retry(struct s3_job *job, uint32_t retry_after_s)
 {
 	struct s3 *s = job->s3;
-	uint64_t now_ms = clock_ms(s->clock), ms = S3_WAIT_MS;
+	uint64_t now_ms = clock_ms(s->clock), ms = S3_BACKOFF_MIN_MS;
 
-	if (job->moved) /* a download that made progress gets a fresh retry budget */
-		job->tries = 0;
-	if (!job->tries)
-		job->until_ms = now_ms + S3_PATIENCE_MS;
+	if (job->progressed) /* a download that made progress gets a fresh retry budget */
+		job->attempts = 0;
+	if (!job->attempts)
+		job->deadline_ms = now_ms + S3_RETRY_DEADLINE_MS;
 	/* During a long outage, fail after one attempt instead of making every caller wait. */
-	if (++job->tries == S3_TRIES ||
-	    (s->down_since_ms && now_ms - s->down_since_ms > S3_PATIENCE_MS))
+	if (++job->attempts == S3_ATTEMPTS_MAX ||
+	    (s->down_since_ms && now_ms - s->down_since_ms > S3_RETRY_DEADLINE_MS))
 		return false;
-	ms = backoff_delay(ms, S3_WAIT_MAX_MS, job->tries - 1);
+	ms = backoff_delay(ms, S3_BACKOFF_MAX_MS, job->attempts - 1);
 	ms = 1 + rand_below(s->rand, ms) + retry_after_s * 1000ull;
-	if (now_ms + ms > job->until_ms)
+	if (now_ms + ms > job->deadline_ms)
 		return false;
-	s->again++;
-	job->again_ms = now_ms + ms;
-	list_append(&s->resting, &job->rest);
+	s->retries++;
+	job->retry_at_ms = now_ms + ms;
+	list_append(&s->retrying, &job->retry_link);
 	arm_timer(s);
 	return true;
 }
@@ -225,7 +226,7 @@ static void record_success(struct s3 *s)
 {
 	if (s->down)
 		log_event(LOG_INFO, "media_bucket_up", "bucket=%s after_ms=%" PRIu64,
-			  s->place.bucket, clock_ms(s->clock) - s->down_since_ms);
+			  s->config.bucket, clock_ms(s->clock) - s->down_since_ms);
 	s->down = false;
 	s->down_since_ms = 0;
 }
@@ -234,11 +235,11 @@ static void record_failure(struct s3 *s, const char *reason)
 {
 	uint64_t now_ms = clock_ms(s->clock);
 
-	snprintf(s->why, sizeof s->why, "%s", reason);
+	snprintf(s->last_error, sizeof s->last_error, "%s", reason);
 	s->failed++;
 	metric_add(M_MEDIA_BUCKET_FAILED, 1);
 	/* A failure long after the previous one starts a new outage. */
-	if (!s->down_since_ms || now_ms - s->failed_ms > 3 * S3_PATIENCE_MS)
+	if (!s->down_since_ms || now_ms - s->failed_ms > 3 * S3_RETRY_DEADLINE_MS)
 		s->down_since_ms = now_ms;
 	s->failed_ms = now_ms;
 }
@@ -247,7 +248,7 @@ static void report_outage(struct s3 *s)
 {
 	if (!s->down)
 		log_event(LOG_WARN, "media_bucket_down", "bucket=%s server=%s reason=%s",
-			  s->place.bucket, s->place.server, log_quote(s->why));
+			  s->config.bucket, s->config.server, log_quote(s->last_error));
 	s->down = true;
 }
 
@@ -272,51 +273,52 @@ static bool is_transient(unsigned status, const char *code)
 	}
 }
 
-int s3_refused(struct trip *job, unsigned status, const struct buf *body, const char *context)
+int s3_set_response_error(struct s3_job *job, unsigned status, const struct buf *body,
+			  const char *context)
 {
 	const char *region;
-	struct s3_fault f;
+	struct s3_error f;
 
 	if (!status) /* job->err is already set */
 		return job->err.code;
-	s3_fault(body->data, body->len, &f);
-	region = fetch_field(&job->req, "x-amz-bucket-region");
+	s3_parse_error(body->data, body->len, &f);
+	region = fetch_response_header(&job->http, "x-amz-bucket-region");
 	if (status / 100 == 3)
 		return err_set(&job->err, ERR_UNAVAILABLE,
 			       "%s: HTTP %u, the bucket is at a different endpoint%s%.40s", context,
 			       status, region ? ": region=" : "", region ? region : "");
 	err_set(&job->err, ERR_UNAVAILABLE, "%s: %u %s%s%s", context, status, f.code,
 		*f.message ? ": " : "", f.message);
-	snprintf(job->s3->why, sizeof job->s3->why, "%s", job->err.msg);
+	snprintf(job->s3->last_error, sizeof job->s3->last_error, "%s", job->err.msg);
 	return ERR_UNAVAILABLE;
 }
 
 static void on_done(struct fetch_req *r, unsigned status, const struct buf *body,
 		    const char *reason)
 {
-	struct trip *job = r->arg;
-	struct s3_fault f = { "", "" };
+	struct s3_job *job = r->arg;
+	struct s3_error f = { "", "" };
 
-	if (status && (status / 100 != 2 || job->ask.timeout_ms))
-		s3_fault(body->data, body->len, &f);
+	if (status && (status / 100 != 2 || job->request.timeout_ms))
+		s3_parse_error(body->data, body->len, &f);
 	if (status / 100 == 2 && *f.code)
 		status = 500;
-	if (job->given_up) {
-		job->ask.done(job, 0, body);
+	if (job->fatal) {
+		job->request.done(job, 0, body);
 		return;
 	}
 	if (!status)
-		err_set(&job->err, ERR_UNAVAILABLE, "%s: %s", job->s3->place.server, reason);
+		err_set(&job->err, ERR_UNAVAILABLE, "%s: %s", job->s3->config.server, reason);
 	if (!is_transient(status, f.code)) {
 		record_success(job->s3);
-		job->ask.done(job, status, body);
+		job->request.done(job, status, body);
 		return;
 	}
 	if (status)
-		s3_refused(job, status, body, job->s3->place.server);
+		s3_set_response_error(job, status, body, job->s3->config.server);
 	record_failure(job->s3, job->err.msg);
-	if (!r->refused && schedule_retry(job, r->retry_after_s))
+	if (!r->address_rejected && schedule_retry(job, r->retry_after_s))
 		return;
 	report_outage(job->s3);
-	job->ask.done(job, 0, body);
+	job->request.done(job, 0, body);
 }

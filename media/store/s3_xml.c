@@ -76,8 +76,8 @@ static void XMLCALL on_doctype(void *arg, const XML_Char *name, const XML_Char *
 	abort_parse(arg, "a document type declaration is not allowed");
 }
 
-int s3_xml(const void *p, size_t n, void (*f)(void *arg, const char *path, const char *text),
-	   void *arg, struct err *e)
+int s3_parse_xml(const void *p, size_t n, void (*f)(void *arg, const char *path, const char *text),
+		 void *arg, struct err *e)
 {
 	struct reader r = { .f = f, .arg = arg };
 	const char *s = p;
@@ -106,7 +106,7 @@ int s3_xml(const void *p, size_t n, void (*f)(void *arg, const char *path, const
 
 static void on_error_element(void *arg, const char *path, const char *text)
 {
-	struct s3_fault *f = arg;
+	struct s3_error *f = arg;
 
 	if (!strcmp(path, "Error/Code"))
 		snprintf(f->code, sizeof f->code, "%s", text);
@@ -114,11 +114,11 @@ static void on_error_element(void *arg, const char *path, const char *text)
 		snprintf(f->message, sizeof f->message, "%s", text);
 }
 
-void s3_fault(const void *p, size_t n, struct s3_fault *f)
+void s3_parse_error(const void *p, size_t n, struct s3_error *f)
 {
 	memset(f, 0, sizeof *f);
 	if (n)
-		s3_xml(p, n, on_error_element, f, NULL);
+		s3_parse_xml(p, n, on_error_element, f, NULL);
 }
 
 static int hex_digit_value(char c)
@@ -159,19 +159,20 @@ static void on_entry(void *arg, const char *path, const char *text)
 	else if (last && !strcmp(last, "/IsTruncated"))
 		page->more = !strcmp(text, "true");
 	else if (!strcmp(path, "ListBucketResult") || !strcmp(path, "ListMultipartUploadsResult"))
-		page->whole = true;
+		page->is_listing = true;
 }
 
-int s3_page(const void *p, size_t n, struct s3_page *page, struct err *e)
+int s3_parse_page(const void *p, size_t n, struct s3_page *page, struct err *e)
 {
 	int rv;
 
 	buf_clear(&page->keys);
 	buf_clear(&page->ids);
-	page->more = page->whole = false;
-	rv = s3_xml(p, n, on_entry, page, e);
-	return !rv && !page->whole ? err_set(e, ERR_FORMAT, "invalid S3 response: not a listing") :
-				     rv;
+	page->more = page->is_listing = false;
+	rv = s3_parse_xml(p, n, on_entry, page, e);
+	return !rv && !page->is_listing ?
+		       err_set(e, ERR_FORMAT, "invalid S3 response: not a listing") :
+		       rv;
 }
 
 void s3_page_release(struct s3_page *page)
@@ -188,10 +189,10 @@ static void on_upload(void *arg, const char *path, const char *text)
 	}
 }
 
-void s3_upload_id(const void *p, size_t n, struct buf *id)
+void s3_parse_upload_id(const void *p, size_t n, struct buf *id)
 {
 	buf_clear(id);
-	if (s3_xml(p, n, on_upload, id, NULL) || !id->len) {
+	if (s3_parse_xml(p, n, on_upload, id, NULL) || !id->len) {
 		buf_clear(id);
 		buf_u8(id, 0);
 	}

@@ -104,10 +104,10 @@ static void canonical_hash(const struct sigv4 *s, const struct sigv4_pair *heade
 	buf_u8(&b, '\n');
 	put_query(&b, s);
 	buf_u8(&b, '\n');
-	for (i = 0; i < s->n_fields; i++)
+	for (i = 0; i < s->n_headers; i++)
 		buf_printf(&b, "%s:%s\n", headers[i].name, headers[i].value);
 	buf_u8(&b, '\n');
-	put_header_names(&b, headers, s->n_fields);
+	put_header_names(&b, headers, s->n_headers);
 	buf_printf(&b, "\n%s", s->payload);
 	sha256(b.data, b.len, out);
 	buf_release(&b);
@@ -146,13 +146,13 @@ void sigv4_authorization(struct buf *out, const struct sigv4 *s)
 	struct sigv4_pair headers[SIGV4_PAIRS_MAX];
 	char date[SIGV4_DATE];
 
-	memcpy(headers, s->fields, sizeof headers);
-	sort_pairs(headers, s->n_fields);
+	memcpy(headers, s->headers, sizeof headers);
+	sort_pairs(headers, s->n_headers);
 	sigv4_date(date, s->time_s);
 	buf_printf(out, ALGORITHM " Credential=%s/", s->id);
 	put_scope(out, s, date);
 	buf_puts(out, ",SignedHeaders=");
-	put_header_names(out, headers, s->n_fields);
+	put_header_names(out, headers, s->n_headers);
 	buf_puts(out, ",Signature=");
 	put_signature(out, s, headers, date);
 }
@@ -169,13 +169,13 @@ void sigv4_presign(struct buf *out, const struct sigv4 *from, uint32_t seconds, 
 	char date[SIGV4_DATE], expires[12];
 	struct sigv4 s = *from;
 
-	sort_pairs(s.fields, s.n_fields);
+	sort_pairs(s.headers, s.n_headers);
 	sigv4_date(date, s.time_s);
 	snprintf(expires, sizeof expires, "%" PRIu32, seconds);
 	buf_printf(&credential, "%s/", s.id);
 	put_scope(&credential, &s, date);
 	buf_u8(&credential, 0);
-	put_header_names(&names, s.fields, s.n_fields);
+	put_header_names(&names, s.headers, s.n_headers);
 	buf_u8(&names, 0);
 	s.payload = SIGV4_UNSIGNED;
 	add_query(&s, "X-Amz-Algorithm", ALGORITHM);
@@ -187,7 +187,7 @@ void sigv4_presign(struct buf *out, const struct sigv4 *from, uint32_t seconds, 
 		add_query(&s, "X-Amz-Security-Token", token);
 	sigv4_target(out, &s);
 	buf_puts(out, "&X-Amz-Signature=");
-	put_signature(out, &s, s.fields, date);
+	put_signature(out, &s, s.headers, date);
 	buf_release(&credential);
 	buf_release(&names);
 }

@@ -27,8 +27,8 @@ struct sigv4 {
 	/* Unencoded, in any order. A parameter without a value has the value "". */
 	struct sigv4_pair query[SIGV4_PAIRS_MAX];
 	/* The headers to sign, with lowercase names: host and all x-amz-* headers. */
-	struct sigv4_pair fields[SIGV4_PAIRS_MAX];
-	unsigned n_query, n_fields;
+	struct sigv4_pair headers[SIGV4_PAIRS_MAX];
+	unsigned n_query, n_headers;
 	const char *payload; /* SHA-256 of the body in hex, or SIGV4_UNSIGNED */
 };
 

@@ -14,12 +14,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define MEDIA_NAME 33 /* size of a name, including the NUL */
+#define MEDIA_NAME_SIZE 33 /* size of a name, including the NUL */
 #define MEDIA_LIST_MAX 1000
 #define MEDIA_PART_MAX (128u << 10) /* maximum bytes per part() callback */
 
 struct media_store_call {
-	char name[MEDIA_NAME]; /* the object; LIST starts after this name, which may be empty */
+	char name
+		[MEDIA_NAME_SIZE]; /* the object; LIST starts after this name, which may be empty */
 	/* PUT: the source file, with `len` bytes and SHA-256 `digest`. `file` is its name in
 	 * the staging directory. A store on the same file system may trust the digest, append a
 	 * trailer to the file and hard-link it. The object is durable when done() reports
@@ -41,7 +42,7 @@ struct media_store_call {
 	 *   ERR_EXISTS       PUT: the name is taken by different content
 	 *   ERR_CHECKSUM     PUT: the file does not match `digest`
 	 *   ERR_UNAVAILABLE  temporary failure
-	 *   ERR_DAMAGED      the stored object is corrupt */
+	 *   ERR_CORRUPT      the stored object is corrupt */
 	void (*done)(struct media_store_call *c, int status, const struct err *e);
 	void *arg;
 	uint64_t size;
@@ -57,7 +58,7 @@ struct media_store_ops {
 	void (*head)(struct media_store *s, struct media_store_call *c);
 	void (*del)(struct media_store *s, struct media_store_call *c); /* idempotent */
 	void (*list)(struct media_store *s, struct media_store_call *c);
-	void (*go)(struct media_store *s, struct media_store_call *c);
+	void (*resume)(struct media_store *s, struct media_store_call *c);
 	void (*cancel)(struct media_store *s, struct media_store_call *c);
 	/* Appends a presigned download URL that is valid for `seconds`. Returns false if the
 	 * store offers none; the gateway then serves the object itself. */

@@ -25,7 +25,7 @@
 
 struct store_fs {
 	struct media_store store; /* must be first */
-	struct lanes *workers;
+	struct io_workers *workers;
 	bool published;
 };
 
@@ -37,7 +37,7 @@ struct job {
 	struct media_store_call *call; /* NULL after cancellation */
 	enum job_op op;
 	bool running;
-	char name[MEDIA_NAME], file[MEDIA_NAME];
+	char name[MEDIA_NAME_SIZE], file[MEDIA_NAME_SIZE];
 	int fd; /* borrowed for a PUT into an unpublished store; otherwise owned */
 	uint8_t digest[32];
 	uint64_t size, offset, end; /* next offset to read; GET: end of the range, exclusive */
@@ -51,11 +51,12 @@ struct job {
 	uint8_t *part;
 	/* PUT into a published store: the temporary copy, written up to `offset`. */
 	int copy_fd;
-	char copy_name[MEDIA_NAME + 17];
+	char copy_name[MEDIA_NAME_SIZE + 17];
 	struct digest *hash;
 };
 
-void folder_tail_put(uint8_t trailer[FOLDER_TAIL], uint64_t size, const uint8_t digest[32])
+void store_fs_encode_trailer(uint8_t trailer[STORE_FS_TRAILER_LEN], uint64_t size,
+			     const uint8_t digest[32])
 {
 	memcpy(trailer, "quipumo1", 8);
 	put_u64(trailer + 8, size);
@@ -64,7 +65,8 @@ void folder_tail_put(uint8_t trailer[FOLDER_TAIL], uint64_t size, const uint8_t 
 	put_u64(trailer + 56, xxh3(trailer, 56));
 }
 
-bool folder_tail_get(const uint8_t trailer[FOLDER_TAIL], uint64_t *size, uint8_t digest[32])
+bool store_fs_decode_trailer(const uint8_t trailer[STORE_FS_TRAILER_LEN], uint64_t *size,
+			     uint8_t digest[32])
 {
 	if (memcmp(trailer, "quipumo1", 8) || get_u64(trailer + 48) ||
 	    get_u64(trailer + 56) != xxh3(trailer, 56))
@@ -95,8 +97,8 @@ static int read_published(struct job *job, int fd)
 
 static int open_object(struct job *job)
 {
-	char path[3 + MEDIA_NAME];
-	uint8_t trailer[FOLDER_TAIL];
+	char path[3 + MEDIA_NAME_SIZE];
+	uint8_t trailer[STORE_FS_TRAILER_LEN];
 	struct stat st;
 	int fd, rv;
 
@@ -112,12 +114,13 @@ static int open_object(struct job *job)
 			job->fd = fd;
 		return rv;
 	}
-	if (fstat(fd, &st) || st.st_size < FOLDER_TAIL ||
-	    pread(fd, trailer, sizeof trailer, st.st_size - FOLDER_TAIL) != FOLDER_TAIL ||
-	    !folder_tail_get(trailer, &job->size, job->digest) ||
-	    job->size != (uint64_t)st.st_size - FOLDER_TAIL) {
+	if (fstat(fd, &st) || st.st_size < STORE_FS_TRAILER_LEN ||
+	    pread(fd, trailer, sizeof trailer, st.st_size - STORE_FS_TRAILER_LEN) !=
+		    STORE_FS_TRAILER_LEN ||
+	    !store_fs_decode_trailer(trailer, &job->size, job->digest) ||
+	    job->size != (uint64_t)st.st_size - STORE_FS_TRAILER_LEN) {
 		close(fd);
-		return err_set(&job->err, ERR_DAMAGED, "object %s has a missing or corrupt trailer",
+		return err_set(&job->err, ERR_CORRUPT, "object %s has a missing or corrupt trailer",
 			       job->name);
 	}
 	job->fd = fd;
@@ -137,13 +140,13 @@ static int sync_object_dir(struct job *job)
  * until the object is committed to the log, so that an interrupted upload can resume. */
 static int link_object(struct job *job)
 {
-	struct lanes *workers = job->fs->workers;
-	char path[3 + MEDIA_NAME];
-	uint8_t trailer[FOLDER_TAIL], expected[32];
+	struct io_workers *workers = job->fs->workers;
+	char path[3 + MEDIA_NAME_SIZE];
+	uint8_t trailer[STORE_FS_TRAILER_LEN], expected[32];
 	int rv;
 
-	folder_tail_put(trailer, job->size, job->digest);
-	if (pwrite(job->fd, trailer, sizeof trailer, (off_t)job->size) != FOLDER_TAIL ||
+	store_fs_encode_trailer(trailer, job->size, job->digest);
+	if (pwrite(job->fd, trailer, sizeof trailer, (off_t)job->size) != STORE_FS_TRAILER_LEN ||
 	    fdatasync(job->fd))
 		return err_errno(&job->err, errno, "cannot write object %s", job->name);
 	snprintf(path, sizeof path, "%.2s/%s", job->name, job->name);
@@ -190,7 +193,7 @@ static int copy_some(struct job *job)
 		if (n < 0 || written < 0)
 			rv = err_errno(&job->err, errno, "cannot copy object %s", job->name);
 		else if (n == 0)
-			rv = err_set(&job->err, ERR_DAMAGED, "object %s is truncated", job->name);
+			rv = err_set(&job->err, ERR_CORRUPT, "object %s is truncated", job->name);
 		/* After a short write, the next iteration writes the rest or gets the error. */
 		digest_put(job->hash, p, written > 0 ? (size_t)written : 0);
 		job->offset += written > 0 ? (uint64_t)written : 0;
@@ -203,8 +206,8 @@ static int copy_some(struct job *job)
  * because it may be corrupt. */
 static int copy_end(struct job *job)
 {
-	struct lanes *workers = job->fs->workers;
-	char path[3 + MEDIA_NAME];
+	struct io_workers *workers = job->fs->workers;
+	char path[3 + MEDIA_NAME_SIZE];
 	uint8_t actual[DIGEST_LEN];
 
 	digest_end(job->hash, actual);
@@ -257,7 +260,7 @@ static int read_part(struct job *job)
 	if (got < 0 || (size_t)got != n)
 		return got < 0 ?
 			       err_errno(&job->err, errno, "cannot read object %s", job->name) :
-			       err_set(&job->err, ERR_DAMAGED, "object %s is truncated", job->name);
+			       err_set(&job->err, ERR_CORRUPT, "object %s is truncated", job->name);
 	job->offset += n;
 	job->part_len = n;
 	return 0;
@@ -265,7 +268,7 @@ static int read_part(struct job *job)
 
 static int delete_object(struct job *job)
 {
-	char path[3 + MEDIA_NAME];
+	char path[3 + MEDIA_NAME_SIZE];
 
 	snprintf(path, sizeof path, "%.2s/%s", job->name, job->name);
 	if (unlinkat(job->fs->workers->objects, path, 0) && errno != ENOENT)
@@ -275,12 +278,12 @@ static int delete_object(struct job *job)
 
 static int compare_names(const void *a, const void *b)
 {
-	return memcmp(a, b, MEDIA_NAME);
+	return memcmp(a, b, MEDIA_NAME_SIZE);
 }
 
 static bool is_object_name(const char *s)
 {
-	return strspn(s, "0123456789abcdef") == MEDIA_NAME - 1 && !s[MEDIA_NAME - 1];
+	return strspn(s, "0123456789abcdef") == MEDIA_NAME_SIZE - 1 && !s[MEDIA_NAME_SIZE - 1];
 }
 
 /* Appends the object names in one subdirectory that sort after job->name, in order. */
@@ -300,17 +303,18 @@ static int list_subdir(struct job *job, const char *dir, struct buf *out)
 	}
 	while ((void)(errno = 0), (de = readdir(d)))
 		if (is_object_name(de->d_name) && strcmp(de->d_name, job->name) > 0)
-			buf_put(out, de->d_name, MEDIA_NAME);
+			buf_put(out, de->d_name, MEDIA_NAME_SIZE);
 	if (errno)
 		rv = err_errno(&job->err, errno, "cannot list objects/%s", dir);
 	closedir(d);
 	if (out->len > from)
-		qsort(out->data + from, (out->len - from) / MEDIA_NAME, MEDIA_NAME, compare_names);
+		qsort(out->data + from, (out->len - from) / MEDIA_NAME_SIZE, MEDIA_NAME_SIZE,
+		      compare_names);
 	return rv;
 }
 
 /* Deletes the temporary files of abandoned copies. */
-static void remove_copies(struct lanes *workers)
+static void remove_copies(struct io_workers *workers)
 {
 	int fd = openat(workers->staging, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	DIR *d = fd < 0 ? NULL : fdopendir(fd);
@@ -339,13 +343,13 @@ static int list_objects(struct job *job)
 
 	if (job->fs->published && !job->name[0])
 		remove_copies(job->fs->workers);
-	for (; i < 256 && !rv && job->names.len <= MEDIA_LIST_MAX * MEDIA_NAME; i++) {
+	for (; i < 256 && !rv && job->names.len <= MEDIA_LIST_MAX * MEDIA_NAME_SIZE; i++) {
 		snprintf(dir, sizeof dir, "%02x", i);
 		rv = list_subdir(job, dir, &job->names);
 	}
-	job->more = job->names.len > MEDIA_LIST_MAX * MEDIA_NAME;
+	job->more = job->names.len > MEDIA_LIST_MAX * MEDIA_NAME_SIZE;
 	if (job->more)
-		job->names.len = MEDIA_LIST_MAX * MEDIA_NAME;
+		job->names.len = MEDIA_LIST_MAX * MEDIA_NAME_SIZE;
 	return rv;
 }
 
@@ -392,7 +396,7 @@ static void job_free(struct job *job)
 static void submit_job(struct job *job)
 {
 	job->running = true;
-	lanes_work(job->fs->workers, job->name, &job->work);
+	io_workers_submit(job->fs->workers, job->name, &job->work);
 }
 
 static void finish_job(struct job *job)
@@ -466,7 +470,7 @@ static struct job *job_new(struct media_store *s, struct media_store_call *c, en
 	job->call = c;
 	job->op = op;
 	job->fd = job->copy_fd = -1;
-	memcpy(job->name, c->name, MEDIA_NAME);
+	memcpy(job->name, c->name, MEDIA_NAME_SIZE);
 	job->work = (struct disk_work){ .run = execute_job, .done = on_job_done, .arg = job };
 	c->priv[0] = job;
 	return job;
@@ -559,13 +563,13 @@ static const struct media_store_ops fs_ops = {
 	.head = fs_head,
 	.del = fs_del,
 	.list = fs_list,
-	.go = fs_resume,
+	.resume = fs_resume,
 	.cancel = fs_cancel,
 	.url = fs_url,
 	.close = fs_close,
 };
 
-struct media_store *folder_store(struct lanes *workers)
+struct media_store *store_fs_new(struct io_workers *workers)
 {
 	struct store_fs *f = xcalloc(1, sizeof *f);
 
@@ -574,9 +578,9 @@ struct media_store *folder_store(struct lanes *workers)
 	return &f->store;
 }
 
-struct media_store *folder_published(struct lanes *workers)
+struct media_store *store_fs_new_published(struct io_workers *workers)
 {
-	struct media_store *s = folder_store(workers);
+	struct media_store *s = store_fs_new(workers);
 
 	((struct store_fs *)(void *)s)->published = true;
 	return s;

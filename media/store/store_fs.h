@@ -15,18 +15,20 @@
 #include "media/store/io_workers.h"
 #include "media/store/store.h"
 
-#define FOLDER_TAIL 64
+#define STORE_FS_TRAILER_LEN 64
 
 /* Creates a store in the directory of `workers`, which it borrows. */
-struct media_store *folder_store(struct lanes *workers);
+struct media_store *store_fs_new(struct io_workers *workers);
 
 /* Creates a published store. Call io_workers_publish_dir() first. */
-struct media_store *folder_published(struct lanes *workers);
+struct media_store *store_fs_new_published(struct io_workers *workers);
 
 /* Encodes a trailer. */
-void folder_tail_put(uint8_t trailer[FOLDER_TAIL], uint64_t size, const uint8_t digest[32]);
+void store_fs_encode_trailer(uint8_t trailer[STORE_FS_TRAILER_LEN], uint64_t size,
+			     const uint8_t digest[32]);
 
 /* Decodes a trailer. Returns false if it is invalid. */
-bool folder_tail_get(const uint8_t trailer[FOLDER_TAIL], uint64_t *size, uint8_t digest[32]);
+bool store_fs_decode_trailer(const uint8_t trailer[STORE_FS_TRAILER_LEN], uint64_t *size,
+			     uint8_t digest[32]);
 
 #endif

@@ -58,10 +58,10 @@ static void keep_token(const struct push *p, struct apns_keys *k)
 {
 	const struct apns_keys *old = p->keys[PUSH_APNS];
 
-	if (!old || !old->cred.field || memcmp(old->file_hash, k->file_hash, sizeof k->file_hash))
+	if (!old || !old->cred.header || memcmp(old->file_hash, k->file_hash, sizeof k->file_hash))
 		return;
 	k->cred = old->cred;
-	k->cred.field = xstrdup(old->cred.field);
+	k->cred.header = xstrdup(old->cred.header);
 }
 
 static int apns_load(struct push *p, void **out, struct err *e)
@@ -79,7 +79,7 @@ static int apns_load(struct push *p, void **out, struct err *e)
 	if (!rv && *c->push.apns_url && push_url_check(p, c->push.apns_url, e))
 		rv = err_wrap(e, "push.apns_url");
 	if (!rv)
-		rv = push_secret("push.apns_key", c->push.apns_key, &pem, e);
+		rv = push_read_secret("push.apns_key", c->push.apns_key, &pem, e);
 	if (rv)
 		return rv;
 	k = xcalloc(1, sizeof *k);
@@ -97,12 +97,12 @@ static int apns_load(struct push *p, void **out, struct err *e)
 	return 0;
 }
 
-static struct server *apns_select_server(struct push *p, const struct push_place *endpoint)
+static struct push_server *apns_select_server(struct push *p, const struct push_endpoint *endpoint)
 {
 	return &p->apple[endpoint->flags & PUSH_SANDBOX ? 1 : 0];
 }
 
-static const struct credential *apns_get_credential(struct trip *req)
+static const struct credential *apns_get_credential(struct push_request *req)
 {
 	struct push *p = req->push;
 	struct apns_keys *k = p->keys[PUSH_APNS];
@@ -110,7 +110,7 @@ static const struct credential *apns_get_credential(struct trip *req)
 	struct buf b = BUF_INIT;
 	char header[40], claims[80];
 
-	if (credential_good(&k->cred, now))
+	if (credential_is_valid(&k->cred, now))
 		return &k->cred;
 	snprintf(header, sizeof header, ",\"kid\":\"%.*s\"", ID_LEN, p->conf->push.apns_key_id);
 	snprintf(claims, sizeof claims, "{\"iss\":\"%.*s\",\"iat\":%" PRIu64 "}", ID_LEN,
@@ -124,12 +124,12 @@ static const struct credential *apns_get_credential(struct trip *req)
 
 /* The payload has no message content. It names a localized string, which the app may replace
  * after it has fetched its inbox. */
-static void put_payload(struct trip *req)
+static void put_payload(struct push_request *req)
 {
 	const struct push_job *job = req->job;
 	char id[33];
 
-	trip_id(req, id);
+	push_request_format_id(req, id);
 	if (job->urgent) {
 		buf_puts(&req->body, "{\"aps\":{\"alert\":{\"loc-key\":\"QUIPU_INBOX\"},"
 				     "\"sound\":\"default\",\"mutable-content\":1");
@@ -141,24 +141,25 @@ static void put_payload(struct trip *req)
 	buf_printf(&req->body, "},\"quipu\":\"%s\"}", id);
 }
 
-static void apns_build_request(struct trip *req)
+static void apns_build_request(struct push_request *req)
 {
 	const struct push_job *job = req->job;
-	const struct push_place *endpoint = &job->place;
+	const struct push_endpoint *endpoint = &job->endpoint;
 	uint64_t now_s = clock_wall_ms(req->push->clock) / 1000;
 	char id[33];
 
-	trip_id(req, id);
-	trip_url(req, "%s/3/device/%.*s", req->server->name, (int)endpoint->token_len,
-		 endpoint->token);
-	trip_field(req, "apns-id: %.8s-%.4s-%.4s-%.4s-%.12s", id, id + 8, id + 12, id + 16,
-		   id + 20);
-	trip_field(req, "apns-topic: %.*s", (int)endpoint->topic_len, endpoint->topic);
-	trip_field(req, "apns-push-type: %s", job->urgent ? "alert" : "background");
-	trip_field(req, "apns-priority: %d", job->urgent ? 10 : 5);
-	trip_field(req, "apns-expiration: %" PRIu64, job->ttl_s ? now_s + job->ttl_s : 0);
-	trip_field(req, "apns-collapse-id: " PUSH_COLLAPSE);
-	trip_field(req, "content-type: application/json");
+	push_request_format_id(req, id);
+	push_request_set_url(req, "%s/3/device/%.*s", req->server->name, (int)endpoint->token_len,
+			     endpoint->token);
+	push_request_add_header(req, "apns-id: %.8s-%.4s-%.4s-%.4s-%.12s", id, id + 8, id + 12,
+				id + 16, id + 20);
+	push_request_add_header(req, "apns-topic: %.*s", (int)endpoint->topic_len, endpoint->topic);
+	push_request_add_header(req, "apns-push-type: %s", job->urgent ? "alert" : "background");
+	push_request_add_header(req, "apns-priority: %d", job->urgent ? 10 : 5);
+	push_request_add_header(req, "apns-expiration: %" PRIu64,
+				job->ttl_s ? now_s + job->ttl_s : 0);
+	push_request_add_header(req, "apns-collapse-id: " PUSH_COLLAPSE);
+	push_request_add_header(req, "content-type: application/json");
 	put_payload(req);
 }
 
@@ -167,11 +168,11 @@ static const struct {
 	const char *reason;
 	int kind;
 } reasons[] = {
-	{ "IdleTimeout", V_AGAIN },	   /* 400: the connection was closing */
-	{ "ExpiredProviderToken", V_KEY }, /* 403, like the next two */
-	{ "InvalidProviderToken", V_KEY },
-	{ "MissingProviderToken", V_KEY },
-	{ "TooManyProviderTokenUpdates", V_LOCKED }, /* 429 */
+	{ "IdleTimeout", PROVIDER_RECONNECT },		     /* 400: the connection was closing */
+	{ "ExpiredProviderToken", PROVIDER_BAD_CREDENTIAL }, /* 403, like the next two */
+	{ "InvalidProviderToken", PROVIDER_BAD_CREDENTIAL },
+	{ "MissingProviderToken", PROVIDER_BAD_CREDENTIAL },
+	{ "TooManyProviderTokenUpdates", PROVIDER_AUTH_FAILED }, /* 429 */
 };
 
 static int classify_response(unsigned status, const char *reason)
@@ -183,25 +184,25 @@ static int classify_response(unsigned status, const char *reason)
 			return reasons[i].kind;
 	switch (status) {
 	case 200:
-		return V_SENT;
+		return PROVIDER_SENT;
 	case 400:
 	case 404:
 	case 405:
 	case 413:
-		return V_REFUSED;
+		return PROVIDER_REJECTED;
 	case 403:
-		return V_LOCKED;
+		return PROVIDER_AUTH_FAILED;
 	case 410:
-		return V_GONE;
+		return PROVIDER_GONE;
 	case 429:
-		return V_LATER;
+		return PROVIDER_THROTTLED;
 	default:
-		return V_ILL;
+		return PROVIDER_UNAVAILABLE;
 	}
 }
 
-static void apns_parse_response(struct trip *req, unsigned status, const struct buf *body,
-				struct verdict *result)
+static void apns_parse_response(struct push_request *req, unsigned status, const struct buf *body,
+				struct provider_result *result)
 {
 	json_t *doc = json_loadb((const char *)body->data, body->len, JSON_REJECT_DUPLICATES, NULL);
 	const char *reason = json_string_value(json_object_get(doc, "reason"));
@@ -211,28 +212,28 @@ static void apns_parse_response(struct trip *req, unsigned status, const struct 
 	if (!reason || strspn(reason, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz") !=
 			       strlen(reason))
 		reason = "";
-	verdict_why(result, classify_response(status, reason), "%u%s%s", status, *reason ? " " : "",
-		    reason);
+	provider_result_set(result, classify_response(status, reason), "%u%s%s", status,
+			    *reason ? " " : "", reason);
 	result->gone_ms = timestamp > 0 ? (uint64_t)timestamp : 0;
 	json_decref(doc);
 }
 
-static bool apns_renew(struct trip *req)
+static bool apns_renew(struct push_request *req)
 {
 	struct apns_keys *k = req->push->keys[PUSH_APNS];
 	uint64_t now = clock_wall_ms(req->push->clock);
 
-	if (!k || k->cred.no != req->credential)
+	if (!k || k->cred.serial != req->credential)
 		return k != NULL;
 	/* If APNs rejects a recent token, the key or the clock is wrong, and a new token would
 	 * fail too. */
-	if (credential_good(&k->cred, now) && now - k->cred.made_ms < TOKEN_MIN_AGE_MS)
+	if (credential_is_valid(&k->cred, now) && now - k->cred.issued_ms < TOKEN_MIN_AGE_MS)
 		return false;
 	credential_clear(&k->cred);
 	return true;
 }
 
-const struct carrier push_apns = {
+const struct push_provider push_apns = {
 	"apns",
 	apns_load,
 	apns_unload,
@@ -241,5 +242,5 @@ const struct carrier push_apns = {
 	apns_build_request,
 	apns_parse_response,
 	apns_renew,
-	V_LOCKED,
+	PROVIDER_AUTH_FAILED,
 };

@@ -124,7 +124,7 @@ static int fcm_load(struct push *p, void **out, struct err *e)
 		return 0;
 	if (push_url_check(p, url, e))
 		return err_wrap(e, "push.fcm_url");
-	rv = push_secret("push.fcm_account", c->push.fcm_account, &text, e);
+	rv = push_read_secret("push.fcm_account", c->push.fcm_account, &text, e);
 	if (rv)
 		return rv;
 	k = xcalloc(1, sizeof *k);
@@ -172,7 +172,7 @@ static void on_token_response(struct fetch_req *r, unsigned status, const struct
 			      const char *reason)
 {
 	struct fcm_keys *k = r->arg;
-	struct verdict result = { 0 };
+	struct provider_result result = { 0 };
 
 	k->token_pending = false;
 	secret_release(&k->form);
@@ -181,8 +181,10 @@ static void on_token_response(struct fetch_req *r, unsigned status, const struct
 		return;
 	}
 	/* These statuses mean that the service account was rejected (RFC 6749, section 5.2). */
-	verdict_why(&result, status == 400 || status == 401 || status == 403 ? V_LOCKED : V_ILL,
-		    "no access token: %u", status);
+	provider_result_set(&result,
+			    status == 400 || status == 401 || status == 403 ? PROVIDER_AUTH_FAILED :
+									      PROVIDER_UNAVAILABLE,
+			    "no access token: %u", status);
 	log_event(LOG_WARN, "push_auth_failed", "status=%u reason=%s", status,
 		  log_quote(reason ? reason : "rejected"));
 	push_unpark(k->push, &push_fcm, &result);
@@ -207,7 +209,7 @@ static void request_access_token(struct fcm_keys *k)
 		.body = k->form.data,
 		.body_len = k->form.len,
 		.timeout_ms = (uint32_t)p->conf->push.timeout_ms,
-		.near = p->conf->push.allow_private_hosts,
+		.allow_private = p->conf->push.allow_private_hosts,
 		.ca = *p->conf->push.ca ? p->conf->push.ca : NULL,
 		.done = on_token_response,
 		.arg = k,
@@ -216,45 +218,45 @@ static void request_access_token(struct fcm_keys *k)
 	AZ(fetch_send(p->fetch, &k->token_request));
 }
 
-static const struct credential *fcm_get_credential(struct trip *req)
+static const struct credential *fcm_get_credential(struct push_request *req)
 {
 	struct fcm_keys *k = req->push->keys[PUSH_FCM];
 
-	if (credential_good(&k->cred, clock_wall_ms(req->push->clock)))
+	if (credential_is_valid(&k->cred, clock_wall_ms(req->push->clock)))
 		return &k->cred;
 	if (!k->token_pending)
 		request_access_token(k);
 	return NULL;
 }
 
-static bool fcm_renew(struct trip *req)
+static bool fcm_renew(struct push_request *req)
 {
 	struct fcm_keys *k = req->push->keys[PUSH_FCM];
 
-	if (k && k->cred.no == req->credential)
+	if (k && k->cred.serial == req->credential)
 		credential_clear(&k->cred);
 	return k != NULL;
 }
 
 /* ---- Notifications ----------------------------------------------------------------------- */
 
-static struct server *fcm_select_server(struct push *p, const struct push_place *endpoint)
+static struct push_server *fcm_select_server(struct push *p, const struct push_endpoint *endpoint)
 {
 	(void)endpoint;
 	return &p->google;
 }
 
-static void fcm_build_request(struct trip *req)
+static void fcm_build_request(struct push_request *req)
 {
 	const struct fcm_keys *k = req->push->keys[PUSH_FCM];
 	const struct push_job *job = req->job;
 	char id[33];
 
-	trip_id(req, id);
-	trip_url(req, "%s/v1/projects/%s/messages:send", req->server->name, k->project);
-	trip_field(req, "content-type: application/json");
+	push_request_format_id(req, id);
+	push_request_set_url(req, "%s/v1/projects/%s/messages:send", req->server->name, k->project);
+	push_request_add_header(req, "content-type: application/json");
 	buf_printf(&req->body, "{\"message\":{\"token\":\"%.*s\",\"data\":{\"quipu\":\"%s\"",
-		   (int)job->place.token_len, job->place.token, id);
+		   (int)job->endpoint.token_len, job->endpoint.token, id);
 	if (job->badge != UINT32_MAX)
 		buf_printf(&req->body, ",\"badge\":\"%" PRIu32 "\"", job->badge);
 	buf_printf(&req->body,
@@ -284,13 +286,14 @@ static const struct {
 	const char *code;
 	int kind;
 } codes[] = {
-	{ "UNREGISTERED", V_GONE },	       /* 404 */
-	{ "SENDER_ID_MISMATCH", V_REFUSED },   /* 403: registered with another project */
-	{ "INVALID_ARGUMENT", V_REFUSED },     /* 400 */
-	{ "THIRD_PARTY_AUTH_ERROR", V_LATER }, /* 401: the project lacks a key for this platform */
-	{ "QUOTA_EXCEEDED", V_ILL },	       /* 429 */
-	{ "UNAVAILABLE", V_ILL },	       /* 503 */
-	{ "INTERNAL", V_ILL },		       /* 500 */
+	{ "UNREGISTERED", PROVIDER_GONE },	     /* 404 */
+	{ "SENDER_ID_MISMATCH", PROVIDER_REJECTED }, /* 403: registered with another project */
+	{ "INVALID_ARGUMENT", PROVIDER_REJECTED },   /* 400 */
+	{ "THIRD_PARTY_AUTH_ERROR",
+	  PROVIDER_THROTTLED }, /* 401: the project lacks a key for this platform */
+	{ "QUOTA_EXCEEDED", PROVIDER_UNAVAILABLE }, /* 429 */
+	{ "UNAVAILABLE", PROVIDER_UNAVAILABLE },    /* 503 */
+	{ "INTERNAL", PROVIDER_UNAVAILABLE },	    /* 500 */
 };
 
 static int classify_response(unsigned status, const char *code)
@@ -298,26 +301,26 @@ static int classify_response(unsigned status, const char *code)
 	unsigned i;
 
 	if (status == 200)
-		return V_SENT;
+		return PROVIDER_SENT;
 	for (i = 0; i < sizeof codes / sizeof codes[0]; i++)
 		if (strcmp(code, codes[i].code) == 0)
 			return codes[i].kind;
 	switch (status) {
 	case 400:
 	case 413:
-		return V_REFUSED;
+		return PROVIDER_REJECTED;
 	case 401:
-		return V_KEY;
+		return PROVIDER_BAD_CREDENTIAL;
 	case 403: /* the account may not send */
 	case 404: /* no such project */
-		return V_LOCKED;
+		return PROVIDER_AUTH_FAILED;
 	default:
-		return V_ILL;
+		return PROVIDER_UNAVAILABLE;
 	}
 }
 
-static void fcm_parse_response(struct trip *req, unsigned status, const struct buf *body,
-			       struct verdict *result)
+static void fcm_parse_response(struct push_request *req, unsigned status, const struct buf *body,
+			       struct provider_result *result)
 {
 	json_t *doc = json_loadb((const char *)body->data, body->len, 0, NULL);
 	const char *code = find_error_code(doc);
@@ -325,15 +328,15 @@ static void fcm_parse_response(struct trip *req, unsigned status, const struct b
 	(void)req;
 	if (strspn(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ_") != strlen(code))
 		code = "";
-	verdict_why(result, classify_response(status, code), "%u%s%s", status, *code ? " " : "",
-		    code);
+	provider_result_set(result, classify_response(status, code), "%u%s%s", status,
+			    *code ? " " : "", code);
 	/* FCM recommends waiting 60 seconds if a 429 response has no Retry-After header. */
-	if (status == 429 && !result->said_ms)
+	if (status == 429 && !result->retry_after_ms)
 		result->retry_ms = 60000;
 	json_decref(doc);
 }
 
-const struct carrier push_fcm = {
+const struct push_provider push_fcm = {
 	"fcm",
 	fcm_load,
 	fcm_unload,
@@ -342,5 +345,5 @@ const struct carrier push_fcm = {
 	fcm_build_request,
 	fcm_parse_response,
 	fcm_renew,
-	V_LOCKED,
+	PROVIDER_AUTH_FAILED,
 };

@@ -18,23 +18,23 @@
 #include "push/provider/webpush_crypto.h"
 
 #define PUSH_HOST_MAX 253
-#define PUSH_KINDS 4	      /* size of arrays indexed by enum push_kind */
-#define PUSH_LOCKED_MS 300000 /* backoff after an authentication failure */
-#define PUSH_COLLAPSE "inbox" /* collapse key: a device shows only the newest alert */
+#define PUSH_KINDS 4		    /* size of arrays indexed by enum push_kind */
+#define PUSH_AUTH_BACKOFF_MS 300000 /* backoff after an authentication failure */
+#define PUSH_COLLAPSE "inbox"	    /* collapse key: a device shows only the newest alert */
 
 /* A cached Authorization header. */
 struct credential {
-	char *field;		    /* the complete header line, or NULL */
-	uint64_t made_ms, until_ms; /* validity period, in Unix time */
-	unsigned no;		    /* distinguishes successive credentials in this process */
+	char *header;			/* the complete header line, or NULL */
+	uint64_t issued_ms, expires_ms; /* validity period, in Unix time */
+	unsigned serial;		/* distinguishes successive credentials in this process */
 };
 
-struct server {
+struct push_server {
 	char *name; /* base URL */
-	struct gate gate;
+	struct circuit_breaker breaker;
 	struct credential cred; /* Web Push only: VAPID token for this origin */
-	unsigned open;		/* requests in flight */
-	bool proven;		/* has responded at least once */
+	unsigned in_flight;	/* requests in flight */
+	bool responded;		/* has responded at least once */
 	uint64_t used_ms;	/* Web Push only: last use, for LRU eviction */
 };
 
@@ -48,81 +48,83 @@ struct push {
 	struct fetch *fetch_web;
 	void *timer;		/* uv_timer_t, freed by its close callback */
 	void *keys[PUSH_KINDS]; /* per provider; NULL if it is not configured */
-	struct list fresh, parked, sent;
+	struct list queued, parked, sent;
 	unsigned n_jobs;
-	struct server apple[2], google; /* apple: production, sandbox */
-	struct map web;			/* hash of the origin -> struct push_server */
+	struct push_server apple[2], google; /* apple: production, sandbox */
+	struct map web;			     /* hash of the origin -> struct push_server */
 	/* Requests in flight to Web Push servers that have never responded. */
-	unsigned n_strangers;
+	unsigned n_unproven;
 	unsigned last_credential;
 };
 
-struct trip {
+struct push_request {
 	struct list link;
 	struct push *push;
 	struct push_job *job;
-	const struct carrier *carrier;
-	struct server *server; /* set once the circuit breaker admits the request */
-	struct fetch_req req;
-	char *url, *field[FETCH_HEADERS_MAX];
-	unsigned n_fields;
+	const struct push_provider *provider;
+	struct push_server *server; /* set once the circuit breaker admits the request */
+	struct fetch_req http;
+	char *url, *headers[FETCH_HEADERS_MAX];
+	unsigned n_headers;
 	struct buf body;
-	unsigned credential; /* serial number of the credential that was sent */
-	bool renewed, again; /* already retried with a new credential; on a new connection */
+	unsigned credential;	   /* serial number of the credential that was sent */
+	bool renewed, reconnected; /* already retried with a new credential; on a new connection */
 	uint64_t sent_us;
 };
 
-struct verdict {
+struct provider_result {
 	enum {
-		V_SENT,
-		V_GONE,
-		V_REFUSED,
-		V_LATER,  /* this device is throttled, but the server is healthy */
-		V_ILL,	  /* counts against the circuit breaker */
-		V_AGAIN,  /* retry immediately on another connection */
-		V_KEY,	  /* retry with a new credential */
-		V_LOCKED, /* the operator must correct the configuration */
-	} is;
-	uint32_t retry_ms; /* minimum delay before the job is retried */
-	uint32_t said_ms;  /* the Retry-After header, or 0 */
+		PROVIDER_SENT,
+		PROVIDER_GONE,
+		PROVIDER_REJECTED,
+		PROVIDER_THROTTLED,	 /* this device is throttled, but the server is healthy */
+		PROVIDER_UNAVAILABLE,	 /* counts against the circuit breaker */
+		PROVIDER_RECONNECT,	 /* retry immediately on another connection */
+		PROVIDER_BAD_CREDENTIAL, /* retry with a new credential */
+		PROVIDER_AUTH_FAILED,	 /* the operator must correct the configuration */
+	} kind;
+	uint32_t retry_ms;	 /* minimum delay before the job is retried */
+	uint32_t retry_after_ms; /* the Retry-After header, or 0 */
 	uint64_t gone_ms;
-	char why[64]; /* short description; never contains the device token */
+	char reason[64]; /* short description; never contains the device token */
 };
 
-struct carrier {
+struct push_provider {
 	const char *name;
 	/* Loads the keys named in the [push] settings. Leaves *keys NULL if the provider is not
 	 * configured. Errors name the setting. */
 	int (*load)(struct push *p, void **keys, struct err *e);
 	void (*unload)(struct push *p, void *keys);
 	/* Returns the endpoint's server, or NULL if it has too many requests in flight. */
-	struct server *(*server)(struct push *p, const struct push_place *endpoint);
+	struct push_server *(*select_server)(struct push *p, const struct push_endpoint *endpoint);
 	/* Returns the credential, or NULL while one is being fetched. The provider then calls
 	 * push_unpark() when the fetch completes. */
-	const struct credential *(*ready)(struct trip *req);
-	void (*write)(struct trip *req);
-	void (*read)(struct trip *req, unsigned status, const struct buf *body,
-		     struct verdict *result);
+	const struct credential *(*get_credential)(struct push_request *req);
+	void (*build_request)(struct push_request *req);
+	void (*parse_response)(struct push_request *req, unsigned status, const struct buf *body,
+			       struct provider_result *result);
 	/* Discards the request's credential if it is still the current one. Returns false if a
 	 * new credential would not help. */
-	bool (*renew)(struct trip *req);
-	int stale; /* result to report if renewing the credential does not help */
+	bool (*renew)(struct push_request *req);
+	int renewal_failure; /* result to report if renewing the credential does not help */
 };
-extern const struct carrier push_apns, push_fcm, push_web;
+extern const struct push_provider push_apns, push_fcm, push_web;
 
 /* ---- Helpers for providers (push/push.c) ------------------------------------------------- */
 
 /* Sets the URL of the request. */
-void trip_url(struct trip *req, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+void push_request_set_url(struct push_request *req, const char *fmt, ...)
+	__attribute__((format(printf, 2, 3)));
 
 /* Adds a header line. A request has at most FETCH_HEADERS_MAX. */
-void trip_field(struct trip *req, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+void push_request_add_header(struct push_request *req, const char *fmt, ...)
+	__attribute__((format(printf, 2, 3)));
 
 /* Writes the notification ID as 32 hex digits and a NUL. */
-void trip_id(const struct trip *req, char out[33]);
+void push_request_format_id(const struct push_request *req, char out[33]);
 
 /* Returns true if the credential is set and valid at Unix time now_ms. */
-bool credential_good(const struct credential *c, uint64_t now_ms);
+bool credential_is_valid(const struct credential *c, uint64_t now_ms);
 
 /* Replaces the credential. Takes ownership of `header`. */
 void credential_set(struct push *p, struct credential *c, char *header, uint64_t now_ms,
@@ -132,10 +134,11 @@ void credential_set(struct push *p, struct credential *c, char *header, uint64_t
 void credential_clear(struct credential *c);
 
 /* Resumes the provider's parked requests if `result` is NULL, and otherwise fails them with it. */
-void push_unpark(struct push *p, const struct carrier *c, const struct verdict *result);
+void push_unpark(struct push *p, const struct push_provider *c,
+		 const struct provider_result *result);
 
 /* Sets the kind of a result and formats its reason. */
-void verdict_why(struct verdict *result, int kind, const char *fmt, ...)
+void provider_result_set(struct provider_result *result, int kind, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
 
 /* ---- URLs and settings ------------------------------------------------------------------- */
@@ -153,6 +156,6 @@ int push_url_check(const struct push *p, const char *url, struct err *e);
 char *push_server_name(const char *url);
 
 /* Reads the secret file at `path`. Errors are prefixed with `setting`. */
-int push_secret(const char *setting, const char *path, struct buf *out, struct err *e);
+int push_read_secret(const char *setting, const char *path, struct buf *out, struct err *e);
 
 #endif

@@ -60,7 +60,7 @@ static int web_load(struct push *p, void **out, struct err *e)
 		return 0;
 	rv = check_contact(c->push.web_contact, e);
 	if (!rv)
-		rv = push_secret("push.web_key", c->push.web_key, &pem, e);
+		rv = push_read_secret("push.web_key", c->push.web_key, &pem, e);
 	if (rv)
 		return rv;
 	k = xcalloc(1, sizeof *k);
@@ -89,7 +89,7 @@ bool push_web_key(const struct push *p, uint8_t out[65])
 }
 
 /* Returns the VAPID token for the server's origin (RFC 8292), signing a new one if necessary. */
-static const struct credential *web_get_credential(struct trip *req)
+static const struct credential *web_get_credential(struct push_request *req)
 {
 	struct push *p = req->push;
 	const struct vapid_keys *k = p->keys[PUSH_WEB];
@@ -98,7 +98,7 @@ static const struct credential *web_get_credential(struct trip *req)
 	struct buf b = BUF_INIT;
 	char *claims;
 
-	if (credential_good(c, now))
+	if (credential_is_valid(c, now))
 		return c;
 	/* The token is renewed after half of its lifetime. */
 	claims = xasprintf("{\"aud\":\"%s\",\"exp\":%" PRIu64 ",\"sub\":\"%s\"}", req->server->name,
@@ -112,11 +112,11 @@ static const struct credential *web_get_credential(struct trip *req)
 	return c;
 }
 
-static bool web_renew(struct trip *req)
+static bool web_renew(struct push_request *req)
 {
 	struct credential *c = &req->server->cred;
 
-	if (c->no == req->credential)
+	if (c->serial == req->credential)
 		credential_clear(c);
 	return req->push->keys[PUSH_WEB] != NULL;
 }
@@ -129,13 +129,14 @@ static bool evict_server(struct push *p)
 	struct map_slot *oldest = NULL;
 
 	MAP_FOREACH(slot, &p->web) {
-		const struct server *s = slot->val;
+		const struct push_server *s = slot->val;
 
-		if (!s->open && (!oldest || s->used_ms < ((struct server *)oldest->val)->used_ms))
+		if (!s->in_flight &&
+		    (!oldest || s->used_ms < ((struct push_server *)oldest->val)->used_ms))
 			oldest = slot;
 	}
 	if (oldest) {
-		struct server *s = map_del(&p->web, oldest->key);
+		struct push_server *s = map_del(&p->web, oldest->key);
 
 		credential_clear(&s->cred);
 		free(s->name);
@@ -144,11 +145,11 @@ static bool evict_server(struct push *p)
 	return oldest != NULL;
 }
 
-static struct server *web_select_server(struct push *p, const struct push_place *endpoint)
+static struct push_server *web_select_server(struct push *p, const struct push_endpoint *endpoint)
 {
 	size_t n = push_url_origin(endpoint->token, endpoint->token_len);
 	uint64_t key = xxh3(endpoint->token, n);
-	struct server *s = map_get(&p->web, key);
+	struct push_server *s = map_get(&p->web, key);
 
 	if (!s) {
 		if (p->web.len >= SERVERS_MAX && !evict_server(p))
@@ -160,8 +161,8 @@ static struct server *web_select_server(struct push *p, const struct push_place 
 	/* After a hash collision, the new origin must wait until the other one is evicted. */
 	if (strlen(s->name) != n || memcmp(s->name, endpoint->token, n))
 		return NULL;
-	if (s->open >= (s->proven ? IN_FLIGHT_MAX : UNPROVEN_IN_FLIGHT_MAX) ||
-	    (!s->proven && p->n_strangers >= UNPROVEN_TOTAL_MAX))
+	if (s->in_flight >= (s->responded ? IN_FLIGHT_MAX : UNPROVEN_IN_FLIGHT_MAX) ||
+	    (!s->responded && p->n_unproven >= UNPROVEN_TOTAL_MAX))
 		return NULL;
 	s->used_ms = clock_ms(p->clock);
 	return s;
@@ -169,7 +170,7 @@ static struct server *web_select_server(struct push *p, const struct push_place 
 
 /* ---- Notifications ----------------------------------------------------------------------- */
 
-static void put_body(struct trip *req)
+static void put_body(struct push_request *req)
 {
 	const struct push_job *job = req->job;
 	struct rand *rand = req->push->rand;
@@ -177,7 +178,7 @@ static void put_body(struct trip *req)
 	char text[BODY_LEN], id[33];
 	int n;
 
-	trip_id(req, id);
+	push_request_format_id(req, id);
 	n = job->badge == UINT32_MAX ?
 		    snprintf(text, sizeof text, "{\"quipu\":\"%s\"}", id) :
 		    snprintf(text, sizeof text, "{\"quipu\":\"%s\",\"badge\":%" PRIu32 "}", id,
@@ -185,21 +186,21 @@ static void put_body(struct trip *req)
 	rand_fill(rand, salt, sizeof salt);
 	do
 		rand_fill(rand, scalar, sizeof scalar);
-	while (!web_seal(&req->body, job->place.p256dh, job->place.auth, scalar, salt, text,
-			 (size_t)n, sizeof text - (size_t)n));
+	while (!webpush_encrypt(&req->body, job->endpoint.p256dh, job->endpoint.auth, scalar, salt,
+				text, (size_t)n, sizeof text - (size_t)n));
 	explicit_bzero(scalar, sizeof scalar);
 }
 
-static void web_build_request(struct trip *req)
+static void web_build_request(struct push_request *req)
 {
 	const struct push_job *job = req->job;
 
-	trip_url(req, "%.*s", (int)job->place.token_len, job->place.token);
-	trip_field(req, "content-type: application/octet-stream");
-	trip_field(req, "content-encoding: aes128gcm");
-	trip_field(req, "ttl: %" PRIu32, job->ttl_s);
-	trip_field(req, "urgency: %s", job->urgent ? "high" : "low");
-	trip_field(req, "topic: " PUSH_COLLAPSE);
+	push_request_set_url(req, "%.*s", (int)job->endpoint.token_len, job->endpoint.token);
+	push_request_add_header(req, "content-type: application/octet-stream");
+	push_request_add_header(req, "content-encoding: aes128gcm");
+	push_request_add_header(req, "ttl: %" PRIu32, job->ttl_s);
+	push_request_add_header(req, "urgency: %s", job->urgent ? "high" : "low");
+	push_request_add_header(req, "topic: " PUSH_COLLAPSE);
 	put_body(req);
 }
 
@@ -207,35 +208,35 @@ static int classify_response(unsigned status)
 {
 	switch (status) {
 	case 200 ... 299:
-		return V_SENT;
+		return PROVIDER_SENT;
 	case 401:
 	case 403:
-		return V_KEY;
+		return PROVIDER_BAD_CREDENTIAL;
 	case 404:
 	case 410:
-		return V_GONE;
+		return PROVIDER_GONE;
 	/* Throttle only this subscription. Many accounts share a server, so one of them must
 	 * not be able to open its circuit breaker. */
 	case 429:
-		return V_LATER;
+		return PROVIDER_THROTTLED;
 	case 500 ... 599:
-		return V_ILL;
+		return PROVIDER_UNAVAILABLE;
 	default:
-		return V_REFUSED;
+		return PROVIDER_REJECTED;
 	}
 }
 
-static void web_parse_response(struct trip *req, unsigned status, const struct buf *body,
-			       struct verdict *result)
+static void web_parse_response(struct push_request *req, unsigned status, const struct buf *body,
+			       struct provider_result *result)
 {
 	(void)req;
 	(void)body;
-	verdict_why(result, classify_response(status), "%u", status);
+	provider_result_set(result, classify_response(status), "%u", status);
 }
 
 /* If a new token is rejected too, the browser subscribed with a different VAPID key. That is a
  * fault of the endpoint, not of the server. */
-const struct carrier push_web = {
+const struct push_provider push_web = {
 	"web",
 	web_load,
 	web_unload,
@@ -244,5 +245,5 @@ const struct carrier push_web = {
 	web_build_request,
 	web_parse_response,
 	web_renew,
-	V_REFUSED,
+	PROVIDER_REJECTED,
 };

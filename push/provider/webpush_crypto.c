@@ -41,7 +41,7 @@ static EC_POINT *point_read(const uint8_t bytes[WEB_POINT_LEN])
 	return NULL;
 }
 
-bool web_point_ok(const uint8_t point[WEB_POINT_LEN])
+bool webpush_point_is_valid(const uint8_t point[WEB_POINT_LEN])
 {
 	EC_POINT *p = point_read(point);
 
@@ -111,9 +111,9 @@ static void encrypt_in_place(uint8_t *p, size_t n, const uint8_t key[16], const 
 	EVP_CIPHER_CTX_free(c);
 }
 
-void web_record_put(struct buf *out, const void *ikm, size_t ikm_len,
-		    const uint8_t salt[WEB_SALT_LEN], const void *id, size_t id_len, const void *p,
-		    size_t n, size_t pad)
+void webpush_encrypt_record(struct buf *out, const void *ikm, size_t ikm_len,
+			    const uint8_t salt[WEB_SALT_LEN], const void *id, size_t id_len,
+			    const void *p, size_t n, size_t pad)
 {
 	static const char key_info[] = "Content-Encoding: aes128gcm\0\1";
 	static const char nonce_info[] = "Content-Encoding: nonce\0\1";
@@ -138,9 +138,9 @@ void web_record_put(struct buf *out, const void *ikm, size_t ikm_len,
 	OPENSSL_cleanse(key, sizeof key);
 }
 
-bool web_seal(struct buf *out, const uint8_t point[WEB_POINT_LEN], const uint8_t auth[WEB_AUTH_LEN],
-	      const uint8_t scalar[32], const uint8_t salt[WEB_SALT_LEN], const void *p, size_t n,
-	      size_t pad)
+bool webpush_encrypt(struct buf *out, const uint8_t point[WEB_POINT_LEN],
+		     const uint8_t auth[WEB_AUTH_LEN], const uint8_t scalar[32],
+		     const uint8_t salt[WEB_SALT_LEN], const void *p, size_t n, size_t pad)
 {
 	static const char label[] = "WebPush: info"; /* the NUL is part of the label */
 	uint8_t info[sizeof label + 2 * WEB_POINT_LEN + 1];
@@ -152,7 +152,7 @@ bool web_seal(struct buf *out, const uint8_t point[WEB_POINT_LEN], const uint8_t
 		return false;
 	info[sizeof info - 1] = 1;
 	hkdf(auth, WEB_AUTH_LEN, shared, sizeof shared, info, sizeof info, ikm);
-	web_record_put(out, ikm, sizeof ikm, salt, public_key, WEB_POINT_LEN, p, n, pad);
+	webpush_encrypt_record(out, ikm, sizeof ikm, salt, public_key, WEB_POINT_LEN, p, n, pad);
 	OPENSSL_cleanse(shared, sizeof shared);
 	OPENSSL_cleanse(ikm, sizeof ikm);
 	return true;

@@ -13,20 +13,20 @@
 #define WEB_RECORD_MAX 4096 /* body size that push services must accept (RFC 8030, section 7.2) */
 
 /* Returns true if `point` is an uncompressed point on P-256. */
-bool web_point_ok(const uint8_t point[WEB_POINT_LEN]);
+bool webpush_point_is_valid(const uint8_t point[WEB_POINT_LEN]);
 
 /* Appends an RFC 8188 header and one encrypted record that holds `n` bytes of `p` and `pad`
  * bytes of padding. The record must fit in WEB_RECORD_MAX. The key ID `id` has at most 255
  * bytes. */
-void web_record_put(struct buf *out, const void *ikm, size_t ikm_len,
-		    const uint8_t salt[WEB_SALT_LEN], const void *id, size_t id_len, const void *p,
-		    size_t n, size_t pad);
+void webpush_encrypt_record(struct buf *out, const void *ikm, size_t ikm_len,
+			    const uint8_t salt[WEB_SALT_LEN], const void *id, size_t id_len,
+			    const void *p, size_t n, size_t pad);
 
 /* Appends a message encrypted for the subscription with public key `point` and secret `auth`
  * (RFC 8291). `scalar` and `salt` must be fresh random bytes. Returns false if `scalar` is not
  * a valid private key (probability 2^-32); the caller then retries with another one. */
-bool web_seal(struct buf *out, const uint8_t point[WEB_POINT_LEN], const uint8_t auth[WEB_AUTH_LEN],
-	      const uint8_t scalar[32], const uint8_t salt[WEB_SALT_LEN], const void *p, size_t n,
-	      size_t pad);
+bool webpush_encrypt(struct buf *out, const uint8_t point[WEB_POINT_LEN],
+		     const uint8_t auth[WEB_AUTH_LEN], const uint8_t scalar[32],
+		     const uint8_t salt[WEB_SALT_LEN], const void *p, size_t n, size_t pad);
 
 #endif

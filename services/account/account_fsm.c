@@ -8,7 +8,7 @@
 #include "services/events.h"
 #include "base/codec/big_endian.h"
 
-unsigned machine_device_key(uint8_t key[12], uint64_t account, uint32_t device)
+unsigned account_device_key(uint8_t key[12], uint64_t account, uint32_t device)
 {
 
 	put_be64(key, account);
@@ -16,7 +16,7 @@ unsigned machine_device_key(uint8_t key[12], uint64_t account, uint32_t device)
 	return 12;
 }
 
-uint8_t *machine_account(struct machine *m, uint64_t account)
+uint8_t *account_get_row(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
@@ -24,13 +24,13 @@ uint8_t *machine_account(struct machine *m, uint64_t account)
 	return row_get(m->store, T_ACCOUNT, &key, 8, &len);
 }
 
-uint8_t *machine_device_row(struct machine *m, uint64_t account, uint32_t device)
+uint8_t *account_get_device_row(struct fsm *m, uint64_t account, uint32_t device)
 {
-	bool has_account = machine_account(m, account) != NULL;
+	bool has_account = account_get_row(m, account) != NULL;
 	uint8_t key[12], *row;
 	uint32_t len;
 
-	row = row_get(m->store, T_DEVICE, key, machine_device_key(key, account, device), &len);
+	row = row_get(m->store, T_DEVICE, key, account_device_key(key, account, device), &len);
 	/* Account rows are never deleted, and callers that find a device rely on that. */
 	if (row && !has_account) {
 		store_report_missing_row(m->store, T_ACCOUNT);
@@ -39,10 +39,10 @@ uint8_t *machine_device_row(struct machine *m, uint64_t account, uint32_t device
 	return row;
 }
 
-int machine_add_account(struct machine *m, uint64_t account)
+int account_create(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
-	uint8_t *row = machine_account(m, account);
+	uint8_t *row = account_get_row(m, account);
 
 	if (row)
 		return ST_EXISTS;
@@ -52,9 +52,9 @@ int machine_add_account(struct machine *m, uint64_t account)
 	return ST_OK;
 }
 
-void machine_floor(struct machine *m, uint64_t account)
+void account_update_floor(struct fsm *m, uint64_t account)
 {
-	uint8_t *row = machine_account(m, account);
+	uint8_t *row = account_get_row(m, account);
 	uint32_t devices[DEVICES_MAX];
 	uint64_t floor = UINT64_MAX;
 	unsigned i;
@@ -66,7 +66,7 @@ void machine_floor(struct machine *m, uint64_t account)
 
 		if (!devices[i])
 			continue;
-		d = machine_device_row(m, account, devices[i]);
+		d = account_get_device_row(m, account, devices[i]);
 		if (!d) {
 			store_report_missing_row(m->store, T_DEVICE);
 			return;
@@ -74,16 +74,16 @@ void machine_floor(struct machine *m, uint64_t account)
 		if (get_u64(d + D_CURSOR) < floor)
 			floor = get_u64(d + D_CURSOR);
 	}
-	row = machine_account(m, account);
+	row = account_get_row(m, account);
 	if (floor != UINT64_MAX && floor > get_u64(row + A_FLOOR)) {
 		put_u64(row + A_FLOOR, floor);
 		row_dirty(m->store, row);
 	}
 }
 
-int machine_add_device(struct machine *m, uint64_t account, struct result *r)
+int account_add_device(struct fsm *m, uint64_t account, struct result *r)
 {
-	uint8_t *row = machine_account(m, account), key[12];
+	uint8_t *row = account_get_row(m, account), key[12];
 	uint32_t number;
 	uint64_t start;
 	unsigned i;
@@ -102,9 +102,9 @@ int machine_add_device(struct machine *m, uint64_t account, struct result *r)
 	put_u32(row + A_DEVICES + 4 * i, number);
 	put_u32(row + A_NEXT_DEVICE, number + 1);
 	put_u32(row + A_N_DEVICES, get_u32(row + A_N_DEVICES) + 1);
-	put_u32(row + A_LIST, get_u32(row + A_LIST) + 1);
+	put_u32(row + A_LIST_EPOCH, get_u32(row + A_LIST_EPOCH) + 1);
 	row_dirty(m->store, row);
-	row = row_put(m->store, T_DEVICE, key, machine_device_key(key, account, number),
+	row = row_put(m->store, T_DEVICE, key, account_device_key(key, account, number),
 		      DEVICE_ROW);
 	put_u64(row + D_CURSOR, start);
 	put_u64(row + D_CREATED, m->time_ms);
@@ -114,9 +114,9 @@ int machine_add_device(struct machine *m, uint64_t account, struct result *r)
 	return ST_OK;
 }
 
-int machine_remove_device(struct machine *m, uint64_t account, uint32_t device)
+int account_remove_device(struct fsm *m, uint64_t account, uint32_t device)
 {
-	uint8_t *row = machine_account(m, account), *d;
+	uint8_t *row = account_get_row(m, account), *d;
 	unsigned i;
 
 	if (!row)
@@ -128,9 +128,9 @@ int machine_remove_device(struct machine *m, uint64_t account, uint32_t device)
 		return ST_NOT_FOUND;
 	put_u32(row + A_DEVICES + 4 * i, 0);
 	put_u32(row + A_N_DEVICES, get_u32(row + A_N_DEVICES) - 1);
-	put_u32(row + A_LIST, get_u32(row + A_LIST) + 1);
+	put_u32(row + A_LIST_EPOCH, get_u32(row + A_LIST_EPOCH) + 1);
 	row_dirty(m->store, row);
-	d = machine_device_row(m, account, device);
+	d = account_get_device_row(m, account, device);
 	if (!d) {
 		store_report_missing_row(m->store, T_DEVICE);
 		return ST_OK; /* the batch fails, and the replica is repaired */
@@ -138,23 +138,23 @@ int machine_remove_device(struct machine *m, uint64_t account, uint32_t device)
 	put_u32(d + D_EPOCH, get_u32(d + D_EPOCH) + 1);
 	put_u32(d + D_FLAGS, get_u32(d + D_FLAGS) | DEVICE_REMOVED);
 	row_dirty(m->store, d);
-	machine_floor(m, account);
+	account_update_floor(m, account);
 	services_device_removed(m, account, device);
 	m->events |= EVENT_DEVICE_REMOVED;
 	/* The next device list will be the first without this device. */
-	machine_groups_tell(m, account, machine_list_epoch(m, account) + 1);
+	chat_notify_groups(m, account, device_list_epoch(m, account) + 1);
 	return ST_OK;
 }
 
-int machine_apply_cursor(struct machine *m, const struct cmd *c)
+int account_advance_cursor(struct fsm *m, const struct cmd *c)
 {
-	uint8_t *row = machine_account(m, c->account), *d;
+	uint8_t *row = account_get_row(m, c->account), *d;
 
 	if (!row)
 		return ST_NOT_FOUND;
 	if (c->cursor > get_u64(row + A_LAST_N))
 		return ST_AHEAD;
-	d = machine_device_row(m, c->account, c->device);
+	d = account_get_device_row(m, c->account, c->device);
 	if (!d)
 		return ST_NOT_FOUND;
 	if (get_u32(d + D_FLAGS) & DEVICE_REMOVED)
@@ -162,7 +162,7 @@ int machine_apply_cursor(struct machine *m, const struct cmd *c)
 	if (c->cursor > get_u64(d + D_CURSOR)) {
 		put_u64(d + D_CURSOR, c->cursor);
 		row_dirty(m->store, d);
-		machine_floor(m, c->account);
+		account_update_floor(m, c->account);
 	}
 	return ST_OK;
 }

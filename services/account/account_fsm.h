@@ -13,18 +13,18 @@ enum account_row {
 	A_LAST_N = 8,	   /* u64, sequence number of the latest inbox record */
 	A_FLOOR = 16,	   /* u64, records up to here are acknowledged or deleted */
 	A_CREATED = 24,	   /* u64, Unix ms */
-	A_LIST = 32,	   /* u32, device list epoch */
+	A_LIST_EPOCH = 32, /* u32, device list epoch */
 	A_FLAGS = 36,	   /* u32, ACCOUNT_* bits */
 	A_DEVICES = 40,	   /* DEVICES_MAX x u32 device number; 0 is a free slot */
 	ACCOUNT_ROW = 64,
 };
-#define ACCOUNT_HELD 1u	  /* an audit hold prevents deletion */
-#define ACCOUNT_ERASED 2u /* permanently erased */
-#define ACCOUNT_LISTED 4u /* has a signed device list */
-#define ACCOUNT_PEOPLE 8u /* has a row in T_CONTACTS */
-#define ACCOUNT_PUSH 16u  /* has a device with a push endpoint */
+#define ACCOUNT_HELD 1u		   /* an audit hold prevents deletion */
+#define ACCOUNT_ERASED 2u	   /* permanently erased */
+#define ACCOUNT_HAS_DEVICE_LIST 4u /* has a signed device list */
+#define ACCOUNT_HAS_CONTACTS 8u	   /* has a row in T_CONTACTS */
+#define ACCOUNT_PUSH 16u	   /* has a device with a push endpoint */
 /* The remaining bits hold the shard's trim count when the floor was last adjusted for trims. */
-#define ACCOUNT_TRIMS 8
+#define ACCOUNT_TRIMS_SHIFT 8
 
 enum device_row {
 	D_CURSOR = 0,  /* u64, highest acknowledged inbox sequence number */
@@ -37,37 +37,37 @@ enum device_row {
 
 /* Builds the row key of a device and returns its length. Keys are big-endian, so that the rows
  * of one account are adjacent. */
-unsigned machine_device_key(uint8_t key[12], uint64_t account, uint32_t device);
+unsigned account_device_key(uint8_t key[12], uint64_t account, uint32_t device);
 
 /* Returns the account's row, or NULL. Erased accounts keep their row. */
-uint8_t *machine_account(struct machine *m, uint64_t account);
+uint8_t *account_get_row(struct fsm *m, uint64_t account);
 
 /* Returns the device's row, or NULL. Removed devices keep their row. */
-uint8_t *machine_device_row(struct machine *m, uint64_t account, uint32_t device);
+uint8_t *account_get_device_row(struct fsm *m, uint64_t account, uint32_t device);
 
 /* Creates an account without devices. Returns ST_OK or ST_EXISTS. */
-int machine_add_account(struct machine *m, uint64_t account);
+int account_create(struct fsm *m, uint64_t account);
 
 /* Adds a device and sets r->device and r->epoch. Returns ST_OK, ST_NOT_FOUND or
  * ST_TOO_MANY_DEVICES. */
-int machine_add_device(struct machine *m, uint64_t account, struct result *r);
+int account_add_device(struct fsm *m, uint64_t account, struct result *r);
 
 /* Removes a device, runs the hooks and notifies the account's groups. Returns ST_OK or
  * ST_NOT_FOUND. */
-int machine_remove_device(struct machine *m, uint64_t account, uint32_t device);
+int account_remove_device(struct fsm *m, uint64_t account, uint32_t device);
 
 /* Advances a device's cursor. Returns ST_OK, ST_NOT_FOUND, ST_DEVICE_REMOVED, or ST_AHEAD if
  * the cursor is past the end of the inbox. */
-int machine_apply_cursor(struct machine *m, const struct cmd *c);
+int account_advance_cursor(struct fsm *m, const struct cmd *c);
 
 /* Raises the floor of an existing account to the lowest cursor of its devices, if it has any. */
-void machine_floor(struct machine *m, uint64_t account);
+void account_update_floor(struct fsm *m, uint64_t account);
 
 /* Returns the sequence number of the account's latest inbox record, or 0. */
-uint64_t machine_inbox_end(struct machine *m, uint64_t account);
+uint64_t account_inbox_end(struct fsm *m, uint64_t account);
 
 /* Sets r->cursor and r->epoch if the device has a row. Returns false if the device does not
  * exist or was removed. */
-bool machine_device(struct machine *m, uint64_t account, uint32_t device, struct result *r);
+bool account_device_active(struct fsm *m, uint64_t account, uint32_t device, struct result *r);
 
 #endif

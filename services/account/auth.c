@@ -29,18 +29,20 @@ static const uint16_t op_fields[AUTH_OPS] = {
 	[AUTH_LOCK] = ID | PROOF | N,
 	[AUTH_REFRESH] = REFRESH | PROOF,
 	[AUTH_LINK] = ID | KEY | REFRESH | N,
-	[AUTH_OFFER] = ID | BYTES,
-	[AUTH_TAKE] = ID | N,
-	[AUTH_SEAL] = ID | N | M | BYTES,
-	[AUTH_MOVE] = TAG | N | M,
-	[AUTH_SEEK] = N | M,
-	[AUTH_SHOW] = TAG | N | M,
+	[AUTH_LINK_REQUEST] = ID | BYTES,
+	[AUTH_LINK_CLAIM] = ID | N,
+	[AUTH_LINK_RESPOND] = ID | N | M | BYTES,
+	[AUTH_CHANGE_NUMBER] = TAG | N | M,
+	[AUTH_CHARGE_LOOKUPS] = N | M,
+	[AUTH_SET_DISCOVERABLE] = TAG | N | M,
 	[AUTH_SIGNED] = N | M,
 };
 
-#define BYTES_MAX (AUTH_SEALED_MAX > AUTH_OFFER_MAX ? AUTH_SEALED_MAX : AUTH_OFFER_MAX)
+#define BYTES_MAX                                                                  \
+	(AUTH_LINK_RESPONSE_MAX > AUTH_LINK_REQUEST_MAX ? AUTH_LINK_RESPONSE_MAX : \
+							  AUTH_LINK_REQUEST_MAX)
 
-void auth_encode(struct buf *out, const struct auth *a)
+void auth_encode(struct buf *out, const struct auth_cmd *a)
 {
 	unsigned f = op_fields[a->op];
 
@@ -59,7 +61,7 @@ void auth_encode(struct buf *out, const struct auth *a)
 	if (f & PROOF)
 		buf_put(out, a->proof, 32);
 	if (f & MASK)
-		buf_put(out, a->cover, 8);
+		buf_put(out, a->mask, 8);
 	if (f & N)
 		buf_varint(out, a->n);
 	if (f & M)
@@ -76,7 +78,7 @@ static void read_optional_field(struct cursor *c, bool present, uint8_t *to, siz
 		memcpy(to, p, n);
 }
 
-bool auth_decode(struct auth *a, const uint8_t *p, size_t n)
+bool auth_decode(struct auth_cmd *a, const uint8_t *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
 	unsigned f;
@@ -93,7 +95,7 @@ bool auth_decode(struct auth *a, const uint8_t *p, size_t n)
 	read_optional_field(&c, f & KEY, a->key, 32);
 	read_optional_field(&c, f & REFRESH, a->refresh, 32);
 	read_optional_field(&c, f & PROOF, a->proof, 32);
-	read_optional_field(&c, f & MASK, a->cover, 8);
+	read_optional_field(&c, f & MASK, a->mask, 8);
 	if (f & N)
 		a->n = cursor_varint(&c);
 	if (f & M)
@@ -105,28 +107,28 @@ bool auth_decode(struct auth *a, const uint8_t *p, size_t n)
 	return cursor_done(&c);
 }
 
-bool auth_adds(const uint8_t *p, size_t n)
+bool auth_needs_space(const uint8_t *p, size_t n)
 {
 	switch (n ? (enum auth_op)p[0] : AUTH_OPS) {
 	case AUTH_CODE:
 	case AUTH_CLAIM:
 	case AUTH_REGISTER:
 	case AUTH_LINK:
-	case AUTH_OFFER:
+	case AUTH_LINK_REQUEST:
 		return true;
 	default:
 		return false;
 	}
 }
 
-uint64_t auth_home(const uint8_t id[16])
+uint64_t auth_link_shard_key(const uint8_t id[16])
 {
 	uint64_t key = get_u64(id);
 
 	return key ? key : 1;
 }
 
-uint64_t auth_number_home(const uint8_t *tag)
+uint64_t auth_number_shard_key(const uint8_t *tag)
 {
-	return 1 + (tag[0] >> (8 - AUTH_FIND_BITS));
+	return 1 + (tag[0] >> (8 - AUTH_PREFIX_BITS_MIN));
 }

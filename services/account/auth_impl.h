@@ -9,35 +9,35 @@
 enum number_row {
 	NR_ACCOUNT = 0, /* u64 */
 	NR_GEN = 8,	/* u64, incremented by each claim */
-	NR_COVER = 16,	/* 8 bytes, hides the account ID in the discovery directory */
+	NR_MASK = 16,	/* 8 bytes, hides the account ID in the discovery directory */
 	NUMBER_ROW = 24,
 };
 
 enum verify_row {
-	V_TAT = 0, /* u64, time at which the token bucket for codes is full */
-	V_SET = 8, /* AUTH_SESSIONS slots */
+	V_FULL_MS = 0, /* u64, time at which the token bucket for codes is full */
+	V_SLOTS = 8,   /* AUTH_SESSIONS slots */
 	/* Fields of a slot: */
-	VS_ID = 0,	 /* 16 bytes */
-	VS_PROOF = 16,	 /* 32 bytes, hash of the code */
-	VS_EXPIRES = 48, /* u64, time after which the slot is free */
-	VS_TRY = 56,	 /* u64, ID of the latest attempt */
-	VS_ACCOUNT = 64, /* u64, 0 until the number is claimed */
-	VS_GEN = 72,	 /* u64, generation of the claim */
-	VS_TRIES = 80,	 /* u32, attempts left */
-	VS_GOOD = 84,	 /* u32, 0 or 1 */
+	VS_ID = 0,	    /* 16 bytes */
+	VS_PROOF = 16,	    /* 32 bytes, hash of the code */
+	VS_EXPIRES = 48,    /* u64, time after which the slot is free */
+	VS_ATTEMPT_ID = 56, /* u64, ID of the latest attempt */
+	VS_ACCOUNT = 64,    /* u64, 0 until the number is claimed */
+	VS_GEN = 72,	    /* u64, generation of the claim */
+	VS_TRIES = 80,	    /* u32, attempts left */
+	VS_VERIFIED = 84,   /* u32, 0 or 1 */
 	VERIFY_SLOT = 88,
-	VERIFY_ROW = V_SET + AUTH_SESSIONS * VERIFY_SLOT,
+	VERIFY_ROW = V_SLOTS + AUTH_SESSIONS * VERIFY_SLOT,
 };
 
 enum auth_row {
-	AR_TAG = 0,	   /* 16 bytes, identifies the phone number */
-	AR_IDENTITY = 16,  /* 32 bytes */
-	AR_SALT = 48,	   /* 16 bytes, salt of the PIN */
-	AR_LOCK = 64,	   /* 32 bytes, proof of the PIN; zeros without a lock */
-	AR_GEN = 96,	   /* u64, generation of the registration */
-	AR_SEEN = 104,	   /* u64, time of the latest token refresh */
-	AR_LOCK_TAT = 112, /* u64, time at which the bucket of PIN attempts is full */
-	AR_DEVICE = 120,   /* u32, the device that the registration created */
+	AR_TAG = 0,	       /* 16 bytes, identifies the phone number */
+	AR_IDENTITY = 16,      /* 32 bytes */
+	AR_SALT = 48,	       /* 16 bytes, salt of the PIN */
+	AR_LOCK = 64,	       /* 32 bytes, proof of the PIN; zeros without a lock */
+	AR_GEN = 96,	       /* u64, generation of the registration */
+	AR_SEEN = 104,	       /* u64, time of the latest token refresh */
+	AR_LOCK_FULL_MS = 112, /* u64, time at which the bucket of PIN attempts is full */
+	AR_DEVICE = 120,       /* u32, the device that the registration created */
 	AUTH_ROW = 128,
 	/* Appended when a member of groups is re-registered without its PIN: */
 	AR_DEMOTION = 128, /* u64, offset of the record that notifies the groups */
@@ -47,7 +47,7 @@ enum auth_row {
 enum auth_device_row {
 	DR_KEY = 0,	 /* 32 bytes, auth key */
 	DR_REFRESH = 32, /* 32 bytes, hash of the current refresh token */
-	DR_OFFER = 64,	 /* 16 bytes; zeros for the primary device */
+	DR_LINK_ID = 64, /* 16 bytes; zeros for the primary device */
 	AUTH_DEVICE_ROW = 80,
 };
 
@@ -58,15 +58,15 @@ enum signing_device_row {
 	SIGNING_DEVICE_ROW = DEVICE_ROW + 16,
 };
 
-enum due_row {
-	DU_TIME = 0,  /* u64, time of the expiry check */
-	DU_TABLE = 8, /* u32, table of the row to check */
-	DU_KEY = 12,  /* 16 bytes, key of that row */
-	DUE_ROW = 28,
+enum expiry_row {
+	EXPIRY_TIME = 0,  /* u64, time of the expiry check */
+	EXPIRY_TABLE = 8, /* u32, table of the row to check */
+	EXPIRY_KEY = 12,  /* 16 bytes, key of that row */
+	EXPIRY_ROW = 28,
 };
 
 /* Compares in constant time. */
-static inline bool auth_same(const uint8_t *a, const uint8_t *b, size_t n)
+static inline bool auth_equal(const uint8_t *a, const uint8_t *b, size_t n)
 {
 	uint8_t d = 0;
 
@@ -85,35 +85,35 @@ static inline bool auth_is_zero(const uint8_t *a, size_t n)
 
 /* Takes n tokens from a bucket that holds `burst` and gains one every interval_ms (GCRA).
  * *full_ms is the time at which the bucket is full. Returns 0, or the wait in milliseconds. */
-uint64_t auth_permits(uint64_t *full_ms, uint64_t now_ms, uint64_t burst, uint64_t interval_ms,
-		      uint64_t n);
-static inline uint64_t auth_permit(uint64_t *full_ms, uint64_t now_ms, uint64_t burst,
-				   uint64_t interval_ms)
+uint64_t auth_bucket_take(uint64_t *full_ms, uint64_t now_ms, uint64_t burst, uint64_t interval_ms,
+			  uint64_t n);
+static inline uint64_t auth_bucket_take_one(uint64_t *full_ms, uint64_t now_ms, uint64_t burst,
+					    uint64_t interval_ms)
 {
-	return auth_permits(full_ms, now_ms, burst, interval_ms, 1);
+	return auth_bucket_take(full_ms, now_ms, burst, interval_ms, 1);
 }
 
 /* Handlers of the commands that run in a phone number's shard. They set r->status on failure. */
-void auth_code(struct machine *m, const struct auth *a, struct result *r);
-void auth_check(struct machine *m, const struct auth *a, struct result *r);
-void auth_claim(struct machine *m, const struct auth *a, struct result *r);
-void auth_release(struct machine *m, const struct auth *a, struct result *r);
-void auth_show(struct machine *m, const struct auth *a, struct result *r);
+void auth_apply_code(struct fsm *m, const struct auth_cmd *a, struct result *r);
+void auth_apply_check(struct fsm *m, const struct auth_cmd *a, struct result *r);
+void auth_apply_claim(struct fsm *m, const struct auth_cmd *a, struct result *r);
+void auth_apply_release(struct fsm *m, const struct auth_cmd *a, struct result *r);
+void auth_apply_set_discoverable(struct fsm *m, const struct auth_cmd *a, struct result *r);
 
 /* Adds a number to the discovery directory, or removes it. */
-void auth_find_put(struct machine *m, const uint8_t tag[16], const uint8_t masked_id[8]);
-void auth_find_del(struct machine *m, const uint8_t tag[16]);
+void auth_directory_add(struct fsm *m, const uint8_t tag[16], const uint8_t masked_id[8]);
+void auth_directory_remove(struct fsm *m, const uint8_t tag[16]);
 
 /* Executes AUTH_QUERY_BUCKET and returns its status. */
-int auth_find_ask(struct machine *m, const struct query *q, struct buf *out);
+int auth_directory_query(struct fsm *m, const struct query *q, struct buf *out);
 
 /* Handlers of the commands that run in a link request's shard. They set r->status on failure. */
-void auth_offer(struct machine *m, const struct auth *a, struct result *r);
-void auth_take(struct machine *m, const struct auth *a, struct result *r);
-void auth_seal(struct machine *m, const struct auth *a, struct result *r);
+void auth_apply_link_request(struct fsm *m, const struct auth_cmd *a, struct result *r);
+void auth_apply_link_claim(struct fsm *m, const struct auth_cmd *a, struct result *r);
+void auth_apply_link_respond(struct fsm *m, const struct auth_cmd *a, struct result *r);
 
 /* Queues a new verification or link request row for an expiry check at time_ms. Each call also
  * processes up to two due entries, so expired rows are deleted without a timer. */
-void auth_due(struct machine *m, uint32_t table, const uint8_t key[16], uint64_t time_ms);
+void auth_schedule_expiry(struct fsm *m, uint32_t table, const uint8_t key[16], uint64_t time_ms);
 
 #endif

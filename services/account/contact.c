@@ -2,7 +2,7 @@
 #include "services/account/contact.h"
 #include "base/cursor.h"
 
-void contact_encode(struct buf *out, const struct contact *c)
+void contact_encode(struct buf *out, const struct contact_cmd *c)
 {
 	buf_u8(out, (uint8_t)c->op);
 	buf_varint(out, c->epoch);
@@ -14,7 +14,7 @@ void contact_encode(struct buf *out, const struct contact *c)
 	buf_lv(out, c->bytes, c->bytes_len);
 }
 
-bool contact_decode(struct contact *c, const uint8_t *p, size_t n)
+bool contact_decode(struct contact_cmd *c, const uint8_t *p, size_t n)
 {
 	struct cursor in = cursor_of(p, n);
 	uint64_t epoch, flags;
@@ -32,11 +32,11 @@ bool contact_decode(struct contact *c, const uint8_t *p, size_t n)
 	c->bytes_len = (uint32_t)len;
 	c->epoch = (uint32_t)epoch;
 	c->flags = (uint32_t)flags;
-	return cursor_done(&in) && c->op >= CONTACT_MET && c->op < CONTACT_OPS &&
+	return cursor_done(&in) && c->op >= CONTACT_AUTO_ACCEPT && c->op < CONTACT_OPS &&
 	       epoch <= UINT32_MAX && flags <= SETTINGS_ALL;
 }
 
-bool contact_adds(const uint8_t *p, size_t n)
+bool contact_needs_space(const uint8_t *p, size_t n)
 {
 	return n && (p[0] == CONTACT_PROFILE || p[0] == CONTACT_PART);
 }

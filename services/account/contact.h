@@ -32,17 +32,17 @@
 #define CONTACT_BLOCKED 2u
 
 enum contact_setting {
-	SETTING_NO_RECEIPTS = 1, /* receipts are neither sent nor delivered */
-	SETTING_HIDDEN = 2,	 /* presence is neither shared nor received */
-	SETTING_OPEN = 4,	 /* messages from non-contacts are not marked as requests */
-	SETTING_UNFOUND = 8,	 /* the account is hidden from phone number discovery */
+	SETTING_NO_RECEIPTS = 1,    /* receipts are neither sent nor delivered */
+	SETTING_HIDE_PRESENCE = 2,  /* presence is neither shared nor received */
+	SETTING_OPEN = 4,	    /* messages from non-contacts are not marked as requests */
+	SETTING_UNDISCOVERABLE = 8, /* the account is hidden from phone number discovery */
 	SETTINGS_ALL = 15,
 };
 
 enum contact_op {
 	/* Accepts `other` because the account sends to it. Returns ST_NOT_FOUND without a
 	 * contact list. */
-	CONTACT_MET = 1,
+	CONTACT_AUTO_ACCEPT = 1,
 	CONTACT_SET = 2,      /* sets the `flags` of `other`; 0 removes the entry */
 	CONTACT_SETTINGS = 3, /* sets the settings to `flags` */
 	CONTACT_PROFILE = 4,  /* sets the profile to `bytes`; empty deletes it */
@@ -55,7 +55,7 @@ enum contact_op {
 	CONTACT_OPS = 9,
 };
 
-struct contact {
+struct contact_cmd {
 	enum contact_op op;
 	uint32_t epoch; /* the requesting device's epoch */
 	uint32_t flags;
@@ -69,25 +69,25 @@ struct contact {
 
 /* Appends the encoding of `c`, for use as cmd.bytes: op u8, epoch varint, flags varint, other
  * u64, expect varint, upload u64, n varint, length-prefixed bytes. */
-void contact_encode(struct buf *out, const struct contact *c);
+void contact_encode(struct buf *out, const struct contact_cmd *c);
 
 /* Decodes a command; `c` points into the input. Returns false if it is malformed. */
-bool contact_decode(struct contact *c, const uint8_t *p, size_t n);
+bool contact_decode(struct contact_cmd *c, const uint8_t *p, size_t n);
 
 /* Returns true if the encoded command uploads data, and must be rejected when the disks are
  * nearly full. */
-bool contact_adds(const uint8_t *p, size_t n);
+bool contact_needs_space(const uint8_t *p, size_t n);
 
 /* Kinds of QUERY_CONTACT. The kind is the first byte of query.key, and arguments follow it. The
  * comments give "arguments -> response"; responses are little-endian. */
-enum contact_ask {
-	CONTACT_ASK_ALL = 'c',	    /* version u64, n x (account u64, flags u32) */
-	CONTACT_ASK_SETTINGS = 's', /* version u64, flags u32 */
-	CONTACT_ASK_PROFILE = 'p',  /* requester BE64 -> version u64, profile */
+enum contact_query_kind {
+	CONTACT_QUERY_ALL = 'c',      /* version u64, n x (account u64, flags u32) */
+	CONTACT_QUERY_SETTINGS = 's', /* version u64, flags u32 */
+	CONTACT_QUERY_PROFILE = 'p',  /* requester BE64 -> version u64, profile */
 	/* Requester BE64 -> ST_NOT_FOUND if the requester may not add this account to a group. */
-	CONTACT_ASK_ADD = 'g',
-	CONTACT_ASK_STATE = 't',       /* part u8 -> version u64, total size u32, part */
-	CONTACT_ASK_INVITATIONS = 'i', /* n x (group u64, inviter u64), oldest first */
+	CONTACT_QUERY_ADD = 'g',
+	CONTACT_QUERY_STATE = 't',	 /* part u8 -> version u64, total size u32, part */
+	CONTACT_QUERY_INVITATIONS = 'i', /* n x (group u64, inviter u64), oldest first */
 };
 #define CONTACT_SIZE 12 /* bytes per contact, in responses and rows */
 #define INVITATION_SIZE 16

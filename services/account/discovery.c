@@ -9,7 +9,7 @@
  * single byte. An empty leaf has no row. */
 #include "services/account/auth_impl.h"
 
-#define ENTRY AUTH_ENTRY
+#define ENTRY AUTH_BUCKET_ENTRY_SIZE
 #define TREE_BITS_MAX 32
 
 struct trie_node {
@@ -34,10 +34,10 @@ static bool is_split(const struct trie_node *t)
 }
 
 /* Finds the bucket for `prefix`, or the inner node at depth max_bits. */
-static void find_bucket(struct machine *m, const uint8_t *prefix, unsigned max_bits,
+static void find_bucket(struct fsm *m, const uint8_t *prefix, unsigned max_bits,
 			struct trie_node *t)
 {
-	unsigned bits = AUTH_FIND_BITS;
+	unsigned bits = AUTH_PREFIX_BITS_MIN;
 
 	for (;; bits++) {
 		make_node_key(t->key, prefix, bits);
@@ -61,7 +61,7 @@ static uint32_t search_bucket(const struct trie_node *t, const uint8_t tag[16], 
 	return at;
 }
 
-static void split_bucket(struct machine *m, const struct trie_node *t)
+static void split_bucket(struct fsm *m, const struct trie_node *t)
 {
 	uint8_t entries[(AUTH_BUCKET_MAX + 1) * ENTRY], key[5], *row;
 	unsigned bits = t->key[0], half;
@@ -82,7 +82,7 @@ static void split_bucket(struct machine *m, const struct trie_node *t)
 	}
 }
 
-void auth_find_put(struct machine *m, const uint8_t tag[16], const uint8_t masked_id[8])
+void auth_directory_add(struct fsm *m, const uint8_t tag[16], const uint8_t masked_id[8])
 {
 	struct trie_node t;
 	uint32_t at;
@@ -107,7 +107,7 @@ void auth_find_put(struct machine *m, const uint8_t tag[16], const uint8_t maske
 	}
 }
 
-void auth_find_del(struct machine *m, const uint8_t tag[16])
+void auth_directory_remove(struct fsm *m, const uint8_t tag[16])
 {
 	struct trie_node t;
 	uint32_t at;
@@ -125,12 +125,12 @@ void auth_find_del(struct machine *m, const uint8_t tag[16])
 	row_put(m->store, T_DISCOVERY, t.key, sizeof t.key, t.len - ENTRY);
 }
 
-int auth_find_ask(struct machine *m, const struct query *q, struct buf *out)
+int auth_directory_query(struct fsm *m, const struct query *q, struct buf *out)
 {
 	struct trie_node t;
 	unsigned bits = q->key_len == 6 ? q->key[1] : 0;
 
-	if (bits < AUTH_FIND_BITS || bits > TREE_BITS_MAX)
+	if (bits < AUTH_PREFIX_BITS_MIN || bits > TREE_BITS_MAX)
 		return ST_BAD_REQUEST;
 	find_bucket(m, q->key + 2, bits, &t);
 	if (is_split(&t)) {

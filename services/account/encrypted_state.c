@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
 
-static uint8_t *get_account_keyed_row(struct machine *m, unsigned table, uint64_t account,
+static uint8_t *get_account_keyed_row(struct fsm *m, unsigned table, uint64_t account,
 				      uint32_t *len)
 {
 	uint64_t key = __builtin_bswap64(account);
@@ -14,7 +14,7 @@ static uint8_t *get_account_keyed_row(struct machine *m, unsigned table, uint64_
 
 /* ---- A profile row is a u64 version followed by the ciphertext. -------------------------- */
 
-static int store_profile(struct machine *m, uint64_t account, const struct contact *request,
+static int store_profile(struct fsm *m, uint64_t account, const struct contact_cmd *request,
 			 struct result *r)
 {
 	uint64_t key = __builtin_bswap64(account);
@@ -31,7 +31,7 @@ static int store_profile(struct machine *m, uint64_t account, const struct conta
 		r->dup = true;
 		return ST_OK;
 	}
-	if (!contact_expected(request, r->n, len > 8))
+	if (!contact_version_matches(request, r->n, len > 8))
 		return ST_IF_MATCH;
 	row = row_put(m->store, T_PROFILE, &key, 8, 8 + request->bytes_len);
 	put_u64(row, ++r->n);
@@ -41,7 +41,7 @@ static int store_profile(struct machine *m, uint64_t account, const struct conta
 	return ST_OK;
 }
 
-int machine_sealed_profile(struct machine *m, uint64_t account, struct buf *out)
+int encrypted_state_read_profile(struct fsm *m, uint64_t account, struct buf *out)
 {
 	uint32_t len;
 	const uint8_t *row = get_account_keyed_row(m, T_PROFILE, account, &len);
@@ -59,7 +59,7 @@ static void part_key(uint8_t key[10], uint64_t account, uint32_t slot, uint64_t 
 	key[9] = (uint8_t)part;
 }
 
-static uint8_t *part_row(struct machine *m, uint64_t account, uint32_t slot, uint64_t part,
+static uint8_t *part_row(struct fsm *m, uint64_t account, uint32_t slot, uint64_t part,
 			 uint32_t *len)
 {
 	uint8_t key[10];
@@ -68,7 +68,7 @@ static uint8_t *part_row(struct machine *m, uint64_t account, uint32_t slot, uin
 	return row_get(m->store, T_STATE_PART, key, 10, len);
 }
 
-static void delete_parts(struct machine *m, uint64_t account, uint32_t slot, uint64_t from)
+static void delete_parts(struct fsm *m, uint64_t account, uint32_t slot, uint64_t from)
 {
 	uint8_t key[10];
 	uint32_t len;
@@ -81,7 +81,7 @@ static void delete_parts(struct machine *m, uint64_t account, uint32_t slot, uin
 	}
 }
 
-static int store_part(struct machine *m, uint64_t account, const struct contact *request)
+static int store_part(struct fsm *m, uint64_t account, const struct contact_cmd *request)
 {
 	uint64_t id = __builtin_bswap64(account);
 	uint8_t *row, key[10];
@@ -94,7 +94,7 @@ static int store_part(struct machine *m, uint64_t account, const struct contact 
 		row = row_put(m->store, T_STATE, &id, 8, STATE_ROW);
 	if (get_u64(row + SR_UPLOAD) == request->upload)
 		return ST_OK; /* a late retry of a committed upload */
-	slot = !get_u32(row + SR_PLACE);
+	slot = !get_u32(row + SR_SLOT);
 	if (get_u64(row + SR_NEXT) != request->upload) {
 		if (request->n)
 			return ST_CHANGED; /* another upload has started since */
@@ -111,7 +111,7 @@ static int store_part(struct machine *m, uint64_t account, const struct contact 
 
 /* Returns true if the slot holds every part of a state of this size, each with the right
  * length. */
-static bool parts_complete(struct machine *m, uint64_t account, uint32_t slot, uint64_t bytes)
+static bool parts_complete(struct fsm *m, uint64_t account, uint32_t slot, uint64_t bytes)
 {
 	uint64_t part;
 	uint32_t len;
@@ -126,7 +126,7 @@ static bool parts_complete(struct machine *m, uint64_t account, uint32_t slot, u
 	return true;
 }
 
-static int commit_state(struct machine *m, uint64_t account, const struct contact *request,
+static int commit_state(struct fsm *m, uint64_t account, const struct contact_cmd *request,
 			struct result *r)
 {
 	uint64_t id = __builtin_bswap64(account);
@@ -144,9 +144,9 @@ static int commit_state(struct machine *m, uint64_t account, const struct contac
 		r->dup = true;
 		return ST_OK;
 	}
-	if (!contact_expected(request, r->n, get_u32(row + SR_BYTES)))
+	if (!contact_version_matches(request, r->n, get_u32(row + SR_BYTES)))
 		return ST_IF_MATCH;
-	slot = get_u32(row + SR_PLACE);
+	slot = get_u32(row + SR_SLOT);
 	if (request->n && get_u64(row + SR_NEXT) != request->upload)
 		return ST_CHANGED;
 	if (!parts_complete(m, account, !slot, request->n))
@@ -158,12 +158,12 @@ static int commit_state(struct machine *m, uint64_t account, const struct contac
 	put_u64(row + SR_UPLOAD, request->upload);
 	put_u64(row + SR_NEXT, 0);
 	put_u32(row + SR_BYTES, (uint32_t)request->n);
-	put_u32(row + SR_PLACE, !slot);
+	put_u32(row + SR_SLOT, !slot);
 	row_dirty(m->store, row);
 	return ST_OK;
 }
 
-int machine_sealed_state(struct machine *m, uint64_t account, uint8_t part, struct buf *out)
+int encrypted_state_read_part(struct fsm *m, uint64_t account, uint8_t part, struct buf *out)
 {
 	uint32_t len, bytes, slot;
 	const uint8_t *row = get_account_keyed_row(m, T_STATE, account, &len);
@@ -173,7 +173,7 @@ int machine_sealed_state(struct machine *m, uint64_t account, uint8_t part, stru
 		return ST_NOT_FOUND;
 	buf_u64(out, get_u64(row + SR_VERSION));
 	buf_u32(out, bytes);
-	slot = get_u32(row + SR_PLACE);
+	slot = get_u32(row + SR_SLOT);
 	row = part_row(m, account, slot, part, &len);
 	if (!row) /* the store is corrupt */
 		return ST_NOT_FOUND;
@@ -181,8 +181,8 @@ int machine_sealed_state(struct machine *m, uint64_t account, uint8_t part, stru
 	return ST_OK;
 }
 
-int machine_sealed_apply(struct machine *m, uint64_t account, const struct contact *request,
-			 struct result *r)
+int encrypted_state_apply(struct fsm *m, uint64_t account, const struct contact_cmd *request,
+			  struct result *r)
 {
 	switch ((int)request->op) {
 	case CONTACT_PROFILE:
@@ -195,7 +195,7 @@ int machine_sealed_apply(struct machine *m, uint64_t account, const struct conta
 
 /* The versions are incremented rather than reset, so that a delayed update fails its version
  * check. */
-void machine_sealed_drop(struct machine *m, uint64_t account)
+void encrypted_state_clear(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;

@@ -5,12 +5,12 @@
  * holds the queue that expires link requests and phone number verifications. */
 #include "services/account/auth_impl.h"
 
-static bool request_expired(const struct machine *m, const uint8_t *row)
+static bool request_expired(const struct fsm *m, const uint8_t *row)
 {
-	return machine_deadline(m, get_u64(row + AL_EXPIRES), AUTH_LINK_MS) <= m->time_ms;
+	return fsm_checked_deadline(m, get_u64(row + AL_EXPIRES), AUTH_LINK_MS) <= m->time_ms;
 }
 
-static bool row_expired(struct machine *m, uint32_t table, const uint8_t key[16])
+static bool row_expired(struct fsm *m, uint32_t table, const uint8_t key[16])
 {
 	uint32_t len;
 	const uint8_t *row = row_get(m->store, table, key, 16, &len);
@@ -18,27 +18,27 @@ static bool row_expired(struct machine *m, uint32_t table, const uint8_t key[16]
 
 	if (!row || table == T_LINK_REQUEST)
 		return !row || request_expired(m, row);
-	if (get_u64(row + V_TAT) > m->time_ms)
+	if (get_u64(row + V_FULL_MS) > m->time_ms)
 		return false;
 	for (i = 0; i < AUTH_SESSIONS; i++)
-		if (get_u64(row + V_SET + i * VERIFY_SLOT + VS_EXPIRES) > m->time_ms)
+		if (get_u64(row + V_SLOTS + i * VERIFY_SLOT + VS_EXPIRES) > m->time_ms)
 			return false;
 	return true;
 }
 
-static void put_expiry_entry(struct machine *m, uint64_t position, uint32_t table,
+static void put_expiry_entry(struct fsm *m, uint64_t position, uint32_t table,
 			     const uint8_t key[16], uint64_t time_ms)
 {
 	uint64_t k = __builtin_bswap64(position);
-	uint8_t *row = row_put(m->store, T_EXPIRY, &k, 8, DUE_ROW);
+	uint8_t *row = row_put(m->store, T_EXPIRY, &k, 8, EXPIRY_ROW);
 
-	put_u64(row + DU_TIME, time_ms);
-	put_u32(row + DU_TABLE, table);
-	memcpy(row + DU_KEY, key, 16);
+	put_u64(row + EXPIRY_TIME, time_ms);
+	put_u32(row + EXPIRY_TABLE, table);
+	memcpy(row + EXPIRY_KEY, key, 16);
 }
 
 /* A FIFO is sufficient: lifetimes are similar, so an entry is delayed by at most AUTH_CODE_MS. */
-void auth_due(struct machine *m, uint32_t table, const uint8_t key[16], uint64_t time_ms)
+void auth_schedule_expiry(struct fsm *m, uint32_t table, const uint8_t key[16], uint64_t time_ms)
 {
 	uint64_t zero = 0, first, end;
 	uint8_t *bounds, old[16];
@@ -54,10 +54,11 @@ void auth_due(struct machine *m, uint32_t table, const uint8_t key[16], uint64_t
 		uint8_t *row = row_get(m->store, T_EXPIRY, &k, 8, &len);
 
 		/* The row can be missing only if the store is corrupt. */
-		if (!row || machine_deadline(m, get_u64(row + DU_TIME), AUTH_CODE_MS) > m->time_ms)
+		if (!row ||
+		    fsm_checked_deadline(m, get_u64(row + EXPIRY_TIME), AUTH_CODE_MS) > m->time_ms)
 			break;
-		t = get_u32(row + DU_TABLE);
-		memcpy(old, row + DU_KEY, 16);
+		t = get_u32(row + EXPIRY_TABLE);
+		memcpy(old, row + EXPIRY_KEY, 16);
 		row_del(m->store, T_EXPIRY, &k, 8);
 		first++;
 		if (row_expired(m, t, old))
@@ -71,37 +72,37 @@ void auth_due(struct machine *m, uint32_t table, const uint8_t key[16], uint64_t
 	row_dirty(m->store, bounds);
 }
 
-static uint8_t *get_live_request(struct machine *m, const struct auth *a, uint32_t *len)
+static uint8_t *get_live_request(struct fsm *m, const struct auth_cmd *a, uint32_t *len)
 {
 	uint8_t *row = row_get(m->store, T_LINK_REQUEST, a->id, 16, len);
 
 	return row && !request_expired(m, row) ? row : NULL;
 }
 
-void auth_offer(struct machine *m, const struct auth *a, struct result *r)
+void auth_apply_link_request(struct fsm *m, const struct auth_cmd *a, struct result *r)
 {
 	uint32_t len;
 	uint8_t *row = row_get(m->store, T_LINK_REQUEST, a->id, 16, &len);
 
-	if (!a->bytes_len || a->bytes_len > AUTH_OFFER_MAX) {
+	if (!a->bytes_len || a->bytes_len > AUTH_LINK_REQUEST_MAX) {
 		r->status = ST_BAD_REQUEST;
 	} else if (row) {
 		/* IDs are random, so this is either a retry or an attempt to overwrite the
 		 * request. */
-		if (get_u32(row + AL_OFFER) != a->bytes_len ||
-		    memcmp(row + AUTH_OFFER_ANSWER, a->bytes, a->bytes_len))
+		if (get_u32(row + AL_REQUEST_LEN) != a->bytes_len ||
+		    memcmp(row + AUTH_LINK_HEADER_SIZE, a->bytes, a->bytes_len))
 			r->status = ST_EXISTS;
 	} else {
-		auth_due(m, T_LINK_REQUEST, a->id, m->time_ms + AUTH_LINK_MS);
+		auth_schedule_expiry(m, T_LINK_REQUEST, a->id, m->time_ms + AUTH_LINK_MS);
 		row = row_put(m->store, T_LINK_REQUEST, a->id, 16,
-			      AUTH_OFFER_ANSWER + a->bytes_len);
+			      AUTH_LINK_HEADER_SIZE + a->bytes_len);
 		put_u64(row + AL_EXPIRES, m->time_ms + AUTH_LINK_MS);
-		put_u32(row + AL_OFFER, a->bytes_len);
-		memcpy(row + AUTH_OFFER_ANSWER, a->bytes, a->bytes_len);
+		put_u32(row + AL_REQUEST_LEN, a->bytes_len);
+		memcpy(row + AUTH_LINK_HEADER_SIZE, a->bytes, a->bytes_len);
 	}
 }
 
-void auth_take(struct machine *m, const struct auth *a, struct result *r)
+void auth_apply_link_claim(struct fsm *m, const struct auth_cmd *a, struct result *r)
 {
 	uint32_t len;
 	uint8_t *row = get_live_request(m, a, &len);
@@ -113,10 +114,10 @@ void auth_take(struct machine *m, const struct auth *a, struct result *r)
 	}
 	put_u64(row + AL_ACCOUNT, a->n);
 	row_dirty(m->store, row);
-	machine_reply(m, r, row + AUTH_OFFER_ANSWER, get_u32(row + AL_OFFER));
+	service_reply(m, r, row + AUTH_LINK_HEADER_SIZE, get_u32(row + AL_REQUEST_LEN));
 }
 
-void auth_seal(struct machine *m, const struct auth *a, struct result *r)
+void auth_apply_link_respond(struct fsm *m, const struct auth_cmd *a, struct result *r)
 {
 	uint32_t len, response_offset;
 	uint8_t *row = get_live_request(m, a, &len);
@@ -125,7 +126,7 @@ void auth_seal(struct machine *m, const struct auth *a, struct result *r)
 		r->status = ST_NOT_FOUND;
 		return;
 	}
-	response_offset = AUTH_OFFER_ANSWER + get_u32(row + AL_OFFER);
+	response_offset = AUTH_LINK_HEADER_SIZE + get_u32(row + AL_REQUEST_LEN);
 	if (len > response_offset) {
 		if (len - response_offset != a->bytes_len ||
 		    memcmp(row + response_offset, a->bytes, a->bytes_len))

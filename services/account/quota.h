@@ -63,7 +63,7 @@ struct fsm_settings quota_to_settings(struct quota_config config);
 bool quota_settings_valid(const struct fsm_settings *settings);
 
 /* Returns the limits of the batch being applied. */
-static inline struct quota_config quota_of_batch(const struct machine *m)
+static inline struct quota_config quota_of_batch(const struct fsm *m)
 {
 	const uint64_t *v = m->settings.value;
 

@@ -26,7 +26,7 @@ enum storage_row { STORAGE_USED = 0, STORAGE_DRAINED_MS = 8, STORAGE_ROW = 16 };
 enum bucket_entry { BUCKET_SENDER = 0, BUCKET_FULL_MS = 8, BUCKET_SIZE = 16 };
 
 /* Returns the account's row, drained up to the batch time, or NULL. */
-static uint8_t *drained_storage_row(struct machine *m, uint64_t account)
+static uint8_t *drained_storage_row(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account), since_ms, steps, used, drained;
 	uint32_t len;
@@ -49,7 +49,7 @@ static uint8_t *drained_storage_row(struct machine *m, uint64_t account)
 	return row;
 }
 
-bool storage_quota_exhausted(struct machine *m, uint64_t account, bool reserve)
+bool storage_quota_exhausted(struct fsm *m, uint64_t account, bool reserve)
 {
 	uint64_t limit = quota_of_batch(m).storage_bytes;
 	const uint8_t *row = limit ? drained_storage_row(m, account) : NULL;
@@ -57,7 +57,7 @@ bool storage_quota_exhausted(struct machine *m, uint64_t account, bool reserve)
 	return row && get_u64(row + STORAGE_USED) >= limit + (reserve ? limit / 16 : 0);
 }
 
-void storage_quota_charge(struct machine *m, uint64_t account, uint32_t bytes)
+void storage_quota_charge(struct fsm *m, uint64_t account, uint32_t bytes)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint8_t *row;
@@ -73,13 +73,13 @@ void storage_quota_charge(struct machine *m, uint64_t account, uint32_t bytes)
 	row_dirty(m->store, row);
 }
 
-void storage_quota_charge_permanent(struct machine *m, uint64_t account, uint32_t bytes)
+void storage_quota_charge_permanent(struct fsm *m, uint64_t account, uint32_t bytes)
 {
 	storage_quota_charge(m, account, PERMANENT_WEIGHT * (bytes + QUOTA_RECORD_OVERHEAD));
 }
 
 /* Returns the sender's bucket, in a row that is marked dirty. A new bucket is full. */
-static uint8_t *find_bucket(struct machine *m, const uint8_t key[9], uint64_t sender)
+static uint8_t *find_bucket(struct fsm *m, const uint8_t key[9], uint64_t sender)
 {
 	uint32_t len = 0, at;
 	uint8_t *row = row_get(m->store, T_SEND_LIMIT, key, 9, &len), *slot = row;
@@ -100,8 +100,8 @@ static uint8_t *find_bucket(struct machine *m, const uint8_t key[9], uint64_t se
 	return slot;
 }
 
-uint64_t send_limit_take(struct machine *m, enum send_limit limit, uint64_t recipient,
-			 uint64_t sender, uint32_t bytes)
+uint64_t send_limit_take(struct fsm *m, enum send_limit limit, uint64_t recipient, uint64_t sender,
+			 uint32_t bytes)
 {
 	struct quota_rate rate = limit == SEND_LIMIT_CONTACT ? quota_of_batch(m).sends :
 							       quota_of_batch(m).non_contact;
@@ -118,7 +118,7 @@ uint64_t send_limit_take(struct machine *m, enum send_limit limit, uint64_t reci
 	quota_row_key(key, recipient, limit);
 	bucket = find_bucket(m, key, sender);
 	empty_ms = m->time_ms + (uint64_t)rate.burst * rate.interval_ms;
-	full_ms = machine_deadline(m, get_u64(bucket + BUCKET_FULL_MS), empty_ms - m->time_ms);
+	full_ms = fsm_checked_deadline(m, get_u64(bucket + BUCKET_FULL_MS), empty_ms - m->time_ms);
 	if (full_ms < m->time_ms)
 		full_ms = m->time_ms;
 	if (full_ms > empty_ms) /* the clock or the settings changed */
@@ -128,7 +128,7 @@ uint64_t send_limit_take(struct machine *m, enum send_limit limit, uint64_t reci
 	return next_ms <= empty_ms ? 0 : next_ms - empty_ms;
 }
 
-static void delete_if_present(struct machine *m, unsigned table, const void *key, unsigned n)
+static void delete_if_present(struct fsm *m, unsigned table, const void *key, unsigned n)
 {
 	uint32_t len;
 
@@ -136,7 +136,7 @@ static void delete_if_present(struct machine *m, unsigned table, const void *key
 		row_del(m->store, table, key, n);
 }
 
-void machine_quota_erased(struct machine *m, uint64_t account)
+void quota_erase_account(struct fsm *m, uint64_t account)
 {
 	uint8_t key[9];
 	unsigned kind;

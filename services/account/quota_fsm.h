@@ -23,21 +23,21 @@ static inline bool class_is_visible(unsigned cls)
 /* Returns true if `account` has used up its storage quota in this shard. A write that only
  * completes an earlier send (a cancellation or the sender's own copy) sets `reserve`, and may
  * exceed the quota by a sixteenth. */
-bool storage_quota_exhausted(struct machine *m, uint64_t account, bool reserve);
+bool storage_quota_exhausted(struct fsm *m, uint64_t account, bool reserve);
 
 /* Charges one record to the account's storage quota. */
-void storage_quota_charge(struct machine *m, uint64_t account, uint32_t bytes);
+void storage_quota_charge(struct fsm *m, uint64_t account, uint32_t bytes);
 
 /* Charges data that is kept in a row and never expires, at a higher rate. */
-void storage_quota_charge_permanent(struct machine *m, uint64_t account, uint32_t bytes);
+void storage_quota_charge_permanent(struct fsm *m, uint64_t account, uint32_t bytes);
 
 /* Takes the tokens for one record from the bucket of `sender` at `recipient`, which is an
  * account or a group. Returns 0, or the milliseconds until enough tokens exist. */
-uint64_t send_limit_take(struct machine *m, enum send_limit limit, uint64_t recipient,
-			 uint64_t sender, uint32_t bytes);
+uint64_t send_limit_take(struct fsm *m, enum send_limit limit, uint64_t recipient, uint64_t sender,
+			 uint32_t bytes);
 
 /* Deletes the quota, send limit, mailbox pool and invitation rows of an erased account. */
-void machine_quota_erased(struct machine *m, uint64_t account);
+void quota_erase_account(struct fsm *m, uint64_t account);
 
 /* ---- mailbox pools ---- */
 
@@ -56,11 +56,10 @@ static inline enum mailbox_pool non_contact_pool(unsigned cls)
 }
 
 /* Sets *full if the pool has reached its limit of records or bytes. The account must exist. */
-int mailbox_check(struct machine *m, uint64_t account, enum mailbox_pool pool, bool *full,
+int mailbox_check(struct fsm *m, uint64_t account, enum mailbox_pool pool, bool *full,
 		  struct err *e);
 /* Counts the batch's next record in the pool, and returns the record's inbox number. */
-uint64_t mailbox_append(struct machine *m, uint64_t account, enum mailbox_pool pool,
-			uint32_t bytes);
+uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool, uint32_t bytes);
 
 /* Builds the 9-byte key of T_MAILBOX_POOL and T_SEND_LIMIT. */
 static inline void quota_row_key(uint8_t key[9], uint64_t id, unsigned kind)
@@ -85,11 +84,11 @@ struct group_delivery {
 /* Updates the member's groups and invitations, and decides whether the record is delivered.
  * Returns false to drop it. Otherwise *inviter is the account whose budget pays for the
  * record, or 0 if the member has accepted the group. */
-bool invitation_filter(struct machine *m, const struct group_delivery *d, uint64_t *inviter);
+bool invitation_filter(struct fsm *m, const struct group_delivery *d, uint64_t *inviter);
 /* Accepts or declines an invitation. Has no effect on an accepted group.
  * Returns ST_OK, or ST_NOT_FOUND if the group is neither pending nor accepted. */
-int invitation_resolve(struct machine *m, uint64_t account, uint64_t group, bool accept);
-/* Appends the pending invitations to `out` (CONTACT_ASK_INVITATIONS). Changes no row. */
-void invitation_list(struct machine *m, uint64_t account, struct buf *out);
+int invitation_resolve(struct fsm *m, uint64_t account, uint64_t group, bool accept);
+/* Appends the pending invitations to `out` (CONTACT_QUERY_INVITATIONS). Changes no row. */
+void invitation_list(struct fsm *m, uint64_t account, struct buf *out);
 
 #endif

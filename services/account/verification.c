@@ -5,8 +5,8 @@
 /* Upper bound on the burst size that a gateway may pass in AUTH_CODE. */
 #define CODES_MAX 1000
 
-uint64_t auth_permits(uint64_t *full_ms, uint64_t now_ms, uint64_t burst, uint64_t interval_ms,
-		      uint64_t n)
+uint64_t auth_bucket_take(uint64_t *full_ms, uint64_t now_ms, uint64_t burst, uint64_t interval_ms,
+			  uint64_t n)
 {
 	uint64_t at = *full_ms > now_ms ? *full_ms : now_ms, ahead = at - now_ms;
 
@@ -16,32 +16,32 @@ uint64_t auth_permits(uint64_t *full_ms, uint64_t now_ms, uint64_t burst, uint64
 	return 0;
 }
 
-static uint64_t slot_expiry_ms(const struct machine *m, const uint8_t *slot)
+static uint64_t slot_expiry_ms(const struct fsm *m, const uint8_t *slot)
 {
-	return machine_deadline(m, get_u64(slot + VS_EXPIRES), AUTH_CODE_MS);
+	return fsm_checked_deadline(m, get_u64(slot + VS_EXPIRES), AUTH_CODE_MS);
 }
 
-static uint8_t *find_slot(const struct machine *m, uint8_t *row, const uint8_t id[16])
+static uint8_t *find_slot(const struct fsm *m, uint8_t *row, const uint8_t id[16])
 {
 	unsigned i;
 
 	for (i = 0; row && i < AUTH_SESSIONS; i++) {
-		uint8_t *s = row + V_SET + i * VERIFY_SLOT;
+		uint8_t *s = row + V_SLOTS + i * VERIFY_SLOT;
 
-		if (slot_expiry_ms(m, s) > m->time_ms && auth_same(s + VS_ID, id, 16))
+		if (slot_expiry_ms(m, s) > m->time_ms && auth_equal(s + VS_ID, id, 16))
 			return s;
 	}
 	return NULL;
 }
 
 /* Returns the slot to reuse for a new verification: the one that expires first. */
-static uint8_t *oldest_slot(const struct machine *m, uint8_t *row)
+static uint8_t *oldest_slot(const struct fsm *m, uint8_t *row)
 {
-	uint8_t *first = row + V_SET;
+	uint8_t *first = row + V_SLOTS;
 	unsigned i;
 
 	for (i = 1; i < AUTH_SESSIONS; i++) {
-		uint8_t *s = row + V_SET + i * VERIFY_SLOT;
+		uint8_t *s = row + V_SLOTS + i * VERIFY_SLOT;
 
 		if (slot_expiry_ms(m, s) < slot_expiry_ms(m, first))
 			first = s;
@@ -49,14 +49,14 @@ static uint8_t *oldest_slot(const struct machine *m, uint8_t *row)
 	return first;
 }
 
-static uint8_t *get_verification_row(struct machine *m, const struct auth *a)
+static uint8_t *get_verification_row(struct fsm *m, const struct auth_cmd *a)
 {
 	uint32_t len;
 
 	return row_get(m->store, T_VERIFY, a->tag, 16, &len);
 }
 
-void auth_code(struct machine *m, const struct auth *a, struct result *r)
+void auth_apply_code(struct fsm *m, const struct auth_cmd *a, struct result *r)
 {
 	uint8_t *row = get_verification_row(m, a), *s;
 	uint64_t full_ms, wait;
@@ -66,20 +66,20 @@ void auth_code(struct machine *m, const struct auth *a, struct result *r)
 		return;
 	}
 	s = find_slot(m, row, a->id);
-	if (s && auth_same(s + VS_PROOF, a->proof, 32))
+	if (s && auth_equal(s + VS_PROOF, a->proof, 32))
 		return; /* a retry */
-	full_ms = row ? machine_deadline(m, get_u64(row + V_TAT), a->n * a->m) : 0;
-	wait = auth_permit(&full_ms, m->time_ms, a->n, a->m);
+	full_ms = row ? fsm_checked_deadline(m, get_u64(row + V_FULL_MS), a->n * a->m) : 0;
+	wait = auth_bucket_take_one(&full_ms, m->time_ms, a->n, a->m);
 	if (wait) {
 		r->status = ST_RATE;
 		r->n = wait;
 		return;
 	}
 	if (!row) {
-		auth_due(m, T_VERIFY, a->tag, m->time_ms + AUTH_CODE_MS);
+		auth_schedule_expiry(m, T_VERIFY, a->tag, m->time_ms + AUTH_CODE_MS);
 		row = row_put(m->store, T_VERIFY, a->tag, 16, VERIFY_ROW);
 	}
-	put_u64(row + V_TAT, full_ms);
+	put_u64(row + V_FULL_MS, full_ms);
 	if (!s)
 		s = oldest_slot(m, row);
 	memset(s, 0, VERIFY_SLOT);
@@ -90,7 +90,7 @@ void auth_code(struct machine *m, const struct auth *a, struct result *r)
 	row_dirty(m->store, row);
 }
 
-void auth_check(struct machine *m, const struct auth *a, struct result *r)
+void auth_apply_check(struct fsm *m, const struct auth_cmd *a, struct result *r)
 {
 	uint8_t *row = get_verification_row(m, a);
 	uint8_t *s = find_slot(m, row, a->id);
@@ -101,17 +101,17 @@ void auth_check(struct machine *m, const struct auth *a, struct result *r)
 		return;
 	}
 	tries = get_u32(s + VS_TRIES);
-	if (get_u32(s + VS_GOOD) && auth_same(s + VS_PROOF, a->proof, 32))
+	if (get_u32(s + VS_VERIFIED) && auth_equal(s + VS_PROOF, a->proof, 32))
 		return;
 	r->status = ST_WRONG_CODE;
 	r->n = tries;
-	if (!tries || get_u64(s + VS_TRY) == a->n)
+	if (!tries || get_u64(s + VS_ATTEMPT_ID) == a->n)
 		return; /* a retry does not cost another attempt */
-	put_u64(s + VS_TRY, a->n);
+	put_u64(s + VS_ATTEMPT_ID, a->n);
 	put_u32(s + VS_TRIES, tries - 1);
 	r->n = tries - 1;
-	if (!get_u32(s + VS_GOOD) && auth_same(s + VS_PROOF, a->proof, 32)) {
-		put_u32(s + VS_GOOD, 1);
+	if (!get_u32(s + VS_VERIFIED) && auth_equal(s + VS_PROOF, a->proof, 32)) {
+		put_u32(s + VS_VERIFIED, 1);
 		put_u64(s + VS_EXPIRES, m->time_ms + AUTH_CODE_MS);
 		r->status = ST_OK;
 		r->n = 0;
@@ -119,22 +119,22 @@ void auth_check(struct machine *m, const struct auth *a, struct result *r)
 	row_dirty(m->store, row);
 }
 
-static void add_to_directory(struct machine *m, const uint8_t tag[16], const uint8_t *number)
+static void add_to_directory(struct fsm *m, const uint8_t tag[16], const uint8_t *number)
 {
 	uint8_t masked_id[8];
 
-	put_u64(masked_id, get_u64(number + NR_ACCOUNT) ^ get_u64(number + NR_COVER));
-	auth_find_put(m, tag, masked_id);
+	put_u64(masked_id, get_u64(number + NR_ACCOUNT) ^ get_u64(number + NR_MASK));
+	auth_directory_add(m, tag, masked_id);
 }
 
-void auth_claim(struct machine *m, const struct auth *a, struct result *r)
+void auth_apply_claim(struct fsm *m, const struct auth_cmd *a, struct result *r)
 {
 	uint8_t *row = get_verification_row(m, a), *s, *number;
 	uint64_t account, gen;
 	uint32_t len;
 
 	s = find_slot(m, row, a->id);
-	if (!s || !get_u32(s + VS_GOOD) || !a->n) {
+	if (!s || !get_u32(s + VS_VERIFIED) || !a->n) {
 		r->status = !a->n ? ST_BAD_REQUEST : s ? ST_NOT_VERIFIED : ST_NOT_FOUND;
 		return;
 	}
@@ -146,7 +146,7 @@ void auth_claim(struct machine *m, const struct auth *a, struct result *r)
 		if (!number) {
 			number = row_put(m->store, T_NUMBER, a->tag, 16, NUMBER_ROW);
 			put_u64(number + NR_ACCOUNT, a->n);
-			memcpy(number + NR_COVER, a->cover, 8);
+			memcpy(number + NR_MASK, a->mask, 8);
 			if (!a->m)
 				add_to_directory(m, a->tag, number);
 			number = row_get(m->store, T_NUMBER, a->tag, 16, &len);
@@ -165,7 +165,7 @@ void auth_claim(struct machine *m, const struct auth *a, struct result *r)
 	r->stamp = gen;
 }
 
-void auth_release(struct machine *m, const struct auth *a, struct result *r)
+void auth_apply_release(struct fsm *m, const struct auth_cmd *a, struct result *r)
 {
 	uint32_t len;
 	uint8_t *number = row_get(m->store, T_NUMBER, a->tag, 16, &len);
@@ -173,11 +173,11 @@ void auth_release(struct machine *m, const struct auth *a, struct result *r)
 	(void)r;
 	if (number && get_u64(number + NR_ACCOUNT) == a->n) {
 		row_del(m->store, T_NUMBER, a->tag, 16);
-		auth_find_del(m, a->tag);
+		auth_directory_remove(m, a->tag);
 	}
 }
 
-void auth_show(struct machine *m, const struct auth *a, struct result *r)
+void auth_apply_set_discoverable(struct fsm *m, const struct auth_cmd *a, struct result *r)
 {
 	uint32_t len;
 	uint8_t *number = row_get(m->store, T_NUMBER, a->tag, 16, &len);
@@ -187,5 +187,5 @@ void auth_show(struct machine *m, const struct auth *a, struct result *r)
 	else if (a->m)
 		add_to_directory(m, a->tag, number);
 	else
-		auth_find_del(m, a->tag);
+		auth_directory_remove(m, a->tag);
 }

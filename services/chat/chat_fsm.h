@@ -5,30 +5,29 @@
 #include "services/service.h"
 
 /* Returns true if records await fan-out. Their offsets are in [*committed, *end). */
-bool machine_fanout(struct machine *m, uint64_t *committed, uint64_t *end);
+bool chat_fanout_pending(struct fsm *m, uint64_t *committed, uint64_t *end);
 
 /* Lists the recipients of the group's record at `offset` in ascending order, and returns their
  * number. CHAT_LEAVES flags those for which it is the last record. `members` must hold 2 *
  * CHAT_MEMBERS_MAX entries. The list is complete only until fan-out passes `offset`. */
-unsigned machine_group_members(struct machine *m, uint64_t group, uint64_t offset,
-			       uint64_t *members);
+unsigned chat_group_recipients(struct fsm *m, uint64_t group, uint64_t offset, uint64_t *members);
 
 /* Lists the account's groups in ascending order, and returns their number (at most
  * CHAT_GROUPS_MAX). */
-unsigned machine_groups_of(struct machine *m, uint64_t account, uint64_t *groups);
+unsigned chat_account_groups(struct fsm *m, uint64_t account, uint64_t *groups);
 
 /* Returns the CONTACT_* flags (services/account/contact.h) that `account` has set for `other`.
  * Also returns the account's settings and its last-seen time, in Unix milliseconds or 0. */
-uint32_t machine_contact(struct machine *m, uint64_t account, uint64_t other, uint32_t *settings,
-			 uint64_t *seen_ms);
+uint32_t contact_lookup(struct fsm *m, uint64_t account, uint64_t other, uint32_t *settings,
+			uint64_t *seen_ms);
 
 /* Returns true if the device's dedupe set still maps `id` (seq << 1 | part) to `offset`. */
-bool machine_remembers(struct machine *m, uint64_t account, uint32_t device, uint64_t id,
-		       uint64_t offset);
+bool dedupe_contains(struct fsm *m, uint64_t account, uint32_t device, uint64_t id,
+		     uint64_t offset);
 
 /* Implements fsm_retention_ops.classify. A record is dead once it has expired or all devices
  * have acknowledged it, unless it awaits fan-out or its account is on audit hold. */
-enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f, uint64_t now_ms,
-				  uint64_t ttl_ms);
+enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summary *f,
+					 uint64_t now_ms, uint64_t ttl_ms);
 
 #endif

@@ -8,15 +8,15 @@
 #include "services/account/account_fsm.h"
 #include "services/chat/chat_fsm.h"
 
-enum dedupe_row { U_FLOOR = 0, U_COUNT = 8, U_SET = 16, DEDUPE_SLOT = 16 };
+enum dedupe_row { DEDUPE_FLOOR = 0, DEDUPE_COUNT = 8, DEDUPE_SLOTS = 16, DEDUPE_SLOT_SIZE = 16 };
 
-enum receipt_row {
+enum dedupe_result_row {
 	R_MID = 0,	/* 16 bytes, message ID */
 	R_LAMPORT = 16, /* u64, like the remaining fields */
 	R_STAMP = 24,
 	R_TIME = 32,
 	R_N = 40,
-	RECEIPT_ROW = 48,
+	DEDUPE_RESULT_ROW = 48,
 };
 
 enum group_row {
@@ -37,8 +37,8 @@ enum {
 };
 
 enum fanout_row {
-	F_MARK = 0, /* u64, all records before this offset have been copied */
-	F_END = 8,  /* u64, offset after the last record that needs copies */
+	FANOUT_COMMITTED = 0, /* u64, all records before this offset have been copied */
+	FANOUT_END = 8,	      /* u64, offset after the last record that needs copies */
 	FANOUT_ROW = 16,
 };
 
@@ -51,83 +51,83 @@ enum fanin_row {
 
 /* Identifies the inbox records of a previous owner of the account's phone number: they are
  * numbered up to *last_n and older than the returned Unix time, which is 0 if none exist. */
-uint64_t machine_auth_since(struct machine *m, uint64_t account, uint64_t *last_n);
+uint64_t auth_previous_owner_records(struct fsm *m, uint64_t account, uint64_t *last_n);
 
 /* Looks up `id` (seq << 1 | part) in a dedupe row, and returns the offset of its record. */
-bool machine_set_has(const uint8_t *row, uint64_t id, uint64_t *offset);
+bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset);
 /* Computes the Lamport timestamp of the next record. `seen` comes from the client; `origin`
  * is the timestamp that another shard gave the same message, or 0.
  * Returns ST_OK, or ST_CLOCK with r->n set to the milliseconds until the Lamport ceiling
  * reaches `seen` (0 if it never will). */
-int machine_stamp(struct machine *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
-		  struct result *r);
-
-/* Applies a send and stores its status in *st. group_epoch is NULL for a direct message. */
-int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *group_epoch,
-		 const uint8_t nonce[16], struct result *r, struct err *e, int *st);
-
-bool machine_group_is(struct machine *m, uint64_t group);
-
-/* Checks the sender's membership, role and group epoch, and returns the status. */
-int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t group_epoch,
+int chat_next_timestamp(struct fsm *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
 			struct result *r);
 
+/* Applies a send and stores its status in *st. group_epoch is NULL for a direct message. */
+int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *group_epoch,
+		    const uint8_t nonce[16], struct result *r, struct err *e, int *st);
+
+bool chat_group_exists(struct fsm *m, uint64_t group);
+
+/* Checks the sender's membership, role and group epoch, and returns the status. */
+int chat_group_check_send(struct fsm *m, const struct cmd_send *s, uint32_t group_epoch,
+			  struct result *r);
+
 /* Allocates the next sequence number of an existing group. */
-uint64_t machine_group_number(struct machine *m, uint64_t group);
+uint64_t chat_group_next_sequence(struct fsm *m, uint64_t group);
 /* Estimates the bytes of all copies of a record with a body of `body_len` bytes. */
-uint64_t machine_group_copy_bytes(struct machine *m, uint64_t group, size_t body_len);
+uint64_t chat_group_copy_bytes(struct fsm *m, uint64_t group, size_t body_len);
 
 /* Appends the group change that a CHAT_ACCOUNT_NOTICE reports about a member: its devices
  * changed, it was re-registered, or it was erased. Fails only if the group's row is corrupt. */
 struct chat_copy;
-int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
-		       const struct chat_copy *notice, const uint8_t nonce[16], struct err *e);
+int chat_group_apply_notice(struct fsm *m, uint64_t group, uint64_t account,
+			    const struct chat_copy *notice, const uint8_t nonce[16], struct err *e);
 
 /* Applies CHAT_COPY or CHAT_ACCOUNT_NOTICE. */
-int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
-		       struct err *e, int *st);
+int chat_apply_copy(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], struct err *e,
+		    int *st);
 
 /* Applies CHAT_FANOUT_OFFSET and returns the status. */
-int machine_apply_mark(struct machine *m, const struct cmd *c);
+int chat_apply_fanout_offset(struct fsm *m, const struct cmd *c);
 
 /* Schedules fan-out of the record at `offset`, which is in the current batch. */
-void machine_fanout_due(struct machine *m, uint64_t offset);
+void chat_schedule_fanout(struct fsm *m, uint64_t offset);
 
 /* Appends a record that notifies the account's groups of a new device list, or of its erasure
  * if list_epoch is 0. Returns the record, or NULL if the account is in no group. */
-struct record *machine_groups_tell(struct machine *m, uint64_t account, uint32_t list_epoch);
+struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list_epoch);
 
 #define CONTACT_REQUEST 2u /* message flag: the recipient has not accepted the sender or group */
 /* Returns true if `account` has blocked `other`. */
-bool machine_contact_blocks(struct machine *m, uint64_t account, uint64_t other);
+bool contact_is_blocked(struct fsm *m, uint64_t account, uint64_t other);
 
 /* Resets the accepted contacts, profile and state of an account after a registration. */
-void machine_contact_registered(struct machine *m, uint64_t account);
+void contact_reset_account(struct fsm *m, uint64_t account);
 
 /* Executes QUERY_ACCOUNT or QUERY_PAGE, with the contract of service_ops.query. */
-int inbox_query(struct machine *m, const struct query *q, struct result *r, struct buf *records,
+int inbox_query(struct fsm *m, const struct query *q, struct result *r, struct buf *records,
 		struct err *e);
 
 extern const struct fsm_retention_ops chat_retention;
 
 /* Applies RETAIN_HOLD or RETAIN_ERASE and returns the status. */
-int machine_apply_retain(struct machine *m, const struct cmd *c, const uint8_t nonce[16]);
+int chat_apply_retention(struct fsm *m, const struct cmd *c, const uint8_t nonce[16]);
 
 /* Returns the saved acknowledgement of a send whose record was trimmed, or NULL. */
-const uint8_t *machine_receipt(struct machine *m, uint64_t account, uint32_t device, uint64_t id);
-void machine_receipt_drop(struct machine *m, uint64_t account, uint32_t device, uint64_t id);
+const uint8_t *dedupe_result_find(struct fsm *m, uint64_t account, uint32_t device, uint64_t id);
+void dedupe_result_delete(struct fsm *m, uint64_t account, uint32_t device, uint64_t id);
 
 /* Raises the account's floor past trimmed records, so that they no longer fill its mailbox. */
-int machine_floor_by_trim(struct machine *m, uint64_t account, struct err *e);
+int account_skip_trimmed(struct fsm *m, uint64_t account, struct err *e);
 
 /* Appends a server event about `device` (or 0) to the inbox of an existing account. `kind`
  * becomes the record's headers. Both `kind` and `payload` must outlive the batch. */
-void machine_event(struct machine *m, uint64_t account, uint32_t device, const char *kind,
-		   const uint8_t nonce[16], const uint8_t *payload, uint32_t len);
+void chat_append_event(struct fsm *m, uint64_t account, uint32_t device, const char *kind,
+		       const uint8_t nonce[16], const uint8_t *payload, uint32_t len);
 
-uint32_t machine_list_epoch(struct machine *m, uint64_t account); /* 0 if there is no list */
+uint32_t device_list_epoch(struct fsm *m, uint64_t account); /* 0 if there is no list */
 /* Checks that a send carries keys for exactly the recipient's listed devices, and returns the
  * status. On a mismatch, the result's data is a struct keys_mismatch. */
-int machine_keys_admit(struct machine *m, const struct cmd_send *s, struct result *r);
+int device_list_check_send(struct fsm *m, const struct cmd_send *s, struct result *r);
 
 #endif

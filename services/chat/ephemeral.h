@@ -44,6 +44,6 @@ bool ephemeral_decode(struct ephemeral *signal, const uint8_t *data, size_t len)
 void ephemeral_send(struct shard_client *client, const struct ephemeral *signal);
 
 /* Reports whether a subscribed device is in the foreground. A new subscription is not. */
-void ephemeral_set_online(struct shard_client *client, struct node_sub *sub, bool online);
+void ephemeral_set_online(struct shard_client *client, struct shard_subscription *sub, bool online);
 
 #endif

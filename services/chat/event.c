@@ -3,11 +3,11 @@
 #include "base/crypto/hash.h"
 #include "services/chat/chat_impl.h"
 
-void machine_event(struct machine *m, uint64_t account, uint32_t device, const char *kind,
-		   const uint8_t nonce[16], const uint8_t *payload, uint32_t len)
+void chat_append_event(struct fsm *m, uint64_t account, uint32_t device, const char *kind,
+		       const uint8_t nonce[16], const uint8_t *payload, uint32_t len)
 {
 	struct record *rec = fsm_add_record(m, RECORD_DIRECTORY, nonce);
-	uint8_t *row = machine_account(m, account), id[SHA256_LEN];
+	uint8_t *row = account_get_row(m, account), id[SHA256_LEN];
 
 	AN(row);
 	put_u64(row + A_LAST_N, get_u64(row + A_LAST_N) + 1);

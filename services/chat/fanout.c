@@ -167,10 +167,10 @@ static void item_split(struct fanout_task *source, struct fanout_item *item,
 		       const uint64_t *members, unsigned n)
 {
 	const struct fanout *fanout = source->fanout;
-	uint32_t per_job = CHAT_RAW_MAX /
+	uint32_t per_job = CHAT_COPY_BYTES_MAX /
 			   (item->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
-	uint64_t sorted[CHAT_TOLD_MAX], mask = item->is_notice ? UINT64_MAX : ~CHAT_LEAVES;
-	uint16_t shard[CHAT_TOLD_MAX];
+	uint64_t sorted[CHAT_RECIPIENTS_MAX], mask = item->is_notice ? UINT64_MAX : ~CHAT_LEAVES;
+	uint16_t shard[CHAT_RECIPIENTS_MAX];
 	uint32_t first[SHARDS_MAX + 1] = { 0 }, next[SHARDS_MAX], i, k;
 
 	if (per_job > CHAT_MEMBERS_MAX)
@@ -193,15 +193,15 @@ static void item_split(struct fanout_task *source, struct fanout_item *item,
 
 static void item_new(struct fanout_task *source, const struct record *r)
 {
-	uint64_t members[CHAT_TOLD_MAX];
+	uint64_t members[CHAT_RECIPIENTS_MAX];
 	struct fanout_item *item = xcalloc(1, sizeof *item);
 	struct chat_copy *copy = &item->copy;
 	unsigned n = 0;
 
-	item->is_notice = !chat_is(r->key);
+	item->is_notice = !chat_is_group(r->key);
 	item->key = r->key;
 	chat_headers(item->headers, r->key);
-	if (!(r->flags & RECORD_STUB))
+	if (!(r->flags & RECORD_REDACTED))
 		buf_put(&item->body, r->payload, r->payload_len);
 	*copy = (struct chat_copy){ .source = source->task.shard,
 				    .offset = r->offset,
@@ -214,7 +214,7 @@ static void item_new(struct fanout_task *source, const struct record *r)
 				    .ttl = r->ttl,
 				    .cls = r->cls,
 				    .kind = r->kind,
-				    .list = (uint32_t)r->after,
+				    .list_epoch = (uint32_t)r->after,
 				    .headers = item->headers,
 				    .headers_len = CHAT_HEADERS,
 				    .body = item->body.data,
@@ -222,11 +222,11 @@ static void item_new(struct fanout_task *source, const struct record *r)
 	memcpy(copy->mid, r->mid, 16);
 	list_append(&source->items, &item->link);
 	if (!item->is_notice)
-		n = machine_group_members(source->task.fsm, r->key, r->offset, members);
+		n = chat_group_recipients(source->task.fsm, r->key, r->offset, members);
 	else if (r->msg_flags & CHAT_FLAG_ONE_GROUP)
 		members[n++] = get_u64(r->mid);
 	else
-		n = machine_groups_of(source->task.fsm, r->key, members);
+		n = chat_account_groups(source->task.fsm, r->key, members);
 	item_split(source, item, members, n);
 }
 
@@ -239,8 +239,8 @@ static bool has_room(struct consumer_task *task)
 
 static void on_record(struct consumer_task *task, const struct record *r)
 {
-	if (chat_is(r->key) ? r->n != 0 :
-			      r->kind == RECORD_DIRECTORY && r->msg_flags & CHAT_FLAG_LOST)
+	if (chat_is_group(r->key) ? r->n != 0 :
+				    r->kind == RECORD_DIRECTORY && r->msg_flags & CHAT_FLAG_NOTICE)
 		item_new(to_fanout_task(task), r);
 }
 
@@ -347,11 +347,11 @@ static void on_job_result(struct service_call *c, int status, const struct resul
 	mark_target_ready(source, target);
 }
 
-static struct chat_place job_position(const struct fanout_job *job)
+static struct chat_position job_position(const struct fanout_job *job)
 {
-	return (struct chat_place){ job->item->copy.offset,
-				    get_u64(job->members + 8 * (job->n_members - 1)) &
-					    (job->item->is_notice ? UINT64_MAX : ~CHAT_LEAVES) };
+	return (struct chat_position){ job->item->copy.offset,
+				       get_u64(job->members + 8 * (job->n_members - 1)) &
+					       (job->item->is_notice ? UINT64_MAX : ~CHAT_LEAVES) };
 }
 
 static void job_send(struct fanout_task *source, struct fanout_job *job,
@@ -361,11 +361,11 @@ static void job_send(struct fanout_task *source, struct fanout_job *job,
 	struct cmd cmd;
 
 	copy.epoch = shard_client_epoch(source->fanout->client);
-	copy.prev = previous ? job_position(previous) : (struct chat_place){ 0, 0 };
+	copy.prev = previous ? job_position(previous) : (struct chat_position){ 0, 0 };
 	copy.members = job->members;
 	copy.n_members = job->n_members;
 	if (job->item->is_notice)
-		chat_lost_cmd(&cmd, job->item->key, &copy, &source->fanout->scratch);
+		chat_notice_cmd(&cmd, job->item->key, &copy, &source->fanout->scratch);
 	else
 		chat_copy_cmd(&cmd, job->item->key, &copy, &source->fanout->scratch);
 	job->sent = true;
@@ -409,7 +409,7 @@ static bool commit_offset(struct fanout_task *source)
 	     source->delivered - source->committed < COMMIT_INTERVAL))
 		return false;
 	source->proposed = source->delivered;
-	chat_mark_cmd(&cmd, source->proposed, &source->fanout->scratch);
+	chat_fanout_offset_cmd(&cmd, source->proposed, &source->fanout->scratch);
 	cmd_encode(consumer_commit_buffer(&source->task), &cmd);
 	consumer_commit(&source->task);
 	return true;
@@ -442,11 +442,10 @@ static bool is_idle(struct consumer_task *task)
 	return list_empty(&source->items) && source->delivered == source->committed;
 }
 
-static bool has_work(struct consumer *consumer, struct machine *fsm,
-		     struct consumer_backlog *backlog)
+static bool has_work(struct consumer *consumer, struct fsm *fsm, struct consumer_backlog *backlog)
 {
 	(void)consumer;
-	return machine_fanout(fsm, &backlog->committed, &backlog->end);
+	return chat_fanout_pending(fsm, &backlog->committed, &backlog->end);
 }
 
 static bool retry_targets(struct consumer *consumer)

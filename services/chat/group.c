@@ -73,34 +73,34 @@ void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *copy, 
 	*c = make_command(group, 0, out);
 }
 
-void chat_lost_cmd(struct cmd *c, uint64_t account, const struct chat_copy *copy, struct buf *out)
+void chat_notice_cmd(struct cmd *c, uint64_t account, const struct chat_copy *copy, struct buf *out)
 {
 	buf_clear(out);
-	buf_u8(out, CHAT_LOST);
+	buf_u8(out, CHAT_ACCOUNT_NOTICE);
 	write_source(out, copy);
-	buf_varint(out, copy->list);
+	buf_varint(out, copy->list_epoch);
 	buf_lv(out, copy->members, 8 * (size_t)copy->n_members);
 	if (copy->flags & CHAT_FLAG_REREGISTERED)
 		buf_u8(out, 1);
 	*c = make_command(account, 0, out);
 }
 
-void chat_mark_cmd(struct cmd *c, uint64_t offset, struct buf *out)
+void chat_fanout_offset_cmd(struct cmd *c, uint64_t offset, struct buf *out)
 {
 	buf_clear(out);
-	buf_u8(out, CHAT_MARK);
+	buf_u8(out, CHAT_FANOUT_OFFSET);
 	buf_varint(out, offset);
-	*c = make_command(CHAT_ID, 0, out);
+	*c = make_command(CHAT_GROUP_BIT, 0, out);
 }
 
-void chat_query(struct query *q, enum chat_question kind, uint64_t group, uint64_t account)
+void chat_query(struct query *q, enum chat_query_kind kind, uint64_t group, uint64_t account)
 {
 	memset(q, 0, sizeof *q);
 	q->type = QUERY_GROUP;
 	q->account = group;
 	q->key[0] = (uint8_t)kind;
 	put_u64(q->key + 1, account);
-	q->key_len = CHAT_KEY;
+	q->key_len = CHAT_QUERY_KEY_LEN;
 }
 
 enum chat_op chat_op(const struct cmd *c)
@@ -143,8 +143,8 @@ bool chat_send_get(struct cmd_send *s, uint32_t *group_epoch, const struct cmd *
 	read_message_id(s->mid, &in);
 	s->body = cursor_lv(&in, BODY_MAX, &n);
 	s->body_len = (uint32_t)n;
-	return cursor_done(&in) && chat_is(s->to) && s->from && !chat_is(s->from) && s->device &&
-	       s->seq && s->after < s->seq && s->cls < 6;
+	return cursor_done(&in) && chat_is_group(s->to) && s->from && !chat_is_group(s->from) &&
+	       s->device && s->seq && s->after < s->seq && s->cls < 6;
 }
 
 bool chat_change_get(struct chat_change *ch, const struct cmd *c)
@@ -154,7 +154,7 @@ bool chat_change_get(struct chat_change *ch, const struct cmd *c)
 	ch->seen = cursor_varint_max(&in, LAMPORT_MAX);
 	ch->key = cursor_bytes(&in, 32);
 	ch->bytes = cursor_lv(&in, CMD_BYTES_MAX, &ch->len);
-	return cursor_done(&in) && chat_is(c->account) && c->device && ch->len;
+	return cursor_done(&in) && chat_is_group(c->account) && c->device && ch->len;
 }
 
 /* Strictly ascending IDs guarantee that no recipient appears twice. */
@@ -176,7 +176,7 @@ static bool members_ascending(const struct chat_copy *copy, uint64_t mask)
 bool chat_copy_get(struct chat_copy *copy, const struct cmd *c)
 {
 	struct cursor in = skip_op(c);
-	bool is_notice = chat_op(c) == CHAT_LOST;
+	bool is_notice = chat_op(c) == CHAT_ACCOUNT_NOTICE;
 	size_t n;
 
 	memset(copy, 0, sizeof *copy);
@@ -187,7 +187,7 @@ bool chat_copy_get(struct chat_copy *copy, const struct cmd *c)
 	copy->prev.offset = cursor_varint_max(&in, LAMPORT_MAX);
 	copy->prev.member = cursor_u64(&in);
 	if (is_notice) {
-		copy->list = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
+		copy->list_epoch = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
 	} else {
 		copy->sender = cursor_u64(&in);
 		copy->device = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
@@ -212,12 +212,12 @@ bool chat_copy_get(struct chat_copy *copy, const struct cmd *c)
 			return false;
 		copy->flags = CHAT_FLAG_REREGISTERED;
 	}
-	return cursor_done(&in) && chat_is(c->account) != is_notice &&
+	return cursor_done(&in) && chat_is_group(c->account) != is_notice &&
 	       members_ascending(copy, is_notice ? UINT64_MAX : ~CHAT_LEAVES) &&
 	       (is_notice || copy->n_members <= CHAT_MEMBERS_MAX);
 }
 
-bool chat_mark_get(uint64_t *offset, const struct cmd *c)
+bool chat_fanout_offset_get(uint64_t *offset, const struct cmd *c)
 {
 	struct cursor in = skip_op(c);
 
@@ -225,7 +225,7 @@ bool chat_mark_get(uint64_t *offset, const struct cmd *c)
 	return cursor_done(&in);
 }
 
-void chat_weight(const struct cmd *c, unsigned *records, uint32_t *bytes)
+void chat_copy_cost(const struct cmd *c, unsigned *records, uint32_t *bytes)
 {
 	struct chat_copy copy;
 
@@ -234,7 +234,7 @@ void chat_weight(const struct cmd *c, unsigned *records, uint32_t *bytes)
 	if (chat_op(c) == CHAT_COPY && chat_copy_get(&copy, c)) {
 		*records = copy.n_members;
 		*bytes = copy.n_members * (copy.headers_len + copy.body_len + CHAT_RECORD_OVERHEAD);
-	} else if (chat_op(c) == CHAT_LOST && chat_copy_get(&copy, c)) {
+	} else if (chat_op(c) == CHAT_ACCOUNT_NOTICE && chat_copy_get(&copy, c)) {
 		*records = copy.n_members;
 		*bytes = copy.n_members * CHAT_RECORD_OVERHEAD;
 	}

@@ -26,57 +26,57 @@
 #include "services/command.h"
 #include "consensus/shard/fsm.h"
 
-#define CHAT_ID (1ull << 63)	 /* set in group IDs, clear in account IDs */
-#define CHAT_LEAVES (1ull << 63) /* flags a member's last record in a COPY */
+#define CHAT_GROUP_BIT (1ull << 63) /* set in group IDs, clear in account IDs */
+#define CHAT_LEAVES (1ull << 63)    /* flags a member's last record in a COPY */
 #define CHAT_MEMBERS_MAX 1024
-#define CHAT_GROUPS_MAX 4096	      /* groups tracked per account */
-#define CHAT_IGNORED_MAX 256	      /* of those, groups whose records the account drops */
-#define CHAT_TOLD_MAX CHAT_GROUPS_MAX /* fan-out recipients of one record */
-#define CHAT_CLASS_EVENT 7	      /* message class of server events */
+#define CHAT_GROUPS_MAX 4096		    /* groups tracked per account */
+#define CHAT_IGNORED_MAX 256		    /* of those, groups whose records the account drops */
+#define CHAT_RECIPIENTS_MAX CHAT_GROUPS_MAX /* fan-out recipients of one record */
+#define CHAT_CLASS_EVENT 7		    /* message class of server events */
 /* Message flags that the state machine sets on copies (gateway/deliver.h). */
 #define CHAT_FLAG_OWN 1u
 #define CHAT_FLAG_POINTER 32u
 /* Marks a record that is in no inbox, and that fan-out turns into CHAT_ACCOUNT_NOTICE commands.
  * Its `after` field holds the device list epoch. */
-#define CHAT_FLAG_LOST (1u << 16)
+#define CHAT_FLAG_NOTICE (1u << 16)
 /* With CHAT_FLAG_NOTICE: the account was re-registered without its PIN. */
 #define CHAT_FLAG_REREGISTERED (1u << 20)
 /* With CHAT_FLAG_NOTICE: notify only the group whose ID is in the first 8 bytes of `mid`. */
 #define CHAT_FLAG_ONE_GROUP (1u << 21)
 /* Limit on the total size of the records that one COPY produces. */
-#define CHAT_RAW_MAX BATCH_EXTRA_BYTES_MAX
+#define CHAT_COPY_BYTES_MAX BATCH_EXTRA_BYTES_MAX
 #define CHAT_RECORD_OVERHEAD FSM_RECORD_OVERHEAD /* bytes per copy, besides its body */
 
 enum chat_op {
 	CHAT_SEND = 1,
 	CHAT_CHANGE = 2,
 	CHAT_COPY = 3,
-	CHAT_MARK = 4,
-	CHAT_LOST = 5,
+	CHAT_FANOUT_OFFSET = 4,
+	CHAT_ACCOUNT_NOTICE = 5,
 };
 
-static inline bool chat_is(uint64_t id)
+static inline bool chat_is_group(uint64_t id)
 {
-	return id & CHAT_ID;
+	return id & CHAT_GROUP_BIT;
 }
 
 /* A position in the ordered stream of copies from one shard to another. */
-struct chat_place {
+struct chat_position {
 	uint64_t offset, member; /* the source record, and its last recipient so far */
 };
-static inline bool chat_before(struct chat_place a, struct chat_place b)
+static inline bool chat_position_before(struct chat_position a, struct chat_position b)
 {
 	return a.offset < b.offset || (a.offset == b.offset && a.member < b.member);
 }
 
 struct chat_copy {
-	uint32_t source, epoch;	  /* source shard and cluster epoch */
-	uint64_t offset, lamport; /* of the source record */
-	struct chat_place prev;	  /* must be applied first; zeros if nothing is in flight */
+	uint32_t source, epoch;	   /* source shard and cluster epoch */
+	uint64_t offset, lamport;  /* of the source record */
+	struct chat_position prev; /* must be applied first; zeros if nothing is in flight */
 	uint64_t sender, seq, after;
 	uint32_t device, flags, ttl;
 	uint8_t cls, kind, mid[16];
-	uint32_t list; /* notices: the new device list epoch, or 0 if erased */
+	uint32_t list_epoch; /* notices: the new device list epoch, or 0 if erased */
 	/* Recipient IDs, u64 each, ascending when CHAT_LEAVES is ignored. For a notice, group
 	 * IDs. */
 	const uint8_t *members;
@@ -97,11 +97,12 @@ struct chat_change {
 void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device, const struct chat_change *ch,
 		     struct buf *out);
 void chat_copy_cmd(struct cmd *c, uint64_t group, const struct chat_copy *copy, struct buf *out);
-void chat_lost_cmd(struct cmd *c, uint64_t account, const struct chat_copy *copy, struct buf *out);
-void chat_mark_cmd(struct cmd *c, uint64_t offset, struct buf *out);
+void chat_notice_cmd(struct cmd *c, uint64_t account, const struct chat_copy *copy,
+		     struct buf *out);
+void chat_fanout_offset_cmd(struct cmd *c, uint64_t offset, struct buf *out);
 
 /* Kinds of QUERY_GROUP. All return ST_NOT_FOUND unless the requester is a member. */
-enum chat_question {
+enum chat_query_kind {
 	/* Returns the encoded state (base/proto/group_rules.h). Sets the result's epoch, n (the
 	 * number of records) and time_ms (the creation time). */
 	CHAT_STATE = 1,
@@ -110,9 +111,9 @@ enum chat_question {
 	/* Returns the record at offset query.from, to resolve a CHAT_FLAG_POINTER copy. */
 	CHAT_RECORD = 3,
 };
-#define CHAT_KEY 9
+#define CHAT_QUERY_KEY_LEN 9
 /* Initializes a query about `group` on behalf of `account`. */
-void chat_query(struct query *q, enum chat_question kind, uint64_t group, uint64_t account);
+void chat_query(struct query *q, enum chat_query_kind kind, uint64_t group, uint64_t account);
 
 enum chat_op chat_op(const struct cmd *c);
 
@@ -121,11 +122,11 @@ enum chat_op chat_op(const struct cmd *c);
 bool chat_send_get(struct cmd_send *s, uint32_t *group_epoch, const struct cmd *c);
 bool chat_change_get(struct chat_change *ch, const struct cmd *c);
 bool chat_copy_get(struct chat_copy *copy, const struct cmd *c); /* also decodes notices */
-bool chat_mark_get(uint64_t *offset, const struct cmd *c);
+bool chat_fanout_offset_get(uint64_t *offset, const struct cmd *c);
 
 /* Computes the number and total size of the records that a copy or notice produces. Both are 0
  * for other commands. */
-void chat_weight(const struct cmd *c, unsigned *records, uint32_t *bytes);
+void chat_copy_cost(const struct cmd *c, unsigned *records, uint32_t *bytes);
 
 /* The headers of a copy carry the group ID instead of per-device keys (gateway/deliver.h): the
  * bytes 0 and 255, then the group as u64. */

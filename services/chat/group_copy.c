@@ -7,51 +7,51 @@
 #include "services/account/quota_fsm.h"
 #include "services/events.h"
 
-static uint8_t *fanout_row(struct machine *m)
+static uint8_t *fanout_row(struct fsm *m)
 {
 	uint32_t len;
 
 	return row_get(m->store, T_FANOUT, "mark", 4, &len);
 }
 
-void machine_fanout_due(struct machine *m, uint64_t offset)
+void chat_schedule_fanout(struct fsm *m, uint64_t offset)
 {
 	uint8_t *row = fanout_row(m);
 
 	if (!row)
 		row = row_put(m->store, T_FANOUT, "mark", 4, FANOUT_ROW);
 	/* If nothing is pending, the consumer can skip ahead to this record. */
-	if (get_u64(row + F_MARK) == get_u64(row + F_END))
-		put_u64(row + F_MARK, offset);
-	put_u64(row + F_END, offset + 1);
+	if (get_u64(row + FANOUT_COMMITTED) == get_u64(row + FANOUT_END))
+		put_u64(row + FANOUT_COMMITTED, offset);
+	put_u64(row + FANOUT_END, offset + 1);
 	row_dirty(m->store, row);
 	m->events |= EVENT_FANOUT_DUE;
 }
 
-int machine_apply_mark(struct machine *m, const struct cmd *c)
+int chat_apply_fanout_offset(struct fsm *m, const struct cmd *c)
 {
 	uint8_t *row = fanout_row(m);
 	uint64_t offset;
 
-	if (!chat_mark_get(&offset, c) || !row || offset > get_u64(row + F_END))
+	if (!chat_fanout_offset_get(&offset, c) || !row || offset > get_u64(row + FANOUT_END))
 		return ST_BAD_REQUEST;
-	if (offset > get_u64(row + F_MARK)) {
-		put_u64(row + F_MARK, offset);
+	if (offset > get_u64(row + FANOUT_COMMITTED)) {
+		put_u64(row + FANOUT_COMMITTED, offset);
 		row_dirty(m->store, row);
 	}
 	return ST_OK;
 }
 
-bool machine_fanout(struct machine *m, uint64_t *committed, uint64_t *end)
+bool chat_fanout_pending(struct fsm *m, uint64_t *committed, uint64_t *end)
 {
 	const uint8_t *row = fanout_row(m);
 
-	*committed = row ? get_u64(row + F_MARK) : 0;
-	*end = row ? get_u64(row + F_END) : 0;
+	*committed = row ? get_u64(row + FANOUT_COMMITTED) : 0;
+	*end = row ? get_u64(row + FANOUT_END) : 0;
 	return *committed < *end;
 }
 
-struct record *machine_groups_tell(struct machine *m, uint64_t account, uint32_t list_epoch)
+struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list_epoch)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
@@ -62,40 +62,40 @@ struct record *machine_groups_tell(struct machine *m, uint64_t account, uint32_t
 	*rec = (struct record){
 		.kind = RECORD_DIRECTORY,
 		.cls = CHAT_CLASS_EVENT,
-		.msg_flags = CHAT_FLAG_LOST,
+		.msg_flags = CHAT_FLAG_NOTICE,
 		.offset = store_meta(m->store)->next_offset + m->n_recs,
 		.time_ms = m->time_ms,
-		.lamport = machine_clock(m) + 1,
+		.lamport = fsm_lamport(m) + 1,
 		.key = account,
 		.sender = account,
 		.after = list_epoch,
 	}; /* A record without a payload needs no nonce. */
 	m->n_recs++;
-	machine_fanout_due(m, rec->offset);
+	chat_schedule_fanout(m, rec->offset);
 	return rec;
 }
 
-unsigned machine_groups_of(struct machine *m, uint64_t account, uint64_t *groups)
+unsigned chat_account_groups(struct fsm *m, uint64_t account, uint64_t *groups)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len = 0, i;
 	const uint8_t *row = row_get(m->store, T_GROUPS_OF, &key, 8, &len);
 
 	for (i = 0; i < len / 8; i++)
-		groups[i] = get_u64(row + 8 * i) | CHAT_ID; /* ignored groups lack the bit */
+		groups[i] = get_u64(row + 8 * i) | CHAT_GROUP_BIT; /* ignored groups lack the bit */
 	return i;
 }
 
 /* Appends one member's copy. A full mailbox never blocks the group: the copy becomes a pointer
  * to the source record, or is dropped if the member has not accepted the group. */
-static int append_copy(struct machine *m, const struct group_delivery *d, const uint8_t nonce[16],
+static int append_copy(struct fsm *m, const struct group_delivery *d, const uint8_t nonce[16],
 		       struct err *e)
 {
 	const struct chat_copy *copy = d->copy;
 	enum send_limit limit = class_is_visible(copy->cls) ? SEND_LIMIT_INVITATION :
 							      SEND_LIMIT_INVITATION_QUIET;
 	uint64_t account = d->account, inviter;
-	uint64_t clock = machine_clock(m), n;
+	uint64_t clock = fsm_lamport(m), n;
 	enum mailbox_pool pool;
 	struct record *rec;
 	bool full;
@@ -115,7 +115,7 @@ static int append_copy(struct machine *m, const struct group_delivery *d, const 
 	rec = &m->recs[m->n_recs];
 	*rec = (struct record){
 		.kind = copy->kind,
-		.flags = RECORD_HAS_ORIGIN,
+		.flags = RECORD_HAS_SOURCE,
 		.cls = copy->cls,
 		.part = 1,
 		.msg_flags = copy->flags | (account == copy->sender ? CHAT_FLAG_OWN : 0) |
@@ -130,9 +130,9 @@ static int append_copy(struct machine *m, const struct group_delivery *d, const 
 		.device = copy->device,
 		.seq = copy->seq,
 		.after = copy->after,
-		.origin_shard = copy->source,
-		.origin_offset = copy->offset,
-		.origin_lamport = copy->lamport,
+		.source_shard = copy->source,
+		.source_offset = copy->offset,
+		.source_lamport = copy->lamport,
 		.headers = copy->headers,
 		.headers_len = copy->headers_len,
 		.payload = full ? NULL : copy->body,
@@ -150,20 +150,20 @@ static int append_copy(struct machine *m, const struct group_delivery *d, const 
  * After a restore or an unsafe recovery (decisions 0016 and 0019), the source reuses offsets
  * for different records. The position therefore restarts in each epoch, which can duplicate
  * copies but never drops one. */
-static bool get_high_water_mark(struct machine *m, const struct chat_copy *copy,
-				struct chat_place *applied)
+static bool get_high_water_mark(struct fsm *m, const struct chat_copy *copy,
+				struct chat_position *applied)
 {
 	uint32_t key = __builtin_bswap32(copy->source), len;
 	const uint8_t *row = row_get(m->store, T_FANIN, &key, 4, &len);
 
-	*applied = (struct chat_place){ 0, 0 };
+	*applied = (struct chat_position){ 0, 0 };
 	if (row && get_u64(row + FI_EPOCH) == copy->epoch)
-		*applied = (struct chat_place){ get_u64(row + FI_OFFSET),
-						get_u64(row + FI_MEMBER) };
+		*applied = (struct chat_position){ get_u64(row + FI_OFFSET),
+						   get_u64(row + FI_MEMBER) };
 	return !row || get_u64(row + FI_EPOCH) <= copy->epoch;
 }
 
-static void set_high_water_mark(struct machine *m, const struct chat_copy *copy, uint64_t member)
+static void set_high_water_mark(struct fsm *m, const struct chat_copy *copy, uint64_t member)
 {
 	uint32_t key = __builtin_bswap32(copy->source), len;
 	uint8_t *row = row_get(m->store, T_FANIN, &key, 4, &len);
@@ -176,10 +176,10 @@ static void set_high_water_mark(struct machine *m, const struct chat_copy *copy,
 	row_dirty(m->store, row);
 }
 
-int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
-		       struct err *e, int *st)
+int chat_apply_copy(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], struct err *e,
+		    int *st)
 {
-	struct chat_place applied, position = { 0, 0 };
+	struct chat_position applied, position = { 0, 0 };
 	struct chat_copy copy;
 	struct group_delivery d = { .group = c->account, .copy = &copy };
 	struct groupchange change;
@@ -190,10 +190,10 @@ int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t non
 	if (!chat_copy_get(&copy, c))
 		return 0;
 	*st = ST_COPY_GAP;
-	if (!get_high_water_mark(m, &copy, &applied) || chat_before(applied, copy.prev))
+	if (!get_high_water_mark(m, &copy, &applied) || chat_position_before(applied, copy.prev))
 		return 0;
 	*st = ST_OK;
-	if (m->n_recs + copy.n_members > MACHINE_RECORDS_MAX)
+	if (m->n_recs + copy.n_members > FSM_RECORDS_MAX)
 		return err_set(e, ERR_FORMAT,
 			       "cannot apply copies for %u members: the batch has too many records",
 			       copy.n_members);
@@ -204,18 +204,19 @@ int machine_apply_copy(struct machine *m, const struct cmd *c, const uint8_t non
 	for (i = 0; i < copy.n_members && !rv; i++) {
 		uint64_t recipient = get_u64(copy.members + 8 * i);
 
-		position.member = chat_op(c) == CHAT_LOST ? recipient : recipient & ~CHAT_LEAVES;
-		if (!chat_before(applied, position)) /* a duplicate */
+		position.member = chat_op(c) == CHAT_ACCOUNT_NOTICE ? recipient :
+								      recipient & ~CHAT_LEAVES;
+		if (!chat_position_before(applied, position)) /* a duplicate */
 			continue;
-		if (chat_op(c) == CHAT_LOST) {
-			rv = machine_group_lost(m, recipient, c->account, &copy, nonce, e);
+		if (chat_op(c) == CHAT_ACCOUNT_NOTICE) {
+			rv = chat_group_apply_notice(m, recipient, c->account, &copy, nonce, e);
 			continue;
 		}
 		d.account = position.member;
 		d.leaves = recipient & CHAT_LEAVES;
 		rv = append_copy(m, &d, nonce, e);
 	}
-	if (!rv && chat_before(applied, position))
+	if (!rv && chat_position_before(applied, position))
 		set_high_water_mark(m, &copy, position.member);
 	return rv;
 }

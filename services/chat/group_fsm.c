@@ -7,7 +7,7 @@
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
 
-static uint8_t *group_row(struct machine *m, uint64_t group)
+static uint8_t *group_row(struct fsm *m, uint64_t group)
 {
 	uint64_t key = __builtin_bswap64(group);
 	uint32_t len;
@@ -15,7 +15,7 @@ static uint8_t *group_row(struct machine *m, uint64_t group)
 	return row_get(m->store, T_GROUP, &key, 8, &len);
 }
 
-static uint8_t *members_row(struct machine *m, uint64_t group, uint32_t *n)
+static uint8_t *members_row(struct fsm *m, uint64_t group, uint32_t *n)
 {
 	uint64_t key = __builtin_bswap64(group);
 	uint32_t len = 0;
@@ -42,7 +42,7 @@ static uint32_t search_members(const uint8_t *row, uint32_t n, uint64_t account)
 }
 
 /* Returns the account's role, or 0 if it is not a member. */
-static unsigned member_role(struct machine *m, uint64_t group, uint64_t account)
+static unsigned member_role(struct fsm *m, uint64_t group, uint64_t account)
 {
 	uint32_t n, i;
 	const uint8_t *row = members_row(m, group, &n);
@@ -58,13 +58,13 @@ static unsigned member_role(struct machine *m, uint64_t group, uint64_t account)
 	return 0;
 }
 
-bool machine_group_is(struct machine *m, uint64_t group)
+bool chat_group_exists(struct fsm *m, uint64_t group)
 {
 	return group_row(m, group) != NULL;
 }
 
-int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t group_epoch,
-			struct result *r)
+int chat_group_check_send(struct fsm *m, const struct cmd_send *s, uint32_t group_epoch,
+			  struct result *r)
 {
 	unsigned role = member_role(m, s->to, s->from);
 	const uint8_t *row;
@@ -76,7 +76,7 @@ int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t gr
 		store_report_missing_row(m->store, T_GROUP);
 		return ST_NOT_MEMBER; /* the batch fails, and the replica is repaired */
 	}
-	if (s->cls == 1 && role < GROUP_ADMIN && get_u32(row + G_RULES) & GROUPRULES_SEND)
+	if (s->cls == 1 && role < GROUP_ROLE_ADMIN && get_u32(row + G_RULES) & GROUPRULES_SEND)
 		return ST_ROLE;
 	if (group_epoch != get_u32(row + G_EPOCH)) {
 		r->epoch = get_u32(row + G_EPOCH);
@@ -85,7 +85,7 @@ int machine_group_admit(struct machine *m, const struct cmd_send *s, uint32_t gr
 	return ST_OK;
 }
 
-uint64_t machine_group_number(struct machine *m, uint64_t group)
+uint64_t chat_group_next_sequence(struct fsm *m, uint64_t group)
 {
 	uint8_t *row = group_row(m, group);
 	uint64_t n = get_u64(row + G_LAST_N) + 1;
@@ -95,7 +95,7 @@ uint64_t machine_group_number(struct machine *m, uint64_t group)
 	return n;
 }
 
-uint64_t machine_group_copy_bytes(struct machine *m, uint64_t group, size_t body_len)
+uint64_t chat_group_copy_bytes(struct fsm *m, uint64_t group, size_t body_len)
 {
 	uint32_t n;
 
@@ -103,8 +103,7 @@ uint64_t machine_group_copy_bytes(struct machine *m, uint64_t group, size_t body
 	return n * (body_len + CHAT_RECORD_OVERHEAD);
 }
 
-unsigned machine_group_members(struct machine *m, uint64_t group, uint64_t offset,
-			       uint64_t *members)
+unsigned chat_group_recipients(struct fsm *m, uint64_t group, uint64_t offset, uint64_t *members)
 {
 	uint32_t n, i;
 	const uint8_t *row = members_row(m, group, &n);
@@ -125,11 +124,11 @@ unsigned machine_group_members(struct machine *m, uint64_t group, uint64_t offse
 }
 
 /* Returns the offset before which all records have been copied to their recipients. */
-static uint64_t fanout_completed_offset(struct machine *m)
+static uint64_t fanout_completed_offset(struct fsm *m)
 {
 	uint64_t committed, end;
 
-	return machine_fanout(m, &committed, &end) ? committed : UINT64_MAX;
+	return chat_fanout_pending(m, &committed, &end) ? committed : UINT64_MAX;
 }
 
 static void write_member(struct buf *b, uint64_t account, uint64_t since, uint64_t until)
@@ -142,7 +141,7 @@ static void write_member(struct buf *b, uint64_t account, uint64_t since, uint64
 /* Makes the members of `s` effective from the record at `offset`, which is the last one that
  * departing members receive. Their entries stay until fan-out has passed it. Returns false if
  * there are too many such entries. */
-static bool update_members(struct machine *m, const struct groupstate *s, uint64_t offset)
+static bool update_members(struct fsm *m, const struct groupstate *s, uint64_t offset)
 {
 	uint64_t key = __builtin_bswap64(s->group), done = fanout_completed_offset(m);
 	struct buf b = BUF_INIT;
@@ -157,7 +156,7 @@ static bool update_members(struct machine *m, const struct groupstate *s, uint64
 		uint64_t since, until;
 
 		if (!p || (k < s->n && s->members[k] < account)) { /* a new member */
-			write_member(&b, s->members[k], offset << 8 | s->standing[k], 0);
+			write_member(&b, s->members[k], offset << 8 | s->roles[k], 0);
 			k++;
 			continue;
 		}
@@ -168,7 +167,7 @@ static bool update_members(struct machine *m, const struct groupstate *s, uint64
 			if (until > done)
 				write_member(&b, account, since, until);
 		} else if (k < s->n && s->members[k] == account) {
-			write_member(&b, account, (since & ~0xffull) | s->standing[k], 0);
+			write_member(&b, account, (since & ~0xffull) | s->roles[k], 0);
 			k++;
 		} else {
 			write_member(&b, account, since, offset + 1);
@@ -194,8 +193,7 @@ static unsigned change_key(uint8_t key[12], uint64_t group, uint32_t group_epoch
 	return 12;
 }
 
-static const uint8_t *change_row(struct machine *m, uint64_t group, uint32_t group_epoch,
-				 uint32_t *len)
+static const uint8_t *change_row(struct fsm *m, uint64_t group, uint32_t group_epoch, uint32_t *len)
 {
 	uint8_t key[12];
 
@@ -203,7 +201,7 @@ static const uint8_t *change_row(struct machine *m, uint64_t group, uint32_t gro
 }
 
 /* Appends the record that announces a change to both old and new members. */
-static void append_change_record(struct machine *m, const struct groupchange *c, uint64_t stamp,
+static void append_change_record(struct fsm *m, const struct groupchange *c, uint64_t stamp,
 				 const uint8_t nonce[16], const uint8_t *payload, uint32_t len)
 {
 	struct record *rec = &m->recs[m->n_recs];
@@ -215,7 +213,7 @@ static void append_change_record(struct machine *m, const struct groupchange *c,
 		.time_ms = m->time_ms,
 		.lamport = stamp,
 		.key = c->group,
-		.n = machine_group_number(m, c->group),
+		.n = chat_group_next_sequence(m, c->group),
 		.sender = c->actor,
 		.device = c->device,
 		.payload = payload,
@@ -224,7 +222,7 @@ static void append_change_record(struct machine *m, const struct groupchange *c,
 	memcpy(rec->mid, c->hash, 16);
 	memcpy(rec->nonce, nonce, 16);
 	m->n_recs++;
-	machine_fanout_due(m, rec->offset);
+	chat_schedule_fanout(m, rec->offset);
 }
 
 static const int statuses[] = {
@@ -234,16 +232,16 @@ static const int statuses[] = {
 	[GROUP_EXISTS] = ST_EXISTS,
 	[GROUP_UNKNOWN] = ST_NOT_FOUND,
 	[GROUP_NOT_MEMBER] = ST_NOT_FOUND, /* do not reveal that the group exists */
-	[GROUP_LOW] = ST_ROLE,
+	[GROUP_FORBIDDEN] = ST_ROLE,
 	[GROUP_NO_TARGET] = ST_NO_TARGET,
-	[GROUP_MEMBER] = ST_MEMBER,
+	[GROUP_ALREADY_MEMBER] = ST_MEMBER,
 	[GROUP_FULL] = ST_GROUP_FULL,
-	[GROUP_NO_LINK] = ST_LINK,
+	[GROUP_BAD_INVITE] = ST_LINK,
 	[GROUP_BAD_RULES] = ST_BAD_REQUEST,
 };
 
 /* Loads the group's state, or zeros if the group does not exist. */
-static int load_state(struct machine *m, uint64_t group, struct groupstate *s, struct err *e)
+static int load_state(struct fsm *m, uint64_t group, struct groupstate *s, struct err *e)
 {
 	uint64_t key = __builtin_bswap64(group);
 	uint32_t len;
@@ -255,7 +253,7 @@ static int load_state(struct machine *m, uint64_t group, struct groupstate *s, s
 		       0;
 }
 
-static void save_state(struct machine *m, const struct groupstate *s)
+static void save_state(struct fsm *m, const struct groupstate *s)
 {
 	uint64_t key = __builtin_bswap64(s->group);
 	bool first = !group_row(m, s->group);
@@ -275,7 +273,7 @@ static void save_state(struct machine *m, const struct groupstate *s)
 
 /* Stores an accepted change and appends its record. The record's payload points into the new
  * row, which is safe because dirty rows are not evicted. */
-static int commit_change(struct machine *m, const struct groupstate *s, const struct groupchange *c,
+static int commit_change(struct fsm *m, const struct groupstate *s, const struct groupchange *c,
 			 const uint8_t *bytes, size_t len, uint64_t stamp, const uint8_t nonce[16],
 			 struct result *r)
 {
@@ -290,9 +288,9 @@ static int commit_change(struct machine *m, const struct groupstate *s, const st
 	memcpy(row, bytes, len);
 	row_dirty(m->store, row);
 	append_change_record(m, c, stamp, nonce, row, (uint32_t)len);
-	if (c->action != GROUPCHANGE_GONE)
+	if (c->action != GROUPCHANGE_ERASED)
 		storage_quota_charge_permanent(m, c->actor, (uint32_t)len);
-	r->next = machine_group_copy_bytes(m, s->group, len);
+	r->next = chat_group_copy_bytes(m, s->group, len);
 	r->epoch = s->epoch;
 	r->lamport = r->stamp = stamp;
 	r->offset = offset;
@@ -301,7 +299,7 @@ static int commit_change(struct machine *m, const struct groupstate *s, const st
 }
 
 /* Detects a retry after a lost response. */
-static bool change_already_applied(struct machine *m, const struct groupstate *s,
+static bool change_already_applied(struct fsm *m, const struct groupstate *s,
 				   const struct groupchange *c, const struct chat_change *ch)
 {
 	uint32_t len = 0;
@@ -318,7 +316,7 @@ static bool needs_isolation_level(const struct groupchange *c)
 	       (c->action == GROUPCHANGE_RULES && c->number & GROUPRULES_APPROVAL);
 }
 
-static int apply_change(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+static int apply_change(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			struct result *r, struct err *e)
 {
 	struct chat_change ch;
@@ -345,33 +343,34 @@ static int apply_change(struct machine *m, const struct cmd *c, const uint8_t no
 		r->epoch = gc.epoch;
 		return 0;
 	}
-	v = group_rules(&gs, &gc);
+	v = groupstate_apply(&gs, &gc);
 	r->status = statuses[v];
 	if (v == GROUP_STALE || v == GROUP_FORKED) {
 		/* Only members and holders of the invite link may learn the current epoch. */
-		if (groupstate_standing(&gs, gc.actor) == GROUP_NOBODY &&
-		    !groupchange_link_ok(&gc, gs.link)) {
+		if (groupstate_role(&gs, gc.actor) == GROUP_ROLE_NONE &&
+		    !groupchange_verify_invite(&gc, gs.invite_key)) {
 			r->status = ST_NOT_FOUND;
 			return 0;
 		}
 		r->epoch = gs.epoch;
-		machine_reply(m, r, gs.hash, sizeof gs.hash);
+		service_reply(m, r, gs.hash, sizeof gs.hash);
 	}
 	/* Members can always leave and be removed; earlier adds bound how often. */
 	if (!r->status && gc.action != GROUPCHANGE_LEAVE && gc.action != GROUPCHANGE_REMOVE &&
 	    storage_quota_exhausted(m, gc.actor, false))
 		r->status = ST_STORAGE_QUOTA;
 	if (!r->status)
-		r->status = machine_stamp(m, ch.seen, 0, &stamp, r);
+		r->status = chat_next_timestamp(m, ch.seen, 0, &stamp, r);
 	if (!r->status)
 		r->status = commit_change(m, &gs, &gc, ch.bytes, ch.len, stamp, nonce, r);
 	return 0;
 }
 
-int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
-		       const struct chat_copy *notice, const uint8_t nonce[16], struct err *e)
+int chat_group_apply_notice(struct fsm *m, uint64_t group, uint64_t account,
+			    const struct chat_copy *notice, const uint8_t nonce[16], struct err *e)
 {
-	enum groupchange_action action = notice->list ? GROUPCHANGE_DEVICE : GROUPCHANGE_GONE;
+	enum groupchange_action action = notice->list_epoch ? GROUPCHANGE_DEVICE :
+							      GROUPCHANGE_ERASED;
 	struct result unused = { 0 };
 	struct groupchange gc;
 	struct groupstate gs;
@@ -380,21 +379,22 @@ int machine_group_lost(struct machine *m, uint64_t group, uint64_t account,
 
 	if (load_state(m, group, &gs, e))
 		return e->code;
-	if (groupstate_standing(&gs, account) == GROUP_NOBODY)
+	if (groupstate_role(&gs, account) == GROUP_ROLE_NONE)
 		return 0;
 	if (notice->flags & CHAT_FLAG_REREGISTERED)
 		action = GROUPCHANGE_REREGISTERED;
-	groupstate_next(&gs, &gc, action, account, 0);
-	gc.number = notice->list;
-	groupchange_seal(&gc, NULL, NULL);
+	groupstate_init_change(&gs, &gc, action, account, 0);
+	gc.number = notice->list_epoch;
+	groupchange_sign(&gc, NULL, NULL);
 	groupchange_encode(&b, &gc);
-	if (group_rules(&gs, &gc) == GROUP_ACCEPTED && !machine_stamp(m, 0, 0, &stamp, &unused))
+	if (groupstate_apply(&gs, &gc) == GROUP_ACCEPTED &&
+	    !chat_next_timestamp(m, 0, 0, &stamp, &unused))
 		commit_change(m, &gs, &gc, b.data, b.len, stamp, nonce, &unused);
 	buf_release(&b);
 	return 0;
 }
 
-static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			 struct result *r, struct err *e)
 {
 	struct cmd_send s;
@@ -404,21 +404,21 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 	switch (chat_op(c)) {
 	case CHAT_SEND:
 		return chat_send_get(&s, &group_epoch, c) ?
-			       machine_send(m, &s, &group_epoch, nonce, r, e, &r->status) :
+			       chat_apply_send(m, &s, &group_epoch, nonce, r, e, &r->status) :
 			       0;
 	case CHAT_CHANGE:
 		return apply_change(m, c, nonce, r, e);
 	case CHAT_COPY:
-	case CHAT_LOST:
-		return machine_apply_copy(m, c, nonce, e, &r->status);
-	case CHAT_MARK:
-		r->status = machine_apply_mark(m, c);
+	case CHAT_ACCOUNT_NOTICE:
+		return chat_apply_copy(m, c, nonce, e, &r->status);
+	case CHAT_FANOUT_OFFSET:
+		r->status = chat_apply_fanout_offset(m, c);
 		return 0;
 	}
 	return 0;
 }
 
-static void query_state(struct machine *m, uint64_t group, struct result *r, struct buf *out)
+static void query_state(struct fsm *m, uint64_t group, struct result *r, struct buf *out)
 {
 	uint64_t key = __builtin_bswap64(group);
 	uint32_t len;
@@ -432,8 +432,8 @@ static void query_state(struct machine *m, uint64_t group, struct result *r, str
 }
 
 /* Returns the changes from epoch q->from. r->next is the first epoch that was not returned. */
-static void query_changes(struct machine *m, uint64_t group, const struct query *q,
-			  struct result *r, struct buf *out)
+static void query_changes(struct fsm *m, uint64_t group, const struct query *q, struct result *r,
+			  struct buf *out)
 {
 	uint64_t at = q->from ? q->from : 1, end = get_u32(group_row(m, group) + G_EPOCH);
 	uint32_t limit = q->limit ? q->limit : 100;
@@ -469,7 +469,7 @@ static bool on_record(void *arg, const struct record *rec)
 }
 
 /* Returns a record only if the account was a member when it was appended. */
-static int query_record(struct machine *m, uint64_t group, uint64_t account, const struct query *q,
+static int query_record(struct fsm *m, uint64_t group, uint64_t account, const struct query *q,
 			struct result *r, struct buf *out, struct err *e)
 {
 	struct record_lookup lookup = { group, r, out };
@@ -487,25 +487,25 @@ static int query_record(struct machine *m, uint64_t group, uint64_t account, con
 		if (get_u64(p + GM_SINCE) >> 8 <= q->from && (!until || q->from < until))
 			break;
 	}
-	if (i < n && q->from >= store_trimmed(m->store))
+	if (i < n && q->from >= store_trim_offset(m->store))
 		rv = store_read(m->store, q->from, 1, on_record, &lookup, e);
 	if (r->n_records)
 		r->status = ST_OK;
 	return rv;
 }
 
-static int execute_query(struct machine *m, const struct query *q, struct result *r,
-			 struct buf *out, struct err *e)
+static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
+			 struct err *e)
 {
-	uint64_t account = q->key_len == CHAT_KEY ? get_u64(q->key + 1) : 0;
+	uint64_t account = q->key_len == CHAT_QUERY_KEY_LEN ? get_u64(q->key + 1) : 0;
 
 	r->status = ST_BAD_REQUEST;
-	if (!account || !chat_is(q->account))
+	if (!account || !chat_is_group(q->account))
 		return 0;
 	/* Do not reveal to a non-member that the group exists. */
 	r->status = ST_NOT_FOUND;
 	if (!member_role(m, q->account, account) ||
-	    !machine_group_is(m, q->account)) /* a corrupt store may lack the row */
+	    !chat_group_exists(m, q->account)) /* a corrupt store may lack the row */
 		return 0;
 	r->status = ST_OK;
 	switch (q->key[0]) {
@@ -526,10 +526,10 @@ static void estimate_cost(const struct cmd *c, struct command_cost *cost)
 {
 	unsigned records;
 
-	chat_weight(c, &records, &cost->extra_bytes);
+	chat_copy_cost(c, &records, &cost->extra_bytes);
 	if (records)
 		cost->records = records;
-	cost->needs_space = chat_op(c) != CHAT_MARK;
+	cost->needs_space = chat_op(c) != CHAT_FANOUT_OFFSET;
 }
 
 const struct service_ops group_service = {

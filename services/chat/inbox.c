@@ -41,7 +41,7 @@ static int replace_previous_session(struct node *node, uint32_t shard, const str
 	return 0;
 }
 
-static int admit_device(struct node *node, struct machine *fsm, struct subscriber *sub,
+static int admit_device(struct node *node, struct fsm *fsm, struct subscriber *sub,
 			struct fsm_result *start, struct buf *data)
 {
 	struct query query = { .type = QUERY_ACCOUNT,
@@ -69,11 +69,11 @@ static int admit_device(struct node *node, struct machine *fsm, struct subscribe
 	return replace_previous_session(node, fsm->shard, sub);
 }
 
-static bool device_is_removed(struct machine *fsm, const struct subscriber *sub)
+static bool device_is_removed(struct fsm *fsm, const struct subscriber *sub)
 {
 	struct result unused = { 0 };
 
-	return !machine_device(fsm, sub->key, sub->reader, &unused);
+	return !account_device_active(fsm, sub->key, sub->reader, &unused);
 }
 
 /* ---- Ephemeral signals ------------------------------------------------------------------- */
@@ -111,7 +111,7 @@ static void send_presence(struct node *node, uint32_t shard, const struct epheme
 
 /* Only accepted contacts may signal an account or request its presence. An account that hides its
  * own presence does not receive the presence of others. */
-static void route_signal(struct node *node, struct machine *fsm, const uint8_t *data, size_t len)
+static void route_signal(struct node *node, struct fsm *fsm, const uint8_t *data, size_t len)
 {
 	struct ephemeral signal;
 	uint32_t flags, settings;
@@ -120,7 +120,7 @@ static void route_signal(struct node *node, struct machine *fsm, const uint8_t *
 
 	if (!ephemeral_decode(&signal, data, len))
 		return;
-	flags = machine_contact(fsm, signal.to, signal.from, &settings, &last_seen_ms);
+	flags = contact_lookup(fsm, signal.to, signal.from, &settings, &last_seen_ms);
 	accepted = signal.to == signal.from ||
 		   (flags & (CONTACT_ACCEPTED | CONTACT_BLOCKED)) == CONTACT_ACCEPTED;
 	switch (signal.kind) {
@@ -129,11 +129,11 @@ static void route_signal(struct node *node, struct machine *fsm, const uint8_t *
 			forward_signal(node, fsm->shard, &signal, data, len);
 		break;
 	case EPHEMERAL_PRESENCE_REQUEST:
-		if (accepted && !(settings & SETTING_HIDDEN))
+		if (accepted && !(settings & SETTING_HIDE_PRESENCE))
 			send_presence(node, fsm->shard, &signal, last_seen_ms);
 		break;
 	case EPHEMERAL_PRESENCE:
-		if (!(settings & SETTING_HIDDEN))
+		if (!(settings & SETTING_HIDE_PRESENCE))
 			forward_signal(node, fsm->shard, &signal, data, len);
 		break;
 	}
@@ -143,7 +143,7 @@ void inbox_serve(struct node *node)
 {
 	static const struct subscription_policy policy = {
 		.admit = admit_device,
-		.last_seq = machine_inbox_end,
+		.last_seq = account_inbox_end,
 		.revoke_events = EVENT_DEVICE_REMOVED,
 		.is_revoked = device_is_removed,
 		.datagram = route_signal,

@@ -1,6 +1,6 @@
 /* The rules for devices that subscribe to their account's inbox.
  *
- * In a struct node_sub, `key` is the account and `reader` is the device. If `from` is 0, delivery
+ * In a struct shard_subscription, `key` is the account and `reader` is the device. If `from` is 0, delivery
  * resumes after the device's stored cursor. start() receives the result of QUERY_ACCOUNT. Besides
  * the errors in consensus/shard_client.h, end() can report:
  *

@@ -5,7 +5,7 @@
  *
  *   accepted   in T_GROUPS_OF only: its records are delivered
  *   pending    in T_INVITATIONS too: its records are charged to the inviter's budget
- *   ignored    in T_GROUPS_OF without the CHAT_ID bit: its records are dropped
+ *   ignored    in T_GROUPS_OF without the CHAT_GROUP_BIT bit: its records are dropped
  *
  * In all three states the group is notified of a re-registration, a new device list or an
  * erasure. If there is no room to record an ignored group, the account is removed from it. */
@@ -17,17 +17,17 @@
 
 enum trust { TRUST_BLOCKED, TRUST_NONE, TRUST_CONTACT };
 
-static enum trust trust_in(struct machine *m, uint64_t account, uint64_t other)
+static enum trust trust_in(struct fsm *m, uint64_t account, uint64_t other)
 {
 	uint64_t seen_ms;
-	uint32_t settings, flags = machine_contact(m, account, other, &settings, &seen_ms);
+	uint32_t settings, flags = contact_lookup(m, account, other, &settings, &seen_ms);
 
 	if (flags & CONTACT_BLOCKED)
 		return TRUST_BLOCKED;
 	return flags & CONTACT_ACCEPTED || settings & SETTING_OPEN ? TRUST_CONTACT : TRUST_NONE;
 }
 
-static uint8_t *account_row(struct machine *m, unsigned table, uint64_t account, uint32_t *len)
+static uint8_t *account_row(struct fsm *m, unsigned table, uint64_t account, uint32_t *len)
 {
 	uint64_t key = __builtin_bswap64(account);
 
@@ -46,7 +46,7 @@ static uint8_t *find_entry(uint8_t *row, uint32_t len, uint32_t size, uint64_t g
 	return NULL;
 }
 
-static void remove_entry(struct machine *m, unsigned table, uint32_t size, uint64_t account,
+static void remove_entry(struct fsm *m, unsigned table, uint32_t size, uint64_t account,
 			 uint64_t group)
 {
 	uint64_t key = __builtin_bswap64(account);
@@ -64,14 +64,14 @@ static void remove_entry(struct machine *m, unsigned table, uint32_t size, uint6
 	row_put(m->store, table, &key, 8, len - size);
 }
 
-/* `group` lacks the CHAT_ID bit if it is ignored. The bit does not affect the order. */
-static void list_group(struct machine *m, uint64_t account, uint64_t group)
+/* `group` lacks the CHAT_GROUP_BIT bit if it is ignored. The bit does not affect the order. */
+static void list_group(struct fsm *m, uint64_t account, uint64_t group)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len, at = 0;
 	uint8_t *row = account_row(m, T_GROUPS_OF, account, &len);
 
-	while (at < len && (get_u64(row + at) | CHAT_ID) < (group | CHAT_ID))
+	while (at < len && (get_u64(row + at) | CHAT_GROUP_BIT) < (group | CHAT_GROUP_BIT))
 		at += 8;
 	if ((at < len && get_u64(row + at) == group) || len / 8 >= CHAT_GROUPS_MAX)
 		return;
@@ -81,7 +81,7 @@ static void list_group(struct machine *m, uint64_t account, uint64_t group)
 }
 
 /* *full is set if T_GROUPS_OF has no room for another group. */
-static bool is_listed(struct machine *m, uint64_t account, uint64_t group, bool *full)
+static bool is_listed(struct fsm *m, uint64_t account, uint64_t group, bool *full)
 {
 	uint32_t len;
 	uint8_t *row = account_row(m, T_GROUPS_OF, account, &len);
@@ -91,7 +91,7 @@ static bool is_listed(struct machine *m, uint64_t account, uint64_t group, bool 
 }
 
 /* Returns 0 unless the group is pending. */
-static uint64_t inviter_of(struct machine *m, uint64_t account, uint64_t group)
+static uint64_t inviter_of(struct fsm *m, uint64_t account, uint64_t group)
 {
 	uint32_t len;
 	uint8_t *row = account_row(m, T_INVITATIONS, account, &len);
@@ -100,21 +100,21 @@ static uint64_t inviter_of(struct machine *m, uint64_t account, uint64_t group)
 	return entry ? get_u64(entry + 8) : 0;
 }
 
-static void forget_group(struct machine *m, uint64_t account, uint64_t group)
+static void forget_group(struct fsm *m, uint64_t account, uint64_t group)
 {
 	remove_entry(m, T_INVITATIONS, INVITATION_SIZE, account, group);
 	remove_entry(m, T_GROUPS_OF, 8, account, group);
-	remove_entry(m, T_GROUPS_OF, 8, account, group & ~CHAT_ID);
+	remove_entry(m, T_GROUPS_OF, 8, account, group & ~CHAT_GROUP_BIT);
 }
 
-static void accept_group(struct machine *m, uint64_t account, uint64_t group)
+static void accept_group(struct fsm *m, uint64_t account, uint64_t group)
 {
 	remove_entry(m, T_INVITATIONS, INVITATION_SIZE, account, group);
-	remove_entry(m, T_GROUPS_OF, 8, account, group & ~CHAT_ID);
+	remove_entry(m, T_GROUPS_OF, 8, account, group & ~CHAT_GROUP_BIT);
 	list_group(m, account, group);
 }
 
-static void ignore_group(struct machine *m, uint64_t account, uint64_t group)
+static void ignore_group(struct fsm *m, uint64_t account, uint64_t group)
 {
 	uint32_t len, at, ignored = 0;
 	const uint8_t *row;
@@ -123,17 +123,17 @@ static void ignore_group(struct machine *m, uint64_t account, uint64_t group)
 	forget_group(m, account, group);
 	row = account_row(m, T_GROUPS_OF, account, &len);
 	for (at = 0; at < len; at += 8)
-		ignored += !chat_is(get_u64(row + at));
+		ignored += !chat_is_group(get_u64(row + at));
 	if (ignored < CHAT_IGNORED_MAX && len / 8 < CHAT_GROUPS_MAX) {
-		list_group(m, account, group & ~CHAT_ID);
+		list_group(m, account, group & ~CHAT_GROUP_BIT);
 		return;
 	}
-	removal = machine_groups_tell(m, account, 0); /* not NULL, because the row exists */
+	removal = chat_notify_groups(m, account, 0); /* not NULL, because the row exists */
 	removal->msg_flags |= CHAT_FLAG_ONE_GROUP;
 	put_u64(removal->mid, group);
 }
 
-static void accept_or_ignore_group(struct machine *m, uint64_t account, uint64_t group, bool accept)
+static void accept_or_ignore_group(struct fsm *m, uint64_t account, uint64_t group, bool accept)
 {
 	if (accept)
 		accept_group(m, account, group);
@@ -144,7 +144,7 @@ static void accept_or_ignore_group(struct machine *m, uint64_t account, uint64_t
 /* Resolves one invitation whose inviter has since been accepted or blocked. Returns false if
  * there is none. An undecided invitation is never dropped: other accounts could then cut the
  * invitee off from a group. */
-static bool resolve_decided_invitation(struct machine *m, uint64_t account)
+static bool resolve_decided_invitation(struct fsm *m, uint64_t account)
 {
 	uint32_t len, at;
 
@@ -163,7 +163,7 @@ static bool resolve_decided_invitation(struct machine *m, uint64_t account)
 
 /* An inviter may have as many pending invitations as a non-contact may send messages. Returns
  * false if that limit is reached or the list is full. */
-static bool add_invitation(struct machine *m, uint64_t account, uint64_t group, uint64_t inviter)
+static bool add_invitation(struct fsm *m, uint64_t account, uint64_t group, uint64_t inviter)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len, at, pending = 0;
@@ -208,7 +208,7 @@ static bool is_own_action(const struct group_delivery *d)
 	       (k->cls == CHAT_CLASS_EVENT || class_is_visible(k->cls));
 }
 
-static bool filter_by_consent(struct machine *m, const struct group_delivery *d, uint64_t *inviter)
+static bool filter_by_consent(struct fsm *m, const struct group_delivery *d, uint64_t *inviter)
 {
 	enum trust sender = trust_in(m, d->account, d->copy->sender), invited_by;
 	bool full;
@@ -238,15 +238,16 @@ static bool filter_by_consent(struct machine *m, const struct group_delivery *d,
 	return invited_by != TRUST_BLOCKED;
 }
 
-bool invitation_filter(struct machine *m, const struct group_delivery *d, uint64_t *inviter)
+bool invitation_filter(struct fsm *m, const struct group_delivery *d, uint64_t *inviter)
 {
-	const uint8_t *row = machine_account(m, d->account);
+	const uint8_t *row = account_get_row(m, d->account);
 	bool deliver = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
 	bool is_event = d->copy->cls == CHAT_CLASS_EVENT;
 	size_t n_recs = m->n_recs;
 
 	*inviter = 0;
-	if (deliver && get_u32(row + A_FLAGS) & ACCOUNT_PEOPLE && m->level >= FEATURE_ISOLATION)
+	if (deliver && get_u32(row + A_FLAGS) & ACCOUNT_HAS_CONTACTS &&
+	    m->level >= FEATURE_ISOLATION)
 		deliver = filter_by_consent(m, d, inviter);
 	else if (is_event && !d->leaves)
 		accept_group(m, d->account, d->group);
@@ -256,7 +257,7 @@ bool invitation_filter(struct machine *m, const struct group_delivery *d, uint64
 	return deliver && m->n_recs == n_recs;
 }
 
-int invitation_resolve(struct machine *m, uint64_t account, uint64_t group, bool accept)
+int invitation_resolve(struct fsm *m, uint64_t account, uint64_t group, bool accept)
 {
 	bool full;
 
@@ -267,7 +268,7 @@ int invitation_resolve(struct machine *m, uint64_t account, uint64_t group, bool
 	return is_listed(m, account, group, &full) ? ST_OK : ST_NOT_FOUND;
 }
 
-void invitation_list(struct machine *m, uint64_t account, struct buf *out)
+void invitation_list(struct fsm *m, uint64_t account, struct buf *out)
 {
 	uint8_t entries[INVITATIONS_MAX * INVITATION_SIZE];
 	uint32_t len, at;

@@ -28,7 +28,7 @@ static const struct usage pool_limits[MAILBOX_POOLS] = {
 	[POOL_GROUPS] = { MAILBOX_RECORDS_MAX, MAILBOX_GROUP_BYTES_MAX },
 };
 
-static struct usage pool_usage(struct machine *m, uint64_t account, unsigned pool, uint64_t floor)
+static struct usage pool_usage(struct fsm *m, uint64_t account, unsigned pool, uint64_t floor)
 {
 	struct usage sum = { 0, 0 };
 	uint32_t len = 0, at;
@@ -45,9 +45,9 @@ static struct usage pool_usage(struct machine *m, uint64_t account, unsigned poo
 	return sum;
 }
 
-static bool pool_is_full(struct machine *m, uint64_t account, enum mailbox_pool pool)
+static bool pool_is_full(struct fsm *m, uint64_t account, enum mailbox_pool pool)
 {
-	const uint8_t *row = machine_account(m, account);
+	const uint8_t *row = account_get_row(m, account);
 	uint64_t floor = get_u64(row + A_FLOOR), total = get_u64(row + A_LAST_N) - floor;
 	uint64_t limit = MAILBOX_RECORDS_MAX;
 	unsigned other;
@@ -63,7 +63,7 @@ static bool pool_is_full(struct machine *m, uint64_t account, enum mailbox_pool 
 	return total >= limit;
 }
 
-int mailbox_check(struct machine *m, uint64_t account, enum mailbox_pool pool, bool *full,
+int mailbox_check(struct fsm *m, uint64_t account, enum mailbox_pool pool, bool *full,
 		  struct err *e)
 {
 	int rv;
@@ -71,7 +71,7 @@ int mailbox_check(struct machine *m, uint64_t account, enum mailbox_pool pool, b
 	*full = pool_is_full(m, account, pool);
 	if (!*full)
 		return 0;
-	rv = machine_floor_by_trim(m, account, e); /* some of the records may have expired */
+	rv = account_skip_trimmed(m, account, e); /* some of the records may have expired */
 	if (!rv)
 		*full = pool_is_full(m, account, pool);
 	return rv;
@@ -84,8 +84,7 @@ static bool run_has_room(const uint8_t *run, enum mailbox_pool pool)
 }
 
 /* Discards acknowledged runs, and returns the run for the next record, in a dirty row. */
-static uint8_t *current_run(struct machine *m, uint64_t account, enum mailbox_pool pool,
-			    uint64_t floor)
+static uint8_t *current_run(struct fsm *m, uint64_t account, enum mailbox_pool pool, uint64_t floor)
 {
 	uint32_t len = 0, acked = 0;
 	uint8_t key[9], *row;
@@ -103,9 +102,9 @@ static uint8_t *current_run(struct machine *m, uint64_t account, enum mailbox_po
 	return memset(row + len, 0, RUN_SIZE);
 }
 
-uint64_t mailbox_append(struct machine *m, uint64_t account, enum mailbox_pool pool, uint32_t bytes)
+uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool, uint32_t bytes)
 {
-	uint8_t *row = machine_account(m, account), *run;
+	uint8_t *row = account_get_row(m, account), *run;
 	uint64_t n = get_u64(row + A_LAST_N) + 1, floor = get_u64(row + A_FLOOR);
 
 	put_u64(row + A_LAST_N, n);

@@ -1,16 +1,16 @@
 /* Read-only queries for an account's devices and for pages of its inbox. */
 #include "services/chat/chat_impl.h"
 
-uint64_t machine_inbox_end(struct machine *m, uint64_t account)
+uint64_t account_inbox_end(struct fsm *m, uint64_t account)
 {
-	uint8_t *row = machine_account(m, account);
+	uint8_t *row = account_get_row(m, account);
 
 	return row ? get_u64(row + A_LAST_N) : 0;
 }
 
-bool machine_device(struct machine *m, uint64_t account, uint32_t device, struct result *r)
+bool account_device_active(struct fsm *m, uint64_t account, uint32_t device, struct result *r)
 {
-	uint8_t *d = machine_device_row(m, account, device);
+	uint8_t *d = account_get_device_row(m, account, device);
 
 	if (!d)
 		return false;
@@ -19,9 +19,9 @@ bool machine_device(struct machine *m, uint64_t account, uint32_t device, struct
 	return !(get_u32(d + D_FLAGS) & DEVICE_REMOVED);
 }
 
-static void query_account(struct machine *m, const struct query *q, struct result *r)
+static void query_account(struct fsm *m, const struct query *q, struct result *r)
 {
-	uint8_t *row = machine_account(m, q->account);
+	uint8_t *row = account_get_row(m, q->account);
 	unsigned i, at, n = 0;
 
 	if (!row || (get_u32(row + A_FLAGS) & ACCOUNT_ERASED && !q->device)) {
@@ -42,7 +42,7 @@ static void query_account(struct machine *m, const struct query *q, struct resul
 			n++;
 		}
 	}
-	if (q->device && !machine_device(m, q->account, q->device, r))
+	if (q->device && !account_device_active(m, q->account, q->device, r))
 		r->status = r->epoch ? ST_DEVICE_REMOVED : ST_NOT_FOUND;
 }
 
@@ -55,7 +55,7 @@ struct page {
 static bool add_to_page(void *arg, const struct record *rec)
 {
 	struct page *pg = arg;
-	const struct record redacted = { .flags = RECORD_STUB, .n = rec->n };
+	const struct record redacted = { .flags = RECORD_REDACTED, .n = rec->n };
 	bool hidden = rec->n <= pg->last_hidden && rec->time_ms < pg->since_ms;
 
 	/* The new owner of a phone number must not learn the previous owner's senders. */
@@ -67,14 +67,14 @@ static bool add_to_page(void *arg, const struct record *rec)
 
 /* Finds the oldest retained sequence number. The value is exact only if it is past the reader's
  * position, which is the only case in which the reader needs it. */
-static int query_oldest(struct machine *m, const struct query *q, struct result *r, struct err *e)
+static int query_oldest(struct fsm *m, const struct query *q, struct result *r, struct err *e)
 {
 	uint64_t from = q->from ? q->from : q->device ? r->cursor + 1 : 0;
 
 	return r->status ? 0 : store_key_oldest(m->store, q->account, from, &r->inbox_oldest, e);
 }
 
-int inbox_query(struct machine *m, const struct query *q, struct result *r, struct buf *records,
+int inbox_query(struct fsm *m, const struct query *q, struct result *r, struct buf *records,
 		struct err *e)
 {
 	struct page pg = { .r = r, .out = records };
@@ -90,7 +90,7 @@ int inbox_query(struct machine *m, const struct query *q, struct result *r, stru
 	if (rv || q->type == QUERY_ACCOUNT || r->status)
 		return rv;
 	if (q->device) /* operators query without a device and see all records */
-		pg.since_ms = machine_auth_since(m, q->account, &pg.last_hidden);
+		pg.since_ms = auth_previous_owner_records(m, q->account, &pg.last_hidden);
 	if (!q->back) {
 		uint64_t from = q->from ? q->from : 1;
 

@@ -16,7 +16,7 @@ static void dedupe_result_key(uint8_t key[20], uint64_t account, uint32_t device
 	put_be64(key + 12, id);
 }
 
-const uint8_t *machine_receipt(struct machine *m, uint64_t account, uint32_t device, uint64_t id)
+const uint8_t *dedupe_result_find(struct fsm *m, uint64_t account, uint32_t device, uint64_t id)
 {
 	uint8_t key[20];
 	uint32_t len;
@@ -25,7 +25,7 @@ const uint8_t *machine_receipt(struct machine *m, uint64_t account, uint32_t dev
 	return row_get(m->store, T_DEDUPE_RESULT, key, 20, &len);
 }
 
-void machine_receipt_drop(struct machine *m, uint64_t account, uint32_t device, uint64_t id)
+void dedupe_result_delete(struct fsm *m, uint64_t account, uint32_t device, uint64_t id)
 {
 	uint8_t key[20];
 
@@ -33,8 +33,7 @@ void machine_receipt_drop(struct machine *m, uint64_t account, uint32_t device, 
 	row_del(m->store, T_DEDUPE_RESULT, key, 20);
 }
 
-bool machine_remembers(struct machine *m, uint64_t account, uint32_t device, uint64_t id,
-		       uint64_t offset)
+bool dedupe_contains(struct fsm *m, uint64_t account, uint32_t device, uint64_t id, uint64_t offset)
 {
 	uint8_t key[12];
 	uint64_t at, a = __builtin_bswap64(account);
@@ -44,44 +43,44 @@ bool machine_remembers(struct machine *m, uint64_t account, uint32_t device, uin
 	memcpy(key, &a, 8);
 	memcpy(key + 8, &d, 4);
 	row = row_get(m->store, T_DEDUPE, key, 12, &len);
-	return row && machine_set_has(row, id, &at) && at == offset;
+	return row && dedupe_row_find(row, id, &at) && at == offset;
 }
 
 /* A retried send must get its original acknowledgement even after its record is trimmed. */
-static void summarize_record(struct machine *m, const struct survey_fact *f, struct buf *out)
+static void summarize_record(struct fsm *m, const struct record_summary *f, struct buf *out)
 {
-	struct retain_receipt r = { .from = f->sender,
-				    .id = f->seq << 1 | f->part,
-				    .offset = f->offset,
-				    .lamport = f->lamport,
-				    .stamp = f->stamp,
-				    .time_ms = f->time_ms,
-				    .n = f->n,
-				    .device = f->device };
+	struct dedupe_result r = { .from = f->sender,
+				   .id = f->seq << 1 | f->part,
+				   .offset = f->offset,
+				   .lamport = f->lamport,
+				   .stamp = f->stamp,
+				   .time_ms = f->time_ms,
+				   .n = f->n,
+				   .device = f->device };
 
-	if (!f->seq || !machine_remembers(m, r.from, r.device, r.id, r.offset))
+	if (!f->seq || !dedupe_contains(m, r.from, r.device, r.id, r.offset))
 		return;
 	memcpy(r.mid, f->mid, 16);
-	retain_receipt_put(out, &r);
+	dedupe_result_put(out, &r);
 }
 
 static void skip_summary(struct cursor *in)
 {
-	struct retain_receipt r;
+	struct dedupe_result r;
 
-	retain_receipt_get(&r, in);
+	dedupe_result_get(&r, in);
 }
 
-static void save_summary(struct machine *m, struct cursor *in)
+static void save_summary(struct fsm *m, struct cursor *in)
 {
-	struct retain_receipt r;
+	struct dedupe_result r;
 	uint8_t key[20], *row;
 
-	AZ(retain_receipt_get(&r, in));
-	if (!machine_remembers(m, r.from, r.device, r.id, r.offset))
+	AZ(dedupe_result_get(&r, in));
+	if (!dedupe_contains(m, r.from, r.device, r.id, r.offset))
 		return;
 	dedupe_result_key(key, r.from, r.device, r.id);
-	row = row_put(m->store, T_DEDUPE_RESULT, key, 20, RECEIPT_ROW);
+	row = row_put(m->store, T_DEDUPE_RESULT, key, 20, DEDUPE_RESULT_ROW);
 	memcpy(row + R_MID, r.mid, 16);
 	put_u64(row + R_LAMPORT, r.lamport);
 	put_u64(row + R_STAMP, r.stamp);
@@ -89,9 +88,9 @@ static void save_summary(struct machine *m, struct cursor *in)
 	put_u64(row + R_N, r.n);
 }
 
-static int apply_hold(struct machine *m, uint64_t account, bool on)
+static int apply_hold(struct fsm *m, uint64_t account, bool on)
 {
-	uint8_t *row = machine_account(m, account);
+	uint8_t *row = account_get_row(m, account);
 	uint32_t flags;
 
 	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
@@ -103,9 +102,9 @@ static int apply_hold(struct machine *m, uint64_t account, bool on)
 	return ST_OK;
 }
 
-static int apply_erase(struct machine *m, uint64_t account, const uint8_t nonce[16])
+static int apply_erase(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 {
-	uint8_t *row = machine_account(m, account);
+	uint8_t *row = account_get_row(m, account);
 	uint32_t devices[DEVICES_MAX];
 	unsigned i;
 
@@ -120,11 +119,11 @@ static int apply_erase(struct machine *m, uint64_t account, const uint8_t nonce[
 		put_u32(row + A_DEVICES + 4 * i, 0);
 	}
 	put_u32(row + A_N_DEVICES, 0);
-	put_u32(row + A_LIST, get_u32(row + A_LIST) + 1);
+	put_u32(row + A_LIST_EPOCH, get_u32(row + A_LIST_EPOCH) + 1);
 	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_ERASED);
 	row_dirty(m->store, row);
 	for (i = 0; i < DEVICES_MAX; i++) {
-		uint8_t *d = devices[i] ? machine_device_row(m, account, devices[i]) : NULL;
+		uint8_t *d = devices[i] ? account_get_device_row(m, account, devices[i]) : NULL;
 
 		if (!d)
 			continue;
@@ -134,62 +133,62 @@ static int apply_erase(struct machine *m, uint64_t account, const uint8_t nonce[
 		services_device_removed(m, account, devices[i]);
 	}
 	services_account_erased(m, account);
-	machine_quota_erased(m, account);
+	quota_erase_account(m, account);
 	m->events |= EVENT_DEVICE_REMOVED;
 	m->erased++;
 	fsm_add_record(m, RECORD_ERASE, nonce)->key = account;
-	machine_groups_tell(m, account, 0);
+	chat_notify_groups(m, account, 0);
 	return ST_OK;
 }
 
-int machine_apply_retain(struct machine *m, const struct cmd *c, const uint8_t nonce[16])
+int chat_apply_retention(struct fsm *m, const struct cmd *c, const uint8_t nonce[16])
 {
 	if (c->retain.op == RETAIN_HOLD)
 		return apply_hold(m, c->account, c->hold);
 	return apply_erase(m, c->account, nonce);
 }
 
-int machine_floor_by_trim(struct machine *m, uint64_t account, struct err *e)
+int account_skip_trimmed(struct fsm *m, uint64_t account, struct err *e)
 {
-	uint32_t trims = (uint32_t)fsm_trim_count(m) << ACCOUNT_TRIMS, flags;
+	uint32_t trims = (uint32_t)fsm_trim_count(m) << ACCOUNT_TRIMS_SHIFT, flags;
 	uint64_t oldest, floor;
 	uint8_t *row;
 	int rv;
 
-	row = machine_account(m, account);
+	row = account_get_row(m, account);
 	flags = get_u32(row + A_FLAGS);
 	floor = get_u64(row + A_FLOOR);
-	if (flags >> ACCOUNT_TRIMS == trims >> ACCOUNT_TRIMS)
+	if (flags >> ACCOUNT_TRIMS_SHIFT == trims >> ACCOUNT_TRIMS_SHIFT)
 		return 0;
 	rv = store_key_oldest(m->store, account, floor + 1, &oldest, e);
 	if (rv)
 		return rv;
-	row = machine_account(m, account);
-	put_u32(row + A_FLAGS, (flags & ((1u << ACCOUNT_TRIMS) - 1)) | trims);
+	row = account_get_row(m, account);
+	put_u32(row + A_FLAGS, (flags & ((1u << ACCOUNT_TRIMS_SHIFT) - 1)) | trims);
 	if (oldest - 1 > floor)
 		put_u64(row + A_FLOOR, oldest - 1);
 	row_dirty(m->store, row);
 	return 0;
 }
 
-enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f, uint64_t now_ms,
-				  uint64_t ttl_ms)
+enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summary *f,
+					 uint64_t now_ms, uint64_t ttl_ms)
 {
 	uint64_t committed, end;
 	const uint8_t *row;
 	bool expired;
 
-	if (machine_fanout(m, &committed, &end) && f->offset >= committed && f->offset < end)
+	if (chat_fanout_pending(m, &committed, &end) && f->offset >= committed && f->offset < end)
 		return VERDICT_LIVE;
 	/* A record that belongs to no inbox or group does not keep a segment alive. */
 	if (!f->n)
 		return VERDICT_DEAD;
-	expired = now_ms > f->time_ms && now_ms - f->time_ms >= machine_ttl_of(f, ttl_ms);
-	row = machine_account(m, f->key);
+	expired = now_ms > f->time_ms && now_ms - f->time_ms >= fsm_record_ttl_ms(f, ttl_ms);
+	row = account_get_row(m, f->key);
 	if (!row) {
 		/* The key is normally a group. If it has a device, the account row was lost and
 		 * may have carried a hold; the lookup then reports corruption. */
-		machine_device_row(m, f->key, 1);
+		account_get_device_row(m, f->key, 1);
 		return expired && !store_check(m->store, NULL) ? VERDICT_DEAD : VERDICT_LIVE;
 	}
 	if (get_u32(row + A_FLAGS) & ACCOUNT_HELD)
@@ -200,15 +199,15 @@ enum retain_verdict machine_judge(struct machine *m, const struct survey_fact *f
 }
 
 /* Records that still await fan-out must stay in the log. */
-static bool may_trim(struct machine *m, uint64_t trim_end)
+static bool may_trim(struct fsm *m, uint64_t trim_end)
 {
 	uint64_t offset, end;
 
-	return !machine_fanout(m, &offset, &end) || trim_end <= offset;
+	return !chat_fanout_pending(m, &offset, &end) || trim_end <= offset;
 }
 
 const struct fsm_retention_ops chat_retention = {
-	.classify = machine_judge,
+	.classify = chat_classify_record,
 	.may_trim = may_trim,
 	.summarize = summarize_record,
 	.skip_summary = skip_summary,

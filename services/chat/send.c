@@ -21,7 +21,7 @@ static void copy_acknowledgement(struct dup_search *d, const struct record *rec)
 {
 	d->found = true;
 	d->same = memcmp(rec->mid, d->s->mid, 16) == 0;
-	d->r->lamport = rec->flags & RECORD_HAS_ORIGIN ? rec->origin_lamport : rec->lamport;
+	d->r->lamport = rec->flags & RECORD_HAS_SOURCE ? rec->source_lamport : rec->lamport;
 	d->r->stamp = rec->lamport;
 	d->r->offset = rec->offset;
 	d->r->time_ms = rec->time_ms;
@@ -37,16 +37,16 @@ static bool on_original_record(void *arg, const struct record *rec)
 
 /* Returns the original acknowledgement, or ST_SEQ_CONFLICT if the sequence number was used for
  * another message. The original record may be trimmed, in this batch, or in the log. */
-static int acknowledge_duplicate(struct machine *m, const struct cmd_send *s, uint64_t offset,
+static int acknowledge_duplicate(struct fsm *m, const struct cmd_send *s, uint64_t offset,
 				 struct result *r, struct err *e, int *st)
 {
 	struct dup_search d = { r, s, false, false };
 	uint64_t base = store_meta(m->store)->next_offset;
 	int rv;
 
-	if (offset < store_trimmed(m->store)) {
-		const uint8_t *saved = machine_receipt(m, s->from, s->device,
-						       s->seq << 1 | s->part);
+	if (offset < store_trim_offset(m->store)) {
+		const uint8_t *saved = dedupe_result_find(m, s->from, s->device,
+							  s->seq << 1 | s->part);
 
 		if (!saved) {
 			*st = ST_SETTLED;
@@ -67,7 +67,7 @@ static int acknowledge_duplicate(struct machine *m, const struct cmd_send *s, ui
 		if (rv)
 			return rv;
 		if (!d.found)
-			return err_set(e, ERR_DAMAGED,
+			return err_set(e, ERR_CORRUPT,
 				       "cannot deduplicate send: the record at offset %llu is "
 				       "missing",
 				       (unsigned long long)offset);
@@ -82,53 +82,56 @@ static uint32_t dedupe_search(const uint8_t *set, uint32_t count, uint64_t id)
 	/* Search backward, because a send usually has the highest ID so far. */
 	uint32_t i = count;
 
-	while (i > 0 && get_u64(set + (i - 1) * DEDUPE_SLOT) >= id)
+	while (i > 0 && get_u64(set + (i - 1) * DEDUPE_SLOT_SIZE) >= id)
 		i--;
 	return i;
 }
 
-bool machine_set_has(const uint8_t *row, uint64_t id, uint64_t *offset)
+bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset)
 {
-	uint32_t count = get_u32(row + U_COUNT);
-	const uint8_t *set = row + U_SET;
+	uint32_t count = get_u32(row + DEDUPE_COUNT);
+	const uint8_t *set = row + DEDUPE_SLOTS;
 	uint32_t i = dedupe_search(set, count, id);
 
-	if (i == count || get_u64(set + i * DEDUPE_SLOT) != id)
+	if (i == count || get_u64(set + i * DEDUPE_SLOT_SIZE) != id)
 		return false;
-	*offset = get_u64(set + i * DEDUPE_SLOT + 8);
+	*offset = get_u64(set + i * DEDUPE_SLOT_SIZE + 8);
 	return true;
 }
 
 /* Inserts (id, offset). The row doubles up to DEDUPE_SET_MAX slots. After that the smallest ID
  * is evicted and becomes the floor, at or below which sends are rejected. */
-static void dedupe_insert(struct machine *m, const struct cmd_send *s, uint8_t *row, uint32_t len,
+static void dedupe_insert(struct fsm *m, const struct cmd_send *s, uint8_t *row, uint32_t len,
 			  const uint8_t key[12], uint64_t id, uint64_t offset)
 {
-	uint32_t count = get_u32(row + U_COUNT), i;
+	uint32_t count = get_u32(row + DEDUPE_COUNT), i;
 	uint64_t evicted = 0;
 	uint8_t *set;
 
 	if (count == DEDUPE_SET_MAX) {
-		uint64_t seq = get_u64(row + U_SET) >> 1;
+		uint64_t seq = get_u64(row + DEDUPE_SLOTS) >> 1;
 
-		if (get_u64(row + U_SET + 8) < m->kept)
-			evicted = get_u64(row + U_SET);
-		if (seq > get_u64(row + U_FLOOR))
-			put_u64(row + U_FLOOR, seq);
-		memmove(row + U_SET, row + U_SET + DEDUPE_SLOT, (count - 1) * DEDUPE_SLOT);
+		if (get_u64(row + DEDUPE_SLOTS + 8) < m->summarized_end)
+			evicted = get_u64(row + DEDUPE_SLOTS);
+		if (seq > get_u64(row + DEDUPE_FLOOR))
+			put_u64(row + DEDUPE_FLOOR, seq);
+		memmove(row + DEDUPE_SLOTS, row + DEDUPE_SLOTS + DEDUPE_SLOT_SIZE,
+			(count - 1) * DEDUPE_SLOT_SIZE);
 		count--;
-	} else if (U_SET + (count + 1) * DEDUPE_SLOT > len) {
-		row = row_put(m->store, T_DEDUPE, key, 12, U_SET + 2 * count * DEDUPE_SLOT);
+	} else if (DEDUPE_SLOTS + (count + 1) * DEDUPE_SLOT_SIZE > len) {
+		row = row_put(m->store, T_DEDUPE, key, 12,
+			      DEDUPE_SLOTS + 2 * count * DEDUPE_SLOT_SIZE);
 	}
-	set = row + U_SET;
+	set = row + DEDUPE_SLOTS;
 	i = dedupe_search(set, count, id);
-	memmove(set + (i + 1) * DEDUPE_SLOT, set + i * DEDUPE_SLOT, (count - i) * DEDUPE_SLOT);
-	put_u64(set + i * DEDUPE_SLOT, id);
-	put_u64(set + i * DEDUPE_SLOT + 8, offset);
-	put_u32(row + U_COUNT, count + 1);
+	memmove(set + (i + 1) * DEDUPE_SLOT_SIZE, set + i * DEDUPE_SLOT_SIZE,
+		(count - i) * DEDUPE_SLOT_SIZE);
+	put_u64(set + i * DEDUPE_SLOT_SIZE, id);
+	put_u64(set + i * DEDUPE_SLOT_SIZE + 8, offset);
+	put_u32(row + DEDUPE_COUNT, count + 1);
 	row_dirty(m->store, row);
 	if (evicted)
-		machine_receipt_drop(m, s->from, s->device, evicted);
+		dedupe_result_delete(m, s->from, s->device, evicted);
 }
 
 static uint64_t max_u64(uint64_t a, uint64_t b)
@@ -136,7 +139,7 @@ static uint64_t max_u64(uint64_t a, uint64_t b)
 	return a > b ? a : b;
 }
 
-static struct record *append_message(struct machine *m, const struct cmd_send *s,
+static struct record *append_message(struct fsm *m, const struct cmd_send *s,
 				     const uint8_t nonce[16], uint64_t n, uint64_t stamp)
 {
 	struct record *rec = &m->recs[m->n_recs];
@@ -158,10 +161,10 @@ static struct record *append_message(struct machine *m, const struct cmd_send *s
 	rec->part = s->part;
 	memcpy(rec->mid, s->mid, 16);
 	if (s->part) {
-		rec->flags = RECORD_HAS_ORIGIN;
-		rec->origin_shard = s->origin_shard;
-		rec->origin_offset = s->origin_offset;
-		rec->origin_lamport = s->origin_lamport;
+		rec->flags = RECORD_HAS_SOURCE;
+		rec->source_shard = s->origin_shard;
+		rec->source_offset = s->origin_offset;
+		rec->source_lamport = s->origin_lamport;
 	}
 	rec->headers = s->headers;
 	rec->headers_len = s->headers_len;
@@ -173,7 +176,7 @@ static struct record *append_message(struct machine *m, const struct cmd_send *s
 }
 
 /* The highest `seen` value below FEATURE_ISOLATION. */
-static uint64_t legacy_lamport_limit(const struct machine *m, uint64_t clock)
+static uint64_t legacy_lamport_limit(const struct fsm *m, uint64_t clock)
 {
 	uint64_t by_time = m->time_ms < LAMPORT_MAX / LAMPORT_PER_MS ? m->time_ms * LAMPORT_PER_MS :
 								       LAMPORT_MAX;
@@ -184,10 +187,10 @@ static uint64_t legacy_lamport_limit(const struct machine *m, uint64_t clock)
 	return max_u64(limit, clock);
 }
 
-int machine_stamp(struct machine *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
-		  struct result *r)
+int chat_next_timestamp(struct fsm *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
+			struct result *r)
 {
-	uint64_t clock = machine_clock(m), issued = max_u64(clock, origin);
+	uint64_t clock = fsm_lamport(m), issued = max_u64(clock, origin);
 
 	*stamp = max_u64(issued, seen) + 1;
 	if (*stamp > LAMPORT_MAX)
@@ -211,11 +214,11 @@ struct treatment {
 
 /* A block sets only `dropped`. The sender meets the same limits as without the block, and so
  * cannot detect it from the responses. */
-static struct treatment treatment_of(struct machine *m, const struct cmd_send *s)
+static struct treatment treatment_of(struct fsm *m, const struct cmd_send *s)
 {
 	struct treatment t = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
 	uint64_t seen_ms;
-	uint32_t settings, flags = machine_contact(m, s->to, s->from, &settings, &seen_ms);
+	uint32_t settings, flags = contact_lookup(m, s->to, s->from, &settings, &seen_ms);
 
 	t.dropped = flags & CONTACT_BLOCKED || (s->cls == 2 && settings & SETTING_NO_RECEIPTS);
 	if (flags & CONTACT_ACCEPTED)
@@ -233,7 +236,7 @@ static int reject_rate_limited(struct result *r, enum send_limit limit, uint64_t
 	return ST_RATE;
 }
 
-static int check_send_limit(struct machine *m, const struct cmd_send *s, enum send_limit limit,
+static int check_send_limit(struct fsm *m, const struct cmd_send *s, enum send_limit limit,
 			    struct result *r)
 {
 	uint64_t wait_ms = send_limit_take(m, limit, s->to, s->from, s->headers_len + s->body_len);
@@ -241,25 +244,24 @@ static int check_send_limit(struct machine *m, const struct cmd_send *s, enum se
 	return wait_ms ? reject_rate_limited(r, limit, wait_ms) : ST_OK;
 }
 
-static int admit_to_group(struct machine *m, const struct cmd_send *s, uint32_t group_epoch,
+static int admit_to_group(struct fsm *m, const struct cmd_send *s, uint32_t group_epoch,
 			  uint64_t *n, struct result *r)
 {
-	int st = machine_group_admit(m, s, group_epoch, r);
+	int st = chat_group_check_send(m, s, group_epoch, r);
 
 	if (!st)
 		st = check_send_limit(m, s, SEND_LIMIT_CONTACT, r);
 	if (st)
 		return st;
-	*n = machine_group_number(m, s->to);
-	r->next = machine_group_copy_bytes(m, s->to, s->body_len);
+	*n = chat_group_next_sequence(m, s->to);
+	r->next = chat_group_copy_bytes(m, s->to, s->body_len);
 	return ST_OK;
 }
 
 /* Checks the quota, device list, mailbox capacity and rate limit. Sets *n to the inbox sequence
  * number, or 0 for a cancelled or dropped message, and *flags to additional message flags. */
-static int admit_to_mailbox(struct machine *m, const struct cmd_send *s,
-			    const uint32_t *group_epoch, uint64_t *n, uint32_t *flags,
-			    struct result *r, struct err *e, int *st)
+static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, const uint32_t *group_epoch,
+			    uint64_t *n, uint32_t *flags, struct result *r, struct err *e, int *st)
 {
 	struct treatment t = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
 	uint32_t account_flags;
@@ -274,12 +276,12 @@ static int admit_to_mailbox(struct machine *m, const struct cmd_send *s,
 		*st = admit_to_group(m, s, *group_epoch, n, r);
 		return 0;
 	}
-	account_flags = get_u32(machine_account(m, s->to) + A_FLAGS);
-	if (account_flags & ACCOUNT_LISTED)
-		*st = machine_keys_admit(m, s, r);
+	account_flags = get_u32(account_get_row(m, s->to) + A_FLAGS);
+	if (account_flags & ACCOUNT_HAS_DEVICE_LIST)
+		*st = device_list_check_send(m, s, r);
 	if (*st)
 		return 0;
-	if (account_flags & ACCOUNT_PEOPLE && s->from != s->to)
+	if (account_flags & ACCOUNT_HAS_CONTACTS && s->from != s->to)
 		t = treatment_of(m, s);
 	rv = s->part ? 0 : mailbox_check(m, s->to, t.pool, &full, e);
 	if (rv)
@@ -297,8 +299,8 @@ static int admit_to_mailbox(struct machine *m, const struct cmd_send *s,
 	return 0;
 }
 
-int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *group_epoch,
-		 const uint8_t nonce[16], struct result *r, struct err *e, int *st)
+int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *group_epoch,
+		    const uint8_t nonce[16], struct result *r, struct err *e, int *st)
 {
 	uint64_t id = s->seq << 1 | s->part, offset, stamp, n;
 	uint8_t key[12], *row;
@@ -309,12 +311,12 @@ int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *gr
 
 	/* An unknown group is rejected later, with ST_NOT_MEMBER. */
 	if (!group_epoch) {
-		row = machine_account(m, s->to);
+		row = account_get_row(m, s->to);
 		recipient_exists = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
 	}
-	machine_device_key(key, s->from, s->device);
+	account_device_key(key, s->from, s->device);
 	row = row_get(m->store, T_DEDUPE, key, 12, &len);
-	if (row && machine_set_has(row, id, &offset))
+	if (row && dedupe_row_find(row, id, &offset))
 		return acknowledge_duplicate(m, s, offset, r, e, st);
 	/* This check precedes the one for gaps. Earlier sends to an unknown recipient were
 	 * rejected too, so the gap would never close. */
@@ -323,14 +325,14 @@ int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *gr
 		return 0;
 	}
 	if (row) {
-		uint64_t floor = get_u64(row + U_FLOOR);
+		uint64_t floor = get_u64(row + DEDUPE_FLOOR);
 
 		if (s->seq <= floor) {
 			*st = ST_SETTLED;
 			return 0;
 		}
 		if (s->part == 0 && s->after > floor &&
-		    !machine_set_has(row, s->after << 1, &offset)) {
+		    !dedupe_row_find(row, s->after << 1, &offset)) {
 			*st = ST_GAP;
 			return 0;
 		}
@@ -338,7 +340,7 @@ int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *gr
 		*st = ST_GAP;
 		return 0;
 	}
-	*st = machine_stamp(m, s->seen, s->part ? s->origin_lamport : 0, &stamp, r);
+	*st = chat_next_timestamp(m, s->seen, s->part ? s->origin_lamport : 0, &stamp, r);
 	if (*st)
 		return 0;
 	rv = admit_to_mailbox(m, s, group_epoch, &n, &flags, r, e, st);
@@ -352,14 +354,14 @@ int machine_send(struct machine *m, const struct cmd_send *s, const uint32_t *gr
 	/* A dropped message costs its full size, or the quota would reveal a block. */
 	storage_quota_charge(m, s->from, s->headers_len + s->body_len);
 	if (!row) {
-		len = U_SET + 2 * DEDUPE_SLOT;
+		len = DEDUPE_SLOTS + 2 * DEDUPE_SLOT_SIZE;
 		row = row_put(m->store, T_DEDUPE, key, 12, len);
 	} else {
 		row = row_get(m->store, T_DEDUPE, key, 12, &len);
 	}
 	dedupe_insert(m, s, row, len, key, id, rec->offset);
 	if (group_epoch && n)
-		machine_fanout_due(m, rec->offset);
+		chat_schedule_fanout(m, rec->offset);
 	r->lamport = s->part ? s->origin_lamport : stamp;
 	r->stamp = stamp;
 	r->offset = rec->offset;

@@ -19,53 +19,53 @@ static unsigned list_key(uint8_t key[12], uint64_t account, uint32_t epoch)
 	return 12;
 }
 
-static uint8_t *summary_row(struct machine *m, uint64_t account)
+static uint8_t *summary_row(struct fsm *m, uint64_t account)
 {
-	const uint8_t *row = machine_account(m, account);
+	const uint8_t *row = account_get_row(m, account);
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
 
-	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_LISTED))
+	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_HAS_DEVICE_LIST))
 		return NULL;
 	return row_get(m->store, T_LIST_SUMMARY, &key, 8, &len);
 }
 
-const uint8_t *machine_listed(struct machine *m, uint64_t account)
+const uint8_t *device_list_summary(struct fsm *m, uint64_t account)
 {
 	return summary_row(m, account);
 }
 
-static const uint8_t *list_row(struct machine *m, uint64_t account, uint32_t epoch, uint32_t *len)
+static const uint8_t *list_row(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t *len)
 {
 	uint8_t key[12];
 
 	return row_get(m->store, T_DEVICE_LIST, key, list_key(key, account, epoch), len);
 }
 
-const uint8_t *machine_newest_list(struct machine *m, uint64_t account, uint32_t *len)
+const uint8_t *device_list_latest(struct fsm *m, uint64_t account, uint32_t *len)
 {
-	const uint8_t *row = machine_listed(m, account);
+	const uint8_t *row = device_list_summary(m, account);
 
 	return row ? list_row(m, account, get_u32(row + L_EPOCH), len) : NULL;
 }
 
-static bool device_is_active(struct machine *m, uint64_t account, uint32_t device)
+static bool device_is_active(struct fsm *m, uint64_t account, uint32_t device)
 {
-	const uint8_t *d = machine_device_row(m, account, device);
+	const uint8_t *d = account_get_device_row(m, account, device);
 
 	return d && !(get_u32(d + D_FLAGS) & DEVICE_REMOVED);
 }
 
-uint32_t machine_list_epoch(struct machine *m, uint64_t account)
+uint32_t device_list_epoch(struct fsm *m, uint64_t account)
 {
-	const uint8_t *row = machine_listed(m, account);
+	const uint8_t *row = device_list_summary(m, account);
 
 	return row ? get_u32(row + L_EPOCH) : 0;
 }
 
 /* An identity key may be replaced without its own signature only after a re-registration, which
  * removes all devices. */
-static bool all_devices_removed(struct machine *m, const struct devlist *l)
+static bool all_devices_removed(struct fsm *m, const struct devlist *l)
 {
 	uint32_t i;
 
@@ -77,14 +77,14 @@ static bool all_devices_removed(struct machine *m, const struct devlist *l)
 
 /* No earlier list vouches for this identity. Without this check, a token stolen between
  * registration and the first list could publish the thief's keys for the account. */
-static int check_new_identity(struct machine *m, const struct devlist *l)
+static int check_new_identity(struct fsm *m, const struct devlist *l)
 {
-	return m->level < FEATURE_ISOLATION || machine_auth_endorses(m, l) ? ST_OK : ST_IDENTITY;
+	return m->level < FEATURE_ISOLATION || auth_endorses_list(m, l) ? ST_OK : ST_IDENTITY;
 }
 
-static int check_list_succession(struct machine *m, const struct devlist *l)
+static int check_list_succession(struct fsm *m, const struct devlist *l)
 {
-	uint32_t len, epoch = machine_list_epoch(m, l->account);
+	uint32_t len, epoch = device_list_epoch(m, l->account);
 	const uint8_t *row = epoch ? list_row(m, l->account, epoch, &len) : NULL;
 	struct devlist old;
 	struct err e;
@@ -93,11 +93,11 @@ static int check_list_succession(struct machine *m, const struct devlist *l)
 		return l->epoch == 1 ? check_new_identity(m, l) : ST_LIST_EPOCH;
 	if (devlist_decode(&old, row, len, &e))
 		return ST_LIST_EPOCH; /* the stored list is corrupt */
-	switch (devlist_follows(&old, l)) {
+	switch (devlist_compare(&old, l)) {
 	case DEVLIST_SAME:
 		return ST_EXISTS;
 	case DEVLIST_NEXT:
-	case DEVLIST_SUCCEEDED:
+	case DEVLIST_ROTATED:
 		return ST_OK;
 	case DEVLIST_REPLACED:
 		return all_devices_removed(m, &old) ? check_new_identity(m, l) : ST_IDENTITY;
@@ -114,9 +114,9 @@ static int check_list_succession(struct machine *m, const struct devlist *l)
 }
 
 /* Returns ST_DEVICE_MISMATCH, with details in the result, if the list names an inactive device. */
-static int check_devices_active(struct machine *m, const struct devlist *l, struct result *r)
+static int check_devices_active(struct fsm *m, const struct devlist *l, struct result *r)
 {
-	struct keys_mismatch mismatch = { .list = machine_list_epoch(m, l->account) };
+	struct keys_mismatch mismatch = { .list_epoch = device_list_epoch(m, l->account) };
 	struct buf out = BUF_INIT;
 	uint32_t i;
 
@@ -126,12 +126,12 @@ static int check_devices_active(struct machine *m, const struct devlist *l, stru
 	if (!mismatch.n_extra)
 		return ST_OK;
 	keys_mismatch_put(&out, &mismatch);
-	machine_reply(m, r, out.data, out.len);
+	service_reply(m, r, out.data, out.len);
 	buf_release(&out);
 	return ST_DEVICE_MISMATCH;
 }
 
-static void store_list(struct machine *m, const struct devlist *l, const uint8_t *p, uint32_t n)
+static void store_list(struct fsm *m, const struct devlist *l, const uint8_t *p, uint32_t n)
 {
 	uint64_t account = __builtin_bswap64(l->account);
 	uint8_t key[12], *row;
@@ -139,14 +139,14 @@ static void store_list(struct machine *m, const struct devlist *l, const uint8_t
 
 	row = row_put(m->store, T_DEVICE_LIST, key, list_key(key, l->account, l->epoch), n);
 	memcpy(row, p, n);
-	row = row_put(m->store, T_LIST_SUMMARY, &account, 8, LISTED_ROW);
-	memset(row, 0, LISTED_ROW);
+	row = row_put(m->store, T_LIST_SUMMARY, &account, 8, LIST_SUMMARY_ROW);
+	memset(row, 0, LIST_SUMMARY_ROW);
 	put_u32(row + L_EPOCH, l->epoch);
 	put_u32(row + L_N, l->n);
 	memcpy(row + L_HASH, l->hash, SHA256_LEN);
 	for (i = 0; i < l->n; i++) {
 		const struct devlist_device *d = &l->devices[i];
-		uint8_t *to = row + L_DEVICES + i * LISTED_DEVICE;
+		uint8_t *to = row + L_DEVICES + i * LISTED_DEVICE_SIZE;
 
 		put_u32(to + LD_NUMBER, d->device);
 		for (s = 0; s < DEVLIST_SUITES_MAX; s++)
@@ -155,36 +155,35 @@ static void store_list(struct machine *m, const struct devlist *l, const uint8_t
 		to[LD_SUITES] &= (uint8_t)~1u;
 		memcpy(to + LD_IDENTITY, d->identity, SIGN_PUBLIC_LEN);
 	}
-	row = machine_account(m, l->account);
-	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_LISTED);
+	row = account_get_row(m, l->account);
+	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_HAS_DEVICE_LIST);
 	row_dirty(m->store, row);
 }
 
 /* The first list, and one that revokes a device, must succeed even over the storage quota. */
-static bool list_is_essential(struct machine *m, const struct devlist *l)
+static bool list_is_essential(struct fsm *m, const struct devlist *l)
 {
 	const uint8_t *row = summary_row(m, l->account);
 	uint32_t i;
 
 	for (i = 0; row && i < get_u32(row + L_N); i++)
-		if (row[L_DEVICES + i * LISTED_DEVICE + LD_REMOVED])
+		if (row[L_DEVICES + i * LISTED_DEVICE_SIZE + LD_REMOVED])
 			return true;
 	return !row || l->n < get_u32(row + L_N);
 }
 
 /* A list also appends a permanent statement to each of the account's groups. Returns their
  * number. */
-static unsigned charge_list(struct machine *m, uint64_t account, uint32_t bytes)
+static unsigned charge_list(struct fsm *m, uint64_t account, uint32_t bytes)
 {
 	uint64_t groups[CHAT_GROUPS_MAX];
-	unsigned n = machine_groups_of(m, account, groups);
+	unsigned n = chat_account_groups(m, account, groups);
 
 	storage_quota_charge_permanent(m, account, bytes + n * QUOTA_RECORD_OVERHEAD);
 	return n;
 }
 
-static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
-		      struct result *r)
+static int apply_list(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], struct result *r)
 {
 	const uint8_t *p = c->bytes + 1;
 	uint32_t n = c->bytes_len - 1;
@@ -197,7 +196,7 @@ static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonc
 	if (!device_is_active(m, c->account, c->device))
 		return ST_DEVICE_REMOVED;
 	st = check_list_succession(m, &l);
-	r->epoch = st == ST_OK ? l.epoch : machine_list_epoch(m, c->account);
+	r->epoch = st == ST_OK ? l.epoch : device_list_epoch(m, c->account);
 	if (st == ST_EXISTS) /* a retry after a lost response */
 		return ST_OK;
 	if (st == ST_OK)
@@ -207,7 +206,7 @@ static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonc
 	/* An unlisted device can neither change a group nor receive sender keys. Delaying the
 	 * list therefore keeps the number's new owner from acting in a group before it is
 	 * demoted there. */
-	if (machine_auth_demotion_pending(m, c->account))
+	if (auth_demotion_pending(m, c->account))
 		return ST_GROUP_BUSY;
 	if (storage_quota_exhausted(m, c->account, false) && !list_is_essential(m, &l))
 		return ST_STORAGE_QUOTA;
@@ -216,23 +215,23 @@ static int apply_list(struct machine *m, const struct cmd *c, const uint8_t nonc
 		return ST_SIGNATURE;
 	store_list(m, &l, p, n);
 	r->next = charge_list(m, c->account, n);
-	machine_keylog_add(m, l.account, l.epoch, l.hash);
+	keylog_store_add(m, l.account, l.epoch, l.hash);
 	/* The event notifies the account's devices and commits the list to the Merkle log. */
-	machine_event(m, c->account, c->device, "devices-changed", nonce, p, n);
+	chat_append_event(m, c->account, c->device, "devices-changed", nonce, p, n);
 	/* The other members of its groups must encrypt for the new set of devices. */
-	machine_groups_tell(m, c->account, l.epoch);
+	chat_notify_groups(m, c->account, l.epoch);
 	return ST_OK;
 }
 
-static void on_device_removed(struct machine *m, uint64_t account, uint32_t device)
+static void on_device_removed(struct fsm *m, uint64_t account, uint32_t device)
 {
 	uint8_t *row;
 	unsigned i;
 
-	machine_keys_drop(m, account, device);
+	prekey_pool_delete(m, account, device);
 	row = summary_row(m, account);
 	for (i = 0; row && i < get_u32(row + L_N); i++) {
-		uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE;
+		uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE_SIZE;
 
 		if (get_u32(d + LD_NUMBER) != device)
 			continue;
@@ -241,20 +240,20 @@ static void on_device_removed(struct machine *m, uint64_t account, uint32_t devi
 	}
 }
 
-static void on_account_erased(struct machine *m, uint64_t account)
+static void on_account_erased(struct fsm *m, uint64_t account)
 {
 	uint64_t id = __builtin_bswap64(account);
-	uint32_t epoch = machine_list_epoch(m, account);
+	uint32_t epoch = device_list_epoch(m, account);
 	uint8_t key[12], *row;
 
 	if (epoch)
-		machine_keylog_add(m, account, epoch + 1, NULL);
+		keylog_store_add(m, account, epoch + 1, NULL);
 	for (; epoch; epoch--)
 		row_del(m->store, T_DEVICE_LIST, key, list_key(key, account, epoch));
 	row_del(m->store, T_LIST_SUMMARY, &id, 8);
 	row_del(m->store, T_CLAIM_LIMIT, &id, 8);
-	row = machine_account(m, account);
-	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) & ~ACCOUNT_LISTED);
+	row = account_get_row(m, account);
+	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) & ~ACCOUNT_HAS_DEVICE_LIST);
 	row_dirty(m->store, row);
 }
 
@@ -270,7 +269,7 @@ static bool read_addressed_devices(struct keys_mismatch *out, const struct cmd_s
 		return true;
 	cursor_varint(&c); /* the sender's device list epoch */
 	n = cursor_u8(&c);
-	if (n > KEYS_NAMED_MAX)
+	if (n > KEYS_ADDRESSED_MAX)
 		return false;
 	for (i = 0; i < n; i++) {
 		out->extra[i] = (uint32_t)cursor_varint(&c);
@@ -296,9 +295,9 @@ static bool remove_extra_device(struct keys_mismatch *mismatch, uint32_t device)
 	return false;
 }
 
-int machine_keys_admit(struct machine *m, const struct cmd_send *s, struct result *r)
+int device_list_check_send(struct fsm *m, const struct cmd_send *s, struct result *r)
 {
-	const uint8_t *row = machine_listed(m, s->to);
+	const uint8_t *row = device_list_summary(m, s->to);
 	struct keys_mismatch mismatch = { 0 };
 	struct buf out = BUF_INIT;
 	uint32_t stale = 0, i;
@@ -307,10 +306,10 @@ int machine_keys_admit(struct machine *m, const struct cmd_send *s, struct resul
 		return ST_OK;
 	if (!read_addressed_devices(&mismatch, s))
 		return ST_BAD_REQUEST;
-	mismatch.list = get_u32(row + L_EPOCH);
+	mismatch.list_epoch = get_u32(row + L_EPOCH);
 	mismatch.own = s->part;
 	for (i = 0; i < get_u32(row + L_N); i++) {
-		const uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE;
+		const uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE_SIZE;
 		uint32_t device = get_u32(d + LD_NUMBER), k;
 
 		if (d[LD_REMOVED]) {
@@ -327,19 +326,19 @@ int machine_keys_admit(struct machine *m, const struct cmd_send *s, struct resul
 	if (!mismatch.n_missing && !mismatch.n_extra)
 		return ST_OK;
 	keys_mismatch_put(&out, &mismatch);
-	machine_reply(m, r, out.data, out.len);
+	service_reply(m, r, out.data, out.len);
 	buf_release(&out);
 	return mismatch.n_missing || mismatch.n_extra > stale ? ST_DEVICE_MISMATCH :
 								ST_DEVICE_STALE;
 }
 
-static void query_lists(struct machine *m, const struct query *q, uint32_t from, struct result *r,
+static void query_lists(struct fsm *m, const struct query *q, uint32_t from, struct result *r,
 			struct buf *out)
 {
 	uint32_t len;
 	uint64_t at;
 
-	r->epoch = machine_list_epoch(m, q->account);
+	r->epoch = device_list_epoch(m, q->account);
 	if (!r->epoch) {
 		r->status = ST_UNKNOWN_RECIPIENT;
 		return;
@@ -354,7 +353,7 @@ static void query_lists(struct machine *m, const struct query *q, uint32_t from,
 	r->next = at;
 }
 
-static void query_check(struct machine *m, const struct query *q, struct result *r, struct buf *out)
+static void query_check(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
 {
 	struct cursor c = cursor_of(q->key + 1, q->key_len - 1u);
 
@@ -367,7 +366,7 @@ static void query_check(struct machine *m, const struct query *q, struct result 
 			r->status = ST_BAD_REQUEST;
 			return;
 		}
-		row = machine_listed(m, account);
+		row = device_list_summary(m, account);
 		if (row && memcmp(row + L_HASH, hash, KEYS_KNOWN_LEN - 8) == 0)
 			continue;
 		p = buf_extend(out, KEYS_CHANGED_LEN);
@@ -380,21 +379,20 @@ static void query_check(struct machine *m, const struct query *q, struct result 
 	}
 }
 
-static bool is_listed(struct machine *m, uint64_t account, uint32_t device)
+static bool is_listed(struct fsm *m, uint64_t account, uint32_t device)
 {
-	const uint8_t *row = machine_listed(m, account);
+	const uint8_t *row = device_list_summary(m, account);
 	uint32_t i;
 
 	for (i = 0; row && i < get_u32(row + L_N); i++)
-		if (get_u32(row + L_DEVICES + i * LISTED_DEVICE + LD_NUMBER) == device)
+		if (get_u32(row + L_DEVICES + i * LISTED_DEVICE_SIZE + LD_NUMBER) == device)
 			return true;
 	return false;
 }
 
-static void query_devices(struct machine *m, const struct query *q, struct result *r,
-			  struct buf *out)
+static void query_devices(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
 {
-	const uint8_t *row = machine_account(m, q->account), *list;
+	const uint8_t *row = account_get_row(m, q->account), *list;
 	uint32_t numbers[DEVICES_MAX], len = 0, i;
 
 	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED) {
@@ -402,7 +400,7 @@ static void query_devices(struct machine *m, const struct query *q, struct resul
 		return;
 	}
 	memcpy(numbers, row + A_DEVICES, sizeof numbers);
-	r->epoch = machine_list_epoch(m, q->account);
+	r->epoch = device_list_epoch(m, q->account);
 	list = r->epoch ? list_row(m, q->account, r->epoch, &len) : NULL;
 	buf_lv(out, list, len);
 	for (i = 0; i < DEVICES_MAX; i++) {
@@ -412,7 +410,7 @@ static void query_devices(struct machine *m, const struct query *q, struct resul
 		if (!d.device)
 			continue;
 		d.listed = is_listed(m, q->account, d.device);
-		device_row = machine_device_row(m, q->account, d.device);
+		device_row = account_get_device_row(m, q->account, d.device);
 		if (!device_row)
 			continue;
 		d.created_ms = get_u64(device_row + D_CREATED);
@@ -421,8 +419,8 @@ static void query_devices(struct machine *m, const struct query *q, struct resul
 	}
 }
 
-static int execute_query(struct machine *m, const struct query *q, struct result *r,
-			 struct buf *out, struct err *e)
+static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
+			 struct err *e)
 {
 	struct keys_counts counts;
 	uint8_t kind = q->key_len ? q->key[0] : 0;
@@ -430,7 +428,7 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 
 	(void)e;
 	if (kind >= KEYS_Q_LOG) {
-		machine_keylog_query(m, q, r, out);
+		keylog_store_query(m, q, r, out);
 		return 0;
 	}
 	if (kind == KEYS_Q_CHECK) {
@@ -447,13 +445,13 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 		query_lists(m, q, arg, r, out);
 		break;
 	case KEYS_Q_BUNDLES:
-		if (machine_listed(m, q->account))
-			machine_keys_bundles(m, q->account, (uint8_t)arg, out);
+		if (device_list_summary(m, q->account))
+			prekey_pool_bundles(m, q->account, (uint8_t)arg, out);
 		else
 			r->status = ST_UNKNOWN_RECIPIENT;
 		break;
 	case KEYS_Q_COUNT:
-		if (machine_keys_counts(m, q->account, q->device, &counts))
+		if (prekey_pool_counts(m, q->account, q->device, &counts))
 			keys_counts_put(out, &counts);
 		else
 			r->status = ST_DEVICE_REMOVED;
@@ -470,10 +468,10 @@ static int execute_query(struct machine *m, const struct query *q, struct result
 	return 0;
 }
 
-static int apply_command(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			 struct result *r, struct err *e)
 {
-	const uint8_t *row = machine_account(m, c->account);
+	const uint8_t *row = account_get_row(m, c->account);
 
 	(void)e;
 	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED) {
@@ -485,10 +483,10 @@ static int apply_command(struct machine *m, const struct cmd *c, const uint8_t n
 		r->status = apply_list(m, c, nonce, r);
 		break;
 	case KEYS_PUBLISH:
-		r->status = machine_keys_publish(m, c, r);
+		r->status = prekey_pool_publish(m, c, r);
 		break;
-	case KEYS_TAKE:
-		r->status = machine_keys_take(m, c, nonce, r);
+	case KEYS_CLAIM:
+		r->status = prekey_pool_claim(m, c, nonce, r);
 		break;
 	default:
 		r->status = ST_BAD_REQUEST;

@@ -10,7 +10,7 @@ static unsigned row_key(uint8_t key[9], unsigned level, uint64_t i)
 	return 9;
 }
 
-uint64_t machine_keylog_size(struct machine *m)
+uint64_t keylog_store_size(struct fsm *m)
 {
 	uint32_t len;
 	const uint8_t *row = row_get(m->store, T_KEYLOG, "size", 4, &len);
@@ -19,29 +19,29 @@ uint64_t machine_keylog_size(struct machine *m)
 }
 
 /* Returns zeros for a missing slot, which only a corrupt store can cause. */
-static void slot_get(struct machine *m, unsigned level, uint64_t i, void *out, uint32_t size)
+static void slot_get(struct fsm *m, unsigned level, uint64_t i, void *out, uint32_t size)
 {
-	uint32_t len, at = (uint32_t)(i % KEYLOG_FAN) * size;
+	uint32_t len, at = (uint32_t)(i % KEYLOG_FANOUT) * size;
 	const uint8_t *row;
 	uint8_t key[9];
 
-	row = row_get(m->store, T_KEYLOG, key, row_key(key, level, i / KEYLOG_FAN), &len);
+	row = row_get(m->store, T_KEYLOG, key, row_key(key, level, i / KEYLOG_FANOUT), &len);
 	if (row && len >= at + size)
 		memcpy(out, row + at, size);
 	else
 		memset(out, 0, size);
 }
 
-static void slot_put(struct machine *m, unsigned level, uint64_t i, const void *p, uint32_t size)
+static void slot_put(struct fsm *m, unsigned level, uint64_t i, const void *p, uint32_t size)
 {
-	uint32_t at = (uint32_t)(i % KEYLOG_FAN) * size;
+	uint32_t at = (uint32_t)(i % KEYLOG_FANOUT) * size;
 	uint8_t key[9], *row;
 
-	row = row_put(m->store, T_KEYLOG, key, row_key(key, level, i / KEYLOG_FAN), at + size);
+	row = row_put(m->store, T_KEYLOG, key, row_key(key, level, i / KEYLOG_FANOUT), at + size);
 	memcpy(row + at, p, size);
 }
 
-void machine_keylog_entry(struct machine *m, uint64_t index, struct keylog_entry *e)
+void keylog_store_entry(struct fsm *m, uint64_t index, struct keylog_entry *e)
 {
 	uint8_t bytes[KEYLOG_ENTRY_LEN];
 
@@ -49,7 +49,7 @@ void machine_keylog_entry(struct machine *m, uint64_t index, struct keylog_entry
 	keylog_entry_get(e, bytes);
 }
 
-static void load_hash(struct machine *m, unsigned level, uint64_t i, tlog_hash out)
+static void load_hash(struct fsm *m, unsigned level, uint64_t i, tlog_hash out)
 {
 	uint8_t entry[KEYLOG_ENTRY_LEN];
 
@@ -63,9 +63,9 @@ static void load_hash(struct machine *m, unsigned level, uint64_t i, tlog_hash o
 
 /* Computes the root of the n adjacent hashes from index i of a stored level. n is a power of
  * two. */
-static void hash_subtree(struct machine *m, unsigned level, uint64_t i, unsigned n, tlog_hash out)
+static void hash_subtree(struct fsm *m, unsigned level, uint64_t i, unsigned n, tlog_hash out)
 {
-	tlog_hash h[KEYLOG_FAN];
+	tlog_hash h[KEYLOG_FANOUT];
 	unsigned k;
 
 	for (k = 0; k < n; k++)
@@ -76,14 +76,14 @@ static void hash_subtree(struct machine *m, unsigned level, uint64_t i, unsigned
 	memcpy(out, h[0], SHA256_LEN);
 }
 
-void machine_keylog_read(void *arg, unsigned level, uint64_t i, tlog_hash out)
+void keylog_store_read(void *arg, unsigned level, uint64_t i, tlog_hash out)
 {
 	unsigned n = 1u << level % KEYLOG_BITS;
 
 	hash_subtree(arg, level / KEYLOG_BITS, i * n, n, out);
 }
 
-static void append_entry(struct machine *m, uint64_t i, const struct keylog_entry *e)
+static void append_entry(struct fsm *m, uint64_t i, const struct keylog_entry *e)
 {
 	uint8_t bytes[KEYLOG_ENTRY_LEN];
 	tlog_hash row_hash;
@@ -93,24 +93,24 @@ static void append_entry(struct machine *m, uint64_t i, const struct keylog_entr
 	slot_put(m, 0, i, bytes, sizeof bytes);
 	put_u64(row_put(m->store, T_KEYLOG, "size", 4, 8), i + 1);
 	/* Each full row adds one hash to the level above. */
-	for (level = 1; i % KEYLOG_FAN == KEYLOG_FAN - 1; level++) {
-		i /= KEYLOG_FAN;
-		hash_subtree(m, level - 1, i * KEYLOG_FAN, KEYLOG_FAN, row_hash);
+	for (level = 1; i % KEYLOG_FANOUT == KEYLOG_FANOUT - 1; level++) {
+		i /= KEYLOG_FANOUT;
+		hash_subtree(m, level - 1, i * KEYLOG_FANOUT, KEYLOG_FANOUT, row_hash);
 		slot_put(m, level, i, row_hash, sizeof row_hash);
 	}
 }
 
-void machine_keylog_add(struct machine *m, uint64_t account, uint32_t epoch,
-			const uint8_t list[SHA256_LEN])
+void keylog_store_add(struct fsm *m, uint64_t account, uint32_t epoch,
+		      const uint8_t list[SHA256_LEN])
 {
 	struct keylog_entry e = { .epoch = epoch, .time_ms = m->time_ms };
-	struct keymap_leaf l = { .epoch = epoch, .index = machine_keylog_size(m) };
+	struct keymap_leaf l = { .epoch = epoch, .index = keylog_store_size(m) };
 
 	keymap_path(account, l.path);
 	if (list)
 		memcpy(l.list, list, sizeof l.list);
 	memcpy(e.path, l.path, sizeof e.path);
 	memcpy(e.list, l.list, sizeof e.list);
-	e.before = machine_keymap_set(m, &l, e.map);
+	e.previous = keymap_store_set(m, &l, e.map);
 	append_entry(m, l.index, &e);
 }

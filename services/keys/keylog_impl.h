@@ -12,40 +12,39 @@
 #include "base/proto/keylog.h"
 #include "services/service.h"
 
-#define KEYLOG_FAN 16u /* 1 << KEYLOG_BITS */
+#define KEYLOG_FANOUT 16u /* 1 << KEYLOG_BITS */
 #define KEYLOG_BITS 4u
 
 enum keymap_row {
-	KM_HASH = 0,  /* 32 bytes */
-	KM_FROM = 32, /* u64, for a leaf the index of its log entry + 1; otherwise 0 */
+	KM_HASH = 0,   /* 32 bytes */
+	KM_ENTRY = 32, /* u64, for a leaf the index of its log entry + 1; otherwise 0 */
 	KEYMAP_SLOT = 40,
-	KEYMAP_ROW = KEYLOG_FAN * KEYMAP_SLOT,
+	KEYMAP_ROW = KEYLOG_FANOUT * KEYMAP_SLOT,
 };
 
 /* Logs the hash of an account's new device list and updates the map. A NULL `list` logs the
  * erasure of the account. */
-void machine_keylog_add(struct machine *m, uint64_t account, uint32_t epoch,
-			const uint8_t list[SHA256_LEN]);
+void keylog_store_add(struct fsm *m, uint64_t account, uint32_t epoch,
+		      const uint8_t list[SHA256_LEN]);
 
 /* Returns the number of entries. */
-uint64_t machine_keylog_size(struct machine *m);
+uint64_t keylog_store_size(struct fsm *m);
 
 /* Reads an entry. `index` must be less than the log's size. */
-void machine_keylog_entry(struct machine *m, uint64_t index, struct keylog_entry *e);
+void keylog_store_entry(struct fsm *m, uint64_t index, struct keylog_entry *e);
 
 /* The hash reader for base/crypto/tlog.h. `arg` is the state machine. */
-void machine_keylog_read(void *arg, unsigned level, uint64_t i, tlog_hash out);
+void keylog_store_read(void *arg, unsigned level, uint64_t i, tlog_hash out);
 
 /* Inserts or replaces a leaf and computes the new root. The leaf's log entry need not exist
  * yet. Returns the index of the account's previous entry + 1, or 0. */
-uint64_t machine_keymap_set(struct machine *m, const struct keymap_leaf *l, tlog_hash root);
+uint64_t keymap_store_set(struct fsm *m, const struct keymap_leaf *l, tlog_hash root);
 
 /* Builds a proof of presence or absence. `siblings` must hold KEYMAP_DEPTH_MAX hashes. */
-void machine_keymap_prove(struct machine *m, const uint8_t path[SHA256_LEN], tlog_hash *siblings,
-			  struct keymap_proof *p);
+void keymap_store_prove(struct fsm *m, const uint8_t path[SHA256_LEN], tlog_hash *siblings,
+			struct keymap_proof *p);
 
 /* Executes a KEYS_Q_LOG_* query. */
-void machine_keylog_query(struct machine *m, const struct query *q, struct result *r,
-			  struct buf *out);
+void keylog_store_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out);
 
 #endif

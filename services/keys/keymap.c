@@ -22,7 +22,7 @@ static unsigned row_key(uint8_t key[33], const uint8_t *path, unsigned depth)
 	return 1 + n;
 }
 
-static uint8_t *get_row(struct machine *m, const uint8_t *path, unsigned depth)
+static uint8_t *get_row(struct fsm *m, const uint8_t *path, unsigned depth)
 {
 	uint8_t key[33];
 	uint32_t len;
@@ -30,7 +30,7 @@ static uint8_t *get_row(struct machine *m, const uint8_t *path, unsigned depth)
 	return row_get(m->store, T_KEYMAP, key, row_key(key, path, depth), &len);
 }
 
-static uint8_t *create_row(struct machine *m, const uint8_t *path, unsigned depth)
+static uint8_t *create_row(struct fsm *m, const uint8_t *path, unsigned depth)
 {
 	uint8_t key[33];
 
@@ -45,7 +45,7 @@ static unsigned slot_of(const uint8_t *path, unsigned depth)
 static void slot_put(uint8_t *row, unsigned slot, const tlog_hash hash, uint64_t entry_ref)
 {
 	memcpy(row + slot * KEYMAP_SLOT + KM_HASH, hash, SHA256_LEN);
-	put_u64(row + slot * KEYMAP_SLOT + KM_FROM, entry_ref);
+	put_u64(row + slot * KEYMAP_SLOT + KM_ENTRY, entry_ref);
 }
 
 static bool is_empty(const struct subtree *p)
@@ -68,21 +68,21 @@ static void join_subtrees(const struct subtree *l, const struct subtree *r, stru
 
 /* Computes the nodes of a row in binary heap order: t[1] is its root, and t[16] to t[31] are
  * its slots. */
-static void expand_row(const uint8_t *row, struct subtree t[2 * KEYLOG_FAN])
+static void expand_row(const uint8_t *row, struct subtree t[2 * KEYLOG_FANOUT])
 {
 	unsigned i;
 
-	for (i = 0; i < KEYLOG_FAN; i++) {
-		memcpy(t[KEYLOG_FAN + i].hash, row + i * KEYMAP_SLOT + KM_HASH, SHA256_LEN);
-		t[KEYLOG_FAN + i].entry_ref = get_u64(row + i * KEYMAP_SLOT + KM_FROM);
+	for (i = 0; i < KEYLOG_FANOUT; i++) {
+		memcpy(t[KEYLOG_FANOUT + i].hash, row + i * KEYMAP_SLOT + KM_HASH, SHA256_LEN);
+		t[KEYLOG_FANOUT + i].entry_ref = get_u64(row + i * KEYMAP_SLOT + KM_ENTRY);
 	}
-	for (i = KEYLOG_FAN - 1; i; i--)
+	for (i = KEYLOG_FANOUT - 1; i; i--)
 		join_subtrees(&t[2 * i], &t[2 * i + 1], &t[i]);
 }
 
 /* Returns the depth of the row that receives the leaf. If another account's leaf occupies the
  * slot, it is pushed down until the two paths diverge. */
-static unsigned find_leaf_row(struct machine *m, const struct keymap_leaf *l, uint64_t *previous)
+static unsigned find_leaf_row(struct fsm *m, const struct keymap_leaf *l, uint64_t *previous)
 {
 	static const tlog_hash zero_hash; /* the caller computes the real hash */
 	struct keylog_entry other;
@@ -97,13 +97,13 @@ static unsigned find_leaf_row(struct machine *m, const struct keymap_leaf *l, ui
 			row = create_row(m, l->path, depth);
 		slot = slot_of(l->path, depth);
 		memcpy(p.hash, row + slot * KEYMAP_SLOT + KM_HASH, SHA256_LEN);
-		p.entry_ref = get_u64(row + slot * KEYMAP_SLOT + KM_FROM);
+		p.entry_ref = get_u64(row + slot * KEYMAP_SLOT + KM_ENTRY);
 		*previous = 0;
 		if (is_empty(&p))
 			return depth;
 		if (!p.entry_ref)
 			continue;
-		machine_keylog_entry(m, p.entry_ref - 1, &other);
+		keylog_store_entry(m, p.entry_ref - 1, &other);
 		if (memcmp(other.path, l->path, sizeof other.path) == 0) {
 			*previous = p.entry_ref;
 			return depth;
@@ -116,9 +116,9 @@ static unsigned find_leaf_row(struct machine *m, const struct keymap_leaf *l, ui
 	}
 }
 
-uint64_t machine_keymap_set(struct machine *m, const struct keymap_leaf *l, tlog_hash root)
+uint64_t keymap_store_set(struct fsm *m, const struct keymap_leaf *l, tlog_hash root)
 {
-	struct subtree t[2 * KEYLOG_FAN];
+	struct subtree t[2 * KEYLOG_FANOUT];
 	uint64_t previous, entry_ref = l->index + 1;
 	unsigned depth = find_leaf_row(m, l, &previous);
 	tlog_hash h;
@@ -139,20 +139,20 @@ uint64_t machine_keymap_set(struct machine *m, const struct keymap_leaf *l, tlog
 	return previous;
 }
 
-void machine_keymap_prove(struct machine *m, const uint8_t path[SHA256_LEN], tlog_hash *siblings,
-			  struct keymap_proof *p)
+void keymap_store_prove(struct fsm *m, const uint8_t path[SHA256_LEN], tlog_hash *siblings,
+			struct keymap_proof *p)
 {
-	struct subtree t[2 * KEYLOG_FAN] = { 0 };
+	struct subtree t[2 * KEYLOG_FANOUT] = { 0 };
 	const uint8_t *row = get_row(m, path, 0);
 	struct keylog_entry e;
 	unsigned at = 1, depth = 0;
 
 	memset(p, 0, sizeof *p);
-	p->beside = siblings;
+	p->siblings = siblings;
 	if (row)
 		expand_row(row, t);
 	while (!t[at].entry_ref && !is_empty(&t[at])) {
-		if (at >= KEYLOG_FAN) {
+		if (at >= KEYLOG_FANOUT) {
 			row = get_row(m, path, depth);
 			if (!row) /* the store is corrupt */
 				return;
@@ -164,7 +164,7 @@ void machine_keymap_prove(struct machine *m, const uint8_t path[SHA256_LEN], tlo
 	}
 	if (!t[at].entry_ref)
 		return;
-	machine_keylog_entry(m, t[at].entry_ref - 1, &e);
+	keylog_store_entry(m, t[at].entry_ref - 1, &e);
 	p->has_leaf = true;
 	memcpy(p->leaf.path, e.path, sizeof e.path);
 	memcpy(p->leaf.list, e.list, sizeof e.list);

@@ -60,11 +60,11 @@ int keys_publish_get(struct keys_publish *p, const uint8_t *in, size_t n, struct
 	return 0;
 }
 
-void keys_take_put(struct buf *out, const struct keys_take *t)
+void keys_claim_put(struct buf *out, const struct keys_claim *t)
 {
 	uint32_t i;
 
-	buf_u8(out, KEYS_TAKE);
+	buf_u8(out, KEYS_CLAIM);
 	buf_u64(out, t->from);
 	buf_varint(out, t->from_device);
 	buf_put(out, t->token, KEYS_TOKEN_LEN);
@@ -72,20 +72,20 @@ void keys_take_put(struct buf *out, const struct keys_take *t)
 	buf_u8(out, (uint8_t)t->n);
 	for (i = 0; i < t->n; i++)
 		buf_varint(out, t->devices[i]);
-	buf_varint(out, t->each.burst);
-	buf_varint(out, t->each.refill_ms);
-	buf_varint(out, t->all.burst);
-	buf_varint(out, t->all.refill_ms);
+	buf_varint(out, t->per_requester.burst);
+	buf_varint(out, t->per_requester.refill_ms);
+	buf_varint(out, t->total.burst);
+	buf_varint(out, t->total.refill_ms);
 }
 
-int keys_take_get(struct keys_take *t, const uint8_t *in, size_t n, struct err *e)
+int keys_claim_get(struct keys_claim *t, const uint8_t *in, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(in, n);
 	const uint8_t *token;
 	uint32_t i;
 
 	memset(t, 0, sizeof *t);
-	if (cursor_u8(&c) != KEYS_TAKE)
+	if (cursor_u8(&c) != KEYS_CLAIM)
 		c.bad = true;
 	t->from = cursor_u64(&c);
 	t->from_device = read_varint32(&c);
@@ -101,10 +101,10 @@ int keys_take_get(struct keys_take *t, const uint8_t *in, size_t n, struct err *
 		if (t->devices[i] <= (i ? t->devices[i - 1] : 0))
 			c.bad = true;
 	}
-	t->each.burst = read_varint32(&c);
-	t->each.refill_ms = read_varint32(&c);
-	t->all.burst = read_varint32(&c);
-	t->all.refill_ms = read_varint32(&c);
+	t->per_requester.burst = read_varint32(&c);
+	t->per_requester.refill_ms = read_varint32(&c);
+	t->total.burst = read_varint32(&c);
+	t->total.refill_ms = read_varint32(&c);
 	if (!cursor_done(&c) || !t->from || !t->from_device || !t->suites)
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode prekey claim: wrong length or invalid field");
@@ -122,8 +122,8 @@ int keys_bundles_get(struct keys_bundles *b, const uint8_t *in, size_t n)
 	if (b->n > DEVICES_MAX)
 		return ERR_FORMAT;
 	for (i = 0; i < b->n; i++) {
-		b->of[i].device = read_varint32(&c);
-		b->of[i].bytes = cursor_lv(&c, SIZE_MAX, &b->of[i].len);
+		b->devices[i].device = read_varint32(&c);
+		b->devices[i].bytes = cursor_lv(&c, SIZE_MAX, &b->devices[i].len);
 	}
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
@@ -150,7 +150,7 @@ static uint32_t read_devices(struct cursor *c, uint32_t *v, uint32_t max)
 
 void keys_mismatch_put(struct buf *out, const struct keys_mismatch *m)
 {
-	buf_varint(out, m->list);
+	buf_varint(out, m->list_epoch);
 	buf_u8(out, m->own);
 	write_devices(out, m->missing, m->n_missing);
 	write_devices(out, m->extra, m->n_extra);
@@ -161,35 +161,35 @@ int keys_mismatch_get(struct keys_mismatch *m, const uint8_t *in, size_t n)
 	struct cursor c = cursor_of(in, n);
 
 	memset(m, 0, sizeof *m);
-	m->list = read_varint32(&c);
+	m->list_epoch = read_varint32(&c);
 	m->own = cursor_u8(&c);
 	m->n_missing = read_devices(&c, m->missing, DEVICES_MAX);
-	m->n_extra = read_devices(&c, m->extra, KEYS_NAMED_MAX);
+	m->n_extra = read_devices(&c, m->extra, KEYS_ADDRESSED_MAX);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
 void keys_counts_put(struct buf *out, const struct keys_counts *k)
 {
-	buf_varint(out, k->one);
+	buf_varint(out, k->one_time);
 	buf_varint(out, k->kem);
-	buf_varint(out, k->one_id);
+	buf_varint(out, k->one_time_id);
 	buf_varint(out, k->kem_id);
 	buf_varint(out, k->classic);
 	buf_varint(out, k->hybrid);
-	buf_varint(out, k->last);
+	buf_varint(out, k->last_resort);
 }
 
 int keys_counts_get(struct keys_counts *k, const uint8_t *in, size_t n)
 {
 	struct cursor c = cursor_of(in, n);
 
-	k->one = read_varint32(&c);
+	k->one_time = read_varint32(&c);
 	k->kem = read_varint32(&c);
-	k->one_id = read_varint32(&c);
+	k->one_time_id = read_varint32(&c);
 	k->kem_id = read_varint32(&c);
 	k->classic = read_varint32(&c);
 	k->hybrid = read_varint32(&c);
-	k->last = read_varint32(&c);
+	k->last_resort = read_varint32(&c);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 

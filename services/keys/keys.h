@@ -16,18 +16,18 @@
 #include "services/command.h"
 
 #define KEYS_TOKEN_LEN 16
-#define KEYS_ONE_MAX 200 /* one-time prekeys stored per device */
+#define KEYS_ONE_TIME_MAX 200 /* one-time prekeys stored per device */
 #define KEYS_KEM_MAX 40
-#define KEYS_ONE_LOW 25 /* below this number the device is notified, once */
+#define KEYS_ONE_TIME_LOW 25 /* below this number the device is notified, once */
 #define KEYS_KEM_LOW 6
-#define KEYS_TAKES_KEPT 16 /* recent claims per device that can be retried */
-#define KEYS_NAMED_MAX 16  /* devices that one send may address */
-#define KEYS_CHECK_MAX 15  /* accounts in one KEYS_Q_CHECK */
+#define KEYS_CLAIMS_KEPT 16   /* recent claims per device that can be retried */
+#define KEYS_ADDRESSED_MAX 16 /* devices that one send may address */
+#define KEYS_CHECK_MAX 15     /* accounts in one KEYS_Q_CHECK */
 
 enum keys_op {
 	KEYS_LIST = 1,	  /* stores a signed device list */
 	KEYS_PUBLISH = 2, /* stores prekeys of cmd.device */
-	KEYS_TAKE = 3,	  /* claims prekey bundles of cmd.account */
+	KEYS_CLAIM = 3,	  /* claims prekey bundles of cmd.account */
 };
 
 /* Encodes a KEYS_LIST command. */
@@ -48,18 +48,18 @@ struct keys_limit {
 	uint32_t burst; /* 0 disables the limit */
 	uint32_t refill_ms;
 };
-struct keys_take {
+struct keys_claim {
 	uint64_t from; /* the requesting account */
 	uint32_t from_device;
-	uint8_t token[KEYS_TOKEN_LEN]; /* idempotency key */
-	uint8_t suites;		       /* bit mask of the requester's cipher suites */
-	uint32_t n;		       /* number of devices; 0 selects all */
-	uint32_t devices[DEVICES_MAX]; /* ascending */
-	struct keys_limit each;	       /* limits this requester's claims on the account */
-	struct keys_limit all;	       /* limits all claims on the account */
+	uint8_t token[KEYS_TOKEN_LEN];	 /* idempotency key */
+	uint8_t suites;			 /* bit mask of the requester's cipher suites */
+	uint32_t n;			 /* number of devices; 0 selects all */
+	uint32_t devices[DEVICES_MAX];	 /* ascending */
+	struct keys_limit per_requester; /* limits this requester's claims on the account */
+	struct keys_limit total;	 /* limits all claims on the account */
 };
-void keys_take_put(struct buf *out, const struct keys_take *t);
-int keys_take_get(struct keys_take *t, const uint8_t *in, size_t n, struct err *e);
+void keys_claim_put(struct buf *out, const struct keys_claim *t);
+int keys_claim_get(struct keys_claim *t, const uint8_t *in, size_t n, struct err *e);
 
 /* The response to KEYS_CLAIM and KEYS_Q_BUNDLES. */
 struct keys_bundles {
@@ -69,18 +69,18 @@ struct keys_bundles {
 		uint32_t device;
 		const uint8_t *bytes; /* an encoded prekey bundle */
 		size_t len;	      /* 0 if there is no key or no common suite */
-	} of[DEVICES_MAX];
+	} devices[DEVICES_MAX];
 };
 int keys_bundles_get(struct keys_bundles *b, const uint8_t *in, size_t n);
 
 /* The details of ST_DEVICE_MISMATCH and ST_DEVICE_STALE, for a send or a new device list that
  * names the wrong devices. */
 struct keys_mismatch {
-	uint32_t list; /* epoch of the current device list */
-	bool own;      /* the mismatch concerns the sender's own devices */
+	uint32_t list_epoch; /* epoch of the current device list */
+	bool own;	     /* the mismatch concerns the sender's own devices */
 	uint32_t n_missing, n_extra;
 	uint32_t missing[DEVICES_MAX];
-	uint32_t extra[KEYS_NAMED_MAX]; /* unknown or removed devices */
+	uint32_t extra[KEYS_ADDRESSED_MAX]; /* unknown or removed devices */
 };
 void keys_mismatch_put(struct buf *out, const struct keys_mismatch *m);
 int keys_mismatch_get(struct keys_mismatch *m, const uint8_t *in, size_t n);
@@ -113,7 +113,7 @@ enum keys_query {
 	KEYS_Q_LOG_ACCOUNT = 16,
 	/* Returns a consistency proof from size `a` to size `b` (0 for the current size), or
 	 * ST_NOT_FOUND if a size is out of range. */
-	KEYS_Q_LOG_GROWTH = 17,
+	KEYS_Q_LOG_CONSISTENCY = 17,
 	/* Returns as many entries as fit, from index `a`. r->next is the next index, and r->n
 	 * the log's size. */
 	KEYS_Q_LOG_ENTRIES = 18,
@@ -127,10 +127,10 @@ enum keys_query {
 void keys_log_query(uint8_t key[KEYS_LOG_QUERY_LEN], uint8_t kind, uint64_t a, uint64_t b);
 
 struct keys_counts {
-	uint32_t one, kem;	 /* available one-time prekeys */
-	uint32_t one_id, kem_id; /* highest IDs ever published */
+	uint32_t one_time, kem;	      /* available one-time prekeys */
+	uint32_t one_time_id, kem_id; /* highest IDs ever published */
 	/* IDs of the signed prekeys of both suites and of the last-resort KEM key; 0 if absent. */
-	uint32_t classic, hybrid, last;
+	uint32_t classic, hybrid, last_resort;
 };
 void keys_counts_put(struct buf *out, const struct keys_counts *c);
 int keys_counts_get(struct keys_counts *c, const uint8_t *in, size_t n);

@@ -10,7 +10,7 @@
 #include "services/keys/keys.h"
 #include "services/chat/chat_impl.h"
 
-enum listed_row {
+enum list_summary_row {
 	L_EPOCH = 0,	 /* u32, epoch of the latest device list */
 	L_N = 4,	 /* u32, number of devices */
 	L_HASH = 8,	 /* 32 bytes, hash of the signed list */
@@ -19,58 +19,57 @@ enum listed_row {
 	LD_SUITES = 4,	 /* u8, bit mask of cipher suites */
 	LD_REMOVED = 5,	 /* u8, 1 if removed after the list was signed */
 	LD_IDENTITY = 8, /* 32 bytes, identity key */
-	LISTED_DEVICE = 40,
-	LISTED_ROW = L_DEVICES + DEVICES_MAX * LISTED_DEVICE,
+	LISTED_DEVICE_SIZE = 40,
+	LIST_SUMMARY_ROW = L_DEVICES + DEVICES_MAX * LISTED_DEVICE_SIZE,
 };
 
-enum pool { POOL_ONE = 0, POOL_KEM = 1, POOLS = 2, POOL_LAST = 2 };
+enum pool { POOL_CURVE = 0, POOL_KEM = 1, POOLS = 2, POOL_LAST_RESORT = 2 };
 
 enum prekey_row {
-	K_ID = 0,      /* POOLS x u32, highest ID ever published */
-	K_FLAGS = 8,   /* u32, PREKEY_LOW */
-	K_FIRST = 16,  /* POOLS x u64, position of the next unclaimed key */
-	K_END = 32,    /* POOLS x u64, position after the last key */
-	K_KEPT = 48,   /* POOLS x u64, first position that is still stored */
-	K_TAKES = 64,  /* u64, number of claims that received a one-time key */
-	K_SIGNED = 72, /* the signed prekeys of both suites; zeros if absent */
-	K_TAKEN = 280, /* ring of recent claims, with the KT_* fields */
-	KT_TOKEN = 0,  /* 16 bytes */
-	KT_PLACE = 16, /* POOLS x u64, position of the key or POSITION_NONE */
-	TAKEN_SIZE = 32,
-	PREKEY_ROW = K_TAKEN + KEYS_TAKES_KEPT * TAKEN_SIZE,
+	K_ID = 0,	    /* POOLS x u32, highest ID ever published */
+	K_FLAGS = 8,	    /* u32, PREKEY_LOW */
+	K_FIRST = 16,	    /* POOLS x u64, position of the next unclaimed key */
+	K_END = 32,	    /* POOLS x u64, position after the last key */
+	K_KEPT = 48,	    /* POOLS x u64, first position that is still stored */
+	K_CLAIM_COUNT = 64, /* u64, number of claims that received a one-time key */
+	K_SIGNED = 72,	    /* the signed prekeys of both suites; zeros if absent */
+	K_CLAIMS = 280,	    /* ring of recent claims, with the KT_* fields */
+	KT_TOKEN = 0,	    /* 16 bytes */
+	KT_POSITION = 16,   /* POOLS x u64, position of the key or POSITION_NONE */
+	CLAIM_SIZE = 32,
+	PREKEY_ROW = K_CLAIMS + KEYS_CLAIMS_KEPT * CLAIM_SIZE,
 };
-_Static_assert(K_SIGNED + PREKEYS_SIGNED_MAX * PREKEY_SIGNED_BYTES <= K_TAKEN,
+_Static_assert(K_SIGNED + PREKEYS_SIGNED_MAX * PREKEY_SIGNED_BYTES <= K_CLAIMS,
 	       "the signed prekeys must fit into their field");
 #define PREKEY_LOW 1u /* the device was notified that its prekeys are running out */
 #define POSITION_NONE UINT64_MAX
 
 /* Returns the summary row of the account's latest device list, or NULL. */
-const uint8_t *machine_listed(struct machine *m, uint64_t account);
+const uint8_t *device_list_summary(struct fsm *m, uint64_t account);
 
 /* Returns the latest signed device list itself, or NULL. */
-const uint8_t *machine_newest_list(struct machine *m, uint64_t account, uint32_t *len);
+const uint8_t *device_list_latest(struct fsm *m, uint64_t account, uint32_t *len);
 
 /* Returns true if the identity key given at registration signs `list`, or signs the registering
  * device's proof in it. Also returns true if the account has no such device. The caller
  * verifies the signatures. */
-bool machine_auth_endorses(struct machine *m, const struct devlist *list);
+bool auth_endorses_list(struct fsm *m, const struct devlist *list);
 /* Returns whether the account was re-registered without its PIN and one of its groups may
  * not have applied that yet. */
-bool machine_auth_demotion_pending(struct machine *m, uint64_t account);
+bool auth_demotion_pending(struct fsm *m, uint64_t account);
 
 /* These two apply KEYS_PUBLISH and KEYS_CLAIM, and return the status. */
-int machine_keys_publish(struct machine *m, const struct cmd *c, struct result *r);
-int machine_keys_take(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
+int prekey_pool_publish(struct fsm *m, const struct cmd *c, struct result *r);
+int prekey_pool_claim(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 		      struct result *r);
 
 /* Appends bundles without one-time prekeys to `out`. The account must have a device list. */
-void machine_keys_bundles(struct machine *m, uint64_t account, uint8_t suites, struct buf *out);
+void prekey_pool_bundles(struct fsm *m, uint64_t account, uint8_t suites, struct buf *out);
 
 /* Counts a device's prekeys. Returns false if the device is not active. */
-bool machine_keys_counts(struct machine *m, uint64_t account, uint32_t device,
-			 struct keys_counts *k);
+bool prekey_pool_counts(struct fsm *m, uint64_t account, uint32_t device, struct keys_counts *k);
 
 /* Deletes all prekeys of a device. */
-void machine_keys_drop(struct machine *m, uint64_t account, uint32_t device);
+void prekey_pool_delete(struct fsm *m, uint64_t account, uint32_t device);
 
 #endif

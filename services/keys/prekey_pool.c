@@ -16,14 +16,14 @@
 static const struct {
 	uint16_t len, per_row; /* len is the size of a key in bytes */
 } pools[POOLS + 1] = {
-	[POOL_ONE] = { PREKEY_ONE_BYTES, 32 },
+	[POOL_CURVE] = { PREKEY_ONE_TIME_BYTES, 32 },
 	[POOL_KEM] = { PREKEY_KEM_BYTES, 1 },
-	[POOL_LAST] = { PREKEY_KEM_BYTES, 1 }, /* a single key, at position 0 */
+	[POOL_LAST_RESORT] = { PREKEY_KEM_BYTES, 1 }, /* a single key, at position 0 */
 };
 
 /* One device's prekey state. `row` is a copy, because other lookups invalidate row pointers. */
 struct device_prekeys {
-	struct machine *m;
+	struct fsm *m;
 	uint64_t account;
 	uint32_t device;
 	bool found;
@@ -38,8 +38,7 @@ static unsigned prekey_row_key(uint8_t key[12], const struct device_prekeys *c)
 	return 12;
 }
 
-static void load_prekeys(struct device_prekeys *c, struct machine *m, uint64_t account,
-			 uint32_t device)
+static void load_prekeys(struct device_prekeys *c, struct fsm *m, uint64_t account, uint32_t device)
 {
 	uint8_t key[12];
 	const uint8_t *row;
@@ -135,7 +134,7 @@ static void pool_trim(struct device_prekeys *c, unsigned pool, uint64_t position
 	set_position(c, K_KEPT, pool, position);
 }
 
-void machine_keys_drop(struct machine *m, uint64_t account, uint32_t device)
+void prekey_pool_delete(struct fsm *m, uint64_t account, uint32_t device)
 {
 	uint8_t key[POOL_KEY];
 	struct device_prekeys c;
@@ -148,18 +147,18 @@ void machine_keys_drop(struct machine *m, uint64_t account, uint32_t device)
 		/* Round up to include the partly filled last row. */
 		pool_trim(&c, pool, get_position(&c, K_END, pool) + pools[pool].per_row - 1);
 	}
-	pool_key(key, &c, POOL_LAST, 0);
+	pool_key(key, &c, POOL_LAST_RESORT, 0);
 	row_del(m->store, T_ONETIME, key, POOL_KEY);
 	row_del(m->store, T_PREKEY, key, prekey_row_key(key, &c));
 }
 
-static const uint8_t *listed_device(struct machine *m, uint64_t account, uint32_t device)
+static const uint8_t *listed_device(struct fsm *m, uint64_t account, uint32_t device)
 {
-	const uint8_t *row = machine_listed(m, account);
+	const uint8_t *row = device_list_summary(m, account);
 	uint32_t i;
 
 	for (i = 0; row && i < get_u32(row + L_N); i++) {
-		const uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE;
+		const uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE_SIZE;
 
 		if (get_u32(d + LD_NUMBER) == device && !d[LD_REMOVED])
 			return d;
@@ -170,7 +169,7 @@ static const uint8_t *listed_device(struct machine *m, uint64_t account, uint32_
 /* KEM keys matter only if the device supports the hybrid suite. */
 static bool is_low(const struct device_prekeys *c, uint8_t suites)
 {
-	return pool_available(c, POOL_ONE) < KEYS_ONE_LOW ||
+	return pool_available(c, POOL_CURVE) < KEYS_ONE_TIME_LOW ||
 	       (suites >> PREKEY_SUITE_HYBRID & 1 && pool_available(c, POOL_KEM) < KEYS_KEM_LOW);
 }
 
@@ -179,8 +178,8 @@ static uint32_t count_new_curve_keys(const struct device_prekeys *c, const struc
 {
 	uint32_t last = get_u32(c->row + K_ID), n = 0, i;
 
-	for (i = 0; i < k->n_one; i++)
-		n += k->one[i].id > last;
+	for (i = 0; i < k->n_one_time; i++)
+		n += k->one_time[i].id > last;
 	return n;
 }
 
@@ -195,12 +194,12 @@ static uint32_t count_new_kem_keys(const struct device_prekeys *c, const struct 
 
 static void store_last_resort_key(struct device_prekeys *c, uint32_t id, const struct buf *bytes)
 {
-	const uint8_t *old = pool_at(c, POOL_LAST, 0);
+	const uint8_t *old = pool_at(c, POOL_LAST_RESORT, 0);
 	uint8_t key[POOL_KEY];
 
 	if (old && id < get_u32(old + 1))
 		return;
-	pool_key(key, c, POOL_LAST, 0);
+	pool_key(key, c, POOL_LAST_RESORT, 0);
 	memcpy(row_put(c->m->store, T_ONETIME, key, POOL_KEY, PREKEY_KEM_BYTES), bytes->data,
 	       PREKEY_KEM_BYTES);
 }
@@ -212,19 +211,20 @@ static void store_keys(struct device_prekeys *c, const struct prekeys *k, uint32
 	uint32_t i;
 
 	for (i = 0; i < k->n_signed; i++) {
-		uint8_t *to = c->row + K_SIGNED + (k->sign[i].suite - 1u) * PREKEY_SIGNED_BYTES;
+		uint8_t *to = c->row + K_SIGNED +
+			      (k->signed_keys[i].suite - 1u) * PREKEY_SIGNED_BYTES;
 
-		if (k->sign[i].id < get_u32(to + 1))
+		if (k->signed_keys[i].id < get_u32(to + 1))
 			continue; /* a delayed retry */
 		buf_clear(&b);
-		prekey_signed_put(&b, &k->sign[i]);
+		prekey_signed_put(&b, &k->signed_keys[i]);
 		memcpy(to, b.data, PREKEY_SIGNED_BYTES);
 	}
-	for (i = k->n_one - n_curve; i < k->n_one; i++) {
+	for (i = k->n_one_time - n_curve; i < k->n_one_time; i++) {
 		buf_clear(&b);
-		prekey_one_put(&b, &k->one[i]);
-		pool_add(c, POOL_ONE, &b, k->n_one - i - 1);
-		put_u32(c->row + K_ID, k->one[i].id);
+		prekey_one_time_put(&b, &k->one_time[i]);
+		pool_add(c, POOL_CURVE, &b, k->n_one_time - i - 1);
+		put_u32(c->row + K_ID, k->one_time[i].id);
 	}
 	for (i = 0; i < k->n_kem; i++) {
 		buf_clear(&b);
@@ -239,7 +239,7 @@ static void store_keys(struct device_prekeys *c, const struct prekeys *k, uint32
 	buf_release(&b);
 }
 
-int machine_keys_publish(struct machine *m, const struct cmd *cmd, struct result *r)
+int prekey_pool_publish(struct fsm *m, const struct cmd *cmd, struct result *r)
 {
 	const uint8_t *listed = listed_device(m, cmd->account, cmd->device);
 	struct keys_counts counts;
@@ -262,16 +262,16 @@ int machine_keys_publish(struct machine *m, const struct cmd *cmd, struct result
 	load_prekeys(&c, m, cmd->account, cmd->device);
 	n_curve = count_new_curve_keys(&c, &k);
 	n_kem = count_new_kem_keys(&c, &k);
-	if (pool_available(&c, POOL_ONE) + n_curve > KEYS_ONE_MAX ||
+	if (pool_available(&c, POOL_CURVE) + n_curve > KEYS_ONE_TIME_MAX ||
 	    pool_available(&c, POOL_KEM) + n_kem > KEYS_KEM_MAX)
 		return ST_TOO_LARGE;
 	store_keys(&c, &k, n_curve, n_kem);
 	if (!is_low(&c, suites))
 		put_u32(c.row + K_FLAGS, 0);
 	save_prekeys(&c);
-	machine_keys_counts(m, cmd->account, cmd->device, &counts);
+	prekey_pool_counts(m, cmd->account, cmd->device, &counts);
 	keys_counts_put(&out, &counts);
-	machine_reply(m, r, out.data, out.len);
+	service_reply(m, r, out.data, out.len);
 	buf_release(&out);
 	return ST_OK;
 }
@@ -289,39 +289,38 @@ static uint64_t bucket_spend(uint64_t full_ms, const struct keys_limit *l, uint6
 	return (full_ms > now_ms ? full_ms : now_ms) + (l->burst ? l->refill_ms : 0);
 }
 
-static uint64_t bucket_load(const struct machine *m, const uint8_t *stored,
-			    const struct keys_limit *l)
+static uint64_t bucket_load(const struct fsm *m, const uint8_t *stored, const struct keys_limit *l)
 {
-	return machine_deadline(m, get_u64(stored), (uint64_t)l->burst * l->refill_ms);
+	return fsm_checked_deadline(m, get_u64(stored), (uint64_t)l->burst * l->refill_ms);
 }
 
 /* Takes a token from both buckets, or returns false. The row holds the shared bucket, followed
  * by the requesters' buckets that are not full. */
-static bool take_claim_token(struct machine *m, uint64_t account, const struct keys_take *claim)
+static bool take_claim_token(struct fsm *m, uint64_t account, const struct keys_claim *claim)
 {
 	uint8_t row[8 + REQUESTERS_MAX * REQUESTER_SIZE] = { 0 }, *old;
 	uint64_t key = __builtin_bswap64(account), requester_ms = 0, total_ms;
 	uint32_t len, n = 8, i;
 
-	if (!claim->each.burst && !claim->all.burst)
+	if (!claim->per_requester.burst && !claim->total.burst)
 		return true;
 	old = row_get(m->store, T_CLAIM_LIMIT, &key, 8, &len);
-	total_ms = old ? bucket_load(m, old, &claim->all) : 0;
+	total_ms = old ? bucket_load(m, old, &claim->total) : 0;
 	for (i = 8; old && i < len; i += REQUESTER_SIZE) {
 		if (get_u64(old + i) == claim->from) {
-			requester_ms = bucket_load(m, old + i + 8, &claim->each);
-		} else if (bucket_load(m, old + i + 8, &claim->each) > m->time_ms) {
+			requester_ms = bucket_load(m, old + i + 8, &claim->per_requester);
+		} else if (bucket_load(m, old + i + 8, &claim->per_requester) > m->time_ms) {
 			memcpy(row + n, old + i, REQUESTER_SIZE);
 			n += REQUESTER_SIZE;
 		}
 	}
-	if (!bucket_has_token(requester_ms, &claim->each, m->time_ms) ||
-	    !bucket_has_token(total_ms, &claim->all, m->time_ms) || n == sizeof row)
+	if (!bucket_has_token(requester_ms, &claim->per_requester, m->time_ms) ||
+	    !bucket_has_token(total_ms, &claim->total, m->time_ms) || n == sizeof row)
 		return false;
-	put_u64(row, bucket_spend(total_ms, &claim->all, m->time_ms));
-	if (claim->each.burst) {
+	put_u64(row, bucket_spend(total_ms, &claim->total, m->time_ms));
+	if (claim->per_requester.burst) {
 		put_u64(row + n, claim->from);
-		put_u64(row + n + 8, bucket_spend(requester_ms, &claim->each, m->time_ms));
+		put_u64(row + n + 8, bucket_spend(requester_ms, &claim->per_requester, m->time_ms));
 		n += REQUESTER_SIZE;
 	}
 	memcpy(row_put(m->store, T_CLAIM_LIMIT, &key, 8, n), row, n);
@@ -329,52 +328,52 @@ static bool take_claim_token(struct machine *m, uint64_t account, const struct k
 }
 
 struct claim_context {
-	const struct keys_take *claim;
+	const struct keys_claim *claim;
 	enum { UNCHECKED, GRANTED, DENIED } rate_limit;
 	uint32_t low_device; /* device to notify of low prekeys, or 0 */
 };
 
 /* If the claim is a retry, returns true and the positions of the keys that it received. */
-static bool find_recent_claim(const struct device_prekeys *c, const struct keys_take *claim,
+static bool find_recent_claim(const struct device_prekeys *c, const struct keys_claim *claim,
 			      uint64_t position[POOLS])
 {
-	uint64_t n = get_u64(c->row + K_TAKES), i;
+	uint64_t n = get_u64(c->row + K_CLAIM_COUNT), i;
 
-	for (i = 0; i < KEYS_TAKES_KEPT && i < n; i++) {
-		const uint8_t *x = c->row + K_TAKEN + i * TAKEN_SIZE;
+	for (i = 0; i < KEYS_CLAIMS_KEPT && i < n; i++) {
+		const uint8_t *x = c->row + K_CLAIMS + i * CLAIM_SIZE;
 
 		if (memcmp(x + KT_TOKEN, claim->token, KEYS_TOKEN_LEN))
 			continue;
-		position[POOL_ONE] = get_u64(x + KT_PLACE);
-		position[POOL_KEM] = get_u64(x + KT_PLACE + 8);
+		position[POOL_CURVE] = get_u64(x + KT_POSITION);
+		position[POOL_KEM] = get_u64(x + KT_POSITION + 8);
 		return true;
 	}
 	return false;
 }
 
 /* Records a claim in the ring, and deletes the keys of the claim that it overwrites. */
-static void record_claim(struct device_prekeys *c, const struct keys_take *claim,
+static void record_claim(struct device_prekeys *c, const struct keys_claim *claim,
 			 const uint64_t position[POOLS])
 {
-	uint64_t n = get_u64(c->row + K_TAKES), old;
-	uint8_t *x = c->row + K_TAKEN + n % KEYS_TAKES_KEPT * TAKEN_SIZE;
+	uint64_t n = get_u64(c->row + K_CLAIM_COUNT), old;
+	uint8_t *x = c->row + K_CLAIMS + n % KEYS_CLAIMS_KEPT * CLAIM_SIZE;
 	unsigned pool;
 
 	for (pool = 0; pool < POOLS; pool++) {
-		old = get_u64(x + KT_PLACE + 8 * pool);
-		if (n >= KEYS_TAKES_KEPT && old != POSITION_NONE)
+		old = get_u64(x + KT_POSITION + 8 * pool);
+		if (n >= KEYS_CLAIMS_KEPT && old != POSITION_NONE)
 			pool_trim(c, pool, old + 1);
-		put_u64(x + KT_PLACE + 8 * pool, position[pool]);
+		put_u64(x + KT_POSITION + 8 * pool, position[pool]);
 	}
 	memcpy(x + KT_TOKEN, claim->token, KEYS_TOKEN_LEN);
-	put_u64(c->row + K_TAKES, n + 1);
+	put_u64(c->row + K_CLAIM_COUNT, n + 1);
 }
 
 /* Consumes the oldest key of each pool that the suite uses, if the rate limits allow it. */
 static void claim_keys(struct device_prekeys *c, struct claim_context *k, uint8_t suites,
 		       unsigned suite, uint64_t position[POOLS])
 {
-	unsigned pool, last = suite == PREKEY_SUITE_HYBRID ? POOL_KEM : POOL_ONE, n = 0;
+	unsigned pool, last = suite == PREKEY_SUITE_HYBRID ? POOL_KEM : POOL_CURVE, n = 0;
 
 	for (pool = 0; pool <= last; pool++)
 		n += pool_available(c, pool) > 0;
@@ -408,8 +407,8 @@ static unsigned common_suite(uint8_t a, uint8_t b)
 
 /* Appends a device's bundle (base/proto/prekey.h), if one is available. `listed` must not point
  * into the store. */
-static void encode_bundle(struct machine *m, uint64_t account, uint32_t epoch,
-			  const uint8_t listed[LISTED_DEVICE], uint8_t suites,
+static void encode_bundle(struct fsm *m, uint64_t account, uint32_t epoch,
+			  const uint8_t listed[LISTED_DEVICE_SIZE], uint8_t suites,
 			  struct claim_context *k, struct buf *out)
 {
 	unsigned suite = common_suite(listed[LD_SUITES], suites);
@@ -422,11 +421,11 @@ static void encode_bundle(struct machine *m, uint64_t account, uint32_t epoch,
 		return;
 	load_prekeys(&c, m, account, get_u32(listed + LD_NUMBER));
 	signed_key = c.row + K_SIGNED + (suite - 1) * PREKEY_SIGNED_BYTES;
-	if (!signed_key[0] || (suite == PREKEY_SUITE_HYBRID && !pool_at(&c, POOL_LAST, 0)))
+	if (!signed_key[0] || (suite == PREKEY_SUITE_HYBRID && !pool_at(&c, POOL_LAST_RESORT, 0)))
 		return;
 	if (k && !find_recent_claim(&c, k->claim, position))
 		claim_keys(&c, k, listed[LD_SUITES], suite, position);
-	if (suite == PREKEY_SUITE_CLASSIC && position[POOL_ONE] == POSITION_NONE)
+	if (suite == PREKEY_SUITE_CLASSIC && position[POOL_CURVE] == POSITION_NONE)
 		return;
 	buf_u32(out, c.device);
 	buf_u32(out, epoch);
@@ -434,14 +433,14 @@ static void encode_bundle(struct machine *m, uint64_t account, uint32_t epoch,
 	buf_put(out, signed_key, PREKEY_SIGNED_BYTES);
 	flags_offset = out->len;
 	buf_u8(out, 0);
-	one_time = pool_at(&c, POOL_ONE, position[POOL_ONE]);
+	one_time = pool_at(&c, POOL_CURVE, position[POOL_CURVE]);
 	if (one_time) {
 		out->data[flags_offset] |= 1;
-		buf_put(out, one_time, PREKEY_ONE_BYTES);
+		buf_put(out, one_time, PREKEY_ONE_TIME_BYTES);
 	}
 	if (suite == PREKEY_SUITE_CLASSIC)
 		return;
-	kem = position[POOL_KEM] == POSITION_NONE ? pool_at(&c, POOL_LAST, 0) :
+	kem = position[POOL_KEM] == POSITION_NONE ? pool_at(&c, POOL_LAST_RESORT, 0) :
 						    pool_at(&c, POOL_KEM, position[POOL_KEM]);
 	if (kem) {
 		out->data[flags_offset] |= 2;
@@ -449,7 +448,7 @@ static void encode_bundle(struct machine *m, uint64_t account, uint32_t epoch,
 	}
 }
 
-static bool claim_selects_device(const struct keys_take *claim, uint64_t account, uint32_t device)
+static bool claim_selects_device(const struct keys_claim *claim, uint64_t account, uint32_t device)
 {
 	uint32_t i;
 
@@ -465,21 +464,21 @@ static bool claim_selects_device(const struct keys_take *claim, uint64_t account
 
 /* Encodes a keys_bundles response. Returns false if devices were selected but none has a
  * bundle. */
-static bool encode_bundles(struct machine *m, uint64_t account, uint8_t suites,
-			   struct claim_context *k, struct buf *out)
+static bool encode_bundles(struct fsm *m, uint64_t account, uint8_t suites, struct claim_context *k,
+			   struct buf *out)
 {
-	const uint8_t *row = machine_listed(m, account);
-	uint8_t listed[LISTED_ROW];
+	const uint8_t *row = device_list_summary(m, account);
+	uint8_t listed[LIST_SUMMARY_ROW];
 	struct buf encoded = BUF_INIT;
 	unsigned i, n = 0;
 	size_t count;
 
-	memcpy(listed, row, LISTED_ROW);
+	memcpy(listed, row, LIST_SUMMARY_ROW);
 	buf_u32(out, get_u32(listed + L_EPOCH));
 	count = out->len;
 	buf_u8(out, 0);
 	for (i = 0; i < get_u32(listed + L_N); i++) {
-		const uint8_t *d = listed + L_DEVICES + i * LISTED_DEVICE;
+		const uint8_t *d = listed + L_DEVICES + i * LISTED_DEVICE_SIZE;
 
 		if (d[LD_REMOVED] ||
 		    !claim_selects_device(k ? k->claim : NULL, account, get_u32(d + LD_NUMBER)))
@@ -495,52 +494,50 @@ static bool encode_bundles(struct machine *m, uint64_t account, uint8_t suites,
 	return n || !out->data[count];
 }
 
-int machine_keys_take(struct machine *m, const struct cmd *c, const uint8_t nonce[16],
-		      struct result *r)
+int prekey_pool_claim(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], struct result *r)
 {
 	struct buf out = BUF_INIT;
-	struct keys_take claim;
+	struct keys_claim claim;
 	struct claim_context k = { .claim = &claim };
 	struct err e;
 	int st = ST_OK;
 
-	if (keys_take_get(&claim, c->bytes, c->bytes_len, &e))
+	if (keys_claim_get(&claim, c->bytes, c->bytes_len, &e))
 		return ST_BAD_REQUEST;
-	if (!machine_listed(m, c->account) || machine_contact_blocks(m, c->account, claim.from))
+	if (!device_list_summary(m, c->account) || contact_is_blocked(m, c->account, claim.from))
 		return ST_UNKNOWN_RECIPIENT;
 	if (encode_bundles(m, c->account, claim.suites, &k, &out))
-		machine_reply(m, r, out.data, out.len);
+		service_reply(m, r, out.data, out.len);
 	else
 		st = ST_PREKEYS_EMPTY;
 	if (k.low_device)
-		machine_event(m, c->account, k.low_device, "prekeys-low", nonce, NULL, 0);
+		chat_append_event(m, c->account, k.low_device, "prekeys-low", nonce, NULL, 0);
 	buf_release(&out);
 	return st;
 }
 
-void machine_keys_bundles(struct machine *m, uint64_t account, uint8_t suites, struct buf *out)
+void prekey_pool_bundles(struct fsm *m, uint64_t account, uint8_t suites, struct buf *out)
 {
 	encode_bundles(m, account, suites, NULL, out);
 }
 
-bool machine_keys_counts(struct machine *m, uint64_t account, uint32_t device,
-			 struct keys_counts *k)
+bool prekey_pool_counts(struct fsm *m, uint64_t account, uint32_t device, struct keys_counts *k)
 {
-	const uint8_t *d = machine_device_row(m, account, device), *last;
+	const uint8_t *d = account_get_device_row(m, account, device), *last;
 	struct device_prekeys c;
 
 	if (!d || get_u32(d + D_FLAGS) & DEVICE_REMOVED)
 		return false;
 	load_prekeys(&c, m, account, device);
-	last = pool_at(&c, POOL_LAST, 0);
+	last = pool_at(&c, POOL_LAST_RESORT, 0);
 	*k = (struct keys_counts){
-		.one = pool_available(&c, POOL_ONE),
+		.one_time = pool_available(&c, POOL_CURVE),
 		.kem = pool_available(&c, POOL_KEM),
-		.one_id = get_u32(c.row + K_ID),
+		.one_time_id = get_u32(c.row + K_ID),
 		.kem_id = get_u32(c.row + K_ID + 4),
 		.classic = get_u32(c.row + K_SIGNED + 1),
 		.hybrid = get_u32(c.row + K_SIGNED + PREKEY_SIGNED_BYTES + 1),
-		.last = last ? get_u32(last + 1) : 0,
+		.last_resort = last ? get_u32(last + 1) : 0,
 	};
 	return true;
 }

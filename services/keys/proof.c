@@ -4,31 +4,32 @@
 
 #define HISTORY_MAX 32 /* entries per KEYS_Q_LOG_HISTORY response */
 
-static void compute_root(struct machine *m, uint64_t size, tlog_hash out)
+static void compute_root(struct fsm *m, uint64_t size, tlog_hash out)
 {
 	if (size)
-		tlog_root(size, machine_keylog_read, m, out);
+		tlog_root(size, keylog_store_read, m, out);
 	else
-		keylog_no_root(out);
+		keylog_empty_root(out);
 }
 
 /* Adds a consistency proof from size `from` to p->size. If `from` is larger, the proof stays
  * empty and the client can detect the rollback. */
-static void add_consistency_proof(struct machine *m, uint64_t from, struct keylog_proof *p,
+static void add_consistency_proof(struct fsm *m, uint64_t from, struct keylog_proof *p,
 				  tlog_hash *hashes)
 {
 	if (from && from <= p->size) {
 		p->from = from;
-		p->n_extends = tlog_prove_extends(from, p->size, machine_keylog_read, m, hashes);
+		p->n_consistency = tlog_prove_consistency(from, p->size, keylog_store_read, m,
+							  hashes);
 	}
-	p->extends = hashes;
+	p->consistency = hashes;
 }
 
-static void query_account(struct machine *m, const struct query *q, uint64_t from, struct buf *out)
+static void query_account(struct fsm *m, const struct query *q, uint64_t from, struct buf *out)
 {
 	tlog_hash root, consistency[TLOG_PROOF_MAX], inclusion[TLOG_PROOF_MAX],
 		siblings[KEYMAP_DEPTH_MAX];
-	struct keylog_proof p = { .size = machine_keylog_size(m), .root = root };
+	struct keylog_proof p = { .size = keylog_store_size(m), .root = root };
 	uint8_t entry[KEYLOG_ENTRY_LEN], path[SHA256_LEN];
 	struct keylog_entry newest;
 	struct buf b = BUF_INIT;
@@ -38,51 +39,51 @@ static void query_account(struct machine *m, const struct query *q, uint64_t fro
 	compute_root(m, p.size, root);
 	add_consistency_proof(m, from, &p, consistency);
 	if (p.size) {
-		machine_keylog_entry(m, p.size - 1, &newest);
+		keylog_store_entry(m, p.size - 1, &newest);
 		keylog_entry_put(entry, &newest);
 		p.entry = entry;
-		p.included = inclusion;
-		p.n_included = tlog_prove_included(p.size - 1, p.size, machine_keylog_read, m,
-						   inclusion);
+		p.inclusion = inclusion;
+		p.n_inclusion = tlog_prove_inclusion(p.size - 1, p.size, keylog_store_read, m,
+						     inclusion);
 		keymap_path(q->account, path);
-		machine_keymap_prove(m, path, siblings, &p.map);
+		keymap_store_prove(m, path, siblings, &p.map);
 	}
 	keylog_proof_put(&b, &p);
 	buf_lv(out, b.data, b.len);
 	buf_release(&b);
-	list = machine_newest_list(m, q->account, &len);
+	list = device_list_latest(m, q->account, &len);
 	if (list)
 		buf_put(out, list, len);
 }
 
-static int query_consistency(struct machine *m, uint64_t from, uint64_t to, struct buf *out)
+static int query_consistency(struct fsm *m, uint64_t from, uint64_t to, struct buf *out)
 {
 	tlog_hash root, consistency[TLOG_PROOF_MAX];
-	struct keylog_proof p = { .size = to ? to : machine_keylog_size(m), .root = root };
+	struct keylog_proof p = { .size = to ? to : keylog_store_size(m), .root = root };
 
-	if (p.size > machine_keylog_size(m) || from > p.size)
+	if (p.size > keylog_store_size(m) || from > p.size)
 		return ST_NOT_FOUND;
 	compute_root(m, p.size, root);
 	add_consistency_proof(m, from, &p, consistency);
-	keylog_growth_put(out, &p);
+	keylog_consistency_put(out, &p);
 	return ST_OK;
 }
 
-static void query_entries(struct machine *m, uint64_t from, struct result *r, struct buf *out)
+static void query_entries(struct fsm *m, uint64_t from, struct result *r, struct buf *out)
 {
 	uint64_t i;
 
-	r->n = machine_keylog_size(m);
+	r->n = keylog_store_size(m);
 	for (i = from; i < r->n && out->len + KEYLOG_ENTRY_LEN <= QUERY_BYTES_MAX; i++) {
 		struct keylog_entry e;
 
-		machine_keylog_entry(m, i, &e);
+		keylog_store_entry(m, i, &e);
 		keylog_entry_put(buf_extend(out, KEYLOG_ENTRY_LEN), &e);
 	}
 	r->next = i;
 }
 
-static int query_history(struct machine *m, const struct query *q, uint64_t from, uint64_t size,
+static int query_history(struct fsm *m, const struct query *q, uint64_t from, uint64_t size,
 			 struct result *r, struct buf *out)
 {
 	tlog_hash hashes[TLOG_PROOF_MAX > KEYMAP_DEPTH_MAX ? TLOG_PROOF_MAX : KEYMAP_DEPTH_MAX];
@@ -92,34 +93,33 @@ static int query_history(struct machine *m, const struct query *q, uint64_t from
 	unsigned n, i;
 
 	if (!size)
-		size = machine_keylog_size(m);
-	if (size > machine_keylog_size(m) || from > machine_keylog_size(m))
+		size = keylog_store_size(m);
+	if (size > keylog_store_size(m) || from > keylog_store_size(m))
 		return ST_NOT_FOUND;
 	keymap_path(q->account, path);
 	if (!from) {
-		machine_keymap_prove(m, path, hashes, &map);
+		keymap_store_prove(m, path, hashes, &map);
 		if (map.has_leaf && memcmp(map.leaf.path, path, sizeof path) == 0)
 			from = map.leaf.index + 1;
 	}
 	for (i = 0; from && i < HISTORY_MAX; i++) {
-		machine_keylog_entry(m, from - 1, &e);
+		keylog_store_entry(m, from - 1, &e);
 		if (memcmp(e.path, path, sizeof path))
 			return ST_NOT_FOUND;
 		if (from <= size) {
-			n = tlog_prove_included(from - 1, size, machine_keylog_read, m, hashes);
+			n = tlog_prove_inclusion(from - 1, size, keylog_store_read, m, hashes);
 			buf_u64(out, from - 1);
 			keylog_entry_put(buf_extend(out, KEYLOG_ENTRY_LEN), &e);
 			buf_u8(out, (uint8_t)n);
 			buf_put(out, hashes, n * sizeof *hashes);
 		}
-		from = e.before;
+		from = e.previous;
 	}
 	r->next = from;
 	return ST_OK;
 }
 
-void machine_keylog_query(struct machine *m, const struct query *q, struct result *r,
-			  struct buf *out)
+void keylog_store_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
 {
 	uint64_t a, b;
 
@@ -133,7 +133,7 @@ void machine_keylog_query(struct machine *m, const struct query *q, struct resul
 	case KEYS_Q_LOG_ACCOUNT:
 		query_account(m, q, a, out);
 		break;
-	case KEYS_Q_LOG_GROWTH:
+	case KEYS_Q_LOG_CONSISTENCY:
 		r->status = query_consistency(m, a, b, out);
 		break;
 	case KEYS_Q_LOG_ENTRIES:

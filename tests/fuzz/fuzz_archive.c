@@ -8,15 +8,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf out = BUF_INIT;
-	struct archive_head h;
-	struct archived m;
+	struct archive_header h;
+	struct archive_message m;
 	struct cursor c;
 
 	if (archive_open(&c, &h, data, size))
 		return 0;
-	archive_head_put(&h, &out);
+	archive_encode_header(&h, &out);
 	while (archive_next(&c, &m))
-		archive_put(&m, &out);
+		archive_encode_message(&m, &out);
 	AN(out.len <= size && memcmp(out.data, data, out.len) == 0);
 	AN(c.bad || out.len == size);
 	buf_release(&out);

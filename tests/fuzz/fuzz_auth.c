@@ -24,9 +24,9 @@ enum { ACCOUNTS = 2, STEPS_MAX = 300 };
 struct replica {
 	struct sim sim;
 	struct disk_sim *medium;
-	struct machine m;
-	struct record recs[MACHINE_RECORDS_MAX];
-	struct result results[BATCH_RECORDS_MAX];
+	struct fsm m;
+	struct record recs[FSM_RECORDS_MAX];
+	struct result results[BATCH_COMMANDS_MAX];
 	struct buf reply;
 };
 
@@ -51,7 +51,7 @@ static void replica_open(struct replica *r, unsigned which)
 	r->m.shard = 7;
 	r->m.recs = r->recs;
 	fsm_driver_init(&r->m);
-	r->m.reply = &r->reply;
+	r->m.result_data = &r->reply;
 }
 
 static void settle(struct replica *r)
@@ -90,7 +90,7 @@ static void apply(struct replica *r, const struct cmd *c, uint64_t index, uint64
 	struct err e;
 	unsigned n;
 
-	buf_u8(&b, GROUP_COMMAND);
+	buf_u8(&b, RAFT_GROUP_COMMAND);
 	buf_u64(&b, ms);
 	buf_varint(&b, 1);
 	memset(buf_extend(&b, 16), 1, 16);
@@ -119,7 +119,7 @@ static void alike(const struct result *a, const struct result *b)
 static void whole_bytes(const uint8_t *p, size_t n)
 {
 	struct buf b = BUF_INIT;
-	struct auth a;
+	struct auth_cmd a;
 
 	if (auth_decode(&a, p, n)) {
 		auth_encode(&b, &a);
@@ -129,7 +129,7 @@ static void whole_bytes(const uint8_t *p, size_t n)
 }
 
 /* Few values of everything, so that they meet. */
-static struct cmd step(struct cursor *in, struct auth *a, struct buf *bytes)
+static struct cmd step(struct cursor *in, struct auth_cmd *a, struct buf *bytes)
 {
 	static const uint8_t text[3] = "abc";
 	struct cmd c = { .type = CMD_AUTH };
@@ -157,11 +157,11 @@ static struct cmd step(struct cursor *in, struct auth *a, struct buf *bytes)
 	a->m = 1 + (op >> 7);
 	a->bytes = text;
 	a->bytes_len = what >> 4 & 3;
-	memset(a->cover, what & 3, 8);
-	if (auth_of_number(a->op))
-		c.account = auth_number_home(a->tag);
-	else if (a->op >= AUTH_OFFER && a->op <= AUTH_SEAL)
-		c.account = auth_home(a->id);
+	memset(a->mask, what & 3, 8);
+	if (auth_is_number_op(a->op))
+		c.account = auth_number_shard_key(a->tag);
+	else if (a->op >= AUTH_LINK_REQUEST && a->op <= AUTH_LINK_RESPOND)
+		c.account = auth_link_shard_key(a->id);
 	auth_encode(bytes, a);
 	c.bytes = bytes->data;
 	c.bytes_len = (uint32_t)bytes->len;
@@ -175,11 +175,11 @@ static struct result ask(struct replica *r, struct buf *out, enum query_type typ
 			   .account = account,
 			   .device = device,
 			   .key_len = type == QUERY_AUTH,
-			   .key = { AUTH_ASK_DEVICE } };
+			   .key = { AUTH_QUERY_DEVICE } };
 	struct result res;
 	struct err e;
 
-	if (machine_query(&r->m, &q, &res, out, &e))
+	if (services_query_local(&r->m, &q, &res, out, &e))
 		WRONG(e.msg);
 	return res;
 }
@@ -211,7 +211,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		replica_open(&r[i], i);
 	while (cursor_left(&in) >= 4 && index < STEPS_MAX) {
 		struct buf bytes = BUF_INIT;
-		struct auth a;
+		struct auth_cmd a;
 		struct cmd c = step(&in, &a, &bytes);
 		uint8_t later = cursor_u8(&in);
 		bool done;

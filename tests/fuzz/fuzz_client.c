@@ -2,7 +2,7 @@
  * and a process that dies.  The input is a script: one byte of what to do, then its
  * arguments.  Held after each step:
  *   - a number is used for one message id only, and is in the store before it is
- *     on the wire; numbers on the wire span less than CLIENT_SPAN;
+ *     on the wire; numbers on the wire span less than CLIENT_SEND_WINDOW;
  *   - what is acknowledged, and the cursor in hello, is in the store;
  *   - records come in order, each once in a life; a send is settled once;
  *   - the engine never asks for time that has passed without using it up. */
@@ -40,7 +40,7 @@ static void events(struct play *p)
 			AN(ev->n > p->last_n || p->restarted);
 			p->restarted = false;
 			p->last_n = ev->n;
-		} else if (ev->type == CLIENT_EV_HOLE) {
+		} else if (ev->type == CLIENT_EV_GAP) {
 			AN(ev->from <= ev->to);
 		} else if (ev->type == CLIENT_EV_SETTLED && ev->seq < SEQS) {
 			AN(p->used[ev->seq] && !p->settled[ev->seq]);
@@ -71,7 +71,7 @@ static void check_send(struct play *p, const struct wire *w)
 	/* A crash brings back at most what a shard still knows. */
 	while (low < seq && !in_store(p, low))
 		low++;
-	AN(seq - low < CLIENT_SPAN);
+	AN(seq - low < CLIENT_SEND_WINDOW);
 }
 
 static void drain(struct play *p)
@@ -82,7 +82,7 @@ static void drain(struct play *p)
 	while (device_take(d)) {
 		uint64_t durable = d->mem.state.meta.cursor;
 
-		AN(n++ < 4 * CLIENT_SPAN);
+		AN(n++ < 4 * CLIENT_SEND_WINDOW);
 		if (d->w.u[W_T] == WIRE_SEND) {
 			check_send(p, &d->w);
 			p->send = d->w;
@@ -105,7 +105,7 @@ static void look_after(struct play *p)
 		drain(p);
 	if (client_wants_close(c)) {
 		client_on_closed(c, 0);
-		AN(!client_linked(c) && !client_wants_close(c));
+		AN(!client_has_connection(c) && !client_wants_close(c));
 	}
 	if (client_wants_dial(c))
 		client_on_connect(c);
@@ -215,7 +215,7 @@ static void step(struct play *p)
 		crash(p, cursor_u8(&p->in));
 		break;
 	case 11:
-		if (client_linked(c))
+		if (client_has_connection(c))
 			client_on_closed(c, cursor_u16(&p->in));
 		break;
 	case 12:

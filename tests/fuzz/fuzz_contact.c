@@ -23,13 +23,14 @@ static void no_log(void *arg, const char *line)
 	(void)line;
 }
 
-static void tell(struct model *m, const struct contact *x, const struct result *r)
+static void tell(struct model *m, const struct contact_cmd *x, const struct result *r)
 {
 	uint64_t i = x->other - FIRST;
 
 	if (r->status)
 		return;
-	if (x->op != CONTACT_MET && x->op != CONTACT_SEEN && !(x->op == CONTACT_SET && r->dup))
+	if (x->op != CONTACT_AUTO_ACCEPT && x->op != CONTACT_SEEN &&
+	    !(x->op == CONTACT_SET && r->dup))
 		m->rules = true;
 	if (x->op == CONTACT_SETTINGS)
 		m->settings = x->flags;
@@ -37,13 +38,13 @@ static void tell(struct model *m, const struct contact *x, const struct result *
 		return;
 	if (x->op == CONTACT_SET)
 		m->flags[i] = x->flags;
-	else if (x->op == CONTACT_MET && !m->flags[i])
+	else if (x->op == CONTACT_AUTO_ACCEPT && !m->flags[i])
 		m->flags[i] = CONTACT_ACCEPTED;
 }
 
 static void command(struct model *m, struct cursor *in, bool raw)
 {
-	struct contact x = { .epoch = 1 };
+	struct contact_cmd x = { .epoch = 1 };
 	struct buf b = BUF_INIT, again = BUF_INIT;
 	struct result r;
 	size_t len;
@@ -107,14 +108,14 @@ static void look(const struct model *m)
 			   .account = BOB,
 			   .device = 1,
 			   .key_len = 1,
-			   .key = { CONTACT_ASK_ALL } };
+			   .key = { CONTACT_QUERY_ALL } };
 	struct buf out = BUF_INIT;
 	struct result r;
 	struct err e;
 	uint64_t last = 0;
 	size_t at;
 
-	assert_int_equal(machine_query(&w->m, &q, &r, &out, &e), 0);
+	assert_int_equal(services_query_local(&w->m, &q, &r, &out, &e), 0);
 	assert_int_equal(r.status, ST_OK);
 	for (at = 8; at < r.records_len; at += CONTACT_SIZE) {
 		uint64_t who = get_u64(r.records + at);

@@ -10,10 +10,10 @@ static void write_both(const struct crdt *d, struct buf *once, struct buf *twice
 	struct crdt back;
 	struct err e;
 
-	crdt_put(d, once);
+	crdt_encode(d, once);
 	crdt_init(&back);
-	AZ(crdt_get(&back, once->data, once->len, &e));
-	crdt_put(&back, twice);
+	AZ(crdt_decode(&back, once->data, once->len, &e));
+	crdt_encode(&back, twice);
 	AN(once->len == twice->len && memcmp(once->data, twice->data, once->len) == 0);
 	crdt_release(&back);
 }
@@ -34,14 +34,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		if (rv == 0 && d.n) {
 			write_both(&d, &once, &twice);
 			AZ(crdt_apply(&d, data + 1, size - 1, 7, 1, mid, &e));
-			crdt_put(&d, &again);
+			crdt_encode(&d, &again);
 			AN(again.len == once.len);
 			AZ(memcmp(again.data, once.data, once.len));
 		}
 	} else {
-		rv = crdt_get(&d, data + 1, size - 1, &e);
+		rv = crdt_decode(&d, data + 1, size - 1, &e);
 		if (rv == 0) {
-			crdt_put(&d, &once);
+			crdt_encode(&d, &once);
 			AN(once.len == size - 1 && !memcmp(once.data, data + 1, once.len));
 		}
 	}

@@ -24,7 +24,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	AN(out.len == size && memcmp(out.data, data, size) == 0);
 	AN(l.n >= 1 && l.n <= DEVLIST_DEVICES_MAX && out.len <= DEVLIST_BYTES_MAX);
 	AN(devlist_device(&l, l.devices[0].device) == &l.devices[0]);
-	AN(devlist_follows(&l, &l) == DEVLIST_SAME);
+	AN(devlist_compare(&l, &l) == DEVLIST_SAME);
 
 	sign_key_from_seed(&k, seed);
 	memcpy(l.aik, k.public, sizeof l.aik);
@@ -36,8 +36,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	old = l;
 	old.epoch--;
 	memcpy(old.hash, l.previous, sizeof old.hash);
-	AN(devlist_follows(&old, &l) == (l.succeeds ? DEVLIST_FOREIGN : DEVLIST_NEXT));
-	AN(devlist_follows(&l, &old) == DEVLIST_OLDER);
+	AN(devlist_compare(&old, &l) == (l.has_succession ? DEVLIST_FOREIGN : DEVLIST_NEXT));
+	AN(devlist_compare(&l, &old) == DEVLIST_OLDER);
 	buf_release(&out);
 	return 0;
 }

@@ -40,14 +40,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	/* What one side takes, the other does, and the result is an element too. */
 	if (oprf_evaluate(key, data, out))
-		AN(oprf_evaluate(key, out, twice) && discovery_tag(&d, data, &e) == 0);
+		AN(oprf_evaluate(key, out, twice) && discovery_finalize(&d, data, &e) == 0);
 	else
-		AN(discovery_tag(&d, data, &e) == ERR_FORMAT);
+		AN(discovery_finalize(&d, data, &e) == ERR_FORMAT);
 	discovery_prefix(&d, 4u + data[0] % 29u, prefix);
 	AN(strlen(prefix) == 4u + data[0] % 29u);
 	/* A tag may be given by hand: nobody finds a preimage. */
 	memcpy(d.tag, data, sizeof d.tag);
-	if (discovery_look(&d, data, size, &account) == 0)
+	if (discovery_lookup(&d, data, size, &account) == 0)
 		AZ(size % 24);
 	return 0;
 }

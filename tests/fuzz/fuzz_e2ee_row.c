@@ -13,7 +13,7 @@ static void same(const struct buf *b, const uint8_t *data, size_t size)
 
 static void identity(const uint8_t *data, size_t size, struct buf *out)
 {
-	struct identity id;
+	struct device_identity id;
 	struct err e;
 
 	if (identity_decode(&id, data, size, &e))
@@ -25,7 +25,7 @@ static void identity(const uint8_t *data, size_t size, struct buf *out)
 
 static void keyring(const uint8_t *data, size_t size, struct buf *out, struct rand *rand)
 {
-	static const struct keyring_left left = { 30, 3 };
+	static const struct keyring_counts left = { 30, 3 };
 	struct keyring k;
 	struct err e;
 
@@ -34,33 +34,33 @@ static void keyring(const uint8_t *data, size_t size, struct buf *out, struct ra
 	keyring_encode(&k, out);
 	same(out, data, size);
 	if (k.next_id < UINT32_MAX - 200)
-		keyring_tend(&k, SUITES_ALL, &left, 1800000000000ull, rand);
-	keyring_settle(&k);
+		keyring_maintain(&k, SUITES_ALL, &left, 1800000000000ull, rand);
+	keyring_delete_used(&k);
 	keyring_release(&k);
 }
 
 /* Write with it, and read what cannot be read. */
-static void work_with(struct sessions *s, struct rand *rand)
+static void work_with(struct session_set *s, struct rand *rand)
 {
 	static const uint8_t key[2] = { SUITE_HYBRID, 8 };
-	struct identity self;
+	struct device_identity self;
 	struct keyring none;
-	struct peer peer = { .account = 1, .device = 1, .suites = SUITES_ALL };
-	struct letter_to to = { &peer, s, 0, BUF_INIT };
-	struct letter_opened opened;
+	struct remote_device peer = { .account = 1, .device = 1, .suites = SUITES_ALL };
+	struct envelope_recipient to = { &peer, s, 0, BUF_INIT };
+	struct envelope_plaintext opened;
 	struct buf body = BUF_INIT;
 	struct err e;
 	unsigned failed;
 	int rv;
 
-	identity_make(&self, SUITES_ALL, rand);
+	identity_generate(&self, SUITES_ALL, rand);
 	keyring_init(&none);
 	if (s->n > 0) /* as if it were with this peer */
 		memcpy(peer.ik, s->list[0]->ad + 1 + (s->list[0]->initiator ? 44 : 0), PRIM_KEY);
-	rv = letter_seal(&self, &to, 1, "x", 1, 0, rand, &body, &failed, &e);
-	AN(rv == 0 || rv == ERR_NO_SESSION || rv == ERR_DAMAGED);
-	AN(letter_open(&self, &none, &peer, s, SESSION_MESSAGE, key, sizeof key, NULL, 0, 0,
-		       &opened, &e) < 0);
+	rv = envelope_encrypt(&self, &to, 1, "x", 1, 0, rand, &body, &failed, &e);
+	AN(rv == 0 || rv == ERR_NO_SESSION || rv == ERR_CORRUPT);
+	AN(envelope_decrypt(&self, &none, &peer, s, E2EE_RATCHET_MESSAGE, key, sizeof key, NULL, 0,
+			    0, &opened, &e) < 0);
 	buf_release(&to.key);
 	buf_release(&body);
 	identity_release(&self);
@@ -68,15 +68,15 @@ static void work_with(struct sessions *s, struct rand *rand)
 
 static void sessions(const uint8_t *data, size_t size, struct buf *out, struct rand *rand)
 {
-	struct sessions s;
+	struct session_set s;
 	struct err e;
 
-	if (sessions_decode(&s, data, size, &e))
+	if (session_set_decode(&s, data, size, &e))
 		return;
-	sessions_encode(&s, out);
+	session_set_encode(&s, out);
 	same(out, data, size);
 	work_with(&s, rand);
-	sessions_release(&s);
+	session_set_release(&s);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -15,21 +15,22 @@ enum { LETTERS = 4 };
 static struct pal pals[PALS];
 static struct {
 	struct mail mail;
-	uint8_t text[RATCHET_TEXT_MAX + PRIM_AES_BLOCK];
+	uint8_t text[RATCHET_PLAINTEXT_MAX + PRIM_AES_BLOCK];
 	size_t len;
 } letters[LETTERS];
 
-static int try_key(unsigned from, enum session_kind kind, const void *key, size_t len,
+static int try_key(unsigned from, enum e2ee_message_kind kind, const void *key, size_t len,
 		   uint8_t *text, size_t *text_len)
 {
 	struct pal *bob = &pals[BOB];
-	struct sessions_step step;
+	struct session_set_update step;
 	struct err e;
-	int rv = sessions_try(&bob->sessions[from], &bob->self, &bob->keyring, &pals[from].peer,
-			      kind, key, len, bob->now_ms, text, text_len, &step, &e);
+	int rv = session_set_try_decrypt(&bob->sessions[from], &bob->self, &bob->keyring,
+					 &pals[from].peer, kind, key, len, bob->now_ms, text,
+					 text_len, &step, &e);
 
 	if (rv == 0)
-		sessions_drop(&step);
+		session_set_abort(&step);
 	return rv;
 }
 
@@ -46,7 +47,7 @@ static struct mail write_to(unsigned by, unsigned to)
 static void pass(unsigned by, unsigned to)
 {
 	struct mail m = write_to(by, to);
-	struct letter_opened o;
+	struct envelope_plaintext o;
 	struct err e;
 
 	AZ(pal_read(&pals[to], &pals[by], &m, &o, &e));
@@ -80,7 +81,7 @@ static void make_world(void)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	uint8_t text[RATCHET_TEXT_MAX + PRIM_AES_BLOCK];
+	uint8_t text[RATCHET_PLAINTEXT_MAX + PRIM_AES_BLOCK];
 	const struct mail *m;
 	struct buf key = BUF_INIT;
 	size_t len, i;

@@ -32,31 +32,31 @@ static void again(const struct frame *f, const uint8_t *head, const struct buf *
 	static const uint8_t zero[SHA256_LEN], dead[8] = { 0xa5, 0x5a, 0xff, 0, 0x11 };
 	uint8_t *leaves = malloc((size_t)n * SHA256_LEN);
 	struct buf body = BUF_INIT, sound = BUF_INIT, out = BUF_INIT;
-	struct frame_rewriter fr = { 0 };
+	struct frame_compactor fr = { 0 };
 	struct frame g, made;
 
 	AN(leaves);
 	if (recs[0].lamport != f->lamport_first || recs[0].time_ms != f->time_ms)
 		goto out;
-	frame_body(&body, recs, n, leaves);
+	frame_encode_body(&body, recs, n, leaves);
 	AN(body.len == raw->len);
 	AN(memcmp(body.data, raw->data, raw->len) == 0);
 	/* As it is, its root and chain are most likely wrong. */
-	if (frame_rewrite(&fr, &out, f, head, raw, zero, dead, 0, &made))
+	if (frame_compact(&fr, &out, f, head, raw, zero, dead, 0, &made))
 		AN(!out.len);
 	g = *f;
 	frame_encode(&sound, &g, raw, recs, n, leaves, zero);
 	buf_clear(&out);
-	AZ(frame_rewrite(&fr, &out, &g, sound.data, raw, zero, dead, 0, &made));
+	AZ(frame_compact(&fr, &out, &g, sound.data, raw, zero, dead, 0, &made));
 	AZ(memcmp(out.data + 32, sound.data + 32, FRAME_HEADER - 32));
-	AZ(frame_header(&g, out.data, out.len));
+	AZ(frame_decode_header(&g, out.data, out.len));
 	AZ(frame_unpack(&g, out.data, &body));
 	buf_clear(&sound);
 	buf_put(&sound, out.data, FRAME_HEADER);
 	buf_clear(&out);
-	AZ(frame_rewrite(&fr, &out, &g, sound.data, &body, zero, dead, 0, &made));
+	AZ(frame_compact(&fr, &out, &g, sound.data, &body, zero, dead, 0, &made));
 out:
-	frame_rewriter_release(&fr);
+	frame_compactor_release(&fr);
 	buf_release(&body);
 	buf_release(&sound);
 	buf_release(&out);
@@ -78,7 +78,7 @@ static void walk(const struct frame *f, const uint8_t *head, const struct buf *r
 			recs[n] = r;
 		n++;
 	}
-	AN(rv == 0 || rv == ERR_DAMAGED);
+	AN(rv == 0 || rv == ERR_CORRUPT);
 	if (rv == 0)
 		AN(n == f->count);
 	if (rv == 0 && n > 0 && n <= KEPT_MAX)
@@ -101,10 +101,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	memcpy(p, data + 1, n);
 	if (data[0] & 1)
 		mend(p, n);
-	if (frame_header(&f, p, n) == 0) {
+	if (frame_decode_header(&f, p, n) == 0) {
 		AN(f.stored_len <= f.raw_len && f.raw_len <= FRAME_RAW_MAX);
 		AN(f.length % 8 == 0 && f.length >= FRAME_HEADER + f.stored_len);
-		frame_follows(p, zero);
+		frame_verify_chain(p, zero);
 		if (f.length <= n && frame_unpack(&f, p, &raw) == 0) {
 			AN(raw.len == f.raw_len);
 			walk(&f, p, &raw);

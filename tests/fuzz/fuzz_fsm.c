@@ -260,7 +260,7 @@ static void apply_batch(struct script *s)
 
 	if (!s->n || s->last == ENTRIES_MAX)
 		goto out;
-	buf_u8(&b, GROUP_COMMAND);
+	buf_u8(&b, RAFT_GROUP_COMMAND);
 	buf_u64(&b, s->time_ms);
 	buf_varint(&b, s->n);
 	s->model.time_ms = s->time_ms > s->model.last_ms ? s->time_ms : s->model.last_ms;
@@ -335,7 +335,7 @@ static void add_node(struct script *s, uint8_t arg)
 
 	c->type = CMD_NODE_SET;
 	c->node = (struct cmd_node){
-		.op = NODE_SET, .id = 1 + arg % 63, .state = PLACE_ACTIVE, .disk_id = disk
+		.op = NODE_SET, .id = 1 + arg % 63, .state = NODE_STATE_ACTIVE, .disk_id = disk
 	};
 }
 
@@ -390,7 +390,7 @@ static void look(struct script *s, uint8_t what, uint8_t arg)
 
 	for (k = 0; k < 2; k++) {
 		memset(&r[k], 0, sizeof r[k]);
-		AZ(machine_query(&s->r[k].m, &q, &r[k], &rec[k], &e));
+		AZ(services_query_local(&s->r[k].m, &q, &r[k], &rec[k], &e));
 		result_encode(&out[k], &r[k]);
 	}
 	AN(out[0].len == out[1].len);

@@ -70,12 +70,12 @@ static void look_at_take(const struct result *r, uint8_t who)
 		return;
 	AZ(keys_bundles_get(&all, r->records, r->records_len));
 	for (i = 0; i < all.n; i++) {
-		if (!all.of[i].len)
+		if (!all.devices[i].len)
 			continue;
-		AZ(prekey_bundle_decode(&b, all.of[i].bytes, all.of[i].len, &e));
+		AZ(prekey_bundle_decode(&b, all.devices[i].bytes, all.devices[i].len, &e));
 		AN(b.device < DEVICES);
-		if (b.has_one)
-			owned(s->one[b.device], b.one.id, who);
+		if (b.has_one_time)
+			owned(s->one[b.device], b.one_time.id, who);
 		if (b.has_kem && b.kem.kind == PREKEY_ONE_TIME)
 			owned(s->kem[b.device], b.kem.id, who);
 	}
@@ -90,7 +90,7 @@ static void apply(void)
 
 	if (!s->n || s->last == ENTRIES_MAX)
 		goto out;
-	buf_u8(&b, GROUP_COMMAND);
+	buf_u8(&b, RAFT_GROUP_COMMAND);
 	buf_u64(&b, s->time_ms);
 	buf_varint(&b, s->n);
 	buf_put(&b, s->batch.data, s->batch.len);
@@ -166,19 +166,19 @@ static void publish(uint8_t a, uint8_t c, struct buf *b)
 
 static void take(uint8_t a, uint8_t c, struct buf *b)
 {
-	struct keys_take t = { .from = a & 1 ? ALICE : BOB,
-			       .from_device = 1 + (a >> 1 & 1),
-			       .suites = a & 4 ? 1 << 1 : 1 << 2 | 1 << 1 };
+	struct keys_claim t = { .from = a & 1 ? ALICE : BOB,
+				.from_device = 1 + (a >> 1 & 1),
+				.suites = a & 4 ? 1 << 1 : 1 << 2 | 1 << 1 };
 
 	c = c ? c : 1;
 	t.token[0] = c;
 	if (a & 8)
 		t.devices[t.n++] = 1 + (a >> 4);
 	if (a & 128) {
-		t.each = (struct keys_limit){ 1 + (a & 3), 500 };
-		t.all = (struct keys_limit){ 4, 100 };
+		t.per_requester = (struct keys_limit){ 1 + (a & 3), 500 };
+		t.total = (struct keys_limit){ 4, 100 };
 	}
-	keys_take_put(b, &t);
+	keys_claim_put(b, &t);
 	if (s->n < BATCH_MAX)
 		s->takes[s->n] = c;
 	add_keys(BOB, t.from_device, b);
@@ -215,7 +215,7 @@ static void query(uint8_t a, struct cursor *c)
 	memcpy(q.key, p, q.key_len);
 	for (k = 0; k < 2; k++) {
 		memset(&r, 0, sizeof r);
-		AZ(machine_query(&s->r[k].m, &q, &r, &out[k], &e));
+		AZ(services_query_local(&s->r[k].m, &q, &r, &out[k], &e));
 		result_encode(&said[k], &r);
 	}
 	AN(said[0].len == said[1].len);

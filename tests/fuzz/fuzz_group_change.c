@@ -64,7 +64,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	}
 	epoch = s->epoch;
 	groupstate_encode(&before, s);
-	v = group_rules(s, c);
+	v = groupstate_apply(s, c);
 	groupstate_encode(&after, s);
 	if (v == GROUP_ACCEPTED) {
 		AN(s->epoch == epoch + 1);

@@ -29,18 +29,18 @@ static bool again(const struct cmd *c, struct cmd *made, struct buf *out)
 		chat_change_cmd(made, c->account, c->device, &change, out);
 		return true;
 	case CHAT_COPY:
-	case CHAT_LOST:
+	case CHAT_ACCOUNT_NOTICE:
 		if (!chat_copy_get(&copy, c))
 			return false;
 		if (chat_op(c) == CHAT_COPY)
 			chat_copy_cmd(made, c->account, &copy, out);
 		else
-			chat_lost_cmd(made, c->account, &copy, out);
+			chat_notice_cmd(made, c->account, &copy, out);
 		return true;
-	case CHAT_MARK:
-		if (!chat_mark_get(&offset, c))
+	case CHAT_FANOUT_OFFSET:
+		if (!chat_fanout_offset_get(&offset, c))
 			return false;
-		chat_mark_cmd(made, offset, out);
+		chat_fanout_offset_cmd(made, offset, out);
 		return true;
 	}
 	return false;
@@ -55,14 +55,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	if (size < 1)
 		return 0;
-	c.account = data[0] & 1 ? CHAT_ID | 5 : 5;
+	c.account = data[0] & 1 ? CHAT_GROUP_BIT | 5 : 5;
 	c.bytes = data + 1;
 	c.bytes_len = (uint32_t)(size - 1);
-	chat_weight(&c, &records, &bytes);
+	chat_copy_cost(&c, &records, &bytes);
 	if (again(&c, &made, &out)) {
 		AN(made.bytes_len == c.bytes_len);
 		AZ(memcmp(made.bytes, c.bytes, c.bytes_len));
-		AN(!records == (chat_op(&c) != CHAT_COPY && chat_op(&c) != CHAT_LOST));
+		AN(!records == (chat_op(&c) != CHAT_COPY && chat_op(&c) != CHAT_ACCOUNT_NOTICE));
 	} else {
 		AZ(records);
 	}

@@ -46,7 +46,7 @@ static void check_target(const char *p, size_t n)
 {
 	size_t i;
 
-	AN(n > 0 && n <= HEAD_TARGET_MAX && p[0] == '/');
+	AN(n > 0 && n <= HTTP_TARGET_MAX && p[0] == '/');
 	for (i = 0; i < n; i++)
 		AN(p[i] > ' ' && p[i] < 0x7f && p[i] != '#' && p[i] != '\\');
 	AN(!memmem(p, n, "%2f", 3) && !memmem(p, n, "%2F", 3));
@@ -59,16 +59,16 @@ static void check_target(const char *p, size_t n)
 /* The same bytes as a head that no parser has seen. */
 static void check_raw(const char *p, size_t size)
 {
-	enum head_state state;
+	enum header_result state;
 	unsigned status;
 	const char *why, *end, *nl;
 
-	state = head_look(p, size, &status, &why);
-	if (state == HEAD_PART) {
-		AN(size < HEAD_MAX && !memmem(p, size, "\r\n\r\n", 4));
+	state = header_check_raw(p, size, &status, &why);
+	if (state == HEADER_INCOMPLETE) {
+		AN(size < HTTP_HEADER_MAX && !memmem(p, size, "\r\n\r\n", 4));
 		return;
 	}
-	if (state == HEAD_BAD) {
+	if (state == HEADER_INVALID) {
 		AN(why[0] && (status == 400 || status == 431 || status == 505));
 		return;
 	}
@@ -90,7 +90,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	const char *p = (const char *)data, *end = p + size, *line, *a, *b;
 	char *method, *version, *target;
 	struct counts n = { 0, 0, 0, 0 };
-	struct head h;
+	struct header_check h;
 	const char *why;
 
 	if (size == 0)
@@ -102,18 +102,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	method = copy(p, a);
 	target = copy(a < line ? a + 1 : a, b);
 	version = copy(b < line ? b + 1 : b, line);
-	head_begin(&h, method, version, target, (size_t)(b - (a < line ? a + 1 : a)));
+	header_check_begin(&h, method, version, target, (size_t)(b - (a < line ? a + 1 : a)));
 	while (line < end) {
 		p = line + 1;
 		line = until(p, end, '\n');
 		a = until(p, line, ':');
-		head_field(&h, p, (size_t)(a - p), a < line ? a + 1 : a,
-			   (size_t)(line - (a < line ? a + 1 : a)));
+		header_check_field(&h, p, (size_t)(a - p), a < line ? a + 1 : a,
+				   (size_t)(line - (a < line ? a + 1 : a)));
 		count(&n, p, (size_t)(a - p));
 	}
-	why = head_end(&h);
+	why = header_check_end(&h);
 	if (!why) {
-		AN(n.fields <= HEAD_FIELDS_MAX && n.host <= 1);
+		AN(n.fields <= HTTP_FIELDS_MAX && n.host <= 1);
 		AN(n.length + n.encoding <= 1);
 		AN(n.host == 1 || !strcmp(version, "HTTP/1.0"));
 		check_target(target, strlen(target));

@@ -19,20 +19,21 @@ static void touch(void *arg, const void *p, size_t n)
 		*sum += ((const uint8_t *)p)[i];
 }
 
-static bool part(void *arg, const struct answer *a, const void *p, size_t n)
+static bool part(void *arg, const struct client_response *a, const void *p, size_t n)
 {
-	AN(a->parted <= a->length && n > 0);
+	AN(a->streamed <= a->length && n > 0);
 	buf_put(arg, p, n);
 	return true;
 }
 
-static int feed(struct answer *a, const uint8_t *p, size_t n, size_t piece, struct buf *parts)
+static int feed(struct client_response *a, const uint8_t *p, size_t n, size_t piece,
+		struct buf *parts)
 {
 	struct err e;
 	int rv = 0;
 
-	answer_init(a);
-	a->part = parts ? part : NULL;
+	client_response_init(a);
+	a->on_body = parts ? part : NULL;
 	a->arg = parts;
 	while (n && rv == 0) {
 		/* Memory of its own, so that a read behind it is seen. */
@@ -41,7 +42,7 @@ static int feed(struct answer *a, const uint8_t *p, size_t n, size_t piece, stru
 
 		AN(copy);
 		memcpy(copy, p, len);
-		rv = answer_feed(a, copy, len, &e);
+		rv = client_response_feed(a, copy, len, &e);
 		free(copy);
 		p += len;
 		n -= len;
@@ -57,17 +58,17 @@ static void documents(const char *json, size_t n)
 	struct directory_search search = { 0 };
 	struct buf body = BUF_INIT;
 
-	directory_lists(json, n, touch, &sum);
-	directory_bundles(json, n, touch, &sum);
-	directory_count(json, n, &one, &kem);
-	directory_empty(json, n, &epoch, devices, &count);
-	directory_change(json, n, touch, &sum);
-	directory_changes(json, n, touch, &sum);
-	if (!directory_body(json, n, &body))
+	directory_parse_lists(json, n, touch, &sum);
+	directory_parse_bundles(json, n, touch, &sum);
+	directory_parse_count(json, n, &one, &kem);
+	directory_parse_empty_devices(json, n, &epoch, devices, &count);
+	directory_parse_change(json, n, touch, &sum);
+	directory_parse_changes(json, n, touch, &sum);
+	if (!directory_parse_body(json, n, &body))
 		touch(&sum, body.data, body.len);
-	directory_search(json, n, &search);
+	directory_parse_search(json, n, &search);
 	directory_search_release(&search);
-	if (!directory_growth(json, n, hashes, &count))
+	if (!directory_parse_consistency(json, n, hashes, &count))
 		AN(count <= TLOG_PROOF_MAX);
 	buf_release(&body);
 }
@@ -75,7 +76,7 @@ static void documents(const char *json, size_t n)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf parts = BUF_INIT;
-	struct answer a, b, c;
+	struct client_response a, b, c;
 	uint64_t v;
 	int rv;
 
@@ -85,18 +86,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	AN(feed(&b, data + 1, size - 1, 1 + data[0] % 64u, NULL) == rv || rv < 0);
 	feed(&c, data + 1, size - 1, 1 + data[0] % 64u, &parts);
 	if (rv == 1) {
-		AN(answer_number(&a, "Content-Length", &v) ==
-		   answer_number(&c, "content-length", &v));
+		AN(client_response_header_u64(&a, "Content-Length", &v) ==
+		   client_response_header_u64(&c, "content-length", &v));
 		if (a.status == 200 || a.status == 206)
 			AN(parts.len == a.length &&
-			   (!parts.len || !memcmp(parts.data, answer_body(&a), parts.len)));
-		AN(a.length <= a.in.len - a.head && a.status == b.status);
-		AN(memcmp(answer_body(&a), answer_body(&b), a.length) == 0);
-		documents(answer_body(&a), a.length);
+			   (!parts.len ||
+			    !memcmp(parts.data, client_response_body(&a), parts.len)));
+		AN(a.length <= a.in.len - a.header_len && a.status == b.status);
+		AN(memcmp(client_response_body(&a), client_response_body(&b), a.length) == 0);
+		documents(client_response_body(&a), a.length);
 	}
-	answer_release(&a);
-	answer_release(&b);
-	answer_release(&c);
+	client_response_release(&a);
+	client_response_release(&b);
+	client_response_release(&c);
 	buf_release(&parts);
 	return 0;
 }

@@ -9,14 +9,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct picture p = { .fd = -1 };
+	struct image_job p = { .fd = -1 };
 	const char *s;
 
-	if (!picture_read(&p, data, size))
+	if (!image_job_parse_output(&p, data, size))
 		return 0;
-	AN(p.bytes > data && p.bytes + p.len == p.small && p.small_len <= PICTURE_THUMB_MAX);
-	AN(p.small + p.small_len == data + size);
-	AN(strlen(p.made) < sizeof p.made && strlen(p.blurhash) < sizeof p.blurhash);
+	AN(p.bytes > data && p.bytes + p.len == p.thumbnail &&
+	   p.thumbnail_len <= IMAGE_THUMBNAIL_MAX);
+	AN(p.thumbnail + p.thumbnail_len == data + size);
+	AN(strlen(p.output_type) < sizeof p.output_type && strlen(p.blurhash) < sizeof p.blurhash);
 	/* They go into JSON and onto terminals as they are. */
 	for (s = p.blurhash; *s; s++)
 		AN(*s >= ' ' && *s <= '~' && *s != '"' && *s != '\\');

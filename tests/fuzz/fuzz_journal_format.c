@@ -18,7 +18,7 @@ static void file_header(const uint8_t *p, size_t n, bool mend)
 	AN(whole);
 	memcpy(whole, p, n < JF_HEADER ? n : JF_HEADER);
 	if (mend)
-		jf_seal_header(whole);
+		jf_put_checksum(whole);
 	rv = jf_get_header(&h, whole);
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (rv == 0)
@@ -28,33 +28,33 @@ static void file_header(const uint8_t *p, size_t n, bool mend)
 
 static void group(uint8_t *p, size_t n, bool mend)
 {
-	struct jg_header h;
+	struct jb_header h;
 	uint8_t *copy;
 	size_t rows;
 
-	if (mend && n >= JG_HEADER) {
+	if (mend && n >= JB_HEADER) {
 		memcpy(p, "QJG1", 4);
-		rows = (size_t)get_u16(p + 30) * JG_ROW;
-		if (rows <= n - JG_HEADER)
-			put_u64(p + 32, xxh3(p + JG_HEADER, rows));
-		put_u32(p + 4, (uint32_t)xxh3(p + 8, JG_HEADER - 8));
+		rows = (size_t)get_u16(p + 30) * JB_ROW;
+		if (rows <= n - JB_HEADER)
+			put_u64(p + 32, xxh3(p + JB_HEADER, rows));
+		put_u32(p + 4, (uint32_t)xxh3(p + 8, JB_HEADER - 8));
 	}
-	if (jg_get(&h, p, n))
+	if (jb_get(&h, p, n))
 		return;
 	AN(h.length <= n && h.rows <= SHARDS_MAX);
-	rows = JG_HEADER + (size_t)h.rows * JG_ROW;
+	rows = JB_HEADER + (size_t)h.rows * JB_ROW;
 	AN(rows <= h.length);
 	copy = malloc(rows);
 	AN(copy);
 	memcpy(copy, p, rows);
-	jg_put(copy, &h);
+	jb_put(copy, &h);
 	AN(memcmp(copy, p, rows) == 0);
 	free(copy);
 }
 
 static void record(uint8_t *p, size_t n, bool mend)
 {
-	struct jr r;
+	struct journal_record r;
 	uint32_t len;
 
 	if (mend && n >= JOURNAL_RECORD_HEADER) {

@@ -17,14 +17,14 @@ static void head(const uint8_t *data, size_t size)
 	int rv;
 
 	sign_key_from_seed(&k, seed);
-	rv = keylog_head_open(&h, data, size, k.public, &e);
+	rv = keylog_head_verify(&h, data, size, k.public, &e);
 	AN(rv == 0 || ((rv == ERR_FORMAT || rv == ERR_SIGNATURE) && e.msg[0]));
 	if (rv == ERR_FORMAT)
 		return;
 	AN(h.shard < h.shards && h.size <= TLOG_SIZE_MAX);
 	/* Signed by us it is one, whatever stood there. */
 	keylog_head_sign(&out, &h, &k);
-	AZ(keylog_head_open(&again, out.data, out.len, k.public, &e));
+	AZ(keylog_head_verify(&again, out.data, out.len, k.public, &e));
 	AN(again.size == h.size && again.shard == h.shard && again.shards == h.shards &&
 	   again.time_s == h.time_s && !memcmp(again.root, h.root, sizeof h.root));
 	buf_release(&out);
@@ -38,8 +38,8 @@ static void proof(const uint8_t *data, size_t size)
 	struct buf out = BUF_INIT;
 	struct err e = { 0 };
 
-	if (keylog_growth_get(&p, data, size, &e) == 0) {
-		keylog_growth_put(&out, &p);
+	if (keylog_consistency_get(&p, data, size, &e) == 0) {
+		keylog_consistency_put(&out, &p);
 		AN(out.len == size && !memcmp(out.data, data, size));
 		buf_clear(&out);
 	}
@@ -49,9 +49,9 @@ static void proof(const uint8_t *data, size_t size)
 		now.size = p.size;
 		memcpy(now.root, p.root, sizeof now.root);
 		/* The roots are the input's own: it may say of itself what it likes. */
-		keylog_check(&p, &now, NULL, 77, &leaf, &e);
+		keylog_proof_verify(&p, &now, NULL, 77, &leaf, &e);
 		/* But nobody finds a log that begins with an entry of zeros' root. */
-		AN(keylog_check(&p, &now, &known, 77, &leaf, &e) == ERR_SIGNATURE);
+		AN(keylog_proof_verify(&p, &now, &known, 77, &leaf, &e) == ERR_SIGNATURE);
 	}
 	buf_release(&out);
 }

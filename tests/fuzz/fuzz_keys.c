@@ -27,13 +27,13 @@ static void try_publish(const uint8_t *p, size_t n, struct buf *out)
 
 static void try_take(const uint8_t *p, size_t n, struct buf *out)
 {
-	struct keys_take k;
+	struct keys_claim k;
 	struct err e;
 
-	if (keys_take_get(&k, p, n, &e))
+	if (keys_claim_get(&k, p, n, &e))
 		return;
 	AN(k.n <= DEVICES_MAX);
-	keys_take_put(out, &k);
+	keys_claim_put(out, &k);
 	equal(out, p, n);
 }
 
@@ -46,7 +46,7 @@ static void try_bundles(const uint8_t *p, size_t n, struct buf *out)
 		return;
 	AN(b.n <= DEVICES_MAX);
 	for (i = 0; i < b.n; i++)
-		buf_put(out, b.of[i].bytes, b.of[i].len); /* they are there */
+		buf_put(out, b.devices[i].bytes, b.devices[i].len); /* they are there */
 }
 
 static void try_mismatch(const uint8_t *p, size_t n, struct buf *out)
@@ -55,7 +55,7 @@ static void try_mismatch(const uint8_t *p, size_t n, struct buf *out)
 
 	if (keys_mismatch_get(&m, p, n))
 		return;
-	AN(m.n_missing <= DEVICES_MAX && m.n_extra <= KEYS_NAMED_MAX);
+	AN(m.n_missing <= DEVICES_MAX && m.n_extra <= KEYS_ADDRESSED_MAX);
 	keys_mismatch_put(out, &m);
 	AZ(keys_mismatch_get(&again, out->data, out->len));
 	AZ(memcmp(&m, &again, sizeof m));

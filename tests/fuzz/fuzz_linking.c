@@ -9,7 +9,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void grant(const uint8_t *data, size_t size)
 {
-	static struct linking_offer offer;
+	static struct linking_request offer;
 	static uint8_t seed[LINKING_KEM_SEED];
 	char digits[LINKING_DIGITS + 1];
 	struct buf clear = BUF_INIT;
@@ -22,7 +22,7 @@ static void grant(const uint8_t *data, size_t size)
 		linking_start(&offer, seed, &r);
 		offer.id[0] = 1;
 	}
-	AN(linking_open(&offer, seed, data, size, &clear, &g, digits, &e));
+	AN(linking_decrypt_grant(&offer, seed, data, size, &clear, &g, digits, &e));
 	AZ(clear.len);
 	buf_release(&clear);
 }
@@ -30,23 +30,23 @@ static void grant(const uint8_t *data, size_t size)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf out = BUF_INIT;
-	struct linking_offer o;
+	struct linking_request o;
 	struct linking_code c;
 	struct invitation i;
 	char qr[LINKING_QR + 1];
 	struct err e;
 
-	if (linking_qr_read(&c, (const char *)data, size) == 0) {
-		linking_qr(qr, &c);
+	if (linking_qr_parse(&c, (const char *)data, size) == 0) {
+		linking_qr_format(qr, &c);
 		AN(size == LINKING_QR && memcmp(qr, data, size) == 0);
 	}
-	if (invitation_read(&i, (const char *)data, size) == 0) {
-		invitation_text(&i, &out);
+	if (invitation_parse_link(&i, (const char *)data, size) == 0) {
+		invitation_format_link(&i, &out);
 		AN(out.len == size && memcmp(out.data, data, size) == 0);
 		buf_clear(&out);
 	}
-	if (linking_offer_get(&o, data, size, &e) == 0) {
-		linking_offer_put(&o, &out);
+	if (linking_request_decode(&o, data, size, &e) == 0) {
+		linking_request_encode(&o, &out);
 		AN(out.len == size && memcmp(out.data, data, size) == 0);
 	}
 	grant(data, size);

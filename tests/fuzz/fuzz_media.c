@@ -15,12 +15,12 @@ static void range(const char *s, uint64_t size)
 {
 	uint64_t from, len;
 
-	switch (range_of(s, size, &from, &len)) {
+	switch (range_parse(s, size, &from, &len)) {
 	case RANGE_PART:
 		AN(len && from < size && len <= size - from);
 		break;
 	case RANGE_ALL:
-	case RANGE_NONE:
+	case RANGE_UNSATISFIABLE:
 		AN(!from && len == size);
 	}
 }
@@ -32,8 +32,8 @@ static void fields(const char *s)
 	uint64_t n;
 	bool has;
 
-	tus_metadata(s, digest, &has);
-	if (tus_checksum(s, &c)) {
+	tus_parse_metadata(s, digest, &has);
+	if (tus_parse_checksum(s, &c)) {
 		struct buf b = BUF_INIT;
 
 		base64_put(&b, c.sum, c.n);
@@ -41,7 +41,7 @@ static void fields(const char *s)
 		AZ(strcmp(strchr(s, ' ') + 1, (char *)b.data));
 		buf_release(&b);
 	}
-	if (tus_number(s, 1000, &n))
+	if (tus_parse_number(s, 1000, &n))
 		AN(n <= 1000);
 }
 

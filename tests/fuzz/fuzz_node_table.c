@@ -12,21 +12,21 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct members *t = xcalloc(1, sizeof *t);
+	struct node_table *t = xcalloc(1, sizeof *t);
 	struct buf out = BUF_INIT;
 	uint8_t *p = xmalloc(size + 1);
 	struct err e;
 
 	memcpy(p, data, size);
 	if (size >= 64) {
-		if (get_u32(p + 8) < MEMBERS_VERSION)
-			put_u32(p + 8, MEMBERS_VERSION);
+		if (get_u32(p + 8) < NODE_TABLE_VERSION)
+			put_u32(p + 8, NODE_TABLE_VERSION);
 		put_u32(p + 12, (uint32_t)size);
 		put_u32(p + 52, 0); /* not looked at */
 		put_u64(p + size - 8, xxh3(p, size - 8));
 	}
-	if (!members_decode(t, NULL, p, size, &e)) {
-		members_encode(&out, t, p + 16);
+	if (!node_table_decode(t, NULL, p, size, &e)) {
+		node_table_encode(&out, t, p + 16);
 		AN(out.len == size);
 		AZ(memcmp(out.data, p, size));
 	}

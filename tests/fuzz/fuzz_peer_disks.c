@@ -12,8 +12,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	uint8_t *b, out[KNOWN_SIZE], twice[KNOWN_SIZE];
-	struct known k, again;
+	uint8_t *b, out[PEER_DISKS_SIZE], twice[PEER_DISKS_SIZE];
+	struct peer_disks k, again;
 	struct err e;
 	size_t n;
 	int rv;
@@ -23,16 +23,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	n = size - 1;
 	b = xmalloc(n ? n : 1);
 	memcpy(b, data + 1, n);
-	if (data[0] & 1 && n == KNOWN_SIZE)
+	if (data[0] & 1 && n == PEER_DISKS_SIZE)
 		put_u64(b + n - 8, xxh3(b, n - 8));
 	memset(&k, 0, sizeof k);
 	memset(&again, 0, sizeof again);
-	rv = known_decode(&k, b, n, &e);
+	rv = peer_disks_decode(&k, b, n, &e);
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (rv == 0) {
-		known_encode(&k, out);
-		AZ(known_decode(&again, out, sizeof out, &e));
-		known_encode(&again, twice);
+		peer_disks_encode(&k, out);
+		AZ(peer_disks_decode(&again, out, sizeof out, &e));
+		peer_disks_encode(&again, twice);
 		AZ(memcmp(out, twice, sizeof out));
 	}
 	free(b);

@@ -10,15 +10,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static void hello(const uint8_t *p, size_t n)
 {
 	struct buf out = BUF_INIT;
-	struct link_hello h;
+	struct peer_hello h;
 	struct err e;
-	int rv = link_hello_get(&h, p, n, &e);
+	int rv = peer_hello_get(&h, p, n, &e);
 
 	AN(rv == 0 || rv == ERR_PERM || rv == ERR_VERSION || rv == ERR_PROTOCOL);
 	if (rv == 0) {
-		link_hello_put(&out, &h);
-		AN(out.len == LINK_FRAME_HEADER + n);
-		AN(memcmp(out.data + LINK_FRAME_HEADER, p, n) == 0);
+		peer_hello_put(&out, &h);
+		AN(out.len == PEER_FRAME_HEADER + n);
+		AN(memcmp(out.data + PEER_FRAME_HEADER, p, n) == 0);
 	} else {
 		size_t i;
 
@@ -36,12 +36,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	int rv;
 
 	do {
-		rv = link_frame_next(data + at, size - at, LINK_HELLO_MAX, &msg, &len, &used);
+		rv = peer_frame_next(data + at, size - at, PEER_HELLO_MAX, &msg, &len, &used);
 		AN(rv == 0 || rv == ERR_AGAIN || rv == ERR_TOO_LARGE);
 		if (rv == 0) {
-			AN(used == len + LINK_FRAME_HEADER && used <= size - at);
-			AN(msg == data + at + LINK_FRAME_HEADER);
-			AN(len <= LINK_HELLO_MAX);
+			AN(used == len + PEER_FRAME_HEADER && used <= size - at);
+			AN(msg == data + at + PEER_FRAME_HEADER);
+			AN(len <= PEER_HELLO_MAX);
 			hello(msg, len);
 			at += used;
 		}

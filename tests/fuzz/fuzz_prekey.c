@@ -16,7 +16,7 @@ static void published(const uint8_t *data, size_t size, struct buf *out)
 	struct err e = { 0 };
 	int rv = prekeys_decode(k, data, size, &e);
 
-	AN(rv == 0 || (rv == ERR_FORMAT && e.msg[0] && !k->n_one && !k->n_kem));
+	AN(rv == 0 || (rv == ERR_FORMAT && e.msg[0] && !k->n_one_time && !k->n_kem));
 	if (rv == 0) {
 		prekeys_encode(out, k);
 		AN(out->len == size && memcmp(out->data, data, size) == 0);
@@ -39,7 +39,7 @@ static void handed_out(const uint8_t *data, size_t size, struct buf *out)
 	prekey_bundle_encode(out, &b);
 	AN(out->len == size && memcmp(out->data, data, size) == 0);
 	AN(size <= PREKEY_BUNDLE_BYTES_MAX);
-	AN(b.sign.suite == PREKEY_SUITE_CLASSIC ? b.has_one && !b.has_kem : b.has_kem);
+	AN(b.signed_key.suite == PREKEY_SUITE_CLASSIC ? b.has_one_time && !b.has_kem : b.has_kem);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -31,7 +31,7 @@ static void place(struct model *m, uint32_t device, uint8_t len)
 	struct cmd c;
 	int st;
 
-	sleeper_place_cmd(&c, BOB, device, 1, where, len, &b);
+	push_register_cmd(&c, BOB, device, 1, where, len, &b);
 	st = one(c).status;
 	assert_int_equal(st, m->here[device] ? ST_OK : ST_DEVICE_REMOVED);
 	if (!st && (!len || !m->place[device]))
@@ -44,29 +44,30 @@ static void place(struct model *m, uint32_t device, uint8_t len)
 static void tell(struct model *m, struct cursor *in)
 {
 	uint64_t mark = cursor_u8(in), end, was, late;
-	struct sleeper_told t = { .account = BOB,
-				  .device = 1 + cursor_u8(in) % DEVICES,
-				  .outcome = (enum sleeper_outcome)(1 + cursor_u8(in) % 5),
-				  .n = cursor_u8(in),
-				  .why = "as it was said",
-				  .why_len = 14 };
+	struct push_report t = { .account = BOB,
+				 .device = 1 + cursor_u8(in) % DEVICES,
+				 .outcome = (enum push_report_outcome)(1 + cursor_u8(in) % 5),
+				 .seq = cursor_u8(in),
+				 .reason = "as it was said",
+				 .reason_len = 14 };
 	struct buf b = BUF_INIT;
 	struct cmd c;
 	int st;
 
-	machine_wake(&w->m, &was, &end, &late);
+	push_fsm_backlog(&w->m, &was, &end, &late);
 	t.registered_ms = cursor_u8(in) & 1 ? w->time_ms : 0;
-	sleeper_told_begin(mark, &b);
-	sleeper_told_put(&b, &t);
-	sleeper_told_end(&c, &b);
+	push_progress_begin(mark, &b);
+	push_progress_add(&b, &t);
+	push_progress_end(&c, &b);
 	st = one(c).status;
 	buf_release(&b);
 	assert_int_equal(st, mark > end ? ST_BAD_REQUEST : ST_OK);
 	if (st || !m->place[t.device])
 		return;
-	if ((t.outcome == SLEEPER_WOKEN || t.outcome == SLEEPER_DEAD) && t.n > m->n[t.device])
-		m->n[t.device] = t.n;
-	if (t.outcome == SLEEPER_GONE && t.registered_ms)
+	if ((t.outcome == PUSH_REPORT_SENT || t.outcome == PUSH_REPORT_ABANDONED) &&
+	    t.seq > m->n[t.device])
+		m->n[t.device] = t.seq;
+	if (t.outcome == PUSH_REPORT_GONE && t.registered_ms)
 		m->place[t.device] = false;
 }
 
@@ -80,13 +81,13 @@ static void raw(struct cursor *in)
 			 .device = 1,
 			 .bytes = p,
 			 .bytes_len = (uint32_t)len };
-	struct sleeper_cmd s;
+	struct push_cmd s;
 
-	if (p && !sleeper_cmd_get(&s, &c))
+	if (p && !push_cmd_decode(&s, &c))
 		assert_int_equal(one(c).status, ST_BAD_REQUEST);
 }
 
-static void count(void *arg, const struct machine_late *l)
+static void count(void *arg, const struct push_retry *l)
 {
 	assert_int_equal(l->account, BOB);
 	++*(unsigned *)arg;
@@ -94,23 +95,23 @@ static void count(void *arg, const struct machine_late *l)
 
 static void look(const struct model *m)
 {
-	struct machine_sleeper all[DEVICES_MAX];
-	unsigned n = machine_sleepers(&w->m, BOB, all), i, places = 0, rows = 0;
+	struct push_device all[DEVICES_MAX];
+	unsigned n = push_fsm_devices(&w->m, BOB, all), i, places = 0, rows = 0;
 	uint64_t mark, end, late;
 	uint32_t len;
 	struct err e;
 
-	machine_wake(&w->m, &mark, &end, &late);
+	push_fsm_backlog(&w->m, &mark, &end, &late);
 	assert_true(mark <= end);
-	assert_int_equal(machine_late(&w->m, count, &rows, &e), 0);
+	assert_int_equal(push_fsm_list_retries(&w->m, count, &rows, &e), 0);
 	assert_int_equal(rows, late);
 	for (i = 1; i <= DEVICES; i++) {
 		places += m->place[i];
-		assert_int_equal(machine_place(&w->m, BOB, i, &len) != NULL, m->place[i]);
+		assert_int_equal(push_fsm_endpoint(&w->m, BOB, i, &len) != NULL, m->place[i]);
 	}
 	assert_int_equal(n, places);
 	while (n--)
-		assert_int_equal(all[n].n, m->n[all[n].device]);
+		assert_int_equal(all[n].notified_seq, m->n[all[n].device]);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -10,16 +10,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf out = BUF_INIT;
-	struct push_place p;
+	struct push_endpoint p;
 	struct err e = { 0 };
-	int rv = push_place_get(&p, data, size, &e);
+	int rv = push_endpoint_decode(&p, data, size, &e);
 
 	AN(rv == 0 || (rv == ERR_FORMAT && e.msg[0] && !p.token));
 	if (rv)
 		return 0;
-	AN(size <= PUSH_PLACE_MAX);
-	AZ(push_place_check(&p, &e));
-	push_place_put(&out, &p);
+	AN(size <= PUSH_ENDPOINT_MAX);
+	AZ(push_endpoint_validate(&p, &e));
+	push_endpoint_encode(&out, &p);
 	AN(out.len == size && memcmp(out.data, data, size) == 0);
 	if (p.kind == PUSH_WEB) {
 		size_t n = push_url_origin(p.token, p.token_len);

@@ -10,8 +10,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static const struct carrier *const carriers[] = { &push_apns, &push_fcm, &push_web };
-	struct verdict v = { 0 };
+	static const struct push_provider *const carriers[] = { &push_apns, &push_fcm, &push_web };
+	struct provider_result v = { 0 };
 	struct buf answer = BUF_INIT;
 	unsigned status;
 
@@ -19,12 +19,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	status = 100 + (data[1] | data[2] << 8) % 500;
 	buf_put(&answer, data + 3, size - 3);
-	carriers[data[0] % 3]->read(NULL, status, &answer, &v);
+	carriers[data[0] % 3]->parse_response(NULL, status, &answer, &v);
 	buf_release(&answer);
-	AN(v.is >= V_SENT && v.is <= V_LOCKED);
+	AN(v.kind >= PROVIDER_SENT && v.kind <= PROVIDER_AUTH_FAILED);
 	/* Only a status can say that it is done. */
-	AN(v.is != V_SENT || (status >= 200 && status < 300));
-	AN(v.why[0] && strspn(v.why, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
-				     "0123456789_ ") == strlen(v.why));
+	AN(v.kind != PROVIDER_SENT || (status >= 200 && status < 300));
+	AN(v.reason[0] && strspn(v.reason, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+					   "0123456789_ ") == strlen(v.reason));
 	return 0;
 }

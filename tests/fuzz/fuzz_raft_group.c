@@ -40,7 +40,7 @@ static void voted(struct script *s, uint64_t term, uint64_t peer)
 
 static void check(struct script *s)
 {
-	struct group *g = s->rig.g;
+	struct raft_group *g = s->rig.g;
 	uint64_t term = raft_current_term(&g->raft);
 	unsigned i;
 
@@ -63,7 +63,7 @@ static void check(struct script *s)
 	AN(term >= s->term);
 	AN(g->commit >= s->commit);
 	AN(g->applied <= g->commit && g->applied <= g->durable);
-	AN(g->durable <= g->cache.last || g->broken);
+	AN(g->durable <= g->cache.last || g->stopped);
 	s->term = term;
 	s->commit = g->commit;
 }
@@ -98,7 +98,7 @@ static void raw(struct script *s, struct cursor *c, uint64_t from)
 	if (n >= 9 && get_u64(p + 1) >= TERMS_MAX - 16)
 		return;
 	if (p)
-		group_receive(s->rig.g, from, p, n, &e);
+		raft_group_receive(s->rig.g, from, p, n, &e);
 }
 
 static void append(struct script *s, struct cursor *c, uint64_t from)
@@ -153,19 +153,19 @@ static void step(struct script *s, struct cursor *c)
 		rig_timeout(r);
 		break;
 	case 10:
-		if (r->role == GROUP_LEADER)
+		if (r->role == RAFT_GROUP_LEADER)
 			rig_submit(r, 1 + op % 7);
 		break;
 	case 11:
-		group_transfer(r->g, from);
+		raft_group_transfer(r->g, from);
 		break;
 	case 12:
-		if (!r->g->broken)
-			group_durable(r->g, r->applied, log_term(r->g, r->applied));
+		if (!r->g->stopped)
+			raft_group_checkpointed(r->g, r->applied, log_term(r->g, r->applied));
 		break;
 	case 13:
-		group_peer_down(r->g, from);
-		group_peer_up(r->g, from);
+		raft_group_peer_down(r->g, from);
+		raft_group_peer_up(r->g, from);
 		break;
 	case 14:
 		restart(s);
@@ -174,7 +174,7 @@ static void step(struct script *s, struct cursor *c)
 		rig_run_ms(r, op >> 4);
 		break;
 	}
-	if (r->g->broken)
+	if (r->g->stopped)
 		restart(s);
 	rig_turn(r);
 }

@@ -29,8 +29,8 @@ static void check_clock_file(const uint8_t *p, size_t n)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static struct recovered r, again;
-	uint8_t out[RECOVERED_SIZE], twice[RECOVERED_SIZE], *b;
+	static struct recovery_marker r, again;
+	uint8_t out[RECOVERY_MARKER_SIZE], twice[RECOVERY_MARKER_SIZE], *b;
 	struct err e;
 	size_t n;
 	int rv;
@@ -40,15 +40,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	n = size - 1;
 	b = xmalloc(n ? n : 1); /* its end is the end of what may be read */
 	memcpy(b, data + 1, n);
-	if (data[0] & 1 && (n == RECOVERED_SIZE || n == CLOCK_FILE_SIZE))
+	if (data[0] & 1 && (n == RECOVERY_MARKER_SIZE || n == CLOCK_FILE_SIZE))
 		put_u64(b + n - 8, xxh3(b, n - 8));
 	check_clock_file(b, n);
-	rv = recovered_decode(&r, b, n, &e);
+	rv = recovery_marker_decode(&r, b, n, &e);
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (!rv) {
-		recovered_encode(&r, out);
-		AZ(recovered_decode(&again, out, sizeof out, &e));
-		recovered_encode(&again, twice);
+		recovery_marker_encode(&r, out);
+		AZ(recovery_marker_decode(&again, out, sizeof out, &e));
+		recovery_marker_encode(&again, twice);
 		AZ(memcmp(out, twice, sizeof out));
 	}
 	free(b);

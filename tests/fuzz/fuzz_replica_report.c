@@ -10,25 +10,25 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void look_at(const struct placing *pl, uint32_t n_shards)
+static void look_at(const struct cluster_view *pl, uint32_t n_shards)
 {
-	struct place_shard s;
+	struct placement_shard s;
 	uint32_t i;
 	unsigned k;
 
 	for (i = 0; i < SHARDS_MAX; i++) {
-		const struct shard_picture *p = &pl->shard[i];
+		const struct shard_report *p = &pl->shard[i];
 
 		AN(i < n_shards || !p->known);
-		AN(p->n <= PLACE_REPLICAS_MAX);
+		AN(p->n <= PLACEMENT_REPLICAS_MAX);
 		for (k = 0; k < p->n; k++)
-			AN(p->member[k].id >= 1 && p->member[k].id < NET_NODE_MAX);
+			AN(p->member[k].id >= 1 && p->member[k].id < NODE_ID_LIMIT);
 		AN(reconcile_shard(&s, p) == p->known);
-		AN(!p->known || (p->leader >= 1 && p->leader < NET_NODE_MAX));
+		AN(!p->known || (p->leader >= 1 && p->leader < NODE_ID_LIMIT));
 	}
 }
 
-static void look_equal(const struct shard_picture *a, const struct shard_picture *b)
+static void look_equal(const struct shard_report *a, const struct shard_report *b)
 {
 	unsigned k;
 
@@ -41,8 +41,8 @@ static void look_equal(const struct shard_picture *a, const struct shard_picture
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct placing *pl = xcalloc(1, sizeof *pl), *was;
-	struct member m = { .state = PLACE_ACTIVE };
+	struct cluster_view *pl = xcalloc(1, sizeof *pl), *was;
+	struct node_row m = { .state = NODE_STATE_ACTIVE };
 	uint32_t n_shards, k;
 	struct cursor c;
 	uint64_t from;
@@ -52,12 +52,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		from = 1 + data[0] % 63;
 		n_shards = 1 + data[1];
 		c = cursor_of(data + 2, size - 2);
-		good = placing_take(pl, n_shards, &m, from, &c);
+		good = cluster_view_merge(pl, n_shards, &m, from, &c);
 		look_at(pl, n_shards);
 		was = xmalloc(sizeof *was);
 		*was = *pl;
 		c = cursor_of(data + 2, size - 2);
-		AN(placing_take(pl, n_shards, &m, from, &c) == good);
+		AN(cluster_view_merge(pl, n_shards, &m, from, &c) == good);
 		for (k = 0; k < SHARDS_MAX; k++)
 			look_equal(&was->shard[k], &pl->shard[k]);
 		AZ(memcmp(was->term, pl->term, sizeof was->term));

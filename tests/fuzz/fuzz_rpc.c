@@ -32,7 +32,7 @@ struct own_call {
 };
 
 struct own_sub {
-	struct node_sub sub;
+	struct shard_subscription sub;
 	unsigned node;
 	bool on;
 };
@@ -55,7 +55,7 @@ struct script {
 	struct own_verify verifies[CHANGES_MAX];
 	unsigned n_calls, n_subs, n_changes, n_verifies, leader;
 	uint64_t now_us;
-	uint64_t ids[NET_NODE_MAX]; /* of the last call or subscription */
+	uint64_t ids[NODE_ID_LIMIT]; /* of the last call or subscription */
 };
 
 static void no_log(void *arg, const char *line)
@@ -73,22 +73,22 @@ static void on_result(struct service_call *c, int status, const struct result *r
 	AN(++x->answers == 1);
 }
 
-static void on_start(struct node_sub *s, const struct fsm_result *r)
+static void on_start(struct shard_subscription *s, const struct fsm_result *r)
 {
 	AN(((struct own_sub *)s->arg)->on && r);
 }
 
-static void on_record(struct node_sub *s, const struct record *r)
+static void on_record(struct shard_subscription *s, const struct record *r)
 {
 	AN(((struct own_sub *)s->arg)->on && r);
 }
 
-static void on_flush(struct node_sub *s)
+static void on_flush(struct shard_subscription *s)
 {
 	AN(((struct own_sub *)s->arg)->on);
 }
 
-static void on_end(struct node_sub *s, int why)
+static void on_end(struct shard_subscription *s, int why)
 {
 	struct own_sub *x = s->arg;
 
@@ -115,7 +115,7 @@ static bool leads(const struct script *s, unsigned node)
 {
 	struct node *n = s->world.nodes[node].node;
 
-	return n && node_shard(n, 0)->role == GROUP_LEADER;
+	return n && node_shard(n, 0)->role == RAFT_GROUP_LEADER;
 }
 
 static void start(struct script *s)
@@ -205,11 +205,11 @@ static void change(struct script *s, struct cursor *c)
 	if (how & 2)
 		node_transfer_to(n, 0, how >> 4, &x->call);
 	else
-		node_change(n, how & 4, (enum group_change_op)(how >> 6), how >> 3 & 7, false,
+		node_change(n, how & 4, (enum raft_group_change_op)(how >> 6), how >> 3 & 7, false,
 			    &x->call);
 }
 
-static void on_verified(struct node_verify *v, int status, const struct compare_result *r)
+static void on_verified(struct node_verify *v, int status, const struct consistency_result *r)
 {
 	struct own_verify *x = v->arg;
 
@@ -250,14 +250,14 @@ static void subscribe(struct script *s, struct cursor *c)
 	x = &s->subs[s->n_subs++];
 	x->node = node_of(s, how);
 	x->on = true;
-	x->sub = (struct node_sub){ .key = 7,
-				    .reader = 1,
-				    .window = 8,
-				    .start = on_start,
-				    .record = on_record,
-				    .flush = on_flush,
-				    .end = on_end,
-				    .arg = x };
+	x->sub = (struct shard_subscription){ .key = 7,
+					      .reader = 1,
+					      .window = 8,
+					      .start = on_start,
+					      .record = on_record,
+					      .flush = on_flush,
+					      .end = on_end,
+					      .arg = x };
 	shard_client_subscribe(node_client(s->world.nodes[x->node].node), 0, &x->sub);
 	if (subscription_client_id(&x->sub))
 		s->ids[x->node] = subscription_client_id(&x->sub);
@@ -300,7 +300,7 @@ static void message(struct script *s, struct cursor *c, bool changes)
 		if (len >= 12 && get_u32(m.data + 9) > FEATURE_MAX)
 			put_u32(m.data + 9, FEATURE_MAX);
 		if (from != to)
-			rpc_on_message(s->world.nodes[to].node, from, m.data, m.len);
+			node_dispatch_message(s->world.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
@@ -316,7 +316,7 @@ static void message(struct script *s, struct cursor *c, bool changes)
 					       consistency_last_reported(at));
 		buf_put(&m, p, len);
 		if (from != to)
-			rpc_on_message(s->world.nodes[to].node, from, m.data, m.len);
+			node_dispatch_message(s->world.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
@@ -328,7 +328,7 @@ static void message(struct script *s, struct cursor *c, bool changes)
 			buf_u32(&m, 0); /* shard */
 		buf_put(&m, p, len);
 		if (from != to)
-			rpc_on_message(s->world.nodes[to].node, from, m.data, m.len);
+			node_dispatch_message(s->world.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
@@ -338,7 +338,7 @@ static void message(struct script *s, struct cursor *c, bool changes)
 						  MSG_NODE_TABLE_EPOCH + type % 5));
 		buf_put(&m, p, len);
 		if (from != to)
-			rpc_on_message(s->world.nodes[to].node, from, m.data, m.len);
+			node_dispatch_message(s->world.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
@@ -350,7 +350,7 @@ static void message(struct script *s, struct cursor *c, bool changes)
 		buf_u32(&m, 0); /* shard, or status */
 	buf_put(&m, p, len);
 	if (from != to)
-		rpc_on_message(s->world.nodes[to].node, from, m.data, m.len);
+		node_dispatch_message(s->world.nodes[to].node, from, m.data, m.len);
 	buf_release(&m);
 }
 

@@ -13,33 +13,33 @@ static void answers(const uint8_t *data, size_t size)
 {
 	struct s3_page page = { .more = false };
 	struct buf id = BUF_INIT;
-	struct s3_fault f;
+	struct s3_error f;
 	struct err e;
 
-	if (!s3_page(data, size, &page, &e)) {
-		AN(page.whole);
+	if (!s3_parse_page(data, size, &page, &e)) {
+		AN(page.is_listing);
 		AZ(page.keys.len && page.keys.data[page.keys.len - 1]);
 		AZ(page.ids.len && page.ids.data[page.ids.len - 1]);
 	}
 	s3_page_release(&page);
-	s3_fault(data, size, &f);
+	s3_parse_error(data, size, &f);
 	AN(strlen(f.code) < S3_CODE_MAX && strlen(f.message) < S3_MESSAGE_MAX);
-	s3_upload_id(data, size, &id);
+	s3_parse_upload_id(data, size, &id);
 	AN(id.len && strlen((char *)id.data) == id.len - 1);
 	buf_release(&id);
 }
 
 static void address(const char *s)
 {
-	struct s3_place p;
+	struct s3_config p;
 	struct err e;
 
-	if (!s3_is_place(s) || s3_place(&p, s, &e))
+	if (!s3_is_url(s) || s3_config_parse(&p, s, &e))
 		return;
 	AN(*p.key && *p.region && *p.host && !strpbrk(p.host, "/?#@ "));
-	AN(!strncmp(p.server, "https://", 8) || p.near);
+	AN(!strncmp(p.server, "https://", 8) || p.allow_private);
 	AN(!*p.prefix || p.prefix[strlen(p.prefix) - 1] == '/');
-	AN(p.part >= S3_PART_MIN_MIB << 20 && p.silent_ms >= 1000);
+	AN(p.part_size >= S3_PART_MIN_MIB << 20 && p.timeout_ms >= 1000);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

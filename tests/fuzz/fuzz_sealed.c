@@ -42,16 +42,16 @@ static void blob(const uint8_t *p, size_t n, struct rand *r)
 	ad[sizeof ad - 1] = 9;
 	nonce = buf_extend(&sealed, PRIM_AEAD_NONCE + n + PRIM_AEAD_TAG);
 	rand_fill(r, nonce, PRIM_AEAD_NONCE);
-	prim_aead_seal(nonce + PRIM_AEAD_NONCE, key, nonce, ad, sizeof ad, p, n);
+	prim_aead_encrypt(nonce + PRIM_AEAD_NONCE, key, nonce, ad, sizeof ad, p, n);
 	while (len && !p[len - 1])
 		len--;
 	if (len && p[len - 1] == 0x80) {
-		AZ(blob_open(key, 9, sealed.data, sealed.len, &out));
+		AZ(blob_decrypt(key, 9, sealed.data, sealed.len, &out));
 		AN(out.len == len - 1 && !memcmp(out.data, p, out.len));
 	} else {
-		AN(blob_open(key, 9, sealed.data, sealed.len, &out) == ERR_FORMAT);
+		AN(blob_decrypt(key, 9, sealed.data, sealed.len, &out) == ERR_FORMAT);
 	}
-	AN(blob_open(key, 8, sealed.data, sealed.len, &out) == ERR_CHECKSUM);
+	AN(blob_decrypt(key, 8, sealed.data, sealed.len, &out) == ERR_CHECKSUM);
 	buf_release(&sealed);
 	buf_release(&out);
 }
@@ -59,18 +59,18 @@ static void blob(const uint8_t *p, size_t n, struct rand *r)
 /* What is read is written again as it was. */
 static void recovery(const uint8_t *p, size_t n, struct rand *r)
 {
-	struct passbox_cost cheap = { 1, 8 };
+	struct key_wrap_cost cheap = { 1, 8 };
 	struct recovery s, again;
 	struct buf box = BUF_INIT;
 	struct err e;
 
-	if (n > PASSBOX_SECRET_MAX)
+	if (n > KEY_WRAP_SECRET_MAX)
 		return;
-	AZ(passbox_seal(&box, "quipu/1 recovery", PASSPHRASE, cheap, p, n, r, &e));
-	if (!recovery_open(&s, box.data, box.len, PASSPHRASE, &e)) {
+	AZ(key_wrap_encrypt(&box, "quipu/1 recovery", PASSPHRASE, cheap, p, n, r, &e));
+	if (!recovery_decrypt(&s, box.data, box.len, PASSPHRASE, &e)) {
 		buf_clear(&box);
-		AZ(recovery_seal(&s, PASSPHRASE, cheap, r, &box, &e));
-		AZ(recovery_open(&again, box.data, box.len, PASSPHRASE, &e));
+		AZ(recovery_encrypt(&s, PASSPHRASE, cheap, r, &box, &e));
+		AZ(recovery_decrypt(&again, box.data, box.len, PASSPHRASE, &e));
 		AZ(memcmp(&s, &again, sizeof s));
 	}
 	buf_release(&box);

@@ -31,12 +31,12 @@ static uint8_t *block(const uint8_t *p, size_t n, size_t size, bool fix)
 static void try_head(const uint8_t *p, size_t n, bool fix)
 {
 	uint8_t *b = block(p, n, SEGMENT_HEADER, fix), out[SEGMENT_HEADER];
-	struct segment_head h, again;
+	struct segment_header h, again;
 	struct err e;
 
-	if (segment_head_decode(&h, b, &e) == 0) {
-		segment_head_encode(&h, out);
-		AZ(segment_head_decode(&again, out, &e));
+	if (segment_header_decode(&h, b, &e) == 0) {
+		segment_header_encode(&h, out);
+		AZ(segment_header_decode(&again, out, &e));
 		AN(h.number == again.number && h.base == again.base && h.clock == again.clock &&
 		   h.index == again.index && memcmp(h.chain, again.chain, sizeof h.chain) == 0);
 	}
@@ -46,14 +46,14 @@ static void try_head(const uint8_t *p, size_t n, bool fix)
 static void try_foot(const uint8_t *p, size_t n, bool fix)
 {
 	uint8_t *b = block(p, n, SEGMENT_FOOTER, fix), out[SEGMENT_FOOTER];
-	struct segment_foot f, again;
+	struct segment_footer f, again;
 	struct err e;
 
-	if (segment_foot_decode(&f, b, &e) == 0) {
-		segment_foot_encode(&f, out);
-		AZ(segment_foot_decode(&again, out, &e));
+	if (segment_footer_decode(&f, b, &e) == 0) {
+		segment_footer_encode(&f, out);
+		AZ(segment_footer_decode(&again, out, &e));
 		AN(f.base == again.base && f.end == again.end && f.bytes == again.bytes &&
-		   f.index_sum == again.index_sum &&
+		   f.index_checksum == again.index_checksum &&
 		   memcmp(f.root, again.root, sizeof f.root) == 0);
 	}
 	free(b);
@@ -64,19 +64,19 @@ static void try_index(const uint8_t *p, size_t n, bool fix)
 	uint8_t *b = block(p, n, n ? n : 1, fix && n);
 	struct index_reader r;
 	const uint8_t *frames;
-	struct place place;
-	struct kidx k;
+	struct frame_location place;
+	struct key_index k;
 	struct err e;
 	uint32_t i;
 	int rv;
 
 	if (index_open(&r, b, n, &e) == 0) {
-		for (i = 0; i < r.n_places; i++)
-			index_place(&r, i, &place);
-		while ((rv = index_key(&r, &k, &frames)) == 1)
+		for (i = 0; i < r.n_locations; i++)
+			index_read_location(&r, i, &place);
+		while ((rv = index_next_key(&r, &k, &frames)) == 1)
 			for (i = 0; i < k.n; i++)
-				AN(get_u32(frames + (size_t)i * 12 + 8) < r.n_places);
-		AN(rv == 0 || rv == ERR_DAMAGED);
+				AN(get_u32(frames + (size_t)i * 12 + 8) < r.n_locations);
+		AN(rv == 0 || rv == ERR_CORRUPT);
 	}
 	free(b);
 }

@@ -6,22 +6,22 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static const struct senderkey_from from = { 1, 2, 3, 4 };
+static const struct sender_key_context from = { 1, 2, 3, 4 };
 
-static void make(struct senderkey *k, struct senderkeys *s)
+static void make(struct sender_key *k, struct sender_key_record *s)
 {
-	struct senderkey_offered o;
+	struct sender_key_distribution o;
 	struct buf b = BUF_INIT;
 	struct rand r;
 	struct err e;
 
 	rand_seeded(&r, 1);
-	senderkey_make(k, 0, &r);
+	sender_key_generate(k, 0, &r);
 	k->id = 5;
-	senderkey_offer(k, from.group, &b);
-	AZ(senderkey_offered(&o, b.data, b.len, &e));
-	senderkeys_init(s);
-	AZ(senderkeys_add(s, &o));
+	sender_key_encode_distribution(k, from.group, &b);
+	AZ(sender_key_decode_distribution(&o, b.data, b.len, &e));
+	sender_key_record_init(s);
+	AZ(sender_key_record_add(s, &o));
 	buf_release(&b);
 }
 
@@ -30,8 +30,8 @@ static void message(const uint8_t *data, size_t size)
 {
 	struct buf msg = BUF_INIT, ad = BUF_INIT, out = BUF_INIT;
 	struct buf before = BUF_INIT, after = BUF_INIT;
-	struct senderkeys s;
-	struct senderkey k;
+	struct sender_key_record s;
+	struct sender_key k;
 
 	make(&k, &s);
 	buf_put(&ad, "quipu/1 group", 14);
@@ -41,14 +41,14 @@ static void message(const uint8_t *data, size_t size)
 	sign_u32(&ad, from.device);
 	buf_put(&ad, data, size);
 	buf_put(&msg, data, size);
-	sign_make(buf_extend(&msg, SIGN_LEN), SIGN_GROUP_MSG, ad.data, ad.len, &k.sign);
+	sign_message(buf_extend(&msg, SIGN_LEN), SIGN_GROUP_MSG, ad.data, ad.len, &k.sign);
 
-	senderkeys_put(&s, &before);
-	AN(senderkeys_open(&s, &from, msg.data, msg.len, &out));
-	senderkeys_put(&s, &after);
+	sender_key_record_encode(&s, &before);
+	AN(sender_key_decrypt(&s, &from, msg.data, msg.len, &out));
+	sender_key_record_encode(&s, &after);
 	AN(out.len == 0 && after.len == before.len);
 	AZ(memcmp(after.data, before.data, before.len));
-	senderkeys_release(&s);
+	sender_key_record_release(&s);
 	buf_release(&msg);
 	buf_release(&ad);
 	buf_release(&out);
@@ -58,34 +58,34 @@ static void message(const uint8_t *data, size_t size)
 
 static void rows(const uint8_t *data, size_t size)
 {
-	struct senderkey_offered o;
+	struct sender_key_distribution o;
 	struct buf out = BUF_INIT;
-	struct senderkeys s;
-	struct senderkey k;
-	struct handout h;
+	struct sender_key_record s;
+	struct sender_key k;
+	struct key_dist h;
 	struct err e;
 
-	if (senderkey_get(&k, data, size, &e) == 0) {
-		senderkey_put(&k, &out);
+	if (sender_key_decode(&k, data, size, &e) == 0) {
+		sender_key_encode(&k, &out);
 		AN(out.len == size && memcmp(out.data, data, size) == 0);
 	}
 	buf_clear(&out);
-	senderkeys_init(&s);
-	if (senderkeys_get(&s, data, size, &e) == 0) {
-		senderkeys_put(&s, &out);
+	sender_key_record_init(&s);
+	if (sender_key_record_decode(&s, data, size, &e) == 0) {
+		sender_key_record_encode(&s, &out);
 		AN(out.len == size && memcmp(out.data, data, size) == 0);
 	}
-	senderkeys_release(&s);
-	senderkey_offered(&o, data, size, &e);
-	if (handout_get(&h, data, size) == 0) {
+	sender_key_record_release(&s);
+	sender_key_decode_distribution(&o, data, size, &e);
+	if (key_dist_decode(&h, data, size) == 0) {
 		buf_clear(&out);
-		handout_give(&h, 7, 1, 1, &out);
+		key_dist_add_recipient(&h, 7, 1, 1, &out);
 		buf_clear(&out);
-		handout_put(&h, &out);
-		handout_release(&h);
-		AZ(handout_get(&h, out.data, out.len));
+		key_dist_encode(&h, &out);
+		key_dist_release(&h);
+		AZ(key_dist_decode(&h, out.data, out.len));
 	}
-	handout_release(&h);
+	key_dist_release(&h);
 	buf_release(&out);
 }
 

@@ -19,7 +19,7 @@ static const int outcomes[] = {
 	0, ERR_NOT_LEADER, ERR_UNKNOWN_OUTCOME, ERR_UNAVAILABLE, ERR_FORMAT,
 };
 static const int ends[] = {
-	ERR_NOT_LEADER, ERR_UNAVAILABLE, ERR_TRUNCATED, ERR_DAMAGED, ERR_EXISTS, ERR_PERM,
+	ERR_NOT_LEADER, ERR_UNAVAILABLE, ERR_TRUNCATED, ERR_CORRUPT, ERR_EXISTS, ERR_PERM,
 };
 
 static void open_world(struct world *d, uint8_t how)
@@ -31,16 +31,16 @@ static void open_world(struct world *d, uint8_t how)
 	d->wall_ms = 1700000000000;
 	d->format = how & 1 ? WIRE_JSON : WIRE_CBOR;
 	rand_seeded(&d->rand, how);
-	route_init(&d->route, NULL, &d->clock, &d->rand);
+	router_init(&d->route, NULL, &d->clock, &d->rand);
 	d->env = (struct session_env){
-		.route = &d->route,
+		.router = &d->route,
 		.clock = &d->clock,
 		.rand = &d->rand,
 		.verify = world_verify,
-		.hello_ms = 5000,
+		.hello_timeout_ms = 5000,
 		.heartbeat_s = 60,
 		.window_max = 1024,
-		.history_epoch = 1,
+		.cluster_epoch = 1,
 	};
 	session_init(&d->s, &d->env, d->format, &world_io, d);
 	d->armed_ms = session_deadline_ms(&d->s);
@@ -227,7 +227,7 @@ static void step(struct world *d, struct cursor *in)
 	case 0:
 		p = cursor_lv(in, 4096, &n);
 		if (p)
-			session_message(&d->s, p, n);
+			session_on_message(&d->s, p, n);
 		break;
 	case 1:
 		hello(d, in);
@@ -273,7 +273,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		AN(d->s.n_pages <= SESSION_PAGES_MAX);
 		AN(!d->code == (d->s.state != SESSION_CLOSED));
 		AN(!d->sub == !d->s.subscribed);
-		AN(d->s.proposed <= d->s.acked || d->s.barren);
+		AN(d->s.proposed <= d->s.acked || d->s.cursor_rejected);
 	}
 	session_release(&d->s);
 	AZ(d->sub);
@@ -285,7 +285,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		pass(d, 100);
 	}
 	AZ(d->route.bytes);
-	route_release(&d->route);
+	router_release(&d->route);
 	buf_release(&d->scratch);
 	buf_release(&d->env.scratch);
 	return 0;

@@ -67,7 +67,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct token_claims c;
 	struct buf token = BUF_INIT;
-	enum token_verdict v;
+	enum token_status v;
 	const char *why = NULL;
 
 	if (size < 1)

@@ -10,7 +10,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void start(struct upgrade *u)
+static void start(struct client_upgrade *u)
 {
 	struct buf request = BUF_INIT;
 	struct rand rand;
@@ -24,7 +24,7 @@ static void start(struct upgrade *u)
 
 static int feed(const struct buf *in, size_t piece, unsigned *status, size_t *taken)
 {
-	struct upgrade u;
+	struct client_upgrade u;
 	struct err e;
 	size_t at = 0, n, used;
 	int rv = 0;
@@ -35,7 +35,7 @@ static int feed(const struct buf *in, size_t piece, unsigned *status, size_t *ta
 		used = n;
 		rv = upgrade_feed(&u, in->data + at, n, &used, WIRE_SUBPROTOCOL_CBOR, &e);
 		AN(used <= n);
-		AN(u.head.len <= UPGRADE_HEAD_MAX);
+		AN(u.header.len <= UPGRADE_HEADER_MAX);
 		at += rv == 1 ? used : n;
 	}
 	AN(rv == 0 || rv == 1 || rv == ERR_PROTOCOL || rv == ERR_UNAVAILABLE);
@@ -48,7 +48,7 @@ static int feed(const struct buf *in, size_t piece, unsigned *status, size_t *ta
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf in = BUF_INIT;
-	struct upgrade u;
+	struct client_upgrade u;
 	char accept[29];
 	unsigned status[2];
 	size_t taken[2], i;

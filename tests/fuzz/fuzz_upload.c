@@ -11,25 +11,25 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void name(struct span s)
 {
-	char out[LANDING_NAME_MAX + 1];
+	char out[DOWNLOAD_NAME_MAX + 1];
 
-	landing_name(out, s);
+	download_sanitize_name(out, s);
 	AN(*out && *out != '.' && *out != '-' && !strchr(out, '/'));
-	AN(strlen(out) <= LANDING_NAME_MAX && utf8_valid(out, strlen(out)));
+	AN(strlen(out) <= DOWNLOAD_NAME_MAX && utf8_valid(out, strlen(out)));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct shipment *s = malloc(sizeof *s);
+	struct pending_upload *s = malloc(sizeof *s);
 	struct buf b = BUF_INIT;
 	unsigned i;
 
 	AN(s);
-	if (shipment_get(s, 1, data, size) == 0) {
-		shipment_put(&b, s);
+	if (pending_upload_decode(s, 1, data, size) == 0) {
+		pending_upload_encode(&b, s);
 		AN(b.len == size && memcmp(b.data, data, size) == 0);
 		for (i = 0; i < s->n; i++)
-			name(s->file[i].a.name);
+			name(s->file[i].attachment.name);
 	}
 	if (size <= ATTACHMENT_NAME_MAX && utf8_valid(data, size))
 		name(span_of(data, size));

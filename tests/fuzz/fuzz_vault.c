@@ -7,7 +7,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static const struct vault_place at = { .table = 1 };
+	static const struct vault_context at = { .table = 1 };
 	static struct vault *v;
 	struct buf out = BUF_INIT;
 	struct vault *from_file;
@@ -17,10 +17,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	rand_seeded(&r, 1);
 	if (!v)
 		v = vault_new(&r);
-	AN(vault_open(v, &at, data, size, &out) == ERR_CHECKSUM);
+	AN(vault_decrypt(v, &at, data, size, &out) == ERR_CHECKSUM);
 	AZ(out.len);
-	if (vault_key_get(&from_file, data, size, NULL, &e) == 0) {
-		AZ(vault_key_put(from_file, NULL, passbox_moderate, &r, &out, &e));
+	if (vault_import_key(&from_file, data, size, NULL, &e) == 0) {
+		AZ(vault_export_key(from_file, NULL, key_wrap_moderate, &r, &out, &e));
 		AN(out.len == size && memcmp(out.data, data, size) == 0);
 	}
 	vault_free(from_file);

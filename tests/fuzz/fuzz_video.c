@@ -9,14 +9,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct clip c = { .fd = -1 };
+	struct video_job c = { .fd = -1 };
 	const char *s;
 
-	if (!clip_read(&c, data, size))
+	if (!video_parse_output(&c, data, size))
 		return 0;
 	AN(c.frame > data && c.frame + c.frame_len == data + size);
-	AN(c.frame_len <= CLIP_FRAME_MAX && strlen(c.why) < sizeof c.why);
-	for (s = c.why; *s; s++)
+	AN(c.frame_len <= VIDEO_FRAME_MAX && strlen(c.reason) < sizeof c.reason);
+	for (s = c.reason; *s; s++)
 		AN(*s >= ' ' && *s <= '~');
 	return 0;
 }

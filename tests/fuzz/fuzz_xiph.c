@@ -13,10 +13,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	uint8_t *once = xmalloc(size + 1), *twice = xmalloc(size + 1);
 
 	memcpy(once, data, size);
-	if (xiph_forget(once, size)) {
+	if (xiph_erase_comments(once, size)) {
 		/* They are headers still, and there is nothing left to forget. */
 		memcpy(twice, once, size);
-		AN(xiph_forget(twice, size));
+		AN(xiph_erase_comments(twice, size));
 		AN(memcmp(once, twice, size) == 0);
 	} else {
 		AN(memcmp(once, data, size) == 0);

@@ -14,13 +14,13 @@ struct replica {
 	struct sim sim;
 	struct disk_sim *medium;
 	struct store_config cfg;
-	struct machine m;
+	struct fsm m;
 	bool checkpoint; /* one is under way */
 };
 
 /* Of the last entry that was applied, on either. */
-static struct record recs[MACHINE_RECORDS_MAX];
-static struct result results[BATCH_RECORDS_MAX];
+static struct record recs[FSM_RECORDS_MAX];
+static struct result results[BATCH_COMMANDS_MAX];
 static struct buf reply;
 
 static inline void no_log(void *arg, const char *line)
@@ -45,7 +45,7 @@ static inline void replica_start(struct replica *r)
 	r->m.shard = r->cfg.shard;
 	r->m.recs = recs;
 	fsm_driver_init(&r->m);
-	r->m.reply = &reply;
+	r->m.result_data = &reply;
 	r->checkpoint = false;
 }
 

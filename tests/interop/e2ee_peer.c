@@ -26,11 +26,11 @@ enum { REQUEST_MAX = 1 << 20 };
 #define NOW 1800000000000ull /* some day in 2027 */
 
 struct device {
-	struct identity self;
+	struct device_identity self;
 	struct keyring keyring;
 	struct rand rand;
-	struct peer peer;
-	struct sessions sessions; /* with it */
+	struct remote_device peer;
+	struct session_set sessions; /* with it */
 };
 
 static void get_bytes(struct cursor *c, struct buf *out)
@@ -58,9 +58,9 @@ static void stored(struct device *d)
 {
 	struct buf row = BUF_INIT;
 
-	sessions_encode(&d->sessions, &row);
-	sessions_release(&d->sessions);
-	AZ(sessions_decode(&d->sessions, row.data, row.len, NULL));
+	session_set_encode(&d->sessions, &row);
+	session_set_release(&d->sessions);
+	AZ(session_set_decode(&d->sessions, row.data, row.len, NULL));
 	buf_clear(&row);
 	keyring_encode(&d->keyring, &row);
 	keyring_release(&d->keyring);
@@ -77,13 +77,13 @@ static int do_identity(struct device *d, struct cursor *c, struct buf *out)
 	uint64_t account;
 	uint32_t device;
 
-	sessions_release(&d->sessions);
+	session_set_release(&d->sessions);
 	keyring_release(&d->keyring);
 	identity_release(&d->self);
 	rand_seeded(&d->rand, cursor_u64(c));
 	account = cursor_u64(c);
 	device = cursor_u32(c);
-	identity_make(&d->self, cursor_u8(c), &d->rand);
+	identity_generate(&d->self, cursor_u8(c), &d->rand);
 	d->self.account = account;
 	d->self.device = device;
 	buf_lv(out, d->self.ik.public, PRIM_KEY);
@@ -92,17 +92,17 @@ static int do_identity(struct device *d, struct cursor *c, struct buf *out)
 
 static int do_keys(struct device *d, struct cursor *c, struct buf *out)
 {
-	static const struct keyring_left none;
+	static const struct keyring_counts none;
 	struct prekeys *keys = xmalloc(sizeof *keys);
 	struct buf all = BUF_INIT;
 	uint32_t last_id;
 
 	(void)c;
-	keyring_tend(&d->keyring, d->self.suites, &none, NOW, &d->rand);
-	last_id = keyring_publish(&d->keyring, &d->self, keys);
+	keyring_maintain(&d->keyring, d->self.suites, &none, NOW, &d->rand);
+	last_id = keyring_prepare_upload(&d->keyring, &d->self, keys);
 	prekeys_encode(&all, keys);
 	buf_lv(out, all.data, all.len);
-	keyring_published(&d->keyring, last_id, NOW);
+	keyring_mark_published(&d->keyring, last_id, NOW);
 	buf_release(&all);
 	free(keys);
 	return 0;
@@ -111,7 +111,7 @@ static int do_keys(struct device *d, struct cursor *c, struct buf *out)
 static int do_peer(struct device *d, struct cursor *c, struct buf *out)
 {
 	(void)out;
-	sessions_release(&d->sessions);
+	session_set_release(&d->sessions);
 	d->peer.account = cursor_u64(c);
 	d->peer.device = cursor_u32(c);
 	d->peer.suites = cursor_u8(c);
@@ -127,20 +127,21 @@ static int do_begin(struct device *d, struct cursor *c, struct buf *out)
 	int rv = prekey_bundle_decode(&b, p, n, NULL);
 
 	(void)out;
-	return rv ? rv : sessions_begin(&d->sessions, &d->self, &d->peer, &b, NOW, &d->rand, NULL);
+	return rv ? rv :
+		    session_set_initiate(&d->sessions, &d->self, &d->peer, &b, NOW, &d->rand, NULL);
 }
 
 static int do_seal(struct device *d, struct cursor *c, struct buf *out)
 {
-	struct letter_to to = { &d->peer, &d->sessions, 0, BUF_INIT };
+	struct envelope_recipient to = { &d->peer, &d->sessions, 0, BUF_INIT };
 	struct buf content = BUF_INIT, body = BUF_INIT;
 	bool empty = cursor_u8(c);
 	unsigned failed;
 	int rv;
 
 	get_bytes(c, &content);
-	rv = letter_seal(&d->self, &to, 1, empty ? NULL : content.data, content.len, NOW, &d->rand,
-			 &body, &failed, NULL);
+	rv = envelope_encrypt(&d->self, &to, 1, empty ? NULL : content.data, content.len, NOW,
+			      &d->rand, &body, &failed, NULL);
 	if (rv == 0) {
 		buf_u8(out, (uint8_t)to.kind);
 		buf_lv(out, to.key.data, to.key.len);
@@ -154,15 +155,15 @@ static int do_seal(struct device *d, struct cursor *c, struct buf *out)
 
 static int do_open(struct device *d, struct cursor *c, struct buf *out)
 {
-	enum session_kind kind = cursor_u8(c);
+	enum e2ee_message_kind kind = cursor_u8(c);
 	struct buf key = BUF_INIT, body = BUF_INIT;
-	struct letter_opened opened;
+	struct envelope_plaintext opened;
 	int rv;
 
 	get_bytes(c, &key);
 	get_bytes(c, &body);
-	rv = letter_open(&d->self, &d->keyring, &d->peer, &d->sessions, kind, key.data, key.len,
-			 body.data, body.len, NOW, &opened, NULL);
+	rv = envelope_decrypt(&d->self, &d->keyring, &d->peer, &d->sessions, kind, key.data,
+			      key.len, body.data, body.len, NOW, &opened, NULL);
 	if (rv == 0) {
 		buf_u8(out, opened.empty);
 		buf_u8(out, opened.heartbeat);
@@ -178,7 +179,7 @@ static int do_caught_up(struct device *d, struct cursor *c, struct buf *out)
 {
 	(void)c;
 	(void)out;
-	keyring_settle(&d->keyring);
+	keyring_delete_used(&d->keyring);
 	return 0;
 }
 
@@ -192,7 +193,7 @@ static int do_decapsulate(struct device *d, struct cursor *c, struct buf *out)
 	get_bytes(c, &seed);
 	get_bytes(c, &ct);
 	if (seed.len == PRIM_KEM_SEED)
-		rv = prim_kem_dec(secret, ct.data, ct.len, seed.data);
+		rv = prim_kem_decaps(secret, ct.data, ct.len, seed.data);
 	if (rv == 0)
 		buf_lv(out, secret, sizeof secret);
 	buf_release(&seed);
@@ -235,7 +236,7 @@ int main(void)
 
 	prim_init();
 	keyring_init(&d->keyring);
-	sessions_init(&d->sessions);
+	session_set_init(&d->sessions);
 	while (fread(&len, sizeof len, 1, stdin) == 1) {
 		struct cursor c;
 
@@ -251,7 +252,7 @@ int main(void)
 		    fwrite(out.data, 1, out.len, stdout) != out.len || fflush(stdout))
 			break;
 	}
-	sessions_release(&d->sessions);
+	session_set_release(&d->sessions);
 	keyring_release(&d->keyring);
 	identity_release(&d->self);
 	buf_release(&in);

@@ -49,14 +49,14 @@ static void read_keys(struct job *j)
 	AN(base64url_get(&j->keys, s, n));
 	s = text(j->doc, "auth", &n);
 	AN(base64url_get(&j->keys, s, n) && j->keys.len == 65 + 16);
-	j->push.place.p256dh = j->keys.data;
-	j->push.place.auth = j->keys.data + 65;
+	j->push.endpoint.p256dh = j->keys.data;
+	j->push.endpoint.auth = j->keys.data + 65;
 }
 
 static struct job *job_read(const char *line, unsigned n)
 {
 	struct job *j = xcalloc(1, sizeof *j);
-	struct push_place *to = &j->push.place;
+	struct push_endpoint *to = &j->push.endpoint;
 	struct err e = { 0 };
 	const char *kind;
 	uint32_t len;
@@ -70,7 +70,7 @@ static struct job *job_read(const char *line, unsigned n)
 	to->token = text(j->doc, "token", &to->token_len);
 	if (to->kind == PUSH_WEB)
 		read_keys(j);
-	if (push_place_check(to, &e)) {
+	if (push_endpoint_validate(to, &e)) {
 		fprintf(stderr, "push_peer: line %u: %s\n", n, e.msg);
 		exit(2);
 	}

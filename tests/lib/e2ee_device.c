@@ -10,7 +10,7 @@ void pal_init(struct pal *p, unsigned number, unsigned suites, uint64_t seed)
 	p->now_ms = PAL_NOW;
 	p->rand = &p->own_rand;
 	rand_seeded(p->rand, seed + number);
-	identity_make(&p->self, suites, p->rand);
+	identity_generate(&p->self, suites, p->rand);
 	p->self.account = 0x1000 + number;
 	p->self.device = number + 1;
 	p->peer.account = p->self.account;
@@ -20,7 +20,7 @@ void pal_init(struct pal *p, unsigned number, unsigned suites, uint64_t seed)
 	keyring_init(&p->keyring);
 	pal_tend(p);
 	for (i = 0; i < PALS_MAX; i++)
-		sessions_init(&p->sessions[i]);
+		session_set_init(&p->sessions[i]);
 }
 
 /* What is new goes in front of nothing: the shard has signed keys by suite, one-time
@@ -31,10 +31,10 @@ static void publish(struct pal *p, const struct prekeys *fresh)
 	unsigned i;
 
 	memset(k, 0, sizeof *k);
-	for (i = p->next_one; i < old.n_one; i++)
-		k->one[k->n_one++] = old.one[i];
-	for (i = 0; i < fresh->n_one; i++)
-		k->one[k->n_one++] = fresh->one[i];
+	for (i = p->next_one; i < old.n_one_time; i++)
+		k->one_time[k->n_one_time++] = old.one_time[i];
+	for (i = 0; i < fresh->n_one_time; i++)
+		k->one_time[k->n_one_time++] = fresh->one_time[i];
 	for (i = p->next_kem; i < old.n_kem; i++)
 		if (old.kem[i].kind == PREKEY_ONE_TIME)
 			k->kem[k->n_kem++] = old.kem[i];
@@ -44,30 +44,30 @@ static void publish(struct pal *p, const struct prekeys *fresh)
 		k->kem[k->n_kem++] = old.kem[old.n_kem - 1];
 	for (i = 0; i < old.n_signed; i++)
 		if (!fresh->n_signed)
-			k->sign[k->n_signed++] = old.sign[i];
+			k->signed_keys[k->n_signed++] = old.signed_keys[i];
 	for (i = 0; i < fresh->n_signed; i++)
-		k->sign[k->n_signed++] = fresh->sign[i];
+		k->signed_keys[k->n_signed++] = fresh->signed_keys[i];
 	p->next_one = p->next_kem = 0;
 }
 
 bool pal_runs_low(const struct pal *p)
 {
-	return p->shard.n_one - p->next_one <= KEYRING_ONE_TIME_LOW;
+	return p->shard.n_one_time - p->next_one <= KEYRING_ONE_TIME_LOW;
 }
 
 void pal_tend(struct pal *p)
 {
-	struct keyring_left left = { p->shard.n_one - p->next_one, 0 };
+	struct keyring_counts left = { p->shard.n_one_time - p->next_one, 0 };
 	struct prekeys fresh;
 	uint32_t last_id;
 
 	if (p->shard.n_kem)
 		left.kem = p->shard.n_kem - 1 - p->next_kem;
-	keyring_tend(&p->keyring, p->self.suites, &left, p->now_ms, p->rand);
-	last_id = keyring_publish(&p->keyring, &p->self, &fresh);
+	keyring_maintain(&p->keyring, p->self.suites, &left, p->now_ms, p->rand);
+	last_id = keyring_prepare_upload(&p->keyring, &p->self, &fresh);
 	if (last_id) {
 		publish(p, &fresh);
-		keyring_published(&p->keyring, last_id, p->now_ms);
+		keyring_mark_published(&p->keyring, last_id, p->now_ms);
 	}
 }
 
@@ -76,7 +76,7 @@ void pal_release(struct pal *p)
 	unsigned i;
 
 	for (i = 0; i < PALS_MAX; i++)
-		sessions_release(&p->sessions[i]);
+		session_set_release(&p->sessions[i]);
 	keyring_release(&p->keyring);
 	identity_release(&p->self);
 }
@@ -89,9 +89,9 @@ static void stored(struct pal *p, unsigned other)
 
 	if (p->lazy)
 		return;
-	sessions_encode(&p->sessions[other], &row);
-	sessions_release(&p->sessions[other]);
-	AZ(sessions_decode(&p->sessions[other], row.data, row.len, &e));
+	session_set_encode(&p->sessions[other], &row);
+	session_set_release(&p->sessions[other]);
+	AZ(session_set_decode(&p->sessions[other], row.data, row.len, &e));
 	buf_clear(&row);
 	keyring_encode(&p->keyring, &row);
 	keyring_release(&p->keyring);
@@ -106,14 +106,14 @@ void pal_hand_out(struct pal *of, enum suite suite, struct prekey_bundle *b)
 
 	memset(b, 0, sizeof *b);
 	b->device = of->self.device;
-	b->list = 1;
+	b->list_epoch = 1;
 	memcpy(b->identity, of->peer.ik, PRIM_KEY);
 	for (i = 0; i < k->n_signed; i++)
-		if (k->sign[i].suite == suite)
-			b->sign = k->sign[i];
-	if (of->next_one < k->n_one) {
-		b->one = k->one[of->next_one++];
-		b->has_one = true;
+		if (k->signed_keys[i].suite == suite)
+			b->signed_key = k->signed_keys[i];
+	if (of->next_one < k->n_one_time) {
+		b->one_time = k->one_time[of->next_one++];
+		b->has_one_time = true;
 	}
 	if (suite == SUITE_HYBRID) { /* the last one is the last resort */
 		b->kem = k->kem[of->next_kem];
@@ -129,13 +129,13 @@ int pal_begin(struct pal *p, struct pal *of, struct err *e)
 	struct buf bytes = BUF_INIT;
 	int rv;
 
-	pal_hand_out(of, suite_between(p->self.suites, of->self.suites), &b);
+	pal_hand_out(of, suite_negotiate(p->self.suites, of->self.suites), &b);
 	prekey_bundle_encode(&bytes, &b);
 	rv = prekey_bundle_decode(&read, bytes.data, bytes.len, e);
 	buf_release(&bytes);
 	if (rv == 0)
-		rv = sessions_begin(&p->sessions[of->number], &p->self, &of->peer, &read, p->now_ms,
-				    p->rand, e);
+		rv = session_set_initiate(&p->sessions[of->number], &p->self, &of->peer, &read,
+					  p->now_ms, p->rand, e);
 	stored(p, of->number);
 	return rv;
 }
@@ -143,7 +143,7 @@ int pal_begin(struct pal *p, struct pal *of, struct err *e)
 int pal_write(struct pal *p, struct pal *const *to, unsigned n, const char *text, struct mail *out,
 	      struct err *e)
 {
-	struct letter_to each[PALS_MAX];
+	struct envelope_recipient each[PALS_MAX];
 	struct buf body = BUF_INIT;
 	unsigned i, failed;
 	int rv;
@@ -153,8 +153,8 @@ int pal_write(struct pal *p, struct pal *const *to, unsigned n, const char *text
 		each[i].peer = &to[i]->peer;
 		each[i].sessions = &p->sessions[to[i]->number];
 	}
-	rv = letter_seal(&p->self, each, n, text, text ? strlen(text) : 0, p->now_ms, p->rand,
-			 &body, &failed, e);
+	rv = envelope_encrypt(&p->self, each, n, text, text ? strlen(text) : 0, p->now_ms, p->rand,
+			      &body, &failed, e);
 	for (i = 0; rv == 0 && i < n; i++) {
 		out[i].from = p->number;
 		out[i].to = to[i]->number;
@@ -169,11 +169,11 @@ int pal_write(struct pal *p, struct pal *const *to, unsigned n, const char *text
 }
 
 int pal_read(struct pal *p, const struct pal *from, const struct mail *m,
-	     struct letter_opened *opened, struct err *e)
+	     struct envelope_plaintext *opened, struct err *e)
 {
-	int rv = letter_open(&p->self, &p->keyring, &from->peer, &p->sessions[from->number],
-			     m->kind, m->key.data, m->key.len, m->body.data, m->body.len, p->now_ms,
-			     opened, e);
+	int rv = envelope_decrypt(&p->self, &p->keyring, &from->peer, &p->sessions[from->number],
+				  m->kind, m->key.data, m->key.len, m->body.data, m->body.len,
+				  p->now_ms, opened, e);
 
 	stored(p, from->number);
 	return rv;

@@ -11,12 +11,12 @@ enum { PALS_MAX = 4 };
 
 struct pal {
 	unsigned number; /* in the world, from 0 */
-	struct identity self;
-	struct peer peer; /* as the others see it */
+	struct device_identity self;
+	struct remote_device peer; /* as the others see it */
 	struct keyring keyring;
 	struct prekeys shard; /* what the shard hands out */
 	unsigned next_one, next_kem;
-	struct sessions sessions[PALS_MAX]; /* with pal n */
+	struct session_set sessions[PALS_MAX]; /* with pal n */
 	struct rand *rand, own_rand;
 	uint64_t now_ms;
 	bool lazy;
@@ -25,7 +25,7 @@ struct pal {
 /* A letter on its way to one device. */
 struct mail {
 	unsigned from, to;
-	enum session_kind kind;
+	enum e2ee_message_kind kind;
 	struct buf key, body;
 };
 
@@ -43,7 +43,7 @@ int pal_begin(struct pal *p, struct pal *of, struct err *e);
 int pal_write(struct pal *p, struct pal *const *to, unsigned n, const char *text, struct mail *out,
 	      struct err *e);
 int pal_read(struct pal *p, const struct pal *from, const struct mail *m,
-	     struct letter_opened *opened, struct err *e);
+	     struct envelope_plaintext *opened, struct err *e);
 void mail_release(struct mail *m);
 
 #endif

@@ -6,9 +6,9 @@
 #include "tools/lib/service_list.h"
 
 /* Installs the services. The caller provides the store and the `recs` and `reply` buffers. */
-static inline void fsm_driver_init(struct machine *m)
+static inline void fsm_driver_init(struct fsm *m)
 {
-	static struct fsm_result packed[BATCH_RECORDS_MAX];
+	static struct fsm_result packed[BATCH_COMMANDS_MAX];
 
 	m->ops = &services_fsm;
 	m->arg = quipu_services;
@@ -16,10 +16,10 @@ static inline void fsm_driver_init(struct machine *m)
 }
 
 /* Applies a batch entry and decodes its *n results into `decoded`. */
-static inline int fsm_driver_apply(struct machine *m, struct entry *entry, struct result *decoded,
+static inline int fsm_driver_apply(struct fsm *m, struct entry *entry, struct result *decoded,
 				   unsigned *n, struct err *e)
 {
-	int rv = machine_apply(m, entry, n, e);
+	int rv = fsm_apply(m, entry, n, e);
 	unsigned i;
 
 	for (i = 0; i < *n; i++)
@@ -28,7 +28,7 @@ static inline int fsm_driver_apply(struct machine *m, struct entry *entry, struc
 }
 
 /* Encodes and executes a query of any type, and decodes its result. */
-static inline int fsm_driver_query(struct machine *m, const struct query *q, struct result *r,
+static inline int fsm_driver_query(struct fsm *m, const struct query *q, struct result *r,
 				   struct buf *out, struct err *e)
 {
 	struct buf request = BUF_INIT;

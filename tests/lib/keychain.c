@@ -8,7 +8,7 @@ void keychain_init(struct keychain *k, uint64_t account)
 	memset(k, 0, sizeof *k);
 	rand_seeded(&k->rand, account);
 	k->account = account;
-	sign_key_make(&k->aik, &k->rand);
+	sign_key_generate(&k->aik, &k->rand);
 }
 
 static unsigned place(const struct keychain *k, uint32_t number)
@@ -27,8 +27,8 @@ void keychain_add(struct keychain *k, uint32_t number, bool hybrid)
 	k->of[k->n].number = number;
 	k->of[k->n].suites[0] = hybrid ? 2 : 1;
 	k->of[k->n].suites[1] = hybrid;
-	sign_key_make(&k->of[k->n].identity, &k->rand);
-	sign_key_make(&k->of[k->n].auth, &k->rand);
+	sign_key_generate(&k->of[k->n].identity, &k->rand);
+	sign_key_generate(&k->of[k->n].auth, &k->rand);
 	k->n++;
 }
 
@@ -99,7 +99,7 @@ void keychain_prekeys(struct keychain *k, uint32_t number, unsigned ones, unsign
 	memset(&p, 0, sizeof p);
 	k->signed_id++;
 	for (i = 1; i <= (hybrid ? 2u : 1u); i++) {
-		struct prekey_signed *s = &p.sign[p.n_signed++];
+		struct prekey_signed *s = &p.signed_keys[p.n_signed++];
 
 		s->suite = (uint8_t)i;
 		s->id = k->signed_id;
@@ -111,8 +111,8 @@ void keychain_prekeys(struct keychain *k, uint32_t number, unsigned ones, unsign
 	if (hybrid)
 		kem_key(k, &p.kem[p.n_kem++], PREKEY_LAST_RESORT, identity);
 	for (i = 0; i < ones; i++) {
-		p.one[p.n_one].id = ++k->one_id;
-		dh_key(k, p.one[p.n_one++].key);
+		p.one_time[p.n_one_time].id = ++k->one_id;
+		dh_key(k, p.one_time[p.n_one_time++].key);
 	}
 	prekeys_encode(out, &p);
 }

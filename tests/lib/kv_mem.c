@@ -113,7 +113,7 @@ static int km_open(void *arg, struct disk *disk, const char *path, struct kv **o
 
 	(void)arg;
 	if (rv == ERR_IO)
-		return e->code = ERR_DAMAGED;
+		return e->code = ERR_CORRUPT;
 	if (rv == ERR_NOT_FOUND)
 		rv = disk->ops->open(disk, path, DISK_WRITE | DISK_CREATE, &f, e);
 	if (rv)

@@ -48,7 +48,7 @@ void store_sim_put(struct store_sim *s, const char *name, uint64_t size, const u
 	}
 	memmove(&s->all[i + 1], &s->all[i], (s->n++ - i) * sizeof *s->all);
 	s->all[i] = (struct store_sim_object){ .size = size };
-	memcpy(s->all[i].name, name, MEDIA_NAME);
+	memcpy(s->all[i].name, name, MEDIA_NAME_SIZE);
 	memcpy(s->all[i].digest, digest, 32);
 }
 
@@ -67,9 +67,9 @@ static void list(const struct store_sim *s, const char *after, struct media_stor
 	size_t i = place_of(s, after);
 
 	buf_clear(&c->names);
-	for (; i < s->n && c->names.len < MEDIA_LIST_MAX * MEDIA_NAME; i++)
+	for (; i < s->n && c->names.len < MEDIA_LIST_MAX * MEDIA_NAME_SIZE; i++)
 		if (strcmp(s->all[i].name, after))
-			buf_put(&c->names, s->all[i].name, MEDIA_NAME);
+			buf_put(&c->names, s->all[i].name, MEDIA_NAME_SIZE);
 	c->more = i < s->n;
 }
 
@@ -141,7 +141,7 @@ static void begin(struct media_store *store, struct media_store_call *c, enum op
 	t->s = d->sim;
 	t->call = c;
 	t->op = op;
-	memcpy(t->object.name, c->name, MEDIA_NAME);
+	memcpy(t->object.name, c->name, MEDIA_NAME_SIZE);
 	t->object.size = c->len;
 	memcpy(t->object.digest, c->digest, 32);
 	c->priv[0] = t;

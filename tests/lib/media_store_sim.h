@@ -18,7 +18,7 @@ struct store_sim_door {
 };
 
 struct store_sim_object {
-	char name[MEDIA_NAME];
+	char name[MEDIA_NAME_SIZE];
 	uint64_t size;
 	uint8_t digest[32];
 };

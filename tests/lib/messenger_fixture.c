@@ -26,25 +26,25 @@ static void on_event(void *arg, const struct client_event *ev)
 
 	if (ev->type == CLIENT_EV_SETTLED) {
 		p->settled++;
-		if (ev->settled->outcome == CLIENT_REFUSED) {
+		if (ev->settled->outcome == CLIENT_REJECTED) {
 			p->refused++;
 			snprintf(p->problem, sizeof p->problem, "%s", ev->settled->problem);
 		}
 	}
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE)
-		crypt_caught_up(p->crypt);
+		messenger_caught_up(p->crypt);
 	if (ev->type != CLIENT_EV_RECORD)
 		return;
 	if (ev->record->cls == 7) {
-		crypt_group_changed(p->crypt, ev->record->group, ev->record->body,
-				    ev->record->body_len);
+		messenger_on_group_notice(p->crypt, ev->record->group, ev->record->body,
+					  ev->record->body_len);
 		return;
 	}
 	if (ev->record->form == CLIENT_UNREADABLE) {
 		buf_puts(&p->log, "?\n");
 		return;
 	}
-	AN(ev->record->form == CLIENT_SEALED);
+	AN(ev->record->form == CLIENT_ENCRYPTED);
 	AZ(content_decode(&c, ev->record->body, ev->record->body_len, NULL));
 	if (c.kind == CONTENT_TEXT) {
 		if (c.resent)
@@ -54,17 +54,17 @@ static void on_event(void *arg, const struct client_event *ev)
 	}
 }
 
-static void on_crypt(void *arg, const struct crypt_event *ev)
+static void on_crypt(void *arg, const struct messenger_event *ev)
 {
 	struct phone *p = arg;
 
-	p->identity += ev->type == CRYPT_EV_IDENTITY;
-	p->devices += ev->type == CRYPT_EV_DEVICES;
-	p->alarms += ev->type == CRYPT_EV_ALARM;
-	p->unreadable += ev->type == CRYPT_EV_UNREADABLE;
-	p->changed += ev->type == CRYPT_EV_GROUP;
-	if (ev->type == CRYPT_EV_GROUP_REFUSED)
-		snprintf(p->unchanged, sizeof p->unchanged, "%s", ev->why);
+	p->identity += ev->type == MESSENGER_EV_IDENTITY;
+	p->devices += ev->type == MESSENGER_EV_DEVICES;
+	p->alarms += ev->type == MESSENGER_EV_ALARM;
+	p->unreadable += ev->type == MESSENGER_EV_UNREADABLE;
+	p->changed += ev->type == MESSENGER_EV_GROUP_DONE;
+	if (ev->type == MESSENGER_EV_GROUP_REJECTED)
+		snprintf(p->unchanged, sizeof p->unchanged, "%s", ev->reason);
 }
 
 const char *phone_log(struct phone *p)
@@ -98,7 +98,7 @@ static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf 
 		size_t n;
 
 		*cls = cursor_u8(&c);
-		body = cursor_lv(&c, CLIENT_SEALED_MAX, &n);
+		body = cursor_lv(&c, CLIENT_ENCRYPTED_MAX, &n);
 		if (memcmp(m, mid, 16) != 0)
 			continue;
 		buf_put(sealed, body, n);
@@ -112,7 +112,7 @@ static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf 
 void phone_open(struct phones *w, unsigned i)
 {
 	struct phone *p = &w->phone[i];
-	struct crypt_config x = {
+	struct messenger_config x = {
 		.account = p->account,
 		.device = p->device,
 		.vault = p->vault,
@@ -120,7 +120,7 @@ void phone_open(struct phones *w, unsigned i)
 		.clock = &p->clock,
 		.rand = &p->rand,
 		.event = on_crypt,
-		.sent = find_sent,
+		.find_sent = find_sent,
 		.arg = p,
 	};
 	struct client_config c = {
@@ -137,11 +137,11 @@ void phone_open(struct phones *w, unsigned i)
 	};
 	struct err e;
 
-	if (crypt_open(&p->crypt, &x, &e))
+	if (messenger_open(&p->crypt, &x, &e))
 		fprintf(stderr, "%s\n", e.msg);
-	c.cipher = crypt_cipher(p->crypt);
+	c.cipher = messenger_cipher(p->crypt);
 	AZ(client_open(&p->client, &c, &e));
-	crypt_attach(p->crypt, p->client);
+	messenger_attach(p->crypt, p->client);
 	p->connected = false;
 }
 
@@ -150,7 +150,7 @@ void phone_crash(struct phones *w, unsigned i, size_t survive)
 	struct phone *p = &w->phone[i];
 
 	client_free(p->client);
-	crypt_free(p->crypt);
+	messenger_free(p->crypt);
 	store_mem_crash(&p->mem, survive);
 	phone_open(w, i);
 }
@@ -187,7 +187,7 @@ void phones_release(struct phones *w)
 		struct phone *p = &w->phone[i];
 
 		client_free(p->client);
-		crypt_free(p->crypt);
+		messenger_free(p->crypt);
 		vault_free(p->vault);
 		store_mem_release(&p->mem);
 		buf_release(&p->log);
@@ -207,21 +207,21 @@ void phones_release(struct phones *w)
 void phone_link(struct phones *w, unsigned i, unsigned of)
 {
 	struct phone *a = &w->phone[of], *b = &w->phone[i];
-	struct crypt_config cfg = { .account = a->account,
-				    .vault = b->vault,
-				    .store = &b->mem.store,
-				    .clock = &b->clock,
-				    .rand = &b->rand };
+	struct messenger_config cfg = { .account = a->account,
+					.vault = b->vault,
+					.store = &b->mem.store,
+					.clock = &b->clock,
+					.rand = &b->rand };
 	uint8_t proof[64], key[32];
-	struct crypt_person me;
+	struct messenger_contact_info me;
 	struct buf list = BUF_INIT;
-	struct crypt_grant g = { .state_key = key };
-	struct identity id;
+	struct messenger_grant g = { .state_key = key };
+	struct device_identity id;
 	unsigned k;
 
 	AN(i > of); /* the account's lists are kept with its first phone */
 	client_free(b->client);
-	crypt_free(b->crypt);
+	messenger_free(b->crypt);
 	store_mem_release(&b->mem);
 	store_mem_init(&b->mem);
 	b->mem.durable = on_durable;
@@ -233,15 +233,15 @@ void phone_link(struct phones *w, unsigned i, unsigned of)
 			cfg.device = w->phone[k].device;
 	b->device = ++cfg.device;
 	memset(&w->shelf[i], 0, sizeof w->shelf[i]);
-	identity_make(&id, SUITES_ALL, &b->rand);
-	crypt_person(a->crypt, a->account, &me);
+	identity_generate(&id, SUITES_ALL, &b->rand);
+	messenger_get_contact(a->crypt, a->account, &me);
 	devlist_prove(proof, a->account, me.aik, id.auth.public, &id.ik);
-	AZ(crypt_list_device(a->crypt, b->device, id.ik.public, id.auth.public, proof, NULL));
-	crypt_own_list(a->crypt, &list);
-	crypt_state_key(a->crypt, key);
+	AZ(messenger_add_device(a->crypt, b->device, id.ik.public, id.auth.public, proof, NULL));
+	messenger_encode_own_list(a->crypt, &list);
+	messenger_state_key(a->crypt, key);
 	g.list = list.data;
 	g.list_len = list.len;
-	AZ(crypt_adopt(&cfg, &id, &g, NULL));
+	AZ(messenger_import_identity(&cfg, &id, &g, NULL));
 	b->ik = id.ik;
 	identity_release(&id);
 	buf_release(&list);
@@ -259,20 +259,20 @@ void phone_say(struct phones *w, unsigned from, unsigned to, const char *text)
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text(text) };
 	uint64_t seq;
 
-	AZ(crypt_send(w->phone[from].crypt, w->phone[to].account, &c, 0, &seq, NULL));
+	AZ(messenger_send(w->phone[from].crypt, w->phone[to].account, &c, 0, &seq, NULL));
 }
 
 void phone_group(struct phones *w, unsigned from, uint64_t group, enum groupchange_action action,
 		 unsigned members)
 {
 	uint64_t accounts[PHONES_MAX];
-	struct crypt_wish wish = { .action = action, .accounts = accounts };
+	struct messenger_group_request wish = { .action = action, .accounts = accounts };
 	unsigned i;
 
 	for (i = 0; i < w->n; i++)
 		if (members >> i & 1)
 			accounts[wish.n++] = w->phone[i].account;
-	AZ(crypt_group_change(w->phone[from].crypt, group, &wish, NULL));
+	AZ(messenger_group_change(w->phone[from].crypt, group, &wish, NULL));
 }
 
 void phone_say_group(struct phones *w, unsigned from, uint64_t group, const char *text)
@@ -280,7 +280,7 @@ void phone_say_group(struct phones *w, unsigned from, uint64_t group, const char
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text(text) };
 	uint64_t seq;
 
-	AZ(crypt_send(w->phone[from].crypt, group, &c, 0, &seq, NULL));
+	AZ(messenger_send(w->phone[from].crypt, group, &c, 0, &seq, NULL));
 }
 
 /* ---- calls ------------------------------------------------------------------ */
@@ -288,10 +288,10 @@ void phone_say_group(struct phones *w, unsigned from, uint64_t group, const char
 static bool call(struct phones *w, struct phone *p)
 {
 	struct buf body = BUF_INIT, out = BUF_INIT;
-	struct request r;
+	struct client_request r;
 	unsigned status;
 
-	if (p->offline || !crypt_wants(p->crypt, &r))
+	if (p->offline || !messenger_next_request(p->crypt, &r))
 		return false;
 	buf_put(&body, r.body, r.body_len);
 	buf_u8(&body, 0);
@@ -303,7 +303,7 @@ static bool call(struct phones *w, struct phone *p)
 		status = 0;
 		buf_clear(&out);
 	}
-	crypt_answer(p->crypt, status, (const char *)out.data, out.len, 0);
+	messenger_on_response(p->crypt, status, (const char *)out.data, out.len, 0);
 	buf_release(&body);
 	buf_release(&out);
 	return true;
@@ -468,7 +468,7 @@ static void append(struct phones *w, struct phone *p, const struct wire *s, uint
 	memcpy(r->mid, s->b[W_MID].p, 16);
 	if (wire_has(s, W_BODY))
 		buf_put(&r->body, s->b[W_BODY].p, s->b[W_BODY].n);
-	r->group = group_is(s->u[W_TO]) ? s->u[W_TO] : 0;
+	r->group = is_group_id(s->u[W_TO]) ? s->u[W_TO] : 0;
 	r->pointer = r->group && to == w->full;
 	if (wire_has(s, keys))
 		buf_put(&r->keys, s->b[keys].p, s->b[keys].n);
@@ -481,11 +481,11 @@ static void on_send(struct phones *w, struct phone *p, const struct wire *s)
 	struct wire m;
 	size_t i;
 
-	if (!dup && s->u[W_CLASS] && group_is(s->u[W_TO])) {
-		if (!groupstate_standing(&w->room, p->account) || s->u[W_GEPOCH] != w->room.epoch) {
+	if (!dup && s->u[W_CLASS] && is_group_id(s->u[W_TO])) {
+		if (!groupstate_role(&w->room, p->account) || s->u[W_GEPOCH] != w->room.epoch) {
 			const struct wire_problem problem = {
-				.type = groupstate_standing(&w->room, p->account) ? "group-epoch" :
-										    "not-member",
+				.type = groupstate_role(&w->room, p->account) ? "group-epoch" :
+										"not-member",
 				.title = "t",
 				.status = 409,
 			};
@@ -594,7 +594,7 @@ static bool serve(struct phones *w, struct phone *p)
 	struct wire m;
 	bool busy = false;
 
-	if (client_linked(p->client) && (p->offline || client_wants_close(p->client))) {
+	if (client_has_connection(p->client) && (p->offline || client_wants_close(p->client))) {
 		client_on_closed(p->client, 0);
 		p->connected = false;
 	}
@@ -635,7 +635,7 @@ void phones_run(struct phones *w)
 
 			if (!p->client)
 				continue;
-			crypt_turn(p->crypt);
+			messenger_poll(p->crypt);
 			busy |= call(w, p);
 			busy |= serve(w, p);
 		}

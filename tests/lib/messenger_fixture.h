@@ -22,7 +22,7 @@ struct phone {
 	struct sign_key ik; /* of one that phone_link() made */
 	struct store_mem mem;
 	struct vault *vault;
-	struct crypt *crypt;
+	struct messenger *crypt;
 	struct client *client;
 	bool offline, connected;
 	bool removed;	/* by the server; its account's list names it still */

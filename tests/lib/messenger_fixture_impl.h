@@ -11,7 +11,7 @@ struct piece *phones_piece_for(struct phones *w, uint64_t to);
 int phones_list_of(const struct phones *w, uint64_t account); /* its phone; -1: no list */
 bool phones_removed(const struct phones *w, uint64_t account, uint32_t device);
 /* A call of the key directory or of the group's shard: its status. */
-unsigned phones_answer(struct phones *w, struct phone *p, const struct request *r, const char *body,
-		       struct buf *out);
+unsigned phones_answer(struct phones *w, struct phone *p, const struct client_request *r,
+		       const char *body, struct buf *out);
 
 #endif

@@ -43,8 +43,8 @@ static void make_change(struct phones *w, const struct groupchange *c, const voi
 
 		for (k = 0; k < i && w->phone[k].account != account; k++)
 			;
-		if (k < i || (!groupstate_standing(before, account) &&
-			      !groupstate_standing(&w->room, account)))
+		if (k < i ||
+		    (!groupstate_role(before, account) && !groupstate_role(&w->room, account)))
 			continue;
 		r = phones_piece_for(w, account);
 		r->cls = 7;
@@ -60,13 +60,13 @@ static void tell_group(struct phones *w, uint64_t account, uint32_t list)
 	struct buf b = BUF_INIT;
 	struct groupchange c;
 
-	if (!groupstate_standing(&w->room, account))
+	if (!groupstate_role(&w->room, account))
 		return;
-	groupstate_next(&w->room, &c, GROUPCHANGE_DEVICE, account, 0);
+	groupstate_init_change(&w->room, &c, GROUPCHANGE_DEVICE, account, 0);
 	c.number = list;
-	groupchange_seal(&c, NULL, NULL);
+	groupchange_sign(&c, NULL, NULL);
 	groupchange_encode(&b, &c);
-	AZ(group_rules(&w->room, &c));
+	AZ(groupstate_apply(&w->room, &c));
 	make_change(w, &c, b.data, b.len, &before);
 	buf_release(&b);
 }
@@ -86,7 +86,7 @@ static unsigned put_list(struct phones *w, const char *body)
 			break;
 	if (w->lists[i].len) {
 		AZ(devlist_decode(&old, w->lists[i].data, w->lists[i].len, NULL));
-		if (devlist_follows(&old, &l) > DEVLIST_REPLACED) {
+		if (devlist_compare(&old, &l) > DEVLIST_REPLACED) {
 			buf_release(&b);
 			return 409;
 		}
@@ -137,11 +137,11 @@ static void put_keys(struct phones *w, const struct phone *p, const char *body)
 	bytes_of(body, "keys", &b);
 	AZ(prekeys_decode(k, b.data, b.len, NULL));
 	for (i = 0; i < k->n_signed; i++)
-		s->keys.sign[i] = k->sign[i];
+		s->keys.signed_keys[i] = k->signed_keys[i];
 	if (k->n_signed)
 		s->keys.n_signed = k->n_signed;
-	s->keys.n_one = k->n_one;
-	memcpy(s->keys.one, k->one, sizeof k->one);
+	s->keys.n_one_time = k->n_one_time;
+	memcpy(s->keys.one_time, k->one_time, sizeof k->one_time);
 	s->keys.n_kem = k->n_kem;
 	memcpy(s->keys.kem, k->kem, sizeof k->kem);
 	s->next_one = s->next_kem = 0;
@@ -156,14 +156,14 @@ static void bundle(struct buf *out, struct shelf *s, const struct devlist_device
 	unsigned i;
 
 	b->device = d->device;
-	b->list = epoch;
+	b->list_epoch = epoch;
 	memcpy(b->identity, d->identity, 32);
 	for (i = 0; i < s->keys.n_signed; i++)
-		if (s->keys.sign[i].suite == PREKEY_SUITE_HYBRID)
-			b->sign = s->keys.sign[i];
-	if (s->next_one < s->keys.n_one) {
-		b->one = s->keys.one[s->next_one++];
-		b->has_one = true;
+		if (s->keys.signed_keys[i].suite == PREKEY_SUITE_HYBRID)
+			b->signed_key = s->keys.signed_keys[i];
+	if (s->next_one < s->keys.n_one_time) {
+		b->one_time = s->keys.one_time[s->next_one++];
+		b->has_one_time = true;
 	}
 	b->kem = s->keys.kem[s->next_kem];
 	b->has_kem = true;
@@ -230,10 +230,11 @@ static unsigned post_change(struct phones *w, const char *body, struct buf *out)
 
 	bytes_of(body, "change", &b);
 	AZ(groupchange_decode(&c, b.data, b.len, NULL));
-	v = group_rules(&w->room, &c);
+	v = groupstate_apply(&w->room, &c);
 	if (v == GROUP_ACCEPTED)
 		make_change(w, &c, b.data, b.len, &before);
-	else if (!groupstate_standing(&w->room, c.actor) && !groupchange_link_ok(&c, w->room.link))
+	else if (!groupstate_role(&w->room, c.actor) &&
+		 !groupchange_verify_invite(&c, w->room.invite_key))
 		status = 404;
 	else
 		status = 409;
@@ -256,7 +257,7 @@ static unsigned get_changes(const struct phones *w, const struct phone *p, unsig
 	unsigned at;
 	size_t n;
 
-	if (!groupstate_standing(&w->room, p->account))
+	if (!groupstate_role(&w->room, p->account))
 		return 404;
 	buf_puts(out, "{\"changes\":[");
 	for (at = 1; cursor_left(&c); at++) {
@@ -273,8 +274,8 @@ static unsigned get_changes(const struct phones *w, const struct phone *p, unsig
 	return 200;
 }
 
-unsigned phones_answer(struct phones *w, struct phone *p, const struct request *r, const char *body,
-		       struct buf *out)
+unsigned phones_answer(struct phones *w, struct phone *p, const struct client_request *r,
+		       const char *body, struct buf *out)
 {
 	uint64_t account;
 	unsigned from;
@@ -303,7 +304,7 @@ unsigned phones_answer(struct phones *w, struct phone *p, const struct request *
 	if (strcmp(r->path, "/v1/keys/count") == 0) {
 		struct shelf *s = shelf_of(w, p->account, p->device);
 
-		buf_printf(out, "{\"onetime\":%u,\"kem\":%u}", s->keys.n_one - s->next_one,
+		buf_printf(out, "{\"onetime\":%u,\"kem\":%u}", s->keys.n_one_time - s->next_one,
 			   s->keys.n_kem ? s->keys.n_kem - 1 - s->next_kem : 0);
 		return 200;
 	}

@@ -145,7 +145,7 @@ static void pair_down(struct net_sim *ns, unsigned a, unsigned b)
 /* What `who` makes of the hello of `of`. */
 static int ask(struct net_sim *ns, unsigned who, unsigned of)
 {
-	const struct link_admit *a = &ns->ends[who]->door.admit;
+	const struct peer_admission *a = &ns->ends[who]->door.admit;
 	const struct net_sim_door *d = &ns->ends[of]->door;
 	struct err e = { 0 };
 
@@ -155,10 +155,10 @@ static int ask(struct net_sim *ns, unsigned who, unsigned of)
 /* `who` hears that its disk was refused. */
 static void told(struct net_sim *ns, unsigned who, unsigned by)
 {
-	const struct link_admit *a = &ns->ends[who]->door.admit;
+	const struct peer_admission *a = &ns->ends[who]->door.admit;
 	unsigned i;
 
-	if (!a->refused || !a->refused(a->arg, by, "another disk"))
+	if (!a->on_rejected || !a->on_rejected(a->arg, by, "another disk"))
 		return;
 	for (i = 1; i <= ns->n; i++)
 		if (i != who)

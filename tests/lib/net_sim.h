@@ -32,7 +32,7 @@ struct net *net_sim_start(struct net_sim *ns, unsigned node);
 struct net_sim_door {
 	uint8_t disk_id[16];
 	bool joined;
-	struct link_admit admit;
+	struct peer_admission admit;
 };
 void net_sim_door(struct net_sim *ns, unsigned node, const struct net_sim_door *d);
 /* The node is gone: no callback for it any more. */

@@ -6,7 +6,7 @@
 
 struct trip {
 	struct carrier *carrier;
-	struct wake_job *job; /* NULL: nobody waits for it */
+	struct push_notification *job; /* NULL: nobody waits for it */
 	enum push_outcome outcome;
 };
 
@@ -14,7 +14,7 @@ static void on_arrival(void *arg)
 {
 	struct trip t = *(struct trip *)arg;
 	struct carrier *c = t.carrier;
-	struct wake_job *j = t.job;
+	struct push_notification *j = t.job;
 	uint64_t gone = t.outcome == PUSH_GONE && rand_below(&c->rand, 2) ?
 				clock_wall_ms(&c->sim->clock) :
 				0;
@@ -32,15 +32,15 @@ static enum push_outcome outcome(struct carrier *c)
 	uint64_t dice = rand_below(&c->rand, 1000);
 
 	if (c->down || dice < c->later)
-		return PUSH_LATER;
+		return PUSH_RETRY;
 	dice -= c->later;
 	if (dice < c->refused)
-		return PUSH_REFUSED;
+		return PUSH_REJECTED;
 	dice -= c->refused;
 	return dice < c->gone ? PUSH_GONE : PUSH_SENT;
 }
 
-static int on_send(struct wake_out *out, struct wake_job *j)
+static int on_send(struct push_sender *out, struct push_notification *j)
 {
 	struct carrier_door *d = (struct carrier_door *)(void *)out;
 	struct carrier *c = d->carrier;
@@ -55,13 +55,13 @@ static int on_send(struct wake_out *out, struct wake_job *j)
 	if (c->outcome)
 		c->outcome(c->arg, j, t->outcome);
 	if (t->outcome == PUSH_SENT && rand_below(&c->rand, 1000) < c->lost)
-		t->outcome = PUSH_LATER;
+		t->outcome = PUSH_RETRY;
 	j->priv = t;
 	sim_after(c->sim, (int)d->node, 1 + rand_below(&c->rand, c->delay_max_us), on_arrival, t);
 	return 0;
 }
 
-static void on_cancel(struct wake_out *out, struct wake_job *j)
+static void on_cancel(struct push_sender *out, struct push_notification *j)
 {
 	struct trip *t = j->priv;
 
@@ -80,7 +80,7 @@ void carrier_init(struct carrier *c, struct sim *sim, uint64_t seed)
 		c->door[i] = (struct carrier_door){ { on_send, on_cancel }, c, i };
 }
 
-struct wake_out *carrier_out(struct carrier *c, unsigned node)
+struct push_sender *carrier_out(struct carrier *c, unsigned node)
 {
 	AN(node < CARRIER_NODES);
 	return &c->door[node].out;

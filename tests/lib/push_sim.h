@@ -12,7 +12,7 @@
 
 struct carrier;
 struct carrier_door {
-	struct wake_out out; /* first */
+	struct push_sender out; /* first */
 	struct carrier *carrier;
 	unsigned node;
 };
@@ -26,14 +26,14 @@ struct carrier {
 	unsigned later, lost, refused, gone;
 	bool down; /* all later */
 	/* For who looks on; NULL: nobody.  `j` is borrowed. */
-	void (*asked)(void *arg, unsigned node, const struct wake_job *j);
+	void (*asked)(void *arg, unsigned node, const struct push_notification *j);
 	/* What became of it, whatever is answered: PUSH_SENT: the device has it. */
-	void (*outcome)(void *arg, const struct wake_job *j, enum push_outcome o);
+	void (*outcome)(void *arg, const struct push_notification *j, enum push_outcome o);
 	void *arg;
 	uint64_t n_asked;
 };
 
 void carrier_init(struct carrier *c, struct sim *sim, uint64_t seed);
-struct wake_out *carrier_out(struct carrier *c, unsigned node);
+struct push_sender *carrier_out(struct carrier *c, unsigned node);
 
 #endif

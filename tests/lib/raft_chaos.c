@@ -32,7 +32,7 @@ void chaos_clients(struct gw *w, unsigned most, unsigned bytes)
 	unsigned i;
 
 	for (i = 1; i <= w->cfg.nodes; i++) {
-		if (!w->n[i].alive || w->n[i].role != GROUP_LEADER)
+		if (!w->n[i].alive || w->n[i].role != RAFT_GROUP_LEADER)
 			continue;
 		if (rand_below(&w->sim.rand, 3)) {
 			unsigned size = (unsigned)rand_below(&w->sim.rand, bytes);

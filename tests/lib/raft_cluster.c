@@ -35,13 +35,13 @@ static void on_timer(void *arg)
 	if (!n->alive || n->life != t.life || n->timer_us != t.at_us)
 		return;
 	n->timer_us = UINT64_MAX;
-	if (n->w->sim.now_us / 1000 >= group_deadline_ms(n->group))
-		group_timeout(n->group);
+	if (n->w->sim.now_us / 1000 >= raft_group_deadline_ms(n->group))
+		raft_group_timeout(n->group);
 }
 
 static void node_arm(struct gw_node *n)
 {
-	uint64_t now = n->w->sim.now_us, at, ms = group_deadline_ms(n->group);
+	uint64_t now = n->w->sim.now_us, at, ms = raft_group_deadline_ms(n->group);
 	struct timer *t;
 
 	at = journal_tick(n->journal, now);
@@ -63,12 +63,12 @@ static void node_turn(struct gw_node *n)
 
 	if (!n->alive)
 		return;
-	while (group_wants_run(n->group)) {
-		group_run(n->group);
+	while (raft_group_wants_run(n->group)) {
+		raft_group_run(n->group);
 		if (++rounds > 100000)
 			gw_fail(n->w, "node %u always wants to run", n->id);
 	}
-	if (n->group->broken)
+	if (n->group->stopped)
 		gw_fail(n->w, "node %u: its group stopped", n->id);
 	journal_flush(n->journal);
 	n->net->ops->flush(n->net);
@@ -80,20 +80,20 @@ static void on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 	struct gw_node *n = arg;
 	struct err e = { 0 };
 
-	AN(len > GROUP_MSG_HEAD && p[0] == MSG_RAFT);
+	AN(len > RAFT_MSG_HEADER && p[0] == MSG_RAFT);
 	AN(get_u32(p + 1) == GW_SHARD);
-	if (group_receive(n->group, peer, p + GROUP_MSG_HEAD, len - GROUP_MSG_HEAD, &e))
+	if (raft_group_receive(n->group, peer, p + RAFT_MSG_HEADER, len - RAFT_MSG_HEADER, &e))
 		gw_fail(n->w, "node %u refuses a message of %" PRIu64 ": %s", n->id, peer, e.msg);
 }
 
 static void on_up(void *arg, uint64_t peer)
 {
-	group_peer_up(((struct gw_node *)arg)->group, peer);
+	raft_group_peer_up(((struct gw_node *)arg)->group, peer);
 }
 
 static void on_down(void *arg, uint64_t peer)
 {
-	group_peer_down(((struct gw_node *)arg)->group, peer);
+	raft_group_peer_down(((struct gw_node *)arg)->group, peer);
 }
 
 static void on_fatal(void *arg, const struct err *e)
@@ -116,8 +116,8 @@ static void on_mark(struct journal_req *r)
 
 	n->marking = false;
 	n->marked = n->mark_index;
-	group_durable(n->group, n->mark_index, n->mark_term);
-	journal_hold(n->journal, GW_SHARD, group_needed_index(n->group));
+	raft_group_checkpointed(n->group, n->mark_index, n->mark_term);
+	journal_hold(n->journal, GW_SHARD, raft_group_needed_index(n->group));
 }
 
 /* With an ample ring, files are used again only behind what the slowest node has,
@@ -158,9 +158,9 @@ static void ckpt_written(void *arg)
 	n->mark_index = low;
 	n->mark_term = n->w->history[low].term;
 	n->mark = (struct journal_req){ .shard = GW_SHARD,
-					.has_mark = true,
-					.mark_index = low,
-					.mark_term = n->mark_term,
+					.has_checkpoint = true,
+					.checkpoint_index = low,
+					.checkpoint_term = n->mark_term,
 					.cb = on_mark,
 					.arg = n };
 	AZ(journal_submit(n->journal, &n->mark));
@@ -177,8 +177,8 @@ static void on_ckpt(void *arg)
 	}
 	if (n->w->cfg.founders)
 		installs(n);
-	group_tell_needed(n->group);
-	journal_hold(n->journal, GW_SHARD, group_needed_index(n->group));
+	raft_group_send_needed_index(n->group);
+	journal_hold(n->journal, GW_SHARD, raft_group_needed_index(n->group));
 	/* As the product does: now and then, and when the journal fills up.  Also
 	 * without news: others may have moved the mark. */
 	if (n->applied &&
@@ -204,7 +204,7 @@ static unsigned founders(const struct gw *w)
 
 static void reads_forget(struct group_reads *q)
 {
-	struct group_read *r, *next;
+	struct raft_group_read *r, *next;
 
 	for (r = q->head; r; r = next) {
 		next = r->next;
@@ -230,12 +230,12 @@ static void install_reopen(void *arg)
 	reads_forget(&n->group->reads_probing);
 	reads_forget(&n->group->reads_ok);
 	reads_forget(&n->group->reads_failed);
-	group_close(n->group);
+	raft_group_close(n->group);
 	n->ckpt_index = n->marked = c.index;
 	n->ckpt_term = c.term;
 	if (open_group(n->w, n, &e))
 		gw_fail(n->w, "node %u: group_open after an install: %s", n->id, e.msg);
-	group_tell_at_contact(n->group);
+	raft_group_report_match_later(n->group);
 	n->installing = false;
 	n->w->stats.installs++;
 }
@@ -255,19 +255,19 @@ static void install_try(void *arg)
 		free(c);
 		return;
 	}
-	if (!group_wants_snapshot(n->group, c->index, c->term)) {
-		group_freeze(n->group, false);
+	if (!raft_group_wants_snapshot(n->group, c->index, c->term)) {
+		raft_group_freeze(n->group, false);
 		n->installing = false;
 		free(c);
 		return;
 	}
-	if (n->marking || !group_quiet(n->group)) {
+	if (n->marking || !raft_group_is_idle(n->group)) {
 		sim_after(&n->w->sim, (int)n->id, 5000, install_try, c);
 		return;
 	}
-	group_void(n->group);
+	raft_group_discard(n->group);
 	n->install = (struct journal_req){ .shard = GW_SHARD,
-					   .install = ++n->incarnation,
+					   .install_generation = ++n->incarnation,
 					   .install_index = c->index,
 					   .install_term = c->term,
 					   .cb = install_recorded,
@@ -277,7 +277,7 @@ static void install_try(void *arg)
 
 static void installs(struct gw_node *l)
 {
-	uint64_t lagging = group_take_lagging(l->group);
+	uint64_t lagging = raft_group_take_lagging(l->group);
 	unsigned i;
 
 	for (i = 1; i <= l->w->cfg.nodes; i++) {
@@ -287,8 +287,8 @@ static void installs(struct gw_node *l)
 		if (!(lagging >> i & 1) || !n->alive || n->installing || !l->marked ||
 		    !l->net->ops->is_up(l->net, i))
 			continue;
-		group_offered(l->group, i, l->marked);
-		if (!group_wants_snapshot(n->group, l->marked, l->w->history[l->marked].term))
+		raft_group_snapshot_offered(l->group, i, l->marked);
+		if (!raft_group_wants_snapshot(n->group, l->marked, l->w->history[l->marked].term))
 			continue;
 		c = xcalloc(1, sizeof *c);
 		c->n = n;
@@ -296,7 +296,7 @@ static void installs(struct gw_node *l)
 		c->index = l->marked;
 		c->term = l->w->history[l->marked].term;
 		n->installing = true;
-		group_freeze(n->group, true);
+		raft_group_freeze(n->group, true);
 		sim_after(&l->w->sim, (int)i, 20000, install_try, c);
 	}
 }
@@ -310,7 +310,7 @@ static void on_joining(void *arg)
 		free(c);
 		return;
 	}
-	group_tell_joining(n->group);
+	raft_group_announce(n->group);
 	sim_after(&n->w->sim, (int)n->id, 200000, on_joining, c);
 }
 
@@ -339,13 +339,14 @@ void gw_join(struct gw *w, unsigned node)
 
 static int open_group(struct gw *w, struct gw_node *n, struct err *e)
 {
-	struct group_config gc = { .shard = GW_SHARD,
-				   .self = n->id,
-				   .life = n->name,
-				   .election_ms = w->cfg.election_ms,
-				   .heartbeat_ms = w->cfg.heartbeat_ms,
-				   .cache_bytes = w->cfg.cache_bytes };
-	struct group_boot boot = { .applied_index = n->ckpt_index, .applied_term = n->ckpt_term };
+	struct raft_group_config gc = { .shard = GW_SHARD,
+					.self = n->id,
+					.replica_id = n->name,
+					.election_ms = w->cfg.election_ms,
+					.heartbeat_ms = w->cfg.heartbeat_ms,
+					.cache_bytes = w->cfg.cache_bytes };
+	struct raft_group_boot boot = { .applied_index = n->ckpt_index,
+					.applied_term = n->ckpt_term };
 	unsigned i;
 
 	if (!n->name)
@@ -356,12 +357,12 @@ static int open_group(struct gw *w, struct gw_node *n, struct err *e)
 		boot.conf_len = w->confs[i].len;
 		boot.conf_index = w->confs[i].index;
 	}
-	n->role = GROUP_FOLLOWER;
+	n->role = RAFT_GROUP_FOLLOWER;
 	n->term = n->leader = 0;
 	n->applied = n->ckpt_index;
 	n->applied_term = n->ckpt_term;
-	return group_open(&n->group, &gc, &boot, n->journal, n->net, &w->sim.clock, &n->rand,
-			  &gw_ops, n, e);
+	return raft_group_open(&n->group, &gc, &boot, n->journal, n->net, &w->sim.clock, &n->rand,
+			       &gw_ops, n, e);
 }
 
 void gw_start(struct gw *w, unsigned node)
@@ -385,11 +386,11 @@ void gw_start(struct gw *w, unsigned node)
 	if (journal_open(&n->journal, n->disk, &w->sim.clock, &jc, on_fatal, n, &e))
 		gw_fail(w, "node %u: journal_open: %s", node, e.msg);
 	js = journal_shard(n->journal, GW_SHARD);
-	n->marked = js->mark_index;
+	n->marked = js->checkpoint_index;
 	/* An install that the journal has recorded is in force. */
-	if (js->incarnation && js->mark_index > n->ckpt_index) {
-		n->ckpt_index = js->mark_index;
-		n->ckpt_term = js->mark_term;
+	if (js->generation && js->checkpoint_index > n->ckpt_index) {
+		n->ckpt_index = js->checkpoint_index;
+		n->ckpt_term = js->checkpoint_term;
 	}
 	n->net = net_sim_start(w->net, node);
 	n->net->on_up = on_up;
@@ -427,7 +428,7 @@ void gw_start_all(struct gw *w)
 
 static void node_stop(struct gw_node *n)
 {
-	struct group *g = n->group;
+	struct raft_group *g = n->group;
 
 	n->alive = false;
 	reads_forget(&g->reads_new);
@@ -435,7 +436,7 @@ static void node_stop(struct gw_node *n)
 	reads_forget(&g->reads_ok);
 	reads_forget(&g->reads_failed);
 	journal_close(n->journal); /* forgets what is in flight */
-	group_close(n->group);
+	raft_group_close(n->group);
 	n->journal = NULL;
 	n->group = NULL;
 }
@@ -545,7 +546,7 @@ unsigned gw_leader(const struct gw *w)
 	unsigned i, best = 0;
 
 	for (i = 1; i <= w->cfg.nodes; i++)
-		if (w->n[i].alive && w->n[i].role == GROUP_LEADER &&
+		if (w->n[i].alive && w->n[i].role == RAFT_GROUP_LEADER &&
 		    (!best || w->n[i].term > w->n[best].term))
 			best = i;
 	return best;
@@ -559,11 +560,11 @@ bool gw_has_leader(struct gw *w)
 bool gw_settled(struct gw *w)
 {
 	unsigned i, l = gw_leader(w);
-	struct group_info info;
+	struct raft_group_info info;
 
 	if (!l)
 		return false;
-	group_info(w->n[l].group, &info);
+	raft_group_info(w->n[l].group, &info);
 	for (i = 1; i <= w->cfg.nodes; i++)
 		if (w->n[i].alive && w->n[i].applied != info.last_index &&
 		    !gw_left_behind(w, &w->n[i]))
@@ -583,11 +584,11 @@ int gw_submit(struct gw *w, unsigned node, unsigned n, unsigned bytes)
 
 		es[i] = entry_new(GW_SHARD, 9 + bytes);
 		p = entry_payload(es[i]);
-		p[0] = GROUP_COMMAND;
+		p[0] = RAFT_GROUP_COMMAND;
 		put_u64(p + 1, ++w->next_id);
 		memset(p + 9, (int)w->next_id, bytes);
 	}
-	rv = group_submit(w->n[node].group, es, n);
+	rv = raft_group_submit(w->n[node].group, es, n);
 	if (rv) {
 		w->stats.refused += n;
 		for (i = 0; i < n; i++)
@@ -600,12 +601,12 @@ int gw_submit(struct gw *w, unsigned node, unsigned n, unsigned bytes)
 }
 
 struct read {
-	struct group_read r; /* first */
+	struct raft_group_read r; /* first */
 	struct gw *w;
 	uint64_t floor;
 };
 
-static void on_read(struct group_read *r, int status, uint64_t index)
+static void on_read(struct raft_group_read *r, int status, uint64_t index)
 {
 	struct read *rd = (struct read *)(void *)r;
 
@@ -627,6 +628,6 @@ void gw_read(struct gw *w, unsigned node)
 	rd->r.cb = on_read;
 	rd->w = w;
 	rd->floor = w->told;
-	group_read_index(w->n[node].group, &rd->r);
+	raft_group_read_index(w->n[node].group, &rd->r);
 	node_turn(&w->n[node]);
 }

@@ -50,9 +50,9 @@ struct gw_node {
 	struct disk *disk;
 	struct journal *journal;
 	struct net *net;
-	struct group *group;
+	struct raft_group *group;
 
-	enum group_role role;
+	enum raft_group_role role;
 	uint64_t term, leader;
 	uint64_t applied, applied_term;
 	uint64_t timer_us; /* of the armed event, UINT64_MAX: none */
@@ -89,7 +89,7 @@ struct gw {
 		uint32_t len;
 	} confs[GW_CONFS_MAX]; /* all that were applied anywhere */
 	unsigned n_confs;
-	struct group_conf conf; /* the last of them */
+	struct raft_group_conf conf; /* the last of them */
 	struct disk_sim *old[GW_OLD_MEDIA_MAX];
 	unsigned n_old;
 	unsigned *leader_of; /* by term */
@@ -132,7 +132,7 @@ void gw_read(struct gw *w, unsigned node);
 void gw_check_logs(struct gw *w);
 
 /* What a group tells a node (struct gw_node), and how that is checked. */
-extern const struct group_ops gw_ops;
+extern const struct raft_group_ops gw_ops;
 /* No member, or left behind by the journals of the others: it need not have all. */
 bool gw_left_behind(const struct gw *w, const struct gw_node *n);
 

@@ -131,7 +131,7 @@ static void on_apply(void *arg, struct entry *e)
 	r->applied = e->index;
 }
 
-static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t leader)
+static void on_state(void *arg, enum raft_group_role role, uint64_t term, uint64_t leader)
 {
 	struct rig *r = arg;
 
@@ -140,7 +140,7 @@ static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t le
 	r->role = role;
 }
 
-static void on_conf(void *arg, const struct group_conf *c)
+static void on_conf(void *arg, const struct raft_group_conf *c)
 {
 	struct rig *r = arg;
 
@@ -149,7 +149,7 @@ static void on_conf(void *arg, const struct group_conf *c)
 	r->n_confs++;
 }
 
-static const struct group_ops ops = { on_apply, on_state, on_conf };
+static const struct raft_group_ops ops = { on_apply, on_state, on_conf };
 
 static void on_fatal(void *arg, const struct err *e)
 {
@@ -164,19 +164,21 @@ static void start(struct rig *r)
 				     .file_size = 256u << 10,
 				     .max_bytes = 64u << 20,
 				     .queue_bytes = 8u << 20 };
-	struct group_config gc = { .shard = RIG_SHARD, .self = r->self, .life = r->life };
-	struct group_boot boot = { .n_voters = r->voters };
+	struct raft_group_config gc = { .shard = RIG_SHARD,
+					.self = r->self,
+					.replica_id = r->life };
+	struct raft_group_boot boot = { .n_voters = r->voters };
 	struct err e = { 0 };
 	unsigned i;
 
 	for (i = 0; i < r->voters; i++)
 		boot.voters[i] = i + 1;
 	r->applied = 0;
-	r->role = GROUP_FOLLOWER;
+	r->role = RAFT_GROUP_FOLLOWER;
 	r->disk = disk_sim_start(r->medium);
 	AZ(journal_open(&r->journal, r->disk, &r->sim.clock, &jc, on_fatal, r, &e));
-	AZ(group_open(&r->g, &gc, &boot, r->journal, &r->net, &r->sim.clock, &r->rand, &ops, r,
-		      &e));
+	AZ(raft_group_open(&r->g, &gc, &boot, r->journal, &r->net, &r->sim.clock, &r->rand, &ops, r,
+			   &e));
 	rig_turn(r);
 }
 
@@ -212,7 +214,7 @@ static void stop(struct rig *r)
 {
 	disk_sim_kill(r->medium);
 	journal_close(r->journal);
-	group_close(r->g);
+	raft_group_close(r->g);
 }
 
 void rig_reopen(struct rig *r)
@@ -234,8 +236,8 @@ void rig_close(struct rig *r)
 
 void rig_turn(struct rig *r)
 {
-	while (group_wants_run(r->g))
-		group_run(r->g);
+	while (raft_group_wants_run(r->g))
+		raft_group_run(r->g);
 	journal_flush(r->journal);
 	journal_tick(r->journal, r->sim.now_us);
 }
@@ -243,7 +245,7 @@ void rig_turn(struct rig *r)
 /* The next event of the disk or the timer, if one is due by `end`. */
 static bool step(struct rig *r, uint64_t end_us)
 {
-	uint64_t timer = group_deadline_ms(r->g);
+	uint64_t timer = raft_group_deadline_ms(r->g);
 	bool disk = r->sim.n && r->sim.heap[0].at_us <= end_us;
 	int owner;
 
@@ -252,7 +254,7 @@ static bool step(struct rig *r, uint64_t end_us)
 	if (timer <= end_us && (!disk || timer < r->sim.heap[0].at_us)) {
 		if (timer > r->sim.now_us)
 			r->sim.now_us = timer;
-		group_timeout(r->g);
+		raft_group_timeout(r->g);
 	} else if (disk) {
 		sim_step(&r->sim, &owner);
 	} else {
@@ -274,10 +276,10 @@ void rig_run_ms(struct rig *r, uint64_t ms)
 
 void rig_timeout(struct rig *r)
 {
-	uint64_t due = group_deadline_ms(r->g);
+	uint64_t due = raft_group_deadline_ms(r->g);
 
 	AN(due != UINT64_MAX);
-	while (group_deadline_ms(r->g) == due && step(r, due * 1000))
+	while (raft_group_deadline_ms(r->g) == due && step(r, due * 1000))
 		;
 }
 
@@ -288,7 +290,7 @@ static int receive(struct rig *r, uint64_t from, struct buf *b)
 	int rv;
 
 	memset(&r->err, 0, sizeof r->err);
-	rv = group_receive(r->g, from, b->data, b->len, &r->err);
+	rv = raft_group_receive(r->g, from, b->data, b->len, &r->err);
 	buf_release(b);
 	rig_turn(r);
 	return rv;
@@ -297,7 +299,7 @@ static int receive(struct rig *r, uint64_t from, struct buf *b)
 int rig_append(struct rig *r, uint64_t from, uint64_t term, uint64_t prev, uint64_t prev_term,
 	       uint64_t commit, unsigned n, const uint64_t *terms, struct entry *const *entries)
 {
-	static const uint8_t command[] = { GROUP_COMMAND, 'x' };
+	static const uint8_t command[] = { RAFT_GROUP_COMMAND, 'x' };
 	struct buf b = BUF_INIT;
 	unsigned i;
 
@@ -407,7 +409,7 @@ void rig_elect(struct rig *r)
 	AZ(rig_vote_result(r, 2, term + 1, RIG_PRE | RIG_GRANTED));
 	rig_run_ms(r, 5); /* its own vote is on disk */
 	AZ(rig_vote_result(r, 2, term + 1, RIG_GRANTED));
-	AN(r->role == GROUP_LEADER);
+	AN(r->role == RAFT_GROUP_LEADER);
 }
 
 struct entry *rig_conf(const char *spec)
@@ -439,7 +441,7 @@ struct entry *rig_command(void)
 	struct entry *e = entry_new(RIG_SHARD, 100);
 
 	memset(entry_payload(e), 7, 100);
-	entry_payload(e)[0] = GROUP_COMMAND;
+	entry_payload(e)[0] = RAFT_GROUP_COMMAND;
 	return e;
 }
 
@@ -451,7 +453,7 @@ int rig_submit(struct rig *r, unsigned n)
 
 	for (i = 0; i < n; i++)
 		es[i] = rig_command();
-	rv = group_submit(r->g, es, n);
+	rv = raft_group_submit(r->g, es, n);
 	for (i = 0; rv && i < n; i++)
 		entry_unref(es[i]);
 	rig_turn(r);
@@ -475,7 +477,7 @@ struct entry *rig_change(const char *roles)
 	AZ(raft_configuration_encode(&c, &buf));
 	raft_configuration_close(&c);
 	e = entry_new(RIG_SHARD, (uint32_t)buf.len + 1);
-	entry_payload(e)[0] = GROUP_CHANGE;
+	entry_payload(e)[0] = RAFT_GROUP_CHANGE;
 	memcpy(entry_payload(e) + 1, buf.base, buf.len);
 	raft_free(buf.base);
 	return e;

@@ -28,15 +28,15 @@ struct rig {
 	struct net net; /* the vtable casts back */
 	uint64_t self, life;
 	unsigned voters;
-	struct group_conf conf; /* as last told */
+	struct raft_group_conf conf; /* as last told */
 	unsigned n_confs;
-	struct group *g;
+	struct raft_group *g;
 	struct rig_msg sent[RIG_SENT_MAX];
 	unsigned n_sent;
 	uint64_t applied, down; /* down: bits of peers without a link */
-	enum group_role role;
+	enum raft_group_role role;
 	uint64_t says_life;
-	struct err err; /* of the last group_receive() */
+	struct err err; /* of the last raft_group_receive() */
 };
 
 /* A group of voters 1..n, self = 1, as new; the disk takes 1 ms. */

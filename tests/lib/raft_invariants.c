@@ -17,7 +17,7 @@ static void dump(const struct gw *w)
 
 	for (i = 1; i <= w->cfg.nodes; i++) {
 		const struct gw_node *n = &w->n[i];
-		const struct group *g = n->group;
+		const struct raft_group *g = n->group;
 
 		if (!n->alive) {
 			fprintf(stderr, "  %u is down\n", i);
@@ -75,19 +75,19 @@ static bool has_durable(const struct gw_node *n, uint64_t index, uint64_t term)
 	return index <= n->group->durable && log_term(n->group, index) == term;
 }
 
-static bool majority_has(struct gw *w, const struct group_conf *c, uint64_t index, uint64_t term,
-			 unsigned *have)
+static bool majority_has(struct gw *w, const struct raft_group_conf *c, uint64_t index,
+			 uint64_t term, unsigned *have)
 {
 	unsigned i, voters = 0;
 
 	*have = 0;
 	for (i = 0; i < c->n; i++) {
-		const struct group_member *m = &c->members[i];
+		const struct raft_group_member *m = &c->members[i];
 
 		if (!m->voter)
 			continue;
 		voters++;
-		*have += w->n[m->id].holds && w->n[m->id].name == m->life &&
+		*have += w->n[m->id].holds && w->n[m->id].name == m->replica_id &&
 			 has_durable(&w->n[m->id], index, term);
 	}
 	return *have > voters / 2;
@@ -97,7 +97,7 @@ static bool majority_has(struct gw *w, const struct group_conf *c, uint64_t inde
  * have got since. */
 static void check_durable(struct gw *w, uint64_t index, uint64_t term)
 {
-	struct group_info info;
+	struct raft_group_info info;
 	unsigned i, have, some;
 
 	if (index == 1)
@@ -107,7 +107,7 @@ static void check_durable(struct gw *w, uint64_t index, uint64_t term)
 	for (i = 1; i <= w->cfg.nodes; i++) {
 		if (!w->n[i].alive)
 			continue;
-		group_info(w->n[i].group, &info);
+		raft_group_info(w->n[i].group, &info);
 		if (majority_has(w, &info.conf, index, term, &some))
 			return;
 	}
@@ -125,7 +125,7 @@ static void conf_note(struct gw *w, struct entry *e)
 	c->index = e->index;
 	c->len = e->len - 1;
 	memcpy(c->bytes, entry_payload(e) + 1, c->len);
-	AZ(group_conf_decode(&w->conf, e->index, c->bytes, c->len));
+	AZ(raft_group_conf_decode(&w->conf, e->index, c->bytes, c->len));
 }
 
 static void on_apply(void *arg, struct entry *e)
@@ -149,7 +149,7 @@ static void on_apply(void *arg, struct entry *e)
 		check_durable(w, e->index, e->term);
 		w->last = e->index;
 		w->history[e->index] = (struct gw_entry){ e->term, hash };
-		if (entry_payload(e)[0] == GROUP_CHANGE)
+		if (entry_payload(e)[0] == RAFT_GROUP_CHANGE)
 			conf_note(w, e);
 		w->stats.applied++;
 	} else if (w->history[e->index].term != e->term || w->history[e->index].hash != hash) {
@@ -158,29 +158,29 @@ static void on_apply(void *arg, struct entry *e)
 			", others %" PRIu64 ")",
 			n->id, e->index, e->term, w->history[e->index].term);
 	}
-	if (n->role == GROUP_LEADER && e->index > w->told)
+	if (n->role == RAFT_GROUP_LEADER && e->index > w->told)
 		w->told = e->index;
 }
 
-static void on_state(void *arg, enum group_role role, uint64_t term, uint64_t leader)
+static void on_state(void *arg, enum raft_group_role role, uint64_t term, uint64_t leader)
 {
 	struct gw_node *n = arg;
 
 	sim_trace(&n->w->sim, "node %u: %s term %" PRIu64 " leader %" PRIu64, n->id,
-		  role == GROUP_LEADER	  ? "leader" :
-		  role == GROUP_CANDIDATE ? "candidate" :
-					    "follower",
+		  role == RAFT_GROUP_LEADER    ? "leader" :
+		  role == RAFT_GROUP_CANDIDATE ? "candidate" :
+						 "follower",
 		  term, leader);
 	if (term < n->term)
 		gw_fail(n->w, "node %u: term %" PRIu64 " after %" PRIu64, n->id, term, n->term);
 	n->role = role;
 	n->term = term;
 	n->leader = leader;
-	if (role == GROUP_LEADER)
+	if (role == RAFT_GROUP_LEADER)
 		check_leader(n->w, n);
 }
 
-const struct group_ops gw_ops = { on_apply, on_state, NULL };
+const struct raft_group_ops gw_ops = { on_apply, on_state, NULL };
 
 /* ---- at the end ---------------------------------------------------------------- */
 

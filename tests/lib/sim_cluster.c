@@ -102,12 +102,12 @@ void world_init(struct world *w, const struct world_config *cfg)
 	w->net = net_sim_new(&w->sim, cfg->nodes, &cfg->net);
 	if (!cfg->founders)
 		w->cfg.founders = cfg->nodes;
-	w->cfg.node.n_members = w->cfg.founders;
+	w->cfg.node.n_bootstrap_nodes = w->cfg.founders;
 	for (i = 1; i <= cfg->nodes; i++) {
 		struct world_node *wn = &w->nodes[i];
 
 		if (i <= w->cfg.founders) {
-			w->cfg.node.members[i - 1] = i;
+			w->cfg.node.bootstrap_nodes[i - 1] = i;
 			w->cfg.node.addresses[i - 1] = "simulated:1";
 		}
 		wn->world = w;
@@ -139,8 +139,8 @@ static void on_alarm(void *arg)
 		wn->armed_us = UINT64_MAX;
 	if (node_deadline_us(wn->node) <= now)
 		node_tick(wn->node);
-	if (!wn->ended && route_deadline_us(&wn->route) <= now)
-		route_tick(&wn->route);
+	if (!wn->ended && router_deadline_us(&wn->route) <= now)
+		router_tick(&wn->route);
 	if (!wn->ended)
 		conns_tick(wn);
 }
@@ -151,7 +151,7 @@ static void node_arm(struct world_node *wn)
 	uint64_t at = node_deadline_us(wn->node), now, x;
 	struct alarm_clock *a;
 
-	x = route_deadline_us(&wn->route);
+	x = router_deadline_us(&wn->route);
 	if (x < at)
 		at = x;
 	x = conns_deadline_us(wn);
@@ -198,8 +198,8 @@ static void on_stopped(void *arg)
 	wn->stopped = true;
 }
 
-static enum token_verdict verify(void *arg, const char *token, size_t len, uint64_t now_s,
-				 struct token_claims *claims, const char **why)
+static enum token_status verify(void *arg, const char *token, size_t len, uint64_t now_s,
+				struct token_claims *claims, const char **why)
 {
 	char copy[64];
 	uint64_t account;
@@ -238,10 +238,10 @@ static int guard(struct world_node *wn, struct node_config *cfg, const struct ne
 
 	memcpy(cfg->disk_id, cfg->meta.disk_id, 16);
 	memcpy(door.disk_id, cfg->meta.disk_id, 16);
-	door.admit = known_link_admit(&wn->known);
+	door.admit = peer_disks_admission(&wn->known);
 	if (net)
 		net_sim_door(wn->world->net, wn->id, &door);
-	return known_open(&wn->known, wn->disk, &cfg->meta, e);
+	return peer_disks_open(&wn->known, wn->disk, &cfg->meta, e);
 }
 
 bool world_start(struct world *w, unsigned node)
@@ -275,14 +275,14 @@ bool world_start(struct world *w, unsigned node)
 	env.rand = &wn->rand;
 	env.fatal = on_fatal;
 	env.fatal_arg = wn;
-	env.known = w->cfg.guard ? &wn->known : NULL;
+	env.peer_disks = w->cfg.guard ? &wn->known : NULL;
 	w->starts++;
 	sim_trace(&w->sim, "start %u", node);
 	cfg.feature_max = wn->feature_max;
 	cfg.meta.node_id = node;
 	memcpy(cfg.meta.cluster_id, cfg.cluster_id, 16);
-	for (i = 0; i < cfg.n_members; i++)
-		cfg.meta.founders |= 1ull << cfg.members[i];
+	for (i = 0; i < cfg.n_bootstrap_nodes; i++)
+		cfg.meta.bootstrap_nodes |= 1ull << cfg.bootstrap_nodes[i];
 	cfg.meta.shards = cfg.shards;
 	rv = nodemeta_open(wn->disk, &cfg.meta, &wn->rand, &made, &e);
 	if (!rv && w->cfg.guard)
@@ -299,17 +299,17 @@ bool world_start(struct world *w, unsigned node)
 		return false;
 	}
 	quipu_services_start(wn->node);
-	route_init(&wn->route, node_client(wn->node), &wn->clock, &wn->rand);
+	router_init(&wn->route, node_client(wn->node), &wn->clock, &wn->rand);
 	wn->env = (struct session_env){
 		.shards = node_client(wn->node),
-		.route = &wn->route,
+		.router = &wn->route,
 		.clock = node_clock(wn->node),
 		.rand = &wn->rand,
 		.verify = verify,
-		.hello_ms = 5000,
+		.hello_timeout_ms = 5000,
 		.heartbeat_s = w->cfg.heartbeat_s,
 		.window_max = w->cfg.window_max,
-		.history_epoch = node_epoch(wn->node),
+		.cluster_epoch = node_epoch(wn->node),
 	};
 	if (w->started)
 		w->started(w->arg, node);
@@ -336,7 +336,7 @@ void world_crash(struct world *w, unsigned node, enum world_crash how)
 	if (wn->node) {
 		conns_node_down(wn, reset);
 		if (wn->env.shards) {
-			route_release(&wn->route);
+			router_release(&wn->route);
 			buf_release(&wn->env.scratch);
 			wn->env.shards = NULL;
 		}
@@ -364,7 +364,7 @@ void world_stop(struct world *w, unsigned node)
 		return;
 	sim_trace(&w->sim, "stop %u", node);
 	wn->stopping = true;
-	node_leave(wn->node, on_left, wn);
+	node_drain(wn->node, on_left, wn);
 	node_arm(wn);
 }
 
@@ -448,7 +448,7 @@ static void node_settle(struct world_node *wn)
 	if (!wn->node)
 		return;
 	while (!wn->ended && !wn->frozen) {
-		node_turn(wn->node);
+		node_poll(wn->node);
 		if (!conns_sweep(wn))
 			break;
 	}

@@ -61,12 +61,12 @@ struct world_node {
 	unsigned id;
 	unsigned life;			/* raised at each start */
 	struct disk_sim *medium, *lost; /* lost: the one before world_wipe() */
-	struct known known;
+	struct peer_disks known;
 	struct world_decay decay;
 	struct disk *disk;
 	struct node *node; /* NULL: down */
 	struct rand rand;
-	struct route route;
+	struct router route;
 	struct session_env env;
 	struct list conns; /* gateway sides */
 	uint64_t armed_us;

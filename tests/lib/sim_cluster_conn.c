@@ -22,7 +22,7 @@ struct world_conn {
 	uint64_t to_gateway_us, to_client_us; /* arrival of the newest */
 	size_t queued;			      /* bytes on their way to the client */
 	struct buf out;
-	struct session session;
+	struct ws_session session;
 };
 
 enum parcel_kind {
@@ -331,7 +331,7 @@ static void at_gateway(struct world_conn *c, struct parcel *x)
 	AN(c->life == c->w->nodes[c->node].life);
 	switch (x->kind) {
 	case TO_GATEWAY:
-		session_message(&c->session, x->data, x->len);
+		session_on_message(&c->session, x->data, x->len);
 		break;
 	case LEFT:
 		gateway_leaves(c);

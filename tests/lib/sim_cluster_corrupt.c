@@ -12,7 +12,8 @@
 #include <stdio.h>
 #include <string.h>
 
-static const struct twin_kind *const twins[] = { &nodemeta_twin, &replicameta_twin, &known_twin };
+static const struct mirrored_format *const twins[] = { &nodemeta_format, &replicameta_format,
+						       &peer_disks_file };
 
 static uint64_t dice(struct world_node *wn, uint64_t n)
 {
@@ -23,16 +24,16 @@ static uint64_t dice(struct world_node *wn, uint64_t n)
 static const struct jfile *some_place(struct world_node *wn, uint64_t *off)
 {
 	const struct journal *j = node_journal(wn->node);
-	const struct jindex *x = &j->shards[dice(wn, node_shards(wn->node))];
+	const struct jindex *x = &j->shards[dice(wn, node_shard_count(wn->node))];
 	const struct jfile *f = &j->files[dice(wn, j->n_files)];
 
 	if (x->n && dice(wn, 2)) {
-		const struct jplace *p = jindex_place(x, x->s.first_index + dice(wn, x->n));
+		const struct jlocation *p = jindex_lookup(x, x->s.first_index + dice(wn, x->n));
 
 		*off = p->off + dice(wn, JOURNAL_RECORD_HEADER + p->len);
 		return &j->files[p->file];
 	}
-	*off = dice(wn, JF_HEADER + JG_HEADER);
+	*off = dice(wn, JF_HEADER + JB_HEADER);
 	return f->end ? f : NULL;
 }
 
@@ -43,7 +44,7 @@ static bool decay_journal(struct world_node *wn)
 
 	if (!f)
 		return false;
-	d->use = f->use;
+	d->use = f->file_seq;
 	d->bit = (unsigned)dice(wn, 8);
 	snprintf(d->path, sizeof d->path, JOURNAL_DIR "/%08u.jnl", f->number);
 	return disk_sim_flip(wn->medium, d->path, d->off, d->bit);
@@ -55,7 +56,7 @@ static bool all_whole(struct world_node *wn)
 	unsigned i;
 
 	for (i = 0; i < sizeof twins / sizeof *twins; i++)
-		if (!twin_whole(twins[i], wn->disk, false, &e))
+		if (!mirrored_is_intact(twins[i], wn->disk, false, &e))
 			return false;
 	return true;
 }
@@ -64,7 +65,7 @@ static bool all_whole(struct world_node *wn)
  * where a newer program was. */
 static bool decay_copy(struct world_node *wn)
 {
-	const struct twin_kind *k = twins[dice(wn, sizeof twins / sizeof *twins)];
+	const struct mirrored_format *k = twins[dice(wn, sizeof twins / sizeof *twins)];
 	const char *path = k->names[dice(wn, 2)];
 
 	return all_whole(wn) &&
@@ -80,7 +81,7 @@ bool world_decays(const struct world *w, unsigned node)
 	if (!wn->node || !d->use)
 		return false;
 	for (i = 0; i < node_journal(wn->node)->n_files; i++)
-		if (node_journal(wn->node)->files[i].use == d->use)
+		if (node_journal(wn->node)->files[i].file_seq == d->use)
 			return true;
 	return false;
 }
@@ -103,7 +104,7 @@ bool world_decay(struct world *w, unsigned node)
 		return false;
 	sim_trace(&w->sim, "decay on node %u: %s at %" PRIu64, node,
 		  copy ? "a copy" : wn->decay.path, wn->decay.off);
-	node_scrub_own(wn->node);
+	node_scrub_files(wn->node);
 	return true;
 }
 

@@ -148,7 +148,7 @@ def test_a_carrier_must_be_far_away(carrier, folder):
         got = Phone(next(NUMBERS), None).begin(node.address)
         assert (got.status, got.problem) == (503, "unavailable")
         assert len(carrier.seen) == before
-        node.process.wait_line("event=sms_failed status=0 why=.*private or reserved")
+        node.process.wait_line("event=sms_failed status=0 reason=.*private or reserved")
     finally:
         node.finish()
 

@@ -71,7 +71,7 @@ def test_a_founder_is_none_afterwards(pair):
     founder.start()
     joiner.args.remove("--join")
     begin(joiner)
-    why = "made the cluster"
+    why = "has bootstrap node mask"
     until(lambda: why in founder.process.log or why in joiner.process.log, why)
     assert founder.admin("status")["ready"]
     assert not any(s["role"] == "leader" for s in joiner.admin("shards")["shards"])

@@ -37,7 +37,7 @@ def test_new_files_are_found(folder):
     vapid = folder / "web.pem"
     good = vapid.read_bytes()
     vapid.write_text("no key")
-    node.process.wait_line(r"event=certs_reload_failed why=.*web\.pem")
+    node.process.wait_line(r"event=certs_reload_failed reason=.*web\.pem")
     assert shown() == certificate()
     vapid.write_bytes(good)
     until(lambda: metric(node, "cert_reloads") == 2, "the good key")

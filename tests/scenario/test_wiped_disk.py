@@ -86,7 +86,7 @@ def test_a_wiped_disk_is_heard_by_nobody(three):
 
     wipe(three, 3).start(wait=False)
     three_.process.wait_line("event=data_dir_initialized node=3 joins=no")
-    three_.process.wait_line("event=disk_rejected peer=1 .*node 3 came with another disk")
+    three_.process.wait_line("event=disk_rejected peer=1 .*node 3 has a different disk")
     until(lambda: refused_by(three_) == 2, "both refuse it")
     until(lambda: refuses(one) == [3] and refuses(two) == [3], "both say so")
     one.process.wait_line("event=peer_disk_rejected peer=3 .*quipuctl node replace 3")

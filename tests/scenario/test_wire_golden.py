@@ -18,7 +18,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 GOLDEN = ROOT / "tests" / "golden" / "wire"
-TABLE = (ROOT / "base" / "base/proto/wire.tbl").read_text()
+TABLE = (ROOT / "base/proto/wire.tbl").read_text()
 
 FIELDS = {
     name: (int(key), kind)

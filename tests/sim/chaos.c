@@ -147,8 +147,8 @@ static void transfer(struct run *r)
 
 		if (!n || r->world.nodes[i].stopping)
 			continue;
-		shard = (uint32_t)dice(r, node_shards(n));
-		if (node_shard(n, shard)->role != GROUP_LEADER)
+		shard = (uint32_t)dice(r, node_shard_count(n));
+		if (node_shard(n, shard)->role != RAFT_GROUP_LEADER)
 			continue;
 		node_transfer(n, shard, some_node(r));
 		world_poke(&r->world, i);
@@ -191,7 +191,7 @@ static void isolate(struct run *r)
 	for (i = 1; i <= r->world.cfg.nodes; i++) {
 		struct node *n = r->world.nodes[i].node;
 
-		if (n && node_shard(n, 0)->role == GROUP_LEADER)
+		if (n && node_shard(n, 0)->role == RAFT_GROUP_LEADER)
 			node = i;
 	}
 	split(r, 1u << node, 0);
@@ -397,8 +397,8 @@ bool chaos_leads(const struct run *r, unsigned node, uint32_t shard)
 {
 	const struct node *n = r->world.nodes[node].node;
 
-	return n && shard < node_shards(n) && shard_works(node_shard(n, shard)) &&
-	       node_shard(n, shard)->role == GROUP_LEADER;
+	return n && shard < node_shard_count(n) && shard_is_healthy(node_shard(n, shard)) &&
+	       node_shard(n, shard)->role == RAFT_GROUP_LEADER;
 }
 
 static void on_read(void *arg)

@@ -95,7 +95,7 @@ void check_settled(struct check *c, struct device *d, const struct client_settle
 	c->resolved_dup += st->dup;
 	if (s->seq != st->seq || s->to != st->to || s->from != d->account || s->device != d->device)
 		run_fail(r, "the answer to %" PRIu64 " is another one's", s->number);
-	if (st->outcome == CLIENT_REFUSED) {
+	if (st->outcome == CLIENT_REJECTED) {
 		if (s->fate == FATE_ACKED)
 			run_fail(r, "%" PRIu64 " was acked and then refused: %s", s->number,
 				 st->problem);
@@ -304,7 +304,7 @@ void check_crashed(struct check *c, struct device *d)
 
 /* ---- linearizable reads ------------------------------------------------------------------ */
 
-static void on_read(struct route_call *call, int status, const struct result *res)
+static void on_read(struct router_call *call, int status, const struct result *res)
 {
 	struct run *r = call->arg;
 	unsigned i = (unsigned)call->priv[1] % ACCOUNTS_MAX;
@@ -318,7 +318,7 @@ static void on_read(struct route_call *call, int status, const struct result *re
 		r->check.reads_done++;
 		if (is_erased &&
 		    (res->status == ST_NOT_FOUND || res->status == ST_DEVICE_REMOVED)) {
-			route_put(call->route, call);
+			router_free(call->router, call);
 			return;
 		}
 		if (call->priv[4])
@@ -340,20 +340,20 @@ static void on_read(struct route_call *call, int status, const struct result *re
 	} else {
 		r->coverage.seen[COVER_READ_REFUSED]++;
 	}
-	route_put(call->route, call);
+	router_free(call->router, call);
 }
 
 void check_read(struct run *r, unsigned node, unsigned account_i)
 {
 	struct world_node *wn = &r->world.nodes[node];
-	struct route_call *call;
+	struct router_call *call;
 	struct device *d;
 	unsigned k = 0;
 
 	/* Leaders may change while accounts are still being made. */
 	if (!wn->node || wn->stopping || account_i >= r->made)
 		return;
-	call = route_get(&wn->route);
+	call = router_alloc(&wn->route);
 	if (!call)
 		return;
 	r->check.reads++;
@@ -374,6 +374,6 @@ void check_read(struct run *r, unsigned node, unsigned account_i)
 	call->priv[2] = node;
 	call->priv[3] = d ? d->cursor_read : 0;
 	call->priv[4] = r->erased_for_good && call->id == r->erased;
-	route_query(&wn->route, call);
+	router_query(&wn->route, call);
 	world_poke(&r->world, node);
 }

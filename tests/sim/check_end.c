@@ -37,13 +37,13 @@ static bool log_read(struct log *l)
 	struct store *st = node_shard(l->run->world.nodes[l->node].node, l->shard)->store;
 	struct err e = { 0 };
 
-	if (store_read(st, store_trimmed(st), UINT32_MAX, keep, l, &e)) {
+	if (store_read(st, store_trim_offset(st), UINT32_MAX, keep, l, &e)) {
 		run_fail(l->run, "node %u shard %u cannot be read: %s", l->node, l->shard, e.msg);
 		return false;
 	}
-	if (store_trimmed(st) + l->n != store_meta(st)->next_offset)
+	if (store_trim_offset(st) + l->n != store_meta(st)->next_offset)
 		run_fail(l->run, "node %u shard %u has %zu records, not %" PRIu64, l->node,
-			 l->shard, l->n, store_meta(st)->next_offset - store_trimmed(st));
+			 l->shard, l->n, store_meta(st)->next_offset - store_trim_offset(st));
 	return true;
 }
 
@@ -211,20 +211,20 @@ static void check_cursors(struct check *c)
 
 	for (i = 0; i < r->p.accounts; i++) {
 		uint32_t shard = node_shard_of(r->world.nodes[1].node, r->ids[i]);
-		struct machine *m = &node_shard(r->world.nodes[1].node, shard)->machine;
+		struct fsm *m = &node_shard(r->world.nodes[1].node, shard)->fsm;
 
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = r->devices[i][k];
 			struct result res = { 0 };
 
-			machine_device(m, d->account, d->device, &res);
-			if (res.cursor != machine_inbox_end(m, d->account) ||
+			account_device_active(m, d->account, d->device, &res);
+			if (res.cursor != account_inbox_end(m, d->account) ||
 			    res.cursor != d->store.state.meta.cursor)
 				run_fail(r,
 					 "device %u.%u: cursor %" PRIu64 " in the shard, %" PRIu64
 					 " stored, inbox end %" PRIu64,
 					 i, k + 1, res.cursor, d->store.state.meta.cursor,
-					 machine_inbox_end(m, d->account));
+					 account_inbox_end(m, d->account));
 		}
 	}
 }
@@ -235,7 +235,7 @@ void check_end(struct check *c)
 	uint64_t last[ACCOUNTS_MAX] = { 0 };
 	uint32_t shard;
 
-	for (shard = 0; shard < node_shards(r->world.nodes[1].node); shard++)
+	for (shard = 0; shard < node_shard_count(r->world.nodes[1].node); shard++)
 		check_shard(c, shard, last);
 	check_cursors(c);
 	MAP_FOREACH(slot, &c->sends) {

@@ -66,13 +66,13 @@ static void on_event(void *arg, const struct client_event *ev)
 	case CLIENT_EV_SETTLED:
 		check_settled(&r->check, d, ev->settled);
 		break;
-	case CLIENT_EV_HOLE:
+	case CLIENT_EV_GAP:
 		check_hole(&r->check, d, ev->from, ev->to);
 		break;
 	case CLIENT_EV_PAGE:
 		check_page(&r->check, d, ev);
 		break;
-	case CLIENT_EV_HINT:
+	case CLIENT_EV_EPHEMERAL:
 		break;
 	}
 }

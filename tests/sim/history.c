@@ -34,12 +34,12 @@ void kept_of(struct kept *k, const struct record *rec, uint32_t shard)
 	k->kind = rec->kind;
 	k->shard = shard;
 	k->body_hash = xxh3(rec->payload, rec->payload_len);
-	if (rec->flags & RECORD_HAS_ORIGIN) {
-		k->origin_lamport = rec->origin_lamport;
-		k->origin_offset = rec->origin_offset;
-		k->origin_shard = rec->origin_shard;
+	if (rec->flags & RECORD_HAS_SOURCE) {
+		k->origin_lamport = rec->source_lamport;
+		k->origin_offset = rec->source_offset;
+		k->origin_shard = rec->source_shard;
 	}
-	if (rec->flags & RECORD_STUB) {
+	if (rec->flags & RECORD_REDACTED) {
 		k->stub = true;
 		k->body_hash = 0;
 	}
@@ -114,7 +114,7 @@ static bool look_stub(void *arg, const struct record *rec)
 	struct reading *g = arg;
 	struct kept *k = &g->h->v[rec->offset];
 
-	if (rec->flags & RECORD_STUB && !k->stubbed) {
+	if (rec->flags & RECORD_REDACTED && !k->stubbed) {
 		k->stubbed = true;
 		may_go(g->run, k, g->node, "made a stub");
 	}
@@ -128,7 +128,7 @@ void history_look(struct run *r, struct shard *s, unsigned node)
 	struct reading g = { r, h, node, s->id };
 	struct store_stats st;
 	struct err e = { 0 };
-	uint64_t trim = store_trimmed(s->store);
+	uint64_t trim = store_trim_offset(s->store);
 	int rv = 0;
 
 	/* Devices acknowledge most records before retention scans them, so a wrong expiry
@@ -147,10 +147,10 @@ void history_look(struct run *r, struct shard *s, unsigned node)
 	if (trim > h->trimmed)
 		h->trimmed = trim;
 	store_stats(s->store, &st);
-	if (st.rewritten_segments != r->rewritten[node][s->id]) {
-		r->rewritten[node][s->id] = st.rewritten_segments;
-		h->rewrites += st.rewritten_segments > 0;
-		if (st.rewritten_segments &&
+	if (st.compacted_segments != r->rewritten[node][s->id]) {
+		r->rewritten[node][s->id] = st.compacted_segments;
+		h->rewrites += st.compacted_segments > 0;
+		if (st.compacted_segments &&
 		    store_read(s->store, trim, UINT32_MAX, look_stub, &g, &e) &&
 		    !r->world.nodes[node].rotten)
 			run_fail(r,

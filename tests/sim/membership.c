@@ -26,7 +26,8 @@ static void on_changed(struct node_change_call *c, int status, const char *why)
 	*changing = false;
 }
 
-static void ask(struct run *r, uint32_t shard, enum group_change_op op, uint64_t id, bool to_one)
+static void ask(struct run *r, uint32_t shard, enum raft_group_change_op op, uint64_t id,
+		bool to_one)
 {
 	unsigned first = (unsigned)rand_below(&r->rand, r->world.cfg.nodes), i;
 
@@ -46,16 +47,16 @@ static void ask(struct run *r, uint32_t shard, enum group_change_op op, uint64_t
 }
 
 /* The configuration of the leader of the highest term. */
-static bool view(const struct run *r, uint32_t shard, struct group_info *out)
+static bool view(const struct run *r, uint32_t shard, struct raft_group_info *out)
 {
-	struct group_info gi;
+	struct raft_group_info gi;
 	bool found = false;
 	unsigned i;
 
 	for (i = 1; i <= r->world.cfg.nodes; i++) {
 		if (!chaos_leads(r, i, shard))
 			continue;
-		group_info(node_shard(r->world.nodes[i].node, shard)->group, &gi);
+		raft_group_info(node_shard(r->world.nodes[i].node, shard)->group, &gi);
 		if (!found || gi.term > out->term)
 			*out = gi;
 		found = true;
@@ -66,7 +67,7 @@ static bool view(const struct run *r, uint32_t shard, struct group_info *out)
 /* The next step to all replicas on all nodes; false: none is left. */
 static bool grow(struct run *r, uint32_t shard)
 {
-	struct group_info gi = { 0 };
+	struct raft_group_info gi = { 0 };
 	unsigned id, i;
 
 	/* One that was asked for before may still be on its way. */
@@ -77,7 +78,7 @@ static bool grow(struct run *r, uint32_t shard)
 			;
 		if (i < gi.conf.n && gi.conf.members[i].voter)
 			continue;
-		ask(r, shard, i < gi.conf.n ? GROUP_PROMOTE : GROUP_ADD, id, false);
+		ask(r, shard, i < gi.conf.n ? RAFT_GROUP_PROMOTE : RAFT_GROUP_ADD, id, false);
 		return true;
 	}
 	return false;
@@ -95,7 +96,7 @@ static void on_step(void *arg)
 	if (rand_below(&r->rand, 2))
 		grow(r, s->shard);
 	else
-		ask(r, s->shard, rand_below(&r->rand, 3) ? GROUP_REMOVE : GROUP_DEMOTE,
+		ask(r, s->shard, rand_below(&r->rand, 3) ? RAFT_GROUP_REMOVE : RAFT_GROUP_DEMOTE,
 		    1 + rand_below(&r->rand, r->world.cfg.nodes), !rand_below(&r->rand, 4));
 	sim_after(&r->world.sim, -1, rand_below(&r->rand, 2 * STEP_US), on_step, s);
 }

@@ -45,7 +45,7 @@ static void draw_node(struct node_config *n, struct rand *r, bool cluster)
 							 .non_contact = { 2, 2000 },
 							 .storage_bytes = QUOTA_STORAGE_MAX });
 	/* Without levels a full disk ends a node; with them it mostly does not. */
-	n->level = (struct level_config){
+	n->disk_pressure = (struct disk_pressure_config){
 		.warn = 85,
 		.refuse = (unsigned)PICK(r, 92, 92, 100),
 		.readonly = (unsigned)PICK(r, 97, 97, 100),
@@ -132,26 +132,26 @@ void params_draw(struct params *p, uint64_t seed)
 	if (p->world.nodes > 1 && p->weight[FAULT_ROT])
 		p->world.node.journal.max_bytes = 256u << 20;
 	/* Drawn last, so that it changes nothing of what was drawn before. */
-	p->world.node.retain = (struct retain_config){
+	p->world.node.retention = (struct retention_config){
 		.enabled = rand_below(&r, 4) != 0,
 		.period_ms = PICK(&r, 100, 300, 2000),
 		.rate = PICK(&r, 4 << 20, 64 << 20),
 		.roll_ms = PICK(&r, 500, 2000, 10000),
-		.live = (uint32_t)PICK(&r, 30, 60, 100),
+		.min_live_percent = (uint32_t)PICK(&r, 30, 60, 100),
 	};
 	p->ttl_ms = PICK(&r, 1000, 3000, 8000, TTL_MAX_S * 1000ull);
 	/* The last account has no device, is written to, and is erased. */
-	if (p->world.node.retain.enabled && rand_below(&r, 2)) {
+	if (p->world.node.retention.enabled && rand_below(&r, 2)) {
 		p->devices[p->accounts++] = 0;
 		p->erase_us = rand_below(&r, p->chaos_us);
 	}
-	p->world.node.compare_ms = p->world.node.retain.period_ms * 3;
+	p->world.node.consistency_check_ms = p->world.node.retention.period_ms * 3;
 	/* Reading all disks all the time was more than half of a run's cost, and some runs
 	 * go on for ten minutes. */
-	p->world.node.scrub.every_ms = (seed % 4 ? 20 : 4) * p->world.node.compare_ms;
-	if (p->world.node.scrub.every_ms < SCRUB_MIN_MS)
-		p->world.node.scrub.every_ms = SCRUB_MIN_MS;
-	p->world.node.scrub.rate = p->world.node.retain.rate;
+	p->world.node.scrub.interval_ms = (seed % 4 ? 20 : 4) * p->world.node.consistency_check_ms;
+	if (p->world.node.scrub.interval_ms < SCRUB_MIN_MS)
+		p->world.node.scrub.interval_ms = SCRUB_MIN_MS;
+	p->world.node.scrub.rate = p->world.node.retention.rate;
 	/* Some nodes begin as older programs and are newer after a restart. */
 	if (!rand_below(&r, 4))
 		p->old_nodes = (unsigned)rand_below(&r, 1u << p->world.nodes) << 1;
@@ -173,7 +173,7 @@ void params_draw(struct params *p, uint64_t seed)
 		p->weight[FAULT_MEMBER] = 4 + (unsigned)rand_below(&r, 9);
 	/* There it finds nothing, and once is enough to show that. */
 	if (!p->weight[FAULT_ROT])
-		p->world.node.scrub.every_ms *= 5;
+		p->world.node.scrub.interval_ms *= 5;
 	/* So few that a batch may fill them, and applying waits for a checkpoint. */
 	if (!rand_below(&r, 8))
 		p->world.node.store.dirty_max_bytes = 6 << 10;
@@ -220,7 +220,7 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 	      "disk %" PRIu64 " us, %u in 1000 + %" PRIu64 " us, work %" PRIu64
 	      " us, levels %u/%u, reserve %" PRIu64 " KiB",
 	      w->disk.write_max_us, w->disk.slow_permille, w->disk.slow_us, w->disk.work_max_us,
-	      n->level.refuse, n->level.readonly, n->level.reserve >> 10);
+	      n->disk_pressure.refuse, n->disk_pressure.readonly, n->disk_pressure.reserve >> 10);
 	PRINT(f, indent,
 	      "journal %" PRIu64 " of %" PRIu64 " KiB, queue %" PRIu64
 	      " KiB, batch %u KiB or %u, %u in flight",

@@ -23,7 +23,8 @@ struct point {
 	unsigned node;
 };
 
-static uint64_t stored_in(struct run *r, const struct group_info *gi, unsigned node, uint32_t shard)
+static uint64_t stored_in(struct run *r, const struct raft_group_info *gi, unsigned node,
+			  uint32_t shard)
 {
 	unsigned i;
 
@@ -36,9 +37,9 @@ static uint64_t stored_in(struct run *r, const struct group_info *gi, unsigned n
 
 static uint64_t stored_of(struct run *r, unsigned node, uint32_t shard)
 {
-	struct group_info gi;
+	struct raft_group_info gi;
 
-	group_info(node_shard(r->world.nodes[node].node, shard)->group, &gi);
+	raft_group_info(node_shard(r->world.nodes[node].node, shard)->group, &gi);
 	return stored_in(r, &gi, node, shard);
 }
 
@@ -132,7 +133,7 @@ static void look_leader(struct run *r, const struct shard *s, unsigned node)
 	unsigned i;
 	void *was;
 
-	if (s->role != GROUP_LEADER)
+	if (s->role != RAFT_GROUP_LEADER)
 		return;
 	was = map_put(&r->leaders, key, &r->world.nodes[node]);
 	if (was && was != &r->world.nodes[node])
@@ -148,14 +149,14 @@ static void look_leader(struct run *r, const struct shard *s, unsigned node)
  * that is not durable on a majority. */
 static void look_stored(struct run *r, const struct shard *s, unsigned node)
 {
-	struct group_info gi;
+	struct raft_group_info gi;
 	unsigned i, have = 0;
 	uint64_t own;
 
 	/* What a wiped disk had still counts: its votes do not. */
 	if (r->world.nodes[node].wiped)
 		return;
-	group_info(s->group, &gi);
+	raft_group_info(s->group, &gi);
 	r->term[node][s->id] = gi.term;
 	own = stored_in(r, &gi, node, s->id);
 	r->coverage.seen[COVER_TRUNCATED] += own < r->stored[node][s->id];
@@ -165,7 +166,7 @@ static void look_stored(struct run *r, const struct shard *s, unsigned node)
 		unsigned peer = (unsigned)gi.voters[i];
 		uint64_t *stored = &r->stored[peer][s->id];
 
-		if (peer != node && gi.role == GROUP_LEADER && gi.match[i] > *stored &&
+		if (peer != node && gi.role == RAFT_GROUP_LEADER && gi.match[i] > *stored &&
 		    gi.match[i] > r->retired[peer][s->id] && r->term[peer][s->id] <= gi.term)
 			run_fail(r,
 				 "shard %u: leader %u counts %" PRIu64
@@ -175,7 +176,7 @@ static void look_stored(struct run *r, const struct shard *s, unsigned node)
 	}
 	/* A follower may have the configuration before the one that its leader counts
 	 * by, of which this entry needs no majority. */
-	if (gi.role != GROUP_LEADER && (r->p.weight[FAULT_MEMBER] || r->p.weight[FAULT_ROT]))
+	if (gi.role != RAFT_GROUP_LEADER && (r->p.weight[FAULT_MEMBER] || r->p.weight[FAULT_ROT]))
 		return;
 	/* Entry 1 is the first configuration, the same everywhere from birth. */
 	if (gi.commit_index > 1 && gi.conf_committed && have <= gi.n_voters / 2)
@@ -218,7 +219,7 @@ static void look_cursors(struct run *r, struct shard *s, unsigned node)
 			struct result res = { 0 };
 
 			if (!d || !d->device ||
-			    !machine_device(&s->machine, d->account, d->device, &res))
+			    !account_device_active(&s->fsm, d->account, d->device, &res))
 				continue;
 			if (res.cursor > d->store.state.meta.cursor)
 				run_fail(r,
@@ -236,17 +237,17 @@ static void look_journal(struct run *r, const struct shard *s, unsigned node)
 	uint64_t *mark = &r->mark[node][s->id];
 	uint32_t *inc = &r->incarnation[node][s->id];
 
-	r->coverage.seen[COVER_INSTALLED] += js->incarnation > *inc && js->mark_index;
+	r->coverage.seen[COVER_INSTALLED] += js->generation > *inc && js->checkpoint_index;
 	/* A replica that is gone leaves no mark. */
-	if (((js->mark_index < *mark && (js->mark_index || js->incarnation == *inc)) ||
-	     js->incarnation < *inc) &&
+	if (((js->checkpoint_index < *mark && (js->checkpoint_index || js->generation == *inc)) ||
+	     js->generation < *inc) &&
 	    !r->world.nodes[node].rotten)
 		run_fail(r,
 			 "node %u shard %u: the mark went from %" PRIu64 " to %" PRIu64
 			 ", the incarnation from %u to %u",
-			 node, s->id, *mark, js->mark_index, *inc, js->incarnation);
-	*mark = js->mark_index;
-	*inc = js->incarnation;
+			 node, s->id, *mark, js->checkpoint_index, *inc, js->generation);
+	*mark = js->checkpoint_index;
+	*inc = js->generation;
 }
 
 /* What it had durable when it went was counted, and may be. */
@@ -272,13 +273,13 @@ void replicas_look(struct run *r, unsigned node)
 	uint64_t *seen = r->coverage.seen;
 	uint32_t i;
 
-	seen[COVER_CROWDED] += journal_crowded(node_journal(n));
-	seen[COVER_DISK_LEVEL] += disk_monitor_level(n) != LEVEL_OK;
-	for (i = 0; i < node_shards(n); i++) {
+	seen[COVER_CROWDED] += journal_nearly_full(node_journal(n));
+	seen[COVER_DISK_LEVEL] += disk_monitor_level(n) != PRESSURE_OK;
+	for (i = 0; i < node_shard_count(n); i++) {
 		struct shard *s = node_shard(n, i);
 		uint64_t applied;
 
-		if (disk_monitor_shard_level(s) == LEVEL_READONLY)
+		if (disk_monitor_shard_level(s) == PRESSURE_READONLY)
 			r->readonly_us = r->world.sim.now_us;
 		look_journal(r, s, node);
 		if (look_absent(r, s, node))
@@ -295,7 +296,7 @@ void replicas_look(struct run *r, unsigned node)
 			continue;
 		}
 		if (s->faulty) {
-			run_fail(r, "node %u shard %u is faulty: %s", node, i, s->why);
+			run_fail(r, "node %u shard %u is faulty: %s", node, i, s->fault_reason);
 			continue;
 		}
 		look_leader(r, s, node);
@@ -315,13 +316,13 @@ bool replicas_level(struct run *r)
 	unsigned node, leaders;
 	uint32_t i;
 
-	for (i = 0; i < node_shards(r->world.nodes[1].node); i++) {
+	for (i = 0; i < node_shard_count(r->world.nodes[1].node); i++) {
 		uint64_t applied = 0;
 
 		leaders = 0;
 		for (node = 1; node <= r->world.cfg.nodes; node++) {
 			struct shard *s;
-			struct group_info gi;
+			struct raft_group_info gi;
 
 			if (!run_sound(r, node, i)) {
 				if (r->world.nodes[node].rotten)
@@ -329,15 +330,15 @@ bool replicas_level(struct run *r)
 				return false;
 			}
 			s = node_shard(r->world.nodes[node].node, i);
-			group_info(s->group, &gi);
-			leaders += s->role == GROUP_LEADER;
+			raft_group_info(s->group, &gi);
+			leaders += s->role == RAFT_GROUP_LEADER;
 			if (r->world.nodes[node].rotten)
 				continue;
 			/* A follower may have more than its leader, where a
 			 * deposed one left it: till the next entry, which a
 			 * quiet shard has not. */
 			if ((node > 1 && gi.commit_index != applied) ||
-			    (s->role == GROUP_LEADER && gi.last_index != gi.commit_index))
+			    (s->role == RAFT_GROUP_LEADER && gi.last_index != gi.commit_index))
 				return false;
 			applied = gi.commit_index;
 			if (store_meta(s->store)->applied_index != applied)
@@ -366,12 +367,12 @@ void replicas_trace(struct run *r)
 			  " bytes queued, idle %d",
 			  node, js.files, js.files_used, js.queued_bytes,
 			  journal_idle(node_journal(n)));
-		for (i = 0; i < node_shards(n); i++) {
-			struct group_info gi;
+		for (i = 0; i < node_shard_count(n); i++) {
+			struct raft_group_info gi;
 
-			if (!shard_works(node_shard(n, i)))
+			if (!shard_is_healthy(node_shard(n, i)))
 				continue;
-			group_info(node_shard(n, i)->group, &gi);
+			raft_group_info(node_shard(n, i)->group, &gi);
 			sim_trace(&r->world.sim,
 				  "node %u shard %u role %d term %" PRIu64 " last %" PRIu64
 				  " commit %" PRIu64 " applied %" PRIu64 " durable %" PRIu64
@@ -380,7 +381,7 @@ void replicas_trace(struct run *r)
 				  store_meta(node_shard(n, i)->store)->applied_index,
 				  node_shard(n, i)->durable_index,
 				  journal_shard(node_journal(n), i)->first_index,
-				  journal_shard(node_journal(n), i)->mark_index,
+				  journal_shard(node_journal(n), i)->checkpoint_index,
 				  install_state(node_shard(n, i)) ?
 					  install_state(node_shard(n, i)) :
 					  "-");
@@ -411,7 +412,7 @@ void replicas_end(struct run *r)
 	unsigned node, t;
 	uint32_t i;
 
-	for (i = 0; i < node_shards(r->world.nodes[1].node); i++) {
+	for (i = 0; i < node_shard_count(r->world.nodes[1].node); i++) {
 		for (node = 1; node <= r->world.cfg.nodes; node++) {
 			struct node *n = r->world.nodes[node].node;
 			struct err e = { 0 };

@@ -44,7 +44,8 @@ bool run_sound(const struct run *r, unsigned node, uint32_t shard)
 {
 	const struct node *n = r->world.nodes[node].node;
 
-	return n && shard_works(node_shard(n, shard)) && !replica_is_retiring(node_shard(n, shard));
+	return n && shard_is_healthy(node_shard(n, shard)) &&
+	       !replica_is_retiring(node_shard(n, shard));
 }
 
 static bool all_up(const struct run *r)
@@ -81,14 +82,14 @@ static bool ready(struct run *r)
 static bool device_level(struct run *r, const struct device *d)
 {
 	uint32_t shard = node_shard_of(r->world.nodes[1].node, d->account);
-	struct machine *m = &node_shard(r->world.nodes[1].node, shard)->machine;
+	struct fsm *m = &node_shard(r->world.nodes[1].node, shard)->fsm;
 	uint64_t end;
 	struct result res = { 0 };
 
 	if (!run_sound(r, 1, shard))
 		return false;
-	end = machine_inbox_end(m, d->account);
-	machine_device(m, d->account, d->device, &res);
+	end = account_inbox_end(m, d->account);
+	account_device_active(m, d->account, d->device, &res);
 	return device_settled(d) && d->store.state.meta.cursor == end && res.cursor == end;
 }
 
@@ -242,8 +243,8 @@ static bool made_anew(struct run *r)
 
 	if (r->world.sim.events % 16 || !whole(r, node))
 		return false;
-	for (i = 0; i < node_shards(n); i++) {
-		if (journal_shard(node_journal(n), i)->incarnation > r->before[i])
+	for (i = 0; i < node_shard_count(n); i++) {
+		if (journal_shard(node_journal(n), i)->generation > r->before[i])
 			continue;
 		node_repair(n, i, NULL);
 		all = false;
@@ -254,7 +255,7 @@ static bool made_anew(struct run *r)
 /* By their leaders, all nodes are voters of all shards. */
 static bool all_vote(const struct run *r)
 {
-	struct group_info gi;
+	struct raft_group_info gi;
 	unsigned node;
 	uint32_t i, led = 0;
 
@@ -262,7 +263,7 @@ static bool all_vote(const struct run *r)
 		for (node = 1; node <= r->world.cfg.nodes; node++) {
 			if (!chaos_leads(r, node, i))
 				continue;
-			group_info(node_shard(r->world.nodes[node].node, i)->group, &gi);
+			raft_group_info(node_shard(r->world.nodes[node].node, i)->group, &gi);
 			led += gi.conf_committed && gi.n_voters == r->world.cfg.nodes;
 			break;
 		}
@@ -309,7 +310,7 @@ static void heal(struct run *r)
 	sleepers_heal(r);
 	files_heal(r);
 	/* Or entries of its own would go on for ever. */
-	r->world.cfg.node.retain.enabled = false;
+	r->world.cfg.node.retention.enabled = false;
 	for (i = 1; i <= r->world.cfg.nodes; i++)
 		if (r->world.nodes[i].node)
 			retention_disable(r->world.nodes[i].node);

@@ -67,7 +67,7 @@ static unsigned members_of(const struct chats *c, const struct groupstate *s)
 	unsigned i, bits = 0;
 
 	for (i = 0; i < WRITERS; i++)
-		if (groupstate_standing(s, c->writers[i].id))
+		if (groupstate_role(s, c->writers[i].id))
 			bits |= 1u << i;
 	return bits;
 }
@@ -95,7 +95,7 @@ static struct said *said_new(struct chats *c, const struct writer *w)
 
 static uint64_t group_id(const struct run *r, unsigned g)
 {
-	return CHAT_ID | (xxh3(&r->p.world.seed, 8) >> 8 << 4) | (g + 1);
+	return CHAT_GROUP_BIT | (xxh3(&r->p.world.seed, 8) >> 8 << 4) | (g + 1);
 }
 
 static void begin_send(struct chats *c, struct writer *w)
@@ -103,7 +103,7 @@ static void begin_send(struct chats *c, struct writer *w)
 	w->doing = SENDS;
 	w->seq++;
 	w->cls = 1;
-	put_u64(w->mid, CHAT_ID | (c->n_said + 1));
+	put_u64(w->mid, CHAT_GROUP_BIT | (c->n_said + 1));
 	put_u64(w->mid + 8, w->id);
 	said_new(c, w);
 }
@@ -120,24 +120,24 @@ static void begin_change(struct chats *c, struct writer *w)
 	struct groupchange gc;
 	struct said *said;
 
-	groupstate_next(s, &gc,
-			!s->group		       ? GROUPCHANGE_CREATE :
-			groupstate_standing(s, target) ? GROUPCHANGE_REMOVE :
-							 GROUPCHANGE_ADD,
-			w->id, 1);
+	groupstate_init_change(s, &gc,
+			       !s->group		  ? GROUPCHANGE_CREATE :
+			       groupstate_role(s, target) ? GROUPCHANGE_REMOVE :
+							    GROUPCHANGE_ADD,
+			       w->id, 1);
 	if (who == REGISTRANT && gc.action == GROUPCHANGE_REMOVE) {
 		gc.action = GROUPCHANGE_ROLE;
-		gc.role = GROUP_ADMIN;
+		gc.role = GROUP_ROLE_ADMIN;
 	}
 	gc.group = group_id(r, w->group);
 	gc.n = 1;
 	gc.targets[0] = target;
-	groupchange_seal(&gc, &c->key, NULL);
+	groupchange_sign(&gc, &c->key, NULL);
 	buf_clear(&w->bytes);
 	groupchange_encode(&w->bytes, &gc);
 	w->doing = CHANGES;
 	w->next = *s;
-	AZ(group_rules(&w->next, &gc));
+	AZ(groupstate_apply(&w->next, &gc));
 	memcpy(w->mid, gc.hash, 16);
 	said = said_new(c, w);
 	said->change = true;
@@ -155,7 +155,7 @@ static bool membership_has_arrived(struct run *r, uint64_t account, uint64_t gro
 
 	if (!n || !run_sound(r, 1, shard))
 		return false;
-	for (i = machine_groups_of(&node_shard(n, shard)->machine, account, groups); i--;)
+	for (i = chat_account_groups(&node_shard(n, shard)->fsm, account, groups); i--;)
 		if (groups[i] == group)
 			return true;
 	return false;
@@ -163,14 +163,14 @@ static bool membership_has_arrived(struct run *r, uint64_t account, uint64_t gro
 
 static void begin_auth(struct chats *c, struct writer *w)
 {
-	struct auth a = { .op = AUTH_SIGNED, .m = c->auth_steps };
+	struct auth_cmd a = { .op = AUTH_SIGNED, .m = c->auth_steps };
 	unsigned g;
 
 	if (c->auth_steps % AUTH_STEPS == STEP_REGISTER)
-		a = (struct auth){ .op = AUTH_REGISTER,
-				   .key = { 1 },
-				   .refresh = { 1 },
-				   .n = c->auth_steps / AUTH_STEPS + 1 };
+		a = (struct auth_cmd){ .op = AUTH_REGISTER,
+				       .key = { 1 },
+				       .refresh = { 1 },
+				       .n = c->auth_steps / AUTH_STEPS + 1 };
 	for (g = 0; a.n > 1 && g < GROUPS; g++)
 		if (c->promoted[g] && membership_has_arrived(w->run, w->id, group_id(w->run, g)))
 			c->must_be_demoted[g] = true;
@@ -222,13 +222,13 @@ static void refused(struct chats *c, struct writer *w, int status)
 }
 
 /* Not a member: the next send says so too. */
-static void on_state(struct route_call *call, int status, const struct result *res)
+static void on_state(struct router_call *call, int status, const struct result *res)
 {
 	struct writer *w = call->arg;
 	struct groupstate *s = &w->run->chats->groups[w->group], now;
 	struct err e;
 
-	route_put(call->route, call);
+	router_free(call->router, call);
 	w->asked = false;
 	if (status)
 		return;
@@ -239,13 +239,13 @@ static void on_state(struct route_call *call, int status, const struct result *r
 	w->doing = w->then;
 }
 
-static void on_answer(struct route_call *call, int status, const struct result *res)
+static void on_answer(struct router_call *call, int status, const struct result *res)
 {
 	struct writer *w = call->arg;
 	struct chats *c = w->run->chats;
 	struct said *s = said_of(c, w->mid);
 
-	route_put(call->route, call);
+	router_free(call->router, call);
 	w->asked = false;
 	if (status || res->status == ST_DISK_FULL || res->status == ST_GROUP_BUSY ||
 	    res->status == ST_RATE)
@@ -255,7 +255,7 @@ static void on_answer(struct route_call *call, int status, const struct result *
 		return;
 	}
 	if (w->doing == CHANGES &&
-	    groupstate_standing(&w->next, c->writers[REGISTRANT].id) == GROUP_ADMIN)
+	    groupstate_role(&w->next, c->writers[REGISTRANT].id) == GROUP_ROLE_ADMIN)
 		c->promoted[w->group] = true;
 	if (w->doing == CHANGES)
 		c->groups[w->group] = w->next;
@@ -272,13 +272,13 @@ static void on_answer(struct route_call *call, int status, const struct result *
 	finished(w);
 }
 
-static void on_auth_result(struct route_call *call, int status, const struct result *res)
+static void on_auth_result(struct router_call *call, int status, const struct result *res)
 {
 	struct writer *w = call->arg;
 	struct run *r = w->run;
 	bool replay = r->chats->auth_steps % AUTH_STEPS == STEP_REPLAY;
 
-	route_put(call->route, call);
+	router_free(call->router, call);
 	w->asked = false;
 	if (status || res->status == ST_DISK_FULL)
 		return;
@@ -305,7 +305,7 @@ static void ask(struct chats *c, struct writer *w, struct world_node *wn)
 			      .cls = w->cls,
 			      .seq = w->seq,
 			      .after = w->after[w->group] };
-	struct route_call *call = route_get(&wn->route);
+	struct router_call *call = router_alloc(&wn->route);
 	struct buf b = BUF_INIT;
 
 	if (!call)
@@ -318,7 +318,7 @@ static void ask(struct chats *c, struct writer *w, struct world_node *wn)
 	if (w->doing == LOOKS) {
 		chat_query(&call->query, CHAT_STATE, group, w->id);
 		call->cb = on_state;
-		route_query(&wn->route, call);
+		router_query(&wn->route, call);
 		world_poke(&w->run->world, wn->id);
 		return;
 	}
@@ -337,11 +337,11 @@ static void ask(struct chats *c, struct writer *w, struct world_node *wn)
 	} else {
 		chat_send_cmd(&call->cmd, &s, c->groups[w->group].epoch, &b);
 	}
-	AZ(route_keep(&wn->route, call, b.data, b.len));
+	AZ(router_append_body(&wn->route, call, b.data, b.len));
 	buf_release(&b);
 	call->cmd.bytes = call->body.data;
 	call->cb = w->doing == AUTHENTICATES ? on_auth_result : on_answer;
-	AZ(route_propose(&wn->route, call));
+	AZ(router_propose(&wn->route, call));
 	world_poke(&w->run->world, wn->id);
 }
 
@@ -421,8 +421,8 @@ bool chats_level(struct run *r)
 	for (i = 0; r->chats && i < WRITERS; i++)
 		if (r->chats->writers[i].doing != IDLE)
 			return false;
-	for (i = 0; i < node_shards(n); i++)
-		if (run_sound(r, 1, i) && machine_fanout(&node_shard(n, i)->machine, &mark, &end))
+	for (i = 0; i < node_shard_count(n); i++)
+		if (run_sound(r, 1, i) && chat_fanout_pending(&node_shard(n, i)->fsm, &mark, &end))
 			return false;
 	return true;
 }
@@ -434,7 +434,7 @@ bool chats_own(const struct run *r, const struct kept *k)
 	for (i = 0; r->chats && i < WRITERS; i++)
 		if (k->key == r->chats->writers[i].id)
 			return true;
-	return chat_is(k->key);
+	return chat_is_group(k->key);
 }
 
 /* ---- the end ---------------------------------------------------------------------- */
@@ -563,9 +563,9 @@ static void check_demotion(struct run *r, unsigned g)
 	if (!r->chats->must_be_demoted[g] || !run_sound(r, 1, shard))
 		return;
 	chat_query(&q, CHAT_STATE, group_id(r, g), account);
-	if (machine_query(&node_shard(n, shard)->machine, &q, &res, &out, &e) ||
+	if (services_query_local(&node_shard(n, shard)->fsm, &q, &res, &out, &e) ||
 	    groupstate_decode(&s, out.data, out.len, &e) ||
-	    groupstate_standing(&s, account) != GROUP_PLAIN)
+	    groupstate_role(&s, account) != GROUP_ROLE_MEMBER)
 		run_fail(r, "the re-registered admin of group %u is not a plain member", g);
 	r->coverage.seen[COVER_DEMOTED]++;
 	buf_release(&out);

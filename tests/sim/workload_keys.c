@@ -78,9 +78,9 @@ static void publish_some(struct holder *h)
 
 static void take_some(struct holders *all, struct holder *h)
 {
-	struct keys_take t = { .from = h->keys.account,
-			       .from_device = 1,
-			       .suites = 1 << 1 | 1 << 2 };
+	struct keys_claim t = { .from = h->keys.account,
+				.from_device = 1,
+				.suites = 1 << 1 | 1 << 2 };
 
 	h->of = &all->of[rand_below(&h->run->rand, HOLDERS)];
 	if (!h->of->acked)
@@ -88,7 +88,7 @@ static void take_some(struct holders *all, struct holder *h)
 	h->since = h->of->acked;
 	h->token = ++all->tokens;
 	put_u32(t.token, h->token);
-	keys_take_put(&h->bytes, &t);
+	keys_claim_put(&h->bytes, &t);
 	h->doing = TAKES;
 }
 
@@ -138,15 +138,15 @@ static void taken(struct holder *h, const struct result *res)
 		return;
 	}
 	for (i = 0; i < all.n; i++) {
-		mask |= (uint8_t)(1 << (all.of[i].device - 1));
-		if (!all.of[i].len)
+		mask |= (uint8_t)(1 << (all.devices[i].device - 1));
+		if (!all.devices[i].len)
 			continue; /* nothing was published for it yet */
-		if (prekey_bundle_decode(&b, all.of[i].bytes, all.of[i].len, &e)) {
+		if (prekey_bundle_decode(&b, all.devices[i].bytes, all.devices[i].len, &e)) {
 			run_fail(h->run, "a bundle is malformed: %s", e.msg);
 			return;
 		}
-		if (b.has_one)
-			key_given(h, 0, b.device, b.one.id);
+		if (b.has_one_time)
+			key_given(h, 0, b.device, b.one_time.id);
 		if (b.kem.kind == PREKEY_ONE_TIME)
 			key_given(h, 1, b.device, b.kem.id);
 	}
@@ -156,11 +156,11 @@ static void taken(struct holder *h, const struct result *res)
 			 all.epoch, h->since);
 }
 
-static void on_answer(struct route_call *call, int status, const struct result *res)
+static void on_answer(struct router_call *call, int status, const struct result *res)
 {
 	struct holder *h = call->arg;
 
-	route_put(call->route, call);
+	router_free(call->router, call);
 	h->asked = false;
 	if (status || res->status == ST_DISK_FULL)
 		return;
@@ -182,11 +182,11 @@ static void on_answer(struct route_call *call, int status, const struct result *
 
 static void ask(struct holder *h, struct world_node *wn)
 {
-	struct route_call *call = route_get(&wn->route);
+	struct router_call *call = router_alloc(&wn->route);
 
 	if (!call)
 		return;
-	AZ(route_keep(&wn->route, call, h->bytes.data, h->bytes.len));
+	AZ(router_append_body(&wn->route, call, h->bytes.data, h->bytes.len));
 	call->id = h->doing == TAKES ? h->of->keys.account : h->keys.account;
 	call->cmd = (struct cmd){ .type = CMD_KEYS,
 				  .account = call->id,
@@ -198,7 +198,7 @@ static void ask(struct holder *h, struct world_node *wn)
 	h->asked = true;
 	h->node = wn->id;
 	h->life = wn->life;
-	AZ(route_propose(&wn->route, call));
+	AZ(router_propose(&wn->route, call));
 	world_poke(&h->run->world, wn->id);
 }
 
@@ -292,7 +292,7 @@ void holders_end(struct run *r)
 		keys_query(q.key, KEYS_Q_LISTS, 0);
 		q.key_len = KEYS_QUERY_LEN;
 		if (run_sound(r, 1, shard) &&
-		    (machine_query(&node_shard(n, shard)->machine, &q, &res, &out, &e) ||
+		    (services_query_local(&node_shard(n, shard)->fsm, &q, &res, &out, &e) ||
 		     (h->acked && res.epoch != h->acked)))
 			run_fail(r,
 				 "list %u of account %016" PRIx64 " was acknowledged, "

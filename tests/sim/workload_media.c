@@ -44,7 +44,7 @@ struct files {
 	struct rand rand; /* its own: other draws stay as they were */
 	struct uploader of[UPLOADERS];
 	struct conf conf; /* of depots */
-	struct depot *depots[WORLD_NODES_MAX + 1];
+	struct media_service *depots[WORLD_NODES_MAX + 1];
 	struct store_sim store, origin;
 };
 
@@ -65,9 +65,9 @@ static void sum(const struct uploader *u, uint64_t *bytes, uint32_t *objects)
 /* The bytes come before the row that says so. */
 static void bring(struct files *all, const struct file *f)
 {
-	char name[MEDIA_NAME];
+	char name[MEDIA_NAME_SIZE];
 
-	media_name(name, f->id);
+	media_id_format(name, f->id);
 	store_sim_put(&all->store, name, f->size, digest);
 }
 
@@ -79,7 +79,7 @@ static void begin(struct files *all, struct uploader *u)
 	switch (f->state) {
 	case MEDIA_NONE:
 		u->op = MEDIA_CREATE;
-		media_draw(f->id, u->account, &all->rand);
+		media_id_generate(f->id, u->account, &all->rand);
 		f->size = rand_below(&all->rand, QUOTA / 2);
 		break;
 	case MEDIA_PENDING:
@@ -90,10 +90,10 @@ static void begin(struct files *all, struct uploader *u)
 	case MEDIA_FINAL:
 		u->op = rand_below(&all->rand, 4) ? MEDIA_SWEEP :
 			rand_below(&all->rand, 8) ? MEDIA_DROP :
-						    MEDIA_AGAIN;
+						    MEDIA_REQUEUE;
 		break;
-	case MEDIA_DOOMED: /* the collectors see to it */
-	case MEDIA_LEAVING:
+	case MEDIA_PENDING_DELETE: /* the collectors see to it */
+	case MEDIA_ORIGIN_DELETE:
 		f->state = MEDIA_NONE;
 		u->on = NULL;
 		break;
@@ -115,19 +115,20 @@ static void created(struct uploader *u, const struct result *res)
 		u->on->state = MEDIA_PENDING;
 }
 
-static void on_answer(struct route_call *call, int status, const struct result *res)
+static void on_answer(struct router_call *call, int status, const struct result *res)
 {
 	struct uploader *u = call->arg;
 	struct file *f = u->on;
 
-	route_put(call->route, call);
+	router_free(call->router, call);
 	u->asked = false;
 	if (status || res->status == ST_DISK_FULL)
 		return;
 	if (u->op == MEDIA_CREATE) {
 		created(u, res);
 	} else if (u->op == MEDIA_DROP && res->status == ST_NOT_FOUND) {
-		f->state = MEDIA_DOOMED; /* its answer was lost, and it has been collected */
+		f->state =
+			MEDIA_PENDING_DELETE; /* its answer was lost, and it has been collected */
 	} else if (res->status) {
 		run_fail(u->run, "a file is refused operation %d: %s", (int)u->op,
 			 status_problem(res->status));
@@ -135,8 +136,8 @@ static void on_answer(struct route_call *call, int status, const struct result *
 		f->state = MEDIA_FINAL;
 		u->run->coverage.seen[COVER_FILE]++;
 	} else if (u->op == MEDIA_DROP) {
-		f->state = MEDIA_DOOMED;
-	} else if (u->op == MEDIA_AGAIN) {
+		f->state = MEDIA_PENDING_DELETE;
+	} else if (u->op == MEDIA_REQUEUE) {
 		if (res->n != 1)
 			run_fail(u->run, "a final file cannot be brought anew");
 	} else if (res->records_len != 1 || res->records[0]) {
@@ -148,7 +149,7 @@ static void on_answer(struct route_call *call, int status, const struct result *
 
 static void ask(struct uploader *u, struct world_node *wn)
 {
-	struct route_call *call = route_get(&wn->route);
+	struct router_call *call = router_alloc(&wn->route);
 	struct media_cmd x = { .op = u->op,
 			       .epoch = 1,
 			       .n = 1,
@@ -165,10 +166,10 @@ static void ask(struct uploader *u, struct world_node *wn)
 		x.objects = OBJECTS;
 	}
 	media_encode(&b, &x);
-	AZ(route_keep(&wn->route, call, b.data, b.len));
+	AZ(router_append_body(&wn->route, call, b.data, b.len));
 	buf_release(&b);
 	/* The collector knows nothing but names. */
-	call->id = u->op >= MEDIA_SWEEP ? media_home(u->on->id) : u->account;
+	call->id = u->op >= MEDIA_SWEEP ? media_routing_key(u->on->id) : u->account;
 	call->cmd = (struct cmd){ .type = CMD_MEDIA,
 				  .account = u->account,
 				  .device = 1,
@@ -179,13 +180,13 @@ static void ask(struct uploader *u, struct world_node *wn)
 	u->asked = true;
 	u->node = wn->id;
 	u->life = wn->life;
-	AZ(route_propose(&wn->route, call));
+	AZ(router_propose(&wn->route, call));
 	world_poke(&u->run->world, wn->id);
 }
 
 /* ---- the origin ------------------------------------------------------------------------ */
 
-static void ask_machine(struct machine *m, uint64_t account, const uint8_t *key, uint8_t n,
+static void ask_machine(struct fsm *m, uint64_t account, const uint8_t *key, uint8_t n,
 			struct buf *out)
 {
 	struct query q = { .type = QUERY_MEDIA, .account = account, .key_len = n };
@@ -193,13 +194,13 @@ static void ask_machine(struct machine *m, uint64_t account, const uint8_t *key,
 	struct err e = { 0 };
 
 	memcpy(q.key, key, n);
-	AZ(machine_query(m, &q, &res, out, &e));
+	AZ(services_query_local(m, &q, &res, out, &e));
 }
 
 /* Its shard's leader has given it up. */
 static bool is_stuck(struct run *r, const struct uploader *u, const struct file *f)
 {
-	uint8_t key[1 + MEDIA_ID] = { MEDIA_ASK_WHERE };
+	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_LOCATIONS };
 	struct buf out = BUF_INIT;
 	bool stuck = false;
 	unsigned n;
@@ -212,8 +213,8 @@ static bool is_stuck(struct run *r, const struct uploader *u, const struct file 
 		if (!node || !chaos_leads(r, n, shard))
 			continue;
 		buf_clear(&out);
-		ask_machine(&node_shard(node, shard)->machine, u->account, key, sizeof key, &out);
-		stuck = out.data[0] == PLACE_STUCK;
+		ask_machine(&node_shard(node, shard)->fsm, u->account, key, sizeof key, &out);
+		stuck = out.data[0] == LOCATION_STUCK;
 	}
 	buf_release(&out);
 	return stuck;
@@ -227,7 +228,7 @@ static void retry(struct run *r, struct uploader *u)
 	for (i = 0; i < FILES && !u->on; i++)
 		if (u->files[i].state == MEDIA_FINAL && is_stuck(r, u, &u->files[i])) {
 			u->on = &u->files[i];
-			u->op = MEDIA_AGAIN;
+			u->op = MEDIA_REQUEUE;
 			r->coverage.seen[COVER_STUCK]++;
 		}
 }
@@ -236,12 +237,12 @@ static void on_depot(void *arg)
 {
 	struct world_node *wn = arg;
 	struct run *r = wn->world->arg;
-	struct depot *d = r->files->depots[wn->id];
+	struct media_service *d = r->files->depots[wn->id];
 
 	if (r->over)
 		return;
 	if (d && !wn->frozen && !wn->ended && !wn->stopping)
-		depot_tick(d, clock_ms(&wn->clock));
+		media_service_tick(d, clock_ms(&wn->clock));
 	sim_after(&r->world.sim, (int)wn->id, DEPOT_US, on_depot, wn);
 }
 
@@ -257,13 +258,13 @@ void files_node(struct run *r, unsigned node)
 		return;
 	o.from = store_sim_of(&r->files->store, node);
 	o.to = store_sim_of(&r->files->origin, node);
-	r->files->depots[node] = depot_over(&r->files->conf, &o);
+	r->files->depots[node] = media_service_attach(&r->files->conf, &o);
 }
 
 void files_node_down(struct run *r, unsigned node)
 {
 	if (r->files && r->files->depots[node])
-		depot_part(r->files->depots[node], true);
+		media_service_detach(r->files->depots[node], true);
 	if (r->files)
 		r->files->depots[node] = NULL;
 }
@@ -359,9 +360,9 @@ bool files_answered(const struct run *r)
 	return true;
 }
 
-static uint8_t state_in(struct machine *m, uint64_t account, const uint8_t id[MEDIA_ID])
+static uint8_t state_in(struct fsm *m, uint64_t account, const uint8_t id[MEDIA_ID])
 {
-	uint8_t key[1 + MEDIA_ID] = { MEDIA_ASK_KNOWN }, state;
+	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_STATES }, state;
 	struct buf out = BUF_INIT;
 
 	memcpy(key + 1, id, MEDIA_ID);
@@ -384,8 +385,8 @@ static bool any_leaves(const struct run *r)
 			uint32_t shard = node ? node_shard_of(node, u->account) : 0;
 
 			if (node && run_sound(r, n, shard) &&
-			    state_in(&node_shard(node, shard)->machine, u->account,
-				     u->files[i % FILES].id) >= MEDIA_DOOMED)
+			    state_in(&node_shard(node, shard)->fsm, u->account,
+				     u->files[i % FILES].id) >= MEDIA_PENDING_DELETE)
 				return true;
 		}
 	}
@@ -397,7 +398,7 @@ bool files_level(const struct run *r)
 {
 	const struct files *all = r->files;
 	unsigned i, k, n = 0;
-	char name[MEDIA_NAME];
+	char name[MEDIA_NAME_SIZE];
 
 	if (!all)
 		return true;
@@ -406,7 +407,7 @@ bool files_level(const struct run *r)
 
 		if (f->state != MEDIA_FINAL)
 			continue;
-		media_name(name, f->id);
+		media_id_format(name, f->id);
 		k = !!store_sim_find(&all->store, name) + !!store_sim_find(&all->origin, name);
 		if (k != 2)
 			return false;
@@ -415,9 +416,9 @@ bool files_level(const struct run *r)
 	return files_answered(r) && all->store.n == n && all->origin.n == n && !any_leaves(r);
 }
 
-static void uploader_end(struct uploader *u, struct machine *m)
+static void uploader_end(struct uploader *u, struct fsm *m)
 {
-	uint8_t key = MEDIA_ASK_USE;
+	uint8_t key = MEDIA_QUERY_USAGE;
 	struct buf out = BUF_INIT;
 	uint64_t bytes;
 	uint32_t objects;
@@ -428,7 +429,7 @@ static void uploader_end(struct uploader *u, struct machine *m)
 		uint8_t state = state_in(m, u->account, u->files[i].id);
 
 		/* What was dropped has been collected. */
-		if (state != (told == MEDIA_DOOMED ? MEDIA_NONE : told))
+		if (state != (told == MEDIA_PENDING_DELETE ? MEDIA_NONE : told))
 			run_fail(u->run, "a file was told to be in state %d, and is in %u",
 				 (int)told, state);
 	}
@@ -459,7 +460,7 @@ void files_end(struct run *r)
 				continue;
 			shard = node_shard_of(node, r->files->of[i].account);
 			if (run_sound(r, n, shard))
-				uploader_end(&r->files->of[i], &node_shard(node, shard)->machine);
+				uploader_end(&r->files->of[i], &node_shard(node, shard)->fsm);
 		}
 }
 
@@ -472,7 +473,7 @@ void files_stop(struct run *r)
 		return;
 	for (i = 1; i <= r->world.cfg.nodes; i++)
 		if (r->files->depots[i])
-			depot_part(r->files->depots[i], false);
+			media_service_detach(r->files->depots[i], false);
 }
 
 void files_release(struct run *r)

@@ -17,7 +17,7 @@ struct set_up {
 	struct result res;
 };
 
-static void on_set_up(struct route_call *c, int status, const struct result *res)
+static void on_set_up(struct router_call *c, int status, const struct result *res)
 {
 	struct set_up *s = c->arg;
 
@@ -25,7 +25,7 @@ static void on_set_up(struct route_call *c, int status, const struct result *res
 	s->status = status;
 	if (!status)
 		s->res = *res;
-	route_put(c->route, c);
+	router_free(c->router, c);
 }
 
 /* One command by way of node 1, without faults, to its answer. */
@@ -36,13 +36,13 @@ static bool command(struct run *r, const struct cmd *cmd, uint64_t account, stru
 
 	while (w->sim.now_us < end && !w->failure[0]) {
 		struct set_up s = { 0 };
-		struct route_call *c = route_get(&w->nodes[1].route);
+		struct router_call *c = router_alloc(&w->nodes[1].route);
 
 		c->cmd = *cmd;
 		c->id = account;
 		c->cb = on_set_up;
 		c->arg = &s;
-		AZ(route_propose(&w->nodes[1].route, c));
+		AZ(router_propose(&w->nodes[1].route, c));
 		world_poke(w, 1);
 		while (!s.done && world_step(w))
 			;
@@ -64,7 +64,7 @@ static bool protect_account(struct run *r, uint64_t account)
 
 	if (!command(r, &cmd, account, &res) || res.status)
 		return false;
-	contact_encode(&bytes, &(struct contact){ .op = CONTACT_SETTINGS, .epoch = res.epoch });
+	contact_encode(&bytes, &(struct contact_cmd){ .op = CONTACT_SETTINGS, .epoch = res.epoch });
 	cmd = (struct cmd){ .type = CMD_CONTACT,
 			    .account = account,
 			    .device = res.device,
@@ -128,7 +128,8 @@ bool people_set_up(struct run *r)
 				return false;
 	}
 	/* Not at a level of older programs. */
-	for (i = 0; i < r->p.accounts && r->p.world.node.retain.enabled && !r->p.old_nodes; i++) {
+	for (i = 0; i < r->p.accounts && r->p.world.node.retention.enabled && !r->p.old_nodes;
+	     i++) {
 		struct cmd cmd = { .type = CMD_RETAIN };
 		struct result res;
 
@@ -165,17 +166,17 @@ struct device *device_of(struct run *r, uint64_t account, uint32_t device)
 
 /* Only where a majority's disks have no room for any entry may it be refused, and
  * then the operator comes back. */
-static void on_erased(struct route_call *c, int status, const struct result *res)
+static void on_erased(struct router_call *c, int status, const struct result *res)
 {
 	struct run *r = c->arg;
 	bool full = r->readonly_us &&
-		    r->world.sim.now_us - r->readonly_us <= ROUTE_DEADLINE_MS * 1000ull;
+		    r->world.sim.now_us - r->readonly_us <= ROUTER_TIMEOUT_MS * 1000ull;
 
 	if (!status && (!res->status || res->status == ST_EXISTS))
 		r->erased_for_good = true;
 	else if (!status && !(res->status == ST_DISK_FULL && full))
 		run_fail(r, "the account is not erased: status %d", res->status);
-	route_put(c->route, c);
+	router_free(c->router, c);
 }
 
 static void on_erase_time(void *arg)
@@ -188,14 +189,14 @@ void people_erase(struct run *r)
 {
 	unsigned node = 1 + (unsigned)rand_below(&r->rand, r->world.cfg.nodes);
 	struct world_node *wn = &r->world.nodes[node];
-	struct route_call *c;
+	struct router_call *c;
 
 	if (r->erased_for_good || r->over)
 		return;
 	sim_after(&r->world.sim, -1, 3000000, on_erase_time, r);
 	if (!wn->node || wn->stopping)
 		return;
-	c = route_get(&wn->route);
+	c = router_alloc(&wn->route);
 	if (!c)
 		return;
 	r->erased = r->ids[r->p.accounts - 1];
@@ -206,7 +207,7 @@ void people_erase(struct run *r)
 	c->id = r->erased;
 	c->cb = on_erased;
 	c->arg = r;
-	AZ(route_propose(&wn->route, c));
+	AZ(router_propose(&wn->route, c));
 	world_poke(&r->world, node);
 }
 

@@ -55,21 +55,21 @@ struct sleepers {
 
 /* ---- carriers ----------------------------------------------------------------------- */
 
-static struct napper *napper_of(struct sleepers *all, const struct wake_job *j)
+static struct napper *napper_of(struct sleepers *all, const struct push_notification *j)
 {
 	unsigned i;
 
-	for (i = 0; i < all->n && j->place_len == PLACE; i++)
-		if (all->of[i].account == get_u64(j->place) &&
-		    all->of[i].device == get_u32(j->place + 8))
+	for (i = 0; i < all->n && j->endpoint_len == PLACE; i++)
+		if (all->of[i].account == get_u64(j->endpoint) &&
+		    all->of[i].device == get_u32(j->endpoint + 8))
 			return &all->of[i];
 	return NULL;
 }
 
-static bool sleeper_find(struct machine *m, const struct napper *a, struct machine_sleeper *out)
+static bool sleeper_find(struct fsm *m, const struct napper *a, struct push_device *out)
 {
-	struct machine_sleeper all[DEVICES_MAX];
-	unsigned n = machine_sleepers(m, a->account, all);
+	struct push_device all[DEVICES_MAX];
+	unsigned n = push_fsm_devices(m, a->account, all);
 
 	while (n--)
 		if (all[n].device == a->device) {
@@ -79,13 +79,13 @@ static bool sleeper_find(struct machine *m, const struct napper *a, struct machi
 	return false;
 }
 
-static void on_asked(void *arg, unsigned node, const struct wake_job *j)
+static void on_asked(void *arg, unsigned node, const struct push_notification *j)
 {
 	struct run *r = arg;
 	struct napper *a = napper_of(r->sleepers, j);
 	struct node *n = r->world.nodes[node].node;
-	struct machine_sleeper s;
-	struct machine *m;
+	struct push_device s;
+	struct fsm *m;
 	uint64_t i, end;
 	uint32_t shard;
 	uint8_t id[16];
@@ -95,32 +95,33 @@ static void on_asked(void *arg, unsigned node, const struct wake_job *j)
 		return;
 	}
 	shard = node_shard_of(n, a->account);
-	m = &node_shard(n, shard)->machine;
+	m = &node_shard(n, shard)->fsm;
 	if (!sleeper_find(m, a, &s)) {
 		run_fail(r, "device %016" PRIx64 ".%u is woken and has no place", a->account,
 			 a->device);
 		return;
 	}
-	end = machine_inbox_end(m, a->account);
-	for (i = end; i > (s.cursor > s.n ? s.cursor : s.n); i--) { /* mostly the last */
-		wake_id(s.salt, shard, a->account, a->device, i, id);
+	end = account_inbox_end(m, a->account);
+	for (i = end; i > (s.cursor > s.notified_seq ? s.cursor : s.notified_seq);
+	     i--) { /* mostly the last */
+		push_notification_id(s.salt, shard, a->account, a->device, i, id);
 		if (!memcmp(id, j->id, 16))
 			return;
 	}
 	run_fail(r,
 		 "device %016" PRIx64 ".%u is woken for what it got, or was woken for: "
 		 "acknowledged %" PRIu64 ", woken %" PRIu64 ", end %" PRIu64,
-		 a->account, a->device, s.cursor, s.n, end);
+		 a->account, a->device, s.cursor, s.notified_seq, end);
 }
 
-static void on_outcome(void *arg, const struct wake_job *j, enum push_outcome o)
+static void on_outcome(void *arg, const struct push_notification *j, enum push_outcome o)
 {
 	struct run *r = arg;
 	struct napper *a = napper_of(r->sleepers, j);
 
 	if (o == PUSH_GONE && a)
 		a->told_gone++;
-	if (o == PUSH_REFUSED)
+	if (o == PUSH_REJECTED)
 		map_put(&r->sleepers->ids, get_u64(j->id), REFUSED);
 	if (o != PUSH_SENT)
 		return;
@@ -131,28 +132,28 @@ static void on_outcome(void *arg, const struct wake_job *j, enum push_outcome o)
 
 void sleepers_node(void *arg, unsigned node)
 {
-	static const struct wake_config cfg = { .grace_ms = 1000,
-						.again_ms = 2000,
-						.quiet_ms = 4000,
-						.tries = 100000,
-						.settle_ms = 1000,
-						.deaf_ms = 10000,
-						.retry_ms = 100,
-						.retry_max_ms = 2000 };
+	static const struct push_consumer_config cfg = { .grace_ms = 1000,
+							 .min_interval_ms = 2000,
+							 .low_priority_delay_ms = 4000,
+							 .max_attempts = 100000,
+							 .settle_ms = 1000,
+							 .ack_timeout_ms = 10000,
+							 .retry_ms = 100,
+							 .retry_max_ms = 2000 };
 	struct run *r = arg;
 
 	if (r->sleepers)
-		node_wake_by(r->world.nodes[node].node, carrier_out(&r->sleepers->carrier, node),
-			     &cfg);
+		push_consumer_configure(r->world.nodes[node].node,
+					carrier_out(&r->sleepers->carrier, node), &cfg);
 }
 
 /* ---- what they do -------------------------------------------------------------------- */
 
-static void on_answer(struct route_call *call, int status, const struct result *res)
+static void on_answer(struct router_call *call, int status, const struct result *res)
 {
 	struct napper *a = call->arg;
 
-	route_put(call->route, call);
+	router_free(call->router, call);
 	a->asked = false;
 	if (status || res->status == ST_DISK_FULL)
 		return;
@@ -174,7 +175,7 @@ static void on_answer(struct route_call *call, int status, const struct result *
 
 static void ask(struct napper *a, struct world_node *wn)
 {
-	struct route_call *call = route_get(&wn->route);
+	struct router_call *call = router_alloc(&wn->route);
 	uint8_t place[PLACE];
 
 	if (!call)
@@ -189,19 +190,19 @@ static void ask(struct napper *a, struct world_node *wn)
 		memset(&call->query, 0, sizeof call->query);
 		call->query.type = QUERY_ACCOUNT;
 		call->query.account = a->account;
-		route_query(&wn->route, call);
+		router_query(&wn->route, call);
 	} else if (a->doing == COMES) {
 		call->cmd = (struct cmd){ .type = CMD_CURSOR,
 					  .account = a->account,
 					  .device = a->device,
 					  .cursor = a->cursor };
-		AZ(route_propose(&wn->route, call));
+		AZ(router_propose(&wn->route, call));
 	} else {
 		put_u64(place, a->account);
 		put_u32(place + 8, a->device);
-		sleeper_place_cmd(&call->cmd, a->account, a->device, a->epoch, place, PLACE,
+		push_register_cmd(&call->cmd, a->account, a->device, a->epoch, place, PLACE,
 				  &a->bytes);
-		AZ(route_propose(&wn->route, call));
+		AZ(router_propose(&wn->route, call));
 	}
 	world_poke(&a->run->world, wn->id);
 }
@@ -313,9 +314,9 @@ bool sleepers_level(struct run *r)
 	for (k = 0; r->sleepers && k < r->sleepers->n; k++)
 		if (r->sleepers->of[k].doing != RESTS)
 			return false;
-	for (i = 0; r->sleepers && i < node_shards(n); i++)
+	for (i = 0; r->sleepers && i < node_shard_count(n); i++)
 		if (run_sound(r, 1, i) &&
-		    machine_wake(&node_shard(n, i)->machine, &mark, &end, &late))
+		    push_fsm_backlog(&node_shard(n, i)->fsm, &mark, &end, &late))
 			return false;
 	return true;
 }
@@ -331,7 +332,7 @@ static bool look(void *arg, const struct record *rec)
 	struct sleepers *all = n->run->sleepers;
 	unsigned i;
 
-	for (i = 0; sleeper_call(rec) && i < all->n; i++)
+	for (i = 0; push_priority_of(rec) && i < all->n; i++)
 		if (all->of[i].account == rec->key && rec->n > all->of[i].since)
 			n->of[i] = rec->n;
 	return true;
@@ -341,8 +342,8 @@ static void napper_end(struct run *r, const struct napper *a, uint64_t newest)
 {
 	struct node *n = r->world.nodes[1].node;
 	uint32_t shard = node_shard_of(n, a->account);
-	struct machine *m = &node_shard(n, shard)->machine;
-	struct machine_sleeper s;
+	struct fsm *m = &node_shard(n, shard)->fsm;
+	struct push_device s;
 	struct result res = { 0 };
 	uint8_t id[16];
 
@@ -354,15 +355,15 @@ static void napper_end(struct run *r, const struct napper *a, uint64_t newest)
 				 a->device);
 		return;
 	}
-	machine_device(m, a->account, a->device, &res);
+	account_device_active(m, a->account, a->device, &res);
 	if (res.cursor >= newest)
 		return;
-	wake_id(s.salt, shard, a->account, a->device, s.n, id);
-	if (s.n < newest || !map_get(&r->sleepers->ids, get_u64(id)))
+	push_notification_id(s.salt, shard, a->account, a->device, s.notified_seq, id);
+	if (s.notified_seq < newest || !map_get(&r->sleepers->ids, get_u64(id)))
 		run_fail(r,
 			 "device %016" PRIx64 ".%u sleeps: woken for %" PRIu64
 			 " (%s), acknowledged %" PRIu64 ", newest %" PRIu64,
-			 a->account, a->device, s.n,
+			 a->account, a->device, s.notified_seq,
 			 map_get(&r->sleepers->ids, get_u64(id)) ? "true" : "never", res.cursor,
 			 newest);
 	r->coverage.seen[COVER_ASLEEP]++;
@@ -377,9 +378,9 @@ void sleepers_end(struct run *r)
 
 	if (!r->sleepers)
 		return;
-	for (i = 0; i < node_shards(n); i++)
+	for (i = 0; i < node_shard_count(n); i++)
 		if (run_sound(r, 1, i) &&
-		    store_read(node_shard(n, i)->store, store_trimmed(node_shard(n, i)->store),
+		    store_read(node_shard(n, i)->store, store_trim_offset(node_shard(n, i)->store),
 			       UINT32_MAX, look, &newest, &e))
 			run_fail(r, "shard %u cannot be read: %s", i, e.msg);
 	for (i = 0; i < r->sleepers->n; i++)

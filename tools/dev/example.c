@@ -49,7 +49,7 @@ int main(void)
 	cmd_encode(&cmd, &c);
 	print_hex("command", cmd.data, cmd.len);
 
-	buf_u8(&batch, GROUP_COMMAND);
+	buf_u8(&batch, RAFT_GROUP_COMMAND);
 	buf_u64(&batch, 1767225600000);
 	buf_varint(&batch, 1);
 	buf_put(&batch, nonce, 16);
@@ -69,7 +69,7 @@ int main(void)
 	memcpy(r.nonce, nonce, 16);
 	r.payload = c.send.body;
 	r.payload_len = 5;
-	frame_body(&raw, &r, 1, leaf);
+	frame_encode_body(&raw, &r, 1, leaf);
 	printf("\n");
 	print_hex("record", raw.data, raw.len);
 	print_hex("leaf", leaf, 32);

@@ -44,7 +44,7 @@ int admin_client_open(struct admin_client **out, const char *path, struct err *e
 	}
 	a = xcalloc(1, sizeof *a);
 	a->fd = fd;
-	a->timeout_ms = ADMIN_WAIT_MS;
+	a->timeout_ms = ADMIN_TIMEOUT_MS;
 	a->path = xstrdup(path);
 	*out = a;
 	return 0;
@@ -60,7 +60,7 @@ void admin_client_free(struct admin_client *a)
 	free(a);
 }
 
-void admin_client_patience(struct admin_client *a, unsigned ms)
+void admin_client_set_timeout(struct admin_client *a, unsigned ms)
 {
 	a->timeout_ms = ms;
 }
@@ -110,7 +110,7 @@ static int read_line(struct admin_client *a, struct err *e)
 			a->in.len--;
 			return 0;
 		}
-		if (a->in.len > ADMIN_ANSWER_MAX)
+		if (a->in.len > ADMIN_RESPONSE_MAX)
 			return err_set(e, ERR_TOO_LARGE, "%s: the response exceeds the size limit",
 				       a->path);
 	}

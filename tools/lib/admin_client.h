@@ -6,8 +6,8 @@
 
 #include <jansson.h>
 
-#define ADMIN_ANSWER_MAX (16u << 20)
-#define ADMIN_WAIT_MS 30000 /* default limit on the wait for more response bytes */
+#define ADMIN_RESPONSE_MAX (16u << 20)
+#define ADMIN_TIMEOUT_MS 30000 /* default limit on the wait for more response bytes */
 #define ADMIN_NAME_MAX 32
 
 struct admin_client;
@@ -18,7 +18,7 @@ int admin_client_open(struct admin_client **out, const char *path, struct err *e
 void admin_client_free(struct admin_client *a);
 
 /* Overrides ADMIN_TIMEOUT_MS for this connection. */
-void admin_client_patience(struct admin_client *a, unsigned ms);
+void admin_client_set_timeout(struct admin_client *a, unsigned ms);
 
 /* Sends `request`, taking ownership of it, and waits for the response.
  *

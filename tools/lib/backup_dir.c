@@ -82,7 +82,7 @@ static int process_stream(struct hash_stream *stream, uint64_t bytes, struct err
 		if (got < 0) {
 			rv = err_errno(e, errno, "%s", stream->from);
 		} else if (!got) {
-			rv = err_set(e, ERR_DAMAGED,
+			rv = err_set(e, ERR_CORRUPT,
 				     "cannot read %s: the file is shorter than expected",
 				     stream->from);
 		} else if (!EVP_DigestUpdate(stream->md, buf, (size_t)got)) {
@@ -170,7 +170,7 @@ int backup_sha(const char *path, uint64_t bytes, char sha[BACKUP_SHA], struct pr
 	if (fstat(stream.in, &st))
 		rv = err_errno(e, errno, "%s", path);
 	else if ((uint64_t)st.st_size != bytes)
-		rv = err_set(e, ERR_DAMAGED, "%s has %" PRIu64 " bytes, expected %" PRIu64, path,
+		rv = err_set(e, ERR_CORRUPT, "%s has %" PRIu64 " bytes, expected %" PRIu64, path,
 			     (uint64_t)st.st_size, bytes);
 	else
 		rv = compute_digest(&stream, bytes, sha, e);
@@ -362,7 +362,7 @@ static int check_file(const char *dir, const json_t *f, struct progress *p, stru
 			    e);
 
 	if (!rv && strcmp(sha, expected))
-		rv = err_set(e, ERR_DAMAGED,
+		rv = err_set(e, ERR_CORRUPT,
 			     "%s is corrupt: its checksum does not match backup.json", path);
 	free(path);
 	return rv;
@@ -380,7 +380,7 @@ static int check_shard(const char *dir, const json_t *shard, struct err *e)
 	if (rv)
 		return rv;
 	if (m.shard != (uint64_t)id)
-		rv = err_set(e, ERR_DAMAGED,
+		rv = err_set(e, ERR_CORRUPT,
 			     "the manifest of shard %" JSON_INTEGER_FORMAT
 			     " belongs to another shard",
 			     id);
@@ -393,7 +393,7 @@ static int check_shard(const char *dir, const json_t *shard, struct err *e)
 		backup_name(&m, i, name);
 		if (!f || strcmp(entry_path(f), name) ||
 		    (uint64_t)json_integer_value(json_object_get(f, "bytes")) != bytes)
-			rv = err_set(e, ERR_DAMAGED,
+			rv = err_set(e, ERR_CORRUPT,
 				     "backup.json does not list %s with the expected size", name);
 	}
 	snap_release(&m);
@@ -417,7 +417,7 @@ int backup_verify(const char *dir, const json_t *o, struct progress *p, unsigned
 		if (*n_failed == failed_before && check_shard(dir, s, &failure) && !(*n_failed)++)
 			*e = failure;
 	}
-	return *n_failed ? ERR_DAMAGED : 0;
+	return *n_failed ? ERR_CORRUPT : 0;
 }
 
 int backup_manifest(const char *dir, const json_t *shard, struct snap_manifest *m, struct err *e)

@@ -36,7 +36,7 @@ static int read_key(struct vault **out, const char *path, struct err *e)
 			       err_errno(e, errno, "%s", path);
 	n = read(fd, p, sizeof p);
 	rv = n < 0 ? err_errno(e, errno, "%s", path) :
-		     vault_key_get(out, p, (size_t)n, get_passphrase(&phrase), e);
+		     vault_import_key(out, p, (size_t)n, get_passphrase(&phrase), e);
 	close(fd);
 	explicit_bzero(p, sizeof p);
 	if (rv == ERR_PERM)
@@ -51,7 +51,7 @@ static int write_key(const struct vault *v, const char *path, struct err *e)
 {
 	struct buf b = BUF_INIT;
 	struct span phrase;
-	int rv = vault_key_put(v, get_passphrase(&phrase), passbox_moderate, &rand_real, &b, e);
+	int rv = vault_export_key(v, get_passphrase(&phrase), key_wrap_moderate, &rand_real, &b, e);
 
 	if (!rv)
 		rv = file_write_atomic(path, ".new", b.data, b.len, 0600, 0, e);

@@ -102,7 +102,7 @@ void replay_root(const struct replay *r, tlog_hash root)
 	bool has_root = false;
 	unsigned i;
 
-	keylog_no_root(root);
+	keylog_empty_root(root);
 	for (i = 0; i < 64; i++) {
 		if (!(r->size >> i & 1))
 			continue;
@@ -125,7 +125,7 @@ int replay_add(struct replay *r, const uint8_t entry[KEYLOG_ENTRY_LEN], struct e
 	previous = find_leaf(r->map, x.path);
 	if (x.epoch != (previous ? previous->epoch : 0) + 1)
 		violation = "its epoch does not follow the account's previous epoch";
-	else if (x.before != (previous ? previous->index + 1 : 0))
+	else if (x.previous != (previous ? previous->index + 1 : 0))
 		violation = "it does not refer to the account's previous entry";
 	else if (x.time_ms < r->time_ms)
 		violation = "its timestamp is older than that of the preceding entry";
@@ -139,7 +139,7 @@ int replay_add(struct replay *r, const uint8_t entry[KEYLOG_ENTRY_LEN], struct e
 			violation = "its map root does not match the recomputed root";
 	}
 	if (violation)
-		return err_set(e, ERR_DAMAGED, "entry %" PRIu64 ": %s", r->size, violation);
+		return err_set(e, ERR_CORRUPT, "entry %" PRIu64 ": %s", r->size, violation);
 	r->time_ms = x.time_ms;
 	append_to_log(r, entry);
 	return 0;

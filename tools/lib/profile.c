@@ -33,7 +33,7 @@ bool account_parse(const char *s, uint64_t *id)
 	return s[16] == 0 && *id != 0;
 }
 
-bool person_name_ok(const char *s)
+bool user_name_valid(const char *s)
 {
 	size_t i, n = strlen(s);
 	uint64_t id;
@@ -94,7 +94,7 @@ static int validate_contacts(struct profile *p, struct err *e)
 	if (!json_is_object(o))
 		return invalid_field(p, "contacts", "must be an object", e);
 	json_object_foreach(o, name, v)
-		if (!person_name_ok(name) || !json_string_value(v) ||
+		if (!user_name_valid(name) || !json_string_value(v) ||
 		    !account_parse(json_string_value(v), &id))
 			return invalid_field(p, "contacts",
 					     "must map valid names to account IDs of 16 hex digits",
@@ -102,7 +102,7 @@ static int validate_contacts(struct profile *p, struct err *e)
 	return 0;
 }
 
-int profile_make(struct profile *p, const char *home, json_t *json, struct err *e)
+int profile_from_json(struct profile *p, const char *home, json_t *json, struct err *e)
 {
 	const json_t *v;
 	const char *s;
@@ -116,7 +116,7 @@ int profile_make(struct profile *p, const char *home, json_t *json, struct err *
 	if (!json_is_integer(v) || json_integer_value(v) != 1)
 		rv = invalid_field(p, "version", "must be 1, the only supported version", e);
 	p->name = json_string_value(json_object_get(json, "name"));
-	if (!rv && (!p->name || !person_name_ok(p->name)))
+	if (!rv && (!p->name || !user_name_valid(p->name)))
 		rv = invalid_field(p, "name",
 				   "must consist of letters, digits, dashes, underscores and dots",
 				   e);
@@ -167,7 +167,7 @@ int profile_load(struct profile *p, const char *home, struct err *e)
 	if (!rv) {
 		json = json_loadf(f, JSON_REJECT_DUPLICATES, &je);
 		if (json)
-			rv = profile_make(p, home, json, e);
+			rv = profile_from_json(p, home, json, e);
 		else
 			rv = err_set(e, ERR_FORMAT, "%s:%d:%d: %s", path, je.line, je.column,
 				     je.text);
@@ -220,7 +220,7 @@ int profile_save(struct profile *p, struct err *e)
 	return rv;
 }
 
-void profile_reread(struct profile *p)
+void profile_reload_contacts(struct profile *p)
 {
 	static const char *const field[] = { "contacts", "blocked" };
 	struct profile on_disk;
@@ -246,7 +246,8 @@ void profile_release(struct profile *p)
 
 /* ---- Contacts ---------------------------------------------------------------------------- */
 
-int profile_contact(const struct profile *p, const char *name, uint64_t *account, struct err *e)
+int profile_resolve_contact(const struct profile *p, const char *name, uint64_t *account,
+			    struct err *e)
 {
 	const char *s =
 		json_string_value(json_object_get(json_object_get(p->json, "contacts"), name));
@@ -270,7 +271,7 @@ static const char *contact_name(const struct profile *p, const char *id)
 	return NULL;
 }
 
-bool profile_knows(const struct profile *p, uint64_t account)
+bool profile_has_contact(const struct profile *p, uint64_t account)
 {
 	char id[17];
 
@@ -278,7 +279,7 @@ bool profile_knows(const struct profile *p, uint64_t account)
 	return contact_name(p, id);
 }
 
-const char *profile_who(const struct profile *p, uint64_t account)
+const char *profile_display_name(const struct profile *p, uint64_t account)
 {
 	static char ring[4][17];
 	static unsigned next;
@@ -296,7 +297,7 @@ int profile_add_contact(struct profile *p, const char *name, uint64_t account, s
 {
 	char id[17];
 
-	if (!person_name_ok(name))
+	if (!user_name_valid(name))
 		return err_set(e, ERR_INVALID,
 			       "invalid contact name \"%s\": use letters, digits, dashes, "
 			       "underscores and dots, and not an account ID",

@@ -35,7 +35,7 @@ int profile_load(struct profile *p, const char *home, struct err *e);
 
 /* Initializes `p` from `json` without writing a file. Takes ownership of `json` even on
  * failure. Returns 0 or ERR_FORMAT. */
-int profile_make(struct profile *p, const char *home, json_t *json, struct err *e);
+int profile_from_json(struct profile *p, const char *home, json_t *json, struct err *e);
 
 /* Creates `home` and any missing parent directories with mode 0700. */
 int profile_make_home(const char *home, struct err *e);
@@ -45,18 +45,19 @@ int profile_save(struct profile *p, struct err *e);
 
 /* Reloads the contact and block lists, which another process may have changed. A long-running
  * program calls this before it modifies and saves the profile. */
-void profile_reread(struct profile *p);
+void profile_reload_contacts(struct profile *p);
 void profile_release(struct profile *p);
 
 /* Resolves a contact name or a hexadecimal account ID. Returns 0 or ERR_NOT_FOUND. */
-int profile_contact(const struct profile *p, const char *name, uint64_t *account, struct err *e);
+int profile_resolve_contact(const struct profile *p, const char *name, uint64_t *account,
+			    struct err *e);
 
 /* Returns the contact's name, "me" for the user's own account, or the ID in hexadecimal. The
  * result is borrowed from the profile or from one of four rotating static buffers. */
-const char *profile_who(const struct profile *p, uint64_t account);
+const char *profile_display_name(const struct profile *p, uint64_t account);
 
 /* Returns true if the account is in the contact list. */
-bool profile_knows(const struct profile *p, uint64_t account);
+bool profile_has_contact(const struct profile *p, uint64_t account);
 
 /* Adds or replaces a contact in memory. Returns 0, or ERR_INVALID for an invalid name. */
 int profile_add_contact(struct profile *p, const char *name, uint64_t account, struct err *e);
@@ -67,6 +68,6 @@ bool account_parse(const char *s, uint64_t *id);
 /* Returns true if `s` is a valid user name, which is also safe as a directory name. It may
  * contain letters, digits, '-', '_' and '.', but must not start with '-' or '.' or be an
  * account ID. */
-bool person_name_ok(const char *s);
+bool user_name_valid(const char *s);
 
 #endif

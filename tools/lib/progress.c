@@ -17,15 +17,15 @@ void progress_begin(struct progress *p, const char *label, uint64_t total, bool 
 
 	memset(p, 0, sizeof *p);
 	p->rate = rate;
-	p->what = label;
+	p->label = label;
 	p->total = total;
 	p->quiet = quiet || !isatty(STDERR_FILENO);
-	p->begun_us = clock_us(&clock_real);
+	p->started_us = clock_us(&clock_real);
 }
 
 static void draw_bar(struct progress *p, uint64_t now)
 {
-	double s = (double)(now - p->begun_us) / 1e6 + 1e-6;
+	double s = (double)(now - p->started_us) / 1e6 + 1e-6;
 	double rate = (double)p->done / s, fraction;
 	uint64_t total = p->total > p->done ? p->total : p->done, left;
 	char bar[BAR_WIDTH + 1];
@@ -39,7 +39,7 @@ static void draw_bar(struct progress *p, uint64_t now)
 	fprintf(stderr,
 		"\r%s [%s] %3.0f %%  %.1f of %.1f MiB  %.1f MiB/s  %" PRIu64 ":%02" PRIu64
 		" left \033[K",
-		p->what, bar, fraction * 100, (double)p->done / (1 << 20),
+		p->label, bar, fraction * 100, (double)p->done / (1 << 20),
 		(double)total / (1 << 20), rate / (1 << 20), left / 60, left % 60);
 	fflush(stderr);
 	p->shown = true;
@@ -53,7 +53,7 @@ void progress_add(struct progress *p, uint64_t bytes, bool throttle)
 	p->done += bytes;
 	if (throttle && p->rate) {
 		p->limited += bytes;
-		due = p->begun_us + (uint64_t)((double)p->limited / (double)p->rate * 1e6);
+		due = p->started_us + (uint64_t)((double)p->limited / (double)p->rate * 1e6);
 		if (due > now) {
 			struct timespec t = { (time_t)((due - now) / 1000000),
 					      (long)((due - now) % 1000000 * 1000) };
@@ -62,7 +62,7 @@ void progress_add(struct progress *p, uint64_t bytes, bool throttle)
 			now = clock_us(&clock_real);
 		} else if (now - due > 1000000) {
 			/* Limit the unused allowance to one second of data. */
-			p->limited = (uint64_t)((double)(now - 1000000 - p->begun_us) / 1e6 *
+			p->limited = (uint64_t)((double)(now - 1000000 - p->started_us) / 1e6 *
 						(double)p->rate);
 		}
 	}

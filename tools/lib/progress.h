@@ -7,11 +7,11 @@
 #include <stdint.h>
 
 struct progress {
-	const char *what;
+	const char *label;
 	uint64_t total, done; /* bytes; `total` may be an estimate */
 	uint64_t rate;	      /* limit in bytes per second, or 0 for none */
 	uint64_t limited;     /* bytes counted against the limit */
-	uint64_t begun_us, shown_us;
+	uint64_t started_us, shown_us;
 	bool quiet, shown;
 };
 

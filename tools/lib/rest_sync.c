@@ -16,7 +16,7 @@ struct call_state {
 	bool done;
 };
 
-static void on_response(void *arg, const struct answer *a, const char *error)
+static void on_response(void *arg, const struct client_response *a, const char *error)
 {
 	struct call_state *w = arg;
 	const char *etag;
@@ -24,12 +24,13 @@ static void on_response(void *arg, const struct answer *a, const char *error)
 
 	w->done = true;
 	if (a) {
-		etag = answer_field(a, "ETag", &n);
+		etag = client_response_header(a, "ETag", &n);
 		if (etag && n < sizeof w->etag)
 			memcpy(w->etag, etag, n);
 		w->status = a->status;
 		w->retry_s = a->retry_s;
-		w->json = json_loadb(answer_body(a), a->length, JSON_REJECT_DUPLICATES, NULL);
+		w->json = json_loadb(client_response_body(a), a->length, JSON_REJECT_DUPLICATES,
+				     NULL);
 	} else {
 		snprintf(w->error, sizeof w->error, "%s", error);
 	}
@@ -55,8 +56,8 @@ static bool should_retry(const struct call_state *w)
 	       strcmp(bucket, "writes") == 0;
 }
 
-static void call_with_retries(uv_loop_t *loop, struct client_rest *rest, const struct request *r,
-			      struct call_state *w)
+static void call_with_retries(uv_loop_t *loop, struct client_rest *rest,
+			      const struct client_request *r, struct call_state *w)
 {
 	unsigned retries;
 
@@ -74,7 +75,7 @@ static void call_with_retries(uv_loop_t *loop, struct client_rest *rest, const s
 }
 
 /* Sets *response even if the HTTP status is an error. */
-static int perform_call(const struct once *o, const struct request *r, unsigned *status,
+static int perform_call(const struct rest_sync *o, const struct client_request *r, unsigned *status,
 			json_t **response, char etag[24], struct err *e)
 {
 	struct call_state w = { 0 };
@@ -103,8 +104,8 @@ static int perform_call(const struct once *o, const struct request *r, unsigned 
 	return rv;
 }
 
-int once_call_tag(const struct once *o, const struct request *r, unsigned *status,
-		  json_t **response, char etag[24], struct err *e)
+int rest_sync_call_etag(const struct rest_sync *o, const struct client_request *r, unsigned *status,
+			json_t **response, char etag[24], struct err *e)
 {
 	int rv = perform_call(o, r, status, response, etag, e);
 
@@ -115,16 +116,16 @@ int once_call_tag(const struct once *o, const struct request *r, unsigned *statu
 	return rv;
 }
 
-int once_call(const struct once *o, const struct request *r, unsigned *status, json_t **response,
-	      struct err *e)
+int rest_sync_call(const struct rest_sync *o, const struct client_request *r, unsigned *status,
+		   json_t **response, struct err *e)
 {
 	char etag[24];
 
-	return once_call_tag(o, r, status, response, etag, e);
+	return rest_sync_call_etag(o, r, status, response, etag, e);
 }
 
-int once_ask(const struct once *o, const struct request *r, unsigned *status, json_t **response,
-	     struct err *e)
+int rest_sync_call_raw(const struct rest_sync *o, const struct client_request *r, unsigned *status,
+		       json_t **response, struct err *e)
 {
 	char etag[24];
 

@@ -7,7 +7,7 @@
 
 #include <jansson.h>
 
-struct once {
+struct rest_sync {
 	const char *const *gateways;
 	unsigned n_gateways;
 	const char *ca;
@@ -19,15 +19,15 @@ struct once {
  * Returns 0 for a 2xx status; the caller owns *response, which is NULL unless the body is JSON.
  * Returns ERR_UNAVAILABLE if no gateway responded, or ERR_INVALID for any other status, with a
  * message that starts with the problem type (RFC 9457). */
-int once_call(const struct once *o, const struct request *r, unsigned *status, json_t **response,
-	      struct err *e);
+int rest_sync_call(const struct rest_sync *o, const struct client_request *r, unsigned *status,
+		   json_t **response, struct err *e);
 
 /* Like rest_sync_call(), but also returns the ETag header, or "" if there is none. */
-int once_call_tag(const struct once *o, const struct request *r, unsigned *status,
-		  json_t **response, char etag[24], struct err *e);
+int rest_sync_call_etag(const struct rest_sync *o, const struct client_request *r, unsigned *status,
+			json_t **response, char etag[24], struct err *e);
 
 /* Like rest_sync_call(), but also returns the body of an error response, which the caller owns. */
-int once_ask(const struct once *o, const struct request *r, unsigned *status, json_t **response,
-	     struct err *e);
+int rest_sync_call_raw(const struct rest_sync *o, const struct client_request *r, unsigned *status,
+		       json_t **response, struct err *e);
 
 #endif

@@ -11,9 +11,9 @@
 #define COPY_TIMEOUT_MS 60000
 #define COPY_BYTES_PER_MS 4096 /* the lowest disk throughput that the timeout allows for */
 
-bool clip_there(void)
+bool video_available(void)
 {
-	return helper_there(PROGRAM);
+	return helper_is_installed(PROGRAM);
 }
 
 static bool read_number(uint32_t *out, const json_t *v, uint32_t max)
@@ -37,7 +37,7 @@ static bool read_printable(char *out, size_t size, const json_t *v)
 }
 
 /* The output is untrusted, because a malicious video may have compromised the child. */
-bool clip_read(struct clip *c, const uint8_t *output, size_t n)
+bool video_parse_output(struct video_job *c, const uint8_t *output, size_t n)
 {
 	const uint8_t *nl = n ? memchr(output, '\n', n) : NULL;
 	json_t *o = nl ? json_loadb((const char *)output, (size_t)(nl - output),
@@ -47,8 +47,8 @@ bool clip_read(struct clip *c, const uint8_t *output, size_t n)
 	bool valid = o && read_number(&c->width, json_object_get(o, "width"), INT32_MAX) &&
 		     read_number(&c->height, json_object_get(o, "height"), INT32_MAX) &&
 		     read_number(&c->duration_ms, json_object_get(o, "duration"), UINT32_MAX) &&
-		     read_number(&len, json_object_get(o, "length"), CLIP_FRAME_MAX) &&
-		     read_printable(c->why, sizeof c->why, json_object_get(o, "why")) &&
+		     read_number(&len, json_object_get(o, "length"), VIDEO_FRAME_MAX) &&
+		     read_printable(c->reason, sizeof c->reason, json_object_get(o, "why")) &&
 		     n - (size_t)(nl + 1 - output) == len;
 
 	json_decref(o);
@@ -61,23 +61,23 @@ bool clip_read(struct clip *c, const uint8_t *output, size_t n)
 
 static void on_child_exit(struct child *child, int status, const struct err *e)
 {
-	struct clip *c = child->arg;
+	struct video_job *c = child->arg;
 	struct buf out = child->out; /* done() may free `c` */
 	struct err error;
 
 	free(c->path);
 	c->path = NULL;
-	if (!helper_judge(child, status, e, PROGRAM, "this video", &error) && !c->clean_fd &&
-	    !clip_read(c, out.data, out.len))
-		err_set(&error, ERR_DAMAGED, PROGRAM " produced malformed output");
+	if (!helper_check_result(child, status, e, PROGRAM, "this video", &error) && !c->clean_fd &&
+	    !video_parse_output(c, out.data, out.len))
+		err_set(&error, ERR_CORRUPT, PROGRAM " produced malformed output");
 	c->done(c, error.code, &error);
 	buf_release(&out);
 }
 
-int clip_run(struct children *cs, struct clip *c)
+int video_job_start(struct child_pool *cs, struct video_job *c)
 {
 	struct stat st;
-	uint64_t ms = CLIP_LOOK_MS;
+	uint64_t ms = VIDEO_PREVIEW_TIMEOUT_MS;
 	int rv;
 
 	if (c->clean_fd && !fstat(c->fd, &st))
@@ -91,9 +91,9 @@ int clip_run(struct children *cs, struct clip *c)
 				   .out_fd = c->clean_fd,
 				   .done = on_child_exit,
 				   .arg = c,
-				   .out_max = CLIP_FRAME_MAX + 1024,
+				   .out_max = VIDEO_FRAME_MAX + 1024,
 				   .timeout_ms = ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX };
-	rv = children_run(cs, &c->child);
+	rv = child_pool_run(cs, &c->child);
 	if (rv) {
 		free(c->path);
 		c->path = NULL;
@@ -101,7 +101,7 @@ int clip_run(struct children *cs, struct clip *c)
 	return rv;
 }
 
-void clip_cancel(struct clip *c)
+void video_job_cancel(struct video_job *c)
 {
 	child_cancel(&c->child);
 	free(c->path);

@@ -8,10 +8,10 @@
 
 #include <stdbool.h>
 
-#define CLIP_FRAME_MAX (4u << 20) /* bytes; enough for a PNG of 640 by 640 pixels */
-#define CLIP_LOOK_MS 60000	  /* the child also limits itself to 20 s of CPU time */
+#define VIDEO_FRAME_MAX (4u << 20)     /* bytes; enough for a PNG of 640 by 640 pixels */
+#define VIDEO_PREVIEW_TIMEOUT_MS 60000 /* the child also limits itself to 20 s of CPU time */
 
-struct clip {
+struct video_job {
 	/* Input, borrowed until done() is called or the job is cancelled. */
 	const char *program; /* path of quipu-video, or NULL if it is next to this executable */
 	int fd;		     /* the video file, which is read from its start */
@@ -20,14 +20,14 @@ struct clip {
 	 * for a corrupt video, ERR_NOT_FOUND if the program is missing, ERR_UNAVAILABLE if the
 	 * sandbox is unavailable, ERR_TOO_LARGE or ERR_TIMEOUT. Any other error means that the
 	 * child crashed or misbehaved. */
-	void (*done)(struct clip *c, int status, const struct err *e);
+	void (*done)(struct video_job *c, int status, const struct err *e);
 	void *arg;
 	/* The preview, valid only during done(). */
 	uint32_t width, height; /* display size, after rotation and aspect correction */
 	uint32_t duration_ms;	/* 0 if unknown */
 	const uint8_t *frame;	/* PNG */
 	size_t frame_len;	/* 0 if no frame could be decoded; see `reason` */
-	char why[200];
+	char reason[200];
 	/* Private to video.c. */
 	struct child child;
 	const char *argv[3];
@@ -35,17 +35,17 @@ struct clip {
 };
 
 /* Returns true if quipu-video is installed. It is built only if FFmpeg is available. */
-bool clip_there(void);
+bool video_available(void);
 
 /* Queues the job. Returns 0 and calls done() later, never from within this call. Returns
  * ERR_FULL, without a callback, if the queue is full. */
-int clip_run(struct children *cs, struct clip *c);
+int video_job_start(struct child_pool *cs, struct video_job *c);
 
 /* Cancels a job. done() is not called. */
-void clip_cancel(struct clip *c);
+void video_job_cancel(struct video_job *c);
 
 /* Parses the child's output: one line of JSON followed by the frame. c->frame points into
  * `output`. Returns false if the output is malformed. */
-bool clip_read(struct clip *c, const uint8_t *output, size_t n);
+bool video_parse_output(struct video_job *c, const uint8_t *output, size_t n);
 
 #endif

@@ -47,7 +47,7 @@ static const uint8_t *find_comment_packet(const uint8_t *headers, size_t n, size
 /* The packet holds a length-prefixed vendor string, a comment count and the comments (Vorbis I,
  * section 5.2.1). Vorbis adds a final framing bit. To preserve the size, the contents become
  * one long vendor string of spaces and a count of zero. */
-bool xiph_forget(uint8_t *headers, size_t n)
+bool xiph_erase_comments(uint8_t *headers, size_t n)
 {
 	size_t len = 0, framing;
 	const uint8_t *packet = find_comment_packet(headers, n, &len);

@@ -11,6 +11,6 @@
 /* Erases the comments in place, without changing the size of any packet. `headers` uses either
  * Xiph lacing (RFC 9559) or a 16-bit length before each packet, as FFmpeg does for Ogg. Returns
  * false and changes nothing if the headers are malformed. */
-bool xiph_forget(uint8_t *headers, size_t n);
+bool xiph_erase_comments(uint8_t *headers, size_t n);
 
 #endif

@@ -18,7 +18,7 @@ enum { AUDIT_OK = 0, AUDIT_FAILED = 1, AUDIT_USAGE = 2, AUDIT_UNREACHABLE = 3 };
 #define RATE_PAUSE_S 15
 
 struct audit {
-	struct once rest;
+	struct rest_sync rest;
 	const char *state;
 	bool json;
 	/* The state file's old and new contents: {"key": signing key, SHARD: [size, root],
@@ -40,11 +40,11 @@ static int report_failure(const struct audit *a, uint32_t shard, int status, con
 
 static int get_json(const struct audit *a, const char *path, json_t **o, struct err *e)
 {
-	struct request r = { .method = "GET", .path = path };
+	struct client_request r = { .method = "GET", .path = path };
 	unsigned status;
 	int rv;
 
-	while ((rv = once_call(&a->rest, &r, &status, o, e)) && status == 429)
+	while ((rv = rest_sync_call(&a->rest, &r, &status, o, e)) && status == 429)
 		sleep(RATE_PAUSE_S);
 	return rv;
 }
@@ -110,8 +110,8 @@ static int fetch_tree_head(struct audit *a, uint32_t shard, struct keylog_head *
 	if (!rv && !json_is_string(text))
 		rv = err_set(e, ERR_FORMAT, "the tree head response has no \"head\" field");
 	if (!rv)
-		rv = keylog_head_open(h, json_string_value(text), json_string_length(text), a->key,
-				      e);
+		rv = keylog_head_verify(h, json_string_value(text), json_string_length(text),
+					a->key, e);
 	if (!rv && (h->shard != shard || (a->shards && h->shards != a->shards)))
 		rv = err_set(e, ERR_SIGNATURE,
 			     "the tree head has the wrong shard number or shard count");
@@ -135,7 +135,7 @@ static int check_previous_root(const struct replay *r, const json_t *last, struc
 	if (decode_exact(json_array_get(last, 1), saved, sizeof saved) &&
 	    memcmp(root, saved, sizeof saved) == 0)
 		return 0;
-	return err_set(e, ERR_DAMAGED,
+	return err_set(e, ERR_CORRUPT,
 		       "the log was rewritten: its first %" PRIu64
 		       " entries differ from the previous audit",
 		       r->size);
@@ -160,7 +160,7 @@ static int read_page(struct audit *a, const struct keylog_head *h, struct replay
 		if (rv || r->size == h->size)
 			break;
 		if (!decode_exact(v, entry, sizeof entry))
-			rv = err_set(e, ERR_DAMAGED, "entry %" PRIu64 " is malformed", r->size);
+			rv = err_set(e, ERR_CORRUPT, "entry %" PRIu64 " is malformed", r->size);
 		else
 			rv = replay_add(r, entry, e);
 		if (!rv)
@@ -168,7 +168,7 @@ static int read_page(struct audit *a, const struct keylog_head *h, struct replay
 	}
 	json_decref(o);
 	if (!rv && r->size == from)
-		rv = err_set(e, ERR_DAMAGED,
+		rv = err_set(e, ERR_CORRUPT,
 			     "the server returned only %" PRIu64 " of the %" PRIu64
 			     " entries in the tree head",
 			     from, h->size);
@@ -204,13 +204,13 @@ static int audit_shard(struct audit *a, uint32_t shard)
 	snprintf(name, sizeof name, "%u", shard);
 	last = json_object_get(a->previous, name);
 	if (!rv && (uint64_t)json_integer_value(json_array_get(last, 0)) > h.size)
-		rv = err_set(&e, ERR_DAMAGED,
+		rv = err_set(&e, ERR_CORRUPT,
 			     "the log is shorter than it was at the previous audit");
 	while (!rv && r.size < h.size)
 		rv = read_page(a, &h, &r, last, &e);
 	replay_root(&r, root);
 	if (!rv && memcmp(root, h.root, sizeof root))
-		rv = err_set(&e, ERR_DAMAGED,
+		rv = err_set(&e, ERR_CORRUPT,
 			     "the signed tree head does not match the root computed from the "
 			     "entries");
 	if (!rv)

@@ -256,7 +256,7 @@ static int issue_tokens(const struct options *o, struct user *u, size_t n, struc
 		size_t len;
 
 		buf_clear(&b);
-		token_make(k, &c, &rand_real, &b);
+		token_create(k, &c, &rand_real, &b);
 		buf_u8(&b, 0);
 		u[i].token = (char *)buf_take(&b, &len);
 	}

@@ -23,9 +23,9 @@ struct e2ee_device {
 	struct e2ee_pool *pool;
 	size_t index;
 	struct registered_device *registered;
-	struct crypt *messenger;
+	struct messenger *messenger;
 	struct client *client;
-	struct client_os *os;
+	struct client_uv *os;
 	bool request_pending, live, was_live;
 	uint64_t next_poll_us;
 };
@@ -58,14 +58,14 @@ static void on_record(struct e2ee_device *dev, const struct client_record *r)
 
 	if (r->cls == CLASS_SERVER_EVENT) {
 		if (r->group)
-			crypt_group_changed(dev->messenger, r->group, r->body, r->body_len);
+			messenger_on_group_notice(dev->messenger, r->group, r->body, r->body_len);
 		else
-			crypt_refresh(dev->messenger);
+			messenger_refresh(dev->messenger);
 		return;
 	}
 	pool->plain += r->form == CLIENT_PLAIN;
 	pool->lost += r->form == CLIENT_UNREADABLE;
-	if (r->form != CLIENT_SEALED)
+	if (r->form != CLIENT_ENCRYPTED)
 		return;
 	c = xmalloc(sizeof *c);
 	if (content_decode(c, r->body, r->body_len, NULL) == 0 && c->kind == CONTENT_TEXT) {
@@ -97,7 +97,7 @@ static void on_state(struct e2ee_device *dev, const struct client_event *ev)
 	dev->live = live;
 	dev->was_live |= live;
 	if (live)
-		crypt_caught_up(dev->messenger);
+		messenger_caught_up(dev->messenger);
 	else if (ev->reason && *ev->reason)
 		snprintf(pool->last_error, sizeof pool->last_error, "%s", ev->reason);
 }
@@ -119,20 +119,20 @@ static void on_event(void *arg, const struct client_event *ev)
 									 "?");
 }
 
-static void on_messenger_event(void *arg, const struct crypt_event *ev)
+static void on_messenger_event(void *arg, const struct messenger_event *ev)
 {
 	struct e2ee_device *dev = arg;
 	const struct e2ee_pool_config *cfg = &dev->pool->cfg;
 
-	if (ev->type == CRYPT_EV_GROUP || ev->type == CRYPT_EV_GROUP_REFUSED)
-		cfg->group(cfg->arg, dev->index, ev->account, ev->why);
-	if (ev->why)
-		snprintf(dev->pool->last_error, sizeof dev->pool->last_error, "%s", ev->why);
+	if (ev->type == MESSENGER_EV_GROUP_DONE || ev->type == MESSENGER_EV_GROUP_REJECTED)
+		cfg->group(cfg->arg, dev->index, ev->account, ev->reason);
+	if (ev->reason)
+		snprintf(dev->pool->last_error, sizeof dev->pool->last_error, "%s", ev->reason);
 }
 
 /* ---- Key directory requests -------------------------------------------------------------- */
 
-static void on_response(void *arg, const struct answer *a, const char *error)
+static void on_response(void *arg, const struct client_response *a, const char *error)
 {
 	struct rest_slot *slot = arg;
 	struct e2ee_device *dev = slot->device;
@@ -148,10 +148,11 @@ static void on_response(void *arg, const struct answer *a, const char *error)
 		snprintf(pool->last_error, sizeof pool->last_error,
 			 "key directory request failed: HTTP status %u", a->status);
 	if (a)
-		crypt_answer(dev->messenger, a->status, answer_body(a), a->length, a->retry_s);
+		messenger_on_response(dev->messenger, a->status, client_response_body(a), a->length,
+				      a->retry_s);
 	else
-		crypt_answer(dev->messenger, 0, "", 0, 0);
-	client_os_kick(dev->os);
+		messenger_on_response(dev->messenger, 0, "", 0, 0);
+	client_uv_poll(dev->os);
 }
 
 static struct rest_slot *find_free_slot(struct e2ee_pool *pool)
@@ -173,15 +174,15 @@ static void on_poll_timer(uv_timer_t *t)
 
 	for (k = 0; k < pool->cfg.n; k++) {
 		struct e2ee_device *dev = &pool->devices[(first + k) % pool->cfg.n];
-		struct request r;
+		struct client_request r;
 
 		if (!dev->os || now < dev->next_poll_us)
 			continue;
-		if (crypt_turn(dev->messenger))
-			client_os_kick(dev->os);
+		if (messenger_poll(dev->messenger))
+			client_uv_poll(dev->os);
 		if (!slot || dev->request_pending)
 			continue;
-		if (!crypt_wants(dev->messenger, &r)) {
+		if (!messenger_next_request(dev->messenger, &r)) {
 			dev->next_poll_us = now + IDLE_POLL_MS * 1000;
 			continue;
 		}
@@ -201,7 +202,7 @@ int e2ee_pool_add(struct e2ee_pool *pool, size_t i, struct registered_device *re
 		  struct err *e)
 {
 	struct e2ee_device *dev = &pool->devices[i];
-	struct crypt_config x = {
+	struct messenger_config x = {
 		.account = registered->account,
 		.device = registered->device,
 		.vault = pool->cfg.vault,
@@ -230,15 +231,15 @@ int e2ee_pool_add(struct e2ee_pool *pool, size_t i, struct registered_device *re
 	dev->pool = pool;
 	dev->index = i;
 	dev->registered = registered;
-	rv = crypt_open(&dev->messenger, &x, e);
+	rv = messenger_open(&dev->messenger, &x, e);
 	if (rv)
 		return rv;
-	c.cipher = crypt_cipher(dev->messenger);
+	c.cipher = messenger_cipher(dev->messenger);
 	rv = client_open(&dev->client, &c, e);
 	if (rv)
 		return rv;
-	crypt_attach(dev->messenger, dev->client);
-	rv = client_os_open(&dev->os, &pool->loop, dev->client, NULL, e);
+	messenger_attach(dev->messenger, dev->client);
+	rv = client_uv_open(&dev->os, &pool->loop, dev->client, NULL, e);
 	pool->open += !rv;
 	return rv;
 }
@@ -246,12 +247,12 @@ int e2ee_pool_add(struct e2ee_pool *pool, size_t i, struct registered_device *re
 int e2ee_pool_create_group(struct e2ee_pool *pool, size_t i, uint64_t group,
 			   const uint64_t *accounts, unsigned n, struct err *e)
 {
-	const struct crypt_wish change = { .action = GROUPCHANGE_CREATE,
-					   .accounts = accounts,
-					   .n = n };
+	const struct messenger_group_request change = { .action = GROUPCHANGE_CREATE,
+							.accounts = accounts,
+							.n = n };
 
 	pool->devices[i].next_poll_us = 0;
-	return crypt_group_change(pool->devices[i].messenger, group, &change, e);
+	return messenger_group_change(pool->devices[i].messenger, group, &change, e);
 }
 
 int e2ee_pool_send(struct e2ee_pool *pool, size_t i, uint64_t to, const uint8_t mid[16],
@@ -265,11 +266,11 @@ int e2ee_pool_send(struct e2ee_pool *pool, size_t i, uint64_t to, const uint8_t 
 	c->kind = CONTENT_TEXT;
 	c->text = span_of(text, len);
 	memcpy(c->mid, mid, sizeof c->mid);
-	rv = crypt_send(dev->messenger, to, c, 0, &seq, e);
+	rv = messenger_send(dev->messenger, to, c, 0, &seq, e);
 	free(c);
 	dev->next_poll_us = 0;
 	if (!rv)
-		client_os_kick(dev->os);
+		client_uv_poll(dev->os);
 	return rv;
 }
 
@@ -279,18 +280,18 @@ void e2ee_pool_get_stats(const struct e2ee_pool *pool, struct e2ee_pool_stats *c
 
 	memset(c, 0, sizeof *c);
 	for (i = 0; i < pool->cfg.n; i++) {
-		const struct crypt_counts *x;
+		const struct messenger_counts *x;
 
 		if (!pool->devices[i].os)
 			continue;
-		x = crypt_counts(pool->devices[i].messenger);
-		c->ready += crypt_ready(pool->devices[i].messenger);
-		c->waiting += crypt_waiting(pool->devices[i].messenger);
-		c->decrypted += x->opened;
+		x = messenger_counts(pool->devices[i].messenger);
+		c->ready += messenger_ready(pool->devices[i].messenger);
+		c->waiting += messenger_pending_count(pool->devices[i].messenger);
+		c->decrypted += x->decrypted;
 		c->unreadable += x->unreadable;
 		c->retries += x->retries;
 		c->resets += x->resets;
-		c->device_mismatches += x->misfits;
+		c->device_mismatches += x->invalid;
 	}
 	c->live = pool->live;
 	c->plain = pool->plain;
@@ -367,7 +368,7 @@ void e2ee_pool_close(struct e2ee_pool *pool)
 	}
 	for (i = 0; i < pool->cfg.n; i++)
 		if (pool->devices[i].os)
-			client_os_close(pool->devices[i].os, on_closed, pool);
+			client_uv_close(pool->devices[i].os, on_closed, pool);
 	while (pool->open)
 		uv_run(&pool->loop, UV_RUN_ONCE);
 	uv_run(&pool->loop, UV_RUN_DEFAULT);
@@ -378,7 +379,7 @@ void e2ee_pool_close(struct e2ee_pool *pool)
 		if (!dev->pool)
 			continue;
 		client_free(dev->client);
-		crypt_free(dev->messenger);
+		messenger_free(dev->messenger);
 	}
 	for (i = 0; i < pool->n_gateways; i++)
 		free(pool->gateways[i]);

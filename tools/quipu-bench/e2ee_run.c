@@ -9,10 +9,10 @@
 #define NOW_MS 1800000000000ull
 
 struct device {
-	struct identity self;
+	struct device_identity self;
 	struct keyring keyring;
-	struct peer peer; /* this device's public identity */
-	struct buf row;	  /* encoded sessions with the other device */
+	struct remote_device peer; /* this device's public identity */
+	struct buf row;		   /* encoded sessions with the other device */
 };
 
 static uint64_t cpu_ns(void)
@@ -25,16 +25,16 @@ static uint64_t cpu_ns(void)
 
 static void device_init(struct device *d, uint32_t number, unsigned suites)
 {
-	static const struct keyring_left none;
+	static const struct keyring_counts none;
 
 	memset(d, 0, sizeof *d);
-	identity_make(&d->self, suites, &rand_real);
+	identity_generate(&d->self, suites, &rand_real);
 	d->peer.account = d->self.account = number;
 	d->peer.device = d->self.device = number;
 	d->peer.suites = suites;
 	memcpy(d->peer.ik, d->self.ik.public, PRIM_KEY);
 	keyring_init(&d->keyring);
-	keyring_tend(&d->keyring, suites, &none, NOW_MS, &rand_real);
+	keyring_maintain(&d->keyring, suites, &none, NOW_MS, &rand_real);
 }
 
 static void device_release(struct device *d)
@@ -46,16 +46,18 @@ static void device_release(struct device *d)
 
 static struct prekey_bundle make_bundle(const struct device *d, enum suite suite)
 {
-	struct prekey_bundle b = { .device = d->self.device, .list = 1, .has_one = true };
+	struct prekey_bundle b = { .device = d->self.device,
+				   .list_epoch = 1,
+				   .has_one_time = true };
 	struct prekeys all;
 	unsigned i;
 
-	keyring_publish(&d->keyring, &d->self, &all);
+	keyring_prepare_upload(&d->keyring, &d->self, &all);
 	memcpy(b.identity, d->self.ik.public, PRIM_KEY);
 	for (i = 0; i < all.n_signed; i++)
-		if (all.sign[i].suite == suite)
-			b.sign = all.sign[i];
-	b.one = all.one[0];
+		if (all.signed_keys[i].suite == suite)
+			b.signed_key = all.signed_keys[i];
+	b.one_time = all.one_time[0];
 	b.has_kem = suite == SUITE_HYBRID;
 	if (b.has_kem)
 		b.kem = all.kem[0];
@@ -65,30 +67,31 @@ static struct prekey_bundle make_bundle(const struct device *d, enum suite suite
 static void exchange_message(struct device *from, struct device *to, const void *text, size_t len,
 			     struct e2ee_cost *c)
 {
-	struct sessions s, r;
-	struct letter_to recipient = { &to->peer, &s, 0, BUF_INIT };
-	struct letter_opened opened;
+	struct session_set s, r;
+	struct envelope_recipient recipient = { &to->peer, &s, 0, BUF_INIT };
+	struct envelope_plaintext opened;
 	struct buf body = BUF_INIT;
 	unsigned failed;
 	struct err e;
 	uint64_t t0 = cpu_ns(), t1;
 
-	AZ(sessions_decode(&s, from->row.data, from->row.len, &e));
-	AZ(letter_seal(&from->self, &recipient, 1, text, len, NOW_MS, &rand_real, &body, &failed,
-		       &e));
+	AZ(session_set_decode(&s, from->row.data, from->row.len, &e));
+	AZ(envelope_encrypt(&from->self, &recipient, 1, text, len, NOW_MS, &rand_real, &body,
+			    &failed, &e));
 	buf_clear(&from->row);
-	sessions_encode(&s, &from->row);
-	sessions_release(&s);
+	session_set_encode(&s, &from->row);
+	session_set_release(&s);
 	t1 = cpu_ns();
 	c->encrypt_ns += t1 - t0;
-	sessions_init(&r);
+	session_set_init(&r);
 	if (to->row.len)
-		AZ(sessions_decode(&r, to->row.data, to->row.len, &e));
-	AZ(letter_open(&to->self, &to->keyring, &from->peer, &r, recipient.kind, recipient.key.data,
-		       recipient.key.len, body.data, body.len, NOW_MS, &opened, &e));
+		AZ(session_set_decode(&r, to->row.data, to->row.len, &e));
+	AZ(envelope_decrypt(&to->self, &to->keyring, &from->peer, &r, recipient.kind,
+			    recipient.key.data, recipient.key.len, body.data, body.len, NOW_MS,
+			    &opened, &e));
 	buf_clear(&to->row);
-	sessions_encode(&r, &to->row);
-	sessions_release(&r);
+	session_set_encode(&r, &to->row);
+	session_set_release(&r);
 	c->decrypt_ns += cpu_ns() - t1;
 	c->n++;
 	AN(opened.content.len == len);
@@ -100,14 +103,14 @@ static void exchange_message(struct device *from, struct device *to, const void 
 static void start_session(struct device *initiator, const struct device *responder,
 			  const struct prekey_bundle *b)
 {
-	struct sessions s;
+	struct session_set s;
 	struct err e;
 
-	sessions_init(&s);
-	AZ(sessions_begin(&s, &initiator->self, &responder->peer, b, NOW_MS, &rand_real, &e));
+	session_set_init(&s);
+	AZ(session_set_initiate(&s, &initiator->self, &responder->peer, b, NOW_MS, &rand_real, &e));
 	buf_clear(&initiator->row);
-	sessions_encode(&s, &initiator->row);
-	sessions_release(&s);
+	session_set_encode(&s, &initiator->row);
+	session_set_release(&s);
 }
 
 void e2ee_measure(struct e2ee_results *results, int suite, const void *text, size_t len,

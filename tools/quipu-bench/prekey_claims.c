@@ -16,7 +16,8 @@
 struct claim_run {
 	const struct registered_device *devices;
 	size_t n;
-	struct identity self[WORKER_POOL_SIZE]; /* an arbitrary initiator identity per worker */
+	struct device_identity
+		self[WORKER_POOL_SIZE]; /* an arbitrary initiator identity per worker */
 	atomic_uint_fast64_t session_ns, without_one_time_key;
 };
 
@@ -40,10 +41,10 @@ static void on_bundle(void *arg, const void *p, size_t n)
 	struct claim *claim = arg;
 	struct claim_run *run = claim->worker->arg;
 	struct prekey_bundle b;
-	struct sessions s;
-	struct peer peer = { .account = claim->owner->account,
-			     .device = claim->owner->device,
-			     .suites = SUITES_ALL };
+	struct session_set s;
+	struct remote_device peer = { .account = claim->owner->account,
+				      .device = claim->owner->device,
+				      .suites = SUITES_ALL };
 	uint64_t t0 = thread_ns();
 
 	claim->rv = prekey_bundle_decode(&b, p, n, &claim->worker->err);
@@ -51,12 +52,13 @@ static void on_bundle(void *arg, const void *p, size_t n)
 		return;
 	/* A real client takes this key from the account's signed device list. */
 	memcpy(peer.ik, b.identity, sizeof peer.ik);
-	sessions_init(&s);
-	claim->rv = sessions_begin(&s, &run->self[claim->worker->index], &peer, &b,
-				   clock_wall_ms(&clock_real), &rand_real, &claim->worker->err);
-	sessions_release(&s);
+	session_set_init(&s);
+	claim->rv = session_set_initiate(&s, &run->self[claim->worker->index], &peer, &b,
+					 clock_wall_ms(&clock_real), &rand_real,
+					 &claim->worker->err);
+	session_set_release(&s);
 	atomic_fetch_add(&run->session_ns, thread_ns() - t0);
-	atomic_fetch_add(&run->without_one_time_key, !b.has_one);
+	atomic_fetch_add(&run->without_one_time_key, !b.has_one_time);
 	claim->n++;
 }
 
@@ -66,11 +68,11 @@ static int claim_one(struct rest_worker *worker, size_t i)
 	const struct registered_device *claimant = &run->devices[i % run->n];
 	const struct registered_device *owner = &run->devices[(i + 1 + i / run->n) % run->n];
 	struct claim claim = { .worker = worker, .owner = owner };
-	struct request r = { .method = "POST", .token = claimant->token };
+	struct client_request r = { .method = "POST", .token = claimant->token };
 	struct buf body = BUF_INIT;
 	char path[64];
 
-	directory_take(&body, &owner->device, 1);
+	directory_encode_claim(&body, &owner->device, 1);
 	snprintf(path, sizeof path, "/v1/keys/%016" PRIx64 "/take", owner->account);
 	r.path = path;
 	r.body = body.data;
@@ -78,8 +80,8 @@ static int claim_one(struct rest_worker *worker, size_t i)
 	worker_request(worker, &r);
 	buf_release(&body);
 	if (worker->status == 200)
-		directory_bundles((const char *)worker->body.data, worker->body.len, on_bundle,
-				  &claim);
+		directory_parse_bundles((const char *)worker->body.data, worker->body.len,
+					on_bundle, &claim);
 	if (claim.rv || claim.n == 1)
 		return claim.rv;
 	return err_set(&worker->err, ERR_INVALID,
@@ -98,7 +100,7 @@ int prekey_claims_run(const char *gateways, const struct registered_device *devi
 	run->devices = devices;
 	run->n = n;
 	for (i = 0; i < WORKER_POOL_SIZE; i++)
-		identity_make(&run->self[i], SUITES_ALL, &rand_real);
+		identity_generate(&run->self[i], SUITES_ALL, &rand_real);
 	rv = worker_pool_open(&pool, gateways, run, e);
 	if (!rv)
 		rv = worker_pool_run(pool, n * per_account, claim_one, NULL, &stats->seconds, e);

@@ -102,15 +102,15 @@ static void build_endpoint_command(struct target_job *job, struct cmd *c, struct
 				   struct buf *out)
 {
 	char token[PUSH_TARGET_TOKEN_SIZE];
-	const struct push_place p = { .kind = PUSH_APNS,
-				      .topic = TOPIC,
-				      .topic_len = sizeof TOPIC - 1,
-				      .token = token,
-				      .token_len = PUSH_TARGET_TOKEN_SIZE - 1 };
+	const struct push_endpoint p = { .kind = PUSH_APNS,
+					 .topic = TOPIC,
+					 .topic_len = sizeof TOPIC - 1,
+					 .token = token,
+					 .token_len = PUSH_TARGET_TOKEN_SIZE - 1 };
 
 	push_target_token(token, job->index);
-	push_place_put(b, &p);
-	sleeper_place_cmd(c, job->account, job->device, job->epoch, b->data, (uint32_t)b->len, out);
+	push_endpoint_encode(b, &p);
+	push_register_cmd(c, job->account, job->device, job->epoch, b->data, (uint32_t)b->len, out);
 }
 
 static void propose_step(struct target_job *job)
@@ -180,7 +180,7 @@ static void on_prepare(uv_prepare_t *p)
 	struct populator *m = p->data;
 	uint64_t due, now;
 
-	node_turn(m->node);
+	node_poll(m->node);
 	due = node_deadline_us(m->node);
 	now = clock_us(&clock_real);
 	uv_update_time(&m->loop);
@@ -192,8 +192,8 @@ static int open_node(struct populator *m, struct err *e)
 	const struct conf *c = &m->conf;
 	struct node_config nc = {
 		.id = c->node.id,
-		.members = { c->node.id },
-		.n_members = 1,
+		.bootstrap_nodes = { c->node.id },
+		.n_bootstrap_nodes = 1,
 		.addresses = { c->n_peers ? c->peer[0].addr : "" },
 		.election_ms = (unsigned)c->raft.election_ms,
 		.heartbeat_ms = (unsigned)c->raft.heartbeat_ms,

@@ -86,8 +86,8 @@ struct admin_conn {
 struct registration_run {
 	const struct registration_config *cfg;
 	struct registered_device *registered;
-	size_t *primary;      /* index of each account's primary device */
-	struct identity *ids; /* primary device keys, held between the two phases */
+	size_t *primary;	     /* index of each account's primary device */
+	struct device_identity *ids; /* primary device keys, held between the two phases */
 	struct sms_logs sms;
 	struct admin_conn admins[SERVERS]; /* one per server, shared by the workers */
 	unsigned n_admins;
@@ -121,7 +121,7 @@ static int register_account(struct rest_worker *w, size_t account)
 {
 	struct registration_run *run = w->arg;
 	struct registered_device *dev = &run->registered[run->primary[account]];
-	struct identity *id = &run->ids[account];
+	struct device_identity *id = &run->ids[account];
 	uint64_t number = 46700000000u + (run->number + account) % NUMBERS;
 	uint8_t refresh[32], hash[SHA256_LEN];
 	char text[32], path[1024], code[7];
@@ -142,7 +142,7 @@ static int register_account(struct rest_worker *w, size_t account)
 	json_decref(o);
 	if (!o)
 		goto out;
-	identity_make(id, SUITES_ALL, &rand_real);
+	identity_generate(id, SUITES_ALL, &rand_real);
 	rand_fill(&rand_real, refresh, sizeof refresh);
 	sha256(refresh, sizeof refresh, hash);
 	o = worker_request_json(w, "POST", "/v1/accounts", NULL,
@@ -164,10 +164,10 @@ out:
 
 /* ---- Devices ----------------------------------------------------------------------------- */
 
-static struct crypt_config make_config(const struct registration_run *run,
-				       struct registered_device *dev)
+static struct messenger_config make_config(const struct registration_run *run,
+					   struct registered_device *dev)
 {
-	return (struct crypt_config){
+	return (struct messenger_config){
 		.account = dev->account,
 		.device = dev->device,
 		.vault = run->cfg->vault,
@@ -178,19 +178,19 @@ static struct crypt_config make_config(const struct registration_run *run,
 }
 
 /* Performs the device's key directory requests until its keys are published. */
-static int publish_keys(struct rest_worker *w, struct crypt *messenger,
+static int publish_keys(struct rest_worker *w, struct messenger *messenger,
 			const struct registered_device *dev)
 {
-	struct request r;
+	struct client_request r;
 	unsigned ms = 0;
 
 	while (ms < TIMEOUT_MS) {
-		if (crypt_wants(messenger, &r)) {
+		if (messenger_next_request(messenger, &r)) {
 			r.token = dev->token;
 			worker_request(w, &r);
-			crypt_answer(messenger, w->status, (const char *)w->body.data, w->body.len,
-				     w->retry_s);
-		} else if (crypt_ready(messenger)) {
+			messenger_on_response(messenger, w->status, (const char *)w->body.data,
+					      w->body.len, w->retry_s);
+		} else if (messenger_ready(messenger)) {
 			return 0;
 		} else {
 			usleep(10000);
@@ -204,8 +204,8 @@ static int publish_keys(struct rest_worker *w, struct crypt *messenger,
 }
 
 struct new_device {
-	struct identity id;
-	struct linking_offer request;
+	struct device_identity id;
+	struct linking_request request;
 	struct linking_code code;
 	uint8_t seed[LINKING_KEM_SEED];
 	char path[64];
@@ -219,7 +219,7 @@ static int post_link_request(struct rest_worker *w, struct new_device *n)
 	json_t *o;
 	bool ok;
 
-	identity_make(&n->id, SUITES_ALL, &rand_real);
+	identity_generate(&n->id, SUITES_ALL, &rand_real);
 	linking_start(&n->request, n->seed, &rand_real);
 	memcpy(n->request.ik, n->id.ik.public, PRIM_KEY);
 	memcpy(n->request.auth, n->id.auth.public, PRIM_KEY);
@@ -236,19 +236,19 @@ static int post_link_request(struct rest_worker *w, struct new_device *n)
 	if (ok) {
 		memcpy(n->request.id, id.data, LINKING_ID);
 		snprintf(n->path, sizeof n->path, "/v1/devices/link/%s", s);
-		linking_code_of(&n->code, &n->request);
+		linking_code_from_request(&n->code, &n->request);
 	}
 	buf_release(&id);
 	json_decref(o);
 	return ok ? 0 : -1;
 }
 
-static json_t *put_signed(struct rest_worker *w, const struct crypt *messenger, const char *path,
-			  const char *token, json_t *body)
+static json_t *put_signed(struct rest_worker *w, const struct messenger *messenger,
+			  const char *path, const char *token, json_t *body)
 {
 	json_t *response;
 
-	w->signer = crypt_identity(messenger);
+	w->signer = messenger_identity(messenger);
 	response = worker_request_json(w, "PUT", path, token, body);
 	w->signer = NULL;
 	return response;
@@ -256,7 +256,7 @@ static json_t *put_signed(struct rest_worker *w, const struct crypt *messenger, 
 
 /* On the primary device: approves the link request, publishes the extended device list and
  * uploads the encrypted grant. */
-static int approve_device(struct rest_worker *w, struct crypt *messenger,
+static int approve_device(struct rest_worker *w, struct messenger *messenger,
 			  const struct registered_device *primary, const struct new_device *n,
 			  uint32_t *device)
 {
@@ -264,7 +264,7 @@ static int approve_device(struct rest_worker *w, struct crypt *messenger,
 	struct buf list = BUF_INIT, sealed = BUF_INIT;
 	char digits[LINKING_DIGITS + 1];
 	uint8_t proof[SIGN_LEN];
-	struct crypt_person me;
+	struct messenger_contact_info me;
 	json_t *o = put_signed(w, messenger, n->path, primary->token, json_object());
 	int rv;
 
@@ -272,17 +272,19 @@ static int approve_device(struct rest_worker *w, struct crypt *messenger,
 		return -1;
 	*device = (uint32_t)json_integer_value(json_object_get(o, "device"));
 	json_decref(o);
-	crypt_person(messenger, primary->account, &me);
+	messenger_get_contact(messenger, primary->account, &me);
 	devlist_prove(proof, primary->account, me.aik, n->request.auth, &n->id.ik);
-	rv = crypt_list_device(messenger, *device, n->request.ik, n->request.auth, proof, &w->err);
+	rv = messenger_add_device(messenger, *device, n->request.ik, n->request.auth, proof,
+				  &w->err);
 	if (!rv)
 		rv = publish_keys(w, messenger, primary);
-	crypt_own_list(messenger, &list);
+	messenger_encode_own_list(messenger, &list);
 	memcpy(g.aik, me.aik, sizeof g.aik);
 	g.list = span_of(list.data, list.len);
-	crypt_state_key(messenger, g.state_key);
+	messenger_state_key(messenger, g.state_key);
 	if (!rv)
-		rv = linking_seal(&n->request, &n->code, &g, &rand_real, &sealed, digits, &w->err);
+		rv = linking_encrypt_grant(&n->request, &n->code, &g, &rand_real, &sealed, digits,
+					   &w->err);
 	if (!rv) {
 		o = put_signed(w, messenger, n->path, primary->token,
 			       json_pack("{s:o}", "sealed", json_bytes(sealed.data, sealed.len)));
@@ -300,7 +302,7 @@ static int accept_grant(struct rest_worker *w, struct new_device *n, struct regi
 	struct buf sealed = BUF_INIT, plaintext = BUF_INIT;
 	char digits[LINKING_DIGITS + 1];
 	struct linking_grant g;
-	struct crypt_config cfg;
+	struct messenger_config cfg;
 	json_t *o = worker_request_json(w, "GET", n->path, NULL, NULL);
 	const char *s = json_text(o, "sealed");
 	int rv = o ? 0 : -1;
@@ -308,15 +310,15 @@ static int accept_grant(struct rest_worker *w, struct new_device *n, struct regi
 	if (!rv && !base64url_get(&sealed, s, strlen(s)))
 		rv = err_set(&w->err, ERR_FORMAT, "cannot link device: the grant is not base64url");
 	if (!rv)
-		rv = linking_open(&n->request, n->seed, sealed.data, sealed.len, &plaintext, &g,
-				  digits, &w->err);
+		rv = linking_decrypt_grant(&n->request, n->seed, sealed.data, sealed.len,
+					   &plaintext, &g, digits, &w->err);
 	if (!rv) {
-		const struct crypt_grant grant = { .list = g.list.p,
-						   .list_len = g.list.n,
-						   .state_key = g.state_key };
+		const struct messenger_grant grant = { .list = g.list.p,
+						       .list_len = g.list.n,
+						       .state_key = g.state_key };
 
 		cfg = make_config(w->arg, dev);
-		rv = crypt_adopt(&cfg, &n->id, &grant, &w->err);
+		rv = messenger_import_identity(&cfg, &n->id, &grant, &w->err);
 	}
 	json_decref(o);
 	buf_release(&sealed);
@@ -324,12 +326,12 @@ static int accept_grant(struct rest_worker *w, struct new_device *n, struct regi
 	return rv;
 }
 
-static int link_device(struct rest_worker *w, struct crypt *messenger,
+static int link_device(struct rest_worker *w, struct messenger *messenger,
 		       const struct registered_device *primary, struct registered_device *dev)
 {
 	struct new_device *n = xcalloc(1, sizeof *n);
-	struct crypt_config cfg;
-	struct crypt *linked = NULL;
+	struct messenger_config cfg;
+	struct messenger *linked = NULL;
 	int rv = post_link_request(w, n);
 
 	if (!rv)
@@ -341,11 +343,11 @@ static int link_device(struct rest_worker *w, struct crypt *messenger,
 		rv = issue_token(w, dev);
 	if (!rv) {
 		cfg = make_config(w->arg, dev);
-		rv = crypt_open(&linked, &cfg, &w->err);
+		rv = messenger_open(&linked, &cfg, &w->err);
 	}
 	if (!rv)
 		rv = publish_keys(w, linked, dev);
-	crypt_free(linked);
+	messenger_free(linked);
 	identity_release(&n->id);
 	prim_wipe(n, sizeof *n);
 	free(n);
@@ -356,14 +358,14 @@ static int set_up_devices(struct rest_worker *w, size_t account)
 {
 	struct registration_run *run = w->arg;
 	struct registered_device *primary = &run->registered[run->primary[account]];
-	struct crypt_config cfg = make_config(run, primary);
-	struct crypt *messenger = NULL;
+	struct messenger_config cfg = make_config(run, primary);
+	struct messenger *messenger = NULL;
 	unsigned i;
-	int rv = crypt_adopt(&cfg, &run->ids[account], NULL, &w->err);
+	int rv = messenger_import_identity(&cfg, &run->ids[account], NULL, &w->err);
 
 	identity_release(&run->ids[account]);
 	if (!rv)
-		rv = crypt_open(&messenger, &cfg, &w->err);
+		rv = messenger_open(&messenger, &cfg, &w->err);
 	if (!rv)
 		rv = publish_keys(w, messenger, primary);
 	atomic_fetch_add(&run->devices, 1);
@@ -371,7 +373,7 @@ static int set_up_devices(struct rest_worker *w, size_t account)
 		rv = link_device(w, messenger, primary, primary + i);
 		atomic_fetch_add(&run->devices, 1);
 	}
-	crypt_free(messenger);
+	messenger_free(messenger);
 	return rv;
 }
 

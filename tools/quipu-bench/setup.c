@@ -57,9 +57,9 @@ int setup_identity(const char *gateway, const struct user *owner, struct sign_ke
 	struct buf b = BUF_INIT;
 	int rv;
 
-	sign_key_make(&aik, &rand_real);
-	sign_key_make(&auth, &rand_real);
-	sign_key_make(identity, &rand_real);
+	sign_key_generate(&aik, &rand_real);
+	sign_key_generate(&auth, &rand_real);
+	sign_key_generate(identity, &rand_real);
 	d->account = owner->account;
 	d->epoch = d->n = 1;
 	d->day = 20000;
@@ -98,19 +98,19 @@ int setup_group(const char *gateway, const struct user *owner, const struct sign
 
 	memset(state, 0, sizeof *state);
 	for (at = 0; at < n && !rv; at += c->n) {
-		groupstate_next(state, c, at == 0 ? GROUPCHANGE_CREATE : GROUPCHANGE_ADD,
-				owner->account, owner->device);
+		groupstate_init_change(state, c, at == 0 ? GROUPCHANGE_CREATE : GROUPCHANGE_ADD,
+				       owner->account, owner->device);
 		c->group = id;
 		for (i = at; i < n && c->n < GROUPCHANGE_TARGETS_MAX; i++)
 			c->targets[c->n++] = members[i].account;
 		qsort(c->targets, c->n, sizeof c->targets[0], compare_accounts);
-		groupchange_seal(c, identity, NULL);
+		groupchange_sign(c, identity, NULL);
 		buf_clear(&b);
 		groupchange_encode(&b, c);
 		snprintf(path, sizeof path, "/v1/groups/%016" PRIx64 "/changes", id);
 		rv = send_bytes(gateway, owner, "POST", at == 0 ? "/v1/groups" : path, "change", &b,
 				e);
-		if (!rv && group_rules(state, c))
+		if (!rv && groupstate_apply(state, c))
 			rv = err_set(e, ERR_INVALID, "cannot apply the group change locally");
 	}
 	buf_release(&b);

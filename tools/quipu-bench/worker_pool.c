@@ -40,7 +40,7 @@ struct worker_pool {
 
 /* ---- Requests ---------------------------------------------------------------------------- */
 
-static void on_response(void *arg, const struct answer *a, const char *error)
+static void on_response(void *arg, const struct client_response *a, const char *error)
 {
 	struct worker_thread *w = arg;
 
@@ -49,12 +49,12 @@ static void on_response(void *arg, const struct answer *a, const char *error)
 	w->worker.retry_s = a ? a->retry_s : 0;
 	buf_clear(&w->worker.body);
 	if (a)
-		buf_put(&w->worker.body, answer_body(a), a->length);
+		buf_put(&w->worker.body, client_response_body(a), a->length);
 	else
 		buf_puts(&w->worker.body, error);
 }
 
-void worker_request(struct rest_worker *worker, const struct request *r)
+void worker_request(struct rest_worker *worker, const struct client_request *r)
 {
 	struct worker_thread *w = (struct worker_thread *)worker;
 
@@ -68,12 +68,12 @@ json_t *worker_request_json(struct rest_worker *worker, const char *method, cons
 			    const char *token, json_t *body)
 {
 	char *text = body ? json_dumps(body, JSON_COMPACT) : NULL;
-	const struct request r = { .method = method,
-				   .path = path,
-				   .token = token,
-				   .signer = worker->signer,
-				   .body = text,
-				   .body_len = text ? strlen(text) : 0 };
+	const struct client_request r = { .method = method,
+					  .path = path,
+					  .token = token,
+					  .signer = worker->signer,
+					  .body = text,
+					  .body_len = text ? strlen(text) : 0 };
 	json_t *o = NULL;
 	unsigned i;
 

@@ -11,10 +11,10 @@
 #define WORKER_POOL_SIZE 64
 
 struct rest_worker {
-	void *arg;		       /* as passed to worker_pool_open() */
-	unsigned index;		       /* from 0 to WORKER_POOL_SIZE - 1 */
-	struct err err;		       /* set by a step that fails */
-	const struct identity *signer; /* signs worker_request_json(); may be NULL */
+	void *arg;			      /* as passed to worker_pool_open() */
+	unsigned index;			      /* from 0 to WORKER_POOL_SIZE - 1 */
+	struct err err;			      /* set by a step that fails */
+	const struct device_identity *signer; /* signs worker_request_json(); may be NULL */
 	/* The last response. After a transport error, `status` is 0 and `body` describes the
 	 * error. */
 	unsigned status;
@@ -37,7 +37,7 @@ int worker_pool_run(struct worker_pool *pool, size_t n,
 		    void (*on_progress)(void *arg, size_t done), double *seconds, struct err *e);
 
 /* Performs one request and stores the response in `worker`. */
-void worker_request(struct rest_worker *worker, const struct request *r);
+void worker_request(struct rest_worker *worker, const struct client_request *r);
 
 /* Sends `body`, taking ownership of it, and retries transient failures. Returns the response,
  * which the caller owns, or NULL with worker->err set. */

@@ -27,7 +27,7 @@ static void print_operation(struct walk *w, const struct store_op *op)
 
 	switch (op->kind) {
 	case STORE_PUT:
-		out_begin(d, "put", w->path, op->at);
+		out_begin(d, "put", w->path, op->offset);
 		out_uint(d, "seq", op->put.seq);
 		out_uint(d, "after", op->put.after);
 		out_id(d, "to", op->put.to);
@@ -35,14 +35,14 @@ static void print_operation(struct walk *w, const struct store_op *op)
 		out_uint(d, "composed", op->put.composed_ms);
 		out_hex(d, "mid", op->put.mid, 16);
 		out_uint(d, "class", op->put.cls);
-		out_uint(d, "void_of", op->put.void_of);
+		out_uint(d, "void_of", op->put.original_cls);
 		out_uint(d, "ttl", op->put.ttl);
 		out_uint(d, "flags", op->put.flags);
-		out_uint(d, "sealed", op->put.sealed);
+		out_uint(d, "sealed", op->put.encrypted);
 		print_body(d, op->put.body, op->put.body_len);
 		break;
 	case STORE_SETTLE:
-		out_begin(d, "settle", w->path, op->at);
+		out_begin(d, "settle", w->path, op->offset);
 		out_uint(d, "seq", op->settle.seq);
 		out_id(d, "to", op->settle.to);
 		out_hex(d, "mid", op->settle.mid, 16);
@@ -57,7 +57,7 @@ static void print_operation(struct walk *w, const struct store_op *op)
 			out_string(d, "problem", op->settle.problem);
 		break;
 	case STORE_RECORD:
-		out_begin(d, "record", w->path, op->at);
+		out_begin(d, "record", w->path, op->offset);
 		out_uint(d, "n", op->record.n);
 		out_id(d, "from", op->record.from);
 		out_uint(d, "device", op->record.device);
@@ -72,33 +72,33 @@ static void print_operation(struct walk *w, const struct store_op *op)
 		print_body(d, op->record.body, op->record.body_len);
 		break;
 	case STORE_META:
-		out_begin(d, "meta", w->path, op->at);
+		out_begin(d, "meta", w->path, op->offset);
 		out_uint(d, "cursor", op->meta.cursor);
 		out_uint(d, "lamport", op->meta.lamport);
 		out_uint(d, "seq", op->meta.seq);
 		out_uint(d, "epoch", op->meta.epoch);
-		out_uint(d, "known", op->meta.known);
+		out_uint(d, "known", op->meta.has_cursor);
 		break;
-	case STORE_PARCEL:
-		out_begin(d, "envelope", w->path, op->at);
-		out_uint(d, "seq", op->parcel.seq);
-		out_uint(d, "list", op->parcel.p.list);
-		out_uint(d, "ownlist", op->parcel.p.ownlist);
-		out_uint(d, "keys", op->parcel.p.keys_len);
-		out_uint(d, "own", op->parcel.p.own_len);
-		print_body(d, op->parcel.p.body, op->parcel.p.body_len);
+	case STORE_ENVELOPE:
+		out_begin(d, "envelope", w->path, op->offset);
+		out_uint(d, "seq", op->envelope.seq);
+		out_uint(d, "list", op->envelope.p.list_epoch);
+		out_uint(d, "ownlist", op->envelope.p.own_list_epoch);
+		out_uint(d, "keys", op->envelope.p.keys_len);
+		out_uint(d, "own", op->envelope.p.own_keys_len);
+		print_body(d, op->envelope.p.body, op->envelope.p.body_len);
 		break;
 	case STORE_ROW:
-		out_begin(d, "row", w->path, op->at);
+		out_begin(d, "row", w->path, op->offset);
 		out_uint(d, "table", op->row.table);
 		out_id(d, "id", op->row.id);
 		out_uint(d, "sub", op->row.sub);
 		print_body(d, op->row.value, op->row.len);
 		break;
-	case STORE_FORGET:
-		out_begin(d, "forget", w->path, op->at);
-		out_uint(d, "n", op->forget.n);
-		out_uint(d, "seq", op->forget.seq);
+	case STORE_ERASE:
+		out_begin(d, "forget", w->path, op->offset);
+		out_uint(d, "n", op->erase.n);
+		out_uint(d, "seq", op->erase.seq);
 		break;
 	default: /* the parser produces no other kinds */
 		return;

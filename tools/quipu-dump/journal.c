@@ -36,8 +36,8 @@ int dump_nodemeta(struct dump *d, const char *path, struct err *e)
 		if (m.version >= 2) {
 			out_uint(d, "joined", m.joined);
 			out_uint(d, "level", m.feature_level);
-			out_uint(d, "epoch", m.history_epoch);
-			out_uint(d, "bootstrap_nodes", m.founders);
+			out_uint(d, "epoch", m.cluster_epoch);
+			out_uint(d, "bootstrap_nodes", m.bootstrap_nodes);
 			out_uint(d, "shards", m.shards);
 		}
 		out_end(d);
@@ -63,21 +63,21 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 	} else if (!d->quiet) {
 		out_begin(d, "replicas", path, 0);
 		out_uint(d, "node", m->node_id);
-		out_uint(d, "generation", m->generation);
+		out_uint(d, "generation", m->seq);
 		out_end(d);
 		for (i = 0; i < SHARDS_MAX; i++) {
-			if (m->shard[i].state == REPLICA_UNTOLD && !m->shard[i].damaged)
+			if (m->shard[i].state == REPLICA_INITIAL && !m->shard[i].corrupt_generation)
 				continue;
 			out_begin(d, "replica", path, 64 + 16 * i);
 			out_uint(d, "shard", i);
 			out_string(d, "state",
-				   m->shard[i].state == REPLICA_HERE   ? "present" :
-				   m->shard[i].state == REPLICA_FORGOT ? "state-lost" :
-				   m->shard[i].state == REPLICA_ABSENT ? "absent" :
-									 "unspecified");
-			out_id(d, "replica_id", m->shard[i].life);
-			if (m->shard[i].damaged)
-				out_uint(d, "corrupt", m->shard[i].damaged);
+				   m->shard[i].state == REPLICA_PRESENT	   ? "present" :
+				   m->shard[i].state == REPLICA_STATE_LOST ? "state-lost" :
+				   m->shard[i].state == REPLICA_ABSENT	   ? "absent" :
+									     "unspecified");
+			out_id(d, "replica_id", m->shard[i].replica_id);
+			if (m->shard[i].corrupt_generation)
+				out_uint(d, "corrupt", m->shard[i].corrupt_generation);
 			out_end(d);
 		}
 	}
@@ -93,7 +93,7 @@ static void out_shards(struct dump *d, const char *name, const uint8_t *bits)
 	uint32_t i;
 
 	for (i = 0; i < SHARDS_MAX; i++)
-		if (recovered_bit(bits, i))
+		if (shard_bitmap_test(bits, i))
 			at += (size_t)snprintf(list + at, sizeof list - at, "%s%u", at ? "," : "",
 					       i);
 	if (at)
@@ -103,14 +103,14 @@ static void out_shards(struct dump *d, const char *name, const uint8_t *bits)
 int dump_recovered(struct dump *d, const char *path, struct err *e)
 {
 	static const char *const phases[] = { "none", "begun", "done", "acknowledged" };
-	struct recovered r;
+	struct recovery_marker r;
 	uint8_t *p;
 	size_t n;
 	int rv = dump_read(d, path, 65536, &p, &n, e);
 
 	if (rv)
 		return rv;
-	if (recovered_decode(&r, p, n, e)) {
+	if (recovery_marker_decode(&r, p, n, e)) {
 		out_corruption(d, path, 0, e->msg);
 	} else if (!d->quiet) {
 		out_begin(d, "recovered", path, 0);
@@ -122,8 +122,8 @@ int dump_recovered(struct dump *d, const char *path, struct err *e)
 		out_uint(d, "survivors", r.survivors);
 		out_uint(d, "marked", r.marked);
 		out_uint(d, "time", r.time_ms);
-		out_shards(d, "kept", r.takes);
-		out_shards(d, "discarded", r.yields);
+		out_shards(d, "kept", r.kept);
+		out_shards(d, "discarded", r.discarded);
 		out_end(d);
 	}
 	free(p);
@@ -132,26 +132,26 @@ int dump_recovered(struct dump *d, const char *path, struct err *e)
 
 int dump_node_table(struct dump *d, const char *path, struct err *e)
 {
-	struct members *t = xcalloc(1, sizeof *t);
+	struct node_table *t = xcalloc(1, sizeof *t);
 	uint8_t *p;
 	size_t n;
 	unsigned id;
-	int rv = dump_read(d, path, MEMBERS_FILE_MAX, &p, &n, e);
+	int rv = dump_read(d, path, NODE_TABLE_FILE_MAX, &p, &n, e);
 
 	if (rv) {
 		free(t);
 		return rv;
 	}
-	if (members_decode(t, NULL, p, n, e))
+	if (node_table_decode(t, NULL, p, n, e))
 		out_corruption(d, path, 0, e->msg);
-	for (id = 1; id < NET_NODE_MAX && !d->quiet; id++) {
-		const struct member *m = &t->m[id];
+	for (id = 1; id < NODE_ID_LIMIT && !d->quiet; id++) {
+		const struct node_row *m = &t->rows[id];
 
-		if (m->state == PLACE_NONE)
+		if (m->state == NODE_STATE_NONE)
 			continue;
 		out_begin(d, "member", path, 0);
 		out_uint(d, "node", id);
-		out_string(d, "state", place_state_name(m->state));
+		out_string(d, "state", node_state_name(m->state));
 		out_uint(d, "version", m->version);
 		out_uint(d, "since", m->since_ms);
 		out_uint(d, "successor", m->successor);
@@ -172,7 +172,7 @@ int dump_node_table(struct dump *d, const char *path, struct err *e)
 
 int dump_peer_disks(struct dump *d, const char *path, struct err *e)
 {
-	struct known k = { 0 };
+	struct peer_disks k = { 0 };
 	uint8_t *p;
 	size_t n;
 	unsigned i;
@@ -180,7 +180,7 @@ int dump_peer_disks(struct dump *d, const char *path, struct err *e)
 
 	if (rv)
 		return rv;
-	rv = known_decode(&k, p, n, e);
+	rv = peer_disks_decode(&k, p, n, e);
 	free(p);
 	if (rv) {
 		out_corruption(d, path, 0, e->msg);
@@ -192,20 +192,20 @@ int dump_peer_disks(struct dump *d, const char *path, struct err *e)
 	out_uint(d, "seq", k.seq);
 	out_uint(d, "node", k.self);
 	out_hex(d, "cluster", k.cluster_id, 16);
-	if (k.refused_by)
-		out_uint(d, "rejected_by", k.refused_by);
+	if (k.rejected_by)
+		out_uint(d, "rejected_by", k.rejected_by);
 	out_end(d);
-	for (i = 0; i < NET_NODE_MAX; i++) {
-		const struct known_peer *peer = &k.peers[i];
+	for (i = 0; i < NODE_ID_LIMIT; i++) {
+		const struct peer_disk *peer = &k.peers[i];
 
 		if (!peer->seen && !peer->serial)
 			continue;
-		out_begin(d, "peer", path, KNOWN_ROWS + i * KNOWN_ROW);
+		out_begin(d, "peer", path, PEER_DISKS_ROWS_OFFSET + i * PEER_DISKS_ROW_SIZE);
 		out_uint(d, "node", i);
 		if (peer->seen)
 			out_hex(d, "disk", peer->disk_id, 16);
 		out_uint(d, "joined", peer->joined);
-		if (peer->any)
+		if (peer->replaceable)
 			out_uint(d, "any", 1);
 		if (peer->serial)
 			out_uint(d, "serial", peer->serial);
@@ -256,7 +256,7 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 
 		out_string(d, "op", ops[c.node.op]);
 		out_uint(d, "node", c.node.id);
-		out_string(d, "state", place_state_name(c.node.state));
+		out_string(d, "state", node_state_name(c.node.state));
 		out_uint(d, "version", c.node.expect);
 		out_uint(d, "successor", c.node.successor);
 		out_hex(d, "disk", c.node.disk_id, 16);
@@ -334,13 +334,13 @@ static void on_record(struct dump *d, const struct journal_walk_event *ev)
 		out_uint(d, "len", ev->len);
 		if (ev->len)
 			out_string(d, "kind",
-				   ev->payload[0] == GROUP_COMMAND ? "command" :
-				   ev->payload[0] == GROUP_BARRIER ? "barrier" :
-				   ev->payload[0] == GROUP_CHANGE  ? "change" :
-								     "?");
+				   ev->payload[0] == RAFT_GROUP_COMMAND ? "command" :
+				   ev->payload[0] == RAFT_GROUP_BARRIER ? "barrier" :
+				   ev->payload[0] == RAFT_GROUP_CHANGE	? "change" :
+									  "?");
 	}
 	out_end(d);
-	if (ev->type == JR_ENTRY && ev->len && ev->payload[0] == GROUP_COMMAND)
+	if (ev->type == JR_ENTRY && ev->len && ev->payload[0] == RAFT_GROUP_COMMAND)
 		dump_batch(d, ev->file, ev->offset, ev->payload, ev->len);
 }
 
@@ -351,42 +351,42 @@ static void on_event(void *arg, const struct journal_walk_event *ev)
 
 	if (j->only && strcmp(j->only, ev->file))
 		return;
-	switch (ev->what) {
+	switch (ev->kind) {
 	case JW_FILE:
 		/* A preallocated file that was never used has no header, which is not
 		 * corruption. */
-		if (ev->damage && strncmp(ev->damage, "no header", 9))
-			out_corruption(d, ev->file, 0, ev->damage);
+		if (ev->corruption && strncmp(ev->corruption, "no header", 9))
+			out_corruption(d, ev->file, 0, ev->corruption);
 		if (d->quiet)
 			break;
 		out_begin(d, "journal", ev->file, 0);
-		if (ev->damage) {
-			out_string(d, "state", ev->damage);
+		if (ev->corruption) {
+			out_string(d, "state", ev->corruption);
 		} else {
-			out_uint(d, "use", ev->use);
-			out_uint(d, "batches_before", ev->group);
+			out_uint(d, "use", ev->file_seq);
+			out_uint(d, "batches_before", ev->batch);
 		}
 		out_end(d);
 		break;
-	case JW_GROUP:
+	case JW_BATCH:
 		j->batches++;
 		if (d->quiet)
 			break;
 		out_begin(d, "commit_batch", ev->file, ev->offset);
-		out_uint(d, "use", ev->use);
-		out_uint(d, "commit_batch", ev->group);
+		out_uint(d, "use", ev->file_seq);
+		out_uint(d, "commit_batch", ev->batch);
 		out_uint(d, "len", ev->len);
 		out_end(d);
 		break;
 	case JW_RECORD:
 		j->records++;
-		if (ev->damage)
-			out_corruption(d, ev->file, ev->offset, ev->damage);
+		if (ev->corruption)
+			out_corruption(d, ev->file, ev->offset, ev->corruption);
 		else if (!d->quiet)
 			on_record(d, ev);
 		break;
-	case JW_DAMAGE:
-		out_corruption(d, ev->file, ev->offset, ev->damage);
+	case JW_CORRUPTION:
+		out_corruption(d, ev->file, ev->offset, ev->corruption);
 		break;
 	}
 }

@@ -36,15 +36,15 @@ static void out_record(struct dump *d, const char *file, uint64_t at, const stru
 	out_uint(d, "after", r->after);
 	out_uint(d, "part", r->part);
 	out_hex(d, "mid", r->mid, 16);
-	if (r->flags & RECORD_HAS_ORIGIN) {
-		out_uint(d, "source_shard", r->origin_shard);
-		out_uint(d, "source_offset", r->origin_offset);
-		out_uint(d, "source_lamport", r->origin_lamport);
+	if (r->flags & RECORD_HAS_SOURCE) {
+		out_uint(d, "source_shard", r->source_shard);
+		out_uint(d, "source_offset", r->source_offset);
+		out_uint(d, "source_lamport", r->source_lamport);
 	}
 	out_uint(d, "headers_len", r->headers_len);
-	if (r->flags & RECORD_STUB) {
+	if (r->flags & RECORD_REDACTED) {
 		out_uint(d, "redacted", 1);
-		out_hex(d, "content", r->content, 32);
+		out_hex(d, "content", r->content_hash, 32);
 		out_end(d);
 		return;
 	}
@@ -81,13 +81,13 @@ static void dump_frame(struct walk *w, uint64_t at, const uint8_t *p, const stru
 		out_uint(d, "records", f->count);
 		out_uint(d, "raw", f->raw_len);
 		out_string(d, "codec", f->flags & FRAME_LZ4 ? "lz4" : "raw");
-		if (f->flags & FRAME_STUBS)
+		if (f->flags & FRAME_HAS_REDACTED)
 			out_uint(d, "redacted", 1);
 		out_hex(d, "root", f->root, 32);
 		out_hex(d, "chain", f->chain, 32);
 		out_end(d);
 	}
-	if (w->chained && !frame_follows(p, w->chain))
+	if (w->chained && !frame_verify_chain(p, w->chain))
 		out_corruption(d, w->path, at, "the hash chain is broken at this frame");
 	if (f->base != w->next)
 		out_corruption(d, w->path, at,
@@ -112,10 +112,10 @@ static void dump_frame(struct walk *w, uint64_t at, const uint8_t *p, const stru
 
 static void dump_footer(struct walk *w, uint64_t at, const uint8_t *p)
 {
-	struct segment_foot f;
+	struct segment_footer f;
 	struct err e;
 
-	if (segment_foot_decode(&f, p, &e)) {
+	if (segment_footer_decode(&f, p, &e)) {
 		out_corruption(w->d, w->path, at, e.msg);
 		return;
 	}
@@ -125,11 +125,11 @@ static void dump_footer(struct walk *w, uint64_t at, const uint8_t *p)
 		out_uint(w->d, "base", f.base);
 		out_uint(w->d, "end", f.end);
 		out_uint(w->d, "frames", f.frames);
-		out_uint(w->d, "logical", f.logical);
+		out_uint(w->d, "logical", f.raw_bytes);
 		out_uint(w->d, "stamp", f.lamport);
 		out_hex(w->d, "chain", f.chain, 32);
 		out_hex(w->d, "root", f.root, 32);
-		out_id(w->d, "index_sum", f.index_sum);
+		out_id(w->d, "index_sum", f.index_checksum);
 		out_end(w->d);
 	}
 	if (f.bytes != at || f.end != w->next)
@@ -153,7 +153,7 @@ static void dump_frames(struct walk *w, const uint8_t *p, size_t n)
 			dump_footer(w, at, p + at);
 			return;
 		}
-		if (!frame_header(&f, p + at, n - at) && f.length <= n - at) {
+		if (!frame_decode_header(&f, p + at, n - at) && f.length <= n - at) {
 			dump_frame(w, at, p + at, &f);
 			at += f.length;
 			resyncing = false;
@@ -165,7 +165,7 @@ static void dump_frames(struct walk *w, const uint8_t *p, size_t n)
 			/* A crash can leave a torn write at the end of an open segment. Invalid
 			 * bytes count as corruption only if a valid frame follows. */
 			for (k = at + 8; k + FRAME_HEADER <= n; k += 8)
-				if (!frame_header(&f, p + k, n - k))
+				if (!frame_decode_header(&f, p + k, n - k))
 					break;
 			if (k + FRAME_HEADER > n)
 				return;
@@ -181,7 +181,7 @@ static void dump_frames(struct walk *w, const uint8_t *p, size_t n)
 int dump_segment(struct dump *d, const char *path, struct err *e)
 {
 	struct walk w = { .d = d, .path = path };
-	struct segment_head h;
+	struct segment_header h;
 	uint8_t *p;
 	size_t n;
 	int rv = dump_read(d, path, SEGMENT_FILE_MAX, &p, &n, e);
@@ -193,7 +193,7 @@ int dump_segment(struct dump *d, const char *path, struct err *e)
 		free(p);
 		return 0;
 	}
-	rv = segment_head_decode(&h, p, e);
+	rv = segment_header_decode(&h, p, e);
 	if (rv) {
 		out_corruption(d, path, 0, e->msg);
 	} else {
@@ -228,7 +228,7 @@ int dump_segment(struct dump *d, const char *path, struct err *e)
 int dump_index(struct dump *d, const char *path, struct err *e)
 {
 	struct index_reader r;
-	struct kidx k = { 0 };
+	struct key_index k = { 0 };
 	const uint8_t *f;
 	uint8_t *p;
 	size_t n;
@@ -247,27 +247,27 @@ int dump_index(struct dump *d, const char *path, struct err *e)
 	out_uint(d, "shard", r.shard);
 	out_uint(d, "base", r.base);
 	out_uint(d, "end", r.end);
-	out_uint(d, "frames", r.n_places);
+	out_uint(d, "frames", r.n_locations);
 	out_uint(d, "keys", r.n_keys);
 	out_end(d);
-	for (i = 0; i < r.n_places && !d->quiet; i++) {
-		struct place pl;
+	for (i = 0; i < r.n_locations && !d->quiet; i++) {
+		struct frame_location pl;
 
-		index_place(&r, i, &pl);
+		index_read_location(&r, i, &pl);
 		out_begin(d, "position", path, i);
 		out_uint(d, "base", pl.base);
 		out_uint(d, "off", pl.off);
 		out_uint(d, "records", pl.count);
 		out_end(d);
 	}
-	while ((rv = index_key(&r, &k, &f)) == 1) {
+	while ((rv = index_next_key(&r, &k, &f)) == 1) {
 		if (d->quiet)
 			continue;
 		out_begin(d, "key", path, (uint64_t)(f - p));
 		out_id(d, "key", k.key);
 		out_uint(d, "first_n", k.first_n);
 		out_uint(d, "last_n", k.last_n);
-		if (k.prev != KIDX_NO_PREV)
+		if (k.prev != KEY_INDEX_NO_PREV)
 			out_id(d, "prev", k.prev);
 		out_uint(d, "frames", k.n);
 		out_end(d);

@@ -28,7 +28,7 @@ static const char *table_name(unsigned t)
 		return "trim";
 	case T_STORE_DEAD:
 		return "dead";
-	case T_STORE_DOOMED:
+	case T_STORE_PENDING_DELETE:
 		return "pending_delete";
 #define X(NAME, number, name, key, value) \
 	case T_##NAME:                    \
@@ -48,7 +48,7 @@ static bool dump_row(struct dump *d, const char *path, const uint8_t *k, size_t 
 	uint32_t len = (uint32_t)vlen - 8;
 
 	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 ||
-	    row_sum(k[0], k + 1, (unsigned)klen - 1, v, len) != get_u64(v + len)) {
+	    row_checksum(k[0], k + 1, (unsigned)klen - 1, v, len) != get_u64(v + len)) {
 		out_corruption(d, path, 0, "a row's checksum does not match");
 		return false;
 	}

@@ -73,7 +73,7 @@ static int look(struct input *in)
 	printf("{\"width\":%u,\"height\":%u,\"duration\":%u,\"length\":%zu,\"why\":\"%s\"}\n",
 	       p.width, p.height, p.duration_ms, p.len, p.png ? "" : p.why.msg);
 	fwrite(p.png, 1, p.len, stdout);
-	return fflush(stdout) ? HELPER_BROKEN : HELPER_DONE;
+	return fflush(stdout) ? HELPER_MALFORMED : HELPER_DONE;
 }
 
 static int run(bool clean, bool locked)

@@ -74,7 +74,7 @@ static int forget_tags(AVCodecParameters *par)
 		par->extradata_size = 34; /* STREAMINFO (RFC 9639, 8.2) comes first */
 	if (par->codec_id != AV_CODEC_ID_VORBIS && par->codec_id != AV_CODEC_ID_THEORA)
 		return 0;
-	return par->extradata && xiph_forget(par->extradata, (size_t)par->extradata_size) ?
+	return par->extradata && xiph_erase_comments(par->extradata, (size_t)par->extradata_size) ?
 		       0 :
 		       AVERROR_INVALIDDATA;
 }

@@ -126,7 +126,7 @@ static int report_stop_reason(struct app *a, const char *reason)
 static void notify_if_caught_up(struct app *a)
 {
 	if (a->caught_up && !a->stopping && client_state(a->client) == CLIENT_LIVE &&
-	    crypt_waiting(a->messenger) == 0)
+	    messenger_pending_count(a->messenger) == 0)
 		a->caught_up(a);
 }
 
@@ -154,7 +154,7 @@ static void on_event(void *arg, const struct client_event *ev)
 	/* Report each outage only once. */
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_IDLE && !a->stopping &&
 	    !a->offline_reported && !a->opt->quiet) {
-		const char *error = client_os_error(a->os);
+		const char *error = client_uv_error(a->os);
 
 		a->offline_reported = true;
 		show_notice(a, "not connected (%s); trying again",
@@ -165,18 +165,19 @@ static void on_event(void *arg, const struct client_event *ev)
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE) {
 		a->offline_reported = a->token_rejected = false;
 		a->was_live = true;
-		crypt_caught_up(a->messenger);
+		messenger_caught_up(a->messenger);
 	}
 	/* A server event means that a group or our device list has changed, or that our prekeys
 	 * are running low. */
 	if (ev->type == CLIENT_EV_RECORD && ev->record->cls == CLASS_EVENT) {
 		if (ev->record->group)
-			crypt_group_changed(a->messenger, ev->record->group, ev->record->body,
-					    ev->record->body_len);
+			messenger_on_group_notice(a->messenger, ev->record->group, ev->record->body,
+						  ev->record->body_len);
 		else
-			crypt_refresh(a->messenger);
+			messenger_refresh(a->messenger);
 	}
-	if (ev->type == CLIENT_EV_RECORD && ev->record->group && ev->record->form == CLIENT_SEALED)
+	if (ev->type == CLIENT_EV_RECORD && ev->record->group &&
+	    ev->record->form == CLIENT_ENCRYPTED)
 		groups_learn_name(a, ev->record);
 	if (ev->type == CLIENT_EV_RECORD && ev->record->cls == 6)
 		history_transfer_learn_names(a, ev->record);
@@ -190,50 +191,50 @@ static void on_event(void *arg, const struct client_event *ev)
 
 static void report_pending_approval(struct app *a, const struct groupchange *c)
 {
-	const struct groupstate *s = crypt_group(a->messenger, c->group);
+	const struct groupstate *s = messenger_group_state(a->messenger, c->group);
 
 	if (a->opt->quiet || !s || !groupstate_unapproved(s, c->actor))
 		return;
 	show_notice(a,
 		    "%s: %s re-registered, and reading new messages requires an admin's approval; "
 		    "`quipu group members` shows whether it is still pending",
-		    profile_who(&a->profile, c->group),
+		    profile_display_name(&a->profile, c->group),
 		    c->actor == a->profile.account ? "you" : "a member");
 }
 
-static void on_messenger_event(void *arg, const struct crypt_event *ev)
+static void on_messenger_event(void *arg, const struct messenger_event *ev)
 {
 	static const struct {
 		const char *name, *text;
 	} messages[] = {
-		[CRYPT_EV_DEVICES] = { "devices-changed", "linked devices have changed" },
-		[CRYPT_EV_IDENTITY] = { "identity-changed",
-					"safety number has changed. The account was "
-					"re-registered, or someone is intercepting your "
-					"messages. Verify it with `quipu safety`" },
-		[CRYPT_EV_ALARM] = { "alarm", "security alert: the server returned keys "
-					      "that failed verification" },
-		[CRYPT_EV_UNLISTED] = { "not-linked",
-					"this device is not linked to its account, so it cannot "
-					"send or read encrypted messages" },
-		[CRYPT_EV_UNREADABLE] = { "unreadable", "cannot decrypt a message; asked the "
-							"sender to resend it" },
+		[MESSENGER_EV_DEVICES] = { "devices-changed", "linked devices have changed" },
+		[MESSENGER_EV_IDENTITY] = { "identity-changed",
+					    "safety number has changed. The account was "
+					    "re-registered, or someone is intercepting your "
+					    "messages. Verify it with `quipu safety`" },
+		[MESSENGER_EV_ALARM] = { "alarm", "security alert: the server returned keys "
+						  "that failed verification" },
+		[MESSENGER_EV_UNLISTED] = { "not-linked",
+					    "this device is not linked to its account, so it cannot "
+					    "send or read encrypted messages" },
+		[MESSENGER_EV_UNREADABLE] = { "unreadable", "cannot decrypt a message; asked the "
+							    "sender to resend it" },
 	};
 	struct app *a = arg;
-	const char *name = profile_who(&a->profile, ev->account);
+	const char *name = profile_display_name(&a->profile, ev->account);
 
-	if (ev->type == CRYPT_EV_OPENED)
+	if (ev->type == MESSENGER_EV_CAUGHT_UP)
 		notify_if_caught_up(a);
-	if (ev->type == CRYPT_EV_READY && a->ready && !a->stopping)
+	if (ev->type == MESSENGER_EV_READY && a->ready && !a->stopping)
 		a->ready(a);
-	if (ev->type == CRYPT_EV_LOOKED_UP && a->lookup_done && !a->stopping)
+	if (ev->type == MESSENGER_EV_LOOKED_UP && a->lookup_done && !a->stopping)
 		a->lookup_done(a, ev->account);
-	if ((ev->type == CRYPT_EV_GROUP || ev->type == CRYPT_EV_GROUP_REFUSED) &&
+	if ((ev->type == MESSENGER_EV_GROUP_DONE || ev->type == MESSENGER_EV_GROUP_REJECTED) &&
 	    a->group_change_done && !a->stopping)
-		a->group_change_done(a, ev->account, ev->why);
-	if (ev->type == CRYPT_EV_CHANGE && ev->change->action == GROUPCHANGE_REREGISTERED)
+		a->group_change_done(a, ev->account, ev->reason);
+	if (ev->type == MESSENGER_EV_GROUP_CHANGE && ev->change->action == GROUPCHANGE_REREGISTERED)
 		report_pending_approval(a, ev->change);
-	if (ev->type == CRYPT_EV_CHANGE && a->group_changed && !a->stopping)
+	if (ev->type == MESSENGER_EV_GROUP_CHANGE && a->group_changed && !a->stopping)
 		a->group_changed(a, ev->change);
 	/* Routine events are not displayed. */
 	if (ev->type >= sizeof messages / sizeof messages[0] || !messages[ev->type].name)
@@ -244,14 +245,15 @@ static void on_messenger_event(void *arg, const struct crypt_event *ev)
 
 		snprintf(id, sizeof id, "%016llx", (unsigned long long)ev->account);
 		j = json_pack("{s:s,s:s,s:s,s:s}", "event", messages[ev->type].name, "account", id,
-			      "name", name, "detail", ev->why ? ev->why : "");
+			      "name", name, "detail", ev->reason ? ev->reason : "");
 		json_dumpf(j, stdout, JSON_COMPACT);
 		puts("");
 		json_decref(j);
 	}
-	if (!a->opt->quiet || ev->type == CRYPT_EV_ALARM || ev->type == CRYPT_EV_IDENTITY)
-		show_notice(a, "%s: %s%s%s%s", name, messages[ev->type].text, ev->why ? " (" : "",
-			    ev->why ? ev->why : "", ev->why ? ")" : "");
+	if (!a->opt->quiet || ev->type == MESSENGER_EV_ALARM || ev->type == MESSENGER_EV_IDENTITY)
+		show_notice(a, "%s: %s%s%s%s", name, messages[ev->type].text,
+			    ev->reason ? " (" : "", ev->reason ? ev->reason : "",
+			    ev->reason ? ")" : "");
 }
 
 struct sent_search {
@@ -266,8 +268,8 @@ static bool match_sent_message(void *arg, const struct store_op *op)
 {
 	struct sent_search *s = arg;
 
-	if (op->kind != STORE_PUT || !op->put.sealed || op->put.cls == 0 || op->put.to != s->to ||
-	    memcmp(op->put.mid, s->mid, 16) != 0)
+	if (op->kind != STORE_PUT || !op->put.encrypted || op->put.cls == 0 ||
+	    op->put.to != s->to || memcmp(op->put.mid, s->mid, 16) != 0)
 		return true;
 	buf_put(s->sealed, op->put.body, op->put.body_len);
 	*s->cls = op->put.cls;
@@ -298,7 +300,7 @@ int app_send_text(struct app *a, uint64_t to, const char *text, size_t n, const 
 	struct content *c;
 	int rv;
 
-	if (a->opt->plain && group_is(to))
+	if (a->opt->plain && is_group_id(to))
 		return err_set(e, ERR_INVALID,
 			       "cannot use --plain: group messages are always encrypted");
 	if (a->opt->plain)
@@ -309,7 +311,7 @@ int app_send_text(struct app *a, uint64_t to, const char *text, size_t n, const 
 	if (mid)
 		memcpy(c->mid, mid, sizeof c->mid);
 	c->timer_s = a->opt->ttl_s;
-	rv = crypt_send(a->messenger, to, c, a->opt->ttl_s, seq, e);
+	rv = messenger_send(a->messenger, to, c, a->opt->ttl_s, seq, e);
 	free(c);
 	return rv;
 }
@@ -361,19 +363,19 @@ static bool is_contact(void *arg, uint64_t account)
 {
 	const struct app *a = arg;
 
-	return profile_knows(&a->profile, account);
+	return profile_has_contact(&a->profile, account);
 }
 
 static int open_store(struct app *a, struct err *e)
 {
-	struct crypt_config cfg = {
+	struct messenger_config cfg = {
 		.account = a->profile.account,
 		.device = a->profile.device,
 		.clock = &clock_real,
 		.rand = &rand_real,
 		.event = on_messenger_event,
-		.sent = find_sent,
-		.knows = is_contact,
+		.find_sent = find_sent,
+		.is_contact = is_contact,
 		.arg = a,
 	};
 	char *path = app_store_path(&a->profile);
@@ -386,14 +388,14 @@ static int open_store(struct app *a, struct err *e)
 	if (!rv) {
 		cfg.vault = a->vault;
 		cfg.store = store_file_store(a->store);
-		rv = crypt_open(&a->messenger, &cfg, e);
+		rv = messenger_open(&a->messenger, &cfg, e);
 	}
 	return rv;
 }
 
 static void close_store(struct app *a)
 {
-	crypt_free(a->messenger);
+	messenger_free(a->messenger);
 	store_file_close(a->store, NULL);
 	a->messenger = NULL;
 	a->store = NULL;
@@ -423,10 +425,10 @@ int app_ensure_fresh_token(struct app *a, struct err *e)
 	return profile_load(&a->profile, o->home, e);
 }
 
-int app_save_identity(const struct profile *p, const struct identity *id,
-		      const struct crypt_grant *g, struct err *e)
+int app_save_identity(const struct profile *p, const struct device_identity *id,
+		      const struct messenger_grant *g, struct err *e)
 {
-	struct crypt_config cfg = {
+	struct messenger_config cfg = {
 		.account = p->account, .device = p->device, .clock = &clock_real, .rand = &rand_real
 	};
 	struct store_file *store = NULL;
@@ -441,7 +443,7 @@ int app_save_identity(const struct profile *p, const struct identity *id,
 	if (!rv) {
 		cfg.vault = vault;
 		cfg.store = store_file_store(store);
-		rv = crypt_adopt(&cfg, id, g, e);
+		rv = messenger_import_identity(&cfg, id, g, e);
 	}
 	store_file_close(store, NULL);
 	vault_free(vault);
@@ -461,7 +463,7 @@ static int open_client(struct app *a)
 		.clock = &clock_real,
 		.rand = &rand_real,
 		.store = store_file_store(a->store),
-		.cipher = crypt_cipher(a->messenger),
+		.cipher = messenger_cipher(a->messenger),
 		.event = on_event,
 		.arg = a,
 	};
@@ -469,7 +471,7 @@ static int open_client(struct app *a)
 
 	if (client_open(&a->client, &cfg, &e))
 		return app_fail(a->opt, "client", "%s", e.msg);
-	crypt_attach(a->messenger, a->client);
+	messenger_attach(a->messenger, a->client);
 	return APP_OK;
 }
 
@@ -490,27 +492,27 @@ void app_on_component_closed(void *app)
 
 static int open_loop(struct app *a)
 {
-	struct crypt_os_config keys = {
+	struct messenger_uv_config keys = {
 		.loop = &a->loop,
-		.crypt = a->messenger,
+		.messenger = a->messenger,
 		.gateways = a->profile.gateways,
 		.n_gateways = a->profile.n_gateways,
 		.ca = a->profile.ca,
 		.token = a->profile.token,
-		.trouble = on_key_request_error,
+		.on_error = on_key_request_error,
 		.arg = a,
 	};
 	struct err e;
 
 	AZ(uv_loop_init(&a->loop));
-	if (client_os_open(&a->os, &a->loop, a->client, a->profile.ca, &e) == 0) {
+	if (client_uv_open(&a->os, &a->loop, a->client, a->profile.ca, &e) == 0) {
 		a->open_components++;
-		keys.os = a->os;
-		if (crypt_os_open(&a->keys, &keys, &e) == 0) {
+		keys.engine = a->os;
+		if (messenger_uv_open(&a->keys, &keys, &e) == 0) {
 			a->open_components++;
 			return APP_OK;
 		}
-		client_os_close(a->os, app_on_component_closed, a);
+		client_uv_close(a->os, app_on_component_closed, a);
 		uv_run(&a->loop, UV_RUN_DEFAULT);
 	}
 	uv_loop_close(&a->loop);
@@ -573,7 +575,7 @@ static void on_signal(uv_signal_t *s, int number)
 /* Purges periodically, so that expired messages do not stay on disk during a long chat. */
 static void on_purge_timer(uv_timer_t *t)
 {
-	store_file_clean(((struct app *)t->data)->store, NULL);
+	store_file_purge_erased(((struct app *)t->data)->store, NULL);
 }
 
 static void on_renew(uv_timer_t *t)
@@ -583,9 +585,9 @@ static void on_renew(uv_timer_t *t)
 
 	if (app_renew_token(a, &e) == 0) {
 		client_set_token(a->client, a->profile.token);
-		crypt_os_token(a->keys, a->profile.token);
+		messenger_uv_set_token(a->keys, a->profile.token);
 		if (a->uploader)
-			ship_token(a->uploader, a->profile.token);
+			uploader_set_token(a->uploader, a->profile.token);
 		app_kick(a);
 	} else if (client_state(a->client) == CLIENT_STOPPED && !a->stopping) {
 		app_stop(a,
@@ -622,10 +624,10 @@ int app_run(struct app *a)
 	app_kick(a);
 	a->disconnect_timer.data = &timed_out;
 	uv_timer_start(&a->disconnect_timer, on_disconnect_timeout, APP_DISCONNECT_MS, 0);
-	while (client_linked(a->client) && !timed_out)
+	while (client_has_connection(a->client) && !timed_out)
 		uv_run(&a->loop, UV_RUN_ONCE);
 	/* The snapshot is due once a day. After a failure, the next run tries again. */
-	if (a->was_live && a->status != APP_TIMEOUT && crypt_snapshot_due(a->messenger))
+	if (a->was_live && a->status != APP_TIMEOUT && account_state_snapshot_due(a->messenger))
 		snapshot_sync(a, NULL);
 	return a->status;
 }
@@ -640,25 +642,25 @@ static void close_handle(uv_handle_t *h, void *arg)
 void app_kick(struct app *a)
 {
 	if (a->os)
-		client_os_kick(a->os);
+		client_uv_poll(a->os);
 }
 
 void app_close(struct app *a)
 {
-	struct client_os *os = a->os;
+	struct client_uv *os = a->os;
 	struct err e;
 
 	a->stopping = true;
 	a->os = NULL; /* closing it also frees it */
-	crypt_os_close(a->keys, app_on_component_closed, a);
-	client_os_close(os, app_on_component_closed, a);
+	messenger_uv_close(a->keys, app_on_component_closed, a);
+	client_uv_close(os, app_on_component_closed, a);
 	while (a->open_components)
 		uv_run(&a->loop, UV_RUN_ONCE);
 	uv_walk(&a->loop, close_handle, NULL);
 	uv_run(&a->loop, UV_RUN_DEFAULT);
 	AZ(uv_loop_close(&a->loop));
 	client_free(a->client);
-	crypt_free(a->messenger);
+	messenger_free(a->messenger);
 	if (store_file_close(a->store, &e) && a->status == APP_OK)
 		a->status = app_fail(a->opt, "store", "%s", e.msg);
 	app_release(a);

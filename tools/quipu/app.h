@@ -60,11 +60,11 @@ struct app {
 	struct profile profile;
 	struct vault *vault; /* key of the local store; NULL if there is no key file */
 	struct store_file *store;
-	struct crypt *messenger;
+	struct messenger *messenger;
 	struct client *client;
-	struct client_os *os;
-	struct crypt_os *keys;
-	struct ship *uploader; /* NULL until files_open() is called */
+	struct client_uv *os;
+	struct messenger_uv *keys;
+	struct uploader *uploader; /* NULL until files_open() is called */
 	uv_loop_t loop;
 	uv_timer_t deadline, disconnect_timer, renew_timer, purge_timer;
 	uv_signal_t sigint, sigterm;
@@ -133,8 +133,8 @@ int app_send_text(struct app *a, uint64_t to, const char *text, size_t n, const 
 
 /* Creates the home directory of `p` and saves the keys of a new device in it. `g` is the grant
  * that a linked device received, or NULL after registration. */
-int app_save_identity(const struct profile *p, const struct identity *id,
-		      const struct crypt_grant *g, struct err *e);
+int app_save_identity(const struct profile *p, const struct device_identity *id,
+		      const struct messenger_grant *g, struct err *e);
 
 /* Returns the milliseconds until the access token should be renewed, or UINT64_MAX if the
  * profile has no refresh secret. */

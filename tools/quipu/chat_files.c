@@ -37,7 +37,7 @@ static void on_upload_progress(void *arg, const char *subject, unsigned percent)
 	show_progress(arg, "", subject, percent);
 }
 
-static void on_sent(void *arg, const struct shipment *s, uint64_t seq)
+static void on_sent(void *arg, const struct pending_upload *s, uint64_t seq)
 {
 	struct chat_files *x = arg;
 
@@ -99,21 +99,21 @@ static void on_download_retry(void *arg, const char *reason)
 	if (!x->retry_reported)
 		show_notice(x, "download interrupted (", reason, "); trying again");
 	x->retry_reported = true;
-	land_token(x->download, x->files.app->profile.token);
+	downloader_set_token(x->download, x->files.app->profile.token);
 }
 
 static void on_download_done(void *arg, const char *path, const struct err *e)
 {
 	struct chat_files *x = arg;
 	struct buf b = BUF_INIT;
-	struct land *download = x->download;
+	struct downloader *download = x->download;
 
 	x->status(x->arg, "");
 	plain_printable(&b, path ? path : e->msg, strlen(path ? path : e->msg), false);
 	show_notice(x, path ? "Saved as " : "cannot download the file: ", (const char *)b.data, "");
 	buf_release(&b);
 	x->download = NULL;
-	land_close(download, app_on_component_closed, x->files.app);
+	downloader_close(download, app_on_component_closed, x->files.app);
 	schedule_idle_callback(x);
 }
 
@@ -142,7 +142,7 @@ static void get_file(struct chat_files *x, const char *selector)
 	struct app *a = x->files.app;
 	const struct profile *p = &a->profile;
 	const struct attachment *file = select_attachment(x, selector);
-	struct land_config cfg = {
+	struct downloader_config cfg = {
 		.loop = &a->loop,
 		.gateways = p->gateways,
 		.n_gateways = p->n_gateways,
@@ -151,7 +151,7 @@ static void get_file(struct chat_files *x, const char *selector)
 		.dir = ".",
 		.file = file,
 		.progress = on_download_progress,
-		.waits = on_download_retry,
+		.retrying = on_download_retry,
 		.done = on_download_done,
 		.arg = x,
 	};
@@ -169,7 +169,7 @@ static void get_file(struct chat_files *x, const char *selector)
 	view_file_name(&name, file);
 	snprintf(x->name, sizeof x->name, "%s", (const char *)name.data);
 	buf_release(&name);
-	if (land_open(&x->download, &cfg, &e))
+	if (downloader_open(&x->download, &cfg, &e))
 		show_notice(x, "cannot download the file: ", e.msg, "");
 	else
 		a->open_components++;
@@ -225,7 +225,7 @@ unsigned chat_files_pending(const struct chat_files *x)
 void chat_files_close(struct chat_files *x)
 {
 	if (x->download)
-		land_close(x->download, app_on_component_closed, x->files.app);
+		downloader_close(x->download, app_on_component_closed, x->files.app);
 	x->download = NULL;
 	files_close(&x->files);
 }

@@ -14,14 +14,14 @@ struct chat_files {
 	/* Displays progress on the status line. An empty string clears it. */
 	void (*status)(void *arg, const char *text);
 	/* Called when the uploads are complete and their message is in the outbox. */
-	void (*sent)(void *arg, const struct shipment *s, uint64_t seq);
+	void (*sent)(void *arg, const struct pending_upload *s, uint64_t seq);
 	/* Called after a download ends or an upload fails, so that the chat can exit if it is
 	 * done. */
 	void (*idle)(void *arg);
 	void *arg;
 	/* Private to chat_files.c. */
 	struct files files;
-	struct land *download;
+	struct downloader *download;
 	uv_timer_t idle_timer;
 	char name[300];
 	unsigned number;

@@ -36,24 +36,25 @@ static void report_failure(const struct files *f, const char *name, const char *
 
 /* ---- Upload events ----------------------------------------------------------------------- */
 
-static void set_label(struct files *f, const char *action, const struct shipment *s, unsigned i)
+static void set_label(struct files *f, const char *action, const struct pending_upload *s,
+		      unsigned i)
 {
 	struct buf name = BUF_INIT;
 
-	view_file_name(&name, &s->file[i < s->n ? i : 0].a);
+	view_file_name(&name, &s->file[i < s->n ? i : 0].attachment);
 	snprintf(f->label, sizeof f->label, "%s%s", action, (const char *)name.data);
 	buf_release(&name);
 }
 
-static void show_progress(struct files *f, const struct ship_event *ev)
+static void show_progress(struct files *f, const struct uploader_event *ev)
 {
 	const struct options *o = f->app->opt;
-	bool encrypting = ev->type == SHIP_SEALING;
+	bool encrypting = ev->type == UPLOADER_EV_ENCRYPTING;
 	uint64_t now = clock_us(&clock_real);
 	char previous[sizeof f->label];
 
 	memcpy(previous, f->label, sizeof previous);
-	set_label(f, encrypting ? "encrypting " : "sending ", ev->shipment,
+	set_label(f, encrypting ? "encrypting " : "sending ", ev->upload,
 		  encrypting ? 0 : ev->file);
 	if (f->progress) {
 		f->progress(f->arg, f->label,
@@ -75,41 +76,41 @@ static void show_progress(struct files *f, const struct ship_event *ev)
 	}
 }
 
-static void on_event(void *arg, const struct ship_event *ev)
+static void on_event(void *arg, const struct uploader_event *ev)
 {
 	struct files *f = arg;
 	char text[400];
 
 	switch (ev->type) {
-	case SHIP_SEALING:
-	case SHIP_UPLOAD:
+	case UPLOADER_EV_ENCRYPTING:
+	case UPLOADER_EV_PROGRESS:
 		show_progress(f, ev);
-		f->retry_reported &= ev->type == SHIP_SEALING;
+		f->retry_reported &= ev->type == UPLOADER_EV_ENCRYPTING;
 		break;
-	case SHIP_KEPT: /* a script may now delete the source files */
+	case UPLOADER_EV_STAGED: /* a script may now delete the source files */
 		if (f->app->opt->json)
 			view_print_json(stdout, json_pack("{s:s,s:I}", "event", "kept", "files",
-							  (json_int_t)ev->shipment->n));
+							  (json_int_t)ev->upload->n));
 		break;
-	case SHIP_WAITS:
-		snprintf(text, sizeof text, "upload interrupted (%s); trying again", ev->why);
+	case UPLOADER_EV_RETRYING:
+		snprintf(text, sizeof text, "upload interrupted (%s); trying again", ev->reason);
 		if (!f->retry_reported && !f->app->offline_reported)
 			show_notice(f, text);
 		f->retry_reported = true;
 		break;
-	case SHIP_SENT:
+	case UPLOADER_EV_SENT:
 		progress_end(&f->bar);
 		f->bar.shown = false;
 		f->label[0] = 0;
 		if (f->sent)
-			f->sent(f->arg, ev->shipment, ev->seq);
+			f->sent(f->arg, ev->upload, ev->seq);
 		app_kick(f->app);
 		break;
-	case SHIP_FAILED:
+	case UPLOADER_EV_FAILED:
 		progress_end(&f->bar);
 		f->bar.shown = false;
-		set_label(f, "", ev->shipment, ev->file);
-		report_failure(f, f->label, app_explain_problem(ev->why));
+		set_label(f, "", ev->upload, ev->file);
+		report_failure(f, f->label, app_explain_problem(ev->reason));
 		f->label[0] = 0;
 		break;
 	}
@@ -146,7 +147,7 @@ struct batch {
 	uint8_t mid[16];
 	struct buf text;
 	unsigned n, current;
-	struct ship_source src[CONTENT_ATTACHMENTS_MAX];
+	struct uploader_source src[CONTENT_ATTACHMENTS_MAX];
 	struct source_storage storage[CONTENT_ATTACHMENTS_MAX];
 	struct sanitizer sanitizer;
 	bool original;
@@ -219,7 +220,7 @@ static int sanitize_current(struct batch *b, struct err *e)
 	if (b->original)
 		return 0;
 	if (!f->children)
-		f->children = children_open(&f->app->loop, PICTURE_AT_ONCE);
+		f->children = child_pool_open(&f->app->loop, IMAGE_CONCURRENCY);
 	b->sanitizer = (struct sanitizer){ .children = f->children,
 					   .temp_dir = f->spool_dir,
 					   .src = &b->src[b->current],
@@ -234,8 +235,8 @@ static int sanitize_current(struct batch *b, struct err *e)
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
-static int open_source(struct ship_source *src, struct source_storage *storage, const char *path,
-		       struct err *e)
+static int open_source(struct uploader_source *src, struct source_storage *storage,
+		       const char *path, struct err *e)
 {
 	struct stat st;
 
@@ -250,8 +251,8 @@ static int open_source(struct ship_source *src, struct source_storage *storage, 
 	src->path = storage->path;
 	src->size = (uint64_t)st.st_size;
 	src->mtime_ns = (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec;
-	src->about.name = attachment_name(path, storage->name);
-	src->about.type = span_text(mime_type_for_name(storage->name));
+	src->metadata.name = attachment_name(path, storage->name);
+	src->metadata.type = span_text(mime_type_for_name(storage->name));
 	return 0;
 }
 
@@ -270,8 +271,8 @@ static int send_batch(struct batch *b, struct err *e)
 		if (rv)
 			return rv < 0 ? rv : 0;
 	}
-	rv = ship_send(b->files->app->uploader, b->to, b->has_mid ? b->mid : NULL,
-		       span_of(b->text.data, b->text.len), b->src, b->n, &id, e);
+	rv = uploader_send(b->files->app->uploader, b->to, b->has_mid ? b->mid : NULL,
+			   span_of(b->text.data, b->text.len), b->src, b->n, &id, e);
 	for (i = 0; i < b->n; i++)
 		b->src[i].fd = -1;
 	free_batch(b);
@@ -296,7 +297,7 @@ int files_send(struct files *f, uint64_t to, const uint8_t *mid, struct span tex
 	buf_put(&b->text, text.p, text.n);
 	for (; b->n < n && !rv; b->n++)
 		rv = open_source(&b->src[b->n], &b->storage[b->n], paths[b->n], &e);
-	if (rv || ship_find(f->app->uploader, to, mid, text, b->src, n))
+	if (rv || uploader_find(f->app->uploader, to, mid, text, b->src, n))
 		free_batch(b);
 	else
 		rv = send_batch(b, &e);
@@ -315,12 +316,16 @@ static unsigned count_batches(const struct files *f)
 
 unsigned files_pending(const struct files *f)
 {
-	return f->app && f->app->uploader ? ship_waiting(f->app->uploader) + count_batches(f) : 0;
+	return f->app && f->app->uploader ?
+		       uploader_pending_count(f->app->uploader) + count_batches(f) :
+		       0;
 }
 
 unsigned files_unsaved(const struct files *f)
 {
-	return f->app && f->app->uploader ? ship_unsealed(f->app->uploader) + count_batches(f) : 0;
+	return f->app && f->app->uploader ?
+		       uploader_unstaged_count(f->app->uploader) + count_batches(f) :
+		       0;
 }
 
 /* ---- Startup and shutdown ---------------------------------------------------------------- */
@@ -329,14 +334,14 @@ int files_open(struct files *f, struct app *a)
 {
 	const struct profile *p = &a->profile;
 	char *spool_dir = xasprintf("%s/sending", p->home);
-	struct ship_config cfg = {
+	struct uploader_config cfg = {
 		.loop = &a->loop,
-		.crypt = a->messenger,
+		.messenger = a->messenger,
 		.gateways = p->gateways,
 		.n_gateways = p->n_gateways,
 		.ca = p->ca,
 		.token = p->token,
-		.folder = spool_dir,
+		.staging_dir = spool_dir,
 		.event = on_event,
 		.arg = f,
 	};
@@ -344,7 +349,7 @@ int files_open(struct files *f, struct app *a)
 	int rv;
 
 	f->app = a;
-	rv = ship_open(&a->uploader, &cfg, &e);
+	rv = uploader_open(&a->uploader, &cfg, &e);
 	if (rv) {
 		free(spool_dir);
 		return app_fail(a->opt, "file", "%s", e.msg);
@@ -356,7 +361,7 @@ int files_open(struct files *f, struct app *a)
 
 void files_close(struct files *f)
 {
-	struct ship *uploader = f->app ? f->app->uploader : NULL;
+	struct uploader *uploader = f->app ? f->app->uploader : NULL;
 	struct batch *b, *next;
 
 	if (!uploader)
@@ -369,8 +374,8 @@ void files_close(struct files *f)
 		free_batch(b);
 	}
 	if (f->children)
-		children_close(f->children);
+		child_pool_close(f->children);
 	free(f->spool_dir);
 	f->app->uploader = NULL;
-	ship_close(uploader, app_on_component_closed, f->app);
+	uploader_close(uploader, app_on_component_closed, f->app);
 }

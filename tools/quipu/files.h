@@ -13,7 +13,7 @@
 struct files {
 	struct app *app;
 	/* Called when the uploads are complete and their message is in the outbox as `seq`. */
-	void (*sent)(void *arg, const struct shipment *s, uint64_t seq);
+	void (*sent)(void *arg, const struct pending_upload *s, uint64_t seq);
 	/* Called when a message cannot be sent, after the error has been displayed. */
 	void (*failed)(void *arg);
 	/* Displays progress from 0 to 100 percent. If NULL, a progress bar is drawn. */
@@ -22,7 +22,7 @@ struct files {
 	void (*notice)(void *arg, const char *text);
 	void *arg;
 	/* Private to files.c. */
-	struct children *children;
+	struct child_pool *children;
 	struct batch *batches; /* messages whose files are being sanitized */
 	char *spool_dir;       /* holds encrypted files until they are uploaded */
 	struct progress bar;

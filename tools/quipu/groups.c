@@ -33,7 +33,7 @@ static void put_name(struct buf *b, const char *title, size_t n)
 	for (i = 0; i < n; i++) {
 		const char probe[3] = { 'a', title[i], 0 };
 
-		buf_u8(b, title[i] && person_name_ok(probe) ? (uint8_t)title[i] : '-');
+		buf_u8(b, title[i] && user_name_valid(probe) ? (uint8_t)title[i] : '-');
 	}
 }
 
@@ -71,8 +71,8 @@ static bool pick_unused_name(struct buf *name, const struct profile *p, uint64_t
 		if (i > 1)
 			buf_printf(name, "-%u", i);
 		buf_u8(name, 0);
-		if (person_name_ok((const char *)name->data) &&
-		    (profile_contact(p, (const char *)name->data, &existing, NULL) ||
+		if (user_name_valid((const char *)name->data) &&
+		    (profile_resolve_contact(p, (const char *)name->data, &existing, NULL) ||
 		     existing == group))
 			return true;
 	}
@@ -83,7 +83,7 @@ void groups_set_name(struct profile *p, uint64_t group, const char *title, size_
 {
 	struct buf name = BUF_INIT;
 
-	profile_reread(p);
+	profile_reload_contacts(p);
 	if (pick_unused_name(&name, p, group, title, n, trusted)) {
 		remove_names(p, group);
 		profile_add_contact(p, (const char *)name.data, group, NULL);
@@ -98,8 +98,8 @@ int groups_claim_contact_name(struct profile *p, const char *name, uint64_t acco
 	uint64_t group;
 	int rv;
 
-	if (person_name_ok(name) && profile_contact(p, name, &group, NULL) == 0 &&
-	    group_is(group) && group != account &&
+	if (user_name_valid(name) && profile_resolve_contact(p, name, &group, NULL) == 0 &&
+	    is_group_id(group) && group != account &&
 	    pick_unused_name(&other, p, 0, name, strlen(name), false))
 		profile_add_contact(p, (const char *)other.data, group, NULL);
 	rv = profile_add_contact(p, name, account, e);
@@ -109,7 +109,7 @@ int groups_claim_contact_name(struct profile *p, const char *name, uint64_t acco
 
 void groups_learn_name(struct app *a, const struct client_record *r)
 {
-	const struct groupstate *s = crypt_group(a->messenger, r->group);
+	const struct groupstate *s = messenger_group_state(a->messenger, r->group);
 	struct msg_content content;
 
 	msg_content_decode(&content, r->cls, false, r->body, r->body_len);
@@ -118,12 +118,12 @@ void groups_learn_name(struct app *a, const struct client_record *r)
 	/* Accept a rename only if it matches the encrypted title in the signed group state,
 	 * which proves that it was authorized. Transferred history has no group state to check
 	 * against. */
-	if (content.data.n ?
-		    !s || title_is(s->title, s->title_len, &content.data, r->group, content.text) :
-		    !profile_knows(&a->profile, r->group))
+	if (content.data.n ? !s || title_matches(s->title, s->title_len, &content.data, r->group,
+						 content.text) :
+			     !profile_has_contact(&a->profile, r->group))
 		groups_set_name(&a->profile, r->group, (const char *)content.text.p, content.text.n,
 				r->from == a->profile.account ||
-					profile_knows(&a->profile, r->from));
+					profile_has_contact(&a->profile, r->from));
 }
 
 /* ---- Group state ------------------------------------------------------------------------- */
@@ -141,26 +141,26 @@ static void show_json(const struct app *a, const struct groupstate *s)
 	uint32_t i;
 
 	for (i = 0; i < s->n; i++)
-		json_array_append_new(members, json_pack("{s:o,s:s,s:s,s:b}", "account",
-							 view_id(s->members[i]), "name",
-							 profile_who(&a->profile, s->members[i]),
-							 "role", role_name(s->standing[i]),
-							 "unapproved", s->unapproved[i]));
+		json_array_append_new(
+			members,
+			json_pack("{s:o,s:s,s:s,s:b}", "account", view_id(s->members[i]), "name",
+				  profile_display_name(&a->profile, s->members[i]), "role",
+				  role_name(s->roles[i]), "unapproved", s->unapproved[i]));
 	for (i = 0; i < N_GROUP_PERMISSIONS; i++)
 		json_object_set_new(
 			rules, group_permissions[i].name,
 			json_string(s->rules & group_permissions[i].bit ? "admins" : "everyone"));
 	o = json_pack("{s:s,s:o,s:s,s:I,s:o,s:o,s:b}", "event", "group", "group", view_id(s->group),
-		      "name", profile_who(&a->profile, s->group), "gepoch", (json_int_t)s->epoch,
-		      "members", members, "rules", rules, "invitation",
-		      !prim_is_zero(s->link, sizeof s->link));
+		      "name", profile_display_name(&a->profile, s->group), "gepoch",
+		      (json_int_t)s->epoch, "members", members, "rules", rules, "invitation",
+		      !prim_is_zero(s->invite_key, sizeof s->invite_key));
 	json_object_set_new(o, "approval", json_boolean(s->rules & GROUPRULES_APPROVAL));
 	view_print_json(stdout, o);
 }
 
 int groups_show(const struct app *a, uint64_t group)
 {
-	const struct groupstate *s = crypt_group(a->messenger, group);
+	const struct groupstate *s = messenger_group_state(a->messenger, group);
 	struct table t;
 	uint32_t i;
 
@@ -173,8 +173,8 @@ int groups_show(const struct app *a, uint64_t group)
 	}
 	table_init(&t, "member role");
 	for (i = 0; i < s->n; i++) {
-		table_cell(&t, "%s", profile_who(&a->profile, s->members[i]));
-		table_cell(&t, "%s%s", role_name(s->standing[i]),
+		table_cell(&t, "%s", profile_display_name(&a->profile, s->members[i]));
+		table_cell(&t, "%s%s", role_name(s->roles[i]),
 			   s->unapproved[i] ? " (awaiting approval)" : "");
 	}
 	table_print(&t, stdout);
@@ -183,7 +183,7 @@ int groups_show(const struct app *a, uint64_t group)
 			puts(group_permissions[i].text);
 	if (s->rules & GROUPRULES_APPROVAL)
 		puts(APPROVAL_TEXT);
-	if (!prim_is_zero(s->link, sizeof s->link))
+	if (!prim_is_zero(s->invite_key, sizeof s->invite_key))
 		puts("anyone with the invitation can join");
 	return APP_OK;
 }
@@ -197,17 +197,18 @@ struct listing {
 /* Lists a group once, unless this account has left it. Its state may not be fetched yet. */
 static void list_group(struct listing *l, uint64_t group)
 {
-	const struct groupstate *s = crypt_group(l->app->messenger, group);
+	const struct groupstate *s = messenger_group_state(l->app->messenger, group);
 	const struct profile *p = &l->app->profile;
 
-	if (map_put(&l->seen, group, l) || (s && !groupstate_standing(s, p->account)))
+	if (map_put(&l->seen, group, l) || (s && !groupstate_role(s, p->account)))
 		return;
 	if (l->app->opt->json && s)
 		show_json(l->app, s);
 	else if (l->app->opt->json)
-		view_print_json(stdout, json_pack("{s:s,s:o,s:s}", "event", "group", "group",
-						  view_id(group), "name", profile_who(p, group)));
-	table_cell(&l->table, "%s", profile_who(p, group));
+		view_print_json(stdout,
+				json_pack("{s:s,s:o,s:s}", "event", "group", "group",
+					  view_id(group), "name", profile_display_name(p, group)));
+	table_cell(&l->table, "%s", profile_display_name(p, group));
 	table_cell(&l->table, s ? "%u" : "?", s ? s->n : 0);
 	table_cell(&l->table, "%016" PRIx64, group);
 }
@@ -232,7 +233,7 @@ int groups_list(const struct app *a)
 	map_init(&l.seen);
 	table_init(&l.table, "group members account");
 	json_object_foreach(json_object_get(a->profile.json, "contacts"), name, v)
-		if (account_parse(json_string_value(v), &id) && group_is(id))
+		if (account_parse(json_string_value(v), &id) && is_group_id(id))
 			list_group(&l, id);
 	/* A re-registered member has no names for its groups, only their records. */
 	rv = store_file_scan(path, list_group_of_record, &l, &e);
@@ -248,7 +249,7 @@ int groups_list(const struct app *a)
 
 static const char *display_name(const struct profile *p, uint64_t account)
 {
-	return account == p->account ? "you" : profile_who(p, account);
+	return account == p->account ? "you" : profile_display_name(p, account);
 }
 
 /* Appends the affected members as "bob, carol and dave". */
@@ -313,7 +314,7 @@ void groups_describe_change(struct buf *b, const struct profile *p, const struct
 		buf_printf(b, "%s changed the rules: ", actor);
 		put_rules(b, c->number);
 		break;
-	case GROUPCHANGE_LINK:
+	case GROUPCHANGE_INVITE:
 		buf_printf(b, "%s %s", actor,
 			   c->data_len ? "created an invitation" : "revoked the invitation");
 		break;
@@ -323,7 +324,7 @@ void groups_describe_change(struct buf *b, const struct profile *p, const struct
 	case GROUPCHANGE_DEVICE:
 		buf_printf(b, "%s linked or removed a device", actor);
 		break;
-	case GROUPCHANGE_GONE:
+	case GROUPCHANGE_ERASED:
 		buf_printf(b, "%s left (account deleted)", actor);
 		break;
 	case GROUPCHANGE_REREGISTERED:

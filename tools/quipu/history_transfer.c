@@ -11,7 +11,7 @@
 /* ---- Collecting messages from the store -------------------------------------------------- */
 
 struct item {
-	struct archived m; /* its content pointer is set by build_chunks() */
+	struct archive_message m; /* its content pointer is set by build_chunks() */
 	size_t body_offset;
 	bool sealed, acked; /* stored encrypted; acknowledged by the server */
 };
@@ -48,7 +48,7 @@ static struct item *add_item(struct collector *g, const uint8_t mid[16], uint8_t
 
 static void on_put(struct collector *g, const struct client_entry *e)
 {
-	struct item *i = add_item(g, e->mid, e->cls, e->sealed, e->body, e->body_len);
+	struct item *i = add_item(g, e->mid, e->cls, e->encrypted, e->body, e->body_len);
 
 	i->m.conversation = e->to;
 	i->m.author = g->self;
@@ -69,7 +69,7 @@ static void on_settle(struct collector *g, const struct client_settled *d)
 
 static void on_record(struct collector *g, const struct client_record *r)
 {
-	struct item *i = add_item(g, r->mid, r->cls, r->form == CLIENT_SEALED, r->body,
+	struct item *i = add_item(g, r->mid, r->cls, r->form == CLIENT_ENCRYPTED, r->body,
 				  r->body_len);
 
 	/* For a message sent by another of our devices, the recipient is inside the content. */
@@ -135,22 +135,22 @@ static bool is_user_content(const struct item *i, struct content *c)
 }
 
 /* Appends a message, or skips an oversized one. Returns false when all chunks are full. */
-static bool append_message(struct chunks *p, const struct archived *m)
+static bool append_message(struct chunks *p, const struct archive_message *m)
 {
 	struct buf encoded = BUF_INIT, *last = p->n ? &p->chunk[p->n - 1] : NULL;
 
 	if (m->content.n > ARCHIVE_CONTENT_MAX)
 		return true;
-	archive_put(m, &encoded);
-	if (!last || last->len + encoded.len > ARCHIVE_PIECE_MAX) {
-		if (p->n == ARCHIVE_PIECES_MAX) {
+	archive_encode_message(m, &encoded);
+	if (!last || last->len + encoded.len > ARCHIVE_CHUNK_MAX) {
+		if (p->n == ARCHIVE_CHUNKS_MAX) {
 			prim_wipe_buf(&encoded);
 			return false;
 		}
 		p->chunk = xrealloc(p->chunk, (p->n + 1) * sizeof *p->chunk);
 		last = &p->chunk[p->n++];
 		buf_init(last);
-		buf_reserve(last, ARCHIVE_PIECE_MAX);
+		buf_reserve(last, ARCHIVE_CHUNK_MAX);
 	}
 	buf_put(last, encoded.data, encoded.len);
 	prim_wipe_buf(&encoded);
@@ -174,8 +174,9 @@ static void build_chunks(struct app *a, struct collector *g, const struct histor
 		const struct msg *sent = history_find_outgoing(b, i->m.mid);
 
 		buf_clear(&plaintext);
-		if (!i->acked || (i->sealed && crypt_unseal(a->vault, i->m.mid, body,
-							    i->m.content.n, &plaintext)))
+		if (!i->acked ||
+		    (i->sealed && messenger_decrypt_stored(a->vault, i->m.mid, body, i->m.content.n,
+							   &plaintext)))
 			continue;
 		i->m.content = i->sealed ? span_of(plaintext.data, plaintext.len) :
 					   span_of(body, i->m.content.n);
@@ -234,7 +235,7 @@ static void on_sent(struct app *a, const struct client_event *ev)
 
 	if (ev->type != CLIENT_EV_SETTLED || !s->started)
 		return;
-	if (ev->settled->outcome == CLIENT_REFUSED && ev->settled->to == a->profile.account)
+	if (ev->settled->outcome == CLIENT_REJECTED && ev->settled->to == a->profile.account)
 		app_stop(a, app_fail(a->opt, ev->settled->problem,
 				     "cannot transfer the history: %s; retry with `quipu link "
 				     "history %u`",
@@ -249,18 +250,18 @@ static int send_chunks(struct app *a, struct chunks *p, uint32_t device, struct 
 	int rv = 0;
 
 	for (i = 0; i < p->n; i++) {
-		const struct archive_head h = { device, i, p->n };
+		const struct archive_header h = { device, i, p->n };
 		struct content c = { .kind = CONTENT_HISTORY };
 		struct buf b = BUF_INIT;
 		uint64_t seq;
 
 		buf_reserve(&b, p->chunk[i].len + 32);
-		archive_head_put(&h, &b);
+		archive_encode_header(&h, &b);
 		buf_put(&b, p->chunk[i].data, p->chunk[i].len);
 		c.data = span_of(b.data, b.len);
 		if (!rv)
-			rv = crypt_send(a->messenger, a->profile.account, &c,
-					HISTORY_TRANSFER_TTL_S, &seq, e);
+			rv = messenger_send(a->messenger, a->profile.account, &c,
+					    HISTORY_TRANSFER_TTL_S, &seq, e);
 		prim_wipe_buf(&b);
 		prim_wipe_buf(&p->chunk[i]);
 	}
@@ -324,7 +325,7 @@ struct transfer_receiver {
 	uv_timer_t idle;
 	uint32_t n_received, n_chunks;
 	uint64_t messages;
-	bool received[ARCHIVE_PIECES_MAX];
+	bool received[ARCHIVE_CHUNKS_MAX];
 };
 
 /* Gives up waiting, but only once our keys are published: nothing can arrive before that. */
@@ -332,7 +333,7 @@ static void on_idle(uv_timer_t *t)
 {
 	struct app *a = t->data;
 
-	if (crypt_ready(a->messenger))
+	if (messenger_ready(a->messenger))
 		app_stop(a, APP_OK);
 	else
 		uv_timer_start(t, on_idle, HISTORY_TRANSFER_IDLE_MS, 0);
@@ -341,9 +342,9 @@ static void on_idle(uv_timer_t *t)
 /* If `r` is a history chunk, decodes its header, points `at` to its first message and returns
  * true. */
 static bool decode_chunk(const struct client_record *r, struct content *c, struct cursor *at,
-			 struct archive_head *h)
+			 struct archive_header *h)
 {
-	return r->cls == 6 && r->form == CLIENT_SEALED &&
+	return r->cls == 6 && r->form == CLIENT_ENCRYPTED &&
 	       content_decode(c, r->body, r->body_len, NULL) == 0 && c->kind == CONTENT_HISTORY &&
 	       archive_open(at, h, c->data.p, c->data.n) == 0;
 }
@@ -351,18 +352,18 @@ static bool decode_chunk(const struct client_record *r, struct content *c, struc
 static void on_receiver_event(struct app *a, const struct client_event *ev)
 {
 	struct transfer_receiver *r = a->arg;
-	struct archive_head h;
+	struct archive_header h;
 	struct content *c;
-	struct archived m;
+	struct archive_message m;
 	struct cursor at;
 
 	if (ev->type != CLIENT_EV_RECORD)
 		return;
 	c = xmalloc(sizeof *c);
-	if (decode_chunk(ev->record, c, &at, &h) && !r->received[h.number]) {
-		r->received[h.number] = true;
+	if (decode_chunk(ev->record, c, &at, &h) && !r->received[h.index]) {
+		r->received[h.index] = true;
 		r->n_received++;
-		r->n_chunks = h.pieces;
+		r->n_chunks = h.n_chunks;
 		while (archive_next(&at, &m))
 			r->messages++;
 		uv_timer_start(&r->idle, on_idle, HISTORY_TRANSFER_IDLE_MS, 0);
@@ -404,8 +405,8 @@ int history_transfer_receive(const struct options *o)
 void history_transfer_learn_names(struct app *a, const struct client_record *r)
 {
 	struct content *c = xmalloc(sizeof *c);
-	struct archive_head h;
-	struct archived m;
+	struct archive_header h;
+	struct archive_message m;
 	struct cursor at;
 
 	if (decode_chunk(r, c, &at, &h))
@@ -414,12 +415,12 @@ void history_transfer_learn_names(struct app *a, const struct client_record *r)
 				.from = m.author,
 				.group = m.conversation,
 				.cls = m.cls,
-				.form = CLIENT_SEALED,
+				.form = CLIENT_ENCRYPTED,
 				.body = m.content.p,
 				.body_len = (uint32_t)m.content.n,
 			};
 
-			if (group_is(m.conversation) && !(m.flags & ARCHIVE_PLAIN))
+			if (is_group_id(m.conversation) && !(m.flags & ARCHIVE_PLAIN))
 				groups_learn_name(a, &record);
 		}
 	free(c);

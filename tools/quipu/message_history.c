@@ -28,7 +28,7 @@ void history_init(struct history *history, const struct vault *vault)
 	map_init(&history->read_receipts);
 	map_init(&history->groups);
 	map_init(&history->purged);
-	keyrows_init(&history->rows);
+	key_rows_init(&history->rows);
 }
 
 static void msg_free(struct msg *m)
@@ -60,7 +60,7 @@ void history_release(struct history *history)
 		msg_free(history->msg[i]);
 	free(history->msg);
 	map_release(&history->purged);
-	keyrows_release(&history->rows);
+	key_rows_release(&history->rows);
 	crdt_release(&history->account_state);
 	prim_wipe_buf(&history->transferred);
 }
@@ -244,12 +244,12 @@ static void on_put(struct history *history, const struct client_entry *e)
 	struct msg *m;
 
 	/* A second put with the same ID voids a rejected message. Keep the original text. */
-	if (history_find_outgoing(history, e->mid) || e->cls == 0 || store_passes(e))
+	if (history_find_outgoing(history, e->mid) || e->cls == 0 || store_entry_is_transient(e))
 		return;
-	if (!e->sealed)
+	if (!e->encrypted)
 		msg_content_decode(&content, e->cls, true, e->body, e->body_len);
 	else if (history->vault &&
-		 crypt_unseal(history->vault, e->mid, e->body, e->body_len, &body) == 0)
+		 messenger_decrypt_stored(history->vault, e->mid, e->body, e->body_len, &body) == 0)
 		msg_content_decode(&content, e->cls, false, body.data, body.len);
 	if (e->cls == CLASS_RECEIPT) {
 		on_receipt_put(history, &content);
@@ -311,9 +311,9 @@ static void on_receipt(struct history *history, const struct client_record *r,
 
 		/* Accept receipts only from the recipient. In a group, only members know the
 		 * message ID. */
-		if (!m || (m->peer != r->from && !group_is(m->peer)))
+		if (!m || (m->peer != r->from && !is_group_id(m->peer)))
 			continue;
-		if (group_is(m->peer))
+		if (is_group_id(m->peer))
 			add_reader(m, r->from, content->kind == CONTENT_READ);
 		m->delivered = true;
 		m->read = m->read || content->kind == CONTENT_READ;
@@ -389,9 +389,9 @@ static void on_record(struct history *history, const struct client_record *r)
 	struct client_record decrypted = *r;
 	struct buf body = BUF_INIT;
 
-	if (r->form == CLIENT_SEALED) {
+	if (r->form == CLIENT_ENCRYPTED) {
 		if (!history->vault ||
-		    crypt_unseal(history->vault, r->mid, r->body, r->body_len, &body))
+		    messenger_decrypt_stored(history->vault, r->mid, r->body, r->body_len, &body))
 			decrypted.form = CLIENT_UNREADABLE;
 		decrypted.body = body.data;
 		decrypted.body_len = (uint32_t)body.len;
@@ -407,7 +407,7 @@ static void on_row(struct history *history, const struct client_row *r)
 	struct groupstate *s = xmalloc(sizeof *s);
 	uint8_t *hash;
 
-	if (history->vault && crypt_read_group(history->vault, r, s) == 0) {
+	if (history->vault && messenger_read_group(history->vault, r, s) == 0) {
 		hash = xmalloc(SHA256_LEN);
 		memcpy(hash, s->hash, SHA256_LEN);
 		free(map_put(&history->groups, r->id, hash));
@@ -428,7 +428,7 @@ static void verify_group_changes(struct history *history)
 
 	map_init(&events);
 	for (i = 0; i < history->n; i++)
-		if (history->msg[i]->cls == CLASS_EVENT && group_is(history->msg[i]->peer) &&
+		if (history->msg[i]->cls == CLASS_EVENT && is_group_id(history->msg[i]->peer) &&
 		    groupchange_decode(c, history->msg[i]->body, history->msg[i]->len, NULL) == 0)
 			map_put(&events, get_u64(c->hash), history->msg[i]);
 	MAP_FOREACH(slot, &history->groups) {
@@ -458,11 +458,11 @@ void history_add(struct history *history, const struct store_op *op)
 		break;
 	case STORE_ROW:
 		on_row(history, &op->row);
-		if (shared_row(op->row.table) || fading_row(op->row.table))
-			keyrows_put(&history->rows, &op->row);
+		if (account_state_uses_table(op->row.table) || expiry_uses_table(op->row.table))
+			key_rows_put(&history->rows, &op->row);
 		break;
-	case STORE_FORGET:
-		map_put(&history->purged, op->forget.n ? 2 * op->forget.n : 2 * op->forget.seq + 1,
+	case STORE_ERASE:
+		map_put(&history->purged, op->erase.n ? 2 * op->erase.n : 2 * op->erase.seq + 1,
 			history);
 		break;
 	default:
@@ -488,7 +488,7 @@ bool history_find_expiry(const struct history *history, uint64_t n, uint64_t seq
 {
 	*end_ms = 1;
 	return map_get(&history->purged, n ? 2 * n : 2 * seq + 1) ||
-	       (history->vault && fading_find(&history->rows, history->vault, n, seq, end_ms));
+	       (history->vault && expiry_find(&history->rows, history->vault, n, seq, end_ms));
 }
 
 static void unindex_outgoing(struct history *history, const struct msg *m)
@@ -536,7 +536,7 @@ static void drop_expired(struct history *history)
 /* ---- History transferred from another device --------------------------------------------- */
 
 static void fill_transferred(struct msg *m, const struct msg_content *content,
-			     const struct archived *a)
+			     const struct archive_message *a)
 {
 	m->kind = content->kind;
 	m->ref_sender = content->ref_sender;
@@ -554,8 +554,8 @@ static void fill_transferred(struct msg *m, const struct msg_content *content,
 }
 
 /* Adds a transferred message, unless this device already has a readable copy. */
-static void add_transferred(struct history *history, struct map *by_mid, const struct archived *a,
-			    uint64_t self)
+static void add_transferred(struct history *history, struct map *by_mid,
+			    const struct archive_message *a, uint64_t self)
 {
 	struct msg *m = map_get(by_mid, get_u64(a->mid));
 	bool present = m && memcmp(m->mid, a->mid, 16) == 0;
@@ -582,8 +582,8 @@ static void add_transferred(struct history *history, struct map *by_mid, const s
 static void add_transferred_chunks(struct history *history, uint64_t self)
 {
 	struct cursor all = cursor_of(history->transferred.data, history->transferred.len), c;
-	struct archive_head h;
-	struct archived a;
+	struct archive_header h;
+	struct archive_message a;
 	struct map by_mid;
 	size_t i, n;
 
@@ -617,7 +617,7 @@ int history_load(struct history *history, const struct profile *p, struct err *e
 	verify_group_changes(history);
 	add_transferred_chunks(history, p->account);
 	if (!rv && history->vault)
-		rv = shared_read(&history->account_state, &history->rows, history->vault, e);
+		rv = account_state_read(&history->account_state, &history->rows, history->vault, e);
 	return rv;
 }
 

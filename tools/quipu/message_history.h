@@ -80,7 +80,7 @@ struct history {
 	struct map groups;	   /* group -> hash of its last verified change (owned) */
 	struct map purged;	   /* deleted entries: 2 * n if received, 2 * seq + 1 if sent */
 	bool has_expired;	   /* the store still contains expired messages */
-	struct keyrows rows;	   /* store rows for the account state and expiry times */
+	struct key_rows rows;	   /* store rows for the account state and expiry times */
 	struct crdt account_state; /* state shared by the user's devices, as of loading */
 	const uint8_t *only_mid;   /* if not NULL, load only the message with this ID */
 	struct buf transferred;	   /* length-prefixed chunks (history_transfer.h) */

@@ -40,7 +40,7 @@ static void send_batch(struct receipts *r)
 
 		c->kind = kind == RECEIPT_READ ? CONTENT_READ : CONTENT_DELIVERED;
 		c->messages = span_of(mids, 16u * n);
-		crypt_send(r->app->messenger, to, c, PLAIN_RECEIPT_TTL_S, &seq, NULL);
+		messenger_send(r->app->messenger, to, c, PLAIN_RECEIPT_TTL_S, &seq, NULL);
 		free(c);
 	}
 }
@@ -88,7 +88,7 @@ static bool is_trusted_join(const struct profile *p, const struct msg *m)
 	    (c->action == GROUPCHANGE_CREATE || c->action == GROUPCHANGE_ADD)) {
 		trusted = c->action == GROUPCHANGE_CREATE && c->actor == p->account;
 		for (i = 0; i < c->n && !trusted; i++)
-			trusted = c->targets[i] == p->account && profile_knows(p, c->actor);
+			trusted = c->targets[i] == p->account && profile_has_contact(p, c->actor);
 	}
 	free(c);
 	return trusted;
@@ -99,8 +99,8 @@ static bool is_trusted_group(struct receipts *r, uint64_t group)
 	for (; r->history && r->scanned < r->history->n; r->scanned++) {
 		const struct msg *m = r->history->msg[r->scanned];
 
-		if (group_is(m->peer) && ((m->outgoing && m->cls == CLASS_MESSAGE) ||
-					  is_trusted_join(&r->app->profile, m)))
+		if (is_group_id(m->peer) && ((m->outgoing && m->cls == CLASS_MESSAGE) ||
+					     is_trusted_join(&r->app->profile, m)))
 			map_put(&r->trusted_groups, m->peer, r);
 	}
 	return !r->history || map_get(&r->trusted_groups, group);
@@ -109,13 +109,13 @@ static bool is_trusted_group(struct receipts *r, uint64_t group)
 /* Returns true if the author of `m` may get a receipt. Group members need not be contacts. */
 static bool may_send_receipt(struct receipts *r, const struct msg *m)
 {
-	const struct groupstate *s = crypt_group(r->app->messenger, m->peer);
+	const struct groupstate *s = messenger_group_state(r->app->messenger, m->peer);
 
-	if (!group_is(m->peer))
-		return profile_knows(&r->app->profile, m->from);
+	if (!is_group_id(m->peer))
+		return profile_has_contact(&r->app->profile, m->from);
 	return s && s->n <= RECEIPTS_MEMBERS_MAX &&
-	       groupstate_standing(s, m->from) != GROUP_NOBODY &&
-	       groupstate_standing(s, r->app->profile.account) != GROUP_NOBODY &&
+	       groupstate_role(s, m->from) != GROUP_ROLE_NONE &&
+	       groupstate_role(s, r->app->profile.account) != GROUP_ROLE_NONE &&
 	       is_trusted_group(r, m->peer);
 }
 

@@ -83,7 +83,7 @@ static void detect_type(struct sanitizer *c)
 	static const char *const camera_types[] = { "image/jpeg", "image/heic", "image/avif",
 						    "image/tiff", "image/png",	"image/webp",
 						    "video/mp4",  "video/webm" };
-	struct attachment *a = &c->src->about;
+	struct attachment *a = &c->src->metadata;
 	char header[256];
 	const char *detected;
 	ssize_t n;
@@ -121,16 +121,16 @@ static void show_notice(struct sanitizer *c, const char *outcome, const char *ca
 	c->notice(c, text);
 }
 
-static void set_thumbnail(struct sanitizer *c, const struct picture *p)
+static void set_thumbnail(struct sanitizer *c, const struct image_job *p)
 {
 	struct source_storage *storage = c->storage;
-	struct attachment *a = &c->src->about;
+	struct attachment *a = &c->src->metadata;
 
 	snprintf(storage->blurhash, sizeof storage->blurhash, "%s", p->blurhash);
 	a->blurhash = span_text(storage->blurhash);
-	if (p->small_len && p->small_len <= sizeof storage->thumb) {
-		memcpy(storage->thumb, p->small, p->small_len);
-		a->thumb = span_of(storage->thumb, p->small_len);
+	if (p->thumbnail_len && p->thumbnail_len <= sizeof storage->thumb) {
+		memcpy(storage->thumb, p->thumbnail, p->thumbnail_len);
+		a->thumb = span_of(storage->thumb, p->thumbnail_len);
 	}
 }
 
@@ -151,7 +151,7 @@ static int replace_with_bytes(struct sanitizer *c, const uint8_t *p, size_t n, s
 	return 0;
 }
 
-static void on_image_done(struct picture *p, int status, const struct err *e)
+static void on_image_done(struct image_job *p, int status, const struct err *e)
 {
 	struct sanitizer *c = p->arg;
 	struct source_storage *storage = c->storage;
@@ -161,24 +161,24 @@ static void on_image_done(struct picture *p, int status, const struct err *e)
 	if (!status)
 		status = replace_with_bytes(c, p->bytes, p->len, &cause);
 	if (!status) {
-		snprintf(storage->type, sizeof storage->type, "%s", p->made);
-		c->src->about.type = span_text(storage->type);
-		c->src->about.width = p->width;
-		c->src->about.height = p->height;
+		snprintf(storage->type, sizeof storage->type, "%s", p->output_type);
+		c->src->metadata.type = span_text(storage->type);
+		c->src->metadata.width = p->width;
+		c->src->metadata.height = p->height;
 		set_thumbnail(c, p);
-		fix_extension(storage, &c->src->about);
+		fix_extension(storage, &c->src->metadata);
 	}
 	finish(c, status, &cause);
 }
 
 static int start_image(struct sanitizer *c, struct err *e)
 {
-	c->image = (struct picture){ .fd = c->src->fd,
-				     .edge = SENT_IMAGE_EDGE,
-				     .thumb = true,
-				     .done = on_image_done,
-				     .arg = c };
-	if (picture_run(c->children, &c->image))
+	c->image = (struct image_job){ .fd = c->src->fd,
+				       .edge = SENT_IMAGE_EDGE,
+				       .thumb = true,
+				       .done = on_image_done,
+				       .arg = c };
+	if (image_job_start(c->children, &c->image))
 		return err_set(e, ERR_FULL, "too many files are being processed");
 	c->stage = SANITIZER_IMAGE;
 	return SANITIZER_PENDING;
@@ -194,7 +194,7 @@ static void finish_without_thumbnail(struct sanitizer *c, const char *cause)
 	finish(c, 0, &none);
 }
 
-static void on_thumbnail_done(struct picture *p, int status, const struct err *e)
+static void on_thumbnail_done(struct image_job *p, int status, const struct err *e)
 {
 	struct sanitizer *c = p->arg;
 
@@ -208,10 +208,10 @@ static void on_thumbnail_done(struct picture *p, int status, const struct err *e
 	finish(c, 0, e);
 }
 
-static void on_video_probed(struct clip *video, int status, const struct err *e)
+static void on_video_probed(struct video_job *video, int status, const struct err *e)
 {
 	struct sanitizer *c = video->arg;
-	struct attachment *a = &c->src->about;
+	struct attachment *a = &c->src->metadata;
 
 	c->stage = SANITIZER_IDLE;
 	if (status) {
@@ -221,20 +221,20 @@ static void on_video_probed(struct clip *video, int status, const struct err *e)
 	a->width = video->width;
 	a->height = video->height;
 	a->duration_ms = video->duration_ms;
-	if (!video->frame_len || !picture_there()) {
+	if (!video->frame_len || !image_helper_installed()) {
 		finish_without_thumbnail(c, video->frame_len ? "quipu-image is not installed" :
-							       video->why);
+							       video->reason);
 		return;
 	}
 	buf_put(&c->frame, video->frame, video->frame_len);
-	c->image = (struct picture){ .fd = -1,
-				     .in = c->frame.data,
-				     .in_len = c->frame.len,
-				     .thumb = true,
-				     .done = on_thumbnail_done,
-				     .arg = c };
+	c->image = (struct image_job){ .fd = -1,
+				       .in = c->frame.data,
+				       .in_len = c->frame.len,
+				       .thumb = true,
+				       .done = on_thumbnail_done,
+				       .arg = c };
 	c->stage = SANITIZER_IMAGE;
-	if (picture_run(c->children, &c->image)) {
+	if (image_job_start(c->children, &c->image)) {
 		c->stage = SANITIZER_IDLE;
 		buf_release(&c->frame);
 		finish_without_thumbnail(c, "too many files are being processed");
@@ -242,14 +242,15 @@ static void on_video_probed(struct clip *video, int status, const struct err *e)
 }
 
 static int run_video_helper(struct sanitizer *c, int copy_fd,
-			    void (*done)(struct clip *c, int status, const struct err *e))
+			    void (*done)(struct video_job *c, int status, const struct err *e))
 {
-	c->video = (struct clip){ .fd = c->src->fd, .clean_fd = copy_fd, .done = done, .arg = c };
-	c->stage = clip_run(c->children, &c->video) ? SANITIZER_IDLE : SANITIZER_VIDEO;
+	c->video =
+		(struct video_job){ .fd = c->src->fd, .clean_fd = copy_fd, .done = done, .arg = c };
+	c->stage = video_job_start(c->children, &c->video) ? SANITIZER_IDLE : SANITIZER_VIDEO;
 	return c->stage ? 0 : ERR_FULL;
 }
 
-static void on_video_copied(struct clip *video, int status, const struct err *e)
+static void on_video_copied(struct video_job *video, int status, const struct err *e)
 {
 	struct sanitizer *c = video->arg;
 
@@ -260,10 +261,11 @@ static void on_video_copied(struct clip *video, int status, const struct err *e)
 		return;
 	}
 	replace_fd(c, c->copy_fd);
-	if (has_prefix(c->src->about.type, "video/ogg")) { /* the helper converts Ogg to Matroska */
+	if (has_prefix(c->src->metadata.type,
+		       "video/ogg")) { /* the helper converts Ogg to Matroska */
 		snprintf(c->storage->type, sizeof c->storage->type, "video/x-matroska");
-		c->src->about.type = span_text(c->storage->type);
-		fix_extension(c->storage, &c->src->about);
+		c->src->metadata.type = span_text(c->storage->type);
+		fix_extension(c->storage, &c->src->metadata);
 	}
 	if (run_video_helper(c, 0, on_video_probed))
 		finish_without_thumbnail(c, "too many files are being processed");
@@ -305,10 +307,10 @@ int sanitizer_start(struct sanitizer *c, struct err *e)
 	buf_init(&c->frame);
 	c->stage = SANITIZER_IDLE;
 	detect_type(c);
-	is_video = has_prefix(c->src->about.type, "video/");
-	if (!is_video && !has_prefix(c->src->about.type, "image/"))
+	is_video = has_prefix(c->src->metadata.type, "video/");
+	if (!is_video && !has_prefix(c->src->metadata.type, "image/"))
 		return 0;
-	if (is_video ? !clip_there() : !picture_there()) {
+	if (is_video ? !video_available() : !image_helper_installed()) {
 		show_notice(c, "will be sent unchanged, including any location and time metadata",
 			    is_video ? "quipu-video is not installed" :
 				       "quipu-image is not installed");
@@ -324,9 +326,9 @@ void sanitizer_cancel(struct sanitizer *c)
 	if (c->stage == SANITIZER_VIDEO && c->video.clean_fd)
 		close(c->copy_fd);
 	if (c->stage == SANITIZER_VIDEO)
-		clip_cancel(&c->video);
+		video_job_cancel(&c->video);
 	else if (c->stage == SANITIZER_IMAGE)
-		picture_cancel(&c->image);
+		image_job_cancel(&c->image);
 	buf_release(&c->frame);
 	c->stage = SANITIZER_IDLE;
 }

@@ -24,9 +24,9 @@ const char *mime_type_for_name(const char *name);
 
 struct sanitizer {
 	/* Set by the caller. The pointers must stay valid until done() or sanitizer_cancel(). */
-	struct children *children;
-	const char *temp_dir;	 /* directory for temporary copies of videos */
-	struct ship_source *src; /* updated to describe the sanitized file */
+	struct child_pool *children;
+	const char *temp_dir;	     /* directory for temporary copies of videos */
+	struct uploader_source *src; /* updated to describe the sanitized file */
 	struct source_storage *storage;
 	/* Called with status 0 if the file may be sent, and otherwise with an ERR_* code. */
 	void (*done)(struct sanitizer *c, int status, const struct err *e);
@@ -34,8 +34,8 @@ struct sanitizer {
 	void (*notice)(struct sanitizer *c, const char *text);
 	void *arg;
 	/* Private to sanitize.c. */
-	struct picture image;
-	struct clip video;
+	struct image_job image;
+	struct video_job video;
 	int copy_fd;	  /* the sanitized video; 0 if there is none */
 	struct buf frame; /* a frame of the video, as PNG */
 	enum { SANITIZER_IDLE, SANITIZER_IMAGE, SANITIZER_VIDEO } stage;

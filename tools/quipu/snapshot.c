@@ -15,15 +15,16 @@
 static int send_request(struct app *a, const char *method, const char *headers, const char *body,
 			unsigned *status, json_t **o, char etag[24], struct err *e)
 {
-	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
-	const struct request r = { .method = method,
-				   .path = "/v1/state",
-				   .token = a->profile.token,
-				   .fields = headers,
-				   .body = body,
-				   .body_len = body ? strlen(body) : 0 };
+	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
+					  a->profile.ca };
+	const struct client_request r = { .method = method,
+					  .path = "/v1/state",
+					  .token = a->profile.token,
+					  .headers = headers,
+					  .body = body,
+					  .body_len = body ? strlen(body) : 0 };
 
-	return once_call_tag(&server, &r, status, o, etag, e);
+	return rest_sync_call_etag(&server, &r, status, o, etag, e);
 }
 
 static int merge_snapshot(struct app *a, const json_t *o, bool *needs_upload, struct err *e)
@@ -37,7 +38,7 @@ static int merge_snapshot(struct app *a, const json_t *o, bool *needs_upload, st
 			     "cannot sync account state: response field \"state\" is missing or "
 			     "not base64url");
 	else
-		rv = crypt_snapshot_take(a->messenger, b.data, b.len, needs_upload, e);
+		rv = account_state_merge_snapshot(a->messenger, b.data, b.len, needs_upload, e);
 	buf_release(&b);
 	return rv;
 }
@@ -56,7 +57,7 @@ static int upload_snapshot(struct app *a, char etag[24], unsigned *status, struc
 		snprintf(headers, sizeof headers, "%sIf-Match: %s\r\n", type, etag);
 	else
 		snprintf(headers, sizeof headers, "%sIf-None-Match: *\r\n", type);
-	crypt_snapshot_put(a->messenger, &sealed);
+	account_state_export_snapshot(a->messenger, &sealed);
 	buf_puts(&body, "{\"state\":\"");
 	base64url_put(&body, sealed.data, sealed.len);
 	buf_puts(&body, "\"}");
@@ -94,6 +95,6 @@ int snapshot_sync(struct app *a, struct err *e)
 			break;
 	}
 	if (!rv)
-		crypt_snapshot_seen(a->messenger);
+		account_state_snapshot_checked(a->messenger);
 	return rv;
 }

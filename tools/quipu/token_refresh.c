@@ -68,10 +68,11 @@ bool app_token_is_stale(const struct app *a)
 
 int app_renew_token(struct app *a, struct err *e)
 {
-	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
+					  a->profile.ca };
 	uint8_t current[32], next[32], hash[SHA256_LEN], sig[SIGN_LEN];
 	json_t *profile = a->profile.json, *body, *o;
-	struct request r = { .method = "POST", .path = "/v1/tokens/refresh" };
+	struct client_request r = { .method = "POST", .path = "/v1/tokens/refresh" };
 	unsigned status;
 	char *text;
 	int rv;
@@ -81,13 +82,13 @@ int app_renew_token(struct app *a, struct err *e)
 	if (!read_secret(profile, "refresh_next", next)) {
 		rand_fill(&rand_real, next, sizeof next);
 		set_base64url(profile, "refresh_next", next, sizeof next);
-		profile_reread(&a->profile);
+		profile_reload_contacts(&a->profile);
 		rv = profile_save(&a->profile, e);
 		if (rv)
 			return rv;
 	}
 	sha256(next, sizeof next, hash);
-	crypt_sign_refresh(a->messenger, current, hash, sig);
+	messenger_sign_refresh(a->messenger, current, hash, sig);
 	body = json_pack("{s:O,s:O}", "account", json_object_get(profile, "account"), "device",
 			 json_object_get(profile, "device"));
 	set_base64url(body, "present", current, sizeof current);
@@ -96,7 +97,7 @@ int app_renew_token(struct app *a, struct err *e)
 	text = json_dumps(body, JSON_COMPACT);
 	r.body = text;
 	r.body_len = strlen(text);
-	rv = once_call(&server, &r, &status, &o, e);
+	rv = rest_sync_call(&server, &r, &status, &o, e);
 	explicit_bzero(text, strlen(text));
 	free(text);
 	json_decref(body);
@@ -109,7 +110,7 @@ int app_renew_token(struct app *a, struct err *e)
 		a->profile.token = json_string_value(json_object_get(profile, "token"));
 		set_base64url(profile, "refresh", next, sizeof next);
 		json_object_del(profile, "refresh_next");
-		profile_reread(&a->profile);
+		profile_reload_contacts(&a->profile);
 		rv = profile_save(&a->profile, e);
 	}
 	json_decref(o);

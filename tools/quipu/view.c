@@ -124,7 +124,8 @@ void view_change(FILE *f, const struct profile *p, const struct groupchange *c, 
 
 	view_time(at, time_ms);
 	groups_describe_change(&text, p, c);
-	fprintf(f, "%s in %s: %s\n", at, profile_who(p, c->group), (const char *)text.data);
+	fprintf(f, "%s in %s: %s\n", at, profile_display_name(p, c->group),
+		(const char *)text.data);
 	buf_release(&text);
 }
 
@@ -144,8 +145,8 @@ void view_change_json(FILE *f, const struct profile *p, const struct groupchange
 	groups_describe_change(&text, p, c);
 	view_print_json(f, json_pack("{s:s,s:o,s:s,s:s,s:o,s:o,s:I,s:I,s:s}", "event", "change",
 				     "group", view_id(c->group), "group_name",
-				     profile_who(p, c->group), "action", action[c->action], "by",
-				     view_id(c->actor), "targets", targets, "gepoch",
+				     profile_display_name(p, c->group), "action", action[c->action],
+				     "by", view_id(c->actor), "targets", targets, "gepoch",
 				     (json_int_t)c->epoch, "time", (json_int_t)time_ms, "text",
 				     (const char *)text.data));
 	buf_release(&text);
@@ -166,7 +167,7 @@ static bool print_if_group_change(FILE *f, const struct profile *p, const struct
 
 bool view_is_request(const struct profile *p, const struct msg *m)
 {
-	return m->request && !profile_knows(p, m->from);
+	return m->request && !profile_has_contact(p, m->from);
 }
 
 void view_line(FILE *f, const struct profile *p, const struct msg *m)
@@ -180,9 +181,9 @@ void view_line(FILE *f, const struct profile *p, const struct msg *m)
 		return;
 	view_time(at, m->time_ms);
 	plain_printable(&text, m->body, m->len, true);
-	fprintf(f, "%s %s", at, m->outgoing ? "me" : profile_who(p, m->from));
-	if (group_is(m->peer))
-		fprintf(f, " in %s", profile_who(p, m->peer));
+	fprintf(f, "%s %s", at, m->outgoing ? "me" : profile_display_name(p, m->from));
+	if (is_group_id(m->peer))
+		fprintf(f, " in %s", profile_display_name(p, m->peer));
 	if (m->kind == CONTENT_REPLY && !m->deleted)
 		print_reply_target(f, m);
 	fputs(view_is_request(p, m) ? " (message request): " : ": ", f);
@@ -347,10 +348,10 @@ void view_json(FILE *f, const struct profile *p, const char *event, const struct
 	json_object_set_new(o, m->outgoing ? "to" : "from",
 			    view_id(m->outgoing ? m->peer : m->from));
 	json_object_set_new(o, "name",
-			    json_string(profile_who(p, m->outgoing ? m->peer : m->from)));
-	if (group_is(m->peer)) {
+			    json_string(profile_display_name(p, m->outgoing ? m->peer : m->from)));
+	if (is_group_id(m->peer)) {
 		json_object_set_new(o, "group", view_id(m->peer));
-		json_object_set_new(o, "group_name", json_string(profile_who(p, m->peer)));
+		json_object_set_new(o, "group_name", json_string(profile_display_name(p, m->peer)));
 	}
 	if (!m->outgoing)
 		json_object_set_new(o, "n", json_integer((json_int_t)m->n));
@@ -382,7 +383,7 @@ void view_json(FILE *f, const struct profile *p, const char *event, const struct
 		json_object_set_new(o, "state", json_string(state[m->state]));
 		json_object_set_new(o, "delivered", json_boolean(m->delivered));
 		json_object_set_new(o, "read", json_boolean(m->read));
-		if (group_is(m->peer))
+		if (is_group_id(m->peer))
 			set_readers(o, m);
 	}
 	if (m->expires_ms)

@@ -161,7 +161,7 @@ static int change_token_keys(struct ctl *c, enum token_step step)
 		"Removed all keys except the signing key.",
 	};
 	struct err e = { 0 };
-	int rv = token_keys_change(c->args[0], step, &rand_real, &e);
+	int rv = token_keys_rotate(c->args[0], step, &rand_real, &e);
 
 	if (rv)
 		return ctl_fail(c, rv, "rejected", &e);
@@ -329,7 +329,7 @@ static int write_profile(struct ctl *c, const char *home, json_t *json)
 {
 	struct profile p;
 	struct err e;
-	int rv = profile_make(&p, home, json, &e);
+	int rv = profile_from_json(&p, home, json, &e);
 
 	if (!rv)
 		rv = profile_save(&p, &e);
@@ -360,7 +360,7 @@ int ctl_invite(struct ctl *c)
 	unsigned i;
 	int rv;
 
-	if (!person_name_ok(c->args[0]))
+	if (!user_name_valid(c->args[0]))
 		return cli_usage_error("invalid NAME: use only letters, digits and dashes");
 	home = xasprintf("%s/%s", c->home, c->args[0]);
 	path = xasprintf("%s/profile.json", home);
@@ -415,18 +415,18 @@ int ctl_invite(struct ctl *c)
 static int accept_contact(const struct profile *p, const struct profile *other, struct err *e)
 {
 	static const char body[] = "{\"accepted\":true}";
-	const struct once rest = { p->gateways, p->n_gateways, p->ca };
+	const struct rest_sync rest = { p->gateways, p->n_gateways, p->ca };
 	char path[40];
-	const struct request r = { .method = "PUT",
-				   .path = path,
-				   .token = p->token,
-				   .body = body,
-				   .body_len = sizeof body - 1 };
+	const struct client_request r = { .method = "PUT",
+					  .path = path,
+					  .token = p->token,
+					  .body = body,
+					  .body_len = sizeof body - 1 };
 	unsigned status;
 	json_t *response;
 
 	snprintf(path, sizeof path, "/v1/contacts/%016" PRIx64, other->account);
-	if (once_call(&rest, &r, &status, &response, e))
+	if (rest_sync_call(&rest, &r, &status, &response, e))
 		return err_wrap(e, "cannot add %s to the contacts of %s", other->name, p->name);
 	json_decref(response);
 	return 0;
@@ -448,7 +448,7 @@ int ctl_introduce(struct ctl *c)
 	struct err e;
 	int rv;
 
-	if (!person_name_ok(c->args[0]) || !person_name_ok(c->args[1]) ||
+	if (!user_name_valid(c->args[0]) || !user_name_valid(c->args[1]) ||
 	    strcmp(c->args[0], c->args[1]) == 0)
 		return cli_usage_error("expected two different, valid user names");
 	home_a = xasprintf("%s/%s", c->home, c->args[0]);

@@ -34,8 +34,8 @@
 
 struct backup_job {
 	struct ctl *c;
-	struct admin_client *nodes[CONF_NODE_MAX];
-	char *data_dirs[CONF_NODE_MAX];
+	struct admin_client *nodes[NODE_ID_MAX];
+	char *data_dirs[NODE_ID_MAX];
 	/* previous_files maps paths to their entries in the previous backup.json. */
 	json_t *cluster, *shards, *previous_files;
 	json_t *current_files; /* the set of paths in this backup */

@@ -169,7 +169,7 @@ static int build_leaf_names(const struct ctl *c, bool node, const char *cluster,
 
 	san[0] = 0;
 	if (node) {
-		if (!ctl_parse_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+		if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
 			return CTL_USAGE;
 		snprintf(name, 128, "node-%" PRIu64, id);
 		snprintf(cn, 128, "node-%" PRIu64 ".%.40s.quipu", id, cluster);

@@ -16,8 +16,8 @@ static int add_socket(void *settings, const char *path, struct err *e)
 {
 	struct ctl *c = settings;
 
-	if (c->n_sockets == CONF_NODE_MAX)
-		return err_set(e, ERR_INVALID, "at most %d nodes can be given", CONF_NODE_MAX);
+	if (c->n_sockets == NODE_ID_MAX)
+		return err_set(e, ERR_INVALID, "at most %d nodes can be given", NODE_ID_MAX);
 	c->sockets[c->n_sockets++] = xstrdup(path);
 	return 0;
 }

@@ -30,7 +30,7 @@ struct table;
 struct ctl {
 	char **args; /* arguments after the command's name */
 	int n_args;
-	char *sockets[CONF_NODE_MAX]; /* admin socket paths, from --data and --socket */
+	char *sockets[NODE_ID_MAX]; /* admin socket paths, from --data and --socket */
 	unsigned n_sockets;
 	const char *socket;	    /* sockets[0] */
 	struct admin_client *admin; /* connection to `socket`, opened by the first request */

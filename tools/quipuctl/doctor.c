@@ -102,7 +102,7 @@ static void collect_node(struct doctor_node *nd, const char *socket)
 		mark_unreachable(nd, &e);
 		return;
 	}
-	admin_client_patience(a, RESPONSE_TIMEOUT_MS);
+	admin_client_set_timeout(a, RESPONSE_TIMEOUT_MS);
 	before = clock_wall_ms(&clock_real);
 	if (fetch_state(a, nd, "status", &nd->status)) {
 		after = clock_wall_ms(&clock_real);

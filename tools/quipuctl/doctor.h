@@ -27,7 +27,7 @@ struct doctor_node {
 };
 
 struct doctor {
-	struct doctor_node node[NET_NODE_MAX];
+	struct doctor_node node[NODE_ID_LIMIT];
 	unsigned n;
 	json_t *findings; /* array of {id, severity, location, detail, meaning, action} */
 	enum doctor_severity worst;

@@ -66,7 +66,7 @@ static const char *id_name(uint64_t id, char out[24])
 
 /* The combined view of all queried nodes. A node is up if any of them reports it as up. */
 struct membership {
-	bool member[NET_NODE_MAX], up[NET_NODE_MAX];
+	bool member[NODE_ID_LIMIT], up[NODE_ID_LIMIT];
 	unsigned n_members, n_up;
 };
 
@@ -80,7 +80,7 @@ static void merge_membership(struct doctor *d, struct membership *p)
 		json_array_foreach(json_object_get(nd->nodes, "nodes"), i, n) {
 			uint64_t id = ctl_uint(n, "id");
 
-			if (id == 0 || id >= NET_NODE_MAX)
+			if (id == 0 || id >= NODE_ID_LIMIT)
 				continue;
 			p->n_members += !p->member[id];
 			p->member[id] = true;
@@ -101,7 +101,7 @@ static void check_nodes(struct doctor *d, const struct membership *p)
 		if (d->node[i].error[0])
 			doctor_report(d, DOCTOR_UNREACHABLE, DOCTOR_ERROR, d->node[i].socket, "%s",
 				      d->node[i].error);
-	for (i = 1; i < NET_NODE_MAX; i++)
+	for (i = 1; i < NODE_ID_LIMIT; i++)
 		if (p->member[i] && !p->up[i])
 			doctor_report(d, DOCTOR_NODE_DOWN, DOCTOR_ERROR, id_name(i, name),
 				      "no node has a connection to it");
@@ -112,7 +112,7 @@ static void check_nodes(struct doctor *d, const struct membership *p)
 		json_array_foreach(json_object_get(nd->nodes, "nodes"), k, n) {
 			uint64_t id = ctl_uint(n, "id");
 
-			if (id < NET_NODE_MAX && p->up[id] &&
+			if (id < NODE_ID_LIMIT && p->up[id] &&
 			    !json_is_true(json_object_get(n, "up")))
 				doctor_report(d, DOCTOR_NODE_DOWN, DOCTOR_WARN, node_name(nd, name),
 					      "not connected to node %" PRIu64
@@ -128,7 +128,7 @@ static void check_nodes(struct doctor *d, const struct membership *p)
 /* Reports each node with a rejected disk once, preferring its own report to that of a peer. */
 static void check_rejected_disks(struct doctor *d)
 {
-	bool reported[NET_NODE_MAX] = { false };
+	bool reported[NODE_ID_LIMIT] = { false };
 	char name[24];
 
 	FOR_EACH_REACHABLE(d, nd) {
@@ -138,7 +138,7 @@ static void check_rejected_disks(struct doctor *d)
 
 		if (!nested_uint(nd->status, "disk_rejected", "by"))
 			continue;
-		if (id < NET_NODE_MAX)
+		if (id < NODE_ID_LIMIT)
 			reported[id] = true;
 		doctor_report(d, DOCTOR_DISK_REJECTED, DOCTOR_ERROR, node_name(nd, name), "%s",
 			      reason ? reason : "?");
@@ -150,7 +150,7 @@ static void check_rejected_disks(struct doctor *d)
 		json_array_foreach(nested_field(nd->status, "disk_rejected", "peers"), i, id) {
 			uint64_t peer = (uint64_t)json_integer_value(id);
 
-			if (peer == 0 || peer >= NET_NODE_MAX || reported[peer])
+			if (peer == 0 || peer >= NODE_ID_LIMIT || reported[peer])
 				continue;
 			reported[peer] = true;
 			doctor_report(d, DOCTOR_DISK_REJECTED, DOCTOR_ERROR, id_name(peer, name),
@@ -253,7 +253,7 @@ static void check_replica_lag(struct doctor *d, const struct membership *p)
 	char name[24];
 
 	FOR_EACH_REACHABLE(d, nd) {
-		uint64_t behind[NET_NODE_MAX] = { 0 };
+		uint64_t behind[NODE_ID_LIMIT] = { 0 };
 		json_t *s, *v;
 		size_t i, k;
 
@@ -264,12 +264,12 @@ static void check_replica_lag(struct doctor *d, const struct membership *p)
 				uint64_t id = ctl_uint(v, "id");
 				uint64_t last = ctl_uint(s, "last"), at = ctl_uint(v, "match");
 
-				if (id < NET_NODE_MAX && p->up[id] && last > at + LAG_WARN &&
+				if (id < NODE_ID_LIMIT && p->up[id] && last > at + LAG_WARN &&
 				    last - at > behind[id])
 					behind[id] = last - at;
 			}
 		}
-		for (k = 1; k < NET_NODE_MAX; k++)
+		for (k = 1; k < NODE_ID_LIMIT; k++)
 			if (behind[k])
 				doctor_report(d, DOCTOR_LAG, DOCTOR_WARN, id_name(k, name),
 					      "%" PRIu64 " entries behind node %" PRIu64, behind[k],
@@ -320,7 +320,7 @@ static enum doctor_severity disk_severity(const char *level)
  * received. */
 static void check_disks(struct doctor *d)
 {
-	bool reported[NET_NODE_MAX] = { false };
+	bool reported[NODE_ID_LIMIT] = { false };
 	enum doctor_severity severity;
 	char name[24];
 
@@ -328,7 +328,7 @@ static void check_disks(struct doctor *d)
 		const char *level = json_string_value(nested_field(nd->status, "disk", "level"));
 		uint64_t id = ctl_uint(nd->status, "id");
 
-		if (id < NET_NODE_MAX)
+		if (id < NODE_ID_LIMIT)
 			reported[id] = true;
 		severity = disk_severity(level ? level : "ok");
 		if (severity)
@@ -344,7 +344,7 @@ static void check_disks(struct doctor *d)
 		json_array_foreach(json_object_get(nd->nodes, "nodes"), i, n) {
 			uint64_t id = ctl_uint(n, "id");
 
-			if (id >= NET_NODE_MAX || reported[id] ||
+			if (id >= NODE_ID_LIMIT || reported[id] ||
 			    !json_is_true(json_object_get(n, "up")))
 				continue;
 			reported[id] = true;
@@ -408,9 +408,9 @@ static void check_limits(struct doctor *d, struct doctor_node *nd, const char *n
 		    nested_uint(nd->stats, "stats", "connections"),
 		    uint_setting(nd, "gateway.max_connections"));
 	check_limit(d, name, "client sends and queries in flight",
-		    ctl_uint(nd->status, "sends_open"), ROUTE_OPEN_MAX);
+		    ctl_uint(nd->status, "sends_open"), ROUTER_CALLS_MAX);
 	check_limit(d, name, "shard requests in flight", ctl_uint(nd->status, "calls"),
-		    NODE_CALLS_MAX);
+		    SHARD_CLIENT_CALLS_MAX);
 	check_limit(d, name, "bytes of unflushed rows (store.dirty_max per shard)",
 		    nested_uint(nd->stats, "stats", "dirty_bytes"),
 		    uint_setting(nd, "store.dirty_max") * ctl_uint(nd->status, "shards"));

@@ -42,38 +42,38 @@ static void on_timer_closed(uv_handle_t *h)
 	((struct publish_state *)h->data)->open_handles--;
 }
 
-static int publish_keys(const struct profile *user, struct crypt *messenger, struct err *e)
+static int publish_keys(const struct profile *user, struct messenger *messenger, struct err *e)
 {
 	struct publish_state p = { .last_error = "the gateway did not respond in time" };
-	struct crypt_os_config cfg = {
-		.crypt = messenger,
+	struct messenger_uv_config cfg = {
+		.messenger = messenger,
 		.gateways = user->gateways,
 		.n_gateways = user->n_gateways,
 		.ca = user->ca,
 		.token = user->token,
-		.trouble = on_error,
+		.on_error = on_error,
 		.arg = &p,
 	};
-	struct crypt_os *os;
+	struct messenger_uv *os;
 	uv_timer_t timer;
 	uv_loop_t loop;
 	int rv;
 
 	AZ(uv_loop_init(&loop));
 	cfg.loop = &loop;
-	rv = crypt_os_open(&os, &cfg, e);
+	rv = messenger_uv_open(&os, &cfg, e);
 	if (!rv) {
 		AZ(uv_timer_init(&loop, &timer));
 		timer.data = &p;
 		uv_timer_start(&timer, on_timeout, PUBLISH_TIMEOUT_MS, 0);
-		while (!crypt_ready(messenger) && !p.timed_out)
+		while (!messenger_ready(messenger) && !p.timed_out)
 			uv_run(&loop, UV_RUN_ONCE);
 		p.open_handles = 2;
-		crypt_os_close(os, on_closed, &p);
+		messenger_uv_close(os, on_closed, &p);
 		uv_close((uv_handle_t *)&timer, on_timer_closed);
 		while (p.open_handles)
 			uv_run(&loop, UV_RUN_ONCE);
-		if (!crypt_ready(messenger))
+		if (!messenger_ready(messenger))
 			rv = err_set(e, ERR_TIMEOUT, "%s", p.last_error);
 	}
 	uv_run(&loop, UV_RUN_DEFAULT);
@@ -83,14 +83,14 @@ static int publish_keys(const struct profile *user, struct crypt *messenger, str
 
 int ctl_publish_keys(const struct profile *user, struct err *e)
 {
-	struct crypt_config cfg = { .account = user->account,
-				    .device = user->device,
-				    .clock = &clock_real,
-				    .rand = &rand_real };
+	struct messenger_config cfg = { .account = user->account,
+					.device = user->device,
+					.clock = &clock_real,
+					.rand = &rand_real };
 	char *path = xasprintf("%s/device.log", user->home);
 	struct store_file *store = NULL;
 	struct vault *vault = NULL;
-	struct crypt *messenger = NULL;
+	struct messenger *messenger = NULL;
 	int rv = store_file_open(&store, path, user->account, user->device, e);
 
 	if (!rv)
@@ -98,11 +98,11 @@ int ctl_publish_keys(const struct profile *user, struct err *e)
 	if (!rv) {
 		cfg.vault = vault;
 		cfg.store = store_file_store(store);
-		rv = crypt_open(&messenger, &cfg, e);
+		rv = messenger_open(&messenger, &cfg, e);
 	}
 	if (!rv)
 		rv = publish_keys(user, messenger, e);
-	crypt_free(messenger);
+	messenger_free(messenger);
 	if (store_file_close(store, rv ? NULL : e) && !rv)
 		rv = e->code;
 	vault_free(vault);

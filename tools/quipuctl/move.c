@@ -135,8 +135,8 @@ int ctl_shard_move(struct ctl *c)
 	int rv;
 
 	if (!ctl_parse_number("SHARD", c->args[0], 0, 65535, &m.shard) ||
-	    !ctl_parse_number("FROM", c->args[1], 1, CONF_NODE_MAX, &m.from) ||
-	    !ctl_parse_number("TO", c->args[2], 1, CONF_NODE_MAX, &m.to))
+	    !ctl_parse_number("FROM", c->args[1], 1, NODE_ID_MAX, &m.from) ||
+	    !ctl_parse_number("TO", c->args[2], 1, NODE_ID_MAX, &m.to))
 		return CTL_USAGE;
 	if (m.from == m.to)
 		return cli_usage_error("FROM and TO are the same node");

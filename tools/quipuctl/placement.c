@@ -169,7 +169,7 @@ int ctl_node_add(struct ctl *c)
 	uint64_t id;
 	json_t *o;
 
-	if (!ctl_parse_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+	if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
 		return CTL_USAGE;
 	if (!c->addr && !c->dry_run)
 		return cli_usage_error("option --addr is required");
@@ -216,10 +216,10 @@ int ctl_node_replace(struct ctl *c)
 	bool up;
 	int rv;
 
-	if (!ctl_parse_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+	if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
 		return CTL_USAGE;
 	if (c->with) {
-		if (!ctl_parse_number("--with", c->with, 1, CONF_NODE_MAX, &successor))
+		if (!ctl_parse_number("--with", c->with, 1, NODE_ID_MAX, &successor))
 			return CTL_USAGE;
 		rv = query_node_up(c, id, &up);
 		if (rv)
@@ -245,7 +245,7 @@ int ctl_node_forget(struct ctl *c)
 {
 	uint64_t id;
 
-	if (!ctl_parse_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+	if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
 		return CTL_USAGE;
 	return submit_change(c, build_node_request("node-set", id, "none"),
 			     "was removed from the cluster", id);
@@ -255,7 +255,7 @@ static int run_state_command(struct ctl *c, const char *state, const char *messa
 {
 	uint64_t id;
 
-	if (!ctl_parse_number("NODE", c->args[0], 1, CONF_NODE_MAX, &id))
+	if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
 		return CTL_USAGE;
 	return set_node_state(c, id, state, 0, message);
 }

@@ -33,7 +33,7 @@ struct restore_job {
 	struct restore_config rc;
 	uint64_t bootstrap_nodes[CONF_PEERS_MAX];
 	struct nodemeta meta;
-	struct known peer_disks;
+	struct peer_disks peer_disks;
 	struct snap_manifest *manifests; /* per shard; only shard, index and term are set */
 	uint32_t shards;
 	struct journal_req *reqs; /* two per shard */
@@ -62,11 +62,11 @@ static int load_config(struct restore_job *r, struct err *e)
 		rv = conf_check(c, e);
 	if (rv)
 		return rv;
-	r->rc.n_founders = c->n_peers ? c->n_peers : 1;
+	r->rc.n_bootstrap_nodes = c->n_peers ? c->n_peers : 1;
 	r->bootstrap_nodes[0] = c->node.id;
 	for (i = 0; i < c->n_peers; i++)
 		r->bootstrap_nodes[i] = c->peer[i].id;
-	r->rc.founders = r->bootstrap_nodes;
+	r->rc.bootstrap_nodes = r->bootstrap_nodes;
 	return 0;
 }
 
@@ -112,7 +112,7 @@ static int choose_epoch(struct restore_job *r, struct err *e)
 		buf_put(&salt, ctl_string(s, "root"), strlen(ctl_string(s, "root")));
 		buf_u64(&salt, ctl_uint(s, "index"));
 	}
-	for (i = 0; i < r->rc.n_founders; i++)
+	for (i = 0; i < r->rc.n_bootstrap_nodes; i++)
 		buf_u64(&salt, r->bootstrap_nodes[i]);
 	r->rc.epoch = r->c->epoch ? r->c->epoch : restore_epoch(old, salt.data, salt.len);
 	buf_release(&salt);
@@ -155,18 +155,18 @@ static int copy_file(struct restore_job *r, const json_t *shard, const struct sn
 		return 0;
 	backup_name(m, file, name);
 	if (!f || ctl_uint(f, "bytes") != bytes)
-		return err_set(e, ERR_DAMAGED,
+		return err_set(e, ERR_CORRUPT,
 			       "cannot restore %s: backup.json does not list it with the expected "
 			       "size",
 			       name);
-	snap_file_path(m, file, RESTORE_INCARNATION, to, sizeof to);
+	snap_file_path(m, file, RESTORE_GENERATION, to, sizeof to);
 	if (!file)
 		snprintf(strrchr(to, '/'), 32, "/" RESTORE_ROWS);
 	from = xasprintf("%s/%s", r->c->from, name);
 	path = xasprintf("%s/%s", r->conf.node.data, to);
 	rv = backup_copy(from, path, bytes, sha, &r->progress, e);
 	if (!rv && strcmp(sha, ctl_string(f, "sha256")))
-		rv = err_set(e, ERR_DAMAGED,
+		rv = err_set(e, ERR_CORRUPT,
 			     "cannot restore %s: its checksum does not match backup.json", from);
 	free(from);
 	free(path);
@@ -184,14 +184,14 @@ static int install_shard(struct restore_job *r, const json_t *shard, struct err 
 	id = m.shard;
 	if (id != ctl_uint(shard, "shard") || id >= r->shards || r->manifests[id].index ||
 	    memcmp(m.cluster_id, r->meta.cluster_id, 16))
-		rv = err_set(e, ERR_DAMAGED,
+		rv = err_set(e, ERR_CORRUPT,
 			     "the manifest of shard %" PRIu64
 			     " is a duplicate, or belongs to another shard or cluster",
 			     ctl_uint(shard, "shard"));
 	if (!rv)
 		rv = r->disk->ops->mkdir(r->disk, "shards", e);
 	if (!rv)
-		rv = snap_folder_make(r->disk, id, RESTORE_INCARNATION, e);
+		rv = snap_dir_create(r->disk, id, RESTORE_GENERATION, e);
 	for (i = 0; !rv && i < snap_files(&m); i++)
 		rv = copy_file(r, shard, &m, i, e);
 	if (!rv)
@@ -261,13 +261,13 @@ static int populate_directory(struct restore_job *r, struct err *e)
 	r->meta.node_id = r->conf.node.id;
 	rand_fill(&rand_real, r->meta.disk_id, 16);
 	r->meta.feature_level = (uint32_t)ctl_uint(r->backup, "level");
-	r->meta.history_epoch = r->rc.epoch;
+	r->meta.cluster_epoch = r->rc.epoch;
 	r->meta.shards = r->shards;
-	for (i = 0; i < r->rc.n_founders; i++)
-		r->meta.founders |= 1ull << r->bootstrap_nodes[i];
+	for (i = 0; i < r->rc.n_bootstrap_nodes; i++)
+		r->meta.bootstrap_nodes |= 1ull << r->bootstrap_nodes[i];
 	/* The peer disk file must exist before any data does. The peers' disk IDs are recorded
 	 * when they first connect. */
-	rv = known_open(&r->peer_disks, r->disk, &r->meta, e);
+	rv = peer_disks_open(&r->peer_disks, r->disk, &r->meta, e);
 	progress_begin(&r->progress, "restore", ctl_uint(r->backup, "bytes"), r->c->json);
 	json_array_foreach(json_object_get(r->backup, "shard"), k, s)
 		if (!rv)
@@ -331,8 +331,9 @@ int ctl_restore(struct ctl *c)
 	} else {
 		printf("restored %s for node %" PRIu64
 		       " (cluster size %u): %u shards, cluster epoch %u\n",
-		       r.conf.node.data, r.conf.node.id, r.rc.n_founders, r.shards, r.rc.epoch);
-		if (r.rc.n_founders > 1)
+		       r.conf.node.data, r.conf.node.id, r.rc.n_bootstrap_nodes, r.shards,
+		       r.rc.epoch);
+		if (r.rc.n_bootstrap_nodes > 1)
 			puts("Restore the other nodes from the same backup before you "
 			     "start any node.");
 	}

@@ -195,7 +195,7 @@ int ctl_transfer(struct ctl *c)
 	uint64_t shard, to;
 
 	if (!ctl_parse_number("SHARD", c->args[0], 0, 65535, &shard) ||
-	    !ctl_parse_number("NODE", c->args[1], 1, CONF_NODE_MAX, &to))
+	    !ctl_parse_number("NODE", c->args[1], 1, NODE_ID_MAX, &to))
 		return CTL_USAGE;
 	return ctl_execute(c,
 			   json_pack("{s:s,s:I,s:I}", "command", "transfer", "shard",

@@ -32,7 +32,7 @@ struct node_row {
 };
 
 struct top {
-	struct node_row node[CONF_NODE_MAX];
+	struct node_row node[NODE_ID_MAX];
 	unsigned n;
 	uint64_t lag[IDS_MAX]; /* largest replication lag per node ID, in entries */
 };
@@ -55,7 +55,7 @@ static bool call_node(struct node_row *r, const char *command, json_t **response
 	if (!r->admin) {
 		if (admin_client_open(&r->admin, r->socket, &e))
 			return false;
-		admin_client_patience(r->admin, RESPONSE_TIMEOUT_MS);
+		admin_client_set_timeout(r->admin, RESPONSE_TIMEOUT_MS);
 	}
 	if (!admin_client_call(r->admin, ctl_request(command), response, name, &e))
 		return true;
@@ -145,9 +145,9 @@ static void add_buckets(struct hist *h, const json_t *buckets, bool subtract)
 		json_int_t at = json_integer_value(json_array_get(bucket, 0));
 		json_int_t n = json_integer_value(json_array_get(bucket, 1));
 
-		if (at < 0 || at >= (json_int_t)HIST_CELLS)
+		if (at < 0 || at >= (json_int_t)HIST_BUCKETS)
 			continue;
-		h->cells[at] += subtract ? -(uint64_t)n : (uint64_t)n;
+		h->buckets[at] += subtract ? -(uint64_t)n : (uint64_t)n;
 		h->count += subtract ? -(uint64_t)n : (uint64_t)n;
 	}
 }

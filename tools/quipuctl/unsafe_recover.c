@@ -34,8 +34,8 @@ struct survivor {
 	struct journal *journal;
 	struct nodemeta meta;
 	struct replicameta replicas;
-	struct recovered rec;
-	struct members table;
+	struct recovery_marker rec;
+	struct node_table table;
 	struct recover_replica *shard; /* one per shard */
 };
 
@@ -43,7 +43,7 @@ struct recovery {
 	struct ctl *c;
 	struct conf conf;
 	uv_loop_t loop;
-	struct survivor nodes[CONF_NODE_MAX];
+	struct survivor nodes[NODE_ID_MAX];
 	unsigned n;
 	uint64_t alive, dead;
 	bool resuming;
@@ -64,7 +64,7 @@ static const char *format_ids(uint64_t bits, char out[256])
 	unsigned id;
 
 	out[0] = 0;
-	for (id = 1; id < NET_NODE_MAX; id++)
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		if (bits >> id & 1)
 			snprintf(out + strlen(out), 256 - strlen(out), "%s%u", *out ? "," : "", id);
 	return out;
@@ -78,7 +78,7 @@ static int parse_dead_nodes(const char *s, uint64_t *dead)
 
 	*dead = 0;
 	for (p = strtok_r(copy, ",", &save); p && !rv; p = strtok_r(NULL, ",", &save)) {
-		if (ctl_parse_number("--dead", p, 1, NET_NODE_MAX - 1, &id))
+		if (ctl_parse_number("--dead", p, 1, NODE_ID_LIMIT - 1, &id))
 			*dead |= 1ull << id;
 		else
 			rv = CTL_USAGE;
@@ -127,7 +127,7 @@ static int check_identity(struct recovery *r, struct survivor *node, struct err 
 			       "it belongs to a cluster other than \"%s\"; pass the node's "
 			       "configuration with --config",
 			       r->conf.node.cluster);
-	if (id < 1 || id >= NET_NODE_MAX || r->alive >> id & 1)
+	if (id < 1 || id >= NODE_ID_LIMIT || r->alive >> id & 1)
 		return err_set(e, ERR_INVALID, "node %" PRIu64 " is given twice", id);
 	if (r->dead >> id & 1)
 		return err_set(e, ERR_INVALID,
@@ -154,7 +154,7 @@ static int open_survivor(struct recovery *r, struct survivor *node, struct err *
 		return err_set(e, ERR_INVALID, "no such directory");
 	rv = disk_uv_open(&node->disk, &r->loop, node->path, e);
 	if (!rv)
-		rv = nodemeta_data(node->disk, &has_data, e);
+		rv = nodemeta_has_data(node->disk, &has_data, e);
 	if (!rv && !has_data)
 		return err_set(e, ERR_INVALID, "it contains no node data");
 	if (!rv)
@@ -173,9 +173,9 @@ static int open_survivor(struct recovery *r, struct survivor *node, struct err *
 	memcpy(node->rec.cluster_id, node->meta.cluster_id, 16);
 	rv = replicameta_open(node->disk, &node->replicas, e);
 	if (!rv)
-		rv = recovered_open(node->disk, &node->rec, e);
+		rv = recovery_marker_open(node->disk, &node->rec, e);
 	if (!rv)
-		rv = members_load(&node->table, node->disk, node->meta.cluster_id, e);
+		rv = node_table_load(&node->table, node->disk, node->meta.cluster_id, e);
 	return rv ? rv : open_journal(r, node, e);
 }
 
@@ -197,7 +197,7 @@ static int inspect_replicas(struct recovery *r, struct survivor *node, struct er
 
 	node->shard = xcalloc(r->shards, sizeof *node->shard);
 	for (i = 0; i < r->shards && !rv; i++) {
-		rv = recover_look(&env, i, &node->shard[i], e);
+		rv = recover_inspect(&env, i, &node->shard[i], e);
 		if (node->shard[i].term > r->term[i])
 			r->term[i] = node->shard[i].term;
 		if (node->shard[i].last_term > r->term[i])
@@ -211,12 +211,12 @@ static int inspect_replicas(struct recovery *r, struct survivor *node, struct er
 /* Sets r->resuming if an earlier run saved its plan in every directory. */
 static int detect_interrupted_run(struct recovery *r, struct err *e)
 {
-	const struct recovered *first = NULL;
+	const struct recovery_marker *first = NULL;
 	char a[256], b[256];
 	unsigned i, same = 0;
 
 	for (i = 0; i < r->n; i++)
-		if (r->nodes[i].rec.phase == RECOVERED_BEGUN)
+		if (r->nodes[i].rec.phase == RECOVERY_STARTED)
 			first = &r->nodes[i].rec;
 	if (!first)
 		return 0;
@@ -226,7 +226,7 @@ static int detect_interrupted_run(struct recovery *r, struct err *e)
 			       "directories of nodes %s, but those of nodes %s were given",
 			       format_ids(first->survivors, a), format_ids(r->alive, b));
 	for (i = 0; i < r->n; i++)
-		same += r->nodes[i].rec.phase != RECOVERED_NONE &&
+		same += r->nodes[i].rec.phase != RECOVERY_NONE &&
 			r->nodes[i].rec.epoch == first->epoch;
 	if (same < r->n)
 		return 0; /* step 1 was incomplete, so start over */
@@ -252,16 +252,16 @@ static int check_nodes(struct recovery *r, struct err *e)
 	for (i = 0; i < r->n; i++) {
 		const struct survivor *node = &r->nodes[i];
 
-		known |= node->meta.founders;
-		for (k = 1; k < NET_NODE_MAX; k++) {
-			if (node->table.m[k].state == PLACE_NONE)
+		known |= node->meta.bootstrap_nodes;
+		for (k = 1; k < NODE_ID_LIMIT; k++) {
+			if (node->table.rows[k].state == NODE_STATE_NONE)
 				continue;
 			known |= 1ull << k;
-			if (node->table.m[k].state != PLACE_GONE)
+			if (node->table.rows[k].state != NODE_STATE_GONE)
 				required |= 1ull << k;
 		}
 		if (!node->table.epoch)
-			required |= node->meta.founders;
+			required |= node->meta.bootstrap_nodes;
 		for (s = 0; s < r->shards; s++)
 			for (k = 0; k < node->shard[s].conf.n; k++) {
 				known |= 1ull << node->shard[s].conf.members[k].id;
@@ -291,7 +291,7 @@ static int find_best_replica(const struct recovery *r, uint32_t s)
 	for (i = 0; i < r->n; i++) {
 		const struct recover_replica *x = &r->nodes[i].shard[s];
 
-		if (x->here && !x->why[0] &&
+		if (x->present && !x->reason[0] &&
 		    (best < 0 || recover_compare(x, &r->nodes[best].shard[s]) > 0))
 			best = (int)i;
 	}
@@ -302,7 +302,7 @@ static int reject_replica(const struct recovery *r, unsigned i, uint32_t s, stru
 {
 	return err_set(e, ERR_FAULTY,
 		       "cannot recover shard %u: the replica on node %" PRIu64 " is unusable: %s%s",
-		       s, r->nodes[i].meta.node_id, r->nodes[i].shard[s].why,
+		       s, r->nodes[i].meta.node_id, r->nodes[i].shard[s].reason,
 		       r->n > 1 ? ". To continue without it, list that node in --dead and omit its "
 				  "directory" :
 				  "");
@@ -310,14 +310,14 @@ static int reject_replica(const struct recovery *r, unsigned i, uint32_t s, stru
 
 static int select_replica(struct recovery *r, uint32_t s, struct err *e)
 {
-	const struct group_conf *c;
+	const struct raft_group_conf *c;
 	unsigned i, voters = 0, alive = 0;
 	int best = find_best_replica(r, s);
 
 	r->selected[s] = -1;
 	if (best < 0) {
 		for (i = 0; i < r->n; i++)
-			if (r->nodes[i].shard[s].here)
+			if (r->nodes[i].shard[s].present)
 				return reject_replica(r, i, s, e);
 		return err_set(e, ERR_NOT_FOUND,
 			       "cannot recover shard %u: no surviving node has a replica; "
@@ -333,7 +333,7 @@ static int select_replica(struct recovery *r, uint32_t s, struct err *e)
 		return 0; /* the quorum is intact */
 	/* An unreadable replica might contain entries that the others lack. */
 	for (i = 0; i < r->n; i++)
-		if (r->nodes[i].shard[s].here && r->nodes[i].shard[s].unsure)
+		if (r->nodes[i].shard[s].present && r->nodes[i].shard[s].log_unknown)
 			return reject_replica(r, i, s, e);
 	r->selected[s] = best;
 	r->lost++;
@@ -364,8 +364,8 @@ static void choose_epoch(struct recovery *r)
 	unsigned i;
 
 	for (i = 0; i < r->n; i++) {
-		if (r->nodes[i].meta.history_epoch > old)
-			old = r->nodes[i].meta.history_epoch;
+		if (r->nodes[i].meta.cluster_epoch > old)
+			old = r->nodes[i].meta.cluster_epoch;
 		if (r->nodes[i].rec.epoch > old)
 			old = r->nodes[i].rec.epoch;
 	}
@@ -375,25 +375,25 @@ static void choose_epoch(struct recovery *r)
 
 static void fill_recovery_record(struct recovery *r, struct survivor *node)
 {
-	struct recovered *rec = &node->rec;
+	struct recovery_marker *rec = &node->rec;
 	unsigned self = (unsigned)(node - r->nodes);
 	uint32_t s;
 
-	rec->phase = RECOVERED_BEGUN;
+	rec->phase = RECOVERY_STARTED;
 	rec->epoch = r->epoch;
 	rec->dead = r->dead;
 	rec->survivors = r->alive;
 	rec->marked = 0;
 	rec->time_ms = clock_wall_ms(&clock_real);
-	memset(rec->takes, 0, sizeof rec->takes);
-	memset(rec->yields, 0, sizeof rec->yields);
+	memset(rec->kept, 0, sizeof rec->kept);
+	memset(rec->discarded, 0, sizeof rec->discarded);
 	for (s = 0; s < r->shards; s++) {
 		if (r->selected[s] < 0)
 			continue;
 		if (r->selected[s] == (int)self)
-			recovered_bit_set(rec->takes, s);
-		else if (node->shard[s].here)
-			recovered_bit_set(rec->yields, s);
+			shard_bitmap_set(rec->kept, s);
+		else if (node->shard[s].present)
+			shard_bitmap_set(rec->discarded, s);
 	}
 }
 
@@ -406,19 +406,20 @@ static int update_replica_states(struct recovery *r, struct survivor *node, stru
 
 	for (s = 0; s < r->shards; s++) {
 		/* No other replica remains from which this one could be repaired. */
-		if (recovered_bit(node->rec.takes, s) && node->replicas.shard[s].damaged) {
-			node->replicas.shard[s].damaged = 0;
+		if (shard_bitmap_test(node->rec.kept, s) &&
+		    node->replicas.shard[s].corrupt_generation) {
+			node->replicas.shard[s].corrupt_generation = 0;
 			changed = true;
 		}
-		if (!recovered_bit(node->rec.yields, s) ||
-		    node->replicas.shard[s].state == REPLICA_FORGOT)
+		if (!shard_bitmap_test(node->rec.discarded, s) ||
+		    node->replicas.shard[s].state == REPLICA_STATE_LOST)
 			continue;
-		node->replicas.shard[s].state = REPLICA_FORGOT;
+		node->replicas.shard[s].state = REPLICA_STATE_LOST;
 		changed = true;
 	}
 	if (!changed)
 		return 0;
-	node->replicas.generation++;
+	node->replicas.seq++;
 	return replicameta_save(node->disk, &node->replicas, e);
 }
 
@@ -434,11 +435,11 @@ static int force_single_voter(struct recovery *r, struct survivor *node, struct 
 
 	for (s = 0; s < r->shards && !rv; s++) {
 		/* An interrupted run may already have made this replica the only voter. */
-		if (!recovered_bit(node->rec.takes, s) ||
-		    recover_alone(&node->shard[s], node->meta.node_id))
+		if (!shard_bitmap_test(node->rec.kept, s) ||
+		    recover_is_sole_voter(&node->shard[s], node->meta.node_id))
 			continue;
-		if (node->shard[s].why[0] || !node->shard[s].here) {
-			rv = err_set(e, ERR_FAULTY, "shard %u: %s", s, node->shard[s].why);
+		if (node->shard[s].reason[0] || !node->shard[s].present) {
+			rv = err_set(e, ERR_FAULTY, "shard %u: %s", s, node->shard[s].reason);
 			break;
 		}
 		recover_request(&node->shard[s], s, node->meta.node_id, r->term[s], &reqs[s],
@@ -466,27 +467,27 @@ static int execute_plan(struct recovery *r, struct err *e)
 
 	for (i = 0; i < r->n && !rv && !r->resuming; i++) {
 		fill_recovery_record(r, &r->nodes[i]);
-		rv = recovered_save(r->nodes[i].disk, &r->nodes[i].rec, e);
+		rv = recovery_marker_save(r->nodes[i].disk, &r->nodes[i].rec, e);
 	}
 	for (i = 0; i < r->n && !rv; i++) {
-		r->nodes[i].meta.history_epoch = r->epoch;
-		if (r->nodes[i].rec.phase == RECOVERED_BEGUN)
+		r->nodes[i].meta.cluster_epoch = r->epoch;
+		if (r->nodes[i].rec.phase == RECOVERY_STARTED)
 			rv = nodemeta_save(r->nodes[i].disk, &r->nodes[i].meta, e);
 	}
 	for (i = 0; i < r->n && !rv; i++) {
 		struct survivor *node = &r->nodes[i];
 
-		if (node->rec.phase != RECOVERED_BEGUN)
+		if (node->rec.phase != RECOVERY_STARTED)
 			continue;
 		rv = update_replica_states(r, node, e);
 		if (!rv)
 			rv = force_single_voter(r, node, e);
 	}
 	for (i = 0; i < r->n && !rv; i++) {
-		if (r->nodes[i].rec.phase != RECOVERED_BEGUN)
+		if (r->nodes[i].rec.phase != RECOVERY_STARTED)
 			continue;
-		r->nodes[i].rec.phase = RECOVERED_DONE;
-		rv = recovered_save(r->nodes[i].disk, &r->nodes[i].rec, e);
+		r->nodes[i].rec.phase = RECOVERY_DONE;
+		rv = recovery_marker_save(r->nodes[i].disk, &r->nodes[i].rec, e);
 	}
 	return rv;
 }
@@ -502,16 +503,16 @@ static json_t *shard_json(const struct recovery *r, uint32_t s)
 
 	for (i = 0; i < r->n; i++) {
 		x = &r->nodes[i].shard[s];
-		if (x->here)
-			json_array_append_new(replicas,
-					      json_pack("{s:I,s:I,s:I,s:I,s:s}", "node",
-							(json_int_t)r->nodes[i].meta.node_id,
-							"last", (json_int_t)x->last_index, "term",
-							(json_int_t)x->last_term, "applied",
-							(json_int_t)x->applied, "reason", x->why));
+		if (x->present)
+			json_array_append_new(
+				replicas, json_pack("{s:I,s:I,s:I,s:I,s:s}", "node",
+						    (json_int_t)r->nodes[i].meta.node_id, "last",
+						    (json_int_t)x->last_index, "term",
+						    (json_int_t)x->last_term, "applied",
+						    (json_int_t)x->applied, "reason", x->reason));
 	}
 	for (i = 0; t >= 0 && i < r->nodes[t].shard[s].conf.n; i++) {
-		const struct group_member *m = &r->nodes[t].shard[s].conf.members[i];
+		const struct raft_group_member *m = &r->nodes[t].shard[s].conf.members[i];
 
 		json_array_append_new(members,
 				      json_pack("{s:I,s:b,s:b}", "node", (json_int_t)m->id, "voter",
@@ -542,7 +543,7 @@ static void print_shard(const struct recovery *r, uint32_t s)
 		       x->conf.members[i].voter ? "" : " (standby)",
 		       r->dead >> x->conf.members[i].id & 1 ? " (dead)" : "");
 	for (i = 0; i < r->n; i++)
-		if ((int)i != t && r->nodes[i].shard[s].here)
+		if ((int)i != t && r->nodes[i].shard[s].present)
 			printf("; node %" PRIu64 " discards its replica at index %" PRIu64
 			       ", term %" PRIu64,
 			       r->nodes[i].meta.node_id, r->nodes[i].shard[s].last_index,

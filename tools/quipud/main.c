@@ -42,9 +42,9 @@ struct quipud {
 	uv_timer_t timer;
 	uv_signal_t sigint, sigterm, sighup;
 	struct conf conf;
-	struct nodemeta meta;	 /* identity stored in the data directory */
-	struct known peer_disks; /* recorded disk IDs of the peers */
-	struct recovered recovered;
+	struct nodemeta meta;	      /* identity stored in the data directory */
+	struct peer_disks peer_disks; /* recorded disk IDs of the peers */
+	struct recovery_marker recovered;
 	struct peers peers;
 	struct disk *disk;
 	struct net *net;
@@ -110,7 +110,7 @@ static void arm_timer(struct quipud *q)
 static void run_iteration(struct quipud *q)
 {
 	gateway_resume(roles_gateway(q->roles));
-	node_turn(q->node);
+	node_poll(q->node);
 	gateway_flush(roles_gateway(q->roles));
 	if (!q->ready && node_ready(q->node)) {
 		const char *address = gateway_info(roles_gateway(q->roles)).address;
@@ -188,7 +188,7 @@ static void begin_shutdown(void *arg)
 		return;
 	}
 	roles_set_stopping(q->roles);
-	node_leave(q->node, on_leadership_transferred, q);
+	node_drain(q->node, on_leadership_transferred, q);
 }
 
 static void on_signal(uv_signal_t *s, int signum)
@@ -226,9 +226,9 @@ static void init_node_meta(const struct conf *c, struct nodemeta *m)
 	conf_cluster_id(c, m->cluster_id);
 	if (m->joined)
 		return;
-	m->founders = 1ull << c->node.id;
+	m->bootstrap_nodes = 1ull << c->node.id;
 	for (i = 0; i < c->n_peers; i++)
-		m->founders |= 1ull << c->peer[i].id;
+		m->bootstrap_nodes |= 1ull << c->peer[i].id;
 	if (!m->shards)
 		m->shards = default_shard_count(c->n_peers);
 }
@@ -247,11 +247,11 @@ static int open_disk(struct quipud *q, struct err *e)
 	init_node_meta(&q->conf, m);
 	rv = nodemeta_open(q->disk, m, &rand_real, &created, e);
 	if (!rv)
-		rv = known_open(&q->peer_disks, q->disk, m, e);
+		rv = peer_disks_open(&q->peer_disks, q->disk, m, e);
 	if (!rv) {
 		q->recovered.node_id = m->node_id;
 		memcpy(q->recovered.cluster_id, m->cluster_id, 16);
-		rv = recovered_open(q->disk, &q->recovered, e);
+		rv = recovery_marker_open(q->disk, &q->recovered, e);
 	}
 	if (rv)
 		return err_wrap(e, "cannot load data directory %s", q->conf.node.data);
@@ -269,8 +269,8 @@ static int open_disk(struct quipud *q, struct err *e)
 static int open_transport(struct quipud *q, struct err *e)
 {
 	const struct conf *c = &q->conf;
-	struct link_peer_config peers[CONF_PEERS_MAX];
-	struct link_config lc = {
+	struct peer_address peers[CONF_PEERS_MAX];
+	struct transport_config lc = {
 		.self = c->node.id,
 		.cluster_name = c->node.cluster,
 		.listen = conf_peer_listen(c),
@@ -280,11 +280,11 @@ static int open_transport(struct quipud *q, struct err *e)
 		.cert = c->tls.cert[0] ? c->tls.cert : NULL,
 		.key = c->tls.key[0] ? c->tls.key : NULL,
 		.joined = q->meta.joined,
-		.founders = q->meta.founders,
+		.bootstrap_nodes = q->meta.bootstrap_nodes,
 		.shards = q->meta.shards,
 		.admit = peers_admit(&q->peers),
 		.keepalive_ms = (unsigned)c->peers.keepalive_ms,
-		.dead_ms = (unsigned)c->peers.timeout_ms,
+		.timeout_ms = (unsigned)c->peers.timeout_ms,
 	};
 	unsigned i;
 
@@ -293,20 +293,20 @@ static int open_transport(struct quipud *q, struct err *e)
 		return 0;
 	conf_cluster_id(c, lc.cluster_id);
 	memcpy(lc.disk_id, q->meta.disk_id, sizeof lc.disk_id);
-	q->peers.known = &q->peer_disks;
+	q->peers.disks = &q->peer_disks;
 	for (i = 0; i < c->n_peers; i++) {
-		peers[i] = (struct link_peer_config){ c->peer[i].id, c->peer[i].addr };
+		peers[i] = (struct peer_address){ c->peer[i].id, c->peer[i].addr };
 		q->peers.configured |= 1ull << c->peer[i].id;
 	}
-	return link_open(&q->net, &q->loop, &lc, &rand_real, e);
+	return transport_open(&q->net, &q->loop, &lc, &rand_real, e);
 }
 
 static void on_join_peer_up(void *arg, uint64_t peer)
 {
 	struct quipud *q = arg;
-	struct link_stats st;
+	struct peer_stats st;
 
-	if (link_stats(q->net, peer, &st) || !st.shards || q->meta.shards)
+	if (transport_stats(q->net, peer, &st) || !st.shards || q->meta.shards)
 		return;
 	q->meta.shards = st.shards;
 	log_event(LOG_INFO, "join_accepted", "peer=%" PRIu64 " shards=%u", peer, st.shards);
@@ -333,7 +333,7 @@ static int learn_shard_count(struct quipud *q, struct err *e)
 	uv_run(&q->loop, UV_RUN_DEFAULT);
 	if (q->stopping)
 		return 0;
-	link_close(q->net, on_join_transport_closed, q);
+	transport_close(q->net, on_join_transport_closed, q);
 	while (q->net)
 		uv_run(&q->loop, UV_RUN_DEFAULT);
 	if (nodemeta_save(q->disk, &q->meta, e))
@@ -368,19 +368,19 @@ static int open_node(struct quipud *q, struct err *e)
 			.non_contact = { (uint32_t)c->sends.non_contact_burst,
 					 (uint32_t)c->sends.non_contact_refill_s * 1000 },
 			.storage_bytes = c->quota.storage }),
-		.level = { .warn = (unsigned)c->disk.warn,
-			   .refuse = (unsigned)c->disk.refuse,
-			   .readonly = (unsigned)c->disk.readonly,
-			   .reserve = c->disk.reserve },
+		.disk_pressure = { .warn = (unsigned)c->disk.warn,
+				   .refuse = (unsigned)c->disk.refuse,
+				   .readonly = (unsigned)c->disk.readonly,
+				   .reserve = c->disk.reserve },
 		.snapshot_rate = c->snapshot.rate,
-		.retain = { .enabled = c->retain.enabled,
-			    .period_ms = c->retain.period_s * 1000,
-			    .rate = c->retain.rate,
-			    .roll_ms = c->retain.roll_s * 1000,
-			    .live = (uint32_t)c->retain.min_live_percent },
+		.retention = { .enabled = c->retain.enabled,
+			       .period_ms = c->retain.period_s * 1000,
+			       .rate = c->retain.rate,
+			       .roll_ms = c->retain.roll_s * 1000,
+			       .min_live_percent = (uint32_t)c->retain.min_live_percent },
 		.max_downtime_ms = c->clock.max_downtime_s * 1000,
-		.scrub = { .every_ms = c->scrub.interval_s * 1000, .rate = c->scrub.rate },
-		.compare_ms = c->scrub.consistency_interval_s * 1000,
+		.scrub = { .interval_ms = c->scrub.interval_s * 1000, .rate = c->scrub.rate },
+		.consistency_check_ms = c->scrub.consistency_interval_s * 1000,
 		.placement = { .replicas = (unsigned)c->placement.replicas,
 			       .automatic = c->placement.automatic },
 		.meta = q->meta,
@@ -396,7 +396,7 @@ static int open_node(struct quipud *q, struct err *e)
 		.net = q->net,
 		.clock = &clock_real,
 		.rand = &rand_real,
-		.known = &q->peer_disks,
+		.peer_disks = &q->peer_disks,
 		.fatal = on_fatal,
 		.fatal_arg = q,
 	};
@@ -406,13 +406,13 @@ static int open_node(struct quipud *q, struct err *e)
 	memcpy(nc.journal.cluster_id, nc.cluster_id, 16);
 	memcpy(nc.store.cluster_id, nc.cluster_id, 16);
 	memcpy(nc.disk_id, q->meta.disk_id, 16);
-	for (i = 1; i < NET_NODE_MAX && nc.n_members < GROUP_VOTERS_MAX; i++) {
-		if (!(q->meta.founders >> i & 1))
+	for (i = 1; i < NODE_ID_LIMIT && nc.n_bootstrap_nodes < RAFT_GROUP_VOTERS_MAX; i++) {
+		if (!(q->meta.bootstrap_nodes >> i & 1))
 			continue;
-		nc.addresses[nc.n_members] = conf_peer_addr(c, i);
-		if (!nc.addresses[nc.n_members])
-			nc.addresses[nc.n_members] = "";
-		nc.members[nc.n_members++] = i;
+		nc.addresses[nc.n_bootstrap_nodes] = conf_peer_addr(c, i);
+		if (!nc.addresses[nc.n_bootstrap_nodes])
+			nc.addresses[nc.n_bootstrap_nodes] = "";
+		nc.bootstrap_nodes[nc.n_bootstrap_nodes++] = i;
 	}
 	if (node_open(&q->node, &nc, &env, e))
 		return e->code;
@@ -538,7 +538,7 @@ static int serve(struct quipud *q)
 	roles_close(q->roles);
 	q->roles = NULL;
 	if (q->net)
-		link_close(q->net, on_transport_closed, q);
+		transport_close(q->net, on_transport_closed, q);
 	/* After a failed start, disk operations may still be in flight to the node. */
 	if (q->disk)
 		disk_uv_stop(q->disk);

@@ -22,7 +22,7 @@ struct roles {
 	struct roles_env env;
 	struct clock *clock;
 	struct gateway *gateway;
-	struct depot *media; /* NULL if media is disabled */
+	struct media_service *media; /* NULL if media is disabled */
 	struct push *push;
 	struct push_dispatcher *dispatcher;
 	struct admin *admin;
@@ -37,7 +37,7 @@ struct roles {
 /* Returns a Unix time in seconds, or 0 without a certificate. */
 static uint64_t peer_cert_expiry(const struct roles *r)
 {
-	int64_t expires_s = r->env.net ? link_cert_expires(r->env.net) : 0;
+	int64_t expires_s = r->env.net ? transport_cert_expires(r->env.net) : 0;
 
 	return expires_s > 0 ? (uint64_t)expires_s : 0;
 }
@@ -54,8 +54,8 @@ int roles_reload(struct roles *r, struct err *e)
 	if (!rv)
 		rv = push_reload(r->push, e);
 	if (!rv && r->media)
-		rv = depot_reload(r->media, e);
-	if (!rv && r->env.net && link_reload(r->env.net, &files, e))
+		rv = media_service_reload(r->media, e);
+	if (!rv && r->env.net && transport_reload(r->env.net, &files, e))
 		rv = err_wrap(e, "cannot reload the peer certificate");
 	if (rv) {
 		gateway_credentials_release(&credentials);
@@ -82,7 +82,7 @@ static enum readiness check_readiness(void *arg, char detail[READINESS_DETAIL_MA
 		return READINESS_DRAINING;
 	if (node_ready(r->env.node))
 		return READINESS_OK;
-	if (r->env.net && link_refused(r->env.net, detail))
+	if (r->env.net && transport_disk_rejections(r->env.net, detail))
 		return READINESS_DISK_REJECTED;
 	return READINESS_NO_LEADER;
 }
@@ -104,7 +104,8 @@ static void update_gauges(void *arg)
 	struct node_info ni;
 
 	node_info(r->env.node, &ni);
-	metric_set(M_PEER_REJECTED_BY, r->env.net ? link_refused(r->env.net, detail) : 0);
+	metric_set(M_PEER_REJECTED_BY,
+		   r->env.net ? transport_disk_rejections(r->env.net, detail) : 0);
 	metric_set(M_SHARDS_LED, ni.led);
 	metric_set(M_SHARDS_FAULTY, ni.faulty);
 	metric_set(M_DIRTY_BYTES, ni.dirty_bytes);
@@ -177,7 +178,7 @@ static int open_gateway(struct roles *r, struct err *e)
 
 static int open_media(struct roles *r, struct err *e)
 {
-	int rv = depot_open(&r->media, r->env.loop, r->env.node, r->clock, r->env.conf, e);
+	int rv = media_service_open(&r->media, r->env.loop, r->env.node, r->clock, r->env.conf, e);
 
 	if (rv)
 		return rv;
@@ -232,7 +233,7 @@ struct gateway *roles_gateway(struct roles *r)
 uint64_t roles_deadline_us(const struct roles *r)
 {
 	uint64_t us = gateway_deadline_us(r->gateway);
-	uint64_t media_ms = r->media ? depot_deadline_ms(r->media) : UINT64_MAX;
+	uint64_t media_ms = r->media ? media_service_deadline_ms(r->media) : UINT64_MAX;
 
 	return media_ms <= us / 1000 ? media_ms * 1000 : us;
 }
@@ -243,7 +244,7 @@ void roles_tick(struct roles *r)
 	struct err e;
 
 	if (r->media)
-		depot_tick(r->media, now_ms);
+		media_service_tick(r->media, now_ms);
 	/* The gateway ticks at least once per second, so this poll needs no deadline of its own. */
 	if (cert_watch_poll(&r->certs, r->env.conf, now_ms))
 		roles_reload(r, &e); /* logs its errors */
@@ -262,7 +263,7 @@ void roles_close(struct roles *r)
 	/* Requests end before the services that they use. */
 	admin_close(r->admin);
 	gateway_close(r->gateway);
-	depot_close(r->media);
+	media_service_close(r->media);
 	push_dispatcher_stop(r->dispatcher);
 	if (r->push)
 		push_close(r->push);

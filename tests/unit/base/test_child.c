@@ -26,13 +26,13 @@ struct job {
 };
 
 static uv_loop_t loop;
-static struct children *all;
+static struct child_pool *all;
 
 static int setup(void **state)
 {
 	(void)state;
 	assert_int_equal(uv_loop_init(&loop), 0);
-	all = children_open(&loop, 2);
+	all = child_pool_open(&loop, 2);
 	return 0;
 }
 
@@ -40,7 +40,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
 	(void)state;
-	children_close(all);
+	child_pool_close(all);
 	uv_run(&loop, UV_RUN_DEFAULT);
 	assert_int_equal(uv_loop_close(&loop), 0);
 	assert_int_equal(waitpid(-1, NULL, WNOHANG), -1);
@@ -71,7 +71,7 @@ static void begin(struct job *j, const char *const *argv)
 		j->child.out_max = 1 << 20;
 	j->child.done = on_end;
 	j->child.arg = j;
-	assert_int_equal(children_run(all, &j->child), 0);
+	assert_int_equal(child_pool_run(all, &j->child), 0);
 	assert_int_equal(j->ended, 0); /* never inside the call */
 }
 
@@ -124,9 +124,9 @@ static void owners_take_turns(void **state)
 		begin(&hostile[i], slow);
 	}
 	begin(&honest, quick);
-	while (!hostile[0].child.run)
+	while (!hostile[0].child.process)
 		uv_run(&loop, UV_RUN_NOWAIT);
-	assert_non_null(hostile[3].child.run);
+	assert_non_null(hostile[3].child.process);
 	child_cancel(&hostile[0].child);
 	answers(&honest, "x");
 	for (i = 0; i < 6; i++) {
@@ -146,7 +146,7 @@ static void into_a_file(void **state)
 	j.child.out_max = 1; /* of what it answers to us */
 	begin(&j, SHELL("echo a new file; echo a word >&2"));
 	answers(&j, "");
-	assert_string_equal(j.child.said, "a word");
+	assert_string_equal(j.child.stderr_text, "a word");
 	assert_int_equal(pread(fileno(f), text, sizeof text - 1, 0), 11);
 	assert_string_equal(text, "a new file\n");
 	fclose(f);
@@ -164,7 +164,7 @@ static void a_file_is_read_from_where_it_stands(void **state)
 	j.child = (struct child){
 		.argv = SHELL("exec cat"), .fd = fileno(f), .out_max = 9, .done = on_end, .arg = &j
 	};
-	assert_int_equal(children_run(all, &j.child), 0);
+	assert_int_equal(child_pool_run(all, &j.child), 0);
 	answers(&j, "read");
 	fclose(f);
 }
@@ -187,7 +187,7 @@ static void it_says_why(void **state)
 	begin(&j, SHELL("echo a; echo no such luck >&2; exit 7"));
 	answers(&j, "a\n");
 	assert_int_equal(j.child.code, 7);
-	assert_string_equal(j.child.said, "no such luck");
+	assert_string_equal(j.child.stderr_text, "no such luck");
 }
 
 /* It ends before it has read what it was given: its answer counts all the same. */
@@ -211,7 +211,7 @@ static void a_crash_costs_one_job(void **state)
 	begin(&j, SHELL("echo half; kill -SEGV $$"));
 	begin(&next, SHELL("echo whole"));
 	finish(&j);
-	assert_int_equal(j.status, ERR_DAMAGED);
+	assert_int_equal(j.status, ERR_CORRUPT);
 	assert_non_null(strstr(j.why.msg, "crashed"));
 	assert_int_equal(j.child.out.len, 0);
 	answers(&next, "whole\n");
@@ -241,7 +241,7 @@ static void too_much_is_not_kept(void **state)
 	assert_int_equal(j.status, ERR_TOO_LARGE);
 	begin(&loud, SHELL("head -c 300000 /dev/zero | tr '\\0' x >&2"));
 	answers(&loud, "");
-	assert_int_equal(strlen(loud.child.said), CHILD_SAID_MAX);
+	assert_int_equal(strlen(loud.child.stderr_text), CHILD_STDERR_MAX);
 }
 
 static void no_such_program(void **state)
@@ -260,7 +260,7 @@ static unsigned running(struct job *jobs, unsigned n)
 	unsigned i, count = 0;
 
 	for (i = 0; i < n; i++)
-		count += jobs[i].child.run != NULL;
+		count += jobs[i].child.process != NULL;
 	return count;
 }
 
@@ -294,7 +294,7 @@ static void a_queue_has_an_end(void **state)
 	for (i = 0; i < CHILD_WAIT_MAX; i++)
 		begin(&jobs[i], argv);
 	last = jobs[0];
-	assert_int_equal(children_run(all, &last.child), ERR_FULL);
+	assert_int_equal(child_pool_run(all, &last.child), ERR_FULL);
 	/* teardown() ends those that run, without a callback, and drops the others */
 	while (!running(jobs, CHILD_WAIT_MAX))
 		uv_run(&loop, UV_RUN_ONCE);
@@ -309,7 +309,7 @@ static void cancelled_is_never_heard_of(void **state)
 	begin(&other, SHELL("exec sleep 1000"));
 	begin(&waits, SHELL("echo never"));
 	begin(&next, SHELL("echo next"));
-	while (!runs.child.run)
+	while (!runs.child.process)
 		uv_run(&loop, UV_RUN_ONCE);
 	child_cancel(&waits.child);
 	child_cancel(&runs.child);

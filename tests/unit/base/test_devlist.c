@@ -64,7 +64,7 @@ static struct devlist after(const struct devlist *l, unsigned aik, unsigned old,
 	for (i = 0; i < n; i++)
 		add(&next, i ? i + 2 : 1, i % 2 ? "\1" : "\2\1");
 	if (old)
-		devlist_succeed(&next, &was);
+		devlist_sign_succession(&next, &was);
 	devlist_sign(&next, &k);
 	return next;
 }
@@ -94,7 +94,7 @@ static json_t *described(const char *name, const struct devlist *l, unsigned aik
 	v = json_pack("{s:s,s:o,s:I,s:I,s:o,s:i,s:o,s:b,s:o,s:o}", "name", name, "account",
 		      golden_id(l->account), "epoch", (json_int_t)l->epoch, "day",
 		      (json_int_t)l->day, "previous", golden_hex(l->previous, 32), "aik_seed",
-		      (int)aik, "devices", devices, "succeeds", (int)l->succeeds, "bytes",
+		      (int)aik, "devices", devices, "succeeds", (int)l->has_succession, "bytes",
 		      golden_hex(b.data, b.len), "hash", golden_hex(l->hash, 32));
 	buf_release(&b);
 	return v;
@@ -121,7 +121,7 @@ static void test_golden(void **state)
 		for (k = 0; k < 4; k++)
 			json_array_append_new(
 				steps, json_pack("{s:i,s:i,s:s}", "old", i, "new", k, "step",
-						 devlist_step_name(devlist_follows(&l[i], &l[k]))));
+						 devlist_step_name(devlist_compare(&l[i], &l[k]))));
 	}
 	assert_true(golden_same(
 		GOLDEN,
@@ -177,36 +177,36 @@ static void test_steps(void **state)
 	struct sign_key aik = key(1), ik = key(99);
 
 	(void)state;
-	assert_int_equal(devlist_follows(&a, &a), DEVLIST_SAME);
-	assert_int_equal(devlist_follows(&a, &b), DEVLIST_NEXT);
-	assert_int_equal(devlist_follows(&a, &c), DEVLIST_GAP);
-	assert_int_equal(devlist_follows(&c, &a), DEVLIST_OLDER);
+	assert_int_equal(devlist_compare(&a, &a), DEVLIST_SAME);
+	assert_int_equal(devlist_compare(&a, &b), DEVLIST_NEXT);
+	assert_int_equal(devlist_compare(&a, &c), DEVLIST_GAP);
+	assert_int_equal(devlist_compare(&c, &a), DEVLIST_OLDER);
 	x = after(&a, 2, 1, 3);
-	assert_int_equal(devlist_follows(&a, &x), DEVLIST_SUCCEEDED);
+	assert_int_equal(devlist_compare(&a, &x), DEVLIST_ROTATED);
 	x = after(&a, 2, 0, 3);
-	assert_int_equal(devlist_follows(&a, &x), DEVLIST_REPLACED);
+	assert_int_equal(devlist_compare(&a, &x), DEVLIST_REPLACED);
 
 	/* Equal epoch, another day: both are signed, one of them is a lie. */
 	x = b;
 	x.day++;
 	devlist_sign(&x, &aik);
 	assert_int_equal(devlist_verify(&x, NULL), 0);
-	assert_int_equal(devlist_follows(&b, &x), DEVLIST_FORKED);
-	assert_int_equal(devlist_follows(&x, &c), DEVLIST_FORKED);
+	assert_int_equal(devlist_compare(&b, &x), DEVLIST_FORKED);
+	assert_int_equal(devlist_compare(&x, &c), DEVLIST_FORKED);
 
 	/* The succession is signed by somebody else, or is one to oneself. */
 	x = after(&a, 2, 3, 3);
 	assert_int_equal(devlist_verify(&x, NULL), 0);
-	assert_int_equal(devlist_follows(&a, &x), DEVLIST_FOREIGN);
+	assert_int_equal(devlist_compare(&a, &x), DEVLIST_FOREIGN);
 	x = after(&a, 1, 1, 3);
-	assert_int_equal(devlist_follows(&a, &x), DEVLIST_FOREIGN);
+	assert_int_equal(devlist_compare(&a, &x), DEVLIST_FOREIGN);
 	/* A succession of another place in the chain. */
 	x = after(&a, 2, 1, 3);
 	memcpy(x.previous, b.hash, 32);
 	x.epoch = 3;
 	aik = key(2);
 	devlist_sign(&x, &aik);
-	assert_int_equal(devlist_follows(&b, &x), DEVLIST_FOREIGN);
+	assert_int_equal(devlist_compare(&b, &x), DEVLIST_FOREIGN);
 	aik = key(1);
 
 	/* Device 1 has an identity that it did not have: a ghost in its place. */
@@ -215,11 +215,11 @@ static void test_steps(void **state)
 	devlist_prove(x.devices[0].proof, x.account, x.aik, x.devices[0].auth, &ik);
 	devlist_sign(&x, &aik);
 	assert_int_equal(devlist_verify(&x, NULL), 0);
-	assert_int_equal(devlist_follows(&a, &x), DEVLIST_REUSED);
+	assert_int_equal(devlist_compare(&a, &x), DEVLIST_REUSED);
 
 	x = first(1);
 	x.account++;
-	assert_int_equal(devlist_follows(&a, &x), DEVLIST_FOREIGN);
+	assert_int_equal(devlist_compare(&a, &x), DEVLIST_FOREIGN);
 }
 
 static void test_suite_is_never_talked_down(void **state)
@@ -229,10 +229,10 @@ static void test_suite_is_never_talked_down(void **state)
 					   hybrid = { .suites = { 2 } };
 
 	(void)state;
-	assert_int_equal(devlist_suite(&both, &both), 2);
-	assert_int_equal(devlist_suite(&both, &classic), 1);
-	assert_int_equal(devlist_suite(&hybrid, &both), 2);
-	assert_int_equal(devlist_suite(&hybrid, &classic), 0);
+	assert_int_equal(devlist_common_suite(&both, &both), 2);
+	assert_int_equal(devlist_common_suite(&both, &classic), 1);
+	assert_int_equal(devlist_common_suite(&hybrid, &both), 2);
+	assert_int_equal(devlist_common_suite(&hybrid, &classic), 0);
 }
 
 /* ---- forged ones ----------------------------------------------------------------- */
@@ -325,7 +325,7 @@ static void test_one_spelling(void **state)
 	buf_put(&x, b.data, 12);
 	buf_put(&x, "\x18\x01", 2);
 	buf_put(&x, b.data + 13, b.len - 13 - 64);
-	sign_make(sig, SIGN_DEVICE_LIST, x.data, x.len, &aik);
+	sign_message(sig, SIGN_DEVICE_LIST, x.data, x.len, &aik);
 	buf_put(&x, sig, 64);
 	assert_int_equal(devlist_decode(&l, x.data, x.len, &e), ERR_FORMAT);
 	buf_release(&b);
@@ -338,7 +338,7 @@ static void test_largest(void **state)
 	struct devlist l = { .account = UINT64_MAX >> 1,
 			     .epoch = UINT32_MAX,
 			     .day = UINT32_MAX,
-			     .succeeds = true,
+			     .has_succession = true,
 			     .n = DEVLIST_DEVICES_MAX };
 	struct buf b = BUF_INIT;
 	uint32_t i;

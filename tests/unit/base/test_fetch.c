@@ -147,13 +147,13 @@ static void on_done(struct fetch_req *r, unsigned status, const struct buf *answ
 		    const char *why)
 {
 	struct told *t = r->arg;
-	const char *who = fetch_field(r, "x-who");
+	const char *who = fetch_response_header(r, "x-who");
 
-	assert_null(fetch_field(r, "x-none"));
+	assert_null(fetch_response_header(r, "x-none"));
 	t->status = status;
 	t->len = answered->len;
 	t->retry_after_s = r->retry_after_s;
-	t->refused = r->refused;
+	t->refused = r->address_rejected;
 	snprintf(t->why, sizeof t->why, "%s", why ? why : "");
 	snprintf(t->who, sizeof t->who, "%s", who ? who : "");
 	uv_stop(&loop);
@@ -176,7 +176,7 @@ static struct told ask(struct fetch_req r)
  * nor another one. */
 static void test_whose_connection(void **state)
 {
-	struct fetch_req near = { .url = url, .ca = ca, .near = true };
+	struct fetch_req near = { .url = url, .ca = ca, .allow_private = true };
 	struct fetch_req far = { .url = url, .ca = ca };
 	struct told t;
 
@@ -194,7 +194,7 @@ static void test_whose_connection(void **state)
 
 static void test_methods(void **state)
 {
-	struct fetch_req r = { .url = url, .ca = ca, .near = true, .method = "HEAD" };
+	struct fetch_req r = { .url = url, .ca = ca, .allow_private = true, .method = "HEAD" };
 	struct told t = ask(r);
 
 	(void)state;
@@ -214,7 +214,7 @@ static void test_methods(void **state)
 
 static void test_retry_after(void **state)
 {
-	struct fetch_req r = { .ca = ca, .near = true };
+	struct fetch_req r = { .ca = ca, .allow_private = true };
 	char text[200], date[64];
 	time_t then = time(NULL) + 600;
 	struct told t;
@@ -234,7 +234,7 @@ static void test_retry_after(void **state)
 /* Not signed by who is trusted, whatever the address. */
 static void test_certificates(void **state)
 {
-	struct fetch_req r = { .url = url, .near = true };
+	struct fetch_req r = { .url = url, .allow_private = true };
 	unsigned before = atomic_load(&requests);
 
 	(void)state;
@@ -257,9 +257,11 @@ static void test_connections_follow_the_descriptor_limit(void **state)
 	assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
 	for (i = 0; i < 6; i++) {
 		results[i].status = UINT32_MAX;
-		reqs[i] = (struct fetch_req){
-			.url = url, .ca = ca, .near = true, .done = on_done, .arg = &results[i]
-		};
+		reqs[i] = (struct fetch_req){ .url = url,
+					      .ca = ca,
+					      .allow_private = true,
+					      .done = on_done,
+					      .arg = &results[i] };
 		assert_int_equal(fetch_send(f, &reqs[i]), 0);
 	}
 	for (i = 0; i < 6; i++) {

@@ -31,7 +31,7 @@ static void seal(struct groupchange *c, unsigned link_seed)
 {
 	struct sign_key ik = key(c->actor), link = key(link_seed);
 
-	groupchange_seal(c, groupchange_is_statement(c) ? NULL : &ik,
+	groupchange_sign(c, groupchange_is_server_issued(c) ? NULL : &ik,
 			 c->action == GROUPCHANGE_JOIN ? &link : NULL);
 }
 
@@ -47,65 +47,68 @@ static const struct part {
 	uint64_t targets[4];
 } story[] = {
 	{ "to an empty shard", GROUPCHANGE_ADD, 1, .want = GROUP_UNKNOWN, .targets = { 2 } },
-	{ "create with oneself", GROUPCHANGE_CREATE, 1, .want = GROUP_MEMBER, .targets = { 1, 2 } },
+	{ "create with oneself", GROUPCHANGE_CREATE, 1, .want = GROUP_ALREADY_MEMBER,
+	  .targets = { 1, 2 } },
 	{ "create", GROUPCHANGE_CREATE, 1, .data = "sealed", .targets = { 2, 3, 4 } },
 	{ "create again", GROUPCHANGE_CREATE, 2, .want = GROUP_EXISTS },
 	{ "a member adds", GROUPCHANGE_ADD, 2, .targets = { 5, 6 } },
-	{ "who is in", GROUPCHANGE_ADD, 2, .want = GROUP_MEMBER, .targets = { 3, 9 } },
+	{ "who is in", GROUPCHANGE_ADD, 2, .want = GROUP_ALREADY_MEMBER, .targets = { 3, 9 } },
 	{ "a stranger adds himself", GROUPCHANGE_ADD, 9, .want = GROUP_NOT_MEMBER,
 	  .targets = { 9 } },
-	{ "a member removes", GROUPCHANGE_REMOVE, 2, .want = GROUP_LOW, .targets = { 3 } },
-	{ "a member makes himself admin", GROUPCHANGE_ROLE, 2, GROUP_ADMIN, .want = GROUP_LOW,
-	  .targets = { 2 } },
-	{ "the owner makes an admin", GROUPCHANGE_ROLE, 1, GROUP_ADMIN, .targets = { 2 } },
-	{ "an admin makes an admin", GROUPCHANGE_ROLE, 2, GROUP_ADMIN, .targets = { 3 } },
-	{ "an admin makes an owner", GROUPCHANGE_ROLE, 2, GROUP_OWNER, .want = GROUP_LOW,
+	{ "a member removes", GROUPCHANGE_REMOVE, 2, .want = GROUP_FORBIDDEN, .targets = { 3 } },
+	{ "a member makes himself admin", GROUPCHANGE_ROLE, 2, GROUP_ROLE_ADMIN,
+	  .want = GROUP_FORBIDDEN, .targets = { 2 } },
+	{ "the owner makes an admin", GROUPCHANGE_ROLE, 1, GROUP_ROLE_ADMIN, .targets = { 2 } },
+	{ "an admin makes an admin", GROUPCHANGE_ROLE, 2, GROUP_ROLE_ADMIN, .targets = { 3 } },
+	{ "an admin makes an owner", GROUPCHANGE_ROLE, 2, GROUP_ROLE_OWNER, .want = GROUP_FORBIDDEN,
 	  .targets = { 4 } },
-	{ "an admin removes an admin", GROUPCHANGE_REMOVE, 3, .want = GROUP_LOW, .targets = { 2 } },
-	{ "an admin demotes an admin", GROUPCHANGE_ROLE, 3, GROUP_PLAIN, .want = GROUP_LOW,
+	{ "an admin removes an admin", GROUPCHANGE_REMOVE, 3, .want = GROUP_FORBIDDEN,
 	  .targets = { 2 } },
-	{ "an admin removes the owner", GROUPCHANGE_REMOVE, 3, .want = GROUP_LOW,
+	{ "an admin demotes an admin", GROUPCHANGE_ROLE, 3, GROUP_ROLE_MEMBER,
+	  .want = GROUP_FORBIDDEN, .targets = { 2 } },
+	{ "an admin removes the owner", GROUPCHANGE_REMOVE, 3, .want = GROUP_FORBIDDEN,
 	  .targets = { 1 } },
 	{ "one of two is none", GROUPCHANGE_REMOVE, 3, .want = GROUP_NO_TARGET,
 	  .targets = { 4, 9 } },
-	{ "an admin steps down", GROUPCHANGE_ROLE, 3, GROUP_PLAIN, .targets = { 3 } },
-	{ "the owner steps down", GROUPCHANGE_ROLE, 1, GROUP_PLAIN, .want = GROUP_LOW,
+	{ "an admin steps down", GROUPCHANGE_ROLE, 3, GROUP_ROLE_MEMBER, .targets = { 3 } },
+	{ "the owner steps down", GROUPCHANGE_ROLE, 1, GROUP_ROLE_MEMBER, .want = GROUP_FORBIDDEN,
 	  .targets = { 1 } },
 	{ "title", GROUPCHANGE_TITLE, 4, .data = "sealed anew" },
 	{ "timer", GROUPCHANGE_TIMER, 4, .number = 86400 },
-	{ "a member's rules", GROUPCHANGE_RULES, 4, .number = 1, .want = GROUP_LOW },
+	{ "a member's rules", GROUPCHANGE_RULES, 4, .number = 1, .want = GROUP_FORBIDDEN },
 	{ "unknown rules", GROUPCHANGE_RULES, 2, .number = 16, .want = GROUP_BAD_RULES },
 	{ "rules", GROUPCHANGE_RULES, 2, .number = 7 },
-	{ "admins add", GROUPCHANGE_ADD, 4, .want = GROUP_LOW, .targets = { 7 } },
-	{ "admins name", GROUPCHANGE_TITLE, 4, .want = GROUP_LOW },
-	{ "join without a link", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_NO_LINK },
-	{ "a member's link", GROUPCHANGE_LINK, 4, .data = "2", .want = GROUP_LOW },
-	{ "link", GROUPCHANGE_LINK, 2, .data = "2" },
-	{ "join by another link", GROUPCHANGE_JOIN, 7, .link = 49, .want = GROUP_NO_LINK },
+	{ "admins add", GROUPCHANGE_ADD, 4, .want = GROUP_FORBIDDEN, .targets = { 7 } },
+	{ "admins name", GROUPCHANGE_TITLE, 4, .want = GROUP_FORBIDDEN },
+	{ "join without a link", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_BAD_INVITE },
+	{ "a member's link", GROUPCHANGE_INVITE, 4, .data = "2", .want = GROUP_FORBIDDEN },
+	{ "link", GROUPCHANGE_INVITE, 2, .data = "2" },
+	{ "join by another link", GROUPCHANGE_JOIN, 7, .link = 49, .want = GROUP_BAD_INVITE },
 	{ "join", GROUPCHANGE_JOIN, 7, .link = 50 },
-	{ "join again", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_MEMBER },
+	{ "join again", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_ALREADY_MEMBER },
 	{ "a device is lost", GROUPCHANGE_DEVICE, 7, .number = 12 },
 	{ "a stranger's device", GROUPCHANGE_DEVICE, 8, .number = 12, .want = GROUP_NOT_MEMBER },
 	{ "remove, and the link ends", GROUPCHANGE_REMOVE, 2, .targets = { 5, 7 } },
-	{ "the removed one comes back", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_NO_LINK },
-	{ "the owner hands over", GROUPCHANGE_ROLE, 1, GROUP_OWNER, .targets = { 4 } },
-	{ "the owner that was", GROUPCHANGE_REMOVE, 1, .want = GROUP_LOW, .targets = { 4 } },
+	{ "the removed one comes back", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_BAD_INVITE },
+	{ "the owner hands over", GROUPCHANGE_ROLE, 1, GROUP_ROLE_OWNER, .targets = { 4 } },
+	{ "the owner that was", GROUPCHANGE_REMOVE, 1, .want = GROUP_FORBIDDEN, .targets = { 4 } },
 	{ "the owner leaves, the first admin follows", GROUPCHANGE_LEAVE, 4,
 	  .want = GROUP_ACCEPTED },
 	{ "who left", GROUPCHANGE_LEAVE, 4, .want = GROUP_NOT_MEMBER },
-	{ "link again", GROUPCHANGE_LINK, 1, .data = "3" },
-	{ "an account is erased", GROUPCHANGE_GONE, 1, .want = GROUP_ACCEPTED },
+	{ "link again", GROUPCHANGE_INVITE, 1, .data = "3" },
+	{ "an account is erased", GROUPCHANGE_ERASED, 1, .want = GROUP_ACCEPTED },
 	{ "the new owner leaves", GROUPCHANGE_LEAVE, 2, .want = GROUP_ACCEPTED },
 	{ "no admin was left", GROUPCHANGE_REMOVE, 3, .targets = { 6 } },
 	{ "require approval", GROUPCHANGE_RULES, 3, .number = GROUPRULES_APPROVAL },
 	{ "the only member re-registers", GROUPCHANGE_REREGISTERED, 3, .number = 2 },
 	{ "and can still add", GROUPCHANGE_ADD, 3, .targets = { 2, 5 } },
 	{ "a member re-registers", GROUPCHANGE_REREGISTERED, 2, .number = 2 },
-	{ "unapproved: add", GROUPCHANGE_ADD, 2, .want = GROUP_LOW, .targets = { 9 } },
-	{ "unapproved: approve", GROUPCHANGE_APPROVE, 2, .want = GROUP_LOW, .targets = { 2 } },
-	{ "a member approves", GROUPCHANGE_APPROVE, 5, .want = GROUP_LOW, .targets = { 2 } },
+	{ "unapproved: add", GROUPCHANGE_ADD, 2, .want = GROUP_FORBIDDEN, .targets = { 9 } },
+	{ "unapproved: approve", GROUPCHANGE_APPROVE, 2, .want = GROUP_FORBIDDEN,
+	  .targets = { 2 } },
+	{ "a member approves", GROUPCHANGE_APPROVE, 5, .want = GROUP_FORBIDDEN, .targets = { 2 } },
 	{ "the owner re-registers", GROUPCHANGE_REREGISTERED, 3, .number = 3 },
-	{ "and is no admin", GROUPCHANGE_RULES, 3, .want = GROUP_LOW },
+	{ "and is no admin", GROUPCHANGE_RULES, 3, .want = GROUP_FORBIDDEN },
 	{ "the approved member inherited", GROUPCHANGE_APPROVE, 5, .targets = { 2 } },
 	{ "approved: timer", GROUPCHANGE_TIMER, 2, .number = 60 },
 	{ "approve a non-member", GROUPCHANGE_APPROVE, 5, .want = GROUP_NO_TARGET,
@@ -117,18 +120,18 @@ static const struct part {
 	{ "unapproved: leave", GROUPCHANGE_LEAVE, 2, .want = GROUP_ACCEPTED },
 	{ "a third re-registration", GROUPCHANGE_REREGISTERED, 3, .number = 4 },
 	{ "only an unapproved heir is left", GROUPCHANGE_LEAVE, 5, .want = GROUP_ACCEPTED },
-	{ "link once more", GROUPCHANGE_LINK, 3, .data = "3" },
+	{ "link once more", GROUPCHANGE_INVITE, 3, .data = "3" },
 	{ "the last one leaves", GROUPCHANGE_LEAVE, 3, .want = GROUP_ACCEPTED },
-	{ "into the empty group", GROUPCHANGE_JOIN, 6, .link = 51, .want = GROUP_NO_LINK },
+	{ "into the empty group", GROUPCHANGE_JOIN, 6, .link = 51, .want = GROUP_BAD_INVITE },
 };
 
 static void play(const struct part *p, const struct groupstate *s, struct groupchange *c)
 {
 	struct sign_key link;
 
-	groupstate_next(s, c, p->action, p->actor, 1);
+	groupstate_init_change(s, c, p->action, p->actor, 1);
 	c->group = GROUP;
-	if (groupchange_is_statement(c))
+	if (groupchange_is_server_issued(c))
 		c->device = 0;
 	if (p->action == GROUPCHANGE_CREATE) {
 		c->epoch = 1;
@@ -143,7 +146,7 @@ static void play(const struct part *p, const struct groupstate *s, struct groupc
 		c->targets[c->n] = p->targets[c->n];
 		c->n++;
 	}
-	if (p->action == GROUPCHANGE_LINK) {
+	if (p->action == GROUPCHANGE_INVITE) {
 		link = key((uint64_t)p->data[0]); /* '2' is 50 */
 		memcpy(c->data, link.public, c->data_len = 32);
 	} else if (p->data) {
@@ -194,7 +197,7 @@ static void test_story(void **state)
 		ik = key(c->actor);
 		assert_int_equal(groupchange_verify(got, ik.public, &e), 0);
 		memcpy(was, s, sizeof *s);
-		if (group_rules(s, got) != story[i].want)
+		if (groupstate_apply(s, got) != story[i].want)
 			fail_msg("%s: not %s", story[i].what, group_verdict_name(story[i].want));
 		if (story[i].want == GROUP_ACCEPTED) {
 			assert_int_equal(s->epoch, was->epoch + 1);
@@ -229,7 +232,7 @@ static struct groupstate *three(void) /* owner 1, members 2 and 3 */
 	struct groupchange *c = xmalloc(sizeof *c);
 
 	play(&create, s, c);
-	assert_int_equal(group_rules(s, c), GROUP_ACCEPTED);
+	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
 	free(c);
 	return s;
 }
@@ -282,11 +285,11 @@ static void test_forms(void **state)
 	FORM(ERR_FORMAT, x->targets[1] = 4);
 	FORM(ERR_FORMAT, x->targets[0] = 0);
 	FORM(ERR_FORMAT, x->targets[1] |= 1ull << 63);
-	FORM(ERR_FORMAT, x->role = GROUP_PLAIN);
+	FORM(ERR_FORMAT, x->role = GROUP_ROLE_MEMBER);
 	FORM(ERR_FORMAT, x->number = 1);
 	FORM(ERR_FORMAT, x->data_len = 1);
-	FORM(ERR_FORMAT, x->action = GROUPCHANGE_LINK; x->n = 0; x->data_len = 31);
-	FORM(0, x->action = GROUPCHANGE_LINK; x->n = 0; x->data_len = 32);
+	FORM(ERR_FORMAT, x->action = GROUPCHANGE_INVITE; x->n = 0; x->data_len = 31);
+	FORM(0, x->action = GROUPCHANGE_INVITE; x->n = 0; x->data_len = 32);
 	FORM(ERR_FORMAT, x->action = GROUPCHANGE_ROLE; x->n = 1; x->role = 4);
 	FORM(ERR_FORMAT, x->action = GROUPCHANGE_ROLE; x->role = 1);
 	FORM(0, x->action = GROUPCHANGE_ROLE; x->n = 1; x->role = 1);
@@ -298,7 +301,7 @@ static void test_forms(void **state)
 
 static void test_signatures(void **state)
 {
-	static const struct part link = { "", GROUPCHANGE_LINK, 1, .data = "2" };
+	static const struct part link = { "", GROUPCHANGE_INVITE, 1, .data = "2" };
 	static const struct part join = { "", GROUPCHANGE_JOIN, 7, .link = 50 };
 	struct groupstate *s = three();
 	struct groupchange *c = xmalloc(sizeof *c), *x = xmalloc(sizeof *x);
@@ -306,29 +309,29 @@ static void test_signatures(void **state)
 
 	(void)state;
 	play(&link, s, c);
-	assert_int_equal(group_rules(s, c), GROUP_ACCEPTED);
+	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
 	play(&join, s, c);
 	assert_int_equal(groupchange_verify(c, seven.public, NULL), 0);
 	assert_int_equal(groupchange_verify(c, eight.public, NULL), ERR_SIGNATURE);
 	/* Who saw seven join takes the link's signature for himself. */
 	memcpy(x, c, sizeof *x);
 	x->actor = 8;
-	groupchange_seal(x, &eight, &eight);
-	memcpy(x->link_signature, c->link_signature, 64);
+	groupchange_sign(x, &eight, &eight);
+	memcpy(x->invite_signature, c->invite_signature, 64);
 	assert_int_equal(groupchange_verify(x, eight.public, NULL), 0);
-	assert_int_equal(group_rules(s, x), GROUP_NO_LINK);
+	assert_int_equal(groupstate_apply(s, x), GROUP_BAD_INVITE);
 	/* The two signatures in each other's place. */
 	memcpy(x, c, sizeof *x);
-	memcpy(x->signature, c->link_signature, 64);
-	memcpy(x->link_signature, c->signature, 64);
+	memcpy(x->signature, c->invite_signature, 64);
+	memcpy(x->invite_signature, c->signature, 64);
 	assert_int_equal(groupchange_verify(x, seven.public, NULL), ERR_SIGNATURE);
-	assert_int_equal(group_rules(s, x), GROUP_NO_LINK);
+	assert_int_equal(groupstate_apply(s, x), GROUP_BAD_INVITE);
 	/* The server adds a ghost to what an admin signed. */
 	play(&(struct part){ "", GROUPCHANGE_ADD, 1, .targets = { 5 } }, s, x);
 	x->targets[x->n++] = 666;
 	assert_int_equal(groupchange_verify(x, key(1).public, NULL), ERR_SIGNATURE);
-	assert_int_equal(group_rules(s, c), GROUP_ACCEPTED);
-	assert_false(groupchange_link_ok(x, the_link.public));
+	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
+	assert_false(groupchange_verify_invite(x, the_link.public));
 	free(s);
 	free(c);
 	free(x);
@@ -345,15 +348,15 @@ static void test_chain(void **state)
 	play(&title, s, c);
 	memcpy(x, c, sizeof *x);
 	x->epoch++;
-	assert_int_equal(group_rules(s, x), GROUP_STALE);
+	assert_int_equal(groupstate_apply(s, x), GROUP_STALE);
 	x->epoch = c->epoch;
 	x->previous[31] ^= 1;
-	assert_int_equal(group_rules(s, x), GROUP_FORKED);
+	assert_int_equal(groupstate_apply(s, x), GROUP_FORKED);
 	memcpy(x, c, sizeof *x);
 	x->group++;
-	assert_int_equal(group_rules(s, x), GROUP_UNKNOWN);
-	assert_int_equal(group_rules(s, c), GROUP_ACCEPTED);
-	assert_int_equal(group_rules(s, c), GROUP_STALE); /* once */
+	assert_int_equal(groupstate_apply(s, x), GROUP_UNKNOWN);
+	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
+	assert_int_equal(groupstate_apply(s, c), GROUP_STALE); /* once */
 	free(s);
 	free(c);
 	free(x);
@@ -370,16 +373,16 @@ static void test_full(void **state)
 
 	(void)state;
 	while (s->n < GROUPSTATE_MEMBERS_MAX) {
-		groupstate_next(s, c, GROUPCHANGE_ADD, 2, 1);
+		groupstate_init_change(s, c, GROUPCHANGE_ADD, 2, 1);
 		while (c->n < GROUPCHANGE_TARGETS_MAX && s->n + c->n < GROUPSTATE_MEMBERS_MAX)
 			c->targets[c->n++] = next++ << 40;
 		seal(c, 0);
 		assert_int_equal(decoded(c), 0);
-		assert_int_equal(group_rules(s, c), GROUP_ACCEPTED);
+		assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
 	}
-	groupstate_next(s, c, GROUPCHANGE_ADD, 2, 1);
+	groupstate_init_change(s, c, GROUPCHANGE_ADD, 2, 1);
 	c->targets[c->n++] = 5;
-	assert_int_equal(group_rules(s, c), GROUP_FULL);
+	assert_int_equal(groupstate_apply(s, c), GROUP_FULL);
 
 	/* The largest of both forms. */
 	s->title_len = sizeof s->title;
@@ -409,7 +412,7 @@ static void roll(struct rand *r, const struct groupstate *s, struct groupchange 
 						  1 + rand_below(r, 30);
 	uint64_t at = 1 + rand_below(r, 20);
 
-	groupstate_next(s, c, (enum groupchange_action)(2 + rand_below(r, 13)), who, 1);
+	groupstate_init_change(s, c, (enum groupchange_action)(2 + rand_below(r, 13)), who, 1);
 	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_REMOVE)
 		for (; c->n < 1 + at % 3; at += 1 + rand_below(r, 5))
 			c->targets[c->n++] = at;
@@ -440,7 +443,7 @@ static void test_dice(void **state)
 	for (i = 0; i < 50000; i++) {
 		memcpy(was, s, sizeof *s);
 		roll(&r, s, c);
-		if (group_rules(s, c) != GROUP_ACCEPTED) {
+		if (groupstate_apply(s, c) != GROUP_ACCEPTED) {
 			assert_memory_equal(s, was, sizeof *s);
 			continue;
 		}
@@ -448,8 +451,8 @@ static void test_dice(void **state)
 		for (k = 0; k < was->n; k++) {
 			uint64_t a = was->members[k];
 
-			if (a != c->actor && groupstate_standing(s, a) < was->standing[k])
-				assert_true(groupstate_standing(was, c->actor) > was->standing[k]);
+			if (a != c->actor && groupstate_role(s, a) < was->roles[k])
+				assert_true(groupstate_role(was, c->actor) > was->roles[k]);
 		}
 		buf_clear(&b);
 		groupstate_encode(&b, s);
@@ -494,13 +497,13 @@ static void test_state_forms(void **state)
 	FORM(ERR_FORMAT, x->rules = 16);
 	FORM(ERR_FORMAT, x->unapproved[1] = true); /* without the rule */
 	FORM(ERR_FORMAT, x->rules = GROUPRULES_APPROVAL; x->unapproved[0] = true);
-	FORM(ERR_FORMAT, x->standing[0] = GROUP_ADMIN); /* no owner */
-	FORM(ERR_FORMAT, x->standing[1] = GROUP_OWNER); /* two */
-	FORM(ERR_FORMAT, x->standing[2] = GROUP_NOBODY);
+	FORM(ERR_FORMAT, x->roles[0] = GROUP_ROLE_ADMIN); /* no owner */
+	FORM(ERR_FORMAT, x->roles[1] = GROUP_ROLE_OWNER); /* two */
+	FORM(ERR_FORMAT, x->roles[2] = GROUP_ROLE_NONE);
 	FORM(ERR_FORMAT, x->members[1] = 3);
 	FORM(ERR_FORMAT, x->members[0] = 0);
 	FORM(0, x->n = 0);
-	FORM(ERR_FORMAT, x->n = 0; x->link[0] = 1); /* into an empty group */
+	FORM(ERR_FORMAT, x->n = 0; x->invite_key[0] = 1); /* into an empty group */
 #undef FORM
 	buf_release(&b);
 	free(good);

@@ -29,7 +29,7 @@ static void key_of_the_rfc(uint8_t key[OPRF_KEY])
 	uint8_t seed[32];
 
 	memset(seed, 0xa3, sizeof seed);
-	oprf_key(key, seed, "test key");
+	oprf_derive_key(key, seed, "test key");
 }
 
 static void published_vectors(void **state)
@@ -52,7 +52,7 @@ static void published_vectors(void **state)
 		assert_true(hex_is(element, sizeof element, published[i].blinded));
 		assert_true(oprf_evaluate(key, element, answer));
 		assert_true(hex_is(answer, sizeof answer, published[i].evaluated));
-		assert_true(oprf_finish(in.data, in.len, blind, answer, out));
+		assert_true(oprf_finalize(in.data, in.len, blind, answer, out));
 		assert_true(hex_is(out, sizeof out, published[i].output));
 		memset(out, 0, sizeof out);
 		assert_true(oprf(key, in.data, in.len, out));
@@ -74,12 +74,12 @@ static void two_blinds_of_one_input_look_different_and_end_the_same(void **state
 	for (i = 0; i < 2; i++) {
 		assert_true(oprf_blind("+4915112345678", 14, &r, blind[i], element[i]));
 		assert_true(oprf_evaluate(key, element[i], answer));
-		assert_true(oprf_finish("+4915112345678", 14, blind[i], answer, out[i]));
+		assert_true(oprf_finalize("+4915112345678", 14, blind[i], answer, out[i]));
 	}
 	assert_memory_not_equal(element[0], element[1], OPRF_ELEMENT);
 	assert_memory_equal(out[0], out[1], OPRF_OUTPUT);
 	/* An answer to the other blind is one for another input. */
-	assert_true(oprf_finish("+4915112345678", 14, blind[0], answer, out[1]));
+	assert_true(oprf_finalize("+4915112345678", 14, blind[0], answer, out[1]));
 	assert_memory_not_equal(out[0], out[1], OPRF_OUTPUT);
 }
 
@@ -111,7 +111,7 @@ static void what_is_no_element_is_refused(void **state)
 	for (i = 0; i < sizeof bad / sizeof bad[0]; i++) {
 		hex_read(element, sizeof element, bad[i]);
 		assert_false(oprf_evaluate(key, element, out));
-		assert_false(oprf_finish("x", 1, blind, element, out));
+		assert_false(oprf_finalize("x", 1, blind, element, out));
 	}
 }
 

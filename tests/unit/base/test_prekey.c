@@ -44,9 +44,9 @@ static struct prekey_signed sign_of(uint8_t suite, uint32_t id, const struct sig
 	return k;
 }
 
-static struct prekey_one one_of(uint32_t id)
+static struct prekey_one_time one_of(uint32_t id)
 {
-	struct prekey_one k = { .id = id };
+	struct prekey_one_time k = { .id = id };
 
 	dh_key(k.key, id);
 	return k;
@@ -67,14 +67,14 @@ static struct prekey_bundle bundle(uint8_t suite, bool one, uint8_t kind)
 {
 	struct sign_key ik = key(1);
 	struct prekey_bundle b = { .device = 3,
-				   .list = 7,
-				   .has_one = one,
+				   .list_epoch = 7,
+				   .has_one_time = one,
 				   .has_kem = kind,
-				   .sign = sign_of(suite, 21, &ik) };
+				   .signed_key = sign_of(suite, 21, &ik) };
 
 	memcpy(b.identity, ik.public, 32);
 	if (one)
-		b.one = one_of(31);
+		b.one_time = one_of(31);
 	if (kind)
 		b.kem = kem_of(kind, 41, &ik);
 	return b;
@@ -86,15 +86,15 @@ static struct prekeys *published(void)
 	struct sign_key ik = key(1);
 
 	k->n_signed = 2;
-	k->sign[0] = sign_of(1, 21, &ik);
-	k->sign[1] = sign_of(2, 22, &ik);
+	k->signed_keys[0] = sign_of(1, 21, &ik);
+	k->signed_keys[1] = sign_of(2, 22, &ik);
 	k->n_kem = 3;
 	k->kem[0] = kem_of(PREKEY_ONE_TIME, 41, &ik);
 	k->kem[1] = kem_of(PREKEY_ONE_TIME, 42, &ik);
 	k->kem[2] = kem_of(PREKEY_LAST_RESORT, 5, &ik);
-	k->n_one = 2;
-	k->one[0] = one_of(31);
-	k->one[1] = one_of(32);
+	k->n_one_time = 2;
+	k->one_time[0] = one_of(31);
+	k->one_time[1] = one_of(32);
 	return k;
 }
 
@@ -117,9 +117,9 @@ static json_t *described(const struct prekey_bundle *b)
 	for (i = 0; i < out.len; i++)
 		assert_int_equal(prekey_bundle_decode(got, out.data, i, &e), ERR_FORMAT);
 	v = json_pack("{s:i,s:i,s:i,s:i,s:i,s:i,s:i,s:o}", "device", (int)b->device, "list",
-		      (int)b->list, "suite", b->sign.suite, "signed", (int)b->sign.id, "one_time",
-		      (int)b->one.id, "kem", (int)b->kem.id, "kem_kind", b->kem.kind, "bytes",
-		      golden_hex(out.data, out.len));
+		      (int)b->list_epoch, "suite", b->signed_key.suite, "signed",
+		      (int)b->signed_key.id, "one_time", (int)b->one_time.id, "kem", (int)b->kem.id,
+		      "kem_kind", b->kem.kind, "bytes", golden_hex(out.data, out.len));
 	buf_release(&out);
 	buf_release(&again);
 	free(got);
@@ -172,7 +172,7 @@ static int judged(const struct prekeys *k)
 		assert_memory_equal(again.data, out.data, out.len);
 		rv = prekeys_verify(got, ik.public, &e);
 	} else {
-		assert_int_equal(got->n_one + got->n_kem + got->n_signed, 0);
+		assert_int_equal(got->n_one_time + got->n_kem + got->n_signed, 0);
 	}
 	assert_true(rv == 0 || e.msg[0]);
 	buf_release(&out);
@@ -195,13 +195,13 @@ static void test_published(void **state)
 		assert_int_equal(judged(x), want); \
 	} while (0)
 	HOSTILE(0, (void)0);
-	HOSTILE(ERR_FORMAT, x->sign[1] = x->sign[0]);
-	HOSTILE(ERR_FORMAT, x->sign[0].suite = 3);
-	HOSTILE(ERR_FORMAT, x->sign[0].id = 0);
-	HOSTILE(ERR_FORMAT, x->one[0].id = 0);
-	HOSTILE(ERR_FORMAT, x->one[1].id = 31);
-	HOSTILE(ERR_FORMAT, x->one[1].id = 30);
-	HOSTILE(ERR_FORMAT, memset(x->one[1].key, 0, 32));
+	HOSTILE(ERR_FORMAT, x->signed_keys[1] = x->signed_keys[0]);
+	HOSTILE(ERR_FORMAT, x->signed_keys[0].suite = 3);
+	HOSTILE(ERR_FORMAT, x->signed_keys[0].id = 0);
+	HOSTILE(ERR_FORMAT, x->one_time[0].id = 0);
+	HOSTILE(ERR_FORMAT, x->one_time[1].id = 31);
+	HOSTILE(ERR_FORMAT, x->one_time[1].id = 30);
+	HOSTILE(ERR_FORMAT, memset(x->one_time[1].key, 0, 32));
 	HOSTILE(ERR_FORMAT, x->kem[1].id = 41);
 	HOSTILE(ERR_FORMAT, x->kem[0].kind = PREKEY_LAST_RESORT);
 	HOSTILE(ERR_FORMAT, x->kem[1].kind = PREKEY_LAST_RESORT); /* two of them */
@@ -210,10 +210,11 @@ static void test_published(void **state)
 	/* Signatures that fit another id, kind or suite, and those of a stranger. */
 	HOSTILE(ERR_SIGNATURE, x->kem[0].id--);
 	HOSTILE(ERR_SIGNATURE, x->kem[1].kind = 2; x->n_kem = 2);
-	HOSTILE(ERR_SIGNATURE, x->sign[1].id++);
-	HOSTILE(ERR_SIGNATURE, x->sign[0].suite = 2; x->n_signed = 1);
-	HOSTILE(ERR_SIGNATURE, x->sign[1].suite = 1; x->sign[0] = x->sign[1]; x->n_signed = 1);
-	HOSTILE(ERR_SIGNATURE, prekey_signed_sign(&x->sign[0], &other));
+	HOSTILE(ERR_SIGNATURE, x->signed_keys[1].id++);
+	HOSTILE(ERR_SIGNATURE, x->signed_keys[0].suite = 2; x->n_signed = 1);
+	HOSTILE(ERR_SIGNATURE, x->signed_keys[1].suite = 1; x->signed_keys[0] = x->signed_keys[1];
+		x->n_signed = 1);
+	HOSTILE(ERR_SIGNATURE, prekey_signed_sign(&x->signed_keys[0], &other));
 	HOSTILE(ERR_SIGNATURE, prekey_kem_sign(&x->kem[2], &other));
 #undef HOSTILE
 	free(good);
@@ -231,10 +232,10 @@ static void test_limits(void **state)
 	assert_int_equal(prekeys_decode(k, three, 3, NULL), ERR_FORMAT);
 	assert_int_equal(prekeys_decode(k, kem, 3, NULL), ERR_FORMAT);
 	assert_int_equal(prekeys_decode(k, one, 3, NULL), ERR_FORMAT);
-	k->n_one = PREKEYS_ONE_MAX;
+	k->n_one_time = PREKEYS_ONE_TIME_MAX;
 	k->n_kem = PREKEYS_KEM_MAX;
-	for (i = 0; i < PREKEYS_ONE_MAX; i++)
-		k->one[i] = one_of(i + 1);
+	for (i = 0; i < PREKEYS_ONE_TIME_MAX; i++)
+		k->one_time[i] = one_of(i + 1);
 	for (i = 0; i < PREKEYS_KEM_MAX; i++)
 		k->kem[i] = kem_of(i == PREKEYS_KEM_MAX - 1 ? 2 : 1, i + 1, &ik);
 	assert_int_equal(judged(k), 0);
@@ -312,7 +313,7 @@ static void test_bundle(void **state)
 	/* A whole set of the server's own, IK too. */
 	x = good;
 	memcpy(x.identity, other.public, 32);
-	x.sign = sign_of(2, 21, &other);
+	x.signed_key = sign_of(2, 21, &other);
 	x.kem = kem_of(1, 41, &other);
 	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_SIGNATURE);
 	memcpy(x.identity, ik.public, 32);
@@ -335,8 +336,8 @@ static void test_bundle(void **state)
 	} while (0)
 	SHAPE(good, x.has_kem = false);
 	SHAPE(good, x.device = 0);
-	SHAPE(good, x.list = 0);
-	SHAPE(classic, x.has_one = false);
+	SHAPE(good, x.list_epoch = 0);
+	SHAPE(classic, x.has_one_time = false);
 	SHAPE(classic, x.has_kem = true; x.kem = good.kem);
 #undef SHAPE
 	buf_release(&out);

@@ -38,9 +38,9 @@ static void test_rfc8032(void **state)
 		unhex(public, 32, publics[i]);
 		sign_key_from_seed(&k, seed);
 		assert_memory_equal(k.public, public, 32);
-		assert_true(sign_public_ok(public));
-		sign_key32_make(sig, seed, &k);
-		assert_true(sign_key32_ok(sig, seed, public));
+		assert_true(sign_public_key_valid(public));
+		sign_key32(sig, seed, &k);
+		assert_true(sign_verify_key32(sig, seed, public));
 	}
 	sign_key_wipe(&k);
 	assert_true(sodium_is_zero((uint8_t *)&k, sizeof k));
@@ -57,17 +57,17 @@ static void test_labels(void **state)
 
 	(void)state;
 	rand_seeded(&r, 1);
-	sign_key_make(&a, &r);
-	sign_key_make(&b, &r);
+	sign_key_generate(&a, &r);
+	sign_key_generate(&b, &r);
 	assert_memory_not_equal(a.public, b.public, 32);
-	sign_make(sig, SIGN_DEVICE, body, sizeof body, &a);
-	assert_true(sign_ok(sig, SIGN_DEVICE, body, sizeof body, a.public));
-	assert_false(sign_ok(sig, SIGN_DEVICE, body, sizeof body, b.public));
-	assert_false(sign_ok(sig, SIGN_DEVICE, body, sizeof body - 1, a.public));
-	assert_false(sign_ok(sig, SIGN_DEVICE_LIST, body, sizeof body, a.public));
+	sign_message(sig, SIGN_DEVICE, body, sizeof body, &a);
+	assert_true(sign_verify(sig, SIGN_DEVICE, body, sizeof body, a.public));
+	assert_false(sign_verify(sig, SIGN_DEVICE, body, sizeof body, b.public));
+	assert_false(sign_verify(sig, SIGN_DEVICE, body, sizeof body - 1, a.public));
+	assert_false(sign_verify(sig, SIGN_DEVICE_LIST, body, sizeof body, a.public));
 	for (i = 0; i < 64 * 8; i++) {
 		sig[i / 8] ^= (uint8_t)(1 << i % 8);
-		assert_false(sign_ok(sig, SIGN_DEVICE, body, sizeof body, a.public));
+		assert_false(sign_verify(sig, SIGN_DEVICE, body, sizeof body, a.public));
 		sig[i / 8] ^= (uint8_t)(1 << i % 8);
 	}
 	/* What is signed is label, zero, body: as any other program would do it. */
@@ -79,9 +79,9 @@ static void test_labels(void **state)
 	/* A labelled message of 32 bytes would be a key of suite 1. */
 	memcpy(msg, SIGN_DEVICE, n);
 	memset(msg + n, 7, 32 - n);
-	sign_key32_make(sig, msg, &a);
-	assert_true(sign_key32_ok(sig, msg, a.public));
-	assert_false(sign_ok(sig, SIGN_DEVICE, msg + n, 32 - n, a.public));
+	sign_key32(sig, msg, &a);
+	assert_true(sign_verify_key32(sig, msg, a.public));
+	assert_false(sign_verify(sig, SIGN_DEVICE, msg + n, 32 - n, a.public));
 }
 
 /* The group's order, little endian. */
@@ -110,30 +110,30 @@ static void test_strict(void **state)
 
 	(void)state;
 	rand_seeded(&r, 2);
-	sign_key_make(&k, &r);
+	sign_key_generate(&k, &r);
 	/* R = the neutral element, S = 0: it fits every message where a verifier takes
 	 * a key of order 1. */
 	for (i = 0; i < sizeof bad / sizeof *bad; i++) {
 		unhex(key, 32, bad[i]);
-		assert_false(sign_public_ok(key));
-		assert_false(sign_ok(sig, SIGN_DEVICE, "any", 3, key));
-		assert_false(sign_ok(sig, SIGN_DEVICE, "other", 5, key));
+		assert_false(sign_public_key_valid(key));
+		assert_false(sign_verify(sig, SIGN_DEVICE, "any", 3, key));
+		assert_false(sign_verify(sig, SIGN_DEVICE, "other", 5, key));
 	}
 	/* S + order is the same number, and another signature. */
-	sign_make(sig, SIGN_DEVICE, "abc", 3, &k);
-	assert_true(sign_ok(sig, SIGN_DEVICE, "abc", 3, k.public));
+	sign_message(sig, SIGN_DEVICE, "abc", 3, &k);
+	assert_true(sign_verify(sig, SIGN_DEVICE, "abc", 3, k.public));
 	for (i = 0; i < 32; i++) {
 		carry += (unsigned)sig[32 + i] + order[i];
 		sig[32 + i] = (uint8_t)carry;
 		carry >>= 8;
 	}
-	assert_false(sign_ok(sig, SIGN_DEVICE, "abc", 3, k.public));
+	assert_false(sign_verify(sig, SIGN_DEVICE, "abc", 3, k.public));
 	/* A good key plus a point of order 8 cannot be converted for a handshake. */
 	unhex(torsion, 32, bad[4]);
 	assert_int_equal(crypto_core_ed25519_add(mixed, k.public, torsion), 0);
 	assert_int_not_equal(crypto_sign_ed25519_pk_to_curve25519(key, mixed), 0);
-	assert_false(sign_public_ok(mixed));
-	assert_true(sign_public_ok(k.public));
+	assert_false(sign_public_key_valid(mixed));
+	assert_true(sign_public_key_valid(k.public));
 }
 
 static void test_big_endian(void **state)

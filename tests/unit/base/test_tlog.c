@@ -151,15 +151,15 @@ static void test_published_tree(void **state)
 	}
 	buf_release(&b);
 	for (i = 0; i < sizeof known_paths / sizeof *known_paths; i++) {
-		n = tlog_prove_included(known_paths[i].index, known_paths[i].size, read_leaf, NULL,
-					proof);
+		n = tlog_prove_inclusion(known_paths[i].index, known_paths[i].size, read_leaf, NULL,
+					 proof);
 		assert_int_equal(n, known_paths[i].n);
 		for (k = 0; k < n; k++)
 			same(known_paths[i].hash[k], proof[k]);
 	}
 	for (i = 0; i < sizeof known_growths / sizeof *known_growths; i++) {
-		n = tlog_prove_extends(known_growths[i].index, known_growths[i].size, read_leaf,
-				       NULL, proof);
+		n = tlog_prove_consistency(known_growths[i].index, known_growths[i].size, read_leaf,
+					   NULL, proof);
 		assert_int_equal(n, known_growths[i].n);
 		for (k = 0; k < n; k++)
 			same(known_growths[i].hash[k], proof[k]);
@@ -188,21 +188,22 @@ static void test_every_inclusion(void **state)
 	for (size = 1; size <= LEAVES; size++) {
 		mth(0, size, root);
 		for (i = 0; i < size; i++) {
-			unsigned n = tlog_prove_included(i, size, read_leaf, NULL, proof);
+			unsigned n = tlog_prove_inclusion(i, size, read_leaf, NULL, proof);
 
 			assert_int_equal(n, path(i, 0, size, want));
 			assert_memory_equal(proof, want, n * sizeof *proof);
-			assert_true(tlog_included(leaves[i], i, size, root, proof, n));
+			assert_true(tlog_verify_inclusion(leaves[i], i, size, root, proof, n));
 			/* For this place and this size alone. */
 			for (other = 0; other < size; other++)
-				assert_int_equal(
-					tlog_included(leaves[i], other, size, root, proof, n),
-					other == i);
-			assert_false(tlog_included(leaves[i], i, size, root, proof, n + 1));
+				assert_int_equal(tlog_verify_inclusion(leaves[i], other, size, root,
+								       proof, n),
+						 other == i);
+			assert_false(tlog_verify_inclusion(leaves[i], i, size, root, proof, n + 1));
 			if (n)
-				assert_false(tlog_included(leaves[i], i, size, root, proof, n - 1));
+				assert_false(tlog_verify_inclusion(leaves[i], i, size, root, proof,
+								   n - 1));
 		}
-		assert_false(tlog_included(leaves[0], size, size, root, proof, 0));
+		assert_false(tlog_verify_inclusion(leaves[0], size, size, root, proof, 0));
 	}
 }
 
@@ -216,20 +217,22 @@ static void test_every_growth(void **state)
 	for (size = 1; size <= LEAVES; size++) {
 		mth(0, size, root);
 		for (from = 1; from <= size; from++) {
-			unsigned n = tlog_prove_extends(from, size, read_leaf, NULL, proof);
+			unsigned n = tlog_prove_consistency(from, size, read_leaf, NULL, proof);
 
 			mth(0, from, old);
 			assert_int_equal(n, subproof(from, 0, size, true, want));
 			assert_memory_equal(proof, want, n * sizeof *proof);
-			assert_true(tlog_extends(from, old, size, root, proof, n));
-			assert_false(tlog_extends(from, leaves[0], size, root, proof, n) &&
-				     from > 1);
-			assert_false(tlog_extends(from, old, size, root, proof, n + 1));
+			assert_true(tlog_verify_consistency(from, old, size, root, proof, n));
+			assert_false(
+				tlog_verify_consistency(from, leaves[0], size, root, proof, n) &&
+				from > 1);
+			assert_false(tlog_verify_consistency(from, old, size, root, proof, n + 1));
 			if (n)
-				assert_false(tlog_extends(from, old, size, root, proof, n - 1));
+				assert_false(tlog_verify_consistency(from, old, size, root, proof,
+								     n - 1));
 		}
-		assert_true(tlog_extends(0, root, size, root, NULL, 0));
-		assert_false(tlog_extends(size + 1, root, size, root, NULL, 0));
+		assert_true(tlog_verify_consistency(0, root, size, root, NULL, 0));
+		assert_false(tlog_verify_consistency(size + 1, root, size, root, NULL, 0));
 	}
 }
 
@@ -245,20 +248,20 @@ static void test_every_bit_counts(void **state)
 	plant();
 	mth(0, size, root);
 	mth(0, from, old);
-	n = tlog_prove_included(i, size, read_leaf, NULL, proof);
+	n = tlog_prove_inclusion(i, size, read_leaf, NULL, proof);
 	for (bit = 0; bit < n * 256; bit++) {
 		p[bit / 8] ^= (uint8_t)(1u << bit % 8);
-		assert_false(tlog_included(leaves[i], i, size, root, proof, n));
+		assert_false(tlog_verify_inclusion(leaves[i], i, size, root, proof, n));
 		p[bit / 8] ^= (uint8_t)(1u << bit % 8);
 	}
-	assert_true(tlog_included(leaves[i], i, size, root, proof, n));
-	n = tlog_prove_extends(from, size, read_leaf, NULL, proof);
+	assert_true(tlog_verify_inclusion(leaves[i], i, size, root, proof, n));
+	n = tlog_prove_consistency(from, size, read_leaf, NULL, proof);
 	for (bit = 0; bit < n * 256; bit++) {
 		p[bit / 8] ^= (uint8_t)(1u << bit % 8);
-		assert_false(tlog_extends(from, old, size, root, proof, n));
+		assert_false(tlog_verify_consistency(from, old, size, root, proof, n));
 		p[bit / 8] ^= (uint8_t)(1u << bit % 8);
 	}
-	assert_true(tlog_extends(from, old, size, root, proof, n));
+	assert_true(tlog_verify_consistency(from, old, size, root, proof, n));
 }
 
 int main(void)

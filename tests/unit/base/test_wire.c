@@ -614,11 +614,11 @@ static void problems_are_rfc_9457(void **state)
 	wire_problem_name(&in, name, sizeof name, &status);
 	assert_string_equal(name, "seq-conflict");
 	assert_int_equal(status, 409);
-	text = wire_problem_member(&in, "outcome");
+	text = wire_problem_text(&in, "outcome");
 	assert_int_equal(text.n, 7);
 	assert_memory_equal(text.p, "unknown", 7);
-	assert_int_equal(wire_problem_member(&in, "detail").n, 0);
-	assert_int_equal(wire_problem_member(&in, "status").n, 0); /* no text */
+	assert_int_equal(wire_problem_text(&in, "detail").n, 0);
+	assert_int_equal(wire_problem_text(&in, "status").n, 0); /* no text */
 	wire_problem_name(&in, name, 4, NULL);
 	assert_string_equal(name, "seq");
 
@@ -755,7 +755,7 @@ static void the_largest_deliver_fits_its_bound(void **state)
 	(void)state;
 	wire_start(&w, WIRE_DELIVER);
 	for (k = 1; k < WIRE_FIELDS; k++)
-		if ((wire_frames[WIRE_DELIVER].needed | wire_frames[WIRE_DELIVER].optional) &
+		if ((wire_frames[WIRE_DELIVER].required | wire_frames[WIRE_DELIVER].optional) &
 		    BIT(k))
 			wire_set(&w, (enum wire_field)k,
 				 wire_fields[k].max ? wire_fields[k].max : UINT64_MAX);

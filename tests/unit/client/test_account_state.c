@@ -37,19 +37,19 @@ static int teardown(void **state)
 
 static struct span bob(uint8_t key[8])
 {
-	return crdt_conversation(key, BOB);
+	return crdt_conversation_key(key, BOB);
 }
 
 static void share(struct phones *w, unsigned i, struct crdt *change)
 {
 	struct err e;
 
-	if (crypt_share(w->phone[i].crypt, change, &e))
+	if (account_state_update(w->phone[i].crypt, change, &e))
 		fail_msg("%s", e.msg);
 	crdt_release(change);
 }
 
-static void set(struct phones *w, unsigned i, enum crdt_state state, const char *value)
+static void set(struct phones *w, unsigned i, enum crdt_table state, const char *value)
 {
 	struct crdt c;
 	uint8_t key[8];
@@ -68,15 +68,16 @@ static void label(struct phones *w, unsigned i, const char *text, bool on)
 	if (on)
 		crdt_add(&c, CRDT_LABEL, key);
 	else
-		crdt_remove(&c, CRDT_LABEL, key, crypt_shared(w->phone[i].crypt));
+		crdt_remove(&c, CRDT_LABEL, key, account_state_get(w->phone[i].crypt));
 	share(w, i, &c);
 }
 
-static const char *get(struct phones *w, unsigned i, enum crdt_state state)
+static const char *get(struct phones *w, unsigned i, enum crdt_table state)
 {
 	static char text[32];
 	uint8_t key[8];
-	const struct crdt_entry *en = crdt_find(crypt_shared(w->phone[i].crypt), state, bob(key));
+	const struct crdt_entry *en = crdt_find(account_state_get(w->phone[i].crypt), state,
+						bob(key));
 
 	snprintf(text, sizeof text, "%.*s", en ? (int)en->value.n : 1,
 		 en ? (const char *)en->value.p : "-");
@@ -87,8 +88,8 @@ static void assert_agree(struct phones *w, unsigned a, unsigned b)
 {
 	struct buf x = BUF_INIT, y = BUF_INIT;
 
-	crdt_put(crypt_shared(w->phone[a].crypt), &x);
-	crdt_put(crypt_shared(w->phone[b].crypt), &y);
+	crdt_encode(account_state_get(w->phone[a].crypt), &x);
+	crdt_encode(account_state_get(w->phone[b].crypt), &y);
 	assert_int_equal(x.len, y.len);
 	assert_memory_equal(x.data, y.data, x.len);
 	buf_release(&x);
@@ -116,10 +117,10 @@ static void devices_that_were_apart_agree(void **state)
 	assert_agree(w, 0, 1);
 	assert_string_equal(get(w, 0, CRDT_MUTE), "second"); /* who came to the server last */
 	assert_string_equal(get(w, 1, CRDT_PIN), "1");
-	assert_true(crdt_has(crypt_shared(w->phone[0].crypt), CRDT_LABEL, span_text("work")));
+	assert_true(crdt_has(account_state_get(w->phone[0].crypt), CRDT_LABEL, span_text("work")));
 	label(w, 0, "work", false);
 	phones_run(w);
-	assert_false(crdt_has(crypt_shared(w->phone[1].crypt), CRDT_LABEL, span_text("work")));
+	assert_false(crdt_has(account_state_get(w->phone[1].crypt), CRDT_LABEL, span_text("work")));
 	assert_null(memmem(w->seen.data, w->seen.len, "second", 6));
 	assert_int_equal(w->phone[0].refused + w->phone[1].refused, 0);
 }
@@ -144,17 +145,17 @@ static void one_device_needs_nobody(void **state)
 	phones_pass(w, 120000);
 	phone_link(w, 3, 2);
 	phones_pass(w, 10000);
-	crypt_snapshot_put(w->phone[2].crypt, &snapshot);
-	assert_int_equal(
-		crypt_snapshot_take(w->phone[0].crypt, snapshot.data, snapshot.len, &more, NULL),
-		ERR_CHECKSUM);
-	assert_true(crypt_snapshot_due(w->phone[3].crypt));
-	assert_int_equal(
-		crypt_snapshot_take(w->phone[3].crypt, snapshot.data, snapshot.len, &more, NULL),
-		0);
+	account_state_export_snapshot(w->phone[2].crypt, &snapshot);
+	assert_int_equal(account_state_merge_snapshot(w->phone[0].crypt, snapshot.data,
+						      snapshot.len, &more, NULL),
+			 ERR_CHECKSUM);
+	assert_true(account_state_snapshot_due(w->phone[3].crypt));
+	assert_int_equal(account_state_merge_snapshot(w->phone[3].crypt, snapshot.data,
+						      snapshot.len, &more, NULL),
+			 0);
 	assert_false(more);
-	crypt_snapshot_seen(w->phone[3].crypt);
-	assert_false(crypt_snapshot_due(w->phone[3].crypt));
+	account_state_snapshot_checked(w->phone[3].crypt);
+	assert_false(account_state_snapshot_due(w->phone[3].crypt));
 	buf_release(&snapshot);
 	assert_string_equal(get(w, 3, CRDT_MUTE), "a");
 	set(w, 3, CRDT_MUTE, "b");
@@ -185,7 +186,7 @@ static void a_large_document_is_never_torn(void **state)
 		text[0] = (char)('a' + survive);
 		set(w, 2, CRDT_MUTE, text);
 		phone_crash(w, 2, survive);
-		assert_int_equal(crypt_shared(w->phone[2].crypt)->n, 2500 + (survive > 0));
+		assert_int_equal(account_state_get(w->phone[2].crypt)->n, 2500 + (survive > 0));
 	}
 }
 
@@ -234,7 +235,7 @@ static void crashes_and_lost_answers_part_nobody(void **state)
 	assert_int_equal(client_outbox_len(w->phone[0].client), 0);
 	assert_int_equal(client_outbox_len(w->phone[1].client), 0);
 	assert_agree(w, 0, 1);
-	assert_int_not_equal(crypt_shared(w->phone[0].crypt)->n, 0);
+	assert_int_not_equal(account_state_get(w->phone[0].crypt)->n, 0);
 }
 
 static void a_snapshot_cannot_exhaust_the_clock(void **state)
@@ -243,13 +244,13 @@ static void a_snapshot_cannot_exhaust_the_clock(void **state)
 	struct buf snapshot = BUF_INIT;
 	bool more;
 
-	client_clock(w->phone[2].client, (1ull << 53) - 1000);
+	client_advance_clock(w->phone[2].client, (1ull << 53) - 1000);
 	set(w, 2, CRDT_MUTE, "forged");
-	crypt_snapshot_put(w->phone[2].crypt, &snapshot);
+	account_state_export_snapshot(w->phone[2].crypt, &snapshot);
 	phone_link(w, 3, 2);
-	assert_int_equal(
-		crypt_snapshot_take(w->phone[3].crypt, snapshot.data, snapshot.len, &more, NULL),
-		0);
+	assert_int_equal(account_state_merge_snapshot(w->phone[3].crypt, snapshot.data,
+						      snapshot.len, &more, NULL),
+			 0);
 	assert_string_equal(get(w, 3, CRDT_MUTE), "forged");
 	assert_true(client_lamport(w->phone[3].client) < 1ull << 52);
 	buf_release(&snapshot);

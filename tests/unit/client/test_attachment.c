@@ -25,37 +25,38 @@ static void test_sizes(void **state)
 
 	(void)state;
 	for (i = 0; i < sizeof padme / sizeof *padme; i++)
-		assert_int_equal(attachment_padded(padme[i][0]), padme[i][1]);
+		assert_int_equal(attachment_padded_len(padme[i][0]), padme[i][1]);
 	for (len = 1; len < 1ull << 40; len += 1 + len / 7) {
-		padded = attachment_padded(len);
+		padded = attachment_padded_len(len);
 		assert_true(padded >= len && padded - len <= len * 12 / 100);
-		assert_true(attachment_padded(padded) == padded);
+		assert_true(attachment_padded_len(padded) == padded);
 	}
-	assert_int_equal(attachment_sealed_len(0), 16);
-	assert_int_equal(attachment_sealed_len(65536), 65552);
-	assert_int_equal(attachment_sealed_len(65537), 67584 + 32);
+	assert_int_equal(attachment_encrypted_len(0), 16);
+	assert_int_equal(attachment_encrypted_len(65536), 65552);
+	assert_int_equal(attachment_encrypted_len(65537), 67584 + 32);
 }
 
 /* A sealed object, fed in pieces of `piece` bytes. */
 static void seal(struct attachment *a, const uint8_t *file, size_t len, size_t piece,
 		 struct buf *object)
 {
-	struct attachment_sealer *s = malloc(sizeof *s);
+	struct attachment_encryptor *s = malloc(sizeof *s);
 	size_t at = 0, taken, n;
 	struct rand r;
 
 	AN(s != NULL);
 	rand_seeded(&r, len);
 	memset(a, 0, sizeof *a);
-	attachment_seal_start(s, a, &r);
+	attachment_encrypt_init(s, a, &r);
 	while (at < len) {
 		n = len - at < piece ? len - at : piece;
-		n = attachment_seal_feed(s, file + at, n, &taken,
-					 buf_reserve(object, ATTACHMENT_BOX));
+		n = attachment_encrypt_update(s, file + at, n, &taken,
+					      buf_reserve(object, ATTACHMENT_ENCRYPTED_CHUNK));
 		object->len += n;
 		at += taken;
 	}
-	while ((n = attachment_seal_end(s, buf_reserve(object, ATTACHMENT_BOX))) > 0)
+	while ((n = attachment_encrypt_final(s, buf_reserve(object, ATTACHMENT_ENCRYPTED_CHUNK))) >
+	       0)
 		object->len += n;
 	free(s);
 }
@@ -63,21 +64,21 @@ static void seal(struct attachment *a, const uint8_t *file, size_t len, size_t p
 static int open_all(const struct attachment *a, const uint8_t *object, size_t len, size_t piece,
 		    struct buf *file)
 {
-	struct attachment_opener *o = malloc(sizeof *o);
+	struct attachment_decryptor *o = malloc(sizeof *o);
 	size_t at = 0, taken, n, out;
 	int rv = 0;
 
 	AN(o != NULL);
-	attachment_open_start(o, a);
+	attachment_decrypt_init(o, a);
 	while (rv == 0 && at < len) {
 		n = len - at < piece ? len - at : piece;
-		rv = attachment_open_feed(o, object + at, n, &taken,
-					  buf_reserve(file, ATTACHMENT_CHUNK), &out);
+		rv = attachment_decrypt_update(o, object + at, n, &taken,
+					       buf_reserve(file, ATTACHMENT_CHUNK), &out);
 		file->len += out;
 		at += taken;
 	}
 	if (rv == 0)
-		rv = attachment_open_end(o);
+		rv = attachment_decrypt_final(o);
 	free(o);
 	return rv;
 }
@@ -102,7 +103,7 @@ static void test_whole_files(void **state)
 			buf_clear(&back);
 			seal(&a, file, edges[i], pieces[k], &object);
 			assert_int_equal(a.len, edges[i]);
-			assert_int_equal(object.len, attachment_sealed_len(edges[i]));
+			assert_int_equal(object.len, attachment_encrypted_len(edges[i]));
 			if (k == 0) {
 				buf_clear(&first);
 				buf_put(&first, object.data, object.len);
@@ -124,7 +125,7 @@ static void test_one_chunk(void **state)
 {
 	struct buf object = BUF_INIT;
 	uint8_t *file = calloc(1, 200000), out[ATTACHMENT_CHUNK];
-	struct attachment_place at;
+	struct attachment_range at;
 	struct attachment_keys k;
 	struct attachment a;
 	uint32_t chunk;
@@ -133,25 +134,26 @@ static void test_one_chunk(void **state)
 	AN(file != NULL);
 	file[131072 + 5] = 77;
 	seal(&a, file, 200000, 4096, &object);
-	attachment_keys(&k, a.key);
-	for (chunk = 0; attachment_place(a.len, chunk, &at) == 0; chunk++) {
-		assert_int_equal(
-			attachment_chunk_open(&k, chunk, at.last, out, object.data + at.at, at.n),
-			0);
-		assert_memory_equal(out, file + chunk * (size_t)ATTACHMENT_CHUNK, at.text);
+	attachment_derive_keys(&k, a.key);
+	for (chunk = 0; attachment_chunk_range(a.len, chunk, &at) == 0; chunk++) {
+		assert_int_equal(attachment_decrypt_chunk(&k, chunk, at.last, out,
+							  object.data + at.offset, at.n),
+				 0);
+		assert_memory_equal(out, file + chunk * (size_t)ATTACHMENT_CHUNK, at.plaintext_len);
 		/* Under another number, or with the other flag, it is nobody's. */
-		assert_int_equal(attachment_chunk_open(&k, chunk + 1, at.last, out,
-						       object.data + at.at, at.n),
+		assert_int_equal(attachment_decrypt_chunk(&k, chunk + 1, at.last, out,
+							  object.data + at.offset, at.n),
 				 ERR_CHECKSUM);
-		assert_int_equal(
-			attachment_chunk_open(&k, chunk, !at.last, out, object.data + at.at, at.n),
-			ERR_CHECKSUM);
+		assert_int_equal(attachment_decrypt_chunk(&k, chunk, !at.last, out,
+							  object.data + at.offset, at.n),
+				 ERR_CHECKSUM);
 	}
 	assert_int_equal(chunk, 4);
-	assert_true(at.last && at.text == 200000 - 3 * 65536);
-	assert_int_equal(attachment_chunk_open(&k, 0, false, out, object.data, ATTACHMENT_BOX + 1),
+	assert_true(at.last && at.plaintext_len == 200000 - 3 * 65536);
+	assert_int_equal(attachment_decrypt_chunk(&k, 0, false, out, object.data,
+						  ATTACHMENT_ENCRYPTED_CHUNK + 1),
 			 ERR_CHECKSUM);
-	assert_int_equal(attachment_place(UINT64_MAX, 0, &at), ERR_INVALID);
+	assert_int_equal(attachment_chunk_range(UINT64_MAX, 0, &at), ERR_INVALID);
 	free(file);
 	buf_release(&object);
 }
@@ -166,7 +168,8 @@ static void test_damage(void **state)
 	AN(file != NULL);
 	seal(&a, file, 140000, 65536, &object);
 	/* Cut at a chunk's end, cut anywhere, longer, a bit, two chunks exchanged. */
-	assert_int_equal(open_all(&a, object.data, ATTACHMENT_BOX, 999, &back), ERR_AGAIN);
+	assert_int_equal(open_all(&a, object.data, ATTACHMENT_ENCRYPTED_CHUNK, 999, &back),
+			 ERR_AGAIN);
 	assert_int_equal(open_all(&a, object.data, 100, 999, &back), ERR_AGAIN);
 	assert_int_equal(open_all(&a, object.data, 0, 999, &back), ERR_AGAIN);
 	buf_u8(&object, 0);
@@ -183,7 +186,7 @@ static void test_damage(void **state)
 	seal(&a, file, 140000, 65536, &object);
 	b = a;
 	b.len = 139999;
-	assert_int_equal(attachment_sealed_len(b.len), object.len);
+	assert_int_equal(attachment_encrypted_len(b.len), object.len);
 	assert_int_equal(open_all(&b, object.data, object.len, 999, &back), ERR_FORMAT);
 
 	/* A fellow recipient has the key, seals other bytes, and the server plays along:

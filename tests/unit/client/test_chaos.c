@@ -20,7 +20,7 @@
 
 #define SHARDS 2
 #define KNOWN 64
-#define FLYING_MAX (8 * CLIENT_SPAN) /* with second tries */
+#define FLYING_MAX (8 * CLIENT_SEND_WINDOW) /* with second tries */
 #define MESSAGES 400
 #define RECORDS 300
 #define STEPS_MAX 200000
@@ -328,7 +328,7 @@ static void step(struct play *p, uint32_t *next)
 		/* Messages that no storage held are composed again. */
 		*next = p->said + 1;
 		c = p->d.client;
-	} else if (dice(p, 6) && client_linked(c)) {
+	} else if (dice(p, 6) && client_has_connection(c)) {
 		p->losses++;
 		client_on_closed(c, dice(p, 500) ? 1001 : 0);
 		gone(p);
@@ -372,7 +372,7 @@ static void check(const struct play *p)
 	}
 	/* A message is there, or a void has its number and the user knows. */
 	for (i = 1; i <= MESSAGES; i++)
-		AN(seen[i] || p->outcome[i] == CLIENT_REFUSED);
+		AN(seen[i] || p->outcome[i] == CLIENT_REJECTED);
 	AN(n + voids == MESSAGES && voids == MESSAGES / 41 + 1);
 	AN(p->records == RECORDS && p->kept_cursor == RECORDS);
 }

@@ -50,15 +50,15 @@ static unsigned errors(void)
 
 static void shake_hands(enum suite suite, struct handshake *a, struct handshake *b)
 {
-	struct identity ann, bob;
-	struct peer to_bob = { .suites = SUITES_ALL }, to_ann = { .suites = SUITES_ALL };
+	struct device_identity ann, bob;
+	struct remote_device to_bob = { .suites = SUITES_ALL }, to_ann = { .suites = SUITES_ALL };
 	uint8_t spk[PRIM_KEY], spk_sk[PRIM_KEY], opk[PRIM_KEY], opk_sk[PRIM_KEY];
 	uint8_t kem[PRIM_KEM_PK], kem_seed[PRIM_KEM_SEED];
 	struct handshake_public public = { spk, opk, kem };
 	struct handshake_secret secret = { spk_sk, opk_sk, kem_seed, a->ek, a->kem_ct };
 
-	identity_make(&ann, SUITES_ALL, &dice);
-	identity_make(&bob, SUITES_ALL, &dice);
+	identity_generate(&ann, SUITES_ALL, &dice);
+	identity_generate(&bob, SUITES_ALL, &dice);
 	memcpy(to_bob.ik, bob.ik.public, PRIM_KEY);
 	memcpy(to_ann.ik, ann.ik.public, PRIM_KEY);
 	prim_dh_keypair(spk, spk_sk, &dice);
@@ -68,31 +68,31 @@ static void shake_hands(enum suite suite, struct handshake *a, struct handshake 
 	HIDE(bob.dh_sk, PRIM_KEY);
 	HIDE(spk_sk, PRIM_KEY);
 	HIDE(opk_sk, PRIM_KEY);
-	AZ(handshake_start(a, suite, &ann, &to_bob, &public, &dice));
+	AZ(handshake_initiate(a, suite, &ann, &to_bob, &public, &dice));
 	SHOW(a->ek, PRIM_KEY);
 	SHOW(a->kem_ct, PRIM_KEM_CT);
-	AZ(handshake_answer(b, suite, &bob, &to_ann, &secret));
+	AZ(handshake_respond(b, suite, &bob, &to_ann, &secret));
 }
 
 static void pass(struct ratchet *from, struct ratchet *to, const uint8_t *ad, size_t ad_len)
 {
-	uint8_t text[PAYLOAD_KEY], out[RATCHET_TEXT_MAX + PRIM_AES_BLOCK];
-	struct ratchet_step step;
+	uint8_t text[PAYLOAD_KEY], out[RATCHET_PLAINTEXT_MAX + PRIM_AES_BLOCK];
+	struct ratchet_update step;
 	struct buf m = BUF_INIT;
 	size_t len;
 
 	rand_fill(&dice, text, sizeof text);
 	HIDE(text, sizeof text);
-	AZ(ratchet_turn(from, &dice));
+	AZ(ratchet_prepare_send(from, &dice));
 	SHOW(from->pk, PRIM_KEY);
-	ratchet_seal(from, ad, ad_len, text, sizeof text, &m);
+	ratchet_encrypt(from, ad, ad_len, text, sizeof text, &m);
 	SHOW(m.data, m.len);
-	AZ(ratchet_try(to, ad, ad_len, m.data, m.len, out, &len, &step));
+	AZ(ratchet_try_decrypt(to, ad, ad_len, m.data, m.len, out, &len, &step));
 	SHOW(&len, sizeof len);
 	SHOW(out, sizeof out);
 	SHOW(text, sizeof text);
 	AN(len == sizeof text && memcmp(out, text, len) == 0);
-	ratchet_take(to, &step);
+	ratchet_commit(to, &step);
 	buf_release(&m);
 }
 
@@ -125,10 +125,10 @@ static void payload(void)
 
 	rand_fill(&dice, content, sizeof content);
 	HIDE(content, sizeof content);
-	payload_seal(content, sizeof content, &dice, &body, key);
+	payload_encrypt(content, sizeof content, &dice, &body, key);
 	SHOW(body.data, body.len);
 	HIDE(key, PRIM_KEY);
-	AZ(payload_open(body.data, body.len, key, &got));
+	AZ(payload_decrypt(body.data, body.len, key, &got));
 	SHOW(&got.len, sizeof got.len);
 	AN(got.len == sizeof content);
 	buf_release(&body);

@@ -87,7 +87,7 @@ static void both_ways(const struct content *c)
 	if (content_decode(&d, once.data, once.len, &e))
 		fail_msg("%s: %s", content_kind_name(c->kind), e.msg);
 	assert_int_equal(d.kind, c->kind);
-	assert_true(content_fits(&d, c->conversation, c->mid));
+	assert_true(content_matches_envelope(&d, c->conversation, c->mid));
 	assert_true(d.sent_ms == c->sent_ms && d.timer_s == c->timer_s);
 	assert_true(same(d.text, c->text) && same(d.data, c->data));
 	assert_true(same(d.messages, c->messages) && same(d.mentions, c->mentions));
@@ -140,7 +140,7 @@ static void test_all_fields(void **state)
 	c.flags = CONTENT_VIEW_ONCE;
 	c.forwarded = 3;
 	both_ways(&c);
-	assert_int_equal(content_mentions(&c), 2);
+	assert_int_equal(content_mention_count(&c), 2);
 	assert_true(content_mention(&c, 0) == 0x4f0c000000000000);
 	assert_true(content_mention(&c, 1) == 9);
 }
@@ -283,8 +283,8 @@ static void test_refused_to_the_receiver(void **state)
 /* Old messages for a new device: what goes in comes out, and nothing else is read. */
 static void test_archive(void **state)
 {
-	const struct archive_head h = { 2, 3, 4 };
-	const struct archived in = {
+	const struct archive_header h = { 2, 3, 4 };
+	const struct archive_message in = {
 		.conversation = 1ull << 63,
 		.author = 7,
 		.seq = 8,
@@ -297,15 +297,15 @@ static void test_archive(void **state)
 		.content = span_text("abc"),
 	};
 	struct buf b = BUF_INIT;
-	struct archive_head head;
-	struct archived out;
+	struct archive_header head;
+	struct archive_message out;
 	struct cursor c;
 	size_t n;
 
 	(void)state;
-	archive_head_put(&h, &b);
-	archive_put(&in, &b);
-	archive_put(&in, &b);
+	archive_encode_header(&h, &b);
+	archive_encode_message(&in, &b);
+	archive_encode_message(&in, &b);
 	assert_int_equal(archive_open(&c, &head, b.data, b.len), 0);
 	assert_memory_equal(&head, &h, sizeof h);
 	for (n = 0; archive_next(&c, &out); n++) {

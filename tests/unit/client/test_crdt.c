@@ -54,8 +54,8 @@ static struct span key_of(uint8_t room[24], unsigned state, unsigned key)
 	uint8_t mid[CRDT_TAG] = { (uint8_t)key };
 
 	if (!of_messages(state))
-		return crdt_conversation(room, key);
-	return crdt_message(room, 77, mid);
+		return crdt_conversation_key(room, key);
+	return crdt_message_key(room, 77, mid);
 }
 
 static bool is_set(unsigned state)
@@ -75,7 +75,7 @@ static void act(struct crdt *change, const struct crdt *own, unsigned send, stru
 	size_t i;
 
 	memset(d, 0, sizeof *d);
-	d->state = 1 + (unsigned)rand_below(r, CRDT_STATES - 1);
+	d->state = 1 + (unsigned)rand_below(r, CRDT_TABLES - 1);
 	if (is_grow(d->state) && rand_below(r, 3)) /* or soon all is deleted */
 		d->state = CRDT_SAVED;
 	d->key = (unsigned)rand_below(r, KEYS);
@@ -95,7 +95,7 @@ static void act(struct crdt *change, const struct crdt *own, unsigned send, stru
 		for (i = crdt_first(own, d->state); i < own->n; i++) {
 			struct crdt_entry *en = own->entries[i];
 
-			if (en->state == d->state && en->key.n == key.n &&
+			if (en->table == d->state && en->key.n == key.n &&
 			    memcmp(en->key.p, key.p, key.n) == 0 && !en->removed)
 				memcpy(d->seen[d->seen_n++], en->tag, CRDT_TAG);
 		}
@@ -122,7 +122,7 @@ static void judge(const struct crdt *doc, const struct sent *sent)
 	unsigned state, key, i;
 	uint8_t room[24];
 
-	for (state = 1; state < CRDT_STATES; state++)
+	for (state = 1; state < CRDT_TABLES; state++)
 		for (key = 0; key < KEYS; key++) {
 			struct span at = key_of(room, state, key);
 			const struct deed *last = NULL;
@@ -178,7 +178,7 @@ static void one_seed(uint64_t seed)
 		crdt_init(&change);
 		act(&change, &device[d], n, &r);
 		buf_init(&sent[n].change);
-		crdt_put(&change, &sent[n].change);
+		crdt_encode(&change, &sent[n].change);
 		crdt_release(&change);
 		sent[n].lamport = 10 + n;
 		sent[n].device = d + 1;
@@ -195,9 +195,9 @@ static void one_seed(uint64_t seed)
 
 			d = (unsigned)rand_below(&r, DEVICES);
 			buf_clear(&doc);
-			crdt_put(&device[from], &doc);
+			crdt_encode(&device[from], &doc);
 			crdt_init(&snapshot);
-			assert_int_equal(crdt_get(&snapshot, doc.data, doc.len, &e), 0);
+			assert_int_equal(crdt_decode(&snapshot, doc.data, doc.len, &e), 0);
 			crdt_merge(&device[d], &snapshot);
 			crdt_release(&snapshot);
 		}
@@ -216,7 +216,7 @@ static void one_seed(uint64_t seed)
 		for (; heard[d] < SENDS; heard[d]++)
 			apply(&device[d], &sent[order[heard[d]]]);
 		buf_clear(&doc);
-		crdt_put(&device[d], &doc);
+		crdt_encode(&device[d], &doc);
 		if (d == 0)
 			buf_put(&first, doc.data, doc.len);
 		if (doc.len != first.len || memcmp(doc.data, first.data, doc.len))
@@ -257,7 +257,7 @@ static int decode(const char *hex, bool change)
 	crdt_init(&d);
 	hex_put(&b, hex);
 	rv = change ? crdt_apply(&d, b.data, b.len, 5, 1, mid, &e) :
-		      crdt_get(&d, b.data, b.len, &e);
+		      crdt_decode(&d, b.data, b.len, &e);
 	assert_true(rv == 0 || d.n == 0);
 	crdt_release(&d);
 	buf_release(&b);
@@ -311,14 +311,14 @@ static void test_the_future(void **state)
 	(void)state;
 	crdt_init(&d);
 	hex_put(&b, both);
-	assert_int_equal(crdt_get(&d, b.data, b.len, &e), 0);
+	assert_int_equal(crdt_decode(&d, b.data, b.len, &e), 0);
 	buf_clear(&b);
 	hex_put(&b, "a20001"
 		    "14a1"
 		    "4101"
 		    "06");
 	assert_int_equal(crdt_apply(&d, b.data, b.len, 1, 1, b.data, &e), 0);
-	crdt_put(&d, &out);
+	crdt_encode(&d, &out);
 	assert_true(hex_is(out.data, out.len, both));
 	/* It changed its mind about the type: the same one stays everywhere. */
 	buf_clear(&b);
@@ -334,7 +334,7 @@ static void test_the_future(void **state)
 		    "08");
 	assert_int_equal(crdt_apply(&d, b.data, b.len, 1, 1, b.data, &e), 0);
 	buf_clear(&out);
-	crdt_put(&d, &out);
+	crdt_encode(&d, &out);
 	assert_true(hex_is(out.data, out.len,
 			   "a30001"
 			   "01a1" KEY "05"

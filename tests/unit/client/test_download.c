@@ -92,7 +92,7 @@ static uint8_t *bytes(size_t n, uint64_t seed)
 static void sealed(struct attachment *a, const uint8_t *p, size_t n, struct buf *out)
 {
 	char *from = in_dir("from"), *to = in_dir("to");
-	struct sealing s = { .path = to, .a = a, .rand = &rand_real };
+	struct staging_job s = { .path = to, .attachment = a, .rand = &rand_real };
 	struct err e;
 
 	memset(a, 0, sizeof *a);
@@ -100,12 +100,12 @@ static void sealed(struct attachment *a, const uint8_t *p, size_t n, struct buf 
 	a->name = span_text("trip.tar.gz");
 	put(from, p, n);
 	s.fd = open(from, O_RDONLY);
-	assert_int_equal(sealing_run(&s, &e), 0);
+	assert_int_equal(staging_job_run(&s, &e), 0);
 	close(s.fd);
 	assert_int_equal(s.done, n);
 	assert_int_equal(a->len, n);
 	get(to, out);
-	assert_int_equal(out->len, attachment_sealed_len(n));
+	assert_int_equal(out->len, attachment_encrypted_len(n));
 	unlink(from);
 	unlink(to);
 	free(from);
@@ -125,7 +125,7 @@ static void what_has_come_is_not_fetched_again(void **state)
 	for (i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
 		uint8_t *p = bytes(sizes[i], i);
 		struct attachment a;
-		struct landing *l;
+		struct download_file *l;
 		uint64_t fetched = 0;
 		unsigned kills = 0;
 		char *path;
@@ -135,27 +135,28 @@ static void what_has_come_is_not_fetched_again(void **state)
 		for (;;) {
 			uint64_t at, n;
 
-			assert_int_equal(landing_open(&l, dir, &a, &e), 0);
-			at = landing_next(l);
+			assert_int_equal(download_file_open(&l, dir, &a, &e), 0);
+			at = download_file_offset(l);
 			/* No more than the chunk that was under way. */
-			assert_true(at + ATTACHMENT_BOX > fetched || at == object.len);
+			assert_true(at + ATTACHMENT_ENCRYPTED_CHUNK > fetched || at == object.len);
 			n = kills++ < 8 ? rand_below(&dice, object.len - at + 1) : object.len - at;
 			fetched = at + n;
 			while (n) {
 				size_t some = 1 + (size_t)rand_below(&dice, n);
 
-				assert_int_equal(landing_feed(l, object.data + at, some, &e), 0);
+				assert_int_equal(download_file_feed(l, object.data + at, some, &e),
+						 0);
 				at += some;
 				n -= some;
 			}
-			if (landing_next(l) == object.len)
+			if (download_file_offset(l) == object.len)
 				break;
-			assert_int_equal(landing_end(l, &path, &e), ERR_AGAIN);
-			landing_close(l, false);
+			assert_int_equal(download_file_finish(l, &path, &e), ERR_AGAIN);
+			download_file_close(l, false);
 			assert_int_equal(files_there(false), 1); /* the part alone */
 		}
-		assert_int_equal(landing_end(l, &path, &e), 0);
-		landing_close(l, false);
+		assert_int_equal(download_file_finish(l, &path, &e), 0);
+		download_file_close(l, false);
 		assert_non_null(strstr(path, "/trip.tar.gz"));
 		get(path, &got);
 		assert_int_equal(got.len, sizes[i]);
@@ -173,7 +174,7 @@ static void no_file_takes_the_place_of_another(void **state)
 	static const char *const want[] = { "trip.tar.gz", "trip.tar (2).gz", "trip.tar (3).gz" };
 	struct buf object = BUF_INIT;
 	struct attachment a;
-	struct landing *l;
+	struct download_file *l;
 	struct err e;
 	unsigned i;
 
@@ -182,10 +183,10 @@ static void no_file_takes_the_place_of_another(void **state)
 		char *path, *expected = in_dir(want[i]);
 
 		sealed(&a, (const uint8_t *)"x", 1, &object);
-		assert_int_equal(landing_open(&l, dir, &a, &e), 0);
-		assert_int_equal(landing_feed(l, object.data, object.len, &e), 0);
-		assert_int_equal(landing_end(l, &path, &e), 0);
-		landing_close(l, false);
+		assert_int_equal(download_file_open(&l, dir, &a, &e), 0);
+		assert_int_equal(download_file_feed(l, object.data, object.len, &e), 0);
+		assert_int_equal(download_file_finish(l, &path, &e), 0);
+		download_file_close(l, false);
 		assert_string_equal(path, expected);
 		free(path);
 		free(expected);
@@ -201,7 +202,7 @@ static void only_what_was_sent_becomes_a_file(void **state)
 	uint8_t *p = bytes(200000, 9);
 	struct buf object = BUF_INIT;
 	struct attachment a;
-	struct landing *l;
+	struct download_file *l;
 	char *path, *part;
 	char name[64] = "quipu-";
 	struct err e;
@@ -211,10 +212,10 @@ static void only_what_was_sent_becomes_a_file(void **state)
 	(void)state;
 	sealed(&a, p, 200000, &object);
 	object.data[70000] ^= 1;
-	assert_int_equal(landing_open(&l, dir, &a, &e), 0);
-	assert_int_equal(landing_feed(l, object.data, object.len, &e), ERR_CHECKSUM);
-	assert_int_equal(landing_next(l), ATTACHMENT_BOX);
-	landing_close(l, false);
+	assert_int_equal(download_file_open(&l, dir, &a, &e), 0);
+	assert_int_equal(download_file_feed(l, object.data, object.len, &e), ERR_CHECKSUM);
+	assert_int_equal(download_file_offset(l), ATTACHMENT_ENCRYPTED_CHUNK);
+	download_file_close(l, false);
 	object.data[70000] ^= 1;
 
 	for (i = 0; i < 16; i++)
@@ -224,12 +225,13 @@ static void only_what_was_sent_becomes_a_file(void **state)
 	fd = open(part, O_WRONLY);
 	assert_int_equal(pwrite(fd, "?", 1, 5), 1);
 	close(fd);
-	assert_int_equal(landing_open(&l, dir, &a, &e), 0);
-	assert_int_equal(landing_next(l), ATTACHMENT_BOX);
-	assert_int_equal(
-		landing_feed(l, object.data + ATTACHMENT_BOX, object.len - ATTACHMENT_BOX, &e), 0);
-	assert_int_equal(landing_end(l, &path, &e), ERR_CHECKSUM);
-	landing_close(l, true);
+	assert_int_equal(download_file_open(&l, dir, &a, &e), 0);
+	assert_int_equal(download_file_offset(l), ATTACHMENT_ENCRYPTED_CHUNK);
+	assert_int_equal(download_file_feed(l, object.data + ATTACHMENT_ENCRYPTED_CHUNK,
+					    object.len - ATTACHMENT_ENCRYPTED_CHUNK, &e),
+			 0);
+	assert_int_equal(download_file_finish(l, &path, &e), ERR_CHECKSUM);
+	download_file_close(l, true);
 	assert_int_equal(files_there(false), 0);
 	free(part);
 	free(p);
@@ -242,9 +244,9 @@ static void a_full_disk_is_an_answer(void **state)
 	uint8_t *p = bytes(300000, 4);
 	struct buf object = BUF_INIT;
 	struct attachment a;
-	struct landing *l;
+	struct download_file *l;
 	char *from = in_dir("from"), *to = in_dir("to"), *path;
-	struct sealing s = { .path = to, .a = &a, .rand = &rand_real };
+	struct staging_job s = { .path = to, .attachment = &a, .rand = &rand_real };
 	struct err e;
 
 	(void)state;
@@ -254,22 +256,22 @@ static void a_full_disk_is_an_answer(void **state)
 	getrlimit(RLIMIT_FSIZE, &before);
 	small.rlim_max = before.rlim_max;
 	setrlimit(RLIMIT_FSIZE, &small);
-	assert_int_equal(landing_open(&l, dir, &a, &e), 0);
-	assert_true(landing_feed(l, object.data, object.len, &e) < 0);
-	landing_close(l, false);
+	assert_int_equal(download_file_open(&l, dir, &a, &e), 0);
+	assert_true(download_file_feed(l, object.data, object.len, &e) < 0);
+	download_file_close(l, false);
 	s.fd = open(from, O_RDONLY);
-	assert_true(sealing_run(&s, &e) < 0);
+	assert_true(staging_job_run(&s, &e) < 0);
 	assert_int_equal(access(to, F_OK), -1); /* nothing half done is left */
 	close(s.fd);
 	setrlimit(RLIMIT_FSIZE, &before);
 	/* With room again it goes on. */
 	sealed(&a, p, 300000, &object);
-	assert_int_equal(landing_open(&l, dir, &a, &e), 0);
-	assert_int_equal(
-		landing_feed(l, object.data + landing_next(l), object.len - landing_next(l), &e),
-		0);
-	assert_int_equal(landing_end(l, &path, &e), 0);
-	landing_close(l, false);
+	assert_int_equal(download_file_open(&l, dir, &a, &e), 0);
+	assert_int_equal(download_file_feed(l, object.data + download_file_offset(l),
+					    object.len - download_file_offset(l), &e),
+			 0);
+	assert_int_equal(download_file_finish(l, &path, &e), 0);
+	download_file_close(l, false);
 	files_there(true);
 	free(path);
 	free(from);
@@ -288,19 +290,19 @@ static void names_are_harmless(void **state)
 		{ "photo\xe2\x80\xaegpj.exe", "photo_gpj.exe" }, { "a\xc2\x9b" "b", "a_b" },
 	};
 	/* clang-format on */
-	char out[LANDING_NAME_MAX + 1], is_long[256];
+	char out[DOWNLOAD_NAME_MAX + 1], is_long[256];
 	size_t i;
 
 	(void)state;
 	for (i = 0; i < sizeof names / sizeof names[0]; i++) {
-		landing_name(out, span_text(names[i][0]));
+		download_sanitize_name(out, span_text(names[i][0]));
 		assert_string_equal(out, names[i][1]);
 	}
 	for (i = 0; i < 125; i++)
 		memcpy(is_long + 2 * i, "ü", 2);
 	snprintf(is_long + 250, 6, ".jpeg");
-	landing_name(out, span_text(is_long));
-	assert_int_equal(strlen(out), LANDING_NAME_MAX - 1); /* no half ü */
+	download_sanitize_name(out, span_text(is_long));
+	assert_int_equal(strlen(out), DOWNLOAD_NAME_MAX - 1); /* no half ü */
 	assert_string_equal(out + strlen(out) - 5, ".jpeg");
 }
 

@@ -163,12 +163,12 @@ static json_t *content_json(const struct content *c)
 		SET(o, "timer", json_integer(c->timer_s));
 	if (c->mentions.n) {
 		SET(o, "mentions", list = json_array());
-		for (i = 0; i < content_mentions(c); i++)
+		for (i = 0; i < content_mention_count(c); i++)
 			json_array_append_new(list, id(content_mention(c, i)));
 	}
 	if (c->messages.n) {
 		SET(o, "messages", list = json_array());
-		for (i = 0; i < content_messages(c); i++)
+		for (i = 0; i < content_message_count(c); i++)
 			json_array_append_new(list, hex(content_message(c, i), 16));
 	}
 	if (c->data.n)
@@ -268,7 +268,7 @@ static void test_content(void **state)
 static void test_attachment(void **state)
 {
 	static const size_t lens[] = { 0, 1, 1000, 65535, 65536, 65537, 140000 };
-	struct attachment_sealer *s = xmalloc(sizeof *s);
+	struct attachment_encryptor *s = xmalloc(sizeof *s);
 	uint8_t *file = xmalloc(140000);
 	json_t *all = json_array();
 	size_t i, at, n, taken_n;
@@ -281,16 +281,18 @@ static void test_attachment(void **state)
 		json_t *o = json_object();
 		struct buf out = BUF_INIT;
 
-		attachment_seal_start(s, &a, &tape.r);
+		attachment_encrypt_init(s, &a, &tape.r);
 		for (at = 0; at < lens[i]; at += taken_n)
-			out.len += attachment_seal_feed(s, file + at, lens[i] - at, &taken_n,
-							buf_reserve(&out, ATTACHMENT_BOX));
-		while ((n = attachment_seal_end(s, buf_reserve(&out, ATTACHMENT_BOX))))
+			out.len += attachment_encrypt_update(
+				s, file + at, lens[i] - at, &taken_n,
+				buf_reserve(&out, ATTACHMENT_ENCRYPTED_CHUNK));
+		while ((n = attachment_encrypt_final(
+				s, buf_reserve(&out, ATTACHMENT_ENCRYPTED_CHUNK))))
 			out.len += n;
 		SET(o, "file", json_string("byte i is i * 7 mod 251"));
 		SET(o, "random", drawn());
 		SET(o, "pointer", attachment_json(&a));
-		SET(o, "padded", number(attachment_padded(a.len)));
+		SET(o, "padded", number(attachment_padded_len(a.len)));
 		SET(o, "sealedLength", number(out.len));
 		if (out.len <= 1100)
 			SET(o, "sealed", hex(out.data, out.len));
@@ -305,46 +307,48 @@ static void test_attachment(void **state)
 static void test_senderkey(void **state)
 {
 	static const char *said[] = { "", "Hallo Gruppe", "Das hier ist die dritte Nachricht" };
-	struct senderkey_from from = { 0x8000000000000001, 3, 0x4f0c9a1be2d37715, 2 };
+	struct sender_key_context from = { 0x8000000000000001, 3, 0x4f0c9a1be2d37715, 2 };
 	json_t *o = json_object(), *list = json_array(), *one;
 	struct buf b = BUF_INIT;
-	struct senderkeys theirs;
-	struct senderkey_offered offer;
-	struct senderkey k;
+	struct sender_key_record theirs;
+	struct sender_key_distribution offer;
+	struct sender_key k;
 	struct err e;
 	unsigned i;
 
 	(void)state;
-	senderkey_make(&k, 1765000000000, &tape.r);
+	sender_key_generate(&k, 1765000000000, &tape.r);
 	SET(o, "from",
 	    json_pack("{so si so si}", "group", id(from.group), "gepoch", from.gepoch, "account",
 		      id(from.account), "device", from.device));
 	SET(o, "random", drawn()); /* id, chain, seed of the pair */
 	SET(o, "id", json_integer(k.id));
-	senderkey_offer(&k, from.group, &b);
-	assert_int_equal(senderkey_offered(&offer, b.data, b.len, &e), 0);
-	senderkeys_init(&theirs);
-	assert_int_equal(senderkeys_add(&theirs, &offer), 0);
+	sender_key_encode_distribution(&k, from.group, &b);
+	assert_int_equal(sender_key_decode_distribution(&offer, b.data, b.len, &e), 0);
+	sender_key_record_init(&theirs);
+	assert_int_equal(sender_key_record_add(&theirs, &offer), 0);
 	SET(o, "offer", taken(&b));
 	SET(o, "messages", list);
 	for (i = 0; i < 3; i++) {
 		struct buf back = BUF_INIT;
 
 		assert_int_equal(
-			senderkey_seal(&k, &from, said[i], strlen(said[i]), 1765000000000, &b), 0);
+			sender_key_encrypt(&k, &from, said[i], strlen(said[i]), 1765000000000, &b),
+			0);
 		if (i != 1) /* the second is late, so that its seed is in the row */
-			assert_int_equal(senderkeys_open(&theirs, &from, b.data, b.len, &back), 0);
+			assert_int_equal(sender_key_decrypt(&theirs, &from, b.data, b.len, &back),
+					 0);
 		buf_release(&back);
 		one = json_object();
 		SET(one, "content", hex(said[i], strlen(said[i])));
 		SET(one, "message", taken(&b));
 		json_array_append_new(list, one);
 	}
-	senderkey_put(&k, &b);
+	sender_key_encode(&k, &b);
 	SET(o, "ownRow", taken(&b));
-	senderkeys_put(&theirs, &b);
+	sender_key_record_encode(&theirs, &b);
 	SET(o, "peerRow", taken(&b));
-	senderkeys_release(&theirs);
+	sender_key_record_release(&theirs);
 	golden("senderkey", o);
 }
 
@@ -358,7 +362,7 @@ static void test_safety(void **state)
 
 	(void)state;
 	for (i = 0; i < 2; i++) {
-		safety_side(side[i], aik[i], account[i]);
+		safety_fingerprint(side[i], aik[i], account[i]);
 		one = json_object();
 		SET(one, "account", id(account[i]));
 		SET(one, "aik", hex(aik[i], 32));
@@ -382,7 +386,7 @@ static void test_linking(void **state)
 	char qr[LINKING_QR + 1], digits[LINKING_DIGITS + 1];
 	uint8_t link[LINKING_ID], seed[LINKING_KEM_SEED];
 	json_t *o = json_object();
-	struct linking_offer offer;
+	struct linking_request offer;
 	struct linking_code code;
 	struct buf b = BUF_INIT;
 	struct err e;
@@ -394,15 +398,15 @@ static void test_linking(void **state)
 	memset(offer.ik, 3, sizeof offer.ik);
 	memset(offer.auth, 4, sizeof offer.auth);
 	SET(o, "offerRandom", drawn()); /* link id, seed of the KEM key */
-	linking_offer_put(&offer, &b);
+	linking_request_encode(&offer, &b);
 	SET(o, "offer", taken(&b));
-	linking_code_of(&code, &offer);
-	linking_qr(qr, &code);
+	linking_code_from_request(&code, &offer);
+	linking_qr_format(qr, &code);
 	SET(o, "code", json_string(qr));
 	SET(o, "grant",
 	    json_pack("{so so so so}", "account", id(g.account), "aik", hex(g.aik, 32), "list",
 		      span(g.list), "stateKey", hex(g.state_key, 32)));
-	assert_int_equal(linking_seal(&offer, &code, &g, &tape.r, &b, digits, &e), 0);
+	assert_int_equal(linking_encrypt_grant(&offer, &code, &g, &tape.r, &b, digits, &e), 0);
 	SET(o, "grantRandom", drawn()); /* of X-Wing's encapsulation */
 	SET(o, "sealed", taken(&b));
 	SET(o, "digits", json_string(digits));
@@ -413,7 +417,7 @@ static void test_invitation(void **state)
 {
 	const uint64_t group = 0x8f0c9a1be2d37715;
 	struct invitation i = {
-		.group = group, .seed = { 1 }, .made = { 2 }, .title = "Caf\xc3\xa9"
+		.group = group, .seed = { 1 }, .change_hash = { 2 }, .title = "Caf\xc3\xa9"
 	};
 	struct span title = span_text(i.title);
 	json_t *o = json_object();
@@ -423,22 +427,22 @@ static void test_invitation(void **state)
 	(void)state;
 	SET(o, "group", id(group));
 	SET(o, "seed", hex(i.seed, sizeof i.seed));
-	SET(o, "made", hex(i.made, sizeof i.made));
+	SET(o, "made", hex(i.change_hash, sizeof i.change_hash));
 	SET(o, "title", text(title));
-	invitation_text(&i, &b);
+	invitation_format_link(&i, &b);
 	SET(o, "invitation", text(span_of(b.data, b.len)));
 	buf_clear(&b);
 	SET(o, "titleKey", hex(key, sizeof key));
-	title_seal(key, group, title, &b);
+	title_encrypt(key, group, title, &b);
 	SET(o, "sealedTitle", taken(&b));
 	golden("invitation", o);
 }
 
 static void test_vault(void **state)
 {
-	struct vault_place at = { 3, span_text("row"), 7 };
+	struct vault_context at = { 3, span_text("row"), 7 };
 	struct recovery r = { 0x4f0c9a1be2d37715, { 1 }, { 2 } };
-	static const struct passbox_cost cheap = { 1, 8 };
+	static const struct key_wrap_cost cheap = { 1, 8 };
 	struct span pass = span_text("korrekt Pferd Batterie \xc3\xbc");
 	struct vault *v = vault_new(&tape.r);
 	json_t *o = json_object();
@@ -447,16 +451,16 @@ static void test_vault(void **state)
 
 	(void)state;
 	SET(o, "masterKey", drawn());
-	vault_seal(v, &at, "data", 4, &tape.r, &b);
+	vault_encrypt(v, &at, "data", 4, &tape.r, &b);
 	SET(o, "row",
 	    json_pack("{si ss si ss so so}", "table", at.table, "row", "726f77", "version", 7,
 		      "data", "64617461", "random", drawn(), "sealed", taken(&b)));
-	assert_int_equal(vault_key_put(v, NULL, cheap, &tape.r, &b, &e), 0);
+	assert_int_equal(vault_export_key(v, NULL, cheap, &tape.r, &b, &e), 0);
 	SET(o, "keyFile", taken(&b));
 	SET(o, "passphrase", text(pass));
-	assert_int_equal(vault_key_put(v, &pass, cheap, &tape.r, &b, &e), 0);
+	assert_int_equal(vault_export_key(v, &pass, cheap, &tape.r, &b, &e), 0);
 	SET(o, "keyFileLocked", taken(&b));
-	assert_int_equal(recovery_seal(&r, pass, cheap, &tape.r, &b, &e), 0);
+	assert_int_equal(recovery_encrypt(&r, pass, cheap, &tape.r, &b, &e), 0);
 	SET(o, "recovery",
 	    json_pack("{so so so so}", "account", id(r.account), "aikSeed", hex(r.aik_seed, 32),
 		      "stateKey", hex(r.state_key, 32), "box", taken(&b)));
@@ -468,8 +472,8 @@ static void test_crdt(void **state)
 {
 	json_t *o = json_object(), *list = json_array(), *one;
 	uint8_t room[8], message[24], mid[CRDT_TAG] = { 5 };
-	struct span where = crdt_conversation(room, 0x4f0c9a1be2d37715);
-	struct span what = crdt_message(message, 7, mid);
+	struct span where = crdt_conversation_key(room, 0x4f0c9a1be2d37715);
+	struct span what = crdt_message_key(message, 7, mid);
 	struct span label = span_of("\x4f\x0c\x9a\x1b\xe2\xd3\x77\x15"
 				    "Familie",
 				    15);
@@ -499,7 +503,7 @@ static void test_crdt(void **state)
 			crdt_add(&change, CRDT_HIDDEN, what);
 		}
 		mid[0] = (uint8_t)(0x10 + i);
-		crdt_put(&change, &b);
+		crdt_encode(&change, &b);
 		assert_int_equal(crdt_apply(&doc, b.data, b.len, 100 + i, 1 + i % 2, mid, &e), 0);
 		one = json_object();
 		SET(one, "lamport", json_integer(100 + i));
@@ -509,7 +513,7 @@ static void test_crdt(void **state)
 		json_array_append_new(list, one);
 		crdt_release(&change);
 	}
-	crdt_put(&doc, &b);
+	crdt_encode(&doc, &b);
 	SET(o, "changes", list);
 	SET(o, "document", taken(&b));
 	crdt_release(&doc);
@@ -527,8 +531,8 @@ static void test_blob(void **state)
 
 	(void)state;
 	for (kind = BLOB_STATE; kind <= BLOB_PROFILE; kind++) {
-		blob_key(key, (enum blob_kind)kind, state_key);
-		blob_seal(key, account, "Quipu", 5, &tape.r, &b);
+		blob_derive_key(key, (enum blob_kind)kind, state_key);
+		blob_encrypt(key, account, "Quipu", 5, &tape.r, &b);
 		o = json_object();
 		SET(o, "kind", json_string(kinds[kind]));
 		SET(o, "stateKey", hex(state_key, 32));

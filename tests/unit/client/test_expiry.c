@@ -45,7 +45,7 @@ static uint64_t account(const struct phones *w, unsigned i)
 
 static void timer(struct phones *w, unsigned from, unsigned to, uint32_t seconds)
 {
-	assert_int_equal(crypt_set_timer(w->phone[from].crypt, account(w, to), seconds, NULL), 0);
+	assert_int_equal(expiry_set_timer(w->phone[from].crypt, account(w, to), seconds, NULL), 0);
 }
 
 /* What was forgotten of its inbox and of its sends. */
@@ -54,7 +54,7 @@ static unsigned gone(struct phones *w, unsigned i)
 	struct store_mem *m = &w->phone[i].mem;
 
 	assert_int_equal(m->store.ops->sync(&m->store, NULL), 0);
-	return (unsigned)(m->state.gone_n.len + m->state.gone_seq.len);
+	return (unsigned)(m->state.erased_n.len + m->state.erased_seq.len);
 }
 
 /* All that came by now. */
@@ -64,8 +64,8 @@ static void read_all(struct phones *w, unsigned i, unsigned from)
 	uint8_t key[8];
 
 	crdt_init(&change);
-	crdt_raise(&change, CRDT_READ, crdt_conversation(key, account(w, from)), w->lamport);
-	assert_int_equal(crypt_share(w->phone[i].crypt, &change, NULL), 0);
+	crdt_raise(&change, CRDT_READ, crdt_conversation_key(key, account(w, from)), w->lamport);
+	assert_int_equal(account_state_update(w->phone[i].crypt, &change, NULL), 0);
 	crdt_release(&change);
 }
 
@@ -74,19 +74,19 @@ static void both_sides_keep_the_timer(void **state)
 	struct phones *w = *state;
 
 	timer(w, ALICE, BOB, 60);
-	assert_int_equal(crypt_timer(w->phone[ALICE].crypt, account(w, BOB)), 60);
+	assert_int_equal(expiry_get_timer(w->phone[ALICE].crypt, account(w, BOB)), 60);
 	phones_run(w);
-	assert_int_equal(crypt_timer(w->phone[BOB].crypt, account(w, ALICE)), 60);
-	assert_int_equal(crypt_timer(w->phone[TABLET].crypt, account(w, BOB)), 60);
+	assert_int_equal(expiry_get_timer(w->phone[BOB].crypt, account(w, ALICE)), 60);
+	assert_int_equal(expiry_get_timer(w->phone[TABLET].crypt, account(w, BOB)), 60);
 
 	/* Both at once: all agree on one of them. */
 	timer(w, BOB, ALICE, 300);
 	timer(w, TABLET, BOB, 0);
 	phones_run(w);
-	assert_int_equal(crypt_timer(w->phone[ALICE].crypt, account(w, BOB)),
-			 crypt_timer(w->phone[BOB].crypt, account(w, ALICE)));
-	assert_int_equal(crypt_timer(w->phone[ALICE].crypt, account(w, BOB)),
-			 crypt_timer(w->phone[TABLET].crypt, account(w, BOB)));
+	assert_int_equal(expiry_get_timer(w->phone[ALICE].crypt, account(w, BOB)),
+			 expiry_get_timer(w->phone[BOB].crypt, account(w, ALICE)));
+	assert_int_equal(expiry_get_timer(w->phone[ALICE].crypt, account(w, BOB)),
+			 expiry_get_timer(w->phone[TABLET].crypt, account(w, BOB)));
 	timer(w, BOB, ALICE, 0);
 	phones_run(w);
 	phone_say(w, ALICE, BOB, "this stays");
@@ -152,8 +152,8 @@ static void one_message_has_a_time_of_its_own(void **state)
 			     .timer_s = 600 };
 	uint64_t seq;
 
-	assert_int_equal(crypt_send(w->phone[BOB].crypt, account(w, ALICE), &c, 600, &seq, NULL),
-			 0);
+	assert_int_equal(
+		messenger_send(w->phone[BOB].crypt, account(w, ALICE), &c, 600, &seq, NULL), 0);
 	phone_say(w, BOB, ALICE, "this stays");
 	phones_run(w);
 	phones_pass(w, 9 * MINUTE);
@@ -173,17 +173,18 @@ static void what_is_said_about_it_goes_with_it(void **state)
 	struct content smile = { .kind = CONTENT_REACTION, .text = span_text(":)") };
 	uint64_t seq;
 
-	assert_int_equal(crypt_send(w->phone[BOB].crypt, account(w, ALICE), &c, 0, &seq, NULL), 0);
+	assert_int_equal(messenger_send(w->phone[BOB].crypt, account(w, ALICE), &c, 0, &seq, NULL),
+			 0);
 	phones_run(w);
 	smile.ref.sender = edit.ref.sender = account(w, BOB);
 	memcpy(edit.ref.mid, c.mid, sizeof c.mid);
 	memcpy(smile.ref.mid, c.mid, sizeof c.mid);
-	assert_int_equal(crypt_send(w->phone[BOB].crypt, account(w, ALICE), &edit, 0, &seq, NULL),
-			 0);
+	assert_int_equal(
+		messenger_send(w->phone[BOB].crypt, account(w, ALICE), &edit, 0, &seq, NULL), 0);
 	phones_run(w);
 	read_all(w, ALICE, BOB);
-	assert_int_equal(crypt_send(w->phone[ALICE].crypt, account(w, BOB), &smile, 0, &seq, NULL),
-			 0);
+	assert_int_equal(
+		messenger_send(w->phone[ALICE].crypt, account(w, BOB), &smile, 0, &seq, NULL), 0);
 	phones_run(w);
 	phones_pass(w, 2 * MINUTE);
 	assert_int_equal(gone(w, BOB), 3);
@@ -245,15 +246,15 @@ static void a_server_without_a_clock_locks_nobody_out(void **state)
 	assert_int_equal(gone(w, ALICE) + gone(w, BOB), 0); /* all is synced */
 	phone_crash(w, ALICE, 0);
 	phone_crash(w, BOB, 0);
-	assert_int_equal(crypt_timer(w->phone[ALICE].crypt, account(w, BOB)), 60);
-	assert_int_equal(crypt_timer(w->phone[BOB].crypt, account(w, ALICE)), 60);
+	assert_int_equal(expiry_get_timer(w->phone[ALICE].crypt, account(w, BOB)), 60);
+	assert_int_equal(expiry_get_timer(w->phone[BOB].crypt, account(w, ALICE)), 60);
 }
 
 /* More than a step of the store can hold is read in one step: on another device. */
 static void a_flood_is_read_and_goes(void **state)
 {
 	struct phones *w = *state;
-	struct crypt *alice = w->phone[ALICE].crypt;
+	struct messenger *alice = w->phone[ALICE].crypt;
 	struct content c = { .kind = CONTENT_TEXT,
 			     .text = span_text("x"),
 			     .timer_s = 60,
@@ -267,7 +268,7 @@ static void a_flood_is_read_and_goes(void **state)
 	assert_int_equal(content_encode(&c, &b, NULL), 0);
 	for (i = 0; i < n; i++) {
 		r.n = 1000000 + i;
-		crypt_fading_opened(alice, &r, &b);
+		expiry_on_received(alice, &r, &b);
 	}
 	buf_release(&b);
 	read_all(w, TABLET, BOB);

@@ -37,26 +37,28 @@ static int teardown(void **state)
 
 static const struct groupstate *seen_by(struct phones *w, unsigned i)
 {
-	return crypt_group(w->phone[i].crypt, group);
+	return messenger_group_state(w->phone[i].crypt, group);
 }
 
 /* "" or why not. */
-static const char *change(struct phones *w, unsigned who, const struct crypt_wish *wish)
+static const char *change(struct phones *w, unsigned who,
+			  const struct messenger_group_request *wish)
 {
 	struct phone *p = &w->phone[who];
 	unsigned before = p->changed, i;
 
 	p->unchanged[0] = 0;
-	assert_int_equal(crypt_group_change(p->crypt, group, wish, NULL), 0);
+	assert_int_equal(messenger_group_change(p->crypt, group, wish, NULL), 0);
 	for (i = 0; i < 4 && p->changed == before && !p->unchanged[0]; i++)
 		phones_pass(w, 3000);
 	assert_int_equal(p->changed - before, !p->unchanged[0]);
 	return p->unchanged;
 }
 
-static const char *give_role(struct phones *w, unsigned who, unsigned to, enum group_standing role)
+static const char *give_role(struct phones *w, unsigned who, unsigned to,
+			     enum group_member_role role)
 {
-	const struct crypt_wish wish = {
+	const struct messenger_group_request wish = {
 		.action = GROUPCHANGE_ROLE, .n = 1, .role = role, .accounts = &w->phone[to].account
 	};
 
@@ -70,33 +72,35 @@ static void roles_are_given_by_those_above(void **state)
 				      &w->phone[2].account };
 	unsigned i;
 
-	assert_string_equal(give_role(w, 1, 2, GROUP_ADMIN), "role");
-	assert_string_equal(give_role(w, 0, 1, GROUP_ADMIN), "");
-	assert_string_equal(give_role(w, 0, 1, GROUP_ADMIN), ""); /* he is one: fine */
-	assert_string_equal(give_role(w, 1, 0, GROUP_PLAIN), "role");
-	assert_string_equal(give_role(w, 0, 2, GROUP_OWNER), "");
-	assert_string_equal(give_role(w, 0, 3, GROUP_ADMIN), "no-target");
+	assert_string_equal(give_role(w, 1, 2, GROUP_ROLE_ADMIN), "role");
+	assert_string_equal(give_role(w, 0, 1, GROUP_ROLE_ADMIN), "");
+	assert_string_equal(give_role(w, 0, 1, GROUP_ROLE_ADMIN), ""); /* he is one: fine */
+	assert_string_equal(give_role(w, 1, 0, GROUP_ROLE_MEMBER), "role");
+	assert_string_equal(give_role(w, 0, 2, GROUP_ROLE_OWNER), "");
+	assert_string_equal(give_role(w, 0, 3, GROUP_ROLE_ADMIN), "no-target");
 	for (i = 0; i < 3; i++) {
-		assert_int_equal(groupstate_standing(seen_by(w, i), *account[0]), GROUP_ADMIN);
-		assert_int_equal(groupstate_standing(seen_by(w, i), *account[1]), GROUP_ADMIN);
-		assert_int_equal(groupstate_standing(seen_by(w, i), *account[2]), GROUP_OWNER);
+		assert_int_equal(groupstate_role(seen_by(w, i), *account[0]), GROUP_ROLE_ADMIN);
+		assert_int_equal(groupstate_role(seen_by(w, i), *account[1]), GROUP_ROLE_ADMIN);
+		assert_int_equal(groupstate_role(seen_by(w, i), *account[2]), GROUP_ROLE_OWNER);
 	}
 }
 
 /* Two people change rules at the same time: neither undoes what the other one did. */
 static void rules_are_changed_one_by_one(void **state)
 {
-	struct crypt_wish wish = { .action = GROUPCHANGE_RULES,
-				   .number = GROUPRULES_SEND,
-				   .keep = GROUPRULES_ALL & ~GROUPRULES_SEND };
+	struct messenger_group_request wish = { .action = GROUPCHANGE_RULES,
+						.number = GROUPRULES_SEND,
+						.preserve_rules = GROUPRULES_ALL &
+								  ~GROUPRULES_SEND };
 	struct phones *w = *state;
 
 	assert_string_equal(change(w, 1, &wish), "role");
-	assert_string_equal(give_role(w, 0, 1, GROUP_ADMIN), "");
-	assert_int_equal(crypt_group_change(w->phone[0].crypt, group, &wish, NULL), 0);
-	wish = (struct crypt_wish){ .action = GROUPCHANGE_RULES,
-				    .number = GROUPRULES_ADD,
-				    .keep = GROUPRULES_ALL & ~GROUPRULES_ADD };
+	assert_string_equal(give_role(w, 0, 1, GROUP_ROLE_ADMIN), "");
+	assert_int_equal(messenger_group_change(w->phone[0].crypt, group, &wish, NULL), 0);
+	wish = (struct messenger_group_request){ .action = GROUPCHANGE_RULES,
+						 .number = GROUPRULES_ADD,
+						 .preserve_rules = GROUPRULES_ALL &
+								   ~GROUPRULES_ADD };
 	assert_string_equal(change(w, 1, &wish), "");
 	assert_int_equal(seen_by(w, 2)->rules, GROUPRULES_SEND | GROUPRULES_ADD);
 	phone_say_group(w, 2, group, "may I?");
@@ -116,18 +120,19 @@ static void a_title_is_sealed_and_can_be_checked(void **state)
 	struct phones *w = *state;
 	const struct groupstate *s;
 	struct buf b = BUF_INIT;
-	struct crypt_wish wish = { .action = GROUPCHANGE_TITLE };
+	struct messenger_group_request wish = { .action = GROUPCHANGE_TITLE };
 
-	title_seal(key, group, text, &b);
+	title_encrypt(key, group, text, &b);
 	wish.data = span_of(b.data, b.len);
 	assert_string_equal(change(w, 1, &wish), "");
 	buf_release(&b);
 	s = seen_by(w, 2);
-	assert_true(title_is(s->title, s->title_len, &k, group, text));
-	assert_false(title_is(s->title, s->title_len, &k, group + 1, text));
-	assert_false(title_is(s->title, s->title_len, &k, group, span_text("the secret plac")));
+	assert_true(title_matches(s->title, s->title_len, &k, group, text));
+	assert_false(title_matches(s->title, s->title_len, &k, group + 1, text));
+	assert_false(
+		title_matches(s->title, s->title_len, &k, group, span_text("the secret plac")));
 	assert_null(memmem(w->seen.data, w->seen.len, "secret", 6));
-	wish = (struct crypt_wish){ .action = GROUPCHANGE_TIMER, .number = 3600 };
+	wish = (struct messenger_group_request){ .action = GROUPCHANGE_TIMER, .number = 3600 };
 	assert_string_equal(change(w, 2, &wish), "");
 	assert_int_equal(seen_by(w, 1)->timer, 3600);
 }
@@ -136,9 +141,9 @@ static void a_title_is_sealed_and_can_be_checked(void **state)
 static void a_change_whose_answer_was_lost_is_made_once(void **state)
 {
 	struct phones *w = *state;
-	struct crypt_wish wish = { .action = GROUPCHANGE_ADD,
-				   .n = 1,
-				   .accounts = &w->phone[3].account };
+	struct messenger_group_request wish = { .action = GROUPCHANGE_ADD,
+						.n = 1,
+						.accounts = &w->phone[3].account };
 
 	w->lose_changes = 1;
 	assert_string_equal(change(w, 0, &wish), "");
@@ -146,7 +151,7 @@ static void a_change_whose_answer_was_lost_is_made_once(void **state)
 	w->lose_changes = 2;
 	assert_string_equal(change(w, 0, &wish), "");
 	assert_int_equal(seen_by(w, 1)->epoch, 3);
-	wish = (struct crypt_wish){ .action = GROUPCHANGE_LEAVE };
+	wish = (struct messenger_group_request){ .action = GROUPCHANGE_LEAVE };
 	w->lose_changes = 1;
 	assert_string_equal(change(w, 2, &wish), "");
 	assert_int_equal(seen_by(w, 1)->n, 2);
@@ -162,11 +167,11 @@ static void no_member_tells_what_was_said_long_ago(void **state)
 
 	phone_say_group(w, 1, group, "hello");
 	phones_run(w);
-	assert_int_equal(crypt_send(w->phone[1].crypt, group, &c, 0, &seq, NULL), 0);
+	assert_int_equal(messenger_send(w->phone[1].crypt, group, &c, 0, &seq, NULL), 0);
 	phones_run(w);
 	assert_int_equal(client_outbox_len(w->phone[1].client), 0);
-	assert_int_equal(crypt_counts(w->phone[0].crypt)->misfits, 1);
-	assert_int_equal(crypt_counts(w->phone[2].crypt)->misfits, 1);
+	assert_int_equal(messenger_counts(w->phone[0].crypt)->invalid, 1);
+	assert_int_equal(messenger_counts(w->phone[2].crypt)->invalid, 1);
 }
 
 /* ---- invitations ------------------------------------------------------------- */
@@ -175,25 +180,25 @@ static const char *invite(struct phones *w, unsigned who, struct invitation *out
 {
 	static uint8_t next;
 	struct invitation fresh = { .seed = { ++next } };
-	const struct crypt_wish wish = { .action = GROUPCHANGE_LINK,
-					 .link = &fresh,
-					 .first = true };
+	const struct messenger_group_request wish = { .action = GROUPCHANGE_INVITE,
+						      .invite = &fresh,
+						      .only_if_absent = true };
 	const char *problem = change(w, who, &wish);
 
-	assert_int_equal(crypt_group_link(w->phone[who].crypt, group, out), !*problem);
+	assert_int_equal(messenger_group_invite(w->phone[who].crypt, group, out), !*problem);
 	return problem;
 }
 
 static const char *join(struct phones *w, unsigned who, const struct invitation *i)
 {
-	const struct crypt_wish wish = { .action = GROUPCHANGE_JOIN, .link = i };
+	const struct messenger_group_request wish = { .action = GROUPCHANGE_JOIN, .invite = i };
 
 	return change(w, who, &wish);
 }
 
 static void who_is_invited_comes_in_until_the_link_ends(void **state)
 {
-	const struct crypt_wish end = { .action = GROUPCHANGE_LINK };
+	const struct messenger_group_request end = { .action = GROUPCHANGE_INVITE };
 	struct phones *w = *state;
 	struct invitation i, none;
 
@@ -203,11 +208,11 @@ static void who_is_invited_comes_in_until_the_link_ends(void **state)
 	assert_string_equal(invite(w, 0, &none), ""); /* the same one */
 	assert_memory_equal(&none, &i, sizeof i);
 	phone_crash(w, 0, SIZE_MAX); /* it is kept */
-	assert_true(crypt_group_link(w->phone[0].crypt, group, &none));
+	assert_true(messenger_group_invite(w->phone[0].crypt, group, &none));
 	assert_memory_equal(&none, &i, sizeof i);
 	/* The group goes on meanwhile. */
 	phone_say_group(w, 1, group, "before");
-	assert_string_equal(give_role(w, 0, 1, GROUP_ADMIN), "");
+	assert_string_equal(give_role(w, 0, 1, GROUP_ROLE_ADMIN), "");
 	assert_string_equal(invite(w, 1, &none), "exists");
 	assert_string_equal(join(w, 3, &i), "");
 	assert_string_equal(join(w, 3, &i), "");
@@ -220,7 +225,7 @@ static void who_is_invited_comes_in_until_the_link_ends(void **state)
 	assert_string_equal(phone_log(&w->phone[3]), "welcome\n");
 	assert_non_null(strstr(phone_log(&w->phone[1]), "here I am\n"));
 	assert_string_equal(change(w, 1, &end), "");
-	assert_false(crypt_group_link(w->phone[0].crypt, group, &none));
+	assert_false(messenger_group_invite(w->phone[0].crypt, group, &none));
 	phone_group(w, 3, group, GROUPCHANGE_LEAVE, 0);
 	phones_run(w);
 	assert_string_equal(join(w, 3, &i), "link");
@@ -250,7 +255,7 @@ static void nobody_is_led_into_another_group(void **state)
 	struct invitation i;
 
 	assert_string_equal(invite(w, 0, &i), "");
-	i.made[0] ^= 1;
+	i.change_hash[0] ^= 1;
 	assert_string_equal(join(w, 3, &i), "group-history");
 	assert_int_equal(w->phone[3].alarms, 1);
 	phone_say_group(w, 3, group, "secret");
@@ -262,15 +267,15 @@ static void nobody_is_led_into_another_group(void **state)
 static void to_be_a_member_proves_no_invitation(void **state)
 {
 	struct phones *w = *state;
-	struct invitation i = { .group = group, .seed = { 99 }, .made = { 1 } };
+	struct invitation i = { .group = group, .seed = { 99 }, .change_hash = { 1 } };
 
 	assert_string_equal(join(w, 2, &i), "link");
 	assert_string_equal(invite(w, 0, &i), "");
 	phones_run(w);
 	phone_crash(w, 2, SIZE_MAX);
-	i.made[0] ^= 1;
+	i.change_hash[0] ^= 1;
 	assert_string_equal(join(w, 2, &i), "group-history");
-	i.made[0] ^= 1;
+	i.change_hash[0] ^= 1;
 	assert_string_equal(join(w, 2, &i), "");
 	assert_int_equal(seen_by(w, 2)->n, 3);
 }
@@ -279,7 +284,7 @@ static void an_invitation_has_one_spelling(void **state)
 {
 	struct invitation i = { .group = group,
 				.seed = { 1 },
-				.made = { 2 },
+				.change_hash = { 2 },
 				.title = "caf\xc3\xa9" },
 			  back;
 	struct buf b = BUF_INIT;
@@ -287,19 +292,19 @@ static void an_invitation_has_one_spelling(void **state)
 	size_t n;
 
 	(void)state;
-	invitation_text(&i, &b);
+	invitation_format_link(&i, &b);
 	text = (char *)b.data;
 	assert_memory_equal(text, "quipu:group/1/gAAAAAAAAE0B", 26);
-	assert_int_equal(invitation_read(&back, text, b.len), 0);
+	assert_int_equal(invitation_parse_link(&back, text, b.len), 0);
 	assert_memory_equal(&back, &i, offsetof(struct invitation, title) + sizeof i.title);
 	for (n = 0; n < b.len - 7; n++) /* the title is cut */
-		assert_int_equal(invitation_read(&back, text, n), ERR_FORMAT);
+		assert_int_equal(invitation_parse_link(&back, text, n), ERR_FORMAT);
 	text[12] = '2';
-	assert_int_equal(invitation_read(&back, text, b.len), ERR_VERSION);
+	assert_int_equal(invitation_parse_link(&back, text, b.len), ERR_VERSION);
 	text[12] = '1';
 	text[14] = 'A'; /* an account's number */
-	assert_int_equal(invitation_read(&back, text, b.len), ERR_FORMAT);
-	assert_int_equal(invitation_read(&back, "quipu:link?v=1", 14), ERR_FORMAT);
+	assert_int_equal(invitation_parse_link(&back, text, b.len), ERR_FORMAT);
+	assert_int_equal(invitation_parse_link(&back, "quipu:link?v=1", 14), ERR_FORMAT);
 	buf_release(&b);
 }
 

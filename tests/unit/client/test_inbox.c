@@ -87,9 +87,9 @@ static void numbers_that_are_gone_are_told(void **state)
 	device_live(d);
 	say_deliver(d, 1, 5);
 	say_deliver(d, 5, 6);
-	assert_int_equal(device_count(d, CLIENT_EV_HOLE), 1);
-	assert_int_equal(device_last(d, CLIENT_EV_HOLE)->from, 2);
-	assert_int_equal(device_last(d, CLIENT_EV_HOLE)->to, 4);
+	assert_int_equal(device_count(d, CLIENT_EV_GAP), 1);
+	assert_int_equal(device_last(d, CLIENT_EV_GAP)->from, 2);
+	assert_int_equal(device_last(d, CLIENT_EV_GAP)->to, 4);
 	assert_int_equal(client_cursor(d->client), 5);
 }
 
@@ -196,11 +196,11 @@ static void truncated_history_is_a_hole(void **state)
 	wire_set(&w, W_TRUNCATED, 11);
 	say(d, &w);
 	buf_release(&limits);
-	assert_int_equal(device_last(d, CLIENT_EV_HOLE)->from, 2);
-	assert_int_equal(device_last(d, CLIENT_EV_HOLE)->to, 10);
+	assert_int_equal(device_last(d, CLIENT_EV_GAP)->from, 2);
+	assert_int_equal(device_last(d, CLIENT_EV_GAP)->to, 10);
 	say_deliver(d, 11, 30);
 	assert_int_equal(client_cursor(d->client), 11);
-	assert_int_equal(device_count(d, CLIENT_EV_HOLE), 1);
+	assert_int_equal(device_count(d, CLIENT_EV_GAP), 1);
 }
 
 static void a_store_that_cannot_sync_stops_the_device(void **state)
@@ -611,7 +611,7 @@ static void the_upgrade_is_checked(void **state)
 
 		for (cut = 1; cut < 200; cut += 7) {
 			struct buf out = BUF_INIT;
-			struct upgrade u;
+			struct client_upgrade u;
 			struct err e;
 			int rv;
 
@@ -645,7 +645,7 @@ static void the_upgrade_is_checked(void **state)
 static void an_endless_head_is_refused(void **state)
 {
 	struct buf out = BUF_INIT;
-	struct upgrade u;
+	struct client_upgrade u;
 	size_t used, n = 0;
 	int rv = 0;
 
@@ -656,7 +656,7 @@ static void an_endless_head_is_refused(void **state)
 	while (rv == 0 && n++ < 10000)
 		rv = upgrade_feed(&u, "x: y\r\n", 6, &used, "p", NULL);
 	assert_int_equal(rv, ERR_PROTOCOL);
-	assert_in_range(n, UPGRADE_HEAD_MAX / 6, UPGRADE_HEAD_MAX / 6 + 2);
+	assert_in_range(n, UPGRADE_HEADER_MAX / 6, UPGRADE_HEADER_MAX / 6 + 2);
 	upgrade_release(&u);
 }
 

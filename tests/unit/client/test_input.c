@@ -15,13 +15,13 @@ static const struct stored_case {
 	struct client_entry entry;
 } cases[] = {
 	{ 0, { .cursor = WIRE_U_MAX, .lamport = WIRE_U_MAX }, { .seq = WIRE_U_MAX, .cls = 1 } },
-	{ ERR_DAMAGED, { .cursor = WIRE_U_MAX + 1 }, { .seq = 1 } },
-	{ ERR_DAMAGED, { .lamport = WIRE_U_MAX + 1 }, { .seq = 1 } },
-	{ ERR_DAMAGED, { 0 }, { .seq = WIRE_U_MAX + 1 } },
-	{ ERR_DAMAGED, { 0 }, { .seq = 1, .after = WIRE_U_MAX + 1 } },
-	{ ERR_DAMAGED, { 0 }, { .seq = 1, .seen = WIRE_U_MAX + 1 } },
-	{ ERR_DAMAGED, { 0 }, { .seq = 1, .cls = 8 } },
-	{ ERR_DAMAGED, { 0 }, { .seq = 1, .parcel.body = (const uint8_t *)"" } },
+	{ ERR_CORRUPT, { .cursor = WIRE_U_MAX + 1 }, { .seq = 1 } },
+	{ ERR_CORRUPT, { .lamport = WIRE_U_MAX + 1 }, { .seq = 1 } },
+	{ ERR_CORRUPT, { 0 }, { .seq = WIRE_U_MAX + 1 } },
+	{ ERR_CORRUPT, { 0 }, { .seq = 1, .after = WIRE_U_MAX + 1 } },
+	{ ERR_CORRUPT, { 0 }, { .seq = 1, .seen = WIRE_U_MAX + 1 } },
+	{ ERR_CORRUPT, { 0 }, { .seq = 1, .cls = 8 } },
+	{ ERR_CORRUPT, { 0 }, { .seq = 1, .envelope.body = (const uint8_t *)"" } },
 }, *current;
 
 static int load_case(struct client_store *store, struct client_meta *meta,
@@ -66,7 +66,7 @@ static void a_fetched_group_message_obeys_the_body_limit(void **state)
 		buf_puts(&json, "{\"body\":\"");
 		base64url_put(&json, zeros, CLIENT_BODY_MAX + excess);
 		buf_puts(&json, "\"}");
-		assert_int_equal(directory_body(json.data, json.len, &body),
+		assert_int_equal(directory_parse_body(json.data, json.len, &body),
 				 excess ? ERR_FORMAT : 0);
 		assert_int_equal(body.len, excess ? 0 : CLIENT_BODY_MAX);
 		buf_release(&json);

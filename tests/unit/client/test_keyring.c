@@ -13,14 +13,14 @@
 #define START (20000 * DAY)
 
 static struct keyring ring;
-static struct identity self;
+static struct device_identity self;
 static struct rand dice;
 
 static int setup(void **state)
 {
 	(void)state;
 	rand_seeded(&dice, 3);
-	identity_make(&self, SUITES_ALL, &dice);
+	identity_generate(&self, SUITES_ALL, &dice);
 	keyring_init(&ring);
 	return 0;
 }
@@ -44,9 +44,9 @@ static unsigned count(enum keyring_kind kind)
 
 static bool tend(unsigned one_time, unsigned kem, uint64_t now_ms)
 {
-	struct keyring_left left = { one_time, kem };
+	struct keyring_counts left = { one_time, kem };
 
-	return keyring_tend(&ring, self.suites, &left, now_ms, &dice);
+	return keyring_maintain(&ring, self.suites, &left, now_ms, &dice);
 }
 
 /* As a device does it; how many one-time keys went out. */
@@ -54,7 +54,7 @@ static unsigned publish(uint64_t now_ms)
 {
 	struct prekeys out;
 	struct buf bytes = BUF_INIT;
-	uint32_t last = keyring_publish(&ring, &self, &out);
+	uint32_t last = keyring_prepare_upload(&ring, &self, &out);
 	struct prekeys read;
 	struct err e;
 
@@ -64,9 +64,9 @@ static unsigned publish(uint64_t now_ms)
 	assert_int_equal(prekeys_decode(&read, bytes.data, bytes.len, &e), 0);
 	assert_int_equal(prekeys_verify(&read, self.ik.public, &e), 0);
 	buf_release(&bytes);
-	keyring_published(&ring, last, now_ms);
-	assert_int_equal(keyring_publish(&ring, &self, &out), 0);
-	return out.n_one + read.n_one;
+	keyring_mark_published(&ring, last, now_ms);
+	assert_int_equal(keyring_prepare_upload(&ring, &self, &out), 0);
+	return out.n_one_time + read.n_one_time;
 }
 
 static void first_set_is_full(void **state)
@@ -75,14 +75,14 @@ static void first_set_is_full(void **state)
 
 	(void)state;
 	assert_true(tend(0, 0, START));
-	assert_int_equal(keyring_publish(&ring, &self, &a),
+	assert_int_equal(keyring_prepare_upload(&ring, &self, &a),
 			 2 + 1 + KEYRING_KEM_FULL + KEYRING_ONE_TIME_FULL);
 	assert_int_equal(a.n_signed, 2);
 	assert_int_equal(a.n_kem, KEYRING_KEM_FULL + 1);
-	assert_int_equal(a.n_one, KEYRING_ONE_TIME_FULL);
+	assert_int_equal(a.n_one_time, KEYRING_ONE_TIME_FULL);
 	/* No answer came: nothing more is made, and the same goes out again. */
 	assert_false(tend(0, 0, START + DAY));
-	keyring_publish(&ring, &self, &b);
+	keyring_prepare_upload(&ring, &self, &b);
 	assert_memory_equal(&a, &b, sizeof a);
 	assert_int_equal(publish(START + DAY), KEYRING_ONE_TIME_FULL);
 	assert_false(tend(KEYRING_ONE_TIME_FULL, KEYRING_KEM_FULL, START + DAY));
@@ -116,7 +116,7 @@ static void signed_keys_outlive_their_successors(void **state)
 	assert_true(tend(KEYRING_ONE_TIME_FULL, KEYRING_KEM_FULL, now));
 	assert_int_equal(count(KEYRING_SIGNED_CLASSIC), 2);
 	assert_int_equal(count(KEYRING_SIGNED_HYBRID), 2);
-	assert_int_equal(count(KEYRING_KEM_LAST), 2);
+	assert_int_equal(count(KEYRING_KEM_LAST_RESORT), 2);
 	publish(now);
 	assert_false(tend(KEYRING_ONE_TIME_FULL, KEYRING_KEM_FULL, now + DAY));
 	tend(KEYRING_ONE_TIME_FULL, KEYRING_KEM_FULL, now + 30 * DAY);
@@ -153,8 +153,8 @@ static void drained_keys_have_a_limit(void **state)
 
 static void used_keys_go_with_what_was_seen(void **state)
 {
-	struct keyring_seen s = { { 1 }, SUITE_HYBRID, 0, 0, 0 };
-	struct keyring_seen last = { { 2 }, SUITE_HYBRID, 0, 0, 0 };
+	struct keyring_handshake s = { { 1 }, SUITE_HYBRID, 0, 0, 0 };
+	struct keyring_handshake last = { { 2 }, SUITE_HYBRID, 0, 0, 0 };
 	struct buf row = BUF_INIT, again = BUF_INIT;
 	struct err e;
 	unsigned i;
@@ -171,24 +171,24 @@ static void used_keys_go_with_what_was_seen(void **state)
 			s.opk_id = k->id;
 		else if (k->kind == KEYRING_KEM_ONE_TIME)
 			s.kem_id = k->id;
-		else if (k->kind == KEYRING_KEM_LAST)
+		else if (k->kind == KEYRING_KEM_LAST_RESORT)
 			last.kem_id = k->id;
 	}
-	keyring_use(&ring, &s);
-	keyring_use(&ring, &last);
-	assert_true(keyring_seen(&ring, s.ek));
+	keyring_record_handshake(&ring, &s);
+	keyring_record_handshake(&ring, &last);
+	assert_true(keyring_is_replay(&ring, s.ek));
 	keyring_encode(&ring, &row);
 	keyring_release(&ring);
 	assert_int_equal(keyring_decode(&ring, row.data, row.len, &e), 0);
 	keyring_encode(&ring, &again);
 	assert_int_equal(row.len, again.len);
 	assert_memory_equal(row.data, again.data, row.len);
-	assert_true(keyring_settle(&ring));
-	assert_false(keyring_settle(&ring));
+	assert_true(keyring_delete_used(&ring));
+	assert_false(keyring_delete_used(&ring));
 	assert_null(keyring_find(&ring, KEYRING_ONE_TIME, s.opk_id));
 	assert_null(keyring_find(&ring, KEYRING_KEM_ONE_TIME, s.kem_id));
-	assert_false(keyring_seen(&ring, s.ek));
-	assert_true(keyring_seen(&ring, last.ek)); /* its keys are still there */
+	assert_false(keyring_is_replay(&ring, s.ek));
+	assert_true(keyring_is_replay(&ring, last.ek)); /* its keys are still there */
 	buf_release(&row);
 	buf_release(&again);
 }

@@ -33,7 +33,7 @@ static void the_first_message_arrives_and_the_server_cannot_read_it(void **state
 {
 	struct phones *w = *state;
 
-	assert_true(crypt_ready(w->phone[0].crypt) && crypt_ready(w->phone[1].crypt));
+	assert_true(messenger_ready(w->phone[0].crypt) && messenger_ready(w->phone[1].crypt));
 	phone_say(w, 0, 1, "the first secret");
 	phones_run(w);
 	assert_string_equal(phone_log(&w->phone[1]), "the first secret\n");
@@ -104,7 +104,7 @@ static void begin_anew(struct phones *w, unsigned i)
 	struct phone *p = &w->phone[i];
 
 	client_free(p->client);
-	crypt_free(p->crypt);
+	messenger_free(p->crypt);
 	store_mem_release(&p->mem);
 	store_mem_init(&p->mem);
 	memset(&w->shelf[i], 0, sizeof w->shelf[i]);
@@ -120,17 +120,18 @@ static void a_new_identity_is_never_silent(void **state)
 
 	phone_say(w, 0, 1, "one");
 	phones_run(w);
-	assert_int_equal(crypt_accept(w->phone[0].crypt, bob->account, true, NULL), 0);
+	assert_int_equal(messenger_accept_identity(w->phone[0].crypt, bob->account, true, NULL), 0);
 	begin_anew(w, 1);
 	phones_pass(w, 1000);
-	crypt_look_up(w->phone[0].crypt, bob->account);
+	messenger_lookup(w->phone[0].crypt, bob->account);
 	phones_run(w);
 	assert_int_equal(w->phone[0].identity, 1);
 	phone_say(w, 0, 1, "two");
 	phones_run(w);
 	assert_int_equal(w->phone[0].refused, 1);
 	assert_string_equal(w->phone[0].problem, "identity-changed");
-	assert_int_equal(crypt_accept(w->phone[0].crypt, bob->account, false, NULL), 0);
+	assert_int_equal(messenger_accept_identity(w->phone[0].crypt, bob->account, false, NULL),
+			 0);
 	phone_say(w, 0, 1, "three");
 	phones_run(w);
 	assert_string_equal(phone_log(bob), "one\n?\nthree\n"); /* not written for this device */
@@ -159,22 +160,23 @@ static void what_cannot_be_read_comes_again(void **state)
 	phone_say(w, 0, 1, "four");
 	phones_run(w);
 	assert_string_equal(phone_log(bob), "one\ntwo\n?\nagain: three\nfour\n");
-	assert_int_equal(crypt_counts(w->phone[0].crypt)->resent, 1);
+	assert_int_equal(messenger_counts(w->phone[0].crypt)->resent, 1);
 }
 
 /* Its account signs for a device, whose keys nobody has. */
 static void list_one_more(struct phones *w, uint32_t device)
 {
 	struct phone *a = &w->phone[0];
-	struct crypt_person me;
-	struct identity id;
+	struct messenger_contact_info me;
+	struct device_identity id;
 	uint8_t proof[64];
 
-	identity_make(&id, SUITES_ALL, &a->rand);
-	crypt_person(a->crypt, a->account, &me);
+	identity_generate(&id, SUITES_ALL, &a->rand);
+	messenger_get_contact(a->crypt, a->account, &me);
 	devlist_prove(proof, a->account, me.aik, id.auth.public, &id.ik);
 	assert_int_equal(
-		crypt_list_device(a->crypt, device, id.ik.public, id.auth.public, proof, NULL), 0);
+		messenger_add_device(a->crypt, device, id.ik.public, id.auth.public, proof, NULL),
+		0);
 	identity_release(&id);
 }
 
@@ -187,7 +189,7 @@ static void two_devices_of_one_account_read_the_same(void **state)
 	phones_run(w);
 	phone_link(w, 2, 0);
 	buf_clear(&w->phone[2].log);
-	assert_true(crypt_ready(w->phone[2].crypt) && !crypt_unlisted(w->phone[2].crypt));
+	assert_true(messenger_ready(w->phone[2].crypt) && !messenger_unlisted(w->phone[2].crypt));
 	phone_say(w, 1, 0, "two");
 	phones_run(w);
 	assert_int_equal(w->mismatches, 1);
@@ -210,7 +212,7 @@ static void two_devices_of_one_account_read_the_same(void **state)
 static void a_removed_device_keeps_nothing_from_the_others(void **state)
 {
 	struct phones *w = *state;
-	struct crypt_person me;
+	struct messenger_contact_info me;
 
 	phone_link(w, 2, 0);
 	phone_say(w, 0, 1, "hello");
@@ -232,7 +234,7 @@ static void a_removed_device_keeps_nothing_from_the_others(void **state)
 	phones_pass(w, 1000);
 	assert_string_equal(phone_log(&w->phone[1]), "hello\nfour\n");
 	assert_int_equal(w->mismatches, 2);
-	crypt_person(w->phone[0].crypt, w->phone[0].account, &me);
+	messenger_get_contact(w->phone[0].crypt, w->phone[0].account, &me);
 	assert_int_equal(me.devices, 1);
 	assert_int_equal(w->phone[0].refused + w->phone[1].refused + w->phone[3].refused, 0);
 	assert_int_equal(w->phone[0].alarms + w->phone[1].alarms + w->phone[3].alarms, 0);
@@ -243,22 +245,22 @@ static void the_next_list_is_without_removed_devices(void **state)
 {
 	static const uint32_t there[] = { 1, 4 };
 	struct phones *w = *state;
-	struct crypt_person me;
+	struct messenger_contact_info me;
 
 	list_one_more(w, 2);
 	phones_run(w);
 	list_one_more(w, 3);
 	phones_run(w);
-	crypt_devices_are(w->phone[0].crypt, there, 2);
+	messenger_set_registered_devices(w->phone[0].crypt, there, 2);
 	list_one_more(w, 4);
-	crypt_person(w->phone[0].crypt, w->phone[0].account, &me);
+	messenger_get_contact(w->phone[0].crypt, w->phone[0].account, &me);
 	assert_int_equal(me.devices, 2);
 	assert_int_equal(me.device[0].device, 1);
 	assert_int_equal(me.device[1].device, 4);
 	/* Whatever the server says: not without the one that signs. */
-	crypt_devices_are(w->phone[0].crypt, there + 1, 1);
+	messenger_set_registered_devices(w->phone[0].crypt, there + 1, 1);
 	phones_run(w);
-	crypt_person(w->phone[0].crypt, w->phone[0].account, &me);
+	messenger_get_contact(w->phone[0].crypt, w->phone[0].account, &me);
 	assert_int_equal(me.devices, 2);
 }
 
@@ -290,7 +292,7 @@ static void a_linked_device_may_be_faster_than_its_list(void **state)
 
 	w->phone[0].offline = true;
 	phone_link(w, 2, 0);
-	assert_false(crypt_unlisted(w->phone[2].crypt));
+	assert_false(messenger_unlisted(w->phone[2].crypt));
 	w->phone[0].offline = false;
 	phones_pass(w, 60000);
 	phone_say(w, 2, 1, "here I am");
@@ -304,19 +306,19 @@ static void a_list_made_during_a_call_is_published(void **state)
 {
 	struct phones *w = *state;
 	struct phone *a = &w->phone[0];
-	struct crypt_person me;
-	struct request r;
+	struct messenger_contact_info me;
+	struct client_request r;
 
 	a->offline = true;
 	phone_link(w, 2, 0);
-	assert_true(crypt_wants(a->crypt, &r));
+	assert_true(messenger_next_request(a->crypt, &r));
 	assert_string_equal(r.path, "/v1/devices/list");
 	list_one_more(w, 3);
-	crypt_answer(a->crypt, 200, "{}", 2, 0);
-	assert_true(crypt_wants(a->crypt, &r));
+	messenger_on_response(a->crypt, 200, "{}", 2, 0);
+	assert_true(messenger_next_request(a->crypt, &r));
 	assert_string_equal(r.path, "/v1/devices/list");
-	crypt_answer(a->crypt, 200, "{}", 2, 0);
-	crypt_person(a->crypt, a->account, &me);
+	messenger_on_response(a->crypt, 200, "{}", 2, 0);
+	messenger_get_contact(a->crypt, a->account, &me);
 	assert_int_equal(me.devices, 3);
 }
 
@@ -339,10 +341,10 @@ static void an_account_without_keys_is_told_apart(void **state)
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text("hello?") };
 	uint64_t seq;
 
-	assert_int_equal(crypt_send(w->phone[0].crypt, 0x999, &c, 0, &seq, NULL), 0);
+	assert_int_equal(messenger_send(w->phone[0].crypt, 0x999, &c, 0, &seq, NULL), 0);
 	phones_run(w);
 	assert_string_equal(w->phone[0].problem, "no-keys");
-	assert_int_equal(crypt_has_keys(w->phone[0].crypt, 0x999), 0);
+	assert_int_equal(messenger_has_keys(w->phone[0].crypt, 0x999), 0);
 	phone_say(w, 0, 1, "goes on");
 	phones_run(w);
 	assert_string_equal(phone_log(&w->phone[1]), "goes on\n");
@@ -433,7 +435,7 @@ static void a_new_identity_cannot_request_old_group_keys(void **state)
 	phones_run(w);
 	begin_anew(w, 1);
 	phones_pass(w, 1000);
-	crypt_look_up(w->phone[0].crypt, w->phone[1].account);
+	messenger_lookup(w->phone[0].crypt, w->phone[1].account);
 	phones_run(w);
 	phone_say_group(w, 0, group, "new");
 	phones_run(w);
@@ -500,7 +502,7 @@ static void all_devices_of_a_group_read_everything(void **state)
 	for (i = 0; i < 4; i++)
 		for (k = 0; k < 4; k++)
 			assert_int_equal(!strstr(phone_log(&w->phone[i]), say[k]), i == k);
-	assert_int_equal(crypt_unlist_device(w->phone[0].crypt, 2, NULL), 0);
+	assert_int_equal(messenger_remove_device(w->phone[0].crypt, 2, NULL), 0);
 	phones_pass(w, 1000);
 	phone_say_group(w, 1, group, "secret");
 	phone_say_group(w, 3, group, "secret");
@@ -523,19 +525,19 @@ static void a_ghost_member_is_refused(void **state)
 
 	phone_group(w, 0, group, GROUPCHANGE_CREATE, 2);
 	phones_run(w);
-	assert_int_equal(crypt_group(w->phone[1].crypt, group)->n, 2);
+	assert_int_equal(messenger_group_state(w->phone[1].crypt, group)->n, 2);
 	sign_key_from_seed(&own, (const uint8_t[SIGN_SEED_LEN]){ 1 });
-	groupstate_next(&w->room, &c, GROUPCHANGE_ADD, w->phone[0].account, 1);
+	groupstate_init_change(&w->room, &c, GROUPCHANGE_ADD, w->phone[0].account, 1);
 	c.n = 1;
 	c.targets[0] = w->phone[2].account;
-	groupchange_seal(&c, &own, NULL);
+	groupchange_sign(&c, &own, NULL);
 	groupchange_encode(&b, &c);
-	assert_int_equal(group_rules(&w->room, &c), GROUP_ACCEPTED);
+	assert_int_equal(groupstate_apply(&w->room, &c), GROUP_ACCEPTED);
 	buf_lv(&w->changes, b.data, b.len);
 	buf_release(&b);
 	phone_say_group(w, 1, group, "for two");
 	phones_pass(w, 1000);
-	assert_int_equal(crypt_group(w->phone[1].crypt, group)->n, 2);
+	assert_int_equal(messenger_group_state(w->phone[1].crypt, group)->n, 2);
 	assert_int_equal(w->phone[1].refused, 1);
 	assert_int_equal(w->phone[1].alarms, 1);
 	assert_string_equal(phone_log(&w->phone[2]), "");
@@ -551,14 +553,14 @@ static void a_newcomer_follows_changes_of_devices_that_are_gone(void **state)
 	phone_link(w, 2, 0);
 	phone_group(w, 2, group, GROUPCHANGE_CREATE, 1u << 1);
 	phones_run(w);
-	assert_int_equal(crypt_group(w->phone[1].crypt, group)->n, 2);
-	assert_int_equal(crypt_unlist_device(w->phone[0].crypt, 2, NULL), 0);
+	assert_int_equal(messenger_group_state(w->phone[1].crypt, group)->n, 2);
+	assert_int_equal(messenger_remove_device(w->phone[0].crypt, 2, NULL), 0);
 	w->phone[2].offline = true;
 	phones_pass(w, 1000);
 	phone_group(w, 1, group, GROUPCHANGE_ADD, 1u << 3);
 	phones_pass(w, 60000);
 	assert_int_equal(w->phone[3].alarms, 0);
-	assert_non_null(crypt_group(w->phone[3].crypt, group));
+	assert_non_null(messenger_group_state(w->phone[3].crypt, group));
 	phone_say_group(w, 3, group, "here I am");
 	phones_pass(w, 1000);
 	assert_string_equal(phone_log(&w->phone[0]), "here I am\n");
@@ -577,20 +579,20 @@ static void a_device_that_is_gone_changes_nothing_more(void **state)
 	phone_link(w, 2, 0);
 	phone_group(w, 2, group, GROUPCHANGE_CREATE, 1u << 1);
 	phones_run(w);
-	assert_int_equal(crypt_unlist_device(w->phone[0].crypt, 2, NULL), 0);
+	assert_int_equal(messenger_remove_device(w->phone[0].crypt, 2, NULL), 0);
 	phones_pass(w, 1000);
 	/* Together with the server: it signs on top of that. */
-	groupstate_next(&w->room, &c, GROUPCHANGE_TIMER, w->phone[2].account, 2);
+	groupstate_init_change(&w->room, &c, GROUPCHANGE_TIMER, w->phone[2].account, 2);
 	c.number = 60;
-	groupchange_seal(&c, &w->phone[2].ik, NULL);
+	groupchange_sign(&c, &w->phone[2].ik, NULL);
 	groupchange_encode(&b, &c);
-	assert_int_equal(group_rules(&w->room, &c), GROUP_ACCEPTED);
+	assert_int_equal(groupstate_apply(&w->room, &c), GROUP_ACCEPTED);
 	buf_lv(&w->changes, b.data, b.len);
 	buf_release(&b);
 	phone_group(w, 1, group, GROUPCHANGE_ADD, 1u << 3);
 	phones_pass(w, 60000);
 	assert_int_equal(w->phone[1].alarms, 1);
-	assert_int_equal(crypt_group(w->phone[1].crypt, group)->timer, 0);
+	assert_int_equal(messenger_group_state(w->phone[1].crypt, group)->timer, 0);
 }
 
 /* An erased account has no lists: who invites vouches for its changes. */
@@ -621,20 +623,20 @@ static void a_ghost_of_an_erased_account_is_refused(void **state)
 	struct buf b = BUF_INIT;
 
 	sign_key_from_seed(&own, (const uint8_t[SIGN_SEED_LEN]){ 1 });
-	groupstate_next(&w->room, &c, GROUPCHANGE_CREATE, 0x999, 1);
+	groupstate_init_change(&w->room, &c, GROUPCHANGE_CREATE, 0x999, 1);
 	c.group = group;
 	c.n = 1;
 	c.targets[0] = w->phone[1].account;
-	groupchange_seal(&c, &own, NULL);
+	groupchange_sign(&c, &own, NULL);
 	groupchange_encode(&b, &c);
-	assert_int_equal(group_rules(&w->room, &c), GROUP_ACCEPTED);
+	assert_int_equal(groupstate_apply(&w->room, &c), GROUP_ACCEPTED);
 	buf_lv(&w->changes, b.data, b.len);
 	buf_release(&b);
 	phone_say_group(w, 1, group, "who is there?");
 	phones_pass(w, 60000);
 	assert_int_equal(w->phone[1].refused, 1);
 	assert_int_equal(w->phone[1].alarms, 1);
-	assert_null(crypt_group(w->phone[1].crypt, group));
+	assert_null(messenger_group_state(w->phone[1].crypt, group));
 }
 
 int main(void)

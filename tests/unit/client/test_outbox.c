@@ -121,7 +121,7 @@ static void the_span_counts_from_the_lowest_unsettled(void **state)
 	device_live(d);
 	for (i = 0; i < 40; i++)
 		device_send(d, i % 2 ? BOB : EVE, "x");
-	for (i = 1; i <= CLIENT_SPAN; i++) {
+	for (i = 1; i <= CLIENT_SEND_WINDOW; i++) {
 		device_expect(d, WIRE_SEND);
 		assert_int_equal(d->w.u[W_SEQ], i);
 	}
@@ -215,7 +215,7 @@ static void an_unknown_recipient_ends_a_send_and_is_no_predecessor(void **state)
 	device_send(d, BOB, "2");
 	device_expect(d, WIRE_SEND);
 	say_error(d, &d->w, "unknown-recipient", 404, 0);
-	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REFUSED);
+	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REJECTED);
 	assert_string_equal(device_last(d, CLIENT_EV_SETTLED)->reason, "unknown-recipient");
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_SEQ], 2);
@@ -266,7 +266,7 @@ static void a_refused_send_becomes_a_void(void **state)
 	assert_int_equal(d->w.u[W_CLASS], 0);
 	/* `dup` is the void of before. */
 	say_ack(d, 1, 10, true);
-	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REFUSED);
+	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REJECTED);
 }
 
 /* Which may take an hour: what is for others goes on. */
@@ -289,7 +289,7 @@ static void who_is_not_answered_is_refused_and_not_made_to_wait(void **state)
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_CLASS], 0);
 	say_ack(d, 1, 10, false);
-	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REFUSED);
+	assert_int_equal(device_last(d, CLIENT_EV_SETTLED)->outcome, CLIENT_REJECTED);
 }
 
 static void a_void_that_comes_too_late_shows_that_the_message_went_out(void **state)
@@ -374,7 +374,7 @@ static void whom_one_watches_is_said_in_each_session(void **state)
 	int i;
 
 	client_watch(d->client, both, 2);
-	client_front(d->client, true);
+	client_set_foreground(d->client, true);
 	client_signal(d->client, BOB, "typing", 8); /* nobody is there to hear it */
 	for (i = 0; i < 2; i++) {
 		device_live(d);
@@ -388,7 +388,7 @@ static void whom_one_watches_is_said_in_each_session(void **state)
 		device_expect_nothing(d);
 		device_lose(d);
 	}
-	client_front(d->client, false);
+	client_set_foreground(d->client, false);
 	device_live(d);
 	device_expect(d, WIRE_WATCH);
 	client_signal(d->client, EVE, "typing", 8);
@@ -402,7 +402,7 @@ static void whom_one_watches_is_said_in_each_session(void **state)
 	wire_set(&w, W_PRESENCE, 1);
 	wire_set(&w, W_FROM, BOB);
 	say(d, &w);
-	assert_int_equal(device_count(d, CLIENT_EV_HINT), 1);
+	assert_int_equal(device_count(d, CLIENT_EV_EPHEMERAL), 1);
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)

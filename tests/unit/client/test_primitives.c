@@ -127,7 +127,7 @@ static void test_conversion(void **state)
 
 	(void)state;
 	rand_seeded(&r, 2);
-	sign_key_make(&k, &r);
+	sign_key_generate(&k, &r);
 	prim_dh_from_sign_sk(dh, k.secret);
 	prim_dh_public(want, dh);
 	assert_int_equal(prim_dh_from_sign_pk(dh, k.public), 0);
@@ -223,17 +223,17 @@ static void test_cbc(void **state)
 		size_t sealed = prim_cbc_len(lens[i]);
 
 		assert_true(sealed > lens[i] && sealed % 16 == 0);
-		prim_cbc_seal(out, key, iv, in, lens[i]);
-		assert_int_equal(prim_cbc_open(back, &n, key, iv, out, sealed), 0);
+		prim_cbc_encrypt(out, key, iv, in, lens[i]);
+		assert_int_equal(prim_cbc_decrypt(back, &n, key, iv, out, sealed), 0);
 		assert_int_equal(n, lens[i]);
 		assert_memory_equal(back, in, n);
-		assert_int_equal(prim_cbc_open(back, &n, key, iv, out, sealed - 1), ERR_FORMAT);
+		assert_int_equal(prim_cbc_decrypt(back, &n, key, iv, out, sealed - 1), ERR_FORMAT);
 	}
 	/* No padding where the last block was cut away. */
-	assert_int_equal(prim_cbc_open(back, &n, key, iv, out, 65536), ERR_FORMAT);
+	assert_int_equal(prim_cbc_decrypt(back, &n, key, iv, out, 65536), ERR_FORMAT);
 	assert_int_equal(n, 0);
 	assert_true(prim_is_zero(back, 65536));
-	assert_int_equal(prim_cbc_open(back, &n, key, iv, out, 0), ERR_FORMAT);
+	assert_int_equal(prim_cbc_decrypt(back, &n, key, iv, out, 0), ERR_FORMAT);
 	free(in);
 	free(out);
 	free(back);
@@ -245,15 +245,15 @@ static void test_aead(void **state)
 
 	(void)state;
 	memcpy(was, m, 40);
-	prim_aead_seal(m, key, nonce, "ad", 2, m, 24);
-	assert_int_equal(prim_aead_open(m, key, nonce, "ad", 2, m, 40), 0);
+	prim_aead_encrypt(m, key, nonce, "ad", 2, m, 24);
+	assert_int_equal(prim_aead_decrypt(m, key, nonce, "ad", 2, m, 40), 0);
 	assert_memory_equal(m, was, 24);
-	prim_aead_seal(m, key, nonce, "ad", 2, m, 24);
-	assert_int_equal(prim_aead_open(was, key, nonce, "aD", 2, m, 40), ERR_CHECKSUM);
+	prim_aead_encrypt(m, key, nonce, "ad", 2, m, 24);
+	assert_int_equal(prim_aead_decrypt(was, key, nonce, "aD", 2, m, 40), ERR_CHECKSUM);
 	assert_true(prim_is_zero(was, 24));
-	assert_int_equal(prim_aead_open(was, key, nonce, "ad", 2, m, 15), ERR_CHECKSUM);
-	prim_aead_seal(m, key, nonce, NULL, 0, NULL, 0);
-	assert_int_equal(prim_aead_open(was, key, nonce, NULL, 0, m, 16), 0);
+	assert_int_equal(prim_aead_decrypt(was, key, nonce, "ad", 2, m, 15), ERR_CHECKSUM);
+	prim_aead_encrypt(m, key, nonce, NULL, 0, NULL, 0);
+	assert_int_equal(prim_aead_decrypt(was, key, nonce, NULL, 0, m, 16), 0);
 }
 
 static void test_kem(void **state)
@@ -264,17 +264,17 @@ static void test_kem(void **state)
 	(void)state;
 	rand_seeded(&r, 1);
 	prim_kem_keypair(pk, seed, &r);
-	assert_int_equal(prim_kem_enc(ct, a, pk, sizeof pk, &r), 0);
-	assert_int_equal(prim_kem_dec(b, ct, sizeof ct, seed), 0);
+	assert_int_equal(prim_kem_encaps(ct, a, pk, sizeof pk, &r), 0);
+	assert_int_equal(prim_kem_decaps(b, ct, sizeof ct, seed), 0);
 	assert_memory_equal(a, b, 32);
 	ct[9] ^= 1; /* implicit rejection: some other secret */
-	assert_int_equal(prim_kem_dec(b, ct, sizeof ct, seed), 0);
+	assert_int_equal(prim_kem_decaps(b, ct, sizeof ct, seed), 0);
 	assert_memory_not_equal(a, b, 32);
-	assert_int_equal(prim_kem_dec(b, ct, sizeof ct - 1, seed), ERR_INVALID);
+	assert_int_equal(prim_kem_decaps(b, ct, sizeof ct - 1, seed), ERR_INVALID);
 	assert_true(prim_is_zero(b, 32));
-	assert_int_equal(prim_kem_enc(ct, a, pk, sizeof pk - 1, &r), ERR_INVALID);
+	assert_int_equal(prim_kem_encaps(ct, a, pk, sizeof pk - 1, &r), ERR_INVALID);
 	pk[0] = pk[1] = 0xff; /* 4,095 > q */
-	assert_int_equal(prim_kem_enc(ct, a, pk, sizeof pk, &r), ERR_INVALID);
+	assert_int_equal(prim_kem_encaps(ct, a, pk, sizeof pk, &r), ERR_INVALID);
 	assert_true(prim_is_zero(a, 32) && prim_is_zero(ct, sizeof ct));
 }
 

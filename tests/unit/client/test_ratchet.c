@@ -37,23 +37,23 @@ static struct buf seal(struct ratchet *by, const char *text)
 {
 	struct buf b = BUF_INIT;
 
-	assert_int_equal(ratchet_turn(by, &dice), 0);
-	ratchet_seal(by, ad, sizeof ad, text, strlen(text), &b);
+	assert_int_equal(ratchet_prepare_send(by, &dice), 0);
+	ratchet_encrypt(by, ad, sizeof ad, text, strlen(text), &b);
 	return b;
 }
 
 static int open_by(struct ratchet *by, const struct buf *m, const char *text)
 {
-	uint8_t out[RATCHET_TEXT_MAX + PRIM_AES_BLOCK];
-	struct ratchet_step step;
+	uint8_t out[RATCHET_PLAINTEXT_MAX + PRIM_AES_BLOCK];
+	struct ratchet_update step;
 	size_t len;
-	int rv = ratchet_try(by, ad, sizeof ad, m->data, m->len, out, &len, &step);
+	int rv = ratchet_try_decrypt(by, ad, sizeof ad, m->data, m->len, out, &len, &step);
 
 	if (rv)
 		return rv;
 	assert_int_equal(len, strlen(text));
 	assert_memory_equal(out, text, len);
-	ratchet_take(by, &step);
+	ratchet_commit(by, &step);
 	return 0;
 }
 
@@ -82,13 +82,13 @@ static void a_jump_has_an_end(void **state)
 	(void)state;
 	begin();
 	early = seal(&ann, "early");
-	lose(&ann, RATCHET_JUMP - 1);
+	lose(&ann, RATCHET_MAX_SKIP - 1);
 	far = seal(&ann, "far");
 	farther = seal(&ann, "farther");
 	assert_int_equal(open_by(&bob, &farther, ""), ERR_TOO_LARGE);
-	assert_int_equal(bob.n_kept, 0);
+	assert_int_equal(bob.n_skipped, 0);
 	assert_int_equal(open_by(&bob, &far, "far"), 0);
-	assert_int_equal(bob.n_kept, RATCHET_KEPT);
+	assert_int_equal(bob.n_skipped, RATCHET_SKIPPED_MAX);
 	assert_int_equal(open_by(&bob, &farther, "farther"), 0);
 	assert_int_equal(open_by(&bob, &early, "early"), 0);
 	assert_int_equal(open_by(&bob, &early, ""), ERR_REPEATED);
@@ -106,11 +106,11 @@ static void oldest_keys_go_first(void **state)
 	begin();
 	first = seal(&ann, "first");
 	second = seal(&ann, "second");
-	lose(&ann, RATCHET_KEPT - 2);
+	lose(&ann, RATCHET_SKIPPED_MAX - 2);
 	pass(&ann, &bob);
 	last = seal(&ann, "last"); /* passed over: the first one's key goes */
 	pass(&ann, &bob);
-	assert_int_equal(bob.n_kept, RATCHET_KEPT);
+	assert_int_equal(bob.n_skipped, RATCHET_SKIPPED_MAX);
 	assert_int_equal(open_by(&bob, &first, ""), ERR_REPEATED);
 	assert_int_equal(open_by(&bob, &second, "second"), 0);
 	assert_int_equal(open_by(&bob, &last, "last"), 0);
@@ -140,7 +140,7 @@ static void chains_take_their_keys_along(void **state)
 	other = seal(&ann, "other");
 	pass(&ann, &bob); /* the sixth chain */
 	assert_int_equal(bob.n_chains, RATCHET_CHAINS);
-	assert_int_equal(bob.n_kept, 1); /* of `other` */
+	assert_int_equal(bob.n_skipped, 1); /* of `other` */
 	assert_int_equal(open_by(&bob, &late[1], ""), ERR_CHECKSUM);
 	assert_int_equal(open_by(&bob, &other, "other"), 0);
 	buf_release(&late[0]);
@@ -163,11 +163,11 @@ static void old_chains_end_where_the_peer_says(void **state)
 	lose(&ann, 9);
 	pass(&bob, &ann);
 	pass(&ann, &bob);
-	assert_int_equal(bob.n_kept, 10);
+	assert_int_equal(bob.n_skipped, 10);
 	assert_true(bob.chains[1].closed);
 	assert_true(prim_is_zero(bob.chains[1].key, PRIM_KEY));
 	assert_int_equal(open_by(&bob, &late, "late"), 0);
-	lose(&ann, RATCHET_JUMP + 1);
+	lose(&ann, RATCHET_MAX_SKIP + 1);
 	pass(&bob, &ann);
 	last = seal(&ann, "last");
 	assert_int_equal(open_by(&bob, &last, ""), ERR_TOO_LARGE);
@@ -184,8 +184,9 @@ static int forged(uint32_t n, uint32_t pn, const uint8_t *dh)
 	struct buf message = BUF_INIT, out = BUF_INIT;
 	int rv;
 
-	omemo_put_message(&message, &m);
-	omemo_put_sealed(&out, &(struct omemo_sealed){ mac, message.data, message.len });
+	omemo_encode_message(&message, &m);
+	omemo_encode_authenticated(&out,
+				   &(struct omemo_authenticated){ mac, message.data, message.len });
 	rv = open_by(&bob, &out, "");
 	buf_release(&message);
 	buf_release(&out);
@@ -235,23 +236,23 @@ static void messages_have_one_spelling(void **state)
 	struct buf b = BUF_INIT, c = BUF_INIT;
 
 	(void)state;
-	omemo_put_message(&b, &m);
+	omemo_encode_message(&b, &m);
 	assert_int_equal(b.len, 2 + 2 + 34 + 18);
-	assert_int_equal(omemo_get_message(&got, b.data, b.len), 0);
+	assert_int_equal(omemo_decode_message(&got, b.data, b.len), 0);
 	assert_int_equal(got.n, 5);
 	buf_put(&c, "\x08\x85\x00", 3); /* 5, longer */
 	buf_put(&c, b.data + 2, b.len - 2);
-	assert_int_equal(omemo_get_message(&got, c.data, c.len), ERR_FORMAT);
+	assert_int_equal(omemo_decode_message(&got, c.data, c.len), ERR_FORMAT);
 	buf_clear(&c);
 	buf_put(&c, b.data + 2, 2); /* pn before n */
 	buf_put(&c, b.data, 2);
 	buf_put(&c, b.data + 4, b.len - 4);
-	assert_int_equal(omemo_get_message(&got, c.data, c.len), ERR_FORMAT);
+	assert_int_equal(omemo_decode_message(&got, c.data, c.len), ERR_FORMAT);
 	buf_clear(&c);
 	buf_put(&c, b.data + 2, b.len - 2); /* no n, which is 0 elsewhere */
-	assert_int_equal(omemo_get_message(&got, c.data, c.len), ERR_FORMAT);
+	assert_int_equal(omemo_decode_message(&got, c.data, c.len), ERR_FORMAT);
 	buf_puts(&b, "\x28\x01"); /* a fifth field */
-	assert_int_equal(omemo_get_message(&got, b.data, b.len), ERR_FORMAT);
+	assert_int_equal(omemo_decode_message(&got, b.data, b.len), ERR_FORMAT);
 	buf_release(&b);
 	buf_release(&c);
 }
@@ -270,15 +271,15 @@ static void payloads_hide_their_length(void **state)
 	for (i = 0; i < sizeof lens / sizeof *lens; i++) {
 		buf_clear(&body);
 		buf_clear(&got);
-		payload_seal(text, lens[i], &dice, &body, key);
+		payload_encrypt(text, lens[i], &dice, &body, key);
 		assert_int_equal(body.len, payload_body_len(lens[i]));
 		assert_int_equal(body.len % PAYLOAD_PAD, PRIM_AES_BLOCK);
-		assert_int_equal(payload_open(body.data, body.len, key, &got), 0);
+		assert_int_equal(payload_decrypt(body.data, body.len, key, &got), 0);
 		assert_int_equal(got.len, lens[i]);
 		if (got.len)
 			assert_memory_equal(got.data, text, got.len);
 		key[PRIM_KEY] ^= 1;
-		assert_int_equal(payload_open(body.data, body.len, key, &got), ERR_CHECKSUM);
+		assert_int_equal(payload_decrypt(body.data, body.len, key, &got), ERR_CHECKSUM);
 		assert_int_equal(got.len, lens[i]);
 	}
 	free(text);

@@ -21,11 +21,11 @@ static void published(uint8_t alice[32], uint8_t bob[32])
 	hex_read(key, 33,
 		 "0506863bc66d02b40d27b8d49ca7c09e92"
 		 "39236f9d7d25d6fcca5ce13c7064d868");
-	safety_side_of(alice, key, 33, "+14152222222", 12);
+	safety_fingerprint_raw(alice, key, 33, "+14152222222", 12);
 	hex_read(key, 33,
 		 "05f781b6fb32fed9ba1cf2de978d4d5da2"
 		 "8dc34046ae814402b5c0dbd96fda907b");
-	safety_side_of(bob, key, 33, "+14153333333", 12);
+	safety_fingerprint_raw(bob, key, 33, "+14153333333", 12);
 }
 
 static void test_published(void **state)
@@ -55,9 +55,9 @@ static void test_scanning(void **state)
 	size_t n;
 
 	(void)state;
-	safety_side(a, aik, 1);
-	safety_side(b, other, 2);
-	safety_side(eve, other, 1); /* Alice's account with a key that is not hers */
+	safety_fingerprint(a, aik, 1);
+	safety_fingerprint(b, other, 2);
+	safety_fingerprint(eve, other, 1); /* Alice's account with a key that is not hers */
 	safety_qr(qr, a, b);
 	assert_int_equal(safety_qr_check(qr, sizeof qr, b, a), 0);
 	assert_int_equal(safety_qr_check(qr, sizeof qr, a, b), ERR_CHECKSUM);

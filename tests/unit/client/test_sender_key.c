@@ -14,32 +14,32 @@
 #define DAY 86400000ull
 
 static struct rand dice;
-static const struct senderkey_from from = { 0x8000000000000001, 3, 0x4f0c9a1be2d37715, 2 };
+static const struct sender_key_context from = { 0x8000000000000001, 3, 0x4f0c9a1be2d37715, 2 };
 
-static void hand_over(const struct senderkey *k, struct senderkeys *s)
+static void hand_over(const struct sender_key *k, struct sender_key_record *s)
 {
-	struct senderkey_offered o;
+	struct sender_key_distribution o;
 	struct buf b = BUF_INIT;
 	struct err e;
 
-	senderkey_offer(k, from.group, &b);
-	assert_int_equal(senderkey_offered(&o, b.data, b.len, &e), 0);
+	sender_key_encode_distribution(k, from.group, &b);
+	assert_int_equal(sender_key_decode_distribution(&o, b.data, b.len, &e), 0);
 	assert_true(o.group == from.group);
-	assert_int_equal(senderkeys_add(s, &o), 0);
-	assert_int_equal(senderkey_offered(&o, b.data, b.len - 1, &e), ERR_FORMAT);
+	assert_int_equal(sender_key_record_add(s, &o), 0);
+	assert_int_equal(sender_key_decode_distribution(&o, b.data, b.len - 1, &e), ERR_FORMAT);
 	prim_wipe_buf(&b);
 }
 
-static void say(struct senderkey *k, uint32_t i, struct buf *msg)
+static void say(struct sender_key *k, uint32_t i, struct buf *msg)
 {
 	buf_init(msg);
-	assert_int_equal(senderkey_seal(k, &from, &i, sizeof i, 0, msg), 0);
+	assert_int_equal(sender_key_encrypt(k, &from, &i, sizeof i, 0, msg), 0);
 }
 
-static int hear(struct senderkeys *s, const struct buf *msg, uint32_t want)
+static int hear(struct sender_key_record *s, const struct buf *msg, uint32_t want)
 {
 	struct buf out = BUF_INIT;
-	int rv = senderkeys_open(s, &from, msg->data, msg->len, &out);
+	int rv = sender_key_decrypt(s, &from, msg->data, msg->len, &out);
 
 	if (rv == 0) {
 		assert_int_equal(out.len, 4);
@@ -56,41 +56,41 @@ static void test_sizes(void **state)
 	/* 65,407 is the longest content (content.h); a body has 64 KiB. */
 	static const size_t lens[] = { 0, 1, 127, 128, 65407 };
 	uint8_t *in = calloc(1, 65536);
-	struct senderkeys s;
-	struct senderkey k;
+	struct sender_key_record s;
+	struct sender_key k;
 	size_t i;
 
 	(void)state;
 	AN(in != NULL);
 	memset(in, 0x80, 65536); /* looks like padding */
-	senderkey_make(&k, 0, &dice);
-	senderkeys_init(&s);
+	sender_key_generate(&k, 0, &dice);
+	sender_key_record_init(&s);
 	hand_over(&k, &s);
 	for (i = 0; i < sizeof lens / sizeof *lens; i++) {
 		struct buf msg = BUF_INIT, out = BUF_INIT;
 
-		assert_int_equal(senderkey_seal(&k, &from, in, lens[i], 0, &msg), 0);
+		assert_int_equal(sender_key_encrypt(&k, &from, in, lens[i], 0, &msg), 0);
 		assert_true(msg.len <= 65536);
-		assert_int_equal(senderkeys_open(&s, &from, msg.data, msg.len, &out), 0);
+		assert_int_equal(sender_key_decrypt(&s, &from, msg.data, msg.len, &out), 0);
 		assert_int_equal(out.len, lens[i]);
 		assert_memory_equal(out.data, in, out.len);
 		buf_release(&msg);
 		buf_release(&out);
 	}
 	free(in);
-	senderkeys_release(&s);
+	sender_key_record_release(&s);
 }
 
 static void test_any_order(void **state)
 {
 	struct buf msg[600];
-	struct senderkeys s;
-	struct senderkey k;
+	struct sender_key_record s;
+	struct sender_key k;
 	unsigned order[600], i, j, n = 600;
 
 	(void)state;
-	senderkey_make(&k, 0, &dice);
-	senderkeys_init(&s);
+	sender_key_generate(&k, 0, &dice);
+	sender_key_record_init(&s);
 	hand_over(&k, &s);
 	for (i = 0; i < n; i++) {
 		say(&k, i, &msg[i]);
@@ -109,23 +109,23 @@ static void test_any_order(void **state)
 			struct buf row = BUF_INIT;
 			struct err e;
 
-			senderkeys_put(&s, &row);
-			senderkeys_release(&s);
-			assert_int_equal(senderkeys_get(&s, row.data, row.len, &e), 0);
+			sender_key_record_encode(&s, &row);
+			sender_key_record_release(&s);
+			assert_int_equal(sender_key_record_decode(&s, row.data, row.len, &e), 0);
 			buf_release(&row);
 		}
 		assert_int_equal(hear(&s, &msg[order[i]], order[i]), 0);
 		assert_int_equal(hear(&s, &msg[order[i]], order[i]), ERR_REPEATED);
 	}
-	assert_int_equal(s.chains[0].kept.len, 0);
+	assert_int_equal(s.chains[0].skipped.len, 0);
 	for (i = 0; i < n; i++)
 		buf_release(&msg[i]);
-	senderkeys_release(&s);
+	sender_key_record_release(&s);
 }
 
 /* A sender as the header describes it, written down once more: it goes on where
- * senderkey_seal() would want a new key, and lies when it is told to. */
-static void twin_say(struct senderkey *k, uint32_t at, bool bad_mac, struct buf *msg)
+ * sender_key_encrypt() would want a new key, and lies when it is told to. */
+static void twin_say(struct sender_key *k, uint32_t at, bool bad_mac, struct buf *msg)
 {
 	struct hash_part one = { "\x01", 1 }, two = { "\x02", 1 }, parts[2];
 	uint8_t seed[32], keys[80], text[128] = { 0 }, mac[32], sig[64];
@@ -151,12 +151,12 @@ static void twin_say(struct senderkey *k, uint32_t at, bool bad_mac, struct buf 
 	prim_derive(keys, 80, seed, 32, "Quipu Group Message");
 	put_u32(text, at);
 	text[4] = 0x80;
-	prim_cbc_seal(buf_extend(&b, 144), keys, keys + 64, text, 128);
+	prim_cbc_encrypt(buf_extend(&b, 144), keys, keys + 64, text, 128);
 	parts[0] = (struct hash_part){ b.data, b.len };
 	prim_hmac(mac, keys + 32, 32, parts, 1);
 	mac[3] ^= bad_mac;
 	buf_put(&b, mac, 16);
-	sign_make(sig, "quipu/1 group-msg", b.data, b.len, &k->sign);
+	sign_message(sig, "quipu/1 group-msg", b.data, b.len, &k->sign);
 	buf_put(&b, sig, sizeof sig);
 	buf_init(msg);
 	buf_put(msg, b.data + header, b.len - header);
@@ -165,12 +165,12 @@ static void twin_say(struct senderkey *k, uint32_t at, bool bad_mac, struct buf 
 
 static void test_same_as_the_twin(void **state)
 {
-	struct senderkey k, twin;
+	struct sender_key k, twin;
 	struct buf ours, his;
 	uint32_t i;
 
 	(void)state;
-	senderkey_make(&k, 0, &dice);
+	sender_key_generate(&k, 0, &dice);
 	k.id |= 1u << 16; /* four bytes in CBOR */
 	twin = k;
 	for (i = 0; i < 30; i++) {
@@ -186,15 +186,15 @@ static void test_same_as_the_twin(void **state)
 static void test_jumps(void **state)
 {
 	static struct buf msg[4100];
-	struct senderkeys s;
-	struct senderkey k, twin;
+	struct sender_key_record s;
+	struct sender_key k, twin;
 	struct buf bad;
 	uint32_t i;
 
 	(void)state;
-	senderkey_make(&k, 0, &dice);
+	sender_key_generate(&k, 0, &dice);
 	k.id |= 1u << 16;
-	senderkeys_init(&s);
+	sender_key_record_init(&s);
 	hand_over(&k, &s);
 	for (i = 0; i < 4100; i++) {
 		twin = k;
@@ -207,11 +207,11 @@ static void test_jumps(void **state)
 	assert_int_equal(hear(&s, &bad, 2000), ERR_CHECKSUM);
 	assert_int_equal(s.chains[0].iteration, 0);
 	assert_int_equal(hear(&s, &msg[2000], 2000), 0);
-	assert_int_equal(s.chains[0].kept.len, SENDERKEY_KEPT_MAX * 36);
+	assert_int_equal(s.chains[0].skipped.len, SENDER_KEY_SKIPPED_MAX * 36);
 	assert_int_equal(hear(&s, &msg[0], 0), 0);
 	/* Ten more go missing: nine of the oldest make room. */
 	assert_int_equal(hear(&s, &msg[2011], 2011), 0);
-	assert_int_equal(s.chains[0].kept.len, SENDERKEY_KEPT_MAX * 36);
+	assert_int_equal(s.chains[0].skipped.len, SENDER_KEY_SKIPPED_MAX * 36);
 	assert_int_equal(hear(&s, &msg[9], 9), ERR_REPEATED);
 	assert_int_equal(hear(&s, &msg[10], 10), 0);
 	assert_int_equal(hear(&s, &msg[2010], 2010), 0);
@@ -222,57 +222,57 @@ static void test_jumps(void **state)
 	for (i = 0; i < 4100; i++)
 		buf_release(&msg[i]);
 	buf_release(&bad);
-	senderkeys_release(&s);
+	sender_key_record_release(&s);
 }
 
 static void test_rotation(void **state)
 {
 	struct buf msg = BUF_INIT, row = BUF_INIT;
-	struct senderkey k, back;
+	struct sender_key k, back;
 	struct err e;
 	unsigned i;
 
 	(void)state;
-	senderkey_make(&k, 100 * DAY, &dice);
-	assert_false(senderkey_due(&k, 107 * DAY - 1));
-	assert_true(senderkey_due(&k, 107 * DAY));
-	assert_false(senderkey_due(&k, 99 * DAY)); /* a clock that was set back */
-	for (i = 0; i < SENDERKEY_MESSAGES; i++) {
+	sender_key_generate(&k, 100 * DAY, &dice);
+	assert_false(sender_key_needs_rotation(&k, 107 * DAY - 1));
+	assert_true(sender_key_needs_rotation(&k, 107 * DAY));
+	assert_false(sender_key_needs_rotation(&k, 99 * DAY)); /* a clock that was set back */
+	for (i = 0; i < SENDER_KEY_MESSAGES_MAX; i++) {
 		buf_clear(&msg);
-		assert_int_equal(senderkey_seal(&k, &from, "x", 1, 100 * DAY, &msg), 0);
+		assert_int_equal(sender_key_encrypt(&k, &from, "x", 1, 100 * DAY, &msg), 0);
 	}
 	buf_clear(&msg);
-	assert_int_equal(senderkey_seal(&k, &from, "x", 1, 100 * DAY, &msg), ERR_CLOSED);
+	assert_int_equal(sender_key_encrypt(&k, &from, "x", 1, 100 * DAY, &msg), ERR_CLOSED);
 	assert_int_equal(msg.len, 0);
 
-	senderkey_make(&k, 100 * DAY, &dice);
-	senderkey_retire(&k);
-	senderkey_put(&k, &row);
-	assert_int_equal(senderkey_get(&back, row.data, row.len, &e), 0);
+	sender_key_generate(&k, 100 * DAY, &dice);
+	sender_key_retire(&k);
+	sender_key_encode(&k, &row);
+	assert_int_equal(sender_key_decode(&back, row.data, row.len, &e), 0);
 	assert_memory_equal(&back, &k, sizeof k);
-	assert_int_equal(senderkey_seal(&back, &from, "x", 1, 100 * DAY, &msg), ERR_CLOSED);
-	assert_int_equal(senderkey_get(&back, row.data, row.len - 1, &e), ERR_FORMAT);
+	assert_int_equal(sender_key_encrypt(&back, &from, "x", 1, 100 * DAY, &msg), ERR_CLOSED);
+	assert_int_equal(sender_key_decode(&back, row.data, row.len - 1, &e), ERR_FORMAT);
 	assert_true(prim_is_zero(&back, sizeof back));
 	row.data[2]++;
-	assert_int_equal(senderkey_get(&back, row.data, row.len, &e), ERR_VERSION);
+	assert_int_equal(sender_key_decode(&back, row.data, row.len, &e), ERR_VERSION);
 	buf_release(&msg);
 	buf_release(&row);
 }
 
 static void test_joining_and_chains(void **state)
 {
-	struct senderkeys old, new;
+	struct sender_key_record old, new;
 	struct buf first, second, msg;
-	struct senderkey k[6];
-	struct senderkey_offered o;
+	struct sender_key k[6];
+	struct sender_key_distribution o;
 	struct buf b = BUF_INIT;
 	struct err e;
 	unsigned i;
 
 	(void)state;
-	senderkeys_init(&old);
-	senderkeys_init(&new);
-	senderkey_make(&k[0], 0, &dice);
+	sender_key_record_init(&old);
+	sender_key_record_init(&new);
+	sender_key_generate(&k[0], 0, &dice);
 	hand_over(&k[0], &old);
 	say(&k[0], 1, &first);
 	hand_over(&k[0], &new); /* joins here */
@@ -284,13 +284,13 @@ static void test_joining_and_chains(void **state)
 	assert_int_equal(hear(&old, &first, 1), 0);
 
 	/* The same id for another pair is a lie, or one chance in four thousand million. */
-	senderkey_offer(&k[0], from.group, &b);
-	assert_int_equal(senderkey_offered(&o, b.data, b.len, &e), 0);
+	sender_key_encode_distribution(&k[0], from.group, &b);
+	assert_int_equal(sender_key_decode_distribution(&o, b.data, b.len, &e), 0);
 	o.sign_pk[0] ^= 1;
-	assert_int_equal(senderkeys_add(&old, &o), ERR_EXISTS);
+	assert_int_equal(sender_key_record_add(&old, &o), ERR_EXISTS);
 
 	for (i = 1; i < 6; i++) {
-		senderkey_make(&k[i], 0, &dice);
+		sender_key_generate(&k[i], 0, &dice);
 		hand_over(&k[i], &old);
 		assert_int_equal(old.n, i < 5 ? i + 1 : 5);
 	}
@@ -303,35 +303,35 @@ static void test_joining_and_chains(void **state)
 	buf_release(&first);
 	buf_release(&second);
 	prim_wipe_buf(&b);
-	senderkeys_release(&old);
-	senderkeys_release(&new);
+	sender_key_record_release(&old);
+	sender_key_record_release(&new);
 }
 
 static void test_forged(void **state)
 {
-	struct senderkey_from other;
+	struct sender_key_context other;
 	struct buf msg, out = BUF_INIT;
-	struct senderkeys s;
-	struct senderkey k, member;
+	struct sender_key_record s;
+	struct sender_key k, member;
 	size_t i;
 
 	(void)state;
-	senderkeys_init(&s);
-	senderkey_make(&k, 0, &dice);
+	sender_key_record_init(&s);
+	sender_key_generate(&k, 0, &dice);
 	hand_over(&k, &s);
 	member = k; /* every member has the chain, but not the pair */
-	sign_key_make(&member.sign, &dice);
+	sign_key_generate(&member.sign, &dice);
 	say(&member, 1, &msg);
 	assert_int_equal(hear(&s, &msg, 1), ERR_SIGNATURE);
 	buf_release(&msg);
 
 	say(&k, 1, &msg);
-#define AS(field)                                                                      \
-	do {                                                                           \
-		other = from;                                                          \
-		other.field++;                                                         \
-		assert_int_equal(senderkeys_open(&s, &other, msg.data, msg.len, &out), \
-				 ERR_SIGNATURE);                                       \
+#define AS(field)                                                                         \
+	do {                                                                              \
+		other = from;                                                             \
+		other.field++;                                                            \
+		assert_int_equal(sender_key_decrypt(&s, &other, msg.data, msg.len, &out), \
+				 ERR_SIGNATURE);                                          \
 	} while (0)
 	AS(group);
 	AS(gepoch);
@@ -342,27 +342,27 @@ static void test_forged(void **state)
 		msg.data[i] ^= 4;
 		assert_int_not_equal(hear(&s, &msg, 1), 0);
 		msg.data[i] ^= 4;
-		assert_int_not_equal(senderkeys_open(&s, &from, msg.data, i, &out), 0);
+		assert_int_not_equal(sender_key_decrypt(&s, &from, msg.data, i, &out), 0);
 	}
 	assert_int_equal(s.chains[0].iteration, 0);
 	assert_int_equal(hear(&s, &msg, 1), 0);
 	buf_release(&msg);
 	buf_release(&out);
-	senderkeys_release(&s);
+	sender_key_record_release(&s);
 }
 
 static int taken(const struct buf *offer, const struct buf *msg, uint32_t want)
 {
-	struct senderkey_offered o;
-	struct senderkeys s;
+	struct sender_key_distribution o;
+	struct sender_key_record s;
 	struct err e;
 	int rv;
 
-	senderkeys_init(&s);
-	assert_int_equal(senderkey_offered(&o, offer->data, offer->len, &e), 0);
-	assert_int_equal(senderkeys_add(&s, &o), 0);
+	sender_key_record_init(&s);
+	assert_int_equal(sender_key_decode_distribution(&o, offer->data, offer->len, &e), 0);
+	assert_int_equal(sender_key_record_add(&s, &o), 0);
 	rv = hear(&s, msg, want);
-	senderkeys_release(&s);
+	sender_key_record_release(&s);
 	return rv;
 }
 
@@ -370,42 +370,42 @@ static int taken(const struct buf *offer, const struct buf *msg, uint32_t want)
 static void test_given_again(void **state)
 {
 	struct buf msg[3], row = BUF_INIT, first = BUF_INIT, later = BUF_INIT, x = BUF_INIT;
-	struct handout h;
+	struct key_dist h;
 	uint32_t i;
 
 	(void)state;
-	handout_make(&h, 0, &dice);
-	assert_true(handout_give(&h, 9, 1, from.group, &first));
+	key_dist_generate(&h, 0, &dice);
+	assert_true(key_dist_add_recipient(&h, 9, 1, from.group, &first));
 	for (i = 0; i < 3; i++) {
 		if (i == 2)
-			assert_true(handout_give(&h, 5, 4, from.group, &later));
+			assert_true(key_dist_add_recipient(&h, 5, 4, from.group, &later));
 		say(&h.key, i, &msg[i]);
 	}
-	handout_put(&h, &row);
-	handout_release(&h);
-	assert_int_equal(handout_get(&h, row.data, row.len - 1), ERR_FORMAT);
-	assert_int_equal(handout_get(&h, row.data, row.len), 0);
-	assert_int_equal(handout_find(&h, 5)->list, 4);
-	assert_null(handout_find(&h, 6));
+	key_dist_encode(&h, &row);
+	key_dist_release(&h);
+	assert_int_equal(key_dist_decode(&h, row.data, row.len - 1), ERR_FORMAT);
+	assert_int_equal(key_dist_decode(&h, row.data, row.len), 0);
+	assert_int_equal(key_dist_find(&h, 5)->list_epoch, 4);
+	assert_null(key_dist_find(&h, 6));
 	buf_clear(&first);
 	buf_clear(&later);
-	assert_true(handout_give(&h, 9, 2, from.group, &first));
-	assert_true(handout_give(&h, 5, 5, from.group, &later));
+	assert_true(key_dist_add_recipient(&h, 9, 2, from.group, &first));
+	assert_true(key_dist_add_recipient(&h, 5, 5, from.group, &later));
 	assert_int_equal(taken(&first, &msg[0], 0), 0);
 	assert_int_equal(taken(&later, &msg[1], 1), ERR_REPEATED);
 	assert_int_equal(taken(&later, &msg[2], 2), 0);
 	/* So often somebody joins, then it is time for a new one. */
-	for (i = 3; i < HANDOUT_MARKS_MAX + 1; i++) {
+	for (i = 3; i < KEY_DIST_CHECKPOINTS_MAX + 1; i++) {
 		buf_clear(&x);
-		assert_true(handout_give(&h, 10 + i, 1, from.group, &x));
+		assert_true(key_dist_add_recipient(&h, 10 + i, 1, from.group, &x));
 		buf_clear(&x);
-		assert_int_equal(senderkey_seal(&h.key, &from, &i, sizeof i, 0, &x), 0);
+		assert_int_equal(sender_key_encrypt(&h.key, &from, &i, sizeof i, 0, &x), 0);
 	}
-	assert_false(handout_give(&h, 99, 1, from.group, &x));
-	handout_take_back(&h, 5);
-	assert_null(handout_find(&h, 5));
-	assert_non_null(handout_find(&h, 9));
-	handout_release(&h);
+	assert_false(key_dist_add_recipient(&h, 99, 1, from.group, &x));
+	key_dist_remove_recipient(&h, 5);
+	assert_null(key_dist_find(&h, 5));
+	assert_non_null(key_dist_find(&h, 9));
+	key_dist_release(&h);
 	for (i = 0; i < 3; i++)
 		buf_release(&msg[i]);
 	buf_release(&row);

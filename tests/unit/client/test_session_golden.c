@@ -84,19 +84,19 @@ static void begin(unsigned by, unsigned with)
 	struct prekey_bundle b;
 	struct err e;
 
-	pal_hand_out(of, suite_between(p->self.suites, of->self.suites), &b);
-	assert_int_equal(
-		sessions_begin(&p->sessions[with], &p->self, &of->peer, &b, p->now_ms, p->rand, &e),
-		0);
+	pal_hand_out(of, suite_negotiate(p->self.suites, of->self.suites), &b);
+	assert_int_equal(session_set_initiate(&p->sessions[with], &p->self, &of->peer, &b,
+					      p->now_ms, p->rand, &e),
+			 0);
 	prekey_bundle_encode(&bytes, &b);
 	SET(s, "with", json_string(names[with]));
 	SET(s, "bundle", golden_hex(bytes.data, bytes.len));
-	add_secret(secrets, of, b.sign.suite, b.sign.id);
-	if (b.has_one)
-		add_secret(secrets, of, KEYRING_ONE_TIME, b.one.id);
+	add_secret(secrets, of, b.signed_key.suite, b.signed_key.id);
+	if (b.has_one_time)
+		add_secret(secrets, of, KEYRING_ONE_TIME, b.one_time.id);
 	if (b.has_kem)
 		add_secret(secrets, of,
-			   b.kem.kind == PREKEY_LAST_RESORT ? KEYRING_KEM_LAST :
+			   b.kem.kind == PREKEY_LAST_RESORT ? KEYRING_KEM_LAST_RESORT :
 							      KEYRING_KEM_ONE_TIME,
 			   b.kem.id);
 	SET(s, "secrets", secrets);
@@ -131,7 +131,7 @@ static void write_letter(unsigned by, unsigned to, unsigned and_to, const char *
 static void read_letter(const struct mail *m, int want)
 {
 	json_t *s = step("read", m->to);
-	struct letter_opened o;
+	struct envelope_plaintext o;
 	struct err e;
 
 	assert_int_equal(pal_read(&pals[m->to], &pals[m->from], m, &o, &e), want);
@@ -223,7 +223,7 @@ static void crossed(void)
 	struct mail m[4];
 	unsigned i;
 
-	pals[BOB].next_one = pals[BOB].shard.n_one;
+	pals[BOB].next_one = pals[BOB].shard.n_one_time;
 	pals[BOB].next_kem = pals[BOB].shard.n_kem - 1;
 	begin(ANN, BOB);
 	begin(BOB, ANN);
@@ -249,7 +249,7 @@ static json_t *rows(void)
 	identity_encode(&pals[ANN].self, &b[0]);
 	pals[ANN].keyring.n = 12; /* a few of them do */
 	keyring_encode(&pals[ANN].keyring, &b[1]);
-	sessions_encode(&pals[ANN].sessions[BOB], &b[2]);
+	session_set_encode(&pals[ANN].sessions[BOB], &b[2]);
 	for (i = 0; i < 3; i++) {
 		SET(o, what[i], golden_hex(b[i].data, b[i].len));
 		buf_release(&b[i]);
@@ -281,8 +281,8 @@ static void rows_of_version_1_are_read(void **state)
 	json_error_t e;
 	json_t *doc = json_load_file(GOLDEN "rows.json", 0, &e);
 	struct buf in = BUF_INIT, out = BUF_INIT;
-	struct identity identity;
-	struct sessions sessions;
+	struct device_identity identity;
+	struct session_set sessions;
 	struct keyring keyring;
 
 	(void)state;
@@ -294,14 +294,15 @@ static void rows_of_version_1_are_read(void **state)
 	assert_int_equal(keyring_decode(&keyring, in.data + out.len, in.len - out.len, NULL), 0);
 	keyring_encode(&keyring, &out);
 	assert_true(golden_bytes(&in, json_object_get(doc, "sessions")));
-	assert_int_equal(sessions_decode(&sessions, in.data + out.len, in.len - out.len, NULL), 0);
+	assert_int_equal(session_set_decode(&sessions, in.data + out.len, in.len - out.len, NULL),
+			 0);
 	assert_true(sessions.n > 1);
-	sessions_encode(&sessions, &out);
+	session_set_encode(&sessions, &out);
 	assert_int_equal(in.len, out.len);
 	assert_memory_equal(in.data, out.data, in.len);
 	identity_release(&identity);
 	keyring_release(&keyring);
-	sessions_release(&sessions);
+	session_set_release(&sessions);
 	buf_release(&in);
 	buf_release(&out);
 	json_decref(doc);

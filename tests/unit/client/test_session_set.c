@@ -36,10 +36,10 @@ static struct mail write_to(struct pal *from, struct pal *to, const char *text)
 }
 
 /* Reads and releases; the text must be that one. */
-static struct letter_opened read_as(struct pal *by, struct pal *from, struct mail *m,
-				    const char *text)
+static struct envelope_plaintext read_as(struct pal *by, struct pal *from, struct mail *m,
+					 const char *text)
 {
-	struct letter_opened o;
+	struct envelope_plaintext o;
 	struct err e;
 	int rv = pal_read(by, from, m, &o, &e);
 
@@ -55,30 +55,30 @@ static struct letter_opened read_as(struct pal *by, struct pal *from, struct mai
 static void talk(void **state)
 {
 	unsigned suites = *(unsigned *)*state;
-	struct letter_opened o;
+	struct envelope_plaintext o;
 	struct mail m[3];
 	struct err e;
 
 	meet(suites, suites);
-	assert_int_equal(sessions_need(&ann.sessions[1], &ann.self, &bob.peer, PAL_NOW),
+	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, PAL_NOW),
 			 SESSIONS_NONE);
 	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-	assert_int_equal(sessions_need(&ann.sessions[1], &ann.self, &bob.peer, PAL_NOW),
+	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, PAL_NOW),
 			 SESSIONS_READY);
 	m[0] = write_to(&ann, &bob, "one");
 	m[1] = write_to(&ann, &bob, "two");
-	assert_int_equal(m[0].kind, SESSION_KEY_EXCHANGE);
-	assert_int_equal(m[1].kind, SESSION_KEY_EXCHANGE);
+	assert_int_equal(m[0].kind, E2EE_KEY_EXCHANGE);
+	assert_int_equal(m[1].kind, E2EE_KEY_EXCHANGE);
 	o = read_as(&bob, &ann, &m[1], "two");
 	assert_true(o.keyring_changed);
 	o = read_as(&bob, &ann, &m[0], "one");
 	assert_false(o.keyring_changed);
 	assert_int_equal(bob.sessions[0].n, 1);
 	m[0] = write_to(&bob, &ann, "three");
-	assert_int_equal(m[0].kind, SESSION_MESSAGE);
+	assert_int_equal(m[0].kind, E2EE_RATCHET_MESSAGE);
 	read_as(&ann, &bob, &m[0], "three");
 	m[0] = write_to(&ann, &bob, "");
-	assert_int_equal(m[0].kind, SESSION_MESSAGE);
+	assert_int_equal(m[0].kind, E2EE_RATCHET_MESSAGE);
 	read_as(&bob, &ann, &m[0], "");
 	part();
 }
@@ -88,7 +88,7 @@ static struct buf rows_of(struct pal *p, const struct pal *with)
 {
 	struct buf b = BUF_INIT;
 
-	sessions_encode(&p->sessions[with->number], &b);
+	session_set_encode(&p->sessions[with->number], &b);
 	keyring_encode(&p->keyring, &b);
 	return b;
 }
@@ -97,7 +97,7 @@ static struct buf rows_of(struct pal *p, const struct pal *with)
 static void refused(struct pal *by, struct pal *from, const struct mail *m, int want)
 {
 	struct buf before = rows_of(by, from), after;
-	struct letter_opened o;
+	struct envelope_plaintext o;
 	struct err e;
 	int rv = pal_read(by, from, m, &o, &e);
 
@@ -160,10 +160,10 @@ static void handshakes_are_answered_once(void **state)
 	second = write_to(&ann, &bob, "second");
 	assert_true(read_as(&bob, &ann, &second, "second").keyring_changed);
 	/* The session is lost, and somebody plays an old message again. */
-	sessions_release(&bob.sessions[0]);
+	session_set_release(&bob.sessions[0]);
 	refused(&bob, &ann, &first, ERR_NO_SESSION);
-	assert_true(keyring_settle(&bob.keyring));
-	assert_false(keyring_settle(&bob.keyring));
+	assert_true(keyring_delete_used(&bob.keyring));
+	assert_false(keyring_delete_used(&bob.keyring));
 	refused(&bob, &ann, &first, ERR_PREKEY);
 	mail_release(&first);
 	part();
@@ -173,20 +173,20 @@ static void handshakes_are_answered_once(void **state)
 static void last_resort_is_not_played_again(void **state)
 {
 	struct mail m;
-	struct letter_opened o;
+	struct envelope_plaintext o;
 	struct err e;
 
 	(void)state;
 	meet(SUITES_ALL, SUITES_ALL);
-	bob.next_one = bob.shard.n_one;
+	bob.next_one = bob.shard.n_one_time;
 	bob.next_kem = bob.shard.n_kem - 1;
 	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
 	m = write_to(&ann, &bob, "once");
 	assert_int_equal(pal_read(&bob, &ann, &m, &o, &e), 0);
 	prim_wipe_buf(&o.content);
-	assert_false(keyring_settle(&bob.keyring));
+	assert_false(keyring_delete_used(&bob.keyring));
 	refused(&bob, &ann, &m, ERR_REPEATED);
-	sessions_release(&bob.sessions[0]);
+	session_set_release(&bob.sessions[0]);
 	refused(&bob, &ann, &m, ERR_NO_SESSION);
 	mail_release(&m);
 	part();
@@ -196,7 +196,7 @@ static void last_resort_is_not_played_again(void **state)
 static void every_bit_of(struct mail *m, const char *text)
 {
 	struct buf before = rows_of(&bob, &ann), after;
-	struct letter_opened o;
+	struct envelope_plaintext o;
 	struct err e;
 	size_t i;
 
@@ -274,20 +274,20 @@ static void weaker_suites_are_refused(void **state)
 	meet(SUITES_ALL, SUITES_ALL);
 	/* The server hands out keys of suite 1 to a device that could do better. */
 	pal_hand_out(&bob, SUITE_CLASSIC, &b);
-	assert_int_equal(
-		sessions_begin(&ann.sessions[1], &ann.self, &bob.peer, &b, PAL_NOW, ann.rand, &e),
-		ERR_DOWNGRADE);
+	assert_int_equal(session_set_initiate(&ann.sessions[1], &ann.self, &bob.peer, &b, PAL_NOW,
+					      ann.rand, &e),
+			 ERR_DOWNGRADE);
 	/* Or it shows one side a list without suite 2. */
 	bob.peer.suites = 1u << SUITE_CLASSIC;
-	assert_int_equal(
-		sessions_begin(&ann.sessions[1], &ann.self, &bob.peer, &b, PAL_NOW, ann.rand, &e),
-		0);
+	assert_int_equal(session_set_initiate(&ann.sessions[1], &ann.self, &bob.peer, &b, PAL_NOW,
+					      ann.rand, &e),
+			 0);
 	m = write_to(&ann, &bob, "talked down");
 	refused(&bob, &ann, &m, ERR_DOWNGRADE);
 	mail_release(&m);
 	/* A session of suite 1 does not send once the peer lists suite 2. */
 	bob.peer.suites = SUITES_ALL;
-	assert_int_equal(sessions_need(&ann.sessions[1], &ann.self, &bob.peer, PAL_NOW),
+	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, PAL_NOW),
 			 SESSIONS_NONE);
 	part();
 	meet(1u << SUITE_CLASSIC, 1u << SUITE_CLASSIC);
@@ -306,13 +306,13 @@ static void weaker_suites_are_refused(void **state)
 static void changed_bundles_are_refused(void **state)
 {
 	struct prekey_bundle good, b;
-	struct sessions *s = &ann.sessions[1];
+	struct session_set *s = &ann.sessions[1];
 	struct err e;
 
 	(void)state;
 	meet(SUITES_ALL, SUITES_ALL);
 	pal_hand_out(&bob, SUITE_HYBRID, &good);
-#define BEGIN() sessions_begin(s, &ann.self, &bob.peer, &b, PAL_NOW, ann.rand, &e)
+#define BEGIN() session_set_initiate(s, &ann.self, &bob.peer, &b, PAL_NOW, ann.rand, &e)
 	b = good;
 	b.has_kem = false;
 	assert_int_equal(BEGIN(), ERR_INVALID);
@@ -326,7 +326,7 @@ static void changed_bundles_are_refused(void **state)
 	b.kem.kind = PREKEY_LAST_RESORT;
 	assert_int_equal(BEGIN(), ERR_SIGNATURE);
 	b = good;
-	b.sign.key[3] ^= 1;
+	b.signed_key.key[3] ^= 1;
 	assert_int_equal(BEGIN(), ERR_SIGNATURE);
 	b = good;
 	b.identity[0] ^= 1;
@@ -335,13 +335,13 @@ static void changed_bundles_are_refused(void **state)
 	b.device++;
 	assert_int_equal(BEGIN(), ERR_IDENTITY);
 	b = good;
-	memset(b.one.key, 0, PRIM_KEY); /* of small order */
+	memset(b.one_time.key, 0, PRIM_KEY); /* of small order */
 	assert_int_equal(BEGIN(), ERR_INVALID);
-	memset(b.one.key, 0xff, PRIM_KEY); /* another spelling of 2^255 - 1 mod p */
+	memset(b.one_time.key, 0xff, PRIM_KEY); /* another spelling of 2^255 - 1 mod p */
 	assert_int_equal(BEGIN(), ERR_INVALID);
 	assert_int_equal(s->n, 0);
 	b = good;
-	b.has_one = false; /* allowed: none may be left */
+	b.has_one_time = false; /* allowed: none may be left */
 	assert_int_equal(BEGIN(), 0);
 #undef BEGIN
 	part();
@@ -365,7 +365,7 @@ static void identity_is_the_lists(void **state)
 	read_as(&bob, &ann, &m, "x");
 	/* A device that became another one is no more spoken to. */
 	ann.peer.ik[0] ^= 1;
-	assert_int_equal(sessions_need(&bob.sessions[0], &bob.self, &ann.peer, PAL_NOW),
+	assert_int_equal(session_set_status(&bob.sessions[0], &bob.self, &ann.peer, PAL_NOW),
 			 SESSIONS_NONE);
 	part();
 }
@@ -373,12 +373,12 @@ static void identity_is_the_lists(void **state)
 static void sessions_age(void **state)
 {
 	const uint64_t month = 30 * KEYRING_DAY_MS;
-	struct sessions *s = &ann.sessions[1];
+	struct session_set *s = &ann.sessions[1];
 	struct mail m;
 	struct err e;
 
 	(void)state;
-#define NEED(now) sessions_need(s, &ann.self, &bob.peer, now)
+#define NEED(now) session_set_status(s, &ann.self, &bob.peer, now)
 	meet(SUITES_ALL, SUITES_ALL);
 	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
 	assert_int_equal(NEED(PAL_NOW + month), SESSIONS_READY);
@@ -424,7 +424,7 @@ static void archive_has_an_end(void **state)
 
 static void silence_is_answered_by_a_heartbeat(void **state)
 {
-	struct letter_opened o;
+	struct envelope_plaintext o;
 	struct mail m;
 	unsigned i, beats = 0;
 
@@ -445,8 +445,8 @@ static void silence_is_answered_by_a_heartbeat(void **state)
 
 static void one_body_for_all_or_none(void **state)
 {
-	struct letter_to each[2] = { { &bob.peer, &ann.sessions[1], 0, BUF_INIT },
-				     { &ann.peer, &ann.sessions[0], 0, BUF_INIT } };
+	struct envelope_recipient each[2] = { { &bob.peer, &ann.sessions[1], 0, BUF_INIT },
+					      { &ann.peer, &ann.sessions[0], 0, BUF_INIT } };
 	struct buf body = BUF_INIT, before, after;
 	unsigned failed = 9;
 	struct err e;
@@ -457,7 +457,7 @@ static void one_body_for_all_or_none(void **state)
 	buf_puts(&body, "before");
 	/* There is no session with the second device. */
 	assert_int_equal(
-		letter_seal(&ann.self, each, 2, "x", 1, PAL_NOW, ann.rand, &body, &failed, &e),
+		envelope_encrypt(&ann.self, each, 2, "x", 1, PAL_NOW, ann.rand, &body, &failed, &e),
 		ERR_NO_SESSION);
 	assert_int_equal(failed, 1);
 	assert_int_equal(body.len, 6);

@@ -56,8 +56,9 @@ static void write_letter(unsigned from, const char *text)
 		return;
 	for (i = 0; i < n; i++) {
 		struct pal *p = &pals[from];
-		struct sessions *s = &p->sessions[to[i]->number];
-		enum sessions_need need = sessions_need(s, &p->self, &to[i]->peer, p->now_ms);
+		struct session_set *s = &p->sessions[to[i]->number];
+		enum session_set_status need = session_set_status(s, &p->self, &to[i]->peer,
+								  p->now_ms);
 
 		if (need != SESSIONS_READY || rand_below(&dice, 100) == 0) {
 			if (pal_runs_low(to[i])) /* the shard tells it */
@@ -84,7 +85,7 @@ static void open_letter(unsigned i)
 {
 	struct parcel *l = &post[i];
 	struct pal *by = &pals[l->mail.to], *from = &pals[l->mail.from];
-	struct letter_opened o;
+	struct envelope_plaintext o;
 	struct err e;
 	unsigned sessions = by->sessions[from->number].n, k;
 	int rv = pal_read(by, from, &l->mail, &o, &e);
@@ -143,7 +144,7 @@ static void deliver(void)
 
 static void live_on(struct pal *p)
 {
-	keyring_settle(&p->keyring);
+	keyring_delete_used(&p->keyring);
 	p->now_ms += rand_below(&dice, KEYRING_DAY_MS / 4);
 	pal_tend(p);
 }

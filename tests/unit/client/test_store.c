@@ -111,7 +111,7 @@ static void settle(struct store_file *s, uint64_t seq, const char *problem)
 	struct client_settled d = { .seq = seq,
 				    .to = 9,
 				    .problem = problem,
-				    .outcome = problem ? CLIENT_REFUSED : CLIENT_ACKED,
+				    .outcome = problem ? CLIENT_REJECTED : CLIENT_ACKED,
 				    .lamport = problem ? 0 : 50 + seq };
 	struct client_store *cs = store_file_store(s);
 
@@ -278,7 +278,7 @@ static void every_truncation_leaves_a_prefix(void **state)
 		s = open_ok(f);
 		tell(s, &now);
 		assert_non_null(strstr(now.text, " 77/1=after c="));
-		assert_int_equal(store_file_cut(s), 0);
+		assert_int_equal(store_file_truncated_bytes(s), 0);
 		store_file_close(s, NULL);
 	}
 	free(p);
@@ -314,7 +314,7 @@ static void every_flipped_bit_is_seen(void **state)
 			assert_true(i == OPS || bit / 8 >= at[6]);
 			store_file_close(s, NULL);
 		} else {
-			assert_true(rv == ERR_DAMAGED || rv == ERR_VERSION || rv == ERR_FORMAT);
+			assert_true(rv == ERR_CORRUPT || rv == ERR_VERSION || rv == ERR_FORMAT);
 			q = slurp(f->path, &after);
 			assert_int_equal(after, n);
 			assert_memory_equal(p, q, n);
@@ -348,7 +348,7 @@ static void a_good_close_lets_no_damage_pass_as_a_torn_tail(void **state)
 		p[i] ^= 0x10;
 		spill(f->path, p, n);
 		rv = open_rv(f, NULL);
-		assert_true(rv == ERR_DAMAGED || (rv == 0 && (p[i] ^ 0x10) == 0));
+		assert_true(rv == ERR_CORRUPT || (rv == 0 && (p[i] ^ 0x10) == 0));
 		p[i] ^= 0x10;
 	}
 	free(p);
@@ -375,7 +375,7 @@ static void pieces_out_of_order_are_a_torn_tail(void **state)
 		s = open_ok(f);
 		tell(s, &now);
 		assert_string_equal(now.text, told[i].text);
-		assert_int_equal(store_file_cut(s), n - at[i]);
+		assert_int_equal(store_file_truncated_bytes(s), n - at[i]);
 		store_file_close(s, NULL);
 		free(q);
 	}
@@ -438,7 +438,7 @@ static void a_full_disk_is_told_and_final(void **state)
 	assert_true(store_file_close(s, &e) < 0);
 	/* What is there is a torn tail. */
 	s = open_ok(f);
-	assert_int_equal(store_file_cut(s), 100 - 64);
+	assert_int_equal(store_file_truncated_bytes(s), 100 - 64);
 	store_file_close(s, NULL);
 }
 
@@ -478,15 +478,15 @@ static void sealed_ones(struct store_file *s)
 				  .to = 9,
 				  .seen = 5,
 				  .cls = 1,
-				  .sealed = true,
+				  .encrypted = true,
 				  .body = (const uint8_t *)"(sealed)",
 				  .body_len = 8 };
-	struct client_parcel p = { .list = 4,
-				   .ownlist = 1,
-				   .body = (const uint8_t *)"body",
-				   .body_len = 4,
-				   .keys = (const uint8_t *)"keys",
-				   .keys_len = 4 };
+	struct client_out_envelope p = { .list_epoch = 4,
+					 .own_list_epoch = 1,
+					 .body = (const uint8_t *)"body",
+					 .body_len = 4,
+					 .keys = (const uint8_t *)"keys",
+					 .keys_len = 4 };
 	struct client_row row = {
 		.table = 4, .id = 9, .sub = 1, .value = (const uint8_t *)"(row)", .len = 5
 	};
@@ -497,12 +497,12 @@ static void sealed_ones(struct store_file *s)
 				   .lamport = 102,
 				   .stamp = 102,
 				   .cls = 1,
-				   .form = CLIENT_SEALED,
+				   .form = CLIENT_ENCRYPTED,
 				   .body = (const uint8_t *)"(sealed)",
 				   .body_len = 8 };
 
 	assert_int_equal(cs->ops->put(cs, &e, NULL), 0);
-	assert_int_equal(cs->ops->parcel(cs, 3, &p, NULL), 0);
+	assert_int_equal(cs->ops->envelope(cs, 3, &p, NULL), 0);
 	cs->ops->begin(cs);
 	assert_int_equal(cs->ops->row(cs, &row, NULL), 0);
 	assert_int_equal(cs->ops->record(cs, &r, NULL), 0);

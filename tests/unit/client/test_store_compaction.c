@@ -81,7 +81,7 @@ static void record(struct client_store *cs, uint64_t n, enum client_form form)
 
 static void keep(void *arg, const struct client_row *r)
 {
-	keyrows_put(arg, r);
+	key_rows_put(arg, r);
 }
 
 static void nothing(void *arg, const struct client_entry *e)
@@ -102,7 +102,7 @@ static void the_last_row_counts(void **state)
 	struct files *f = *state;
 	struct store_file *s;
 	struct client_store *cs = open_ok(f, &s);
-	struct keyrows rows;
+	struct key_rows rows;
 
 	row(cs, 1, "one", 3);
 	row(cs, 2, "two", 3);
@@ -110,11 +110,11 @@ static void the_last_row_counts(void **state)
 	row(cs, 2, NULL, 0);
 	store_file_close(s, NULL);
 	cs = open_ok(f, &s);
-	keyrows_init(&rows);
+	key_rows_init(&rows);
 	cs->ops->rows(cs, keep, &rows);
 	assert_int_equal(rows.n, 1);
-	assert_memory_equal(keyrows_get(&rows, 4, 1, 1)->value, "ONE", 3);
-	keyrows_release(&rows);
+	assert_memory_equal(key_rows_get(&rows, 4, 1, 1)->value, "ONE", 3);
+	key_rows_release(&rows);
 	store_file_close(s, NULL);
 }
 
@@ -133,22 +133,22 @@ static void a_step_is_whole_or_not_there(void **state)
 	before = size_of(f);
 	cs->ops->begin(cs);
 	row(cs, 7, "state", 5);
-	record(cs, 2, CLIENT_SEALED);
+	record(cs, 2, CLIENT_ENCRYPTED);
 	assert_int_equal(cs->ops->commit(cs, NULL), 0);
 	cs->ops->sync(cs, NULL);
 	after = size_of(f);
 	store_file_close(s, NULL);
 	for (cut = after; cut >= before; cut--) {
-		struct keyrows rows;
+		struct key_rows rows;
 
 		assert_int_equal(truncate(f->path, cut), 0);
 		cs = open_ok(f, &s);
-		keyrows_init(&rows);
+		key_rows_init(&rows);
 		cs->ops->rows(cs, keep, &rows);
 		cs->ops->load(cs, &m, nothing, &e, NULL);
 		assert_int_equal(m.cursor, rows.n + 1);
 		assert_true(rows.n == 1 || cut < after);
-		keyrows_release(&rows);
+		key_rows_release(&rows);
 		store_file_close(s, NULL);
 	}
 }
@@ -165,29 +165,29 @@ static void what_is_over_goes_and_the_history_stays(void **state)
 	struct client_entry e = { .seq = 1,
 				  .to = 9,
 				  .cls = 1,
-				  .sealed = true,
+				  .encrypted = true,
 				  .body = (const uint8_t *)"content",
 				  .body_len = 7 },
 			    got;
-	struct client_parcel p = { .list = 2,
-				   .body = (const uint8_t *)"cipher",
-				   .body_len = 6,
-				   .keys = (const uint8_t *)"k",
-				   .keys_len = 1 };
+	struct client_out_envelope p = { .list_epoch = 2,
+					 .body = (const uint8_t *)"cipher",
+					 .body_len = 6,
+					 .keys = (const uint8_t *)"k",
+					 .keys_len = 1 };
 	uint8_t *big = xcalloc(1, 100000);
-	unsigned i, n[STORE_FORGET + 1] = { 0 };
+	unsigned i, n[STORE_ERASE + 1] = { 0 };
 	struct store_file *s;
 	struct client_store *cs = open_ok(f, &s);
 	struct client_meta m;
-	struct keyrows rows;
+	struct key_rows rows;
 
 	assert_int_equal(cs->ops->put(cs, &e, NULL), 0);
-	assert_int_equal(cs->ops->parcel(cs, 1, &p, NULL), 0);
+	assert_int_equal(cs->ops->envelope(cs, 1, &p, NULL), 0);
 	for (i = 1; i <= 30; i++) {
 		big[0] = (uint8_t)i;
 		cs->ops->begin(cs);
 		row(cs, 5, big, 100000);
-		record(cs, i, CLIENT_SEALED);
+		record(cs, i, CLIENT_ENCRYPTED);
 		assert_int_equal(cs->ops->commit(cs, NULL), 0);
 	}
 	store_file_close(s, NULL);
@@ -204,15 +204,15 @@ static void what_is_over_goes_and_the_history_stays(void **state)
 	assert_int_equal(n[STORE_RECORD], 31);
 	assert_int_equal(n[STORE_ROW], 1);
 	cs = open_ok(f, &s);
-	keyrows_init(&rows);
+	key_rows_init(&rows);
 	cs->ops->rows(cs, keep, &rows);
-	assert_int_equal(keyrows_get(&rows, 4, 5, 1)->value[0], 30);
-	keyrows_release(&rows);
+	assert_int_equal(key_rows_get(&rows, 4, 5, 1)->value[0], 30);
+	key_rows_release(&rows);
 	store_file_close(s, NULL);
 	/* The send that is still open has the very parcel that may be on its way. */
 	cs = open_ok(f, &s);
 	cs->ops->load(cs, &m, nothing, &got, NULL);
-	assert_int_equal(got.parcel.list, 2);
+	assert_int_equal(got.envelope.list_epoch, 2);
 	assert_int_equal(m.cursor, 31);
 	store_file_close(s, NULL);
 	free(big);
@@ -256,7 +256,7 @@ static void what_is_forgotten_is_gone(void **state)
 				   .cls = 1,
 				   .body = (const uint8_t *)"their secret",
 				   .body_len = 12 };
-	unsigned n[STORE_FORGET + 1] = { 0 };
+	unsigned n[STORE_ERASE + 1] = { 0 };
 	struct client_entry open;
 	struct client_meta m;
 	struct store_file *s;
@@ -267,14 +267,14 @@ static void what_is_forgotten_is_gone(void **state)
 	assert_int_equal(cs->ops->settle(cs, &d, NULL), 0);
 	record(cs, 7, CLIENT_PLAIN);
 	assert_int_equal(cs->ops->record(cs, &r, NULL), 0);
-	cs->ops->forget(cs, 0, 2, NULL);
+	cs->ops->erase(cs, 0, 2, NULL);
 	assert_int_equal(cs->ops->sync(cs, NULL), 0);
 	assert_true(holds(f, "own secret"));
-	assert_int_equal(store_file_clean(s, NULL), 0);
+	assert_int_equal(store_file_purge_erased(s, NULL), 0);
 	assert_false(holds(f, "own secret"));
 	assert_true(holds(f, "their secret"));
-	cs->ops->forget(cs, 8, 0, NULL);
-	cs->ops->forget(cs, 0, 1, NULL); /* it is open: never */
+	cs->ops->erase(cs, 8, 0, NULL);
+	cs->ops->erase(cs, 0, 1, NULL); /* it is open: never */
 	store_file_close(s, NULL);
 	assert_false(holds(f, "their secret"));
 	assert_true(holds(f, "on its way"));
@@ -288,7 +288,7 @@ static void what_is_forgotten_is_gone(void **state)
 	store_file_close(s, NULL);
 	assert_int_equal(store_file_scan(f->path, count, n, NULL), 0);
 	assert_int_equal(n[STORE_RECORD], 1);
-	assert_int_equal(n[STORE_FORGET], 0);
+	assert_int_equal(n[STORE_ERASE], 0);
 }
 
 /* A full disk: what is forgotten stays for now, and everything else goes on.  The piece of a
@@ -305,14 +305,14 @@ static void without_room_it_goes_later(void **state)
 	record(cs, 1, CLIENT_PLAIN);
 	said(cs, 1, "open");
 	row(cs, 1, new, sizeof new);
-	cs->ops->forget(cs, 1, 0, NULL);
+	cs->ops->erase(cs, 1, 0, NULL);
 	assert_int_equal(cs->ops->sync(cs, NULL), 0);
 	signal(SIGXFSZ, SIG_IGN);
 	getrlimit(RLIMIT_FSIZE, &before);
 	small = before;
 	small.rlim_cur = 200;
 	setrlimit(RLIMIT_FSIZE, &small);
-	assert_int_not_equal(store_file_clean(s, NULL), 0);
+	assert_int_not_equal(store_file_purge_erased(s, NULL), 0);
 	setrlimit(RLIMIT_FSIZE, &before);
 	assert_int_not_equal(access(new, F_OK), 0);
 
@@ -324,7 +324,7 @@ static void without_room_it_goes_later(void **state)
 	assert_int_equal(store_file_close(s, NULL), 0);
 	assert_int_equal(rmdir(new), 0);
 	cs = open_ok(f, &s);
-	cs->ops->forget(cs, 2, 0, NULL);
+	cs->ops->erase(cs, 2, 0, NULL);
 	assert_int_equal(store_file_close(s, NULL), 0);
 	assert_false(holds(f, "body"));
 	assert_true(holds(f, "open"));
@@ -333,7 +333,7 @@ static void without_room_it_goes_later(void **state)
 static void read_old(struct files *f, const char *name, unsigned puts, unsigned records)
 {
 	char command[300];
-	unsigned n[STORE_FORGET + 1] = { 0 };
+	unsigned n[STORE_ERASE + 1] = { 0 };
 	struct store_file *s;
 	FILE *in;
 	uint8_t head[16];

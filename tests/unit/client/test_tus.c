@@ -15,49 +15,49 @@ static const uint8_t digest[SHA256_LEN] = { 1, 2, 3 };
 
 static void answered(struct tus *t, const char *text)
 {
-	struct answer a;
+	struct client_response a;
 	struct err e;
 
-	answer_init(&a);
-	a.bodyless = t->state == TUS_ASK;
-	assert_int_equal(answer_feed(&a, text, strlen(text), &e), 1);
-	tus_answer(t, &a);
-	answer_release(&a);
+	client_response_init(&a);
+	a.bodyless = t->state == TUS_QUERY;
+	assert_int_equal(client_response_feed(&a, text, strlen(text), &e), 1);
+	tus_on_response(t, &a);
+	client_response_release(&a);
 }
 
 static void the_calls_are_those_of_the_protocol(void **state)
 {
-	struct request q;
+	struct client_request q;
 	struct rand r;
 	struct tus t;
 
 	(void)state;
 	rand_seeded(&r, 1);
 	tus_init(&t, 100, digest, NULL, &r);
-	tus_next(&t, &q);
+	tus_next_request(&t, &q);
 	assert_string_equal(q.method, "POST");
 	assert_string_equal(q.path, "/v1/media");
-	assert_string_equal(q.fields, "Tus-Resumable: 1.0.0\r\nUpload-Length: 100\r\n"
-				      "Upload-Metadata: digest "
-				      "AQIDAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\r\n");
+	assert_string_equal(q.headers, "Tus-Resumable: 1.0.0\r\nUpload-Length: 100\r\n"
+				       "Upload-Metadata: digest "
+				       "AQIDAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\r\n");
 	assert_non_null(q.body);
 	answered(&t, "HTTP/1.1 201 Created\r\nContent-Length: 0\r\nLocation: "
 		     "http://a:1/v1/media/000102030405060708090a0b0c0d0e0f\r\n\r\n");
-	tus_next(&t, &q);
+	tus_next_request(&t, &q);
 	assert_string_equal(q.method, "PATCH");
 	assert_string_equal(q.path, "/v1/media/000102030405060708090a0b0c0d0e0f");
 	assert_int_equal(q.body_len, 100);
 	assert_null(q.body);
-	assert_non_null(strstr(q.fields, "Upload-Offset: 0\r\n"));
-	tus_answer(&t, NULL);
+	assert_non_null(strstr(q.headers, "Upload-Offset: 0\r\n"));
+	tus_on_response(&t, NULL);
 	assert_true(t.wait_ms >= TUS_RETRY_MIN_MS / 2 && t.wait_ms <= TUS_RETRY_MIN_MS);
-	tus_next(&t, &q);
+	tus_next_request(&t, &q);
 	assert_string_equal(q.method, "HEAD");
 	/* A length in an answer to HEAD is that of what GET would have. */
 	answered(&t, "HTTP/1.1 200 OK\r\nContent-Length: 5000000\r\nUpload-Offset: 40\r\n\r\n");
-	tus_next(&t, &q);
+	tus_next_request(&t, &q);
 	assert_int_equal(q.body_len, 60);
-	assert_non_null(strstr(q.fields, "Upload-Offset: 40\r\n"));
+	assert_non_null(strstr(q.headers, "Upload-Offset: 40\r\n"));
 	answered(&t, "HTTP/1.1 204 No Content\r\nUpload-Offset: 100\r\n\r\n");
 	assert_int_equal(t.state, TUS_DONE);
 }
@@ -85,7 +85,7 @@ static void a_refusal_has_its_name(void **state)
 	for (i = 0; i < sizeof all / sizeof all[0]; i++) {
 		tus_init(&t, 100, digest, NULL, &r);
 		answered(&t, all[i].answer);
-		assert_int_equal(t.state, TUS_REFUSED);
+		assert_int_equal(t.state, TUS_REJECTED);
 		assert_string_equal(t.problem, all[i].problem);
 	}
 	/* Later is another matter. */
@@ -109,7 +109,7 @@ struct server {
 };
 
 /* Does what was asked and writes the answer. */
-static void serve(struct server *s, const struct tus *t, const struct request *q, char *out,
+static void serve(struct server *s, const struct tus *t, const struct client_request *q, char *out,
 		  size_t size)
 {
 	struct upload *u = &s->upload[t->object[0]];
@@ -156,7 +156,7 @@ static void an_upload_survives_any_loss(void **state)
 	(void)state;
 	for (seed = 0; seed < 300; seed++) {
 		struct server s = { 0 };
-		struct request q;
+		struct client_request q;
 		struct rand r;
 		struct tus t;
 
@@ -164,14 +164,14 @@ static void an_upload_survives_any_loss(void **state)
 		rand_seeded(&r, seed + 1000);
 		tus_init(&t, 1 + rand_below(&s.dice, 1u << 30), digest, NULL, &r);
 		for (calls = 0; t.state < TUS_DONE && calls < 1000; calls++) {
-			tus_next(&t, &q);
+			tus_next_request(&t, &q);
 			if (rand_permille(&s.dice, 200)) { /* it never came there */
-				tus_answer(&t, NULL);
+				tus_on_response(&t, NULL);
 				continue;
 			}
 			serve(&s, &t, &q, text, sizeof text);
 			if (rand_permille(&s.dice, 200))
-				tus_answer(&t, NULL);
+				tus_on_response(&t, NULL);
 			else
 				answered(&t, text);
 			if (rand_permille(&s.dice, 50) && t.state != TUS_CREATE &&

@@ -81,7 +81,7 @@ static void a_gateway_that_reads_nothing_is_left(void **state)
 		.rand = &rand_real,
 		.store = &mem.store,
 	};
-	struct client_os *os;
+	struct client_uv *os;
 	struct client *c;
 	struct err e;
 	uv_loop_t loop;
@@ -103,7 +103,7 @@ static void a_gateway_that_reads_nothing_is_left(void **state)
 	uv_loop_init(&loop);
 	store_mem_init(&mem);
 	assert_int_equal(client_open(&c, &cfg, &e), 0);
-	assert_int_equal(client_os_open(&os, &loop, c, ca, &e), 0);
+	assert_int_equal(client_uv_open(&os, &loop, c, ca, &e), 0);
 	certs_remove(dir);
 	for (i = 0; i < 5000 && fd < 0; i++) {
 		uv_run(&loop, UV_RUN_NOWAIT);
@@ -119,24 +119,24 @@ static void a_gateway_that_reads_nothing_is_left(void **state)
 		wait_for(fd);
 	}
 	assert_true(SSL_is_init_finished(ssl));
-	for (i = 0; i < 3000000 && !*client_os_error(os); i++) {
+	for (i = 0; i < 3000000 && !*client_uv_error(os); i++) {
 		SSL_key_update(ssl, SSL_KEY_UPDATE_REQUESTED);
 		while ((rv = SSL_do_handshake(ssl)) != 1 &&
-		       SSL_get_error(ssl, rv) == SSL_ERROR_WANT_WRITE && !*client_os_error(os))
+		       SSL_get_error(ssl, rv) == SSL_ERROR_WANT_WRITE && !*client_uv_error(os))
 			uv_run(&loop, UV_RUN_NOWAIT);
 		if (rv != 1) /* gone: it says why in the next turn, or fails here */
 			break;
 	}
-	for (i = 0; i < 1000 && !*client_os_error(os); i++) {
+	for (i = 0; i < 1000 && !*client_uv_error(os); i++) {
 		uv_run(&loop, UV_RUN_NOWAIT);
 		wait_for(fd);
 	}
-	assert_non_null(strstr(client_os_error(os), "not reading"));
+	assert_non_null(strstr(client_uv_error(os), "not reading"));
 	SSL_free(ssl);
 	SSL_CTX_free(ctx);
 	close(fd);
 	close(listener);
-	client_os_close(os, NULL, NULL);
+	client_uv_close(os, NULL, NULL);
 	uv_run(&loop, UV_RUN_DEFAULT);
 	assert_int_equal(uv_loop_close(&loop), 0);
 	client_free(c);

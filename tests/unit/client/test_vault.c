@@ -13,14 +13,14 @@
 #include <cmocka.h>
 
 /* Argon2's least: the tests are about the box, not about the price. */
-static const struct passbox_cost cheap = { 1, 8 };
+static const struct key_wrap_cost cheap = { 1, 8 };
 static struct rand dice;
 
 static void test_rows(void **state)
 {
 	static const size_t lens[] = { 0, 1, 65535, 65536, 65537 };
 	struct vault *v = vault_new(&dice), *other = vault_new(&dice);
-	struct vault_place at = { 3, span_of("row", 3), 7 }, wrong[5];
+	struct vault_context at = { 3, span_of("row", 3), 7 }, wrong[5];
 	uint8_t *data = calloc(1, 65537);
 	struct buf row = BUF_INIT, back = BUF_INIT;
 	size_t i;
@@ -37,20 +37,21 @@ static void test_rows(void **state)
 	for (i = 0; i < sizeof lens / sizeof *lens; i++) {
 		buf_clear(&row);
 		buf_clear(&back);
-		vault_seal(v, &at, data, lens[i], &dice, &row);
+		vault_encrypt(v, &at, data, lens[i], &dice, &row);
 		assert_int_equal(row.len, lens[i] + VAULT_OVERHEAD);
-		assert_int_equal(vault_open(v, &at, row.data, row.len, &back), 0);
+		assert_int_equal(vault_decrypt(v, &at, row.data, row.len, &back), 0);
 		assert_int_equal(back.len, lens[i]);
 		if (back.len)
 			assert_memory_equal(back.data, data, back.len);
 	}
 	for (i = 0; i < 5; i++)
-		assert_int_equal(vault_open(v, &wrong[i], row.data, row.len, &back), ERR_CHECKSUM);
-	assert_int_equal(vault_open(other, &at, row.data, row.len, &back), ERR_CHECKSUM);
-	assert_int_equal(vault_open(v, &at, row.data, row.len - 1, &back), ERR_CHECKSUM);
-	assert_int_equal(vault_open(v, &at, row.data, 39, &back), ERR_CHECKSUM);
+		assert_int_equal(vault_decrypt(v, &wrong[i], row.data, row.len, &back),
+				 ERR_CHECKSUM);
+	assert_int_equal(vault_decrypt(other, &at, row.data, row.len, &back), ERR_CHECKSUM);
+	assert_int_equal(vault_decrypt(v, &at, row.data, row.len - 1, &back), ERR_CHECKSUM);
+	assert_int_equal(vault_decrypt(v, &at, row.data, 39, &back), ERR_CHECKSUM);
 	row.data[0] ^= 1;
-	assert_int_equal(vault_open(v, &at, row.data, row.len, &back), ERR_CHECKSUM);
+	assert_int_equal(vault_decrypt(v, &at, row.data, row.len, &back), ERR_CHECKSUM);
 	assert_int_equal(back.len, 65537);
 	free(data);
 	vault_free(v);
@@ -62,11 +63,11 @@ static void test_rows(void **state)
 /* The key that came back opens what the first one closed. */
 static void expect_same(struct vault *a, struct vault *b)
 {
-	struct vault_place at = { 0 };
+	struct vault_context at = { 0 };
 	struct buf row = BUF_INIT, back = BUF_INIT;
 
-	vault_seal(a, &at, "hello", 5, &dice, &row);
-	assert_int_equal(vault_open(b, &at, row.data, row.len, &back), 0);
+	vault_encrypt(a, &at, "hello", 5, &dice, &row);
+	assert_int_equal(vault_decrypt(b, &at, row.data, row.len, &back), 0);
 	assert_memory_equal(back.data, "hello", 5);
 	buf_release(&row);
 	buf_release(&back);
@@ -82,27 +83,28 @@ static void test_key_file(void **state)
 	size_t n;
 
 	(void)state;
-	assert_int_equal(vault_key_put(v, NULL, cheap, &dice, &plain, &e), 0);
-	assert_int_equal(vault_key_get(&back, plain.data, plain.len, NULL, &e), 0);
+	assert_int_equal(vault_export_key(v, NULL, cheap, &dice, &plain, &e), 0);
+	assert_int_equal(vault_import_key(&back, plain.data, plain.len, NULL, &e), 0);
 	expect_same(v, back);
 	vault_free(back);
 	for (n = 0; n < plain.len; n++) /* any damage is noticed before a row is read */
-		assert_int_not_equal(vault_key_get(&back, plain.data, n, NULL, &e), 0);
+		assert_int_not_equal(vault_import_key(&back, plain.data, n, NULL, &e), 0);
 	plain.data[9] ^= 1;
-	assert_int_equal(vault_key_get(&back, plain.data, plain.len, NULL, &e), ERR_FORMAT);
+	assert_int_equal(vault_import_key(&back, plain.data, plain.len, NULL, &e), ERR_FORMAT);
 	assert_null(back);
 	plain.data[2] = 2;
-	assert_int_equal(vault_key_get(&back, plain.data, plain.len, NULL, &e), ERR_VERSION);
+	assert_int_equal(vault_import_key(&back, plain.data, plain.len, NULL, &e), ERR_VERSION);
 
-	assert_int_equal(vault_key_put(v, &none, cheap, &dice, &locked, &e), ERR_INVALID);
+	assert_int_equal(vault_export_key(v, &none, cheap, &dice, &locked, &e), ERR_INVALID);
 	assert_int_equal(locked.len, 0);
-	assert_int_equal(vault_key_put(v, &pass, cheap, &dice, &locked, &e), 0);
-	assert_int_equal(vault_key_get(&back, locked.data, locked.len, &pass, &e), 0);
+	assert_int_equal(vault_export_key(v, &pass, cheap, &dice, &locked, &e), 0);
+	assert_int_equal(vault_import_key(&back, locked.data, locked.len, &pass, &e), 0);
 	expect_same(v, back);
 	vault_free(back);
-	assert_int_equal(vault_key_get(&back, locked.data, locked.len, &wrong, &e), ERR_PERM);
-	assert_int_equal(vault_key_get(&back, locked.data, locked.len, NULL, &e), ERR_PERM);
-	assert_int_equal(vault_key_get(&back, locked.data, locked.len - 1, &pass, &e), ERR_FORMAT);
+	assert_int_equal(vault_import_key(&back, locked.data, locked.len, &wrong, &e), ERR_PERM);
+	assert_int_equal(vault_import_key(&back, locked.data, locked.len, NULL, &e), ERR_PERM);
+	assert_int_equal(vault_import_key(&back, locked.data, locked.len - 1, &pass, &e),
+			 ERR_FORMAT);
 	vault_free(v);
 	prim_wipe_buf(&plain);
 	buf_release(&locked);
@@ -119,23 +121,23 @@ static void test_recovery(void **state)
 	size_t n;
 
 	(void)state;
-	assert_int_equal(recovery_seal(&r, pass, cheap, &dice, &box, &e), 0);
-	assert_int_equal(recovery_open(&back, box.data, box.len, pass, &e), 0);
+	assert_int_equal(recovery_encrypt(&r, pass, cheap, &dice, &box, &e), 0);
+	assert_int_equal(recovery_decrypt(&back, box.data, box.len, pass, &e), 0);
 	assert_memory_equal(&back, &r, sizeof r);
-	assert_int_equal(recovery_open(&back, box.data, box.len, span_text("t"), &e), ERR_PERM);
+	assert_int_equal(recovery_decrypt(&back, box.data, box.len, span_text("t"), &e), ERR_PERM);
 	assert_true(prim_is_zero(&back, sizeof back));
 	buf_u8(&box, 0);
-	assert_int_equal(recovery_open(&back, box.data, box.len, pass, &e), ERR_FORMAT);
+	assert_int_equal(recovery_decrypt(&back, box.data, box.len, pass, &e), ERR_FORMAT);
 	assert_true(prim_is_zero(&back, sizeof back));
 
 	/* A box for one purpose is none for another. */
 	c = cursor_of(box.data, box.len);
-	assert_int_equal(passbox_open(&c, "quipu/1 recovery", pass, secret, 32, &n, &e),
+	assert_int_equal(key_wrap_decrypt(&c, "quipu/1 recovery", pass, secret, 32, &n, &e),
 			 ERR_FORMAT); /* longer than wanted */
 	buf_clear(&box);
-	assert_int_equal(passbox_seal(&box, "one", pass, cheap, "x", 1, &dice, &e), 0);
+	assert_int_equal(key_wrap_encrypt(&box, "one", pass, cheap, "x", 1, &dice, &e), 0);
 	c = cursor_of(box.data, box.len);
-	assert_int_equal(passbox_open(&c, "other", pass, secret, 32, &n, &e), ERR_PERM);
+	assert_int_equal(key_wrap_decrypt(&c, "other", pass, secret, 32, &n, &e), ERR_PERM);
 
 	/* A server that hands out a box for 64 GiB makes nobody's phone hot. */
 	cbor_put_head(&greedy, CBOR_MAP, 6);
@@ -145,7 +147,7 @@ static void test_recovery(void **state)
 	fields_put_bytes(&greedy, 4, &r, 16);
 	fields_put_bytes(&greedy, 5, &r, 24);
 	fields_put_bytes(&greedy, 6, &r, 32);
-	assert_int_equal(recovery_open(&back, greedy.data, greedy.len, pass, &e), ERR_TOO_LARGE);
+	assert_int_equal(recovery_decrypt(&back, greedy.data, greedy.len, pass, &e), ERR_TOO_LARGE);
 	buf_release(&greedy);
 	buf_release(&box);
 }
@@ -160,22 +162,22 @@ static void test_blob(void **state)
 	(void)state;
 	AN(data != NULL);
 	memset(data, 0x80, 1000); /* looks like padding */
-	blob_key(key[0], BLOB_STATE, state_key);
-	blob_key(key[1], BLOB_PROFILE, state_key);
+	blob_derive_key(key[0], BLOB_STATE, state_key);
+	blob_derive_key(key[1], BLOB_PROFILE, state_key);
 	for (i = 0; i < sizeof lens / sizeof *lens; i++) {
 		buf_clear(&blob);
 		buf_clear(&back);
-		blob_seal(key[0], 7, data, lens[i], &dice, &blob);
-		assert_true(blob.len <= BLOB_SEALED_MAX);
-		assert_int_equal(blob_open(key[0], 7, blob.data, blob.len, &back), 0);
+		blob_encrypt(key[0], 7, data, lens[i], &dice, &blob);
+		assert_true(blob.len <= BLOB_ENCRYPTED_MAX);
+		assert_int_equal(blob_decrypt(key[0], 7, blob.data, blob.len, &back), 0);
 		assert_int_equal(back.len, lens[i]);
 		assert_int_equal(memcmp(back.data, data, back.len), 0);
 	}
 	buf_clear(&back);
-	assert_int_equal(blob_open(key[1], 7, blob.data, blob.len, &back), ERR_CHECKSUM);
-	assert_int_equal(blob_open(key[0], 8, blob.data, blob.len, &back), ERR_CHECKSUM);
-	assert_int_equal(blob_open(key[0], 7, blob.data, blob.len - 1, &back), ERR_CHECKSUM);
-	assert_int_equal(blob_open(key[0], 7, blob.data, 39, &back), ERR_CHECKSUM);
+	assert_int_equal(blob_decrypt(key[1], 7, blob.data, blob.len, &back), ERR_CHECKSUM);
+	assert_int_equal(blob_decrypt(key[0], 8, blob.data, blob.len, &back), ERR_CHECKSUM);
+	assert_int_equal(blob_decrypt(key[0], 7, blob.data, blob.len - 1, &back), ERR_CHECKSUM);
+	assert_int_equal(blob_decrypt(key[0], 7, blob.data, 39, &back), ERR_CHECKSUM);
 	assert_int_equal(back.len, 0);
 	free(data);
 	buf_release(&blob);

@@ -180,12 +180,12 @@ static bool aes_cbc(struct vector *v)
 		free(out);
 		return false;
 	}
-	rv = prim_cbc_open(out, &n, key->data, iv->data, ct->data, ct->len);
+	rv = prim_cbc_decrypt(out, &n, key->data, iv->data, ct->data, ct->len);
 	EXPECT((rv == 0) == v->valid);
 	if (rv == 0) {
 		EXPECT(same(out, n, msg));
 		EXPECT(prim_cbc_len(msg->len) == ct->len);
-		prim_cbc_seal(out, key->data, iv->data, msg->data, msg->len);
+		prim_cbc_encrypt(out, key->data, iv->data, msg->data, msg->len);
 		EXPECT(same(out, ct->len, ct));
 	}
 	free(out);
@@ -208,11 +208,12 @@ static bool xchacha(struct vector *v)
 	buf_put(&box, tag->data, tag->len);
 	out = malloc(box.len + PRIM_AEAD_TAG);
 	AN(out != NULL);
-	rv = prim_aead_open(out, key->data, iv->data, aad->data, aad->len, box.data, box.len);
+	rv = prim_aead_decrypt(out, key->data, iv->data, aad->data, aad->len, box.data, box.len);
 	EXPECT((rv == 0) == v->valid);
 	if (rv == 0) {
 		EXPECT(same(out, ct->len, msg));
-		prim_aead_seal(out, key->data, iv->data, aad->data, aad->len, msg->data, msg->len);
+		prim_aead_encrypt(out, key->data, iv->data, aad->data, aad->len, msg->data,
+				  msg->len);
 		EXPECT(same(out, box.len, &box));
 	}
 	free(out);
@@ -235,7 +236,7 @@ static bool kem_encaps(struct vector *v)
 {
 	const struct buf *m = HEX("m"), *ek = HEX("ek"), *c = HEX("c"), *k = HEX("K");
 	uint8_t ct[PRIM_KEM_CT], secret[32];
-	int rv = prim_kem_enc_with(ct, secret, ek->data, ek->len, m->data);
+	int rv = prim_kem_encaps_deterministic(ct, secret, ek->data, ek->len, m->data);
 
 	EXPECT((rv == 0) == v->valid);
 	EXPECT(rv || (same(ct, sizeof ct, c) && same(secret, 32, k)));
@@ -246,7 +247,7 @@ static bool kem_decaps(struct vector *v)
 {
 	const struct buf *seed = HEX("seed"), *c = HEX("c"), *k = HEX("K");
 	uint8_t secret[32];
-	int rv = seed->len == PRIM_KEM_SEED ? prim_kem_dec(secret, c->data, c->len, seed->data) :
+	int rv = seed->len == PRIM_KEM_SEED ? prim_kem_decaps(secret, c->data, c->len, seed->data) :
 					      ERR_INVALID;
 
 	EXPECT((rv == 0) == v->valid);

@@ -59,83 +59,85 @@ static struct rand dice = { .fill = fill };
 /* ---- a talk, with rows as a store has them */
 
 struct device {
-	struct identity self;
+	struct device_identity self;
 	struct keyring keyring;
-	struct peer peer;
+	struct remote_device peer;
 	struct buf row; /* sessions with the other one */
 };
 
 static void device_make(struct device *d, uint32_t number)
 {
-	static const struct keyring_left none;
+	static const struct keyring_counts none;
 
 	memset(d, 0, sizeof *d);
-	identity_make(&d->self, SUITES_ALL, &dice);
+	identity_generate(&d->self, SUITES_ALL, &dice);
 	remember("identity for DH", d->self.dh_sk);
 	d->peer.account = d->self.account = number;
 	d->peer.device = d->self.device = number;
 	d->peer.suites = SUITES_ALL;
 	memcpy(d->peer.ik, d->self.ik.public, PRIM_KEY);
 	keyring_init(&d->keyring);
-	keyring_tend(&d->keyring, SUITES_ALL, &none, NOW, &dice);
+	keyring_maintain(&d->keyring, SUITES_ALL, &none, NOW, &dice);
 }
 
-static void load(struct sessions *s, const struct device *d)
+static void load(struct session_set *s, const struct device *d)
 {
-	sessions_init(s);
+	session_set_init(s);
 	if (d->row.len)
-		AZ(sessions_decode(s, d->row.data, d->row.len, NULL));
+		AZ(session_set_decode(s, d->row.data, d->row.len, NULL));
 }
 
-static void store(struct sessions *s, struct device *d)
+static void store(struct session_set *s, struct device *d)
 {
 	const struct ratchet *r = &s->list[0]->ratchet;
 
-	remember("root key", r->root);
-	remember("sending chain", r->send);
+	remember("root key", r->root_key);
+	remember("sending chain", r->send_chain_key);
 	if (r->n_chains)
 		remember("receiving chain", r->chains[0].key);
-	if (r->n_kept)
-		remember("key of a late message", r->kept[0].key);
+	if (r->n_skipped)
+		remember("key of a late message", r->skipped[0].key);
 	prim_wipe_buf(&d->row);
-	sessions_encode(s, &d->row);
-	sessions_release(s);
+	session_set_encode(s, &d->row);
+	session_set_release(s);
 }
 
 static void begin(struct device *by, struct device *with)
 {
 	struct prekeys keys;
 	struct prekey_bundle b = {
-		.device = with->self.device, .list = 1, .has_one = true, .has_kem = true
+		.device = with->self.device, .list_epoch = 1, .has_one_time = true, .has_kem = true
 	};
-	struct sessions s;
+	struct session_set s;
 
-	keyring_publish(&with->keyring, &with->self, &keys);
+	keyring_prepare_upload(&with->keyring, &with->self, &keys);
 	memcpy(b.identity, with->self.ik.public, PRIM_KEY);
-	b.sign = keys.sign[1];
-	b.one = keys.one[0];
+	b.signed_key = keys.signed_keys[1];
+	b.one_time = keys.one_time[0];
 	b.kem = keys.kem[0];
 	load(&s, by);
-	AZ(sessions_begin(&s, &by->self, &with->peer, &b, NOW, &dice, NULL));
+	AZ(session_set_initiate(&s, &by->self, &with->peer, &b, NOW, &dice, NULL));
 	store(&s, by);
 }
 
 static void pass(struct device *from, struct device *to, bool arrives)
 {
 	static const char text[] = "a text that nobody else may ever see";
-	struct sessions s;
-	struct letter_to one = { &to->peer, &s, 0, BUF_INIT };
-	struct letter_opened opened;
+	struct session_set s;
+	struct envelope_recipient one = { &to->peer, &s, 0, BUF_INIT };
+	struct envelope_plaintext opened;
 	struct buf body = BUF_INIT;
 	unsigned failed;
 
 	load(&s, from);
-	AZ(letter_seal(&from->self, &one, 1, text, sizeof text, NOW, &dice, &body, &failed, NULL));
+	AZ(envelope_encrypt(&from->self, &one, 1, text, sizeof text, NOW, &dice, &body, &failed,
+			    NULL));
 	store(&s, from);
 	if (arrives) {
 		load(&s, to);
-		AZ(letter_open(&to->self, &to->keyring, &from->peer, &s, one.kind, one.key.data,
-			       one.key.len, body.data, body.len, NOW, &opened, NULL));
+		AZ(envelope_decrypt(&to->self, &to->keyring, &from->peer, &s, one.kind,
+				    one.key.data, one.key.len, body.data, body.len, NOW, &opened,
+				    NULL));
 		store(&s, to);
 		prim_wipe_buf(&opened.content);
 	}
@@ -158,7 +160,7 @@ static void talk(void)
 	}
 	begin(&ann, &bob);
 	pass(&ann, &bob, true);
-	AN(keyring_settle(&bob.keyring));
+	AN(keyring_delete_used(&bob.keyring));
 	prim_wipe_buf(&ann.row);
 	prim_wipe_buf(&bob.row);
 	keyring_release(&ann.keyring);

@@ -37,7 +37,7 @@ struct node {
 	uint64_t id;
 	uv_loop_t loop;
 	struct net *net;
-	unsigned ups[NET_NODE_MAX], downs[NET_NODE_MAX];
+	unsigned ups[NODE_ID_LIMIT], downs[NODE_ID_LIMIT];
 	bool closed;
 	/* What came: counter messages must come in order. */
 	uint64_t messages, next, bad, bytes;
@@ -130,16 +130,16 @@ static inline bool door_refused(void *arg, uint64_t id, const char *why)
 static inline int node_try(struct node *n, uint64_t id, const struct setup *s, struct err *e)
 {
 	static char ca[512], cert[512], key[512], addr[64];
-	struct link_peer_config peer = { s->peer, addr };
-	struct link_config c = { .self = id,
-				 .cluster_name = s->cluster ? s->cluster : "t",
-				 .listen = s->listen ? s->listen : "127.0.0.1:0",
-				 .peers = &peer,
-				 .n_peers = 1,
-				 .keepalive_ms = s->keepalive_ms,
-				 .dead_ms = s->dead_ms,
-				 .founders = s->founders,
-				 .joined = s->cluster_byte == 0 && id == 3 };
+	struct peer_address peer = { s->peer, addr };
+	struct transport_config c = { .self = id,
+				      .cluster_name = s->cluster ? s->cluster : "t",
+				      .listen = s->listen ? s->listen : "127.0.0.1:0",
+				      .peers = &peer,
+				      .n_peers = 1,
+				      .keepalive_ms = s->keepalive_ms,
+				      .timeout_ms = s->dead_ms,
+				      .bootstrap_nodes = s->founders,
+				      .joined = s->cluster_byte == 0 && id == 3 };
 	int rv;
 
 	memset(n, 0, sizeof *n);
@@ -148,7 +148,7 @@ static inline int node_try(struct node *n, uint64_t id, const struct setup *s, s
 	memset(c.cluster_id, 7 + s->cluster_byte, sizeof c.cluster_id);
 	memset(c.disk_id, (int)(64 + id), sizeof c.disk_id);
 	if (s->door)
-		c.admit = (struct link_admit){ door_admit, door_refused, s->door };
+		c.admit = (struct peer_admission){ door_admit, door_refused, s->door };
 	snprintf(addr, sizeof addr, "127.0.0.1:%u", s->peer_port);
 	if (s->cert) {
 		snprintf(ca, sizeof ca, "%s/%s.crt", dir, s->ca ? s->ca : "ca");
@@ -158,7 +158,7 @@ static inline int node_try(struct node *n, uint64_t id, const struct setup *s, s
 		c.cert = cert;
 		c.key = key;
 	}
-	rv = link_open(&n->net, &n->loop, &c, &rand_real, e);
+	rv = transport_open(&n->net, &n->loop, &c, &rand_real, e);
 	if (rv) {
 		assert_null(n->net);
 		assert_int_equal(uv_loop_close(&n->loop), 0);
@@ -186,7 +186,7 @@ static inline void on_node_closed(void *arg)
 
 static inline void node_close(struct node *n)
 {
-	link_close(n->net, on_node_closed, n);
+	transport_close(n->net, on_node_closed, n);
 	uv_run(&n->loop, UV_RUN_DEFAULT);
 	assert_true(n->closed);
 	assert_int_equal(uv_loop_close(&n->loop), 0);
@@ -231,7 +231,7 @@ static inline void pair_open(struct node *a, struct node *b, bool tls)
 	if (!tls)
 		s1.cert = s2.cert = NULL;
 	node_open(b, 2, &s2);
-	s1.peer_port = link_port(b->net);
+	s1.peer_port = transport_port(b->net);
 	node_open(a, 1, &s1);
 	WAIT(a, b, is_up(a, 2) && is_up(b, 1));
 }

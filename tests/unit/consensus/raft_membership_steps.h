@@ -9,25 +9,25 @@
 #define OTHER 0xfedcba0987654321ull
 
 /* What became of the changes that were asked for. */
-static struct group_change chg;
+static struct raft_group_change chg;
 static int status, n_told;
 
-static inline void on_change(struct group_change *c, int s)
+static inline void on_change(struct raft_group_change *c, int s)
 {
 	assert_ptr_equal(c, &chg);
 	status = s;
 	n_told++;
 }
 
-static inline int change(enum group_change_op op, uint64_t id)
+static inline int change(enum raft_group_change_op op, uint64_t id)
 {
 	int rv;
 
 	memset(&r.err, 0, sizeof r.err);
-	chg = (struct group_change){ .op = op, .id = id, .cb = on_change };
+	chg = (struct raft_group_change){ .op = op, .id = id, .cb = on_change };
 	status = 1;
 	n_told = 0;
-	rv = group_change(r.g, &chg, &r.err);
+	rv = raft_group_change(r.g, &chg, &r.err);
 	assert_true(!rv || (r.err.code == rv && r.err.msg[0]));
 	rig_turn(&r);
 	return rv;
@@ -63,7 +63,7 @@ static inline void lead(void)
 static inline void add_four(void)
 {
 	assert_int_equal(rig_joining(&r, 4, LIFE, 0, 0, 1), 0);
-	assert_int_equal(change(GROUP_ADD, 4), 0);
+	assert_int_equal(change(RAFT_GROUP_ADD, 4), 0);
 	acks();
 	assert_int_equal(n_told, 1);
 	assert_int_equal(status, 0);
@@ -72,7 +72,7 @@ static inline void add_four(void)
 
 static inline void promote_four(void)
 {
-	assert_int_equal(change(GROUP_PROMOTE, 4), 0);
+	assert_int_equal(change(RAFT_GROUP_PROMOTE, 4), 0);
 	acks();
 	assert_int_equal(n_told, 0);
 	ack(4);

@@ -19,11 +19,11 @@ static inline uint64_t term(void)
 	return raft_current_term(&r.g->raft);
 }
 
-static inline struct group_info info(void)
+static inline struct raft_group_info info(void)
 {
-	struct group_info i;
+	struct raft_group_info i;
 
-	group_info(r.g, &i);
+	raft_group_info(r.g, &i);
 	return i;
 }
 

@@ -106,15 +106,15 @@ static void begin(uint64_t ttl_ms)
 	cfg.node.heartbeat_ms = 50;
 	cfg.node.store.segment_bytes = SEGMENT;
 	cfg.node.checkpoint_age_ms = 2000;
-	cfg.node.retain = (struct retain_config){ .enabled = true,
-						  .period_ms = 1000,
-						  .rate = 64 << 20,
-						  .live = 30,
-						  .roll_ms = 86400 * 1000 };
+	cfg.node.retention = (struct retention_config){ .enabled = true,
+							.period_ms = 1000,
+							.rate = 64 << 20,
+							.min_live_percent = 30,
+							.roll_ms = 86400 * 1000 };
 	t = xcalloc(1, sizeof *t);
 	world_init(&t->w, &cfg);
 	assert_true(world_start(&t->w, 1));
-	while (node_shard(node(), SHARD)->role != GROUP_LEADER ||
+	while (node_shard(node(), SHARD)->role != RAFT_GROUP_LEADER ||
 	       feature_level(node()) < FEATURE_MAX)
 		run(SECOND / 10);
 	policy(ttl_ms);
@@ -170,12 +170,12 @@ static void an_open_segment_is_sealed_in_time(void **state)
 		/* 8 s of life, a quarter of it open, and the looks. */
 		assert_true(segments() <= 7);
 	}
-	assert_true(store_trimmed(node_shard(node(), SHARD)->store) > 4);
+	assert_true(store_trim_offset(node_shard(node(), SHARD)->store) > 4);
 	run(16 * SECOND);
 	/* What tells of the last trims is no reason for another one. */
 	assert_int_equal(segments(), 1);
 	records = store_meta(node_shard(node(), SHARD)->store)->next_offset;
-	assert_true(store_trimmed(node_shard(node(), SHARD)->store) >= records - 4);
+	assert_true(store_trim_offset(node_shard(node(), SHARD)->store) >= records - 4);
 	run(60 * SECOND);
 	assert_int_equal(store_meta(node_shard(node(), SHARD)->store)->next_offset, records);
 	end();

@@ -99,10 +99,10 @@ static unsigned level(void)
 		for (i = 1; i <= NODES; i++) {
 			const struct shard *sh = node_shard(t->w.nodes[i].node, s);
 
-			if (shard_works(sh) && store_meta(sh->store)->applied_index > most)
+			if (shard_is_healthy(sh) && store_meta(sh->store)->applied_index > most)
 				most = store_meta(sh->store)->applied_index;
 		}
-		n += shard_works(node_shard(away, s)) &&
+		n += shard_is_healthy(node_shard(away, s)) &&
 		     store_meta(node_shard(away, s)->store)->applied_index == most;
 	}
 	return n;
@@ -124,7 +124,7 @@ static unsigned come_back(struct world_config *cfg, unsigned shards)
 	cfg->node.journal.max_bytes = 2u << 20;
 	cfg->node.checkpoint_bytes = 64 << 10;
 	cfg->node.store.segment_bytes = 64 << 10;
-	cfg->node.level.refuse = 98;
+	cfg->node.disk_pressure.refuse = 98;
 	t = xcalloc(1, sizeof *t);
 	t->shards = shards;
 	world_init(&t->w, cfg);
@@ -167,7 +167,7 @@ static void test_no_shard_waits_for_those_that_are_done(void **state)
 	cfg.net.delay_max_us = 3000;
 	seconds = come_back(&cfg, SHARDS);
 	/* More than the sources of both leaders came by snapshot, in turns. */
-	assert_true(install_completed_count(t->w.nodes[AWAY].node) > 2 * SNAP_SOURCES_MAX);
+	assert_true(install_completed_count(t->w.nodes[AWAY].node) > 2 * SNAPSHOT_EXPORTS_MAX);
 	assert_true(seconds < 15);
 	end();
 }

@@ -22,67 +22,67 @@ enum { NODES = 3, SHARDS = 2, SECOND = 1000000 };
 
 /* One letter a voter: which log, which rows, which layout; '.' is silent.  Lower case: a
  * standby. */
-static struct compare_result judge(const char *logs, const char *rows, const char *layouts)
+static struct consistency_result judge(const char *logs, const char *rows, const char *layouts)
 {
-	struct compare_poll p = { 0 };
-	struct compare_result res;
+	struct consistency_poll p = { 0 };
+	struct consistency_result res;
 
 	for (; logs[p.n]; p.n++) {
 		bool standby = logs[p.n] >= 'a';
 
-		p.of[p.n].id = p.n + 1;
-		p.of[p.n].voter = !standby;
-		p.of[p.n].told = logs[p.n] != '.';
-		p.of[p.n].roots.index = 7;
-		p.of[p.n].roots.root[0] = (uint8_t)(standby ? logs[p.n] - 32 : logs[p.n]);
-		p.of[p.n].roots.digest = (uint64_t)rows[p.n];
-		p.of[p.n].roots.layout = (uint64_t)layouts[p.n];
+		p.replicas[p.n].id = p.n + 1;
+		p.replicas[p.n].voter = !standby;
+		p.replicas[p.n].responded = logs[p.n] != '.';
+		p.replicas[p.n].roots.index = 7;
+		p.replicas[p.n].roots.root[0] = (uint8_t)(standby ? logs[p.n] - 32 : logs[p.n]);
+		p.replicas[p.n].roots.digest = (uint64_t)rows[p.n];
+		p.replicas[p.n].roots.layout = (uint64_t)layouts[p.n];
 	}
-	compare_judge(&p, &res);
+	consistency_evaluate(&p, &res);
 	return res;
 }
 
 static void test_judge(void **state)
 {
-	struct compare_result r;
+	struct consistency_result r;
 
 	(void)state;
 	r = judge("AAA", "111", "xxx");
-	assert_true(r.same == 14 && !r.differ && !r.silent && !r.split);
+	assert_true(r.same == 14 && !r.differ && !r.unresponsive && !r.diverged);
 	r = judge("ABA", "111", "xxx");
-	assert_true(r.same == 10 && r.differ == 4 && !r.split);
+	assert_true(r.same == 10 && r.differ == 4 && !r.diverged);
 	r = judge("AAA", "121", "xxx");
-	assert_true(r.same == 10 && r.differ == 4 && !r.split);
+	assert_true(r.same == 10 && r.differ == 4 && !r.diverged);
 	/* Rows of another layout say nothing. */
 	r = judge("AAA", "121", "xyx");
 	assert_true(r.same == 14 && !r.differ);
 	r = judge("AAA", "123", "xyz");
-	assert_true(r.same == 14 && !r.differ && !r.split);
+	assert_true(r.same == 14 && !r.differ && !r.diverged);
 	/* No guess while somebody is silent. */
 	r = judge("AB.", "111", "xxx");
-	assert_true(!r.same && !r.differ && r.silent == 8 && !r.split);
+	assert_true(!r.same && !r.differ && r.unresponsive == 8 && !r.diverged);
 	r = judge("AA.", "12.", "xx.");
-	assert_true(r.same == 6 && !r.differ && !r.split);
+	assert_true(r.same == 6 && !r.differ && !r.diverged);
 	r = judge("AA.", "111", "xxx");
-	assert_true(r.same == 6 && !r.differ && r.silent == 8);
+	assert_true(r.same == 6 && !r.differ && r.unresponsive == 8);
 	/* Nobody is right. */
 	r = judge("ABC", "111", "xxx");
-	assert_true(r.split && r.differ == 14 && !r.same);
+	assert_true(r.diverged && r.differ == 14 && !r.same);
 	r = judge("AAA", "123", "xxx");
-	assert_true(r.split && r.differ == 14);
+	assert_true(r.diverged && r.differ == 14);
 	r = judge("AB", "11", "xx");
-	assert_true(r.split && r.differ == 6);
+	assert_true(r.diverged && r.differ == 6);
 	r = judge("AABC.", "11111", "xxxxx");
-	assert_true(!r.split && !r.differ);
+	assert_true(!r.diverged && !r.differ);
 	r = judge("AABB", "1111", "xxxx");
-	assert_true(r.split);
+	assert_true(r.diverged);
 	/* A standby is judged, and judges nobody. */
 	r = judge("Aab", "111", "xxx");
 	assert_true(r.same == 6 && r.differ == 8);
 	r = judge("AAAbb", "11111", "xxxxx");
 	assert_true(r.same == 14 && r.differ == 48);
 	r = judge("...", "111", "xxx");
-	assert_true(!r.same && !r.differ && r.silent == 14 && !r.split);
+	assert_true(!r.same && !r.differ && r.unresponsive == 14 && !r.diverged);
 }
 
 /* ---- bytes -------------------------------------------------------------------------- */
@@ -97,19 +97,19 @@ static void test_bytes(void **state)
 		9, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 4,
 		0, 0, 0, 0, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, 1,
 	};
-	struct compare_roots in = { .shard = 5,
-				    .run = 258,
-				    .roots = { .index = 3,
-					       .leaves = 4,
-					       .digest = 6,
-					       .layout = 7 } },
-			     out;
-	struct compare_result rin = { .index = 9,
-				      .same = 2,
-				      .differ = 4,
-				      .silent = 8,
-				      .split = true },
-			      rout;
+	struct consistency_hashes in = { .shard = 5,
+					 .run = 258,
+					 .roots = { .index = 3,
+						    .leaves = 4,
+						    .digest = 6,
+						    .layout = 7 } },
+				  out;
+	struct consistency_result rin = { .index = 9,
+					  .same = 2,
+					  .differ = 4,
+					  .unresponsive = 8,
+					  .diverged = true },
+				  rout;
 	struct buf b = BUF_INIT;
 	struct cursor c;
 	size_t n;
@@ -117,29 +117,29 @@ static void test_bytes(void **state)
 	(void)state;
 	memset(in.roots.root, 0xaa, 32);
 	memset(in.roots.chain, 0xbb, 32);
-	compare_roots_put(&b, &in);
+	consistency_hashes_encode(&b, &in);
 	assert_int_equal(b.len, sizeof roots_golden + 64);
 	assert_memory_equal(b.data, roots_golden, sizeof roots_golden);
 	assert_int_equal(b.data[sizeof roots_golden], 0xaa);
 	assert_int_equal(b.data[b.len - 1], 0xbb);
 	c = cursor_of(b.data, b.len);
-	assert_true(compare_roots_get(&out, &c));
+	assert_true(consistency_hashes_decode(&out, &c));
 	assert_memory_equal(&out.roots, &in.roots, sizeof in.roots);
 	for (n = 0; n < b.len; n++) {
 		c = cursor_of(b.data, n);
-		assert_false(compare_roots_get(&out, &c));
+		assert_false(consistency_hashes_decode(&out, &c));
 	}
 	buf_clear(&b);
-	compare_result_put(&b, &rin);
+	consistency_result_encode(&b, &rin);
 	assert_int_equal(b.len, sizeof result_golden);
 	assert_memory_equal(b.data, result_golden, b.len);
 	c = cursor_of(b.data, b.len);
-	assert_true(compare_result_get(&rout, &c));
-	assert_true(rout.index == 9 && rout.same == 2 && rout.differ == 4 && rout.silent == 8 &&
-		    rout.split);
+	assert_true(consistency_result_decode(&rout, &c));
+	assert_true(rout.index == 9 && rout.same == 2 && rout.differ == 4 &&
+		    rout.unresponsive == 8 && rout.diverged);
 	b.data[b.len - 1] = 2;
 	c = cursor_of(b.data, b.len);
-	assert_false(compare_result_get(&rout, &c));
+	assert_false(consistency_result_decode(&rout, &c));
 	buf_release(&b);
 }
 
@@ -148,7 +148,7 @@ static void test_bytes(void **state)
 static struct story {
 	struct world w;
 	struct node_verify verify;
-	struct compare_result result;
+	struct consistency_result result;
 	int status;
 	unsigned answers;
 	uint64_t now_us;
@@ -175,7 +175,7 @@ static unsigned leader(void)
 	unsigned i;
 
 	for (i = 1; i <= NODES; i++)
-		if (shard_of(i)->role == GROUP_LEADER)
+		if (shard_of(i)->role == RAFT_GROUP_LEADER)
 			return i;
 	return 0;
 }
@@ -185,7 +185,7 @@ static bool all_work(void)
 	unsigned i;
 
 	for (i = 1; i <= NODES; i++)
-		if (!shard_works(shard_of(i)) || !node_ready(t->w.nodes[i].node))
+		if (!shard_is_healthy(shard_of(i)) || !node_ready(t->w.nodes[i].node))
 			return false;
 	return true;
 }
@@ -210,8 +210,8 @@ static void begin(uint64_t compare_ms)
 	cfg.node.shards = SHARDS;
 	cfg.node.election_ms = 400;
 	cfg.node.heartbeat_ms = 80;
-	cfg.node.level.refuse = 98;
-	cfg.node.compare_ms = compare_ms;
+	cfg.node.disk_pressure.refuse = 98;
+	cfg.node.consistency_check_ms = compare_ms;
 	t = xcalloc(1, sizeof *t);
 	world_init(&t->w, &cfg);
 	for (i = 1; i <= NODES; i++)
@@ -235,7 +235,7 @@ static void spoil_rows(unsigned node, uint8_t with)
 	row_dirty(shard_of(node)->store, row);
 }
 
-static void on_verify(struct node_verify *v, int status, const struct compare_result *r)
+static void on_verify(struct node_verify *v, int status, const struct consistency_result *r)
 {
 	(void)v;
 	t->answers++;
@@ -271,7 +271,7 @@ static void test_equal(void **state)
 	for (i = 1; i <= NODES; i++) {
 		verify(i);
 		assert_int_equal(t->status, 0);
-		assert_true(t->result.same == 14 && !t->result.differ && !t->result.silent &&
+		assert_true(t->result.same == 14 && !t->result.differ && !t->result.unresponsive &&
 			    t->result.index);
 	}
 	run(10 * SECOND);
@@ -287,7 +287,7 @@ static void differs(bool lead, bool log)
 
 	begin(0);
 	node = lead ? leader() : leader() % 3 + 1;
-	incarnation = journal_shard(node_journal(t->w.nodes[node].node), 1)->incarnation;
+	incarnation = journal_shard(node_journal(t->w.nodes[node].node), 1)->generation;
 	if (log)
 		shard_of(node)->store->meta.chain[0] ^= 1;
 	else
@@ -299,7 +299,7 @@ static void differs(bool lead, bool log)
 	assert_int_equal(t->result.differ, 1u << node);
 	assert_int_equal(t->result.same, 14 & ~(1u << node));
 	until(all_work, 30);
-	assert_true(journal_shard(node_journal(t->w.nodes[node].node), 1)->incarnation >
+	assert_true(journal_shard(node_journal(t->w.nodes[node].node), 1)->generation >
 		    incarnation);
 	verify(node);
 	assert_int_equal(t->result.same, 14);
@@ -335,7 +335,7 @@ static bool all_unsure(void)
 	unsigned i;
 
 	for (i = 1; i <= NODES; i++)
-		if (shard_of(i)->fault != FAULT_UNSURE)
+		if (shard_of(i)->fault != FAULT_DIVERGED)
 			return false;
 	return true;
 }
@@ -349,22 +349,22 @@ static void test_no_majority(void **state)
 
 	(void)state;
 	begin(0);
-	assert_int_equal(node_believe(t->w.nodes[1].node, 1, &e), ERR_INVALID);
-	assert_int_equal(node_believe(t->w.nodes[1].node, 9, &e), ERR_NOT_FOUND);
+	assert_int_equal(node_trust_replica(t->w.nodes[1].node, 1, &e), ERR_INVALID);
+	assert_int_equal(node_trust_replica(t->w.nodes[1].node, 9, &e), ERR_NOT_FOUND);
 	for (i = 1; i <= NODES; i++)
 		spoil_rows(i, (uint8_t)i);
 	run(30 * SECOND); /* so that it is in a checkpoint */
 	verify(1);
-	assert_true(t->result.split);
+	assert_true(t->result.diverged);
 	until(all_unsure, 5);
 	run(20 * SECOND);
 	assert_true(all_unsure());
 	node_shard_info(t->w.nodes[2].node, 1, &si);
-	assert_true(si.faulty && si.split && !si.amnesiac);
+	assert_true(si.faulty && si.diverged && !si.state_lost);
 	assert_string_equal(si.repair, "diverged");
-	assert_int_equal(node_believe(t->w.nodes[2].node, 1, &e), 0);
+	assert_int_equal(node_trust_replica(t->w.nodes[2].node, 1, &e), 0);
 	run(SECOND);
-	assert_true(shard_works(shard_of(2)));
+	assert_true(shard_is_healthy(shard_of(2)));
 	assert_int_equal(node_repair(t->w.nodes[1].node, 1, &e), 0);
 	assert_int_equal(node_repair(t->w.nodes[3].node, 1, &e), 0);
 	until(all_work, 30);
@@ -395,7 +395,7 @@ static void test_silent(void **state)
 	run(5 * SECOND);
 	verify(lead);
 	if (leader() == lead && !t->status) {
-		assert_int_equal(t->result.silent, 1u << other);
+		assert_int_equal(t->result.unresponsive, 1u << other);
 		assert_int_equal(t->result.differ, 0);
 	}
 	net_sim_heal_all(t->w.net);

@@ -42,7 +42,7 @@ static bool entered(void)
 
 	for (i = 1; i <= 3; i++)
 		for (k = 1; k <= 3; k++)
-			if (!member_has_disk(&node_members(w->nodes[i].node)->m[k]))
+			if (!node_row_has_disk(&node_table_get(w->nodes[i].node)->rows[k]))
 				return false;
 	return spread();
 }
@@ -69,14 +69,14 @@ static bool answered(void)
 	return told.done;
 }
 
-static void set_state(unsigned id, enum place_state s)
+static void set_state(unsigned id, enum node_state s)
 {
 	static struct service_call call;
-	struct member m = node_members(w->nodes[1].node)->m[id];
+	struct node_row m = node_table_get(w->nodes[1].node)->rows[id];
 	struct cmd c;
 
 	m.state = s;
-	c = cmd_node_of(NODE_SET, &m);
+	c = cmd_set_node(NODE_SET, &m);
 	call = (struct service_call){ .cb = on_set };
 	told.done = false;
 	service_propose(node_client(w->nodes[1].node), 0, &c, &call);
@@ -90,7 +90,7 @@ static bool seen_active(void)
 	unsigned i;
 
 	for (i = 1; i <= 3; i++)
-		if (node_is_kept(w->nodes[i].node))
+		if (controller_manages_placement(w->nodes[i].node))
 			return false;
 	return true;
 }
@@ -99,13 +99,13 @@ static void test_drain(void **state)
 {
 	(void)state;
 	assert_true(until(entered, 60 * S));
-	set_state(2, PLACE_DRAINING);
+	set_state(2, NODE_STATE_DRAINING);
 	assert_true(until(two_leads_nothing, 30 * S));
 	/* It stays so, and the other two have as many. */
 	assert_false(until(never, 30 * S));
 	assert_true(two_leads_nothing());
 	assert_int_equal(led_by(1), 3);
-	set_state(2, PLACE_ACTIVE);
+	set_state(2, NODE_STATE_ACTIVE);
 	assert_true(until(seen_active, 10 * S));
 	assert_true(until(spread, 30 * S));
 }
@@ -120,7 +120,7 @@ static void test_drain_of_the_meta_leader(void **state)
 {
 	(void)state;
 	assert_true(until(entered, 60 * S));
-	set_state(1, PLACE_DRAINING);
+	set_state(1, NODE_STATE_DRAINING);
 	assert_true(until(one_leads_nothing, 30 * S));
 	world_crash(w, 3, WORLD_POWER);
 	/* No majority is lost, and rather the drained one than nobody. */
@@ -145,7 +145,8 @@ static void count_hand_overs(void)
 		for (id = 1; id <= 3; id++) {
 			struct node *n = w->nodes[id].node;
 
-			if (!n || node_shard(n, i)->role != GROUP_LEADER || leader_was[i] == id)
+			if (!n || node_shard(n, i)->role != RAFT_GROUP_LEADER ||
+			    leader_was[i] == id)
 				continue;
 			hand_overs += leader_was[i] != 0;
 			leader_was[i] = id;
@@ -175,7 +176,7 @@ static void test_one_is_in_charge(void **state)
 	assert_false(until(never, 30 * S));
 	count_hand_overs();
 	hand_overs = 0;
-	set_state(3, PLACE_DRAINING);
+	set_state(3, NODE_STATE_DRAINING);
 	assert_true(until(three_leads_nothing, 30 * S));
 	assert_int_equal(hand_overs, SHARDS / 3);
 	assert_false(until(watched, 30 * S));

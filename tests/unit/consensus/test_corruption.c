@@ -56,7 +56,7 @@ static bool all_work(void)
 
 	for (i = 1; i <= NODES; i++)
 		for (k = 0; k < SHARDS; k++)
-			if (!node_at(i) || !shard_works(node_shard(node_at(i), k)) ||
+			if (!node_at(i) || !shard_is_healthy(node_shard(node_at(i), k)) ||
 			    !node_ready(node_at(i)))
 				return false;
 	return true;
@@ -145,7 +145,7 @@ static void begin(void)
 	cfg.node.shards = SHARDS;
 	cfg.node.election_ms = 400;
 	cfg.node.heartbeat_ms = 80;
-	cfg.node.level.refuse = 98;
+	cfg.node.disk_pressure.refuse = 98;
 	cfg.node.checkpoint_age_ms = 500;
 	t = xcalloc(1, sizeof *t);
 	world_init(&t->w, &cfg);
@@ -180,7 +180,7 @@ static void test_unreadable_folder(void **state)
 	for (n = 1; failed; n++) {
 		char folder[32];
 
-		store_folder(folder, 1, journal_shard(node_journal(node_at(2)), 1)->incarnation);
+		store_dir_path(folder, 1, journal_shard(node_journal(node_at(2)), 1)->generation);
 		world_crash(&t->w, 2, WORLD_KILL);
 		disk_sim_fail_read_at(d, n, folder);
 		assert_true(world_start(&t->w, 2));

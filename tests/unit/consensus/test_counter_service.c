@@ -34,7 +34,7 @@ static bool counter_validate(const void *arg, const uint8_t *cmd, size_t len,
 
 /* A client retries a command whose outcome is unknown, so the log can contain it twice. The
  * sequence number makes the second copy harmless. */
-static int counter_apply(struct machine *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
+static int counter_apply(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
 			 struct fsm_result *r, struct err *e)
 {
 	uint8_t *row;
@@ -53,7 +53,7 @@ static int counter_apply(struct machine *m, const uint8_t *cmd, size_t len, cons
 	return 0;
 }
 
-static int counter_query(struct machine *m, const uint8_t *query, size_t len, struct fsm_result *r,
+static int counter_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result *r,
 			 struct buf *out, struct err *e)
 {
 	uint32_t row_len;
@@ -96,8 +96,8 @@ static void start_node(unsigned id)
 {
 	struct node_config config = {
 		.id = id,
-		.members = { 1, 2, 3 },
-		.n_members = NODES,
+		.bootstrap_nodes = { 1, 2, 3 },
+		.n_bootstrap_nodes = NODES,
 		.shards = 2,
 		.election_ms = 300,
 		.heartbeat_ms = 60,
@@ -161,7 +161,7 @@ static void step(void)
 			continue;
 		if (node_deadline_us(node) <= cluster.sim.now_us)
 			node_tick(node);
-		node_turn(node);
+		node_poll(node);
 	}
 }
 
@@ -217,7 +217,7 @@ struct response {
 	uint64_t total;
 };
 
-static void on_response(struct node_call *call, int error, const struct fsm_result *r)
+static void on_response(struct shard_call *call, int error, const struct fsm_result *r)
 {
 	struct response *response = call->arg;
 
@@ -231,7 +231,7 @@ static struct response send_request(unsigned id, const uint8_t *request, size_t 
 {
 	struct shard_client *client = node_client(cluster.nodes[id]);
 	struct response response;
-	struct node_call call = { .cb = on_response, .arg = &response };
+	struct shard_call call = { .cb = on_response, .arg = &response };
 
 	do {
 		response.done = false;

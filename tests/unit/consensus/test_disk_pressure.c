@@ -19,24 +19,31 @@
 
 #define GIB (1ull << 30)
 
-static const struct level_config usual = {
+static const struct disk_pressure_config usual = {
 	.warn = 85, .refuse = 92, .readonly = 97, .reserve = GIB / 2
 };
 
 static void test_a_level_begins_at_its_share(void **state)
 {
 	(void)state;
-	assert_int_equal(level_of(&usual, LEVEL_OK, 2600, 10000), LEVEL_OK);
-	assert_int_equal(level_of(&(struct level_config){ 85, 92, 97, 0 }, LEVEL_OK, 1500, 10000),
-			 LEVEL_OK);
-	assert_int_equal(level_of(&(struct level_config){ 85, 92, 97, 0 }, LEVEL_OK, 1499, 10000),
-			 LEVEL_WARN);
-	assert_int_equal(level_of(&usual, LEVEL_OK, 79 * GIB, 1000 * GIB), LEVEL_REFUSE);
-	assert_int_equal(level_of(&usual, LEVEL_OK, 29 * GIB, 1000 * GIB), LEVEL_READONLY);
-	assert_int_equal(level_of(&usual, LEVEL_OK, 0, 1000 * GIB), LEVEL_READONLY);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, 2600, 10000), PRESSURE_OK);
+	assert_int_equal(disk_pressure_compute(&(struct disk_pressure_config){ 85, 92, 97, 0 },
+					       PRESSURE_OK, 1500, 10000),
+			 PRESSURE_OK);
+	assert_int_equal(disk_pressure_compute(&(struct disk_pressure_config){ 85, 92, 97, 0 },
+					       PRESSURE_OK, 1499, 10000),
+			 PRESSURE_WARN);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, 79 * GIB, 1000 * GIB),
+			 PRESSURE_REFUSE);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, 29 * GIB, 1000 * GIB),
+			 PRESSURE_READONLY);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, 0, 1000 * GIB),
+			 PRESSURE_READONLY);
 	/* No product of bytes and points may overflow. */
-	assert_int_equal(level_of(&usual, LEVEL_OK, UINT64_MAX / 2, UINT64_MAX), LEVEL_OK);
-	assert_int_equal(level_of(&usual, LEVEL_OK, UINT64_MAX / 100, UINT64_MAX), LEVEL_READONLY);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, UINT64_MAX / 2, UINT64_MAX),
+			 PRESSURE_OK);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, UINT64_MAX / 100, UINT64_MAX),
+			 PRESSURE_READONLY);
 }
 
 static void test_a_level_is_left_three_points_lower(void **state)
@@ -44,46 +51,54 @@ static void test_a_level_is_left_three_points_lower(void **state)
 	const uint64_t all = 1000 * GIB;
 
 	(void)state;
-	assert_int_equal(level_of(&usual, LEVEL_REFUSE, 109 * GIB, all), LEVEL_REFUSE);
-	assert_int_equal(level_of(&usual, LEVEL_REFUSE, 110 * GIB, all), LEVEL_WARN);
-	assert_int_equal(level_of(&usual, LEVEL_WARN, 179 * GIB, all), LEVEL_WARN);
-	assert_int_equal(level_of(&usual, LEVEL_WARN, 180 * GIB, all), LEVEL_OK);
-	assert_int_equal(level_of(&usual, LEVEL_READONLY, 59 * GIB, all), LEVEL_READONLY);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_REFUSE, 109 * GIB, all),
+			 PRESSURE_REFUSE);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_REFUSE, 110 * GIB, all),
+			 PRESSURE_WARN);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_WARN, 179 * GIB, all),
+			 PRESSURE_WARN);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_WARN, 180 * GIB, all), PRESSURE_OK);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_READONLY, 59 * GIB, all),
+			 PRESSURE_READONLY);
 	/* Above it, the next one holds as long as it would have. */
-	assert_int_equal(level_of(&usual, LEVEL_READONLY, 60 * GIB, all), LEVEL_REFUSE);
-	assert_int_equal(level_of(&usual, LEVEL_READONLY, 109 * GIB, all), LEVEL_REFUSE);
-	assert_int_equal(level_of(&usual, LEVEL_READONLY, 900 * GIB, all), LEVEL_OK);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_READONLY, 60 * GIB, all),
+			 PRESSURE_REFUSE);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_READONLY, 109 * GIB, all),
+			 PRESSURE_REFUSE);
+	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_READONLY, 900 * GIB, all),
+			 PRESSURE_OK);
 }
 
 static void test_the_reserve_counts_on_small_disks(void **state)
 {
-	const struct level_config never = { .warn = 100, .refuse = 0 };
+	const struct disk_pressure_config never = { .warn = 100, .refuse = 0 };
 
 	(void)state;
 	/* 4 GiB: 8 % are less than the reserve. */
-	assert_int_equal(level_begin(&usual, LEVEL_REFUSE, 4 * GIB), GIB / 2);
-	assert_int_equal(level_begin(&usual, LEVEL_WARN, 4 * GIB), GIB);
-	assert_int_equal(level_begin(&usual, LEVEL_READONLY, 4 * GIB), GIB / 4);
+	assert_int_equal(disk_pressure_threshold(&usual, PRESSURE_REFUSE, 4 * GIB), GIB / 2);
+	assert_int_equal(disk_pressure_threshold(&usual, PRESSURE_WARN, 4 * GIB), GIB);
+	assert_int_equal(disk_pressure_threshold(&usual, PRESSURE_READONLY, 4 * GIB), GIB / 4);
 	/* An eighth is the most. */
-	assert_int_equal(level_begin(&usual, LEVEL_REFUSE, GIB), GIB / 8);
-	assert_int_equal(level_of(&never, LEVEL_OK, 0, GIB), LEVEL_OK);
-	assert_int_equal(level_of(&never, LEVEL_REFUSE, 0, GIB), LEVEL_OK);
+	assert_int_equal(disk_pressure_threshold(&usual, PRESSURE_REFUSE, GIB), GIB / 8);
+	assert_int_equal(disk_pressure_compute(&never, PRESSURE_OK, 0, GIB), PRESSURE_OK);
+	assert_int_equal(disk_pressure_compute(&never, PRESSURE_REFUSE, 0, GIB), PRESSURE_OK);
 }
 
 static void test_a_majority_must_have_room(void **state)
 {
-	enum level one[] = { LEVEL_REFUSE };
-	enum level two[] = { LEVEL_OK, LEVEL_READONLY };
-	enum level three[] = { LEVEL_READONLY, LEVEL_OK, LEVEL_WARN };
-	enum level four[] = { LEVEL_OK, LEVEL_REFUSE, LEVEL_OK, LEVEL_REFUSE };
-	enum level five[] = { LEVEL_READONLY, LEVEL_OK, LEVEL_REFUSE, LEVEL_OK, LEVEL_REFUSE };
+	enum disk_pressure one[] = { PRESSURE_REFUSE };
+	enum disk_pressure two[] = { PRESSURE_OK, PRESSURE_READONLY };
+	enum disk_pressure three[] = { PRESSURE_READONLY, PRESSURE_OK, PRESSURE_WARN };
+	enum disk_pressure four[] = { PRESSURE_OK, PRESSURE_REFUSE, PRESSURE_OK, PRESSURE_REFUSE };
+	enum disk_pressure five[] = { PRESSURE_READONLY, PRESSURE_OK, PRESSURE_REFUSE, PRESSURE_OK,
+				      PRESSURE_REFUSE };
 
 	(void)state;
-	assert_int_equal(level_median(one, 1), LEVEL_REFUSE);
-	assert_int_equal(level_median(two, 2), LEVEL_READONLY);
-	assert_int_equal(level_median(three, 3), LEVEL_WARN);
-	assert_int_equal(level_median(four, 4), LEVEL_REFUSE);
-	assert_int_equal(level_median(five, 5), LEVEL_REFUSE);
+	assert_int_equal(disk_pressure_median(one, 1), PRESSURE_REFUSE);
+	assert_int_equal(disk_pressure_median(two, 2), PRESSURE_READONLY);
+	assert_int_equal(disk_pressure_median(three, 3), PRESSURE_WARN);
+	assert_int_equal(disk_pressure_median(four, 4), PRESSURE_REFUSE);
+	assert_int_equal(disk_pressure_median(five, 5), PRESSURE_REFUSE);
 }
 
 /* ---- stories ----------------------------------------------------------------------- */
@@ -232,7 +247,7 @@ static void begin(unsigned nodes)
 	n->checkpoint_age_ms = 1000;
 	n->batch_bytes = 32 << 10;
 	n->batch_records = 64;
-	n->level = (struct level_config){
+	n->disk_pressure = (struct disk_pressure_config){
 		.warn = 85, .refuse = 92, .readonly = 97, .reserve = 2u << 20
 	};
 	t = xcalloc(1, sizeof *t);
@@ -311,7 +326,7 @@ static void test_one_node_fills_its_disk_and_lives(void **state)
 	n = fill(1, 5000);
 	assert_in_range(n, 100, 4999);
 	node_info(node_at(1), &ni);
-	assert_int_equal(ni.level, LEVEL_REFUSE);
+	assert_int_equal(ni.disk_pressure, PRESSURE_REFUSE);
 	/* What makes room, and what clients owe, goes on for as long as it takes. */
 	for (i = 0; i < 3000; i++)
 		assert_int_equal(cursor_of_one(1, i % ACCOUNTS), 0);
@@ -320,14 +335,14 @@ static void test_one_node_fills_its_disk_and_lives(void **state)
 		run(200000);
 	}
 	node_info(node_at(1), &ni);
-	assert_int_equal(ni.level, LEVEL_REFUSE);
+	assert_int_equal(ni.disk_pressure, PRESSURE_REFUSE);
 	/* Somebody else's file takes the rest: nothing is taken at all. */
 	limit(1, 64 << 10);
 	run(1200000);
 	assert_int_equal(cursor_of_one(1, 0), ERR_NOSPACE);
 	run(30000000);
 	node_info(node_at(1), &ni);
-	assert_int_equal(ni.level, LEVEL_READONLY);
+	assert_int_equal(ni.disk_pressure, PRESSURE_READONLY);
 	/* A start finds the disk as it was left. */
 	world_crash(&t->world, 1, WORLD_POWER);
 	assert_true(world_start(&t->world, 1));
@@ -354,25 +369,25 @@ static void test_a_full_minority_stops_nobody(void **state)
 	limit(2, 500 << 10);
 	run(1200000);
 	node_info(node_at(2), &ni);
-	assert_int_equal(ni.level, LEVEL_REFUSE);
+	assert_int_equal(ni.disk_pressure, PRESSURE_REFUSE);
 	/* Its shard is led elsewhere, and the others know why. */
 	run(6000000);
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.led, 0);
 	node_info(node_at(1), &ni);
-	assert_int_equal(ni.member_level[1], LEVEL_REFUSE);
+	assert_int_equal(ni.node_pressure[1], PRESSURE_REFUSE);
 	/* More than it has room for; what it has it keeps for what it took. */
 	for (i = 0; i < 600; i++)
 		assert_int_equal(send_to(1 + i % 3, i % ACCOUNTS), 0);
 	node_info(node_at(2), &ni);
-	assert_int_equal(ni.level, LEVEL_READONLY);
+	assert_int_equal(ni.disk_pressure, PRESSURE_READONLY);
 	assert_true(ni.disk_free > 0);
 	limit(2, 64u << 20);
 	run(10000000);
 	same_everywhere();
 	run(10000000);
 	node_info(node_at(2), &ni);
-	assert_int_equal(ni.level, LEVEL_OK);
+	assert_int_equal(ni.disk_pressure, PRESSURE_OK);
 	assert_int_equal(ni.led, 1);
 	end();
 }
@@ -390,11 +405,11 @@ static void test_a_leader_that_is_full_at_once_refuses_nothing(void **state)
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.led, 1);
 	limit(2, 20 << 10);
-	for (looks = 0; looks < 200 && ni.level != LEVEL_READONLY; looks++) {
+	for (looks = 0; looks < 200 && ni.disk_pressure != PRESSURE_READONLY; looks++) {
 		run(10000);
 		node_info(node_at(2), &ni);
 	}
-	assert_int_equal(ni.level, LEVEL_READONLY);
+	assert_int_equal(ni.disk_pressure, PRESSURE_READONLY);
 	assert_int_equal(ni.led, 1); /* it still has the shard */
 	for (i = 0; i < ACCOUNTS; i++)
 		full += node_shard_of(node_at(2), i + 1) == 1;
@@ -405,7 +420,7 @@ static void test_a_leader_that_is_full_at_once_refuses_nothing(void **state)
 	}
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.led, 0);
-	assert_int_equal(ni.level, LEVEL_READONLY);
+	assert_int_equal(ni.disk_pressure, PRESSURE_READONLY);
 	limit(2, 64u << 20);
 	run(10000000);
 	same_everywhere();

@@ -29,13 +29,13 @@ static unsigned leads(const struct node *n, unsigned *moving)
 	uint32_t i;
 
 	*moving = 0;
-	for (i = 0; i < node_shards(n); i++) {
-		struct group_info gi;
+	for (i = 0; i < node_shard_count(n); i++) {
+		struct raft_group_info gi;
 
-		if (node_shard(n, i)->role != GROUP_LEADER)
+		if (node_shard(n, i)->role != RAFT_GROUP_LEADER)
 			continue;
 		led++;
-		group_info(node_shard(n, i)->group, &gi);
+		raft_group_info(node_shard(n, i)->group, &gi);
 		*moving += gi.transferring;
 	}
 	return led;
@@ -102,7 +102,7 @@ static void begin(uint64_t seed)
 	n->election_ms = 400;
 	n->heartbeat_ms = 80;
 	n->journal.max_bytes = 16u << 20;
-	n->level.refuse = 98;
+	n->disk_pressure.refuse = 98;
 	t = xcalloc(1, sizeof *t);
 	t->seed = seed;
 	world_init(&t->w, &cfg);

@@ -288,8 +288,8 @@ static void test_nonsense_changes_nothing(void **state)
 		buf_u8(&b, MSG_FEATURES);
 		for (k = 0; k < 4; k++)
 			buf_u32(&b, bad[i][k]);
-		rpc_on_message(node(1), 2, b.data, b.len);
-		rpc_on_message(node(1), 2, b.data, b.len - 1);
+		node_dispatch_message(node(1), 2, b.data, b.len);
+		node_dispatch_message(node(1), 2, b.data, b.len - 1);
 		buf_release(&b);
 	}
 	run(1000000);

@@ -8,12 +8,12 @@ static int setup_meta(void **state)
 	return 0;
 }
 
-static struct member row_of(uint8_t id)
+static struct node_row row_of(uint8_t id)
 {
-	struct member m;
+	struct node_row m;
 
-	if (!machine_node(&w->m, id, &m))
-		m = (struct member){ .id = id };
+	if (!fsm_get_node(&w->m, id, &m))
+		m = (struct node_row){ .id = id };
 	return m;
 }
 
@@ -21,20 +21,20 @@ static uint64_t epoch(void)
 {
 	uint64_t founders;
 
-	return machine_nodes(&w->m, &founders);
+	return fsm_node_table_epoch(&w->m, &founders);
 }
 
-static struct result put(enum node_op op, const struct member *m)
+static struct result put(enum node_op op, const struct node_row *m)
 {
-	struct cmd c = cmd_node_of(op, m);
+	struct cmd c = cmd_set_node(op, m);
 
 	return one(c);
 }
 
 /* From whatever it is now. */
-static int become(uint8_t id, enum place_state to)
+static int become(uint8_t id, enum node_state to)
 {
-	struct member m = row_of(id);
+	struct node_row m = row_of(id);
 
 	m.state = to;
 	return put(NODE_SET, &m).status;
@@ -42,7 +42,7 @@ static int become(uint8_t id, enum place_state to)
 
 static void test_rows(void **state)
 {
-	struct member m = { .id = 4, .state = PLACE_ACTIVE, .rack = "r-1" };
+	struct node_row m = { .id = 4, .state = NODE_STATE_ACTIVE, .rack = "r-1" };
 	struct result r;
 
 	(void)state;
@@ -56,7 +56,7 @@ static void test_rows(void **state)
 	assert_int_equal(m.since_ms, 1000);
 	assert_string_equal(m.address, "node-4.example:7300");
 	assert_string_equal(m.rack, "r-1");
-	assert_false(member_has_disk(&m));
+	assert_false(node_row_has_disk(&m));
 	/* A shorter address leaves nothing of the longer one. */
 	w->time_ms = 2000;
 	memcpy(m.address, "n4:1", 5);
@@ -68,7 +68,7 @@ static void test_rows(void **state)
 	assert_string_equal(m.address, "n4:1");
 	assert_string_equal(m.rack, "");
 	assert_int_equal(m.since_ms, 1000); /* the state is the same */
-	assert_int_equal(become(4, PLACE_DRAINING), ST_OK);
+	assert_int_equal(become(4, NODE_STATE_DRAINING), ST_OK);
 	assert_int_equal(row_of(4).since_ms, 2000);
 	assert_int_equal(epoch(), 3);
 	assert_int_equal(n_records(), 0);
@@ -76,7 +76,7 @@ static void test_rows(void **state)
 
 static void test_two_operators(void **state)
 {
-	struct member a = { .id = 2, .state = PLACE_ACTIVE }, b;
+	struct node_row a = { .id = 2, .state = NODE_STATE_ACTIVE }, b;
 	struct result r;
 
 	(void)state;
@@ -85,50 +85,50 @@ static void test_two_operators(void **state)
 	assert_int_equal(r.status, ST_CHANGED);
 	assert_int_equal(r.n, 1);
 	a = b = row_of(2);
-	a.state = PLACE_DRAINING;
+	a.state = NODE_STATE_DRAINING;
 	assert_int_equal(put(NODE_SET, &a).status, ST_OK);
-	b.state = PLACE_CORDONED;
+	b.state = NODE_STATE_CORDONED;
 	assert_int_equal(put(NODE_SET, &b).status, ST_CHANGED);
-	assert_int_equal(row_of(2).state, PLACE_DRAINING);
+	assert_int_equal(row_of(2).state, NODE_STATE_DRAINING);
 	/* A row that was ended and made again is another one. */
 	b = row_of(2);
-	assert_int_equal(become(2, PLACE_LEAVING), ST_OK);
-	assert_int_equal(become(2, PLACE_NONE), ST_OK);
-	assert_int_equal(become(2, PLACE_ACTIVE), ST_OK);
+	assert_int_equal(become(2, NODE_STATE_LEAVING), ST_OK);
+	assert_int_equal(become(2, NODE_STATE_NONE), ST_OK);
+	assert_int_equal(become(2, NODE_STATE_ACTIVE), ST_OK);
 	assert_int_equal(put(NODE_SET, &b).status, ST_CHANGED);
 }
 
 static void test_every_step(void **state)
 {
-	enum place_state from, to;
+	enum node_state from, to;
 
 	(void)state;
-	for (from = PLACE_NONE; from < PLACE_STATES; from++) {
-		for (to = PLACE_NONE; to < PLACE_STATES; to++) {
-			int want = member_may_become(from, to) ? ST_OK :
-				   from			       ? ST_WRONG_STATE :
-								 ST_NOT_FOUND;
+	for (from = NODE_STATE_NONE; from < NODE_STATE_COUNT; from++) {
+		for (to = NODE_STATE_NONE; to < NODE_STATE_COUNT; to++) {
+			int want = node_transition_allowed(from, to) ? ST_OK :
+				   from				     ? ST_WRONG_STATE :
+								       ST_NOT_FOUND;
 
 			/* A fresh row, in that state. */
 			if (row_of(3).state)
-				assert_int_equal(become(3, PLACE_GONE), ST_OK);
+				assert_int_equal(become(3, NODE_STATE_GONE), ST_OK);
 			if (row_of(3).state)
-				assert_int_equal(become(3, PLACE_NONE), ST_OK);
+				assert_int_equal(become(3, NODE_STATE_NONE), ST_OK);
 			if (from)
-				assert_int_equal(become(3, PLACE_ACTIVE), ST_OK);
-			if (from > PLACE_ACTIVE)
+				assert_int_equal(become(3, NODE_STATE_ACTIVE), ST_OK);
+			if (from > NODE_STATE_ACTIVE)
 				assert_int_equal(become(3, from), ST_OK);
 			assert_int_equal(become(3, to), want);
 			assert_int_equal(row_of(3).state, want ? from : to);
 		}
 	}
-	assert_false(member_may_become(PLACE_GONE, PLACE_ACTIVE));
-	assert_false(member_may_become(PLACE_ACTIVE, PLACE_NONE));
+	assert_false(node_transition_allowed(NODE_STATE_GONE, NODE_STATE_ACTIVE));
+	assert_false(node_transition_allowed(NODE_STATE_ACTIVE, NODE_STATE_NONE));
 }
 
 static void test_disks(void **state)
 {
-	struct member m = { .id = 3, .state = PLACE_ACTIVE };
+	struct node_row m = { .id = 3, .state = NODE_STATE_ACTIVE };
 
 	(void)state;
 	assert_int_equal(put(NODE_REPLACE, &m).status, ST_NOT_FOUND);
@@ -144,9 +144,9 @@ static void test_disks(void **state)
 	assert_int_equal(put(NODE_SET, &m).status, ST_WRONG_STATE);
 	assert_int_equal(put(NODE_REPLACE, &m).status, ST_WRONG_STATE);
 	memset(m.disk_id, 'b', 16);
-	m.state = PLACE_CORDONED;
+	m.state = NODE_STATE_CORDONED;
 	assert_int_equal(put(NODE_REPLACE, &m).status, ST_BAD_REQUEST);
-	m.state = PLACE_ACTIVE;
+	m.state = NODE_STATE_ACTIVE;
 	assert_int_equal(put(NODE_REPLACE, &m).status, ST_OK);
 	/* The disk that was given up does not come back. */
 	m = row_of(3);
@@ -155,27 +155,27 @@ static void test_disks(void **state)
 	memset(m.disk_id, 'a', 16);
 	assert_int_equal(put(NODE_REPLACE, &m).status, ST_WRONG_STATE);
 	/* Gone is for good, but for another disk. */
-	assert_int_equal(become(3, PLACE_GONE), ST_OK);
-	assert_int_equal(become(3, PLACE_ACTIVE), ST_WRONG_STATE);
+	assert_int_equal(become(3, NODE_STATE_GONE), ST_OK);
+	assert_int_equal(become(3, NODE_STATE_ACTIVE), ST_WRONG_STATE);
 	m = row_of(3);
-	m.state = PLACE_ACTIVE;
+	m.state = NODE_STATE_ACTIVE;
 	assert_int_equal(put(NODE_REPLACE, &m).status, ST_WRONG_STATE);
 	memset(m.disk_id, 'c', 16);
 	assert_int_equal(put(NODE_REPLACE, &m).status, ST_OK);
-	assert_int_equal(row_of(3).state, PLACE_ACTIVE);
+	assert_int_equal(row_of(3).state, NODE_STATE_ACTIVE);
 }
 
 static void test_successors(void **state)
 {
-	struct member m;
+	struct node_row m;
 
 	(void)state;
-	assert_int_equal(become(1, PLACE_ACTIVE), ST_OK);
-	assert_int_equal(become(2, PLACE_ACTIVE), ST_OK);
+	assert_int_equal(become(1, NODE_STATE_ACTIVE), ST_OK);
+	assert_int_equal(become(2, NODE_STATE_ACTIVE), ST_OK);
 	m = row_of(1);
 	m.successor = 2; /* of one that stays */
 	assert_int_equal(put(NODE_SET, &m).status, ST_WRONG_STATE);
-	m.state = PLACE_LEAVING;
+	m.state = NODE_STATE_LEAVING;
 	assert_int_equal(put(NODE_SET, &m).status, ST_OK);
 	assert_int_equal(row_of(1).successor, 2);
 	m = row_of(1);
@@ -187,23 +187,23 @@ static void test_successors(void **state)
 
 static void test_founders(void **state)
 {
-	struct member m = { .id = 1, .state = PLACE_ACTIVE };
+	struct node_row m = { .id = 1, .state = NODE_STATE_ACTIVE };
 	uint64_t founders;
 
 	(void)state;
-	assert_int_equal(put(NODE_FOUNDER, &m).status, ST_OK);
-	assert_int_equal(put(NODE_FOUNDER, &m).status, ST_EXISTS);
-	assert_int_equal(become(1, PLACE_GONE), ST_OK);
-	assert_int_equal(become(1, PLACE_NONE), ST_OK);
+	assert_int_equal(put(NODE_BOOTSTRAP, &m).status, ST_OK);
+	assert_int_equal(put(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
+	assert_int_equal(become(1, NODE_STATE_GONE), ST_OK);
+	assert_int_equal(become(1, NODE_STATE_NONE), ST_OK);
 	/* Who was taken off the list does not come back by itself. */
-	assert_int_equal(put(NODE_FOUNDER, &m).status, ST_EXISTS);
-	assert_int_equal(row_of(1).state, PLACE_NONE);
+	assert_int_equal(put(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
+	assert_int_equal(row_of(1).state, NODE_STATE_NONE);
 	/* An operator was faster. */
 	m.id = 2;
-	assert_int_equal(become(2, PLACE_CORDONED), ST_OK);
-	assert_int_equal(put(NODE_FOUNDER, &m).status, ST_EXISTS);
-	assert_int_equal(row_of(2).state, PLACE_CORDONED);
-	machine_nodes(&w->m, &founders);
+	assert_int_equal(become(2, NODE_STATE_CORDONED), ST_OK);
+	assert_int_equal(put(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
+	assert_int_equal(row_of(2).state, NODE_STATE_CORDONED);
+	fsm_node_table_epoch(&w->m, &founders);
 	assert_int_equal(founders, 6);
 }
 
@@ -213,24 +213,24 @@ static void test_query(void **state)
 	struct buf bytes = BUF_INIT;
 	struct cursor in;
 	struct result r;
-	struct member m;
+	struct node_row m;
 	struct err e;
 
 	(void)state;
 	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 0);
 	assert_int_equal(r.n, 0);
-	assert_int_equal(become(63, PLACE_ACTIVE), ST_OK);
-	assert_int_equal(become(5, PLACE_CORDONED), ST_OK);
+	assert_int_equal(become(63, NODE_STATE_ACTIVE), ST_OK);
+	assert_int_equal(become(5, NODE_STATE_CORDONED), ST_OK);
 	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 2);
 	assert_int_equal(r.n, 2);
 	assert_int_equal(r.stamp, 0);
 	in = cursor_of(r.records, r.records_len);
-	assert_int_equal(member_get(&m, &in), 0);
+	assert_int_equal(node_row_decode(&m, &in), 0);
 	assert_int_equal(m.id, 5);
-	assert_int_equal(m.state, PLACE_CORDONED);
-	assert_int_equal(member_get(&m, &in), 0);
+	assert_int_equal(m.state, NODE_STATE_CORDONED);
+	assert_int_equal(node_row_decode(&m, &in), 0);
 	assert_int_equal(m.id, 63);
 	assert_true(cursor_done(&in));
 	buf_release(&bytes);
@@ -239,7 +239,7 @@ static void test_query(void **state)
 static void test_elsewhere(void **state)
 {
 	struct query q = { .type = QUERY_NODES };
-	struct member m = { .id = 1, .state = PLACE_ACTIVE };
+	struct node_row m = { .id = 1, .state = NODE_STATE_ACTIVE };
 	struct buf bytes = BUF_INIT;
 	struct result r;
 	struct err e;
@@ -259,10 +259,12 @@ static void test_bytes(void **state)
 		'd', 'd', 'd', 'd', 'd', 'd',  'd', 'd', 'd', 'd', 'd', 'd',
 		'd', 'd', 'd', 'd', 4,	 'n',  '4', ':', '1', 2,   'r', '1',
 	};
-	struct member m = {
-		.id = 4, .state = PLACE_CORDONED, .version = 300, .address = "n4:1", .rack = "r1"
-	};
-	struct cmd c = cmd_node_of(NODE_SET, &m), got;
+	struct node_row m = { .id = 4,
+			      .state = NODE_STATE_CORDONED,
+			      .version = 300,
+			      .address = "n4:1",
+			      .rack = "r1" };
+	struct cmd c = cmd_set_node(NODE_SET, &m), got;
 	struct buf b = BUF_INIT;
 	struct err e;
 	size_t i;
@@ -274,7 +276,7 @@ static void test_bytes(void **state)
 	assert_memory_equal(b.data, want, sizeof want);
 	assert_int_equal(cmd_decode(&got, b.data, b.len, &e), 0);
 	assert_int_equal(got.node.expect, 300);
-	assert_int_equal(got.node.state, PLACE_CORDONED);
+	assert_int_equal(got.node.state, NODE_STATE_CORDONED);
 	for (i = 0; i < b.len; i++)
 		assert_int_equal(cmd_decode(&got, b.data, i, &e), ERR_FORMAT);
 	for (i = 1; i < 5; i++) {
@@ -295,15 +297,15 @@ static void test_words(void **state)
 
 	(void)state;
 	memset(line, 'x', sizeof line);
-	assert_true(member_address_ok("", 0));
-	assert_true(member_address_ok("[::1]:7300", 10));
-	assert_false(member_address_ok("a b", 3));
-	assert_false(member_address_ok("a\"", 2));
-	assert_true(member_address_ok(line, MEMBER_ADDRESS_MAX));
-	assert_false(member_address_ok(line, MEMBER_ADDRESS_MAX + 1));
-	assert_true(member_rack_ok(line, PLACE_RACK_MAX));
-	assert_false(member_rack_ok(line, PLACE_RACK_MAX + 1));
-	assert_false(member_rack_ok("a:b", 3));
+	assert_true(node_address_valid("", 0));
+	assert_true(node_address_valid("[::1]:7300", 10));
+	assert_false(node_address_valid("a b", 3));
+	assert_false(node_address_valid("a\"", 2));
+	assert_true(node_address_valid(line, NODE_ADDRESS_MAX));
+	assert_false(node_address_valid(line, NODE_ADDRESS_MAX + 1));
+	assert_true(node_rack_valid(line, PLACEMENT_RACK_MAX));
+	assert_false(node_rack_valid(line, PLACEMENT_RACK_MAX + 1));
+	assert_false(node_rack_valid("a:b", 3));
 }
 
 #define ON_META(f) cmocka_unit_test_setup_teardown(f, setup_meta, teardown)

@@ -153,7 +153,7 @@ static void send_one(uint64_t seq)
 
 static void from_peer(struct buf *b)
 {
-	rpc_on_message(t->node, PEER, b->data, b->len);
+	node_dispatch_message(t->node, PEER, b->data, b->len);
 	buf_release(b);
 	run(20000);
 }
@@ -188,7 +188,7 @@ static int setup(void **state)
 	n->shards = 1;
 	n->election_ms = 50;
 	n->heartbeat_ms = 10;
-	n->level.refuse = 98;
+	n->disk_pressure.refuse = 98;
 	t = xcalloc(1, sizeof *t);
 	world_init(&t->world, &cfg);
 	assert_true(world_start(&t->world, 1));
@@ -367,7 +367,7 @@ static void test_damage_met_by_apply_stops_the_shard_only(void **state)
 	assert_true(world_up(&t->world, 1));
 	node_shard_info(t->node, 0, &info);
 	assert_true(info.faulty);
-	assert_non_null(strstr(info.why, "corrupt"));
+	assert_non_null(strstr(info.reason, "corrupt"));
 	assert_false(node_ready(t->node));
 	assert_int_equal(t->ends, 1); /* the peer's device looks elsewhere */
 	/* The peer may have a sound replica: it is asked. */

@@ -8,31 +8,31 @@
 
 static const uint8_t cluster[16] = "cluster-0123456";
 
-static struct members *two(void)
+static struct node_table *two(void)
 {
-	struct members *t = xcalloc(1, sizeof *t);
+	struct node_table *t = xcalloc(1, sizeof *t);
 
 	t->epoch = 300;
-	t->founders = 2;
-	t->m[1] = (struct member){ .id = 1,
-				   .state = PLACE_ACTIVE,
-				   .version = 1,
-				   .since_ms = 1700000000000,
-				   .address = "10.0.0.1:7300",
-				   .rack = "a" };
-	memset(t->m[1].disk_id, '1', 16);
-	t->m[4] = (struct member){ .id = 4,
-				   .state = PLACE_LEAVING,
-				   .version = 300,
-				   .since_ms = 1700000000500,
-				   .successor = 1,
-				   .address = "[::1]:7300" };
+	t->bootstrap_nodes = 2;
+	t->rows[1] = (struct node_row){ .id = 1,
+					.state = NODE_STATE_ACTIVE,
+					.version = 1,
+					.since_ms = 1700000000000,
+					.address = "10.0.0.1:7300",
+					.rack = "a" };
+	memset(t->rows[1].disk_id, '1', 16);
+	t->rows[4] = (struct node_row){ .id = 4,
+					.state = NODE_STATE_LEAVING,
+					.version = 300,
+					.since_ms = 1700000000500,
+					.successor = 1,
+					.address = "[::1]:7300" };
 	return t;
 }
 
 static void test_bytes(void **state)
 {
-	struct members *t = two(), *got = xcalloc(1, sizeof *got);
+	struct node_table *t = two(), *got = xcalloc(1, sizeof *got);
 	const char *path = "tests/golden/format/members";
 	struct buf b = BUF_INIT;
 	uint8_t want[512];
@@ -41,7 +41,7 @@ static void test_bytes(void **state)
 	FILE *f;
 
 	(void)state;
-	members_encode(&b, t, cluster);
+	node_table_encode(&b, t, cluster);
 	if (getenv("QUIPU_GOLDEN")) {
 		f = fopen(path, "wb");
 		assert_non_null(f);
@@ -54,16 +54,16 @@ static void test_bytes(void **state)
 	fclose(f);
 	assert_int_equal(n, b.len);
 	assert_memory_equal(want, b.data, n);
-	assert_int_equal(members_decode(got, cluster, want, n, &e), 0);
+	assert_int_equal(node_table_decode(got, cluster, want, n, &e), 0);
 	assert_memory_equal(got, t, sizeof *t);
-	assert_int_equal(members_decode(got, (const uint8_t *)"another cluster!", want, n, &e),
+	assert_int_equal(node_table_decode(got, (const uint8_t *)"another cluster!", want, n, &e),
 			 ERR_CONFIG);
 	for (i = 0; i < n; i++) {
 		int rv;
 
-		assert_true(members_decode(got, cluster, want, i, &e) < 0);
+		assert_true(node_table_decode(got, cluster, want, i, &e) < 0);
 		want[i] ^= 0x10;
-		rv = members_decode(got, cluster, want, n, &e);
+		rv = node_table_decode(got, cluster, want, n, &e);
 		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT || rv == ERR_VERSION);
 		assert_int_equal(got->epoch, 0);
 		want[i] ^= 0x10;
@@ -88,14 +88,14 @@ static bool all_entered(void)
 	unsigned i, k;
 
 	for (i = 1; i <= 3; i++) {
-		const struct members *t;
+		const struct node_table *t;
 
 		if (!w->nodes[i].node)
 			return false;
-		t = node_members(w->nodes[i].node);
+		t = node_table_get(w->nodes[i].node);
 		for (k = 1; k <= 3; k++)
-			if (t->m[k].state != PLACE_ACTIVE ||
-			    strcmp(t->m[k].address, "simulated:1") || t->m[k].disk_id[3] != k)
+			if (t->rows[k].state != NODE_STATE_ACTIVE ||
+			    strcmp(t->rows[k].address, "simulated:1") || t->rows[k].disk_id[3] != k)
 				return false;
 	}
 	return true;
@@ -103,17 +103,17 @@ static bool all_entered(void)
 
 static void test_founders_are_entered(void **state)
 {
-	const struct members *t;
+	const struct node_table *t;
 	unsigned k;
 
 	(void)state;
 	assert_true(until(all_entered, 60 * S));
-	t = node_members(w->nodes[2].node);
-	assert_int_equal(t->m[4].state, PLACE_NONE);
+	t = node_table_get(w->nodes[2].node);
+	assert_int_equal(t->rows[4].state, NODE_STATE_NONE);
 	assert_int_equal(t->epoch, 6); /* three rows, three disks */
-	assert_int_equal(t->founders, 0xe);
+	assert_int_equal(t->bootstrap_nodes, 0xe);
 	for (k = 1; k <= 3; k++)
-		assert_true(t->m[k].version >= 1 && t->m[k].version <= 6);
+		assert_true(t->rows[k].version >= 1 && t->rows[k].version <= 6);
 }
 
 static unsigned told;
@@ -125,10 +125,10 @@ static void on_change(void *arg)
 
 static bool one_saved(void)
 {
-	struct members t;
+	struct node_table t;
 	struct err e;
 
-	return !members_load(&t, w->nodes[1].disk, w->cfg.node.cluster_id, &e) && t.epoch == 6;
+	return !node_table_load(&t, w->nodes[1].disk, w->cfg.node.cluster_id, &e) && t.epoch == 6;
 }
 
 static void test_a_restart_knows(void **state)
@@ -139,13 +139,13 @@ static void test_a_restart_knows(void **state)
 	world_crash(w, 1, WORLD_POWER);
 	world_crash(w, 2, WORLD_POWER);
 	assert_true(world_start(w, 1));
-	assert_int_equal(node_members(w->nodes[1].node)->epoch, 6);
+	assert_int_equal(node_table_get(w->nodes[1].node)->epoch, 6);
 	/* Damage is no reason not to start: the others know. */
 	world_crash(w, 1, WORLD_POWER);
 	assert_true(disk_sim_flip(w->nodes[1].medium, "members", 60, 1));
 	assert_true(world_start(w, 1));
-	assert_int_equal(node_members(w->nodes[1].node)->epoch, 0);
-	node_members_watch(w->nodes[1].node, on_change, NULL);
+	assert_int_equal(node_table_get(w->nodes[1].node)->epoch, 0);
+	node_table_watch(w->nodes[1].node, on_change, NULL);
 	told = 0;
 	assert_true(world_start(w, 2));
 	assert_true(until(all_entered, 60 * S));
@@ -166,13 +166,13 @@ static void test_who_is_let_in(void **state)
 	assert_int_equal(node_admit(n, 4, disk, &e), ERR_PERM);
 	assert_non_null(strstr(e.msg, "node add"));
 	assert_int_equal(node_admit(n, 64, disk, &e), ERR_PERM);
-	assert_null(node_knocked(n, 3));
+	assert_null(node_rejected_disk(n, 3));
 	assert_int_equal(node_admit(n, 3, disk, &e), ERR_PERM);
 	assert_non_null(strstr(e.msg, "different disk"));
-	assert_memory_equal(node_knocked(n, 3), disk, 16);
+	assert_memory_equal(node_rejected_disk(n, 3), disk, 16);
 	memset(disk, 3, 16);
 	assert_int_equal(node_admit(n, 3, disk, &e), 0);
-	assert_null(node_knocked(n, 3));
+	assert_null(node_rejected_disk(n, 3));
 }
 
 int main(void)

@@ -36,7 +36,7 @@ static void world_init(struct world *w)
 	disk_world_init(&w->d);
 	w->meta.version = NODEMETA_VERSION;
 	w->meta.node_id = 1;
-	w->meta.founders = 1 << 1 | 1 << 2 | 1 << 3;
+	w->meta.bootstrap_nodes = 1 << 1 | 1 << 2 | 1 << 3;
 	memcpy(w->meta.cluster_id, "cluster-0123456", 16);
 }
 
@@ -45,9 +45,9 @@ static void power_went(void *arg)
 	*(bool *)arg = true;
 }
 
-static void open_good(struct world *w, struct known *k)
+static void open_good(struct world *w, struct peer_disks *k)
 {
-	if (known_open(k, w->d.disk, &w->meta, &w->e))
+	if (peer_disks_open(k, w->d.disk, &w->meta, &w->e))
 		fail_msg("known_open: %s", w->e.msg);
 }
 
@@ -58,15 +58,16 @@ static void make_data(struct world *w)
 	assert_int_equal(w->d.disk->ops->fsync_dir(w->d.disk, "", &w->e), 0);
 }
 
-static int come(struct world *w, struct known *k, uint64_t id, const uint8_t *disk, bool joined)
+static int come(struct world *w, struct peer_disks *k, uint64_t id, const uint8_t *disk,
+		bool joined)
 {
-	return known_admit(k, id, disk, joined, &w->e);
+	return peer_disks_admit(k, id, disk, joined, &w->e);
 }
 
 static void bytes_are_as_documented(void **state)
 {
-	static struct known k, got;
-	uint8_t bytes[KNOWN_SIZE], want[KNOWN_SIZE + 1];
+	static struct peer_disks k, got;
+	uint8_t bytes[PEER_DISKS_SIZE], want[PEER_DISKS_SIZE + 1];
 	struct err e;
 	unsigned i;
 	FILE *f;
@@ -75,12 +76,14 @@ static void bytes_are_as_documented(void **state)
 	k.seq = 7;
 	k.self = 1;
 	memcpy(k.cluster_id, "cluster-0123456", 16);
-	k.refused_by = 3;
+	k.rejected_by = 3;
 	k.peers[2].seen = true;
 	memcpy(k.peers[2].disk_id, disk_a, 16);
-	k.peers[5] = (struct known_peer){ .seen = true, .joined = true, .any = true, .serial = 9 };
+	k.peers[5] = (struct peer_disk){
+		.seen = true, .joined = true, .replaceable = true, .serial = 9
+	};
 	memcpy(k.peers[5].disk_id, disk_b, 16);
-	known_encode(&k, bytes);
+	peer_disks_encode(&k, bytes);
 	if (getenv("QUIPU_GOLDEN")) {
 		f = fopen(GOLDEN, "wb");
 		assert_non_null(f);
@@ -92,13 +95,13 @@ static void bytes_are_as_documented(void **state)
 	assert_int_equal(fread(want, 1, sizeof want, f), sizeof bytes);
 	fclose(f);
 	assert_memory_equal(want, bytes, sizeof bytes);
-	assert_int_equal(known_decode(&got, bytes, sizeof bytes, &e), 0);
+	assert_int_equal(peer_disks_decode(&got, bytes, sizeof bytes, &e), 0);
 	assert_memory_equal(&got, &k, sizeof k);
 	for (i = 0; i < sizeof bytes; i++) {
 		int rv;
 
 		bytes[i] ^= 0x10;
-		rv = known_decode(&got, bytes, sizeof bytes, &e);
+		rv = peer_disks_decode(&got, bytes, sizeof bytes, &e);
 		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT || rv == ERR_VERSION);
 		bytes[i] ^= 0x10;
 	}
@@ -106,7 +109,7 @@ static void bytes_are_as_documented(void **state)
 
 static void the_first_disk_is_the_only_one(void **state)
 {
-	struct known k;
+	struct peer_disks k;
 	struct world w;
 
 	(void)state;
@@ -130,7 +133,7 @@ static void the_first_disk_is_the_only_one(void **state)
 	assert_non_null(strstr(w.e.msg, "--join"));
 	assert_int_equal(come(&w, &k, 4, disk_b, true), 0);
 	/* Who joined does not know who founded. */
-	w.meta.founders = 0;
+	w.meta.bootstrap_nodes = 0;
 	open_good(&w, &k);
 	assert_int_equal(come(&w, &k, 3, disk_c, false), 0);
 	disk_world_free(&w.d);
@@ -138,7 +141,7 @@ static void the_first_disk_is_the_only_one(void **state)
 
 static void a_replacement_is_approved_once(void **state)
 {
-	struct known k;
+	struct peer_disks k;
 	struct world w;
 
 	(void)state;
@@ -146,7 +149,7 @@ static void a_replacement_is_approved_once(void **state)
 	open_good(&w, &k);
 	make_data(&w);
 	assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
-	assert_int_equal(known_approve(&k, 2, NULL, 1, &w.e), 0);
+	assert_int_equal(peer_disks_approve(&k, 2, NULL, 1, &w.e), 0);
 	disk_world_restart(&w.d);
 	open_good(&w, &k);
 	/* Not as a founder without what it founded; the old one may still come. */
@@ -156,34 +159,34 @@ static void a_replacement_is_approved_once(void **state)
 	assert_int_equal(come(&w, &k, 2, disk_a, false), ERR_PERM);
 	assert_int_equal(come(&w, &k, 2, disk_c, true), ERR_PERM);
 	/* An old approval is none. */
-	assert_int_equal(known_approve(&k, 2, NULL, 1, &w.e), 0);
+	assert_int_equal(peer_disks_approve(&k, 2, NULL, 1, &w.e), 0);
 	assert_int_equal(come(&w, &k, 2, disk_c, true), ERR_PERM);
-	assert_int_equal(known_approve(&k, 2, disk_c, 2, &w.e), 0);
+	assert_int_equal(peer_disks_approve(&k, 2, disk_c, 2, &w.e), 0);
 	assert_int_equal(come(&w, &k, 2, disk_b, true), ERR_PERM);
 	assert_int_equal(come(&w, &k, 2, disk_c, true), 0);
 	/* A founder that was never seen, replaced. */
-	assert_int_equal(known_approve(&k, 3, NULL, 1, &w.e), 0);
+	assert_int_equal(peer_disks_approve(&k, 3, NULL, 1, &w.e), 0);
 	assert_int_equal(come(&w, &k, 3, disk_a, true), 0);
-	assert_int_equal(known_approve(&k, 64, NULL, 1, &w.e), ERR_INVALID);
-	assert_int_equal(known_approve(&k, 1, NULL, 9, &w.e), 0); /* itself */
+	assert_int_equal(peer_disks_approve(&k, 64, NULL, 1, &w.e), ERR_INVALID);
+	assert_int_equal(peer_disks_approve(&k, 1, NULL, 9, &w.e), 0); /* itself */
 	disk_world_free(&w.d);
 }
 
 /* What others have met need not be believed at first sight. */
 static void the_cluster_knows_more(void **state)
 {
-	struct known k;
+	struct peer_disks k;
 	struct world w;
 
 	(void)state;
 	world_init(&w);
 	open_good(&w, &k);
 	make_data(&w);
-	assert_int_equal(known_learn(&k, 4, disk_a, true, &w.e), 0);
-	assert_int_equal(known_check(&k, 4, disk_b, true, &w.e), ERR_PERM);
+	assert_int_equal(peer_disks_learn(&k, 4, disk_a, true, &w.e), 0);
+	assert_int_equal(peer_disks_check(&k, 4, disk_b, true, &w.e), ERR_PERM);
 	assert_int_equal(come(&w, &k, 2, disk_b, false), 0);
 	/* It does not overrule what was seen. */
-	assert_int_equal(known_learn(&k, 2, disk_c, false, &w.e), 0);
+	assert_int_equal(peer_disks_learn(&k, 2, disk_c, false, &w.e), 0);
 	disk_world_restart(&w.d);
 	open_good(&w, &k);
 	assert_int_equal(come(&w, &k, 2, disk_c, false), ERR_PERM);
@@ -191,14 +194,14 @@ static void the_cluster_knows_more(void **state)
 	assert_int_equal(come(&w, &k, 4, disk_b, true), ERR_PERM);
 	assert_int_equal(come(&w, &k, 4, disk_a, true), 0);
 	/* To ask is not to let in. */
-	assert_int_equal(known_check(&k, 5, disk_a, true, &w.e), 0);
-	assert_int_equal(known_check(&k, 5, disk_b, true, &w.e), 0);
+	assert_int_equal(peer_disks_check(&k, 5, disk_a, true, &w.e), 0);
+	assert_int_equal(peer_disks_check(&k, 5, disk_b, true, &w.e), 0);
 	disk_world_free(&w.d);
 }
 
 static void a_refused_founder_refuses_all(void **state)
 {
-	struct known k;
+	struct peer_disks k;
 	struct world w;
 
 	(void)state;
@@ -206,25 +209,25 @@ static void a_refused_founder_refuses_all(void **state)
 	open_good(&w, &k);
 	make_data(&w);
 	assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
-	assert_true(known_refused(&k, 3));
+	assert_true(peer_disks_on_rejected(&k, 3));
 	assert_int_equal(come(&w, &k, 2, disk_a, false), ERR_FAULTY);
 	disk_world_restart(&w.d);
 	open_good(&w, &k);
 	assert_int_equal(come(&w, &k, 2, disk_a, false), ERR_FAULTY);
-	assert_non_null(strstr(w.e.msg, "refused by node 3"));
+	assert_non_null(strstr(w.e.msg, "node 3 rejected its disk"));
 	disk_world_free(&w.d);
 	/* Who joins waits to be approved. */
 	world_init(&w);
-	w.meta.founders = 0;
+	w.meta.bootstrap_nodes = 0;
 	open_good(&w, &k);
-	assert_false(known_refused(&k, 3));
+	assert_false(peer_disks_on_rejected(&k, 3));
 	assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
 	disk_world_free(&w.d);
 }
 
 static void nothing_is_forgotten_in_silence(void **state)
 {
-	struct known k;
+	struct peer_disks k;
 	struct world w;
 
 	(void)state;
@@ -239,21 +242,21 @@ static void nothing_is_forgotten_in_silence(void **state)
 	open_good(&w, &k);
 	assert_int_equal(come(&w, &k, 2, disk_b, false), ERR_PERM);
 	w.meta.node_id = 2;
-	assert_int_equal(known_open(&k, w.d.disk, &w.meta, &w.e), ERR_CONFIG);
+	assert_int_equal(peer_disks_open(&k, w.d.disk, &w.meta, &w.e), ERR_CONFIG);
 	w.meta.node_id = 1;
 	assert_int_equal(w.d.disk->ops->unlink(w.d.disk, "known.2", &w.e), 0);
 	open_good(&w, &k);
 	assert_true(disk_sim_flip(w.d.ds, "known", 130, 0));
 	assert_true(disk_sim_flip(w.d.ds, "known.2", 131, 0));
-	assert_int_equal(known_open(&k, w.d.disk, &w.meta, &w.e), ERR_DAMAGED);
-	assert_non_null(strstr(w.e.msg, "damaged"));
+	assert_int_equal(peer_disks_open(&k, w.d.disk, &w.meta, &w.e), ERR_CORRUPT);
+	assert_non_null(strstr(w.e.msg, "corrupt"));
 	w.meta.version = 1;
-	assert_int_equal(known_open(&k, w.d.disk, &w.meta, &w.e), ERR_DAMAGED);
+	assert_int_equal(peer_disks_open(&k, w.d.disk, &w.meta, &w.e), ERR_CORRUPT);
 	w.meta.version = NODEMETA_VERSION;
 	assert_int_equal(w.d.disk->ops->unlink(w.d.disk, "known", &w.e), 0);
 	assert_int_equal(w.d.disk->ops->unlink(w.d.disk, "known.2", &w.e), 0);
-	assert_int_equal(known_open(&k, w.d.disk, &w.meta, &w.e), ERR_DAMAGED);
-	assert_non_null(strstr(w.e.msg, "gone"));
+	assert_int_equal(peer_disks_open(&k, w.d.disk, &w.meta, &w.e), ERR_CORRUPT);
+	assert_non_null(strstr(w.e.msg, "missing"));
 	/* A folder of the version before this file. */
 	w.meta.version = 1;
 	open_good(&w, &k);
@@ -271,7 +274,7 @@ static void power_cuts(void **state)
 		uint64_t n;
 
 		for (n = 1;; n++) {
-			struct known k;
+			struct peer_disks k;
 			struct world w;
 			bool frozen = false;
 
@@ -300,7 +303,7 @@ static void power_cuts(void **state)
 
 static void a_full_disk_lets_nobody_in(void **state)
 {
-	struct known k;
+	struct peer_disks k;
 	struct world w;
 
 	(void)state;

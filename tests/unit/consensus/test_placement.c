@@ -18,8 +18,8 @@
 #define SHARDS_TRIED 64
 
 struct story {
-	struct place_world w;
-	struct place_shard shard[SHARDS_TRIED];
+	struct placement_cluster w;
+	struct placement_shard shard[SHARDS_TRIED];
 	struct rand rand;
 	uint64_t seed;
 	unsigned steps, stuck; /* carried out; of the last plan */
@@ -36,7 +36,7 @@ struct story {
 		}                                                                          \
 	} while (0)
 
-static struct place_replica *at(struct place_shard *s, uint8_t id)
+static struct placement_replica *at(struct placement_shard *s, uint8_t id)
 {
 	unsigned i;
 
@@ -46,7 +46,8 @@ static struct place_replica *at(struct place_shard *s, uint8_t id)
 	return NULL;
 }
 
-static unsigned n_voters(const struct place_shard *s, const struct place_world *w, bool up_only)
+static unsigned n_voters(const struct placement_shard *s, const struct placement_cluster *w,
+			 bool up_only)
 {
 	unsigned i, n = 0;
 
@@ -55,32 +56,32 @@ static unsigned n_voters(const struct place_shard *s, const struct place_world *
 	return n;
 }
 
-static bool is_leaving(const struct place_world *w, uint8_t id)
+static bool is_leaving(const struct placement_cluster *w, uint8_t id)
 {
-	return w->node[id].state == PLACE_LEAVING || w->node[id].state == PLACE_GONE;
+	return w->node[id].state == NODE_STATE_LEAVING || w->node[id].state == NODE_STATE_GONE;
 }
 
 /* ---- what a step must obey ------------------------------------------------------ */
 
-static void check_step(struct story *st, const struct place_step *p)
+static void check_step(struct story *st, const struct placement_step *p)
 {
-	struct place_shard *s = &st->shard[p->shard];
-	struct place_replica *r = at(s, p->node);
-	const struct place_node *n = &st->w.node[p->node];
+	struct placement_shard *s = &st->shard[p->shard];
+	struct placement_replica *r = at(s, p->node);
+	const struct placement_node *n = &st->w.node[p->node];
 
 	CHECK(st, s->leader && !s->busy, "shard %u: busy or without a leader", p->shard);
-	CHECK(st, p->why[0], "shard %u: no reason", p->shard);
+	CHECK(st, p->reason[0], "shard %u: no reason", p->shard);
 	switch (p->op) {
-	case PLACE_ADD:
+	case PLACEMENT_ADD:
 		CHECK(st, !r, "shard %u: node %u twice", p->shard, p->node);
-		CHECK(st, n->state == PLACE_ACTIVE && n->up, "shard %u: added on node %u, %s",
-		      p->shard, p->node, place_state_name(n->state));
+		CHECK(st, n->state == NODE_STATE_ACTIVE && n->up, "shard %u: added on node %u, %s",
+		      p->shard, p->node, node_state_name(n->state));
 		break;
-	case PLACE_PROMOTE:
+	case PLACEMENT_PROMOTE:
 		CHECK(st, r && !r->voter && r->ready, "shard %u: promoted node %u before its time",
 		      p->shard, p->node);
 		break;
-	case PLACE_REMOVE:
+	case PLACEMENT_REMOVE:
 		CHECK(st, r && p->node != s->leader, "shard %u: removed node %u", p->shard,
 		      p->node);
 		if (r->voter) {
@@ -91,14 +92,13 @@ static void check_step(struct story *st, const struct place_step *p)
 			CHECK(st, up >= v / 2 + 1, "shard %u: %u of %u up", p->shard, up, v);
 		}
 		break;
-	case PLACE_TRANSFER:
+	case PLACEMENT_TRANSFER:
 		CHECK(st,
 		      r && r->voter && r->ready && n->up && p->from == s->leader &&
 			      p->node != p->from &&
-			      (n->state == PLACE_ACTIVE || n->state == PLACE_CORDONED ||
-			       (n->state == PLACE_DRAINING && is_leaving(&st->w, p->from))),
-		      "shard %u: led by node %u, %s", p->shard, p->node,
-		      place_state_name(n->state));
+			      (n->state == NODE_STATE_ACTIVE || n->state == NODE_STATE_CORDONED ||
+			       (n->state == NODE_STATE_DRAINING && is_leaving(&st->w, p->from))),
+		      "shard %u: led by node %u, %s", p->shard, p->node, node_state_name(n->state));
 		break;
 	}
 }
@@ -115,7 +115,7 @@ static unsigned in_a_move(const struct story *st)
 	return n;
 }
 
-static void check_plan(struct story *st, const struct place_plan *p)
+static void check_plan(struct story *st, const struct placement_plan *p)
 {
 	unsigned i, k, adds = 0, transfers = 0;
 
@@ -123,23 +123,24 @@ static void check_plan(struct story *st, const struct place_plan *p)
 		for (k = 0; k < i; k++)
 			CHECK(st, p->step[k].shard != p->step[i].shard,
 			      "shard %u: two steps at a time", p->step[i].shard);
-		adds += p->step[i].op == PLACE_ADD;
-		transfers += p->step[i].op == PLACE_TRANSFER;
+		adds += p->step[i].op == PLACEMENT_ADD;
+		transfers += p->step[i].op == PLACEMENT_TRANSFER;
 		check_step(st, &p->step[i]);
 	}
-	CHECK(st, !adds || in_a_move(st) + adds <= place_usual.moves_max,
+	CHECK(st, !adds || in_a_move(st) + adds <= placement_default_limits.moves_max,
 	      "%u shards in a move and %u more", in_a_move(st), adds);
-	CHECK(st, transfers <= place_usual.transfers_max, "%u hand-overs", transfers);
+	CHECK(st, transfers <= placement_default_limits.transfers_max, "%u hand-overs", transfers);
 }
 
 /* ---- what is to be seen at rest --------------------------------------------------- */
 
-static bool same_rack(const struct place_world *w, uint8_t a, uint8_t b)
+static bool same_rack(const struct placement_cluster *w, uint8_t a, uint8_t b)
 {
 	return a == b || (w->node[a].rack[0] && strcmp(w->node[a].rack, w->node[b].rack) == 0);
 }
 
-static unsigned shares(const struct story *st, const struct place_shard *s, uint8_t id, uint8_t but)
+static unsigned shares(const struct story *st, const struct placement_shard *s, uint8_t id,
+		       uint8_t but)
 {
 	unsigned i, n = 0;
 
@@ -150,16 +151,16 @@ static unsigned shares(const struct story *st, const struct place_shard *s, uint
 	return n;
 }
 
-static bool is_place(const struct story *st, struct place_shard *s, uint8_t id)
+static bool is_place(const struct story *st, struct placement_shard *s, uint8_t id)
 {
-	return st->w.node[id].state == PLACE_ACTIVE && st->w.node[id].up && !at(s, id);
+	return st->w.node[id].state == NODE_STATE_ACTIVE && st->w.node[id].up && !at(s, id);
 }
 
-static bool has_place(const struct story *st, struct place_shard *s)
+static bool has_place(const struct story *st, struct placement_shard *s)
 {
 	uint8_t id;
 
-	for (id = 1; id < NET_NODE_MAX; id++)
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		if (is_place(st, s, id))
 			return true;
 	return false;
@@ -167,7 +168,7 @@ static bool has_place(const struct story *st, struct place_shard *s)
 
 static void check_shard_at_rest(struct story *st, uint32_t i)
 {
-	struct place_shard *s = &st->shard[i];
+	struct placement_shard *s = &st->shard[i];
 	unsigned k, v = n_voters(s, &st->w, false);
 	uint8_t id;
 
@@ -185,9 +186,9 @@ static void check_shard_at_rest(struct story *st, uint32_t i)
 
 		CHECK(st, !is_leaving(&st->w, a) || !has_place(st, s),
 		      "shard %u rests on leaving node %u", i, a);
-		if (st->w.node[a].state != PLACE_ACTIVE)
+		if (st->w.node[a].state != NODE_STATE_ACTIVE)
 			continue;
-		for (id = 1; id < NET_NODE_MAX; id++)
+		for (id = 1; id < NODE_ID_LIMIT; id++)
 			if (is_place(st, s, id))
 				CHECK(st, shares(st, s, id, a) >= shares(st, s, a, 0),
 				      "shard %u: node %u shares a rack, node %u "
@@ -198,32 +199,34 @@ static void check_shard_at_rest(struct story *st, uint32_t i)
 
 static void check_leader_at_rest(struct story *st, uint32_t i)
 {
-	struct place_shard *s = &st->shard[i];
-	enum place_state ls = st->w.node[s->leader].state;
+	struct placement_shard *s = &st->shard[i];
+	enum node_state ls = st->w.node[s->leader].state;
 	unsigned k;
 
 	if (!s->leader)
 		return;
 	for (k = 0; k < s->n; k++) {
 		uint8_t id = s->replica[k].node;
-		enum place_state h = st->w.node[id].state;
+		enum node_state h = st->w.node[id].state;
 
 		if (id == s->leader || !st->w.node[id].up ||
-		    (h != PLACE_ACTIVE && h != PLACE_CORDONED))
+		    (h != NODE_STATE_ACTIVE && h != NODE_STATE_CORDONED))
 			continue;
-		CHECK(st, ls == PLACE_ACTIVE || ls == PLACE_CORDONED,
-		      "shard %u rests led by node %u, %s", i, s->leader, place_state_name(ls));
+		CHECK(st, ls == NODE_STATE_ACTIVE || ls == NODE_STATE_CORDONED,
+		      "shard %u rests led by node %u, %s", i, s->leader, node_state_name(ls));
 		CHECK(st,
-		      place_leads(&st->w, s->leader) <
-			      place_leads(&st->w, id) + place_usual.leader_slack,
+		      placement_count_leaders(&st->w, s->leader) <
+			      placement_count_leaders(&st->w, id) +
+				      placement_default_limits.leader_slack,
 		      "shard %u: node %u leads %u, node %u %u", i, s->leader,
-		      place_leads(&st->w, s->leader), id, place_leads(&st->w, id));
+		      placement_count_leaders(&st->w, s->leader), id,
+		      placement_count_leaders(&st->w, id));
 	}
 }
 
 static void check_loads_at_rest(struct story *st, uint32_t i)
 {
-	struct place_shard *s = &st->shard[i];
+	struct placement_shard *s = &st->shard[i];
 	unsigned k;
 	uint8_t id;
 
@@ -232,15 +235,17 @@ static void check_loads_at_rest(struct story *st, uint32_t i)
 	for (k = 0; k < s->n; k++) {
 		uint8_t a = s->replica[k].node;
 
-		for (id = 1; id < NET_NODE_MAX; id++) {
-			if (!is_place(st, s, id) || st->w.node[a].state != PLACE_ACTIVE ||
+		for (id = 1; id < NODE_ID_LIMIT; id++) {
+			if (!is_place(st, s, id) || st->w.node[a].state != NODE_STATE_ACTIVE ||
 			    shares(st, s, id, a) > shares(st, s, a, 0))
 				continue;
 			CHECK(st,
-			      place_replicas(&st->w, a) <
-				      place_replicas(&st->w, id) + place_usual.replica_slack,
+			      placement_count_replicas(&st->w, a) <
+				      placement_count_replicas(&st->w, id) +
+					      placement_default_limits.replica_slack,
 			      "shard %u: node %u has %u replicas, node %u %u", i, a,
-			      place_replicas(&st->w, a), id, place_replicas(&st->w, id));
+			      placement_count_replicas(&st->w, a), id,
+			      placement_count_replicas(&st->w, id));
 		}
 	}
 }
@@ -254,10 +259,10 @@ static void time_passes(struct story *st, bool all)
 	unsigned k;
 
 	for (i = 0; i < st->w.n_shards; i++) {
-		struct place_shard *s = &st->shard[i];
+		struct placement_shard *s = &st->shard[i];
 
 		for (k = 0; k < s->n; k++) {
-			struct place_replica *r = &s->replica[k];
+			struct placement_replica *r = &s->replica[k];
 
 			if (!st->w.node[r->node].up)
 				r->ready = false;
@@ -280,27 +285,27 @@ static void time_passes(struct story *st, bool all)
 /* One plan, carried out in whole or in part; how many steps it had. */
 static unsigned round_of(struct story *st, bool all)
 {
-	struct place_plan p;
+	struct placement_plan p;
 	unsigned i;
 
 	time_passes(st, all);
-	place_plan(&st->w, &place_usual, &p);
+	placement_plan(&st->w, &placement_default_limits, &p);
 	check_plan(st, &p);
 	st->stuck = p.n_stuck;
 	for (i = 0; i < p.n; i++) {
 		if (!all && rand_below(&st->rand, 4) == 0)
 			continue;
-		place_apply(&st->w, &p.step[i]);
+		placement_apply(&st->w, &p.step[i]);
 		st->steps++;
 	}
 	return p.n;
 }
 
-static unsigned nodes_in(const struct story *st, enum place_state state)
+static unsigned nodes_in(const struct story *st, enum node_state state)
 {
 	unsigned id, n = 0;
 
-	for (id = 1; id < NET_NODE_MAX; id++)
+	for (id = 1; id < NODE_ID_LIMIT; id++)
 		n += st->w.node[id].state == state;
 	return n;
 }
@@ -316,7 +321,7 @@ static void label(struct story *st, uint8_t id)
  * the same. */
 static void wish(struct story *st, uint8_t to)
 {
-	struct place_shard *s = &st->shard[rand_below(&st->rand, st->w.n_shards)];
+	struct placement_shard *s = &st->shard[rand_below(&st->rand, st->w.n_shards)];
 
 	s->from = s->replica[rand_below(&st->rand, s->n)].node;
 	s->to = to;
@@ -331,7 +336,7 @@ static void wishes_end(struct story *st, bool all)
 	uint32_t i;
 
 	for (i = 0; i < st->w.n_shards; i++) {
-		struct place_shard *s = &st->shard[i];
+		struct placement_shard *s = &st->shard[i];
 
 		if (!all && s->from && (at(s, s->from) || !at(s, s->to)))
 			continue;
@@ -343,35 +348,35 @@ static void wishes_end(struct story *st, bool all)
 static void trouble(struct story *st)
 {
 	uint8_t id = (uint8_t)(1 + rand_below(&st->rand, 12));
-	struct place_node *n = &st->w.node[id];
+	struct placement_node *n = &st->w.node[id];
 
 	switch (rand_below(&st->rand, 7)) {
 	case 6:
 		wish(st, id);
 		break;
 	case 0: /* a new node, or one that comes back empty under a new number */
-		if (n->state == PLACE_NONE) {
-			n->state = PLACE_ACTIVE;
+		if (n->state == NODE_STATE_NONE) {
+			n->state = NODE_STATE_ACTIVE;
 			n->up = true;
 			label(st, id);
 		}
 		break;
 	case 1:
-		if (n->state != PLACE_NONE)
+		if (n->state != NODE_STATE_NONE)
 			n->up = !n->up;
 		break;
 	case 2:
-		if (n->state != PLACE_NONE && n->state != PLACE_GONE)
-			n->state = (enum place_state)(PLACE_ACTIVE + rand_below(&st->rand, 3));
+		if (n->state != NODE_STATE_NONE && n->state != NODE_STATE_GONE)
+			n->state = (enum node_state)(NODE_STATE_ACTIVE + rand_below(&st->rand, 3));
 		break;
 	case 3:
-		if (n->state == PLACE_ACTIVE && nodes_in(st, PLACE_ACTIVE) > st->w.factor)
-			n->state = PLACE_LEAVING;
+		if (n->state == NODE_STATE_ACTIVE && nodes_in(st, NODE_STATE_ACTIVE) > st->w.factor)
+			n->state = NODE_STATE_LEAVING;
 		break;
 	case 4:
-		if (n->state == PLACE_ACTIVE && !n->up &&
-		    nodes_in(st, PLACE_ACTIVE) > st->w.factor) {
-			n->state = PLACE_GONE;
+		if (n->state == NODE_STATE_ACTIVE && !n->up &&
+		    nodes_in(st, NODE_STATE_ACTIVE) > st->w.factor) {
+			n->state = NODE_STATE_GONE;
 			n->successor = (uint8_t)rand_below(&st->rand, 12);
 		}
 		break;
@@ -393,18 +398,18 @@ static void story_init(struct story *st, uint64_t seed)
 	st->w.n_shards = 1 + (uint32_t)rand_below(&st->rand, SHARDS_TRIED);
 	nodes = st->w.factor + (unsigned)rand_below(&st->rand, 6);
 	for (i = 1; i <= nodes; i++) {
-		st->w.node[i].state = PLACE_ACTIVE;
+		st->w.node[i].state = NODE_STATE_ACTIVE;
 		st->w.node[i].up = true;
 		label(st, (uint8_t)i);
 	}
 	for (i = 0; i < st->w.n_shards; i++) {
-		struct place_shard *s = &st->shard[i];
+		struct placement_shard *s = &st->shard[i];
 
 		/* Half of them all on the first nodes, as a cluster that grew. */
 		for (k = 0; s->n < st->w.factor; k++) {
 			uint8_t id = (uint8_t)(1 + (i % 2 ? rand_below(&st->rand, nodes) : k));
 			if (!at(s, id))
-				s->replica[s->n++] = (struct place_replica){ id, true, true };
+				s->replica[s->n++] = (struct placement_replica){ id, true, true };
 		}
 		s->leader = s->replica[0].node;
 	}
@@ -460,9 +465,9 @@ static void test_random_clusters_come_to_rest(void **state)
 		}
 		to_rest(st);
 		/* All who can come back do. */
-		for (k = 1; k < NET_NODE_MAX; k++)
-			if (st->w.node[k].state != PLACE_GONE)
-				st->w.node[k].up = st->w.node[k].state != PLACE_NONE;
+		for (k = 1; k < NODE_ID_LIMIT; k++)
+			if (st->w.node[k].state != NODE_STATE_GONE)
+				st->w.node[k].up = st->w.node[k].state != NODE_STATE_NONE;
 		to_rest(st);
 		steps += st->steps;
 		free(st);
@@ -482,11 +487,11 @@ static void three_nodes(struct story *st, uint32_t shards)
 	st->w.factor = 3;
 	st->w.n_shards = shards;
 	for (k = 1; k <= 3; k++)
-		st->w.node[k] = (struct place_node){ .state = PLACE_ACTIVE, .up = true };
+		st->w.node[k] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
 	for (i = 0; i < shards; i++) {
 		for (k = 1; k <= 3; k++)
-			st->shard[i].replica[st->shard[i].n++] = (struct place_replica){ k, true,
-											 true };
+			st->shard[i].replica[st->shard[i].n++] =
+				(struct placement_replica){ k, true, true };
 		st->shard[i].leader = (uint8_t)(1 + i % 3);
 	}
 }
@@ -494,11 +499,11 @@ static void three_nodes(struct story *st, uint32_t shards)
 static void test_a_cluster_at_rest_is_left_alone(void **state)
 {
 	struct story st;
-	struct place_plan p;
+	struct placement_plan p;
 
 	(void)state;
 	three_nodes(&st, 16); /* leads 6, 5, 5 */
-	place_plan(&st.w, &place_usual, &p);
+	placement_plan(&st.w, &placement_default_limits, &p);
 	assert_int_equal(p.n, 0);
 	assert_int_equal(p.n_stuck, 0);
 }
@@ -506,71 +511,71 @@ static void test_a_cluster_at_rest_is_left_alone(void **state)
 static void test_leaders_leave_a_draining_node_and_stay_away(void **state)
 {
 	struct story st;
-	struct place_plan p;
+	struct placement_plan p;
 
 	(void)state;
 	three_nodes(&st, 16);
-	st.w.node[2].state = PLACE_DRAINING;
-	place_plan(&st.w, &place_usual, &p);
+	st.w.node[2].state = NODE_STATE_DRAINING;
+	placement_plan(&st.w, &placement_default_limits, &p);
 	assert_int_equal(p.n, 4); /* of 5: transfers_max */
-	assert_int_equal(p.step[0].op, PLACE_TRANSFER);
+	assert_int_equal(p.step[0].op, PLACEMENT_TRANSFER);
 	assert_int_equal(p.step[0].from, 2);
-	assert_string_equal(p.step[0].why, "leader node 2 is draining");
+	assert_string_equal(p.step[0].reason, "leader node 2 is draining");
 	rest(&st);
-	assert_int_equal(place_leads(&st.w, 2), 0);
-	assert_int_equal(place_leads(&st.w, 1), 8);
-	assert_int_equal(place_replicas(&st.w, 2), 16);
+	assert_int_equal(placement_count_leaders(&st.w, 2), 0);
+	assert_int_equal(placement_count_leaders(&st.w, 1), 8);
+	assert_int_equal(placement_count_replicas(&st.w, 2), 16);
 	/* Back: a third each again, as far as the slack goes. */
-	st.w.node[2].state = PLACE_ACTIVE;
+	st.w.node[2].state = NODE_STATE_ACTIVE;
 	rest(&st);
-	assert_true(place_leads(&st.w, 2) >= 5);
+	assert_true(placement_count_leaders(&st.w, 2) >= 5);
 }
 
 static void test_a_replacement_comes_before_the_removal(void **state)
 {
-	static const enum place_op want[] = { PLACE_TRANSFER, PLACE_ADD, PLACE_PROMOTE,
-					      PLACE_REMOVE };
+	static const enum placement_op want[] = { PLACEMENT_TRANSFER, PLACEMENT_ADD,
+						  PLACEMENT_PROMOTE, PLACEMENT_REMOVE };
 	struct story st;
-	struct place_plan p;
+	struct placement_plan p;
 	unsigned i;
 
 	(void)state;
 	three_nodes(&st, 1);
-	st.w.node[1].state = PLACE_LEAVING;
+	st.w.node[1].state = NODE_STATE_LEAVING;
 	st.w.node[1].successor = 9;
-	st.w.node[8] = (struct place_node){ .state = PLACE_ACTIVE, .up = true };
-	st.w.node[9] = (struct place_node){ .state = PLACE_ACTIVE, .up = true };
+	st.w.node[8] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
+	st.w.node[9] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
 	for (i = 0; i < 4; i++) {
 		time_passes(&st, true);
-		place_plan(&st.w, &place_usual, &p);
+		placement_plan(&st.w, &placement_default_limits, &p);
 		assert_int_equal(p.n, 1);
 		assert_int_equal(p.step[0].op, want[i]);
-		if (want[i] == PLACE_ADD)
+		if (want[i] == PLACEMENT_ADD)
 			assert_int_equal(p.step[0].node, 9);
-		place_apply(&st.w, &p.step[0]);
+		placement_apply(&st.w, &p.step[0]);
 	}
 	assert_int_equal(p.step[0].node, 1);
-	place_plan(&st.w, &place_usual, &p);
+	placement_plan(&st.w, &placement_default_limits, &p);
 	assert_int_equal(p.n, 0);
 }
 
 static void test_who_has_nowhere_to_go_is_told(void **state)
 {
 	struct story st;
-	struct place_plan p;
+	struct placement_plan p;
 
 	(void)state;
 	three_nodes(&st, 12);
-	st.w.node[3].state = PLACE_LEAVING;
+	st.w.node[3].state = NODE_STATE_LEAVING;
 	rest(&st);
-	place_plan(&st.w, &place_usual, &p);
+	placement_plan(&st.w, &placement_default_limits, &p);
 	assert_int_equal(p.n, 0);
 	assert_int_equal(p.n_stuck, 12);
-	assert_string_equal(p.stuck[0].why, "no node can replace node 3, which is leaving");
-	assert_int_equal(place_leads(&st.w, 3), 0);
+	assert_string_equal(p.stuck[0].reason, "no node can replace node 3, which is leaving");
+	assert_int_equal(placement_count_leaders(&st.w, 3), 0);
 }
 
-static const struct place_step *step_of(const struct place_plan *p, uint32_t shard)
+static const struct placement_step *step_of(const struct placement_plan *p, uint32_t shard)
 {
 	unsigned i;
 
@@ -586,7 +591,7 @@ static void test_a_move_that_was_asked_for(void **state)
 {
 	static struct story s;
 	struct story *st = &s;
-	struct place_plan p;
+	struct placement_plan p;
 	uint8_t id;
 	uint32_t i;
 
@@ -596,42 +601,42 @@ static void test_a_move_that_was_asked_for(void **state)
 	st->w.n_shards = 4;
 	st->w.factor = 3;
 	for (id = 1; id <= 4; id++)
-		st->w.node[id] = (struct place_node){ .state = PLACE_ACTIVE, .up = true };
+		st->w.node[id] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
 	for (i = 0; i < 4; i++) {
 		for (id = 1; id <= 4; id++)
 			if (id != i + 1)
 				st->shard[i].replica[st->shard[i].n++] =
-					(struct place_replica){ id, true, true };
+					(struct placement_replica){ id, true, true };
 		st->shard[i].leader = (uint8_t)(1 + (i + 1) % 4);
 	}
-	place_plan(&st->w, &place_usual, &p);
+	placement_plan(&st->w, &placement_default_limits, &p);
 	assert_int_equal(p.n, 0);
 	/* Shard 0 is on 2, 3, 4 and led by 2. */
 	st->shard[0].from = 2;
 	st->shard[0].to = 1;
 	st->shard[0].held = true;
-	place_plan(&st->w, &place_usual, &p);
-	assert_int_equal(step_of(&p, 0)->op, PLACE_ADD);
+	placement_plan(&st->w, &placement_default_limits, &p);
+	assert_int_equal(step_of(&p, 0)->op, PLACEMENT_ADD);
 	assert_int_equal(step_of(&p, 0)->node, 1);
-	place_apply(&st->w, step_of(&p, 0));
+	placement_apply(&st->w, step_of(&p, 0));
 	at(&st->shard[0], 1)->ready = true;
-	place_plan(&st->w, &place_usual, &p);
-	assert_int_equal(step_of(&p, 0)->op, PLACE_PROMOTE);
-	place_apply(&st->w, step_of(&p, 0));
+	placement_plan(&st->w, &placement_default_limits, &p);
+	assert_int_equal(step_of(&p, 0)->op, PLACEMENT_PROMOTE);
+	placement_apply(&st->w, step_of(&p, 0));
 	/* Another voter is down: it could be removed, and is not. */
 	st->w.node[3].up = false;
-	place_plan(&st->w, &place_usual, &p);
-	assert_int_equal(step_of(&p, 0)->op, PLACE_TRANSFER);
-	place_apply(&st->w, step_of(&p, 0));
+	placement_plan(&st->w, &placement_default_limits, &p);
+	assert_int_equal(step_of(&p, 0)->op, PLACEMENT_TRANSFER);
+	placement_apply(&st->w, step_of(&p, 0));
 	st->w.node[4].up = false;
-	place_plan(&st->w, &place_usual, &p);
-	assert_true(!step_of(&p, 0) || step_of(&p, 0)->op == PLACE_TRANSFER);
+	placement_plan(&st->w, &placement_default_limits, &p);
+	assert_true(!step_of(&p, 0) || step_of(&p, 0)->op == PLACEMENT_TRANSFER);
 	assert_true(p.n_stuck > 0);
 	st->w.node[4].up = true;
-	place_plan(&st->w, &place_usual, &p);
-	assert_int_equal(step_of(&p, 0)->op, PLACE_REMOVE);
+	placement_plan(&st->w, &placement_default_limits, &p);
+	assert_int_equal(step_of(&p, 0)->op, PLACEMENT_REMOVE);
 	assert_int_equal(step_of(&p, 0)->node, 2);
-	place_apply(&st->w, step_of(&p, 0));
+	placement_apply(&st->w, step_of(&p, 0));
 	st->w.node[3].up = true;
 	/* Now node 1 has four replicas and node 2 two: another shard evens it out. */
 	to_rest(st);
@@ -650,11 +655,12 @@ static void test_racks_come_before_loads(void **state)
 	for (k = 1; k <= 3; k++)
 		snprintf(st.w.node[k].rack, sizeof st.w.node[k].rack, "%s",
 			 k < 3 ? "north" : "south");
-	st.w.node[4] = (struct place_node){ .state = PLACE_ACTIVE, .up = true, .rack = "west" };
+	st.w.node[4] =
+		(struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true, .rack = "west" };
 	to_rest(&st);
 	/* One of each shard must be in the only rack that is left. */
-	assert_int_equal(place_replicas(&st.w, 4), 8);
-	assert_int_equal(place_replicas(&st.w, 1), 4);
+	assert_int_equal(placement_count_replicas(&st.w, 4), 8);
+	assert_int_equal(placement_count_replicas(&st.w, 1), 4);
 	for (i = 0; i < 8; i++)
 		assert_int_equal(st.shard[i].n, 3);
 }
@@ -669,9 +675,9 @@ static void test_one_grows_to_three_and_back(void **state)
 	st.w.shard = st.shard;
 	st.w.factor = 1;
 	st.w.n_shards = 16;
-	st.w.node[1] = (struct place_node){ .state = PLACE_ACTIVE, .up = true };
+	st.w.node[1] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
 	for (i = 0; i < 16; i++) {
-		st.shard[i].replica[0] = (struct place_replica){ 1, true, true };
+		st.shard[i].replica[0] = (struct placement_replica){ 1, true, true };
 		st.shard[i].n = 1;
 		st.shard[i].leader = 1;
 	}
@@ -680,13 +686,13 @@ static void test_one_grows_to_three_and_back(void **state)
 	st.w.factor = 3;
 	st.w.node[2] = st.w.node[3] = st.w.node[1];
 	to_rest(&st);
-	assert_int_equal(place_replicas(&st.w, 3), 16);
-	assert_true(place_leads(&st.w, 1) <= 6);
+	assert_int_equal(placement_count_replicas(&st.w, 3), 16);
+	assert_true(placement_count_leaders(&st.w, 1) <= 6);
 	st.w.factor = 1;
-	st.w.node[2].state = st.w.node[3].state = PLACE_LEAVING;
+	st.w.node[2].state = st.w.node[3].state = NODE_STATE_LEAVING;
 	to_rest(&st);
-	assert_int_equal(place_replicas(&st.w, 1), 16);
-	assert_int_equal(place_leads(&st.w, 1), 16);
+	assert_int_equal(placement_count_replicas(&st.w, 1), 16);
+	assert_int_equal(placement_count_leaders(&st.w, 1), 16);
 }
 
 int main(void)

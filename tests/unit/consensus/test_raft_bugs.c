@@ -43,7 +43,7 @@ static void test_b01_answer_to_a_later_leader(void **state)
 	assert_int_equal(rig_ack(&r, 3, term(), UINT64_MAX, 0), 0);
 	assert_int_equal(info().commit_index, commit);
 	assert_int_equal(info().match[2], 0);
-	assert_int_equal(r.role, GROUP_LEADER);
+	assert_int_equal(r.role, RAFT_GROUP_LEADER);
 	rig_close(&r);
 }
 
@@ -57,28 +57,28 @@ static void test_snapshot_for_a_follower(void)
 	assert_int_equal(rig_append(&r, 2, 5, 10, 5, 6, 0, NULL, NULL), 0);
 	rig_run_ms(&r, 5);
 	assert_int_equal(r.applied, 6);
-	assert_false(group_wants_snapshot(r.g, 6, 5));
-	assert_false(group_wants_snapshot(r.g, 8, 5)); /* it has that entry */
-	assert_false(group_wants_snapshot(r.g, 8, 6)); /* a term it has not heard of */
+	assert_false(raft_group_wants_snapshot(r.g, 6, 5));
+	assert_false(raft_group_wants_snapshot(r.g, 8, 5)); /* it has that entry */
+	assert_false(raft_group_wants_snapshot(r.g, 8, 6)); /* a term it has not heard of */
 	assert_int_equal(rig_append(&r, 2, 6, 10, 5, 6, 0, NULL, NULL), 0);
 	rig_run_ms(&r, 5);
-	assert_true(group_wants_snapshot(r.g, 8, 6));
-	assert_true(group_wants_snapshot(r.g, 11, 5));
+	assert_true(raft_group_wants_snapshot(r.g, 8, 6));
+	assert_true(raft_group_wants_snapshot(r.g, 11, 5));
 	r.n_sent = 0;
-	group_tell_matched(r.g, 2);
+	raft_group_report_match(r.g, 2);
 	assert_int_equal(r.n_sent, 1);
 	assert_int_equal(r.sent[0].kind, GM_APPEND_RESULT);
 	assert_int_equal(r.sent[0].last, 6);
 	assert_int_equal(r.sent[0].rejected, 0);
 	/* Deaf, it neither answers nor asks. */
-	group_freeze(r.g, true);
+	raft_group_freeze(r.g, true);
 	r.n_sent = 0;
 	for (i = 0; i < 20; i++) {
 		assert_int_equal(rig_append(&r, 2, 5, 10, 5, 10, 0, NULL, NULL), 0);
 		rig_run_ms(&r, 500);
 	}
 	assert_int_equal(r.n_sent, 0);
-	assert_true(group_quiet(r.g));
+	assert_true(raft_group_is_idle(r.g));
 	rig_close(&r);
 }
 
@@ -95,13 +95,13 @@ static void test_b02_no_install_snapshot(void **state)
 
 		if (i >= GM_APPEND && i <= GM_NEEDED)
 			continue;
-		assert_int_equal(group_receive(r.g, 2, kind, sizeof kind, &e), ERR_PROTOCOL);
+		assert_int_equal(raft_group_receive(r.g, 2, kind, sizeof kind, &e), ERR_PROTOCOL);
 	}
 	rig_close(&r);
 	/* A follower behind all that the core knows gets heartbeats only. */
 	lead_with(2000);
 	assert_int_equal(r.applied, info().commit_index);
-	group_durable(r.g, r.applied, term());
+	raft_group_checkpointed(r.g, r.applied, term());
 	rig_ack(&r, 3, term(), info().last_index, 0);
 	for (i = 0; i < 30; i++) {
 		rig_ack(&r, 2, term(), 0, info().last_index);
@@ -109,7 +109,7 @@ static void test_b02_no_install_snapshot(void **state)
 	}
 	for (i = 0; i < r.n_sent; i++)
 		assert_int_equal(r.sent[i].kind, GM_APPEND);
-	assert_false(group_wants_snapshot(r.g, 5000, term()));
+	assert_false(raft_group_wants_snapshot(r.g, 5000, term()));
 	rig_close(&r);
 	test_snapshot_for_a_follower();
 }
@@ -205,7 +205,7 @@ static void test_b05_lone_voter_takes_a_new_term(void **state)
 	entry_unref(e);
 	rig_run_ms(&r, 10);
 	assert_int_equal(term(), 2);
-	while (r.role != GROUP_LEADER)
+	while (r.role != RAFT_GROUP_LEADER)
 		rig_timeout(&r);
 	assert_int_equal(term(), 3);
 	rig_run_ms(&r, 10);
@@ -213,7 +213,7 @@ static void test_b05_lone_voter_takes_a_new_term(void **state)
 	assert_int_equal(journal_shard(r.journal, RIG_SHARD)->vote, 1);
 	/* The same after a restart, by the log alone. */
 	rig_reopen(&r);
-	assert_int_equal(r.role, GROUP_LEADER);
+	assert_int_equal(r.role, RAFT_GROUP_LEADER);
 	assert_int_equal(term(), 4);
 	rig_close(&r);
 }
@@ -236,7 +236,7 @@ static void test_b06_no_spares_no_spinning(void **state)
 
 		rig_timeout(&r);
 		now = r.sim.now_us / 1000;
-		assert_true(group_deadline_ms(r.g) > now);
+		assert_true(raft_group_deadline_ms(r.g) > now);
 		rig_ack(&r, 2, term(), 0, info().last_index);
 	}
 	rig_close(&r);
@@ -247,14 +247,14 @@ static void test_b08_checkpoint_twice(void **state)
 {
 	(void)state;
 	lead_with(600);
-	group_durable(r.g, 300, log_term(r.g, 300));
-	group_durable(r.g, 300, log_term(r.g, 300));
-	group_durable(r.g, 200, log_term(r.g, 200));
+	raft_group_checkpointed(r.g, 300, log_term(r.g, 300));
+	raft_group_checkpointed(r.g, 300, log_term(r.g, 300));
+	raft_group_checkpointed(r.g, 200, log_term(r.g, 200));
 	assert_int_equal(r.g->snap_index, 300);
 	/* Above what is applied there is nothing to report. */
-	group_durable(r.g, r.applied + 1, term());
+	raft_group_checkpointed(r.g, r.applied + 1, term());
 	assert_int_equal(r.g->snap_index, 300);
-	group_durable(r.g, r.applied, term());
+	raft_group_checkpointed(r.g, r.applied, term());
 	assert_int_equal(r.g->snap_index, r.applied);
 	rig_close(&r);
 }
@@ -268,16 +268,16 @@ static void on_mark(struct journal_req *q)
 static void test_b09_append_below_the_compaction_point(void **state)
 {
 	struct journal_req mark = { .shard = RIG_SHARD,
-				    .has_mark = true,
-				    .mark_index = 1000,
-				    .mark_term = 2,
+				    .has_checkpoint = true,
+				    .checkpoint_index = 1000,
+				    .checkpoint_term = 2,
 				    .cb = on_mark };
 	struct entry *es[50], *big = entry_new(RIG_SHARD, 2000);
 	const struct rig_msg *m;
 	uint64_t terms[50], i, low;
 
 	(void)state;
-	memset(entry_payload(big), GROUP_COMMAND, 2000);
+	memset(entry_payload(big), RAFT_GROUP_COMMAND, 2000);
 	for (i = 0; i < 50; i++) {
 		es[i] = big;
 		terms[i] = 2;
@@ -293,7 +293,7 @@ static void test_b09_append_below_the_compaction_point(void **state)
 	assert_int_equal(rig_append(&r, 2, 2, 2001, 2, 2001, 0, NULL, NULL), 0);
 	rig_run_ms(&r, 50);
 	assert_int_equal(r.applied, 2001);
-	group_durable(r.g, 2001, 2);
+	raft_group_checkpointed(r.g, 2001, 2);
 	low = r.g->trail_first;
 	assert_true(low > 100);
 	assert_int_equal(low, journal_shard(r.journal, RIG_SHARD)->first_index);
@@ -331,13 +331,13 @@ static void test_b11_late_rejection(void **state)
 	}
 	assert_int_equal(rig_ack(&r, 3, term(), last, last - 1), 0);
 	assert_int_equal(rig_ack(&r, 3, term(), 3, 2), 0);
-	assert_int_equal(info().dropped_rej, 2);
+	assert_int_equal(info().dropped_rejections, 2);
 	assert_int_equal(info().match[2], last);
 	/* A rejection above the match is answered. */
 	assert_int_equal(rig_submit(&r, 1), 0);
 	rig_forget(&r);
 	assert_int_equal(rig_ack(&r, 3, term(), last + 1, last), 0);
-	assert_int_equal(info().dropped_rej, 2);
+	assert_int_equal(info().dropped_rejections, 2);
 	rig_close(&r);
 }
 
@@ -356,7 +356,7 @@ static void test_b11_follower_that_lost_its_tail(void **state)
 	/* The core sends from its match on, and from above it. */
 	assert_int_equal(rig_ack(&r, 3, term(), last, last - 4), 0);
 	assert_int_equal(rig_ack(&r, 3, term(), last + 1, last - 4), 0);
-	assert_int_equal(info().dropped_rej, 2);
+	assert_int_equal(info().dropped_rejections, 2);
 	assert_false(info().transferring);
 	/* An answer with more: it was a late one. */
 	assert_int_equal(rig_ack(&r, 3, term(), 0, last), 0);
@@ -389,7 +389,7 @@ static void test_b11_leadership_goes_to_the_best(void **state)
 	rig_run_ms(&r, 5);
 	for (i = 2; i <= 3; i++)
 		assert_int_equal(rig_vote_result(&r, i, term(), RIG_GRANTED), 0);
-	assert_int_equal(r.role, GROUP_LEADER);
+	assert_int_equal(r.role, RAFT_GROUP_LEADER);
 	assert_int_equal(rig_submit(&r, 10), 0);
 	rig_run_ms(&r, 3);
 	last = info().last_index;
@@ -496,7 +496,7 @@ static void test_b14_no_changes_from_above(void **state)
 	lead_with(1);
 	es[0] = rig_command();
 	es[1] = rig_change("vvvv");
-	assert_int_equal(group_submit(r.g, es, 2), ERR_INVALID);
+	assert_int_equal(raft_group_submit(r.g, es, 2), ERR_INVALID);
 	assert_int_equal(info().last_index, raft_last_index(&r.g->raft));
 	entry_unref(es[0]);
 	entry_unref(es[1]);
@@ -512,7 +512,7 @@ static void test_b15_full_window(void **state)
 	(void)state;
 	lead_with(1);
 	/* 3 is in touch but slow; 2 alone carries the group on. */
-	while (info().last_index - info().match[2] < GROUP_INFLIGHT_MAX) {
+	while (info().last_index - info().match[2] < RAFT_GROUP_INFLIGHT_MAX) {
 		assert_int_equal(rig_submit(&r, 64), 0);
 		rig_run_ms(&r, 2);
 		rig_ack(&r, 2, term(), 0, info().last_index);
@@ -530,8 +530,8 @@ static void test_b15_full_window(void **state)
 	assert_int_equal(empty, 1);
 	/* Nobody answers: no submits beyond the window. */
 	while (rig_submit(&r, 1) == 0)
-		assert_true(info().last_index - info().commit_index < GROUP_INFLIGHT_MAX);
-	assert_int_equal(group_room(r.g), 0);
+		assert_true(info().last_index - info().commit_index < RAFT_GROUP_INFLIGHT_MAX);
+	assert_int_equal(raft_group_capacity(r.g), 0);
 	rig_close(&r);
 }
 
@@ -543,11 +543,11 @@ static void test_what_waits_for_room_is_offered_again(void **state)
 
 	(void)state;
 	rig_open(&r, 3);
-	journal_limit(r.journal, UINT64_MAX, false);
+	journal_set_disk_limits(r.journal, UINT64_MAX, false);
 	assert_int_equal(rig_append(&r, 2, 5, 1, 1, 1, 1, NULL, NULL), 0);
 	rig_run_ms(&r, 100);
 	assert_int_equal(r.g->durable, 1);
-	journal_limit(r.journal, UINT64_MAX, true);
+	journal_set_disk_limits(r.journal, UINT64_MAX, true);
 	for (i = 0; i < 5; i++) {
 		assert_int_equal(rig_append(&r, 2, 5, 1, 1, 1, 0, NULL, NULL), 0);
 		rig_run_ms(&r, GROUP_DISK_RETRY_MS - 1);
@@ -567,12 +567,12 @@ static void test_b16_vote_result_for_a_follower(void **state)
 	for (flags = 0; flags < 4; flags++)
 		assert_int_equal(rig_vote_result(&r, 3, 6, flags), 0);
 	assert_int_equal(term(), 5);
-	assert_int_equal(r.role, GROUP_FOLLOWER);
+	assert_int_equal(r.role, RAFT_GROUP_FOLLOWER);
 	rig_close(&r);
 	lead_with(1);
 	for (flags = 0; flags < 4; flags++)
 		assert_int_equal(rig_vote_result(&r, 3, term() + 1, flags), 0);
-	assert_int_equal(r.role, GROUP_LEADER);
+	assert_int_equal(r.role, RAFT_GROUP_LEADER);
 	rig_close(&r);
 }
 
@@ -620,9 +620,9 @@ static void test_b19_transfer_waits_for_the_log(void **state)
 	rig_run_ms(&r, 3);
 	last = info().last_index;
 	assert_int_equal(rig_ack(&r, 2, term(), 0, last), 0);
-	assert_int_equal(group_transfer(r.g, 3), 0);
-	assert_int_equal(group_transfer(r.g, 2), ERR_BUSY);
-	assert_int_equal(group_room(r.g), 0);
+	assert_int_equal(raft_group_transfer(r.g, 3), 0);
+	assert_int_equal(raft_group_transfer(r.g, 2), ERR_BUSY);
+	assert_int_equal(raft_group_capacity(r.g), 0);
 	assert_int_equal(rig_submit(&r, 1), ERR_BUSY);
 	assert_int_equal(rig_ack(&r, 3, term(), 0, last - 5), 0);
 	assert_int_equal(rig_count(&r, GM_TIMEOUT_NOW, 3), 0);
@@ -638,8 +638,8 @@ static void test_b19_transfer_waits_for_the_log(void **state)
 		rig_ack(&r, 2, term(), 0, last);
 	}
 	assert_int_equal(rig_submit(&r, 1), 0);
-	assert_int_equal(group_transfer(r.g, 1), ERR_NOT_FOUND);
-	assert_int_equal(group_transfer(r.g, 4), ERR_NOT_FOUND);
+	assert_int_equal(raft_group_transfer(r.g, 1), ERR_NOT_FOUND);
+	assert_int_equal(raft_group_transfer(r.g, 4), ERR_NOT_FOUND);
 	rig_close(&r);
 }
 
@@ -667,8 +667,8 @@ static void test_b22_window_is_sent_once(void **state)
 	lead_with(1);
 	assert_int_equal(rig_submit(&r, 50), 0);
 	assert_int_equal(sent_to_3(3), 50);
-	group_peer_down(r.g, 3);
-	group_peer_up(r.g, 3);
+	raft_group_peer_down(r.g, 3);
+	raft_group_peer_up(r.g, 3);
 	assert_int_equal(sent_to_3(3), 50);
 	assert_int_equal(rig_ack(&r, 3, term(), info().match[2], info().match[2] - 1), 0);
 	assert_int_equal(sent_to_3(3), 50);

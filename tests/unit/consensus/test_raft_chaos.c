@@ -66,7 +66,7 @@ static void transfer(void)
 {
 	unsigned l = gw_leader(&w), to = some_node();
 
-	if (l && to != l && !group_transfer(w.n[l].group, to))
+	if (l && to != l && !raft_group_transfer(w.n[l].group, to))
 		sim_trace(&w.sim, "transfer %u to %u", l, to);
 }
 

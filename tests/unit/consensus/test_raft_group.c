@@ -35,7 +35,7 @@ static void test_lone_voter_leads_at_once(void **state)
 {
 	(void)state;
 	world(1, 1);
-	assert_int_equal(w.n[1].role, GROUP_LEADER);
+	assert_int_equal(w.n[1].role, RAFT_GROUP_LEADER);
 	assert_int_equal(w.n[1].applied, 0); /* nothing is durable yet */
 	assert_int_equal(gw_submit(&w, 1, 5, 100), 0);
 	assert_true(gw_run_until(&w, gw_settled, 100));
@@ -191,7 +191,7 @@ static void test_leader_cut_off(void **state)
 	gw_run_ms(&w, 900);
 	assert_int_equal(w.stats.reads_ok, ok);
 	gw_run_ms(&w, 4000);
-	assert_int_not_equal(w.n[old].role, GROUP_LEADER);
+	assert_int_not_equal(w.n[old].role, RAFT_GROUP_LEADER);
 	assert_int_equal(w.stats.reads_ok, ok);
 	assert_int_equal(w.stats.reads_failed, 1);
 	assert_int_not_equal(gw_leader(&w), old);
@@ -236,7 +236,7 @@ static void test_transfer(void **state)
 		unsigned from = gw_leader(&w), to = from % 3 + 1;
 
 		load(30);
-		assert_int_equal(group_transfer(w.n[from].group, to), 0);
+		assert_int_equal(raft_group_transfer(w.n[from].group, to), 0);
 		for (i = 0; i < 100 && gw_leader(&w) != to; i++)
 			gw_run_ms(&w, 1);
 		assert_int_equal(gw_leader(&w), to);

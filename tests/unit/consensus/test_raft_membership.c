@@ -4,7 +4,7 @@
 
 static int n_other;
 
-static void on_other(struct group_change *c, int s)
+static void on_other(struct raft_group_change *c, int s)
 {
 	(void)c;
 	assert_int_equal(s, 0);
@@ -20,13 +20,13 @@ static void test_replacement(void **state)
 	assert_int_equal(r.n_confs, 2);
 	assert_int_equal(r.conf.n, 4);
 	assert_int_equal(r.conf.members[3].id, 4);
-	assert_true(r.conf.members[3].life == LIFE);
+	assert_true(r.conf.members[3].replica_id == LIFE);
 	assert_false(r.conf.members[3].voter);
 	assert_int_equal(info().n_voters, 3);
 	promote_four();
 	assert_true(r.conf.members[3].voter);
 	assert_int_equal(info().n_voters, 4);
-	assert_int_equal(change(GROUP_REMOVE, 2), 0);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 2), 0);
 	acks();
 	ack(4);
 	rig_run_ms(&r, 1);
@@ -45,18 +45,18 @@ static void test_refusals(void **state)
 
 	(void)state;
 	rig_open(&r, 3);
-	assert_int_equal(change(GROUP_REMOVE, 2), ERR_NOT_LEADER);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 2), ERR_NOT_LEADER);
 	rig_close(&r);
 	lead();
 	last = info().last_index;
-	assert_int_equal(change(GROUP_ADD, 4), ERR_NOT_FOUND); /* nobody asked */
-	assert_int_equal(change(GROUP_ADD, 2), ERR_EXISTS);
-	assert_int_equal(change(GROUP_ADD, 64), ERR_INVALID);
-	assert_int_equal(change(GROUP_ADD, 0), ERR_INVALID);
-	assert_int_equal(change(GROUP_PROMOTE, 4), ERR_NOT_FOUND);
-	assert_int_equal(change(GROUP_PROMOTE, 2), ERR_EXISTS);
-	assert_int_equal(change(GROUP_REMOVE, 7), ERR_NOT_FOUND);
-	assert_int_equal(change((enum group_change_op)9, 2), ERR_INVALID);
+	assert_int_equal(change(RAFT_GROUP_ADD, 4), ERR_NOT_FOUND); /* nobody asked */
+	assert_int_equal(change(RAFT_GROUP_ADD, 2), ERR_EXISTS);
+	assert_int_equal(change(RAFT_GROUP_ADD, 64), ERR_INVALID);
+	assert_int_equal(change(RAFT_GROUP_ADD, 0), ERR_INVALID);
+	assert_int_equal(change(RAFT_GROUP_PROMOTE, 4), ERR_NOT_FOUND);
+	assert_int_equal(change(RAFT_GROUP_PROMOTE, 2), ERR_EXISTS);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 7), ERR_NOT_FOUND);
+	assert_int_equal(change((enum raft_group_change_op)9, 2), ERR_INVALID);
 	assert_int_equal(info().last_index, last);
 	assert_int_equal(n_told, 0);
 	rig_close(&r);
@@ -67,8 +67,8 @@ static void test_leader_stays(void **state)
 {
 	(void)state;
 	lead();
-	assert_int_equal(change(GROUP_DEMOTE, 1), ERR_INVALID);
-	assert_int_equal(change(GROUP_REMOVE, 1), ERR_INVALID);
+	assert_int_equal(change(RAFT_GROUP_DEMOTE, 1), ERR_INVALID);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 1), ERR_INVALID);
 	rig_close(&r);
 }
 
@@ -79,13 +79,15 @@ static void test_down_to_one(void **state)
 
 	(void)state;
 	lead();
-	assert_int_equal(change(GROUP_REMOVE, 2), 0);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 2), 0);
 	acks();
 	assert_int_equal(status, 0);
-	assert_int_equal(change(GROUP_REMOVE, 3), ERR_INVALID);
-	assert_int_equal(change(GROUP_DEMOTE, 3), ERR_INVALID);
-	chg = (struct group_change){ .op = GROUP_REMOVE, .id = 3, .to_one = true, .cb = on_change };
-	assert_int_equal(group_change(r.g, &chg, &r.err), 0);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 3), ERR_INVALID);
+	assert_int_equal(change(RAFT_GROUP_DEMOTE, 3), ERR_INVALID);
+	chg = (struct raft_group_change){
+		.op = RAFT_GROUP_REMOVE, .id = 3, .allow_single_voter = true, .cb = on_change
+	};
+	assert_int_equal(raft_group_change(r.g, &chg, &r.err), 0);
 	rig_turn(&r);
 	rig_run_ms(&r, 5);
 	assert_int_equal(status, 0);
@@ -96,7 +98,7 @@ static void test_down_to_one(void **state)
 	assert_int_equal(info().commit_index, info().last_index);
 	before = term();
 	rig_reopen(&r);
-	assert_int_equal(r.role, GROUP_LEADER);
+	assert_int_equal(r.role, RAFT_GROUP_LEADER);
 	assert_int_equal(term(), before + 1);
 	rig_run_ms(&r, 5);
 	assert_int_equal(r.conf.n, 1);
@@ -108,13 +110,13 @@ static void test_up_from_one(void **state)
 {
 	(void)state;
 	rig_open(&r, 1);
-	assert_int_equal(r.role, GROUP_LEADER);
+	assert_int_equal(r.role, RAFT_GROUP_LEADER);
 	assert_int_equal(rig_joining(&r, 4, LIFE, 0, 0, 1), 0);
-	assert_int_equal(change(GROUP_ADD, 4), 0);
+	assert_int_equal(change(RAFT_GROUP_ADD, 4), 0);
 	rig_run_ms(&r, 5);
 	assert_int_equal(status, 0);
 	ack(4);
-	assert_int_equal(change(GROUP_PROMOTE, 4), 0);
+	assert_int_equal(change(RAFT_GROUP_PROMOTE, 4), 0);
 	rig_run_ms(&r, 5);
 	assert_true(info().commit_index < info().last_index);
 	ack(4);
@@ -134,15 +136,15 @@ static void test_own_term_first(void **state)
 	rig_open(&r, 3);
 	rig_elect(&r); /* the log is committed: the core adds no barrier */
 	rig_forget(&r);
-	assert_int_equal(change(GROUP_REMOVE, 3), ERR_BUSY); /* 3 alone is heard.. */
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 3), ERR_BUSY); /* 3 alone is heard.. */
 	ack(2);
 	ack(3);
-	assert_int_equal(change(GROUP_REMOVE, 3), 0);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 3), 0);
 	rig_run_ms(&r, 3);
 	for (i = 1; i <= info().last_index; i++) {
 		struct entry *e = log_get(r.g, i);
 
-		assert_true(i == 1 || entry_payload(e)[0] == GROUP_BARRIER);
+		assert_true(i == 1 || entry_payload(e)[0] == RAFT_GROUP_BARRIER);
 		entry_unref(e);
 	}
 	assert_int_equal(info().conf.n, 3);
@@ -159,16 +161,16 @@ static void test_own_term_first(void **state)
 /* One at a time, also while a barrier is awaited. */
 static void test_one_at_a_time(void **state)
 {
-	struct group_change second = { .op = GROUP_REMOVE, .id = 3, .cb = on_change };
+	struct raft_group_change second = { .op = RAFT_GROUP_REMOVE, .id = 3, .cb = on_change };
 
 	(void)state;
 	lead();
-	assert_int_equal(change(GROUP_REMOVE, 2), 0);
-	assert_int_equal(group_change(r.g, &second, &r.err), ERR_BUSY);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 2), 0);
+	assert_int_equal(raft_group_change(r.g, &second, &r.err), ERR_BUSY);
 	rig_run_ms(&r, 3);
 	assert_true(info().changing);
-	assert_int_equal(group_change(r.g, &second, &r.err), ERR_BUSY);
-	assert_int_equal(group_transfer(r.g, 3), ERR_BUSY);
+	assert_int_equal(raft_group_change(r.g, &second, &r.err), ERR_BUSY);
+	assert_int_equal(raft_group_transfer(r.g, 3), ERR_BUSY);
 	acks();
 	assert_int_equal(status, 0);
 	assert_false(info().changing);
@@ -187,20 +189,20 @@ static void test_promote_waits_for_the_log(void **state)
 		acks();
 	}
 	assert_int_equal(rig_joining(&r, 4, LIFE, 0, 0, 1), 0);
-	assert_int_equal(change(GROUP_ADD, 4), 0);
+	assert_int_equal(change(RAFT_GROUP_ADD, 4), 0);
 	acks();
-	assert_int_equal(change(GROUP_PROMOTE, 4), ERR_BUSY); /* silent */
+	assert_int_equal(change(RAFT_GROUP_PROMOTE, 4), ERR_BUSY); /* silent */
 	rig_life(&r, LIFE);
 	assert_int_equal(rig_ack(&r, 4, term(), 0, 50), 0);
 	rig_life(&r, 0);
-	assert_int_equal(change(GROUP_PROMOTE, 4), ERR_BUSY); /* behind */
+	assert_int_equal(change(RAFT_GROUP_PROMOTE, 4), ERR_BUSY); /* behind */
 	/* By its log it is no member yet, and may go again. */
 	rig_life(&r, LIFE);
 	assert_int_equal(rig_ack(&r, 4, term(), 0, info().last_index - 1), 0);
 	rig_life(&r, 0);
-	assert_int_equal(change(GROUP_PROMOTE, 4), ERR_BUSY);
+	assert_int_equal(change(RAFT_GROUP_PROMOTE, 4), ERR_BUSY);
 	ack(4);
-	assert_int_equal(change(GROUP_PROMOTE, 4), 0);
+	assert_int_equal(change(RAFT_GROUP_PROMOTE, 4), 0);
 	rig_close(&r);
 }
 
@@ -208,16 +210,16 @@ static void test_promote_waits_for_the_log(void **state)
  * may go again. */
 static void test_promotion_is_heard(void **state)
 {
-	struct group_change go = { .op = GROUP_REMOVE, .id = 2, .cb = on_other };
+	struct raft_group_change go = { .op = RAFT_GROUP_REMOVE, .id = 2, .cb = on_other };
 	int i;
 
 	(void)state;
 	lead();
 	add_four();
-	assert_int_equal(change(GROUP_PROMOTE, 4), 0);
+	assert_int_equal(change(RAFT_GROUP_PROMOTE, 4), 0);
 	acks();
 	assert_int_equal(info().commit_index, info().last_index);
-	assert_int_equal(group_change(r.g, &go, &r.err), ERR_BUSY);
+	assert_int_equal(raft_group_change(r.g, &go, &r.err), ERR_BUSY);
 	assert_int_equal(n_told, 0);
 	for (i = 0; i < 5; i++) { /* 4 falls silent, the others do not */
 		rig_run_ms(&r, 300);
@@ -226,7 +228,7 @@ static void test_promotion_is_heard(void **state)
 	}
 	go.id = 4;
 	n_other = 0;
-	assert_int_equal(group_change(r.g, &go, &r.err), 0);
+	assert_int_equal(raft_group_change(r.g, &go, &r.err), 0);
 	rig_turn(&r);
 	assert_int_equal(n_told, 1);
 	assert_int_equal(status, ERR_TIMEOUT);
@@ -247,9 +249,9 @@ static void test_enough_must_live(void **state)
 		rig_run_ms(&r, 300);
 		ack(2);
 	}
-	assert_int_equal(r.role, GROUP_LEADER);
-	assert_int_equal(change(GROUP_REMOVE, 2), ERR_BUSY);
-	assert_int_equal(change(GROUP_REMOVE, 3), 0);
+	assert_int_equal(r.role, RAFT_GROUP_LEADER);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 2), ERR_BUSY);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 3), 0);
 	rig_close(&r);
 }
 
@@ -258,7 +260,7 @@ static void test_outcome_unknown(void **state)
 {
 	(void)state;
 	lead();
-	assert_int_equal(change(GROUP_REMOVE, 3), 0);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 3), 0);
 	rig_run_ms(&r, 3);
 	assert_int_equal(rig_append(&r, 2, term() + 1, 1, 1, 1, 0, NULL, NULL), 0);
 	rig_run_ms(&r, 3);
@@ -269,7 +271,7 @@ static void test_outcome_unknown(void **state)
 	rig_open(&r, 3);
 	rig_elect(&r);
 	ack(2);
-	assert_int_equal(change(GROUP_REMOVE, 3), 0);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 3), 0);
 	assert_int_equal(rig_append(&r, 2, term() + 1, 1, 1, 1, 0, NULL, NULL), 0);
 	rig_run_ms(&r, 3);
 	assert_int_equal(n_told, 1);
@@ -347,7 +349,7 @@ static void test_resends_are_taken(void **state)
 /* Bytes of configurations that nobody wrote are refused, not read. */
 static void test_configurations_as_bytes(void **state)
 {
-	struct group_conf c;
+	struct raft_group_conf c;
 	uint8_t p[200];
 	unsigned i, k;
 
@@ -360,21 +362,21 @@ static void test_configurations_as_bytes(void **state)
 		size_t n = e->len - 1;
 
 		assert_true(n <= sizeof p);
-		assert_int_equal(group_conf_decode(&c, 7, b, n), 0);
+		assert_int_equal(raft_group_conf_decode(&c, 7, b, n), 0);
 		assert_int_equal(c.index, 7);
 		for (i = 0; i < n; i++)
-			assert_int_equal(group_conf_decode(&c, 7, b, i / 8 * 8), ERR_FORMAT);
+			assert_int_equal(raft_group_conf_decode(&c, 7, b, i / 8 * 8), ERR_FORMAT);
 		memcpy(p, b, n);
 		for (i = 0; i < n * 8; i++) {
 			p[i / 8] ^= (uint8_t)(1 << i % 8);
 			/* Where it still is one, it is written in one way. */
-			if (!group_conf_decode(&c, 0, p, n))
+			if (!raft_group_conf_decode(&c, 0, p, n))
 				assert_true(c.n >= 1 && c.n <= 4);
 			p[i / 8] ^= (uint8_t)(1 << i % 8);
 		}
 		entry_unref(e);
 	}
-	assert_int_equal(group_conf_decode(&c, 0, NULL, 0), ERR_FORMAT);
+	assert_int_equal(raft_group_conf_decode(&c, 0, NULL, 0), ERR_FORMAT);
 }
 
 #define T(name) cmocka_unit_test(name)

@@ -23,7 +23,7 @@
 #define OPS 4
 
 static struct gw w;
-static struct group_change change;
+static struct raft_group_change change;
 static bool asked;
 static unsigned done[OPS], unknown, lost, peak;
 
@@ -39,7 +39,7 @@ static unsigned some_node(void)
 
 /* ---- changes ---------------------------------------------------------------------- */
 
-static void on_change(struct group_change *c, int status)
+static void on_change(struct raft_group_change *c, int status)
 {
 	asked = false;
 	sim_trace(&w.sim, "change %d of node %" PRIu64 ": %d", c->op, c->id, status);
@@ -67,30 +67,30 @@ static unsigned voters(void)
 static void some_change(void)
 {
 	unsigned l = gw_leader(&w), id = some_node(), goal;
-	struct group_info info;
+	struct raft_group_info info;
 	struct err e = { 0 };
 
 	if (!l || asked)
 		return;
-	group_info(w.n[l].group, &info);
+	raft_group_info(w.n[l].group, &info);
 	goal = 1 + 2 * (unsigned)below(3);
 	memset(&change, 0, sizeof change);
 	change.cb = on_change;
 	change.id = id;
-	change.to_one = below(3) == 0;
+	change.allow_single_voter = below(3) == 0;
 	if (below(4) == 0)
-		change.op = (enum group_change_op)below(OPS);
+		change.op = (enum raft_group_change_op)below(OPS);
 	else if (info.joiners >> id & 1)
-		change.op = GROUP_ADD;
+		change.op = RAFT_GROUP_ADD;
 	else if (voters() < goal)
-		change.op = GROUP_PROMOTE;
+		change.op = RAFT_GROUP_PROMOTE;
 	else
-		change.op = below(2) ? GROUP_REMOVE : GROUP_DEMOTE;
-	if (id == l && change.op >= GROUP_DEMOTE && below(2)) {
-		group_transfer(w.n[l].group, some_node());
+		change.op = below(2) ? RAFT_GROUP_REMOVE : RAFT_GROUP_DEMOTE;
+	if (id == l && change.op >= RAFT_GROUP_DEMOTE && below(2)) {
+		raft_group_transfer(w.n[l].group, some_node());
 		return;
 	}
-	if (!group_change(w.n[l].group, &change, &e)) {
+	if (!raft_group_change(w.n[l].group, &change, &e)) {
 		sim_trace(&w.sim, "leader %u: change %d of node %u", l, change.op, id);
 		asked = true;
 	}
@@ -114,7 +114,7 @@ static void crash(unsigned node)
 {
 	if (!w.n[node].alive)
 		return;
-	if (w.n[node].role == GROUP_LEADER)
+	if (w.n[node].role == RAFT_GROUP_LEADER)
 		asked = false;
 	gw_crash(&w, node, below(3) > 0);
 }
@@ -174,7 +174,7 @@ static bool outsiders_know(struct gw *gw)
 	for (i = 1; i <= gw->cfg.nodes; i++) {
 		const struct gw_node *n = &gw->n[i];
 
-		if (!n->alive || gw_is_member(gw, i) || group_removed(n->group))
+		if (!n->alive || gw_is_member(gw, i) || raft_group_is_removed(n->group))
 			continue;
 		/* One that never knew that it was one asks to join. */
 		if (self_is_member(n->group))
@@ -218,9 +218,9 @@ static uint64_t chaos(unsigned nodes, unsigned founders, uint64_t seed, bool ver
 	printf("  seed %-5" PRIu64 " of %u: %" PRIu64 " entries, %" PRIu64 " leaders, %" PRIu64
 	       " crashes, %u+%u+%u+%u changes, %u unknown,"
 	       " up to %u voters, %u at the end, %" PRIu64 " installs\n",
-	       seed, nodes, w.last, w.stats.leaders, w.stats.crashes, done[GROUP_ADD],
-	       done[GROUP_PROMOTE], done[GROUP_DEMOTE], done[GROUP_REMOVE], unknown, peak, voters(),
-	       w.stats.installs);
+	       seed, nodes, w.last, w.stats.leaders, w.stats.crashes, done[RAFT_GROUP_ADD],
+	       done[RAFT_GROUP_PROMOTE], done[RAFT_GROUP_DEMOTE], done[RAFT_GROUP_REMOVE], unknown,
+	       peak, voters(), w.stats.installs);
 	gw_release(&w);
 	return hash;
 }

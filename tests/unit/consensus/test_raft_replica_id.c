@@ -10,26 +10,26 @@ static void test_late_ack_of_a_predecessor(void **state)
 	lead();
 	add_four();
 	promote_four();
-	assert_int_equal(change(GROUP_REMOVE, 4), 0);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 4), 0);
 	acks();
 	assert_int_equal(status, 0);
 	/* Its late word is of no member. */
 	ack(4);
 	assert_int_equal(rig_joining(&r, 4, OTHER, 0, 0, 1), 0);
 	rig_forget(&r);
-	assert_int_equal(change(GROUP_ADD, 4), 0);
+	assert_int_equal(change(RAFT_GROUP_ADD, 4), 0);
 	acks();
 	assert_int_equal(status, 0);
-	assert_true(info().conf.members[3].life == OTHER);
+	assert_true(info().conf.members[3].replica_id == OTHER);
 	/* All of it goes out anew, whatever the link carried before. */
 	assert_true(rig_count(&r, GM_APPEND, 4) > 0);
 	ack(4); /* LIFE, not OTHER */
 	assert_int_equal(info().member_match[3], 0);
-	assert_int_equal(change(GROUP_PROMOTE, 4), ERR_BUSY);
-	assert_true(r.g->dropped_strange > 0);
+	assert_int_equal(change(RAFT_GROUP_PROMOTE, 4), ERR_BUSY);
+	assert_true(r.g->dropped_non_member > 0);
 	rig_life(&r, OTHER);
 	assert_int_equal(rig_ack(&r, 4, term(), 0, info().last_index), 0);
-	assert_int_equal(change(GROUP_PROMOTE, 4), 0);
+	assert_int_equal(change(RAFT_GROUP_PROMOTE, 4), 0);
 	rig_run_ms(&r, 3);
 	assert_int_equal(rig_ack(&r, 4, term(), 0, info().last_index), 0);
 	rig_life(&r, 0);
@@ -87,10 +87,10 @@ static void test_joiner(void **state)
 	assert_int_equal(info().last_index, 0);
 	for (i = 0; i < 20; i++) {
 		rig_run_ms(&r, 500);
-		assert_int_equal(r.role, GROUP_FOLLOWER);
+		assert_int_equal(r.role, RAFT_GROUP_FOLLOWER);
 	}
 	assert_int_equal(r.n_sent, 0);
-	group_tell_joining(r.g);
+	raft_group_announce(r.g);
 	m = rig_last(&r, GM_JOINING, 1);
 	assert_non_null(m);
 	assert_true(m->life == LIFE && m->flags == 1);
@@ -105,7 +105,7 @@ static void test_joiner(void **state)
 	assert_non_null(m);
 	assert_int_equal(m->last, 3);
 	assert_true(m->life == LIFE);
-	group_tell_joining(r.g);
+	raft_group_announce(r.g);
 	assert_non_null(rig_last(&r, GM_JOINING, 1));
 	rig_forget(&r);
 	/* The tail is replaced by one that adds it. */
@@ -113,7 +113,7 @@ static void test_joiner(void **state)
 	es[2] = rig_conf("1v 2v 3v 4s.1234567890abcdef");
 	assert_int_equal(rig_append(&r, 2, 3, 2, 2, 3, 1, (const uint64_t[]){ 3 }, es + 2), 0);
 	rig_run_ms(&r, 5);
-	group_tell_joining(r.g);
+	raft_group_announce(r.g);
 	assert_null(rig_last(&r, GM_JOINING, 1));
 	assert_int_equal(r.conf.n, 4);
 	assert_int_equal(r.conf.index, 3);
@@ -121,7 +121,7 @@ static void test_joiner(void **state)
 	rig_reopen(&r);
 	for (i = 0; i < 20; i++) {
 		rig_run_ms(&r, 500);
-		assert_int_equal(r.role, GROUP_FOLLOWER);
+		assert_int_equal(r.role, RAFT_GROUP_FOLLOWER);
 	}
 	assert_int_equal(rig_count(&r, GM_VOTE, 1), 0);
 	for (i = 0; i < 3; i++)
@@ -148,7 +148,7 @@ static void test_joiner_behind_a_lone_founder(void **state)
 		assert_int_equal(info().last_index, 1);
 		assert_int_equal(term(), 2);
 		rig_run_ms(&r, 5000);
-		assert_int_equal(r.role, GROUP_FOLLOWER);
+		assert_int_equal(r.role, RAFT_GROUP_FOLLOWER);
 		assert_int_equal(term(), 2);
 	}
 	assert_int_equal(rig_append(&r, 2, 2, 1, 1, 4, 3, terms + 1, es + 1), 0);
@@ -205,7 +205,7 @@ static void test_removed_is_told(void **state)
 
 	(void)state;
 	lead();
-	assert_int_equal(change(GROUP_REMOVE, 3), 0);
+	assert_int_equal(change(RAFT_GROUP_REMOVE, 3), 0);
 	acks();
 	assert_int_equal(status, 0);
 	rig_forget(&r);
@@ -223,11 +223,11 @@ static void test_removed_is_told(void **state)
 	/* The other end. */
 	rig_open(&r, 3);
 	assert_int_equal(rig_removed(&r, 2, LIFE, 9, 2), 0); /* somebody else */
-	assert_false(group_removed(r.g));
+	assert_false(raft_group_is_removed(r.g));
 	assert_int_equal(rig_removed(&r, 2, 0, 1, 1), 0); /* old news */
-	assert_false(group_removed(r.g));
+	assert_false(raft_group_is_removed(r.g));
 	assert_int_equal(rig_removed(&r, 2, 0, 9, 2), 0);
-	assert_true(group_removed(r.g));
+	assert_true(raft_group_is_removed(r.g));
 	rig_forget(&r);
 	for (i = 0; i < 20; i++)
 		rig_run_ms(&r, 500);
@@ -261,7 +261,7 @@ static void test_removed_behind_a_dead_end(void **state)
 	assert_false(info().removed);
 	rig_run_ms(&r, 3000);
 	rig_forget(&r);
-	group_tell_joining(r.g);
+	raft_group_announce(r.g);
 	assert_non_null(rig_last(&r, GM_JOINING, 2));
 	assert_int_equal(rig_last(&r, GM_JOINING, 2)->last, 4);
 	assert_int_equal(rig_last(&r, GM_JOINING, 2)->term, 2);
@@ -310,7 +310,7 @@ static void test_added_at_a_dead_end(void **state)
 	assert_int_equal(rig_append(&r, 1, 2, 0, 0, 1, 4, terms, es), 0);
 	rig_run_ms(&r, 3000);
 	rig_forget(&r);
-	group_tell_joining(r.g);
+	raft_group_announce(r.g);
 	assert_int_equal(rig_last(&r, GM_JOINING, 1)->last, 4);
 	assert_int_equal(rig_last(&r, GM_JOINING, 1)->term, 2);
 	assert_int_equal(rig_last(&r, GM_JOINING, 1)->flags, 0);

@@ -70,14 +70,14 @@ static void test_candidate_cut_off_keeps_its_term(void **state)
 	assert_int_equal(term(), t + 2);
 	rig_run_ms(&r, 5);
 	assert_int_equal(rig_vote_result(&r, 2, t + 2, RIG_GRANTED), 0);
-	assert_int_equal(r.role, GROUP_LEADER);
+	assert_int_equal(r.role, RAFT_GROUP_LEADER);
 	rig_close(&r);
 }
 
 static int read_status;
 static uint64_t read_index;
 
-static void on_read(struct group_read *rd, int status, uint64_t index)
+static void on_read(struct raft_group_read *rd, int status, uint64_t index)
 {
 	(void)rd;
 	read_status = status;
@@ -93,7 +93,7 @@ static int probe_result(uint64_t from, uint64_t t, uint64_t seq)
 	buf_u8(&b, GM_PROBE_RESULT);
 	buf_u64(&b, t);
 	buf_u64(&b, seq);
-	rv = group_receive(r.g, from, b.data, b.len, &e);
+	rv = raft_group_receive(r.g, from, b.data, b.len, &e);
 	buf_release(&b);
 	rig_turn(&r);
 	return rv;
@@ -102,13 +102,13 @@ static int probe_result(uint64_t from, uint64_t t, uint64_t seq)
 /* Rule 20: a read waits for a majority that is still in our term. */
 static void test_read_needs_a_majority_in_our_term(void **state)
 {
-	struct group_read rd = { .cb = on_read };
+	struct raft_group_read rd = { .cb = on_read };
 	uint64_t seq;
 
 	(void)state;
 	lead_with(3);
 	read_status = 1;
-	group_read_index(r.g, &rd);
+	raft_group_read_index(r.g, &rd);
 	rig_turn(&r);
 	seq = rig_last(&r, GM_PROBE, 2)->seq;
 	assert_int_equal(rig_last(&r, GM_PROBE, 3)->seq, seq);
@@ -120,12 +120,12 @@ static void test_read_needs_a_majority_in_our_term(void **state)
 	assert_int_equal(read_status, 0);
 	assert_int_equal(read_index, info().commit_index);
 	/* Leadership lost: the read fails. */
-	group_read_index(r.g, &rd);
+	raft_group_read_index(r.g, &rd);
 	rig_turn(&r);
 	assert_int_equal(rig_append(&r, 2, term() + 1, info().last_index, term(), 1, 0, NULL, NULL),
 			 0);
 	assert_int_equal(read_status, ERR_NOT_LEADER);
-	group_read_index(r.g, &rd);
+	raft_group_read_index(r.g, &rd);
 	rig_turn(&r);
 	assert_int_equal(read_status, ERR_NOT_LEADER);
 	rig_close(&r);
@@ -134,7 +134,7 @@ static void test_read_needs_a_majority_in_our_term(void **state)
 /* Rule 20: no read before what the log held at the election is committed. */
 static void test_read_waits_for_the_first_commit(void **state)
 {
-	struct group_read rd = { .cb = on_read };
+	struct raft_group_read rd = { .cb = on_read };
 
 	(void)state;
 	rig_open(&r, 3);
@@ -144,7 +144,7 @@ static void test_read_waits_for_the_first_commit(void **state)
 	rig_elect(&r);
 	rig_forget(&r);
 	read_status = 1;
-	group_read_index(r.g, &rd);
+	raft_group_read_index(r.g, &rd);
 	rig_run_ms(&r, 5);
 	assert_int_equal(rig_count(&r, GM_PROBE, 2), 0);
 	assert_int_equal(rig_ack(&r, 2, term(), 0, 3), 0); /* old terms only */
@@ -183,7 +183,8 @@ static void test_malformed_messages(void **state)
 			struct err e = { 0 };
 
 			if (n != whole[kind])
-				assert_int_equal(group_receive(r.g, 2, bytes, n, &e), ERR_PROTOCOL);
+				assert_int_equal(raft_group_receive(r.g, 2, bytes, n, &e),
+						 ERR_PROTOCOL);
 		}
 	assert_int_equal(term(), 5);
 	assert_int_equal(info().last_index, 3);
@@ -192,19 +193,19 @@ static void test_malformed_messages(void **state)
 
 static int reopen_at(uint64_t applied, uint64_t applied_term)
 {
-	static const struct group_ops none;
-	struct group_config gc = { .shard = RIG_SHARD, .self = 1 };
-	struct group_boot boot = { .applied_index = applied,
-				   .applied_term = applied_term,
-				   .voters = { 1, 2, 3 },
-				   .n_voters = 3 };
-	struct group *g;
+	static const struct raft_group_ops none;
+	struct raft_group_config gc = { .shard = RIG_SHARD, .self = 1 };
+	struct raft_group_boot boot = { .applied_index = applied,
+					.applied_term = applied_term,
+					.voters = { 1, 2, 3 },
+					.n_voters = 3 };
+	struct raft_group *g;
 	struct err e = { 0 };
-	int rv = group_open(&g, &gc, &boot, r.journal, &r.net, &r.sim.clock, &r.rand, &none, NULL,
-			    &e);
+	int rv = raft_group_open(&g, &gc, &boot, r.journal, &r.net, &r.sim.clock, &r.rand, &none,
+				 NULL, &e);
 
 	if (!rv)
-		group_close(g);
+		raft_group_close(g);
 	else
 		assert_true(e.msg[0]);
 	return rv;

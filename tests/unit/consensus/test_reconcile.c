@@ -15,16 +15,16 @@ enum { SHARDS = 12 };
 
 static struct cluster {
 	struct reconcile r;
-	struct members t;
+	struct node_table t;
 	uint64_t up, unfit, now_ms;
-	struct shard_picture shard[SHARDS];
+	struct shard_report shard[SHARDS];
 	uint64_t lacks[SHARDS]; /* bits by id */
 	bool mute[SHARDS];	/* its leader does not answer */
 	bool lazy;		/* steps have no outcome */
 	bool frozen;		/* standbys get nothing */
 	bool looked[SHARDS];
-	struct place_step asked[PLACE_STEPS_MAX + SHARDS];
-	bool to_one[PLACE_STEPS_MAX + SHARDS];
+	struct placement_step asked[PLACEMENT_STEPS_MAX + SHARDS];
+	bool to_one[PLACEMENT_STEPS_MAX + SHARDS];
 	unsigned n_asked;
 	unsigned looks, steps;
 } *c;
@@ -42,7 +42,7 @@ static void view(void *arg, uint32_t shard)
 	c->looks++;
 }
 
-static void ask_step(void *arg, const struct place_step *s, bool to_one)
+static void ask_step(void *arg, const struct placement_step *s, bool to_one)
 {
 	(void)arg;
 	c->to_one[c->n_asked] = to_one;
@@ -77,32 +77,32 @@ static bool has(uint32_t shard, uint8_t id)
 	return false;
 }
 
-static void do_step(const struct place_step *s)
+static void do_step(const struct placement_step *s)
 {
-	struct shard_picture *p = &c->shard[s->shard];
+	struct shard_report *p = &c->shard[s->shard];
 	unsigned i;
 
 	for (i = 0; i < p->n; i++)
 		if (p->member[i].id == s->node)
 			break;
 	switch (s->op) {
-	case PLACE_ADD:
+	case PLACEMENT_ADD:
 		assert_int_equal(i, p->n);
 		c->lacks[s->shard] &= ~(1ull << s->node);
 		memset(&p->member[p->n], 0, sizeof p->member[0]);
 		p->member[p->n++].id = s->node;
 		break;
-	case PLACE_PROMOTE:
+	case PLACEMENT_PROMOTE:
 		assert_true(p->member[i].ready && !p->member[i].voter);
 		p->member[i].voter = true;
 		break;
-	case PLACE_REMOVE:
+	case PLACEMENT_REMOVE:
 		assert_true(i < p->n && s->node != p->leader);
 		p->member[i] = p->member[--p->n];
 		c->lacks[s->shard] |= 1ull << s->node;
 		assert_true(voters(s->shard) >= 1);
 		break;
-	case PLACE_TRANSFER:
+	case PLACEMENT_TRANSFER:
 		assert_true(i < p->n && p->member[i].voter);
 		p->leader = s->node;
 		break;
@@ -118,12 +118,12 @@ static void answers(void)
 		if (!c->looked[i] || c->mute[i])
 			continue;
 		c->looked[i] = false;
-		reconcile_viewed(&c->r, c->r.round, i, &c->shard[i]);
+		reconcile_on_report(&c->r, c->r.round, i, &c->shard[i]);
 	}
 	c->n_asked = 0;
 	for (k = 0; k < n && !c->lazy; k++) {
 		do_step(&c->asked[k]);
-		reconcile_stepped(&c->r, c->r.round, &c->asked[k], 0, "");
+		reconcile_on_step_done(&c->r, c->r.round, &c->asked[k], 0, "");
 	}
 	for (i = 0; i < SHARDS && !c->frozen; i++)
 		for (k = 0; k < c->shard[i].n; k++)
@@ -142,14 +142,14 @@ static void run(uint64_t ms)
 	}
 }
 
-static void node(uint8_t id, enum place_state s)
+static void node(uint8_t id, enum node_state s)
 {
-	struct member *m = &c->t.m[id];
+	struct node_row *m = &c->t.rows[id];
 
-	*m = (struct member){
+	*m = (struct node_row){
 		.id = id, .state = s, .version = ++c->t.epoch, .replaced = m->replaced
 	};
-	if (s != PLACE_GONE)
+	if (s != NODE_STATE_GONE)
 		c->up |= 1ull << id;
 	else
 		c->up &= ~(1ull << id);
@@ -162,10 +162,10 @@ static void make(unsigned founders, struct reconcile_config cfg)
 
 	reconcile_init(&c->r, SHARDS, &cfg, &ops, NULL);
 	for (id = 1; id <= founders; id++) {
-		node((uint8_t)id, PLACE_ACTIVE);
-		c->t.founders |= 1ull << id;
+		node((uint8_t)id, NODE_STATE_ACTIVE);
+		c->t.bootstrap_nodes |= 1ull << id;
 		for (i = 0; i < SHARDS; i++) {
-			struct shard_picture *p = &c->shard[i];
+			struct shard_report *p = &c->shard[i];
 
 			p->known = true;
 			p->leader = (uint8_t)(1 + i % founders);
@@ -264,13 +264,13 @@ static void test_founders_that_enter(void **state)
 {
 	(void)state;
 	make(3, usual);
-	c->t.founders = 1ull << 1;
-	c->t.m[2].state = c->t.m[3].state = PLACE_NONE;
+	c->t.bootstrap_nodes = 1ull << 1;
+	c->t.rows[2].state = c->t.rows[3].state = NODE_STATE_NONE;
 	c->lacks[4] |= 1ull << 2;
 	run(60000);
 	assert_int_equal(c->steps, 0);
-	c->t.founders = 1ull << 1 | 1ull << 2;
-	c->t.m[2].state = PLACE_ACTIVE;
+	c->t.bootstrap_nodes = 1ull << 1 | 1ull << 2;
+	c->t.rows[2].state = NODE_STATE_ACTIVE;
 	run(60000);
 	assert_int_equal(c->steps, 0);
 }
@@ -281,7 +281,7 @@ static void test_only_the_leader_of_the_meta_shard(void **state)
 
 	(void)state;
 	make(1, usual);
-	node(2, PLACE_ACTIVE);
+	node(2, NODE_STATE_ACTIVE);
 	for (i = 0; i < 100; i++)
 		reconcile_tick(&c->r, 1000 + 100 * i, false, &c->t, c->up, c->unfit);
 	assert_int_equal(c->looks, 0);
@@ -294,31 +294,31 @@ static void test_a_clusters_life(void **state)
 
 	(void)state;
 	make(1, usual);
-	node(2, PLACE_ACTIVE);
-	node(3, PLACE_ACTIVE);
+	node(2, NODE_STATE_ACTIVE);
+	node(3, NODE_STATE_ACTIVE);
 	run(120000);
 	all_have(3);
 	for (id = 1; id <= 3; id++)
 		assert_in_range(led_by(id), 3, 5);
-	node(4, PLACE_ACTIVE);
-	node(5, PLACE_ACTIVE);
+	node(4, NODE_STATE_ACTIVE);
+	node(5, NODE_STATE_ACTIVE);
 	run(300000);
 	all_have(3);
 	for (id = 1; id <= 5; id++)
 		assert_in_range(held_by(id), 6, 9);
-	node(2, PLACE_GONE);
+	node(2, NODE_STATE_GONE);
 	run(300000);
 	all_have(3);
 	assert_int_equal(held_by(2), 0);
-	node(6, PLACE_ACTIVE);
+	node(6, NODE_STATE_ACTIVE);
 	run(300000);
 	assert_in_range(held_by(6), 5, 9);
-	node(3, PLACE_DRAINING);
+	node(3, NODE_STATE_DRAINING);
 	run(60000);
 	assert_int_equal(led_by(3), 0);
-	node(3, PLACE_ACTIVE);
-	node(4, PLACE_LEAVING);
-	node(5, PLACE_LEAVING);
+	node(3, NODE_STATE_ACTIVE);
+	node(4, NODE_STATE_LEAVING);
+	node(5, NODE_STATE_LEAVING);
 	run(300000);
 	all_have(3);
 	assert_int_equal(held_by(4) + held_by(5), 0);
@@ -334,7 +334,7 @@ static void test_down_to_one(void **state)
 
 	(void)state;
 	make(2, usual);
-	node(2, PLACE_LEAVING);
+	node(2, NODE_STATE_LEAVING);
 	run(60000);
 	all_have(1);
 	for (i = 0; i < SHARDS; i++)
@@ -352,7 +352,7 @@ static void test_another_disk(void **state)
 	for (i = 0; i < SHARDS; i++)
 		if (c->shard[i].leader == 3)
 			c->shard[i].leader = 1;
-	c->t.m[3].replaced = true;
+	c->t.rows[3].replaced = true;
 	c->t.epoch++;
 	for (i = 0; i < SHARDS; i++)
 		c->lacks[i] = 1ull << 3;
@@ -369,7 +369,7 @@ static void test_a_standby_that_stands_still(void **state)
 	(void)state;
 	make(1, usual);
 	c->frozen = true;
-	node(2, PLACE_ACTIVE);
+	node(2, NODE_STATE_ACTIVE);
 	run(RECONCILE_STALL_MS - 60000);
 	assert_true(held_by(2) > 0);
 	assert_int_equal(c->r.plan.n, 0); /* waits */
@@ -385,7 +385,7 @@ static void test_who_does_not_answer(void **state)
 	(void)state;
 	make(1, usual);
 	c->mute[5] = true;
-	node(2, PLACE_ACTIVE);
+	node(2, NODE_STATE_ACTIVE);
 	run(200000);
 	assert_int_equal(held_by(2), SHARDS - 1);
 	c->mute[5] = false;
@@ -405,12 +405,12 @@ static void test_not_by_itself(void **state)
 	make(3, cfg);
 	for (i = 0; i < SHARDS; i++)
 		c->shard[i].leader = 1;
-	node(4, PLACE_ACTIVE);
+	node(4, NODE_STATE_ACTIVE);
 	run(60000);
 	assert_int_equal(held_by(4), 0);
 	assert_int_equal(led_by(1), SHARDS);
 	/* What a state demands is done all the same. */
-	node(2, PLACE_LEAVING);
+	node(2, NODE_STATE_LEAVING);
 	run(200000);
 	assert_int_equal(held_by(4), SHARDS);
 	assert_int_equal(held_by(2), 0);
@@ -420,7 +420,7 @@ static void test_a_short_break(void **state)
 {
 	(void)state;
 	make(3, usual);
-	node(4, PLACE_ACTIVE);
+	node(4, NODE_STATE_ACTIVE);
 	c->frozen = true;
 	run(20000);
 	assert_true(held_by(4) > 0);
@@ -436,7 +436,7 @@ static void test_a_full_disk(void **state)
 {
 	(void)state;
 	make(3, usual);
-	node(4, PLACE_ACTIVE);
+	node(4, NODE_STATE_ACTIVE);
 	c->unfit = 1ull << 4 | 1ull << 2;
 	run(120000);
 	assert_int_equal(held_by(4), 0);
@@ -449,7 +449,7 @@ static void test_a_full_disk(void **state)
 }
 
 static unsigned foreseen;
-static void count(void *arg, const struct place_step *s)
+static void count(void *arg, const struct placement_step *s)
 {
 	(void)arg;
 	(void)s;
@@ -458,43 +458,43 @@ static void count(void *arg, const struct place_step *s)
 
 static void test_foresee(void **state)
 {
-	static struct place_shard places[SHARDS];
-	struct place_world w = { .shard = places, .n_shards = SHARDS };
-	struct place_plan last;
+	static struct placement_shard places[SHARDS];
+	struct placement_cluster w = { .shard = places, .n_shards = SHARDS };
+	struct placement_plan last;
 	unsigned n;
 	uint32_t i;
 
 	(void)state;
 	make(3, usual);
-	node(4, PLACE_ACTIVE);
-	node(2, PLACE_LEAVING);
+	node(4, NODE_STATE_ACTIVE);
+	node(2, NODE_STATE_LEAVING);
 	for (i = 0; i < SHARDS; i++)
 		assert_true(reconcile_shard(&places[i], &c->shard[i]));
 	reconcile_nodes(&w, &c->t, c->up, 0, 0);
 	foreseen = 0;
-	n = reconcile_foresee(&w, RECONCILE_ALL, count, NULL, &last);
+	n = reconcile_dry_run(&w, RECONCILE_ALL, count, NULL, &last);
 	assert_int_equal(n, foreseen);
 	/* Add, promote, remove of each, and some hand-overs. */
 	assert_in_range(foreseen, 3 * SHARDS, 5 * SHARDS);
 	assert_int_equal(last.n_stuck, 0);
-	assert_int_equal(place_replicas(&w, 2), 0);
-	assert_int_equal(place_replicas(&w, 4), SHARDS);
+	assert_int_equal(placement_count_replicas(&w, 2), 0);
+	assert_int_equal(placement_count_replicas(&w, 4), SHARDS);
 }
 
 /* What is under way is not done: who waits for the end of it must not be told that there
  * is nothing to do while a standby has still to catch up. */
 static void test_foresee_what_has_begun(void **state)
 {
-	static struct place_shard places[SHARDS];
-	struct place_world w = { .shard = places, .n_shards = SHARDS };
-	struct place_plan last;
+	static struct placement_shard places[SHARDS];
+	struct placement_cluster w = { .shard = places, .n_shards = SHARDS };
+	struct placement_plan last;
 	unsigned standbys = 0, k;
 	uint32_t i;
 
 	(void)state;
 	make(3, usual);
-	node(4, PLACE_ACTIVE);
-	node(2, PLACE_LEAVING);
+	node(4, NODE_STATE_ACTIVE);
+	node(2, NODE_STATE_LEAVING);
 	c->frozen = true;
 	run(20000);
 	for (i = 0; i < SHARDS; i++) {
@@ -510,7 +510,7 @@ static void test_foresee_what_has_begun(void **state)
 	w.n_shards = k;
 	reconcile_nodes(&w, &c->t, c->up, 0, 0);
 	/* Promote it, remove the other. */
-	assert_true(reconcile_foresee(&w, RECONCILE_ALL, NULL, NULL, &last) >= 2 * k);
+	assert_true(reconcile_dry_run(&w, RECONCILE_ALL, NULL, NULL, &last) >= 2 * k);
 	assert_int_equal(last.n_stuck, 0);
 }
 
@@ -519,27 +519,27 @@ static void test_factor(void **state)
 	(void)state;
 	make(1, usual);
 	assert_int_equal(reconcile_factor(&c->t, 0), 1);
-	node(2, PLACE_ACTIVE);
+	node(2, NODE_STATE_ACTIVE);
 	assert_int_equal(reconcile_factor(&c->t, 0), 2);
-	node(3, PLACE_DRAINING);
-	node(4, PLACE_ACTIVE);
+	node(3, NODE_STATE_DRAINING);
+	node(4, NODE_STATE_ACTIVE);
 	assert_int_equal(reconcile_factor(&c->t, 0), 3);
 	assert_int_equal(reconcile_factor(&c->t, 5), 4);
-	node(4, PLACE_LEAVING);
+	node(4, NODE_STATE_LEAVING);
 	assert_int_equal(reconcile_factor(&c->t, 5), 3);
-	c->t.founders = 0x3e;
-	node(4, PLACE_ACTIVE);
-	node(5, PLACE_ACTIVE);
+	c->t.bootstrap_nodes = 0x3e;
+	node(4, NODE_STATE_ACTIVE);
+	node(5, NODE_STATE_ACTIVE);
 	assert_int_equal(reconcile_factor(&c->t, 0), 5);
 }
 
 /* ---- what operators ask for by name ----------------------------------------------- */
 
-static void world_of(struct place_world *w, struct place_shard *places)
+static void world_of(struct placement_cluster *w, struct placement_shard *places)
 {
 	uint32_t i;
 
-	*w = (struct place_world){ .shard = places, .n_shards = SHARDS };
+	*w = (struct placement_cluster){ .shard = places, .n_shards = SHARDS };
 	for (i = 0; i < SHARDS; i++)
 		reconcile_shard(&places[i], &c->shard[i]);
 	reconcile_nodes(w, &c->t, c->up, c->unfit, c->r.cfg.replicas);
@@ -547,14 +547,14 @@ static void world_of(struct place_world *w, struct place_shard *places)
 
 static int may_move(uint32_t shard, uint8_t from, uint8_t to, struct err *e)
 {
-	static struct place_shard places[SHARDS];
-	struct place_world w;
+	static struct placement_shard places[SHARDS];
+	struct placement_cluster w;
 	unsigned n;
 
 	world_of(&w, places);
 	memset(e, 0, sizeof *e);
-	return reconcile_may_move(&w, c->r.cfg.automatic ? RECONCILE_ALL : RECONCILE_DEMANDED,
-				  shard, from, to, NULL, NULL, &n, e);
+	return reconcile_validate_move(&w, c->r.cfg.automatic ? RECONCILE_ALL : RECONCILE_REQUIRED,
+				       shard, from, to, NULL, NULL, &n, e);
 }
 
 /* A shard of which `from` has a replica, and `to` has none. */
@@ -576,7 +576,7 @@ static void test_a_move(void **state)
 
 	(void)state;
 	make(3, usual);
-	node(4, PLACE_ACTIVE);
+	node(4, NODE_STATE_ACTIVE);
 	run(300000);
 	s = shard_between(2, 4);
 	assert_int_equal(may_move(s, 2, 4, &e), 0);
@@ -591,7 +591,7 @@ static void test_a_move(void **state)
 	all_have(3);
 	assert_true(has(s, 4) && !has(s, 2));
 	assert_in_range(held_by(2), 8, 10);
-	assert_false(c->r.wishes);
+	assert_false(c->r.has_requests);
 	assert_int_equal(reconcile_move(&c->r, c->now_ms, SHARDS, 2, 4, &e), ERR_INVALID);
 }
 
@@ -603,14 +603,14 @@ static void test_a_move_under_a_new_leader(void **state)
 
 	(void)state;
 	make(3, usual);
-	node(4, PLACE_ACTIVE);
+	node(4, NODE_STATE_ACTIVE);
 	run(300000);
 	s = shard_between(2, 4);
 	assert_int_equal(reconcile_move(&c->r, c->now_ms, s, 2, 4, &e), 0);
 	run(1500);
 	assert_true(has(s, 4) && has(s, 2));
 	reconcile_tick(&c->r, c->now_ms, false, &c->t, c->up, c->unfit);
-	assert_false(c->r.wishes);
+	assert_false(c->r.has_requests);
 	run(300000);
 	all_have(3);
 }
@@ -622,7 +622,7 @@ static void test_a_move_that_cannot_be(void **state)
 
 	(void)state;
 	make(3, usual);
-	node(4, PLACE_ACTIVE);
+	node(4, NODE_STATE_ACTIVE);
 	run(300000);
 	s = shard_between(2, 4);
 	assert_int_equal(may_move(SHARDS, 2, 4, &e), ERR_NOT_FOUND);
@@ -638,10 +638,10 @@ static void test_a_move_that_cannot_be(void **state)
 	assert_int_equal(may_move(s, 2, 4, &e), ERR_UNAVAILABLE);
 	assert_non_null(strstr(e.msg, "down"));
 	c->up |= 1ull << 4;
-	c->t.m[4].state = PLACE_CORDONED;
+	c->t.rows[4].state = NODE_STATE_CORDONED;
 	assert_int_equal(may_move(s, 2, 4, &e), ERR_UNAVAILABLE);
 	assert_non_null(strstr(e.msg, "cordoned"));
-	c->t.m[4].state = PLACE_ACTIVE;
+	c->t.rows[4].state = NODE_STATE_ACTIVE;
 	c->up &= ~(1ull << 1 | 1ull << 3);
 	assert_int_equal(may_move(s, 2, 4, &e), ERR_UNAVAILABLE);
 	assert_non_null(strstr(e.msg, "majority"));
@@ -660,11 +660,11 @@ static void test_a_move_that_would_not_stay(void **state)
 
 	(void)state;
 	make(3, usual);
-	c->t.m[1].rack[0] = 'a';
-	c->t.m[2].rack[0] = 'b';
-	c->t.m[3].rack[0] = 'c';
-	node(4, PLACE_ACTIVE);
-	c->t.m[4].rack[0] = 'c';
+	c->t.rows[1].rack[0] = 'a';
+	c->t.rows[2].rack[0] = 'b';
+	c->t.rows[3].rack[0] = 'c';
+	node(4, NODE_STATE_ACTIVE);
+	c->t.rows[4].rack[0] = 'c';
 	run(300000);
 	for (s = 0; s < SHARDS && !has(s, 3); s++)
 		;
@@ -683,19 +683,19 @@ static void test_a_move_is_given_up(void **state)
 
 	(void)state;
 	make(3, usual);
-	node(4, PLACE_ACTIVE);
+	node(4, NODE_STATE_ACTIVE);
 	run(300000);
 	s = shard_between(2, 4);
 	c->frozen = true;
 	assert_int_equal(reconcile_move(&c->r, c->now_ms, s, 2, 4, &e), 0);
 	run(5000);
 	assert_true(has(s, 4));
-	node(4, PLACE_LEAVING);
+	node(4, NODE_STATE_LEAVING);
 	c->frozen = false;
 	run(300000);
 	all_have(3);
 	assert_false(has(s, 4));
-	assert_false(c->r.wishes);
+	assert_false(c->r.has_requests);
 }
 
 static void test_balance(void **state)
@@ -705,7 +705,7 @@ static void test_balance(void **state)
 
 	(void)state;
 	make(3, cfg);
-	node(4, PLACE_CORDONED);
+	node(4, NODE_STATE_CORDONED);
 	for (i = 0; i < SHARDS; i++)
 		c->shard[i].leader = 1;
 	run(30000);

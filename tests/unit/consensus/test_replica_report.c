@@ -15,7 +15,7 @@ static int setup(void **state)
 	return 0;
 }
 
-static void on_look(struct node_look *l)
+static void on_look(struct replica_poll_request *l)
 {
 	(void)l;
 	looked++;
@@ -33,31 +33,33 @@ static void run(uint64_t us)
 
 static void test_all_shards_are_seen(void **state)
 {
-	struct node_look l[3] = { { .cb = on_look }, { .cb = on_look }, { .cb = on_look } };
+	struct replica_poll_request l[3] = { { .cb = on_look },
+					     { .cb = on_look },
+					     { .cb = on_look } };
 	struct node *n = w->nodes[2].node;
 	unsigned leads = 0, k;
 	uint32_t i;
 
 	(void)state;
 	run(20 * S);
-	node_look(n, &l[0]);
-	node_look(n, &l[1]); /* the same look answers both */
-	node_look(n, &l[2]);
-	node_look_cancel(n, &l[2]);
+	replica_poll_start(n, &l[0]);
+	replica_poll_start(n, &l[1]); /* the same look answers both */
+	replica_poll_start(n, &l[2]);
+	replica_poll_cancel(n, &l[2]);
 	assert_int_equal(looked, 0);
 	world_poke(w, 2);
 	run(2 * S);
 	assert_int_equal(looked, 2);
-	assert_int_equal(node_reach(n), 0xe);
+	assert_int_equal(node_reachable_set(n), 0xe);
 	for (i = 0; i < SHARDS; i++) {
-		const struct shard_picture *p = node_picture(n, i);
+		const struct shard_report *p = replica_report_get(n, i);
 
 		assert_true(p->known && !p->busy);
 		assert_int_equal(p->n, 3);
 		leads += p->leader == 1;
 		for (k = 0; k < 3; k++) {
 			assert_true(p->member[k].voter && p->member[k].ready);
-			assert_false(node_lacks(n, p->member[k].id, i));
+			assert_false(replica_report_missing(n, p->member[k].id, i));
 		}
 	}
 	assert_int_equal(leads, SHARDS / 3);
@@ -65,7 +67,7 @@ static void test_all_shards_are_seen(void **state)
 
 static void test_who_is_silent(void **state)
 {
-	struct node_look l = { .cb = on_look };
+	struct replica_poll_request l = { .cb = on_look };
 	struct node *n = w->nodes[2].node;
 	unsigned k, ready = 0;
 	uint32_t i;
@@ -73,21 +75,21 @@ static void test_who_is_silent(void **state)
 	(void)state;
 	run(20 * S);
 	world_crash(w, 3, WORLD_POWER);
-	node_look(n, &l); /* before this node has heard of it */
+	replica_poll_start(n, &l); /* before this node has heard of it */
 	world_poke(w, 2);
 	run(10 * S);
 	assert_int_equal(looked, 1);
-	node_look(n, &l);
+	replica_poll_start(n, &l);
 	world_poke(w, 2);
 	run(2 * S);
 	assert_int_equal(looked, 2);
-	assert_int_equal(node_reach(n), 6);
+	assert_int_equal(node_reachable_set(n), 6);
 	for (i = 0; i < SHARDS; i++) {
-		const struct shard_picture *p = node_picture(n, i);
+		const struct shard_report *p = replica_report_get(n, i);
 
 		assert_true(p->known && p->leader != 3);
 		/* It said nothing, so nothing is concluded. */
-		assert_false(node_lacks(n, 3, i));
+		assert_false(replica_report_missing(n, 3, i));
 		for (k = 0; k < p->n; k++)
 			ready += p->member[k].ready;
 	}
@@ -104,12 +106,12 @@ static void on_message(void *arg, uint64_t peer, const uint8_t *p, size_t n)
 }
 
 /* How long a look of node 2 lasts. */
-static uint64_t look_us(struct node_look *l)
+static uint64_t look_us(struct replica_poll_request *l)
 {
 	uint64_t begun = w->sim.now_us;
 	unsigned was = looked;
 
-	node_look(w->nodes[2].node, l);
+	replica_poll_start(w->nodes[2].node, l);
 	world_poke(w, 2);
 	while (looked == was && w->sim.now_us < begun + 10 * S)
 		run(10000);
@@ -121,7 +123,7 @@ static uint64_t look_us(struct node_look *l)
  * it talks again it is waited for. */
 static void test_who_hangs_is_not_waited_for_twice(void **state)
 {
-	struct node_look l = { .cb = on_look };
+	struct replica_poll_request l = { .cb = on_look };
 	struct node *n = w->nodes[2].node;
 	struct net *net = w->nodes[3].node->env.net;
 	uint32_t i, known = 0;
@@ -131,12 +133,12 @@ static void test_who_hangs_is_not_waited_for_twice(void **state)
 	heard = net->on_message;
 	net->on_message = on_message;
 	mute = true;
-	assert_true(look_us(&l) >= PLACING_WAIT_MS * 1000);
+	assert_true(look_us(&l) >= REPLICA_POLL_TIMEOUT_MS * 1000);
 	assert_in_range(look_us(&l), 0, S);
 	assert_in_range(look_us(&l), 0, S);
 	for (i = 0; i < SHARDS; i++) {
-		known += node_picture(n, i)->known;
-		assert_false(node_lacks(n, 3, i));
+		known += replica_report_get(n, i)->known;
+		assert_false(replica_report_missing(n, 3, i));
 	}
 	assert_int_equal(known, SHARDS - SHARDS / 3);
 	mute = false;
@@ -144,19 +146,19 @@ static void test_who_hangs_is_not_waited_for_twice(void **state)
 	run(S);
 	look_us(&l);
 	for (i = 0; i < SHARDS; i++)
-		assert_true(node_picture(n, i)->known);
+		assert_true(replica_report_get(n, i)->known);
 	mute = true;
-	assert_true(look_us(&l) >= PLACING_WAIT_MS * 1000);
+	assert_true(look_us(&l) >= REPLICA_POLL_TIMEOUT_MS * 1000);
 }
 
 /* A look that is under way when the node ends is forgotten with it. */
 static void test_the_node_ends(void **state)
 {
-	struct node_look l = { .cb = on_look };
+	struct replica_poll_request l = { .cb = on_look };
 
 	(void)state;
 	run(5 * S);
-	node_look(w->nodes[1].node, &l);
+	replica_poll_start(w->nodes[1].node, &l);
 	world_crash(w, 1, WORLD_KILL);
 	run(5 * S);
 	assert_int_equal(looked, 0);

@@ -47,7 +47,7 @@ static struct test {
 	struct writer writers[ACCOUNTS];
 	bool writing;
 	/* a reader */
-	struct node_sub sub;
+	struct shard_subscription sub;
 	uint64_t sub_n;
 	unsigned sub_starts, sub_ends;
 	int sub_why;
@@ -109,7 +109,7 @@ static void begin(uint64_t seed, unsigned founders, unsigned nodes)
 	n->election_ms = 300;
 	n->heartbeat_ms = 60;
 	n->journal.max_bytes = 16u << 20;
-	n->level.refuse = 98;
+	n->disk_pressure.refuse = 98;
 	t = xcalloc(1, sizeof *t);
 	t->seed = seed;
 	t->nodes = nodes;
@@ -233,26 +233,26 @@ static void writers_make(void)
 
 /* ---- a reader ---------------------------------------------------------------------- */
 
-static void on_start(struct node_sub *s, const struct fsm_result *r)
+static void on_start(struct shard_subscription *s, const struct fsm_result *r)
 {
 	(void)s;
 	(void)r;
 	t->sub_starts++;
 }
 
-static void on_record(struct node_sub *s, const struct record *r)
+static void on_record(struct shard_subscription *s, const struct record *r)
 {
 	(void)s;
 	assert_int_equal(r->n, t->sub_n + 1);
 	t->sub_n = r->n;
 }
 
-static void on_flush(struct node_sub *s)
+static void on_flush(struct shard_subscription *s)
 {
 	(void)s;
 }
 
-static void on_end(struct node_sub *s, int why)
+static void on_end(struct shard_subscription *s, int why)
 {
 	(void)s;
 	t->sub_ends++;
@@ -261,14 +261,14 @@ static void on_end(struct node_sub *s, int why)
 
 static void subscribe(struct node *n, uint64_t account)
 {
-	t->sub = (struct node_sub){ .key = account,
-				    .reader = 1,
-				    .window = 10000,
-				    .from = t->sub_n + 1,
-				    .start = on_start,
-				    .record = on_record,
-				    .flush = on_flush,
-				    .end = on_end };
+	t->sub = (struct shard_subscription){ .key = account,
+					      .reader = 1,
+					      .window = 10000,
+					      .from = t->sub_n + 1,
+					      .start = on_start,
+					      .record = on_record,
+					      .flush = on_flush,
+					      .end = on_end };
 	shard_client_subscribe(node_client(n), node_shard_of(n, account), &t->sub);
 }
 
@@ -290,7 +290,7 @@ static void a_node_without_replicas_serves(void **state)
 	x = &t->writers[0];
 	node_info(n, &ni);
 	assert_int_equal(ni.present, 0);
-	assert_int_equal(ni.n_members, 4);
+	assert_int_equal(ni.n_nodes, 4);
 	for (i = 0; i < SHARDS; i++) {
 		node_shard_info(n, i, &si);
 		assert_false(si.present);
@@ -376,18 +376,18 @@ static void on_moved(struct node_change_call *c, int status, const char *why)
 }
 
 /* The newest configuration of the leader of the highest term; false: none. */
-static bool leader_view(uint32_t shard, struct group_info *gi)
+static bool leader_view(uint32_t shard, struct raft_group_info *gi)
 {
 	bool found = false;
 	unsigned i;
 
 	for (i = 1; i <= t->nodes; i++) {
 		struct shard *s = node_at(i) ? node_shard(node_at(i), shard) : NULL;
-		struct group_info x;
+		struct raft_group_info x;
 
-		if (!s || !shard_works(s) || s->role != GROUP_LEADER)
+		if (!s || !shard_is_healthy(s) || s->role != RAFT_GROUP_LEADER)
 			continue;
-		group_info(s->group, &x);
+		raft_group_info(s->group, &x);
 		if (!found || x.term > gi->term)
 			*gi = x;
 		found = true;
@@ -395,7 +395,7 @@ static bool leader_view(uint32_t shard, struct group_info *gi)
 	return found;
 }
 
-static const struct group_member *member(const struct group_info *gi, uint64_t id)
+static const struct raft_group_member *member(const struct raft_group_info *gi, uint64_t id)
 {
 	unsigned i;
 
@@ -408,7 +408,7 @@ static const struct group_member *member(const struct group_info *gi, uint64_t i
 /* Replicas of the shard are on `from` to `from` + 2 and nowhere else. */
 static bool shard_moved(uint32_t shard, unsigned from)
 {
-	struct group_info gi;
+	struct raft_group_info gi;
 	unsigned i;
 
 	if (!leader_view(shard, &gi) || gi.conf.n != 3 || gi.n_voters != 3)
@@ -428,7 +428,7 @@ static void move_next(struct mover *m, unsigned from)
 {
 	unsigned at = some_node();
 	struct node *n = node_at(at);
-	struct group_info gi;
+	struct raft_group_info gi;
 	uint64_t id;
 
 	if (m->busy || !n || !leader_view(m->shard, &gi))
@@ -436,12 +436,13 @@ static void move_next(struct mover *m, unsigned from)
 	m->call = (struct node_change_call){ .cb = on_moved, .arg = m };
 	m->at = at;
 	for (id = from; id < from + 3; id++) {
-		const struct group_member *x = member(&gi, id);
+		const struct raft_group_member *x = member(&gi, id);
 
 		if (x && x->voter)
 			continue;
 		m->busy = true;
-		node_change(n, m->shard, x ? GROUP_PROMOTE : GROUP_ADD, id, false, &m->call);
+		node_change(n, m->shard, x ? RAFT_GROUP_PROMOTE : RAFT_GROUP_ADD, id, false,
+			    &m->call);
 		return;
 	}
 	for (id = 1; id <= t->nodes; id++) {
@@ -451,7 +452,7 @@ static void move_next(struct mover *m, unsigned from)
 		if (gi.leader == id)
 			node_transfer_to(n, m->shard, from + rand_below(&t->rand, 3), &m->call);
 		else
-			node_change(n, m->shard, GROUP_REMOVE, id, false, &m->call);
+			node_change(n, m->shard, RAFT_GROUP_REMOVE, id, false, &m->call);
 		return;
 	}
 }

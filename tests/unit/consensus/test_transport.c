@@ -10,18 +10,18 @@
 static void both_ways_in_order(bool tls)
 {
 	struct node a, b;
-	struct link_stats before, after;
+	struct peer_stats before, after;
 	unsigned i;
 
 	pair_open(&a, &b, tls);
-	assert_int_equal(link_stats(a.net, 2, &before), 0);
+	assert_int_equal(transport_stats(a.net, 2, &before), 0);
 	for (i = 0; i < 2000; i++) {
 		assert_int_equal(send_counter(&a, 2, i, 8 + i % 100), 0);
 		assert_int_equal(send_counter(&b, 1, i, 8 + i % 300), 0);
 	}
 	assert_true(a.net->ops->queued(a.net, 2) > 2000 * 12);
 	a.net->ops->flush(a.net);
-	assert_int_equal(link_stats(a.net, 2, &after), 0);
+	assert_int_equal(transport_stats(a.net, 2, &after), 0);
 	/* All of it in one write. */
 	assert_int_equal(after.writes, before.writes + 1);
 	assert_int_equal(after.messages_out, 2000);
@@ -134,7 +134,7 @@ static void idle_links_stay_up(void **state)
 	s1.keepalive_ms = s2.keepalive_ms = 20;
 	s1.dead_ms = s2.dead_ms = 200;
 	node_open(&b, 2, &s2);
-	s1.peer_port = link_port(b.net);
+	s1.peer_port = transport_port(b.net);
 	node_open(&a, 1, &s1);
 	WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
 	until = uv_hrtime() + 1000 * 1000000ull;
@@ -156,7 +156,7 @@ static void a_restarted_node_is_found_again(void **state)
 
 	(void)state;
 	pair_open(&a, &b, true);
-	snprintf(listen, sizeof listen, "127.0.0.1:%u", link_port(b.net));
+	snprintf(listen, sizeof listen, "127.0.0.1:%u", transport_port(b.net));
 	for (k = 1; k <= 3; k++) {
 		assert_int_equal(send_counter(&a, 2, 0, 8), 0);
 		node_close(&b);
@@ -192,7 +192,7 @@ static void silence_is_noticed(void **state)
 	s1.dead_ms = 150;
 	s2.dead_ms = 60000;
 	node_open(&b, 2, &s2);
-	s1.peer_port = link_port(b.net);
+	s1.peer_port = transport_port(b.net);
 	node_open(&a, 1, &s1);
 	WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
 	WAIT(&a, NULL, a.downs[2] == 1);
@@ -209,7 +209,7 @@ static void silence_is_noticed(void **state)
 static void peers_come_and_go(void **state)
 {
 	struct setup s2 = n2_tls, s1 = { .cert = "n1", .peer = 3, .peer_port = 1 };
-	struct link_stats st;
+	struct peer_stats st;
 	struct err e = { 0 };
 	struct node a, b;
 	char at2[32];
@@ -217,35 +217,35 @@ static void peers_come_and_go(void **state)
 	(void)state;
 	s2.peer = 3;
 	node_open(&b, 2, &s2);
-	snprintf(at2, sizeof at2, "127.0.0.1:%u", link_port(b.net));
+	snprintf(at2, sizeof at2, "127.0.0.1:%u", transport_port(b.net));
 	node_open(&a, 1, &s1);
-	assert_int_equal(link_peer_set(a.net, 1, at2, &e), ERR_CONFIG);
-	assert_int_equal(link_peer_set(a.net, 64, at2, &e), ERR_CONFIG);
-	assert_int_equal(link_peer_set(a.net, 2, "nowhere", &e), ERR_CONFIG);
-	assert_int_equal(link_stats(a.net, 2, &st), ERR_NOT_FOUND);
+	assert_int_equal(transport_set_peer(a.net, 1, at2, &e), ERR_CONFIG);
+	assert_int_equal(transport_set_peer(a.net, 64, at2, &e), ERR_CONFIG);
+	assert_int_equal(transport_set_peer(a.net, 2, "nowhere", &e), ERR_CONFIG);
+	assert_int_equal(transport_stats(a.net, 2, &st), ERR_NOT_FOUND);
 	/* Only one of them knows of it. */
-	assert_int_equal(link_peer_set(a.net, 2, at2, &e), 0);
+	assert_int_equal(transport_set_peer(a.net, 2, at2, &e), 0);
 	WAIT(&a, &b, strstr(log_text, "node 1 is not one of the peers of node 2"));
-	assert_int_equal(link_peer_set(b.net, 1, "127.0.0.1:1", &e), 0);
+	assert_int_equal(transport_set_peer(b.net, 1, "127.0.0.1:1", &e), 0);
 	WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
 	assert_int_equal(send_counter(&a, 2, 0, 8), 0);
 	WAIT(&a, &b, b.messages == 1);
 
 	/* The one that dialled lets go; nothing is told from inside the call. */
-	link_peer_drop(a.net, 2);
+	transport_remove_peer(a.net, 2);
 	assert_int_equal(a.downs[2], 0);
 	assert_false(is_up(&a, 2));
 	assert_int_equal(send_counter(&a, 2, 0, 8), ERR_CLOSED);
-	assert_int_equal(link_stats(a.net, 2, &st), ERR_NOT_FOUND);
+	assert_int_equal(transport_stats(a.net, 2, &st), ERR_NOT_FOUND);
 	WAIT(&a, &b, a.downs[2] == 1 && b.downs[1] == 1);
-	link_peer_drop(a.net, 2);
-	link_peer_drop(a.net, 77);
-	assert_int_equal(link_peer_set(a.net, 2, at2, &e), 0);
+	transport_remove_peer(a.net, 2);
+	transport_remove_peer(a.net, 77);
+	assert_int_equal(transport_set_peer(a.net, 2, at2, &e), 0);
 	WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
 
 	/* Then the one that was dialled; a word of it back in the same turn. */
-	link_peer_drop(b.net, 1);
-	assert_int_equal(link_peer_set(b.net, 1, "127.0.0.1:1", &e), 0);
+	transport_remove_peer(b.net, 1);
+	assert_int_equal(transport_set_peer(b.net, 1, "127.0.0.1:1", &e), 0);
 	WAIT(&a, &b, a.ups[2] == 3 && b.ups[1] == 3 && is_up(&b, 1));
 
 	/* It moves: the next dial goes to the new address. */
@@ -253,8 +253,8 @@ static void peers_come_and_go(void **state)
 	WAIT(&a, NULL, a.downs[2] == 3);
 	s2.peer = 1;
 	node_open(&b, 2, &s2);
-	snprintf(at2, sizeof at2, "localhost:%u", link_port(b.net));
-	assert_int_equal(link_peer_set(a.net, 2, at2, &e), 0);
+	snprintf(at2, sizeof at2, "localhost:%u", transport_port(b.net));
+	assert_int_equal(transport_set_peer(a.net, 2, at2, &e), 0);
 	WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
 	pair_close(&a, &b);
 }
@@ -269,7 +269,7 @@ static void close_at_any_time(void **state)
 	(void)state;
 	for (i = 0; i < 30; i++) {
 		node_open(&b, 2, &s2);
-		s1.peer_port = link_port(b.net);
+		s1.peer_port = transport_port(b.net);
 		node_open(&a, 1, &s1);
 		for (k = 0; k < i; k++) {
 			if (is_up(&a, 2))

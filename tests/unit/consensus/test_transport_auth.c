@@ -19,7 +19,7 @@ static void expect_refused(struct setup s1, struct setup s2, const char *why1, c
 
 	node_open(&b, 2, &s2);
 	s1.peer = 2;
-	s1.peer_port = link_port(b.net);
+	s1.peer_port = transport_port(b.net);
 	node_open(&a, 1, &s1);
 	WAIT(&a, &b, (!why1 || strstr(log_text, why1)) && (!why2 || strstr(log_text, why2)));
 	assert_int_equal(b.ups[1], 0);
@@ -65,7 +65,7 @@ static void other_cluster(void **state)
 
 	(void)state;
 	expect_refused(s1, n2_tls,
-		       "refused by the peer: node 1 belongs to "
+		       "rejected by the peer: node 1 belongs to "
 		       "another cluster",
 		       "peer_rejected");
 }
@@ -98,7 +98,7 @@ static void bad_configurations_are_named(void **state)
 
 	(void)state;
 	node_open(&b, 2, &n2_tls);
-	snprintf(listen, sizeof listen, "127.0.0.1:%u", link_port(b.net));
+	snprintf(listen, sizeof listen, "127.0.0.1:%u", transport_port(b.net));
 	expect_error((struct setup){ .cert = "n1", .listen = listen }, ERR_IO,
 		     "Address already in use");
 	node_close(&b);
@@ -108,8 +108,7 @@ static void bad_configurations_are_named(void **state)
 	expect_error((struct setup){ .cert = "old1" }, ERR_TLS, "expired");
 	expect_error((struct setup){ .cert = "x1" }, ERR_TLS, "unable to get local issuer");
 	expect_error((struct setup){ .cert = "nosan" }, ERR_TLS, "not one of its dNSNames");
-	expect_error((struct setup){ .listen = "0.0.0.0:0" }, ERR_CONFIG,
-		     "only TLS may leave loopback");
+	expect_error((struct setup){ .listen = "0.0.0.0:0" }, ERR_CONFIG, "requires TLS");
 	expect_error((struct setup){ .cert = "n1", .listen = "127.0.0.1" }, ERR_CONFIG,
 		     "expected host:port");
 }
@@ -141,7 +140,7 @@ static void strangers_are_turned_away(void **state)
 {
 	static const uint8_t huge[] = { 1, 1, 0, 0, 'x' };
 	struct buf b = BUF_INIT;
-	struct link_hello h = { .version = LINK_VERSION, .from = 1, .to = 2 };
+	struct peer_hello h = { .version = PEER_VERSION, .from = 1, .to = 2 };
 	struct setup plain = { .peer = 1, .peer_port = 1 };
 	uint8_t junk[4096];
 	struct node n;
@@ -153,11 +152,11 @@ static void strangers_are_turned_away(void **state)
 		struct setup s = round == 0 ? n2_tls : plain;
 
 		node_open(&n, 2, &s);
-		fd = stranger(link_port(n.net));
+		fd = stranger(transport_port(n.net));
 		buf_clear(&b);
 		rand_fill(&rand_real, junk, sizeof junk);
 		memset(h.cluster_id, 7, 16);
-		h.version = LINK_VERSION;
+		h.version = PEER_VERSION;
 		switch (round) {
 		case 0: /* noise where TLS is expected */
 			memset(junk, 0xff, 8);
@@ -172,15 +171,15 @@ static void strangers_are_turned_away(void **state)
 			b.data[4] = 'X';
 			break;
 		case 3:
-			h.version = LINK_VERSION + 1;
-			link_hello_put(&b, &h);
+			h.version = PEER_VERSION + 1;
+			peer_hello_put(&b, &h);
 			break;
 		case 4: /* an empty frame is no hello */
 			buf_u32(&b, 0);
 			break;
 		default: /* a good hello, then a frame beyond the limit */
-			link_hello_put(&b, &h);
-			link_welcome_put(&b);
+			peer_hello_put(&b, &h);
+			peer_welcome_put(&b);
 			buf_u32(&b, NET_MESSAGE_MAX + 1);
 		}
 		assert_int_equal(write(fd, b.data, b.len), (ssize_t)b.len);
@@ -199,25 +198,25 @@ static void strangers_are_turned_away(void **state)
 /* Whoever connects and says nothing holds one of a few places for a while. */
 static void silent_strangers_are_few(void **state)
 {
-	int fds[LINK_ACCEPTING_MAX + 4];
+	int fds[PEER_ACCEPTING_MAX + 4];
 	unsigned i, gone;
 	struct node n;
 
 	(void)state;
 	node_open(&n, 2, &n2_tls);
-	for (i = 0; i < LINK_ACCEPTING_MAX + 4; i++) {
-		fds[i] = stranger(link_port(n.net));
+	for (i = 0; i < PEER_ACCEPTING_MAX + 4; i++) {
+		fds[i] = stranger(transport_port(n.net));
 		turn(&n);
 	}
 	do {
 		turn(&n);
-		for (i = gone = 0; i < LINK_ACCEPTING_MAX + 4; i++)
+		for (i = gone = 0; i < PEER_ACCEPTING_MAX + 4; i++)
 			gone += hung_up(fds[i]);
 	} while (gone < 4);
 	assert_int_equal(gone, 4);
-	/* After LINK_HANDSHAKE_MS all are gone. */
+	/* After PEER_HANDSHAKE_MS all are gone. */
 	WAIT(&n, NULL, hung_up(fds[0]));
-	for (i = 0; i < LINK_ACCEPTING_MAX + 4; i++)
+	for (i = 0; i < PEER_ACCEPTING_MAX + 4; i++)
 		close(fds[i]);
 	node_close(&n);
 }
@@ -235,13 +234,13 @@ static void another_disk_is_refused(void **state)
 		struct door here = { .verdict = ERR_PERM }, there = { 0 };
 		struct setup s2 = n2_tls, s1 = { .cert = "n1", .peer = 2 };
 		struct node a, b, *no, *yes;
-		struct link_stats st;
+		struct peer_stats st;
 		char why[160];
 
 		s1.door = who == 1 ? &here : &there;
 		s2.door = who == 2 ? &here : &there;
 		node_open(&b, 2, &s2);
-		s1.peer_port = link_port(b.net);
+		s1.peer_port = transport_port(b.net);
 		node_open(&a, 1, &s1);
 		no = who == 1 ? &a : &b;
 		yes = who == 1 ? &b : &a;
@@ -249,19 +248,19 @@ static void another_disk_is_refused(void **state)
 		assert_int_equal(a.ups[2] + b.ups[1], 0);
 		assert_int_equal(here.refused, 0);
 		assert_int_equal(here.disk_id[0], 64 + yes->id);
-		assert_int_equal(link_refused(yes->net, why), 1);
+		assert_int_equal(transport_disk_rejections(yes->net, why), 1);
 		assert_non_null(strstr(why, "has an empty disk"));
-		assert_int_equal(link_refused(no->net, why), 0);
-		assert_int_equal(link_stats(no->net, yes->id, &st), 0);
-		assert_true(st.refused_here && !st.refused_there && !st.up);
-		assert_int_equal(link_stats(yes->net, no->id, &st), 0);
-		assert_true(st.refused_there && !st.refused_here && !st.up);
+		assert_int_equal(transport_disk_rejections(no->net, why), 0);
+		assert_int_equal(transport_stats(no->net, yes->id, &st), 0);
+		assert_true(st.rejected_locally && !st.rejected_by_peer && !st.up);
+		assert_int_equal(transport_stats(yes->net, no->id, &st), 0);
+		assert_true(st.rejected_by_peer && !st.rejected_locally && !st.up);
 		assert_non_null(strstr(log_text, "event=peer_disk_rejected"));
 		assert_non_null(strstr(log_text, "event=disk_rejected"));
 		/* An operator approves. */
 		here.verdict = 0;
 		WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
-		assert_int_equal(link_refused(yes->net, why), 0);
+		assert_int_equal(transport_disk_rejections(yes->net, why), 0);
 		assert_int_equal(send_counter(&a, 2, 0, 8), 0);
 		assert_int_equal(send_counter(&b, 1, 0, 8), 0);
 		WAIT(&a, &b, a.messages == 1 && b.messages == 1);
@@ -283,13 +282,13 @@ static void refused_by_one_silent_to_all(void **state)
 	s1.door = &mute;
 	s2.door = &firm;
 	node_open(&c, 3, &s3);
-	s1.peer_port = link_port(c.net);
+	s1.peer_port = transport_port(c.net);
 	node_open(&a, 1, &s1);
 	WAIT(&a, &c, is_up(&a, 3) && is_up(&c, 1));
 	assert_true(mute.joined);
 	node_open(&b, 2, &s2);
-	snprintf(at, sizeof at, "127.0.0.1:%u", link_port(b.net));
-	assert_int_equal(link_peer_set(a.net, 2, at, &e), 0);
+	snprintf(at, sizeof at, "127.0.0.1:%u", transport_port(b.net));
+	assert_int_equal(transport_set_peer(a.net, 2, at, &e), 0);
 	WAIT(&a, &b, mute.refused && a.downs[3] == 1);
 	WAIT(&a, &c, c.downs[1] == 1);
 	/* Those that it would dial, and that dial it, still tell it why. */
@@ -305,7 +304,7 @@ static void refused_by_one_silent_to_all(void **state)
 	s1.door = &firm;
 	s1.peer = 2;
 	node_open(&b, 2, &s2);
-	s1.peer_port = link_port(b.net);
+	s1.peer_port = transport_port(b.net);
 	node_open(&a, 1, &s1);
 	WAIT(&a, &b, mute.refused);
 	firm.verdict = 0;
@@ -322,7 +321,7 @@ static void founders_must_agree(void **state)
 
 	(void)state;
 	s2.founders = 14;
-	expect_refused(s1, s2, "refused by the peer: node 1 says that nodes 6",
+	expect_refused(s1, s2, "rejected by the peer: node 1 has bootstrap node mask 6",
 		       "event=peer_rejected");
 }
 
@@ -335,10 +334,10 @@ static bool frame_is_here(int fd, uint8_t *p, size_t n)
 /* Node 2 is of the version before, which knows no disks: it says so once. */
 static void the_version_before_is_understood(void **state)
 {
-	struct link_hello h = { .version = LINK_VERSION_OLD, .from = 1, .to = 2 };
+	struct peer_hello h = { .version = PEER_VERSION_OLD, .from = 1, .to = 2 };
 	struct sockaddr_in sa = { .sin_family = AF_INET };
 	struct setup plain = { .peer = 2 };
-	uint8_t got[LINK_FRAME_HEADER + LINK_HELLO_LEN];
+	uint8_t got[PEER_FRAME_HEADER + PEER_HELLO_LEN];
 	struct door door = { 0 };
 	struct buf b = BUF_INIT;
 	socklen_t len = sizeof sa;
@@ -352,12 +351,12 @@ static void the_version_before_is_understood(void **state)
 	plain.peer_port = 1;
 	node_open(&n, 2, &plain);
 	memset(h.cluster_id, 7, 16);
-	link_hello_put(&b, &h);
-	fd = stranger(link_port(n.net));
-	assert_int_equal(b.len, LINK_FRAME_HEADER + LINK_HELLO_LEN_1);
+	peer_hello_put(&b, &h);
+	fd = stranger(transport_port(n.net));
+	assert_int_equal(b.len, PEER_FRAME_HEADER + PEER_HELLO_LEN_1);
 	assert_int_equal(write(fd, b.data, b.len), (ssize_t)b.len);
 	WAIT(&n, NULL, frame_is_here(fd, got, b.len));
-	assert_int_equal(get_u16(got + 8), LINK_VERSION_OLD);
+	assert_int_equal(get_u16(got + 8), PEER_VERSION_OLD);
 	assert_int_equal(n.ups[1], 1);
 	assert_true(door.none);
 	close(fd);
@@ -376,21 +375,21 @@ static void the_version_before_is_understood(void **state)
 	turn(&n);
 	WAIT(&n, NULL, (fd = accept(at, NULL, NULL)) >= 0 || errno != EAGAIN);
 	WAIT(&n, NULL, frame_is_here(fd, got, sizeof got));
-	assert_int_equal(get_u16(got + 8), LINK_VERSION);
+	assert_int_equal(get_u16(got + 8), PEER_VERSION);
 	buf_clear(&b);
-	link_refusal_put(&b, false,
-			 "the peer speaks version 2 of the link "
-			 "protocol, this node version 1");
+	peer_rejection_put(&b, false,
+			   "the peer speaks version 2 of the link "
+			   "protocol, this node version 1");
 	assert_int_equal(write(fd, b.data, b.len), (ssize_t)b.len);
 	close(fd);
 	WAIT(&n, NULL, (fd = accept(at, NULL, NULL)) >= 0 || errno != EAGAIN);
 	assert_true(fd >= 0);
-	WAIT(&n, NULL, frame_is_here(fd, got, LINK_FRAME_HEADER + LINK_HELLO_LEN_1));
-	assert_int_equal(get_u16(got + 8), LINK_VERSION_OLD);
+	WAIT(&n, NULL, frame_is_here(fd, got, PEER_FRAME_HEADER + PEER_HELLO_LEN_1));
+	assert_int_equal(get_u16(got + 8), PEER_VERSION_OLD);
 	buf_clear(&b);
 	h.from = 2;
 	h.to = 1;
-	link_hello_put(&b, &h);
+	peer_hello_put(&b, &h);
 	assert_int_equal(write(fd, b.data, b.len), (ssize_t)b.len);
 	WAIT(&n, NULL, is_up(&n, 2));
 	assert_true(door.none);
@@ -415,7 +414,7 @@ static int reload(struct node *n, const char *ca, const char *cert, struct err *
 	snprintf(paths[0], sizeof paths[0], "%s/%s.crt", dir, ca);
 	snprintf(paths[1], sizeof paths[1], "%s/%s.crt", dir, cert);
 	snprintf(paths[2], sizeof paths[2], "%s/%s.key", dir, cert);
-	return link_reload(n->net, &files, e);
+	return transport_reload(n->net, &files, e);
 }
 
 /* Files that are no good change nothing; good ones are what the next handshake goes
@@ -433,16 +432,16 @@ static void certificates_are_read_again(void **state)
 
 	(void)state;
 	pair_open(&a, &b, true);
-	snprintf(listen, sizeof listen, "127.0.0.1:%u", link_port(b.net));
+	snprintf(listen, sizeof listen, "127.0.0.1:%u", transport_port(b.net));
 	s2.listen = listen;
-	until = link_cert_expires(a.net);
+	until = transport_cert_expires(a.net);
 	assert_in_range(until - time(NULL), 9 * 86400, 10 * 86400);
 	for (i = 0; i < sizeof bad / sizeof bad[0]; i++) {
 		if (!reload(&a, "ca", bad[i], &e))
 			fail_msg("%s was taken", bad[i]);
 		assert_non_null(strstr(e.msg, bad[i]));
 	}
-	assert_int_equal(link_cert_expires(a.net), until);
+	assert_int_equal(transport_cert_expires(a.net), until);
 	/* What was in force still is. */
 	node_close(&b);
 	WAIT(&a, NULL, a.downs[2] == 1);
@@ -450,7 +449,7 @@ static void certificates_are_read_again(void **state)
 	WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
 
 	assert_int_equal(reload(&a, "ca", "later1", &e), 0);
-	assert_true(link_cert_expires(a.net) > until);
+	assert_true(transport_cert_expires(a.net) > until);
 	assert_int_equal(reload(&a, "xca", "x1", &e), 0);
 	assert_int_equal(send_counter(&a, 2, 0, 8), 0);
 	WAIT(&a, &b, b.messages == 1);
@@ -474,7 +473,7 @@ static void plain_links_have_nothing_to_read(void **state)
 	(void)state;
 	pair_open(&a, &b, false);
 	assert_int_equal(reload(&a, "none", "none", &e), 0);
-	assert_int_equal(link_cert_expires(a.net), 0);
+	assert_int_equal(transport_cert_expires(a.net), 0);
 	pair_close(&a, &b);
 }
 

@@ -15,16 +15,16 @@ static inline int setup_as(void **state, enum wire_format format)
 	d->armed_ms = UINT64_MAX;
 	d->format = format;
 	rand_seeded(&d->rand, 7);
-	route_init(&d->route, NULL, &d->clock, &d->rand);
+	router_init(&d->route, NULL, &d->clock, &d->rand);
 	d->env = (struct session_env){
-		.route = &d->route,
+		.router = &d->route,
 		.clock = &d->clock,
 		.rand = &d->rand,
 		.verify = world_verify,
-		.hello_ms = 5000,
+		.hello_timeout_ms = 5000,
 		.heartbeat_s = 60,
 		.window_max = 1024,
-		.history_epoch = 1,
+		.cluster_epoch = 1,
 	};
 	session_init(&d->s, &d->env, format, &world_io, d);
 	d->armed_ms = session_deadline_ms(&d->s);
@@ -55,7 +55,7 @@ static inline int teardown(void **state)
 		answer_status(d, 0, ST_OK);
 	assert_int_equal(d->route.n_open, 0);
 	assert_int_equal(d->route.bytes, 0);
-	route_release(&d->route);
+	router_release(&d->route);
 	for (i = 0; i < d->n_frames; i++)
 		buf_release(&d->frames[i]);
 	buf_release(&d->scratch);

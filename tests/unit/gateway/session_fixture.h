@@ -47,14 +47,14 @@ struct world {
 	struct clock clock;
 	uint64_t now_us, wall_ms, armed_ms;
 	struct rand rand;
-	struct route route;
+	struct router route;
 	struct session_env env;
-	struct session s;
+	struct ws_session s;
 	enum wire_format format;
 
 	struct asked asked[CALLS_MAX]; /* oldest first */
 	unsigned n_asked, cancelled;
-	struct node_sub *sub; /* NULL: not subscribed */
+	struct shard_subscription *sub; /* NULL: not subscribed */
 	unsigned subs, unsubs;
 	uint64_t credit_acked;
 	uint32_t credit_window;
@@ -134,7 +134,7 @@ void service_cancel(struct shard_client *n, struct service_call *c)
 	d->cancelled++;
 }
 
-void shard_client_subscribe(struct shard_client *n, uint32_t shard, struct node_sub *s)
+void shard_client_subscribe(struct shard_client *n, uint32_t shard, struct shard_subscription *s)
 {
 	(void)n;
 	assert_null(the_world->sub);
@@ -144,7 +144,7 @@ void shard_client_subscribe(struct shard_client *n, uint32_t shard, struct node_
 	the_world->sub_paused = false;
 }
 
-void shard_client_credit(struct shard_client *n, struct node_sub *s, uint64_t acked,
+void shard_client_credit(struct shard_client *n, struct shard_subscription *s, uint64_t acked,
 			 uint32_t window)
 {
 	(void)n;
@@ -154,21 +154,21 @@ void shard_client_credit(struct shard_client *n, struct node_sub *s, uint64_t ac
 	the_world->credits++;
 }
 
-void shard_client_pause(struct shard_client *n, struct node_sub *s, bool paused)
+void shard_client_pause(struct shard_client *n, struct shard_subscription *s, bool paused)
 {
 	(void)n;
 	assert_ptr_equal(the_world->sub, s);
 	the_world->sub_paused = paused;
 }
 
-void shard_client_set_flags(struct shard_client *n, struct node_sub *s, uint8_t flags)
+void shard_client_set_flags(struct shard_client *n, struct shard_subscription *s, uint8_t flags)
 {
 	(void)n;
 	assert_ptr_equal(the_world->sub, s);
 	the_world->here = flags & SUBSCRIBER_ONLINE;
 }
 
-static inline void start_subscription(struct node_sub *sub, const struct result *r)
+static inline void start_subscription(struct shard_subscription *sub, const struct result *r)
 {
 	struct buf data = BUF_INIT;
 	struct fsm_result packed;
@@ -208,7 +208,7 @@ void shard_client_send_datagram(struct shard_client *n, uint32_t shard, const ui
 	the_world->whisper.bytes = the_world->whispered;
 }
 
-void shard_client_unsubscribe(struct shard_client *n, struct node_sub *s)
+void shard_client_unsubscribe(struct shard_client *n, struct shard_subscription *s)
 {
 	(void)n;
 	assert_ptr_equal(the_world->sub, s);
@@ -235,7 +235,7 @@ static inline void answer_status(struct world *d, unsigned i, int st)
 
 static inline void sub_end(struct world *d, int why)
 {
-	struct node_sub *s = d->sub;
+	struct shard_subscription *s = d->sub;
 
 	assert_non_null(s);
 	d->sub = NULL;
@@ -287,8 +287,8 @@ static uint64_t world_wall(struct clock *c)
 }
 
 /* Tokens of this world: "good ACCOUNT DEVICE EPOCH EXPIRES_S", all hex. */
-static enum token_verdict world_verify(void *arg, const char *token, size_t len, uint64_t now_s,
-				       struct token_claims *claims, const char **why)
+static enum token_status world_verify(void *arg, const char *token, size_t len, uint64_t now_s,
+				      struct token_claims *claims, const char **why)
 {
 	char text[128] = { 0 };
 	unsigned long long account, device, epoch, expires;
@@ -352,7 +352,7 @@ static inline void pass(struct world *d, uint64_t ms)
 	uint64_t until_us = d->now_us + ms * 1000;
 
 	for (;;) {
-		uint64_t due = d->armed_ms * 1000, route = route_deadline_us(&d->route);
+		uint64_t due = d->armed_ms * 1000, route = router_deadline_us(&d->route);
 		uint64_t next = route < due ? route : due;
 
 		if (d->armed_ms == UINT64_MAX)
@@ -363,7 +363,7 @@ static inline void pass(struct world *d, uint64_t ms)
 			d->wall_ms += (next - d->now_us) / 1000;
 			d->now_us = next;
 		}
-		route_tick(&d->route);
+		router_tick(&d->route);
 		if (d->armed_ms > d->now_us / 1000)
 			continue;
 		d->armed_ms = UINT64_MAX;
@@ -383,7 +383,7 @@ static inline void say(struct world *d, const struct wire *w)
 	struct buf b = BUF_INIT;
 
 	wire_encode(w, d->format, &b);
-	session_message(&d->s, b.data, b.len);
+	session_on_message(&d->s, b.data, b.len);
 	buf_release(&b);
 }
 

@@ -15,7 +15,7 @@ struct bench {
 	struct world w; /* clock, fake node */
 	uv_loop_t loop;
 	struct io_context io;
-	struct route route;
+	struct router route;
 	struct session_env env;
 	struct ws_server *server;
 	int fd;		       /* the client's end */
@@ -32,11 +32,11 @@ struct bench {
 static struct tls_ctx *server_ctx, *client_ctx;
 
 /* In memory; what the server says last goes out with the first bytes. */
-static struct tlsconn *shake(struct bench *b)
+static struct tls_conn *shake(struct bench *b)
 {
 	struct buf up = BUF_INIT, down = BUF_INIT, none = BUF_INIT;
 	struct tls *server;
-	struct tlsconn *t;
+	struct tls_conn *t;
 	struct err e;
 
 	tls_free(b->tls);
@@ -47,13 +47,13 @@ static struct tlsconn *shake(struct bench *b)
 		buf_clear(&down);
 		assert_int_equal(tls_feed(server, up.data, up.len, &none, &down, &e), 0);
 		buf_clear(&up);
-		if (tls_is_up(b->tls))
+		if (tls_is_established(b->tls))
 			break;
 		assert_int_equal(tls_feed(b->tls, down.data, down.len, &none, &up, &e), 0);
 	}
-	assert_true(tls_is_up(server) && tls_is_up(b->tls));
+	assert_true(tls_is_established(server) && tls_is_established(b->tls));
 	assert_int_equal(tls_write(server, "101", 3, &down, &e), 0);
-	t = tlsconn_new(server, &down);
+	t = tls_conn_new(server, &down);
 	buf_release(&up);
 	buf_release(&none);
 	return t;
@@ -90,7 +90,7 @@ static bool take(struct bench *b);
 
 static void open_with(struct bench *b, void *extra, size_t n)
 {
-	struct tlsconn *t = b->secure ? shake(b) : NULL;
+	struct tls_conn *t = b->secure ? shake(b) : NULL;
 	int fds[2];
 
 	b->notified = false;
@@ -123,16 +123,16 @@ static int setup(void **state)
 	io->clock = &b->w.clock;
 	io->rand = &b->w.rand;
 	sched_init(&io->sched, io->clock, 64u << 20, 0, 1);
-	route_init(&b->route, NULL, io->clock, io->rand);
+	router_init(&b->route, NULL, io->clock, io->rand);
 	b->env = (struct session_env){
-		.route = &b->route,
+		.router = &b->route,
 		.clock = io->clock,
 		.rand = io->rand,
 		.verify = world_verify,
-		.hello_ms = 5000,
+		.hello_timeout_ms = 5000,
 		.heartbeat_s = 60,
 		.window_max = 1024,
-		.history_epoch = 1,
+		.cluster_epoch = 1,
 	};
 	b->server = ws_server_new(io, &b->env);
 	*state = b;
@@ -157,7 +157,7 @@ static int teardown(void **state)
 	while (b->w.n_asked)
 		answer_status(&b->w, 0, ST_OK);
 	sched_release(&b->io.sched);
-	route_release(&b->route);
+	router_release(&b->route);
 	buf_release(&b->env.scratch);
 	ws_reader_release(&b->reader);
 	buf_release(&b->in);

@@ -18,13 +18,14 @@ struct field {
 static const char *check(const char *method, const char *version, const char *target,
 			 const struct field *f, size_t n)
 {
-	struct head h;
+	struct header_check h;
 	size_t i;
 
-	head_begin(&h, method, version, target, strlen(target));
+	header_check_begin(&h, method, version, target, strlen(target));
 	for (i = 0; i < n; i++)
-		head_field(&h, f[i].name, strlen(f[i].name), f[i].value, strlen(f[i].value));
-	return head_end(&h);
+		header_check_field(&h, f[i].name, strlen(f[i].name), f[i].value,
+				   strlen(f[i].value));
+	return header_check_end(&h);
 }
 
 static const struct field host[] = { { "Host", "localhost:8080" } };
@@ -92,26 +93,26 @@ static void targets_that_could_mean_two_paths_are_refused(void **state)
 
 static void a_target_has_an_end(void **state)
 {
-	char t[HEAD_TARGET_MAX + 2];
+	char t[HTTP_TARGET_MAX + 2];
 
 	(void)state;
 	memset(t, 'a', sizeof t);
 	t[0] = '/';
-	t[HEAD_TARGET_MAX] = 0;
+	t[HTTP_TARGET_MAX] = 0;
 	assert_null(target(t));
-	t[HEAD_TARGET_MAX] = 'a';
-	t[HEAD_TARGET_MAX + 1] = 0;
+	t[HTTP_TARGET_MAX] = 'a';
+	t[HTTP_TARGET_MAX + 1] = 0;
 	assert_non_null(target(t));
 }
 
 static void a_nul_in_the_target_is_seen(void **state)
 {
-	struct head h;
+	struct header_check h;
 
 	(void)state;
-	head_begin(&h, "GET", "HTTP/1.1", "/livez\0x", 8);
-	head_field(&h, "Host", 4, "a", 1);
-	assert_non_null(head_end(&h));
+	header_check_begin(&h, "GET", "HTTP/1.1", "/livez\0x", 8);
+	header_check_field(&h, "Host", 4, "a", 1);
+	assert_non_null(header_check_end(&h));
 }
 
 static void methods_and_versions_are_known(void **state)
@@ -197,7 +198,7 @@ static void hosts_are_there_and_are_hosts(void **state)
 
 static void fields_are_tokens_and_printable(void **state)
 {
-	struct head h;
+	struct header_check h;
 
 	(void)state;
 	assert_non_null(FIELDS(H, { "X Y", "1" }));
@@ -208,39 +209,39 @@ static void fields_are_tokens_and_printable(void **state)
 	assert_non_null(FIELDS(H, { "X", "a\nb" }));
 	assert_non_null(FIELDS(H, { "X", "\x01" }));
 	assert_non_null(FIELDS(H, { "X", "\x7f" }));
-	head_begin(&h, "GET", "HTTP/1.1", "/", 1);
-	head_field(&h, "Host", 4, "a", 1);
-	head_field(&h, "X", 1, "a\0b", 3);
-	assert_non_null(head_end(&h));
+	header_check_begin(&h, "GET", "HTTP/1.1", "/", 1);
+	header_check_field(&h, "Host", 4, "a", 1);
+	header_check_field(&h, "X", 1, "a\0b", 3);
+	assert_non_null(header_check_end(&h));
 }
 
 static void fields_have_a_number(void **state)
 {
-	struct head h;
+	struct header_check h;
 	unsigned i;
 
 	(void)state;
-	head_begin(&h, "GET", "HTTP/1.1", "/", 1);
-	head_field(&h, "Host", 4, "a", 1);
-	for (i = 1; i < HEAD_FIELDS_MAX; i++)
-		head_field(&h, "X", 1, "1", 1);
-	assert_null(head_end(&h));
-	head_field(&h, "X", 1, "1", 1);
-	assert_non_null(head_end(&h));
+	header_check_begin(&h, "GET", "HTTP/1.1", "/", 1);
+	header_check_field(&h, "Host", 4, "a", 1);
+	for (i = 1; i < HTTP_FIELDS_MAX; i++)
+		header_check_field(&h, "X", 1, "1", 1);
+	assert_null(header_check_end(&h));
+	header_check_field(&h, "X", 1, "1", 1);
+	assert_non_null(header_check_end(&h));
 }
 
 /* ---- raw ---- */
 
-static void looks(enum head_state want, unsigned status, const char *p, size_t n)
+static void looks(enum header_result want, unsigned status, const char *p, size_t n)
 {
 	const char *why = NULL;
 	unsigned got;
 	char *copy = malloc(n ? n : 1); /* ASan knows its end */
 
 	memcpy(copy, p, n);
-	if (head_look(copy, n, &got, &why) != want)
+	if (header_check_raw(copy, n, &got, &why) != want)
 		fail_msg("%.*s: %s", (int)n, p, why ? why : "-");
-	if (want == HEAD_BAD)
+	if (want == HEADER_INVALID)
 		assert_int_equal(got, status);
 	free(copy);
 }
@@ -255,51 +256,51 @@ static void a_whole_head_is_good_and_a_part_waits(void **state)
 
 	(void)state;
 	for (n = 0; n < sizeof good - 1; n++)
-		looks(n < end ? HEAD_PART : HEAD_GOOD, 0, good, n);
+		looks(n < end ? HEADER_INCOMPLETE : HEADER_VALID, 0, good, n);
 }
 
 static void what_a_strict_parser_refuses_is_bad(void **state)
 {
 	(void)state;
-	LOOK(HEAD_BAD, 400, "\r\n\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "\n\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\nHost: a\n\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\r\nHost: a\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\r\nHost: a\r\n\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\r\nHost: a\r\n b\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\r\nHost: a\r\n\tb: c\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\r\nHost: a\r\nX\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\r\nHost : a\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\r\nHost: a\r\n: b\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\r\nHost: a\r\nX: b\rc\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\r\nHost: a\r\nX: b\0c\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET /\r\nHost: a\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET  / HTTP/1.1\r\nHost: a\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1 \r\nHost: a\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1x\r\nHost: a\r\n\r\n");
-	LOOK(HEAD_BAD, 400, " / HTTP/1.1\r\nHost: a\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "G\0T / HTTP/1.1\r\nHost: a\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET /\0 HTTP/1.1\r\nHost: a\r\n\r\n");
-	LOOK(HEAD_BAD, 400, "GET / HTTP/1.1\0\r\nHost: a\r\n\r\n");
-	LOOK(HEAD_BAD, 505, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-	LOOK(HEAD_BAD, 505, "GET / HTTP/3.0\r\nHost: a\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "\r\n\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "\n\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\nHost: a\n\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n b\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n\tb: c\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost : a\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n: b\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX: b\rc\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX: b\0c\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET /\r\nHost: a\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET  / HTTP/1.1\r\nHost: a\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1 \r\nHost: a\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1x\r\nHost: a\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, " / HTTP/1.1\r\nHost: a\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "G\0T / HTTP/1.1\r\nHost: a\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET /\0 HTTP/1.1\r\nHost: a\r\n\r\n");
+	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\0\r\nHost: a\r\n\r\n");
+	LOOK(HEADER_INVALID, 505, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+	LOOK(HEADER_INVALID, 505, "GET / HTTP/3.0\r\nHost: a\r\n\r\n");
 }
 
 static void a_head_has_an_end(void **state)
 {
 	static const char start[] = "GET / HTTP/1.1\r\nHost: a\r\nX: ";
-	static char text[HEAD_MAX + 100];
+	static char text[HTTP_HEADER_MAX + 100];
 
 	(void)state;
 	memset(text, 'a', sizeof text);
 	memcpy(text, start, sizeof start - 1);
-	looks(HEAD_PART, 0, text, HEAD_MAX - 1);
-	looks(HEAD_BAD, 431, text, HEAD_MAX);
-	memcpy(text + HEAD_MAX - 4, "\r\n\r\n", 4);
-	looks(HEAD_GOOD, 0, text, sizeof text);
-	memcpy(text + HEAD_MAX - 4, "a\r\n\r\n", 5);
-	looks(HEAD_BAD, 431, text, sizeof text);
+	looks(HEADER_INCOMPLETE, 0, text, HTTP_HEADER_MAX - 1);
+	looks(HEADER_INVALID, 431, text, HTTP_HEADER_MAX);
+	memcpy(text + HTTP_HEADER_MAX - 4, "\r\n\r\n", 4);
+	looks(HEADER_VALID, 0, text, sizeof text);
+	memcpy(text + HTTP_HEADER_MAX - 4, "a\r\n\r\n", 5);
+	looks(HEADER_INVALID, 431, text, sizeof text);
 }
 
 int main(void)

@@ -31,7 +31,7 @@ static void number(const char *text, uint64_t digits, const char *prefix)
 		return;
 	assert_int_equal(p.digits, digits);
 	assert_string_equal(p.prefix, prefix);
-	phone_text(p.digits, out);
+	phone_format(p.digits, out);
 	assert_true(phone_parse(&p, out, &why));
 	assert_int_equal(p.digits, digits);
 }
@@ -60,23 +60,23 @@ static void test_numbers(void **state)
 
 static char folder[] = "/tmp/quipu-registration-XXXXXX";
 
-static struct ticket_key *key_of(const char *name)
+static struct verification_key *key_of(const char *name)
 {
-	struct ticket_key *k;
+	struct verification_key *k;
 	struct err e = { 0 };
 	char path[80];
 
 	snprintf(path, sizeof path, "%s/%s", folder, name);
-	if (ticket_key_open(&k, path, true, &rand_real, &e))
+	if (verification_key_open(&k, path, true, &rand_real, &e))
 		fail_msg("%s", e.msg);
 	return k;
 }
 
 static void test_tickets(void **state)
 {
-	struct ticket_key *k, *same, *other;
-	char text[TICKET_LEN + 1], second[TICKET_LEN + 1];
-	struct ticket t, u;
+	struct verification_key *k, *same, *other;
+	char text[VERIFICATION_TOKEN_LEN + 1], second[VERIFICATION_TOKEN_LEN + 1];
+	struct verification_token t, u;
 	uint8_t a[32], b[32];
 	unsigned i;
 
@@ -85,94 +85,94 @@ static void test_tickets(void **state)
 	k = key_of("one");
 	same = key_of("one");
 	other = key_of("two");
-	ticket_make(k, 46701234567, 1000, &rand_real, text);
-	assert_true(ticket_open(same, text, 1000, &t));
+	verification_token_create(k, 46701234567, 1000, &rand_real, text);
+	assert_true(verification_token_decrypt(same, text, 1000, &t));
 	assert_int_equal(t.digits, 46701234567);
-	assert_false(ticket_open(other, text, 1000, &u));
-	assert_true(ticket_open(k, text, 999 + TICKET_MAX_S, &u));
-	assert_false(ticket_open(k, text, 1000 + TICKET_MAX_S, &u));
-	assert_false(ticket_open(k, text, 900, &u)); /* of a clock far ahead */
+	assert_false(verification_token_decrypt(other, text, 1000, &u));
+	assert_true(verification_token_decrypt(k, text, 999 + VERIFICATION_TTL_S, &u));
+	assert_false(verification_token_decrypt(k, text, 1000 + VERIFICATION_TTL_S, &u));
+	assert_false(verification_token_decrypt(k, text, 900, &u)); /* of a clock far ahead */
 	/* The number's next one is another verification of the same tag. */
-	ticket_make(k, 46701234567, 1000, &rand_real, second);
+	verification_token_create(k, 46701234567, 1000, &rand_real, second);
 	assert_string_not_equal(text, second);
-	assert_true(ticket_open(k, second, 1000, &u));
+	assert_true(verification_token_decrypt(k, second, 1000, &u));
 	assert_memory_equal(t.tag, u.tag, 16);
 	assert_memory_not_equal(t.id, u.id, 16);
-	ticket_code(k, &t, "123456", a);
-	ticket_code(same, &t, "123456", b);
+	verification_hash_code(k, &t, "123456", a);
+	verification_hash_code(same, &t, "123456", b);
 	assert_memory_equal(a, b, 32);
-	ticket_code(k, &u, "123456", b);
+	verification_hash_code(k, &u, "123456", b);
 	assert_memory_not_equal(a, b, 32);
-	ticket_code(k, &t, "123457", b);
+	verification_hash_code(k, &t, "123457", b);
 	assert_memory_not_equal(a, b, 32);
-	for (i = 0; i < TICKET_LEN; i++) {
+	for (i = 0; i < VERIFICATION_TOKEN_LEN; i++) {
 		char was = text[i];
 
 		text[i] = was == 'A' ? 'B' : 'A';
-		assert_false(ticket_open(k, text, 1000, &u));
+		assert_false(verification_token_decrypt(k, text, 1000, &u));
 		text[i] = was;
 	}
 	text[i - 1] = 0;
-	assert_false(ticket_open(k, text, 1000, &u));
-	ticket_key_free(k);
-	ticket_key_free(same);
-	ticket_key_free(other);
+	assert_false(verification_token_decrypt(k, text, 1000, &u));
+	verification_key_free(k);
+	verification_key_free(same);
+	verification_key_free(other);
 }
 
 static void test_key_files(void **state)
 {
-	struct ticket_key *k;
+	struct verification_key *k;
 	char path[80], cmd[120];
 	struct err e = { 0 };
 
 	(void)state;
 	snprintf(path, sizeof path, "%s/one", folder);
 	assert_int_equal(chmod(path, 0640), 0);
-	assert_int_equal(ticket_key_open(&k, path, true, &rand_real, &e), ERR_PERM);
+	assert_int_equal(verification_key_open(&k, path, true, &rand_real, &e), ERR_PERM);
 	assert_int_equal(chmod(path, 0600), 0);
 	assert_int_equal(truncate(path, 20), 0);
-	assert_int_equal(ticket_key_open(&k, path, true, &rand_real, &e), ERR_FORMAT);
+	assert_int_equal(verification_key_open(&k, path, true, &rand_real, &e), ERR_FORMAT);
 	snprintf(path, sizeof path, "%s/none", folder);
-	assert_int_equal(ticket_key_open(&k, path, false, &rand_real, &e), ERR_NOT_FOUND);
+	assert_int_equal(verification_key_open(&k, path, false, &rand_real, &e), ERR_NOT_FOUND);
 	snprintf(cmd, sizeof cmd, "rm -r %s", folder);
 	assert_int_equal(system(cmd), 0);
 }
 
 static void test_limits(void **state)
 {
-	static const struct limit b = { "few", 3, 1000 }, other = { "other", 3, 1000 },
-				  none = { "none", 0, 0 }, slow = { "slow", 20, 3600000 };
-	struct limit_left left;
-	struct limits l;
+	static const struct rate_limit b = { "few", 3, 1000 }, other = { "other", 3, 1000 },
+				       none = { "none", 0, 0 }, slow = { "slow", 20, 3600000 };
+	struct rate_status left;
+	struct rate_limiter l;
 	uint64_t i, refused = 0;
 
 	(void)state;
-	limits_init(&l, 1);
+	rate_limiter_init(&l, 1);
 	for (i = 0; i < 3; i++)
-		assert_int_equal(limits_take(&l, &b, "x", 1, 5000, NULL), 0);
-	assert_int_equal(limits_take(&l, &b, "x", 1, 5000, NULL), 1000);
-	assert_int_equal(limits_take(&l, &b, "x", 1, 5400, &left), 600);
-	assert_int_equal(left.permits, 0);
+		assert_int_equal(rate_limit_take(&l, &b, "x", 1, 5000, NULL), 0);
+	assert_int_equal(rate_limit_take(&l, &b, "x", 1, 5000, NULL), 1000);
+	assert_int_equal(rate_limit_take(&l, &b, "x", 1, 5400, &left), 600);
+	assert_int_equal(left.tokens, 0);
 	assert_int_equal(left.full_ms, 2600);
-	assert_int_equal(limits_take(&l, &b, "y", 1, 5400, &left), 0);
-	assert_int_equal(left.permits, 2);
+	assert_int_equal(rate_limit_take(&l, &b, "y", 1, 5400, &left), 0);
+	assert_int_equal(left.tokens, 2);
 	assert_int_equal(left.full_ms, 1000);
-	assert_int_equal(limits_take(&l, &other, "x", 1, 5400, NULL), 0);
-	assert_int_equal(limits_take(&l, &none, "x", 1, 5400, NULL), 0);
-	assert_int_equal(limits_take(&l, &b, "x", 1, 6000, NULL), 0);
-	assert_int_equal(limits_take(&l, &b, "x", 1, 6000, NULL), 1000);
+	assert_int_equal(rate_limit_take(&l, &other, "x", 1, 5400, NULL), 0);
+	assert_int_equal(rate_limit_take(&l, &none, "x", 1, 5400, NULL), 0);
+	assert_int_equal(rate_limit_take(&l, &b, "x", 1, 6000, NULL), 0);
+	assert_int_equal(rate_limit_take(&l, &b, "x", 1, 6000, NULL), 1000);
 	/* However many keys come, nobody is refused for others, and who has used most is
 	 * remembered longest. */
-	for (i = 0; i < 10 * LIMITS_KEYS; i++)
-		refused += limits_take(&l, &b, &i, 8, 6000, NULL) != 0;
+	for (i = 0; i < 10 * RATE_LIMITER_BUCKETS; i++)
+		refused += rate_limit_take(&l, &b, &i, 8, 6000, NULL) != 0;
 	assert_int_equal(refused, 0);
-	assert_int_equal(limits_take(&l, &b, "x", 1, 6000, NULL), 1000);
+	assert_int_equal(rate_limit_take(&l, &b, "x", 1, 6000, NULL), 1000);
 	/* Nor does one with many keys, each for hours, undo another. */
-	for (i = 0; i < 10 * LIMITS_KEYS; i++)
-		refused += limits_take(&l, &slow, &i, 8, 6000, NULL) != 0;
+	for (i = 0; i < 10 * RATE_LIMITER_BUCKETS; i++)
+		refused += rate_limit_take(&l, &slow, &i, 8, 6000, NULL) != 0;
 	assert_int_equal(refused, 0);
-	assert_int_equal(limits_take(&l, &b, "x", 1, 6000, NULL), 1000);
-	limits_release(&l);
+	assert_int_equal(rate_limit_take(&l, &b, "x", 1, 6000, NULL), 1000);
+	rate_limiter_release(&l);
 }
 
 static bool near(const char *text)
@@ -181,9 +181,9 @@ static bool near(const char *text)
 	struct sockaddr_in four = { .sin_family = AF_INET };
 
 	if (inet_pton(AF_INET, text, &four.sin_addr) == 1)
-		return fetch_is_near((const struct sockaddr *)&four);
+		return fetch_is_private_address((const struct sockaddr *)&four);
 	assert_int_equal(inet_pton(AF_INET6, text, &six.sin6_addr), 1);
-	return fetch_is_near((const struct sockaddr *)&six);
+	return fetch_is_private_address((const struct sockaddr *)&six);
 }
 
 static void test_near(void **state)

@@ -37,10 +37,10 @@ static void bytes_that_are_no_frame_close_4400(void **state)
 {
 	struct world *d = *state;
 
-	session_message(&d->s, (const uint8_t *)"\xff\xff", 2);
+	session_on_message(&d->s, (const uint8_t *)"\xff\xff", 2);
 	expect_error(d, "bad-frame", NONE, 4400);
 	expect_close(d, 4400);
-	session_message(&d->s, (const uint8_t *)"\xff\xff", 2); /* too late */
+	session_on_message(&d->s, (const uint8_t *)"\xff\xff", 2); /* too late */
 	expect_close(d, 4400);
 }
 
@@ -296,9 +296,9 @@ static void ping_is_answered_and_unknown_frames_are_named(void **state)
 	assert_int_equal(expect(d, WIRE_PONG)->u[W_ID], 9);
 	/* {0: 99, 1: 4} */
 	if (d->format == WIRE_CBOR)
-		session_message(&d->s, (const uint8_t *)"\xa2\x00\x18\x63\x01\x04", 6);
+		session_on_message(&d->s, (const uint8_t *)"\xa2\x00\x18\x63\x01\x04", 6);
 	else
-		session_message(&d->s, (const uint8_t *)"{\"t\":99,\"id\":4}", 15);
+		session_on_message(&d->s, (const uint8_t *)"{\"t\":99,\"id\":4}", 15);
 	expect_error(d, "unknown-frame", 4, 0);
 	assert_int_equal(d->s.state, SESSION_LIVE);
 	hello(d, 256, NONE);
@@ -312,7 +312,7 @@ static void silence_of_two_and_a_half_heartbeats_closes_1001(void **state)
 
 	live(d, 1);
 	pass(d, 149000);
-	session_heard(&d->s);
+	session_on_activity(&d->s);
 	pass(d, 149000);
 	ping(d);
 	expect(d, WIRE_PONG);
@@ -336,10 +336,10 @@ static void keep_alive(struct world *d, uint64_t ms)
 {
 	for (; ms > 100000; ms -= 100000) {
 		pass(d, 100000);
-		session_heard(&d->s);
+		session_on_activity(&d->s);
 	}
 	pass(d, ms);
-	session_heard(&d->s);
+	session_on_activity(&d->s);
 }
 
 static void a_token_that_ran_out_closes_4401_after_30_s(void **state)

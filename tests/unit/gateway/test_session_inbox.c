@@ -17,8 +17,8 @@ static void a_record_becomes_a_deliver_frame(void **state)
 	live(d, 1);
 	r.headers = headers;
 	r.headers_len = sizeof headers;
-	r.flags = RECORD_HAS_ORIGIN;
-	r.origin_lamport = 4;
+	r.flags = RECORD_HAS_SOURCE;
+	r.source_lamport = 4;
 	r.msg_flags = 1;
 	memcpy(r.mid, "0123456789abcdef", 16);
 	d->sub->record(d->sub, &r);
@@ -115,7 +115,7 @@ static void what_ran_out_keeps_its_number(void **state)
 	assert_false(wire_has(w, W_BODY));
 	assert_memory_equal(w->b[W_KIND].p, "expired", 7);
 	r = record_of(2);
-	r.flags = RECORD_STUB;
+	r.flags = RECORD_REDACTED;
 	d->sub->record(d->sub, &r);
 	w = expect(d, WIRE_DELIVER);
 	assert_int_equal(w->u[W_FLAGS], 16);

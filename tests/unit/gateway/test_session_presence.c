@@ -204,7 +204,7 @@ static void who_does_not_answer_is_away(void **state)
 static bool told(struct world *d, unsigned i, enum contact_op op, uint64_t other)
 {
 	const struct asked *a = &d->asked[i];
-	struct contact x;
+	struct contact_cmd x;
 
 	assert_true(i < d->n_asked);
 	assert_false(a->is_query);
@@ -222,11 +222,11 @@ static void writing_to_somebody_accepts_them(void **state)
 	struct world *d = *state;
 	struct wire w;
 
-	d->env.met = xcalloc(1, sizeof *d->env.met);
+	d->env.auto_accept = xcalloc(1, sizeof *d->env.auto_accept);
 	live(d, 1);
 	send_one(d, 2, 7, 0);
 	assert_int_equal(d->n_asked, 2);
-	assert_true(told(d, 1, CONTACT_MET, BOB));
+	assert_true(told(d, 1, CONTACT_AUTO_ACCEPT, BOB));
 	appended(d, 0, 50, 3);
 	expect(d, WIRE_ACK); /* waits for nothing */
 	answer_status(d, 0, ST_OK);
@@ -235,7 +235,7 @@ static void writing_to_somebody_accepts_them(void **state)
 	appended(d, 0, 51, 4);
 	expect(d, WIRE_ACK);
 	/* A receipt accepts nobody. */
-	met_forget(d->env.met, ANN, BOB);
+	auto_accept_invalidate(d->env.auto_accept, ANN, BOB);
 	send_start(&w, 4, 9, 8);
 	wire_set(&w, W_CLASS, 2);
 	say(d, &w);
@@ -255,8 +255,8 @@ static void writing_to_somebody_accepts_them(void **state)
 	expect(d, WIRE_ACK);
 	session_release(&d->s);
 	assert_int_equal(d->n_asked, 0);
-	free(d->env.met);
-	d->env.met = NULL;
+	free(d->env.auto_accept);
+	d->env.auto_accept = NULL;
 }
 
 int main(void)

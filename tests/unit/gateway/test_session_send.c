@@ -174,7 +174,7 @@ static void an_unknown_outcome_is_tried_again_with_the_same_bytes(void **state)
 
 static void expect_outcome(struct world *d, const char *outcome)
 {
-	struct wire_bytes b = wire_problem_member(&d->w, "outcome");
+	struct wire_bytes b = wire_problem_text(&d->w, "outcome");
 
 	assert_int_equal(b.n, strlen(outcome));
 	assert_memory_equal(b.p, outcome, b.n);
@@ -258,7 +258,7 @@ static void who_overtook_waits_for_its_predecessor(void **state)
 	assert_int_equal(expect(d, WIRE_ACK)->u[W_SEQ], 2);
 	appended(d, 0, 52, 5);
 	assert_int_equal(expect(d, WIRE_ACK)->u[W_SEQ], 3);
-	assert_int_equal(d->s.n_aside, 0);
+	assert_int_equal(d->s.n_parked, 0);
 }
 
 /* What stood aside is asked again when its predecessor failed, and gets its own
@@ -280,7 +280,7 @@ static void who_waits_outlives_its_predecessor(void **state)
 		pass(d, 250);
 	}
 	expect_error(d, "gap", 3, 0);
-	assert_int_equal(d->s.n_aside, 0);
+	assert_int_equal(d->s.n_parked, 0);
 }
 
 static void a_gap_that_nobody_fills_is_answered(void **state)

@@ -76,7 +76,7 @@ static struct token_keys *rfc_keys(void)
 	return keys_of("{\"keys\":[" RFC_KEY "]}\n");
 }
 
-/* ---- making tokens that token_make() would not ------------------------------- */
+/* ---- making tokens that token_create() would not ------------------------------- */
 
 static void put64(struct buf *b, const char *s)
 {
@@ -113,22 +113,22 @@ static char *sign(const char *seed64, const char *header, const char *payload)
 	"\"iat\":1800000000,\"iss\":\"quipu\",\"jti\":\"abc\","      \
 	"\"scope\":\"device\",\"sub\":\"4f0c9a1be2d37715\"}"
 
-static enum token_verdict verify(const struct token_keys *k, const char *t, uint64_t now_s)
+static enum token_status verify(const struct token_keys *k, const char *t, uint64_t now_s)
 {
 	struct token_claims c = { .account = 77 };
 	const char *why = NULL;
-	enum token_verdict v = token_verify(k, t, strlen(t), now_s, &c, &why);
+	enum token_status v = token_verify(k, t, strlen(t), now_s, &c, &why);
 
 	assert_non_null(why);
 	assert_true(v == TOKEN_OK || c.account == 77);
 	return v;
 }
 
-static enum token_verdict verdict(const char *header, const char *payload)
+static enum token_status verdict(const char *header, const char *payload)
 {
 	struct token_keys *k = rfc_keys();
 	char *t = sign(RFC_D, header, payload);
-	enum token_verdict v = verify(k, t, NOW);
+	enum token_status v = verify(k, t, NOW);
 
 	free(t);
 	token_keys_free(k);
@@ -150,7 +150,7 @@ static void what_is_made_is_taken(void **state)
 	const char *why;
 
 	(void)state;
-	token_make(k, &c, &rand_real, &t);
+	token_create(k, &c, &rand_real, &t);
 	assert_int_equal(token_verify(k, (char *)t.data, t.len, NOW, &got, &why), TOKEN_OK);
 	assert_true(got.account == c.account && got.device == 7 && got.epoch == 3 &&
 		    got.issued_s == NOW && got.expires_s == NOW + 600);
@@ -270,7 +270,7 @@ static void members_come_once_and_without_escapes(void **state)
 }
 
 /* One claim of PAYLOAD replaced: `name` from its quote to the comma or brace. */
-static enum token_verdict with_claim(const char *name, const char *text)
+static enum token_status with_claim(const char *name, const char *text)
 {
 	char quoted[32], p[512];
 	const char *at, *end;
@@ -386,15 +386,15 @@ static void names_of_issuer_and_audience_count(void **state)
 	struct err e = { 0 };
 
 	(void)state;
-	assert_int_equal(token_keys_names(k, "https://a.example", "b", &e), 0);
-	token_make(k, &c, &rand_real, &t);
+	assert_int_equal(token_keys_set_names(k, "https://a.example", "b", &e), 0);
+	token_create(k, &c, &rand_real, &t);
 	buf_u8(&t, 0);
 	assert_int_equal(verify(k, (char *)t.data, NOW), TOKEN_OK);
-	assert_int_equal(token_keys_names(k, "quipu", "quipu", &e), 0);
+	assert_int_equal(token_keys_set_names(k, "quipu", "quipu", &e), 0);
 	assert_int_equal(verify(k, (char *)t.data, NOW), TOKEN_INVALID);
-	assert_int_equal(token_keys_names(k, "", "b", &e), ERR_INVALID);
-	assert_int_equal(token_keys_names(k, "a\"b", "b", &e), ERR_INVALID);
-	assert_int_equal(token_keys_names(k, "a", "caf\xc3\xa9", &e), ERR_INVALID);
+	assert_int_equal(token_keys_set_names(k, "", "b", &e), ERR_INVALID);
+	assert_int_equal(token_keys_set_names(k, "a\"b", "b", &e), ERR_INVALID);
+	assert_int_equal(token_keys_set_names(k, "a", "caf\xc3\xa9", &e), ERR_INVALID);
 	buf_release(&t);
 	token_keys_free(k);
 }
@@ -433,7 +433,7 @@ static void a_key_file_is_made_once(void **state)
 	assert_int_equal(token_keys_open(&k, path, true, &rand_real, &e), 0);
 	assert_int_equal(stat(path, &st), 0);
 	assert_int_equal(st.st_mode & 0777, 0600);
-	token_make(k, &c, &rand_real, &t);
+	token_create(k, &c, &rand_real, &t);
 	buf_u8(&t, 0);
 	token_keys_free(k);
 	assert_int_equal(token_keys_open(&k, path, true, &rand_real, &e), 0);
@@ -468,9 +468,9 @@ static void the_first_key_signs_and_all_verify(void **state)
 	snprintf(text, sizeof text, "%s," RFC_KEY "]}", other);
 	two = keys_of(text);
 	one = rfc_keys();
-	token_make(one, &c, &rand_real, &old);
+	token_create(one, &c, &rand_real, &old);
 	buf_u8(&old, 0);
-	token_make(two, &c, &rand_real, &new);
+	token_create(two, &c, &rand_real, &new);
 	buf_u8(&new, 0);
 	assert_int_equal(verify(two, (char *)old.data, NOW), TOKEN_OK);
 	assert_int_equal(verify(two, (char *)new.data, NOW), TOKEN_OK);
@@ -571,7 +571,7 @@ static void a_replaced_file_keeps_its_owner(void **state)
 	assert_int_equal(st.st_size, 3);
 	assert_int_equal(access(tmp, F_OK), -1);
 	/* One that is made does not replace. */
-	assert_int_equal(secret_make(path, "other", 5, &e), 0);
+	assert_int_equal(secret_create(path, "other", 5, &e), 0);
 	assert_int_equal(stat(path, &st), 0);
 	assert_int_equal(st.st_size, 3);
 	assert_int_equal(access(tmp, F_OK), -1);

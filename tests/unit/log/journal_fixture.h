@@ -141,7 +141,7 @@ static inline void on_done(struct journal_req *r)
 			m->durable_term = q->term;
 			m->durable_vote = q->vote;
 		}
-		if (r->has_mark)
+		if (r->has_checkpoint)
 			m->durable_mark = q->mark;
 		if (r->truncate_from)
 			m->truncating = false;

@@ -82,8 +82,8 @@ static void test_nodemeta(void **state)
 	m.version = 2;
 	m.joined = true;
 	m.feature_level = 3;
-	m.history_epoch = 0x0102030405060708;
-	m.founders = 1 << 1 | 1 << 2 | 1 << 3;
+	m.cluster_epoch = 0x0102030405060708;
+	m.bootstrap_nodes = 1 << 1 | 1 << 2 | 1 << 3;
 	m.shards = 64;
 	nodemeta_encode(&m, bytes);
 	golden("node.meta", bytes, sizeof bytes);
@@ -109,10 +109,10 @@ static void some_replicas(struct replicameta *m)
 	memset(m, 0, sizeof *m);
 	m->node_id = 4;
 	cluster(m->cluster_id);
-	m->generation = 7;
+	m->seq = 7;
 	m->shard[0].state = REPLICA_ABSENT;
-	m->shard[5].state = REPLICA_HERE;
-	m->shard[5].life = 0x1122334455667788;
+	m->shard[5].state = REPLICA_PRESENT;
+	m->shard[5].replica_id = 0x1122334455667788;
 }
 
 static void test_replicameta(void **state)
@@ -140,36 +140,36 @@ static void test_replicameta(void **state)
 		assert_int_not_equal(replicameta_decode(&got, bytes, i, &e), 0);
 	/* What an older program must not open is of another version. */
 	assert_int_equal(bytes[8], 1);
-	m.shard[1].state = m.shard[5].state = REPLICA_FORGOT;
+	m.shard[1].state = m.shard[5].state = REPLICA_STATE_LOST;
 	replicameta_encode(&m, bytes);
 	assert_int_equal(bytes[8], 2);
 	golden("forgot/replicas.meta", bytes, sizeof bytes);
-	m.shard[2].damaged = 3; /* of a founder */
+	m.shard[2].corrupt_generation = 3; /* of a founder */
 	replicameta_encode(&m, bytes);
 	assert_int_equal(replicameta_decode(&got, bytes, sizeof bytes, &e), 0);
 	assert_memory_equal(&got, &m, sizeof m);
 }
 
-static void some_recovery(struct recovered *r)
+static void some_recovery(struct recovery_marker *r)
 {
 	memset(r, 0, sizeof *r);
 	r->node_id = 4;
 	cluster(r->cluster_id);
-	r->phase = RECOVERED_DONE;
+	r->phase = RECOVERY_DONE;
 	r->epoch = 65543;
 	r->dead = 1 << 2 | 1 << 3;
 	r->survivors = 1 << 1 | 1 << 4;
 	r->marked = 1 << 3;
 	r->time_ms = 1700000000000;
-	recovered_bit_set(r->takes, 0);
-	recovered_bit_set(r->takes, 255);
-	recovered_bit_set(r->yields, 9);
+	shard_bitmap_set(r->kept, 0);
+	shard_bitmap_set(r->kept, 255);
+	shard_bitmap_set(r->discarded, 9);
 }
 
 static void test_recovered(void **state)
 {
-	struct recovered r, got = { .node_id = 4 };
-	uint8_t bytes[RECOVERED_SIZE];
+	struct recovery_marker r, got = { .node_id = 4 };
+	uint8_t bytes[RECOVERY_MARKER_SIZE];
 	struct disk_world w;
 	struct err e;
 	unsigned i;
@@ -178,38 +178,38 @@ static void test_recovered(void **state)
 	some_recovery(&r);
 	disk_world_init(&w);
 	cluster(got.cluster_id);
-	assert_int_equal(recovered_open(w.disk, &got, &e), 0);
-	assert_int_equal(got.phase, RECOVERED_NONE);
-	assert_int_equal(recovered_save(w.disk, &r, &e), 0);
+	assert_int_equal(recovery_marker_open(w.disk, &got, &e), 0);
+	assert_int_equal(got.phase, RECOVERY_NONE);
+	assert_int_equal(recovery_marker_save(w.disk, &r, &e), 0);
 	golden_file(&w, "recovered", "recovered");
-	assert_int_equal(recovered_open(w.disk, &got, &e), 0);
+	assert_int_equal(recovery_marker_open(w.disk, &got, &e), 0);
 	assert_memory_equal(&got, &r, sizeof r);
 	/* Of two good copies the newer one counts; a bad one is written anew. */
-	r.phase = RECOVERED_NOTED;
-	assert_int_equal(recovered_save(w.disk, &r, &e), 0);
+	r.phase = RECOVERY_ACKNOWLEDGED;
+	assert_int_equal(recovery_marker_save(w.disk, &r, &e), 0);
 	assert_true(disk_sim_flip(w.ds, "recovered", 70, 0));
-	assert_int_equal(recovered_open(w.disk, &got, &e), 0);
+	assert_int_equal(recovery_marker_open(w.disk, &got, &e), 0);
 	assert_memory_equal(&got, &r, sizeof r);
 	assert_true(disk_sim_flip(w.ds, "recovered.2", 70, 0));
-	assert_int_equal(recovered_open(w.disk, &got, &e), 0);
+	assert_int_equal(recovery_marker_open(w.disk, &got, &e), 0);
 	assert_int_equal(got.seq, 2);
 	got.node_id = 1;
-	assert_int_equal(recovered_open(w.disk, &got, &e), ERR_CONFIG);
+	assert_int_equal(recovery_marker_open(w.disk, &got, &e), ERR_CONFIG);
 	assert_true(disk_sim_flip(w.ds, "recovered", 70, 0));
 	assert_true(disk_sim_flip(w.ds, "recovered.2", 71, 0));
 	got.node_id = 4;
-	assert_int_equal(recovered_open(w.disk, &got, &e), ERR_DAMAGED);
+	assert_int_equal(recovery_marker_open(w.disk, &got, &e), ERR_CORRUPT);
 	disk_world_free(&w);
 
-	recovered_encode(&r, bytes);
+	recovery_marker_encode(&r, bytes);
 	for (i = 0; i < sizeof bytes; i++) {
 		int rv;
 
 		bytes[i] ^= 0x10;
-		rv = recovered_decode(&got, bytes, sizeof bytes, &e);
+		rv = recovery_marker_decode(&got, bytes, sizeof bytes, &e);
 		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT || rv == ERR_VERSION);
 		bytes[i] ^= 0x10;
-		assert_int_not_equal(recovered_decode(&got, bytes, i, &e), 0);
+		assert_int_not_equal(recovery_marker_decode(&got, bytes, i, &e), 0);
 	}
 }
 
@@ -240,7 +240,7 @@ static void test_replicameta_open(void **state)
 	got = (struct replicameta){ .node_id = 4 };
 	cluster(got.cluster_id);
 	assert_int_equal(replicameta_open(w.disk, &got, &e), 0);
-	assert_int_equal(got.generation, 0);
+	assert_int_equal(got.seq, 0);
 	assert_int_equal(replicameta_save(w.disk, &m, &e), 0);
 	assert_int_equal(replicameta_open(w.disk, &got, &e), 0);
 	assert_memory_equal(&got, &m, sizeof m);
@@ -256,7 +256,7 @@ static void test_replicameta_open(void **state)
 	assert_true(disk_sim_flip(w.ds, "replicas.meta", 70, 0));
 	assert_true(disk_sim_flip(w.ds, "replicas.meta.2", 71, 0));
 	got.node_id = 4;
-	assert_int_equal(replicameta_open(w.disk, &got, &e), ERR_DAMAGED);
+	assert_int_equal(replicameta_open(w.disk, &got, &e), ERR_CORRUPT);
 	disk_world_free(&w);
 }
 
@@ -287,7 +287,7 @@ static void test_nodemeta_open(void **state)
 	assert_non_null(strstr(e.msg, "node 2"));
 	assert_true(disk_sim_flip(w.ds, "node.meta", 30, 0));
 	assert_true(disk_sim_flip(w.ds, "node.meta.2", 31, 0));
-	assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), ERR_DAMAGED);
+	assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), ERR_CORRUPT);
 	disk_world_free(&w);
 }
 
@@ -316,12 +316,12 @@ static void test_nodemeta_versions(void **state)
 	memset(&want, 0, sizeof want);
 	want.node_id = 2;
 	cluster(want.cluster_id);
-	want.founders = 14;
+	want.bootstrap_nodes = 14;
 	want.shards = 16;
 	m = want;
 	assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), 0);
 	assert_false(made);
-	assert_int_equal(m.founders, 14);
+	assert_int_equal(m.bootstrap_nodes, 14);
 	assert_int_equal(m.shards, 16);
 	assert_memory_equal(m.disk_id, "disk-0123456789", 16);
 	p = disk_world_read(&w, "node.meta.2", &n);
@@ -333,9 +333,9 @@ static void test_nodemeta_versions(void **state)
 	/* The power went between the copies. */
 	disk_world_write(&w, "node.meta.2", old, sizeof old);
 	m = want;
-	m.founders = 6;
+	m.bootstrap_nodes = 6;
 	assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), 0);
-	assert_int_equal(m.founders, 14);
+	assert_int_equal(m.bootstrap_nodes, 14);
 	assert_int_equal(m.feature_level, 2);
 	p = disk_world_read(&w, "node.meta.2", &n);
 	assert_memory_equal(p, now, n);
@@ -421,9 +421,9 @@ static void test_journal(void **state)
 	r.vote = 2;
 	r.entries = en;
 	r.n_entries = 2;
-	r.has_mark = true;
-	r.mark_index = 6;
-	r.mark_term = 2;
+	r.has_checkpoint = true;
+	r.checkpoint_index = 6;
+	r.checkpoint_term = 2;
 	assert_int_equal(journal_submit(j, &r), 0);
 	entry_unref(en[0]);
 	entry_unref(en[1]);
@@ -481,7 +481,7 @@ static void test_store(void **state)
 		  .payload_len = 2 },
 	};
 	struct store *s;
-	struct rewrite *rw;
+	struct compaction *rw;
 	bool done;
 	struct disk_world w;
 	struct err e = { 0 };
@@ -498,10 +498,10 @@ static void test_store(void **state)
 	/* Bodies under 128 bytes are stored as they are: LZ4's output may differ
 	 * from release to release. */
 	assert_int_equal(store_append(s, 3, 7, recs, 1, &e), 0);
-	recs[1].flags = RECORD_HAS_ORIGIN;
-	recs[1].origin_shard = 9;
-	recs[1].origin_offset = 1000;
-	recs[1].origin_lamport = 30;
+	recs[1].flags = RECORD_HAS_SOURCE;
+	recs[1].source_shard = 9;
+	recs[1].source_offset = 1000;
+	recs[1].source_lamport = 30;
 	/* The second frame fills the segment, which is sealed. */
 	assert_int_equal(store_append(s, 3, 11, recs + 1, 1, &e), 0);
 	assert_int_equal(store_checkpoint(s, on_ckpt, &w), 0);
@@ -510,14 +510,14 @@ static void test_store(void **state)
 	golden_file(&w, "segment.seg", "shards/0005-1/seg/0000000000000000.0.seg");
 	golden_file(&w, "segment.idx", "shards/0005-1/seg/0000000000000000.0.idx");
 	/* The first record's content is destroyed: same root, same chain. */
-	store_dead(s, 0, 1, 0, &(uint8_t){ 1 }, 1);
-	store_want(s, 0, 2, 1);
-	rw = store_rewrite_begin(s);
+	store_mark_dead(s, 0, 1, 0, &(uint8_t){ 1 }, 1);
+	store_request_compaction(s, 0, 2, 1);
+	rw = store_compaction_begin(s);
 	assert_non_null(rw);
 	for (done = false; !done;)
-		assert_int_equal(rewrite_step(rw, 1, &done, &e), 0);
-	assert_true(store_rewrite_commit(s, rw));
-	rewrite_free(rw);
+		assert_int_equal(compaction_step(rw, 1, &done, &e), 0);
+	assert_true(store_compaction_commit(s, rw));
+	compaction_free(rw);
 	golden_file(&w, "segment-stub.seg", "shards/0005-1/seg/0000000000000000.1.seg");
 	golden_file(&w, "segment-stub.idx", "shards/0005-1/seg/0000000000000000.1.idx");
 	store_close(s);

@@ -41,11 +41,11 @@ static void submit(struct world *w)
 	}
 	if (rand_below(&w->rand, w->tight ? 3 : 10) == 0 && m->durable_last > m->mark &&
 	    !m->truncating && m->durable_last <= m->last) {
-		q->r.has_mark = true;
-		q->mark = q->r.mark_index =
+		q->r.has_checkpoint = true;
+		q->mark = q->r.checkpoint_index =
 			w->tight ? m->durable_last :
 				   m->mark + 1 + rand_below(&w->rand, m->durable_last - m->mark);
-		q->r.mark_term = m->term_of[q->mark];
+		q->r.checkpoint_term = m->term_of[q->mark];
 		m->mark = q->mark;
 	}
 	q->r.n_entries = (unsigned)rand_below(&w->rand, 9);
@@ -85,12 +85,13 @@ static void check_shard(struct world *w, uint32_t s)
 	assert_true(js->term >= m->durable_term);
 	if (js->term == m->durable_term && js->term)
 		assert_int_equal(js->vote, m->durable_vote);
-	assert_true(js->mark_index >= m->durable_mark);
-	assert_true(js->mark_index <= m->mark);
+	assert_true(js->checkpoint_index >= m->durable_mark);
+	assert_true(js->checkpoint_index <= m->mark);
 	/* A truncation in flight may or may not have happened. */
 	if (!m->truncating)
-		assert_true(js->last_index >= m->durable_last || js->mark_index >= m->durable_last);
-	for (i = js->mark_index + 1; i <= m->durable_last && !m->truncating; i++) {
+		assert_true(js->last_index >= m->durable_last ||
+			    js->checkpoint_index >= m->durable_last);
+	for (i = js->checkpoint_index + 1; i <= m->durable_last && !m->truncating; i++) {
 		struct entry *e;
 		struct err err = { 0 };
 		uint8_t want[2048];
@@ -123,10 +124,11 @@ static void adopt(struct world *w)
 		m->truncating = false;
 		m->term = m->durable_term = js->term;
 		m->vote = m->durable_vote = js->vote;
-		m->mark = m->durable_mark = js->mark_index;
-		m->last = js->last_index > js->mark_index ? js->last_index : js->mark_index;
+		m->mark = m->durable_mark = js->checkpoint_index;
+		m->last = js->last_index > js->checkpoint_index ? js->last_index :
+								  js->checkpoint_index;
 		m->durable_last = m->last;
-		for (i = js->mark_index + 1; i <= m->last; i++) {
+		for (i = js->checkpoint_index + 1; i <= m->last; i++) {
 			struct entry *e;
 			struct err err;
 
@@ -251,7 +253,7 @@ static void test_rot_is_named(void **state)
 	e = restart(w);
 	assert_int_equal(e.code, 0);
 	assert_true(journal_shard(w->j, 0)->faulty);
-	assert_non_null(strstr(journal_shard(w->j, 0)->why, "batch 5"));
+	assert_non_null(strstr(journal_shard(w->j, 0)->fault_reason, "batch 5"));
 	assert_false(journal_shard(w->j, 1)->faulty);
 	assert_int_equal(journal_shard(w->j, 1)->last_index, 6);
 	assert_int_equal(journal_read(w->j, 1, 6, &entry, &e), 0);
@@ -272,7 +274,7 @@ static void write_gone(struct world *w, uint32_t shard, uint32_t incarnation)
 
 	q->w = w;
 	q->r.shard = shard;
-	q->r.install = incarnation;
+	q->r.install_generation = incarnation;
 	q->r.cb = on_done;
 	assert_int_equal(journal_submit(w->j, &q->r), 0);
 	go(w, q);
@@ -308,7 +310,7 @@ static void test_rot_of_a_life_that_is_over(void **state)
 		assert_int_equal(e.code, 0);
 		assert_false(journal_shard(w->j, 0)->faulty);
 		assert_int_equal(journal_shard(w->j, 0)->last_index, 0);
-		assert_int_equal(journal_shard(w->j, 0)->incarnation, 3);
+		assert_int_equal(journal_shard(w->j, 0)->generation, 3);
 		/* Another shard's promises are what they were. */
 		assert_int_equal(journal_shard(w->j, 1)->faulty, whole);
 		/* The new life is as easily hit as the old one. */
@@ -408,8 +410,8 @@ static void count_event(void *arg, const struct journal_walk_event *ev)
 {
 	unsigned *n = arg;
 
-	n[ev->what]++;
-	if (ev->what == JW_FILE && ev->damage)
+	n[ev->kind]++;
+	if (ev->kind == JW_FILE && ev->corruption)
 		n[JW_FILE]--; /* never used */
 }
 
@@ -424,15 +426,15 @@ static void test_walk(void **state)
 	fill(w, 12);
 	assert_int_equal(journal_walk(w->disk, "journal", count_event, n, &e), 0);
 	assert_int_equal(n[JW_FILE], 1);
-	assert_int_equal(n[JW_GROUP], 12);
+	assert_int_equal(n[JW_BATCH], 12);
 	assert_int_equal(n[JW_RECORD], 12);
-	assert_int_equal(n[JW_DAMAGE], 0);
+	assert_int_equal(n[JW_CORRUPTION], 0);
 	assert_true(
 		disk_sim_flip(w->ds, "journal/00000000.jnl", JF_HEADER + 4 * JF_BLOCK + 200, 3));
 	memset(n, 0, sizeof n);
 	assert_int_equal(journal_walk(w->disk, "journal", count_event, n, &e), 0);
 	assert_int_equal(n[JW_RECORD], 11);
-	assert_int_equal(n[JW_DAMAGE], 1);
+	assert_int_equal(n[JW_CORRUPTION], 1);
 	world_free(w);
 	free(w);
 }

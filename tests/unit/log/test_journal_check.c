@@ -56,8 +56,8 @@ static struct err pass(struct world *w, uint64_t budget, uint64_t *bytes)
 	journal_check_begin(w->j, &c);
 	while (journal_check_next(w->j, &c)) {
 		journal_check_read(&c, w->disk, budget);
-		if (journal_check_judge(w->j, &c) && !first.code)
-			first = c.bad;
+		if (journal_check_result(w->j, &c) && !first.code)
+			first = c.error;
 	}
 	if (bytes)
 		*bytes = c.bytes;
@@ -71,9 +71,9 @@ static void mark_all(struct world *w)
 	for (s = 0; s < SHARDS; s++) {
 		struct journal_req r = {
 			.shard = s,
-			.has_mark = true,
-			.mark_term = 7,
-			.mark_index = journal_shard(w->j, s)->last_index,
+			.has_checkpoint = true,
+			.checkpoint_term = 7,
+			.checkpoint_index = journal_shard(w->j, s)->last_index,
 		};
 
 		submit(w, &r);
@@ -96,7 +96,7 @@ static void votes_are_kept(const struct world *w)
 	for (s = 0; s < SHARDS; s++) {
 		assert_int_equal(journal_shard(w->j, s)->term, 7);
 		assert_int_equal(journal_shard(w->j, s)->vote, s + 1);
-		assert_int_equal(journal_shard(w->j, s)->mark_index, ENTRIES / SHARDS);
+		assert_int_equal(journal_shard(w->j, s)->checkpoint_index, ENTRIES / SHARDS);
 	}
 }
 
@@ -121,7 +121,7 @@ static void test_all_is_read(void **state)
 		assert_int_equal(restart(w).code, 0);
 		assert_int_equal(pass(w, 0, &bytes).code, 0);
 		assert_int_equal(bytes, want);
-		assert_false(journal_renews(w->j));
+		assert_false(journal_recycle_pending(w->j));
 		world_free(w);
 		free(w);
 	}
@@ -132,14 +132,14 @@ static uint64_t some_byte(struct world *w, const struct jfile **f)
 {
 	uint32_t s = (uint32_t)rand_below(&w->rand, SHARDS);
 	const struct jindex *x = &w->j->shards[s];
-	const struct jplace *p = jindex_place(x, x->s.first_index + rand_below(&w->rand, x->n));
+	const struct jlocation *p = jindex_lookup(x, x->s.first_index + rand_below(&w->rand, x->n));
 
 	*f = &w->j->files[p->file];
 	switch (rand_below(&w->rand, 4)) {
 	case 0:
 		return rand_below(&w->rand, JF_HEADER);
 	case 1:
-		return JF_HEADER + rand_below(&w->rand, JG_HEADER);
+		return JF_HEADER + rand_below(&w->rand, JB_HEADER);
 	default:
 		return p->off + rand_below(&w->rand, LEN);
 	}
@@ -172,29 +172,29 @@ static void test_damage_is_cured_before_a_start(void **state)
 			pass(w, 0, NULL);
 			mark_all(w);
 			for (tries = 0; tries < 20; tries++) {
-				journal_renew(w->j);
+				journal_recycle_corrupt(w->j);
 				settle(w);
 			}
-			assert_int_equal(journal_renews(w->j), faulty(w) != 0);
+			assert_int_equal(journal_recycle_pending(w->j), faulty(w) != 0);
 			world_free(w);
 			free(w);
 			continue;
 		}
 		e = pass(w, rand_below(&w->rand, 1 << 20), NULL);
-		assert_int_equal(e.code, ERR_DAMAGED);
+		assert_int_equal(e.code, ERR_CORRUPT);
 		assert_non_null(strstr(e.msg, name));
-		assert_true(journal_renews(w->j));
+		assert_true(journal_recycle_pending(w->j));
 		/* Entries that no checkpoint has are nowhere else. */
 		for (tries = 0; tries < 20; tries++) {
-			journal_renew(w->j);
+			journal_recycle_corrupt(w->j);
 			settle(w);
 		}
-		assert_true(journal_renews(w->j));
+		assert_true(journal_recycle_pending(w->j));
 		assert_int_not_equal(journal_pinned_by(w->j), UINT32_MAX);
 		mark_all(w);
-		for (tries = 0; journal_renews(w->j); tries++) {
+		for (tries = 0; journal_recycle_pending(w->j); tries++) {
 			assert_true(tries < 20);
-			journal_renew(w->j);
+			journal_recycle_corrupt(w->j);
 			settle(w);
 		}
 		assert_int_equal(pass(w, 0, NULL).code, 0);
@@ -229,12 +229,12 @@ static void test_power_may_go_while_it_is_cured(void **state)
 		at = some_byte(w, &f);
 		snprintf(path, sizeof path, "journal/%08u.jnl", f->number);
 		assert_true(disk_sim_flip(w->ds, path, at, seed % 8));
-		assert_int_equal(pass(w, 1 << 20, NULL).code, ERR_DAMAGED);
+		assert_int_equal(pass(w, 1 << 20, NULL).code, ERR_CORRUPT);
 		for (i = 0; i < steps; i++) {
-			journal_renew(w->j);
+			journal_recycle_corrupt(w->j);
 			sim_step(&w->sim, &(int){ 0 });
 		}
-		renewed = !journal_renews(w->j);
+		renewed = !journal_recycle_pending(w->j);
 		cut += !renewed;
 		assert_int_equal(restart(w).code, 0);
 		if (renewed) {

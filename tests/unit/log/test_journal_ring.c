@@ -53,7 +53,7 @@ static void test_a_full_ring_is_filled(void **state)
 		}
 		assert_true(journal_stalled(w->j));
 		first = jreq_priv(w->j->q_head);
-		if (w->j->cur_off + jf_round(first->bytes + JG_HEADER + JG_ROW) <= end)
+		if (w->j->cur_off + jf_round(first->bytes + JB_HEADER + JB_ROW) <= end)
 			fail_msg("seed %" PRIu64 ": %" PRIu64 " bytes wait at %" PRIu64
 				 " of %" PRIu64,
 				 seed, first->bytes, w->j->cur_off, end);
@@ -150,8 +150,14 @@ static void test_what_pins_goes_first(void **state)
 	struct journal_req *reqs = xcalloc(REQS, sizeof *reqs);
 	struct journal_req pinned[16], vote[16],
 		mark[2] = {
-			{ .shard = 0, .has_mark = true, .mark_term = 1, .cb = on_filled },
-			{ .shard = 1, .has_mark = true, .mark_term = 1, .cb = on_filled },
+			{ .shard = 0,
+			  .has_checkpoint = true,
+			  .checkpoint_term = 1,
+			  .cb = on_filled },
+			{ .shard = 1,
+			  .has_checkpoint = true,
+			  .checkpoint_term = 1,
+			  .cb = on_filled },
 		};
 	struct world *w = xmalloc(sizeof *w);
 	unsigned n = 0, done = 0, freed = 0, votes = 0, own_votes = 0, k;
@@ -170,9 +176,9 @@ static void test_what_pins_goes_first(void **state)
 			submit_entry(w, &reqs[n++], 1, ++last, w->j->cur == 7 ? BIG : LEN, NULL),
 			0);
 		settle(w);
-		if (w->j->cur != 7 || mark[1].mark_index)
+		if (w->j->cur != 7 || mark[1].checkpoint_index)
 			continue;
-		mark[1].mark_index = last - 1;
+		mark[1].checkpoint_index = last - 1;
 		assert_int_equal(journal_submit(w->j, &mark[1]), 0);
 		settle(w);
 	}
@@ -212,7 +218,7 @@ static void test_what_pins_goes_first(void **state)
 	assert_int_equal(own_votes, 1);
 	assert_int_equal(votes, k - 1);
 	/* Committed, applied and in a checkpoint: the ring goes on. */
-	mark[0].mark_index = journal_shard(w->j, 0)->last_index;
+	mark[0].checkpoint_index = journal_shard(w->j, 0)->last_index;
 	mark[0].arg = &freed;
 	assert_int_equal(journal_submit(w->j, &mark[0]), 0);
 	settle(w);
@@ -228,7 +234,9 @@ static void test_what_pins_comes_in_groups(void **state)
 {
 	enum { REQS = 70, EACH = 1000, MIB = 1 << 20 };
 	struct journal_req *reqs = xcalloc(REQS + 32, sizeof *reqs);
-	struct journal_req mark = { .shard = 1, .has_mark = true, .mark_term = 1, .cb = on_filled };
+	struct journal_req mark = {
+		.shard = 1, .has_checkpoint = true, .checkpoint_term = 1, .cb = on_filled
+	};
 	struct world *w = xmalloc(sizeof *w);
 	unsigned done = 0, n = REQS, i, k;
 	struct entry *e[EACH];
@@ -243,7 +251,7 @@ static void test_what_pins_comes_in_groups(void **state)
 		assert_int_equal(submit_entry(w, &reqs[n++], 1, ++last, MIB, NULL), 0);
 		settle(w);
 	}
-	mark.mark_index = last;
+	mark.checkpoint_index = last;
 	assert_int_equal(journal_submit(w->j, &mark), 0);
 	settle(w);
 	for (i = 0; i < 5; i++)
@@ -328,9 +336,9 @@ static void test_a_ring_that_stays_full_grows(void **state)
 	for (tries = 1; tries <= 40; tries++) {
 		uint64_t files = st.files;
 
-		reqs[0] = (struct journal_req){ .has_mark = true,
-						.mark_term = 1,
-						.mark_index = last * tries / 40,
+		reqs[0] = (struct journal_req){ .has_checkpoint = true,
+						.checkpoint_term = 1,
+						.checkpoint_index = last * tries / 40,
 						.cb = on_filled };
 		assert_int_equal(journal_submit(w->j, &reqs[0]), 0);
 		settle(w);

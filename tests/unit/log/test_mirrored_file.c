@@ -15,11 +15,11 @@
 #define SIZE 1600u    /* over several sectors, so that a copy can be torn */
 #define WRITE_STEPS 6 /* of two copies: write, sync, name */
 
-static const struct seal form = { "QUIPUTT1", "file of pairs", 3 };
+static const struct checked_format form = { "QUIPUTT1", "file of pairs", 3 };
 
 static int look_seq(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
-	int rv = seal_check(&form, p, n, SIZE, e);
+	int rv = checked_header_verify(&form, p, n, SIZE, e);
 
 	*seq = rv ? 0 : get_u64(p + 16);
 	return rv;
@@ -28,20 +28,20 @@ static int look_seq(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 static int look_none(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
 	*seq = 0;
-	return seal_check(&form, p, n, SIZE, e);
+	return checked_header_verify(&form, p, n, SIZE, e);
 }
 
-static const struct twin_kind counted = { { "pair", "pair.2" }, SIZE, look_seq };
-static const struct twin_kind plain = { { "pair", "pair.2" }, SIZE, look_none };
+static const struct mirrored_format counted = { { "pair", "pair.2" }, SIZE, look_seq };
+static const struct mirrored_format plain = { { "pair", "pair.2" }, SIZE, look_none };
 
 static const uint8_t *pair(uint64_t seq, uint32_t version)
 {
 	static uint8_t p[SIZE];
 
-	seal_begin(&form, version, p, SIZE);
+	checked_header_init(&form, version, p, SIZE);
 	put_u64(p + 16, seq);
 	memset(p + 24, (int)(seq + 1), SIZE - 32);
-	seal_end(p, SIZE);
+	checked_header_finish(p, SIZE);
 	return p;
 }
 
@@ -49,38 +49,39 @@ static void save(struct disk_world *w, uint64_t seq)
 {
 	struct err e;
 
-	assert_int_equal(twin_write(&counted, w->disk, pair(seq, 3), &e), 0);
+	assert_int_equal(mirrored_write(&counted, w->disk, pair(seq, 3), &e), 0);
 }
 
-static uint64_t read_good(struct disk_world *w, const struct twin_kind *k, struct twin *t)
+static uint64_t read_good(struct disk_world *w, const struct mirrored_format *k,
+			  struct mirrored_file *t)
 {
 	struct err e = { 0 };
 
-	if (twin_read(t, k, w->disk, &e))
+	if (mirrored_read(t, k, w->disk, &e))
 		fail_msg("twin_read: %s", e.msg);
 	assert_true(t->best >= 0);
-	return get_u64(twin_best(t) + 16);
+	return get_u64(mirrored_contents(t) + 16);
 }
 
 /* Both copies are good and the same, and say `seq`. */
 static void assert_whole(struct disk_world *w, uint64_t seq)
 {
-	struct twin t;
+	struct mirrored_file t;
 
 	assert_int_equal(read_good(w, &counted, &t), seq);
 	assert_int_equal(t.status[0], 0);
 	assert_int_equal(t.status[1], 0);
 	assert_memory_equal(t.bytes[0], t.bytes[1], SIZE);
-	assert_true(twin_whole(&counted, w->disk, true, &(struct err){ 0 }));
+	assert_true(mirrored_is_intact(&counted, w->disk, true, &(struct err){ 0 }));
 }
 
 static void assert_mended(struct disk_world *w, uint64_t seq)
 {
-	struct twin t;
+	struct mirrored_file t;
 	struct err e;
 
 	assert_int_equal(read_good(w, &counted, &t), seq);
-	assert_int_equal(twin_mend(&t, &e), 0);
+	assert_int_equal(mirrored_repair(&t, &e), 0);
 	disk_world_restart(w); /* it is durable */
 	assert_whole(w, seq);
 }
@@ -88,17 +89,17 @@ static void assert_mended(struct disk_world *w, uint64_t seq)
 static void nothing_there_is_said(void **state)
 {
 	struct disk_world w;
-	struct twin t;
+	struct mirrored_file t;
 	struct err e;
 
 	(void)state;
 	disk_world_init(&w);
-	assert_int_equal(twin_read(&t, &counted, w.disk, &e), 0);
+	assert_int_equal(mirrored_read(&t, &counted, w.disk, &e), 0);
 	assert_int_equal(t.best, -1);
 	assert_int_equal(t.status[0], ERR_NOT_FOUND);
 	assert_int_equal(t.status[1], ERR_NOT_FOUND);
-	assert_true(twin_whole(&counted, w.disk, false, &e));
-	assert_false(twin_whole(&counted, w.disk, true, &e));
+	assert_true(mirrored_is_intact(&counted, w.disk, false, &e));
+	assert_false(mirrored_is_intact(&counted, w.disk, true, &e));
 	assert_int_equal(disk_sim_ops_done(w.ds), 0);
 	disk_world_free(&w);
 }
@@ -116,13 +117,13 @@ static void either_copy_is_enough(void **state)
 		const char *name = counted.names[i];
 
 		assert_int_equal(w.disk->ops->unlink(w.disk, name, &e), 0);
-		assert_false(twin_whole(&counted, w.disk, false, &e));
+		assert_false(mirrored_is_intact(&counted, w.disk, false, &e));
 		assert_mended(&w, 7);
 		assert_true(disk_sim_flip(w.ds, name, 700, 3));
-		assert_false(twin_whole(&counted, w.disk, false, &e));
+		assert_false(mirrored_is_intact(&counted, w.disk, false, &e));
 		assert_mended(&w, 7);
 		assert_true(disk_sim_zero(w.ds, name, 0, 512));
-		assert_false(twin_whole(&counted, w.disk, false, &e));
+		assert_false(mirrored_is_intact(&counted, w.disk, false, &e));
 		assert_mended(&w, 7);
 	}
 	disk_world_free(&w);
@@ -131,7 +132,7 @@ static void either_copy_is_enough(void **state)
 static void whole_copies_are_left_alone(void **state)
 {
 	struct disk_world w;
-	struct twin t;
+	struct mirrored_file t;
 	struct err e;
 	uint64_t ops;
 
@@ -140,7 +141,7 @@ static void whole_copies_are_left_alone(void **state)
 	save(&w, 7);
 	ops = disk_sim_ops_done(w.ds);
 	assert_int_equal(read_good(&w, &counted, &t), 7);
-	assert_int_equal(twin_mend(&t, &e), 0);
+	assert_int_equal(mirrored_repair(&t, &e), 0);
 	assert_int_equal(disk_sim_ops_done(w.ds), ops);
 	disk_world_free(&w);
 }
@@ -148,7 +149,7 @@ static void whole_copies_are_left_alone(void **state)
 static void two_bad_ones_are_said(void **state)
 {
 	struct disk_world w;
-	struct twin t;
+	struct mirrored_file t;
 	struct err e;
 
 	(void)state;
@@ -156,7 +157,7 @@ static void two_bad_ones_are_said(void **state)
 	save(&w, 7);
 	assert_true(disk_sim_flip(w.ds, "pair", 700, 3));
 	assert_true(disk_sim_flip(w.ds, "pair.2", 0, 3));
-	assert_int_equal(twin_read(&t, &counted, w.disk, &e), 0);
+	assert_int_equal(mirrored_read(&t, &counted, w.disk, &e), 0);
 	assert_int_equal(t.best, -1);
 	assert_int_equal(t.status[0], ERR_CHECKSUM);
 	assert_int_equal(t.status[1], ERR_FORMAT);
@@ -167,7 +168,7 @@ static void two_bad_ones_are_said(void **state)
 static void the_newer_one_counts(void **state)
 {
 	struct disk_world w;
-	struct twin t;
+	struct mirrored_file t;
 	struct err e;
 	int i;
 
@@ -181,7 +182,7 @@ static void the_newer_one_counts(void **state)
 	/* Without a sequence it is the first. */
 	disk_world_write(&w, "pair.2", pair(9, 3), SIZE);
 	assert_int_equal(read_good(&w, &plain, &t), 8);
-	assert_int_equal(twin_mend(&t, &e), 0);
+	assert_int_equal(mirrored_repair(&t, &e), 0);
 	assert_whole(&w, 8);
 	disk_world_free(&w);
 }
@@ -189,7 +190,7 @@ static void the_newer_one_counts(void **state)
 static void a_newer_version_is_not_touched(void **state)
 {
 	struct disk_world w;
-	struct twin t;
+	struct mirrored_file t;
 	struct err e;
 	uint64_t ops;
 	int i;
@@ -200,7 +201,7 @@ static void a_newer_version_is_not_touched(void **state)
 		save(&w, 7);
 		disk_world_write(&w, counted.names[i], pair(8, 4), SIZE);
 		ops = disk_sim_ops_done(w.ds);
-		assert_int_equal(twin_read(&t, &counted, w.disk, &e), ERR_VERSION);
+		assert_int_equal(mirrored_read(&t, &counted, w.disk, &e), ERR_VERSION);
 		assert_non_null(strstr(e.msg, counted.names[i]));
 		assert_non_null(strstr(e.msg, "format version 4 is newer"));
 		assert_int_equal(disk_sim_ops_done(w.ds), ops);
@@ -210,7 +211,7 @@ static void a_newer_version_is_not_touched(void **state)
 	disk_world_write(&w, "pair", pair(9, 1), SIZE);
 	assert_mended(&w, 9);
 	assert_int_equal(read_good(&w, &counted, &t), 9);
-	assert_int_equal(get_u32(twin_best(&t) + 8), 1);
+	assert_int_equal(get_u32(mirrored_contents(&t) + 8), 1);
 	disk_world_write(&w, "pair", pair(10, 0), SIZE);
 	assert_mended(&w, 9);
 	disk_world_free(&w);
@@ -221,7 +222,7 @@ static void a_wrong_length_is_damage(void **state)
 	struct disk_world w;
 	struct disk_file *f;
 	struct err e;
-	struct twin t;
+	struct mirrored_file t;
 	int i;
 
 	(void)state;
@@ -260,7 +261,7 @@ static void one_that_cannot_be_read_may_be_good(void **state)
 	struct disk_world w;
 	struct disk_ops ops;
 	const struct disk_ops *real;
-	struct twin t;
+	struct mirrored_file t;
 	struct err e;
 
 	(void)state;
@@ -270,7 +271,7 @@ static void one_that_cannot_be_read_may_be_good(void **state)
 	ops = *real;
 	ops.pread = no_read;
 	w.disk->ops = &ops;
-	assert_int_equal(twin_read(&t, &counted, w.disk, &e), ERR_IO);
+	assert_int_equal(mirrored_read(&t, &counted, w.disk, &e), ERR_IO);
 	w.disk->ops = real;
 	assert_whole(&w, 7);
 	disk_world_free(&w);
@@ -291,7 +292,7 @@ static void power_cuts_leave_the_old_or_the_new(void **state)
 		for (m = 1; m <= WRITE_STEPS / 2 + 1; m++) {
 			struct disk_world w;
 			bool frozen = false;
-			struct twin t;
+			struct mirrored_file t;
 			struct err e;
 			uint64_t seq;
 
@@ -308,7 +309,7 @@ static void power_cuts_leave_the_old_or_the_new(void **state)
 			if (n > WRITE_STEPS / 2)
 				assert_int_equal(seq, 8);
 			disk_sim_crash_at(w.ds, m, power_went, &frozen);
-			assert_int_equal(twin_mend(&t, &e), 0);
+			assert_int_equal(mirrored_repair(&t, &e), 0);
 			disk_sim_crash_at(w.ds, 0, NULL, NULL);
 			disk_world_restart(&w);
 			assert_mended(&w, seq);
@@ -327,14 +328,15 @@ static void failing_writes_leave_the_old_or_the_new(void **state)
 	for (c = 0; c < 2; c++) {
 		for (n = 1; n <= WRITE_STEPS; n++) {
 			struct disk_world w;
-			struct twin t;
+			struct mirrored_file t;
 			struct err e;
 			uint64_t seq;
 
 			disk_world_init(&w);
 			save(&w, 7);
 			disk_sim_fail_at(w.ds, n, codes[c]);
-			assert_int_equal(twin_write(&counted, w.disk, pair(8, 3), &e), codes[c]);
+			assert_int_equal(mirrored_write(&counted, w.disk, pair(8, 3), &e),
+					 codes[c]);
 			disk_sim_fail_at(w.ds, 0, 0);
 			assert_int_equal(read_good(&w, &counted, &t), n == 1 ? 7 : 8);
 			/* The second is not begun before the first is durable. */
@@ -348,7 +350,7 @@ static void failing_writes_leave_the_old_or_the_new(void **state)
 			assert_true(disk_sim_flip(w.ds, "pair", 700, 3));
 			read_good(&w, &counted, &t);
 			disk_sim_fail_at(w.ds, 1 + n % 3, codes[c]);
-			assert_int_equal(twin_mend(&t, &e), codes[c]);
+			assert_int_equal(mirrored_repair(&t, &e), codes[c]);
 			disk_sim_fail_at(w.ds, 0, 0);
 			assert_mended(&w, seq);
 			disk_world_free(&w);
@@ -365,16 +367,16 @@ static void each_byte_is_sealed(void **state)
 
 	(void)state;
 	memcpy(p, pair(7, 3), SIZE);
-	assert_int_equal(seal_check(&form, p, SIZE, SIZE, &e), 0);
+	assert_int_equal(checked_header_verify(&form, p, SIZE, SIZE, &e), 0);
 	for (i = 0; i < SIZE; i++) {
 		p[i] ^= 0x10;
-		rv = seal_check(&form, p, SIZE, SIZE, &e);
+		rv = checked_header_verify(&form, p, SIZE, SIZE, &e);
 		assert_true(rv == ERR_FORMAT || rv == ERR_VERSION || rv == ERR_CHECKSUM);
 		p[i] ^= 0x10;
 	}
 	for (i = 0; i < SIZE; i++) {
-		assert_int_not_equal(seal_check(&form, p, i, SIZE, &e), 0);
-		assert_int_not_equal(seal_check(&form, p, i, i, &e), 0);
+		assert_int_not_equal(checked_header_verify(&form, p, i, SIZE, &e), 0);
+		assert_int_not_equal(checked_header_verify(&form, p, i, i, &e), 0);
 	}
 }
 

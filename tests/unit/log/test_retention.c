@@ -115,8 +115,8 @@ static void want(void)
 	assert_true(g.sealed);
 	w.dead_end = g.end;
 	memset(bits, 0xaa, sizeof bits);
-	store_dead(w.store, 0, 1, 0, bits, (uint32_t)(g.end + 7) / 8);
-	store_want(w.store, 0, g.end, 1);
+	store_mark_dead(w.store, 0, 1, 0, bits, (uint32_t)(g.end + 7) / 8);
+	store_request_compaction(w.store, 0, g.end, 1);
 }
 
 /* The next segment but one goes as well. */
@@ -185,19 +185,19 @@ static void checkpoint(void)
 
 static bool rewrite_all(void)
 {
-	struct rewrite *r;
+	struct compaction *r;
 	bool any = false;
 
-	while (!w.frozen && (r = store_rewrite_begin(w.store)) != NULL) {
+	while (!w.frozen && (r = store_compaction_begin(w.store)) != NULL) {
 		struct err e = { 0 };
 		bool done = false;
 
 		while (!done && !w.frozen)
-			if (rewrite_step(r, 3000, &done, &e) && !w.frozen)
+			if (compaction_step(r, 3000, &done, &e) && !w.frozen)
 				fail_msg("%s", e.msg);
 		if (!w.frozen)
-			any |= store_rewrite_commit(w.store, r);
-		rewrite_free(r);
+			any |= store_compaction_commit(w.store, r);
+		compaction_free(r);
 	}
 	return any;
 }
@@ -214,7 +214,7 @@ static void go_on(void)
 	}
 	while (!w.frozen) {
 		checkpoint();
-		if (!w.frozen && !rewrite_all() && !store_doomed(w.store))
+		if (!w.frozen && !rewrite_all() && !store_pending_deletes(w.store))
 			break;
 	}
 }
@@ -225,7 +225,7 @@ static bool check_record(void *arg, const struct record *r)
 
 	assert_int_equal(r->offset, w.next);
 	w.next += step;
-	if (r->flags & RECORD_STUB) {
+	if (r->flags & RECORD_REDACTED) {
 		assert_true(is_dead(r->offset));
 		assert_int_equal(r->payload_len, 0);
 		w.stubs++;
@@ -257,7 +257,7 @@ static void check_reads(void)
 
 	w.next = w.trim;
 	w.stubs = 0;
-	assert_int_equal(store_trimmed(w.store), w.trim);
+	assert_int_equal(store_trim_offset(w.store), w.trim);
 	assert_int_equal(store_read(w.store, w.trim, UINT32_MAX, check_record, &one, &e), 0);
 	assert_int_equal(w.next, LAST * BATCH);
 	if (w.trim)
@@ -311,7 +311,7 @@ static void check_files(void)
 	for (i = 0; i < store_segments(w.store); i++) {
 		store_segment_info(w.store, i, &g);
 		want_files += g.sealed ? 2 : 1;
-		assert_int_equal(g.generation, g.wanted);
+		assert_int_equal(g.generation, g.target_generation);
 	}
 	assert_int_equal(files, want_files);
 }
@@ -343,7 +343,7 @@ static void test_a_rewritten_segment(void **state)
 	w.next = 0;
 	root(before);
 	memcpy(chain, store_meta(w.store)->chain, 32);
-	assert_null(store_rewrite_begin(w.store)); /* it is not durable yet */
+	assert_null(store_compaction_begin(w.store)); /* it is not durable yet */
 	checkpoint();
 	store_segment_info(w.store, 0, &g);
 	bytes = g.bytes;
@@ -364,14 +364,14 @@ static void test_a_rewritten_segment(void **state)
 		apply();
 	assert_true(rewrite_all());
 	check_stubs();
-	assert_int_equal(store_doomed(w.store), 1);
+	assert_int_equal(store_pending_deletes(w.store), 1);
 	/* While somebody ships it, the old file stays. */
 	store_hold(w.store, true);
 	checkpoint();
 	store_hold(w.store, false);
-	assert_int_equal(store_doomed(w.store), 1);
+	assert_int_equal(store_pending_deletes(w.store), 1);
 	checkpoint();
-	assert_int_equal(store_doomed(w.store), 0);
+	assert_int_equal(store_pending_deletes(w.store), 0);
 	root(after);
 	assert_memory_equal(before, after, 32);
 	assert_memory_equal(chain, store_meta(w.store)->chain, 32);
@@ -392,7 +392,7 @@ static void test_what_is_trimmed_is_told(void **state)
 	n = store_segments(w.store);
 	apply();
 	assert_int_equal(store_segments(w.store), n - 2);
-	assert_int_equal(store_doomed(w.store), 3); /* and a rewrite not begun */
+	assert_int_equal(store_pending_deletes(w.store), 3); /* and a rewrite not begun */
 	go_on();
 	check_reads();
 	check_files();
@@ -441,21 +441,21 @@ static void test_a_file_that_stays(void **state)
 	(void)state;
 	while (w.index < TRIM_AT)
 		apply();
-	doomed = store_doomed(w.store);
+	doomed = store_pending_deletes(w.store);
 	/* Up to the first removal; what fails before it fails the checkpoint. */
 	w.frozen = true;
 	do {
-		assert_int_equal(store_doomed(w.store), doomed);
+		assert_int_equal(store_pending_deletes(w.store), doomed);
 		disk_sim_fail_at(w.ds, ++n, ERR_IO);
 		checkpoint();
 		disk_sim_fail_at(w.ds, 0, 0);
 	} while (w.status);
 	w.frozen = false;
-	assert_int_equal(store_stuck(w.store), 1);
-	assert_int_equal(store_doomed(w.store), 1);
+	assert_int_equal(store_failed_deletes(w.store), 1);
+	assert_int_equal(store_pending_deletes(w.store), 1);
 	checkpoint();
-	assert_int_equal(store_stuck(w.store), 0);
-	assert_int_equal(store_doomed(w.store), 0);
+	assert_int_equal(store_failed_deletes(w.store), 0);
+	assert_int_equal(store_pending_deletes(w.store), 0);
 	go_on();
 	check_reads();
 	check_files();

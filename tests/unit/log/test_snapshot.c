@@ -41,7 +41,7 @@ static void world_free(struct world *w)
 static struct store_config config(uint32_t incarnation)
 {
 	struct store_config cfg = { .shard = SHARD,
-				    .incarnation = incarnation,
+				    .generation = incarnation,
 				    .segment_bytes = 2000,
 				    .dirty_max_bytes = 1u << 20,
 				    .tail_cache_bytes = 1u << 20,
@@ -140,8 +140,8 @@ static void ship(struct world *w, const struct snap_manifest *m)
 	char from[96], to[96];
 	uint32_t f;
 
-	assert_int_equal(snap_folder_make(w->d.disk, SHARD, 2, &e), 0);
-	assert_int_equal(snap_folder_clear(w->d.disk, SHARD, 2, false, &e), 0);
+	assert_int_equal(snap_dir_create(w->d.disk, SHARD, 2, &e), 0);
+	assert_int_equal(snap_dir_clear(w->d.disk, SHARD, 2, false, &e), 0);
 	for (f = 0; f < snap_files(m); f++) {
 		snap_file_path(m, f, 1, from, sizeof from);
 		snap_file_path(m, f, 2, to, sizeof to);
@@ -208,7 +208,7 @@ static void test_a_folder_from_an_export(void **state)
 static void retain(struct world *w)
 {
 	struct store_segment g;
-	struct rewrite *r;
+	struct compaction *r;
 	struct err e = { 0 };
 	uint8_t bits[100];
 	unsigned i;
@@ -221,21 +221,21 @@ static void retain(struct world *w)
 	}
 	store_segment_info(w->s, 0, &g);
 	memset(bits, 0xff, sizeof bits);
-	store_dead(w->s, g.base, 1, 0, bits, (uint32_t)(g.end - g.base + 7) / 8);
-	store_want(w->s, g.base, g.end, 1);
-	r = store_rewrite_begin(w->s);
+	store_mark_dead(w->s, g.base, 1, 0, bits, (uint32_t)(g.end - g.base + 7) / 8);
+	store_request_compaction(w->s, g.base, g.end, 1);
+	r = store_compaction_begin(w->s);
 	assert_non_null(r);
 	while (!done)
-		assert_int_equal(rewrite_step(r, 1 << 20, &done, &e), 0);
-	assert_true(store_rewrite_commit(w->s, r));
-	rewrite_free(r);
+		assert_int_equal(compaction_step(r, 1 << 20, &done, &e), 0);
+	assert_true(store_compaction_commit(w->s, r));
+	compaction_free(r);
 	checkpoint(w);
 	checkpoint(w);
 }
 
 static bool count_stub(void *arg, const struct record *r)
 {
-	*(unsigned *)arg += r->flags & RECORD_STUB;
+	*(unsigned *)arg += r->flags & RECORD_REDACTED;
 	return true;
 }
 
@@ -245,17 +245,17 @@ static void tree_lies(struct world *w, const char *path, unsigned at)
 	const struct disk_ops *ops = w->d.disk->ops;
 	uint8_t page[SEGMENT_HEADER];
 	struct iovec iov = { page, sizeof page };
-	struct segment_head h;
+	struct segment_header h;
 	struct disk_file *f;
 	struct err e = { 0 };
 	size_t got;
 
 	assert_int_equal(ops->open(w->d.disk, path, DISK_WRITE, &f, &e), 0);
 	assert_int_equal(ops->pread(f, page, sizeof page, 0, &got, &e), 0);
-	assert_int_equal(segment_head_decode(&h, page, &e), 0);
+	assert_int_equal(segment_header_decode(&h, page, &e), 0);
 	assert_true(h.tree.n > at / 32);
 	h.tree.peak[at / 32][at % 32] ^= (uint8_t)(1u << at % 8);
-	segment_head_encode(&h, page);
+	segment_header_encode(&h, page);
 	assert_int_equal(ops->pwritev(f, &iov, 1, 0, &e), 0);
 	ops->close(f);
 }
@@ -277,7 +277,7 @@ static void test_a_trimmed_shard_goes_on_from_its_first_header(void **state)
 	make(&w, 20);
 	retain(&w);
 	assert_int_equal(snap_export(w.s, &m, &e), 0);
-	assert_true(m.base > 0 && m.base == store_trimmed(w.s));
+	assert_true(m.base > 0 && m.base == store_trim_offset(w.s));
 	snap_encode(&m, &b);
 	assert_int_equal(snap_decode(&again, b.data, b.len, &e), 0);
 	assert_int_equal(again.base, m.base);
@@ -287,13 +287,13 @@ static void test_a_trimmed_shard_goes_on_from_its_first_header(void **state)
 		ship(&w, &m);
 		snap_file_path(&m, 1, 2, path, sizeof path);
 		tree_lies(&w, path, i);
-		assert_int_equal(check(&w, &m), ERR_DAMAGED);
+		assert_int_equal(check(&w, &m), ERR_CORRUPT);
 	}
 	ship(&w, &m);
 	assert_int_equal(check(&w, &m), 0);
 	assert_int_equal(store_open(&s, w.d.disk, &kv_mem, NULL, &cfg, &e), 0);
-	assert_int_equal(store_trimmed(s), m.base);
-	assert_int_equal(store_doomed(s), 0);
+	assert_int_equal(store_trim_offset(s), m.base);
+	assert_int_equal(store_pending_deletes(s), 0);
 	assert_int_equal(store_read(s, m.base, UINT32_MAX, count_stub, &stubs, &e), 0);
 	assert_true(stubs > 0);
 	assert_int_equal(store_read(s, m.base - 1, 1, count_stub, &stubs, &e), ERR_TRUNCATED);
@@ -351,7 +351,7 @@ static void test_every_damage_is_seen(void **state)
 				assert_int_equal(check(&w, &m), 0);
 				continue;
 			}
-			assert_int_equal(check(&w, &m), ERR_DAMAGED);
+			assert_int_equal(check(&w, &m), ERR_CORRUPT);
 		}
 	}
 	store_close(w.s);
@@ -380,7 +380,7 @@ static void test_all_that_is_bad_goes_at_once(void **state)
 		snap_file_path(&m, 2 * k + 1, 2, path, sizeof path);
 		assert_true(disk_sim_flip(w.d.ds, path, m.segments[k].bytes / 2, 1));
 	}
-	assert_int_equal(check(&w, &m), ERR_DAMAGED);
+	assert_int_equal(check(&w, &m), ERR_CORRUPT);
 	for (k = 0; k < m.n_segments; k++) {
 		snap_file_path(&m, 2 * k + 1, 2, path, sizeof path);
 		assert_int_equal(w.d.disk->ops->open(w.d.disk, path, DISK_READ, &f, NULL),
@@ -414,7 +414,7 @@ static void test_another_manifest(void **state)
 		other.root[31] ^= i == 4;
 		other.leaves += i == 5;
 		other.conf[3] ^= i == 6;
-		assert_int_equal(check(&w, &other), ERR_DAMAGED);
+		assert_int_equal(check(&w, &other), ERR_CORRUPT);
 	}
 	store_close(w.s);
 	snap_release(&m);
@@ -564,10 +564,10 @@ static void expect(const struct journal *j, uint32_t incarnation, uint64_t first
 	const struct journal_shard *s = journal_shard(j, SHARD);
 
 	assert_false(s->faulty);
-	assert_int_equal(s->incarnation, incarnation);
+	assert_int_equal(s->generation, incarnation);
 	assert_int_equal(s->first_index, first);
 	assert_int_equal(s->last_index, last);
-	assert_int_equal(s->mark_index, mark);
+	assert_int_equal(s->checkpoint_index, mark);
 	assert_int_equal(s->term, 4);
 	assert_int_equal(s->vote, 2);
 }
@@ -577,7 +577,9 @@ static void expect(const struct journal *j, uint32_t incarnation, uint64_t first
 static void test_install_record(void **state)
 {
 	struct journal_req vote = { .has_vote = true, .term = 4, .vote = 2 };
-	struct journal_req install = { .install = 2, .install_index = 100, .install_term = 4 };
+	struct journal_req install = { .install_generation = 2,
+				       .install_index = 100,
+				       .install_term = 4 };
 	struct journal *j;
 	struct world w;
 	uint64_t i;
@@ -600,7 +602,9 @@ static void test_install_record(void **state)
 	expect(j, 2, 101, 104, 100);
 	assert_int_equal(journal_term(j, SHARD, 103), 4);
 	for (i = 105; i <= 1200; i++) {
-		struct journal_req mark = { .has_mark = true, .mark_index = i, .mark_term = 4 };
+		struct journal_req mark = { .has_checkpoint = true,
+					    .checkpoint_index = i,
+					    .checkpoint_term = 4 };
 
 		entry_at(&w, j, i, 4, 3000);
 		if (i % 20 == 0)
@@ -611,7 +615,7 @@ static void test_install_record(void **state)
 	j = reopen(&w, j);
 	expect(j, 2, i, 1200, 1200);
 	/* And once more. */
-	install.install = 3;
+	install.install_generation = 3;
 	install.install_index = 5000;
 	submit(&w, j, &install);
 	j = reopen(&w, j);
@@ -623,15 +627,19 @@ static void test_install_record(void **state)
 /* What was promised stays, whatever folder it is applied to. */
 static void test_repair_record(void **state)
 {
-	struct journal_req mark = { .has_mark = true, .mark_index = 50, .mark_term = 3 };
+	struct journal_req mark = { .has_checkpoint = true,
+				    .checkpoint_index = 50,
+				    .checkpoint_term = 3 };
 	struct journal_req vote = { .has_vote = true, .term = 4, .vote = 2 };
 	struct journal_req repair = { .has_vote = true,
 				      .term = 4,
-				      .install = 2,
-				      .install_keeps = true,
+				      .install_generation = 2,
+				      .install_keeps_log = true,
 				      .install_index = 80,
 				      .install_term = 3 };
-	struct journal_req install = { .install = 1, .install_index = 20, .install_term = 3 };
+	struct journal_req install = { .install_generation = 1,
+				       .install_index = 20,
+				       .install_term = 3 };
 	struct journal *j;
 	struct world w;
 	uint64_t i;
@@ -649,12 +657,14 @@ static void test_repair_record(void **state)
 	for (i = 0; i < 2; i++) {
 		expect(j, 2, 21, 110, 80);
 		assert_int_equal(journal_term(j, SHARD, 110), 3);
-		assert_int_equal(journal_shard(j, SHARD)->mark_term, 3);
+		assert_int_equal(journal_shard(j, SHARD)->checkpoint_term, 3);
 		j = reopen(&w, j);
 	}
 	/* Not when headers of later files say it either. */
 	for (i = 111; i <= 1200; i++) {
-		struct journal_req more = { .has_mark = true, .mark_index = i, .mark_term = 4 };
+		struct journal_req more = { .has_checkpoint = true,
+					    .checkpoint_index = i,
+					    .checkpoint_term = 4 };
 
 		entry_at(&w, j, i, 4, 3000);
 		if (i % 20 == 0)
@@ -674,7 +684,7 @@ static void test_install_voids_the_queue(void **state)
 	struct journal_req vote = { .has_vote = true, .term = 4, .vote = 2 };
 	struct journal_req wait[2] = { { .shard = SHARD }, { .shard = SHARD } };
 	struct journal_req install = { .shard = SHARD,
-				       .install = 2,
+				       .install_generation = 2,
 				       .install_index = 100,
 				       .install_term = 4,
 				       .cb = on_written };

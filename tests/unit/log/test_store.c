@@ -118,10 +118,10 @@ static void make_record(uint64_t i)
 	r->payload = w->payload[i];
 	r->payload_len = len;
 	if (rand_below(&w->rand, 9) == 0) {
-		r->flags = RECORD_HAS_ORIGIN;
-		r->origin_shard = 3;
-		r->origin_offset = i * 2;
-		r->origin_lamport = i;
+		r->flags = RECORD_HAS_SOURCE;
+		r->source_shard = 3;
+		r->source_offset = i * 2;
+		r->source_lamport = i;
 	}
 }
 
@@ -189,7 +189,7 @@ static bool same(void *arg, const struct record *r)
 	assert_int_equal(r->device, want->device);
 	assert_int_equal(r->seq, want->seq);
 	assert_int_equal(r->flags, want->flags);
-	assert_int_equal(r->origin_offset, want->origin_offset);
+	assert_int_equal(r->source_offset, want->source_offset);
 	assert_memory_equal(r->mid, want->mid, 16);
 	assert_memory_equal(r->nonce, want->nonce, 16);
 	assert_int_equal(r->payload_len, want->payload_len);
@@ -257,7 +257,7 @@ static void test_append_and_read(void **state)
 	/* The tree does not depend on how records fell into frames. */
 	store_root(w->store, root);
 	for (uint64_t i = 0; i < w->n;) {
-		frame_body(&raw, &w->recs[i], w->batch_of[i], leaves + 32 * i);
+		frame_encode_body(&raw, &w->recs[i], w->batch_of[i], leaves + 32 * i);
 		i += w->batch_of[i];
 	}
 	merkle_root(leaves, w->n, want);
@@ -333,7 +333,7 @@ static void test_damage_is_named(void **state)
 	assert_int_equal(pwrite(fd, &byte, 1, 30000), 1);
 	close(fd);
 	open_store();
-	assert_int_equal(store_read(w->store, 0, UINT32_MAX, ignore, &got, &e), ERR_DAMAGED);
+	assert_int_equal(store_read(w->store, 0, UINT32_MAX, ignore, &got, &e), ERR_CORRUPT);
 	assert_non_null(strstr(e.msg, "shard 7: segment 0000000000000000 is "
 				      "corrupt at byte"));
 	assert_true(got > 0 && got < 300);
@@ -424,10 +424,10 @@ static void test_damaged_row(void **state)
 	open_store();
 	assert_int_equal(store_check(w->store, &e), 0);
 	assert_null(row_get(w->store, 5, key + 1, 2, &len));
-	assert_int_equal(store_check(w->store, &e), ERR_DAMAGED);
+	assert_int_equal(store_check(w->store, &e), ERR_CORRUPT);
 	assert_string_equal(e.msg, "shard 7: a row of table 5 is corrupt");
-	assert_int_equal(store_append(w->store, 2, ++w->index, NULL, 0, &e), ERR_DAMAGED);
-	assert_int_equal(store_checkpoint(w->store, ckpt_done, NULL), ERR_DAMAGED);
+	assert_int_equal(store_append(w->store, 2, ++w->index, NULL, 0, &e), ERR_CORRUPT);
+	assert_int_equal(store_checkpoint(w->store, ckpt_done, NULL), ERR_CORRUPT);
 }
 
 int main(void)

@@ -17,7 +17,7 @@ static struct result by(uint64_t account, struct media_cmd x)
 	x.epoch = x.epoch ? x.epoch : 1;
 	media_encode(&b, &x);
 	r = one((struct cmd){ .type = CMD_MEDIA,
-			      .account = account ? account : media_home(x.ids),
+			      .account = account ? account : media_routing_key(x.ids),
 			      .device = 1,
 			      .bytes = b.data,
 			      .bytes_len = (uint32_t)b.len });
@@ -58,7 +58,7 @@ static struct result ask(uint64_t account, const void *key, size_t n)
 
 static struct result row(uint64_t account, const uint8_t id[16])
 {
-	uint8_t key[17] = { MEDIA_ASK_ROW };
+	uint8_t key[17] = { MEDIA_QUERY_ROW };
 
 	memcpy(key + 1, id, 16);
 	return ask(account, key, 17);
@@ -67,7 +67,8 @@ static struct result row(uint64_t account, const uint8_t id[16])
 static void uses(uint64_t account, uint64_t bytes, uint32_t objects, uint32_t rows)
 {
 	struct result r = ask(account ? account : 1,
-			      (uint8_t[]){ account ? MEDIA_ASK_USE : MEDIA_ASK_ALL }, 1);
+			      (uint8_t[]){ account ? MEDIA_QUERY_USAGE : MEDIA_QUERY_SHARD_USAGE },
+			      1);
 
 	assert_int_equal(get_u64(r.records), bytes);
 	assert_int_equal(get_u32(r.records + 8), objects);
@@ -77,7 +78,7 @@ static void uses(uint64_t account, uint64_t bytes, uint32_t objects, uint32_t ro
 /* Ids whose time is over as of now; their number. */
 static unsigned due(void)
 {
-	uint8_t key[9] = { MEDIA_ASK_DUE };
+	uint8_t key[9] = { MEDIA_QUERY_EXPIRED };
 
 	put_u64(key + 1, w->time_ms);
 	return (unsigned)(ask(1, key, 9).records_len / 16);
@@ -94,7 +95,7 @@ static bool may_go(const uint8_t id[16])
 
 static uint32_t state_of(const uint8_t id[16])
 {
-	uint8_t key[17] = { MEDIA_ASK_KNOWN };
+	uint8_t key[17] = { MEDIA_QUERY_STATES };
 
 	memcpy(key + 1, id, 16);
 	return ask(1, key, 17).records[0];
@@ -153,14 +154,14 @@ static void test_ids_lie_with_their_owner(void **state)
 	char name[33];
 
 	(void)state;
-	media_draw(id, BOB, &dice);
-	assert_true(media_fits(id, BOB));
-	assert_false(media_fits(id, ALICE));
-	media_name(name, id);
-	assert_true(media_id(other, name));
+	media_id_generate(id, BOB, &dice);
+	assert_true(media_id_matches_slot(id, BOB));
+	assert_false(media_id_matches_slot(id, ALICE));
+	media_id_format(name, id);
+	assert_true(media_id_parse(other, name));
 	assert_memory_equal(id, other, 16);
 	name[31] = 'G';
-	assert_false(media_id(other, name));
+	assert_false(media_id_parse(other, name));
 	assert_int_equal(create(ALICE, id, 1).status, ST_BAD_REQUEST);
 }
 
@@ -170,7 +171,7 @@ static void test_an_upload(void **state)
 	struct result r;
 
 	(void)state;
-	media_draw(id, BOB, &dice);
+	media_id_generate(id, BOB, &dice);
 	r = create(BOB, id, 700);
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.time_ms, w->time_ms + 60000);
@@ -197,7 +198,7 @@ static void test_an_upload(void **state)
 	uses(BOB, 0, 0, 1);
 	assert_int_equal(due(), 1);
 	assert_true(may_go(id));
-	assert_int_equal(act(0, MEDIA_GONE, id, 1).status, ST_OK);
+	assert_int_equal(act(0, MEDIA_DELETED, id, 1).status, ST_OK);
 	assert_int_equal(state_of(id), MEDIA_NONE);
 	nothing_is_left();
 }
@@ -209,7 +210,7 @@ static void test_quota(void **state)
 
 	(void)state;
 	for (i = 0; i < 4; i++)
-		media_draw(id[i], BOB, &dice);
+		media_id_generate(id[i], BOB, &dice);
 	assert_int_equal(create(BOB, id[0], 1001).status, ST_MEDIA_QUOTA);
 	assert_int_equal(create(BOB, id[0], 600).status, ST_OK);
 	assert_int_equal(create(BOB, id[1], 401).status, ST_MEDIA_QUOTA);
@@ -228,10 +229,10 @@ static void test_what_is_late_is_swept(void **state)
 	uint8_t id[16];
 
 	(void)state;
-	media_draw(id, BOB, &dice);
+	media_id_generate(id, BOB, &dice);
 	create(BOB, id, 10);
 	assert_false(may_go(id));
-	assert_int_equal(act(0, MEDIA_GONE, id, 1).status, ST_OK);
+	assert_int_equal(act(0, MEDIA_DELETED, id, 1).status, ST_OK);
 	assert_int_equal(state_of(id), MEDIA_PENDING); /* nobody said that it may go */
 	w->time_ms += 59999;
 	assert_int_equal(due(), 0);
@@ -242,7 +243,7 @@ static void test_what_is_late_is_swept(void **state)
 	restart(true);
 	assert_int_equal(due(), 1); /* whoever swept it died: the next one goes on */
 	assert_true(may_go(id));
-	act(0, MEDIA_GONE, id, 1);
+	act(0, MEDIA_DELETED, id, 1);
 	nothing_is_left();
 }
 
@@ -251,7 +252,7 @@ static void test_held(void **state)
 	uint8_t id[16];
 
 	(void)state;
-	media_draw(id, BOB, &dice);
+	media_id_generate(id, BOB, &dice);
 	create(BOB, id, 10);
 	retain(RETAIN_HOLD, BOB, true);
 	act(BOB, MEDIA_DROP, id, 1);
@@ -271,7 +272,7 @@ static void test_erased(void **state)
 
 	(void)state;
 	for (i = 0; i < 3; i++) {
-		media_draw(ids + 16 * i, BOB, &dice);
+		media_id_generate(ids + 16 * i, BOB, &dice);
 		assert_int_equal(create(BOB, ids + 16 * i, i).status, ST_OK);
 	}
 	act(BOB, MEDIA_FINISH, ids, 1);
@@ -281,35 +282,35 @@ static void test_erased(void **state)
 	assert_int_equal(due(), 3);
 	for (i = 0; i < 3; i++)
 		assert_true(may_go(ids + 16 * i));
-	assert_int_equal(act(0, MEDIA_GONE, ids, 2).status, ST_OK);
+	assert_int_equal(act(0, MEDIA_DELETED, ids, 2).status, ST_OK);
 	assert_true(due() >= 1); /* the last one, by its own time and by its account's end */
-	assert_int_equal(act(0, MEDIA_GONE, ids + 32, 1).status, ST_OK);
+	assert_int_equal(act(0, MEDIA_DELETED, ids + 32, 1).status, ST_OK);
 	nothing_is_left();
 }
 
 /* ---- the origin ---------------------------------------------------------------------- */
 
 /* What has to be done there behind place `after`; of the first one place and id. */
-static unsigned todo(enum media_todo what, uint64_t *after, uint8_t id[16])
+static unsigned todo(enum origin_action what, uint64_t *after, uint8_t id[16])
 {
-	uint8_t key[10] = { MEDIA_ASK_TODO, (uint8_t)what };
+	uint8_t key[10] = { MEDIA_QUERY_ORIGIN_QUEUE, (uint8_t)what };
 	struct result r;
 
 	put_u64(key + 2, *after);
 	r = ask(1, key, sizeof key);
-	assert_int_equal((r.records_len - 8) % MEDIA_TODO, 0);
+	assert_int_equal((r.records_len - 8) % ORIGIN_ENTRY_SIZE, 0);
 	if (r.records_len > 8) {
-		assert_true(get_u64(r.records + 8 + TODO_N) <= get_u64(r.records));
-		*after = get_u64(r.records + 8 + TODO_N);
-		memcpy(id, r.records + 8 + TODO_ID, 16);
-		assert_memory_equal(r.records + 8 + TODO_ROW + MR_DIGEST, digest, 32);
+		assert_true(get_u64(r.records + 8 + ORIGIN_ENTRY_POSITION) <= get_u64(r.records));
+		*after = get_u64(r.records + 8 + ORIGIN_ENTRY_POSITION);
+		memcpy(id, r.records + 8 + ORIGIN_ENTRY_ID, 16);
+		assert_memory_equal(r.records + 8 + ORIGIN_ENTRY_ROW + MR_DIGEST, digest, 32);
 	}
-	return (unsigned)((r.records_len - 8) / MEDIA_TODO);
+	return (unsigned)((r.records_len - 8) / ORIGIN_ENTRY_SIZE);
 }
 
 static void counts(uint64_t comes, uint64_t leaves, uint64_t stuck)
 {
-	struct result r = ask(1, (uint8_t[]){ MEDIA_ASK_ORIGIN }, 1);
+	struct result r = ask(1, (uint8_t[]){ MEDIA_QUERY_ORIGIN_STATUS }, 1);
 
 	assert_int_equal(get_u64(r.records), comes);
 	assert_int_equal(get_u64(r.records + 8), leaves);
@@ -317,12 +318,12 @@ static void counts(uint64_t comes, uint64_t leaves, uint64_t stuck)
 	assert_int_equal(!get_u64(r.records + 24), !comes);
 }
 
-static enum media_place place_of(const uint8_t id[16])
+static enum media_location place_of(const uint8_t id[16])
 {
-	uint8_t key[17] = { MEDIA_ASK_WHERE };
+	uint8_t key[17] = { MEDIA_QUERY_LOCATIONS };
 
 	memcpy(key + 1, id, 16);
-	return (enum media_place)ask(1, key, 17).records[0];
+	return (enum media_location)ask(1, key, 17).records[0];
 }
 
 static void finals(uint8_t *ids, unsigned n)
@@ -330,7 +331,7 @@ static void finals(uint8_t *ids, unsigned n)
 	unsigned i;
 
 	for (i = 0; i < n; i++) {
-		media_draw(ids + 16 * i, BOB, &dice);
+		media_id_generate(ids + 16 * i, BOB, &dice);
 		assert_int_equal(create(BOB, ids + 16 * i, i).status, ST_OK);
 		assert_int_equal(act(BOB, MEDIA_FINISH, ids + 16 * i, 1).status, ST_OK);
 	}
@@ -347,37 +348,37 @@ static void test_to_the_origin_and_away(void **state)
 	finals(ids, 2);
 	restart(true);
 	counts(2, 0, 0);
-	assert_int_equal(todo(TODO_COMES, &at, id), 2);
+	assert_int_equal(todo(ORIGIN_UPLOAD, &at, id), 2);
 	assert_memory_equal(id, ids, 16); /* in the order in which they were finished */
-	assert_int_equal(todo(TODO_COMES, &at, id), 1);
+	assert_int_equal(todo(ORIGIN_UPLOAD, &at, id), 1);
 	assert_memory_equal(id, ids + 16, 16);
-	assert_int_equal(todo(TODO_COMES, &at, id), 0);
-	assert_int_equal(place_of(id), PLACE_HERE);
-	r = act(0, MEDIA_PLACED, ids, 2);
+	assert_int_equal(todo(ORIGIN_UPLOAD, &at, id), 0);
+	assert_int_equal(place_of(id), LOCATION_STORE);
+	r = act(0, MEDIA_UPLOADED, ids, 2);
 	assert_int_equal(r.records_len, 2);
 	assert_true(r.records[0] && r.records[1]);
-	assert_int_equal(place_of(id), PLACE_ORIGIN);
+	assert_int_equal(place_of(id), LOCATION_ORIGIN);
 	counts(0, 0, 0);
 
 	act(BOB, MEDIA_DROP, ids, 1);
 	assert_true(may_go(ids));
-	assert_int_equal(act(0, MEDIA_LEFT, ids, 1).status, ST_OK);
+	assert_int_equal(act(0, MEDIA_STORE_DELETED, ids, 1).status, ST_OK);
 	uses(BOB, 1, 1, 1); /* nothing here waits for the origin, */
 	assert_int_equal(due(), 0);
 	counts(0, 1, 0);
-	assert_int_equal(state_of(ids), MEDIA_LEAVING); /* but it is not forgotten */
+	assert_int_equal(state_of(ids), MEDIA_ORIGIN_DELETE); /* but it is not forgotten */
 	assert_false(may_go(ids));
-	assert_false(act(0, MEDIA_PLACED, ids, 1).records[0]); /* who was late takes it back */
+	assert_false(act(0, MEDIA_UPLOADED, ids, 1).records[0]); /* who was late takes it back */
 	at = 0;
-	assert_int_equal(todo(TODO_LEAVES, &at, id), 1);
+	assert_int_equal(todo(ORIGIN_DELETE, &at, id), 1);
 	assert_memory_equal(id, ids, 16);
-	act(0, MEDIA_GONE, ids, 1);
+	act(0, MEDIA_DELETED, ids, 1);
 	assert_int_equal(state_of(ids), MEDIA_NONE);
-	assert_false(act(0, MEDIA_PLACED, ids, 1).records[0]);
+	assert_false(act(0, MEDIA_UPLOADED, ids, 1).records[0]);
 
 	act(BOB, MEDIA_DROP, ids + 16, 1);
 	may_go(ids + 16);
-	act(0, MEDIA_GONE, ids + 16, 1); /* there is no origin any more */
+	act(0, MEDIA_DELETED, ids + 16, 1); /* there is no origin any more */
 	counts(0, 0, 0);
 	nothing_is_left();
 }
@@ -385,10 +386,12 @@ static void test_to_the_origin_and_away(void **state)
 static void test_stuck_and_again(void **state)
 {
 	static const char why[] = "another object has its name";
-	uint8_t ids[2 * 16], id[16], key[17] = { MEDIA_ASK_STUCK };
-	struct media_cmd x = {
-		.op = MEDIA_STUCK, .ids = ids, .objects = 8, .why = why, .why_len = sizeof why - 1
-	};
+	uint8_t ids[2 * 16], id[16], key[17] = { MEDIA_QUERY_STUCK };
+	struct media_cmd x = { .op = MEDIA_STUCK,
+			       .ids = ids,
+			       .objects = 8,
+			       .reason = why,
+			       .reason_len = sizeof why - 1 };
 	uint64_t at = 0;
 	struct result r;
 
@@ -397,38 +400,38 @@ static void test_stuck_and_again(void **state)
 	assert_int_equal(by(0, x).status, ST_OK);
 	by(0, x); /* its answer was lost */
 	counts(1, 0, 1);
-	assert_int_equal(place_of(ids), PLACE_STUCK);
+	assert_int_equal(place_of(ids), LOCATION_STUCK);
 	restart(true);
 	r = ask(1, key, sizeof key);
 	assert_int_equal(r.records_len, 16 + 8 + 4 + 1 + sizeof why - 1);
 	assert_memory_equal(r.records, ids, 16);
 	assert_int_equal(get_u32(r.records + 24), 8);
 	assert_memory_equal(r.records + 29, why, sizeof why - 1);
-	assert_int_equal(act(0, MEDIA_AGAIN, ids, 2).n, 2);
+	assert_int_equal(act(0, MEDIA_REQUEUE, ids, 2).n, 2);
 	counts(2, 0, 0);
-	assert_int_equal(todo(TODO_COMES, &at, id), 2);
+	assert_int_equal(todo(ORIGIN_UPLOAD, &at, id), 2);
 	assert_true(at > 2); /* behind what had been read */
 	by(0, x);
 	act(BOB, MEDIA_DROP, ids, 1);
 	act(BOB, MEDIA_DROP, ids + 16, 1);
 	counts(0, 0, 0);
-	assert_int_equal(act(0, MEDIA_AGAIN, ids, 2).n, 0);
+	assert_int_equal(act(0, MEDIA_REQUEUE, ids, 2).n, 0);
 	by(0, x);
 	may_go(ids);
 	may_go(ids + 16);
-	act(0, MEDIA_GONE, ids, 2);
+	act(0, MEDIA_DELETED, ids, 2);
 	nothing_is_left();
 }
 
 static void test_listing(void **state)
 {
-	uint8_t id[16], key[17] = { MEDIA_ASK_LIST };
+	uint8_t id[16], key[17] = { MEDIA_QUERY_LIST };
 	struct result r;
 	unsigned i;
 
 	(void)state;
 	for (i = 0; i < 3; i++) {
-		media_draw(id, BOB, &dice);
+		media_id_generate(id, BOB, &dice);
 		create(BOB, id, i);
 	}
 	checkpoint();

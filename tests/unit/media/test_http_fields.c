@@ -26,10 +26,10 @@ static void test_ranges(void **state)
 		{ "bytes=9-9", 10, RANGE_PART, 9, 1 },
 		{ "bytes=-3", 10, RANGE_PART, 7, 3 },
 		{ "bytes=-30", 10, RANGE_PART, 0, 10 },
-		{ "bytes=10-", 10, RANGE_NONE, 0, 10 },
-		{ "bytes=-0", 10, RANGE_NONE, 0, 10 },
-		{ "bytes=0-", 0, RANGE_NONE, 0, 0 },
-		{ "bytes=-5", 0, RANGE_NONE, 0, 0 },
+		{ "bytes=10-", 10, RANGE_UNSATISFIABLE, 0, 10 },
+		{ "bytes=-0", 10, RANGE_UNSATISFIABLE, 0, 10 },
+		{ "bytes=0-", 0, RANGE_UNSATISFIABLE, 0, 0 },
+		{ "bytes=-5", 0, RANGE_UNSATISFIABLE, 0, 0 },
 		{ "bytes=4-2", 10, RANGE_ALL, 0, 10 },
 		{ "bytes=0-1,4-5", 10, RANGE_ALL, 0, 10 },
 		{ "bytes=", 10, RANGE_ALL, 0, 10 },
@@ -50,7 +50,7 @@ static void test_ranges(void **state)
 	for (i = 0; i < sizeof rows / sizeof rows[0]; i++) {
 		uint64_t from, len;
 
-		if (range_of(rows[i].s, rows[i].size, &from, &len) != rows[i].want ||
+		if (range_parse(rows[i].s, rows[i].size, &from, &len) != rows[i].want ||
 		    from != rows[i].from || len != rows[i].len)
 			fail_msg("%s of %d", rows[i].s, (int)rows[i].size);
 	}
@@ -111,7 +111,7 @@ static void test_metadata(void **state)
 
 	(void)state;
 	for (i = 0; i < sizeof rows / sizeof *rows; i++) {
-		bool good = tus_metadata(rows[i].s, digest, &has);
+		bool good = tus_parse_metadata(rows[i].s, digest, &has);
 
 		if (good != rows[i].good || (good && has != rows[i].has))
 			fail_msg("%s", rows[i].s);
@@ -120,7 +120,7 @@ static void test_metadata(void **state)
 	buf_puts(&b, "digest ");
 	base64_put(&b, "00112233445566778899aabbccddeeff00112233445566778899AABBCCDDEEFF", 64);
 	buf_u8(&b, 0);
-	assert_true(tus_metadata((char *)b.data, digest, &has) && has);
+	assert_true(tus_parse_metadata((char *)b.data, digest, &has) && has);
 	assert_int_equal(digest[1], 0x11);
 	assert_int_equal(digest[31], 0xff);
 	buf_release(&b);
@@ -133,21 +133,21 @@ static void test_checksums_and_numbers(void **state)
 	uint64_t v;
 
 	(void)state;
-	assert_true(tus_checksum("sha256 " ZEROS, &c));
+	assert_true(tus_parse_checksum("sha256 " ZEROS, &c));
 	assert_int_equal(c.n, 32);
-	assert_true(tus_checksum("sha1 AAAAAAAAAAAAAAAAAAAAAAAAAAA=", &c));
+	assert_true(tus_parse_checksum("sha1 AAAAAAAAAAAAAAAAAAAAAAAAAAA=", &c));
 	assert_int_equal(c.kind, DIGEST_SHA1);
-	assert_false(tus_checksum("sha1 " ZEROS, &c));
-	assert_false(tus_checksum("md5 AAAA", &c));
-	assert_false(tus_checksum("sha256", &c));
-	assert_true(tus_number("0", 10, &v) && !v);
-	assert_true(tus_number("10", 10, &v) && v == 10);
-	assert_false(tus_number("11", 10, &v));
-	assert_false(tus_number("", 10, &v));
-	assert_false(tus_number("-1", 10, &v));
-	assert_false(tus_number("1e3", 10, &v));
-	assert_false(tus_number("1000000000000000", UINT64_MAX, &v)); /* 16 digits */
-	tus_date(date, 784111777000);
+	assert_false(tus_parse_checksum("sha1 " ZEROS, &c));
+	assert_false(tus_parse_checksum("md5 AAAA", &c));
+	assert_false(tus_parse_checksum("sha256", &c));
+	assert_true(tus_parse_number("0", 10, &v) && !v);
+	assert_true(tus_parse_number("10", 10, &v) && v == 10);
+	assert_false(tus_parse_number("11", 10, &v));
+	assert_false(tus_parse_number("", 10, &v));
+	assert_false(tus_parse_number("-1", 10, &v));
+	assert_false(tus_parse_number("1e3", 10, &v));
+	assert_false(tus_parse_number("1000000000000000", UINT64_MAX, &v)); /* 16 digits */
+	tus_format_date(date, 784111777000);
 	assert_string_equal(date, "Sun, 06 Nov 1994 08:49:37 GMT");
 }
 

@@ -130,10 +130,11 @@ static void ids_say_what_is_shown(void **state)
 
 	(void)state;
 	for (i = 0; i < 50; i++) {
-		media_draw(id, 0x4f0c9a1be2d37715 + i, &rand_real);
-		assert_false(media_is_shown(id));
-		media_show(id);
-		assert_true(media_is_shown(id) && media_fits(id, 0x4f0c9a1be2d37715 + i));
+		media_id_generate(id, 0x4f0c9a1be2d37715 + i, &rand_real);
+		assert_false(media_id_is_public(id));
+		media_id_set_public(id);
+		assert_true(media_id_is_public(id) &&
+			    media_id_matches_slot(id, 0x4f0c9a1be2d37715 + i));
 	}
 }
 
@@ -145,15 +146,15 @@ static void ids_follow_from_key_and_bytes(void **state)
 	unsigned i, k;
 
 	(void)state;
-	media_draw_by(id[0], owner, "key", digest);
-	media_draw_by(id[1], owner, "key", digest);
+	media_id_derive(id[0], owner, "key", digest);
+	media_id_derive(id[1], owner, "key", digest);
 	assert_memory_equal(id[0], id[1], MEDIA_ID);
-	assert_true(media_fits(id[0], owner) && !media_is_shown(id[0]));
-	media_draw_by(id[1], owner, "key2", digest);
-	media_draw_by(id[2], owner + 1, "key", digest);
-	media_draw_by(id[3], owner, "", digest);
+	assert_true(media_id_matches_slot(id[0], owner) && !media_id_is_public(id[0]));
+	media_id_derive(id[1], owner, "key2", digest);
+	media_id_derive(id[2], owner + 1, "key", digest);
+	media_id_derive(id[3], owner, "", digest);
 	digest[0]++;
-	media_draw_by(id[4], owner, "key", digest);
+	media_id_derive(id[4], owner, "key", digest);
 	for (i = 0; i < 5; i++)
 		for (k = 0; k < i; k++)
 			assert_memory_not_equal(id[i], id[k], MEDIA_ID);
@@ -162,7 +163,7 @@ static void ids_follow_from_key_and_bytes(void **state)
 /* ---- the program -------------------------------------------------------------------------- */
 
 struct job {
-	struct picture p;
+	struct image_job p;
 	unsigned ended;
 	int status;
 	char why[ERR_MSG_MAX], made[32], hash[65];
@@ -188,7 +189,7 @@ static bool found(void)
 	return access(path, X_OK) == 0;
 }
 
-static void on_end(struct picture *p, int status, const struct err *e)
+static void on_end(struct image_job *p, int status, const struct err *e)
 {
 	struct job *j = p->arg;
 
@@ -197,15 +198,15 @@ static void on_end(struct picture *p, int status, const struct err *e)
 	snprintf(j->why, sizeof j->why, "%s", status ? e->msg : "");
 	if (status)
 		return;
-	memcpy(j->made, p->made, sizeof j->made);
+	memcpy(j->made, p->output_type, sizeof j->made);
 	memcpy(j->hash, p->blurhash, sizeof j->hash);
 	j->width = p->width;
 	j->len = p->len;
-	j->small_len = p->small_len;
+	j->small_len = p->thumbnail_len;
 	memcpy(j->first, p->bytes, 4);
 }
 
-static void run(struct children *cs, struct job *j, const void *in, size_t n)
+static void run(struct child_pool *cs, struct job *j, const void *in, size_t n)
 {
 	j->p.fd = -1;
 	j->p.in = in;
@@ -214,7 +215,7 @@ static void run(struct children *cs, struct job *j, const void *in, size_t n)
 	j->p.arg = j;
 	if (!j->p.program)
 		j->p.program = path;
-	assert_int_equal(picture_run(cs, &j->p), 0);
+	assert_int_equal(image_job_start(cs, &j->p), 0);
 	while (!j->ended)
 		uv_run(&loop, UV_RUN_ONCE);
 }
@@ -224,13 +225,13 @@ static const char gif[] = "GIF89a\2\0\1\0\x80\0\0\xff\0\0\0\0\xff,\0\0\0\0\2\0\1
 
 static void a_picture_is_made_anew(void **state)
 {
-	struct children *cs;
+	struct child_pool *cs;
 	struct job good = { .p = { .thumb = true,
 				   .format = "png",
 				   .type = "image/gif",
 				   .edge = 1,
 				   .still = true,
-				   .locked = true } };
+				   .require_sandbox = true } };
 	struct job lie = { .p.type = "image/png" }, broken = { 0 }, none = { 0 };
 	struct job foreign = { .p.program = "/bin/echo" };
 
@@ -238,14 +239,14 @@ static void a_picture_is_made_anew(void **state)
 	if (!found())
 		skip();
 	assert_int_equal(uv_loop_init(&loop), 0);
-	cs = children_open(&loop, PICTURE_AT_ONCE);
+	cs = child_pool_open(&loop, IMAGE_CONCURRENCY);
 	run(cs, &good, gif, sizeof gif - 1);
 	assert_string_equal(good.why, "");
 	assert_string_equal(good.made, "image/png");
 	assert_memory_equal(good.first, "\x89PNG", 4);
 	assert_int_equal(good.width, 1);
 	assert_int_equal(strlen(good.hash), 28);
-	assert_in_range(good.small_len, 20, PICTURE_THUMB_MAX);
+	assert_in_range(good.small_len, 20, IMAGE_THUMBNAIL_MAX);
 	run(cs, &lie, gif, sizeof gif - 1);
 	assert_int_equal(lie.status, ERR_INVALID);
 	assert_string_equal(lie.why, "it says image/png and is image/gif");
@@ -253,11 +254,11 @@ static void a_picture_is_made_anew(void **state)
 	assert_int_equal(broken.status, ERR_FORMAT);
 	/* One that was taken over may say anything. */
 	run(cs, &foreign, gif, sizeof gif - 1);
-	assert_int_equal(foreign.status, ERR_DAMAGED);
+	assert_int_equal(foreign.status, ERR_CORRUPT);
 	none.p.program = "/no/such/program";
 	run(cs, &none, gif, sizeof gif - 1);
 	assert_int_equal(none.status, ERR_NOT_FOUND);
-	children_close(cs);
+	child_pool_close(cs);
 	uv_run(&loop, UV_RUN_DEFAULT);
 	assert_int_equal(uv_loop_close(&loop), 0);
 }

@@ -173,7 +173,7 @@ static void expect(const struct turn *script)
 static const uint8_t cluster[16] = { 0xab };
 static const char mark[] = "ab000000000000000000000000000000";
 static uv_loop_t loop;
-static struct lanes *lanes;
+static struct io_workers *lanes;
 static struct media_store *store;
 static pthread_t server;
 
@@ -190,7 +190,7 @@ static int set_up(void **state)
 	snprintf(dir, sizeof dir, "/tmp/quipu-s3-XXXXXX");
 	assert_non_null(mkdtemp(dir));
 	snprintf(path, sizeof path, "%s/key", dir);
-	assert_int_equal(secret_make(path, key, sizeof key - 1, NULL), 0);
+	assert_int_equal(secret_create(path, key, sizeof key - 1, NULL), 0);
 	listener = socket(AF_INET, SOCK_STREAM, 0);
 	assert_int_equal(bind(listener, (struct sockaddr *)&a, sizeof a), 0);
 	assert_int_equal(listen(listener, 8), 0);
@@ -224,7 +224,7 @@ static int begin(void **state)
 	snprintf(path, sizeof path, "%s/media", dir);
 	atomic_store(&turn_at, 0);
 	atomic_store(&strange, 0);
-	if (lanes_open(&lanes, &loop, path, cluster, NULL))
+	if (io_workers_open(&lanes, &loop, path, cluster, NULL))
 		return -1;
 	return s3_open(&store, place, &loop, lanes, cluster, &clock_real, &rand_real, NULL);
 }
@@ -234,7 +234,7 @@ static int end(void **state)
 	(void)state;
 	expect(NULL);
 	s3_stop(store);
-	lanes_close(lanes);
+	io_workers_close(lanes);
 	store->ops->close(store);
 	return uv_run(&loop, UV_RUN_DEFAULT);
 }
@@ -281,7 +281,7 @@ static struct told call_as(struct told t, operation op, struct media_store_call 
 	unsigned n;
 
 	expect(script);
-	memcpy(c->name, NAME, MEDIA_NAME);
+	memcpy(c->name, NAME, MEDIA_NAME_SIZE);
 	c->part = on_part;
 	c->done = on_done;
 	c->arg = &t;
@@ -291,7 +291,7 @@ static struct told call_as(struct told t, operation op, struct media_store_call 
 		uv_run(&loop, UV_RUN_ONCE);
 		if (t.slow && !t.wants && !t.done) {
 			t.wants = true;
-			store->ops->go(store, c);
+			store->ops->resume(store, c);
 		}
 	}
 	for (n = 0; script[n].wants; n++)
@@ -331,7 +331,7 @@ static void busy_silent_and_gone(void **state)
 	assert_int_equal(c.fd, -1);
 	assert_int_equal(c.digest[0], 0x2c);
 	s3_info(store, &info);
-	assert_int_equal(info.again, 2);
+	assert_int_equal(info.retries, 2);
 	assert_int_equal(info.down_ms, 0);
 }
 
@@ -435,7 +435,7 @@ static void lies(void **state)
 
 		c = (struct media_store_call){ .len = 5 };
 		t = call(store->ops->get, &c, script);
-		assert_int_equal(t.status, ERR_DAMAGED);
+		assert_int_equal(t.status, ERR_CORRUPT);
 		assert_true(t.got.len <= 5);
 		buf_release(&t.got);
 	}
@@ -511,7 +511,7 @@ static void lists(void **state)
 		uv_run(&loop, UV_RUN_ONCE);
 	assert_int_equal(t.status, 0);
 	assert_true(c.more);
-	assert_int_equal(c.names.len, MEDIA_NAME);
+	assert_int_equal(c.names.len, MEDIA_NAME_SIZE);
 	assert_string_equal((char *)c.names.data, NAME);
 	atomic_store(&turn_at, 0);
 	t = call(store->ops->list, &c, circle);
@@ -700,20 +700,21 @@ static void places(void **state)
 		"s3://bucket?key=k&server=http://a", "s3://bucket?key=k&server=https://a/b",
 	};
 	/* clang-format on */
-	struct s3_place p;
+	struct s3_config p;
 	struct err e;
 	unsigned i;
 
 	(void)state;
-	assert_int_equal(s3_place(&p, "s3://bucket/a/b?key=k&region=eu-west-1", &e), 0);
+	assert_int_equal(s3_config_parse(&p, "s3://bucket/a/b?key=k&region=eu-west-1", &e), 0);
 	assert_string_equal(p.server, "https://s3.eu-west-1.amazonaws.com");
 	assert_string_equal(p.prefix, "a/b/");
-	assert_int_equal(s3_place(&p, "s3://bucket?key=k&names=host&server=https://a:443/", &e), 0);
+	assert_int_equal(
+		s3_config_parse(&p, "s3://bucket?key=k&names=host&server=https://a:443/", &e), 0);
 	assert_string_equal(p.server, "https://bucket.a");
 	assert_string_equal(p.host, "bucket.a");
 	assert_string_equal(p.prefix, "");
 	for (i = 0; i < sizeof bad / sizeof bad[0]; i++)
-		assert_int_equal(s3_place(&p, bad[i], &e), ERR_CONFIG);
+		assert_int_equal(s3_config_parse(&p, bad[i], &e), ERR_CONFIG);
 }
 
 #define STORY(f) cmocka_unit_test_setup_teardown(f, begin, end)

@@ -42,11 +42,11 @@ static void holds(const char *text)
 	assert_int_equal(fclose(f), 0);
 }
 
-static void url_is(const struct site *s, const char *want)
+static void url_is(const struct url_signer *s, const char *want)
 {
 	struct buf url = BUF_INIT;
 
-	site_url(s, NAME, 2147483647, &url);
+	url_signer_sign(s, NAME, 2147483647, &url);
 	buf_u8(&url, 0);
 	assert_string_equal((char *)url.data, want);
 	buf_release(&url);
@@ -54,21 +54,21 @@ static void url_is(const struct site *s, const char *want)
 
 static void test_nginx(void **state)
 {
-	struct site *s;
+	struct url_signer *s;
 	struct err e;
 
 	(void)state;
 	holds("a-secret-of-some-length\n");
-	assert_int_equal(site_open(&s, "https://x.example/a/", file, "", false, &e), 0);
+	assert_int_equal(url_signer_open(&s, "https://x.example/a/", file, "", false, &e), 0);
 	/* printf '%s' '2147483647/a/3f/NAME a-secret-of-some-length' | md5sum */
 	url_is(s, "https://x.example/a/3f/" NAME "?expires=2147483647&md5=QpU_eHhtEx237Ybe9G1a3g");
 	holds("short");
-	assert_int_equal(site_reload(s, &e), ERR_CONFIG);
+	assert_int_equal(url_signer_reload(s, &e), ERR_CONFIG);
 	url_is(s, "https://x.example/a/3f/" NAME "?expires=2147483647&md5=QpU_eHhtEx237Ybe9G1a3g");
-	site_free(s);
-	assert_int_equal(site_open(&s, "http://x.example", "", "", true, &e), 0);
+	url_signer_free(s);
+	assert_int_equal(url_signer_open(&s, "http://x.example", "", "", true, &e), 0);
 	url_is(s, "http://x.example/" NAME);
-	site_free(s);
+	url_signer_free(s);
 }
 
 /* The policy as the developer guide has it ("Create a signed URL using a canned policy"). */
@@ -85,7 +85,7 @@ static void test_cloudfront(void **state)
 	EVP_MD_CTX *md = EVP_MD_CTX_new();
 	FILE *f = fopen(file, "w");
 	struct buf url = BUF_INIT, sig = BUF_INIT;
-	struct site *s;
+	struct url_signer *s;
 	struct err e;
 	char *from, *p;
 
@@ -93,8 +93,9 @@ static void test_cloudfront(void **state)
 	assert_int_equal(PEM_write_PrivateKey(f, key, NULL, NULL, 0, NULL, NULL), 1);
 	assert_int_equal(fclose(f), 0);
 	assert_int_equal(
-		site_open(&s, "https://d.cloudfront.net", file, "K2JCJMDEHXQW5F", false, &e), 0);
-	site_url(s, NAME, 2147483647, &url);
+		url_signer_open(&s, "https://d.cloudfront.net", file, "K2JCJMDEHXQW5F", false, &e),
+		0);
+	url_signer_sign(s, NAME, 2147483647, &url);
 	buf_u8(&url, 0);
 	from = (char *)url.data;
 	assert_memory_equal(from, head, strlen(head));
@@ -113,25 +114,25 @@ static void test_cloudfront(void **state)
 	EVP_PKEY_free(key);
 	buf_release(&url);
 	buf_release(&sig);
-	site_free(s);
+	url_signer_free(s);
 }
 
 static void test_what_cannot_be_a_site(void **state)
 {
 	static const char *const urls[] = { "",		 "ftp://x",	"http://",
 					    "http:///a", "https://a b", "https://x?a" };
-	struct site *s;
+	struct url_signer *s;
 	struct err e;
 	unsigned i;
 
 	(void)state;
 	for (i = 0; i < sizeof urls / sizeof *urls; i++)
-		assert_int_equal(site_open(&s, urls[i], "", "", false, &e), ERR_CONFIG);
-	assert_int_equal(site_open(&s, "https://x", "", "K1", false, &e), ERR_CONFIG);
+		assert_int_equal(url_signer_open(&s, urls[i], "", "", false, &e), ERR_CONFIG);
+	assert_int_equal(url_signer_open(&s, "https://x", "", "K1", false, &e), ERR_CONFIG);
 	holds("a-secret-of-some-length\n");
-	assert_int_equal(site_open(&s, "https://x", file, "K1", false, &e), ERR_FORMAT);
+	assert_int_equal(url_signer_open(&s, "https://x", file, "K1", false, &e), ERR_FORMAT);
 	assert_non_null(strstr(e.msg, "media.origin_key"));
-	assert_int_equal(site_open(&s, "https://x", file, "K&1", false, &e), ERR_CONFIG);
+	assert_int_equal(url_signer_open(&s, "https://x", file, "K&1", false, &e), ERR_CONFIG);
 }
 
 int main(void)

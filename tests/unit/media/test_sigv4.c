@@ -26,10 +26,10 @@ static struct sigv4 example(const char *path)
 		.time_s = 1369353600, /* 24 May 2013, 0:00 */
 		.method = "GET",
 		.path = path,
-		.fields = { { "x-amz-date", "20130524T000000Z" },
-			    { "host", "examplebucket.s3.amazonaws.com" },
-			    { "x-amz-content-sha256", EMPTY } },
-		.n_fields = 3,
+		.headers = { { "x-amz-date", "20130524T000000Z" },
+			     { "host", "examplebucket.s3.amazonaws.com" },
+			     { "x-amz-content-sha256", EMPTY } },
+		.n_headers = 3,
 		.payload = EMPTY,
 	};
 }
@@ -52,7 +52,7 @@ static void test_get_a_range(void **state)
 	struct sigv4 s = example("/test.txt");
 
 	(void)state;
-	s.fields[s.n_fields++] = (struct sigv4_pair){ "range", "bytes=0-9" };
+	s.headers[s.n_headers++] = (struct sigv4_pair){ "range", "bytes=0-9" };
 	signs(&s, "host;range;x-amz-content-sha256;x-amz-date",
 	      "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41");
 }
@@ -68,10 +68,10 @@ static void test_put(void **state)
 	sha256("Welcome to Amazon S3.", 21, hash);
 	sum = hex_text(hash, sizeof hash);
 	s.method = "PUT";
-	s.payload = s.fields[2].value = sum;
-	s.fields[3] = (struct sigv4_pair){ "date", "Fri, 24 May 2013 00:00:00 GMT" };
-	s.fields[4] = (struct sigv4_pair){ "x-amz-storage-class", "REDUCED_REDUNDANCY" };
-	s.n_fields = 5;
+	s.payload = s.headers[2].value = sum;
+	s.headers[3] = (struct sigv4_pair){ "date", "Fri, 24 May 2013 00:00:00 GMT" };
+	s.headers[4] = (struct sigv4_pair){ "x-amz-storage-class", "REDUCED_REDUNDANCY" };
+	s.n_headers = 5;
 	signs(&s, "date;host;x-amz-content-sha256;x-amz-date;x-amz-storage-class",
 	      "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd");
 	sigv4_target(&target, &s);
@@ -106,8 +106,8 @@ static void test_a_url(void **state)
 	struct buf url = BUF_INIT;
 
 	(void)state;
-	s.fields[0] = s.fields[1];
-	s.n_fields = 1;
+	s.headers[0] = s.headers[1];
+	s.n_headers = 1;
 	sigv4_presign(&url, &s, 86400, NULL);
 	buf_u8(&url, 0);
 	assert_string_equal((char *)url.data,

@@ -24,15 +24,15 @@ static unsigned n_got;
 static unsigned crowd[CROWD_N]; /* wake-ups of each */
 static unsigned n_crowd, flying_most;
 
-static void on_outcome(void *arg, const struct wake_job *j, enum push_outcome o)
+static void on_outcome(void *arg, const struct push_notification *j, enum push_outcome o)
 {
 	struct got *g = &got[n_got];
 
 	(void)arg;
 	if (o != PUSH_SENT)
 		return;
-	if (memcmp(j->place, "here", 4)) {
-		n_crowd += !crowd[get_u32(j->place)]++;
+	if (memcmp(j->endpoint, "here", 4)) {
+		n_crowd += !crowd[get_u32(j->endpoint)]++;
 		return;
 	}
 	n_got++;
@@ -41,20 +41,20 @@ static void on_outcome(void *arg, const struct wake_job *j, enum push_outcome o)
 	g->at_us = w->sim.now_us;
 	g->badge = j->badge;
 	g->urgent = j->urgent;
-	assert_int_equal(j->place_len, 4);
-	assert_memory_equal(j->place, "here", 4);
+	assert_int_equal(j->endpoint_len, 4);
+	assert_memory_equal(j->endpoint, "here", 4);
 }
 
 static void on_started(void *arg, unsigned node)
 {
-	static const struct wake_config cfg = { .grace_ms = 10000,
-						.again_ms = 30000,
-						.quiet_ms = 900000,
-						.tries = 300,
-						.flying = FLYING };
+	static const struct push_consumer_config cfg = { .grace_ms = 10000,
+							 .min_interval_ms = 30000,
+							 .low_priority_delay_ms = 900000,
+							 .max_attempts = 300,
+							 .max_in_flight = FLYING };
 
 	(void)arg;
-	node_wake_by(w->nodes[node].node, carrier_out(&carrier, node), &cfg);
+	push_consumer_configure(w->nodes[node].node, carrier_out(&carrier, node), &cfg);
 }
 
 /* ---- commands ------------------------------------------------------------------------- */
@@ -65,26 +65,26 @@ static struct answer {
 	struct result res;
 } answer;
 
-static void on_answer(struct route_call *c, int status, const struct result *res)
+static void on_answer(struct router_call *c, int status, const struct result *res)
 {
 	answer.done = true;
 	answer.status = status;
 	if (!status)
 		answer.res = *res;
-	route_put(c->route, c);
+	router_free(c->router, c);
 }
 
 /* By way of node 3, which is up whenever something is asked for. */
 static const struct result *does_for(uint64_t account, const struct cmd *cmd)
 {
 	do {
-		struct route_call *c = route_get(&w->nodes[3].route);
+		struct router_call *c = router_alloc(&w->nodes[3].route);
 
 		answer.done = false;
 		c->id = account;
 		c->cb = on_answer;
 		c->cmd = *cmd;
-		assert_int_equal(route_propose(&w->nodes[3].route, c), 0);
+		assert_int_equal(router_propose(&w->nodes[3].route, c), 0);
 		world_poke(w, 3);
 		while (!answer.done && world_step(w))
 			;
@@ -165,7 +165,7 @@ static void begin(void)
 	does(&c);
 	c.type = CMD_DEVICE_ADD;
 	assert_int_equal(does(&c)->device, 1);
-	sleeper_place_cmd(&c, BOB, 1, 1, "here", 4, &b);
+	push_register_cmd(&c, BOB, 1, 1, "here", 4, &b);
 	assert_int_equal(does(&c)->status, ST_OK);
 	buf_release(&b);
 }
@@ -188,14 +188,14 @@ static void at_rest(void)
 
 	for (i = 1; i <= 3; i++) {
 		struct node *n = w->nodes[i].node;
-		struct wake_info info = { 0 };
+		struct push_consumer_info info = { 0 };
 
 		if (n)
-			node_wake_info(n, &info);
+			push_consumer_get_info(n, &info);
 		assert_int_equal(info.shards, 0);
 		if (n)
-			assert_false(machine_wake(&node_shard(n, node_shard_of(n, BOB))->machine,
-						  &mark, &end, &late));
+			assert_false(push_fsm_backlog(&node_shard(n, node_shard_of(n, BOB))->fsm,
+						      &mark, &end, &late));
 	}
 }
 
@@ -324,7 +324,7 @@ static void test_late_ones_are_not_lost(void **state)
 	assert_int_equal(n_got, 0);
 	n = w->nodes[leader()].node;
 	assert_true(
-		machine_wake(&node_shard(n, node_shard_of(n, BOB))->machine, &mark, &end, &late));
+		push_fsm_backlog(&node_shard(n, node_shard_of(n, BOB))->fsm, &mark, &end, &late));
 	assert_int_equal(late, 1);
 	assert_int_equal(mark, end);
 	node_transfer(n, node_shard_of(n, BOB), 1 + leader() % 3);
@@ -396,7 +396,7 @@ static void test_refused_is_a_dead_letter(void **state)
 	assert_int_equal(carrier.n_asked, 1);
 	at_rest();
 	carrier.refused = 0;
-	sleeper_retry_cmd(&c, BOB, &b);
+	push_requeue_cmd(&c, BOB, &b);
 	assert_int_equal(does(&c)->n, 1);
 	pass(20 * S);
 	assert_int_equal(n_got, 1);
@@ -432,7 +432,7 @@ static void crowd_one(unsigned i)
 	c.type = CMD_DEVICE_ADD;
 	does_for(id, &c);
 	put_u32(place, i);
-	sleeper_place_cmd(&c, id, 1, 1, place, 4, &b);
+	push_register_cmd(&c, id, 1, 1, place, 4, &b);
 	assert_int_equal(does_for(id, &c)->status, ST_OK);
 	buf_release(&b);
 	c = (struct cmd){ .type = CMD_SEND };
@@ -443,15 +443,15 @@ static void crowd_one(unsigned i)
 
 static bool all_woken(void)
 {
-	struct wake_info info;
+	struct push_consumer_info info;
 	unsigned i;
 
 	for (i = 1; i <= 3; i++) {
 		if (!w->nodes[i].node)
 			continue;
-		node_wake_info(w->nodes[i].node, &info);
-		if (info.flying > flying_most)
-			flying_most = info.flying;
+		push_consumer_get_info(w->nodes[i].node, &info);
+		if (info.in_flight > flying_most)
+			flying_most = info.in_flight;
 	}
 	return n_crowd == CROWD_N;
 }
@@ -482,24 +482,24 @@ static void test_a_crowd(void **state)
 
 /* ---- connected ------------------------------------------------------------------------------ */
 
-static void on_start(struct node_sub *s, const struct fsm_result *r)
+static void on_start(struct shard_subscription *s, const struct fsm_result *r)
 {
 	(void)s;
 	(void)r;
 }
 
-static void on_record(struct node_sub *s, const struct record *r)
+static void on_record(struct shard_subscription *s, const struct record *r)
 {
 	(void)s;
 	(void)r;
 }
 
-static void on_flush(struct node_sub *s)
+static void on_flush(struct shard_subscription *s)
 {
 	(void)s;
 }
 
-static void on_end(struct node_sub *s, int why)
+static void on_end(struct shard_subscription *s, int why)
 {
 	(void)why;
 	s->arg = s;
@@ -507,13 +507,13 @@ static void on_end(struct node_sub *s, int why)
 
 static void test_connected_devices(void **state)
 {
-	struct node_sub sub = { .key = BOB,
-				.reader = 1,
-				.window = 100,
-				.start = on_start,
-				.record = on_record,
-				.flush = on_flush,
-				.end = on_end };
+	struct shard_subscription sub = { .key = BOB,
+					  .reader = 1,
+					  .window = 100,
+					  .start = on_start,
+					  .record = on_record,
+					  .flush = on_flush,
+					  .end = on_end };
 	struct node *n;
 
 	(void)state;

@@ -301,14 +301,14 @@ static struct push_job job_for(enum push_kind kind, struct told *t)
 	memset(t, 0, sizeof *t);
 	memset(j.id, 0xa5, sizeof j.id);
 	snprintf(endpoint, sizeof endpoint, "%s/wp/secret", here);
-	j.place.kind = kind;
-	j.place.topic = kind == PUSH_APNS ? "org.example.app" : "";
-	j.place.token = kind == PUSH_WEB ? endpoint : "abcdef0123456789";
-	j.place.topic_len = (uint32_t)strlen(j.place.topic);
-	j.place.token_len = (uint32_t)strlen(j.place.token);
-	j.place.p256dh = point;
-	j.place.auth = auth;
-	assert_int_equal(push_place_check(&j.place, NULL), 0);
+	j.endpoint.kind = kind;
+	j.endpoint.topic = kind == PUSH_APNS ? "org.example.app" : "";
+	j.endpoint.token = kind == PUSH_WEB ? endpoint : "abcdef0123456789";
+	j.endpoint.topic_len = (uint32_t)strlen(j.endpoint.topic);
+	j.endpoint.token_len = (uint32_t)strlen(j.endpoint.token);
+	j.endpoint.p256dh = point;
+	j.endpoint.auth = auth;
+	assert_int_equal(push_endpoint_validate(&j.endpoint, NULL), 0);
 	return j;
 }
 
@@ -409,49 +409,51 @@ static const struct {
 	bool rests; /* the next job does not go out */
 } answers[] = {
 #define APNS(status, reason) PUSH_APNS, status "{\"reason\":\"" reason "\"}"
-	{ APNS("400", "BadDeviceToken"), NULL, PUSH_REFUSED, 1, 0, false },
-	{ APNS("400", "DeviceTokenNotForTopic"), NULL, PUSH_REFUSED, 1, 0, false },
+	{ APNS("400", "BadDeviceToken"), NULL, PUSH_REJECTED, 1, 0, false },
+	{ APNS("400", "DeviceTokenNotForTopic"), NULL, PUSH_REJECTED, 1, 0, false },
 	{ APNS("400", "IdleTimeout"), "200", PUSH_SENT, 2, 0, false },
-	{ APNS("403", "ExpiredProviderToken"), NULL, PUSH_LATER, 1, PUSH_LOCKED_MS, true },
-	{ APNS("403", "BadCertificateEnvironment"), NULL, PUSH_LATER, 1, PUSH_LOCKED_MS, true },
-	{ APNS("404", "BadPath"), NULL, PUSH_REFUSED, 1, 0, false },
-	{ APNS("405", "MethodNotAllowed"), NULL, PUSH_REFUSED, 1, 0, false },
+	{ APNS("403", "ExpiredProviderToken"), NULL, PUSH_RETRY, 1, PUSH_AUTH_BACKOFF_MS, true },
+	{ APNS("403", "BadCertificateEnvironment"), NULL, PUSH_RETRY, 1, PUSH_AUTH_BACKOFF_MS,
+	  true },
+	{ APNS("404", "BadPath"), NULL, PUSH_REJECTED, 1, 0, false },
+	{ APNS("405", "MethodNotAllowed"), NULL, PUSH_REJECTED, 1, 0, false },
 	{ PUSH_APNS, "410{\"reason\":\"Unregistered\",\"timestamp\":1799999999999}", NULL,
 	  PUSH_GONE, 1, 0, false },
-	{ APNS("413", "PayloadTooLarge"), NULL, PUSH_REFUSED, 1, 0, false },
-	{ APNS("429", "TooManyRequests"), NULL, PUSH_LATER, 1, 60000, false },
-	{ APNS("429", "TooManyProviderTokenUpdates"), NULL, PUSH_LATER, 1, PUSH_LOCKED_MS, true },
-	{ APNS("500", "InternalServerError"), NULL, PUSH_LATER, 1, 1000, false },
-	{ PUSH_APNS, "503|Retry-After: 30\r\n{\"reason\":\"ServiceUnavailable\"}", NULL, PUSH_LATER,
+	{ APNS("413", "PayloadTooLarge"), NULL, PUSH_REJECTED, 1, 0, false },
+	{ APNS("429", "TooManyRequests"), NULL, PUSH_RETRY, 1, 60000, false },
+	{ APNS("429", "TooManyProviderTokenUpdates"), NULL, PUSH_RETRY, 1, PUSH_AUTH_BACKOFF_MS,
+	  true },
+	{ APNS("500", "InternalServerError"), NULL, PUSH_RETRY, 1, 1000, false },
+	{ PUSH_APNS, "503|Retry-After: 30\r\n{\"reason\":\"ServiceUnavailable\"}", NULL, PUSH_RETRY,
 	  1, 30000, true },
 	{ PUSH_APNS, "", "200", PUSH_SENT, 2, 0, false },
-	{ PUSH_APNS, "", "", PUSH_LATER, 2, 1000, false },
-	{ PUSH_APNS, "302|Location: /other\r\n", NULL, PUSH_LATER, 1, 1000, false },
-	{ PUSH_APNS, "500{\"reason\":\"<b>\\u0000", NULL, PUSH_LATER, 1, 1000, false },
+	{ PUSH_APNS, "", "", PUSH_RETRY, 2, 1000, false },
+	{ PUSH_APNS, "302|Location: /other\r\n", NULL, PUSH_RETRY, 1, 1000, false },
+	{ PUSH_APNS, "500{\"reason\":\"<b>\\u0000", NULL, PUSH_RETRY, 1, 1000, false },
 
-	{ PUSH_FCM, FCM_ERROR("400", "INVALID_ARGUMENT"), NULL, PUSH_REFUSED, 1, 0, false },
+	{ PUSH_FCM, FCM_ERROR("400", "INVALID_ARGUMENT"), NULL, PUSH_REJECTED, 1, 0, false },
 	{ PUSH_FCM, FCM_ERROR("404", "UNREGISTERED"), NULL, PUSH_GONE, 1, 0, false },
-	{ PUSH_FCM, FCM_ERROR("403", "SENDER_ID_MISMATCH"), NULL, PUSH_REFUSED, 1, 0, false },
-	{ PUSH_FCM, FCM_ERROR("401", "THIRD_PARTY_AUTH_ERROR"), NULL, PUSH_LATER, 1, 60000, false },
-	{ PUSH_FCM, FCM_ERROR("429", "QUOTA_EXCEEDED"), NULL, PUSH_LATER, 1, 60000, false },
-	{ PUSH_FCM, FCM_ERROR("500", "INTERNAL"), NULL, PUSH_LATER, 1, 1000, false },
-	{ PUSH_FCM, FCM_ERROR("503|Retry-After: 9\r\n", "UNAVAILABLE"), NULL, PUSH_LATER, 1, 9000,
+	{ PUSH_FCM, FCM_ERROR("403", "SENDER_ID_MISMATCH"), NULL, PUSH_REJECTED, 1, 0, false },
+	{ PUSH_FCM, FCM_ERROR("401", "THIRD_PARTY_AUTH_ERROR"), NULL, PUSH_RETRY, 1, 60000, false },
+	{ PUSH_FCM, FCM_ERROR("429", "QUOTA_EXCEEDED"), NULL, PUSH_RETRY, 1, 60000, false },
+	{ PUSH_FCM, FCM_ERROR("500", "INTERNAL"), NULL, PUSH_RETRY, 1, 1000, false },
+	{ PUSH_FCM, FCM_ERROR("503|Retry-After: 9\r\n", "UNAVAILABLE"), NULL, PUSH_RETRY, 1, 9000,
 	  true },
-	{ PUSH_FCM, "403{\"error\":{\"status\":\"PERMISSION_DENIED\"}}", NULL, PUSH_LATER, 1,
-	  PUSH_LOCKED_MS, true },
-	{ PUSH_FCM, "404{\"error\":{\"status\":\"NOT_FOUND\"}}", NULL, PUSH_LATER, 1,
-	  PUSH_LOCKED_MS, true },
+	{ PUSH_FCM, "403{\"error\":{\"status\":\"PERMISSION_DENIED\"}}", NULL, PUSH_RETRY, 1,
+	  PUSH_AUTH_BACKOFF_MS, true },
+	{ PUSH_FCM, "404{\"error\":{\"status\":\"NOT_FOUND\"}}", NULL, PUSH_RETRY, 1,
+	  PUSH_AUTH_BACKOFF_MS, true },
 
-	{ PUSH_WEB, "400", NULL, PUSH_REFUSED, 1, 0, false },
+	{ PUSH_WEB, "400", NULL, PUSH_REJECTED, 1, 0, false },
 	{ PUSH_WEB, "401", "201", PUSH_SENT, 2, 0, false },
-	{ PUSH_WEB, "403", "403", PUSH_REFUSED, 2, 0, false },
+	{ PUSH_WEB, "403", "403", PUSH_REJECTED, 2, 0, false },
 	{ PUSH_WEB, "404", NULL, PUSH_GONE, 1, 0, false },
 	{ PUSH_WEB, "410", NULL, PUSH_GONE, 1, 0, false },
-	{ PUSH_WEB, "413", NULL, PUSH_REFUSED, 1, 0, false },
-	{ PUSH_WEB, "307|Location: /other\r\n", NULL, PUSH_REFUSED, 1, 0, false },
-	{ PUSH_WEB, "429|Retry-After: 77\r\n", NULL, PUSH_LATER, 1, 77000, false },
-	{ PUSH_WEB, "503|Retry-After: 77\r\n", NULL, PUSH_LATER, 1, 77000, true },
-	{ PUSH_WEB, "500", NULL, PUSH_LATER, 1, 1000, false },
+	{ PUSH_WEB, "413", NULL, PUSH_REJECTED, 1, 0, false },
+	{ PUSH_WEB, "307|Location: /other\r\n", NULL, PUSH_REJECTED, 1, 0, false },
+	{ PUSH_WEB, "429|Retry-After: 77\r\n", NULL, PUSH_RETRY, 1, 77000, false },
+	{ PUSH_WEB, "503|Retry-After: 77\r\n", NULL, PUSH_RETRY, 1, 77000, true },
+	{ PUSH_WEB, "500", NULL, PUSH_RETRY, 1, 1000, false },
 };
 
 static void access_first(void)
@@ -478,12 +480,12 @@ static void test_answers(void **state)
 		    t.retry_ms < answers[i].least_ms || !t.why[0] != !t.outcome)
 			fail_msg("%s: outcome %d after %u requests, retry in %u ms, \"%s\"",
 				 answers[i].first, t.outcome, n, t.retry_ms, t.why);
-		assert_true(t.outcome == PUSH_LATER || !t.retry_ms);
+		assert_true(t.outcome == PUSH_RETRY || !t.retry_ms);
 		if (strstr(answers[i].first, "timestamp"))
 			assert_int_equal(t.gone_ms, 1799999999999);
 		next = send_one(answers[i].kind);
 		if ((script.at == n) != answers[i].rests ||
-		    (next.outcome == PUSH_LATER) != answers[i].rests)
+		    (next.outcome == PUSH_RETRY) != answers[i].rests)
 			fail_msg("%s: and the next job: %d, \"%s\"", answers[i].first, next.outcome,
 				 next.why);
 	}
@@ -556,15 +558,15 @@ static void test_access_tokens(void **state)
 	assert_int_equal(script.at, 3);
 	script.answers[2] = refused;
 	script.at = 0;
-	assert_int_equal(send_one(PUSH_FCM).outcome, PUSH_LATER);
+	assert_int_equal(send_one(PUSH_FCM).outcome, PUSH_RETRY);
 	assert_int_equal(script.at, 3);
 	/* No access at all. */
 	anew();
 	say("400{\"error\":\"invalid_grant\"}", NULL);
-	assert_true(send_one(PUSH_FCM).retry_ms >= PUSH_LOCKED_MS);
+	assert_true(send_one(PUSH_FCM).retry_ms >= PUSH_AUTH_BACKOFF_MS);
 	anew();
 	say("200{\"access_token\":\"a\\r\\nb\",\"expires_in\":3599}", NULL);
-	assert_int_equal(send_one(PUSH_FCM).outcome, PUSH_LATER);
+	assert_int_equal(send_one(PUSH_FCM).outcome, PUSH_RETRY);
 	assert_int_equal(script.at, 1);
 }
 
@@ -614,14 +616,14 @@ static void test_strangers(void **state)
 	snprintf(endpoint, sizeof endpoint, "http://localhost%s/wp/x", strrchr(here, ':'));
 	for (i = 0; i < N; i++) {
 		j[i] = job_for(PUSH_WEB, &t[i]);
-		j[i].place.token = endpoint;
-		j[i].place.token_len = (uint32_t)strlen(endpoint);
+		j[i].endpoint.token = endpoint;
+		j[i].endpoint.token_len = (uint32_t)strlen(endpoint);
 		assert_int_equal(push_send(push, &j[i]), 0);
 	}
 	while (n_done < N)
 		uv_run(&loop, UV_RUN_ONCE);
 	for (i = 0; i < N; i++)
-		later += t[i].outcome == PUSH_LATER;
+		later += t[i].outcome == PUSH_RETRY;
 	assert_int_equal(later, 4);
 	assert_int_equal(script.at, 4);
 	/* Now it is known. */
@@ -669,12 +671,12 @@ static void test_far_only(void **state)
 	conf.push.allow_private_hosts = false;
 	for (i = 0; i < 3; i++) {
 		j = job_for(PUSH_WEB, &t);
-		j.place.token = urls[i];
-		j.place.token_len = (uint32_t)strlen(urls[i]);
+		j.endpoint.token = urls[i];
+		j.endpoint.token_len = (uint32_t)strlen(urls[i]);
 		assert_int_equal(push_send(push, &j), 0);
 		while (!t.done)
 			uv_run(&loop, UV_RUN_ONCE);
-		assert_int_equal(t.outcome, PUSH_REFUSED);
+		assert_int_equal(t.outcome, PUSH_REJECTED);
 		assert_string_equal(t.why, "private address not allowed");
 	}
 	conf.push.allow_private_hosts = true;
@@ -684,7 +686,7 @@ static void test_far_only(void **state)
 /* Who never answers, or never ends to. */
 static void test_time_and_size(void **state)
 {
-	char *big = xmalloc(FETCH_ANSWER_MAX + 10);
+	char *big = xmalloc(FETCH_RESPONSE_MAX + 10);
 	struct told t;
 
 	(void)state;
@@ -693,13 +695,13 @@ static void test_time_and_size(void **state)
 	say("-", NULL);
 	t = send_one(PUSH_WEB);
 	conf.push.timeout_ms = 10000;
-	assert_int_equal(t.outcome, PUSH_LATER);
+	assert_int_equal(t.outcome, PUSH_RETRY);
 	assert_string_equal(t.why, "no response");
-	memset(big, ' ', FETCH_ANSWER_MAX + 9);
+	memset(big, ' ', FETCH_RESPONSE_MAX + 9);
 	memcpy(big, "201{", 4);
-	big[FETCH_ANSWER_MAX + 9] = 0;
+	big[FETCH_RESPONSE_MAX + 9] = 0;
 	say(big, NULL);
-	assert_int_equal(send_one(PUSH_WEB).outcome, PUSH_LATER);
+	assert_int_equal(send_one(PUSH_WEB).outcome, PUSH_RETRY);
 	free(big);
 }
 
@@ -747,8 +749,8 @@ static void test_settings(void **state)
 	assert_int_equal(send_one(PUSH_APNS).outcome, PUSH_SENT);
 	set("push.apns_key", "");
 	anew();
-	assert_false(push_has(push, PUSH_APNS));
-	assert_true(push_has(push, PUSH_FCM) && push_has(push, PUSH_WEB));
+	assert_false(push_has_provider(push, PUSH_APNS));
+	assert_true(push_has_provider(push, PUSH_FCM) && push_has_provider(push, PUSH_WEB));
 }
 
 static void keys_of_a_browser(void)

@@ -50,13 +50,13 @@ static void is_base64(const struct buf *b, const char *want)
 
 static uint8_t point[WEB_POINT_LEN], auth[WEB_AUTH_LEN];
 
-static struct push_place place(enum push_kind kind, const char *topic, const char *token)
+static struct push_endpoint place(enum push_kind kind, const char *topic, const char *token)
 {
-	struct push_place p = { .kind = kind,
-				.topic = topic,
-				.token = token,
-				.topic_len = (uint32_t)strlen(topic),
-				.token_len = (uint32_t)strlen(token) };
+	struct push_endpoint p = { .kind = kind,
+				   .topic = topic,
+				   .token = token,
+				   .topic_len = (uint32_t)strlen(topic),
+				   .token_len = (uint32_t)strlen(token) };
 
 	if (kind == PUSH_WEB) {
 		p.p256dh = point;
@@ -70,7 +70,7 @@ static struct push_place place(enum push_kind kind, const char *topic, const cha
 
 static void test_bytes(void **state)
 {
-	struct push_place all[] = {
+	struct push_endpoint all[] = {
 		place(PUSH_APNS, "org.example.quipu", APNS_TOKEN),
 		place(PUSH_FCM, "", FCM_TOKEN),
 		place(PUSH_WEB, "", "https://push.example.net:8443/w/aBc?d=1"),
@@ -83,20 +83,20 @@ static void test_bytes(void **state)
 	all[0].flags = PUSH_SANDBOX;
 	for (i = 0; i < 3; i++) {
 		struct buf b = BUF_INIT, again = BUF_INIT;
-		struct push_place p;
+		struct push_endpoint p;
 		size_t n;
 
-		if (push_place_check(&all[i], &e))
+		if (push_endpoint_validate(&all[i], &e))
 			fail_msg("%s", e.msg);
-		push_place_put(&b, &all[i]);
+		push_endpoint_encode(&b, &all[i]);
 		for (n = 0; n < b.len; n++)
-			assert_int_equal(push_place_get(&p, b.data, n, &e), ERR_FORMAT);
-		assert_int_equal(push_place_get(&p, b.data, b.len, &e), 0);
-		push_place_put(&again, &p);
+			assert_int_equal(push_endpoint_decode(&p, b.data, n, &e), ERR_FORMAT);
+		assert_int_equal(push_endpoint_decode(&p, b.data, b.len, &e), 0);
+		push_endpoint_encode(&again, &p);
 		assert_int_equal(again.len, b.len);
 		assert_memory_equal(again.data, b.data, b.len);
 		buf_u8(&b, 0);
-		assert_int_equal(push_place_get(&p, b.data, b.len, &e), ERR_FORMAT);
+		assert_int_equal(push_endpoint_decode(&p, b.data, b.len, &e), ERR_FORMAT);
 		json_array_append_new(doc, golden_hex(b.data, b.len - 1));
 		buf_release(&b);
 		buf_release(&again);
@@ -104,11 +104,11 @@ static void test_bytes(void **state)
 	assert_true(golden_same("tests/golden/format/push.json", doc));
 }
 
-static void refused(struct push_place p, const char *why)
+static void refused(struct push_endpoint p, const char *why)
 {
 	struct err e = { 0 };
 
-	if (!push_place_check(&p, &e))
+	if (!push_endpoint_validate(&p, &e))
 		fail_msg("%.*s was taken", (int)p.token_len, p.token);
 	assert_int_equal(e.code, ERR_INVALID);
 	if (!strstr(e.msg, why))
@@ -130,7 +130,7 @@ static void test_what_is_no_place(void **state)
 		" https://push.example.net/", "https://push.example.net/\"",
 	};
 	/* clang-format on */
-	struct push_place p;
+	struct push_endpoint p;
 	char big[2100];
 	unsigned i;
 
@@ -151,7 +151,7 @@ static void test_what_is_no_place(void **state)
 	point[0] = 2;
 	refused(p, "P-256");
 	point[0] = 4;
-	assert_int_equal(push_place_check(&p, NULL), 0);
+	assert_int_equal(push_endpoint_validate(&p, NULL), 0);
 	p.flags = PUSH_SANDBOX;
 	refused(p, "sandbox");
 	refused(place(PUSH_APNS, "org.example", "abc"), "hex");
@@ -196,7 +196,7 @@ static void test_a_record(void **state)
 	(void)state;
 	unbase64("yqdlZ-tYemfogSmv7Ws5PQ", key, sizeof key);
 	unbase64("I1BsxtFttlv3u_Oo94xnmw", salt, sizeof salt);
-	web_record_put(&b, key, sizeof key, salt, "", 0, "I am the walrus", 15, 0);
+	webpush_encrypt_record(&b, key, sizeof key, salt, "", 0, "I am the walrus", 15, 0);
 	is_base64(&b, "I1BsxtFttlv3u_Oo94xnmwAAEAAA-NAVub2qFgBEuQKRapoZu-IxkIva3MEB1PD-ly8Thjg");
 	buf_release(&b);
 }
@@ -211,15 +211,15 @@ static void test_a_message(void **state)
 	(void)state;
 	unbase64("yfWPiYE-n46HLnH0KqZOF1fJJU3MYrct3AELtAQ-oRw", scalar, sizeof scalar);
 	unbase64("DGv6ra1nlYgDCS1FRnbzlw", salt, sizeof salt);
-	assert_true(web_seal(&b, point, auth, scalar, salt, text, sizeof text - 1, 0));
+	assert_true(webpush_encrypt(&b, point, auth, scalar, salt, text, sizeof text - 1, 0));
 	is_base64(&b, "DGv6ra1nlYgDCS1FRnbzlwAAEABBBP4z9KsN6nGRTbVYI_c7VJSPQTBtkgcy27mlmlMo"
 		      "ZIIgDll6e3vCYLocInmYWAmS6TlzAC8wEqKK6PBru3jl7A_yl95bQpu6cVPTpK4Mqgkf1C"
 		      "XztLVBSt2Ks3oZwbuwXPXLWyouBWLVWGNWQexSgSxsj_Qulcy4a-fN");
 	buf_clear(&b);
 	memset(scalar, 0, sizeof scalar);
-	assert_false(web_seal(&b, point, auth, scalar, salt, text, 1, 0));
+	assert_false(webpush_encrypt(&b, point, auth, scalar, salt, text, 1, 0));
 	memset(scalar, 0xff, sizeof scalar);
-	assert_false(web_seal(&b, point, auth, scalar, salt, text, 1, 0));
+	assert_false(webpush_encrypt(&b, point, auth, scalar, salt, text, 1, 0));
 	assert_int_equal(b.len, 0);
 	buf_release(&b);
 }
@@ -321,7 +321,7 @@ static void test_tokens(void **state)
 
 static void test_gate(void **state)
 {
-	struct gate g = { 0 };
+	struct circuit_breaker g = { 0 };
 	struct rand dice;
 	uint64_t now = 1000000, last = 0;
 	unsigned i;
@@ -330,43 +330,43 @@ static void test_gate(void **state)
 	rand_seeded(&dice, 1);
 	/* Some failures between answers are nothing. */
 	for (i = 0; i < 20; i++) {
-		assert_int_equal(gate_enter(&g, now, &dice), 0);
-		assert_false(gate_ill(&g, now, 0, &dice));
+		assert_int_equal(breaker_admit(&g, now, &dice), 0);
+		assert_false(breaker_record_failure(&g, now, 0, &dice));
 		if (i % 4 == 3)
-			gate_well(&g, now);
+			breaker_record_success(&g, now);
 	}
-	for (i = 1; i < GATE_FAILURES; i++)
-		assert_false(gate_ill(&g, now, 0, &dice));
-	assert_true(gate_ill(&g, now, 0, &dice));
+	for (i = 1; i < BREAKER_FAILURES; i++)
+		assert_false(breaker_record_failure(&g, now, 0, &dice));
+	assert_true(breaker_record_failure(&g, now, 0, &dice));
 	/* What was under way meanwhile makes it neither better nor worse. */
-	assert_false(gate_ill(&g, now, 0, &dice));
-	gate_well(&g, now);
+	assert_false(breaker_record_failure(&g, now, 0, &dice));
+	breaker_record_success(&g, now);
 	/* One may try when the time is over; each rest is longer, to a limit. */
 	for (i = 0; i < 12; i++) {
 		uint64_t rest = g.until_ms - now;
 
-		assert_true(rest <= GATE_REST_MS && rest >= GATE_FIRST_MS / 2);
+		assert_true(rest <= BREAKER_BACKOFF_MAX_MS && rest >= BREAKER_BACKOFF_MIN_MS / 2);
 		assert_true(rest * 4 > last);
 		last = rest;
-		assert_true(gate_enter(&g, now, &dice) >= rest);
+		assert_true(breaker_admit(&g, now, &dice) >= rest);
 		now = g.until_ms;
-		assert_int_equal(gate_enter(&g, now, &dice), 0);
-		assert_true(gate_enter(&g, now, &dice) > 0);
-		assert_true(gate_ill(&g, now, 0, &dice));
+		assert_int_equal(breaker_admit(&g, now, &dice), 0);
+		assert_true(breaker_admit(&g, now, &dice) > 0);
+		assert_true(breaker_record_failure(&g, now, 0, &dice));
 	}
-	assert_true(last >= GATE_REST_MS / 2);
+	assert_true(last >= BREAKER_BACKOFF_MAX_MS / 2);
 	now = g.until_ms;
-	assert_int_equal(gate_enter(&g, now, &dice), 0);
-	gate_left(&g);
-	assert_int_equal(gate_enter(&g, now, &dice), 0);
-	gate_well(&g, now);
-	assert_int_equal(gate_enter(&g, now, &dice), 0);
-	assert_int_equal(gate_enter(&g, now, &dice), 0);
+	assert_int_equal(breaker_admit(&g, now, &dice), 0);
+	breaker_record_cancel(&g);
+	assert_int_equal(breaker_admit(&g, now, &dice), 0);
+	breaker_record_success(&g, now);
+	assert_int_equal(breaker_admit(&g, now, &dice), 0);
+	assert_int_equal(breaker_admit(&g, now, &dice), 0);
 	/* What the server says counts at once, but not for ever. */
-	assert_true(gate_ill(&g, now, 20000, &dice));
+	assert_true(breaker_record_failure(&g, now, 20000, &dice));
 	assert_int_equal(g.until_ms, now + 20000);
-	gate_ill(&g, now, UINT32_MAX, &dice);
-	assert_int_equal(g.until_ms, now + GATE_SAID_MS);
+	breaker_record_failure(&g, now, UINT32_MAX, &dice);
+	assert_int_equal(g.until_ms, now + BREAKER_RETRY_AFTER_MAX_MS);
 }
 
 int main(void)

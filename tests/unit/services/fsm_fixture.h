@@ -40,7 +40,7 @@ static struct world {
 	struct disk_sim *ds;
 	struct store_config cfg;
 	struct kv_ops kv;
-	struct machine m;
+	struct fsm m;
 	struct entry *entry[ENTRIES_MAX]; /* by index, from 1 */
 	uint64_t last, time_ms;
 	uint64_t expiry_lag_ms; /* time_ms minus the expiry time of the next batch */
@@ -52,8 +52,8 @@ static struct world {
 	bool checkpoint;
 } *w;
 
-static struct record recs[MACHINE_RECORDS_MAX];
-static struct result results[BATCH_RECORDS_MAX];
+static struct record recs[FSM_RECORDS_MAX];
+static struct result results[BATCH_COMMANDS_MAX];
 static struct buf reply;
 
 /* ---- a shard ------------------------------------------------------------------ */
@@ -75,7 +75,7 @@ static inline void start(void)
 	w->m.shard = w->cfg.shard;
 	w->m.recs = recs;
 	fsm_driver_init(&w->m);
-	w->m.reply = &reply;
+	w->m.result_data = &reply;
 }
 
 static inline struct world *world_new(uint32_t shard)

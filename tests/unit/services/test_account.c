@@ -28,9 +28,9 @@ static void test_a_missing_device_row_fails_the_store(void **state)
 		one(account_add(BOB));
 		one(device_add(BOB));
 		one(device_add(BOB));
-		row_del(w->m.store, T_DEVICE, key, machine_device_key(key, BOB, 1));
-		machine_remove_device(&w->m, BOB, removed);
-		assert_int_equal(store_check(w->m.store, &e), ERR_DAMAGED);
+		row_del(w->m.store, T_DEVICE, key, account_device_key(key, BOB, 1));
+		account_remove_device(&w->m, BOB, removed);
+		assert_int_equal(store_check(w->m.store, &e), ERR_CORRUPT);
 		teardown(state);
 		setup(state);
 	}
@@ -38,14 +38,14 @@ static void test_a_missing_device_row_fails_the_store(void **state)
 
 static void test_records_of_a_missing_account_row_do_not_expire(void **state)
 {
-	const struct survey_fact expired = { .key = BOB, .n = 1 };
+	const struct record_summary expired = { .key = BOB, .n = 1 };
 
 	(void)state;
 	people();
-	assert_int_equal(machine_judge(&w->m, &expired, 2000, 1000), VERDICT_DEAD);
+	assert_int_equal(chat_classify_record(&w->m, &expired, 2000, 1000), VERDICT_DEAD);
 	row_del(w->m.store, T_ACCOUNT, &(uint64_t){ __builtin_bswap64(BOB) }, 8);
-	assert_int_equal(machine_judge(&w->m, &expired, 2000, 1000), VERDICT_LIVE);
-	assert_int_equal(store_check(w->m.store, NULL), ERR_DAMAGED);
+	assert_int_equal(chat_classify_record(&w->m, &expired, 2000, 1000), VERDICT_LIVE);
+	assert_int_equal(store_check(w->m.store, NULL), ERR_CORRUPT);
 }
 
 static void test_device_numbers_are_never_given_twice(void **state)
@@ -324,7 +324,7 @@ static void refused_batch(const struct buf *b, const char *why)
 static void batch_head(struct buf *b, unsigned count)
 {
 	buf_clear(b);
-	buf_u8(b, GROUP_COMMAND);
+	buf_u8(b, RAFT_GROUP_COMMAND);
 	buf_u64(b, 1000);
 	buf_varint(b, count);
 }
@@ -353,7 +353,7 @@ static void test_malformed_batches(void **state)
 		b.len = n;
 		refused_batch(&b, n < 10 ? "invalid header" : "truncated");
 	}
-	batch_head(&b, BATCH_RECORDS_MAX + 1);
+	batch_head(&b, BATCH_COMMANDS_MAX + 1);
 	refused_batch(&b, "invalid header");
 	batch_of_bytes(&b, "\x09", 1);
 	refused_batch(&b, "unknown command type 9");

@@ -6,7 +6,7 @@
 
 static uint8_t reply_bytes[8192];
 
-static struct result auth_by(uint64_t account, uint32_t device, const struct auth *a)
+static struct result auth_by(uint64_t account, uint32_t device, const struct auth_cmd *a)
 {
 	struct buf b = BUF_INIT;
 	struct result r;
@@ -24,14 +24,16 @@ static struct result auth_by(uint64_t account, uint32_t device, const struct aut
 }
 
 /* In the shard of its number, or of its id. */
-static struct result at_home(const uint8_t home[16], struct auth a)
+static struct result at_home(const uint8_t home[16], struct auth_cmd a)
 {
-	return auth_by(auth_of_number(a.op) ? auth_number_home(home) : auth_home(home), 0, &a);
+	return auth_by(auth_is_number_op(a.op) ? auth_number_shard_key(home) :
+						 auth_link_shard_key(home),
+		       0, &a);
 }
 
-static struct auth op(enum auth_op what, uint8_t tag, uint8_t id)
+static struct auth_cmd op(enum auth_op what, uint8_t tag, uint8_t id)
 {
-	struct auth a = { .op = what };
+	struct auth_cmd a = { .op = what };
 
 	memset(a.tag, tag, 16);
 	memset(a.id, id, 16);
@@ -40,7 +42,7 @@ static struct auth op(enum auth_op what, uint8_t tag, uint8_t id)
 
 static struct result code(uint8_t tag, uint8_t id, uint8_t proof)
 {
-	struct auth a = op(AUTH_CODE, tag, id);
+	struct auth_cmd a = op(AUTH_CODE, tag, id);
 
 	memset(a.proof, proof, 32);
 	a.n = 3;
@@ -50,7 +52,7 @@ static struct result code(uint8_t tag, uint8_t id, uint8_t proof)
 
 static struct result try(uint8_t tag, uint8_t id, uint8_t proof, uint64_t n)
 {
-	struct auth a = op(AUTH_CHECK, tag, id);
+	struct auth_cmd a = op(AUTH_CHECK, tag, id);
 
 	memset(a.proof, proof, 32);
 	a.n = n;
@@ -59,15 +61,15 @@ static struct result try(uint8_t tag, uint8_t id, uint8_t proof, uint64_t n)
 
 static struct result claim(uint8_t tag, uint8_t id, uint64_t account)
 {
-	struct auth a = op(AUTH_CLAIM, tag, id);
+	struct auth_cmd a = op(AUTH_CLAIM, tag, id);
 
 	a.n = account;
 	return at_home(a.tag, a);
 }
 
-static struct auth registration(uint8_t key, uint64_t generation)
+static struct auth_cmd registration(uint8_t key, uint64_t generation)
 {
-	struct auth a = op(AUTH_REGISTER, 1, 0);
+	struct auth_cmd a = op(AUTH_REGISTER, 1, 0);
 
 	memset(a.identity, key, 32);
 	memset(a.key, key + 1, 32);
@@ -78,14 +80,14 @@ static struct auth registration(uint8_t key, uint64_t generation)
 
 static struct result enrol(uint64_t account, uint8_t key, uint64_t generation)
 {
-	struct auth a = registration(key, generation);
+	struct auth_cmd a = registration(key, generation);
 
 	return auth_by(account, 0, &a);
 }
 
 static struct result refresh(uint64_t account, uint32_t device, uint8_t now, uint8_t next)
 {
-	struct auth a = { .op = AUTH_REFRESH };
+	struct auth_cmd a = { .op = AUTH_REFRESH };
 
 	memset(a.refresh, now, 32);
 	memset(a.proof, next, 32);
@@ -228,7 +230,7 @@ static void test_register(void **state)
 
 static struct result lock(uint32_t device, uint8_t proof, uint64_t epoch)
 {
-	struct auth a = { .op = AUTH_LOCK, .n = epoch };
+	struct auth_cmd a = { .op = AUTH_LOCK, .n = epoch };
 
 	memset(a.id, 0x5a, 16);
 	memset(a.proof, proof, 32);
@@ -237,7 +239,7 @@ static struct result lock(uint32_t device, uint8_t proof, uint64_t epoch)
 
 static void test_registration_lock(void **state)
 {
-	struct auth a = registration(30, 2);
+	struct auth_cmd a = registration(30, 2);
 	struct result r;
 	unsigned i;
 
@@ -310,9 +312,9 @@ static void test_refresh(void **state)
 	assert_int_equal(n_rows(T_AUTH_DEVICE), 0);
 }
 
-static struct auth offer(enum auth_op what, uint8_t id, uint64_t account)
+static struct auth_cmd offer(enum auth_op what, uint8_t id, uint64_t account)
 {
-	struct auth a = op(what, 0, id);
+	struct auth_cmd a = op(what, 0, id);
 
 	a.n = account;
 	a.bytes = (const uint8_t *)"keys";
@@ -322,23 +324,23 @@ static struct auth offer(enum auth_op what, uint8_t id, uint64_t account)
 
 static void test_offer(void **state)
 {
-	struct auth a = offer(AUTH_SEAL, 7, ALICE);
-	struct query q = { .type = QUERY_AUTH, .key_len = 17, .key = { AUTH_ASK_OFFER } };
+	struct auth_cmd a = offer(AUTH_LINK_RESPOND, 7, ALICE);
+	struct query q = { .type = QUERY_AUTH, .key_len = 17, .key = { AUTH_QUERY_LINK } };
 	struct buf out = BUF_INIT;
 	struct result r;
 	struct err e;
 
 	(void)state;
-	assert_int_equal(at_home(a.id, offer(AUTH_TAKE, 7, ALICE)).status, ST_NOT_FOUND);
-	assert_int_equal(at_home(a.id, offer(AUTH_OFFER, 7, 0)).status, ST_OK);
-	assert_int_equal(at_home(a.id, offer(AUTH_OFFER, 7, 0)).status, ST_OK);
+	assert_int_equal(at_home(a.id, offer(AUTH_LINK_CLAIM, 7, ALICE)).status, ST_NOT_FOUND);
+	assert_int_equal(at_home(a.id, offer(AUTH_LINK_REQUEST, 7, 0)).status, ST_OK);
+	assert_int_equal(at_home(a.id, offer(AUTH_LINK_REQUEST, 7, 0)).status, ST_OK);
 	a.m = 2;
 	assert_int_equal(at_home(a.id, a).status, ST_NOT_FOUND); /* nobody took it */
-	r = at_home(a.id, offer(AUTH_TAKE, 7, ALICE));
+	r = at_home(a.id, offer(AUTH_LINK_CLAIM, 7, ALICE));
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.records_len, 4);
 	assert_memory_equal(reply_bytes, "keys", 4);
-	assert_int_equal(at_home(a.id, offer(AUTH_TAKE, 7, BOB)).status, ST_NOT_FOUND);
+	assert_int_equal(at_home(a.id, offer(AUTH_LINK_CLAIM, 7, BOB)).status, ST_NOT_FOUND);
 	a.bytes_len = 0; /* a number, and what is sealed later */
 	assert_int_equal(at_home(a.id, a).status, ST_OK);
 	a.bytes = (const uint8_t *)"sealed";
@@ -347,22 +349,22 @@ static void test_offer(void **state)
 	assert_int_equal(at_home(a.id, a).status, ST_OK);
 	a.bytes = (const uint8_t *)"SEALED";
 	assert_int_equal(at_home(a.id, a).status, ST_EXISTS);
-	q.account = auth_home(a.id);
+	q.account = auth_link_shard_key(a.id);
 	memcpy(q.key + 1, a.id, 16);
 	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.records_len, AUTH_OFFER_ANSWER + 10);
+	assert_int_equal(r.records_len, AUTH_LINK_HEADER_SIZE + 10);
 	assert_int_equal(get_u64(r.records + AL_ACCOUNT), ALICE);
 	assert_int_equal(get_u32(r.records + AL_DEVICE), 2);
-	assert_memory_equal(r.records + AUTH_OFFER_ANSWER, "keyssealed", 10);
+	assert_memory_equal(r.records + AUTH_LINK_HEADER_SIZE, "keyssealed", 10);
 	buf_release(&out);
 	w->time_ms += AUTH_LINK_MS;
-	assert_int_equal(at_home(a.id, offer(AUTH_TAKE, 7, ALICE)).status, ST_NOT_FOUND);
+	assert_int_equal(at_home(a.id, offer(AUTH_LINK_CLAIM, 7, ALICE)).status, ST_NOT_FOUND);
 }
 
 static void test_link(void **state)
 {
-	struct auth a = op(AUTH_LINK, 0, 7);
+	struct auth_cmd a = op(AUTH_LINK, 0, 7);
 	struct result r;
 	unsigned i;
 
@@ -399,7 +401,7 @@ static void test_erased(void **state)
 	struct cmd erase = { .type = CMD_RETAIN,
 			     .account = ALICE,
 			     .retain = { .op = RETAIN_ERASE } };
-	struct auth a = op(AUTH_RELEASE, 1, 0);
+	struct auth_cmd a = op(AUTH_RELEASE, 1, 0);
 	struct result r;
 
 	(void)state;
@@ -427,28 +429,31 @@ static void test_erased(void **state)
 /* With nearly full disks nobody comes, and all others go on and may leave. */
 static void test_full_disks(void **state)
 {
-	static const enum auth_op goes_on[] = { AUTH_CHECK, AUTH_RELEASE, AUTH_LOCK, AUTH_REFRESH,
-						AUTH_TAKE,  AUTH_SEAL,	  AUTH_MOVE, AUTH_SEEK,
-						AUTH_SHOW,  AUTH_SIGNED };
+	static const enum auth_op goes_on[] = {
+		AUTH_CHECK,	    AUTH_RELEASE,	 AUTH_LOCK,
+		AUTH_REFRESH,	    AUTH_LINK_CLAIM,	 AUTH_LINK_RESPOND,
+		AUTH_CHANGE_NUMBER, AUTH_CHARGE_LOOKUPS, AUTH_SET_DISCOVERABLE,
+		AUTH_SIGNED
+	};
 	unsigned i, adds = 0;
 	uint8_t byte;
 
 	(void)state;
 	for (i = 0; i < sizeof goes_on / sizeof goes_on[0]; i++) {
 		byte = (uint8_t)goes_on[i];
-		assert_false(auth_adds(&byte, 1));
+		assert_false(auth_needs_space(&byte, 1));
 	}
 	for (i = 0; i < 256; i++) {
 		byte = (uint8_t)i;
-		adds += auth_adds(&byte, 1);
+		adds += auth_needs_space(&byte, 1);
 	}
 	assert_int_equal(adds, AUTH_OPS - 1 - sizeof goes_on / sizeof goes_on[0]);
-	assert_false(auth_adds(&byte, 0));
+	assert_false(auth_needs_space(&byte, 0));
 }
 
 static void test_move(void **state)
 {
-	struct auth a = op(AUTH_MOVE, 2, 0), old = registration(40, 9);
+	struct auth_cmd a = op(AUTH_CHANGE_NUMBER, 2, 0), old = registration(40, 9);
 
 	(void)state;
 	assert_int_equal(enrol(ALICE, 10, 7).status, ST_OK);
@@ -466,9 +471,9 @@ static void test_move(void **state)
 /* Bytes that no gateway of ours sends are answered, and change nothing. */
 static void test_malformed(void **state)
 {
-	struct auth a = op(AUTH_CODE, 1, 1);
+	struct auth_cmd a = op(AUTH_CODE, 1, 1);
 	struct buf b = BUF_INIT;
-	struct cmd c = { .type = CMD_AUTH, .account = auth_number_home(a.tag) };
+	struct cmd c = { .type = CMD_AUTH, .account = auth_number_shard_key(a.tag) };
 	uint32_t n;
 
 	(void)state;
@@ -495,7 +500,7 @@ static void test_malformed(void **state)
 
 static int use_counter(uint32_t device, uint64_t counter, uint64_t id)
 {
-	const struct auth a = { .op = AUTH_SIGNED, .n = counter, .m = id };
+	const struct auth_cmd a = { .op = AUTH_SIGNED, .n = counter, .m = id };
 
 	return auth_by(ALICE, device, &a).status;
 }

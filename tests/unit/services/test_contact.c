@@ -6,7 +6,7 @@
 
 enum { CAROL = 33, REQUEST = 2 };
 
-static struct result contact_by(uint64_t account, uint32_t device, struct contact x)
+static struct result contact_by(uint64_t account, uint32_t device, struct contact_cmd x)
 {
 	struct buf b = BUF_INIT;
 	struct result r;
@@ -22,25 +22,25 @@ static struct result contact_by(uint64_t account, uint32_t device, struct contac
 	return r;
 }
 
-static struct result by_bob(struct contact x)
+static struct result by_bob(struct contact_cmd x)
 {
 	return contact_by(BOB, 1, x);
 }
 
 static struct result relate(uint64_t other, uint32_t flags)
 {
-	return by_bob((struct contact){ .op = CONTACT_SET, .other = other, .flags = flags });
+	return by_bob((struct contact_cmd){ .op = CONTACT_SET, .other = other, .flags = flags });
 }
 
 static struct result meet(uint64_t other)
 {
-	return by_bob((struct contact){ .op = CONTACT_MET, .other = other });
+	return by_bob((struct contact_cmd){ .op = CONTACT_AUTO_ACCEPT, .other = other });
 }
 
 static struct result choose(uint32_t settings, uint64_t expect)
 {
-	return by_bob(
-		(struct contact){ .op = CONTACT_SETTINGS, .flags = settings, .expect = expect });
+	return by_bob((struct contact_cmd){
+		.op = CONTACT_SETTINGS, .flags = settings, .expect = expect });
 }
 
 /* The answer stays in `answer`. */
@@ -66,7 +66,7 @@ static struct result ask(const void *key, uint8_t n)
 
 static struct result profile_for(uint64_t who)
 {
-	uint8_t key[9] = { CONTACT_ASK_PROFILE };
+	uint8_t key[9] = { CONTACT_QUERY_PROFILE };
 
 	who = __builtin_bswap64(who);
 	memcpy(key + 1, &who, 8);
@@ -170,10 +170,10 @@ static void test_many(void **state)
 	/* Neither ascending nor descending. */
 	for (i = 0; i < CONTACTS_ACCEPTED_MAX; i++) {
 		struct buf b = BUF_INIT;
-		struct contact x = { .op = CONTACT_SET,
-				     .epoch = 1,
-				     .flags = CONTACT_ACCEPTED,
-				     .other = 1000 + i * 7919 % 100003 };
+		struct contact_cmd x = { .op = CONTACT_SET,
+					 .epoch = 1,
+					 .flags = CONTACT_ACCEPTED,
+					 .other = 1000 + i * 7919 % 100003 };
 
 		contact_encode(&b, &x);
 		add(&(struct cmd){ .type = CMD_CONTACT,
@@ -216,25 +216,25 @@ static void test_versions(void **state)
 	r = ask("s", 1);
 	assert_int_equal(get_u64(r.records), 0);
 	assert_int_equal(get_u32(r.records + 8), SETTING_OPEN);
-	r = choose(SETTING_HIDDEN, 1);
+	r = choose(SETTING_HIDE_PRESENCE, 1);
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.n, 2);
-	assert_int_equal(choose(SETTING_HIDDEN, 1).status, ST_OK); /* said twice */
+	assert_int_equal(choose(SETTING_HIDE_PRESENCE, 1).status, ST_OK); /* said twice */
 	r = choose(0, 1);
 	assert_int_equal(r.status, ST_IF_MATCH);
 	assert_int_equal(r.n, 2);
 	assert_int_equal(choose(0, 3).n, 3);
-	r = by_bob((struct contact){
+	r = by_bob((struct contact_cmd){
 		.op = CONTACT_SET, .other = ALICE, .expect = 9, .flags = CONTACT_BLOCKED });
 	assert_int_equal(r.status, ST_IF_MATCH);
-	r = by_bob((struct contact){
+	r = by_bob((struct contact_cmd){
 		.op = CONTACT_SET, .other = ALICE, .expect = r.n + 1, .flags = CONTACT_BLOCKED });
 	assert_int_equal(r.status, ST_OK);
 }
 
 static void test_only_its_devices(void **state)
 {
-	struct contact x = { .op = CONTACT_SETTINGS, .flags = SETTING_HIDDEN };
+	struct contact_cmd x = { .op = CONTACT_SETTINGS, .flags = SETTING_HIDE_PRESENCE };
 
 	(void)state;
 	people();
@@ -258,13 +258,13 @@ static void test_last_seen(void **state)
 	people();
 	assert_int_equal(relate(ALICE, CONTACT_ACCEPTED).status, ST_OK);
 	w->time_ms = 77000;
-	assert_int_equal(by_bob((struct contact){ .op = CONTACT_SEEN }).status, ST_OK);
-	assert_int_equal(machine_contact(&w->m, BOB, ALICE, &settings, &seen), CONTACT_ACCEPTED);
+	assert_int_equal(by_bob((struct contact_cmd){ .op = CONTACT_SEEN }).status, ST_OK);
+	assert_int_equal(contact_lookup(&w->m, BOB, ALICE, &settings, &seen), CONTACT_ACCEPTED);
 	assert_int_equal(seen, 77000);
 	assert_int_equal(settings, 0);
-	assert_int_equal(choose(SETTING_HIDDEN, 0).status, ST_OK);
-	assert_int_equal(by_bob((struct contact){ .op = CONTACT_SEEN }).status, ST_OK);
-	assert_int_equal(machine_contact(&w->m, BOB, CAROL, &settings, &seen), 0);
+	assert_int_equal(choose(SETTING_HIDE_PRESENCE, 0).status, ST_OK);
+	assert_int_equal(by_bob((struct contact_cmd){ .op = CONTACT_SEEN }).status, ST_OK);
+	assert_int_equal(contact_lookup(&w->m, BOB, CAROL, &settings, &seen), 0);
 	assert_int_equal(seen, 0);
 }
 
@@ -272,10 +272,10 @@ static void test_last_seen(void **state)
 
 static struct result profile(const char *text, uint64_t expect)
 {
-	return by_bob((struct contact){ .op = CONTACT_PROFILE,
-					.expect = expect,
-					.bytes = (const uint8_t *)text,
-					.bytes_len = (uint32_t)strlen(text) });
+	return by_bob((struct contact_cmd){ .op = CONTACT_PROFILE,
+					    .expect = expect,
+					    .bytes = (const uint8_t *)text,
+					    .bytes_len = (uint32_t)strlen(text) });
 }
 
 static void test_profile(void **state)
@@ -315,11 +315,11 @@ static struct result part(uint64_t upload, uint64_t i, size_t bytes, uint8_t sal
 
 	for (k = 0; k < n; k++)
 		blob[at + k] = (uint8_t)((at + k) * 31 >> 3 ^ salt);
-	return by_bob((struct contact){ .op = CONTACT_PART,
-					.upload = upload,
-					.n = i,
-					.bytes = blob + at,
-					.bytes_len = (uint32_t)n });
+	return by_bob((struct contact_cmd){ .op = CONTACT_PART,
+					    .upload = upload,
+					    .n = i,
+					    .bytes = blob + at,
+					    .bytes_len = (uint32_t)n });
 }
 
 static struct result upload(uint64_t id, size_t bytes, uint64_t expect)
@@ -328,7 +328,7 @@ static struct result upload(uint64_t id, size_t bytes, uint64_t expect)
 
 	for (i = 0; i * CONTACT_PART_MAX < bytes; i++)
 		assert_int_equal(part(id, i, bytes, (uint8_t)id).status, ST_OK);
-	return by_bob((struct contact){
+	return by_bob((struct contact_cmd){
 		.op = CONTACT_STATE, .upload = id, .n = bytes, .expect = expect });
 }
 
@@ -337,7 +337,7 @@ static void holds(uint64_t version, size_t bytes)
 	size_t at;
 
 	for (at = 0; at < bytes; at += CONTACT_PART_MAX) {
-		uint8_t key[2] = { CONTACT_ASK_STATE, (uint8_t)(at / CONTACT_PART_MAX) };
+		uint8_t key[2] = { CONTACT_QUERY_STATE, (uint8_t)(at / CONTACT_PART_MAX) };
 		size_t n = bytes - at < CONTACT_PART_MAX ? bytes - at : CONTACT_PART_MAX;
 		struct result r = ask(key, 2);
 
@@ -379,7 +379,7 @@ static void test_state(void **state)
 	holds(1, CONTACT_STATE_MAX);
 	assert_int_equal(n_rows(T_STATE_PART), CONTACT_PARTS);
 	/* The commit whose answer was lost. */
-	r = by_bob((struct contact){
+	r = by_bob((struct contact_cmd){
 		.op = CONTACT_STATE, .upload = 5, .expect = 1, .n = CONTACT_STATE_MAX });
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.n, 1);
@@ -392,9 +392,9 @@ static void test_state(void **state)
 	assert_int_equal(upload(8, 0, 0).n, 3);
 	assert_int_equal(n_rows(T_STATE_PART), 0);
 	assert_int_equal(ask("t\0", 2).status, ST_NOT_FOUND);
-	assert_int_equal(by_bob((struct contact){ .op = CONTACT_STATE,
-						  .upload = 9,
-						  .n = CONTACT_STATE_MAX + 1 })
+	assert_int_equal(by_bob((struct contact_cmd){ .op = CONTACT_STATE,
+						      .upload = 9,
+						      .n = CONTACT_STATE_MAX + 1 })
 				 .status,
 			 ST_TOO_LARGE);
 }
@@ -408,20 +408,20 @@ static void test_two_uploads(void **state)
 	assert_int_equal(part(2, 0, 60000, 2).status, ST_OK);
 	assert_int_equal(part(1, 1, 60000, 1).status, ST_CHANGED);
 	assert_int_equal(
-		by_bob((struct contact){ .op = CONTACT_STATE, .upload = 1, .n = 60000 }).status,
+		by_bob((struct contact_cmd){ .op = CONTACT_STATE, .upload = 1, .n = 60000 }).status,
 		ST_CHANGED);
 	assert_int_equal(
-		by_bob((struct contact){ .op = CONTACT_STATE, .upload = 2, .n = 60000 }).status,
+		by_bob((struct contact_cmd){ .op = CONTACT_STATE, .upload = 2, .n = 60000 }).status,
 		ST_BAD_REQUEST); /* its second part is not there */
 	assert_int_equal(part(2, 1, 60000, 2).status, ST_OK);
-	assert_int_equal(by_bob((struct contact){ .op = CONTACT_STATE, .upload = 2, .n = 60000 }).n,
-			 1);
+	assert_int_equal(
+		by_bob((struct contact_cmd){ .op = CONTACT_STATE, .upload = 2, .n = 60000 }).n, 1);
 	holds(1, 60000);
-	assert_int_equal(by_bob((struct contact){ .op = CONTACT_PART,
-						  .upload = 3,
-						  .n = CONTACT_PARTS,
-						  .bytes = blob,
-						  .bytes_len = 1 })
+	assert_int_equal(by_bob((struct contact_cmd){ .op = CONTACT_PART,
+						      .upload = 3,
+						      .n = CONTACT_PARTS,
+						      .bytes = blob,
+						      .bytes_len = 1 })
 				 .status,
 			 ST_BAD_REQUEST);
 }

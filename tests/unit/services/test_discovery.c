@@ -5,7 +5,7 @@
 
 enum { NUMBERS = 3000 };
 
-static void add_auth(uint64_t account, uint32_t device, const struct auth *a)
+static void add_auth(uint64_t account, uint32_t device, const struct auth_cmd *a)
 {
 	struct buf b = BUF_INIT;
 
@@ -18,7 +18,7 @@ static void add_auth(uint64_t account, uint32_t device, const struct auth *a)
 	buf_release(&b);
 }
 
-static struct result auth_by(uint64_t account, uint32_t device, const struct auth *a)
+static struct result auth_by(uint64_t account, uint32_t device, const struct auth_cmd *a)
 {
 	add_auth(account, device, a);
 	batch();
@@ -26,20 +26,20 @@ static struct result auth_by(uint64_t account, uint32_t device, const struct aut
 }
 
 /* Number i: tag and cover as a gateway makes them, random to everybody else. */
-static struct auth number(enum auth_op what, uint64_t i)
+static struct auth_cmd number(enum auth_op what, uint64_t i)
 {
-	struct auth a = { .op = what };
+	struct auth_cmd a = { .op = what };
 	struct rand r;
 
 	rand_seeded(&r, i + 1);
 	rand_fill(&r, a.tag, 16);
-	rand_fill(&r, a.cover, 8);
+	rand_fill(&r, a.mask, 8);
 	return a;
 }
 
-static void at_home(const struct auth *a)
+static void at_home(const struct auth_cmd *a)
 {
-	add_auth(auth_number_home(a->tag), 0, a);
+	add_auth(auth_number_shard_key(a->tag), 0, a);
 }
 
 static void all_good(void)
@@ -58,7 +58,7 @@ static uint64_t account_no(uint64_t i)
 
 static void register_no(uint64_t i, bool hidden)
 {
-	struct auth a = number(AUTH_CODE, i);
+	struct auth_cmd a = number(AUTH_CODE, i);
 
 	a.n = 1;
 	a.m = 1000;
@@ -75,18 +75,18 @@ static void register_no(uint64_t i, bool hidden)
 
 static void show(uint64_t i, uint64_t account, uint64_t may, int status)
 {
-	struct auth a = number(AUTH_SHOW, i);
+	struct auth_cmd a = number(AUTH_SET_DISCOVERABLE, i);
 
 	a.n = account;
 	a.m = may;
-	assert_int_equal(auth_by(auth_number_home(a.tag), 0, &a).status, status);
+	assert_int_equal(auth_by(auth_number_shard_key(a.tag), 0, &a).status, status);
 }
 
 static struct result ask(const uint8_t first[4], unsigned bits, struct buf *out)
 {
 	struct query q = { .type = QUERY_AUTH,
 			   .key_len = 6,
-			   .key = { AUTH_ASK_BUCKET, (uint8_t)bits } };
+			   .key = { AUTH_QUERY_BUCKET, (uint8_t)bits } };
 	struct result r;
 	struct err e;
 
@@ -99,9 +99,9 @@ static struct result ask(const uint8_t first[4], unsigned bits, struct buf *out)
 /* As a client does; 0: not there. */
 static uint64_t find(uint64_t i, unsigned *entries)
 {
-	struct auth a = number(AUTH_SHOW, i);
+	struct auth_cmd a = number(AUTH_SET_DISCOVERABLE, i);
 	struct buf out = BUF_INIT;
-	unsigned bits = AUTH_FIND_BITS, asked = 0;
+	unsigned bits = AUTH_PREFIX_BITS_MIN, asked = 0;
 	uint64_t account = 0;
 	uint32_t at;
 
@@ -115,10 +115,10 @@ static uint64_t find(uint64_t i, unsigned *entries)
 			bits = get_u32(r.records);
 			continue;
 		}
-		*entries = (unsigned)(r.records_len - 4) / AUTH_ENTRY;
-		for (at = 4; at < r.records_len; at += AUTH_ENTRY)
+		*entries = (unsigned)(r.records_len - 4) / AUTH_BUCKET_ENTRY_SIZE;
+		for (at = 4; at < r.records_len; at += AUTH_BUCKET_ENTRY_SIZE)
 			if (memcmp(r.records + at, a.tag, 16) == 0)
-				account = get_u64(r.records + at + 16) ^ get_u64(a.cover);
+				account = get_u64(r.records + at + 16) ^ get_u64(a.mask);
 		break;
 	} while (1);
 	buf_release(&out);
@@ -145,7 +145,7 @@ static void test_whoever_has_a_number_finds_its_account(void **state)
 	assert_true(smallest > AUTH_BUCKET_MAX / 4);
 	assert_int_equal(find(NUMBERS, &entries), 0);
 	for (i = 0; i < NUMBERS; i++) {
-		struct auth a = number(AUTH_RELEASE, i);
+		struct auth_cmd a = number(AUTH_RELEASE, i);
 
 		a.n = account_no(i);
 		at_home(&a);
@@ -188,24 +188,24 @@ static void test_who_does_not_want_it_is_not_found(void **state)
 
 static void test_a_day_has_so_many_numbers(void **state)
 {
-	struct auth a = { .op = AUTH_SEEK, .n = 1, .m = 200 };
+	struct auth_cmd a = { .op = AUTH_CHARGE_LOOKUPS, .n = 1, .m = 200 };
 	struct result r;
 	unsigned i;
 
 	(void)state;
 	assert_int_equal(auth_by(ALICE, 1, &a).status, ST_DEVICE_REMOVED);
 	people();
-	for (i = 0; i < AUTH_SEEKS / 200; i++)
+	for (i = 0; i < AUTH_LOOKUPS_PER_DAY / 200; i++)
 		assert_int_equal(auth_by(ALICE, 1, &a).status, ST_OK);
 	a.m = 1;
 	r = auth_by(ALICE, 1, &a);
 	assert_int_equal(r.status, ST_RATE);
-	assert_in_range(r.n, 1, 86400000 / AUTH_SEEKS);
+	assert_in_range(r.n, 1, 86400000 / AUTH_LOOKUPS_PER_DAY);
 	w->time_ms += r.n;
 	assert_int_equal(auth_by(ALICE, 1, &a).status, ST_OK);
 	assert_int_equal(auth_by(ALICE, 1, &a).status, ST_RATE);
 	w->time_ms += 86400000;
-	a.m = AUTH_SEEKS;
+	a.m = AUTH_LOOKUPS_PER_DAY;
 	assert_int_equal(auth_by(ALICE, 1, &a).status, ST_OK);
 	a.m++;
 	assert_int_equal(auth_by(ALICE, 1, &a).status, ST_BAD_REQUEST);
@@ -219,7 +219,7 @@ static void test_what_is_no_bucket(void **state)
 	struct buf out = BUF_INIT;
 
 	(void)state;
-	assert_int_equal(ask(first, AUTH_FIND_BITS - 1, &out).status, ST_BAD_REQUEST);
+	assert_int_equal(ask(first, AUTH_PREFIX_BITS_MIN - 1, &out).status, ST_BAD_REQUEST);
 	assert_int_equal(ask(first, 33, &out).status, ST_BAD_REQUEST);
 	assert_int_equal(ask(first, 255, &out).status, ST_BAD_REQUEST);
 	assert_int_equal(ask(first, 32, &out).status, ST_OK);

@@ -25,7 +25,7 @@ static struct test {
 	bool answered;
 	int status;
 	struct reader {
-		struct node_sub sub;
+		struct shard_subscription sub;
 		unsigned node, heard;
 		bool started, ended, here;
 		struct ephemeral last;
@@ -106,7 +106,7 @@ static void must(struct cmd c)
 	fail_msg("status %d", t->status);
 }
 
-static void contact(uint64_t account, struct contact x)
+static void contact(uint64_t account, struct contact_cmd x)
 {
 	struct buf b = BUF_INIT;
 
@@ -122,10 +122,10 @@ static void contact(uint64_t account, struct contact x)
 
 static void relate(uint64_t account, uint64_t other, uint32_t flags)
 {
-	contact(account, (struct contact){ .op = CONTACT_SET, .other = other, .flags = flags });
+	contact(account, (struct contact_cmd){ .op = CONTACT_SET, .other = other, .flags = flags });
 }
 
-static void on_start(struct node_sub *s, const struct fsm_result *r)
+static void on_start(struct shard_subscription *s, const struct fsm_result *r)
 {
 	struct reader *x = s->arg;
 
@@ -135,18 +135,18 @@ static void on_start(struct node_sub *s, const struct fsm_result *r)
 		ephemeral_set_online(node_client(node_at(x->node)), s, true);
 }
 
-static void on_record(struct node_sub *s, const struct record *r)
+static void on_record(struct shard_subscription *s, const struct record *r)
 {
 	(void)s;
 	(void)r;
 }
 
-static void on_flush(struct node_sub *s)
+static void on_flush(struct shard_subscription *s)
 {
 	(void)s;
 }
 
-static void on_end(struct node_sub *s, int why)
+static void on_end(struct shard_subscription *s, int why)
 {
 	struct reader *x = s->arg;
 
@@ -155,7 +155,7 @@ static void on_end(struct node_sub *s, int why)
 	x->ended = true;
 }
 
-static void on_whisper(struct node_sub *s, const uint8_t *data, size_t len)
+static void on_whisper(struct shard_subscription *s, const uint8_t *data, size_t len)
 {
 	struct reader *x = s->arg;
 
@@ -183,15 +183,15 @@ static struct reader *follow(unsigned i, unsigned node, uint64_t account, uint32
 {
 	struct reader *x = &t->readers[i];
 
-	x->sub = (struct node_sub){ .key = account,
-				    .reader = device,
-				    .window = 10,
-				    .start = on_start,
-				    .record = on_record,
-				    .flush = on_flush,
-				    .end = on_end,
-				    .datagram = on_whisper,
-				    .arg = x };
+	x->sub = (struct shard_subscription){ .key = account,
+					      .reader = device,
+					      .window = 10,
+					      .start = on_start,
+					      .record = on_record,
+					      .flush = on_flush,
+					      .end = on_end,
+					      .datagram = on_whisper,
+					      .arg = x };
 	x->node = node;
 	subscribe(x);
 	settled();
@@ -228,7 +228,7 @@ static int setup(void **state)
 	cfg.node.election_ms = 300;
 	cfg.node.heartbeat_ms = 60;
 	cfg.node.journal.max_bytes = 16u << 20;
-	cfg.node.level.refuse = 98;
+	cfg.node.disk_pressure.refuse = 98;
 	t = xcalloc(1, sizeof *t);
 	world_init(&t->w, &cfg);
 	for (i = 1; i <= NODES; i++)
@@ -319,14 +319,16 @@ static void presence_is_for_who_was_accepted(void **state)
 	asked(ann, 1, true);
 	bob->here = false;
 	ephemeral_set_online(node_client(node_at(2)), &bob->sub, false);
-	contact(BOB, (struct contact){ .op = CONTACT_SEEN });
+	contact(BOB, (struct contact_cmd){ .op = CONTACT_SEEN });
 	asked(ann, 1, false);
 	assert_true(get_u32(ann->bytes + 1) > 0);
 	/* Who hides is not seen, and sees nobody. */
-	contact(BOB, (struct contact){ .op = CONTACT_SETTINGS, .flags = SETTING_HIDDEN });
+	contact(BOB,
+		(struct contact_cmd){ .op = CONTACT_SETTINGS, .flags = SETTING_HIDE_PRESENCE });
 	asked(ann, 0, false);
-	contact(BOB, (struct contact){ .op = CONTACT_SETTINGS });
-	contact(ANN, (struct contact){ .op = CONTACT_SETTINGS, .flags = SETTING_HIDDEN });
+	contact(BOB, (struct contact_cmd){ .op = CONTACT_SETTINGS });
+	contact(ANN,
+		(struct contact_cmd){ .op = CONTACT_SETTINGS, .flags = SETTING_HIDE_PRESENCE });
 	asked(ann, 0, false);
 	assert_int_equal(bob->heard, 0);
 }

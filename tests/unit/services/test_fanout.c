@@ -11,7 +11,7 @@
 #include "tests/unit/consensus/three_nodes.h"
 
 enum { MEMBERS = 40, SAID = 60 };
-static const uint64_t GROUP = CHAT_ID | 77, FIRST = 1000;
+static const uint64_t GROUP = CHAT_GROUP_BIT | 77, FIRST = 1000;
 
 static struct answer {
 	bool done;
@@ -20,7 +20,7 @@ static struct answer {
 	struct buf records;
 } got;
 
-static void on_answer(struct route_call *c, int status, const struct result *res)
+static void on_answer(struct router_call *c, int status, const struct result *res)
 {
 	got.done = true;
 	got.status = status;
@@ -29,24 +29,24 @@ static void on_answer(struct route_call *c, int status, const struct result *res
 		got.res = *res;
 		buf_put(&got.records, res->records, res->records_len);
 	}
-	route_put(c->route, c);
+	router_free(c->router, c);
 }
 
 /* By way of node 3, which never dies here. */
 static const struct result *ask(uint64_t id, const struct cmd *cmd, const struct query *q)
 {
 	do {
-		struct route_call *c = route_get(&w->nodes[3].route);
+		struct router_call *c = router_alloc(&w->nodes[3].route);
 
 		got.done = false;
 		c->id = id;
 		c->cb = on_answer;
 		if (cmd) {
 			c->cmd = *cmd;
-			route_propose(&w->nodes[3].route, c);
+			router_propose(&w->nodes[3].route, c);
 		} else {
 			c->query = *q;
-			route_query(&w->nodes[3].route, c);
+			router_query(&w->nodes[3].route, c);
 		}
 		world_poke(w, 3);
 		while (!got.done && world_step(w))
@@ -68,13 +68,13 @@ static void change(enum groupchange_action action, const uint64_t *targets, unsi
 	struct buf made = BUF_INIT;
 	struct cmd cmd;
 
-	groupstate_next(&state_now, &c, action, FIRST, 1);
+	groupstate_init_change(&state_now, &c, action, FIRST, 1);
 	c.group = GROUP;
 	c.n = n;
 	memcpy(c.targets, targets, 8 * n);
-	groupchange_seal(&c, &ik, NULL);
+	groupchange_sign(&c, &ik, NULL);
 	groupchange_encode(&made, &c);
-	assert_int_equal(group_rules(&state_now, &c), GROUP_ACCEPTED);
+	assert_int_equal(groupstate_apply(&state_now, &c), GROUP_ACCEPTED);
 	ch.bytes = made.data;
 	ch.len = made.len;
 	chat_change_cmd(&cmd, GROUP, 1, &ch, &bytes);
@@ -122,8 +122,8 @@ static void inbox_is(uint64_t account, unsigned n, uint64_t last_seq)
 	in = cursor_of(got.records.data, got.records.len);
 	for (i = 0; i < n; i++) {
 		assert_int_equal(record_get_wire(&r, &in), 0);
-		assert_true(r.origin_lamport > lamport);
-		lamport = r.origin_lamport;
+		assert_true(r.source_lamport > lamport);
+		lamport = r.source_lamport;
 		assert_int_equal(chat_headers_group(r.headers, r.headers_len), GROUP);
 	}
 	assert_int_equal(r.seq, last_seq);

@@ -9,7 +9,7 @@
 #include "tests/unit/services/fsm_fixture.h"
 
 enum { CAROL = 33, DAVE = 44, GROUP_N = 5 };
-static const uint64_t GROUP = CHAT_ID | GROUP_N;
+static const uint64_t GROUP = CHAT_GROUP_BIT | GROUP_N;
 
 static struct sign_key ik;
 static struct groupstate known; /* as a client would follow the chain */
@@ -33,16 +33,16 @@ static struct cmd change(enum groupchange_action action, const uint64_t *targets
 	struct groupstate after = known;
 	struct cmd cmd;
 
-	groupstate_next(&known, &c, action, ALICE, 1);
+	groupstate_init_change(&known, &c, action, ALICE, 1);
 	c.group = GROUP;
 	c.n = n;
 	c.role = (uint8_t)role;
 	if (n)
 		memcpy(c.targets, targets, 8 * n);
-	groupchange_seal(&c, &ik, NULL);
+	groupchange_sign(&c, &ik, NULL);
 	buf_clear(&made);
 	groupchange_encode(&made, &c);
-	if (group_rules(&after, &c) == GROUP_ACCEPTED)
+	if (groupstate_apply(&after, &c) == GROUP_ACCEPTED)
 		known = after;
 	ch.bytes = made.data;
 	ch.len = made.len;
@@ -82,12 +82,12 @@ static struct cmd say_as(uint64_t from, uint64_t seq, uint32_t gepoch)
 
 static unsigned told(uint64_t offset, uint64_t *who)
 {
-	return machine_group_members(&w->m, GROUP, offset, who);
+	return chat_group_recipients(&w->m, GROUP, offset, who);
 }
 
 static void test_a_group_is_what_its_changes_say(void **state)
 {
-	uint64_t who[CHAT_TOLD_MAX], mark, end, dave = DAVE, bob = BOB;
+	uint64_t who[CHAT_RECIPIENTS_MAX], mark, end, dave = DAVE, bob = BOB;
 	struct result r;
 	struct record rec;
 
@@ -125,7 +125,7 @@ static void test_a_group_is_what_its_changes_say(void **state)
 	assert_int_equal(who[1], BOB | CHAT_LEAVES);
 	assert_int_equal(told(3, who), 4);
 	assert_int_equal(who[1], BOB);
-	assert_true(machine_fanout(&w->m, &mark, &end));
+	assert_true(chat_fanout_pending(&w->m, &mark, &end));
 	assert_int_equal(mark, 0);
 	assert_int_equal(end, 4);
 }
@@ -194,8 +194,8 @@ static void test_sends_pass_the_checks_in_order(void **state)
 
 static uint32_t history = 1; /* its epoch */
 
-static struct cmd copy(uint64_t offset, struct chat_place prev, const uint64_t *members, unsigned n,
-		       uint8_t cls)
+static struct cmd copy(uint64_t offset, struct chat_position prev, const uint64_t *members,
+		       unsigned n, uint8_t cls)
 {
 	static uint8_t list[8 * 16], headers[CHAT_HEADERS];
 	struct chat_copy k = { .source = 3,
@@ -224,7 +224,7 @@ static struct cmd copy(uint64_t offset, struct chat_place prev, const uint64_t *
 	return c;
 }
 
-static const struct chat_place none;
+static const struct chat_position none;
 
 static void test_copies_come_exactly_once_and_in_order(void **state)
 {
@@ -239,9 +239,9 @@ static void test_copies_come_exactly_once_and_in_order(void **state)
 	assert_int_equal(r.key, ALICE);
 	assert_int_equal(r.n, 1);
 	assert_int_equal(r.msg_flags, CHAT_FLAG_OWN);
-	assert_int_equal(r.origin_shard, 3);
-	assert_int_equal(r.origin_offset, 5);
-	assert_int_equal(r.origin_lamport, 1005);
+	assert_int_equal(r.source_shard, 3);
+	assert_int_equal(r.source_offset, 5);
+	assert_int_equal(r.source_lamport, 1005);
 	assert_int_equal(r.lamport, 1006);
 	assert_int_equal(record_at(1).lamport, 1007);
 	assert_int_equal(record_at(1).msg_flags, 0);
@@ -252,10 +252,11 @@ static void test_copies_come_exactly_once_and_in_order(void **state)
 	assert_int_equal(n_records(), 2);
 
 	/* One that overtook another waits. */
-	assert_int_equal(one(copy(9, (struct chat_place){ 7, BOB }, both, 2, 1)).status,
+	assert_int_equal(one(copy(9, (struct chat_position){ 7, BOB }, both, 2, 1)).status,
 			 ST_COPY_GAP);
-	assert_int_equal(one(copy(7, (struct chat_place){ 5, CAROL }, both, 2, 1)).status, ST_OK);
-	assert_int_equal(one(copy(9, (struct chat_place){ 7, BOB }, both, 2, 1)).status, ST_OK);
+	assert_int_equal(one(copy(7, (struct chat_position){ 5, CAROL }, both, 2, 1)).status,
+			 ST_OK);
+	assert_int_equal(one(copy(9, (struct chat_position){ 7, BOB }, both, 2, 1)).status, ST_OK);
 	restart(true);
 	assert_int_equal(one(copy(7, none, both, 2, 1)).status, ST_OK);
 	assert_int_equal(n_records(), 6);
@@ -276,7 +277,7 @@ static void test_another_history_is_no_repetition(void **state)
 	assert_int_equal(one(copy(6, none, both, 2, 1)).status, ST_OK);
 	assert_int_equal(one(copy(6, none, both, 2, 1)).status, ST_OK);
 	assert_int_equal(n_records(), 6);
-	assert_int_equal(record_at(5).origin_offset, 6);
+	assert_int_equal(record_at(5).source_offset, 6);
 	/* Who lives in the past is not believed. */
 	history = 1;
 	assert_int_equal(one(copy(10, none, both, 2, 1)).status, ST_COPY_GAP);
@@ -311,7 +312,7 @@ static void test_a_lost_device_raises_the_epoch(void **state)
 	uint64_t leaves = ALICE | CHAT_LEAVES, alice = ALICE, mark, end;
 	uint8_t groups[8];
 	struct chat_copy k = {
-		.source = 2, .offset = 70, .list = 4, .members = groups, .n_members = 1
+		.source = 2, .offset = 70, .list_epoch = 4, .members = groups, .n_members = 1
 	};
 	struct result r;
 	struct cmd c;
@@ -320,23 +321,23 @@ static void test_a_lost_device_raises_the_epoch(void **state)
 	people();
 	/* Nobody has to hear of it while it is in no group. */
 	one(device_remove(ALICE, 1));
-	assert_false(machine_fanout(&w->m, &mark, &end));
+	assert_false(chat_fanout_pending(&w->m, &mark, &end));
 	one(device_add(ALICE));
 	one(copy(1, none, &alice, 1, 7));
 	one(device_remove(ALICE, 2));
-	assert_true(machine_fanout(&w->m, &mark, &end));
-	assert_int_equal(record_at(mark).msg_flags, CHAT_FLAG_LOST);
+	assert_true(chat_fanout_pending(&w->m, &mark, &end));
+	assert_int_equal(record_at(mark).msg_flags, CHAT_FLAG_NOTICE);
 	assert_int_equal(record_at(mark).n, 0);
 	one(copy(2, none, &leaves, 1, 7));
 	one(device_add(ALICE));
 	one(device_remove(ALICE, 3));
-	assert_true(machine_fanout(&w->m, &mark, &end));
+	assert_true(chat_fanout_pending(&w->m, &mark, &end));
 	assert_int_equal(end, mark + 1);
 
 	/* In the group's home. */
 	create();
 	put_u64(groups, GROUP);
-	chat_lost_cmd(&c, BOB, &k, &bytes);
+	chat_notice_cmd(&c, BOB, &k, &bytes);
 	assert_int_equal(one(c).status, ST_OK);
 	assert_int_equal(one(c).status, ST_OK); /* told twice, raised once */
 	r = one(say_as(ALICE, 1, 1));
@@ -355,7 +356,7 @@ static int apply_for_alice(enum cmd_type type, uint32_t device)
 		.status;
 }
 
-static void apply_auth(const struct auth *a, uint32_t device)
+static void apply_auth(const struct auth_cmd *a, uint32_t device)
 {
 	buf_clear(&bytes);
 	auth_encode(&bytes, a);
@@ -364,7 +365,7 @@ static void apply_auth(const struct auth *a, uint32_t device)
 
 static void test_a_new_holder_cannot_publish_keys_before_the_demotion(void **state)
 {
-	struct auth a = { .op = AUTH_REGISTER, .key = { 1 }, .refresh = { 1 }, .n = 1 };
+	struct auth_cmd a = { .op = AUTH_REGISTER, .key = { 1 }, .refresh = { 1 }, .n = 1 };
 	uint64_t alice = ALICE, mark, end;
 	struct keychain keys;
 	struct cmd c;
@@ -379,16 +380,16 @@ static void test_a_new_holder_cannot_publish_keys_before_the_demotion(void **sta
 	one(copy(1, none, &alice, 1, 7));
 	a.n++;
 	apply_auth(&a, 0);
-	assert_true(machine_fanout(&w->m, &mark, &end));
-	assert_int_equal(record_at(end - 1).msg_flags, CHAT_FLAG_LOST | CHAT_FLAG_REREGISTERED);
+	assert_true(chat_fanout_pending(&w->m, &mark, &end));
+	assert_int_equal(record_at(end - 1).msg_flags, CHAT_FLAG_NOTICE | CHAT_FLAG_REREGISTERED);
 
 	/* Setting a PIN and registering with it does not lift the restriction. */
-	apply_auth(&(struct auth){ .op = AUTH_LOCK, .proof = { 9 }, .n = 1 }, 2);
+	apply_auth(&(struct auth_cmd){ .op = AUTH_LOCK, .proof = { 9 }, .n = 1 }, 2);
 	a.n++;
 	a.proof[0] = 9;
 	apply_auth(&a, 0);
 	for (; mark <= end; mark++) {
-		chat_mark_cmd(&c, mark, &bytes);
+		chat_fanout_offset_cmd(&c, mark, &bytes);
 		assert_int_equal(one(c).status, ST_OK);
 		buf_clear(&bytes);
 		keys_list_put(&bytes, made.data, made.len);
@@ -398,7 +399,8 @@ static void test_a_new_holder_cannot_publish_keys_before_the_demotion(void **sta
 
 /* ---- questions ----------------------------------------------------------------------- */
 
-static struct result ask(enum chat_question what, uint64_t account, uint64_t from, struct buf *out)
+static struct result ask(enum chat_query_kind what, uint64_t account, uint64_t from,
+			 struct buf *out)
 {
 	struct query q;
 	struct result r;

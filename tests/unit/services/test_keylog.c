@@ -19,7 +19,7 @@ static void keys_ready(void)
 	struct rand r;
 
 	rand_seeded(&r, 11);
-	sign_key_make(&key, &r);
+	sign_key_generate(&key, &r);
 }
 
 /* An account of shard 0 of 1. */
@@ -35,7 +35,7 @@ static void entry_leaf(void *arg, uint64_t i, tlog_hash out)
 	uint8_t bytes[KEYLOG_ENTRY_LEN];
 	struct keylog_entry e;
 
-	machine_keylog_entry(arg, i, &e);
+	keylog_store_entry(arg, i, &e);
 	keylog_entry_put(bytes, &e);
 	tlog_leaf(bytes, sizeof bytes, out);
 }
@@ -124,7 +124,7 @@ static void ask(uint64_t account, uint64_t from, struct buf *proof, struct buf *
 	head = (struct keylog_head){ .shards = 1, .size = p.size, .time_s = 1766036374 };
 	memcpy(head.root, p.root, sizeof head.root);
 	keylog_head_sign(&text, &head, &key);
-	if (keylog_head_open(&head, text.data, text.len, key.public, &e))
+	if (keylog_head_verify(&head, text.data, text.len, key.public, &e))
 		fail_msg("%s: %.*s", e.msg, (int)text.len, text.data);
 	assert_int_equal(head.time_s, 1766036374);
 	buf_release(&text);
@@ -138,7 +138,7 @@ static int check(const struct buf *proof, const struct keylog_head *known, uint6
 	struct err e = { 0 };
 
 	return keylog_proof_get(&p, proof->data, proof->len, &e) ||
-	       keylog_check(&p, &head, known, account, out, &e);
+	       keylog_proof_verify(&p, &head, known, account, out, &e);
 }
 
 /* ---- tests --------------------------------------------------------------------------------- */
@@ -155,11 +155,11 @@ static void audited(void)
 
 	replay_init(&r);
 	for (i = 0; i < ENTRIES; i++) {
-		machine_keylog_entry(&w->m, i, &e);
+		keylog_store_entry(&w->m, i, &e);
 		keylog_entry_put(bytes, &e);
 		if (i % 50 == 7) {
 			bytes[i % sizeof bytes] ^= 1;
-			assert_int_equal(replay_add(&r, bytes, &why), ERR_DAMAGED);
+			assert_int_equal(replay_add(&r, bytes, &why), ERR_CORRUPT);
 			break;
 		}
 		if (replay_add(&r, bytes, &why))
@@ -168,7 +168,7 @@ static void audited(void)
 	replay_release(&r);
 	replay_init(&r);
 	for (i = 0; i < ENTRIES; i++) {
-		machine_keylog_entry(&w->m, i, &e);
+		keylog_store_entry(&w->m, i, &e);
 		keylog_entry_put(bytes, &e);
 		if (replay_add(&r, bytes, &why))
 			fail_msg("%s", why.msg);
@@ -204,11 +204,11 @@ static void test_roots_and_proofs(void **state)
 
 		rand_fill(&r, list, sizeof list);
 		w->m.time_ms = 5000 + i;
-		machine_keylog_add(&w->m, account_of_no(who), ++epochs[who], list);
+		keylog_store_add(&w->m, account_of_no(who), ++epochs[who], list);
 		remember(account_of_no(who), epochs[who], list, i);
-		machine_keylog_entry(&w->m, i, &e);
+		keylog_store_entry(&w->m, i, &e);
 		assert_int_equal(e.time_ms, 5000 + i);
-		assert_int_equal(e.before != 0, epochs[who] > 1);
+		assert_int_equal(e.previous != 0, epochs[who] > 1);
 		map_root(leaf, n_leaves, 0, root);
 		assert_memory_equal(e.map, root, sizeof root);
 
@@ -244,7 +244,7 @@ static void test_no_other_bits(void **state)
 	(void)state;
 	keys_ready();
 	for (i = 0; i < 40; i++) {
-		machine_keylog_add(&w->m, account_of_no(i), 1, list);
+		keylog_store_add(&w->m, account_of_no(i), 1, list);
 		if (i == 12) {
 			ask(1, 0, &proof, NULL);
 			known = head;
@@ -264,11 +264,11 @@ static void test_no_other_bits(void **state)
 	keylog_head_sign(&text, &head, &key);
 	for (bit = 0; bit < text.len * 8; bit++) {
 		text.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
-		if (keylog_head_open(&h, text.data, text.len, key.public, &e) == 0)
+		if (keylog_head_verify(&h, text.data, text.len, key.public, &e) == 0)
 			fail_msg("bit %zu of the head", bit);
 		text.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
 	}
-	assert_int_equal(keylog_head_open(&h, text.data, text.len, key.public, &e), 0);
+	assert_int_equal(keylog_head_verify(&h, text.data, text.len, key.public, &e), 0);
 	buf_release(&text);
 	buf_release(&proof);
 }
@@ -301,7 +301,7 @@ static void test_published_lists(void **state)
 						   .bytes_len = (uint32_t)b.len })
 					 .status,
 				 ST_OK);
-		assert_int_equal(machine_keylog_size(&w->m), i);
+		assert_int_equal(keylog_store_size(&w->m), i);
 		checkpoint();
 		restart(i & 1);
 	}

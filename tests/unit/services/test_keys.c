@@ -66,9 +66,9 @@ static int publish(struct keychain *k, uint32_t device, unsigned ones, unsigned 
 }
 
 /* Alice's device 1 takes; bundles are copied, as replies end with the next batch. */
-static struct keys_take take_of(unsigned token)
+static struct keys_claim take_of(unsigned token)
 {
-	struct keys_take t = { .from = ALICE, .from_device = 1, .suites = 1 << 1 | 1 << 2 };
+	struct keys_claim t = { .from = ALICE, .from_device = 1, .suites = 1 << 1 | 1 << 2 };
 
 	put_u32(t.token, token);
 	return t;
@@ -93,22 +93,22 @@ static void got_read(struct got *g, const struct result *r)
 		return;
 	assert_int_equal(keys_bundles_get(&b, r->records, r->records_len), 0);
 	for (i = 0; i < b.n; i++) {
-		if (!b.of[i].len)
+		if (!b.devices[i].len)
 			continue;
-		if (prekey_bundle_decode(&g->of[g->n], b.of[i].bytes, b.of[i].len, &e) ||
+		if (prekey_bundle_decode(&g->of[g->n], b.devices[i].bytes, b.devices[i].len, &e) ||
 		    prekey_bundle_verify(&g->of[g->n], &bob.list, &me, &e))
 			fail_msg("%s", e.msg);
-		assert_int_equal(g->of[g->n].device, b.of[i].device);
-		assert_int_equal(g->of[g->n].list, b.epoch);
+		assert_int_equal(g->of[g->n].device, b.devices[i].device);
+		assert_int_equal(g->of[g->n].list_epoch, b.epoch);
 		g->n++;
 	}
 }
 
-static void add_take(const struct keys_take *t)
+static void add_take(const struct keys_claim *t)
 {
 	struct buf b = BUF_INIT;
 
-	keys_take_put(&b, t);
+	keys_claim_put(&b, t);
 	add(&(struct cmd){ .type = CMD_KEYS,
 			   .account = BOB,
 			   .device = t->from_device,
@@ -117,7 +117,7 @@ static void add_take(const struct keys_take *t)
 	buf_release(&b);
 }
 
-static struct got take(struct keys_take t)
+static struct got take(struct keys_claim t)
 {
 	static struct got g;
 
@@ -222,7 +222,7 @@ static void test_a_list_is_kept_when_it_follows(void **state)
 /* Copies of groups' records make more records than there are commands. */
 static void test_a_new_list_comes_behind_many_copies(void **state)
 {
-	enum { COPIES = BATCH_RECORDS_MAX / 2 + 1 };
+	enum { COPIES = BATCH_COMMANDS_MAX / 2 + 1 };
 	uint64_t before;
 	uint8_t both[16];
 	struct buf b = BUF_INIT;
@@ -241,7 +241,7 @@ static void test_a_new_list_comes_behind_many_copies(void **state)
 	put_u64(both, ALICE);
 	put_u64(both + 8, BOB);
 	for (k.offset = 1; k.offset <= COPIES; k.offset++) {
-		chat_copy_cmd(&c, CHAT_ID | 5, &k, &b);
+		chat_copy_cmd(&c, CHAT_GROUP_BIT | 5, &k, &b);
 		add(&c);
 	}
 	publish_list(&bob, 1);
@@ -291,7 +291,7 @@ static void test_a_new_identity_needs_the_old_devices_gone(void **state)
 	bob_listed();
 	assert_int_equal(one(device_add(BOB)).device, 3);
 	keychain_init(&again, BOB);
-	sign_key_make(&again.aik, &again.rand);
+	sign_key_generate(&again.aik, &again.rand);
 	again.list = bob.list;
 	keychain_add(&again, 3, true);
 	assert_int_equal(publish_list(&again, 3), ST_IDENTITY);
@@ -332,21 +332,21 @@ static void test_the_lowest_keys_go_first_and_once(void **state)
 	for (i = 1; i <= 45; i++) {
 		g = take(take_of(i));
 		assert_int_equal(g.n, 1);
-		assert_int_equal(g.of[0].has_one, i <= 40);
+		assert_int_equal(g.of[0].has_one_time, i <= 40);
 		if (i <= 40)
-			assert_int_equal(g.of[0].one.id, i);
+			assert_int_equal(g.of[0].one_time.id, i);
 		assert_true(g.of[0].has_kem);
 		assert_int_equal(g.of[0].kem.kind, i <= 3 ? PREKEY_ONE_TIME : PREKEY_LAST_RESORT);
 		if (i <= 3)
 			assert_int_equal(g.of[0].kem.id, i);
 	}
-	assert_int_equal(counts(1).one, 0);
-	assert_int_equal(counts(1).one_id, 40);
+	assert_int_equal(counts(1).one_time, 0);
+	assert_int_equal(counts(1).one_time_id, 40);
 }
 
 static void test_who_is_blocked_gets_none(void **state)
 {
-	struct contact x = {
+	struct contact_cmd x = {
 		.op = CONTACT_SET, .epoch = 1, .other = ALICE, .flags = CONTACT_BLOCKED
 	};
 	struct buf b = BUF_INIT;
@@ -365,7 +365,7 @@ static void test_who_is_blocked_gets_none(void **state)
 			 ST_OK);
 	buf_release(&b);
 	assert_int_equal(take(take_of(2)).status, ST_UNKNOWN_RECIPIENT);
-	assert_int_equal(counts(1).one, 4);
+	assert_int_equal(counts(1).one_time, 4);
 }
 
 static void test_a_retry_gets_the_same_keys(void **state)
@@ -380,26 +380,26 @@ static void test_a_retry_gets_the_same_keys(void **state)
 	first = take(take_of(1));
 	assert_int_equal(first.n, 2);
 	/* In the same batch, in a later one, after a crash. */
-	add_take(&(struct keys_take){
+	add_take(&(struct keys_claim){
 		.from = ALICE, .from_device = 1, .suites = 4, .token = { 2 } });
-	add_take(&(struct keys_take){
+	add_take(&(struct keys_claim){
 		.from = ALICE, .from_device = 1, .suites = 4, .token = { 2 } });
 	batch();
 	assert_int_equal(results[0].records_len, results[1].records_len);
 	assert_memory_equal(results[0].records, results[1].records, results[0].records_len);
 	checkpoint();
 	restart(true);
-	for (i = 3; i <= KEYS_TAKES_KEPT; i++) {
+	for (i = 3; i <= KEYS_CLAIMS_KEPT; i++) {
 		take(take_of(i));
 		g = take(take_of(1));
 		assert_memory_equal(&g, &first, sizeof g);
 	}
-	assert_int_equal(counts(1).one, 100 - KEYS_TAKES_KEPT);
+	assert_int_equal(counts(1).one_time, 100 - KEYS_CLAIMS_KEPT);
 	/* One more, and the first is too old: it counts as a new one. */
 	take(take_of(i));
 	g = take(take_of(1));
-	assert_int_equal(g.of[0].one.id, first.of[0].one.id + KEYS_TAKES_KEPT + 1);
-	assert_int_equal(counts(1).one, 100 - KEYS_TAKES_KEPT - 2);
+	assert_int_equal(g.of[0].one_time.id, first.of[0].one_time.id + KEYS_CLAIMS_KEPT + 1);
+	assert_int_equal(counts(1).one_time, 100 - KEYS_CLAIMS_KEPT - 2);
 }
 
 static void test_what_is_published_again_does_not_come_back(void **state)
@@ -415,14 +415,14 @@ static void test_what_is_published_again_does_not_come_back(void **state)
 	for (i = 1; i <= 30; i++)
 		take(take_of(i));
 	assert_int_equal(put_prekeys(&bob, 1, &keys), ST_OK);
-	assert_int_equal(counts(1).one, 0);
+	assert_int_equal(counts(1).one_time, 0);
 	g = take(take_of(31));
-	assert_false(g.of[0].has_one);
+	assert_false(g.of[0].has_one_time);
 	/* Others behind them do, in rows that are half used. */
 	assert_int_equal(publish(&bob, 1, 100, 1), ST_OK);
 	for (i = 31; i <= 130; i++) {
 		g = take(take_of(i));
-		assert_int_equal(g.of[0].one.id, i);
+		assert_int_equal(g.of[0].one_time.id, i);
 	}
 	buf_release(&keys);
 }
@@ -451,14 +451,14 @@ static void test_only_a_listed_device_publishes_and_not_without_end(void **state
 	assert_int_equal(publish(&bob, 1, 100, 20), ST_OK);
 	assert_int_equal(publish(&bob, 1, 100, 20), ST_OK);
 	assert_int_equal(publish(&bob, 1, 1, 0), ST_TOO_LARGE);
-	assert_int_equal(counts(1).one, KEYS_ONE_MAX);
+	assert_int_equal(counts(1).one_time, KEYS_ONE_TIME_MAX);
 	assert_int_equal(counts(1).kem, KEYS_KEM_MAX);
 	buf_release(&keys);
 }
 
 static void test_an_older_suite_needs_a_one_time_key(void **state)
 {
-	struct keys_take t = take_of(1);
+	struct keys_claim t = take_of(1);
 	struct got g;
 
 	(void)state;
@@ -469,7 +469,7 @@ static void test_an_older_suite_needs_a_one_time_key(void **state)
 	assert_int_equal(publish(&bob, 1, 2, 0), ST_OK);
 	g = take(t);
 	assert_int_equal(g.n, 1);
-	assert_int_equal(g.of[0].sign.suite, 1);
+	assert_int_equal(g.of[0].signed_key.suite, 1);
 	assert_false(g.of[0].has_kem);
 	t.token[0] = 2;
 	t.suites = 1 << 2; /* nothing in common */
@@ -482,33 +482,33 @@ static void test_an_older_suite_needs_a_one_time_key(void **state)
 
 static void test_nobody_can_empty_a_device(void **state)
 {
-	struct keys_take t = take_of(0);
+	struct keys_claim t = take_of(0);
 	unsigned i;
 
 	(void)state;
 	bob_listed();
 	assert_int_equal(publish(&bob, 1, 100, 20), ST_OK);
-	t.each = (struct keys_limit){ 6, 600000 };
-	t.all = (struct keys_limit){ 60, 60000 };
+	t.per_requester = (struct keys_limit){ 6, 600000 };
+	t.total = (struct keys_limit){ 60, 60000 };
 	for (i = 1; i <= 10; i++) {
 		put_u32(t.token, i);
-		assert_int_equal(take(t).of[0].has_one, i <= 6);
+		assert_int_equal(take(t).of[0].has_one_time, i <= 6);
 	}
 	/* Ten minutes later there is one more permit. */
 	w->time_ms += 600000;
 	for (; i <= 12; i++) {
 		put_u32(t.token, i);
-		assert_int_equal(take(t).of[0].has_one, i == 11);
+		assert_int_equal(take(t).of[0].has_one_time, i == 11);
 	}
 	/* Many who ask once: 60 at a time, of which ten minutes gave back all. */
 	for (i = 100; i < 170; i++) {
 		t.from = i;
 		put_u32(t.token, i);
-		assert_int_equal(take(t).of[0].has_one, i < 159);
+		assert_int_equal(take(t).of[0].has_one_time, i < 159);
 	}
 	w->time_ms += 60000;
 	put_u32(t.token, i);
-	assert_true(take(t).of[0].has_one);
+	assert_true(take(t).of[0].has_one_time);
 }
 
 static void test_a_device_is_told_once_that_few_are_left(void **state)
@@ -562,7 +562,7 @@ static unsigned rows(void)
 
 static void test_a_removed_device_takes_its_keys_along(void **state)
 {
-	struct keys_take t = take_of(1);
+	struct keys_claim t = take_of(1);
 	struct cmd erase = { .type = CMD_RETAIN, .account = BOB };
 	unsigned before;
 
@@ -580,7 +580,7 @@ static void test_a_removed_device_takes_its_keys_along(void **state)
 	/* And an account that is erased leaves nothing. */
 	assert_int_equal(publish(&bob, 1, 100, 20), ST_OK);
 	t = take_of(3);
-	t.each = (struct keys_limit){ 6, 600000 };
+	t.per_requester = (struct keys_limit){ 6, 600000 };
 	take(t);
 	erase.retain.op = RETAIN_ERASE;
 	assert_int_equal(one(erase).status, ST_OK);
@@ -643,7 +643,7 @@ static void test_keys_name_exactly_the_devices_of_the_list(void **state)
 	r = send_to(1, BOB, other, 2);
 	assert_int_equal(r.status, ST_DEVICE_MISMATCH);
 	x = mismatch(&r);
-	assert_int_equal(x.list, 1);
+	assert_int_equal(x.list_epoch, 1);
 	assert_int_equal(x.n_missing, 1);
 	assert_int_equal(x.missing[0], 2);
 	assert_int_equal(x.n_extra, 1);
@@ -740,11 +740,11 @@ static void test_no_key_is_handed_out_twice(void **state)
 	memset(one_given, 0, sizeof one_given);
 	memset(kem_given, 0, sizeof kem_given);
 	for (i = 0; i < 60; i++) {
-		if (counts(1).one < 80)
+		if (counts(1).one_time < 80)
 			publish(&bob, 1, (unsigned)rand_below(&dice, 100),
 				(unsigned)rand_below(&dice, 20));
 		for (k = 0; k < 50; k++) {
-			struct keys_take t = take_of(++token);
+			struct keys_claim t = take_of(++token);
 
 			t.from_device = 1 + (uint32_t)rand_below(&dice, 3);
 			add_take(&t);
@@ -754,9 +754,9 @@ static void test_no_key_is_handed_out_twice(void **state)
 			got_read(&g, &results[k]);
 			if (!g.n)
 				continue;
-			if (g.of[0].has_one) {
-				assert_false(one_given[g.of[0].one.id]);
-				one_given[g.of[0].one.id] = true;
+			if (g.of[0].has_one_time) {
+				assert_false(one_given[g.of[0].one_time.id]);
+				one_given[g.of[0].one_time.id] = true;
 				given++;
 			}
 			if (g.of[0].kem.kind == PREKEY_ONE_TIME) {
@@ -770,7 +770,7 @@ static void test_no_key_is_handed_out_twice(void **state)
 			restart(rand_below(&dice, 2));
 	}
 	assert_true(given > 1000);
-	assert_int_equal(given, bob.one_id - counts(1).one);
+	assert_int_equal(given, bob.one_id - counts(1).one_time);
 }
 
 int main(void)

@@ -122,7 +122,7 @@ static void on_target(struct service_call *c, int status, const struct result *r
 		fail_msg("a target was refused: %s", status_problem(r->status));
 	if (r->records_len) {
 		assert_int_equal(keys_counts_get(&k, r->records, r->records_len), 0);
-		x->left = k.one;
+		x->left = k.one_time;
 	}
 	x->done = true;
 }
@@ -147,8 +147,8 @@ static void refill(struct target *x)
 	struct keys_publish p;
 	struct buf keys = BUF_INIT;
 
-	if (x->done && x->left <= KEYS_ONE_MAX - PREKEYS_ONE_MAX) {
-		keychain_prekeys(&x->keys, 1, PREKEYS_ONE_MAX, 5, &keys);
+	if (x->done && x->left <= KEYS_ONE_TIME_MAX - PREKEYS_ONE_TIME_MAX) {
+		keychain_prekeys(&x->keys, 1, PREKEYS_ONE_TIME_MAX, 5, &keys);
 		assert_true(x->keys.one_id < x->ids);
 		p = (struct keys_publish){ keychain_identity(&x->keys, 1), keys.data,
 					   (uint32_t)keys.len };
@@ -237,9 +237,9 @@ static void on_taken(struct service_call *c, int status, const struct result *r)
 	assert_int_equal(r->status, ST_OK);
 	assert_int_equal(keys_bundles_get(&all, r->records, r->records_len), 0);
 	assert_int_equal(all.n, 1);
-	assert_int_equal(prekey_bundle_decode(&b, all.of[0].bytes, all.of[0].len, &e), 0);
-	if (b.has_one) {
-		owned(x->of->one, b.one.id, x, &t->ones, "one-time");
+	assert_int_equal(prekey_bundle_decode(&b, all.devices[0].bytes, all.devices[0].len, &e), 0);
+	if (b.has_one_time) {
+		owned(x->of->one, b.one_time.id, x, &t->ones, "one-time");
 		x->of->left -= x->of->left > 0;
 	}
 	if (b.kem.kind == PREKEY_ONE_TIME)
@@ -252,7 +252,7 @@ static void on_taken(struct service_call *c, int status, const struct result *r)
 
 static void take(struct taker *x)
 {
-	struct keys_take k = { .from = 1, .from_device = 1, .suites = 1 << 2 };
+	struct keys_claim k = { .from = 1, .from_device = 1, .suites = 1 << 2 };
 	struct buf bytes = BUF_INIT;
 	struct cmd c = { .type = CMD_KEYS, .device = 1 };
 
@@ -263,7 +263,7 @@ static void take(struct taker *x)
 		x->of = &t->targets[rand_below(&t->rand, TARGETS)];
 	}
 	put_u32(k.token, x->token);
-	keys_take_put(&bytes, &k);
+	keys_claim_put(&bytes, &k);
 	c.account = x->of->keys.account;
 	c.bytes = bytes.data;
 	c.bytes_len = (uint32_t)bytes.len;
@@ -280,7 +280,7 @@ static unsigned leader(void)
 	unsigned i;
 
 	for (i = 1; i <= NODES; i++)
-		if (node_at(i) && node_shard(node_at(i), shard)->role == GROUP_LEADER)
+		if (node_at(i) && node_shard(node_at(i), shard)->role == RAFT_GROUP_LEADER)
 			return i;
 	return 1 + (unsigned)rand_below(&t->rand, NODES);
 }

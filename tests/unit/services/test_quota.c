@@ -8,7 +8,7 @@
 #include "tests/unit/services/fsm_fixture.h"
 
 enum { EVE = 33, CROWD = 1000, HOUR_MS = 3600000, FLAG_REQUEST = 2 };
-#define GROUP(n) (CHAT_ID | (n))
+#define GROUP(n) (CHAT_GROUP_BIT | (n))
 
 static const uint8_t body[BODY_MAX];
 static uint64_t serial; /* sequence numbers and source offsets */
@@ -17,7 +17,7 @@ static void set_contact(uint64_t other, uint32_t flags)
 {
 	struct buf b = BUF_INIT;
 
-	contact_encode(&b, &(struct contact){
+	contact_encode(&b, &(struct contact_cmd){
 				   .op = CONTACT_SET, .epoch = 1, .other = other, .flags = flags });
 	assert_int_equal(one((struct cmd){ .type = CMD_CONTACT,
 					   .account = BOB,
@@ -98,8 +98,8 @@ static bool group_add(uint64_t group, uint64_t actor)
 /* Sends until the shard refuses, and returns the number of delivered messages. */
 static uint64_t flood(uint64_t from, uint8_t cls, uint32_t bytes, int refusal)
 {
-	uint64_t before = machine_inbox_end(&w->m, BOB);
-	unsigned per_batch = bytes > 100 ? 12 : BATCH_RECORDS_MAX, i;
+	uint64_t before = account_inbox_end(&w->m, BOB);
+	unsigned per_batch = bytes > 100 ? 12 : BATCH_COMMANDS_MAX, i;
 
 	do {
 		for (i = 0; i < per_batch; i++) {
@@ -110,7 +110,7 @@ static uint64_t flood(uint64_t from, uint8_t cls, uint32_t bytes, int refusal)
 		batch();
 	} while (results[per_batch - 1].status == ST_OK);
 	assert_int_equal(results[per_batch - 1].status, refusal);
-	return machine_inbox_end(&w->m, BOB) - before;
+	return account_inbox_end(&w->m, BOB) - before;
 }
 
 static void test_non_contacts_and_groups_leave_contacts_the_whole_mailbox(void **state)
@@ -235,7 +235,7 @@ static void test_invitations_cannot_fill_the_list_of_groups(void **state)
 	assert_true(group_send(GROUP(1), EVE, 1)); /* the oldest was not displaced */
 	set_contact(CROWD + 1, CONTACT_BLOCKED);
 	assert_true(group_add(GROUP(i), EVE));
-	assert_int_equal(machine_groups_of(&w->m, BOB, groups), INVITATIONS_MAX + 1);
+	assert_int_equal(chat_account_groups(&w->m, BOB, groups), INVITATIONS_MAX + 1);
 	assert_false(group_send(GROUP(1), EVE, 1));
 	assert_true(group_send(GROUP(2), EVE, 1));
 }
@@ -251,10 +251,10 @@ static void test_an_ignored_group_is_either_recorded_or_left(void **state)
 		assert_false(group_add(GROUP(i), EVE));
 	group_add(GROUP(i), EVE);
 	assert_int_equal(w->m.n_recs, 1);
-	assert_int_equal(recs[0].msg_flags, CHAT_FLAG_LOST | CHAT_FLAG_ONE_GROUP);
+	assert_int_equal(recs[0].msg_flags, CHAT_FLAG_NOTICE | CHAT_FLAG_ONE_GROUP);
 	assert_int_equal(get_u64(recs[0].mid), GROUP(i));
 	assert_true(group_send(GROUP(5), BOB, 1)); /* accepting adds no second entry */
-	assert_int_equal(machine_groups_of(&w->m, BOB, groups), CHAT_IGNORED_MAX + 1);
+	assert_int_equal(chat_account_groups(&w->m, BOB, groups), CHAT_IGNORED_MAX + 1);
 	for (i = 0; i <= CHAT_IGNORED_MAX; i++)
 		assert_int_equal(groups[i], GROUP(i + 1));
 }

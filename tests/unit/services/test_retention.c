@@ -9,7 +9,7 @@ static struct cmd retain(unsigned op, uint64_t base, uint64_t end)
 	c.retain.op = op;
 	c.retain.base = base;
 	c.retain.end = end;
-	c.retain.epoch = machine_retain_epoch(&w->m);
+	c.retain.epoch = fsm_retention_epoch(&w->m);
 	return c;
 }
 
@@ -30,20 +30,20 @@ static struct cmd erase(uint64_t account)
 	return c;
 }
 
-static struct survey_fact fact_at(uint64_t offset)
+static struct record_summary fact_at(uint64_t offset)
 {
 	struct record r = record_at(offset);
-	struct survey_fact f = { .offset = offset,
-				 .key = r.key,
-				 .n = r.n,
-				 .time_ms = r.time_ms,
-				 .sender = r.sender,
-				 .seq = r.seq,
-				 .lamport = r.lamport,
-				 .stamp = r.lamport,
-				 .device = r.device,
-				 .ttl = r.ttl,
-				 .content = 16 + r.payload_len };
+	struct record_summary f = { .offset = offset,
+				    .key = r.key,
+				    .n = r.n,
+				    .time_ms = r.time_ms,
+				    .sender = r.sender,
+				    .seq = r.seq,
+				    .lamport = r.lamport,
+				    .stamp = r.lamport,
+				    .device = r.device,
+				    .ttl = r.ttl,
+				    .content_bytes = 16 + r.payload_len };
 
 	memcpy(f.mid, r.mid, 16);
 	return f;
@@ -51,9 +51,9 @@ static struct survey_fact fact_at(uint64_t offset)
 
 static enum retain_verdict verdict(uint64_t offset, uint64_t now_ms)
 {
-	struct survey_fact f = fact_at(offset);
+	struct record_summary f = fact_at(offset);
 
-	return machine_judge(&w->m, &f, now_ms, machine_ttl_ms(&w->m));
+	return chat_classify_record(&w->m, &f, now_ms, fsm_ttl_ms(&w->m));
 }
 
 static int code(struct cmd c)
@@ -106,11 +106,11 @@ static void test_a_stale_judgement_does_nothing(void **state)
 	trim = retain(RETAIN_TRIM, 0, n);
 	assert_int_equal(code(hold(BOB, true)), ST_OK);
 	assert_int_equal(code(trim), ST_SETTLED);
-	assert_int_equal(store_trimmed(w->m.store), 0);
+	assert_int_equal(store_trim_offset(w->m.store), 0);
 	assert_int_equal(n_records(), n);
 	assert_int_equal(code(retain(RETAIN_TRIM, 0, n + 1)), ST_BAD_REQUEST);
 	assert_int_equal(code(retain(RETAIN_TRIM, 0, n)), ST_OK);
-	assert_int_equal(store_trimmed(w->m.store), n);
+	assert_int_equal(store_trim_offset(w->m.store), n);
 	/* It is an event itself. */
 	assert_int_equal(n_records(), n + 1);
 	assert_int_equal(record_at(n).kind, RECORD_TRIM);
@@ -120,7 +120,7 @@ static void test_a_stale_judgement_does_nothing(void **state)
 /* Guarantee 2 outlives the record. */
 static void test_a_retry_after_the_trim(void **state)
 {
-	struct retain_receipt rc = { .from = ALICE, .device = 1 };
+	struct dedupe_result rc = { .from = ALICE, .device = 1 };
 	struct result first[3], again;
 	struct cmd keep, other;
 	struct buf b = BUF_INIT;
@@ -132,9 +132,9 @@ static void test_a_retry_after_the_trim(void **state)
 		first[i] = one(send_seq(i + 1));
 	n = n_records();
 	for (i = 0; i < 2; i++) {
-		struct survey_fact f = fact_at(first[i].offset);
+		struct record_summary f = fact_at(first[i].offset);
 
-		assert_true(machine_remembers(&w->m, ALICE, 1, f.seq << 1, f.offset));
+		assert_true(dedupe_contains(&w->m, ALICE, 1, f.seq << 1, f.offset));
 		rc.id = f.seq << 1;
 		rc.offset = f.offset;
 		rc.lamport = f.lamport;
@@ -142,12 +142,12 @@ static void test_a_retry_after_the_trim(void **state)
 		rc.time_ms = f.time_ms;
 		rc.n = f.n;
 		memcpy(rc.mid, f.mid, 16);
-		retain_receipt_put(&b, &rc);
+		dedupe_result_put(&b, &rc);
 	}
 	/* One that nobody can ask for leaves nothing. */
 	rc.offset++;
-	retain_receipt_put(&b, &rc);
-	keep = retain(RETAIN_RECEIPTS, 0, n);
+	dedupe_result_put(&b, &rc);
+	keep = retain(RETAIN_SUMMARIES, 0, n);
 	keep.retain.bytes = b.data;
 	keep.retain.bytes_len = (uint32_t)b.len;
 	assert_int_equal(code(keep), ST_OK);

@@ -240,7 +240,7 @@ static void fill_mailbox(void)
 			struct cmd c = send_seq(++seq);
 
 			add(&c);
-		} while (seq < MAILBOX_RECORDS_MAX && w->n_batch < BATCH_RECORDS_MAX);
+		} while (seq < MAILBOX_RECORDS_MAX && w->n_batch < BATCH_COMMANDS_MAX);
 		batch();
 		assert_int_equal(results[0].status, ST_OK);
 	}
@@ -495,11 +495,11 @@ static void test_8_own_copy_carries_its_origin(void **state)
 	rec = record_at(r.offset);
 	assert_int_equal(rec.key, ALICE);
 	assert_int_equal(rec.part, 1);
-	assert_true(rec.flags & RECORD_HAS_ORIGIN);
+	assert_true(rec.flags & RECORD_HAS_SOURCE);
 	assert_true(rec.msg_flags & 1); /* own copy, protocol.md 3 */
-	assert_int_equal(rec.origin_shard, 3);
-	assert_int_equal(rec.origin_offset, 500);
-	assert_int_equal(rec.origin_lamport, 700);
+	assert_int_equal(rec.source_shard, 3);
+	assert_int_equal(rec.source_offset, 500);
+	assert_int_equal(rec.source_lamport, 700);
 	again = one(own);
 	same_ack(&again, &r);
 	/* An origin below the clock does not lower the stamp. */

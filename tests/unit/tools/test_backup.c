@@ -186,13 +186,13 @@ static void test_files(void **state)
 	got = read_text(to, &n);
 	assert_string_equal(got, "abc");
 	free(got);
-	assert_int_equal(backup_copy(from, to, 5, sha, NULL, &e), ERR_DAMAGED);
+	assert_int_equal(backup_copy(from, to, 5, sha, NULL, &e), ERR_CORRUPT);
 	got = read_text(to, &n);
 	assert_string_equal(got, "abc"); /* the name is of what was whole */
 	free(got);
 	assert_int_equal(backup_sha(to, 3, sha, NULL, &e), 0);
-	assert_int_equal(backup_sha(to, 2, sha, NULL, &e), ERR_DAMAGED);
-	assert_int_equal(backup_sha(to, 4, sha, NULL, &e), ERR_DAMAGED);
+	assert_int_equal(backup_sha(to, 2, sha, NULL, &e), ERR_CORRUPT);
+	assert_int_equal(backup_sha(to, 4, sha, NULL, &e), ERR_CORRUPT);
 	unlink(to);
 	assert_int_equal(backup_sha(to, 3, sha, NULL, &e), ERR_NOT_FOUND);
 	snprintf(to, sizeof to, "%s/a/to.part", dir);

@@ -162,7 +162,7 @@ static int run_transfer(struct transfer *c, struct http_client *a)
 	rv = http_client_request(a, "GET", c->path, headers, NULL, 0, e);
 	return rv || a->length == m->size ?
 		       rv :
-		       err_set(e, ERR_DAMAGED, "%s returned the wrong size: %" PRIu64 " bytes",
+		       err_set(e, ERR_CORRUPT, "%s returned the wrong size: %" PRIu64 " bytes",
 			       a->host, a->length);
 }
 

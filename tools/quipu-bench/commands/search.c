@@ -105,7 +105,7 @@ static void search_frames(struct file_scan *scan, const uint8_t *p, size_t n)
 	struct frame f;
 
 	while (at + FRAME_HEADER <= n) {
-		if (frame_header(&f, p + at, n - at) || f.length > n - at) {
+		if (frame_decode_header(&f, p + at, n - at) || f.length > n - at) {
 			at += 8;
 			continue;
 		}
@@ -122,11 +122,11 @@ static void search_frames(struct file_scan *scan, const uint8_t *p, size_t n)
 static void search_segment(struct file_scan *scan, int fd, size_t size)
 {
 	uint8_t *p = xmalloc(size);
-	struct segment_head h;
+	struct segment_header h;
 	struct err e;
 
 	if (size > SEGMENT_HEADER && pread(fd, p, size, 0) == (ssize_t)size &&
-	    !segment_head_decode(&h, p, &e))
+	    !segment_header_decode(&h, p, &e))
 		search_frames(scan, p, size);
 	free(p);
 }

@@ -33,7 +33,7 @@ struct chat {
 	struct input in;
 	struct prompt prompt;
 	struct client_rest *rest; /* fetches the account's settings */
-	struct request settings_request;
+	struct client_request settings_request;
 	uv_timer_t typing_timer; /* expires the peer's typing indicator */
 	uint64_t typing_sent_ms; /* when we last sent a typing indicator */
 	uint64_t last_seen_ms;	 /* when the peer was last online */
@@ -53,7 +53,7 @@ struct chat {
 
 static const char *peer_name(const struct chat *c)
 {
-	return profile_who(&c->app.profile, c->peer);
+	return profile_display_name(&c->app.profile, c->peer);
 }
 
 /* Records that other output follows the last typed line, so that line must not be erased. */
@@ -127,25 +127,25 @@ static void on_typing_expired(uv_timer_t *t)
 	update_status(c);
 }
 
-static void on_ephemeral_signal(struct chat *c, const struct client_hint *h)
+static void on_ephemeral_signal(struct chat *c, const struct client_ephemeral *h)
 {
 	bool typing = strcmp(h->kind, "typing") == 0 && !h->group;
 
 	if (c->opt->json && (typing || !*h->kind))
-		view_print_json(stdout,
-				json_pack("{s:s,s:o,s:s,s:b,s:I}", "event",
-					  typing ? "typing" : "presence", "account",
-					  view_id(h->account), "name",
-					  profile_who(&c->app.profile, h->account), "here",
-					  typing || h->here, "last", (json_int_t)h->last_ms));
+		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:b,s:I}", "event",
+						  typing ? "typing" : "presence", "account",
+						  view_id(h->account), "name",
+						  profile_display_name(&c->app.profile, h->account),
+						  "here", typing || h->online, "last",
+						  (json_int_t)h->last_seen_ms));
 	if (h->account != c->peer || (!typing && *h->kind))
 		return;
 	if (typing) {
 		c->typing = true;
 		uv_timer_start(&c->typing_timer, on_typing_expired, h->ttl_s * 1000, 0);
 	} else {
-		c->online = h->here;
-		c->last_seen_ms = h->last_ms;
+		c->online = h->online;
+		c->last_seen_ms = h->last_seen_ms;
 	}
 	update_status(c);
 }
@@ -165,10 +165,12 @@ static void on_typing(void *arg)
 }
 
 /* Typing indicators are sent only if the account shares its presence. */
-static void on_settings(void *arg, const struct answer *a, const char *error)
+static void on_settings(void *arg, const struct client_response *a, const char *error)
 {
 	struct chat *c = arg;
-	json_t *o = a && a->status == 200 ? json_loadb(answer_body(a), a->length, 0, NULL) : NULL;
+	json_t *o = a && a->status == 200 ?
+			    json_loadb(client_response_body(a), a->length, 0, NULL) :
+			    NULL;
 
 	(void)error;
 	c->share_typing = json_is_true(json_object_get(o, "presence"));
@@ -183,14 +185,15 @@ static void start_presence(struct chat *c)
 	const struct profile *p = &c->app.profile;
 	struct err e;
 
-	if (group_is(c->peer))
+	if (is_group_id(c->peer))
 		return;
 	client_watch(c->app.client, &c->peer, 1);
 	if (!c->prompt.open || c->opt->no_receipts)
 		return;
-	client_front(c->app.client, true);
-	c->settings_request =
-		(struct request){ .method = "GET", .path = "/v1/settings", .token = p->token };
+	client_set_foreground(c->app.client, true);
+	c->settings_request = (struct client_request){ .method = "GET",
+						       .path = "/v1/settings",
+						       .token = p->token };
 	if (client_rest_open(&c->rest, &c->app.loop, p->gateways, p->n_gateways, p->ca, &e))
 		c->rest = NULL;
 	else
@@ -227,7 +230,7 @@ static void on_settled(struct chat *c, const struct client_settled *d)
 /* A group message is redisplayed only when all other members have read it. */
 static bool read_by_all(const struct chat *c, const struct msg *m)
 {
-	const struct groupstate *s = crypt_group(c->app.messenger, m->peer);
+	const struct groupstate *s = messenger_group_state(c->app.messenger, m->peer);
 
 	return m->peer == c->peer && s && msg_read_count(m) + 1 >= s->n;
 }
@@ -242,7 +245,7 @@ static void on_receipt(struct chat *c, const struct client_record *r)
 	if (content.mids.n < 16)
 		return;
 	m = history_find_outgoing(&c->history, content.mids.p + content.mids.n - 16);
-	if (!m || (group_is(m->peer) ? !c->opt->json && !read_by_all(c, m) : m->peer != r->from))
+	if (!m || (is_group_id(m->peer) ? !c->opt->json && !read_by_all(c, m) : m->peer != r->from))
 		return;
 	keep_typed_line(c);
 	prompt_hide(&c->prompt);
@@ -273,7 +276,7 @@ static bool is_muted(struct chat *c, uint64_t peer)
 {
 	struct conversation_state m;
 
-	conversation_state_get(&m, crypt_shared(c->app.messenger), peer);
+	conversation_state_get(&m, account_state_get(c->app.messenger), peer);
 	buf_release(&m.labels);
 	return m.muted_until_ms;
 }
@@ -292,7 +295,7 @@ static void show_expiry_timer(struct chat *c)
 {
 	char text[160];
 
-	timer_format(text, sizeof text, crypt_timer(c->app.messenger, c->peer));
+	timer_format(text, sizeof text, expiry_get_timer(c->app.messenger, c->peer));
 	show_notice(c, text);
 }
 
@@ -332,7 +335,7 @@ static void on_record(struct chat *c, const struct client_record *r)
 		char text[PROFILE_NAME_MAX + 64];
 
 		snprintf(text, sizeof text, "%s %s; see `quipu history`",
-			 profile_who(&c->app.profile, r->from),
+			 profile_display_name(&c->app.profile, r->from),
 			 view_is_request(&c->app.profile, &m) ? "sent a message request" :
 								"sent a message");
 		show_notice(c, text);
@@ -351,7 +354,7 @@ static void on_event(struct app *a, const struct client_event *ev)
 		on_settled(c, ev->settled);
 		stop_if_done(c);
 		break;
-	case CLIENT_EV_HOLE:
+	case CLIENT_EV_GAP:
 		show_notice(c, "Some messages are no longer available on the server");
 		break;
 	case CLIENT_EV_STATE:
@@ -359,8 +362,8 @@ static void on_event(struct app *a, const struct client_event *ev)
 			show_notice(c, c->was_connected ? "reconnected" : "connected");
 		c->was_connected |= ev->state == CLIENT_LIVE;
 		break;
-	case CLIENT_EV_HINT:
-		on_ephemeral_signal(c, ev->hint);
+	case CLIENT_EV_EPHEMERAL:
+		on_ephemeral_signal(c, ev->ephemeral);
 		break;
 	default:
 		break;
@@ -396,7 +399,7 @@ static void on_file_status(void *arg, const char *text)
 		prompt_set_status(&c->prompt, text);
 }
 
-static void on_file_sent(void *arg, const struct shipment *s, uint64_t seq)
+static void on_file_sent(void *arg, const struct pending_upload *s, uint64_t seq)
 {
 	static struct msg_content content;
 	struct chat *c = arg;
@@ -406,7 +409,7 @@ static void on_file_sent(void *arg, const struct shipment *s, uint64_t seq)
 	content.text = s->text;
 	content.n_files = s->n;
 	for (i = 0; i < s->n; i++)
-		content.files[i] = s->file[i].a;
+		content.files[i] = s->file[i].attachment;
 	history_add_outgoing(&c->history, s->mid, s->to, seq, &content);
 }
 
@@ -542,13 +545,13 @@ int cmd_chat(const struct options *o, int argc, char **argv)
 	c.app.group_changed = on_group_change;
 	history_init(&c.history, c.app.vault);
 	c.interactive = !o->json && isatty(0) && isatty(1) && term && strcmp(term, "dumb");
-	if (profile_contact(&c.app.profile, argv[1], &c.peer, &e) ||
+	if (profile_resolve_contact(&c.app.profile, argv[1], &c.peer, &e) ||
 	    history_load(&c.history, &c.app.profile, &e)) {
 		c.app.status = app_fail(o, "not-found", "%s", e.msg);
 	} else if (!(c.app.status = open_slash_commands(&c))) {
 		receipts_open(&c.receipts, &c.app, &c.history);
 		read_marker_open(&c.read_marker, &c.app, c.peer);
-		if (crypt_timer(c.app.messenger, c.peer))
+		if (expiry_get_timer(c.app.messenger, c.peer))
 			show_expiry_timer(&c);
 		uv_timer_init(&c.app.loop, &c.slow_timer);
 		c.slow_timer.data = &c;

@@ -11,23 +11,23 @@
 #include <string.h>
 
 /* Builds the request that sets a contact's status. `path` must outlive the request. */
-static struct request build_request(char path[40], const struct profile *p, uint64_t account,
-				    enum contact_status new_status)
+static struct client_request build_request(char path[40], const struct profile *p, uint64_t account,
+					   enum contact_status new_status)
 {
 	static const char *const body[] = { NULL, "{\"accepted\":true}", "{\"blocked\":true}" };
 
 	snprintf(path, 40, "/v1/contacts/%016" PRIx64, account);
-	return (struct request){ .method = new_status ? "PUT" : "DELETE",
-				 .path = path,
-				 .token = p->token,
-				 .body = body[new_status],
-				 .body_len = new_status ? strlen(body[new_status]) : 0 };
+	return (struct client_request){ .method = new_status ? "PUT" : "DELETE",
+					.path = path,
+					.token = p->token,
+					.body = body[new_status],
+					.body_len = new_status ? strlen(body[new_status]) : 0 };
 }
 
 /* An unblocked account returns to being accepted if the profile has a name for it. */
 static enum contact_status status_after_unblock(const struct profile *p, uint64_t account)
 {
-	return profile_knows(p, account) ? CONTACT_STATUS_ACCEPTED : CONTACT_STATUS_NONE;
+	return profile_has_contact(p, account) ? CONTACT_STATUS_ACCEPTED : CONTACT_STATUS_NONE;
 }
 
 /* ---- Cached block list ------------------------------------------------------------------- */
@@ -59,7 +59,7 @@ static int save_status(struct profile *p, uint64_t account, enum contact_status 
 	size_t at;
 	int rv = 0;
 
-	profile_reread(p);
+	profile_reload_contacts(p);
 	at = find_blocked_index(p, account);
 	if (!json_is_array(json_object_get(p->json, "blocked")))
 		json_object_set_new(p->json, "blocked", json_array());
@@ -88,16 +88,17 @@ static int reload_profile(struct app *a, struct err *e)
 
 int contacts_fetch_blocked(struct app *a)
 {
-	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
-	const struct request r = { .method = "GET",
-				   .path = "/v1/contacts",
-				   .token = a->profile.token };
+	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
+					  a->profile.ca };
+	const struct client_request r = { .method = "GET",
+					  .path = "/v1/contacts",
+					  .token = a->profile.token };
 	json_t *o, *v, *list = json_array();
 	unsigned status;
 	struct err e;
 	size_t i;
 
-	if (once_call(&server, &r, &status, &o, &e)) {
+	if (rest_sync_call(&server, &r, &status, &o, &e)) {
 		json_decref(list);
 		return app_fail(a->opt, "contacts", "%s", e.msg);
 	}
@@ -131,7 +132,7 @@ static void show_status(const struct app *a, uint64_t account, enum contact_stat
 		"is blocked. You will not receive their messages, and they will not "
 		"be notified.",
 	};
-	const char *name = profile_who(&a->profile, account);
+	const char *name = profile_display_name(&a->profile, account);
 	char line[200];
 
 	snprintf(line, sizeof line, "%s %s", name, text[status]);
@@ -149,9 +150,9 @@ static int resolve_contact(const struct app *a, const char *name, uint64_t *id)
 {
 	struct err e;
 
-	if (profile_contact(&a->profile, name, id, &e))
+	if (profile_resolve_contact(&a->profile, name, id, &e))
 		return app_fail(a->opt, "not-found", "%s", e.msg);
-	if (group_is(*id))
+	if (is_group_id(*id))
 		return cli_usage_error(
 			"%s is a group; use `quipu group leave` to stop receiving its "
 			"messages",
@@ -163,14 +164,15 @@ static int resolve_contact(const struct app *a, const char *name, uint64_t *id)
 
 static int update_server(struct app *a, uint64_t account, enum contact_status new_status)
 {
-	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
+					  a->profile.ca };
 	char path[40];
-	const struct request r = build_request(path, &a->profile, account, new_status);
+	const struct client_request r = build_request(path, &a->profile, account, new_status);
 	unsigned status;
 	struct err e;
 	json_t *response;
 
-	if (once_call(&server, &r, &status, &response, &e))
+	if (rest_sync_call(&server, &r, &status, &response, &e))
 		return app_fail(a->opt, "contacts", "%s", e.msg);
 	json_decref(response);
 	return APP_OK;
@@ -211,14 +213,14 @@ int cmd_accept(const struct options *o, int argc, char **argv)
 	struct app a;
 	int rv;
 
-	if (name && !person_name_ok(name))
+	if (name && !user_name_valid(name))
 		return cli_usage_error("invalid name \"%s\": use letters, digits, dashes and dots",
 				       name);
 	rv = app_load_authenticated(&a, o);
 	if (rv)
 		return rv;
 	rv = resolve_contact(&a, argv[1], &account);
-	if (!rv && !name && !profile_knows(&a.profile, account))
+	if (!rv && !name && !profile_has_contact(&a.profile, account))
 		rv = cli_usage_error("a new contact needs a name: quipu accept %s NAME", argv[1]);
 	if (!rv)
 		rv = set_status(&a, account, CONTACT_STATUS_ACCEPTED, name);
@@ -248,7 +250,7 @@ static int show_blocked(struct app *a)
 			show_status(a, account, CONTACT_STATUS_BLOCKED, NULL);
 			continue;
 		}
-		table_cell(&t, "%s", profile_who(&a->profile, account));
+		table_cell(&t, "%s", profile_display_name(&a->profile, account));
 		table_cell(&t, "%s", id);
 	}
 	if (!a->opt->json && n)
@@ -295,7 +297,7 @@ int cmd_unblock(const struct options *o, int argc, char **argv)
 
 /* ---- Commands inside a chat -------------------------------------------------------------- */
 
-static void on_response(void *arg, const struct answer *a, const char *error)
+static void on_response(void *arg, const struct client_response *a, const char *error)
 {
 	struct chat_contacts *p = arg;
 	struct err e;
@@ -337,11 +339,11 @@ static void accept_as(struct chat_contacts *p, uint64_t peer, const char *name)
 	struct profile *profile = &p->app->profile;
 	struct err e;
 
-	if (!*name && !profile_knows(profile, peer)) {
+	if (!*name && !profile_has_contact(profile, peer)) {
 		p->notice(p->arg, "A new contact needs a name: /accept NAME");
 		return;
 	}
-	profile_reread(profile);
+	profile_reload_contacts(profile);
 	if (*name &&
 	    (groups_claim_contact_name(profile, name, peer, &e) || profile_save(profile, &e)))
 		app_report_error(p->app, "name", "%s", e.msg);
@@ -355,7 +357,7 @@ bool chat_contacts_command(struct chat_contacts *p, uint64_t peer, const char *l
 
 	if (!accept && strcmp(line, "/block") && strcmp(line, "/unblock"))
 		return false;
-	if (group_is(peer) || peer == p->app->profile.account)
+	if (is_group_id(peer) || peer == p->app->profile.account)
 		p->notice(p->arg,
 			  "This command applies only to contacts. To leave a group, run `quipu "
 			  "group leave`");

@@ -22,7 +22,7 @@ int contacts_fetch_blocked(struct app *a);
 struct chat_contacts {
 	struct app *app;
 	struct client_rest *rest; /* opened on first use */
-	struct request request;
+	struct client_request request;
 	char path[40];
 	uint64_t account;
 	enum contact_status new_status;

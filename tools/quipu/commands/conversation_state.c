@@ -14,7 +14,7 @@
 
 /* ---- Reading the state ------------------------------------------------------------------- */
 
-static bool is_set(const struct crdt *account_state, enum crdt_state state, struct span key)
+static bool is_set(const struct crdt *account_state, enum crdt_table state, struct span key)
 {
 	const struct crdt_entry *entry = crdt_find(account_state, state, key);
 
@@ -31,13 +31,13 @@ static bool next_label(const struct crdt *account_state, uint64_t peer, size_t *
 	for (*i = *i ? *i : crdt_first(account_state, CRDT_LABEL); *i < account_state->n; ++*i) {
 		const struct crdt_entry *entry = account_state->entries[*i];
 
-		if (entry->state != CRDT_LABEL)
+		if (entry->table != CRDT_LABEL)
 			break;
 		if (entry->removed || entry->key.n <= 8 || memcmp(entry->key.p, key, 8) != 0)
 			continue;
 		*label = span_of(entry->key.p + 8, entry->key.n - 8);
 		/* Skip duplicates: a label that two devices added has two entries. */
-		while (*i < account_state->n && account_state->entries[*i]->state == CRDT_LABEL &&
+		while (*i < account_state->n && account_state->entries[*i]->table == CRDT_LABEL &&
 		       account_state->entries[*i]->key.n == entry->key.n &&
 		       memcmp(account_state->entries[*i]->key.p, entry->key.p, entry->key.n) == 0)
 			++*i;
@@ -51,7 +51,7 @@ void conversation_state_get(struct conversation_state *m, const struct crdt *acc
 {
 	const struct crdt_entry *entry;
 	uint8_t key[8];
-	struct span conversation = crdt_conversation(key, peer), label;
+	struct span conversation = crdt_conversation_key(key, peer), label;
 	size_t i = 0;
 
 	memset(m, 0, sizeof *m);
@@ -138,9 +138,9 @@ void read_marker_flush(struct read_marker *r)
 		return;
 	r->sent = r->seen;
 	crdt_init(&change);
-	crdt_raise(&change, CRDT_READ, crdt_conversation(key, r->peer), r->seen);
+	crdt_raise(&change, CRDT_READ, crdt_conversation_key(key, r->peer), r->seen);
 	/* If the outbox is full, a later update covers this position too. */
-	crypt_share(r->app->messenger, &change, NULL);
+	account_state_update(r->app->messenger, &change, NULL);
 	crdt_release(&change);
 }
 
@@ -156,7 +156,7 @@ void read_marker_open(struct read_marker *r, struct app *a, uint64_t peer)
 {
 	struct conversation_state m;
 
-	conversation_state_get(&m, crypt_shared(a->messenger), peer);
+	conversation_state_get(&m, account_state_get(a->messenger), peer);
 	buf_release(&m.labels);
 	r->app = a;
 	r->peer = peer;
@@ -201,15 +201,15 @@ static int open_command(struct state_command *m, const struct options *o, const 
 		return rv;
 	crdt_init(&m->change);
 	m->confirmation = NULL;
-	if (profile_contact(&m->app.profile, chat, &m->peer, &e))
+	if (profile_resolve_contact(&m->app.profile, chat, &m->peer, &e))
 		m->app.status = app_fail(o, "not-found", "%s", e.msg);
 	return APP_OK;
 }
 
 static void show_state(struct state_command *m)
 {
-	const struct crdt *account_state = crypt_shared(m->app.messenger);
-	const char *name = profile_who(&m->app.profile, m->peer);
+	const struct crdt *account_state = account_state_get(m->app.messenger);
+	const char *name = profile_display_name(&m->app.profile, m->peer);
 	struct buf b = BUF_INIT;
 	struct conversation_state state;
 	json_t *o;
@@ -237,7 +237,7 @@ static int apply_and_close(struct state_command *m)
 	struct app *a = &m->app;
 	struct err e;
 
-	if (a->status == APP_OK && crypt_share(a->messenger, &m->change, &e))
+	if (a->status == APP_OK && account_state_update(a->messenger, &m->change, &e))
 		a->status = app_fail(a->opt, "share", "%s", e.msg);
 	if (a->status == APP_OK)
 		show_state(m);
@@ -248,7 +248,7 @@ static int apply_and_close(struct state_command *m)
 	return a->status;
 }
 
-static int write_state(const struct options *o, const char *chat, enum crdt_state state,
+static int write_state(const struct options *o, const char *chat, enum crdt_table state,
 		       struct span value)
 {
 	struct state_command m;
@@ -256,7 +256,7 @@ static int write_state(const struct options *o, const char *chat, enum crdt_stat
 
 	if (rv)
 		return rv;
-	crdt_write(&m.change, state, crdt_conversation(m.key, m.peer), value);
+	crdt_write(&m.change, state, crdt_conversation_key(m.key, m.peer), value);
 	return apply_and_close(&m);
 }
 
@@ -278,7 +278,7 @@ int cmd_mute(const struct options *o, int argc, char **argv)
 	return write_state(o, argv[1], CRDT_MUTE, span_of(value, off ? 0 : sizeof value));
 }
 
-static int set_flag(const struct options *o, int argc, char **argv, enum crdt_state state)
+static int set_flag(const struct options *o, int argc, char **argv, enum crdt_table state)
 {
 	bool off = argc == 3 && strcmp(argv[2], "off") == 0;
 
@@ -312,12 +312,12 @@ int cmd_label(const struct options *o, int argc, char **argv)
 	if (rv)
 		return rv;
 	if (argc > 2) {
-		crdt_conversation(m.key, m.peer);
+		crdt_conversation_key(m.key, m.peer);
 		memcpy(m.key + 8, argv[2], strlen(argv[2]));
 		key = span_of(m.key, 8 + strlen(argv[2]));
 		if (off)
-			crdt_remove(&m.change, CRDT_LABEL, key, crypt_shared(m.app.messenger));
-		else if (!crdt_has(crypt_shared(m.app.messenger), CRDT_LABEL, key))
+			crdt_remove(&m.change, CRDT_LABEL, key, account_state_get(m.app.messenger));
+		else if (!crdt_has(account_state_get(m.app.messenger), CRDT_LABEL, key))
 			crdt_add(&m.change, CRDT_LABEL, key);
 	}
 	return apply_and_close(&m);
@@ -354,6 +354,6 @@ int cmd_read(const struct options *o, int argc, char **argv)
 	if (!m.app.status)
 		m.app.status = find_newest_lamport(&m, &lamport);
 	if (!m.app.status && lamport)
-		crdt_raise(&m.change, CRDT_READ, crdt_conversation(m.key, m.peer), lamport);
+		crdt_raise(&m.change, CRDT_READ, crdt_conversation_key(m.key, m.peer), lamport);
 	return apply_and_close(&m);
 }

@@ -21,7 +21,7 @@ static void on_event(struct app *a, const struct client_event *ev)
 
 	if (ev->type != CLIENT_EV_SETTLED)
 		return;
-	if (ev->settled->outcome == CLIENT_REFUSED) {
+	if (ev->settled->outcome == CLIENT_REJECTED) {
 		s->rejected = true;
 		app_fail(a->opt, ev->settled->problem, "cannot send: %s",
 			 app_explain_problem(ev->settled->problem));
@@ -75,7 +75,7 @@ static int send_for_target(struct edit_command *s, uint64_t peer, enum content_k
 		c->text = span_text(text);
 		c->ref.sender = m->outgoing ? s->app.profile.account : m->from;
 		memcpy(c->ref.mid, m->mid, sizeof c->ref.mid);
-		if (crypt_send(s->app.messenger, peer, c, 0, &seq, &e))
+		if (messenger_send(s->app.messenger, peer, c, 0, &seq, &e))
 			rv = app_fail(o, "send", "%s", e.msg);
 	}
 	history_release(&b);
@@ -93,7 +93,7 @@ static int run_command(const struct options *o, const char *chat, enum content_k
 
 	if (rv)
 		return rv;
-	if (profile_contact(&s.app.profile, chat, &peer, &e))
+	if (profile_resolve_contact(&s.app.profile, chat, &peer, &e))
 		s.app.status = app_fail(o, "not-found", "%s", e.msg);
 	else
 		s.app.status = send_for_target(&s, peer, kind, text);

@@ -15,15 +15,16 @@
 static int send_request(struct app *a, const char *method, const char *path, const char *body,
 			json_t **o, struct err *e)
 {
-	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
-	const struct request r = { .method = method,
-				   .path = path,
-				   .token = a->profile.token,
-				   .body = body,
-				   .body_len = body ? strlen(body) : 0 };
+	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
+					  a->profile.ca };
+	const struct client_request r = { .method = method,
+					  .path = path,
+					  .token = a->profile.token,
+					  .body = body,
+					  .body_len = body ? strlen(body) : 0 };
 	unsigned status;
 
-	return once_call(&server, &r, &status, o, e);
+	return rest_sync_call(&server, &r, &status, o, e);
 }
 
 static int malformed_response(struct err *e)
@@ -57,7 +58,7 @@ static int compute_tags(struct app *a, struct number_lookup *f, unsigned n, stru
 		    b.len != OPRF_ELEMENT)
 			rv = malformed_response(e);
 		else
-			rv = discovery_tag(&f[i].d, b.data, e);
+			rv = discovery_finalize(&f[i].d, b.data, e);
 	}
 	json_decref(o);
 	json_decref(body);
@@ -140,8 +141,8 @@ int find_numbers(struct app *a, struct number_lookup *f, unsigned n, struct err 
 			rv = fetch_bucket(a, &f[i].d, &bits, b, e);
 		}
 		f[i].account = 0;
-		if (!rv && discovery_look(&f[i].d, b->entries.data, b->entries.len,
-					  &f[i].account) == ERR_FORMAT)
+		if (!rv && discovery_lookup(&f[i].d, b->entries.data, b->entries.len,
+					    &f[i].account) == ERR_FORMAT)
 			rv = malformed_response(e);
 	}
 	while (!list_empty(&buckets)) {
@@ -167,8 +168,9 @@ static int begin_lookup(struct number_lookup *f, const char *number)
 
 static const char *contact_name(const struct app *a, uint64_t account)
 {
-	return account && (profile_knows(&a->profile, account) || account == a->profile.account) ?
-		       profile_who(&a->profile, account) :
+	return account && (profile_has_contact(&a->profile, account) ||
+			   account == a->profile.account) ?
+		       profile_display_name(&a->profile, account) :
 		       "";
 }
 

@@ -79,7 +79,7 @@ static void on_event(struct app *a, const struct client_event *ev)
 		if (f->opt->receipts && m.cls == CLASS_MESSAGE)
 			receipts_enqueue(&f->receipts, RECEIPT_DELIVERED, &m);
 		break;
-	case CLIENT_EV_HOLE:
+	case CLIENT_EV_GAP:
 		if (f->opt->json)
 			view_print_json(stdout,
 					json_pack("{s:s,s:I,s:I}", "event", "hole", "from",
@@ -117,8 +117,8 @@ static bool on_stored(void *arg, const struct store_op *op)
 
 	if (op->kind != STORE_RECORD || r.n < f->opt->from || !should_print(f, r.cls))
 		return true;
-	if (r.form == CLIENT_SEALED) {
-		if (crypt_unseal(f->app.vault, r.mid, r.body, r.body_len, &body))
+	if (r.form == CLIENT_ENCRYPTED) {
+		if (messenger_decrypt_stored(f->app.vault, r.mid, r.body, r.body_len, &body))
 			r.form = CLIENT_UNREADABLE;
 		r.body = body.data;
 		r.body_len = (uint32_t)body.len;

@@ -50,7 +50,8 @@ static void list_attachments(const struct app *a, const struct history *b, uint6
 		view_file_name(&name, f);
 		table_cell(&t, "%u", i);
 		table_cell(&t, "%s", at);
-		table_cell(&t, "%s", m->outgoing ? "me" : profile_who(&a->profile, m->from));
+		table_cell(&t, "%s",
+			   m->outgoing ? "me" : profile_display_name(&a->profile, m->from));
 		table_cell(&t, "%s", (const char *)name.data);
 		table_cell(&t, "%s", size);
 		buf_clear(&name);
@@ -124,7 +125,7 @@ static int download_file(struct get_command *g)
 {
 	const struct options *o = g->app.opt;
 	const struct profile *p = &g->app.profile;
-	struct land_config cfg = {
+	struct downloader_config cfg = {
 		.loop = &g->app.loop,
 		.gateways = p->gateways,
 		.n_gateways = p->n_gateways,
@@ -133,11 +134,11 @@ static int download_file(struct get_command *g)
 		.dir = o->output ? o->output : ".",
 		.file = g->file,
 		.progress = on_progress,
-		.waits = on_retry,
+		.retrying = on_retry,
 		.done = on_done,
 		.arg = g,
 	};
-	struct land *download;
+	struct downloader *download;
 	struct err e;
 
 	/* Create the last path component only. The download reports an unusable directory. */
@@ -146,11 +147,11 @@ static int download_file(struct get_command *g)
 	view_file_name(&g->name, g->file);
 	progress_begin(&g->bar, (const char *)g->name.data, g->file->len, o->quiet || o->json);
 	g->done = false;
-	if (land_open(&download, &cfg, &e))
+	if (downloader_open(&download, &cfg, &e))
 		return app_fail(o, "tls", "%s", e.msg);
 	while (!g->done && !g->stopped)
 		uv_run(&g->app.loop, UV_RUN_ONCE);
-	land_close(download, NULL, NULL);
+	downloader_close(download, NULL, NULL);
 	if (g->stopped && !g->done && !o->quiet) {
 		progress_end(&g->bar);
 		fprintf(stderr, "quipu: download incomplete; run the same command to resume\n");
@@ -248,7 +249,7 @@ int cmd_get(const struct options *o, int argc, char **argv)
 	if (rv)
 		return rv;
 	if (argc == 2 && !is_number(argv[1]) && !is_object_id(argv[1]) &&
-	    profile_contact(&g.app.profile, argv[1], &peer, &e))
+	    profile_resolve_contact(&g.app.profile, argv[1], &peer, &e))
 		rv = app_fail(o, "not-found", "%s", e.msg);
 	else if (argc == 1 || peer)
 		list_attachments(&g.app, &b, peer);

@@ -18,7 +18,7 @@ struct group_command {
 	struct app app;
 	uint64_t group;
 	bool applied, rejected;
-	struct crypt_wish change; /* points into the fields below */
+	struct messenger_group_request change; /* points into the fields below */
 	uint64_t accounts[GROUPCHANGE_TARGETS_MAX];
 	struct invitation invite;
 	uint8_t key[PRIM_KEY]; /* encrypts `title` when the group is renamed */
@@ -99,7 +99,7 @@ static int announce_name(struct group_command *g, const char *name, struct err *
 	c->text = span_text(name);
 	if (g->title.len)
 		c->data = span_of(g->key, sizeof g->key);
-	rv = crypt_send(g->app.messenger, g->group, c, 0, &seq, e);
+	rv = messenger_send(g->app.messenger, g->group, c, 0, &seq, e);
 	free(c);
 	return rv;
 }
@@ -109,7 +109,7 @@ static int submit_change(struct group_command *g, const char *name)
 {
 	struct err e;
 
-	if (crypt_group_change(g->app.messenger, g->group, &g->change, &e) ||
+	if (messenger_group_change(g->app.messenger, g->group, &g->change, &e) ||
 	    (name && announce_name(g, name, &e)))
 		return app_fail(g->app.opt, "group", "%s", e.msg);
 	g->app.group_change_done = on_change_done;
@@ -129,9 +129,9 @@ static int resolve_targets(struct group_command *g, int n, char **names)
 	int i;
 
 	for (i = 0; i < n; i++) {
-		if (profile_contact(&g->app.profile, names[i], &g->accounts[i], &e))
+		if (profile_resolve_contact(&g->app.profile, names[i], &g->accounts[i], &e))
 			return app_fail(g->app.opt, "not-found", "%s", e.msg);
-		if (group_is(g->accounts[i]))
+		if (is_group_id(g->accounts[i]))
 			return app_fail(g->app.opt, "not-found", "%s is a group, not a contact",
 					names[i]);
 	}
@@ -150,7 +150,7 @@ static int create_group(struct group_command *g, int n, char **argv)
 
 	if (rv)
 		return rv;
-	if (profile_contact(p, name, &existing, NULL) == 0)
+	if (profile_resolve_contact(p, name, &existing, NULL) == 0)
 		return app_fail(g->app.opt, "exists",
 				"cannot create the group: the name %s is already in use", name);
 	rand_fill(&rand_real, &g->group, sizeof g->group);
@@ -174,7 +174,7 @@ static int change_members(struct group_command *g, int n, char **argv)
 	if (!rv)
 		rv = submit_change(g, g->change.action == GROUPCHANGE_ADD ||
 						      g->change.action == GROUPCHANGE_APPROVE ?
-					      profile_who(&g->app.profile, g->group) :
+					      profile_display_name(&g->app.profile, g->group) :
 					      NULL);
 	return rv ? rv : show_group(g);
 }
@@ -206,14 +206,14 @@ static int rename_group(struct group_command *g, int n, char **argv)
 	int rv;
 
 	(void)n;
-	if (!person_name_ok(argv[0]) ||
-	    profile_contact(&g->app.profile, argv[0], &existing, NULL) == 0)
+	if (!user_name_valid(argv[0]) ||
+	    profile_resolve_contact(&g->app.profile, argv[0], &existing, NULL) == 0)
 		return app_fail(g->app.opt, "name",
 				"cannot rename the group to \"%s\": the name must be "
 				"unused and consist of letters, digits, dashes and dots",
 				argv[0]);
 	rand_fill(&rand_real, g->key, sizeof g->key);
-	title_seal(g->key, g->group, span_text(argv[0]), &g->title);
+	title_encrypt(g->key, g->group, span_text(argv[0]), &g->title);
 	g->change.data = span_of(g->title.data, g->title.len);
 	rv = submit_change(g, argv[0]);
 	if (g->applied)
@@ -233,7 +233,7 @@ static int set_rule(struct group_command *g, int n, char **argv)
 		return cli_usage_error(
 			"usage: quipu group rules GROUP write|add|name everyone|admins");
 	g->change.number = admins ? group_permissions[i].bit : 0;
-	g->change.keep = GROUPRULES_ALL & ~group_permissions[i].bit;
+	g->change.preserve_rules = GROUPRULES_ALL & ~group_permissions[i].bit;
 	rv = submit_change(g, NULL);
 	return rv ? rv : show_group(g);
 }
@@ -247,7 +247,7 @@ static int set_approval(struct group_command *g, int n, char **argv)
 	if (!on && strcmp(argv[0], "off") != 0)
 		return cli_usage_error("usage: quipu group approval GROUP on|off");
 	g->change.number = on ? GROUPRULES_APPROVAL : 0;
-	g->change.keep = GROUPRULES_ALL & ~GROUPRULES_APPROVAL;
+	g->change.preserve_rules = GROUPRULES_ALL & ~GROUPRULES_APPROVAL;
 	rv = submit_change(g, NULL);
 	return rv ? rv : show_group(g);
 }
@@ -261,18 +261,18 @@ static int manage_invitation(struct group_command *g, int n, char **argv)
 	if (*mode && strcmp(mode, "new") != 0 && strcmp(mode, "off") != 0)
 		return cli_usage_error("usage: quipu group invite GROUP [new|off]");
 	rand_fill(&rand_real, g->invite.seed, sizeof g->invite.seed);
-	g->change.link = strcmp(mode, "off") ? &g->invite : NULL;
-	g->change.first = !*mode;
+	g->change.invite = strcmp(mode, "off") ? &g->invite : NULL;
+	g->change.only_if_absent = !*mode;
 	rv = submit_change(g, NULL);
-	if (rv || !g->change.link)
+	if (rv || !g->change.invite)
 		return rv ? rv : show_group(g);
-	if (!crypt_group_link(g->app.messenger, g->group, &g->invite))
+	if (!messenger_group_invite(g->app.messenger, g->group, &g->invite))
 		return app_fail(g->app.opt, "link",
 				"another member has already revoked the invitation");
 	/* The group may have been renamed while the change was in flight. */
-	name = profile_who(&g->app.profile, g->group);
+	name = profile_display_name(&g->app.profile, g->group);
 	snprintf(g->invite.title, sizeof g->invite.title, "%s", name);
-	invitation_text(&g->invite, &text);
+	invitation_format_link(&g->invite, &text);
 	buf_u8(&text, 0);
 	if (g->app.opt->json) {
 		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:s}", "event", "invitation",
@@ -294,7 +294,7 @@ static int manage_invitation(struct group_command *g, int n, char **argv)
 static int join_group(struct group_command *g, int n, char **argv)
 {
 	const char *text = argv[-1];
-	int rv = invitation_read(&g->invite, text, strlen(text));
+	int rv = invitation_parse_link(&g->invite, text, strlen(text));
 
 	(void)n;
 	if (rv)
@@ -305,15 +305,15 @@ static int join_group(struct group_command *g, int n, char **argv)
 					"cannot join: invalid invitation; ask a member to run "
 					"`quipu group invite`");
 	g->group = g->invite.group;
-	g->change.link = &g->invite;
+	g->change.invite = &g->invite;
 	rv = submit_change(g, NULL);
-	if (g->applied && !profile_knows(&g->app.profile, g->group))
+	if (g->applied && !profile_has_contact(&g->app.profile, g->group))
 		groups_set_name(&g->app.profile, g->group, g->invite.title, strlen(g->invite.title),
 				false);
 	/* The local name can differ from the title in the invitation. */
 	if (!rv && !g->app.opt->quiet && !g->app.opt->json)
 		printf("Joined. The group is saved as %s\n",
-		       profile_who(&g->app.profile, g->group));
+		       profile_display_name(&g->app.profile, g->group));
 	return rv ? rv : show_group(g);
 }
 
@@ -343,19 +343,19 @@ static const struct subcommand {
 	const char *name;
 	int (*run)(struct group_command *g, int n, char **argv);
 	enum groupchange_action action;
-	enum group_standing role;
+	enum group_member_role role;
 } subcommands[] = {
 	{ "create", create_group, GROUPCHANGE_CREATE, 0 },
 	{ "add", change_members, GROUPCHANGE_ADD, 0 },
 	{ "remove", change_members, GROUPCHANGE_REMOVE, 0 },
-	{ "promote", change_members, GROUPCHANGE_ROLE, GROUP_ADMIN },
-	{ "demote", change_members, GROUPCHANGE_ROLE, GROUP_PLAIN },
-	{ "owner", change_members, GROUPCHANGE_ROLE, GROUP_OWNER },
+	{ "promote", change_members, GROUPCHANGE_ROLE, GROUP_ROLE_ADMIN },
+	{ "demote", change_members, GROUPCHANGE_ROLE, GROUP_ROLE_MEMBER },
+	{ "owner", change_members, GROUPCHANGE_ROLE, GROUP_ROLE_OWNER },
 	{ "rules", set_rule, GROUPCHANGE_RULES, 0 },
 	{ "approval", set_approval, GROUPCHANGE_RULES, 0 },
 	{ "approve", change_members, GROUPCHANGE_APPROVE, 0 },
 	{ "rename", rename_group, GROUPCHANGE_TITLE, 0 },
-	{ "invite", manage_invitation, GROUPCHANGE_LINK, 0 },
+	{ "invite", manage_invitation, GROUPCHANGE_INVITE, 0 },
 	{ "join", join_group, GROUPCHANGE_JOIN, 0 },
 	{ "timer", set_timer, GROUPCHANGE_TIMER, 0 },
 	{ "leave", leave_group, GROUPCHANGE_LEAVE, 0 },
@@ -374,9 +374,9 @@ static int run_subcommand(struct group_command *g, const struct subcommand *v, i
 	g->change.role = v->role;
 	if (v->run == create_group || v->run == join_group)
 		return v->run(g, argc - 2, argv + 2);
-	if (profile_contact(&g->app.profile, argv[1], &g->group, &e))
+	if (profile_resolve_contact(&g->app.profile, argv[1], &g->group, &e))
 		return app_fail(g->app.opt, "not-found", "%s", e.msg);
-	if (!group_is(g->group))
+	if (!is_group_id(g->group))
 		return app_fail(g->app.opt, "not-found", "%s is not a group", argv[1]);
 	return v->run(g, argc - 2, argv + 2);
 }

@@ -169,7 +169,7 @@ static int show_remote_history(const struct options *o, const char *chat)
 	a.caught_up = on_remote_caught_up;
 	if (history_load(&r.local, &a.profile, &e))
 		a.status = app_fail(o, "store", "%s", e.msg);
-	else if (chat && profile_contact(&a.profile, chat, &r.peer, &e))
+	else if (chat && profile_resolve_contact(&a.profile, chat, &r.peer, &e))
 		a.status = app_fail(o, "not-found", "%s", e.msg);
 	else
 		app_run(&a);
@@ -228,7 +228,7 @@ static json_t *chat_to_json(const struct app *a, const struct chat_summary *t,
 {
 	json_t *o = json_pack("{s:s,s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:b}", "event", "conversation",
 			      "account", view_id(t->peer), "name",
-			      profile_who(&a->profile, t->peer), "received",
+			      profile_display_name(&a->profile, t->peer), "received",
 			      (json_int_t)t->received, "sent", (json_int_t)t->sent, "waiting",
 			      (json_int_t)t->waiting, "unread", (json_int_t)t->unread, "time",
 			      (json_int_t)(t->last ? t->last->time_ms : 0), "request",
@@ -255,7 +255,7 @@ static void add_chat_row(struct table *table, const struct app *a, const struct 
 		buf_u8(&text, 0);
 	}
 	conversation_state_format(&state, &t->state);
-	table_cell(table, "%s", profile_who(&a->profile, t->peer));
+	table_cell(table, "%s", profile_display_name(&a->profile, t->peer));
 	table_cell(table, "%" PRIu64, t->unread);
 	table_cell(table, "%" PRIu64, t->waiting);
 	table_cell(table, "%s", at);
@@ -365,7 +365,7 @@ int cmd_history(const struct options *o, int argc, char **argv)
 	rv = history_open(&a, o, &b);
 	if (rv)
 		return rv;
-	if (argc == 2 && profile_contact(&a.profile, argv[1], &peer, &e))
+	if (argc == 2 && profile_resolve_contact(&a.profile, argv[1], &peer, &e))
 		rv = app_fail(o, "not-found", "%s", e.msg);
 	/* With --count, skip all but the newest messages. */
 	for (i = 0; i < b.n; i++)

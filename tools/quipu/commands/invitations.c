@@ -10,10 +10,13 @@
 static int send_request(const struct app *a, const char *method, const char *path,
 			json_t **response, struct err *e)
 {
-	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
-	const struct request r = { .method = method, .path = path, .token = a->profile.token };
+	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
+					  a->profile.ca };
+	const struct client_request r = { .method = method,
+					  .path = path,
+					  .token = a->profile.token };
 	unsigned status;
-	int rv = once_call(&server, &r, &status, response, e);
+	int rv = rest_sync_call(&server, &r, &status, response, e);
 
 	/* An invitation that is gone counts as declined, so that a decline can be repeated. */
 	return status == 404 && strcmp(method, "DELETE") == 0 ? 0 : rv;
@@ -40,13 +43,13 @@ int invitations_list(const struct app *a)
 	json_array_foreach(json_object_get(response, "invitations"), i, item) {
 		if (!parse_id(item, "group", &group) || !parse_id(item, "inviter", &inviter))
 			continue;
-		table_cell(&t, "%s", profile_who(&a->profile, group));
-		table_cell(&t, "%s", profile_who(&a->profile, inviter));
+		table_cell(&t, "%s", profile_display_name(&a->profile, group));
+		table_cell(&t, "%s", profile_display_name(&a->profile, inviter));
 		if (a->opt->json)
 			view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:o}", "event", "invited",
 							  "group", view_id(group), "name",
-							  profile_who(&a->profile, group), "by",
-							  view_id(inviter)));
+							  profile_display_name(&a->profile, group),
+							  "by", view_id(inviter)));
 	}
 	if (!a->opt->json)
 		table_print(&t, stdout);
@@ -64,8 +67,8 @@ int invitations_respond(const struct app *a, uint64_t group, bool accept)
 	snprintf(path, sizeof path, "/v1/invitations/%016" PRIx64, group);
 	if (send_request(a, accept ? "PUT" : "DELETE", path, &response, &e))
 		return app_fail(a->opt, "invitations", "cannot %s the invitation to %s: %s",
-				accept ? "accept" : "decline", profile_who(&a->profile, group),
-				e.msg);
+				accept ? "accept" : "decline",
+				profile_display_name(&a->profile, group), e.msg);
 	json_decref(response);
 	return APP_OK;
 }

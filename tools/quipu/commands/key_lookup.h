@@ -14,6 +14,6 @@ struct key_lookup {
  *
  * Returns an APP_* exit status. On success the caller must close l->app. */
 int key_lookup_open(struct key_lookup *l, const struct options *o, const char *contact,
-		    struct crypt_person *p);
+		    struct messenger_contact_info *p);
 
 #endif

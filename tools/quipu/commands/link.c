@@ -59,31 +59,31 @@ static bool decode_field(const json_t *o, const char *name, void *out, size_t n)
 	return decode_exact(json_string_value(v), json_string_length(v), out, n);
 }
 
-static int send_request(const struct once *server, const char *method, const char *path,
+static int send_request(const struct rest_sync *server, const char *method, const char *path,
 			const char *token, const void *body, size_t n, json_t **response,
 			struct err *e)
 {
-	const struct request r = {
+	const struct client_request r = {
 		.method = method, .path = path, .token = token, .body = body, .body_len = n
 	};
 	unsigned status;
 
-	return once_call(server, &r, &status, response, e);
+	return rest_sync_call(server, &r, &status, response, e);
 }
 
 /* Takes ownership of `body`. If `a` is not NULL, its device authenticates and signs. */
-static int send_json(const struct once *server, const char *method, const char *path,
+static int send_json(const struct rest_sync *server, const char *method, const char *path,
 		     const struct app *a, json_t *body, json_t **response, struct err *e)
 {
 	char *text = json_dumps(body, JSON_COMPACT);
-	const struct request r = { .method = method,
-				   .path = path,
-				   .token = a ? a->profile.token : NULL,
-				   .signer = a ? crypt_identity(a->messenger) : NULL,
-				   .body = text,
-				   .body_len = strlen(text) };
+	const struct client_request r = { .method = method,
+					  .path = path,
+					  .token = a ? a->profile.token : NULL,
+					  .signer = a ? messenger_identity(a->messenger) : NULL,
+					  .body = text,
+					  .body_len = strlen(text) };
 	unsigned status;
-	int rv = once_call(server, &r, &status, response, e);
+	int rv = rest_sync_call(server, &r, &status, response, e);
 
 	json_decref(body);
 	free(text);
@@ -116,18 +116,18 @@ static bool parse_code(const char *line, struct linking_code *code, uint8_t proo
 	const char *p = strstr(line, PROOF_SEPARATOR);
 	size_t n = strcspn(line, "\r\n");
 
-	return p && linking_qr_read(code, line, (size_t)(p - line)) == 0 &&
+	return p && linking_qr_parse(code, line, (size_t)(p - line)) == 0 &&
 	       decode_exact(p + 3, n - (size_t)(p + 3 - line), proof, SIGN_LEN);
 }
 
-static int publish_device_list(struct app *a, const struct once *server, struct err *e)
+static int publish_device_list(struct app *a, const struct rest_sync *server, struct err *e)
 {
 	struct buf list = BUF_INIT, body = BUF_INIT;
 	json_t *o = NULL;
 	int rv;
 
-	crypt_own_list(a->messenger, &list);
-	directory_put_list(&body, &list);
+	messenger_encode_own_list(a->messenger, &list);
+	directory_encode_list(&body, &list);
 	rv = send_request(server, "PUT", "/v1/devices/list", a->profile.token, body.data, body.len,
 			  &o, e);
 	json_decref(o);
@@ -138,7 +138,7 @@ static int publish_device_list(struct app *a, const struct once *server, struct 
 
 /* Fetches the active devices, so that the next device list omits any that were removed
  * elsewhere. */
-static int refresh_devices(struct app *a, const struct once *server, struct err *e)
+static int refresh_devices(struct app *a, const struct rest_sync *server, struct err *e)
 {
 	uint32_t active[DEVLIST_DEVICES_MAX];
 	json_t *o = NULL, *v;
@@ -150,7 +150,7 @@ static int refresh_devices(struct app *a, const struct once *server, struct err 
 		if (n < DEVLIST_DEVICES_MAX)
 			active[n++] = (uint32_t)json_integer_value(json_object_get(v, "device"));
 	if (!rv)
-		crypt_devices_are(a->messenger, active, n);
+		messenger_set_registered_devices(a->messenger, active, n);
 	json_decref(o);
 	return rv;
 }
@@ -161,11 +161,12 @@ static int approve_device(struct app *a, const struct linking_code *code,
 			  const uint8_t proof[SIGN_LEN], char digits[LINKING_DIGITS + 1],
 			  uint32_t *device, struct err *e)
 {
-	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
+					  a->profile.ca };
 	struct buf list = BUF_INIT, sealed = BUF_INIT;
 	struct linking_grant g = { .account = a->profile.account };
-	struct linking_offer link_request;
-	struct crypt_person me;
+	struct linking_request link_request;
+	struct messenger_contact_info me;
 	json_t *o = NULL;
 	char path[64];
 	int rv;
@@ -183,7 +184,7 @@ static int approve_device(struct app *a, const struct linking_code *code,
 	if (!rv) {
 		struct linking_code actual;
 
-		linking_code_of(&actual, &link_request);
+		linking_code_from_request(&actual, &link_request);
 		if (!prim_equal(actual.h, code->h, sizeof actual.h))
 			rv = err_set(e, ERR_CHECKSUM,
 				     "cannot link device: the keys that the server returned "
@@ -201,17 +202,17 @@ static int approve_device(struct app *a, const struct linking_code *code,
 	if (!rv)
 		rv = refresh_devices(a, &server, e);
 	if (!rv)
-		rv = crypt_list_device(a->messenger, *device, link_request.ik, link_request.auth,
-				       proof, e);
+		rv = messenger_add_device(a->messenger, *device, link_request.ik, link_request.auth,
+					  proof, e);
 	if (!rv)
 		rv = publish_device_list(a, &server, e);
 	if (!rv) {
-		crypt_own_list(a->messenger, &list);
-		crypt_person(a->messenger, a->profile.account, &me);
+		messenger_encode_own_list(a->messenger, &list);
+		messenger_get_contact(a->messenger, a->profile.account, &me);
 		memcpy(g.aik, me.aik, sizeof g.aik);
 		g.list = span_of(list.data, list.len);
-		crypt_state_key(a->messenger, g.state_key);
-		rv = linking_seal(&link_request, code, &g, &rand_real, &sealed, digits, e);
+		messenger_state_key(a->messenger, g.state_key);
+		rv = linking_encrypt_grant(&link_request, code, &g, &rand_real, &sealed, digits, e);
 	}
 	if (!rv) {
 		rv = send_json(
@@ -231,7 +232,7 @@ static int invite_device(const struct options *o)
 	char digits[LINKING_DIGITS + 1], line[512];
 	uint8_t proof[SIGN_LEN], invitation[8 + PRIM_KEY];
 	struct linking_code code;
-	struct crypt_person me;
+	struct messenger_contact_info me;
 	struct buf b = BUF_INIT;
 	uint32_t device = 0;
 	struct app a;
@@ -240,7 +241,7 @@ static int invite_device(const struct options *o)
 
 	if (rv)
 		return rv;
-	crypt_person(a.messenger, a.profile.account, &me);
+	messenger_get_contact(a.messenger, a.profile.account, &me);
 	put_be64(invitation, a.profile.account);
 	memcpy(invitation + 8, me.aik, PRIM_KEY);
 	base64url_put(&b, invitation, sizeof invitation);
@@ -276,10 +277,10 @@ static int invite_device(const struct options *o)
 
 static bool is_listed(const struct app *a, uint32_t device)
 {
-	struct crypt_person me;
+	struct messenger_contact_info me;
 	unsigned i;
 
-	crypt_person(a->messenger, a->profile.account, &me);
+	messenger_get_contact(a->messenger, a->profile.account, &me);
 	for (i = 0; i < me.devices && me.device[i].device != device; i++)
 		;
 	return i < me.devices;
@@ -290,8 +291,8 @@ static bool is_listed(const struct app *a, uint32_t device)
 int link_remove_device(const struct options *o, uint32_t device)
 {
 	struct app a;
-	struct once server;
-	struct request r = { .method = "DELETE" };
+	struct rest_sync server;
+	struct client_request r = { .method = "DELETE" };
 	struct err e;
 	unsigned status = 0;
 	json_t *response = NULL;
@@ -300,19 +301,19 @@ int link_remove_device(const struct options *o, uint32_t device)
 
 	if (rv)
 		return rv;
-	server = (struct once){ a.profile.gateways, a.profile.n_gateways, a.profile.ca };
+	server = (struct rest_sync){ a.profile.gateways, a.profile.n_gateways, a.profile.ca };
 	snprintf(path, sizeof path, "/v1/devices/%u", device);
 	r.path = path;
 	r.token = a.profile.token;
-	r.signer = crypt_identity(a.messenger);
-	rv = once_call(&server, &r, &status, &response, &e);
+	r.signer = messenger_identity(a.messenger);
+	rv = rest_sync_call(&server, &r, &status, &response, &e);
 	json_decref(response);
 	if (rv && status == 404 && is_listed(&a, device))
 		rv = 0; /* an earlier attempt stopped after the first step */
 	if (!rv)
 		rv = refresh_devices(&a, &server, &e);
 	if (!rv)
-		rv = crypt_unlist_device(a.messenger, device, &e);
+		rv = messenger_remove_device(a.messenger, device, &e);
 	if (!rv)
 		rv = publish_device_list(&a, &server, &e);
 	if (rv)
@@ -333,9 +334,9 @@ int link_remove_device(const struct options *o, uint32_t device)
 
 struct new_device {
 	const struct options *opt;
-	struct once server;
-	struct identity id;
-	struct linking_offer link_request;
+	struct rest_sync server;
+	struct device_identity id;
+	struct linking_request link_request;
 	uint8_t seed[LINKING_KEM_SEED], refresh[32];
 	uint64_t account;
 };
@@ -372,8 +373,8 @@ static void show_code(const struct new_device *j, const uint8_t aik[PRIM_KEY])
 	struct linking_code code;
 	struct buf b = BUF_INIT;
 
-	linking_code_of(&code, &j->link_request);
-	linking_qr(qr, &code);
+	linking_code_from_request(&code, &j->link_request);
+	linking_qr_format(qr, &code);
 	devlist_prove(proof, j->account, aik, j->link_request.auth, &j->id.ik);
 	buf_printf(&b, "%s" PROOF_SEPARATOR, qr);
 	base64url_put(&b, proof, sizeof proof);
@@ -415,9 +416,9 @@ static int await_grant(struct new_device *j, json_t **o, struct err *e)
 static int save_profile(struct new_device *j, uint32_t device, const struct linking_grant *g,
 			struct err *e)
 {
-	const struct crypt_grant grant = { .list = g->list.p,
-					   .list_len = g->list.n,
-					   .state_key = g->state_key };
+	const struct messenger_grant grant = { .list = g->list.p,
+					       .list_len = g->list.n,
+					       .state_key = g->state_key };
 	const struct options *o = j->opt;
 	json_t *gateways = json_array(), *json;
 	struct profile p;
@@ -437,7 +438,7 @@ static int save_profile(struct new_device *j, uint32_t device, const struct link
 		json_object_set_new(json, "ca", json_string(ca ? ca : o->ca));
 		free(ca);
 	}
-	rv = profile_make(&p, o->home, json, e);
+	rv = profile_from_json(&p, o->home, json, e);
 	if (rv)
 		return rv;
 	rv = app_save_identity(&p, &j->id, &grant, e);
@@ -466,8 +467,8 @@ static int join_account(struct new_device *j, const uint8_t aik[PRIM_KEY], char 
 			     "cannot link device: response field \"sealed\" is missing or not "
 			     "base64url");
 	if (!rv)
-		rv = linking_open(&j->link_request, j->seed, sealed.data, sealed.len, &plaintext,
-				  &g, digits, e);
+		rv = linking_decrypt_grant(&j->link_request, j->seed, sealed.data, sealed.len,
+					   &plaintext, &g, digits, e);
 	/* The invitation came from the user, not the server, so the grant must match it. */
 	if (!rv && (g.account != j->account || memcmp(g.aik, aik, PRIM_KEY) != 0))
 		rv = err_set(e, ERR_IDENTITY,
@@ -491,7 +492,7 @@ static int accept_invitation(const struct options *o, const char *text)
 	int rv;
 
 	j->opt = o;
-	j->server = (struct once){ o->gateway, o->n_gateways, o->ca };
+	j->server = (struct rest_sync){ o->gateway, o->n_gateways, o->ca };
 	if (access(path, F_OK) == 0) {
 		rv = app_fail(o, "exists",
 			      "cannot link device: %s already exists; choose another directory "
@@ -503,7 +504,7 @@ static int accept_invitation(const struct options *o, const char *text)
 			"one");
 	} else {
 		j->account = get_be64(invitation);
-		identity_make(&j->id, SUITES_ALL, &rand_real);
+		identity_generate(&j->id, SUITES_ALL, &rand_real);
 		rv = join_account(j, invitation + 8, digits, &e) ?
 			     app_fail(o, "link", "%s", e.msg) :
 			     APP_OK;
@@ -544,7 +545,7 @@ int cmd_link(const struct options *o, int argc, char **argv)
 {
 	if (argc == 1)
 		return invite_device(o);
-	if (o->n_gateways == 0 || !o->name || !person_name_ok(o->name))
+	if (o->n_gateways == 0 || !o->name || !user_name_valid(o->name))
 		return cli_usage_error(
 			"linking a new device requires --gateway and a valid --name");
 	return accept_invitation(o, argv[1]);

@@ -41,7 +41,7 @@ static int save_profile(const struct options *o, json_t *json)
 	struct profile p;
 	struct err e;
 
-	if (profile_make(&p, o->home, json, &e) || profile_save(&p, &e))
+	if (profile_from_json(&p, o->home, json, &e) || profile_save(&p, &e))
 		return app_fail(o, "profile", "%s", e.msg);
 	if (o->json)
 		view_print_json(stdout, json_pack("{s:s,s:s,s:o,s:I}", "event", "login", "name",
@@ -213,7 +213,7 @@ int cmd_contacts(const struct options *o, int argc, char **argv)
 	if (argc > 1 && rv == APP_OK && profile_save(&a.profile, &e))
 		rv = app_fail(o, "profile", "%s", e.msg);
 	app_release(&a);
-	if (add && !rv && !group_is(id) && contacts_accept_unless_blocked(o, id))
+	if (add && !rv && !is_group_id(id) && contacts_accept_unless_blocked(o, id))
 		fprintf(stderr,
 			"quipu: saved the name, but could not add the contact on the "
 			"server; run `quipu accept %s` later\n",

@@ -51,8 +51,8 @@ static bool verify_inclusion(const struct monitor *m, uint64_t index, const uint
 		if (!decode_base64url(v, proof[i], SHA256_LEN, &n) || n != SHA256_LEN)
 			return false;
 	tlog_leaf(entry, KEYLOG_ENTRY_LEN, leaf);
-	return tlog_included(leaf, index, m->head->size, m->head->root, proof,
-			     (unsigned)json_array_size(hashes));
+	return tlog_verify_inclusion(leaf, index, m->head->size, m->head->root, proof,
+				     (unsigned)json_array_size(hashes));
 }
 
 static void show_entry(struct monitor *m, const struct keylog_entry *e, uint64_t index)
@@ -97,22 +97,22 @@ static const char *verify_entry(struct monitor *m, const json_t *item)
 		return "entries of this account are missing";
 	show_entry(m, &e, index);
 	m->epoch = e.epoch;
-	m->next = e.before;
+	m->next = e.previous;
 	return NULL;
 }
 
 static int fetch_page(struct monitor *m, json_t **o, struct err *e)
 {
 	const struct profile *p = &m->lookup.app.profile;
-	const struct once server = { p->gateways, p->n_gateways, p->ca };
+	const struct rest_sync server = { p->gateways, p->n_gateways, p->ca };
 	char path[160];
-	struct request r = { .method = "GET", .path = path, .token = p->token };
+	struct client_request r = { .method = "GET", .path = path, .token = p->token };
 	unsigned status;
 
 	snprintf(path, sizeof path,
 		 "/v1/transparency/monitor?account=%016" PRIx64 "&size=%" PRIu64 "&from=%" PRIu64,
 		 p->account, m->head->size, m->next);
-	return once_call(&server, &r, &status, o, e);
+	return rest_sync_call(&server, &r, &status, o, e);
 }
 
 static int verify_all_entries(struct monitor *m)
@@ -172,7 +172,7 @@ int cmd_monitor_reset(const struct options *o, int argc, char **argv)
 	(void)argv;
 	if (rv)
 		return rv;
-	if (crypt_log_forget(a.messenger, &e))
+	if (messenger_key_log_reset(a.messenger, &e))
 		rv = app_fail(o, "store", "%s", e.msg);
 	else if (!o->quiet && !o->json)
 		puts("Key log reset. The next log that the server presents will be "
@@ -186,7 +186,7 @@ int cmd_monitor(const struct options *o, int argc, char **argv)
 {
 	struct monitor m = { 0 };
 	struct buf list = BUF_INIT;
-	struct crypt_person p;
+	struct messenger_contact_info p;
 	int rv;
 
 	(void)argc;
@@ -194,8 +194,8 @@ int cmd_monitor(const struct options *o, int argc, char **argv)
 	rv = key_lookup_open(&m.lookup, o, NULL, &p);
 	if (rv)
 		return rv;
-	m.head = crypt_log_head(m.lookup.app.messenger, m.lookup.account, &m.key);
-	crypt_own_list(m.lookup.app.messenger, &list);
+	m.head = messenger_key_log_head(m.lookup.app.messenger, m.lookup.account, &m.key);
+	messenger_encode_own_list(m.lookup.app.messenger, &list);
 	sha256(list.data, list.len, m.newest);
 	keymap_path(m.lookup.account, m.path);
 	if (p.unproven) {

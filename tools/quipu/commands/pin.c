@@ -77,7 +77,7 @@ json_t *pin_derive_lock(const char *pin, const uint8_t salt[16], struct err *e)
 	uint8_t lock[PRIM_KEY];
 	json_t *o;
 
-	if (passbox_lock(lock, span_text(pin), salt, e))
+	if (key_wrap_hash_pin(lock, span_text(pin), salt, e))
 		return NULL;
 	o = encode_base64url(lock, sizeof lock);
 	prim_wipe(lock, sizeof lock);
@@ -88,7 +88,7 @@ json_t *pin_derive_lock(const char *pin, const uint8_t salt[16], struct err *e)
 
 struct key_search {
 	const struct vault *vault;
-	struct identity *identity;
+	struct device_identity *identity;
 	bool found;
 };
 
@@ -96,13 +96,13 @@ static bool find_identity(void *arg, const struct store_op *op)
 {
 	struct key_search *s = arg;
 
-	if (op->kind == STORE_ROW && !crypt_read_identity(s->vault, &op->row, s->identity))
+	if (op->kind == STORE_ROW && !messenger_read_identity(s->vault, &op->row, s->identity))
 		s->found = true;
 	return !s->found;
 }
 
 /* Reads the device's keys without locking the store, so that a chat can keep running. */
-static int read_identity(const struct app *a, struct identity *identity, struct err *e)
+static int read_identity(const struct app *a, struct device_identity *identity, struct err *e)
 {
 	struct key_search s = { a->vault, identity, false };
 	char *path = app_store_path(&a->profile);
@@ -117,22 +117,23 @@ static int read_identity(const struct app *a, struct identity *identity, struct 
 
 static int put_lock(struct app *a, json_t *body)
 {
-	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
+					  a->profile.ca };
 	char *text = json_dumps(body, JSON_COMPACT);
-	struct identity identity;
-	const struct request r = { .method = "PUT",
-				   .path = "/v1/accounts/me/lock",
-				   .token = a->profile.token,
-				   .body = text,
-				   .body_len = strlen(text),
-				   .signer = &identity };
+	struct device_identity identity;
+	const struct client_request r = { .method = "PUT",
+					  .path = "/v1/accounts/me/lock",
+					  .token = a->profile.token,
+					  .body = text,
+					  .body_len = strlen(text),
+					  .signer = &identity };
 	unsigned status = 0;
 	struct err e;
 	json_t *response = NULL;
 	int rv = read_identity(a, &identity, &e);
 
 	if (!rv)
-		rv = once_call(&server, &r, &status, &response, &e);
+		rv = rest_sync_call(&server, &r, &status, &response, &e);
 	prim_wipe(&identity, sizeof identity);
 	explicit_bzero(text, strlen(text));
 	free(text);

@@ -21,7 +21,7 @@
 
 struct registration {
 	const struct options *opt;
-	struct once server;
+	struct rest_sync server;
 	char path[700];
 };
 
@@ -29,10 +29,10 @@ static int send_request(struct registration *reg, const char *method, const char
 			json_t *body, unsigned *status, json_t **response, struct err *e)
 {
 	char *text = json_dumps(body, JSON_COMPACT);
-	struct request r = {
+	struct client_request r = {
 		.method = method, .path = path, .body = text, .body_len = text ? strlen(text) : 0
 	};
-	int rv = once_ask(&reg->server, &r, status, response, e);
+	int rv = rest_sync_call_raw(&reg->server, &r, status, response, e);
 
 	json_decref(body);
 	free(text);
@@ -171,7 +171,7 @@ static int create_account(struct registration *reg, json_t *form, json_t **respo
 
 /* Saves the profile and the keys. After a crash before this point, the user can simply register
  * again. */
-static int save_account(struct registration *reg, const struct identity *id,
+static int save_account(struct registration *reg, const struct device_identity *id,
 			const uint8_t refresh[32], const json_t *response, const char *number)
 {
 	const char *account = json_string_value(json_object_get(response, "account"));
@@ -198,7 +198,7 @@ static int save_account(struct registration *reg, const struct identity *id,
 	if (!json)
 		return app_fail(o, "register",
 				"cannot register: the response has no device or token");
-	if (profile_make(&p, o->home, json, &e))
+	if (profile_from_json(&p, o->home, json, &e))
 		return app_fail(o, "profile", "%s", e.msg);
 	rv = app_save_identity(&p, id, NULL, &e);
 	if (!rv)
@@ -220,7 +220,7 @@ static int register_number(struct registration *reg, const char *number)
 {
 	uint8_t refresh[32], hash[SHA256_LEN];
 	json_t *start = NULL, *o = NULL;
-	struct identity id;
+	struct device_identity id;
 	const char *verification;
 	char code[8];
 	int rv = send_or_report(reg, "POST", "/v1/verification",
@@ -241,7 +241,7 @@ static int register_number(struct registration *reg, const char *number)
 		json_decref(o);
 	}
 	if (!rv) {
-		identity_make(&id, SUITES_ALL, &rand_real);
+		identity_generate(&id, SUITES_ALL, &rand_real);
 		rand_fill(&rand_real, refresh, sizeof refresh);
 		sha256(refresh, sizeof refresh, hash);
 		rv = create_account(reg,
@@ -291,7 +291,7 @@ int cmd_register(const struct options *o, int argc, char **argv)
 		return cli_usage_error(
 			"register requires a phone number in international format, such as "
 			"+4915112345678");
-	if (o->n_gateways == 0 || !o->name || !person_name_ok(o->name))
+	if (o->n_gateways == 0 || !o->name || !user_name_valid(o->name))
 		return cli_usage_error("register requires --gateway and a valid --name");
 	path = xasprintf("%s/profile.json", o->home);
 	exists = access(path, F_OK) == 0;

@@ -20,7 +20,7 @@ static void on_lookup_done(struct app *a, uint64_t account)
 }
 
 int key_lookup_open(struct key_lookup *l, const struct options *o, const char *contact,
-		    struct crypt_person *p)
+		    struct messenger_contact_info *p)
 {
 	struct err e;
 	int rv = app_open(&l->app, o, NULL, l);
@@ -29,18 +29,18 @@ int key_lookup_open(struct key_lookup *l, const struct options *o, const char *c
 		return rv;
 	l->account = l->app.profile.account;
 	l->app.lookup_done = on_lookup_done;
-	if (contact && profile_contact(&l->app.profile, contact, &l->account, &e)) {
+	if (contact && profile_resolve_contact(&l->app.profile, contact, &l->account, &e)) {
 		rv = app_fail(o, "not-found", "%s", e.msg);
 	} else {
-		crypt_look_up(l->app.messenger, l->account);
+		messenger_lookup(l->app.messenger, l->account);
 		rv = app_run(&l->app);
-		crypt_person(l->app.messenger, l->account, p);
+		messenger_get_contact(l->app.messenger, l->account, p);
 		/* After a timeout, use the cached device list. */
 		if (p->known && rv == APP_TIMEOUT)
 			rv = APP_OK;
 		else if (!p->known && rv == APP_OK)
 			rv = app_fail(o, "no-keys", "%s has not published any encryption keys",
-				      profile_who(&l->app.profile, l->account));
+				      profile_display_name(&l->app.profile, l->account));
 	}
 	if (rv)
 		app_close(&l->app);
@@ -51,20 +51,20 @@ struct fingerprints {
 	uint8_t local[SAFETY_HASH], remote[SAFETY_HASH];
 };
 
-static void compute_fingerprints(const struct key_lookup *l, const struct crypt_person *p,
+static void compute_fingerprints(const struct key_lookup *l, const struct messenger_contact_info *p,
 				 struct fingerprints *s)
 {
-	struct crypt_person me;
+	struct messenger_contact_info me;
 
-	crypt_person(l->app.messenger, l->app.profile.account, &me);
-	safety_side(s->local, me.aik, l->app.profile.account);
-	safety_side(s->remote, p->aik, l->account);
+	messenger_get_contact(l->app.messenger, l->app.profile.account, &me);
+	safety_fingerprint(s->local, me.aik, l->app.profile.account);
+	safety_fingerprint(s->remote, p->aik, l->account);
 }
 
-static void print_safety(const struct key_lookup *l, const struct crypt_person *p,
+static void print_safety(const struct key_lookup *l, const struct messenger_contact_info *p,
 			 const struct fingerprints *s)
 {
-	const char *contact = profile_who(&l->app.profile, l->account);
+	const char *contact = profile_display_name(&l->app.profile, l->account);
 	char digits[SAFETY_DIGITS + 1], code[SAFETY_TEXT + 1];
 	unsigned i;
 
@@ -95,7 +95,7 @@ static void print_safety(const struct key_lookup *l, const struct crypt_person *
 static int mark_verified(struct key_lookup *l, const struct fingerprints *s, const char *word)
 {
 	const struct options *o = l->app.opt;
-	const char *contact = profile_who(&l->app.profile, l->account);
+	const char *contact = profile_display_name(&l->app.profile, l->account);
 	int rv = strcmp(word, "verified") ? safety_text_check(word, s->local, s->remote) : 0;
 	struct err e;
 
@@ -108,7 +108,7 @@ static int mark_verified(struct key_lookup *l, const struct fingerprints *s, con
 		return app_fail(o, "code",
 				"invalid code: expected \"verified\" or the content of a safety "
 				"number QR code");
-	if (crypt_accept(l->app.messenger, l->account, true, &e))
+	if (messenger_accept_identity(l->app.messenger, l->account, true, &e))
 		return app_fail(o, "store", "%s", e.msg);
 	return APP_OK;
 }
@@ -116,7 +116,7 @@ static int mark_verified(struct key_lookup *l, const struct fingerprints *s, con
 int cmd_safety(const struct options *o, int argc, char **argv)
 {
 	struct key_lookup l;
-	struct crypt_person p;
+	struct messenger_contact_info p;
 	struct fingerprints s;
 	int rv;
 
@@ -126,7 +126,7 @@ int cmd_safety(const struct options *o, int argc, char **argv)
 	compute_fingerprints(&l, &p, &s);
 	if (argc == 3)
 		rv = mark_verified(&l, &s, argv[2]);
-	crypt_person(l.app.messenger, l.account, &p);
+	messenger_get_contact(l.app.messenger, l.account, &p);
 	if (!rv)
 		print_safety(&l, &p, &s);
 	l.app.status = rv;
@@ -147,7 +147,7 @@ int cmd_devices_remove(const struct options *o, int argc, char **argv)
 
 int cmd_devices(const struct options *o, int argc, char **argv)
 {
-	struct crypt_person p;
+	struct messenger_contact_info p;
 	struct key_lookup l;
 	struct table t;
 	unsigned i;

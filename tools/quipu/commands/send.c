@@ -49,15 +49,15 @@ static void report_result(struct send_command *s, const struct client_settled *d
 	char mid[33];
 
 	if (!s->opt->json) {
-		if (d->outcome == CLIENT_REFUSED)
+		if (d->outcome == CLIENT_REJECTED)
 			fprintf(stderr, "quipu: message %" PRIu64 " to %s was rejected: %s\n",
-				d->seq, profile_who(&s->app.profile, d->to),
+				d->seq, profile_display_name(&s->app.profile, d->to),
 				app_explain_problem(d->problem));
 		return;
 	}
 	view_mid(mid, d->mid);
 	o = json_pack("{s:s,s:o,s:s,s:I,s:s,s:s,s:b,s:I,s:I,s:I,s:I}", "event", "settled", "to",
-		      view_id(d->to), "name", profile_who(&s->app.profile, d->to), "seq",
+		      view_id(d->to), "name", profile_display_name(&s->app.profile, d->to), "seq",
 		      (json_int_t)d->seq, "mid", mid, "outcome",
 		      d->outcome == CLIENT_ACKED ? "acked" : "refused", "dup", d->dup, "lamport",
 		      (json_int_t)d->lamport, "time", (json_int_t)d->time_ms, "shard",
@@ -99,7 +99,7 @@ static bool already_submitted(struct send_command *s, const uint8_t mid[16])
 	d.lamport = m->lamport;
 	d.time_ms = m->time_ms;
 	if (m->state == MSG_REJECTED) {
-		d.outcome = CLIENT_REFUSED;
+		d.outcome = CLIENT_REJECTED;
 		d.problem = m->problem;
 		s->rejected++;
 	} else {
@@ -260,7 +260,7 @@ int cmd_send(const struct options *o, int argc, char **argv)
 	if (rv)
 		return rv;
 	history_init(&s.history, s.app.vault);
-	if (profile_contact(&s.app.profile, argv[1], &s.to, &e)) {
+	if (profile_resolve_contact(&s.app.profile, argv[1], &s.to, &e)) {
 		s.app.status = app_fail(o, "not-found", "%s", e.msg);
 		return report_and_close(&s);
 	}

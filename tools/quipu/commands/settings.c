@@ -9,16 +9,17 @@
 
 static int send_request(struct app *a, const char *method, json_t *body, json_t **o)
 {
-	const struct once server = { a->profile.gateways, a->profile.n_gateways, a->profile.ca };
+	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
+					  a->profile.ca };
 	char *text = body ? json_dumps(body, JSON_COMPACT) : NULL;
-	const struct request r = { .method = method,
-				   .path = "/v1/settings",
-				   .token = a->profile.token,
-				   .body = text,
-				   .body_len = text ? strlen(text) : 0 };
+	const struct client_request r = { .method = method,
+					  .path = "/v1/settings",
+					  .token = a->profile.token,
+					  .body = text,
+					  .body_len = text ? strlen(text) : 0 };
 	unsigned status;
 	struct err e;
-	int rv = once_call(&server, &r, &status, o, &e);
+	int rv = rest_sync_call(&server, &r, &status, o, &e);
 
 	free(text);
 	return rv ? app_fail(a->opt, "settings", "%s", e.msg) : APP_OK;

@@ -30,8 +30,8 @@ void timer_format(char *out, size_t size, uint32_t seconds)
 
 int timer_show(struct app *a, uint64_t peer)
 {
-	uint32_t seconds = crypt_timer(a->messenger, peer);
-	const char *name = profile_who(&a->profile, peer);
+	uint32_t seconds = expiry_get_timer(a->messenger, peer);
+	const char *name = profile_display_name(&a->profile, peer);
 	char text[160];
 
 	timer_format(text, sizeof text, seconds);
@@ -48,7 +48,7 @@ int timer_show(struct app *a, uint64_t peer)
 /* Exits once the change is sent. When offline, exits at once and leaves it in the outbox. */
 static void on_event(struct app *a, const struct client_event *ev)
 {
-	if (ev->type == CLIENT_EV_SETTLED && ev->settled->outcome == CLIENT_REFUSED)
+	if (ev->type == CLIENT_EV_SETTLED && ev->settled->outcome == CLIENT_REJECTED)
 		app_stop(a, app_fail(a->opt, ev->settled->problem, "cannot set the timer: %s",
 				     app_explain_problem(ev->settled->problem)));
 	else if (client_outbox_len(a->client) == 0 ||
@@ -68,14 +68,14 @@ int cmd_timer(const struct options *o, int argc, char **argv)
 	rv = app_open(&a, o, on_event, NULL);
 	if (rv)
 		return rv;
-	if (profile_contact(&a.profile, argv[1], &peer, &e)) {
+	if (profile_resolve_contact(&a.profile, argv[1], &peer, &e)) {
 		a.status = app_fail(o, "not-found", "%s", e.msg);
-	} else if (argc == 3 && group_is(peer)) {
+	} else if (argc == 3 && is_group_id(peer)) {
 		/* A group's timer is set by a signed group change, which the members verify. */
 		app_close(&a);
 		return cmd_group(o, argc, argv);
 	} else if (argc == 3) {
-		a.status = crypt_set_timer(a.messenger, peer, (uint32_t)seconds, &e) ?
+		a.status = expiry_set_timer(a.messenger, peer, (uint32_t)seconds, &e) ?
 				   app_fail(o, "timer", "%s", e.msg) :
 				   app_run(&a);
 	}
