@@ -19,7 +19,7 @@
 #ifndef QUIPU_CLIENT_E2EE_LINKING_H
 #define QUIPU_CLIENT_E2EE_LINKING_H
 
-#include "client/e2ee/attachment.h"
+#include "client/content/attachment.h"
 
 enum {
 	LINKING_ID = 16,

@@ -2,7 +2,7 @@
 #include "client/e2ee/title.h"
 #include "base/assert.h"
 #include "base/proto/group_change.h"
-#include "client/e2ee/content.h"
+#include "client/content/content.h"
 
 #define AD_LABEL "quipu/1 group-title"
 

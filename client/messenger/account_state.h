@@ -1,5 +1,5 @@
 /* Synchronizes the state shared by an account's devices: read markers, labels, and muted,
- * pinned or archived conversations. client/e2ee/crdt.h defines how it is merged.
+ * pinned or archived conversations. client/content/crdt.h defines how it is merged.
  *
  * A local update is sent to the other devices as a CONTENT_STATE message. It is visible locally
  * at once, and is stored as a pending delta until the server's acknowledgement supplies its
@@ -11,7 +11,7 @@
 #define QUIPU_CLIENT_MESSENGER_ACCOUNT_STATE_H
 
 #include "client/messenger/messenger.h"
-#include "client/e2ee/crdt.h"
+#include "client/content/crdt.h"
 #include "client/store/key_rows.h"
 
 /* Applies a delta and sends it to the other devices. Returns ERR_FULL if the state would exceed

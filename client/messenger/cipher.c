@@ -4,7 +4,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/proto/wire.h"
-#include "client/e2ee/archive.h"
+#include "client/content/archive.h"
 #include "client/store/store_state.h"
 
 #include <stdlib.h>

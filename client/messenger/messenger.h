@@ -23,7 +23,7 @@
 #include "base/proto/group_rules.h"
 #include "base/proto/keylog.h"
 #include "client/http/http.h"
-#include "client/e2ee/content.h"
+#include "client/content/content.h"
 #include "client/e2ee/identity.h"
 #include "client/e2ee/invitation.h"
 #include "client/e2ee/vault.h"

@@ -6,7 +6,7 @@
 #ifndef QUIPU_CLIENT_TRANSFER_DOWNLOAD_H
 #define QUIPU_CLIENT_TRANSFER_DOWNLOAD_H
 
-#include "client/e2ee/attachment.h"
+#include "client/content/attachment.h"
 
 #define DOWNLOAD_NAME_MAX 200 /* bytes; leaves space for a suffix such as " (2)" */
 

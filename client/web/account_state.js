@@ -1,5 +1,5 @@
 // The CRDT through which an account's devices share read markers, drafts and labels.
-// client/e2ee/crdt.h specifies the merge rules, and crdt.tbl lists the tables.
+// client/content/crdt.h specifies the merge rules, and crdt.tbl lists the tables.
 //
 // A document is an immutable object that maps each table to a Map from hex keys to values:
 //

@@ -1,4 +1,4 @@
-// Attachment encryption, compatible with client/e2ee/attachment.h. The server learns only the
+// Attachment encryption, compatible with client/content/attachment.h. The server learns only the
 // size and digest of the encrypted object. The key travels in an attachment pointer inside a
 // message.
 //

@@ -1,5 +1,5 @@
 // Encrypts the account state snapshot and the profile that the server stores, as specified in
-// client/e2ee/blob.h. A blob is a 24-byte nonce followed by the XChaCha20-Poly1305 ciphertext
+// client/content/blob.h. A blob is a 24-byte nonce followed by the XChaCha20-Poly1305 ciphertext
 // of the data, padded with 0x80 and zeros.
 
 import { paddedLength } from './attachment.js';

@@ -1,4 +1,4 @@
-// Encodes and validates the plaintext of end-to-end encrypted messages. client/e2ee/content.h
+// Encodes and validates the plaintext of end-to-end encrypted messages. client/content/content.h
 // defines the fields, and content.tbl the kinds.
 //
 // Decoded content is an object of this form, without the fields that the message lacks:

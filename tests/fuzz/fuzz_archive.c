@@ -1,7 +1,7 @@
 /* Old messages as another device of the account could send them, damaged.  What is read is
  * written again as it was. */
 #include "base/assert.h"
-#include "client/e2ee/archive.h"
+#include "client/content/archive.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

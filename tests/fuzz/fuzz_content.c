@@ -1,7 +1,7 @@
 /* What a contact, or who took over a contact's device, can put into a message: contents
  * with their attachments.  What is accepted has one spelling. */
 #include "base/assert.h"
-#include "client/e2ee/content.h"
+#include "client/content/content.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,7 +1,7 @@
 /* Device-owned state: a document is written as it was read, and a change may come twice.
  * The first byte says which of the two the rest is. */
 #include "base/assert.h"
-#include "client/e2ee/crdt.h"
+#include "client/content/crdt.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -2,7 +2,7 @@
  * hostile device of the account; and codes that a camera reads.  The first byte says what
  * the rest is. */
 #include "base/assert.h"
-#include "client/e2ee/blob.h"
+#include "client/content/blob.h"
 #include "client/e2ee/recovery.h"
 #include "client/e2ee/safety.h"
 

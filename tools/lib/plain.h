@@ -1,5 +1,5 @@
 /* The format of unencrypted messages, which `quipu --plain` and server tests use, and escaping
- * of untrusted text. For encrypted messages, see client/e2ee/content.h.
+ * of untrusted text. For encrypted messages, see client/content/content.h.
  *
  *   CLASS_MESSAGE   UTF-8 text
  *   CLASS_RECEIPT   u8 receipt_kind, then 1 to PLAIN_RECEIPT_MAX message IDs of 16 bytes each */

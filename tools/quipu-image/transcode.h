@@ -9,7 +9,7 @@
 #include <stdbool.h>
 
 #define REMAKE_FRAMES_MAX 1000
-#define REMAKE_THUMB_MAX 4096 /* bytes: client/e2ee/attachment.h */
+#define REMAKE_THUMB_MAX 4096 /* bytes: client/content/attachment.h */
 
 struct wish {
 	const char *type;    /* what it is said to be; NULL: whatever */

@@ -1,12 +1,12 @@
 /* Transfers the message history to a newly linked device.
  *
- * The sending device splits its history into chunks (client/e2ee/archive.h) and sends them to
+ * The sending device splits its history into chunks (client/content/archive.h) and sends them to
  * its own account as encrypted messages. The server deletes them when all devices have
  * acknowledged them, or after a week. */
 #ifndef QUIPU_TOOLS_QUIPU_HISTORY_TRANSFER_H
 #define QUIPU_TOOLS_QUIPU_HISTORY_TRANSFER_H
 
-#include "client/e2ee/archive.h"
+#include "client/content/archive.h"
 #include "tools/quipu/app.h"
 
 #define HISTORY_TRANSFER_TTL_S (7 * 86400)

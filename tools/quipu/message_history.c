@@ -2,7 +2,7 @@
  * result. */
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "client/e2ee/archive.h"
+#include "client/content/archive.h"
 #include "client/messenger/expiry.h"
 #include "client/messenger/account_state.h"
 #include "tools/quipu/message_history.h"

@@ -4,7 +4,7 @@
 #define QUIPU_TOOLS_QUIPU_MESSAGE_HISTORY_H
 
 #include "base/buf.h"
-#include "client/e2ee/crdt.h"
+#include "client/content/crdt.h"
 #include "client/store/key_rows.h"
 #include "tools/lib/plain.h"
 #include "tools/quipu/app.h"

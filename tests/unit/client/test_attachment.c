@@ -1,7 +1,7 @@
 /* Attachments: sizes, chunks by themselves, whole files in a stream, and what a server
  * or a fellow recipient may try with them.  The pointer is tested by test_content. */
 #include "base/assert.h"
-#include "client/e2ee/attachment.h"
+#include "client/content/attachment.h"
 #include "tests/lib/hex.h"
 
 #include <setjmp.h>

@@ -1,6 +1,6 @@
 /* Contents: what each kind must and may have, one spelling, what is refused and how. */
 #include "base/assert.h"
-#include "client/e2ee/archive.h"
+#include "client/content/archive.h"
 #include "tests/lib/hex.h"
 
 #include <setjmp.h>

@@ -2,7 +2,7 @@
  * and more than once, and end in equal bytes that say what the rules say.  CRDT_SEED=n
  * runs one seed, CRDT_SEEDS=n so many. */
 #include "base/assert.h"
-#include "client/e2ee/crdt.h"
+#include "client/content/crdt.h"
 #include "tests/lib/hex.h"
 
 #include <setjmp.h>

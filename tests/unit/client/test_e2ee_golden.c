@@ -4,9 +4,9 @@
  * anew: only for a new version of a format. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "client/e2ee/blob.h"
-#include "client/e2ee/content.h"
-#include "client/e2ee/crdt.h"
+#include "client/content/blob.h"
+#include "client/content/content.h"
+#include "client/content/crdt.h"
 #include "client/e2ee/invitation.h"
 #include "client/e2ee/linking.h"
 #include "client/e2ee/recovery.h"

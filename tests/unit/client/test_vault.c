@@ -1,7 +1,7 @@
 /* What lies at rest: a device's rows, the file of its master key, what the server keeps
  * for an account, and the box that brings an account back. */
 #include "base/assert.h"
-#include "client/e2ee/blob.h"
+#include "client/content/blob.h"
 #include "client/e2ee/recovery.h"
 #include "client/e2ee/vault.h"
 

@@ -3,7 +3,7 @@
 #ifndef QUIPU_TOOLS_QUIPU_COMMANDS_CONVERSATION_STATE_H
 #define QUIPU_TOOLS_QUIPU_COMMANDS_CONVERSATION_STATE_H
 
-#include "client/e2ee/crdt.h"
+#include "client/content/crdt.h"
 #include "tools/quipu/message_history.h"
 
 #include <jansson.h>

@@ -1,5 +1,5 @@
 /* Attachment pointers and chunked file encryption. attachment.h describes the formats. */
-#include "client/e2ee/attachment.h"
+#include "client/content/attachment.h"
 #include "base/assert.h"
 #include "base/codec/utf8.h"
 

@@ -11,8 +11,8 @@
  * last-chunk flag reveals truncation. Any holder of the key can produce valid tags, so only the
  * digest of the entire object authenticates the sender. A player that starts early must still
  * verify the digest at the end. */
-#ifndef QUIPU_CLIENT_E2EE_ATTACHMENT_H
-#define QUIPU_CLIENT_E2EE_ATTACHMENT_H
+#ifndef QUIPU_CLIENT_CONTENT_ATTACHMENT_H
+#define QUIPU_CLIENT_CONTENT_ATTACHMENT_H
 
 #include "base/err.h"
 #include "client/e2ee/fields.h"

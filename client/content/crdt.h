@@ -24,11 +24,11 @@
  *
  * The type is evident from the value, so tables added by newer clients are merged and
  * preserved. */
-#ifndef QUIPU_CLIENT_E2EE_CRDT_H
-#define QUIPU_CLIENT_E2EE_CRDT_H
+#ifndef QUIPU_CLIENT_CONTENT_CRDT_H
+#define QUIPU_CLIENT_CONTENT_CRDT_H
 
 #include "base/err.h"
-#include "client/e2ee/blob.h"
+#include "client/content/blob.h"
 #include "client/e2ee/fields.h"
 #include "client/e2ee/primitives.h"
 
@@ -43,7 +43,7 @@ enum {
 enum crdt_type { CRDT_TYPE_MAX, CRDT_TYPE_LWW, CRDT_TYPE_ORSET, CRDT_TYPE_GSET };
 enum crdt_table { /* CRDT_READ and the others come from crdt.tbl */
 #define X(num, NAME, type, key, deleted) CRDT_##NAME = num,
-#include "client/e2ee/crdt.tbl"
+#include "client/content/crdt.tbl"
 		  CRDT_TABLES
 };
 

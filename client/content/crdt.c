@@ -1,5 +1,5 @@
 /* Merging and encoding of the account state CRDT. crdt.h describes the types and the format. */
-#include "client/e2ee/crdt.h"
+#include "client/content/crdt.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 
@@ -12,7 +12,7 @@ static const struct rule {
 	uint8_t type, key_len, cascade;
 } rules[CRDT_TABLES_MAX] = {
 #define X(num, NAME, type, key, cascade) [num] = { true, CRDT_TYPE_##type, key, cascade },
-#include "client/e2ee/crdt.tbl"
+#include "client/content/crdt.tbl"
 };
 
 void crdt_init(struct crdt *d)

@@ -1,8 +1,8 @@
 /* Encrypts the account state and profile blobs stored on the server. See blob.h. */
-#include "client/e2ee/blob.h"
+#include "client/content/blob.h"
 #include "base/assert.h"
 #include "base/err.h"
-#include "client/e2ee/attachment.h"
+#include "client/content/attachment.h"
 
 #define AD_LABEL "quipu/1 blob"
 

@@ -9,10 +9,10 @@
  *             6 time in ms u, 7 message ID b16, 8 class u (1 or 3), 9 flags u, 10 content b}
  *
  * The content is encoded as in content.h, or is the raw text of an unencrypted message. */
-#ifndef QUIPU_CLIENT_E2EE_ARCHIVE_H
-#define QUIPU_CLIENT_E2EE_ARCHIVE_H
+#ifndef QUIPU_CLIENT_CONTENT_ARCHIVE_H
+#define QUIPU_CLIENT_CONTENT_ARCHIVE_H
 
-#include "client/e2ee/content.h"
+#include "client/content/content.h"
 
 enum {
 	ARCHIVE_CHUNK_MAX = 60000, /* bytes; fits a message body once encrypted */

@@ -24,10 +24,10 @@
  *                      that the sender verified, which lets contacts detect a split view
  *
  * The recipient drops a message whose conversation or message ID differs from the envelope's. */
-#ifndef QUIPU_CLIENT_E2EE_CONTENT_H
-#define QUIPU_CLIENT_E2EE_CONTENT_H
+#ifndef QUIPU_CLIENT_CONTENT_CONTENT_H
+#define QUIPU_CLIENT_CONTENT_CONTENT_H
 
-#include "client/e2ee/attachment.h"
+#include "client/content/attachment.h"
 
 enum {
 	CONTENT_MID_LEN = 16,
@@ -63,7 +63,7 @@ enum content_field {
 /* CONTENT_TEXT and the other kinds are generated from content.tbl. */
 enum content_kind {
 #define X(num, NAME, class, needed, optional) CONTENT_##NAME = num,
-#include "client/e2ee/content.tbl"
+#include "client/content/content.tbl"
 	CONTENT_KINDS
 };
 

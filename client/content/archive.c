@@ -1,5 +1,5 @@
 /* Encodes and decodes the chunks of message history sent to a newly linked device. */
-#include "client/e2ee/archive.h"
+#include "client/content/archive.h"
 
 void archive_encode_header(const struct archive_header *h, struct buf *out)
 {

@@ -1,5 +1,5 @@
 /* Encodes, decodes and validates message content. content.h describes the format. */
-#include "client/e2ee/content.h"
+#include "client/content/content.h"
 #include "base/assert.h"
 
 #define F(name) (1u << CONTENT_F_##name)
@@ -12,7 +12,7 @@ static const struct rule {
 	uint32_t required, optional;
 } rules[CONTENT_KINDS] = {
 #define X(num, NAME, class, required, optional) [num] = { #NAME, class, required, optional },
-#include "client/e2ee/content.tbl"
+#include "client/content/content.tbl"
 };
 
 unsigned content_class(enum content_kind kind)

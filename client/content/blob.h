@@ -8,8 +8,8 @@
  *
  * All devices of the account hold the state key. Contacts receive only the derived profile key.
  * The server cannot roll a device back with a stale snapshot, because snapshots are merged. */
-#ifndef QUIPU_CLIENT_E2EE_BLOB_H
-#define QUIPU_CLIENT_E2EE_BLOB_H
+#ifndef QUIPU_CLIENT_CONTENT_BLOB_H
+#define QUIPU_CLIENT_CONTENT_BLOB_H
 
 #include "client/e2ee/primitives.h"
 
