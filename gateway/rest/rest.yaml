@@ -1,22 +1,19 @@
-# What the route tables of rest_*.c cannot say: docs/reference/openapi.yaml is made of both
-# (tools/dev/apidoc.py, `make docs`).  A route that stands in one of them only is an error.
+# Describes the REST routes. `make docs` combines this file with the route tables in this
+# directory to generate docs/reference/openapi.yaml. Every route must appear in both.
 #
-# Shapes: u32, u53, bool, text, id (16 hex digits), bytes (base64url); [x] a list; a map of
-# members, "name?" may be missing, "*" any name; a capital letter: a shape of `shapes`, or
-# a frame of base/proto/wire.tbl.
+# Types are u32, u53, bool, text, id (16 hex digits) and bytes (base64url). [x] is a list. In an
+# object, "name?" is optional and "*" is any key. A capitalized name refers to `shapes`, or to a
+# frame in base/proto/wire.tbl.
 #
-# `refuses`: the problems of a route beside those that all have (tools/dev/apidoc.py); they
-# are rows of services/status.tbl, or of `problems` where the gateway says them itself.
-# `etag`: it has one, and If-None-Match or If-Match.
-# `again`: what comes of a POST whose answer was lost and that is sent again; `key`: it is
-# the same one where both have one Idempotency-Key.
-# `fields`: what the request's head has, with examples; `says`: what the answer's has; `raw`:
-# the type of a body that is no JSON, its example in `example`.  `also`: other good answers.
-# `or`: what does as well as a token.
+# Keys of a route that need explanation:
+#   errors    problem types beyond the common ones, from services/status.tbl or `problems`
+#   etag      the route supports conditional requests
+#   retry     the effect of repeating a POST; "key" if it supports Idempotency-Key
+#   raw       the content type of a request body that is not JSON
+#   alt_auth  a credential that is accepted instead of an access token
 #
-# The routes stand in the order in which tests/scenario/test_contracts.py sends their
-# examples to a server.  $name in an example is a value of `samples`; the test has a live
-# one for each.
+# tests/scenario/test_contracts.py sends the examples to a server in this order. $name refers to
+# `samples`, which the test replaces with live values.
 
 samples:
   account: 4f0c9a1be2d37715
@@ -58,412 +55,412 @@ shapes:
   Settings: {"receipts?": bool, "presence?": bool, "requests?": bool, "discovery?": bool}
 
 problems:
-  subprotocol: [400, No subprotocol in common]
-  token-missing: [401, The token was refused]
-  token-expired: [401, The token was refused]
-  token-invalid: [401, The token was refused]
+  subprotocol: [400, No supported subprotocol was offered]
+  token-missing: [401, The access token is missing]
+  token-expired: [401, The access token has expired]
+  token-invalid: [401, The token was rejected]
   signature-required: [403, The request needs a device signature]
   no-device-key: [403, The device has no key to sign with]
-  no-log: [404, This cluster signs no key log]
-  no-media: [404, This cluster takes no files]
-  no-pictures: [404, This server has no quipu-image]
-  method-not-allowed: [405, The resource has no such method]
+  no-log: [404, Key transparency is not configured on this cluster]
+  no-media: [404, Media is disabled on this cluster]
+  no-pictures: [404, Image processing is not installed on this server]
+  method-not-allowed: [405, The resource does not support this method]
   length-required: [411, A body needs a Content-Length]
   media-type: [415, The body is not JSON]
-  url-signature: [403, The URL was not signed here]
+  url-signature: [403, The URL signature is invalid]
   url-expired: [403, The URL has expired]
-  no-carrier: [409, This cluster wakes no such devices]
-  upload-offset: [409, The upload is elsewhere]
+  no-carrier: [409, This kind of push notification is not available]
+  upload-offset: [409, Upload-Offset does not match the upload]
   tus-version: [412, "Tus-Resumable: 1.0.0 is needed"]
-  range: [416, The object has no such bytes]
-  picture: [422, No picture that is taken]
-  digest: [422, The bytes have another digest than was promised]
-  upload-locked: [423, Somebody else is writing this upload]
-  checksum: [460, The part has another checksum]
-  not-reachable: [422, The number gets no messages]
-  challenge-required: [428, Something is to be solved first]
-  upgrade-required: [426, This is a WebSocket of version 13]
+  range: [416, The requested range is outside the object]
+  picture: [422, The image is invalid or has an unsupported format]
+  digest: [422, The uploaded bytes do not match the declared digest]
+  upload-locked: [423, Another request is writing to this upload]
+  checksum: [460, The body does not match Upload-Checksum]
+  not-reachable: [422, The phone number cannot receive SMS]
+  challenge-required: [428, The client must solve a challenge first]
+  upgrade-required: [426, This resource requires WebSocket version 13]
   internal: [500, Internal error]
-  busy: [503, Too much is under way]
-  disk-refused: [503, Peers know another disk of this node]
-  draining: [503, The server is going away]
+  busy: [503, The server is busy]
+  disk-refused: [503, Peers have rejected this node's disk]
+  draining: [503, The server is shutting down]
   no-leader: [503, "Some shard has no leader, or a replica is faulty"]
-  unavailable: [503, The shard has no leader to answer]
+  unavailable: [503, The shard or a required service is unavailable]
 
 routes:
-  GET /livez: {does: The process turns its loop, type: text/plain}
+  GET /livez: {summary: Check that the event loop is running, type: text/plain}
   GET /readyz:
-    does: Every shard has a leader
+    summary: Check that the node can serve clients
     type: text/plain
-    refuses: [no-leader, disk-refused, draining]
-  GET /metrics: {does: "Figures for Prometheus, on this machine or its network", type: text/plain, refuses: [forbidden]}
+    errors: [no-leader, disk-refused, draining]
+  GET /metrics: {summary: Get Prometheus metrics (loopback and private networks only), type: text/plain, errors: [forbidden]}
   GET /.well-known/jwks.json:
-    does: Public keys of the tokens
+    summary: Get the public keys that verify access tokens
     type: application/jwk-set+json
-    answer: {keys: [{"*": text}]}
+    response: {keys: [{"*": text}]}
   GET /v1/stream:
-    does: "The WebSocket, see asyncapi.yaml"
+    summary: Open a WebSocket session (see asyncapi.yaml)
     status: 101
-    refuses: [subprotocol, forbidden, upgrade-required, draining]
+    errors: [subprotocol, forbidden, upgrade-required, draining]
 
   POST /v1/verification:
-    does: Begin to verify a phone number
-    again: Another beginning; nothing is kept of either
+    summary: Start verifying a phone number
+    retry: Starts another verification; the server stores neither
     body: {number: text}
     example: {number: $number}
     status: 201
-    answer: {id: text, country: text, expires_in: u32}
-    refuses: [not-found, rate]
+    response: {id: text, country: text, expires_in: u32}
+    errors: [not-found, rate]
   POST /v1/verification/{verification}/code:
-    does: Send a code to the number
-    again: Another code, which counts in place of the one before; it takes another permit
+    summary: Send a verification code by SMS
+    retry: Sends a new code, which replaces the previous one and counts toward the rate limit
     body: {"locale?": text, "answer?": text}
     example: {locale: en}
     status: 202
-    answer: {expires_in: u32, length: u32}
-    refuses: [not-found, rate, not-reachable, challenge-required, unavailable]
+    response: {expires_in: u32, length: u32}
+    errors: [not-found, rate, not-reachable, challenge-required, unavailable]
   PUT /v1/verification/{verification}/code:
-    does: Say the code
+    summary: Submit the verification code
     body: {code: text}
     example: {code: $code}
-    answer: {verified: bool, expires_in: u32}
-    refuses: [not-found, rate, wrong-code]
+    response: {verified: bool, expires_in: u32}
+    errors: [not-found, rate, wrong-code]
   POST /v1/accounts:
-    does: Register the verified number
-    again: The same account and device, for the same keys and verification
+    summary: Register an account for a verified number
+    retry: Returns the same account and device if the keys and verification are the same
     body: {verification: text, identity: bytes, auth_key: bytes, refresh: bytes, "lock?": bytes}
     example: {verification: $verification, identity: $identity, auth_key: $auth_key, refresh: $refresh}
     status: 201
-    answer: Token
-    refuses: [not-found, rate, not-verified, superseded, exists, gone, registration-lock]
+    response: Token
+    errors: [not-found, rate, not-verified, superseded, exists, gone, registration-lock]
   POST /v1/tokens/refresh:
-    does: A new access token, and the next refresh token
-    again: Another token, as long as the next refresh has not come
+    summary: Get a new access token and rotate the refresh token
+    retry: Returns another access token, until the next refresh token has been used
     body: {account: id, device: u32, present: bytes, next: bytes, signature: bytes}
     example: {account: $own_account, device: 1, present: $present, next: $next, signature: $signature}
-    answer: {token: text, expires_in: u32}
-    refuses: [token-invalid, device-removed, rate]
+    response: {token: text, expires_in: u32}
+    errors: [token-invalid, device-removed, rate]
   PUT /v1/accounts/me/lock:
-    does: Set the registration lock, or take it away
+    summary: Set or remove the registration lock
     body: {"salt?": bytes, "lock?": bytes}
     example: {}
     status: 204
-    refuses: [forbidden, not-found]
+    errors: [forbidden, not-found]
   PUT /v1/accounts/me/number:
-    does: Move the account to another verified number
+    summary: Move the account to another verified number
     body: {verification: text}
     example: {verification: $other_verification}
     status: 204
-    refuses: [forbidden, not-found, not-verified, exists]
+    errors: [forbidden, not-found, not-verified, exists]
   POST /v1/devices/link:
-    does: A new device offers itself
-    again: Another offer; the one before ends by itself
+    summary: Create a link request for a new device
+    retry: Creates another request; the previous one expires
     body: {xwing: bytes, identity: bytes, auth_key: bytes, refresh: bytes}
     example: {xwing: $xwing, identity: $identity, auth_key: $auth_key, refresh: $refresh}
     status: 201
-    answer: {id: text, expires_in: u32}
-    refuses: [exists, rate]
+    response: {id: text, expires_in: u32}
+    errors: [exists, rate]
   GET /v1/devices/link/{link}:
-    does: The offer, and once it was let in its account
+    summary: Get a link request and its approval status
     query: {wait: u32}
-    answer: {xwing: bytes, identity: bytes, auth_key: bytes, expires_in: u32, "account?": id, "device?": u32, "sealed?": bytes}
-    refuses: [not-found, rate, unavailable]
+    response: {xwing: bytes, identity: bytes, auth_key: bytes, expires_in: u32, "account?": id, "device?": u32, "sealed?": bytes}
+    errors: [not-found, rate, unavailable]
   PUT /v1/devices/link/{link}:
-    does: The primary device lets the new one in
+    summary: Approve a link request from the primary device
     body: {"sealed?": bytes}
     example: {sealed: c2VhbGVk}
-    answer: {device: u32}
-    refuses: [forbidden, not-found, exists, too-many-devices, rate]
+    response: {device: u32}
+    errors: [forbidden, not-found, exists, too-many-devices, rate]
 
   GET /v1/account:
-    does: The device of the token and its inbox
-    answer: {account: id, device: u32, epoch: u32, shard: u32, n: u53, oldest: u53, cursor: u53, devices: [u32]}
+    summary: Get the calling device's account and inbox position
+    response: {account: id, device: u32, epoch: u32, shard: u32, n: u53, oldest: u53, cursor: u53, devices: [u32]}
   PUT /v1/devices/list:
-    does: Publish the account's next signed device list
+    summary: Publish the account's next signed device list
     body: {list: bytes}
     example: {list: $list}
-    answer: Epoch
-    refuses: [storage-quota,
+    response: Epoch
+    errors: [storage-quota,
               list-epoch, device-mismatch, identity, signature, rate, group-busy]
   GET /v1/devices:
-    does: All devices of the account
-    answer: {epoch: u32, "list?": bytes, devices: [{device: u32, listed: bool, cursor: u53, created: text}]}
+    summary: List the account's devices
+    response: {epoch: u32, "list?": bytes, devices: [{device: u32, listed: bool, cursor: u53, created: text}]}
   PUT /v1/keys:
-    does: Publish prekeys of the token's device
+    summary: Publish prekeys for the calling device
     body: {keys: bytes}
     example: {keys: $keys}
-    answer: Prekeys
-    refuses: [not-listed, signature, rate]
-  GET /v1/keys/count: {does: How many prekeys are left, answer: Prekeys}
+    response: Prekeys
+    errors: [not-listed, signature, rate]
+  GET /v1/keys/count: {summary: Count the calling device's remaining prekeys, response: Prekeys}
   POST /v1/keys/check:
-    does: Which contacts have another list than the one that is known
-    again: It changes nothing
+    summary: Find the contacts whose device lists have changed
+    retry: Has no side effects
     body: {contacts: {"*": bytes}}
     example: {contacts: {$account: $hash}}
-    answer: {changed: [{account: id, epoch: u32, "hash?": bytes}]}
+    response: {changed: [{account: id, epoch: u32, "hash?": bytes}]}
   GET /v1/keys/{account}:
-    does: Device lists and bundles without one-time keys
+    summary: Get an account's device lists and reusable prekeys
     query: {from: u32}
-    answer: {epoch: u32, lists: [bytes], "next?": u32, bundles: [bytes], empty: [u32]}
-    refuses: [unknown-recipient]
+    response: {epoch: u32, lists: [bytes], "next?": u32, bundles: [bytes], empty: [u32]}
+    errors: [unknown-recipient]
   POST /v1/keys/{account}/take:
-    does: Bundles with one-time keys, each given once
-    again: key
+    summary: Claim prekey bundles with one-time keys
+    retry: key
     body: {"devices?": [u32], "suites?": [u32]}
     example: {suites: [2, 1]}
-    answer: {epoch: u32, bundles: [bytes], empty: [u32]}
-    refuses: [unknown-recipient, prekeys-empty]
+    response: {epoch: u32, bundles: [bytes], empty: [u32]}
+    errors: [unknown-recipient, prekeys-empty]
 
   GET /v1/transparency/search:
-    does: The newest device list of an account, with the proof that everybody is shown the same
+    summary: Get an account's latest device list with its transparency proof
     query: {account: id, from: u53}
-    ask: {account: $account, from: 0}
-    answer: {head: text, key: bytes, proof: bytes, lists: [bytes]}
-    refuses: [no-log, not-found, rate]
+    query_example: {account: $account, from: 0}
+    response: {head: text, key: bytes, proof: bytes, lists: [bytes]}
+    errors: [no-log, not-found, rate]
   GET /v1/transparency/monitor:
-    does: Every device list that an account ever published, each with its proof, newest first
+    summary: "Get an account's key log entries with proofs, newest first"
     query: {account: id, size: u53, from: u53}
-    ask: {account: $account}
-    answer: {entries: [{index: u53, entry: bytes, hashes: [bytes]}], next: u53}
-    refuses: [no-log, not-found, rate]
+    query_example: {account: $account}
+    response: {entries: [{index: u53, entry: bytes, hashes: [bytes]}], next: u53}
+    errors: [no-log, not-found, rate]
   GET /v1/transparency/head:
-    does: The signed head of a shard's key log
+    summary: Get the signed tree head of a shard's key log
     query: {shard: u32}
-    answer: {head: text, key: bytes, shards: u32}
-    refuses: [no-log, not-found, rate, unavailable]
+    response: {head: text, key: bytes, shards: u32}
+    errors: [no-log, not-found, rate, unavailable]
   GET /v1/transparency/consistency:
-    does: Proof that the log of one size begins with that of another
+    summary: Get a consistency proof between two sizes of a key log
     query: {shard: u32, from: u53, to: u53}
-    answer: {from: u53, size: u53, root: bytes, hashes: [bytes]}
-    refuses: [no-log, not-found, rate, unavailable]
+    response: {from: u53, size: u53, root: bytes, hashes: [bytes]}
+    errors: [no-log, not-found, rate, unavailable]
   GET /v1/transparency/entries:
-    does: The entries of a shard's key log, from an index on
+    summary: Get a shard's key log entries from an index
     query: {shard: u32, from: u53}
-    answer: {entries: [bytes], size: u53}
-    refuses: [no-log, not-found, rate, unavailable]
+    response: {entries: [bytes], size: u53}
+    errors: [no-log, not-found, rate, unavailable]
 
   PUT /v1/messages/{account}:
-    does: Send a message; durable on a majority when this is answered
+    summary: Send a message and wait until it is durable
     body: Send
     example: {seq: 1, after: 0, mid: $mid, seen: 0, class: 2, body: aGVsbG8, list: 1, keys: [{device: 1, kind: 2, bytes: AgoQ}]}
-    answer: Ack
-    refuses: [clock, storage-quota, unknown-recipient, seq-conflict, settled, gap, device-mismatch, device-stale, mailbox-full, rate, busy]
+    response: Ack
+    errors: [clock, storage-quota, unknown-recipient, seq-conflict, settled, gap, device-mismatch, device-stale, mailbox-full, rate, busy]
   GET /v1/sync:
-    does: A page of the inbox
+    summary: Get a page of the inbox
     query: {cursor: u53, before: u53, limit: u32, wait: u32}
-    answer: Page
+    response: Page
   POST /v1/sync/ack:
-    does: Everything up to cursor is stored by the device
-    again: It changes nothing more
+    summary: Acknowledge all records up to a cursor
+    retry: Has no further effect
     body: Recv
     example: {cursor: 0}
     status: 204
-    refuses: [ahead, not-found]
+    errors: [ahead, not-found]
 
   POST /v1/groups:
-    does: Create a group by a signed change
-    again: The same answer, for the same signed change
+    summary: Create a group from a signed change
+    retry: Returns the same response for the same signed change
     body: {change: bytes, "seen?": u53}
     example: {change: $change, seen: 0}
     status: 201
-    answer: GroupEpoch
-    refuses: [clock, storage-quota, forbidden, unknown-recipient, exists, member, group-full, signature, rate]
+    response: GroupEpoch
+    errors: [clock, storage-quota, forbidden, unknown-recipient, exists, member, group-full, signature, rate]
   GET /v1/groups/{group}:
-    does: The group's state, for its members
-    answer: {group: id, gepoch: u32, rules: u32, timer: u32, hash: bytes, title: bytes, members: [{account: id, role: text, "unapproved?": bool}]}
-    refuses: [not-found]
+    summary: Get a group's state (members only)
+    response: {group: id, gepoch: u32, rules: u32, timer: u32, hash: bytes, title: bytes, members: [{account: id, role: text, "unapproved?": bool}]}
+    errors: [not-found]
   POST /v1/groups/{group}/changes:
-    does: The next signed change
-    again: The same answer, for the same signed change
+    summary: Append a signed change to a group
+    retry: Returns the same response for the same signed change
     body: {change: bytes, "seen?": u53}
     example: {change: $next_change, seen: 0}
-    answer: GroupEpoch
-    refuses: [clock, storage-quota, forbidden, role, link, not-found, unknown-recipient, group-epoch, group-history, group-full, member, no-target, signature, rate, group-busy]
+    response: GroupEpoch
+    errors: [clock, storage-quota, forbidden, role, link, not-found, unknown-recipient, group-epoch, group-history, group-full, member, no-target, signature, rate, group-busy]
   GET /v1/groups/{group}/changes:
-    does: Signed changes from an epoch on
+    summary: Get a group's signed changes from an epoch
     query: {from: u32, limit: u32}
-    answer: {changes: [bytes], next: u53, complete: bool}
-    refuses: [not-found]
+    response: {changes: [bytes], next: u53, complete: bool}
+    errors: [not-found]
   PUT /v1/groups/{group}/messages:
-    does: Send a message to a group
+    summary: Send a message to a group
     body: Send
     example: {seq: 2, after: 0, mid: $mid, seen: 0, class: 1, gepoch: 2, body: aGVsbG8}
-    answer: Ack
-    refuses: [clock, storage-quota, not-member, role, unknown-recipient, seq-conflict, settled, gap, group-epoch, rate, busy]
+    response: Ack
+    errors: [clock, storage-quota, not-member, role, unknown-recipient, seq-conflict, settled, gap, group-epoch, rate, busy]
   GET /v1/groups/{group}/messages:
-    does: The message that a pointer in an inbox stands for
+    summary: Get the group message that an inbox pointer refers to
     query: {offset: u53}
-    ask: {offset: $offset}
-    answer: Deliver
-    refuses: [not-found]
+    query_example: {offset: $offset}
+    response: Deliver
+    errors: [not-found]
   GET /v1/invitations:
-    does: Pending group invitations, oldest first
-    answer: {invitations: [{group: id, inviter: id}]}
+    summary: "List pending group invitations, oldest first"
+    response: {invitations: [{group: id, inviter: id}]}
   PUT /v1/invitations/{group}:
-    does: Accept a group invitation
+    summary: Accept a group invitation
     status: 204
-    refuses: [not-found, disk-full]
+    errors: [not-found, disk-full]
   DELETE /v1/invitations/{group}:
-    does: Decline a pending group invitation
+    summary: Decline a pending group invitation
     status: 204
-    refuses: [not-found]
+    errors: [not-found]
 
   PUT /v1/contacts/{account}:
-    does: Accept or block an account
+    summary: Accept or block an account
     body: {"accepted?": bool, "blocked?": bool}
     example: {accepted: true}
     status: 204
-    refuses: [contacts-full]
+    errors: [contacts-full]
     etag: true
   GET /v1/contacts:
-    does: All accepted and blocked accounts
-    answer: {contacts: [Contact]}
+    summary: List accepted and blocked accounts
+    response: {contacts: [Contact]}
     etag: true
   DELETE /v1/contacts/{account}:
-    does: A stranger again
+    summary: Remove an account from the accepted and blocked lists
     status: 204
     etag: true
   PUT /v1/settings:
-    does: "Change the settings, absent is true"
+    summary: Replace the privacy settings; omitted ones default to true
     body: Settings
     example: {receipts: false}
     status: 204
     etag: true
   GET /v1/settings:
-    does: The account's settings
-    answer: Settings
+    summary: Get the privacy settings
+    response: Settings
     etag: true
   GET /v1/push/key:
-    does: What browsers must subscribe with to be woken (applicationServerKey)
-    answer: {key: bytes}
-    refuses: [no-carrier]
+    summary: Get the Web Push applicationServerKey
+    response: {key: bytes}
+    errors: [no-carrier]
   PUT /v1/push:
-    does: Where the token's device can be woken when it is not connected
+    summary: Register the calling device's push endpoint
     body: {kind: text, "token?": text, "topic?": text, "sandbox?": bool, "endpoint?": text, "keys?": {p256dh: bytes, auth: bytes}}
     example: {kind: web, endpoint: "https://push.example.org/wpush/v2/gAAAA", keys: {p256dh: $p256dh, auth: $push_auth}}
     status: 204
-    refuses: [no-carrier, rate]
+    errors: [no-carrier, rate]
   GET /v1/push:
-    does: "Since when, and when it was woken last"
-    answer: {kind: text, registered: text, "woken?": text}
-    refuses: [not-found]
+    summary: Get the calling device's push registration
+    response: {kind: text, registered: text, "woken?": text}
+    errors: [not-found]
   DELETE /v1/push:
-    does: It is not woken any more
+    summary: Remove the calling device's push endpoint
     status: 204
-    refuses: [rate]
+    errors: [rate]
   POST /v1/discovery/evaluate:
-    does: Evaluate blinded phone numbers (RFC 9497, ristretto255-SHA512, mode OPRF)
-    again: The same answer; it takes as many permits
+    summary: "Evaluate blinded phone numbers (RFC 9497, ristretto255-SHA512, mode OPRF)"
+    retry: Returns the same response, and counts toward the rate limit again
     body: {elements: [bytes]}
     example: {elements: [$element]}
-    answer: {elements: [bytes]}
-    refuses: [not-found, rate]
+    response: {elements: [bytes]}
+    errors: [not-found, rate]
   GET /v1/discovery/{prefix}:
-    does: Numbers whose tags begin with these bits; without entries, ask for more bits
-    answer: {bits: u32, "entries?": bytes}
-    refuses: [not-found, rate]
+    summary: "Get the discovery entries with a tag prefix; if `entries` is absent, use a longer prefix"
+    response: {bits: u32, "entries?": bytes}
+    errors: [not-found, rate]
   PUT /v1/profile:
-    does: Keep a sealed profile
+    summary: Store the account's encrypted profile
     body: {profile: bytes}
     example: {profile: c2VhbGVk}
     status: 204
     etag: true
   GET /v1/profile:
-    does: The own sealed profile
-    answer: {profile: bytes}
-    refuses: [not-found, rate]
+    summary: Get the account's encrypted profile
+    response: {profile: bytes}
+    errors: [not-found, rate]
     etag: true
   GET /v1/profile/{account}:
-    does: Another's sealed profile
-    answer: {profile: bytes}
-    refuses: [not-found, rate]
+    summary: Get another account's encrypted profile
+    response: {profile: bytes}
+    errors: [not-found, rate]
     etag: true
   PUT /v1/state:
-    does: Keep the sealed state for new devices
+    summary: Store the encrypted account state for new devices
     body: {state: bytes}
     example: {state: c2VhbGVk}
     status: 204
-    refuses: [changed-meanwhile, rate]
+    errors: [changed-meanwhile, rate]
     etag: true
   GET /v1/state:
-    does: The sealed state
-    answer: {state: bytes}
-    refuses: [not-found, changed-meanwhile]
+    summary: Get the encrypted account state
+    response: {state: bytes}
+    errors: [not-found, changed-meanwhile]
     etag: true
 
   DELETE /v1/devices/{device}:
-    does: Remove a device
+    summary: Remove a device
     status: 204
-    refuses: [forbidden, not-found]
-  DELETE /v1/tokens: {does: Remove the device that calls, status: 204}
+    errors: [forbidden, not-found]
+  DELETE /v1/tokens: {summary: Remove the calling device, status: 204}
   DELETE /v1/accounts/me:
-    does: Erase the account for ever
+    summary: Erase the account permanently
     status: 204
-    refuses: [forbidden, held]
+    errors: [forbidden, held]
 
   OPTIONS /v1/media:
-    does: What this server can of tus 1.0.0
+    summary: Get the server's tus capabilities
     status: 204
-    says: [Tus-Version, Tus-Extension, Tus-Max-Size, Tus-Checksum-Algorithm]
-    refuses: [no-media]
+    response_headers: [Tus-Version, Tus-Extension, Tus-Max-Size, Tus-Checksum-Algorithm]
+    errors: [no-media]
   POST /v1/media:
-    does: Begin an upload, whose URL is in Location; with `ticket` one that needs no token
-    again: key
+    summary: "Create an upload; with `ticket`, the returned Location needs no token"
+    retry: key
     query: {ticket: u32}
-    fields:
+    headers:
       Tus-Resumable: 1.0.0
       Upload-Length: "5"
       Upload-Metadata: digest LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=
     status: 201
-    says: [Location, Upload-Offset, Upload-Expires]
-    refuses: [no-media, gone, tus-version, length-required, too-large, media-type, media-quota, upload-locked, digest, checksum, rate, disk-full]
+    response_headers: [Location, Upload-Offset, Upload-Expires]
+    errors: [no-media, gone, tus-version, length-required, too-large, media-type, media-quota, upload-locked, digest, checksum, rate, disk-full]
   PATCH /v1/media/{media}:
-    does: The bytes from Upload-Offset on
-    or: a ticket
+    summary: Append bytes at Upload-Offset
+    alt_auth: a ticket
     query: {by: text, expires: u53, sig: text}
-    fields: {Tus-Resumable: 1.0.0, Upload-Offset: "0"}
+    headers: {Tus-Resumable: 1.0.0, Upload-Offset: "0"}
     raw: application/offset+octet-stream
     example: hello
     status: 204
-    says: [Upload-Offset]
-    refuses: [no-media, token-missing, token-expired, token-invalid, device-removed, url-signature, url-expired, not-found, gone, tus-version, length-required, upload-offset, too-large, media-type, upload-locked, digest, checksum, disk-full, unavailable]
+    response_headers: [Upload-Offset]
+    errors: [no-media, token-missing, token-expired, token-invalid, device-removed, url-signature, url-expired, not-found, gone, tus-version, length-required, upload-offset, too-large, media-type, upload-locked, digest, checksum, disk-full, unavailable]
   HEAD /v1/media/{media}:
-    does: How far an upload is (with Tus-Resumable and a token, or a ticket); else as GET
-    or: a signed URL
+    summary: Get an upload's offset (with Tus-Resumable) or an object's headers
+    alt_auth: a signed URL
     query: {by: text, expires: u53, sig: text}
-    fields: {Tus-Resumable: 1.0.0}
-    says: [Upload-Offset, Upload-Length]
-    refuses: [no-media, token-missing, token-expired, token-invalid, device-removed, url-signature, url-expired, not-found, gone, tus-version, upload-locked, digest, disk-full, unavailable]
+    headers: {Tus-Resumable: 1.0.0}
+    response_headers: [Upload-Offset, Upload-Length]
+    errors: [no-media, token-missing, token-expired, token-invalid, device-removed, url-signature, url-expired, not-found, gone, tus-version, upload-locked, digest, disk-full, unavailable]
   POST /v1/media/{media}/url:
-    does: A URL that needs no token for a while
-    again: Another URL
-    answer: {url: text, expires_in: u32}
-    refuses: [no-media, not-found, rate]
+    summary: Create a temporary download URL that needs no token
+    retry: Returns another URL
+    response: {url: text, expires_in: u32}
+    errors: [no-media, not-found, rate]
   GET /v1/media/{media}:
-    does: The object, or a range of it; or 302 to where it lies, unless `here` is 1
-    or: a signed URL
+    summary: "Download an object or a range; `here=1` disables redirects"
+    alt_auth: a signed URL
     etag: true
     query: {expires: u53, sig: text, here: u32}
     type: application/octet-stream
-    also: {206: The bytes that Range asks for, 302: It is at Location}
-    refuses: [no-media, token-missing, token-expired, token-invalid, device-removed, url-signature, url-expired, not-found, if-match, range, rate, unavailable]
+    other_responses: {206: The requested range, 302: Redirect to the CDN or bucket}
+    errors: [no-media, token-missing, token-expired, token-invalid, device-removed, url-signature, url-expired, not-found, if-match, range, rate, unavailable]
   DELETE /v1/media/{media}:
-    does: An upload or an object of one's own goes
+    summary: Delete one of the account's uploads or objects
     status: 204
-    refuses: [no-media, not-found]
+    errors: [no-media, not-found]
 
   POST /v1/pictures:
-    does: A picture that everybody may see; it is made anew, and nothing else of it is kept
-    again: key
+    summary: "Store a public image, re-encoded without its metadata"
+    retry: key
     raw: image/gif
     example: "GIF89a\x02\0\x01\0\x80\0\0\xff\0\0\0\0\xff,\0\0\0\0\x02\0\x01\0\0\x02\x02D\n\0;"
     status: 201
-    says: [Location]
-    answer: {id: text, width: u32, height: u32, blurhash: text, thumbnail: bytes}
-    refuses: [no-media, no-pictures, gone, length-required, media-type, too-large, picture, media-quota, upload-locked, rate, busy, disk-full]
+    response_headers: [Location]
+    response: {id: text, width: u32, height: u32, blurhash: text, thumbnail: bytes}
+    errors: [no-media, no-pictures, gone, length-required, media-type, too-large, picture, media-quota, upload-locked, rate, busy, disk-full]
   GET /v1/pictures/{picture}:
-    does: The picture, for whoever knows its id
+    summary: Download a public image
     etag: true
     type: image/webp
-    also: {206: The bytes that Range asks for, 302: It is at Location}
-    refuses: [no-media, not-found, if-match, range, rate, unavailable]
+    other_responses: {206: The requested range, 302: Redirect to the CDN or bucket}
+    errors: [no-media, not-found, if-match, range, rate, unavailable]

@@ -51,7 +51,7 @@ def call(world, method, path, token, **ids):
     """(status, problem) of the documented example; a name in `ids` is another's."""
     said = SOURCE["routes"][name_of(method, path)]
     url = re.sub(r"{(\w+)}", lambda m: str(ids.get(m.group(1)) or world[m.group(1)]), path)
-    ask = filled(said.get("ask", {}), {**world.live, **ids})
+    ask = filled(said.get("query_example", {}), {**world.live, **ids})
     url += "?" * bool(ask) + "&".join(f"{k}={v}" for k, v in ask.items())
     body, head = example_of(said, world)
     status, _, content, _ = send(world.node.address, method, url, body, token, head)

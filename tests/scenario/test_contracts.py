@@ -76,7 +76,7 @@ def node(tmp_path_factory):
 
 def example_of(said, world):
     """(body, head fields) of a route's example."""
-    fields = dict(said.get("fields", {}))
+    fields = dict(said.get("headers", {}))
     if "raw" in said:
         return said["example"], {**fields, "Content-Type": said["raw"]}
     return filled(said["example"], world) if "body" in said else None, fields
@@ -225,7 +225,7 @@ def test_examples_are_answered_as_documented(node):
             judge(content["schema"], content["example"])
             judge(content["schema"], body)
         url = re.sub(r"{(\w+)}", lambda m: str(world[m.group(1)]), path)
-        ask = filled(said.get("ask", {}), world)
+        ask = filled(said.get("query_example", {}), world)
         url += "?" * bool(ask) + "&".join(f"{k}={v}" for k, v in ask.items())
         token = world.token(method, path) if operation["security"] else None
         status, kind, content, fields = send(node.address, method, url, body, token,
@@ -240,7 +240,7 @@ def test_examples_are_answered_as_documented(node):
                 ([kind] if kind else []) != list(documented.get("content", {}))):
             wrong.append(f"{name}: {status} {kind} {content[:300]}")
             continue
-        absent = [name for name in said.get("says", []) if fields[name] is None]
+        absent = [name for name in said.get("response_headers", []) if fields[name] is None]
         if absent:
             wrong.append(f"{name}: without {absent}")
         try:

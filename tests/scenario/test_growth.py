@@ -1,4 +1,4 @@
-"""The years of a cluster, as docs/operations/README.md has them: the block of commands there is
+"""The years of a cluster, as docs/operations/maintenance.md has them: the block of commands there is
 what runs here, while people write as fast as they may and others read.  Every text is
 compared byte for byte; nothing is lost, doubled or out of order, and every send that was
 refused is taken when it is repeated."""
@@ -156,9 +156,9 @@ def assert_the_same(writers, reader):
 # ---- the story --------------------------------------------------------------------
 
 def commands():
-    """[(on node or None, command, what to wait for)] of docs/operations/README.md."""
-    text = (ROOT / "docs/operations/README.md").read_text()
-    block = text.split("### The years of a cluster\n", 1)[1].split("```")[1]
+    """[(on node or None, command, what to wait for)] of docs/operations/maintenance.md."""
+    text = (ROOT / "docs/operations/maintenance.md").read_text()
+    block = text.split("## Worked example\n", 1)[1].split("```")[1]
     for line in block.splitlines():
         if not line or line.startswith("#"):
             continue

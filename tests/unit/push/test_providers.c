@@ -737,8 +737,8 @@ static void test_settings(void **state)
 	bad_setting("push.apns_key", path, "P-256");
 	bad_setting("push.apns_key", "/none", "no such file");
 	bad_setting("push.apns_key", loose, "0600");
-	bad_setting("push.apns_key_id", "short", "10 letters");
-	bad_setting("push.apns_team", "", "10 letters");
+	bad_setting("push.apns_key_id", "short", "10 uppercase letters");
+	bad_setting("push.apns_team", "", "10 uppercase letters");
 	bad_setting("push.apns_url", "ftp://x/", "https");
 	bad_setting("push.fcm_account", path, "JSON");
 	bad_setting("push.fcm_account", empty, "project_id");

@@ -363,7 +363,7 @@ static void test_malformed_batches(void **state)
 	refused_batch(&b, "wrong length");
 	memset(one_cmd.data + 1, 0, 8);
 	batch_of_bytes(&b, one_cmd.data, one_cmd.len);
-	refused_batch(&b, "account id 0");
+	refused_batch(&b, "the account ID is 0");
 	/* A good command in front of a bad one leaves no event either. */
 	batch_head(&b, 2);
 	memset(buf_extend(&b, 16), 0, 16);
