@@ -11,24 +11,25 @@
 #include "push/command.h"
 #include "services/events.h"
 
-enum device_entry {			      /* one entry per device in the account's row */
-		    ENTRY_DEVICE = 0,	      /* u32 */
-		    ENTRY_UNREAD = 4,	      /* u32, badge of the last notification */
-		    ENTRY_DEAD_LETTER = 8,    /* u32, slot of its dead letter plus 1, or 0 */
-		    ENTRY_REGISTERED_MS = 16, /* u64, ms */
-		    ENTRY_NOTIFIED_SEQ = 24,  /* u64, last sequence number notified or abandoned */
-		    ENTRY_NOTIFIED_MS = 32,   /* u64, ms */
-		    ENTRY_SALT = 40,	      /* 16 bytes that make notification IDs unlinkable */
-		    DEVICE_ENTRY_SIZE = 56,
+/* The row of an account has one such entry per device. */
+enum device_entry {
+	ENTRY_DEVICE = 0,	  /* u32 */
+	ENTRY_UNREAD = 4,	  /* u32, badge of the last notification */
+	ENTRY_DEAD_LETTER = 8,	  /* u32, slot of its dead letter plus 1, or 0 */
+	ENTRY_REGISTERED_MS = 16, /* u64, ms */
+	ENTRY_NOTIFIED_SEQ = 24,  /* u64, last sequence number notified or abandoned */
+	ENTRY_NOTIFIED_MS = 32,	  /* u64, ms */
+	ENTRY_SALT = 40,	  /* 16 bytes that make notification IDs unlinkable */
+	DEVICE_ENTRY_SIZE = 56,
 };
 
-enum progress_row {			    /* one per shard, under the key "mark" */
-		    PROGRESS_COMMITTED = 0, /* u64, all earlier records have been handled */
-		    PROGRESS_END = 8,	    /* u64, offset after the last record that needs work */
-		    PROGRESS_RETRIES = 16,  /* u64, number of retry rows */
-		    PROGRESS_DEAD_LETTERS =
-			    24, /* u64, dead letters ever written; selects the next slot */
-		    PROGRESS_ROW = 32,
+/* Each shard has one progress row, under the key "mark". */
+enum progress_row {
+	PROGRESS_COMMITTED = 0,	    /* u64, all earlier records have been handled */
+	PROGRESS_END = 8,	    /* u64, offset after the last record that needs work */
+	PROGRESS_RETRIES = 16,	    /* u64, number of retry rows */
+	PROGRESS_DEAD_LETTERS = 24, /* u64, dead letters ever written; selects the next slot */
+	PROGRESS_ROW = 32,
 };
 
 enum retry_row {

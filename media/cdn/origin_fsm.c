@@ -9,11 +9,12 @@
 #include "services/events.h"
 
 enum queue_row { QUEUE_ID = 0, QUEUE_SINCE = 16, QUEUE_ROW = 24 };
-enum counters_row {			/* stored under a zero byte; u64 fields */
-		    COUNTER_LAST = 0,	/* the last position that was assigned */
-		    COUNTER_QUEUED = 0, /* plus 8 * enum origin_action */
-		    COUNTER_STUCK = 24,
-		    COUNTERS_ROW = 32,
+/* The u64 counters of the queue. Their key is a single zero byte. */
+enum counters_row {
+	COUNTER_LAST = 0,   /* the last position that was assigned */
+	COUNTER_QUEUED = 0, /* plus 8 * enum origin_action */
+	COUNTER_STUCK = 24,
+	COUNTERS_ROW = 32,
 };
 enum stuck_row { STUCK_AT = 0 /* u64 */, STUCK_ATTEMPTS = 8 /* u32 */, STUCK_REASON = 12 };
 
