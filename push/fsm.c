@@ -56,9 +56,9 @@ enum dead_letter_row {
 static uint8_t *get_progress_row(struct fsm *m, bool create)
 {
 	uint32_t len;
-	uint8_t *row = row_get(m->store, T_WAKE, "mark", 4, &len);
+	uint8_t *row = row_get(m->store, T_PUSH_PROGRESS, "mark", 4, &len);
 
-	return row || !create ? row : row_put(m->store, T_WAKE, "mark", 4, PROGRESS_ROW);
+	return row || !create ? row : row_put(m->store, T_PUSH_PROGRESS, "mark", 4, PROGRESS_ROW);
 }
 
 static void on_record_appended(struct fsm *m, uint32_t account_flags, uint64_t offset)
@@ -93,7 +93,7 @@ static uint8_t *get_devices_row(struct fsm *m, uint64_t account, uint32_t *len)
 	uint64_t key = __builtin_bswap64(account);
 
 	*len = 0;
-	return row_get(m->store, T_SLEEPER, &key, 8, len);
+	return row_get(m->store, T_PUSH_TARGET, &key, 8, len);
 }
 
 static uint8_t *find_device_entry(struct fsm *m, uint64_t account, uint32_t device)
@@ -155,7 +155,8 @@ const uint8_t *push_fsm_endpoint(struct fsm *m, uint64_t account, uint32_t devic
 {
 	uint8_t key[12];
 
-	return row_get(m->store, T_PLACE, key, account_device_key(key, account, device), len);
+	return row_get(m->store, T_PUSH_ENDPOINT, key, account_device_key(key, account, device),
+		       len);
 }
 
 /* ---- Retries and dead letters ------------------------------------------------------------ */
@@ -175,8 +176,8 @@ static void put_retry(struct fsm *m, const struct push_report *report)
 	bool existed;
 
 	account_device_key(key, report->account, report->device);
-	existed = row_get(m->store, T_WAKE, key, 12, &len);
-	row = row_put(m->store, T_WAKE, key, 12, RETRY_ROW);
+	existed = row_get(m->store, T_PUSH_PROGRESS, key, 12, &len);
+	row = row_put(m->store, T_PUSH_PROGRESS, key, 12, RETRY_ROW);
 	put_u64(row + RETRY_SEQ, report->seq);
 	put_u64(row + RETRY_SINCE, report->since_ms);
 	put_u64(row + RETRY_NEWEST, report->newest);
@@ -192,9 +193,9 @@ static void delete_retry(struct fsm *m, uint64_t account, uint32_t device)
 	uint32_t len;
 
 	account_device_key(key, account, device);
-	if (!row_get(m->store, T_WAKE, key, 12, &len))
+	if (!row_get(m->store, T_PUSH_PROGRESS, key, 12, &len))
 		return;
-	row_del(m->store, T_WAKE, key, 12);
+	row_del(m->store, T_PUSH_PROGRESS, key, 12);
 	add_retry_count(m, -1);
 }
 
@@ -205,7 +206,7 @@ static void resolve_retry(struct fsm *m, const struct push_report *report)
 	uint32_t len;
 
 	account_device_key(key, report->account, report->device);
-	row = row_get(m->store, T_WAKE, key, 12, &len);
+	row = row_get(m->store, T_PUSH_PROGRESS, key, 12, &len);
 	if (!row || get_u64(row + RETRY_NEWEST) <= report->seq) {
 		delete_retry(m, report->account, report->device);
 		return;
@@ -220,7 +221,7 @@ static uint8_t *get_dead_letter(struct fsm *m, uint32_t slot, uint32_t *len)
 {
 	uint32_t key = __builtin_bswap32(slot);
 
-	return row_get(m->store, T_DEAD, &key, 4, len);
+	return row_get(m->store, T_PUSH_DEAD_LETTER, &key, 4, len);
 }
 
 /* Deletes the device's dead letter, unless its slot has been reused. `dead` is the slot plus 1. */
@@ -230,7 +231,7 @@ static void delete_dead_letter(struct fsm *m, uint64_t account, uint32_t device,
 	const uint8_t *row = dead ? get_dead_letter(m, dead - 1, &len) : NULL;
 
 	if (row && get_u64(row + DL_ACCOUNT) == account && get_u32(row + DL_DEVICE) == device)
-		row_del(m->store, T_DEAD, &key, 4);
+		row_del(m->store, T_PUSH_DEAD_LETTER, &key, 4);
 }
 
 static uint32_t put_dead_letter(struct fsm *m, const struct push_report *report)
@@ -241,7 +242,7 @@ static uint32_t put_dead_letter(struct fsm *m, const struct push_report *report)
 
 	put_u64(row + PROGRESS_DEAD_LETTERS, n + 1);
 	row_dirty(m->store, row);
-	row = row_put(m->store, T_DEAD, &key, 4, DEAD_LETTER_ROW + report->reason_len);
+	row = row_put(m->store, T_PUSH_DEAD_LETTER, &key, 4, DEAD_LETTER_ROW + report->reason_len);
 	put_u64(row + DL_ACCOUNT, report->account);
 	put_u64(row + DL_SEQ, report->seq);
 	put_u64(row + DL_SINCE, report->since_ms);
@@ -272,16 +273,17 @@ static void remove_endpoint(struct fsm *m, uint64_t account, uint32_t device)
 	delete_retry(m, account, device);
 	entry = find_device_entry(m, account, device); /* changing a row invalidates row pointers */
 	delete_dead_letter(m, account, device, get_u32(entry + ENTRY_DEAD_LETTER));
-	row_del(m->store, T_PLACE, device_key, account_device_key(device_key, account, device));
+	row_del(m->store, T_PUSH_ENDPOINT, device_key,
+		account_device_key(device_key, account, device));
 	row = get_devices_row(m, account, &len);
 	entry = find_device_entry(m, account, device);
 	if (len == DEVICE_ENTRY_SIZE) {
-		row_del(m->store, T_SLEEPER, &key, 8);
+		row_del(m->store, T_PUSH_TARGET, &key, 8);
 		set_push_flag(m, account, false);
 		return;
 	}
 	memmove(entry, entry + DEVICE_ENTRY_SIZE, (size_t)(row + len - entry) - DEVICE_ENTRY_SIZE);
-	row_put(m->store, T_SLEEPER, &key, 8, len - DEVICE_ENTRY_SIZE);
+	row_put(m->store, T_PUSH_TARGET, &key, 8, len - DEVICE_ENTRY_SIZE);
 }
 
 /* Registering the same endpoint again updates its timestamp, so that a GONE report about the
@@ -300,13 +302,13 @@ static int apply_register(struct fsm *m, const struct cmd *c, const struct push_
 		remove_endpoint(m, c->account, c->device);
 		return ST_OK;
 	}
-	entry = row_put(m->store, T_PLACE, device_key,
+	entry = row_put(m->store, T_PUSH_ENDPOINT, device_key,
 			account_device_key(device_key, c->account, c->device), args->len);
 	memcpy(entry, args->bytes, args->len);
 	entry = find_device_entry(m, c->account, c->device);
 	if (!entry) {
 		get_devices_row(m, c->account, &len);
-		entry = row_put(m->store, T_SLEEPER, &key, 8, len + DEVICE_ENTRY_SIZE);
+		entry = row_put(m->store, T_PUSH_TARGET, &key, 8, len + DEVICE_ENTRY_SIZE);
 		entry += len;
 		put_u32(entry + ENTRY_DEVICE, c->device);
 		memcpy(entry + ENTRY_SALT, nonce, 16);
@@ -478,7 +480,7 @@ int push_fsm_list_retries(struct fsm *m, void (*cb)(void *arg, const struct push
 {
 	struct retry_walk w = { cb, arg };
 
-	return row_walk(m->store, T_WAKE, on_retry_row, &w, e);
+	return row_walk(m->store, T_PUSH_PROGRESS, on_retry_row, &w, e);
 }
 
 /* ---- Queries ----------------------------------------------------------------------------- */

@@ -22,7 +22,7 @@ static uint8_t *get_counters(struct fsm *m)
 {
 	uint32_t len;
 
-	return row_get(m->store, T_MEDIA_TODO, "", 1, &len);
+	return row_get(m->store, T_ORIGIN_QUEUE, "", 1, &len);
 }
 
 static uint64_t add_to_counter(struct fsm *m, unsigned field, uint64_t n)
@@ -30,7 +30,7 @@ static uint64_t add_to_counter(struct fsm *m, unsigned field, uint64_t n)
 	uint8_t *row = get_counters(m);
 
 	if (!row)
-		row = row_put(m->store, T_MEDIA_TODO, "", 1, COUNTERS_ROW);
+		row = row_put(m->store, T_ORIGIN_QUEUE, "", 1, COUNTERS_ROW);
 	put_u64(row + field, get_u64(row + field) + n);
 	row_dirty(m->store, row);
 	m->events |= EVENT_ORIGIN_QUEUE;
@@ -58,7 +58,7 @@ void origin_fsm_enqueue(struct fsm *m, const uint8_t *id)
 	put_u64(row + MR_QUEUE_POSITION, n);
 	row_dirty(m->store, row);
 	make_queue_key(key, action, n);
-	row = row_put(m->store, T_MEDIA_TODO, key, sizeof key, QUEUE_ROW);
+	row = row_put(m->store, T_ORIGIN_QUEUE, key, sizeof key, QUEUE_ROW);
 	memcpy(row + QUEUE_ID, id, MEDIA_ID);
 	put_u64(row + QUEUE_SINCE, m->time_ms);
 	add_to_counter(m, COUNTER_QUEUED + 8 * action, 1);
@@ -76,7 +76,7 @@ void origin_fsm_dequeue(struct fsm *m, const uint8_t *id, enum media_location lo
 	row_dirty(m->store, row);
 	if (n) {
 		make_queue_key(key, action, n);
-		row_del(m->store, T_MEDIA_TODO, key, sizeof key);
+		row_del(m->store, T_ORIGIN_QUEUE, key, sizeof key);
 		add_to_counter(m, COUNTER_QUEUED + 8 * action, UINT64_MAX);
 	}
 	if (was_stuck) {
@@ -104,7 +104,7 @@ bool origin_fsm_is_queued(struct fsm *m, enum origin_action action, uint64_t pos
 	uint32_t len;
 
 	make_queue_key(key, action, position);
-	return row_get(m->store, T_MEDIA_TODO, key, sizeof key, &len);
+	return row_get(m->store, T_ORIGIN_QUEUE, key, sizeof key, &len);
 }
 
 /* ---- Commands ---------------------------------------------------------------------------- */
@@ -199,7 +199,7 @@ static int query_queue(struct fsm *m, const struct query *q, struct buf *out, st
 	origin_fsm_counts(m, &counts);
 	buf_u64(out, counts.last);
 	make_queue_key(key, (enum origin_action)q->key[1], get_u64(q->key + 2) + 1);
-	rv = row_walk_from(m->store, T_MEDIA_TODO, key, sizeof key, on_queue_row, &l, e);
+	rv = row_walk_from(m->store, T_ORIGIN_QUEUE, key, sizeof key, on_queue_row, &l, e);
 	/* Add the objects' rows afterwards, because a walk must not access other rows. */
 	for (i = 0; !rv && i < l.n; i++) {
 		p = out->data + 8 + i * ORIGIN_ENTRY_SIZE;
@@ -227,7 +227,7 @@ static int query_status(struct fsm *m, struct buf *out, struct err *e)
 
 	origin_fsm_counts(m, &counts);
 	make_queue_key(key, ORIGIN_UPLOAD, 0);
-	rv = row_walk_from(m->store, T_MEDIA_TODO, key, sizeof key, on_oldest_upload, &since, e);
+	rv = row_walk_from(m->store, T_ORIGIN_QUEUE, key, sizeof key, on_oldest_upload, &since, e);
 	buf_u64(out, counts.uploads);
 	buf_u64(out, counts.deletions);
 	buf_u64(out, counts.stuck);

@@ -125,7 +125,7 @@ static void nothing_is_left(void)
 	assert_int_equal(n_rows(T_MEDIA_OF), 0);
 	assert_int_equal(n_rows(T_MEDIA_DUE), 0);
 	assert_int_equal(n_rows(T_MEDIA_USE), 0);
-	assert_true(n_rows(T_MEDIA_TODO) <= 1); /* the last place that was given */
+	assert_true(n_rows(T_ORIGIN_QUEUE) <= 1); /* the last place that was given */
 	assert_int_equal(n_rows(T_MEDIA_STUCK), 0);
 }
 
