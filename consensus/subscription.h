@@ -1,8 +1,8 @@
 /* The leader's side of subscriptions, as seen by the application.
  *
  * consensus/ streams the records of a key to its subscribers, with flow control and across nodes
- * (see struct shard_subscription in shard_client.h). The application's policy decides which readers may
- * subscribe, where they start and what datagrams mean.
+ * (see struct shard_subscription in shard_client.h). The application's policy decides which
+ * readers may subscribe, where they start and what datagrams mean.
  *
  * Call every function from the node's event loop. */
 #ifndef QUIPU_CONSENSUS_SUBSCRIPTION_H
@@ -12,7 +12,8 @@
 
 struct node;
 
-/* A subscription that this node serves. The fields come from the client's struct shard_subscription. */
+/* A subscription that this node serves. The fields come from the client's struct
+ * shard_subscription. */
 struct subscriber {
 	uint64_t key;
 	uint64_t next_seq; /* sequence number of the next record to send */
@@ -25,7 +26,8 @@ struct subscriber {
 struct subscription_policy {
 	/* Decides on a new subscriber, after a linearizable read barrier. To accept it, sets
 	 * next_seq to at least 1, fills *start for the client's start() callback and returns 0. An
-	 * error is passed to the client's end() callback. `data` is an empty buffer for start->data. */
+	 * error is passed to the client's end() callback. `data` is an empty buffer for
+	 * start->data. */
 	int (*admit)(struct node *node, struct fsm *fsm, struct subscriber *subscriber,
 		     struct fsm_result *start, struct buf *data);
 	/* Returns the sequence number of the key's newest record, or 0. */

@@ -1,7 +1,7 @@
 /* Sends typed commands and queries to a shard's leader.
  *
- * These functions encode the request for shard_client_propose() or shard_client_query() and decode the result.
- * consensus/shard_client.h documents the error codes and when callbacks run. */
+ * These functions encode the request for shard_client_propose() or shard_client_query() and decode
+ * the result. consensus/shard_client.h documents the error codes and when callbacks run. */
 #ifndef QUIPU_SERVICES_CLIENT_H
 #define QUIPU_SERVICES_CLIENT_H
 

@@ -1,5 +1,6 @@
 /* Types of peer messages. The type is the first byte of every message, and a number must never be
- * reused. Each comment names the file, relative to consensus/, that describes the message bodies. */
+ * reused. Each comment names the file, relative to consensus/, that describes the message
+ * bodies. */
 #ifndef QUIPU_CONSENSUS_TRANSPORT_MESSAGE_TYPE_H
 #define QUIPU_CONSENSUS_TRANSPORT_MESSAGE_TYPE_H
 

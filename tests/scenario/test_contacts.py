@@ -233,6 +233,6 @@ def test_rows_are_shown_by_the_names_of_their_tables(fresh_node):
     fresh_node.stop()
     rows = subprocess.run([BUILD / "quipu-dump", fresh_node.data / "shards"], text=True,
                           capture_output=True, check=True, timeout=WAIT_S).stdout
-    for table in ("account", "device", "people", "profile"):
+    for table in ("account", "device", "contacts", "profile"):
         assert f"table={table} " in rows
     assert "table=?" not in rows

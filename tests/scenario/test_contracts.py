@@ -199,14 +199,14 @@ def refused(operation, answer):
 
 def test_every_problem_of_the_sources_is_in_the_document():
     """Those that the gateway says itself, with a name in the call."""
-    text = "".join(file.read_text() for file in (ROOT / "gateway").glob("*.c"))
+    text = "".join(file.read_text() for file in (ROOT / "gateway").rglob("*.c"))
     said = set(re.findall(r'http_problem\(\w+, \d+, "([a-z-]+)"', text))
     known = set(API["components"]["examples"]) | {"method-not-allowed"}  # of no route
     assert len(said) > 15 and said <= known, said - known
 
 
 def test_the_document_has_the_routes_of_the_tables():
-    tables = {(method, path) for file in (ROOT / "gateway").glob("*.c")
+    tables = {(method, path) for file in (ROOT / "gateway").rglob("*.c")
               for method, path in re.findall(r'^\t\{ "([A-Z]+)", "(/[^"]*)",',
                                              file.read_text(), re.M)}
     assert len(tables) > 40

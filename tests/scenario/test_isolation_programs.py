@@ -115,7 +115,7 @@ def test_a_truncated_state_file_is_reported_as_corrupt(folder):
     os.truncate(next(folder.rglob("state.mdb")), 2 * os.sysconf("SC_PAGESIZE"))
     process = Process(node.args)
     try:
-        process.wait_line("state.mdb: open: MDB_PAGE_NOTFOUND")
+        process.wait_line("state.mdb: LMDB open failed: MDB_PAGE_NOTFOUND")
     finally:
         process.kill()
 
