@@ -1,4 +1,4 @@
-/* One simulated disk and its clock: the world of tests about files. */
+/* Fixture for tests of file handling: one simulated disk and its clock. */
 #ifndef QUIPU_TESTS_LIB_DISK_FIXTURE_H
 #define QUIPU_TESTS_LIB_DISK_FIXTURE_H
 
@@ -7,18 +7,20 @@
 struct disk_world {
 	struct sim sim;
 	struct disk_sim *ds;
-	struct disk *disk; /* of the process that runs */
-	unsigned done;	   /* the test's: callbacks that came */
+	struct disk *disk; /* handle of the running process */
+	unsigned done;	   /* for the test to count completed callbacks */
 };
 
-void disk_world_init(struct disk_world *w);
-/* The power goes, and the next process starts. */
-void disk_world_restart(struct disk_world *w);
-void disk_world_free(struct disk_world *w);
+void disk_world_init(struct disk_world *fx);
 
-/* All of a file, to be freed; the test fails where it cannot be read. */
-uint8_t *disk_world_read(struct disk_world *w, const char *path, size_t *n);
-/* Over what is there; durable with its name. */
-void disk_world_write(struct disk_world *w, const char *path, const void *p, size_t n);
+/* Simulates a power failure and starts a new process on the disk. */
+void disk_world_restart(struct disk_world *fx);
+void disk_world_free(struct disk_world *fx);
+
+/* Returns the contents of a file, which the caller frees. Fails the test on error. */
+uint8_t *disk_world_read(struct disk_world *fx, const char *path, size_t *n);
+
+/* Writes n bytes at offset 0 without truncating, then syncs the file and the root directory. */
+void disk_world_write(struct disk_world *fx, const char *path, const void *p, size_t n);
 
 #endif

@@ -1,3 +1,5 @@
+/* Storage model of the simulated disk: cached and durable pages, directory entries, power
+ * failures and fault injection. disk_sim_ops.c implements struct disk on top of it. */
 #include "tests/lib/disk_sim_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -15,7 +17,7 @@ const struct disk_sim_config disk_sim_fast = {
 
 static const uint8_t zeros[PAGE];
 
-/* ---- contents ------------------------------------------------------------------ */
+/* ---- file contents ----------------------------------------------------------------------- */
 
 struct inode *inode_new(void)
 {
@@ -64,7 +66,7 @@ void inode_read(const struct inode *i, uint64_t off, void *p, size_t n)
 	}
 }
 
-static struct page *page_touch(struct inode *i, size_t k)
+static struct page *page_mark_dirty(struct inode *i, size_t k)
 {
 	struct page *p;
 
@@ -87,8 +89,8 @@ static struct page *page_touch(struct inode *i, size_t k)
 	return p;
 }
 
-/* A buffer of its own for what the cache holds. */
-static uint8_t *page_own(struct page *p)
+/* Returns a writable cached buffer, copying it if it is shared with the durable page. */
+static uint8_t *page_make_writable(struct page *p)
 {
 	uint8_t *b;
 
@@ -113,12 +115,12 @@ void inode_write(struct inode *i, uint64_t off, const void *p, size_t n)
 	while (n) {
 		size_t k = off / PAGE, at = off % PAGE;
 		size_t m = n < PAGE - at ? n : PAGE - at;
-		struct page *pg = page_touch(i, k);
+		struct page *pg = page_mark_dirty(i, k);
 
 		if (m == PAGE && !memcmp(q, zeros, PAGE))
 			page_zero(pg);
 		else
-			memcpy(page_own(pg) + at, q, m);
+			memcpy(page_make_writable(pg) + at, q, m);
 		q += m;
 		off += m;
 		n -= m;
@@ -154,12 +156,12 @@ void inode_resize(struct disk_sim *ds, struct inode *i, uint64_t size)
 		inode_write(i, size, zeros, PAGE - at);
 	for (k = (size + PAGE - 1) / PAGE; k < i->n_pages; k++)
 		if (i->pages[k].now)
-			page_zero(page_touch(i, k));
+			page_zero(page_mark_dirty(i, k));
 }
 
-/* ---- names ----------------------------------------------------------------------- */
+/* ---- directory entries ------------------------------------------------------------------- */
 
-static size_t names_at(const struct names *ns, const char *path, bool *found)
+static size_t names_lower_bound(const struct names *ns, const char *path, bool *found)
 {
 	size_t lo = 0, hi = ns->n;
 
@@ -183,7 +185,7 @@ static size_t names_at(const struct names *ns, const char *path, bool *found)
 struct name *names_find(struct names *ns, const char *path)
 {
 	bool found;
-	size_t k = names_at(ns, path, &found);
+	size_t k = names_lower_bound(ns, path, &found);
 
 	return found ? &ns->v[k] : NULL;
 }
@@ -191,7 +193,7 @@ struct name *names_find(struct names *ns, const char *path)
 void names_set(struct disk_sim *ds, struct names *ns, const char *path, struct inode *i)
 {
 	bool found;
-	size_t k = names_at(ns, path, &found);
+	size_t k = names_lower_bound(ns, path, &found);
 
 	if (i)
 		i->refs++;
@@ -213,7 +215,7 @@ void names_set(struct disk_sim *ds, struct names *ns, const char *path, struct i
 void names_remove(struct disk_sim *ds, struct names *ns, const char *path)
 {
 	bool found;
-	size_t k = names_at(ns, path, &found);
+	size_t k = names_lower_bound(ns, path, &found);
 
 	if (!found)
 		return;
@@ -308,24 +310,25 @@ void names_sync(struct disk_sim *ds, const char *dir)
 	ds->n_changes = n;
 }
 
-/* ---- power off --------------------------------------------------------------------- */
+/* ---- power failure ----------------------------------------------------------------------- */
 
-/* One mood for a whole crash, so that "all lost" and "all kept" are frequent. */
-struct mood {
-	unsigned keep, lose; /* permille; the rest is torn */
+/* Probabilities that unsynced data is kept or lost. They are drawn once per crash, so that the
+ * extremes of losing and keeping everything occur often. */
+struct crash_odds {
+	unsigned keep, lose; /* per mille; the remaining pages are torn */
 };
 
-static struct mood mood_draw(struct rand *r)
+static struct crash_odds choose_crash_odds(struct rand *r)
 {
-	static const struct mood moods[] = {
+	static const struct crash_odds choices[] = {
 		{ 0, 1000 },  { 1000, 0 },  { 500, 500 }, { 450, 450 },
 		{ 100, 850 }, { 850, 100 }, { 0, 0 },
 	};
 
-	return moods[rand_below(r, sizeof moods / sizeof *moods)];
+	return choices[rand_below(r, sizeof choices / sizeof *choices)];
 }
 
-static void page_crash(struct disk_sim *ds, struct page *p, struct mood m)
+static void page_crash(struct disk_sim *ds, struct page *p, struct crash_odds m)
 {
 	unsigned x = (unsigned)rand_below(&ds->rand, 1000), s;
 	uint8_t *torn;
@@ -355,13 +358,13 @@ static void page_crash(struct disk_sim *ds, struct page *p, struct mood m)
 	ds->stats.pages_torn++;
 }
 
-static void inode_crash(struct disk_sim *ds, struct inode *i, struct mood m)
+static void inode_crash(struct disk_sim *ds, struct inode *i, struct crash_odds m)
 {
 	uint64_t lo = i->durable_size, hi = i->size, size;
 	bool undone = false;
 	size_t d;
 
-	if (lo > hi) { /* a truncation: done or not */
+	if (lo > hi) { /* a truncation is atomic */
 		undone = rand_below(&ds->rand, 2);
 		size = undone ? lo : hi;
 	} else {
@@ -373,7 +376,7 @@ static void inode_crash(struct disk_sim *ds, struct inode *i, struct mood m)
 		struct page *p = &i->pages[i->dirty[d]];
 
 		if (undone && i->dirty[d] >= hi / PAGE)
-			page_crash(ds, p, (struct mood){ 0, 1000 });
+			page_crash(ds, p, (struct crash_odds){ 0, 1000 });
 		else
 			page_crash(ds, p, m);
 		p->dirty = false;
@@ -390,7 +393,7 @@ static void inode_crash(struct disk_sim *ds, struct inode *i, struct mood m)
 		memset(i->pages[size / PAGE].now + size % PAGE, 0, PAGE - size % PAGE);
 }
 
-static void names_crash(struct disk_sim *ds, struct mood m)
+static void names_crash(struct disk_sim *ds, struct crash_odds m)
 {
 	size_t k;
 
@@ -415,7 +418,7 @@ static void process_end(struct process *p)
 
 	p->gone = true;
 	p->locked = false;
-	/* The others free themselves when their event comes. */
+	/* A job with a scheduled event is freed when that event runs. */
 	for (j = p->works.head; j; j = next) {
 		next = j->next;
 		if (!j->armed)
@@ -427,7 +430,7 @@ static void process_end(struct process *p)
 void disk_sim_crash(struct disk_sim *ds)
 {
 	struct process *p = ds->processes;
-	struct mood m = mood_draw(&ds->rand);
+	struct crash_odds m = choose_crash_odds(&ds->rand);
 	size_t k;
 
 	if (!p || p->gone)
@@ -438,7 +441,7 @@ void disk_sim_crash(struct disk_sim *ds)
 	for (k = 0; k < ds->now.n; k++)
 		if (ds->now.v[k].inode)
 			inode_crash(ds, ds->now.v[k].inode, m);
-	for (k = 0; k < ds->durable.n; k++) /* unlinked since */
+	for (k = 0; k < ds->durable.n; k++) /* includes files with an unsynced unlink */
 		if (ds->durable.v[k].inode)
 			inode_crash(ds, ds->durable.v[k].inode, m);
 	for (k = 0; k < ds->n_changes; k++)
@@ -465,7 +468,7 @@ void disk_sim_kill(struct disk_sim *ds)
 	ds->stats.kills++;
 }
 
-/* ---- life ---------------------------------------------------------------------------- */
+/* ---- lifecycle --------------------------------------------------------------------------- */
 
 struct disk_sim *disk_sim_new(struct sim *s, int node, uint64_t seed,
 			      const struct disk_sim_config *cfg)
@@ -520,7 +523,7 @@ void disk_sim_free(struct disk_sim *ds)
 	free(ds);
 }
 
-/* ---- faults ---------------------------------------------------------------------------- */
+/* ---- fault injection --------------------------------------------------------------------- */
 
 uint64_t disk_sim_ops_done(const struct disk_sim *ds)
 {
@@ -540,10 +543,10 @@ void disk_sim_fail_at(struct disk_sim *ds, uint64_t n, int code)
 	ds->fail_code = code;
 }
 
-void disk_sim_fail_read_at(struct disk_sim *ds, uint64_t n, const char *below)
+void disk_sim_fail_read_at(struct disk_sim *ds, uint64_t n, const char *prefix)
 {
 	ds->read_fail_at = n;
-	snprintf(ds->read_fail_below, sizeof ds->read_fail_below, "%s", below);
+	snprintf(ds->read_fail_below, sizeof ds->read_fail_below, "%s", prefix);
 }
 
 bool disk_sim_fails_read(const struct disk_sim *ds)
@@ -568,11 +571,11 @@ static struct inode *inode_at(struct disk_sim *ds, const char *path, uint64_t of
 	return n && n->inode && off < n->inode->size ? n->inode : NULL;
 }
 
-/* On the medium and in the cache, as rot that a fresh read meets. */
-static void damage(struct inode *i, uint64_t off, uint8_t flip, bool zero)
+/* Corrupts a byte in both the durable and the cached page, so that the next read sees it. */
+static void corrupt_byte(struct inode *i, uint64_t off, uint8_t flip, bool zero)
 {
-	struct page *p = page_touch(i, off / PAGE);
-	uint8_t *now = page_own(p);
+	struct page *p = page_mark_dirty(i, off / PAGE);
+	uint8_t *now = page_make_writable(p);
 	uint8_t *b = now + off % PAGE;
 
 	*b = zero ? 0 : *b ^ flip;
@@ -587,7 +590,7 @@ bool disk_sim_flip(struct disk_sim *ds, const char *path, uint64_t off, unsigned
 	struct inode *i = inode_at(ds, path, off);
 
 	if (i)
-		damage(i, off, (uint8_t)(1u << bit), false);
+		corrupt_byte(i, off, (uint8_t)(1u << bit), false);
 	return i;
 }
 
@@ -596,11 +599,11 @@ bool disk_sim_zero(struct disk_sim *ds, const char *path, uint64_t off, uint64_t
 	struct inode *i = inode_at(ds, path, off);
 
 	for (; i && len && off < i->size; off++, len--)
-		damage(i, off, 0, true);
+		corrupt_byte(i, off, 0, true);
 	return i;
 }
 
-const char *disk_sim_rot(struct disk_sim *ds, const char *below)
+const char *disk_sim_rot(struct disk_sim *ds, const char *prefix)
 {
 	unsigned tries;
 
@@ -609,13 +612,13 @@ const char *disk_sim_rot(struct disk_sim *ds, const char *below)
 		struct inode *i = n->inode;
 		uint64_t off;
 
-		if (!i || i->extra || !i->size || strncmp(n->path, below, strlen(below)))
+		if (!i || i->extra || !i->size || strncmp(n->path, prefix, strlen(prefix)))
 			continue;
 		off = rand_below(&ds->rand, i->size);
-		/* Nobody could tell it from a write that was torn. */
+		/* Corruption of the last write is indistinguishable from a torn write. */
 		if (off / PAGE * PAGE < i->last_end && off / PAGE * PAGE + PAGE > i->last_off)
 			continue;
-		/* Zeros that were never written are no loss to anybody. */
+		/* Skip pages that hold no durable data. */
 		if (off / PAGE >= i->n_pages || !i->pages[off / PAGE].durable)
 			continue;
 		if (rand_below(&ds->rand, 2))

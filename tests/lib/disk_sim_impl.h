@@ -1,5 +1,5 @@
-/* Inside the simulator's disk: the medium (disk_sim.c) and the vtable over it
- * (disk_sim_ops.c). */
+/* Internals of the simulated disk, shared by the storage model (disk_sim.c) and the struct disk
+ * implementation (disk_sim_ops.c). */
 #ifndef QUIPU_TESTS_LIB_DISK_SIM_IMPL_H
 #define QUIPU_TESTS_LIB_DISK_SIM_IMPL_H
 
@@ -8,7 +8,7 @@
 #define PAGE 4096u
 #define SECTOR 512u
 
-/* NULL is a page of zeros.  A clean page shares one buffer. */
+/* A NULL buffer represents zeros. In a clean page, both pointers are equal. */
 struct page {
 	uint8_t *now, *durable;
 	bool dirty;
@@ -17,15 +17,15 @@ struct page {
 struct inode {
 	struct page *pages;
 	size_t n_pages;
-	uint32_t *dirty; /* numbers of dirty pages */
+	uint32_t *dirty; /* indexes of the dirty pages */
 	size_t n_dirty, cap_dirty;
 	uint64_t size, durable_size;
-	uint64_t last_off, last_end; /* of the newest write */
-	unsigned refs;		     /* names in either image, pending changes, open files */
+	uint64_t last_off, last_end; /* byte range of the last write */
+	unsigned refs;		     /* held by directory entries, pending changes and open files */
 	struct disk_sim_extra *extra;
 };
 
-/* A name of the current or the durable image; folders have no inode. */
+/* An entry in the cached or durable namespace. `inode` is NULL for a directory. */
 struct name {
 	char *path;
 	struct inode *inode;
@@ -38,7 +38,7 @@ struct names {
 
 enum change_kind { CREATE, UNLINK, RENAME };
 
-/* A change of names that no folder sync has made durable yet. */
+/* A namespace change whose directory has not been synced yet. */
 struct change {
 	enum change_kind kind;
 	char *path, *to;
@@ -54,13 +54,13 @@ struct disk_file {
 	bool writable;
 };
 
-/* A write or a piece of work on its way. */
+/* A pending asynchronous write or work item. */
 struct job {
 	struct job *next;
 	struct process *process;
 	struct disk_write *write;
 	struct disk_work *work;
-	bool ran, armed; /* of work: run() is over; an event comes */
+	bool ran, armed; /* work items only: run() has returned; an event is scheduled */
 };
 
 struct queue {
@@ -69,7 +69,7 @@ struct queue {
 };
 
 struct process {
-	struct disk disk; /* first */
+	struct disk disk; /* must be first */
 	struct disk_sim *ds;
 	struct process *next;
 	bool gone;
@@ -89,7 +89,7 @@ struct disk_sim {
 	uint64_t used_bytes, ops_done, stall_us;
 	uint64_t crash_at, fail_at;
 	int fail_code;
-	uint64_t read_fail_at; /* reads below read_fail_below */
+	uint64_t read_fail_at; /* counts down on reads that match the prefix */
 	char read_fail_below[64];
 	void (*crash_fn)(void *arg);
 	void *crash_arg;
@@ -103,22 +103,27 @@ void inode_put(struct disk_sim *ds, struct inode *i);
 void inode_read(const struct inode *i, uint64_t off, void *p, size_t n);
 void inode_write(struct inode *i, uint64_t off, const void *p, size_t n);
 void inode_sync(struct inode *i);
-/* Bytes beyond a smaller size read as zeros from then on. */
+
+/* Sets the file size. Truncated bytes read as zeros if the file grows again. */
 void inode_resize(struct disk_sim *ds, struct inode *i, uint64_t size);
-/* NULL: absent.  A folder's name has no inode. */
+
+/* Returns the entry for `path`, or NULL. */
 struct name *names_find(struct names *ns, const char *path);
 void names_set(struct disk_sim *ds, struct names *ns, const char *path, struct inode *i);
 void names_remove(struct disk_sim *ds, struct names *ns, const char *path);
-/* Make a change of names that only a folder sync makes durable. */
+
+/* Changes the cached namespace. The change becomes durable in names_sync(). */
 void names_change(struct disk_sim *ds, enum change_kind kind, const char *path, const char *to,
 		  struct inode *i);
 void names_sync(struct disk_sim *ds, const char *dir);
-/* Length of the folder part of a path; 0: the root. */
+
+/* Returns the length of the directory part of `path`, which is 0 for the root. */
 size_t dir_len(const char *path);
 
 /* disk_sim_ops.c */
 extern const struct disk_ops disk_sim_ops;
-/* Writes under way at a crash: the oldest may be there whole or in part. */
+/* Resolves the writes in flight at a crash. A random number of them complete, in order, and the
+ * next one reaches only the page cache. */
 void writes_at_crash(struct disk_sim *ds, struct process *p);
 
 #endif

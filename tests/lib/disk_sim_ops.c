@@ -1,3 +1,4 @@
+/* Implements the struct disk operations for the simulated disk. See disk_sim.h. */
 #include "tests/lib/disk_sim_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -11,18 +12,19 @@ static struct process *process_of(struct disk *d)
 	return (struct process *)(void *)d;
 }
 
-/* Nothing has an effect any more. */
-static bool off(const struct process *p)
+/* Returns true if the process was killed or lost power. Its writes then have no effect. */
+static bool is_dead(const struct process *p)
 {
 	return p->gone || p->ds->frozen;
 }
 
-/* Count an operation that changes the medium.  0: do it; 1: pretend. */
-static int step(struct process *p, const char *path, struct err *e)
+/* Counts a mutating operation and triggers any fault that is due. Returns 0 to perform the
+ * operation, 1 to skip it silently, or an injected error. */
+static int begin_mutation(struct process *p, const char *path, struct err *e)
 {
 	struct disk_sim *ds = p->ds;
 
-	if (off(p))
+	if (is_dead(p))
 		return 1;
 	ds->ops_done++;
 	if (ds->crash_at && !--ds->crash_at) {
@@ -36,7 +38,7 @@ static int step(struct process *p, const char *path, struct err *e)
 	return 0;
 }
 
-static int reading(struct disk_sim *ds, const char *path, struct err *e)
+static int begin_read(struct disk_sim *ds, const char *path, struct err *e)
 {
 	if (!ds->read_fail_at || strncmp(path, ds->read_fail_below, strlen(ds->read_fail_below)) ||
 	    --ds->read_fail_at)
@@ -46,12 +48,12 @@ static int reading(struct disk_sim *ds, const char *path, struct err *e)
 
 int disk_sim_read(struct disk_file *f, struct err *e)
 {
-	return reading(f->process->ds, f->path, e);
+	return begin_read(f->process->ds, f->path, e);
 }
 
 int disk_sim_step(struct disk_file *f, struct err *e)
 {
-	return step(f->process, f->path, e);
+	return begin_mutation(f->process, f->path, e);
 }
 
 struct disk_sim_extra **disk_sim_extra(struct disk_file *f)
@@ -61,7 +63,7 @@ struct disk_sim_extra **disk_sim_extra(struct disk_file *f)
 
 /* ---- files ------------------------------------------------------------------------ */
 
-static bool dir_there(struct disk_sim *ds, const char *path, size_t len)
+static bool dir_exists(struct disk_sim *ds, const char *path, size_t len)
 {
 	char *dir;
 	struct name *n;
@@ -90,16 +92,16 @@ static int ds_open(struct disk *d, const char *path, int flags, struct disk_file
 	if (n && (flags & DISK_EXCL))
 		return err_errno(e, EEXIST, "open %s", path);
 	if (!n) {
-		if (!(flags & DISK_CREATE) || !dir_there(ds, path, dir_len(path)))
+		if (!(flags & DISK_CREATE) || !dir_exists(ds, path, dir_len(path)))
 			return err_errno(e, ENOENT, "open %s", path);
-		rv = step(p, path, e);
+		rv = begin_mutation(p, path, e);
 		if (rv < 0)
 			return rv;
 		i = inode_new();
 		if (!rv)
 			names_change(ds, CREATE, path, NULL, i);
 	} else {
-		rv = reading(ds, path, e);
+		rv = begin_read(ds, path, e);
 		if (rv)
 			return rv;
 	}
@@ -130,17 +132,17 @@ static int ds_size(struct disk_file *f, uint64_t *size, struct err *e)
 	return rv;
 }
 
-static int ds_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *got,
+static int ds_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *n_read,
 		    struct err *e)
 {
 	uint64_t size = f->inode->size;
 	int rv = disk_sim_read(f, e);
 
-	*got = 0;
+	*n_read = 0;
 	if (rv)
 		return rv;
-	*got = off >= size ? 0 : n < size - off ? n : (size_t)(size - off);
-	inode_read(f->inode, off, p, *got);
+	*n_read = off >= size ? 0 : n < size - off ? n : (size_t)(size - off);
+	inode_read(f->inode, off, p, *n_read);
 	return 0;
 }
 
@@ -154,7 +156,7 @@ static size_t iov_bytes(const struct iovec *iov, int iovcnt)
 	return n;
 }
 
-/* Into the page cache, growing the file. */
+/* Writes to the page cache, extending the file if necessary. */
 static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
 		     struct err *e)
 {
@@ -180,7 +182,7 @@ static int write_all(struct disk_file *f, const struct iovec *iov, int iovcnt, u
 static int ds_pwritev(struct disk_file *f, const struct iovec *iov, int iovcnt, uint64_t off,
 		      struct err *e)
 {
-	int rv = step(f->process, f->path, e);
+	int rv = begin_mutation(f->process, f->path, e);
 
 	if (rv)
 		return rv < 0 ? rv : 0;
@@ -190,7 +192,7 @@ static int ds_pwritev(struct disk_file *f, const struct iovec *iov, int iovcnt, 
 
 static int ds_fdatasync(struct disk_file *f, struct err *e)
 {
-	int rv = step(f->process, f->path, e);
+	int rv = begin_mutation(f->process, f->path, e);
 
 	if (rv)
 		return rv < 0 ? rv : 0;
@@ -201,7 +203,7 @@ static int ds_fdatasync(struct disk_file *f, struct err *e)
 
 static int ds_truncate(struct disk_file *f, uint64_t size, struct err *e)
 {
-	int rv = step(f->process, f->path, e);
+	int rv = begin_mutation(f->process, f->path, e);
 
 	AN(f->writable);
 	if (!rv)
@@ -214,7 +216,7 @@ static void ds_drop_cache(struct disk_file *f)
 	(void)f;
 }
 
-/* ---- folders ------------------------------------------------------------------------ */
+/* ---- directories ------------------------------------------------------------------------- */
 
 static int ds_list(struct disk *d, const char *dir,
 		   void (*cb)(void *arg, const char *name, bool is_dir), void *arg, struct err *e)
@@ -224,7 +226,7 @@ static int ds_list(struct disk *d, const char *dir,
 	char **names;
 	bool *dirs;
 
-	if (!dir_there(ds, dir, len))
+	if (!dir_exists(ds, dir, len))
 		return err_errno(e, ENOENT, "list %s", dir);
 	names = xcalloc(ds->now.n + 1, sizeof *names);
 	dirs = xcalloc(ds->now.n + 1, sizeof *dirs);
@@ -236,7 +238,7 @@ static int ds_list(struct disk *d, const char *dir,
 		names[n] = xstrdup(path + (len ? len + 1 : 0));
 		dirs[n++] = !ds->now.v[k].inode;
 	}
-	/* The callback may change the folder. */
+	/* Iterate over a copy, because the callback may modify the directory. */
 	for (k = 0; k < n; k++) {
 		cb(arg, names[k], dirs[k]);
 		free(names[k]);
@@ -246,7 +248,7 @@ static int ds_list(struct disk *d, const char *dir,
 	return 0;
 }
 
-/* Durable at once, as disk_uv does it. */
+/* The new directory is durable immediately, as with disk_uv. */
 static int ds_mkdir(struct disk *d, const char *dir, struct err *e)
 {
 	struct process *p = process_of(d);
@@ -254,10 +256,10 @@ static int ds_mkdir(struct disk *d, const char *dir, struct err *e)
 	int rv;
 
 	if (n)
-		return n->inode ? err_errno(e, EEXIST, "make folder %s", dir) : 0;
-	if (!dir_there(p->ds, dir, dir_len(dir)))
-		return err_errno(e, ENOENT, "make folder %s", dir);
-	rv = step(p, dir, e);
+		return n->inode ? err_errno(e, EEXIST, "create directory %s", dir) : 0;
+	if (!dir_exists(p->ds, dir, dir_len(dir)))
+		return err_errno(e, ENOENT, "create directory %s", dir);
+	rv = begin_mutation(p, dir, e);
 	if (rv)
 		return rv < 0 ? rv : 0;
 	names_set(p->ds, &p->ds->now, dir, NULL);
@@ -272,8 +274,8 @@ static int ds_unlink(struct disk *d, const char *path, struct err *e)
 	int rv;
 
 	if (!n || !n->inode)
-		return off(p) ? 0 : err_errno(e, ENOENT, "remove %s", path);
-	rv = step(p, path, e);
+		return is_dead(p) ? 0 : err_errno(e, ENOENT, "remove %s", path);
+	rv = begin_mutation(p, path, e);
 	if (!rv)
 		names_change(p->ds, UNLINK, path, NULL, n->inode);
 	return rv < 0 ? rv : 0;
@@ -285,9 +287,9 @@ static int ds_rename(struct disk *d, const char *from, const char *to, struct er
 	struct name *n = names_find(&p->ds->now, from);
 	int rv;
 
-	if (!n || !n->inode || !dir_there(p->ds, to, dir_len(to)))
-		return off(p) ? 0 : err_errno(e, ENOENT, "rename %s to %s", from, to);
-	rv = step(p, from, e);
+	if (!n || !n->inode || !dir_exists(p->ds, to, dir_len(to)))
+		return is_dead(p) ? 0 : err_errno(e, ENOENT, "rename %s to %s", from, to);
+	rv = begin_mutation(p, from, e);
 	if (!rv && strcmp(from, to))
 		names_change(p->ds, RENAME, from, to, n->inode);
 	return rv < 0 ? rv : 0;
@@ -298,9 +300,9 @@ static int ds_fsync_dir(struct disk *d, const char *dir, struct err *e)
 	struct process *p = process_of(d);
 	int rv;
 
-	if (!dir_there(p->ds, dir, strcmp(dir, ".") ? strlen(dir) : 0))
-		return off(p) ? 0 : err_errno(e, ENOENT, "fsync folder %s", dir);
-	rv = step(p, dir, e);
+	if (!dir_exists(p->ds, dir, strcmp(dir, ".") ? strlen(dir) : 0))
+		return is_dead(p) ? 0 : err_errno(e, ENOENT, "fsync directory %s", dir);
+	rv = begin_mutation(p, dir, e);
 	if (!rv)
 		names_sync(p->ds, dir);
 	return rv < 0 ? rv : 0;
@@ -328,9 +330,9 @@ static int ds_space(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes,
 	return 0;
 }
 
-/* ---- asynchronous ---------------------------------------------------------------------- */
+/* ---- asynchronous operations ------------------------------------------------------------- */
 
-static void push(struct queue *q, struct job *j)
+static void queue_push(struct queue *q, struct job *j)
 {
 	if (!q->head)
 		q->tail = &q->head;
@@ -338,7 +340,7 @@ static void push(struct queue *q, struct job *j)
 	q->tail = &j->next;
 }
 
-static void pop(struct queue *q, struct job *j)
+static void queue_pop(struct queue *q, struct job *j)
 {
 	AN(q->head == j);
 	q->head = j->next;
@@ -353,16 +355,16 @@ static void on_written(void *arg)
 	struct err e = { 0 };
 	int rv;
 
-	if (off(p)) {
+	if (is_dead(p)) {
 		free(j);
 		return;
 	}
-	rv = step(p, w->file->path, &e);
-	if (rv > 0) { /* the power went while this one was being written */
+	rv = begin_mutation(p, w->file->path, &e);
+	if (rv > 0) { /* power failed during this write */
 		free(j);
 		return;
 	}
-	pop(&p->writes, j);
+	queue_pop(&p->writes, j);
 	if (!rv) {
 		p->ds->stats.writes++;
 		rv = write_all(w->file, w->iov, w->iovcnt, w->offset, &e);
@@ -374,7 +376,7 @@ static void on_written(void *arg)
 	w->cb(w, rv, &e);
 }
 
-/* Each in its turn: a slow one holds up those behind it. */
+/* Jobs complete in FIFO order, so a slow job delays the following ones. */
 static void schedule(struct process *p, struct queue *q, struct job *j, uint64_t us,
 		     void (*fn)(void *))
 {
@@ -385,7 +387,7 @@ static void schedule(struct process *p, struct queue *q, struct job *j, uint64_t
 	sim_after(p->ds->sim, p->ds->node, at - now, fn, j);
 }
 
-static uint64_t between(struct rand *r, uint64_t lo, uint64_t hi)
+static uint64_t rand_between(struct rand *r, uint64_t lo, uint64_t hi)
 {
 	return lo + (hi > lo ? rand_below(r, hi - lo + 1) : 0);
 }
@@ -394,7 +396,8 @@ static void ds_write_sync(struct disk *d, struct disk_write *w)
 {
 	struct process *p = process_of(d);
 	struct disk_sim *ds = p->ds;
-	uint64_t us = between(&ds->rand, ds->cfg.write_min_us, ds->cfg.write_max_us) + ds->stall_us;
+	uint64_t us = rand_between(&ds->rand, ds->cfg.write_min_us, ds->cfg.write_max_us) +
+		      ds->stall_us;
 	struct job *j;
 
 	if (p->gone)
@@ -404,7 +407,7 @@ static void ds_write_sync(struct disk *d, struct disk_write *w)
 	j = xcalloc(1, sizeof *j);
 	j->process = p;
 	j->write = w;
-	push(&p->writes, j);
+	queue_push(&p->writes, j);
 	schedule(p, &p->writes, j, us, on_written);
 }
 
@@ -420,12 +423,12 @@ void writes_at_crash(struct disk_sim *ds, struct process *p)
 			break;
 		if (!done)
 			break;
-		inode_sync(f->inode); /* only the word of it was missing */
+		inode_sync(f->inode); /* the write completed, but its callback never ran */
 	}
 	p->writes.head = NULL;
 }
 
-static void work_go(struct process *p, struct job *j);
+static void schedule_work(struct process *p, struct job *j);
 
 static void on_work(void *arg)
 {
@@ -438,28 +441,28 @@ static void on_work(void *arg)
 		return;
 	}
 	if (p->ds->frozen) {
-		pop(&p->works, j);
+		queue_pop(&p->works, j);
 		return;
 	}
 	if (!j->ran) {
 		j->ran = true;
 		w->run(w);
-		work_go(p, j);
+		schedule_work(p, j);
 		return;
 	}
-	pop(&p->works, j);
+	queue_pop(&p->works, j);
 	if (p->works.head)
-		work_go(p, p->works.head);
+		schedule_work(p, p->works.head);
 	w->done(w);
 }
 
-static void work_go(struct process *p, struct job *j)
+static void schedule_work(struct process *p, struct job *j)
 {
 	struct disk_sim *ds = p->ds;
 
 	j->armed = true;
-	sim_after(ds->sim, ds->node, between(&ds->rand, ds->cfg.work_min_us, ds->cfg.work_max_us),
-		  on_work, j);
+	sim_after(ds->sim, ds->node,
+		  rand_between(&ds->rand, ds->cfg.work_min_us, ds->cfg.work_max_us), on_work, j);
 }
 
 static void ds_work(struct disk *d, struct disk_work *w)
@@ -473,9 +476,9 @@ static void ds_work(struct disk *d, struct disk_work *w)
 	j = xcalloc(1, sizeof *j);
 	j->process = p;
 	j->work = w;
-	push(&p->works, j);
+	queue_push(&p->works, j);
 	if (first)
-		work_go(p, j);
+		schedule_work(p, j);
 }
 
 const struct disk_ops disk_sim_ops = {

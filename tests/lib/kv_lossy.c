@@ -1,3 +1,4 @@
+/* Injects lost rows into kv_mem, one per forked child process. See kv_lossy.h. */
 #include "tests/lib/kv_lossy.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"

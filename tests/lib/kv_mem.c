@@ -1,3 +1,5 @@
+/* In-memory key-value store for the simulator. Each commit builds a new immutable sorted array
+ * of rows, which gives readers snapshot isolation. */
 #include "tests/lib/kv_mem.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -10,19 +12,19 @@ struct row {
 	unsigned refs;
 	bool deleted;
 	size_t klen, vlen;
-	uint8_t bytes[]; /* key, value */
+	uint8_t bytes[]; /* the key followed by the value */
 };
 
-/* A whole state; never changed, so a reader keeps its own. */
+/* An immutable, reference-counted snapshot of all rows, sorted by key. */
 struct version {
 	unsigned refs;
 	size_t n;
 	struct row *rows[];
 };
 
-/* What a file holds on the medium. */
+/* The committed contents of a database file. */
 struct image {
-	struct disk_sim_extra extra; /* first */
+	struct disk_sim_extra extra; /* must be first */
 	struct version *version;
 };
 
@@ -32,11 +34,11 @@ struct kv {
 	struct image *image;
 	struct version *read;
 	bool writing;
-	struct row **puts; /* in the order of the calls; deletions too */
+	struct row **puts; /* uncommitted puts and deletes, in call order */
 	size_t n, cap;
 };
 
-static void row_put_ref(struct row *r)
+static void row_unref(struct row *r)
 {
 	if (!--r->refs)
 		free(r);
@@ -51,14 +53,14 @@ static struct version *version_new(size_t n)
 	return v;
 }
 
-static void version_put(struct version *v)
+static void version_unref(struct version *v)
 {
 	size_t k;
 
 	if (--v->refs)
 		return;
 	for (k = 0; k < v->n; k++)
-		row_put_ref(v->rows[k]);
+		row_unref(v->rows[k]);
 	free(v);
 }
 
@@ -72,7 +74,7 @@ static void image_drop(struct disk_sim_extra *x)
 {
 	struct image *im = (struct image *)(void *)x;
 
-	version_put(im->version);
+	version_unref(im->version);
 	free(im);
 }
 
@@ -88,8 +90,8 @@ static int row_cmp(const struct row *a, const struct row *b)
 	return key_cmp(a->bytes, a->klen, b->bytes, b->klen);
 }
 
-/* First row >= key. */
-static size_t version_at(const struct version *v, const void *key, size_t klen)
+/* Returns the index of the first row whose key is >= `key`. */
+static size_t version_lower_bound(const struct version *v, const void *key, size_t klen)
 {
 	size_t lo = 0, hi = v->n;
 
@@ -141,7 +143,7 @@ static void km_abort(struct kv *kv)
 	size_t k;
 
 	for (k = 0; k < kv->n; k++)
-		row_put_ref(kv->puts[k]);
+		row_unref(kv->puts[k]);
 	kv->n = 0;
 	kv->writing = false;
 }
@@ -149,7 +151,7 @@ static void km_abort(struct kv *kv)
 static void km_close(struct kv *kv)
 {
 	km_abort(kv);
-	version_put(kv->read);
+	version_unref(kv->read);
 	kv->disk->ops->close(kv->file);
 	free(kv->puts);
 	free(kv);
@@ -158,7 +160,7 @@ static void km_close(struct kv *kv)
 static int km_get(struct kv *kv, const void *key, size_t klen, const void **val, size_t *vlen,
 		  struct err *e)
 {
-	size_t k = version_at(kv->read, key, klen);
+	size_t k = version_lower_bound(kv->read, key, klen);
 	const struct row *r = k < kv->read->n ? kv->read->rows[k] : NULL;
 	int rv = disk_sim_read(kv->file, e);
 
@@ -181,7 +183,7 @@ static int km_walk(struct kv *kv, const void *key, size_t klen,
 
 	if (rv)
 		return rv;
-	for (k = version_at(kv->read, key, klen); k < kv->read->n; k++) {
+	for (k = version_lower_bound(kv->read, key, klen); k < kv->read->n; k++) {
 		const struct row *r = kv->read->rows[k];
 
 		if (!cb(arg, r->bytes, r->klen, r->bytes + r->klen, r->vlen))
@@ -218,8 +220,8 @@ static int km_begin(struct kv *kv, struct err *e)
 	return 0;
 }
 
-static void add(struct kv *kv, const void *key, size_t klen, const void *val, size_t vlen,
-		bool deleted)
+static void add_pending_row(struct kv *kv, const void *key, size_t klen, const void *val,
+			    size_t vlen, bool deleted)
 {
 	struct row *r = xmalloc(sizeof *r + klen + vlen);
 
@@ -240,26 +242,26 @@ static int km_put(struct kv *kv, const void *key, size_t klen, const void *val, 
 		  struct err *e)
 {
 	(void)e;
-	add(kv, key, klen, val, vlen, false);
+	add_pending_row(kv, key, klen, val, vlen, false);
 	return 0;
 }
 
 static int km_del(struct kv *kv, const void *key, size_t klen, struct err *e)
 {
 	(void)e;
-	add(kv, key, klen, NULL, 0, true);
+	add_pending_row(kv, key, klen, NULL, 0, true);
 	return 0;
 }
 
-/* Stable: of equal keys the last call stays last. */
-static void sort(struct row **v, struct row **tmp, size_t n)
+/* Merge sort. The sort must be stable so that the last write to a key wins. */
+static void sort_rows(struct row **v, struct row **tmp, size_t n)
 {
 	size_t m = n / 2, a = 0, b = m, k = 0;
 
 	if (n < 2)
 		return;
-	sort(v, tmp, m);
-	sort(v + m, tmp, n - m);
+	sort_rows(v, tmp, m);
+	sort_rows(v + m, tmp, n - m);
 	while (a < m && b < n)
 		tmp[k++] = row_cmp(v[b], v[a]) < 0 ? v[b++] : v[a++];
 	while (a < m)
@@ -269,7 +271,7 @@ static void sort(struct row **v, struct row **tmp, size_t n)
 	memcpy(v, tmp, n * sizeof *v);
 }
 
-static struct version *merge(const struct version *old, struct row **puts, size_t n)
+static struct version *merge_rows(const struct version *old, struct row **puts, size_t n)
 {
 	struct version *v = version_new(old->n + n);
 	size_t a = 0, b = 0;
@@ -303,10 +305,10 @@ static int km_commit(struct kv *kv, struct err *e)
 	AN(kv->writing);
 	if (!rv) {
 		tmp = xcalloc(kv->n + 1, sizeof *tmp);
-		sort(kv->puts, tmp, kv->n);
+		sort_rows(kv->puts, tmp, kv->n);
 		free(tmp);
-		v = merge(kv->image->version, kv->puts, kv->n);
-		version_put(kv->image->version);
+		v = merge_rows(kv->image->version, kv->puts, kv->n);
+		version_unref(kv->image->version);
 		kv->image->version = v;
 	}
 	km_abort(kv);
@@ -315,7 +317,7 @@ static int km_commit(struct kv *kv, struct err *e)
 
 static void km_renew(struct kv *kv)
 {
-	version_put(kv->read);
+	version_unref(kv->read);
 	kv->read = kv->image->version;
 	kv->read->refs++;
 }

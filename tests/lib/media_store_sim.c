@@ -1,3 +1,4 @@
+/* Simulated media store with fault injection. See media_store_sim.h. */
 #include "tests/lib/media_store_sim.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -8,16 +9,16 @@
 
 enum op { PUT, HEAD, DEL, LIST };
 
-/* A call on its way there and back. */
-struct trip {
+/* A request in flight. */
+struct request {
 	struct store_sim *s;
-	struct media_store_call *call; /* NULL: nobody waits for it */
+	struct media_store_call *call; /* NULL if cancelled */
 	enum op op;
 	struct store_sim_object object;
 };
 
-/* The first that is not before it. */
-static size_t place_of(const struct store_sim *s, const char *name)
+/* Returns the index of the first object whose name is >= `name`. */
+static size_t lower_bound(const struct store_sim *s, const char *name)
 {
 	size_t i = 0;
 
@@ -28,14 +29,14 @@ static size_t place_of(const struct store_sim *s, const char *name)
 
 const struct store_sim_object *store_sim_find(const struct store_sim *s, const char *name)
 {
-	size_t i = place_of(s, name);
+	size_t i = lower_bound(s, name);
 
 	return i < s->n && !strcmp(s->all[i].name, name) ? &s->all[i] : NULL;
 }
 
 void store_sim_put(struct store_sim *s, const char *name, uint64_t size, const uint8_t digest[32])
 {
-	size_t i = place_of(s, name);
+	size_t i = lower_bound(s, name);
 
 	s->puts++;
 	if (store_sim_find(s, name)) {
@@ -54,17 +55,17 @@ void store_sim_put(struct store_sim *s, const char *name, uint64_t size, const u
 
 static void del(struct store_sim *s, const char *name)
 {
-	size_t i = place_of(s, name);
+	size_t i = lower_bound(s, name);
 
 	if (store_sim_find(s, name))
 		memmove(&s->all[i], &s->all[i + 1], (--s->n - i) * sizeof *s->all);
 }
 
-/* ---- there ------------------------------------------------------------------------------ */
+/* ---- request execution ------------------------------------------------------------------- */
 
 static void list(const struct store_sim *s, const char *after, struct media_store_call *c)
 {
-	size_t i = place_of(s, after);
+	size_t i = lower_bound(s, after);
 
 	buf_clear(&c->names);
 	for (; i < s->n && c->names.len < MEDIA_LIST_MAX * MEDIA_NAME_SIZE; i++)
@@ -84,102 +85,103 @@ static int head(const struct store_sim *s, const char *name, struct media_store_
 	c->size = o->size;
 	memcpy(c->digest, o->digest, 32);
 	if (c->open) {
-		c->fd = open("/dev/null", O_RDONLY | O_CLOEXEC); /* whoever puts it here
-								    knows no bytes */
+		c->fd = open("/dev/null", O_RDONLY | O_CLOEXEC); /* contents are not stored */
 		AN(c->fd >= 0);
 	}
 	return 0;
 }
 
-static bool is_poison(const struct store_sim *s, const char *name)
+static bool is_rejected_name(const struct store_sim *s, const char *name)
 {
 	return strtoul((char[]){ name[16], 0 }, NULL, 16) < s->poison;
 }
 
-static int act(struct store_sim *s, const struct trip *t, struct err *e)
+static int execute_request(struct store_sim *s, const struct request *req, struct err *e)
 {
-	if (t->op == PUT && is_poison(s, t->object.name))
-		return err_set(e, ERR_IO, "object %s: not this one", t->object.name);
+	if (req->op == PUT && is_rejected_name(s, req->object.name))
+		return err_set(e, ERR_IO, "cannot store object %s: injected failure",
+			       req->object.name);
 	if (s->down || rand_below(&s->rand, 1000) < s->fails)
-		return err_set(e, ERR_UNAVAILABLE, "as the dice fell");
-	if (t->op == PUT)
-		store_sim_put(s, t->object.name, t->object.size, t->object.digest);
-	else if (t->op == DEL)
-		del(s, t->object.name);
-	else if (t->op == LIST && t->call)
-		list(s, t->object.name, t->call);
-	else if (t->op == HEAD && t->call)
-		return head(s, t->object.name, t->call, e);
-	if (t->op <= DEL && t->op != HEAD && rand_below(&s->rand, 1000) < s->lost)
-		return err_set(e, ERR_TIMEOUT, "no answer");
+		return err_set(e, ERR_UNAVAILABLE, "injected failure");
+	if (req->op == PUT)
+		store_sim_put(s, req->object.name, req->object.size, req->object.digest);
+	else if (req->op == DEL)
+		del(s, req->object.name);
+	else if (req->op == LIST && req->call)
+		list(s, req->object.name, req->call);
+	else if (req->op == HEAD && req->call)
+		return head(s, req->object.name, req->call, e);
+	if (req->op <= DEL && req->op != HEAD && rand_below(&s->rand, 1000) < s->lost)
+		return err_set(e, ERR_TIMEOUT, "injected loss of the response");
 	return 0;
 }
 
 static void on_arrival(void *arg)
 {
-	struct trip t = *(struct trip *)arg;
+	struct request req = *(struct request *)arg;
 	struct err e = { 0 };
 	int rv;
 
 	free(arg);
-	if (!t.call && rand_below(&t.s->rand, 2)) /* it was broken off in time */
+	/* Half of the cancelled requests still execute. */
+	if (!req.call && rand_below(&req.s->rand, 2))
 		return;
-	rv = act(t.s, &t, &e);
-	if (!t.call)
+	rv = execute_request(req.s, &req, &e);
+	if (!req.call)
 		return;
-	t.call->priv[0] = NULL;
-	t.call->done(t.call, rv, rv ? &e : NULL);
+	req.call->priv[0] = NULL;
+	req.call->done(req.call, rv, rv ? &e : NULL);
 }
 
-/* ---- the calls ---------------------------------------------------------------------------- */
+/* ---- struct media_store operations ------------------------------------------------------- */
 
-static void begin(struct media_store *store, struct media_store_call *c, enum op op)
+static void start_request(struct media_store *store, struct media_store_call *c, enum op op)
 {
 	const struct store_sim_door *d = (struct store_sim_door *)(void *)store;
-	struct trip *t = xcalloc(1, sizeof *t);
+	struct request *req = xcalloc(1, sizeof *req);
 
-	t->s = d->sim;
-	t->call = c;
-	t->op = op;
-	memcpy(t->object.name, c->name, MEDIA_NAME_SIZE);
-	t->object.size = c->len;
-	memcpy(t->object.digest, c->digest, 32);
-	c->priv[0] = t;
+	req->s = d->sim;
+	req->call = c;
+	req->op = op;
+	memcpy(req->object.name, c->name, MEDIA_NAME_SIZE);
+	req->object.size = c->len;
+	memcpy(req->object.digest, c->digest, 32);
+	c->priv[0] = req;
 	sim_after(d->sim->sim, (int)d->node, 1 + rand_below(&d->sim->rand, d->sim->delay_max_us),
-		  on_arrival, t);
+		  on_arrival, req);
 }
 
 static void on_put(struct media_store *s, struct media_store_call *c)
 {
 	AN(c->fd >= 0);
-	begin(s, c, PUT);
+	start_request(s, c, PUT);
 }
 
 static void on_head(struct media_store *s, struct media_store_call *c)
 {
-	begin(s, c, HEAD);
+	start_request(s, c, HEAD);
 }
 
 static void on_del(struct media_store *s, struct media_store_call *c)
 {
-	begin(s, c, DEL);
+	start_request(s, c, DEL);
 }
 
 static void on_list(struct media_store *s, struct media_store_call *c)
 {
-	begin(s, c, LIST);
+	start_request(s, c, LIST);
 }
 
 static void on_cancel(struct media_store *s, struct media_store_call *c)
 {
-	struct trip *t = c->priv[0];
+	struct request *req = c->priv[0];
 
 	(void)s;
-	AN(t && t->call == c);
-	t->call = NULL;
+	AN(req && req->call == c);
+	req->call = NULL;
 }
 
-/* Nobody reads bytes of it. */
+/* Reading an object's contents is not supported. */
 static const struct media_store_ops ops = {
 	.put = on_put,
 	.head = on_head,

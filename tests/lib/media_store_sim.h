@@ -1,6 +1,6 @@
-/* A store of media (media/store/store.h) in simulated time, the same one for all nodes.  It knows
- * of an object its length and digest, and no bytes.  It may fail, answer late, do what it is
- * asked and lose the answer; what was given up may be done all the same. */
+/* Simulated media store (media/store/store.h), shared by all nodes. It records the size and
+ * digest of each object, but not the contents. A request may fail, be delayed, or take effect
+ * and lose its response. A cancelled request may still take effect. */
 #ifndef QUIPU_TESTS_LIB_MEDIA_STORE_SIM_H
 #define QUIPU_TESTS_LIB_MEDIA_STORE_SIM_H
 
@@ -8,11 +8,11 @@
 #include "media/store/store.h"
 #include "tests/lib/sim.h"
 
-#define STORE_SIM_NODES 10 /* from 1 */
+#define STORE_SIM_NODES 10 /* node IDs start at 1 */
 
 struct store_sim;
 struct store_sim_door {
-	struct media_store store; /* first */
+	struct media_store store; /* must be first */
 	struct store_sim *sim;
 	unsigned node;
 };
@@ -27,21 +27,23 @@ struct store_sim {
 	struct sim *sim;
 	struct rand rand;
 	struct store_sim_door door[STORE_SIM_NODES];
-	struct store_sim_object *all; /* by name */
+	struct store_sim_object *all; /* sorted by name */
 	size_t n, cap;
 	uint64_t delay_max_us;
-	unsigned fails, lost; /* of a thousand calls */
-	unsigned poison;      /* of 16 objects, never taken while this is set */
-	bool down;	      /* nothing gets through */
-	uint64_t puts, again; /* that were done; of what was there */
+	unsigned fails, lost; /* rates of failed requests and lost responses */
+	unsigned poison;      /* puts always fail for this many sixteenths of all names */
+	bool down;	      /* every request fails */
+	uint64_t puts, again; /* executed puts, and those whose object already existed */
 };
 
 void store_sim_init(struct store_sim *s, struct sim *sim, uint64_t seed);
 void store_sim_release(struct store_sim *s);
-/* The way to it from a node. */
+
+/* Returns the interface through which `node` accesses the store. */
 struct media_store *store_sim_of(struct store_sim *s, unsigned node);
 const struct store_sim_object *store_sim_find(const struct store_sim *s, const char *name);
-/* At once, and for sure. */
+
+/* Stores an object immediately, bypassing fault injection. */
 void store_sim_put(struct store_sim *s, const char *name, uint64_t size, const uint8_t digest[32]);
 
 #endif

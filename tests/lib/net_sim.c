@@ -1,3 +1,4 @@
+/* Simulated network between nodes, with latency, partitions and reconnects. See net_sim.h. */
 #include "tests/lib/net_sim.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -7,17 +8,17 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define DEAD_US 2000000
+#define PEER_TIMEOUT_US 2000000
 #define RETRY_MIN_US 50000
 #define RETRY_MAX_US 500000
 
 struct endpoint {
-	struct net net; /* first */
+	struct net net; /* must be first */
 	struct net_sim *ns;
 	unsigned node;
-	unsigned life; /* raised at each start */
+	unsigned generation; /* incremented at each start */
 	bool alive;
-	struct net_sim_door door;
+	struct net_sim_door handshake;
 };
 
 struct message {
@@ -28,22 +29,22 @@ struct message {
 	uint8_t data[];
 };
 
-/* One direction. */
+/* One direction of a connection. */
 struct pipe {
-	uint64_t last_us; /* arrival of the newest message */
-	uint64_t far_us;
-	size_t queued; /* bytes under way */
+	uint64_t last_us; /* arrival time of the last message sent */
+	uint64_t extra_delay_us;
+	size_t queued; /* bytes in flight */
 	bool cut;
-	struct message **held; /* arrived at the cut, in order */
+	struct message **held; /* messages blocked by a partition, in order */
 	size_t n_held, cap_held;
 };
 
-/* One pair; a < b. */
+/* Connection state of two nodes, stored at pairs[a][b] with a < b. */
 struct pair {
 	bool up;
-	bool dying; /* a death is scheduled */
+	bool timeout_armed; /* on_timeout() is scheduled */
 	bool dialling;
-	uint64_t epoch; /* raised at each change */
+	uint64_t epoch; /* incremented at each connect and disconnect */
 };
 
 struct net_sim {
@@ -61,7 +62,7 @@ struct net_sim {
 struct timer {
 	struct net_sim *ns;
 	unsigned a, b;
-	unsigned life; /* of a's process */
+	unsigned generation; /* of node a when the timer was set */
 	uint64_t epoch;
 };
 
@@ -90,39 +91,39 @@ static void pipe_clear(struct pipe *p)
 	p->queued = 0;
 }
 
-static void later(struct net_sim *ns, unsigned owner, unsigned a, unsigned b, uint64_t delay_us,
-		  void (*fn)(void *))
+static void start_timer(struct net_sim *ns, unsigned owner, unsigned a, unsigned b,
+			uint64_t delay_us, void (*fn)(void *))
 {
 	struct timer *t = xmalloc(sizeof *t);
 
-	*t = (struct timer){ ns, a, b, ns->ends[a] ? ns->ends[a]->life : 0,
+	*t = (struct timer){ ns, a, b, ns->ends[a] ? ns->ends[a]->generation : 0,
 			     pair_of(ns, a, b)->epoch };
 	sim_after(ns->sim, (int)owner, delay_us, fn, t);
 }
 
-static bool same_life(const struct timer *t)
+static bool same_generation(const struct timer *t)
 {
-	return alive(t->ns, t->a) && t->ns->ends[t->a]->life == t->life;
+	return alive(t->ns, t->a) && t->ns->ends[t->a]->generation == t->generation;
 }
 
 static void pair_dial(struct net_sim *ns, unsigned a, unsigned b);
 
-/* Each side learns in an event of its own, so that its node takes a turn. */
-static void tell_down(void *arg)
+/* Each side is notified in a separate event, so that its node is polled afterwards. */
+static void notify_down(void *arg)
 {
 	struct timer t = *(struct timer *)arg;
 
 	free(arg);
-	if (same_life(&t) && t.ns->ends[t.a]->net.on_down)
+	if (same_generation(&t) && t.ns->ends[t.a]->net.on_down)
 		t.ns->ends[t.a]->net.on_down(t.ns->ends[t.a]->net.arg, t.b);
 }
 
-static void tell_up(void *arg)
+static void notify_up(void *arg)
 {
 	struct timer t = *(struct timer *)arg;
 
 	free(arg);
-	if (same_life(&t) && pair_of(t.ns, t.a, t.b)->epoch == t.epoch)
+	if (same_generation(&t) && pair_of(t.ns, t.a, t.b)->epoch == t.epoch)
 		t.ns->ends[t.a]->net.on_up(t.ns->ends[t.a]->net.arg, t.b);
 }
 
@@ -133,50 +134,51 @@ static void pair_down(struct net_sim *ns, unsigned a, unsigned b)
 	if (!p->up)
 		return;
 	p->up = false;
-	p->dying = false;
+	p->timeout_armed = false;
 	p->epoch++;
 	pipe_clear(&ns->pipes[a][b]);
 	pipe_clear(&ns->pipes[b][a]);
-	later(ns, a, a, b, 0, tell_down);
-	later(ns, b, b, a, 0, tell_down);
+	start_timer(ns, a, a, b, 0, notify_down);
+	start_timer(ns, b, b, a, 0, notify_down);
 	pair_dial(ns, a, b);
 }
 
-/* What `who` makes of the hello of `of`. */
-static int ask(struct net_sim *ns, unsigned who, unsigned of)
+/* Runs the admission check of `node` on the handshake of `peer`. */
+static int check_admission(struct net_sim *ns, unsigned node, unsigned peer)
 {
-	const struct peer_admission *a = &ns->ends[who]->door.admit;
-	const struct net_sim_door *d = &ns->ends[of]->door;
+	const struct peer_admission *a = &ns->ends[node]->handshake.admit;
+	const struct net_sim_door *d = &ns->ends[peer]->handshake;
 	struct err e = { 0 };
 
-	return a->admit ? a->admit(a->arg, of, d->disk_id, d->joined, &e) : 0;
+	return a->admit ? a->admit(a->arg, peer, d->disk_id, d->joined, &e) : 0;
 }
 
-/* `who` hears that its disk was refused. */
-static void told(struct net_sim *ns, unsigned who, unsigned by)
+/* Notifies `node` that a peer rejected its disk ID, and disconnects `node` from all peers if
+ * its callback requests that. */
+static void notify_rejected(struct net_sim *ns, unsigned node, unsigned by)
 {
-	const struct peer_admission *a = &ns->ends[who]->door.admit;
+	const struct peer_admission *a = &ns->ends[node]->handshake.admit;
 	unsigned i;
 
-	if (!a->on_rejected || !a->on_rejected(a->arg, by, "another disk"))
+	if (!a->on_rejected || !a->on_rejected(a->arg, by, "disk ID mismatch"))
 		return;
 	for (i = 1; i <= ns->n; i++)
-		if (i != who)
-			pair_down(ns, who, i);
+		if (i != node)
+			pair_down(ns, node, i);
 }
 
-/* The lower one dials, so the other one judges first, as links do. */
-static bool may_talk(struct net_sim *ns, unsigned a, unsigned b)
+/* Node a connects to node b, so b validates first, as in the real transport. */
+static bool run_handshake(struct net_sim *ns, unsigned a, unsigned b)
 {
-	int there = ask(ns, b, a), here = 0;
+	int acceptor_rv = check_admission(ns, b, a), dialer_rv = 0;
 
-	if (there == ERR_PERM)
-		told(ns, a, b);
-	if (there == 0 || there == ERR_FAULTY)
-		here = ask(ns, a, b);
-	if (here == ERR_PERM)
-		told(ns, b, a);
-	return !there && !here && alive(ns, a) && alive(ns, b);
+	if (acceptor_rv == ERR_PERM)
+		notify_rejected(ns, a, b);
+	if (acceptor_rv == 0 || acceptor_rv == ERR_FAULTY)
+		dialer_rv = check_admission(ns, a, b);
+	if (dialer_rv == ERR_PERM)
+		notify_rejected(ns, b, a);
+	return !acceptor_rv && !dialer_rv && alive(ns, a) && alive(ns, b);
 }
 
 static void on_dial(void *arg)
@@ -188,14 +190,14 @@ static void on_dial(void *arg)
 	p->dialling = false;
 	if (p->up || !alive(t.ns, t.a) || !alive(t.ns, t.b))
 		return;
-	if (cut_between(t.ns, t.a, t.b) || !may_talk(t.ns, t.a, t.b)) {
+	if (cut_between(t.ns, t.a, t.b) || !run_handshake(t.ns, t.a, t.b)) {
 		pair_dial(t.ns, t.a, t.b);
 		return;
 	}
 	p->up = true;
 	p->epoch++;
-	later(t.ns, t.a, t.a, t.b, 0, tell_up);
-	later(t.ns, t.b, t.b, t.a, 0, tell_up);
+	start_timer(t.ns, t.a, t.a, t.b, 0, notify_up);
+	start_timer(t.ns, t.b, t.b, t.a, 0, notify_up);
 }
 
 static void pair_dial(struct net_sim *ns, unsigned a, unsigned b)
@@ -205,36 +207,37 @@ static void pair_dial(struct net_sim *ns, unsigned a, unsigned b)
 	if (p->dialling || p->up)
 		return;
 	p->dialling = true;
-	later(ns, a, a, b, RETRY_MIN_US + rand_below(&ns->sim->rand, RETRY_MAX_US - RETRY_MIN_US),
-	      on_dial);
+	start_timer(ns, a, a, b,
+		    RETRY_MIN_US + rand_below(&ns->sim->rand, RETRY_MAX_US - RETRY_MIN_US),
+		    on_dial);
 }
 
-static void on_dead(void *arg)
+static void on_timeout(void *arg)
 {
 	struct timer t = *(struct timer *)arg;
 	struct pair *p = pair_of(t.ns, t.a, t.b);
 
 	free(arg);
-	if (p->epoch != t.epoch || !p->dying)
+	if (p->epoch != t.epoch || !p->timeout_armed)
 		return;
-	p->dying = false;
+	p->timeout_armed = false;
 	if (cut_between(t.ns, t.a, t.b) || !alive(t.ns, t.a) || !alive(t.ns, t.b))
 		pair_down(t.ns, t.a, t.b);
 }
 
-static void pair_dies(struct net_sim *ns, unsigned a, unsigned b, uint64_t us)
+static void pair_arm_timeout(struct net_sim *ns, unsigned a, unsigned b, uint64_t us)
 {
 	struct pair *p = pair_of(ns, a, b);
 
-	if (!p->up || p->dying)
+	if (!p->up || p->timeout_armed)
 		return;
-	p->dying = true;
-	later(ns, a, a, b, us, on_dead);
+	p->timeout_armed = true;
+	start_timer(ns, a, a, b, us, on_timeout);
 }
 
 /* ---- messages ---------------------------------------------------------------- */
 
-static void give(struct message *m)
+static void deliver_message(struct message *m)
 {
 	struct net_sim *ns = m->ns;
 	struct endpoint *e = ns->ends[m->to];
@@ -245,7 +248,7 @@ static void give(struct message *m)
 	free(m);
 }
 
-static void hold(struct pipe *p, struct message *m)
+static void hold_message(struct pipe *p, struct message *m)
 {
 	if (p->n_held == p->cap_held) {
 		p->cap_held = p->cap_held ? 2 * p->cap_held : 16;
@@ -265,9 +268,9 @@ static void on_arrival(void *arg)
 		return;
 	}
 	if (p->cut || p->n_held)
-		hold(p, m);
+		hold_message(p, m);
 	else
-		give(m);
+		deliver_message(m);
 }
 
 static void on_release(void *arg)
@@ -284,7 +287,7 @@ static void on_release(void *arg)
 	p->n_held = p->cap_held = 0;
 	for (i = 0; i < n; i++) {
 		if (alive(t.ns, t.b) && held[i]->epoch == pair_of(t.ns, t.a, t.b)->epoch)
-			give(held[i]);
+			deliver_message(held[i]);
 		else
 			free(held[i]);
 	}
@@ -321,13 +324,13 @@ static int ns_send(struct net *net, uint64_t peer, const void *head, size_t len,
 	}
 	if (ns->tap)
 		ns->tap(ns->tap_arg, e->node, (unsigned)peer, m->data, total);
-	us = c->delay_min_us + p->far_us +
+	us = c->delay_min_us + p->extra_delay_us +
 	     rand_below(&ns->sim->rand, c->delay_max_us - c->delay_min_us + 1);
 	if (rand_permille(&ns->sim->rand, c->slow_permille))
 		us += rand_below(&ns->sim->rand, c->slow_us + 1);
 	us += ns->sim->now_us;
 	if (us < p->last_us)
-		us = p->last_us; /* order of a connection */
+		us = p->last_us; /* preserve the order of messages */
 	p->last_us = us;
 	p->queued += total;
 	sim_after(ns->sim, (int)peer, us - ns->sim->now_us, on_arrival, m);
@@ -356,7 +359,7 @@ static size_t ns_queued(struct net *net, uint64_t peer)
 
 static const struct net_ops net_sim_ops = { ns_send, ns_flush, ns_is_up, ns_queued };
 
-/* ---- world's side --------------------------------------------------------------- */
+/* ---- public interface -------------------------------------------------------------------- */
 
 struct net_sim *net_sim_new(struct sim *s, unsigned n, const struct net_sim_config *cfg)
 {
@@ -370,12 +373,11 @@ struct net_sim *net_sim_new(struct sim *s, unsigned n, const struct net_sim_conf
 	for (a = 1; cfg->far_us && a <= n; a++)
 		for (b = 1; b <= n; b++)
 			if (rand_below(&s->rand, 2))
-				ns->pipes[a][b].far_us = rand_below(&s->rand, cfg->far_us);
+				ns->pipes[a][b].extra_delay_us = rand_below(&s->rand, cfg->far_us);
 	return ns;
 }
 
-/* Messages still in the event queue go with the simulator's memory: call after
- * the last step. */
+/* Call only after the last sim_step(): queued events refer to `ns`. */
 void net_sim_free(struct net_sim *ns)
 {
 	unsigned a, b;
@@ -398,16 +400,16 @@ struct net *net_sim_start(struct net_sim *ns, unsigned node)
 	if (!e)
 		e = ns->ends[node] = xcalloc(1, sizeof *e);
 	memset(&e->net, 0, sizeof e->net);
-	memset(&e->door, 0, sizeof e->door);
+	memset(&e->handshake, 0, sizeof e->handshake);
 	e->net.ops = &net_sim_ops;
 	e->ns = ns;
 	e->node = node;
 	e->alive = true;
-	e->life++;
+	e->generation++;
 	for (b = 1; b <= ns->n; b++) {
 		if (b == node)
 			continue;
-		/* The peer may not have noticed that the process before died. */
+		/* The peer may not have detected the exit of the previous process yet. */
 		pair_down(ns, node, b);
 		pair_dial(ns, node < b ? node : b, node < b ? b : node);
 	}
@@ -416,7 +418,7 @@ struct net *net_sim_start(struct net_sim *ns, unsigned node)
 
 void net_sim_door(struct net_sim *ns, unsigned node, const struct net_sim_door *d)
 {
-	ns->ends[node]->door = *d;
+	ns->ends[node]->handshake = *d;
 }
 
 void net_sim_stop(struct net_sim *ns, unsigned node, bool reset)
@@ -437,8 +439,8 @@ void net_sim_stop(struct net_sim *ns, unsigned node, bool reset)
 		if (reset) {
 			pair_down(ns, node, b);
 		} else {
-			p->dying = false;
-			pair_dies(ns, node, b, DEAD_US);
+			p->timeout_armed = false;
+			pair_arm_timeout(ns, node, b, PEER_TIMEOUT_US);
 		}
 	}
 }
@@ -451,9 +453,9 @@ void net_sim_cut(struct net_sim *ns, unsigned a, unsigned b, bool cut)
 		return;
 	p->cut = cut;
 	if (cut)
-		pair_dies(ns, a, b, DEAD_US);
+		pair_arm_timeout(ns, a, b, PEER_TIMEOUT_US);
 	else if (p->n_held)
-		later(ns, b, a, b, 0, on_release);
+		start_timer(ns, b, a, b, 0, on_release);
 }
 
 void net_sim_heal_all(struct net_sim *ns)

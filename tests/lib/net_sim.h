@@ -1,9 +1,8 @@
-/* The simulator's network: struct net for each node over simulated links.
+/* Simulated network: provides a struct net for each node.
  *
- * A link is a TCP connection: ordered, without loss while it stands.  A cut makes
- * messages wait; a link that stays cut for DEAD_US goes down on both sides and
- * what was under way is gone; it comes up again some time after the cut healed.
- * A crashed node's links go down at once (reset) or after DEAD_US (power). */
+ * Connections behave like TCP: ordered and lossless while established. A partition holds
+ * messages back. If it lasts two seconds, both sides disconnect and the messages in flight are
+ * lost. The nodes reconnect shortly after the partition heals. */
 #ifndef QUIPU_TESTS_LIB_NET_SIM_H
 #define QUIPU_TESTS_LIB_NET_SIM_H
 
@@ -17,31 +16,38 @@ struct net_sim;
 
 struct net_sim_config {
 	uint64_t delay_min_us, delay_max_us;
-	unsigned slow_permille; /* messages that take slow_us more */
+	unsigned slow_permille; /* share of messages delayed by up to slow_us */
 	uint64_t slow_us;
-	uint64_t far_us; /* at most, of each direction of each link */
+	uint64_t far_us; /* limit of a constant extra delay, drawn per pair and direction */
 };
 
-/* Nodes are 1..n.  `touched(arg, node)` is called before each callback. */
+/* Creates a network for nodes 1 to n. */
 struct net_sim *net_sim_new(struct sim *s, unsigned n, const struct net_sim_config *cfg);
 void net_sim_free(struct net_sim *ns);
-/* The endpoint of a node that starts now: links to living peers come up soon. */
+
+/* Returns the endpoint of a starting node and begins connecting it to the running peers. */
 struct net *net_sim_start(struct net_sim *ns, unsigned node);
-/* Who may come, and as whom it comes itself: asked as the hello of a link does, before
- * a link is up.  Copied; until the node starts again.  Without: all may come. */
+
+/* The identity that a node presents in the handshake, and its admission check for peers. The
+ * setter copies the struct, which applies until the node restarts. By default a node admits all
+ * peers. */
 struct net_sim_door {
 	uint8_t disk_id[16];
 	bool joined;
 	struct peer_admission admit;
 };
 void net_sim_door(struct net_sim *ns, unsigned node, const struct net_sim_door *d);
-/* The node is gone: no callback for it any more. */
+
+/* Stops a node, which receives no more callbacks. Its peers disconnect immediately if `reset`
+ * is true, and otherwise after a timeout. */
 void net_sim_stop(struct net_sim *ns, unsigned node, bool reset);
-/* Direction a -> b is cut or healed. */
+
+/* Blocks or unblocks traffic from a to b. The reverse direction is unaffected. */
 void net_sim_cut(struct net_sim *ns, unsigned a, unsigned b, bool cut);
 void net_sim_heal_all(struct net_sim *ns);
 bool net_sim_is_up(const struct net_sim *ns, unsigned a, unsigned b);
-/* See every message as it is sent. */
+
+/* Installs a callback that observes every message as it is sent. */
 void net_sim_tap(struct net_sim *ns,
 		 void (*tap)(void *arg, unsigned from, unsigned to, const uint8_t *p, size_t n),
 		 void *arg);

@@ -1,6 +1,6 @@
-/* Who carries wake-ups to devices, in simulated time: the ways out of all nodes
- * (push/consumer.h) end here.  It answers each one once, or never hears that nobody waits
- * any more; what it delivered may be told as "later", for its answer was lost. */
+/* Simulated push provider: implements struct push_sender (push/consumer.h) for all nodes. Each
+ * request completes exactly once unless it is cancelled. A delivered notification may be
+ * reported as PUSH_RETRY, which simulates a lost response. */
 #ifndef QUIPU_TESTS_LIB_PUSH_SIM_H
 #define QUIPU_TESTS_LIB_PUSH_SIM_H
 
@@ -8,11 +8,11 @@
 #include "push/consumer.h"
 #include "tests/lib/sim.h"
 
-#define CARRIER_NODES 10 /* from 1 */
+#define CARRIER_NODES 10 /* node IDs start at 1 */
 
 struct carrier;
 struct carrier_door {
-	struct push_sender out; /* first */
+	struct push_sender out; /* must be first */
 	struct carrier *carrier;
 	unsigned node;
 };
@@ -22,12 +22,13 @@ struct carrier {
 	struct rand rand;
 	struct carrier_door door[CARRIER_NODES];
 	uint64_t delay_max_us;
-	/* Of a thousand; the rest is delivered and said to be. */
+	/* Fault rates. All other requests are delivered and reported as PUSH_SENT. */
 	unsigned later, lost, refused, gone;
-	bool down; /* all later */
-	/* For who looks on; NULL: nobody.  `j` is borrowed. */
+	bool down; /* every request results in PUSH_RETRY */
+	/* Optional observer of each request. `j` is borrowed. */
 	void (*asked)(void *arg, unsigned node, const struct push_notification *j);
-	/* What became of it, whatever is answered: PUSH_SENT: the device has it. */
+	/* Optional observer of the true outcome, which may differ from the reported one.
+	 * PUSH_SENT means that the device received the notification. */
 	void (*outcome)(void *arg, const struct push_notification *j, enum push_outcome o);
 	void *arg;
 	uint64_t n_asked;

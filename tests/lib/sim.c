@@ -1,3 +1,5 @@
+/* Discrete-event scheduler. Events are kept in a binary min-heap, ordered by time and then by
+ * insertion order. */
 #include "tests/lib/sim.h"
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -1,6 +1,6 @@
-/* Simulated time: one queue of events, one thread, one seed.  Everything that
- * happens in a simulated world is an event here, so a seed repeats a run to the
- * byte; the trace hash proves it. */
+/* Deterministic discrete-event simulation on a single thread. All activity runs from one event
+ * queue and all randomness derives from one seed, so a seed reproduces a run exactly. Comparing
+ * trace hashes verifies this. */
 #ifndef QUIPU_TESTS_LIB_SIM_H
 #define QUIPU_TESTS_LIB_SIM_H
 
@@ -11,7 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* What simulated devices are given to come back later. */
+/* Interface through which simulated components schedule callbacks. */
 struct sim_sched {
 	void (*after)(struct sim_sched *s, uint64_t delay_us, void (*fn)(void *arg), void *arg);
 };
@@ -20,14 +20,14 @@ struct sim_event {
 	uint64_t at_us, order;
 	void (*fn)(void *arg);
 	void *arg;
-	int owner; /* node that the event touches, -1: none */
+	int owner; /* node that the event affects, or -1 */
 };
 
 struct sim {
-	struct clock clock; /* first: the vtable casts back */
+	struct clock clock; /* must be first */
 	uint64_t now_us;
 	uint64_t wall_base_ms;
-	struct rand rand; /* of the world; nodes have their own */
+	struct rand rand; /* for the environment; each node has its own generator */
 	struct sim_event *heap;
 	size_t n, cap;
 	uint64_t order, events;
@@ -35,7 +35,7 @@ struct sim {
 	bool verbose;
 };
 
-/* A sched whose events belong to one node. */
+/* A scheduler whose events belong to one node. */
 struct sim_owner {
 	struct sim_sched sched;
 	struct sim *sim;
@@ -45,12 +45,18 @@ struct sim_owner {
 void sim_init(struct sim *s, uint64_t seed);
 void sim_release(struct sim *s);
 void sim_owner_init(struct sim_owner *o, struct sim *s, int node);
+
+/* Schedules fn(arg) to run after delay_us on behalf of node `owner` (-1 for none). */
 void sim_after(struct sim *s, int owner, uint64_t delay_us, void (*fn)(void *), void *arg);
-/* Run the next event; its owner in *owner.  false: none left. */
+
+/* Advances time to the next event, runs it and sets *owner. Returns false if the queue is
+ * empty. */
 bool sim_step(struct sim *s, int *owner);
-/* Mix a line into the trace hash; printed when verbose. */
+
+/* Adds a line to the trace hash, and prints it in verbose mode. */
 void sim_trace(struct sim *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-/* For test programs: no log on stderr, unless the environment has VERBOSE. */
+
+/* Discards log output unless the environment variable VERBOSE is set. */
 void sim_quiet(void);
 
 #endif

@@ -1,3 +1,4 @@
+/* Node lifecycle, clocks and disk faults of the simulated cluster. See sim_cluster.h. */
 #include "tests/lib/sim_cluster.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -13,11 +14,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define TURN_US 5 /* a node that has more to do comes back after so long */
+#define MIN_TICK_US 5 /* minimum delay before a node's next tick */
 
-struct alarm_clock {
-	struct world_node *wn;
-	unsigned life;
+struct node_timer {
+	struct world_node *sn;
+	unsigned generation;
 	uint64_t at_us;
 };
 
@@ -46,160 +47,162 @@ void world_config_small(struct world_config *cfg)
 	n->max_downtime_ms = 3600000;
 }
 
-void world_fail(struct world *w, const char *fmt, ...)
+void world_fail(struct world *cluster, const char *fmt, ...)
 {
 	va_list ap;
 
-	if (w->failure[0])
+	if (cluster->failure[0])
 		return;
 	va_start(ap, fmt);
-	vsnprintf(w->failure, sizeof w->failure, fmt, ap);
+	vsnprintf(cluster->failure, sizeof cluster->failure, fmt, ap);
 	va_end(ap);
-	sim_trace(&w->sim, "FAILED %s", w->failure);
+	sim_trace(&cluster->sim, "FAILED %s", cluster->failure);
 }
 
-static uint64_t mix(uint64_t seed, uint64_t a, uint64_t b)
+static uint64_t derive_seed(uint64_t seed, uint64_t a, uint64_t b)
 {
 	uint64_t v[3] = { seed, a, b };
 
 	return xxh3(v, sizeof v);
 }
 
-/* A node's clocks run a little too fast or too slow. */
+/* Returns the node's monotonic time, including its clock drift. */
 static uint64_t node_mono_us(struct clock *c)
 {
-	const struct world_node *wn = (struct world_node *)(void *)c;
+	const struct world_node *sn = (struct world_node *)(void *)c;
 
-	return wn->world->sim.now_us * (uint64_t)(1000000 + wn->drift_ppm) / 1000000;
+	return sn->world->sim.now_us * (uint64_t)(1000000 + sn->drift_ppm) / 1000000;
 }
 
-/* From its time to all nodes' time; no less than asked for. */
-static uint64_t node_delay_us(const struct world_node *wn, uint64_t us)
+/* Converts a delay on the node's clock to simulator time, rounding up. */
+static uint64_t node_delay_us(const struct world_node *sn, uint64_t us)
 {
 	if (us > UINT32_MAX)
 		return us;
-	return us * 1000000 / (uint64_t)(1000000 + wn->drift_ppm) + 1;
+	return us * 1000000 / (uint64_t)(1000000 + sn->drift_ppm) + 1;
 }
 
 static uint64_t node_wall_ms(struct clock *c)
 {
-	struct world_node *wn = (struct world_node *)(void *)c;
+	struct world_node *sn = (struct world_node *)(void *)c;
 
-	return clock_wall_ms(&wn->world->sim.clock) +
-	       (uint64_t)(wn->wall_off_ms + wn->wall_leap_ms) +
-	       (uint64_t)((int64_t)(node_mono_us(c) - wn->world->sim.now_us) / 1000);
+	return clock_wall_ms(&sn->world->sim.clock) +
+	       (uint64_t)(sn->wall_off_ms + sn->wall_leap_ms) +
+	       (uint64_t)((int64_t)(node_mono_us(c) - sn->world->sim.now_us) / 1000);
 }
 
-void world_init(struct world *w, const struct world_config *cfg)
+void world_init(struct world *cluster, const struct world_config *cfg)
 {
 	unsigned i;
 
-	memset(w, 0, sizeof *w);
+	memset(cluster, 0, sizeof *cluster);
 	AN(cfg->nodes >= 1 && cfg->nodes <= WORLD_NODES_MAX);
-	w->cfg = *cfg;
-	sim_init(&w->sim, cfg->seed);
-	list_init(&w->conns);
-	w->net = net_sim_new(&w->sim, cfg->nodes, &cfg->net);
+	cluster->cfg = *cfg;
+	sim_init(&cluster->sim, cfg->seed);
+	list_init(&cluster->conns);
+	cluster->net = net_sim_new(&cluster->sim, cfg->nodes, &cfg->net);
 	if (!cfg->founders)
-		w->cfg.founders = cfg->nodes;
-	w->cfg.node.n_bootstrap_nodes = w->cfg.founders;
+		cluster->cfg.founders = cfg->nodes;
+	cluster->cfg.node.n_bootstrap_nodes = cluster->cfg.founders;
 	for (i = 1; i <= cfg->nodes; i++) {
-		struct world_node *wn = &w->nodes[i];
+		struct world_node *sn = &cluster->nodes[i];
 
-		if (i <= w->cfg.founders) {
-			w->cfg.node.bootstrap_nodes[i - 1] = i;
-			w->cfg.node.addresses[i - 1] = "simulated:1";
+		if (i <= cluster->cfg.founders) {
+			cluster->cfg.node.bootstrap_nodes[i - 1] = i;
+			cluster->cfg.node.addresses[i - 1] = "simulated:1";
 		}
-		wn->world = w;
-		wn->id = i;
-		wn->clock.mono_us = node_mono_us;
-		wn->clock.wall_ms = node_wall_ms;
+		sn->world = cluster;
+		sn->id = i;
+		sn->clock.mono_us = node_mono_us;
+		sn->clock.wall_ms = node_wall_ms;
 		if (cfg->drift_ppm)
-			wn->drift_ppm = (int32_t)rand_below(&w->sim.rand, 2 * cfg->drift_ppm) -
+			sn->drift_ppm = (int32_t)rand_below(&cluster->sim.rand,
+							    2 * cfg->drift_ppm) -
 					(int32_t)cfg->drift_ppm;
-		list_init(&wn->conns);
-		wn->medium = disk_sim_new(&w->sim, (int)i, mix(cfg->seed, 'd', i), &cfg->disk);
+		list_init(&sn->conns);
+		sn->medium = disk_sim_new(&cluster->sim, (int)i, derive_seed(cfg->seed, 'd', i),
+					  &cfg->disk);
 	}
 }
 
 /* ---- timers ---------------------------------------------------------------------- */
 
-static void node_arm(struct world_node *wn);
+static void node_arm(struct world_node *sn);
 
-static void on_alarm(void *arg)
+static void on_timer(void *arg)
 {
-	struct alarm_clock a = *(struct alarm_clock *)arg;
-	struct world_node *wn = a.wn;
-	uint64_t now = clock_us(&wn->clock);
+	struct node_timer a = *(struct node_timer *)arg;
+	struct world_node *sn = a.sn;
+	uint64_t now = clock_us(&sn->clock);
 
 	free(arg);
-	if (!wn->node || wn->life != a.life)
+	if (!sn->node || sn->life != a.generation)
 		return;
-	if (wn->armed_us == a.at_us)
-		wn->armed_us = UINT64_MAX;
-	if (node_deadline_us(wn->node) <= now)
-		node_tick(wn->node);
-	if (!wn->ended && router_deadline_us(&wn->route) <= now)
-		router_tick(&wn->route);
-	if (!wn->ended)
-		conns_tick(wn);
+	if (sn->armed_us == a.at_us)
+		sn->armed_us = UINT64_MAX;
+	if (node_deadline_us(sn->node) <= now)
+		node_tick(sn->node);
+	if (!sn->ended && router_deadline_us(&sn->route) <= now)
+		router_tick(&sn->route);
+	if (!sn->ended)
+		conns_tick(sn);
 }
 
-static void node_arm(struct world_node *wn)
+static void node_arm(struct world_node *sn)
 {
-	struct sim *s = &wn->world->sim;
-	uint64_t at = node_deadline_us(wn->node), now, x;
-	struct alarm_clock *a;
+	struct sim *s = &sn->world->sim;
+	uint64_t at = node_deadline_us(sn->node), now, x;
+	struct node_timer *a;
 
-	x = router_deadline_us(&wn->route);
+	x = router_deadline_us(&sn->route);
 	if (x < at)
 		at = x;
-	x = conns_deadline_us(wn);
+	x = conns_deadline_us(sn);
 	if (x < at)
 		at = x;
 	if (at == UINT64_MAX)
 		return;
-	now = clock_us(&wn->clock);
-	if (at < now + TURN_US)
-		at = now + TURN_US;
-	if (wn->armed_us <= at)
+	now = clock_us(&sn->clock);
+	if (at < now + MIN_TICK_US)
+		at = now + MIN_TICK_US;
+	if (sn->armed_us <= at)
 		return;
-	wn->armed_us = at;
+	sn->armed_us = at;
 	a = xmalloc(sizeof *a);
-	*a = (struct alarm_clock){ wn, wn->life, at };
-	sim_after(s, (int)wn->id, node_delay_us(wn, at - now), on_alarm, a);
+	*a = (struct node_timer){ sn, sn->life, at };
+	sim_after(s, (int)sn->id, node_delay_us(sn, at - now), on_timer, a);
 }
 
-/* ---- life of a node ------------------------------------------------------------------ */
+/* ---- node lifecycle ---------------------------------------------------------------------- */
 
 static void on_fatal(void *arg, const struct err *e)
 {
-	struct world_node *wn = arg;
+	struct world_node *sn = arg;
 
-	wn->ended = true;
-	if (!wn->frozen && !wn->expect_end)
-		world_fail(wn->world, "node %u ended: %s", wn->id, e->msg);
+	sn->ended = true;
+	if (!sn->frozen && !sn->expect_end)
+		world_fail(sn->world, "node %u exited unexpectedly: %s", sn->id, e->msg);
 }
 
-/* Nothing leaves the node from here on. */
+/* Handles a power failure during a disk operation. The node must send nothing afterwards. */
 static void on_frozen(void *arg)
 {
-	struct world_node *wn = arg;
+	struct world_node *sn = arg;
 
-	wn->frozen = true;
-	sim_trace(&wn->world->sim, "node %u: power goes inside a turn", wn->id);
-	net_sim_stop(wn->world->net, wn->id, true);
+	sn->frozen = true;
+	sim_trace(&sn->world->sim, "node %u: power failure during a disk operation", sn->id);
+	net_sim_stop(sn->world->net, sn->id, true);
 }
 
 static void on_stopped(void *arg)
 {
-	struct world_node *wn = arg;
+	struct world_node *sn = arg;
 
-	wn->stopped = true;
+	sn->stopped = true;
 }
 
 static enum token_status verify(void *arg, const char *token, size_t len, uint64_t now_s,
-				struct token_claims *claims, const char **why)
+				struct token_claims *claims, const char **reason)
 {
 	char copy[64];
 	uint64_t account;
@@ -207,13 +210,13 @@ static enum token_status verify(void *arg, const char *token, size_t len, uint64
 
 	(void)arg;
 	if (len >= sizeof copy) {
-		*why = "too long";
+		*reason = "too long";
 		return TOKEN_INVALID;
 	}
 	memcpy(copy, token, len);
 	copy[len] = 0;
 	if (sscanf(copy, "sim/%" SCNx64 "/%u/%u", &account, &device, &epoch) != 3) {
-		*why = "not of the simulator";
+		*reason = "not a simulator token";
 		return TOKEN_INVALID;
 	}
 	*claims = (struct token_claims){ account, device, epoch, now_s, now_s + 86400 };
@@ -225,281 +228,283 @@ void world_token(char out[64], uint64_t account, uint32_t device, uint32_t epoch
 	snprintf(out, 64, "sim/%" PRIx64 "/%u/%u", account, device, epoch);
 }
 
-bool world_up(const struct world *w, unsigned node)
+bool world_up(const struct world *cluster, unsigned node)
 {
-	return w->nodes[node].node;
+	return cluster->nodes[node].node;
 }
 
-/* What quipud does between its disk and its links. */
-static int guard(struct world_node *wn, struct node_config *cfg, const struct net *net,
-		 struct err *e)
+/* Sets up the verification of peer disk IDs, as quipud does at startup. */
+static int open_peer_disks(struct world_node *sn, struct node_config *cfg, const struct net *net,
+			   struct err *e)
 {
-	struct net_sim_door door = { .joined = cfg->meta.joined };
+	struct net_sim_door handshake = { .joined = cfg->meta.joined };
 
 	memcpy(cfg->disk_id, cfg->meta.disk_id, 16);
-	memcpy(door.disk_id, cfg->meta.disk_id, 16);
-	door.admit = peer_disks_admission(&wn->known);
+	memcpy(handshake.disk_id, cfg->meta.disk_id, 16);
+	handshake.admit = peer_disks_admission(&sn->known);
 	if (net)
-		net_sim_door(wn->world->net, wn->id, &door);
-	return peer_disks_open(&wn->known, wn->disk, &cfg->meta, e);
+		net_sim_door(sn->world->net, sn->id, &handshake);
+	return peer_disks_open(&sn->known, sn->disk, &cfg->meta, e);
 }
 
-bool world_start(struct world *w, unsigned node)
+bool world_start(struct world *cluster, unsigned node)
 {
-	struct world_node *wn = &w->nodes[node];
-	struct node_config cfg = w->cfg.node;
+	struct world_node *sn = &cluster->nodes[node];
+	struct node_config cfg = cluster->cfg.node;
 	struct node_env env = { 0 };
 	struct err e = { 0 };
 	unsigned i;
-	bool made;
+	bool created;
 	int rv;
 
-	AN(!wn->node);
-	wn->life++;
-	wn->frozen = wn->ended = false;
-	wn->expect_end = wn->full || wn->rotten;
-	wn->stopping = wn->stopped = false;
-	wn->armed_us = UINT64_MAX;
-	rand_seeded(&wn->rand, mix(w->cfg.seed, node, wn->life));
-	wn->disk = disk_sim_start(wn->medium);
+	AN(!sn->node);
+	sn->life++;
+	sn->frozen = sn->ended = false;
+	sn->expect_end = sn->full || sn->rotten;
+	sn->stopping = sn->stopped = false;
+	sn->armed_us = UINT64_MAX;
+	rand_seeded(&sn->rand, derive_seed(cluster->cfg.seed, node, sn->life));
+	sn->disk = disk_sim_start(sn->medium);
 	cfg.id = node;
 	memset(cfg.disk_id, (int)node, 16);
 	cfg.journal.node_id = node;
-	cfg.joined = node > w->cfg.founders;
+	cfg.joined = node > cluster->cfg.founders;
 	env.fsm = &services_fsm;
 	env.fsm_arg = quipu_services;
-	env.disk = wn->disk;
+	env.disk = sn->disk;
 	env.kv = &kv_mem;
-	env.net = w->cfg.nodes > 1 ? net_sim_start(w->net, node) : NULL;
-	env.clock = &wn->clock;
-	env.rand = &wn->rand;
+	env.net = cluster->cfg.nodes > 1 ? net_sim_start(cluster->net, node) : NULL;
+	env.clock = &sn->clock;
+	env.rand = &sn->rand;
 	env.fatal = on_fatal;
-	env.fatal_arg = wn;
-	env.peer_disks = w->cfg.guard ? &wn->known : NULL;
-	w->starts++;
-	sim_trace(&w->sim, "start %u", node);
-	cfg.feature_max = wn->feature_max;
+	env.fatal_arg = sn;
+	env.peer_disks = cluster->cfg.guard ? &sn->known : NULL;
+	cluster->starts++;
+	sim_trace(&cluster->sim, "start %u", node);
+	cfg.feature_max = sn->feature_max;
 	cfg.meta.node_id = node;
 	memcpy(cfg.meta.cluster_id, cfg.cluster_id, 16);
 	for (i = 0; i < cfg.n_bootstrap_nodes; i++)
 		cfg.meta.bootstrap_nodes |= 1ull << cfg.bootstrap_nodes[i];
 	cfg.meta.shards = cfg.shards;
-	rv = nodemeta_open(wn->disk, &cfg.meta, &wn->rand, &made, &e);
-	if (!rv && w->cfg.guard)
-		rv = guard(wn, &cfg, env.net, &e);
+	rv = nodemeta_open(sn->disk, &cfg.meta, &sn->rand, &created, &e);
+	if (!rv && cluster->cfg.guard)
+		rv = open_peer_disks(sn, &cfg, env.net, &e);
 	if (!rv)
-		rv = node_open(&wn->node, &cfg, &env, &e);
-	if (rv || wn->frozen || wn->ended) {
-		wn->headless = rv && strstr(e.msg, "journal file headers");
-		if (!wn->frozen && !wn->expect_end)
-			world_fail(w, "node %u does not start: %s", node, e.msg);
+		rv = node_open(&sn->node, &cfg, &env, &e);
+	if (rv || sn->frozen || sn->ended) {
+		sn->headless = rv && strstr(e.msg, "journal file headers");
+		if (!sn->frozen && !sn->expect_end)
+			world_fail(cluster, "cannot start node %u: %s", node, e.msg);
 		if (rv)
-			wn->node = NULL;
-		world_crash(w, node, WORLD_POWER);
+			sn->node = NULL;
+		world_crash(cluster, node, WORLD_POWER);
 		return false;
 	}
-	quipu_services_start(wn->node);
-	router_init(&wn->route, node_client(wn->node), &wn->clock, &wn->rand);
-	wn->env = (struct session_env){
-		.shards = node_client(wn->node),
-		.router = &wn->route,
-		.clock = node_clock(wn->node),
-		.rand = &wn->rand,
+	quipu_services_start(sn->node);
+	router_init(&sn->route, node_client(sn->node), &sn->clock, &sn->rand);
+	sn->env = (struct session_env){
+		.shards = node_client(sn->node),
+		.router = &sn->route,
+		.clock = node_clock(sn->node),
+		.rand = &sn->rand,
 		.verify = verify,
 		.hello_timeout_ms = 5000,
-		.heartbeat_s = w->cfg.heartbeat_s,
-		.window_max = w->cfg.window_max,
-		.cluster_epoch = node_epoch(wn->node),
+		.heartbeat_s = cluster->cfg.heartbeat_s,
+		.window_max = cluster->cfg.window_max,
+		.cluster_epoch = node_epoch(sn->node),
 	};
-	if (w->started)
-		w->started(w->arg, node);
-	node_arm(wn);
+	if (cluster->started)
+		cluster->started(cluster->arg, node);
+	node_arm(sn);
 	return true;
 }
 
-void world_crash(struct world *w, unsigned node, enum world_crash how)
+void world_crash(struct world *cluster, unsigned node, enum world_crash kind)
 {
-	struct world_node *wn = &w->nodes[node];
-	bool reset = how == WORLD_KILL || rand_below(&w->sim.rand, 2);
+	struct world_node *sn = &cluster->nodes[node];
+	bool reset = kind == WORLD_KILL || rand_below(&cluster->sim.rand, 2);
 
-	sim_trace(&w->sim, "crash %u %s", node, how == WORLD_POWER ? "power" : "kill");
-	world_decay_undo(w, node);
-	if (how == WORLD_POWER || wn->frozen) {
-		disk_sim_crash(wn->medium);
-		w->crashes++;
+	sim_trace(&cluster->sim, "crash %u %s", node, kind == WORLD_POWER ? "power" : "kill");
+	world_decay_undo(cluster, node);
+	if (kind == WORLD_POWER || sn->frozen) {
+		disk_sim_crash(sn->medium);
+		cluster->crashes++;
 	} else {
-		disk_sim_kill(wn->medium);
-		w->kills++;
+		disk_sim_kill(sn->medium);
+		cluster->kills++;
 	}
-	if (w->cfg.nodes > 1)
-		net_sim_stop(w->net, node, reset);
-	if (wn->node) {
-		conns_node_down(wn, reset);
-		if (wn->env.shards) {
-			router_release(&wn->route);
-			buf_release(&wn->env.scratch);
-			wn->env.shards = NULL;
+	if (cluster->cfg.nodes > 1)
+		net_sim_stop(cluster->net, node, reset);
+	if (sn->node) {
+		conns_node_down(sn, reset);
+		if (sn->env.shards) {
+			router_release(&sn->route);
+			buf_release(&sn->env.scratch);
+			sn->env.shards = NULL;
 		}
-		node_close(wn->node);
-		wn->node = NULL;
+		node_close(sn->node);
+		sn->node = NULL;
 	}
-	wn->life++;
-	if (w->down)
-		w->down(w->arg, node);
+	sn->life++;
+	if (cluster->down)
+		cluster->down(cluster->arg, node);
 }
 
-static void on_left(void *arg)
+static void on_drained(void *arg)
 {
-	struct world_node *wn = arg;
+	struct world_node *sn = arg;
 
-	conns_drain(wn);
-	node_stop(wn->node, on_stopped, wn);
+	conns_drain(sn);
+	node_stop(sn->node, on_stopped, sn);
 }
 
-void world_stop(struct world *w, unsigned node)
+void world_stop(struct world *cluster, unsigned node)
 {
-	struct world_node *wn = &w->nodes[node];
+	struct world_node *sn = &cluster->nodes[node];
 
-	if (!wn->node || wn->stopping)
+	if (!sn->node || sn->stopping)
 		return;
-	sim_trace(&w->sim, "stop %u", node);
-	wn->stopping = true;
-	node_drain(wn->node, on_left, wn);
-	node_arm(wn);
+	sim_trace(&cluster->sim, "stop %u", node);
+	sn->stopping = true;
+	node_drain(sn->node, on_drained, sn);
+	node_arm(sn);
 }
 
-void world_crash_at(struct world *w, unsigned node, uint64_t n)
+void world_crash_at(struct world *cluster, unsigned node, uint64_t n)
 {
-	disk_sim_crash_at(w->nodes[node].medium, n, on_frozen, &w->nodes[node]);
+	disk_sim_crash_at(cluster->nodes[node].medium, n, on_frozen, &cluster->nodes[node]);
 }
 
-void world_fail_disk_at(struct world *w, unsigned node, uint64_t n)
+void world_fail_disk_at(struct world *cluster, unsigned node, uint64_t n)
 {
-	w->nodes[node].expect_end = true;
-	disk_sim_fail_at(w->nodes[node].medium, n, ERR_IO);
+	cluster->nodes[node].expect_end = true;
+	disk_sim_fail_at(cluster->nodes[node].medium, n, ERR_IO);
 }
 
-void world_disk_full(struct world *w, unsigned node, uint64_t spare)
+void world_disk_full(struct world *cluster, unsigned node, uint64_t spare)
 {
 	struct disk_sim_stats st;
 
-	disk_sim_stats(w->nodes[node].medium, &st);
-	w->nodes[node].full = w->nodes[node].expect_end = true;
-	disk_sim_set_total(w->nodes[node].medium, st.used_bytes + spare);
+	disk_sim_stats(cluster->nodes[node].medium, &st);
+	cluster->nodes[node].full = cluster->nodes[node].expect_end = true;
+	disk_sim_set_total(cluster->nodes[node].medium, st.used_bytes + spare);
 }
 
-void world_rot(struct world *w, unsigned node, const char *below)
+void world_rot(struct world *cluster, unsigned node, const char *prefix)
 {
-	const char *path = disk_sim_rot(w->nodes[node].medium, below);
+	const char *path = disk_sim_rot(cluster->nodes[node].medium, prefix);
 	bool journal = path && !strncmp(path, "journal/", 8);
 
-	sim_trace(&w->sim, "rot on node %u: %s", node, path ? path : "none");
-	w->nodes[node].rotten = w->nodes[node].expect_end = true;
-	w->nodes[node].rotten_log |= journal;
-	w->nodes[node].rotten_meta |= path && !journal && strncmp(path, "shards/", 7);
+	sim_trace(&cluster->sim, "corruption on node %u: %s", node, path ? path : "none");
+	cluster->nodes[node].rotten = cluster->nodes[node].expect_end = true;
+	cluster->nodes[node].rotten_log |= journal;
+	cluster->nodes[node].rotten_meta |= path && !journal && strncmp(path, "shards/", 7);
 }
 
-bool world_wipe(struct world *w, unsigned node)
+bool world_wipe(struct world *cluster, unsigned node)
 {
-	struct world_node *wn = &w->nodes[node];
+	struct world_node *sn = &cluster->nodes[node];
 	unsigned i;
 
-	AN(w->cfg.guard);
-	if (wn->wiped)
+	AN(cluster->cfg.guard);
+	if (sn->wiped)
 		return false;
-	for (i = 1; i <= w->cfg.nodes; i++)
-		if (i != node && (!w->nodes[i].node || w->nodes[i].frozen ||
-				  !w->nodes[i].known.peers[node].seen))
+	for (i = 1; i <= cluster->cfg.nodes; i++)
+		if (i != node && (!cluster->nodes[i].node || cluster->nodes[i].frozen ||
+				  !cluster->nodes[i].known.peers[node].seen))
 			return false;
-	wn->wiped = wn->rotten = wn->expect_end = w->wiped = true;
-	if (wn->node)
-		world_crash(w, node, WORLD_POWER);
-	sim_trace(&w->sim, "wipe %u", node);
-	/* What is under way to the old one still comes back to it. */
-	wn->lost = wn->medium;
-	wn->medium = disk_sim_new(&w->sim, (int)node, mix(w->cfg.seed, 'w', node), &w->cfg.disk);
+	sn->wiped = sn->rotten = sn->expect_end = cluster->wiped = true;
+	if (sn->node)
+		world_crash(cluster, node, WORLD_POWER);
+	sim_trace(&cluster->sim, "wipe %u", node);
+	/* Keep the old disk allocated, because pending events still refer to it. */
+	sn->lost = sn->medium;
+	sn->medium = disk_sim_new(&cluster->sim, (int)node,
+				  derive_seed(cluster->cfg.seed, 'w', node), &cluster->cfg.disk);
 	return true;
 }
 
-/* Not a vote, not a word of it. */
-static void nobody_hears(struct world *w)
+/* Checks that no peer accepts a connection from a node whose disk was wiped. */
+static void check_wiped_nodes_isolated(struct world *cluster)
 {
 	unsigned a, b;
 
-	for (a = 1; w->wiped && a <= w->cfg.nodes; a++)
-		for (b = 1; w->nodes[a].wiped && w->nodes[a].node && b <= w->cfg.nodes; b++)
-			if (b != a && net_sim_is_up(w->net, a, b))
-				world_fail(w,
-					   "node %u hears node %u, whose disk "
-					   "was wiped",
+	for (a = 1; cluster->wiped && a <= cluster->cfg.nodes; a++)
+		for (b = 1;
+		     cluster->nodes[a].wiped && cluster->nodes[a].node && b <= cluster->cfg.nodes;
+		     b++)
+			if (b != a && net_sim_is_up(cluster->net, a, b))
+				world_fail(cluster,
+					   "node %u is connected to node %u, whose disk was wiped",
 					   b, a);
 }
 
-void world_disk_free(struct world *w, unsigned node)
+void world_disk_free(struct world *cluster, unsigned node)
 {
-	w->nodes[node].full = false;
-	disk_sim_set_total(w->nodes[node].medium, 1ull << 40);
+	cluster->nodes[node].full = false;
+	disk_sim_set_total(cluster->nodes[node].medium, 1ull << 40);
 }
 
-static void node_settle(struct world_node *wn)
+static void poll_until_idle(struct world_node *sn)
 {
-	struct world *w = wn->world;
+	struct world *cluster = sn->world;
 
-	if (!wn->node)
+	if (!sn->node)
 		return;
-	while (!wn->ended && !wn->frozen) {
-		node_poll(wn->node);
-		if (!conns_sweep(wn))
+	while (!sn->ended && !sn->frozen) {
+		node_poll(sn->node);
+		if (!conns_sweep(sn))
 			break;
 	}
-	if (wn->frozen) {
-		world_crash(w, wn->id, WORLD_POWER);
-	} else if (wn->ended) {
-		w->disk_deaths++;
-		world_crash(w, wn->id, WORLD_KILL);
-	} else if (wn->stopped) {
-		world_crash(w, wn->id, WORLD_KILL);
+	if (sn->frozen) {
+		world_crash(cluster, sn->id, WORLD_POWER);
+	} else if (sn->ended) {
+		cluster->disk_deaths++;
+		world_crash(cluster, sn->id, WORLD_KILL);
+	} else if (sn->stopped) {
+		world_crash(cluster, sn->id, WORLD_KILL);
 	} else {
-		node_arm(wn);
-		if (w->turned)
-			w->turned(w->arg, wn->id);
+		node_arm(sn);
+		if (cluster->turned)
+			cluster->turned(cluster->arg, sn->id);
 	}
 }
 
-bool world_step(struct world *w)
+bool world_step(struct world *cluster)
 {
 	int owner;
 
-	if (!sim_step(&w->sim, &owner))
+	if (!sim_step(&cluster->sim, &owner))
 		return false;
 	if (owner > 0)
-		node_settle(&w->nodes[owner]);
-	nobody_hears(w);
+		poll_until_idle(&cluster->nodes[owner]);
+	check_wiped_nodes_isolated(cluster);
 	return true;
 }
 
-void world_poke(struct world *w, unsigned node)
+void world_poke(struct world *cluster, unsigned node)
 {
-	node_settle(&w->nodes[node]);
+	poll_until_idle(&cluster->nodes[node]);
 }
 
-void world_release(struct world *w)
+void world_release(struct world *cluster)
 {
 	unsigned i;
 
-	w->down = w->turned = NULL;
-	for (i = 1; i <= w->cfg.nodes; i++)
-		if (w->nodes[i].node)
-			world_crash(w, i, WORLD_KILL);
-	conns_release(w);
-	/* What is still under way frees itself when its time comes. */
-	while (world_step(w))
+	cluster->down = cluster->turned = NULL;
+	for (i = 1; i <= cluster->cfg.nodes; i++)
+		if (cluster->nodes[i].node)
+			world_crash(cluster, i, WORLD_KILL);
+	conns_release(cluster);
+	/* Drain the event queue, because pending events free their own arguments. */
+	while (world_step(cluster))
 		;
-	for (i = 1; i <= w->cfg.nodes; i++) {
-		disk_sim_free(w->nodes[i].medium);
-		if (w->nodes[i].lost)
-			disk_sim_free(w->nodes[i].lost);
+	for (i = 1; i <= cluster->cfg.nodes; i++) {
+		disk_sim_free(cluster->nodes[i].medium);
+		if (cluster->nodes[i].lost)
+			disk_sim_free(cluster->nodes[i].lost);
 	}
-	net_sim_free(w->net);
-	sim_release(&w->sim);
+	net_sim_free(cluster->net);
+	sim_release(&cluster->sim);
 }

@@ -1,5 +1,5 @@
-/* Connections between clients and gateways: two ordered pipes of whole messages
- * with delays.  Neither side knows more than it could on a TCP connection. */
+/* Simulated connections between clients and gateways. Each direction delivers complete messages
+ * in order, with random latency. As with TCP, each side detects a failure only after a delay. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tests/lib/sim_cluster.h"
@@ -8,38 +8,38 @@
 #include <string.h>
 
 struct world_conn {
-	struct list link;      /* world->conns */
-	struct list node_link; /* world_node->conns, while the session lives */
-	struct world *w;
-	unsigned node, life;
+	struct list link;      /* in the cluster's list */
+	struct list node_link; /* in the node's list while the session exists */
+	struct world *cluster;
+	unsigned node, generation;
 	const struct world_client *ops;
 	void *arg;
-	bool client, gateway; /* sides that are still there */
+	bool client, gateway; /* whether each side is open */
 	bool broken;
-	bool closing; /* the session closed; released at the sweep */
+	bool closing; /* the session has closed; conns_sweep() releases it */
 	bool paused;
-	unsigned refs;			      /* client, gateway, parcels under way */
-	uint64_t to_gateway_us, to_client_us; /* arrival of the newest */
-	size_t queued;			      /* bytes on their way to the client */
+	unsigned refs;			      /* held by both sides and by packets in flight */
+	uint64_t to_gateway_us, to_client_us; /* arrival time of the last packet */
+	size_t queued;			      /* bytes in flight to the client */
 	struct buf out;
 	struct ws_session session;
 };
 
-enum parcel_kind {
+enum packet_kind {
 	DIAL,
 	TO_GATEWAY,
-	LEFT,
-	DRAINED, /* at the gateway */
+	CLIENT_CLOSED,
+	DRAINED, /* this and the above go to the gateway */
 	OPENED,
 	TO_CLIENT,
-	CLOSED, /* at the client */
+	CLOSED, /* the last three go to the client */
 };
 
-struct parcel {
+struct packet {
 	struct world_conn *c;
-	enum parcel_kind kind;
+	enum packet_kind kind;
 	unsigned code;
-	bool goes_through; /* although the connection broke */
+	bool local; /* delivered even if the connection is broken */
 	size_t len;
 	uint8_t data[];
 };
@@ -54,66 +54,68 @@ static void conn_unref(struct world_conn *c)
 	free(c);
 }
 
-static void parcel_arrives(void *arg);
+static void on_packet(void *arg);
 
-static uint64_t conn_delay(struct world *w)
+static uint64_t conn_delay(struct world *cluster)
 {
-	return w->cfg.conn_min_us +
-	       rand_below(&w->sim.rand, w->cfg.conn_max_us - w->cfg.conn_min_us + 1);
+	return cluster->cfg.conn_min_us +
+	       rand_below(&cluster->sim.rand,
+			  cluster->cfg.conn_max_us - cluster->cfg.conn_min_us + 1);
 }
 
-static struct parcel *parcel_new(struct world_conn *c, enum parcel_kind kind, const void *p,
+static struct packet *packet_new(struct world_conn *c, enum packet_kind kind, const void *p,
 				 size_t n)
 {
-	struct parcel *x = xcalloc(1, sizeof *x + n);
+	struct packet *pkt = xcalloc(1, sizeof *pkt + n);
 
-	x->c = c;
-	x->kind = kind;
-	x->len = n;
+	pkt->c = c;
+	pkt->kind = kind;
+	pkt->len = n;
 	if (n)
-		memcpy(x->data, p, n);
+		memcpy(pkt->data, p, n);
 	c->refs++;
-	return x;
+	return pkt;
 }
 
-/* In order behind what went before in this direction. */
-static void parcel_send(struct parcel *x)
+/* Schedules delivery after all earlier packets in the same direction. */
+static void packet_send(struct packet *pkt)
 {
-	struct world_conn *c = x->c;
-	struct world *w = c->w;
-	bool to_gateway = x->kind <= DRAINED;
+	struct world_conn *c = pkt->c;
+	struct world *cluster = c->cluster;
+	bool to_gateway = pkt->kind <= DRAINED;
 	uint64_t *last = to_gateway ? &c->to_gateway_us : &c->to_client_us;
-	uint64_t at = w->sim.now_us + conn_delay(w);
+	uint64_t at = cluster->sim.now_us + conn_delay(cluster);
 
 	if (at < *last)
 		at = *last;
 	*last = at;
-	sim_after(&w->sim, to_gateway ? (int)c->node : -1, at - w->sim.now_us, parcel_arrives, x);
+	sim_after(&cluster->sim, to_gateway ? (int)c->node : -1, at - cluster->sim.now_us,
+		  on_packet, pkt);
 }
 
-/* Word from the operating system, whatever the network does. */
-static void parcel_tell(struct parcel *x, uint64_t delay_us)
+/* Schedules a notification from the local operating system, which bypasses the network. */
+static void packet_send_local(struct packet *pkt, uint64_t delay_us)
 {
-	x->goes_through = true;
-	sim_after(&x->c->w->sim, x->kind <= DRAINED ? (int)x->c->node : -1, delay_us,
-		  parcel_arrives, x);
+	pkt->local = true;
+	sim_after(&pkt->c->cluster->sim, pkt->kind <= DRAINED ? (int)pkt->c->node : -1, delay_us,
+		  on_packet, pkt);
 }
 
-static void tell_closed(struct world_conn *c, uint64_t delay_us)
+static void notify_closed(struct world_conn *c, uint64_t delay_us)
 {
-	struct parcel *x = parcel_new(c, CLOSED, NULL, 0);
+	struct packet *pkt = packet_new(c, CLOSED, NULL, 0);
 
-	x->code = 1006;
-	parcel_tell(x, delay_us);
+	pkt->code = 1006;
+	packet_send_local(pkt, delay_us);
 }
 
-void world_lag(struct world *w, struct world_conn *c, uint64_t us)
+void world_lag(struct world *cluster, struct world_conn *c, uint64_t us)
 {
-	if (c->to_client_us < w->sim.now_us + us)
-		c->to_client_us = w->sim.now_us + us;
+	if (c->to_client_us < cluster->sim.now_us + us)
+		c->to_client_us = cluster->sim.now_us + us;
 }
 
-/* ---- the gateway's side ------------------------------------------------------------ */
+/* ---- gateway side ------------------------------------------------------------------------ */
 
 static struct buf *io_begin(void *arg)
 {
@@ -128,31 +130,31 @@ static void io_end(void *arg)
 	struct world_conn *c = arg;
 
 	c->queued += c->out.len;
-	parcel_send(parcel_new(c, TO_CLIENT, c->out.data, c->out.len));
+	packet_send(packet_new(c, TO_CLIENT, c->out.data, c->out.len));
 }
 
 static void io_close(void *arg, unsigned code, const char *reason)
 {
 	struct world_conn *c = arg;
-	struct parcel *x = parcel_new(c, CLOSED, NULL, 0);
+	struct packet *pkt = packet_new(c, CLOSED, NULL, 0);
 
 	AN(!c->closing);
 	c->closing = true;
-	sim_trace(&c->w->sim, "node %u closes a connection: %u %s", c->node, code,
+	sim_trace(&c->cluster->sim, "node %u closes a connection: %u %s", c->node, code,
 		  reason ? reason : "");
-	x->code = code;
-	parcel_send(x);
+	pkt->code = code;
+	packet_send(pkt);
 }
 
 static void io_arm(void *arg, uint64_t deadline_ms)
 {
-	(void)arg; /* all deadlines are looked at after each turn */
+	(void)arg; /* deadlines are recomputed after each poll */
 	(void)deadline_ms;
 }
 
 static const struct session_io conn_io = { io_begin, io_end, io_close, io_arm };
 
-static void gateway_leaves(struct world_conn *c)
+static void close_gateway_side(struct world_conn *c)
 {
 	if (!c->gateway)
 		return;
@@ -162,53 +164,53 @@ static void gateway_leaves(struct world_conn *c)
 	conn_unref(c);
 }
 
-static void gateway_opens(struct world_conn *c)
+static void accept_connection(struct world_conn *c)
 {
-	struct world_node *wn = &c->w->nodes[c->node];
-	struct sim *s = &c->w->sim;
+	struct world_node *sn = &c->cluster->nodes[c->node];
+	struct sim *s = &c->cluster->sim;
 
-	if (!wn->node || !wn->env.shards || wn->stopping) {
-		/* nobody listens there, or no machine that could say so */
-		tell_closed(c, rand_below(&s->rand, 2) ? 1000 : rand_below(&s->rand, 5000000));
+	if (!sn->node || !sn->env.shards || sn->stopping) {
+		/* The connection is either refused quickly or times out. */
+		notify_closed(c, rand_below(&s->rand, 2) ? 1000 : rand_below(&s->rand, 5000000));
 		return;
 	}
-	if (rand_permille(&s->rand, c->w->cfg.conn_refused_permille)) {
-		c->w->refused++;
-		tell_closed(c, 1000);
+	if (rand_permille(&s->rand, c->cluster->cfg.conn_refused_permille)) {
+		c->cluster->refused++;
+		notify_closed(c, 1000);
 		return;
 	}
-	c->life = wn->life;
+	c->generation = sn->life;
 	c->gateway = true;
 	c->refs++;
-	list_append(&wn->conns, &c->node_link);
-	session_init(&c->session, &wn->env, WIRE_CBOR, &conn_io, c);
-	parcel_send(parcel_new(c, OPENED, NULL, 0));
+	list_append(&sn->conns, &c->node_link);
+	session_init(&c->session, &sn->env, WIRE_CBOR, &conn_io, c);
+	packet_send(packet_new(c, OPENED, NULL, 0));
 }
 
-bool conns_sweep(struct world_node *wn)
+bool conns_sweep(struct world_node *sn)
 {
-	bool did = false;
+	bool changed = false;
 
-	LIST_FOREACH_SAFE(it, &wn->conns) {
+	LIST_FOREACH_SAFE(it, &sn->conns) {
 		struct world_conn *c = container_of(it, struct world_conn, node_link);
 
 		if (c->closing) {
-			gateway_leaves(c);
-			did = true;
+			close_gateway_side(c);
+			changed = true;
 		} else if (!c->paused && c->queued > WORLD_CONN_QUEUE) {
 			c->paused = true;
 			session_pause(&c->session, true);
-			did = true;
+			changed = true;
 		}
 	}
-	return did;
+	return changed;
 }
 
-void conns_tick(struct world_node *wn)
+void conns_tick(struct world_node *sn)
 {
-	uint64_t now_ms = clock_ms(&wn->clock);
+	uint64_t now_ms = clock_ms(&sn->clock);
 
-	LIST_FOREACH_SAFE(it, &wn->conns) {
+	LIST_FOREACH_SAFE(it, &sn->conns) {
 		struct world_conn *c = container_of(it, struct world_conn, node_link);
 
 		if (!c->closing && session_deadline_ms(&c->session) <= now_ms)
@@ -216,9 +218,9 @@ void conns_tick(struct world_node *wn)
 	}
 }
 
-void conns_drain(struct world_node *wn)
+void conns_drain(struct world_node *sn)
 {
-	LIST_FOREACH_SAFE(it, &wn->conns) {
+	LIST_FOREACH_SAFE(it, &sn->conns) {
 		struct world_conn *c = container_of(it, struct world_conn, node_link);
 
 		if (!c->closing)
@@ -226,11 +228,11 @@ void conns_drain(struct world_node *wn)
 	}
 }
 
-uint64_t conns_deadline_us(const struct world_node *wn)
+uint64_t conns_deadline_us(const struct world_node *sn)
 {
 	uint64_t ms = UINT64_MAX;
 
-	LIST_FOREACH(it, &wn->conns) {
+	LIST_FOREACH(it, &sn->conns) {
 		struct world_conn *c = container_of(it, struct world_conn, node_link);
 		uint64_t at = session_deadline_ms(&c->session);
 
@@ -240,56 +242,56 @@ uint64_t conns_deadline_us(const struct world_node *wn)
 	return ms > UINT64_MAX / 1000 ? UINT64_MAX : ms * 1000;
 }
 
-void conns_node_down(struct world_node *wn, bool reset)
+void conns_node_down(struct world_node *sn, bool reset)
 {
-	struct sim *s = &wn->world->sim;
+	struct sim *s = &sn->world->sim;
 
-	LIST_FOREACH_SAFE(it, &wn->conns) {
+	LIST_FOREACH_SAFE(it, &sn->conns) {
 		struct world_conn *c = container_of(it, struct world_conn, node_link);
 
 		c->broken = true;
 		if (c->client)
-			tell_closed(c, reset ? rand_below(&s->rand, 50000) :
-					       2000000 + rand_below(&s->rand, 8000000));
-		gateway_leaves(c);
+			notify_closed(c, reset ? rand_below(&s->rand, 50000) :
+						 2000000 + rand_below(&s->rand, 8000000));
+		close_gateway_side(c);
 	}
 }
 
-unsigned world_conns(const struct world *w, unsigned node)
+unsigned world_conns(const struct world *cluster, unsigned node)
 {
 	unsigned n = 0;
 
-	LIST_FOREACH(it, &w->nodes[node].conns)
+	LIST_FOREACH(it, &cluster->nodes[node].conns)
 		n++;
 	return n;
 }
 
-/* ---- the client's side ---------------------------------------------------------------- */
+/* ---- client side ------------------------------------------------------------------------- */
 
-struct world_conn *world_dial(struct world *w, unsigned node, const struct world_client *ops,
+struct world_conn *world_dial(struct world *cluster, unsigned node, const struct world_client *ops,
 			      void *arg)
 {
 	struct world_conn *c = xcalloc(1, sizeof *c);
 
-	c->w = w;
+	c->cluster = cluster;
 	c->node = node;
 	c->ops = ops;
 	c->arg = arg;
 	c->client = true;
 	c->refs = 1;
-	list_append(&w->conns, &c->link);
+	list_append(&cluster->conns, &c->link);
 	list_init(&c->node_link);
-	parcel_send(parcel_new(c, DIAL, NULL, 0));
+	packet_send(packet_new(c, DIAL, NULL, 0));
 	return c;
 }
 
 void world_send(struct world_conn *c, const void *p, size_t n)
 {
 	AN(c->client);
-	parcel_send(parcel_new(c, TO_GATEWAY, p, n));
+	packet_send(packet_new(c, TO_GATEWAY, p, n));
 }
 
-static void client_leaves(struct world_conn *c)
+static void close_client_side(struct world_conn *c)
 {
 	c->client = false;
 	conn_unref(c);
@@ -301,96 +303,96 @@ void world_hang_up(struct world_conn *c, bool silent)
 	if (silent)
 		c->broken = true;
 	else
-		parcel_send(parcel_new(c, LEFT, NULL, 0));
-	client_leaves(c);
+		packet_send(packet_new(c, CLIENT_CLOSED, NULL, 0));
+	close_client_side(c);
 }
 
-void world_break(struct world *w, struct world_conn *c)
+void world_break(struct world *cluster, struct world_conn *c)
 {
-	struct sim *s = &w->sim;
+	struct sim *s = &cluster->sim;
 
 	if (c->broken)
 		return;
 	c->broken = true;
-	w->breaks++;
+	cluster->breaks++;
 	if (c->client)
-		tell_closed(c, rand_below(&s->rand, 3000000));
-	parcel_tell(parcel_new(c, LEFT, NULL, 0), rand_below(&s->rand, 3000000));
+		notify_closed(c, rand_below(&s->rand, 3000000));
+	packet_send_local(packet_new(c, CLIENT_CLOSED, NULL, 0), rand_below(&s->rand, 3000000));
 }
 
-/* ---- arrivals --------------------------------------------------------------------------- */
+/* ---- packet delivery --------------------------------------------------------------------- */
 
-static void at_gateway(struct world_conn *c, struct parcel *x)
+static void deliver_to_gateway(struct world_conn *c, struct packet *pkt)
 {
-	if (x->kind == DIAL) {
-		gateway_opens(c);
+	if (pkt->kind == DIAL) {
+		accept_connection(c);
 		return;
 	}
 	if (!c->gateway || c->closing)
 		return;
-	AN(c->life == c->w->nodes[c->node].life);
-	switch (x->kind) {
+	AN(c->generation == c->cluster->nodes[c->node].life);
+	switch (pkt->kind) {
 	case TO_GATEWAY:
-		session_on_message(&c->session, x->data, x->len);
+		session_on_message(&c->session, pkt->data, pkt->len);
 		break;
-	case LEFT:
-		gateway_leaves(c);
+	case CLIENT_CLOSED:
+		close_gateway_side(c);
 		break;
 	case DRAINED:
 		c->paused = false;
 		session_pause(&c->session, false);
 		break;
 	default:
-		WRONG("a parcel of the other side");
+		WRONG("client-bound packet delivered to the gateway");
 	}
 }
 
-static void at_client(struct world_conn *c, struct parcel *x)
+static void deliver_to_client(struct world_conn *c, struct packet *pkt)
 {
-	switch (x->kind) {
+	switch (pkt->kind) {
 	case OPENED:
 		c->ops->opened(c->arg, c);
 		break;
 	case TO_CLIENT:
-		c->ops->message(c->arg, c, x->data, x->len);
+		c->ops->message(c->arg, c, pkt->data, pkt->len);
 		break;
 	case CLOSED:
-		c->ops->closed(c->arg, c, x->code);
+		c->ops->closed(c->arg, c, pkt->code);
 		if (c->client)
-			client_leaves(c);
+			close_client_side(c);
 		break;
 	default:
-		WRONG("a parcel of the other side");
+		WRONG("gateway-bound packet delivered to the client");
 	}
 }
 
-static void parcel_arrives(void *arg)
+static void on_packet(void *arg)
 {
-	struct parcel *x = arg;
-	struct world_conn *c = x->c;
+	struct packet *pkt = arg;
+	struct world_conn *c = pkt->c;
 
-	if (x->kind == TO_CLIENT) {
-		c->queued -= x->len;
+	if (pkt->kind == TO_CLIENT) {
+		c->queued -= pkt->len;
 		if (c->paused && c->queued < WORLD_CONN_LOW && c->gateway)
-			parcel_tell(parcel_new(c, DRAINED, NULL, 0), 0);
+			packet_send_local(packet_new(c, DRAINED, NULL, 0), 0);
 	}
-	if (!c->broken || x->goes_through) {
-		if (x->kind <= DRAINED)
-			at_gateway(c, x);
+	if (!c->broken || pkt->local) {
+		if (pkt->kind <= DRAINED)
+			deliver_to_gateway(c, pkt);
 		else if (c->client)
-			at_client(c, x);
+			deliver_to_client(c, pkt);
 	}
-	free(x);
+	free(pkt);
 	conn_unref(c);
 }
 
-void conns_release(struct world *w)
+void conns_release(struct world *cluster)
 {
-	LIST_FOREACH_SAFE(it, &w->conns) {
+	LIST_FOREACH_SAFE(it, &cluster->conns) {
 		struct world_conn *c = container_of(it, struct world_conn, link);
 
 		c->broken = true;
 		if (c->client)
-			client_leaves(c);
+			close_client_side(c);
 	}
 }

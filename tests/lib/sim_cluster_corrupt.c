@@ -1,6 +1,6 @@
-/* Bits that turn on a disk while nobody reads them, on any number of nodes: the scrubber
- * is asked, and has them right again before a start would read them.  Where a node goes
- * down first, its bit turns back, for then nobody could tell what was lost. */
+/* Injects latent bit flips that the scrubber must repair before the node next starts. Any
+ * number of nodes may be affected. If a node goes down before a journal repair, the flip is
+ * undone, because recovery could not determine which entries were lost. */
 #include "consensus/node_admin.h"
 #include "log/journal/journal_impl.h"
 #include "consensus/node_core.h"
@@ -12,112 +12,117 @@
 #include <stdio.h>
 #include <string.h>
 
-static const struct mirrored_format *const twins[] = { &nodemeta_format, &replicameta_format,
-						       &peer_disks_file };
+static const struct mirrored_format *const mirrored_formats[] = { &nodemeta_format,
+								  &replicameta_format,
+								  &peer_disks_file };
 
-static uint64_t dice(struct world_node *wn, uint64_t n)
+static uint64_t random_below(struct world_node *sn, uint64_t n)
 {
-	return rand_below(&wn->world->sim.rand, n);
+	return rand_below(&sn->world->sim.rand, n);
 }
 
-/* A byte that counts: of a file's header, of its first group's, or of an entry. */
-static const struct jfile *some_place(struct world_node *wn, uint64_t *off)
+/* Picks a byte in a file header, in a file's first batch header, or in an entry. Returns NULL
+ * if the chosen file is empty. */
+static const struct jfile *pick_journal_offset(struct world_node *sn, uint64_t *off)
 {
-	const struct journal *j = node_journal(wn->node);
-	const struct jindex *x = &j->shards[dice(wn, node_shard_count(wn->node))];
-	const struct jfile *f = &j->files[dice(wn, j->n_files)];
+	const struct journal *j = node_journal(sn->node);
+	const struct jindex *x = &j->shards[random_below(sn, node_shard_count(sn->node))];
+	const struct jfile *f = &j->files[random_below(sn, j->n_files)];
 
-	if (x->n && dice(wn, 2)) {
-		const struct jlocation *p = jindex_lookup(x, x->s.first_index + dice(wn, x->n));
+	if (x->n && random_below(sn, 2)) {
+		const struct jlocation *p =
+			jindex_lookup(x, x->s.first_index + random_below(sn, x->n));
 
-		*off = p->off + dice(wn, JOURNAL_RECORD_HEADER + p->len);
+		*off = p->off + random_below(sn, JOURNAL_RECORD_HEADER + p->len);
 		return &j->files[p->file];
 	}
-	*off = dice(wn, JF_HEADER + JB_HEADER);
+	*off = random_below(sn, JF_HEADER + JB_HEADER);
 	return f->end ? f : NULL;
 }
 
-static bool decay_journal(struct world_node *wn)
+static bool flip_journal_bit(struct world_node *sn)
 {
-	struct world_decay *d = &wn->decay;
-	const struct jfile *f = some_place(wn, &d->off);
+	struct world_decay *d = &sn->decay;
+	const struct jfile *f = pick_journal_offset(sn, &d->off);
 
 	if (!f)
 		return false;
 	d->use = f->file_seq;
-	d->bit = (unsigned)dice(wn, 8);
+	d->bit = (unsigned)random_below(sn, 8);
 	snprintf(d->path, sizeof d->path, JOURNAL_DIR "/%08u.jnl", f->number);
-	return disk_sim_flip(wn->medium, d->path, d->off, d->bit);
+	return disk_sim_flip(sn->medium, d->path, d->off, d->bit);
 }
 
-static bool all_whole(struct world_node *wn)
+static bool mirrored_files_intact(struct world_node *sn)
 {
 	struct err e = { 0 };
 	unsigned i;
 
-	for (i = 0; i < sizeof twins / sizeof *twins; i++)
-		if (!mirrored_is_intact(twins[i], wn->disk, false, &e))
+	for (i = 0; i < sizeof mirrored_formats / sizeof *mirrored_formats; i++)
+		if (!mirrored_is_intact(mirrored_formats[i], sn->disk, false, &e))
 			return false;
 	return true;
 }
 
-/* One copy at a time: a start can do with the other.  Not the version, as nobody goes on
- * where a newer program was. */
-static bool decay_copy(struct world_node *wn)
+/* Corrupts only one copy at a time, so that startup can use the other. The version field is
+ * spared, because a node refuses to start on a newer format. */
+static bool flip_mirrored_bit(struct world_node *sn)
 {
-	const struct mirrored_format *k = twins[dice(wn, sizeof twins / sizeof *twins)];
-	const char *path = k->names[dice(wn, 2)];
+	const struct mirrored_format *k = mirrored_formats[random_below(
+		sn, sizeof mirrored_formats / sizeof *mirrored_formats)];
+	const char *path = k->names[random_below(sn, 2)];
 
-	return all_whole(wn) &&
-	       disk_sim_flip(wn->medium, path, 16 + dice(wn, k->size - 16), (unsigned)dice(wn, 8));
+	return mirrored_files_intact(sn) &&
+	       disk_sim_flip(sn->medium, path, 16 + random_below(sn, k->size - 16),
+			     (unsigned)random_below(sn, 8));
 }
 
-bool world_decays(const struct world *w, unsigned node)
+bool world_decays(const struct world *cluster, unsigned node)
 {
-	const struct world_node *wn = &w->nodes[node];
-	const struct world_decay *d = &wn->decay;
+	const struct world_node *sn = &cluster->nodes[node];
+	const struct world_decay *d = &sn->decay;
 	uint32_t i;
 
-	if (!wn->node || !d->use)
+	if (!sn->node || !d->use)
 		return false;
-	for (i = 0; i < node_journal(wn->node)->n_files; i++)
-		if (node_journal(wn->node)->files[i].file_seq == d->use)
+	for (i = 0; i < node_journal(sn->node)->n_files; i++)
+		if (node_journal(sn->node)->files[i].file_seq == d->use)
 			return true;
 	return false;
 }
 
-bool world_decay(struct world *w, unsigned node)
+bool world_decay(struct world *cluster, unsigned node)
 {
-	struct world_node *wn = &w->nodes[node];
+	struct world_node *sn = &cluster->nodes[node];
 	bool copy, done = false;
 	unsigned tries;
 
-	if (!wn->node || wn->rotten || wn->frozen || wn->stopping || world_decays(w, node))
+	if (!sn->node || sn->rotten || sn->frozen || sn->stopping || world_decays(cluster, node))
 		return false;
-	/* Not every file is there, or has something in it. */
+	/* Retry, because the chosen file may be missing or empty. */
 	for (tries = 0; tries < 8 && !done; tries++) {
-		memset(&wn->decay, 0, sizeof wn->decay);
-		copy = !dice(wn, 4);
-		done = copy ? decay_copy(wn) : decay_journal(wn);
+		memset(&sn->decay, 0, sizeof sn->decay);
+		copy = !random_below(sn, 4);
+		done = copy ? flip_mirrored_bit(sn) : flip_journal_bit(sn);
 	}
 	if (!done)
 		return false;
-	sim_trace(&w->sim, "decay on node %u: %s at %" PRIu64, node,
-		  copy ? "a copy" : wn->decay.path, wn->decay.off);
-	node_scrub_files(wn->node);
+	sim_trace(&cluster->sim, "bit flip on node %u: %s at %" PRIu64, node,
+		  copy ? "mirrored file" : sn->decay.path, sn->decay.off);
+	node_scrub_files(sn->node);
 	return true;
 }
 
-void world_decay_undo(struct world *w, unsigned node)
+void world_decay_undo(struct world *cluster, unsigned node)
 {
-	struct world_decay *d = &w->nodes[node].decay;
+	struct world_decay *d = &cluster->nodes[node].decay;
 
-	if (world_decays(w, node))
-		disk_sim_flip(w->nodes[node].medium, d->path, d->off, d->bit);
+	if (world_decays(cluster, node))
+		disk_sim_flip(cluster->nodes[node].medium, d->path, d->off, d->bit);
 	d->use = 0;
 }
 
-bool world_whole(struct world *w, unsigned node)
+bool world_whole(struct world *cluster, unsigned node)
 {
-	return !world_decays(w, node) && all_whole(&w->nodes[node]);
+	return !world_decays(cluster, node) && mirrored_files_intact(&cluster->nodes[node]);
 }
