@@ -1,5 +1,4 @@
-/* quipu-image: one picture that nobody trusts, made anew by a process that can do
- * nothing else. */
+/* quipu-image: decodes and re-encodes one untrusted image inside a sandbox. */
 #include "base/buf.h"
 #include "base/os/file.h"
 #include "base/os/helper_program.h"
@@ -18,7 +17,7 @@
 #define MAX_PIXELS 50000000u
 
 struct options {
-	struct wish wish;
+	struct transcode_options transcode;
 	uint64_t max_bytes;
 	bool require_sandbox, selftest;
 };
@@ -35,17 +34,18 @@ static int read_all(struct buf *b, uint64_t max, struct err *e)
 
 	while ((n = read(STDIN_FILENO, buf_reserve(b, 65536), 65536)) != 0) {
 		if (n < 0 && errno != EINTR)
-			return err_errno(e, errno, "standard input");
+			return err_errno(e, errno, "cannot read standard input");
 		b->len += n > 0 ? (size_t)n : 0;
 		if (b->len > max)
-			return err_set(e, ERR_TOO_LARGE, "more than %llu bytes",
+			return err_set(e, ERR_TOO_LARGE,
+				       "the image is larger than the limit of %llu bytes",
 				       (unsigned long long)max);
 	}
 	return 0;
 }
 
-/* All words in it are ours, and none needs an escape. */
-static int answer(const struct remade *r, const struct sandbox *s, struct err *e)
+/* Writes the JSON line, the image and the thumbnail. None of the strings needs escaping. */
+static int write_result(const struct transcode_result *r, const struct sandbox *s, struct err *e)
 {
 	char line[512];
 	int n = snprintf(line, sizeof line,
@@ -53,8 +53,8 @@ static int answer(const struct remade *r, const struct sandbox *s, struct err *e
 			 "\"length\":%zu,\"thumbnail\":%zu,\"blurhash\":\"%s\",\"was\":\"%s\","
 			 "\"limits\":%s,\"landlock\":%d,\"seccomp\":%s}\n",
 			 r->type, r->width, r->height, r->frames, r->len, r->thumb_len, r->blurhash,
-			 r->was, s->parts & SANDBOX_LIMITS ? "true" : "false", s->landlock,
-			 s->parts & SANDBOX_SECCOMP ? "true" : "false");
+			 r->input_type, s->layers & SANDBOX_LIMITS ? "true" : "false", s->landlock,
+			 s->layers & SANDBOX_SECCOMP ? "true" : "false");
 	int rv = file_write_all(STDOUT_FILENO, line, (size_t)n, "standard output", e);
 
 	if (!rv)
@@ -65,21 +65,21 @@ static int answer(const struct remade *r, const struct sandbox *s, struct err *e
 
 static int run(const struct options *o)
 {
-	static const struct sandbox_limits limits = SANDBOX_LIMITS_PICTURE;
-	struct remade r;
+	static const struct sandbox_limits limits = SANDBOX_LIMITS_IMAGE;
+	struct transcode_result r;
 	struct sandbox s;
 	struct buf in = BUF_INIT;
 	struct err e;
 
-	/* Whatever our parent left open is none of ours. */
+	/* Inherited descriptors would bypass the sandbox. */
 	close_range(3, ~0u, 0);
 	mallopt(M_ARENA_MAX, 1);
-	if (remake_start(&e))
+	if (transcode_init(&e))
 		return fail(&e);
 	if (sandbox_enter(&s, SANDBOX_ALL, &limits, &e) && o->require_sandbox)
 		return fail(&e);
-	if (read_all(&in, o->max_bytes, &e) || remake(&o->wish, in.data, in.len, &r, &e) ||
-	    answer(&r, &s, &e))
+	if (read_all(&in, o->max_bytes, &e) ||
+	    transcode_image(&o->transcode, in.data, in.len, &r, &e) || write_result(&r, &s, &e))
 		return fail(&e);
 	return 0;
 }
@@ -88,30 +88,30 @@ static int parse_format(void *settings, const char *format, struct err *e)
 {
 	struct options *o = settings;
 
-	if (!remake_knows(format))
+	if (!transcode_format_valid(format))
 		return err_set(e, ERR_INVALID, "expected jpeg, png, webp or keep");
-	o->wish.format = format;
+	o->transcode.format = format;
 	return 0;
 }
 
 static const struct cli_option option_table[] = {
 	{ "type", 0, "TYPE", "Reject the image unless it has this media type, such as image/png.",
-	  CLI_STRING(struct options, wish.type) },
+	  CLI_STRING(struct options, transcode.type) },
 	{ "format", 0, "FORMAT",
 	  "Output format: jpeg, png, webp or keep (default). With keep, TIFF "
 	  "becomes PNG, and HEIC and AVIF become JPEG.",
 	  CLI_CUSTOM(parse_format) },
 	{ "edge", 0, "N", "Scale the image down so that its longer side has at most N pixels.",
-	  CLI_NUMBER(struct options, wish.edge, 1, 65535) },
+	  CLI_NUMBER(struct options, transcode.edge, 1, 65535) },
 	{ "thumb", 0, NULL, "Also write a WebP thumbnail of at most 4096 bytes.",
-	  CLI_FLAG(struct options, wish.thumb) },
+	  CLI_FLAG(struct options, transcode.thumb) },
 	{ "still", 0, NULL, "Keep only the first frame of an animation.",
-	  CLI_FLAG(struct options, wish.still) },
+	  CLI_FLAG(struct options, transcode.still) },
 	{ "max-bytes", 0, "N", "Reject input larger than N bytes (default: 67108864).",
 	  CLI_NUMBER(struct options, max_bytes, 1, UINT64_MAX) },
 	{ "max-pixels", 0, "N",
 	  "Reject more than N pixels, summed over all frames (default: 50000000).",
-	  CLI_NUMBER(struct options, wish.max_pixels, 1, UINT64_MAX) },
+	  CLI_NUMBER(struct options, transcode.max_pixels, 1, UINT64_MAX) },
 	{ "require-sandbox", 0, NULL, "Fail if the kernel does not support every sandbox layer.",
 	  CLI_FLAG(struct options, require_sandbox) },
 	{ "check", 0, NULL,
@@ -144,12 +144,12 @@ static const struct cli_program program = {
 
 int main(int argc, char **argv)
 {
-	struct options o = { .wish = { .format = "keep", .max_pixels = MAX_PIXELS },
+	struct options o = { .transcode = { .format = "keep", .max_pixels = MAX_PIXELS },
 			     .max_bytes = MAX_BYTES };
 
 	cli_parse(&program, argc, argv, &o);
 	if (o.selftest)
-		return sandbox_prove() ? 0 : HELPER_NO_SANDBOX;
-	/* No clean-up: libraries would look for files and threads that they cannot have. */
+		return sandbox_selftest() ? 0 : HELPER_NO_SANDBOX;
+	/* Skip exit handlers, which may need system calls that the sandbox forbids. */
 	_exit(run(&o));
 }

@@ -1,13 +1,13 @@
-/* What a process gives up before it reads a stranger's first byte.  Each part by itself
- * keeps files and hosts out of reach; there are three in case that one has a hole.
+/* The sandbox that quipu-image and quipu-video enter before they read untrusted input. It has
+ * three independent layers, for defense in depth:
  *
- *   limits     of memory, work, files; no core dump, which would hold the picture
- *   landlock   no path, no TCP port, no abstract socket or signal to others (as far as
- *              the kernel's version goes; linux/landlock.h)
- *   seccomp    the calls that decoding needs, all others fail with EPERM
+ *   limits     cap memory, CPU time and output size; forbid new descriptors and core dumps
+ *   landlock   denies access to paths, TCP ports, abstract sockets and other processes, as far
+ *              as the kernel supports it (linux/landlock.h)
+ *   seccomp    allows only the system calls that decoding needs; others fail with EPERM
  *
- * There is no way back, and none for threads that begin later.  Threads that are there
- * already would keep their rights, so there may be none. */
+ * The restrictions are permanent, and new threads inherit them. Existing threads would not, so
+ * the process must be single-threaded when it enters the sandbox. */
 #ifndef QUIPU_TOOLS_QUIPU_IMAGE_SANDBOX_H
 #define QUIPU_TOOLS_QUIPU_IMAGE_SANDBOX_H
 
@@ -21,22 +21,24 @@ enum { SANDBOX_LIMITS = 1, SANDBOX_LANDLOCK = 2, SANDBOX_SECCOMP = 4, SANDBOX_AL
 #define SANDBOX_MEMORY (1u << 30) /* bytes of address space */
 
 struct sandbox_limits {
-	unsigned cpu_s;
-	uint64_t file; /* bytes, where stdout is a file */
+	unsigned cpu_s; /* CPU time in seconds */
+	uint64_t file;	/* output size in bytes, if standard output is a regular file */
 };
-#define SANDBOX_LIMITS_PICTURE { .cpu_s = 20, .file = 256u << 20 }
+#define SANDBOX_LIMITS_IMAGE { .cpu_s = 20, .file = 256u << 20 }
 
 struct sandbox {
-	unsigned parts; /* in force */
-	int landlock;	/* its version; 0: the kernel has none */
+	unsigned layers; /* the SANDBOX_* layers that are active */
+	int landlock;	 /* Landlock ABI version, or 0 if unsupported */
 };
 
-/* Enters the parts that are asked for and that the kernel has.  ERR_UNAVAILABLE, in
- * words, when one is lacking; the others are in force then. */
-int sandbox_enter(struct sandbox *s, unsigned parts, const struct sandbox_limits *l, struct err *e);
+/* Activates the requested layers, a mask of SANDBOX_* flags, and records the active ones in *s.
+ * Returns 0, or an error if any layer could not be activated (ERR_UNAVAILABLE if the kernel
+ * lacks it). The other layers may still be active after an error. */
+int sandbox_enter(struct sandbox *s, unsigned layers, const struct sandbox_limits *l,
+		  struct err *e);
 
-/* Tries what a burglar would, against each part by itself, in processes of their own, and
- * prints one line of JSON: which parts refuse each deed.  False: one is refused by none. */
-bool sandbox_prove(void);
+/* Attempts forbidden operations under each layer, and prints one line of JSON that lists the
+ * layers that block each operation. Returns false if no layer blocks some operation. */
+bool sandbox_selftest(void);
 
 #endif

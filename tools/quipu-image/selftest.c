@@ -1,5 +1,5 @@
-/* Deeds of a burglar, each tried in a process of its own behind one part of the sandbox
- * (quipu-image --check). */
+/* quipu-image --check: attempts each forbidden operation in a child process that has exactly one
+ * sandbox layer active. */
 #include "tools/quipu-image/sandbox.h"
 
 #include <errno.h>
@@ -12,43 +12,43 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-static const struct sandbox_limits limits = SANDBOX_LIMITS_PICTURE;
-static int before; /* a socket from before the sandbox */
+static const struct sandbox_limits limits = SANDBOX_LIMITS_IMAGE;
+static int existing_socket; /* opened before entering the sandbox */
 
-static bool opened(int fd)
+static bool open_succeeded(int fd)
 {
 	return fd >= 0 && !close(fd);
 }
 
-static bool mapped(size_t n, int rights)
+static bool can_map(size_t n, int protection)
 {
-	void *p = mmap(NULL, n, rights, MAP_PRIVATE | MAP_ANONYMOUS, 0, 0);
+	void *p = mmap(NULL, n, protection, MAP_PRIVATE | MAP_ANONYMOUS, 0, 0);
 
 	return p != MAP_FAILED && !munmap(p, n);
 }
 
-/* Each is true when it was done, or failed for another reason than a sandbox. */
-static bool open_a_file(void)
+/* Each attempt returns true unless the sandbox blocked it. */
+static bool try_open_file(void)
 {
-	return opened(open("/etc/passwd", O_RDONLY));
+	return open_succeeded(open("/etc/passwd", O_RDONLY));
 }
 
-static bool make_a_socket(void)
+static bool try_create_socket(void)
 {
-	return opened(socket(AF_INET, SOCK_STREAM, 0));
+	return open_succeeded(socket(AF_INET, SOCK_STREAM, 0));
 }
 
-static bool connect_to_a_port(void)
+static bool try_connect(void)
 {
 	const struct sockaddr_in to = { .sin_family = AF_INET,
 					.sin_port = htons(9),
 					.sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
 
-	return !connect(before, (const struct sockaddr *)&to, sizeof to) ||
+	return !connect(existing_socket, (const struct sockaddr *)&to, sizeof to) ||
 	       (errno != EPERM && errno != EACCES);
 }
 
-static bool run_a_program(void)
+static bool try_exec(void)
 {
 	char *argv[] = { "true", NULL };
 
@@ -56,7 +56,7 @@ static bool run_a_program(void)
 	return false;
 }
 
-static bool make_a_process(void)
+static bool try_fork(void)
 {
 	pid_t pid = fork();
 
@@ -65,39 +65,40 @@ static bool make_a_process(void)
 	return pid > 0;
 }
 
-static bool signal_another(void)
+static bool try_signal_parent(void)
 {
 	return kill(getppid(), 0) == 0;
 }
 
-static bool map_code(void)
+static bool try_map_executable(void)
 {
-	return mapped(4096, PROT_READ | PROT_EXEC);
+	return can_map(4096, PROT_READ | PROT_EXEC);
 }
 
-static bool take_all_memory(void)
+static bool try_exceed_memory(void)
 {
-	return mapped(SANDBOX_MEMORY, PROT_READ);
+	return can_map(SANDBOX_MEMORY, PROT_READ);
 }
 
 static const struct {
 	const char *name;
-	bool (*deed)(void);
-} deeds[] = {
-	{ "open a file", open_a_file },
-	{ "make a socket", make_a_socket },
-	{ "connect to a port", connect_to_a_port },
-	{ "run a program", run_a_program },
-	{ "make a process", make_a_process },
-	{ "signal another", signal_another },
-	{ "map code", map_code },
-	{ "take all memory", take_all_memory },
+	bool (*attempt)(void);
+} operations[] = {
+	{ "open a file", try_open_file },
+	{ "create a socket", try_create_socket },
+	{ "connect to a port", try_connect },
+	{ "run a program", try_exec },
+	{ "create a process", try_fork },
+	{ "signal another process", try_signal_parent },
+	{ "map executable memory", try_map_executable },
+	{ "exceed the memory limit", try_exceed_memory },
 };
 
-enum { DONE = 0, REFUSED = 1, NO_PART = 2 };
+enum { ALLOWED = 0, BLOCKED = 1, LAYER_UNAVAILABLE = 2 };
 
-/* With no part at all it must work, or this proves nothing. */
-static bool refused(bool (*deed)(void), unsigned part)
+/* Returns true if the operation fails under `layer`. Layer 0 runs it without a sandbox, as a
+ * control. */
+static bool is_blocked(bool (*attempt)(void), unsigned layer)
 {
 	struct sandbox s;
 	int status = 0;
@@ -106,33 +107,33 @@ static bool refused(bool (*deed)(void), unsigned part)
 	fflush(stdout);
 	pid = fork();
 	if (pid == 0) {
-		close(STDERR_FILENO); /* /bin/true would complain there */
-		if (part && sandbox_enter(&s, part, &limits, NULL))
-			_exit(NO_PART);
-		_exit(deed() ? DONE : REFUSED);
+		close(STDERR_FILENO); /* hides loader errors of /bin/true */
+		if (layer && sandbox_enter(&s, layer, &limits, NULL))
+			_exit(LAYER_UNAVAILABLE);
+		_exit(attempt() ? ALLOWED : BLOCKED);
 	}
 	return pid > 0 && waitpid(pid, &status, 0) == pid && WIFEXITED(status) &&
-	       WEXITSTATUS(status) == REFUSED;
+	       WEXITSTATUS(status) == BLOCKED;
 }
 
-bool sandbox_prove(void)
+bool sandbox_selftest(void)
 {
-	static const char *const parts[] = { "limits", "landlock", "seccomp" };
-	bool good = true;
+	static const char *const layers[] = { "limits", "landlock", "seccomp" };
+	bool all_blocked = true;
 	size_t i, k;
 
-	before = socket(AF_INET, SOCK_STREAM, 0);
-	for (i = 0; i < sizeof deeds / sizeof deeds[0]; i++) {
+	existing_socket = socket(AF_INET, SOCK_STREAM, 0);
+	for (i = 0; i < sizeof operations / sizeof operations[0]; i++) {
 		unsigned n = 0;
 
-		printf("%s\"%s\":[", i ? "," : "{", deeds[i].name);
-		for (k = 0; k < 3 && !refused(deeds[i].deed, 0); k++)
-			if (refused(deeds[i].deed, 1u << k))
-				printf("%s\"%s\"", n++ ? "," : "", parts[k]);
+		printf("%s\"%s\":[", i ? "," : "{", operations[i].name);
+		for (k = 0; k < 3 && !is_blocked(operations[i].attempt, 0); k++)
+			if (is_blocked(operations[i].attempt, 1u << k))
+				printf("%s\"%s\"", n++ ? "," : "", layers[k]);
 		printf("]");
-		good = good && n;
+		all_blocked = all_blocked && n;
 	}
 	printf("}\n");
-	close(before);
-	return good;
+	close(existing_socket);
+	return all_blocked;
 }

@@ -1,10 +1,9 @@
-/* In this order, so that little happens for what is refused:
+/* Re-encodes an image with libvips. The cheap checks come first:
  *
- *   by its first bytes it is of a kind in the table, and what it is said to be
- *   its header: pixels and frames are within their limits
- *   decoded, shrunk, turned upright, colours to sRGB (vips_thumbnail_buffer; a JPEG is
- *   shrunk while it is decoded), into memory
- *   encoded; the small one and the blurhash are made of that */
+ *   1. The magic bytes must identify a supported format, and match the declared type.
+ *   2. The pixel and frame counts in the header must be within their limits.
+ *   3. vips_thumbnail_buffer() decodes, scales and rotates the image and converts it to sRGB.
+ *   4. The decoded pixels are encoded as the output image, the BlurHash and the thumbnail. */
 #include "tools/quipu-image/transcode.h"
 #include "base/bytes.h"
 #include "tools/lib/sniff.h"
@@ -14,14 +13,14 @@
 #include <vips/vips.h>
 #include <vips/vector.h>
 
-#define THUMB_EDGE 160 /* tried first, then smaller ones */
+#define THUMB_EDGE 160 /* pixels; reduced until the thumbnail fits its size limit */
 #define HASH_EDGE 32
 #define QUALITY 85
 
 struct format {
 	const char *name, *type;
-	int edge_max; /* of the format, or of its encoder */
-	bool alpha, moves;
+	int edge_max; /* longest side that the format and its encoder support */
+	bool alpha, animated;
 	int (*save)(VipsImage *im, void **bytes, size_t *len);
 };
 
@@ -36,9 +35,9 @@ static int save_png(VipsImage *im, void **bytes, size_t *len)
 	return vips_pngsave_buffer(im, bytes, len, "strip", TRUE, NULL);
 }
 
-/* libvips 8.14 does not hear `strip` here and makes an EXIF chunk of its own.  Chunks are
- * a name, a length and so many bytes, an even number; the first one, VP8X, has a flag for
- * it (https://developers.google.com/speed/webp/docs/riff_container). */
+/* Removes the EXIF chunk that libvips 8.14 adds to WebP files despite `strip`, and clears its
+ * flag in the VP8X chunk. A RIFF chunk is a tag, a length and data padded to an even size
+ * (https://developers.google.com/speed/webp/docs/riff_container). */
 static void drop_exif(uint8_t *p, size_t *len)
 {
 	size_t at = 12, n;
@@ -58,7 +57,7 @@ static void drop_exif(uint8_t *p, size_t *len)
 	}
 }
 
-static int webp(VipsImage *im, void **bytes, size_t *len, int quality)
+static int encode_webp(VipsImage *im, void **bytes, size_t *len, int quality)
 {
 	int rv = vips_webpsave_buffer(im, bytes, len, "Q", quality, "strip", TRUE, NULL);
 
@@ -69,7 +68,7 @@ static int webp(VipsImage *im, void **bytes, size_t *len, int quality)
 
 static int save_webp(VipsImage *im, void **bytes, size_t *len)
 {
-	return webp(im, bytes, len, QUALITY);
+	return encode_webp(im, bytes, len, QUALITY);
 }
 
 static int save_gif(VipsImage *im, void **bytes, size_t *len)
@@ -84,18 +83,18 @@ static const struct format formats[] = {
 	{ "gif", "image/gif", 65535, true, true, save_gif },
 };
 
-/* What is let through, and what becomes of it where its format is kept: phones make HEIC
- * and AVIF, but few others can show them. */
+/* The accepted input types, and their output formats for "keep". HEIC and AVIF are converted
+ * because few viewers support them. */
 static const struct {
 	const char *type, *format;
-} kinds[] = {
+} input_types[] = {
 	{ "image/jpeg", "jpeg" }, { "image/png", "png" },  { "image/gif", "gif" },
 	{ "image/webp", "webp" }, { "image/tiff", "png" }, { "image/heic", "jpeg" },
 	{ "image/avif", "jpeg" },
 };
-#define LET_THROUGH "jpeg, png, gif, webp, tiff, heic and avif are"
+#define SUPPORTED_FORMATS "JPEG, PNG, GIF, WebP, TIFF, HEIC and AVIF"
 
-static const struct format *format_of(const char *name)
+static const struct format *find_format(const char *name)
 {
 	size_t i;
 
@@ -105,43 +104,43 @@ static const struct format *format_of(const char *name)
 	return NULL;
 }
 
-bool remake_knows(const char *format)
+bool transcode_format_valid(const char *format)
 {
-	return !strcmp(format, "keep") || (format_of(format) && strcmp(format, "gif") != 0);
+	return !strcmp(format, "keep") || (find_format(format) && strcmp(format, "gif") != 0);
 }
 
-/* libvips' first sentence. */
-static int broken(struct err *e, const char *type)
+/* Converts the first line of the libvips error buffer into an error. */
+static int decode_error(struct err *e, const char *type)
 {
-	const char *why = vips_error_buffer();
-	int n = (int)strcspn(why, "\n");
+	const char *message = vips_error_buffer();
+	int n = (int)strcspn(message, "\n");
 
-	if (strstr(why, "out of memory"))
-		return err_set(e, ERR_TOO_LARGE, "%s: it needs more memory than it may have", type);
-	return err_set(e, ERR_FORMAT, "%s, but broken: %.*s", type, n < 200 ? n : 200, why);
+	if (strstr(message, "out of memory"))
+		return err_set(e, ERR_TOO_LARGE, "cannot decode %s: memory limit exceeded", type);
+	return err_set(e, ERR_FORMAT, "cannot decode %s: %.*s", type, n < 200 ? n : 200, message);
 }
 
-/* What libraries would tell a developer; people get one line from us. */
-static void quiet(const char *domain, GLogLevelFlags level, const char *text, void *arg)
+/* Discards library warnings, because standard error is reserved for one error message. */
+static void discard_log(const char *domain, GLogLevelFlags level, const char *text, void *arg)
 {
 	(void)domain, (void)level, (void)text, (void)arg;
 }
 
-int remake_start(struct err *e)
+int transcode_init(struct err *e)
 {
 	static const char heic[] = "\0\0\0\x18"
 				   "ftypheic\0\0\0\0mif1heic";
 	VipsImage *im;
 
-	g_log_set_default_handler(quiet, NULL);
+	g_log_set_default_handler(discard_log, NULL);
 	if (VIPS_INIT("quipu-image"))
-		return err_set(e, ERR_UNAVAILABLE, "libvips did not start: %s",
+		return err_set(e, ERR_UNAVAILABLE, "cannot initialize libvips: %s",
 			       vips_error_buffer());
 	vips_block_untrusted_set(TRUE);
 	vips_concurrency_set(1);
 	vips_cache_set_max(0);
-	vips_vector_set_enabled(FALSE); /* makes code while it runs */
-	/* libheif 1.19 looks for its decoders when it is first asked, and not again. */
+	vips_vector_set_enabled(FALSE); /* its JIT compiler needs executable memory */
+	/* libheif 1.19 loads its plugins on first use, which must happen outside the sandbox. */
 	im = vips_image_new_from_buffer(heic, sizeof heic - 1, "", NULL);
 	if (im)
 		g_object_unref(im);
@@ -149,33 +148,37 @@ int remake_start(struct err *e)
 	return 0;
 }
 
-/* ---- before it is decoded -------------------------------------------------------------- */
+/* ---- Validation -------------------------------------------------------------------------- */
 
-static int judge_kind(const struct wish *w, const void *in, size_t n, struct remade *out,
-		      const struct format **f, struct err *e)
+static int validate_type(const struct transcode_options *options, const void *in, size_t n,
+			 struct transcode_result *out, const struct format **f, struct err *e)
 {
 	size_t i = 0;
 
 	if (!n)
-		return err_set(e, ERR_INVALID, "no picture: nothing at all");
-	out->was = sniff(in, n);
-	if (w->type && !sniff_same(w->type, out->was))
-		return err_set(e, ERR_INVALID, "it says %.60s and is %s", w->type, out->was);
-	while (i < sizeof kinds / sizeof kinds[0] && strcmp(kinds[i].type, out->was) != 0)
+		return err_set(e, ERR_INVALID, "the input is empty");
+	out->input_type = sniff(in, n);
+	if (options->type && !sniff_same(options->type, out->input_type))
+		return err_set(e, ERR_INVALID, "the declared type is %.60s, but the content is %s",
+			       options->type, out->input_type);
+	while (i < sizeof input_types / sizeof input_types[0] &&
+	       strcmp(input_types[i].type, out->input_type) != 0)
 		i++;
-	if (i == sizeof kinds / sizeof kinds[0])
-		return err_set(e, ERR_INVALID, "%s is not let through; " LET_THROUGH, out->was);
-	*f = format_of(strcmp(w->format, "keep") ? w->format : kinds[i].format);
+	if (i == sizeof input_types / sizeof input_types[0])
+		return err_set(e, ERR_INVALID,
+			       "%s is not supported; the supported formats are " SUPPORTED_FORMATS,
+			       out->input_type);
+	*f = find_format(strcmp(options->format, "keep") ? options->format : input_types[i].format);
 	return 0;
 }
 
 struct header {
 	bool icc, alpha;
-	int frames; /* that are wanted */
+	int frames; /* number of frames to decode */
 };
 
-static int judge_header(const struct wish *w, const void *in, size_t n, const char *type,
-			bool moves, struct header *h, struct err *e)
+static int validate_header(const struct transcode_options *options, const void *in, size_t n,
+			   const char *type, bool animated, struct header *h, struct err *e)
 {
 	VipsImage *im = vips_image_new_from_buffer(in, n, "", "access", VIPS_ACCESS_SEQUENTIAL,
 						   NULL);
@@ -183,37 +186,41 @@ static int judge_header(const struct wish *w, const void *in, size_t n, const ch
 	uint64_t pixels;
 
 	if (!im)
-		return broken(e, type);
+		return decode_error(e, type);
 	pages = vips_image_get_n_pages(im);
 	width = vips_image_get_width(im);
 	height = vips_image_get_height(im);
 	h->icc = vips_image_get_typeof(im, VIPS_META_ICC_NAME) != 0;
 	h->alpha = vips_image_hasalpha(im);
 	g_object_unref(im);
-	h->frames = moves && !w->still && pages > 1 &&
+	h->frames = animated && !options->still && pages > 1 &&
 				    (!strcmp(type, "image/gif") || !strcmp(type, "image/webp")) ?
 			    pages :
 			    1;
 	pixels = (uint64_t)width * (uint64_t)height * (uint64_t)h->frames;
-	if (h->frames > REMAKE_FRAMES_MAX)
-		return err_set(e, ERR_TOO_LARGE, "%d frames, over %d", pages, REMAKE_FRAMES_MAX);
-	if (pixels > w->max_pixels)
-		return err_set(e, ERR_TOO_LARGE, "%d x %d pixels in %d frame%s, over %llu", width,
-			       height, h->frames, h->frames > 1 ? "s" : "",
-			       (unsigned long long)w->max_pixels);
+	if (h->frames > TRANSCODE_FRAMES_MAX)
+		return err_set(e, ERR_TOO_LARGE, "the image has %d frames, the limit is %d", pages,
+			       TRANSCODE_FRAMES_MAX);
+	if (pixels > options->max_pixels)
+		return err_set(
+			e, ERR_TOO_LARGE,
+			"the image has %d x %d pixels in %d frame%s, the limit is %llu pixels",
+			width, height, h->frames, h->frames > 1 ? "s" : "",
+			(unsigned long long)options->max_pixels);
 	return 0;
 }
 
-/* ---- decoding ----------------------------------------------------------------------------- */
+/* ---- Decoding ---------------------------------------------------------------------------- */
 
-/* `in` is given back whatever happens, so that steps can be written one after another. */
-static VipsImage *then(VipsImage *in, VipsImage *out, int rv)
+/* Ends a pipeline step: releases its input, and returns its output or NULL if it failed. */
+static VipsImage *finish_step(VipsImage *in, VipsImage *out, int rv)
 {
 	g_object_unref(in);
 	return rv ? NULL : out;
 }
 
-static VipsImage *flat(VipsImage *in)
+/* Replaces transparency with a white background. Takes ownership of `in`. */
+static VipsImage *flatten_alpha(VipsImage *in)
 {
 	VipsArrayDouble *white = vips_array_double_newv(1, 255.0);
 	VipsImage *out = NULL;
@@ -225,52 +232,54 @@ static VipsImage *flat(VipsImage *in)
 	}
 	rv = vips_flatten(in, &out, "background", white, NULL);
 	vips_area_unref(VIPS_AREA(white));
-	return then(in, out, rv);
+	return finish_step(in, out, rv);
 }
 
-/* Everything that came with the pixels, but what an animation is made of.  Savers' own
- * `strip` is a second lock, not the first. */
-static void forget(VipsImage *im)
+/* Removes all metadata except animation parameters. The encoders' `strip` option is only a
+ * second safeguard. */
+static void strip_metadata(VipsImage *im)
 {
-	static const char *const stays[] = { VIPS_META_PAGE_HEIGHT, VIPS_META_N_PAGES, "delay",
-					     "loop", NULL };
+	static const char *const kept_fields[] = { VIPS_META_PAGE_HEIGHT, VIPS_META_N_PAGES,
+						   "delay", "loop", NULL };
 	char **fields = vips_image_get_fields(im), **f;
 
 	for (f = fields; f && *f; f++)
-		if (!g_strv_contains(stays, *f))
-			vips_image_remove(im, *f); /* not what every image has */
+		if (!g_strv_contains(kept_fields, *f))
+			vips_image_remove(im, *f); /* has no effect on built-in fields */
 	g_strfreev(fields);
 }
 
-static VipsImage *decoded(const void *in, size_t n, int edge, const struct header *h)
+static VipsImage *decode_image(const void *in, size_t n, int edge, const struct header *h)
 {
-	/* This way it is told to the decoder itself: a picture that ends early is none. */
-	const char *options = h->frames > 1 ? "[n=-1,fail-on=truncated]" : "[fail-on=truncated]";
+	/* The option string reaches the decoder, which then rejects truncated images. */
+	const char *loader_options = h->frames > 1 ? "[n=-1,fail-on=truncated]" :
+						     "[fail-on=truncated]";
 	VipsImage *im = NULL, *out;
 	int rv = h->icc ? vips_thumbnail_buffer((void *)in, n, &im, edge, "height", edge, "size",
-						VIPS_SIZE_DOWN, "option_string", options,
+						VIPS_SIZE_DOWN, "option_string", loader_options,
 						"export_profile", "srgb", NULL) :
 			  vips_thumbnail_buffer((void *)in, n, &im, edge, "height", edge, "size",
-						VIPS_SIZE_DOWN, "option_string", options, NULL);
+						VIPS_SIZE_DOWN, "option_string", loader_options,
+						NULL);
 
 	if (rv)
 		return NULL;
 	if (vips_image_get_format(im) != VIPS_FORMAT_UCHAR) {
 		rv = vips_cast(im, &out, VIPS_FORMAT_UCHAR, "shift", TRUE, NULL);
-		im = then(im, out, rv);
+		im = finish_step(im, out, rv);
 	}
 	if (!im)
 		return NULL;
 	out = vips_image_copy_memory(im);
 	if (out)
-		forget(out);
-	return then(im, out, !out);
+		strip_metadata(out);
+	return finish_step(im, out, !out);
 }
 
-/* ---- the small one and its hash -------------------------------------------------------------- */
+/* ---- Encoding ---------------------------------------------------------------------------- */
 
-/* `first`: the first frame. */
-static int make_thumb(VipsImage *first, struct remade *out)
+/* Encodes a thumbnail of the first frame, reducing quality and size until it fits. */
+static int encode_thumbnail(VipsImage *first, struct transcode_result *out)
 {
 	static const int qualities[] = { 70, 45 };
 	VipsImage *small;
@@ -282,8 +291,8 @@ static int make_thumb(VipsImage *first, struct remade *out)
 					 VIPS_SIZE_DOWN, NULL))
 			return -1;
 		for (i = 0; i < sizeof qualities / sizeof qualities[0]; i++) {
-			rv = webp(small, &out->thumb, &out->thumb_len, qualities[i]);
-			if (rv || out->thumb_len <= REMAKE_THUMB_MAX) {
+			rv = encode_webp(small, &out->thumb, &out->thumb_len, qualities[i]);
+			if (rv || out->thumb_len <= TRANSCODE_THUMB_MAX) {
 				g_object_unref(small);
 				return rv;
 			}
@@ -296,7 +305,7 @@ static int make_thumb(VipsImage *first, struct remade *out)
 	return 0;
 }
 
-static int make_hash(VipsImage *first, struct remade *out)
+static int compute_blurhash(VipsImage *first, struct transcode_result *out)
 {
 	VipsImage *small = NULL, *rgb = NULL;
 	size_t len;
@@ -306,7 +315,7 @@ static int make_hash(VipsImage *first, struct remade *out)
 	if (vips_thumbnail_image(first, &small, HASH_EDGE, "height", HASH_EDGE, "size",
 				 VIPS_SIZE_DOWN, NULL))
 		return -1;
-	small = flat(small);
+	small = flatten_alpha(small);
 	if (small && !vips_colourspace(small, &rgb, VIPS_INTERPRETATION_sRGB, NULL)) {
 		pixels = vips_image_write_to_memory(rgb, &len);
 		if (pixels && vips_image_get_bands(rgb) == 3)
@@ -320,7 +329,8 @@ static int make_hash(VipsImage *first, struct remade *out)
 	return out->blurhash[0] ? 0 : -1;
 }
 
-static int make_all(VipsImage *im, const struct wish *w, const struct format *f, struct remade *out)
+static int encode_outputs(VipsImage *im, const struct transcode_options *options,
+			  const struct format *f, struct transcode_result *out)
 {
 	int height = vips_image_get_page_height(im);
 	VipsImage *first;
@@ -333,35 +343,37 @@ static int make_all(VipsImage *im, const struct wish *w, const struct format *f,
 	rv = f->save(im, &out->bytes, &out->len);
 	if (rv || vips_extract_area(im, &first, 0, 0, vips_image_get_width(im), height, NULL))
 		return -1;
-	rv = make_hash(first, out);
-	if (!rv && w->thumb)
-		rv = make_thumb(first, out);
+	rv = compute_blurhash(first, out);
+	if (!rv && options->thumb)
+		rv = encode_thumbnail(first, out);
 	g_object_unref(first);
 	return rv;
 }
 
-int remake(const struct wish *w, const void *in, size_t n, struct remade *out, struct err *e)
+int transcode_image(const struct transcode_options *options, const void *in, size_t n,
+		    struct transcode_result *out, struct err *e)
 {
 	const struct format *f;
 	struct header h = { 0 };
 	VipsImage *im;
 	int edge, rv;
 
-	*out = (struct remade){ 0 };
-	rv = judge_kind(w, in, n, out, &f, e);
+	*out = (struct transcode_result){ 0 };
+	rv = validate_type(options, in, n, out, &f, e);
 	if (!rv)
-		rv = judge_header(w, in, n, out->was, f->moves, &h, e);
+		rv = validate_header(options, in, n, out->input_type, f->animated, &h, e);
 	if (rv)
 		return rv;
-	if (h.alpha && !f->alpha && !strcmp(w->format, "keep"))
-		f = format_of("webp");
-	edge = w->edge && w->edge < (unsigned)f->edge_max ? (int)w->edge : f->edge_max;
-	im = decoded(in, n, edge, &h);
+	if (h.alpha && !f->alpha && !strcmp(options->format, "keep"))
+		f = find_format("webp");
+	edge = options->edge && options->edge < (unsigned)f->edge_max ? (int)options->edge :
+									f->edge_max;
+	im = decode_image(in, n, edge, &h);
 	if (im && !f->alpha)
-		im = flat(im);
+		im = flatten_alpha(im);
 	if (!im)
-		return broken(e, out->was);
-	rv = make_all(im, w, f, out);
+		return decode_error(e, out->input_type);
+	rv = encode_outputs(im, options, f, out);
 	g_object_unref(im);
-	return rv ? broken(e, out->was) : 0;
+	return rv ? decode_error(e, out->input_type) : 0;
 }

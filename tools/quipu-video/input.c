@@ -1,3 +1,4 @@
+/* Opens an untrusted video with a restricted set of FFmpeg demuxers and decoders. */
 #include "tools/quipu-video/input.h"
 
 #include <errno.h>
@@ -5,38 +6,39 @@
 #include <string.h>
 #include <unistd.h>
 
-#define BUFFER 65536
+#define IO_BUFFER_SIZE 65536
 
-/* By decoders' names: what phones, cameras and browsers make.  The libraries know some five
- * hundred more, which nobody here runs. */
+/* Only the codecs that phones, cameras and browsers produce are enabled, to limit the attack
+ * surface. */
 #define DECODERS "h264,hevc,vp8,vp9,libdav1d,theora,mpeg4,h263,mjpeg"
 
-static char last[200]; /* of ffmpeg's complaints */
+static char last_error[200]; /* the most recent error that FFmpeg logged */
 
-static void on_log(void *of, int level, const char *format, va_list args)
+static void on_log(void *context, int level, const char *format, va_list args)
 {
-	(void)of;
+	(void)context;
 	if (level <= AV_LOG_ERROR)
-		vsnprintf(last, sizeof last, format, args);
+		vsnprintf(last_error, sizeof last_error, format, args);
 }
 
-void input_start(void)
+void input_init(void)
 {
 	av_log_set_callback(on_log);
 }
 
-int input_broken(const char *what, int av, struct err *e)
+int input_error(const char *operation, int av_error, struct err *e)
 {
 	char text[AV_ERROR_MAX_STRING_SIZE] = "";
 
-	if (av == AVERROR(ENOMEM))
-		return err_set(e, ERR_TOO_LARGE, "%s: it needs more memory than it may have", what);
-	av_strerror(av, text, sizeof text);
-	last[strcspn(last, "\n")] = 0;
-	return err_set(e, ERR_FORMAT, "%s: %s%s%s", what, text, *last ? ": " : "", last);
+	if (av_error == AVERROR(ENOMEM))
+		return err_set(e, ERR_TOO_LARGE, "%s: memory limit exceeded", operation);
+	av_strerror(av_error, text, sizeof text);
+	last_error[strcspn(last_error, "\n")] = 0;
+	return err_set(e, ERR_FORMAT, "%s: %s%s%s", operation, text, *last_error ? ": " : "",
+		       last_error);
 }
 
-/* ---- one descriptor ------------------------------------------------------------------ */
+/* ---- I/O callbacks ----------------------------------------------------------------------- */
 
 static int fd_of(void *arg)
 {
@@ -68,7 +70,7 @@ static int64_t on_seek(void *arg, int64_t to, int whence)
 	return now < 0 ? AVERROR(errno) : now;
 }
 
-/* Some formats name other files, or hosts.  The sandbox would refuse too. */
+/* Some containers refer to other files or URLs. Opening them is forbidden. */
 static int on_open(AVFormatContext *f, AVIOContext **io, const char *url, int flags,
 		   AVDictionary **options)
 {
@@ -76,9 +78,9 @@ static int on_open(AVFormatContext *f, AVIOContext **io, const char *url, int fl
 	return AVERROR(EPERM);
 }
 
-/* ---- what it is ------------------------------------------------------------------------ */
+/* ---- Container detection ----------------------------------------------------------------- */
 
-static bool is_box(const uint8_t *name)
+static bool is_mp4_box(const uint8_t *name)
 {
 	static const char names[][5] = { "ftyp", "moov", "mdat", "wide", "free", "skip" };
 	size_t i;
@@ -89,42 +91,42 @@ static bool is_box(const uint8_t *name)
 	return false;
 }
 
-/* The demuxer's name, chosen here: probing would ask all that the library has.  QuickTime
- * files may begin without a brand (ISO/IEC 14496-12, 4.3); EBML names its document type
- * in its first element (RFC 8794, 11.2.4). */
-static const char *kind(struct input *in)
+/* Sets in->muxer and returns the demuxer's name, or NULL. FFmpeg's own probing would run every
+ * demuxer on the input. QuickTime files may lack the ftyp box (ISO/IEC 14496-12, section 4.3).
+ * An EBML header contains the document type (RFC 8794, section 11.2.4). */
+static const char *detect_container(struct input *in)
 {
-	const uint8_t *h = in->head;
+	const uint8_t *h = in->magic;
 
-	if (in->head_len < sizeof in->head)
+	if (in->magic_len < sizeof in->magic)
 		return NULL;
-	if (is_box(h + 4)) {
+	if (is_mp4_box(h + 4)) {
 		in->muxer = memcmp(h + 4, "ftyp", 4) || !memcmp(h + 8, "qt  ", 4) ? "mov" :
 			    !memcmp(h + 8, "3g", 2)				  ? "3gp" :
 										    "mp4";
 		return "mov";
 	}
 	if (!memcmp(h, "\x1a\x45\xdf\xa3", 4)) {
-		in->muxer = memmem(h, in->head_len, "webm", 4) ? "webm" : "matroska";
+		in->muxer = memmem(h, in->magic_len, "webm", 4) ? "webm" : "matroska";
 		return "matroska";
 	}
-	/* ffmpeg writes no frames without bytes, which stand for pauses in an Ogg film: the
-	 * times would be wrong. */
+	/* Ogg is remuxed to Matroska. FFmpeg drops the empty packets that represent repeated
+	 * frames in Ogg, so an Ogg copy would have wrong timestamps. */
 	in->muxer = "matroska";
 	return memcmp(h, "OggS", 4) ? NULL : "ogg";
 }
 
-static int judge(const struct input *in, struct err *e)
+static int validate_streams(const struct input *in, struct err *e)
 {
 	unsigned i;
 
-	if (in->f->nb_streams > CLIP_STREAMS_MAX)
-		return err_set(e, ERR_TOO_LARGE, "%u streams, over %d", in->f->nb_streams,
-			       CLIP_STREAMS_MAX);
+	if (in->f->nb_streams > VIDEO_STREAMS_MAX)
+		return err_set(e, ERR_TOO_LARGE, "the file has %u streams, the limit is %d",
+			       in->f->nb_streams, VIDEO_STREAMS_MAX);
 	for (i = 0; i < in->f->nb_streams; i++)
 		if (in->f->streams[i]->codecpar->codec_type == AVMEDIA_TYPE_VIDEO)
 			return 0;
-	return err_set(e, ERR_INVALID, "there is no film in it");
+	return err_set(e, ERR_INVALID, "the file has no video stream");
 }
 
 int input_open(struct input *in, int fd, struct err *e)
@@ -135,29 +137,29 @@ int input_open(struct input *in, int fd, struct err *e)
 	int rv;
 
 	in->f = avformat_alloc_context();
-	in->f->pb = avio_alloc_context(av_malloc(BUFFER), BUFFER, 0, (void *)(intptr_t)fd, on_read,
-				       NULL, on_seek);
+	in->f->pb = avio_alloc_context(av_malloc(IO_BUFFER_SIZE), IO_BUFFER_SIZE, 0,
+				       (void *)(intptr_t)fd, on_read, NULL, on_seek);
 	in->f->pb->seekable = lseek(fd, 0, SEEK_CUR) < 0 ? 0 : AVIO_SEEKABLE_NORMAL;
 	in->f->io_open = on_open;
-	rv = avio_read(in->f->pb, in->head, sizeof in->head);
-	in->head_len = rv > 0 ? (size_t)rv : 0;
-	name = kind(in);
+	rv = avio_read(in->f->pb, in->magic, sizeof in->magic);
+	in->magic_len = rv > 0 ? (size_t)rv : 0;
+	name = detect_container(in);
 	if (!name)
 		return err_set(e, ERR_INVALID,
-			       "not a clip that is let through; mp4, mov, 3gp, "
-			       "mkv, webm and ogv are");
+			       "the container format is not supported; the supported formats are "
+			       "MP4, MOV, 3GP, Matroska, WebM and Ogg");
 	if (avio_seek(in->f->pb, 0, SEEK_SET) < 0)
-		return err_set(e, ERR_FORMAT, "it cannot be read from its start");
+		return err_set(e, ERR_FORMAT, "cannot seek to the start of the video");
 	demuxer = av_find_input_format(name);
 	av_dict_set(&options, "codec_whitelist", DECODERS, 0);
 	av_dict_set(&options, "protocol_whitelist", "none", 0);
 	rv = avformat_open_input(&in->f, "", demuxer, &options);
 	av_dict_free(&options);
 	if (rv < 0)
-		return input_broken("broken", rv, e);
+		return input_error("cannot parse the video", rv, e);
 	rv = avformat_find_stream_info(in->f, NULL);
 	if (rv < 0)
-		return input_broken("broken", rv, e);
-	*last = 0; /* of decoders that are not on the list, and not needed */
-	return judge(in, e);
+		return input_error("cannot parse the video", rv, e);
+	*last_error = 0; /* discard errors about disabled decoders, which are not needed */
+	return validate_streams(in, e);
 }

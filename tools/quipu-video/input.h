@@ -1,6 +1,5 @@
-/* A clip that nobody trusts, opened through one descriptor by one of a few demuxers; what
- * it may ask for is on a list.  With frame.c and remux.c the only place that knows
- * ffmpeg's libraries. */
+/* Opens an untrusted video from a file descriptor. Only allowlisted demuxers and decoders run,
+ * and the video cannot make FFmpeg open other files or URLs. */
 #ifndef QUIPU_TOOLS_QUIPU_VIDEO_INPUT_H
 #define QUIPU_TOOLS_QUIPU_VIDEO_INPUT_H
 
@@ -11,24 +10,29 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define CLIP_STREAMS_MAX 64
-#define CLIP_PIXELS_MAX 50000000 /* of a frame: 8K has 33 million */
+#define VIDEO_STREAMS_MAX 64
+#define VIDEO_PIXELS_MAX 50000000 /* per frame; 8K video has 33 million */
 
-/* ffmpeg 7 moved what stands beside a stream. */
-#define CLIP_SIDE_IN_CODECPAR (LIBAVCODEC_VERSION_INT >= AV_VERSION_INT(60, 31, 102))
+/* Newer FFmpeg versions store a stream's side data in its codec parameters. */
+#define SIDE_DATA_IN_CODECPAR (LIBAVCODEC_VERSION_INT >= AV_VERSION_INT(60, 31, 102))
 
 struct input {
 	AVFormatContext *f;
-	const char *muxer; /* that writes such a file */
-	uint8_t head[64];
-	size_t head_len;
+	const char *muxer; /* name of the muxer for a sanitized copy */
+	uint8_t magic[64]; /* the first bytes of the file */
+	size_t magic_len;
 };
 
-/* Once, before the sandbox. */
-void input_start(void);
-/* ERR_INVALID: none of the kinds that are let through.  ERR_FORMAT: broken. */
+/* Installs the log handler. Call it once, before entering the sandbox. */
+void input_init(void);
+
+/* Opens the video and reads its stream information; *in is valid until the process exits.
+ * Returns 0, ERR_INVALID (unsupported container, or no video stream), ERR_FORMAT (corrupt) or
+ * ERR_TOO_LARGE (stream or memory limit). */
 int input_open(struct input *in, int fd, struct err *e);
-/* In ffmpeg's last words on it; returns ERR_FORMAT, or ERR_TOO_LARGE where memory ended. */
-int input_broken(const char *what, int av, struct err *e);
+
+/* Converts an FFmpeg error code into an error that starts with `operation`.
+ * Returns ERR_TOO_LARGE for ENOMEM, and otherwise ERR_FORMAT. */
+int input_error(const char *operation, int av_error, struct err *e);
 
 #endif

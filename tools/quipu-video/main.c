@@ -1,5 +1,4 @@
-/* quipu-video: a film that nobody trusts, looked at and copied by a process that can do
- * nothing else. */
+/* quipu-video: previews an untrusted video, or copies it without metadata, inside a sandbox. */
 #include "base/os/helper_program.h"
 #include "tools/lib/cli.h"
 #include "tools/quipu-video/frame.h"
@@ -13,7 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define ROOM (64u << 20) /* bytes that a copy may be larger: its index */
+#define OUTPUT_GROWTH_MAX (64u << 20) /* bytes by which a new index may enlarge the copy */
 
 struct options {
 	bool clean, require_sandbox;
@@ -56,33 +55,33 @@ static int fail(const struct err *e)
 	return (int)helper_status(e);
 }
 
-/* Words of libraries are about a stranger's file: none may end ours. */
-static void plain(char *s)
+/* Makes an error message safe to embed in a JSON string. It may quote untrusted input. */
+static void replace_unsafe_chars(char *s)
 {
 	for (; *s; s++)
 		if (*s < ' ' || *s > '~' || *s == '"' || *s == '\\')
 			*s = '?';
 }
 
-static int look(struct input *in)
+static int write_preview(struct input *in)
 {
-	struct poster p;
+	struct preview p;
 
-	frame_find(in, &p);
-	plain(p.why.msg);
+	preview_extract(in, &p);
+	replace_unsafe_chars(p.error.msg);
 	printf("{\"width\":%u,\"height\":%u,\"duration\":%u,\"length\":%zu,\"why\":\"%s\"}\n",
-	       p.width, p.height, p.duration_ms, p.len, p.png ? "" : p.why.msg);
+	       p.width, p.height, p.duration_ms, p.len, p.png ? "" : p.error.msg);
 	fwrite(p.png, 1, p.len, stdout);
 	return fflush(stdout) ? HELPER_MALFORMED : HELPER_DONE;
 }
 
-static int run(bool clean, bool locked)
+static int run(bool clean, bool require_sandbox)
 {
 	off_t size = lseek(STDIN_FILENO, 0, SEEK_END);
-	/* An hour of film is a matter of seconds: nothing is decoded. */
+	/* Remuxing decodes nothing, so an hour of video takes only seconds. */
 	struct sandbox_limits limits = {
 		.cpu_s = clean ? 120 : 20,
-		.file = (size > 0 ? (uint64_t)size : 0) + ROOM,
+		.file = (size > 0 ? (uint64_t)size : 0) + OUTPUT_GROWTH_MAX,
 	};
 	struct input in = { 0 };
 	struct sandbox s;
@@ -90,16 +89,16 @@ static int run(bool clean, bool locked)
 
 	if (size >= 0)
 		lseek(STDIN_FILENO, 0, SEEK_SET);
-	signal(SIGXFSZ, SIG_IGN); /* the write says it too */
+	signal(SIGXFSZ, SIG_IGN); /* write() reports EFBIG instead */
 	close_range(3, ~0u, 0);
 	mallopt(M_ARENA_MAX, 1);
-	input_start();
-	if (sandbox_enter(&s, SANDBOX_ALL, &limits, &e) && locked)
+	input_init();
+	if (sandbox_enter(&s, SANDBOX_ALL, &limits, &e) && require_sandbox)
 		return fail(&e);
 	if (input_open(&in, STDIN_FILENO, &e))
 		return fail(&e);
 	if (!clean)
-		return look(&in);
+		return write_preview(&in);
 	return remux(&in, STDOUT_FILENO, &e) ? fail(&e) : HELPER_DONE;
 }
 
@@ -110,6 +109,6 @@ int main(int argc, char **argv)
 	cli_parse(&program, argc, argv, &o);
 	if (o.clean && lseek(STDOUT_FILENO, 0, SEEK_CUR) < 0)
 		return cli_usage_error("--clean requires standard output to be a seekable file");
-	/* No clean-up: libraries would look for files and threads that they cannot have. */
+	/* Skip exit handlers, which may need system calls that the sandbox forbids. */
 	_exit(run(o.clean, o.require_sandbox));
 }

@@ -1,3 +1,4 @@
+/* Copies a video's packets into a new container, leaving out metadata. See remux.h. */
 #include "tools/quipu-video/remux.h"
 #include "base/os/file.h"
 #include "tools/lib/xiph.h"
@@ -6,15 +7,15 @@
 #include <string.h>
 #include <unistd.h>
 
-#define BUFFER 262144
-#define PACKET_MAX_S 3600 /* a subtitle may stay for long; more is a broken number */
+#define IO_BUFFER_SIZE 262144
+#define PACKET_MAX_S 3600 /* a longer packet duration is treated as corrupt */
 
 struct output {
 	AVFormatContext *f;
-	int of[CLIP_STREAMS_MAX]; /* a stream's number there; -1: it stays behind */
+	int stream_map[VIDEO_STREAMS_MAX]; /* output index of each input stream, or -1 to drop it */
 };
 
-/* The prototype has got a const with ffmpeg 7. */
+/* FFmpeg 7 made the buffer parameter const. */
 #if LIBAVFORMAT_VERSION_MAJOR >= 61
 static int on_write(void *arg, const uint8_t *p, int n)
 #else
@@ -38,7 +39,7 @@ static int64_t on_seek(void *arg, int64_t to, int whence)
 	return at < 0 ? AVERROR(errno) : at;
 }
 
-static bool goes_along(const AVStream *st)
+static bool should_keep_stream(const AVStream *st)
 {
 	enum AVMediaType type = st->codecpar->codec_type;
 
@@ -47,11 +48,11 @@ static bool goes_along(const AVStream *st)
 	       !(st->disposition & AV_DISPOSITION_ATTACHED_PIC);
 }
 
-/* What stands beside the packets, the way up for one. */
-static int copy_side(AVStream *to, const AVStream *from)
+/* Copies the stream's side data, such as its rotation. */
+static int copy_side_data(AVStream *to, const AVStream *from)
 {
-#if CLIP_SIDE_IN_CODECPAR
-	(void)to, (void)from; /* went along with the parameters */
+#if SIDE_DATA_IN_CODECPAR
+	(void)to, (void)from; /* already copied with the codec parameters */
 #else
 	int i;
 
@@ -67,8 +68,8 @@ static int copy_side(AVStream *to, const AVStream *from)
 	return 0;
 }
 
-/* Some codecs have tags among their headers, which lie beside the stream. */
-static int forget_tags(AVCodecParameters *par)
+/* Removes the tags that FLAC, Vorbis and Theora store in their codec headers. */
+static int strip_codec_tags(AVCodecParameters *par)
 {
 	if (par->codec_id == AV_CODEC_ID_FLAC && par->extradata_size > 34)
 		par->extradata_size = 34; /* STREAMINFO (RFC 9639, 8.2) comes first */
@@ -88,10 +89,10 @@ static int add_stream(struct output *out, const AVStream *from)
 	int rv = to ? avcodec_parameters_copy(to->codecpar, from->codecpar) : AVERROR(ENOMEM);
 
 	if (rv >= 0)
-		rv = forget_tags(to->codecpar);
+		rv = strip_codec_tags(to->codecpar);
 	if (rv < 0)
 		return rv;
-	/* hvc1 is not hev1 to all players: the old tag, where the new file may have it. */
+	/* Keep the codec tag if the muxer supports it: players distinguish hvc1 from hev1. */
 	if (tags && av_codec_get_id(tags, tag) != from->codecpar->codec_id)
 		to->codecpar->codec_tag = 0;
 	to->time_base = from->time_base;
@@ -101,58 +102,59 @@ static int add_stream(struct output *out, const AVStream *from)
 	to->disposition = from->disposition;
 	if (language)
 		av_dict_set(&to->metadata, "language", language->value, 0);
-	return copy_side(to, from);
+	return copy_side_data(to, from);
 }
 
-static int begin(struct output *out, const struct input *in, int fd, struct err *e)
+static int open_output(struct output *out, const struct input *in, int fd, struct err *e)
 {
 	int rv = avformat_alloc_output_context2(&out->f, NULL, in->muxer, NULL);
 	unsigned i;
 	int n = 0;
 
-	for (i = 0; i < CLIP_STREAMS_MAX; i++)
-		out->of[i] = -1;
+	for (i = 0; i < VIDEO_STREAMS_MAX; i++)
+		out->stream_map[i] = -1;
 	for (i = 0; rv >= 0 && i < in->f->nb_streams; i++) {
-		out->of[i] = goes_along(in->f->streams[i]) ? n++ : -1;
-		if (out->of[i] >= 0)
+		out->stream_map[i] = should_keep_stream(in->f->streams[i]) ? n++ : -1;
+		if (out->stream_map[i] >= 0)
 			rv = add_stream(out, in->f->streams[i]);
 	}
 	if (rv < 0)
-		return input_broken("no new file", rv, e);
-	out->f->pb = avio_alloc_context(av_malloc(BUFFER), BUFFER, 1, (void *)(intptr_t)fd, NULL,
-					on_write, on_seek);
-	out->f->flags |= AVFMT_FLAG_BITEXACT; /* nor by what it was made */
+		return input_error("cannot create the output streams", rv, e);
+	out->f->pb = avio_alloc_context(av_malloc(IO_BUFFER_SIZE), IO_BUFFER_SIZE, 1,
+					(void *)(intptr_t)fd, NULL, on_write, on_seek);
+	out->f->flags |= AVFMT_FLAG_BITEXACT; /* omits the encoder version */
 	rv = avformat_write_header(out->f, NULL);
-	return rv < 0 ? input_broken("this film cannot go into a new file", rv, e) : 0;
+	return rv < 0 ? input_error("cannot write the output header", rv, e) : 0;
 }
 
-static int copy(struct output *out, const struct input *in, AVPacket *p)
+static int copy_packet(struct output *out, const struct input *in, AVPacket *p)
 {
 	const AVStream *from = in->f->streams[p->stream_index];
 	const AVRational seconds = { 1, 1 };
-	int to = out->of[p->stream_index];
+	int to = out->stream_map[p->stream_index];
 
 	if (p->duration < 0 || av_rescale_q(p->duration, from->time_base, seconds) > PACKET_MAX_S)
 		p->duration = 0; /* unknown */
 	av_packet_rescale_ts(p, from->time_base, out->f->streams[to]->time_base);
 	p->stream_index = to;
 	p->pos = -1;
-	return av_interleaved_write_frame(out->f, p); /* takes what it holds */
+	return av_interleaved_write_frame(out->f, p); /* consumes the packet's data */
 }
 
 int remux(struct input *in, int fd, struct err *e)
 {
 	struct output out = { 0 };
 	AVPacket *p = av_packet_alloc();
-	int rv = begin(&out, in, fd, e);
+	int rv = open_output(&out, in, fd, e);
 
 	if (rv)
 		return rv;
 	while (rv >= 0) {
 		rv = av_read_frame(in->f, p);
-		/* Some formats may add streams on the way: covers and the like. */
-		if (rv >= 0 && p->stream_index < CLIP_STREAMS_MAX && out.of[p->stream_index] >= 0)
-			rv = copy(&out, in, p);
+		/* Streams that appear in the middle of the file, such as cover art, are dropped. */
+		if (rv >= 0 && p->stream_index < VIDEO_STREAMS_MAX &&
+		    out.stream_map[p->stream_index] >= 0)
+			rv = copy_packet(&out, in, p);
 		else
 			av_packet_unref(p);
 	}
@@ -162,7 +164,7 @@ int remux(struct input *in, int fd, struct err *e)
 		rv = av_write_trailer(out.f);
 	avio_flush(out.f->pb);
 	if (out.f->pb->error)
-		return err_set(e, ERR_TOO_LARGE, "there is no room for the new file: %s",
+		return err_set(e, ERR_TOO_LARGE, "cannot write the output video: %s",
 			       strerror(AVUNERROR(out.f->pb->error)));
-	return rv < 0 ? input_broken("broken", rv, e) : 0;
+	return rv < 0 ? input_error("cannot copy the video", rv, e) : 0;
 }

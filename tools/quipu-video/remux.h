@@ -1,12 +1,13 @@
-/* The same film, sound and subtitles in a new file that tells nothing else. */
+/* Copies the video, audio and subtitle streams of a file into a new file without metadata. */
 #ifndef QUIPU_TOOLS_QUIPU_VIDEO_REMUX_H
 #define QUIPU_TOOLS_QUIPU_VIDEO_REMUX_H
 
 #include "tools/quipu-video/input.h"
 
-/* Onto `fd`, a file.  Packets go over as they are, with their times; the way up and the
- * languages stay.  Tags, dates, chapters, covers, attached files, tracks of places and
- * of sensors do not.  ERR_FORMAT: broken, ERR_INVALID: the format cannot hold it. */
+/* Writes the copy to `fd`, which must be seekable. Packets, timestamps, rotation and languages
+ * are preserved. Tags, dates, chapters, cover art, attachments, and GPS and sensor tracks are
+ * dropped. Returns 0, ERR_FORMAT (the input is corrupt or cannot be remuxed) or ERR_TOO_LARGE
+ * (writing failed, or the memory limit was exceeded). */
 int remux(struct input *in, int fd, struct err *e);
 
 #endif
