@@ -35,7 +35,7 @@ struct key_dist {
 };
 
 void key_dist_generate(struct key_dist *dist, uint64_t now_ms, struct rand *r);
-void key_dist_release(struct key_dist *dist); /* wipes the keys; `h` may be zeroed */
+void key_dist_release(struct key_dist *dist); /* wipes the keys; accepts a zeroed struct */
 /* Returns true if a new sender key must be generated before the next message. */
 bool key_dist_needs_rotation(const struct key_dist *dist, uint64_t now_ms);
 

@@ -58,13 +58,13 @@ static bool remains_in_cluster(const struct node_row *m)
 
 unsigned reconcile_factor(const struct node_table *table, unsigned replicas)
 {
-	unsigned founders = (unsigned)__builtin_popcountll(table->bootstrap_nodes);
+	unsigned n_bootstrap = (unsigned)__builtin_popcountll(table->bootstrap_nodes);
 	unsigned id, n = 0;
 
 	for (id = 1; id < NODE_ID_LIMIT; id++)
 		n += remains_in_cluster(&table->rows[id]);
 	if (!replicas)
-		replicas = founders > 1 ? founders : 3;
+		replicas = n_bootstrap > 1 ? n_bootstrap : 3;
 	if (replicas > n)
 		replicas = n;
 	if (replicas >= PLACEMENT_REPLICAS_MAX)

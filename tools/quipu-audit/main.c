@@ -2,6 +2,7 @@
  * result against the signed tree heads. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
+#include "base/os/file.h"
 #include "base/os/stdfd.h"
 #include "client/engine/upgrade.h"
 #include "tools/lib/cli.h"
@@ -228,14 +229,14 @@ static int audit_shard(struct audit *a, uint32_t shard)
 
 static int save_state(const struct audit *a)
 {
-	char *temp_path = xasprintf("%s.new", a->state);
-	bool ok = json_dump_file(a->current, temp_path, JSON_INDENT(1) | JSON_SORT_KEYS) == 0 &&
-		  rename(temp_path, a->state) == 0;
+	char *text = json_dumps(a->current, JSON_INDENT(1) | JSON_SORT_KEYS);
+	struct err e;
+	int rv = file_write_atomic(a->state, ".new", text, strlen(text), 0666, 0, &e);
 
-	if (!ok)
-		fprintf(stderr, "quipu-audit: cannot write state file %s\n", a->state);
-	free(temp_path);
-	return ok ? AUDIT_OK : AUDIT_USAGE;
+	if (rv)
+		fprintf(stderr, "quipu-audit: cannot save the state file: %s\n", e.msg);
+	free(text);
+	return rv ? AUDIT_USAGE : AUDIT_OK;
 }
 
 static int audit_cluster(struct audit *a)

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/os/file.h"
 #include "base/rand.h"
 #include "gateway/admin/admin.h"
 #include "gateway/auth/token.h"
@@ -43,21 +44,6 @@ static int admin_connect(const char *path, struct err *e)
 	return fd;
 }
 
-static int write_all(int fd, const char *p, size_t n, struct err *e)
-{
-	while (n) {
-		ssize_t w = send(fd, p, n, MSG_NOSIGNAL);
-
-		if (w < 0 && errno == EINTR)
-			continue;
-		if (w < 0)
-			return err_errno(e, errno, "cannot write to the admin socket");
-		p += w;
-		n -= (size_t)w;
-	}
-	return 0;
-}
-
 json_t *admin_call(const char *path, const char *request, struct err *e)
 {
 	struct buf in = BUF_INIT;
@@ -67,7 +53,8 @@ json_t *admin_call(const char *path, const char *request, struct err *e)
 
 	if (fd < 0)
 		return NULL;
-	if (write_all(fd, request, strlen(request), e) || write_all(fd, "\n", 1, e))
+	if (file_write_all(fd, request, strlen(request), path, e) ||
+	    file_write_all(fd, "\n", 1, path, e))
 		goto out;
 	for (;;) {
 		struct pollfd pf = { fd, POLLIN, 0 };
@@ -127,7 +114,7 @@ static int send_request(struct account_batch *batch, struct admin_conn *conn, si
 			 u->account);
 
 	conn->pending[(conn->first + conn->n++) % PIPELINE_DEPTH] = op;
-	return write_all(conn->fd, line, (size_t)n, batch->e);
+	return file_write_all(conn->fd, line, (size_t)n, "the admin socket", batch->e);
 }
 
 static int fill_pipeline(struct account_batch *batch, struct admin_conn *conn)

@@ -215,8 +215,8 @@ static void on_messenger_event(void *arg, const struct messenger_event *ev)
 		[MESSENGER_EV_ALARM] = { "alarm", "security alert: the server returned keys "
 						  "that failed verification" },
 		[MESSENGER_EV_UNLISTED] = { "not-linked",
-					    "this device is not linked to its account, so it cannot "
-					    "send or read encrypted messages" },
+					    "this device is not linked to its account, so it "
+					    "cannot send or read encrypted messages" },
 		[MESSENGER_EV_UNREADABLE] = { "unreadable", "cannot decrypt a message; asked the "
 							    "sender to resend it" },
 	};
