@@ -1,5 +1,5 @@
-/* Old messages as another device of the account could send them, damaged.  What is read is
- * written again as it was. */
+/* Fuzzes the archive format in which a device sends its message history to a newly linked
+ * device. Decoded messages must re-encode to the same bytes. */
 #include "base/assert.h"
 #include "client/content/archive.h"
 

@@ -1,8 +1,9 @@
-/* Accounts, their devices and what lets them in (services/account/auth.h), on two replicas with
- * different stores: one keeps a single row in memory, so that a pointer which is used
- * too long shows.  The input is first a command's bytes, then a script of commands.
- * Held: what is decoded is encoded the same; both replicas answer alike; a device that
- * may have tokens is one that the account has; at most one refresh token is good. */
+/* Fuzzes the authentication service (services/account/auth.h). The input is first decoded as one
+ * command, which must re-encode to the same bytes. It then drives a script of commands on two
+ * replicas, one of which caches only a single row in order to expose stale row pointers.
+ *
+ * Both replicas must return the same results, only active devices may have credentials, and a
+ * refresh with the wrong token must remove the device. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
@@ -23,7 +24,7 @@ enum { ACCOUNTS = 2, STEPS_MAX = 300 };
 
 struct replica {
 	struct sim sim;
-	struct disk_sim *medium;
+	struct disk_sim *disk;
 	struct fsm m;
 	struct record recs[FSM_RECORDS_MAX];
 	struct result results[BATCH_COMMANDS_MAX];
@@ -36,25 +37,25 @@ static void no_log(void *arg, const char *line)
 	(void)line;
 }
 
-static void replica_open(struct replica *r, unsigned which)
+static void replica_open(struct replica *r, unsigned replica_index)
 {
 	struct store_config cfg = { .shard = 7,
 				    .segment_bytes = 1 << 20,
 				    .dirty_max_bytes = 1 << 20,
 				    .tail_cache_bytes = 1 << 16,
-				    .row_cache_max = which ? 1 : 256 };
+				    .row_cache_max = replica_index ? 1 : 256 };
 	struct err e;
 
-	sim_init(&r->sim, which);
-	r->medium = disk_sim_new(&r->sim, 1, which, &disk_sim_fast);
-	AZ(store_open(&r->m.store, disk_sim_start(r->medium), &kv_mem, NULL, &cfg, &e));
+	sim_init(&r->sim, replica_index);
+	r->disk = disk_sim_new(&r->sim, 1, replica_index, &disk_sim_fast);
+	AZ(store_open(&r->m.store, disk_sim_start(r->disk), &kv_mem, NULL, &cfg, &e));
 	r->m.shard = 7;
 	r->m.recs = r->recs;
 	fsm_driver_init(&r->m);
 	r->m.result_data = &r->reply;
 }
 
-static void settle(struct replica *r)
+static void run_until_idle(struct replica *r)
 {
 	int owner;
 
@@ -73,19 +74,19 @@ static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, 
 
 static void replica_close(struct replica *r)
 {
-	settle(r);
-	disk_sim_kill(r->medium);
+	run_until_idle(r);
+	disk_sim_kill(r->disk);
 	store_close(r->m.store);
-	settle(r);
-	disk_sim_free(r->medium);
+	run_until_idle(r);
+	disk_sim_free(r->disk);
 	sim_release(&r->sim);
 	buf_release(&r->reply);
 }
 
-/* The same entry for both. */
+/* Applies a log entry that contains the single command `c`. */
 static void apply(struct replica *r, const struct cmd *c, uint64_t index, uint64_t ms)
 {
-	struct buf b = BUF_INIT, one = BUF_INIT;
+	struct buf b = BUF_INIT, encoded = BUF_INIT;
 	struct entry *x;
 	struct err e;
 	unsigned n;
@@ -94,8 +95,8 @@ static void apply(struct replica *r, const struct cmd *c, uint64_t index, uint64
 	buf_u64(&b, ms);
 	buf_varint(&b, 1);
 	memset(buf_extend(&b, 16), 1, 16);
-	cmd_encode(&one, c);
-	buf_lv(&b, one.data, one.len);
+	cmd_encode(&encoded, c);
+	buf_lv(&b, encoded.data, encoded.len);
 	x = entry_new(7, (uint32_t)b.len);
 	memcpy(entry_payload(x), b.data, b.len);
 	x->term = 1;
@@ -105,10 +106,10 @@ static void apply(struct replica *r, const struct cmd *c, uint64_t index, uint64
 	AN(n == 1);
 	entry_unref(x);
 	buf_release(&b);
-	buf_release(&one);
+	buf_release(&encoded);
 }
 
-static void alike(const struct result *a, const struct result *b)
+static void check_same_result(const struct result *a, const struct result *b)
 {
 	AN(a->status == b->status && a->dup == b->dup && a->n == b->n);
 	AN(a->device == b->device && a->epoch == b->epoch && a->stamp == b->stamp);
@@ -116,7 +117,7 @@ static void alike(const struct result *a, const struct result *b)
 	AN(!a->records_len || !memcmp(a->records, b->records, a->records_len));
 }
 
-static void whole_bytes(const uint8_t *p, size_t n)
+static void check_round_trip(const uint8_t *p, size_t n)
 {
 	struct buf b = BUF_INIT;
 	struct auth_cmd a;
@@ -128,17 +129,17 @@ static void whole_bytes(const uint8_t *p, size_t n)
 	buf_release(&b);
 }
 
-/* Few values of everything, so that they meet. */
-static struct cmd step(struct cursor *in, struct auth_cmd *a, struct buf *bytes)
+/* Builds the next command. Each field has few possible values, so that commands interact. */
+static struct cmd next_command(struct cursor *in, struct auth_cmd *a, struct buf *bytes)
 {
 	static const uint8_t text[3] = "abc";
 	struct cmd c = { .type = CMD_AUTH };
-	uint8_t op = cursor_u8(in), who = cursor_u8(in), what = cursor_u8(in);
+	uint8_t op = cursor_u8(in), ids = cursor_u8(in), fields = cursor_u8(in);
 
 	memset(a, 0, sizeof *a);
-	c.account = 1 + who % ACCOUNTS;
-	c.device = who >> 4 & 7;
-	if (op % 16 == 0 || (op % 16 == 15 && what & 1)) {
+	c.account = 1 + ids % ACCOUNTS;
+	c.device = ids >> 4 & 7;
+	if (op % 16 == 0 || (op % 16 == 15 && fields & 1)) {
 		c.type = op & 16 ? CMD_DEVICE_REMOVE : CMD_DEVICE_ADD;
 		if (op % 16 == 15) {
 			c.type = CMD_RETAIN;
@@ -147,17 +148,17 @@ static struct cmd step(struct cursor *in, struct auth_cmd *a, struct buf *bytes)
 		return c;
 	}
 	a->op = (enum auth_op)(op % 16);
-	memset(a->tag, 1 + (who & 1), 16);
-	memset(a->id, what >> 6 & 3, 16);
-	memset(a->identity, what & 3, 32);
-	memset(a->key, what >> 2 & 3, 32);
-	memset(a->refresh, what & 3, 32);
-	memset(a->proof, what >> 2 & 3, 32);
+	memset(a->tag, 1 + (ids & 1), 16);
+	memset(a->id, fields >> 6 & 3, 16);
+	memset(a->identity, fields & 3, 32);
+	memset(a->key, fields >> 2 & 3, 32);
+	memset(a->refresh, fields & 3, 32);
+	memset(a->proof, fields >> 2 & 3, 32);
 	a->n = op >> 4 & 7;
 	a->m = 1 + (op >> 7);
 	a->bytes = text;
-	a->bytes_len = what >> 4 & 3;
-	memset(a->mask, what & 3, 8);
+	a->bytes_len = fields >> 4 & 3;
+	memset(a->mask, fields & 3, 8);
 	if (auth_is_number_op(a->op))
 		c.account = auth_number_shard_key(a->tag);
 	else if (a->op >= AUTH_LINK_REQUEST && a->op <= AUTH_LINK_RESPOND)
@@ -168,8 +169,8 @@ static struct cmd step(struct cursor *in, struct auth_cmd *a, struct buf *bytes)
 	return c;
 }
 
-static struct result ask(struct replica *r, struct buf *out, enum query_type type, uint64_t account,
-			 uint32_t device)
+static struct result run_query(struct replica *r, struct buf *out, enum query_type type,
+			       uint64_t account, uint32_t device)
 {
 	struct query q = { .type = type,
 			   .account = account,
@@ -184,7 +185,7 @@ static struct result ask(struct replica *r, struct buf *out, enum query_type typ
 	return res;
 }
 
-static void invariants(struct replica *r)
+static void check_invariants(struct replica *r)
 {
 	struct buf out = BUF_INIT;
 	uint64_t account;
@@ -192,8 +193,8 @@ static void invariants(struct replica *r)
 
 	for (account = 1; account <= ACCOUNTS; account++)
 		for (device = 1; device < 8; device++)
-			if (!ask(r, &out, QUERY_AUTH, account, device).status)
-				AZ(ask(r, &out, QUERY_ACCOUNT, account, device).status);
+			if (!run_query(r, &out, QUERY_AUTH, account, device).status)
+				AZ(run_query(r, &out, QUERY_ACCOUNT, account, device).status);
 	buf_release(&out);
 }
 
@@ -204,7 +205,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	uint64_t index = 0, ms = 1000;
 	unsigned i;
 
-	whole_bytes(data, size);
+	check_round_trip(data, size);
 	log_set_sink(no_log, NULL);
 	r = xcalloc(2, sizeof *r);
 	for (i = 0; i < 2; i++)
@@ -212,16 +213,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	while (cursor_left(&in) >= 4 && index < STEPS_MAX) {
 		struct buf bytes = BUF_INIT;
 		struct auth_cmd a;
-		struct cmd c = step(&in, &a, &bytes);
-		uint8_t later = cursor_u8(&in);
+		struct cmd c = next_command(&in, &a, &bytes);
+		uint8_t delay = cursor_u8(&in);
 		bool done;
 
-		ms += later < 200 ? later : (uint64_t)later * 1000000;
+		ms += delay < 200 ? delay : (uint64_t)delay * 1000000;
 		index++;
 		for (i = 0; i < 2; i++)
 			apply(&r[i], &c, index, ms);
-		alike(&r[0].results[0], &r[1].results[0]);
-		/* What was good a moment ago and has a successor is a theft. */
+		check_same_result(&r[0].results[0], &r[1].results[0]);
+		/* Repeat a successful refresh with a wrong token, which counts as token theft. */
 		if (c.type == CMD_AUTH && a.op == AUTH_REFRESH && !r->results[0].status &&
 		    a.refresh[0] != a.proof[0]) {
 			a.proof[0] ^= 0x80;
@@ -232,18 +233,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			for (i = 0; i < 2; i++)
 				apply(&r[i], &c, index, ms);
 			AN(r[0].results[0].status == ST_DEVICE_REMOVED);
-			alike(&r[0].results[0], &r[1].results[0]);
+			check_same_result(&r[0].results[0], &r[1].results[0]);
 		}
 		buf_release(&bytes);
-		if (later % 8 == 0) {
+		if (delay % 8 == 0) {
 			done = false;
 			if (!store_checkpoint(r[1].m.store, on_checkpoint, &done)) {
-				settle(&r[1]);
+				run_until_idle(&r[1]);
 				AN(done);
 			}
 		}
 	}
-	invariants(&r[0]);
+	check_invariants(&r[0]);
 	for (i = 0; i < 2; i++)
 		replica_close(&r[i]);
 	free(r);

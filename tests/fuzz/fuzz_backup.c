@@ -1,5 +1,5 @@
-/* backup.json: what is accepted names files within the folder, each shard once, and is
- * accepted again as it is written. */
+/* Fuzzes the parser of backup.json. An accepted manifest must contain only paths inside the
+ * backup directory, and must survive a round trip. */
 #include "base/assert.h"
 #include "tools/lib/backup_dir.h"
 
@@ -8,7 +8,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void names(const json_t *shard)
+static void check_file_paths(const json_t *shard)
 {
 	const json_t *f;
 	size_t i;
@@ -29,7 +29,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct err e = { 0 };
 	const json_t *s;
-	json_t *o, *again;
+	json_t *o, *reparsed;
 	char *text;
 	size_t i;
 	int rv = backup_parse(data, size, &o, &e);
@@ -39,13 +39,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (rv)
 		return 0;
 	json_array_foreach(json_object_get(o, "shard"), i, s)
-		names(s);
+		check_file_paths(s);
 	text = json_dumps(o, JSON_INDENT(1));
 	AN(text);
-	AZ(backup_parse(text, strlen(text), &again, &e));
-	AN(json_equal(o, again));
+	AZ(backup_parse(text, strlen(text), &reparsed, &e));
+	AN(json_equal(o, reparsed));
 	free(text);
-	json_decref(again);
+	json_decref(reparsed);
 	json_decref(o);
 	return 0;
 }

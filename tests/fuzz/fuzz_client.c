@@ -1,11 +1,10 @@
-/* The device engine between a gateway that says anything, a connection that breaks
- * and a process that dies.  The input is a script: one byte of what to do, then its
- * arguments.  Held after each step:
- *   - a number is used for one message id only, and is in the store before it is
- *     on the wire; numbers on the wire span less than CLIENT_SEND_WINDOW;
- *   - what is acknowledged, and the cursor in hello, is in the store;
- *   - records come in order, each once in a life; a send is settled once;
- *   - the engine never asks for time that has passed without using it up. */
+/* Fuzzes the client engine with arbitrary gateway frames, disconnections and crashes. The input
+ * is a script in which each step is an opcode byte followed by its arguments. After each step:
+ *   - A sequence number belongs to one message ID and is durable before it is sent. The numbers
+ *     in flight span less than CLIENT_SEND_WINDOW.
+ *   - A cursor is durable before it is sent in a `recv` or `hello` frame.
+ *   - Between crashes, records are delivered in order and once, and each send settles once.
+ *   - Calling client_tick() makes progress on any expired deadline. */
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "tests/lib/engine_fixture.h"
@@ -17,28 +16,28 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 #define SEQS 512
 
-struct play {
-	struct device_world d;
+struct script {
+	struct engine_fixture d;
 	struct cursor in;
 	uint8_t mid[SEQS][16];
 	bool used[SEQS], settled[SEQS];
-	uint64_t last_n;  /* given to the owner */
-	bool restarted;	  /* the cursor was set by the gateway */
-	struct wire send; /* the last one taken */
+	uint64_t last_n;   /* last inbox number delivered to the application */
+	bool cursor_reset; /* the gateway may have reset the cursor */
+	struct wire send;  /* the last send frame from the engine */
 	bool has_send;
 };
 
-static void events(struct play *p)
+static void check_events(struct script *p)
 {
-	struct device_world *d = &p->d;
+	struct engine_fixture *d = &p->d;
 	size_t i;
 
 	for (i = 0; i < d->n_events; i++) {
 		const struct device_event *ev = &d->events[i];
 
 		if (ev->type == CLIENT_EV_RECORD) {
-			AN(ev->n > p->last_n || p->restarted);
-			p->restarted = false;
+			AN(ev->n > p->last_n || p->cursor_reset);
+			p->cursor_reset = false;
 			p->last_n = ev->n;
 		} else if (ev->type == CLIENT_EV_GAP) {
 			AN(ev->from <= ev->to);
@@ -51,12 +50,12 @@ static void events(struct play *p)
 	d->n_events = 0;
 }
 
-static bool in_store(const struct play *p, uint64_t seq)
+static bool in_store(const struct script *p, uint64_t seq)
 {
 	return map_get(&p->d.mem.state.entries, seq) != NULL;
 }
 
-static void check_send(struct play *p, const struct wire *w)
+static void check_send(struct script *p, const struct wire *w)
 {
 	uint64_t seq = w->u[W_SEQ], low = 1;
 
@@ -68,18 +67,18 @@ static void check_send(struct play *p, const struct wire *w)
 	AN(!p->used[seq] || memcmp(p->mid[seq], w->b[W_MID].p, 16) == 0);
 	p->used[seq] = true;
 	memcpy(p->mid[seq], w->b[W_MID].p, 16);
-	/* A crash brings back at most what a shard still knows. */
+	/* Resends after a crash must stay within the shard's deduplication window. */
 	while (low < seq && !in_store(p, low))
 		low++;
 	AN(seq - low < CLIENT_SEND_WINDOW);
 }
 
-static void drain(struct play *p)
+static void drain(struct script *p)
 {
-	struct device_world *d = &p->d;
+	struct engine_fixture *d = &p->d;
 	unsigned n = 0;
 
-	while (device_take(d)) {
+	while (device_next_frame(d)) {
 		uint64_t durable = d->mem.state.meta.cursor;
 
 		AN(n++ < 4 * CLIENT_SEND_WINDOW);
@@ -93,11 +92,11 @@ static void drain(struct play *p)
 			AN(d->w.u[W_CURSOR] == durable);
 		}
 	}
-	events(p);
+	check_events(p);
 }
 
-/* The owner's part, as os_uv does it. */
-static void look_after(struct play *p)
+/* Performs the I/O that the engine requests, as an application's event loop would. */
+static void service_engine(struct script *p)
 {
 	struct client *c = p->d.client;
 
@@ -111,10 +110,10 @@ static void look_after(struct play *p)
 		client_on_connect(c);
 	if (client_state(c) >= CLIENT_HELLO)
 		drain(p);
-	events(p);
+	check_events(p);
 }
 
-static void pass(struct play *p, uint64_t ms)
+static void advance_ms(struct script *p, uint64_t ms)
 {
 	struct client *c = p->d.client;
 	unsigned i;
@@ -123,93 +122,93 @@ static void pass(struct play *p, uint64_t ms)
 	for (i = 0; client_deadline_us(c) <= p->d.now_us; i++) {
 		AN(i < 16);
 		client_tick(c);
-		look_after(p);
+		service_engine(p);
 	}
 }
 
-static void crash(struct play *p, size_t survive)
+static void crash(struct script *p, size_t surviving_ops)
 {
 	client_free(p->d.client);
-	store_mem_crash(&p->d.mem, survive);
+	store_mem_crash(&p->d.mem, surviving_ops);
 	memset(p->settled, 0, sizeof p->settled);
 	p->d.n_events = 0;
 	device_open(&p->d);
-	/* A number that was not durable was on no wire: it is free again. */
+	/* A sequence number that was not durable was never sent, so it may be reused. */
 	p->last_n = client_cursor(p->d.client);
 	p->has_send = false;
 }
 
-static void welcome(struct play *p)
+static void send_welcome(struct script *p)
 {
 	static const char *const reason[] = { "new", "epoch", "rollback", "ahead" };
-	uint8_t how = cursor_u8(&p->in);
+	uint8_t bits = cursor_u8(&p->in);
 	bool hello = client_state(p->d.client) == CLIENT_HELLO;
 
 	p->d.w.u[W_ID] = 1;
-	if (hello && !(how & 1))
-		p->restarted = true;
-	say_welcome(&p->d, how & 1, reason[how >> 1 & 3], cursor_u8(&p->in));
+	if (hello && !(bits & 1))
+		p->cursor_reset = true;
+	gateway_send_welcome(&p->d, bits & 1, reason[bits >> 1 & 3], cursor_u8(&p->in));
 }
 
-static void raw(struct play *p)
+static void send_raw_bytes(struct script *p)
 {
 	size_t n = cursor_u8(&p->in), left = cursor_left(&p->in);
 	const uint8_t *b = cursor_bytes(&p->in, n < left ? n : left);
 
-	/* Its welcome may say any place. */
-	p->restarted = true;
+	/* The bytes may form a welcome frame with any cursor. */
+	p->cursor_reset = true;
 	client_on_message(p->d.client, b, n < left ? n : left);
 }
 
-static void error(struct play *p)
+static void send_error(struct script *p)
 {
 	static const char *const name[] = { "unavailable",	 "gap",	      "seq-conflict",
 					    "unknown-recipient", "forbidden", "rate",
 					    "settled",		 "internal" };
 	static const unsigned status[] = { 503, 409, 409, 404, 403, 429, 409, 500 };
-	uint8_t how = cursor_u8(&p->in);
+	uint8_t bits = cursor_u8(&p->in);
 
 	if (p->has_send)
-		say_error(&p->d, how & 128 ? NULL : &p->send, name[how & 7], status[how & 7],
-			  how & 64 ? 4401 : 0);
+		gateway_send_error(&p->d, bits & 128 ? NULL : &p->send, name[bits & 7],
+				   status[bits & 7], bits & 64 ? 4401 : 0);
 }
 
-static void step(struct play *p)
+static void step(struct script *p)
 {
-	struct device_world *d = &p->d;
+	struct engine_fixture *d = &p->d;
 	struct client *c = d->client;
-	uint8_t what = cursor_u8(&p->in);
+	uint8_t op = cursor_u8(&p->in);
 
-	switch (what & 15) {
+	switch (op & 15) {
 	case 0:
-	case 1: /* a destination of three; the text is longer now and then */
+	case 1: /* send to one of three recipients */
 		if (client_outbox_len(c) < 100)
 			device_send(d, 1 + cursor_u8(&p->in) % 3, "text");
 		break;
 	case 2:
-		say_ack(d, cursor_u8(&p->in), cursor_u8(&p->in), what & 16);
+		gateway_send_ack(d, cursor_u8(&p->in), cursor_u8(&p->in), op & 16);
 		break;
 	case 3:
 		if (p->has_send)
-			say_ack(d, p->send.u[W_SEQ], what, what & 16);
+			gateway_send_ack(d, p->send.u[W_SEQ], op, op & 16);
 		break;
 	case 4:
-		say_deliver(d, cursor_u8(&p->in), cursor_u8(&p->in));
+		gateway_send_deliver(d, cursor_u8(&p->in), cursor_u8(&p->in));
 		break;
 	case 5:
-		say_deliver(d, client_cursor(c) + 1, what);
+		gateway_send_deliver(d, client_cursor(c) + 1, op);
 		break;
 	case 6:
-		welcome(p);
+		send_welcome(p);
 		break;
 	case 7:
-		error(p);
+		send_error(p);
 		break;
 	case 8:
-		pass(p, cursor_u8(&p->in));
+		advance_ms(p, cursor_u8(&p->in));
 		break;
 	case 9:
-		pass(p, 250ull * cursor_u8(&p->in));
+		advance_ms(p, 250ull * cursor_u8(&p->in));
 		break;
 	case 10:
 		crash(p, cursor_u8(&p->in));
@@ -219,40 +218,40 @@ static void step(struct play *p)
 			client_on_closed(c, cursor_u16(&p->in));
 		break;
 	case 12:
-		say_goodbye(d, 1012, cursor_u16(&p->in));
+		gateway_send_goodbye(d, 1012, cursor_u16(&p->in));
 		break;
 	case 13:
 		client_resume(c);
 		break;
 	case 14:
-		raw(p);
+		send_raw_bytes(p);
 		break;
 	case 15:
-		if (what & 16)
+		if (op & 16)
 			client_close(c);
-		else if (what & 32)
+		else if (op & 32)
 			client_set_token(c, "another");
-		else if (what & 64)
+		else if (op & 64)
 			client_fetch(c, cursor_u8(&p->in), cursor_u8(&p->in), 5, NULL);
 		else
-			say_id(d, what & 128 ? WIRE_PING : WIRE_PONG, 5);
+			gateway_send_id_frame(d, op & 128 ? WIRE_PING : WIRE_PONG, 5);
 		break;
 	}
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct play *p = calloc(1, sizeof *p);
+	struct script *p = calloc(1, sizeof *p);
 
 	AN(p);
-	device_world_init(&p->d, 1);
+	engine_fixture_init(&p->d, 1);
 	device_open(&p->d);
 	p->in = cursor_of(data, size < 4096 ? size : 4096);
 	while (!p->in.bad && cursor_left(&p->in)) {
 		step(p);
-		look_after(p);
+		service_engine(p);
 	}
-	device_world_release(&p->d);
+	engine_fixture_release(&p->d);
 	free(p);
 	return 0;
 }

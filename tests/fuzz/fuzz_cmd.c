@@ -1,6 +1,6 @@
-/* Commands, queries, results and records as nodes exchange them.  The first byte
- * chooses which; what is accepted means the same after being written again, and
- * commands, queries and records have one spelling only. */
+/* Fuzzes the encodings of commands, queries, results and records that nodes exchange. The first
+ * byte selects the decoder. An accepted result must survive a round trip, and the other three
+ * must re-encode to exactly the input bytes. */
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "services/command.h"
@@ -9,7 +9,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void equal(const struct buf *b, const uint8_t *p, size_t n)
+static void check_equal(const struct buf *b, const uint8_t *p, size_t n)
 {
 	AN(b->len == n);
 	AN(n == 0 || memcmp(b->data, p, n) == 0);
@@ -22,7 +22,7 @@ static void try_cmd(const uint8_t *p, size_t n, struct buf *out)
 
 	if (cmd_decode(&c, p, n, &e) == 0) {
 		cmd_encode(out, &c);
-		equal(out, p, n);
+		check_equal(out, p, n);
 	}
 }
 
@@ -33,13 +33,13 @@ static void try_query(const uint8_t *p, size_t n, struct buf *out)
 
 	if (query_decode(&q, p, n, &e) == 0) {
 		query_encode(out, &q);
-		equal(out, p, n);
+		check_equal(out, p, n);
 	}
 }
 
 static void try_result(const uint8_t *p, size_t n, struct buf *out)
 {
-	struct buf again = BUF_INIT;
+	struct buf reencoded = BUF_INIT;
 	struct result r, s;
 	struct err e;
 
@@ -48,9 +48,9 @@ static void try_result(const uint8_t *p, size_t n, struct buf *out)
 	AN(status_problem(r.status) && status_title(r.status));
 	result_encode(out, &r);
 	AZ(result_decode(&s, out->data, out->len, &e));
-	result_encode(&again, &s);
-	equal(out, again.data, again.len);
-	buf_release(&again);
+	result_encode(&reencoded, &s);
+	check_equal(out, reencoded.data, reencoded.len);
+	buf_release(&reencoded);
 }
 
 static void try_records(const uint8_t *p, size_t n, struct buf *out)
@@ -65,20 +65,20 @@ static void try_records(const uint8_t *p, size_t n, struct buf *out)
 			return;
 		buf_clear(out);
 		record_put_wire(out, &r);
-		equal(out, start, (size_t)(c.p - start));
+		check_equal(out, start, (size_t)(c.p - start));
 	}
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static void (*const tries[])(const uint8_t *, size_t, struct buf *) = { try_cmd, try_query,
-										try_result,
-										try_records };
+	static void (*const decoders[])(const uint8_t *, size_t,
+					struct buf *) = { try_cmd, try_query, try_result,
+							  try_records };
 	struct buf out = BUF_INIT;
 
 	if (size < 1)
 		return 0;
-	tries[data[0] % 4](data + 1, size - 1, &out);
+	decoders[data[0] % 4](data + 1, size - 1, &out);
 	buf_release(&out);
 	return 0;
 }

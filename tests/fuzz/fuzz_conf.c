@@ -1,4 +1,5 @@
-/* Configuration files: what is accepted prints as a file that means the same. */
+/* Fuzzes the configuration file parser. Printing an accepted configuration and parsing the
+ * output must give the same configuration. */
 #include "base/assert.h"
 #include "base/conf.h"
 
@@ -21,7 +22,7 @@ static char *print(const struct conf *c, size_t *n)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static struct conf c, again; /* large */
+	static struct conf c, reparsed; /* too large for the stack */
 	char *text, *second;
 	struct err e;
 	size_t n, m;
@@ -32,9 +33,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	}
 	text = print(&c, &n);
-	conf_init(&again);
-	AZ(conf_parse(&again, text, n, "printed.ini", &e));
-	second = print(&again, &m);
+	conf_init(&reparsed);
+	AZ(conf_parse(&reparsed, text, n, "printed.ini", &e));
+	second = print(&reparsed, &m);
 	AN(n == m && memcmp(text, second, n) == 0);
 	if (conf_check(&c, &e))
 		AN(e.code < 0 && e.msg[0]);

@@ -1,5 +1,5 @@
-/* What a contact, or who took over a contact's device, can put into a message: contents
- * with their attachments.  What is accepted has one spelling. */
+/* Fuzzes the decoder of decrypted message contents and their attachments, which a malicious
+ * contact controls. Accepted input must re-encode to the same bytes. */
 #include "base/assert.h"
 #include "client/content/content.h"
 

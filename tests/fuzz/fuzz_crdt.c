@@ -1,27 +1,28 @@
-/* Device-owned state: a document is written as it was read, and a change may come twice.
- * The first byte says which of the two the rest is. */
+/* Fuzzes the CRDT that holds the state shared by an account's devices. If the first byte is odd,
+ * the rest is a change, and applying it twice must equal applying it once. Otherwise the rest is
+ * a document, which must re-encode to the same bytes. */
 #include "base/assert.h"
 #include "client/content/crdt.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void write_both(const struct crdt *d, struct buf *once, struct buf *twice)
+static void check_round_trip(const struct crdt *d, struct buf *once, struct buf *twice)
 {
-	struct crdt back;
+	struct crdt decoded;
 	struct err e;
 
 	crdt_encode(d, once);
-	crdt_init(&back);
-	AZ(crdt_decode(&back, once->data, once->len, &e));
-	crdt_encode(&back, twice);
+	crdt_init(&decoded);
+	AZ(crdt_decode(&decoded, once->data, once->len, &e));
+	crdt_encode(&decoded, twice);
 	AN(once->len == twice->len && memcmp(once->data, twice->data, once->len) == 0);
-	crdt_release(&back);
+	crdt_release(&decoded);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static const uint8_t mid[CRDT_TAG] = { 1 };
-	struct buf once = BUF_INIT, twice = BUF_INIT, again = BUF_INIT;
+	struct buf once = BUF_INIT, twice = BUF_INIT, reapplied = BUF_INIT;
 	struct crdt d;
 	struct err e;
 	int rv;
@@ -32,11 +33,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (data[0] & 1) {
 		rv = crdt_apply(&d, data + 1, size - 1, 7, 1, mid, &e);
 		if (rv == 0 && d.n) {
-			write_both(&d, &once, &twice);
+			check_round_trip(&d, &once, &twice);
 			AZ(crdt_apply(&d, data + 1, size - 1, 7, 1, mid, &e));
-			crdt_encode(&d, &again);
-			AN(again.len == once.len);
-			AZ(memcmp(again.data, once.data, once.len));
+			crdt_encode(&d, &reapplied);
+			AN(reapplied.len == once.len);
+			AZ(memcmp(reapplied.data, once.data, once.len));
 		}
 	} else {
 		rv = crdt_decode(&d, data + 1, size - 1, &e);
@@ -49,6 +50,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	crdt_release(&d);
 	buf_release(&once);
 	buf_release(&twice);
-	buf_release(&again);
+	buf_release(&reapplied);
 	return 0;
 }

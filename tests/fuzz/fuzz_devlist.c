@@ -1,6 +1,6 @@
-/* Signed device lists: what is accepted has one spelling, and what it is after another
- * list can be told without a crash.  Signed anew by keys of the target's own, so that
- * the search gets behind the signatures. */
+/* Fuzzes signed device lists. An accepted list must re-encode to the same bytes. It is then
+ * signed again with a fixed test key, so that the fuzzer reaches the code behind the signature
+ * check, and is compared with a synthetic predecessor. */
 #include "base/assert.h"
 #include "base/proto/devlist.h"
 

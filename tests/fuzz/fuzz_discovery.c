@@ -1,6 +1,6 @@
-/* Finding people by number with a hostile server: elements that it evaluated, buckets that
- * it hands out; and what a client may send to ours.  Numbers from an address book have one
- * spelling once they are taken. */
+/* Fuzzes contact discovery by phone number. The input serves as a phone number, as an OPRF
+ * element from a malicious client or server, and as a lookup bucket from a malicious server.
+ * Normalizing a phone number must be idempotent. */
 #include "base/assert.h"
 #include "client/account/discovery.h"
 
@@ -8,9 +8,9 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void number(const uint8_t *data, size_t size, struct rand *r)
+static void check_phone_number(const uint8_t *data, size_t size, struct rand *r)
 {
-	struct discovery d, again;
+	struct discovery d, renormalized;
 	struct err e;
 	char text[64];
 
@@ -19,8 +19,8 @@ static void number(const uint8_t *data, size_t size, struct rand *r)
 	text[size] = 0;
 	if (discovery_begin(&d, text, r, &e))
 		return;
-	AZ(discovery_begin(&again, d.number, r, &e));
-	AZ(strcmp(again.number, d.number));
+	AZ(discovery_begin(&renormalized, d.number, r, &e));
+	AZ(strcmp(renormalized.number, d.number));
 	AN(strlen(d.number) >= 3 && strspn(d.number + 1, "0123456789") + 1 == strlen(d.number));
 }
 
@@ -34,18 +34,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct err e;
 
 	rand_seeded(&r, 1);
-	number(data, size, &r);
+	check_phone_number(data, size, &r);
 	AZ(discovery_begin(&d, "+4915112345678", &r, &e));
 	if (size < OPRF_ELEMENT)
 		return 0;
-	/* What one side takes, the other does, and the result is an element too. */
+	/* Client and server accept the same elements, and the result is a valid element too. */
 	if (oprf_evaluate(key, data, out))
 		AN(oprf_evaluate(key, out, twice) && discovery_finalize(&d, data, &e) == 0);
 	else
 		AN(discovery_finalize(&d, data, &e) == ERR_FORMAT);
 	discovery_prefix(&d, 4u + data[0] % 29u, prefix);
 	AN(strlen(prefix) == 4u + data[0] % 29u);
-	/* A tag may be given by hand: nobody finds a preimage. */
+	/* Set the tag directly, because the fuzzer cannot find a hash preimage. */
 	memcpy(d.tag, data, sizeof d.tag);
 	if (discovery_lookup(&d, data, size, &account) == 0)
 		AZ(size % 24);

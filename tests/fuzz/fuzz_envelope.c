@@ -1,109 +1,110 @@
-/* A `key` of a message, as a stranger on the server could change it.  The first byte
- * chooses a letter that Bob could open; the others change it: where (2 bytes), how (1).
- * 0: the bytes are the whole key, its kind first.
+/* Fuzzes the per-device encrypted key of an envelope, as a malicious server could alter it. The
+ * first byte selects one of several valid messages to Bob. Each following group of three bytes is
+ * a 16-bit offset and an XOR mask. If the first byte is 0, the rest is instead a message kind and
+ * a raw key.
  *
- * What opens says what was written: only the fields of a key exchange that has been
- * answered already may be something else. */
+ * An altered key must either be rejected or decrypt to the original plaintext. The latter happens
+ * when only the fields of an already completed key exchange were altered. */
 #include "base/assert.h"
 #include "tests/lib/e2ee_device.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { BOB, ANN, CAT, DAN, PALS };
-enum { LETTERS = 4 };
+enum { BOB, ANN, CAT, DAN, N_DEVICES };
+enum { N_MESSAGES = 4 };
 
-static struct pal pals[PALS];
+static struct e2ee_device devices[N_DEVICES];
 static struct {
-	struct mail mail;
+	struct sent_envelope sent_envelope;
 	uint8_t text[RATCHET_PLAINTEXT_MAX + PRIM_AES_BLOCK];
 	size_t len;
-} letters[LETTERS];
+} messages[N_MESSAGES];
 
-static int try_key(unsigned from, enum e2ee_message_kind kind, const void *key, size_t len,
-		   uint8_t *text, size_t *text_len)
+static int try_decrypt(unsigned from, enum e2ee_message_kind kind, const void *key, size_t len,
+		       uint8_t *text, size_t *text_len)
 {
-	struct pal *bob = &pals[BOB];
-	struct session_set_update step;
+	struct e2ee_device *bob = &devices[BOB];
+	struct session_set_update update;
 	struct err e;
 	int rv = session_set_try_decrypt(&bob->sessions[from], &bob->self, &bob->keyring,
-					 &pals[from].peer, kind, key, len, bob->now_ms, text,
-					 text_len, &step, &e);
+					 &devices[from].peer, kind, key, len, bob->now_ms, text,
+					 text_len, &update, &e);
 
 	if (rv == 0)
-		session_set_abort(&step);
+		session_set_abort(&update);
 	return rv;
 }
 
-static struct mail write_to(unsigned by, unsigned to)
+static struct sent_envelope encrypt_message(unsigned from, unsigned to)
 {
-	struct pal *one = &pals[to];
-	struct mail m;
+	struct e2ee_device *recipient = &devices[to];
+	struct sent_envelope m;
 	struct err e;
 
-	AZ(pal_write(&pals[by], &one, 1, "text", &m, &e));
+	AZ(e2ee_device_encrypt(&devices[from], &recipient, 1, "text", &m, &e));
 	return m;
 }
 
-static void pass(unsigned by, unsigned to)
+static void exchange_message(unsigned from, unsigned to)
 {
-	struct mail m = write_to(by, to);
+	struct sent_envelope m = encrypt_message(from, to);
 	struct envelope_plaintext o;
 	struct err e;
 
-	AZ(pal_read(&pals[to], &pals[by], &m, &o, &e));
+	AZ(e2ee_device_decrypt(&devices[to], &devices[from], &m, &o, &e));
 	prim_wipe_buf(&o.content);
-	mail_release(&m);
+	sent_envelope_release(&m);
 }
 
-static void make_world(void)
+static void setup(void)
 {
 	struct err e;
 	unsigned i;
 
-	for (i = 0; i < PALS; i++) {
-		pal_init(&pals[i], i, i == CAT ? 1u << SUITE_CLASSIC : SUITES_ALL, 9);
+	for (i = 0; i < N_DEVICES; i++) {
+		e2ee_device_init(&devices[i], i, i == CAT ? 1u << SUITE_CLASSIC : SUITES_ALL, 9);
 		if (i != BOB)
-			AZ(pal_begin(&pals[i], &pals[BOB], &e));
+			AZ(e2ee_device_start_session(&devices[i], &devices[BOB], &e));
 	}
-	letters[0].mail = write_to(ANN, BOB);
-	letters[1].mail = write_to(CAT, BOB);
-	pass(DAN, BOB);
-	letters[2].mail = write_to(DAN, BOB); /* a repeated exchange */
-	pass(BOB, DAN);
-	letters[3].mail = write_to(DAN, BOB); /* a new chain */
-	for (i = 0; i < LETTERS; i++) {
-		const struct mail *m = &letters[i].mail;
+	messages[0].sent_envelope = encrypt_message(ANN, BOB);
+	messages[1].sent_envelope = encrypt_message(CAT, BOB);
+	exchange_message(DAN, BOB);
+	messages[2].sent_envelope = encrypt_message(DAN, BOB); /* repeats the key exchange */
+	exchange_message(BOB, DAN);
+	messages[3].sent_envelope = encrypt_message(DAN, BOB); /* starts a new ratchet chain */
+	for (i = 0; i < N_MESSAGES; i++) {
+		const struct sent_envelope *m = &messages[i].sent_envelope;
 
-		AZ(try_key(m->from, m->kind, m->key.data, m->key.len, letters[i].text,
-			   &letters[i].len));
+		AZ(try_decrypt(m->from, m->kind, m->key.data, m->key.len, messages[i].text,
+			       &messages[i].len));
 	}
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	uint8_t text[RATCHET_PLAINTEXT_MAX + PRIM_AES_BLOCK];
-	const struct mail *m;
+	const struct sent_envelope *m;
 	struct buf key = BUF_INIT;
 	size_t len, i;
 	int rv;
 
-	if (pals[BOB].self.device == 0)
-		make_world();
+	if (devices[BOB].self.device == 0)
+		setup();
 	if (size == 0)
 		return 0;
 	if (data[0] == 0) {
-		if (size > 1) /* whatever it says, nobody has the keys */
-			AN(try_key(DAN, data[1], data + 2, size - 2, text, &len) < 0);
+		if (size > 1) /* input made without the session keys must not decrypt */
+			AN(try_decrypt(DAN, data[1], data + 2, size - 2, text, &len) < 0);
 		return 0;
 	}
-	m = &letters[data[0] % LETTERS].mail;
+	m = &messages[data[0] % N_MESSAGES].sent_envelope;
 	buf_put(&key, m->key.data, m->key.len);
 	for (i = 1; i + 2 < size; i += 3)
 		key.data[(data[i] | data[i + 1] << 8) % key.len] ^= data[i + 2];
-	rv = try_key(m->from, m->kind, key.data, key.len, text, &len);
+	rv = try_decrypt(m->from, m->kind, key.data, key.len, text, &len);
 	if (rv == 0) {
-		AN(len == letters[data[0] % LETTERS].len);
-		AZ(memcmp(text, letters[data[0] % LETTERS].text, len));
+		AN(len == messages[data[0] % N_MESSAGES].len);
+		AZ(memcmp(text, messages[data[0] % N_MESSAGES].text, len));
 	} else {
 		AN(len == 0);
 		AN(memcmp(key.data, m->key.data, key.len) != 0);

@@ -1,6 +1,5 @@
-/* Frames of a segment file.  A checksum would hide everything behind it from the
- * search, so a first byte with its lowest bit set has them mended: that is a file
- * whose writer was broken, not the disk. */
+/* Fuzzes the frames of a segment file. If bit 0 of the first byte is set, the magic number and
+ * checksums are corrected first, so that the fuzzer reaches the code behind them. */
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "log/segment/frame.h"
@@ -11,7 +10,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void mend(uint8_t *p, size_t n)
+static void fix_checksums(uint8_t *p, size_t n)
 {
 	uint32_t stored;
 
@@ -24,16 +23,16 @@ static void mend(uint8_t *p, size_t n)
 	put_u32(p + 4, (uint32_t)xxh3(p + 8, FRAME_HEADER - 8));
 }
 
-/* Records of a sound frame are written again as they lay there, and with stubs for
- * some of them they keep root and chain. */
-static void again(const struct frame *f, const uint8_t *head, const struct buf *raw,
-		  struct record *recs, unsigned n)
+/* Checks that the records of a valid frame re-encode to the same bytes, and that redacting some
+ * of them preserves the Merkle root and the hash chain. */
+static void check_reencode_and_compact(const struct frame *f, const uint8_t *header,
+				       const struct buf *raw, struct record *recs, unsigned n)
 {
 	static const uint8_t zero[SHA256_LEN], dead[8] = { 0xa5, 0x5a, 0xff, 0, 0x11 };
 	uint8_t *leaves = malloc((size_t)n * SHA256_LEN);
-	struct buf body = BUF_INIT, sound = BUF_INIT, out = BUF_INIT;
+	struct buf body = BUF_INIT, valid = BUF_INIT, out = BUF_INIT;
 	struct frame_compactor fr = { 0 };
-	struct frame g, made;
+	struct frame g, compacted;
 
 	AN(leaves);
 	if (recs[0].lamport != f->lamport_first || recs[0].time_ms != f->time_ms)
@@ -41,32 +40,32 @@ static void again(const struct frame *f, const uint8_t *head, const struct buf *
 	frame_encode_body(&body, recs, n, leaves);
 	AN(body.len == raw->len);
 	AN(memcmp(body.data, raw->data, raw->len) == 0);
-	/* As it is, its root and chain are most likely wrong. */
-	if (frame_compact(&fr, &out, f, head, raw, zero, dead, 0, &made))
+	/* Compaction probably fails here, because the input's root and chain are arbitrary. */
+	if (frame_compact(&fr, &out, f, header, raw, zero, dead, 0, &compacted))
 		AN(!out.len);
 	g = *f;
-	frame_encode(&sound, &g, raw, recs, n, leaves, zero);
+	frame_encode(&valid, &g, raw, recs, n, leaves, zero);
 	buf_clear(&out);
-	AZ(frame_compact(&fr, &out, &g, sound.data, raw, zero, dead, 0, &made));
-	AZ(memcmp(out.data + 32, sound.data + 32, FRAME_HEADER - 32));
+	AZ(frame_compact(&fr, &out, &g, valid.data, raw, zero, dead, 0, &compacted));
+	AZ(memcmp(out.data + 32, valid.data + 32, FRAME_HEADER - 32));
 	AZ(frame_decode_header(&g, out.data, out.len));
 	AZ(frame_unpack(&g, out.data, &body));
-	buf_clear(&sound);
-	buf_put(&sound, out.data, FRAME_HEADER);
+	buf_clear(&valid);
+	buf_put(&valid, out.data, FRAME_HEADER);
 	buf_clear(&out);
-	AZ(frame_compact(&fr, &out, &g, sound.data, &body, zero, dead, 0, &made));
+	AZ(frame_compact(&fr, &out, &g, valid.data, &body, zero, dead, 0, &compacted));
 out:
 	frame_compactor_release(&fr);
 	buf_release(&body);
-	buf_release(&sound);
+	buf_release(&valid);
 	buf_release(&out);
 	free(leaves);
 }
 
-static void walk(const struct frame *f, const uint8_t *head, const struct buf *raw)
+static void check_records(const struct frame *f, const uint8_t *header, const struct buf *raw)
 {
-	enum { KEPT_MAX = 64 };
-	struct record recs[KEPT_MAX], r;
+	enum { RECORDS_MAX = 64 };
+	struct record recs[RECORDS_MAX], r;
 	struct frame_iter it;
 	unsigned n = 0;
 	int rv;
@@ -74,15 +73,15 @@ static void walk(const struct frame *f, const uint8_t *head, const struct buf *r
 	frame_iter_init(&it, f, raw);
 	while ((rv = frame_next(&it, &r)) == 1) {
 		AN(r.offset == f->base + n);
-		if (n < KEPT_MAX)
+		if (n < RECORDS_MAX)
 			recs[n] = r;
 		n++;
 	}
 	AN(rv == 0 || rv == ERR_CORRUPT);
 	if (rv == 0)
 		AN(n == f->count);
-	if (rv == 0 && n > 0 && n <= KEPT_MAX)
-		again(f, head, raw, recs, n);
+	if (rv == 0 && n > 0 && n <= RECORDS_MAX)
+		check_reencode_and_compact(f, header, raw, recs, n);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -100,14 +99,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	AN(p);
 	memcpy(p, data + 1, n);
 	if (data[0] & 1)
-		mend(p, n);
+		fix_checksums(p, n);
 	if (frame_decode_header(&f, p, n) == 0) {
 		AN(f.stored_len <= f.raw_len && f.raw_len <= FRAME_RAW_MAX);
 		AN(f.length % 8 == 0 && f.length >= FRAME_HEADER + f.stored_len);
 		frame_verify_chain(p, zero);
 		if (f.length <= n && frame_unpack(&f, p, &raw) == 0) {
 			AN(raw.len == f.raw_len);
-			walk(&f, p, &raw);
+			check_records(&f, p, &raw);
 		}
 	}
 	buf_release(&raw);

@@ -1,8 +1,9 @@
-/* The state machine of a shard against a second spelling of its rules
- * (protocol.md 6), on two replicas with different stores.  The input is a script
- * of commands, batches, checkpoints, crashes and pages.  Held: every result is the
- * model's; both replicas have equal results, roots and pages; a replica that lost
- * what was not in its checkpoint is the same again after replay. */
+/* Fuzzes a shard's state machine against a reference model, on two replicas with different store
+ * settings (replica.h). The input is a script of commands, batches, checkpoints, crashes and
+ * queries.
+ *
+ * Every result must match the model. Both replicas must have the same Merkle root and query
+ * results, also after a crash and the replay of the log. */
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "base/logf.h"
@@ -14,38 +15,38 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { ACCOUNTS = 3, NUMBERS = 40, ENTRIES_MAX = 160, BATCH_MAX = 32, STEPS_MAX = 400 };
+enum { ACCOUNTS = 3, DEVICE_IDS = 40, ENTRIES_MAX = 160, BATCH_MAX = 32, STEPS_MAX = 400 };
 
 /* ---- the model ------------------------------------------------------------------ */
 
-struct m_sent { /* an accepted (seq, part) */
+struct model_dedupe_entry { /* deduplication entry for an accepted (seq, part) */
 	uint64_t id, offset, lamport, stamp, n, time_ms;
 	uint8_t mid[16];
 };
-struct m_sender {
+struct model_sender {
 	uint64_t floor;
 	unsigned n;
-	struct m_sent set[DEDUPE_SET_MAX];
+	struct model_dedupe_entry set[DEDUPE_SET_MAX];
 };
-struct m_device {
+struct model_device {
 	uint64_t cursor;
 	uint32_t epoch; /* 0: never added */
 	bool removed;
 };
-struct m_account {
+struct model_account {
 	bool exists;
 	uint32_t next, devices[DEVICES_MAX], n_devices;
 	uint64_t last_n;
-	struct m_device dev[NUMBERS];
+	struct model_device dev[DEVICE_IDS];
 };
 struct model {
-	struct m_account account[ACCOUNTS + 1];
-	struct m_sender sender[ACCOUNTS + 1][4];
+	struct model_account account[ACCOUNTS + 1];
+	struct model_sender sender[ACCOUNTS + 1][4];
 	uint64_t clock, offset;
-	uint64_t time_ms, last_ms; /* of the batch, of the last record */
+	uint64_t time_ms, last_ms; /* times of the current batch and of the last record */
 };
 
-static struct m_sent *sent_find(struct m_sender *s, uint64_t id)
+static struct model_dedupe_entry *dedupe_find(struct model_sender *s, uint64_t id)
 {
 	unsigned i;
 
@@ -55,26 +56,27 @@ static struct m_sent *sent_find(struct m_sender *s, uint64_t id)
 	return NULL;
 }
 
-static struct m_sent *sent_add(struct m_sender *s, uint64_t id)
+static struct model_dedupe_entry *dedupe_add(struct model_sender *s, uint64_t id)
 {
-	struct m_sent *x;
+	struct model_dedupe_entry *x;
 
 	if (s->n == DEDUPE_SET_MAX) {
-		unsigned i, least = 0;
+		unsigned i, oldest = 0;
 
 		for (i = 1; i < s->n; i++)
-			if (s->set[i].id < s->set[least].id)
-				least = i;
-		if (s->set[least].id / 2 > s->floor)
-			s->floor = s->set[least].id / 2;
-		s->set[least] = s->set[--s->n];
+			if (s->set[i].id < s->set[oldest].id)
+				oldest = i;
+		if (s->set[oldest].id / 2 > s->floor)
+			s->floor = s->set[oldest].id / 2;
+		s->set[oldest] = s->set[--s->n];
 	}
 	x = &s->set[s->n++];
 	x->id = id;
 	return x;
 }
 
-/* More than 2^32 beyond the clock, or than the shard's time allows. */
+/* Returns true if a Lamport timestamp is implausibly far ahead: by more than 2^32 of the shard's
+ * clock, or beyond the bound derived from the shard's time. */
 static bool is_ahead(const struct model *m, uint64_t lamport)
 {
 	return lamport > m->clock && (lamport - m->clock > 1ull << 32 ||
@@ -84,10 +86,10 @@ static bool is_ahead(const struct model *m, uint64_t lamport)
 
 static int model_send(struct model *m, const struct cmd_send *c, struct result *r)
 {
-	struct m_sender *s = &m->sender[c->from][c->device];
-	struct m_account *a = &m->account[c->to];
+	struct model_sender *s = &m->sender[c->from][c->device];
+	struct model_account *a = &m->account[c->to];
 	uint64_t id = 2 * c->seq + c->part;
-	struct m_sent *x = sent_find(s, id);
+	struct model_dedupe_entry *x = dedupe_find(s, id);
 
 	if (!a->exists)
 		return ST_UNKNOWN_RECIPIENT;
@@ -102,7 +104,7 @@ static int model_send(struct model *m, const struct cmd_send *c, struct result *
 	}
 	if (c->seq <= s->floor)
 		return ST_SETTLED;
-	if (!c->part && c->after > s->floor && !sent_find(s, 2 * c->after))
+	if (!c->part && c->after > s->floor && !dedupe_find(s, 2 * c->after))
 		return ST_GAP;
 	if (is_ahead(m, c->seen) || (c->part && is_ahead(m, c->origin_lamport)))
 		return ST_CLOCK;
@@ -111,7 +113,7 @@ static int model_send(struct model *m, const struct cmd_send *c, struct result *
 	if (c->part && c->origin_lamport > m->clock)
 		m->clock = c->origin_lamport;
 	m->clock++;
-	x = sent_add(s, id);
+	x = dedupe_add(s, id);
 	memcpy(x->mid, c->mid, 16);
 	r->stamp = x->stamp = m->clock;
 	r->lamport = x->lamport = c->part ? c->origin_lamport : m->clock;
@@ -121,7 +123,7 @@ static int model_send(struct model *m, const struct cmd_send *c, struct result *
 	return ST_OK;
 }
 
-static int model_device_add(struct m_account *a, struct result *r)
+static int model_device_add(struct model_account *a, struct result *r)
 {
 	unsigned i;
 
@@ -131,7 +133,7 @@ static int model_device_add(struct m_account *a, struct result *r)
 		return ST_NOT_FOUND;
 	if (i == DEVICES_MAX)
 		return ST_TOO_MANY_DEVICES;
-	AN(a->next + 1 < NUMBERS);
+	AN(a->next + 1 < DEVICE_IDS);
 	r->device = a->devices[i] = ++a->next;
 	r->epoch = 1;
 	a->dev[r->device].epoch = 1;
@@ -139,7 +141,7 @@ static int model_device_add(struct m_account *a, struct result *r)
 	return ST_OK;
 }
 
-static int model_device_remove(struct m_account *a, uint32_t device)
+static int model_device_remove(struct model_account *a, uint32_t device)
 {
 	unsigned i;
 
@@ -155,15 +157,15 @@ static int model_device_remove(struct m_account *a, uint32_t device)
 	return ST_OK;
 }
 
-static int model_cursor(struct m_account *a, uint32_t device, uint64_t cursor)
+static int model_cursor(struct model_account *a, uint32_t device, uint64_t cursor)
 {
-	struct m_device *d = &a->dev[device % NUMBERS];
+	struct model_device *d = &a->dev[device % DEVICE_IDS];
 
 	if (!a->exists)
 		return ST_NOT_FOUND;
 	if (cursor > a->last_n)
 		return ST_AHEAD;
-	if (device >= NUMBERS || !d->epoch)
+	if (device >= DEVICE_IDS || !d->epoch)
 		return ST_NOT_FOUND;
 	if (d->removed)
 		return ST_DEVICE_REMOVED;
@@ -174,7 +176,7 @@ static int model_cursor(struct m_account *a, uint32_t device, uint64_t cursor)
 
 static void model_apply(struct model *m, const struct cmd *c, struct result *r)
 {
-	struct m_account *a = &m->account[c->account];
+	struct model_account *a = &m->account[c->account];
 
 	memset(r, 0, sizeof *r);
 	switch (c->type) {
@@ -196,17 +198,17 @@ static void model_apply(struct model *m, const struct cmd *c, struct result *r)
 		break;
 	case CMD_META_INIT:
 	case CMD_FEATURE:
-		r->status = ST_BAD_REQUEST; /* not shard 0 */
+		r->status = ST_BAD_REQUEST; /* valid only on the metadata shard */
 		break;
 	case CMD_NODE_SET:
-		r->status = ST_BAD_REQUEST; /* the same */
+		r->status = ST_BAD_REQUEST; /* valid only on the metadata shard */
 		break;
 	case CMD_RETAIN:
-		break; /* tests/unit/services/test_retention.c */
+		break; /* covered by tests/unit/services/test_retention.c */
 #define X(NAME, number, level) case CMD_##NAME:
 #include "services/service.tbl"
 #undef X
-		break; /* tests of their own */
+		break; /* the other services have their own tests */
 	}
 }
 
@@ -215,7 +217,7 @@ static void model_apply(struct model *m, const struct cmd *c, struct result *r)
 struct script {
 	struct model model;
 	struct replica r[2];
-	struct entry *entry[ENTRIES_MAX + 1]; /* by index, from 1 */
+	struct entry *entry[ENTRIES_MAX + 1]; /* the log, indexed from 1 */
 	uint64_t last;
 	struct cmd batch[BATCH_MAX];
 	unsigned n;
@@ -231,7 +233,7 @@ static void apply(struct script *s, struct replica *r, uint64_t index, unsigned 
 		WRONG(e.msg);
 }
 
-static void same_root(struct script *s)
+static void check_same_root(struct script *s)
 {
 	uint8_t a[32], b[32];
 
@@ -242,7 +244,7 @@ static void same_root(struct script *s)
 	AN(store_meta(s->r[1].m.store)->next_offset == s->model.offset);
 }
 
-static void expect(const struct result *got, const struct result *want)
+static void check_result(const struct result *got, const struct result *want)
 {
 	AN(got->status == want->status);
 	AN(got->dup == want->dup && got->offset == want->offset);
@@ -253,7 +255,7 @@ static void expect(const struct result *got, const struct result *want)
 
 static void apply_batch(struct script *s)
 {
-	struct buf b = BUF_INIT, one = BUF_INIT;
+	struct buf b = BUF_INIT, item = BUF_INIT;
 	struct result want[BATCH_MAX];
 	unsigned i, k, n;
 	struct entry *e;
@@ -266,9 +268,9 @@ static void apply_batch(struct script *s)
 	s->model.time_ms = s->time_ms > s->model.last_ms ? s->time_ms : s->model.last_ms;
 	for (i = 0; i < s->n; i++) {
 		memset(buf_extend(&b, 16), ++s->nonce, 16);
-		buf_clear(&one);
-		cmd_encode(&one, &s->batch[i]);
-		buf_lv(&b, one.data, one.len);
+		buf_clear(&item);
+		cmd_encode(&item, &s->batch[i]);
+		buf_lv(&b, item.data, item.len);
 		model_apply(&s->model, &s->batch[i], &want[i]);
 	}
 	e = entry_new(7, (uint32_t)b.len);
@@ -280,13 +282,13 @@ static void apply_batch(struct script *s)
 		apply(s, &s->r[k], s->last, &n);
 		AN(n == s->n);
 		for (i = 0; i < n; i++)
-			expect(&results[i], &want[i]);
+			check_result(&results[i], &want[i]);
 	}
-	same_root(s);
+	check_same_root(s);
 out:
 	s->n = 0;
 	buf_release(&b);
-	buf_release(&one);
+	buf_release(&item);
 }
 
 /* ---- steps -------------------------------------------------------------------------- */
@@ -299,7 +301,7 @@ static struct cmd *next_cmd(struct script *s)
 	return &s->batch[s->n++];
 }
 
-static void add_send(struct script *s, uint64_t seq, uint8_t who, uint8_t how)
+static void add_send(struct script *s, uint64_t seq, uint8_t ids, uint8_t bits)
 {
 	static const uint8_t bytes[8] = "payload";
 	struct cmd_send *c;
@@ -307,27 +309,27 @@ static void add_send(struct script *s, uint64_t seq, uint8_t who, uint8_t how)
 
 	next_cmd(s)->type = CMD_SEND;
 	c = &s->batch[s->n - 1].send;
-	c->from = 1 + (who & 3) % ACCOUNTS;
-	c->to = 1 + (who >> 2 & 3) % ACCOUNTS;
-	c->device = 1 + (who >> 4 & 1);
-	c->part = how >> 7 && c->from == c->to;
-	c->cls = how & 7;
+	c->from = 1 + (ids & 3) % ACCOUNTS;
+	c->to = 1 + (ids >> 2 & 3) % ACCOUNTS;
+	c->device = 1 + (ids >> 4 & 1);
+	c->part = bits >> 7 && c->from == c->to;
+	c->cls = bits & 7;
 	c->seq = seq;
-	c->after = how & 8 ? 0 : how & 16 ? seq / 2 : seq - 1;
-	c->seen = how & 32 ? clock : who & 64 ? clock + CLOCK_SKEW_MAX + who / 128 : 0;
-	memset(c->mid, (int)(seq + (how >> 6 & 1)), 16);
+	c->after = bits & 8 ? 0 : bits & 16 ? seq / 2 : seq - 1;
+	c->seen = bits & 32 ? clock : ids & 64 ? clock + CLOCK_SKEW_MAX + ids / 128 : 0;
+	memset(c->mid, (int)(seq + (bits >> 6 & 1)), 16);
 	if (c->part) {
 		c->origin_shard = 3;
 		c->origin_offset = seq;
 		c->origin_lamport = clock + seq;
 	}
 	c->body = bytes;
-	c->body_len = who & 7;
+	c->body_len = ids & 7;
 	c->headers = bytes;
-	c->headers_len = how & 3;
+	c->headers_len = bits & 3;
 }
 
-/* Another shard has no business with nodes. */
+/* Adds a node table command, which a shard other than the metadata shard must reject. */
 static void add_node(struct script *s, uint8_t arg)
 {
 	static const uint8_t disk[16];
@@ -339,20 +341,20 @@ static void add_node(struct script *s, uint8_t arg)
 	};
 }
 
-static void add_other(struct script *s, uint8_t what, uint8_t arg)
+static void add_other(struct script *s, uint8_t kind, uint8_t arg)
 {
 	uint64_t account = 1 + arg % ACCOUNTS;
 	struct cmd *c;
 
-	if (what >= 252) {
+	if (kind >= 252) {
 		add_node(s, arg);
 		return;
 	}
-	if (what % 4 == 1 && s->model.account[account].next + BATCH_MAX + 2 >= NUMBERS)
+	if (kind % 4 == 1 && s->model.account[account].next + BATCH_MAX + 2 >= DEVICE_IDS)
 		return;
 	c = next_cmd(s);
 	c->account = account;
-	switch (what % 4) {
+	switch (kind % 4) {
 	case 0:
 		c->type = CMD_ACCOUNT_ADD;
 		break;
@@ -373,16 +375,16 @@ static void add_other(struct script *s, uint8_t what, uint8_t arg)
 	}
 }
 
-static void look(struct script *s, uint8_t what, uint8_t arg)
+static void check_query(struct script *s, uint8_t kind, uint8_t arg)
 {
-	struct query q = { .type = what & 1 ? QUERY_PAGE : QUERY_ACCOUNT,
+	struct query q = { .type = kind & 1 ? QUERY_PAGE : QUERY_ACCOUNT,
 			   .account = 1 + arg % ACCOUNTS,
-			   .device = what >> 5,
+			   .device = kind >> 5,
 			   .from = arg >> 2,
-			   .back = what & 2,
+			   .back = kind & 2,
 			   .limit = 1 + (arg & 15),
-			   .max_bytes = what & 4 ? 1 : 4096 };
-	struct m_account *a = &s->model.account[q.account];
+			   .max_bytes = kind & 4 ? 1 : 4096 };
+	struct model_account *a = &s->model.account[q.account];
 	struct buf rec[2] = { BUF_INIT, BUF_INIT }, out[2] = { BUF_INIT, BUF_INIT };
 	struct result r[2];
 	struct err e;
@@ -406,15 +408,15 @@ static void look(struct script *s, uint8_t what, uint8_t arg)
 	}
 	if (r[0].n_records) {
 		struct cursor c = cursor_of(r[0].records, r[0].records_len);
-		struct record one;
+		struct record item;
 		uint64_t last = 0;
 
 		for (k = 0; k < r[0].n_records; k++) {
-			AZ(record_get_wire(&one, &c));
-			AN(one.key == q.account && one.n >= 1 && one.n <= a->last_n);
-			AN(!last || one.n == (q.back ? last - 1 : last + 1));
-			AN(q.back || one.n >= q.from);
-			last = one.n;
+			AZ(record_get_wire(&item, &c));
+			AN(item.key == q.account && item.n >= 1 && item.n <= a->last_n);
+			AN(!last || item.n == (q.back ? last - 1 : last + 1));
+			AN(q.back || item.n >= q.from);
+			last = item.n;
 		}
 		AN(cursor_done(&c));
 	}
@@ -434,7 +436,7 @@ static void step(struct script *s, struct cursor *c)
 	case 1:
 		add_send(s, 1 + (op >> 3) + (op & 1 ? 32u : 0) + (b & 128 ? 64u : 0), a, b);
 		break;
-	case 2: /* many in order */
+	case 2: /* a run of consecutive sends */
 		for (i = 0; i < op >> 3; i++)
 			add_send(s, 1 + i + (b & 96), a, (uint8_t)(b & ~0x70));
 		break;
@@ -450,10 +452,10 @@ static void step(struct script *s, struct cursor *c)
 		break;
 	case 6:
 		replica_crash(&s->r[a & 1], a & 2, s->entry, s->last);
-		same_root(s);
+		check_same_root(s);
 		break;
 	default:
-		look(s, a, b);
+		check_query(s, a, b);
 		break;
 	}
 }

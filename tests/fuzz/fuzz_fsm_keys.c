@@ -1,7 +1,7 @@
-/* The key directory on two replicas with different stores, one of which loses its memory
- * now and then.  The input is a script of lists, publications, takes, devices that come
- * and go, sends, queries, and commands whose bytes are the script's own.  Held: both say
- * the same to everything, and no one-time key goes to two takes. */
+/* Fuzzes the key directory on two replicas with different store settings (replica.h). The input
+ * is a script of device lists, prekey publications and claims, device changes, sends, queries,
+ * raw commands and crashes. Both replicas must return the same results, and no one-time prekey
+ * may go to two different claims. */
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "base/logf.h"
@@ -27,19 +27,20 @@ enum {
 
 static struct script {
 	struct replica r[2];
-	struct entry *entry[ENTRIES_MAX + 1]; /* by index, from 1 */
+	struct entry *entry[ENTRIES_MAX + 1]; /* the log, indexed from 1 */
 	uint64_t last, time_ms;
 	struct buf batch;
 	unsigned n;
 	struct keychain bob;
-	uint8_t one[DEVICES][IDS_MAX], kem[DEVICES][IDS_MAX]; /* whose token */
-	uint8_t takes[BATCH_MAX]; /* token of each command; 0: no take */
-	uint32_t next;		  /* number of BOB's next device */
+	/* The token of the claim that received each one-time and KEM prekey, or 0. */
+	uint8_t one[DEVICES][IDS_MAX], kem[DEVICES][IDS_MAX];
+	uint8_t claim_tokens[BATCH_MAX]; /* claim token of each command in the batch, or 0 */
+	uint32_t next;			 /* ID of Bob's next device */
 } *s;
 
 /* ---- commands ---------------------------------------------------------------------- */
 
-static void add(const struct cmd *c)
+static void add_command(const struct cmd *c)
 {
 	struct buf one = BUF_INIT;
 
@@ -52,14 +53,14 @@ static void add(const struct cmd *c)
 	s->n++;
 }
 
-static void owned(uint8_t *owner, uint32_t id, uint8_t who)
+static void check_single_owner(uint8_t *owner, uint32_t id, uint8_t token)
 {
 	AN(id < IDS_MAX);
-	AN(!owner[id] || owner[id] == who);
-	owner[id] = who;
+	AN(!owner[id] || owner[id] == token);
+	owner[id] = token;
 }
 
-static void look_at_take(const struct result *r, uint8_t who)
+static void check_claim(const struct result *r, uint8_t token)
 {
 	struct prekey_bundle b;
 	struct keys_bundles all;
@@ -75,15 +76,15 @@ static void look_at_take(const struct result *r, uint8_t who)
 		AZ(prekey_bundle_decode(&b, all.devices[i].bytes, all.devices[i].len, &e));
 		AN(b.device < DEVICES);
 		if (b.has_one_time)
-			owned(s->one[b.device], b.one_time.id, who);
+			check_single_owner(s->one[b.device], b.one_time.id, token);
 		if (b.has_kem && b.kem.kind == PREKEY_ONE_TIME)
-			owned(s->kem[b.device], b.kem.id, who);
+			check_single_owner(s->kem[b.device], b.kem.id, token);
 	}
 }
 
-static void apply(void)
+static void apply_batch(void)
 {
-	struct buf b = BUF_INIT, said[2] = { BUF_INIT, BUF_INIT };
+	struct buf b = BUF_INIT, encoded[2] = { BUF_INIT, BUF_INIT };
 	struct entry *x;
 	unsigned i, k, n;
 	struct err e;
@@ -102,53 +103,53 @@ static void apply(void)
 	for (k = 0; k < 2; k++) {
 		AZ(fsm_driver_apply(&s->r[k].m, x, results, &n, &e));
 		for (i = 0; i < n; i++) {
-			result_encode(&said[k], &results[i]);
-			if (s->takes[i])
-				look_at_take(&results[i], s->takes[i]);
+			result_encode(&encoded[k], &results[i]);
+			if (s->claim_tokens[i])
+				check_claim(&results[i], s->claim_tokens[i]);
 		}
 	}
-	AN(said[0].len == said[1].len);
-	AZ(memcmp(said[0].data, said[1].data, said[0].len));
+	AN(encoded[0].len == encoded[1].len);
+	AZ(memcmp(encoded[0].data, encoded[1].data, encoded[0].len));
 out:
-	memset(s->takes, 0, sizeof s->takes);
+	memset(s->claim_tokens, 0, sizeof s->claim_tokens);
 	buf_clear(&s->batch);
 	s->n = 0;
 	buf_release(&b);
-	buf_release(&said[0]);
-	buf_release(&said[1]);
+	buf_release(&encoded[0]);
+	buf_release(&encoded[1]);
 }
 
 static void add_keys(uint64_t account, uint32_t device, const struct buf *b)
 {
-	add(&(struct cmd){ .type = CMD_KEYS,
-			   .account = account,
-			   .device = device,
-			   .bytes = b->data,
-			   .bytes_len = (uint32_t)b->len });
+	add_command(&(struct cmd){ .type = CMD_KEYS,
+				   .account = account,
+				   .device = device,
+				   .bytes = b->data,
+				   .bytes_len = (uint32_t)b->len });
 }
 
-static void list(uint8_t a, struct buf *b)
+static void add_device_list(uint8_t a, struct buf *b)
 {
-	struct keychain was = s->bob;
+	struct keychain saved = s->bob;
 	struct buf l = BUF_INIT;
 	unsigned i;
 
 	for (i = s->bob.n; i-- > 0;)
 		if (a >> i & 1 && s->bob.n > 1)
-			keychain_remove(&s->bob, s->bob.of[i].number);
+			keychain_remove(&s->bob, s->bob.devices[i].number);
 	keychain_list(&s->bob, &l);
 	if (a & 128)
 		l.data[a % l.len] ^= 1;
 	keys_list_put(b, l.data, l.len);
 	add_keys(BOB, 1 + (a >> 6 & 1), b);
-	if (a & 64) /* it may have been refused: another one of that epoch follows */
-		s->bob = was;
+	if (a & 64) /* the list may be rejected, so reuse its epoch for the next one */
+		s->bob = saved;
 	buf_release(&l);
 }
 
-static void publish(uint8_t a, uint8_t c, struct buf *b)
+static void add_publish(uint8_t a, uint8_t c, struct buf *b)
 {
-	uint32_t device = s->bob.of[a % s->bob.n].number;
+	uint32_t device = s->bob.devices[a % s->bob.n].number;
 	struct keys_publish p = { keychain_identity(&s->bob, device), NULL, 0 };
 	struct buf keys = BUF_INIT;
 
@@ -164,7 +165,7 @@ static void publish(uint8_t a, uint8_t c, struct buf *b)
 	buf_release(&keys);
 }
 
-static void take(uint8_t a, uint8_t c, struct buf *b)
+static void add_claim(uint8_t a, uint8_t c, struct buf *b)
 {
 	struct keys_claim t = { .from = a & 1 ? ALICE : BOB,
 				.from_device = 1 + (a >> 1 & 1),
@@ -180,11 +181,11 @@ static void take(uint8_t a, uint8_t c, struct buf *b)
 	}
 	keys_claim_put(b, &t);
 	if (s->n < BATCH_MAX)
-		s->takes[s->n] = c;
+		s->claim_tokens[s->n] = c;
 	add_keys(BOB, t.from_device, b);
 }
 
-static void send(uint8_t a, uint8_t c)
+static void add_send(uint8_t a, uint8_t c)
 {
 	const uint8_t headers[] = { 1, 2, a & 7, 1, 0, a >> 3 & 7, 1, 0 };
 	struct cmd x = { .type = CMD_SEND };
@@ -197,13 +198,13 @@ static void send(uint8_t a, uint8_t c)
 				    .headers = headers,
 				    .headers_len = a & 128 ? 4 : sizeof headers };
 	x.send.mid[0] = c;
-	add(&x);
+	add_command(&x);
 }
 
-static void query(uint8_t a, struct cursor *c)
+static void check_query(uint8_t a, struct cursor *c)
 {
 	struct query q = { .type = QUERY_KEYS, .account = 1 + (a & 1), .device = a >> 5 };
-	struct buf out[2] = { BUF_INIT, BUF_INIT }, said[2] = { BUF_INIT, BUF_INIT };
+	struct buf out[2] = { BUF_INIT, BUF_INIT }, encoded[2] = { BUF_INIT, BUF_INIT };
 	const uint8_t *p = cursor_bytes(c, a >> 1 & 15);
 	struct result r;
 	struct err e;
@@ -216,13 +217,13 @@ static void query(uint8_t a, struct cursor *c)
 	for (k = 0; k < 2; k++) {
 		memset(&r, 0, sizeof r);
 		AZ(services_query_local(&s->r[k].m, &q, &r, &out[k], &e));
-		result_encode(&said[k], &r);
+		result_encode(&encoded[k], &r);
 	}
-	AN(said[0].len == said[1].len);
-	AZ(memcmp(said[0].data, said[1].data, said[0].len));
+	AN(encoded[0].len == encoded[1].len);
+	AZ(memcmp(encoded[0].data, encoded[1].data, encoded[0].len));
 	for (k = 0; k < 2; k++) {
 		buf_release(&out[k]);
-		buf_release(&said[k]);
+		buf_release(&encoded[k]);
 	}
 }
 
@@ -235,37 +236,38 @@ static void step(struct cursor *c)
 	switch (op % 10) {
 	case 0:
 	case 1:
-		take(a, x, &b);
+		add_claim(a, x, &b);
 		break;
 	case 2:
-		publish(a, x, &b);
+		add_publish(a, x, &b);
 		break;
 	case 3:
-		list(a, &b);
+		add_device_list(a, &b);
 		break;
 	case 4:
-		add(&(struct cmd){ .type = CMD_DEVICE_REMOVE, .account = BOB, .device = a & 15 });
+		add_command(&(struct cmd){
+			.type = CMD_DEVICE_REMOVE, .account = BOB, .device = a & 15 });
 		if (!(x & 1) || s->next == DEVICES || s->bob.n == DEVLIST_DEVICES_MAX)
 			break;
-		add(&(struct cmd){ .type = CMD_DEVICE_ADD, .account = BOB });
+		add_command(&(struct cmd){ .type = CMD_DEVICE_ADD, .account = BOB });
 		keychain_add(&s->bob, s->next++, x & 2);
 		break;
 	case 5:
 		s->time_ms += x * 10u;
-		apply();
+		apply_batch();
 		break;
 	case 6:
-		apply();
+		apply_batch();
 		if (a & 2)
 			replica_crash(&s->r[a & 1], true, s->entry, s->last);
 		else
 			replica_checkpoint(&s->r[a & 1], s->last, true);
 		break;
 	case 7:
-		send(a, x);
+		add_send(a, x);
 		break;
 	case 8:
-		query(a, c);
+		check_query(a, c);
 		break;
 	default:
 		raw = cursor_bytes(c, x);
@@ -291,18 +293,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		replica_open(&s->r[i], i);
 	keychain_init(&s->bob, BOB);
 	for (i = 1; i <= 2; i++) {
-		add(&(struct cmd){ .type = CMD_ACCOUNT_ADD, .account = i });
-		add(&(struct cmd){ .type = CMD_DEVICE_ADD, .account = BOB });
+		add_command(&(struct cmd){ .type = CMD_ACCOUNT_ADD, .account = i });
+		add_command(&(struct cmd){ .type = CMD_DEVICE_ADD, .account = BOB });
 		keychain_add(&s->bob, i, i == 1);
 	}
 	s->next = 3;
-	list(0, &b);
-	apply();
+	add_device_list(0, &b);
+	apply_batch();
 	for (i = 0; i < STEPS_MAX && cursor_left(&c); i++)
 		step(&c);
 	erase.retain.op = RETAIN_ERASE;
-	add(&erase);
-	apply();
+	add_command(&erase);
+	apply_batch();
 	for (i = 0; i < 2; i++)
 		replica_close(&s->r[i]);
 	while (s->last)

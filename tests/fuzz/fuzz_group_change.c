@@ -1,6 +1,7 @@
-/* Group changes and states.  The input is length u16, a state, a change; what is
- * accepted has one spelling, and the change is made to the state: in its place in the
- * chain, or the search would never get past the hash. */
+/* Fuzzes group states and changes. The input is a 16-bit state length, a state and a change, and
+ * each must re-encode to the same bytes if it is accepted. The change is then applied to the
+ * state, after its epoch and previous hash are corrected so that it passes the hash chain check.
+ * A rejected change must leave the state unmodified. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"

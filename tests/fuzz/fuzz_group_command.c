@@ -1,6 +1,6 @@
-/* Commands of groups, as gateways and the fan-out send them.  The first byte says whether
- * they are a group's or an account's; what is accepted has one spelling only, and a leader
- * knows what it makes of itself. */
+/* Fuzzes the group commands that gateways and the fan-out propose. The first byte selects whether
+ * the command is addressed to a group or to an account. An accepted command must re-encode to the
+ * same bytes, and chat_copy_cost() must count records only for valid copies and notices. */
 #include "base/assert.h"
 #include "services/chat/group.h"
 
@@ -8,8 +8,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-/* Encode what was understood again; false: it was not. */
-static bool again(const struct cmd *c, struct cmd *made, struct buf *out)
+/* Decodes `c` and encodes it again into `reencoded`. Returns false if `c` is malformed. */
+static bool reencode(const struct cmd *c, struct cmd *reencoded, struct buf *out)
 {
 	struct chat_change change;
 	struct chat_copy copy;
@@ -21,26 +21,26 @@ static bool again(const struct cmd *c, struct cmd *made, struct buf *out)
 	case CHAT_SEND:
 		if (!chat_send_get(&send, &gepoch, c))
 			return false;
-		chat_send_cmd(made, &send, gepoch, out);
+		chat_send_cmd(reencoded, &send, gepoch, out);
 		return true;
 	case CHAT_CHANGE:
 		if (!chat_change_get(&change, c))
 			return false;
-		chat_change_cmd(made, c->account, c->device, &change, out);
+		chat_change_cmd(reencoded, c->account, c->device, &change, out);
 		return true;
 	case CHAT_COPY:
 	case CHAT_ACCOUNT_NOTICE:
 		if (!chat_copy_get(&copy, c))
 			return false;
 		if (chat_op(c) == CHAT_COPY)
-			chat_copy_cmd(made, c->account, &copy, out);
+			chat_copy_cmd(reencoded, c->account, &copy, out);
 		else
-			chat_notice_cmd(made, c->account, &copy, out);
+			chat_notice_cmd(reencoded, c->account, &copy, out);
 		return true;
 	case CHAT_FANOUT_OFFSET:
 		if (!chat_fanout_offset_get(&offset, c))
 			return false;
-		chat_fanout_offset_cmd(made, offset, out);
+		chat_fanout_offset_cmd(reencoded, offset, out);
 		return true;
 	}
 	return false;
@@ -48,7 +48,7 @@ static bool again(const struct cmd *c, struct cmd *made, struct buf *out)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct cmd c = { .type = CMD_GROUP, .device = 1 }, made;
+	struct cmd c = { .type = CMD_GROUP, .device = 1 }, reencoded;
 	struct buf out = BUF_INIT;
 	unsigned records;
 	uint32_t bytes;
@@ -59,9 +59,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	c.bytes = data + 1;
 	c.bytes_len = (uint32_t)(size - 1);
 	chat_copy_cost(&c, &records, &bytes);
-	if (again(&c, &made, &out)) {
-		AN(made.bytes_len == c.bytes_len);
-		AZ(memcmp(made.bytes, c.bytes, c.bytes_len));
+	if (reencode(&c, &reencoded, &out)) {
+		AN(reencoded.bytes_len == c.bytes_len);
+		AZ(memcmp(reencoded.bytes, c.bytes, c.bytes_len));
 		AN(!records == (chat_op(&c) != CHAT_COPY && chat_op(&c) != CHAT_ACCOUNT_NOTICE));
 	} else {
 		AZ(records);

@@ -1,7 +1,6 @@
-/* Request heads: the first line is "METHOD TARGET VERSION", each further one
- * "NAME:VALUE", as an HTTP parser hands them over; and the same bytes raw.  What
- * passes is checked against the rules that smuggling breaks, spelt here a second
- * time. */
+/* Fuzzes the validation of HTTP request headers. The input is checked both as raw bytes and in
+ * parsed form, with "METHOD TARGET VERSION" on the first line and "NAME:VALUE" on the others.
+ * Accepted headers must satisfy an independent copy of the rules against request smuggling. */
 #include "base/assert.h"
 #include "gateway/http/header_check.h"
 
@@ -16,15 +15,15 @@ struct counts {
 	unsigned host, length, encoding, fields;
 };
 
-/* Up to `end` or the next `ch`. */
-static const char *until(const char *p, const char *end, char ch)
+/* Returns the first occurrence of `ch`, or `end` if there is none. */
+static const char *find_char(const char *p, const char *end, char ch)
 {
 	const char *at = p < end ? memchr(p, ch, (size_t)(end - p)) : NULL;
 
 	return at ? at : end;
 }
 
-static char *copy(const char *p, const char *end)
+static char *copy_string(const char *p, const char *end)
 {
 	char *s = malloc((size_t)(end - p) + 1);
 
@@ -34,7 +33,7 @@ static char *copy(const char *p, const char *end)
 	return s;
 }
 
-static void count(struct counts *n, const char *name, size_t len)
+static void count_field(struct counts *n, const char *name, size_t len)
 {
 	n->fields++;
 	n->host += len == 4 && !strncasecmp(name, "host", 4);
@@ -51,25 +50,25 @@ static void check_target(const char *p, size_t n)
 		AN(p[i] > ' ' && p[i] < 0x7f && p[i] != '#' && p[i] != '\\');
 	AN(!memmem(p, n, "%2f", 3) && !memmem(p, n, "%2F", 3));
 	AN(!memmem(p, n, "%00", 3) && !memmem(p, n, "%0a", 3));
-	n = (size_t)(until(p, p + n, '?') - p);
+	n = (size_t)(find_char(p, p + n, '?') - p);
 	AN(!memmem(p, n, "/../", 4) && !memmem(p, n, "/./", 3));
 	AN(!memmem(p, n, "/%2e%2e/", 8) && !memmem(p, n, "/.%2E/", 6));
 }
 
-/* The same bytes as a head that no parser has seen. */
+/* Checks the validation that runs on raw bytes, before the HTTP parser. */
 static void check_raw(const char *p, size_t size)
 {
 	enum header_result state;
 	unsigned status;
-	const char *why, *end, *nl;
+	const char *reason, *end, *nl;
 
-	state = header_check_raw(p, size, &status, &why);
+	state = header_check_raw(p, size, &status, &reason);
 	if (state == HEADER_INCOMPLETE) {
 		AN(size < HTTP_HEADER_MAX && !memmem(p, size, "\r\n\r\n", 4));
 		return;
 	}
 	if (state == HEADER_INVALID) {
-		AN(why[0] && (status == 400 || status == 431 || status == 505));
+		AN(reason[0] && (status == 400 || status == 431 || status == 505));
 		return;
 	}
 	if (p[0] == '\r') {
@@ -91,34 +90,34 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	char *method, *version, *target;
 	struct counts n = { 0, 0, 0, 0 };
 	struct header_check h;
-	const char *why;
+	const char *reason;
 
 	if (size == 0)
 		return 0;
 	check_raw(p, size);
-	line = until(p, end, '\n');
-	a = until(p, line, ' ');
-	b = a < line ? until(a + 1, line, ' ') : line;
-	method = copy(p, a);
-	target = copy(a < line ? a + 1 : a, b);
-	version = copy(b < line ? b + 1 : b, line);
+	line = find_char(p, end, '\n');
+	a = find_char(p, line, ' ');
+	b = a < line ? find_char(a + 1, line, ' ') : line;
+	method = copy_string(p, a);
+	target = copy_string(a < line ? a + 1 : a, b);
+	version = copy_string(b < line ? b + 1 : b, line);
 	header_check_begin(&h, method, version, target, (size_t)(b - (a < line ? a + 1 : a)));
 	while (line < end) {
 		p = line + 1;
-		line = until(p, end, '\n');
-		a = until(p, line, ':');
+		line = find_char(p, end, '\n');
+		a = find_char(p, line, ':');
 		header_check_field(&h, p, (size_t)(a - p), a < line ? a + 1 : a,
 				   (size_t)(line - (a < line ? a + 1 : a)));
-		count(&n, p, (size_t)(a - p));
+		count_field(&n, p, (size_t)(a - p));
 	}
-	why = header_check_end(&h);
-	if (!why) {
+	reason = header_check_end(&h);
+	if (!reason) {
 		AN(n.fields <= HTTP_FIELDS_MAX && n.host <= 1);
 		AN(n.length + n.encoding <= 1);
 		AN(n.host == 1 || !strcmp(version, "HTTP/1.0"));
 		check_target(target, strlen(target));
 	} else {
-		AN(why[0]);
+		AN(reason[0]);
 	}
 	free(method);
 	free(version);

@@ -1,6 +1,6 @@
-/* An HTTP answer, and the JSON of the key directory in it.  It comes in pieces of any size
- * (the first byte says which) and must mean the same as in one, also when the body is
- * handed on in parts. */
+/* Fuzzes the client's HTTP response parser, and the key directory's JSON parsers on the body. The
+ * result must be the same whether the input arrives at once or in chunks, whose size the first
+ * byte selects, and whether the body is buffered or streamed. */
 #include "base/assert.h"
 #include "client/http/http.h"
 #include "client/messenger/directory.h"
@@ -10,7 +10,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void touch(void *arg, const void *p, size_t n)
+static void read_all_bytes(void *arg, const void *p, size_t n)
 {
 	unsigned *sum = arg;
 	size_t i;
@@ -19,25 +19,25 @@ static void touch(void *arg, const void *p, size_t n)
 		*sum += ((const uint8_t *)p)[i];
 }
 
-static bool part(void *arg, const struct client_response *a, const void *p, size_t n)
+static bool on_body_chunk(void *arg, const struct client_response *a, const void *p, size_t n)
 {
 	AN(a->streamed <= a->length && n > 0);
 	buf_put(arg, p, n);
 	return true;
 }
 
-static int feed(struct client_response *a, const uint8_t *p, size_t n, size_t piece,
-		struct buf *parts)
+static int feed(struct client_response *a, const uint8_t *p, size_t n, size_t chunk_size,
+		struct buf *streamed_body)
 {
 	struct err e;
 	int rv = 0;
 
 	client_response_init(a);
-	a->on_body = parts ? part : NULL;
-	a->arg = parts;
+	a->on_body = streamed_body ? on_body_chunk : NULL;
+	a->arg = streamed_body;
 	while (n && rv == 0) {
-		/* Memory of its own, so that a read behind it is seen. */
-		size_t len = n < piece ? n : piece;
+		/* Use an exact allocation, so that ASan detects a read past the chunk. */
+		size_t len = n < chunk_size ? n : chunk_size;
 		uint8_t *copy = malloc(len);
 
 		AN(copy);
@@ -50,7 +50,7 @@ static int feed(struct client_response *a, const uint8_t *p, size_t n, size_t pi
 	return rv;
 }
 
-static void documents(const char *json, size_t n)
+static void parse_json_bodies(const char *json, size_t n)
 {
 	unsigned sum = 0, one, kem, count;
 	uint32_t epoch, devices[DEVLIST_DEVICES_MAX];
@@ -58,14 +58,14 @@ static void documents(const char *json, size_t n)
 	struct directory_search search = { 0 };
 	struct buf body = BUF_INIT;
 
-	directory_parse_lists(json, n, touch, &sum);
-	directory_parse_bundles(json, n, touch, &sum);
+	directory_parse_lists(json, n, read_all_bytes, &sum);
+	directory_parse_bundles(json, n, read_all_bytes, &sum);
 	directory_parse_count(json, n, &one, &kem);
 	directory_parse_empty_devices(json, n, &epoch, devices, &count);
-	directory_parse_change(json, n, touch, &sum);
-	directory_parse_changes(json, n, touch, &sum);
+	directory_parse_change(json, n, read_all_bytes, &sum);
+	directory_parse_changes(json, n, read_all_bytes, &sum);
 	if (!directory_parse_body(json, n, &body))
-		touch(&sum, body.data, body.len);
+		read_all_bytes(&sum, body.data, body.len);
 	directory_parse_search(json, n, &search);
 	directory_search_release(&search);
 	if (!directory_parse_consistency(json, n, hashes, &count))
@@ -75,7 +75,7 @@ static void documents(const char *json, size_t n)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct buf parts = BUF_INIT;
+	struct buf streamed_body = BUF_INIT;
 	struct client_response a, b, c;
 	uint64_t v;
 	int rv;
@@ -84,21 +84,22 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	rv = feed(&a, data + 1, size - 1, size, NULL);
 	AN(feed(&b, data + 1, size - 1, 1 + data[0] % 64u, NULL) == rv || rv < 0);
-	feed(&c, data + 1, size - 1, 1 + data[0] % 64u, &parts);
+	feed(&c, data + 1, size - 1, 1 + data[0] % 64u, &streamed_body);
 	if (rv == 1) {
 		AN(client_response_header_u64(&a, "Content-Length", &v) ==
 		   client_response_header_u64(&c, "content-length", &v));
 		if (a.status == 200 || a.status == 206)
-			AN(parts.len == a.length &&
-			   (!parts.len ||
-			    !memcmp(parts.data, client_response_body(&a), parts.len)));
+			AN(streamed_body.len == a.length &&
+			   (!streamed_body.len ||
+			    !memcmp(streamed_body.data, client_response_body(&a),
+				    streamed_body.len)));
 		AN(a.length <= a.in.len - a.header_len && a.status == b.status);
 		AN(memcmp(client_response_body(&a), client_response_body(&b), a.length) == 0);
-		documents(client_response_body(&a), a.length);
+		parse_json_bodies(client_response_body(&a), a.length);
 	}
 	client_response_release(&a);
 	client_response_release(&b);
 	client_response_release(&c);
-	buf_release(&parts);
+	buf_release(&streamed_body);
 	return 0;
 }

@@ -1,4 +1,5 @@
-/* What quipu-image answers, should somebody else speak for it. */
+/* Fuzzes the parser of quipu-image's output, which is untrusted because a malicious image could
+ * compromise that sandboxed process. */
 #include "base/assert.h"
 #include "media/image.h"
 
@@ -18,7 +19,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	   p.thumbnail_len <= IMAGE_THUMBNAIL_MAX);
 	AN(p.thumbnail + p.thumbnail_len == data + size);
 	AN(strlen(p.output_type) < sizeof p.output_type && strlen(p.blurhash) < sizeof p.blurhash);
-	/* They go into JSON and onto terminals as they are. */
+	/* The blurhash is written to JSON and to terminals without escaping. */
 	for (s = p.blurhash; *s; s++)
 		AN(*s >= ' ' && *s <= '~' && *s != '"' && *s != '\\');
 	return 0;

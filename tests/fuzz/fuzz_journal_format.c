@@ -1,6 +1,6 @@
-/* File header, groups and records of the journal; as in fuzz_frame.c the first
- * byte can have checksums mended.  Groups and records that pass have one spelling
- * where the format says so. */
+/* Fuzzes the decoders of the journal's file headers, commit batch headers and records. Bit 0 of
+ * the first byte corrects the checksums first, and the other bits select the decoder. An accepted
+ * batch header must re-encode to the same bytes. */
 #include "base/assert.h"
 #include "log/journal/format.h"
 
@@ -9,30 +9,30 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void file_header(const uint8_t *p, size_t n, bool mend)
+static void fuzz_file_header(const uint8_t *p, size_t n, bool fix_checksums)
 {
-	uint8_t *whole = calloc(1, JF_HEADER);
+	uint8_t *block = calloc(1, JF_HEADER);
 	struct jf_header h;
 	int rv;
 
-	AN(whole);
-	memcpy(whole, p, n < JF_HEADER ? n : JF_HEADER);
-	if (mend)
-		jf_put_checksum(whole);
-	rv = jf_get_header(&h, whole);
+	AN(block);
+	memcpy(block, p, n < JF_HEADER ? n : JF_HEADER);
+	if (fix_checksums)
+		jf_put_checksum(block);
+	rv = jf_get_header(&h, block);
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (rv == 0)
 		AN(h.n_shards <= SHARDS_MAX);
-	free(whole);
+	free(block);
 }
 
-static void group(uint8_t *p, size_t n, bool mend)
+static void fuzz_batch_header(uint8_t *p, size_t n, bool fix_checksums)
 {
 	struct jb_header h;
 	uint8_t *copy;
 	size_t rows;
 
-	if (mend && n >= JB_HEADER) {
+	if (fix_checksums && n >= JB_HEADER) {
 		memcpy(p, "QJG1", 4);
 		rows = (size_t)get_u16(p + 30) * JB_ROW;
 		if (rows <= n - JB_HEADER)
@@ -52,12 +52,12 @@ static void group(uint8_t *p, size_t n, bool mend)
 	free(copy);
 }
 
-static void record(uint8_t *p, size_t n, bool mend)
+static void fuzz_record(uint8_t *p, size_t n, bool fix_checksums)
 {
 	struct journal_record r;
 	uint32_t len;
 
-	if (mend && n >= JOURNAL_RECORD_HEADER) {
+	if (fix_checksums && n >= JOURNAL_RECORD_HEADER) {
 		memcpy(p, "QJR1", 4);
 		len = get_u32(p + 8);
 		if (len <= n - JOURNAL_RECORD_HEADER)
@@ -73,21 +73,21 @@ static void record(uint8_t *p, size_t n, bool mend)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	bool mend;
+	bool fix_checksums;
 	uint8_t *p;
 
 	if (size < 1)
 		return 0;
-	mend = data[0] & 1;
+	fix_checksums = data[0] & 1;
 	p = malloc(size);
 	AN(p);
 	memcpy(p, data + 1, size - 1);
 	if (data[0] >> 1 == 0)
-		file_header(p, size - 1, mend);
+		fuzz_file_header(p, size - 1, fix_checksums);
 	else if (data[0] >> 1 == 1)
-		group(p, size - 1, mend);
+		fuzz_batch_header(p, size - 1, fix_checksums);
 	else
-		record(p, size - 1, mend);
+		fuzz_record(p, size - 1, fix_checksums);
 	free(p);
 	return 0;
 }

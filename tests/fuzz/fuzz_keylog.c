@@ -1,5 +1,6 @@
-/* What a server says of its key log: heads and proofs have one spelling each, and no bytes
- * that the target can make pass for signed or proved. */
+/* Fuzzes the tree heads and proofs of the key transparency log, as a malicious server could send
+ * them. A first byte of 'h' selects a tree head. Accepted input must survive a round trip, and a
+ * forged consistency proof must not verify. */
 #include "base/assert.h"
 #include "base/proto/keylog.h"
 
@@ -7,10 +8,10 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void head(const uint8_t *data, size_t size)
+static void fuzz_tree_head(const uint8_t *data, size_t size)
 {
 	static const uint8_t seed[SIGN_SEED_LEN] = { 1 };
-	struct keylog_head h, again;
+	struct keylog_head h, decoded;
 	struct buf out = BUF_INIT;
 	struct sign_key k;
 	struct err e = { 0 };
@@ -22,15 +23,15 @@ static void head(const uint8_t *data, size_t size)
 	if (rv == ERR_FORMAT)
 		return;
 	AN(h.shard < h.shards && h.size <= TLOG_SIZE_MAX);
-	/* Signed by us it is one, whatever stood there. */
+	/* Any well-formed tree head must verify once it is signed with the test key. */
 	keylog_head_sign(&out, &h, &k);
-	AZ(keylog_head_verify(&again, out.data, out.len, k.public, &e));
-	AN(again.size == h.size && again.shard == h.shard && again.shards == h.shards &&
-	   again.time_s == h.time_s && !memcmp(again.root, h.root, sizeof h.root));
+	AZ(keylog_head_verify(&decoded, out.data, out.len, k.public, &e));
+	AN(decoded.size == h.size && decoded.shard == h.shard && decoded.shards == h.shards &&
+	   decoded.time_s == h.time_s && !memcmp(decoded.root, h.root, sizeof h.root));
 	buf_release(&out);
 }
 
-static void proof(const uint8_t *data, size_t size)
+static void fuzz_proof(const uint8_t *data, size_t size)
 {
 	struct keylog_head now = { .shards = 1 }, known = { .shards = 1, .size = 1 };
 	struct keylog_proof p;
@@ -48,9 +49,9 @@ static void proof(const uint8_t *data, size_t size)
 		AN(out.len == size && !memcmp(out.data, data, size));
 		now.size = p.size;
 		memcpy(now.root, p.root, sizeof now.root);
-		/* The roots are the input's own: it may say of itself what it likes. */
+		/* This may succeed, because the root comes from the input itself. */
 		keylog_proof_verify(&p, &now, NULL, 77, &leaf, &e);
-		/* But nobody finds a log that begins with an entry of zeros' root. */
+		/* No proof can show that the log extends a tree whose root is all zeros. */
 		AN(keylog_proof_verify(&p, &now, &known, 77, &leaf, &e) == ERR_SIGNATURE);
 	}
 	buf_release(&out);
@@ -59,8 +60,8 @@ static void proof(const uint8_t *data, size_t size)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	if (size && data[0] == 'h')
-		head(data + 1, size - 1);
+		fuzz_tree_head(data + 1, size - 1);
 	else if (size)
-		proof(data + 1, size - 1);
+		fuzz_proof(data + 1, size - 1);
 	return 0;
 }

@@ -1,6 +1,5 @@
-/* Commands of the key directory and what shards answer to them, as nodes exchange them.
- * The first byte chooses which; what is accepted means the same after being written
- * again. */
+/* Fuzzes the encodings of the key directory's commands and results. The first byte selects the
+ * decoder. Accepted input must survive a round trip. */
 #include "base/assert.h"
 #include "services/keys/keys.h"
 
@@ -8,7 +7,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void equal(const struct buf *b, const uint8_t *p, size_t n)
+static void check_equal(const struct buf *b, const uint8_t *p, size_t n)
 {
 	AN(b->len == n);
 	AN(n == 0 || memcmp(b->data, p, n) == 0);
@@ -22,10 +21,10 @@ static void try_publish(const uint8_t *p, size_t n, struct buf *out)
 	if (keys_publish_get(&k, p, n, &e))
 		return;
 	keys_publish_put(out, &k);
-	equal(out, p, n);
+	check_equal(out, p, n);
 }
 
-static void try_take(const uint8_t *p, size_t n, struct buf *out)
+static void try_claim(const uint8_t *p, size_t n, struct buf *out)
 {
 	struct keys_claim k;
 	struct err e;
@@ -34,7 +33,7 @@ static void try_take(const uint8_t *p, size_t n, struct buf *out)
 		return;
 	AN(k.n <= DEVICES_MAX);
 	keys_claim_put(out, &k);
-	equal(out, p, n);
+	check_equal(out, p, n);
 }
 
 static void try_bundles(const uint8_t *p, size_t n, struct buf *out)
@@ -46,19 +45,19 @@ static void try_bundles(const uint8_t *p, size_t n, struct buf *out)
 		return;
 	AN(b.n <= DEVICES_MAX);
 	for (i = 0; i < b.n; i++)
-		buf_put(out, b.devices[i].bytes, b.devices[i].len); /* they are there */
+		buf_put(out, b.devices[i].bytes, b.devices[i].len); /* ASan checks the bounds */
 }
 
 static void try_mismatch(const uint8_t *p, size_t n, struct buf *out)
 {
-	struct keys_mismatch m, again;
+	struct keys_mismatch m, decoded;
 
 	if (keys_mismatch_get(&m, p, n))
 		return;
 	AN(m.n_missing <= DEVICES_MAX && m.n_extra <= KEYS_ADDRESSED_MAX);
 	keys_mismatch_put(out, &m);
-	AZ(keys_mismatch_get(&again, out->data, out->len));
-	AZ(memcmp(&m, &again, sizeof m));
+	AZ(keys_mismatch_get(&decoded, out->data, out->len));
+	AZ(memcmp(&m, &decoded, sizeof m));
 }
 
 static void try_counts(const uint8_t *p, size_t n, struct buf *out)
@@ -68,7 +67,7 @@ static void try_counts(const uint8_t *p, size_t n, struct buf *out)
 	if (keys_counts_get(&k, p, n))
 		return;
 	keys_counts_put(out, &k);
-	equal(out, p, n);
+	check_equal(out, p, n);
 }
 
 static void try_devices(const uint8_t *p, size_t n, struct buf *out)
@@ -83,14 +82,14 @@ static void try_devices(const uint8_t *p, size_t n, struct buf *out)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static void (*const tries[])(const uint8_t *, size_t,
-				     struct buf *) = { try_publish,  try_take,	 try_bundles,
-						       try_mismatch, try_counts, try_devices };
+	static void (*const decoders[])(const uint8_t *, size_t,
+					struct buf *) = { try_publish,	try_claim,  try_bundles,
+							  try_mismatch, try_counts, try_devices };
 	struct buf out = BUF_INIT;
 
 	if (size < 1)
 		return 0;
-	tries[data[0] % 6](data + 1, size - 1, &out);
+	decoders[data[0] % 6](data + 1, size - 1, &out);
 	buf_release(&out);
 	return 0;
 }

@@ -1,30 +1,29 @@
-/* What a camera sees when it looks for a linking code or an invitation into a group, and
- * what the server hands out as the new device's offer: whatever is accepted has one spelling.
- * And a grant that nobody sealed opens nothing. */
+/* Fuzzes the decoders of device linking QR codes, group invitation links and link requests.
+ * Accepted input must re-encode to the same bytes. The input must never decrypt as a grant. */
 #include "base/assert.h"
 #include "client/e2ee/invitation.h"
 #include "client/e2ee/linking.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void grant(const uint8_t *data, size_t size)
+static void check_grant_rejected(const uint8_t *data, size_t size)
 {
-	static struct linking_request offer;
+	static struct linking_request request;
 	static uint8_t seed[LINKING_KEM_SEED];
 	char digits[LINKING_DIGITS + 1];
-	struct buf clear = BUF_INIT;
+	struct buf plaintext = BUF_INIT;
 	struct linking_grant g;
 	struct rand r;
 	struct err e;
 
-	if (offer.id[0] == 0) {
+	if (request.id[0] == 0) {
 		rand_seeded(&r, 1);
-		linking_start(&offer, seed, &r);
-		offer.id[0] = 1;
+		linking_start(&request, seed, &r);
+		request.id[0] = 1;
 	}
-	AN(linking_decrypt_grant(&offer, seed, data, size, &clear, &g, digits, &e));
-	AZ(clear.len);
-	buf_release(&clear);
+	AN(linking_decrypt_grant(&request, seed, data, size, &plaintext, &g, digits, &e));
+	AZ(plaintext.len);
+	buf_release(&plaintext);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -49,7 +48,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		linking_request_encode(&o, &out);
 		AN(out.len == size && memcmp(out.data, data, size) == 0);
 	}
-	grant(data, size);
+	check_grant_rejected(data, size);
 	buf_release(&out);
 	return 0;
 }

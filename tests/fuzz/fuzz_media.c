@@ -1,5 +1,5 @@
-/* What strangers write about files: fields of tus and ranges, commands.  A range lies
- * within the object; what was read as good reads the same when it is written anew. */
+/* Fuzzes the parsers of HTTP Range values, tus upload headers and media commands. An accepted
+ * range must lie within the object, and checksums and commands must survive a round trip. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "media/command.h"
@@ -11,7 +11,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void range(const char *s, uint64_t size)
+static void fuzz_range(const char *s, uint64_t size)
 {
 	uint64_t from, len;
 
@@ -25,14 +25,14 @@ static void range(const char *s, uint64_t size)
 	}
 }
 
-static void fields(const char *s)
+static void fuzz_tus_headers(const char *s)
 {
 	uint8_t digest[SHA256_LEN];
 	struct tus_checksum c;
 	uint64_t n;
-	bool has;
+	bool has_digest;
 
-	tus_parse_metadata(s, digest, &has);
+	tus_parse_metadata(s, digest, &has_digest);
 	if (tus_parse_checksum(s, &c)) {
 		struct buf b = BUF_INIT;
 
@@ -45,14 +45,14 @@ static void fields(const char *s)
 		AN(n <= 1000);
 }
 
-static void command(const uint8_t *data, size_t size)
+static void fuzz_command(const uint8_t *data, size_t size)
 {
 	struct buf b = BUF_INIT;
 	struct media_cmd x, y;
 
 	if (media_decode(&x, data, size)) {
 		media_encode(&b, &x);
-		AN(b.len <= size); /* lengths may have been longer than they had to be */
+		AN(b.len <= size); /* the input may use overlong varints */
 		AN(media_decode(&y, b.data, b.len));
 		AN(x.op == y.op && x.n == y.n && x.size == y.size && x.quota == y.quota &&
 		   !memcmp(x.ids, y.ids, x.n * MEDIA_ID));
@@ -69,10 +69,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (size)
 		memcpy(s, data, size);
 	s[size] = 0;
-	range(s, 1000);
-	range(s, 0);
-	fields(s);
-	command(data, size);
+	fuzz_range(s, 1000);
+	fuzz_range(s, 0);
+	fuzz_tus_headers(s);
+	fuzz_command(data, size);
 	free(s);
 	return 0;
 }

@@ -1,5 +1,5 @@
-/* The file `members`: what is accepted has one spelling.  The checksum is put right
- * first, or nothing would get past it. */
+/* Fuzzes the decoder of the node table file `members`. The version, length and checksum are
+ * corrected first. Accepted input must re-encode to the same bytes. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
@@ -22,7 +22,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		if (get_u32(p + 8) < NODE_TABLE_VERSION)
 			put_u32(p + 8, NODE_TABLE_VERSION);
 		put_u32(p + 12, (uint32_t)size);
-		put_u32(p + 52, 0); /* not looked at */
+		put_u32(p + 52, 0); /* the decoder ignores this field */
 		put_u64(p + size - 8, xxh3(p, size - 8));
 	}
 	if (!node_table_decode(t, NULL, p, size, &e)) {

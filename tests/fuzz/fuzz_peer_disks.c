@@ -1,5 +1,5 @@
-/* The file `known`: which disk each peer came with.  The first byte says whether the
- * checksum is mended, so that what lies behind it is reached too. */
+/* Fuzzes the decoder of the file that records each peer's disk ID. If bit 0 of the first byte is
+ * set, the checksum is corrected first. Accepted input must survive a round trip. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -12,8 +12,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	uint8_t *b, out[PEER_DISKS_SIZE], twice[PEER_DISKS_SIZE];
-	struct peer_disks k, again;
+	uint8_t *b, out[PEER_DISKS_SIZE], reencoded[PEER_DISKS_SIZE];
+	struct peer_disks k, decoded;
 	struct err e;
 	size_t n;
 	int rv;
@@ -26,14 +26,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (data[0] & 1 && n == PEER_DISKS_SIZE)
 		put_u64(b + n - 8, xxh3(b, n - 8));
 	memset(&k, 0, sizeof k);
-	memset(&again, 0, sizeof again);
+	memset(&decoded, 0, sizeof decoded);
 	rv = peer_disks_decode(&k, b, n, &e);
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (rv == 0) {
 		peer_disks_encode(&k, out);
-		AZ(peer_disks_decode(&again, out, sizeof out, &e));
-		peer_disks_encode(&again, twice);
-		AZ(memcmp(out, twice, sizeof out));
+		AZ(peer_disks_decode(&decoded, out, sizeof out, &e));
+		peer_disks_encode(&decoded, reencoded);
+		AZ(memcmp(out, reencoded, sizeof out));
 	}
 	free(b);
 	return 0;

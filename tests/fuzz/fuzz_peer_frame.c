@@ -1,4 +1,5 @@
-/* The bytes of a link between nodes: frames out of a stream, the hello of each. */
+/* Fuzzes the framing of peer connections. The input is split into frames, and each is decoded as
+ * a handshake message, which must re-encode to the same bytes if it is accepted. */
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "consensus/transport/peer_impl.h"
@@ -7,7 +8,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void hello(const uint8_t *p, size_t n)
+static void check_hello(const uint8_t *p, size_t n)
 {
 	struct buf out = BUF_INIT;
 	struct peer_hello h;
@@ -22,7 +23,7 @@ static void hello(const uint8_t *p, size_t n)
 	} else {
 		size_t i;
 
-		for (i = 0; e.msg[i]; i++) /* goes to the log: no control bytes */
+		for (i = 0; e.msg[i]; i++) /* the message is logged, so it must be printable */
 			AN(e.msg[i] >= ' ' && e.msg[i] <= '~');
 		AN(i > 0);
 	}
@@ -42,7 +43,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			AN(used == len + PEER_FRAME_HEADER && used <= size - at);
 			AN(msg == data + at + PEER_FRAME_HEADER);
 			AN(len <= PEER_HELLO_MAX);
-			hello(msg, len);
+			check_hello(msg, len);
 			at += used;
 		}
 	} while (rv == 0);

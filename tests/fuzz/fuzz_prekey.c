@@ -1,5 +1,5 @@
-/* Prekeys.  The first byte chooses: even, what a device publishes; odd, a bundle.  What
- * is accepted has one spelling. */
+/* Fuzzes the prekey decoders. An even first byte selects the prekeys that a device publishes, and
+ * an odd one a prekey bundle. Accepted input must re-encode to the same bytes. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/proto/prekey.h"
@@ -9,9 +9,9 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void published(const uint8_t *data, size_t size, struct buf *out)
+static void fuzz_prekeys(const uint8_t *data, size_t size, struct buf *out)
 {
-	static const uint8_t nobody[SIGN_PUBLIC_LEN];
+	static const uint8_t zero_key[SIGN_PUBLIC_LEN];
 	struct prekeys *k = xmalloc(sizeof *k);
 	struct err e = { 0 };
 	int rv = prekeys_decode(k, data, size, &e);
@@ -21,13 +21,13 @@ static void published(const uint8_t *data, size_t size, struct buf *out)
 		prekeys_encode(out, k);
 		AN(out->len == size && memcmp(out->data, data, size) == 0);
 		AN(size <= PREKEYS_BYTES_MAX);
-		rv = prekeys_verify(k, nobody, &e);
+		rv = prekeys_verify(k, zero_key, &e);
 		AN(rv == (k->n_signed || k->n_kem ? ERR_SIGNATURE : 0));
 	}
 	free(k);
 }
 
-static void handed_out(const uint8_t *data, size_t size, struct buf *out)
+static void fuzz_bundle(const uint8_t *data, size_t size, struct buf *out)
 {
 	struct prekey_bundle b;
 	struct err e = { 0 };
@@ -47,9 +47,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf out = BUF_INIT;
 
 	if (size && data[0] & 1)
-		handed_out(data + 1, size - 1, &out);
+		fuzz_bundle(data + 1, size - 1, &out);
 	else if (size)
-		published(data + 1, size - 1, &out);
+		fuzz_prekeys(data + 1, size - 1, &out);
 	buf_release(&out);
 	return 0;
 }

@@ -10,17 +10,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 /* Reading only the requested bytes gives the same result, and stops at the header's end. */
 static void check_proxy_header(const uint8_t *data, size_t size)
 {
-	struct in6_addr whole, stepwise;
+	struct in6_addr at_once, stepwise;
 	size_t len = 0;
 	int rv;
 
 	while ((rv = proxy_v2_decode(data, len, &stepwise, NULL)) > 0 && len + rv <= size)
 		len += rv;
 	AN(len <= PROXY_V2_MAX);
-	AN((proxy_v2_decode(data, size, &whole, NULL) == 0) == (rv == 0));
+	AN((proxy_v2_decode(data, size, &at_once, NULL) == 0) == (rv == 0));
 	if (rv == 0) {
 		AN(len == PROXY_V2_MIN + data[14] * 256u + data[15]);
-		AN(IN6_ARE_ADDR_EQUAL(&whole, &stepwise));
+		AN(IN6_ARE_ADDR_EQUAL(&at_once, &stepwise));
 	}
 }
 

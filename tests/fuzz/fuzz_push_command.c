@@ -1,8 +1,9 @@
-/* Places and what is told of wake-ups, against a second spelling of the rules: commands
- * with fields or bytes of the script's own, sends, acks, removed devices, crashes.  Held:
- * a device has a place or has not, numbers only rise unless it is tried again, the mark
- * is never beyond the end, late ones are as many as their rows. */
-#define MACHINE_WORLD_ASSERTS
+/* Fuzzes the push state machine against a reference model. The input is a script of endpoint
+ * registrations, progress reports, raw commands, sends, device removals and crashes.
+ *
+ * Each device's endpoint and last notified inbox number must match the model. The consumer offset
+ * must not pass the end of the log, and the retry count must equal the number of retry rows. */
+#define FSM_FIXTURE_NO_CMOCKA
 #include "base/logf.h"
 #include "push/command.h"
 #include "push/fsm.h"
@@ -13,9 +14,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 enum { DEVICES = 3, STEPS_MAX = 400 };
 
 struct model {
-	bool here[DEVICES + 1], place[DEVICES + 1];
+	bool active[DEVICES + 1], has_endpoint[DEVICES + 1];
 	uint64_t seq, n[DEVICES + 1];
-	unsigned late;
+	unsigned retrying;
 };
 
 static void no_log(void *arg, const char *line)
@@ -24,55 +25,55 @@ static void no_log(void *arg, const char *line)
 	(void)line;
 }
 
-static void place(struct model *m, uint32_t device, uint8_t len)
+static void register_endpoint(struct model *m, uint32_t device, uint8_t len)
 {
-	static const char where[256] = "somewhere";
+	static const char endpoint[256] = "somewhere";
 	struct buf b = BUF_INIT;
 	struct cmd c;
 	int st;
 
-	push_register_cmd(&c, BOB, device, 1, where, len, &b);
-	st = one(c).status;
-	assert_int_equal(st, m->here[device] ? ST_OK : ST_DEVICE_REMOVED);
-	if (!st && (!len || !m->place[device]))
+	push_register_cmd(&c, BOB, device, 1, endpoint, len, &b);
+	st = apply_one(c).status;
+	assert_int_equal(st, m->active[device] ? ST_OK : ST_DEVICE_REMOVED);
+	if (!st && (!len || !m->has_endpoint[device]))
 		m->n[device] = 0;
 	if (!st)
-		m->place[device] = len;
+		m->has_endpoint[device] = len;
 	buf_release(&b);
 }
 
-static void tell(struct model *m, struct cursor *in)
+static void report_progress(struct model *m, struct cursor *in)
 {
-	uint64_t mark = cursor_u8(in), end, was, late;
+	uint64_t offset = cursor_u8(in), end, previous_offset, retrying;
 	struct push_report t = { .account = BOB,
 				 .device = 1 + cursor_u8(in) % DEVICES,
 				 .outcome = (enum push_report_outcome)(1 + cursor_u8(in) % 5),
 				 .seq = cursor_u8(in),
-				 .reason = "as it was said",
+				 .reason = "provider error",
 				 .reason_len = 14 };
 	struct buf b = BUF_INIT;
 	struct cmd c;
 	int st;
 
-	push_fsm_backlog(&w->m, &was, &end, &late);
-	t.registered_ms = cursor_u8(in) & 1 ? w->time_ms : 0;
-	push_progress_begin(mark, &b);
+	push_fsm_backlog(&fx->m, &previous_offset, &end, &retrying);
+	t.registered_ms = cursor_u8(in) & 1 ? fx->time_ms : 0;
+	push_progress_begin(offset, &b);
 	push_progress_add(&b, &t);
 	push_progress_end(&c, &b);
-	st = one(c).status;
+	st = apply_one(c).status;
 	buf_release(&b);
-	assert_int_equal(st, mark > end ? ST_BAD_REQUEST : ST_OK);
-	if (st || !m->place[t.device])
+	assert_int_equal(st, offset > end ? ST_BAD_REQUEST : ST_OK);
+	if (st || !m->has_endpoint[t.device])
 		return;
 	if ((t.outcome == PUSH_REPORT_SENT || t.outcome == PUSH_REPORT_ABANDONED) &&
 	    t.seq > m->n[t.device])
 		m->n[t.device] = t.seq;
 	if (t.outcome == PUSH_REPORT_GONE && t.registered_ms)
-		m->place[t.device] = false;
+		m->has_endpoint[t.device] = false;
 }
 
-/* What is malformed changes nothing; what is not would be news to the model. */
-static void raw(struct cursor *in)
+/* Checks that a malformed command is rejected. Skips a valid one, which the model cannot track. */
+static void apply_raw_command(struct cursor *in)
 {
 	size_t len;
 	const uint8_t *p = cursor_lv(in, 300, &len);
@@ -84,32 +85,33 @@ static void raw(struct cursor *in)
 	struct push_cmd s;
 
 	if (p && !push_cmd_decode(&s, &c))
-		assert_int_equal(one(c).status, ST_BAD_REQUEST);
+		assert_int_equal(apply_one(c).status, ST_BAD_REQUEST);
 }
 
-static void count(void *arg, const struct push_retry *l)
+static void count_retry(void *arg, const struct push_retry *l)
 {
 	assert_int_equal(l->account, BOB);
 	++*(unsigned *)arg;
 }
 
-static void look(const struct model *m)
+static void check_state(const struct model *m)
 {
 	struct push_device all[DEVICES_MAX];
-	unsigned n = push_fsm_devices(&w->m, BOB, all), i, places = 0, rows = 0;
-	uint64_t mark, end, late;
+	unsigned n = push_fsm_devices(&fx->m, BOB, all), i, endpoints = 0, rows = 0;
+	uint64_t offset, end, retrying;
 	uint32_t len;
 	struct err e;
 
-	push_fsm_backlog(&w->m, &mark, &end, &late);
-	assert_true(mark <= end);
-	assert_int_equal(push_fsm_list_retries(&w->m, count, &rows, &e), 0);
-	assert_int_equal(rows, late);
+	push_fsm_backlog(&fx->m, &offset, &end, &retrying);
+	assert_true(offset <= end);
+	assert_int_equal(push_fsm_list_retries(&fx->m, count_retry, &rows, &e), 0);
+	assert_int_equal(rows, retrying);
 	for (i = 1; i <= DEVICES; i++) {
-		places += m->place[i];
-		assert_int_equal(push_fsm_endpoint(&w->m, BOB, i, &len) != NULL, m->place[i]);
+		endpoints += m->has_endpoint[i];
+		assert_int_equal(push_fsm_endpoint(&fx->m, BOB, i, &len) != NULL,
+				 m->has_endpoint[i]);
 	}
-	assert_int_equal(n, places);
+	assert_int_equal(n, endpoints);
 	while (n--)
 		assert_int_equal(all[n].notified_seq, m->n[all[n].device]);
 }
@@ -117,38 +119,38 @@ static void look(const struct model *m)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct cursor in = cursor_of(data, size);
-	struct model m = { .here = { false, true, true, true } };
+	struct model m = { .active = { false, true, true, true } };
 	unsigned i;
 
 	log_set_sink(no_log, NULL);
-	world_new(7);
-	people();
+	fsm_fixture_new(7);
+	add_users();
 	for (i = 2; i <= DEVICES; i++)
-		assert_int_equal(one(device_add(BOB)).device, i);
+		assert_int_equal(apply_one(device_add(BOB)).device, i);
 	for (i = 0; i < STEPS_MAX && cursor_left(&in); i++) {
 		uint8_t op = cursor_u8(&in);
 		uint32_t device = 1 + (op >> 4) % DEVICES;
 
-		w->time_ms++;
+		fx->time_ms++;
 		if (op % 8 < 2) {
-			place(&m, device, cursor_u8(&in));
+			register_endpoint(&m, device, cursor_u8(&in));
 		} else if (op % 8 < 4) {
-			tell(&m, &in);
+			report_progress(&m, &in);
 		} else if (op % 8 == 4) {
-			raw(&in);
+			apply_raw_command(&in);
 		} else if (op % 8 == 5) {
-			assert_int_equal(one(send_seq(++m.seq)).status, ST_OK);
+			assert_int_equal(apply_one(send_seq(++m.seq)).status, ST_OK);
 		} else if (op % 16 == 6) {
-			assert_int_equal(one(device_remove(BOB, device)).status,
-					 m.here[device] ? ST_OK : ST_NOT_FOUND);
-			m.here[device] = m.place[device] = false;
+			assert_int_equal(apply_one(device_remove(BOB, device)).status,
+					 m.active[device] ? ST_OK : ST_NOT_FOUND);
+			m.active[device] = m.has_endpoint[device] = false;
 		} else if (op % 16 == 14) {
 			restart(op & 128);
 		} else {
 			checkpoint();
 		}
-		look(&m);
+		check_state(&m);
 	}
-	world_free(w);
+	fsm_fixture_free(fx);
 	return 0;
 }

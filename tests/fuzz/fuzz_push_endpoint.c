@@ -1,5 +1,5 @@
-/* Places where devices can be woken.  What is accepted has one spelling, and passes the
- * check that registrations pass; of an endpoint there is an origin. */
+/* Fuzzes the decoder of push endpoints. An accepted endpoint must pass validation and re-encode
+ * to the same bytes, and a Web Push URL must have a valid origin. */
 #include "base/assert.h"
 #include "push/provider/provider.h"
 

@@ -1,5 +1,5 @@
-/* The files `recovered` and `clock`: decoded values survive a round trip. If bit 0 of the
- * first byte is set, the checksum is corrected first. */
+/* Fuzzes the decoders of the files `recovered` and `clock`. Accepted input must survive a round
+ * trip. If bit 0 of the first byte is set, the checksum is corrected first. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -15,7 +15,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void check_clock_file(const uint8_t *p, size_t n)
 {
-	struct clock_file c, again;
+	struct clock_file c, decoded;
 	uint8_t out[CLOCK_FILE_SIZE];
 	struct err e;
 
@@ -23,14 +23,14 @@ static void check_clock_file(const uint8_t *p, size_t n)
 		return;
 	AN(c.reference_ms <= CLOCK_UNIX_MAX_MS && c.floor_ms <= CLOCK_UNIX_MAX_MS);
 	clock_file_encode(&c, out);
-	AZ(clock_file_decode(&again, out, sizeof out, &e));
-	AZ(memcmp(&c, &again, sizeof c));
+	AZ(clock_file_decode(&decoded, out, sizeof out, &e));
+	AZ(memcmp(&c, &decoded, sizeof c));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static struct recovery_marker r, again;
-	uint8_t out[RECOVERY_MARKER_SIZE], twice[RECOVERY_MARKER_SIZE], *b;
+	static struct recovery_marker r, decoded;
+	uint8_t out[RECOVERY_MARKER_SIZE], reencoded[RECOVERY_MARKER_SIZE], *b;
 	struct err e;
 	size_t n;
 	int rv;
@@ -38,7 +38,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (!size)
 		return 0;
 	n = size - 1;
-	b = xmalloc(n ? n : 1); /* its end is the end of what may be read */
+	b = xmalloc(n ? n : 1); /* exact size, so that ASan detects an overread */
 	memcpy(b, data + 1, n);
 	if (data[0] & 1 && (n == RECOVERY_MARKER_SIZE || n == CLOCK_FILE_SIZE))
 		put_u64(b + n - 8, xxh3(b, n - 8));
@@ -47,9 +47,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (!rv) {
 		recovery_marker_encode(&r, out);
-		AZ(recovery_marker_decode(&again, out, sizeof out, &e));
-		recovery_marker_encode(&again, twice);
-		AZ(memcmp(out, twice, sizeof out));
+		AZ(recovery_marker_decode(&decoded, out, sizeof out, &e));
+		recovery_marker_encode(&decoded, reencoded);
+		AZ(memcmp(out, reencoded, sizeof out));
 	}
 	free(b);
 	return 0;

@@ -1,6 +1,6 @@
-/* What a peer says of its replicas (consensus/cluster/replica_report.h).  The first bytes choose who
- * says it and how many shards there are.  Held: nothing that the planner asserts
- * against gets into the picture, whatever is said, and twice the same changes nothing. */
+/* Fuzzes the merging of a peer's replica report (consensus/cluster/replica_report.h) into the
+ * cluster view. The first two bytes select the sender and the number of shards. The view must
+ * stay valid for the placement planner, and merging the report again must not change it. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "consensus/cluster/replica_report.h"
@@ -10,14 +10,14 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void look_at(const struct cluster_view *pl, uint32_t n_shards)
+static void check_view(const struct cluster_view *view, uint32_t n_shards)
 {
 	struct placement_shard s;
 	uint32_t i;
 	unsigned k;
 
 	for (i = 0; i < SHARDS_MAX; i++) {
-		const struct shard_report *p = &pl->shard[i];
+		const struct shard_report *p = &view->shard[i];
 
 		AN(i < n_shards || !p->known);
 		AN(p->n <= PLACEMENT_REPLICAS_MAX);
@@ -28,7 +28,7 @@ static void look_at(const struct cluster_view *pl, uint32_t n_shards)
 	}
 }
 
-static void look_equal(const struct shard_report *a, const struct shard_report *b)
+static void check_equal(const struct shard_report *a, const struct shard_report *b)
 {
 	unsigned k;
 
@@ -41,28 +41,28 @@ static void look_equal(const struct shard_report *a, const struct shard_report *
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct cluster_view *pl = xcalloc(1, sizeof *pl), *was;
+	struct cluster_view *view = xcalloc(1, sizeof *view), *before;
 	struct node_row m = { .state = NODE_STATE_ACTIVE };
 	uint32_t n_shards, k;
 	struct cursor c;
 	uint64_t from;
-	bool good;
+	bool accepted;
 
 	if (size >= 2) {
 		from = 1 + data[0] % 63;
 		n_shards = 1 + data[1];
 		c = cursor_of(data + 2, size - 2);
-		good = cluster_view_merge(pl, n_shards, &m, from, &c);
-		look_at(pl, n_shards);
-		was = xmalloc(sizeof *was);
-		*was = *pl;
+		accepted = cluster_view_merge(view, n_shards, &m, from, &c);
+		check_view(view, n_shards);
+		before = xmalloc(sizeof *before);
+		*before = *view;
 		c = cursor_of(data + 2, size - 2);
-		AN(cluster_view_merge(pl, n_shards, &m, from, &c) == good);
+		AN(cluster_view_merge(view, n_shards, &m, from, &c) == accepted);
 		for (k = 0; k < SHARDS_MAX; k++)
-			look_equal(&was->shard[k], &pl->shard[k]);
-		AZ(memcmp(was->term, pl->term, sizeof was->term));
-		free(was);
+			check_equal(&before->shard[k], &view->shard[k]);
+		AZ(memcmp(before->term, view->term, sizeof before->term));
+		free(before);
 	}
-	free(pl);
+	free(view);
 	return 0;
 }

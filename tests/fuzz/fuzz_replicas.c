@@ -1,5 +1,5 @@
-/* replicas.meta: what is decoded is what would be written.  First byte: bit 0, the
- * checksum is mended. */
+/* Fuzzes the decoder of the file replicas.meta. Accepted input must survive a round trip. If
+ * bit 0 of the first byte is set, the checksum is corrected first. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -13,8 +13,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static struct replicameta m, again;
-	uint8_t out[REPLICAMETA_SIZE], twice[REPLICAMETA_SIZE], *b;
+	static struct replicameta m, decoded;
+	uint8_t out[REPLICAMETA_SIZE], reencoded[REPLICAMETA_SIZE], *b;
 	struct err e;
 	size_t n;
 	int rv;
@@ -22,7 +22,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (!size)
 		return 0;
 	n = size - 1;
-	b = xmalloc(n ? n : 1); /* its end is the end of what may be read */
+	b = xmalloc(n ? n : 1); /* exact size, so that ASan detects an overread */
 	memcpy(b, data + 1, n);
 	if (data[0] & 1 && n == REPLICAMETA_SIZE)
 		put_u64(b + n - 8, xxh3(b, n - 8));
@@ -30,9 +30,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (!rv) {
 		replicameta_encode(&m, out);
-		AZ(replicameta_decode(&again, out, sizeof out, &e));
-		replicameta_encode(&again, twice);
-		AZ(memcmp(out, twice, sizeof out));
+		AZ(replicameta_decode(&decoded, out, sizeof out, &e));
+		replicameta_encode(&decoded, reencoded);
+		AZ(memcmp(out, reencoded, sizeof out));
 	}
 	free(b);
 	return 0;

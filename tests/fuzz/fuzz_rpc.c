@@ -1,10 +1,9 @@
-/* Calls and subscriptions between nodes (consensus/rpc.c) under a peer that says
- * anything: three real nodes in simulated time, one shard.  The input is a script
- * of own calls, messages that the leader or a follower seems to get from a peer,
- * and time.  Group messages are left out, as raft trusts its voters.
+/* Fuzzes calls and subscriptions between nodes, on a simulated cluster of three nodes and one
+ * shard. The input is a script of real requests, forged peer messages, partitions and delays.
+ * Raft messages are not forged, because Raft trusts its voters.
  *
- * Held: nobody dies, each own call is answered exactly once, records of an own
- * subscription stop after its end. */
+ * No node may exit, each request that is not cancelled must complete exactly once, and a
+ * subscription must receive no callback after it ends. */
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "base/logf.h"
@@ -24,38 +23,38 @@ enum { CALLS_MAX = 16, SUBS_MAX = 4, STEPS_MAX = 64 };
 enum { MSG_FIRST = 16, MSG_LAST = 24, CHANGES_FIRST = 40, CHANGES_LAST = 47 };
 enum { CHANGES_MAX = 8 };
 
-struct own_call {
+struct tracked_call {
 	struct service_call call;
-	unsigned node; /* 0: never asked */
-	unsigned answers;
+	unsigned node; /* 0 if the slot is unused */
+	unsigned responses;
 	bool cancelled;
 };
 
-struct own_sub {
+struct tracked_sub {
 	struct shard_subscription sub;
 	unsigned node;
-	bool on;
+	bool active;
 };
 
-struct own_change {
+struct tracked_change {
 	struct node_change_call call;
-	unsigned answers;
+	unsigned responses;
 };
 
-struct own_verify {
+struct tracked_verify {
 	struct node_verify call;
-	unsigned answers;
+	unsigned responses;
 };
 
 struct script {
-	struct world world;
-	struct own_call calls[CALLS_MAX];
-	struct own_sub subs[SUBS_MAX];
-	struct own_change changes[CHANGES_MAX];
-	struct own_verify verifies[CHANGES_MAX];
+	struct sim_cluster cluster;
+	struct tracked_call calls[CALLS_MAX];
+	struct tracked_sub subs[SUBS_MAX];
+	struct tracked_change changes[CHANGES_MAX];
+	struct tracked_verify verifies[CHANGES_MAX];
 	unsigned n_calls, n_subs, n_changes, n_verifies, leader;
 	uint64_t now_us;
-	uint64_t ids[NODE_ID_LIMIT]; /* of the last call or subscription */
+	uint64_t ids[NODE_ID_LIMIT]; /* ID of each node's latest call or subscription */
 };
 
 static void no_log(void *arg, const char *line)
@@ -66,107 +65,107 @@ static void no_log(void *arg, const char *line)
 
 static void on_result(struct service_call *c, int status, const struct result *r)
 {
-	struct own_call *x = c->arg;
+	struct tracked_call *x = c->arg;
 
 	AN(!status == !!r);
 	AZ(x->cancelled);
-	AN(++x->answers == 1);
+	AN(++x->responses == 1);
 }
 
 static void on_start(struct shard_subscription *s, const struct fsm_result *r)
 {
-	AN(((struct own_sub *)s->arg)->on && r);
+	AN(((struct tracked_sub *)s->arg)->active && r);
 }
 
 static void on_record(struct shard_subscription *s, const struct record *r)
 {
-	AN(((struct own_sub *)s->arg)->on && r);
+	AN(((struct tracked_sub *)s->arg)->active && r);
 }
 
 static void on_flush(struct shard_subscription *s)
 {
-	AN(((struct own_sub *)s->arg)->on);
+	AN(((struct tracked_sub *)s->arg)->active);
 }
 
-static void on_end(struct shard_subscription *s, int why)
+static void on_end(struct shard_subscription *s, int reason)
 {
-	struct own_sub *x = s->arg;
+	struct tracked_sub *x = s->arg;
 
-	AN(why && x->on);
-	x->on = false;
+	AN(reason && x->active);
+	x->active = false;
 }
 
-static void run(struct script *s, uint64_t us)
+static void run_for(struct script *s, uint64_t us)
 {
 	unsigned i;
 
-	/* The world's own clock stands still between events. */
+	/* Track the target time here, because the simulated clock advances only with events. */
 	s->now_us += us;
 	for (i = 1; i <= 3; i++)
-		world_poke(&s->world, i);
-	while (s->world.sim.n && s->world.sim.heap[0].at_us <= s->now_us)
-		if (!world_step(&s->world))
+		sim_cluster_poll(&s->cluster, i);
+	while (s->cluster.sim.n && s->cluster.sim.heap[0].at_us <= s->now_us)
+		if (!sim_cluster_step(&s->cluster))
 			break;
-	if (s->world.failure[0])
-		WRONG(s->world.failure);
+	if (s->cluster.failure[0])
+		WRONG(s->cluster.failure);
 }
 
-static bool leads(const struct script *s, unsigned node)
+static bool is_leader(const struct script *s, unsigned node)
 {
-	struct node *n = s->world.nodes[node].node;
+	struct node *n = s->cluster.nodes[node].node;
 
 	return n && node_shard(n, 0)->role == RAFT_GROUP_LEADER;
 }
 
 static void start(struct script *s)
 {
-	struct world_config cfg = { .seed = 1, .nodes = 3 };
+	struct sim_cluster_config cfg = { .seed = 1, .nodes = 3 };
 	struct node_config *n = &cfg.node;
 	unsigned i, tries;
 
 	memset(s, 0, sizeof *s);
 	cfg.net.delay_min_us = cfg.net.delay_max_us = 100;
-	world_config_small(&cfg);
+	sim_cluster_config_small(&cfg);
 	n->shards = 1;
 	n->election_ms = 50;
 	n->heartbeat_ms = 10;
-	world_init(&s->world, &cfg);
+	sim_cluster_init(&s->cluster, &cfg);
 	for (i = 1; i <= 3; i++)
-		AN(world_start(&s->world, i));
+		AN(sim_cluster_start(&s->cluster, i));
 	for (tries = 0; !s->leader && tries < 200; tries++) {
-		run(s, 10000);
+		run_for(s, 10000);
 		for (i = 1; i <= 3; i++)
-			if (leads(s, i) && node_ready(s->world.nodes[i].node))
+			if (is_leader(s, i) && node_ready(s->cluster.nodes[i].node))
 				s->leader = i;
 	}
 	AN(s->leader);
-	s->now_us = s->world.sim.now_us;
-	run(s, 50000);
+	s->now_us = s->cluster.sim.now_us;
+	run_for(s, 50000);
 }
 
 /* ---- steps -------------------------------------------------------------------------- */
 
-/* Node that does it: the leader, or the follower after it. */
-static unsigned node_of(const struct script *s, uint8_t which)
+/* Selects the leader or one of its followers. */
+static unsigned select_node(const struct script *s, uint8_t which)
 {
 	return which & 1 ? s->leader : s->leader % 3 + 1;
 }
 
-static void ask(struct script *s, struct cursor *c)
+static void start_call(struct script *s, struct cursor *c)
 {
-	uint8_t how = cursor_u8(c);
-	struct own_call *x;
+	uint8_t bits = cursor_u8(c);
+	struct tracked_call *x;
 	struct node *n;
 
 	if (s->n_calls == CALLS_MAX)
 		return;
 	x = &s->calls[s->n_calls++];
-	x->node = node_of(s, how);
+	x->node = select_node(s, bits);
 	x->call.cb = on_result;
 	x->call.arg = x;
-	n = s->world.nodes[x->node].node;
-	if (how & 2) {
-		struct query q = { .type = how & 4 ? QUERY_PAGE : QUERY_ACCOUNT,
+	n = s->cluster.nodes[x->node].node;
+	if (bits & 2) {
+		struct query q = { .type = bits & 4 ? QUERY_PAGE : QUERY_ACCOUNT,
 				   .account = 7,
 				   .from = 1,
 				   .limit = 10,
@@ -174,7 +173,7 @@ static void ask(struct script *s, struct cursor *c)
 
 		service_query(node_client(n), 0, &q, &x->call);
 	} else {
-		struct cmd cmd = { .type = how & 4 ? CMD_DEVICE_ADD : CMD_ACCOUNT_ADD,
+		struct cmd cmd = { .type = bits & 4 ? CMD_DEVICE_ADD : CMD_ACCOUNT_ADD,
 				   .account = 7 };
 
 		service_propose(node_client(n), 0, &cmd, &x->call);
@@ -183,73 +182,73 @@ static void ask(struct script *s, struct cursor *c)
 		s->ids[x->node] = rpc_request_id(&x->call.raw);
 }
 
-static void on_changed(struct node_change_call *c, int status, const char *why)
+static void on_changed(struct node_change_call *c, int status, const char *reason)
 {
-	struct own_change *x = c->arg;
+	struct tracked_change *x = c->arg;
 
-	AN(why && (status || !why[0]));
-	AN(++x->answers == 1);
+	AN(reason && (status || !reason[0]));
+	AN(++x->responses == 1);
 }
 
-/* Changes that the leader refuses, or that leave a majority. */
-static void change(struct script *s, struct cursor *c)
+/* Requests a leadership transfer or a membership change, which may be invalid. */
+static void start_change(struct script *s, struct cursor *c)
 {
-	uint8_t how = cursor_u8(c);
-	struct node *n = s->world.nodes[node_of(s, how)].node;
-	struct own_change *x;
+	uint8_t bits = cursor_u8(c);
+	struct node *n = s->cluster.nodes[select_node(s, bits)].node;
+	struct tracked_change *x;
 
 	if (s->n_changes == CHANGES_MAX)
 		return;
 	x = &s->changes[s->n_changes++];
 	x->call = (struct node_change_call){ .cb = on_changed, .arg = x };
-	if (how & 2)
-		node_transfer_to(n, 0, how >> 4, &x->call);
+	if (bits & 2)
+		node_transfer_to(n, 0, bits >> 4, &x->call);
 	else
-		node_change(n, how & 4, (enum raft_group_change_op)(how >> 6), how >> 3 & 7, false,
-			    &x->call);
+		node_change(n, bits & 4, (enum raft_group_change_op)(bits >> 6), bits >> 3 & 7,
+			    false, &x->call);
 }
 
 static void on_verified(struct node_verify *v, int status, const struct consistency_result *r)
 {
-	struct own_verify *x = v->arg;
+	struct tracked_verify *x = v->arg;
 
 	AN(r && status <= 0);
-	AN(++x->answers == 1);
+	AN(++x->responses == 1);
 }
 
-static void verify(struct script *s, struct cursor *c)
+static void start_verify(struct script *s, struct cursor *c)
 {
-	uint8_t how = cursor_u8(c);
-	struct own_verify *x;
+	uint8_t bits = cursor_u8(c);
+	struct tracked_verify *x;
 
 	if (s->n_verifies == CHANGES_MAX)
 		return;
 	x = &s->verifies[s->n_verifies++];
 	x->call = (struct node_verify){ .cb = on_verified, .arg = x };
-	node_verify(s->world.nodes[node_of(s, how)].node, how >> 4 & 1, &x->call);
+	node_verify(s->cluster.nodes[select_node(s, bits)].node, bits >> 4 & 1, &x->call);
 }
 
 static void cancel(struct script *s, struct cursor *c)
 {
 	uint8_t i = cursor_u8(c);
-	struct own_call *x = &s->calls[i % CALLS_MAX];
+	struct tracked_call *x = &s->calls[i % CALLS_MAX];
 
-	if (!x->node || x->answers || x->cancelled)
+	if (!x->node || x->responses || x->cancelled)
 		return;
 	x->cancelled = true;
-	service_cancel(node_client(s->world.nodes[x->node].node), &x->call);
+	service_cancel(node_client(s->cluster.nodes[x->node].node), &x->call);
 }
 
 static void subscribe(struct script *s, struct cursor *c)
 {
-	uint8_t how = cursor_u8(c);
-	struct own_sub *x;
+	uint8_t bits = cursor_u8(c);
+	struct tracked_sub *x;
 
 	if (s->n_subs == SUBS_MAX)
 		return;
 	x = &s->subs[s->n_subs++];
-	x->node = node_of(s, how);
-	x->on = true;
+	x->node = select_node(s, bits);
+	x->active = true;
 	x->sub = (struct shard_subscription){ .key = 7,
 					      .reader = 1,
 					      .window = 8,
@@ -258,35 +257,35 @@ static void subscribe(struct script *s, struct cursor *c)
 					      .flush = on_flush,
 					      .end = on_end,
 					      .arg = x };
-	shard_client_subscribe(node_client(s->world.nodes[x->node].node), 0, &x->sub);
+	shard_client_subscribe(node_client(s->cluster.nodes[x->node].node), 0, &x->sub);
 	if (subscription_client_id(&x->sub))
 		s->ids[x->node] = subscription_client_id(&x->sub);
 }
 
 static void unsubscribe(struct script *s, struct cursor *c)
 {
-	uint8_t how = cursor_u8(c);
-	struct own_sub *x = &s->subs[how % SUBS_MAX];
-	struct node *n = s->world.nodes[x->node].node;
+	uint8_t bits = cursor_u8(c);
+	struct tracked_sub *x = &s->subs[bits % SUBS_MAX];
+	struct node *n = s->cluster.nodes[x->node].node;
 
-	if (!x->on)
+	if (!x->active)
 		return;
-	if (how & 128) {
-		x->on = false;
+	if (bits & 128) {
+		x->active = false;
 		shard_client_unsubscribe(node_client(n), &x->sub);
 	} else {
-		shard_client_credit(node_client(n), &x->sub, how, how & 31);
-		shard_client_pause(node_client(n), &x->sub, how & 64);
+		shard_client_credit(node_client(n), &x->sub, bits, bits & 31);
+		shard_client_pause(node_client(n), &x->sub, bits & 64);
 	}
 }
 
-/* Type, the id of something that is open at the receiver or a small number, and
- * the script's bytes. */
-static void message(struct script *s, struct cursor *c, bool changes)
+/* Delivers a forged peer message. It consists of a type, usually the ID of a request that is open
+ * at the receiver or a small number, and bytes from the script. */
+static void forge_message(struct script *s, struct cursor *c, bool changes)
 {
-	uint8_t how = cursor_u8(c), type = cursor_u8(c), len = cursor_u8(c);
-	unsigned to = node_of(s, how);
-	uint64_t from = how & 2 ? s->leader : to % 3 + 1;
+	uint8_t bits = cursor_u8(c), type = cursor_u8(c), len = cursor_u8(c);
+	unsigned to = select_node(s, bits);
+	uint64_t from = bits & 2 ? s->leader : to % 3 + 1;
 	struct buf m = BUF_INIT;
 	const uint8_t *p;
 
@@ -294,33 +293,34 @@ static void message(struct script *s, struct cursor *c, bool changes)
 		len = (uint8_t)cursor_left(c);
 	p = cursor_bytes(c, len);
 	if (type == 255) {
-		/* A higher level ends a node, as it should. */
+		/* Cap the feature level, because a node rightly exits on an unsupported one. */
 		buf_u8(&m, MSG_FEATURES);
 		buf_put(&m, p, len);
 		if (len >= 12 && get_u32(m.data + 9) > FEATURE_MAX)
 			put_u32(m.data + 9, FEATURE_MAX);
 		if (from != to)
-			node_dispatch_message(s->world.nodes[to].node, from, m.data, m.len);
+			node_dispatch_message(s->cluster.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
-	if (type >= 244 &&
-	    type < 250) { /* consensus/replica/repair.h, consensus/replica/consistency.h */
-		const struct shard *at = node_shard(s->world.nodes[to].node, 0);
+	/* Repair and consistency check messages. */
+	if (type >= 244 && type < 250) {
+		const struct shard *at = node_shard(s->cluster.nodes[to].node, 0);
 
 		buf_u8(&m, (uint8_t)(MSG_REPAIR_REQUEST + type - 244));
-		if (how & 8)
+		if (bits & 8)
 			buf_u32(&m, 0); /* shard */
-		if (how & 4)
-			buf_u64(&m, how & 16 ? consistency_last_started(s->world.nodes[to].node) :
-					       consistency_last_reported(at));
+		if (bits & 4)
+			buf_u64(&m, bits & 16 ?
+					    consistency_last_started(s->cluster.nodes[to].node) :
+					    consistency_last_reported(at));
 		buf_put(&m, p, len);
 		if (from != to)
-			node_dispatch_message(s->world.nodes[to].node, from, m.data, m.len);
+			node_dispatch_message(s->cluster.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
-	if (type >= 240 && type < 244) { /* services/chat/ephemeral.h */
+	if (type >= 240 && type < 244) { /* ephemeral signals */
 		buf_u8(&m, (uint8_t)(MSG_DATAGRAM + type % 3));
 		if (type % 3)
 			buf_u64(&m, s->ids[to]);
@@ -328,59 +328,60 @@ static void message(struct script *s, struct cursor *c, bool changes)
 			buf_u32(&m, 0); /* shard */
 		buf_put(&m, p, len);
 		if (from != to)
-			node_dispatch_message(s->world.nodes[to].node, from, m.data, m.len);
+			node_dispatch_message(s->cluster.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
-	if (type >=
-	    238) { /* consensus/cluster/time_sync.h; from 250: consensus/cluster/node_table.h, consensus/cluster/replica_report.h */
+	/* Time synchronization messages and, from 250, node table and replica report messages. */
+	if (type >= 238) {
 		buf_u8(&m, (uint8_t)(type < 240 ? MSG_TIME_REQUEST + type % 2 :
 						  MSG_NODE_TABLE_EPOCH + type % 5));
 		buf_put(&m, p, len);
 		if (from != to)
-			node_dispatch_message(s->world.nodes[to].node, from, m.data, m.len);
+			node_dispatch_message(s->cluster.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);
 		return;
 	}
 	buf_u8(&m, changes ? (uint8_t)(CHANGES_FIRST + type % (CHANGES_LAST - CHANGES_FIRST + 1)) :
 			     (uint8_t)(MSG_FIRST + type % (MSG_LAST - MSG_FIRST + 2)));
-	if (!(how & 16))
-		buf_u64(&m, how & 4 ? s->ids[to] : how >> 5);
-	if (how & 8)
+	if (!(bits & 16))
+		buf_u64(&m, bits & 4 ? s->ids[to] : bits >> 5);
+	if (bits & 8)
 		buf_u32(&m, 0); /* shard, or status */
 	buf_put(&m, p, len);
 	if (from != to)
-		node_dispatch_message(s->world.nodes[to].node, from, m.data, m.len);
+		node_dispatch_message(s->cluster.nodes[to].node, from, m.data, m.len);
 	buf_release(&m);
 }
 
-/* The link between two nodes breaks, or stands again. */
-static void cut(struct script *s, struct cursor *c)
+/* Cuts or restores the connection between two nodes. */
+static void set_partition(struct script *s, struct cursor *c)
 {
-	uint8_t how = cursor_u8(c);
-	unsigned a = how % 3 + 1, b = a % 3 + 1;
+	uint8_t bits = cursor_u8(c);
+	unsigned a = bits % 3 + 1, b = a % 3 + 1;
 
-	net_sim_cut(s->world.net, a, b, how & 4);
-	net_sim_cut(s->world.net, b, a, how & 4);
+	net_sim_cut(s->cluster.net, a, b, bits & 4);
+	net_sim_cut(s->cluster.net, b, a, bits & 4);
 }
 
 static void finish(struct script *s)
 {
 	unsigned i;
 
-	net_sim_heal_all(s->world.net);
-	run(s, 20000000);
+	net_sim_heal_all(s->cluster.net);
+	run_for(s, 20000000);
 	for (i = 0; i < s->n_calls; i++)
-		AN(s->calls[i].cancelled || s->calls[i].answers == 1);
+		AN(s->calls[i].cancelled || s->calls[i].responses == 1);
 	for (i = 0; i < s->n_changes; i++)
-		AN(s->changes[i].answers == 1);
+		AN(s->changes[i].responses == 1);
 	for (i = 0; i < s->n_verifies; i++)
-		AN(s->verifies[i].answers == 1);
+		AN(s->verifies[i].responses == 1);
 	for (i = 0; i < s->n_subs; i++)
-		if (s->subs[i].on)
-			shard_client_unsubscribe(node_client(s->world.nodes[s->subs[i].node].node),
-						 &s->subs[i].sub);
-	world_release(&s->world);
+		if (s->subs[i].active)
+			shard_client_unsubscribe(
+				node_client(s->cluster.nodes[s->subs[i].node].node),
+				&s->subs[i].sub);
+	sim_cluster_release(&s->cluster);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -396,17 +397,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 		if (op >= 192) {
 			if (op == 253)
-				verify(&s, &c);
+				start_verify(&s, &c);
 			else if (op & 1)
-				change(&s, &c);
+				start_change(&s, &c);
 			else
-				message(&s, &c, true);
-			run(&s, 200);
+				forge_message(&s, &c, true);
+			run_for(&s, 200);
 			continue;
 		}
 		switch (op % 8) {
 		case 0:
-			ask(&s, &c);
+			start_call(&s, &c);
 			break;
 		case 1:
 			cancel(&s, &c);
@@ -418,17 +419,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			unsubscribe(&s, &c);
 			break;
 		case 4:
-			cut(&s, &c);
+			set_partition(&s, &c);
 			break;
 		case 5:
-			run(&s, (uint64_t)(op >> 3) * 10000);
+			run_for(&s, (uint64_t)(op >> 3) * 10000);
 			break;
 		default:
-			message(&s, &c, false);
+			forge_message(&s, &c, false);
 			break;
 		}
 		if (op & 64)
-			run(&s, 200);
+			run_for(&s, 200);
 	}
 	finish(&s);
 	return 0;

@@ -1,5 +1,5 @@
-/* What a bucket's server answers, and what an operator writes about it.  A page has as many
- * texts as it says, an address that is good leads where requests can go. */
+/* Fuzzes the parsers of S3 responses, bucket URLs and credentials. Parsed strings must be
+ * NUL-terminated and within their limits, and an accepted URL must give a usable configuration. */
 #include "base/assert.h"
 #include "media/store/s3_config.h"
 #include "media/store/s3_xml.h"
@@ -9,7 +9,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void answers(const uint8_t *data, size_t size)
+static void fuzz_responses(const uint8_t *data, size_t size)
 {
 	struct s3_page page = { .more = false };
 	struct buf id = BUF_INIT;
@@ -29,7 +29,7 @@ static void answers(const uint8_t *data, size_t size)
 	buf_release(&id);
 }
 
-static void address(const char *s)
+static void fuzz_url(const char *s)
 {
 	struct s3_config p;
 	struct err e;
@@ -52,8 +52,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (size)
 		memcpy(s, data, size);
 	s[size] = 0;
-	answers(data, size);
-	address(s);
+	fuzz_responses(data, size);
+	fuzz_url(s);
 	if (!s3_key_parse(&k, s, size, &e))
 		AN(*k.id && *k.secret && !strpbrk(k.secret, "\r\n "));
 	free(s);

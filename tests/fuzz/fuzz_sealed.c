@@ -1,6 +1,6 @@
-/* What comes out of boxes that only the right key opens, and may still have been made by a
- * hostile device of the account; and codes that a camera reads.  The first byte says what
- * the rest is. */
+/* Fuzzes safety number codes, encrypted blobs and recovery data; the first byte selects one. The
+ * last two are encrypted here with the correct key, as a compromised device of the account could
+ * do, so that the fuzzer reaches the plaintext parsers. */
 #include "base/assert.h"
 #include "client/content/blob.h"
 #include "client/e2ee/recovery.h"
@@ -12,8 +12,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static const struct span PASSPHRASE = { (const uint8_t *)"correct horse", 13 };
 
-/* A scanned code, as bytes and as text: only one pair of identities has it. */
-static void codes(const uint8_t *p, size_t n)
+/* Checks a scanned code as bytes and as text. Only the exact expected bytes may match. */
+static void fuzz_safety_code(const uint8_t *p, size_t n)
 {
 	uint8_t own[SAFETY_HASH], peer[SAFETY_HASH], code[SAFETY_QR];
 	char text[2 * SAFETY_TEXT];
@@ -30,50 +30,50 @@ static void codes(const uint8_t *p, size_t n)
 	safety_text_check(text, own, peer);
 }
 
-/* Sealed by somebody who has the key, padded as he likes. */
-static void blob(const uint8_t *p, size_t n, struct rand *r)
+/* Encrypts the input as a blob with arbitrary padding. Only valid padding may be accepted. */
+static void fuzz_blob(const uint8_t *p, size_t n, struct rand *r)
 {
 	static const char label[] = "quipu/1 blob";
 	uint8_t key[PRIM_KEY] = { 7 }, ad[sizeof label + 8] = { 0 }, *nonce;
-	struct buf sealed = BUF_INIT, out = BUF_INIT;
+	struct buf ciphertext = BUF_INIT, out = BUF_INIT;
 	size_t len = n;
 
 	memcpy(ad, label, sizeof label);
 	ad[sizeof ad - 1] = 9;
-	nonce = buf_extend(&sealed, PRIM_AEAD_NONCE + n + PRIM_AEAD_TAG);
+	nonce = buf_extend(&ciphertext, PRIM_AEAD_NONCE + n + PRIM_AEAD_TAG);
 	rand_fill(r, nonce, PRIM_AEAD_NONCE);
 	prim_aead_encrypt(nonce + PRIM_AEAD_NONCE, key, nonce, ad, sizeof ad, p, n);
 	while (len && !p[len - 1])
 		len--;
 	if (len && p[len - 1] == 0x80) {
-		AZ(blob_decrypt(key, 9, sealed.data, sealed.len, &out));
+		AZ(blob_decrypt(key, 9, ciphertext.data, ciphertext.len, &out));
 		AN(out.len == len - 1 && !memcmp(out.data, p, out.len));
 	} else {
-		AN(blob_decrypt(key, 9, sealed.data, sealed.len, &out) == ERR_FORMAT);
+		AN(blob_decrypt(key, 9, ciphertext.data, ciphertext.len, &out) == ERR_FORMAT);
 	}
-	AN(blob_decrypt(key, 8, sealed.data, sealed.len, &out) == ERR_CHECKSUM);
-	buf_release(&sealed);
+	AN(blob_decrypt(key, 8, ciphertext.data, ciphertext.len, &out) == ERR_CHECKSUM);
+	buf_release(&ciphertext);
 	buf_release(&out);
 }
 
-/* What is read is written again as it was. */
-static void recovery(const uint8_t *p, size_t n, struct rand *r)
+/* Checks that accepted recovery data survives a round trip. */
+static void fuzz_recovery(const uint8_t *p, size_t n, struct rand *r)
 {
 	struct key_wrap_cost cheap = { 1, 8 };
-	struct recovery s, again;
-	struct buf box = BUF_INIT;
+	struct recovery s, decoded;
+	struct buf wrapped = BUF_INIT;
 	struct err e;
 
 	if (n > KEY_WRAP_SECRET_MAX)
 		return;
-	AZ(key_wrap_encrypt(&box, "quipu/1 recovery", PASSPHRASE, cheap, p, n, r, &e));
-	if (!recovery_decrypt(&s, box.data, box.len, PASSPHRASE, &e)) {
-		buf_clear(&box);
-		AZ(recovery_encrypt(&s, PASSPHRASE, cheap, r, &box, &e));
-		AZ(recovery_decrypt(&again, box.data, box.len, PASSPHRASE, &e));
-		AZ(memcmp(&s, &again, sizeof s));
+	AZ(key_wrap_encrypt(&wrapped, "quipu/1 recovery", PASSPHRASE, cheap, p, n, r, &e));
+	if (!recovery_decrypt(&s, wrapped.data, wrapped.len, PASSPHRASE, &e)) {
+		buf_clear(&wrapped);
+		AZ(recovery_encrypt(&s, PASSPHRASE, cheap, r, &wrapped, &e));
+		AZ(recovery_decrypt(&decoded, wrapped.data, wrapped.len, PASSPHRASE, &e));
+		AZ(memcmp(&s, &decoded, sizeof s));
 	}
-	buf_release(&box);
+	buf_release(&wrapped);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -85,13 +85,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	rand_seeded(&r, 1);
 	switch (data[0] % 3) {
 	case 0:
-		codes(data + 1, size - 1);
+		fuzz_safety_code(data + 1, size - 1);
 		break;
 	case 1:
-		blob(data + 1, size - 1, &r);
+		fuzz_blob(data + 1, size - 1, &r);
 		break;
 	case 2:
-		recovery(data + 1, size - 1, &r);
+		fuzz_recovery(data + 1, size - 1, &r);
 		break;
 	}
 	return 0;

@@ -1,5 +1,5 @@
-/* Header and footer of segments, index files, node.meta: the first byte chooses
- * which, and with its lowest bit set the checksum is mended first. */
+/* Fuzzes the decoders of segment headers, segment footers, index files and node.meta. Bit 0 of
+ * the first byte corrects the checksum first, and bits 1 and 2 select the decoder. */
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "log/meta/node_meta.h"
@@ -10,61 +10,62 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void mend(uint8_t *p, size_t n)
+static void fix_checksum(uint8_t *p, size_t n)
 {
 	if (n >= 8)
 		put_u64(p + n - 8, xxh3(p, n - 8));
 }
 
-/* Input as a block of `size` bytes, zeros behind it. */
-static uint8_t *block(const uint8_t *p, size_t n, size_t size, bool fix)
+/* Returns a copy of the input, truncated or zero-padded to `size` bytes. */
+static uint8_t *padded_copy(const uint8_t *p, size_t n, size_t size, bool fix)
 {
 	uint8_t *b = calloc(1, size);
 
 	AN(b);
 	memcpy(b, p, n < size ? n : size);
 	if (fix)
-		mend(b, size);
+		fix_checksum(b, size);
 	return b;
 }
 
-static void try_head(const uint8_t *p, size_t n, bool fix)
+static void try_header(const uint8_t *p, size_t n, bool fix)
 {
-	uint8_t *b = block(p, n, SEGMENT_HEADER, fix), out[SEGMENT_HEADER];
-	struct segment_header h, again;
+	uint8_t *b = padded_copy(p, n, SEGMENT_HEADER, fix), out[SEGMENT_HEADER];
+	struct segment_header h, decoded;
 	struct err e;
 
 	if (segment_header_decode(&h, b, &e) == 0) {
 		segment_header_encode(&h, out);
-		AZ(segment_header_decode(&again, out, &e));
-		AN(h.number == again.number && h.base == again.base && h.clock == again.clock &&
-		   h.index == again.index && memcmp(h.chain, again.chain, sizeof h.chain) == 0);
+		AZ(segment_header_decode(&decoded, out, &e));
+		AN(h.number == decoded.number && h.base == decoded.base &&
+		   h.clock == decoded.clock && h.index == decoded.index &&
+		   memcmp(h.chain, decoded.chain, sizeof h.chain) == 0);
 	}
 	free(b);
 }
 
-static void try_foot(const uint8_t *p, size_t n, bool fix)
+static void try_footer(const uint8_t *p, size_t n, bool fix)
 {
-	uint8_t *b = block(p, n, SEGMENT_FOOTER, fix), out[SEGMENT_FOOTER];
-	struct segment_footer f, again;
+	uint8_t *b = padded_copy(p, n, SEGMENT_FOOTER, fix), out[SEGMENT_FOOTER];
+	struct segment_footer f, decoded;
 	struct err e;
 
 	if (segment_footer_decode(&f, b, &e) == 0) {
 		segment_footer_encode(&f, out);
-		AZ(segment_footer_decode(&again, out, &e));
-		AN(f.base == again.base && f.end == again.end && f.bytes == again.bytes &&
-		   f.index_checksum == again.index_checksum &&
-		   memcmp(f.root, again.root, sizeof f.root) == 0);
+		AZ(segment_footer_decode(&decoded, out, &e));
+		AN(f.base == decoded.base && f.end == decoded.end && f.bytes == decoded.bytes &&
+		   f.index_checksum == decoded.index_checksum &&
+		   memcmp(f.root, decoded.root, sizeof f.root) == 0);
 	}
 	free(b);
 }
 
 static void try_index(const uint8_t *p, size_t n, bool fix)
 {
-	uint8_t *b = block(p, n, n ? n : 1, fix && n);
+	uint8_t *b = padded_copy(p, n, n ? n : 1, fix && n);
 	struct index_reader r;
 	const uint8_t *frames;
-	struct frame_location place;
+	struct frame_location location;
 	struct key_index k;
 	struct err e;
 	uint32_t i;
@@ -72,7 +73,7 @@ static void try_index(const uint8_t *p, size_t n, bool fix)
 
 	if (index_open(&r, b, n, &e) == 0) {
 		for (i = 0; i < r.n_locations; i++)
-			index_read_location(&r, i, &place);
+			index_read_location(&r, i, &location);
 		while ((rv = index_next_key(&r, &k, &frames)) == 1)
 			for (i = 0; i < k.n; i++)
 				AN(get_u32(frames + (size_t)i * 12 + 8) < r.n_locations);
@@ -83,31 +84,31 @@ static void try_index(const uint8_t *p, size_t n, bool fix)
 
 static void try_meta(const uint8_t *p, size_t n, bool fix)
 {
-	uint8_t *b = block(p, n, n ? n : 1, fix && n), out[NODEMETA_SIZE];
+	uint8_t *b = padded_copy(p, n, n ? n : 1, fix && n), out[NODEMETA_SIZE];
 	struct nodemeta m;
 	struct err e;
 	int rv = nodemeta_decode(&m, b, n, &e);
 
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_CHECKSUM || rv == ERR_VERSION);
 	if (rv == 0) {
-		uint8_t twice[NODEMETA_SIZE];
-		struct nodemeta again;
+		uint8_t reencoded[NODEMETA_SIZE];
+		struct nodemeta decoded;
 
 		nodemeta_encode(&m, out);
-		AZ(nodemeta_decode(&again, out, sizeof out, &e));
-		nodemeta_encode(&again, twice);
-		AZ(memcmp(out, twice, sizeof out));
+		AZ(nodemeta_decode(&decoded, out, sizeof out, &e));
+		nodemeta_encode(&decoded, reencoded);
+		AZ(memcmp(out, reencoded, sizeof out));
 	}
 	free(b);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static void (*const tries[])(const uint8_t *, size_t, bool) = { try_head, try_foot,
-									try_index, try_meta };
+	static void (*const decoders[])(const uint8_t *, size_t, bool) = { try_header, try_footer,
+									   try_index, try_meta };
 
 	if (size < 1)
 		return 0;
-	tries[data[0] >> 1 & 3](data + 1, size - 1, data[0] & 1);
+	decoders[data[0] >> 1 & 3](data + 1, size - 1, data[0] & 1);
 	return 0;
 }

@@ -1,6 +1,6 @@
-/* Group messages from a member who signs whatever he likes, and rows from a damaged store.
- * The first byte says what the rest is; a message is signed here, since no search would
- * come past a signature. */
+/* Fuzzes sender keys. If the first byte is odd, the rest is stored state from a corrupt store.
+ * Otherwise it is a group message from a malicious member, which is signed here so that the
+ * fuzzer reaches the code behind the signature check. */
 #include "base/assert.h"
 #include "client/e2ee/key_distribution.h"
 
@@ -8,7 +8,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static const struct sender_key_context from = { 1, 2, 3, 4 };
 
-static void make(struct sender_key *k, struct sender_key_record *s)
+static void make_sender_key(struct sender_key *k, struct sender_key_record *s)
 {
 	struct sender_key_distribution o;
 	struct buf b = BUF_INIT;
@@ -25,15 +25,15 @@ static void make(struct sender_key *k, struct sender_key_record *s)
 	buf_release(&b);
 }
 
-/* Refused, and nothing has changed. */
-static void message(const uint8_t *data, size_t size)
+/* Checks that the message is rejected and leaves the receiver's state unchanged. */
+static void fuzz_message(const uint8_t *data, size_t size)
 {
 	struct buf msg = BUF_INIT, ad = BUF_INIT, out = BUF_INIT;
 	struct buf before = BUF_INIT, after = BUF_INIT;
 	struct sender_key_record s;
 	struct sender_key k;
 
-	make(&k, &s);
+	make_sender_key(&k, &s);
 	buf_put(&ad, "quipu/1 group", 14);
 	sign_u64(&ad, from.group);
 	sign_u32(&ad, from.gepoch);
@@ -56,7 +56,7 @@ static void message(const uint8_t *data, size_t size)
 	buf_release(&after);
 }
 
-static void rows(const uint8_t *data, size_t size)
+static void fuzz_stored_state(const uint8_t *data, size_t size)
 {
 	struct sender_key_distribution o;
 	struct buf out = BUF_INIT;
@@ -94,8 +94,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (size == 0)
 		return 0;
 	if (data[0] & 1)
-		rows(data + 1, size - 1);
+		fuzz_stored_state(data + 1, size - 1);
 	else
-		message(data + 1, size - 1);
+		fuzz_message(data + 1, size - 1);
 	return 0;
 }

@@ -1,8 +1,8 @@
-/* A session between a client that says anything and a node that answers in any
- * order.  The input is a script: one byte of what to do, then its arguments.  Held
- * after each step: the limits, one subscription at most, records in order and
- * within the window, nothing after the end; at last nothing is left over. */
-#define SESSION_WORLD_ASSERTS
+/* Fuzzes a gateway session with arbitrary client frames and out-of-order shard responses. The
+ * input is a script in which each step is an opcode byte followed by its arguments. After each
+ * step the session must be within its limits, have at most one subscription, and have delivered
+ * records in order. At the end it must have released all its resources. */
+#define SESSION_FIXTURE_NO_CMOCKA
 #include "tests/unit/gateway/session_fixture.h"
 #include "base/cursor.h"
 #include "base/logf.h"
@@ -18,36 +18,36 @@ static void no_log(void *arg, const char *line)
 static const int outcomes[] = {
 	0, ERR_NOT_LEADER, ERR_UNKNOWN_OUTCOME, ERR_UNAVAILABLE, ERR_FORMAT,
 };
-static const int ends[] = {
+static const int end_reasons[] = {
 	ERR_NOT_LEADER, ERR_UNAVAILABLE, ERR_TRUNCATED, ERR_CORRUPT, ERR_EXISTS, ERR_PERM,
 };
 
-static void open_world(struct world *d, uint8_t how)
+static void open_session(struct session_fixture *d, uint8_t bits)
 {
 	memset(d, 0, sizeof *d);
-	the_world = d;
-	d->clock = (struct clock){ world_mono, world_wall, NULL };
+	current_fixture = d;
+	d->clock = (struct clock){ fake_mono_us, fake_wall_ms, NULL };
 	d->now_us = 50000000;
 	d->wall_ms = 1700000000000;
-	d->format = how & 1 ? WIRE_JSON : WIRE_CBOR;
-	rand_seeded(&d->rand, how);
-	router_init(&d->route, NULL, &d->clock, &d->rand);
+	d->format = bits & 1 ? WIRE_JSON : WIRE_CBOR;
+	rand_seeded(&d->rand, bits);
+	router_init(&d->router, NULL, &d->clock, &d->rand);
 	d->env = (struct session_env){
-		.router = &d->route,
+		.router = &d->router,
 		.clock = &d->clock,
 		.rand = &d->rand,
-		.verify = world_verify,
+		.verify = fake_verify_token,
 		.hello_timeout_ms = 5000,
 		.heartbeat_s = 60,
 		.window_max = 1024,
 		.cluster_epoch = 1,
 	};
-	session_init(&d->s, &d->env, d->format, &world_io, d);
+	session_init(&d->s, &d->env, d->format, &fake_io, d);
 	d->armed_ms = session_deadline_ms(&d->s);
 }
 
-/* What was said: in order, in the window; then forgotten. */
-static void check_frames(struct world *d, uint64_t *last_n)
+/* Checks that the session's output decodes and has increasing inbox numbers, then discards it. */
+static void check_frames(struct session_fixture *d, uint64_t *last_n)
 {
 	for (; d->frame < d->n_frames; d->frame++) {
 		struct buf *b = &d->frames[d->frame];
@@ -63,40 +63,40 @@ static void check_frames(struct world *d, uint64_t *last_n)
 	d->n_frames = d->frame = 0;
 }
 
-static void hello(struct world *d, struct cursor *in)
+static void send_scripted_hello(struct session_fixture *d, struct cursor *in)
 {
-	uint8_t how = cursor_u8(in);
+	uint8_t bits = cursor_u8(in);
 	struct wire w;
 
 	wire_start(&w, WIRE_HELLO);
 	wire_set(&w, W_ID, 1);
-	wire_puts(&w, W_TOKEN, how & 1 ? "good a11ce 1 1 ffffffffff" : "bad");
+	wire_puts(&w, W_TOKEN, bits & 1 ? "good a11ce 1 1 ffffffffff" : "bad");
 	wire_puts(&w, W_AGENT, "fuzz");
-	wire_set(&w, W_WINDOW, how >> 1 & 15);
-	if (how & 64)
+	wire_set(&w, W_WINDOW, bits >> 1 & 15);
+	if (bits & 64)
 		wire_set(&w, W_CURSOR, cursor_u8(in));
-	if (how & 128)
+	if (bits & 128)
 		wire_set(&w, W_EPOCH, 1);
-	say(d, &w);
+	send_to_session(d, &w);
 }
 
-static void some_frame(struct world *d, struct cursor *in)
+static void send_scripted_frame(struct session_fixture *d, struct cursor *in)
 {
 	static const uint8_t mid[16] = { 1 };
-	uint8_t how = cursor_u8(in);
+	uint8_t bits = cursor_u8(in);
 	struct wire w;
 
-	switch (how % 6) {
+	switch (bits % 6) {
 	case 0:
 		wire_start(&w, WIRE_SEND);
 		wire_set(&w, W_ID, 7);
 		wire_set(&w, W_SEQ, cursor_u8(in));
 		wire_set(&w, W_AFTER, cursor_u8(in));
 		wire_put(&w, W_MID, mid, 16);
-		wire_set(&w, W_TO, how & 64 ? ANN : BOB);
+		wire_set(&w, W_TO, bits & 64 ? ALICE : BOB);
 		wire_set(&w, W_SEEN, 1);
-		wire_set(&w, W_CLASS, how >> 3 & 7);
-		if (how & 128)
+		wire_set(&w, W_CLASS, bits >> 3 & 7);
+		if (bits & 128)
 			wire_put(&w, W_BODY, mid, 5);
 		break;
 	case 1:
@@ -111,7 +111,7 @@ static void some_frame(struct world *d, struct cursor *in)
 		wire_start(&w, WIRE_SYNC);
 		wire_set(&w, W_ID, 8);
 		wire_set(&w, W_LIMIT, 10);
-		wire_set(&w, how & 64 ? W_BEFORE : W_CURSOR, cursor_u8(in));
+		wire_set(&w, bits & 64 ? W_BEFORE : W_CURSOR, cursor_u8(in));
 		break;
 	case 4:
 		wire_start(&w, WIRE_PING);
@@ -122,57 +122,57 @@ static void some_frame(struct world *d, struct cursor *in)
 		wire_set(&w, W_ID, 2);
 		wire_puts(&w, W_TOKEN, "good a11ce 1 1 ffffffffff");
 	}
-	say(d, &w);
+	send_to_session(d, &w);
 }
 
-static void some_answer(struct world *d, struct cursor *in)
+static void complete_scripted_call(struct session_fixture *d, struct cursor *in)
 {
-	uint8_t which = cursor_u8(in), how = cursor_u8(in);
+	uint8_t which = cursor_u8(in), bits = cursor_u8(in);
 	struct result r = { .inbox_end = cursor_u8(in),
 			    .inbox_oldest = 1,
 			    .epoch = 1,
-			    .n_devices = how >> 6,
+			    .n_devices = bits >> 6,
 			    .n = 5,
-			    .dup = how & 32 };
-	int status = outcomes[how % 5];
+			    .dup = bits & 32 };
+	int status = outcomes[bits % 5];
 
-	if (!d->n_asked)
+	if (!d->n_calls)
 		return;
-	if (how & 16)
+	if (bits & 16)
 		r.status = which % 14;
-	answer(d, which % d->n_asked, status, status ? NULL : &r);
+	complete_call(d, which % d->n_calls, status, status ? NULL : &r);
 }
 
-static void some_of_the_inbox(struct world *d, struct cursor *in)
+static void drive_subscription(struct session_fixture *d, struct cursor *in)
 {
-	uint8_t how = cursor_u8(in), n = cursor_u8(in);
+	uint8_t bits = cursor_u8(in), n = cursor_u8(in);
 	struct result r = { .inbox_end = n,
-			    .inbox_oldest = 1 + (how & 3),
-			    .cursor = how >> 4,
+			    .inbox_oldest = 1 + (bits & 3),
+			    .cursor = bits >> 4,
 			    .epoch = 1,
 			    .n_devices = 2 };
 
 	if (!d->sub)
 		return;
-	if (how % 3 == 0 && !d->s.started) {
+	if (bits % 3 == 0 && !d->s.started) {
 		start_subscription(d->sub, &r);
-	} else if (how % 3 == 1 && d->s.started) {
+	} else if (bits % 3 == 1 && d->s.started) {
 		uint64_t from = d->s.next_n, to = from + n % 32;
 
-		/* The reader keeps to the window that it was given. */
+		/* A shard never delivers beyond the flow control window. */
 		if (to > d->s.acked + d->s.window)
 			to = d->s.acked + d->s.window;
-		records(d, from, to);
-	} else if (how % 3 == 2) {
-		sub_end(d, ends[n % 6]);
+		deliver_records(d, from, to);
+	} else if (bits % 3 == 2) {
+		end_subscription(d, end_reasons[n % 6]);
 	}
 }
 
-/* Past the log: gateways of any version may have made the bytes. */
-static void some_whisper(struct world *d, struct cursor *in)
+/* Delivers an ephemeral signal with an arbitrary payload, as any other gateway could forward. */
+static void deliver_scripted_signal(struct session_fixture *d, struct cursor *in)
 {
 	struct ephemeral w = { .kind = 1 + cursor_u8(in) % 3,
-			       .to = ANN,
+			       .to = ALICE,
 			       .from = cursor_u8(in) & 1 ? BOB : 5 };
 	size_t n;
 
@@ -182,35 +182,35 @@ static void some_whisper(struct world *d, struct cursor *in)
 		deliver_signal(d, &w);
 }
 
-static void people_frame(struct world *d, struct cursor *in)
+static void send_ephemeral_frame(struct session_fixture *d, struct cursor *in)
 {
 	static const uint8_t body[8];
-	uint8_t how = cursor_u8(in);
+	uint8_t bits = cursor_u8(in);
 	struct buf ids = BUF_INIT;
 	struct wire w;
 
-	if (how & 1) {
+	if (bits & 1) {
 		wire_start(&w, WIRE_PRESENCE);
-		wire_set(&w, W_PRESENCE, how >> 1 & 1);
-	} else if (how & 2) {
+		wire_set(&w, W_PRESENCE, bits >> 1 & 1);
+	} else if (bits & 2) {
 		wire_start(&w, WIRE_SIGNAL);
-		wire_set(&w, W_TO, how & 4 ? BOB : ANN);
+		wire_set(&w, W_TO, bits & 4 ? BOB : ALICE);
 		wire_puts(&w, W_KIND, "typing");
-		wire_put(&w, W_BODY, body, how >> 5);
-		wire_set(&w, W_TTL, how);
+		wire_put(&w, W_BODY, body, bits >> 5);
+		wire_set(&w, W_TTL, bits);
 	} else {
 		wire_make_array(&ids, 2);
-		wire_make_id(&ids, how & 4 ? BOB : 0);
+		wire_make_id(&ids, bits & 4 ? BOB : 0);
 		wire_make_id(&ids, 5);
 		wire_start(&w, WIRE_WATCH);
 		wire_set(&w, W_ID, 3);
 		wire_put(&w, W_ACCOUNTS, ids.data, ids.len);
 	}
-	say(d, &w);
+	send_to_session(d, &w);
 	buf_release(&ids);
 }
 
-static void step(struct world *d, struct cursor *in)
+static void step(struct session_fixture *d, struct cursor *in)
 {
 	uint8_t op = cursor_u8(in);
 	const uint8_t *p;
@@ -218,9 +218,9 @@ static void step(struct world *d, struct cursor *in)
 
 	if (op >= 248) {
 		if (op & 1)
-			some_whisper(d, in);
+			deliver_scripted_signal(d, in);
 		else
-			people_frame(d, in);
+			send_ephemeral_frame(d, in);
 		return;
 	}
 	switch (op % 9) {
@@ -230,20 +230,20 @@ static void step(struct world *d, struct cursor *in)
 			session_on_message(&d->s, p, n);
 		break;
 	case 1:
-		hello(d, in);
+		send_scripted_hello(d, in);
 		break;
 	case 2:
 	case 3:
-		some_frame(d, in);
+		send_scripted_frame(d, in);
 		break;
 	case 4:
-		some_answer(d, in);
+		complete_scripted_call(d, in);
 		break;
 	case 5:
-		some_of_the_inbox(d, in);
+		drive_subscription(d, in);
 		break;
 	case 6:
-		pass(d, cursor_u8(in) * 50ull);
+		advance_ms(d, cursor_u8(in) * 50ull);
 		break;
 	case 7:
 		if (d->s.state != SESSION_CLOSED)
@@ -259,13 +259,13 @@ static void step(struct world *d, struct cursor *in)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static struct world world;
-	struct world *d = &world;
+	static struct session_fixture session_fixture;
+	struct session_fixture *d = &session_fixture;
 	struct cursor in = cursor_of(data, size);
 	uint64_t last_n = 0;
 
 	log_set_sink(no_log, NULL);
-	open_world(d, cursor_u8(&in));
+	open_session(d, cursor_u8(&in));
 	while (!in.bad && cursor_left(&in)) {
 		step(d, &in);
 		check_frames(d, &last_n);
@@ -278,14 +278,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	session_release(&d->s);
 	AZ(d->sub);
 	AZ(d->env.live);
-	/* A last cursor may still be on its way, or be tried again. */
-	while (d->route.n_open) {
-		while (d->n_asked)
-			answer_status(d, 0, ST_OK);
-		pass(d, 100);
+	/* A final cursor update may still be in flight or awaiting a retry. */
+	while (d->router.n_open) {
+		while (d->n_calls)
+			complete_call_with_status(d, 0, ST_OK);
+		advance_ms(d, 100);
 	}
-	AZ(d->route.bytes);
-	router_release(&d->route);
+	AZ(d->router.bytes);
+	router_release(&d->router);
 	buf_release(&d->scratch);
 	buf_release(&d->env.scratch);
 	return 0;

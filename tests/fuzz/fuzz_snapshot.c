@@ -1,5 +1,5 @@
-/* Manifests of snapshots.  With the lowest bit of the first byte set, the checksum is
- * mended first. */
+/* Fuzzes the decoder of snapshot manifests. If bit 0 of the first byte is set, the checksum is
+ * corrected first. An accepted manifest must re-encode to the same bytes. */
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"

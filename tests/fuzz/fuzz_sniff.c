@@ -1,5 +1,5 @@
-/* What bytes are, by how they begin; and a stranger's name for it, which is what stands
- * behind the first NUL. */
+/* Fuzzes the detection of a file's media type from its leading bytes. The input after the first
+ * NUL also serves as the type that the sender declared. */
 #include "base/assert.h"
 #include "tools/lib/sniff.h"
 
@@ -14,19 +14,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	const char *type = sniff(data, size);
 	const uint8_t *nul = size ? memchr(data, 0, size) : NULL;
 	size_t n = nul ? (size_t)(data + size - nul - 1) : 0;
-	char *said = malloc(n + 1);
+	char *declared = malloc(n + 1);
 
-	AN(said && type && strchr(type, '/') && sniff_same(type, type));
-	/* What decoders are there for is never a guess. */
+	AN(declared && type && strchr(type, '/') && sniff_same(type, type));
+	/* A type that selects an image decoder requires the format's magic bytes. */
 	if (!strcmp(type, "image/jpeg"))
 		AN(size >= 3 && data[0] == 0xff && data[1] == 0xd8);
 	if (!strcmp(type, "image/avif") || !strcmp(type, "image/heic"))
 		AN(size >= 12 && !memcmp(data + 4, "ftyp", 4));
 	if (n)
-		memcpy(said, nul + 1, n);
-	said[n] = 0;
-	if (sniff_same(said, type))
-		AN(strlen(said) >= 8);
-	free(said);
+		memcpy(declared, nul + 1, n);
+	declared[n] = 0;
+	if (sniff_same(declared, type))
+		AN(strlen(declared) >= 8);
+	free(declared);
 	return 0;
 }

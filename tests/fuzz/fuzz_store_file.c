@@ -1,5 +1,5 @@
-/* A device's file.  With the lowest bit of the first byte set, checksums of the
- * header and of each record that says where it ends are mended. */
+/* Fuzzes the parser of the client's store file. If bit 0 of the first byte is set, the checksums
+ * of the header and of each record with a valid length are corrected first. */
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
@@ -10,7 +10,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void mend(uint8_t *p, size_t n)
+static void fix_checksums(uint8_t *p, size_t n)
 {
 	size_t at = STORE_FILE_HEADER;
 
@@ -32,7 +32,7 @@ static void mend(uint8_t *p, size_t n)
 	}
 }
 
-static bool count(void *arg, const struct store_op *op)
+static bool count_op(void *arg, const struct store_op *op)
 {
 	unsigned *n = arg;
 
@@ -56,8 +56,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	AN(p);
 	memcpy(p, data + 1, size - 1);
 	if (data[0] & 1)
-		mend(p, size - 1);
-	rv = store_file_parse(p, size - 1, &account, &device, count, &n, &end, &e);
+		fix_checksums(p, size - 1);
+	rv = store_file_parse(p, size - 1, &account, &device, count_op, &n, &end, &e);
 	AN(rv == 0 || (rv < 0 && e.msg[0]));
 	if (rv == 0)
 		AN(end <= size - 1 && end >= STORE_FILE_HEADER);

@@ -1,6 +1,6 @@
-/* Access tokens.  The first byte chooses: even, the rest is the token; odd, the
- * rest is "header LF payload", which is signed by the server's own key, so that the
- * search gets behind the signature: what a stolen or careless signer could make. */
+/* Fuzzes access token verification. If the first byte is even, the rest is the token. Otherwise
+ * the rest is a header and a payload separated by a newline, which are signed with the server's
+ * key so that the fuzzer reaches the validation of the claims. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
@@ -21,7 +21,7 @@ static struct token_keys *keys;
 static EVP_PKEY *signer;
 static EVP_MD_CTX *md;
 
-/* Key file of a fixed seed; its kid stands in the corpus. */
+/* Creates the signing key from a fixed seed, because the corpus contains its key ID. */
 int LLVMFuzzerInitialize(int *argc, char ***argv)
 {
 	char dir[] = "/tmp/quipu-fuzz-XXXXXX", *path;
@@ -48,14 +48,14 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
 
 static void sign(const uint8_t *p, size_t n, struct buf *out)
 {
-	const uint8_t *cut = n ? memchr(p, '\n', n) : NULL;
-	size_t header = cut ? (size_t)(cut - p) : n, len = 64;
+	const uint8_t *newline = n ? memchr(p, '\n', n) : NULL;
+	size_t header = newline ? (size_t)(newline - p) : n, len = 64;
 	uint8_t sig[64];
 
 	base64url_put(out, p, header);
 	buf_u8(out, '.');
-	if (cut)
-		base64url_put(out, cut + 1, n - header - 1);
+	if (newline)
+		base64url_put(out, newline + 1, n - header - 1);
 	AN(EVP_MD_CTX_reset(md));
 	AN(EVP_DigestSignInit(md, NULL, NULL, NULL, signer) == 1);
 	AN(EVP_DigestSign(md, sig, &len, out->data, out->len) == 1);
@@ -68,7 +68,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct token_claims c;
 	struct buf token = BUF_INIT;
 	enum token_status v;
-	const char *why = NULL;
+	const char *reason = NULL;
 
 	if (size < 1)
 		return 0;
@@ -76,8 +76,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		sign(data + 1, size - 1, &token);
 	else
 		buf_put(&token, data + 1, size - 1);
-	v = token_verify(keys, (const char *)token.data, token.len, NOW_S, &c, &why);
-	AN(why);
+	v = token_verify(keys, (const char *)token.data, token.len, NOW_S, &c, &reason);
+	AN(reason);
 	if (v == TOKEN_OK) {
 		AN(token.len <= TOKEN_MAX);
 		AN(c.account && c.device);

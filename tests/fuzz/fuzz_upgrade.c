@@ -1,6 +1,6 @@
-/* A server's answer to the opening handshake, as a device reads it: in one piece
- * and byte by byte it means the same.  Nothing but the right Sec-WebSocket-Accept
- * opens; "$$" in the input stands for it, so that the search can get there. */
+/* Fuzzes the client's parser of the WebSocket handshake response. The result must be the same
+ * whether the input arrives at once or byte by byte. "$$" in the input is replaced by the correct
+ * Sec-WebSocket-Accept value, so that the fuzzer can reach a successful upgrade. */
 #include "base/assert.h"
 #include "base/proto/wire.h"
 #include "base/codec/wsframe.h"
@@ -22,7 +22,7 @@ static void start(struct client_upgrade *u)
 	buf_release(&request);
 }
 
-static int feed(const struct buf *in, size_t piece, unsigned *status, size_t *taken)
+static int feed(const struct buf *in, size_t chunk_size, unsigned *status, size_t *consumed)
 {
 	struct client_upgrade u;
 	struct err e;
@@ -31,7 +31,7 @@ static int feed(const struct buf *in, size_t piece, unsigned *status, size_t *ta
 
 	start(&u);
 	while (rv == 0 && at < in->len) {
-		n = in->len - at < piece ? in->len - at : piece;
+		n = in->len - at < chunk_size ? in->len - at : chunk_size;
 		used = n;
 		rv = upgrade_feed(&u, in->data + at, n, &used, WIRE_SUBPROTOCOL_CBOR, &e);
 		AN(used <= n);
@@ -40,7 +40,7 @@ static int feed(const struct buf *in, size_t piece, unsigned *status, size_t *ta
 	}
 	AN(rv == 0 || rv == 1 || rv == ERR_PROTOCOL || rv == ERR_UNAVAILABLE);
 	*status = rv < 0 ? 0 : u.status;
-	*taken = rv == 1 ? at : 0;
+	*consumed = rv == 1 ? at : 0;
 	upgrade_release(&u);
 	return rv;
 }
@@ -51,7 +51,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct client_upgrade u;
 	char accept[29];
 	unsigned status[2];
-	size_t taken[2], i;
+	size_t consumed[2], i;
 
 	start(&u);
 	ws_accept(u.key, strlen(u.key), accept);
@@ -64,8 +64,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			buf_u8(&in, data[i]);
 		}
 	if (in.len) {
-		AN(feed(&in, in.len, &status[0], &taken[0]) == feed(&in, 1, &status[1], &taken[1]));
-		AN(status[0] == status[1] && taken[0] == taken[1]);
+		AN(feed(&in, in.len, &status[0], &consumed[0]) ==
+		   feed(&in, 1, &status[1], &consumed[1]));
+		AN(status[0] == status[1] && consumed[0] == consumed[1]);
 	}
 	buf_release(&in);
 	return 0;

@@ -1,5 +1,5 @@
-/* A row of a message that waits for its files (client/transfer/upload.h), as a damaged store could
- * give it: what is accepted has one spelling.  And the names in it, as those of files. */
+/* Fuzzes the stored form of a pending upload (client/transfer/upload.h), which must re-encode to
+ * the same bytes if it is accepted. Attachment names must be sanitized into safe file names. */
 #include "base/assert.h"
 #include "base/codec/utf8.h"
 #include "client/transfer/download.h"
@@ -9,7 +9,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void name(struct span s)
+static void check_sanitized_name(struct span s)
 {
 	char out[DOWNLOAD_NAME_MAX + 1];
 
@@ -29,10 +29,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		pending_upload_encode(&b, s);
 		AN(b.len == size && memcmp(b.data, data, size) == 0);
 		for (i = 0; i < s->n; i++)
-			name(s->file[i].attachment.name);
+			check_sanitized_name(s->file[i].attachment.name);
 	}
 	if (size <= ATTACHMENT_NAME_MAX && utf8_valid(data, size))
-		name(span_of(data, size));
+		check_sanitized_name(span_of(data, size));
 	buf_release(&b);
 	free(s);
 	return 0;

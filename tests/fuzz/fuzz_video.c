@@ -1,4 +1,5 @@
-/* What quipu-video answers, should somebody else speak for it. */
+/* Fuzzes the parser of quipu-video's output, which is untrusted because a malicious video could
+ * compromise that sandboxed process. */
 #include "base/assert.h"
 #include "tools/lib/video.h"
 

@@ -1,6 +1,5 @@
-/* Client frames in CBOR, from either side.  What is accepted must survive being
- * written and read again: in CBOR with equal bytes (but for skipped fields), and in
- * JSON with an equal meaning. */
+/* Fuzzes the CBOR decoder of the client protocol, for both directions. An accepted frame must
+ * survive a round trip through CBOR and through JSON. Unknown fields may be dropped. */
 #include "base/assert.h"
 #include "base/proto/wire.h"
 
@@ -11,7 +10,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static void round_trip(const struct wire *w, enum wire_side from, size_t size)
 {
 	struct buf cbor = BUF_INIT, json = BUF_INIT, scratch = BUF_INIT;
-	struct buf again = BUF_INIT;
+	struct buf reencoded = BUF_INIT;
 	struct wire in;
 	struct err e;
 
@@ -19,19 +18,19 @@ static void round_trip(const struct wire *w, enum wire_side from, size_t size)
 	AN(cbor.len <= size);
 	AZ(wire_decode(&in, WIRE_CBOR, from, cbor.data, cbor.len, NULL, &e));
 	AN(in.has == w->has);
-	wire_encode(&in, WIRE_CBOR, &again);
-	AN(again.len == cbor.len && memcmp(again.data, cbor.data, cbor.len) == 0);
+	wire_encode(&in, WIRE_CBOR, &reencoded);
+	AN(reencoded.len == cbor.len && memcmp(reencoded.data, cbor.data, cbor.len) == 0);
 
 	wire_encode(w, WIRE_JSON, &json);
 	AZ(wire_decode(&in, WIRE_JSON, from, json.data, json.len, &scratch, &e));
 	AN(in.has == w->has);
-	buf_clear(&again);
-	wire_encode(&in, WIRE_JSON, &again);
-	AN(again.len == json.len && memcmp(again.data, json.data, json.len) == 0);
+	buf_clear(&reencoded);
+	wire_encode(&in, WIRE_JSON, &reencoded);
+	AN(reencoded.len == json.len && memcmp(reencoded.data, json.data, json.len) == 0);
 	buf_release(&cbor);
 	buf_release(&json);
 	buf_release(&scratch);
-	buf_release(&again);
+	buf_release(&reencoded);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

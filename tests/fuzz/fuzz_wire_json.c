@@ -1,5 +1,5 @@
-/* Client frames in JSON, from either side: what is accepted is the same frame after
- * a trip through CBOR. */
+/* Fuzzes the JSON decoder of the client protocol, for both directions. An accepted frame must
+ * survive a round trip through CBOR. */
 #include "base/assert.h"
 #include "base/proto/wire.h"
 
@@ -9,7 +9,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void round_trip(const struct wire *w, enum wire_side from)
 {
-	struct buf cbor = BUF_INIT, json = BUF_INIT, again = BUF_INIT;
+	struct buf cbor = BUF_INIT, json = BUF_INIT, reencoded = BUF_INIT;
 	struct wire in;
 	struct err e;
 
@@ -17,11 +17,11 @@ static void round_trip(const struct wire *w, enum wire_side from)
 	wire_encode(w, WIRE_JSON, &json);
 	AZ(wire_decode(&in, WIRE_CBOR, from, cbor.data, cbor.len, NULL, &e));
 	AN(in.has == w->has);
-	wire_encode(&in, WIRE_JSON, &again);
-	AN(again.len == json.len && memcmp(again.data, json.data, json.len) == 0);
+	wire_encode(&in, WIRE_JSON, &reencoded);
+	AN(reencoded.len == json.len && memcmp(reencoded.data, json.data, json.len) == 0);
 	buf_release(&cbor);
 	buf_release(&json);
-	buf_release(&again);
+	buf_release(&reencoded);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

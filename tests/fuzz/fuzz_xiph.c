@@ -1,4 +1,5 @@
-/* Headers of Vorbis and Theora, out of a stranger's film. */
+/* Fuzzes the removal of comments from the Vorbis and Theora headers of an untrusted video.
+ * Rejected input must be left unmodified. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/lib/xiph.h"
@@ -14,7 +15,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	memcpy(once, data, size);
 	if (xiph_erase_comments(once, size)) {
-		/* They are headers still, and there is nothing left to forget. */
+		/* The result must still be valid, and a second pass must change nothing. */
 		memcpy(twice, once, size);
 		AN(xiph_erase_comments(twice, size));
 		AN(memcmp(once, twice, size) == 0);

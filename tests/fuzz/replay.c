@@ -1,6 +1,6 @@
-/* Runs a fuzz target over files named on the command line (or in folders), so
- * that any compiler can replay the corpora: `make fuzz-smoke`.  Every prefix
- * of a short input is tried too, since a cut is what a decoder meets most. */
+/* Runs a fuzz target on the files and directories named on the command line, so that
+ * `make fuzz-smoke` can replay the corpora without libFuzzer. It also runs the first PREFIXES_MAX
+ * prefixes of each file, because truncation is the most common kind of malformed input. */
 #include <dirent.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -17,7 +17,7 @@ static unsigned long n_inputs;
 
 static int run(const uint8_t *bytes, size_t size)
 {
-	/* An exact allocation, so that a read past the end is seen. */
+	/* Use an exact allocation, so that ASan detects a read past the end. */
 	uint8_t *exact = malloc(size ? size : 1);
 
 	if (!exact)
@@ -38,10 +38,10 @@ static int replay_file(const char *path, size_t size)
 
 	if (file && bytes && fread(bytes, 1, size, file) == size) {
 		rv = run(bytes, size);
-		for (size_t cut = 0; rv == 0 && cut < size; cut++) {
-			if (cut >= PREFIXES_MAX)
+		for (size_t len = 0; rv == 0 && len < size; len++) {
+			if (len >= PREFIXES_MAX)
 				break;
-			rv = run(bytes, cut);
+			rv = run(bytes, len);
 		}
 	}
 	if (rv != 0)
@@ -54,18 +54,18 @@ static int replay_file(const char *path, size_t size)
 
 static int replay(const char *path);
 
-static int replay_folder(const char *path)
+static int replay_dir(const char *path)
 {
 	struct dirent **names;
 	int n = scandir(path, &names, NULL, alphasort);
 	int rv = n < 0 ? -1 : 0;
 
 	for (int i = 0; i < n; i++) {
-		char inner[4096];
+		char child[4096];
 
 		if (rv == 0 && names[i]->d_name[0] != '.') {
-			snprintf(inner, sizeof(inner), "%s/%s", path, names[i]->d_name);
-			rv = replay(inner);
+			snprintf(child, sizeof(child), "%s/%s", path, names[i]->d_name);
+			rv = replay(child);
 		}
 		free(names[i]);
 	}
@@ -85,7 +85,7 @@ static int replay(const char *path)
 		return -1;
 	}
 	if (S_ISDIR(st.st_mode))
-		return replay_folder(path);
+		return replay_dir(path);
 	if (st.st_size > INPUT_MAX) {
 		fprintf(stderr, "%s: larger than %d bytes\n", path, INPUT_MAX);
 		return -1;

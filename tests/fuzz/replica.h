@@ -1,6 +1,6 @@
-/* Two replicas of a shard that a script compares: the state machine over the store on a
- * simulated disk.  The second one has the least memory and the smallest segments, so that
- * it reads back what the first one still knows. */
+/* Fixture for fuzz targets that compare two replicas of a shard. Each is a state machine with a
+ * store on a simulated disk. Replica 1 has minimal caches and small segments, so it reads from
+ * disk the data that replica 0 finds in memory. */
 #ifndef QUIPU_TESTS_FUZZ_REPLICA_H
 #define QUIPU_TESTS_FUZZ_REPLICA_H
 
@@ -12,13 +12,13 @@
 
 struct replica {
 	struct sim sim;
-	struct disk_sim *medium;
+	struct disk_sim *disk;
 	struct store_config cfg;
 	struct fsm m;
-	bool checkpoint; /* one is under way */
+	bool checkpoint; /* a checkpoint is in progress */
 };
 
-/* Of the last entry that was applied, on either. */
+/* Output of the entry that was applied last, shared by both replicas. */
 static struct record recs[FSM_RECORDS_MAX];
 static struct result results[BATCH_COMMANDS_MAX];
 static struct buf reply;
@@ -29,7 +29,7 @@ static inline void no_log(void *arg, const char *line)
 	(void)line;
 }
 
-static inline void settle(struct replica *r)
+static inline void run_until_idle(struct replica *r)
 {
 	int owner;
 
@@ -41,7 +41,7 @@ static inline void replica_start(struct replica *r)
 {
 	struct err e;
 
-	AZ(store_open(&r->m.store, disk_sim_start(r->medium), &kv_mem, NULL, &r->cfg, &e));
+	AZ(store_open(&r->m.store, disk_sim_start(r->disk), &kv_mem, NULL, &r->cfg, &e));
 	r->m.shard = r->cfg.shard;
 	r->m.recs = recs;
 	fsm_driver_init(&r->m);
@@ -49,31 +49,31 @@ static inline void replica_start(struct replica *r)
 	r->checkpoint = false;
 }
 
-/* which: 0 or 1 */
-static inline void replica_open(struct replica *r, unsigned which)
+/* Opens replica 0 or 1. */
+static inline void replica_open(struct replica *r, unsigned replica_index)
 {
-	sim_init(&r->sim, which);
-	r->medium = disk_sim_new(&r->sim, 1, which, &disk_sim_fast);
+	sim_init(&r->sim, replica_index);
+	r->disk = disk_sim_new(&r->sim, 1, replica_index, &disk_sim_fast);
 	r->cfg = (struct store_config){ .shard = 7,
-					.segment_bytes = which ? 4096 : 1 << 20,
+					.segment_bytes = replica_index ? 4096 : 1 << 20,
 					.dirty_max_bytes = 1 << 20,
-					.tail_cache_bytes = which ? 1 : 1 << 16,
-					.row_cache_max = which ? 1 : 256 };
+					.tail_cache_bytes = replica_index ? 1 : 1 << 16,
+					.row_cache_max = replica_index ? 1 : 256 };
 	replica_start(r);
 }
 
 static inline void replica_close(struct replica *r)
 {
-	settle(r);
-	disk_sim_kill(r->medium);
+	run_until_idle(r);
+	disk_sim_kill(r->disk);
 	store_close(r->m.store);
-	settle(r);
-	disk_sim_free(r->medium);
+	run_until_idle(r);
+	disk_sim_free(r->disk);
 	sim_release(&r->sim);
 }
 
-/* The process or the power goes; then what `entry` has behind the last checkpoint, up to
- * `last`, is applied again. */
+/* Simulates a power failure or a kill, then replays the log `entry` from the last checkpoint up
+ * to index `last`. */
 static inline void replica_crash(struct replica *r, bool power, struct entry *const *entry,
 				 uint64_t last)
 {
@@ -82,11 +82,11 @@ static inline void replica_crash(struct replica *r, bool power, struct entry *co
 	unsigned n;
 
 	if (power)
-		disk_sim_crash(r->medium);
+		disk_sim_crash(r->disk);
 	else
-		disk_sim_kill(r->medium);
+		disk_sim_kill(r->disk);
 	store_close(r->m.store);
-	settle(r);
+	run_until_idle(r);
 	replica_start(r);
 	i = store_meta(r->m.store)->applied_index;
 	AN(i <= last);
@@ -106,13 +106,13 @@ static inline void on_checkpoint(void *arg, int status, uint64_t index, uint64_t
 	r->checkpoint = false;
 }
 
-/* There is one to make, and none under way. */
+/* Starts a checkpoint unless the log is empty or one is in progress, and optionally waits. */
 static inline void replica_checkpoint(struct replica *r, uint64_t last, bool wait)
 {
 	if (last && !r->checkpoint && store_checkpoint(r->m.store, on_checkpoint, r) == 0)
 		r->checkpoint = true;
 	if (wait) {
-		settle(r);
+		run_until_idle(r);
 		AZ(r->checkpoint);
 	}
 }

@@ -1,3 +1,4 @@
+/* Generates X.509 certificates with P-256 keys for TLS tests. Any failure aborts the test. */
 #include "tests/lib/certs.h"
 #include "base/assert.h"
 
@@ -12,7 +13,7 @@
 
 static long serial = 1;
 
-static FILE *open_in(const char *dir, const char *name, const char *ext, const char *mode)
+static FILE *open_file(const char *dir, const char *name, const char *ext, const char *mode)
 {
 	char path[512];
 	FILE *f;
@@ -23,13 +24,13 @@ static FILE *open_in(const char *dir, const char *name, const char *ext, const c
 	return f;
 }
 
-static void save(const char *dir, const char *name, X509 *x, EVP_PKEY *k)
+static void write_pem_files(const char *dir, const char *name, X509 *x, EVP_PKEY *k)
 {
-	FILE *f = open_in(dir, name, "crt", "w");
+	FILE *f = open_file(dir, name, "crt", "w");
 
 	AN(PEM_write_X509(f, x));
 	fclose(f);
-	f = open_in(dir, name, "key", "w");
+	f = open_file(dir, name, "key", "w");
 	AN(PEM_write_PrivateKey(f, k, NULL, NULL, 0, NULL, NULL));
 	fclose(f);
 }
@@ -73,22 +74,22 @@ void certs_ca(const char *dir, const char *name)
 	add_ext(x, x, NID_basic_constraints, "critical,CA:TRUE");
 	add_ext(x, x, NID_key_usage, "critical,keyCertSign,cRLSign");
 	AN(X509_sign(x, k, EVP_sha256()));
-	save(dir, name, x, k);
+	write_pem_files(dir, name, x, k);
 	X509_free(x);
 	EVP_PKEY_free(k);
 }
 
-static void leaf(const char *dir, const char *ca, const char *name, const char *cn, const char *san,
-		 int days, const char *usage)
+static void issue_leaf(const char *dir, const char *ca, const char *name, const char *cn,
+		       const char *san, int days, const char *usage)
 {
 	EVP_PKEY *k = EVP_EC_gen("P-256"), *ca_key;
 	X509 *x = new_cert(cn, k, days), *ca_cert;
 	char value[256];
-	FILE *f = open_in(dir, ca, "crt", "r");
+	FILE *f = open_file(dir, ca, "crt", "r");
 
 	ca_cert = PEM_read_X509(f, NULL, NULL, NULL);
 	fclose(f);
-	f = open_in(dir, ca, "key", "r");
+	f = open_file(dir, ca, "key", "r");
 	ca_key = PEM_read_PrivateKey(f, NULL, NULL, NULL);
 	fclose(f);
 	AN(ca_cert && ca_key);
@@ -100,7 +101,7 @@ static void leaf(const char *dir, const char *ca, const char *name, const char *
 		add_ext(x, ca_cert, NID_subject_alt_name, value);
 	}
 	AN(X509_sign(x, ca_key, EVP_sha256()));
-	save(dir, name, x, k);
+	write_pem_files(dir, name, x, k);
 	X509_free(x);
 	X509_free(ca_cert);
 	EVP_PKEY_free(k);
@@ -110,13 +111,13 @@ static void leaf(const char *dir, const char *ca, const char *name, const char *
 void certs_leaf(const char *dir, const char *ca, const char *name, const char *cn, const char *san,
 		int days)
 {
-	leaf(dir, ca, name, cn, san, days, "serverAuth,clientAuth");
+	issue_leaf(dir, ca, name, cn, san, days, "serverAuth,clientAuth");
 }
 
 void certs_leaf_for(const char *dir, const char *ca, const char *name, const char *cn,
 		    const char *usage)
 {
-	leaf(dir, ca, name, cn, NULL, 10, usage);
+	issue_leaf(dir, ca, name, cn, NULL, 10, usage);
 }
 
 void certs_dir(char *out, size_t n)

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-void disk_world_init(struct disk_world *fx)
+void disk_fixture_init(struct disk_fixture *fx)
 {
 	memset(fx, 0, sizeof *fx);
 	sim_init(&fx->sim, 1);
@@ -16,13 +16,13 @@ void disk_world_init(struct disk_world *fx)
 	fx->disk = disk_sim_start(fx->ds);
 }
 
-void disk_world_restart(struct disk_world *fx)
+void disk_fixture_restart(struct disk_fixture *fx)
 {
 	disk_sim_crash(fx->ds);
 	fx->disk = disk_sim_start(fx->ds);
 }
 
-void disk_world_free(struct disk_world *fx)
+void disk_fixture_free(struct disk_fixture *fx)
 {
 	while (sim_step(&fx->sim, &(int){ 0 }))
 		;
@@ -31,7 +31,7 @@ void disk_world_free(struct disk_world *fx)
 	sim_release(&fx->sim);
 }
 
-uint8_t *disk_world_read(struct disk_world *fx, const char *path, size_t *n)
+uint8_t *disk_fixture_read(struct disk_fixture *fx, const char *path, size_t *n)
 {
 	struct disk_file *f;
 	struct err e;
@@ -46,7 +46,7 @@ uint8_t *disk_world_read(struct disk_world *fx, const char *path, size_t *n)
 	return p;
 }
 
-void disk_world_write(struct disk_world *fx, const char *path, const void *p, size_t n)
+void disk_fixture_write(struct disk_fixture *fx, const char *path, const void *p, size_t n)
 {
 	struct iovec iov = { (void *)(uintptr_t)p, n };
 	struct disk_file *f;

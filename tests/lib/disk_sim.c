@@ -549,7 +549,7 @@ void disk_sim_fail_read_at(struct disk_sim *ds, uint64_t n, const char *prefix)
 	snprintf(ds->read_fail_below, sizeof ds->read_fail_below, "%s", prefix);
 }
 
-bool disk_sim_fails_read(const struct disk_sim *ds)
+bool disk_sim_read_fault_pending(const struct disk_sim *ds)
 {
 	return ds->read_fail_at;
 }
@@ -603,7 +603,7 @@ bool disk_sim_zero(struct disk_sim *ds, const char *path, uint64_t off, uint64_t
 	return i;
 }
 
-const char *disk_sim_rot(struct disk_sim *ds, const char *prefix)
+const char *disk_sim_corrupt_random(struct disk_sim *ds, const char *prefix)
 {
 	unsigned tries;
 

@@ -60,7 +60,7 @@ void disk_sim_fail_at(struct disk_sim *ds, uint64_t n, int code);
 /* Makes the n-th read (open, size, pread or row lookup) of a path that starts with `prefix`
  * fail with EIO; 0 cancels the fault. */
 void disk_sim_fail_read_at(struct disk_sim *ds, uint64_t n, const char *prefix);
-bool disk_sim_fails_read(const struct disk_sim *ds); /* true until that fault triggers */
+bool disk_sim_read_fault_pending(const struct disk_sim *ds); /* true until that fault triggers */
 /* Sets the capacity. Writes that would exceed it fail with ENOSPC. */
 void disk_sim_set_total(struct disk_sim *ds, uint64_t bytes);
 
@@ -75,7 +75,7 @@ bool disk_sim_zero(struct disk_sim *ds, const char *path, uint64_t off, uint64_t
 /* Flips a random bit or zeroes a random sector in a file whose path starts with `prefix`. Skips
  * kv_mem files and each file's last write. Returns the path, or NULL if no suitable location
  * was found. */
-const char *disk_sim_rot(struct disk_sim *ds, const char *prefix);
+const char *disk_sim_corrupt_random(struct disk_sim *ds, const char *prefix);
 
 struct disk_sim_stats {
 	uint64_t writes, syncs, crashes, kills;

@@ -1,3 +1,4 @@
+/* Fixture for tests of the client engine. See engine_fixture.h. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tests/lib/engine_fixture.h"
@@ -6,19 +7,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-static uint64_t mono(struct clock *c)
+static uint64_t fixture_mono_us(struct clock *c)
 {
-	return ((struct device_world *)c)->now_us;
+	return ((struct engine_fixture *)c)->now_us;
 }
 
-static uint64_t wall(struct clock *c)
+static uint64_t fixture_wall_ms(struct clock *c)
 {
-	return 1700000000000ull + ((struct device_world *)c)->now_us / 1000;
+	return 1700000000000ull + ((struct engine_fixture *)c)->now_us / 1000;
 }
 
 static void on_event(void *arg, const struct client_event *ev)
 {
-	struct device_world *d = arg;
+	struct engine_fixture *d = arg;
 	struct device_event *o;
 
 	if (d->n_events == d->cap_events) {
@@ -49,17 +50,17 @@ static void on_event(void *arg, const struct client_event *ev)
 	}
 }
 
-void device_world_init(struct device_world *d, uint64_t seed)
+void engine_fixture_init(struct engine_fixture *d, uint64_t seed)
 {
 	memset(d, 0, sizeof *d);
-	d->clock.mono_us = mono;
-	d->clock.wall_ms = wall;
+	d->clock.mono_us = fixture_mono_us;
+	d->clock.wall_ms = fixture_wall_ms;
 	d->now_us = 1000000;
 	rand_seeded(&d->rand, seed);
 	store_mem_init(&d->mem);
 }
 
-void device_world_release(struct device_world *d)
+void engine_fixture_release(struct engine_fixture *d)
 {
 	client_free(d->client);
 	store_mem_release(&d->mem);
@@ -67,7 +68,7 @@ void device_world_release(struct device_world *d)
 	free(d->events);
 }
 
-void device_open(struct device_world *d)
+void device_open(struct engine_fixture *d)
 {
 	static const char *const gateways[] = { "ws://a.example:1", "ws://b.example:2" };
 	struct client_config cfg = {
@@ -75,33 +76,33 @@ void device_open(struct device_world *d)
 		.device = 1,
 		.token = "token",
 		.agent = "test/1",
-		.message_mode = !d->bytes,
+		.message_mode = !d->byte_mode,
 		.clock = &d->clock,
 		.rand = &d->rand,
 		.store = &d->mem.store,
 		.event = on_event,
 		.arg = d,
 		.gateways = gateways,
-		.n_gateways = d->bytes ? 2 : 0,
+		.n_gateways = d->byte_mode ? 2 : 0,
 	};
 
 	AZ(client_open(&d->client, &cfg, NULL));
 }
 
-void device_crash(struct device_world *d, size_t survive)
+void device_crash(struct engine_fixture *d, size_t survive)
 {
 	client_free(d->client);
 	store_mem_crash(&d->mem, survive);
 	device_open(d);
 }
 
-void device_pass(struct device_world *d, uint64_t ms)
+void device_advance_ms(struct engine_fixture *d, uint64_t ms)
 {
 	d->now_us += ms * 1000;
 	client_tick(d->client);
 }
 
-void device_connect(struct device_world *d)
+void device_connect(struct engine_fixture *d)
 {
 	if (client_deadline_us(d->client) > d->now_us)
 		d->now_us = client_deadline_us(d->client);
@@ -109,25 +110,25 @@ void device_connect(struct device_world *d)
 	client_on_connect(d->client);
 }
 
-void device_live(struct device_world *d)
+void device_go_live(struct engine_fixture *d)
 {
 	struct wire w;
 
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
-	say_welcome(d, wire_has(&d->w, W_CURSOR), "new", client_cursor(d->client));
+	gateway_send_welcome(d, wire_has(&d->w, W_CURSOR), "new", client_cursor(d->client));
 	wire_start(&w, WIRE_CAUGHT_UP);
 	wire_set(&w, W_N, client_cursor(d->client));
-	say(d, &w);
+	gateway_send_frame(d, &w);
 	AN(client_state(d->client) == CLIENT_LIVE);
 }
 
-void device_lose(struct device_world *d)
+void device_disconnect(struct engine_fixture *d)
 {
 	client_on_closed(d->client, 0);
 }
 
-bool device_take(struct device_world *d)
+bool device_next_frame(struct engine_fixture *d)
 {
 	struct err e;
 
@@ -138,25 +139,26 @@ bool device_take(struct device_world *d)
 	return true;
 }
 
-void device_expect(struct device_world *d, enum wire_frame t)
+void device_expect(struct engine_fixture *d, enum wire_frame t)
 {
-	AN(device_take(d));
+	AN(device_next_frame(d));
 	if (d->w.u[W_T] != t) {
-		fprintf(stderr, "expected %s, came %s\n", wire_frame_name(t),
+		fprintf(stderr, "expected frame %s, got %s\n", wire_frame_name(t),
 			wire_frame_name((unsigned)d->w.u[W_T]));
-		WRONG("another frame");
+		WRONG("wrong frame type");
 	}
 }
 
-void device_expect_nothing(struct device_world *d)
+void device_expect_nothing(struct engine_fixture *d)
 {
-	if (device_take(d)) {
-		fprintf(stderr, "came %s\n", wire_frame_name((unsigned)d->w.u[W_T]));
-		WRONG("a frame");
+	if (device_next_frame(d)) {
+		fprintf(stderr, "expected no frame, got %s\n",
+			wire_frame_name((unsigned)d->w.u[W_T]));
+		WRONG("unexpected frame");
 	}
 }
 
-uint64_t device_send(struct device_world *d, uint64_t to, const char *text)
+uint64_t device_send(struct engine_fixture *d, uint64_t to, const char *text)
 {
 	struct client_draft draft = { .to = to, .cls = 1, .body = text, .body_len = strlen(text) };
 	uint64_t seq = 0;
@@ -165,9 +167,9 @@ uint64_t device_send(struct device_world *d, uint64_t to, const char *text)
 	return seq;
 }
 
-/* ---- the gateway ---------------------------------------------------------- */
+/* ---- frames from the gateway ---------------------------------------------- */
 
-void say(struct device_world *d, struct wire *w)
+void gateway_send_frame(struct engine_fixture *d, struct wire *w)
 {
 	struct buf b = BUF_INIT;
 
@@ -176,7 +178,7 @@ void say(struct device_world *d, struct wire *w)
 	buf_release(&b);
 }
 
-void say_welcome(struct device_world *d, bool resumed, const char *reason, uint64_t n)
+void gateway_send_welcome(struct engine_fixture *d, bool resumed, const char *reason, uint64_t n)
 {
 	struct buf limits = BUF_INIT;
 	struct wire w;
@@ -196,11 +198,11 @@ void say_welcome(struct device_world *d, bool resumed, const char *reason, uint6
 		wire_puts(&w, W_REASON, reason);
 		wire_set(&w, W_CURSOR, n);
 	}
-	say(d, &w);
+	gateway_send_frame(d, &w);
 	buf_release(&limits);
 }
 
-void say_ack(struct device_world *d, uint64_t seq, uint64_t lamport, bool dup)
+void gateway_send_ack(struct engine_fixture *d, uint64_t seq, uint64_t lamport, bool dup)
 {
 	struct wire w;
 
@@ -214,16 +216,16 @@ void say_ack(struct device_world *d, uint64_t seq, uint64_t lamport, bool dup)
 	wire_set(&w, W_TIME, 5);
 	if (dup)
 		wire_set(&w, W_DUP, 1);
-	say(d, &w);
+	gateway_send_frame(d, &w);
 }
 
-void say_deliver(struct device_world *d, uint64_t n, uint64_t lamport)
+void gateway_send_deliver(struct engine_fixture *d, uint64_t n, uint64_t lamport)
 {
-	say_deliver_as(d, n, lamport, 9, 0);
+	gateway_send_deliver_from(d, n, lamport, 9, 0);
 }
 
-void say_deliver_as(struct device_world *d, uint64_t n, uint64_t lamport, uint64_t from,
-		    uint32_t flags)
+void gateway_send_deliver_from(struct engine_fixture *d, uint64_t n, uint64_t lamport,
+			       uint64_t from, uint32_t flags)
 {
 	uint8_t mid[16] = { 0 };
 	struct wire w;
@@ -241,25 +243,25 @@ void say_deliver_as(struct device_world *d, uint64_t n, uint64_t lamport, uint64
 	wire_set(&w, W_CLASS, 1);
 	wire_set(&w, W_FLAGS, flags);
 	wire_put(&w, W_BODY, "hello", 5);
-	say(d, &w);
+	gateway_send_frame(d, &w);
 }
 
-void say_error(struct device_world *d, const struct wire *send, const char *name, unsigned status,
-	       unsigned code)
+void gateway_send_error(struct engine_fixture *d, const struct wire *send, const char *name,
+			unsigned status, unsigned code)
 {
-	say_error_retry(d, send, name, status, code, 0);
+	gateway_send_error_retry(d, send, name, status, code, 0);
 }
 
-void say_error_retry(struct device_world *d, const struct wire *send, const char *name,
-		     unsigned status, unsigned code, uint64_t retry_ms)
+void gateway_send_error_retry(struct engine_fixture *d, const struct wire *send, const char *name,
+			      unsigned status, unsigned code, uint64_t retry_ms)
 {
 	const struct wire_problem p = { .type = name, .title = "t", .status = status };
 
-	say_problem(d, send, &p, code, retry_ms);
+	gateway_send_problem(d, send, &p, code, retry_ms);
 }
 
-void say_problem(struct device_world *d, const struct wire *send, const struct wire_problem *p,
-		 unsigned code, uint64_t retry_ms)
+void gateway_send_problem(struct engine_fixture *d, const struct wire *send,
+			  const struct wire_problem *p, unsigned code, uint64_t retry_ms)
 {
 	struct buf b = BUF_INIT;
 	struct wire w;
@@ -276,32 +278,32 @@ void say_problem(struct device_world *d, const struct wire *send, const struct w
 		wire_set(&w, W_CODE, code);
 	if (retry_ms)
 		wire_set(&w, W_RETRY_MS, retry_ms);
-	say(d, &w);
+	gateway_send_frame(d, &w);
 	buf_release(&b);
 }
 
-void say_goodbye(struct device_world *d, unsigned code, uint64_t retry_ms)
+void gateway_send_goodbye(struct engine_fixture *d, unsigned code, uint64_t retry_ms)
 {
 	struct wire w;
 
 	wire_start(&w, WIRE_GOODBYE);
 	wire_set(&w, W_CODE, code);
 	wire_set(&w, W_RETRY_MS, retry_ms);
-	say(d, &w);
+	gateway_send_frame(d, &w);
 }
 
-void say_id(struct device_world *d, enum wire_frame t, uint64_t id)
+void gateway_send_id_frame(struct engine_fixture *d, enum wire_frame t, uint64_t id)
 {
 	struct wire w;
 
 	wire_start(&w, t);
 	wire_set(&w, W_ID, id);
-	say(d, &w);
+	gateway_send_frame(d, &w);
 }
 
-/* ---- what the owner heard ------------------------------------------------- */
+/* ---- recorded events ------------------------------------------------------ */
 
-const struct device_event *device_last(const struct device_world *d, enum client_event_type type)
+const struct device_event *device_last(const struct engine_fixture *d, enum client_event_type type)
 {
 	size_t i;
 
@@ -311,7 +313,7 @@ const struct device_event *device_last(const struct device_world *d, enum client
 	return NULL;
 }
 
-size_t device_count(const struct device_world *d, enum client_event_type type)
+size_t device_count(const struct engine_fixture *d, enum client_event_type type)
 {
 	size_t i, n = 0;
 

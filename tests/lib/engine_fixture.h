@@ -1,5 +1,6 @@
-/* One device's engine in message mode, its store, a clock that the test moves, and
- * the words of a gateway to say to it. */
+/* Fixture for the client engine: one device with an in-memory store and a manual clock. The test
+ * acts as the gateway: it reads the device's frames with device_expect() and sends frames to the
+ * device with gateway_send_*(). All events that the engine reports are recorded. */
 #ifndef QUIPU_TESTS_LIB_ENGINE_FIXTURE_H
 #define QUIPU_TESTS_LIB_ENGINE_FIXTURE_H
 
@@ -9,7 +10,7 @@
 
 enum { DEVICE_ACCOUNT = 7 };
 
-/* A client_event, copied. */
+/* A copy of a client_event. */
 struct device_event {
 	enum client_event_type type;
 	enum client_state state;
@@ -22,58 +23,59 @@ struct device_event {
 	size_t n_records;
 };
 
-struct device_world {
-	struct clock clock; /* first */
+struct engine_fixture {
+	struct clock clock; /* must be first: the clock callbacks cast it to the fixture */
 	uint64_t now_us;
 	struct rand rand;
 	struct store_mem mem;
 	struct client *client;
-	bool bytes;	    /* not message mode */
-	struct wire w;	    /* last message taken */
-	struct buf message; /* that it borrows from */
+	bool byte_mode;	    /* exchange WebSocket bytes instead of complete frames */
+	struct wire w;	    /* the last frame read from the device */
+	struct buf message; /* the encoded bytes that `w` points into */
 	struct device_event *events;
 	size_t n_events, cap_events;
 };
 
-void device_world_init(struct device_world *d, uint64_t seed);
-void device_world_release(struct device_world *d);
-void device_open(struct device_world *d);
-/* The process dies, `survive` of the unsynced calls are in the store; anew. */
-void device_crash(struct device_world *d, size_t survive);
-void device_pass(struct device_world *d, uint64_t ms); /* time, then tick */
+void engine_fixture_init(struct engine_fixture *d, uint64_t seed);
+void engine_fixture_release(struct engine_fixture *d);
+void device_open(struct engine_fixture *d);
+/* Simulates a crash and restart. The first `survive` unsynced store operations are kept. */
+void device_crash(struct engine_fixture *d, size_t survive);
+/* Advances the clock and runs the engine's timers. */
+void device_advance_ms(struct engine_fixture *d, uint64_t ms);
 
-/* Dial and connect; the wait is passed. */
-void device_connect(struct device_world *d);
-/* device_connect, take hello, say welcome (resumed when it had a cursor) and
- * caught_up. */
-void device_live(struct device_world *d);
-void device_lose(struct device_world *d); /* the connection */
-/* The next message that the device sends, in d->w. */
-bool device_take(struct device_world *d);
-/* The next one is of that type, or the test fails. */
-void device_expect(struct device_world *d, enum wire_frame t);
-void device_expect_nothing(struct device_world *d);
-uint64_t device_send(struct device_world *d, uint64_t to, const char *text);
+/* Advances the clock past the reconnect backoff and connects. */
+void device_connect(struct engine_fixture *d);
+/* Connects and completes the handshake: hello, welcome and caught_up. The session is resumed if
+ * the hello contains a cursor. */
+void device_go_live(struct engine_fixture *d);
+void device_disconnect(struct engine_fixture *d);
+/* Decodes the device's next outgoing frame into d->w. Returns false if there is none. */
+bool device_next_frame(struct engine_fixture *d);
+/* Like device_next_frame(), but aborts unless there is a frame of type t. */
+void device_expect(struct engine_fixture *d, enum wire_frame t);
+void device_expect_nothing(struct engine_fixture *d);
+uint64_t device_send(struct engine_fixture *d, uint64_t to, const char *text);
 
-/* The gateway says: */
-void say(struct device_world *d, struct wire *w);
-void say_welcome(struct device_world *d, bool resumed, const char *reason, uint64_t n);
-void say_ack(struct device_world *d, uint64_t seq, uint64_t lamport, bool dup);
-void say_deliver(struct device_world *d, uint64_t n, uint64_t lamport);
-void say_deliver_as(struct device_world *d, uint64_t n, uint64_t lamport, uint64_t from,
-		    uint32_t flags);
-/* About d->w's request when it is a send (id and seq), else the session. */
-void say_error(struct device_world *d, const struct wire *send, const char *name, unsigned status,
-	       unsigned code);
-void say_error_retry(struct device_world *d, const struct wire *send, const char *name,
-		     unsigned status, unsigned code, uint64_t retry_ms);
-void say_problem(struct device_world *d, const struct wire *send, const struct wire_problem *p,
-		 unsigned code, uint64_t retry_ms);
-void say_goodbye(struct device_world *d, unsigned code, uint64_t retry_ms);
-void say_id(struct device_world *d, enum wire_frame t, uint64_t id);
+/* These functions send a frame from the gateway to the device. */
+void gateway_send_frame(struct engine_fixture *d, struct wire *w);
+void gateway_send_welcome(struct engine_fixture *d, bool resumed, const char *reason, uint64_t n);
+void gateway_send_ack(struct engine_fixture *d, uint64_t seq, uint64_t lamport, bool dup);
+void gateway_send_deliver(struct engine_fixture *d, uint64_t n, uint64_t lamport);
+void gateway_send_deliver_from(struct engine_fixture *d, uint64_t n, uint64_t lamport,
+			       uint64_t from, uint32_t flags);
+/* The error refers to the request `send`, or to the whole session if `send` is NULL. */
+void gateway_send_error(struct engine_fixture *d, const struct wire *send, const char *name,
+			unsigned status, unsigned code);
+void gateway_send_error_retry(struct engine_fixture *d, const struct wire *send, const char *name,
+			      unsigned status, unsigned code, uint64_t retry_ms);
+void gateway_send_problem(struct engine_fixture *d, const struct wire *send,
+			  const struct wire_problem *p, unsigned code, uint64_t retry_ms);
+void gateway_send_goodbye(struct engine_fixture *d, unsigned code, uint64_t retry_ms);
+void gateway_send_id_frame(struct engine_fixture *d, enum wire_frame t, uint64_t id);
 
-/* The last event of a type; NULL: none. */
-const struct device_event *device_last(const struct device_world *d, enum client_event_type type);
-size_t device_count(const struct device_world *d, enum client_event_type type);
+/* Returns the last recorded event of the given type, or NULL. */
+const struct device_event *device_last(const struct engine_fixture *d, enum client_event_type type);
+size_t device_count(const struct engine_fixture *d, enum client_event_type type);
 
 #endif

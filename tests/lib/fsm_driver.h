@@ -1,11 +1,12 @@
-/* Runs a shard's state machine with all services but without a node, and decodes its results. */
+/* Test helpers that run a shard's state machine, with all services but without a node or Raft. They
+ * apply log entries, execute queries and decode the results. */
 #ifndef QUIPU_TESTS_LIB_FSM_DRIVER_H
 #define QUIPU_TESTS_LIB_FSM_DRIVER_H
 
 #include "base/assert.h"
 #include "tools/lib/service_list.h"
 
-/* Installs the services. The caller provides the store and the `recs` and `reply` buffers. */
+/* Installs the services. The caller must set m->store, m->recs and m->result_data. */
 static inline void fsm_driver_init(struct fsm *m)
 {
 	static struct fsm_result packed[BATCH_COMMANDS_MAX];

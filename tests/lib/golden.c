@@ -1,3 +1,4 @@
+/* Builds JSON test vectors and compares them with the golden files in tests/golden. */
 #include "tests/lib/golden.h"
 
 #include <stdio.h>
@@ -40,8 +41,8 @@ bool golden_bytes(struct buf *out, const json_t *hex)
 	return s;
 }
 
-/* Say the first member that differs, so that nobody has to read hex. */
-static void tell(const char *at, const json_t *want, const json_t *got)
+/* Prints the path of each value that differs, which is easier to read than a diff of hex. */
+static void print_differences(const char *at, const json_t *want, const json_t *got)
 {
 	char path[400];
 	const char *key;
@@ -53,33 +54,33 @@ static void tell(const char *at, const json_t *want, const json_t *got)
 	if (json_is_object(want) && json_is_object(got)) {
 		json_object_foreach((json_t *)got, key, v) {
 			snprintf(path, sizeof path, "%s.%s", at, key);
-			tell(path, json_object_get(want, key), v);
+			print_differences(path, json_object_get(want, key), v);
 		}
 	} else if (json_is_array(want) && json_is_array(got)) {
 		json_array_foreach(got, i, v) {
 			snprintf(path, sizeof path, "%s[%zu]", at, i);
-			tell(path, json_array_get(want, i), v);
+			print_differences(path, json_array_get(want, i), v);
 		}
 	} else {
 		fprintf(stderr, "%s differs\n", at);
 	}
 }
 
-bool golden_same(const char *path, json_t *made)
+bool golden_matches(const char *path, json_t *actual)
 {
 	json_error_t e;
 	json_t *want;
 	bool same;
 
 	if (getenv("QUIPU_GOLDEN"))
-		json_dump_file(made, path, JSON_INDENT(1));
+		json_dump_file(actual, path, JSON_INDENT(1));
 	want = json_load_file(path, 0, &e);
 	if (!want)
 		fprintf(stderr, "%s: %s\n", path, e.text);
-	same = want && json_equal(want, made);
+	same = want && json_equal(want, actual);
 	if (want && !same)
-		tell(path, want, made);
+		print_differences(path, want, actual);
 	json_decref(want);
-	json_decref(made);
+	json_decref(actual);
 	return same;
 }

@@ -1,3 +1,4 @@
+/* Hex conversion and comparison for test vectors. Malformed input aborts the test. */
 #include "tests/lib/hex.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -46,13 +47,13 @@ char *hex_text(const void *p, size_t n)
 	return s;
 }
 
-int hex_is(const void *p, size_t n, const char *hex)
+int hex_equals(const void *p, size_t n, const char *hex)
 {
 	char *s = hex_text(p, n);
 	int same = strcasecmp(s, hex) == 0;
 
 	if (!same)
-		fprintf(stderr, "bytes  %s\nwanted %s\n", s, hex);
+		fprintf(stderr, "actual   %s\nexpected %s\n", s, hex);
 	free(s);
 	return same;
 }

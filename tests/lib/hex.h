@@ -1,16 +1,19 @@
-/* Bytes of published vectors are written in hex. */
+/* Helpers for test vectors that are written in hex. */
 #ifndef QUIPU_TESTS_LIB_HEX_H
 #define QUIPU_TESTS_LIB_HEX_H
 
 #include "base/buf.h"
 
-/* Appends; returns how many bytes.  Ends the test program at a letter that is none. */
+/* Decodes `hex`, appends it to `b` and returns the number of bytes. Aborts on invalid input. */
 size_t hex_put(struct buf *b, const char *hex);
-/* Exactly `n` bytes. */
+
+/* Decodes `hex`, which must encode exactly `n` bytes, into `out`. */
 void hex_read(void *out, size_t n, const char *hex);
-/* The text of `n` bytes in lower case; owned by the caller. */
+
+/* Returns `n` bytes as a lowercase hex string, which the caller frees. */
 char *hex_text(const void *p, size_t n);
-/* Are these the bytes?  Prints both when not. */
-int hex_is(const void *p, size_t n, const char *hex);
+
+/* Returns nonzero if the `n` bytes at `p` equal `hex`. Otherwise prints both values. */
+int hex_equals(const void *p, size_t n, const char *hex);
 
 #endif

@@ -1,3 +1,4 @@
+/* Generates signed device lists and prekeys for tests. See keychain.h. */
 #include "tests/lib/keychain.h"
 #include "base/assert.h"
 
@@ -11,11 +12,11 @@ void keychain_init(struct keychain *k, uint64_t account)
 	sign_key_generate(&k->aik, &k->rand);
 }
 
-static unsigned place(const struct keychain *k, uint32_t number)
+static unsigned device_index(const struct keychain *k, uint32_t number)
 {
 	unsigned i;
 
-	for (i = 0; i < k->n && k->of[i].number != number; i++)
+	for (i = 0; i < k->n && k->devices[i].number != number; i++)
 		;
 	AN(i < k->n);
 	return i;
@@ -24,19 +25,19 @@ static unsigned place(const struct keychain *k, uint32_t number)
 void keychain_add(struct keychain *k, uint32_t number, bool hybrid)
 {
 	AN(k->n < DEVLIST_DEVICES_MAX);
-	k->of[k->n].number = number;
-	k->of[k->n].suites[0] = hybrid ? 2 : 1;
-	k->of[k->n].suites[1] = hybrid;
-	sign_key_generate(&k->of[k->n].identity, &k->rand);
-	sign_key_generate(&k->of[k->n].auth, &k->rand);
+	k->devices[k->n].number = number;
+	k->devices[k->n].suites[0] = hybrid ? 2 : 1;
+	k->devices[k->n].suites[1] = hybrid;
+	sign_key_generate(&k->devices[k->n].identity, &k->rand);
+	sign_key_generate(&k->devices[k->n].auth, &k->rand);
 	k->n++;
 }
 
 void keychain_remove(struct keychain *k, uint32_t number)
 {
-	unsigned i = place(k, number);
+	unsigned i = device_index(k, number);
 
-	memmove(&k->of[i], &k->of[i + 1], (k->n - i - 1) * sizeof k->of[0]);
+	memmove(&k->devices[i], &k->devices[i + 1], (k->n - i - 1) * sizeof k->devices[0]);
 	k->n--;
 }
 
@@ -55,12 +56,12 @@ void keychain_list(struct keychain *k, struct buf *out)
 	for (i = 0; i < k->n; i++) {
 		struct devlist_device *d = &l->devices[i];
 
-		d->device = k->of[i].number;
+		d->device = k->devices[i].number;
 		d->flags = i == 0 ? DEVLIST_PRIMARY : 0;
-		memcpy(d->identity, k->of[i].identity.public, SIGN_PUBLIC_LEN);
-		memcpy(d->auth, k->of[i].auth.public, SIGN_PUBLIC_LEN);
-		memcpy(d->suites, k->of[i].suites, DEVLIST_SUITES_MAX);
-		devlist_prove(d->proof, k->account, l->aik, d->auth, &k->of[i].identity);
+		memcpy(d->identity, k->devices[i].identity.public, SIGN_PUBLIC_LEN);
+		memcpy(d->auth, k->devices[i].auth.public, SIGN_PUBLIC_LEN);
+		memcpy(d->suites, k->devices[i].suites, DEVLIST_SUITES_MAX);
+		devlist_prove(d->proof, k->account, l->aik, d->auth, &k->devices[i].identity);
 	}
 	devlist_sign(l, &k->aik);
 	devlist_encode(out, l);
@@ -68,18 +69,18 @@ void keychain_list(struct keychain *k, struct buf *out)
 
 const uint8_t *keychain_identity(const struct keychain *k, uint32_t number)
 {
-	return k->of[place(k, number)].identity.public;
+	return k->devices[device_index(k, number)].identity.public;
 }
 
-static void dh_key(struct keychain *k, uint8_t key[PREKEY_DH_LEN])
+static void generate_dh_key(struct keychain *k, uint8_t key[PREKEY_DH_LEN])
 {
 	rand_fill(&k->rand, key, PREKEY_DH_LEN);
 	key[31] &= 0x3f;
 }
 
-/* Coefficients of 0 with a random seed behind them. */
-static void kem_key(struct keychain *k, struct prekey_kem *x, uint8_t kind,
-		    const struct sign_key *identity)
+/* Generates a well-formed ML-KEM public key: all coefficients zero, then a random seed. */
+static void generate_kem_key(struct keychain *k, struct prekey_kem *x, uint8_t kind,
+			     const struct sign_key *identity)
 {
 	x->kind = kind;
 	x->id = ++k->kem_id;
@@ -88,12 +89,12 @@ static void kem_key(struct keychain *k, struct prekey_kem *x, uint8_t kind,
 	prekey_kem_sign(x, identity);
 }
 
-void keychain_prekeys(struct keychain *k, uint32_t number, unsigned ones, unsigned kems,
+void keychain_prekeys(struct keychain *k, uint32_t number, unsigned n_one_time, unsigned n_kem,
 		      struct buf *out)
 {
-	unsigned at = place(k, number), i;
-	const struct sign_key *identity = &k->of[at].identity;
-	bool hybrid = k->of[at].suites[0] == PREKEY_SUITE_HYBRID;
+	unsigned index = device_index(k, number), i;
+	const struct sign_key *identity = &k->devices[index].identity;
+	bool hybrid = k->devices[index].suites[0] == PREKEY_SUITE_HYBRID;
 	static struct prekeys p;
 
 	memset(&p, 0, sizeof p);
@@ -103,16 +104,16 @@ void keychain_prekeys(struct keychain *k, uint32_t number, unsigned ones, unsign
 
 		s->suite = (uint8_t)i;
 		s->id = k->signed_id;
-		dh_key(k, s->key);
+		generate_dh_key(k, s->key);
 		prekey_signed_sign(s, identity);
 	}
-	for (i = 0; i < kems; i++)
-		kem_key(k, &p.kem[p.n_kem++], PREKEY_ONE_TIME, identity);
+	for (i = 0; i < n_kem; i++)
+		generate_kem_key(k, &p.kem[p.n_kem++], PREKEY_ONE_TIME, identity);
 	if (hybrid)
-		kem_key(k, &p.kem[p.n_kem++], PREKEY_LAST_RESORT, identity);
-	for (i = 0; i < ones; i++) {
+		generate_kem_key(k, &p.kem[p.n_kem++], PREKEY_LAST_RESORT, identity);
+	for (i = 0; i < n_one_time; i++) {
 		p.one_time[p.n_one_time].id = ++k->one_id;
-		dh_key(k, p.one_time[p.n_one_time++].key);
+		generate_dh_key(k, p.one_time[p.n_one_time++].key);
 	}
 	prekeys_encode(out, &p);
 }

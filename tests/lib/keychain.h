@@ -1,6 +1,6 @@
-/* An account with its identity and the keys of its devices, as the key directory sees
- * it: signed lists, and prekeys with good signatures (nobody can decrypt by them: KEM
- * keys are well formed and no more). */
+/* Generates signed device lists and prekey uploads of one account, for tests of the server's key
+ * directory. The signatures are valid, but the prekeys are only well-formed: they have no
+ * private keys and cannot be used for decryption. */
 #ifndef QUIPU_TESTS_LIB_KEYCHAIN_H
 #define QUIPU_TESTS_LIB_KEYCHAIN_H
 
@@ -14,21 +14,21 @@ struct keychain {
 		uint32_t number;
 		uint8_t suites[DEVLIST_SUITES_MAX];
 		struct sign_key identity, auth;
-	} of[DEVLIST_DEVICES_MAX];
+	} devices[DEVLIST_DEVICES_MAX];
 	unsigned n;
-	struct devlist list;		    /* the newest that was made */
-	uint32_t one_id, kem_id, signed_id; /* of the last keys that were made */
+	struct devlist list;		    /* the most recently generated list */
+	uint32_t one_id, kem_id, signed_id; /* last one-time, KEM and signed prekey IDs used */
 };
 
 void keychain_init(struct keychain *k, uint64_t account);
-/* A device of that number; suites 2 and 1, or only 1. */
+/* Adds a device that supports suites 2 and 1 if `hybrid` is set, and otherwise only suite 1. */
 void keychain_add(struct keychain *k, uint32_t number, bool hybrid);
 void keychain_remove(struct keychain *k, uint32_t number);
-/* Makes the list that follows k->list and appends its bytes. */
+/* Signs the successor of k->list and appends its encoding to `out`. */
 void keychain_list(struct keychain *k, struct buf *out);
-/* Appends a publication of one device: signed keys of its suites and the last resort,
- * `ones` one-time keys and `kems` KEM keys with the next ids. */
-void keychain_prekeys(struct keychain *k, uint32_t number, unsigned ones, unsigned kems,
+/* Appends a prekey upload for one device: a signed prekey per suite, n_one_time one-time
+ * prekeys, n_kem one-time KEM prekeys and, for a hybrid device, a last-resort KEM prekey. */
+void keychain_prekeys(struct keychain *k, uint32_t number, unsigned n_one_time, unsigned n_kem,
 		      struct buf *out);
 const uint8_t *keychain_identity(const struct keychain *k, uint32_t number);
 

@@ -40,7 +40,7 @@ void store_sim_put(struct store_sim *s, const char *name, uint64_t size, const u
 
 	s->puts++;
 	if (store_sim_find(s, name)) {
-		s->again++;
+		s->duplicate_puts++;
 		return;
 	}
 	if (s->n == s->cap) {
@@ -93,7 +93,7 @@ static int head(const struct store_sim *s, const char *name, struct media_store_
 
 static bool is_rejected_name(const struct store_sim *s, const char *name)
 {
-	return strtoul((char[]){ name[16], 0 }, NULL, 16) < s->poison;
+	return strtoul((char[]){ name[16], 0 }, NULL, 16) < s->failing_sixteenths;
 }
 
 static int execute_request(struct store_sim *s, const struct request *req, struct err *e)
@@ -101,7 +101,7 @@ static int execute_request(struct store_sim *s, const struct request *req, struc
 	if (req->op == PUT && is_rejected_name(s, req->object.name))
 		return err_set(e, ERR_IO, "cannot store object %s: injected failure",
 			       req->object.name);
-	if (s->down || rand_below(&s->rand, 1000) < s->fails)
+	if (s->down || rand_below(&s->rand, 1000) < s->fail_permille)
 		return err_set(e, ERR_UNAVAILABLE, "injected failure");
 	if (req->op == PUT)
 		store_sim_put(s, req->object.name, req->object.size, req->object.digest);
@@ -111,7 +111,7 @@ static int execute_request(struct store_sim *s, const struct request *req, struc
 		list(s, req->object.name, req->call);
 	else if (req->op == HEAD && req->call)
 		return head(s, req->object.name, req->call, e);
-	if (req->op <= DEL && req->op != HEAD && rand_below(&s->rand, 1000) < s->lost)
+	if (req->op <= DEL && req->op != HEAD && rand_below(&s->rand, 1000) < s->lost_permille)
 		return err_set(e, ERR_TIMEOUT, "injected loss of the response");
 	return 0;
 }
@@ -137,7 +137,7 @@ static void on_arrival(void *arg)
 
 static void start_request(struct media_store *store, struct media_store_call *c, enum op op)
 {
-	const struct store_sim_door *d = (struct store_sim_door *)(void *)store;
+	const struct store_sim_handle *d = (struct store_sim_handle *)(void *)store;
 	struct request *req = xcalloc(1, sizeof *req);
 
 	req->s = d->sim;
@@ -197,7 +197,7 @@ void store_sim_init(struct store_sim *s, struct sim *sim, uint64_t seed)
 	*s = (struct store_sim){ .sim = sim, .delay_max_us = 20000 };
 	rand_seeded(&s->rand, seed);
 	for (i = 0; i < STORE_SIM_NODES; i++)
-		s->door[i] = (struct store_sim_door){ { &ops }, s, i };
+		s->handles[i] = (struct store_sim_handle){ { &ops }, s, i };
 }
 
 void store_sim_release(struct store_sim *s)
@@ -205,8 +205,8 @@ void store_sim_release(struct store_sim *s)
 	free(s->all);
 }
 
-struct media_store *store_sim_of(struct store_sim *s, unsigned node)
+struct media_store *store_sim_for_node(struct store_sim *s, unsigned node)
 {
 	AN(node < STORE_SIM_NODES);
-	return &s->door[node].store;
+	return &s->handles[node].store;
 }

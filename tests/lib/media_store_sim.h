@@ -11,7 +11,7 @@
 #define STORE_SIM_NODES 10 /* node IDs start at 1 */
 
 struct store_sim;
-struct store_sim_door {
+struct store_sim_handle {
 	struct media_store store; /* must be first */
 	struct store_sim *sim;
 	unsigned node;
@@ -26,21 +26,21 @@ struct store_sim_object {
 struct store_sim {
 	struct sim *sim;
 	struct rand rand;
-	struct store_sim_door door[STORE_SIM_NODES];
+	struct store_sim_handle handles[STORE_SIM_NODES];
 	struct store_sim_object *all; /* sorted by name */
 	size_t n, cap;
 	uint64_t delay_max_us;
-	unsigned fails, lost; /* rates of failed requests and lost responses */
-	unsigned poison;      /* puts always fail for this many sixteenths of all names */
-	bool down;	      /* every request fails */
-	uint64_t puts, again; /* executed puts, and those whose object already existed */
+	unsigned fail_permille, lost_permille; /* failed requests and lost responses */
+	unsigned failing_sixteenths;   /* puts always fail for this many sixteenths of all names */
+	bool down;		       /* every request fails */
+	uint64_t puts, duplicate_puts; /* executed puts, and those whose object already existed */
 };
 
 void store_sim_init(struct store_sim *s, struct sim *sim, uint64_t seed);
 void store_sim_release(struct store_sim *s);
 
 /* Returns the interface through which `node` accesses the store. */
-struct media_store *store_sim_of(struct store_sim *s, unsigned node);
+struct media_store *store_sim_for_node(struct store_sim *s, unsigned node);
 const struct store_sim_object *store_sim_find(const struct store_sim *s, const char *name);
 
 /* Stores an object immediately, bypassing fault injection. */

@@ -1,3 +1,5 @@
+/* The devices and the mock gateway of the messenger fixture (see messenger_fixture.h). The REST
+ * endpoints are in messenger_server.c. */
 #include "tests/lib/messenger_fixture_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -7,77 +9,77 @@
 #include <stdlib.h>
 #include <string.h>
 
-static uint64_t mono(struct clock *c)
+static uint64_t fixture_mono_us(struct clock *c)
 {
-	return ((struct phone *)c)->all->now_us;
+	return ((struct test_device *)c)->fixture->now_us;
 }
 
-static uint64_t wall(struct clock *c)
+static uint64_t fixture_wall_ms(struct clock *c)
 {
-	return 1800000000000ull + ((struct phone *)c)->all->now_us / 1000;
+	return 1800000000000ull + ((struct test_device *)c)->fixture->now_us / 1000;
 }
 
-/* ---- what its owner sees -------------------------------------------------- */
+/* ---- application callbacks ------------------------------------------------ */
 
-static void on_event(void *arg, const struct client_event *ev)
+static void on_client_event(void *arg, const struct client_event *ev)
 {
-	struct phone *p = arg;
+	struct test_device *p = arg;
 	struct content c;
 
 	if (ev->type == CLIENT_EV_SETTLED) {
 		p->settled++;
 		if (ev->settled->outcome == CLIENT_REJECTED) {
-			p->refused++;
+			p->rejected++;
 			snprintf(p->problem, sizeof p->problem, "%s", ev->settled->problem);
 		}
 	}
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE)
-		messenger_caught_up(p->crypt);
+		messenger_caught_up(p->messenger);
 	if (ev->type != CLIENT_EV_RECORD)
 		return;
-	if (ev->record->cls == 7) {
-		messenger_on_group_notice(p->crypt, ev->record->group, ev->record->body,
+	if (ev->record->cls == 7) { /* server event */
+		messenger_on_group_notice(p->messenger, ev->record->group, ev->record->body,
 					  ev->record->body_len);
 		return;
 	}
 	if (ev->record->form == CLIENT_UNREADABLE) {
-		buf_puts(&p->log, "?\n");
+		buf_puts(&p->received, "?\n");
 		return;
 	}
 	AN(ev->record->form == CLIENT_ENCRYPTED);
 	AZ(content_decode(&c, ev->record->body, ev->record->body_len, NULL));
 	if (c.kind == CONTENT_TEXT) {
 		if (c.resent)
-			buf_puts(&p->log, "again: ");
-		buf_put(&p->log, c.text.p, c.text.n);
-		buf_puts(&p->log, "\n");
+			buf_puts(&p->received, "again: ");
+		buf_put(&p->received, c.text.p, c.text.n);
+		buf_puts(&p->received, "\n");
 	}
 }
 
-static void on_crypt(void *arg, const struct messenger_event *ev)
+static void on_messenger_event(void *arg, const struct messenger_event *ev)
 {
-	struct phone *p = arg;
+	struct test_device *p = arg;
 
-	p->identity += ev->type == MESSENGER_EV_IDENTITY;
-	p->devices += ev->type == MESSENGER_EV_DEVICES;
+	p->identity_events += ev->type == MESSENGER_EV_IDENTITY;
+	p->device_list_events += ev->type == MESSENGER_EV_DEVICES;
 	p->alarms += ev->type == MESSENGER_EV_ALARM;
 	p->unreadable += ev->type == MESSENGER_EV_UNREADABLE;
-	p->changed += ev->type == MESSENGER_EV_GROUP_DONE;
+	p->group_changes_done += ev->type == MESSENGER_EV_GROUP_DONE;
 	if (ev->type == MESSENGER_EV_GROUP_REJECTED)
-		snprintf(p->unchanged, sizeof p->unchanged, "%s", ev->reason);
+		snprintf(p->group_reject_reason, sizeof p->group_reject_reason, "%s", ev->reason);
 }
 
-const char *phone_log(struct phone *p)
+const char *received_text(struct test_device *p)
 {
-	buf_u8(&p->log, 0);
-	p->log.len--;
-	return (const char *)p->log.data;
+	buf_u8(&p->received, 0);
+	p->received.len--;
+	return (const char *)p->received.data;
 }
 
-/* What a real device finds in its file. */
+/* Keeps each sent message for find_sent(). A real client would read it from its store file. */
 static void on_durable(void *arg, const struct store_op *op)
 {
-	struct phone *p = arg;
+	struct test_device *p = arg;
 
 	if (op->kind != STORE_PUT || op->put.cls == 0)
 		return;
@@ -86,10 +88,10 @@ static void on_durable(void *arg, const struct store_op *op)
 	buf_lv(&p->sent, op->put.body, op->put.body_len);
 }
 
-static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf *sealed,
+static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf *ciphertext,
 		      uint8_t *cls)
 {
-	struct phone *p = arg;
+	struct test_device *p = arg;
 	struct cursor c = cursor_of(p->sent.data, p->sent.len);
 
 	(void)to;
@@ -101,17 +103,17 @@ static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf 
 		body = cursor_lv(&c, CLIENT_ENCRYPTED_MAX, &n);
 		if (memcmp(m, mid, 16) != 0)
 			continue;
-		buf_put(sealed, body, n);
+		buf_put(ciphertext, body, n);
 		return true;
 	}
 	return false;
 }
 
-/* ---- phones --------------------------------------------------------------- */
+/* ---- devices -------------------------------------------------------------- */
 
-void phone_open(struct phones *w, unsigned i)
+void fixture_open_device(struct messenger_fixture *f, unsigned i)
 {
-	struct phone *p = &w->phone[i];
+	struct test_device *p = &f->devices[i];
 	struct messenger_config x = {
 		.account = p->account,
 		.device = p->device,
@@ -119,7 +121,7 @@ void phone_open(struct phones *w, unsigned i)
 		.store = &p->mem.store,
 		.clock = &p->clock,
 		.rand = &p->rand,
-		.event = on_crypt,
+		.event = on_messenger_event,
 		.find_sent = find_sent,
 		.arg = p,
 	};
@@ -132,42 +134,42 @@ void phone_open(struct phones *w, unsigned i)
 		.clock = &p->clock,
 		.rand = &p->rand,
 		.store = &p->mem.store,
-		.event = on_event,
+		.event = on_client_event,
 		.arg = p,
 	};
 	struct err e;
 
-	if (messenger_open(&p->crypt, &x, &e))
+	if (messenger_open(&p->messenger, &x, &e))
 		fprintf(stderr, "%s\n", e.msg);
-	c.cipher = messenger_cipher(p->crypt);
+	c.cipher = messenger_cipher(p->messenger);
 	AZ(client_open(&p->client, &c, &e));
-	messenger_attach(p->crypt, p->client);
+	messenger_attach(p->messenger, p->client);
 	p->connected = false;
 }
 
-void phone_crash(struct phones *w, unsigned i, size_t survive)
+void fixture_crash_device(struct messenger_fixture *f, unsigned i, size_t survive)
 {
-	struct phone *p = &w->phone[i];
+	struct test_device *p = &f->devices[i];
 
 	client_free(p->client);
-	messenger_free(p->crypt);
+	messenger_free(p->messenger);
 	store_mem_crash(&p->mem, survive);
-	phone_open(w, i);
+	fixture_open_device(f, i);
 }
 
-void phones_init(struct phones *w, unsigned n, uint64_t seed)
+void messenger_fixture_init(struct messenger_fixture *f, unsigned n, uint64_t seed)
 {
 	unsigned i;
 
-	memset(w, 0, sizeof *w);
-	w->now_us = 1000000;
-	w->n = n;
+	memset(f, 0, sizeof *f);
+	f->now_us = 1000000;
+	f->n = n;
 	for (i = 0; i < n; i++) {
-		struct phone *p = &w->phone[i];
+		struct test_device *p = &f->devices[i];
 
-		p->all = w;
-		p->clock.mono_us = mono;
-		p->clock.wall_ms = wall;
+		p->fixture = f;
+		p->clock.mono_us = fixture_mono_us;
+		p->clock.wall_ms = fixture_wall_ms;
 		p->account = 0x100 + i;
 		p->device = 1;
 		rand_seeded(&p->rand, seed * 100 + i);
@@ -175,164 +177,166 @@ void phones_init(struct phones *w, unsigned n, uint64_t seed)
 		store_mem_init(&p->mem);
 		p->mem.durable = on_durable;
 		p->mem.arg = p;
-		phone_open(w, i);
+		fixture_open_device(f, i);
 	}
 }
 
-void phones_release(struct phones *w)
+void messenger_fixture_release(struct messenger_fixture *f)
 {
 	unsigned i;
 
-	for (i = 0; i < w->n; i++) {
-		struct phone *p = &w->phone[i];
+	for (i = 0; i < f->n; i++) {
+		struct test_device *p = &f->devices[i];
 
 		client_free(p->client);
-		messenger_free(p->crypt);
+		messenger_free(p->messenger);
 		vault_free(p->vault);
 		store_mem_release(&p->mem);
-		buf_release(&p->log);
+		buf_release(&p->received);
 		buf_release(&p->sent);
-		buf_release(&w->lists[i]);
-		buf_release(&w->older[i]);
+		buf_release(&f->lists[i]);
+		buf_release(&f->list_history[i]);
 	}
-	for (size_t k = 0; k < w->n_pieces; k++) {
-		buf_release(&w->pieces[k].body);
-		buf_release(&w->pieces[k].keys);
+	for (size_t k = 0; k < f->n_records; k++) {
+		buf_release(&f->records[k].body);
+		buf_release(&f->records[k].keys);
 	}
-	free(w->pieces);
-	buf_release(&w->seen);
-	buf_release(&w->changes);
+	free(f->records);
+	buf_release(&f->traffic);
+	buf_release(&f->changes);
 }
 
-void phone_link(struct phones *w, unsigned i, unsigned of)
+void fixture_link_device(struct messenger_fixture *f, unsigned i, unsigned primary)
 {
-	struct phone *a = &w->phone[of], *b = &w->phone[i];
+	struct test_device *a = &f->devices[primary], *b = &f->devices[i];
 	struct messenger_config cfg = { .account = a->account,
 					.vault = b->vault,
 					.store = &b->mem.store,
 					.clock = &b->clock,
 					.rand = &b->rand };
 	uint8_t proof[64], key[32];
-	struct messenger_contact_info me;
+	struct messenger_contact_info own_account;
 	struct buf list = BUF_INIT;
 	struct messenger_grant g = { .state_key = key };
 	struct device_identity id;
 	unsigned k;
 
-	AN(i > of); /* the account's lists are kept with its first phone */
+	AN(i > primary); /* device lists are stored at the index of the account's first device */
 	client_free(b->client);
-	messenger_free(b->crypt);
+	messenger_free(b->messenger);
 	store_mem_release(&b->mem);
 	store_mem_init(&b->mem);
 	b->mem.durable = on_durable;
 	b->mem.arg = b;
 	b->account = a->account;
 	b->device = 0;
-	for (k = 0; k < w->n; k++)
-		if (w->phone[k].account == a->account && w->phone[k].device > cfg.device)
-			cfg.device = w->phone[k].device;
+	for (k = 0; k < f->n; k++)
+		if (f->devices[k].account == a->account && f->devices[k].device > cfg.device)
+			cfg.device = f->devices[k].device;
 	b->device = ++cfg.device;
-	memset(&w->shelf[i], 0, sizeof w->shelf[i]);
+	memset(&f->prekey_pools[i], 0, sizeof f->prekey_pools[i]);
 	identity_generate(&id, SUITES_ALL, &b->rand);
-	messenger_get_contact(a->crypt, a->account, &me);
-	devlist_prove(proof, a->account, me.aik, id.auth.public, &id.ik);
-	AZ(messenger_add_device(a->crypt, b->device, id.ik.public, id.auth.public, proof, NULL));
-	messenger_encode_own_list(a->crypt, &list);
-	messenger_state_key(a->crypt, key);
+	messenger_get_contact(a->messenger, a->account, &own_account);
+	devlist_prove(proof, a->account, own_account.aik, id.auth.public, &id.ik);
+	AZ(messenger_add_device(a->messenger, b->device, id.ik.public, id.auth.public, proof,
+				NULL));
+	messenger_encode_own_list(a->messenger, &list);
+	messenger_state_key(a->messenger, key);
 	g.list = list.data;
 	g.list_len = list.len;
 	AZ(messenger_import_identity(&cfg, &id, &g, NULL));
 	b->ik = id.ik;
 	identity_release(&id);
 	buf_release(&list);
-	phone_open(w, i);
-	phones_pass(w, 1000);
+	fixture_open_device(f, i);
+	fixture_advance_ms(f, 1000);
 }
 
-void phone_remove(struct phones *w, unsigned i)
+void fixture_remove_device(struct messenger_fixture *f, unsigned i)
 {
-	w->phone[i].removed = w->phone[i].offline = true;
+	f->devices[i].removed = f->devices[i].offline = true;
 }
 
-void phone_say(struct phones *w, unsigned from, unsigned to, const char *text)
+void fixture_send_text(struct messenger_fixture *f, unsigned from, unsigned to, const char *text)
 {
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text(text) };
 	uint64_t seq;
 
-	AZ(messenger_send(w->phone[from].crypt, w->phone[to].account, &c, 0, &seq, NULL));
+	AZ(messenger_send(f->devices[from].messenger, f->devices[to].account, &c, 0, &seq, NULL));
 }
 
-void phone_group(struct phones *w, unsigned from, uint64_t group, enum groupchange_action action,
-		 unsigned members)
+void fixture_change_group(struct messenger_fixture *f, unsigned from, uint64_t group,
+			  enum groupchange_action action, unsigned members)
 {
-	uint64_t accounts[PHONES_MAX];
-	struct messenger_group_request wish = { .action = action, .accounts = accounts };
+	uint64_t accounts[FIXTURE_DEVICES_MAX];
+	struct messenger_group_request request = { .action = action, .accounts = accounts };
 	unsigned i;
 
-	for (i = 0; i < w->n; i++)
+	for (i = 0; i < f->n; i++)
 		if (members >> i & 1)
-			accounts[wish.n++] = w->phone[i].account;
-	AZ(messenger_group_change(w->phone[from].crypt, group, &wish, NULL));
+			accounts[request.n++] = f->devices[i].account;
+	AZ(messenger_group_change(f->devices[from].messenger, group, &request, NULL));
 }
 
-void phone_say_group(struct phones *w, unsigned from, uint64_t group, const char *text)
+void fixture_send_group_text(struct messenger_fixture *f, unsigned from, uint64_t group,
+			     const char *text)
 {
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text(text) };
 	uint64_t seq;
 
-	AZ(messenger_send(w->phone[from].crypt, group, &c, 0, &seq, NULL));
+	AZ(messenger_send(f->devices[from].messenger, group, &c, 0, &seq, NULL));
 }
 
-/* ---- calls ------------------------------------------------------------------ */
+/* ---- REST requests -------------------------------------------------------- */
 
-static bool call(struct phones *w, struct phone *p)
+static bool serve_rest_request(struct messenger_fixture *f, struct test_device *p)
 {
 	struct buf body = BUF_INIT, out = BUF_INIT;
 	struct client_request r;
 	unsigned status;
 
-	if (p->offline || !messenger_next_request(p->crypt, &r))
+	if (p->offline || !messenger_next_request(p->messenger, &r))
 		return false;
 	buf_put(&body, r.body, r.body_len);
 	buf_u8(&body, 0);
-	buf_put(&w->seen, body.data, body.len);
-	status = phones_answer(w, p, &r, (const char *)body.data, &out);
-	if (w->lose_changes && strcmp(r.method, "POST") == 0 &&
+	buf_put(&f->traffic, body.data, body.len);
+	status = mock_server_handle_request(f, p, &r, (const char *)body.data, &out);
+	if (f->drop_change_responses && strcmp(r.method, "POST") == 0 &&
 	    strncmp(r.path, "/v1/groups", 10) == 0) {
-		w->lose_changes--;
+		f->drop_change_responses--;
 		status = 0;
 		buf_clear(&out);
 	}
-	messenger_on_response(p->crypt, status, (const char *)out.data, out.len, 0);
+	messenger_on_response(p->messenger, status, (const char *)out.data, out.len, 0);
 	buf_release(&body);
 	buf_release(&out);
 	return true;
 }
 
-/* ---- the gateway ---------------------------------------------------------- */
+/* ---- mock gateway --------------------------------------------------------- */
 
-static void say(struct phones *w, struct phone *p, const struct wire *m)
+static void send_frame(struct messenger_fixture *f, struct test_device *p, const struct wire *m)
 {
 	struct buf b = BUF_INIT;
 
 	wire_encode(m, WIRE_CBOR, &b);
-	buf_put(&w->seen, b.data, b.len);
+	buf_put(&f->traffic, b.data, b.len);
 	client_on_message(p->client, b.data, b.len);
 	buf_release(&b);
 }
 
-static uint64_t inbox_end(const struct phones *w, uint64_t account)
+static uint64_t inbox_end(const struct messenger_fixture *f, uint64_t account)
 {
 	uint64_t n = 0;
 	size_t i;
 
-	for (i = 0; i < w->n_pieces; i++)
-		if (w->pieces[i].to == account)
-			n = w->pieces[i].n;
+	for (i = 0; i < f->n_records; i++)
+		if (f->records[i].to == account)
+			n = f->records[i].n;
 	return n;
 }
 
-static void on_hello(struct phones *w, struct phone *p, const struct wire *h)
+static void on_hello(struct messenger_fixture *f, struct test_device *p, const struct wire *h)
 {
 	struct buf limits = BUF_INIT;
 	struct wire m;
@@ -342,63 +346,64 @@ static void on_hello(struct phones *w, struct phone *p, const struct wire *h)
 	wire_set(&m, W_ID, h->u[W_ID]);
 	wire_put(&m, W_SESSION, "0123456789abcdef", 16);
 	wire_set(&m, W_EPOCH, 1);
-	wire_set(&m, W_N, inbox_end(w, p->account));
+	wire_set(&m, W_N, inbox_end(f, p->account));
 	wire_set(&m, W_RESUMED, wire_has(h, W_CURSOR));
 	wire_set(&m, W_HEARTBEAT, 60);
 	wire_set(&m, W_WINDOW, 256);
 	wire_put(&m, W_LIMITS, limits.data, limits.len);
 	wire_set(&m, W_TIME, 1);
-	p->told = wire_u(h, W_CURSOR);
+	p->delivered_n = wire_u(h, W_CURSOR);
 	if (!wire_has(h, W_CURSOR)) {
 		wire_puts(&m, W_REASON, "new");
 		wire_set(&m, W_CURSOR, 0);
 	}
-	say(w, p, &m);
+	send_frame(f, p, &m);
 	wire_start(&m, WIRE_CAUGHT_UP);
 	wire_set(&m, W_N, 0);
-	say(w, p, &m);
+	send_frame(f, p, &m);
 	buf_release(&limits);
 }
 
-static void refuse(struct phones *w, struct phone *p, const struct wire *s,
-		   const struct wire_problem *problem)
+static void reject_send(struct messenger_fixture *f, struct test_device *p, const struct wire *s,
+			const struct wire_problem *problem)
 {
 	struct buf b = BUF_INIT;
 	struct wire m;
 
-	w->mismatches++;
+	f->rejected_sends++;
 	wire_make_problem(&b, problem);
 	wire_start(&m, WIRE_ERROR);
 	wire_put(&m, W_PROBLEM, b.data, b.len);
 	wire_set(&m, W_ID, s->u[W_ID]);
 	wire_set(&m, W_SEQ, s->u[W_SEQ]);
-	say(w, p, &m);
+	send_frame(f, p, &m);
 	buf_release(&b);
 }
 
-/* Do the keys name exactly the listed devices that are there, but for the sender's own?
- * Else the sender is told, as the shard would. */
-static bool keys_fit(struct phones *w, const struct wire *s, enum wire_field keys, uint64_t account,
-		     struct phone *sender)
+/* Returns true if the send has keys for exactly the account's listed devices, apart from removed
+ * devices and the sending device. Otherwise rejects the send as the real server would. */
+static bool check_recipient_keys(struct messenger_fixture *f, const struct wire *s,
+				 enum wire_field keys, uint64_t account, struct test_device *sender)
 {
 	struct wire_problem problem = {
 		.type = "device-mismatch", .title = "t", .status = 409, .own = keys == W_OWN
 	};
 	uint32_t stale[DEVLIST_DEVICES_MAX];
 	unsigned i, want = 0, n = 0, n_stale = 0;
-	int at = phones_list_of(w, account);
+	int list_index = mock_server_list_index(f, account);
 	struct devlist l = { 0 };
 	struct wire_iter it;
 	struct wire_key key;
-	bool known = at >= 0 && !devlist_decode(&l, w->lists[at].data, w->lists[at].len, NULL);
+	bool known = list_index >= 0 &&
+		     !devlist_decode(&l, f->lists[list_index].data, f->lists[list_index].len, NULL);
 
 	for (i = 0; i < l.n; i++)
 		want += (account != sender->account || l.devices[i].device != sender->device) &&
-			!phones_removed(w, account, l.devices[i].device);
+			!mock_server_device_removed(f, account, l.devices[i].device);
 	wire_iter_init(&it, s, keys);
 	while (wire_has(s, keys) && wire_iter_key(&it, &key)) {
 		known = known && devlist_device(&l, key.device);
-		if (phones_removed(w, account, key.device))
+		if (mock_server_device_removed(f, account, key.device))
 			stale[n_stale++] = key.device;
 		else
 			n++;
@@ -410,50 +415,52 @@ static bool keys_fit(struct phones *w, const struct wire *s, enum wire_field key
 	} else if (known && n == want) {
 		return true;
 	}
-	refuse(w, sender, s, &problem);
+	reject_send(f, sender, s, &problem);
 	return false;
 }
 
-struct piece *phones_piece_for(struct phones *w, uint64_t to)
+struct inbox_record *mock_server_append_record(struct messenger_fixture *f, uint64_t to)
 {
-	struct piece *r;
+	struct inbox_record *r;
 
-	if (w->n_pieces == w->cap_pieces) {
-		w->cap_pieces = w->cap_pieces ? 2 * w->cap_pieces : 64;
-		w->pieces = xrealloc(w->pieces, w->cap_pieces * sizeof *w->pieces);
+	if (f->n_records == f->cap_records) {
+		f->cap_records = f->cap_records ? 2 * f->cap_records : 64;
+		f->records = xrealloc(f->records, f->cap_records * sizeof *f->records);
 	}
-	r = &w->pieces[w->n_pieces];
+	r = &f->records[f->n_records];
 	memset(r, 0, sizeof *r);
-	r->n = inbox_end(w, to) + 1;
+	r->n = inbox_end(f, to) + 1;
 	r->to = to;
-	r->lamport = ++w->lamport;
-	r->time_ms = w->lie_ms ? w->lie_ms : wall(&w->phone[0].clock);
-	w->n_pieces++;
+	r->lamport = ++f->lamport;
+	r->time_ms = f->false_time_ms ? f->false_time_ms : fixture_wall_ms(&f->devices[0].clock);
+	f->n_records++;
 	return r;
 }
 
-/* Its lamport and time are those of all its copies, and of its ack. */
-static const struct piece *first_copy(const struct phones *w, const struct phone *p, uint64_t seq)
+/* Returns the first inbox record of a send, or NULL. All other copies and the ack use the
+ * timestamps of that record. */
+static const struct inbox_record *first_copy(const struct messenger_fixture *f,
+					     const struct test_device *p, uint64_t seq)
 {
 	size_t i;
 
-	for (i = 0; i < w->n_pieces; i++)
-		if (w->pieces[i].from == p->account && w->pieces[i].device == p->device &&
-		    w->pieces[i].seq == seq)
-			return &w->pieces[i];
+	for (i = 0; i < f->n_records; i++)
+		if (f->records[i].from == p->account && f->records[i].device == p->device &&
+		    f->records[i].seq == seq)
+			return &f->records[i];
 	return NULL;
 }
 
-static void append(struct phones *w, struct phone *p, const struct wire *s, uint64_t to,
-		   enum wire_field keys, uint32_t list, uint32_t flags)
+static void append_send(struct messenger_fixture *f, struct test_device *p, const struct wire *s,
+			uint64_t to, enum wire_field keys, uint32_t list, uint32_t flags)
 {
-	const struct piece *first;
-	struct piece *r;
+	const struct inbox_record *first;
+	struct inbox_record *r;
 
-	if (wire_u(s, W_SEEN) > w->lamport)
-		w->lamport = wire_u(s, W_SEEN);
-	r = phones_piece_for(w, to);
-	first = first_copy(w, p, s->u[W_SEQ]);
+	if (wire_u(s, W_SEEN) > f->lamport)
+		f->lamport = wire_u(s, W_SEEN);
+	r = mock_server_append_record(f, to);
+	first = first_copy(f, p, s->u[W_SEQ]);
 	if (first) {
 		r->lamport = first->lamport;
 		r->time_ms = first->time_ms;
@@ -469,77 +476,79 @@ static void append(struct phones *w, struct phone *p, const struct wire *s, uint
 	if (wire_has(s, W_BODY))
 		buf_put(&r->body, s->b[W_BODY].p, s->b[W_BODY].n);
 	r->group = is_group_id(s->u[W_TO]) ? s->u[W_TO] : 0;
-	r->pointer = r->group && to == w->full;
+	r->pointer = r->group && to == f->full_mailbox_account;
 	if (wire_has(s, keys))
 		buf_put(&r->keys, s->b[keys].p, s->b[keys].n);
 }
 
-static void on_send(struct phones *w, struct phone *p, const struct wire *s)
+static void on_send(struct messenger_fixture *f, struct test_device *p, const struct wire *s)
 {
-	const struct piece *first = first_copy(w, p, s->u[W_SEQ]);
+	const struct inbox_record *first = first_copy(f, p, s->u[W_SEQ]);
 	bool dup = first;
 	struct wire m;
 	size_t i;
 
 	if (!dup && s->u[W_CLASS] && is_group_id(s->u[W_TO])) {
-		if (!groupstate_role(&w->room, p->account) || s->u[W_GEPOCH] != w->room.epoch) {
+		if (!groupstate_role(&f->group_state, p->account) ||
+		    s->u[W_GEPOCH] != f->group_state.epoch) {
 			const struct wire_problem problem = {
-				.type = groupstate_role(&w->room, p->account) ? "group-epoch" :
-										"not-member",
+				.type = groupstate_role(&f->group_state, p->account) ?
+						"group-epoch" :
+						"not-member",
 				.title = "t",
 				.status = 409,
 			};
 
-			refuse(w, p, s, &problem);
+			reject_send(f, p, s, &problem);
 			return;
 		}
-		for (i = 0; i < w->room.n; i++)
-			append(w, p, s, w->room.members[i], W_KEYS, 0,
-			       w->room.members[i] == p->account);
+		for (i = 0; i < f->group_state.n; i++)
+			append_send(f, p, s, f->group_state.members[i], W_KEYS, 0,
+				    f->group_state.members[i] == p->account);
 	} else if (!dup && s->u[W_CLASS]) {
-		if (!keys_fit(w, s, W_KEYS, s->u[W_TO], p) ||
-		    (wire_has(s, W_OWN) && !keys_fit(w, s, W_OWN, p->account, p)))
+		if (!check_recipient_keys(f, s, W_KEYS, s->u[W_TO], p) ||
+		    (wire_has(s, W_OWN) && !check_recipient_keys(f, s, W_OWN, p->account, p)))
 			return;
-		if (s->u[W_CLASS] == 4 && w->lose_keys)
-			w->lose_keys--;
+		if (s->u[W_CLASS] == 4 && f->drop_sender_keys)
+			f->drop_sender_keys--;
 		else
-			append(w, p, s, s->u[W_TO], W_KEYS, (uint32_t)wire_u(s, W_LIST), 0);
-		if (s->u[W_CLASS] == 4 && w->spoil_keys) {
-			w->spoil_keys--;
-			w->pieces[w->n_pieces - 1].body.data[9] ^= 1;
+			append_send(f, p, s, s->u[W_TO], W_KEYS, (uint32_t)wire_u(s, W_LIST), 0);
+		if (s->u[W_CLASS] == 4 && f->corrupt_sender_keys) {
+			f->corrupt_sender_keys--;
+			f->records[f->n_records - 1].body.data[9] ^= 1;
 		}
 		if (wire_has(s, W_OWN) && (s->u[W_CLASS] == 1 || s->u[W_CLASS] == 3))
-			append(w, p, s, p->account, W_OWN, (uint32_t)wire_u(s, W_OWNLIST), 1);
+			append_send(f, p, s, p->account, W_OWN, (uint32_t)wire_u(s, W_OWNLIST), 1);
 	}
-	if (w->lose_acks) {
-		w->lose_acks--;
+	if (f->drop_acks) {
+		f->drop_acks--;
 		return;
 	}
 	wire_start(&m, WIRE_ACK);
 	wire_set(&m, W_ID, s->u[W_ID]);
 	wire_set(&m, W_SEQ, s->u[W_SEQ]);
-	first = first_copy(w, p, s->u[W_SEQ]);
-	wire_set(&m, W_LAMPORT, first ? first->lamport : ++w->lamport);
-	wire_set(&m, W_STAMP, w->lamport);
+	first = first_copy(f, p, s->u[W_SEQ]);
+	wire_set(&m, W_LAMPORT, first ? first->lamport : ++f->lamport);
+	wire_set(&m, W_STAMP, f->lamport);
 	wire_set(&m, W_SHARD, 1);
-	wire_set(&m, W_OFFSET, w->lamport);
-	wire_set(&m, W_TIME, first ? first->time_ms : wall(&p->clock));
+	wire_set(&m, W_OFFSET, f->lamport);
+	wire_set(&m, W_TIME, first ? first->time_ms : fixture_wall_ms(&p->clock));
 	if (dup)
 		wire_set(&m, W_DUP, 1);
-	say(w, p, &m);
+	send_frame(f, p, &m);
 }
 
-static void pong(struct phones *w, struct phone *p, uint64_t id)
+static void send_pong(struct messenger_fixture *f, struct test_device *p, uint64_t id)
 {
 	struct wire m;
 
 	wire_start(&m, WIRE_PONG);
 	wire_set(&m, W_ID, id);
-	say(w, p, &m);
+	send_frame(f, p, &m);
 }
 
-/* The next record that this phone has not been told of. */
-static bool deliver(struct phones *w, struct phone *p)
+/* Delivers the device's next inbox record. Returns false if there is none. */
+static bool deliver_next(struct messenger_fixture *f, struct test_device *p)
 {
 	struct buf key = BUF_INIT;
 	struct wire m, s;
@@ -547,48 +556,48 @@ static bool deliver(struct phones *w, struct phone *p)
 	struct wire_key k;
 	size_t i;
 
-	for (i = 0; i < w->n_pieces; i++)
-		if (w->pieces[i].to == p->account && w->pieces[i].n == p->told + 1)
+	for (i = 0; i < f->n_records; i++)
+		if (f->records[i].to == p->account && f->records[i].n == p->delivered_n + 1)
 			break;
-	if (i == w->n_pieces)
+	if (i == f->n_records)
 		return false;
-	p->told++;
+	p->delivered_n++;
 	wire_start(&m, WIRE_DELIVER);
-	wire_set(&m, W_N, w->pieces[i].n);
-	wire_set(&m, W_FROM, w->pieces[i].from);
-	wire_set(&m, W_DEV, w->pieces[i].device);
-	wire_set(&m, W_SEQ, w->pieces[i].seq);
-	wire_put(&m, W_MID, w->pieces[i].mid, 16);
-	wire_set(&m, W_LAMPORT, w->pieces[i].lamport);
-	wire_set(&m, W_STAMP, w->pieces[i].lamport);
-	wire_set(&m, W_TIME, w->pieces[i].time_ms);
-	if (w->pieces[i].ttl)
-		wire_set(&m, W_TTL, w->pieces[i].ttl);
-	wire_set(&m, W_CLASS, w->pieces[i].cls);
-	wire_set(&m, W_FLAGS, w->pieces[i].flags);
-	if (w->pieces[i].group)
-		wire_set(&m, W_GROUP, w->pieces[i].group);
+	wire_set(&m, W_N, f->records[i].n);
+	wire_set(&m, W_FROM, f->records[i].from);
+	wire_set(&m, W_DEV, f->records[i].device);
+	wire_set(&m, W_SEQ, f->records[i].seq);
+	wire_put(&m, W_MID, f->records[i].mid, 16);
+	wire_set(&m, W_LAMPORT, f->records[i].lamport);
+	wire_set(&m, W_STAMP, f->records[i].lamport);
+	wire_set(&m, W_TIME, f->records[i].time_ms);
+	if (f->records[i].ttl)
+		wire_set(&m, W_TTL, f->records[i].ttl);
+	wire_set(&m, W_CLASS, f->records[i].cls);
+	wire_set(&m, W_FLAGS, f->records[i].flags);
+	if (f->records[i].group)
+		wire_set(&m, W_GROUP, f->records[i].group);
 	else
-		wire_set(&m, W_LIST, w->pieces[i].list);
-	if (w->pieces[i].pointer) {
-		wire_set(&m, W_FLAGS, w->pieces[i].flags | 32);
+		wire_set(&m, W_LIST, f->records[i].list);
+	if (f->records[i].pointer) {
+		wire_set(&m, W_FLAGS, f->records[i].flags | 32);
 		wire_set(&m, W_OFFSET, i + 1);
-	} else if (w->pieces[i].body.len)
-		wire_put(&m, W_BODY, w->pieces[i].body.data, w->pieces[i].body.len);
+	} else if (f->records[i].body.len)
+		wire_put(&m, W_BODY, f->records[i].body.data, f->records[i].body.len);
 	wire_start(&s, WIRE_SEND);
-	wire_put(&s, W_KEYS, w->pieces[i].keys.data, w->pieces[i].keys.len);
+	wire_put(&s, W_KEYS, f->records[i].keys.data, f->records[i].keys.len);
 	wire_iter_init(&it, &s, W_KEYS);
 	while (wire_iter_key(&it, &k))
 		if (k.device == p->device && key.len == 0)
 			wire_make_key(&key, &k);
 	if (key.len)
 		wire_put(&m, W_KEY, key.data, key.len);
-	say(w, p, &m);
+	send_frame(f, p, &m);
 	buf_release(&key);
 	return true;
 }
 
-static bool serve(struct phones *w, struct phone *p)
+static bool serve_connection(struct messenger_fixture *f, struct test_device *p)
 {
 	struct buf b = BUF_INIT;
 	struct wire m;
@@ -605,51 +614,51 @@ static bool serve(struct phones *w, struct phone *p)
 	}
 	while (p->connected && (buf_clear(&b), client_next_message(p->client, &b))) {
 		busy = true;
-		buf_put(&w->seen, b.data, b.len);
+		buf_put(&f->traffic, b.data, b.len);
 		AZ(wire_decode(&m, WIRE_CBOR, WIRE_CLIENT, b.data, b.len, NULL, NULL));
 		if (m.u[W_T] == WIRE_HELLO)
-			on_hello(w, p, &m);
+			on_hello(f, p, &m);
 		else if (m.u[W_T] == WIRE_SEND)
-			on_send(w, p, &m);
+			on_send(f, p, &m);
 		else if (m.u[W_T] == WIRE_PING)
-			pong(w, p, m.u[W_ID]);
+			send_pong(f, p, m.u[W_ID]);
 	}
 	buf_release(&b);
 	if (p->connected && client_state(p->client) == CLIENT_LIVE)
-		while (deliver(w, p))
+		while (deliver_next(f, p))
 			busy = true;
 	return busy;
 }
 
-void phones_run(struct phones *w)
+void fixture_run(struct messenger_fixture *f)
 {
-	unsigned i, rounds = 0, quiet = 0;
+	unsigned i, rounds = 0, idle_rounds = 0;
 
-	/* What one round asked for is seen by the next. */
-	while (quiet < 2) {
+	/* Wait for two idle rounds, because work queued in one round only shows in the next. */
+	while (idle_rounds < 2) {
 		bool busy = false;
 
 		AN(rounds++ < 1000);
-		for (i = 0; i < w->n; i++) {
-			struct phone *p = &w->phone[i];
+		for (i = 0; i < f->n; i++) {
+			struct test_device *p = &f->devices[i];
 
 			if (!p->client)
 				continue;
-			messenger_poll(p->crypt);
-			busy |= call(w, p);
-			busy |= serve(w, p);
+			messenger_poll(p->messenger);
+			busy |= serve_rest_request(f, p);
+			busy |= serve_connection(f, p);
 		}
-		quiet = busy ? 0 : quiet + 1;
+		idle_rounds = busy ? 0 : idle_rounds + 1;
 	}
 }
 
-void phones_pass(struct phones *w, uint64_t ms)
+void fixture_advance_ms(struct messenger_fixture *f, uint64_t ms)
 {
 	unsigned i;
 
-	w->now_us += ms * 1000;
-	for (i = 0; i < w->n; i++)
-		if (w->phone[i].client)
-			client_tick(w->phone[i].client);
-	phones_run(w);
+	f->now_us += ms * 1000;
+	for (i = 0; i < f->n; i++)
+		if (f->devices[i].client)
+			client_tick(f->devices[i].client);
+	fixture_run(f);
 }

@@ -1,7 +1,7 @@
-/* Phones of some accounts, whole but for the network: engine, encryption, key store and
- * a store that can crash; with a server of a page that keeps device lists, prekeys and
- * inboxes.  Everything that it ever saw is kept, to be searched for what it must not
- * see. */
+/* Fixture for the messenger: several complete clients (engine, encryption and a crashable
+ * in-memory store) connected to a mock server, without sockets. The server keeps device lists,
+ * prekeys, inboxes and one group, and can inject faults. It records the traffic so that tests can
+ * search it for leaked plaintext. */
 #ifndef QUIPU_TESTS_LIB_MESSENGER_FIXTURE_H
 #define QUIPU_TESTS_LIB_MESSENGER_FIXTURE_H
 
@@ -11,86 +11,94 @@
 #include "client/messenger/messenger.h"
 #include "client/store/store_mem.h"
 
-enum { PHONES_MAX = 6 };
+enum { FIXTURE_DEVICES_MAX = 6 };
 
-struct phone {
-	struct clock clock; /* first */
-	struct phones *all;
+struct test_device {
+	struct clock clock; /* must be first: the clock callbacks cast it to the device */
+	struct messenger_fixture *fixture;
 	uint64_t account;
 	uint32_t device;
 	struct rand rand;
-	struct sign_key ik; /* of one that phone_link() made */
+	struct sign_key ik; /* identity key; set only by fixture_link_device() */
 	struct store_mem mem;
 	struct vault *vault;
-	struct messenger *crypt;
+	struct messenger *messenger;
 	struct client *client;
 	bool offline, connected;
-	bool removed;	/* by the server; its account's list names it still */
-	uint64_t told;	/* deliver went up to this n on this connection */
-	struct buf log; /* "text\n" for each text received, "?\n" unreadable */
-	unsigned settled, refused, identity, devices, alarms, unreadable;
-	char problem[32];
-	unsigned changed;   /* groups, by us */
-	char unchanged[32]; /* why the last one was not */
-	struct buf sent;    /* what `sent` finds: mid, class, lv sealed ... */
+	bool removed;	      /* removed on the server, but still in the account's device list */
+	uint64_t delivered_n; /* highest inbox number delivered on this connection */
+	struct buf received;  /* see received_text() */
+	unsigned settled, rejected; /* sends that were settled, and those among them rejected */
+	unsigned identity_events, device_list_events, alarms, unreadable; /* messenger events */
+	char problem[32];	      /* problem type of the last rejected send */
+	unsigned group_changes_done;  /* completed group changes that this device requested */
+	char group_reject_reason[32]; /* reason why its last group change was rejected */
+	struct buf sent; /* for each sent message: ID, class and length-prefixed ciphertext */
 };
 
-struct shelf { /* what the server has of a device */
+struct prekey_pool { /* the prekeys that the server holds for one device */
 	uint64_t account;
 	uint32_t device;
 	struct prekeys keys;
-	unsigned next_one, next_kem;
+	unsigned next_one_time, next_kem;
 };
 
-struct piece { /* a record of an inbox */
+struct inbox_record {
 	uint64_t to, n, from, seq, lamport, group, time_ms;
 	uint32_t device, list, flags, ttl;
 	uint8_t cls, mid[16];
-	struct buf body, keys; /* keys: CBOR */
-	bool pointer;	       /* the body is fetched by the piece's place */
+	struct buf body, keys; /* `keys` is CBOR */
+	bool pointer;	       /* delivered without its body, which the client fetches by offset */
 };
 
-struct phones {
+struct messenger_fixture {
 	uint64_t now_us, lamport;
 	unsigned n;
-	struct phone phone[PHONES_MAX];
-	struct shelf shelf[PHONES_MAX];
-	struct buf lists[PHONES_MAX]; /* newest list of the account of phone i, */
-	struct buf older[PHONES_MAX]; /* and all that there were: lv each */
-	struct piece *pieces;
-	size_t n_pieces, cap_pieces;
-	unsigned takes, lists_asked, mismatches;
-	uint64_t group; /* there is one at most */
-	struct groupstate room;
-	struct buf changes;    /* lv each */
-	uint64_t lie_ms;       /* the time that the server says; 0: as it is */
-	unsigned lose_acks;    /* so many acks are not said, */
-	unsigned lose_changes; /* nor answers to changes of the group */
-	uint64_t full;	       /* this account's mailbox: groups leave pointers */
-	unsigned lose_keys;    /* so many group keys are acked and never come, */
-	unsigned spoil_keys;   /* or come damaged */
-	struct buf seen;       /* all bytes that the server got or gave */
+	struct test_device devices[FIXTURE_DEVICES_MAX];
+	struct prekey_pool prekey_pools[FIXTURE_DEVICES_MAX];
+	/* Device lists are stored at the index of the account's first device. */
+	struct buf lists[FIXTURE_DEVICES_MAX];	      /* the newest list */
+	struct buf list_history[FIXTURE_DEVICES_MAX]; /* all lists, each with a length prefix */
+	struct inbox_record *records;
+	size_t n_records, cap_records;
+	unsigned prekey_claims, list_requests, rejected_sends;
+	uint64_t group; /* the server supports only one group */
+	struct groupstate group_state;
+	struct buf changes;		/* the group's changes, each with a length prefix */
+	uint64_t false_time_ms;		/* if not 0, the server stamps records with this time */
+	unsigned drop_acks;		/* number of acks to drop */
+	unsigned drop_change_responses; /* number of responses to group changes to drop */
+	uint64_t full_mailbox_account;	/* receives pointers instead of group messages */
+	unsigned drop_sender_keys;	/* number of sender key messages to ack but not deliver */
+	unsigned corrupt_sender_keys;	/* number of sender key messages to corrupt */
+	struct buf traffic; /* all frames in both directions, and all REST request bodies */
 };
 
-void phones_init(struct phones *w, unsigned n, uint64_t seed);
-void phones_release(struct phones *w);
-/* Phone i is a device of its own account, 0x100 + i, number 1. */
-void phone_open(struct phones *w, unsigned i);
-/* It dies; `survive` of what it had not synced is there; it starts again. */
-void phone_crash(struct phones *w, unsigned i, size_t survive);
-/* Until nobody has anything to do now. */
-void phones_run(struct phones *w);
-void phones_pass(struct phones *w, uint64_t ms);
-void phone_say(struct phones *w, unsigned from, unsigned to, const char *text);
-/* Have a change of the group made, by everybody whom `members` has a bit for. */
-void phone_group(struct phones *w, unsigned from, uint64_t group, enum groupchange_action action,
-		 unsigned members);
-/* Phone i becomes one more device of the account of phone `of`, which makes its lists. */
-void phone_link(struct phones *w, unsigned i, unsigned of);
-void phone_say_group(struct phones *w, unsigned from, uint64_t group, const char *text);
-/* Its server logs phone i out, and nobody signs a list without it. */
-void phone_remove(struct phones *w, unsigned i);
-/* All that came and was read, "text\n" each. */
-const char *phone_log(struct phone *p);
+/* Creates n devices. The device at index i is device 1 of its own account, 0x100 + i. */
+void messenger_fixture_init(struct messenger_fixture *f, unsigned n, uint64_t seed);
+void messenger_fixture_release(struct messenger_fixture *f);
+/* Opens the messenger and the engine of device i on its existing store. */
+void fixture_open_device(struct messenger_fixture *f, unsigned i);
+/* Crashes and restarts device i. The first `survive` unsynced store operations are kept. */
+void fixture_crash_device(struct messenger_fixture *f, unsigned i, size_t survive);
+/* Runs the devices and the server until all are idle, without advancing the clock. */
+void fixture_run(struct messenger_fixture *f);
+/* Advances the clock, then calls fixture_run(). */
+void fixture_advance_ms(struct messenger_fixture *f, uint64_t ms);
+/* Queues a text from device `from` to the account of device `to`. */
+void fixture_send_text(struct messenger_fixture *f, unsigned from, unsigned to, const char *text);
+/* Requests a group change from device `from`. If bit i of `members` is set, the account of device
+ * i is a target of the change. */
+void fixture_change_group(struct messenger_fixture *f, unsigned from, uint64_t group,
+			  enum groupchange_action action, unsigned members);
+/* Resets device i and links it to the account of device `primary`. */
+void fixture_link_device(struct messenger_fixture *f, unsigned i, unsigned primary);
+void fixture_send_group_text(struct messenger_fixture *f, unsigned from, uint64_t group,
+			     const char *text);
+/* Removes device i on the server without updating its account's signed device list. */
+void fixture_remove_device(struct messenger_fixture *f, unsigned i);
+/* Returns the texts that the device has received, one per line. An undecryptable message appears
+ * as "?", and a resent one has the prefix "again: ". */
+const char *received_text(struct test_device *p);
 
 #endif

@@ -1,4 +1,5 @@
-/* What the phones' server knows: device lists, prekeys, and one group with its changes. */
+/* The REST endpoints of the messenger fixture's mock server: device lists, prekeys, and one group
+ * with its change log. */
 #include "tests/lib/messenger_fixture_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -11,19 +12,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- the directory -------------------------------------------------------- */
+/* ---- key directory -------------------------------------------------------- */
 
-int phones_list_of(const struct phones *w, uint64_t account)
+int mock_server_list_index(const struct messenger_fixture *f, uint64_t account)
 {
 	unsigned i;
 
-	for (i = 0; i < w->n; i++)
-		if (w->phone[i].account == account && w->lists[i].len)
+	for (i = 0; i < f->n; i++)
+		if (f->devices[i].account == account && f->lists[i].len)
 			return (int)i;
 	return -1;
 }
 
-static void bytes_of(const char *body, const char *name, struct buf *out)
+static void decode_base64_field(const char *body, const char *name, struct buf *out)
 {
 	json_t *o = json_loads(body, 0, NULL);
 	const char *s = json_string_value(json_object_get(o, name));
@@ -32,77 +33,81 @@ static void bytes_of(const char *body, const char *name, struct buf *out)
 	json_decref(o);
 }
 
-static void make_change(struct phones *w, const struct groupchange *c, const void *p, size_t n,
-			const struct groupstate *before)
+/* Appends a change to the group's log and notifies each account that is a member before or after
+ * the change. */
+static void publish_group_change(struct messenger_fixture *f, const struct groupchange *c,
+				 const void *p, size_t n, const struct groupstate *before)
 {
 	unsigned i, k;
 
-	for (i = 0; i < w->n; i++) {
-		uint64_t account = w->phone[i].account;
-		struct piece *r;
+	for (i = 0; i < f->n; i++) {
+		uint64_t account = f->devices[i].account;
+		struct inbox_record *r;
 
-		for (k = 0; k < i && w->phone[k].account != account; k++)
+		for (k = 0; k < i && f->devices[k].account != account; k++)
 			;
-		if (k < i ||
-		    (!groupstate_role(before, account) && !groupstate_role(&w->room, account)))
+		if (k < i || (!groupstate_role(before, account) &&
+			      !groupstate_role(&f->group_state, account)))
 			continue;
-		r = phones_piece_for(w, account);
+		r = mock_server_append_record(f, account);
 		r->cls = 7;
 		r->group = c->group;
 		buf_put(&r->body, p, n);
 	}
-	buf_lv(&w->changes, p, n);
+	buf_lv(&f->changes, p, n);
 }
 
-static void tell_group(struct phones *w, uint64_t account, uint32_t list)
+/* If the account is a group member, records its new device list epoch as a group change. */
+static void record_device_list_change(struct messenger_fixture *f, uint64_t account, uint32_t list)
 {
-	struct groupstate before = w->room;
+	struct groupstate before = f->group_state;
 	struct buf b = BUF_INIT;
 	struct groupchange c;
 
-	if (!groupstate_role(&w->room, account))
+	if (!groupstate_role(&f->group_state, account))
 		return;
-	groupstate_init_change(&w->room, &c, GROUPCHANGE_DEVICE, account, 0);
+	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_DEVICE, account, 0);
 	c.number = list;
 	groupchange_sign(&c, NULL, NULL);
 	groupchange_encode(&b, &c);
-	AZ(groupstate_apply(&w->room, &c));
-	make_change(w, &c, b.data, b.len, &before);
+	AZ(groupstate_apply(&f->group_state, &c));
+	publish_group_change(f, &c, b.data, b.len, &before);
 	buf_release(&b);
 }
 
-/* As the shard: it must follow the newest one. */
-static unsigned put_list(struct phones *w, const char *body)
+/* Stores a device list. Returns 409 unless it is a valid successor of the newest stored list. */
+static unsigned put_list(struct messenger_fixture *f, const char *body)
 {
 	struct buf b = BUF_INIT;
 	struct devlist l, old;
 	unsigned i;
 
-	bytes_of(body, "list", &b);
+	decode_base64_field(body, "list", &b);
 	AZ(devlist_decode(&l, b.data, b.len, NULL));
 	AZ(devlist_verify(&l, NULL));
-	for (i = 0; i < w->n; i++)
-		if (w->phone[i].account == l.account)
+	for (i = 0; i < f->n; i++)
+		if (f->devices[i].account == l.account)
 			break;
-	if (w->lists[i].len) {
-		AZ(devlist_decode(&old, w->lists[i].data, w->lists[i].len, NULL));
+	if (f->lists[i].len) {
+		AZ(devlist_decode(&old, f->lists[i].data, f->lists[i].len, NULL));
 		if (devlist_compare(&old, &l) > DEVLIST_REPLACED) {
 			buf_release(&b);
 			return 409;
 		}
 	}
-	if (w->lists[i].len)
-		tell_group(w, l.account, l.epoch);
-	buf_release(&w->lists[i]);
-	w->lists[i] = b;
-	buf_lv(&w->older[i], b.data, b.len);
+	if (f->lists[i].len)
+		record_device_list_change(f, l.account, l.epoch);
+	buf_release(&f->lists[i]);
+	f->lists[i] = b;
+	buf_lv(&f->list_history[i], b.data, b.len);
 	return 200;
 }
 
-/* All lists from an epoch on, two at a time. */
-static void lists_from(const struct phones *w, int at, unsigned from, struct buf *out)
+/* Writes the lists from epoch `from` onward, at most two per response to exercise paging. */
+static void write_lists_from(const struct messenger_fixture *f, int index, unsigned from,
+			     struct buf *out)
 {
-	struct cursor c = cursor_of(w->older[at].data, w->older[at].len);
+	struct cursor c = cursor_of(f->list_history[index].data, f->list_history[index].len);
 	unsigned epoch, n = 0;
 	size_t len;
 
@@ -117,24 +122,25 @@ static void lists_from(const struct phones *w, int at, unsigned from, struct buf
 	}
 }
 
-static struct shelf *shelf_of(struct phones *w, uint64_t account, uint32_t device)
+static struct prekey_pool *find_prekey_pool(struct messenger_fixture *f, uint64_t account,
+					    uint32_t device)
 {
 	unsigned i;
 
-	for (i = 0; i < w->n; i++)
-		if (w->phone[i].account == account && w->phone[i].device == device)
-			return &w->shelf[i];
+	for (i = 0; i < f->n; i++)
+		if (f->devices[i].account == account && f->devices[i].device == device)
+			return &f->prekey_pools[i];
 	return NULL;
 }
 
-static void put_keys(struct phones *w, const struct phone *p, const char *body)
+static void put_keys(struct messenger_fixture *f, const struct test_device *p, const char *body)
 {
-	struct shelf *s = shelf_of(w, p->account, p->device);
+	struct prekey_pool *s = find_prekey_pool(f, p->account, p->device);
 	struct prekeys *k = xmalloc(sizeof *k);
 	struct buf b = BUF_INIT;
 	unsigned i;
 
-	bytes_of(body, "keys", &b);
+	decode_base64_field(body, "keys", &b);
 	AZ(prekeys_decode(k, b.data, b.len, NULL));
 	for (i = 0; i < k->n_signed; i++)
 		s->keys.signed_keys[i] = k->signed_keys[i];
@@ -144,12 +150,13 @@ static void put_keys(struct phones *w, const struct phone *p, const char *body)
 	memcpy(s->keys.one_time, k->one_time, sizeof k->one_time);
 	s->keys.n_kem = k->n_kem;
 	memcpy(s->keys.kem, k->kem, sizeof k->kem);
-	s->next_one = s->next_kem = 0;
+	s->next_one_time = s->next_kem = 0;
 	buf_release(&b);
 	free(k);
 }
 
-static void bundle(struct buf *out, struct shelf *s, const struct devlist_device *d, uint32_t epoch)
+static void write_bundle(struct buf *out, struct prekey_pool *s, const struct devlist_device *d,
+			 uint32_t epoch)
 {
 	struct prekey_bundle *b = xcalloc(1, sizeof *b);
 	struct buf bytes = BUF_INIT;
@@ -161,8 +168,8 @@ static void bundle(struct buf *out, struct shelf *s, const struct devlist_device
 	for (i = 0; i < s->keys.n_signed; i++)
 		if (s->keys.signed_keys[i].suite == PREKEY_SUITE_HYBRID)
 			b->signed_key = s->keys.signed_keys[i];
-	if (s->next_one < s->keys.n_one_time) {
-		b->one_time = s->keys.one_time[s->next_one++];
+	if (s->next_one_time < s->keys.n_one_time) {
+		b->one_time = s->keys.one_time[s->next_one_time++];
 		b->has_one_time = true;
 	}
 	b->kem = s->keys.kem[s->next_kem];
@@ -175,40 +182,42 @@ static void bundle(struct buf *out, struct shelf *s, const struct devlist_device
 	free(b);
 }
 
-bool phones_removed(const struct phones *w, uint64_t account, uint32_t device)
+bool mock_server_device_removed(const struct messenger_fixture *f, uint64_t account,
+				uint32_t device)
 {
 	unsigned i;
 
-	for (i = 0; i < w->n; i++)
-		if (w->phone[i].account == account && w->phone[i].device == device)
-			return w->phone[i].removed;
+	for (i = 0; i < f->n; i++)
+		if (f->devices[i].account == account && f->devices[i].device == device)
+			return f->devices[i].removed;
 	return false;
 }
 
-static void take(struct phones *w, uint64_t account, const char *body, struct buf *out)
+static void claim_prekeys(struct messenger_fixture *f, uint64_t account, const char *body,
+			  struct buf *out)
 {
 	json_t *o = json_loads(body, 0, NULL), *v;
 	struct buf empty = BUF_INIT;
 	struct devlist l;
-	int at = phones_list_of(w, account);
+	int index = mock_server_list_index(f, account);
 	size_t i;
 
-	w->takes++;
-	AZ(devlist_decode(&l, w->lists[at].data, w->lists[at].len, NULL));
+	f->prekey_claims++;
+	AZ(devlist_decode(&l, f->lists[index].data, f->lists[index].len, NULL));
 	buf_puts(out, "{\"bundles\":[");
 	json_array_foreach(json_object_get(o, "devices"), i, v) {
 		uint32_t device = (uint32_t)json_integer_value(v);
 		const struct devlist_device *d = devlist_device(&l, device);
-		struct shelf *s = shelf_of(w, account, device);
+		struct prekey_pool *s = find_prekey_pool(f, account, device);
 
-		if (!d || phones_removed(w, account, device))
+		if (!d || mock_server_device_removed(f, account, device))
 			continue;
 		if (!s || !s->keys.n_signed) {
 			buf_printf(&empty, "%s%u", empty.len ? "," : "", device);
 			continue;
 		}
 		buf_puts(out, out->data[out->len - 1] == '[' ? "\"" : ",\"");
-		bundle(out, s, d, l.epoch);
+		write_bundle(out, s, d, l.epoch);
 		buf_puts(out, "\"");
 	}
 	buf_printf(out, "],\"epoch\":%u,\"empty\":[%.*s]}", l.epoch, (int)empty.len,
@@ -217,53 +226,55 @@ static void take(struct phones *w, uint64_t account, const char *body, struct bu
 	json_decref(o);
 }
 
-/* ---- the group's shard ---------------------------------------------------- */
+/* ---- group ---------------------------------------------------------------- */
 
-/* As the shard, but for the signature, which is the clients' to check here. */
-static unsigned post_change(struct phones *w, const char *body, struct buf *out)
+/* Applies a change as the real server does, except that signatures are left for the clients to
+ * verify. */
+static unsigned post_change(struct messenger_fixture *f, const char *body, struct buf *out)
 {
-	struct groupstate before = w->room;
+	struct groupstate before = f->group_state;
 	struct buf b = BUF_INIT;
 	struct groupchange c;
 	enum group_verdict v;
 	unsigned status = 200;
 
-	bytes_of(body, "change", &b);
+	decode_base64_field(body, "change", &b);
 	AZ(groupchange_decode(&c, b.data, b.len, NULL));
-	v = groupstate_apply(&w->room, &c);
+	v = groupstate_apply(&f->group_state, &c);
 	if (v == GROUP_ACCEPTED)
-		make_change(w, &c, b.data, b.len, &before);
-	else if (!groupstate_role(&w->room, c.actor) &&
-		 !groupchange_verify_invite(&c, w->room.invite_key))
+		publish_group_change(f, &c, b.data, b.len, &before);
+	else if (!groupstate_role(&f->group_state, c.actor) &&
+		 !groupchange_verify_invite(&c, f->group_state.invite_key))
 		status = 404;
 	else
 		status = 409;
 	buf_clear(&b);
-	base64url_put(&b, w->room.hash, sizeof w->room.hash);
+	base64url_put(&b, f->group_state.hash, sizeof f->group_state.hash);
 	if (v == GROUP_STALE || v == GROUP_FORKED)
 		buf_printf(out, "{\"type\":\"/problems/%s\",\"gepoch\":%u,\"hash\":\"%.*s\"}",
-			   group_verdict_name(v), w->room.epoch, (int)b.len, (const char *)b.data);
+			   group_verdict_name(v), f->group_state.epoch, (int)b.len,
+			   (const char *)b.data);
 	else if (status != 200)
 		buf_printf(out, "{\"type\":\"/problems/%s\"}", group_verdict_name(v));
 	buf_release(&b);
 	return status;
 }
 
-static unsigned get_changes(const struct phones *w, const struct phone *p, unsigned from,
-			    struct buf *out)
+static unsigned get_changes(const struct messenger_fixture *f, const struct test_device *p,
+			    unsigned from, struct buf *out)
 {
-	struct cursor c = cursor_of(w->changes.data, w->changes.len);
+	struct cursor c = cursor_of(f->changes.data, f->changes.len);
 	const char *comma = "";
-	unsigned at;
+	unsigned index;
 	size_t n;
 
-	if (!groupstate_role(&w->room, p->account))
+	if (!groupstate_role(&f->group_state, p->account))
 		return 404;
 	buf_puts(out, "{\"changes\":[");
-	for (at = 1; cursor_left(&c); at++) {
+	for (index = 1; cursor_left(&c); index++) {
 		const uint8_t *change = cursor_lv(&c, GROUPCHANGE_BYTES_MAX, &n);
 
-		if (at < from)
+		if (index < from)
 			continue;
 		buf_printf(out, "%s\"", comma);
 		base64url_put(out, change, n);
@@ -274,57 +285,59 @@ static unsigned get_changes(const struct phones *w, const struct phone *p, unsig
 	return 200;
 }
 
-unsigned phones_answer(struct phones *w, struct phone *p, const struct client_request *r,
-		       const char *body, struct buf *out)
+unsigned mock_server_handle_request(struct messenger_fixture *f, struct test_device *p,
+				    const struct client_request *r, const char *body,
+				    struct buf *out)
 {
 	uint64_t account;
 	unsigned from;
-	int at;
+	int index;
 
 	if (strncmp(r->path, "/v1/groups", 10) == 0) {
 		if (strcmp(r->method, "POST") == 0)
-			return post_change(w, body, out);
+			return post_change(f, body, out);
 		if (sscanf(r->path, "/v1/groups/%*x/messages?offset=%u", &from) == 1) {
 			buf_puts(out, "{\"body\":\"");
-			base64url_put(out, w->pieces[from - 1].body.data,
-				      w->pieces[from - 1].body.len);
+			base64url_put(out, f->records[from - 1].body.data,
+				      f->records[from - 1].body.len);
 			buf_puts(out, "\"}");
 			return 200;
 		}
 		AN(sscanf(r->path, "/v1/groups/%*x/changes?from=%u", &from) == 1);
-		return get_changes(w, p, from, out);
+		return get_changes(f, p, from, out);
 	}
 	if (strcmp(r->path, "/v1/devices/list") == 0) {
-		return put_list(w, body);
+		return put_list(f, body);
 	}
 	if (strcmp(r->path, "/v1/keys") == 0) {
-		put_keys(w, p, body);
+		put_keys(f, p, body);
 		return 200;
 	}
 	if (strcmp(r->path, "/v1/keys/count") == 0) {
-		struct shelf *s = shelf_of(w, p->account, p->device);
+		struct prekey_pool *s = find_prekey_pool(f, p->account, p->device);
 
-		buf_printf(out, "{\"onetime\":%u,\"kem\":%u}", s->keys.n_one_time - s->next_one,
+		buf_printf(out, "{\"onetime\":%u,\"kem\":%u}",
+			   s->keys.n_one_time - s->next_one_time,
 			   s->keys.n_kem ? s->keys.n_kem - 1 - s->next_kem : 0);
 		return 200;
 	}
 	if (strncmp(r->path, "/v1/transparency/", 17) == 0)
-		return 404; /* this one has no key log */
+		return 404; /* the mock server has no key log */
 	AN(sscanf(r->path, "/v1/keys/%16" SCNx64, &account) == 1);
-	at = phones_list_of(w, account);
-	if (at < 0)
+	index = mock_server_list_index(f, account);
+	if (index < 0)
 		return 404;
 	if (strstr(r->path, "/take")) {
-		take(w, account, body, out);
+		claim_prekeys(f, account, body, out);
 		return 200;
 	}
-	w->lists_asked++;
+	f->list_requests++;
 	buf_puts(out, "{\"lists\":[");
 	if (sscanf(r->path, "/v1/keys/%*x?from=%u", &from) == 1) {
-		lists_from(w, at, from, out);
+		write_lists_from(f, index, from, out);
 	} else {
 		buf_puts(out, "\"");
-		base64url_put(out, w->lists[at].data, w->lists[at].len);
+		base64url_put(out, f->lists[index].data, f->lists[index].len);
 		buf_puts(out, "\"");
 	}
 	buf_puts(out, "]}");

@@ -18,7 +18,7 @@ struct endpoint {
 	unsigned node;
 	unsigned generation; /* incremented at each start */
 	bool alive;
-	struct net_sim_door handshake;
+	struct net_sim_handshake handshake;
 };
 
 struct message {
@@ -147,7 +147,7 @@ static void pair_down(struct net_sim *ns, unsigned a, unsigned b)
 static int check_admission(struct net_sim *ns, unsigned node, unsigned peer)
 {
 	const struct peer_admission *a = &ns->ends[node]->handshake.admit;
-	const struct net_sim_door *d = &ns->ends[peer]->handshake;
+	const struct net_sim_handshake *d = &ns->ends[peer]->handshake;
 	struct err e = { 0 };
 
 	return a->admit ? a->admit(a->arg, peer, d->disk_id, d->joined, &e) : 0;
@@ -416,7 +416,7 @@ struct net *net_sim_start(struct net_sim *ns, unsigned node)
 	return &e->net;
 }
 
-void net_sim_door(struct net_sim *ns, unsigned node, const struct net_sim_door *d)
+void net_sim_set_handshake(struct net_sim *ns, unsigned node, const struct net_sim_handshake *d)
 {
 	ns->ends[node]->handshake = *d;
 }

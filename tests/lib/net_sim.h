@@ -31,12 +31,12 @@ struct net *net_sim_start(struct net_sim *ns, unsigned node);
 /* The identity that a node presents in the handshake, and its admission check for peers. The
  * setter copies the struct, which applies until the node restarts. By default a node admits all
  * peers. */
-struct net_sim_door {
+struct net_sim_handshake {
 	uint8_t disk_id[16];
 	bool joined;
 	struct peer_admission admit;
 };
-void net_sim_door(struct net_sim *ns, unsigned node, const struct net_sim_door *d);
+void net_sim_set_handshake(struct net_sim *ns, unsigned node, const struct net_sim_handshake *d);
 
 /* Stops a node, which receives no more callbacks. Its peers disconnect immediately if `reset`
  * is true, and otherwise after a timeout. */

@@ -1,3 +1,5 @@
+/* Nodes, checkpoints, snapshot installs and the event loop of the simulated Raft cluster. See
+ * raft_cluster.h for the interface and raft_invariants.c for the checks. */
 #include "tests/lib/raft_cluster.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -12,36 +14,36 @@
 #define RING_BYTES (64u << 20)
 #define CKPT_WRITE_US 5000
 
-const struct net_sim_config gw_net_calm = {
+const struct net_sim_config raft_cluster_fast_net = {
 	.delay_min_us = 50,
 	.delay_max_us = 400,
 };
 
-/* ---- a node -------------------------------------------------------------------- */
+/* ---- Node event handling ---- */
 
-static void node_turn(struct gw_node *n);
+static void node_poll(struct raft_node *n);
 
 struct timer {
-	struct gw_node *n;
-	uint64_t life, at_us;
+	struct raft_node *n;
+	uint64_t boot_count, at_us;
 };
 
 static void on_timer(void *arg)
 {
 	struct timer t = *(struct timer *)arg;
-	struct gw_node *n = t.n;
+	struct raft_node *n = t.n;
 
 	free(arg);
-	if (!n->alive || n->life != t.life || n->timer_us != t.at_us)
+	if (!n->alive || n->boot_count != t.boot_count || n->timer_us != t.at_us)
 		return;
 	n->timer_us = UINT64_MAX;
-	if (n->w->sim.now_us / 1000 >= raft_group_deadline_ms(n->group))
+	if (n->cluster->sim.now_us / 1000 >= raft_group_deadline_ms(n->group))
 		raft_group_timeout(n->group);
 }
 
-static void node_arm(struct gw_node *n)
+static void arm_timer(struct raft_node *n)
 {
-	uint64_t now = n->w->sim.now_us, at, ms = raft_group_deadline_ms(n->group);
+	uint64_t now = n->cluster->sim.now_us, at, ms = raft_group_deadline_ms(n->group);
 	struct timer *t;
 
 	at = journal_tick(n->journal, now);
@@ -53,11 +55,11 @@ static void node_arm(struct gw_node *n)
 		return;
 	n->timer_us = at;
 	t = xmalloc(sizeof *t);
-	*t = (struct timer){ n, n->life, at };
-	sim_after(&n->w->sim, (int)n->id, at - now, on_timer, t);
+	*t = (struct timer){ n, n->boot_count, at };
+	sim_after(&n->cluster->sim, (int)n->id, at - now, on_timer, t);
 }
 
-static void node_turn(struct gw_node *n)
+static void node_poll(struct raft_node *n)
 {
 	unsigned rounds = 0;
 
@@ -66,192 +68,198 @@ static void node_turn(struct gw_node *n)
 	while (raft_group_wants_run(n->group)) {
 		raft_group_run(n->group);
 		if (++rounds > 100000)
-			gw_fail(n->w, "node %u always wants to run", n->id);
+			raft_cluster_fail(n->cluster, "node %u: the group never becomes idle",
+					  n->id);
 	}
 	if (n->group->stopped)
-		gw_fail(n->w, "node %u: its group stopped", n->id);
+		raft_cluster_fail(n->cluster, "node %u: its group stopped", n->id);
 	journal_flush(n->journal);
 	n->net->ops->flush(n->net);
-	node_arm(n);
+	arm_timer(n);
 }
 
 static void on_message(void *arg, uint64_t peer, const uint8_t *p, size_t len)
 {
-	struct gw_node *n = arg;
+	struct raft_node *n = arg;
 	struct err e = { 0 };
 
 	AN(len > RAFT_MSG_HEADER && p[0] == MSG_RAFT);
-	AN(get_u32(p + 1) == GW_SHARD);
+	AN(get_u32(p + 1) == CLUSTER_SHARD);
 	if (raft_group_receive(n->group, peer, p + RAFT_MSG_HEADER, len - RAFT_MSG_HEADER, &e))
-		gw_fail(n->w, "node %u refuses a message of %" PRIu64 ": %s", n->id, peer, e.msg);
+		raft_cluster_fail(n->cluster, "node %u rejected a message from %" PRIu64 ": %s",
+				  n->id, peer, e.msg);
 }
 
 static void on_up(void *arg, uint64_t peer)
 {
-	raft_group_peer_up(((struct gw_node *)arg)->group, peer);
+	raft_group_peer_up(((struct raft_node *)arg)->group, peer);
 }
 
 static void on_down(void *arg, uint64_t peer)
 {
-	raft_group_peer_down(((struct gw_node *)arg)->group, peer);
+	raft_group_peer_down(((struct raft_node *)arg)->group, peer);
 }
 
 static void on_fatal(void *arg, const struct err *e)
 {
-	struct gw_node *n = arg;
+	struct raft_node *n = arg;
 
-	gw_fail(n->w, "node %u: journal: %s", n->id, e->msg);
+	raft_cluster_fail(n->cluster, "node %u: journal: %s", n->id, e->msg);
 }
 
-/* ---- checkpoints --------------------------------------------------------------- */
+/* ---- Checkpoints ---- */
 
-struct ckpt {
-	struct gw_node *n;
-	uint64_t life, index, term, at_us;
+/* The argument of a scheduled event. The event is ignored if the node has restarted since. */
+struct node_event {
+	struct raft_node *n;
+	uint64_t boot_count, index, term, at_us;
 };
 
-static void on_mark(struct journal_req *r)
+static void on_ckpt_recorded(struct journal_req *r)
 {
-	struct gw_node *n = r->arg;
+	struct raft_node *n = r->arg;
 
-	n->marking = false;
-	n->marked = n->mark_index;
-	raft_group_checkpointed(n->group, n->mark_index, n->mark_term);
-	journal_hold(n->journal, GW_SHARD, raft_group_needed_index(n->group));
+	n->recording_ckpt = false;
+	n->recorded_index = n->req_index;
+	raft_group_checkpointed(n->group, n->req_index, n->req_term);
+	journal_hold(n->journal, CLUSTER_SHARD, raft_group_needed_index(n->group));
 }
 
-/* With an ample ring, files are used again only behind what the slowest node has,
- * since there is no way yet to bring back a node that fell behind all journals.
- * In a small one that would stop everybody, and a node may be left behind. */
-static void installs(struct gw_node *l);
+static void start_installs(struct raft_node *leader);
 
-static uint64_t markable(const struct gw *w, const struct gw_node *n)
+/* Returns the index up to which the node's journal may release entries. By default this is the
+ * lowest checkpoint of all nodes, so that no node needs a snapshot. With a small journal that
+ * would stall the group, and membership tests have snapshots, so both use the node's own. */
+static uint64_t releasable_index(const struct raft_cluster *cluster, const struct raft_node *n)
 {
 	uint64_t low = UINT64_MAX;
 	unsigned i;
 
-	if (w->cfg.ring_bytes || w->cfg.founders)
+	if (cluster->cfg.ring_bytes || cluster->cfg.bootstrap_nodes)
 		return n->ckpt_index;
-	for (i = 1; i <= w->cfg.nodes; i++)
-		if (w->n[i].ckpt_index < low)
-			low = w->n[i].ckpt_index;
+	for (i = 1; i <= cluster->cfg.nodes; i++)
+		if (cluster->nodes[i].ckpt_index < low)
+			low = cluster->nodes[i].ckpt_index;
 	return low;
 }
 
 static void ckpt_written(void *arg)
 {
-	struct ckpt c = *(struct ckpt *)arg;
-	struct gw_node *n = c.n;
+	struct node_event c = *(struct node_event *)arg;
+	struct raft_node *n = c.n;
 	uint64_t low;
 
 	free(arg);
-	if (!n->alive || n->life != c.life)
+	if (!n->alive || n->boot_count != c.boot_count)
 		return;
 	if (n->installing)
 		return;
 	n->ckpt_index = c.index;
 	n->ckpt_term = c.term;
-	low = markable(n->w, n);
-	if (n->marking || !low || low > n->applied || low == n->marked)
+	low = releasable_index(n->cluster, n);
+	if (n->recording_ckpt || !low || low > n->applied || low == n->recorded_index)
 		return;
-	n->marking = true;
-	n->mark_index = low;
-	n->mark_term = n->w->history[low].term;
-	n->mark = (struct journal_req){ .shard = GW_SHARD,
-					.has_checkpoint = true,
-					.checkpoint_index = low,
-					.checkpoint_term = n->mark_term,
-					.cb = on_mark,
-					.arg = n };
-	AZ(journal_submit(n->journal, &n->mark));
+	n->recording_ckpt = true;
+	n->req_index = low;
+	n->req_term = n->cluster->history[low].term;
+	n->ckpt_req = (struct journal_req){ .shard = CLUSTER_SHARD,
+					    .has_checkpoint = true,
+					    .checkpoint_index = low,
+					    .checkpoint_term = n->req_term,
+					    .cb = on_ckpt_recorded,
+					    .arg = n };
+	AZ(journal_submit(n->journal, &n->ckpt_req));
 }
 
-static void on_ckpt(void *arg)
+static void on_ckpt_timer(void *arg)
 {
-	struct ckpt *c = arg;
-	struct gw_node *n = c->n;
+	struct node_event *c = arg;
+	struct raft_node *n = c->n;
 
-	if (!n->alive || n->life != c->life) {
+	if (!n->alive || n->boot_count != c->boot_count) {
 		free(c);
 		return;
 	}
-	if (n->w->cfg.founders)
-		installs(n);
+	if (n->cluster->cfg.bootstrap_nodes)
+		start_installs(n);
 	raft_group_send_needed_index(n->group);
-	journal_hold(n->journal, GW_SHARD, raft_group_needed_index(n->group));
-	/* As the product does: now and then, and when the journal fills up.  Also
-	 * without news: others may have moved the mark. */
-	if (n->applied &&
-	    (n->w->sim.now_us >= c->at_us || journal_pinned_by(n->journal) == GW_SHARD)) {
-		struct ckpt *w = xmalloc(sizeof *w);
+	journal_hold(n->journal, CLUSTER_SHARD, raft_group_needed_index(n->group));
+	/* Like a real node, checkpoint periodically and when the journal fills up. Do so even
+	 * without new entries, because the slowest node's checkpoint may have advanced. */
+	if (n->applied && (n->cluster->sim.now_us >= c->at_us ||
+			   journal_pinned_by(n->journal) == CLUSTER_SHARD)) {
+		struct node_event *written = xmalloc(sizeof *written);
 
-		*w = (struct ckpt){ n, n->life, n->applied, n->applied_term, 0 };
-		sim_after(&n->w->sim, (int)n->id, CKPT_WRITE_US, ckpt_written, w);
+		*written = (struct node_event){ n, n->boot_count, n->applied, n->applied_term, 0 };
+		sim_after(&n->cluster->sim, (int)n->id, CKPT_WRITE_US, ckpt_written, written);
 	}
-	if (n->w->sim.now_us >= c->at_us)
-		c->at_us = n->w->sim.now_us +
-			   1000 * (n->w->cfg.checkpoint_ms / 2 +
-				   rand_below(&n->rand, n->w->cfg.checkpoint_ms));
-	sim_after(&n->w->sim, (int)n->id, 50000, on_ckpt, c);
+	if (n->cluster->sim.now_us >= c->at_us)
+		c->at_us = n->cluster->sim.now_us +
+			   1000 * (n->cluster->cfg.checkpoint_ms / 2 +
+				   rand_below(&n->rand, n->cluster->cfg.checkpoint_ms));
+	sim_after(&n->cluster->sim, (int)n->id, 50000, on_ckpt_timer, c);
 }
 
-/* ---- the cluster --------------------------------------------------------------- */
+/* ---- Helpers ---- */
 
-static unsigned founders(const struct gw *w)
+static unsigned bootstrap_count(const struct raft_cluster *cluster)
 {
-	return w->cfg.founders ? w->cfg.founders : w->cfg.nodes;
+	return cluster->cfg.bootstrap_nodes ? cluster->cfg.bootstrap_nodes : cluster->cfg.nodes;
 }
 
-static void reads_forget(struct group_reads *q)
+static void free_reads(struct group_reads *q)
 {
 	struct raft_group_read *r, *next;
 
 	for (r = q->head; r; r = next) {
 		next = r->next;
-		free(r); /* first in struct read */
+		free(r); /* r is the first member of a struct pending_read */
 	}
 }
 
-/* ---- snapshots, imitated: the leader's checkpoint, by way of the journal's INSTALL
- * record, group closed and opened anew ------------------------------------------- */
+/* ---- Simulated snapshot installs ----
+ *
+ * No data is transferred. The follower writes an install record for the leader's checkpoint to
+ * its journal, and then reopens its group. */
 
-static int open_group(struct gw *w, struct gw_node *n, struct err *e);
+static int open_group(struct raft_cluster *cluster, struct raft_node *n, struct err *e);
 
 static void install_reopen(void *arg)
 {
-	struct ckpt c = *(struct ckpt *)arg;
-	struct gw_node *n = c.n;
+	struct node_event c = *(struct node_event *)arg;
+	struct raft_node *n = c.n;
 	struct err e = { 0 };
 
 	free(arg);
-	if (!n->alive || n->life != c.life)
+	if (!n->alive || n->boot_count != c.boot_count)
 		return;
-	reads_forget(&n->group->reads_new);
-	reads_forget(&n->group->reads_probing);
-	reads_forget(&n->group->reads_ok);
-	reads_forget(&n->group->reads_failed);
+	free_reads(&n->group->reads_new);
+	free_reads(&n->group->reads_probing);
+	free_reads(&n->group->reads_ok);
+	free_reads(&n->group->reads_failed);
 	raft_group_close(n->group);
-	n->ckpt_index = n->marked = c.index;
+	n->ckpt_index = n->recorded_index = c.index;
 	n->ckpt_term = c.term;
-	if (open_group(n->w, n, &e))
-		gw_fail(n->w, "node %u: group_open after an install: %s", n->id, e.msg);
+	if (open_group(n->cluster, n, &e))
+		raft_cluster_fail(n->cluster, "node %u: raft_group_open after an install: %s",
+				  n->id, e.msg);
 	raft_group_report_match_later(n->group);
 	n->installing = false;
-	n->w->stats.installs++;
+	n->cluster->stats.installs++;
 }
 
 static void install_recorded(struct journal_req *r)
 {
-	sim_after(&((struct ckpt *)r->arg)->n->w->sim, (int)((struct ckpt *)r->arg)->n->id, 1,
-		  install_reopen, r->arg);
+	sim_after(&((struct node_event *)r->arg)->n->cluster->sim,
+		  (int)((struct node_event *)r->arg)->n->id, 1, install_reopen, r->arg);
 }
 
 static void install_try(void *arg)
 {
-	struct ckpt *c = arg;
-	struct gw_node *n = c->n;
+	struct node_event *c = arg;
+	struct raft_node *n = c->n;
 
-	if (!n->alive || n->life != c->life) {
+	if (!n->alive || n->boot_count != c->boot_count) {
 		free(c);
 		return;
 	}
@@ -261,13 +269,13 @@ static void install_try(void *arg)
 		free(c);
 		return;
 	}
-	if (n->marking || !raft_group_is_idle(n->group)) {
-		sim_after(&n->w->sim, (int)n->id, 5000, install_try, c);
+	if (n->recording_ckpt || !raft_group_is_idle(n->group)) {
+		sim_after(&n->cluster->sim, (int)n->id, 5000, install_try, c);
 		return;
 	}
 	raft_group_discard(n->group);
-	n->install = (struct journal_req){ .shard = GW_SHARD,
-					   .install_generation = ++n->incarnation,
+	n->install = (struct journal_req){ .shard = CLUSTER_SHARD,
+					   .install_generation = ++n->generation,
 					   .install_index = c->index,
 					   .install_term = c->term,
 					   .cb = install_recorded,
@@ -275,359 +283,369 @@ static void install_try(void *arg)
 	AZ(journal_submit(n->journal, &n->install));
 }
 
-static void installs(struct gw_node *l)
+static void start_installs(struct raft_node *leader)
 {
-	uint64_t lagging = raft_group_take_lagging(l->group);
+	uint64_t lagging = raft_group_take_lagging(leader->group);
 	unsigned i;
 
-	for (i = 1; i <= l->w->cfg.nodes; i++) {
-		struct gw_node *n = &l->w->n[i];
-		struct ckpt *c;
+	for (i = 1; i <= leader->cluster->cfg.nodes; i++) {
+		struct raft_node *n = &leader->cluster->nodes[i];
+		struct node_event *c;
 
-		if (!(lagging >> i & 1) || !n->alive || n->installing || !l->marked ||
-		    !l->net->ops->is_up(l->net, i))
+		if (!(lagging >> i & 1) || !n->alive || n->installing || !leader->recorded_index ||
+		    !leader->net->ops->is_up(leader->net, i))
 			continue;
-		raft_group_snapshot_offered(l->group, i, l->marked);
-		if (!raft_group_wants_snapshot(n->group, l->marked, l->w->history[l->marked].term))
+		raft_group_snapshot_offered(leader->group, i, leader->recorded_index);
+		if (!raft_group_wants_snapshot(
+			    n->group, leader->recorded_index,
+			    leader->cluster->history[leader->recorded_index].term))
 			continue;
 		c = xcalloc(1, sizeof *c);
 		c->n = n;
-		c->life = n->life;
-		c->index = l->marked;
-		c->term = l->w->history[l->marked].term;
+		c->boot_count = n->boot_count;
+		c->index = leader->recorded_index;
+		c->term = leader->cluster->history[leader->recorded_index].term;
 		n->installing = true;
 		raft_group_freeze(n->group, true);
-		sim_after(&l->w->sim, (int)i, 20000, install_try, c);
+		sim_after(&leader->cluster->sim, (int)i, 20000, install_try, c);
 	}
 }
 
-static void on_joining(void *arg)
-{
-	struct ckpt *c = arg;
-	struct gw_node *n = c->n;
+/* ---- Starting, crashing and running nodes ---- */
 
-	if (!n->alive || n->life != c->life) {
+static void on_announce_timer(void *arg)
+{
+	struct node_event *c = arg;
+	struct raft_node *n = c->n;
+
+	if (!n->alive || n->boot_count != c->boot_count) {
 		free(c);
 		return;
 	}
 	raft_group_announce(n->group);
-	sim_after(&n->w->sim, (int)n->id, 200000, on_joining, c);
+	sim_after(&n->cluster->sim, (int)n->id, 200000, on_announce_timer, c);
 }
 
-bool gw_is_member(const struct gw *w, unsigned node)
+bool raft_cluster_is_member(const struct raft_cluster *cluster, unsigned node)
 {
-	return w->n[node].holds &&
-	       (!w->conf.index || conf_view_has(&w->conf, node, w->n[node].name));
+	return cluster->nodes[node].has_replica &&
+	       (!cluster->conf.index ||
+		conf_view_has(&cluster->conf, node, cluster->nodes[node].replica_id));
 }
 
-void gw_join(struct gw *w, unsigned node)
+void raft_cluster_join(struct raft_cluster *cluster, unsigned node)
 {
-	struct gw_node *n = &w->n[node];
+	struct raft_node *n = &cluster->nodes[node];
 
 	if (n->alive)
-		gw_crash(w, node, false);
-	AN(w->n_old < GW_OLD_MEDIA_MAX);
-	w->old[w->n_old++] = n->medium;
-	n->medium = disk_sim_new(&w->sim, (int)node, rand_u64(&n->rand), &w->cfg.disk);
-	n->name = rand_u64(&n->rand) | 1;
-	n->holds = true;
-	n->ckpt_index = n->ckpt_term = n->mark_index = n->mark_term = 0;
-	n->dead_last = 0;
-	n->incarnation = 0;
-	gw_start(w, node);
+		raft_cluster_crash(cluster, node, false);
+	AN(cluster->n_old_disks < CLUSTER_OLD_DISKS_MAX);
+	cluster->old_disks[cluster->n_old_disks++] = n->disk_sim;
+	n->disk_sim = disk_sim_new(&cluster->sim, (int)node, rand_u64(&n->rand),
+				   &cluster->cfg.disk);
+	n->replica_id = rand_u64(&n->rand) | 1;
+	n->has_replica = true;
+	n->ckpt_index = n->ckpt_term = n->req_index = n->req_term = 0;
+	n->last_at_crash = 0;
+	n->generation = 0;
+	raft_cluster_start(cluster, node);
 }
 
-static int open_group(struct gw *w, struct gw_node *n, struct err *e)
+static int open_group(struct raft_cluster *cluster, struct raft_node *n, struct err *e)
 {
-	struct raft_group_config gc = { .shard = GW_SHARD,
+	struct raft_group_config gc = { .shard = CLUSTER_SHARD,
 					.self = n->id,
-					.replica_id = n->name,
-					.election_ms = w->cfg.election_ms,
-					.heartbeat_ms = w->cfg.heartbeat_ms,
-					.cache_bytes = w->cfg.cache_bytes };
+					.replica_id = n->replica_id,
+					.election_ms = cluster->cfg.election_ms,
+					.heartbeat_ms = cluster->cfg.heartbeat_ms,
+					.cache_bytes = cluster->cfg.cache_bytes };
 	struct raft_group_boot boot = { .applied_index = n->ckpt_index,
 					.applied_term = n->ckpt_term };
 	unsigned i;
 
-	if (!n->name)
-		for (; boot.n_voters < founders(w); boot.n_voters++)
+	if (!n->replica_id)
+		for (; boot.n_voters < bootstrap_count(cluster); boot.n_voters++)
 			boot.voters[boot.n_voters] = boot.n_voters + 1;
-	for (i = 0; i < w->n_confs && w->confs[i].index <= n->ckpt_index; i++) {
-		boot.conf = w->confs[i].bytes;
-		boot.conf_len = w->confs[i].len;
-		boot.conf_index = w->confs[i].index;
+	for (i = 0; i < cluster->n_confs && cluster->confs[i].index <= n->ckpt_index; i++) {
+		boot.conf = cluster->confs[i].bytes;
+		boot.conf_len = cluster->confs[i].len;
+		boot.conf_index = cluster->confs[i].index;
 	}
 	n->role = RAFT_GROUP_FOLLOWER;
 	n->term = n->leader = 0;
 	n->applied = n->ckpt_index;
 	n->applied_term = n->ckpt_term;
-	return raft_group_open(&n->group, &gc, &boot, n->journal, n->net, &w->sim.clock, &n->rand,
-			       &gw_ops, n, e);
+	return raft_group_open(&n->group, &gc, &boot, n->journal, n->net, &cluster->sim.clock,
+			       &n->rand, &raft_cluster_ops, n, e);
 }
 
-void gw_start(struct gw *w, unsigned node)
+void raft_cluster_start(struct raft_cluster *cluster, unsigned node)
 {
-	struct gw_node *n = &w->n[node];
+	struct raft_node *n = &cluster->nodes[node];
 	struct journal_config jc = {
 		.node_id = node,
-		.file_size = w->cfg.ring_bytes ? w->cfg.ring_bytes / 4 : FILE_BYTES,
-		.max_bytes = w->cfg.ring_bytes ? w->cfg.ring_bytes : RING_BYTES,
+		.file_size = cluster->cfg.ring_bytes ? cluster->cfg.ring_bytes / 4 : FILE_BYTES,
+		.max_bytes = cluster->cfg.ring_bytes ? cluster->cfg.ring_bytes : RING_BYTES,
 		.queue_bytes = 8u << 20
 	};
 	const struct journal_shard *js;
 	struct err e = { 0 };
 
-	AN(!n->alive && n->holds);
-	memcpy(jc.cluster_id, "group-world-test", 16);
-	n->life++;
+	AN(!n->alive && n->has_replica);
+	memcpy(jc.cluster_id, "raft-sim-cluster", 16);
+	n->boot_count++;
 	n->timer_us = UINT64_MAX;
-	n->marking = n->installing = false;
-	n->disk = disk_sim_start(n->medium);
-	if (journal_open(&n->journal, n->disk, &w->sim.clock, &jc, on_fatal, n, &e))
-		gw_fail(w, "node %u: journal_open: %s", node, e.msg);
-	js = journal_shard(n->journal, GW_SHARD);
-	n->marked = js->checkpoint_index;
-	/* An install that the journal has recorded is in force. */
+	n->recording_ckpt = n->installing = false;
+	n->disk = disk_sim_start(n->disk_sim);
+	if (journal_open(&n->journal, n->disk, &cluster->sim.clock, &jc, on_fatal, n, &e))
+		raft_cluster_fail(cluster, "node %u: journal_open: %s", node, e.msg);
+	js = journal_shard(n->journal, CLUSTER_SHARD);
+	n->recorded_index = js->checkpoint_index;
+	/* An install that the journal recorded before the crash takes effect. */
 	if (js->generation && js->checkpoint_index > n->ckpt_index) {
 		n->ckpt_index = js->checkpoint_index;
 		n->ckpt_term = js->checkpoint_term;
 	}
-	n->net = net_sim_start(w->net, node);
+	n->net = net_sim_start(cluster->net, node);
 	n->net->on_up = on_up;
 	n->net->on_down = on_down;
 	n->net->on_message = on_message;
 	n->net->arg = n;
-	if (open_group(w, n, &e))
-		gw_fail(w, "node %u: group_open: %s", node, e.msg);
+	if (open_group(cluster, n, &e))
+		raft_cluster_fail(cluster, "node %u: raft_group_open: %s", node, e.msg);
 	n->alive = true;
-	sim_trace(&w->sim, "node %u starts, applied %" PRIu64, node, n->ckpt_index);
-	if (w->cfg.founders) {
-		struct ckpt *c = xcalloc(1, sizeof *c);
+	sim_trace(&cluster->sim, "node %u starts, applied %" PRIu64, node, n->ckpt_index);
+	if (cluster->cfg.bootstrap_nodes) {
+		struct node_event *c = xcalloc(1, sizeof *c);
 
 		c->n = n;
-		c->life = n->life;
-		sim_after(&w->sim, (int)node, 1000, on_joining, c);
+		c->boot_count = n->boot_count;
+		sim_after(&cluster->sim, (int)node, 1000, on_announce_timer, c);
 	}
-	if (w->cfg.checkpoint_ms) {
-		struct ckpt *c = xcalloc(1, sizeof *c);
+	if (cluster->cfg.checkpoint_ms) {
+		struct node_event *c = xcalloc(1, sizeof *c);
 
 		c->n = n;
-		c->life = n->life;
-		sim_after(&w->sim, (int)node, 1000 * w->cfg.checkpoint_ms, on_ckpt, c);
+		c->boot_count = n->boot_count;
+		sim_after(&cluster->sim, (int)node, 1000 * cluster->cfg.checkpoint_ms,
+			  on_ckpt_timer, c);
 	}
-	node_turn(n);
+	node_poll(n);
 }
 
-void gw_start_all(struct gw *w)
+void raft_cluster_start_all(struct raft_cluster *cluster)
 {
 	unsigned i;
 
-	for (i = 1; i <= founders(w); i++)
-		gw_start(w, i);
+	for (i = 1; i <= bootstrap_count(cluster); i++)
+		raft_cluster_start(cluster, i);
 }
 
-static void node_stop(struct gw_node *n)
+static void node_stop(struct raft_node *n)
 {
 	struct raft_group *g = n->group;
 
 	n->alive = false;
-	reads_forget(&g->reads_new);
-	reads_forget(&g->reads_probing);
-	reads_forget(&g->reads_ok);
-	reads_forget(&g->reads_failed);
-	journal_close(n->journal); /* forgets what is in flight */
+	free_reads(&g->reads_new);
+	free_reads(&g->reads_probing);
+	free_reads(&g->reads_ok);
+	free_reads(&g->reads_failed);
+	journal_close(n->journal); /* drops the requests in flight */
 	raft_group_close(n->group);
 	n->journal = NULL;
 	n->group = NULL;
 }
 
-void gw_crash(struct gw *w, unsigned node, bool power)
+void raft_cluster_crash(struct raft_cluster *cluster, unsigned node, bool power_loss)
 {
-	struct gw_node *n = &w->n[node];
+	struct raft_node *n = &cluster->nodes[node];
 	uint64_t i;
 
 	AN(n->alive);
-	sim_trace(&w->sim, "node %u %s", node, power ? "loses power" : "dies");
-	w->stats.crashes++;
-	n->dead_last = n->group->durable;
-	n->dead_terms = xrealloc(n->dead_terms, (n->dead_last + 1) * sizeof(uint64_t));
-	for (i = 1; i <= n->dead_last; i++)
-		n->dead_terms[i] = i <= n->group->snap_index ? w->history[i].term :
-							       log_term(n->group, i);
-	if (power)
-		disk_sim_crash(n->medium);
+	sim_trace(&cluster->sim, "node %u %s", node, power_loss ? "loses power" : "is killed");
+	cluster->stats.crashes++;
+	n->last_at_crash = n->group->durable;
+	n->terms_at_crash = xrealloc(n->terms_at_crash, (n->last_at_crash + 1) * sizeof(uint64_t));
+	for (i = 1; i <= n->last_at_crash; i++)
+		n->terms_at_crash[i] = i <= n->group->snap_index ? cluster->history[i].term :
+								   log_term(n->group, i);
+	if (power_loss)
+		disk_sim_crash(n->disk_sim);
 	else
-		disk_sim_kill(n->medium);
-	net_sim_stop(w->net, node, !power);
+		disk_sim_kill(n->disk_sim);
+	net_sim_stop(cluster->net, node, !power_loss);
 	node_stop(n);
 }
 
-void gw_init(struct gw *w, const struct gw_config *cfg)
+void raft_cluster_init(struct raft_cluster *cluster, const struct raft_cluster_config *cfg)
 {
 	unsigned i;
 
-	AN(cfg->nodes >= 1 && cfg->nodes <= GW_NODES);
-	memset(w, 0, sizeof *w);
-	w->cfg = *cfg;
-	sim_init(&w->sim, cfg->seed);
-	w->sim.verbose = cfg->verbose;
-	w->net = net_sim_new(&w->sim, cfg->nodes, &cfg->net);
+	AN(cfg->nodes >= 1 && cfg->nodes <= CLUSTER_NODES_MAX);
+	memset(cluster, 0, sizeof *cluster);
+	cluster->cfg = *cfg;
+	sim_init(&cluster->sim, cfg->seed);
+	cluster->sim.verbose = cfg->verbose;
+	cluster->net = net_sim_new(&cluster->sim, cfg->nodes, &cfg->net);
 	for (i = 1; i <= cfg->nodes; i++) {
-		struct gw_node *n = &w->n[i];
+		struct raft_node *n = &cluster->nodes[i];
 
-		n->w = w;
+		n->cluster = cluster;
 		n->id = i;
-		n->holds = i <= founders(w);
+		n->has_replica = i <= bootstrap_count(cluster);
 		rand_seeded(&n->rand, cfg->seed * 1000 + i);
-		n->medium = disk_sim_new(&w->sim, (int)i, cfg->seed * 77 + i, &cfg->disk);
+		n->disk_sim = disk_sim_new(&cluster->sim, (int)i, cfg->seed * 77 + i, &cfg->disk);
 	}
 }
 
-void gw_release(struct gw *w)
+void raft_cluster_release(struct raft_cluster *cluster)
 {
 	unsigned i;
 
-	for (i = 1; i <= w->cfg.nodes; i++) {
-		if (w->n[i].alive) {
-			disk_sim_kill(w->n[i].medium);
-			net_sim_stop(w->net, i, true);
-			node_stop(&w->n[i]);
+	for (i = 1; i <= cluster->cfg.nodes; i++) {
+		if (cluster->nodes[i].alive) {
+			disk_sim_kill(cluster->nodes[i].disk_sim);
+			net_sim_stop(cluster->net, i, true);
+			node_stop(&cluster->nodes[i]);
 		}
 	}
-	/* Events own memory of their own: let them find everybody dead. */
-	while (w->sim.n) {
+	/* Run the remaining events. With all nodes down, they only free their arguments. */
+	while (cluster->sim.n) {
 		int owner;
 
-		sim_step(&w->sim, &owner);
+		sim_step(&cluster->sim, &owner);
 	}
-	for (i = 1; i <= w->cfg.nodes; i++) {
-		disk_sim_free(w->n[i].medium);
-		free(w->n[i].dead_terms);
+	for (i = 1; i <= cluster->cfg.nodes; i++) {
+		disk_sim_free(cluster->nodes[i].disk_sim);
+		free(cluster->nodes[i].terms_at_crash);
 	}
-	for (i = 0; i < w->n_old; i++)
-		disk_sim_free(w->old[i]);
-	net_sim_free(w->net);
-	sim_release(&w->sim);
-	free(w->history);
-	free(w->leader_of);
+	for (i = 0; i < cluster->n_old_disks; i++)
+		disk_sim_free(cluster->old_disks[i]);
+	net_sim_free(cluster->net);
+	sim_release(&cluster->sim);
+	free(cluster->history);
+	free(cluster->leader_of);
 }
 
-static void step(struct gw *w)
+static void step(struct raft_cluster *cluster)
 {
 	int owner = -1;
 
-	if (sim_step(&w->sim, &owner) && owner > 0)
-		node_turn(&w->n[owner]);
+	if (sim_step(&cluster->sim, &owner) && owner > 0)
+		node_poll(&cluster->nodes[owner]);
 }
 
-void gw_run_ms(struct gw *w, uint64_t ms)
+void raft_cluster_run_ms(struct raft_cluster *cluster, uint64_t ms)
 {
-	uint64_t end = w->sim.now_us + ms * 1000;
+	uint64_t end = cluster->sim.now_us + ms * 1000;
 
-	while (w->sim.n && w->sim.heap[0].at_us <= end)
-		step(w);
-	w->sim.now_us = end;
+	while (cluster->sim.n && cluster->sim.heap[0].at_us <= end)
+		step(cluster);
+	cluster->sim.now_us = end;
 }
 
-bool gw_run_until(struct gw *w, bool (*cond)(struct gw *w), uint64_t max_ms)
+bool raft_cluster_run_until(struct raft_cluster *cluster,
+			    bool (*cond)(struct raft_cluster *cluster), uint64_t max_ms)
 {
-	uint64_t end = w->sim.now_us + max_ms * 1000;
+	uint64_t end = cluster->sim.now_us + max_ms * 1000;
 
-	while (!cond(w)) {
-		if (!w->sim.n || w->sim.heap[0].at_us > end)
+	while (!cond(cluster)) {
+		if (!cluster->sim.n || cluster->sim.heap[0].at_us > end)
 			return false;
-		step(w);
+		step(cluster);
 	}
 	return true;
 }
 
-unsigned gw_leader(const struct gw *w)
+unsigned raft_cluster_leader(const struct raft_cluster *cluster)
 {
 	unsigned i, best = 0;
 
-	for (i = 1; i <= w->cfg.nodes; i++)
-		if (w->n[i].alive && w->n[i].role == RAFT_GROUP_LEADER &&
-		    (!best || w->n[i].term > w->n[best].term))
+	for (i = 1; i <= cluster->cfg.nodes; i++)
+		if (cluster->nodes[i].alive && cluster->nodes[i].role == RAFT_GROUP_LEADER &&
+		    (!best || cluster->nodes[i].term > cluster->nodes[best].term))
 			best = i;
 	return best;
 }
 
-bool gw_has_leader(struct gw *w)
+bool raft_cluster_has_leader(struct raft_cluster *cluster)
 {
-	return gw_leader(w) != 0;
+	return raft_cluster_leader(cluster) != 0;
 }
 
-bool gw_settled(struct gw *w)
+bool raft_cluster_settled(struct raft_cluster *cluster)
 {
-	unsigned i, l = gw_leader(w);
+	unsigned i, leader = raft_cluster_leader(cluster);
 	struct raft_group_info info;
 
-	if (!l)
+	if (!leader)
 		return false;
-	raft_group_info(w->n[l].group, &info);
-	for (i = 1; i <= w->cfg.nodes; i++)
-		if (w->n[i].alive && w->n[i].applied != info.last_index &&
-		    !gw_left_behind(w, &w->n[i]))
+	raft_group_info(cluster->nodes[leader].group, &info);
+	for (i = 1; i <= cluster->cfg.nodes; i++)
+		if (cluster->nodes[i].alive && cluster->nodes[i].applied != info.last_index &&
+		    !raft_cluster_left_behind(cluster, &cluster->nodes[i]))
 			return false;
 	return true;
 }
 
-int gw_submit(struct gw *w, unsigned node, unsigned n, unsigned bytes)
+int raft_cluster_submit(struct raft_cluster *cluster, unsigned node, unsigned n, unsigned bytes)
 {
 	struct entry *es[GROUP_SUBMIT_MAX];
 	unsigned i;
 	int rv;
 
-	AN(n <= GROUP_SUBMIT_MAX && w->n[node].alive);
+	AN(n <= GROUP_SUBMIT_MAX && cluster->nodes[node].alive);
 	for (i = 0; i < n; i++) {
 		uint8_t *p;
 
-		es[i] = entry_new(GW_SHARD, 9 + bytes);
+		es[i] = entry_new(CLUSTER_SHARD, 9 + bytes);
 		p = entry_payload(es[i]);
 		p[0] = RAFT_GROUP_COMMAND;
-		put_u64(p + 1, ++w->next_id);
-		memset(p + 9, (int)w->next_id, bytes);
+		put_u64(p + 1, ++cluster->next_id);
+		memset(p + 9, (int)cluster->next_id, bytes);
 	}
-	rv = raft_group_submit(w->n[node].group, es, n);
+	rv = raft_group_submit(cluster->nodes[node].group, es, n);
 	if (rv) {
-		w->stats.refused += n;
+		cluster->stats.rejected += n;
 		for (i = 0; i < n; i++)
 			entry_unref(es[i]);
 	} else {
-		w->stats.submitted += n;
+		cluster->stats.submitted += n;
 	}
-	node_turn(&w->n[node]);
+	node_poll(&cluster->nodes[node]);
 	return rv;
 }
 
-struct read {
-	struct raft_group_read r; /* first */
-	struct gw *w;
-	uint64_t floor;
+struct pending_read {
+	struct raft_group_read r; /* must be first */
+	struct raft_cluster *cluster;
+	uint64_t min_index;
 };
 
 static void on_read(struct raft_group_read *r, int status, uint64_t index)
 {
-	struct read *rd = (struct read *)(void *)r;
+	struct pending_read *rd = (struct pending_read *)(void *)r;
 
 	if (status) {
-		rd->w->stats.reads_failed++;
+		rd->cluster->stats.reads_failed++;
 	} else {
-		rd->w->stats.reads_ok++;
-		if (index < rd->floor)
-			gw_fail(rd->w, "stale read: index %" PRIu64 ", a client knew %" PRIu64,
-				index, rd->floor);
+		rd->cluster->stats.reads_ok++;
+		if (index < rd->min_index)
+			raft_cluster_fail(rd->cluster,
+					  "stale read: index %" PRIu64
+					  " is below acknowledged index %" PRIu64,
+					  index, rd->min_index);
 	}
 	free(rd);
 }
 
-void gw_read(struct gw *w, unsigned node)
+void raft_cluster_read(struct raft_cluster *cluster, unsigned node)
 {
-	struct read *rd = xcalloc(1, sizeof *rd);
+	struct pending_read *rd = xcalloc(1, sizeof *rd);
 
 	rd->r.cb = on_read;
-	rd->w = w;
-	rd->floor = w->told;
-	raft_group_read_index(w->n[node].group, &rd->r);
-	node_turn(&w->n[node]);
+	rd->cluster = cluster;
+	rd->min_index = cluster->acked_index;
+	raft_group_read_index(cluster->nodes[node].group, &rd->r);
+	node_poll(&cluster->nodes[node]);
 }

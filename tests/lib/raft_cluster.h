@@ -1,14 +1,13 @@
-/* A simulated cluster of raft groups: the real consensus/raft/raft_group.h over the real journal, on
- * simulated disks, network and time.  What every run is checked for, whatever
- * it does (a violation prints the seed and aborts):
+/* A simulated cluster that runs one Raft group. Each node runs the real raft_group and journal
+ * code on a simulated disk, network and clock. The state machine is reduced to a checkpoint,
+ * (index, term), that survives crashes.
  *
- *   - at most one leader in a term
- *   - all nodes apply the same entries at the same indexes, each once per life
- *   - an entry that is applied anywhere is durable on a majority of the voters of a
- *     configuration that was in force about then, by their lives
- *   - a read index is never below what a client was told before it asked
+ * Every run checks these invariants. A violation prints the seed and aborts.
  *
- * The store is imitated by a checkpoint that survives crashes: (index, term). */
+ *   - A term has at most one leader.
+ *   - All nodes apply the same entry at each index, and only once between restarts.
+ *   - An applied entry is durable on a majority of the voters of a current configuration.
+ *   - A read index is never below an index that was acknowledged before the read began. */
 #ifndef QUIPU_TESTS_LIB_RAFT_CLUSTER_H
 #define QUIPU_TESTS_LIB_RAFT_CLUSTER_H
 
@@ -16,36 +15,35 @@
 #include "tests/lib/disk_sim.h"
 #include "tests/lib/net_sim.h"
 
-#define GW_NODES 7
-#define GW_SHARD 3
+#define CLUSTER_NODES_MAX 7
+#define CLUSTER_SHARD 3
 
-struct gw_config {
+struct raft_cluster_config {
 	unsigned nodes;
-	unsigned founders; /* nodes 1.. that make the group; 0: all */
+	unsigned bootstrap_nodes; /* nodes 1 to this number bootstrap the group; 0: all nodes */
 	uint64_t seed;
 	unsigned election_ms, heartbeat_ms; /* 0: the group's defaults */
 	size_t cache_bytes;
-	uint64_t ring_bytes;	/* of the journal; 0: more than is ever needed */
-	uint64_t checkpoint_ms; /* 0: none; else now and then, and the journal
-				 * forgets what all nodes have */
+	uint64_t ring_bytes;	/* journal size; 0: large enough never to fill */
+	uint64_t checkpoint_ms; /* mean interval between checkpoints; 0: no checkpoints */
 	struct net_sim_config net;
 	struct disk_sim_config disk;
 	bool verbose;
 };
 
-struct gw;
+struct raft_cluster;
 
-struct gw_node {
-	struct gw *w;
+struct raft_node {
+	struct raft_cluster *cluster;
 	unsigned id;
-	struct disk_sim *medium;
+	struct disk_sim *disk_sim;
 	bool alive;
-	uint64_t life; /* counts starts */
-	uint64_t name; /* of its replica: what a configuration calls life */
-	bool holds;    /* it has a replica at all */
+	uint64_t boot_count; /* incremented at each start, to invalidate older events */
+	uint64_t replica_id; /* 0 for a bootstrap replica */
+	bool has_replica;
 	struct journal_req install;
 	bool installing;
-	uint32_t incarnation;
+	uint32_t generation;
 	struct rand rand;
 	struct disk *disk;
 	struct journal *journal;
@@ -55,88 +53,93 @@ struct gw_node {
 	enum raft_group_role role;
 	uint64_t term, leader;
 	uint64_t applied, applied_term;
-	uint64_t timer_us; /* of the armed event, UINT64_MAX: none */
-	/* Survives crashes */
+	uint64_t timer_us; /* when the pending timer fires; UINT64_MAX: none */
+	/* The state machine's checkpoint, which survives crashes. */
 	uint64_t ckpt_index, ckpt_term;
-	struct journal_req mark;
-	bool marking;
-	uint64_t mark_index, mark_term, marked;
-	/* What was durable when it died: terms of [1, dead_last]. */
-	uint64_t *dead_terms, dead_last;
+	/* The journal record that reports a checkpoint and so releases older entries. */
+	struct journal_req ckpt_req;
+	bool recording_ckpt;
+	uint64_t req_index, req_term; /* of the record being written */
+	uint64_t recorded_index;      /* index in the last durable record */
+	/* The terms of entries 1 to last_at_crash, which were durable at the last crash. */
+	uint64_t *terms_at_crash, last_at_crash;
 };
 
-struct gw_stats {
-	uint64_t leaders, applied, submitted, refused, reads_ok, reads_failed;
+struct raft_cluster_stats {
+	uint64_t leaders, applied, submitted, rejected, reads_ok, reads_failed;
 	uint64_t crashes, installs;
 };
 
-#define GW_CONFS_MAX 1024
-#define GW_OLD_MEDIA_MAX 256
+#define CLUSTER_CONFS_MAX 1024
+#define CLUSTER_OLD_DISKS_MAX 256
 
-struct gw {
-	struct gw_config cfg;
+struct raft_cluster {
+	struct raft_cluster_config cfg;
 	struct sim sim;
 	struct net_sim *net;
-	struct gw_node n[GW_NODES + 1]; /* 1.. */
-	struct gw_entry {
+	struct raft_node nodes[CLUSTER_NODES_MAX + 1]; /* indexed by node ID, from 1 */
+	struct applied_entry {
 		uint64_t term, hash;
-	} *history;		    /* by index */
-	uint64_t last, cap_history; /* last index applied anywhere */
-	uint64_t told;		    /* highest index whose client has an answer */
-	struct gw_conf {
+	} *history;    /* applied entries, by log index */
+	uint64_t last; /* highest index applied on any node */
+	uint64_t cap_history;
+	uint64_t acked_index; /* highest index acknowledged to a client */
+	struct applied_conf {
 		uint64_t index;
 		uint8_t bytes[512];
 		uint32_t len;
-	} confs[GW_CONFS_MAX]; /* all that were applied anywhere */
+	} confs[CLUSTER_CONFS_MAX]; /* every configuration applied on any node */
 	unsigned n_confs;
-	struct raft_group_conf conf; /* the last of them */
-	struct disk_sim *old[GW_OLD_MEDIA_MAX];
-	unsigned n_old;
+	struct raft_group_conf conf;			   /* the latest applied configuration */
+	struct disk_sim *old_disks[CLUSTER_OLD_DISKS_MAX]; /* replaced by raft_cluster_join() */
+	unsigned n_old_disks;
 	unsigned *leader_of; /* by term */
 	uint64_t cap_terms;
 	uint64_t next_id;
-	struct gw_stats stats;
+	struct raft_cluster_stats stats;
 };
 
-extern const struct net_sim_config gw_net_calm;
+extern const struct net_sim_config raft_cluster_fast_net;
 
-void gw_init(struct gw *w, const struct gw_config *cfg); /* nothing started */
-void gw_release(struct gw *w);
-void gw_start(struct gw *w, unsigned node);
-void gw_start_all(struct gw *w);
-/* power: unsynced bytes may be lost and peers learn late; else only the process
- * ends. */
-void gw_crash(struct gw *w, unsigned node, bool power);
+void raft_cluster_init(struct raft_cluster *cluster,
+		       const struct raft_cluster_config *cfg); /* starts no node */
+void raft_cluster_release(struct raft_cluster *cluster);
+void raft_cluster_start(struct raft_cluster *cluster, unsigned node);
+void raft_cluster_start_all(struct raft_cluster *cluster);
+/* If power_loss is true, unsynced writes may be lost and peers detect the crash late. Otherwise
+ * only the process is killed. */
+void raft_cluster_crash(struct raft_cluster *cluster, unsigned node, bool power_loss);
 
-/* A replica that joins is made on a node that has none, on a new disk; what was
- * there before is gone. */
-void gw_join(struct gw *w, unsigned node);
-/* Is the replica there a member of the newest configuration applied anywhere? */
-bool gw_is_member(const struct gw *w, unsigned node);
+/* Replaces the node's disk with an empty one and starts a joining replica with a new ID. */
+void raft_cluster_join(struct raft_cluster *cluster, unsigned node);
+/* Returns true if the node's replica is in the latest configuration applied on any node. */
+bool raft_cluster_is_member(const struct raft_cluster *cluster, unsigned node);
 
-void gw_run_ms(struct gw *w, uint64_t ms);
-/* true as soon as cond() holds, false after max_ms. */
-bool gw_run_until(struct gw *w, bool (*cond)(struct gw *w), uint64_t max_ms);
+void raft_cluster_run_ms(struct raft_cluster *cluster, uint64_t ms);
+/* Returns true as soon as cond() holds, or false after max_ms. */
+bool raft_cluster_run_until(struct raft_cluster *cluster,
+			    bool (*cond)(struct raft_cluster *cluster), uint64_t max_ms);
 
-/* Node that leads in the highest term of the living, 0: none. */
-unsigned gw_leader(const struct gw *w);
-bool gw_has_leader(struct gw *w);
-/* A leader exists and all living members have applied its whole log. */
-bool gw_settled(struct gw *w);
-/* n commands of `bytes` payload; the group's answer. */
-int gw_submit(struct gw *w, unsigned node, unsigned n, unsigned bytes);
-void gw_read(struct gw *w, unsigned node);
-/* After gw_settled, when the last entry is of the leader's own term: every entry
- * of every living node's log is the same and there are no others.  (The leader
- * of a quiet group lets uncommitted ends of older terms be.) */
-void gw_check_logs(struct gw *w);
+/* Returns the running leader with the highest term, or 0 if there is none. */
+unsigned raft_cluster_leader(const struct raft_cluster *cluster);
+bool raft_cluster_has_leader(struct raft_cluster *cluster);
+/* Returns true if there is a leader and all running members have applied its entire log. */
+bool raft_cluster_settled(struct raft_cluster *cluster);
+/* Submits n commands with `bytes` of payload each. Returns the result of raft_group_submit(). */
+int raft_cluster_submit(struct raft_cluster *cluster, unsigned node, unsigned n, unsigned bytes);
+void raft_cluster_read(struct raft_cluster *cluster, unsigned node);
+/* Checks that the log of every running member equals the applied history. The cluster must be
+ * settled, and the last entry must be from the leader's term, because an idle leader does not
+ * truncate uncommitted entries of older terms on its followers. */
+void raft_cluster_check_logs(struct raft_cluster *cluster);
 
-/* What a group tells a node (struct gw_node), and how that is checked. */
-extern const struct raft_group_ops gw_ops;
-/* No member, or left behind by the journals of the others: it need not have all. */
-bool gw_left_behind(const struct gw *w, const struct gw_node *n);
+/* Group callbacks that check the invariants. Their argument is a struct raft_node. */
+extern const struct raft_group_ops raft_cluster_ops;
+/* Returns true if the node is not expected to catch up, because it is not a member or the
+ * leader's journal no longer has the entries that it needs. */
+bool raft_cluster_left_behind(const struct raft_cluster *cluster, const struct raft_node *n);
 
-void gw_fail(const struct gw *w, const char *fmt, ...)
+void raft_cluster_fail(const struct raft_cluster *cluster, const char *fmt, ...)
 	__attribute__((format(printf, 2, 3), noreturn));
 
 #endif

@@ -1,3 +1,4 @@
+/* A single Raft replica with a fake network. See raft_fixture.h. */
 #include "tests/lib/raft_fixture.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -7,28 +8,28 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- what leaves ---------------------------------------------------------------- */
+/* ---- Recording outgoing messages ---- */
 
-static struct rig *rig_of(struct net *n)
+static struct raft_fixture *fixture_of(struct net *n)
 {
-	return container_of(n, struct rig, net);
+	return container_of(n, struct raft_fixture, net);
 }
 
-static int rig_send(struct net *net, uint64_t peer, const void *head, size_t len,
-		    struct entry *const *entries, unsigned n_entries)
+static int fake_send(struct net *net, uint64_t peer, const void *header, size_t len,
+		     struct entry *const *entries, unsigned n_entries)
 {
-	struct rig *r = rig_of(net);
-	struct cursor c = cursor_of(head, len);
-	struct rig_msg *m = &r->sent[r->n_sent++];
+	struct raft_fixture *fx = fixture_of(net);
+	struct cursor c = cursor_of(header, len);
+	struct sent_msg *m = &fx->sent[fx->n_sent++];
 
 	(void)entries;
-	AN(r->n_sent < RIG_SENT_MAX);
+	AN(fx->n_sent < FIXTURE_SENT_MAX);
 	memset(m, 0, sizeof *m);
-	AN(cursor_u8(&c) == MSG_RAFT && cursor_u32(&c) == RIG_SHARD);
+	AN(cursor_u8(&c) == MSG_RAFT && cursor_u32(&c) == FIXTURE_SHARD);
 	m->kind = (enum group_msg)cursor_u8(&c);
 	m->peer = peer;
 	if (m->kind == GM_JOINING || m->kind == GM_REMOVED) {
-		m->life = cursor_u64(&c);
+		m->replica_id = cursor_u64(&c);
 		m->last = cursor_u64(&c);
 	}
 	if (m->kind != GM_PROBE)
@@ -73,80 +74,81 @@ static int rig_send(struct net *net, uint64_t peer, const void *head, size_t len
 	}
 	if (cursor_left(&c) && (m->kind == GM_APPEND_RESULT || m->kind == GM_VOTE_RESULT ||
 				m->kind == GM_PROBE_RESULT))
-		m->life = cursor_u64(&c);
+		m->replica_id = cursor_u64(&c);
 	AN(cursor_done(&c));
 	return 0;
 }
 
-static void rig_flush(struct net *net)
+static void fake_flush(struct net *net)
 {
 	(void)net;
 }
 
-static bool rig_is_up(struct net *net, uint64_t peer)
+static bool fake_is_up(struct net *net, uint64_t peer)
 {
-	return !(rig_of(net)->down >> peer & 1);
+	return !(fixture_of(net)->down >> peer & 1);
 }
 
-static size_t rig_queued(struct net *net, uint64_t peer)
+static size_t fake_queued(struct net *net, uint64_t peer)
 {
 	(void)net;
 	(void)peer;
 	return 0;
 }
 
-static const struct net_ops rig_net = { rig_send, rig_flush, rig_is_up, rig_queued };
+static const struct net_ops fake_net_ops = { fake_send, fake_flush, fake_is_up, fake_queued };
 
-void rig_forget(struct rig *r)
+void fixture_clear_sent(struct raft_fixture *fx)
 {
-	r->n_sent = 0;
+	fx->n_sent = 0;
 }
 
-unsigned rig_count(const struct rig *r, enum group_msg kind, uint64_t peer)
+unsigned fixture_count_sent(const struct raft_fixture *fx, enum group_msg kind, uint64_t peer)
 {
 	unsigned i, n = 0;
 
-	for (i = 0; i < r->n_sent; i++)
-		n += r->sent[i].kind == kind && r->sent[i].peer == peer;
+	for (i = 0; i < fx->n_sent; i++)
+		n += fx->sent[i].kind == kind && fx->sent[i].peer == peer;
 	return n;
 }
 
-const struct rig_msg *rig_last(const struct rig *r, enum group_msg kind, uint64_t peer)
+const struct sent_msg *fixture_last_sent(const struct raft_fixture *fx, enum group_msg kind,
+					 uint64_t peer)
 {
-	unsigned i = r->n_sent;
+	unsigned i = fx->n_sent;
 
 	while (i--)
-		if (r->sent[i].kind == kind && r->sent[i].peer == peer)
-			return &r->sent[i];
+		if (fx->sent[i].kind == kind && fx->sent[i].peer == peer)
+			return &fx->sent[i];
 	return NULL;
 }
 
-/* ---- the group -------------------------------------------------------------------- */
+/* ---- Running the replica ---- */
 
 static void on_apply(void *arg, struct entry *e)
 {
-	struct rig *r = arg;
+	struct raft_fixture *fx = arg;
 
-	AN(e->index == r->applied + 1);
-	r->applied = e->index;
+	AN(e->index == fx->applied + 1);
+	fx->applied = e->index;
 }
 
 static void on_state(void *arg, enum raft_group_role role, uint64_t term, uint64_t leader)
 {
-	struct rig *r = arg;
+	struct raft_fixture *fx = arg;
 
 	(void)term;
 	(void)leader;
-	r->role = role;
+	fx->role = role;
 }
 
 static void on_conf(void *arg, const struct raft_group_conf *c)
 {
-	struct rig *r = arg;
+	struct raft_fixture *fx = arg;
 
-	AN(c->index == r->applied);
-	r->conf = *c;
-	r->n_confs++;
+	AN(c->index == fx->applied);
+	fx->conf = *c;
+	fx->n_confs++;
 }
 
 static const struct raft_group_ops ops = { on_apply, on_state, on_conf };
@@ -158,146 +160,147 @@ static void on_fatal(void *arg, const struct err *e)
 	abort();
 }
 
-static void start(struct rig *r)
+static void start(struct raft_fixture *fx)
 {
 	struct journal_config jc = { .node_id = 1,
 				     .file_size = 256u << 10,
 				     .max_bytes = 64u << 20,
 				     .queue_bytes = 8u << 20 };
-	struct raft_group_config gc = { .shard = RIG_SHARD,
-					.self = r->self,
-					.replica_id = r->life };
-	struct raft_group_boot boot = { .n_voters = r->voters };
+	struct raft_group_config gc = { .shard = FIXTURE_SHARD,
+					.self = fx->self,
+					.replica_id = fx->replica_id };
+	struct raft_group_boot boot = { .n_voters = fx->voters };
 	struct err e = { 0 };
 	unsigned i;
 
-	for (i = 0; i < r->voters; i++)
+	for (i = 0; i < fx->voters; i++)
 		boot.voters[i] = i + 1;
-	r->applied = 0;
-	r->role = RAFT_GROUP_FOLLOWER;
-	r->disk = disk_sim_start(r->medium);
-	AZ(journal_open(&r->journal, r->disk, &r->sim.clock, &jc, on_fatal, r, &e));
-	AZ(raft_group_open(&r->g, &gc, &boot, r->journal, &r->net, &r->sim.clock, &r->rand, &ops, r,
-			   &e));
-	rig_turn(r);
+	fx->applied = 0;
+	fx->role = RAFT_GROUP_FOLLOWER;
+	fx->disk = disk_sim_start(fx->disk_sim);
+	AZ(journal_open(&fx->journal, fx->disk, &fx->sim.clock, &jc, on_fatal, fx, &e));
+	AZ(raft_group_open(&fx->g, &gc, &boot, fx->journal, &fx->net, &fx->sim.clock, &fx->rand,
+			   &ops, fx, &e));
+	fixture_poll(fx);
 }
 
-static void open_as(struct rig *r, uint64_t self, uint64_t life, unsigned voters)
+static void open_as(struct raft_fixture *fx, uint64_t self, uint64_t replica_id, unsigned voters)
 {
 	static const struct disk_sim_config disk = {
 		.write_min_us = 1000, .write_max_us = 1000, .work_min_us = 1, .work_max_us = 1
 	};
 
-	memset(r, 0, sizeof *r);
-	sim_init(&r->sim, 5);
-	rand_seeded(&r->rand, 5);
-	r->medium = disk_sim_new(&r->sim, 1, 5, &disk);
-	r->net.ops = &rig_net;
-	r->self = self;
-	r->life = life;
-	r->voters = voters;
-	start(r);
-	rig_run_ms(r, 10);
+	memset(fx, 0, sizeof *fx);
+	sim_init(&fx->sim, 5);
+	rand_seeded(&fx->rand, 5);
+	fx->disk_sim = disk_sim_new(&fx->sim, 1, 5, &disk);
+	fx->net.ops = &fake_net_ops;
+	fx->self = self;
+	fx->replica_id = replica_id;
+	fx->voters = voters;
+	start(fx);
+	fixture_run_ms(fx, 10);
 }
 
-void rig_open(struct rig *r, unsigned voters)
+void fixture_open(struct raft_fixture *fx, unsigned voters)
 {
-	open_as(r, 1, 0, voters);
+	open_as(fx, 1, 0, voters);
 }
 
-void rig_open_joiner(struct rig *r, uint64_t life)
+void fixture_open_joiner(struct raft_fixture *fx, uint64_t replica_id)
 {
-	open_as(r, 4, life, 0);
+	open_as(fx, 4, replica_id, 0);
 }
 
-static void stop(struct rig *r)
+static void stop(struct raft_fixture *fx)
 {
-	disk_sim_kill(r->medium);
-	journal_close(r->journal);
-	raft_group_close(r->g);
+	disk_sim_kill(fx->disk_sim);
+	journal_close(fx->journal);
+	raft_group_close(fx->g);
 }
 
-void rig_reopen(struct rig *r)
+void fixture_restart(struct raft_fixture *fx)
 {
-	stop(r);
-	start(r);
+	stop(fx);
+	start(fx);
 }
 
-void rig_close(struct rig *r)
+void fixture_close(struct raft_fixture *fx)
 {
 	int owner;
 
-	stop(r);
-	while (r->sim.n)
-		sim_step(&r->sim, &owner);
-	disk_sim_free(r->medium);
-	sim_release(&r->sim);
+	stop(fx);
+	while (fx->sim.n)
+		sim_step(&fx->sim, &owner);
+	disk_sim_free(fx->disk_sim);
+	sim_release(&fx->sim);
 }
 
-void rig_turn(struct rig *r)
+void fixture_poll(struct raft_fixture *fx)
 {
-	while (raft_group_wants_run(r->g))
-		raft_group_run(r->g);
-	journal_flush(r->journal);
-	journal_tick(r->journal, r->sim.now_us);
+	while (raft_group_wants_run(fx->g))
+		raft_group_run(fx->g);
+	journal_flush(fx->journal);
+	journal_tick(fx->journal, fx->sim.now_us);
 }
 
-/* The next event of the disk or the timer, if one is due by `end`. */
-static bool step(struct rig *r, uint64_t end_us)
+/* Runs the next disk or timer event. Returns false if none is due by end_us. */
+static bool step(struct raft_fixture *fx, uint64_t end_us)
 {
-	uint64_t timer = raft_group_deadline_ms(r->g);
-	bool disk = r->sim.n && r->sim.heap[0].at_us <= end_us;
+	uint64_t timer = raft_group_deadline_ms(fx->g);
+	bool disk = fx->sim.n && fx->sim.heap[0].at_us <= end_us;
 	int owner;
 
 	if (timer < UINT64_MAX / 1000)
 		timer *= 1000;
-	if (timer <= end_us && (!disk || timer < r->sim.heap[0].at_us)) {
-		if (timer > r->sim.now_us)
-			r->sim.now_us = timer;
-		raft_group_timeout(r->g);
+	if (timer <= end_us && (!disk || timer < fx->sim.heap[0].at_us)) {
+		if (timer > fx->sim.now_us)
+			fx->sim.now_us = timer;
+		raft_group_timeout(fx->g);
 	} else if (disk) {
-		sim_step(&r->sim, &owner);
+		sim_step(&fx->sim, &owner);
 	} else {
 		return false;
 	}
-	rig_turn(r);
+	fixture_poll(fx);
 	return true;
 }
 
-void rig_run_ms(struct rig *r, uint64_t ms)
+void fixture_run_ms(struct raft_fixture *fx, uint64_t ms)
 {
-	uint64_t end = r->sim.now_us + ms * 1000;
+	uint64_t end = fx->sim.now_us + ms * 1000;
 
-	while (step(r, end))
+	while (step(fx, end))
 		;
-	r->sim.now_us = end;
-	rig_turn(r);
+	fx->sim.now_us = end;
+	fixture_poll(fx);
 }
 
-void rig_timeout(struct rig *r)
+void fixture_next_timeout(struct raft_fixture *fx)
 {
-	uint64_t due = raft_group_deadline_ms(r->g);
+	uint64_t due = raft_group_deadline_ms(fx->g);
 
 	AN(due != UINT64_MAX);
-	while (raft_group_deadline_ms(r->g) == due && step(r, due * 1000))
+	while (raft_group_deadline_ms(fx->g) == due && step(fx, due * 1000))
 		;
 }
 
-/* ---- what peers say ---------------------------------------------------------------- */
+/* ---- Injecting messages ---- */
 
-static int receive(struct rig *r, uint64_t from, struct buf *b)
+static int receive(struct raft_fixture *fx, uint64_t from, struct buf *b)
 {
 	int rv;
 
-	memset(&r->err, 0, sizeof r->err);
-	rv = raft_group_receive(r->g, from, b->data, b->len, &r->err);
+	memset(&fx->err, 0, sizeof fx->err);
+	rv = raft_group_receive(fx->g, from, b->data, b->len, &fx->err);
 	buf_release(b);
-	rig_turn(r);
+	fixture_poll(fx);
 	return rv;
 }
 
-int rig_append(struct rig *r, uint64_t from, uint64_t term, uint64_t prev, uint64_t prev_term,
-	       uint64_t commit, unsigned n, const uint64_t *terms, struct entry *const *entries)
+int inject_append(struct raft_fixture *fx, uint64_t from, uint64_t term, uint64_t prev,
+		  uint64_t prev_term, uint64_t commit, unsigned n, const uint64_t *terms,
+		  struct entry *const *entries)
 {
 	static const uint8_t command[] = { RAFT_GROUP_COMMAND, 'x' };
 	struct buf b = BUF_INIT;
@@ -319,10 +322,11 @@ int rig_append(struct rig *r, uint64_t from, uint64_t term, uint64_t prev, uint6
 		else
 			buf_put(&b, command, sizeof command);
 	}
-	return receive(r, from, &b);
+	return receive(fx, from, &b);
 }
 
-int rig_ack(struct rig *r, uint64_t from, uint64_t term, uint64_t rejected, uint64_t last)
+int inject_ack(struct raft_fixture *fx, uint64_t from, uint64_t term, uint64_t rejected,
+	       uint64_t last)
 {
 	struct buf b = BUF_INIT;
 
@@ -330,42 +334,43 @@ int rig_ack(struct rig *r, uint64_t from, uint64_t term, uint64_t rejected, uint
 	buf_u64(&b, term);
 	buf_u64(&b, rejected);
 	buf_u64(&b, last);
-	if (r->says_life)
-		buf_u64(&b, r->says_life);
-	return receive(r, from, &b);
+	if (fx->sender_id)
+		buf_u64(&b, fx->sender_id);
+	return receive(fx, from, &b);
 }
 
-void rig_life(struct rig *r, uint64_t life)
+void fixture_set_sender_id(struct raft_fixture *fx, uint64_t replica_id)
 {
-	r->says_life = life;
+	fx->sender_id = replica_id;
 }
 
-int rig_joining(struct rig *r, uint64_t from, uint64_t life, uint64_t index, uint64_t term,
-		unsigned joins)
+int inject_joining(struct raft_fixture *fx, uint64_t from, uint64_t replica_id, uint64_t index,
+		   uint64_t term, unsigned joins)
 {
 	struct buf b = BUF_INIT;
 
 	buf_u8(&b, GM_JOINING);
-	buf_u64(&b, life);
+	buf_u64(&b, replica_id);
 	buf_u64(&b, index);
 	buf_u64(&b, term);
 	buf_u8(&b, (uint8_t)joins);
-	return receive(r, from, &b);
+	return receive(fx, from, &b);
 }
 
-int rig_removed(struct rig *r, uint64_t from, uint64_t life, uint64_t index, uint64_t term)
+int inject_removed(struct raft_fixture *fx, uint64_t from, uint64_t replica_id, uint64_t index,
+		   uint64_t term)
 {
 	struct buf b = BUF_INIT;
 
 	buf_u8(&b, GM_REMOVED);
-	buf_u64(&b, life);
+	buf_u64(&b, replica_id);
 	buf_u64(&b, index);
 	buf_u64(&b, term);
-	return receive(r, from, &b);
+	return receive(fx, from, &b);
 }
 
-int rig_vote(struct rig *r, uint64_t from, uint64_t term, uint64_t last, uint64_t last_term,
-	     unsigned flags)
+int inject_vote(struct raft_fixture *fx, uint64_t from, uint64_t term, uint64_t last,
+		uint64_t last_term, unsigned flags)
 {
 	struct buf b = BUF_INIT;
 
@@ -374,22 +379,23 @@ int rig_vote(struct rig *r, uint64_t from, uint64_t term, uint64_t last, uint64_
 	buf_u64(&b, last);
 	buf_u64(&b, last_term);
 	buf_u8(&b, (uint8_t)flags);
-	return receive(r, from, &b);
+	return receive(fx, from, &b);
 }
 
-int rig_vote_result(struct rig *r, uint64_t from, uint64_t term, unsigned flags)
+int inject_vote_result(struct raft_fixture *fx, uint64_t from, uint64_t term, unsigned flags)
 {
 	struct buf b = BUF_INIT;
 
 	buf_u8(&b, GM_VOTE_RESULT);
 	buf_u64(&b, term);
 	buf_u8(&b, (uint8_t)flags);
-	if (r->says_life)
-		buf_u64(&b, r->says_life);
-	return receive(r, from, &b);
+	if (fx->sender_id)
+		buf_u64(&b, fx->sender_id);
+	return receive(fx, from, &b);
 }
 
-int rig_timeout_now(struct rig *r, uint64_t from, uint64_t term, uint64_t last, uint64_t last_term)
+int inject_timeout_now(struct raft_fixture *fx, uint64_t from, uint64_t term, uint64_t last,
+		       uint64_t last_term)
 {
 	struct buf b = BUF_INIT;
 
@@ -397,22 +403,22 @@ int rig_timeout_now(struct rig *r, uint64_t from, uint64_t term, uint64_t last, 
 	buf_u64(&b, term);
 	buf_u64(&b, last);
 	buf_u64(&b, last_term);
-	return receive(r, from, &b);
+	return receive(fx, from, &b);
 }
 
-void rig_elect(struct rig *r)
+void fixture_elect(struct raft_fixture *fx)
 {
-	uint64_t term = raft_current_term(&r->g->raft);
+	uint64_t term = raft_current_term(&fx->g->raft);
 
-	while (r->g->raft.state != RAFT_CANDIDATE)
-		rig_timeout(r);
-	AZ(rig_vote_result(r, 2, term + 1, RIG_PRE | RIG_GRANTED));
-	rig_run_ms(r, 5); /* its own vote is on disk */
-	AZ(rig_vote_result(r, 2, term + 1, RIG_GRANTED));
-	AN(r->role == RAFT_GROUP_LEADER);
+	while (fx->g->raft.state != RAFT_CANDIDATE)
+		fixture_next_timeout(fx);
+	AZ(inject_vote_result(fx, 2, term + 1, FLAG_PRE_VOTE | FLAG_GRANTED));
+	fixture_run_ms(fx, 5); /* let the replica persist its own vote */
+	AZ(inject_vote_result(fx, 2, term + 1, FLAG_GRANTED));
+	AN(fx->role == RAFT_GROUP_LEADER);
 }
 
-struct entry *rig_conf(const char *spec)
+struct entry *make_conf(const char *spec)
 {
 	struct raft_configuration c;
 	struct entry *e;
@@ -420,47 +426,47 @@ struct entry *rig_conf(const char *spec)
 	raft_configuration_init(&c);
 	while (*spec) {
 		char *end, addr[24], role;
-		uint64_t id = strtoull(spec, &end, 10), life = 0;
+		uint64_t id = strtoull(spec, &end, 10), replica_id = 0;
 
 		role = *end++;
 		if (*end == '.')
-			life = strtoull(end + 1, &end, 16);
-		AZ(raft_configuration_add(&c, id, conf_addr(addr, id, life),
+			replica_id = strtoull(end + 1, &end, 16);
+		AZ(raft_configuration_add(&c, id, conf_addr(addr, id, replica_id),
 					  role == 'v' ? RAFT_VOTER :
 					  role == 's' ? RAFT_STANDBY :
 							RAFT_SPARE));
 		spec = end + (*end == ' ');
 	}
-	e = conf_entry(RIG_SHARD, &c);
+	e = conf_entry(FIXTURE_SHARD, &c);
 	raft_configuration_close(&c);
 	return e;
 }
 
-struct entry *rig_command(void)
+struct entry *make_command(void)
 {
-	struct entry *e = entry_new(RIG_SHARD, 100);
+	struct entry *e = entry_new(FIXTURE_SHARD, 100);
 
 	memset(entry_payload(e), 7, 100);
 	entry_payload(e)[0] = RAFT_GROUP_COMMAND;
 	return e;
 }
 
-int rig_submit(struct rig *r, unsigned n)
+int fixture_submit(struct raft_fixture *fx, unsigned n)
 {
 	struct entry *es[GROUP_SUBMIT_MAX];
 	unsigned i;
 	int rv;
 
 	for (i = 0; i < n; i++)
-		es[i] = rig_command();
-	rv = raft_group_submit(r->g, es, n);
+		es[i] = make_command();
+	rv = raft_group_submit(fx->g, es, n);
 	for (i = 0; rv && i < n; i++)
 		entry_unref(es[i]);
-	rig_turn(r);
+	fixture_poll(fx);
 	return rv;
 }
 
-struct entry *rig_change(const char *roles)
+struct entry *make_conf_from_roles(const char *roles)
 {
 	struct raft_configuration c;
 	struct raft_buffer buf;
@@ -476,7 +482,7 @@ struct entry *rig_change(const char *roles)
 							    RAFT_SPARE));
 	AZ(raft_configuration_encode(&c, &buf));
 	raft_configuration_close(&c);
-	e = entry_new(RIG_SHARD, (uint32_t)buf.len + 1);
+	e = entry_new(FIXTURE_SHARD, (uint32_t)buf.len + 1);
 	entry_payload(e)[0] = RAFT_GROUP_CHANGE;
 	memcpy(entry_payload(e) + 1, buf.base, buf.len);
 	raft_free(buf.base);

@@ -1,88 +1,107 @@
-/* One group whose peers are the test: messages go in by hand, and what leaves is
- * kept.  Journal and disk are real and simulated as in group_world. */
+/* A single Raft replica whose peers are played by the test. The test injects messages, and the
+ * fixture records the messages that the replica sends. The replica uses the real journal on a
+ * simulated disk, in simulated time. */
 #ifndef QUIPU_TESTS_LIB_RAFT_FIXTURE_H
 #define QUIPU_TESTS_LIB_RAFT_FIXTURE_H
 
 #include "consensus/raft/raft_impl.h"
 #include "tests/lib/disk_sim.h"
 
-#define RIG_SHARD 7
-#define RIG_SENT_MAX 4096
+#define FIXTURE_SHARD 7
+#define FIXTURE_SENT_MAX 4096
 
-/* A message that left; fields as far as its kind has them. */
-struct rig_msg {
+/* A decoded outgoing message. Fields that its kind does not have are zero. */
+struct sent_msg {
 	enum group_msg kind;
 	uint64_t peer;
 	uint64_t term, prev, prev_term, commit, last, last_term, rejected, seq;
-	uint64_t life; /* of a result, of JOINING and REMOVED */
+	uint64_t replica_id; /* in responses, GM_JOINING and GM_REMOVED */
 	uint32_t n;
 	uint8_t flags;
 };
 
-struct rig {
+struct raft_fixture {
 	struct sim sim;
-	struct disk_sim *medium;
+	struct disk_sim *disk_sim;
 	struct disk *disk;
 	struct journal *journal;
 	struct rand rand;
-	struct net net; /* the vtable casts back */
-	uint64_t self, life;
+	struct net net; /* a fake network that appends to `sent` */
+	uint64_t self, replica_id;
 	unsigned voters;
-	struct raft_group_conf conf; /* as last told */
+	struct raft_group_conf conf; /* the last applied configuration */
 	unsigned n_confs;
 	struct raft_group *g;
-	struct rig_msg sent[RIG_SENT_MAX];
+	struct sent_msg sent[FIXTURE_SENT_MAX];
 	unsigned n_sent;
-	uint64_t applied, down; /* down: bits of peers without a link */
+	uint64_t applied;
+	uint64_t down; /* bit mask of disconnected peers */
 	enum raft_group_role role;
-	uint64_t says_life;
-	struct err err; /* of the last raft_group_receive() */
+	uint64_t sender_id; /* see fixture_set_sender_id() */
+	struct err err;	    /* of the last raft_group_receive() */
 };
 
-/* A group of voters 1..n, self = 1, as new; the disk takes 1 ms. */
-void rig_open(struct rig *r, unsigned voters);
-/* A replica that joins: empty, no configuration. */
-void rig_open_joiner(struct rig *r, uint64_t life);
-/* The process ends and comes back. */
-void rig_reopen(struct rig *r);
-void rig_close(struct rig *r);
+/* Bootstraps node 1 of a group with voters 1 to `voters`. A disk write takes 1 ms. */
+void fixture_open(struct raft_fixture *fx, unsigned voters);
+/* Creates an empty replica on node 4, which has no configuration and waits to be added. */
+void fixture_open_joiner(struct raft_fixture *fx, uint64_t replica_id);
+/* Simulates a process kill and restart. */
+void fixture_restart(struct raft_fixture *fx);
+void fixture_close(struct raft_fixture *fx);
 
-/* Time passes; timers fire, disk writes complete, commits are applied. */
-void rig_run_ms(struct rig *r, uint64_t ms);
-/* Up to and including the group's next timeout. */
-void rig_timeout(struct rig *r);
-/* What the loop's end of turn does, without time. */
-void rig_turn(struct rig *r);
+/* Advances time, firing timers, completing disk writes and applying committed entries. */
+void fixture_run_ms(struct raft_fixture *fx, uint64_t ms);
+/* Runs until the group's next timeout has fired. */
+void fixture_next_timeout(struct raft_fixture *fx);
+/* Runs the group's pending work and flushes the journal, without advancing time. */
+void fixture_poll(struct raft_fixture *fx);
 
-/* Messages of peers.  0 or ERR_. */
-int rig_append(struct rig *r, uint64_t from, uint64_t term, uint64_t prev, uint64_t prev_term,
-	       uint64_t commit, unsigned n, const uint64_t *terms, struct entry *const *entries);
-int rig_ack(struct rig *r, uint64_t from, uint64_t term, uint64_t rejected, uint64_t last);
-/* The next results are of the replica with this life (0: a founder). */
-void rig_life(struct rig *r, uint64_t life);
-int rig_joining(struct rig *r, uint64_t from, uint64_t life, uint64_t index, uint64_t term,
-		unsigned joins);
-int rig_removed(struct rig *r, uint64_t from, uint64_t life, uint64_t index, uint64_t term);
-int rig_vote(struct rig *r, uint64_t from, uint64_t term, uint64_t last, uint64_t last_term,
-	     unsigned flags);
-int rig_vote_result(struct rig *r, uint64_t from, uint64_t term, unsigned flags);
-int rig_timeout_now(struct rig *r, uint64_t from, uint64_t term, uint64_t last, uint64_t last_term);
-#define RIG_PRE 1u
-#define RIG_DISRUPT 2u
-#define RIG_GRANTED 2u
+/* The inject functions deliver a message from peer `from`, and return the result of
+ * raft_group_receive(). */
 
-/* Lets the group stand up and gives it the votes of 2. */
-void rig_elect(struct rig *r);
-int rig_submit(struct rig *r, unsigned n);
-/* A change to the given roles of servers 1..n ('v', 's'tandby, s'p'are). */
-struct entry *rig_change(const char *roles);
-/* Any configuration: "1v 2v 4s.7" is two founders and a standby of life 7. */
-struct entry *rig_conf(const char *spec);
-struct entry *rig_command(void);
+/* AppendEntries with n entries. If `terms` is NULL, all entries have the term `term`. If `entries`
+ * is NULL, they are short commands. */
+int inject_append(struct raft_fixture *fx, uint64_t from, uint64_t term, uint64_t prev,
+		  uint64_t prev_term, uint64_t commit, unsigned n, const uint64_t *terms,
+		  struct entry *const *entries);
+/* AppendEntries response. `rejected` is the rejected previous index, or 0 on success. */
+int inject_ack(struct raft_fixture *fx, uint64_t from, uint64_t term, uint64_t rejected,
+	       uint64_t last);
+/* Sets the replica ID in later injected responses. 0 denotes a bootstrap replica. */
+void fixture_set_sender_id(struct raft_fixture *fx, uint64_t replica_id);
+/* Announcement of a replica that asks to be added (`joins` is 1) or whether it was removed (0). */
+int inject_joining(struct raft_fixture *fx, uint64_t from, uint64_t replica_id, uint64_t index,
+		   uint64_t term, unsigned joins);
+/* Notice that the replica with the given ID was removed. */
+int inject_removed(struct raft_fixture *fx, uint64_t from, uint64_t replica_id, uint64_t index,
+		   uint64_t term);
+int inject_vote(struct raft_fixture *fx, uint64_t from, uint64_t term, uint64_t last,
+		uint64_t last_term, unsigned flags);
+int inject_vote_result(struct raft_fixture *fx, uint64_t from, uint64_t term, unsigned flags);
+int inject_timeout_now(struct raft_fixture *fx, uint64_t from, uint64_t term, uint64_t last,
+		       uint64_t last_term);
 
-void rig_forget(struct rig *r); /* what was sent so far */
-unsigned rig_count(const struct rig *r, enum group_msg kind, uint64_t peer);
-/* The last such message; NULL: none. */
-const struct rig_msg *rig_last(const struct rig *r, enum group_msg kind, uint64_t peer);
+/* Flags of vote requests and responses. */
+#define FLAG_PRE_VOTE 1u
+#define FLAG_DISRUPT 2u /* request: vote even if there is a current leader */
+#define FLAG_GRANTED 2u /* response */
+
+/* Makes the replica leader: waits for it to campaign, then injects node 2's pre-vote and vote. */
+void fixture_elect(struct raft_fixture *fx);
+int fixture_submit(struct raft_fixture *fx, unsigned n);
+/* Returns a configuration entry for nodes 1 to n, with one letter per node: 'v' for voter, 's' for
+ * standby or 'p' for spare. */
+struct entry *make_conf_from_roles(const char *roles);
+/* Returns a configuration entry from a specification such as "1v 2v 4s.7", which means bootstrap
+ * voters 1 and 2, and a standby on node 4 with the hexadecimal replica ID 7. */
+struct entry *make_conf(const char *spec);
+struct entry *make_command(void);
+
+/* Discards the recorded messages. */
+void fixture_clear_sent(struct raft_fixture *fx);
+unsigned fixture_count_sent(const struct raft_fixture *fx, enum group_msg kind, uint64_t peer);
+/* Returns the last message of this kind that was sent to `peer`, or NULL. */
+const struct sent_msg *fixture_last_sent(const struct raft_fixture *fx, enum group_msg kind,
+					 uint64_t peer);
 
 #endif

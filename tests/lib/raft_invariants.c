@@ -1,4 +1,4 @@
-/* What must hold in every run of a group_world, whatever it does. */
+/* Checks the Raft safety invariants listed in raft_cluster.h. */
 #include "tests/lib/raft_cluster.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -11,12 +11,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-static void dump(const struct gw *w)
+static void dump_nodes(const struct raft_cluster *cluster)
 {
 	unsigned i;
 
-	for (i = 1; i <= w->cfg.nodes; i++) {
-		const struct gw_node *n = &w->n[i];
+	for (i = 1; i <= cluster->cfg.nodes; i++) {
+		const struct raft_node *n = &cluster->nodes[i];
 		const struct raft_group *g = n->group;
 
 		if (!n->alive) {
@@ -33,190 +33,199 @@ static void dump(const struct gw *w)
 	}
 }
 
-void gw_fail(const struct gw *w, const char *fmt, ...)
+void raft_cluster_fail(const struct raft_cluster *cluster, const char *fmt, ...)
 {
 	va_list ap;
 
-	fprintf(stderr, "\nseed %" PRIu64 ", %.3f s: ", w->cfg.seed, (double)w->sim.now_us / 1e6);
+	fprintf(stderr, "\nseed %" PRIu64 ", %.3f s: ", cluster->cfg.seed,
+		(double)cluster->sim.now_us / 1e6);
 	va_start(ap, fmt);
 	vfprintf(stderr, fmt, ap);
 	va_end(ap);
 	fprintf(stderr, "\n");
-	dump(w);
+	dump_nodes(cluster);
 	fflush(stdout);
 	abort();
 }
 
-/* ---- at each entry and each change of role ------------------------------------- */
+/* ---- Checks on every applied entry and role change ---- */
 
-static void check_leader(struct gw *w, const struct gw_node *n)
+static void check_leader(struct raft_cluster *cluster, const struct raft_node *n)
 {
-	while (n->term >= w->cap_terms) {
-		uint64_t cap = w->cap_terms ? 2 * w->cap_terms : 1024;
+	while (n->term >= cluster->cap_terms) {
+		uint64_t cap = cluster->cap_terms ? 2 * cluster->cap_terms : 1024;
 
-		w->leader_of = xrealloc(w->leader_of, cap * sizeof(unsigned));
-		memset(w->leader_of + w->cap_terms, 0, (cap - w->cap_terms) * sizeof(unsigned));
-		w->cap_terms = cap;
+		cluster->leader_of = xrealloc(cluster->leader_of, cap * sizeof(unsigned));
+		memset(cluster->leader_of + cluster->cap_terms, 0,
+		       (cap - cluster->cap_terms) * sizeof(unsigned));
+		cluster->cap_terms = cap;
 	}
-	if (w->leader_of[n->term] && w->leader_of[n->term] != n->id)
-		gw_fail(w, "nodes %u and %u both lead in term %" PRIu64, w->leader_of[n->term],
-			n->id, n->term);
-	if (!w->leader_of[n->term])
-		w->stats.leaders++;
-	w->leader_of[n->term] = n->id;
+	if (cluster->leader_of[n->term] && cluster->leader_of[n->term] != n->id)
+		raft_cluster_fail(cluster, "nodes %u and %u both lead in term %" PRIu64,
+				  cluster->leader_of[n->term], n->id, n->term);
+	if (!cluster->leader_of[n->term])
+		cluster->stats.leaders++;
+	cluster->leader_of[n->term] = n->id;
 }
 
-static bool has_durable(const struct gw_node *n, uint64_t index, uint64_t term)
+static bool has_durable(const struct raft_node *n, uint64_t index, uint64_t term)
 {
 	if (!n->alive)
-		return index <= n->dead_last && n->dead_terms[index] == term;
+		return index <= n->last_at_crash && n->terms_at_crash[index] == term;
 	if (index <= n->group->snap_index)
 		return true;
 	return index <= n->group->durable && log_term(n->group, index) == term;
 }
 
-static bool majority_has(struct gw *w, const struct raft_group_conf *c, uint64_t index,
-			 uint64_t term, unsigned *have)
+static bool majority_has(struct raft_cluster *cluster, const struct raft_group_conf *c,
+			 uint64_t index, uint64_t term, unsigned *n_durable)
 {
 	unsigned i, voters = 0;
 
-	*have = 0;
+	*n_durable = 0;
 	for (i = 0; i < c->n; i++) {
 		const struct raft_group_member *m = &c->members[i];
 
 		if (!m->voter)
 			continue;
 		voters++;
-		*have += w->n[m->id].holds && w->n[m->id].name == m->replica_id &&
-			 has_durable(&w->n[m->id], index, term);
+		*n_durable += cluster->nodes[m->id].has_replica &&
+			      cluster->nodes[m->id].replica_id == m->replica_id &&
+			      has_durable(&cluster->nodes[m->id], index, term);
 	}
-	return *have > voters / 2;
+	return *n_durable > voters / 2;
 }
 
-/* A leader counts by the newest configuration that it has, which another one may
- * have got since. */
-static void check_durable(struct gw *w, uint64_t index, uint64_t term)
+/* Checks that a committed entry is durable on a majority. The leader may have used a configuration
+ * that is not applied yet, so the latest configuration of any running node is accepted too. */
+static void check_durable(struct raft_cluster *cluster, uint64_t index, uint64_t term)
 {
 	struct raft_group_info info;
-	unsigned i, have, some;
+	unsigned i, n_durable, ignored;
 
 	if (index == 1)
-		return; /* the first configuration is committed by agreement */
-	if (majority_has(w, &w->conf, index, term, &have))
+		return; /* the bootstrap configuration is committed without replication */
+	if (majority_has(cluster, &cluster->conf, index, term, &n_durable))
 		return;
-	for (i = 1; i <= w->cfg.nodes; i++) {
-		if (!w->n[i].alive)
+	for (i = 1; i <= cluster->cfg.nodes; i++) {
+		if (!cluster->nodes[i].alive)
 			continue;
-		raft_group_info(w->n[i].group, &info);
-		if (majority_has(w, &info.conf, index, term, &some))
+		raft_group_info(cluster->nodes[i].group, &info);
+		if (majority_has(cluster, &info.conf, index, term, &ignored))
 			return;
 	}
-	gw_fail(w,
-		"entry %" PRIu64 " of term %" PRIu64
-		" is committed but on %u disks of its voters only",
-		index, term, have);
+	raft_cluster_fail(cluster,
+			  "entry %" PRIu64 " of term %" PRIu64
+			  " is committed but durable on only %u voters",
+			  index, term, n_durable);
 }
 
-static void conf_note(struct gw *w, struct entry *e)
+static void record_conf(struct raft_cluster *cluster, struct entry *e)
 {
-	struct gw_conf *c = &w->confs[w->n_confs++];
+	struct applied_conf *c = &cluster->confs[cluster->n_confs++];
 
-	AN(w->n_confs <= GW_CONFS_MAX && e->len - 1 <= sizeof c->bytes);
+	AN(cluster->n_confs <= CLUSTER_CONFS_MAX && e->len - 1 <= sizeof c->bytes);
 	c->index = e->index;
 	c->len = e->len - 1;
 	memcpy(c->bytes, entry_payload(e) + 1, c->len);
-	AZ(raft_group_conf_decode(&w->conf, e->index, c->bytes, c->len));
+	AZ(raft_group_conf_decode(&cluster->conf, e->index, c->bytes, c->len));
 }
 
 static void on_apply(void *arg, struct entry *e)
 {
-	struct gw_node *n = arg;
-	struct gw *w = n->w;
+	struct raft_node *n = arg;
+	struct raft_cluster *cluster = n->cluster;
 	uint64_t hash = xxh3(entry_payload(e), e->len);
 
 	if (e->index != n->applied + 1)
-		gw_fail(w, "node %u applies %" PRIu64 " after %" PRIu64, n->id, e->index,
-			n->applied);
+		raft_cluster_fail(cluster, "node %u applies %" PRIu64 " after %" PRIu64, n->id,
+				  e->index, n->applied);
 	n->applied = e->index;
 	n->applied_term = e->term;
-	if (e->index >= w->cap_history) {
-		w->cap_history = w->cap_history ? 2 * w->cap_history : 4096;
-		w->history = xrealloc(w->history, w->cap_history * sizeof *w->history);
+	if (e->index >= cluster->cap_history) {
+		cluster->cap_history = cluster->cap_history ? 2 * cluster->cap_history : 4096;
+		cluster->history = xrealloc(cluster->history,
+					    cluster->cap_history * sizeof *cluster->history);
 	}
-	if (e->index > w->last) {
-		if (e->index != w->last + 1)
-			gw_fail(w, "node %u: hole before %" PRIu64, n->id, e->index);
-		check_durable(w, e->index, e->term);
-		w->last = e->index;
-		w->history[e->index] = (struct gw_entry){ e->term, hash };
+	if (e->index > cluster->last) {
+		if (e->index != cluster->last + 1)
+			raft_cluster_fail(cluster, "node %u: gap before entry %" PRIu64, n->id,
+					  e->index);
+		check_durable(cluster, e->index, e->term);
+		cluster->last = e->index;
+		cluster->history[e->index] = (struct applied_entry){ e->term, hash };
 		if (entry_payload(e)[0] == RAFT_GROUP_CHANGE)
-			conf_note(w, e);
-		w->stats.applied++;
-	} else if (w->history[e->index].term != e->term || w->history[e->index].hash != hash) {
-		gw_fail(w,
-			"node %u applies another entry %" PRIu64 " (term %" PRIu64
-			", others %" PRIu64 ")",
-			n->id, e->index, e->term, w->history[e->index].term);
+			record_conf(cluster, e);
+		cluster->stats.applied++;
+	} else if (cluster->history[e->index].term != e->term ||
+		   cluster->history[e->index].hash != hash) {
+		raft_cluster_fail(cluster,
+				  "node %u applies a different entry %" PRIu64 " (term %" PRIu64
+				  ", others %" PRIu64 ")",
+				  n->id, e->index, e->term, cluster->history[e->index].term);
 	}
-	if (n->role == RAFT_GROUP_LEADER && e->index > w->told)
-		w->told = e->index;
+	if (n->role == RAFT_GROUP_LEADER && e->index > cluster->acked_index)
+		cluster->acked_index = e->index;
 }
 
 static void on_state(void *arg, enum raft_group_role role, uint64_t term, uint64_t leader)
 {
-	struct gw_node *n = arg;
+	struct raft_node *n = arg;
 
-	sim_trace(&n->w->sim, "node %u: %s term %" PRIu64 " leader %" PRIu64, n->id,
+	sim_trace(&n->cluster->sim, "node %u: %s term %" PRIu64 " leader %" PRIu64, n->id,
 		  role == RAFT_GROUP_LEADER    ? "leader" :
 		  role == RAFT_GROUP_CANDIDATE ? "candidate" :
 						 "follower",
 		  term, leader);
 	if (term < n->term)
-		gw_fail(n->w, "node %u: term %" PRIu64 " after %" PRIu64, n->id, term, n->term);
+		raft_cluster_fail(n->cluster, "node %u: term %" PRIu64 " after %" PRIu64, n->id,
+				  term, n->term);
 	n->role = role;
 	n->term = term;
 	n->leader = leader;
 	if (role == RAFT_GROUP_LEADER)
-		check_leader(n->w, n);
+		check_leader(n->cluster, n);
 }
 
-const struct raft_group_ops gw_ops = { on_apply, on_state, NULL };
+const struct raft_group_ops raft_cluster_ops = { on_apply, on_state, NULL };
 
-/* ---- at the end ---------------------------------------------------------------- */
+/* ---- Checks at the end of a run ---- */
 
-/* The leader's journal does not reach back to what it has: even the term of that
- * entry is needed. */
-bool gw_left_behind(const struct gw *w, const struct gw_node *n)
+/* To replicate to a follower, the leader also needs the term of the follower's last entry, so
+ * that entry must still be in its journal. */
+bool raft_cluster_left_behind(const struct raft_cluster *cluster, const struct raft_node *n)
 {
-	unsigned l = gw_leader(w);
+	unsigned l = raft_cluster_leader(cluster);
 
-	if (!gw_is_member(w, n->id))
+	if (!raft_cluster_is_member(cluster, n->id))
 		return true;
 
-	return w->cfg.ring_bytes && l && l != n->id &&
-	       n->applied < journal_shard(w->n[l].journal, GW_SHARD)->first_index;
+	return cluster->cfg.ring_bytes && l && l != n->id &&
+	       n->applied < journal_shard(cluster->nodes[l].journal, CLUSTER_SHARD)->first_index;
 }
 
-void gw_check_logs(struct gw *w)
+void raft_cluster_check_logs(struct raft_cluster *cluster)
 {
 	unsigned i;
 	uint64_t k;
 
-	for (i = 1; i <= w->cfg.nodes; i++) {
-		struct gw_node *n = &w->n[i];
+	for (i = 1; i <= cluster->cfg.nodes; i++) {
+		struct raft_node *n = &cluster->nodes[i];
 
-		if (!n->alive || gw_left_behind(w, n))
+		if (!n->alive || raft_cluster_left_behind(cluster, n))
 			continue;
-		if (n->group->cache.last != w->last)
-			gw_fail(w, "node %u's log ends at %" PRIu64, i, n->group->cache.last);
-		for (k = n->group->snap_index + 1; k <= w->last; k++) {
+		if (n->group->cache.last != cluster->last)
+			raft_cluster_fail(cluster, "node %u's log ends at %" PRIu64, i,
+					  n->group->cache.last);
+		for (k = n->group->snap_index + 1; k <= cluster->last; k++) {
 			struct entry *e = log_get(n->group, k);
 
 			if (!e)
-				gw_fail(w, "node %u has lost entry %" PRIu64, i, k);
-			if (e->term != w->history[k].term ||
-			    xxh3(entry_payload(e), e->len) != w->history[k].hash)
-				gw_fail(w, "node %u has another entry %" PRIu64, i, k);
+				raft_cluster_fail(cluster, "node %u has lost entry %" PRIu64, i, k);
+			if (e->term != cluster->history[k].term ||
+			    xxh3(entry_payload(e), e->len) != cluster->history[k].hash)
+				raft_cluster_fail(cluster, "node %u has a different entry %" PRIu64,
+						  i, k);
 			entry_unref(e);
 		}
 	}

@@ -17,12 +17,12 @@
 #define MIN_TICK_US 5 /* minimum delay before a node's next tick */
 
 struct node_timer {
-	struct world_node *sn;
+	struct sim_node *sn;
 	unsigned generation;
 	uint64_t at_us;
 };
 
-void world_config_small(struct world_config *cfg)
+void sim_cluster_config_small(struct sim_cluster_config *cfg)
 {
 	struct node_config *n = &cfg->node;
 
@@ -47,7 +47,7 @@ void world_config_small(struct world_config *cfg)
 	n->max_downtime_ms = 3600000;
 }
 
-void world_fail(struct world *cluster, const char *fmt, ...)
+void sim_cluster_fail(struct sim_cluster *cluster, const char *fmt, ...)
 {
 	va_list ap;
 
@@ -69,13 +69,13 @@ static uint64_t derive_seed(uint64_t seed, uint64_t a, uint64_t b)
 /* Returns the node's monotonic time, including its clock drift. */
 static uint64_t node_mono_us(struct clock *c)
 {
-	const struct world_node *sn = (struct world_node *)(void *)c;
+	const struct sim_node *sn = (struct sim_node *)(void *)c;
 
-	return sn->world->sim.now_us * (uint64_t)(1000000 + sn->drift_ppm) / 1000000;
+	return sn->cluster->sim.now_us * (uint64_t)(1000000 + sn->drift_ppm) / 1000000;
 }
 
 /* Converts a delay on the node's clock to simulator time, rounding up. */
-static uint64_t node_delay_us(const struct world_node *sn, uint64_t us)
+static uint64_t node_delay_us(const struct sim_node *sn, uint64_t us)
 {
 	if (us > UINT32_MAX)
 		return us;
@@ -84,34 +84,34 @@ static uint64_t node_delay_us(const struct world_node *sn, uint64_t us)
 
 static uint64_t node_wall_ms(struct clock *c)
 {
-	struct world_node *sn = (struct world_node *)(void *)c;
+	struct sim_node *sn = (struct sim_node *)(void *)c;
 
-	return clock_wall_ms(&sn->world->sim.clock) +
+	return clock_wall_ms(&sn->cluster->sim.clock) +
 	       (uint64_t)(sn->wall_off_ms + sn->wall_leap_ms) +
-	       (uint64_t)((int64_t)(node_mono_us(c) - sn->world->sim.now_us) / 1000);
+	       (uint64_t)((int64_t)(node_mono_us(c) - sn->cluster->sim.now_us) / 1000);
 }
 
-void world_init(struct world *cluster, const struct world_config *cfg)
+void sim_cluster_init(struct sim_cluster *cluster, const struct sim_cluster_config *cfg)
 {
 	unsigned i;
 
 	memset(cluster, 0, sizeof *cluster);
-	AN(cfg->nodes >= 1 && cfg->nodes <= WORLD_NODES_MAX);
+	AN(cfg->nodes >= 1 && cfg->nodes <= SIM_NODES_MAX);
 	cluster->cfg = *cfg;
 	sim_init(&cluster->sim, cfg->seed);
 	list_init(&cluster->conns);
 	cluster->net = net_sim_new(&cluster->sim, cfg->nodes, &cfg->net);
-	if (!cfg->founders)
-		cluster->cfg.founders = cfg->nodes;
-	cluster->cfg.node.n_bootstrap_nodes = cluster->cfg.founders;
+	if (!cfg->bootstrap_nodes)
+		cluster->cfg.bootstrap_nodes = cfg->nodes;
+	cluster->cfg.node.n_bootstrap_nodes = cluster->cfg.bootstrap_nodes;
 	for (i = 1; i <= cfg->nodes; i++) {
-		struct world_node *sn = &cluster->nodes[i];
+		struct sim_node *sn = &cluster->nodes[i];
 
-		if (i <= cluster->cfg.founders) {
+		if (i <= cluster->cfg.bootstrap_nodes) {
 			cluster->cfg.node.bootstrap_nodes[i - 1] = i;
 			cluster->cfg.node.addresses[i - 1] = "simulated:1";
 		}
-		sn->world = cluster;
+		sn->cluster = cluster;
 		sn->id = i;
 		sn->clock.mono_us = node_mono_us;
 		sn->clock.wall_ms = node_wall_ms;
@@ -120,37 +120,37 @@ void world_init(struct world *cluster, const struct world_config *cfg)
 							    2 * cfg->drift_ppm) -
 					(int32_t)cfg->drift_ppm;
 		list_init(&sn->conns);
-		sn->medium = disk_sim_new(&cluster->sim, (int)i, derive_seed(cfg->seed, 'd', i),
-					  &cfg->disk);
+		sn->disk_sim = disk_sim_new(&cluster->sim, (int)i, derive_seed(cfg->seed, 'd', i),
+					    &cfg->disk);
 	}
 }
 
 /* ---- timers ---------------------------------------------------------------------- */
 
-static void node_arm(struct world_node *sn);
+static void node_arm(struct sim_node *sn);
 
 static void on_timer(void *arg)
 {
 	struct node_timer a = *(struct node_timer *)arg;
-	struct world_node *sn = a.sn;
+	struct sim_node *sn = a.sn;
 	uint64_t now = clock_us(&sn->clock);
 
 	free(arg);
-	if (!sn->node || sn->life != a.generation)
+	if (!sn->node || sn->generation != a.generation)
 		return;
 	if (sn->armed_us == a.at_us)
 		sn->armed_us = UINT64_MAX;
 	if (node_deadline_us(sn->node) <= now)
 		node_tick(sn->node);
-	if (!sn->ended && router_deadline_us(&sn->route) <= now)
+	if (!sn->exited && router_deadline_us(&sn->route) <= now)
 		router_tick(&sn->route);
-	if (!sn->ended)
+	if (!sn->exited)
 		conns_tick(sn);
 }
 
-static void node_arm(struct world_node *sn)
+static void node_arm(struct sim_node *sn)
 {
-	struct sim *s = &sn->world->sim;
+	struct sim *s = &sn->cluster->sim;
 	uint64_t at = node_deadline_us(sn->node), now, x;
 	struct node_timer *a;
 
@@ -169,7 +169,7 @@ static void node_arm(struct world_node *sn)
 		return;
 	sn->armed_us = at;
 	a = xmalloc(sizeof *a);
-	*a = (struct node_timer){ sn, sn->life, at };
+	*a = (struct node_timer){ sn, sn->generation, at };
 	sim_after(s, (int)sn->id, node_delay_us(sn, at - now), on_timer, a);
 }
 
@@ -177,26 +177,26 @@ static void node_arm(struct world_node *sn)
 
 static void on_fatal(void *arg, const struct err *e)
 {
-	struct world_node *sn = arg;
+	struct sim_node *sn = arg;
 
-	sn->ended = true;
-	if (!sn->frozen && !sn->expect_end)
-		world_fail(sn->world, "node %u exited unexpectedly: %s", sn->id, e->msg);
+	sn->exited = true;
+	if (!sn->frozen && !sn->expect_exit)
+		sim_cluster_fail(sn->cluster, "node %u exited unexpectedly: %s", sn->id, e->msg);
 }
 
 /* Handles a power failure during a disk operation. The node must send nothing afterwards. */
 static void on_frozen(void *arg)
 {
-	struct world_node *sn = arg;
+	struct sim_node *sn = arg;
 
 	sn->frozen = true;
-	sim_trace(&sn->world->sim, "node %u: power failure during a disk operation", sn->id);
-	net_sim_stop(sn->world->net, sn->id, true);
+	sim_trace(&sn->cluster->sim, "node %u: power failure during a disk operation", sn->id);
+	net_sim_stop(sn->cluster->net, sn->id, true);
 }
 
 static void on_stopped(void *arg)
 {
-	struct world_node *sn = arg;
+	struct sim_node *sn = arg;
 
 	sn->stopped = true;
 }
@@ -223,33 +223,33 @@ static enum token_status verify(void *arg, const char *token, size_t len, uint64
 	return TOKEN_OK;
 }
 
-void world_token(char out[64], uint64_t account, uint32_t device, uint32_t epoch)
+void sim_cluster_token(char out[64], uint64_t account, uint32_t device, uint32_t epoch)
 {
 	snprintf(out, 64, "sim/%" PRIx64 "/%u/%u", account, device, epoch);
 }
 
-bool world_up(const struct world *cluster, unsigned node)
+bool sim_cluster_is_up(const struct sim_cluster *cluster, unsigned node)
 {
 	return cluster->nodes[node].node;
 }
 
 /* Sets up the verification of peer disk IDs, as quipud does at startup. */
-static int open_peer_disks(struct world_node *sn, struct node_config *cfg, const struct net *net,
+static int open_peer_disks(struct sim_node *sn, struct node_config *cfg, const struct net *net,
 			   struct err *e)
 {
-	struct net_sim_door handshake = { .joined = cfg->meta.joined };
+	struct net_sim_handshake handshake = { .joined = cfg->meta.joined };
 
 	memcpy(cfg->disk_id, cfg->meta.disk_id, 16);
 	memcpy(handshake.disk_id, cfg->meta.disk_id, 16);
-	handshake.admit = peer_disks_admission(&sn->known);
+	handshake.admit = peer_disks_admission(&sn->peer_disks);
 	if (net)
-		net_sim_door(sn->world->net, sn->id, &handshake);
-	return peer_disks_open(&sn->known, sn->disk, &cfg->meta, e);
+		net_sim_set_handshake(sn->cluster->net, sn->id, &handshake);
+	return peer_disks_open(&sn->peer_disks, sn->disk, &cfg->meta, e);
 }
 
-bool world_start(struct world *cluster, unsigned node)
+bool sim_cluster_start(struct sim_cluster *cluster, unsigned node)
 {
-	struct world_node *sn = &cluster->nodes[node];
+	struct sim_node *sn = &cluster->nodes[node];
 	struct node_config cfg = cluster->cfg.node;
 	struct node_env env = { 0 };
 	struct err e = { 0 };
@@ -258,17 +258,17 @@ bool world_start(struct world *cluster, unsigned node)
 	int rv;
 
 	AN(!sn->node);
-	sn->life++;
-	sn->frozen = sn->ended = false;
-	sn->expect_end = sn->full || sn->rotten;
+	sn->generation++;
+	sn->frozen = sn->exited = false;
+	sn->expect_exit = sn->full || sn->corrupt;
 	sn->stopping = sn->stopped = false;
 	sn->armed_us = UINT64_MAX;
-	rand_seeded(&sn->rand, derive_seed(cluster->cfg.seed, node, sn->life));
-	sn->disk = disk_sim_start(sn->medium);
+	rand_seeded(&sn->rand, derive_seed(cluster->cfg.seed, node, sn->generation));
+	sn->disk = disk_sim_start(sn->disk_sim);
 	cfg.id = node;
 	memset(cfg.disk_id, (int)node, 16);
 	cfg.journal.node_id = node;
-	cfg.joined = node > cluster->cfg.founders;
+	cfg.joined = node > cluster->cfg.bootstrap_nodes;
 	env.fsm = &services_fsm;
 	env.fsm_arg = quipu_services;
 	env.disk = sn->disk;
@@ -278,7 +278,7 @@ bool world_start(struct world *cluster, unsigned node)
 	env.rand = &sn->rand;
 	env.fatal = on_fatal;
 	env.fatal_arg = sn;
-	env.peer_disks = cluster->cfg.guard ? &sn->known : NULL;
+	env.peer_disks = cluster->cfg.verify_peer_disks ? &sn->peer_disks : NULL;
 	cluster->starts++;
 	sim_trace(&cluster->sim, "start %u", node);
 	cfg.feature_max = sn->feature_max;
@@ -288,17 +288,17 @@ bool world_start(struct world *cluster, unsigned node)
 		cfg.meta.bootstrap_nodes |= 1ull << cfg.bootstrap_nodes[i];
 	cfg.meta.shards = cfg.shards;
 	rv = nodemeta_open(sn->disk, &cfg.meta, &sn->rand, &created, &e);
-	if (!rv && cluster->cfg.guard)
+	if (!rv && cluster->cfg.verify_peer_disks)
 		rv = open_peer_disks(sn, &cfg, env.net, &e);
 	if (!rv)
 		rv = node_open(&sn->node, &cfg, &env, &e);
-	if (rv || sn->frozen || sn->ended) {
-		sn->headless = rv && strstr(e.msg, "journal file headers");
-		if (!sn->frozen && !sn->expect_end)
-			world_fail(cluster, "cannot start node %u: %s", node, e.msg);
+	if (rv || sn->frozen || sn->exited) {
+		sn->bad_journal_headers = rv && strstr(e.msg, "journal file headers");
+		if (!sn->frozen && !sn->expect_exit)
+			sim_cluster_fail(cluster, "cannot start node %u: %s", node, e.msg);
 		if (rv)
 			sn->node = NULL;
-		world_crash(cluster, node, WORLD_POWER);
+		sim_cluster_crash(cluster, node, SIM_CRASH_POWER);
 		return false;
 	}
 	quipu_services_start(sn->node);
@@ -320,18 +320,18 @@ bool world_start(struct world *cluster, unsigned node)
 	return true;
 }
 
-void world_crash(struct world *cluster, unsigned node, enum world_crash kind)
+void sim_cluster_crash(struct sim_cluster *cluster, unsigned node, enum sim_crash_kind kind)
 {
-	struct world_node *sn = &cluster->nodes[node];
-	bool reset = kind == WORLD_KILL || rand_below(&cluster->sim.rand, 2);
+	struct sim_node *sn = &cluster->nodes[node];
+	bool reset = kind == SIM_CRASH_KILL || rand_below(&cluster->sim.rand, 2);
 
-	sim_trace(&cluster->sim, "crash %u %s", node, kind == WORLD_POWER ? "power" : "kill");
-	world_decay_undo(cluster, node);
-	if (kind == WORLD_POWER || sn->frozen) {
-		disk_sim_crash(sn->medium);
+	sim_trace(&cluster->sim, "crash %u %s", node, kind == SIM_CRASH_POWER ? "power" : "kill");
+	sim_cluster_undo_journal_flip(cluster, node);
+	if (kind == SIM_CRASH_POWER || sn->frozen) {
+		disk_sim_crash(sn->disk_sim);
 		cluster->crashes++;
 	} else {
-		disk_sim_kill(sn->medium);
+		disk_sim_kill(sn->disk_sim);
 		cluster->kills++;
 	}
 	if (cluster->cfg.nodes > 1)
@@ -346,22 +346,22 @@ void world_crash(struct world *cluster, unsigned node, enum world_crash kind)
 		node_close(sn->node);
 		sn->node = NULL;
 	}
-	sn->life++;
+	sn->generation++;
 	if (cluster->down)
 		cluster->down(cluster->arg, node);
 }
 
 static void on_drained(void *arg)
 {
-	struct world_node *sn = arg;
+	struct sim_node *sn = arg;
 
 	conns_drain(sn);
 	node_stop(sn->node, on_stopped, sn);
 }
 
-void world_stop(struct world *cluster, unsigned node)
+void sim_cluster_stop(struct sim_cluster *cluster, unsigned node)
 {
-	struct world_node *sn = &cluster->nodes[node];
+	struct sim_node *sn = &cluster->nodes[node];
 
 	if (!sn->node || sn->stopping)
 		return;
@@ -371,62 +371,62 @@ void world_stop(struct world *cluster, unsigned node)
 	node_arm(sn);
 }
 
-void world_crash_at(struct world *cluster, unsigned node, uint64_t n)
+void sim_cluster_crash_at(struct sim_cluster *cluster, unsigned node, uint64_t n)
 {
-	disk_sim_crash_at(cluster->nodes[node].medium, n, on_frozen, &cluster->nodes[node]);
+	disk_sim_crash_at(cluster->nodes[node].disk_sim, n, on_frozen, &cluster->nodes[node]);
 }
 
-void world_fail_disk_at(struct world *cluster, unsigned node, uint64_t n)
+void sim_cluster_fail_disk_at(struct sim_cluster *cluster, unsigned node, uint64_t n)
 {
-	cluster->nodes[node].expect_end = true;
-	disk_sim_fail_at(cluster->nodes[node].medium, n, ERR_IO);
+	cluster->nodes[node].expect_exit = true;
+	disk_sim_fail_at(cluster->nodes[node].disk_sim, n, ERR_IO);
 }
 
-void world_disk_full(struct world *cluster, unsigned node, uint64_t spare)
+void sim_cluster_disk_full(struct sim_cluster *cluster, unsigned node, uint64_t spare)
 {
 	struct disk_sim_stats st;
 
-	disk_sim_stats(cluster->nodes[node].medium, &st);
-	cluster->nodes[node].full = cluster->nodes[node].expect_end = true;
-	disk_sim_set_total(cluster->nodes[node].medium, st.used_bytes + spare);
+	disk_sim_stats(cluster->nodes[node].disk_sim, &st);
+	cluster->nodes[node].full = cluster->nodes[node].expect_exit = true;
+	disk_sim_set_total(cluster->nodes[node].disk_sim, st.used_bytes + spare);
 }
 
-void world_rot(struct world *cluster, unsigned node, const char *prefix)
+void sim_cluster_corrupt(struct sim_cluster *cluster, unsigned node, const char *prefix)
 {
-	const char *path = disk_sim_rot(cluster->nodes[node].medium, prefix);
+	const char *path = disk_sim_corrupt_random(cluster->nodes[node].disk_sim, prefix);
 	bool journal = path && !strncmp(path, "journal/", 8);
 
 	sim_trace(&cluster->sim, "corruption on node %u: %s", node, path ? path : "none");
-	cluster->nodes[node].rotten = cluster->nodes[node].expect_end = true;
-	cluster->nodes[node].rotten_log |= journal;
-	cluster->nodes[node].rotten_meta |= path && !journal && strncmp(path, "shards/", 7);
+	cluster->nodes[node].corrupt = cluster->nodes[node].expect_exit = true;
+	cluster->nodes[node].corrupt_journal |= journal;
+	cluster->nodes[node].corrupt_meta |= path && !journal && strncmp(path, "shards/", 7);
 }
 
-bool world_wipe(struct world *cluster, unsigned node)
+bool sim_cluster_wipe(struct sim_cluster *cluster, unsigned node)
 {
-	struct world_node *sn = &cluster->nodes[node];
+	struct sim_node *sn = &cluster->nodes[node];
 	unsigned i;
 
-	AN(cluster->cfg.guard);
+	AN(cluster->cfg.verify_peer_disks);
 	if (sn->wiped)
 		return false;
 	for (i = 1; i <= cluster->cfg.nodes; i++)
 		if (i != node && (!cluster->nodes[i].node || cluster->nodes[i].frozen ||
-				  !cluster->nodes[i].known.peers[node].seen))
+				  !cluster->nodes[i].peer_disks.peers[node].seen))
 			return false;
-	sn->wiped = sn->rotten = sn->expect_end = cluster->wiped = true;
+	sn->wiped = sn->corrupt = sn->expect_exit = cluster->wiped = true;
 	if (sn->node)
-		world_crash(cluster, node, WORLD_POWER);
+		sim_cluster_crash(cluster, node, SIM_CRASH_POWER);
 	sim_trace(&cluster->sim, "wipe %u", node);
 	/* Keep the old disk allocated, because pending events still refer to it. */
-	sn->lost = sn->medium;
-	sn->medium = disk_sim_new(&cluster->sim, (int)node,
-				  derive_seed(cluster->cfg.seed, 'w', node), &cluster->cfg.disk);
+	sn->old_disk = sn->disk_sim;
+	sn->disk_sim = disk_sim_new(&cluster->sim, (int)node,
+				    derive_seed(cluster->cfg.seed, 'w', node), &cluster->cfg.disk);
 	return true;
 }
 
 /* Checks that no peer accepts a connection from a node whose disk was wiped. */
-static void check_wiped_nodes_isolated(struct world *cluster)
+static void check_wiped_nodes_isolated(struct sim_cluster *cluster)
 {
 	unsigned a, b;
 
@@ -435,43 +435,44 @@ static void check_wiped_nodes_isolated(struct world *cluster)
 		     cluster->nodes[a].wiped && cluster->nodes[a].node && b <= cluster->cfg.nodes;
 		     b++)
 			if (b != a && net_sim_is_up(cluster->net, a, b))
-				world_fail(cluster,
-					   "node %u is connected to node %u, whose disk was wiped",
-					   b, a);
+				sim_cluster_fail(
+					cluster,
+					"node %u is connected to node %u, whose disk was wiped", b,
+					a);
 }
 
-void world_disk_free(struct world *cluster, unsigned node)
+void sim_cluster_disk_free(struct sim_cluster *cluster, unsigned node)
 {
 	cluster->nodes[node].full = false;
-	disk_sim_set_total(cluster->nodes[node].medium, 1ull << 40);
+	disk_sim_set_total(cluster->nodes[node].disk_sim, 1ull << 40);
 }
 
-static void poll_until_idle(struct world_node *sn)
+static void poll_until_idle(struct sim_node *sn)
 {
-	struct world *cluster = sn->world;
+	struct sim_cluster *cluster = sn->cluster;
 
 	if (!sn->node)
 		return;
-	while (!sn->ended && !sn->frozen) {
+	while (!sn->exited && !sn->frozen) {
 		node_poll(sn->node);
 		if (!conns_sweep(sn))
 			break;
 	}
 	if (sn->frozen) {
-		world_crash(cluster, sn->id, WORLD_POWER);
-	} else if (sn->ended) {
-		cluster->disk_deaths++;
-		world_crash(cluster, sn->id, WORLD_KILL);
+		sim_cluster_crash(cluster, sn->id, SIM_CRASH_POWER);
+	} else if (sn->exited) {
+		cluster->fatal_exits++;
+		sim_cluster_crash(cluster, sn->id, SIM_CRASH_KILL);
 	} else if (sn->stopped) {
-		world_crash(cluster, sn->id, WORLD_KILL);
+		sim_cluster_crash(cluster, sn->id, SIM_CRASH_KILL);
 	} else {
 		node_arm(sn);
-		if (cluster->turned)
-			cluster->turned(cluster->arg, sn->id);
+		if (cluster->polled)
+			cluster->polled(cluster->arg, sn->id);
 	}
 }
 
-bool world_step(struct world *cluster)
+bool sim_cluster_step(struct sim_cluster *cluster)
 {
 	int owner;
 
@@ -483,27 +484,27 @@ bool world_step(struct world *cluster)
 	return true;
 }
 
-void world_poke(struct world *cluster, unsigned node)
+void sim_cluster_poll(struct sim_cluster *cluster, unsigned node)
 {
 	poll_until_idle(&cluster->nodes[node]);
 }
 
-void world_release(struct world *cluster)
+void sim_cluster_release(struct sim_cluster *cluster)
 {
 	unsigned i;
 
-	cluster->down = cluster->turned = NULL;
+	cluster->down = cluster->polled = NULL;
 	for (i = 1; i <= cluster->cfg.nodes; i++)
 		if (cluster->nodes[i].node)
-			world_crash(cluster, i, WORLD_KILL);
+			sim_cluster_crash(cluster, i, SIM_CRASH_KILL);
 	conns_release(cluster);
 	/* Drain the event queue, because pending events free their own arguments. */
-	while (world_step(cluster))
+	while (sim_cluster_step(cluster))
 		;
 	for (i = 1; i <= cluster->cfg.nodes; i++) {
-		disk_sim_free(cluster->nodes[i].medium);
-		if (cluster->nodes[i].lost)
-			disk_sim_free(cluster->nodes[i].lost);
+		disk_sim_free(cluster->nodes[i].disk_sim);
+		if (cluster->nodes[i].old_disk)
+			disk_sim_free(cluster->nodes[i].old_disk);
 	}
 	net_sim_free(cluster->net);
 	sim_release(&cluster->sim);

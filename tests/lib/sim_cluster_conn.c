@@ -7,12 +7,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct world_conn {
+struct sim_conn {
 	struct list link;      /* in the cluster's list */
 	struct list node_link; /* in the node's list while the session exists */
-	struct world *cluster;
+	struct sim_cluster *cluster;
 	unsigned node, generation;
-	const struct world_client *ops;
+	const struct sim_conn_ops *ops;
 	void *arg;
 	bool client, gateway; /* whether each side is open */
 	bool broken;
@@ -36,7 +36,7 @@ enum packet_kind {
 };
 
 struct packet {
-	struct world_conn *c;
+	struct sim_conn *c;
 	enum packet_kind kind;
 	unsigned code;
 	bool local; /* delivered even if the connection is broken */
@@ -44,7 +44,7 @@ struct packet {
 	uint8_t data[];
 };
 
-static void conn_unref(struct world_conn *c)
+static void conn_unref(struct sim_conn *c)
 {
 	if (--c->refs)
 		return;
@@ -56,15 +56,14 @@ static void conn_unref(struct world_conn *c)
 
 static void on_packet(void *arg);
 
-static uint64_t conn_delay(struct world *cluster)
+static uint64_t conn_delay(struct sim_cluster *cluster)
 {
 	return cluster->cfg.conn_min_us +
 	       rand_below(&cluster->sim.rand,
 			  cluster->cfg.conn_max_us - cluster->cfg.conn_min_us + 1);
 }
 
-static struct packet *packet_new(struct world_conn *c, enum packet_kind kind, const void *p,
-				 size_t n)
+static struct packet *packet_new(struct sim_conn *c, enum packet_kind kind, const void *p, size_t n)
 {
 	struct packet *pkt = xcalloc(1, sizeof *pkt + n);
 
@@ -80,8 +79,8 @@ static struct packet *packet_new(struct world_conn *c, enum packet_kind kind, co
 /* Schedules delivery after all earlier packets in the same direction. */
 static void packet_send(struct packet *pkt)
 {
-	struct world_conn *c = pkt->c;
-	struct world *cluster = c->cluster;
+	struct sim_conn *c = pkt->c;
+	struct sim_cluster *cluster = c->cluster;
 	bool to_gateway = pkt->kind <= DRAINED;
 	uint64_t *last = to_gateway ? &c->to_gateway_us : &c->to_client_us;
 	uint64_t at = cluster->sim.now_us + conn_delay(cluster);
@@ -101,7 +100,7 @@ static void packet_send_local(struct packet *pkt, uint64_t delay_us)
 		  on_packet, pkt);
 }
 
-static void notify_closed(struct world_conn *c, uint64_t delay_us)
+static void notify_closed(struct sim_conn *c, uint64_t delay_us)
 {
 	struct packet *pkt = packet_new(c, CLOSED, NULL, 0);
 
@@ -109,7 +108,7 @@ static void notify_closed(struct world_conn *c, uint64_t delay_us)
 	packet_send_local(pkt, delay_us);
 }
 
-void world_lag(struct world *cluster, struct world_conn *c, uint64_t us)
+void sim_conn_delay(struct sim_cluster *cluster, struct sim_conn *c, uint64_t us)
 {
 	if (c->to_client_us < cluster->sim.now_us + us)
 		c->to_client_us = cluster->sim.now_us + us;
@@ -119,7 +118,7 @@ void world_lag(struct world *cluster, struct world_conn *c, uint64_t us)
 
 static struct buf *io_begin(void *arg)
 {
-	struct world_conn *c = arg;
+	struct sim_conn *c = arg;
 
 	buf_clear(&c->out);
 	return &c->out;
@@ -127,7 +126,7 @@ static struct buf *io_begin(void *arg)
 
 static void io_end(void *arg)
 {
-	struct world_conn *c = arg;
+	struct sim_conn *c = arg;
 
 	c->queued += c->out.len;
 	packet_send(packet_new(c, TO_CLIENT, c->out.data, c->out.len));
@@ -135,7 +134,7 @@ static void io_end(void *arg)
 
 static void io_close(void *arg, unsigned code, const char *reason)
 {
-	struct world_conn *c = arg;
+	struct sim_conn *c = arg;
 	struct packet *pkt = packet_new(c, CLOSED, NULL, 0);
 
 	AN(!c->closing);
@@ -154,7 +153,7 @@ static void io_arm(void *arg, uint64_t deadline_ms)
 
 static const struct session_io conn_io = { io_begin, io_end, io_close, io_arm };
 
-static void close_gateway_side(struct world_conn *c)
+static void close_gateway_side(struct sim_conn *c)
 {
 	if (!c->gateway)
 		return;
@@ -164,9 +163,9 @@ static void close_gateway_side(struct world_conn *c)
 	conn_unref(c);
 }
 
-static void accept_connection(struct world_conn *c)
+static void accept_connection(struct sim_conn *c)
 {
-	struct world_node *sn = &c->cluster->nodes[c->node];
+	struct sim_node *sn = &c->cluster->nodes[c->node];
 	struct sim *s = &c->cluster->sim;
 
 	if (!sn->node || !sn->env.shards || sn->stopping) {
@@ -179,7 +178,7 @@ static void accept_connection(struct world_conn *c)
 		notify_closed(c, 1000);
 		return;
 	}
-	c->generation = sn->life;
+	c->generation = sn->generation;
 	c->gateway = true;
 	c->refs++;
 	list_append(&sn->conns, &c->node_link);
@@ -187,17 +186,17 @@ static void accept_connection(struct world_conn *c)
 	packet_send(packet_new(c, OPENED, NULL, 0));
 }
 
-bool conns_sweep(struct world_node *sn)
+bool conns_sweep(struct sim_node *sn)
 {
 	bool changed = false;
 
 	LIST_FOREACH_SAFE(it, &sn->conns) {
-		struct world_conn *c = container_of(it, struct world_conn, node_link);
+		struct sim_conn *c = container_of(it, struct sim_conn, node_link);
 
 		if (c->closing) {
 			close_gateway_side(c);
 			changed = true;
-		} else if (!c->paused && c->queued > WORLD_CONN_QUEUE) {
+		} else if (!c->paused && c->queued > SIM_CONN_HIGH_WATER) {
 			c->paused = true;
 			session_pause(&c->session, true);
 			changed = true;
@@ -206,34 +205,34 @@ bool conns_sweep(struct world_node *sn)
 	return changed;
 }
 
-void conns_tick(struct world_node *sn)
+void conns_tick(struct sim_node *sn)
 {
 	uint64_t now_ms = clock_ms(&sn->clock);
 
 	LIST_FOREACH_SAFE(it, &sn->conns) {
-		struct world_conn *c = container_of(it, struct world_conn, node_link);
+		struct sim_conn *c = container_of(it, struct sim_conn, node_link);
 
 		if (!c->closing && session_deadline_ms(&c->session) <= now_ms)
 			session_tick(&c->session);
 	}
 }
 
-void conns_drain(struct world_node *sn)
+void conns_drain(struct sim_node *sn)
 {
 	LIST_FOREACH_SAFE(it, &sn->conns) {
-		struct world_conn *c = container_of(it, struct world_conn, node_link);
+		struct sim_conn *c = container_of(it, struct sim_conn, node_link);
 
 		if (!c->closing)
 			session_drain(&c->session, 500);
 	}
 }
 
-uint64_t conns_deadline_us(const struct world_node *sn)
+uint64_t conns_deadline_us(const struct sim_node *sn)
 {
 	uint64_t ms = UINT64_MAX;
 
 	LIST_FOREACH(it, &sn->conns) {
-		struct world_conn *c = container_of(it, struct world_conn, node_link);
+		struct sim_conn *c = container_of(it, struct sim_conn, node_link);
 		uint64_t at = session_deadline_ms(&c->session);
 
 		if (!c->closing && at < ms)
@@ -242,12 +241,12 @@ uint64_t conns_deadline_us(const struct world_node *sn)
 	return ms > UINT64_MAX / 1000 ? UINT64_MAX : ms * 1000;
 }
 
-void conns_node_down(struct world_node *sn, bool reset)
+void conns_node_down(struct sim_node *sn, bool reset)
 {
-	struct sim *s = &sn->world->sim;
+	struct sim *s = &sn->cluster->sim;
 
 	LIST_FOREACH_SAFE(it, &sn->conns) {
-		struct world_conn *c = container_of(it, struct world_conn, node_link);
+		struct sim_conn *c = container_of(it, struct sim_conn, node_link);
 
 		c->broken = true;
 		if (c->client)
@@ -257,7 +256,7 @@ void conns_node_down(struct world_node *sn, bool reset)
 	}
 }
 
-unsigned world_conns(const struct world *cluster, unsigned node)
+unsigned sim_cluster_conn_count(const struct sim_cluster *cluster, unsigned node)
 {
 	unsigned n = 0;
 
@@ -268,10 +267,10 @@ unsigned world_conns(const struct world *cluster, unsigned node)
 
 /* ---- client side ------------------------------------------------------------------------- */
 
-struct world_conn *world_dial(struct world *cluster, unsigned node, const struct world_client *ops,
-			      void *arg)
+struct sim_conn *sim_conn_open(struct sim_cluster *cluster, unsigned node,
+			       const struct sim_conn_ops *ops, void *arg)
 {
-	struct world_conn *c = xcalloc(1, sizeof *c);
+	struct sim_conn *c = xcalloc(1, sizeof *c);
 
 	c->cluster = cluster;
 	c->node = node;
@@ -285,19 +284,19 @@ struct world_conn *world_dial(struct world *cluster, unsigned node, const struct
 	return c;
 }
 
-void world_send(struct world_conn *c, const void *p, size_t n)
+void sim_conn_send(struct sim_conn *c, const void *p, size_t n)
 {
 	AN(c->client);
 	packet_send(packet_new(c, TO_GATEWAY, p, n));
 }
 
-static void close_client_side(struct world_conn *c)
+static void close_client_side(struct sim_conn *c)
 {
 	c->client = false;
 	conn_unref(c);
 }
 
-void world_hang_up(struct world_conn *c, bool silent)
+void sim_conn_close(struct sim_conn *c, bool silent)
 {
 	AN(c->client);
 	if (silent)
@@ -307,7 +306,7 @@ void world_hang_up(struct world_conn *c, bool silent)
 	close_client_side(c);
 }
 
-void world_break(struct world *cluster, struct world_conn *c)
+void sim_conn_break(struct sim_cluster *cluster, struct sim_conn *c)
 {
 	struct sim *s = &cluster->sim;
 
@@ -322,7 +321,7 @@ void world_break(struct world *cluster, struct world_conn *c)
 
 /* ---- packet delivery --------------------------------------------------------------------- */
 
-static void deliver_to_gateway(struct world_conn *c, struct packet *pkt)
+static void deliver_to_gateway(struct sim_conn *c, struct packet *pkt)
 {
 	if (pkt->kind == DIAL) {
 		accept_connection(c);
@@ -330,7 +329,7 @@ static void deliver_to_gateway(struct world_conn *c, struct packet *pkt)
 	}
 	if (!c->gateway || c->closing)
 		return;
-	AN(c->generation == c->cluster->nodes[c->node].life);
+	AN(c->generation == c->cluster->nodes[c->node].generation);
 	switch (pkt->kind) {
 	case TO_GATEWAY:
 		session_on_message(&c->session, pkt->data, pkt->len);
@@ -347,7 +346,7 @@ static void deliver_to_gateway(struct world_conn *c, struct packet *pkt)
 	}
 }
 
-static void deliver_to_client(struct world_conn *c, struct packet *pkt)
+static void deliver_to_client(struct sim_conn *c, struct packet *pkt)
 {
 	switch (pkt->kind) {
 	case OPENED:
@@ -369,11 +368,11 @@ static void deliver_to_client(struct world_conn *c, struct packet *pkt)
 static void on_packet(void *arg)
 {
 	struct packet *pkt = arg;
-	struct world_conn *c = pkt->c;
+	struct sim_conn *c = pkt->c;
 
 	if (pkt->kind == TO_CLIENT) {
 		c->queued -= pkt->len;
-		if (c->paused && c->queued < WORLD_CONN_LOW && c->gateway)
+		if (c->paused && c->queued < SIM_CONN_LOW_WATER && c->gateway)
 			packet_send_local(packet_new(c, DRAINED, NULL, 0), 0);
 	}
 	if (!c->broken || pkt->local) {
@@ -386,10 +385,10 @@ static void on_packet(void *arg)
 	conn_unref(c);
 }
 
-void conns_release(struct world *cluster)
+void conns_release(struct sim_cluster *cluster)
 {
 	LIST_FOREACH_SAFE(it, &cluster->conns) {
-		struct world_conn *c = container_of(it, struct world_conn, link);
+		struct sim_conn *c = container_of(it, struct sim_conn, link);
 
 		c->broken = true;
 		if (c->client)

@@ -16,14 +16,14 @@ static const struct mirrored_format *const mirrored_formats[] = { &nodemeta_form
 								  &replicameta_format,
 								  &peer_disks_file };
 
-static uint64_t random_below(struct world_node *sn, uint64_t n)
+static uint64_t random_below(struct sim_node *sn, uint64_t n)
 {
-	return rand_below(&sn->world->sim.rand, n);
+	return rand_below(&sn->cluster->sim.rand, n);
 }
 
 /* Picks a byte in a file header, in a file's first batch header, or in an entry. Returns NULL
  * if the chosen file is empty. */
-static const struct jfile *pick_journal_offset(struct world_node *sn, uint64_t *off)
+static const struct jfile *pick_journal_offset(struct sim_node *sn, uint64_t *off)
 {
 	const struct journal *j = node_journal(sn->node);
 	const struct jindex *x = &j->shards[random_below(sn, node_shard_count(sn->node))];
@@ -40,20 +40,20 @@ static const struct jfile *pick_journal_offset(struct world_node *sn, uint64_t *
 	return f->end ? f : NULL;
 }
 
-static bool flip_journal_bit(struct world_node *sn)
+static bool flip_journal_bit(struct sim_node *sn)
 {
-	struct world_decay *d = &sn->decay;
+	struct sim_bit_flip *d = &sn->flip;
 	const struct jfile *f = pick_journal_offset(sn, &d->off);
 
 	if (!f)
 		return false;
-	d->use = f->file_seq;
+	d->file_seq = f->file_seq;
 	d->bit = (unsigned)random_below(sn, 8);
 	snprintf(d->path, sizeof d->path, JOURNAL_DIR "/%08u.jnl", f->number);
-	return disk_sim_flip(sn->medium, d->path, d->off, d->bit);
+	return disk_sim_flip(sn->disk_sim, d->path, d->off, d->bit);
 }
 
-static bool mirrored_files_intact(struct world_node *sn)
+static bool mirrored_files_intact(struct sim_node *sn)
 {
 	struct err e = { 0 };
 	unsigned i;
@@ -66,63 +66,65 @@ static bool mirrored_files_intact(struct world_node *sn)
 
 /* Corrupts only one copy at a time, so that startup can use the other. The version field is
  * spared, because a node refuses to start on a newer format. */
-static bool flip_mirrored_bit(struct world_node *sn)
+static bool flip_mirrored_bit(struct sim_node *sn)
 {
 	const struct mirrored_format *k = mirrored_formats[random_below(
 		sn, sizeof mirrored_formats / sizeof *mirrored_formats)];
 	const char *path = k->names[random_below(sn, 2)];
 
 	return mirrored_files_intact(sn) &&
-	       disk_sim_flip(sn->medium, path, 16 + random_below(sn, k->size - 16),
+	       disk_sim_flip(sn->disk_sim, path, 16 + random_below(sn, k->size - 16),
 			     (unsigned)random_below(sn, 8));
 }
 
-bool world_decays(const struct world *cluster, unsigned node)
+bool sim_cluster_has_journal_flip(const struct sim_cluster *cluster, unsigned node)
 {
-	const struct world_node *sn = &cluster->nodes[node];
-	const struct world_decay *d = &sn->decay;
+	const struct sim_node *sn = &cluster->nodes[node];
+	const struct sim_bit_flip *d = &sn->flip;
 	uint32_t i;
 
-	if (!sn->node || !d->use)
+	if (!sn->node || !d->file_seq)
 		return false;
 	for (i = 0; i < node_journal(sn->node)->n_files; i++)
-		if (node_journal(sn->node)->files[i].file_seq == d->use)
+		if (node_journal(sn->node)->files[i].file_seq == d->file_seq)
 			return true;
 	return false;
 }
 
-bool world_decay(struct world *cluster, unsigned node)
+bool sim_cluster_flip_bit(struct sim_cluster *cluster, unsigned node)
 {
-	struct world_node *sn = &cluster->nodes[node];
+	struct sim_node *sn = &cluster->nodes[node];
 	bool copy, done = false;
 	unsigned tries;
 
-	if (!sn->node || sn->rotten || sn->frozen || sn->stopping || world_decays(cluster, node))
+	if (!sn->node || sn->corrupt || sn->frozen || sn->stopping ||
+	    sim_cluster_has_journal_flip(cluster, node))
 		return false;
 	/* Retry, because the chosen file may be missing or empty. */
 	for (tries = 0; tries < 8 && !done; tries++) {
-		memset(&sn->decay, 0, sizeof sn->decay);
+		memset(&sn->flip, 0, sizeof sn->flip);
 		copy = !random_below(sn, 4);
 		done = copy ? flip_mirrored_bit(sn) : flip_journal_bit(sn);
 	}
 	if (!done)
 		return false;
 	sim_trace(&cluster->sim, "bit flip on node %u: %s at %" PRIu64, node,
-		  copy ? "mirrored file" : sn->decay.path, sn->decay.off);
+		  copy ? "mirrored file" : sn->flip.path, sn->flip.off);
 	node_scrub_files(sn->node);
 	return true;
 }
 
-void world_decay_undo(struct world *cluster, unsigned node)
+void sim_cluster_undo_journal_flip(struct sim_cluster *cluster, unsigned node)
 {
-	struct world_decay *d = &cluster->nodes[node].decay;
+	struct sim_bit_flip *d = &cluster->nodes[node].flip;
 
-	if (world_decays(cluster, node))
-		disk_sim_flip(cluster->nodes[node].medium, d->path, d->off, d->bit);
-	d->use = 0;
+	if (sim_cluster_has_journal_flip(cluster, node))
+		disk_sim_flip(cluster->nodes[node].disk_sim, d->path, d->off, d->bit);
+	d->file_seq = 0;
 }
 
-bool world_whole(struct world *cluster, unsigned node)
+bool sim_cluster_flips_repaired(struct sim_cluster *cluster, unsigned node)
 {
-	return !world_decays(cluster, node) && mirrored_files_intact(&cluster->nodes[node]);
+	return !sim_cluster_has_journal_flip(cluster, node) &&
+	       mirrored_files_intact(&cluster->nodes[node]);
 }

@@ -1,34 +1,34 @@
-/* Kinds of faults. */
+/* The kinds of fault that the simulator injects. */
 #ifndef QUIPU_TESTS_SIM_CHAOS_H
 #define QUIPU_TESTS_SIM_CHAOS_H
 
 #include <stdbool.h>
 
 enum fault {
-	FAULT_POWER,	  /* one node loses its power between two events */
-	FAULT_POWER_AT,	  /* inside a turn, before one disk operation */
-	FAULT_POWER_ALL,  /* all nodes at once */
-	FAULT_KILL,	  /* one process ends, its page cache stays */
-	FAULT_STOP,	  /* orderly */
-	FAULT_DISK_ERROR, /* one operation fails, the process ends */
-	FAULT_DISK_SLOW,  /* writes of one node take long for a while */
-	FAULT_SPLIT,	  /* two halves */
-	FAULT_ISOLATE,	  /* one node alone, the leader of a shard if any */
-	FAULT_ONE_WAY,	  /* one direction between two nodes */
-	FAULT_BRIDGE,	  /* two halves that share one node */
-	FAULT_TRANSFER,	  /* a shard's leadership is handed on */
-	FAULT_CONN,	  /* a client's connection breaks */
-	FAULT_DEVICE,	  /* a device loses what it did not sync */
-	FAULT_CONN_ALL,	  /* all connections break */
-	FAULT_DISK_FULL,  /* a disk has no room for a while */
-	FAULT_CLOCK,	  /* a node's wall clock jumps */
-	FAULT_ROT,	  /* durable bytes of the last node are damaged */
-	FAULT_POWER_SOME, /* a minority of the nodes at once */
-	FAULT_READER,	  /* a device reads nothing for a while */
-	FAULT_STEP,	  /* a wall clock is put back to the right time */
-	FAULT_WIPE,	  /* the last node comes back with an empty disk */
+	FAULT_POWER,	  /* one node loses power between two events */
+	FAULT_POWER_AT,	  /* one node loses power just before a disk operation */
+	FAULT_POWER_ALL,  /* all nodes lose power at once */
+	FAULT_KILL,	  /* one process is killed; its page cache survives */
+	FAULT_STOP,	  /* one node shuts down gracefully */
+	FAULT_DISK_ERROR, /* a disk operation fails and the node exits */
+	FAULT_DISK_SLOW,  /* one node's writes are temporarily slow */
+	FAULT_SPLIT,	  /* the network is partitioned into two sets of nodes */
+	FAULT_ISOLATE,	  /* one node is isolated, preferably the leader of shard 0 */
+	FAULT_ONE_WAY,	  /* traffic between two nodes is blocked in one direction */
+	FAULT_BRIDGE,	  /* a partition in which one node still reaches both sides */
+	FAULT_TRANSFER,	  /* a shard's leadership is transferred */
+	FAULT_CONN,	  /* one client connection breaks */
+	FAULT_DEVICE,	  /* a device crashes and may lose unsynced writes */
+	FAULT_CONN_ALL,	  /* all client connections break */
+	FAULT_DISK_FULL,  /* a disk is temporarily full */
+	FAULT_CLOCK,	  /* a node's wall clock is set wrong by up to an hour */
+	FAULT_CORRUPT,	  /* a file on the last node is corrupted */
+	FAULT_POWER_SOME, /* a minority of the nodes loses power at once */
+	FAULT_READER,	  /* a device temporarily stops reading */
+	FAULT_STEP,	  /* the offset set by FAULT_CLOCK is removed */
+	FAULT_WIPE,	  /* the last node restarts with an empty disk */
 	FAULT_MEMBER,	  /* replicas of a shard are added and removed */
-	FAULT_DECAY,	  /* a bit of a node's journal turns, for its scrubber */
+	FAULT_BIT_FLIP,	  /* a bit flips on disk, and a scrub must repair it */
 	FAULT_CLOCK_LEAP, /* a wall clock steps by days or years, or is corrected */
 	FAULTS
 };

@@ -1,4 +1,5 @@
-/* At the end: every replica's log in full against the history. */
+/* Final checks. Each replica's log must match the recorded history, and each acked message must
+ * appear in it exactly once, in order, and have reached all of the recipient's devices. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -11,16 +12,16 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* All that a replica has of a shard, in order. */
+/* The records that one replica holds, in offset order. */
 struct log {
 	struct run *run;
 	unsigned node;
 	uint32_t shard;
-	struct kept *v;
+	struct record_info *v;
 	size_t n, cap;
 };
 
-static bool keep(void *arg, const struct record *rec)
+static bool collect_record(void *arg, const struct record *rec)
 {
 	struct log *l = arg;
 
@@ -28,16 +29,16 @@ static bool keep(void *arg, const struct record *rec)
 		l->cap = l->cap ? 2 * l->cap : 256;
 		l->v = xrealloc(l->v, l->cap * sizeof *l->v);
 	}
-	kept_of(&l->v[l->n++], rec, l->shard);
+	record_info_init(&l->v[l->n++], rec, l->shard);
 	return true;
 }
 
 static bool log_read(struct log *l)
 {
-	struct store *st = node_shard(l->run->world.nodes[l->node].node, l->shard)->store;
+	struct store *st = node_shard(l->run->cluster.nodes[l->node].node, l->shard)->store;
 	struct err e = { 0 };
 
-	if (store_read(st, store_trim_offset(st), UINT32_MAX, keep, l, &e)) {
+	if (store_read(st, store_trim_offset(st), UINT32_MAX, collect_record, l, &e)) {
 		run_fail(l->run, "node %u shard %u cannot be read: %s", l->node, l->shard, e.msg);
 		return false;
 	}
@@ -47,45 +48,44 @@ static bool log_read(struct log *l)
 	return true;
 }
 
-/* A stub lacks its content only. */
-static bool same_kept(const struct kept *a, const struct kept *b)
+/* Compares two records, ignoring the payload if `a` is redacted. */
+static bool same_record(const struct record_info *a, const struct record_info *b)
 {
 	return !memcmp(a->mid, b->mid, 16) && a->n == b->n && a->key == b->key &&
 	       a->offset == b->offset && a->lamport == b->lamport && a->sender == b->sender &&
 	       a->seq == b->seq && a->time_ms == b->time_ms &&
-	       a->origin_lamport == b->origin_lamport && a->origin_offset == b->origin_offset &&
-	       (a->stub || a->body_hash == b->body_hash) && a->device == b->device &&
-	       a->shard == b->shard && a->origin_shard == b->origin_shard && a->part == b->part &&
+	       a->source_lamport == b->source_lamport && a->source_offset == b->source_offset &&
+	       (a->redacted || a->body_hash == b->body_hash) && a->device == b->device &&
+	       a->shard == b->shard && a->source_shard == b->source_shard && a->part == b->part &&
 	       a->cls == b->cls && a->kind == b->kind;
 }
 
-/* What is there is what was applied. */
-static void same_log(const struct log *l, const struct history *h)
+/* Checks that each of the replica's records equals the one first applied at that offset. */
+static void check_log_matches(const struct log *l, const struct history *h)
 {
 	size_t i;
 
 	for (i = 0; i < l->n; i++) {
-		const struct kept *k = &l->v[i];
+		const struct record_info *k = &l->v[i];
 
-		if (k->offset >= h->n || !same_kept(k, &h->v[k->offset])) {
+		if (k->offset >= h->n || !same_record(k, &h->v[k->offset])) {
 			run_fail(l->run,
-				 "shard %u: record %" PRIu64 " of node %u is not the one that was "
-				 "applied",
+				 "shard %u: record %" PRIu64 " on node %u differs from the history",
 				 l->shard, k->offset, l->node);
 			return;
 		}
 	}
 }
 
-static struct sent *sent_of(struct check *c, const struct kept *k)
+static struct sent_message *find_message(struct check *c, const struct record_info *k)
 {
-	struct sent *s = map_get(&c->sends, get_u64(k->mid));
+	struct sent_message *s = map_get(&c->sends, get_u64(k->mid));
 
 	return s && !memcmp(s->mid, k->mid, 16) ? s : NULL;
 }
 
-/* FIFO: the last sequence number of a device in a destination's log. */
-static uint64_t *fifo_place(struct map *m, const struct kept *k)
+/* Returns a pointer to the last sequence number seen for the record's device and inbox. */
+static uint64_t *last_seq(struct map *m, const struct record_info *k)
 {
 	uint64_t id[3] = { k->sender, k->device, k->key };
 	uint64_t key = xxh3(id, sizeof id), *v = map_get(m, key);
@@ -97,54 +97,57 @@ static uint64_t *fifo_place(struct map *m, const struct kept *k)
 	return v;
 }
 
-static void check_one(struct check *c, const struct kept *k, struct map *fifo)
+static void check_logged_message(struct check *c, const struct record_info *k, struct map *fifo)
 {
 	struct run *r = c->run;
-	struct sent *s;
+	struct sent_message *s;
 
-	if (k->kind == RECORD_TRIM || k->kind == RECORD_ERASE || chats_own(c->run, k))
-		return; /* the log's own; chats_end()'s */
-	s = sent_of(c, k);
+	if (k->kind == RECORD_TRIM || k->kind == RECORD_ERASE || group_workload_owns(c->run, k))
+		return; /* internal records, and those that workload_groups.c checks */
+	s = find_message(c, k);
 	if (!s) {
-		run_fail(r, "shard %u offset %" PRIu64 " holds what nobody wrote", k->shard,
-			 k->offset);
+		run_fail(r, "shard %u offset %" PRIu64 " holds a message that was never sent",
+			 k->shard, k->offset);
 		return;
 	}
-	if (!k->cls) /* a void: it took its number, and there is no message */
+	if (!k->cls) /* a void uses up a sequence number but carries no message */
 		return;
-	if (s->fate == FATE_FORGOTTEN || s->fate == FATE_REFUSED || s->to_nobody || !s->durable)
-		run_fail(r, "%" PRIu64 " is in the log, though %s", s->number,
-			 s->durable ? "it was refused" : "it never left");
+	if (s->state == SEND_ABANDONED || s->state == SEND_REJECTED || s->to_unknown || !s->durable)
+		run_fail(r, "message %" PRIu64 " is in the log although %s", s->number,
+			 s->durable ? "it was rejected" : "it never left its device");
 	if (k->sender != s->from || k->device != s->device || k->seq != s->seq ||
 	    k->cls != s->cls || k->body_hash != s->body_hash ||
 	    k->key != (k->part ? s->from : s->to))
-		run_fail(r, "%" PRIu64 " is in the log, but changed", s->number);
+		run_fail(r, "message %" PRIu64 " was altered in the log", s->number);
 	if (k->part) {
 		s->copies++;
-		if (s->fate == FATE_ACKED &&
-		    (k->origin_lamport != s->lamport || k->origin_offset != s->offset ||
-		     k->origin_shard != s->shard))
-			run_fail(r, "the copy of %" PRIu64 " names another origin", s->number);
+		if (s->state == SEND_ACKED &&
+		    (k->source_lamport != s->lamport || k->source_offset != s->offset ||
+		     k->source_shard != s->shard))
+			run_fail(r, "the sender's copy of message %" PRIu64 " has the wrong source",
+				 s->number);
 		return;
 	}
 	s->found++;
-	if (s->fate == FATE_ACKED &&
+	if (s->state == SEND_ACKED &&
 	    (k->lamport != s->lamport || k->offset != s->offset || k->shard != s->shard))
-		run_fail(r, "%" PRIu64 " is not where its ack said", s->number);
-	if (k->lamport <= s->seen) {
+		run_fail(r, "message %" PRIu64 " is not at its acked position", s->number);
+	if (k->lamport <= s->seen_lamport) {
 		c->reordered++;
-		run_fail(r, "%" PRIu64 " has lamport %" PRIu64 ", its writer had seen %" PRIu64,
-			 s->number, k->lamport, s->seen);
+		run_fail(r,
+			 "message %" PRIu64 " has timestamp %" PRIu64
+			 ", but its sender had seen %" PRIu64,
+			 s->number, k->lamport, s->seen_lamport);
 	}
-	if (s->seq <= *fifo_place(fifo, k)) {
+	if (s->seq <= *last_seq(fifo, k)) {
 		c->reordered++;
-		run_fail(r, "%" PRIu64 " was overtaken by seq %" PRIu64, s->number,
-			 *fifo_place(fifo, k));
+		run_fail(r, "message %" PRIu64 " was overtaken by seq %" PRIu64, s->number,
+			 *last_seq(fifo, k));
 	}
-	*fifo_place(fifo, k) = s->seq;
+	*last_seq(fifo, k) = s->seq;
 }
 
-static void check_devices(struct check *c, const struct kept *k)
+static void check_devices(struct check *c, const struct record_info *k)
 {
 	struct run *r = c->run;
 	int i = account_index(r, k->key);
@@ -152,18 +155,21 @@ static void check_devices(struct check *c, const struct kept *k)
 
 	for (d = 0; i >= 0 && k->n && d < r->p.devices[i]; d++) {
 		struct device *dev = r->devices[i][d];
-		struct seen *seen = k->n < dev->inbox_cap ? &dev->inbox[k->n] : NULL;
+		struct delivery *delivery = k->n < dev->inbox_cap ? &dev->inbox[k->n] : NULL;
 
-		if (seen && seen->hole && !seen->from)
-			continue; /* it was told: history_hole() */
-		if (k->n > dev->last_n || !seen || memcmp(seen->mid, k->mid, 16)) {
+		if (delivery && delivery->gap && !delivery->from)
+			continue; /* history_check_gap() verified the gap */
+		if (k->n > dev->last_n || !delivery || memcmp(delivery->mid, k->mid, 16)) {
 			c->lost++;
-			run_fail(r, "device %d.%u was not given number %" PRIu64, i, d + 1, k->n);
+			run_fail(r, "device %d.%u did not receive inbox number %" PRIu64, i, d + 1,
+				 k->n);
 			continue;
 		}
-		if (seen->lamport != (k->part ? k->origin_lamport : k->lamport))
-			run_fail(r, "device %d.%u was told another lamport of %" PRIu64, i, d + 1,
-				 k->n);
+		if (delivery->lamport != (k->part ? k->source_lamport : k->lamport))
+			run_fail(
+				r,
+				"device %d.%u received a wrong timestamp for inbox number %" PRIu64,
+				i, d + 1, k->n);
 	}
 }
 
@@ -177,25 +183,26 @@ static void check_shard(struct check *c, uint32_t shard, uint64_t last[ACCOUNTS_
 
 	map_init(&fifo);
 	for (k = 0; k < h->n; k++) {
-		const struct kept *x = &h->v[k];
+		const struct record_info *x = &h->v[k];
 		int i = account_index(r, x->key);
 
 		if (x->offset != k || (k && x->lamport <= h->v[k - 1].lamport))
-			run_fail(r, "shard %u: offset or lamport of record %zu", shard, k);
+			run_fail(r, "shard %u: record %zu has a wrong offset or timestamp", shard,
+				 k);
 		if (x->cls && i >= 0 && x->n != ++last[i])
-			run_fail(r, "account %d: number %" PRIu64 " instead of %" PRIu64, i, x->n,
-				 last[i]);
-		check_one(c, x, &fifo);
+			run_fail(r, "account %d: inbox number %" PRIu64 " instead of %" PRIu64, i,
+				 x->n, last[i]);
+		check_logged_message(c, x, &fifo);
 		check_devices(c, x);
 	}
-	for (node = 1; node <= r->world.cfg.nodes; node++) {
+	for (node = 1; node <= r->cluster.cfg.nodes; node++) {
 		struct log l = { r, node, shard, NULL, 0, 0 };
 
-		/* A damaged one may be late, and may not be able to read. */
-		if (r->world.nodes[node].rotten)
+		/* A corrupt replica may lag behind or be unreadable. */
+		if (r->cluster.nodes[node].corrupt)
 			continue;
 		if (log_read(&l))
-			same_log(&l, h);
+			check_log_matches(&l, h);
 		free(l.v);
 	}
 	MAP_FOREACH(slot, &fifo)
@@ -203,15 +210,15 @@ static void check_shard(struct check *c, uint32_t shard, uint64_t last[ACCOUNTS_
 	map_release(&fifo);
 }
 
-/* Received and stored, and the shard knows: no more, no less. */
+/* Checks that each cursor equals the inbox end, both in the shard and on the device. */
 static void check_cursors(struct check *c)
 {
 	struct run *r = c->run;
 	unsigned i, k;
 
 	for (i = 0; i < r->p.accounts; i++) {
-		uint32_t shard = node_shard_of(r->world.nodes[1].node, r->ids[i]);
-		struct fsm *m = &node_shard(r->world.nodes[1].node, shard)->fsm;
+		uint32_t shard = node_shard_of(r->cluster.nodes[1].node, r->ids[i]);
+		struct fsm *m = &node_shard(r->cluster.nodes[1].node, shard)->fsm;
 
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = r->devices[i][k];
@@ -235,27 +242,31 @@ void check_end(struct check *c)
 	uint64_t last[ACCOUNTS_MAX] = { 0 };
 	uint32_t shard;
 
-	for (shard = 0; shard < node_shard_count(r->world.nodes[1].node); shard++)
+	for (shard = 0; shard < node_shard_count(r->cluster.nodes[1].node); shard++)
 		check_shard(c, shard, last);
 	check_cursors(c);
 	MAP_FOREACH(slot, &c->sends) {
-		struct sent *s = slot->val;
+		struct sent_message *s = slot->val;
 		int from = account_index(r, s->from);
-		bool copied = (s->cls == 1 || s->cls == 3) && r->listed[from] > 1;
+		bool copied = (s->cls == 1 || s->cls == 3) && r->n_registered[from] > 1;
 
-		if (s->fate == FATE_ACKED && !s->found) {
+		if (s->state == SEND_ACKED && !s->found) {
 			c->lost++;
-			run_fail(r, "%" PRIu64 " was acked and is lost", s->number);
+			run_fail(r, "message %" PRIu64 " was acked but is lost", s->number);
 		}
 		if (s->found > 1 || s->copies > 1) {
 			c->duplicated++;
-			run_fail(r, "%" PRIu64 " is there %u times, its copy %u", s->number,
-				 s->found, s->copies);
+			run_fail(r,
+				 "message %" PRIu64
+				 " appears %u times, and its sender's copy %u times",
+				 s->number, s->found, s->copies);
 		}
-		if (s->fate == FATE_ACKED && s->copies != copied)
-			run_fail(r, "%" PRIu64 " was acked with %u own copies", s->number,
-				 s->copies);
-		if (s->fate == FATE_OPEN)
-			run_fail(r, "%" PRIu64 " was never answered", s->number);
+		if (s->state == SEND_ACKED && s->copies != copied)
+			run_fail(r,
+				 "message %" PRIu64
+				 " was acked but has %u copies in its sender's inbox",
+				 s->number, s->copies);
+		if (s->state == SEND_PENDING)
+			run_fail(r, "message %" PRIu64 " never received a response", s->number);
 	}
 }

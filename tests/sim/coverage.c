@@ -1,4 +1,4 @@
-/* A fault that never happens finds nothing: what all seeds together came to see. */
+/* Counts the faults and rare states of all seeds, to reveal those that are never exercised. */
 #include "base/metric.h"
 #include "tests/sim/run.h"
 
@@ -7,58 +7,54 @@
 static const char *const names[COVER_END] = {
 	[COVER_POWER] = "power cuts",
 	[COVER_KILL] = "kills",
-	[COVER_DISK_END] = "ends by a disk",
+	[COVER_DISK_EXIT] = "exits after disk faults",
 	[COVER_RESTART] = "restarts",
-	[COVER_TRUNCATED] = "durable entries cut",
-	[COVER_TWO_LEADERS] = "looks at a deposed leader",
-	[COVER_READ_REFUSED] = "reads without an answer",
-	[COVER_CROWDED] = "turns with a crowded ring",
-	[COVER_DIRTY_FULL] = "turns with too many dirty rows",
-	[COVER_DISK_LEVEL] = "turns at a disk level",
-	[COVER_FAULTY] = "turns with a damaged replica",
-	[COVER_INSTALLING] = "turns with an install",
+	[COVER_TRUNCATED] = "log truncations",
+	[COVER_TWO_LEADERS] = "reads at a deposed leader",
+	[COVER_READ_FAILED] = "failed reads",
+	[COVER_JOURNAL_NEARLY_FULL] = "polls: journal nearly full",
+	[COVER_DIRTY_FULL] = "polls: dirty row limit",
+	[COVER_DISK_PRESSURE] = "polls: disk pressure",
+	[COVER_FAULTY] = "polls: faulty replica",
+	[COVER_INSTALLING] = "polls: installing snapshot",
 	[COVER_INSTALLED] = "snapshots installed",
 	[COVER_UPGRADED] = "feature levels raised",
 	[COVER_WIPED] = "disks wiped",
-	[COVER_REPAIRED] = "replicas made anew",
-	[COVER_MADE] = "replicas made",
+	[COVER_REPAIRED] = "replicas rebuilt",
+	[COVER_CREATED] = "replicas created",
 	[COVER_RETIRED] = "replicas retired",
-	[COVER_FORGOT] = "turns with a replica that forgot",
-	[COVER_LONE] = "turns of a lone voter",
-	[COVER_ELSEWHERE] = "devices connected elsewhere",
-	[COVER_DUP_ACK] = "repeated acks",
-	[COVER_PAGE] = "pages",
-	[COVER_REFUSED] = "sends refused",
+	[COVER_STATE_LOST] = "polls: Raft state lost",
+	[COVER_SINGLE_VOTER] = "polls: single voter",
+	[COVER_SUPERSEDED] = "connections superseded",
+	[COVER_DUP_ACK] = "duplicate acks",
+	[COVER_PAGE] = "history pages",
+	[COVER_REFUSED] = "sends rejected",
 	[COVER_CONN_BROKEN] = "connections broken",
 	[COVER_CONN_REFUSED] = "connections refused",
 	[COVER_LIST] = "device lists",
-	[COVER_TOLD] = "device lists told to groups",
+	[COVER_GROUP_DEVICE_CHANGE] = "device changes in groups",
 	[COVER_DEMOTED] = "re-registered admins demoted",
 	[COVER_REPLAY] = "replayed signatures refused",
 	[COVER_INVITATION_DROP] = "copies over an invitation's budget",
-	[COVER_KEY] = "one-time keys taken",
-	[COVER_WOKEN] = "devices woken",
-	[COVER_WOKEN_AGAIN] = "woken again by the same id",
-	[COVER_ASLEEP] = "devices that sleep on",
-	[COVER_FILE] = "files finished",
-	[COVER_PLACED] = "files brought to the origin",
-	[COVER_PLACED_AGAIN] = "brought there again",
-	[COVER_DECAYED] = "bits turned on disks",
-	[COVER_STUCK] = "files that were stuck on the way",
+	[COVER_KEY] = "one-time prekeys claimed",
+	[COVER_PUSH] = "push notifications",
+	[COVER_PUSH_DUPLICATE] = "duplicate notifications",
+	[COVER_STILL_OFFLINE] = "notified but still offline",
+	[COVER_FILE] = "uploads finished",
+	[COVER_ORIGIN_COPY] = "copies to the origin",
+	[COVER_ORIGIN_DUPLICATE] = "duplicate origin copies",
+	[COVER_BIT_FLIP] = "bit flips",
+	[COVER_STUCK] = "stuck origin copies",
 };
 
 static const struct {
 	enum metric metric;
 	const char *name;
 } counts[COVER_COUNTS] = {
-	{ M_ELECTIONS, "elections" },
-	{ M_LEADER_CHANGES, "changes of leaders seen" },
-	{ M_REPAIRS, "repairs" },
-	{ M_SCRUB_PASSES, "scrubs of replicas" },
-	{ M_SCRUB_ERRORS, "damage found by scrubs" },
-	{ M_CONSISTENCY_CHECKS, "comparisons of replicas" },
-	{ M_CHECKPOINTS, "checkpoints" },
-	{ M_JOURNAL_BATCHES, "journal groups" },
+	{ M_ELECTIONS, "elections" },	    { M_LEADER_CHANGES, "leader changes observed" },
+	{ M_REPAIRS, "repairs" },	    { M_SCRUB_PASSES, "scrub passes" },
+	{ M_SCRUB_ERRORS, "scrub errors" }, { M_CONSISTENCY_CHECKS, "consistency checks" },
+	{ M_CHECKPOINTS, "checkpoints" },   { M_JOURNAL_BATCHES, "commit batches" },
 	{ M_APPLIED, "entries applied" },
 };
 
@@ -87,7 +83,7 @@ struct table {
 	size_t len;
 };
 
-static void row(struct table *t, const char *name, uint64_t n)
+static void print_counter(struct table *t, const char *name, uint64_t n)
 {
 	if (n) {
 		fprintf(t->f, "%s%10" PRIu64 " %-28s", t->col ? "" : "  ", n, name);
@@ -105,12 +101,12 @@ void coverage_print(const struct coverage *c, FILE *f)
 	struct table t = { .f = f };
 	size_t i;
 
-	fprintf(f, "what happened:\n");
+	fprintf(f, "coverage:\n");
 	for (i = 0; i < FAULTS; i++)
-		row(&t, fault_name((enum fault)i), c->faults[i]);
+		print_counter(&t, fault_name((enum fault)i), c->faults[i]);
 	for (i = 0; i < COVER_END; i++)
-		row(&t, names[i], c->seen[i]);
+		print_counter(&t, names[i], c->seen[i]);
 	for (i = 0; i < COVER_COUNTS; i++)
-		row(&t, counts[i].name, c->counted[i]);
+		print_counter(&t, counts[i].name, c->counted[i]);
 	fprintf(f, "%snever: %s\n", t.col ? "\n" : "", t.len ? t.never : "-");
 }

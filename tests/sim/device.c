@@ -1,3 +1,5 @@
+/* A simulated device: the real client engine with in-memory storage, connected to a random
+ * node. The engine's events go to the checker (check.c). */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tests/sim/run.h"
@@ -6,26 +8,26 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define LATER_US 20 /* a deadline that is over is looked at again after this */
+#define MIN_TIMER_US 20 /* minimum delay of a device timer */
 
-struct wake {
+struct device_timer {
 	struct device *d;
-	unsigned life;
+	unsigned generation;
 	uint64_t at_us;
 };
 
 static struct sim *sim_of(struct device *d)
 {
-	return &d->run->world.sim;
+	return &d->run->cluster.sim;
 }
 
-/* ---- what the engine tells --------------------------------------------------------- */
+/* ---- engine events ----------------------------------------------------------------- */
 
 static void on_resume(void *arg);
 
 static void on_stopped(struct device *d, const char *reason)
 {
-	struct wake *w;
+	struct device_timer *w;
 
 	if (!reason || !strcmp(reason, "closed"))
 		return;
@@ -34,17 +36,15 @@ static void on_stopped(struct device *d, const char *reason)
 			 reason);
 		return;
 	}
-	/* It has no other connection than dead ones of its own, and only clocks
-	 * that disagree by an hour may make one of these look newer. */
+	/* The device's only other connections are its own dead ones. A gateway can take one of
+	 * those for the newer connection only if the nodes' clocks disagree. */
 	if (!d->run->p.weight[FAULT_CLOCK] && !d->run->p.weight[FAULT_CLOCK_LEAP])
-		run_fail(d->run,
-			 "device %u.%u lost its connection to an older "
-			 "one",
-			 d->account_i, d->number);
-	d->elsewhere++;
-	d->run->elsewhere++;
+		run_fail(d->run, "device %u.%u was superseded by an older connection", d->account_i,
+			 d->number);
+	d->superseded++;
+	d->run->superseded++;
 	w = xmalloc(sizeof *w);
-	*w = (struct wake){ d, d->life, 0 };
+	*w = (struct device_timer){ d, d->generation, 0 };
 	sim_after(sim_of(d), -1, 1000000, on_resume, w);
 }
 
@@ -55,7 +55,7 @@ static void on_event(void *arg, const struct client_event *ev)
 
 	switch (ev->type) {
 	case CLIENT_EV_STATE:
-		sim_trace(&r->world.sim, "device %u.%u %s %s", d->account_i, d->number,
+		sim_trace(&r->cluster.sim, "device %u.%u %s %s", d->account_i, d->number,
 			  client_state_name(ev->state), ev->reason ? ev->reason : "");
 		if (ev->state == CLIENT_STOPPED)
 			on_stopped(d, ev->reason);
@@ -67,7 +67,7 @@ static void on_event(void *arg, const struct client_event *ev)
 		check_settled(&r->check, d, ev->settled);
 		break;
 	case CLIENT_EV_GAP:
-		check_hole(&r->check, d, ev->from, ev->to);
+		check_gap(&r->check, d, ev->from, ev->to);
 		break;
 	case CLIENT_EV_PAGE:
 		check_page(&r->check, d, ev);
@@ -82,9 +82,9 @@ static void on_durable(void *arg, const struct store_op *op)
 	check_durable(arg, op);
 }
 
-/* ---- its connection ------------------------------------------------------------------ */
+/* ---- connection ---------------------------------------------------------------------- */
 
-static void conn_opened(void *arg, struct world_conn *c)
+static void conn_opened(void *arg, struct sim_conn *c)
 {
 	struct device *d = arg;
 
@@ -94,7 +94,7 @@ static void conn_opened(void *arg, struct world_conn *c)
 	device_pump(d);
 }
 
-static void conn_message(void *arg, struct world_conn *c, const uint8_t *p, size_t n)
+static void conn_message(void *arg, struct sim_conn *c, const uint8_t *p, size_t n)
 {
 	struct device *d = arg;
 
@@ -103,7 +103,7 @@ static void conn_message(void *arg, struct world_conn *c, const uint8_t *p, size
 	device_pump(d);
 }
 
-static void conn_closed(void *arg, struct world_conn *c, unsigned code)
+static void conn_closed(void *arg, struct sim_conn *c, unsigned code)
 {
 	struct device *d = arg;
 
@@ -114,54 +114,54 @@ static void conn_closed(void *arg, struct world_conn *c, unsigned code)
 	device_pump(d);
 }
 
-static const struct world_client conn_ops = { conn_opened, conn_message, conn_closed };
+static const struct sim_conn_ops conn_ops = { conn_opened, conn_message, conn_closed };
 
-/* ---- time -------------------------------------------------------------------------------- */
+/* ---- timers ------------------------------------------------------------------------------ */
 
-static void on_wake(void *arg);
+static void on_timer(void *arg);
 
 static void device_arm(struct device *d)
 {
 	uint64_t now = sim_of(d)->now_us, at = client_deadline_us(d->client);
-	struct wake *w;
+	struct device_timer *w;
 
 	if (!d->run->quiet && d->next_write_us < at)
 		at = d->next_write_us;
 	if (at == UINT64_MAX)
 		return;
-	if (at < now + LATER_US)
-		at = now + LATER_US;
+	if (at < now + MIN_TIMER_US)
+		at = now + MIN_TIMER_US;
 	if (d->armed_us <= at)
 		return;
 	d->armed_us = at;
 	w = xmalloc(sizeof *w);
-	*w = (struct wake){ d, d->life, at };
-	sim_after(sim_of(d), -1, at - now, on_wake, w);
+	*w = (struct device_timer){ d, d->generation, at };
+	sim_after(sim_of(d), -1, at - now, on_timer, w);
 }
 
-static void on_wake(void *arg)
+static void on_timer(void *arg)
 {
-	struct wake w = *(struct wake *)arg;
+	struct device_timer w = *(struct device_timer *)arg;
 	struct device *d = w.d;
 
 	free(arg);
-	if (!d->client || d->life != w.life)
+	if (!d->client || d->generation != w.generation)
 		return;
 	if (d->armed_us == w.at_us)
 		d->armed_us = UINT64_MAX;
 	if (client_deadline_us(d->client) <= sim_of(d)->now_us)
 		client_tick(d->client);
 	if (!d->run->quiet && d->next_write_us <= sim_of(d)->now_us)
-		people_write(d);
+		message_workload_send(d);
 	device_pump(d);
 }
 
 static void on_resume(void *arg)
 {
-	struct wake w = *(struct wake *)arg;
+	struct device_timer w = *(struct device_timer *)arg;
 
 	free(arg);
-	if (!w.d->client || w.d->life != w.life)
+	if (!w.d->client || w.d->generation != w.generation)
 		return;
 	client_resume(w.d->client);
 	device_pump(w.d);
@@ -169,13 +169,13 @@ static void on_resume(void *arg)
 
 void device_pump(struct device *d)
 {
-	struct world *w = &d->run->world;
+	struct sim_cluster *w = &d->run->cluster;
 	struct buf out = BUF_INIT;
 
 	while (d->client) {
 		if (client_wants_close(d->client)) {
 			if (d->conn)
-				world_hang_up(d->conn, false);
+				sim_conn_close(d->conn, false);
 			d->conn = NULL;
 			d->open = false;
 			client_on_closed(d->client, 0);
@@ -183,13 +183,13 @@ void device_pump(struct device *d)
 		}
 		if (client_wants_dial(d->client)) {
 			AN(!d->conn);
-			d->conn = world_dial(w, 1 + (unsigned)rand_below(&d->rand, w->cfg.nodes),
-					     &conn_ops, d);
+			d->conn = sim_conn_open(w, 1 + (unsigned)rand_below(&d->rand, w->cfg.nodes),
+						&conn_ops, d);
 			continue;
 		}
 		buf_clear(&out);
 		if (d->open && client_next_message(d->client, &out)) {
-			world_send(d->conn, out.data, out.len);
+			sim_conn_send(d->conn, out.data, out.len);
 			continue;
 		}
 		if (!client_wants_close(d->client))
@@ -200,7 +200,7 @@ void device_pump(struct device *d)
 		device_arm(d);
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- lifecycle ------------------------------------------------------------------------- */
 
 struct device *device_new(struct run *r, unsigned account_i, unsigned number)
 {
@@ -210,7 +210,7 @@ struct device *device_new(struct run *r, unsigned account_i, unsigned number)
 	d->account_i = account_i;
 	d->number = number;
 	d->account = r->ids[account_i];
-	rand_seeded(&d->rand, r->p.world.seed * 1000003 + account_i * 17 + number);
+	rand_seeded(&d->rand, r->p.cluster.seed * 1000003 + account_i * 17 + number);
 	store_mem_init(&d->store);
 	d->store.durable = on_durable;
 	d->store.arg = d;
@@ -235,14 +235,14 @@ void device_start(struct device *d)
 	char token[64];
 
 	AN(!d->client);
-	world_token(token, d->account, d->device, d->epoch);
+	sim_cluster_token(token, d->account, d->device, d->epoch);
 	cfg.token = token;
-	d->life++;
+	d->generation++;
 	d->armed_us = UINT64_MAX;
 	d->seen_lamport = d->seen_durable;
 	d->last_n = d->store.state.meta.cursor;
 	if (client_open(&d->client, &cfg, &e)) {
-		run_fail(d->run, "device %u.%u does not open: %s", d->account_i, d->number, e.msg);
+		run_fail(d->run, "cannot open device %u.%u: %s", d->account_i, d->number, e.msg);
 		return;
 	}
 	d->next_write_us = sim_of(d)->now_us +
@@ -260,21 +260,21 @@ static void on_restart(void *arg)
 
 void device_crash(struct device *d)
 {
-	size_t survive;
+	size_t surviving_ops;
 
 	if (!d->client)
 		return;
 	sim_trace(sim_of(d), "device %u.%u crashes", d->account_i, d->number);
 	if (d->conn)
-		world_hang_up(d->conn, rand_below(&d->run->rand, 2));
+		sim_conn_close(d->conn, rand_below(&d->run->rand, 2));
 	d->conn = NULL;
 	d->open = false;
 	client_free(d->client);
 	d->client = NULL;
-	d->life++;
+	d->generation++;
 	d->crashes++;
-	survive = rand_below(&d->run->rand, d->store.n_pending + 1);
-	store_mem_crash(&d->store, survive);
+	surviving_ops = rand_below(&d->run->rand, d->store.n_pending + 1);
+	store_mem_crash(&d->store, surviving_ops);
 	check_crashed(&d->run->check, d);
 	sim_after(sim_of(d), -1, rand_below(&d->run->rand, 2000000), on_restart, d);
 }

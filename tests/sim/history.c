@@ -1,10 +1,9 @@
-/* The log of each shard, kept outside of the product record by record as the first
- * replica applies it, and what may have gone of it.
+/* Keeps an independent copy of each shard's log, taken from the first replica that applies each
+ * record, and checks that retention deletes no record too early.
  *
- * A record may be trimmed, or become a stub, when every device of its account has
- * stored it, when its TTL has expired (see latest_wall_ms()), or when its account
- * was erased; nothing of an account on hold may.  That is judged when it is first
- * seen to be gone, not at the end, when everything is acknowledged. */
+ * A record may be trimmed or redacted once every device of its account has stored it, its TTL
+ * has expired (see latest_wall_ms()), or its account was erased. Each deletion is checked when it
+ * is first observed, because by the end of the run every record has been acknowledged. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
@@ -17,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-void kept_of(struct kept *k, const struct record *rec, uint32_t shard)
+void record_info_init(struct record_info *k, const struct record *rec, uint32_t shard)
 {
 	memset(k, 0, sizeof *k);
 	memcpy(k->mid, rec->mid, 16);
@@ -35,53 +34,53 @@ void kept_of(struct kept *k, const struct record *rec, uint32_t shard)
 	k->shard = shard;
 	k->body_hash = xxh3(rec->payload, rec->payload_len);
 	if (rec->flags & RECORD_HAS_SOURCE) {
-		k->origin_lamport = rec->source_lamport;
-		k->origin_offset = rec->source_offset;
-		k->origin_shard = rec->source_shard;
+		k->source_lamport = rec->source_lamport;
+		k->source_offset = rec->source_offset;
+		k->source_shard = rec->source_shard;
 	}
 	if (rec->flags & RECORD_REDACTED) {
-		k->stub = true;
+		k->redacted = true;
 		k->body_hash = 0;
 	}
 }
 
-struct reading {
+struct scan {
 	struct run *run;
 	struct history *h;
 	unsigned node;
 	uint32_t shard;
 };
 
-static bool take(void *arg, const struct record *rec)
+static bool append_record(void *arg, const struct record *rec)
 {
-	struct reading *g = arg;
-	struct history *h = g->h;
+	struct scan *scan = arg;
+	struct history *h = scan->h;
 
 	if (h->n == h->cap) {
 		h->cap = h->cap ? 2 * h->cap : 256;
 		h->v = xrealloc(h->v, h->cap * sizeof *h->v);
 	}
 	if (rec->offset != h->n)
-		run_fail(g->run, "shard %u: record %" PRIu64 " instead of %zu", g->shard,
+		run_fail(scan->run, "shard %u: record %" PRIu64 " instead of %zu", scan->shard,
 			 rec->offset, h->n);
-	if (rec->time_ms + 86400000 < clock_wall_ms(&g->run->world.sim.clock))
-		run_fail(g->run,
+	if (rec->time_ms + 86400000 < clock_wall_ms(&scan->run->cluster.sim.clock))
+		run_fail(scan->run,
 			 "shard %u: record %" PRIu64 " is backdated by more than a "
 			 "day and would expire early",
-			 g->shard, rec->offset);
-	kept_of(&h->v[h->n++], rec, g->shard);
+			 scan->shard, rec->offset);
+	record_info_init(&h->v[h->n++], rec, scan->shard);
 	return true;
 }
 
-/* ---- what may be gone ------------------------------------------------------------- */
+/* ---- retention -------------------------------------------------------------------- */
 
 /* Returns the latest time that a node may trust: the true time, plus drift, sampling error and
  * the small steps of FAULT_CLOCK. The steps of FAULT_CLOCK_LEAP never justify a deletion. */
 static uint64_t latest_wall_ms(struct run *r)
 {
-	uint64_t drift_ms = r->world.sim.now_us / 1000 * r->world.cfg.drift_ppm / 1000000;
+	uint64_t drift_ms = r->cluster.sim.now_us / 1000 * r->cluster.cfg.drift_ppm / 1000000;
 
-	return clock_wall_ms(&r->world.sim.clock) + drift_ms + TIME_POLL_MS / 2 +
+	return clock_wall_ms(&r->cluster.sim.clock) + drift_ms + TIME_POLL_MS / 2 +
 	       (uint64_t)r->wall_off_max_ms;
 }
 
@@ -95,7 +94,8 @@ static bool all_stored(const struct run *r, unsigned account, uint64_t n)
 	return r->p.devices[account] > 0;
 }
 
-static void may_go(struct run *r, const struct kept *k, unsigned node, const char *how)
+static void check_deletion(struct run *r, const struct record_info *k, unsigned node,
+			   const char *action)
 {
 	int i = account_index(r, k->key);
 
@@ -104,28 +104,28 @@ static void may_go(struct run *r, const struct kept *k, unsigned node, const cha
 	if (latest_wall_ms(r) >= k->time_ms + r->p.ttl_ms)
 		return;
 	run_fail(r,
-		 "node %u shard %u: number %" PRIu64 " of account %d was %s, "
-		 "and not all devices have it",
-		 node, k->shard, k->n, i, how);
+		 "node %u shard %u: inbox number %" PRIu64 " of account %d was %s "
+		 "before all devices stored it",
+		 node, k->shard, k->n, i, action);
 }
 
-static bool look_stub(void *arg, const struct record *rec)
+static bool check_redaction(void *arg, const struct record *rec)
 {
-	struct reading *g = arg;
-	struct kept *k = &g->h->v[rec->offset];
+	struct scan *scan = arg;
+	struct record_info *k = &scan->h->v[rec->offset];
 
-	if (rec->flags & RECORD_REDACTED && !k->stubbed) {
-		k->stubbed = true;
-		may_go(g->run, k, g->node, "made a stub");
+	if (rec->flags & RECORD_REDACTED && !k->redacted_later) {
+		k->redacted_later = true;
+		check_deletion(scan->run, k, scan->node, "redacted");
 	}
 	return true;
 }
 
-/* A look at what a replica has applied since the last one. */
-void history_look(struct run *r, struct shard *s, unsigned node)
+/* Copies the replica's new records into the history, and checks its new deletions. */
+void history_update(struct run *r, struct shard *s, unsigned node)
 {
 	struct history *h = &r->history[s->id];
-	struct reading g = { r, h, node, s->id };
+	struct scan scan = { r, h, node, s->id };
 	struct store_stats st;
 	struct err e = { 0 };
 	uint64_t trim = store_trim_offset(s->store);
@@ -136,49 +136,49 @@ void history_look(struct run *r, struct shard *s, unsigned node)
 	if (clock_expiry_ms(node_clock(s->node)) > latest_wall_ms(r))
 		run_fail(r, "node %u: its expiry time is in the future", node);
 	if (store_meta(s->store)->next_offset > h->n)
-		rv = store_read(s->store, h->n, UINT32_MAX, take, &g, &e);
+		rv = store_read(s->store, h->n, UINT32_MAX, append_record, &scan, &e);
 	if (rv) {
-		if (!r->world.nodes[node].rotten)
+		if (!r->cluster.nodes[node].corrupt)
 			run_fail(r, "node %u shard %u cannot be read: %s", node, s->id, e.msg);
 		return;
 	}
 	for (; h->trim < trim; h->trim++)
-		may_go(r, &h->v[h->trim], node, "trimmed");
+		check_deletion(r, &h->v[h->trim], node, "trimmed");
 	if (trim > h->trimmed)
 		h->trimmed = trim;
 	store_stats(s->store, &st);
-	if (st.compacted_segments != r->rewritten[node][s->id]) {
-		r->rewritten[node][s->id] = st.compacted_segments;
-		h->rewrites += st.compacted_segments > 0;
+	if (st.compacted_segments != r->compacted[node][s->id]) {
+		r->compacted[node][s->id] = st.compacted_segments;
+		h->compactions += st.compacted_segments > 0;
 		if (st.compacted_segments &&
-		    store_read(s->store, trim, UINT32_MAX, look_stub, &g, &e) &&
-		    !r->world.nodes[node].rotten)
-			run_fail(r,
-				 "node %u shard %u cannot be read after a "
-				 "rewrite: %s",
-				 node, s->id, e.msg);
+		    store_read(s->store, trim, UINT32_MAX, check_redaction, &scan, &e) &&
+		    !r->cluster.nodes[node].corrupt)
+			run_fail(r, "node %u shard %u cannot be read after compaction: %s", node,
+				 s->id, e.msg);
 	}
 }
 
-/* A device was told that numbers will not come: they are gone indeed. */
-void history_hole(struct run *r, struct device *d, uint64_t from, uint64_t to)
+/* Checks that every record in a gap reported to a device existed and was deleted. */
+void history_check_gap(struct run *r, struct device *d, uint64_t from, uint64_t to)
 {
 	uint64_t slot = slot_of_key(d->account);
-	struct history *h = &r->history[slot % r->p.world.node.shards];
+	struct history *h = &r->history[slot % r->p.cluster.node.shards];
 	uint64_t n = from;
 	size_t i;
 
 	for (i = 0; i < h->n && n <= to; i++) {
 		if (h->v[i].key != d->account || h->v[i].n != n)
 			continue;
-		if (h->v[i].offset >= h->trimmed && !h->v[i].stubbed)
+		if (h->v[i].offset >= h->trimmed && !h->v[i].redacted_later)
 			run_fail(r,
-				 "device %u.%u was told that %" PRIu64 " is gone, and it is there",
+				 "device %u.%u received a gap at %" PRIu64
+				 ", but the record still exists",
 				 d->account_i, d->number, n);
 		n++;
 	}
 	if (n <= to)
-		run_fail(r, "device %u.%u was told that %" PRIu64 " is gone, which never was",
+		run_fail(r,
+			 "device %u.%u received a gap at %" PRIu64 ", but the record never existed",
 			 d->account_i, d->number, n);
 }
 

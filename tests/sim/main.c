@@ -4,8 +4,8 @@
  *        quipu-sim --seed SEED [--quiet]
  *        quipu-sim --describe SEED
  *
- * A seed decides everything; the same seed gives the same trace hash.  --seed
- * prints the trace.  Exit status 1: a seed failed. */
+ * The seed determines the whole run, so the same seed gives the same trace hash. --seed prints
+ * the trace. The exit status is 1 if a seed failed. */
 #include "base/logf.h"
 #include "tests/sim/run.h"
 
@@ -25,41 +25,41 @@
 struct totals {
 	uint64_t passed, failed, events, sim_us;
 	uint64_t sends, acked, delivered, faults, crashes, reads, pages;
-	uint64_t trimmed, rewrites, holes;
+	uint64_t trimmed, compactions, gaps;
 	uint64_t lost, duplicated, reordered;
 	struct coverage coverage;
 };
 
-static void add(struct totals *t, const struct run_result *x)
+static void add_result(struct totals *t, const struct run_result *result)
 {
-	t->passed += x->ok;
-	t->failed += !x->ok;
-	t->events += x->events;
-	t->sim_us += x->sim_us;
-	t->sends += x->sends;
-	t->acked += x->acked;
-	t->delivered += x->delivered;
-	t->faults += x->faults;
-	t->crashes += x->crashes;
-	t->reads += x->reads;
-	t->pages += x->pages;
-	t->trimmed += x->trimmed;
-	t->rewrites += x->rewrites;
-	t->holes += x->holes;
-	t->lost += x->lost;
-	t->duplicated += x->duplicated;
-	t->reordered += x->reordered;
-	coverage_add(&t->coverage, &x->coverage);
+	t->passed += result->ok;
+	t->failed += !result->ok;
+	t->events += result->events;
+	t->sim_us += result->sim_us;
+	t->sends += result->sends;
+	t->acked += result->acked;
+	t->delivered += result->delivered;
+	t->faults += result->faults;
+	t->crashes += result->crashes;
+	t->reads += result->reads;
+	t->pages += result->pages;
+	t->trimmed += result->trimmed;
+	t->compactions += result->compactions;
+	t->gaps += result->gaps;
+	t->lost += result->lost;
+	t->duplicated += result->duplicated;
+	t->reordered += result->reordered;
+	coverage_add(&t->coverage, &result->coverage);
 }
 
-/* Counters of one type and nothing else. */
-static void totals_add(struct totals *t, const struct totals *x)
+/* Adds field by field, which relies on struct totals containing only uint64_t counters. */
+static void totals_add(struct totals *t, const struct totals *result)
 {
 	uint64_t *sum = (uint64_t *)t;
 	size_t i;
 
 	for (i = 0; i < sizeof *t / sizeof *sum; i++)
-		sum[i] += ((const uint64_t *)x)[i];
+		sum[i] += ((const uint64_t *)result)[i];
 }
 
 static void describe(uint64_t seed)
@@ -70,17 +70,17 @@ static void describe(uint64_t seed)
 	params_print(&p, "  ", stdout);
 }
 
-static void print_seed(uint64_t seed, const struct run_result *x, const char *program)
+static void print_seed(uint64_t seed, const struct run_result *result, const char *program)
 {
-	if (x->ok) {
+	if (result->ok) {
 		printf("seed %" PRIu64 ": ok  trace %016" PRIx64 "  %" PRIu64 " acked, %" PRIu64
 		       " delivered, %" PRIu64 " faults, %" PRIu64 " crashes, %" PRIu64 " events\n",
-		       seed, x->trace_hash, x->acked, x->delivered, x->faults, x->crashes,
-		       x->events);
+		       seed, result->trace_hash, result->acked, result->delivered, result->faults,
+		       result->crashes, result->events);
 	} else {
 		printf("seed %" PRIu64 ": FAILED  trace %016" PRIx64 "\n  %s\n"
-		       "  again: %s --seed %" PRIu64 "\n",
-		       seed, x->trace_hash, x->failure, program, seed);
+		       "  reproduce: %s --seed %" PRIu64 "\n",
+		       seed, result->trace_hash, result->failure, program, seed);
 		describe(seed);
 	}
 	fflush(stdout);
@@ -88,16 +88,16 @@ static void print_seed(uint64_t seed, const struct run_result *x, const char *pr
 
 static double cpu_s(void)
 {
-	struct rusage me, workers;
+	struct rusage self, workers;
 
-	getrusage(RUSAGE_SELF, &me);
+	getrusage(RUSAGE_SELF, &self);
 	getrusage(RUSAGE_CHILDREN, &workers);
-	return (double)(me.ru_utime.tv_sec + workers.ru_utime.tv_sec) +
-	       (double)(me.ru_utime.tv_usec + workers.ru_utime.tv_usec) / 1e6;
+	return (double)(self.ru_utime.tv_sec + workers.ru_utime.tv_sec) +
+	       (double)(self.ru_utime.tv_usec + workers.ru_utime.tv_usec) / 1e6;
 }
 
-/* Two runs of one seed must not differ, or no failure could be looked at again. */
-static bool repeats(uint64_t seed, const struct run_result *first)
+/* Runs a seed again and checks that the trace is the same, so that failures are reproducible. */
+static bool is_reproducible(uint64_t seed, const struct run_result *first)
 {
 	struct run_result second;
 
@@ -110,15 +110,15 @@ static bool repeats(uint64_t seed, const struct run_result *first)
 	return false;
 }
 
-/* An assertion of the product ends the run: say which seed it was. */
+/* A failed assertion aborts the process. These let the signal handler report the seed. */
 static uint64_t current_seed;
 static const char *current_program;
 
 static void on_abort(int sig)
 {
 	fflush(stdout);
-	printf("seed %" PRIu64 ": FAILED  signal %d\n  the program ended\n"
-	       "  again: %s --seed %" PRIu64 "\n",
+	printf("seed %" PRIu64 ": FAILED  signal %d\n  the simulator crashed\n"
+	       "  reproduce: %s --seed %" PRIu64 "\n",
 	       current_seed, sig, current_program, current_seed);
 	describe(current_seed);
 	fflush(stdout);
@@ -126,34 +126,34 @@ static void on_abort(int sig)
 	raise(sig);
 }
 
-static void run(uint64_t seed, bool verbose, struct run_result *x)
+static void run(uint64_t seed, bool verbose, struct run_result *result)
 {
 	current_seed = seed;
-	run_seed(seed, verbose, x);
+	run_seed(seed, verbose, result);
 }
 
-/* What the workers share: each has every `jobs`th seed. */
+/* Memory shared by the worker processes. */
 struct shared {
-	volatile sig_atomic_t stop; /* one of them has met a failure */
-	_Atomic uint64_t next;	    /* whoever is free takes it: if one ends, the others go on */
-	struct totals by[JOBS_MAX];
+	volatile sig_atomic_t stop; /* set after a failure with --until-failure */
+	_Atomic uint64_t next;	    /* index of the next seed to run */
+	struct totals totals[JOBS_MAX];
 };
 
-static void work(struct shared *s, unsigned me, uint64_t first, uint64_t n, bool until_failure,
-		 const char *program)
+static void run_worker(struct shared *s, unsigned self, uint64_t first, uint64_t n,
+		       bool until_failure, const char *program)
 {
-	struct totals *t = &s->by[me];
+	struct totals *t = &s->totals[self];
 	uint64_t i;
 
 	while (!s->stop && (i = s->next++) < n) {
-		struct run_result x;
+		struct run_result result;
 
-		run(first + i, false, &x);
-		if (x.ok && i % 50 == 0)
-			x.ok = repeats(first + i, &x);
-		add(t, &x);
-		print_seed(first + i, &x, program);
-		if (!x.ok && until_failure)
+		run(first + i, false, &result);
+		if (result.ok && i % 50 == 0)
+			result.ok = is_reproducible(first + i, &result);
+		add_result(t, &result);
+		print_seed(first + i, &result, program);
+		if (!result.ok && until_failure)
 			s->stop = 1;
 	}
 	coverage_count(&t->coverage);
@@ -174,14 +174,14 @@ static void fork_workers(struct shared *s, unsigned jobs, uint64_t first, uint64
 			exit(2);
 		}
 		if (!pids[i]) {
-			work(s, i, first, n, until_failure, program);
+			run_worker(s, i, first, n, until_failure, program);
 			fflush(stdout);
 			_exit(0);
 		}
 	}
 	for (i = 0; i < jobs; i++)
 		if (waitpid(pids[i], &status, 0) != pids[i] || status)
-			s->by[i].failed++; /* it has said which seed it was */
+			s->totals[i].failed++; /* on_abort() has printed the seed */
 }
 
 static int run_many(uint64_t first, uint64_t n, unsigned jobs, bool until_failure,
@@ -199,10 +199,10 @@ static int run_many(uint64_t first, uint64_t n, unsigned jobs, bool until_failur
 	if (jobs > 1)
 		fork_workers(s, jobs, first, n, until_failure, program);
 	else
-		work(s, 0, first, n, until_failure, program);
-	t = s->by[0];
+		run_worker(s, 0, first, n, until_failure, program);
+	t = s->totals[0];
 	for (i = 1; i < jobs; i++)
-		totals_add(&t, &s->by[i]);
+		totals_add(&t, &s->totals[i]);
 	munmap(s, sizeof *s);
 	printf("%" PRIu64 " seeds, %.0f s simulated, %" PRIu64 " events, %" PRIu64
 	       " faults, %" PRIu64 " crashes, %.1f s of CPU\n",
@@ -210,9 +210,9 @@ static int run_many(uint64_t first, uint64_t n, unsigned jobs, bool until_failur
 	printf("%" PRIu64 " sent, %" PRIu64 " acked, %" PRIu64 " delivered, %" PRIu64
 	       " pages, %" PRIu64 " linearizable reads\n",
 	       t.sends, t.acked, t.delivered, t.pages, t.reads);
-	printf("%" PRIu64 " records trimmed, %" PRIu64 " segments rewritten, %" PRIu64
-	       " holes told\n",
-	       t.trimmed, t.rewrites, t.holes);
+	printf("%" PRIu64 " records trimmed, %" PRIu64 " segments compacted, %" PRIu64
+	       " gaps reported\n",
+	       t.trimmed, t.compactions, t.gaps);
 	coverage_print(&t.coverage, stdout);
 	printf("%" PRIu64 " lost, %" PRIu64 " duplicated, %" PRIu64 " reordered\n", t.lost,
 	       t.duplicated, t.reordered);
@@ -254,15 +254,15 @@ int main(int argc, char **argv)
 		{ NULL, 0, NULL, 0 },
 	};
 	uint64_t seed = 0, first = 1, n = 60, jobs = 1;
-	bool one = false, quiet = false, until_failure = false;
-	struct run_result x;
+	bool single_seed = false, quiet = false, until_failure = false;
+	struct run_result result;
 	int c;
 
 	while ((c = getopt_long(argc, argv, "", options, NULL)) != -1) {
 		switch (c) {
 		case 's':
 			seed = strtoull(optarg, NULL, 10);
-			one = true;
+			single_seed = true;
 			break;
 		case 'd':
 			printf("seed %s\n", optarg);
@@ -295,12 +295,12 @@ int main(int argc, char **argv)
 	signal(SIGABRT, on_abort);
 	signal(SIGSEGV, on_abort);
 	setvbuf(stdout, NULL, _IOFBF, 1 << 16);
-	log_set_sink(one && !quiet ? print_line : drop_line, NULL);
-	if (!one)
+	log_set_sink(single_seed && !quiet ? print_line : drop_line, NULL);
+	if (!single_seed)
 		return run_many(first, n, (unsigned)jobs, until_failure, argv[0]);
-	run(seed, !quiet, &x);
-	if (x.ok)
-		x.ok = repeats(seed, &x);
-	print_seed(seed, &x, argv[0]);
-	return !x.ok;
+	run(seed, !quiet, &result);
+	if (result.ok)
+		result.ok = is_reproducible(seed, &result);
+	print_seed(seed, &result, argv[0]);
+	return !result.ok;
 }

@@ -1,5 +1,6 @@
-/* Swarm: every seed draws its own sizes, and switches whole kinds of faults off,
- * so that rare combinations are not drowned by frequent ones. */
+/* Derives the configuration of a run from its seed. Each seed picks its own sizes and disables
+ * some kinds of fault entirely (swarm testing), so that frequent faults do not mask rare
+ * combinations. */
 #include "tests/sim/run.h"
 #include "services/account/quota.h"
 
@@ -25,7 +26,7 @@ static void draw_node(struct node_config *n, struct rand *r, bool cluster)
 	memcpy(n->journal.cluster_id, n->cluster_id, 16);
 	memcpy(n->store.cluster_id, n->cluster_id, 16);
 	n->journal.file_size = PICK(r, 256 << 10, 512 << 10, 1 << 20);
-	/* In small rings followers fall behind and are brought up by snapshot. */
+	/* With a small journal, lagging followers have to catch up from a snapshot. */
 	n->journal.max_bytes = n->journal.file_size *
 			       (cluster ? PICK(r, 8, 16, 256) : PICK(r, 8, 16));
 	n->journal.queue_bytes = PICK(r, 256 << 10, 8 << 20);
@@ -44,7 +45,7 @@ static void draw_node(struct node_config *n, struct rand *r, bool cluster)
 		quota_to_settings((struct quota_config){ .sends = { 32, 10 },
 							 .non_contact = { 2, 2000 },
 							 .storage_bytes = QUOTA_STORAGE_MAX });
-	/* Without levels a full disk ends a node; with them it mostly does not. */
+	/* A threshold of 100 disables that pressure level, so a full disk can stop the node. */
 	n->disk_pressure = (struct disk_pressure_config){
 		.warn = 85,
 		.refuse = (unsigned)PICK(r, 92, 92, 100),
@@ -60,19 +61,19 @@ void params_draw(struct params *p, uint64_t seed)
 
 	memset(p, 0, sizeof *p);
 	rand_seeded(&r, seed ^ 0x7061726d73ull);
-	p->world.seed = seed;
-	p->world.nodes = (unsigned)PICK(&r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 7);
-	draw_node(&p->world.node, &r, p->world.nodes > 1);
-	p->world.net = (struct net_sim_config){
+	p->cluster.seed = seed;
+	p->cluster.nodes = (unsigned)PICK(&r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 7);
+	draw_node(&p->cluster.node, &r, p->cluster.nodes > 1);
+	p->cluster.net = (struct net_sim_config){
 		.delay_min_us = 50,
 		.delay_max_us = PICK(&r, 200, 2000, 20000),
 		.slow_permille = (unsigned)PICK(&r, 0, 5, 50),
 		.slow_us = PICK(&r, 10000, 200000),
 		.far_us = PICK(&r, 0, 0, 1000, 40000),
 	};
-	/* Up to two in a hundred, far more than a clock's crystal is off. */
-	p->world.drift_ppm = (uint32_t)PICK(&r, 0, 0, 200, 20000);
-	p->world.disk = (struct disk_sim_config){
+	/* Up to 2 percent, which far exceeds the drift of a real clock. */
+	p->cluster.drift_ppm = (uint32_t)PICK(&r, 0, 0, 200, 20000);
+	p->cluster.disk = (struct disk_sim_config){
 		.write_min_us = 100,
 		.write_max_us = PICK(&r, 400, 3000, 20000),
 		.slow_permille = (unsigned)PICK(&r, 0, 5, 30),
@@ -80,11 +81,11 @@ void params_draw(struct params *p, uint64_t seed)
 		.work_min_us = 200,
 		.work_max_us = PICK(&r, 2000, 100000),
 	};
-	p->world.conn_min_us = 200;
-	p->world.conn_max_us = PICK(&r, 1000, 30000, 150000);
-	p->world.conn_refused_permille = (unsigned)PICK(&r, 0, 100, 400);
-	p->world.heartbeat_s = (uint32_t)PICK(&r, 2, 10, 60);
-	p->world.window_max = (uint32_t)PICK(&r, 4, 64, 1024);
+	p->cluster.conn_min_us = 200;
+	p->cluster.conn_max_us = PICK(&r, 1000, 30000, 150000);
+	p->cluster.conn_refused_permille = (unsigned)PICK(&r, 0, 100, 400);
+	p->cluster.heartbeat_s = (uint32_t)PICK(&r, 2, 10, 60);
+	p->cluster.window_max = (uint32_t)PICK(&r, 4, 64, 1024);
 	p->window = (uint32_t)PICK(&r, 1, 8, 256);
 	p->accounts = (unsigned)PICK(&r, 2, 2, 3, 4, 5, ACCOUNTS_MAX - 1);
 	for (i = 0; i < p->accounts; i++)
@@ -92,47 +93,47 @@ void params_draw(struct params *p, uint64_t seed)
 	p->chaos_us = 1000000 * PICK(&r, 5, 10, 20);
 	p->write_mean_us = PICK(&r, 50000, 200000, 500000);
 	p->big_permille = (uint32_t)PICK(&r, 0, 20, 100);
-	p->lost_permille = (uint32_t)PICK(&r, 0, 30);
+	p->unknown_permille = (uint32_t)PICK(&r, 0, 30);
 	p->fault_mean_us = PICK(&r, 200000, 700000, 2000000);
-	/* Most kinds together, or a few that show better alone. */
+	/* Each kind of fault is enabled with a probability of `kinds` in 10. */
 	kinds = (unsigned)PICK(&r, 2, 4, 7, 7, 7, 10);
 	for (i = 0; i < FAULT_WIPE; i++)
 		p->weight[i] = rand_below(&r, 10) < kinds ? (unsigned)rand_below(&r, 10) + 1 : 0;
-	if (p->world.nodes == 1)
+	if (p->cluster.nodes == 1)
 		for (i = 0; i < FAULTS; i++)
 			if (fault_needs_peers((enum fault)i))
 				p->weight[i] = 0;
-	/* Half of the runs see everything lose its power at once. */
+	/* At least half of the runs include cluster-wide power failures. */
 	if (rand_below(&r, 2))
 		p->weight[FAULT_POWER_ALL] = 3;
-	/* Much is written into a small ring while nodes stay away for long: they
-	 * come back behind all journals. */
-	if (p->world.nodes > 1 && !rand_below(&r, 3)) {
+	/* Combine heavy writes, a small journal and long outages, so that a returning node needs
+	 * entries that no journal holds any longer. */
+	if (p->cluster.nodes > 1 && !rand_below(&r, 3)) {
 		p->far_behind = true;
-		p->world.node.shards = (uint32_t)PICK(&r, 1, 2);
-		p->world.node.journal.file_size = 256 << 10;
-		p->world.node.journal.max_bytes = PICK(&r, 1 << 20, 2 << 20);
-		p->world.node.checkpoint_bytes = 16 << 10;
-		p->world.node.store.segment_bytes = PICK(&r, 64 << 10, 256 << 10);
-		p->world.node.snapshot_rate = PICK(&r, 0, 4 << 20, 16 << 20);
+		p->cluster.node.shards = (uint32_t)PICK(&r, 1, 2);
+		p->cluster.node.journal.file_size = 256 << 10;
+		p->cluster.node.journal.max_bytes = PICK(&r, 1 << 20, 2 << 20);
+		p->cluster.node.checkpoint_bytes = 16 << 10;
+		p->cluster.node.store.segment_bytes = PICK(&r, 64 << 10, 256 << 10);
+		p->cluster.node.snapshot_rate = PICK(&r, 0, 4 << 20, 16 << 20);
 		p->big_permille = (uint32_t)PICK(&r, 100, 300);
 		p->write_mean_us = 50000;
 		p->chaos_us = 20000000;
 		p->weight[FAULT_KILL] += 2;
 		p->weight[FAULT_ISOLATE] += 2;
-		p->weight[FAULT_ROT] = 0;
+		p->weight[FAULT_CORRUPT] = 0;
 	}
-	/* Often enough, some ask when their node dies, and ask again in its next
-	 * life before the first answer has come. */
+	/* Frequent reads make it likely that the response to a read from before a node's crash
+	 * arrives after the restarted node has issued new reads. */
 	p->read_max_us = PICK(&r, 100000, 100000, 5000);
-	/* One of two is no minority. */
-	if (p->world.nodes == 2)
-		p->weight[FAULT_ROT] = 0;
-	/* The entries of a faulty shard are let go of by nobody. */
-	if (p->world.nodes > 1 && p->weight[FAULT_ROT])
-		p->world.node.journal.max_bytes = 256u << 20;
-	/* Drawn last, so that it changes nothing of what was drawn before. */
-	p->world.node.retention = (struct retention_config){
+	/* Only a minority may be corrupted, which requires at least three nodes. */
+	if (p->cluster.nodes == 2)
+		p->weight[FAULT_CORRUPT] = 0;
+	/* The journal cannot reclaim the entries of a faulty shard, so it needs more space. */
+	if (p->cluster.nodes > 1 && p->weight[FAULT_CORRUPT])
+		p->cluster.node.journal.max_bytes = 256u << 20;
+	/* Add new draws at the end, so that existing seeds keep their earlier parameters. */
+	p->cluster.node.retention = (struct retention_config){
 		.enabled = rand_below(&r, 4) != 0,
 		.period_ms = PICK(&r, 100, 300, 2000),
 		.rate = PICK(&r, 4 << 20, 64 << 20),
@@ -140,62 +141,62 @@ void params_draw(struct params *p, uint64_t seed)
 		.min_live_percent = (uint32_t)PICK(&r, 30, 60, 100),
 	};
 	p->ttl_ms = PICK(&r, 1000, 3000, 8000, TTL_MAX_S * 1000ull);
-	/* The last account has no device, is written to, and is erased. */
-	if (p->world.node.retention.enabled && rand_below(&r, 2)) {
+	/* Add an account without devices, which receives messages and is then erased. */
+	if (p->cluster.node.retention.enabled && rand_below(&r, 2)) {
 		p->devices[p->accounts++] = 0;
 		p->erase_us = rand_below(&r, p->chaos_us);
 	}
-	p->world.node.consistency_check_ms = p->world.node.retention.period_ms * 3;
-	/* Reading all disks all the time was more than half of a run's cost, and some runs
-	 * go on for ten minutes. */
-	p->world.node.scrub.interval_ms = (seed % 4 ? 20 : 4) * p->world.node.consistency_check_ms;
-	if (p->world.node.scrub.interval_ms < SCRUB_MIN_MS)
-		p->world.node.scrub.interval_ms = SCRUB_MIN_MS;
-	p->world.node.scrub.rate = p->world.node.retention.rate;
-	/* Some nodes begin as older programs and are newer after a restart. */
+	p->cluster.node.consistency_check_ms = p->cluster.node.retention.period_ms * 3;
+	/* Limit the scrub frequency, because scrubbing would otherwise dominate the CPU time. */
+	p->cluster.node.scrub.interval_ms = (seed % 4 ? 20 : 4) *
+					    p->cluster.node.consistency_check_ms;
+	if (p->cluster.node.scrub.interval_ms < SCRUB_MIN_MS)
+		p->cluster.node.scrub.interval_ms = SCRUB_MIN_MS;
+	p->cluster.node.scrub.rate = p->cluster.node.retention.rate;
+	/* Some nodes start as an older version and are upgraded at a restart. */
 	if (!rand_below(&r, 4))
-		p->old_nodes = (unsigned)rand_below(&r, 1u << p->world.nodes) << 1;
-	/* One of two is no minority.  Half of those that look at disks lose one. */
-	if (p->world.nodes > 1 && !rand_below(&r, 2)) {
-		p->world.guard = true;
-		if (p->world.nodes > 2 && !p->far_behind && rand_below(&r, 2))
+		p->old_nodes = (unsigned)rand_below(&r, 1u << p->cluster.nodes) << 1;
+	/* A wipe requires disk ID verification, and a majority among the other nodes. */
+	if (p->cluster.nodes > 1 && !rand_below(&r, 2)) {
+		p->cluster.verify_peer_disks = true;
+		if (p->cluster.nodes > 2 && !p->far_behind && rand_below(&r, 2))
 			p->weight[FAULT_WIPE] = 1;
 	}
-	/* The others keep entries for it, as for a faulty one; and the feature level is
-	 * not raised while one does not say what it can. */
+	/* The other nodes retain entries for a wiped node. They also cannot raise the feature
+	 * level, because that node never reports its version. */
 	if (p->weight[FAULT_WIPE]) {
-		p->world.node.journal.max_bytes = 256u << 20;
+		p->cluster.node.journal.max_bytes = 256u << 20;
 		p->old_nodes = 0;
 	}
-	/* A damaged replica stays, and a wiped node is let in by nobody. */
-	if (p->world.nodes > 2 && !p->weight[FAULT_ROT] && !p->weight[FAULT_WIPE] &&
+	/* Membership changes cannot complete with a corrupt replica or a wiped node. */
+	if (p->cluster.nodes > 2 && !p->weight[FAULT_CORRUPT] && !p->weight[FAULT_WIPE] &&
 	    rand_below(&r, 3))
 		p->weight[FAULT_MEMBER] = 4 + (unsigned)rand_below(&r, 9);
-	/* There it finds nothing, and once is enough to show that. */
-	if (!p->weight[FAULT_ROT])
-		p->world.node.scrub.interval_ms *= 5;
-	/* So few that a batch may fill them, and applying waits for a checkpoint. */
+	/* Without corruption a scrub finds nothing, so it can run less often. */
+	if (!p->weight[FAULT_CORRUPT])
+		p->cluster.node.scrub.interval_ms *= 5;
+	/* A limit that one batch can reach, so that applying has to wait for a checkpoint. */
 	if (!rand_below(&r, 8))
-		p->world.node.store.dirty_max_bytes = 6 << 10;
+		p->cluster.node.store.dirty_max_bytes = 6 << 10;
 	if (!rand_below(&r, 3))
-		p->weight[FAULT_DECAY] = 1 + (unsigned)rand_below(&r, 8);
-	/* Older programs know of no groups. */
-	p->chats = !p->old_nodes && rand_below(&r, 2);
-	p->sleepers = p->chats && rand_below(&r, 2);
-	p->carrier_us = PICK(&r, 10000, 200000, 3000000);
+		p->weight[FAULT_BIT_FLIP] = 1 + (unsigned)rand_below(&r, 8);
+	/* Feature level 1 does not support groups. */
+	p->groups = !p->old_nodes && rand_below(&r, 2);
+	p->push = p->groups && rand_below(&r, 2);
+	p->push_delay_max_us = PICK(&r, 10000, 200000, 3000000);
 	if (rand_below(&r, 2))
 		p->weight[FAULT_CLOCK_LEAP] = 8 + (unsigned)rand_below(&r, 17);
 	/* After a small clock step a shard's time can stand still for up to CLOCK_STEP_MS, and
 	 * a tight send limit would not refill before the run has to settle. */
 	if (p->weight[FAULT_CLOCK] || p->weight[FAULT_CLOCK_LEAP] || p->weight[FAULT_STEP])
-		p->world.node.settings.value[QUOTA_SEND_BURST] = QUOTA_BURST_MAX;
+		p->cluster.node.settings.value[QUOTA_SEND_BURST] = QUOTA_BURST_MAX;
 }
 
 #define PRINT(f, indent, fmt, ...) fprintf(f, "%s" fmt "\n", indent, __VA_ARGS__)
 
 void params_print(const struct params *p, const char *indent, FILE *f)
 {
-	const struct world_config *w = &p->world;
+	const struct sim_cluster_config *w = &p->cluster;
 	const struct node_config *n = &w->node;
 	unsigned i, devices = 0, off = 0;
 
@@ -203,26 +204,26 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 		devices += p->devices[i];
 	PRINT(f, indent,
 	      "%u nodes, %u shards, %u accounts, %u devices, %" PRIu64
-	      " s of faults, one in %" PRIu64 " ms%s",
+	      " s of faults, one every %" PRIu64 " ms%s",
 	      w->nodes, n->shards, p->accounts, devices, p->chaos_us / 1000000,
 	      p->fault_mean_us / 1000, p->far_behind ? ", far behind" : "");
 	PRINT(f, indent,
-	      "a message in %" PRIu64 " ms, %u in 1000 big, %u to nobody, "
-	      "window %u of %u, a read in %" PRIu64 " us",
-	      p->write_mean_us / 1000, p->big_permille, p->lost_permille, p->window, w->window_max,
-	      p->read_max_us / 2);
+	      "a message every %" PRIu64 " ms, %u/1000 large, %u/1000 to unknown accounts, "
+	      "window %u of %u, a read every %" PRIu64 " us",
+	      p->write_mean_us / 1000, p->big_permille, p->unknown_permille, p->window,
+	      w->window_max, p->read_max_us / 2);
 	PRINT(f, indent,
-	      "election %u ms, heartbeat %u ms, clocks off by %u ppm, "
-	      "links %" PRIu64 " us, %u in 1000 + %" PRIu64 " us, far %" PRIu64 " us",
+	      "election %u ms, heartbeat %u ms, clock drift %u ppm, "
+	      "network %" PRIu64 " us, %u/1000 slowed by %" PRIu64 " us, distance %" PRIu64 " us",
 	      n->election_ms, n->heartbeat_ms, w->drift_ppm, w->net.delay_max_us,
 	      w->net.slow_permille, w->net.slow_us, w->net.far_us);
 	PRINT(f, indent,
-	      "disk %" PRIu64 " us, %u in 1000 + %" PRIu64 " us, work %" PRIu64
-	      " us, levels %u/%u, reserve %" PRIu64 " KiB",
+	      "disk %" PRIu64 " us, %u/1000 slowed by %" PRIu64 " us, work %" PRIu64
+	      " us, pressure thresholds %u/%u, reserve %" PRIu64 " KiB",
 	      w->disk.write_max_us, w->disk.slow_permille, w->disk.slow_us, w->disk.work_max_us,
 	      n->disk_pressure.refuse, n->disk_pressure.readonly, n->disk_pressure.reserve >> 10);
 	PRINT(f, indent,
-	      "journal %" PRIu64 " of %" PRIu64 " KiB, queue %" PRIu64
+	      "journal %" PRIu64 " files of %" PRIu64 " KiB, queue %" PRIu64
 	      " KiB, batch %u KiB or %u, %u in flight",
 	      n->journal.max_bytes / n->journal.file_size, n->journal.file_size >> 10,
 	      n->journal.queue_bytes >> 10, n->batch_bytes >> 10, n->batch_records,
@@ -235,15 +236,15 @@ void params_print(const struct params *p, const char *indent, FILE *f)
 	      (uint64_t)n->checkpoint_age_ms, n->store.dirty_max_bytes >> 10,
 	      n->store.tail_cache_bytes >> 10, n->store.row_cache_max,
 	      (uint64_t)n->snapshot_rate >> 10);
-	if (p->chats)
-		PRINT(f, indent, "%s", "there are groups");
-	if (p->sleepers)
-		PRINT(f, indent, "devices are woken, by carriers that take %" PRIu64 " ms",
-		      p->carrier_us / 1000);
-	if (w->guard)
-		PRINT(f, indent, "%s", "nodes know the disks of their peers");
+	if (p->groups)
+		PRINT(f, indent, "%s", "group, key and media workloads enabled");
+	if (p->push)
+		PRINT(f, indent, "push workload enabled, provider latency up to %" PRIu64 " ms",
+		      p->push_delay_max_us / 1000);
+	if (w->verify_peer_disks)
+		PRINT(f, indent, "%s", "nodes verify their peers' disk IDs");
 	if (p->old_nodes)
-		PRINT(f, indent, "older programs on nodes %#x (bits)", p->old_nodes);
+		PRINT(f, indent, "nodes starting at feature level 1: mask %#x", p->old_nodes);
 	fprintf(f, "%sfaults", indent);
 	for (i = 0; i < FAULTS; i++) {
 		if (p->weight[i])

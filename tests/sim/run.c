@@ -1,3 +1,5 @@
+/* Runs one seed: starts the cluster and the workloads, injects faults, heals them, waits for the
+ * cluster to converge, repairs a corrupt node, and runs the final checks. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "consensus/cluster/feature.h"
@@ -16,33 +18,33 @@
 #include <string.h>
 
 #define READY_US 30000000
-#define STUCK_US 60000000 /* without progress so long: it never will */
-#define CURE_US 60000000  /* as reliability promises */
+#define STUCK_US 60000000  /* the run fails after this long without progress */
+#define REPAIR_US 60000000 /* time limit for repairing a corrupt node */
 
 void run_fail(struct run *r, const char *fmt, ...)
 {
-	char text[sizeof r->world.failure];
+	char text[sizeof r->cluster.failure];
 	va_list ap;
 
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof text, fmt, ap);
 	va_end(ap);
-	world_fail(&r->world, "%s", text);
+	sim_cluster_fail(&r->cluster, "%s", text);
 }
 
 static bool failed(const struct run *r)
 {
-	return r->world.failure[0];
+	return r->cluster.failure[0];
 }
 
-static void on_turn(void *arg, unsigned node)
+static void on_polled(void *arg, unsigned node)
 {
-	replicas_look(arg, node);
+	replicas_check(arg, node);
 }
 
-bool run_sound(const struct run *r, unsigned node, uint32_t shard)
+bool run_replica_healthy(const struct run *r, unsigned node, uint32_t shard)
 {
-	const struct node *n = r->world.nodes[node].node;
+	const struct node *n = r->cluster.nodes[node].node;
 
 	return n && shard_is_healthy(node_shard(n, shard)) &&
 	       !replica_is_retiring(node_shard(n, shard));
@@ -52,21 +54,21 @@ static bool all_up(const struct run *r)
 {
 	unsigned i;
 
-	for (i = 1; i <= r->world.cfg.nodes; i++)
-		if (!r->world.nodes[i].rotten &&
-		    (!world_up(&r->world, i) || !node_ready(r->world.nodes[i].node)))
+	for (i = 1; i <= r->cluster.cfg.nodes; i++)
+		if (!r->cluster.nodes[i].corrupt &&
+		    (!sim_cluster_is_up(&r->cluster, i) || !node_ready(r->cluster.nodes[i].node)))
 			return false;
 	return true;
 }
 
 static bool step_until(struct run *r, bool (*done)(struct run *r), uint64_t us)
 {
-	uint64_t end = r->world.sim.now_us + us;
+	uint64_t end = r->cluster.sim.now_us + us;
 
-	while (r->world.sim.now_us < end && !failed(r)) {
+	while (r->cluster.sim.now_us < end && !failed(r)) {
 		if (done && done(r))
 			return true;
-		if (!world_step(&r->world))
+		if (!sim_cluster_step(&r->cluster))
 			break;
 	}
 	return !done;
@@ -77,110 +79,111 @@ static bool ready(struct run *r)
 	return all_up(r);
 }
 
-/* ---- the end of a run ------------------------------------------------------------- */
+/* ---- convergence ------------------------------------------------------------------ */
 
-static bool device_level(struct run *r, const struct device *d)
+static bool device_converged(struct run *r, const struct device *d)
 {
-	uint32_t shard = node_shard_of(r->world.nodes[1].node, d->account);
-	struct fsm *m = &node_shard(r->world.nodes[1].node, shard)->fsm;
+	uint32_t shard = node_shard_of(r->cluster.nodes[1].node, d->account);
+	struct fsm *m = &node_shard(r->cluster.nodes[1].node, shard)->fsm;
 	uint64_t end;
 	struct result res = { 0 };
 
-	if (!run_sound(r, 1, shard))
+	if (!run_replica_healthy(r, 1, shard))
 		return false;
 	end = account_inbox_end(m, d->account);
 	account_device_active(m, d->account, d->device, &res);
 	return device_settled(d) && d->store.state.meta.cursor == end && res.cursor == end;
 }
 
-/* All programs are the newest in the end: then so is the level, everywhere. */
-static bool features_level(struct run *r)
+/* All nodes are upgraded by now, so the feature level must rise unless a node is corrupt. */
+static bool features_converged(struct run *r)
 {
 	unsigned i;
 
-	for (i = 1; i <= r->world.cfg.nodes; i++)
-		if (r->world.nodes[i].rotten)
+	for (i = 1; i <= r->cluster.cfg.nodes; i++)
+		if (r->cluster.nodes[i].corrupt)
 			return true;
-	for (i = 1; i <= r->world.cfg.nodes; i++)
-		if (feature_level(r->world.nodes[i].node) != FEATURE_MAX)
+	for (i = 1; i <= r->cluster.cfg.nodes; i++)
+		if (feature_level(r->cluster.nodes[i].node) != FEATURE_MAX)
 			return false;
 	return true;
 }
 
-/* Erasing waits for the feature level, and that for every node: one whose journal has no
- * good header does not start to say what it knows. */
-static bool erasure_waits(const struct run *r)
+/* Returns true if the erasure is still expected. It requires a feature level that cannot be
+ * reached while a node is unable to start because of corrupt journal headers. */
+static bool erasure_pending(const struct run *r)
 {
-	return r->p.erase_us && !r->erased_for_good &&
-	       !(r->p.old_nodes && r->world.nodes[r->world.cfg.nodes].headless);
+	return r->p.erase_us && !r->erasure_acked &&
+	       !(r->p.old_nodes && r->cluster.nodes[r->cluster.cfg.nodes].bad_journal_headers);
 }
 
-/* What turned on the disks was found and is right again. */
-static bool disks_whole(struct run *r)
+static bool bit_flips_repaired(struct run *r)
 {
 	unsigned i;
 
-	for (i = 1; i <= r->world.cfg.nodes; i++)
-		if (!r->world.nodes[i].rotten && !world_whole(&r->world, i))
+	for (i = 1; i <= r->cluster.cfg.nodes; i++)
+		if (!r->cluster.nodes[i].corrupt && !sim_cluster_flips_repaired(&r->cluster, i))
 			return false;
 	return true;
 }
 
-static bool level(struct run *r)
+static bool converged(struct run *r)
 {
 	unsigned i, k;
 
-	if (r->world.sim.events % 64 || !all_up(r) || erasure_waits(r))
+	if (r->cluster.sim.events % 64 || !all_up(r) || erasure_pending(r))
 		return false;
 	for (i = 0; i < r->p.accounts; i++)
 		for (k = 0; k < r->p.devices[i]; k++)
-			if (!device_level(r, r->devices[i][k]))
+			if (!device_converged(r, r->devices[i][k]))
 				return false;
-	if (!disks_whole(r) || !features_level(r) || !chats_level(r) || !holders_level(r) ||
-	    !files_level(r) || !sleepers_level(r))
+	if (!bit_flips_repaired(r) || !features_converged(r) || !group_workload_converged(r) ||
+	    !key_workload_converged(r) || !media_workload_converged(r) ||
+	    !push_workload_converged(r))
 		return false;
 	r->upgraded = r->p.old_nodes != 0;
-	return replicas_level(r);
+	return replicas_converged(r);
 }
 
-/* Snapshots that have come to an end; two of a replica are not for nothing, of more
- * each may be. */
+/* Counts completed snapshot installs as progress, but at most two per replica, so that an
+ * endless series of installs is detected as a hang. */
 static uint64_t installs(const struct run *r)
 {
-	const struct world_config *cfg = &r->world.cfg;
-	uint64_t n = 0, most = 2ull * cfg->nodes * cfg->node.shards;
+	const struct sim_cluster_config *cfg = &r->cluster.cfg;
+	uint64_t n = 0, limit = 2ull * cfg->nodes * cfg->node.shards;
 	unsigned i;
 
 	for (i = 1; i <= cfg->nodes; i++)
-		if (world_up(&r->world, i))
-			n += install_completed_count(r->world.nodes[i].node);
-	return n < most ? n : most;
+		if (sim_cluster_is_up(&r->cluster, i))
+			n += install_completed_count(r->cluster.nodes[i].node);
+	return n < limit ? n : limit;
 }
 
-/* Everything pending finishes, however slow links are and whatever rate snapshots go
- * at, as long as something goes on. */
+/* Runs until the cluster converges, without a fixed deadline because networks and snapshots may
+ * be slow. Returns false after STUCK_US without progress. */
 static bool quiesce(struct run *r)
 {
-	uint64_t was, now = 0;
+	uint64_t previous, progress = 0;
 
 	do {
-		was = now;
-		if (step_until(r, level, STUCK_US))
+		previous = progress;
+		if (step_until(r, converged, STUCK_US))
 			return true;
-		now = r->check.acked + r->check.refused + r->check.delivered + r->check.chats +
-		      sleepers_woken(r) + installs(r) + 1;
-	} while (now != was && !failed(r));
+		progress = r->check.acked + r->check.refused + r->check.delivered +
+			   r->check.workload_responses + push_workload_request_count(r) +
+			   installs(r) + 1;
+	} while (progress != previous && !failed(r));
 	return false;
 }
 
-static void say_what_hangs(struct run *r)
+static void report_hang(struct run *r)
 {
 	unsigned i, k;
 
 	replicas_trace(r);
-	for (i = 1; i <= r->world.cfg.nodes; i++)
-		if (!r->world.nodes[i].rotten &&
-		    (!world_up(&r->world, i) || !node_ready(r->world.nodes[i].node))) {
+	for (i = 1; i <= r->cluster.cfg.nodes; i++)
+		if (!r->cluster.nodes[i].corrupt &&
+		    (!sim_cluster_is_up(&r->cluster, i) || !node_ready(r->cluster.nodes[i].node))) {
 			run_fail(r, "node %u is not ready", i);
 			return;
 		}
@@ -188,11 +191,11 @@ static void say_what_hangs(struct run *r)
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = r->devices[i][k];
 
-			if (d->client && device_level(r, d))
+			if (d->client && device_converged(r, d))
 				continue;
 			run_fail(r,
 				 "device %u.%u does not settle: %s (%s), %zu "
-				 "open, cursor %" PRIu64 " of %" PRIu64,
+				 "in the outbox, cursor %" PRIu64 " of %" PRIu64,
 				 i, k + 1,
 				 d->client ? client_state_name(client_state(d->client)) : "crashed",
 				 d->client ? client_reason(d->client) : "",
@@ -201,50 +204,51 @@ static void say_what_hangs(struct run *r)
 				 d->client ? client_inbox_end(d->client) : 0);
 			return;
 		}
-	if (!disks_whole(r))
-		run_fail(r, "a bit that turned on a disk is not cured");
-	else if (erasure_waits(r))
-		run_fail(r, "the account is not erased");
-	else if (!chats_level(r))
-		run_fail(r, "members of groups do not get what they have to");
-	else if (!holders_level(r))
-		run_fail(r, "the key directory does not answer");
-	else if (!sleepers_level(r))
-		run_fail(r, "devices are not woken");
-	else if (!files_answered(r))
-		run_fail(r, "who uploads files gets no answer");
-	else if (!files_level(r))
-		run_fail(r, "the stores have other files than the log");
+	if (!bit_flips_repaired(r))
+		run_fail(r, "a flipped bit was not repaired");
+	else if (erasure_pending(r))
+		run_fail(r, "the account was not erased");
+	else if (!group_workload_converged(r))
+		run_fail(r, "group requests or fan-out did not complete");
+	else if (!key_workload_converged(r))
+		run_fail(r, "key directory requests did not complete");
+	else if (!push_workload_converged(r))
+		run_fail(r, "push notifications did not complete");
+	else if (!media_workload_idle(r))
+		run_fail(r, "media requests did not complete");
+	else if (!media_workload_converged(r))
+		run_fail(r, "the media stores do not match the log");
 	else
-		run_fail(r, "replicas do not level");
+		run_fail(r, "the replicas did not converge");
 }
 
 /* ---- repair -------------------------------------------------------------------- */
 
-static bool whole(const struct run *r, unsigned node)
+static bool all_replicas_healthy(const struct run *r, unsigned node)
 {
 	uint32_t i;
 
-	if (!world_up(&r->world, node))
+	if (!sim_cluster_is_up(&r->cluster, node))
 		return false;
-	for (i = 0; i < r->p.world.node.shards; i++)
-		if (!run_sound(r, node, i))
+	for (i = 0; i < r->p.cluster.node.shards; i++)
+		if (!run_replica_healthy(r, node, i))
 			return false;
 	return true;
 }
 
-/* Rot that nobody has read is not seen: every replica of the node is made anew. */
-static bool made_anew(struct run *r)
+/* Requests a rebuild of every replica on the last node, because corruption that was never read
+ * goes undetected. Returns true once all have a new generation. */
+static bool rebuild_replicas(struct run *r)
 {
-	unsigned node = r->world.cfg.nodes;
-	struct node *n = r->world.nodes[node].node;
+	unsigned node = r->cluster.cfg.nodes;
+	struct node *n = r->cluster.nodes[node].node;
 	uint32_t i;
 	bool all = true;
 
-	if (r->world.sim.events % 16 || !whole(r, node))
+	if (r->cluster.sim.events % 16 || !all_replicas_healthy(r, node))
 		return false;
 	for (i = 0; i < node_shard_count(n); i++) {
-		if (journal_shard(node_journal(n), i)->generation > r->before[i])
+		if (journal_shard(node_journal(n), i)->generation > r->generation_before_repair[i])
 			continue;
 		node_repair(n, i, NULL);
 		all = false;
@@ -252,68 +256,69 @@ static bool made_anew(struct run *r)
 	return all;
 }
 
-/* By their leaders, all nodes are voters of all shards. */
-static bool all_vote(const struct run *r)
+/* Returns true if the leaders report every node as a voter of every shard. */
+static bool all_nodes_are_voters(const struct run *r)
 {
 	struct raft_group_info gi;
 	unsigned node;
 	uint32_t i, led = 0;
 
-	for (i = 0; i < r->p.world.node.shards; i++)
-		for (node = 1; node <= r->world.cfg.nodes; node++) {
-			if (!chaos_leads(r, node, i))
+	for (i = 0; i < r->p.cluster.node.shards; i++)
+		for (node = 1; node <= r->cluster.cfg.nodes; node++) {
+			if (!chaos_is_leader(r, node, i))
 				continue;
-			raft_group_info(node_shard(r->world.nodes[node].node, i)->group, &gi);
-			led += gi.conf_committed && gi.n_voters == r->world.cfg.nodes;
+			raft_group_info(node_shard(r->cluster.nodes[node].node, i)->group, &gi);
+			led += gi.conf_committed && gi.n_voters == r->cluster.cfg.nodes;
 			break;
 		}
-	return led == r->p.world.node.shards;
+	return led == r->p.cluster.node.shards;
 }
 
-/* What forgot its promises was replaced, and votes again. */
-static bool replaced(struct run *r)
+/* Returns true once the replicas that lost their Raft state are replaced and vote again. */
+static bool replicas_replaced(struct run *r)
 {
-	return r->world.nodes[r->world.cfg.nodes].headless ||
-	       (whole(r, r->world.cfg.nodes) && all_vote(r));
+	return r->cluster.nodes[r->cluster.cfg.nodes].bad_journal_headers ||
+	       (all_replicas_healthy(r, r->cluster.cfg.nodes) && all_nodes_are_voters(r));
 }
 
-/* Damage of a minority is gone in the end, save where no header of a journal is good. */
-static bool cure(struct run *r)
+/* Checks that the corrupt node can be repaired. Skips the cases that need an operator: a wiped
+ * disk, corrupt node metadata, or no valid journal header. */
+static bool repair_corrupt_node(struct run *r)
 {
-	struct world_node *wn = &r->world.nodes[r->world.cfg.nodes];
+	struct sim_node *sn = &r->cluster.nodes[r->cluster.cfg.nodes];
 	uint32_t i;
 
-	if (!wn->rotten || wn->rotten_meta || wn->wiped || r->world.cfg.nodes < 3)
+	if (!sn->corrupt || sn->corrupt_meta || sn->wiped || r->cluster.cfg.nodes < 3)
 		return true;
-	/* A journal is read when its node starts. */
-	if (wn->rotten_log && wn->node)
-		world_crash(&r->world, wn->id, WORLD_POWER);
-	if (wn->rotten_log && !step_until(r, replaced, CURE_US))
+	/* Restart the node, because recovery detects journal corruption. */
+	if (sn->corrupt_journal && sn->node)
+		sim_cluster_crash(&r->cluster, sn->id, SIM_CRASH_POWER);
+	if (sn->corrupt_journal && !step_until(r, replicas_replaced, REPAIR_US))
 		return false;
-	if (wn->headless)
+	if (sn->bad_journal_headers)
 		return true;
-	for (i = 0; i < r->p.world.node.shards; i++)
-		r->before[i] = r->incarnation[wn->id][i];
-	if (!step_until(r, made_anew, CURE_US))
+	for (i = 0; i < r->p.cluster.node.shards; i++)
+		r->generation_before_repair[i] = r->replica_generation[sn->id][i];
+	if (!step_until(r, rebuild_replicas, REPAIR_US))
 		return false;
-	wn->rotten = false;
-	r->coverage.seen[COVER_REPAIRED] += r->p.world.node.shards;
-	return step_until(r, level, STUCK_US);
+	sn->corrupt = false;
+	r->coverage.seen[COVER_REPAIRED] += r->p.cluster.node.shards;
+	return step_until(r, converged, STUCK_US);
 }
 
 static void heal(struct run *r)
 {
 	unsigned i, k;
 
-	sim_trace(&r->world.sim, "heal");
+	sim_trace(&r->cluster.sim, "heal");
 	chaos_heal(r);
-	sleepers_heal(r);
-	files_heal(r);
-	/* Or entries of its own would go on for ever. */
-	r->world.cfg.node.retention.enabled = false;
-	for (i = 1; i <= r->world.cfg.nodes; i++)
-		if (r->world.nodes[i].node)
-			retention_disable(r->world.nodes[i].node);
+	push_workload_heal(r);
+	media_workload_heal(r);
+	/* Retention would keep appending entries, so the replicas would never become idle. */
+	r->cluster.cfg.node.retention.enabled = false;
+	for (i = 1; i <= r->cluster.cfg.nodes; i++)
+		if (r->cluster.nodes[i].node)
+			retention_disable(r->cluster.nodes[i].node);
 	for (i = 0; i < r->p.accounts; i++)
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = r->devices[i][k];
@@ -325,50 +330,50 @@ static void heal(struct run *r)
 		}
 }
 
-static void phases(struct run *r)
+static void run_phases(struct run *r)
 {
 	unsigned i;
 
-	for (i = 1; i <= r->world.cfg.nodes; i++) {
+	for (i = 1; i <= r->cluster.cfg.nodes; i++) {
 		if (r->p.old_nodes >> i & 1)
-			r->world.nodes[i].feature_max = 1;
-		world_start(&r->world, i);
+			r->cluster.nodes[i].feature_max = 1;
+		sim_cluster_start(&r->cluster, i);
 	}
 	if (!step_until(r, ready, READY_US)) {
-		run_fail(r, "the cluster does not get ready");
+		run_fail(r, "the cluster did not become ready");
 		return;
 	}
-	if (!people_set_up(r)) {
-		run_fail(r, "accounts and devices cannot be made");
+	if (!message_workload_setup(r)) {
+		run_fail(r, "cannot create the accounts and devices");
 		return;
 	}
-	people_start(r);
-	chats_start(r);
-	holders_start(r);
-	sleepers_start(r);
-	files_start(r);
+	message_workload_start(r);
+	group_workload_start(r);
+	key_workload_start(r);
+	push_workload_start(r);
+	media_workload_start(r);
 	chaos_start(r);
 	step_until(r, NULL, r->p.chaos_us);
 	if (failed(r))
 		return;
 	heal(r);
 	if (!quiesce(r))
-		say_what_hangs(r);
-	if (!failed(r) && !cure(r))
-		run_fail(r, "a damaged replica is not repaired");
+		report_hang(r);
+	if (!failed(r) && !repair_corrupt_node(r))
+		run_fail(r, "a corrupt replica was not repaired");
 	if (failed(r))
 		return;
-	replicas_end(r);
+	replicas_check_end(r);
 	check_end(&r->check);
-	chats_end(r);
-	holders_end(r);
-	sleepers_end(r);
-	files_end(r);
+	group_workload_check_end(r);
+	key_workload_check_end(r);
+	push_workload_check_end(r);
+	media_workload_check_end(r);
 }
 
 static void report(struct run *r, struct run_result *out)
 {
-	struct world *w = &r->world;
+	struct sim_cluster *w = &r->cluster;
 	unsigned i;
 
 	memset(out, 0, sizeof *out);
@@ -384,21 +389,21 @@ static void report(struct run *r, struct run_result *out)
 	out->reads = r->check.reads_done;
 	out->pages = r->check.pages;
 	out->faults = r->faults;
-	out->crashes = w->crashes + w->kills + w->disk_deaths;
-	out->holes = r->check.holes;
+	out->crashes = w->crashes + w->kills + w->fatal_exits;
+	out->gaps = r->check.gaps;
 	for (i = 0; i < SHARDS_MAX; i++) {
 		out->trimmed += r->history[i].trimmed;
-		out->rewrites += r->history[i].rewrites;
+		out->compactions += r->history[i].compactions;
 	}
 	out->lost = r->check.lost;
 	out->duplicated = r->check.duplicated;
 	out->reordered = r->check.reordered;
 	r->coverage.seen[COVER_POWER] = w->crashes;
 	r->coverage.seen[COVER_KILL] = w->kills;
-	r->coverage.seen[COVER_DISK_END] = w->disk_deaths;
+	r->coverage.seen[COVER_DISK_EXIT] = w->fatal_exits;
 	r->coverage.seen[COVER_RESTART] = r->restarts;
 	r->coverage.seen[COVER_UPGRADED] = r->upgraded;
-	r->coverage.seen[COVER_ELSEWHERE] = r->elsewhere;
+	r->coverage.seen[COVER_SUPERSEDED] = r->superseded;
 	r->coverage.seen[COVER_DUP_ACK] = r->check.resolved_dup;
 	r->coverage.seen[COVER_PAGE] = r->check.pages;
 	r->coverage.seen[COVER_REFUSED] = r->check.refused;
@@ -409,13 +414,13 @@ static void report(struct run *r, struct run_result *out)
 
 static void on_started(void *arg, unsigned node)
 {
-	sleepers_node(arg, node);
-	files_node(arg, node);
+	push_workload_node_started(arg, node);
+	media_workload_node_started(arg, node);
 }
 
 static void on_down(void *arg, unsigned node)
 {
-	files_node_down(arg, node);
+	media_workload_node_down(arg, node);
 	chaos_node_down(arg, node);
 }
 
@@ -426,29 +431,29 @@ void run_seed(uint64_t seed, bool verbose, struct run_result *out)
 
 	params_draw(&r->p, seed);
 	rand_seeded(&r->rand, seed * 31 + 7);
-	world_init(&r->world, &r->p.world);
-	r->world.sim.verbose = verbose;
-	r->world.arg = r;
-	r->world.started = on_started;
-	r->world.down = on_down;
-	r->world.turned = on_turn;
+	sim_cluster_init(&r->cluster, &r->p.cluster);
+	r->cluster.sim.verbose = verbose;
+	r->cluster.arg = r;
+	r->cluster.started = on_started;
+	r->cluster.down = on_down;
+	r->cluster.polled = on_polled;
 	check_init(&r->check, r);
 	replicas_init(r);
 	memset(r->applied, 0xff, sizeof r->applied);
-	phases(r);
+	run_phases(r);
 	report(r, out);
 	r->over = r->quiet = true;
 	for (i = 0; i < r->p.accounts; i++)
 		for (k = 0; k < r->p.devices[i]; k++)
 			if (r->devices[i][k] && r->devices[i][k]->client)
 				device_crash(r->devices[i][k]);
-	files_stop(r);
-	world_release(&r->world);
-	people_release(r);
-	chats_release(r);
-	holders_release(r);
-	sleepers_release(r);
-	files_release(r);
+	media_workload_stop(r);
+	sim_cluster_release(&r->cluster);
+	message_workload_release(r);
+	group_workload_release(r);
+	key_workload_release(r);
+	push_workload_release(r);
+	media_workload_release(r);
 	check_release(&r->check);
 	replicas_release(r);
 	history_release(r);

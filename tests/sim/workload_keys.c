@@ -1,10 +1,10 @@
-/* Some of who writes to groups have devices, and keys in the directory: they list and drop
- * devices, publish prekeys, and take those of each other, each one thing at a time, by way
- * of whatever node is up, until it is answered.
+/* The key directory workload. Three accounts of the group workload publish device lists and
+ * prekeys, and claim each other's prekeys. Each account has one request at a time, and retries it
+ * through random nodes until it gets a response.
  *
- * No one-time key may ever reach two takes.  A take shows a device list that was in force
- * at some time since it began, whole.  In the end the last list that was acknowledged is
- * the newest. */
+ * No one-time prekey may go to two claims. A claim must return exactly the devices of a list that
+ * was current at some time during the claim. At the end, the directory must hold the last
+ * acknowledged list. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -18,33 +18,34 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { HOLDERS = 3, TICK_US = 20000, ONES = 8, KEMS = 2 };
+enum { KEY_ACCOUNTS = 3, TICK_US = 20000, ONE_TIME_KEYS = 8, KEM_KEYS = 2 };
 
-enum doing { IDLE, LISTS, PUBLISHES, TAKES };
+enum op { OP_NONE, OP_PUBLISH_LIST, OP_PUBLISH_PREKEYS, OP_CLAIM };
 
-struct holder {
+struct key_account {
 	struct run *run;
-	struct keychain keys; /* of[]: those that are listed */
-	struct keychain all;  /* of[]: every device */
-	uint8_t *masks;	      /* devices of each list, by epoch */
+	struct keychain keys; /* the devices in the current list */
+	struct keychain all;  /* all devices of the account */
+	uint8_t *masks;	      /* bit mask of each list's devices, indexed by epoch */
 	uint32_t acked;	      /* epoch of the newest list that was acknowledged */
-	enum doing doing;
-	bool asked;
-	unsigned node, life;
-	struct holder *of;     /* TAKES: whose, */
-	uint32_t since, token; /* from this epoch on */
-	struct buf bytes;      /* of the command */
-	struct map taken;      /* kind, device, id -> token */
+	enum op op;
+	bool in_flight;
+	unsigned node, generation;
+	struct key_account *target; /* OP_CLAIM: the account whose prekeys are claimed */
+	uint32_t since;		    /* OP_CLAIM: the target's list epoch when the claim began */
+	uint32_t token;		    /* OP_CLAIM: unique claim ID; OP_PUBLISH_PREKEYS: the device */
+	struct buf bytes;	    /* the encoded command */
+	struct map claimed;	    /* key kind, device, key ID -> token of the claim */
 };
 
-struct holders {
-	struct holder of[HOLDERS];
+struct key_workload {
+	struct key_account accounts[KEY_ACCOUNTS];
 	uint32_t tokens;
 };
 
-/* ---- what they do ------------------------------------------------------------------- */
+/* ---- requests ----------------------------------------------------------------------- */
 
-static void list_some(struct holder *h, uint8_t mask)
+static void begin_list(struct key_account *h, uint8_t mask)
 {
 	struct buf list = BUF_INIT;
 	unsigned i;
@@ -52,154 +53,154 @@ static void list_some(struct holder *h, uint8_t mask)
 	h->keys.n = 0;
 	for (i = 0; i < h->all.n; i++)
 		if (mask >> i & 1)
-			h->keys.of[h->keys.n++] = h->all.of[i];
+			h->keys.devices[h->keys.n++] = h->all.devices[i];
 	keychain_list(&h->keys, &list);
 	h->masks = xrealloc(h->masks, h->keys.list.epoch + 1);
 	h->masks[h->keys.list.epoch] = mask;
 	keys_list_put(&h->bytes, list.data, list.len);
 	buf_release(&list);
-	h->doing = LISTS;
+	h->op = OP_PUBLISH_LIST;
 }
 
-static void publish_some(struct holder *h)
+static void begin_prekeys(struct key_account *h)
 {
-	uint32_t device = h->keys.of[rand_below(&h->run->rand, h->keys.n)].number;
+	uint32_t device = h->keys.devices[rand_below(&h->run->rand, h->keys.n)].number;
 	struct buf keys = BUF_INIT;
 	struct keys_publish p;
 
-	keychain_prekeys(&h->keys, device, ONES, KEMS, &keys);
+	keychain_prekeys(&h->keys, device, ONE_TIME_KEYS, KEM_KEYS, &keys);
 	p = (struct keys_publish){ keychain_identity(&h->keys, device), keys.data,
 				   (uint32_t)keys.len };
 	keys_publish_put(&h->bytes, &p);
 	buf_release(&keys);
-	h->doing = PUBLISHES;
+	h->op = OP_PUBLISH_PREKEYS;
 	h->token = device;
 }
 
-static void take_some(struct holders *all, struct holder *h)
+static void begin_claim(struct key_workload *all, struct key_account *h)
 {
 	struct keys_claim t = { .from = h->keys.account,
 				.from_device = 1,
 				.suites = 1 << 1 | 1 << 2 };
 
-	h->of = &all->of[rand_below(&h->run->rand, HOLDERS)];
-	if (!h->of->acked)
+	h->target = &all->accounts[rand_below(&h->run->rand, KEY_ACCOUNTS)];
+	if (!h->target->acked)
 		return;
-	h->since = h->of->acked;
+	h->since = h->target->acked;
 	h->token = ++all->tokens;
 	put_u32(t.token, h->token);
 	keys_claim_put(&h->bytes, &t);
-	h->doing = TAKES;
+	h->op = OP_CLAIM;
 }
 
-static void begin(struct holders *all, struct holder *h)
+static void begin_op(struct key_workload *all, struct key_account *h)
 {
 	uint8_t mask = h->acked ? h->masks[h->acked] : 0;
-	uint64_t dice = rand_below(&h->run->rand, 8);
+	uint64_t choice = rand_below(&h->run->rand, 8);
 
 	buf_clear(&h->bytes);
-	if (!mask) /* the first device, and perhaps others */
-		list_some(h, (uint8_t)(1 | rand_below(&h->run->rand, 4) << 1));
-	else if (!dice)
-		list_some(h, mask ^ (uint8_t)(2 << rand_below(&h->run->rand, 2)));
-	else if (dice < 3)
-		publish_some(h);
+	if (!mask) /* the first list has device 1 and a random subset of the others */
+		begin_list(h, (uint8_t)(1 | rand_below(&h->run->rand, 4) << 1));
+	else if (!choice)
+		begin_list(h, mask ^ (uint8_t)(2 << rand_below(&h->run->rand, 2)));
+	else if (choice < 3)
+		begin_prekeys(h);
 	else
-		take_some(all, h);
+		begin_claim(all, h);
 }
 
-/* ---- what they are told --------------------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------ */
 
-static void key_given(struct holder *h, uint32_t kind, uint32_t device, uint32_t id)
+static void check_key_unclaimed(struct key_account *h, uint32_t kind, uint32_t device, uint32_t id)
 {
 	uint64_t key = (uint64_t)kind << 40 | (uint64_t)device << 32 | id;
-	uintptr_t was = (uintptr_t)map_get(&h->of->taken, key);
+	uintptr_t previous = (uintptr_t)map_get(&h->target->claimed, key);
 
-	if (was && was != h->token) {
+	if (previous && previous != h->token) {
 		h->run->check.duplicated++;
-		run_fail(h->run, "%s key %u of device %u went to takes %u and %u",
-			 kind ? "KEM" : "one-time", id, device, (unsigned)was, h->token);
-	} else if (!was) {
-		AZ(map_put(&h->of->taken, key, (void *)(uintptr_t)h->token));
+		run_fail(h->run, "%s key %u of device %u was returned to claims %u and %u",
+			 kind ? "KEM" : "one-time", id, device, (unsigned)previous, h->token);
+	} else if (!previous) {
+		AZ(map_put(&h->target->claimed, key, (void *)(uintptr_t)h->token));
 		h->run->coverage.seen[COVER_KEY]++;
 	}
 }
 
-static void taken(struct holder *h, const struct result *res)
+static void check_claim(struct key_account *h, const struct result *res)
 {
 	struct keys_bundles all;
 	struct prekey_bundle b;
 	struct err e = { 0 };
-	uint8_t mask = h->of == h; /* a device takes none of its own */
+	uint8_t mask = h->target == h; /* the claiming device gets no bundle for itself */
 	uint32_t i;
 
 	if (keys_bundles_get(&all, res->records, res->records_len)) {
-		run_fail(h->run, "a take has a malformed answer");
+		run_fail(h->run, "a claim has a malformed response");
 		return;
 	}
 	for (i = 0; i < all.n; i++) {
 		mask |= (uint8_t)(1 << (all.devices[i].device - 1));
 		if (!all.devices[i].len)
-			continue; /* nothing was published for it yet */
+			continue; /* the device has published no prekeys yet */
 		if (prekey_bundle_decode(&b, all.devices[i].bytes, all.devices[i].len, &e)) {
 			run_fail(h->run, "a bundle is malformed: %s", e.msg);
 			return;
 		}
 		if (b.has_one_time)
-			key_given(h, 0, b.device, b.one_time.id);
+			check_key_unclaimed(h, 0, b.device, b.one_time.id);
 		if (b.kem.kind == PREKEY_ONE_TIME)
-			key_given(h, 1, b.device, b.kem.id);
+			check_key_unclaimed(h, 1, b.device, b.kem.id);
 	}
-	if (all.epoch < h->since || all.epoch > h->of->keys.list.epoch ||
-	    mask != h->of->masks[all.epoch])
-		run_fail(h->run, "a take shows devices %#x by list %u, asked since %u", mask,
-			 all.epoch, h->since);
+	if (all.epoch < h->since || all.epoch > h->target->keys.list.epoch ||
+	    mask != h->target->masks[all.epoch])
+		run_fail(h->run, "a claim returned devices %#x of list %u, and began at list %u",
+			 mask, all.epoch, h->since);
 }
 
-static void on_answer(struct router_call *call, int status, const struct result *res)
+static void on_response(struct router_call *call, int status, const struct result *res)
 {
-	struct holder *h = call->arg;
+	struct key_account *h = call->arg;
 
 	router_free(call->router, call);
-	h->asked = false;
+	h->in_flight = false;
 	if (status || res->status == ST_DISK_FULL)
 		return;
-	if ((h->doing == PUBLISHES && (res->status == ST_TOO_LARGE || !res->status)) ||
-	    (h->doing == TAKES && res->status == ST_PREKEYS_EMPTY)) {
-		; /* there are enough, or they are there; or none were published */
+	if ((h->op == OP_PUBLISH_PREKEYS && (res->status == ST_TOO_LARGE || !res->status)) ||
+	    (h->op == OP_CLAIM && res->status == ST_PREKEYS_EMPTY)) {
+		; /* Expected: the prekeys were stored, or the pool is full or empty. */
 	} else if (res->status) {
-		run_fail(h->run, "holder %016" PRIx64 " is refused: %s", h->keys.account,
-			 status_problem(res->status));
-	} else if (h->doing == LISTS) {
+		run_fail(h->run, "a key request of account %016" PRIx64 " was rejected: %s",
+			 h->keys.account, status_problem(res->status));
+	} else if (h->op == OP_PUBLISH_LIST) {
 		h->acked = h->keys.list.epoch;
 		h->run->coverage.seen[COVER_LIST]++;
 	} else {
-		taken(h, res);
+		check_claim(h, res);
 	}
-	h->run->check.chats++;
-	h->doing = IDLE;
+	h->run->check.workload_responses++;
+	h->op = OP_NONE;
 }
 
-static void ask(struct holder *h, struct world_node *wn)
+static void send_request(struct key_account *h, struct sim_node *sn)
 {
-	struct router_call *call = router_alloc(&wn->route);
+	struct router_call *call = router_alloc(&sn->route);
 
 	if (!call)
 		return;
-	AZ(router_append_body(&wn->route, call, h->bytes.data, h->bytes.len));
-	call->id = h->doing == TAKES ? h->of->keys.account : h->keys.account;
+	AZ(router_append_body(&sn->route, call, h->bytes.data, h->bytes.len));
+	call->id = h->op == OP_CLAIM ? h->target->keys.account : h->keys.account;
 	call->cmd = (struct cmd){ .type = CMD_KEYS,
 				  .account = call->id,
-				  .device = h->doing == PUBLISHES ? h->token : 1,
+				  .device = h->op == OP_PUBLISH_PREKEYS ? h->token : 1,
 				  .bytes = call->body.data,
 				  .bytes_len = (uint32_t)call->body.len };
-	call->cb = on_answer;
+	call->cb = on_response;
 	call->arg = h;
-	h->asked = true;
-	h->node = wn->id;
-	h->life = wn->life;
-	AZ(router_propose(&wn->route, call));
-	world_poke(&h->run->world, wn->id);
+	h->in_flight = true;
+	h->node = sn->id;
+	h->generation = sn->generation;
+	AZ(router_propose(&sn->route, call));
+	sim_cluster_poll(&h->run->cluster, sn->id);
 }
 
 static void on_tick(void *arg)
@@ -209,80 +210,80 @@ static void on_tick(void *arg)
 
 	if (r->over)
 		return;
-	for (i = 0; i < HOLDERS; i++) {
-		struct holder *h = &r->holders->of[i];
-		struct world_node *wn = &r->world.nodes[h->node];
+	for (i = 0; i < KEY_ACCOUNTS; i++) {
+		struct key_account *h = &r->keys->accounts[i];
+		struct sim_node *sn = &r->cluster.nodes[h->node];
 
-		if (h->asked && wn->node && wn->life == h->life)
+		if (h->in_flight && sn->node && sn->generation == h->generation)
 			continue;
-		h->asked = false;
-		if (h->doing == IDLE && !r->quiet && !rand_below(&r->rand, 4))
-			begin(r->holders, h);
-		wn = &r->world.nodes[1 + rand_below(&r->rand, r->world.cfg.nodes)];
-		if (h->doing != IDLE && wn->node && !wn->stopping)
-			ask(h, wn);
+		h->in_flight = false;
+		if (h->op == OP_NONE && !r->quiet && !rand_below(&r->rand, 4))
+			begin_op(r->keys, h);
+		sn = &r->cluster.nodes[1 + rand_below(&r->rand, r->cluster.cfg.nodes)];
+		if (h->op != OP_NONE && sn->node && !sn->stopping)
+			send_request(h, sn);
 	}
-	sim_after(&r->world.sim, -1, TICK_US, on_tick, r);
+	sim_after(&r->cluster.sim, -1, TICK_US, on_tick, r);
 }
 
-/* ---- for the run ---------------------------------------------------------------------- */
+/* ---- workload interface --------------------------------------------------------------- */
 
-void holders_init(struct run *r)
+void key_workload_init(struct run *r)
 {
 	unsigned i, k;
 
-	r->holders = xcalloc(1, sizeof *r->holders);
-	for (i = 0; i < HOLDERS; i++) {
-		struct holder *h = &r->holders->of[i];
+	r->keys = xcalloc(1, sizeof *r->keys);
+	for (i = 0; i < KEY_ACCOUNTS; i++) {
+		struct key_account *h = &r->keys->accounts[i];
 
 		h->run = r;
 		h->node = 1;
-		map_init(&h->taken);
-		keychain_init(&h->all, chats_account(r, i + 1));
-		for (k = 1; k <= HOLDER_DEVICES; k++)
+		map_init(&h->claimed);
+		keychain_init(&h->all, group_workload_account(r, i + 1));
+		for (k = 1; k <= KEY_WORKLOAD_DEVICES; k++)
 			keychain_add(&h->all, k, k != 2);
 		h->keys = h->all;
 	}
 }
 
-uint64_t holders_account(const struct run *r, unsigned i)
+uint64_t key_workload_account(const struct run *r, unsigned i)
 {
-	return r->holders && i < HOLDERS ? r->holders->of[i].keys.account : 0;
+	return r->keys && i < KEY_ACCOUNTS ? r->keys->accounts[i].keys.account : 0;
 }
 
-void holders_start(struct run *r)
+void key_workload_start(struct run *r)
 {
-	if (r->holders)
-		sim_after(&r->world.sim, -1, TICK_US, on_tick, r);
+	if (r->keys)
+		sim_after(&r->cluster.sim, -1, TICK_US, on_tick, r);
 }
 
-bool holders_level(const struct run *r)
+bool key_workload_converged(const struct run *r)
 {
 	unsigned i;
 
-	for (i = 0; r->holders && i < HOLDERS; i++)
-		if (r->holders->of[i].doing != IDLE)
+	for (i = 0; r->keys && i < KEY_ACCOUNTS; i++)
+		if (r->keys->accounts[i].op != OP_NONE)
 			return false;
 	return true;
 }
 
-uint32_t holders_lists(const struct run *r, uint64_t account)
+uint32_t key_workload_list_count(const struct run *r, uint64_t account)
 {
 	unsigned i;
 
-	for (i = 0; i < HOLDERS; i++)
-		if (r->holders->of[i].keys.account == account)
-			return r->holders->of[i].acked;
+	for (i = 0; i < KEY_ACCOUNTS; i++)
+		if (r->keys->accounts[i].keys.account == account)
+			return r->keys->accounts[i].acked;
 	return 0;
 }
 
-void holders_end(struct run *r)
+void key_workload_check_end(struct run *r)
 {
 	unsigned i;
 
-	for (i = 0; r->holders && i < HOLDERS; i++) {
-		struct holder *h = &r->holders->of[i];
-		struct node *n = r->world.nodes[1].node;
+	for (i = 0; r->keys && i < KEY_ACCOUNTS; i++) {
+		struct key_account *h = &r->keys->accounts[i];
+		struct node *n = r->cluster.nodes[1].node;
 		uint32_t shard = node_shard_of(n, h->keys.account);
 		struct query q = { .type = QUERY_KEYS, .account = h->keys.account };
 		struct result res = { 0 };
@@ -291,25 +292,25 @@ void holders_end(struct run *r)
 
 		keys_query(q.key, KEYS_Q_LISTS, 0);
 		q.key_len = KEYS_QUERY_LEN;
-		if (run_sound(r, 1, shard) &&
+		if (run_replica_healthy(r, 1, shard) &&
 		    (services_query_local(&node_shard(n, shard)->fsm, &q, &res, &out, &e) ||
 		     (h->acked && res.epoch != h->acked)))
 			run_fail(r,
 				 "list %u of account %016" PRIx64 " was acknowledged, "
-				 "the newest is %u",
+				 "but the newest is %u",
 				 h->acked, h->keys.account, res.epoch);
 		buf_release(&out);
 	}
 }
 
-void holders_release(struct run *r)
+void key_workload_release(struct run *r)
 {
 	unsigned i;
 
-	for (i = 0; r->holders && i < HOLDERS; i++) {
-		buf_release(&r->holders->of[i].bytes);
-		map_release(&r->holders->of[i].taken);
-		free(r->holders->of[i].masks);
+	for (i = 0; r->keys && i < KEY_ACCOUNTS; i++) {
+		buf_release(&r->keys->accounts[i].bytes);
+		map_release(&r->keys->accounts[i].claimed);
+		free(r->keys->accounts[i].masks);
 	}
-	free(r->holders);
+	free(r->keys);
 }

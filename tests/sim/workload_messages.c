@@ -1,3 +1,5 @@
+/* The direct message workload. Creates the accounts and devices of all workloads, makes each
+ * device send messages and fetch history at random, and erases one account. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "services/account/contact.h"
@@ -7,19 +9,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SET_UP_US 30000000
+#define SETUP_TIMEOUT_US 30000000
 
 /* ---- accounts and devices -------------------------------------------------------- */
 
-struct set_up {
+struct command_outcome {
 	bool done;
 	int status;
 	struct result res;
 };
 
-static void on_set_up(struct router_call *c, int status, const struct result *res)
+static void on_command_done(struct router_call *c, int status, const struct result *res)
 {
-	struct set_up *s = c->arg;
+	struct command_outcome *s = c->arg;
 
 	s->done = true;
 	s->status = status;
@@ -28,23 +30,23 @@ static void on_set_up(struct router_call *c, int status, const struct result *re
 	router_free(c->router, c);
 }
 
-/* One command by way of node 1, without faults, to its answer. */
-static bool command(struct run *r, const struct cmd *cmd, uint64_t account, struct result *res)
+/* Proposes a command through node 1 and runs the simulation until its result arrives. */
+static bool run_command(struct run *r, const struct cmd *cmd, uint64_t account, struct result *res)
 {
-	struct world *w = &r->world;
-	uint64_t end = w->sim.now_us + SET_UP_US;
+	struct sim_cluster *w = &r->cluster;
+	uint64_t end = w->sim.now_us + SETUP_TIMEOUT_US;
 
 	while (w->sim.now_us < end && !w->failure[0]) {
-		struct set_up s = { 0 };
+		struct command_outcome s = { 0 };
 		struct router_call *c = router_alloc(&w->nodes[1].route);
 
 		c->cmd = *cmd;
 		c->id = account;
-		c->cb = on_set_up;
+		c->cb = on_command_done;
 		c->arg = &s;
 		AZ(router_propose(&w->nodes[1].route, c));
-		world_poke(w, 1);
-		while (!s.done && world_step(w))
+		sim_cluster_poll(w, 1);
+		while (!s.done && sim_cluster_step(w))
 			;
 		if (!s.status) {
 			*res = s.res;
@@ -62,7 +64,7 @@ static bool protect_account(struct run *r, uint64_t account)
 	struct result res;
 	bool ok;
 
-	if (!command(r, &cmd, account, &res) || res.status)
+	if (!run_command(r, &cmd, account, &res) || res.status)
 		return false;
 	contact_encode(&bytes, &(struct contact_cmd){ .op = CONTACT_SETTINGS, .epoch = res.epoch });
 	cmd = (struct cmd){ .type = CMD_CONTACT,
@@ -70,12 +72,12 @@ static bool protect_account(struct run *r, uint64_t account)
 			    .device = res.device,
 			    .bytes = bytes.data,
 			    .bytes_len = (uint32_t)bytes.len };
-	ok = command(r, &cmd, account, &res) && !res.status;
+	ok = run_command(r, &cmd, account, &res) && !res.status;
 	buf_release(&bytes);
 	return ok;
 }
 
-bool people_set_up(struct run *r)
+bool message_workload_setup(struct run *r)
 {
 	unsigned i, k;
 
@@ -87,55 +89,57 @@ bool people_set_up(struct run *r)
 			r->ids[i] = rand_u64(&r->rand) >> 1;
 		while (account_index(r, r->ids[i]) != (int)i);
 		cmd.account = r->ids[i];
-		if (!command(r, &cmd, r->ids[i], &res) || (res.status && res.status != ST_EXISTS))
+		if (!run_command(r, &cmd, r->ids[i], &res) ||
+		    (res.status && res.status != ST_EXISTS))
 			return false;
-		r->made = i + 1;
+		r->n_created = i + 1;
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = device_new(r, i, k + 1);
 
 			r->devices[i][k] = d;
 			r->n_devices++;
 			cmd.type = CMD_DEVICE_ADD;
-			if (!command(r, &cmd, r->ids[i], &res) || res.status)
+			if (!run_command(r, &cmd, r->ids[i], &res) || res.status)
 				return false;
 			d->device = res.device;
 			d->epoch = res.epoch;
-			r->listed[i] = res.device; /* they count from 1 */
+			r->n_registered[i] = res.device; /* device IDs are consecutive from 1 */
 		}
 	}
-	if (r->p.chats)
-		chats_init(r);
-	for (i = 0; chats_account(r, i); i++) {
+	if (r->p.groups)
+		group_workload_init(r);
+	for (i = 0; group_workload_account(r, i); i++) {
 		struct cmd cmd = { .type = CMD_ACCOUNT_ADD };
 		struct result res;
 
-		cmd.account = chats_account(r, i);
-		if (!command(r, &cmd, cmd.account, &res) || (res.status && res.status != ST_EXISTS))
+		cmd.account = group_workload_account(r, i);
+		if (!run_command(r, &cmd, cmd.account, &res) ||
+		    (res.status && res.status != ST_EXISTS))
 			return false;
 	}
-	if (r->chats && !protect_account(r, chats_account(r, CHATS_INVITEE)))
+	if (r->groups && !protect_account(r, group_workload_account(r, GROUP_WORKLOAD_INVITEE)))
 		return false;
-	if (r->chats)
-		holders_init(r);
-	/* They are numbered in a row, with those whose answer was lost. */
-	for (i = 0; holders_account(r, i); i++) {
+	if (r->groups)
+		key_workload_init(r);
+	/* Device IDs are consecutive, and a retried request may add an extra device. */
+	for (i = 0; key_workload_account(r, i); i++) {
 		struct cmd cmd = { .type = CMD_DEVICE_ADD };
 		struct result res = { 0 };
 
-		cmd.account = holders_account(r, i);
-		while (res.device < HOLDER_DEVICES)
-			if (!command(r, &cmd, cmd.account, &res) || res.status)
+		cmd.account = key_workload_account(r, i);
+		while (res.device < KEY_WORKLOAD_DEVICES)
+			if (!run_command(r, &cmd, cmd.account, &res) || res.status)
 				return false;
 	}
-	/* Not at a level of older programs. */
-	for (i = 0; i < r->p.accounts && r->p.world.node.retention.enabled && !r->p.old_nodes;
+	/* Feature level 1 does not support retention policies. */
+	for (i = 0; i < r->p.accounts && r->p.cluster.node.retention.enabled && !r->p.old_nodes;
 	     i++) {
 		struct cmd cmd = { .type = CMD_RETAIN };
 		struct result res;
 
 		cmd.retain.op = RETAIN_POLICY;
 		cmd.retain.ttl_ms = r->p.ttl_ms;
-		if (!command(r, &cmd, r->ids[i], &res) || res.status)
+		if (!run_command(r, &cmd, r->ids[i], &res) || res.status)
 			return false;
 	}
 	return true;
@@ -164,39 +168,38 @@ struct device *device_of(struct run *r, uint64_t account, uint32_t device)
 
 /* ---- erasure ------------------------------------------------------------------------ */
 
-/* Only where a majority's disks have no room for any entry may it be refused, and
- * then the operator comes back. */
+/* An erasure may be rejected only while the shard is read-only because its disks are full. */
 static void on_erased(struct router_call *c, int status, const struct result *res)
 {
 	struct run *r = c->arg;
 	bool full = r->readonly_us &&
-		    r->world.sim.now_us - r->readonly_us <= ROUTER_TIMEOUT_MS * 1000ull;
+		    r->cluster.sim.now_us - r->readonly_us <= ROUTER_TIMEOUT_MS * 1000ull;
 
 	if (!status && (!res->status || res->status == ST_EXISTS))
-		r->erased_for_good = true;
+		r->erasure_acked = true;
 	else if (!status && !(res->status == ST_DISK_FULL && full))
-		run_fail(r, "the account is not erased: status %d", res->status);
+		run_fail(r, "account erasure failed with status %d", res->status);
 	router_free(c->router, c);
 }
 
 static void on_erase_time(void *arg)
 {
-	people_erase(arg);
+	message_workload_erase(arg);
 }
 
-/* By whatever node is up, again and again, as an operator would. */
-void people_erase(struct run *r)
+/* Requests the erasure through a random node every three seconds until it succeeds. */
+void message_workload_erase(struct run *r)
 {
-	unsigned node = 1 + (unsigned)rand_below(&r->rand, r->world.cfg.nodes);
-	struct world_node *wn = &r->world.nodes[node];
+	unsigned node = 1 + (unsigned)rand_below(&r->rand, r->cluster.cfg.nodes);
+	struct sim_node *sn = &r->cluster.nodes[node];
 	struct router_call *c;
 
-	if (r->erased_for_good || r->over)
+	if (r->erasure_acked || r->over)
 		return;
-	sim_after(&r->world.sim, -1, 3000000, on_erase_time, r);
-	if (!wn->node || wn->stopping)
+	sim_after(&r->cluster.sim, -1, 3000000, on_erase_time, r);
+	if (!sn->node || sn->stopping)
 		return;
-	c = router_alloc(&wn->route);
+	c = router_alloc(&sn->route);
 	if (!c)
 		return;
 	r->erased = r->ids[r->p.accounts - 1];
@@ -207,11 +210,11 @@ void people_erase(struct run *r)
 	c->id = r->erased;
 	c->cb = on_erased;
 	c->arg = r;
-	AZ(router_propose(&wn->route, c));
-	world_poke(&r->world, node);
+	AZ(router_propose(&sn->route, c));
+	sim_cluster_poll(&r->cluster, node);
 }
 
-void people_start(struct run *r)
+void message_workload_start(struct run *r)
 {
 	unsigned i, k;
 
@@ -219,10 +222,10 @@ void people_start(struct run *r)
 		for (k = 0; k < r->p.devices[i]; k++)
 			device_start(r->devices[i][k]);
 	if (r->p.erase_us)
-		sim_after(&r->world.sim, -1, r->p.erase_us, on_erase_time, r);
+		sim_after(&r->cluster.sim, -1, r->p.erase_us, on_erase_time, r);
 }
 
-void people_release(struct run *r)
+void message_workload_release(struct run *r)
 {
 	unsigned i, k;
 
@@ -232,23 +235,23 @@ void people_release(struct run *r)
 				device_free(r->devices[i][k]);
 }
 
-/* ---- writing ------------------------------------------------------------------------ */
+/* ---- sending ------------------------------------------------------------------------ */
 
-static uint32_t body_size(struct run *r)
+static uint32_t random_body_size(struct run *r)
 {
 	if (rand_permille(&r->rand, r->p.big_permille))
 		return 16 + (uint32_t)rand_below(&r->rand, CLIENT_BODY_MAX - 16);
 	return 16 + (uint32_t)rand_below(&r->rand, 200);
 }
 
-static uint8_t class_of(struct run *r)
+static uint8_t random_class(struct run *r)
 {
 	uint64_t x = rand_below(&r->rand, 20);
 
 	return x < 16 ? 1 : x < 18 ? 2 : 3;
 }
 
-/* Scrolls in what came before; reading moves nothing. */
+/* Fetches a random page of inbox history, which does not move the cursor. */
 static void read_page(struct device *d)
 {
 	struct run *r = d->run;
@@ -259,10 +262,10 @@ static void read_page(struct device *d)
 			      1 + (uint32_t)rand_below(&r->rand, 100), &e);
 
 	if (rv && rv != ERR_UNAVAILABLE && rv != ERR_FULL)
-		run_fail(r, "device %u.%u may not read a page: %s", d->account_i, d->number, e.msg);
+		run_fail(r, "device %u.%u cannot fetch a page: %s", d->account_i, d->number, e.msg);
 }
 
-void people_write(struct device *d)
+void message_workload_send(struct device *d)
 {
 	struct run *r = d->run;
 	unsigned burst = rand_below(&r->rand, 8) ? 1 : 6;
@@ -274,15 +277,15 @@ void people_write(struct device *d)
 		struct client_draft dr = { 0 };
 		struct buf body = BUF_INIT;
 		struct err e = { 0 };
-		struct sent *s;
+		struct sent_message *s;
 		uint64_t to = r->ids[rand_below(&r->rand, r->p.accounts)], seq;
 		int rv;
 
 		if (to == d->account)
 			to = r->ids[(d->account_i + 1) % r->p.accounts];
-		if (rand_permille(&r->rand, r->p.lost_permille))
-			to = 1 + rand_below(&r->rand, 1000); /* nobody */
-		s = check_compose(&r->check, d, to, class_of(r), body_size(r), &body);
+		if (rand_permille(&r->rand, r->p.unknown_permille))
+			to = 1 + rand_below(&r->rand, 1000); /* a nonexistent account */
+		s = check_compose(&r->check, d, to, random_class(r), random_body_size(r), &body);
 		dr.to = to;
 		dr.cls = s->cls;
 		dr.mid = s->mid;
@@ -291,11 +294,10 @@ void people_write(struct device *d)
 		rv = client_send(d->client, &dr, &seq, &e);
 		buf_release(&body);
 		if (rv) {
-			run_fail(r, "device %u.%u may not send: %s", d->account_i, d->number,
-				 e.msg);
+			run_fail(r, "device %u.%u cannot send: %s", d->account_i, d->number, e.msg);
 			return;
 		}
 		check_composed(&r->check, s, seq);
 	}
-	d->next_write_us = r->world.sim.now_us + mean / 2 + rand_below(&r->rand, mean);
+	d->next_write_us = r->cluster.sim.now_us + mean / 2 + rand_below(&r->rand, mean);
 }

@@ -1,10 +1,10 @@
-/* Devices have places where they can be woken, and carriers that fail, answer late, or lose
- * their answer.  Those of who writes to groups never connect: now and then one comes by
- * itself and acknowledges what there is.
+/* The push notification workload. Devices register endpoints with a simulated provider that
+ * fails, delays and loses responses. The devices of workload_keys.c never connect, but
+ * occasionally acknowledge their whole inbox.
  *
- * Nobody is woken for what it had acknowledged, nor again for what the log says it was
- * woken for; the same number always has the same id.  In the end each device with records
- * that wake, and did not get them, was woken for the newest one, or is a dead letter. */
+ * No device may be notified of a record that it has acknowledged, or whose notification the log
+ * already records. At the end, each device with unacknowledged records must have been notified of
+ * the newest, unless the provider rejected that notification. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -21,52 +21,52 @@
 #include <string.h>
 
 enum {
-	NAPPERS_MAX = ACCOUNTS_MAX * DEVICES_RUN_MAX + 3 * HOLDER_DEVICES,
+	TARGETS_MAX = ACCOUNTS_MAX * DEVICES_RUN_MAX + 3 * KEY_WORKLOAD_DEVICES,
 	TICK_US = 50000,
-	PLACE = 12
+	ENDPOINT_LEN = 12
 };
 
-enum doing { RESTS, REGISTERS, LOOKS, COMES };
+enum op { OP_NONE, OP_REGISTER, OP_QUERY_INBOX, OP_ACK };
 
-struct napper {
+struct target {
 	struct run *run;
 	uint64_t account;
 	uint32_t device, epoch;
-	bool connects; /* it has a client */
-	bool placed;
-	uint64_t since;	    /* numbers above it are the carriers' */
-	uint64_t told_gone; /* how often, since it was placed */
-	uint64_t cursor;    /* COMES */
-	enum doing doing;
-	bool asked;
-	unsigned node, life;
+	bool connects; /* the device runs a client engine */
+	bool registered;
+	uint64_t since;	     /* only records above this inbox number need a notification */
+	uint64_t gone_count; /* PUSH_GONE outcomes since the last registration */
+	uint64_t cursor;     /* OP_ACK: the inbox number to acknowledge */
+	enum op op;
+	bool in_flight;
+	unsigned node, generation;
 	struct buf bytes;
 };
 
 #define DELIVERED ((void *)1)
-#define REFUSED ((void *)2)
+#define REJECTED ((void *)2)
 
-struct sleepers {
-	struct carrier carrier;
-	struct napper of[NAPPERS_MAX];
+struct push_workload {
+	struct push_sim provider;
+	struct target targets[TARGETS_MAX];
 	unsigned n;
-	struct map ids; /* of wake-ups: what became of them */
+	struct map outcomes; /* notification ID -> DELIVERED or REJECTED */
 };
 
-/* ---- carriers ----------------------------------------------------------------------- */
+/* ---- provider ----------------------------------------------------------------------- */
 
-static struct napper *napper_of(struct sleepers *all, const struct push_notification *j)
+static struct target *find_target(struct push_workload *all, const struct push_notification *j)
 {
 	unsigned i;
 
-	for (i = 0; i < all->n && j->endpoint_len == PLACE; i++)
-		if (all->of[i].account == get_u64(j->endpoint) &&
-		    all->of[i].device == get_u32(j->endpoint + 8))
-			return &all->of[i];
+	for (i = 0; i < all->n && j->endpoint_len == ENDPOINT_LEN; i++)
+		if (all->targets[i].account == get_u64(j->endpoint) &&
+		    all->targets[i].device == get_u32(j->endpoint + 8))
+			return &all->targets[i];
 	return NULL;
 }
 
-static bool sleeper_find(struct fsm *m, const struct napper *a, struct push_device *out)
+static bool find_registration(struct fsm *m, const struct target *a, struct push_device *out)
 {
 	struct push_device all[DEVICES_MAX];
 	unsigned n = push_fsm_devices(m, a->account, all);
@@ -79,11 +79,11 @@ static bool sleeper_find(struct fsm *m, const struct napper *a, struct push_devi
 	return false;
 }
 
-static void on_asked(void *arg, unsigned node, const struct push_notification *j)
+static void on_push_request(void *arg, unsigned node, const struct push_notification *j)
 {
 	struct run *r = arg;
-	struct napper *a = napper_of(r->sleepers, j);
-	struct node *n = r->world.nodes[node].node;
+	struct target *a = find_target(r->push, j);
+	struct node *n = r->cluster.nodes[node].node;
 	struct push_device s;
 	struct fsm *m;
 	uint64_t i, end;
@@ -91,46 +91,46 @@ static void on_asked(void *arg, unsigned node, const struct push_notification *j
 	uint8_t id[16];
 
 	if (!a) {
-		run_fail(r, "a place that nobody registered is asked to be woken");
+		run_fail(r, "a notification was sent to an unregistered endpoint");
 		return;
 	}
 	shard = node_shard_of(n, a->account);
 	m = &node_shard(n, shard)->fsm;
-	if (!sleeper_find(m, a, &s)) {
-		run_fail(r, "device %016" PRIx64 ".%u is woken and has no place", a->account,
+	if (!find_registration(m, a, &s)) {
+		run_fail(r, "device %016" PRIx64 ".%u was notified but has no endpoint", a->account,
 			 a->device);
 		return;
 	}
 	end = account_inbox_end(m, a->account);
-	for (i = end; i > (s.cursor > s.notified_seq ? s.cursor : s.notified_seq);
-	     i--) { /* mostly the last */
+	/* The ID must belong to a record that is neither acknowledged nor notified. */
+	for (i = end; i > (s.cursor > s.notified_seq ? s.cursor : s.notified_seq); i--) {
 		push_notification_id(s.salt, shard, a->account, a->device, i, id);
 		if (!memcmp(id, j->id, 16))
 			return;
 	}
 	run_fail(r,
-		 "device %016" PRIx64 ".%u is woken for what it got, or was woken for: "
-		 "acknowledged %" PRIu64 ", woken %" PRIu64 ", end %" PRIu64,
+		 "device %016" PRIx64 ".%u received a redundant notification: "
+		 "acknowledged %" PRIu64 ", notified %" PRIu64 ", end %" PRIu64,
 		 a->account, a->device, s.cursor, s.notified_seq, end);
 }
 
 static void on_outcome(void *arg, const struct push_notification *j, enum push_outcome o)
 {
 	struct run *r = arg;
-	struct napper *a = napper_of(r->sleepers, j);
+	struct target *a = find_target(r->push, j);
 
 	if (o == PUSH_GONE && a)
-		a->told_gone++;
+		a->gone_count++;
 	if (o == PUSH_REJECTED)
-		map_put(&r->sleepers->ids, get_u64(j->id), REFUSED);
+		map_put(&r->push->outcomes, get_u64(j->id), REJECTED);
 	if (o != PUSH_SENT)
 		return;
-	r->coverage.seen[COVER_WOKEN]++;
-	if (map_put(&r->sleepers->ids, get_u64(j->id), DELIVERED) == DELIVERED)
-		r->coverage.seen[COVER_WOKEN_AGAIN]++;
+	r->coverage.seen[COVER_PUSH]++;
+	if (map_put(&r->push->outcomes, get_u64(j->id), DELIVERED) == DELIVERED)
+		r->coverage.seen[COVER_PUSH_DUPLICATE]++;
 }
 
-void sleepers_node(void *arg, unsigned node)
+void push_workload_node_started(void *arg, unsigned node)
 {
 	static const struct push_consumer_config cfg = { .grace_ms = 1000,
 							 .min_interval_ms = 2000,
@@ -142,81 +142,81 @@ void sleepers_node(void *arg, unsigned node)
 							 .retry_max_ms = 2000 };
 	struct run *r = arg;
 
-	if (r->sleepers)
-		push_consumer_configure(r->world.nodes[node].node,
-					carrier_out(&r->sleepers->carrier, node), &cfg);
+	if (r->push)
+		push_consumer_configure(r->cluster.nodes[node].node,
+					push_sim_sender(&r->push->provider, node), &cfg);
 }
 
-/* ---- what they do -------------------------------------------------------------------- */
+/* ---- device requests ----------------------------------------------------------------- */
 
-static void on_answer(struct router_call *call, int status, const struct result *res)
+static void on_response(struct router_call *call, int status, const struct result *res)
 {
-	struct napper *a = call->arg;
+	struct target *a = call->arg;
 
 	router_free(call->router, call);
-	a->asked = false;
+	a->in_flight = false;
 	if (status || res->status == ST_DISK_FULL)
 		return;
-	if (res->status) { /* its account was erased */
-		a->doing = RESTS;
-		a->placed = false;
+	if (res->status) { /* the account was erased */
+		a->op = OP_NONE;
+		a->registered = false;
 		return;
 	}
-	if (a->doing == REGISTERS) {
-		/* Who had no place has nothing that waits for it. */
-		if (!a->placed || a->told_gone)
+	if (a->op == OP_REGISTER) {
+		/* Records from before the endpoint existed need no notification. */
+		if (!a->registered || a->gone_count)
 			a->since = res->n;
-		a->placed = true;
-		a->told_gone = 0;
+		a->registered = true;
+		a->gone_count = 0;
 	}
 	a->cursor = res->inbox_end;
-	a->doing = a->doing == LOOKS ? COMES : RESTS;
+	a->op = a->op == OP_QUERY_INBOX ? OP_ACK : OP_NONE;
 }
 
-static void ask(struct napper *a, struct world_node *wn)
+static void send_request(struct target *a, struct sim_node *sn)
 {
-	struct router_call *call = router_alloc(&wn->route);
-	uint8_t place[PLACE];
+	struct router_call *call = router_alloc(&sn->route);
+	uint8_t endpoint[ENDPOINT_LEN];
 
 	if (!call)
 		return;
 	call->id = a->account;
-	call->cb = on_answer;
+	call->cb = on_response;
 	call->arg = a;
-	a->asked = true;
-	a->node = wn->id;
-	a->life = wn->life;
-	if (a->doing == LOOKS) {
+	a->in_flight = true;
+	a->node = sn->id;
+	a->generation = sn->generation;
+	if (a->op == OP_QUERY_INBOX) {
 		memset(&call->query, 0, sizeof call->query);
 		call->query.type = QUERY_ACCOUNT;
 		call->query.account = a->account;
-		router_query(&wn->route, call);
-	} else if (a->doing == COMES) {
+		router_query(&sn->route, call);
+	} else if (a->op == OP_ACK) {
 		call->cmd = (struct cmd){ .type = CMD_CURSOR,
 					  .account = a->account,
 					  .device = a->device,
 					  .cursor = a->cursor };
-		AZ(router_propose(&wn->route, call));
+		AZ(router_propose(&sn->route, call));
 	} else {
-		put_u64(place, a->account);
-		put_u32(place + 8, a->device);
-		push_register_cmd(&call->cmd, a->account, a->device, a->epoch, place, PLACE,
-				  &a->bytes);
-		AZ(router_propose(&wn->route, call));
+		put_u64(endpoint, a->account);
+		put_u32(endpoint + 8, a->device);
+		push_register_cmd(&call->cmd, a->account, a->device, a->epoch, endpoint,
+				  ENDPOINT_LEN, &a->bytes);
+		AZ(router_propose(&sn->route, call));
 	}
-	world_poke(&a->run->world, wn->id);
+	sim_cluster_poll(&a->run->cluster, sn->id);
 }
 
-static void begin(struct napper *a)
+static void begin_op(struct target *a)
 {
 	struct run *r = a->run;
-	uint64_t dice = rand_below(&r->rand, 64);
+	uint64_t choice = rand_below(&r->rand, 64);
 
-	/* Who was told to be gone finds out when it comes. */
-	if (!a->placed || (dice < 8 && a->told_gone))
-		a->doing = REGISTERS;
-	else if (dice < 2 && !a->connects)
-		a->doing = LOOKS;
+	/* A device whose endpoint was reported gone eventually registers again. */
+	if (!a->registered || (choice < 8 && a->gone_count))
+		a->op = OP_REGISTER;
+	else if (choice < 2 && !a->connects)
+		a->op = OP_QUERY_INBOX;
 }
 
 static void on_tick(void *arg)
@@ -226,32 +226,32 @@ static void on_tick(void *arg)
 
 	if (r->over)
 		return;
-	for (i = 0; i < r->sleepers->n; i++) {
-		struct napper *a = &r->sleepers->of[i];
-		struct world_node *wn = &r->world.nodes[a->node];
+	for (i = 0; i < r->push->n; i++) {
+		struct target *a = &r->push->targets[i];
+		struct sim_node *sn = &r->cluster.nodes[a->node];
 
-		if (a->asked && wn->node && wn->life == a->life)
+		if (a->in_flight && sn->node && sn->generation == a->generation)
 			continue;
-		a->asked = false;
-		if (a->doing == RESTS && !r->quiet)
-			begin(a);
-		wn = &r->world.nodes[1 + rand_below(&r->rand, r->world.cfg.nodes)];
-		if (a->doing != RESTS && wn->node && !wn->stopping &&
-		    feature_level(wn->node) >= FEATURE_MAX)
-			ask(a, wn);
+		a->in_flight = false;
+		if (a->op == OP_NONE && !r->quiet)
+			begin_op(a);
+		sn = &r->cluster.nodes[1 + rand_below(&r->rand, r->cluster.cfg.nodes)];
+		if (a->op != OP_NONE && sn->node && !sn->stopping &&
+		    feature_level(sn->node) >= FEATURE_MAX)
+			send_request(a, sn);
 	}
-	sim_after(&r->world.sim, -1, TICK_US, on_tick, r);
+	sim_after(&r->cluster.sim, -1, TICK_US, on_tick, r);
 }
 
-/* ---- for the run --------------------------------------------------------------------- */
+/* ---- workload interface -------------------------------------------------------------- */
 
-static void napper_add(struct run *r, uint64_t account, uint32_t device, uint32_t epoch,
+static void add_target(struct run *r, uint64_t account, uint32_t device, uint32_t epoch,
 		       bool connects)
 {
-	struct napper *a = &r->sleepers->of[r->sleepers->n++];
+	struct target *a = &r->push->targets[r->push->n++];
 
-	AN(r->sleepers->n <= NAPPERS_MAX);
-	*a = (struct napper){ .run = r,
+	AN(r->push->n <= TARGETS_MAX);
+	*a = (struct target){ .run = r,
 			      .account = account,
 			      .device = device,
 			      .epoch = epoch,
@@ -259,99 +259,100 @@ static void napper_add(struct run *r, uint64_t account, uint32_t device, uint32_
 			      .node = 1 };
 }
 
-void sleepers_start(struct run *r)
+void push_workload_start(struct run *r)
 {
-	struct sleepers *all;
+	struct push_workload *all;
 	unsigned i, k;
 
-	if (!r->holders || !r->p.sleepers)
+	if (!r->keys || !r->p.push)
 		return;
-	all = r->sleepers = xcalloc(1, sizeof *all);
-	map_init(&all->ids);
-	carrier_init(&all->carrier, &r->world.sim, r->p.world.seed * 7 + 3);
-	all->carrier.delay_max_us = r->p.carrier_us;
-	all->carrier.later = 100;
-	all->carrier.lost = 100;
-	all->carrier.refused = 20;
-	all->carrier.gone = 20;
-	all->carrier.asked = on_asked;
-	all->carrier.outcome = on_outcome;
-	all->carrier.arg = r;
+	all = r->push = xcalloc(1, sizeof *all);
+	map_init(&all->outcomes);
+	push_sim_init(&all->provider, &r->cluster.sim, r->p.cluster.seed * 7 + 3);
+	all->provider.delay_max_us = r->p.push_delay_max_us;
+	all->provider.retry_permille = 100;
+	all->provider.lost_response_permille = 100;
+	all->provider.rejected_permille = 20;
+	all->provider.gone_permille = 20;
+	all->provider.on_request = on_push_request;
+	all->provider.outcome = on_outcome;
+	all->provider.arg = r;
 	for (i = 0; i < r->p.accounts; i++)
 		for (k = 0; k < r->p.devices[i]; k++)
-			napper_add(r, r->ids[i], r->devices[i][k]->device, r->devices[i][k]->epoch,
+			add_target(r, r->ids[i], r->devices[i][k]->device, r->devices[i][k]->epoch,
 				   true);
-	for (i = 0; holders_account(r, i); i++)
-		for (k = 1; k <= HOLDER_DEVICES; k++)
-			napper_add(r, holders_account(r, i), k, 1, false);
-	for (i = 1; i <= r->world.cfg.nodes; i++)
-		if (r->world.nodes[i].node)
-			sleepers_node(r, i);
-	sim_after(&r->world.sim, -1, TICK_US, on_tick, r);
+	for (i = 0; key_workload_account(r, i); i++)
+		for (k = 1; k <= KEY_WORKLOAD_DEVICES; k++)
+			add_target(r, key_workload_account(r, i), k, 1, false);
+	for (i = 1; i <= r->cluster.cfg.nodes; i++)
+		if (r->cluster.nodes[i].node)
+			push_workload_node_started(r, i);
+	sim_after(&r->cluster.sim, -1, TICK_US, on_tick, r);
 }
 
-void sleepers_heal(struct run *r)
+void push_workload_heal(struct run *r)
 {
-	struct carrier *c = r->sleepers ? &r->sleepers->carrier : NULL;
+	struct push_sim *c = r->push ? &r->push->provider : NULL;
 
 	if (c)
-		c->later = c->lost = c->refused = c->gone = 0;
+		c->retry_permille = c->lost_response_permille = c->rejected_permille =
+			c->gone_permille = 0;
 }
 
-uint64_t sleepers_woken(const struct run *r)
+uint64_t push_workload_request_count(const struct run *r)
 {
-	return r->sleepers ? r->sleepers->carrier.n_asked : 0;
+	return r->push ? r->push->provider.n_requests : 0;
 }
 
-/* The log says of all that they were woken. */
-bool sleepers_level(struct run *r)
+/* Returns true if all devices are idle and no shard has a push backlog. */
+bool push_workload_converged(struct run *r)
 {
-	struct node *n = r->world.nodes[1].node;
-	uint64_t mark, end, late;
+	struct node *n = r->cluster.nodes[1].node;
+	uint64_t progress, end, retrying;
 	uint32_t i;
 	unsigned k;
 
-	for (k = 0; r->sleepers && k < r->sleepers->n; k++)
-		if (r->sleepers->of[k].doing != RESTS)
+	for (k = 0; r->push && k < r->push->n; k++)
+		if (r->push->targets[k].op != OP_NONE)
 			return false;
-	for (i = 0; r->sleepers && i < node_shard_count(n); i++)
-		if (run_sound(r, 1, i) &&
-		    push_fsm_backlog(&node_shard(n, i)->fsm, &mark, &end, &late))
+	for (i = 0; r->push && i < node_shard_count(n); i++)
+		if (run_replica_healthy(r, 1, i) &&
+		    push_fsm_backlog(&node_shard(n, i)->fsm, &progress, &end, &retrying))
 			return false;
 	return true;
 }
 
 struct newest {
 	struct run *run;
-	uint64_t of[NAPPERS_MAX];
+	uint64_t inbox_number[TARGETS_MAX];
 };
 
-static bool look(void *arg, const struct record *rec)
+static bool track_newest(void *arg, const struct record *rec)
 {
 	struct newest *n = arg;
-	struct sleepers *all = n->run->sleepers;
+	struct push_workload *all = n->run->push;
 	unsigned i;
 
 	for (i = 0; push_priority_of(rec) && i < all->n; i++)
-		if (all->of[i].account == rec->key && rec->n > all->of[i].since)
-			n->of[i] = rec->n;
+		if (all->targets[i].account == rec->key && rec->n > all->targets[i].since)
+			n->inbox_number[i] = rec->n;
 	return true;
 }
 
-static void napper_end(struct run *r, const struct napper *a, uint64_t newest)
+static void check_target(struct run *r, const struct target *a, uint64_t newest)
 {
-	struct node *n = r->world.nodes[1].node;
+	struct node *n = r->cluster.nodes[1].node;
 	uint32_t shard = node_shard_of(n, a->account);
 	struct fsm *m = &node_shard(n, shard)->fsm;
 	struct push_device s;
 	struct result res = { 0 };
 	uint8_t id[16];
 
-	if (!a->placed || !run_sound(r, 1, shard) || a->account == r->erased)
+	if (!a->registered || !run_replica_healthy(r, 1, shard) || a->account == r->erased)
 		return;
-	if (!sleeper_find(m, a, &s)) {
-		if (!a->told_gone)
-			run_fail(r, "device %016" PRIx64 ".%u has lost its place", a->account,
+	if (!find_registration(m, a, &s)) {
+		if (!a->gone_count)
+			run_fail(r, "device %016" PRIx64 ".%u has lost its endpoint", a->account,
 				 a->device);
 		return;
 	}
@@ -359,41 +360,41 @@ static void napper_end(struct run *r, const struct napper *a, uint64_t newest)
 	if (res.cursor >= newest)
 		return;
 	push_notification_id(s.salt, shard, a->account, a->device, s.notified_seq, id);
-	if (s.notified_seq < newest || !map_get(&r->sleepers->ids, get_u64(id)))
+	if (s.notified_seq < newest || !map_get(&r->push->outcomes, get_u64(id)))
 		run_fail(r,
-			 "device %016" PRIx64 ".%u sleeps: woken for %" PRIu64
+			 "device %016" PRIx64 ".%u missed a notification: notified %" PRIu64
 			 " (%s), acknowledged %" PRIu64 ", newest %" PRIu64,
 			 a->account, a->device, s.notified_seq,
-			 map_get(&r->sleepers->ids, get_u64(id)) ? "true" : "never", res.cursor,
-			 newest);
-	r->coverage.seen[COVER_ASLEEP]++;
+			 map_get(&r->push->outcomes, get_u64(id)) ? "sent" : "never sent",
+			 res.cursor, newest);
+	r->coverage.seen[COVER_STILL_OFFLINE]++;
 }
 
-void sleepers_end(struct run *r)
+void push_workload_check_end(struct run *r)
 {
 	struct newest newest = { .run = r };
-	struct node *n = r->world.nodes[1].node;
+	struct node *n = r->cluster.nodes[1].node;
 	struct err e;
 	uint32_t i;
 
-	if (!r->sleepers)
+	if (!r->push)
 		return;
 	for (i = 0; i < node_shard_count(n); i++)
-		if (run_sound(r, 1, i) &&
+		if (run_replica_healthy(r, 1, i) &&
 		    store_read(node_shard(n, i)->store, store_trim_offset(node_shard(n, i)->store),
-			       UINT32_MAX, look, &newest, &e))
+			       UINT32_MAX, track_newest, &newest, &e))
 			run_fail(r, "shard %u cannot be read: %s", i, e.msg);
-	for (i = 0; i < r->sleepers->n; i++)
-		napper_end(r, &r->sleepers->of[i], newest.of[i]);
+	for (i = 0; i < r->push->n; i++)
+		check_target(r, &r->push->targets[i], newest.inbox_number[i]);
 }
 
-void sleepers_release(struct run *r)
+void push_workload_release(struct run *r)
 {
 	unsigned i;
 
-	for (i = 0; r->sleepers && i < r->sleepers->n; i++)
-		buf_release(&r->sleepers->of[i].bytes);
-	if (r->sleepers)
-		map_release(&r->sleepers->ids);
-	free(r->sleepers);
+	for (i = 0; r->push && i < r->push->n; i++)
+		buf_release(&r->push->targets[i].bytes);
+	if (r->push)
+		map_release(&r->push->outcomes);
+	free(r->push);
 }

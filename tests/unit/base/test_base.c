@@ -1,4 +1,4 @@
-/* Buffers, cursors, maps, lists, errors, random: the ground everything stands on. */
+/* Tests the basic utilities: buffers, cursors, maps, lists, errors, hashes and the seeded RNG. */
 #include "base/buf.h"
 #include "base/cursor.h"
 #include "base/err.h"
@@ -14,10 +14,10 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
-/* after the four headers that it needs */
+/* cmocka.h must follow the standard headers. */
 #include <cmocka.h>
 
-static void varints_survive_the_round_trip(void **state)
+static void varints_round_trip(void **state)
 {
 	static const uint64_t v[] = { 0,     1,		 127,	     128,	16383,
 				      16384, UINT32_MAX, 1ull << 53, UINT64_MAX };
@@ -35,28 +35,27 @@ static void varints_survive_the_round_trip(void **state)
 	buf_release(&b);
 }
 
-static void cursor_refuses_long_and_cut_varints(void **state)
+static void cursor_rejects_malformed_varints(void **state)
 {
-	static const uint8_t longer[] = { 0x80, 0x00 };
-	static const uint8_t over[] = {
-		0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x02
-	};
-	static const uint8_t cut[] = { 0x80 };
+	static const uint8_t overlong[] = { 0x80, 0x00 };
+	static const uint8_t overflowing[] = { 0xff, 0xff, 0xff, 0xff, 0xff,
+					       0xff, 0xff, 0xff, 0xff, 0x02 };
+	static const uint8_t truncated[] = { 0x80 };
 	struct cursor c;
 
 	(void)state;
-	c = cursor_of(longer, sizeof longer);
+	c = cursor_of(overlong, sizeof overlong);
 	cursor_varint(&c);
 	assert_true(c.bad);
-	c = cursor_of(over, sizeof over);
+	c = cursor_of(overflowing, sizeof overflowing);
 	cursor_varint(&c);
 	assert_true(c.bad);
-	c = cursor_of(cut, sizeof cut);
+	c = cursor_of(truncated, sizeof truncated);
 	cursor_varint(&c);
 	assert_true(c.bad);
 }
 
-static void cursor_stays_bad_and_yields_zeros(void **state)
+static void cursor_error_is_sticky_and_reads_return_zero(void **state)
 {
 	static const uint8_t in[] = { 1, 2, 3 };
 	struct cursor c = cursor_of(in, sizeof in);
@@ -82,7 +81,7 @@ static void cursor_stays_bad_and_yields_zeros(void **state)
 static void map_agrees_with_a_plain_array(void **state)
 {
 	enum { KEYS = 512 };
-	static int there[KEYS];
+	static int present[KEYS];
 	uint64_t seed = 7;
 	struct rand r;
 	struct map m;
@@ -95,22 +94,22 @@ static void map_agrees_with_a_plain_array(void **state)
 		uint64_t k = rand_below(&r, KEYS);
 
 		if (rand_permille(&r, 500)) {
-			assert_int_equal(map_put(&m, k * 16384, &there[k]) != NULL, there[k]);
-			len += !there[k];
-			there[k] = 1;
+			assert_int_equal(map_put(&m, k * 16384, &present[k]) != NULL, present[k]);
+			len += !present[k];
+			present[k] = 1;
 		} else {
-			assert_int_equal(map_del(&m, k * 16384) != NULL, there[k]);
-			len -= there[k];
-			there[k] = 0;
+			assert_int_equal(map_del(&m, k * 16384) != NULL, present[k]);
+			len -= present[k];
+			present[k] = 0;
 		}
 		assert_int_equal(m.len, len);
 	}
 	for (i = 0; i < KEYS; i++)
-		assert_int_equal(map_get(&m, i * 16384ull) != NULL, there[i]);
+		assert_int_equal(map_get(&m, i * 16384ull) != NULL, present[i]);
 	map_release(&m);
 }
 
-static void list_removes_twice_without_harm(void **state)
+static void list_remove_is_idempotent(void **state)
 {
 	struct list head, a, b;
 
@@ -125,7 +124,7 @@ static void list_removes_twice_without_harm(void **state)
 	assert_null(list_pop(&head));
 }
 
-static void errors_gather_words_on_the_way_up(void **state)
+static void err_wrap_prepends_context(void **state)
 {
 	struct err e = { 0 };
 
@@ -137,7 +136,7 @@ static void errors_gather_words_on_the_way_up(void **state)
 	assert_string_equal(err_name(12345), "?");
 }
 
-static void sha256_of_parts_is_that_of_the_whole(void **state)
+static void multipart_hash_equals_hash_of_concatenation(void **state)
 {
 	/* FIPS 180-4 example "abc" */
 	static const uint8_t want[32] = { 0xba, 0x78, 0x16, 0xbf, 0x8f, 0x01, 0xcf, 0xea,
@@ -155,7 +154,7 @@ static void sha256_of_parts_is_that_of_the_whole(void **state)
 	assert_true(xxh3_parts(parts, 3) == xxh3("abc", 3));
 }
 
-static void seeded_random_repeats_itself(void **state)
+static void seeded_rng_is_deterministic(void **state)
 {
 	struct rand a, b;
 	unsigned i;
@@ -174,14 +173,14 @@ static void seeded_random_repeats_itself(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(varints_survive_the_round_trip),
-		cmocka_unit_test(cursor_refuses_long_and_cut_varints),
-		cmocka_unit_test(cursor_stays_bad_and_yields_zeros),
+		cmocka_unit_test(varints_round_trip),
+		cmocka_unit_test(cursor_rejects_malformed_varints),
+		cmocka_unit_test(cursor_error_is_sticky_and_reads_return_zero),
 		cmocka_unit_test(map_agrees_with_a_plain_array),
-		cmocka_unit_test(list_removes_twice_without_harm),
-		cmocka_unit_test(errors_gather_words_on_the_way_up),
-		cmocka_unit_test(sha256_of_parts_is_that_of_the_whole),
-		cmocka_unit_test(seeded_random_repeats_itself),
+		cmocka_unit_test(list_remove_is_idempotent),
+		cmocka_unit_test(err_wrap_prepends_context),
+		cmocka_unit_test(multipart_hash_equals_hash_of_concatenation),
+		cmocka_unit_test(seeded_rng_is_deterministic),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,12 +1,12 @@
-/* Programs that do one job each: what they answer, how they fail, and that nothing of
- * them is left. */
+/* Tests the child process pool: input and output, failures, limits and cancellation. Each test
+ * runs shell commands in a new pool that allows two concurrent processes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the headers that it needs */
+/* cmocka.h must follow the standard headers. */
 #include <cmocka.h>
 
 #include "base/os/child.h"
@@ -20,27 +20,27 @@
 
 struct job {
 	struct child child;
-	unsigned ended;
+	unsigned completions;
 	int status;
-	struct err why;
+	struct err error;
 };
 
 static uv_loop_t loop;
-static struct child_pool *all;
+static struct child_pool *pool;
 
 static int setup(void **state)
 {
 	(void)state;
 	assert_int_equal(uv_loop_init(&loop), 0);
-	all = child_pool_open(&loop, 2);
+	pool = child_pool_open(&loop, 2);
 	return 0;
 }
 
-/* Every handle has ended, and every process was waited for. */
+/* Checks that every libuv handle was closed and every child process was reaped. */
 static int teardown(void **state)
 {
 	(void)state;
-	child_pool_close(all);
+	child_pool_close(pool);
 	uv_run(&loop, UV_RUN_DEFAULT);
 	assert_int_equal(uv_loop_close(&loop), 0);
 	assert_int_equal(waitpid(-1, NULL, WNOHANG), -1);
@@ -48,13 +48,13 @@ static int teardown(void **state)
 	return 0;
 }
 
-static void on_end(struct child *c, int status, const struct err *e)
+static void on_done(struct child *c, int status, const struct err *e)
 {
 	struct job *j = c->arg;
 
-	j->ended++;
+	j->completions++;
 	j->status = status;
-	j->why = *e;
+	j->error = *e;
 }
 
 #define SHELL(text)                         \
@@ -63,35 +63,35 @@ static void on_end(struct child *c, int status, const struct err *e)
 		"/bin/sh", "-c", text, NULL \
 	}
 
-static void begin(struct job *j, const char *const *argv)
+static void start_job(struct job *j, const char *const *argv)
 {
 	j->child.argv = argv;
 	j->child.fd = -1;
 	if (!j->child.out_max)
 		j->child.out_max = 1 << 20;
-	j->child.done = on_end;
+	j->child.done = on_done;
 	j->child.arg = j;
-	assert_int_equal(child_pool_run(all, &j->child), 0);
-	assert_int_equal(j->ended, 0); /* never inside the call */
+	assert_int_equal(child_pool_run(pool, &j->child), 0);
+	assert_int_equal(j->completions, 0); /* the callback must not run synchronously */
 }
 
-static void finish(struct job *j)
+static void wait_for_job(struct job *j)
 {
-	while (!j->ended)
+	while (!j->completions)
 		uv_run(&loop, UV_RUN_ONCE);
-	assert_int_equal(j->ended, 1);
+	assert_int_equal(j->completions, 1);
 }
 
-static void answers(struct job *j, const char *text)
+static void expect_output(struct job *j, const char *text)
 {
-	finish(j);
+	wait_for_job(j);
 	assert_int_equal(j->status, 0);
 	assert_int_equal(j->child.out.len, strlen(text));
 	assert_memory_equal(j->child.out.data, text, strlen(text));
 	buf_release(&j->child.out);
 }
 
-static void bytes_go_through(void **state)
+static void stdin_and_stdout_are_piped(void **state)
 {
 	struct job j = { 0 };
 	size_t n = 1 << 20, i;
@@ -102,8 +102,8 @@ static void bytes_go_through(void **state)
 		in[i] = (uint8_t)(i * 31 + (i >> 10));
 	j.child.in = in;
 	j.child.in_len = n;
-	begin(&j, SHELL("exec cat"));
-	finish(&j);
+	start_job(&j, SHELL("exec cat"));
+	wait_for_job(&j);
 	assert_int_equal(j.status, 0);
 	assert_int_equal(j.child.code, 0);
 	assert_int_equal(j.child.out.len, n);
@@ -112,30 +112,30 @@ static void bytes_go_through(void **state)
 	free(in);
 }
 
-static void owners_take_turns(void **state)
+static void owners_are_scheduled_round_robin(void **state)
 {
 	const char *const *slow = SHELL("exec sleep 600"), *const *quick = SHELL("printf x");
-	struct job hostile[6] = { 0 }, honest = { .child.owner = 3 };
+	struct job slow_jobs[6] = { 0 }, quick_job = { .child.owner = 3 };
 	unsigned i;
 
 	(void)state;
 	for (i = 0; i < 6; i++) {
-		hostile[i].child.owner = 1 + i / 3;
-		begin(&hostile[i], slow);
+		slow_jobs[i].child.owner = 1 + i / 3;
+		start_job(&slow_jobs[i], slow);
 	}
-	begin(&honest, quick);
-	while (!hostile[0].child.process)
+	start_job(&quick_job, quick);
+	while (!slow_jobs[0].child.process)
 		uv_run(&loop, UV_RUN_NOWAIT);
-	assert_non_null(hostile[3].child.process);
-	child_cancel(&hostile[0].child);
-	answers(&honest, "x");
+	assert_non_null(slow_jobs[3].child.process);
+	child_cancel(&slow_jobs[0].child);
+	expect_output(&quick_job, "x");
 	for (i = 0; i < 6; i++) {
-		assert_int_equal(hostile[i].ended, 0);
-		child_cancel(&hostile[i].child);
+		assert_int_equal(slow_jobs[i].completions, 0);
+		child_cancel(&slow_jobs[i].child);
 	}
 }
 
-static void into_a_file(void **state)
+static void stdout_can_be_redirected_to_a_file(void **state)
 {
 	struct job j = { 0 };
 	char text[16] = "";
@@ -143,16 +143,16 @@ static void into_a_file(void **state)
 
 	(void)state;
 	j.child.out_fd = fileno(f);
-	j.child.out_max = 1; /* of what it answers to us */
-	begin(&j, SHELL("echo a new file; echo a word >&2"));
-	answers(&j, "");
-	assert_string_equal(j.child.stderr_text, "a word");
+	j.child.out_max = 1; /* limits only captured output, not output to a file */
+	start_job(&j, SHELL("echo a new file; echo warning >&2"));
+	expect_output(&j, "");
+	assert_string_equal(j.child.stderr_text, "warning");
 	assert_int_equal(pread(fileno(f), text, sizeof text - 1, 0), 11);
 	assert_string_equal(text, "a new file\n");
 	fclose(f);
 }
 
-static void a_file_is_read_from_where_it_stands(void **state)
+static void input_file_is_read_from_its_current_offset(void **state)
 {
 	struct job j = { 0 };
 	FILE *f = tmpfile();
@@ -162,100 +162,100 @@ static void a_file_is_read_from_where_it_stands(void **state)
 	fflush(f);
 	lseek(fileno(f), 9, SEEK_SET);
 	j.child = (struct child){
-		.argv = SHELL("exec cat"), .fd = fileno(f), .out_max = 9, .done = on_end, .arg = &j
+		.argv = SHELL("exec cat"), .fd = fileno(f), .out_max = 9, .done = on_done, .arg = &j
 	};
-	assert_int_equal(child_pool_run(all, &j.child), 0);
-	answers(&j, "read");
+	assert_int_equal(child_pool_run(pool, &j.child), 0);
+	expect_output(&j, "read");
 	fclose(f);
 }
 
-static void it_gets_nothing_of_ours(void **state)
+static void environment_and_cwd_are_not_inherited(void **state)
 {
 	struct job j = { 0 };
 
 	(void)state;
-	setenv("SECRET", "of ours", 1);
-	begin(&j, SHELL("pwd; echo \"$SECRET.\""));
-	answers(&j, "/\n.\n");
+	setenv("SECRET", "parent only", 1);
+	start_job(&j, SHELL("pwd; echo \"$SECRET.\""));
+	expect_output(&j, "/\n.\n");
 }
 
-static void it_says_why(void **state)
+static void exit_code_and_stderr_are_reported(void **state)
 {
 	struct job j = { 0 };
 
 	(void)state;
-	begin(&j, SHELL("echo a; echo no such luck >&2; exit 7"));
-	answers(&j, "a\n");
+	start_job(&j, SHELL("echo a; echo invalid input >&2; exit 7"));
+	expect_output(&j, "a\n");
 	assert_int_equal(j.child.code, 7);
-	assert_string_equal(j.child.stderr_text, "no such luck");
+	assert_string_equal(j.child.stderr_text, "invalid input");
 }
 
-/* It ends before it has read what it was given: its answer counts all the same. */
-static void it_need_not_read_all(void **state)
+/* The output is returned even if the child exits before reading all of its input. */
+static void child_may_exit_without_reading_its_input(void **state)
 {
 	struct job j = { 0 };
 
 	(void)state;
 	j.child.in_len = 8 << 20;
 	j.child.in = calloc(1, j.child.in_len);
-	begin(&j, SHELL("echo refused"));
-	answers(&j, "refused\n");
+	start_job(&j, SHELL("echo refused"));
+	expect_output(&j, "refused\n");
 	free((void *)j.child.in);
 }
 
-static void a_crash_costs_one_job(void **state)
+static void crash_fails_only_its_own_job(void **state)
 {
 	struct job j = { 0 }, next = { 0 };
 
 	(void)state;
-	begin(&j, SHELL("echo half; kill -SEGV $$"));
-	begin(&next, SHELL("echo whole"));
-	finish(&j);
+	start_job(&j, SHELL("echo partial; kill -SEGV $$"));
+	start_job(&next, SHELL("echo complete"));
+	wait_for_job(&j);
 	assert_int_equal(j.status, ERR_CORRUPT);
-	assert_non_null(strstr(j.why.msg, "crashed"));
+	assert_non_null(strstr(j.error.msg, "crashed"));
 	assert_int_equal(j.child.out.len, 0);
-	answers(&next, "whole\n");
+	expect_output(&next, "complete\n");
 }
 
-static void time_is_up(void **state)
+static void slow_job_times_out(void **state)
 {
 	struct job j = { .child.timeout_ms = 50 }, held = { .child.timeout_ms = 200 };
 
 	(void)state;
-	begin(&j, SHELL("exec sleep 1000"));
-	finish(&j);
+	start_job(&j, SHELL("exec sleep 1000"));
+	wait_for_job(&j);
 	assert_int_equal(j.status, ERR_TIMEOUT);
-	/* It ends at once, but leaves somebody behind who holds its output open. */
-	begin(&held, SHELL("sleep 3 & echo gone"));
-	finish(&held);
+	/* The shell exits immediately, but a background process keeps its stdout open. */
+	start_job(&held, SHELL("sleep 3 & echo gone"));
+	wait_for_job(&held);
 	assert_int_equal(held.status, ERR_TIMEOUT);
 }
 
-static void too_much_is_not_kept(void **state)
+static void stdout_and_stderr_sizes_are_limited(void **state)
 {
-	struct job j = { .child.out_max = 100000 }, loud = { 0 };
+	struct job j = { .child.out_max = 100000 }, noisy = { 0 };
 
 	(void)state;
-	begin(&j, SHELL("exec cat /dev/zero"));
-	finish(&j);
+	start_job(&j, SHELL("exec cat /dev/zero"));
+	wait_for_job(&j);
 	assert_int_equal(j.status, ERR_TOO_LARGE);
-	begin(&loud, SHELL("head -c 300000 /dev/zero | tr '\\0' x >&2"));
-	answers(&loud, "");
-	assert_int_equal(strlen(loud.child.stderr_text), CHILD_STDERR_MAX);
+	start_job(&noisy, SHELL("head -c 300000 /dev/zero | tr '\\0' x >&2"));
+	expect_output(&noisy, "");
+	assert_int_equal(strlen(noisy.child.stderr_text), CHILD_STDERR_MAX);
 }
 
-static void no_such_program(void **state)
+static void missing_program_is_reported(void **state)
 {
 	struct job j = { 0 };
 
 	(void)state;
-	begin(&j, (const char *const[]){ "/no/such/program", NULL });
-	finish(&j);
+	start_job(&j, (const char *const[]){ "/no/such/program", NULL });
+	wait_for_job(&j);
 	assert_int_equal(j.status, ERR_NOT_FOUND);
-	assert_non_null(strstr(j.why.msg, "/no/such/program"));
+	assert_non_null(strstr(j.error.msg, "/no/such/program"));
 }
 
-static unsigned running(struct job *jobs, unsigned n)
+static unsigned count_running(struct job *jobs, unsigned n)
 {
 	unsigned i, count = 0;
 
@@ -264,27 +264,27 @@ static unsigned running(struct job *jobs, unsigned n)
 	return count;
 }
 
-static void two_at_once(void **state)
+static void concurrency_is_limited_to_pool_size(void **state)
 {
-	const char *const *argv = SHELL("echo x"); /* it lives as long as the jobs */
+	const char *const *argv = SHELL("echo x"); /* must outlive the jobs */
 	struct job jobs[9] = { 0 };
-	unsigned i, most = 0, now;
+	unsigned i, peak = 0, current;
 
 	(void)state;
 	for (i = 0; i < 9; i++)
-		begin(&jobs[i], argv);
+		start_job(&jobs[i], argv);
 	for (i = 0; i < 9; i++) {
-		while (!jobs[i].ended) {
+		while (!jobs[i].completions) {
 			uv_run(&loop, UV_RUN_ONCE);
-			now = running(jobs, 9);
-			most = now > most ? now : most;
+			current = count_running(jobs, 9);
+			peak = current > peak ? current : peak;
 		}
-		answers(&jobs[i], "x\n");
+		expect_output(&jobs[i], "x\n");
 	}
-	assert_int_equal(most, 2);
+	assert_int_equal(peak, 2);
 }
 
-static void a_queue_has_an_end(void **state)
+static void full_queue_rejects_new_jobs(void **state)
 {
 	static const char *const argv[] = { "/bin/sleep", "1000", NULL };
 	static struct job jobs[CHILD_WAIT_MAX], last;
@@ -292,31 +292,31 @@ static void a_queue_has_an_end(void **state)
 
 	(void)state;
 	for (i = 0; i < CHILD_WAIT_MAX; i++)
-		begin(&jobs[i], argv);
+		start_job(&jobs[i], argv);
 	last = jobs[0];
-	assert_int_equal(child_pool_run(all, &last.child), ERR_FULL);
-	/* teardown() ends those that run, without a callback, and drops the others */
-	while (!running(jobs, CHILD_WAIT_MAX))
+	assert_int_equal(child_pool_run(pool, &last.child), ERR_FULL);
+	/* teardown() kills the running jobs without a callback and drops the queued ones. */
+	while (!count_running(jobs, CHILD_WAIT_MAX))
 		uv_run(&loop, UV_RUN_ONCE);
 }
 
-static void cancelled_is_never_heard_of(void **state)
+static void canceled_job_gets_no_callback(void **state)
 {
-	struct job runs = { 0 }, waits = { 0 }, next = { 0 }, other = { 0 };
+	struct job active = { 0 }, queued = { 0 }, next = { 0 }, other = { 0 };
 
 	(void)state;
-	begin(&runs, SHELL("exec sleep 1000"));
-	begin(&other, SHELL("exec sleep 1000"));
-	begin(&waits, SHELL("echo never"));
-	begin(&next, SHELL("echo next"));
-	while (!runs.child.process)
+	start_job(&active, SHELL("exec sleep 1000"));
+	start_job(&other, SHELL("exec sleep 1000"));
+	start_job(&queued, SHELL("echo never"));
+	start_job(&next, SHELL("echo next"));
+	while (!active.child.process)
 		uv_run(&loop, UV_RUN_ONCE);
-	child_cancel(&waits.child);
-	child_cancel(&runs.child);
-	child_cancel(&runs.child); /* twice is harmless */
-	answers(&next, "next\n");
+	child_cancel(&queued.child);
+	child_cancel(&active.child);
+	child_cancel(&active.child); /* a second call has no effect */
+	expect_output(&next, "next\n");
 	child_cancel(&other.child);
-	assert_int_equal(runs.ended + waits.ended + other.ended, 0);
+	assert_int_equal(active.completions + queued.completions + other.completions, 0);
 }
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -324,20 +324,20 @@ static void cancelled_is_never_heard_of(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(bytes_go_through),
-		T(owners_take_turns),
-		T(into_a_file),
-		T(a_file_is_read_from_where_it_stands),
-		T(it_gets_nothing_of_ours),
-		T(it_says_why),
-		T(it_need_not_read_all),
-		T(a_crash_costs_one_job),
-		T(time_is_up),
-		T(too_much_is_not_kept),
-		T(no_such_program),
-		T(two_at_once),
-		T(a_queue_has_an_end),
-		T(cancelled_is_never_heard_of),
+		T(stdin_and_stdout_are_piped),
+		T(owners_are_scheduled_round_robin),
+		T(stdout_can_be_redirected_to_a_file),
+		T(input_file_is_read_from_its_current_offset),
+		T(environment_and_cwd_are_not_inherited),
+		T(exit_code_and_stderr_are_reported),
+		T(child_may_exit_without_reading_its_input),
+		T(crash_fails_only_its_own_job),
+		T(slow_job_times_out),
+		T(stdout_and_stderr_sizes_are_limited),
+		T(missing_program_is_reported),
+		T(concurrency_is_limited_to_pool_size),
+		T(full_queue_rejects_new_jobs),
+		T(canceled_job_gets_no_callback),
 	};
 
 	signal(SIGPIPE, SIG_IGN);

@@ -1,5 +1,7 @@
-/* Signed device lists: golden bytes (tests/golden/e2ee/devlist.json, read by the
- * JavaScript twin too), what a list is after another one, and forged ones. */
+/* Tests signed device lists: their encoding, the classification of one list relative to another,
+ * and the rejection of forged lists. The JavaScript client is tested against the same golden file.
+ *
+ * AIK stands for account identity key, the key that signs a list. */
 #include "base/bytes.h"
 #include "base/codec/cbor.h"
 #include "base/proto/devlist.h"
@@ -15,9 +17,9 @@
 #define GOLDEN "tests/golden/e2ee/devlist.json"
 #define ALICE 0x4f0c9a1be2d37715ull
 
-/* Seed k is 32 bytes of the number k.  1 and 2 are AIKs, device d has 16 d for its
- * identity and 16 d + 1 for its auth key. */
-static struct sign_key key(unsigned k)
+/* Derives a key from a seed of 32 bytes with the value k. Keys 1 and 2 are AIKs. Device d uses
+ * 16 * d as its identity key and 16 * d + 1 as its authentication key. */
+static struct sign_key test_key(unsigned k)
 {
 	struct sign_key s;
 	uint8_t seed[32];
@@ -27,10 +29,10 @@ static struct sign_key key(unsigned k)
 	return s;
 }
 
-static void add(struct devlist *l, uint32_t device, const char *suites)
+static void add_device(struct devlist *l, uint32_t device, const char *suites)
 {
 	struct devlist_device *d = &l->devices[l->n++];
-	struct sign_key ik = key(16 * device), auth = key(16 * device + 1);
+	struct sign_key ik = test_key(16 * device), auth = test_key(16 * device + 1);
 
 	d->device = device;
 	d->flags = l->n == 1 ? DEVLIST_PRIMARY : 0;
@@ -40,38 +42,39 @@ static void add(struct devlist *l, uint32_t device, const char *suites)
 	devlist_prove(d->proof, l->account, l->aik, d->auth, &ik);
 }
 
-/* The first list of an account: device 1 alone. */
-static struct devlist first(unsigned aik)
+/* Returns an account's initial list, which contains only device 1. */
+static struct devlist initial_list(unsigned aik)
 {
 	struct devlist l = { .account = ALICE, .epoch = 1, .day = 20000 };
-	struct sign_key k = key(aik);
+	struct sign_key k = test_key(aik);
 
 	memcpy(l.aik, k.public, 32);
-	add(&l, 1, "\2\1");
+	add_device(&l, 1, "\2\1");
 	devlist_sign(&l, &k);
 	return l;
 }
 
-/* The one after `l` by key `aik` with the first n devices of 1, 3, 4, 5, 6, 7. */
-static struct devlist after(const struct devlist *l, unsigned aik, unsigned old, unsigned n)
+/* Returns the successor of `l`, signed by key `aik`, with the first n of the devices 1, 3, 4, 5,
+ * 6 and 7. If `old_aik` is not 0, that key signs the succession to the new AIK. */
+static struct devlist next_list(const struct devlist *l, unsigned aik, unsigned old_aik, unsigned n)
 {
 	struct devlist next = { .account = l->account, .epoch = l->epoch + 1, .day = l->day + 1 };
-	struct sign_key k = key(aik), was = key(old ? old : 1);
+	struct sign_key k = test_key(aik), old_key = test_key(old_aik ? old_aik : 1);
 	uint32_t i;
 
 	memcpy(next.aik, k.public, 32);
 	memcpy(next.previous, l->hash, 32);
 	for (i = 0; i < n; i++)
-		add(&next, i ? i + 2 : 1, i % 2 ? "\1" : "\2\1");
-	if (old)
-		devlist_sign_succession(&next, &was);
+		add_device(&next, i ? i + 2 : 1, i % 2 ? "\1" : "\2\1");
+	if (old_aik)
+		devlist_sign_succession(&next, &old_key);
 	devlist_sign(&next, &k);
 	return next;
 }
 
 /* ---- golden bytes ---------------------------------------------------------------- */
 
-static json_t *described(const char *name, const struct devlist *l, unsigned aik)
+static json_t *list_to_json(const char *name, const struct devlist *l, unsigned aik)
 {
 	json_t *devices = json_array(), *suites;
 	struct buf b = BUF_INIT;
@@ -100,7 +103,7 @@ static json_t *described(const char *name, const struct devlist *l, unsigned aik
 	return v;
 }
 
-static void test_golden(void **state)
+static void test_encoding_matches_golden_file(void **state)
 {
 	struct devlist l[4];
 	struct err e = { 0 };
@@ -108,14 +111,14 @@ static void test_golden(void **state)
 	unsigned i, k;
 
 	(void)state;
-	l[0] = first(1);
-	l[1] = after(&l[0], 1, 0, 6);
-	l[2] = after(&l[1], 2, 1, 2);
-	l[3] = after(&l[1], 2, 0, 2);
-	json_array_append_new(lists, described("first", &l[0], 1));
-	json_array_append_new(lists, described("six devices", &l[1], 1));
-	json_array_append_new(lists, described("new AIK, signed by the old one", &l[2], 2));
-	json_array_append_new(lists, described("new AIK, the old one is lost", &l[3], 2));
+	l[0] = initial_list(1);
+	l[1] = next_list(&l[0], 1, 0, 6);
+	l[2] = next_list(&l[1], 2, 1, 2);
+	l[3] = next_list(&l[1], 2, 0, 2);
+	json_array_append_new(lists, list_to_json("first", &l[0], 1));
+	json_array_append_new(lists, list_to_json("six devices", &l[1], 1));
+	json_array_append_new(lists, list_to_json("new AIK, signed by the old one", &l[2], 2));
+	json_array_append_new(lists, list_to_json("new AIK, the old one is lost", &l[3], 2));
 	for (i = 0; i < 4; i++) {
 		assert_int_equal(devlist_verify(&l[i], &e), 0);
 		for (k = 0; k < 4; k++)
@@ -123,20 +126,19 @@ static void test_golden(void **state)
 				steps, json_pack("{s:i,s:i,s:s}", "old", i, "new", k, "step",
 						 devlist_step_name(devlist_compare(&l[i], &l[k]))));
 	}
-	assert_true(golden_same(
+	assert_true(golden_matches(
 		GOLDEN,
-		json_pack(
-			"{s:s,s:o,s:o}", "about",
-			"Signed device lists (docs/protocol.md). Seed k is 32 bytes of the number k. "
-			"steps: what list `new` is to one who knows `old`.",
-			"lists", lists, "steps", steps)));
+		json_pack("{s:s,s:o,s:o}", "about",
+			  "Signed device lists (docs/protocol.md). Seed k is 32 bytes of the "
+			  "number k. steps: what list `new` is to one who knows `old`.",
+			  "lists", lists, "steps", steps)));
 }
 
-/* Read from the file, not from what was just made. */
-static void test_golden_is_read(void **state)
+/* Decodes the bytes stored in the golden file, independently of the lists built above. */
+static void test_golden_lists_decode_and_detect_tampering(void **state)
 {
 	json_t *o = json_load_file(GOLDEN, 0, NULL), *v;
-	struct buf b = BUF_INIT, again = BUF_INIT;
+	struct buf b = BUF_INIT, reencoded = BUF_INIT;
 	struct devlist l;
 	struct err e = { 0 };
 	size_t i, at;
@@ -145,14 +147,14 @@ static void test_golden_is_read(void **state)
 	assert_int_equal(json_array_size(json_object_get(o, "lists")), 4);
 	json_array_foreach(json_object_get(o, "lists"), i, v) {
 		buf_clear(&b);
-		buf_clear(&again);
+		buf_clear(&reencoded);
 		assert_true(golden_bytes(&b, json_object_get(v, "bytes")));
 		assert_int_equal(devlist_decode(&l, b.data, b.len, &e), 0);
 		assert_int_equal(devlist_verify(&l, &e), 0);
-		devlist_encode(&again, &l);
-		assert_int_equal(again.len, b.len);
-		assert_memory_equal(again.data, b.data, b.len);
-		/* No byte of it can be changed or cut. */
+		devlist_encode(&reencoded, &l);
+		assert_int_equal(reencoded.len, b.len);
+		assert_memory_equal(reencoded.data, b.data, b.len);
+		/* Every truncation and every modified byte must be detected. */
 		for (at = 0; at < b.len; at++) {
 			assert_int_equal(devlist_decode(&l, b.data, at, &e), ERR_FORMAT);
 			assert_int_equal(l.n, 0);
@@ -165,28 +167,29 @@ static void test_golden_is_read(void **state)
 		assert_int_equal(devlist_decode(&l, b.data, b.len, &e), ERR_FORMAT);
 	}
 	buf_release(&b);
-	buf_release(&again);
+	buf_release(&reencoded);
 	json_decref(o);
 }
 
-/* ---- steps ----------------------------------------------------------------------- */
+/* ---- comparing lists ------------------------------------------------------------- */
 
-static void test_steps(void **state)
+static void test_compare_classifies_list_transitions(void **state)
 {
-	struct devlist a = first(1), b = after(&a, 1, 0, 3), c = after(&b, 1, 0, 2), x;
-	struct sign_key aik = key(1), ik = key(99);
+	struct devlist a = initial_list(1), b = next_list(&a, 1, 0, 3), c = next_list(&b, 1, 0, 2),
+		       x;
+	struct sign_key aik = test_key(1), ik = test_key(99);
 
 	(void)state;
 	assert_int_equal(devlist_compare(&a, &a), DEVLIST_SAME);
 	assert_int_equal(devlist_compare(&a, &b), DEVLIST_NEXT);
 	assert_int_equal(devlist_compare(&a, &c), DEVLIST_GAP);
 	assert_int_equal(devlist_compare(&c, &a), DEVLIST_OLDER);
-	x = after(&a, 2, 1, 3);
+	x = next_list(&a, 2, 1, 3);
 	assert_int_equal(devlist_compare(&a, &x), DEVLIST_ROTATED);
-	x = after(&a, 2, 0, 3);
+	x = next_list(&a, 2, 0, 3);
 	assert_int_equal(devlist_compare(&a, &x), DEVLIST_REPLACED);
 
-	/* Equal epoch, another day: both are signed, one of them is a lie. */
+	/* Two validly signed lists with the same epoch but different contents are a fork. */
 	x = b;
 	x.day++;
 	devlist_sign(&x, &aik);
@@ -194,35 +197,35 @@ static void test_steps(void **state)
 	assert_int_equal(devlist_compare(&b, &x), DEVLIST_FORKED);
 	assert_int_equal(devlist_compare(&x, &c), DEVLIST_FORKED);
 
-	/* The succession is signed by somebody else, or is one to oneself. */
-	x = after(&a, 2, 3, 3);
+	/* The succession is signed by an unrelated key, or does not change the AIK. */
+	x = next_list(&a, 2, 3, 3);
 	assert_int_equal(devlist_verify(&x, NULL), 0);
 	assert_int_equal(devlist_compare(&a, &x), DEVLIST_FOREIGN);
-	x = after(&a, 1, 1, 3);
+	x = next_list(&a, 1, 1, 3);
 	assert_int_equal(devlist_compare(&a, &x), DEVLIST_FOREIGN);
-	/* A succession of another place in the chain. */
-	x = after(&a, 2, 1, 3);
+	/* The succession signature is replayed at a different position in the chain. */
+	x = next_list(&a, 2, 1, 3);
 	memcpy(x.previous, b.hash, 32);
 	x.epoch = 3;
-	aik = key(2);
+	aik = test_key(2);
 	devlist_sign(&x, &aik);
 	assert_int_equal(devlist_compare(&b, &x), DEVLIST_FOREIGN);
-	aik = key(1);
+	aik = test_key(1);
 
-	/* Device 1 has an identity that it did not have: a ghost in its place. */
-	x = after(&a, 1, 0, 3);
+	/* Device ID 1 is reused with a different identity key. */
+	x = next_list(&a, 1, 0, 3);
 	memcpy(x.devices[0].identity, ik.public, 32);
 	devlist_prove(x.devices[0].proof, x.account, x.aik, x.devices[0].auth, &ik);
 	devlist_sign(&x, &aik);
 	assert_int_equal(devlist_verify(&x, NULL), 0);
 	assert_int_equal(devlist_compare(&a, &x), DEVLIST_REUSED);
 
-	x = first(1);
+	x = initial_list(1);
 	x.account++;
 	assert_int_equal(devlist_compare(&a, &x), DEVLIST_FOREIGN);
 }
 
-static void test_suite_is_never_talked_down(void **state)
+static void test_strongest_common_suite_is_chosen(void **state)
 {
 	static const struct devlist_device both = { .suites = { 1, 2 } },
 					   classic = { .suites = { 1 } },
@@ -235,12 +238,12 @@ static void test_suite_is_never_talked_down(void **state)
 	assert_int_equal(devlist_common_suite(&hybrid, &classic), 0);
 }
 
-/* ---- forged ones ----------------------------------------------------------------- */
+/* ---- forged lists ---------------------------------------------------------------- */
 
-/* Decode and verify what `l` says, signed by its AIK. */
-static int judged(struct devlist *l)
+/* Signs `l` with AIK 1 and encodes it. Returns the result of decoding and verifying it. */
+static int sign_and_verify(struct devlist *l)
 {
-	struct sign_key aik = key(1);
+	struct sign_key aik = test_key(1);
 	struct buf b = BUF_INIT;
 	struct devlist got;
 	struct err e = { 0 };
@@ -259,17 +262,17 @@ static int judged(struct devlist *l)
 	return rv;
 }
 
-static void test_forged(void **state)
+static void test_forged_lists_are_rejected(void **state)
 {
-	struct devlist a = first(1), good = after(&a, 1, 0, 6), x;
+	struct devlist a = initial_list(1), good = next_list(&a, 1, 0, 6), x;
 	struct devlist_device d;
 
 	(void)state;
-#define FORGED(want, ...)                           \
-	do {                                        \
-		x = good;                           \
-		__VA_ARGS__;                        \
-		assert_int_equal(judged(&x), want); \
+#define FORGED(want, ...)                                    \
+	do {                                                 \
+		x = good;                                    \
+		__VA_ARGS__;                                 \
+		assert_int_equal(sign_and_verify(&x), want); \
 	} while (0)
 	FORGED(0, (void)0);
 	FORGED(ERR_FORMAT, x.account = 0);
@@ -284,10 +287,10 @@ static void test_forged(void **state)
 	FORGED(ERR_FORMAT, d = x.devices[2]; x.devices[2] = x.devices[3]; x.devices[3] = d);
 	FORGED(ERR_FORMAT, x.devices[1].suites[0] = 0);
 	FORGED(ERR_FORMAT, memcpy(x.devices[1].suites, "\1\2\1", 3));
-	/* One device twice, under two numbers. */
+	/* The same keys appear under two device IDs. */
 	FORGED(ERR_FORMAT, x.devices[5] = x.devices[4]; x.devices[5].device++);
 	FORGED(ERR_FORMAT, memcpy(x.devices[5].auth, x.devices[4].auth, 32));
-	/* Proofs of each other, of another account, and a key that proves nothing. */
+	/* Proofs that are swapped, belong to another account, or do not match the keys. */
 	FORGED(ERR_SIGNATURE, memcpy(x.devices[1].proof, good.devices[2].proof, 64);
 	       memcpy(x.devices[2].proof, good.devices[1].proof, 64));
 	FORGED(ERR_SIGNATURE, x.account++);
@@ -295,9 +298,9 @@ static void test_forged(void **state)
 	FORGED(ERR_SIGNATURE, memset(x.devices[1].identity, 0, 32));
 	FORGED(ERR_SIGNATURE, memset(x.devices[1].auth, 0, 32));
 #undef FORGED
-	/* Signed by a stranger, and by one of the devices. */
+	/* The list's signature is made with the wrong key, or is a device proof instead. */
 	x = good;
-	devlist_sign(&x, &(struct sign_key){ 0 }); /* a secret of zeros */
+	devlist_sign(&x, &(struct sign_key){ 0 }); /* all-zero secret key */
 	assert_int_equal(devlist_verify(&x, NULL), ERR_SIGNATURE);
 	x = good;
 	d = x.devices[0];
@@ -305,21 +308,21 @@ static void test_forged(void **state)
 	assert_int_equal(devlist_verify(&x, NULL), ERR_SIGNATURE);
 }
 
-/* Spellings that the encoder never makes; the signature would be right. */
-static void test_one_spelling(void **state)
+/* CBOR that the encoder never produces is rejected, even with a valid signature. */
+static void test_noncanonical_encoding_is_rejected(void **state)
 {
-	struct devlist a = first(1), l;
-	struct sign_key aik = key(1);
+	struct devlist a = initial_list(1), l;
+	struct sign_key aik = test_key(1);
 	struct buf b = BUF_INIT, x = BUF_INIT;
 	uint8_t sig[64];
 	struct err e;
 
 	(void)state;
 	devlist_encode(&b, &a);
-	/* a7: succession announced and missing */
+	/* Map header 0xa7 declares a seventh field, the succession, which is missing. */
 	b.data[0] = 0xa7;
 	assert_int_equal(devlist_decode(&l, b.data, b.len, &e), ERR_FORMAT);
-	/* epoch 1 as 18 01 */
+	/* Epoch 1 is encoded in two bytes (0x18 0x01) instead of one. */
 	b.data[0] = 0xa6;
 	assert_int_equal(b.data[12], 1);
 	buf_put(&x, b.data, 12);
@@ -332,8 +335,7 @@ static void test_one_spelling(void **state)
 	buf_release(&x);
 }
 
-/* The longest list there can be. */
-static void test_largest(void **state)
+static void test_largest_list_matches_size_limit(void **state)
 {
 	struct devlist l = { .account = UINT64_MAX >> 1,
 			     .epoch = UINT32_MAX,
@@ -356,10 +358,13 @@ static void test_largest(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_golden),	cmocka_unit_test(test_golden_is_read),
-		cmocka_unit_test(test_steps),	cmocka_unit_test(test_suite_is_never_talked_down),
-		cmocka_unit_test(test_forged),	cmocka_unit_test(test_one_spelling),
-		cmocka_unit_test(test_largest),
+		cmocka_unit_test(test_encoding_matches_golden_file),
+		cmocka_unit_test(test_golden_lists_decode_and_detect_tampering),
+		cmocka_unit_test(test_compare_classifies_list_transitions),
+		cmocka_unit_test(test_strongest_common_suite_is_chosen),
+		cmocka_unit_test(test_forged_lists_are_rejected),
+		cmocka_unit_test(test_noncanonical_encoding_is_rejected),
+		cmocka_unit_test(test_largest_list_matches_size_limit),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

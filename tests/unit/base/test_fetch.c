@@ -1,6 +1,5 @@
-/* Requests of the server against one that speaks TLS: connections are shared, but those
- * to inside addresses never with who must not go there; methods, fields, the end of
- * time. */
+/* Tests the outbound HTTP client: connection reuse, blocking of private addresses, methods,
+ * response headers and certificate verification. The fixture runs an HTTPS server on localhost. */
 #include "base/os/fetch.h"
 #include "base/alloc.h"
 #include "tests/lib/certs.h"
@@ -22,55 +21,57 @@
 
 #include <cmocka.h>
 
-/* ---- the server: a thread for each connection ------------------------------------------- */
+/* ---- test server, with one thread per connection ---------------------------------------- */
 
 static char dir[256], ca[300], url[80];
 static SSL_CTX *ctx;
 static int listener;
 static atomic_uint connections, requests;
-static sem_t gone;
-static char last[4096]; /* request; read when its answer is there */
+static sem_t connection_closed;
+static char last_request[4096]; /* tests may read it once the response has arrived */
 
-/* "GET /PATH HTTP/1.1": an answer that says Retry-After: PATH, with %20 for blanks. */
-static int answer(SSL *ssl)
+/* Responds with 200 and echoes the request path in Retry-After, decoding %20 as a space. */
+static int send_response(SSL *ssl)
 {
-	char text[400], after[100], *path = strchr(last, '/') + 1, *blank;
+	char text[400], retry_after[100], *path = strchr(last_request, '/') + 1, *space;
 
-	snprintf(after, sizeof after, "%.*s", (int)strcspn(path, " "), path);
-	while ((blank = strstr(after, "%20")) != NULL) {
-		*blank = ' ';
-		memmove(blank + 1, blank + 3, strlen(blank + 3) + 1);
+	snprintf(retry_after, sizeof retry_after, "%.*s", (int)strcspn(path, " "), path);
+	while ((space = strstr(retry_after, "%20")) != NULL) {
+		*space = ' ';
+		memmove(space + 1, space + 3, strlen(space + 3) + 1);
 	}
 	snprintf(text, sizeof text,
 		 "HTTP/1.1 200 OK\r\nContent-Length: %s\r\n%s%s%s"
-		 "X-Who: a, b\r\n\r\n%s",
-		 strncmp(last, "HEAD", 4) ? "2" : "1000", *after ? "Retry-After: " : "", after,
-		 *after ? "\r\n" : "", strncmp(last, "HEAD", 4) ? "ok" : "");
+		 "X-Test: a, b\r\n\r\n%s",
+		 strncmp(last_request, "HEAD", 4) ? "2" : "1000",
+		 *retry_after ? "Retry-After: " : "", retry_after, *retry_after ? "\r\n" : "",
+		 strncmp(last_request, "HEAD", 4) ? "ok" : "");
 	atomic_fetch_add(&requests, 1);
 	return SSL_write(ssl, text, (int)strlen(text));
 }
 
-static void *serve_one(void *arg)
+static void *serve_connection(void *arg)
 {
 	int fd = (int)(intptr_t)arg, n = 0, got;
 	SSL *ssl = SSL_new(ctx);
 
 	SSL_set_fd(ssl, fd);
 	if (SSL_accept(ssl) == 1) {
-		while ((got = SSL_read(ssl, last + n, (int)sizeof last - 1 - n)) > 0) {
+		while ((got = SSL_read(ssl, last_request + n, (int)sizeof last_request - 1 - n)) >
+		       0) {
 			n += got;
-			last[n] = 0;
-			if (strstr(last, "\r\n\r\n") && (n = 0, answer(ssl) <= 0))
+			last_request[n] = 0;
+			if (strstr(last_request, "\r\n\r\n") && (n = 0, send_response(ssl) <= 0))
 				break;
 		}
 	}
 	SSL_free(ssl);
 	close(fd);
-	sem_post(&gone);
+	sem_post(&connection_closed);
 	return NULL;
 }
 
-static void *serve(void *arg)
+static void *accept_connections(void *arg)
 {
 	pthread_t t;
 	int fd;
@@ -78,19 +79,19 @@ static void *serve(void *arg)
 	(void)arg;
 	while ((fd = accept(listener, NULL, NULL)) >= 0) {
 		atomic_fetch_add(&connections, 1);
-		pthread_create(&t, NULL, serve_one, (void *)(intptr_t)fd);
+		pthread_create(&t, NULL, serve_connection, (void *)(intptr_t)fd);
 		pthread_detach(t);
 	}
 	return NULL;
 }
 
-/* ---- us ------------------------------------------------------------------------------------ */
+/* ---- client and tests ---------------------------------------------------------------------- */
 
 static uv_loop_t loop;
 static struct fetch *fetch;
 static pthread_t server;
 
-static int set_up(void **state)
+static int setup(void **state)
 {
 	struct sockaddr_in a = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
 	socklen_t n = sizeof a;
@@ -98,13 +99,13 @@ static int set_up(void **state)
 
 	(void)state;
 	signal(SIGPIPE, SIG_IGN);
-	sem_init(&gone, 0, 0);
+	sem_init(&connection_closed, 0, 0);
 	certs_dir(dir, sizeof dir);
 	certs_ca(dir, "ca");
-	certs_leaf(dir, "ca", "here", "localhost", NULL, 2);
+	certs_leaf(dir, "ca", "server", "localhost", NULL, 2);
 	snprintf(ca, sizeof ca, "%s/ca.crt", dir);
-	snprintf(cert, sizeof cert, "%s/here.crt", dir);
-	snprintf(key, sizeof key, "%s/here.key", dir);
+	snprintf(cert, sizeof cert, "%s/server.crt", dir);
+	snprintf(key, sizeof key, "%s/server.key", dir);
 	ctx = SSL_CTX_new(TLS_server_method());
 	assert_int_equal(SSL_CTX_use_certificate_file(ctx, cert, SSL_FILETYPE_PEM), 1);
 	assert_int_equal(SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM), 1);
@@ -113,12 +114,12 @@ static int set_up(void **state)
 	assert_int_equal(listen(listener, 8), 0);
 	getsockname(listener, (struct sockaddr *)&a, &n);
 	snprintf(url, sizeof url, "https://localhost:%d/", ntohs(a.sin_port));
-	pthread_create(&server, NULL, serve, NULL);
+	pthread_create(&server, NULL, accept_connections, NULL);
 	uv_loop_init(&loop);
 	return fetch_open(&fetch, &loop, NULL);
 }
 
-static int tear_down(void **state)
+static int teardown(void **state)
 {
 	unsigned n;
 
@@ -129,116 +130,116 @@ static int tear_down(void **state)
 	pthread_join(server, NULL);
 	close(listener);
 	for (n = atomic_load(&connections); n; n--)
-		sem_wait(&gone);
+		sem_wait(&connection_closed);
 	SSL_CTX_free(ctx);
 	certs_remove(dir);
 	return uv_loop_close(&loop);
 }
 
-struct told {
+struct result {
 	unsigned status;
 	size_t len;
-	char why[256], who[20];
+	char error[256], test_header[20];
 	uint32_t retry_after_s;
-	bool refused;
+	bool address_rejected;
 };
 
-static void on_done(struct fetch_req *r, unsigned status, const struct buf *answered,
-		    const char *why)
+static void on_done(struct fetch_req *r, unsigned status, const struct buf *body, const char *error)
 {
-	struct told *t = r->arg;
-	const char *who = fetch_response_header(r, "x-who");
+	struct result *t = r->arg;
+	const char *test_header = fetch_response_header(r, "x-test");
 
 	assert_null(fetch_response_header(r, "x-none"));
 	t->status = status;
-	t->len = answered->len;
+	t->len = body->len;
 	t->retry_after_s = r->retry_after_s;
-	t->refused = r->address_rejected;
-	snprintf(t->why, sizeof t->why, "%s", why ? why : "");
-	snprintf(t->who, sizeof t->who, "%s", who ? who : "");
+	t->address_rejected = r->address_rejected;
+	snprintf(t->error, sizeof t->error, "%s", error ? error : "");
+	snprintf(t->test_header, sizeof t->test_header, "%s", test_header ? test_header : "");
 	uv_stop(&loop);
 }
 
-static struct told ask(struct fetch_req r)
+static struct result send_request(struct fetch_req r)
 {
-	struct told t = { .status = UINT32_MAX };
+	struct result t = { .status = UINT32_MAX };
 
 	r.done = on_done;
 	r.arg = &t;
 	assert_int_equal(fetch_send(fetch, &r), 0);
 	while (t.status == UINT32_MAX)
 		uv_run(&loop, UV_RUN_ONCE);
-	atomic_load(&requests); /* and `last` is as it was then */
+	atomic_load(&requests); /* synchronizes with the server thread's write to last_request */
 	return t;
 }
 
-/* The second request has the first one's connection; who must stay outside has neither it
- * nor another one. */
-static void test_whose_connection(void **state)
+/* The second request reuses the first one's connection. A request without allow_private must
+ * neither reuse that connection nor open a new one. */
+static void test_pooled_connection_does_not_bypass_address_check(void **state)
 {
-	struct fetch_req near = { .url = url, .ca = ca, .allow_private = true };
-	struct fetch_req far = { .url = url, .ca = ca };
-	struct told t;
+	struct fetch_req allowed = { .url = url, .ca = ca, .allow_private = true };
+	struct fetch_req restricted = { .url = url, .ca = ca };
+	struct result t;
 
 	(void)state;
-	assert_int_equal(ask(near).status, 200);
-	assert_int_equal(ask(near).status, 200);
+	assert_int_equal(send_request(allowed).status, 200);
+	assert_int_equal(send_request(allowed).status, 200);
 	assert_int_equal(atomic_load(&connections), 1);
-	t = ask(far);
+	t = send_request(restricted);
 	assert_int_equal(t.status, 0);
-	assert_true(t.refused);
-	assert_non_null(strstr(t.why, "private or reserved"));
+	assert_true(t.address_rejected);
+	assert_non_null(strstr(t.error, "private or reserved"));
 	assert_int_equal(atomic_load(&connections), 1);
 	assert_int_equal(atomic_load(&requests), 2);
 }
 
-static void test_methods(void **state)
+static void test_head_delete_and_put_requests(void **state)
 {
 	struct fetch_req r = { .url = url, .ca = ca, .allow_private = true, .method = "HEAD" };
-	struct told t = ask(r);
+	struct result t = send_request(r);
 
 	(void)state;
 	assert_int_equal(t.status, 200);
 	assert_int_equal(t.len, 0);
-	assert_string_equal(t.who, "a, b");
-	assert_memory_equal(last, "HEAD / ", 7);
+	assert_string_equal(t.test_header, "a, b");
+	assert_memory_equal(last_request, "HEAD / ", 7);
 	r.method = "DELETE";
-	assert_int_equal(ask(r).len, 2);
-	assert_memory_equal(last, "DELETE / ", 9);
+	assert_int_equal(send_request(r).len, 2);
+	assert_memory_equal(last_request, "DELETE / ", 9);
 	r.method = "PUT";
 	r.body = "";
-	ask(r);
-	assert_memory_equal(last, "PUT / ", 6);
-	assert_non_null(strstr(last, "Content-Length: 0\r\n"));
+	send_request(r);
+	assert_memory_equal(last_request, "PUT / ", 6);
+	assert_non_null(strstr(last_request, "Content-Length: 0\r\n"));
 }
 
-static void test_retry_after(void **state)
+static void test_retry_after_accepts_seconds_and_dates(void **state)
 {
 	struct fetch_req r = { .ca = ca, .allow_private = true };
 	char text[200], date[64];
-	time_t then = time(NULL) + 600;
-	struct told t;
+	time_t retry_time = time(NULL) + 600;
+	struct result t;
 
 	(void)state;
 	snprintf(text, sizeof text, "%s17", url);
 	r.url = text;
-	assert_int_equal(ask(r).retry_after_s, 17);
-	strftime(date, sizeof date, "%a,%%20%d%%20%b%%20%Y%%20%H:%M:%S%%20GMT", gmtime(&then));
+	assert_int_equal(send_request(r).retry_after_s, 17);
+	strftime(date, sizeof date, "%a,%%20%d%%20%b%%20%Y%%20%H:%M:%S%%20GMT",
+		 gmtime(&retry_time));
 	snprintf(text, sizeof text, "%s%s", url, date);
-	t = ask(r);
+	t = send_request(r);
 	assert_true(t.retry_after_s > 500 && t.retry_after_s <= 600);
 	snprintf(text, sizeof text, "%ssoon", url);
-	assert_int_equal(ask(r).retry_after_s, 0);
+	assert_int_equal(send_request(r).retry_after_s, 0);
 }
 
-/* Not signed by who is trusted, whatever the address. */
-static void test_certificates(void **state)
+/* The request does not name the test CA, so the handshake fails even for an allowed address. */
+static void test_untrusted_certificate_is_rejected(void **state)
 {
 	struct fetch_req r = { .url = url, .allow_private = true };
 	unsigned before = atomic_load(&requests);
 
 	(void)state;
-	assert_int_equal(ask(r).status, 0);
+	assert_int_equal(send_request(r).status, 0);
 	assert_int_equal(atomic_load(&requests), before);
 }
 
@@ -246,7 +247,7 @@ static void test_connections_follow_the_descriptor_limit(void **state)
 {
 	unsigned i, before = atomic_load(&connections);
 	struct fetch_req reqs[6];
-	struct told results[6];
+	struct result results[6];
 	struct rlimit limit;
 	struct fetch *f;
 
@@ -276,12 +277,12 @@ static void test_connections_follow_the_descriptor_limit(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_whose_connection),
-		cmocka_unit_test(test_methods),
-		cmocka_unit_test(test_retry_after),
-		cmocka_unit_test(test_certificates),
+		cmocka_unit_test(test_pooled_connection_does_not_bypass_address_check),
+		cmocka_unit_test(test_head_delete_and_put_requests),
+		cmocka_unit_test(test_retry_after_accepts_seconds_and_dates),
+		cmocka_unit_test(test_untrusted_certificate_is_rejected),
 		cmocka_unit_test(test_connections_follow_the_descriptor_limit),
 	};
 
-	return cmocka_run_group_tests(tests, set_up, tear_down);
+	return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -1,6 +1,6 @@
-/* Signed group changes and the rules of groups: a story whose bytes and verdicts are
- * golden (tests/golden/e2ee/groupchange.json, replayed by the JavaScript twin too),
- * forged changes, and groups that are changed by dice. */
+/* Tests signed group changes and the permission rules of groups, using a scripted scenario, forged
+ * changes and random changes. The scenario's bytes and verdicts are stored in a golden file, which
+ * the JavaScript client's tests replay too. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/proto/group_rules.h"
@@ -16,8 +16,8 @@
 #define GOLDEN "tests/golden/e2ee/groupchange.json"
 #define GROUP (1ull << 63 | 0x1234)
 
-/* Seed k is 32 bytes of the number k.  An account's number is its device's seed. */
-static struct sign_key key(uint64_t k)
+/* Derives a key from a seed of 32 bytes with the value k. Account k's device uses key k. */
+static struct sign_key test_key(uint64_t k)
 {
 	struct sign_key s;
 	uint8_t seed[32];
@@ -27,25 +27,28 @@ static struct sign_key key(uint64_t k)
 	return s;
 }
 
-static void seal(struct groupchange *c, unsigned link_seed)
+static void sign_change(struct groupchange *c, unsigned invite_seed)
 {
-	struct sign_key ik = key(c->actor), link = key(link_seed);
+	struct sign_key ik = test_key(c->actor), invite = test_key(invite_seed);
 
 	groupchange_sign(c, groupchange_is_server_issued(c) ? NULL : &ik,
-			 c->action == GROUPCHANGE_JOIN ? &link : NULL);
+			 c->action == GROUPCHANGE_JOIN ? &invite : NULL);
 }
 
-/* ---- the story ---------------------------------------------------------------------- */
+/* ---- scripted scenario -------------------------------------------------------------- */
 
-static const struct part {
-	const char *what;
+/* The steps are applied in order to one group. Their labels and data are part of the golden file
+ * and cannot change. In the labels, "link" means the invite link. */
+static const struct step {
+	const char *label;
 	uint8_t action, actor, role;
-	const char *data; /* for link: a seed's number, whose public key it is */
+	const char *data; /* for an invite, the first byte is the seed of the invite key */
 	uint32_t number;
-	uint8_t link; /* seed of the link that signs a join */
+	uint8_t invite; /* seed of the invite key that signs a join */
 	enum group_verdict want;
 	uint64_t targets[4];
-} story[] = {
+} scenario[] = {
+	/* Creating the group and adding members. */
 	{ "to an empty shard", GROUPCHANGE_ADD, 1, .want = GROUP_UNKNOWN, .targets = { 2 } },
 	{ "create with oneself", GROUPCHANGE_CREATE, 1, .want = GROUP_ALREADY_MEMBER,
 	  .targets = { 1, 2 } },
@@ -55,6 +58,7 @@ static const struct part {
 	{ "who is in", GROUPCHANGE_ADD, 2, .want = GROUP_ALREADY_MEMBER, .targets = { 3, 9 } },
 	{ "a stranger adds himself", GROUPCHANGE_ADD, 9, .want = GROUP_NOT_MEMBER,
 	  .targets = { 9 } },
+	/* Roles: only an actor with a higher role may remove or demote another member. */
 	{ "a member removes", GROUPCHANGE_REMOVE, 2, .want = GROUP_FORBIDDEN, .targets = { 3 } },
 	{ "a member makes himself admin", GROUPCHANGE_ROLE, 2, GROUP_ROLE_ADMIN,
 	  .want = GROUP_FORBIDDEN, .targets = { 2 } },
@@ -73,6 +77,7 @@ static const struct part {
 	{ "an admin steps down", GROUPCHANGE_ROLE, 3, GROUP_ROLE_MEMBER, .targets = { 3 } },
 	{ "the owner steps down", GROUPCHANGE_ROLE, 1, GROUP_ROLE_MEMBER, .want = GROUP_FORBIDDEN,
 	  .targets = { 1 } },
+	/* Settings, and rules that restrict actions to admins. */
 	{ "title", GROUPCHANGE_TITLE, 4, .data = "sealed anew" },
 	{ "timer", GROUPCHANGE_TIMER, 4, .number = 86400 },
 	{ "a member's rules", GROUPCHANGE_RULES, 4, .number = 1, .want = GROUP_FORBIDDEN },
@@ -80,16 +85,19 @@ static const struct part {
 	{ "rules", GROUPCHANGE_RULES, 2, .number = 7 },
 	{ "admins add", GROUPCHANGE_ADD, 4, .want = GROUP_FORBIDDEN, .targets = { 7 } },
 	{ "admins name", GROUPCHANGE_TITLE, 4, .want = GROUP_FORBIDDEN },
-	{ "join without a link", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_BAD_INVITE },
+	/* Joining by invite link. Removing a member revokes the link. */
+	{ "join without a link", GROUPCHANGE_JOIN, 7, .invite = 50, .want = GROUP_BAD_INVITE },
 	{ "a member's link", GROUPCHANGE_INVITE, 4, .data = "2", .want = GROUP_FORBIDDEN },
 	{ "link", GROUPCHANGE_INVITE, 2, .data = "2" },
-	{ "join by another link", GROUPCHANGE_JOIN, 7, .link = 49, .want = GROUP_BAD_INVITE },
-	{ "join", GROUPCHANGE_JOIN, 7, .link = 50 },
-	{ "join again", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_ALREADY_MEMBER },
+	{ "join by another link", GROUPCHANGE_JOIN, 7, .invite = 49, .want = GROUP_BAD_INVITE },
+	{ "join", GROUPCHANGE_JOIN, 7, .invite = 50 },
+	{ "join again", GROUPCHANGE_JOIN, 7, .invite = 50, .want = GROUP_ALREADY_MEMBER },
 	{ "a device is lost", GROUPCHANGE_DEVICE, 7, .number = 12 },
 	{ "a stranger's device", GROUPCHANGE_DEVICE, 8, .number = 12, .want = GROUP_NOT_MEMBER },
 	{ "remove, and the link ends", GROUPCHANGE_REMOVE, 2, .targets = { 5, 7 } },
-	{ "the removed one comes back", GROUPCHANGE_JOIN, 7, .link = 50, .want = GROUP_BAD_INVITE },
+	{ "the removed one comes back", GROUPCHANGE_JOIN, 7, .invite = 50,
+	  .want = GROUP_BAD_INVITE },
+	/* Ownership is transferred explicitly, or inherited when the owner leaves. */
 	{ "the owner hands over", GROUPCHANGE_ROLE, 1, GROUP_ROLE_OWNER, .targets = { 4 } },
 	{ "the owner that was", GROUPCHANGE_REMOVE, 1, .want = GROUP_FORBIDDEN, .targets = { 4 } },
 	{ "the owner leaves, the first admin follows", GROUPCHANGE_LEAVE, 4,
@@ -99,6 +107,7 @@ static const struct part {
 	{ "an account is erased", GROUPCHANGE_ERASED, 1, .want = GROUP_ACCEPTED },
 	{ "the new owner leaves", GROUPCHANGE_LEAVE, 2, .want = GROUP_ACCEPTED },
 	{ "no admin was left", GROUPCHANGE_REMOVE, 3, .targets = { 6 } },
+	/* With the approval rule, a member who re-registers is restricted until approved. */
 	{ "require approval", GROUPCHANGE_RULES, 3, .number = GROUPRULES_APPROVAL },
 	{ "the only member re-registers", GROUPCHANGE_REREGISTERED, 3, .number = 2 },
 	{ "and can still add", GROUPCHANGE_ADD, 3, .targets = { 2, 5 } },
@@ -120,14 +129,16 @@ static const struct part {
 	{ "unapproved: leave", GROUPCHANGE_LEAVE, 2, .want = GROUP_ACCEPTED },
 	{ "a third re-registration", GROUPCHANGE_REREGISTERED, 3, .number = 4 },
 	{ "only an unapproved heir is left", GROUPCHANGE_LEAVE, 5, .want = GROUP_ACCEPTED },
+	/* A group whose last member has left cannot be joined. */
 	{ "link once more", GROUPCHANGE_INVITE, 3, .data = "3" },
 	{ "the last one leaves", GROUPCHANGE_LEAVE, 3, .want = GROUP_ACCEPTED },
-	{ "into the empty group", GROUPCHANGE_JOIN, 6, .link = 51, .want = GROUP_BAD_INVITE },
+	{ "into the empty group", GROUPCHANGE_JOIN, 6, .invite = 51, .want = GROUP_BAD_INVITE },
 };
 
-static void play(const struct part *p, const struct groupstate *s, struct groupchange *c)
+/* Builds and signs the change that step `p` describes, based on group state `s`. */
+static void build_change(const struct step *p, const struct groupstate *s, struct groupchange *c)
 {
-	struct sign_key link;
+	struct sign_key invite;
 
 	groupstate_init_change(s, c, p->action, p->actor, 1);
 	c->group = GROUP;
@@ -136,7 +147,7 @@ static void play(const struct part *p, const struct groupstate *s, struct groupc
 	if (p->action == GROUPCHANGE_CREATE) {
 		c->epoch = 1;
 		memset(c->previous, 0, sizeof c->previous);
-	} else if (!s->group) { /* some history of its own */
+	} else if (!s->group) { /* no group exists yet, so invent a predecessor */
 		c->epoch = 2;
 		memset(c->previous, 1, sizeof c->previous);
 	}
@@ -147,16 +158,16 @@ static void play(const struct part *p, const struct groupstate *s, struct groupc
 		c->n++;
 	}
 	if (p->action == GROUPCHANGE_INVITE) {
-		link = key((uint64_t)p->data[0]); /* '2' is 50 */
-		memcpy(c->data, link.public, c->data_len = 32);
+		invite = test_key((uint64_t)p->data[0]); /* '2' is 50 */
+		memcpy(c->data, invite.public, c->data_len = 32);
 	} else if (p->data) {
 		memcpy(c->data, p->data, c->data_len = (uint16_t)strlen(p->data));
 	}
-	seal(c, p->link);
+	sign_change(c, p->invite);
 }
 
-static json_t *described(const struct part *p, const struct groupchange *c,
-			 const struct groupstate *s, const struct buf *bytes)
+static json_t *step_to_json(const struct step *p, const struct groupchange *c,
+			    const struct groupstate *s, const struct buf *bytes)
 {
 	json_t *targets = json_array(), *v;
 	struct buf b = BUF_INIT;
@@ -165,20 +176,20 @@ static json_t *described(const struct part *p, const struct groupchange *c,
 	for (i = 0; i < c->n; i++)
 		json_array_append_new(targets, golden_id(c->targets[i]));
 	groupstate_encode(&b, s);
-	v = json_pack("{s:s,s:i,s:I,s:o,s:I,s:o,s:i,s:o,s:I,s:i,s:o,s:s,s:o}", "what", p->what,
+	v = json_pack("{s:s,s:i,s:I,s:o,s:I,s:o,s:i,s:o,s:I,s:i,s:o,s:s,s:o}", "what", p->label,
 		      "action", c->action, "epoch", (json_int_t)c->epoch, "actor",
 		      golden_id(c->actor), "device", (json_int_t)c->device, "targets", targets,
 		      "role", c->role, "data", golden_hex(c->data, c->data_len), "number",
-		      (json_int_t)c->number, "link_seed", p->link, "bytes",
+		      (json_int_t)c->number, "link_seed", p->invite, "bytes",
 		      golden_hex(bytes->data, bytes->len), "verdict", group_verdict_name(p->want),
 		      "state", s->group ? golden_hex(b.data, b.len) : json_null());
 	buf_release(&b);
 	return v;
 }
 
-static void test_story(void **state)
+static void test_scenario_matches_golden_file(void **state)
 {
-	struct groupstate *s = xcalloc(1, sizeof *s), *was = xmalloc(sizeof *was);
+	struct groupstate *s = xcalloc(1, sizeof *s), *before = xmalloc(sizeof *before);
 	struct groupchange *c = xmalloc(sizeof *c), *got = xmalloc(sizeof *got);
 	json_t *steps = json_array();
 	struct buf b = BUF_INIT;
@@ -187,57 +198,59 @@ static void test_story(void **state)
 	size_t i;
 
 	(void)state;
-	for (i = 0; i < sizeof story / sizeof *story; i++) {
-		play(&story[i], s, c);
+	for (i = 0; i < sizeof scenario / sizeof *scenario; i++) {
+		build_change(&scenario[i], s, c);
 		buf_clear(&b);
 		groupchange_encode(&b, c);
 		if (groupchange_decode(got, b.data, b.len, &e))
-			fail_msg("%s: %s", story[i].what, e.msg);
+			fail_msg("%s: %s", scenario[i].label, e.msg);
 		assert_memory_equal(got, c, sizeof *c);
-		ik = key(c->actor);
+		ik = test_key(c->actor);
 		assert_int_equal(groupchange_verify(got, ik.public, &e), 0);
-		memcpy(was, s, sizeof *s);
-		if (groupstate_apply(s, got) != story[i].want)
-			fail_msg("%s: not %s", story[i].what, group_verdict_name(story[i].want));
-		if (story[i].want == GROUP_ACCEPTED) {
-			assert_int_equal(s->epoch, was->epoch + 1);
+		memcpy(before, s, sizeof *s);
+		if (groupstate_apply(s, got) != scenario[i].want)
+			fail_msg("%s: expected %s", scenario[i].label,
+				 group_verdict_name(scenario[i].want));
+		if (scenario[i].want == GROUP_ACCEPTED) {
+			assert_int_equal(s->epoch, before->epoch + 1);
 			assert_memory_equal(s->hash, c->hash, 32);
 		} else {
-			assert_memory_equal(s, was, sizeof *s);
+			assert_memory_equal(s, before, sizeof *s);
 		}
-		json_array_append_new(steps, described(&story[i], c, s, &b));
+		json_array_append_new(steps, step_to_json(&scenario[i], c, s, &b));
 	}
 	assert_int_equal(s->n, 0);
-	assert_true(golden_same(
+	assert_true(golden_matches(
 		GOLDEN,
-		json_pack(
-			"{s:s,s:o,s:o}", "about",
-			"Signed group changes in order (docs/protocol.md), the verdict on each, and the "
-			"state after it. An account's device signs with a key from 32 bytes of the "
-			"account's number; link keys are made of link_seed in the same way.",
-			"group", golden_id(GROUP), "steps", steps)));
+		json_pack("{s:s,s:o,s:o}", "about",
+			  "Signed group changes in order (docs/protocol.md), the verdict on each, "
+			  "and the state after it. An account's device signs with a key from 32 "
+			  "bytes of the "
+			  "account's number; link keys are made of link_seed in the same way.",
+			  "group", golden_id(GROUP), "steps", steps)));
 	buf_release(&b);
 	free(s);
-	free(was);
+	free(before);
 	free(c);
 	free(got);
 }
 
-/* ---- forged ones -------------------------------------------------------------------- */
+/* ---- malformed and forged changes --------------------------------------------------- */
 
-static struct groupstate *three(void) /* owner 1, members 2 and 3 */
+/* Returns a new group with owner 1 and members 2 and 3. */
+static struct groupstate *new_group(void)
 {
-	static const struct part create = { "", GROUPCHANGE_CREATE, 1, .targets = { 2, 3 } };
+	static const struct step create = { "", GROUPCHANGE_CREATE, 1, .targets = { 2, 3 } };
 	struct groupstate *s = xcalloc(1, sizeof *s);
 	struct groupchange *c = xmalloc(sizeof *c);
 
-	play(&create, s, c);
+	build_change(&create, s, c);
 	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
 	free(c);
 	return s;
 }
 
-static int decoded(const struct groupchange *c)
+static int encode_and_decode(const struct groupchange *c)
 {
 	struct groupchange *got = xmalloc(sizeof *got);
 	struct buf b = BUF_INIT;
@@ -252,100 +265,100 @@ static int decoded(const struct groupchange *c)
 	return rv;
 }
 
-static void test_forms(void **state)
+static void test_malformed_changes_are_rejected(void **state)
 {
-	static const struct part add = { "", GROUPCHANGE_ADD, 1, .targets = { 5, 6 } };
-	struct groupstate *s = three();
+	static const struct step add = { "", GROUPCHANGE_ADD, 1, .targets = { 5, 6 } };
+	struct groupstate *s = new_group();
 	struct groupchange *good = xmalloc(sizeof *good), *x = xmalloc(sizeof *x);
 
 	(void)state;
-	play(&add, s, good);
-#define FORM(want, ...)                             \
-	do {                                        \
-		memcpy(x, good, sizeof *x);         \
-		__VA_ARGS__;                        \
-		assert_int_equal(decoded(x), want); \
+	build_change(&add, s, good);
+#define EXPECT_DECODE(want, ...)                              \
+	do {                                                  \
+		memcpy(x, good, sizeof *x);                   \
+		__VA_ARGS__;                                  \
+		assert_int_equal(encode_and_decode(x), want); \
 	} while (0)
-	FORM(0, (void)0);
-	FORM(ERR_FORMAT, x->group &= ~(1ull << 63));
-	FORM(ERR_FORMAT, x->epoch = 0);
-	FORM(ERR_FORMAT, x->epoch = 1);
-	FORM(ERR_FORMAT, memset(x->previous, 0, 32));
-	FORM(ERR_FORMAT, x->action = 0);
-	FORM(ERR_FORMAT, x->action = 15);
-	FORM(ERR_FORMAT, x->action = GROUPCHANGE_CREATE);
-	FORM(ERR_FORMAT, x->action = GROUPCHANGE_LEAVE); /* has no targets */
-	FORM(ERR_FORMAT, x->action = GROUPCHANGE_ROLE);
-	FORM(ERR_FORMAT, x->action = GROUPCHANGE_DEVICE);
-	FORM(ERR_FORMAT, x->actor = 0);
-	FORM(ERR_FORMAT, x->actor |= 1ull << 63);
-	FORM(ERR_FORMAT, x->device = 0);
-	FORM(ERR_FORMAT, x->n = 0);
-	FORM(ERR_FORMAT, x->targets[1] = 5);
-	FORM(ERR_FORMAT, x->targets[1] = 4);
-	FORM(ERR_FORMAT, x->targets[0] = 0);
-	FORM(ERR_FORMAT, x->targets[1] |= 1ull << 63);
-	FORM(ERR_FORMAT, x->role = GROUP_ROLE_MEMBER);
-	FORM(ERR_FORMAT, x->number = 1);
-	FORM(ERR_FORMAT, x->data_len = 1);
-	FORM(ERR_FORMAT, x->action = GROUPCHANGE_INVITE; x->n = 0; x->data_len = 31);
-	FORM(0, x->action = GROUPCHANGE_INVITE; x->n = 0; x->data_len = 32);
-	FORM(ERR_FORMAT, x->action = GROUPCHANGE_ROLE; x->n = 1; x->role = 4);
-	FORM(ERR_FORMAT, x->action = GROUPCHANGE_ROLE; x->role = 1);
-	FORM(0, x->action = GROUPCHANGE_ROLE; x->n = 1; x->role = 1);
-#undef FORM
+	EXPECT_DECODE(0, (void)0);
+	EXPECT_DECODE(ERR_FORMAT, x->group &= ~(1ull << 63));
+	EXPECT_DECODE(ERR_FORMAT, x->epoch = 0);
+	EXPECT_DECODE(ERR_FORMAT, x->epoch = 1);
+	EXPECT_DECODE(ERR_FORMAT, memset(x->previous, 0, 32));
+	EXPECT_DECODE(ERR_FORMAT, x->action = 0);
+	EXPECT_DECODE(ERR_FORMAT, x->action = 15);
+	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_CREATE);
+	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_LEAVE); /* must not have targets */
+	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_ROLE);
+	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_DEVICE);
+	EXPECT_DECODE(ERR_FORMAT, x->actor = 0);
+	EXPECT_DECODE(ERR_FORMAT, x->actor |= 1ull << 63);
+	EXPECT_DECODE(ERR_FORMAT, x->device = 0);
+	EXPECT_DECODE(ERR_FORMAT, x->n = 0);
+	EXPECT_DECODE(ERR_FORMAT, x->targets[1] = 5);
+	EXPECT_DECODE(ERR_FORMAT, x->targets[1] = 4);
+	EXPECT_DECODE(ERR_FORMAT, x->targets[0] = 0);
+	EXPECT_DECODE(ERR_FORMAT, x->targets[1] |= 1ull << 63);
+	EXPECT_DECODE(ERR_FORMAT, x->role = GROUP_ROLE_MEMBER);
+	EXPECT_DECODE(ERR_FORMAT, x->number = 1);
+	EXPECT_DECODE(ERR_FORMAT, x->data_len = 1);
+	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_INVITE; x->n = 0; x->data_len = 31);
+	EXPECT_DECODE(0, x->action = GROUPCHANGE_INVITE; x->n = 0; x->data_len = 32);
+	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_ROLE; x->n = 1; x->role = 4);
+	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_ROLE; x->role = 1);
+	EXPECT_DECODE(0, x->action = GROUPCHANGE_ROLE; x->n = 1; x->role = 1);
+#undef EXPECT_DECODE
 	free(s);
 	free(good);
 	free(x);
 }
 
-static void test_signatures(void **state)
+static void test_forged_signatures_are_rejected(void **state)
 {
-	static const struct part link = { "", GROUPCHANGE_INVITE, 1, .data = "2" };
-	static const struct part join = { "", GROUPCHANGE_JOIN, 7, .link = 50 };
-	struct groupstate *s = three();
+	static const struct step invite = { "", GROUPCHANGE_INVITE, 1, .data = "2" };
+	static const struct step join = { "", GROUPCHANGE_JOIN, 7, .invite = 50 };
+	struct groupstate *s = new_group();
 	struct groupchange *c = xmalloc(sizeof *c), *x = xmalloc(sizeof *x);
-	struct sign_key seven = key(7), eight = key(8), the_link = key(50);
+	struct sign_key key7 = test_key(7), key8 = test_key(8), invite_key = test_key(50);
 
 	(void)state;
-	play(&link, s, c);
+	build_change(&invite, s, c);
 	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
-	play(&join, s, c);
-	assert_int_equal(groupchange_verify(c, seven.public, NULL), 0);
-	assert_int_equal(groupchange_verify(c, eight.public, NULL), ERR_SIGNATURE);
-	/* Who saw seven join takes the link's signature for himself. */
+	build_change(&join, s, c);
+	assert_int_equal(groupchange_verify(c, key7.public, NULL), 0);
+	assert_int_equal(groupchange_verify(c, key8.public, NULL), ERR_SIGNATURE);
+	/* Account 8 replays the invite signature from account 7's join. */
 	memcpy(x, c, sizeof *x);
 	x->actor = 8;
-	groupchange_sign(x, &eight, &eight);
+	groupchange_sign(x, &key8, &key8);
 	memcpy(x->invite_signature, c->invite_signature, 64);
-	assert_int_equal(groupchange_verify(x, eight.public, NULL), 0);
+	assert_int_equal(groupchange_verify(x, key8.public, NULL), 0);
 	assert_int_equal(groupstate_apply(s, x), GROUP_BAD_INVITE);
-	/* The two signatures in each other's place. */
+	/* The actor's signature and the invite signature are swapped. */
 	memcpy(x, c, sizeof *x);
 	memcpy(x->signature, c->invite_signature, 64);
 	memcpy(x->invite_signature, c->signature, 64);
-	assert_int_equal(groupchange_verify(x, seven.public, NULL), ERR_SIGNATURE);
+	assert_int_equal(groupchange_verify(x, key7.public, NULL), ERR_SIGNATURE);
 	assert_int_equal(groupstate_apply(s, x), GROUP_BAD_INVITE);
-	/* The server adds a ghost to what an admin signed. */
-	play(&(struct part){ "", GROUPCHANGE_ADD, 1, .targets = { 5 } }, s, x);
+	/* The server adds a target to a change that the owner has signed. */
+	build_change(&(struct step){ "", GROUPCHANGE_ADD, 1, .targets = { 5 } }, s, x);
 	x->targets[x->n++] = 666;
-	assert_int_equal(groupchange_verify(x, key(1).public, NULL), ERR_SIGNATURE);
+	assert_int_equal(groupchange_verify(x, test_key(1).public, NULL), ERR_SIGNATURE);
 	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
-	assert_false(groupchange_verify_invite(x, the_link.public));
+	assert_false(groupchange_verify_invite(x, invite_key.public));
 	free(s);
 	free(c);
 	free(x);
 }
 
-/* Made for another epoch, for another history, for another group. */
-static void test_chain(void **state)
+/* A change applies only to the epoch, predecessor hash and group for which it was made. */
+static void test_change_must_extend_the_current_state(void **state)
 {
-	static const struct part title = { "", GROUPCHANGE_TITLE, 2, .data = "a" };
-	struct groupstate *s = three();
+	static const struct step title = { "", GROUPCHANGE_TITLE, 2, .data = "a" };
+	struct groupstate *s = new_group();
 	struct groupchange *c = xmalloc(sizeof *c), *x = xmalloc(sizeof *x);
 
 	(void)state;
-	play(&title, s, c);
+	build_change(&title, s, c);
 	memcpy(x, c, sizeof *x);
 	x->epoch++;
 	assert_int_equal(groupstate_apply(s, x), GROUP_STALE);
@@ -356,17 +369,17 @@ static void test_chain(void **state)
 	x->group++;
 	assert_int_equal(groupstate_apply(s, x), GROUP_UNKNOWN);
 	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
-	assert_int_equal(groupstate_apply(s, c), GROUP_STALE); /* once */
+	assert_int_equal(groupstate_apply(s, c), GROUP_STALE); /* a replay is rejected */
 	free(s);
 	free(c);
 	free(x);
 }
 
-/* ---- many --------------------------------------------------------------------------- */
+/* ---- limits and invariants ---------------------------------------------------------- */
 
-static void test_full(void **state)
+static void test_member_and_size_limits(void **state)
 {
-	struct groupstate *s = three(), *got = xmalloc(sizeof *got);
+	struct groupstate *s = new_group(), *got = xmalloc(sizeof *got);
 	struct groupchange *c = xmalloc(sizeof *c);
 	struct buf b = BUF_INIT;
 	uint64_t next = 10;
@@ -376,15 +389,15 @@ static void test_full(void **state)
 		groupstate_init_change(s, c, GROUPCHANGE_ADD, 2, 1);
 		while (c->n < GROUPCHANGE_TARGETS_MAX && s->n + c->n < GROUPSTATE_MEMBERS_MAX)
 			c->targets[c->n++] = next++ << 40;
-		seal(c, 0);
-		assert_int_equal(decoded(c), 0);
+		sign_change(c, 0);
+		assert_int_equal(encode_and_decode(c), 0);
 		assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
 	}
 	groupstate_init_change(s, c, GROUPCHANGE_ADD, 2, 1);
 	c->targets[c->n++] = 5;
 	assert_int_equal(groupstate_apply(s, c), GROUP_FULL);
 
-	/* The largest of both forms. */
+	/* The largest state and the largest change encode to exactly their size limits. */
 	s->title_len = sizeof s->title;
 	groupstate_encode(&b, s);
 	assert_int_equal(b.len, GROUPSTATE_BYTES_MAX);
@@ -405,35 +418,35 @@ static void test_full(void **state)
 	free(c);
 }
 
-/* A change by dice; mostly by a member, and mostly about members. */
-static void roll(struct rand *r, const struct groupstate *s, struct groupchange *c)
+/* Generates a random change. The actor is usually a member of the group. */
+static void random_change(struct rand *r, const struct groupstate *s, struct groupchange *c)
 {
-	uint64_t who = s->n && rand_below(r, 4) ? s->members[rand_below(r, s->n)] :
-						  1 + rand_below(r, 30);
-	uint64_t at = 1 + rand_below(r, 20);
+	uint64_t actor = s->n && rand_below(r, 4) ? s->members[rand_below(r, s->n)] :
+						    1 + rand_below(r, 30);
+	uint64_t target = 1 + rand_below(r, 20);
 
-	groupstate_init_change(s, c, (enum groupchange_action)(2 + rand_below(r, 13)), who, 1);
+	groupstate_init_change(s, c, (enum groupchange_action)(2 + rand_below(r, 13)), actor, 1);
 	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_REMOVE)
-		for (; c->n < 1 + at % 3; at += 1 + rand_below(r, 5))
-			c->targets[c->n++] = at;
+		for (; c->n < 1 + target % 3; target += 1 + rand_below(r, 5))
+			c->targets[c->n++] = target;
 	if (c->action == GROUPCHANGE_ROLE) {
-		c->targets[c->n++] = at;
+		c->targets[c->n++] = target;
 		c->role = (uint8_t)(1 + rand_below(r, 3));
 	}
 	if (c->action == GROUPCHANGE_APPROVE)
-		c->targets[c->n++] = at;
+		c->targets[c->n++] = target;
 	if (c->action == GROUPCHANGE_RULES)
 		c->number = (uint32_t)rand_below(r, 17);
-	rand_fill(r, c->hash, sizeof c->hash); /* signatures are not what is looked at */
+	rand_fill(r, c->hash, sizeof c->hash); /* the change is left unsigned */
 }
 
-/* Whatever is tried: one owner, members in order, refused changes leave nothing, and
- * nobody loses a standing to somebody who is not above. */
-static void test_dice(void **state)
+/* A rejected change leaves the state untouched. After an accepted change the state still decodes
+ * (one owner, sorted members), and only a higher role has demoted or removed another member. */
+static void test_random_changes_preserve_invariants(void **state)
 {
-	struct groupstate *s = three(), *was = xmalloc(sizeof *was);
+	struct groupstate *s = new_group(), *before = xmalloc(sizeof *before);
 	struct groupchange *c = xmalloc(sizeof *c);
-	unsigned i, k, seen[GROUPCHANGE_APPROVE + 1] = { 0 };
+	unsigned i, k, accepted[GROUPCHANGE_APPROVE + 1] = { 0 };
 	struct buf b = BUF_INIT;
 	struct err e = { 0 };
 	struct rand r;
@@ -441,41 +454,41 @@ static void test_dice(void **state)
 	(void)state;
 	rand_seeded(&r, 5);
 	for (i = 0; i < 50000; i++) {
-		memcpy(was, s, sizeof *s);
-		roll(&r, s, c);
+		memcpy(before, s, sizeof *s);
+		random_change(&r, s, c);
 		if (groupstate_apply(s, c) != GROUP_ACCEPTED) {
-			assert_memory_equal(s, was, sizeof *s);
+			assert_memory_equal(s, before, sizeof *s);
 			continue;
 		}
-		seen[c->action]++;
-		for (k = 0; k < was->n; k++) {
-			uint64_t a = was->members[k];
+		accepted[c->action]++;
+		for (k = 0; k < before->n; k++) {
+			uint64_t a = before->members[k];
 
-			if (a != c->actor && groupstate_role(s, a) < was->roles[k])
-				assert_true(groupstate_role(was, c->actor) > was->roles[k]);
+			if (a != c->actor && groupstate_role(s, a) < before->roles[k])
+				assert_true(groupstate_role(before, c->actor) > before->roles[k]);
 		}
 		buf_clear(&b);
 		groupstate_encode(&b, s);
-		if (groupstate_decode(was, b.data, b.len, &e))
+		if (groupstate_decode(before, b.data, b.len, &e))
 			fail_msg("after %u changes, by action %u: %s", i, c->action, e.msg);
-		assert_memory_equal(was, s, sizeof *s);
+		assert_memory_equal(before, s, sizeof *s);
 		if (s->n == 0) {
 			free(s);
-			s = three();
+			s = new_group();
 		}
 	}
 	for (i = GROUPCHANGE_ADD; i <= GROUPCHANGE_APPROVE; i++)
 		if (i != GROUPCHANGE_JOIN)
-			assert_true(seen[i] > 20);
+			assert_true(accepted[i] > 20);
 	buf_release(&b);
 	free(s);
-	free(was);
+	free(before);
 	free(c);
 }
 
-static void test_state_forms(void **state)
+static void test_malformed_states_are_rejected(void **state)
 {
-	struct groupstate *good = three(), *x = xmalloc(sizeof *x), *got = xmalloc(sizeof *got);
+	struct groupstate *good = new_group(), *x = xmalloc(sizeof *x), *got = xmalloc(sizeof *got);
 	struct buf b = BUF_INIT;
 	size_t i;
 
@@ -483,7 +496,7 @@ static void test_state_forms(void **state)
 	groupstate_encode(&b, good);
 	for (i = 0; i < b.len; i++)
 		assert_int_equal(groupstate_decode(got, b.data, i, NULL), ERR_FORMAT);
-#define FORM(want, ...)                                                              \
+#define EXPECT_DECODE(want, ...)                                                     \
 	do {                                                                         \
 		memcpy(x, good, sizeof *x);                                          \
 		__VA_ARGS__;                                                         \
@@ -491,29 +504,29 @@ static void test_state_forms(void **state)
 		groupstate_encode(&b, x);                                            \
 		assert_int_equal(groupstate_decode(got, b.data, b.len, NULL), want); \
 	} while (0)
-	FORM(0, (void)0);
-	FORM(ERR_FORMAT, x->group = 5);
-	FORM(ERR_FORMAT, x->epoch = 0);
-	FORM(ERR_FORMAT, x->rules = 16);
-	FORM(ERR_FORMAT, x->unapproved[1] = true); /* without the rule */
-	FORM(ERR_FORMAT, x->rules = GROUPRULES_APPROVAL; x->unapproved[0] = true);
-	FORM(ERR_FORMAT, x->roles[0] = GROUP_ROLE_ADMIN); /* no owner */
-	FORM(ERR_FORMAT, x->roles[1] = GROUP_ROLE_OWNER); /* two */
-	FORM(ERR_FORMAT, x->roles[2] = GROUP_ROLE_NONE);
-	FORM(ERR_FORMAT, x->members[1] = 3);
-	FORM(ERR_FORMAT, x->members[0] = 0);
-	FORM(0, x->n = 0);
-	FORM(ERR_FORMAT, x->n = 0; x->invite_key[0] = 1); /* into an empty group */
-#undef FORM
+	EXPECT_DECODE(0, (void)0);
+	EXPECT_DECODE(ERR_FORMAT, x->group = 5);
+	EXPECT_DECODE(ERR_FORMAT, x->epoch = 0);
+	EXPECT_DECODE(ERR_FORMAT, x->rules = 16);
+	EXPECT_DECODE(ERR_FORMAT, x->unapproved[1] = true); /* requires GROUPRULES_APPROVAL */
+	EXPECT_DECODE(ERR_FORMAT, x->rules = GROUPRULES_APPROVAL; x->unapproved[0] = true);
+	EXPECT_DECODE(ERR_FORMAT, x->roles[0] = GROUP_ROLE_ADMIN); /* no owner */
+	EXPECT_DECODE(ERR_FORMAT, x->roles[1] = GROUP_ROLE_OWNER); /* two owners */
+	EXPECT_DECODE(ERR_FORMAT, x->roles[2] = GROUP_ROLE_NONE);
+	EXPECT_DECODE(ERR_FORMAT, x->members[1] = 3);
+	EXPECT_DECODE(ERR_FORMAT, x->members[0] = 0);
+	EXPECT_DECODE(0, x->n = 0);
+	EXPECT_DECODE(ERR_FORMAT, x->n = 0; x->invite_key[0] = 1); /* invite to an empty group */
+#undef EXPECT_DECODE
 	buf_release(&b);
 	free(good);
 	free(x);
 	free(got);
 }
 
-static void test_who_may_send(void **state)
+static void test_send_permission_follows_membership_and_rules(void **state)
 {
-	struct groupstate *s = three();
+	struct groupstate *s = new_group();
 
 	(void)state;
 	assert_true(groupstate_may_send(s, 2));
@@ -527,10 +540,14 @@ static void test_who_may_send(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_story),	    cmocka_unit_test(test_forms),
-		cmocka_unit_test(test_signatures),  cmocka_unit_test(test_chain),
-		cmocka_unit_test(test_full),	    cmocka_unit_test(test_dice),
-		cmocka_unit_test(test_state_forms), cmocka_unit_test(test_who_may_send),
+		cmocka_unit_test(test_scenario_matches_golden_file),
+		cmocka_unit_test(test_malformed_changes_are_rejected),
+		cmocka_unit_test(test_forged_signatures_are_rejected),
+		cmocka_unit_test(test_change_must_extend_the_current_state),
+		cmocka_unit_test(test_member_and_size_limits),
+		cmocka_unit_test(test_random_changes_preserve_invariants),
+		cmocka_unit_test(test_malformed_states_are_rejected),
+		cmocka_unit_test(test_send_permission_follows_membership_and_rules),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
-/* Prekeys: golden bytes (tests/golden/e2ee/prekey.json), keys that no handshake takes,
- * and bundles in which a server has exchanged something. */
+/* Tests prekey uploads and bundles: their golden encoding, the rejection of invalid keys, and the
+ * detection of keys that a malicious server has substituted. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/proto/prekey.h"
@@ -15,8 +15,8 @@
 
 #define GOLDEN "tests/golden/e2ee/prekey.json"
 
-/* Seed k is so many bytes of the number k. */
-static struct sign_key key(unsigned k)
+/* Derives a key from a seed of 32 bytes with the value k. */
+static struct sign_key test_key(unsigned k)
 {
 	struct sign_key s;
 	uint8_t seed[32];
@@ -34,8 +34,9 @@ static void dh_key(uint8_t out[32], unsigned k)
 	assert_int_equal(crypto_scalarmult_base(out, secret), 0);
 }
 
-/* The key of an id comes from the seed id, so that ids tell all. */
-static struct prekey_signed sign_of(uint8_t suite, uint32_t id, const struct sign_key *ik)
+/* Each prekey is derived from its ID, so the golden file needs to record only the IDs. */
+static struct prekey_signed make_signed_prekey(uint8_t suite, uint32_t id,
+					       const struct sign_key *ik)
 {
 	struct prekey_signed k = { .suite = suite, .id = id };
 
@@ -44,7 +45,7 @@ static struct prekey_signed sign_of(uint8_t suite, uint32_t id, const struct sig
 	return k;
 }
 
-static struct prekey_one_time one_of(uint32_t id)
+static struct prekey_one_time make_one_time_prekey(uint32_t id)
 {
 	struct prekey_one_time k = { .id = id };
 
@@ -52,7 +53,7 @@ static struct prekey_one_time one_of(uint32_t id)
 	return k;
 }
 
-static struct prekey_kem kem_of(uint8_t kind, uint32_t id, const struct sign_key *ik)
+static struct prekey_kem make_kem_prekey(uint8_t kind, uint32_t id, const struct sign_key *ik)
 {
 	struct prekey_kem k = { .kind = kind, .id = id };
 	uint8_t seed[64], secret[crypto_kem_mlkem768_SECRETKEYBYTES];
@@ -63,47 +64,49 @@ static struct prekey_kem kem_of(uint8_t kind, uint32_t id, const struct sign_key
 	return k;
 }
 
-static struct prekey_bundle bundle(uint8_t suite, bool one, uint8_t kind)
+static struct prekey_bundle make_bundle(uint8_t suite, bool one, uint8_t kind)
 {
-	struct sign_key ik = key(1);
+	struct sign_key ik = test_key(1);
 	struct prekey_bundle b = { .device = 3,
 				   .list_epoch = 7,
 				   .has_one_time = one,
 				   .has_kem = kind,
-				   .signed_key = sign_of(suite, 21, &ik) };
+				   .signed_key = make_signed_prekey(suite, 21, &ik) };
 
 	memcpy(b.identity, ik.public, 32);
 	if (one)
-		b.one_time = one_of(31);
+		b.one_time = make_one_time_prekey(31);
 	if (kind)
-		b.kem = kem_of(kind, 41, &ik);
+		b.kem = make_kem_prekey(kind, 41, &ik);
 	return b;
 }
 
-static struct prekeys *published(void)
+static struct prekeys *make_upload(void)
 {
 	struct prekeys *k = xcalloc(1, sizeof *k);
-	struct sign_key ik = key(1);
+	struct sign_key ik = test_key(1);
 
 	k->n_signed = 2;
-	k->signed_keys[0] = sign_of(1, 21, &ik);
-	k->signed_keys[1] = sign_of(2, 22, &ik);
+	k->signed_keys[0] = make_signed_prekey(1, 21, &ik);
+	k->signed_keys[1] = make_signed_prekey(2, 22, &ik);
 	k->n_kem = 3;
-	k->kem[0] = kem_of(PREKEY_ONE_TIME, 41, &ik);
-	k->kem[1] = kem_of(PREKEY_ONE_TIME, 42, &ik);
-	k->kem[2] = kem_of(PREKEY_LAST_RESORT, 5, &ik);
+	k->kem[0] = make_kem_prekey(PREKEY_ONE_TIME, 41, &ik);
+	k->kem[1] = make_kem_prekey(PREKEY_ONE_TIME, 42, &ik);
+	k->kem[2] = make_kem_prekey(PREKEY_LAST_RESORT, 5, &ik);
 	k->n_one_time = 2;
-	k->one_time[0] = one_of(31);
-	k->one_time[1] = one_of(32);
+	k->one_time[0] = make_one_time_prekey(31);
+	k->one_time[1] = make_one_time_prekey(32);
 	return k;
 }
 
 /* ---- golden bytes ---------------------------------------------------------------- */
 
-static json_t *described(const struct prekey_bundle *b)
+/* Checks that the bundle round-trips and fails to decode when truncated. Returns its entry for
+ * the golden file. */
+static json_t *bundle_to_json(const struct prekey_bundle *b)
 {
 	struct prekey_bundle *got = xmalloc(sizeof *got);
-	struct buf out = BUF_INIT, again = BUF_INIT;
+	struct buf out = BUF_INIT, reencoded = BUF_INIT;
 	struct err e = { 0 };
 	json_t *v;
 	size_t i;
@@ -111,9 +114,9 @@ static json_t *described(const struct prekey_bundle *b)
 	prekey_bundle_encode(&out, b);
 	assert_true(out.len <= PREKEY_BUNDLE_BYTES_MAX);
 	assert_int_equal(prekey_bundle_decode(got, out.data, out.len, &e), 0);
-	prekey_bundle_encode(&again, got);
-	assert_int_equal(again.len, out.len);
-	assert_memory_equal(again.data, out.data, out.len);
+	prekey_bundle_encode(&reencoded, got);
+	assert_int_equal(reencoded.len, out.len);
+	assert_memory_equal(reencoded.data, out.data, out.len);
 	for (i = 0; i < out.len; i++)
 		assert_int_equal(prekey_bundle_decode(got, out.data, i, &e), ERR_FORMAT);
 	v = json_pack("{s:i,s:i,s:i,s:i,s:i,s:i,s:i,s:o}", "device", (int)b->device, "list",
@@ -121,23 +124,23 @@ static json_t *described(const struct prekey_bundle *b)
 		      (int)b->signed_key.id, "one_time", (int)b->one_time.id, "kem", (int)b->kem.id,
 		      "kem_kind", b->kem.kind, "bytes", golden_hex(out.data, out.len));
 	buf_release(&out);
-	buf_release(&again);
+	buf_release(&reencoded);
 	free(got);
 	return v;
 }
 
-static void test_golden(void **state)
+static void test_encoding_matches_golden_file(void **state)
 {
-	struct prekey_bundle b[] = { bundle(1, true, 0), bundle(2, true, PREKEY_ONE_TIME),
-				     bundle(2, false, PREKEY_LAST_RESORT) };
-	struct prekeys *k = published();
+	struct prekey_bundle b[] = { make_bundle(1, true, 0), make_bundle(2, true, PREKEY_ONE_TIME),
+				     make_bundle(2, false, PREKEY_LAST_RESORT) };
+	struct prekeys *k = make_upload();
 	json_t *bundles = json_array(), *o;
 	struct buf out = BUF_INIT;
 	unsigned i;
 
 	(void)state;
 	for (i = 0; i < 3; i++)
-		json_array_append_new(bundles, described(&b[i]));
+		json_array_append_new(bundles, bundle_to_json(&b[i]));
 	prekeys_encode(&out, k);
 	o = json_pack("{s:s,s:i,s:o,s:{s:[[ii][ii]],s:[[ii][ii][ii]],s:[ii],s:o}}", "about",
 		      "Prekeys (docs/protocol.md). IK is made from 32 bytes of the number "
@@ -147,19 +150,19 @@ static void test_golden(void **state)
 		      "identity_seed", 1, "bundles", bundles, "published", "signed", 1, 21, 2, 22,
 		      "kem", 1, 41, 1, 42, 2, 5, "one_time", 31, 32, "bytes",
 		      golden_hex(out.data, out.len));
-	assert_true(golden_same(GOLDEN, o));
+	assert_true(golden_matches(GOLDEN, o));
 	buf_release(&out);
 	free(k);
 }
 
-/* ---- what a device publishes ------------------------------------------------------ */
+/* ---- prekey uploads --------------------------------------------------------------- */
 
-/* Encoded, decoded, verified. */
-static int judged(const struct prekeys *k)
+/* Encodes `k` and returns the result of decoding and verifying it. */
+static int decode_and_verify(const struct prekeys *k)
 {
 	struct prekeys *got = xmalloc(sizeof *got);
-	struct sign_key ik = key(1);
-	struct buf out = BUF_INIT, again = BUF_INIT;
+	struct sign_key ik = test_key(1);
+	struct buf out = BUF_INIT, reencoded = BUF_INIT;
 	struct err e = { 0 };
 	int rv;
 
@@ -167,65 +170,65 @@ static int judged(const struct prekeys *k)
 	assert_true(out.len <= PREKEYS_BYTES_MAX);
 	rv = prekeys_decode(got, out.data, out.len, &e);
 	if (rv == 0) {
-		prekeys_encode(&again, got);
-		assert_int_equal(again.len, out.len);
-		assert_memory_equal(again.data, out.data, out.len);
+		prekeys_encode(&reencoded, got);
+		assert_int_equal(reencoded.len, out.len);
+		assert_memory_equal(reencoded.data, out.data, out.len);
 		rv = prekeys_verify(got, ik.public, &e);
 	} else {
 		assert_int_equal(got->n_one_time + got->n_kem + got->n_signed, 0);
 	}
 	assert_true(rv == 0 || e.msg[0]);
 	buf_release(&out);
-	buf_release(&again);
+	buf_release(&reencoded);
 	free(got);
 	return rv;
 }
 
-static void test_published(void **state)
+static void test_invalid_uploads_are_rejected(void **state)
 {
-	struct prekeys *good = published(), *x = xcalloc(1, sizeof *x);
-	struct sign_key other = key(2);
+	struct prekeys *good = make_upload(), *x = xcalloc(1, sizeof *x);
+	struct sign_key other = test_key(2);
 
 	(void)state;
-	assert_int_equal(judged(x), 0); /* nothing of anything */
-#define HOSTILE(want, ...)                         \
-	do {                                       \
-		memcpy(x, good, sizeof *x);        \
-		__VA_ARGS__;                       \
-		assert_int_equal(judged(x), want); \
+	assert_int_equal(decode_and_verify(x), 0); /* an empty upload is valid */
+#define EXPECT_RESULT(want, ...)                              \
+	do {                                                  \
+		memcpy(x, good, sizeof *x);                   \
+		__VA_ARGS__;                                  \
+		assert_int_equal(decode_and_verify(x), want); \
 	} while (0)
-	HOSTILE(0, (void)0);
-	HOSTILE(ERR_FORMAT, x->signed_keys[1] = x->signed_keys[0]);
-	HOSTILE(ERR_FORMAT, x->signed_keys[0].suite = 3);
-	HOSTILE(ERR_FORMAT, x->signed_keys[0].id = 0);
-	HOSTILE(ERR_FORMAT, x->one_time[0].id = 0);
-	HOSTILE(ERR_FORMAT, x->one_time[1].id = 31);
-	HOSTILE(ERR_FORMAT, x->one_time[1].id = 30);
-	HOSTILE(ERR_FORMAT, memset(x->one_time[1].key, 0, 32));
-	HOSTILE(ERR_FORMAT, x->kem[1].id = 41);
-	HOSTILE(ERR_FORMAT, x->kem[0].kind = PREKEY_LAST_RESORT);
-	HOSTILE(ERR_FORMAT, x->kem[1].kind = PREKEY_LAST_RESORT); /* two of them */
-	HOSTILE(ERR_FORMAT, x->kem[2].kind = 3);
-	HOSTILE(ERR_FORMAT, x->kem[2].key[0] = 0xff; x->kem[2].key[1] |= 0x0f);
-	/* Signatures that fit another id, kind or suite, and those of a stranger. */
-	HOSTILE(ERR_SIGNATURE, x->kem[0].id--);
-	HOSTILE(ERR_SIGNATURE, x->kem[1].kind = 2; x->n_kem = 2);
-	HOSTILE(ERR_SIGNATURE, x->signed_keys[1].id++);
-	HOSTILE(ERR_SIGNATURE, x->signed_keys[0].suite = 2; x->n_signed = 1);
-	HOSTILE(ERR_SIGNATURE, x->signed_keys[1].suite = 1; x->signed_keys[0] = x->signed_keys[1];
-		x->n_signed = 1);
-	HOSTILE(ERR_SIGNATURE, prekey_signed_sign(&x->signed_keys[0], &other));
-	HOSTILE(ERR_SIGNATURE, prekey_kem_sign(&x->kem[2], &other));
-#undef HOSTILE
+	EXPECT_RESULT(0, (void)0);
+	EXPECT_RESULT(ERR_FORMAT, x->signed_keys[1] = x->signed_keys[0]);
+	EXPECT_RESULT(ERR_FORMAT, x->signed_keys[0].suite = 3);
+	EXPECT_RESULT(ERR_FORMAT, x->signed_keys[0].id = 0);
+	EXPECT_RESULT(ERR_FORMAT, x->one_time[0].id = 0);
+	EXPECT_RESULT(ERR_FORMAT, x->one_time[1].id = 31);
+	EXPECT_RESULT(ERR_FORMAT, x->one_time[1].id = 30);
+	EXPECT_RESULT(ERR_FORMAT, memset(x->one_time[1].key, 0, 32));
+	EXPECT_RESULT(ERR_FORMAT, x->kem[1].id = 41);
+	EXPECT_RESULT(ERR_FORMAT, x->kem[0].kind = PREKEY_LAST_RESORT);
+	EXPECT_RESULT(ERR_FORMAT, x->kem[1].kind = PREKEY_LAST_RESORT); /* two last-resort keys */
+	EXPECT_RESULT(ERR_FORMAT, x->kem[2].kind = 3);
+	EXPECT_RESULT(ERR_FORMAT, x->kem[2].key[0] = 0xff; x->kem[2].key[1] |= 0x0f);
+	/* Signatures made for a different ID, kind or suite, or by a different identity key. */
+	EXPECT_RESULT(ERR_SIGNATURE, x->kem[0].id--);
+	EXPECT_RESULT(ERR_SIGNATURE, x->kem[1].kind = 2; x->n_kem = 2);
+	EXPECT_RESULT(ERR_SIGNATURE, x->signed_keys[1].id++);
+	EXPECT_RESULT(ERR_SIGNATURE, x->signed_keys[0].suite = 2; x->n_signed = 1);
+	EXPECT_RESULT(ERR_SIGNATURE, x->signed_keys[1].suite = 1;
+		      x->signed_keys[0] = x->signed_keys[1]; x->n_signed = 1);
+	EXPECT_RESULT(ERR_SIGNATURE, prekey_signed_sign(&x->signed_keys[0], &other));
+	EXPECT_RESULT(ERR_SIGNATURE, prekey_kem_sign(&x->kem[2], &other));
+#undef EXPECT_RESULT
 	free(good);
 	free(x);
 }
 
-static void test_limits(void **state)
+static void test_upload_key_counts_are_limited(void **state)
 {
 	struct prekeys *k = xcalloc(1, sizeof *k);
 	uint8_t three[] = { 3, 0, 0 }, kem[] = { 0, 22, 0 }, one[] = { 0, 0, 101 };
-	struct sign_key ik = key(1);
+	struct sign_key ik = test_key(1);
 	unsigned i;
 
 	(void)state;
@@ -235,23 +238,23 @@ static void test_limits(void **state)
 	k->n_one_time = PREKEYS_ONE_TIME_MAX;
 	k->n_kem = PREKEYS_KEM_MAX;
 	for (i = 0; i < PREKEYS_ONE_TIME_MAX; i++)
-		k->one_time[i] = one_of(i + 1);
+		k->one_time[i] = make_one_time_prekey(i + 1);
 	for (i = 0; i < PREKEYS_KEM_MAX; i++)
-		k->kem[i] = kem_of(i == PREKEYS_KEM_MAX - 1 ? 2 : 1, i + 1, &ik);
-	assert_int_equal(judged(k), 0);
+		k->kem[i] = make_kem_prekey(i == PREKEYS_KEM_MAX - 1 ? 2 : 1, i + 1, &ik);
+	assert_int_equal(decode_and_verify(k), 0);
 	free(k);
 }
 
-/* Agrees with what libsodium's X25519 refuses, but for the other spellings that it
- * takes. */
-static void test_dh_keys(void **state)
+/* prekey_dh_key_ok() rejects the same low-order points as libsodium's X25519. It also rejects
+ * non-canonical encodings, which libsodium accepts. */
+static void test_weak_and_noncanonical_dh_keys_are_rejected(void **state)
 {
 	static const char *const order8[] = {
 		"e0eb7a7c3b41b8ae1656e3faf19fc46ada098deb9c32b1fd866205165f49b800",
 		"5f9c95bca3508c24b1d0b1559c83ef5b04445cc4581c8e86d8224eddd09f1157"
 	};
 	uint8_t k[32], out[32], secret[32] = { 8 };
-	unsigned low, top, i, refused = 0;
+	unsigned low, top, i, rejected = 0;
 	struct rand r;
 
 	(void)state;
@@ -264,14 +267,14 @@ static void test_dh_keys(void **state)
 				assert_false(prekey_dh_key_ok(k));
 				continue;
 			}
-			refused += !prekey_dh_key_ok(k);
+			rejected += !prekey_dh_key_ok(k);
 			assert_int_equal(prekey_dh_key_ok(k),
 					 crypto_scalarmult(out, secret, k) == 0);
 			k[31] |= 0x80;
 			assert_false(prekey_dh_key_ok(k));
 		}
 	}
-	assert_int_equal(refused, 3);
+	assert_int_equal(rejected, 3);
 	for (i = 0; i < 2; i++) {
 		sodium_hex2bin(k, 32, order8[i], 64, NULL, NULL, NULL);
 		assert_int_not_equal(crypto_scalarmult(out, secret, k), 0);
@@ -288,45 +291,45 @@ static void test_dh_keys(void **state)
 
 /* ---- bundles ---------------------------------------------------------------------- */
 
-static void test_bundle(void **state)
+static void test_tampered_bundles_are_rejected(void **state)
 {
-	struct prekey_bundle good = bundle(2, true, PREKEY_ONE_TIME), x;
-	struct prekey_bundle classic = bundle(1, true, 0);
+	struct prekey_bundle good = make_bundle(2, true, PREKEY_ONE_TIME), x;
+	struct prekey_bundle classic = make_bundle(1, true, 0);
 	struct devlist l = { .n = 2,
 			     .devices = { { .device = 1, .suites = { 1 } },
 					  { .device = 3, .suites = { 2, 1 } } } };
-	struct devlist_device both = { .suites = { 2, 1 } }, old = { .suites = { 1 } };
-	struct sign_key ik = key(1), other = key(2);
+	struct devlist_device both = { .suites = { 2, 1 } }, classic_only = { .suites = { 1 } };
+	struct sign_key ik = test_key(1), other = test_key(2);
 	struct buf out = BUF_INIT;
 
 	(void)state;
 	memcpy(l.devices[1].identity, ik.public, 32);
 	memcpy(l.devices[0].identity, other.public, 32);
 	assert_int_equal(prekey_bundle_verify(&good, &l, &both, NULL), 0);
-	assert_int_equal(prekey_bundle_verify(&classic, &l, &old, NULL), 0);
-	/* Talked down by the server, or up. */
+	assert_int_equal(prekey_bundle_verify(&classic, &l, &classic_only, NULL), 0);
+	/* The server downgrades or upgrades the cipher suite. */
 	assert_int_equal(prekey_bundle_verify(&classic, &l, &both, NULL), ERR_VERSION);
-	assert_int_equal(prekey_bundle_verify(&good, &l, &old, NULL), ERR_VERSION);
+	assert_int_equal(prekey_bundle_verify(&good, &l, &classic_only, NULL), ERR_VERSION);
 	x = good;
 	x.device = 2;
 	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_NOT_FOUND);
-	/* A whole set of the server's own, IK too. */
+	/* The server substitutes its own keys, with and without the identity key. */
 	x = good;
 	memcpy(x.identity, other.public, 32);
-	x.signed_key = sign_of(2, 21, &other);
-	x.kem = kem_of(1, 41, &other);
+	x.signed_key = make_signed_prekey(2, 21, &other);
+	x.kem = make_kem_prekey(1, 41, &other);
 	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_SIGNATURE);
 	memcpy(x.identity, ik.public, 32);
 	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_SIGNATURE);
 	x = good;
-	x.kem = kem_of(1, 41, &other);
+	x.kem = make_kem_prekey(1, 41, &other);
 	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_SIGNATURE);
 	x.kem = good.kem;
 	x.kem.kind = PREKEY_LAST_RESORT;
 	assert_int_equal(prekey_bundle_verify(&x, &l, &both, NULL), ERR_SIGNATURE);
 
-	/* Parts that must be there, and must not. */
-#define SHAPE(from, ...)                                                                         \
+	/* Bundles with a missing or an unexpected field. */
+#define EXPECT_MALFORMED(from, ...)                                                              \
 	do {                                                                                     \
 		x = from;                                                                        \
 		__VA_ARGS__;                                                                     \
@@ -334,21 +337,23 @@ static void test_bundle(void **state)
 		prekey_bundle_encode(&out, &x);                                                  \
 		assert_int_equal(prekey_bundle_decode(&x, out.data, out.len, NULL), ERR_FORMAT); \
 	} while (0)
-	SHAPE(good, x.has_kem = false);
-	SHAPE(good, x.device = 0);
-	SHAPE(good, x.list_epoch = 0);
-	SHAPE(classic, x.has_one_time = false);
-	SHAPE(classic, x.has_kem = true; x.kem = good.kem);
-#undef SHAPE
+	EXPECT_MALFORMED(good, x.has_kem = false);
+	EXPECT_MALFORMED(good, x.device = 0);
+	EXPECT_MALFORMED(good, x.list_epoch = 0);
+	EXPECT_MALFORMED(classic, x.has_one_time = false);
+	EXPECT_MALFORMED(classic, x.has_kem = true; x.kem = good.kem);
+#undef EXPECT_MALFORMED
 	buf_release(&out);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_golden), cmocka_unit_test(test_published),
-		cmocka_unit_test(test_limits), cmocka_unit_test(test_dh_keys),
-		cmocka_unit_test(test_bundle),
+		cmocka_unit_test(test_encoding_matches_golden_file),
+		cmocka_unit_test(test_invalid_uploads_are_rejected),
+		cmocka_unit_test(test_upload_key_counts_are_limited),
+		cmocka_unit_test(test_weak_and_noncanonical_dh_keys_are_rejected),
+		cmocka_unit_test(test_tampered_bundles_are_rejected),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

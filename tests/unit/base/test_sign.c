@@ -1,5 +1,5 @@
-/* Ed25519 as used here: the known answers of RFC 8032, labels that keep purposes
- * apart, and the signatures and keys that a strict verifier refuses. */
+/* Tests the Ed25519 wrapper: the key vectors of RFC 8032, domain separation by label, and strict
+ * verification of keys and signatures. */
 #include "base/crypto/sign.h"
 
 #include <setjmp.h>
@@ -17,10 +17,10 @@ static void unhex(uint8_t *out, size_t n, const char *hex)
 	assert_int_equal(got, n);
 }
 
-static void test_rfc8032(void **state)
+static void test_public_keys_match_rfc8032(void **state)
 {
-	/* 7.1, tests 1 and SHA(abc): seed and public key; the second one's message is
-	 * 64 bytes.  The 32-byte signature is checked through its own verifier. */
+	/* Seeds and public keys of TEST 1 and TEST SHA(abc) in RFC 8032, section 7.1. The RFC's
+	 * signatures are not used; signing a 32-byte key is checked by verifying the result. */
 	static const char *const
 		seeds[] = { "9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60",
 			    "833fe62409237b9d62ec77587520911e9a759cec1d19755b7da901b96dca3d42" },
@@ -46,7 +46,7 @@ static void test_rfc8032(void **state)
 	assert_true(sodium_is_zero((uint8_t *)&k, sizeof k));
 }
 
-static void test_labels(void **state)
+static void test_signature_is_bound_to_key_label_and_body(void **state)
 {
 	static const char body[] = "the very same body, and more than 32 bytes of it";
 	struct sign_key a, b;
@@ -70,13 +70,13 @@ static void test_labels(void **state)
 		assert_false(sign_verify(sig, SIGN_DEVICE, body, sizeof body, a.public));
 		sig[i / 8] ^= (uint8_t)(1 << i % 8);
 	}
-	/* What is signed is label, zero, body: as any other program would do it. */
+	/* Plain Ed25519 verifies the signature over the label, a zero byte and the body. */
 	n = sizeof SIGN_DEVICE;
 	memcpy(msg, SIGN_DEVICE, n);
 	memcpy(msg + n, body, sizeof body);
 	assert_int_equal(crypto_sign_verify_detached(sig, msg, n + sizeof body, a.public), 0);
 
-	/* A labelled message of 32 bytes would be a key of suite 1. */
+	/* A signature over a bare 32-byte key (suite 1) must not verify as a labeled message. */
 	memcpy(msg, SIGN_DEVICE, n);
 	memset(msg + n, 7, 32 - n);
 	sign_key32(sig, msg, &a);
@@ -84,14 +84,14 @@ static void test_labels(void **state)
 	assert_false(sign_verify(sig, SIGN_DEVICE, msg + n, 32 - n, a.public));
 }
 
-/* The group's order, little endian. */
+/* The order L of the Ed25519 base point, little-endian. */
 static const uint8_t order[32] = { 0xed, 0xd3, 0xf5, 0x5c, 0x1a, 0x63, 0x12, 0x58, 0xd6, 0x9c, 0xf7,
 				   0xa2, 0xde, 0xf9, 0xde, 0x14, 0,    0,    0,	   0,	 0,    0,
 				   0,	 0,    0,    0,	   0,	 0,    0,    0,	   0,	 0x10 };
 
-static void test_strict(void **state)
+static void test_weak_keys_and_malleable_signatures_are_rejected(void **state)
 {
-	/* Orders 1, 2, 4 and 8, then 0 and 1 spelt as p and p + 1, and minus zero. */
+	/* Points of order 1, 2, 4 and 8, then non-canonical encodings: y = p, y = p + 1, x = -0. */
 	static const char *const bad[] = {
 		"0100000000000000000000000000000000000000000000000000000000000000",
 		"ecffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
@@ -111,15 +111,15 @@ static void test_strict(void **state)
 	(void)state;
 	rand_seeded(&r, 2);
 	sign_key_generate(&k, &r);
-	/* R = the neutral element, S = 0: it fits every message where a verifier takes
-	 * a key of order 1. */
+	/* The signature has R = identity and S = 0. It is valid for every message if the verifier
+	 * accepts a key of order 1. */
 	for (i = 0; i < sizeof bad / sizeof *bad; i++) {
 		unhex(key, 32, bad[i]);
 		assert_false(sign_public_key_valid(key));
 		assert_false(sign_verify(sig, SIGN_DEVICE, "any", 3, key));
 		assert_false(sign_verify(sig, SIGN_DEVICE, "other", 5, key));
 	}
-	/* S + order is the same number, and another signature. */
+	/* Malleability: S + L is congruent to S, but must be rejected. */
 	sign_message(sig, SIGN_DEVICE, "abc", 3, &k);
 	assert_true(sign_verify(sig, SIGN_DEVICE, "abc", 3, k.public));
 	for (i = 0; i < 32; i++) {
@@ -128,7 +128,7 @@ static void test_strict(void **state)
 		carry >>= 8;
 	}
 	assert_false(sign_verify(sig, SIGN_DEVICE, "abc", 3, k.public));
-	/* A good key plus a point of order 8 cannot be converted for a handshake. */
+	/* A valid key plus a point of order 8 cannot be converted to X25519. */
 	unhex(torsion, 32, bad[4]);
 	assert_int_equal(crypto_core_ed25519_add(mixed, k.public, torsion), 0);
 	assert_int_not_equal(crypto_sign_ed25519_pk_to_curve25519(key, mixed), 0);
@@ -136,7 +136,7 @@ static void test_strict(void **state)
 	assert_true(sign_public_key_valid(k.public));
 }
 
-static void test_big_endian(void **state)
+static void test_integers_are_serialized_big_endian(void **state)
 {
 	struct buf b = BUF_INIT;
 
@@ -151,10 +151,10 @@ static void test_big_endian(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_rfc8032),
-		cmocka_unit_test(test_labels),
-		cmocka_unit_test(test_strict),
-		cmocka_unit_test(test_big_endian),
+		cmocka_unit_test(test_public_keys_match_rfc8032),
+		cmocka_unit_test(test_signature_is_bound_to_key_label_and_body),
+		cmocka_unit_test(test_weak_keys_and_malleable_signatures_are_rejected),
+		cmocka_unit_test(test_integers_are_serialized_big_endian),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,6 @@
-/* The tree of a transparency log: the published tree of eight leaves (the tests of
- * Google's certificate-transparency, which all implementations share), then every proof in
- * trees of up to 70 leaves against the RFC's recursion, written down as it stands. */
+/* Tests the Merkle tree of the transparency log. Roots and proofs are compared with the eight-leaf
+ * vectors of Google's certificate-transparency project, and with a recursive reference
+ * implementation for all trees of up to 70 leaves. */
 #include "base/rand.h"
 #include "base/crypto/tlog.h"
 #include "tests/lib/hex.h"
@@ -16,9 +16,10 @@
 
 static tlog_hash leaves[LEAVES];
 
-/* ---- RFC 9162 2.1, word by word -------------------------------------------------------- */
+/* ---- reference implementation: MTH, PATH and SUBPROOF of RFC 9162, section 2.1 ---------- */
 
-static uint64_t below(uint64_t n)
+/* Returns the largest power of two that is smaller than n. */
+static uint64_t split_point(uint64_t n)
 {
 	uint64_t k = 1;
 
@@ -36,7 +37,7 @@ static void mth(uint64_t lo, uint64_t hi, tlog_hash out)
 		memcpy(out, leaves[lo], SHA256_LEN);
 		return;
 	}
-	k = below(hi - lo);
+	k = split_point(hi - lo);
 	mth(lo, lo + k, l);
 	mth(lo + k, hi, r);
 	tlog_node(l, r, out);
@@ -44,7 +45,7 @@ static void mth(uint64_t lo, uint64_t hi, tlog_hash out)
 
 static unsigned path(uint64_t m, uint64_t lo, uint64_t hi, tlog_hash *out)
 {
-	uint64_t k = below(hi - lo);
+	uint64_t k = split_point(hi - lo);
 	unsigned n;
 
 	if (hi - lo == 1)
@@ -61,7 +62,7 @@ static unsigned path(uint64_t m, uint64_t lo, uint64_t hi, tlog_hash *out)
 
 static unsigned subproof(uint64_t m, uint64_t lo, uint64_t hi, bool known, tlog_hash *out)
 {
-	uint64_t k = below(hi - lo);
+	uint64_t k = split_point(hi - lo);
 	unsigned n;
 
 	if (m == hi - lo) {
@@ -85,7 +86,7 @@ static void read_leaf(void *arg, unsigned level, uint64_t i, tlog_hash out)
 	mth(i << level, (i + 1) << level, out);
 }
 
-/* ---- the published tree ------------------------------------------------------------------ */
+/* ---- published vectors ------------------------------------------------------------------- */
 
 /* clang-format off */
 static const char *const known_leaves[] = {
@@ -104,9 +105,9 @@ static const char *const known_roots[] = {
 	"5dc9da79a70659a9ad559cb701ded9a2ab9d823aad2f4960cfe370eff4604328",
 };
 static const struct {
-	unsigned index, size, n; /* from 0 */
+	unsigned index, size, n; /* index: zero-based leaf, or old size for a consistency proof */
 	const char *hash[3];
-} known_paths[] = {
+} known_inclusion_proofs[] = {
 	{ 0, 1, 0, { NULL } },
 	{ 0, 8, 3, { "96a296d224f285c67bee93c30f8a309157f0daa35dc5b87e410b78630a09cfc7",
 		     "5f083f0a1a33ca076a95279832580db3e0ef4584bdff1f54c8a360f50de3031e",
@@ -118,7 +119,7 @@ static const struct {
 	{ 1, 5, 3, { "6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d",
 		     "5f083f0a1a33ca076a95279832580db3e0ef4584bdff1f54c8a360f50de3031e",
 		     "bc1a0643b12e4d2d7c77918f44e0f4f79a838b6cf9ec5b5c283e1f4d88599e6b" } },
-}, known_growths[] = {
+}, known_consistency_proofs[] = {
 	{ 1, 1, 0, { NULL } },
 	{ 1, 8, 3, { "96a296d224f285c67bee93c30f8a309157f0daa35dc5b87e410b78630a09cfc7",
 		     "5f083f0a1a33ca076a95279832580db3e0ef4584bdff1f54c8a360f50de3031e",
@@ -130,12 +131,12 @@ static const struct {
 		     "bc1a0643b12e4d2d7c77918f44e0f4f79a838b6cf9ec5b5c283e1f4d88599e6b" } },
 };
 
-static void same(const char *hex, const tlog_hash h)
+static void assert_hash(const char *hex, const tlog_hash h)
 {
-	assert_true(hex_is(h, SHA256_LEN, hex));
+	assert_true(hex_equals(h, SHA256_LEN, hex));
 }
 
-static void test_published_tree(void **state)
+static void test_roots_and_proofs_match_published_vectors(void **state)
 {
 	tlog_hash root, proof[TLOG_PROOF_MAX];
 	struct buf b = BUF_INIT;
@@ -147,28 +148,29 @@ static void test_published_tree(void **state)
 		hex_put(&b, known_leaves[i]);
 		tlog_leaf(b.data, b.len, leaves[i]);
 		tlog_root(i + 1, read_leaf, NULL, root);
-		same(known_roots[i], root);
+		assert_hash(known_roots[i], root);
 	}
 	buf_release(&b);
-	for (i = 0; i < sizeof known_paths / sizeof *known_paths; i++) {
-		n = tlog_prove_inclusion(known_paths[i].index, known_paths[i].size, read_leaf, NULL,
-					 proof);
-		assert_int_equal(n, known_paths[i].n);
+	for (i = 0; i < sizeof known_inclusion_proofs / sizeof *known_inclusion_proofs; i++) {
+		n = tlog_prove_inclusion(known_inclusion_proofs[i].index,
+					 known_inclusion_proofs[i].size, read_leaf, NULL, proof);
+		assert_int_equal(n, known_inclusion_proofs[i].n);
 		for (k = 0; k < n; k++)
-			same(known_paths[i].hash[k], proof[k]);
+			assert_hash(known_inclusion_proofs[i].hash[k], proof[k]);
 	}
-	for (i = 0; i < sizeof known_growths / sizeof *known_growths; i++) {
-		n = tlog_prove_consistency(known_growths[i].index, known_growths[i].size, read_leaf,
-					   NULL, proof);
-		assert_int_equal(n, known_growths[i].n);
+	for (i = 0; i < sizeof known_consistency_proofs / sizeof *known_consistency_proofs; i++) {
+		n = tlog_prove_consistency(known_consistency_proofs[i].index,
+					   known_consistency_proofs[i].size, read_leaf, NULL,
+					   proof);
+		assert_int_equal(n, known_consistency_proofs[i].n);
 		for (k = 0; k < n; k++)
-			same(known_growths[i].hash[k], proof[k]);
+			assert_hash(known_consistency_proofs[i].hash[k], proof[k]);
 	}
 }
 
 /* ---- all small trees ---------------------------------------------------------------------- */
 
-static void plant(void)
+static void generate_leaves(void)
 {
 	struct rand r;
 	unsigned i;
@@ -178,13 +180,13 @@ static void plant(void)
 		rand_fill(&r, leaves[i], SHA256_LEN);
 }
 
-static void test_every_inclusion(void **state)
+static void test_inclusion_proofs_match_reference(void **state)
 {
 	tlog_hash root, want[TLOG_PROOF_MAX], proof[TLOG_PROOF_MAX];
 	uint64_t size, i, other;
 
 	(void)state;
-	plant();
+	generate_leaves();
 	for (size = 1; size <= LEAVES; size++) {
 		mth(0, size, root);
 		for (i = 0; i < size; i++) {
@@ -193,7 +195,7 @@ static void test_every_inclusion(void **state)
 			assert_int_equal(n, path(i, 0, size, want));
 			assert_memory_equal(proof, want, n * sizeof *proof);
 			assert_true(tlog_verify_inclusion(leaves[i], i, size, root, proof, n));
-			/* For this place and this size alone. */
+			/* The proof is valid only for this index and with this length. */
 			for (other = 0; other < size; other++)
 				assert_int_equal(tlog_verify_inclusion(leaves[i], other, size, root,
 								       proof, n),
@@ -207,13 +209,13 @@ static void test_every_inclusion(void **state)
 	}
 }
 
-static void test_every_growth(void **state)
+static void test_consistency_proofs_match_reference(void **state)
 {
 	tlog_hash root, old, want[TLOG_PROOF_MAX], proof[TLOG_PROOF_MAX];
 	uint64_t size, from;
 
 	(void)state;
-	plant();
+	generate_leaves();
 	for (size = 1; size <= LEAVES; size++) {
 		mth(0, size, root);
 		for (from = 1; from <= size; from++) {
@@ -236,8 +238,7 @@ static void test_every_growth(void **state)
 	}
 }
 
-/* No bit of a proof may be another one. */
-static void test_every_bit_counts(void **state)
+static void test_any_bit_flip_invalidates_a_proof(void **state)
 {
 	tlog_hash root, old, proof[TLOG_PROOF_MAX];
 	uint64_t size = 67, from = 38, i = 41;
@@ -245,7 +246,7 @@ static void test_every_bit_counts(void **state)
 	unsigned n, bit;
 
 	(void)state;
-	plant();
+	generate_leaves();
 	mth(0, size, root);
 	mth(0, from, old);
 	n = tlog_prove_inclusion(i, size, read_leaf, NULL, proof);
@@ -267,10 +268,10 @@ static void test_every_bit_counts(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_published_tree),
-		cmocka_unit_test(test_every_inclusion),
-		cmocka_unit_test(test_every_growth),
-		cmocka_unit_test(test_every_bit_counts),
+		cmocka_unit_test(test_roots_and_proofs_match_published_vectors),
+		cmocka_unit_test(test_inclusion_proofs_match_reference),
+		cmocka_unit_test(test_consistency_proofs_match_reference),
+		cmocka_unit_test(test_any_bit_flip_invalidates_a_proof),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
-/* The client protocol's codec: the golden frames in both subprotocols, what is
- * refused and why, composites by iterators and makers. */
+/* Tests the codec of the client protocol: golden frames in CBOR and JSON, the rejection of
+ * malformed input, size limits, and the builders and iterators for composite fields. */
 #include "base/assert.h"
 #include "base/proto/wire.h"
 #include "base/proto/wire_impl.h"
@@ -10,12 +10,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka.h must follow the standard headers. */
 #include <cmocka.h>
 
 #define GOLDEN "tests/golden/wire"
 
-static void file_read(const char *name, const char *ext, struct buf *out)
+static void read_golden_file(const char *name, const char *ext, struct buf *out)
 {
 	char path[512];
 	FILE *f;
@@ -24,7 +24,7 @@ static void file_read(const char *name, const char *ext, struct buf *out)
 	snprintf(path, sizeof path, GOLDEN "/%s.%s", name, ext);
 	f = fopen(path, "rb");
 	if (!f)
-		fail_msg("%s cannot be read: run from the top folder", path);
+		fail_msg("cannot read %s: run the test from the repository root", path);
 	buf_clear(out);
 	while ((ch = fgetc(f)) != EOF)
 		buf_u8(out, (uint8_t)ch);
@@ -39,8 +39,8 @@ static void expect_bytes(const char *name, const struct buf *got, const struct b
 			 want->len);
 }
 
-/* The side that sends this frame, by trying: a golden frame has one at least. */
-static enum wire_side side_of(const struct buf *cbor)
+/* Returns the side that may send this frame, determined by decoding it as a client frame. */
+static enum wire_side sender_side(const struct buf *cbor)
 {
 	struct wire w;
 	struct err e;
@@ -51,7 +51,7 @@ static enum wire_side side_of(const struct buf *cbor)
 	return WIRE_CLIENT;
 }
 
-static void golden_one(const char *name)
+static void check_round_trip(const char *name)
 {
 	struct buf cbor = BUF_INIT, json = BUF_INIT, scratch = BUF_INIT;
 	struct buf out = BUF_INIT;
@@ -59,10 +59,10 @@ static void golden_one(const char *name)
 	struct err e;
 	enum wire_side side;
 
-	file_read(name, "cbor", &cbor);
-	file_read(name, "json", &json);
+	read_golden_file(name, "cbor", &cbor);
+	read_golden_file(name, "json", &json);
 	assert_int_equal(json.data[json.len - 1], '\n');
-	side = side_of(&cbor);
+	side = sender_side(&cbor);
 
 	if (wire_decode(&w, WIRE_CBOR, side, cbor.data, cbor.len, NULL, &e))
 		fail_msg("%s.cbor: %s", name, e.msg);
@@ -89,8 +89,8 @@ static void golden_one(const char *name)
 	buf_release(&out);
 }
 
-/* For each NAME.json of the folder; returns how many there were. */
-static unsigned for_golden(void (*call)(const char *name))
+/* Calls call(NAME) for each NAME.json in the golden directory. Returns the number of files. */
+static unsigned for_each_golden_frame(void (*call)(const char *name))
 {
 	struct dirent **names;
 	int i, n = scandir(GOLDEN, &names, NULL, alphasort);
@@ -111,15 +111,15 @@ static unsigned for_golden(void (*call)(const char *name))
 	return count;
 }
 
-static void golden_frames_are_equal_in_both_codecs(void **state)
+static void golden_frames_round_trip_in_both_codecs(void **state)
 {
 	(void)state;
-	assert_true(for_golden(golden_one) >= WIRE_FRAMES - 1);
+	assert_true(for_each_golden_frame(check_round_trip) >= WIRE_FRAMES - 1);
 }
 
-/* Every cut and every changed byte either fails or gives a frame that survives
- * its own round trip with the very same bytes. */
-static void damage_one(const char *name)
+/* Truncates and corrupts the frame at each of its first 400 bytes. A truncated frame must be
+ * rejected. A corrupted frame must either be rejected or re-encode to the same bytes. */
+static void check_corruption(const char *name)
 {
 	struct buf cbor = BUF_INIT, out = BUF_INIT;
 	size_t i, limit;
@@ -127,46 +127,49 @@ static void damage_one(const char *name)
 	struct wire w;
 	struct err e;
 
-	file_read(name, "cbor", &cbor);
-	side = side_of(&cbor);
+	read_golden_file(name, "cbor", &cbor);
+	side = sender_side(&cbor);
 	limit = cbor.len < 400 ? cbor.len : 400;
 	for (i = 0; i < limit; i++) {
-		uint8_t keep = cbor.data[i];
+		uint8_t original = cbor.data[i];
 		unsigned v;
 
 		assert_int_equal(wire_decode(&w, WIRE_CBOR, side, cbor.data, i, NULL, &e),
 				 ERR_FORMAT);
 		for (v = 0; v < 10; v++) {
-			struct buf all = BUF_INIT;
+			struct buf json = BUF_INIT;
 
-			cbor.data[i] = (uint8_t)(v < 8 ? keep ^ 1u << v : v < 9 ? 0 : UINT8_MAX);
+			cbor.data[i] = (uint8_t)(v < 8 ? original ^ 1u << v :
+						 v < 9 ? 0 :
+							 UINT8_MAX);
 			if (wire_decode(&w, WIRE_CBOR, side, cbor.data, cbor.len, NULL, &e))
 				continue;
 			buf_clear(&out);
 			wire_encode(&w, WIRE_CBOR, &out);
-			/* equal, but for fields that were skipped */
+			/* The output is shorter only if unknown fields were skipped. */
 			assert_true(out.len <= cbor.len);
 			if (out.len == cbor.len)
 				assert_memory_equal(out.data, cbor.data, out.len);
-			wire_encode(&w, WIRE_JSON, &all);
-			buf_release(&all);
+			wire_encode(&w, WIRE_JSON, &json);
+			buf_release(&json);
 		}
-		cbor.data[i] = keep;
+		cbor.data[i] = original;
 	}
 	buf_release(&cbor);
 	buf_release(&out);
 }
 
-static void damaged_frames_fail_or_mean_themselves(void **state)
+static void corrupted_frames_are_rejected_or_round_trip(void **state)
 {
 	(void)state;
-	for_golden(damage_one);
+	for_each_golden_frame(check_corruption);
 }
 
-/* ---- what is refused -------------------------------------------------------------- */
+/* ---- malformed input -------------------------------------------------------------- */
 
-struct refusal {
-	const char *input, *why; /* why: part of the message; NULL: accepted */
+struct decode_case {
+	const char *input;
+	const char *error; /* substring of the expected message, or NULL if the input is valid */
 };
 
 static size_t unhex(const char *hex, uint8_t *out)
@@ -184,23 +187,23 @@ static size_t unhex(const char *hex, uint8_t *out)
 	return n;
 }
 
-static void expect(int rv, const struct err *e, const struct refusal *r)
+static void check_result(int rv, const struct err *e, const struct decode_case *r)
 {
-	if (!r->why) {
+	if (!r->error) {
 		if (rv)
-			fail_msg("%s: refused: %s", r->input, e->msg);
+			fail_msg("%s: rejected: %s", r->input, e->msg);
 		return;
 	}
 	if (!rv)
 		fail_msg("%s: accepted", r->input);
-	if (!strstr(e->msg, r->why))
-		fail_msg("%s: refused by \"%s\", not by \"%s\"", r->input, e->msg, r->why);
-	assert_int_equal(rv, strstr(r->why, "unknown frame") ? ERR_NOT_FOUND : ERR_FORMAT);
+	if (!strstr(e->msg, r->error))
+		fail_msg("%s: got error \"%s\", expected \"%s\"", r->input, e->msg, r->error);
+	assert_int_equal(rv, strstr(r->error, "unknown frame") ? ERR_NOT_FOUND : ERR_FORMAT);
 }
 
-static void cbor_is_strict(void **state)
+static void cbor_decoder_rejects_malformed_frames(void **state)
 {
-	static const struct refusal table[] = {
+	static const struct decode_case table[] = {
 		{ "a2 00 11 01 05", NULL }, /* ping */
 		{ "", "first field" },
 		{ "a0", "first field" },
@@ -210,16 +213,16 @@ static void cbor_is_strict(void **state)
 		{ "a1 00 19 0100", "t: invalid frame type" },
 		{ "a1 00 00", "unknown frame type 0" },
 		{ "a1 00 18 ff", "unknown frame type 255" },
-		{ "a1 00 02", "unknown frame type 2" }, /* the server's */
+		{ "a1 00 02", "unknown frame type 2" }, /* server-only frame */
 		{ "a2 00 18 63 01 05", "unknown frame type 99" },
 		{ "a2 00 11 01 05 00", "after the frame" },
 		{ "a2 00 11 01", "first field" }, /* count too high */
 		{ "a2 00 11 01 18", "id" },
 		{ "a3 00 11 01 1a 00010000", "field key" },	  /* count too high */
-		{ "b8 02 00 11 01 05", "first field" },		  /* long count */
-		{ "bf 00 11 01 05 ff", "first field" },		  /* open length */
-		{ "a2 18 00 11 01 05", "first field" },		  /* long key */
-		{ "a2 00 18 11 01 05", "t: invalid frame type" }, /* long number */
+		{ "b8 02 00 11 01 05", "first field" },		  /* overlong count */
+		{ "bf 00 11 01 05 ff", "first field" },		  /* indefinite length */
+		{ "a2 18 00 11 01 05", "first field" },		  /* overlong key */
+		{ "a2 00 18 11 01 05", "t: invalid frame type" }, /* overlong integer */
 		{ "a2 00 11 01 18 17", "id" },
 		{ "a2 00 11 01 19 00ff", "id" },
 		{ "a2 00 11 01 1a 0000ffff", "id" },
@@ -231,12 +234,12 @@ static void cbor_is_strict(void **state)
 		{ "a2 00 11 01 c1 05", "id" },	 /* a tag */
 		{ "a2 00 11 01 f6", "id" },
 		{ "a2 00 11 01 61 35", "id" },
-		{ "a3 00 11 01 05 01 05", "field key" }, /* twice */
-		{ "a3 00 11 09 05 01 05", "field key" }, /* descending */
+		{ "a3 00 11 01 05 01 05", "field key" }, /* duplicate key */
+		{ "a3 00 11 09 05 01 05", "field key" }, /* keys out of order */
 		{ "a2 00 11 20 05", "field key" },
 		{ "a3 00 11 01 05 61 78 05", "field key" },
 		{ "a3 00 11 01 05 1b ffffffffffffffff 00", "field key" },
-		/* unknown fields are skipped, yet well formed */
+		/* Unknown fields are skipped, but must be well-formed. */
 		{ "a3 00 11 01 05 18 63 05", NULL },
 		{ "a3 00 11 01 05 18 63 f5", NULL },
 		{ "a3 00 11 01 05 18 63 20", NULL },
@@ -257,17 +260,17 @@ static void cbor_is_strict(void **state)
 		{ "a3 00 11 01 05 18 63 5b 7fffffffffffffff", "unknown field" },
 		{ "a3 00 11 01 05 18 63 81818181818180", NULL }, /* 8 levels */
 		{ "a3 00 11 01 05 18 63 8181818181818180", "unknown field" },
-		/* a field that this frame does not have is no matter */
+		/* A known field that does not belong to this frame type is ignored. */
 		{ "a3 00 11 01 05 0c 18 63", NULL },
 		{ "a3 00 0f 06 19 0400 18 63 80", NULL }, /* credit 1,024 */
 		{ "a2 00 0f 06 19 0401", "window" },
-		/* watch: ids */
+		/* The account IDs of a watch frame. */
 		{ "a3 00 0d 01 05 18 24 80", NULL },
 		{ "a3 00 0d 01 05 18 24 81 1b ffffffffffffffff", NULL },
 		{ "a3 00 0d 01 05 18 24 81 20", "accounts" },
 		{ "a3 00 0d 01 05 18 24 82 01", "accounts" },
 		{ "a3 00 0d 01 05 18 24 01", "accounts" },
-		/* presence, truth */
+		/* The presence field accepts only the integers 0 and 1. */
 		{ "a2 00 0e 18 25 01", NULL },
 		{ "a2 00 0e 18 25 02", "presence" },
 		{ "a2 00 0e 18 25 f5", "presence" },
@@ -280,7 +283,8 @@ static void cbor_is_strict(void **state)
 	(void)state;
 	for (i = 0; i < sizeof table / sizeof table[0]; i++) {
 		n = unhex(table[i].input, bytes);
-		expect(wire_decode(&w, WIRE_CBOR, WIRE_CLIENT, bytes, n, NULL, &e), &e, &table[i]);
+		check_result(wire_decode(&w, WIRE_CBOR, WIRE_CLIENT, bytes, n, NULL, &e), &e,
+			     &table[i]);
 	}
 }
 
@@ -289,9 +293,9 @@ static void cbor_is_strict(void **state)
 	"\"seen\":0,\"class\":1,"
 #define TO "\"to\":\"4f0c9a1be2d37715\""
 
-static void json_is_strict(void **state)
+static void json_decoder_rejects_malformed_frames(void **state)
 {
-	static const struct refusal table[] = {
+	static const struct decode_case table[] = {
 		{ "{\"t\":17,\"id\":5}", NULL },
 		{ " {\t\"id\" : 5 ,\r\n\"t\":17 } ", NULL },
 		{ "{\"t\":17,\"\\u0069\\u0064\":5}", NULL },
@@ -324,7 +328,7 @@ static void json_is_strict(void **state)
 		{ "{\"t\":99,\"id\":5}", "unknown frame type 99" },
 		{ "{\"t\":2}", "unknown frame type 2" },
 		{ "{\"t\":17}", "id: missing" },
-		/* unknown members */
+		/* Unknown fields. */
 		{ "{\"t\":17,\"id\":5,\"x\":[true,false,null,{},[],\"\\n\"]}", NULL },
 		{ "{\"t\":17,\"id\":5,\"x\":[1,]}", "unsigned integer" },
 		{ "{\"t\":17,\"id\":5,\"x\":[1 2]}", "comma or ]" },
@@ -342,7 +346,7 @@ static void json_is_strict(void **state)
 		{ "{\"t\":17,\"id\":5,\"x\":\"\xed\xa0\x80\"}", "UTF-8" },
 		{ "{\"t\":17,\"id\":5,\"x\":\"", "unterminated string" },
 		{ "{\"t\":17,\"id\":5,\"x\":\"\\", "truncated escape" },
-		/* send: ids, bytes, keys */
+		/* The IDs, byte strings and keys of a send frame. */
 		{ SEND TO "}", NULL },
 		{ SEND "\"to\":\"4F0C9A1BE2D37715\"}", NULL },
 		{ SEND "\"to\":\"4f0c9a1be2d3771\"}", "16 hex digits" },
@@ -382,15 +386,16 @@ static void json_is_strict(void **state)
 	(void)state;
 	for (i = 0; i < sizeof table / sizeof table[0]; i++) {
 		n = strlen(table[i].input);
-		expect(wire_decode(&w, WIRE_JSON, WIRE_CLIENT, table[i].input, n, &scratch, &e), &e,
-		       &table[i]);
+		check_result(
+			wire_decode(&w, WIRE_JSON, WIRE_CLIENT, table[i].input, n, &scratch, &e),
+			&e, &table[i]);
 	}
 	buf_release(&scratch);
 }
 
-/* ---- limits, composites ----------------------------------------------------------- */
+/* ---- limits and composite fields -------------------------------------------------- */
 
-static void send_start(struct wire *w)
+static void init_send_frame(struct wire *w)
 {
 	static const uint8_t mid[16] = "0123456789abcde";
 
@@ -404,15 +409,15 @@ static void send_start(struct wire *w)
 	wire_set(w, W_CLASS, 1);
 }
 
-static int reread(struct wire *w, enum wire_side from, const struct wire *sent, struct buf *bytes,
-		  struct err *e)
+static int encode_and_decode(struct wire *w, enum wire_side from, const struct wire *sent,
+			     struct buf *bytes, struct err *e)
 {
 	buf_clear(bytes);
 	wire_encode(sent, WIRE_CBOR, bytes);
 	return wire_decode(w, WIRE_CBOR, from, bytes->data, bytes->len, NULL, e);
 }
 
-static void composites_hold_their_limits(void **state)
+static void array_lengths_are_limited(void **state)
 {
 	static const struct {
 		enum wire_field k;
@@ -456,10 +461,10 @@ static void composites_hold_their_limits(void **state)
 			wire_puts(&w, W_AGENT, "test");
 			wire_set(&w, W_WINDOW, 1);
 		} else {
-			send_start(&w);
+			init_send_frame(&w);
 		}
 		wire_put(&w, k, part.data, part.len);
-		rv = reread(&in, WIRE_CLIENT, &w, &bytes, &e);
+		rv = encode_and_decode(&in, WIRE_CLIENT, &w, &bytes, &e);
 		assert_int_equal(rv, table[i].ok ? 0 : ERR_FORMAT);
 		if (rv)
 			assert_non_null(strstr(e.msg, wire_field_name(k)));
@@ -468,9 +473,9 @@ static void composites_hold_their_limits(void **state)
 	buf_release(&bytes);
 }
 
-/* Texts and bytes one over their limit; the maker would be stopped by an assert,
- * so these bytes are made by hand. */
-static void strings_hold_their_limits(void **state)
+/* The encoder asserts on oversized strings, so the frames are built by hand. They lack required
+ * fields, so a string of the maximum length fails with "missing" instead of "out of range". */
+static void string_lengths_are_limited(void **state)
 {
 	static const struct {
 		enum wire_frame t;
@@ -510,7 +515,7 @@ static void strings_hold_their_limits(void **state)
 	buf_release(&text);
 }
 
-static void iterators_give_what_makers_made(void **state)
+static void key_array_round_trips_through_iterator(void **state)
 {
 	static const uint8_t bytes[WIRE_KEY_BYTES_MAX] = { 1, 2, 3 };
 	struct wire_key keys[] = { { 1, 1, { bytes, 3 } },
@@ -527,7 +532,7 @@ static void iterators_give_what_makers_made(void **state)
 	wire_make_array(&part, 3);
 	for (i = 0; i < 3; i++)
 		wire_make_key(&part, &keys[i]);
-	send_start(&w);
+	init_send_frame(&w);
 	wire_put(&w, W_KEYS, part.data, part.len);
 	wire_encode(&w, WIRE_JSON, &json);
 	AZ(wire_decode(&in, WIRE_JSON, WIRE_CLIENT, json.data, json.len, &scratch, &e));
@@ -543,14 +548,14 @@ static void iterators_give_what_makers_made(void **state)
 			assert_memory_equal(key.bytes.p, keys[i].bytes.p, key.bytes.n);
 	}
 	assert_int_equal(i, 3);
-	wire_iter_init(&it, &in, W_OWN); /* absent: nothing */
+	wire_iter_init(&it, &in, W_OWN); /* an absent field yields no elements */
 	assert_false(wire_iter_key(&it, &key));
 	buf_release(&part);
 	buf_release(&json);
 	buf_release(&scratch);
 }
 
-static void items_are_deliver_frames(void **state)
+static void page_items_decode_as_deliver_frames(void **state)
 {
 	struct buf part = BUF_INIT, bytes = BUF_INIT;
 	struct wire w, item, in;
@@ -564,7 +569,9 @@ static void items_are_deliver_frames(void **state)
 	wire_set(&item, W_N, 5);
 	wire_set(&item, W_FLAGS, 16);
 	wire_make_item(&part, &item);
-	for (i = 0; i < 2; i++) { /* the second: 6, not gone, the rest is missing */
+	/* An item with flag 16 (deleted record) needs no other fields. The second pass clears the
+	 * flag, so decoding fails. */
+	for (i = 0; i < 2; i++) {
 		wire_set(&item, W_N, 6);
 		wire_set(&item, W_FLAGS, i ? 0 : 16 | 1);
 		wire_fields_put(&item, &part, false);
@@ -573,7 +580,8 @@ static void items_are_deliver_frames(void **state)
 		wire_put(&w, W_ITEMS, part.data, part.len);
 		wire_set(&w, W_NEXT, 7);
 		wire_set(&w, W_COMPLETE, 1);
-		assert_int_equal(reread(&in, WIRE_SERVER, &w, &bytes, &e), i ? ERR_FORMAT : 0);
+		assert_int_equal(encode_and_decode(&in, WIRE_SERVER, &w, &bytes, &e),
+				 i ? ERR_FORMAT : 0);
 		if (i) {
 			assert_non_null(strstr(e.msg, "items: seq: missing"));
 			break;
@@ -592,7 +600,7 @@ static void items_are_deliver_frames(void **state)
 	buf_release(&bytes);
 }
 
-static void problems_are_rfc_9457(void **state)
+static void problems_follow_rfc_9457(void **state)
 {
 	struct wire_problem p = { .type = "seq-conflict",
 				  .title = "Another message",
@@ -610,7 +618,7 @@ static void problems_are_rfc_9457(void **state)
 	wire_make_problem(&part, &p);
 	wire_start(&w, WIRE_ERROR);
 	wire_put(&w, W_PROBLEM, part.data, part.len);
-	AZ(reread(&in, WIRE_SERVER, &w, &bytes, &e));
+	AZ(encode_and_decode(&in, WIRE_SERVER, &w, &bytes, &e));
 	wire_problem_name(&in, name, sizeof name, &status);
 	assert_string_equal(name, "seq-conflict");
 	assert_int_equal(status, 409);
@@ -618,7 +626,7 @@ static void problems_are_rfc_9457(void **state)
 	assert_int_equal(text.n, 7);
 	assert_memory_equal(text.p, "unknown", 7);
 	assert_int_equal(wire_problem_text(&in, "detail").n, 0);
-	assert_int_equal(wire_problem_text(&in, "status").n, 0); /* no text */
+	assert_int_equal(wire_problem_text(&in, "status").n, 0); /* not a string */
 	wire_problem_name(&in, name, 4, NULL);
 	assert_string_equal(name, "seq");
 
@@ -630,21 +638,21 @@ static void problems_are_rfc_9457(void **state)
 						"\"title\":\"Another message\",\"status\":409,"
 						"\"outcome\":\"unknown\",\"instance\":\"r-17\"}}");
 
-	/* a foreign one */
+	/* A problem without a type is reported as "internal". */
 	part.len = 0;
 	cbor_put_head(&part, CBOR_MAP, 0);
 	wire_put(&w, W_PROBLEM, part.data, part.len);
-	AZ(reread(&in, WIRE_SERVER, &w, &bytes, &e));
+	AZ(encode_and_decode(&in, WIRE_SERVER, &w, &bytes, &e));
 	wire_problem_name(&in, name, sizeof name, &status);
 	assert_string_equal(name, "internal");
 	assert_int_equal(status, 0);
 
-	/* one that would paint the terminal of whoever reads it */
+	/* So is a type that contains a terminal escape sequence. */
 	part.len = 0;
 	p.type = "gap\x1b[2J";
 	wire_make_problem(&part, &p);
 	wire_put(&w, W_PROBLEM, part.data, part.len);
-	AZ(reread(&in, WIRE_SERVER, &w, &bytes, &e));
+	AZ(encode_and_decode(&in, WIRE_SERVER, &w, &bytes, &e));
 	wire_problem_name(&in, name, sizeof name, &status);
 	assert_string_equal(name, "internal");
 	assert_int_equal(status, 409);
@@ -652,7 +660,7 @@ static void problems_are_rfc_9457(void **state)
 	buf_release(&bytes);
 }
 
-static void problems_say_what_mends_them(void **state)
+static void device_mismatch_problem_lists_devices(void **state)
 {
 	static const uint32_t missing[] = { 2, 70000 }, extra[] = { 5 };
 	const struct wire_problem p = { .type = "device-mismatch",
@@ -675,7 +683,8 @@ static void problems_say_what_mends_them(void **state)
 	wire_make_problem(&part, &p);
 	wire_start(&w, WIRE_ERROR);
 	wire_put(&w, W_PROBLEM, part.data, part.len);
-	AZ(reread(&in, WIRE_SERVER, &w, &bytes, &e)); /* the order is CBOR's */
+	/* Decoding also checks the canonical key order. */
+	AZ(encode_and_decode(&in, WIRE_SERVER, &w, &bytes, &e));
 	assert_int_equal(wire_problem_number(&in, "list"), 7);
 	assert_int_equal(wire_problem_number(&in, "title"), 0);
 	assert_int_equal(wire_problem_numbers(&in, "missing", got, 2), 2);
@@ -743,7 +752,7 @@ static void unknown_frames_keep_their_id(void **state)
 	buf_release(&scratch);
 }
 
-static void the_largest_deliver_fits_its_bound(void **state)
+static void largest_deliver_frame_fits_size_bound(void **state)
 {
 	static const uint8_t bytes[61440];
 	struct wire_key key = { UINT32_MAX, 2, { bytes, WIRE_KEY_BYTES_MAX } };
@@ -777,19 +786,19 @@ static void the_largest_deliver_fits_its_bound(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(golden_frames_are_equal_in_both_codecs),
-		cmocka_unit_test(damaged_frames_fail_or_mean_themselves),
-		cmocka_unit_test(cbor_is_strict),
-		cmocka_unit_test(json_is_strict),
-		cmocka_unit_test(composites_hold_their_limits),
-		cmocka_unit_test(strings_hold_their_limits),
-		cmocka_unit_test(iterators_give_what_makers_made),
-		cmocka_unit_test(items_are_deliver_frames),
-		cmocka_unit_test(problems_are_rfc_9457),
-		cmocka_unit_test(problems_say_what_mends_them),
+		cmocka_unit_test(golden_frames_round_trip_in_both_codecs),
+		cmocka_unit_test(corrupted_frames_are_rejected_or_round_trip),
+		cmocka_unit_test(cbor_decoder_rejects_malformed_frames),
+		cmocka_unit_test(json_decoder_rejects_malformed_frames),
+		cmocka_unit_test(array_lengths_are_limited),
+		cmocka_unit_test(string_lengths_are_limited),
+		cmocka_unit_test(key_array_round_trips_through_iterator),
+		cmocka_unit_test(page_items_decode_as_deliver_frames),
+		cmocka_unit_test(problems_follow_rfc_9457),
+		cmocka_unit_test(device_mismatch_problem_lists_devices),
 		cmocka_unit_test(limits_are_sorted_by_their_encoding),
 		cmocka_unit_test(unknown_frames_keep_their_id),
-		cmocka_unit_test(the_largest_deliver_fits_its_bound),
+		cmocka_unit_test(largest_deliver_frame_fits_size_bound),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
-/* RFC 6455 frames in every split, what is refused with which close code; and the
- * small codecs beneath: base64url, UTF-8. */
+/* Tests WebSocket framing (RFC 6455): parsing of input that arrives in arbitrary pieces, and the
+ * close codes for invalid frames. Also tests the base64url and UTF-8 codecs. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/rand.h"
@@ -11,13 +11,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka.h must follow the standard headers. */
 #include <cmocka.h>
 
 static const uint8_t mask[4] = { 0x37, 0xfa, 0x21, 0x3d };
 
-/* The example of RFC 6455 1.3. */
-static void accept_is_the_rfcs(void **state)
+/* The example in RFC 6455, section 1.3. */
+static void accept_key_matches_rfc_example(void **state)
 {
 	char out[29];
 
@@ -26,8 +26,8 @@ static void accept_is_the_rfcs(void **state)
 	assert_string_equal(out, "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
 }
 
-/* The bytes of RFC 6455 5.7. */
-static void frames_are_the_rfcs(void **state)
+/* The examples in RFC 6455, section 5.7. */
+static void frames_match_rfc_examples(void **state)
 {
 	static const uint8_t hello[] = { 0x81, 0x05, 'H', 'e', 'l', 'l', 'o' };
 	static const uint8_t masked[] = { 0x81, 0x85, 0x37, 0xfa, 0x21, 0x3d,
@@ -45,13 +45,13 @@ static void frames_are_the_rfcs(void **state)
 	buf_release(&b);
 }
 
-/* A whole frame in the input is given out where it lies. */
-static void whole_frames_are_not_copied(void **state)
+/* The payload of a complete frame is returned as a pointer into the input buffer. */
+static void complete_frames_are_not_copied(void **state)
 {
 	struct buf in = BUF_INIT;
 	struct ws_reader r;
 	struct ws_message m;
-	const char *why;
+	const char *error;
 	unsigned code;
 	uint8_t *p;
 	size_t n;
@@ -62,34 +62,35 @@ static void whole_frames_are_not_copied(void **state)
 	p = in.data;
 	n = in.len;
 	ws_reader_init(&r, true, 100);
-	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &why), 1);
+	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &error), 1);
 	assert_ptr_equal(m.p, in.data + 6);
 	assert_memory_equal(m.p, "first", 5);
-	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &why), 1);
+	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &error), 1);
 	assert_ptr_equal(m.p, in.data + 11 + 6);
 	assert_memory_equal(m.p, "second", 6);
-	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &why), 0);
+	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &error), 0);
 	assert_null(r.part.data);
 	ws_reader_release(&r);
 	buf_release(&in);
 }
 
-struct got {
+struct received {
 	unsigned n;
 	struct ws_message last;
 	struct buf log; /* op, length, bytes of each message */
 	unsigned code;
-	const char *why;
+	const char *error;
 };
 
-/* Feed in pieces of at most `piece` bytes, each an allocation of its own. */
-static int feed(struct ws_reader *r, const uint8_t *in, size_t n, size_t piece, struct got *g)
+/* Feeds the input to the reader in chunks of at most `piece` bytes. Each chunk is allocated
+ * separately, so that sanitizers detect out-of-bounds reads. */
+static int feed(struct ws_reader *r, const uint8_t *in, size_t n, size_t piece, struct received *g)
 {
 	size_t at, take;
 	int rv = 0;
 
 	g->n = 0;
-	g->why = NULL;
+	g->error = NULL;
 	buf_clear(&g->log);
 	for (at = 0; at < n && rv >= 0; at += take) {
 		uint8_t *copy, *p;
@@ -100,7 +101,7 @@ static int feed(struct ws_reader *r, const uint8_t *in, size_t n, size_t piece, 
 		assert_non_null(copy);
 		memcpy(copy, in + at, take);
 		left = take;
-		while ((rv = ws_read(r, &p, &left, &g->last, &g->code, &g->why)) > 0) {
+		while ((rv = ws_read(r, &p, &left, &g->last, &g->code, &g->error)) > 0) {
 			g->n++;
 			buf_u8(&g->log, (uint8_t)g->last.op);
 			buf_u32(&g->log, g->last.code);
@@ -119,19 +120,19 @@ static void every_split_gives_the_same_messages(void **state)
 {
 	static const size_t sizes[] = { 0, 1, 7, 8, 9, 125, 126, 127, 65535, 65536, 70001 };
 	struct buf in = BUF_INIT, want = BUF_INIT;
-	struct got g = { .log = BUF_INIT };
+	struct received g = { .log = BUF_INIT };
 	struct ws_reader r;
 	uint8_t *bytes;
 	size_t i, piece;
-	int side;
+	int is_server;
 
 	(void)state;
 	bytes = malloc(70001);
 	assert_non_null(bytes);
 	for (i = 0; i < 70001; i++)
 		bytes[i] = (uint8_t)(i * 7 + i / 251);
-	for (side = 0; side < 2; side++) {
-		const uint8_t *m = side ? mask : NULL;
+	for (is_server = 0; is_server < 2; is_server++) {
+		const uint8_t *m = is_server ? mask : NULL;
 
 		buf_clear(&in);
 		buf_clear(&want);
@@ -143,7 +144,7 @@ static void every_split_gives_the_same_messages(void **state)
 		}
 		ws_frame(&in, WS_PING, "hi", 2, m);
 		ws_close_frame(&in, 4401, "token", m);
-		buf_puts(&in, "what follows a close frame is not read");
+		buf_puts(&in, "data after a close frame is ignored");
 		buf_u8(&want, WS_PING);
 		buf_u32(&want, 0);
 		buf_lv(&want, "hi", 2);
@@ -151,11 +152,11 @@ static void every_split_gives_the_same_messages(void **state)
 		buf_u32(&want, 4401);
 		buf_lv(&want, "token", 5);
 		for (piece = 1; piece <= in.len; piece = piece * 2 + 1) {
-			ws_reader_init(&r, side, 70001);
+			ws_reader_init(&r, is_server, 70001);
 			AZ(feed(&r, in.data, in.len, piece, &g));
 			assert_int_equal(g.log.len, want.len);
 			assert_memory_equal(g.log.data, want.data, want.len);
-			assert_null(r.part.data); /* idle: owns nothing */
+			assert_null(r.part.data); /* an idle reader holds no buffers */
 			assert_null(r.message.data);
 			ws_reader_release(&r);
 		}
@@ -166,8 +167,8 @@ static void every_split_gives_the_same_messages(void **state)
 	buf_release(&g.log);
 }
 
-/* begin and end write what frame writes, at the sizes where the header changes. */
-static void payloads_written_in_place_are_the_same(void **state)
+/* ws_begin() and ws_end() produce the same bytes as ws_frame() for every header size. */
+static void in_place_framing_matches_ws_frame(void **state)
 {
 	static const size_t sizes[] = { 0, 1, 125, 126, 65535, 65536, 100000 };
 	struct buf a = BUF_INIT, b = BUF_INIT;
@@ -193,10 +194,10 @@ static void payloads_written_in_place_are_the_same(void **state)
 
 static void fragments_are_joined_around_control_frames(void **state)
 {
-	/* "é€" cut inside both characters, a ping between */
+	/* "é€", fragmented inside both characters, with a ping after the first fragment. */
 	static const uint8_t in[] = { 0x01, 0x01, 0xc3, 0x89, 0x00, 0x00, 0x02,
 				      0xa9, 0xe2, 0x80, 0x02, 0x82, 0xac };
-	struct got g = { .log = BUF_INIT };
+	struct received g = { .log = BUF_INIT };
 	struct ws_reader r;
 	size_t piece;
 
@@ -214,29 +215,29 @@ static void fragments_are_joined_around_control_frames(void **state)
 	buf_release(&g.log);
 }
 
-struct refused {
-	const char *bytes; /* from a server, not masked; in hex */
-	unsigned code;	   /* 0: no error */
+struct frame_case {
+	const char *bytes; /* unmasked server frames in hex */
+	unsigned code;	   /* expected close code, or 0 if the input is valid */
 };
 
-static void wrong_frames_are_refused_by_their_code(void **state)
+static void invalid_frames_get_the_right_close_code(void **state)
 {
 	/* clang-format off */
-	static const struct refused table[] = {
+	static const struct frame_case table[] = {
 		{ "8200", 0 },
 		{ "c200", 1002 }, { "a200", 1002 }, { "9200", 1002 }, /* RSV */
 		{ "8300", 1002 }, { "8700", 1002 }, { "8b00", 1002 }, /* opcodes */
 		{ "8f00", 1002 },
 		{ "828000000000", 1002 },			/* masked */
-		{ "8000", 1002 }, { "0000", 1002 },		/* nothing open */
-		{ "0200 8200", 1002 }, { "0200 8100", 1002 },	/* one inside */
+		{ "8000", 1002 }, { "0000", 1002 },		/* stray continuation */
+		{ "0200 8200", 1002 }, { "0200 8100", 1002 },	/* interleaved messages */
 		{ "0200 8000", 0 }, { "0200 0000 8900 8000", 0 },
-		{ "0900", 1002 }, { "0800", 1002 },		/* fragmented */
+		{ "0900", 1002 }, { "0800", 1002 },		/* fragmented control */
 		{ "897e007e", 1002 }, { "8a7f", 1002 },		/* control > 125 */
 		{ "827e007d", 1002 }, { "827e007e", 0 },	/* shortest form */
 		{ "827f000000000000ffff", 1002 },
 		{ "827f8000000000000000", 1002 },
-		{ "827e03e8", 0 }, { "827e03e9", 1009 },	/* cap 1000 */
+		{ "827e03e8", 0 }, { "827e03e9", 1009 },	/* size limit of 1000 */
 		{ "827f0000000000010000", 1009 },
 		{ "827f7fffffffffffffff", 1009 },
 		{ "027e03e7", 0 },
@@ -251,10 +252,10 @@ static void wrong_frames_are_refused_by_their_code(void **state)
 		{ "880203f6", 0 }, { "88020bb7", 1002 }, { "88020bb8", 0 },
 		{ "88021387", 0 }, { "88021388", 1002 },
 		{ "880403e8c3a9", 0 }, { "880403e8c328", 1007 },
-		{ "8800 ffff", 0 },				/* after it */
+		{ "8800 ffff", 0 },				/* data after close */
 	};
 	/* clang-format on */
-	struct got g = { .log = BUF_INIT };
+	struct received g = { .log = BUF_INIT };
 	struct ws_reader r;
 	uint8_t bytes[64];
 	size_t i, n, piece;
@@ -276,36 +277,36 @@ static void wrong_frames_are_refused_by_their_code(void **state)
 			g.code = 0;
 			rv = feed(&r, bytes, n, piece, &g);
 			if (rv != (table[i].code ? -1 : 0) || g.code != table[i].code)
-				fail_msg("%s by %zu: %d, code %u, not %u", table[i].bytes, piece,
-					 rv, g.code, table[i].code);
+				fail_msg("%s in chunks of %zu: result %d, code %u, expected %u",
+					 table[i].bytes, piece, rv, g.code, table[i].code);
 			ws_reader_release(&r);
 		}
 	}
 	buf_release(&g.log);
 }
 
-static void a_server_wants_masks(void **state)
+static void server_rejects_unmasked_frames(void **state)
 {
 	static const uint8_t in[] = { 0x82, 0x00 };
-	struct got g = { .log = BUF_INIT };
+	struct received g = { .log = BUF_INIT };
 	struct ws_reader r;
 
 	(void)state;
 	ws_reader_init(&r, true, 1000);
 	assert_int_equal(feed(&r, in, 2, 2, &g), -1);
 	assert_int_equal(g.code, 1002);
-	assert_string_equal(g.why, "client frame is not masked");
-	/* and says so once */
+	assert_string_equal(g.error, "client frame is not masked");
+	/* The error is reported only once. */
 	assert_int_equal(feed(&r, in, 2, 2, &g), 0);
 	ws_reader_release(&r);
 	buf_release(&g.log);
 }
 
-/* A peer that announces much and sends little costs what it sent. */
-static void announced_lengths_reserve_nothing(void **state)
+/* Memory use depends on the bytes received, not on the length that the header declares. */
+static void declared_length_is_not_preallocated(void **state)
 {
 	static const uint8_t in[] = { 0x82, 0xff, 0, 0, 0, 0, 0, 0x0f, 0, 0, 1, 2, 3, 4, 9 };
-	struct got g = { .log = BUF_INIT };
+	struct received g = { .log = BUF_INIT };
 	struct ws_reader r;
 
 	(void)state;
@@ -316,7 +317,7 @@ static void announced_lengths_reserve_nothing(void **state)
 	buf_release(&g.log);
 }
 
-static void close_reasons_are_cut_between_characters(void **state)
+static void close_reason_is_truncated_at_character_boundary(void **state)
 {
 	struct buf b = BUF_INIT;
 	char reason[200];
@@ -326,10 +327,10 @@ static void close_reasons_are_cut_between_characters(void **state)
 	for (i = 0; i < 198; i += 3)
 		memcpy(reason + i, "\xe2\x82\xac", 4);
 	ws_close_frame(&b, 1000, reason, NULL);
-	assert_int_equal(b.data[1], 2 + 123); /* 41 whole ones */
+	assert_int_equal(b.data[1], 2 + 123); /* 41 complete characters */
 	assert_true(utf8_valid(b.data + 4, b.len - 4));
 	buf_clear(&b);
-	ws_close_frame(&b, 1000, reason + 1, NULL); /* broken at once: none */
+	ws_close_frame(&b, 1000, reason + 1, NULL); /* invalid first byte: reason omitted */
 	assert_int_equal(b.data[1], 2);
 	buf_clear(&b);
 	ws_close_frame(&b, 1005, "x", NULL);
@@ -339,19 +340,19 @@ static void close_reasons_are_cut_between_characters(void **state)
 
 /* ---- base64, UTF-8 ------------------------------------------------------------------ */
 
-static void base64_is_strict(void **state)
+static void base64_round_trips_and_rejects_invalid_input(void **state)
 {
-	/* RFC 4648 10, without padding */
+	/* The vectors of RFC 4648, section 10, without padding. */
 	static const char *const vectors[] = { "",	 "Zg",	    "Zm8",     "Zm9v",
 					       "Zm9vYg", "Zm9vYmE", "Zm9vYmFy" };
 	/* clang-format off */
-	static const char *const refused[] = {
+	static const char *const invalid[] = {
 		"A", "AAAAA", "AB", "AAB", "Zg==", "Zh", "Zm9=", "Zm 9", "Zm9\n",
 		"+AAA", "/AAA", "AA.A", "A{AA", "AA\x80" "A", "@AAA", "AA[A", "AA`A",
 	};
 	/* clang-format on */
 	struct buf b = BUF_INIT, text = BUF_INIT;
-	struct rand rnd;
+	struct rand rng;
 	size_t i, n;
 
 	(void)state;
@@ -361,19 +362,19 @@ static void base64_is_strict(void **state)
 		assert_int_equal(text.len, strlen(vectors[n]));
 		assert_memory_equal(text.data, vectors[n], text.len);
 	}
-	for (i = 0; i < sizeof refused / sizeof refused[0]; i++) {
+	for (i = 0; i < sizeof invalid / sizeof invalid[0]; i++) {
 		buf_clear(&b);
 		buf_puts(&b, "kept");
-		if (base64url_get(&b, refused[i], strlen(refused[i])))
-			fail_msg("%s was accepted", refused[i]);
+		if (base64url_get(&b, invalid[i], strlen(invalid[i])))
+			fail_msg("%s was accepted", invalid[i]);
 		assert_int_equal(b.len, 4);
 	}
-	rand_seeded(&rnd, 11);
+	rand_seeded(&rng, 11);
 	for (i = 0; i < 2000; i++) {
 		uint8_t in[100];
 
-		n = rand_below(&rnd, sizeof in);
-		rand_fill(&rnd, in, n);
+		n = rand_below(&rng, sizeof in);
+		rand_fill(&rng, in, n);
 		buf_clear(&text);
 		buf_clear(&b);
 		base64url_put(&text, in, n);
@@ -390,9 +391,9 @@ static void base64_is_strict(void **state)
 	buf_release(&text);
 }
 
-/* Every code point by the definition of RFC 3629, whole and in two feeds; and every
- * sequence of two bytes. */
-static void utf8_agrees_with_its_definition(void **state)
+/* Encodes code points as RFC 3629 specifies and validates each one both in a single call and
+ * split across two. Then validates every two-byte sequence. */
+static void utf8_validation_matches_rfc_3629(void **state)
 {
 	uint32_t u;
 	unsigned n, cut;
@@ -423,10 +424,10 @@ static void utf8_agrees_with_its_definition(void **state)
 
 		assert_int_equal(utf8_valid(s, 2), two || (s[0] < 0x80 && s[1] < 0x80));
 	}
-	/* overlong forms */
+	/* Overlong encodings. */
 	assert_false(utf8_valid("\xe0\x9f\xbf", 3));
 	assert_false(utf8_valid("\xf0\x8f\xbf\xbf", 4));
-	/* in the middle of a run of eight */
+	/* Non-ASCII bytes inside a long ASCII run, which is validated eight bytes at a time. */
 	assert_false(utf8_valid("aaaaaaaaaaa\xff"
 				"aaaaaaaaaaaaaaa",
 				27));
@@ -438,18 +439,18 @@ static void utf8_agrees_with_its_definition(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(accept_is_the_rfcs),
-		cmocka_unit_test(frames_are_the_rfcs),
-		cmocka_unit_test(whole_frames_are_not_copied),
+		cmocka_unit_test(accept_key_matches_rfc_example),
+		cmocka_unit_test(frames_match_rfc_examples),
+		cmocka_unit_test(complete_frames_are_not_copied),
 		cmocka_unit_test(every_split_gives_the_same_messages),
-		cmocka_unit_test(payloads_written_in_place_are_the_same),
+		cmocka_unit_test(in_place_framing_matches_ws_frame),
 		cmocka_unit_test(fragments_are_joined_around_control_frames),
-		cmocka_unit_test(wrong_frames_are_refused_by_their_code),
-		cmocka_unit_test(a_server_wants_masks),
-		cmocka_unit_test(announced_lengths_reserve_nothing),
-		cmocka_unit_test(close_reasons_are_cut_between_characters),
-		cmocka_unit_test(base64_is_strict),
-		cmocka_unit_test(utf8_agrees_with_its_definition),
+		cmocka_unit_test(invalid_frames_get_the_right_close_code),
+		cmocka_unit_test(server_rejects_unmasked_frames),
+		cmocka_unit_test(declared_length_is_not_preallocated),
+		cmocka_unit_test(close_reason_is_truncated_at_character_boundary),
+		cmocka_unit_test(base64_round_trips_and_rejects_invalid_input),
+		cmocka_unit_test(utf8_validation_matches_rfc_3629),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

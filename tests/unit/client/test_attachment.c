@@ -1,5 +1,5 @@
-/* Attachments: sizes, chunks by themselves, whole files in a stream, and what a server
- * or a fellow recipient may try with them.  The pointer is tested by test_content. */
+/* Tests attachment encryption: padded sizes, streaming, decryption of single chunks, and tampering
+ * by the server or another recipient. test_content.c tests the attachment pointer. */
 #include "base/assert.h"
 #include "client/content/attachment.h"
 #include "tests/lib/hex.h"
@@ -8,10 +8,10 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
-static void test_sizes(void **state)
+static void test_padded_and_encrypted_sizes(void **state)
 {
 	/* clang-format off */
 	static const uint64_t padme[][2] = {
@@ -36,12 +36,12 @@ static void test_sizes(void **state)
 	assert_int_equal(attachment_encrypted_len(65537), 67584 + 32);
 }
 
-/* A sealed object, fed in pieces of `piece` bytes. */
-static void seal(struct attachment *a, const uint8_t *file, size_t len, size_t piece,
-		 struct buf *object)
+/* Encrypts `file` into `object`, feeding the encryptor `piece` bytes at a time. */
+static void encrypt_file(struct attachment *a, const uint8_t *file, size_t len, size_t piece,
+			 struct buf *object)
 {
 	struct attachment_encryptor *s = malloc(sizeof *s);
-	size_t at = 0, taken, n;
+	size_t at = 0, consumed, n;
 	struct rand r;
 
 	AN(s != NULL);
@@ -50,10 +50,10 @@ static void seal(struct attachment *a, const uint8_t *file, size_t len, size_t p
 	attachment_encrypt_init(s, a, &r);
 	while (at < len) {
 		n = len - at < piece ? len - at : piece;
-		n = attachment_encrypt_update(s, file + at, n, &taken,
+		n = attachment_encrypt_update(s, file + at, n, &consumed,
 					      buf_reserve(object, ATTACHMENT_ENCRYPTED_CHUNK));
 		object->len += n;
-		at += taken;
+		at += consumed;
 	}
 	while ((n = attachment_encrypt_final(s, buf_reserve(object, ATTACHMENT_ENCRYPTED_CHUNK))) >
 	       0)
@@ -61,21 +61,21 @@ static void seal(struct attachment *a, const uint8_t *file, size_t len, size_t p
 	free(s);
 }
 
-static int open_all(const struct attachment *a, const uint8_t *object, size_t len, size_t piece,
-		    struct buf *file)
+static int decrypt_file(const struct attachment *a, const uint8_t *object, size_t len, size_t piece,
+			struct buf *file)
 {
 	struct attachment_decryptor *o = malloc(sizeof *o);
-	size_t at = 0, taken, n, out;
+	size_t at = 0, consumed, n, out;
 	int rv = 0;
 
 	AN(o != NULL);
 	attachment_decrypt_init(o, a);
 	while (rv == 0 && at < len) {
 		n = len - at < piece ? len - at : piece;
-		rv = attachment_decrypt_update(o, object + at, n, &taken,
+		rv = attachment_decrypt_update(o, object + at, n, &consumed,
 					       buf_reserve(file, ATTACHMENT_CHUNK), &out);
 		file->len += out;
-		at += taken;
+		at += consumed;
 	}
 	if (rv == 0)
 		rv = attachment_decrypt_final(o);
@@ -83,13 +83,13 @@ static int open_all(const struct attachment *a, const uint8_t *object, size_t le
 	return rv;
 }
 
-static const size_t edges[] = { 0, 1, 65535, 65536, 65537, 131072, 300000 };
+static const size_t boundary_sizes[] = { 0, 1, 65535, 65536, 65537, 131072, 300000 };
 
-static void test_whole_files(void **state)
+static void test_streaming_round_trip(void **state)
 {
 	static uint8_t file[300000];
 	static const size_t pieces[] = { 1, 1000, 65536, 65552, 1000000 };
-	struct buf object = BUF_INIT, first = BUF_INIT, back = BUF_INIT;
+	struct buf object = BUF_INIT, first = BUF_INIT, decrypted = BUF_INIT;
 	struct attachment a;
 	struct rand r;
 	size_t i, k;
@@ -97,31 +97,32 @@ static void test_whole_files(void **state)
 	(void)state;
 	rand_seeded(&r, 5);
 	rand_fill(&r, file, sizeof file);
-	for (i = 0; i < sizeof edges / sizeof *edges; i++)
+	for (i = 0; i < sizeof boundary_sizes / sizeof *boundary_sizes; i++)
 		for (k = 0; k < sizeof pieces / sizeof *pieces; k++) {
 			buf_clear(&object);
-			buf_clear(&back);
-			seal(&a, file, edges[i], pieces[k], &object);
-			assert_int_equal(a.len, edges[i]);
-			assert_int_equal(object.len, attachment_encrypted_len(edges[i]));
+			buf_clear(&decrypted);
+			encrypt_file(&a, file, boundary_sizes[i], pieces[k], &object);
+			assert_int_equal(a.len, boundary_sizes[i]);
+			assert_int_equal(object.len, attachment_encrypted_len(boundary_sizes[i]));
 			if (k == 0) {
 				buf_clear(&first);
 				buf_put(&first, object.data, object.len);
 			}
 			assert_memory_equal(object.data, first.data, first.len);
-			assert_int_equal(open_all(&a, object.data, object.len, pieces[k], &back),
-					 0);
-			assert_int_equal(back.len, edges[i]);
-			if (back.len)
-				assert_memory_equal(back.data, file, back.len);
+			assert_int_equal(
+				decrypt_file(&a, object.data, object.len, pieces[k], &decrypted),
+				0);
+			assert_int_equal(decrypted.len, boundary_sizes[i]);
+			if (decrypted.len)
+				assert_memory_equal(decrypted.data, file, decrypted.len);
 		}
 	buf_release(&object);
 	buf_release(&first);
-	buf_release(&back);
+	buf_release(&decrypted);
 }
 
-/* A player jumps into the middle. */
-static void test_one_chunk(void **state)
+/* A media player that seeks must be able to decrypt a chunk without the preceding ones. */
+static void test_chunks_decrypt_independently(void **state)
 {
 	struct buf object = BUF_INIT;
 	uint8_t *file = calloc(1, 200000), out[ATTACHMENT_CHUNK];
@@ -133,14 +134,14 @@ static void test_one_chunk(void **state)
 	(void)state;
 	AN(file != NULL);
 	file[131072 + 5] = 77;
-	seal(&a, file, 200000, 4096, &object);
+	encrypt_file(&a, file, 200000, 4096, &object);
 	attachment_derive_keys(&k, a.key);
 	for (chunk = 0; attachment_chunk_range(a.len, chunk, &at) == 0; chunk++) {
 		assert_int_equal(attachment_decrypt_chunk(&k, chunk, at.last, out,
 							  object.data + at.offset, at.n),
 				 0);
 		assert_memory_equal(out, file + chunk * (size_t)ATTACHMENT_CHUNK, at.plaintext_len);
-		/* Under another number, or with the other flag, it is nobody's. */
+		/* Decryption fails with the wrong chunk number or last-chunk flag. */
 		assert_int_equal(attachment_decrypt_chunk(&k, chunk + 1, at.last, out,
 							  object.data + at.offset, at.n),
 				 ERR_CHECKSUM);
@@ -158,54 +159,54 @@ static void test_one_chunk(void **state)
 	buf_release(&object);
 }
 
-static void test_damage(void **state)
+static void test_tampering_is_detected(void **state)
 {
-	struct buf object = BUF_INIT, back = BUF_INIT;
+	struct buf object = BUF_INIT, decrypted = BUF_INIT;
 	uint8_t *file = calloc(1, 140000);
 	struct attachment a, b;
 
 	(void)state;
 	AN(file != NULL);
-	seal(&a, file, 140000, 65536, &object);
-	/* Cut at a chunk's end, cut anywhere, longer, a bit, two chunks exchanged. */
-	assert_int_equal(open_all(&a, object.data, ATTACHMENT_ENCRYPTED_CHUNK, 999, &back),
+	encrypt_file(&a, file, 140000, 65536, &object);
+	/* Truncation at a chunk boundary and elsewhere, an extra byte, and a flipped bit. */
+	assert_int_equal(decrypt_file(&a, object.data, ATTACHMENT_ENCRYPTED_CHUNK, 999, &decrypted),
 			 ERR_AGAIN);
-	assert_int_equal(open_all(&a, object.data, 100, 999, &back), ERR_AGAIN);
-	assert_int_equal(open_all(&a, object.data, 0, 999, &back), ERR_AGAIN);
+	assert_int_equal(decrypt_file(&a, object.data, 100, 999, &decrypted), ERR_AGAIN);
+	assert_int_equal(decrypt_file(&a, object.data, 0, 999, &decrypted), ERR_AGAIN);
 	buf_u8(&object, 0);
-	assert_int_equal(open_all(&a, object.data, object.len, 999, &back), ERR_FORMAT);
+	assert_int_equal(decrypt_file(&a, object.data, object.len, 999, &decrypted), ERR_FORMAT);
 	object.len--;
 	object.data[70000] ^= 1;
-	assert_int_equal(open_all(&a, object.data, object.len, 999, &back), ERR_CHECKSUM);
+	assert_int_equal(decrypt_file(&a, object.data, object.len, 999, &decrypted), ERR_CHECKSUM);
 	object.data[70000] ^= 1;
 
-	/* The pointer says that the file is shorter: the rest is no padding. */
+	/* The pointer understates the length, so the remaining bytes are not valid padding. */
 	b = a;
 	file[139999] = 1;
 	buf_clear(&object);
-	seal(&a, file, 140000, 65536, &object);
+	encrypt_file(&a, file, 140000, 65536, &object);
 	b = a;
 	b.len = 139999;
 	assert_int_equal(attachment_encrypted_len(b.len), object.len);
-	assert_int_equal(open_all(&b, object.data, object.len, 999, &back), ERR_FORMAT);
+	assert_int_equal(decrypt_file(&b, object.data, object.len, 999, &decrypted), ERR_FORMAT);
 
-	/* A fellow recipient has the key, seals other bytes, and the server plays along:
-	 * every chunk is right, the digest is not. */
+	/* Another recipient has the key and could, with the server's help, substitute a file whose
+	 * chunks are all authentic. Only the digest detects this. */
 	b = a;
 	memset(b.digest, 1, sizeof b.digest);
-	assert_int_equal(open_all(&b, object.data, object.len, 999, &back), ERR_CHECKSUM);
+	assert_int_equal(decrypt_file(&b, object.data, object.len, 999, &decrypted), ERR_CHECKSUM);
 	free(file);
 	buf_release(&object);
-	buf_release(&back);
+	buf_release(&decrypted);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_sizes),
-		cmocka_unit_test(test_whole_files),
-		cmocka_unit_test(test_one_chunk),
-		cmocka_unit_test(test_damage),
+		cmocka_unit_test(test_padded_and_encrypted_sizes),
+		cmocka_unit_test(test_streaming_round_trip),
+		cmocka_unit_test(test_chunks_decrypt_independently),
+		cmocka_unit_test(test_tampering_is_detected),
 	};
 
 	prim_init();

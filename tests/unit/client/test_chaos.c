@@ -1,8 +1,7 @@
-/* The device engine against two shards that keep the rules of protocol.md 6 to the
- * letter (64 numbers and a floor for a device, `after`, voids), while connections
- * break, answers are lost, the gateway refuses for now and the process dies with any
- * part of what was not synced.  In the end every message is there once, in order,
- * and every record is stored once.  `test_client_chaos SEED` plays one seed aloud. */
+/* Randomized test of the client engine against a model of two shards that follow "Sending" in
+ * docs/reference/protocol.md. Connections drop, acks are lost, sends are rejected, and the client
+ * crashes and loses unsynced writes. Every accepted message must be appended once and in order,
+ * and every inbox record stored once. `test_chaos SEED` runs one seed and prints statistics. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tests/lib/engine_fixture.h"
@@ -15,87 +14,89 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 #define SHARDS 2
-#define KNOWN 64
-#define FLYING_MAX (8 * CLIENT_SEND_WINDOW) /* with second tries */
+#define DEDUPE_WINDOW 64
+#define IN_FLIGHT_MAX (8 * CLIENT_SEND_WINDOW) /* allows for retransmissions */
 #define MESSAGES 400
 #define RECORDS 300
 #define STEPS_MAX 200000
 
-static uint64_t one_seed;
+static uint64_t selected_seed;
 
-struct kept {
+struct dedupe_entry {
 	uint64_t seq, lamport;
 	uint8_t mid[16];
 };
 
-/* What a shard knows of the one device, and what it appended. */
-struct model {
-	struct kept set[KNOWN];
+/* One shard: its deduplication window for the device, and its log. */
+struct shard_model {
+	struct dedupe_entry window[DEDUPE_WINDOW];
 	unsigned n;
-	uint64_t floor, clock;
-	uint32_t log[2 * MESSAGES]; /* number in the body; 0: a void */
+	uint64_t floor, clock; /* `floor` is the last seq evicted from the window */
+	/* Message numbers. 0 is a void, the placeholder for a rejected send. */
+	uint32_t log[2 * MESSAGES];
 	unsigned n_log;
 };
 
-/* A send on its way through the gateway. */
-struct flying {
+/* A send that the gateway has received but not yet passed to a shard. */
+struct in_flight_send {
 	struct wire w;
 	uint8_t mid[16], body[4];
 };
 
-struct play {
-	struct device_world d;
-	struct flying *fly; /* FLYING_MAX */
-	unsigned n_fly;
-	struct rand dice;
-	struct model shard[SHARDS];
-	uint64_t kept_cursor;	       /* that the inbox's shard was told */
-	uint64_t end, sent_n;	       /* of the inbox; delivered on this connection */
-	bool fresh;		       /* welcomed for the first time */
-	uint32_t said;		       /* messages composed that a crash cannot undo */
-	uint32_t stored[2 * MESSAGES]; /* seq -> number, once durable */
-	uint8_t outcome[MESSAGES + 1]; /* of a number, as the store has it */
-	uint64_t records;	       /* durable, in order */
-	unsigned crashes, losses, refusals, voids;
-	bool quiet; /* no records come while it sends */
-	bool calm;  /* the world is kind from now on */
+struct simulation {
+	struct engine_fixture d;
+	struct in_flight_send *in_flight; /* IN_FLIGHT_MAX entries */
+	unsigned n_in_flight;
+	struct rand rng;
+	struct shard_model shard[SHARDS];
+	uint64_t acked_cursor; /* highest inbox number that the device has acknowledged */
+	/* The last inbox number, and the last one delivered on this connection. */
+	uint64_t inbox_end, delivered_n;
+	bool fresh;
+	uint32_t last_durable_message; /* highest message number that is durable in the outbox */
+	uint32_t stored[2 * MESSAGES]; /* maps the seq of a durable send to its message number */
+	uint8_t outcome[MESSAGES + 1]; /* stored outcome, by message number */
+	uint64_t records;	       /* number of durable inbox records */
+	unsigned crashes, disconnects, rejections, voids;
+	bool delay_inbox;     /* no inbox records arrive until all messages are queued */
+	bool faults_disabled; /* set near the end so that the run can finish */
 };
 
-static bool dice(struct play *p, unsigned permille)
+static bool inject_fault(struct simulation *sim, unsigned permille)
 {
-	return !p->calm && rand_permille(&p->dice, permille);
+	return !sim->faults_disabled && rand_permille(&sim->rng, permille);
 }
 
-/* ---- the shards ----------------------------------------------------------- */
+/* ---- server model --------------------------------------------------------- */
 
-static struct kept *find(struct model *m, uint64_t seq)
+static struct dedupe_entry *find_in_window(struct shard_model *m, uint64_t seq)
 {
 	unsigned i;
 
 	for (i = 0; i < m->n; i++)
-		if (m->set[i].seq == seq)
-			return &m->set[i];
+		if (m->window[i].seq == seq)
+			return &m->window[i];
 	return NULL;
 }
 
-static struct kept *append(struct model *m, const struct wire *w)
+static struct dedupe_entry *append(struct shard_model *m, const struct wire *w)
 {
-	struct kept *k;
+	struct dedupe_entry *k;
 	unsigned i, low = 0;
 	uint32_t number = 0;
 
-	if (m->n == KNOWN) {
-		for (i = 1; i < KNOWN; i++)
-			if (m->set[i].seq < m->set[low].seq)
+	if (m->n == DEDUPE_WINDOW) {
+		for (i = 1; i < DEDUPE_WINDOW; i++)
+			if (m->window[i].seq < m->window[low].seq)
 				low = i;
-		m->floor = m->set[low].seq;
-		m->set[low] = m->set[--m->n];
+		m->floor = m->window[low].seq;
+		m->window[low] = m->window[--m->n];
 	}
-	k = &m->set[m->n++];
+	k = &m->window[m->n++];
 	k->seq = w->u[W_SEQ];
 	memcpy(k->mid, w->b[W_MID].p, 16);
 	m->clock = (m->clock > w->u[W_SEEN] ? m->clock : w->u[W_SEEN]) + 1;
@@ -107,8 +108,8 @@ static struct kept *append(struct model *m, const struct wire *w)
 	return k;
 }
 
-/* Refused for good: by what it is, so every try of it is. */
-static bool forbidden(const struct wire *w)
+/* Selects the permanently rejected messages by content, so that retries are rejected too. */
+static bool is_forbidden(const struct wire *w)
 {
 	uint32_t number = 0;
 
@@ -117,48 +118,48 @@ static bool forbidden(const struct wire *w)
 	return number % 41 == 7;
 }
 
-static void on_send(struct play *p, const struct wire *w)
+static void on_send(struct simulation *sim, const struct wire *w)
 {
-	struct model *m = &p->shard[w->u[W_TO] % SHARDS];
-	struct kept *k = find(m, w->u[W_SEQ]);
+	struct shard_model *m = &sim->shard[w->u[W_TO] % SHARDS];
+	struct dedupe_entry *k = find_in_window(m, w->u[W_SEQ]);
 	bool dup = k != NULL;
 
-	/* Refused before it came to the shard, for now or for good. */
-	if (dice(p, 40)) {
-		p->refusals++;
-		say_error(&p->d, w, "unavailable", 503, 0);
+	/* Temporary and permanent rejections before the send reaches the shard. */
+	if (inject_fault(sim, 40)) {
+		sim->rejections++;
+		gateway_send_error(&sim->d, w, "unavailable", 503, 0);
 		return;
 	}
-	if (forbidden(w)) {
-		p->voids++;
-		say_error(&p->d, w, "forbidden", 403, 0);
+	if (is_forbidden(w)) {
+		sim->voids++;
+		gateway_send_error(&sim->d, w, "forbidden", 403, 0);
 		return;
 	}
 	if (k && memcmp(k->mid, w->b[W_MID].p, 16) != 0) {
-		say_error(&p->d, w, "seq-conflict", 409, 0);
+		gateway_send_error(&sim->d, w, "seq-conflict", 409, 0);
 		return;
 	}
 	if (!k && w->u[W_SEQ] <= m->floor) {
-		say_error(&p->d, w, "settled", 409, 0);
+		gateway_send_error(&sim->d, w, "settled", 409, 0);
 		return;
 	}
-	if (!k && w->u[W_AFTER] > m->floor && !find(m, w->u[W_AFTER])) {
-		say_error(&p->d, w, "gap", 409, 0);
+	if (!k && w->u[W_AFTER] > m->floor && !find_in_window(m, w->u[W_AFTER])) {
+		gateway_send_error(&sim->d, w, "gap", 409, 0);
 		return;
 	}
 	if (!k)
 		k = append(m, w);
-	if (dice(p, 60)) /* appended, and the answer is lost with the connection */
+	if (inject_fault(sim, 60)) /* the message is appended, but the ack is lost */
 		return;
-	say_ack(&p->d, w->u[W_SEQ], k->lamport, dup);
+	gateway_send_ack(&sim->d, w->u[W_SEQ], k->lamport, dup);
 }
 
-/* Each shard answers when it likes; now and then one send overtakes another. */
-static void fly(struct play *p, const struct wire *w)
+/* Queues a send. process_in_flight() handles it after a random delay, possibly out of order. */
+static void queue_in_flight(struct simulation *sim, const struct wire *w)
 {
-	struct flying *f = &p->fly[p->n_fly++];
+	struct in_flight_send *f = &sim->in_flight[sim->n_in_flight++];
 
-	AN(p->n_fly <= FLYING_MAX);
+	AN(sim->n_in_flight <= IN_FLIGHT_MAX);
 	f->w = *w;
 	memcpy(f->mid, w->b[W_MID].p, 16);
 	f->w.b[W_MID].p = f->mid;
@@ -168,187 +169,193 @@ static void fly(struct play *p, const struct wire *w)
 	}
 }
 
-static void land(struct play *p)
+static void process_in_flight(struct simulation *sim)
 {
-	while (p->n_fly && !dice(p, 300)) {
-		unsigned i = dice(p, 100) ? (unsigned)rand_below(&p->dice, p->n_fly) : 0;
-		struct flying f = p->fly[i];
+	while (sim->n_in_flight && !inject_fault(sim, 300)) {
+		unsigned i = inject_fault(sim, 100) ?
+				     (unsigned)rand_below(&sim->rng, sim->n_in_flight) :
+				     0;
+		struct in_flight_send f = sim->in_flight[i];
 
 		f.w.b[W_MID].p = f.mid;
 		f.w.b[W_BODY].p = f.body;
-		p->n_fly--;
-		memmove(&p->fly[i], &p->fly[i + 1], (p->n_fly - i) * sizeof f);
-		for (; i < p->n_fly; i++) {
-			p->fly[i].w.b[W_MID].p = p->fly[i].mid;
-			p->fly[i].w.b[W_BODY].p = p->fly[i].body;
+		sim->n_in_flight--;
+		memmove(&sim->in_flight[i], &sim->in_flight[i + 1],
+			(sim->n_in_flight - i) * sizeof f);
+		for (; i < sim->n_in_flight; i++) {
+			sim->in_flight[i].w.b[W_MID].p = sim->in_flight[i].mid;
+			sim->in_flight[i].w.b[W_BODY].p = sim->in_flight[i].body;
 		}
-		on_send(p, &f.w);
+		on_send(sim, &f.w);
 	}
 }
 
-/* What the gateway has taken goes on to the shards when the device is gone; its
- * answers reach nobody. */
-static void gone(struct play *p)
+/* After a disconnect, some in-flight sends still reach their shards, but no acks are sent. */
+static void on_disconnect(struct simulation *sim)
 {
 	unsigned i;
 
-	for (i = 0; i < p->n_fly; i++) {
-		const struct wire *w = &p->fly[i].w;
-		struct model *m = &p->shard[w->u[W_TO] % SHARDS];
+	for (i = 0; i < sim->n_in_flight; i++) {
+		const struct wire *w = &sim->in_flight[i].w;
+		struct shard_model *m = &sim->shard[w->u[W_TO] % SHARDS];
 
-		if (!dice(p, 500) && !forbidden(w) && !find(m, w->u[W_SEQ]) &&
-		    w->u[W_SEQ] > m->floor && (w->u[W_AFTER] <= m->floor || find(m, w->u[W_AFTER])))
+		if (!inject_fault(sim, 500) && !is_forbidden(w) &&
+		    !find_in_window(m, w->u[W_SEQ]) && w->u[W_SEQ] > m->floor &&
+		    (w->u[W_AFTER] <= m->floor || find_in_window(m, w->u[W_AFTER])))
 			append(m, w);
 	}
-	p->n_fly = 0;
+	sim->n_in_flight = 0;
 }
 
-static void on_frame(struct play *p, const struct wire *w)
+static void on_frame(struct simulation *sim, const struct wire *w)
 {
-	struct wire up;
+	struct wire caught_up;
 
 	switch (w->u[W_T]) {
 	case WIRE_HELLO:
-		AN(!wire_has(w, W_CURSOR) || w->u[W_CURSOR] >= p->kept_cursor);
-		/* What it names as its place it acknowledges. */
-		AN(wire_u(w, W_CURSOR) <= p->records);
+		AN(!wire_has(w, W_CURSOR) || w->u[W_CURSOR] >= sim->acked_cursor);
+		/* The cursor in a hello is an acknowledgment, so those records must be durable. */
+		AN(wire_u(w, W_CURSOR) <= sim->records);
 		if (wire_has(w, W_CURSOR))
-			p->kept_cursor = w->u[W_CURSOR];
-		p->sent_n = p->kept_cursor;
-		/* Records come twice for all the device knows. */
-		if (p->sent_n > 3 && dice(p, 300))
-			p->sent_n -= 3;
+			sim->acked_cursor = w->u[W_CURSOR];
+		sim->delivered_n = sim->acked_cursor;
+		/* Sometimes redeliver records that the device already has. */
+		if (sim->delivered_n > 3 && inject_fault(sim, 300))
+			sim->delivered_n -= 3;
 		if (wire_has(w, W_CURSOR))
-			say_welcome(&p->d, true, NULL, p->end);
+			gateway_send_welcome(&sim->d, true, NULL, sim->inbox_end);
 		else
-			say_welcome(&p->d, false, "new", p->kept_cursor);
-		wire_start(&up, WIRE_CAUGHT_UP);
-		wire_set(&up, W_N, p->end);
-		say(&p->d, &up);
+			gateway_send_welcome(&sim->d, false, "new", sim->acked_cursor);
+		wire_start(&caught_up, WIRE_CAUGHT_UP);
+		wire_set(&caught_up, W_N, sim->inbox_end);
+		gateway_send_frame(&sim->d, &caught_up);
 		break;
 	case WIRE_SEND:
-		fly(p, w);
+		queue_in_flight(sim, w);
 		break;
 	case WIRE_RECV:
-		/* Only what its storage holds may be acknowledged. */
-		AN(w->u[W_CURSOR] <= p->records);
-		if (w->u[W_CURSOR] > p->kept_cursor)
-			p->kept_cursor = w->u[W_CURSOR];
+		/* The device may acknowledge only durable records. */
+		AN(w->u[W_CURSOR] <= sim->records);
+		if (w->u[W_CURSOR] > sim->acked_cursor)
+			sim->acked_cursor = w->u[W_CURSOR];
 		break;
 	case WIRE_PING:
-		say_id(&p->d, WIRE_PONG, w->u[W_ID]);
+		gateway_send_id_frame(&sim->d, WIRE_PONG, w->u[W_ID]);
 		break;
 	default:
 		break;
 	}
 }
 
-/* ---- the device ----------------------------------------------------------- */
+/* ---- device --------------------------------------------------------------- */
 
-/* The store's log becomes durable: records in order, once. */
-static void durable(void *arg, const struct store_op *op)
+/* Called when a store operation becomes durable. Checks that records are stored once, in order. */
+static void on_durable(void *arg, const struct store_op *op)
 {
-	struct play *p = arg;
+	struct simulation *sim = arg;
 
 	if (op->kind == STORE_RECORD) {
-		AN(op->record.n == p->records + 1);
-		p->records++;
+		AN(op->record.n == sim->records + 1);
+		sim->records++;
 	} else if (op->kind == STORE_PUT && op->put.cls) {
 		uint32_t number;
 
 		AN(op->put.seq < 2 * MESSAGES);
 		memcpy(&number, op->put.body, sizeof number);
-		p->stored[op->put.seq] = number;
-		if (number > p->said)
-			p->said = number;
+		sim->stored[op->put.seq] = number;
+		if (number > sim->last_durable_message)
+			sim->last_durable_message = number;
 	} else if (op->kind == STORE_SETTLE) {
-		p->outcome[p->stored[op->settle.seq]] = (uint8_t)op->settle.outcome;
+		sim->outcome[sim->stored[op->settle.seq]] = (uint8_t)op->settle.outcome;
 	}
 }
 
-static void compose(struct play *p, uint32_t *next, uint64_t to)
+static void compose(struct simulation *sim, uint32_t *next, uint64_t to)
 {
 	struct client_draft d = { .to = to, .cls = 1, .body = next, .body_len = sizeof *next };
 	uint64_t seq;
 
 	if (*next > MESSAGES)
 		return;
-	AZ(client_send(p->d.client, &d, &seq, NULL));
+	AZ(client_send(sim->d.client, &d, &seq, NULL));
 	++*next;
 }
 
-static void drain(struct play *p)
+static void drain_output(struct simulation *sim)
 {
-	while (client_state(p->d.client) >= CLIENT_HELLO && device_take(&p->d)) {
-		struct wire w = p->d.w;
+	while (client_state(sim->d.client) >= CLIENT_HELLO && device_next_frame(&sim->d)) {
+		struct wire w = sim->d.w;
 
-		if (dice(p, 8)) { /* lost on its way, and all after it */
-			p->losses++;
-			client_on_closed(p->d.client, 0);
-			gone(p);
+		if (inject_fault(
+			    sim,
+			    8)) { /* the connection drops, losing this frame and all later ones */
+			sim->disconnects++;
+			client_on_closed(sim->d.client, 0);
+			on_disconnect(sim);
 			return;
 		}
-		on_frame(p, &w);
+		on_frame(sim, &w);
 	}
-	if (client_wants_close(p->d.client)) {
-		client_on_closed(p->d.client, 0);
-		gone(p);
+	if (client_wants_close(sim->d.client)) {
+		client_on_closed(sim->d.client, 0);
+		on_disconnect(sim);
 	}
 }
 
-/* What happens next, by chance. */
-static void step(struct play *p, uint32_t *next)
+/* Runs one random step of the simulation. */
+static void step(struct simulation *sim, uint32_t *next)
 {
-	struct client *c = p->d.client;
+	struct client *c = sim->d.client;
 	unsigned burst;
 
 	if (client_wants_dial(c))
 		client_on_connect(c);
-	drain(p);
-	land(p);
-	if (*next <= MESSAGES && rand_permille(&p->dice, 400))
-		compose(p, next, 10 + rand_below(&p->dice, SHARDS));
-	/* To one, so that its shard forgets the first of them. */
-	for (burst = dice(p, 10) ? 200 : 0; burst; burst--)
-		compose(p, next, 10);
-	/* Acknowledging records syncs the store: half of the seeds do without
-	 * while they send. */
-	if (p->end < RECORDS && rand_permille(&p->dice, 300) && (!p->quiet || *next > MESSAGES))
-		p->end++;
-	while (client_state(c) == CLIENT_LIVE && p->sent_n < p->end &&
-	       p->sent_n < p->kept_cursor + 8) {
-		p->sent_n++;
-		say_deliver(&p->d, p->sent_n, 3 * p->sent_n);
+	drain_output(sim);
+	process_in_flight(sim);
+	if (*next <= MESSAGES && rand_permille(&sim->rng, 400))
+		compose(sim, next, 10 + rand_below(&sim->rng, SHARDS));
+	/* A burst to one recipient overflows its shard's deduplication window. */
+	for (burst = inject_fault(sim, 10) ? 200 : 0; burst; burst--)
+		compose(sim, next, 10);
+	/* Acknowledging records syncs the store, which could hide a missing sync in the send path.
+	 * Half of the seeds therefore receive no records while they send. */
+	if (sim->inbox_end < RECORDS && rand_permille(&sim->rng, 300) &&
+	    (!sim->delay_inbox || *next > MESSAGES))
+		sim->inbox_end++;
+	while (client_state(c) == CLIENT_LIVE && sim->delivered_n < sim->inbox_end &&
+	       sim->delivered_n < sim->acked_cursor + 8) {
+		sim->delivered_n++;
+		gateway_send_deliver(&sim->d, sim->delivered_n, 3 * sim->delivered_n);
 	}
-	drain(p);
-	if (dice(p, 6)) {
-		p->crashes++;
-		gone(p);
-		device_crash(&p->d, rand_below(&p->dice, p->d.mem.n_pending + 1));
-		/* Messages that no storage held are composed again. */
-		*next = p->said + 1;
-		c = p->d.client;
-	} else if (dice(p, 6) && client_has_connection(c)) {
-		p->losses++;
-		client_on_closed(c, dice(p, 500) ? 1001 : 0);
-		gone(p);
+	drain_output(sim);
+	if (inject_fault(sim, 6)) {
+		sim->crashes++;
+		on_disconnect(sim);
+		device_crash(&sim->d, rand_below(&sim->rng, sim->d.mem.n_pending + 1));
+		/* Compose the messages that were lost in the crash again. */
+		*next = sim->last_durable_message + 1;
+		c = sim->d.client;
+	} else if (inject_fault(sim, 6) && client_has_connection(c)) {
+		sim->disconnects++;
+		client_on_closed(c, inject_fault(sim, 500) ? 1001 : 0);
+		on_disconnect(sim);
 	}
 	AN(client_state(c) != CLIENT_STOPPED);
-	if (rand_permille(&p->dice, 300) || p->calm) {
+	if (rand_permille(&sim->rng, 300) || sim->faults_disabled) {
 		uint64_t at = client_deadline_us(c);
 
-		/* Answers that are due come before patience ends, mostly. */
-		if (p->n_fly && at > p->d.now_us + 1000000 && !dice(p, 5))
-			at = p->d.now_us + 1000000;
-		if (at != UINT64_MAX && at > p->d.now_us)
-			p->d.now_us = at;
+		/* While sends are in flight, usually advance too little for them to time out. */
+		if (sim->n_in_flight && at > sim->d.now_us + 1000000 && !inject_fault(sim, 5))
+			at = sim->d.now_us + 1000000;
+		if (at != UINT64_MAX && at > sim->d.now_us)
+			sim->d.now_us = at;
 		client_tick(c);
 	}
-	p->d.n_events = 0;
+	sim->d.n_events = 0;
 }
 
-/* Each once, and per shard in the order in which they were composed. */
-static void check(const struct play *p)
+/* Checks that each message was appended once, in sending order within its shard. */
+static void check_final_state(const struct simulation *sim)
 {
 	bool seen[MESSAGES + 1] = { false };
 	unsigned i, k, n = 0, voids = 0;
@@ -356,76 +363,77 @@ static void check(const struct play *p)
 	for (k = 0; k < SHARDS; k++) {
 		uint32_t last = 0;
 
-		for (i = 0; i < p->shard[k].n_log; i++) {
-			uint32_t number = p->shard[k].log[i];
+		for (i = 0; i < sim->shard[k].n_log; i++) {
+			uint32_t number = sim->shard[k].log[i];
 
 			voids += number == 0;
 			if (number == 0)
 				continue;
 			AN(number <= MESSAGES && !seen[number]);
 			AN(number > last);
-			AN(p->outcome[number] == CLIENT_ACKED);
+			AN(sim->outcome[number] == CLIENT_ACKED);
 			seen[number] = true;
 			last = number;
 			n++;
 		}
 	}
-	/* A message is there, or a void has its number and the user knows. */
+	/* Each message was either appended, or replaced by a void and reported as rejected. */
 	for (i = 1; i <= MESSAGES; i++)
-		AN(seen[i] || p->outcome[i] == CLIENT_REJECTED);
+		AN(seen[i] || sim->outcome[i] == CLIENT_REJECTED);
 	AN(n + voids == MESSAGES && voids == MESSAGES / 41 + 1);
-	AN(p->records == RECORDS && p->kept_cursor == RECORDS);
+	AN(sim->records == RECORDS && sim->acked_cursor == RECORDS);
 }
 
-static void play(uint64_t seed, bool aloud)
+static void run_seed(uint64_t seed, bool verbose)
 {
-	struct play *p = xcalloc(1, sizeof *p);
+	struct simulation *sim = xcalloc(1, sizeof *sim);
 	uint32_t next = 1;
 	unsigned steps = 0;
 
-	p->fly = xcalloc(FLYING_MAX + 1, sizeof *p->fly);
-	rand_seeded(&p->dice, seed * 2 + 1);
-	device_world_init(&p->d, seed);
-	p->d.mem.durable = durable;
-	p->d.mem.arg = p;
-	device_open(&p->d);
-	p->quiet = seed & 1;
-	while (next <= MESSAGES || client_outbox_len(p->d.client) || p->kept_cursor < RECORDS) {
+	sim->in_flight = xcalloc(IN_FLIGHT_MAX + 1, sizeof *sim->in_flight);
+	rand_seeded(&sim->rng, seed * 2 + 1);
+	engine_fixture_init(&sim->d, seed);
+	sim->d.mem.durable = on_durable;
+	sim->d.mem.arg = sim;
+	device_open(&sim->d);
+	sim->delay_inbox = seed & 1;
+	while (next <= MESSAGES || client_outbox_len(sim->d.client) ||
+	       sim->acked_cursor < RECORDS) {
 		if (steps++ > STEPS_MAX) {
 			fprintf(stderr,
-				"seed %" PRIu64 " comes to no end: %s, next %u, open "
+				"seed %" PRIu64 " does not finish: %s, next %u, unsettled "
 				"%zu, acknowledged %" PRIu64 ", stored %" PRIu64 "\n",
-				seed, client_state_name(client_state(p->d.client)), next,
-				client_outbox_len(p->d.client), p->kept_cursor, p->records);
-			WRONG("no end");
+				seed, client_state_name(client_state(sim->d.client)), next,
+				client_outbox_len(sim->d.client), sim->acked_cursor, sim->records);
+			WRONG("step limit exceeded");
 		}
-		p->calm = steps > 3000;
-		step(p, &next);
+		sim->faults_disabled = steps > 3000;
+		step(sim, &next);
 	}
-	AZ(p->d.mem.store.ops->sync(&p->d.mem.store, NULL));
-	check(p);
-	if (aloud)
-		printf("seed %" PRIu64 ": %u steps, %u crashes, %u losses, %u refusals, "
+	AZ(sim->d.mem.store.ops->sync(&sim->d.mem.store, NULL));
+	check_final_state(sim);
+	if (verbose)
+		printf("seed %" PRIu64 ": %u steps, %u crashes, %u disconnects, %u rejections, "
 		       "%u voids\n",
-		       seed, steps, p->crashes, p->losses, p->refusals, p->voids);
-	device_world_release(&p->d);
-	free(p->fly);
-	free(p);
+		       seed, steps, sim->crashes, sim->disconnects, sim->rejections, sim->voids);
+	engine_fixture_release(&sim->d);
+	free(sim->in_flight);
+	free(sim);
 }
 
-static void nothing_is_lost_doubled_or_out_of_order(void **state)
+static void no_message_is_lost_duplicated_or_reordered(void **state)
 {
 	uint64_t seed;
 
 	(void)state;
-	if (one_seed) {
-		play(one_seed, true);
+	if (selected_seed) {
+		run_seed(selected_seed, true);
 		return;
 	}
 	for (seed = 1; seed <= 200; seed++) {
-		/* Known when an assertion ends the process. */
+		/* Print the seed first, because a failed assertion aborts the process. */
 		fprintf(stderr, "\rseed %" PRIu64 " ", seed);
-		play(seed, false);
+		run_seed(seed, false);
 	}
 	fputs("\n", stderr);
 }
@@ -433,10 +441,10 @@ static void nothing_is_lost_doubled_or_out_of_order(void **state)
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(nothing_is_lost_doubled_or_out_of_order),
+		cmocka_unit_test(no_message_is_lost_duplicated_or_reordered),
 	};
 
 	if (argc > 1)
-		one_seed = strtoull(argv[1], NULL, 10);
+		selected_seed = strtoull(argv[1], NULL, 10);
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,12 @@
-/* No branch and no address depends on a secret: under valgrind, secrets count as
- * memory that nobody has written, and memcheck reports what is decided by it.  This
- * program runs itself under valgrind; without one, or with a sanitizer in it, its test
- * is skipped.
+/* Checks that no branch or memory address in the encryption code depends on a secret. The program
+ * runs itself under valgrind and marks secrets as uninitialized, so that memcheck reports such
+ * dependencies. The test is skipped without valgrind and in sanitizer builds.
  *
- * tests/unit/client/test_constant_time.supp names the verdicts that are no secrets: whether a MAC
- * holds, whether a DH result is zero, the padding of a text whose MAC held.
+ * test_constant_time.supp suppresses results that are public: whether a MAC is valid, whether a DH
+ * result is zero, and the padding of an authenticated plaintext.
  *
- * ML-KEM draws its public matrix from a seed by rejection, which memcheck cannot tell
- * from a leak; so KEM seeds stay known here. */
+ * KEM seeds are not marked. ML-KEM derives its public matrix from the seed by rejection sampling,
+ * which memcheck cannot distinguish from a leak. */
 #include "base/assert.h"
 #include "client/e2ee/handshake.h"
 #include "client/e2ee/payload.h"
@@ -20,35 +19,35 @@
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 #if __has_include(<valgrind/memcheck.h>) && !defined(__SANITIZE_ADDRESS__) && \
 	!defined(__SANITIZE_THREAD__)
 #include <valgrind/memcheck.h>
 #define CAN_RUN true
-#define HIDE(p, n) VALGRIND_MAKE_MEM_UNDEFINED(p, n)
-#define SHOW(p, n) VALGRIND_MAKE_MEM_DEFINED(p, n)
+#define MARK_SECRET(p, n) VALGRIND_MAKE_MEM_UNDEFINED(p, n)
+#define MARK_PUBLIC(p, n) VALGRIND_MAKE_MEM_DEFINED(p, n)
 #else
 #define CAN_RUN false
-#define HIDE(p, n) ((void)(p))
-#define SHOW(p, n) ((void)(p))
+#define MARK_SECRET(p, n) ((void)(p))
+#define MARK_PUBLIC(p, n) ((void)(p))
 #define VALGRIND_COUNT_ERRORS 0
 #endif
 
 #define SUPPRESSIONS "tests/unit/client/test_constant_time.supp"
-enum { LEAKS = 3 }; /* exit status of the program under valgrind */
+enum { EXIT_LEAKS = 3 }; /* exit status of the child process if memcheck reported errors */
 
-static struct rand dice;
+static struct rand rng;
 
-static unsigned errors(void)
+static unsigned memcheck_errors(void)
 {
 	return VALGRIND_COUNT_ERRORS;
 }
 
 /* ---- under valgrind ----------------------------------------------------------------- */
 
-static void shake_hands(enum suite suite, struct handshake *a, struct handshake *b)
+static void run_handshake(enum suite suite, struct handshake *a, struct handshake *b)
 {
 	struct device_identity ann, bob;
 	struct remote_device to_bob = { .suites = SUITES_ALL }, to_ann = { .suites = SUITES_ALL };
@@ -57,46 +56,47 @@ static void shake_hands(enum suite suite, struct handshake *a, struct handshake 
 	struct handshake_public public = { spk, opk, kem };
 	struct handshake_secret secret = { spk_sk, opk_sk, kem_seed, a->ek, a->kem_ct };
 
-	identity_generate(&ann, SUITES_ALL, &dice);
-	identity_generate(&bob, SUITES_ALL, &dice);
+	identity_generate(&ann, SUITES_ALL, &rng);
+	identity_generate(&bob, SUITES_ALL, &rng);
 	memcpy(to_bob.ik, bob.ik.public, PRIM_KEY);
 	memcpy(to_ann.ik, ann.ik.public, PRIM_KEY);
-	prim_dh_keypair(spk, spk_sk, &dice);
-	prim_dh_keypair(opk, opk_sk, &dice);
-	prim_kem_keypair(kem, kem_seed, &dice);
-	HIDE(ann.dh_sk, PRIM_KEY);
-	HIDE(bob.dh_sk, PRIM_KEY);
-	HIDE(spk_sk, PRIM_KEY);
-	HIDE(opk_sk, PRIM_KEY);
-	AZ(handshake_initiate(a, suite, &ann, &to_bob, &public, &dice));
-	SHOW(a->ek, PRIM_KEY);
-	SHOW(a->kem_ct, PRIM_KEM_CT);
+	prim_dh_keypair(spk, spk_sk, &rng);
+	prim_dh_keypair(opk, opk_sk, &rng);
+	prim_kem_keypair(kem, kem_seed, &rng);
+	MARK_SECRET(ann.dh_sk, PRIM_KEY);
+	MARK_SECRET(bob.dh_sk, PRIM_KEY);
+	MARK_SECRET(spk_sk, PRIM_KEY);
+	MARK_SECRET(opk_sk, PRIM_KEY);
+	AZ(handshake_initiate(a, suite, &ann, &to_bob, &public, &rng));
+	MARK_PUBLIC(a->ek, PRIM_KEY);
+	MARK_PUBLIC(a->kem_ct, PRIM_KEM_CT);
 	AZ(handshake_respond(b, suite, &bob, &to_ann, &secret));
 }
 
-static void pass(struct ratchet *from, struct ratchet *to, const uint8_t *ad, size_t ad_len)
+static void exchange_message(struct ratchet *from, struct ratchet *to, const uint8_t *ad,
+			     size_t ad_len)
 {
 	uint8_t text[PAYLOAD_KEY], out[RATCHET_PLAINTEXT_MAX + PRIM_AES_BLOCK];
-	struct ratchet_update step;
+	struct ratchet_update update;
 	struct buf m = BUF_INIT;
 	size_t len;
 
-	rand_fill(&dice, text, sizeof text);
-	HIDE(text, sizeof text);
-	AZ(ratchet_prepare_send(from, &dice));
-	SHOW(from->pk, PRIM_KEY);
+	rand_fill(&rng, text, sizeof text);
+	MARK_SECRET(text, sizeof text);
+	AZ(ratchet_prepare_send(from, &rng));
+	MARK_PUBLIC(from->pk, PRIM_KEY);
 	ratchet_encrypt(from, ad, ad_len, text, sizeof text, &m);
-	SHOW(m.data, m.len);
-	AZ(ratchet_try_decrypt(to, ad, ad_len, m.data, m.len, out, &len, &step));
-	SHOW(&len, sizeof len);
-	SHOW(out, sizeof out);
-	SHOW(text, sizeof text);
+	MARK_PUBLIC(m.data, m.len);
+	AZ(ratchet_try_decrypt(to, ad, ad_len, m.data, m.len, out, &len, &update));
+	MARK_PUBLIC(&len, sizeof len);
+	MARK_PUBLIC(out, sizeof out);
+	MARK_PUBLIC(text, sizeof text);
 	AN(len == sizeof text && memcmp(out, text, len) == 0);
-	ratchet_commit(to, &step);
+	ratchet_commit(to, &update);
 	buf_release(&m);
 }
 
-static void talk(enum suite suite)
+static void run_session(enum suite suite)
 {
 	struct handshake a, b;
 	struct ratchet ann, bob;
@@ -104,84 +104,84 @@ static void talk(enum suite suite)
 	size_t ad_len = handshake_ad_len(suite);
 	unsigned i;
 
-	shake_hands(suite, &a, &b);
-	prim_dh_keypair(spk, spk_sk, &dice);
-	HIDE(spk_sk, PRIM_KEY);
+	run_handshake(suite, &a, &b);
+	prim_dh_keypair(spk, spk_sk, &rng);
+	MARK_SECRET(spk_sk, PRIM_KEY);
 	ratchet_init_initiator(&ann, a.secret, spk);
 	ratchet_init_responder(&bob, b.secret, spk, spk_sk);
 	for (i = 0; i < 3; i++) {
-		pass(&ann, &bob, a.ad, ad_len);
-		pass(&ann, &bob, a.ad, ad_len);
-		pass(&bob, &ann, b.ad, ad_len);
+		exchange_message(&ann, &bob, a.ad, ad_len);
+		exchange_message(&ann, &bob, a.ad, ad_len);
+		exchange_message(&bob, &ann, b.ad, ad_len);
 	}
 	ratchet_release(&ann);
 	ratchet_release(&bob);
 }
 
-static void payload(void)
+static void run_payload_round_trip(void)
 {
 	uint8_t content[200], key[PAYLOAD_KEY];
 	struct buf body = BUF_INIT, got = BUF_INIT;
 
-	rand_fill(&dice, content, sizeof content);
-	HIDE(content, sizeof content);
-	payload_encrypt(content, sizeof content, &dice, &body, key);
-	SHOW(body.data, body.len);
-	HIDE(key, PRIM_KEY);
+	rand_fill(&rng, content, sizeof content);
+	MARK_SECRET(content, sizeof content);
+	payload_encrypt(content, sizeof content, &rng, &body, key);
+	MARK_PUBLIC(body.data, body.len);
+	MARK_SECRET(key, PRIM_KEY);
 	AZ(payload_decrypt(body.data, body.len, key, &got));
-	SHOW(&got.len, sizeof got.len);
+	MARK_PUBLIC(&got.len, sizeof got.len);
 	AN(got.len == sizeof content);
 	buf_release(&body);
 	buf_release(&got);
 }
 
-/* Compare as nobody should; memcheck must see it. */
-static bool leak_is_seen(void)
+/* Positive control: branches on a secret and returns true if memcheck reported it. */
+static bool deliberate_leak_is_detected(void)
 {
 	uint8_t secret[PRIM_KEY] = { 1 };
-	unsigned before = errors();
+	unsigned before = memcheck_errors();
 	volatile int found = 0;
 
-	HIDE(secret, sizeof secret);
+	MARK_SECRET(secret, sizeof secret);
 	if (secret[7] == 3)
 		found = 1;
-	SHOW(secret, sizeof secret);
+	MARK_PUBLIC(secret, sizeof secret);
 	(void)found;
-	return errors() > before;
+	return memcheck_errors() > before;
 }
 
-static int watched(void)
+static int run_under_valgrind(void)
 {
 	unsigned leaks;
 
 	prim_init();
-	rand_seeded(&dice, 1);
-	payload();
-	talk(SUITE_CLASSIC);
-	talk(SUITE_HYBRID);
-	leaks = errors();
-	return leaks ? LEAKS : leak_is_seen() ? 0 : 1;
+	rand_seeded(&rng, 1);
+	run_payload_round_trip();
+	run_session(SUITE_CLASSIC);
+	run_session(SUITE_HYBRID);
+	leaks = memcheck_errors();
+	return leaks ? EXIT_LEAKS : deliberate_leak_is_detected() ? 0 : 1;
 }
 
 /* ---- the test ---------------------------------------------------------------------------- */
 
-static const char *self;
+static const char *program_path;
 
-static void nothing_depends_on_secrets(void **state)
+static void no_branch_or_address_depends_on_a_secret(void **state)
 {
 	int status;
 	pid_t pid;
 
 	(void)state;
 	if (!CAN_RUN || access("/usr/bin/valgrind", X_OK) != 0) {
-		print_message("needs valgrind, and a build without sanitizers\n");
+		print_message("skipped: requires valgrind and a build without sanitizers\n");
 		skip();
 	}
 	fflush(NULL);
 	pid = fork();
 	if (pid == 0) {
 		execl("/usr/bin/valgrind", "valgrind", "-q", "--track-origins=yes",
-		      "--suppressions=" SUPPRESSIONS, self, "watched", NULL);
+		      "--suppressions=" SUPPRESSIONS, program_path, "child", NULL);
 		_exit(127);
 	}
 	assert_int_equal(waitpid(pid, &status, 0), pid);
@@ -192,11 +192,11 @@ static void nothing_depends_on_secrets(void **state)
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(nothing_depends_on_secrets),
+		cmocka_unit_test(no_branch_or_address_depends_on_a_secret),
 	};
 
 	if (argc > 1)
-		return watched();
-	self = argv[0];
+		return run_under_valgrind();
+	program_path = argv[0];
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

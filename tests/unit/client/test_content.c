@@ -1,4 +1,5 @@
-/* Contents: what each kind must and may have, one spelling, what is refused and how. */
+/* Tests the encoding of message content: required and optional fields of each kind, canonical
+ * CBOR, rejection of invalid content, and the history archive. */
 #include "base/assert.h"
 #include "client/content/archive.h"
 #include "tests/lib/hex.h"
@@ -8,14 +9,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 static const uint8_t three_ids[48] = { 1, [16] = 2, [32] = 3 };
 static const uint8_t two_accounts[16] = { 0x4f, 0x0c, [15] = 9 };
 
-/* A content of this kind with every field that it needs. */
-static struct content least(enum content_kind kind)
+/* Returns content of the given kind with only its required fields. */
+static struct content minimal_content(enum content_kind kind)
 {
 	struct content c = { .kind = kind,
 			     .conversation = 0x4f0c9a1be2d37715,
@@ -54,7 +55,7 @@ static struct content least(enum content_kind kind)
 	return c;
 }
 
-static struct attachment picture(void)
+static struct attachment image_attachment(void)
 {
 	struct attachment a = { .object = { 1 },
 				.key = { 2 },
@@ -69,13 +70,13 @@ static struct attachment picture(void)
 	return a;
 }
 
-static bool same(struct span a, struct span b)
+static bool span_equals(struct span a, struct span b)
 {
 	return a.n == b.n && (a.n == 0 || memcmp(a.p, b.p, a.n) == 0);
 }
 
-/* Out and in again: the same fields, and the same bytes when it goes out once more. */
-static void both_ways(const struct content *c)
+/* Checks that decoding restores the fields and that encoding again yields the same bytes. */
+static void assert_round_trip(const struct content *c)
 {
 	struct buf once = BUF_INIT, twice = BUF_INIT;
 	struct content d;
@@ -89,14 +90,14 @@ static void both_ways(const struct content *c)
 	assert_int_equal(d.kind, c->kind);
 	assert_true(content_matches_envelope(&d, c->conversation, c->mid));
 	assert_true(d.sent_ms == c->sent_ms && d.timer_s == c->timer_s);
-	assert_true(same(d.text, c->text) && same(d.data, c->data));
-	assert_true(same(d.messages, c->messages) && same(d.mentions, c->mentions));
+	assert_true(span_equals(d.text, c->text) && span_equals(d.data, c->data));
+	assert_true(span_equals(d.messages, c->messages) && span_equals(d.mentions, c->mentions));
 	assert_true(d.ref.sender == c->ref.sender && d.reason == c->reason);
 	assert_int_equal(d.attachments_n, c->attachments_n);
 	assert_int_equal(content_encode(&d, &twice, &e), 0);
 	assert_int_equal(twice.len, once.len);
 	assert_memory_equal(twice.data, once.data, once.len);
-	/* No byte may be missing, none too many. */
+	/* Truncated input and trailing bytes are rejected. */
 	for (n = 0; n < once.len; n++)
 		assert_int_equal(content_decode(&d, once.data, n, &e), ERR_FORMAT);
 	buf_u8(&once, 0);
@@ -105,18 +106,18 @@ static void both_ways(const struct content *c)
 	buf_release(&twice);
 }
 
-static void test_every_kind(void **state)
+static void test_every_kind_round_trips(void **state)
 {
 	int kind;
 
 	(void)state;
 	for (kind = 1; kind < CONTENT_KINDS; kind++) {
-		struct content c = least((enum content_kind)kind);
+		struct content c = minimal_content((enum content_kind)kind);
 
-		both_ways(&c);
+		assert_round_trip(&c);
 		c.resent = true;
 		c.head_size = 1000;
-		both_ways(&c);
+		assert_round_trip(&c);
 	}
 	assert_int_equal(content_class(CONTENT_TEXT), 1);
 	assert_int_equal(content_class(CONTENT_READ), 2);
@@ -125,12 +126,12 @@ static void test_every_kind(void **state)
 	assert_int_equal(content_class(CONTENT_STATE), 6);
 }
 
-static void test_all_fields(void **state)
+static void test_optional_fields_round_trip(void **state)
 {
-	struct content c = least(CONTENT_TEXT);
+	struct content c = minimal_content(CONTENT_TEXT);
 
 	(void)state;
-	c.attachments[0] = c.attachments[1] = picture();
+	c.attachments[0] = c.attachments[1] = image_attachment();
 	c.attachments[1].name = c.attachments[1].thumb = span_of(NULL, 0);
 	c.attachments[1].duration_ms = 1500;
 	c.attachments[1].blurhash = span_text("LEHV6nWB2yk8pyo0adR*.7kCMdnj");
@@ -139,85 +140,85 @@ static void test_all_fields(void **state)
 	c.timer_s = 86400;
 	c.flags = CONTENT_VIEW_ONCE;
 	c.forwarded = 3;
-	both_ways(&c);
+	assert_round_trip(&c);
 	assert_int_equal(content_mention_count(&c), 2);
 	assert_true(content_mention(&c, 0) == 0x4f0c000000000000);
 	assert_true(content_mention(&c, 1) == 9);
 }
 
-/* Deterministic CBOR by hand, as a twin in another language must write it. */
-static void test_bytes(void **state)
+/* The expected bytes are hand-written deterministic CBOR, which every implementation must match. */
+static void test_encoding_matches_expected_bytes(void **state)
 {
-	struct content c = least(CONTENT_REACTION);
+	struct content c = minimal_content(CONTENT_REACTION);
 	struct buf b = BUF_INIT;
 	struct err e;
 
 	(void)state;
 	assert_int_equal(content_encode(&c, &b, &e), 0);
-	assert_true(hex_is(b.data, b.len,
-			   "a60104021b4f0c9a1be2d377150350607c0000000000000000000000000000"
-			   "041b0000019af232b2000564f09f918d0682075000000000000000000000000000"
-			   "000000"));
+	assert_true(hex_equals(b.data, b.len,
+			       "a60104021b4f0c9a1be2d377150350607c0000000000000000000000000000"
+			       "041b0000019af232b2000564f09f918d0682075000000000000000000000000000"
+			       "000000"));
 	buf_release(&b);
 }
 
-static void refused(struct content *c, const char *why)
+static void assert_encode_fails(struct content *c, const char *reason)
 {
 	struct buf b = BUF_INIT;
 	struct err e;
 
 	buf_u8(&b, 42);
 	assert_int_equal(content_encode(c, &b, &e), ERR_INVALID);
-	if (!strstr(e.msg, why))
-		fail_msg("\"%s\" does not say \"%s\"", e.msg, why);
+	if (!strstr(e.msg, reason))
+		fail_msg("\"%s\" does not contain \"%s\"", e.msg, reason);
 	assert_int_equal(b.len, 1);
 	buf_release(&b);
 }
 
-static void test_refused_to_the_sender(void **state)
+static void test_encoder_rejects_invalid_content(void **state)
 {
-	static uint8_t much[CONTENT_MAX];
-	struct content c = least(CONTENT_TEXT);
+	static uint8_t filler[CONTENT_MAX];
+	struct content c = minimal_content(CONTENT_TEXT);
 	unsigned i;
 
 	(void)state;
-	memset(much, 'x', sizeof much);
-	c.text = span_of(much, CONTENT_TEXT_MAX + 1);
-	refused(&c, "the text is too long");
+	memset(filler, 'x', sizeof filler);
+	c.text = span_of(filler, CONTENT_TEXT_MAX + 1);
+	assert_encode_fails(&c, "the text is too long");
 	c.text.n = 0;
-	refused(&c, "neither text nor an attachment");
-	c = least(CONTENT_REACTION);
-	c.text = span_of(much, CONTENT_REACTION_MAX + 1);
-	refused(&c, "the text is too long");
-	c = least(CONTENT_DELETE);
+	assert_encode_fails(&c, "neither text nor an attachment");
+	c = minimal_content(CONTENT_REACTION);
+	c.text = span_of(filler, CONTENT_REACTION_MAX + 1);
+	assert_encode_fails(&c, "the text is too long");
+	c = minimal_content(CONTENT_DELETE);
 	c.ref.sender = 0;
-	refused(&c, "missing");
-	c = least(CONTENT_DELETE);
+	assert_encode_fails(&c, "missing");
+	c = minimal_content(CONTENT_DELETE);
 	c.text = span_text("why");
-	refused(&c, "not allowed");
-	c = least(CONTENT_READ);
+	assert_encode_fails(&c, "not allowed");
+	c = minimal_content(CONTENT_READ);
 	c.messages.n = 47;
-	refused(&c, "message IDs");
-	c = least(CONTENT_TEXT);
+	assert_encode_fails(&c, "message IDs");
+	c = minimal_content(CONTENT_TEXT);
 	c.flags = 2;
-	refused(&c, "flag");
-	c = least(CONTENT_TEXT);
-	c.attachments[0] = picture();
+	assert_encode_fails(&c, "flag");
+	c = minimal_content(CONTENT_TEXT);
+	c.attachments[0] = image_attachment();
 	c.attachments_n = 1;
 	c.attachments[0].name = span_text("../etc/passwd");
-	refused(&c, "name");
+	assert_encode_fails(&c, "name");
 	c.attachments[0].name = span_text("two\nlines");
-	refused(&c, "name");
+	assert_encode_fails(&c, "name");
 
-	/* Each part fits, all of them do not. */
-	c = least(CONTENT_TEXT);
-	c.text = span_of(much, CONTENT_TEXT_MAX);
+	/* Each field is within its limit, but the total is too large. */
+	c = minimal_content(CONTENT_TEXT);
+	c.text = span_of(filler, CONTENT_TEXT_MAX);
 	for (i = 0; i < CONTENT_ATTACHMENTS_MAX; i++) {
-		c.attachments[i] = picture();
-		c.attachments[i].thumb = span_of(much, ATTACHMENT_THUMB_MAX);
+		c.attachments[i] = image_attachment();
+		c.attachments[i].thumb = span_of(filler, ATTACHMENT_THUMB_MAX);
 	}
 	c.attachments_n = i;
-	refused(&c, "exceeds the limit");
+	assert_encode_fails(&c, "exceeds the limit");
 }
 
 static int decode_hex(const char *hex)
@@ -233,55 +234,56 @@ static int decode_hex(const char *hex)
 	return rv;
 }
 
-#define HEAD                                       \
+/* CBOR of the common required fields 2 to 4: conversation, message ID and send time. */
+#define COMMON_FIELDS                              \
 	"0201035000000000000000000000000000000000" \
 	"0401"
 
-static void test_refused_to_the_receiver(void **state)
+static void test_decoder_rejects_invalid_content(void **state)
 {
 	struct content c;
 	struct err e;
 
 	(void)state;
 	assert_int_equal(decode_hex("a5"
-				    "0101" HEAD "056141"),
+				    "0101" COMMON_FIELDS "056141"),
 			 0);
 	assert_int_equal(decode_hex("a5"
-				    "0101" HEAD "0561ff"),
-			 ERR_FORMAT); /* UTF-8 */
+				    "0101" COMMON_FIELDS "0561ff"),
+			 ERR_FORMAT); /* invalid UTF-8 */
 	assert_int_equal(decode_hex("a5"
-				    "0101" HEAD "054141"),
-			 ERR_FORMAT); /* bytes */
+				    "0101" COMMON_FIELDS "054141"),
+			 ERR_FORMAT); /* byte string instead of text */
 	assert_int_equal(decode_hex("a5"
-				    "0101" HEAD "05780141"),
-			 ERR_FORMAT); /* long */
+				    "0101" COMMON_FIELDS "05780141"),
+			 ERR_FORMAT); /* length not in shortest form */
 	assert_int_equal(decode_hex("a6"
-				    "0101" HEAD "0561410800"),
-			 ERR_FORMAT); /* empty */
+				    "0101" COMMON_FIELDS "0561410800"),
+			 ERR_FORMAT); /* optional field with the value 0 */
 	assert_int_equal(decode_hex("a5"
-				    "0101" HEAD "0801"),
+				    "0101" COMMON_FIELDS "0801"),
 			 ERR_FORMAT); /* no text */
 	assert_int_equal(decode_hex("a6"
-				    "0101" HEAD "05614111ff"),
-			 ERR_FORMAT); /* key 17 */
+				    "0101" COMMON_FIELDS "05614111ff"),
+			 ERR_FORMAT); /* unknown key 17 */
 	assert_int_equal(decode_hex("a6"
-				    "0101" HEAD "056141056141"),
-			 ERR_FORMAT); /* twice */
+				    "0101" COMMON_FIELDS "056141056141"),
+			 ERR_FORMAT); /* duplicate key */
 	assert_int_equal(decode_hex("a4"
-				    "0100" HEAD),
+				    "0100" COMMON_FIELDS),
 			 ERR_FORMAT);
-	/* From the future: well formed and unknown, or not even that. */
+	/* An unknown kind is a version error if the CBOR is well-formed, else a format error. */
 	assert_int_equal(decode_hex("a5"
-				    "011863" HEAD "13f5"),
+				    "011863" COMMON_FIELDS "13f5"),
 			 ERR_VERSION);
 	assert_int_equal(decode_hex("a5"
-				    "011863" HEAD "13"),
+				    "011863" COMMON_FIELDS "13"),
 			 ERR_FORMAT);
 	assert_int_equal(content_decode(&c, NULL, 0, &e), ERR_FORMAT);
 }
 
-/* Old messages for a new device: what goes in comes out, and nothing else is read. */
-static void test_archive(void **state)
+/* An archive transfers message history to a newly linked device. */
+static void test_archive_round_trips_and_detects_truncation(void **state)
 {
 	const struct archive_header h = { 2, 3, 4 };
 	const struct archive_message in = {
@@ -297,7 +299,7 @@ static void test_archive(void **state)
 		.content = span_text("abc"),
 	};
 	struct buf b = BUF_INIT;
-	struct archive_header head;
+	struct archive_header header;
 	struct archive_message out;
 	struct cursor c;
 	size_t n;
@@ -306,8 +308,8 @@ static void test_archive(void **state)
 	archive_encode_header(&h, &b);
 	archive_encode_message(&in, &b);
 	archive_encode_message(&in, &b);
-	assert_int_equal(archive_open(&c, &head, b.data, b.len), 0);
-	assert_memory_equal(&head, &h, sizeof h);
+	assert_int_equal(archive_open(&c, &header, b.data, b.len), 0);
+	assert_memory_equal(&header, &h, sizeof h);
 	for (n = 0; archive_next(&c, &out); n++) {
 		assert_true(out.conversation == in.conversation && out.author == 7 &&
 			    out.seq == 8 && out.lamport == 9 && out.time_ms == in.time_ms);
@@ -316,7 +318,7 @@ static void test_archive(void **state)
 	}
 	assert_int_equal(n, 2);
 	assert_false(c.bad);
-	assert_int_equal(archive_open(&c, &head, b.data, b.len - 1), 0);
+	assert_int_equal(archive_open(&c, &header, b.data, b.len - 1), 0);
 	for (n = 0; archive_next(&c, &out); n++)
 		;
 	assert_int_equal(n, 1);
@@ -327,12 +329,12 @@ static void test_archive(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_every_kind),
-		cmocka_unit_test(test_all_fields),
-		cmocka_unit_test(test_bytes),
-		cmocka_unit_test(test_refused_to_the_sender),
-		cmocka_unit_test(test_refused_to_the_receiver),
-		cmocka_unit_test(test_archive),
+		cmocka_unit_test(test_every_kind_round_trips),
+		cmocka_unit_test(test_optional_fields_round_trip),
+		cmocka_unit_test(test_encoding_matches_expected_bytes),
+		cmocka_unit_test(test_encoder_rejects_invalid_content),
+		cmocka_unit_test(test_decoder_rejects_invalid_content),
+		cmocka_unit_test(test_archive_round_trips_and_detects_truncation),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,6 +1,6 @@
-/* Device-owned state: three devices change, lose each other, hear everything in any order
- * and more than once, and end in equal bytes that say what the rules say.  CRDT_SEED=n
- * runs one seed, CRDT_SEEDS=n so many. */
+/* Tests the account state CRDT. Three devices make random changes and receive them late, reordered
+ * and duplicated. Their documents must converge to identical bytes and match a reference model.
+ * CRDT_SEED=n runs one seed, and CRDT_SEEDS=n sets the number of seeds. */
 #include "base/assert.h"
 #include "client/content/crdt.h"
 #include "tests/lib/hex.h"
@@ -10,12 +10,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 enum { DEVICES = 3, SENDS = 60, KEYS = 3 };
 
-/* A change as the shard keeps it. */
+/* An encoded change with the metadata of the message that carried it. */
 struct sent {
 	struct buf change;
 	uint64_t lamport;
@@ -31,144 +31,147 @@ static void apply(struct crdt *d, const struct sent *s)
 		fail_msg("%s", e.msg);
 }
 
-/* What was done, for a judge that knows the rules and not the code. */
-struct deed {
-	unsigned state, key, send;
-	uint64_t number; /* raised to; or a value's text */
+/* One operation, recorded for the reference model in check_against_model(). */
+struct operation {
+	unsigned table, key, send;
+	uint64_t number; /* the new counter or register value */
 	bool removes;
-	uint8_t seen[SENDS][CRDT_TAG]; /* the tags that a removal saw */
+	uint8_t seen[SENDS][CRDT_TAG]; /* the tags that a removal observed */
 	unsigned seen_n;
 };
 
-static struct deed deeds[SENDS * 2];
-static unsigned deeds_n;
+static struct operation operations[SENDS * 2];
+static unsigned n_operations;
 
-/* The others are of conversations. */
-static bool of_messages(unsigned state)
+/* Returns true if the table is keyed by message. The other tables are keyed by conversation. */
+static bool is_keyed_by_message(unsigned table)
 {
-	return state >= CRDT_SAVED && state <= CRDT_ERASED;
+	return table >= CRDT_SAVED && table <= CRDT_ERASED;
 }
 
-static struct span key_of(uint8_t room[24], unsigned state, unsigned key)
+static struct span key_of(uint8_t key_buf[24], unsigned table, unsigned key)
 {
 	uint8_t mid[CRDT_TAG] = { (uint8_t)key };
 
-	if (!of_messages(state))
-		return crdt_conversation_key(room, key);
-	return crdt_message_key(room, 77, mid);
+	if (!is_keyed_by_message(table))
+		return crdt_conversation_key(key_buf, key);
+	return crdt_message_key(key_buf, 77, mid);
 }
 
-static bool is_set(unsigned state)
+static bool is_or_set(unsigned table)
 {
-	return state == CRDT_LABEL || state == CRDT_SAVED;
+	return table == CRDT_LABEL || table == CRDT_SAVED;
 }
-static bool is_grow(unsigned state)
+static bool is_grow_only_set(unsigned table)
 {
-	return state == CRDT_HIDDEN || state == CRDT_ERASED;
+	return table == CRDT_HIDDEN || table == CRDT_ERASED;
 }
 
-static void act(struct crdt *change, const struct crdt *own, unsigned send, struct rand *r)
+static void random_operation(struct crdt *change, const struct crdt *own, unsigned send,
+			     struct rand *r)
 {
-	struct deed *d = &deeds[deeds_n++];
-	uint8_t room[24];
+	struct operation *d = &operations[n_operations++];
+	uint8_t key_buf[24];
 	struct span key;
 	size_t i;
 
 	memset(d, 0, sizeof *d);
-	d->state = 1 + (unsigned)rand_below(r, CRDT_TABLES - 1);
-	if (is_grow(d->state) && rand_below(r, 3)) /* or soon all is deleted */
-		d->state = CRDT_SAVED;
+	d->table = 1 + (unsigned)rand_below(r, CRDT_TABLES - 1);
+	if (is_grow_only_set(d->table) && rand_below(r, 3)) /* keep message deletions rare */
+		d->table = CRDT_SAVED;
 	d->key = (unsigned)rand_below(r, KEYS);
 	d->send = send;
 	d->number = rand_below(r, 1000);
-	key = key_of(room, d->state, d->key);
-	if (d->state == CRDT_READ) {
+	key = key_of(key_buf, d->table, d->key);
+	if (d->table == CRDT_READ) {
 		crdt_raise(change, CRDT_READ, key, d->number);
-	} else if (is_grow(d->state)) {
-		crdt_add(change, d->state, key);
-	} else if (!is_set(d->state)) {
-		crdt_write(change, d->state, key, span_of(&d->number, 8));
+	} else if (is_grow_only_set(d->table)) {
+		crdt_add(change, d->table, key);
+	} else if (!is_or_set(d->table)) {
+		crdt_write(change, d->table, key, span_of(&d->number, 8));
 	} else if (rand_below(r, 2)) {
-		crdt_add(change, d->state, key);
+		crdt_add(change, d->table, key);
 	} else {
 		d->removes = true;
-		for (i = crdt_first(own, d->state); i < own->n; i++) {
-			struct crdt_entry *en = own->entries[i];
+		for (i = crdt_first(own, d->table); i < own->n; i++) {
+			struct crdt_entry *entry = own->entries[i];
 
-			if (en->table == d->state && en->key.n == key.n &&
-			    memcmp(en->key.p, key.p, key.n) == 0 && !en->removed)
-				memcpy(d->seen[d->seen_n++], en->tag, CRDT_TAG);
+			if (entry->table == d->table && entry->key.n == key.n &&
+			    memcmp(entry->key.p, key.p, key.n) == 0 && !entry->removed)
+				memcpy(d->seen[d->seen_n++], entry->tag, CRDT_TAG);
 		}
-		crdt_remove(change, d->state, key, own);
+		crdt_remove(change, d->table, key, own);
 	}
 }
 
-/* Did a removal see the tag that this send added? */
-static bool taken_out(const struct deed *added, const uint8_t mid[CRDT_TAG])
+/* Returns true if a removal observed the tag `mid` of the operation `added`. */
+static bool was_removed(const struct operation *added, const uint8_t mid[CRDT_TAG])
 {
 	unsigned i, k;
 
-	for (i = 0; i < deeds_n; i++)
-		for (k = 0; k < deeds[i].seen_n; k++)
-			if (deeds[i].state == added->state && deeds[i].key == added->key &&
-			    memcmp(deeds[i].seen[k], mid, CRDT_TAG) == 0)
+	for (i = 0; i < n_operations; i++)
+		for (k = 0; k < operations[i].seen_n; k++)
+			if (operations[i].table == added->table &&
+			    operations[i].key == added->key &&
+			    memcmp(operations[i].seen[k], mid, CRDT_TAG) == 0)
 				return true;
 	return false;
 }
 
-/* The document that the deeds add up to, looked at one key at a time. */
-static void judge(const struct crdt *doc, const struct sent *sent)
+/* Computes the expected value of each key from the recorded operations and compares it with doc. */
+static void check_against_model(const struct crdt *doc, const struct sent *sent)
 {
-	unsigned state, key, i;
-	uint8_t room[24];
+	unsigned table, key, i;
+	uint8_t key_buf[24];
 
-	for (state = 1; state < CRDT_TABLES; state++)
+	for (table = 1; table < CRDT_TABLES; table++)
 		for (key = 0; key < KEYS; key++) {
-			struct span at = key_of(room, state, key);
-			const struct deed *last = NULL;
-			const struct crdt_entry *en;
-			bool deleted = false, in = false;
-			uint64_t most = 0;
+			struct span at = key_of(key_buf, table, key);
+			const struct operation *last = NULL;
+			const struct crdt_entry *entry;
+			bool deleted = false, present = false;
+			uint64_t max_number = 0;
 
-			for (i = 0; i < deeds_n; i++) {
-				const struct deed *d = &deeds[i];
+			for (i = 0; i < n_operations; i++) {
+				const struct operation *d = &operations[i];
 
-				if (of_messages(state) && is_grow(d->state) && d->key == key)
+				if (is_keyed_by_message(table) && is_grow_only_set(d->table) &&
+				    d->key == key)
 					deleted = true;
-				if (d->state != state || d->key != key)
+				if (d->table != table || d->key != key)
 					continue;
 				if (!last || sent[d->send].lamport >= sent[last->send].lamport)
 					last = d;
-				most = d->number > most ? d->number : most;
-				in |= !d->removes && !taken_out(d, sent[d->send].mid);
+				max_number = d->number > max_number ? d->number : max_number;
+				present |= !d->removes && !was_removed(d, sent[d->send].mid);
 			}
-			if (is_grow(state)) {
-				assert_int_equal(crdt_has(doc, state, at), last != NULL);
-			} else if (is_set(state)) {
-				assert_int_equal(crdt_has(doc, state, at),
-						 in && !(deleted && state == CRDT_SAVED));
+			if (is_grow_only_set(table)) {
+				assert_int_equal(crdt_has(doc, table, at), last != NULL);
+			} else if (is_or_set(table)) {
+				assert_int_equal(crdt_has(doc, table, at),
+						 present && !(deleted && table == CRDT_SAVED));
 			} else {
-				en = crdt_find(doc, state, at);
-				assert_int_equal(en != NULL, last && !deleted);
-				if (en && state == CRDT_READ)
-					assert_int_equal(en->number, most);
-				else if (en)
-					assert_int_equal(get_u64(en->value.p), last->number);
+				entry = crdt_find(doc, table, at);
+				assert_int_equal(entry != NULL, last && !deleted);
+				if (entry && table == CRDT_READ)
+					assert_int_equal(entry->number, max_number);
+				else if (entry)
+					assert_int_equal(get_u64(entry->value.p), last->number);
 			}
 		}
 }
 
-static void one_seed(uint64_t seed)
+static void run_seed(uint64_t seed)
 {
 	struct crdt device[DEVICES];
-	unsigned heard[DEVICES] = { 0 }, i, n, d;
+	unsigned n_applied[DEVICES] = { 0 }, i, n, d;
 	static struct sent sent[SENDS];
 	struct buf first = BUF_INIT, doc = BUF_INIT;
 	struct rand r;
 	struct err e;
 
 	rand_seeded(&r, seed);
-	deeds_n = 0;
+	n_operations = 0;
 	for (d = 0; d < DEVICES; d++)
 		crdt_init(&device[d]);
 	for (n = 0; n < SENDS; n++) {
@@ -176,19 +179,19 @@ static void one_seed(uint64_t seed)
 
 		d = (unsigned)rand_below(&r, DEVICES);
 		crdt_init(&change);
-		act(&change, &device[d], n, &r);
+		random_operation(&change, &device[d], n, &r);
 		buf_init(&sent[n].change);
 		crdt_encode(&change, &sent[n].change);
 		crdt_release(&change);
 		sent[n].lamport = 10 + n;
 		sent[n].device = d + 1;
 		rand_fill(&r, sent[n].mid, CRDT_TAG);
-		apply(&device[d], &sent[n]); /* its own comes back with the ack */
+		apply(&device[d], &sent[n]); /* the sender applies its change on the ack */
 
-		/* Some hear some of it, in any order; a partition is a long silence. */
+		/* Deliver a few random earlier changes to random devices. */
 		for (i = 0; i < rand_below(&r, 4); i++)
 			apply(&device[rand_below(&r, DEVICES)], &sent[rand_below(&r, n + 1)]);
-		/* Now and then one starts from another's snapshot, or merges one. */
+		/* Occasionally merge one device's snapshot into another device. */
 		if (rand_below(&r, 10) == 0) {
 			unsigned from = (unsigned)rand_below(&r, DEVICES);
 			struct crdt snapshot;
@@ -213,17 +216,17 @@ static void one_seed(uint64_t seed)
 			order[i] = order[k];
 			order[k] = x;
 		}
-		for (; heard[d] < SENDS; heard[d]++)
-			apply(&device[d], &sent[order[heard[d]]]);
+		for (; n_applied[d] < SENDS; n_applied[d]++)
+			apply(&device[d], &sent[order[n_applied[d]]]);
 		buf_clear(&doc);
 		crdt_encode(&device[d], &doc);
 		if (d == 0)
 			buf_put(&first, doc.data, doc.len);
 		if (doc.len != first.len || memcmp(doc.data, first.data, doc.len))
-			fail_msg("device %u differs; again: CRDT_SEED=%llu", d + 1,
+			fail_msg("device %u diverged; reproduce with CRDT_SEED=%llu", d + 1,
 				 (unsigned long long)seed);
 	}
-	judge(&device[0], sent);
+	check_against_model(&device[0], sent);
 	for (d = 0; d < DEVICES; d++)
 		crdt_release(&device[d]);
 	for (n = 0; n < SENDS; n++)
@@ -232,18 +235,18 @@ static void one_seed(uint64_t seed)
 	buf_release(&doc);
 }
 
-static void test_converge(void **state)
+static void test_devices_converge(void **state)
 {
-	const char *one = getenv("CRDT_SEED"), *many = getenv("CRDT_SEEDS");
-	uint64_t seed, n = many ? strtoull(many, NULL, 10) : 500;
+	const char *seed_text = getenv("CRDT_SEED"), *count_text = getenv("CRDT_SEEDS");
+	uint64_t seed, n = count_text ? strtoull(count_text, NULL, 10) : 500;
 
 	(void)state;
-	if (one) {
-		one_seed(strtoull(one, NULL, 10));
+	if (seed_text) {
+		run_seed(strtoull(seed_text, NULL, 10));
 		return;
 	}
 	for (seed = 1; seed <= n; seed++)
-		one_seed(seed);
+		run_seed(seed);
 }
 
 static int decode(const char *hex, bool change)
@@ -267,7 +270,7 @@ static int decode(const char *hex, bool change)
 #define KEY "480000000000000001"
 #define TAG(x) "50000000000000000000000000000000" x
 
-static void test_strict(void **state)
+static void test_decoder_rejects_invalid_documents(void **state)
 {
 	(void)state;
 	assert_int_equal(decode("a10001", false), 0);
@@ -279,10 +282,10 @@ static void test_strict(void **state)
 				"4101"
 				"05",
 				false),
-			 ERR_FORMAT); /* its key */
+			 ERR_FORMAT); /* wrong key length */
 	assert_int_equal(decode("a2000101a2" KEY "05" KEY "05", false), ERR_FORMAT);
-	assert_int_equal(decode("a2000101a1" KEY "f5", false), ERR_FORMAT); /* its type */
-	/* A change has no place yet, a document has nothing without. */
+	assert_int_equal(decode("a2000101a1" KEY "f5", false), ERR_FORMAT); /* wrong value type */
+	/* Timestamps and new tags must be zero in a change, and nonzero in a document. */
 	assert_int_equal(decode("a2000102a1" KEY "83000040", true), 0);
 	assert_int_equal(decode("a2000102a1" KEY "83000040", false), ERR_FORMAT);
 	assert_int_equal(decode("a2000102a1" KEY "83040140", false), 0);
@@ -296,8 +299,8 @@ static void test_strict(void **state)
 	assert_int_equal(decode("a2000106a1" KEY "a0", false), ERR_FORMAT);
 }
 
-/* A newer program's state is kept and merged by who does not know it. */
-static void test_the_future(void **state)
+/* A table that was added by a newer client is preserved and merged. */
+static void test_unknown_tables_are_preserved(void **state)
 {
 	static const char both[] = "a30001"
 				   "01a1" KEY "05"
@@ -319,8 +322,8 @@ static void test_the_future(void **state)
 		    "06");
 	assert_int_equal(crdt_apply(&d, b.data, b.len, 1, 1, b.data, &e), 0);
 	crdt_encode(&d, &out);
-	assert_true(hex_is(out.data, out.len, both));
-	/* It changed its mind about the type: the same one stays everywhere. */
+	assert_true(hex_equals(out.data, out.len, both));
+	/* If the values of an unknown table differ in type, a fixed precedence picks the winner. */
 	buf_clear(&b);
 	hex_put(&b, "a20001"
 		    "14a1"
@@ -335,12 +338,12 @@ static void test_the_future(void **state)
 	assert_int_equal(crdt_apply(&d, b.data, b.len, 1, 1, b.data, &e), 0);
 	buf_clear(&out);
 	crdt_encode(&d, &out);
-	assert_true(hex_is(out.data, out.len,
-			   "a30001"
-			   "01a1" KEY "05"
-			   "14a1"
-			   "4101"
-			   "f5"));
+	assert_true(hex_equals(out.data, out.len,
+			       "a30001"
+			       "01a1" KEY "05"
+			       "14a1"
+			       "4101"
+			       "f5"));
 	crdt_release(&d);
 	buf_release(&b);
 	buf_release(&out);
@@ -349,9 +352,9 @@ static void test_the_future(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_converge),
-		cmocka_unit_test(test_strict),
-		cmocka_unit_test(test_the_future),
+		cmocka_unit_test(test_devices_converge),
+		cmocka_unit_test(test_decoder_rejects_invalid_documents),
+		cmocka_unit_test(test_unknown_tables_are_preserved),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

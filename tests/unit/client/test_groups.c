@@ -1,5 +1,5 @@
-/* Groups as phones change them: roles, rules, titles, and who comes in by an invitation;
- * with a server that would like to lead him somewhere else. */
+/* Tests group changes made by clients: roles, rules, titles and invite links, including attempts
+ * by a malicious server to make a user join a different group. */
 #include "client/e2ee/invitation.h"
 #include "client/e2ee/title.h"
 #include "tests/lib/messenger_fixture.h"
@@ -10,283 +10,289 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 static const uint64_t group = 1ull << 63 | 77;
 
-/* Alice has a group with Bob and Carol; Dave is in none. */
+/* Device 0 creates a group with the accounts of devices 1 and 2. Device 3 is not a member. */
 static int setup(void **state)
 {
-	struct phones *w = calloc(1, sizeof *w);
+	struct messenger_fixture *f = calloc(1, sizeof *f);
 
-	phones_init(w, 4, 1);
-	phones_pass(w, 1000);
-	phone_group(w, 0, group, GROUPCHANGE_CREATE, 6);
-	phones_run(w);
-	*state = w;
+	messenger_fixture_init(f, 4, 1);
+	fixture_advance_ms(f, 1000);
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
+	fixture_run(f);
+	*state = f;
 	return 0;
 }
 
 static int teardown(void **state)
 {
-	phones_release(*state);
+	messenger_fixture_release(*state);
 	free(*state);
 	return 0;
 }
 
-static const struct groupstate *seen_by(struct phones *w, unsigned i)
+static const struct groupstate *group_state_on(struct messenger_fixture *f, unsigned i)
 {
-	return messenger_group_state(w->phone[i].crypt, group);
+	return messenger_group_state(f->devices[i].messenger, group);
 }
 
-/* "" or why not. */
-static const char *change(struct phones *w, unsigned who,
-			  const struct messenger_group_request *wish)
+/* Requests a change and waits for the result. Returns "" on success, else the rejection reason. */
+static const char *request_change(struct messenger_fixture *f, unsigned actor,
+				  const struct messenger_group_request *request)
 {
-	struct phone *p = &w->phone[who];
-	unsigned before = p->changed, i;
+	struct test_device *p = &f->devices[actor];
+	unsigned before = p->group_changes_done, i;
 
-	p->unchanged[0] = 0;
-	assert_int_equal(messenger_group_change(p->crypt, group, wish, NULL), 0);
-	for (i = 0; i < 4 && p->changed == before && !p->unchanged[0]; i++)
-		phones_pass(w, 3000);
-	assert_int_equal(p->changed - before, !p->unchanged[0]);
-	return p->unchanged;
+	p->group_reject_reason[0] = 0;
+	assert_int_equal(messenger_group_change(p->messenger, group, request, NULL), 0);
+	for (i = 0; i < 4 && p->group_changes_done == before && !p->group_reject_reason[0]; i++)
+		fixture_advance_ms(f, 3000);
+	assert_int_equal(p->group_changes_done - before, !p->group_reject_reason[0]);
+	return p->group_reject_reason;
 }
 
-static const char *give_role(struct phones *w, unsigned who, unsigned to,
-			     enum group_member_role role)
+static const char *set_role(struct messenger_fixture *f, unsigned actor, unsigned to,
+			    enum group_member_role role)
 {
-	const struct messenger_group_request wish = {
-		.action = GROUPCHANGE_ROLE, .n = 1, .role = role, .accounts = &w->phone[to].account
-	};
+	const struct messenger_group_request request = { .action = GROUPCHANGE_ROLE,
+							 .n = 1,
+							 .role = role,
+							 .accounts = &f->devices[to].account };
 
-	return change(w, who, &wish);
+	return request_change(f, actor, &request);
 }
 
-static void roles_are_given_by_those_above(void **state)
+static void role_changes_require_a_higher_role(void **state)
 {
-	struct phones *w = *state;
-	const uint64_t *account[] = { &w->phone[0].account, &w->phone[1].account,
-				      &w->phone[2].account };
+	struct messenger_fixture *f = *state;
+	const uint64_t *account[] = { &f->devices[0].account, &f->devices[1].account,
+				      &f->devices[2].account };
 	unsigned i;
 
-	assert_string_equal(give_role(w, 1, 2, GROUP_ROLE_ADMIN), "role");
-	assert_string_equal(give_role(w, 0, 1, GROUP_ROLE_ADMIN), "");
-	assert_string_equal(give_role(w, 0, 1, GROUP_ROLE_ADMIN), ""); /* he is one: fine */
-	assert_string_equal(give_role(w, 1, 0, GROUP_ROLE_MEMBER), "role");
-	assert_string_equal(give_role(w, 0, 2, GROUP_ROLE_OWNER), "");
-	assert_string_equal(give_role(w, 0, 3, GROUP_ROLE_ADMIN), "no-target");
+	assert_string_equal(set_role(f, 1, 2, GROUP_ROLE_ADMIN), "role");
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), ""); /* idempotent */
+	assert_string_equal(set_role(f, 1, 0, GROUP_ROLE_MEMBER), "role");
+	assert_string_equal(set_role(f, 0, 2, GROUP_ROLE_OWNER), "");
+	assert_string_equal(set_role(f, 0, 3, GROUP_ROLE_ADMIN), "no-target");
 	for (i = 0; i < 3; i++) {
-		assert_int_equal(groupstate_role(seen_by(w, i), *account[0]), GROUP_ROLE_ADMIN);
-		assert_int_equal(groupstate_role(seen_by(w, i), *account[1]), GROUP_ROLE_ADMIN);
-		assert_int_equal(groupstate_role(seen_by(w, i), *account[2]), GROUP_ROLE_OWNER);
+		assert_int_equal(groupstate_role(group_state_on(f, i), *account[0]),
+				 GROUP_ROLE_ADMIN);
+		assert_int_equal(groupstate_role(group_state_on(f, i), *account[1]),
+				 GROUP_ROLE_ADMIN);
+		assert_int_equal(groupstate_role(group_state_on(f, i), *account[2]),
+				 GROUP_ROLE_OWNER);
 	}
 }
 
-/* Two people change rules at the same time: neither undoes what the other one did. */
-static void rules_are_changed_one_by_one(void **state)
+/* Two admins change different rules concurrently, and both changes take effect. */
+static void concurrent_rule_changes_both_apply(void **state)
 {
-	struct messenger_group_request wish = { .action = GROUPCHANGE_RULES,
-						.number = GROUPRULES_SEND,
-						.preserve_rules = GROUPRULES_ALL &
-								  ~GROUPRULES_SEND };
-	struct phones *w = *state;
+	struct messenger_group_request request = { .action = GROUPCHANGE_RULES,
+						   .number = GROUPRULES_SEND,
+						   .preserve_rules = GROUPRULES_ALL &
+								     ~GROUPRULES_SEND };
+	struct messenger_fixture *f = *state;
 
-	assert_string_equal(change(w, 1, &wish), "role");
-	assert_string_equal(give_role(w, 0, 1, GROUP_ROLE_ADMIN), "");
-	assert_int_equal(messenger_group_change(w->phone[0].crypt, group, &wish, NULL), 0);
-	wish = (struct messenger_group_request){ .action = GROUPCHANGE_RULES,
-						 .number = GROUPRULES_ADD,
-						 .preserve_rules = GROUPRULES_ALL &
-								   ~GROUPRULES_ADD };
-	assert_string_equal(change(w, 1, &wish), "");
-	assert_int_equal(seen_by(w, 2)->rules, GROUPRULES_SEND | GROUPRULES_ADD);
-	phone_say_group(w, 2, group, "may I?");
-	phone_say_group(w, 1, group, "I may");
-	phones_run(w);
-	assert_string_equal(w->phone[2].problem, "role");
-	assert_string_equal(phone_log(&w->phone[0]), "I may\n");
-	phone_group(w, 2, group, GROUPCHANGE_ADD, 8);
-	phones_run(w);
-	assert_string_equal(w->phone[2].unchanged, "role");
+	assert_string_equal(request_change(f, 1, &request), "role");
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
+	assert_int_equal(messenger_group_change(f->devices[0].messenger, group, &request, NULL), 0);
+	request = (struct messenger_group_request){ .action = GROUPCHANGE_RULES,
+						    .number = GROUPRULES_ADD,
+						    .preserve_rules = GROUPRULES_ALL &
+								      ~GROUPRULES_ADD };
+	assert_string_equal(request_change(f, 1, &request), "");
+	assert_int_equal(group_state_on(f, 2)->rules, GROUPRULES_SEND | GROUPRULES_ADD);
+	fixture_send_group_text(f, 2, group, "may I?");
+	fixture_send_group_text(f, 1, group, "I may");
+	fixture_run(f);
+	assert_string_equal(f->devices[2].problem, "role");
+	assert_string_equal(received_text(&f->devices[0]), "I may\n");
+	fixture_change_group(f, 2, group, GROUPCHANGE_ADD, 8);
+	fixture_run(f);
+	assert_string_equal(f->devices[2].group_reject_reason, "role");
 }
 
-static void a_title_is_sealed_and_can_be_checked(void **state)
+static void title_is_encrypted_and_verifiable(void **state)
 {
 	static const uint8_t key[PRIM_KEY] = { 1 };
 	const struct span k = span_of(key, sizeof key), text = span_text("the secret place");
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 	const struct groupstate *s;
 	struct buf b = BUF_INIT;
-	struct messenger_group_request wish = { .action = GROUPCHANGE_TITLE };
+	struct messenger_group_request request = { .action = GROUPCHANGE_TITLE };
 
 	title_encrypt(key, group, text, &b);
-	wish.data = span_of(b.data, b.len);
-	assert_string_equal(change(w, 1, &wish), "");
+	request.data = span_of(b.data, b.len);
+	assert_string_equal(request_change(f, 1, &request), "");
 	buf_release(&b);
-	s = seen_by(w, 2);
+	s = group_state_on(f, 2);
 	assert_true(title_matches(s->title, s->title_len, &k, group, text));
 	assert_false(title_matches(s->title, s->title_len, &k, group + 1, text));
 	assert_false(
 		title_matches(s->title, s->title_len, &k, group, span_text("the secret plac")));
-	assert_null(memmem(w->seen.data, w->seen.len, "secret", 6));
-	wish = (struct messenger_group_request){ .action = GROUPCHANGE_TIMER, .number = 3600 };
-	assert_string_equal(change(w, 2, &wish), "");
-	assert_int_equal(seen_by(w, 1)->timer, 3600);
+	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
+	request = (struct messenger_group_request){ .action = GROUPCHANGE_TIMER, .number = 3600 };
+	assert_string_equal(request_change(f, 2, &request), "");
+	assert_int_equal(group_state_on(f, 1)->timer, 3600);
 }
 
-/* The event of our own change comes, and the answer does not. */
-static void a_change_whose_answer_was_lost_is_made_once(void **state)
+/* The client receives the notification of its own change, but not the HTTP response. */
+static void change_is_applied_once_when_the_response_is_lost(void **state)
 {
-	struct phones *w = *state;
-	struct messenger_group_request wish = { .action = GROUPCHANGE_ADD,
-						.n = 1,
-						.accounts = &w->phone[3].account };
+	struct messenger_fixture *f = *state;
+	struct messenger_group_request request = { .action = GROUPCHANGE_ADD,
+						   .n = 1,
+						   .accounts = &f->devices[3].account };
 
-	w->lose_changes = 1;
-	assert_string_equal(change(w, 0, &wish), "");
-	wish.action = GROUPCHANGE_REMOVE;
-	w->lose_changes = 2;
-	assert_string_equal(change(w, 0, &wish), "");
-	assert_int_equal(seen_by(w, 1)->epoch, 3);
-	wish = (struct messenger_group_request){ .action = GROUPCHANGE_LEAVE };
-	w->lose_changes = 1;
-	assert_string_equal(change(w, 2, &wish), "");
-	assert_int_equal(seen_by(w, 1)->n, 2);
+	f->drop_change_responses = 1;
+	assert_string_equal(request_change(f, 0, &request), "");
+	request.action = GROUPCHANGE_REMOVE;
+	f->drop_change_responses = 2;
+	assert_string_equal(request_change(f, 0, &request), "");
+	assert_int_equal(group_state_on(f, 1)->epoch, 3);
+	request = (struct messenger_group_request){ .action = GROUPCHANGE_LEAVE };
+	f->drop_change_responses = 1;
+	assert_string_equal(request_change(f, 2, &request), "");
+	assert_int_equal(group_state_on(f, 1)->n, 2);
 }
 
-/* Old messages come from the own devices alone: a member could have written them in anybody's
- * name, of any conversation. */
-static void no_member_tells_what_was_said_long_ago(void **state)
+/* Message history is accepted only from the account's own devices. Otherwise a group member could
+ * forge messages from any sender in any conversation. */
+static void history_from_a_group_member_is_rejected(void **state)
 {
-	struct content c = { .kind = CONTENT_HISTORY, .data = span_text("they all said yes") };
-	struct phones *w = *state;
+	struct content c = { .kind = CONTENT_HISTORY, .data = span_text("forged old history") };
+	struct messenger_fixture *f = *state;
 	uint64_t seq;
 
-	phone_say_group(w, 1, group, "hello");
-	phones_run(w);
-	assert_int_equal(messenger_send(w->phone[1].crypt, group, &c, 0, &seq, NULL), 0);
-	phones_run(w);
-	assert_int_equal(client_outbox_len(w->phone[1].client), 0);
-	assert_int_equal(messenger_counts(w->phone[0].crypt)->invalid, 1);
-	assert_int_equal(messenger_counts(w->phone[2].crypt)->invalid, 1);
+	fixture_send_group_text(f, 1, group, "hello");
+	fixture_run(f);
+	assert_int_equal(messenger_send(f->devices[1].messenger, group, &c, 0, &seq, NULL), 0);
+	fixture_run(f);
+	assert_int_equal(client_outbox_len(f->devices[1].client), 0);
+	assert_int_equal(messenger_counts(f->devices[0].messenger)->invalid, 1);
+	assert_int_equal(messenger_counts(f->devices[2].messenger)->invalid, 1);
 }
 
 /* ---- invitations ------------------------------------------------------------- */
 
-static const char *invite(struct phones *w, unsigned who, struct invitation *out)
+static const char *invite(struct messenger_fixture *f, unsigned actor, struct invitation *out)
 {
 	static uint8_t next;
 	struct invitation fresh = { .seed = { ++next } };
-	const struct messenger_group_request wish = { .action = GROUPCHANGE_INVITE,
-						      .invite = &fresh,
-						      .only_if_absent = true };
-	const char *problem = change(w, who, &wish);
+	const struct messenger_group_request request = { .action = GROUPCHANGE_INVITE,
+							 .invite = &fresh,
+							 .only_if_absent = true };
+	const char *problem = request_change(f, actor, &request);
 
-	assert_int_equal(messenger_group_invite(w->phone[who].crypt, group, out), !*problem);
+	assert_int_equal(messenger_group_invite(f->devices[actor].messenger, group, out),
+			 !*problem);
 	return problem;
 }
 
-static const char *join(struct phones *w, unsigned who, const struct invitation *i)
+static const char *join(struct messenger_fixture *f, unsigned actor, const struct invitation *i)
 {
-	const struct messenger_group_request wish = { .action = GROUPCHANGE_JOIN, .invite = i };
+	const struct messenger_group_request request = { .action = GROUPCHANGE_JOIN, .invite = i };
 
-	return change(w, who, &wish);
+	return request_change(f, actor, &request);
 }
 
-static void who_is_invited_comes_in_until_the_link_ends(void **state)
+static void invite_link_works_until_revoked(void **state)
 {
-	const struct messenger_group_request end = { .action = GROUPCHANGE_INVITE };
-	struct phones *w = *state;
-	struct invitation i, none;
+	const struct messenger_group_request revoke_link = { .action = GROUPCHANGE_INVITE };
+	struct messenger_fixture *f = *state;
+	struct invitation i, other;
 
-	assert_string_equal(invite(w, 1, &i), "role");
-	assert_string_equal(invite(w, 0, &i), "");
+	assert_string_equal(invite(f, 1, &i), "role");
+	assert_string_equal(invite(f, 0, &i), "");
 	assert_int_equal(i.group, group);
-	assert_string_equal(invite(w, 0, &none), ""); /* the same one */
-	assert_memory_equal(&none, &i, sizeof i);
-	phone_crash(w, 0, SIZE_MAX); /* it is kept */
-	assert_true(messenger_group_invite(w->phone[0].crypt, group, &none));
-	assert_memory_equal(&none, &i, sizeof i);
-	/* The group goes on meanwhile. */
-	phone_say_group(w, 1, group, "before");
-	assert_string_equal(give_role(w, 0, 1, GROUP_ROLE_ADMIN), "");
-	assert_string_equal(invite(w, 1, &none), "exists");
-	assert_string_equal(join(w, 3, &i), "");
-	assert_string_equal(join(w, 3, &i), "");
-	assert_string_equal(invite(w, 3, &none), ""); /* and may hand it on */
-	assert_int_equal(seen_by(w, 3)->n, 4);
-	phone_say_group(w, 0, group, "welcome");
-	phones_run(w);
-	phone_say_group(w, 3, group, "here I am");
-	phones_run(w);
-	assert_string_equal(phone_log(&w->phone[3]), "welcome\n");
-	assert_non_null(strstr(phone_log(&w->phone[1]), "here I am\n"));
-	assert_string_equal(change(w, 1, &end), "");
-	assert_false(messenger_group_invite(w->phone[0].crypt, group, &none));
-	phone_group(w, 3, group, GROUPCHANGE_LEAVE, 0);
-	phones_run(w);
-	assert_string_equal(join(w, 3, &i), "link");
-	assert_int_equal(w->phone[3].alarms, 0);
+	assert_string_equal(invite(f, 0, &other), ""); /* returns the existing invitation */
+	assert_memory_equal(&other, &i, sizeof i);
+	fixture_crash_device(f, 0, SIZE_MAX); /* the invitation survives a restart */
+	assert_true(messenger_group_invite(f->devices[0].messenger, group, &other));
+	assert_memory_equal(&other, &i, sizeof i);
+	/* The invitation remains valid after other group changes. */
+	fixture_send_group_text(f, 1, group, "before");
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
+	assert_string_equal(invite(f, 1, &other), "exists");
+	assert_string_equal(join(f, 3, &i), "");
+	assert_string_equal(join(f, 3, &i), "");
+	assert_string_equal(invite(f, 3, &other), ""); /* the new member can share the link */
+	assert_int_equal(group_state_on(f, 3)->n, 4);
+	fixture_send_group_text(f, 0, group, "welcome");
+	fixture_run(f);
+	fixture_send_group_text(f, 3, group, "here I am");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[3]), "welcome\n");
+	assert_non_null(strstr(received_text(&f->devices[1]), "here I am\n"));
+	assert_string_equal(request_change(f, 1, &revoke_link), "");
+	assert_false(messenger_group_invite(f->devices[0].messenger, group, &other));
+	fixture_change_group(f, 3, group, GROUPCHANGE_LEAVE, 0);
+	fixture_run(f);
+	assert_string_equal(join(f, 3, &i), "link");
+	assert_int_equal(f->devices[3].alarms, 0);
 }
 
-/* Who removes somebody ends the link, which he may know; a new one lets him in again. */
-static void who_left_may_be_invited_again(void **state)
+/* Removing a member revokes the link, which that member may know. A new link allows rejoining. */
+static void removed_member_needs_a_new_invite_link(void **state)
 {
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 	struct invitation i;
 
-	assert_string_equal(invite(w, 0, &i), "");
-	phone_group(w, 0, group, GROUPCHANGE_REMOVE, 4);
-	phones_run(w);
-	assert_string_equal(join(w, 2, &i), "link");
-	assert_string_equal(invite(w, 0, &i), "");
-	assert_string_equal(join(w, 2, &i), "");
-	assert_int_equal(seen_by(w, 2)->n, 3);
-	assert_int_equal(w->phone[2].alarms, 0);
+	assert_string_equal(invite(f, 0, &i), "");
+	fixture_change_group(f, 0, group, GROUPCHANGE_REMOVE, 4);
+	fixture_run(f);
+	assert_string_equal(join(f, 2, &i), "link");
+	assert_string_equal(invite(f, 0, &i), "");
+	assert_string_equal(join(f, 2, &i), "");
+	assert_int_equal(group_state_on(f, 2)->n, 3);
+	assert_int_equal(f->devices[2].alarms, 0);
 }
 
-/* The server has a group of its own under that number, with the same link. */
-static void nobody_is_led_into_another_group(void **state)
+/* The wrong hash simulates a server that substitutes its own group with the same ID and link. */
+static void join_fails_when_the_invitation_hash_differs(void **state)
 {
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 	struct invitation i;
 
-	assert_string_equal(invite(w, 0, &i), "");
+	assert_string_equal(invite(f, 0, &i), "");
 	i.change_hash[0] ^= 1;
-	assert_string_equal(join(w, 3, &i), "group-history");
-	assert_int_equal(w->phone[3].alarms, 1);
-	phone_say_group(w, 3, group, "secret");
-	phones_run(w);
-	assert_string_equal(phone_log(&w->phone[0]), "");
+	assert_string_equal(join(f, 3, &i), "group-history");
+	assert_int_equal(f->devices[3].alarms, 1);
+	fixture_send_group_text(f, 3, group, "secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[0]), "");
 }
 
-/* Anybody could make a group with that number, and put people into it. */
-static void to_be_a_member_proves_no_invitation(void **state)
+/* An attacker could create a group with the same ID and add the user to it, so an invitation must
+ * be verified even if the user is already a member. */
+static void invitation_is_verified_for_existing_members(void **state)
 {
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 	struct invitation i = { .group = group, .seed = { 99 }, .change_hash = { 1 } };
 
-	assert_string_equal(join(w, 2, &i), "link");
-	assert_string_equal(invite(w, 0, &i), "");
-	phones_run(w);
-	phone_crash(w, 2, SIZE_MAX);
+	assert_string_equal(join(f, 2, &i), "link");
+	assert_string_equal(invite(f, 0, &i), "");
+	fixture_run(f);
+	fixture_crash_device(f, 2, SIZE_MAX);
 	i.change_hash[0] ^= 1;
-	assert_string_equal(join(w, 2, &i), "group-history");
+	assert_string_equal(join(f, 2, &i), "group-history");
 	i.change_hash[0] ^= 1;
-	assert_string_equal(join(w, 2, &i), "");
-	assert_int_equal(seen_by(w, 2)->n, 3);
+	assert_string_equal(join(f, 2, &i), "");
+	assert_int_equal(group_state_on(f, 2)->n, 3);
 }
 
-static void an_invitation_has_one_spelling(void **state)
+static void invite_link_parser_accepts_only_the_canonical_form(void **state)
 {
 	struct invitation i = { .group = group,
 				.seed = { 1 },
 				.change_hash = { 2 },
 				.title = "caf\xc3\xa9" },
-			  back;
+			  parsed;
 	struct buf b = BUF_INIT;
 	char *text;
 	size_t n;
@@ -295,16 +301,16 @@ static void an_invitation_has_one_spelling(void **state)
 	invitation_format_link(&i, &b);
 	text = (char *)b.data;
 	assert_memory_equal(text, "quipu:group/1/gAAAAAAAAE0B", 26);
-	assert_int_equal(invitation_parse_link(&back, text, b.len), 0);
-	assert_memory_equal(&back, &i, offsetof(struct invitation, title) + sizeof i.title);
-	for (n = 0; n < b.len - 7; n++) /* the title is cut */
-		assert_int_equal(invitation_parse_link(&back, text, n), ERR_FORMAT);
+	assert_int_equal(invitation_parse_link(&parsed, text, b.len), 0);
+	assert_memory_equal(&parsed, &i, offsetof(struct invitation, title) + sizeof i.title);
+	for (n = 0; n < b.len - 7; n++) /* truncated before the title */
+		assert_int_equal(invitation_parse_link(&parsed, text, n), ERR_FORMAT);
 	text[12] = '2';
-	assert_int_equal(invitation_parse_link(&back, text, b.len), ERR_VERSION);
+	assert_int_equal(invitation_parse_link(&parsed, text, b.len), ERR_VERSION);
 	text[12] = '1';
-	text[14] = 'A'; /* an account's number */
-	assert_int_equal(invitation_parse_link(&back, text, b.len), ERR_FORMAT);
-	assert_int_equal(invitation_parse_link(&back, "quipu:link?v=1", 14), ERR_FORMAT);
+	text[14] = 'A'; /* turns the group ID into an account ID */
+	assert_int_equal(invitation_parse_link(&parsed, text, b.len), ERR_FORMAT);
+	assert_int_equal(invitation_parse_link(&parsed, "quipu:link?v=1", 14), ERR_FORMAT);
 	buf_release(&b);
 }
 
@@ -313,16 +319,16 @@ static void an_invitation_has_one_spelling(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(roles_are_given_by_those_above),
-		T(rules_are_changed_one_by_one),
-		T(a_title_is_sealed_and_can_be_checked),
-		T(a_change_whose_answer_was_lost_is_made_once),
-		T(who_is_invited_comes_in_until_the_link_ends),
-		T(who_left_may_be_invited_again),
-		T(no_member_tells_what_was_said_long_ago),
-		T(nobody_is_led_into_another_group),
-		T(to_be_a_member_proves_no_invitation),
-		cmocka_unit_test(an_invitation_has_one_spelling),
+		T(role_changes_require_a_higher_role),
+		T(concurrent_rule_changes_both_apply),
+		T(title_is_encrypted_and_verifiable),
+		T(change_is_applied_once_when_the_response_is_lost),
+		T(invite_link_works_until_revoked),
+		T(removed_member_needs_a_new_invite_link),
+		T(history_from_a_group_member_is_rejected),
+		T(join_fails_when_the_invitation_hash_differs),
+		T(invitation_is_verified_for_existing_members),
+		cmocka_unit_test(invite_link_parser_accepts_only_the_canonical_form),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,6 @@
-/* The device engine's inbox and connection: records once and in order, acks after
- * the store, close codes, waits, and the bytes of the handshake. */
+/* Tests the client engine's inbox and connection handling: ordered delivery without duplicates,
+ * acks after syncing, close codes, reconnect backoff and the WebSocket upgrade. The test acts as
+ * the gateway (tests/lib/engine_fixture.h). */
 #include "base/codec/base64.h"
 #include "base/codec/wsframe.h"
 #include "client/engine/upgrade.h"
@@ -13,14 +14,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 static int setup(void **state)
 {
-	struct device_world *d = calloc(1, sizeof *d);
+	struct engine_fixture *d = calloc(1, sizeof *d);
 
-	device_world_init(d, 2);
+	engine_fixture_init(d, 2);
 	device_open(d);
 	*state = d;
 	return 0;
@@ -28,88 +29,89 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-	device_world_release(*state);
+	engine_fixture_release(*state);
 	free(*state);
 	return 0;
 }
 
 /* ---- records -------------------------------------------------------------- */
 
-static void records_come_once_and_in_order(void **state)
+static void records_are_delivered_once_and_in_order(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
-	say_deliver(d, 1, 5);
-	say_deliver(d, 2, 6);
-	say_deliver(d, 1, 5);
-	say_deliver(d, 2, 6);
-	say_deliver(d, 3, 7);
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, 6);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, 6);
+	gateway_send_deliver(d, 3, 7);
 	assert_int_equal(device_count(d, CLIENT_EV_RECORD), 3);
 	assert_int_equal(device_last(d, CLIENT_EV_RECORD)->n, 3);
 	assert_int_equal(client_cursor(d->client), 3);
 	assert_int_equal(client_lamport(d->client), 8);
 }
 
-/* What the engine does not take for a clock, its store must not either. */
-static void a_clock_at_its_end_is_not_believed(void **state)
+/* The store must ignore the timestamp too, or the engine would adopt it after a restart. */
+static void maximum_lamport_timestamp_is_ignored(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
-	say_deliver(d, 1, 5);
-	say_deliver(d, 2, WIRE_U_MAX);
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, WIRE_U_MAX);
 	assert_int_equal(client_lamport(d->client), 6);
 	device_crash(d, SIZE_MAX);
 	assert_int_equal(client_cursor(d->client), 2);
 	assert_int_equal(client_lamport(d->client), 6);
 	device_send(d, 9, "goes out");
-	device_live(d);
+	device_go_live(d);
 	device_expect(d, WIRE_SEND);
 }
 
-/* Else the server could put somebody's words into our mouth. */
-static void nobody_else_writes_in_our_name(void **state)
+/* Flag 1 marks a copy of a message that this account sent. If it were accepted from another
+ * sender, the server could attribute that sender's messages to the user. */
+static void own_copy_flag_is_cleared_for_other_senders(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
-	say_deliver_as(d, 1, 5, DEVICE_ACCOUNT, 3);
+	device_go_live(d);
+	gateway_send_deliver_from(d, 1, 5, DEVICE_ACCOUNT, 3);
 	assert_int_equal(device_last(d, CLIENT_EV_RECORD)->flags, 3);
-	say_deliver_as(d, 2, 6, DEVICE_ACCOUNT + 1, 3);
+	gateway_send_deliver_from(d, 2, 6, DEVICE_ACCOUNT + 1, 3);
 	assert_int_equal(device_last(d, CLIENT_EV_RECORD)->flags, 2);
 }
 
-static void numbers_that_are_gone_are_told(void **state)
+static void missing_inbox_numbers_are_reported_as_a_gap(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
-	say_deliver(d, 1, 5);
-	say_deliver(d, 5, 6);
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 5, 6);
 	assert_int_equal(device_count(d, CLIENT_EV_GAP), 1);
 	assert_int_equal(device_last(d, CLIENT_EV_GAP)->from, 2);
 	assert_int_equal(device_last(d, CLIENT_EV_GAP)->to, 4);
 	assert_int_equal(client_cursor(d->client), 5);
 }
 
-static void an_ack_leaves_after_the_store_has_synced(void **state)
+static void ack_is_sent_after_the_store_syncs(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 	uint64_t syncs;
 
-	device_live(d);
+	device_go_live(d);
 	device_expect_nothing(d);
 	syncs = d->mem.syncs;
-	say_deliver(d, 1, 5);
-	say_deliver(d, 2, 6);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, 6);
 	device_expect_nothing(d);
 	assert_int_equal(d->mem.syncs, syncs);
-	device_pass(d, CLIENT_RECV_DELAY_MS);
+	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
 	device_expect(d, WIRE_RECV);
 	assert_int_equal(d->w.u[W_CURSOR], 2);
 	assert_int_equal(d->mem.syncs, syncs + 1);
-	/* What is acknowledged survives the worst crash. */
+	/* Acknowledged records survive a crash that loses all unsynced writes. */
 	device_crash(d, 0);
 	assert_int_equal(client_cursor(d->client), 2);
 	device_connect(d);
@@ -118,68 +120,68 @@ static void an_ack_leaves_after_the_store_has_synced(void **state)
 	assert_int_equal(d->w.u[W_EPOCH], 1);
 }
 
-static void half_a_window_is_acknowledged_at_once(void **state)
+static void half_a_window_is_acknowledged_immediately(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 	uint64_t n;
 
-	device_live(d);
+	device_go_live(d);
 	for (n = 1; n <= 3; n++)
-		say_deliver(d, n, n);
+		gateway_send_deliver(d, n, n);
 	device_expect_nothing(d);
-	say_deliver(d, 4, 4); /* welcome said a window of 8 */
+	gateway_send_deliver(d, 4, 4); /* the welcome frame set a window of 8 */
 	device_expect(d, WIRE_RECV);
 	assert_int_equal(d->w.u[W_CURSOR], 4);
 }
 
-static void what_was_not_synced_comes_again_after_a_crash(void **state)
+static void unsynced_records_are_redelivered_after_a_crash(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
-	say_deliver(d, 1, 5);
-	say_deliver(d, 2, 6);
-	/* welcome's place and the first record made it */
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, 6);
+	/* Only two writes survive: the cursor from the welcome frame and the first record. */
 	device_crash(d, 2);
 	assert_int_equal(client_cursor(d->client), 1);
 	assert_int_equal(client_lamport(d->client), 6);
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
 	assert_int_equal(d->w.u[W_CURSOR], 1);
-	say_welcome(d, true, NULL, 2);
-	say_deliver(d, 2, 6);
+	gateway_send_welcome(d, true, NULL, 2);
+	gateway_send_deliver(d, 2, 6);
 	assert_int_equal(device_count(d, CLIENT_EV_RECORD), 3);
 }
 
-static void a_crash_between_sync_and_ack_loses_and_doubles_nothing(void **state)
+static void crash_between_sync_and_ack_causes_no_loss_or_duplicate(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
-	say_deliver(d, 1, 5);
-	device_pass(d, CLIENT_RECV_DELAY_MS);
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
 	device_expect(d, WIRE_RECV);
-	device_crash(d, 0); /* the recv never arrived */
+	device_crash(d, 0); /* assume that the gateway never received the recv frame */
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
-	say_welcome(d, true, NULL, 1);
-	say_deliver(d, 1, 5);
+	gateway_send_welcome(d, true, NULL, 1);
+	gateway_send_deliver(d, 1, 5);
 	assert_int_equal(device_count(d, CLIENT_EV_RECORD), 1);
-	/* and the gateway is told */
-	device_pass(d, CLIENT_RECV_DELAY_MS);
+	/* The duplicate is acknowledged again. */
+	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
 	device_expect(d, WIRE_RECV);
 	assert_int_equal(d->w.u[W_CURSOR], 1);
 }
 
-static void truncated_history_is_a_hole(void **state)
+static void truncated_history_is_reported_as_a_gap(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 	struct wire w;
 	struct buf limits = BUF_INIT;
 
-	device_live(d);
-	say_deliver(d, 1, 5);
-	device_lose(d);
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	device_disconnect(d);
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
 	wire_make_limits(&limits, NULL, 0);
@@ -194,23 +196,23 @@ static void truncated_history_is_a_hole(void **state)
 	wire_put(&w, W_LIMITS, limits.data, limits.len);
 	wire_set(&w, W_TIME, 1);
 	wire_set(&w, W_TRUNCATED, 11);
-	say(d, &w);
+	gateway_send_frame(d, &w);
 	buf_release(&limits);
 	assert_int_equal(device_last(d, CLIENT_EV_GAP)->from, 2);
 	assert_int_equal(device_last(d, CLIENT_EV_GAP)->to, 10);
-	say_deliver(d, 11, 30);
+	gateway_send_deliver(d, 11, 30);
 	assert_int_equal(client_cursor(d->client), 11);
 	assert_int_equal(device_count(d, CLIENT_EV_GAP), 1);
 }
 
-static void a_store_that_cannot_sync_stops_the_device(void **state)
+static void store_sync_failure_stops_the_client(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
-	say_deliver(d, 1, 5);
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
 	d->mem.fail_sync = ERR_NOSPACE;
-	device_pass(d, CLIENT_RECV_DELAY_MS);
+	device_advance_ms(d, CLIENT_RECV_DELAY_MS);
 	device_expect_nothing(d);
 	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
 	assert_string_equal(client_reason(d->client), "store");
@@ -221,37 +223,37 @@ static void a_store_that_cannot_sync_stops_the_device(void **state)
 	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
 }
 
-static int full_put(struct client_store *s, const struct client_entry *entry, struct err *e)
+static int failing_put(struct client_store *s, const struct client_entry *entry, struct err *e)
 {
 	(void)s;
 	(void)entry;
-	return err_set(e, ERR_NOSPACE, "put: as the test asked");
+	return err_set(e, ERR_NOSPACE, "put: injected failure");
 }
 
-static void a_store_that_takes_no_send_stops_the_device(void **state)
+static void store_write_failure_stops_the_client(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 	struct client_store_ops ops = *d->mem.store.ops;
 	struct client_draft draft = { .to = 9, .cls = 2, .body = "x", .body_len = 1 };
 	uint64_t seq;
 
-	ops.put = full_put;
-	device_live(d);
+	ops.put = failing_put;
+	device_go_live(d);
 	d->mem.store.ops = &ops;
 	assert_int_equal(client_send(d->client, &draft, &seq, NULL), ERR_NOSPACE);
 	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
 	assert_int_equal(client_error(d->client)->code, ERR_NOSPACE);
 }
 
-static void a_page_moves_nothing(void **state)
+static void fetched_page_does_not_move_the_cursor(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 	struct buf items = BUF_INIT;
 	uint8_t mid[16] = { 1 };
 	struct wire w, item;
 	unsigned i;
 
-	device_live(d);
+	device_go_live(d);
 	assert_int_equal(client_fetch(d->client, 0, 9, 3, NULL), 0);
 	device_expect(d, WIRE_SYNC);
 	assert_int_equal(d->w.u[W_BEFORE], 9);
@@ -275,8 +277,8 @@ static void a_page_moves_nothing(void **state)
 	wire_put(&w, W_ITEMS, items.data, items.len);
 	wire_set(&w, W_NEXT, 6);
 	wire_set(&w, W_COMPLETE, 0);
-	say(d, &w);
-	say(d, &w); /* nobody asked for a second one */
+	gateway_send_frame(d, &w);
+	gateway_send_frame(d, &w); /* an unsolicited page is ignored */
 	buf_release(&items);
 	assert_int_equal(device_count(d, CLIENT_EV_PAGE), 1);
 	assert_int_equal(device_last(d, CLIENT_EV_PAGE)->n_records, 3);
@@ -286,19 +288,19 @@ static void a_page_moves_nothing(void **state)
 		assert_int_equal(client_fetch(d->client, 1, 0, 9, NULL), 0);
 	assert_int_equal(client_fetch(d->client, 1, 0, 9, NULL), ERR_FULL);
 	device_expect(d, WIRE_SYNC);
-	say_error(d, &d->w, "unavailable", 503, 0);
+	gateway_send_error(d, &d->w, "unavailable", 503, 0);
 	assert_string_equal(device_last(d, CLIENT_EV_PAGE)->reason, "unavailable");
 }
 
 /* ---- connection ----------------------------------------------------------- */
 
-static void close_codes_do_what_the_table_says(void **state)
+static void close_code_selects_reconnect_or_stop(void **state)
 {
 	static const struct {
 		unsigned code;
 		const char *stopped;
 		uint64_t min_ms, max_ms;
-	} row[] = {
+	} cases[] = {
 		{ 1000, NULL, 0, 500 },	      { 1001, NULL, 0, 500 },
 		{ 1012, NULL, 0, 500 },	      { 1013, NULL, 0, 500 },
 		{ 4400, NULL, 0, 500 },	      { 4408, NULL, 0, 500 },
@@ -309,48 +311,48 @@ static void close_codes_do_what_the_table_says(void **state)
 	size_t i;
 
 	(void)state;
-	for (i = 0; i < sizeof row / sizeof row[0]; i++) {
-		struct device_world d;
-		uint64_t wait;
+	for (i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		struct engine_fixture d;
+		uint64_t delay_ms;
 
-		device_world_init(&d, i);
+		engine_fixture_init(&d, i);
 		device_open(&d);
-		device_live(&d);
-		client_on_closed(d.client, row[i].code);
-		if (row[i].stopped) {
+		device_go_live(&d);
+		client_on_closed(d.client, cases[i].code);
+		if (cases[i].stopped) {
 			assert_int_equal(client_state(d.client), CLIENT_STOPPED);
-			assert_string_equal(client_reason(d.client), row[i].stopped);
+			assert_string_equal(client_reason(d.client), cases[i].stopped);
 			assert_true(client_deadline_us(d.client) == UINT64_MAX);
 			assert_null(client_wants_dial(d.client));
-			if (row[i].code == 4401)
+			if (cases[i].code == 4401)
 				client_set_token(d.client, "fresh");
 			else
 				client_resume(d.client);
 			device_connect(&d);
 		} else {
 			assert_int_equal(client_state(d.client), CLIENT_IDLE);
-			wait = (client_deadline_us(d.client) - d.now_us) / 1000;
-			assert_in_range(wait, row[i].min_ms, row[i].max_ms);
+			delay_ms = (client_deadline_us(d.client) - d.now_us) / 1000;
+			assert_in_range(delay_ms, cases[i].min_ms, cases[i].max_ms);
 		}
-		device_world_release(&d);
+		engine_fixture_release(&d);
 	}
 }
 
-static void a_new_token_is_used_at_once(void **state)
+static void new_token_is_used_immediately(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
+	device_go_live(d);
 	client_set_token(d->client, "fresh");
 	device_expect(d, WIRE_AUTH);
 	assert_memory_equal(d->w.b[W_TOKEN].p, "fresh", 5);
-	say_id(d, WIRE_OK, d->w.u[W_ID]);
-	device_lose(d);
+	gateway_send_id_frame(d, WIRE_OK, d->w.u[W_ID]);
+	device_disconnect(d);
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
 	assert_memory_equal(d->w.b[W_TOKEN].p, "fresh", 5);
-	/* Refused in words first, and then by the code. */
-	say_error(d, NULL, "token-expired", 401, 4401);
+	/* The gateway rejects the token with an error frame, followed by the close code. */
+	gateway_send_error(d, NULL, "token-expired", 401, 4401);
 	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
 	client_on_closed(d->client, 4401);
 	client_set_token(d->client, "fresher");
@@ -359,12 +361,12 @@ static void a_new_token_is_used_at_once(void **state)
 	assert_memory_equal(d->w.b[W_TOKEN].p, "fresher", 7);
 }
 
-/* The user acts while the old connection is still closing. */
-static void a_resume_waits_for_the_old_connection(void **state)
+/* The user resumes while the old connection is still closing. */
+static void resume_waits_for_the_old_connection_to_close(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
+	device_go_live(d);
 	client_close(d->client);
 	client_resume(d->client);
 	device_expect_nothing(d);
@@ -372,184 +374,184 @@ static void a_resume_waits_for_the_old_connection(void **state)
 	assert_null(client_wants_dial(d->client));
 	client_on_closed(d->client, 0);
 	assert_int_equal(client_state(d->client), CLIENT_IDLE);
-	device_live(d);
+	device_go_live(d);
 }
 
-/* random(0, min(60 s, 0.5 s x 2^k)), for many seeds; both ends are met. */
-static void waits_are_spread_below_a_bound_that_doubles(void **state)
+/* The delay is random(0, min(60 s, 0.5 s * 2^k)). Checks its bound and its mean over 200 seeds. */
+static void reconnect_backoff_is_exponential_with_jitter(void **state)
 {
-	uint64_t cap = CLIENT_BACKOFF_MIN_MS, sum, wait, seed;
+	uint64_t cap = CLIENT_BACKOFF_MIN_MS, sum, delay_ms, seed;
 	unsigned k;
 
 	(void)state;
 	for (k = 0; k < 10; k++) {
 		sum = 0;
 		for (seed = 0; seed < 200; seed++) {
-			struct device_world d;
+			struct engine_fixture d;
 			unsigned i;
 
-			device_world_init(&d, seed);
+			engine_fixture_init(&d, seed);
 			device_open(&d);
 			for (i = 0; i <= k; i++) {
 				device_connect(&d);
-				device_lose(&d);
+				device_disconnect(&d);
 			}
-			wait = (client_deadline_us(d.client) - d.now_us) / 1000;
-			assert_true(wait <= cap);
-			sum += wait;
-			device_world_release(&d);
+			delay_ms = (client_deadline_us(d.client) - d.now_us) / 1000;
+			assert_true(delay_ms <= cap);
+			sum += delay_ms;
+			engine_fixture_release(&d);
 		}
 		assert_in_range(sum / 200, cap * 4 / 10, cap * 6 / 10);
 		cap = cap * 2 < CLIENT_BACKOFF_MAX_MS ? cap * 2 : CLIENT_BACKOFF_MAX_MS;
 	}
 }
 
-static void ten_seconds_of_live_start_the_waits_anew(void **state)
+static void stable_connection_resets_the_backoff(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 	unsigned i;
 
 	for (i = 0; i < 8; i++) {
 		device_connect(d);
-		device_lose(d);
+		device_disconnect(d);
 	}
-	device_live(d);
-	device_pass(d, CLIENT_LIVE_RESET_MS);
-	device_lose(d);
+	device_go_live(d);
+	device_advance_ms(d, CLIENT_LIVE_RESET_MS);
+	device_disconnect(d);
 	assert_true(client_deadline_us(d->client) - d->now_us <= CLIENT_BACKOFF_MIN_MS * 1000);
 }
 
-static void goodbye_ends_open_sends_and_names_the_wait(void **state)
+static void goodbye_drains_sends_and_sets_the_reconnect_delay(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
+	device_go_live(d);
 	device_send(d, 9, "1");
 	device_expect(d, WIRE_SEND);
-	say_goodbye(d, 1012, 7000);
+	gateway_send_goodbye(d, 1012, 7000);
 	device_send(d, 9, "2");
 	device_expect_nothing(d);
 	assert_false(client_wants_close(d->client));
-	say_deliver(d, 1, 4);
+	gateway_send_deliver(d, 1, 4);
 	device_expect(d, WIRE_RECV);
-	say_ack(d, 1, 9, false);
+	gateway_send_ack(d, 1, 9, false);
 	device_expect_nothing(d);
 	assert_true(client_wants_close(d->client));
 	client_on_closed(d->client, 1012);
 	assert_int_equal(client_deadline_us(d->client), d->now_us + 7000000);
-	device_live(d);
+	device_go_live(d);
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_SEQ], 2);
 }
 
-static void a_gateway_that_never_answers_the_goodbye_is_left(void **state)
+static void draining_after_goodbye_times_out(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
+	device_go_live(d);
 	device_send(d, 9, "1");
 	device_expect(d, WIRE_SEND);
-	say_goodbye(d, 1012, 1);
-	device_pass(d, CLIENT_DRAIN_MS);
+	gateway_send_goodbye(d, 1012, 1);
+	device_advance_ms(d, CLIENT_DRAIN_MS);
 	assert_true(client_wants_close(d->client));
 }
 
-static void silence_is_broken_by_a_ping_and_then_by_leaving(void **state)
+static void idle_connection_is_pinged_and_closed_without_a_pong(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
-	device_pass(d, 59999);
+	device_go_live(d);
+	device_advance_ms(d, 59999);
 	device_expect_nothing(d);
-	device_pass(d, 1);
+	device_advance_ms(d, 1);
 	device_expect(d, WIRE_PING);
-	say_id(d, WIRE_PONG, d->w.u[W_ID]);
-	device_pass(d, CLIENT_PONG_MS);
+	gateway_send_id_frame(d, WIRE_PONG, d->w.u[W_ID]);
+	device_advance_ms(d, CLIENT_PONG_MS);
 	assert_false(client_wants_close(d->client));
-	device_pass(d, 60000);
+	device_advance_ms(d, 60000);
 	device_expect(d, WIRE_PING);
-	device_pass(d, CLIENT_PONG_MS);
+	device_advance_ms(d, CLIENT_PONG_MS);
 	assert_true(client_wants_close(d->client));
-	say_id(d, WIRE_PING, 77);
+	gateway_send_id_frame(d, WIRE_PING, 77);
 	device_expect_nothing(d);
 }
 
-static void pings_are_answered(void **state)
+static void ping_gets_a_pong(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
-	say_id(d, WIRE_PING, 77);
+	device_go_live(d);
+	gateway_send_id_frame(d, WIRE_PING, 77);
 	device_expect(d, WIRE_PONG);
 	assert_int_equal(d->w.u[W_ID], 77);
 }
 
-static void every_step_of_connecting_has_a_limit(void **state)
+static void dial_and_hello_time_out(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
 	assert_non_null(client_wants_dial(d->client));
 	assert_null(client_wants_dial(d->client));
-	device_pass(d, CLIENT_DIAL_MS);
+	device_advance_ms(d, CLIENT_DIAL_MS);
 	assert_true(client_wants_close(d->client));
 	client_on_closed(d->client, 0);
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
-	device_pass(d, CLIENT_DIAL_MS - 1);
+	device_advance_ms(d, CLIENT_DIAL_MS - 1);
 	assert_false(client_wants_close(d->client));
-	device_pass(d, 1);
+	device_advance_ms(d, 1);
 	assert_true(client_wants_close(d->client));
 }
 
-static void storage_that_went_back_stops_the_device(void **state)
+static void cursor_mismatch_stops_the_client(void **state)
 {
-	static const char *const why[] = { "rollback", "ahead" };
+	static const char *const reason[] = { "rollback", "ahead" };
 	unsigned i;
 
 	(void)state;
 	for (i = 0; i < 2; i++) {
-		struct device_world d;
+		struct engine_fixture d;
 
-		device_world_init(&d, i);
+		engine_fixture_init(&d, i);
 		device_open(&d);
-		device_live(&d);
-		say_deliver(&d, 1, 5);
-		device_lose(&d);
+		device_go_live(&d);
+		gateway_send_deliver(&d, 1, 5);
+		device_disconnect(&d);
 		device_connect(&d);
 		device_expect(&d, WIRE_HELLO);
-		say_welcome(&d, false, why[i], 0);
+		gateway_send_welcome(&d, false, reason[i], 0);
 		assert_int_equal(client_state(d.client), CLIENT_STOPPED);
-		assert_string_equal(client_reason(d.client), why[i]);
+		assert_string_equal(client_reason(d.client), reason[i]);
 		assert_int_equal(client_cursor(d.client), 1);
-		device_world_release(&d);
+		engine_fixture_release(&d);
 	}
 }
 
-static void another_epoch_restarts_the_cursor_and_sends_again(void **state)
+static void new_epoch_resets_the_cursor_and_resends(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
-	say_deliver(d, 1, 5);
-	say_deliver(d, 2, 6);
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
+	gateway_send_deliver(d, 2, 6);
 	device_send(d, 9, "1");
 	device_expect(d, WIRE_SEND);
-	device_lose(d);
+	device_disconnect(d);
 	device_connect(d);
 	device_expect(d, WIRE_HELLO);
-	say_welcome(d, false, "epoch", 0);
+	gateway_send_welcome(d, false, "epoch", 0);
 	assert_int_equal(client_state(d->client), CLIENT_CATCHUP);
 	assert_int_equal(client_cursor(d->client), 0);
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_SEQ], 1);
 }
 
-static void closing_acknowledges_what_is_stored(void **state)
+static void close_acknowledges_stored_records(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
-	say_deliver(d, 1, 5);
+	device_go_live(d);
+	gateway_send_deliver(d, 1, 5);
 	client_close(d->client);
 	device_expect(d, WIRE_RECV);
 	assert_int_equal(d->w.u[W_CURSOR], 1);
@@ -559,34 +561,34 @@ static void closing_acknowledges_what_is_stored(void **state)
 	assert_int_equal(client_state(d->client), CLIENT_STOPPED);
 }
 
-static void nonsense_closes_the_connection_and_nothing_else(void **state)
+static void malformed_frame_causes_a_reconnect(void **state)
 {
-	struct device_world *d = *state;
+	struct engine_fixture *d = *state;
 
-	device_live(d);
+	device_go_live(d);
 	client_on_message(d->client, "\xff\x00", 2);
 	assert_true(client_wants_close(d->client));
 	client_on_closed(d->client, 0);
 	assert_int_equal(client_state(d->client), CLIENT_IDLE);
-	device_live(d);
-	client_on_message(d->client, "\xa1\x00\x18\xc8", 4); /* frame 200 */
+	device_go_live(d);
+	client_on_message(d->client, "\xa1\x00\x18\xc8", 4); /* unknown frame type 200 is ignored */
 	assert_false(client_wants_close(d->client));
 }
 
-/* ---- bytes ---------------------------------------------------------------- */
+/* ---- WebSocket transport -------------------------------------------------- */
 
-#define ANSWER                                                            \
+#define UPGRADE_RESPONSE                                                  \
 	"HTTP/1.1 101 Switching Protocols\r\nupgrade: WebSocket\r\n"      \
 	"Connection: keep-alive, Upgrade\r\nSec-WebSocket-Accept: %s\r\n" \
 	"Sec-WebSocket-Protocol: quipu.v1.cbor\r\n\r\n"
 
-static void the_upgrade_is_checked(void **state)
+static void upgrade_response_is_validated(void **state)
 {
 	static const struct {
-		const char *answer;
+		const char *response;
 		int rv;
-	} row[] = {
-		{ ANSWER, 1 },
+	} cases[] = {
+		{ UPGRADE_RESPONSE, 1 },
 		{ "HTTP/1.1 503 Unavailable\r\nRetry-After: 7\r\n\r\n", ERR_UNAVAILABLE },
 		{ "SSH-2.0-x\r\n\r\n", ERR_PROTOCOL },
 		{ "HTTP/1.1 101 x\r\nConnection: upgrade\r\nSec-WebSocket-Accept: %s\r\n"
@@ -605,7 +607,7 @@ static void the_upgrade_is_checked(void **state)
 	size_t i, cut;
 
 	(void)state;
-	for (i = 0; i < sizeof row / sizeof row[0]; i++) {
+	for (i = 0; i < sizeof cases / sizeof cases[0]; i++) {
 		char text[512], accept[29];
 		size_t n, used;
 
@@ -621,7 +623,7 @@ static void the_upgrade_is_checked(void **state)
 			ws_accept(u.key, 24, accept);
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wformat-nonliteral"
-			n = (size_t)snprintf(text, sizeof text, row[i].answer, accept);
+			n = (size_t)snprintf(text, sizeof text, cases[i].response, accept);
 #pragma GCC diagnostic pop
 			memcpy(text + n, "rest", 4);
 			if (cut >= n)
@@ -634,7 +636,7 @@ static void the_upgrade_is_checked(void **state)
 				if (rv == 1)
 					assert_int_equal(cut + used, n);
 			}
-			assert_int_equal(rv, row[i].rv);
+			assert_int_equal(rv, cases[i].rv);
 			if (rv == ERR_UNAVAILABLE)
 				assert_int_equal(u.retry_s, 7);
 			upgrade_release(&u);
@@ -642,7 +644,7 @@ static void the_upgrade_is_checked(void **state)
 	}
 }
 
-static void an_endless_head_is_refused(void **state)
+static void oversized_upgrade_header_is_rejected(void **state)
 {
 	struct buf out = BUF_INIT;
 	struct client_upgrade u;
@@ -660,7 +662,7 @@ static void an_endless_head_is_refused(void **state)
 	upgrade_release(&u);
 }
 
-static void gateways_are_urls(void **state)
+static void gateway_urls_are_parsed_and_validated(void **state)
 {
 	struct gateway_url u;
 
@@ -684,23 +686,23 @@ static void gateways_are_urls(void **state)
 	assert_int_equal(gateway_url_parse(&u, "ws://[::1", NULL), ERR_CONFIG);
 }
 
-/* The first request of a device in bytes mode, and its hello, masked. */
-static void bytes_wrap_the_same_messages(void **state)
+/* In byte mode the engine sends the upgrade request, then the hello in a masked WebSocket frame. */
+static void byte_mode_uses_websocket_framing(void **state)
 {
-	struct device_world d;
+	struct engine_fixture d;
 	struct buf out = BUF_INIT;
 	struct ws_reader r;
 	struct ws_message m;
-	char answer[512], accept[29];
+	char response[512], accept[29];
 	const char *key;
 	uint8_t *p;
 	unsigned code;
-	const char *why;
+	const char *reason;
 	size_t n;
 
 	(void)state;
-	device_world_init(&d, 3);
-	d.bytes = true;
+	engine_fixture_init(&d, 3);
+	d.byte_mode = true;
 	device_open(&d);
 	assert_non_null(client_wants_dial(d.client));
 	client_on_connect(d.client);
@@ -708,19 +710,19 @@ static void bytes_wrap_the_same_messages(void **state)
 	key = memmem(out.data, out.len, "Sec-WebSocket-Key: ", 19);
 	assert_non_null(key);
 	ws_accept(key + 19, 24, accept);
-	snprintf(answer, sizeof answer, ANSWER, accept);
-	client_on_bytes(d.client, answer, strlen(answer));
+	snprintf(response, sizeof response, UPGRADE_RESPONSE, accept);
+	client_on_bytes(d.client, response, strlen(response));
 	assert_int_equal(client_state(d.client), CLIENT_HELLO);
 	buf_clear(&out);
 	client_output(d.client, &out);
 	ws_reader_init(&r, true, 1 << 17);
 	p = out.data;
 	n = out.len;
-	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &why), 1);
+	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &reason), 1);
 	assert_int_equal(m.op, WS_BINARY);
 	assert_int_equal(wire_decode(&d.w, WIRE_CBOR, WIRE_CLIENT, m.p, m.n, NULL, NULL), 0);
 	assert_int_equal(d.w.u[W_T], WIRE_HELLO);
-	/* Their close frame is answered, and its code is heard. */
+	/* The client acts on the code of the gateway's close frame and echoes it. */
 	buf_clear(&out);
 	ws_close_frame(&out, 4409, "elsewhere", NULL);
 	client_on_bytes(d.client, out.data, out.len);
@@ -730,12 +732,12 @@ static void bytes_wrap_the_same_messages(void **state)
 	client_output(d.client, &out);
 	p = out.data;
 	n = out.len;
-	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &why), 1);
+	assert_int_equal(ws_read(&r, &p, &n, &m, &code, &reason), 1);
 	assert_int_equal(m.op, WS_CLOSE);
 	assert_int_equal(m.code, 4409);
 	ws_reader_release(&r);
 	buf_release(&out);
-	device_world_release(&d);
+	engine_fixture_release(&d);
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -743,36 +745,36 @@ static void bytes_wrap_the_same_messages(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(records_come_once_and_in_order),
-		T(a_clock_at_its_end_is_not_believed),
-		T(nobody_else_writes_in_our_name),
-		T(numbers_that_are_gone_are_told),
-		T(an_ack_leaves_after_the_store_has_synced),
-		T(half_a_window_is_acknowledged_at_once),
-		T(what_was_not_synced_comes_again_after_a_crash),
-		T(a_crash_between_sync_and_ack_loses_and_doubles_nothing),
-		T(truncated_history_is_a_hole),
-		T(a_store_that_cannot_sync_stops_the_device),
-		T(a_store_that_takes_no_send_stops_the_device),
-		T(a_page_moves_nothing),
-		cmocka_unit_test(close_codes_do_what_the_table_says),
-		T(a_new_token_is_used_at_once),
-		T(a_resume_waits_for_the_old_connection),
-		cmocka_unit_test(waits_are_spread_below_a_bound_that_doubles),
-		T(ten_seconds_of_live_start_the_waits_anew),
-		T(goodbye_ends_open_sends_and_names_the_wait),
-		T(a_gateway_that_never_answers_the_goodbye_is_left),
-		T(silence_is_broken_by_a_ping_and_then_by_leaving),
-		T(pings_are_answered),
-		T(every_step_of_connecting_has_a_limit),
-		cmocka_unit_test(storage_that_went_back_stops_the_device),
-		T(another_epoch_restarts_the_cursor_and_sends_again),
-		T(closing_acknowledges_what_is_stored),
-		T(nonsense_closes_the_connection_and_nothing_else),
-		cmocka_unit_test(the_upgrade_is_checked),
-		cmocka_unit_test(an_endless_head_is_refused),
-		cmocka_unit_test(gateways_are_urls),
-		cmocka_unit_test(bytes_wrap_the_same_messages),
+		T(records_are_delivered_once_and_in_order),
+		T(maximum_lamport_timestamp_is_ignored),
+		T(own_copy_flag_is_cleared_for_other_senders),
+		T(missing_inbox_numbers_are_reported_as_a_gap),
+		T(ack_is_sent_after_the_store_syncs),
+		T(half_a_window_is_acknowledged_immediately),
+		T(unsynced_records_are_redelivered_after_a_crash),
+		T(crash_between_sync_and_ack_causes_no_loss_or_duplicate),
+		T(truncated_history_is_reported_as_a_gap),
+		T(store_sync_failure_stops_the_client),
+		T(store_write_failure_stops_the_client),
+		T(fetched_page_does_not_move_the_cursor),
+		cmocka_unit_test(close_code_selects_reconnect_or_stop),
+		T(new_token_is_used_immediately),
+		T(resume_waits_for_the_old_connection_to_close),
+		cmocka_unit_test(reconnect_backoff_is_exponential_with_jitter),
+		T(stable_connection_resets_the_backoff),
+		T(goodbye_drains_sends_and_sets_the_reconnect_delay),
+		T(draining_after_goodbye_times_out),
+		T(idle_connection_is_pinged_and_closed_without_a_pong),
+		T(ping_gets_a_pong),
+		T(dial_and_hello_time_out),
+		cmocka_unit_test(cursor_mismatch_stops_the_client),
+		T(new_epoch_resets_the_cursor_and_resends),
+		T(close_acknowledges_stored_records),
+		T(malformed_frame_causes_a_reconnect),
+		cmocka_unit_test(upgrade_response_is_validated),
+		cmocka_unit_test(oversized_upgrade_header_is_rejected),
+		cmocka_unit_test(gateway_urls_are_parsed_and_validated),
+		cmocka_unit_test(byte_mode_uses_websocket_framing),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

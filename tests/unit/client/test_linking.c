@@ -1,5 +1,5 @@
-/* Linking a device: the code that is scanned, the grant that only the new device opens,
- * digits that are equal on both screens, and a server that exchanges the keys. */
+/* Tests device linking: the QR code, the grant that only the new device can decrypt, the
+ * confirmation digits shown on both devices, and key substitution by the server. */
 #include "base/assert.h"
 #include "client/e2ee/linking.h"
 #include "tests/lib/hex.h"
@@ -8,22 +8,22 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
-static struct rand dice;
+static struct rand rng;
 
-static void start(struct linking_request *o, uint8_t seed[LINKING_KEM_SEED])
+static void make_request(struct linking_request *request, uint8_t seed[LINKING_KEM_SEED])
 {
-	linking_start(o, seed, &dice);
-	rand_fill(&dice, o->id, sizeof o->id);
-	rand_fill(&dice, o->ik, sizeof o->ik);
-	rand_fill(&dice, o->auth, sizeof o->auth);
+	linking_start(request, seed, &rng);
+	rand_fill(&rng, request->id, sizeof request->id);
+	rand_fill(&rng, request->ik, sizeof request->ik);
+	rand_fill(&rng, request->auth, sizeof request->auth);
 }
 
-static void test_the_code(void **state)
+static void test_request_and_qr_code_round_trip(void **state)
 {
-	struct linking_request o, back;
+	struct linking_request request, decoded;
 	struct linking_code c, d;
 	uint8_t seed[32];
 	char qr[LINKING_QR + 1];
@@ -32,14 +32,14 @@ static void test_the_code(void **state)
 	size_t n;
 
 	(void)state;
-	start(&o, seed);
-	linking_request_encode(&o, &b);
-	assert_int_equal(linking_request_decode(&back, b.data, b.len, &e), 0);
-	assert_memory_equal(&back, &o, sizeof o);
-	assert_int_equal(linking_request_decode(&back, b.data, b.len - 1, &e), ERR_FORMAT);
+	make_request(&request, seed);
+	linking_request_encode(&request, &b);
+	assert_int_equal(linking_request_decode(&decoded, b.data, b.len, &e), 0);
+	assert_memory_equal(&decoded, &request, sizeof request);
+	assert_int_equal(linking_request_decode(&decoded, b.data, b.len - 1, &e), ERR_FORMAT);
 	buf_release(&b);
 
-	linking_code_from_request(&c, &o);
+	linking_code_from_request(&c, &request);
 	linking_qr_format(qr, &c);
 	assert_int_equal(strlen(qr), LINKING_QR);
 	assert_int_equal(strncmp(qr, "quipu:link?v=1&id=", 18), 0);
@@ -50,31 +50,32 @@ static void test_the_code(void **state)
 	qr[13] = '2';
 	assert_int_equal(linking_qr_parse(&d, qr, strlen(qr)), ERR_VERSION);
 	qr[13] = '1';
-	qr[20] = '+'; /* of the other alphabet */
+	qr[20] = '+'; /* valid in base64 but not in base64url */
 	assert_int_equal(linking_qr_parse(&d, qr, strlen(qr)), ERR_FORMAT);
 	assert_int_equal(linking_qr_parse(&d, "https://example.org", 19), ERR_FORMAT);
 }
 
-static void test_the_grant(void **state)
+static void test_only_the_scanned_device_can_decrypt_the_grant(void **state)
 {
 	struct linking_grant g = { .account = 77, .aik = { 1 }, .state_key = { 2 } }, got;
 	char digits[2][LINKING_DIGITS + 1];
-	struct buf sealed = BUF_INIT, clear = BUF_INIT;
-	struct linking_request o, evil;
+	struct buf ciphertext = BUF_INIT, plaintext = BUF_INIT;
+	struct linking_request request, forged;
 	struct linking_code scanned;
-	uint8_t seed[32], evil_seed[32];
+	uint8_t seed[32], forged_seed[32];
 	struct err e;
 
 	(void)state;
-	start(&o, seed);
-	linking_code_from_request(&scanned, &o);
+	make_request(&request, seed);
+	linking_code_from_request(&scanned, &request);
 	g.list = span_text("a signed list");
 	g.has_archive = true;
 	g.archive.type = span_text("application/cbor");
 	g.archive.len = 1000;
-	assert_int_equal(linking_encrypt_grant(&o, &scanned, &g, &dice, &sealed, digits[0], &e), 0);
-	assert_int_equal(linking_decrypt_grant(&o, seed, sealed.data, sealed.len, &clear, &got,
-					       digits[1], &e),
+	assert_int_equal(
+		linking_encrypt_grant(&request, &scanned, &g, &rng, &ciphertext, digits[0], &e), 0);
+	assert_int_equal(linking_decrypt_grant(&request, seed, ciphertext.data, ciphertext.len,
+					       &plaintext, &got, digits[1], &e),
 			 0);
 	assert_string_equal(digits[0], digits[1]);
 	assert_int_equal(strlen(digits[0]), 6);
@@ -84,46 +85,48 @@ static void test_the_grant(void **state)
 	assert_int_equal(got.list.n, g.list.n);
 	assert_memory_equal(got.list.p, g.list.p, g.list.n);
 
-	/* For another link, by another device's key, damaged, cut. */
-	o.id[0] ^= 1;
-	assert_int_equal(linking_decrypt_grant(&o, seed, sealed.data, sealed.len, &clear, &got,
-					       digits[1], &e),
+	/* Wrong link ID, wrong device key, corrupt ciphertext and truncated ciphertext. */
+	request.id[0] ^= 1;
+	assert_int_equal(linking_decrypt_grant(&request, seed, ciphertext.data, ciphertext.len,
+					       &plaintext, &got, digits[1], &e),
 			 ERR_CHECKSUM);
-	o.id[0] ^= 1;
-	start(&evil, evil_seed);
-	assert_int_equal(linking_decrypt_grant(&o, evil_seed, sealed.data, sealed.len, &clear, &got,
-					       digits[1], &e),
+	request.id[0] ^= 1;
+	make_request(&forged, forged_seed);
+	assert_int_equal(linking_decrypt_grant(&request, forged_seed, ciphertext.data,
+					       ciphertext.len, &plaintext, &got, digits[1], &e),
 			 ERR_CHECKSUM);
-	sealed.data[40] ^= 1;
-	assert_int_equal(linking_decrypt_grant(&o, seed, sealed.data, sealed.len, &clear, &got,
-					       digits[1], &e),
+	ciphertext.data[40] ^= 1;
+	assert_int_equal(linking_decrypt_grant(&request, seed, ciphertext.data, ciphertext.len,
+					       &plaintext, &got, digits[1], &e),
 			 ERR_CHECKSUM);
-	assert_int_equal(linking_decrypt_grant(&o, seed, sealed.data, LINKING_KEM_CT + 15, &clear,
-					       &got, digits[1], &e),
+	assert_int_equal(linking_decrypt_grant(&request, seed, ciphertext.data, LINKING_KEM_CT + 15,
+					       &plaintext, &got, digits[1], &e),
 			 ERR_FORMAT);
 
-	/* The server puts its own keys into the offer. */
-	memcpy(evil.id, o.id, sizeof o.id);
-	buf_clear(&sealed);
-	assert_int_equal(linking_encrypt_grant(&evil, &scanned, &g, &dice, &sealed, digits[0], &e),
-			 ERR_CHECKSUM);
-	evil = o;
-	evil.auth[31] ^= 1;
-	assert_int_equal(linking_encrypt_grant(&evil, &scanned, &g, &dice, &sealed, digits[0], &e),
-			 ERR_CHECKSUM);
-	assert_int_equal(sealed.len, 0);
-	buf_release(&sealed);
-	prim_wipe_buf(&clear);
+	/* The server substitutes its own keys in the link request. */
+	memcpy(forged.id, request.id, sizeof request.id);
+	buf_clear(&ciphertext);
+	assert_int_equal(
+		linking_encrypt_grant(&forged, &scanned, &g, &rng, &ciphertext, digits[0], &e),
+		ERR_CHECKSUM);
+	forged = request;
+	forged.auth[31] ^= 1;
+	assert_int_equal(
+		linking_encrypt_grant(&forged, &scanned, &g, &rng, &ciphertext, digits[0], &e),
+		ERR_CHECKSUM);
+	assert_int_equal(ciphertext.len, 0);
+	buf_release(&ciphertext);
+	prim_wipe_buf(&plaintext);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_the_code),
-		cmocka_unit_test(test_the_grant),
+		cmocka_unit_test(test_request_and_qr_code_round_trip),
+		cmocka_unit_test(test_only_the_scanned_device_can_decrypt_the_grant),
 	};
 
 	prim_init();
-	rand_seeded(&dice, 4);
+	rand_seeded(&rng, 4);
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

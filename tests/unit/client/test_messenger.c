@@ -1,5 +1,6 @@
-/* Phones that talk through a server which must not understand them: first contact,
- * crashes, lists that change, identities that change, what could not be read. */
+/* Tests end-to-end encrypted messaging between complete clients through a mock server
+ * (tests/lib/messenger_fixture.h): first contact, crashes, changes of device lists and identities,
+ * recovery from decryption failures, and groups. */
 #include "tests/lib/messenger_fixture.h"
 
 #include <setjmp.h>
@@ -9,663 +10,672 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 static int setup(void **state)
 {
-	struct phones *w = calloc(1, sizeof *w);
+	struct messenger_fixture *f = calloc(1, sizeof *f);
 
-	phones_init(w, 4, 1);
-	phones_pass(w, 1000);
-	*state = w;
+	messenger_fixture_init(f, 4, 1);
+	fixture_advance_ms(f, 1000);
+	*state = f;
 	return 0;
 }
 
 static int teardown(void **state)
 {
-	phones_release(*state);
+	messenger_fixture_release(*state);
 	free(*state);
 	return 0;
 }
 
-static void the_first_message_arrives_and_the_server_cannot_read_it(void **state)
+static void first_messages_arrive_without_leaking_plaintext(void **state)
 {
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 
-	assert_true(messenger_ready(w->phone[0].crypt) && messenger_ready(w->phone[1].crypt));
-	phone_say(w, 0, 1, "the first secret");
-	phones_run(w);
-	assert_string_equal(phone_log(&w->phone[1]), "the first secret\n");
-	phone_say(w, 1, 0, "the second secret");
-	phone_say(w, 1, 0, "the third secret");
-	phones_run(w);
-	assert_string_equal(phone_log(&w->phone[0]), "the second secret\nthe third secret\n");
-	assert_null(memmem(w->seen.data, w->seen.len, "secret", 6));
-	assert_int_equal(w->phone[0].alarms + w->phone[1].alarms, 0);
-	assert_int_equal(w->takes, 1);
-	assert_int_equal(client_outbox_len(w->phone[0].client), 0);
+	assert_true(messenger_ready(f->devices[0].messenger) &&
+		    messenger_ready(f->devices[1].messenger));
+	fixture_send_text(f, 0, 1, "the first secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "the first secret\n");
+	fixture_send_text(f, 1, 0, "the second secret");
+	fixture_send_text(f, 1, 0, "the third secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[0]), "the second secret\nthe third secret\n");
+	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
+	assert_int_equal(f->devices[0].alarms + f->devices[1].alarms, 0);
+	assert_int_equal(f->prekey_claims, 1);
+	assert_int_equal(client_outbox_len(f->devices[0].client), 0);
 }
 
-/* Published keys are enough: nobody has to be there. */
-static void a_message_waits_for_somebody_who_is_away(void **state)
+/* The recipient's published prekeys are enough to start a session. */
+static void offline_recipient_receives_the_message_later(void **state)
 {
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 
-	w->phone[1].offline = true;
-	phones_run(w);
-	phone_say(w, 0, 1, "good morning");
-	phones_run(w);
-	assert_int_equal(client_outbox_len(w->phone[0].client), 0);
-	w->phone[1].offline = false;
-	phones_pass(w, 120000);
-	assert_string_equal(phone_log(&w->phone[1]), "good morning\n");
+	f->devices[1].offline = true;
+	fixture_run(f);
+	fixture_send_text(f, 0, 1, "good morning");
+	fixture_run(f);
+	assert_int_equal(client_outbox_len(f->devices[0].client), 0);
+	f->devices[1].offline = false;
+	fixture_advance_ms(f, 120000);
+	assert_string_equal(received_text(&f->devices[1]), "good morning\n");
 }
 
-/* Power goes wherever it likes, acks get lost: each message is read once, and no ratchet
- * ever encrypts two things with one key (the receiver would see a repeated one). */
-static void crashes_lose_and_double_nothing(void **state)
+/* Despite random crashes and lost acks, every message arrives and no ratchet key is used twice.
+ * A reused key would show up as an undecryptable message at the recipient. */
+static void crashes_lose_no_messages_and_reuse_no_keys(void **state)
 {
-	struct phones *w = *state;
-	struct rand dice;
+	struct messenger_fixture *f = *state;
+	struct rand rng;
 	char line[32];
 	unsigned i;
 
-	rand_seeded(&dice, 5);
+	rand_seeded(&rng, 5);
 	for (i = 0; i < 60; i++) {
-		unsigned who = (unsigned)rand_below(&dice, 2);
+		unsigned crashing_device = (unsigned)rand_below(&rng, 2);
 
 		snprintf(line, sizeof line, "line %u", i);
-		phone_say(w, 0, 1, line);
-		/* What the user typed is durable before he is told so. */
-		assert_int_equal(w->phone[0].mem.store.ops->sync(&w->phone[0].mem.store, NULL), 0);
-		w->lose_acks = (unsigned)rand_below(&dice, 3);
-		if (rand_below(&dice, 2))
-			phones_run(w);
-		phone_crash(w, who, (size_t)rand_below(&dice, 6));
-		phones_pass(w, 1000);
+		fixture_send_text(f, 0, 1, line);
+		/* An application syncs the store before it shows a message as queued. */
+		assert_int_equal(f->devices[0].mem.store.ops->sync(&f->devices[0].mem.store, NULL),
+				 0);
+		f->drop_acks = (unsigned)rand_below(&rng, 3);
+		if (rand_below(&rng, 2))
+			fixture_run(f);
+		fixture_crash_device(f, crashing_device, (size_t)rand_below(&rng, 6));
+		fixture_advance_ms(f, 1000);
 	}
-	w->lose_acks = 0;
-	phones_pass(w, 100000);
-	phones_pass(w, 100000);
-	/* A record that was shown but not stored when the power went is shown again. */
-	assert_int_equal(client_outbox_len(w->phone[0].client), 0);
+	f->drop_acks = 0;
+	fixture_advance_ms(f, 100000);
+	fixture_advance_ms(f, 100000);
+	/* A record that was lost in a crash is delivered again, so the text may have duplicates. */
+	assert_int_equal(client_outbox_len(f->devices[0].client), 0);
 	for (i = 0; i < 60; i++) {
 		snprintf(line, sizeof line, "line %u\n", i);
-		assert_non_null(strstr(phone_log(&w->phone[1]), line));
+		assert_non_null(strstr(received_text(&f->devices[1]), line));
 	}
-	assert_null(strchr(phone_log(&w->phone[1]), '?'));
-	assert_int_equal(w->phone[1].unreadable + w->phone[0].alarms + w->phone[1].alarms, 0);
+	assert_null(strchr(received_text(&f->devices[1]), '?'));
+	assert_int_equal(f->devices[1].unreadable + f->devices[0].alarms + f->devices[1].alarms, 0);
 }
 
-/* The account has a new owner, with another device. */
-static void begin_anew(struct phones *w, unsigned i)
+/* Registers the account of device i again, with a new device and a new identity key. */
+static void register_again(struct messenger_fixture *f, unsigned i)
 {
-	struct phone *p = &w->phone[i];
+	struct test_device *p = &f->devices[i];
 
 	client_free(p->client);
-	messenger_free(p->crypt);
+	messenger_free(p->messenger);
 	store_mem_release(&p->mem);
 	store_mem_init(&p->mem);
-	memset(&w->shelf[i], 0, sizeof w->shelf[i]);
-	p->device++; /* no number is given twice */
-	phone_open(w, i);
+	memset(&f->prekey_pools[i], 0, sizeof f->prekey_pools[i]);
+	p->device++; /* device numbers are never reused */
+	fixture_open_device(f, i);
 }
 
-/* Somebody registers anew: a banner, and after a comparison nothing goes out unasked. */
-static void a_new_identity_is_never_silent(void **state)
+/* A contact's new identity key raises an event. If the contact was verified, sends are rejected
+ * until the user accepts the new key. */
+static void identity_change_blocks_sends_to_a_verified_contact(void **state)
 {
-	struct phones *w = *state;
-	struct phone *bob = &w->phone[1];
+	struct messenger_fixture *f = *state;
+	struct test_device *bob = &f->devices[1];
 
-	phone_say(w, 0, 1, "one");
-	phones_run(w);
-	assert_int_equal(messenger_accept_identity(w->phone[0].crypt, bob->account, true, NULL), 0);
-	begin_anew(w, 1);
-	phones_pass(w, 1000);
-	messenger_lookup(w->phone[0].crypt, bob->account);
-	phones_run(w);
-	assert_int_equal(w->phone[0].identity, 1);
-	phone_say(w, 0, 1, "two");
-	phones_run(w);
-	assert_int_equal(w->phone[0].refused, 1);
-	assert_string_equal(w->phone[0].problem, "identity-changed");
-	assert_int_equal(messenger_accept_identity(w->phone[0].crypt, bob->account, false, NULL),
-			 0);
-	phone_say(w, 0, 1, "three");
-	phones_run(w);
-	assert_string_equal(phone_log(bob), "one\n?\nthree\n"); /* not written for this device */
+	fixture_send_text(f, 0, 1, "one");
+	fixture_run(f);
+	assert_int_equal(
+		messenger_accept_identity(f->devices[0].messenger, bob->account, true, NULL), 0);
+	register_again(f, 1);
+	fixture_advance_ms(f, 1000);
+	messenger_lookup(f->devices[0].messenger, bob->account);
+	fixture_run(f);
+	assert_int_equal(f->devices[0].identity_events, 1);
+	fixture_send_text(f, 0, 1, "two");
+	fixture_run(f);
+	assert_int_equal(f->devices[0].rejected, 1);
+	assert_string_equal(f->devices[0].problem, "identity-changed");
+	assert_int_equal(
+		messenger_accept_identity(f->devices[0].messenger, bob->account, false, NULL), 0);
+	fixture_send_text(f, 0, 1, "three");
+	fixture_run(f);
+	/* The "?" is the first message, which was encrypted for the old device. */
+	assert_string_equal(received_text(bob), "one\n?\nthree\n");
 }
 
-/* A session that is lost on one side: the message is asked for, comes again, and says
- * which one it is. */
-static void what_cannot_be_read_comes_again(void **state)
+/* Bob loses his session. He requests a retry of the undecryptable message, and the sender resends
+ * it, marked as resent. */
+static void undecryptable_message_is_resent(void **state)
 {
-	struct phones *w = *state;
-	struct client_row gone = { .table = 4, .id = w->phone[0].account, .sub = 1 };
-	struct phone *bob = &w->phone[1];
+	struct messenger_fixture *f = *state;
+	/* A row without a value deletes the stored session. */
+	struct client_row deleted_session = { .table = 4, .id = f->devices[0].account, .sub = 1 };
+	struct test_device *bob = &f->devices[1];
 
-	phone_say(w, 0, 1, "one");
-	phones_run(w);
-	phone_say(w, 1, 0, "answer");
-	phones_run(w);
-	phone_say(w, 0, 1, "two");
-	phones_run(w);
-	assert_int_equal(bob->mem.store.ops->row(&bob->mem.store, &gone, NULL), 0);
-	phone_crash(w, 1, SIZE_MAX);
-	phones_pass(w, 60000);
-	phone_say(w, 0, 1, "three");
-	phones_pass(w, 60000);
-	assert_string_equal(phone_log(bob), "one\ntwo\n?\nagain: three\n");
-	phone_say(w, 0, 1, "four");
-	phones_run(w);
-	assert_string_equal(phone_log(bob), "one\ntwo\n?\nagain: three\nfour\n");
-	assert_int_equal(messenger_counts(w->phone[0].crypt)->resent, 1);
+	fixture_send_text(f, 0, 1, "one");
+	fixture_run(f);
+	fixture_send_text(f, 1, 0, "reply");
+	fixture_run(f);
+	fixture_send_text(f, 0, 1, "two");
+	fixture_run(f);
+	assert_int_equal(bob->mem.store.ops->row(&bob->mem.store, &deleted_session, NULL), 0);
+	fixture_crash_device(f, 1, SIZE_MAX);
+	fixture_advance_ms(f, 60000);
+	fixture_send_text(f, 0, 1, "three");
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(bob), "one\ntwo\n?\nagain: three\n");
+	fixture_send_text(f, 0, 1, "four");
+	fixture_run(f);
+	assert_string_equal(received_text(bob), "one\ntwo\n?\nagain: three\nfour\n");
+	assert_int_equal(messenger_counts(f->devices[0].messenger)->resent, 1);
 }
 
-/* Its account signs for a device, whose keys nobody has. */
-static void list_one_more(struct phones *w, uint32_t device)
+/* Adds a device to the signed list of device 0's account without running a client for it. */
+static void add_device_to_list(struct messenger_fixture *f, uint32_t device)
 {
-	struct phone *a = &w->phone[0];
-	struct messenger_contact_info me;
+	struct test_device *a = &f->devices[0];
+	struct messenger_contact_info own_account;
 	struct device_identity id;
 	uint8_t proof[64];
 
 	identity_generate(&id, SUITES_ALL, &a->rand);
-	messenger_get_contact(a->crypt, a->account, &me);
-	devlist_prove(proof, a->account, me.aik, id.auth.public, &id.ik);
-	assert_int_equal(
-		messenger_add_device(a->crypt, device, id.ik.public, id.auth.public, proof, NULL),
-		0);
+	messenger_get_contact(a->messenger, a->account, &own_account);
+	devlist_prove(proof, a->account, own_account.aik, id.auth.public, &id.ik);
+	assert_int_equal(messenger_add_device(a->messenger, device, id.ik.public, id.auth.public,
+					      proof, NULL),
+			 0);
 	identity_release(&id);
 }
 
-/* Whoever wrote before the second device was there meets 409, and nothing is lost. */
-static void two_devices_of_one_account_read_the_same(void **state)
+/* A sender with an outdated device list gets a 409, fetches the new list and retries. */
+static void linked_devices_receive_the_same_messages(void **state)
 {
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 
-	phone_say(w, 1, 0, "one");
-	phones_run(w);
-	phone_link(w, 2, 0);
-	buf_clear(&w->phone[2].log);
-	assert_true(messenger_ready(w->phone[2].crypt) && !messenger_unlisted(w->phone[2].crypt));
-	phone_say(w, 1, 0, "two");
-	phones_run(w);
-	assert_int_equal(w->mismatches, 1);
-	assert_string_equal(phone_log(&w->phone[0]), "one\ntwo\n");
-	assert_string_equal(phone_log(&w->phone[2]), "two\n");
-	assert_int_equal(w->phone[1].devices, 1);
-	/* Either one's words are the other's too. */
-	phone_say(w, 0, 1, "from the first");
-	phones_run(w);
-	phone_say(w, 2, 1, "from the second");
-	phones_run(w);
-	assert_string_equal(phone_log(&w->phone[1]), "from the first\nfrom the second\n");
-	assert_string_equal(phone_log(&w->phone[0]), "one\ntwo\nfrom the second\n");
-	assert_string_equal(phone_log(&w->phone[2]), "two\nfrom the first\n");
-	assert_int_equal(w->phone[0].alarms + w->phone[1].alarms + w->phone[2].alarms, 0);
+	fixture_send_text(f, 1, 0, "one");
+	fixture_run(f);
+	fixture_link_device(f, 2, 0);
+	buf_clear(&f->devices[2].received);
+	assert_true(messenger_ready(f->devices[2].messenger) &&
+		    !messenger_unlisted(f->devices[2].messenger));
+	fixture_send_text(f, 1, 0, "two");
+	fixture_run(f);
+	assert_int_equal(f->rejected_sends, 1);
+	assert_string_equal(received_text(&f->devices[0]), "one\ntwo\n");
+	assert_string_equal(received_text(&f->devices[2]), "two\n");
+	assert_int_equal(f->devices[1].device_list_events, 1);
+	/* Each device also receives the messages that the account's other device sends. */
+	fixture_send_text(f, 0, 1, "from the first");
+	fixture_run(f);
+	fixture_send_text(f, 2, 1, "from the second");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "from the first\nfrom the second\n");
+	assert_string_equal(received_text(&f->devices[0]), "one\ntwo\nfrom the second\n");
+	assert_string_equal(received_text(&f->devices[2]), "two\nfrom the first\n");
+	assert_int_equal(f->devices[0].alarms + f->devices[1].alarms + f->devices[2].alarms, 0);
 }
 
-/* A device is logged out, and its account signs no list without it: the others get what is
- * written all the same, from who had written to it and from who had not. */
-static void a_removed_device_keeps_nothing_from_the_others(void **state)
+/* A device is removed on the server but remains in the signed list. The other devices still
+ * receive messages, both from a sender that had a session with it and from a new sender. */
+static void removed_device_does_not_block_delivery(void **state)
 {
-	struct phones *w = *state;
-	struct messenger_contact_info me;
+	struct messenger_fixture *f = *state;
+	struct messenger_contact_info own_account;
 
-	phone_link(w, 2, 0);
-	phone_say(w, 0, 1, "hello");
-	phone_say(w, 1, 0, "one");
-	phones_run(w);
-	phone_remove(w, 2);
-	phone_say(w, 1, 0, "two");
-	phone_say(w, 3, 0, "from a stranger");
-	phones_pass(w, 1000);
-	assert_string_equal(phone_log(&w->phone[0]), "one\ntwo\nfrom a stranger\n");
-	assert_string_equal(phone_log(&w->phone[2]), "hello\none\n");
-	assert_int_equal(w->mismatches, 1);
-	/* Nobody is told a second time. */
-	phone_say(w, 1, 0, "three");
-	phones_pass(w, 1000);
-	assert_int_equal(w->mismatches, 1);
-	/* Its own account hears of it in the same way, and signs a list without it. */
-	phone_say(w, 0, 1, "four");
-	phones_pass(w, 1000);
-	assert_string_equal(phone_log(&w->phone[1]), "hello\nfour\n");
-	assert_int_equal(w->mismatches, 2);
-	messenger_get_contact(w->phone[0].crypt, w->phone[0].account, &me);
-	assert_int_equal(me.devices, 1);
-	assert_int_equal(w->phone[0].refused + w->phone[1].refused + w->phone[3].refused, 0);
-	assert_int_equal(w->phone[0].alarms + w->phone[1].alarms + w->phone[3].alarms, 0);
+	fixture_link_device(f, 2, 0);
+	fixture_send_text(f, 0, 1, "hello");
+	fixture_send_text(f, 1, 0, "one");
+	fixture_run(f);
+	fixture_remove_device(f, 2);
+	fixture_send_text(f, 1, 0, "two");
+	fixture_send_text(f, 3, 0, "from a new sender");
+	fixture_advance_ms(f, 1000);
+	assert_string_equal(received_text(&f->devices[0]), "one\ntwo\nfrom a new sender\n");
+	assert_string_equal(received_text(&f->devices[2]), "hello\none\n");
+	assert_int_equal(f->rejected_sends, 1);
+	/* The sender remembers the removal, so its next send is not rejected. */
+	fixture_send_text(f, 1, 0, "three");
+	fixture_advance_ms(f, 1000);
+	assert_int_equal(f->rejected_sends, 1);
+	/* The primary device also learns of it from a rejected send, and signs a new list. */
+	fixture_send_text(f, 0, 1, "four");
+	fixture_advance_ms(f, 1000);
+	assert_string_equal(received_text(&f->devices[1]), "hello\nfour\n");
+	assert_int_equal(f->rejected_sends, 2);
+	messenger_get_contact(f->devices[0].messenger, f->devices[0].account, &own_account);
+	assert_int_equal(own_account.devices, 1);
+	assert_int_equal(f->devices[0].rejected + f->devices[1].rejected + f->devices[3].rejected,
+			 0);
+	assert_int_equal(f->devices[0].alarms + f->devices[1].alarms + f->devices[3].alarms, 0);
 }
 
-/* Else the server would refuse each later list, and no device could be linked any more. */
-static void the_next_list_is_without_removed_devices(void **state)
+/* Otherwise the server would reject every later list, and no more devices could be linked. */
+static void next_device_list_omits_removed_devices(void **state)
 {
-	static const uint32_t there[] = { 1, 4 };
-	struct phones *w = *state;
-	struct messenger_contact_info me;
+	static const uint32_t registered[] = { 1, 4 };
+	struct messenger_fixture *f = *state;
+	struct messenger_contact_info own_account;
 
-	list_one_more(w, 2);
-	phones_run(w);
-	list_one_more(w, 3);
-	phones_run(w);
-	messenger_set_registered_devices(w->phone[0].crypt, there, 2);
-	list_one_more(w, 4);
-	messenger_get_contact(w->phone[0].crypt, w->phone[0].account, &me);
-	assert_int_equal(me.devices, 2);
-	assert_int_equal(me.device[0].device, 1);
-	assert_int_equal(me.device[1].device, 4);
-	/* Whatever the server says: not without the one that signs. */
-	messenger_set_registered_devices(w->phone[0].crypt, there + 1, 1);
-	phones_run(w);
-	messenger_get_contact(w->phone[0].crypt, w->phone[0].account, &me);
-	assert_int_equal(me.devices, 2);
+	add_device_to_list(f, 2);
+	fixture_run(f);
+	add_device_to_list(f, 3);
+	fixture_run(f);
+	messenger_set_registered_devices(f->devices[0].messenger, registered, 2);
+	add_device_to_list(f, 4);
+	messenger_get_contact(f->devices[0].messenger, f->devices[0].account, &own_account);
+	assert_int_equal(own_account.devices, 2);
+	assert_int_equal(own_account.device[0].device, 1);
+	assert_int_equal(own_account.device[1].device, 4);
+	/* The signing device stays in the list even if the server omits it. */
+	messenger_set_registered_devices(f->devices[0].messenger, registered + 1, 1);
+	fixture_run(f);
+	messenger_get_contact(f->devices[0].messenger, f->devices[0].account, &own_account);
+	assert_int_equal(own_account.devices, 2);
 }
 
-/* Who has no device left is told to be out of reach; with a new one he is back. */
-static void an_account_without_devices_is_out_of_reach(void **state)
+/* Sends fail while the account has no devices, and succeed again once it registers a new one. */
+static void account_without_devices_is_unreachable(void **state)
 {
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 
-	phone_say(w, 0, 1, "one");
-	phones_run(w);
-	phone_remove(w, 1);
-	phone_say(w, 0, 1, "two");
-	phones_pass(w, 1000);
-	assert_int_equal(w->phone[0].refused, 1);
-	assert_string_equal(w->phone[0].problem, "no-keys");
-	w->phone[1].removed = w->phone[1].offline = false;
-	begin_anew(w, 1);
-	phones_pass(w, 60000);
-	phone_say(w, 0, 1, "three");
-	phones_pass(w, 60000);
-	assert_non_null(strstr(phone_log(&w->phone[1]), "three\n"));
+	fixture_send_text(f, 0, 1, "one");
+	fixture_run(f);
+	fixture_remove_device(f, 1);
+	fixture_send_text(f, 0, 1, "two");
+	fixture_advance_ms(f, 1000);
+	assert_int_equal(f->devices[0].rejected, 1);
+	assert_string_equal(f->devices[0].problem, "no-keys");
+	f->devices[1].removed = f->devices[1].offline = false;
+	register_again(f, 1);
+	fixture_advance_ms(f, 60000);
+	fixture_send_text(f, 0, 1, "three");
+	fixture_advance_ms(f, 60000);
+	assert_non_null(strstr(received_text(&f->devices[1]), "three\n"));
 }
 
-/* The list that names a new device is not at the server yet: that is no reason for the
- * device to believe that it is on none, and what it says waits. */
-static void a_linked_device_may_be_faster_than_its_list(void **state)
+/* The list that contains a new device has not reached the server yet. The device must not
+ * conclude that it was removed, and must be able to send once the list is published. */
+static void linked_device_waits_for_its_list_to_be_published(void **state)
 {
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 
-	w->phone[0].offline = true;
-	phone_link(w, 2, 0);
-	assert_false(messenger_unlisted(w->phone[2].crypt));
-	w->phone[0].offline = false;
-	phones_pass(w, 60000);
-	phone_say(w, 2, 1, "here I am");
-	phones_pass(w, 60000);
-	assert_string_equal(phone_log(&w->phone[1]), "here I am\n");
-	assert_int_equal(w->phone[2].refused, 0);
+	f->devices[0].offline = true;
+	fixture_link_device(f, 2, 0);
+	assert_false(messenger_unlisted(f->devices[2].messenger));
+	f->devices[0].offline = false;
+	fixture_advance_ms(f, 60000);
+	fixture_send_text(f, 2, 1, "here I am");
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(&f->devices[1]), "here I am\n");
+	assert_int_equal(f->devices[2].rejected, 0);
 }
 
-/* While one list is on its way another is made: that one goes too. */
-static void a_list_made_during_a_call_is_published(void **state)
+/* A list that is signed while the previous one is being uploaded is uploaded afterward. */
+static void list_signed_during_an_upload_is_also_published(void **state)
 {
-	struct phones *w = *state;
-	struct phone *a = &w->phone[0];
-	struct messenger_contact_info me;
+	struct messenger_fixture *f = *state;
+	struct test_device *a = &f->devices[0];
+	struct messenger_contact_info own_account;
 	struct client_request r;
 
 	a->offline = true;
-	phone_link(w, 2, 0);
-	assert_true(messenger_next_request(a->crypt, &r));
+	fixture_link_device(f, 2, 0);
+	assert_true(messenger_next_request(a->messenger, &r));
 	assert_string_equal(r.path, "/v1/devices/list");
-	list_one_more(w, 3);
-	messenger_on_response(a->crypt, 200, "{}", 2, 0);
-	assert_true(messenger_next_request(a->crypt, &r));
+	add_device_to_list(f, 3);
+	messenger_on_response(a->messenger, 200, "{}", 2, 0);
+	assert_true(messenger_next_request(a->messenger, &r));
 	assert_string_equal(r.path, "/v1/devices/list");
-	messenger_on_response(a->crypt, 200, "{}", 2, 0);
-	messenger_get_contact(a->crypt, a->account, &me);
-	assert_int_equal(me.devices, 3);
+	messenger_on_response(a->messenger, 200, "{}", 2, 0);
+	messenger_get_contact(a->messenger, a->account, &own_account);
+	assert_int_equal(own_account.devices, 3);
 }
 
-/* Who registers anew and speaks at once is heard once his list is there. */
-static void the_first_words_after_a_new_registration_go_out(void **state)
+/* A message queued right after a new registration is sent once the new list is published. */
+static void message_queued_during_registration_is_sent(void **state)
 {
-	struct phones *w = *state;
-	struct phone *bob = &w->phone[1];
+	struct messenger_fixture *f = *state;
+	struct test_device *bob = &f->devices[1];
 
-	begin_anew(w, 1);
-	phone_say(w, 1, 0, "it is me");
-	phones_run(w);
+	register_again(f, 1);
+	fixture_send_text(f, 1, 0, "it is me");
+	fixture_run(f);
 	assert_int_equal(client_outbox_len(bob->client), 0);
-	assert_string_equal(phone_log(&w->phone[0]), "it is me\n");
+	assert_string_equal(received_text(&f->devices[0]), "it is me\n");
 }
 
-static void an_account_without_keys_is_told_apart(void **state)
+static void send_to_account_without_keys_is_rejected(void **state)
 {
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 	struct content c = { .kind = CONTENT_TEXT, .text = span_text("hello?") };
 	uint64_t seq;
 
-	assert_int_equal(messenger_send(w->phone[0].crypt, 0x999, &c, 0, &seq, NULL), 0);
-	phones_run(w);
-	assert_string_equal(w->phone[0].problem, "no-keys");
-	assert_int_equal(messenger_has_keys(w->phone[0].crypt, 0x999), 0);
-	phone_say(w, 0, 1, "goes on");
-	phones_run(w);
-	assert_string_equal(phone_log(&w->phone[1]), "goes on\n");
+	assert_int_equal(messenger_send(f->devices[0].messenger, 0x999, &c, 0, &seq, NULL), 0);
+	fixture_run(f);
+	assert_string_equal(f->devices[0].problem, "no-keys");
+	assert_int_equal(messenger_has_keys(f->devices[0].messenger, 0x999), 0);
+	fixture_send_text(f, 0, 1, "goes on");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "goes on\n");
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
-/* One ciphertext for all who are in; whoever went has the key of before and no other. */
-static void a_group_reads_and_who_was_removed_does_not(void **state)
+/* All members decrypt the same ciphertext. A removed member does not get the rotated keys. */
+static void removed_member_cannot_read_or_send(void **state)
 {
 	const uint64_t group = 1ull << 63 | 77;
-	struct phones *w = *state;
-	unsigned mismatches;
+	struct messenger_fixture *f = *state;
+	unsigned rejected_sends;
 
-	phone_group(w, 0, group, GROUPCHANGE_CREATE, 6);
-	phone_say_group(w, 0, group, "the first secret");
-	phones_run(w);
-	assert_string_equal(phone_log(&w->phone[1]), "the first secret\n");
-	assert_string_equal(phone_log(&w->phone[2]), "the first secret\n");
-	phone_say_group(w, 2, group, "the second secret");
-	phones_run(w);
-	assert_string_equal(phone_log(&w->phone[0]), "the second secret\n");
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
+	fixture_send_group_text(f, 0, group, "the first secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "the first secret\n");
+	assert_string_equal(received_text(&f->devices[2]), "the first secret\n");
+	fixture_send_group_text(f, 2, group, "the second secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[0]), "the second secret\n");
 
-	/* Who is away does not know, and sends for the group of before. */
-	w->phone[1].offline = true;
-	phone_group(w, 0, group, GROUPCHANGE_REMOVE, 4);
-	phones_run(w);
-	mismatches = w->mismatches;
-	phone_say_group(w, 1, group, "the third secret");
-	w->phone[1].offline = false;
-	phones_pass(w, 120000);
-	assert_true(w->mismatches <= mismatches + 1);
-	phone_say_group(w, 0, group, "the fourth secret");
-	phones_run(w);
-	assert_string_equal(phone_log(&w->phone[0]), "the second secret\nthe third secret\n");
-	assert_non_null(strstr(phone_log(&w->phone[1]), "the fourth secret\n"));
-	assert_string_equal(phone_log(&w->phone[2]), "the first secret\n");
-	assert_null(memmem(w->seen.data, w->seen.len, "secret", 6));
-	phone_say_group(w, 2, group, "let me in");
-	phones_run(w);
-	assert_int_equal(w->phone[2].refused, 1);
-	assert_string_equal(w->phone[2].problem, "not-member");
-	assert_int_equal(w->phone[0].alarms + w->phone[1].alarms + w->phone[2].alarms, 0);
+	/* An offline member misses the removal and queues a message in the old group epoch. */
+	f->devices[1].offline = true;
+	fixture_change_group(f, 0, group, GROUPCHANGE_REMOVE, 4);
+	fixture_run(f);
+	rejected_sends = f->rejected_sends;
+	fixture_send_group_text(f, 1, group, "the third secret");
+	f->devices[1].offline = false;
+	fixture_advance_ms(f, 120000);
+	assert_true(f->rejected_sends <= rejected_sends + 1);
+	fixture_send_group_text(f, 0, group, "the fourth secret");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[0]), "the second secret\nthe third secret\n");
+	assert_non_null(strstr(received_text(&f->devices[1]), "the fourth secret\n"));
+	assert_string_equal(received_text(&f->devices[2]), "the first secret\n");
+	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
+	fixture_send_group_text(f, 2, group, "let me in");
+	fixture_run(f);
+	assert_int_equal(f->devices[2].rejected, 1);
+	assert_string_equal(f->devices[2].problem, "not-member");
+	assert_int_equal(f->devices[0].alarms + f->devices[1].alarms + f->devices[2].alarms, 0);
 }
 
-/* What was written under a key that never came is read once it is asked for: all of it,
- * also when there is a newer key by then. */
-static void a_lost_group_key_is_asked_for(void **state)
+/* Messages whose sender key was lost are decrypted after the key is requested again, even if the
+ * sender has rotated its key in the meantime. */
+static void lost_sender_key_is_requested_again(void **state)
 {
 	const uint64_t group = 1ull << 63 | 83;
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 
-	w->lose_keys = 2;
-	phone_group(w, 0, group, GROUPCHANGE_CREATE, 6);
-	phone_say_group(w, 0, group, "one");
-	phones_run(w);
-	phone_say_group(w, 0, group, "two");
-	phones_run(w);
-	assert_string_equal(phone_log(&w->phone[1]), "");
-	phones_pass(w, 60000);
-	assert_string_equal(phone_log(&w->phone[1]), "one\ntwo\n");
-	assert_string_equal(phone_log(&w->phone[2]), "one\ntwo\n");
+	f->drop_sender_keys = 2;
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
+	fixture_send_group_text(f, 0, group, "one");
+	fixture_run(f);
+	fixture_send_group_text(f, 0, group, "two");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[1]), "");
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(&f->devices[1]), "one\ntwo\n");
+	assert_string_equal(received_text(&f->devices[2]), "one\ntwo\n");
 
-	phone_group(w, 0, group, GROUPCHANGE_ADD, 8);
-	phones_run(w);
-	w->lose_keys = 1;
-	phone_say_group(w, 0, group, "three");
-	phones_run(w);
-	phone_group(w, 0, group, GROUPCHANGE_REMOVE, 4);
-	phone_say_group(w, 0, group, "four");
-	phones_pass(w, 60000);
-	assert_string_equal(phone_log(&w->phone[1]), "one\ntwo\nthree\nfour\n");
-	assert_string_equal(phone_log(&w->phone[2]), "one\ntwo\nthree\n");
-	assert_null(strstr(phone_log(&w->phone[3]), "one"));
-	assert_non_null(strstr(phone_log(&w->phone[3]), "three\n"));
-	assert_int_equal(w->phone[1].unreadable + w->phone[2].unreadable, 0);
+	fixture_change_group(f, 0, group, GROUPCHANGE_ADD, 8);
+	fixture_run(f);
+	f->drop_sender_keys = 1;
+	fixture_send_group_text(f, 0, group, "three");
+	fixture_run(f);
+	fixture_change_group(f, 0, group, GROUPCHANGE_REMOVE, 4);
+	fixture_send_group_text(f, 0, group, "four");
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(&f->devices[1]), "one\ntwo\nthree\nfour\n");
+	assert_string_equal(received_text(&f->devices[2]), "one\ntwo\nthree\n");
+	assert_null(strstr(received_text(&f->devices[3]), "one"));
+	assert_non_null(strstr(received_text(&f->devices[3]), "three\n"));
+	assert_int_equal(f->devices[1].unreadable + f->devices[2].unreadable, 0);
 }
 
-/* This server replays the whole inbox to the new holder, who then requests the keys. */
+/* The mock server replays the whole inbox to the new device, which then requests the keys. */
 static void a_new_identity_cannot_request_old_group_keys(void **state)
 {
 	const uint64_t group = 1ull << 63 | 95;
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 
-	phone_group(w, 0, group, GROUPCHANGE_CREATE, 6);
-	w->lose_keys = 2;
-	phone_say_group(w, 0, group, "old");
-	phones_run(w);
-	begin_anew(w, 1);
-	phones_pass(w, 1000);
-	messenger_lookup(w->phone[0].crypt, w->phone[1].account);
-	phones_run(w);
-	phone_say_group(w, 0, group, "new");
-	phones_run(w);
-	phones_pass(w, 60000);
-	assert_non_null(strstr(phone_log(&w->phone[2]), "old\n"));
-	assert_non_null(strstr(phone_log(&w->phone[1]), "new\n"));
-	assert_null(strstr(phone_log(&w->phone[1]), "old\n"));
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
+	f->drop_sender_keys = 2;
+	fixture_send_group_text(f, 0, group, "old");
+	fixture_run(f);
+	register_again(f, 1);
+	fixture_advance_ms(f, 1000);
+	messenger_lookup(f->devices[0].messenger, f->devices[1].account);
+	fixture_run(f);
+	fixture_send_group_text(f, 0, group, "new");
+	fixture_run(f);
+	fixture_advance_ms(f, 60000);
+	assert_non_null(strstr(received_text(&f->devices[2]), "old\n"));
+	assert_non_null(strstr(received_text(&f->devices[1]), "new\n"));
+	assert_null(strstr(received_text(&f->devices[1]), "old\n"));
 }
 
-/* Into a full mailbox goes where the message is. */
-static void a_message_that_did_not_fit_the_mailbox_is_fetched(void **state)
+/* A full mailbox receives a pointer to the group message, and the client fetches the body. */
+static void group_message_is_fetched_when_the_mailbox_is_full(void **state)
 {
 	const uint64_t group = 1ull << 63 | 86;
-	struct phones *w = *state;
-	struct phone *bob = &w->phone[1];
+	struct messenger_fixture *f = *state;
+	struct test_device *bob = &f->devices[1];
 
-	phone_group(w, 0, group, GROUPCHANGE_CREATE, 2);
-	phone_say_group(w, 0, group, "one");
-	phones_run(w);
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
+	fixture_send_group_text(f, 0, group, "one");
+	fixture_run(f);
 	bob->offline = true;
-	phones_run(w);
-	w->full = bob->account;
-	phone_say_group(w, 0, group, "two");
-	phone_say_group(w, 0, group, "three");
-	phones_run(w);
-	w->full = 0;
-	phone_say_group(w, 0, group, "four");
-	phones_run(w);
+	fixture_run(f);
+	f->full_mailbox_account = bob->account;
+	fixture_send_group_text(f, 0, group, "two");
+	fixture_send_group_text(f, 0, group, "three");
+	fixture_run(f);
+	f->full_mailbox_account = 0;
+	fixture_send_group_text(f, 0, group, "four");
+	fixture_run(f);
 	bob->offline = false;
-	phones_pass(w, 60000);
-	assert_string_equal(phone_log(bob), "one\ntwo\nthree\nfour\n");
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(bob), "one\ntwo\nthree\nfour\n");
 	assert_int_equal(bob->unreadable, 0);
 }
 
-static void a_damaged_group_key_is_asked_for_at_once(void **state)
+static void corrupt_sender_key_is_requested_again_immediately(void **state)
 {
 	const uint64_t group = 1ull << 63 | 84;
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 
-	w->spoil_keys = 1;
-	phone_group(w, 0, group, GROUPCHANGE_CREATE, 2);
-	phone_say_group(w, 0, group, "one");
-	phones_pass(w, 1000);
-	assert_string_equal(phone_log(&w->phone[1]), "one\n");
+	f->corrupt_sender_keys = 1;
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
+	fixture_send_group_text(f, 0, group, "one");
+	fixture_advance_ms(f, 1000);
+	assert_string_equal(received_text(&f->devices[1]), "one\n");
 }
 
-/* Each device writes and reads, those of one account among themselves too; one that is
- * taken off the list reads nothing more. */
-static void all_devices_of_a_group_read_everything(void **state)
+/* Each device receives the messages of all others, including those of its own account. A device
+ * that is removed from its account's list cannot read later messages. */
+static void group_messages_reach_exactly_the_listed_devices(void **state)
 {
 	const uint64_t group = 1ull << 63 | 85;
-	static const char *const say[] = { "a\n", "b\n", "c\n", "d\n" };
-	struct phones *w = *state;
+	static const char *const texts[] = { "a\n", "b\n", "c\n", "d\n" };
+	struct messenger_fixture *f = *state;
 	unsigned i, k;
 
-	phone_link(w, 2, 0);
-	phone_link(w, 3, 1);
-	phone_group(w, 0, group, GROUPCHANGE_CREATE, 2);
-	phones_run(w);
+	fixture_link_device(f, 2, 0);
+	fixture_link_device(f, 3, 1);
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
+	fixture_run(f);
 	for (i = 0; i < 4; i++) {
-		phone_say_group(w, i, group, (const char[]){ say[i][0], 0 });
-		phones_pass(w, 1000);
+		fixture_send_group_text(f, i, group, (const char[]){ texts[i][0], 0 });
+		fixture_advance_ms(f, 1000);
 	}
 	for (i = 0; i < 4; i++)
 		for (k = 0; k < 4; k++)
-			assert_int_equal(!strstr(phone_log(&w->phone[i]), say[k]), i == k);
-	assert_int_equal(messenger_remove_device(w->phone[0].crypt, 2, NULL), 0);
-	phones_pass(w, 1000);
-	phone_say_group(w, 1, group, "secret");
-	phone_say_group(w, 3, group, "secret");
-	phone_say_group(w, 0, group, "secret");
-	phones_pass(w, 60000);
-	assert_non_null(strstr(phone_log(&w->phone[0]), "secret\nsecret\n"));
-	assert_null(strstr(phone_log(&w->phone[2]), "secret"));
+			assert_int_equal(!strstr(received_text(&f->devices[i]), texts[k]), i == k);
+	assert_int_equal(messenger_remove_device(f->devices[0].messenger, 2, NULL), 0);
+	fixture_advance_ms(f, 1000);
+	fixture_send_group_text(f, 1, group, "secret");
+	fixture_send_group_text(f, 3, group, "secret");
+	fixture_send_group_text(f, 0, group, "secret");
+	fixture_advance_ms(f, 60000);
+	assert_non_null(strstr(received_text(&f->devices[0]), "secret\nsecret\n"));
+	assert_null(strstr(received_text(&f->devices[2]), "secret"));
 	for (i = 0; i < 4; i++)
-		assert_int_equal(w->phone[i].alarms + w->phone[i].refused, 0);
+		assert_int_equal(f->devices[i].alarms + f->devices[i].rejected, 0);
 }
 
-/* The server adds somebody and signs for it as well as it can. */
-static void a_ghost_member_is_refused(void **state)
+/* The server adds a member with a change that it signs with its own key. */
+static void member_added_by_the_server_is_rejected(void **state)
 {
 	const uint64_t group = 1ull << 63 | 78;
-	struct phones *w = *state;
-	struct sign_key own;
+	struct messenger_fixture *f = *state;
+	struct sign_key server_key;
 	struct groupchange c;
 	struct buf b = BUF_INIT;
 
-	phone_group(w, 0, group, GROUPCHANGE_CREATE, 2);
-	phones_run(w);
-	assert_int_equal(messenger_group_state(w->phone[1].crypt, group)->n, 2);
-	sign_key_from_seed(&own, (const uint8_t[SIGN_SEED_LEN]){ 1 });
-	groupstate_init_change(&w->room, &c, GROUPCHANGE_ADD, w->phone[0].account, 1);
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
+	fixture_run(f);
+	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->n, 2);
+	sign_key_from_seed(&server_key, (const uint8_t[SIGN_SEED_LEN]){ 1 });
+	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_ADD, f->devices[0].account, 1);
 	c.n = 1;
-	c.targets[0] = w->phone[2].account;
-	groupchange_sign(&c, &own, NULL);
+	c.targets[0] = f->devices[2].account;
+	groupchange_sign(&c, &server_key, NULL);
 	groupchange_encode(&b, &c);
-	assert_int_equal(groupstate_apply(&w->room, &c), GROUP_ACCEPTED);
-	buf_lv(&w->changes, b.data, b.len);
+	assert_int_equal(groupstate_apply(&f->group_state, &c), GROUP_ACCEPTED);
+	buf_lv(&f->changes, b.data, b.len);
 	buf_release(&b);
-	phone_say_group(w, 1, group, "for two");
-	phones_pass(w, 1000);
-	assert_int_equal(messenger_group_state(w->phone[1].crypt, group)->n, 2);
-	assert_int_equal(w->phone[1].refused, 1);
-	assert_int_equal(w->phone[1].alarms, 1);
-	assert_string_equal(phone_log(&w->phone[2]), "");
+	fixture_send_group_text(f, 1, group, "for two");
+	fixture_advance_ms(f, 1000);
+	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->n, 2);
+	assert_int_equal(f->devices[1].rejected, 1);
+	assert_int_equal(f->devices[1].alarms, 1);
+	assert_string_equal(received_text(&f->devices[2]), "");
 }
 
-/* The device that made the group is gone, and its account too may be: who comes later can
- * follow its changes all the same. */
-static void a_newcomer_follows_changes_of_devices_that_are_gone(void **state)
+/* The device that created the group has been removed. A member that joins later can still verify
+ * the group's history. */
+static void new_member_accepts_old_changes_of_a_removed_device(void **state)
 {
 	const uint64_t group = 1ull << 63 | 79;
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 
-	phone_link(w, 2, 0);
-	phone_group(w, 2, group, GROUPCHANGE_CREATE, 1u << 1);
-	phones_run(w);
-	assert_int_equal(messenger_group_state(w->phone[1].crypt, group)->n, 2);
-	assert_int_equal(messenger_remove_device(w->phone[0].crypt, 2, NULL), 0);
-	w->phone[2].offline = true;
-	phones_pass(w, 1000);
-	phone_group(w, 1, group, GROUPCHANGE_ADD, 1u << 3);
-	phones_pass(w, 60000);
-	assert_int_equal(w->phone[3].alarms, 0);
-	assert_non_null(messenger_group_state(w->phone[3].crypt, group));
-	phone_say_group(w, 3, group, "here I am");
-	phones_pass(w, 1000);
-	assert_string_equal(phone_log(&w->phone[0]), "here I am\n");
-	assert_string_equal(phone_log(&w->phone[1]), "here I am\n");
-	assert_string_equal(phone_log(&w->phone[2]), "");
+	fixture_link_device(f, 2, 0);
+	fixture_change_group(f, 2, group, GROUPCHANGE_CREATE, 1u << 1);
+	fixture_run(f);
+	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->n, 2);
+	assert_int_equal(messenger_remove_device(f->devices[0].messenger, 2, NULL), 0);
+	f->devices[2].offline = true;
+	fixture_advance_ms(f, 1000);
+	fixture_change_group(f, 1, group, GROUPCHANGE_ADD, 1u << 3);
+	fixture_advance_ms(f, 60000);
+	assert_int_equal(f->devices[3].alarms, 0);
+	assert_non_null(messenger_group_state(f->devices[3].messenger, group));
+	fixture_send_group_text(f, 3, group, "here I am");
+	fixture_advance_ms(f, 1000);
+	assert_string_equal(received_text(&f->devices[0]), "here I am\n");
+	assert_string_equal(received_text(&f->devices[1]), "here I am\n");
+	assert_string_equal(received_text(&f->devices[2]), "");
 }
 
-/* Behind the group's word that a device is gone nothing counts that it signed. */
-static void a_device_that_is_gone_changes_nothing_more(void **state)
+/* Once the group's log records a device's removal, later changes signed by it are invalid. */
+static void removed_device_cannot_change_the_group(void **state)
 {
 	const uint64_t group = 1ull << 63 | 80;
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 	struct groupchange c;
 	struct buf b = BUF_INIT;
 
-	phone_link(w, 2, 0);
-	phone_group(w, 2, group, GROUPCHANGE_CREATE, 1u << 1);
-	phones_run(w);
-	assert_int_equal(messenger_remove_device(w->phone[0].crypt, 2, NULL), 0);
-	phones_pass(w, 1000);
-	/* Together with the server: it signs on top of that. */
-	groupstate_init_change(&w->room, &c, GROUPCHANGE_TIMER, w->phone[2].account, 2);
+	fixture_link_device(f, 2, 0);
+	fixture_change_group(f, 2, group, GROUPCHANGE_CREATE, 1u << 1);
+	fixture_run(f);
+	assert_int_equal(messenger_remove_device(f->devices[0].messenger, 2, NULL), 0);
+	fixture_advance_ms(f, 1000);
+	/* The removed device colludes with the server to append a change. */
+	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_TIMER, f->devices[2].account, 2);
 	c.number = 60;
-	groupchange_sign(&c, &w->phone[2].ik, NULL);
+	groupchange_sign(&c, &f->devices[2].ik, NULL);
 	groupchange_encode(&b, &c);
-	assert_int_equal(groupstate_apply(&w->room, &c), GROUP_ACCEPTED);
-	buf_lv(&w->changes, b.data, b.len);
+	assert_int_equal(groupstate_apply(&f->group_state, &c), GROUP_ACCEPTED);
+	buf_lv(&f->changes, b.data, b.len);
 	buf_release(&b);
-	phone_group(w, 1, group, GROUPCHANGE_ADD, 1u << 3);
-	phones_pass(w, 60000);
-	assert_int_equal(w->phone[1].alarms, 1);
-	assert_int_equal(messenger_group_state(w->phone[1].crypt, group)->timer, 0);
+	fixture_change_group(f, 1, group, GROUPCHANGE_ADD, 1u << 3);
+	fixture_advance_ms(f, 60000);
+	assert_int_equal(f->devices[1].alarms, 1);
+	assert_int_equal(messenger_group_state(f->devices[1].messenger, group)->timer, 0);
 }
 
-/* An erased account has no lists: who invites vouches for its changes. */
-static void an_erased_account_leaves_a_group_that_can_be_joined(void **state)
+/* A deleted account has no device lists to verify its changes against. They are accepted because
+ * the inviting member signed a later change. */
+static void group_created_by_a_deleted_account_can_be_joined(void **state)
 {
 	const uint64_t group = 1ull << 63 | 81;
-	struct phones *w = *state;
+	struct messenger_fixture *f = *state;
 
-	phone_group(w, 0, group, GROUPCHANGE_CREATE, 1u << 1);
-	phones_run(w);
-	w->phone[0].offline = true;
-	buf_clear(&w->lists[0]);
-	phone_group(w, 1, group, GROUPCHANGE_ADD, 1u << 3);
-	phones_pass(w, 60000);
-	phone_say_group(w, 3, group, "here I am");
-	phones_pass(w, 60000);
-	assert_string_equal(phone_log(&w->phone[1]), "here I am\n");
-	assert_int_equal(w->phone[3].alarms, 0);
+	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 1u << 1);
+	fixture_run(f);
+	f->devices[0].offline = true;
+	buf_clear(&f->lists[0]);
+	fixture_change_group(f, 1, group, GROUPCHANGE_ADD, 1u << 3);
+	fixture_advance_ms(f, 60000);
+	fixture_send_group_text(f, 3, group, "here I am");
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(&f->devices[1]), "here I am\n");
+	assert_int_equal(f->devices[3].alarms, 0);
 }
 
-/* The server names an account that nobody can ask. */
-static void a_ghost_of_an_erased_account_is_refused(void **state)
+/* The server forges a group whose creator has no device list, like a deleted account. */
+static void forged_group_of_an_unknown_account_is_rejected(void **state)
 {
 	const uint64_t group = 1ull << 63 | 82;
-	struct phones *w = *state;
-	struct sign_key own;
+	struct messenger_fixture *f = *state;
+	struct sign_key server_key;
 	struct groupchange c;
 	struct buf b = BUF_INIT;
 
-	sign_key_from_seed(&own, (const uint8_t[SIGN_SEED_LEN]){ 1 });
-	groupstate_init_change(&w->room, &c, GROUPCHANGE_CREATE, 0x999, 1);
+	sign_key_from_seed(&server_key, (const uint8_t[SIGN_SEED_LEN]){ 1 });
+	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_CREATE, 0x999, 1);
 	c.group = group;
 	c.n = 1;
-	c.targets[0] = w->phone[1].account;
-	groupchange_sign(&c, &own, NULL);
+	c.targets[0] = f->devices[1].account;
+	groupchange_sign(&c, &server_key, NULL);
 	groupchange_encode(&b, &c);
-	assert_int_equal(groupstate_apply(&w->room, &c), GROUP_ACCEPTED);
-	buf_lv(&w->changes, b.data, b.len);
+	assert_int_equal(groupstate_apply(&f->group_state, &c), GROUP_ACCEPTED);
+	buf_lv(&f->changes, b.data, b.len);
 	buf_release(&b);
-	phone_say_group(w, 1, group, "who is there?");
-	phones_pass(w, 60000);
-	assert_int_equal(w->phone[1].refused, 1);
-	assert_int_equal(w->phone[1].alarms, 1);
-	assert_null(messenger_group_state(w->phone[1].crypt, group));
+	fixture_send_group_text(f, 1, group, "who is there?");
+	fixture_advance_ms(f, 60000);
+	assert_int_equal(f->devices[1].rejected, 1);
+	assert_int_equal(f->devices[1].alarms, 1);
+	assert_null(messenger_group_state(f->devices[1].messenger, group));
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(the_first_message_arrives_and_the_server_cannot_read_it),
-		T(a_message_waits_for_somebody_who_is_away),
-		T(crashes_lose_and_double_nothing),
-		T(a_new_identity_is_never_silent),
-		T(what_cannot_be_read_comes_again),
-		T(two_devices_of_one_account_read_the_same),
-		T(a_removed_device_keeps_nothing_from_the_others),
-		T(an_account_without_devices_is_out_of_reach),
-		T(the_next_list_is_without_removed_devices),
-		T(a_linked_device_may_be_faster_than_its_list),
-		T(a_list_made_during_a_call_is_published),
-		T(the_first_words_after_a_new_registration_go_out),
-		T(an_account_without_keys_is_told_apart),
-		T(a_group_reads_and_who_was_removed_does_not),
-		T(a_ghost_member_is_refused),
+		T(first_messages_arrive_without_leaking_plaintext),
+		T(offline_recipient_receives_the_message_later),
+		T(crashes_lose_no_messages_and_reuse_no_keys),
+		T(identity_change_blocks_sends_to_a_verified_contact),
+		T(undecryptable_message_is_resent),
+		T(linked_devices_receive_the_same_messages),
+		T(removed_device_does_not_block_delivery),
+		T(account_without_devices_is_unreachable),
+		T(next_device_list_omits_removed_devices),
+		T(linked_device_waits_for_its_list_to_be_published),
+		T(list_signed_during_an_upload_is_also_published),
+		T(message_queued_during_registration_is_sent),
+		T(send_to_account_without_keys_is_rejected),
+		T(removed_member_cannot_read_or_send),
+		T(member_added_by_the_server_is_rejected),
 		T(a_new_identity_cannot_request_old_group_keys),
-		T(a_lost_group_key_is_asked_for),
-		T(a_message_that_did_not_fit_the_mailbox_is_fetched),
-		T(a_damaged_group_key_is_asked_for_at_once),
-		T(all_devices_of_a_group_read_everything),
-		T(a_newcomer_follows_changes_of_devices_that_are_gone),
-		T(a_device_that_is_gone_changes_nothing_more),
-		T(an_erased_account_leaves_a_group_that_can_be_joined),
-		T(a_ghost_of_an_erased_account_is_refused),
+		T(lost_sender_key_is_requested_again),
+		T(group_message_is_fetched_when_the_mailbox_is_full),
+		T(corrupt_sender_key_is_requested_again_immediately),
+		T(group_messages_reach_exactly_the_listed_devices),
+		T(new_member_accepts_old_changes_of_a_removed_device),
+		T(removed_device_cannot_change_the_group),
+		T(group_created_by_a_deleted_account_can_be_joined),
+		T(forged_group_of_an_unknown_account_is_rejected),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
-/* The primitives of the encryption profile against the vectors of their RFCs, and the
- * checks that the wrappers add.  Wycheproof's vectors are in test_wycheproof.c. */
+/* Tests the cryptographic primitives against the vectors in their RFCs, and the input validation
+ * that the wrappers add. The Wycheproof vectors are in test_wycheproof.c. */
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/crypto/sign.h"
@@ -10,11 +10,11 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 /* RFC 7748 5.2 and 6.1 */
-static void test_x25519(void **state)
+static void test_x25519_rfc_vectors(void **state)
 {
 	static const char *alice[] = {
 		"77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a",
@@ -37,12 +37,12 @@ static void test_x25519(void **state)
 		 "e6db6867583030db3594c1a424b15f7c"
 		 "726624ec26b3353b10a903a6d0ab1c4c");
 	assert_int_equal(prim_dh(out, k, u), 0);
-	assert_true(hex_is(out, 32,
-			   "c3da55379de9c6908e94ea4df28d084f"
-			   "32eccf03491c71f754b4075577a28552"));
+	assert_true(hex_equals(out, 32,
+			       "c3da55379de9c6908e94ea4df28d084f"
+			       "32eccf03491c71f754b4075577a28552"));
 
-	/* The second vector's u has the top bit set.  The RFC masks it; a key with two
-	 * spellings is refused here. */
+	/* The second vector's u has the top bit set. The RFC masks that bit, but prim_dh() rejects
+	 * non-canonical keys. */
 	hex_read(k, 32,
 		 "4b66e9d4d1b4673c5ad22691957d6af5"
 		 "c11b6421e0ea01d42ca4169e7918ba0d");
@@ -52,9 +52,9 @@ static void test_x25519(void **state)
 	assert_int_equal(prim_dh(out, k, u), ERR_INVALID);
 	u[31] &= 0x7f;
 	assert_int_equal(prim_dh(out, k, u), 0);
-	assert_true(hex_is(out, 32,
-			   "95cbde9476e8907d7aade45cb4b873f8"
-			   "8b595a68799fa152e6f8f7647aac7957"));
+	assert_true(hex_equals(out, 32,
+			       "95cbde9476e8907d7aade45cb4b873f8"
+			       "8b595a68799fa152e6f8f7647aac7957"));
 
 	memset(k, 0, 32);
 	k[0] = 9;
@@ -64,29 +64,29 @@ static void test_x25519(void **state)
 		memcpy(u, k, 32);
 		memcpy(k, out, 32);
 		if (i == 1)
-			assert_true(hex_is(k, 32,
-					   "422c8e7a6227d7bca1350b3e2bb7279f"
-					   "7897b87bb6854b783c60e80311ae3079"));
+			assert_true(hex_equals(k, 32,
+					       "422c8e7a6227d7bca1350b3e2bb7279f"
+					       "7897b87bb6854b783c60e80311ae3079"));
 	}
-	assert_true(hex_is(k, 32,
-			   "684cf59ba83309552800ef566f2f4d3c"
-			   "1c3887c49360e3875f2eb94d99532c51"));
+	assert_true(hex_equals(k, 32,
+			       "684cf59ba83309552800ef566f2f4d3c"
+			       "1c3887c49360e3875f2eb94d99532c51"));
 
 	hex_read(k, 32, alice[0]);
 	prim_dh_public(u, k);
-	assert_true(hex_is(u, 32, alice[1]));
+	assert_true(hex_equals(u, 32, alice[1]));
 	hex_read(u, 32, bob[1]);
 	assert_int_equal(prim_dh(out, k, u), 0);
-	assert_true(hex_is(out, 32, shared));
+	assert_true(hex_equals(out, 32, shared));
 	hex_read(k, 32, bob[0]);
 	hex_read(u, 32, alice[1]);
 	assert_int_equal(prim_dh(out, k, u), 0);
-	assert_true(hex_is(out, 32, shared));
+	assert_true(hex_equals(out, 32, shared));
 }
 
-static void test_x25519_refuses(void **state)
+static void test_x25519_rejects_invalid_keys(void **state)
 {
-	/* p - 1, p, p + 1, 2^255 - 1, and what they are */
+	/* The keys p - 1, p, p + 1, 2^255 - 1, and p - 1 with the top bit set. */
 	static const struct {
 		uint8_t first, last;
 		bool canonical;
@@ -105,7 +105,7 @@ static void test_x25519_refuses(void **state)
 		u[0] = edge[i].first;
 		u[31] = edge[i].last;
 		assert_int_equal(prim_dh_canonical(u), edge[i].canonical);
-		/* p - 1 has a low order, so none of them gives a secret. */
+		/* All are rejected: p - 1 is canonical but has low order. */
 		memset(out, 1, 32);
 		assert_int_equal(prim_dh(out, k, u), ERR_INVALID);
 		assert_true(prim_is_zero(out, 32));
@@ -118,8 +118,8 @@ static void test_x25519_refuses(void **state)
 	}
 }
 
-/* The converted pair of an Ed25519 pair is a pair. */
-static void test_conversion(void **state)
+/* Converting both halves of an Ed25519 key pair yields a matching X25519 key pair. */
+static void test_ed25519_to_x25519_conversion(void **state)
 {
 	uint8_t dh[32], want[32];
 	struct sign_key k;
@@ -139,9 +139,9 @@ static void test_conversion(void **state)
 }
 
 /* RFC 5869 A.1 to A.3 */
-static void test_hkdf(void **state)
+static void test_hkdf_rfc_vectors(void **state)
 {
-	uint8_t ikm[80], salt[80], info[80], okm[PRIM_HKDF_MAX + 1], same[42];
+	uint8_t ikm[80], salt[80], info[80], okm[PRIM_HKDF_MAX + 1], okm2[42];
 	static const uint8_t zeros[32];
 	size_t i;
 
@@ -152,18 +152,18 @@ static void test_hkdf(void **state)
 		info[i] = (uint8_t)(0xf0 + i);
 	}
 	assert_int_equal(prim_hkdf(okm, 42, salt, 13, ikm, 22, info, 10), 0);
-	assert_true(hex_is(okm, 42,
-			   "3cb25f25faacd57a90434f64d0362f2a2d2d0a90cf1a5a4c"
-			   "5db02d56ecc4c5bf34007208d5b887185865"));
+	assert_true(hex_equals(okm, 42,
+			       "3cb25f25faacd57a90434f64d0362f2a2d2d0a90cf1a5a4c"
+			       "5db02d56ecc4c5bf34007208d5b887185865"));
 	assert_int_equal(prim_hkdf(okm, 42, NULL, 0, ikm, 22, NULL, 0), 0);
-	assert_true(hex_is(okm, 42,
-			   "8da4e775a563c18f715f802a063c5a31b8a11f5c5ee1879e"
-			   "c3454e5f3c738d2d9d201395faa4b61a96c8"));
-	/* What the profile calls "salt 32 zero bytes". */
-	assert_int_equal(prim_hkdf(same, 42, zeros, 32, ikm, 22, NULL, 0), 0);
-	assert_memory_equal(okm, same, 42);
-	prim_derive(same, 42, ikm, 22, "");
-	assert_memory_equal(okm, same, 42);
+	assert_true(hex_equals(okm, 42,
+			       "8da4e775a563c18f715f802a063c5a31b8a11f5c5ee1879e"
+			       "c3454e5f3c738d2d9d201395faa4b61a96c8"));
+	/* An absent salt is equivalent to 32 zero bytes, which is what prim_derive() uses. */
+	assert_int_equal(prim_hkdf(okm2, 42, zeros, 32, ikm, 22, NULL, 0), 0);
+	assert_memory_equal(okm, okm2, 42);
+	prim_derive(okm2, 42, ikm, 22, "");
+	assert_memory_equal(okm, okm2, 42);
 
 	for (i = 0; i < 80; i++) {
 		ikm[i] = (uint8_t)i;
@@ -171,92 +171,94 @@ static void test_hkdf(void **state)
 		info[i] = (uint8_t)(0xb0 + i);
 	}
 	assert_int_equal(prim_hkdf(okm, 82, salt, 80, ikm, 80, info, 80), 0);
-	assert_true(hex_is(okm, 82,
-			   "b11e398dc80327a1c8e7f78c596a49344f012eda2d4efad8a050cc4c19afa97c"
-			   "59045a99cac7827271cb41c65e590e09da3275600c2f09b8367793a9aca3db71"
-			   "cc30c58179ec3e87c14c01d5c1f3434f1d87"));
+	assert_true(hex_equals(okm, 82,
+			       "b11e398dc80327a1c8e7f78c596a49344f012eda2d4efad8a050cc4c19afa97c"
+			       "59045a99cac7827271cb41c65e590e09da3275600c2f09b8367793a9aca3db71"
+			       "cc30c58179ec3e87c14c01d5c1f3434f1d87"));
 	assert_int_equal(prim_hkdf(okm, PRIM_HKDF_MAX, salt, 1, ikm, 1, NULL, 0), 0);
 	assert_int_equal(prim_hkdf(okm, PRIM_HKDF_MAX + 1, salt, 1, ikm, 1, NULL, 0), ERR_INVALID);
 }
 
 /* RFC 4231 4.2, 4.3, 4.7: a short key, a text key, one longer than a block */
-static void test_hmac(void **state)
+static void test_hmac_rfc_vectors(void **state)
 {
 	static const char long_text[] = "Test Using Larger Than Block-Size Key - Hash Key First";
-	uint8_t key[131], out[PRIM_HMAC], cut[PRIM_MAC];
+	uint8_t key[131], out[PRIM_HMAC], truncated[PRIM_MAC];
 	struct hash_part parts[2] = { { "Hi", 2 }, { " There", 6 } };
 
 	(void)state;
 	memset(key, 0x0b, 20);
 	prim_hmac(out, key, 20, parts, 2);
-	assert_true(hex_is(out, 32,
-			   "b0344c61d8db38535ca8afceaf0bf12b"
-			   "881dc200c9833da726e9376c2e32cff7"));
+	assert_true(hex_equals(out, 32,
+			       "b0344c61d8db38535ca8afceaf0bf12b"
+			       "881dc200c9833da726e9376c2e32cff7"));
 	parts[0] = (struct hash_part){ "what do ya want for nothing?", 28 };
 	prim_hmac(out, "Jefe", 4, parts, 1);
-	assert_true(hex_is(out, 32,
-			   "5bdcc146bf60754e6a042426089575c7"
-			   "5a003f089d2739839dec58b964ec3843"));
+	assert_true(hex_equals(out, 32,
+			       "5bdcc146bf60754e6a042426089575c7"
+			       "5a003f089d2739839dec58b964ec3843"));
 	memset(key, 0xaa, 131);
 	parts[0] = (struct hash_part){ long_text, strlen(long_text) };
 	prim_hmac(out, key, 131, parts, 1);
-	assert_true(hex_is(out, 32,
-			   "60e431591ee0b67f0d8a26aacbf5b77f"
-			   "8e0bc6213728c5140546040f0ee37f54"));
+	assert_true(hex_equals(out, 32,
+			       "60e431591ee0b67f0d8a26aacbf5b77f"
+			       "8e0bc6213728c5140546040f0ee37f54"));
 	prim_hmac(out, key, PRIM_KEY, parts, 1);
-	prim_mac(cut, key, parts, 1);
-	assert_memory_equal(cut, out, PRIM_MAC);
+	prim_mac(truncated, key, parts, 1);
+	assert_memory_equal(truncated, out, PRIM_MAC);
 }
 
-static void test_cbc(void **state)
+static void test_cbc_round_trip_and_padding(void **state)
 {
 	static const size_t lens[] = { 0, 1, 15, 16, 17, 65535, 65536, 65537 };
-	uint8_t key[32], iv[16], *in = malloc(65537), *out = malloc(65600), *back = malloc(65600);
+	uint8_t key[32], iv[16], *in = malloc(65537), *out = malloc(65600),
+				 *decrypted = malloc(65600);
 	size_t i, n;
 
 	(void)state;
-	AN(in && out && back);
+	AN(in && out && decrypted);
 	memset(key, 3, 32);
 	memset(iv, 4, 16);
-	memset(in, 0x45, 65537); /* no padding by itself */
+	memset(in, 0x45, 65537); /* 0x45 is not a valid PKCS#7 padding byte */
 	for (i = 0; i < sizeof lens / sizeof *lens; i++) {
-		size_t sealed = prim_cbc_len(lens[i]);
+		size_t ciphertext_len = prim_cbc_len(lens[i]);
 
-		assert_true(sealed > lens[i] && sealed % 16 == 0);
+		assert_true(ciphertext_len > lens[i] && ciphertext_len % 16 == 0);
 		prim_cbc_encrypt(out, key, iv, in, lens[i]);
-		assert_int_equal(prim_cbc_decrypt(back, &n, key, iv, out, sealed), 0);
+		assert_int_equal(prim_cbc_decrypt(decrypted, &n, key, iv, out, ciphertext_len), 0);
 		assert_int_equal(n, lens[i]);
-		assert_memory_equal(back, in, n);
-		assert_int_equal(prim_cbc_decrypt(back, &n, key, iv, out, sealed - 1), ERR_FORMAT);
+		assert_memory_equal(decrypted, in, n);
+		assert_int_equal(prim_cbc_decrypt(decrypted, &n, key, iv, out, ciphertext_len - 1),
+				 ERR_FORMAT);
 	}
-	/* No padding where the last block was cut away. */
-	assert_int_equal(prim_cbc_decrypt(back, &n, key, iv, out, 65536), ERR_FORMAT);
+	/* Without the last block the padding is invalid. */
+	assert_int_equal(prim_cbc_decrypt(decrypted, &n, key, iv, out, 65536), ERR_FORMAT);
 	assert_int_equal(n, 0);
-	assert_true(prim_is_zero(back, 65536));
-	assert_int_equal(prim_cbc_decrypt(back, &n, key, iv, out, 0), ERR_FORMAT);
+	assert_true(prim_is_zero(decrypted, 65536));
+	assert_int_equal(prim_cbc_decrypt(decrypted, &n, key, iv, out, 0), ERR_FORMAT);
 	free(in);
 	free(out);
-	free(back);
+	free(decrypted);
 }
 
-static void test_aead(void **state)
+static void test_aead_round_trip_and_authentication(void **state)
 {
-	uint8_t key[32] = { 1 }, nonce[24] = { 2 }, m[40] = "in place", was[40];
+	uint8_t key[32] = { 1 }, nonce[24] = { 2 }, m[40] = "in place", original[40];
 
 	(void)state;
-	memcpy(was, m, 40);
+	memcpy(original, m, 40);
 	prim_aead_encrypt(m, key, nonce, "ad", 2, m, 24);
 	assert_int_equal(prim_aead_decrypt(m, key, nonce, "ad", 2, m, 40), 0);
-	assert_memory_equal(m, was, 24);
+	assert_memory_equal(m, original, 24);
 	prim_aead_encrypt(m, key, nonce, "ad", 2, m, 24);
-	assert_int_equal(prim_aead_decrypt(was, key, nonce, "aD", 2, m, 40), ERR_CHECKSUM);
-	assert_true(prim_is_zero(was, 24));
-	assert_int_equal(prim_aead_decrypt(was, key, nonce, "ad", 2, m, 15), ERR_CHECKSUM);
+	assert_int_equal(prim_aead_decrypt(original, key, nonce, "aD", 2, m, 40), ERR_CHECKSUM);
+	assert_true(prim_is_zero(original, 24));
+	assert_int_equal(prim_aead_decrypt(original, key, nonce, "ad", 2, m, 15), ERR_CHECKSUM);
 	prim_aead_encrypt(m, key, nonce, NULL, 0, NULL, 0);
-	assert_int_equal(prim_aead_decrypt(was, key, nonce, NULL, 0, m, 16), 0);
+	assert_int_equal(prim_aead_decrypt(original, key, nonce, NULL, 0, m, 16), 0);
 }
 
-static void test_kem(void **state)
+static void test_kem_round_trip_and_validation(void **state)
 {
 	uint8_t pk[PRIM_KEM_PK], seed[PRIM_KEM_SEED], ct[PRIM_KEM_CT], a[32], b[32];
 	struct rand r;
@@ -267,13 +269,13 @@ static void test_kem(void **state)
 	assert_int_equal(prim_kem_encaps(ct, a, pk, sizeof pk, &r), 0);
 	assert_int_equal(prim_kem_decaps(b, ct, sizeof ct, seed), 0);
 	assert_memory_equal(a, b, 32);
-	ct[9] ^= 1; /* implicit rejection: some other secret */
+	ct[9] ^= 1; /* implicit rejection: decapsulation succeeds with a different secret */
 	assert_int_equal(prim_kem_decaps(b, ct, sizeof ct, seed), 0);
 	assert_memory_not_equal(a, b, 32);
 	assert_int_equal(prim_kem_decaps(b, ct, sizeof ct - 1, seed), ERR_INVALID);
 	assert_true(prim_is_zero(b, 32));
 	assert_int_equal(prim_kem_encaps(ct, a, pk, sizeof pk - 1, &r), ERR_INVALID);
-	pk[0] = pk[1] = 0xff; /* 4,095 > q */
+	pk[0] = pk[1] = 0xff; /* the first coefficient becomes 4,095, which exceeds q */
 	assert_int_equal(prim_kem_encaps(ct, a, pk, sizeof pk, &r), ERR_INVALID);
 	assert_true(prim_is_zero(a, 32) && prim_is_zero(ct, sizeof ct));
 }
@@ -281,10 +283,14 @@ static void test_kem(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_x25519),	   cmocka_unit_test(test_x25519_refuses),
-		cmocka_unit_test(test_conversion), cmocka_unit_test(test_hkdf),
-		cmocka_unit_test(test_hmac),	   cmocka_unit_test(test_cbc),
-		cmocka_unit_test(test_aead),	   cmocka_unit_test(test_kem),
+		cmocka_unit_test(test_x25519_rfc_vectors),
+		cmocka_unit_test(test_x25519_rejects_invalid_keys),
+		cmocka_unit_test(test_ed25519_to_x25519_conversion),
+		cmocka_unit_test(test_hkdf_rfc_vectors),
+		cmocka_unit_test(test_hmac_rfc_vectors),
+		cmocka_unit_test(test_cbc_round_trip_and_padding),
+		cmocka_unit_test(test_aead_round_trip_and_authentication),
+		cmocka_unit_test(test_kem_round_trip_and_validation),
 	};
 
 	prim_init();

@@ -1,5 +1,5 @@
-/* Safety numbers against the vectors that Signal's libraries publish (numeric
- * fingerprints, versions 0 and 1: the same digits, and version 1's code). */
+/* Tests safety numbers against the vectors published with Signal's libraries (the digits of
+ * fingerprint versions 0 and 1, and the QR code of version 1), and the checks of a scanned code. */
 #include "base/err.h"
 #include "client/e2ee/safety.h"
 #include "tests/lib/hex.h"
@@ -9,12 +9,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 #define DIGITS "300354477692869396892869876765458257569162576843440918079131"
 
-static void published(uint8_t alice[32], uint8_t bob[32])
+static void signal_vector_fingerprints(uint8_t alice[32], uint8_t bob[32])
 {
 	uint8_t key[33];
 
@@ -28,7 +28,7 @@ static void published(uint8_t alice[32], uint8_t bob[32])
 	safety_fingerprint_raw(bob, key, 33, "+14153333333", 12);
 }
 
-static void test_published(void **state)
+static void test_matches_signal_vectors(void **state)
 {
 	static const char a[] = "1e301a0353dce3dbe7684cb8336e85136cdc0ee96219494ada305d62a7bd61df";
 	static const char b[] = "d62cbf73a11592015b6b9f1682ac306fea3aaf3885b84d12bca631e9d4fb3a4d";
@@ -36,8 +36,8 @@ static void test_published(void **state)
 	uint8_t alice[32], bob[32], qr[SAFETY_QR];
 
 	(void)state;
-	published(alice, bob);
-	assert_true(hex_is(alice, 32, a) && hex_is(bob, 32, b));
+	signal_vector_fingerprints(alice, bob);
+	assert_true(hex_equals(alice, 32, a) && hex_equals(bob, 32, b));
 	safety_digits(digits, alice, bob);
 	assert_string_equal(digits, DIGITS);
 	safety_digits(digits, bob, alice);
@@ -45,10 +45,10 @@ static void test_published(void **state)
 
 	snprintf(hex, sizeof hex, "080112220a20%s1a220a20%s", a, b);
 	safety_qr(qr, alice, bob);
-	assert_true(hex_is(qr, sizeof qr, hex));
+	assert_true(hex_equals(qr, sizeof qr, hex));
 }
 
-static void test_scanning(void **state)
+static void test_scanned_code_is_verified(void **state)
 {
 	uint8_t aik[32] = { 1 }, other[32] = { 2 }, a[32], b[32], eve[32], qr[SAFETY_QR];
 	char text[SAFETY_TEXT + 1];
@@ -80,8 +80,8 @@ static void test_scanning(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_published),
-		cmocka_unit_test(test_scanning),
+		cmocka_unit_test(test_matches_signal_vectors),
+		cmocka_unit_test(test_scanned_code_is_verified),
 	};
 
 	prim_init();

@@ -1,5 +1,5 @@
-/* Group messages: order lost and found, limits, rotation, rows that come back from the
- * store, and what a fellow member or the server may forge. */
+/* Tests group encryption with sender keys: out-of-order delivery, limits, rotation, serialization,
+ * redistribution of keys, and forgeries by another member or the server. */
 #include "base/assert.h"
 #include "client/e2ee/key_distribution.h"
 #include "tests/lib/hex.h"
@@ -8,15 +8,15 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 #define DAY 86400000ull
 
-static struct rand dice;
+static struct rand rng;
 static const struct sender_key_context from = { 0x8000000000000001, 3, 0x4f0c9a1be2d37715, 2 };
 
-static void hand_over(const struct sender_key *k, struct sender_key_record *s)
+static void distribute_key(const struct sender_key *k, struct sender_key_record *s)
 {
 	struct sender_key_distribution o;
 	struct buf b = BUF_INIT;
@@ -30,13 +30,13 @@ static void hand_over(const struct sender_key *k, struct sender_key_record *s)
 	prim_wipe_buf(&b);
 }
 
-static void say(struct sender_key *k, uint32_t i, struct buf *msg)
+static void encrypt_number(struct sender_key *k, uint32_t i, struct buf *msg)
 {
 	buf_init(msg);
 	assert_int_equal(sender_key_encrypt(k, &from, &i, sizeof i, 0, msg), 0);
 }
 
-static int hear(struct sender_key_record *s, const struct buf *msg, uint32_t want)
+static int decrypt_number(struct sender_key_record *s, const struct buf *msg, uint32_t want)
 {
 	struct buf out = BUF_INIT;
 	int rv = sender_key_decrypt(s, &from, msg->data, msg->len, &out);
@@ -51,9 +51,9 @@ static int hear(struct sender_key_record *s, const struct buf *msg, uint32_t wan
 	return rv;
 }
 
-static void test_sizes(void **state)
+static void test_round_trip_at_boundary_sizes(void **state)
 {
-	/* 65,407 is the longest content (content.h); a body has 64 KiB. */
+	/* 65,407 bytes is the maximum content size (content.h). A body is limited to 64 KiB. */
 	static const size_t lens[] = { 0, 1, 127, 128, 65407 };
 	uint8_t *in = calloc(1, 65536);
 	struct sender_key_record s;
@@ -62,10 +62,10 @@ static void test_sizes(void **state)
 
 	(void)state;
 	AN(in != NULL);
-	memset(in, 0x80, 65536); /* looks like padding */
-	sender_key_generate(&k, 0, &dice);
+	memset(in, 0x80, 65536); /* the same byte that starts the padding */
+	sender_key_generate(&k, 0, &rng);
 	sender_key_record_init(&s);
-	hand_over(&k, &s);
+	distribute_key(&k, &s);
 	for (i = 0; i < sizeof lens / sizeof *lens; i++) {
 		struct buf msg = BUF_INIT, out = BUF_INIT;
 
@@ -81,7 +81,7 @@ static void test_sizes(void **state)
 	sender_key_record_release(&s);
 }
 
-static void test_any_order(void **state)
+static void test_messages_decrypt_once_in_any_order(void **state)
 {
 	struct buf msg[600];
 	struct sender_key_record s;
@@ -89,22 +89,22 @@ static void test_any_order(void **state)
 	unsigned order[600], i, j, n = 600;
 
 	(void)state;
-	sender_key_generate(&k, 0, &dice);
+	sender_key_generate(&k, 0, &rng);
 	sender_key_record_init(&s);
-	hand_over(&k, &s);
+	distribute_key(&k, &s);
 	for (i = 0; i < n; i++) {
-		say(&k, i, &msg[i]);
+		encrypt_number(&k, i, &msg[i]);
 		order[i] = i;
 	}
 	for (i = n - 1; i > 0; i--) {
 		unsigned x = order[i];
 
-		j = (unsigned)rand_below(&dice, i + 1);
+		j = (unsigned)rand_below(&rng, i + 1);
 		order[i] = order[j];
 		order[j] = x;
 	}
 	for (i = 0; i < n; i++) {
-		/* Through the store at any moment, as a device that restarts. */
+		/* Periodically serialize and parse the record, as a restart would. */
 		if (i % 50 == 0) {
 			struct buf row = BUF_INIT;
 			struct err e;
@@ -114,8 +114,8 @@ static void test_any_order(void **state)
 			assert_int_equal(sender_key_record_decode(&s, row.data, row.len, &e), 0);
 			buf_release(&row);
 		}
-		assert_int_equal(hear(&s, &msg[order[i]], order[i]), 0);
-		assert_int_equal(hear(&s, &msg[order[i]], order[i]), ERR_REPEATED);
+		assert_int_equal(decrypt_number(&s, &msg[order[i]], order[i]), 0);
+		assert_int_equal(decrypt_number(&s, &msg[order[i]], order[i]), ERR_REPEATED);
 	}
 	assert_int_equal(s.chains[0].skipped.len, 0);
 	for (i = 0; i < n; i++)
@@ -123,9 +123,9 @@ static void test_any_order(void **state)
 	sender_key_record_release(&s);
 }
 
-/* A sender as the header describes it, written down once more: it goes on where
- * sender_key_encrypt() would want a new key, and lies when it is told to. */
-static void twin_say(struct sender_key *k, uint32_t at, bool bad_mac, struct buf *msg)
+/* An independent implementation of the format described in sender_key.h. Unlike
+ * sender_key_encrypt(), it ignores the rotation limit and can produce an invalid MAC. */
+static void reference_encrypt(struct sender_key *k, uint32_t at, bool bad_mac, struct buf *msg)
 {
 	struct hash_part one = { "\x01", 1 }, two = { "\x02", 1 }, parts[2];
 	uint8_t seed[32], keys[80], text[128] = { 0 }, mac[32], sig[64];
@@ -163,77 +163,77 @@ static void twin_say(struct sender_key *k, uint32_t at, bool bad_mac, struct buf
 	buf_release(&b);
 }
 
-static void test_same_as_the_twin(void **state)
+static void test_matches_reference_implementation(void **state)
 {
-	struct sender_key k, twin;
-	struct buf ours, his;
+	struct sender_key k, key_copy;
+	struct buf actual, expected;
 	uint32_t i;
 
 	(void)state;
-	sender_key_generate(&k, 0, &dice);
+	sender_key_generate(&k, 0, &rng);
 	k.id |= 1u << 16; /* four bytes in CBOR */
-	twin = k;
+	key_copy = k;
 	for (i = 0; i < 30; i++) {
-		say(&k, i, &ours);
-		twin_say(&twin, i, false, &his);
-		assert_int_equal(ours.len, his.len);
-		assert_memory_equal(ours.data, his.data, his.len);
-		buf_release(&ours);
-		buf_release(&his);
+		encrypt_number(&k, i, &actual);
+		reference_encrypt(&key_copy, i, false, &expected);
+		assert_int_equal(actual.len, expected.len);
+		assert_memory_equal(actual.data, expected.data, expected.len);
+		buf_release(&actual);
+		buf_release(&expected);
 	}
 }
 
-static void test_jumps(void **state)
+static void test_skipped_keys_are_bounded(void **state)
 {
 	static struct buf msg[4100];
 	struct sender_key_record s;
-	struct sender_key k, twin;
+	struct sender_key k, key_copy;
 	struct buf bad;
 	uint32_t i;
 
 	(void)state;
-	sender_key_generate(&k, 0, &dice);
+	sender_key_generate(&k, 0, &rng);
 	k.id |= 1u << 16;
 	sender_key_record_init(&s);
-	hand_over(&k, &s);
+	distribute_key(&k, &s);
 	for (i = 0; i < 4100; i++) {
-		twin = k;
+		key_copy = k;
 		if (i == 2000)
-			twin_say(&twin, i, true, &bad);
-		twin_say(&k, i, false, &msg[i]);
+			reference_encrypt(&key_copy, i, true, &bad);
+		reference_encrypt(&k, i, false, &msg[i]);
 	}
-	assert_int_equal(hear(&s, &msg[2001], 2001), ERR_TOO_LARGE);
-	/* Rightly signed, wrongly sealed: the chain stays where it was. */
-	assert_int_equal(hear(&s, &bad, 2000), ERR_CHECKSUM);
+	assert_int_equal(decrypt_number(&s, &msg[2001], 2001), ERR_TOO_LARGE);
+	/* A message with a valid signature but an invalid MAC does not advance the chain. */
+	assert_int_equal(decrypt_number(&s, &bad, 2000), ERR_CHECKSUM);
 	assert_int_equal(s.chains[0].iteration, 0);
-	assert_int_equal(hear(&s, &msg[2000], 2000), 0);
+	assert_int_equal(decrypt_number(&s, &msg[2000], 2000), 0);
 	assert_int_equal(s.chains[0].skipped.len, SENDER_KEY_SKIPPED_MAX * 36);
-	assert_int_equal(hear(&s, &msg[0], 0), 0);
-	/* Ten more go missing: nine of the oldest make room. */
-	assert_int_equal(hear(&s, &msg[2011], 2011), 0);
+	assert_int_equal(decrypt_number(&s, &msg[0], 0), 0);
+	/* Skipping ten more messages evicts the nine oldest keys. */
+	assert_int_equal(decrypt_number(&s, &msg[2011], 2011), 0);
 	assert_int_equal(s.chains[0].skipped.len, SENDER_KEY_SKIPPED_MAX * 36);
-	assert_int_equal(hear(&s, &msg[9], 9), ERR_REPEATED);
-	assert_int_equal(hear(&s, &msg[10], 10), 0);
-	assert_int_equal(hear(&s, &msg[2010], 2010), 0);
-	/* A full jump drops all that was kept before. */
-	assert_int_equal(hear(&s, &msg[4012], 4012), 0);
-	assert_int_equal(hear(&s, &msg[2009], 2009), ERR_REPEATED);
-	assert_int_equal(hear(&s, &msg[2012], 2012), 0);
+	assert_int_equal(decrypt_number(&s, &msg[9], 9), ERR_REPEATED);
+	assert_int_equal(decrypt_number(&s, &msg[10], 10), 0);
+	assert_int_equal(decrypt_number(&s, &msg[2010], 2010), 0);
+	/* A jump of the maximum length evicts all earlier skipped keys. */
+	assert_int_equal(decrypt_number(&s, &msg[4012], 4012), 0);
+	assert_int_equal(decrypt_number(&s, &msg[2009], 2009), ERR_REPEATED);
+	assert_int_equal(decrypt_number(&s, &msg[2012], 2012), 0);
 	for (i = 0; i < 4100; i++)
 		buf_release(&msg[i]);
 	buf_release(&bad);
 	sender_key_record_release(&s);
 }
 
-static void test_rotation(void **state)
+static void test_key_expires_by_age_count_or_retirement(void **state)
 {
 	struct buf msg = BUF_INIT, row = BUF_INIT;
-	struct sender_key k, back;
+	struct sender_key k, decoded;
 	struct err e;
 	unsigned i;
 
 	(void)state;
-	sender_key_generate(&k, 100 * DAY, &dice);
+	sender_key_generate(&k, 100 * DAY, &rng);
 	assert_false(sender_key_needs_rotation(&k, 107 * DAY - 1));
 	assert_true(sender_key_needs_rotation(&k, 107 * DAY));
 	assert_false(sender_key_needs_rotation(&k, 99 * DAY)); /* a clock that was set back */
@@ -245,21 +245,21 @@ static void test_rotation(void **state)
 	assert_int_equal(sender_key_encrypt(&k, &from, "x", 1, 100 * DAY, &msg), ERR_CLOSED);
 	assert_int_equal(msg.len, 0);
 
-	sender_key_generate(&k, 100 * DAY, &dice);
+	sender_key_generate(&k, 100 * DAY, &rng);
 	sender_key_retire(&k);
 	sender_key_encode(&k, &row);
-	assert_int_equal(sender_key_decode(&back, row.data, row.len, &e), 0);
-	assert_memory_equal(&back, &k, sizeof k);
-	assert_int_equal(sender_key_encrypt(&back, &from, "x", 1, 100 * DAY, &msg), ERR_CLOSED);
-	assert_int_equal(sender_key_decode(&back, row.data, row.len - 1, &e), ERR_FORMAT);
-	assert_true(prim_is_zero(&back, sizeof back));
+	assert_int_equal(sender_key_decode(&decoded, row.data, row.len, &e), 0);
+	assert_memory_equal(&decoded, &k, sizeof k);
+	assert_int_equal(sender_key_encrypt(&decoded, &from, "x", 1, 100 * DAY, &msg), ERR_CLOSED);
+	assert_int_equal(sender_key_decode(&decoded, row.data, row.len - 1, &e), ERR_FORMAT);
+	assert_true(prim_is_zero(&decoded, sizeof decoded));
 	row.data[2]++;
-	assert_int_equal(sender_key_decode(&back, row.data, row.len, &e), ERR_VERSION);
+	assert_int_equal(sender_key_decode(&decoded, row.data, row.len, &e), ERR_VERSION);
 	buf_release(&msg);
 	buf_release(&row);
 }
 
-static void test_joining_and_chains(void **state)
+static void test_late_join_and_chain_eviction(void **state)
 {
 	struct sender_key_record old, new;
 	struct buf first, second, msg;
@@ -272,33 +272,33 @@ static void test_joining_and_chains(void **state)
 	(void)state;
 	sender_key_record_init(&old);
 	sender_key_record_init(&new);
-	sender_key_generate(&k[0], 0, &dice);
-	hand_over(&k[0], &old);
-	say(&k[0], 1, &first);
-	hand_over(&k[0], &new); /* joins here */
-	say(&k[0], 2, &second);
-	assert_int_equal(hear(&new, &first, 1), ERR_REPEATED);
-	assert_int_equal(hear(&new, &second, 2), 0);
-	assert_int_equal(hear(&old, &second, 2), 0);
-	hand_over(&k[0], &old); /* again: what is kept stays */
-	assert_int_equal(hear(&old, &first, 1), 0);
+	sender_key_generate(&k[0], 0, &rng);
+	distribute_key(&k[0], &old);
+	encrypt_number(&k[0], 1, &first);
+	distribute_key(&k[0], &new); /* a new member joins after the first message */
+	encrypt_number(&k[0], 2, &second);
+	assert_int_equal(decrypt_number(&new, &first, 1), ERR_REPEATED);
+	assert_int_equal(decrypt_number(&new, &second, 2), 0);
+	assert_int_equal(decrypt_number(&old, &second, 2), 0);
+	distribute_key(&k[0], &old); /* a repeated distribution keeps the skipped keys */
+	assert_int_equal(decrypt_number(&old, &first, 1), 0);
 
-	/* The same id for another pair is a lie, or one chance in four thousand million. */
+	/* A known key ID with another signing key is a forgery or a 1 in 2^32 collision. */
 	sender_key_encode_distribution(&k[0], from.group, &b);
 	assert_int_equal(sender_key_decode_distribution(&o, b.data, b.len, &e), 0);
 	o.sign_pk[0] ^= 1;
 	assert_int_equal(sender_key_record_add(&old, &o), ERR_EXISTS);
 
 	for (i = 1; i < 6; i++) {
-		sender_key_generate(&k[i], 0, &dice);
-		hand_over(&k[i], &old);
+		sender_key_generate(&k[i], 0, &rng);
+		distribute_key(&k[i], &old);
 		assert_int_equal(old.n, i < 5 ? i + 1 : 5);
 	}
-	say(&k[0], 3, &msg);
-	assert_int_equal(hear(&old, &msg, 3), ERR_NO_SESSION);
+	encrypt_number(&k[0], 3, &msg);
+	assert_int_equal(decrypt_number(&old, &msg, 3), ERR_NO_SESSION);
 	buf_release(&msg);
-	say(&k[1], 4, &msg);
-	assert_int_equal(hear(&old, &msg, 4), 0);
+	encrypt_number(&k[1], 4, &msg);
+	assert_int_equal(decrypt_number(&old, &msg, 4), 0);
 	buf_release(&msg);
 	buf_release(&first);
 	buf_release(&second);
@@ -307,7 +307,7 @@ static void test_joining_and_chains(void **state)
 	sender_key_record_release(&new);
 }
 
-static void test_forged(void **state)
+static void test_forged_messages_are_rejected(void **state)
 {
 	struct sender_key_context other;
 	struct buf msg, out = BUF_INIT;
@@ -317,41 +317,42 @@ static void test_forged(void **state)
 
 	(void)state;
 	sender_key_record_init(&s);
-	sender_key_generate(&k, 0, &dice);
-	hand_over(&k, &s);
-	member = k; /* every member has the chain, but not the pair */
-	sign_key_generate(&member.sign, &dice);
-	say(&member, 1, &msg);
-	assert_int_equal(hear(&s, &msg, 1), ERR_SIGNATURE);
+	sender_key_generate(&k, 0, &rng);
+	distribute_key(&k, &s);
+	member = k; /* every member knows the chain key, but not the private signing key */
+	sign_key_generate(&member.sign, &rng);
+	encrypt_number(&member, 1, &msg);
+	assert_int_equal(decrypt_number(&s, &msg, 1), ERR_SIGNATURE);
 	buf_release(&msg);
 
-	say(&k, 1, &msg);
-#define AS(field)                                                                         \
+	encrypt_number(&k, 1, &msg);
+#define ASSERT_FIELD_IS_SIGNED(field)                                                     \
 	do {                                                                              \
 		other = from;                                                             \
 		other.field++;                                                            \
 		assert_int_equal(sender_key_decrypt(&s, &other, msg.data, msg.len, &out), \
 				 ERR_SIGNATURE);                                          \
 	} while (0)
-	AS(group);
-	AS(gepoch);
-	AS(account);
-	AS(device);
-#undef AS
+	ASSERT_FIELD_IS_SIGNED(group);
+	ASSERT_FIELD_IS_SIGNED(gepoch);
+	ASSERT_FIELD_IS_SIGNED(account);
+	ASSERT_FIELD_IS_SIGNED(device);
+#undef ASSERT_FIELD_IS_SIGNED
 	for (i = 0; i < msg.len; i++) {
 		msg.data[i] ^= 4;
-		assert_int_not_equal(hear(&s, &msg, 1), 0);
+		assert_int_not_equal(decrypt_number(&s, &msg, 1), 0);
 		msg.data[i] ^= 4;
 		assert_int_not_equal(sender_key_decrypt(&s, &from, msg.data, i, &out), 0);
 	}
 	assert_int_equal(s.chains[0].iteration, 0);
-	assert_int_equal(hear(&s, &msg, 1), 0);
+	assert_int_equal(decrypt_number(&s, &msg, 1), 0);
 	buf_release(&msg);
 	buf_release(&out);
 	sender_key_record_release(&s);
 }
 
-static int taken(const struct buf *offer, const struct buf *msg, uint32_t want)
+static int decrypt_with_distribution(const struct buf *distribution, const struct buf *msg,
+				     uint32_t want)
 {
 	struct sender_key_distribution o;
 	struct sender_key_record s;
@@ -359,53 +360,55 @@ static int taken(const struct buf *offer, const struct buf *msg, uint32_t want)
 	int rv;
 
 	sender_key_record_init(&s);
-	assert_int_equal(sender_key_decode_distribution(&o, offer->data, offer->len, &e), 0);
+	assert_int_equal(
+		sender_key_decode_distribution(&o, distribution->data, distribution->len, &e), 0);
 	assert_int_equal(sender_key_record_add(&s, &o), 0);
-	rv = hear(&s, msg, want);
+	rv = decrypt_number(&s, msg, want);
 	sender_key_record_release(&s);
 	return rv;
 }
 
-/* Whoever asks again gets what was his, through the store too. */
-static void test_given_again(void **state)
+/* A member that requests the key again gets it from the same iteration as the first time, even
+ * after the sender has restarted. */
+static void test_redistribution_starts_at_the_original_iteration(void **state)
 {
 	struct buf msg[3], row = BUF_INIT, first = BUF_INIT, later = BUF_INIT, x = BUF_INIT;
-	struct key_dist h;
+	struct key_dist dist;
 	uint32_t i;
 
 	(void)state;
-	key_dist_generate(&h, 0, &dice);
-	assert_true(key_dist_add_recipient(&h, 9, 1, from.group, &first));
+	key_dist_generate(&dist, 0, &rng);
+	assert_true(key_dist_add_recipient(&dist, 9, 1, from.group, &first));
 	for (i = 0; i < 3; i++) {
 		if (i == 2)
-			assert_true(key_dist_add_recipient(&h, 5, 4, from.group, &later));
-		say(&h.key, i, &msg[i]);
+			assert_true(key_dist_add_recipient(&dist, 5, 4, from.group, &later));
+		encrypt_number(&dist.key, i, &msg[i]);
 	}
-	key_dist_encode(&h, &row);
-	key_dist_release(&h);
-	assert_int_equal(key_dist_decode(&h, row.data, row.len - 1), ERR_FORMAT);
-	assert_int_equal(key_dist_decode(&h, row.data, row.len), 0);
-	assert_int_equal(key_dist_find(&h, 5)->list_epoch, 4);
-	assert_null(key_dist_find(&h, 6));
+	key_dist_encode(&dist, &row);
+	key_dist_release(&dist);
+	assert_int_equal(key_dist_decode(&dist, row.data, row.len - 1), ERR_FORMAT);
+	assert_int_equal(key_dist_decode(&dist, row.data, row.len), 0);
+	assert_int_equal(key_dist_find(&dist, 5)->list_epoch, 4);
+	assert_null(key_dist_find(&dist, 6));
 	buf_clear(&first);
 	buf_clear(&later);
-	assert_true(key_dist_add_recipient(&h, 9, 2, from.group, &first));
-	assert_true(key_dist_add_recipient(&h, 5, 5, from.group, &later));
-	assert_int_equal(taken(&first, &msg[0], 0), 0);
-	assert_int_equal(taken(&later, &msg[1], 1), ERR_REPEATED);
-	assert_int_equal(taken(&later, &msg[2], 2), 0);
-	/* So often somebody joins, then it is time for a new one. */
+	assert_true(key_dist_add_recipient(&dist, 9, 2, from.group, &first));
+	assert_true(key_dist_add_recipient(&dist, 5, 5, from.group, &later));
+	assert_int_equal(decrypt_with_distribution(&first, &msg[0], 0), 0);
+	assert_int_equal(decrypt_with_distribution(&later, &msg[1], 1), ERR_REPEATED);
+	assert_int_equal(decrypt_with_distribution(&later, &msg[2], 2), 0);
+	/* Each join uses a checkpoint. When none is left, the key must be rotated. */
 	for (i = 3; i < KEY_DIST_CHECKPOINTS_MAX + 1; i++) {
 		buf_clear(&x);
-		assert_true(key_dist_add_recipient(&h, 10 + i, 1, from.group, &x));
+		assert_true(key_dist_add_recipient(&dist, 10 + i, 1, from.group, &x));
 		buf_clear(&x);
-		assert_int_equal(sender_key_encrypt(&h.key, &from, &i, sizeof i, 0, &x), 0);
+		assert_int_equal(sender_key_encrypt(&dist.key, &from, &i, sizeof i, 0, &x), 0);
 	}
-	assert_false(key_dist_add_recipient(&h, 99, 1, from.group, &x));
-	key_dist_remove_recipient(&h, 5);
-	assert_null(key_dist_find(&h, 5));
-	assert_non_null(key_dist_find(&h, 9));
-	key_dist_release(&h);
+	assert_false(key_dist_add_recipient(&dist, 99, 1, from.group, &x));
+	key_dist_remove_recipient(&dist, 5);
+	assert_null(key_dist_find(&dist, 5));
+	assert_non_null(key_dist_find(&dist, 9));
+	key_dist_release(&dist);
 	for (i = 0; i < 3; i++)
 		buf_release(&msg[i]);
 	buf_release(&row);
@@ -417,17 +420,17 @@ static void test_given_again(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_sizes),
-		cmocka_unit_test(test_any_order),
-		cmocka_unit_test(test_same_as_the_twin),
-		cmocka_unit_test(test_jumps),
-		cmocka_unit_test(test_rotation),
-		cmocka_unit_test(test_joining_and_chains),
-		cmocka_unit_test(test_forged),
-		cmocka_unit_test(test_given_again),
+		cmocka_unit_test(test_round_trip_at_boundary_sizes),
+		cmocka_unit_test(test_messages_decrypt_once_in_any_order),
+		cmocka_unit_test(test_matches_reference_implementation),
+		cmocka_unit_test(test_skipped_keys_are_bounded),
+		cmocka_unit_test(test_key_expires_by_age_count_or_retirement),
+		cmocka_unit_test(test_late_join_and_chain_eviction),
+		cmocka_unit_test(test_forged_messages_are_rejected),
+		cmocka_unit_test(test_redistribution_starts_at_the_original_iteration),
 	};
 
 	prim_init();
-	rand_seeded(&dice, 8);
+	rand_seeded(&rng, 8);
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,9 @@
-/* A talk between three devices as tests/golden/e2ee/session.json has it: keys, bundles,
- * the random bytes that were drawn, every message, and who could read what in which
- * order.  Whoever implements the profile can play it again, from both ends.
+/* Known-answer test of a conversation between three devices. tests/golden/e2ee/session.json records
+ * the keys, prekey bundles, random bytes, messages and decryption results in order, so that another
+ * implementation can replay either side.
  *
- * rows.json has the rows that a client's store keeps, as version 1 writes them: devices
- * must read them for ever.  QUIPU_GOLDEN=write makes the files anew: only for a new
- * version. */
+ * rows.json contains store rows in format version 1, which clients must always be able to read.
+ * QUIPU_GOLDEN=write regenerates both files; do that only for a new format version. */
 #include "base/assert.h"
 #include "tests/lib/golden.h"
 #include "tests/lib/e2ee_device.h"
@@ -14,58 +13,58 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 #define GOLDEN "tests/golden/e2ee/"
 #define SET(o, name, value) AZ(json_object_set_new(o, name, value))
 
-enum { ANN, BOB, CAT, PALS }; /* Cat's device knows suite 1 alone */
-static const char *const names[PALS] = { "ann", "bob", "cat" };
-static struct pal pals[PALS];
+enum { ANN, BOB, CAT, DEVICES }; /* Cat's device supports only suite 1 */
+static const char *const names[DEVICES] = { "ann", "bob", "cat" };
+static struct e2ee_device devices[DEVICES];
 static json_t *steps;
 
-/* ---- dice that write down what they gave */
+/* ---- a random generator that records its output */
 
-struct tape {
+struct recording_rng {
 	struct rand r, from;
-	struct buf drawn;
+	struct buf recorded;
 };
 
-static void tape_fill(struct rand *r, void *p, size_t n)
+static void recording_fill(struct rand *r, void *p, size_t n)
 {
-	struct tape *t = (struct tape *)r;
+	struct recording_rng *t = (struct recording_rng *)r;
 
 	rand_fill(&t->from, p, n);
-	buf_put(&t->drawn, p, n);
+	buf_put(&t->recorded, p, n);
 }
 
-static struct tape tape = { .r = { .fill = tape_fill } };
+static struct recording_rng recorder = { .r = { .fill = recording_fill } };
 
-static json_t *drawn(void)
+static json_t *take_recorded_bytes(void)
 {
-	json_t *j = golden_hex(tape.drawn.data, tape.drawn.len);
+	json_t *j = golden_hex(recorder.recorded.data, recorder.recorded.len);
 
-	buf_clear(&tape.drawn);
+	buf_clear(&recorder.recorded);
 	return j;
 }
 
-/* ---- steps of the story */
+/* ---- operations that append a step to the transcript */
 
-static json_t *step(const char *what, unsigned by)
+static json_t *add_step(const char *name, unsigned actor)
 {
 	json_t *s = json_object();
 
-	SET(s, "step", json_string(what));
-	SET(s, "by", json_string(names[by]));
+	SET(s, "step", json_string(name));
+	SET(s, "by", json_string(names[actor]));
 	AZ(json_array_append_new(steps, s));
 	return s;
 }
 
-/* The private half of a key in the bundle, as its device has it. */
-static void add_secret(json_t *to, const struct pal *of, unsigned kind, uint32_t id)
+/* Records the private key of one prekey in the bundle. */
+static void add_secret(json_t *to, const struct e2ee_device *owner, unsigned kind, uint32_t id)
 {
-	const struct keyring_key *k = keyring_find(&of->keyring, kind, id);
+	const struct keyring_key *k = keyring_find(&owner->keyring, kind, id);
 	json_t *o = json_object();
 
 	AN(k != NULL);
@@ -76,65 +75,66 @@ static void add_secret(json_t *to, const struct pal *of, unsigned kind, uint32_t
 	AZ(json_array_append_new(to, o));
 }
 
-static void begin(unsigned by, unsigned with)
+static void start_session(unsigned actor, unsigned peer_index)
 {
-	struct pal *p = &pals[by], *of = &pals[with];
-	json_t *s = step("begin", by), *secrets = json_array();
+	struct e2ee_device *p = &devices[actor], *owner = &devices[peer_index];
+	json_t *s = add_step("begin", actor), *secrets = json_array();
 	struct buf bytes = BUF_INIT;
 	struct prekey_bundle b;
 	struct err e;
 
-	pal_hand_out(of, suite_negotiate(p->self.suites, of->self.suites), &b);
-	assert_int_equal(session_set_initiate(&p->sessions[with], &p->self, &of->peer, &b,
+	e2ee_device_claim_bundle(owner, suite_negotiate(p->self.suites, owner->self.suites), &b);
+	assert_int_equal(session_set_initiate(&p->sessions[peer_index], &p->self, &owner->peer, &b,
 					      p->now_ms, p->rand, &e),
 			 0);
 	prekey_bundle_encode(&bytes, &b);
-	SET(s, "with", json_string(names[with]));
+	SET(s, "with", json_string(names[peer_index]));
 	SET(s, "bundle", golden_hex(bytes.data, bytes.len));
-	add_secret(secrets, of, b.signed_key.suite, b.signed_key.id);
+	add_secret(secrets, owner, b.signed_key.suite, b.signed_key.id);
 	if (b.has_one_time)
-		add_secret(secrets, of, KEYRING_ONE_TIME, b.one_time.id);
+		add_secret(secrets, owner, KEYRING_ONE_TIME, b.one_time.id);
 	if (b.has_kem)
-		add_secret(secrets, of,
+		add_secret(secrets, owner,
 			   b.kem.kind == PREKEY_LAST_RESORT ? KEYRING_KEM_LAST_RESORT :
 							      KEYRING_KEM_ONE_TIME,
 			   b.kem.id);
 	SET(s, "secrets", secrets);
-	SET(s, "random", drawn());
+	SET(s, "random", take_recorded_bytes());
 	buf_release(&bytes);
 }
 
-/* To one device, or to two. */
-static void write_letter(unsigned by, unsigned to, unsigned and_to, const char *text,
-			 struct mail *mails)
+/* Encrypts a message for `to` and `second_to`. Pass the sender as `second_to` if there is only one
+ * recipient. */
+static void encrypt_message(unsigned actor, unsigned to, unsigned second_to, const char *text,
+			    struct sent_envelope *envelopes)
 {
-	struct pal *both[2] = { &pals[to], &pals[and_to] };
-	unsigned i, n = and_to == by ? 1 : 2;
-	json_t *s = step("write", by), *keys = json_array();
+	struct e2ee_device *both[2] = { &devices[to], &devices[second_to] };
+	unsigned i, n = second_to == actor ? 1 : 2;
+	json_t *s = add_step("write", actor), *keys = json_array();
 	struct err e;
 
-	assert_int_equal(pal_write(&pals[by], both, n, text, mails, &e), 0);
+	assert_int_equal(e2ee_device_encrypt(&devices[actor], both, n, text, envelopes, &e), 0);
 	SET(s, "content", text ? json_string(text) : json_null());
-	SET(s, "random", drawn());
-	SET(s, "body", golden_hex(mails[0].body.data, mails[0].body.len));
+	SET(s, "random", take_recorded_bytes());
+	SET(s, "body", golden_hex(envelopes[0].body.data, envelopes[0].body.len));
 	for (i = 0; i < n; i++) {
 		json_t *key = json_object();
 
-		SET(key, "to", json_string(names[mails[i].to]));
-		SET(key, "kind", json_integer(mails[i].kind));
-		SET(key, "bytes", golden_hex(mails[i].key.data, mails[i].key.len));
+		SET(key, "to", json_string(names[envelopes[i].to]));
+		SET(key, "kind", json_integer(envelopes[i].kind));
+		SET(key, "bytes", golden_hex(envelopes[i].key.data, envelopes[i].key.len));
 		AZ(json_array_append_new(keys, key));
 	}
 	SET(s, "keys", keys);
 }
 
-static void read_letter(const struct mail *m, int want)
+static void decrypt_message(const struct sent_envelope *m, int want)
 {
-	json_t *s = step("read", m->to);
+	json_t *s = add_step("read", m->to);
 	struct envelope_plaintext o;
 	struct err e;
 
-	assert_int_equal(pal_read(&pals[m->to], &pals[m->from], m, &o, &e), want);
+	assert_int_equal(e2ee_device_decrypt(&devices[m->to], &devices[m->from], m, &o, &e), want);
 	SET(s, "from", json_string(names[m->from]));
 	SET(s, "kind", json_integer(m->kind));
 	SET(s, "bytes", golden_hex(m->key.data, m->key.len));
@@ -148,9 +148,9 @@ static void read_letter(const struct mail *m, int want)
 	prim_wipe_buf(&o.content);
 }
 
-/* ---- the story */
+/* ---- the conversation */
 
-static json_t *device(const struct pal *p)
+static json_t *device_json(const struct e2ee_device *p)
 {
 	json_t *d = json_object(), *suites = json_array();
 	unsigned i;
@@ -167,116 +167,117 @@ static json_t *device(const struct pal *p)
 	return d;
 }
 
-static json_t *people(void)
+static json_t *init_devices(void)
 {
-	json_t *devices = json_array();
+	json_t *list = json_array();
 	unsigned i;
 
-	rand_seeded(&tape.from, 2026);
-	for (i = 0; i < PALS; i++) {
-		pal_init(&pals[i], i, i == CAT ? 1u << SUITE_CLASSIC : SUITES_ALL, 7);
-		pals[i].rand = &tape.r;
-		AZ(json_array_append_new(devices, device(&pals[i])));
+	rand_seeded(&recorder.from, 2026);
+	for (i = 0; i < DEVICES; i++) {
+		e2ee_device_init(&devices[i], i, i == CAT ? 1u << SUITE_CLASSIC : SUITES_ALL, 7);
+		devices[i].rand = &recorder.r;
+		AZ(json_array_append_new(list, device_json(&devices[i])));
 	}
-	return devices;
+	return list;
 }
 
-static void talk(void)
+static void run_conversation(void)
 {
-	struct mail first[2], m[8];
+	struct sent_envelope first[2], m[8];
 	unsigned i;
 
-	begin(ANN, BOB);
-	begin(ANN, CAT);
-	write_letter(ANN, BOB, CAT, "Hello, both of you", first);
-	write_letter(ANN, BOB, ANN, "and one for Bob", &m[0]);
-	read_letter(&m[0], 0); /* the second one first: the exchange is in both */
-	read_letter(&first[0], 0);
-	read_letter(&first[1], 0);
-	read_letter(&first[0], ERR_REPEATED);
-	write_letter(BOB, ANN, BOB, "Hello, Ann", &m[1]);
-	write_letter(CAT, ANN, CAT, "", &m[2]);
-	read_letter(&m[1], 0);
-	read_letter(&m[2], 0);
-	mail_release(&first[0]);
-	mail_release(&first[1]);
-	write_letter(ANN, CAT, BOB, "one body, two suites", first);
-	write_letter(ANN, BOB, ANN, "early", &m[3]);
-	write_letter(ANN, BOB, ANN, "late", &m[4]);
-	read_letter(&m[4], 0);
-	write_letter(BOB, ANN, BOB, NULL, &m[5]); /* an empty one */
-	read_letter(&m[5], 0);
-	write_letter(ANN, BOB, ANN, "in the next chain", &m[6]);
-	read_letter(&m[6], 0);
-	read_letter(&m[3], 0); /* out of the chain before */
-	read_letter(&first[0], 0);
-	read_letter(&first[1], 0);
-	mail_release(&first[0]);
-	mail_release(&first[1]);
+	start_session(ANN, BOB);
+	start_session(ANN, CAT);
+	encrypt_message(ANN, BOB, CAT, "Hello, both of you", first);
+	encrypt_message(ANN, BOB, ANN, "and one for Bob", &m[0]);
+	decrypt_message(&m[0], 0); /* out of order; both messages carry the key exchange */
+	decrypt_message(&first[0], 0);
+	decrypt_message(&first[1], 0);
+	decrypt_message(&first[0], ERR_REPEATED);
+	encrypt_message(BOB, ANN, BOB, "Hello, Ann", &m[1]);
+	encrypt_message(CAT, ANN, CAT, "", &m[2]);
+	decrypt_message(&m[1], 0);
+	decrypt_message(&m[2], 0);
+	sent_envelope_release(&first[0]);
+	sent_envelope_release(&first[1]);
+	encrypt_message(ANN, CAT, BOB, "one body, two suites", first);
+	encrypt_message(ANN, BOB, ANN, "early", &m[3]);
+	encrypt_message(ANN, BOB, ANN, "late", &m[4]);
+	decrypt_message(&m[4], 0);
+	encrypt_message(BOB, ANN, BOB, NULL, &m[5]); /* an empty message */
+	decrypt_message(&m[5], 0);
+	encrypt_message(ANN, BOB, ANN, "in the next chain", &m[6]);
+	decrypt_message(&m[6], 0);
+	decrypt_message(&m[3], 0); /* a late message from the previous chain */
+	decrypt_message(&first[0], 0);
+	decrypt_message(&first[1], 0);
+	sent_envelope_release(&first[0]);
+	sent_envelope_release(&first[1]);
 	for (i = 0; i < 7; i++)
-		mail_release(&m[i]);
+		sent_envelope_release(&m[i]);
 }
 
-/* Both begin at once; one of them gets the last resort and no one-time key. */
-static void crossed(void)
+/* Ann and Bob start sessions simultaneously. Bob's one-time prekeys are exhausted, so Ann gets the
+ * last-resort key. */
+static void run_simultaneous_start(void)
 {
-	struct mail m[4];
+	struct sent_envelope m[4];
 	unsigned i;
 
-	pals[BOB].next_one = pals[BOB].shard.n_one_time;
-	pals[BOB].next_kem = pals[BOB].shard.n_kem - 1;
-	begin(ANN, BOB);
-	begin(BOB, ANN);
-	write_letter(ANN, BOB, ANN, "Ann begins", &m[0]);
-	write_letter(BOB, ANN, BOB, "Bob begins", &m[1]);
-	read_letter(&m[0], 0);
-	read_letter(&m[1], 0);
-	write_letter(ANN, BOB, ANN, "on whose session?", &m[2]);
-	read_letter(&m[2], 0);
-	write_letter(BOB, ANN, BOB, "on the same", &m[3]);
-	read_letter(&m[3], 0);
+	devices[BOB].next_one_time = devices[BOB].published.n_one_time;
+	devices[BOB].next_kem = devices[BOB].published.n_kem - 1;
+	start_session(ANN, BOB);
+	start_session(BOB, ANN);
+	encrypt_message(ANN, BOB, ANN, "Ann begins", &m[0]);
+	encrypt_message(BOB, ANN, BOB, "Bob begins", &m[1]);
+	decrypt_message(&m[0], 0);
+	decrypt_message(&m[1], 0);
+	encrypt_message(ANN, BOB, ANN, "on whose session?", &m[2]);
+	decrypt_message(&m[2], 0);
+	encrypt_message(BOB, ANN, BOB, "on the same", &m[3]);
+	decrypt_message(&m[3], 0);
 	for (i = 0; i < 4; i++)
-		mail_release(&m[i]);
+		sent_envelope_release(&m[i]);
 }
 
-static json_t *rows(void)
+static json_t *rows_json(void)
 {
-	static const char *const what[] = { "identity", "keyring", "sessions" };
+	static const char *const name[] = { "identity", "keyring", "sessions" };
 	json_t *o = json_object();
 	struct buf b[3] = { BUF_INIT, BUF_INIT, BUF_INIT };
 	unsigned i;
 
-	identity_encode(&pals[ANN].self, &b[0]);
-	pals[ANN].keyring.n = 12; /* a few of them do */
-	keyring_encode(&pals[ANN].keyring, &b[1]);
-	session_set_encode(&pals[ANN].sessions[BOB], &b[2]);
+	identity_encode(&devices[ANN].self, &b[0]);
+	devices[ANN].keyring.n = 12; /* a few keys are enough for the golden file */
+	keyring_encode(&devices[ANN].keyring, &b[1]);
+	session_set_encode(&devices[ANN].sessions[BOB], &b[2]);
 	for (i = 0; i < 3; i++) {
-		SET(o, what[i], golden_hex(b[i].data, b[i].len));
+		SET(o, name[i], golden_hex(b[i].data, b[i].len));
 		buf_release(&b[i]);
 	}
 	return o;
 }
 
-static void talk_is_as_published(void **state)
+static void conversation_matches_golden_file(void **state)
 {
 	json_t *doc = json_object();
 	unsigned i;
 
 	(void)state;
 	steps = json_array();
-	SET(doc, "devices", people());
+	SET(doc, "devices", init_devices());
 	SET(doc, "steps", steps);
-	talk();
-	crossed();
-	assert_true(golden_same(GOLDEN "session.json", doc));
-	assert_true(golden_same(GOLDEN "rows.json", rows()));
-	for (i = 0; i < PALS; i++)
-		pal_release(&pals[i]);
-	buf_release(&tape.drawn);
+	run_conversation();
+	run_simultaneous_start();
+	assert_true(golden_matches(GOLDEN "session.json", doc));
+	assert_true(golden_matches(GOLDEN "rows.json", rows_json()));
+	for (i = 0; i < DEVICES; i++)
+		e2ee_device_release(&devices[i]);
+	buf_release(&recorder.recorded);
 }
 
-/* What version 1 wrote is read, and written again to the same bytes. */
-static void rows_of_version_1_are_read(void **state)
+/* Rows of version 1 decode, and encode to the same bytes again. */
+static void version_1_rows_round_trip(void **state)
 {
 	json_error_t e;
 	json_t *doc = json_load_file(GOLDEN "rows.json", 0, &e);
@@ -311,8 +312,8 @@ static void rows_of_version_1_are_read(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(talk_is_as_published),
-		cmocka_unit_test(rows_of_version_1_are_read),
+		cmocka_unit_test(conversation_matches_golden_file),
+		cmocka_unit_test(version_1_rows_round_trip),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

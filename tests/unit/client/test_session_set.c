@@ -1,5 +1,5 @@
-/* Letters between devices: sessions that begin on one side or both, messages that are
- * lost, doubled and late, and what a device refuses. */
+/* Tests encrypted sessions between two devices, Ann and Bob: session setup by one or both sides,
+ * replayed, late and modified messages, downgrade attempts, and session renewal. */
 #include "tests/lib/e2ee_device.h"
 
 #include <setjmp.h>
@@ -7,103 +7,106 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
-static struct pal ann, bob;
+static struct e2ee_device ann, bob;
 
-static void meet(unsigned anns, unsigned bobs)
+static void init_devices(unsigned ann_suites, unsigned bob_suites)
 {
-	pal_init(&ann, 0, anns, 1);
-	pal_init(&bob, 1, bobs, 1);
+	e2ee_device_init(&ann, 0, ann_suites, 1);
+	e2ee_device_init(&bob, 1, bob_suites, 1);
 }
 
-static void part(void)
+static void release_devices(void)
 {
-	pal_release(&ann);
-	pal_release(&bob);
+	e2ee_device_release(&ann);
+	e2ee_device_release(&bob);
 }
 
-static struct mail write_to(struct pal *from, struct pal *to, const char *text)
+static struct sent_envelope encrypt_to(struct e2ee_device *from, struct e2ee_device *to,
+				       const char *text)
 {
-	struct mail m;
+	struct sent_envelope m;
 	struct err e;
-	int rv = pal_write(from, &to, 1, text, &m, &e);
+	int rv = e2ee_device_encrypt(from, &to, 1, text, &m, &e);
 
 	if (rv)
 		fail_msg("%s", e.msg);
 	return m;
 }
 
-/* Reads and releases; the text must be that one. */
-static struct envelope_plaintext read_as(struct pal *by, struct pal *from, struct mail *m,
-					 const char *text)
+/* Decrypts the message, checks that it equals `text`, and releases it. */
+static struct envelope_plaintext assert_decrypts(struct e2ee_device *recipient,
+						 struct e2ee_device *from, struct sent_envelope *m,
+						 const char *text)
 {
 	struct envelope_plaintext o;
 	struct err e;
-	int rv = pal_read(by, from, m, &o, &e);
+	int rv = e2ee_device_decrypt(recipient, from, m, &o, &e);
 
 	if (rv)
 		fail_msg("%s: %s", text, e.msg);
 	assert_int_equal(o.content.len, strlen(text));
 	assert_memory_equal(o.content.data, text, o.content.len);
 	prim_wipe_buf(&o.content);
-	mail_release(m);
+	sent_envelope_release(m);
 	return o;
 }
 
-static void talk(void **state)
+static void messages_round_trip(void **state)
 {
 	unsigned suites = *(unsigned *)*state;
 	struct envelope_plaintext o;
-	struct mail m[3];
+	struct sent_envelope m[3];
 	struct err e;
 
-	meet(suites, suites);
-	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, PAL_NOW),
+	init_devices(suites, suites);
+	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, E2EE_START_MS),
 			 SESSIONS_NONE);
-	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, PAL_NOW),
+	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
+	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, E2EE_START_MS),
 			 SESSIONS_READY);
-	m[0] = write_to(&ann, &bob, "one");
-	m[1] = write_to(&ann, &bob, "two");
+	m[0] = encrypt_to(&ann, &bob, "one");
+	m[1] = encrypt_to(&ann, &bob, "two");
 	assert_int_equal(m[0].kind, E2EE_KEY_EXCHANGE);
 	assert_int_equal(m[1].kind, E2EE_KEY_EXCHANGE);
-	o = read_as(&bob, &ann, &m[1], "two");
+	o = assert_decrypts(&bob, &ann, &m[1], "two");
 	assert_true(o.keyring_changed);
-	o = read_as(&bob, &ann, &m[0], "one");
+	o = assert_decrypts(&bob, &ann, &m[0], "one");
 	assert_false(o.keyring_changed);
 	assert_int_equal(bob.sessions[0].n, 1);
-	m[0] = write_to(&bob, &ann, "three");
+	m[0] = encrypt_to(&bob, &ann, "three");
 	assert_int_equal(m[0].kind, E2EE_RATCHET_MESSAGE);
-	read_as(&ann, &bob, &m[0], "three");
-	m[0] = write_to(&ann, &bob, "");
+	assert_decrypts(&ann, &bob, &m[0], "three");
+	m[0] = encrypt_to(&ann, &bob, "");
 	assert_int_equal(m[0].kind, E2EE_RATCHET_MESSAGE);
-	read_as(&bob, &ann, &m[0], "");
-	part();
+	assert_decrypts(&bob, &ann, &m[0], "");
+	release_devices();
 }
 
-/* Both rows, as the store would have them. */
-static struct buf rows_of(struct pal *p, const struct pal *with)
+/* Serializes the device's keyring and its sessions with one peer. */
+static struct buf serialize_state(struct e2ee_device *p, const struct e2ee_device *other)
 {
 	struct buf b = BUF_INIT;
 
-	session_set_encode(&p->sessions[with->number], &b);
+	session_set_encode(&p->sessions[other->number], &b);
 	keyring_encode(&p->keyring, &b);
 	return b;
 }
 
-/* It does not open, and leaves no trace. */
-static void refused(struct pal *by, struct pal *from, const struct mail *m, int want)
+/* Checks that decryption fails with `want` and does not change the recipient's state. */
+static void assert_rejected(struct e2ee_device *recipient, struct e2ee_device *from,
+			    const struct sent_envelope *m, int want)
 {
-	struct buf before = rows_of(by, from), after;
+	struct buf before = serialize_state(recipient, from), after;
 	struct envelope_plaintext o;
 	struct err e;
-	int rv = pal_read(by, from, m, &o, &e);
+	int rv = e2ee_device_decrypt(recipient, from, m, &o, &e);
 
-	after = rows_of(by, from);
+	after = serialize_state(recipient, from);
 	if (rv != want)
-		fail_msg("%s, not %s: %s", err_name(rv), err_name(want), e.msg);
+		fail_msg("got %s, expected %s: %s", err_name(rv), err_name(want), e.msg);
 	assert_int_equal(o.content.len, 0);
 	assert_int_equal(before.len, after.len);
 	assert_memory_equal(before.data, after.data, after.len);
@@ -111,383 +114,384 @@ static void refused(struct pal *by, struct pal *from, const struct mail *m, int 
 	buf_release(&after);
 }
 
-/* A session that has gone both ways. */
-static void meet_and_talk(void)
+/* Creates both devices and exchanges one message in each direction. */
+static void establish_session(void)
 {
-	struct mail m;
+	struct sent_envelope m;
 	struct err e;
 
-	meet(SUITES_ALL, SUITES_ALL);
-	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-	m = write_to(&ann, &bob, "hello");
-	read_as(&bob, &ann, &m, "hello");
-	m = write_to(&bob, &ann, "hello");
-	read_as(&ann, &bob, &m, "hello");
+	init_devices(SUITES_ALL, SUITES_ALL);
+	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
+	m = encrypt_to(&ann, &bob, "hello");
+	assert_decrypts(&bob, &ann, &m, "hello");
+	m = encrypt_to(&bob, &ann, "hello");
+	assert_decrypts(&ann, &bob, &m, "hello");
 }
 
-static void crossed_handshakes_meet(void **state)
+static void simultaneous_handshakes_converge_on_one_session(void **state)
 {
-	struct mail a, b;
+	struct sent_envelope a, b;
 	struct err e;
 
 	(void)state;
-	meet(SUITES_ALL, SUITES_ALL);
-	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-	assert_int_equal(pal_begin(&bob, &ann, &e), 0);
-	a = write_to(&ann, &bob, "a");
-	b = write_to(&bob, &ann, "b");
-	read_as(&bob, &ann, &a, "a");
-	read_as(&ann, &bob, &b, "b");
+	init_devices(SUITES_ALL, SUITES_ALL);
+	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
+	assert_int_equal(e2ee_device_start_session(&bob, &ann, &e), 0);
+	a = encrypt_to(&ann, &bob, "a");
+	b = encrypt_to(&bob, &ann, "b");
+	assert_decrypts(&bob, &ann, &a, "a");
+	assert_decrypts(&ann, &bob, &b, "b");
 	assert_int_equal(ann.sessions[1].n, 2);
 	assert_int_equal(bob.sessions[0].n, 2);
-	a = write_to(&ann, &bob, "now on one");
-	read_as(&bob, &ann, &a, "now on one");
-	b = write_to(&bob, &ann, "the same");
-	read_as(&ann, &bob, &b, "the same");
+	a = encrypt_to(&ann, &bob, "now on one");
+	assert_decrypts(&bob, &ann, &a, "now on one");
+	b = encrypt_to(&bob, &ann, "the same");
+	assert_decrypts(&ann, &bob, &b, "the same");
 	assert_memory_equal(ann.sessions[1].list[0]->ek, bob.sessions[0].list[0]->ek, PRIM_KEY);
-	part();
+	release_devices();
 }
 
-static void handshakes_are_answered_once(void **state)
+static void replayed_handshake_is_rejected(void **state)
 {
-	struct mail first, second;
+	struct sent_envelope first, second;
 	struct err e;
 
 	(void)state;
-	meet(SUITES_ALL, SUITES_ALL);
-	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-	first = write_to(&ann, &bob, "first");
-	second = write_to(&ann, &bob, "second");
-	assert_true(read_as(&bob, &ann, &second, "second").keyring_changed);
-	/* The session is lost, and somebody plays an old message again. */
+	init_devices(SUITES_ALL, SUITES_ALL);
+	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
+	first = encrypt_to(&ann, &bob, "first");
+	second = encrypt_to(&ann, &bob, "second");
+	assert_true(assert_decrypts(&bob, &ann, &second, "second").keyring_changed);
+	/* Bob loses the session, and an attacker replays the key exchange. */
 	session_set_release(&bob.sessions[0]);
-	refused(&bob, &ann, &first, ERR_NO_SESSION);
+	assert_rejected(&bob, &ann, &first, ERR_NO_SESSION);
 	assert_true(keyring_delete_used(&bob.keyring));
 	assert_false(keyring_delete_used(&bob.keyring));
-	refused(&bob, &ann, &first, ERR_PREKEY);
-	mail_release(&first);
-	part();
+	assert_rejected(&bob, &ann, &first, ERR_PREKEY);
+	sent_envelope_release(&first);
+	release_devices();
 }
 
-/* The last resort is used again and again; its handshakes are remembered with it. */
-static void last_resort_is_not_played_again(void **state)
+/* The last-resort prekey is reusable, so the keyring remembers the handshakes that used it. */
+static void replayed_last_resort_handshake_is_rejected(void **state)
 {
-	struct mail m;
+	struct sent_envelope m;
 	struct envelope_plaintext o;
 	struct err e;
 
 	(void)state;
-	meet(SUITES_ALL, SUITES_ALL);
-	bob.next_one = bob.shard.n_one_time;
-	bob.next_kem = bob.shard.n_kem - 1;
-	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-	m = write_to(&ann, &bob, "once");
-	assert_int_equal(pal_read(&bob, &ann, &m, &o, &e), 0);
+	init_devices(SUITES_ALL, SUITES_ALL);
+	bob.next_one_time = bob.published.n_one_time;
+	bob.next_kem = bob.published.n_kem - 1;
+	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
+	m = encrypt_to(&ann, &bob, "once");
+	assert_int_equal(e2ee_device_decrypt(&bob, &ann, &m, &o, &e), 0);
 	prim_wipe_buf(&o.content);
 	assert_false(keyring_delete_used(&bob.keyring));
-	refused(&bob, &ann, &m, ERR_REPEATED);
+	assert_rejected(&bob, &ann, &m, ERR_REPEATED);
 	session_set_release(&bob.sessions[0]);
-	refused(&bob, &ann, &m, ERR_NO_SESSION);
-	mail_release(&m);
-	part();
+	assert_rejected(&bob, &ann, &m, ERR_NO_SESSION);
+	sent_envelope_release(&m);
+	release_devices();
 }
 
-/* Each bit of a key and of a body, one after the other. */
-static void every_bit_of(struct mail *m, const char *text)
+/* Checks that flipping any one bit of the key or the body makes decryption fail. */
+static void assert_bit_flips_rejected(struct sent_envelope *m, const char *text)
 {
-	struct buf before = rows_of(&bob, &ann), after;
+	struct buf before = serialize_state(&bob, &ann), after;
 	struct envelope_plaintext o;
 	struct err e;
 	size_t i;
 
 	for (i = 0; i < m->key.len * 8; i++) {
 		m->key.data[i / 8] ^= (uint8_t)(1u << i % 8);
-		assert_int_not_equal(pal_read(&bob, &ann, m, &o, &e), 0);
+		assert_int_not_equal(e2ee_device_decrypt(&bob, &ann, m, &o, &e), 0);
 		m->key.data[i / 8] ^= (uint8_t)(1u << i % 8);
 	}
 	for (i = 0; i < m->body.len * 8; i++) {
 		m->body.data[i / 8] ^= (uint8_t)(1u << i % 8);
-		assert_int_equal(pal_read(&bob, &ann, m, &o, &e), ERR_CHECKSUM);
+		assert_int_equal(e2ee_device_decrypt(&bob, &ann, m, &o, &e), ERR_CHECKSUM);
 		m->body.data[i / 8] ^= (uint8_t)(1u << i % 8);
 	}
-	after = rows_of(&bob, &ann);
+	after = serialize_state(&bob, &ann);
 	assert_int_equal(before.len, after.len);
 	assert_memory_equal(before.data, after.data, after.len);
 	buf_release(&before);
 	buf_release(&after);
-	read_as(&bob, &ann, m, text);
+	assert_decrypts(&bob, &ann, m, text);
 }
 
-static void every_bit_counts(void **state)
+static void every_bit_is_authenticated(void **state)
 {
-	struct mail m;
+	struct sent_envelope m;
 	struct err e;
 
 	(void)state;
-	meet(SUITES_ALL, SUITES_ALL);
+	init_devices(SUITES_ALL, SUITES_ALL);
 	bob.lazy = true;
-	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-	m = write_to(&ann, &bob, "a key exchange");
-	every_bit_of(&m, "a key exchange");
-	m = write_to(&bob, &ann, "answer");
-	read_as(&ann, &bob, &m, "answer");
-	m = write_to(&ann, &bob, "a new chain");
-	every_bit_of(&m, "a new chain");
-	m = write_to(&ann, &bob, "the same chain");
-	every_bit_of(&m, "the same chain");
-	part();
+	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
+	m = encrypt_to(&ann, &bob, "a key exchange");
+	assert_bit_flips_rejected(&m, "a key exchange");
+	m = encrypt_to(&bob, &ann, "reply");
+	assert_decrypts(&ann, &bob, &m, "reply");
+	m = encrypt_to(&ann, &bob, "a new chain");
+	assert_bit_flips_rejected(&m, "a new chain");
+	m = encrypt_to(&ann, &bob, "the same chain");
+	assert_bit_flips_rejected(&m, "the same chain");
+	release_devices();
 }
 
-static void bodies_belong_to_their_keys(void **state)
+static void swapped_or_truncated_body_is_rejected(void **state)
 {
-	struct mail a, b;
+	struct sent_envelope a, b;
 	struct buf body;
 
 	(void)state;
-	meet_and_talk();
-	a = write_to(&ann, &bob, "one");
-	b = write_to(&ann, &bob, "other");
+	establish_session();
+	a = encrypt_to(&ann, &bob, "one");
+	b = encrypt_to(&ann, &bob, "other");
 	body = a.body;
 	a.body = b.body;
-	refused(&bob, &ann, &a, ERR_CHECKSUM);
+	assert_rejected(&bob, &ann, &a, ERR_CHECKSUM);
 	b.body = body;
 	body = a.body;
 	a.body = b.body;
 	b.body = body;
 	a.body.len -= 16;
-	refused(&bob, &ann, &a, ERR_CHECKSUM);
+	assert_rejected(&bob, &ann, &a, ERR_CHECKSUM);
 	a.body.len = 0;
-	refused(&bob, &ann, &a, ERR_CHECKSUM);
+	assert_rejected(&bob, &ann, &a, ERR_CHECKSUM);
 	a.body.len = b.body.len;
-	read_as(&bob, &ann, &a, "one");
-	read_as(&bob, &ann, &b, "other");
-	part();
+	assert_decrypts(&bob, &ann, &a, "one");
+	assert_decrypts(&bob, &ann, &b, "other");
+	release_devices();
 }
 
-static void weaker_suites_are_refused(void **state)
+static void suite_downgrade_is_rejected(void **state)
 {
 	struct prekey_bundle b;
-	struct mail m;
+	struct sent_envelope m;
 	struct err e;
 
 	(void)state;
-	meet(SUITES_ALL, SUITES_ALL);
-	/* The server hands out keys of suite 1 to a device that could do better. */
-	pal_hand_out(&bob, SUITE_CLASSIC, &b);
-	assert_int_equal(session_set_initiate(&ann.sessions[1], &ann.self, &bob.peer, &b, PAL_NOW,
-					      ann.rand, &e),
+	init_devices(SUITES_ALL, SUITES_ALL);
+	/* The server serves a suite 1 bundle although both devices support suite 2. */
+	e2ee_device_claim_bundle(&bob, SUITE_CLASSIC, &b);
+	assert_int_equal(session_set_initiate(&ann.sessions[1], &ann.self, &bob.peer, &b,
+					      E2EE_START_MS, ann.rand, &e),
 			 ERR_DOWNGRADE);
-	/* Or it shows one side a list without suite 2. */
+	/* The server shows Ann a device list in which Bob lacks suite 2. */
 	bob.peer.suites = 1u << SUITE_CLASSIC;
-	assert_int_equal(session_set_initiate(&ann.sessions[1], &ann.self, &bob.peer, &b, PAL_NOW,
-					      ann.rand, &e),
+	assert_int_equal(session_set_initiate(&ann.sessions[1], &ann.self, &bob.peer, &b,
+					      E2EE_START_MS, ann.rand, &e),
 			 0);
-	m = write_to(&ann, &bob, "talked down");
-	refused(&bob, &ann, &m, ERR_DOWNGRADE);
-	mail_release(&m);
-	/* A session of suite 1 does not send once the peer lists suite 2. */
+	m = encrypt_to(&ann, &bob, "downgraded");
+	assert_rejected(&bob, &ann, &m, ERR_DOWNGRADE);
+	sent_envelope_release(&m);
+	/* A suite 1 session is not used for sending once the peer lists suite 2. */
 	bob.peer.suites = SUITES_ALL;
-	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, PAL_NOW),
+	assert_int_equal(session_set_status(&ann.sessions[1], &ann.self, &bob.peer, E2EE_START_MS),
 			 SESSIONS_NONE);
-	part();
-	meet(1u << SUITE_CLASSIC, 1u << SUITE_CLASSIC);
-	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-	m = write_to(&ann, &bob, "x");
+	release_devices();
+	init_devices(1u << SUITE_CLASSIC, 1u << SUITE_CLASSIC);
+	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
+	m = encrypt_to(&ann, &bob, "x");
 	m.key.data[0] = SUITE_HYBRID;
-	refused(&bob, &ann, &m, ERR_VERSION);
+	assert_rejected(&bob, &ann, &m, ERR_VERSION);
 	m.key.data[0] = 3;
-	refused(&bob, &ann, &m, ERR_VERSION);
+	assert_rejected(&bob, &ann, &m, ERR_VERSION);
 	m.key.data[0] = 0;
-	refused(&bob, &ann, &m, ERR_FORMAT);
-	mail_release(&m);
-	part();
+	assert_rejected(&bob, &ann, &m, ERR_FORMAT);
+	sent_envelope_release(&m);
+	release_devices();
 }
 
-static void changed_bundles_are_refused(void **state)
+static void modified_prekey_bundles_are_rejected(void **state)
 {
 	struct prekey_bundle good, b;
 	struct session_set *s = &ann.sessions[1];
 	struct err e;
 
 	(void)state;
-	meet(SUITES_ALL, SUITES_ALL);
-	pal_hand_out(&bob, SUITE_HYBRID, &good);
-#define BEGIN() session_set_initiate(s, &ann.self, &bob.peer, &b, PAL_NOW, ann.rand, &e)
+	init_devices(SUITES_ALL, SUITES_ALL);
+	e2ee_device_claim_bundle(&bob, SUITE_HYBRID, &good);
+#define INITIATE() session_set_initiate(s, &ann.self, &bob.peer, &b, E2EE_START_MS, ann.rand, &e)
 	b = good;
 	b.has_kem = false;
-	assert_int_equal(BEGIN(), ERR_INVALID);
+	assert_int_equal(INITIATE(), ERR_INVALID);
 	b = good;
-	b.kem = ann.shard.kem[0]; /* signed, by somebody else */
-	assert_int_equal(BEGIN(), ERR_SIGNATURE);
+	b.kem = ann.published.kem[0]; /* signed by another device */
+	assert_int_equal(INITIATE(), ERR_SIGNATURE);
 	b = good;
 	b.kem.id++;
-	assert_int_equal(BEGIN(), ERR_SIGNATURE);
+	assert_int_equal(INITIATE(), ERR_SIGNATURE);
 	b = good;
 	b.kem.kind = PREKEY_LAST_RESORT;
-	assert_int_equal(BEGIN(), ERR_SIGNATURE);
+	assert_int_equal(INITIATE(), ERR_SIGNATURE);
 	b = good;
 	b.signed_key.key[3] ^= 1;
-	assert_int_equal(BEGIN(), ERR_SIGNATURE);
+	assert_int_equal(INITIATE(), ERR_SIGNATURE);
 	b = good;
 	b.identity[0] ^= 1;
-	assert_int_equal(BEGIN(), ERR_IDENTITY);
+	assert_int_equal(INITIATE(), ERR_IDENTITY);
 	b = good;
 	b.device++;
-	assert_int_equal(BEGIN(), ERR_IDENTITY);
+	assert_int_equal(INITIATE(), ERR_IDENTITY);
 	b = good;
-	memset(b.one_time.key, 0, PRIM_KEY); /* of small order */
-	assert_int_equal(BEGIN(), ERR_INVALID);
-	memset(b.one_time.key, 0xff, PRIM_KEY); /* another spelling of 2^255 - 1 mod p */
-	assert_int_equal(BEGIN(), ERR_INVALID);
+	memset(b.one_time.key, 0, PRIM_KEY); /* a point of small order */
+	assert_int_equal(INITIATE(), ERR_INVALID);
+	memset(b.one_time.key, 0xff, PRIM_KEY); /* a non-canonical encoding */
+	assert_int_equal(INITIATE(), ERR_INVALID);
 	assert_int_equal(s->n, 0);
 	b = good;
-	b.has_one_time = false; /* allowed: none may be left */
-	assert_int_equal(BEGIN(), 0);
-#undef BEGIN
-	part();
+	b.has_one_time = false; /* allowed, because one-time prekeys can run out */
+	assert_int_equal(INITIATE(), 0);
+#undef INITIATE
+	release_devices();
 }
 
-static void identity_is_the_lists(void **state)
+static void identity_must_match_the_device_list(void **state)
 {
-	struct mail m;
+	struct sent_envelope m;
 	struct err e;
 
 	(void)state;
-	meet(SUITES_ALL, SUITES_ALL);
-	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-	m = write_to(&ann, &bob, "x");
+	init_devices(SUITES_ALL, SUITES_ALL);
+	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
+	m = encrypt_to(&ann, &bob, "x");
 	ann.peer.ik[0] ^= 1;
-	refused(&bob, &ann, &m, ERR_IDENTITY);
+	assert_rejected(&bob, &ann, &m, ERR_IDENTITY);
 	ann.peer.ik[0] ^= 1;
 	ann.peer.account++; /* suite 2 binds account and device too */
-	refused(&bob, &ann, &m, ERR_CHECKSUM);
+	assert_rejected(&bob, &ann, &m, ERR_CHECKSUM);
 	ann.peer.account--;
-	read_as(&bob, &ann, &m, "x");
-	/* A device that became another one is no more spoken to. */
+	assert_decrypts(&bob, &ann, &m, "x");
+	/* A session is no longer used for sending once the peer's identity key changes. */
 	ann.peer.ik[0] ^= 1;
-	assert_int_equal(session_set_status(&bob.sessions[0], &bob.self, &ann.peer, PAL_NOW),
+	assert_int_equal(session_set_status(&bob.sessions[0], &bob.self, &ann.peer, E2EE_START_MS),
 			 SESSIONS_NONE);
-	part();
+	release_devices();
 }
 
-static void sessions_age(void **state)
+static void sessions_expire_by_age_and_message_count(void **state)
 {
 	const uint64_t month = 30 * KEYRING_DAY_MS;
 	struct session_set *s = &ann.sessions[1];
-	struct mail m;
+	struct sent_envelope m;
 	struct err e;
 
 	(void)state;
-#define NEED(now) session_set_status(s, &ann.self, &bob.peer, now)
-	meet(SUITES_ALL, SUITES_ALL);
-	assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-	assert_int_equal(NEED(PAL_NOW + month), SESSIONS_READY);
-	assert_int_equal(NEED(PAL_NOW + month + 1), SESSIONS_NONE); /* no answer */
-	m = write_to(&ann, &bob, "x");
-	read_as(&bob, &ann, &m, "x");
-	m = write_to(&bob, &ann, "y");
-	read_as(&ann, &bob, &m, "y");
-	assert_int_equal(NEED(PAL_NOW + month), SESSIONS_READY);
-	assert_int_equal(NEED(PAL_NOW + month + 1), SESSIONS_STALE);
-	assert_int_equal(NEED(PAL_NOW - month), SESSIONS_READY); /* a clock set back */
+#define STATUS_AT(now) session_set_status(s, &ann.self, &bob.peer, now)
+	init_devices(SUITES_ALL, SUITES_ALL);
+	assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
+	assert_int_equal(STATUS_AT(E2EE_START_MS + month), SESSIONS_READY);
+	assert_int_equal(STATUS_AT(E2EE_START_MS + month + 1),
+			 SESSIONS_NONE); /* Bob never replied */
+	m = encrypt_to(&ann, &bob, "x");
+	assert_decrypts(&bob, &ann, &m, "x");
+	m = encrypt_to(&bob, &ann, "y");
+	assert_decrypts(&ann, &bob, &m, "y");
+	assert_int_equal(STATUS_AT(E2EE_START_MS + month), SESSIONS_READY);
+	assert_int_equal(STATUS_AT(E2EE_START_MS + month + 1), SESSIONS_STALE);
+	assert_int_equal(STATUS_AT(E2EE_START_MS - month), SESSIONS_READY); /* a clock set back */
 	s->list[0]->sent = SESSIONS_RENEW_MESSAGES;
-	assert_int_equal(NEED(PAL_NOW), SESSIONS_STALE);
-#undef NEED
-	part();
+	assert_int_equal(STATUS_AT(E2EE_START_MS), SESSIONS_STALE);
+#undef STATUS_AT
+	release_devices();
 }
 
-static void archive_has_an_end(void **state)
+static void archived_sessions_are_limited(void **state)
 {
-	struct mail m, old;
+	struct sent_envelope m, old;
 	unsigned i;
 	struct err e;
 
 	(void)state;
-	meet_and_talk();
-	old = write_to(&bob, &ann, "of the first session");
+	establish_session();
+	old = encrypt_to(&bob, &ann, "first session");
 	for (i = 0; i < SESSIONS_ARCHIVED; i++) {
-		assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-		m = write_to(&ann, &bob, "begun again");
-		read_as(&bob, &ann, &m, "begun again");
+		assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
+		m = encrypt_to(&ann, &bob, "new session");
+		assert_decrypts(&bob, &ann, &m, "new session");
 	}
 	assert_int_equal(ann.sessions[1].n, 1 + SESSIONS_ARCHIVED);
-	read_as(&ann, &bob, &old, "of the first session");
-	m = write_to(&bob, &ann, "of the last"); /* makes that one active again */
-	read_as(&ann, &bob, &m, "of the last");
-	old = write_to(&bob, &ann, "too late");
+	assert_decrypts(&ann, &bob, &old, "first session");
+	m = encrypt_to(&bob, &ann, "last session"); /* makes the last session active again */
+	assert_decrypts(&ann, &bob, &m, "last session");
+	old = encrypt_to(&bob, &ann, "too late");
 	for (i = 0; i < 1 + SESSIONS_ARCHIVED; i++)
-		assert_int_equal(pal_begin(&ann, &bob, &e), 0);
-	refused(&ann, &bob, &old, ERR_CHECKSUM);
-	mail_release(&old);
-	part();
+		assert_int_equal(e2ee_device_start_session(&ann, &bob, &e), 0);
+	assert_rejected(&ann, &bob, &old, ERR_CHECKSUM);
+	sent_envelope_release(&old);
+	release_devices();
 }
 
-static void silence_is_answered_by_a_heartbeat(void **state)
+static void one_way_traffic_triggers_a_heartbeat(void **state)
 {
 	struct envelope_plaintext o;
-	struct mail m;
-	unsigned i, beats = 0;
+	struct sent_envelope m;
+	unsigned i, heartbeats = 0;
 
 	(void)state;
-	meet_and_talk();
+	establish_session();
 	for (i = 0; i < 3 * SESSIONS_HEARTBEAT; i++) {
-		m = write_to(&ann, &bob, "no answer?");
-		o = read_as(&bob, &ann, &m, "no answer?");
+		m = encrypt_to(&ann, &bob, "one-way");
+		o = assert_decrypts(&bob, &ann, &m, "one-way");
 		assert_int_equal(o.heartbeat, i == SESSIONS_HEARTBEAT);
-		beats += o.heartbeat;
+		heartbeats += o.heartbeat;
 	}
-	assert_int_equal(beats, 1);
-	m = write_to(&bob, &ann, NULL);
+	assert_int_equal(heartbeats, 1);
+	m = encrypt_to(&bob, &ann, NULL);
 	assert_int_equal(m.body.len, 0);
-	assert_true(read_as(&ann, &bob, &m, "").empty);
-	part();
+	assert_true(assert_decrypts(&ann, &bob, &m, "").empty);
+	release_devices();
 }
 
-static void one_body_for_all_or_none(void **state)
+static void encryption_for_several_devices_is_atomic(void **state)
 {
-	struct envelope_recipient each[2] = { { &bob.peer, &ann.sessions[1], 0, BUF_INIT },
-					      { &ann.peer, &ann.sessions[0], 0, BUF_INIT } };
+	struct envelope_recipient recipients[2] = { { &bob.peer, &ann.sessions[1], 0, BUF_INIT },
+						    { &ann.peer, &ann.sessions[0], 0, BUF_INIT } };
 	struct buf body = BUF_INIT, before, after;
 	unsigned failed = 9;
 	struct err e;
 
 	(void)state;
-	meet_and_talk();
-	before = rows_of(&ann, &bob);
+	establish_session();
+	before = serialize_state(&ann, &bob);
 	buf_puts(&body, "before");
 	/* There is no session with the second device. */
-	assert_int_equal(
-		envelope_encrypt(&ann.self, each, 2, "x", 1, PAL_NOW, ann.rand, &body, &failed, &e),
-		ERR_NO_SESSION);
+	assert_int_equal(envelope_encrypt(&ann.self, recipients, 2, "x", 1, E2EE_START_MS, ann.rand,
+					  &body, &failed, &e),
+			 ERR_NO_SESSION);
 	assert_int_equal(failed, 1);
 	assert_int_equal(body.len, 6);
-	assert_int_equal(each[0].key.len + each[1].key.len, 0);
-	after = rows_of(&ann, &bob);
+	assert_int_equal(recipients[0].key.len + recipients[1].key.len, 0);
+	after = serialize_state(&ann, &bob);
 	assert_memory_equal(before.data, after.data, after.len);
 	buf_release(&body);
 	buf_release(&before);
 	buf_release(&after);
-	part();
+	release_devices();
 }
 
 int main(void)
 {
 	static unsigned classic = 1u << SUITE_CLASSIC, all = SUITES_ALL;
 	const struct CMUnitTest tests[] = {
-		{ "talk in suite 1", talk, NULL, NULL, &classic },
-		{ "talk in suite 2", talk, NULL, NULL, &all },
-		cmocka_unit_test(crossed_handshakes_meet),
-		cmocka_unit_test(handshakes_are_answered_once),
-		cmocka_unit_test(last_resort_is_not_played_again),
-		cmocka_unit_test(every_bit_counts),
-		cmocka_unit_test(bodies_belong_to_their_keys),
-		cmocka_unit_test(weaker_suites_are_refused),
-		cmocka_unit_test(changed_bundles_are_refused),
-		cmocka_unit_test(identity_is_the_lists),
-		cmocka_unit_test(sessions_age),
-		cmocka_unit_test(archive_has_an_end),
-		cmocka_unit_test(silence_is_answered_by_a_heartbeat),
-		cmocka_unit_test(one_body_for_all_or_none),
+		{ "messages_round_trip_in_suite_1", messages_round_trip, NULL, NULL, &classic },
+		{ "messages_round_trip_in_suite_2", messages_round_trip, NULL, NULL, &all },
+		cmocka_unit_test(simultaneous_handshakes_converge_on_one_session),
+		cmocka_unit_test(replayed_handshake_is_rejected),
+		cmocka_unit_test(replayed_last_resort_handshake_is_rejected),
+		cmocka_unit_test(every_bit_is_authenticated),
+		cmocka_unit_test(swapped_or_truncated_body_is_rejected),
+		cmocka_unit_test(suite_downgrade_is_rejected),
+		cmocka_unit_test(modified_prekey_bundles_are_rejected),
+		cmocka_unit_test(identity_must_match_the_device_list),
+		cmocka_unit_test(sessions_expire_by_age_and_message_count),
+		cmocka_unit_test(archived_sessions_are_limited),
+		cmocka_unit_test(one_way_traffic_triggers_a_heartbeat),
+		cmocka_unit_test(encryption_for_several_devices_is_atomic),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,8 +1,8 @@
-/* Three devices write to each other over a post that loses, doubles and swaps letters,
- * begin sessions at the same time or for no reason, and forget what they may forget.
- * Whatever arrives within the limits opens, once, and says what was written.
+/* Randomized test of encrypted sessions. Three devices exchange messages over a network that loses,
+ * duplicates and reorders them, while they start new sessions and delete old prekeys at random.
+ * Every message that arrives must decrypt exactly once, to the original text.
  *
- *   E2EE_SEED=17 E2EE_STEPS=1000000 build/release/tests/unit/test_sessions_chaos */
+ *   E2EE_SEED=17 E2EE_STEPS=1000000 build/release/tests/unit/client/test_session_set_chaos */
 #include "tests/lib/e2ee_device.h"
 
 #include <inttypes.h>
@@ -11,145 +11,146 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 enum {
-	PALS = 3,
-	POST_MAX = 64,
-	LATE = 8 /* deliveries that may overtake a letter: within 5 chains */
+	DEVICES = 3,
+	QUEUE_MAX = 64,
+	OVERTAKEN_MAX = 8 /* keeps a delayed message within the 5 chains that the ratchet retains */
 };
 
-struct parcel {
-	struct mail mail;
+struct queued_message {
+	struct sent_envelope envelope;
 	char text[40];
-	unsigned overtaken;
-	bool again; /* a copy of one that was opened */
+	unsigned overtaken; /* number of other messages decrypted since this one was sent */
+	bool duplicate;	    /* this message has already been decrypted once */
 };
 
-static struct pal pals[PALS];
-static struct parcel post[POST_MAX]; /* in the order of sending */
-static unsigned waiting;
-static struct rand dice;
-static unsigned long written, opened, doubled, lost, begun, crossed, beats;
+static struct e2ee_device devices[DEVICES];
+static struct queued_message queue[QUEUE_MAX]; /* in the order of sending */
+static unsigned n_queued;
+static struct rand rng;
+static unsigned long n_sent, n_decrypted, n_duplicates, n_lost, n_started, n_replaced, n_heartbeats;
 
-static void take_out(unsigned i)
+static void dequeue(unsigned i)
 {
-	waiting--;
-	memmove(post + i, post + i + 1, (waiting - i) * sizeof *post);
+	n_queued--;
+	memmove(queue + i, queue + i + 1, (n_queued - i) * sizeof *queue);
 }
 
-static void write_letter(unsigned from, const char *text)
+static void send_message(unsigned from, const char *text)
 {
-	struct pal *to[PALS_MAX];
-	struct mail mails[PALS_MAX];
+	struct e2ee_device *to[E2EE_DEVICES_MAX];
+	struct sent_envelope envelopes[E2EE_DEVICES_MAX];
 	struct err e;
 	unsigned i, n = 0;
 	int rv;
 
-	for (i = 0; i < PALS; i++)
-		if (i != from && (n == 0 || rand_below(&dice, 2)))
-			to[n++] = &pals[i];
-	if (n == 1 && rand_below(&dice, 2))
-		to[0] = &pals[from ? 0 : PALS - 1];
-	if (waiting + n > POST_MAX)
+	for (i = 0; i < DEVICES; i++)
+		if (i != from && (n == 0 || rand_below(&rng, 2)))
+			to[n++] = &devices[i];
+	if (n == 1 && rand_below(&rng, 2))
+		to[0] = &devices[from ? 0 : DEVICES - 1];
+	if (n_queued + n > QUEUE_MAX)
 		return;
 	for (i = 0; i < n; i++) {
-		struct pal *p = &pals[from];
+		struct e2ee_device *p = &devices[from];
 		struct session_set *s = &p->sessions[to[i]->number];
-		enum session_set_status need = session_set_status(s, &p->self, &to[i]->peer,
-								  p->now_ms);
+		enum session_set_status status = session_set_status(s, &p->self, &to[i]->peer,
+								    p->now_ms);
 
-		if (need != SESSIONS_READY || rand_below(&dice, 100) == 0) {
-			if (pal_runs_low(to[i])) /* the shard tells it */
-				pal_tend(to[i]);
-			assert_int_equal(pal_begin(p, to[i], &e), 0);
-			begun++;
+		if (status != SESSIONS_READY || rand_below(&rng, 100) == 0) {
+			if (e2ee_device_prekeys_low(to[i])) /* the server would send prekeys-low */
+				e2ee_device_refill_prekeys(to[i]);
+			assert_int_equal(e2ee_device_start_session(p, to[i], &e), 0);
+			n_started++;
 		}
 	}
-	rv = pal_write(&pals[from], to, n, text, mails, &e);
+	rv = e2ee_device_encrypt(&devices[from], to, n, text, envelopes, &e);
 	if (rv)
 		fail_msg("%s", e.msg);
 	for (i = 0; i < n; i++) {
-		struct parcel *l = &post[waiting++];
+		struct queued_message *msg = &queue[n_queued++];
 
-		memset(l, 0, sizeof *l);
-		l->mail = mails[i];
-		snprintf(l->text, sizeof l->text, "%s", text ? text : "");
-		written++;
+		memset(msg, 0, sizeof *msg);
+		msg->envelope = envelopes[i];
+		snprintf(msg->text, sizeof msg->text, "%s", text ? text : "");
+		n_sent++;
 	}
 }
 
-/* The letter stays in the post as a copy that must not open. */
-static void open_letter(unsigned i)
+/* Decrypts message i. Sometimes it stays in the queue as a duplicate, which must be rejected. */
+static void receive_message(unsigned i)
 {
-	struct parcel *l = &post[i];
-	struct pal *by = &pals[l->mail.to], *from = &pals[l->mail.from];
+	struct queued_message *msg = &queue[i];
+	struct e2ee_device *recipient = &devices[msg->envelope.to],
+			   *from = &devices[msg->envelope.from];
 	struct envelope_plaintext o;
 	struct err e;
-	unsigned sessions = by->sessions[from->number].n, k;
-	int rv = pal_read(by, from, &l->mail, &o, &e);
+	unsigned sessions = recipient->sessions[from->number].n, k;
+	int rv = e2ee_device_decrypt(recipient, from, &msg->envelope, &o, &e);
 
-	if (l->again) {
+	if (msg->duplicate) {
 		if (rv != ERR_REPEATED && rv != ERR_NO_SESSION && rv != ERR_CHECKSUM &&
 		    rv != ERR_PREKEY)
-			fail_msg("opened twice: %s, %s", l->text, err_name(rv));
-		doubled++;
-		mail_release(&l->mail);
-		take_out(i);
+			fail_msg("duplicate not rejected: %s, %s", msg->text, err_name(rv));
+		n_duplicates++;
+		sent_envelope_release(&msg->envelope);
+		dequeue(i);
 		return;
 	}
 	if (rv)
-		fail_msg("%s from %u to %u: %s (%s)", l->text, l->mail.from, l->mail.to,
-			 err_name(rv), e.msg);
-	assert_int_equal(o.content.len, strlen(l->text));
-	assert_memory_equal(o.content.data, l->text, o.content.len);
-	assert_int_equal(o.empty, l->text[0] == 0);
+		fail_msg("%s from %u to %u: %s (%s)", msg->text, msg->envelope.from,
+			 msg->envelope.to, err_name(rv), e.msg);
+	assert_int_equal(o.content.len, strlen(msg->text));
+	assert_memory_equal(o.content.data, msg->text, o.content.len);
+	assert_int_equal(o.empty, msg->text[0] == 0);
 	prim_wipe_buf(&o.content);
-	opened++;
-	crossed += o.keyring_changed && sessions > 0;
-	if (rand_below(&dice, 8) == 0) {
-		l->again = true;
+	n_decrypted++;
+	n_replaced += o.keyring_changed && sessions > 0;
+	if (rand_below(&rng, 8) == 0) {
+		msg->duplicate = true;
 	} else {
-		mail_release(&l->mail);
-		take_out(i);
+		sent_envelope_release(&msg->envelope);
+		dequeue(i);
 	}
-	for (k = 0; k < waiting; k++)
-		post[k].overtaken++;
+	for (k = 0; k < n_queued; k++)
+		queue[k].overtaken++;
 	if (o.heartbeat) {
-		write_letter(by->number, NULL);
-		beats++;
+		send_message(recipient->number, NULL);
+		n_heartbeats++;
 	}
 }
 
 static void deliver(void)
 {
-	unsigned i = (unsigned)rand_below(&dice, waiting), k;
+	unsigned i = (unsigned)rand_below(&rng, n_queued), k;
 
 	if (i > 6)
-		i = (unsigned)rand_below(&dice, 3);
-	for (k = 0; k < waiting; k++)
-		if (post[k].overtaken > LATE && !post[k].again) {
+		i = (unsigned)rand_below(&rng, 3);
+	for (k = 0; k < n_queued; k++)
+		if (queue[k].overtaken > OVERTAKEN_MAX && !queue[k].duplicate) {
 			i = k;
 			break;
 		}
-	if (rand_below(&dice, 20) == 0) {
-		lost += !post[i].again;
-		mail_release(&post[i].mail);
-		take_out(i);
+	if (rand_below(&rng, 20) == 0) {
+		n_lost += !queue[i].duplicate;
+		sent_envelope_release(&queue[i].envelope);
+		dequeue(i);
 	} else {
-		open_letter(i);
+		receive_message(i);
 	}
 }
 
-static void live_on(struct pal *p)
+static void advance_time_and_maintain_keys(struct e2ee_device *p)
 {
 	keyring_delete_used(&p->keyring);
-	p->now_ms += rand_below(&dice, KEYRING_DAY_MS / 4);
-	pal_tend(p);
+	p->now_ms += rand_below(&rng, KEYRING_DAY_MS / 4);
+	e2ee_device_refill_prekeys(p);
 }
 
-static void any_order_opens_once(void **state)
+static void messages_decrypt_once_in_any_order(void **state)
 {
 	const char *seed_text = getenv("E2EE_SEED"), *steps_text = getenv("E2EE_STEPS");
 	uint64_t seed = seed_text ? strtoull(seed_text, NULL, 0) : rand_u64(&rand_real);
@@ -159,39 +160,40 @@ static void any_order_opens_once(void **state)
 
 	(void)state;
 	print_message("E2EE_SEED=%" PRIu64 "\n", seed);
-	rand_seeded(&dice, seed);
-	for (i = 0; i < PALS; i++) {
-		/* One of them knows suite 1 alone. */
-		pal_init(&pals[i], i, i == 2 ? 1u << SUITE_CLASSIC : SUITES_ALL, seed);
-		pals[i].lazy = true;
+	rand_seeded(&rng, seed);
+	for (i = 0; i < DEVICES; i++) {
+		/* Device 2 supports only suite 1. */
+		e2ee_device_init(&devices[i], i, i == 2 ? 1u << SUITE_CLASSIC : SUITES_ALL, seed);
+		devices[i].lazy = true;
 	}
 	for (step = 0; step < steps; step++) {
-		for (i = 0; i < PALS; i++) /* rows are written and read now and then */
-			pals[i].lazy = rand_below(&dice, 16) != 0;
-		if (waiting == 0 || (waiting < POST_MAX / 2 && rand_below(&dice, 2))) {
-			snprintf(text, sizeof text, "letter %lu", step);
-			write_letter((unsigned)rand_below(&dice, PALS), text);
+		for (i = 0; i < DEVICES; i++) /* serialize the state in 1 of 16 steps */
+			devices[i].lazy = rand_below(&rng, 16) != 0;
+		if (n_queued == 0 || (n_queued < QUEUE_MAX / 2 && rand_below(&rng, 2))) {
+			snprintf(text, sizeof text, "message %lu", step);
+			send_message((unsigned)rand_below(&rng, DEVICES), text);
 		} else {
 			deliver();
 		}
-		if (rand_below(&dice, 1000) == 0)
-			live_on(&pals[rand_below(&dice, PALS)]);
+		if (rand_below(&rng, 1000) == 0)
+			advance_time_and_maintain_keys(&devices[rand_below(&rng, DEVICES)]);
 	}
-	while (waiting > 0)
-		open_letter(0);
-	print_message("written %lu, opened %lu, lost %lu, refused copies %lu, sessions "
-		      "begun %lu, met another %lu, heartbeats %lu\n",
-		      written, opened, lost, doubled, begun, crossed, beats);
-	assert_int_equal(opened + lost, written);
-	assert_true(steps < 10000 || (doubled > 0 && lost > 0 && crossed > 0));
-	for (i = 0; i < PALS; i++)
-		pal_release(&pals[i]);
+	while (n_queued > 0)
+		receive_message(0);
+	print_message("sent %lu, decrypted %lu, lost %lu, duplicates rejected %lu, sessions "
+		      "started %lu, sessions replaced %lu, heartbeats %lu\n",
+		      n_sent, n_decrypted, n_lost, n_duplicates, n_started, n_replaced,
+		      n_heartbeats);
+	assert_int_equal(n_decrypted + n_lost, n_sent);
+	assert_true(steps < 10000 || (n_duplicates > 0 && n_lost > 0 && n_replaced > 0));
+	for (i = 0; i < DEVICES; i++)
+		e2ee_device_release(&devices[i]);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(any_order_opens_once),
+		cmocka_unit_test(messages_decrypt_once_in_any_order),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

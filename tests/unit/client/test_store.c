@@ -1,4 +1,5 @@
-/* A device's file: what a crash may leave of it, at every byte, and damage. */
+/* Tests the client's store file: recovery from truncation at every byte, detection of corruption,
+ * locking, and the on-disk format. Each test runs in its own temporary directory. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
@@ -17,7 +18,7 @@
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 #define ACCOUNT 0x4f0c9a1be2d37715ull
@@ -58,7 +59,7 @@ static struct store_file *open_ok(const struct files *f)
 	return s;
 }
 
-static int open_rv(const struct files *f, struct err *e)
+static int try_open(const struct files *f, struct err *e)
 {
 	struct store_file *s;
 	int rv = store_file_open(&s, f->path, ACCOUNT, DEVICE, e);
@@ -68,7 +69,7 @@ static int open_rv(const struct files *f, struct err *e)
 	return rv;
 }
 
-static uint8_t *slurp(const char *path, size_t *n)
+static uint8_t *read_file(const char *path, size_t *n)
 {
 	FILE *f = fopen(path, "rb");
 	uint8_t *p = xmalloc(1 << 20);
@@ -79,7 +80,7 @@ static uint8_t *slurp(const char *path, size_t *n)
 	return p;
 }
 
-static void spill(const char *path, const uint8_t *p, size_t n)
+static void write_file(const char *path, const uint8_t *p, size_t n)
 {
 	FILE *f = fopen(path, "wb");
 
@@ -88,7 +89,7 @@ static void spill(const char *path, const uint8_t *p, size_t n)
 	fclose(f);
 }
 
-/* ---- ops, and what they add up to ----------------------------------------- */
+/* ---- store operations and the resulting state ----------------------------- */
 
 static void put(struct store_file *s, uint64_t seq, const char *body)
 {
@@ -143,35 +144,35 @@ static void sync_ok(struct store_file *s)
 		fail_msg("%s", e.msg);
 }
 
-/* One line that tells the whole state. */
-struct told {
+/* The loaded state as one line: each unsettled send as "seq/class=body", then the cursor, the
+ * Lamport clock and the last sequence number. */
+struct state_summary {
 	char text[512];
 };
 
-static void tell_entry(void *arg, const struct client_entry *e)
+static void summarize_entry(void *arg, const struct client_entry *e)
 {
-	struct told *t = arg;
+	struct state_summary *t = arg;
 	size_t n = strlen(t->text);
 
 	snprintf(t->text + n, sizeof t->text - n, " %" PRIu64 "/%u=%.*s", e->seq, e->cls,
 		 (int)e->body_len, (const char *)e->body);
 }
 
-static void tell(struct store_file *s, struct told *t)
+static void summarize(struct store_file *s, struct state_summary *t)
 {
 	struct client_store *cs = store_file_store(s);
 	struct client_meta m;
 	size_t n;
 
 	t->text[0] = 0;
-	assert_int_equal(cs->ops->load(cs, &m, tell_entry, t, NULL), 0);
+	assert_int_equal(cs->ops->load(cs, &m, summarize_entry, t, NULL), 0);
 	n = strlen(t->text);
 	snprintf(t->text + n, sizeof t->text - n, " c=%" PRIu64 " l=%" PRIu64 " s=%" PRIu64,
 		 m.cursor, m.lamport, m.seq);
 }
 
-/* Nine ops in three synced batches; told[i]: the state after i ops.  Sizes of the
- * file after each op are in at[]. */
+/* The fixed sequence of operations that the tests below apply. */
 #define OPS 9
 static void do_op(struct store_file *s, int i)
 {
@@ -206,7 +207,10 @@ static void do_op(struct store_file *s, int i)
 	}
 }
 
-static void history(const struct files *f, struct told told[OPS + 1], size_t at[OPS + 1])
+/* Sets summary[i] to the state and at[i] to the file size after the first i operations. Leaves a
+ * file that contains all operations, synced in batches of three. */
+static void build_test_file(const struct files *f, struct state_summary summary[OPS + 1],
+			    size_t at[OPS + 1])
 {
 	struct store_file *s;
 	struct stat st;
@@ -225,10 +229,10 @@ static void history(const struct files *f, struct told told[OPS + 1], size_t at[
 		at[i] = (size_t)st.st_size;
 		store_file_close(s, NULL);
 		s = open_ok(f);
-		tell(s, &told[i]);
+		summarize(s, &summary[i]);
 		store_file_close(s, NULL);
 	}
-	/* Once more as a process leaves it that was killed: without the mark. */
+	/* Write the file again and cut off the close marker, as if the process had been killed. */
 	unlink(f->path);
 	s = open_ok(f);
 	for (k = 0; k < OPS; k++) {
@@ -240,141 +244,141 @@ static void history(const struct files *f, struct told told[OPS + 1], size_t at[
 	assert_int_equal(truncate(f->path, (off_t)at[OPS]), 0);
 }
 
-static void what_is_closed_is_read_back(void **state)
+static void state_is_restored_after_reopening(void **state)
 {
 	struct files *f = *state;
-	struct told told[OPS + 1];
+	struct state_summary summary[OPS + 1];
 	size_t at[OPS + 1];
 
-	history(f, told, at);
-	assert_string_equal(told[0].text, " c=0 l=0 s=0");
-	assert_string_equal(told[2].text, " 1/1=one 2/1=two, which is longer c=0 l=0 s=2");
-	assert_string_equal(told[OPS].text, " 2/1=two, which is longer 4/1=four c=3 l=104 s=4");
+	build_test_file(f, summary, at);
+	assert_string_equal(summary[0].text, " c=0 l=0 s=0");
+	assert_string_equal(summary[2].text, " 1/1=one 2/1=two, which is longer c=0 l=0 s=2");
+	assert_string_equal(summary[OPS].text, " 2/1=two, which is longer 4/1=four c=3 l=104 s=4");
 }
 
-/* The prefix that is whole, and the file goes on from there. */
-static void every_truncation_leaves_a_prefix(void **state)
+/* Recovery keeps all complete records, and the file can be appended to afterward. */
+static void every_truncation_recovers_a_prefix(void **state)
 {
 	struct files *f = *state;
-	struct told told[OPS + 1], now;
+	struct state_summary summary[OPS + 1], actual;
 	size_t at[OPS + 1], n, cut, i;
 	struct store_file *s;
 	uint8_t *p;
 
-	history(f, told, at);
-	p = slurp(f->path, &n);
+	build_test_file(f, summary, at);
+	p = read_file(f->path, &n);
 	for (cut = 0; cut <= n; cut++) {
-		spill(f->path, p, cut);
+		write_file(f->path, p, cut);
 		s = open_ok(f);
-		tell(s, &now);
-		/* The last padding need not be there. */
+		summarize(s, &actual);
+		/* A record may be complete without its trailing padding. */
 		for (i = OPS; i && at[i] > cut + 7; i--)
 			;
-		if (i && at[i] > cut && strcmp(now.text, told[i].text) != 0)
+		if (i && at[i] > cut && strcmp(actual.text, summary[i].text) != 0)
 			i--;
-		assert_string_equal(now.text, told[i].text);
+		assert_string_equal(actual.text, summary[i].text);
 		put(s, 77, "after");
 		assert_int_equal(store_file_close(s, NULL), 0);
 		s = open_ok(f);
-		tell(s, &now);
-		assert_non_null(strstr(now.text, " 77/1=after c="));
+		summarize(s, &actual);
+		assert_non_null(strstr(actual.text, " 77/1=after c="));
 		assert_int_equal(store_file_truncated_bytes(s), 0);
 		store_file_close(s, NULL);
 	}
 	free(p);
 }
 
-/* A flipped bit is never taken for data.  Where a later record proves that the
- * place had been synced, it is damage and the file is left alone. */
-static void every_flipped_bit_is_seen(void **state)
+/* A flipped bit is never loaded as data. If a later record proves that the offset had been synced,
+ * opening fails and leaves the file unchanged. */
+static void flipped_bits_are_detected(void **state)
 {
 	struct files *f = *state;
-	struct told told[OPS + 1], now;
-	size_t at[OPS + 1], n, bit, i, after, proven = 0;
+	struct state_summary summary[OPS + 1], actual;
+	size_t at[OPS + 1], n, bit, i, after, detected = 0;
 	struct err e;
 	uint8_t *p, *q;
 
-	history(f, told, at);
-	p = slurp(f->path, &n);
-	/* Two bits of each byte: every opening costs a sync. */
+	build_test_file(f, summary, at);
+	p = read_file(f->path, &n);
+	/* Flip only about two bits per byte, because each open costs a sync. */
 	for (bit = 0; bit < n * 8; bit += 3 + bit / 8 % 3) {
 		struct store_file *s;
 		int rv;
 
 		p[bit / 8] ^= (uint8_t)(1u << bit % 8);
-		spill(f->path, p, n);
+		write_file(f->path, p, n);
 		rv = store_file_open(&s, f->path, ACCOUNT, DEVICE, &e);
 		if (rv == 0) {
-			tell(s, &now);
-			for (i = 0; i <= OPS && strcmp(now.text, told[i].text); i++)
+			summarize(s, &actual);
+			for (i = 0; i <= OPS && strcmp(actual.text, summary[i].text); i++)
 				;
 			assert_true(i <= OPS);
-			/* Only the batch after the last proof may be cut, or
-			 * nothing when padding was hit. */
+			/* Only the last batch, which no later record proves synced, may be
+			 * truncated. A flip in padding loses nothing. */
 			assert_true(i == OPS || bit / 8 >= at[6]);
 			store_file_close(s, NULL);
 		} else {
 			assert_true(rv == ERR_CORRUPT || rv == ERR_VERSION || rv == ERR_FORMAT);
-			q = slurp(f->path, &after);
+			q = read_file(f->path, &after);
 			assert_int_equal(after, n);
 			assert_memory_equal(p, q, n);
 			free(q);
-			proven++;
+			detected++;
 		}
 		p[bit / 8] ^= (uint8_t)(1u << bit % 8);
 	}
-	assert_true(proven > at[6] * 8 / 5);
+	assert_true(detected > at[6] * 8 / 5);
 	free(p);
 }
 
-/* With the mark of a good close, damage to the last batch is told as well. */
-static void a_good_close_lets_no_damage_pass_as_a_torn_tail(void **state)
+/* The close marker allows corruption to be detected in the last batch too. */
+static void corruption_after_a_clean_close_is_not_a_torn_write(void **state)
 {
 	struct files *f = *state;
-	struct told told[OPS + 1];
+	struct state_summary summary[OPS + 1];
 	size_t at[OPS + 1], n, i;
 	struct store_file *s;
 	uint8_t *p;
 	int k, rv;
 
-	history(f, told, at);
+	build_test_file(f, summary, at);
 	unlink(f->path);
 	s = open_ok(f);
 	for (k = 0; k < OPS; k++)
 		do_op(s, k);
 	store_file_close(s, NULL);
-	p = slurp(f->path, &n);
+	p = read_file(f->path, &n);
 	for (i = 64; i < at[OPS]; i++) {
 		p[i] ^= 0x10;
-		spill(f->path, p, n);
-		rv = open_rv(f, NULL);
+		write_file(f->path, p, n);
+		rv = try_open(f, NULL);
 		assert_true(rv == ERR_CORRUPT || (rv == 0 && (p[i] ^ 0x10) == 0));
 		p[i] ^= 0x10;
 	}
 	free(p);
 }
 
-/* Of a batch that was being written, later pages may reach the disk before
- * earlier ones: still a torn tail. */
-static void pieces_out_of_order_are_a_torn_tail(void **state)
+/* The pages of an unsynced batch can reach the disk out of order. The resulting hole is a torn
+ * write, not corruption. */
+static void hole_in_the_last_batch_is_a_torn_write(void **state)
 {
 	struct files *f = *state;
-	struct told told[OPS + 1], now;
+	struct state_summary summary[OPS + 1], actual;
 	size_t at[OPS + 1], n, i;
 	struct store_file *s;
 	uint8_t *p;
 
-	history(f, told, at);
-	p = slurp(f->path, &n);
+	build_test_file(f, summary, at);
+	p = read_file(f->path, &n);
 	for (i = 6; i < OPS; i++) {
 		uint8_t *q = xmalloc(n);
 
 		memcpy(q, p, n);
 		memset(q + at[i], 0, at[i + 1] - at[i]);
-		spill(f->path, q, n);
+		write_file(f->path, q, n);
 		s = open_ok(f);
-		tell(s, &now);
-		assert_string_equal(now.text, told[i].text);
+		summarize(s, &actual);
+		assert_string_equal(actual.text, summary[i].text);
 		assert_int_equal(store_file_truncated_bytes(s), n - at[i]);
 		store_file_close(s, NULL);
 		free(q);
@@ -382,21 +386,21 @@ static void pieces_out_of_order_are_a_torn_tail(void **state)
 	free(p);
 }
 
-/* ---- refusals ------------------------------------------------------------- */
+/* ---- errors --------------------------------------------------------------- */
 
-static void a_file_has_one_user_at_a_time(void **state)
+static void open_file_is_locked(void **state)
 {
 	struct files *f = *state;
 	struct store_file *s = open_ok(f);
 	struct err e;
 
-	assert_int_equal(open_rv(f, &e), ERR_LOCKED);
+	assert_int_equal(try_open(f, &e), ERR_LOCKED);
 	assert_non_null(strstr(e.msg, f->path));
 	store_file_close(s, NULL);
-	assert_int_equal(open_rv(f, &e), 0);
+	assert_int_equal(try_open(f, &e), 0);
 }
 
-static void foreign_files_are_left_alone(void **state)
+static void foreign_files_are_rejected_and_not_modified(void **state)
 {
 	struct files *f = *state;
 	struct store_file *s = open_ok(f);
@@ -407,17 +411,17 @@ static void foreign_files_are_left_alone(void **state)
 	store_file_close(s, NULL);
 	assert_int_equal(store_file_open(&s, f->path, ACCOUNT + 1, DEVICE, &e), ERR_INVALID);
 	assert_int_equal(store_file_open(&s, f->path, ACCOUNT, DEVICE + 1, &e), ERR_INVALID);
-	spill(f->path, (const uint8_t *)"dear diary", 10);
-	assert_int_equal(open_rv(f, &e), ERR_FORMAT);
-	p = slurp(f->path, &n);
+	write_file(f->path, (const uint8_t *)"dear diary", 10);
+	assert_int_equal(try_open(f, &e), ERR_FORMAT);
+	p = read_file(f->path, &n);
 	assert_int_equal(n, 10);
 	free(p);
-	spill(f->path, (const uint8_t *)"", 0);
-	assert_int_equal(open_rv(f, &e), 0);
+	write_file(f->path, (const uint8_t *)"", 0);
+	assert_int_equal(try_open(f, &e), 0);
 }
 
-/* A disk without room: the error names the file, and the store says no more yes. */
-static void a_full_disk_is_told_and_final(void **state)
+/* The error message names the file, and all later syncs fail even if space becomes available. */
+static void full_disk_error_is_reported_and_permanent(void **state)
 {
 	struct files *f = *state;
 	struct store_file *s = open_ok(f);
@@ -436,13 +440,13 @@ static void a_full_disk_is_told_and_final(void **state)
 	setrlimit(RLIMIT_FSIZE, &old);
 	assert_true(cs->ops->sync(cs, &e) < 0);
 	assert_true(store_file_close(s, &e) < 0);
-	/* What is there is a torn tail. */
+	/* Reopening truncates the partial write. */
 	s = open_ok(f);
 	assert_int_equal(store_file_truncated_bytes(s), 100 - 64);
 	store_file_close(s, NULL);
 }
 
-static bool count(void *arg, const struct store_op *op)
+static bool count_ops(void *arg, const struct store_op *op)
 {
 	int *n = arg;
 
@@ -451,7 +455,7 @@ static bool count(void *arg, const struct store_op *op)
 	return true;
 }
 
-static void history_is_read_without_the_lock(void **state)
+static void scan_works_while_the_file_is_locked(void **state)
 {
 	struct files *f = *state;
 	struct store_file *s = open_ok(f);
@@ -461,16 +465,16 @@ static void history_is_read_without_the_lock(void **state)
 	for (i = 0; i < OPS; i++)
 		do_op(s, i);
 	sync_ok(s);
-	assert_int_equal(store_file_scan(f->path, count, n, &e), 0);
+	assert_int_equal(store_file_scan(f->path, count_ops, n, &e), 0);
 	assert_int_equal(n[0], OPS);
 	assert_int_equal(n[STORE_RECORD], 3);
 	store_file_close(s, NULL);
-	assert_int_equal(store_file_scan(f->dir, count, n, &e), ERR_INVALID);
+	assert_int_equal(store_file_scan(f->dir, count_ops, n, &e), ERR_INVALID);
 }
 
-/* What encryption adds: a sealed send with its parcel, and a record with the row that
- * changed with it. */
-static void sealed_ones(struct store_file *s)
+/* Writes the operations that encryption uses: an encrypted send with its envelope, and a
+ * transaction with a record and a key row. */
+static void write_encrypted_ops(struct store_file *s)
 {
 	struct client_store *cs = store_file_store(s);
 	struct client_entry e = { .seq = 3,
@@ -509,8 +513,9 @@ static void sealed_ones(struct store_file *s)
 	assert_int_equal(cs->ops->commit(cs, NULL), 0);
 }
 
-/* The worked example of docs/reference/disk-format.md, but for the time at which it was made. */
-static void the_layout_is_the_documented_one(void **state)
+/* The golden file is the example in docs/reference/disk-format.md. The creation time is overwritten
+ * with a fixed value before the comparison. */
+static void file_format_matches_the_golden_file(void **state)
 {
 	static const char golden[] = "tests/golden/format/device.log";
 	struct files *f = *state;
@@ -525,9 +530,9 @@ static void the_layout_is_the_documented_one(void **state)
 	record(s, 1, "hi");
 	put(s, 2, "x");
 	settle(s, 2, "unknown-recipient");
-	sealed_ones(s);
+	write_encrypted_ops(s);
 	store_file_close(s, NULL);
-	p = slurp(f->path, &n);
+	p = read_file(f->path, &n);
 	put_u64(p + 32, 1700000000000);
 	put_u64(p + 56, xxh3(p, 56));
 	if (getenv("QUIPU_GOLDEN")) {
@@ -536,16 +541,16 @@ static void the_layout_is_the_documented_one(void **state)
 		assert_int_equal(fwrite(p, 1, n, out), n);
 		assert_int_equal(fclose(out), 0);
 	}
-	want = slurp(golden, &want_n);
+	want = read_file(golden, &want_n);
 	assert_int_equal(n, want_n);
 	assert_memory_equal(p, want, n);
-	/* A later format is not touched. */
+	/* A file with a newer format version is rejected and left unchanged. */
 	put_u32(p + 8, STORE_FILE_VERSION + 1);
 	put_u64(p + 56, xxh3(p, 56));
-	spill(f->path, p, n);
-	assert_int_equal(open_rv(f, NULL), ERR_VERSION);
+	write_file(f->path, p, n);
+	assert_int_equal(try_open(f, NULL), ERR_VERSION);
 	free(want);
-	want = slurp(f->path, &want_n);
+	want = read_file(f->path, &want_n);
 	assert_int_equal(want_n, n);
 	assert_memory_equal(p, want, n);
 	free(want);
@@ -557,16 +562,16 @@ static void the_layout_is_the_documented_one(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(what_is_closed_is_read_back),
-		T(every_truncation_leaves_a_prefix),
-		T(every_flipped_bit_is_seen),
-		T(a_good_close_lets_no_damage_pass_as_a_torn_tail),
-		T(pieces_out_of_order_are_a_torn_tail),
-		T(a_file_has_one_user_at_a_time),
-		T(foreign_files_are_left_alone),
-		T(a_full_disk_is_told_and_final),
-		T(history_is_read_without_the_lock),
-		T(the_layout_is_the_documented_one),
+		T(state_is_restored_after_reopening),
+		T(every_truncation_recovers_a_prefix),
+		T(flipped_bits_are_detected),
+		T(corruption_after_a_clean_close_is_not_a_torn_write),
+		T(hole_in_the_last_batch_is_a_torn_write),
+		T(open_file_is_locked),
+		T(foreign_files_are_rejected_and_not_modified),
+		T(full_disk_error_is_reported_and_permanent),
+		T(scan_works_while_the_file_is_locked),
+		T(file_format_matches_the_golden_file),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,6 @@
-/* Uploads by tus, against a server that loses calls and answers, forgets uploads, is full
- * or takes a part only; and what each call looks like. */
+/* Tests the client for tus resumable uploads: the requests that it sends, its error handling, and
+ * a randomized run against a mock server that loses requests and responses, expires uploads and
+ * accepts partial writes. */
 #include "client/transfer/tus.h"
 
 #include <setjmp.h>
@@ -8,65 +9,66 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 static const uint8_t digest[SHA256_LEN] = { 1, 2, 3 };
 
-static void answered(struct tus *t, const char *text)
+static void feed_response(struct tus *t, const char *text)
 {
-	struct client_response a;
+	struct client_response response;
 	struct err e;
 
-	client_response_init(&a);
-	a.bodyless = t->state == TUS_QUERY;
-	assert_int_equal(client_response_feed(&a, text, strlen(text), &e), 1);
-	tus_on_response(t, &a);
-	client_response_release(&a);
+	client_response_init(&response);
+	response.bodyless = t->state == TUS_QUERY;
+	assert_int_equal(client_response_feed(&response, text, strlen(text), &e), 1);
+	tus_on_response(t, &response);
+	client_response_release(&response);
 }
 
-static void the_calls_are_those_of_the_protocol(void **state)
+static void requests_follow_the_tus_protocol(void **state)
 {
-	struct client_request q;
+	struct client_request request;
 	struct rand r;
 	struct tus t;
 
 	(void)state;
 	rand_seeded(&r, 1);
 	tus_init(&t, 100, digest, NULL, &r);
-	tus_next_request(&t, &q);
-	assert_string_equal(q.method, "POST");
-	assert_string_equal(q.path, "/v1/media");
-	assert_string_equal(q.headers, "Tus-Resumable: 1.0.0\r\nUpload-Length: 100\r\n"
-				       "Upload-Metadata: digest "
-				       "AQIDAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\r\n");
-	assert_non_null(q.body);
-	answered(&t, "HTTP/1.1 201 Created\r\nContent-Length: 0\r\nLocation: "
-		     "http://a:1/v1/media/000102030405060708090a0b0c0d0e0f\r\n\r\n");
-	tus_next_request(&t, &q);
-	assert_string_equal(q.method, "PATCH");
-	assert_string_equal(q.path, "/v1/media/000102030405060708090a0b0c0d0e0f");
-	assert_int_equal(q.body_len, 100);
-	assert_null(q.body);
-	assert_non_null(strstr(q.headers, "Upload-Offset: 0\r\n"));
+	tus_next_request(&t, &request);
+	assert_string_equal(request.method, "POST");
+	assert_string_equal(request.path, "/v1/media");
+	assert_string_equal(request.headers, "Tus-Resumable: 1.0.0\r\nUpload-Length: 100\r\n"
+					     "Upload-Metadata: digest "
+					     "AQIDAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\r\n");
+	assert_non_null(request.body);
+	feed_response(&t, "HTTP/1.1 201 Created\r\nContent-Length: 0\r\nLocation: "
+			  "http://a:1/v1/media/000102030405060708090a0b0c0d0e0f\r\n\r\n");
+	tus_next_request(&t, &request);
+	assert_string_equal(request.method, "PATCH");
+	assert_string_equal(request.path, "/v1/media/000102030405060708090a0b0c0d0e0f");
+	assert_int_equal(request.body_len, 100);
+	assert_null(request.body);
+	assert_non_null(strstr(request.headers, "Upload-Offset: 0\r\n"));
 	tus_on_response(&t, NULL);
 	assert_true(t.wait_ms >= TUS_RETRY_MIN_MS / 2 && t.wait_ms <= TUS_RETRY_MIN_MS);
-	tus_next_request(&t, &q);
-	assert_string_equal(q.method, "HEAD");
-	/* A length in an answer to HEAD is that of what GET would have. */
-	answered(&t, "HTTP/1.1 200 OK\r\nContent-Length: 5000000\r\nUpload-Offset: 40\r\n\r\n");
-	tus_next_request(&t, &q);
-	assert_int_equal(q.body_len, 60);
-	assert_non_null(strstr(q.headers, "Upload-Offset: 40\r\n"));
-	answered(&t, "HTTP/1.1 204 No Content\r\nUpload-Offset: 100\r\n\r\n");
+	tus_next_request(&t, &request);
+	assert_string_equal(request.method, "HEAD");
+	/* A response to HEAD has no body, whatever its Content-Length. */
+	feed_response(&t,
+		      "HTTP/1.1 200 OK\r\nContent-Length: 5000000\r\nUpload-Offset: 40\r\n\r\n");
+	tus_next_request(&t, &request);
+	assert_int_equal(request.body_len, 60);
+	assert_non_null(strstr(request.headers, "Upload-Offset: 40\r\n"));
+	feed_response(&t, "HTTP/1.1 204 No Content\r\nUpload-Offset: 100\r\n\r\n");
 	assert_int_equal(t.state, TUS_DONE);
 }
 
-static void a_refusal_has_its_name(void **state)
+static void rejection_reports_the_problem_type(void **state)
 {
 	static const struct {
-		const char *answer, *problem;
-	} all[] = {
+		const char *response_text, *problem;
+	} cases[] = {
 		{ "HTTP/1.1 413 Too large\r\nContent-Length: 27\r\n\r\n"
 		  "{\"type\":\"/problems/quota\" }",
 		  "quota" },
@@ -82,40 +84,40 @@ static void a_refusal_has_its_name(void **state)
 
 	(void)state;
 	rand_seeded(&r, 1);
-	for (i = 0; i < sizeof all / sizeof all[0]; i++) {
+	for (i = 0; i < sizeof cases / sizeof cases[0]; i++) {
 		tus_init(&t, 100, digest, NULL, &r);
-		answered(&t, all[i].answer);
+		feed_response(&t, cases[i].response_text);
 		assert_int_equal(t.state, TUS_REJECTED);
-		assert_string_equal(t.problem, all[i].problem);
+		assert_string_equal(t.problem, cases[i].problem);
 	}
-	/* Later is another matter. */
+	/* A 429 is temporary, so the request is retried after the given delay. */
 	tus_init(&t, 100, digest, NULL, &r);
-	answered(&t, "HTTP/1.1 429 Slowly\r\nContent-Length: 0\r\nRetry-After: 7\r\n\r\n");
+	feed_response(&t, "HTTP/1.1 429 Slowly\r\nContent-Length: 0\r\nRetry-After: 7\r\n\r\n");
 	assert_int_equal(t.state, TUS_CREATE);
 	assert_int_equal(t.wait_ms, 7000);
 }
 
-/* ---- a server ------------------------------------------------------------ */
+/* ---- mock server ---------------------------------------------------------- */
 
 struct upload {
-	uint64_t len, have;
-	bool gone;
+	uint64_t len, received;
+	bool deleted;
 };
 
 struct server {
-	struct rand dice;
+	struct rand rng;
 	struct upload upload[64];
 	unsigned n, expired, finished;
 };
 
-/* Does what was asked and writes the answer. */
-static void serve(struct server *s, const struct tus *t, const struct client_request *q, char *out,
-		  size_t size)
+/* Handles the request and writes the response to `out`. */
+static void serve(struct server *s, const struct tus *t, const struct client_request *request,
+		  char *out, size_t size)
 {
 	struct upload *u = &s->upload[t->object[0]];
-	uint64_t some;
+	uint64_t accepted;
 
-	if (strcmp(q->method, "POST") == 0) {
+	if (strcmp(request->method, "POST") == 0) {
 		assert_true(s->n < 64);
 		snprintf(out, size,
 			 "HTTP/1.1 201 Created\r\nContent-Length: 0\r\n"
@@ -123,59 +125,59 @@ static void serve(struct server *s, const struct tus *t, const struct client_req
 			 s->n++, 0);
 		return;
 	}
-	if (!u->gone && s->expired < 2 && u->have < t->len && rand_permille(&s->dice, 30)) {
+	if (!u->deleted && s->expired < 2 && u->received < t->len && rand_permille(&s->rng, 30)) {
 		s->expired++;
-		u->gone = true;
+		u->deleted = true;
 	}
-	if (u->gone) {
+	if (u->deleted) {
 		snprintf(out, size, "HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n");
 		return;
 	}
-	if (strcmp(q->method, "PATCH") == 0) {
-		if (t->offset != u->have) {
+	if (strcmp(request->method, "PATCH") == 0) {
+		if (t->offset != u->received) {
 			snprintf(out, size, "HTTP/1.1 409 No\r\nContent-Length: 0\r\n\r\n");
 			return;
 		}
-		some = rand_permille(&s->dice, 300) ? q->body_len :
-						      rand_below(&s->dice, q->body_len + 1);
-		u->have += some;
-		s->finished += u->have == t->len;
+		accepted = rand_permille(&s->rng, 300) ? request->body_len :
+							 rand_below(&s->rng, request->body_len + 1);
+		u->received += accepted;
+		s->finished += u->received == t->len;
 	}
 	snprintf(out, size,
 		 "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nUpload-Offset: %llu\r\n"
 		 "\r\n",
-		 (unsigned long long)u->have);
+		 (unsigned long long)u->received);
 }
 
-/* Whatever is lost, all of it gets there, once. */
-static void an_upload_survives_any_loss(void **state)
+/* The upload completes exactly once, whichever requests and responses are lost. */
+static void upload_completes_despite_losses_and_restarts(void **state)
 {
 	char text[400];
-	unsigned seed, calls;
+	unsigned seed, requests;
 
 	(void)state;
 	for (seed = 0; seed < 300; seed++) {
 		struct server s = { 0 };
-		struct client_request q;
+		struct client_request request;
 		struct rand r;
 		struct tus t;
 
-		rand_seeded(&s.dice, seed);
+		rand_seeded(&s.rng, seed);
 		rand_seeded(&r, seed + 1000);
-		tus_init(&t, 1 + rand_below(&s.dice, 1u << 30), digest, NULL, &r);
-		for (calls = 0; t.state < TUS_DONE && calls < 1000; calls++) {
-			tus_next_request(&t, &q);
-			if (rand_permille(&s.dice, 200)) { /* it never came there */
+		tus_init(&t, 1 + rand_below(&s.rng, 1u << 30), digest, NULL, &r);
+		for (requests = 0; t.state < TUS_DONE && requests < 1000; requests++) {
+			tus_next_request(&t, &request);
+			if (rand_permille(&s.rng, 200)) { /* the request is lost */
 				tus_on_response(&t, NULL);
 				continue;
 			}
-			serve(&s, &t, &q, text, sizeof text);
-			if (rand_permille(&s.dice, 200))
+			serve(&s, &t, &request, text, sizeof text);
+			if (rand_permille(&s.rng, 200))
 				tus_on_response(&t, NULL);
 			else
-				answered(&t, text);
-			if (rand_permille(&s.dice, 50) && t.state != TUS_CREATE &&
-			    t.state < TUS_DONE) { /* the program was killed */
+				feed_response(&t, text);
+			if (rand_permille(&s.rng, 50) && t.state != TUS_CREATE &&
+			    t.state < TUS_DONE) { /* the client restarts and resumes */
 				uint8_t object[16];
 
 				memcpy(object, t.object, sizeof object);
@@ -183,7 +185,7 @@ static void an_upload_survives_any_loss(void **state)
 			}
 		}
 		assert_int_equal(t.state, TUS_DONE);
-		assert_int_equal(s.upload[t.object[0]].have, t.len);
+		assert_int_equal(s.upload[t.object[0]].received, t.len);
 		assert_int_equal(s.finished, 1);
 	}
 }
@@ -191,9 +193,9 @@ static void an_upload_survives_any_loss(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(the_calls_are_those_of_the_protocol),
-		cmocka_unit_test(a_refusal_has_its_name),
-		cmocka_unit_test(an_upload_survives_any_loss),
+		cmocka_unit_test(requests_follow_the_tus_protocol),
+		cmocka_unit_test(rejection_reports_the_problem_type),
+		cmocka_unit_test(upload_completes_despite_losses_and_restarts),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,11 +1,11 @@
-/* Sockets under the device engine, against a gateway that is not one. */
+/* Tests the client engine's libuv transport over real sockets, against a misbehaving TLS server. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
 #include "client/uv/engine.h"
@@ -21,7 +21,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-static int listen_somewhere(unsigned *port)
+static int listen_on_free_port(unsigned *port)
 {
 	struct sockaddr_in a = { .sin_family = AF_INET };
 	socklen_t n = sizeof a;
@@ -36,17 +36,17 @@ static int listen_somewhere(unsigned *port)
 	return fd;
 }
 
-/* For something to read, but not for long: the loop has its turn. */
-static void wait_for(int fd)
+/* Waits at most 1 ms for input, so that the caller can keep running the event loop. */
+static void wait_readable(int fd)
 {
 	struct pollfd p = { .fd = fd, .events = POLLIN };
 
 	poll(&p, 1, 1);
 }
 
-/* Stands still, an hour ahead of the loop's: however long the flood takes here, no
- * time limit of the device ends it first. */
-static uint64_t still_us(struct clock *c)
+/* A frozen clock, one hour ahead of the event loop's. It prevents the client's timeouts from
+ * closing the connection first, however long the test takes. */
+static uint64_t frozen_mono_us(struct clock *c)
 {
 	static uint64_t at;
 
@@ -56,16 +56,17 @@ static uint64_t still_us(struct clock *c)
 	return at;
 }
 
-static uint64_t still_ms(struct clock *c)
+static uint64_t real_wall_ms(struct clock *c)
 {
 	(void)c;
 	return clock_wall_ms(&clock_real);
 }
 
-static struct clock still = { still_us, still_ms, NULL };
+static struct clock frozen_clock = { frozen_mono_us, real_wall_ms, NULL };
 
-/* Each key update asks for one in answer: who reads none of them is left. */
-static void a_gateway_that_reads_nothing_is_left(void **state)
+/* Each TLS key update makes the client queue a reply. The server never reads the replies, so the
+ * client must disconnect instead of buffering them without limit. */
+static void client_disconnects_from_a_gateway_that_does_not_read(void **state)
 {
 	char dir[256], ca[300], cert[300], key[300], url[64];
 	const char *urls[] = { url };
@@ -77,18 +78,18 @@ static void a_gateway_that_reads_nothing_is_left(void **state)
 		.agent = "test",
 		.gateways = urls,
 		.n_gateways = 1,
-		.clock = &still,
+		.clock = &frozen_clock,
 		.rand = &rand_real,
 		.store = &mem.store,
 	};
-	struct client_uv *os;
+	struct client_uv *transport;
 	struct client *c;
 	struct err e;
 	uv_loop_t loop;
 	SSL_CTX *ctx = SSL_CTX_new(TLS_server_method());
 	SSL *ssl;
 	unsigned port, i;
-	int listener = listen_somewhere(&port), fd = -1, rv;
+	int listener = listen_on_free_port(&port), fd = -1, rv;
 
 	(void)state;
 	certs_dir(dir, sizeof dir);
@@ -103,11 +104,11 @@ static void a_gateway_that_reads_nothing_is_left(void **state)
 	uv_loop_init(&loop);
 	store_mem_init(&mem);
 	assert_int_equal(client_open(&c, &cfg, &e), 0);
-	assert_int_equal(client_uv_open(&os, &loop, c, ca, &e), 0);
+	assert_int_equal(client_uv_open(&transport, &loop, c, ca, &e), 0);
 	certs_remove(dir);
 	for (i = 0; i < 5000 && fd < 0; i++) {
 		uv_run(&loop, UV_RUN_NOWAIT);
-		wait_for(listener);
+		wait_readable(listener);
 		fd = accept(listener, NULL, NULL);
 	}
 	assert_true(fd >= 0);
@@ -116,27 +117,28 @@ static void a_gateway_that_reads_nothing_is_left(void **state)
 	SSL_set_fd(ssl, fd);
 	for (i = 0; i < 5000 && SSL_accept(ssl) != 1; i++) {
 		uv_run(&loop, UV_RUN_NOWAIT);
-		wait_for(fd);
+		wait_readable(fd);
 	}
 	assert_true(SSL_is_init_finished(ssl));
-	for (i = 0; i < 3000000 && !*client_uv_error(os); i++) {
+	for (i = 0; i < 3000000 && !*client_uv_error(transport); i++) {
 		SSL_key_update(ssl, SSL_KEY_UPDATE_REQUESTED);
 		while ((rv = SSL_do_handshake(ssl)) != 1 &&
-		       SSL_get_error(ssl, rv) == SSL_ERROR_WANT_WRITE && !*client_uv_error(os))
+		       SSL_get_error(ssl, rv) == SSL_ERROR_WANT_WRITE &&
+		       !*client_uv_error(transport))
 			uv_run(&loop, UV_RUN_NOWAIT);
-		if (rv != 1) /* gone: it says why in the next turn, or fails here */
+		if (rv != 1) /* the client disconnected; its error is checked below */
 			break;
 	}
-	for (i = 0; i < 1000 && !*client_uv_error(os); i++) {
+	for (i = 0; i < 1000 && !*client_uv_error(transport); i++) {
 		uv_run(&loop, UV_RUN_NOWAIT);
-		wait_for(fd);
+		wait_readable(fd);
 	}
-	assert_non_null(strstr(client_uv_error(os), "not reading"));
+	assert_non_null(strstr(client_uv_error(transport), "not reading"));
 	SSL_free(ssl);
 	SSL_CTX_free(ctx);
 	close(fd);
 	close(listener);
-	client_uv_close(os, NULL, NULL);
+	client_uv_close(transport, NULL, NULL);
 	uv_run(&loop, UV_RUN_DEFAULT);
 	assert_int_equal(uv_loop_close(&loop), 0);
 	client_free(c);
@@ -146,10 +148,10 @@ static void a_gateway_that_reads_nothing_is_left(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(a_gateway_that_reads_nothing_is_left),
+		cmocka_unit_test(client_disconnects_from_a_gateway_that_does_not_read),
 	};
 
-	/* The client may leave between two of the gateway's writes. */
+	/* The client may disconnect between two of the server's writes. */
 	signal(SIGPIPE, SIG_IGN);
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

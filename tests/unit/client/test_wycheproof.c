@@ -1,7 +1,6 @@
-/* The primitives against Project Wycheproof's vectors (testvectors_v1), which look for
- * the mistakes that implementations really made.  The files lie beside the checkout
- * (../shared/data/wycheproof, or the folder that WYCHEPROOF names); without them the
- * tests are skipped by name.  Each test says how many vectors it ran. */
+/* Tests the cryptographic primitives against Project Wycheproof's vectors (testvectors_v1), which
+ * target known implementation mistakes. The files are read from $WYCHEPROOF, by default
+ * ../shared/data/wycheproof. A test is skipped if its file is missing. */
 #include "base/assert.h"
 #include "base/err.h"
 #include "client/e2ee/primitives.h"
@@ -14,32 +13,32 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka needs the headers above. */
 #include <cmocka.h>
 
-/* One vector's bytes; released by the walk. */
+/* One test vector and its decoded fields, which run_vectors() releases. */
 struct vector {
 	json_t *group, *test;
-	struct buf got[8];
+	struct buf fields[8];
 	unsigned n;
-	bool valid; /* "valid"; the other results are looked at by flag */
+	bool valid; /* the result is "valid"; other results are distinguished by their flags */
 };
 
-static const struct buf *hex_of(struct vector *v, json_t *from, const char *name)
+static const struct buf *decode_hex_field(struct vector *v, json_t *from, const char *name)
 {
-	struct buf *b = &v->got[v->n++];
+	struct buf *b = &v->fields[v->n++];
 	const char *hex = json_string_value(json_object_get(from, name));
 
 	AN(v->n <= 8);
 	if (!hex)
-		fail_msg("no member %s", name);
-	buf_reserve(b, 1); /* never NULL */
+		fail_msg("missing field %s", name);
+	buf_reserve(b, 1); /* keeps b->data non-NULL for an empty field */
 	hex_put(b, hex);
 	return b;
 }
-#define HEX(name) hex_of(v, v->test, name)
+#define HEX(name) decode_hex_field(v, v->test, name)
 
-static bool flagged(struct vector *v, const char *flag)
+static bool has_flag(struct vector *v, const char *flag)
 {
 	json_t *flags = json_object_get(v->test, "flags"), *f;
 	size_t i;
@@ -50,12 +49,12 @@ static bool flagged(struct vector *v, const char *flag)
 	return false;
 }
 
-/* Calls `check` for every vector of the file; it answers false when the vector is
- * not about us (a key length that the profile does not use). */
-static void walk(const char *file, size_t count, bool (*check)(struct vector *v))
+/* Calls `check` for every vector in the file. It returns false if the vector does not apply,
+ * because Quipu does not use that key length. */
+static void run_vectors(const char *file, size_t count, bool (*check)(struct vector *v))
 {
 	const char *dir = getenv("WYCHEPROOF");
-	size_t i, k, ran = 0, foreign = 0;
+	size_t i, k, ran = 0, skipped = 0;
 	json_t *doc, *groups, *group, *test;
 	json_error_t je;
 	char path[512];
@@ -64,7 +63,7 @@ static void walk(const char *file, size_t count, bool (*check)(struct vector *v)
 	snprintf(path, sizeof path, "%s/%s", dir ? dir : "../shared/data/wycheproof", file);
 	f = fopen(path, "rb");
 	if (!f) {
-		print_message("%s: absent, skipped\n", path);
+		print_message("%s: not found, skipped\n", path);
 		skip();
 	}
 	doc = json_loadf(f, 0, &je);
@@ -81,21 +80,21 @@ static void walk(const char *file, size_t count, bool (*check)(struct vector *v)
 			if (check(&v))
 				ran++;
 			else
-				foreign++;
+				skipped++;
 			while (v.n)
-				buf_release(&v.got[--v.n]);
+				buf_release(&v.fields[--v.n]);
 		}
 	}
 	print_message("%s: %zu vectors", file, ran);
-	if (foreign)
-		print_message(", %zu for other key lengths", foreign);
+	if (skipped)
+		print_message(", %zu for other key lengths", skipped);
 	print_message("\n");
-	/* A newer file may have more; fewer means that the walk went wrong. */
-	assert_true(ran + foreign >= count);
+	/* A newer file may have more vectors. Fewer would mean that some were missed. */
+	assert_true(ran + skipped >= count);
 	json_decref(doc);
 }
 
-/* Names the vector where an expectation fails. */
+/* Asserts x and reports the vector's ID on failure. */
 #define EXPECT(x)                                                                                \
 	do {                                                                                     \
 		if (!(x))                                                                        \
@@ -103,7 +102,7 @@ static void walk(const char *file, size_t count, bool (*check)(struct vector *v)
 				 (int)json_integer_value(json_object_get(v->test, "tcId")), #x); \
 	} while (0)
 
-static bool same(const void *p, size_t n, const struct buf *want)
+static bool equals_buf(const void *p, size_t n, const struct buf *want)
 {
 	return n == want->len && (n == 0 || memcmp(p, want->data, n) == 0);
 }
@@ -114,24 +113,24 @@ static bool x25519(struct vector *v)
 	const struct buf *want = HEX("shared");
 	uint8_t out[32];
 	int rv = prim_dh(out, sk->data, pk->data);
-	bool zero = flagged(v, "ZeroSharedSecret"), odd = !prim_dh_canonical(pk->data);
+	bool zero = has_flag(v, "ZeroSharedSecret"), non_canonical = !prim_dh_canonical(pk->data);
 
-	/* "acceptable" ones split by what the profile refuses. */
-	EXPECT(zero || odd == flagged(v, "NonCanonicalPublic"));
+	/* Of the "acceptable" vectors, non-canonical keys and zero secrets must be rejected. */
+	EXPECT(zero || non_canonical == has_flag(v, "NonCanonicalPublic"));
 	EXPECT(zero == prim_is_zero(want->data, 32));
-	EXPECT(!v->valid || (!zero && !odd));
-	if (zero || odd)
+	EXPECT(!v->valid || (!zero && !non_canonical));
+	if (zero || non_canonical)
 		EXPECT(rv == ERR_INVALID && prim_is_zero(out, 32));
 	else
-		EXPECT(rv == 0 && same(out, 32, want));
+		EXPECT(rv == 0 && equals_buf(out, 32, want));
 	return true;
 }
 
 static bool ed25519(struct vector *v)
 {
-	const struct buf *pk = hex_of(v, json_object_get(v->group, "publicKey"), "pk");
+	const struct buf *pk = decode_hex_field(v, json_object_get(v->group, "publicKey"), "pk");
 	const struct buf *msg = HEX("msg"), *sig = HEX("sig");
-	/* The call behind base/crypto/sign.h, whose own always put a label in front. */
+	/* Call libsodium directly, because base/crypto/sign.h always prefixes a label. */
 	bool ok = sig->len == crypto_sign_BYTES &&
 		  crypto_sign_verify_detached(sig->data, msg->data, msg->len, pk->data) == 0;
 
@@ -151,7 +150,7 @@ static bool hkdf(struct vector *v)
 	rv = prim_hkdf(out, size, salt->data, salt->len, ikm->data, ikm->len, info->data,
 		       info->len);
 	EXPECT((rv == 0) == v->valid);
-	EXPECT(rv || same(out, size, want));
+	EXPECT(rv || equals_buf(out, size, want));
 	free(out);
 	return true;
 }
@@ -183,10 +182,10 @@ static bool aes_cbc(struct vector *v)
 	rv = prim_cbc_decrypt(out, &n, key->data, iv->data, ct->data, ct->len);
 	EXPECT((rv == 0) == v->valid);
 	if (rv == 0) {
-		EXPECT(same(out, n, msg));
+		EXPECT(equals_buf(out, n, msg));
 		EXPECT(prim_cbc_len(msg->len) == ct->len);
 		prim_cbc_encrypt(out, key->data, iv->data, msg->data, msg->len);
-		EXPECT(same(out, ct->len, ct));
+		EXPECT(equals_buf(out, ct->len, ct));
 	}
 	free(out);
 	return true;
@@ -200,7 +199,7 @@ static bool xchacha(struct vector *v)
 	uint8_t *out;
 	int rv;
 
-	if (iv->len != PRIM_AEAD_NONCE) { /* the type of the argument forbids it */
+	if (iv->len != PRIM_AEAD_NONCE) { /* the API accepts only this nonce length */
 		EXPECT(!v->valid);
 		return true;
 	}
@@ -211,10 +210,10 @@ static bool xchacha(struct vector *v)
 	rv = prim_aead_decrypt(out, key->data, iv->data, aad->data, aad->len, box.data, box.len);
 	EXPECT((rv == 0) == v->valid);
 	if (rv == 0) {
-		EXPECT(same(out, ct->len, msg));
+		EXPECT(equals_buf(out, ct->len, msg));
 		prim_aead_encrypt(out, key->data, iv->data, aad->data, aad->len, msg->data,
 				  msg->len);
-		EXPECT(same(out, box.len, &box));
+		EXPECT(equals_buf(out, box.len, &box));
 	}
 	free(out);
 	buf_release(&box);
@@ -228,7 +227,7 @@ static bool kem_keygen(struct vector *v)
 
 	EXPECT(seed->len == PRIM_KEM_SEED);
 	prim_kem_from_seed(pk, sk, seed->data);
-	EXPECT(same(pk, sizeof pk, ek) && same(sk, sizeof sk, dk));
+	EXPECT(equals_buf(pk, sizeof pk, ek) && equals_buf(sk, sizeof sk, dk));
 	return true;
 }
 
@@ -239,7 +238,7 @@ static bool kem_encaps(struct vector *v)
 	int rv = prim_kem_encaps_deterministic(ct, secret, ek->data, ek->len, m->data);
 
 	EXPECT((rv == 0) == v->valid);
-	EXPECT(rv || (same(ct, sizeof ct, c) && same(secret, 32, k)));
+	EXPECT(rv || (equals_buf(ct, sizeof ct, c) && equals_buf(secret, 32, k)));
 	return true;
 }
 
@@ -251,7 +250,7 @@ static bool kem_decaps(struct vector *v)
 					      ERR_INVALID;
 
 	EXPECT((rv == 0) == v->valid);
-	EXPECT(rv || same(secret, 32, k));
+	EXPECT(rv || equals_buf(secret, 32, k));
 	return true;
 }
 
@@ -266,11 +265,11 @@ static bool kem_decaps(struct vector *v)
 	X(kem_encaps, "mlkem_768_encaps_test.json", 265)      \
 	X(kem_decaps, "mlkem_768_test.json", 193)
 
-#define X(check, file, count)                  \
-	static void test_##check(void **state) \
-	{                                      \
-		(void)state;                   \
-		walk(file, count, check);      \
+#define X(check, file, count)                    \
+	static void test_##check(void **state)   \
+	{                                        \
+		(void)state;                     \
+		run_vectors(file, count, check); \
 	}
 FILES(X)
 #undef X

@@ -1,4 +1,5 @@
-/* Nodes of one process, linked over loopback sockets with real TLS. */
+/* Fixture for transport tests. Each node has its own event loop in the test process, and the nodes
+ * connect over loopback sockets, with or without TLS. Log output is captured in log_text. */
 #ifndef QUIPU_TESTS_UNIT_CONSENSUS_PEER_FIXTURE_H
 #define QUIPU_TESTS_UNIT_CONSENSUS_PEER_FIXTURE_H
 
@@ -31,7 +32,7 @@ static inline void on_log(void *arg, const char *line)
 	snprintf(log_text + n, sizeof log_text - n, "%s\n", line);
 }
 
-/* ---- a node --------------------------------------------------------------- */
+/* ---- Nodes ---- */
 
 struct node {
 	uint64_t id;
@@ -39,8 +40,8 @@ struct node {
 	struct net *net;
 	unsigned ups[NODE_ID_LIMIT], downs[NODE_ID_LIMIT];
 	bool closed;
-	/* What came: counter messages must come in order. */
-	uint64_t messages, next, bad, bytes;
+	/* Received messages. Those from send_counter() must carry consecutive numbers. */
+	uint64_t messages, next, out_of_order, bytes;
 	size_t last_len;
 	uint64_t last_hash;
 	bool echo;
@@ -72,62 +73,63 @@ static inline void on_message(void *arg, uint64_t peer, const uint8_t *p, size_t
 	node->bytes += n;
 	node->last_len = n;
 	if (n >= 8 && get_u64(p) != node->next++)
-		node->bad++;
+		node->out_of_order++;
 	if (n > 4096)
 		node->last_hash = xxh3(p, n);
 	if (node->echo)
 		assert_int_equal(node->net->ops->send(node->net, peer, p, n, NULL, 0), 0);
 }
 
-struct setup {
-	const char *cert; /* base name in the folder; NULL: plain */
+struct node_options {
+	const char *cert; /* base name of the files in `dir`; NULL: no TLS */
 	const char *ca;	  /* NULL: "ca" */
 	const char *cluster;
 	const char *listen;
 	uint64_t peer;
 	uint16_t peer_port;
-	unsigned keepalive_ms, dead_ms;
-	uint8_t cluster_byte;
-	struct door *door; /* who may come; NULL: all */
-	uint64_t founders;
+	unsigned keepalive_ms, timeout_ms;
+	uint8_t cluster_byte;		  /* nonzero selects a different cluster ID */
+	struct fake_admission *admission; /* NULL: admit every peer */
+	uint64_t bootstrap_nodes;	  /* bit mask of node IDs */
 };
 
-/* Who may come, and what was heard of it. */
-struct door {
-	int verdict; /* for all */
-	bool mute;   /* once refused elsewhere, for good */
-	unsigned asked, refused;
-	bool none; /* the last one named no disk */
+/* A fake struct peer_admission that returns fixed results and records its calls. */
+struct fake_admission {
+	int result;		   /* returned for every peer */
+	bool isolate_on_rejection; /* close all connections when a peer rejects this node */
+	unsigned n_checks, n_rejections;
+	bool no_disk_id; /* the last peer sent no disk ID */
 	uint8_t disk_id[16];
 	bool joined;
 };
 
-static inline int door_admit(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined,
+static inline int fake_admit(void *arg, uint64_t id, const uint8_t disk_id[16], bool joined,
 			     struct err *e)
 {
-	struct door *d = arg;
+	struct fake_admission *d = arg;
 
-	d->asked++;
-	d->none = !disk_id;
+	d->n_checks++;
+	d->no_disk_id = !disk_id;
 	if (disk_id)
 		memcpy(d->disk_id, disk_id, 16);
 	d->joined = joined;
-	if (d->verdict)
-		err_set(e, d->verdict, "node %u has an empty disk", (unsigned)id);
-	return d->verdict;
+	if (d->result)
+		err_set(e, d->result, "node %u has an empty disk", (unsigned)id);
+	return d->result;
 }
 
-static inline bool door_refused(void *arg, uint64_t id, const char *why)
+static inline bool fake_on_rejected(void *arg, uint64_t id, const char *reason)
 {
-	struct door *d = arg;
+	struct fake_admission *d = arg;
 
 	(void)id;
-	assert_non_null(strstr(why, "empty disk"));
-	d->refused++;
-	return d->mute;
+	assert_non_null(strstr(reason, "empty disk"));
+	d->n_rejections++;
+	return d->isolate_on_rejection;
 }
 
-static inline int node_try(struct node *n, uint64_t id, const struct setup *s, struct err *e)
+static inline int node_try_open(struct node *n, uint64_t id, const struct node_options *s,
+				struct err *e)
 {
 	static char ca[512], cert[512], key[512], addr[64];
 	struct peer_address peer = { s->peer, addr };
@@ -137,8 +139,8 @@ static inline int node_try(struct node *n, uint64_t id, const struct setup *s, s
 				      .peers = &peer,
 				      .n_peers = 1,
 				      .keepalive_ms = s->keepalive_ms,
-				      .timeout_ms = s->dead_ms,
-				      .bootstrap_nodes = s->founders,
+				      .timeout_ms = s->timeout_ms,
+				      .bootstrap_nodes = s->bootstrap_nodes,
 				      .joined = s->cluster_byte == 0 && id == 3 };
 	int rv;
 
@@ -147,8 +149,8 @@ static inline int node_try(struct node *n, uint64_t id, const struct setup *s, s
 	assert_int_equal(uv_loop_init(&n->loop), 0);
 	memset(c.cluster_id, 7 + s->cluster_byte, sizeof c.cluster_id);
 	memset(c.disk_id, (int)(64 + id), sizeof c.disk_id);
-	if (s->door)
-		c.admit = (struct peer_admission){ door_admit, door_refused, s->door };
+	if (s->admission)
+		c.admit = (struct peer_admission){ fake_admit, fake_on_rejected, s->admission };
 	snprintf(addr, sizeof addr, "127.0.0.1:%u", s->peer_port);
 	if (s->cert) {
 		snprintf(ca, sizeof ca, "%s/%s.crt", dir, s->ca ? s->ca : "ca");
@@ -171,12 +173,12 @@ static inline int node_try(struct node *n, uint64_t id, const struct setup *s, s
 	return 0;
 }
 
-static inline void node_open(struct node *n, uint64_t id, const struct setup *s)
+static inline void node_open(struct node *n, uint64_t id, const struct node_options *s)
 {
 	struct err e = { 0 };
 
-	if (node_try(n, id, s, &e))
-		fail_msg("link_open: %s", e.msg);
+	if (node_try_open(n, id, s, &e))
+		fail_msg("transport_open: %s", e.msg);
 }
 
 static inline void on_node_closed(void *arg)
@@ -192,28 +194,28 @@ static inline void node_close(struct node *n)
 	assert_int_equal(uv_loop_close(&n->loop), 0);
 }
 
-static inline void turn(struct node *n)
+static inline void poll_node(struct node *n)
 {
 	uv_run(&n->loop, UV_RUN_NOWAIT);
 	n->net->ops->flush(n->net);
 }
 
-static inline void turn_both(struct node *a, struct node *b)
+static inline void poll_both(struct node *a, struct node *b)
 {
-	turn(a);
+	poll_node(a);
 	if (b)
-		turn(b);
+		poll_node(b);
 }
 
-/* Turn both loops (b may be NULL) until the condition holds. */
-#define WAIT(a, b, cond)                                                                \
-	do {                                                                            \
-		uint64_t end_ = uv_hrtime() + WAIT_MS * 1000000ull;                     \
-		while (!(cond)) {                                                       \
-			turn_both(a, b);                                                \
-			if (uv_hrtime() > end_)                                         \
-				fail_msg("waited in vain for %s\n%s", #cond, log_text); \
-		}                                                                       \
+/* Polls both nodes until the condition holds. b may be NULL. */
+#define WAIT(a, b, cond)                                                                   \
+	do {                                                                               \
+		uint64_t end_ = uv_hrtime() + WAIT_MS * 1000000ull;                        \
+		while (!(cond)) {                                                          \
+			poll_both(a, b);                                                   \
+			if (uv_hrtime() > end_)                                            \
+				fail_msg("timed out waiting for %s\n%s", #cond, log_text); \
+		}                                                                          \
 	} while (0)
 
 static inline bool is_up(struct node *n, uint64_t peer)
@@ -221,12 +223,12 @@ static inline bool is_up(struct node *n, uint64_t peer)
 	return n->net->ops->is_up(n->net, peer);
 }
 
-static const struct setup n2_tls = { .cert = "n2", .peer = 1, .peer_port = 1 };
+static const struct node_options n2_tls = { .cert = "n2", .peer = 1, .peer_port = 1 };
 
-/* Node 2 first, as node 1 dials it. */
+/* Connects nodes 1 and 2. Node 2 starts first, because node 1 needs its port. */
 static inline void pair_open(struct node *a, struct node *b, bool tls)
 {
-	struct setup s2 = n2_tls, s1 = { .cert = "n1", .peer = 2 };
+	struct node_options s2 = n2_tls, s1 = { .cert = "n1", .peer = 2 };
 
 	if (!tls)
 		s1.cert = s2.cert = NULL;
@@ -250,7 +252,7 @@ static inline int send_counter(struct node *n, uint64_t to, uint64_t v, size_t l
 	return n->net->ops->send(n->net, to, msg, len, NULL, 0);
 }
 
-/* ---- certificates, and what was logged --------------------------------------- */
+/* ---- Certificates and log capture ---- */
 
 static inline int setup_all(void **state)
 {
@@ -270,7 +272,7 @@ static inline int setup_all(void **state)
 	certs_leaf(dir, "ca", "old1", "node-1.t.quipu", NULL, -1);
 	certs_leaf(dir, "ca", "nosan", "node-1.t.quipu", "", 10);
 	certs_leaf(dir, "xca", "x1", "node-1.t.quipu", NULL, 10);
-	/* A certificate with the key of another. */
+	/* A certificate whose key file does not match. */
 	certs_leaf(dir, "ca", "mixed", "node-1.t.quipu", NULL, 10);
 	snprintf(path, sizeof path, "cp %s/n2.key %s/mixed.key", dir, dir);
 	if (system(path) != 0)

@@ -1,4 +1,5 @@
-/* One raft group by hand: its peers are the test (tests/lib/raft_fixture.h). */
+/* Helpers for tests that drive a single Raft replica by injecting its peers' messages
+ * (tests/lib/raft_fixture.h). */
 #ifndef QUIPU_TESTS_UNIT_CONSENSUS_RAFT_STEPS_H
 #define QUIPU_TESTS_UNIT_CONSENSUS_RAFT_STEPS_H
 
@@ -12,43 +13,43 @@
 
 #include <cmocka.h>
 
-static struct rig r;
+static struct raft_fixture fx;
 
 static inline uint64_t term(void)
 {
-	return raft_current_term(&r.g->raft);
+	return raft_current_term(&fx.g->raft);
 }
 
 static inline struct raft_group_info info(void)
 {
 	struct raft_group_info i;
 
-	raft_group_info(r.g, &i);
+	raft_group_info(fx.g, &i);
 	return i;
 }
 
-/* Leads three voters; `n` entries are on all of them. */
-static inline void lead_with(unsigned n)
+/* Makes the replica leader of three voters and replicates n commands to all of them. */
+static inline void become_leader_with_entries(unsigned n)
 {
 	uint64_t last;
 
-	rig_open(&r, 3);
-	rig_elect(&r);
+	fixture_open(&fx, 3);
+	fixture_elect(&fx);
 	while (n) {
 		unsigned k = n < GROUP_SUBMIT_MAX ? n : GROUP_SUBMIT_MAX;
 
-		assert_int_equal(rig_submit(&r, k), 0);
+		assert_int_equal(fixture_submit(&fx, k), 0);
 		n -= k;
-		rig_run_ms(&r, 3);
+		fixture_run_ms(&fx, 3);
 		last = info().last_index;
-		assert_int_equal(rig_ack(&r, 2, term(), 0, last), 0);
-		assert_int_equal(rig_ack(&r, 3, term(), 0, last), 0);
+		assert_int_equal(inject_ack(&fx, 2, term(), 0, last), 0);
+		assert_int_equal(inject_ack(&fx, 3, term(), 0, last), 0);
 	}
-	rig_forget(&r);
+	fixture_clear_sent(&fx);
 }
 
-/* GROUP_ONLY=NAME: that one of them. */
-static inline void group_story_begin(void)
+/* Silences logging. If GROUP_ONLY is set, only the test with that name runs. */
+static inline void init_raft_tests(void)
 {
 	sim_quiet();
 	if (getenv("GROUP_ONLY"))

@@ -1,5 +1,5 @@
-/* What is kept stays within what can be computed: one node, one busy shard, in simulated
- * time.  No device acknowledges anything; only time lets records go. */
+/* Tests that retention bounds a shard's disk use, on one simulated node. No device acknowledges any
+ * record, so records are deleted only when their TTL expires. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "consensus/cluster/feature.h"
@@ -15,92 +15,92 @@
 
 #include <cmocka.h>
 
-enum { SHARD = 1, ANNE = 11, BERT = 22, BODY = 40, SECOND = 1000000, SEGMENT = 64 << 10 };
+enum { SHARD = 1, ALICE = 11, BOB = 22, BODY = 40, SECOND = 1000000, SEGMENT = 64 << 10 };
 
-static struct story {
-	struct world w;
+static struct fixture {
+	struct sim_cluster cluster;
 	struct service_call call;
 	struct cmd cmd;
-	bool answered;
+	bool done;
 	struct result res;
 	uint64_t seq;
-} *t;
+} *fx;
 
-static void run(uint64_t us)
+static void run_for(uint64_t us)
 {
-	uint64_t until = t->w.sim.now_us + us;
+	uint64_t deadline = fx->cluster.sim.now_us + us;
 
-	while (t->w.sim.n && t->w.sim.heap[0].at_us <= until)
-		if (!world_step(&t->w))
+	while (fx->cluster.sim.n && fx->cluster.sim.heap[0].at_us <= deadline)
+		if (!sim_cluster_step(&fx->cluster))
 			break;
-	if (t->w.failure[0])
-		fail_msg("%s", t->w.failure);
+	if (fx->cluster.failure[0])
+		fail_msg("%s", fx->cluster.failure);
 }
 
 static struct node *node(void)
 {
-	return t->w.nodes[1].node;
+	return fx->cluster.nodes[1].node;
 }
 
-static void on_answer(struct service_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
 	assert_int_equal(status, 0);
-	t->answered = true;
-	t->res = *r;
+	fx->done = true;
+	fx->res = *r;
 }
 
 static void propose(void)
 {
-	t->answered = false;
-	t->call = (struct service_call){ .cb = on_answer };
-	service_propose(node_client(node()), SHARD, &t->cmd, &t->call);
-	world_poke(&t->w, 1);
-	while (!t->answered)
-		run(1000);
-	assert_int_equal(t->res.status, 0);
+	fx->done = false;
+	fx->call = (struct service_call){ .cb = on_result };
+	service_propose(node_client(node()), SHARD, &fx->cmd, &fx->call);
+	sim_cluster_poll(&fx->cluster, 1);
+	while (!fx->done)
+		run_for(1000);
+	assert_int_equal(fx->res.status, 0);
 }
 
-static void policy(uint64_t ttl_ms)
+static void set_retention(uint64_t ttl_ms)
 {
-	t->cmd = (struct cmd){ .type = CMD_RETAIN };
-	t->cmd.retain.op = RETAIN_POLICY;
-	t->cmd.retain.ttl_ms = ttl_ms;
+	fx->cmd = (struct cmd){ .type = CMD_RETAIN };
+	fx->cmd.retain.op = RETAIN_POLICY;
+	fx->cmd.retain.ttl_ms = ttl_ms;
 	propose();
 }
 
-static void account(uint64_t id)
+static void add_account(uint64_t id)
 {
-	t->cmd = (struct cmd){ .type = CMD_ACCOUNT_ADD, .account = id };
+	fx->cmd = (struct cmd){ .type = CMD_ACCOUNT_ADD, .account = id };
 	propose();
-	t->cmd.type = CMD_DEVICE_ADD;
+	fx->cmd.type = CMD_DEVICE_ADD;
 	propose();
 }
 
 static void send_to(uint64_t to, uint32_t ttl_s)
 {
 	static uint8_t body[BODY];
-	struct cmd_send *s = &t->cmd.send;
+	struct cmd_send *s = &fx->cmd.send;
 
-	t->cmd = (struct cmd){ .type = CMD_SEND, .account = to };
+	fx->cmd = (struct cmd){ .type = CMD_SEND, .account = to };
 	*s = (struct cmd_send){ .to = to,
-				.from = ANNE,
+				.from = ALICE,
 				.device = 1,
 				.cls = 1,
 				.ttl = ttl_s,
-				.seq = ++t->seq,
+				.seq = ++fx->seq,
 				.body = body,
 				.body_len = BODY };
-	put_u64(s->mid, t->seq);
-	rand_fill(&t->w.sim.rand, body, BODY);
+	put_u64(s->mid, fx->seq);
+	rand_fill(&fx->cluster.sim.rand, body, BODY);
 	propose();
 }
 
-static void begin(uint64_t ttl_ms)
+static void start_cluster(uint64_t ttl_ms)
 {
-	struct world_config cfg = { .seed = 3, .nodes = 1 };
+	struct sim_cluster_config cfg = { .seed = 3, .nodes = 1 };
 
-	world_config_small(&cfg);
+	sim_cluster_config_small(&cfg);
 	cfg.node.shards = 2;
 	cfg.node.election_ms = 200;
 	cfg.node.heartbeat_ms = 50;
@@ -111,81 +111,81 @@ static void begin(uint64_t ttl_ms)
 							.rate = 64 << 20,
 							.min_live_percent = 30,
 							.roll_ms = 86400 * 1000 };
-	t = xcalloc(1, sizeof *t);
-	world_init(&t->w, &cfg);
-	assert_true(world_start(&t->w, 1));
+	fx = xcalloc(1, sizeof *fx);
+	sim_cluster_init(&fx->cluster, &cfg);
+	assert_true(sim_cluster_start(&fx->cluster, 1));
 	while (node_shard(node(), SHARD)->role != RAFT_GROUP_LEADER ||
 	       feature_level(node()) < FEATURE_MAX)
-		run(SECOND / 10);
-	policy(ttl_ms);
-	account(ANNE);
-	account(BERT);
+		run_for(SECOND / 10);
+	set_retention(ttl_ms);
+	add_account(ALICE);
+	add_account(BOB);
 }
 
-static void end(void)
+static void stop_cluster(void)
 {
-	world_release(&t->w);
-	free(t);
+	sim_cluster_release(&fx->cluster);
+	free(fx);
 }
 
-static uint32_t segments(void)
+static uint32_t segment_count(void)
 {
 	return store_segments(node_shard(node(), SHARD)->store);
 }
 
-/* One record lives long and all behind it briefly, in segments that are not worth being
- * written anew: when it goes, they all go with it. */
-static void the_first_holds_back_the_others_only_while_it_lives(void **state)
+/* One long-lived record precedes many short-lived ones, in segments that do not qualify for
+ * compaction. When it expires, all of the segments are trimmed. */
+static void test_segments_are_trimmed_when_oldest_record_expires(void **state)
 {
 	uint64_t sent_us;
-	uint32_t most;
+	uint32_t peak;
 
 	(void)state;
-	begin(60000);
-	send_to(BERT, 0);
-	sent_us = t->w.sim.now_us;
-	while (segments() < 12)
-		send_to(BERT, 1);
-	most = segments();
-	assert_true(t->w.sim.now_us < sent_us + 20 * SECOND);
-	run(sent_us + 59 * SECOND - t->w.sim.now_us);
-	assert_true(segments() >= most);
-	run(6 * SECOND);
-	assert_true(segments() <= 1);
-	end();
+	start_cluster(60000);
+	send_to(BOB, 0);
+	sent_us = fx->cluster.sim.now_us;
+	while (segment_count() < 12)
+		send_to(BOB, 1);
+	peak = segment_count();
+	assert_true(fx->cluster.sim.now_us < sent_us + 20 * SECOND);
+	run_for(sent_us + 59 * SECOND - fx->cluster.sim.now_us);
+	assert_true(segment_count() >= peak);
+	run_for(6 * SECOND);
+	assert_true(segment_count() <= 1);
+	stop_cluster();
 }
 
-/* A shard with a record now and then keeps no open segment for a day where records live
- * for seconds. */
-static void an_open_segment_is_sealed_in_time(void **state)
+/* With a low write rate and a TTL of seconds, the open segment is sealed long before roll_ms (one
+ * day), so that it can be trimmed. */
+static void test_short_ttl_seals_open_segment_early(void **state)
 {
 	uint64_t records;
 	unsigned i;
 
 	(void)state;
-	begin(8000);
+	start_cluster(8000);
 	for (i = 0; i < 20; i++) {
-		send_to(BERT, 0);
-		run(SECOND);
-		/* 8 s of life, a quarter of it open, and the looks. */
-		assert_true(segments() <= 7);
+		send_to(BOB, 0);
+		run_for(SECOND);
+		/* Allow for the 8 s TTL, 2 s per open segment, and the scan period. */
+		assert_true(segment_count() <= 7);
 	}
 	assert_true(store_trim_offset(node_shard(node(), SHARD)->store) > 4);
-	run(16 * SECOND);
-	/* What tells of the last trims is no reason for another one. */
-	assert_int_equal(segments(), 1);
+	run_for(16 * SECOND);
+	/* The records that log the last trims must not cause further trims. */
+	assert_int_equal(segment_count(), 1);
 	records = store_meta(node_shard(node(), SHARD)->store)->next_offset;
 	assert_true(store_trim_offset(node_shard(node(), SHARD)->store) >= records - 4);
-	run(60 * SECOND);
+	run_for(60 * SECOND);
 	assert_int_equal(store_meta(node_shard(node(), SHARD)->store)->next_offset, records);
-	end();
+	stop_cluster();
 }
 
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
-		cmocka_unit_test(the_first_holds_back_the_others_only_while_it_lives),
-		cmocka_unit_test(an_open_segment_is_sealed_in_time),
+		cmocka_unit_test(test_segments_are_trimmed_when_oldest_record_expires),
+		cmocka_unit_test(test_short_ttl_seals_open_segment_early),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

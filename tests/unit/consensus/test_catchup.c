@@ -1,5 +1,5 @@
-/* A node that was away while the journals of the others went past it, in simulated
- * time: more shards want a snapshot than a leader keeps sources. */
+/* Tests catch-up by snapshot in a simulated cluster. One node is down until the other nodes'
+ * journals no longer have the entries that it needs. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/rand.h"
@@ -16,38 +16,38 @@
 
 #include <cmocka.h>
 
-enum { NODES = 3, SHARDS = 20, SENDS = 600, SECOND = 1000000, AWAY = 3, SENDER = 99 };
+enum { NODES = 3, SHARDS = 20, SENDS = 600, SECOND = 1000000, LAGGING_NODE = 3, SENDER = 99 };
 
-static struct story {
-	struct world w;
+static struct fixture {
+	struct sim_cluster cluster;
 	struct service_call call;
-	unsigned answers;
+	unsigned n_results;
 	int status;
 	unsigned shards;
 	uint64_t account[SHARDS];
-} *t;
+} *fx;
 
-static void run(uint64_t us)
+static void run_for(uint64_t us)
 {
-	uint64_t until = t->w.sim.now_us + us;
+	uint64_t deadline = fx->cluster.sim.now_us + us;
 	unsigned i;
 
 	for (i = 1; i <= NODES; i++)
-		if (world_up(&t->w, i))
-			world_poke(&t->w, i);
-	while (t->w.sim.n && t->w.sim.heap[0].at_us <= until)
-		if (!world_step(&t->w))
+		if (sim_cluster_is_up(&fx->cluster, i))
+			sim_cluster_poll(&fx->cluster, i);
+	while (fx->cluster.sim.n && fx->cluster.sim.heap[0].at_us <= deadline)
+		if (!sim_cluster_step(&fx->cluster))
 			break;
-	t->w.sim.now_us = until;
-	if (t->w.failure[0])
-		fail_msg("%s", t->w.failure);
+	fx->cluster.sim.now_us = deadline;
+	if (fx->cluster.failure[0])
+		fail_msg("%s", fx->cluster.failure);
 }
 
 static void on_result(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
-	t->answers++;
-	t->status = status ? status : r->status;
+	fx->n_results++;
+	fx->status = status ? status : r->status;
 }
 
 static void propose(const struct cmd *cmd, uint32_t shard)
@@ -55,27 +55,27 @@ static void propose(const struct cmd *cmd, uint32_t shard)
 	unsigned tries, before;
 
 	for (tries = 0; tries < 200; tries++) {
-		before = t->answers;
-		t->call = (struct service_call){ .cb = on_result };
-		service_propose(node_client(t->w.nodes[1].node), shard, cmd, &t->call);
-		while (t->answers == before)
-			run(2000);
-		if (!t->status || t->status == ST_EXISTS)
+		before = fx->n_results;
+		fx->call = (struct service_call){ .cb = on_result };
+		service_propose(node_client(fx->cluster.nodes[1].node), shard, cmd, &fx->call);
+		while (fx->n_results == before)
+			run_for(2000);
+		if (!fx->status || fx->status == ST_EXISTS)
 			return;
-		run(20000);
+		run_for(20000);
 	}
-	fail_msg("shard %u: %s", shard, err_name(t->status));
+	fail_msg("shard %u: %s", shard, err_name(fx->status));
 }
 
-static void write_on(uint32_t shard, uint64_t seq)
+static void write_to_shard(uint32_t shard, uint64_t seq)
 {
 	static uint8_t body[500];
 	struct cmd c = { .type = CMD_SEND };
 	struct rand r;
 
-	rand_seeded(&r, (uint64_t)shard << 20 | seq); /* nothing for LZ4 */
+	rand_seeded(&r, (uint64_t)shard << 20 | seq); /* incompressible body */
 	rand_fill(&r, body, sizeof body);
-	c.send = (struct cmd_send){ .to = t->account[shard],
+	c.send = (struct cmd_send){ .to = fx->account[shard],
 				    .from = SENDER,
 				    .device = 1,
 				    .cls = 1,
@@ -87,37 +87,39 @@ static void write_on(uint32_t shard, uint64_t seq)
 	propose(&c, shard);
 }
 
-static unsigned level(void)
+/* Returns the number of shards on which the lagging node has the highest applied index. */
+static unsigned shards_caught_up(void)
 {
-	struct node *away = t->w.nodes[AWAY].node;
+	struct node *lagging = fx->cluster.nodes[LAGGING_NODE].node;
 	unsigned n = 0, i;
 	uint32_t s;
 
-	for (s = 0; s < t->shards; s++) {
-		uint64_t most = 0;
+	for (s = 0; s < fx->shards; s++) {
+		uint64_t max_applied = 0;
 
 		for (i = 1; i <= NODES; i++) {
-			const struct shard *sh = node_shard(t->w.nodes[i].node, s);
+			const struct shard *sh = node_shard(fx->cluster.nodes[i].node, s);
 
-			if (shard_is_healthy(sh) && store_meta(sh->store)->applied_index > most)
-				most = store_meta(sh->store)->applied_index;
+			if (shard_is_healthy(sh) &&
+			    store_meta(sh->store)->applied_index > max_applied)
+				max_applied = store_meta(sh->store)->applied_index;
 		}
-		n += shard_is_healthy(node_shard(away, s)) &&
-		     store_meta(node_shard(away, s)->store)->applied_index == most;
+		n += shard_is_healthy(node_shard(lagging, s)) &&
+		     store_meta(node_shard(lagging, s)->store)->applied_index == max_applied;
 	}
 	return n;
 }
 
-/* A node is away while all shards are written to, and comes back: seconds until it has
- * all. */
-static unsigned come_back(struct world_config *cfg, unsigned shards)
+/* Writes to all shards while one node is down, then restarts that node. Returns the number of
+ * seconds that it takes to catch up. */
+static unsigned measure_catchup(struct sim_cluster_config *cfg, unsigned shards)
 {
 	struct cmd add = { .type = CMD_ACCOUNT_ADD };
 	unsigned i, seconds, n = 0;
 	uint64_t account, seq;
 	uint32_t s;
 
-	world_config_small(cfg);
+	sim_cluster_config_small(cfg);
 	cfg->node.shards = shards;
 	cfg->node.election_ms = 400;
 	cfg->node.heartbeat_ms = 80;
@@ -125,73 +127,75 @@ static unsigned come_back(struct world_config *cfg, unsigned shards)
 	cfg->node.checkpoint_bytes = 64 << 10;
 	cfg->node.store.segment_bytes = 64 << 10;
 	cfg->node.disk_pressure.refuse = 98;
-	t = xcalloc(1, sizeof *t);
-	t->shards = shards;
-	world_init(&t->w, cfg);
+	fx = xcalloc(1, sizeof *fx);
+	fx->shards = shards;
+	sim_cluster_init(&fx->cluster, cfg);
 	for (i = 1; i <= NODES; i++)
-		assert_true(world_start(&t->w, i));
-	for (i = 0; i < 100 && !node_ready(t->w.nodes[1].node); i++)
-		run(SECOND / 10);
+		assert_true(sim_cluster_start(&fx->cluster, i));
+	for (i = 0; i < 100 && !node_ready(fx->cluster.nodes[1].node); i++)
+		run_for(SECOND / 10);
 	for (account = 1; n < shards; account++) {
-		s = node_shard_of(t->w.nodes[1].node, account);
-		if (t->account[s])
+		s = node_shard_of(fx->cluster.nodes[1].node, account);
+		if (fx->account[s])
 			continue;
-		t->account[s] = add.account = account;
+		fx->account[s] = add.account = account;
 		propose(&add, s);
 		n++;
 	}
-	world_crash(&t->w, AWAY, WORLD_KILL);
+	sim_cluster_crash(&fx->cluster, LAGGING_NODE, SIM_CRASH_KILL);
 	for (seq = 1; seq <= SENDS * SHARDS / shards; seq++)
 		for (s = 0; s < shards; s++)
-			write_on(s, seq);
-	run(SECOND);
-	assert_true(world_start(&t->w, AWAY));
-	for (seconds = 0; seconds < 60 && level() < shards; seconds++)
-		run(SECOND);
+			write_to_shard(s, seq);
+	run_for(SECOND);
+	assert_true(sim_cluster_start(&fx->cluster, LAGGING_NODE));
+	for (seconds = 0; seconds < 60 && shards_caught_up() < shards; seconds++)
+		run_for(SECOND);
 	return seconds;
 }
 
-static void end(void)
+static void stop_cluster(void)
 {
-	world_release(&t->w);
-	free(t);
+	sim_cluster_release(&fx->cluster);
+	free(fx);
 }
 
-static void test_no_shard_waits_for_those_that_are_done(void **state)
+static void test_finished_snapshots_free_export_slots(void **state)
 {
-	struct world_config cfg = { .seed = 7, .nodes = NODES };
+	struct sim_cluster_config cfg = { .seed = 7, .nodes = NODES };
 	unsigned seconds;
 
 	(void)state;
 	cfg.net.delay_min_us = 200;
 	cfg.net.delay_max_us = 3000;
-	seconds = come_back(&cfg, SHARDS);
-	/* More than the sources of both leaders came by snapshot, in turns. */
-	assert_true(install_completed_count(t->w.nodes[AWAY].node) > 2 * SNAPSHOT_EXPORTS_MAX);
+	seconds = measure_catchup(&cfg, SHARDS);
+	/* More snapshots were installed than the two leaders can export at once. */
+	assert_true(install_completed_count(fx->cluster.nodes[LAGGING_NODE].node) >
+		    2 * SNAPSHOT_EXPORTS_MAX);
 	assert_true(seconds < 15);
-	end();
+	stop_cluster();
 }
 
-/* Some hundred files of 64 KiB and less, 50 ms away: not a way there and back each. */
-static void test_small_files_over_a_long_way(void **state)
+/* The snapshot has about a hundred files of up to 64 KiB, and the one-way delay is 50 ms. The
+ * transfer must not take a round trip per file. */
+static void test_small_files_transfer_quickly_at_high_latency(void **state)
 {
-	struct world_config cfg = { .seed = 8, .nodes = NODES };
+	struct sim_cluster_config cfg = { .seed = 8, .nodes = NODES };
 	unsigned seconds;
 
 	(void)state;
 	cfg.net.delay_min_us = 50000;
 	cfg.net.delay_max_us = 50000;
-	seconds = come_back(&cfg, 1);
-	assert_true(install_completed_count(t->w.nodes[AWAY].node) >= 1);
+	seconds = measure_catchup(&cfg, 1);
+	assert_true(install_completed_count(fx->cluster.nodes[LAGGING_NODE].node) >= 1);
 	assert_true(seconds < 15);
-	end();
+	stop_cluster();
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_no_shard_waits_for_those_that_are_done),
-		cmocka_unit_test(test_small_files_over_a_long_way),
+		cmocka_unit_test(test_finished_snapshots_free_export_slots),
+		cmocka_unit_test(test_small_files_transfer_quickly_at_high_latency),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,13 +12,13 @@ static bool never(void)
 static void test_checkpoints_are_spread_over_the_interval(void **state)
 {
 	(void)state;
-	three_start(1, SHARDS, false);
-	until(never, 5 * S);
+	start_three_nodes(1, SHARDS, false);
+	run_until(never, 5 * S);
 	metric_reset();
-	while (w->sim.now_us < w->cfg.node.checkpoint_age_ms * 1000 + 2 * S) {
+	while (cluster->sim.now_us < cluster->cfg.node.checkpoint_age_ms * 1000 + 2 * S) {
 		uint64_t before = metric_get(M_CHECKPOINTS);
 
-		until(never, S);
+		run_until(never, S);
 		assert_in_range(metric_get(M_CHECKPOINTS) - before, 0, REPLICAS / 4);
 	}
 	assert_true(metric_get(M_CHECKPOINTS) >= REPLICAS);

@@ -14,17 +14,17 @@ static bool never(void)
 static int setup(void **state)
 {
 	(void)state;
-	three_start(1, 1, false);
-	until(never, 5 * S);
+	start_three_nodes(1, 1, false);
+	run_until(never, 5 * S);
 	return 0;
 }
 
 static void set_clocks(int64_t first_ms, int64_t second_ms, int64_t third_ms)
 {
-	w->nodes[1].wall_leap_ms = first_ms;
-	w->nodes[2].wall_leap_ms = second_ms;
-	w->nodes[3].wall_leap_ms = third_ms;
-	until(never, 5 * S);
+	cluster->nodes[1].wall_leap_ms = first_ms;
+	cluster->nodes[2].wall_leap_ms = second_ms;
+	cluster->nodes[3].wall_leap_ms = third_ms;
+	run_until(never, 5 * S);
 }
 
 static void restart(unsigned first, unsigned last)
@@ -32,25 +32,26 @@ static void restart(unsigned first, unsigned last)
 	unsigned i;
 
 	for (i = first; i <= last; i++)
-		world_crash(w, i, WORLD_POWER);
+		sim_cluster_crash(cluster, i, SIM_CRASH_POWER);
 	for (i = first; i <= last; i++)
-		assert_true(world_start(w, i));
-	until(never, 5 * S);
+		assert_true(sim_cluster_start(cluster, i));
+	run_until(never, 5 * S);
 }
 
 static struct node_time_info info(unsigned node)
 {
 	struct node_time_info t;
 
-	node_time_info(w->nodes[node].node, &t);
+	node_time_info(cluster->nodes[node].node, &t);
 	return t;
 }
 
 /* Checks that `ms` is the true time plus offset_ms. */
-#define assert_time(ms, offset_ms) \
-	assert_in_range(llabs((int64_t)((ms) - clock_wall_ms(&w->sim.clock)) - (offset_ms)), 0, 20)
+#define assert_time(ms, offset_ms)                                                                 \
+	assert_in_range(llabs((int64_t)((ms) - clock_wall_ms(&cluster->sim.clock)) - (offset_ms)), \
+			0, 20)
 
-static void a_minority_is_outvoted(void **state)
+static void test_wrong_minority_clock_is_outvoted(void **state)
 {
 	struct err e;
 
@@ -60,15 +61,15 @@ static void a_minority_is_outvoted(void **state)
 	assert_time(info(1).cluster_ms, 0);
 	assert_time(info(1).expiry_ms, 0);
 	assert_null(info(1).suspension);
-	assert_int_equal(node_time_accept(w->nodes[1].node, &e), ERR_INVALID);
+	assert_int_equal(node_time_accept(cluster->nodes[1].node, &e), ERR_INVALID);
 	/* With one of the correct nodes down, the other one supplies the time. */
-	world_crash(w, 3, WORLD_KILL);
+	sim_cluster_crash(cluster, 3, SIM_CRASH_KILL);
 	restart(1, 1);
 	assert_time(info(1).cluster_ms, 0);
 	assert_time(info(1).expiry_ms, 0);
 }
 
-static void nothing_expires_without_agreement(void **state)
+static void test_nothing_expires_without_clock_majority(void **state)
 {
 	struct err e;
 
@@ -78,13 +79,13 @@ static void nothing_expires_without_agreement(void **state)
 	restart(1, 3);
 	assert_int_equal(info(1).expiry_ms, 0);
 	assert_non_null(info(3).suspension);
-	assert_int_equal(node_time_accept(w->nodes[3].node, &e), 0);
-	until(never, 3 * S);
+	assert_int_equal(node_time_accept(cluster->nodes[3].node, &e), 0);
+	run_until(never, 3 * S);
 	assert_null(info(3).suspension);
 	assert_time(info(2).cluster_ms, 0);
 }
 
-static void a_majority_can_undo_a_step_but_not_backdate(void **state)
+static void test_majority_can_undo_clock_step_but_not_backdate(void **state)
 {
 	(void)state;
 	set_clocks(YEAR_MS, YEAR_MS, 0);
@@ -98,45 +99,45 @@ static void a_majority_can_undo_a_step_but_not_backdate(void **state)
 	assert_non_null(info(1).suspension);
 }
 
-static void the_ceiling_survives_a_correction_and_spreads(void **state)
+static void test_lamport_ceiling_survives_correction_and_propagates(void **state)
 {
 	uint64_t ceiling;
 
 	(void)state;
-	world_crash(w, 3, WORLD_KILL);
+	sim_cluster_crash(cluster, 3, SIM_CRASH_KILL);
 	set_clocks(500 * YEAR_MS, 500 * YEAR_MS, 0);
-	ceiling = time_sync_lamport_ceiling(w->nodes[1].node);
+	ceiling = time_sync_lamport_ceiling(cluster->nodes[1].node);
 	assert_in_range(ceiling, LAMPORT_MAX / 4 * 3, LAMPORT_MAX / 5 * 4);
 	set_clocks(0, 0, 0);
 	restart(1, 2);
-	assert_true(world_start(w, 3));
-	until(never, 3 * S);
-	assert_true(time_sync_lamport_ceiling(w->nodes[3].node) > ceiling);
+	assert_true(sim_cluster_start(cluster, 3));
+	run_until(never, 3 * S);
+	assert_true(time_sync_lamport_ceiling(cluster->nodes[3].node) > ceiling);
 }
 
-static void small_steps_do_not_add_up_unnoticed(void **state)
+static void test_repeated_small_clock_steps_are_detected(void **state)
 {
 	struct cluster_time t;
 	unsigned i;
 
 	(void)state;
-	cluster_time_init(&t, &w->nodes[1].clock);
+	cluster_time_init(&t, &cluster->nodes[1].clock);
 	for (i = 0; i < 10; i++) {
-		w->nodes[1].wall_leap_ms += CLOCK_STEP_MS / 2;
-		until(never, S);
+		cluster->nodes[1].wall_leap_ms += CLOCK_STEP_MS / 2;
+		run_until(never, S);
 		cluster_time_update(&t);
 	}
 	assert_time(clock_expiry_ms(&t.clock), 0);
 	assert_non_null(cluster_time_suspension(&t));
 }
 
-static void only_a_short_downtime_is_trusted(void **state)
+static void test_only_short_downtime_advances_expiry_time(void **state)
 {
-	uint64_t now_ms = clock_wall_ms(&w->sim.clock);
+	uint64_t now_ms = clock_wall_ms(&cluster->sim.clock);
 	struct cluster_time t;
 
 	(void)state;
-	cluster_time_init(&t, &w->sim.clock);
+	cluster_time_init(&t, &cluster->sim.clock);
 	cluster_time_restore(&t, now_ms - HOUR_MS, HOUR_MS);
 	assert_time(clock_expiry_ms(&t.clock), 0);
 	cluster_time_restore(&t, now_ms - 2 * HOUR_MS, HOUR_MS);
@@ -149,12 +150,12 @@ static void only_a_short_downtime_is_trusted(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		TEST(a_minority_is_outvoted),
-		TEST(nothing_expires_without_agreement),
-		TEST(a_majority_can_undo_a_step_but_not_backdate),
-		TEST(the_ceiling_survives_a_correction_and_spreads),
-		TEST(small_steps_do_not_add_up_unnoticed),
-		TEST(only_a_short_downtime_is_trusted),
+		TEST(test_wrong_minority_clock_is_outvoted),
+		TEST(test_nothing_expires_without_clock_majority),
+		TEST(test_majority_can_undo_clock_step_but_not_backdate),
+		TEST(test_lamport_ceiling_survives_correction_and_propagates),
+		TEST(test_repeated_small_clock_steps_are_detected),
+		TEST(test_only_short_downtime_advances_expiry_time),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

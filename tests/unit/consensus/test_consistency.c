@@ -1,5 +1,5 @@
-/* Replicas that are compared while they run (consensus/replica/consistency.h): what is judged, bytes
- * of the messages, and three nodes in simulated time of which some hold something else. */
+/* Tests consistency checks between replicas (consensus/replica/consistency.h): the evaluation of
+ * hashes, the message encoding, and three simulated nodes whose replicas are made to differ. */
 #include "base/alloc.h"
 #include "base/metric.h"
 #include "consensus/node_admin.h"
@@ -18,11 +18,12 @@
 
 enum { NODES = 3, SHARDS = 2, SECOND = 1000000 };
 
-/* ---- judging ------------------------------------------------------------------------ */
+/* ---- Evaluation ---- */
 
-/* One letter a voter: which log, which rows, which layout; '.' is silent.  Lower case: a
- * standby. */
-static struct consistency_result judge(const char *logs, const char *rows, const char *layouts)
+/* Evaluates a poll. Character i of each string stands for the log hash, row digest and row layout
+ * of node i + 1. In `logs`, '.' is an unresponsive node and a lowercase letter is a standby. The
+ * results are bit masks of node IDs, so 14 means nodes 1 to 3. */
+static struct consistency_result evaluate(const char *logs, const char *rows, const char *layouts)
 {
 	struct consistency_poll p = { 0 };
 	struct consistency_result res;
@@ -42,52 +43,52 @@ static struct consistency_result judge(const char *logs, const char *rows, const
 	return res;
 }
 
-static void test_judge(void **state)
+static void test_majority_decides_which_replicas_differ(void **state)
 {
 	struct consistency_result r;
 
 	(void)state;
-	r = judge("AAA", "111", "xxx");
+	r = evaluate("AAA", "111", "xxx");
 	assert_true(r.same == 14 && !r.differ && !r.unresponsive && !r.diverged);
-	r = judge("ABA", "111", "xxx");
+	r = evaluate("ABA", "111", "xxx");
 	assert_true(r.same == 10 && r.differ == 4 && !r.diverged);
-	r = judge("AAA", "121", "xxx");
+	r = evaluate("AAA", "121", "xxx");
 	assert_true(r.same == 10 && r.differ == 4 && !r.diverged);
-	/* Rows of another layout say nothing. */
-	r = judge("AAA", "121", "xyx");
+	/* Row digests with different layouts are not compared. */
+	r = evaluate("AAA", "121", "xyx");
 	assert_true(r.same == 14 && !r.differ);
-	r = judge("AAA", "123", "xyz");
+	r = evaluate("AAA", "123", "xyz");
 	assert_true(r.same == 14 && !r.differ && !r.diverged);
-	/* No guess while somebody is silent. */
-	r = judge("AB.", "111", "xxx");
+	/* A tie is left undecided while a voter is unresponsive. */
+	r = evaluate("AB.", "111", "xxx");
 	assert_true(!r.same && !r.differ && r.unresponsive == 8 && !r.diverged);
-	r = judge("AA.", "12.", "xx.");
+	r = evaluate("AA.", "12.", "xx.");
 	assert_true(r.same == 6 && !r.differ && !r.diverged);
-	r = judge("AA.", "111", "xxx");
+	r = evaluate("AA.", "111", "xxx");
 	assert_true(r.same == 6 && !r.differ && r.unresponsive == 8);
-	/* Nobody is right. */
-	r = judge("ABC", "111", "xxx");
+	/* Without a majority, the shard has diverged. */
+	r = evaluate("ABC", "111", "xxx");
 	assert_true(r.diverged && r.differ == 14 && !r.same);
-	r = judge("AAA", "123", "xxx");
+	r = evaluate("AAA", "123", "xxx");
 	assert_true(r.diverged && r.differ == 14);
-	r = judge("AB", "11", "xx");
+	r = evaluate("AB", "11", "xx");
 	assert_true(r.diverged && r.differ == 6);
-	r = judge("AABC.", "11111", "xxxxx");
+	r = evaluate("AABC.", "11111", "xxxxx");
 	assert_true(!r.diverged && !r.differ);
-	r = judge("AABB", "1111", "xxxx");
+	r = evaluate("AABB", "1111", "xxxx");
 	assert_true(r.diverged);
-	/* A standby is judged, and judges nobody. */
-	r = judge("Aab", "111", "xxx");
+	/* A standby is checked, but does not count toward the majority. */
+	r = evaluate("Aab", "111", "xxx");
 	assert_true(r.same == 6 && r.differ == 8);
-	r = judge("AAAbb", "11111", "xxxxx");
+	r = evaluate("AAAbb", "11111", "xxxxx");
 	assert_true(r.same == 14 && r.differ == 48);
-	r = judge("...", "111", "xxx");
+	r = evaluate("...", "111", "xxx");
 	assert_true(!r.same && !r.differ && r.unresponsive == 14 && !r.diverged);
 }
 
-/* ---- bytes -------------------------------------------------------------------------- */
+/* ---- Encoding ---- */
 
-static void test_bytes(void **state)
+static void test_messages_match_golden_bytes(void **state)
 {
 	static const uint8_t roots_golden[] = {
 		5, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 4, 0,
@@ -143,31 +144,31 @@ static void test_bytes(void **state)
 	buf_release(&b);
 }
 
-/* ---- three nodes -------------------------------------------------------------------- */
+/* ---- Three simulated nodes ---- */
 
-static struct story {
-	struct world w;
+static struct fixture {
+	struct sim_cluster cluster;
 	struct node_verify verify;
 	struct consistency_result result;
 	int status;
-	unsigned answers;
+	unsigned n_results;
 	uint64_t now_us;
-} *t;
+} *fx;
 
-static void run(uint64_t us)
+static void run_for(uint64_t us)
 {
-	/* The world's own clock stands still between events. */
-	t->now_us += us;
-	while (t->w.sim.n && t->w.sim.heap[0].at_us <= t->now_us)
-		if (!world_step(&t->w))
+	/* The simulator's clock advances only to events, so track the target time here. */
+	fx->now_us += us;
+	while (fx->cluster.sim.n && fx->cluster.sim.heap[0].at_us <= fx->now_us)
+		if (!sim_cluster_step(&fx->cluster))
 			break;
-	if (t->w.failure[0])
-		fail_msg("%s", t->w.failure);
+	if (fx->cluster.failure[0])
+		fail_msg("%s", fx->cluster.failure);
 }
 
 static struct shard *shard_of(unsigned node)
 {
-	return node_shard(t->w.nodes[node].node, 1);
+	return node_shard(fx->cluster.nodes[node].node, 1);
 }
 
 static unsigned leader(void)
@@ -180,157 +181,157 @@ static unsigned leader(void)
 	return 0;
 }
 
-static bool all_work(void)
+static bool all_healthy(void)
 {
 	unsigned i;
 
 	for (i = 1; i <= NODES; i++)
-		if (!shard_is_healthy(shard_of(i)) || !node_ready(t->w.nodes[i].node))
+		if (!shard_is_healthy(shard_of(i)) || !node_ready(fx->cluster.nodes[i].node))
 			return false;
 	return true;
 }
 
-static void until(bool (*done)(void), unsigned seconds)
+static void run_until(bool (*done)(void), unsigned seconds)
 {
 	unsigned i;
 
 	for (i = 0; i < 20 * seconds && !done(); i++)
-		run(SECOND / 20);
+		run_for(SECOND / 20);
 	assert_true(done());
 }
 
-static void begin(uint64_t compare_ms)
+static void start_cluster(uint64_t check_interval_ms)
 {
-	struct world_config cfg = { .seed = 3, .nodes = NODES };
+	struct sim_cluster_config cfg = { .seed = 3, .nodes = NODES };
 	unsigned i;
 
 	cfg.net.delay_min_us = 200;
 	cfg.net.delay_max_us = 3000;
-	world_config_small(&cfg);
+	sim_cluster_config_small(&cfg);
 	cfg.node.shards = SHARDS;
 	cfg.node.election_ms = 400;
 	cfg.node.heartbeat_ms = 80;
 	cfg.node.disk_pressure.refuse = 98;
-	cfg.node.consistency_check_ms = compare_ms;
-	t = xcalloc(1, sizeof *t);
-	world_init(&t->w, &cfg);
+	cfg.node.consistency_check_ms = check_interval_ms;
+	fx = xcalloc(1, sizeof *fx);
+	sim_cluster_init(&fx->cluster, &cfg);
 	for (i = 1; i <= NODES; i++)
-		assert_true(world_start(&t->w, i));
-	until(all_work, 30);
+		assert_true(sim_cluster_start(&fx->cluster, i));
+	run_until(all_healthy, 30);
 }
 
-static void end(void)
+static void stop_cluster(void)
 {
-	world_release(&t->w);
-	free(t);
+	sim_cluster_release(&fx->cluster);
+	free(fx);
 }
 
-/* One byte of a row is another one in memory, and so on the disk from the next
- * checkpoint on, with a good checksum: nothing but a comparison finds it. */
-static void spoil_rows(unsigned node, uint8_t with)
+/* Writes a row on one replica only. The next checkpoint stores it with a valid checksum, so only a
+ * consistency check can detect it. */
+static void diverge_rows(unsigned node, uint8_t value)
 {
 	uint8_t *row = row_put(shard_of(node)->store, 26, "spoilt", 6, 8);
 
-	row[0] = with;
+	row[0] = value;
 	row_dirty(shard_of(node)->store, row);
 }
 
 static void on_verify(struct node_verify *v, int status, const struct consistency_result *r)
 {
 	(void)v;
-	t->answers++;
-	t->status = status;
-	t->result = *r;
+	fx->n_results++;
+	fx->status = status;
+	fx->result = *r;
 }
 
 static void verify(unsigned node)
 {
 	unsigned i;
 
-	t->answers = 0;
-	t->verify.cb = on_verify;
-	node_verify(t->w.nodes[node].node, 1, &t->verify);
-	world_poke(&t->w, node);
-	for (i = 0; i < 200 && !t->answers; i++)
-		run(SECOND / 10);
-	assert_int_equal(t->answers, 1);
+	fx->n_results = 0;
+	fx->verify.cb = on_verify;
+	node_verify(fx->cluster.nodes[node].node, 1, &fx->verify);
+	sim_cluster_poll(&fx->cluster, node);
+	for (i = 0; i < 200 && !fx->n_results; i++)
+		run_for(SECOND / 10);
+	assert_int_equal(fx->n_results, 1);
 }
 
-static bool one_faulty(void)
+static bool any_faulty(void)
 {
-	return !all_work();
+	return !all_healthy();
 }
 
-static void test_equal(void **state)
+static void test_equal_replicas_pass(void **state)
 {
 	uint64_t runs = metric_get(M_CONSISTENCY_CHECKS);
 	unsigned i;
 
 	(void)state;
-	begin(500);
+	start_cluster(500);
 	for (i = 1; i <= NODES; i++) {
 		verify(i);
-		assert_int_equal(t->status, 0);
-		assert_true(t->result.same == 14 && !t->result.differ && !t->result.unresponsive &&
-			    t->result.index);
+		assert_int_equal(fx->status, 0);
+		assert_true(fx->result.same == 14 && !fx->result.differ &&
+			    !fx->result.unresponsive && fx->result.index);
 	}
-	run(10 * SECOND);
+	run_for(10 * SECOND);
 	assert_true(metric_get(M_CONSISTENCY_CHECKS) > runs + 10);
-	assert_true(all_work());
-	end();
+	assert_true(all_healthy());
+	stop_cluster();
 }
 
-/* Who differs is stopped and repaired, the leader like any other. */
-static void differs(bool lead, bool log)
+/* Makes the log hash or the rows of one replica differ, and checks that it is repaired. */
+static void check_repair_of_differing_replica(bool on_leader, bool in_log)
 {
-	unsigned node, incarnation;
+	unsigned node, generation;
 
-	begin(0);
-	node = lead ? leader() : leader() % 3 + 1;
-	incarnation = journal_shard(node_journal(t->w.nodes[node].node), 1)->generation;
-	if (log)
+	start_cluster(0);
+	node = on_leader ? leader() : leader() % 3 + 1;
+	generation = journal_shard(node_journal(fx->cluster.nodes[node].node), 1)->generation;
+	if (in_log)
 		shard_of(node)->store->meta.chain[0] ^= 1;
 	else
-		spoil_rows(node, 1);
-	run(SECOND);
-	assert_true(all_work()); /* nobody has looked yet */
+		diverge_rows(node, 1);
+	run_for(SECOND);
+	assert_true(all_healthy()); /* no check has run yet */
 	verify(node);
-	assert_int_equal(t->status, 0);
-	assert_int_equal(t->result.differ, 1u << node);
-	assert_int_equal(t->result.same, 14 & ~(1u << node));
-	until(all_work, 30);
-	assert_true(journal_shard(node_journal(t->w.nodes[node].node), 1)->generation >
-		    incarnation);
+	assert_int_equal(fx->status, 0);
+	assert_int_equal(fx->result.differ, 1u << node);
+	assert_int_equal(fx->result.same, 14 & ~(1u << node));
+	run_until(all_healthy, 30);
+	assert_true(journal_shard(node_journal(fx->cluster.nodes[node].node), 1)->generation >
+		    generation);
 	verify(node);
-	assert_int_equal(t->result.same, 14);
-	end();
+	assert_int_equal(fx->result.same, 14);
+	stop_cluster();
 }
 
-static void test_follower_differs(void **state)
+static void test_differing_follower_is_repaired(void **state)
 {
 	(void)state;
-	differs(false, false);
-	differs(false, true);
+	check_repair_of_differing_replica(false, false);
+	check_repair_of_differing_replica(false, true);
 }
 
-static void test_leader_differs(void **state)
+static void test_differing_leader_is_repaired(void **state)
 {
 	(void)state;
-	differs(true, false);
-	differs(true, true);
+	check_repair_of_differing_replica(true, false);
+	check_repair_of_differing_replica(true, true);
 }
 
-static void test_found_by_itself(void **state)
+static void test_periodic_check_detects_difference(void **state)
 {
 	(void)state;
-	begin(1000);
-	spoil_rows(2, 1);
-	until(one_faulty, 5);
-	until(all_work, 30);
-	end();
+	start_cluster(1000);
+	diverge_rows(2, 1);
+	run_until(any_faulty, 5);
+	run_until(all_healthy, 30);
+	stop_cluster();
 }
 
-static bool all_unsure(void)
+static bool all_diverged(void)
 {
 	unsigned i;
 
@@ -340,75 +341,79 @@ static bool all_unsure(void)
 	return true;
 }
 
-/* Nobody guesses: all stop, until somebody says who is right. */
-static void test_no_majority(void **state)
+/* If all replicas differ, they all stop until an operator chooses one to trust. */
+static void test_divergence_without_majority_needs_operator(void **state)
 {
 	struct node_shard_info si;
 	struct err e = { 0 };
 	unsigned i;
 
 	(void)state;
-	begin(0);
-	assert_int_equal(node_trust_replica(t->w.nodes[1].node, 1, &e), ERR_INVALID);
-	assert_int_equal(node_trust_replica(t->w.nodes[1].node, 9, &e), ERR_NOT_FOUND);
+	start_cluster(0);
+	assert_int_equal(node_trust_replica(fx->cluster.nodes[1].node, 1, &e), ERR_INVALID);
+	assert_int_equal(node_trust_replica(fx->cluster.nodes[1].node, 9, &e), ERR_NOT_FOUND);
 	for (i = 1; i <= NODES; i++)
-		spoil_rows(i, (uint8_t)i);
-	run(30 * SECOND); /* so that it is in a checkpoint */
+		diverge_rows(i, (uint8_t)i);
+	run_for(30 * SECOND); /* wait for a checkpoint */
 	verify(1);
-	assert_true(t->result.diverged);
-	until(all_unsure, 5);
-	run(20 * SECOND);
-	assert_true(all_unsure());
-	node_shard_info(t->w.nodes[2].node, 1, &si);
+	assert_true(fx->result.diverged);
+	run_until(all_diverged, 5);
+	run_for(20 * SECOND);
+	assert_true(all_diverged());
+	node_shard_info(fx->cluster.nodes[2].node, 1, &si);
 	assert_true(si.faulty && si.diverged && !si.state_lost);
 	assert_string_equal(si.repair, "diverged");
-	assert_int_equal(node_trust_replica(t->w.nodes[2].node, 1, &e), 0);
-	run(SECOND);
+	assert_int_equal(node_trust_replica(fx->cluster.nodes[2].node, 1, &e), 0);
+	run_for(SECOND);
 	assert_true(shard_is_healthy(shard_of(2)));
-	assert_int_equal(node_repair(t->w.nodes[1].node, 1, &e), 0);
-	assert_int_equal(node_repair(t->w.nodes[3].node, 1, &e), 0);
-	until(all_work, 30);
+	assert_int_equal(node_repair(fx->cluster.nodes[1].node, 1, &e), 0);
+	assert_int_equal(node_repair(fx->cluster.nodes[3].node, 1, &e), 0);
+	run_until(all_healthy, 30);
 	verify(3);
-	assert_int_equal(t->result.same, 14);
-	/* What was believed is there everywhere. */
+	assert_int_equal(fx->result.same, 14);
+	/* All replicas now have the trusted replica's row. */
 	for (i = 1; i <= NODES; i++) {
 		uint32_t len;
 		uint8_t *row = row_get(shard_of(i)->store, 26, "spoilt", 6, &len);
 
 		assert_true(row && row[0] == 2);
 	}
-	end();
+	stop_cluster();
 }
 
-/* A node that cannot be asked is not judged. */
-static void test_silent(void **state)
+/* An unreachable replica is reported as unresponsive, even though it differs. */
+static void test_unreachable_replica_is_not_compared(void **state)
 {
 	unsigned lead, other;
 
 	(void)state;
-	begin(0);
+	start_cluster(0);
 	lead = leader();
 	other = lead % 3 + 1;
-	spoil_rows(other, 1);
-	net_sim_cut(t->w.net, lead, other, true);
-	net_sim_cut(t->w.net, other, lead, true);
-	run(5 * SECOND);
+	diverge_rows(other, 1);
+	net_sim_cut(fx->cluster.net, lead, other, true);
+	net_sim_cut(fx->cluster.net, other, lead, true);
+	run_for(5 * SECOND);
 	verify(lead);
-	if (leader() == lead && !t->status) {
-		assert_int_equal(t->result.unresponsive, 1u << other);
-		assert_int_equal(t->result.differ, 0);
+	if (leader() == lead && !fx->status) {
+		assert_int_equal(fx->result.unresponsive, 1u << other);
+		assert_int_equal(fx->result.differ, 0);
 	}
-	net_sim_heal_all(t->w.net);
-	end();
+	net_sim_heal_all(fx->cluster.net);
+	stop_cluster();
 }
 
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_judge),	       cmocka_unit_test(test_bytes),
-		cmocka_unit_test(test_equal),	       cmocka_unit_test(test_follower_differs),
-		cmocka_unit_test(test_leader_differs), cmocka_unit_test(test_found_by_itself),
-		cmocka_unit_test(test_no_majority),    cmocka_unit_test(test_silent),
+		cmocka_unit_test(test_majority_decides_which_replicas_differ),
+		cmocka_unit_test(test_messages_match_golden_bytes),
+		cmocka_unit_test(test_equal_replicas_pass),
+		cmocka_unit_test(test_differing_follower_is_repaired),
+		cmocka_unit_test(test_differing_leader_is_repaired),
+		cmocka_unit_test(test_periodic_check_detects_difference),
+		cmocka_unit_test(test_divergence_without_majority_needs_operator),
+		cmocka_unit_test(test_unreachable_replica_is_not_compared),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

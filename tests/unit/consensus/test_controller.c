@@ -1,4 +1,5 @@
-/* The loop of consensus/cluster/reconcile.h on real nodes: what an operator sets in a row comes true. */
+/* Tests that the controller moves leaderships according to the node states in the node table, on
+ * three simulated nodes. test_reconcile.c tests the same logic against a fake cluster. */
 #include "consensus/cluster/node_table.h"
 #include "consensus/node_admin.h"
 #include "consensus/node_core.h"
@@ -12,7 +13,7 @@ enum { SHARDS = 6 };
 static int setup(void **state)
 {
 	(void)state;
-	three_start(11, SHARDS, true);
+	start_three_nodes(11, SHARDS, true);
 	return 0;
 }
 
@@ -25,29 +26,30 @@ static unsigned led_by(unsigned id)
 {
 	struct node_info ni;
 
-	if (!w->nodes[id].node)
+	if (!cluster->nodes[id].node)
 		return 0;
-	node_info(w->nodes[id].node, &ni);
+	node_info(cluster->nodes[id].node, &ni);
 	return ni.led;
 }
 
-static bool spread(void)
+static bool leaders_balanced(void)
 {
 	return led_by(1) == 2 && led_by(2) == 2 && led_by(3) == 2;
 }
 
-static bool entered(void)
+/* Returns true once every node table has all three disk IDs and leaderships are balanced. */
+static bool cluster_settled(void)
 {
 	unsigned i, k;
 
 	for (i = 1; i <= 3; i++)
 		for (k = 1; k <= 3; k++)
-			if (!node_row_has_disk(&node_table_get(w->nodes[i].node)->rows[k]))
+			if (!node_row_has_disk(&node_table_get(cluster->nodes[i].node)->rows[k]))
 				return false;
-	return spread();
+	return leaders_balanced();
 }
 
-static bool two_leads_nothing(void)
+static bool node2_drained(void)
 {
 	return led_by(1) + led_by(3) == SHARDS && led_by(2) == 0;
 }
@@ -55,143 +57,144 @@ static bool two_leads_nothing(void)
 static struct {
 	bool done;
 	int status;
-} told;
+} proposal;
 
 static void on_set(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
-	told.done = true;
-	told.status = status ? status : r->status;
+	proposal.done = true;
+	proposal.status = status ? status : r->status;
 }
 
-static bool answered(void)
+static bool proposal_done(void)
 {
-	return told.done;
+	return proposal.done;
 }
 
 static void set_state(unsigned id, enum node_state s)
 {
 	static struct service_call call;
-	struct node_row m = node_table_get(w->nodes[1].node)->rows[id];
+	struct node_row m = node_table_get(cluster->nodes[1].node)->rows[id];
 	struct cmd c;
 
 	m.state = s;
 	c = cmd_set_node(NODE_SET, &m);
 	call = (struct service_call){ .cb = on_set };
-	told.done = false;
-	service_propose(node_client(w->nodes[1].node), 0, &c, &call);
-	world_poke(w, 1);
-	assert_true(until(answered, 10 * S));
-	assert_int_equal(told.status, 0);
+	proposal.done = false;
+	service_propose(node_client(cluster->nodes[1].node), 0, &c, &call);
+	sim_cluster_poll(cluster, 1);
+	assert_true(run_until(proposal_done, 10 * S));
+	assert_int_equal(proposal.status, 0);
 }
 
-static bool seen_active(void)
+static bool no_node_manages_placement(void)
 {
 	unsigned i;
 
 	for (i = 1; i <= 3; i++)
-		if (controller_manages_placement(w->nodes[i].node))
+		if (controller_manages_placement(cluster->nodes[i].node))
 			return false;
 	return true;
 }
 
-static void test_drain(void **state)
+static void test_draining_node_gives_up_leaderships(void **state)
 {
 	(void)state;
-	assert_true(until(entered, 60 * S));
+	assert_true(run_until(cluster_settled, 60 * S));
 	set_state(2, NODE_STATE_DRAINING);
-	assert_true(until(two_leads_nothing, 30 * S));
-	/* It stays so, and the other two have as many. */
-	assert_false(until(never, 30 * S));
-	assert_true(two_leads_nothing());
+	assert_true(run_until(node2_drained, 30 * S));
+	/* The assignment is stable, and the other two nodes lead three shards each. */
+	assert_false(run_until(never, 30 * S));
+	assert_true(node2_drained());
 	assert_int_equal(led_by(1), 3);
 	set_state(2, NODE_STATE_ACTIVE);
-	assert_true(until(seen_active, 10 * S));
-	assert_true(until(spread, 30 * S));
+	assert_true(run_until(no_node_manages_placement, 10 * S));
+	assert_true(run_until(leaders_balanced, 30 * S));
 }
 
-/* The leader of the meta shard itself, and the loop goes on elsewhere. */
-static bool one_leads_nothing(void)
+static bool node1_drained(void)
 {
 	return led_by(2) + led_by(3) == SHARDS && led_by(1) == 0;
 }
 
-static void test_drain_of_the_meta_leader(void **state)
+/* Draining node 1, which leads the metadata shard, moves the controller to another node. */
+static void test_controller_can_drain_its_own_node(void **state)
 {
 	(void)state;
-	assert_true(until(entered, 60 * S));
+	assert_true(run_until(cluster_settled, 60 * S));
 	set_state(1, NODE_STATE_DRAINING);
-	assert_true(until(one_leads_nothing, 30 * S));
-	world_crash(w, 3, WORLD_POWER);
-	/* No majority is lost, and rather the drained one than nobody. */
-	assert_false(until(never, 20 * S));
+	assert_true(run_until(node1_drained, 30 * S));
+	sim_cluster_crash(cluster, 3, SIM_CRASH_POWER);
+	/* Every shard keeps a quorum and a leader, even if that is the draining node. */
+	assert_false(run_until(never, 20 * S));
 	assert_int_equal(led_by(1) + led_by(2), SHARDS);
-	assert_true(world_start(w, 3));
-	assert_true(until(one_leads_nothing, 60 * S));
+	assert_true(sim_cluster_start(cluster, 3));
+	assert_true(run_until(node1_drained, 60 * S));
 }
 
-/* ---- one in charge ------------------------------------------------------------------ */
+/* ---- Leadership stability ---- */
 
-static unsigned hand_overs;
-static unsigned leader_was[SHARDS];
+static unsigned n_leader_changes;
+static unsigned last_leader[SHARDS];
 
-/* Leaderships that have gone from one node to another. */
-static void count_hand_overs(void)
+/* Adds the leader changes since the previous call to n_leader_changes. */
+static void count_leader_changes(void)
 {
 	unsigned id;
 	uint32_t i;
 
 	for (i = 0; i < SHARDS; i++)
 		for (id = 1; id <= 3; id++) {
-			struct node *n = w->nodes[id].node;
+			struct node *n = cluster->nodes[id].node;
 
 			if (!n || node_shard(n, i)->role != RAFT_GROUP_LEADER ||
-			    leader_was[i] == id)
+			    last_leader[i] == id)
 				continue;
-			hand_overs += leader_was[i] != 0;
-			leader_was[i] = id;
+			n_leader_changes += last_leader[i] != 0;
+			last_leader[i] = id;
 		}
 }
 
-static bool watched(void)
+/* A condition for run_until() that never holds, but counts leader changes. */
+static bool keep_counting(void)
 {
-	count_hand_overs();
+	count_leader_changes();
 	return false;
 }
 
-static bool three_leads_nothing(void)
+static bool node3_drained(void)
 {
-	count_hand_overs();
+	count_leader_changes();
 	return led_by(1) + led_by(2) == SHARDS && led_by(3) == 0;
 }
 
-/* Shard numbers would have node 3 lead two of the shards, the planner none while it is
- * drained.  If both moved them, they would go to and fro; so each goes once, also when
- * the meta shard is led by another node meanwhile, and by one that was just started. */
-static void test_one_is_in_charge(void **state)
+/* The default placement by shard number gives node 3 two leaderships, while the planner gives a
+ * draining node none. If both were active, leaderships would oscillate. Each must move only once,
+ * even when the controller fails over or restarts. */
+static void test_leaderships_do_not_oscillate(void **state)
 {
 	(void)state;
-	assert_true(until(entered, 60 * S));
+	assert_true(run_until(cluster_settled, 60 * S));
 	/* The planner avoids nodes that have only just connected. */
-	assert_false(until(never, 30 * S));
-	count_hand_overs();
-	hand_overs = 0;
+	assert_false(run_until(never, 30 * S));
+	count_leader_changes();
+	n_leader_changes = 0;
 	set_state(3, NODE_STATE_DRAINING);
-	assert_true(until(three_leads_nothing, 30 * S));
-	assert_int_equal(hand_overs, SHARDS / 3);
-	assert_false(until(watched, 30 * S));
-	assert_int_equal(hand_overs, SHARDS / 3);
-	/* Shard 0 changes hands, and what node 1 led is led by node 2; then node 1 gets
-	 * half of it back, and node 3 nothing. */
-	world_crash(w, 1, WORLD_POWER);
-	assert_false(until(watched, 20 * S));
-	assert_true(world_start(w, 1));
-	assert_false(until(watched, 40 * S));
-	assert_true(three_leads_nothing());
+	assert_true(run_until(node3_drained, 30 * S));
+	assert_int_equal(n_leader_changes, SHARDS / 3);
+	assert_false(run_until(keep_counting, 30 * S));
+	assert_int_equal(n_leader_changes, SHARDS / 3);
+	/* Node 2 takes over the controller and all shards of node 1. After the restart, node 1
+	 * gets about half of the shards back, and node 3 gets none. */
+	sim_cluster_crash(cluster, 1, SIM_CRASH_POWER);
+	assert_false(run_until(keep_counting, 20 * S));
+	assert_true(sim_cluster_start(cluster, 1));
+	assert_false(run_until(keep_counting, 40 * S));
+	assert_true(node3_drained());
 	assert_in_range(led_by(1), SHARDS / 2 - 1, SHARDS / 2 + 1);
-	hand_overs = 0;
-	assert_false(until(watched, 60 * S));
-	assert_int_equal(hand_overs, 0);
+	n_leader_changes = 0;
+	assert_false(run_until(keep_counting, 60 * S));
+	assert_int_equal(n_leader_changes, 0);
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -199,9 +202,9 @@ static void test_one_is_in_charge(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(test_drain),
-		T(test_drain_of_the_meta_leader),
-		T(test_one_is_in_charge),
+		T(test_draining_node_gives_up_leaderships),
+		T(test_controller_can_drain_its_own_node),
+		T(test_leaderships_do_not_oscillate),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
-/* Damage that a replica meets or looks for, on three nodes in simulated time: what
- * cannot be read at the start is repaired as what is rotten. */
+/* Tests how a replica handles I/O errors at startup and corruption found while exporting a
+ * snapshot, on three simulated nodes. An unreadable replica is repaired like a corrupt one. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/logf.h"
@@ -20,13 +20,13 @@
 
 enum { NODES = 3, SHARDS = 2, SECOND = 1000000 };
 
-static struct story {
-	struct world w;
+static struct fixture {
+	struct sim_cluster cluster;
 	struct service_call call;
 	bool busy;
 	int status;
 	uint64_t now_us, account, seq;
-} *t;
+} *fx;
 
 static void no_log(void *arg, const char *line)
 {
@@ -34,23 +34,23 @@ static void no_log(void *arg, const char *line)
 	(void)line;
 }
 
-static void run(uint64_t us)
+static void run_for(uint64_t us)
 {
-	/* The world's own clock stands still between events. */
-	t->now_us += us;
-	while (t->w.sim.n && t->w.sim.heap[0].at_us <= t->now_us)
-		if (!world_step(&t->w))
+	/* The simulator's clock advances only to events, so track the target time here. */
+	fx->now_us += us;
+	while (fx->cluster.sim.n && fx->cluster.sim.heap[0].at_us <= fx->now_us)
+		if (!sim_cluster_step(&fx->cluster))
 			break;
-	if (t->w.failure[0])
-		fail_msg("%s", t->w.failure);
+	if (fx->cluster.failure[0])
+		fail_msg("%s", fx->cluster.failure);
 }
 
 static struct node *node_at(unsigned i)
 {
-	return t->w.nodes[i].node;
+	return fx->cluster.nodes[i].node;
 }
 
-static bool all_work(void)
+static bool all_healthy(void)
 {
 	unsigned i, k;
 
@@ -62,12 +62,12 @@ static bool all_work(void)
 	return true;
 }
 
-static void until(bool (*done)(void), unsigned seconds)
+static void run_until(bool (*done)(void), unsigned seconds)
 {
 	unsigned i;
 
 	for (i = 0; i < 20 * seconds && !done(); i++)
-		run(SECOND / 20);
+		run_for(SECOND / 20);
 	assert_true(done());
 }
 
@@ -75,46 +75,46 @@ static void on_written(struct service_call *c, int status, const struct result *
 {
 	(void)c;
 	(void)r;
-	t->busy = false;
-	t->status = status;
+	fx->busy = false;
+	fx->status = status;
 }
 
-/* Tried until it is there. */
-static void put(const struct cmd *c)
+/* Proposes a command through node 1, retrying until it succeeds. */
+static void propose(const struct cmd *c)
 {
-	uint32_t shard = node_shard_of(node_at(1), t->account);
+	uint32_t shard = node_shard_of(node_at(1), fx->account);
 	unsigned tries;
 
-	t->status = ERR_BUSY;
-	for (tries = 0; tries < 200 && t->status; tries++) {
-		t->busy = true;
-		t->call = (struct service_call){ .cb = on_written };
-		service_propose(node_client(node_at(1)), shard, c, &t->call);
-		world_poke(&t->w, 1);
-		while (t->busy)
-			run(SECOND / 100);
+	fx->status = ERR_BUSY;
+	for (tries = 0; tries < 200 && fx->status; tries++) {
+		fx->busy = true;
+		fx->call = (struct service_call){ .cb = on_written };
+		service_propose(node_client(node_at(1)), shard, c, &fx->call);
+		sim_cluster_poll(&fx->cluster, 1);
+		while (fx->busy)
+			run_for(SECOND / 100);
 	}
-	assert_int_equal(t->status, 0);
+	assert_int_equal(fx->status, 0);
 }
 
-static void write_some(unsigned n)
+static void write_messages(unsigned n)
 {
 	static const uint8_t body[200] = "a body";
 
 	while (n--) {
 		struct cmd c = { .type = CMD_SEND };
 
-		t->seq++;
-		c.send = (struct cmd_send){ .to = t->account,
+		fx->seq++;
+		c.send = (struct cmd_send){ .to = fx->account,
 					    .from = 1000,
 					    .device = 1,
 					    .cls = 1,
-					    .seq = t->seq,
-					    .after = t->seq - 1,
+					    .seq = fx->seq,
+					    .after = fx->seq - 1,
 					    .body = body,
 					    .body_len = sizeof body };
-		put_u64(c.send.mid + 8, t->seq);
-		put(&c);
+		put_u64(c.send.mid + 8, fx->seq);
+		propose(&c);
 	}
 }
 
@@ -131,95 +131,97 @@ static bool all_durable(void)
 	return true;
 }
 
-/* An account of shard 1 with messages, in checkpoints of all. */
-static void begin(void)
+/* Starts the cluster, writes messages to an account on shard 1, and waits until all nodes have
+ * checkpointed them. */
+static void start_cluster(void)
 {
-	struct world_config cfg = { .seed = 5, .nodes = NODES };
+	struct sim_cluster_config cfg = { .seed = 5, .nodes = NODES };
 	struct cmd c = { .type = CMD_ACCOUNT_ADD };
 	unsigned i;
 
 	log_set_sink(no_log, NULL);
 	cfg.net.delay_min_us = 200;
 	cfg.net.delay_max_us = 3000;
-	world_config_small(&cfg);
+	sim_cluster_config_small(&cfg);
 	cfg.node.shards = SHARDS;
 	cfg.node.election_ms = 400;
 	cfg.node.heartbeat_ms = 80;
 	cfg.node.disk_pressure.refuse = 98;
 	cfg.node.checkpoint_age_ms = 500;
-	t = xcalloc(1, sizeof *t);
-	world_init(&t->w, &cfg);
+	fx = xcalloc(1, sizeof *fx);
+	sim_cluster_init(&fx->cluster, &cfg);
 	for (i = 1; i <= NODES; i++)
-		assert_true(world_start(&t->w, i));
-	until(all_work, 30);
-	for (t->account = 100; node_shard_of(node_at(1), t->account) != 1;)
-		t->account++;
-	c.account = t->account;
-	put(&c);
-	write_some(20);
-	until(all_durable, 30);
+		assert_true(sim_cluster_start(&fx->cluster, i));
+	run_until(all_healthy, 30);
+	for (fx->account = 100; node_shard_of(node_at(1), fx->account) != 1;)
+		fx->account++;
+	c.account = fx->account;
+	propose(&c);
+	write_messages(20);
+	run_until(all_durable, 30);
 }
 
-static void end(void)
+static void stop_cluster(void)
 {
-	world_release(&t->w);
-	free(t);
+	sim_cluster_release(&fx->cluster);
+	free(fx);
 }
 
-/* ---- what cannot be read at the start ------------------------------------------------- */
+/* ---- I/O errors at startup ---- */
 
-static void test_unreadable_folder(void **state)
+/* Restarts node 2 repeatedly, each time failing the next read in the directory of shard 1. */
+static void test_read_error_at_startup_is_repaired(void **state)
 {
 	struct disk_sim *d;
 	unsigned n, faulty = 0;
 	bool failed = true;
 
 	(void)state;
-	begin();
-	d = t->w.nodes[2].medium;
+	start_cluster();
+	d = fx->cluster.nodes[2].disk_sim;
 	for (n = 1; failed; n++) {
-		char folder[32];
+		char dir[32];
 
-		store_dir_path(folder, 1, journal_shard(node_journal(node_at(2)), 1)->generation);
-		world_crash(&t->w, 2, WORLD_KILL);
-		disk_sim_fail_read_at(d, n, folder);
-		assert_true(world_start(&t->w, 2));
-		failed = !disk_sim_fails_read(d);
+		store_dir_path(dir, 1, journal_shard(node_journal(node_at(2)), 1)->generation);
+		sim_cluster_crash(&fx->cluster, 2, SIM_CRASH_KILL);
+		disk_sim_fail_read_at(d, n, dir);
+		assert_true(sim_cluster_start(&fx->cluster, 2));
+		failed = !disk_sim_read_fault_pending(d);
 		disk_sim_fail_read_at(d, 0, "");
 		assert_false(node_shard(node_at(2), 0)->faulty);
 		if (node_shard(node_at(2), 1)->faulty) {
 			assert_int_equal(node_shard(node_at(2), 1)->fault, FAULT_STATE);
 			faulty++;
 		}
-		until(all_work, 60);
-		write_some(1);
-		until(all_durable, 30);
+		run_until(all_healthy, 60);
+		write_messages(1);
+		run_until(all_durable, 30);
 	}
-	/* Each one in store_open(): rows, segments, the open one's frames. */
+	/* store_open() reads the rows, the sealed segments and the frames of the open segment. */
 	assert_true(faulty >= 6);
-	end();
+	stop_cluster();
 }
 
-/* A write that fails there ends the start, as ever. */
-static void test_unwritable_folder(void **state)
+/* A write error, in contrast, aborts startup. */
+static void test_write_error_aborts_startup(void **state)
 {
 	(void)state;
-	begin();
-	world_crash(&t->w, 2, WORLD_KILL);
-	t->w.nodes[2].rotten = true;
-	disk_sim_fail_at(t->w.nodes[2].medium, 1, ERR_IO);
-	assert_false(world_start(&t->w, 2));
-	end();
+	start_cluster();
+	sim_cluster_crash(&fx->cluster, 2, SIM_CRASH_KILL);
+	fx->cluster.nodes[2].corrupt = true;
+	disk_sim_fail_at(fx->cluster.nodes[2].disk_sim, 1, ERR_IO);
+	assert_false(sim_cluster_start(&fx->cluster, 2));
+	stop_cluster();
 }
 
-/* ---- what a snapshot meets ------------------------------------------------------------ */
+/* ---- Corruption found during a snapshot export ---- */
 
 struct found_row {
 	uint8_t key[128], val[1024];
 	size_t klen, vlen;
 };
 
-static bool take_last(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
+static bool keep_last_row(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
 {
 	struct found_row *r = arg;
 
@@ -232,12 +234,12 @@ static bool take_last(void *arg, const void *key, size_t klen, const void *val, 
 	return true;
 }
 
-/* A row as a bad disk gives it back. */
-static void rot_a_row(struct store *s)
+/* Flips a bit of the last row directly in the key-value store, which invalidates its checksum. */
+static void corrupt_row(struct store *s)
 {
 	struct found_row r = { .klen = 0 };
 
-	assert_int_equal(s->kv_ops->walk_all(s->kv, take_last, &r, NULL), 0);
+	assert_int_equal(s->kv_ops->walk_all(s->kv, keep_last_row, &r, NULL), 0);
 	assert_true(r.klen);
 	r.val[0] ^= 0x10;
 	assert_int_equal(s->kv_ops->begin(s->kv, NULL), 0);
@@ -245,38 +247,38 @@ static void rot_a_row(struct store *s)
 	assert_int_equal(s->kv_ops->commit(s->kv, NULL), 0);
 }
 
-static bool second_is_faulty(void)
+static bool sender_is_faulty(void)
 {
 	return node_shard(node_at(1), 1)->fault == FAULT_STATE;
 }
 
-/* Who is asked for a snapshot and finds a row that it cannot give is damaged itself,
- * and does not try again and again while the other waits. */
-static void test_damaged_source(void **state)
+/* A snapshot sender that finds a corrupt row marks its own replica faulty, instead of retrying
+ * forever while the receiver waits. */
+static void test_corrupt_snapshot_sender_is_repaired(void **state)
 {
 	struct err e = { 0 };
 	unsigned i;
 
 	(void)state;
-	begin();
-	rot_a_row(node_shard(node_at(1), 1)->store);
-	/* The first that it asks is node 1. */
+	start_cluster();
+	corrupt_row(node_shard(node_at(1), 1)->store);
+	/* Node 2 requests its snapshot from node 1 first. */
 	for (i = 0; i < 100 && node_repair(node_at(2), 1, &e); i++)
-		run(SECOND / 10);
+		run_for(SECOND / 10);
 	assert_int_equal(node_shard(node_at(2), 1)->fault, FAULT_STATE);
-	until(second_is_faulty, 30);
-	until(all_work, 60);
-	write_some(1);
-	until(all_durable, 30);
-	end();
+	run_until(sender_is_faulty, 30);
+	run_until(all_healthy, 60);
+	write_messages(1);
+	run_until(all_durable, 30);
+	stop_cluster();
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_unreadable_folder),
-		cmocka_unit_test(test_unwritable_folder),
-		cmocka_unit_test(test_damaged_source),
+		cmocka_unit_test(test_read_error_at_startup_is_repaired),
+		cmocka_unit_test(test_write_error_aborts_startup),
+		cmocka_unit_test(test_corrupt_snapshot_sender_is_repaired),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
-/* Disk levels: the numbers, then stories of clusters whose disks fill up while
- * messages are sent, in simulated time. */
+/* Tests the computation of disk pressure levels, and simulated clusters whose disks fill up while
+ * clients send messages. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "consensus/disk_pressure.h"
@@ -15,76 +15,82 @@
 
 #include <cmocka.h>
 
-/* ---- numbers ---------------------------------------------------------------------- */
+/* ---- Level computation ---- */
 
 #define GIB (1ull << 30)
 
-static const struct disk_pressure_config usual = {
+static const struct disk_pressure_config default_config = {
 	.warn = 85, .refuse = 92, .readonly = 97, .reserve = GIB / 2
 };
 
-static void test_a_level_begins_at_its_share(void **state)
+static void test_level_rises_at_its_threshold(void **state)
 {
 	(void)state;
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, 2600, 10000), PRESSURE_OK);
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_OK, 2600, 10000),
+			 PRESSURE_OK);
 	assert_int_equal(disk_pressure_compute(&(struct disk_pressure_config){ 85, 92, 97, 0 },
 					       PRESSURE_OK, 1500, 10000),
 			 PRESSURE_OK);
 	assert_int_equal(disk_pressure_compute(&(struct disk_pressure_config){ 85, 92, 97, 0 },
 					       PRESSURE_OK, 1499, 10000),
 			 PRESSURE_WARN);
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, 79 * GIB, 1000 * GIB),
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_OK, 79 * GIB, 1000 * GIB),
 			 PRESSURE_REFUSE);
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, 29 * GIB, 1000 * GIB),
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_OK, 29 * GIB, 1000 * GIB),
 			 PRESSURE_READONLY);
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, 0, 1000 * GIB),
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_OK, 0, 1000 * GIB),
 			 PRESSURE_READONLY);
-	/* No product of bytes and points may overflow. */
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, UINT64_MAX / 2, UINT64_MAX),
-			 PRESSURE_OK);
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_OK, UINT64_MAX / 100, UINT64_MAX),
-			 PRESSURE_READONLY);
+	/* The percentage calculation must not overflow. */
+	assert_int_equal(
+		disk_pressure_compute(&default_config, PRESSURE_OK, UINT64_MAX / 2, UINT64_MAX),
+		PRESSURE_OK);
+	assert_int_equal(
+		disk_pressure_compute(&default_config, PRESSURE_OK, UINT64_MAX / 100, UINT64_MAX),
+		PRESSURE_READONLY);
 }
 
-static void test_a_level_is_left_three_points_lower(void **state)
+static void test_level_falls_three_percent_below_threshold(void **state)
 {
 	const uint64_t all = 1000 * GIB;
 
 	(void)state;
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_REFUSE, 109 * GIB, all),
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_REFUSE, 109 * GIB, all),
 			 PRESSURE_REFUSE);
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_REFUSE, 110 * GIB, all),
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_REFUSE, 110 * GIB, all),
 			 PRESSURE_WARN);
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_WARN, 179 * GIB, all),
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_WARN, 179 * GIB, all),
 			 PRESSURE_WARN);
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_WARN, 180 * GIB, all), PRESSURE_OK);
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_READONLY, 59 * GIB, all),
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_WARN, 180 * GIB, all),
+			 PRESSURE_OK);
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_READONLY, 59 * GIB, all),
 			 PRESSURE_READONLY);
-	/* Above it, the next one holds as long as it would have. */
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_READONLY, 60 * GIB, all),
+	/* After leaving a level, the hysteresis of the next lower level applies. */
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_READONLY, 60 * GIB, all),
 			 PRESSURE_REFUSE);
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_READONLY, 109 * GIB, all),
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_READONLY, 109 * GIB, all),
 			 PRESSURE_REFUSE);
-	assert_int_equal(disk_pressure_compute(&usual, PRESSURE_READONLY, 900 * GIB, all),
+	assert_int_equal(disk_pressure_compute(&default_config, PRESSURE_READONLY, 900 * GIB, all),
 			 PRESSURE_OK);
 }
 
-static void test_the_reserve_counts_on_small_disks(void **state)
+static void test_reserve_sets_threshold_on_small_disks(void **state)
 {
-	const struct disk_pressure_config never = { .warn = 100, .refuse = 0 };
+	const struct disk_pressure_config disabled = { .warn = 100, .refuse = 0 };
 
 	(void)state;
-	/* 4 GiB: 8 % are less than the reserve. */
-	assert_int_equal(disk_pressure_threshold(&usual, PRESSURE_REFUSE, 4 * GIB), GIB / 2);
-	assert_int_equal(disk_pressure_threshold(&usual, PRESSURE_WARN, 4 * GIB), GIB);
-	assert_int_equal(disk_pressure_threshold(&usual, PRESSURE_READONLY, 4 * GIB), GIB / 4);
-	/* An eighth is the most. */
-	assert_int_equal(disk_pressure_threshold(&usual, PRESSURE_REFUSE, GIB), GIB / 8);
-	assert_int_equal(disk_pressure_compute(&never, PRESSURE_OK, 0, GIB), PRESSURE_OK);
-	assert_int_equal(disk_pressure_compute(&never, PRESSURE_REFUSE, 0, GIB), PRESSURE_OK);
+	/* On a 4 GiB disk, the reserve is larger than 8 % and so sets the threshold. */
+	assert_int_equal(disk_pressure_threshold(&default_config, PRESSURE_REFUSE, 4 * GIB),
+			 GIB / 2);
+	assert_int_equal(disk_pressure_threshold(&default_config, PRESSURE_WARN, 4 * GIB), GIB);
+	assert_int_equal(disk_pressure_threshold(&default_config, PRESSURE_READONLY, 4 * GIB),
+			 GIB / 4);
+	/* The reserve is capped at an eighth of the disk. */
+	assert_int_equal(disk_pressure_threshold(&default_config, PRESSURE_REFUSE, GIB), GIB / 8);
+	assert_int_equal(disk_pressure_compute(&disabled, PRESSURE_OK, 0, GIB), PRESSURE_OK);
+	assert_int_equal(disk_pressure_compute(&disabled, PRESSURE_REFUSE, 0, GIB), PRESSURE_OK);
 }
 
-static void test_a_majority_must_have_room(void **state)
+static void test_shard_pressure_is_that_of_the_majority(void **state)
 {
 	enum disk_pressure one[] = { PRESSURE_REFUSE };
 	enum disk_pressure two[] = { PRESSURE_OK, PRESSURE_READONLY };
@@ -101,77 +107,77 @@ static void test_a_majority_must_have_room(void **state)
 	assert_int_equal(disk_pressure_median(five, 5), PRESSURE_REFUSE);
 }
 
-/* ---- stories ----------------------------------------------------------------------- */
+/* ---- Simulated clusters ---- */
 
 enum { SHARDS = 3, ACCOUNTS = 12, SENDER = 99 };
 
-static struct test {
-	struct world world;
+static struct fixture {
+	struct sim_cluster cluster;
 	unsigned nodes;
 	struct service_call call;
-	unsigned answers;
+	unsigned n_results;
 	int status;
 	struct result result;
-	uint64_t sent[ACCOUNTS]; /* acked sends to each */
-} *t;
+	uint64_t sent[ACCOUNTS]; /* acknowledged sends, by recipient */
+} *fx;
 
-static void run(uint64_t us)
+static void run_for(uint64_t us)
 {
-	uint64_t until = t->world.sim.now_us + us;
+	uint64_t deadline = fx->cluster.sim.now_us + us;
 	unsigned i;
 
-	for (i = 1; i <= t->nodes; i++)
-		if (world_up(&t->world, i))
-			world_poke(&t->world, i);
-	while (t->world.sim.n && t->world.sim.heap[0].at_us <= until)
-		if (!world_step(&t->world))
+	for (i = 1; i <= fx->nodes; i++)
+		if (sim_cluster_is_up(&fx->cluster, i))
+			sim_cluster_poll(&fx->cluster, i);
+	while (fx->cluster.sim.n && fx->cluster.sim.heap[0].at_us <= deadline)
+		if (!sim_cluster_step(&fx->cluster))
 			break;
-	t->world.sim.now_us = until; /* nothing is due before that */
-	if (t->world.failure[0])
-		fail_msg("%s", t->world.failure);
+	fx->cluster.sim.now_us = deadline; /* no event is due earlier */
+	if (fx->cluster.failure[0])
+		fail_msg("%s", fx->cluster.failure);
 }
 
 static void on_result(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
-	t->answers++;
-	t->status = status;
+	fx->n_results++;
+	fx->status = status;
 	if (r)
-		t->result = *r;
+		fx->result = *r;
 }
 
-/* Until it has an answer that is not "again, soon". */
+/* Proposes a command, retrying until it succeeds or fails with ERR_NOSPACE. */
 static int propose(unsigned node, const struct cmd *cmd)
 {
 	uint64_t to = cmd->type == CMD_SEND ? cmd->send.to : cmd->account;
 	unsigned tries, before, waited;
 
 	for (tries = 0; tries < 200; tries++) {
-		struct node *n = t->world.nodes[node].node;
+		struct node *n = fx->cluster.nodes[node].node;
 
-		before = t->answers;
-		t->call = (struct service_call){ .cb = on_result };
-		service_propose(node_client(n), node_shard_of(n, to), cmd, &t->call);
-		for (waited = 0; t->answers == before && waited < 500; waited++)
-			run(5000);
-		assert_int_equal(t->answers, before + 1);
-		if (t->status == ERR_NOSPACE || t->status == 0)
-			return t->status;
-		run(50000);
+		before = fx->n_results;
+		fx->call = (struct service_call){ .cb = on_result };
+		service_propose(node_client(n), node_shard_of(n, to), cmd, &fx->call);
+		for (waited = 0; fx->n_results == before && waited < 500; waited++)
+			run_for(5000);
+		assert_int_equal(fx->n_results, before + 1);
+		if (fx->status == ERR_NOSPACE || fx->status == 0)
+			return fx->status;
+		run_for(50000);
 	}
-	fail_msg("no answer: %s", err_name(t->status));
-	return t->status;
+	fail_msg("out of retries: %s", err_name(fx->status));
+	return fx->status;
 }
 
 static int send_to(unsigned node, unsigned a)
 {
 	static uint8_t body[8000];
 	struct cmd c = { .type = CMD_SEND };
-	uint64_t seq = t->sent[a] + 1;
+	uint64_t seq = fx->sent[a] + 1;
 	struct rand r;
 	int rv;
 
-	rand_seeded(&r, a << 20 | seq); /* nothing for LZ4 */
+	rand_seeded(&r, a << 20 | seq); /* incompressible body */
 	rand_fill(&r, body, sizeof body);
 	c.send = (struct cmd_send){ .to = a + 1,
 				    .from = SENDER + a,
@@ -184,60 +190,60 @@ static int send_to(unsigned node, unsigned a)
 	put_u64(c.send.mid, seq);
 	rv = propose(node, &c);
 	if (!rv) {
-		assert_int_equal(t->result.status, ST_OK);
-		assert_int_equal(t->result.n, seq);
-		t->sent[a]++;
+		assert_int_equal(fx->result.status, ST_OK);
+		assert_int_equal(fx->result.n, seq);
+		fx->sent[a]++;
 	}
 	return rv;
 }
 
-static int cursor_of_one(unsigned node, unsigned a)
+static int advance_cursor(unsigned node, unsigned a)
 {
-	struct cmd c = { .type = CMD_CURSOR, .account = a + 1, .device = 1, .cursor = t->sent[a] };
+	struct cmd c = { .type = CMD_CURSOR, .account = a + 1, .device = 1, .cursor = fx->sent[a] };
 	int rv = propose(node, &c);
 
 	if (!rv)
-		assert_int_equal(t->result.status, ST_OK);
+		assert_int_equal(fx->result.status, ST_OK);
 	return rv;
 }
 
-static void limit(unsigned node, uint64_t left)
+static void set_free_space(unsigned node, uint64_t free_bytes)
 {
 	struct disk_sim_stats st;
 
-	disk_sim_stats(t->world.nodes[node].medium, &st);
-	disk_sim_set_total(t->world.nodes[node].medium, st.used_bytes + left);
+	disk_sim_stats(fx->cluster.nodes[node].disk_sim, &st);
+	disk_sim_set_total(fx->cluster.nodes[node].disk_sim, st.used_bytes + free_bytes);
 }
 
 static struct node *node_at(unsigned i)
 {
-	return t->world.nodes[i].node;
+	return fx->cluster.nodes[i].node;
 }
 
-static void ready(void)
+static void wait_ready(void)
 {
 	unsigned tries, i;
 	bool all;
 
 	for (tries = 0; tries < 500; tries++) {
-		for (all = true, i = 1; i <= t->nodes; i++)
+		for (all = true, i = 1; i <= fx->nodes; i++)
 			all &= node_ready(node_at(i));
 		if (all)
 			return;
-		run(20000);
+		run_for(20000);
 	}
 	fail_msg("not ready");
 }
 
-static void begin(unsigned nodes)
+static void start_cluster(unsigned nodes)
 {
-	struct world_config cfg = { .seed = 7, .nodes = nodes };
+	struct sim_cluster_config cfg = { .seed = 7, .nodes = nodes };
 	struct node_config *n = &cfg.node;
 	unsigned i;
 
 	cfg.net.delay_min_us = 50;
 	cfg.net.delay_max_us = 200;
-	world_config_small(&cfg);
+	sim_cluster_config_small(&cfg);
 	n->shards = SHARDS;
 	n->election_ms = 200;
 	n->heartbeat_ms = 20;
@@ -250,12 +256,12 @@ static void begin(unsigned nodes)
 	n->disk_pressure = (struct disk_pressure_config){
 		.warn = 85, .refuse = 92, .readonly = 97, .reserve = 2u << 20
 	};
-	t = xcalloc(1, sizeof *t);
-	t->nodes = nodes;
-	world_init(&t->world, &cfg);
+	fx = xcalloc(1, sizeof *fx);
+	fx->nodes = nodes;
+	sim_cluster_init(&fx->cluster, &cfg);
 	for (i = 1; i <= nodes; i++)
-		assert_true(world_start(&t->world, i));
-	ready();
+		assert_true(sim_cluster_start(&fx->cluster, i));
+	wait_ready();
 	for (i = 0; i < ACCOUNTS; i++) {
 		struct cmd c = { .type = CMD_ACCOUNT_ADD, .account = i + 1 };
 
@@ -265,213 +271,213 @@ static void begin(unsigned nodes)
 	}
 }
 
-/* Every replica has everything that was acked, and all have the same. */
-static void same_everywhere(void)
+/* Checks that all replicas converge and contain every acknowledged message. */
+static void check_replicas_converge(void)
 {
 	struct node_shard_info a, b;
-	unsigned s, i, a_no, tries;
+	unsigned s, i, account, tries;
 
 	for (s = 0; s < SHARDS; s++) {
 		uint64_t acked = 0;
 
-		for (a_no = 0; a_no < ACCOUNTS; a_no++)
-			if (node_shard_of(node_at(1), a_no + 1) == s)
-				acked += t->sent[a_no];
-		for (tries = 0, i = 2; tries < 1000 && i <= t->nodes; tries++) {
+		for (account = 0; account < ACCOUNTS; account++)
+			if (node_shard_of(node_at(1), account + 1) == s)
+				acked += fx->sent[account];
+		for (tries = 0, i = 2; tries < 1000 && i <= fx->nodes; tries++) {
 			node_shard_info(node_at(1), s, &a);
 			node_shard_info(node_at(i), s, &b);
 			if (a.store.records == b.store.records && a.digest == b.digest &&
 			    !memcmp(a.root, b.root, 32))
 				i++;
 			else
-				run(20000);
+				run_for(20000);
 		}
-		if (t->nodes > 1)
-			assert_int_equal(i, t->nodes + 1);
+		if (fx->nodes > 1)
+			assert_int_equal(i, fx->nodes + 1);
 		node_shard_info(node_at(1), s, &a);
 		assert_false(a.faulty);
 		assert_true(a.records >= acked);
 	}
-	/* Numbers without holes: the next send is the next one. */
-	for (a_no = 0; a_no < ACCOUNTS; a_no++)
-		assert_int_equal(send_to(1, a_no), 0);
+	/* Each inbox continues with the next sequence number, without a gap. */
+	for (account = 0; account < ACCOUNTS; account++)
+		assert_int_equal(send_to(1, account), 0);
 }
 
-static void end(void)
+static void stop_cluster(void)
 {
-	assert_int_equal(t->world.disk_deaths, 0);
-	world_release(&t->world);
-	free(t);
+	assert_int_equal(fx->cluster.fatal_exits, 0);
+	sim_cluster_release(&fx->cluster);
+	free(fx);
 }
 
-/* Until the first refusal; a bounded number. */
-static unsigned fill(unsigned node, unsigned most)
+/* Sends up to max_sends messages, stopping at the first rejection. Returns the number accepted. */
+static unsigned fill(unsigned node, unsigned max_sends)
 {
 	unsigned i;
 
-	for (i = 0; i < most; i++)
+	for (i = 0; i < max_sends; i++)
 		if (send_to(node, i % ACCOUNTS))
 			return i;
-	return most;
+	return max_sends;
 }
 
-static void test_one_node_fills_its_disk_and_lives(void **state)
+static void test_single_node_survives_full_disk(void **state)
 {
 	struct node_info ni;
 	unsigned i, n;
 
 	(void)state;
-	begin(1);
-	limit(1, 6u << 20);
+	start_cluster(1);
+	set_free_space(1, 6u << 20);
 	n = fill(1, 5000);
 	assert_in_range(n, 100, 4999);
 	node_info(node_at(1), &ni);
 	assert_int_equal(ni.disk_pressure, PRESSURE_REFUSE);
-	/* What makes room, and what clients owe, goes on for as long as it takes. */
+	/* Cursor updates are still accepted, because they allow space to be reclaimed. */
 	for (i = 0; i < 3000; i++)
-		assert_int_equal(cursor_of_one(1, i % ACCOUNTS), 0);
+		assert_int_equal(advance_cursor(1, i % ACCOUNTS), 0);
 	for (i = 0; i < 50; i++) {
 		assert_int_equal(send_to(1, i % ACCOUNTS), ERR_NOSPACE);
-		run(200000);
+		run_for(200000);
 	}
 	node_info(node_at(1), &ni);
 	assert_int_equal(ni.disk_pressure, PRESSURE_REFUSE);
-	/* Somebody else's file takes the rest: nothing is taken at all. */
-	limit(1, 64 << 10);
-	run(1200000);
-	assert_int_equal(cursor_of_one(1, 0), ERR_NOSPACE);
-	run(30000000);
+	/* Another program uses up the remaining space, so even cursor updates are rejected. */
+	set_free_space(1, 64 << 10);
+	run_for(1200000);
+	assert_int_equal(advance_cursor(1, 0), ERR_NOSPACE);
+	run_for(30000000);
 	node_info(node_at(1), &ni);
 	assert_int_equal(ni.disk_pressure, PRESSURE_READONLY);
-	/* A start finds the disk as it was left. */
-	world_crash(&t->world, 1, WORLD_POWER);
-	assert_true(world_start(&t->world, 1));
-	ready();
+	/* The node restarts on the full disk and still rejects sends. */
+	sim_cluster_crash(&fx->cluster, 1, SIM_CRASH_POWER);
+	assert_true(sim_cluster_start(&fx->cluster, 1));
+	wait_ready();
 	assert_int_equal(send_to(1, 0), ERR_NOSPACE);
-	limit(1, 64u << 20);
-	run(1200000);
-	same_everywhere();
-	end();
+	set_free_space(1, 64u << 20);
+	run_for(1200000);
+	check_replicas_converge();
+	stop_cluster();
 }
 
-static void test_a_full_minority_stops_nobody(void **state)
+static void test_full_minority_does_not_block_sends(void **state)
 {
 	struct node_info ni;
 	unsigned i;
 
 	(void)state;
-	begin(3);
-	run(5000000); /* each leads a shard */
+	start_cluster(3);
+	run_for(5000000); /* until each node leads one shard */
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.led, 1);
 	assert_int_equal(fill(1, 400), 400);
-	run(1200000); /* let the journal finish allocating its next file */
-	limit(2, 500 << 10);
-	run(1200000);
+	run_for(1200000); /* let the journal finish allocating its next file */
+	set_free_space(2, 500 << 10);
+	run_for(1200000);
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.disk_pressure, PRESSURE_REFUSE);
-	/* Its shard is led elsewhere, and the others know why. */
-	run(6000000);
+	/* Node 2 gives up its leadership, and its peers learn its pressure level. */
+	run_for(6000000);
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.led, 0);
 	node_info(node_at(1), &ni);
 	assert_int_equal(ni.node_pressure[1], PRESSURE_REFUSE);
-	/* More than it has room for; what it has it keeps for what it took. */
+	/* Send more than node 2 can store. It becomes read-only before its disk is exhausted. */
 	for (i = 0; i < 600; i++)
 		assert_int_equal(send_to(1 + i % 3, i % ACCOUNTS), 0);
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.disk_pressure, PRESSURE_READONLY);
 	assert_true(ni.disk_free > 0);
-	limit(2, 64u << 20);
-	run(10000000);
-	same_everywhere();
-	run(10000000);
+	set_free_space(2, 64u << 20);
+	run_for(10000000);
+	check_replicas_converge();
+	run_for(10000000);
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.disk_pressure, PRESSURE_OK);
 	assert_int_equal(ni.led, 1);
-	end();
+	stop_cluster();
 }
 
-/* Somebody else's file takes the last of a leader's disk between two looks: until
- * its shard is led elsewhere callers wait, for the cluster has room. */
-static void test_a_leader_that_is_full_at_once_refuses_nothing(void **state)
+/* Another program fills a leader's disk between two measurements. The majority still has space, so
+ * requests must wait for the leadership transfer instead of failing with ERR_NOSPACE. */
+static void test_suddenly_full_leader_rejects_nothing(void **state)
 {
 	struct node_info ni;
-	unsigned i, looks, full = 0;
+	unsigned i, polls, accounts_on_shard1 = 0;
 
 	(void)state;
-	begin(3);
-	run(5000000);
+	start_cluster(3);
+	run_for(5000000);
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.led, 1);
-	limit(2, 20 << 10);
-	for (looks = 0; looks < 200 && ni.disk_pressure != PRESSURE_READONLY; looks++) {
-		run(10000);
+	set_free_space(2, 20 << 10);
+	for (polls = 0; polls < 200 && ni.disk_pressure != PRESSURE_READONLY; polls++) {
+		run_for(10000);
 		node_info(node_at(2), &ni);
 	}
 	assert_int_equal(ni.disk_pressure, PRESSURE_READONLY);
-	assert_int_equal(ni.led, 1); /* it still has the shard */
+	assert_int_equal(ni.led, 1); /* still the leader */
 	for (i = 0; i < ACCOUNTS; i++)
-		full += node_shard_of(node_at(2), i + 1) == 1;
-	assert_true(full);
+		accounts_on_shard1 += node_shard_of(node_at(2), i + 1) == 1;
+	assert_true(accounts_on_shard1);
 	for (i = 0; i < 3 * ACCOUNTS; i++) {
-		assert_int_equal(cursor_of_one(1 + i % 3, i % ACCOUNTS), 0);
+		assert_int_equal(advance_cursor(1 + i % 3, i % ACCOUNTS), 0);
 		assert_int_equal(send_to(1 + i % 3, i % ACCOUNTS), 0);
 	}
 	node_info(node_at(2), &ni);
 	assert_int_equal(ni.led, 0);
 	assert_int_equal(ni.disk_pressure, PRESSURE_READONLY);
-	limit(2, 64u << 20);
-	run(10000000);
-	same_everywhere();
-	end();
+	set_free_space(2, 64u << 20);
+	run_for(10000000);
+	check_replicas_converge();
+	stop_cluster();
 }
 
-static void test_a_full_majority_refuses_and_comes_back(void **state)
+static void test_full_majority_rejects_sends_until_space_is_freed(void **state)
 {
 	unsigned i, n;
 
 	(void)state;
-	begin(3);
-	limit(2, 6u << 20);
-	limit(3, 6u << 20);
+	start_cluster(3);
+	set_free_space(2, 6u << 20);
+	set_free_space(3, 6u << 20);
 	n = fill(1, 5000);
 	assert_in_range(n, 100, 4999);
-	run(3000000);
+	run_for(3000000);
 	for (i = 0; i < 3; i++) {
 		assert_int_equal(send_to(1 + i, i), ERR_NOSPACE);
-		assert_int_equal(cursor_of_one(1 + i, i), 0);
+		assert_int_equal(advance_cursor(1 + i, i), 0);
 	}
-	/* One of them down: of the two that are left, one is full. */
-	world_crash(&t->world, 3, WORLD_KILL);
-	run(5000000);
+	/* With node 3 down, the only possible quorum includes the full node 2. */
+	sim_cluster_crash(&fx->cluster, 3, SIM_CRASH_KILL);
+	run_for(5000000);
 	assert_int_equal(send_to(1, 0), ERR_NOSPACE);
-	assert_int_equal(cursor_of_one(1, 0), 0);
-	assert_true(world_start(&t->world, 3));
-	ready();
-	/* Room on one of the two is a majority with room. */
-	limit(3, 64u << 20);
-	run(3000000);
+	assert_int_equal(advance_cursor(1, 0), 0);
+	assert_true(sim_cluster_start(&fx->cluster, 3));
+	wait_ready();
+	/* Freeing space on one of the two full nodes gives the majority space again. */
+	set_free_space(3, 64u << 20);
+	run_for(3000000);
 	assert_int_equal(send_to(1, 0), 0);
-	limit(2, 64u << 20);
-	run(3000000);
-	same_everywhere();
-	end();
+	set_free_space(2, 64u << 20);
+	run_for(3000000);
+	check_replicas_converge();
+	stop_cluster();
 }
 
-#define T(name) cmocka_unit_test(test_##name)
+#define T(name) cmocka_unit_test(name)
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(a_level_begins_at_its_share),
-		T(a_level_is_left_three_points_lower),
-		T(the_reserve_counts_on_small_disks),
-		T(a_majority_must_have_room),
-		T(one_node_fills_its_disk_and_lives),
-		T(a_full_minority_stops_nobody),
-		T(a_leader_that_is_full_at_once_refuses_nothing),
-		T(a_full_majority_refuses_and_comes_back),
+		T(test_level_rises_at_its_threshold),
+		T(test_level_falls_three_percent_below_threshold),
+		T(test_reserve_sets_threshold_on_small_disks),
+		T(test_shard_pressure_is_that_of_the_majority),
+		T(test_single_node_survives_full_disk),
+		T(test_full_minority_does_not_block_sends),
+		T(test_suddenly_full_leader_rejects_nothing),
+		T(test_full_majority_rejects_sends_until_space_is_freed),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

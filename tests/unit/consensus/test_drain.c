@@ -1,5 +1,5 @@
-/* The first half of an orderly stop, in simulated time: three nodes, the leaderships
- * of one go to the others while everything goes on. */
+/* Tests the drain phase of a graceful shutdown on three simulated nodes. A draining node transfers
+ * its leaderships to its peers before it starts to reject sends. */
 #include "base/alloc.h"
 #include "consensus/node_core.h"
 #include "tests/lib/sim_cluster.h"
@@ -14,21 +14,21 @@
 
 enum { NODES = 3, SHARDS = 60, SECOND = 1000000 };
 
-static struct story {
-	struct world w;
+static struct fixture {
+	struct sim_cluster cluster;
 	uint64_t seed;
-	unsigned most;	      /* transfers that were under way at one time */
-	unsigned led_at_stop; /* by node 1 when it began to stop taking sends */
-	uint64_t stop_us;     /* when that was; 0: not yet */
+	unsigned max_transfers; /* peak number of concurrent leadership transfers */
+	unsigned led_at_stop;	/* shards that node 1 still led when it began to reject sends */
+	uint64_t stop_us;	/* the time of that; 0: not yet */
 	unsigned downs;
-} *t;
+} *fx;
 
-static unsigned leads(const struct node *n, unsigned *moving)
+static unsigned count_led(const struct node *n, unsigned *transferring)
 {
 	unsigned led = 0;
 	uint32_t i;
 
-	*moving = 0;
+	*transferring = 0;
 	for (i = 0; i < node_shard_count(n); i++) {
 		struct raft_group_info gi;
 
@@ -36,47 +36,47 @@ static unsigned leads(const struct node *n, unsigned *moving)
 			continue;
 		led++;
 		raft_group_info(node_shard(n, i)->group, &gi);
-		*moving += gi.transferring;
+		*transferring += gi.transferring;
 	}
 	return led;
 }
 
-static void turned(void *arg, unsigned id)
+static void on_polled(void *arg, unsigned id)
 {
-	const struct node *n = t->w.nodes[id].node;
-	unsigned moving, led;
+	const struct node *n = fx->cluster.nodes[id].node;
+	unsigned transferring, led;
 
 	(void)arg;
 	if (id != 1 || !node_is_draining(n))
 		return;
-	led = leads(n, &moving);
-	if (!node_is_stopping(n) && moving > t->most)
-		t->most = moving;
-	if (node_is_stopping(n) && !t->stop_us) {
-		t->stop_us = t->w.sim.now_us;
-		t->led_at_stop = led;
+	led = count_led(n, &transferring);
+	if (!node_is_stopping(n) && transferring > fx->max_transfers)
+		fx->max_transfers = transferring;
+	if (node_is_stopping(n) && !fx->stop_us) {
+		fx->stop_us = fx->cluster.sim.now_us;
+		fx->led_at_stop = led;
 	}
 }
 
-static void down(void *arg, unsigned id)
+static void on_down(void *arg, unsigned id)
 {
 	(void)arg;
 	(void)id;
-	t->downs++;
+	fx->downs++;
 }
 
-static void run(uint64_t us)
+static void run_for(uint64_t us)
 {
-	uint64_t until = t->w.sim.now_us + us;
+	uint64_t deadline = fx->cluster.sim.now_us + us;
 
-	while (t->w.sim.n && t->w.sim.heap[0].at_us <= until)
-		if (!world_step(&t->w))
+	while (fx->cluster.sim.n && fx->cluster.sim.heap[0].at_us <= deadline)
+		if (!sim_cluster_step(&fx->cluster))
 			break;
-	if (t->w.failure[0])
-		fail_msg("seed %llu: %s", (unsigned long long)t->seed, t->w.failure);
+	if (fx->cluster.failure[0])
+		fail_msg("seed %llu: %s", (unsigned long long)fx->seed, fx->cluster.failure);
 }
 
-/* Every shard is led by somebody whom all nodes that are up know. */
+/* Returns true if every running node knows a leader for every shard. */
 static bool settled(void)
 {
 	uint32_t s;
@@ -84,113 +84,116 @@ static bool settled(void)
 
 	for (s = 0; s < SHARDS; s++)
 		for (i = 1; i <= NODES; i++)
-			if (t->w.nodes[i].node && !node_shard(t->w.nodes[i].node, s)->leader)
+			if (fx->cluster.nodes[i].node &&
+			    !node_shard(fx->cluster.nodes[i].node, s)->leader)
 				return false;
 	return true;
 }
 
-static void begin(uint64_t seed)
+static void start_cluster(uint64_t seed)
 {
-	struct world_config cfg = { .seed = seed, .nodes = NODES };
+	struct sim_cluster_config cfg = { .seed = seed, .nodes = NODES };
 	struct node_config *n = &cfg.node;
-	unsigned i, moving;
+	unsigned i, transferring;
 
 	cfg.net.delay_min_us = 200;
 	cfg.net.delay_max_us = 3000;
-	world_config_small(&cfg);
+	sim_cluster_config_small(&cfg);
 	n->shards = SHARDS;
 	n->election_ms = 400;
 	n->heartbeat_ms = 80;
 	n->journal.max_bytes = 16u << 20;
 	n->disk_pressure.refuse = 98;
-	t = xcalloc(1, sizeof *t);
-	t->seed = seed;
-	world_init(&t->w, &cfg);
-	t->w.turned = turned;
-	t->w.down = down;
+	fx = xcalloc(1, sizeof *fx);
+	fx->seed = seed;
+	sim_cluster_init(&fx->cluster, &cfg);
+	fx->cluster.polled = on_polled;
+	fx->cluster.down = on_down;
 	for (i = 1; i <= NODES; i++)
-		assert_true(world_start(&t->w, i));
-	/* Long enough for every shard to go home, so that node 1 leads a third. */
-	for (i = 0; i < 30 && (!settled() || leads(t->w.nodes[1].node, &moving) != SHARDS / NODES);
+		assert_true(sim_cluster_start(&fx->cluster, i));
+	/* Wait until leaderships are balanced, so that node 1 leads a third of the shards. */
+	for (i = 0; i < 30 && (!settled() || count_led(fx->cluster.nodes[1].node, &transferring) !=
+						     SHARDS / NODES);
 	     i++)
-		run(SECOND);
+		run_for(SECOND);
 	assert_true(settled());
-	assert_int_equal(leads(t->w.nodes[1].node, &moving), SHARDS / NODES);
+	assert_int_equal(count_led(fx->cluster.nodes[1].node, &transferring), SHARDS / NODES);
 }
 
-static void end(void)
+static void stop_cluster(void)
 {
-	world_release(&t->w);
-	free(t);
+	sim_cluster_release(&fx->cluster);
+	free(fx);
 }
 
-static void all_is_handed_over_before_sends_are_refused(void **state)
+static void test_leaderships_move_before_sends_are_rejected(void **state)
 {
-	uint64_t seed, from;
-	unsigned moving;
+	uint64_t seed, start_us;
+	unsigned transferring;
 
 	(void)state;
 	for (seed = 1; seed <= 20; seed++) {
-		begin(seed);
-		from = t->w.sim.now_us;
-		world_stop(&t->w, 1);
-		run(10 * SECOND);
-		print_message("seed %llu: handed over in %llu ms, %u at once\n",
+		start_cluster(seed);
+		start_us = fx->cluster.sim.now_us;
+		sim_cluster_stop(&fx->cluster, 1);
+		run_for(10 * SECOND);
+		print_message("seed %llu: drained in %llu ms, up to %u concurrent transfers\n",
 			      (unsigned long long)seed,
-			      (unsigned long long)(t->stop_us - from) / 1000, t->most);
-		assert_int_equal(t->downs, 1);
-		assert_true(t->stop_us > from && t->stop_us - from < SECOND);
-		assert_int_equal(t->led_at_stop, 0);
-		assert_in_range(t->most, 1, 8);
-		/* Nothing was given back, and nothing went on without a leader. */
-		assert_int_equal(leads(t->w.nodes[2].node, &moving) +
-					 leads(t->w.nodes[3].node, &moving),
+			      (unsigned long long)(fx->stop_us - start_us) / 1000,
+			      fx->max_transfers);
+		assert_int_equal(fx->downs, 1);
+		assert_true(fx->stop_us > start_us && fx->stop_us - start_us < SECOND);
+		assert_int_equal(fx->led_at_stop, 0);
+		assert_in_range(fx->max_transfers, 1, 8);
+		/* The remaining nodes lead all shards. */
+		assert_int_equal(count_led(fx->cluster.nodes[2].node, &transferring) +
+					 count_led(fx->cluster.nodes[3].node, &transferring),
 				 SHARDS);
-		end();
+		stop_cluster();
 	}
 }
 
-/* Two of three stop: who is left cannot take anything, and nobody waits for it. */
-static void a_node_without_heirs_waits_for_nobody(void **state)
+/* With both peers down, no transfer is possible, so the node skips the drain phase. */
+static void test_node_without_peers_stops_immediately(void **state)
 {
-	uint64_t from;
+	uint64_t start_us;
 
 	(void)state;
-	begin(7);
-	world_crash(&t->w, 2, WORLD_KILL);
-	world_crash(&t->w, 3, WORLD_KILL);
-	run(5 * SECOND); /* until the links are known to be down */
-	from = t->w.sim.now_us;
-	world_stop(&t->w, 1);
-	run(SECOND);
-	assert_true(t->stop_us && t->stop_us - from < SECOND / 10);
-	end();
+	start_cluster(7);
+	sim_cluster_crash(&fx->cluster, 2, SIM_CRASH_KILL);
+	sim_cluster_crash(&fx->cluster, 3, SIM_CRASH_KILL);
+	run_for(5 * SECOND); /* let node 1 detect the disconnects */
+	start_us = fx->cluster.sim.now_us;
+	sim_cluster_stop(&fx->cluster, 1);
+	run_for(SECOND);
+	assert_true(fx->stop_us && fx->stop_us - start_us < SECOND / 10);
+	stop_cluster();
 }
 
-/* All at once, as a service manager does it. */
-static void a_cluster_that_stops_does_not_wait_for_itself(void **state)
+/* All nodes stop at once, as under a service manager, and must not wait for each other. */
+static void test_simultaneous_shutdown_does_not_stall(void **state)
 {
-	uint64_t from;
+	uint64_t start_us;
 	unsigned i;
 
 	(void)state;
-	begin(11);
-	from = t->w.sim.now_us;
+	start_cluster(11);
+	start_us = fx->cluster.sim.now_us;
 	for (i = 1; i <= NODES; i++)
-		world_stop(&t->w, i);
-	run(SECOND);
-	assert_true(t->stop_us && t->stop_us - from < SECOND);
-	run(20 * SECOND);
-	assert_int_equal(t->downs, NODES);
-	end();
+		sim_cluster_stop(&fx->cluster, i);
+	run_for(SECOND);
+	assert_true(fx->stop_us && fx->stop_us - start_us < SECOND);
+	run_for(20 * SECOND);
+	assert_int_equal(fx->downs, NODES);
+	stop_cluster();
 }
 
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
-		cmocka_unit_test(all_is_handed_over_before_sends_are_refused),
-		cmocka_unit_test(a_node_without_heirs_waits_for_nobody),
-		cmocka_unit_test(a_cluster_that_stops_does_not_wait_for_itself),
+		cmocka_unit_test(test_leaderships_move_before_sends_are_rejected),
+		cmocka_unit_test(test_node_without_peers_stops_immediately),
+		cmocka_unit_test(test_simultaneous_shutdown_does_not_stall),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

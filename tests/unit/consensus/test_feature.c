@@ -1,5 +1,5 @@
-/* The feature level of a cluster (consensus/cluster/feature.h): real nodes in simulated time,
- * some of them held at what an older program knows. */
+/* Tests the cluster's feature level (consensus/cluster/feature.h) on three simulated nodes. A node
+ * imitates an older release by supporting only level 1. */
 #include "base/alloc.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
@@ -16,21 +16,22 @@
 
 enum { NODES = 3, ACCOUNT = 7 };
 
-static struct world *w;
-static uint64_t until; /* how far run() went: nothing may happen for a while */
+static struct sim_cluster *cluster;
+static uint64_t
+	target_us; /* where run_for() ended; the simulator's clock stops at the last event */
 
-static void run(uint64_t us)
+static void run_for(uint64_t us)
 {
-	until = (until > w->sim.now_us ? until : w->sim.now_us) + us;
+	target_us = (target_us > cluster->sim.now_us ? target_us : cluster->sim.now_us) + us;
 
-	while (w->sim.n && w->sim.heap[0].at_us <= until)
-		if (!world_step(w))
+	while (cluster->sim.n && cluster->sim.heap[0].at_us <= target_us)
+		if (!sim_cluster_step(cluster))
 			break;
 }
 
 static struct node *node(unsigned i)
 {
-	return w->nodes[i].node;
+	return cluster->nodes[i].node;
 }
 
 static uint32_t level(unsigned i)
@@ -41,12 +42,12 @@ static uint32_t level(unsigned i)
 	return fi.level;
 }
 
-/* What the folder of a node says. */
-static struct nodemeta kept(unsigned i)
+/* Reads node.meta from the node's data directory. */
+static struct nodemeta read_meta(unsigned i)
 {
 	struct nodemeta m = { 0 };
 	uint8_t bytes[NODEMETA_SIZE];
-	struct disk *d = w->nodes[i].disk;
+	struct disk *d = cluster->nodes[i].disk;
 	struct disk_file *f;
 	struct err e;
 	size_t n;
@@ -73,30 +74,31 @@ static void wait_ready(void)
 	unsigned tries;
 
 	for (tries = 0; tries < 500 && !all_ready(); tries++)
-		run(20000);
+		run_for(20000);
 	assert_true(all_ready());
-	run(500000);
-	if (w->failure[0])
-		fail_msg("%s", w->failure);
+	run_for(500000);
+	if (cluster->failure[0])
+		fail_msg("%s", cluster->failure);
 }
 
-static void open_world(unsigned old, bool automatic)
+/* old_nodes is a bit mask of the nodes that run the older release. */
+static void start_cluster(unsigned old_nodes, bool automatic)
 {
-	struct world_config cfg = { .seed = 3, .nodes = NODES };
+	struct sim_cluster_config cfg = { .seed = 3, .nodes = NODES };
 	unsigned i;
 
-	world_config_small(&cfg);
+	sim_cluster_config_small(&cfg);
 	cfg.net.delay_min_us = cfg.net.delay_max_us = 100;
 	cfg.node.shards = 2;
 	cfg.node.election_ms = 200;
 	cfg.node.heartbeat_ms = 20;
 	cfg.node.feature_auto = automatic;
-	w = xcalloc(1, sizeof *w);
-	world_init(w, &cfg);
-	until = 0;
+	cluster = xcalloc(1, sizeof *cluster);
+	sim_cluster_init(cluster, &cfg);
+	target_us = 0;
 	for (i = 1; i <= NODES; i++) {
-		w->nodes[i].feature_max = old >> i & 1 ? 1 : 0;
-		assert_true(world_start(w, i));
+		cluster->nodes[i].feature_max = old_nodes >> i & 1 ? 1 : 0;
+		assert_true(sim_cluster_start(cluster, i));
 	}
 	wait_ready();
 }
@@ -104,50 +106,50 @@ static void open_world(unsigned old, bool automatic)
 static int teardown(void **state)
 {
 	(void)state;
-	world_release(w);
-	free(w);
+	sim_cluster_release(cluster);
+	free(cluster);
 	return 0;
 }
 
 static void restart(unsigned i, unsigned feature_max)
 {
-	world_crash(w, i, WORLD_KILL);
-	w->nodes[i].feature_max = feature_max;
-	run(500000);
-	assert_true(world_start(w, i));
+	sim_cluster_crash(cluster, i, SIM_CRASH_KILL);
+	cluster->nodes[i].feature_max = feature_max;
+	run_for(500000);
+	assert_true(sim_cluster_start(cluster, i));
 	wait_ready();
 }
 
-struct answer {
-	bool came;
+struct outcome {
+	bool done;
 	int status;
 	int result;
 };
 
 static void on_result(struct service_call *c, int status, const struct result *r)
 {
-	struct answer *a = c->arg;
+	struct outcome *a = c->arg;
 
-	a->came = true;
+	a->done = true;
 	a->status = status;
 	a->result = r ? r->status : -1;
 }
 
-static struct answer propose(unsigned i, const struct cmd *cmd)
+static struct outcome propose(unsigned i, const struct cmd *cmd)
 {
-	struct answer a = { 0 };
+	struct outcome a = { 0 };
 	struct service_call c = { .cb = on_result, .arg = &a };
 	unsigned tries;
 
 	service_propose(node_client(node(i)), 0, cmd, &c);
-	world_poke(w, i);
-	for (tries = 0; tries < 100 && !a.came; tries++)
-		run(20000);
-	assert_true(a.came);
+	sim_cluster_poll(cluster, i);
+	for (tries = 0; tries < 100 && !a.done; tries++)
+		run_for(20000);
+	assert_true(a.done);
 	return a;
 }
 
-static struct answer set_ttl(unsigned i)
+static struct outcome set_ttl(unsigned i)
 {
 	struct cmd cmd = { .type = CMD_RETAIN };
 
@@ -156,33 +158,33 @@ static struct answer set_ttl(unsigned i)
 	return propose(i, &cmd);
 }
 
-/* ---- tests ------------------------------------------------------------------------ */
+/* ---- Tests ---- */
 
-static void test_a_new_cluster_is_of_the_newest_level(void **state)
+static void test_new_cluster_starts_at_latest_level(void **state)
 {
 	unsigned i;
 
 	(void)state;
-	open_world(0, false);
+	start_cluster(0, false);
 	for (i = 1; i <= NODES; i++) {
 		assert_int_equal(level(i), FEATURE_MAX);
-		assert_int_equal(kept(i).feature_level, FEATURE_MAX);
+		assert_int_equal(read_meta(i).feature_level, FEATURE_MAX);
 		assert_int_equal(node_epoch(node(i)), 1);
 	}
 	assert_int_equal(set_ttl(1).result, ST_OK);
 }
 
-static void test_the_oldest_program_holds_it_down(void **state)
+static void test_oldest_release_limits_level(void **state)
 {
 	struct node_feature_info fi;
 	unsigned i;
 
 	(void)state;
-	open_world(1u << 2, true);
+	start_cluster(1u << 2, true);
 	for (i = 1; i <= NODES; i++) {
 		assert_int_equal(level(i), 1);
 		assert_int_equal(set_ttl(i).status, ERR_BUSY);
-		assert_int_equal(kept(i).feature_level, 0); /* as an older program wrote it */
+		assert_int_equal(read_meta(i).feature_level, 0); /* the older release's format */
 	}
 	node_feature_info(node(1), &fi);
 	assert_int_equal(fi.possible, 1);
@@ -190,88 +192,89 @@ static void test_the_oldest_program_holds_it_down(void **state)
 	restart(2, 0);
 	for (i = 1; i <= NODES; i++) {
 		assert_int_equal(level(i), FEATURE_MAX);
-		assert_int_equal(kept(i).feature_level, FEATURE_MAX);
+		assert_int_equal(read_meta(i).feature_level, FEATURE_MAX);
 		assert_int_equal(set_ttl(i).result, ST_OK);
 	}
 	node_feature_info(node(1), &fi);
 	assert_int_equal(fi.lacking, 0);
 }
 
-/* One that is down may come back as anything. */
-static void test_a_member_that_is_down_is_waited_for(void **state)
+/* The level does not rise while a node is down, because it might restart with any release. */
+static void test_level_does_not_rise_while_node_is_down(void **state)
 {
 	(void)state;
-	open_world(1u << 2, true);
-	world_crash(w, 3, WORLD_KILL);
-	world_crash(w, 2, WORLD_KILL);
-	w->nodes[2].feature_max = 0;
-	assert_true(world_start(w, 2));
-	run(5000000);
+	start_cluster(1u << 2, true);
+	sim_cluster_crash(cluster, 3, SIM_CRASH_KILL);
+	sim_cluster_crash(cluster, 2, SIM_CRASH_KILL);
+	cluster->nodes[2].feature_max = 0;
+	assert_true(sim_cluster_start(cluster, 2));
+	run_for(5000000);
 	assert_int_equal(level(1), 1);
 	assert_int_equal(level(2), 1);
-	assert_true(world_start(w, 3));
+	assert_true(sim_cluster_start(cluster, 3));
 	wait_ready();
-	run(1000000);
+	run_for(1000000);
 	assert_int_equal(level(1), FEATURE_MAX);
 	assert_int_equal(level(3), FEATURE_MAX);
 }
 
-static void test_by_hand_only(void **state)
+static void test_manual_mode_raises_level_only_on_command(void **state)
 {
 	struct cmd cmd = { .type = CMD_FEATURE, .level = 2 };
 	unsigned i;
 
 	(void)state;
-	open_world(1u << 1, false);
+	start_cluster(1u << 1, false);
 	restart(1, 0);
-	run(3000000);
+	run_for(3000000);
 	for (i = 1; i <= NODES; i++)
 		assert_int_equal(level(i), 1);
 	assert_int_equal(propose(3, &cmd).result, ST_OK);
-	run(1000000);
+	run_for(1000000);
 	for (i = 1; i <= NODES; i++)
 		assert_int_equal(level(i), 2);
 	assert_int_equal(propose(2, &cmd).result, ST_EXISTS);
-	/* It outlives all of them going at once. */
+	/* The level survives a power loss of all nodes. */
 	for (i = 1; i <= NODES; i++)
-		world_crash(w, i, WORLD_POWER);
+		sim_cluster_crash(cluster, i, SIM_CRASH_POWER);
 	for (i = 1; i <= NODES; i++)
-		assert_true(world_start(w, i));
+		assert_true(sim_cluster_start(cluster, i));
 	for (i = 1; i <= NODES; i++)
 		assert_int_equal(level(i), 2);
 }
 
-static void test_an_older_program_does_not_open_the_folder(void **state)
+static void test_old_release_rejects_newer_data_directory(void **state)
 {
 	(void)state;
-	open_world(0, true);
-	world_crash(w, 3, WORLD_KILL);
-	w->nodes[3].feature_max = 1;
-	assert_false(world_start(w, 3));
-	assert_non_null(strstr(w->failure, ", but this program supports only 1"));
-	assert_non_null(strstr(w->failure, "nothing was changed"));
-	w->failure[0] = 0;
-	w->nodes[3].feature_max = 0;
-	assert_true(world_start(w, 3));
+	start_cluster(0, true);
+	sim_cluster_crash(cluster, 3, SIM_CRASH_KILL);
+	cluster->nodes[3].feature_max = 1;
+	assert_false(sim_cluster_start(cluster, 3));
+	assert_non_null(strstr(cluster->failure, ", but this program supports only 1"));
+	assert_non_null(strstr(cluster->failure, "nothing was changed"));
+	cluster->failure[0] = 0;
+	cluster->nodes[3].feature_max = 0;
+	assert_true(sim_cluster_start(cluster, 3));
 	wait_ready();
 }
 
-/* Its folder says nothing of it yet: it ends when it hears of the level. */
-static void test_an_older_program_ends_when_it_hears_of_it(void **state)
+/* The level rose while the old node was down. Its node.meta allows it to start, but it exits when
+ * it learns the new level. */
+static void test_old_release_exits_on_learning_newer_level(void **state)
 {
 	struct cmd cmd = { .type = CMD_FEATURE, .level = 2 };
 
 	(void)state;
-	open_world(1u << 3, false);
-	world_crash(w, 3, WORLD_KILL);
+	start_cluster(1u << 3, false);
+	sim_cluster_crash(cluster, 3, SIM_CRASH_KILL);
 	assert_int_equal(propose(1, &cmd).result, ST_OK);
-	assert_true(world_start(w, 3));
-	run(3000000);
+	assert_true(sim_cluster_start(cluster, 3));
+	run_for(3000000);
 	assert_null(node(3));
-	assert_non_null(strstr(w->failure, "a newer version is needed"));
+	assert_non_null(strstr(cluster->failure, "a newer version is needed"));
 }
 
-static void test_nonsense_changes_nothing(void **state)
+static void test_invalid_feature_messages_are_ignored(void **state)
 {
 	static const uint32_t bad[][4] = {
 		{ 0, 2, 2, 1 },
@@ -281,7 +284,7 @@ static void test_nonsense_changes_nothing(void **state)
 	unsigned i, k;
 
 	(void)state;
-	open_world(1u << 2, true);
+	start_cluster(1u << 2, true);
 	for (i = 0; i < sizeof bad / sizeof bad[0]; i++) {
 		struct buf b = BUF_INIT;
 
@@ -292,7 +295,7 @@ static void test_nonsense_changes_nothing(void **state)
 		node_dispatch_message(node(1), 2, b.data, b.len - 1);
 		buf_release(&b);
 	}
-	run(1000000);
+	run_for(1000000);
 	assert_int_equal(level(1), 1);
 }
 
@@ -300,13 +303,13 @@ int main(void)
 {
 #define T(f) cmocka_unit_test_teardown(f, teardown)
 	static const struct CMUnitTest tests[] = {
-		T(test_a_new_cluster_is_of_the_newest_level),
-		T(test_the_oldest_program_holds_it_down),
-		T(test_a_member_that_is_down_is_waited_for),
-		T(test_by_hand_only),
-		T(test_an_older_program_does_not_open_the_folder),
-		T(test_an_older_program_ends_when_it_hears_of_it),
-		T(test_nonsense_changes_nothing),
+		T(test_new_cluster_starts_at_latest_level),
+		T(test_oldest_release_limits_level),
+		T(test_level_does_not_rise_while_node_is_down),
+		T(test_manual_mode_raises_level_only_on_command),
+		T(test_old_release_rejects_newer_data_directory),
+		T(test_old_release_exits_on_learning_newer_level),
+		T(test_invalid_feature_messages_are_ignored),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,6 +1,7 @@
-/* What the bare library does, bug by bug (docs/decisions/0003): a new release that
- * does something else tells here which guards can go.  The last tests show that
- * the library we link has its assertions. */
+/* Reproduces the libraft bugs listed in docs/decisions/0003-guards-around-libraft.md by calling
+ * raft_step() directly. The tests assert the buggy behavior, so a failure after an upgrade shows
+ * that a workaround can be removed. The last test also proves that libraft was built with
+ * assertions. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "consensus/raft/raft_impl.h"
@@ -18,8 +19,8 @@
 
 #include <cmocka.h>
 
-static struct raft A;
-static struct raft_update u;
+static struct raft server;
+static struct raft_update update;
 static raft_time now;
 static char command[8];
 static void *bufs[16]; /* encoded configurations */
@@ -27,11 +28,12 @@ static unsigned n_bufs;
 
 static int step(struct raft_event *ev)
 {
-	memset(&u, 0, sizeof u);
+	memset(&update, 0, sizeof update);
 	ev->time = now;
-	return raft_step(&A, ev, &u);
+	return raft_step(&server, ev, &update);
 }
 
+/* `roles` has one letter per server, from ID 1: 'v' for voter, 's' for standby, 'p' for spare. */
 static void conf_of(struct raft_configuration *c, const char *roles)
 {
 	char addr[24];
@@ -54,7 +56,7 @@ static void entry_of(struct raft_entry *e, raft_term term, const char *roles)
 	e->type = roles ? RAFT_CHANGE : RAFT_COMMAND;
 	e->buf.base = command;
 	e->buf.len = sizeof command;
-	e->batch = command; /* only told apart from NULL */
+	e->batch = command; /* any non-NULL pointer will do */
 	if (roles) {
 		AN(n_bufs < 16);
 		conf_of(&c, roles);
@@ -64,14 +66,14 @@ static void entry_of(struct raft_entry *e, raft_term term, const char *roles)
 	}
 }
 
-static void done(void)
+static void close_server(void)
 {
-	raft_close(&A, NULL);
+	raft_close(&server, NULL);
 	while (n_bufs)
 		raft_free(bufs[--n_bufs]);
 }
 
-/* Server `id` of `roles`, with n more entries of term 1 behind the first. */
+/* Starts server `id` with a log that has the configuration `roles` and n commands of term 1. */
 static void start(raft_id id, const char *roles, raft_term term, unsigned n)
 {
 	struct raft_entry *es = raft_malloc((n + 1) * sizeof *es);
@@ -80,10 +82,10 @@ static void start(raft_id id, const char *roles, raft_term term, unsigned n)
 	unsigned i;
 
 	now = 1000;
-	memset(&A, 0, sizeof A);
-	AZ(raft_init(&A, NULL, NULL, id, raft_addr(addr, id)));
-	A.tracer = NULL;
-	raft_seed(&A, 7);
+	memset(&server, 0, sizeof server);
+	AZ(raft_init(&server, NULL, NULL, id, raft_addr(addr, id)));
+	server.tracer = NULL;
+	raft_seed(&server, 7);
 	entry_of(&es[0], 1, roles);
 	for (i = 1; i <= n; i++)
 		entry_of(&es[i], 1, NULL);
@@ -99,8 +101,8 @@ static int timeout(void)
 {
 	struct raft_event ev = { .type = RAFT_TIMEOUT };
 
-	if (raft_timeout(&A) > now)
-		now = raft_timeout(&A);
+	if (raft_timeout(&server) > now)
+		now = raft_timeout(&server);
 	return step(&ev);
 }
 
@@ -145,7 +147,8 @@ static int vote(raft_id from, raft_term term, bool pre)
 	return receive(from, &m);
 }
 
-/* n entries of `term`; the one at `change`, if any, is a configuration. */
+/* Delivers an AppendEntries with n entries. The entry at position `change` is the configuration
+ * `roles`, and the others are commands. */
 static int append(raft_id from, raft_term term, raft_index prev, raft_term prev_term,
 		  raft_index commit, unsigned n, unsigned change, const char *roles)
 {
@@ -166,8 +169,8 @@ static int append(raft_id from, raft_term term, raft_index prev, raft_term prev_
 	m.append_entries.n_entries = n;
 	m.append_entries.entries = es;
 	rv = receive(from, &m);
-	if (u.flags & (RAFT_UPDATE_ENTRIES))
-		raft_free(batch); /* ours to keep, else the core's to free */
+	if (update.flags & (RAFT_UPDATE_ENTRIES))
+		raft_free(batch); /* libraft frees the batch only if it appends nothing */
 	return rv;
 }
 
@@ -178,7 +181,7 @@ static int submit(unsigned n, unsigned change, const char *roles)
 	unsigned i;
 
 	for (i = 0; i < n; i++)
-		entry_of(&es[i], raft_current_term(&A), i == change ? roles : NULL);
+		entry_of(&es[i], raft_current_term(&server), i == change ? roles : NULL);
 	ev.submit.entries = es;
 	ev.submit.n = n;
 	return step(&ev);
@@ -187,23 +190,24 @@ static int submit(unsigned n, unsigned change, const char *roles)
 static void elect(void)
 {
 	timeout();
-	vote(2, raft_current_term(&A), false);
-	assert_int_equal(raft_state(&A), RAFT_LEADER);
+	vote(2, raft_current_term(&server), false);
+	assert_int_equal(raft_state(&server), RAFT_LEADER);
 }
 
 static struct raft_message *sent(raft_id to, int type)
 {
 	unsigned i;
 
-	for (i = 0; i < u.messages.n; i++)
-		if (u.messages.batch[i].server_id == to && (int)u.messages.batch[i].type == type)
-			return &u.messages.batch[i];
+	for (i = 0; i < update.messages.n; i++)
+		if (update.messages.batch[i].server_id == to &&
+		    (int)update.messages.batch[i].type == type)
+			return &update.messages.batch[i];
 	return NULL;
 }
 
 #define NO_CHANGE 999
 
-/* ---- wrong answers --------------------------------------------------------- */
+/* ---- Bugs that cause incorrect behavior ---- */
 
 static void __attribute__((noinline)) poison_stack(void)
 {
@@ -226,19 +230,19 @@ static void test_b01_stale_append_is_acknowledged(void **state)
 	assert_non_null(m);
 	assert_int_equal(m->append_entries_result.rejected, 0); /* success */
 	assert_int_equal(m->append_entries_result.term, 3);
-	/* last_log_index is whatever lay on the stack. */
-	done();
+	/* last_log_index contains uninitialized stack bytes. */
+	close_server();
 }
 
-static void test_b03_commit_goes_back(void **state)
+static void test_b03_commit_index_decreases(void **state)
 {
 	(void)state;
 	start(2, "vvv", 1, 40);
 	append(1, 1, 41, 1, 40, 0, NO_CHANGE, NULL);
-	assert_int_equal(raft_commit_index(&A), 40);
+	assert_int_equal(raft_commit_index(&server), 40);
 	append(1, 1, 5, 1, 41, 0, NO_CHANGE, NULL);
-	assert_int_equal(raft_commit_index(&A), 5);
-	done();
+	assert_int_equal(raft_commit_index(&server), 5);
+	close_server();
 }
 
 static void test_b04_change_has_the_index_of_its_batch(void **state)
@@ -246,25 +250,25 @@ static void test_b04_change_has_the_index_of_its_batch(void **state)
 	(void)state;
 	start(2, "vvv", 1, 0);
 	append(1, 2, 1, 1, 1, 3, 2, "vvvv");
-	assert_int_equal(A.configuration_uncommitted_index, 2); /* it is 4 */
-	done();
+	assert_int_equal(server.configuration_uncommitted_index, 2); /* should be 4 */
+	close_server();
 }
 
 static void test_b05_one_voter_leads_without_a_new_term(void **state)
 {
 	(void)state;
-	/* Server 2 leads term 2 and steps down to standby: 1 is told. */
+	/* Server 2, the leader of term 2, replicates its own demotion to standby. */
 	start(1, "vv", 2, 0);
 	append(2, 2, 1, 1, 1, 1, 0, "vs");
 	persisted(2);
 	now += 3000;
 	timeout();
-	assert_int_equal(raft_state(&A), RAFT_LEADER);
-	assert_int_equal(raft_current_term(&A), 2);
-	done();
+	assert_int_equal(raft_state(&server), RAFT_LEADER);
+	assert_int_equal(raft_current_term(&server), 2);
+	close_server();
 }
 
-static void test_b06_timer_stands_still(void **state)
+static void test_b06_spare_stalls_leader_timer(void **state)
 {
 	unsigned i, past = 0;
 
@@ -282,13 +286,13 @@ static void test_b06_timer_stands_still(void **state)
 
 		ack(2, 2, 0, 2);
 		step(&ev);
-		past += raft_timeout(&A) <= now;
+		past += raft_timeout(&server) <= now;
 	}
 	assert_true(past > 15);
-	done();
+	close_server();
 }
 
-static void test_b13_stale_report_is_believed(void **state)
+static void test_b13_truncated_write_is_acknowledged(void **state)
 {
 	struct raft_message *m;
 
@@ -296,14 +300,14 @@ static void test_b13_stale_report_is_believed(void **state)
 	start(2, "vvv", 1, 0);
 	append(1, 2, 1, 1, 1, 4, NO_CHANGE, NULL);
 	append(3, 3, 2, 2, 1, 3, NO_CHANGE, NULL);
-	persisted(5); /* of the first write */
+	persisted(5); /* completion of the first write, which was truncated */
 	m = sent(3, RAFT_APPEND_ENTRIES_RESULT);
 	assert_non_null(m);
 	assert_int_equal(m->append_entries_result.last_log_index, 5);
-	done();
+	close_server();
 }
 
-static void test_b14_phantom_entries(void **state)
+static void test_b14_failed_submit_leaves_entries(void **state)
 {
 	raft_index last;
 
@@ -312,32 +316,32 @@ static void test_b14_phantom_entries(void **state)
 	elect();
 	ack(2, 2, 0, 1);
 	assert_int_equal(submit(1, 0, "vvvv"), 0);
-	last = raft_last_index(&A);
+	last = raft_last_index(&server);
 	assert_int_equal(submit(3, 1, "vvvvv"), RAFT_CANTCHANGE);
-	assert_int_equal(raft_last_index(&A), last + 1);
-	done();
+	assert_int_equal(raft_last_index(&server), last + 1);
+	close_server();
 }
 
-static void test_b15_empty_appends(void **state)
+static void test_b15_full_window_sends_empty_appends(void **state)
 {
 	unsigned i, k, empty = 0;
 
 	(void)state;
 	start(1, "vvv", 1, 0);
-	raft_set_max_inflight_entries(&A, 4);
+	raft_set_max_inflight_entries(&server, 4);
 	elect();
 	ack(2, 2, 0, 1);
 	ack(3, 2, 0, 1);
 	for (i = 0; i < 20; i++) {
 		submit(1, NO_CHANGE, NULL);
-		for (k = 0; k < u.messages.n; k++)
-			empty += !u.messages.batch[k].append_entries.n_entries;
+		for (k = 0; k < update.messages.n; k++)
+			empty += !update.messages.batch[k].append_entries.n_entries;
 	}
 	assert_int_equal(empty, 2 * (20 - 4));
-	done();
+	close_server();
 }
 
-static void test_b17_standby_never_forgets_its_leader(void **state)
+static void test_b17_standby_never_votes(void **state)
 {
 	struct raft_message m = { .type = RAFT_REQUEST_VOTE };
 	struct raft_message *r;
@@ -352,7 +356,7 @@ static void test_b17_standby_never_forgets_its_leader(void **state)
 		now += 2000;
 		timeout();
 	}
-	raft_leader(&A, &leader, &address);
+	raft_leader(&server, &leader, &address);
 	assert_int_equal(leader, 1);
 	m.request_vote.version = 2;
 	m.request_vote.term = 2;
@@ -362,10 +366,10 @@ static void test_b17_standby_never_forgets_its_leader(void **state)
 	receive(3, &m);
 	r = sent(3, RAFT_REQUEST_VOTE_RESULT);
 	assert_false(r->request_vote_result.vote_granted);
-	done();
+	close_server();
 }
 
-static void test_b18_prevote_repeats_the_askers_term(void **state)
+static void test_b18_pre_vote_response_echoes_request_term(void **state)
 {
 	struct raft_message m = { .type = RAFT_REQUEST_VOTE };
 	struct raft_message *r;
@@ -381,17 +385,17 @@ static void test_b18_prevote_repeats_the_askers_term(void **state)
 	receive(3, &m);
 	r = sent(3, RAFT_REQUEST_VOTE_RESULT);
 	assert_int_equal(r->request_vote_result.term, 14);
-	done();
+	close_server();
 }
 
-static void test_b19_transfer_too_early(void **state)
+static void test_b19_timeout_now_is_sent_too_early(void **state)
 {
 	struct raft_event ev = { .type = RAFT_TRANSFER };
-	bool partial, whole;
+	bool when_behind, when_caught_up;
 
 	(void)state;
 	start(1, "vvv", 1, 0);
-	raft_set_max_inflight_entries(&A, 64);
+	raft_set_max_inflight_entries(&server, 64);
 	elect();
 	ack(2, 2, 0, 1);
 	ack(3, 2, 0, 1);
@@ -401,31 +405,31 @@ static void test_b19_transfer_too_early(void **state)
 	ev.transfer.server_id = 3;
 	assert_int_equal(step(&ev), 0);
 	ack(3, 2, 0, 5);
-	partial = sent(3, RAFT_TIMEOUT_NOW) != NULL;
+	when_behind = sent(3, RAFT_TIMEOUT_NOW) != NULL;
 	ack(3, 2, 0, 11);
-	whole = sent(3, RAFT_TIMEOUT_NOW) != NULL;
-	assert_true(partial);
-	assert_false(whole);
-	done();
+	when_caught_up = sent(3, RAFT_TIMEOUT_NOW) != NULL;
+	assert_true(when_behind);
+	assert_false(when_caught_up);
+	close_server();
 }
 
-static void test_b20_change_before_an_own_commit(void **state)
+static void test_b20_change_is_accepted_before_commit_in_term(void **state)
 {
 	(void)state;
 	start(1, "vvv", 1, 0);
 	elect();
 	assert_int_equal(submit(1, 0, "vvvv"), 0);
-	assert_true(raft_commit_index(&A) < raft_last_index(&A));
-	done();
+	assert_true(raft_commit_index(&server) < raft_last_index(&server));
+	close_server();
 }
 
-static void test_b22_window_again_and_again(void **state)
+static void test_b22_window_is_resent_on_every_heartbeat(void **state)
 {
 	unsigned i, entries = 0;
 
 	(void)state;
 	start(1, "vvv", 1, 0);
-	raft_set_max_inflight_entries(&A, 64);
+	raft_set_max_inflight_entries(&server, 64);
 	elect();
 	ack(2, 2, 0, 1);
 	ack(3, 2, 0, 1);
@@ -442,13 +446,13 @@ static void test_b22_window_again_and_again(void **state)
 		ack(2, 2, 0, 51);
 	}
 	assert_true(entries >= 350);
-	done();
+	close_server();
 }
 
-/* ---- aborts ------------------------------------------------------------------- */
+/* ---- Bugs that crash the process ---- */
 
-/* The signal that ends a child which runs fn, 0 if it comes back. */
-static int ends_with(void (*fn)(void))
+/* Runs fn in a child process. Returns the signal that killed the child, or 0 if it exited. */
+static int exit_signal(void (*fn)(void))
 {
 	int st = 0;
 	pid_t pid;
@@ -495,7 +499,7 @@ static void install(void)
 	receive(1, &m);
 }
 
-static void b07(void)
+static void b07_persist_during_install(void)
 {
 	start(2, "vvv", 1, 0);
 	append(1, 2, 1, 1, 1, 2, NO_CHANGE, NULL);
@@ -503,14 +507,14 @@ static void b07(void)
 	persisted(3);
 }
 
-static void b08(void)
+static void b08_snapshot_during_install(void)
 {
 	start(2, "vvv", 1, 2);
 	install();
 	snapshot_at(3, 0);
 }
 
-static void b08_twice(void)
+static void b08_repeated_snapshot(void)
 {
 	start(2, "vvv", 1, 30);
 	append(1, 1, 31, 1, 31, 0, NO_CHANGE, NULL);
@@ -518,7 +522,7 @@ static void b08_twice(void)
 	snapshot_at(20, 4);
 }
 
-static void b09(void)
+static void b09_append_below_snapshot(void)
 {
 	start(2, "vvv", 1, 30);
 	append(1, 1, 31, 1, 31, 0, NO_CHANGE, NULL);
@@ -526,7 +530,7 @@ static void b09(void)
 	append(1, 1, 0, 0, 31, 4, 0, "vvv");
 }
 
-static void b10(void)
+static void b10_catch_up_on_follower(void)
 {
 	struct raft_event ev = { .type = RAFT_CATCH_UP };
 
@@ -536,13 +540,13 @@ static void b10(void)
 	step(&ev);
 }
 
-static void b11(void)
+static void b11_rejection_below_match(void)
 {
 	unsigned i;
 
 	start(1, "vvv", 1, 4);
 	timeout();
-	vote(2, raft_current_term(&A), false);
+	vote(2, raft_current_term(&server), false);
 	persisted(6);
 	ack(2, 2, 0, 6);
 	ack(3, 2, 0, 3);
@@ -554,7 +558,7 @@ static void b11(void)
 	ack(3, 2, 3, 2);
 }
 
-static void b12(void)
+static void b12_persisted_twice(void)
 {
 	start(2, "vvv", 1, 0);
 	append(1, 2, 1, 1, 1, 2, NO_CHANGE, NULL);
@@ -562,34 +566,34 @@ static void b12(void)
 	persisted(3);
 }
 
-static void test_aborts(void **state)
+static void test_b07_to_b12_crash(void **state)
 {
 	(void)state;
-	assert_int_equal(ends_with(b07), SIGABRT);
-	assert_int_equal(ends_with(b08), SIGABRT);
-	assert_int_equal(ends_with(b08_twice), SIGABRT);
-	assert_int_equal(ends_with(b09), SIGABRT);
-	assert_int_not_equal(ends_with(b10), 0);
-	assert_int_equal(ends_with(b11), SIGABRT);
-	assert_int_equal(ends_with(b12), SIGABRT);
+	assert_int_equal(exit_signal(b07_persist_during_install), SIGABRT);
+	assert_int_equal(exit_signal(b08_snapshot_during_install), SIGABRT);
+	assert_int_equal(exit_signal(b08_repeated_snapshot), SIGABRT);
+	assert_int_equal(exit_signal(b09_append_below_snapshot), SIGABRT);
+	assert_int_not_equal(exit_signal(b10_catch_up_on_follower), 0);
+	assert_int_equal(exit_signal(b11_rejection_below_match), SIGABRT);
+	assert_int_equal(exit_signal(b12_persisted_twice), SIGABRT);
 }
 
 #define T(name) cmocka_unit_test(name)
 static const struct CMUnitTest tests[] = {
 	T(test_b01_stale_append_is_acknowledged),
-	T(test_b03_commit_goes_back),
+	T(test_b03_commit_index_decreases),
 	T(test_b04_change_has_the_index_of_its_batch),
 	T(test_b05_one_voter_leads_without_a_new_term),
-	T(test_b06_timer_stands_still),
-	T(test_b13_stale_report_is_believed),
-	T(test_b14_phantom_entries),
-	T(test_b15_empty_appends),
-	T(test_b17_standby_never_forgets_its_leader),
-	T(test_b18_prevote_repeats_the_askers_term),
-	T(test_b19_transfer_too_early),
-	T(test_b20_change_before_an_own_commit),
-	T(test_b22_window_again_and_again),
-	T(test_aborts),
+	T(test_b06_spare_stalls_leader_timer),
+	T(test_b13_truncated_write_is_acknowledged),
+	T(test_b14_failed_submit_leaves_entries),
+	T(test_b15_full_window_sends_empty_appends),
+	T(test_b17_standby_never_votes),
+	T(test_b18_pre_vote_response_echoes_request_term),
+	T(test_b19_timeout_now_is_sent_too_early),
+	T(test_b20_change_is_accepted_before_commit_in_term),
+	T(test_b22_window_is_resent_on_every_heartbeat),
+	T(test_b07_to_b12_crash),
 };
 
 int main(void)

@@ -1,10 +1,11 @@
-/* The cluster's nodes in the state machine: who may become what, and by whose word. */
+/* Tests the node table commands of the metadata shard's state machine: state transitions, version
+ * checks, disk IDs and encoding. Commands are applied directly, without Raft. */
 #include "tests/unit/services/fsm_fixture.h"
 
 static int setup_meta(void **state)
 {
 	(void)state;
-	world_new(0);
+	fsm_fixture_new(0);
 	return 0;
 }
 
@@ -12,35 +13,35 @@ static struct node_row row_of(uint8_t id)
 {
 	struct node_row m;
 
-	if (!fsm_get_node(&w->m, id, &m))
+	if (!fsm_get_node(&fx->m, id, &m))
 		m = (struct node_row){ .id = id };
 	return m;
 }
 
 static uint64_t epoch(void)
 {
-	uint64_t founders;
+	uint64_t bootstrap_nodes;
 
-	return fsm_node_table_epoch(&w->m, &founders);
+	return fsm_node_table_epoch(&fx->m, &bootstrap_nodes);
 }
 
-static struct result put(enum node_op op, const struct node_row *m)
+static struct result apply_row(enum node_op op, const struct node_row *m)
 {
 	struct cmd c = cmd_set_node(op, m);
 
-	return one(c);
+	return apply_one(c);
 }
 
-/* From whatever it is now. */
-static int become(uint8_t id, enum node_state to)
+/* Sets a node's state, using the current version of its row. Returns the command's status. */
+static int set_state(uint8_t id, enum node_state to)
 {
 	struct node_row m = row_of(id);
 
 	m.state = to;
-	return put(NODE_SET, &m).status;
+	return apply_row(NODE_SET, &m).status;
 }
 
-static void test_rows(void **state)
+static void test_row_is_stored_and_survives_restart(void **state)
 {
 	struct node_row m = { .id = 4, .state = NODE_STATE_ACTIVE, .rack = "r-1" };
 	struct result r;
@@ -48,7 +49,7 @@ static void test_rows(void **state)
 	(void)state;
 	memcpy(m.address, "node-4.example:7300", 20);
 	assert_int_equal(epoch(), 0);
-	r = put(NODE_SET, &m);
+	r = apply_row(NODE_SET, &m);
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.n, 1);
 	m = row_of(4);
@@ -57,48 +58,48 @@ static void test_rows(void **state)
 	assert_string_equal(m.address, "node-4.example:7300");
 	assert_string_equal(m.rack, "r-1");
 	assert_false(node_row_has_disk(&m));
-	/* A shorter address leaves nothing of the longer one. */
-	w->time_ms = 2000;
+	/* A shorter address completely replaces a longer one. */
+	fx->time_ms = 2000;
 	memcpy(m.address, "n4:1", 5);
 	m.rack[0] = 0;
-	assert_int_equal(put(NODE_SET, &m).n, 2);
+	assert_int_equal(apply_row(NODE_SET, &m).n, 2);
 	checkpoint();
 	restart(true);
 	m = row_of(4);
 	assert_string_equal(m.address, "n4:1");
 	assert_string_equal(m.rack, "");
-	assert_int_equal(m.since_ms, 1000); /* the state is the same */
-	assert_int_equal(become(4, NODE_STATE_DRAINING), ST_OK);
+	assert_int_equal(m.since_ms, 1000); /* unchanged, because the state is unchanged */
+	assert_int_equal(set_state(4, NODE_STATE_DRAINING), ST_OK);
 	assert_int_equal(row_of(4).since_ms, 2000);
 	assert_int_equal(epoch(), 3);
 	assert_int_equal(n_records(), 0);
 }
 
-static void test_two_operators(void **state)
+static void test_stale_version_is_rejected(void **state)
 {
 	struct node_row a = { .id = 2, .state = NODE_STATE_ACTIVE }, b;
 	struct result r;
 
 	(void)state;
-	assert_int_equal(put(NODE_SET, &a).status, ST_OK);
-	r = put(NODE_SET, &a); /* both saw no row */
+	assert_int_equal(apply_row(NODE_SET, &a).status, ST_OK);
+	r = apply_row(NODE_SET, &a); /* a second attempt to create the row */
 	assert_int_equal(r.status, ST_CHANGED);
 	assert_int_equal(r.n, 1);
 	a = b = row_of(2);
 	a.state = NODE_STATE_DRAINING;
-	assert_int_equal(put(NODE_SET, &a).status, ST_OK);
+	assert_int_equal(apply_row(NODE_SET, &a).status, ST_OK);
 	b.state = NODE_STATE_CORDONED;
-	assert_int_equal(put(NODE_SET, &b).status, ST_CHANGED);
+	assert_int_equal(apply_row(NODE_SET, &b).status, ST_CHANGED);
 	assert_int_equal(row_of(2).state, NODE_STATE_DRAINING);
-	/* A row that was ended and made again is another one. */
+	/* Deleting and recreating a row does not make an old version valid again. */
 	b = row_of(2);
-	assert_int_equal(become(2, NODE_STATE_LEAVING), ST_OK);
-	assert_int_equal(become(2, NODE_STATE_NONE), ST_OK);
-	assert_int_equal(become(2, NODE_STATE_ACTIVE), ST_OK);
-	assert_int_equal(put(NODE_SET, &b).status, ST_CHANGED);
+	assert_int_equal(set_state(2, NODE_STATE_LEAVING), ST_OK);
+	assert_int_equal(set_state(2, NODE_STATE_NONE), ST_OK);
+	assert_int_equal(set_state(2, NODE_STATE_ACTIVE), ST_OK);
+	assert_int_equal(apply_row(NODE_SET, &b).status, ST_CHANGED);
 }
 
-static void test_every_step(void **state)
+static void test_only_allowed_transitions_succeed(void **state)
 {
 	enum node_state from, to;
 
@@ -109,16 +110,16 @@ static void test_every_step(void **state)
 				   from				     ? ST_WRONG_STATE :
 								       ST_NOT_FOUND;
 
-			/* A fresh row, in that state. */
+			/* Recreate the row in state `from`. */
 			if (row_of(3).state)
-				assert_int_equal(become(3, NODE_STATE_GONE), ST_OK);
+				assert_int_equal(set_state(3, NODE_STATE_GONE), ST_OK);
 			if (row_of(3).state)
-				assert_int_equal(become(3, NODE_STATE_NONE), ST_OK);
+				assert_int_equal(set_state(3, NODE_STATE_NONE), ST_OK);
 			if (from)
-				assert_int_equal(become(3, NODE_STATE_ACTIVE), ST_OK);
+				assert_int_equal(set_state(3, NODE_STATE_ACTIVE), ST_OK);
 			if (from > NODE_STATE_ACTIVE)
-				assert_int_equal(become(3, from), ST_OK);
-			assert_int_equal(become(3, to), want);
+				assert_int_equal(set_state(3, from), ST_OK);
+			assert_int_equal(set_state(3, to), want);
 			assert_int_equal(row_of(3).state, want ? from : to);
 		}
 	}
@@ -126,88 +127,88 @@ static void test_every_step(void **state)
 	assert_false(node_transition_allowed(NODE_STATE_ACTIVE, NODE_STATE_NONE));
 }
 
-static void test_disks(void **state)
+static void test_disk_id_changes_only_by_replace(void **state)
 {
 	struct node_row m = { .id = 3, .state = NODE_STATE_ACTIVE };
 
 	(void)state;
-	assert_int_equal(put(NODE_REPLACE, &m).status, ST_NOT_FOUND);
-	assert_int_equal(put(NODE_SET, &m).status, ST_OK);
+	assert_int_equal(apply_row(NODE_REPLACE, &m).status, ST_NOT_FOUND);
+	assert_int_equal(apply_row(NODE_SET, &m).status, ST_OK);
 	m = row_of(3);
-	memset(m.disk_id, 'a', 16); /* it says what it has */
-	assert_int_equal(put(NODE_SET, &m).status, ST_OK);
+	memset(m.disk_id, 'a', 16); /* the first disk ID can be set freely */
+	assert_int_equal(apply_row(NODE_SET, &m).status, ST_OK);
 	m = row_of(3);
 	assert_false(m.replaced);
 	memset(m.disk_id, 'b', 16);
-	assert_int_equal(put(NODE_SET, &m).status, ST_WRONG_STATE);
+	assert_int_equal(apply_row(NODE_SET, &m).status, ST_WRONG_STATE);
 	memset(m.disk_id, 0, 16);
-	assert_int_equal(put(NODE_SET, &m).status, ST_WRONG_STATE);
-	assert_int_equal(put(NODE_REPLACE, &m).status, ST_WRONG_STATE);
+	assert_int_equal(apply_row(NODE_SET, &m).status, ST_WRONG_STATE);
+	assert_int_equal(apply_row(NODE_REPLACE, &m).status, ST_WRONG_STATE);
 	memset(m.disk_id, 'b', 16);
 	m.state = NODE_STATE_CORDONED;
-	assert_int_equal(put(NODE_REPLACE, &m).status, ST_BAD_REQUEST);
+	assert_int_equal(apply_row(NODE_REPLACE, &m).status, ST_BAD_REQUEST);
 	m.state = NODE_STATE_ACTIVE;
-	assert_int_equal(put(NODE_REPLACE, &m).status, ST_OK);
-	/* The disk that was given up does not come back. */
+	assert_int_equal(apply_row(NODE_REPLACE, &m).status, ST_OK);
+	/* The replaced disk cannot be reinstated. */
 	m = row_of(3);
 	assert_true(m.replaced);
 	assert_memory_equal(m.disk_id, "bbbbbbbbbbbbbbbb", 16);
 	memset(m.disk_id, 'a', 16);
-	assert_int_equal(put(NODE_REPLACE, &m).status, ST_WRONG_STATE);
-	/* Gone is for good, but for another disk. */
-	assert_int_equal(become(3, NODE_STATE_GONE), ST_OK);
-	assert_int_equal(become(3, NODE_STATE_ACTIVE), ST_WRONG_STATE);
+	assert_int_equal(apply_row(NODE_REPLACE, &m).status, ST_WRONG_STATE);
+	/* A node in state GONE can become active only with a new disk. */
+	assert_int_equal(set_state(3, NODE_STATE_GONE), ST_OK);
+	assert_int_equal(set_state(3, NODE_STATE_ACTIVE), ST_WRONG_STATE);
 	m = row_of(3);
 	m.state = NODE_STATE_ACTIVE;
-	assert_int_equal(put(NODE_REPLACE, &m).status, ST_WRONG_STATE);
+	assert_int_equal(apply_row(NODE_REPLACE, &m).status, ST_WRONG_STATE);
 	memset(m.disk_id, 'c', 16);
-	assert_int_equal(put(NODE_REPLACE, &m).status, ST_OK);
+	assert_int_equal(apply_row(NODE_REPLACE, &m).status, ST_OK);
 	assert_int_equal(row_of(3).state, NODE_STATE_ACTIVE);
 }
 
-static void test_successors(void **state)
+static void test_successor_is_validated(void **state)
 {
 	struct node_row m;
 
 	(void)state;
-	assert_int_equal(become(1, NODE_STATE_ACTIVE), ST_OK);
-	assert_int_equal(become(2, NODE_STATE_ACTIVE), ST_OK);
+	assert_int_equal(set_state(1, NODE_STATE_ACTIVE), ST_OK);
+	assert_int_equal(set_state(2, NODE_STATE_ACTIVE), ST_OK);
 	m = row_of(1);
-	m.successor = 2; /* of one that stays */
-	assert_int_equal(put(NODE_SET, &m).status, ST_WRONG_STATE);
+	m.successor = 2; /* invalid while node 1 is active */
+	assert_int_equal(apply_row(NODE_SET, &m).status, ST_WRONG_STATE);
 	m.state = NODE_STATE_LEAVING;
-	assert_int_equal(put(NODE_SET, &m).status, ST_OK);
+	assert_int_equal(apply_row(NODE_SET, &m).status, ST_OK);
 	assert_int_equal(row_of(1).successor, 2);
 	m = row_of(1);
 	m.successor = 9;
-	assert_int_equal(put(NODE_SET, &m).status, ST_WRONG_STATE);
+	assert_int_equal(apply_row(NODE_SET, &m).status, ST_WRONG_STATE);
 	m.successor = 1;
-	assert_int_equal(put(NODE_SET, &m).status, ST_WRONG_STATE);
+	assert_int_equal(apply_row(NODE_SET, &m).status, ST_WRONG_STATE);
 }
 
-static void test_founders(void **state)
+static void test_bootstrap_node_registers_only_once(void **state)
 {
 	struct node_row m = { .id = 1, .state = NODE_STATE_ACTIVE };
-	uint64_t founders;
+	uint64_t bootstrap_nodes;
 
 	(void)state;
-	assert_int_equal(put(NODE_BOOTSTRAP, &m).status, ST_OK);
-	assert_int_equal(put(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
-	assert_int_equal(become(1, NODE_STATE_GONE), ST_OK);
-	assert_int_equal(become(1, NODE_STATE_NONE), ST_OK);
-	/* Who was taken off the list does not come back by itself. */
-	assert_int_equal(put(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
+	assert_int_equal(apply_row(NODE_BOOTSTRAP, &m).status, ST_OK);
+	assert_int_equal(apply_row(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
+	assert_int_equal(set_state(1, NODE_STATE_GONE), ST_OK);
+	assert_int_equal(set_state(1, NODE_STATE_NONE), ST_OK);
+	/* A removed bootstrap node cannot register itself again. */
+	assert_int_equal(apply_row(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
 	assert_int_equal(row_of(1).state, NODE_STATE_NONE);
-	/* An operator was faster. */
+	/* Registration does not overwrite a row that an operator created first. */
 	m.id = 2;
-	assert_int_equal(become(2, NODE_STATE_CORDONED), ST_OK);
-	assert_int_equal(put(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
+	assert_int_equal(set_state(2, NODE_STATE_CORDONED), ST_OK);
+	assert_int_equal(apply_row(NODE_BOOTSTRAP, &m).status, ST_EXISTS);
 	assert_int_equal(row_of(2).state, NODE_STATE_CORDONED);
-	fsm_node_table_epoch(&w->m, &founders);
-	assert_int_equal(founders, 6);
+	fsm_node_table_epoch(&fx->m, &bootstrap_nodes);
+	assert_int_equal(bootstrap_nodes, 6);
 }
 
-static void test_query(void **state)
+static void test_query_lists_rows_in_id_order(void **state)
 {
 	struct query q = { .type = QUERY_NODES };
 	struct buf bytes = BUF_INIT;
@@ -220,8 +221,8 @@ static void test_query(void **state)
 	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 0);
 	assert_int_equal(r.n, 0);
-	assert_int_equal(become(63, NODE_STATE_ACTIVE), ST_OK);
-	assert_int_equal(become(5, NODE_STATE_CORDONED), ST_OK);
+	assert_int_equal(set_state(63, NODE_STATE_ACTIVE), ST_OK);
+	assert_int_equal(set_state(5, NODE_STATE_CORDONED), ST_OK);
 	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 2);
 	assert_int_equal(r.n, 2);
@@ -236,7 +237,7 @@ static void test_query(void **state)
 	buf_release(&bytes);
 }
 
-static void test_elsewhere(void **state)
+static void test_other_shards_reject_node_commands(void **state)
 {
 	struct query q = { .type = QUERY_NODES };
 	struct node_row m = { .id = 1, .state = NODE_STATE_ACTIVE };
@@ -245,17 +246,17 @@ static void test_elsewhere(void **state)
 	struct err e;
 
 	(void)state;
-	assert_int_equal(put(NODE_SET, &m).status, ST_BAD_REQUEST);
+	assert_int_equal(apply_row(NODE_SET, &m).status, ST_BAD_REQUEST);
 	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.status, ST_BAD_REQUEST);
 	buf_release(&bytes);
 }
 
-/* docs/reference/message-format.md */
-static void test_bytes(void **state)
+/* The encoding is specified in docs/reference/message-format.md. */
+static void test_command_matches_golden_bytes(void **state)
 {
 	static const uint8_t want[] = {
-		16,  1,	  4,   2,   0,	 0xac, 2, /* set node 4 to cordoned, of version 300 */
+		16,  1,	  4,   2,   0,	 0xac, 2, /* set node 4 to cordoned if its version is 300 */
 		'd', 'd', 'd', 'd', 'd', 'd',  'd', 'd', 'd', 'd', 'd', 'd',
 		'd', 'd', 'd', 'd', 4,	 'n',  '4', ':', '1', 2,   'r', '1',
 	};
@@ -291,7 +292,7 @@ static void test_bytes(void **state)
 	buf_release(&b);
 }
 
-static void test_words(void **state)
+static void test_address_and_rack_are_validated(void **state)
 {
 	char line[400];
 
@@ -313,16 +314,17 @@ static void test_words(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		ON_META(test_rows),
-		ON_META(test_two_operators),
-		ON_META(test_every_step),
-		ON_META(test_disks),
-		ON_META(test_successors),
-		ON_META(test_founders),
-		ON_META(test_query),
-		cmocka_unit_test_setup_teardown(test_elsewhere, setup, teardown),
-		cmocka_unit_test(test_bytes),
-		cmocka_unit_test(test_words),
+		ON_META(test_row_is_stored_and_survives_restart),
+		ON_META(test_stale_version_is_rejected),
+		ON_META(test_only_allowed_transitions_succeed),
+		ON_META(test_disk_id_changes_only_by_replace),
+		ON_META(test_successor_is_validated),
+		ON_META(test_bootstrap_node_registers_only_once),
+		ON_META(test_query_lists_rows_in_id_order),
+		cmocka_unit_test_setup_teardown(test_other_shards_reject_node_commands, setup,
+						teardown),
+		cmocka_unit_test(test_command_matches_golden_bytes),
+		cmocka_unit_test(test_address_and_rack_are_validated),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

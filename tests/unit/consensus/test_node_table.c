@@ -1,14 +1,15 @@
-/* The table of nodes on every node: its file, how it comes to be, who is let in. */
+/* Tests each node's local copy of the node table: the file format and, on three simulated nodes,
+ * registration of bootstrap nodes, persistence and peer admission. */
 #include "consensus/cluster/node_table.h"
 #include "tests/unit/consensus/three_nodes.h"
 
 #include <stdio.h>
 
-/* ---- the file ---------------------------------------------------------------------- */
+/* ---- File format ---- */
 
-static const uint8_t cluster[16] = "cluster-0123456";
+static const uint8_t test_cluster_id[16] = "cluster-0123456";
 
-static struct node_table *two(void)
+static struct node_table *sample_table(void)
 {
 	struct node_table *t = xcalloc(1, sizeof *t);
 
@@ -30,9 +31,9 @@ static struct node_table *two(void)
 	return t;
 }
 
-static void test_bytes(void **state)
+static void test_file_matches_golden_bytes(void **state)
 {
-	struct node_table *t = two(), *got = xcalloc(1, sizeof *got);
+	struct node_table *t = sample_table(), *got = xcalloc(1, sizeof *got);
 	const char *path = "tests/golden/format/members";
 	struct buf b = BUF_INIT;
 	uint8_t want[512];
@@ -41,7 +42,7 @@ static void test_bytes(void **state)
 	FILE *f;
 
 	(void)state;
-	node_table_encode(&b, t, cluster);
+	node_table_encode(&b, t, test_cluster_id);
 	if (getenv("QUIPU_GOLDEN")) {
 		f = fopen(path, "wb");
 		assert_non_null(f);
@@ -54,16 +55,16 @@ static void test_bytes(void **state)
 	fclose(f);
 	assert_int_equal(n, b.len);
 	assert_memory_equal(want, b.data, n);
-	assert_int_equal(node_table_decode(got, cluster, want, n, &e), 0);
+	assert_int_equal(node_table_decode(got, test_cluster_id, want, n, &e), 0);
 	assert_memory_equal(got, t, sizeof *t);
 	assert_int_equal(node_table_decode(got, (const uint8_t *)"another cluster!", want, n, &e),
 			 ERR_CONFIG);
 	for (i = 0; i < n; i++) {
 		int rv;
 
-		assert_true(node_table_decode(got, cluster, want, i, &e) < 0);
+		assert_true(node_table_decode(got, test_cluster_id, want, i, &e) < 0);
 		want[i] ^= 0x10;
-		rv = node_table_decode(got, cluster, want, n, &e);
+		rv = node_table_decode(got, test_cluster_id, want, n, &e);
 		assert_true(rv == ERR_CHECKSUM || rv == ERR_FORMAT || rv == ERR_VERSION);
 		assert_int_equal(got->epoch, 0);
 		want[i] ^= 0x10;
@@ -73,26 +74,26 @@ static void test_bytes(void **state)
 	free(got);
 }
 
-/* ---- a cluster --------------------------------------------------------------------- */
+/* ---- Three simulated nodes ---- */
 
 static int setup(void **state)
 {
 	(void)state;
-	three_start(5, 4, false);
+	start_three_nodes(5, 4, false);
 	return 0;
 }
 
-/* All three know three nodes, their addresses and disks. */
-static bool all_entered(void)
+/* Returns true if every node's table lists all three nodes with their addresses and disk IDs. */
+static bool all_registered(void)
 {
 	unsigned i, k;
 
 	for (i = 1; i <= 3; i++) {
 		const struct node_table *t;
 
-		if (!w->nodes[i].node)
+		if (!cluster->nodes[i].node)
 			return false;
-		t = node_table_get(w->nodes[i].node);
+		t = node_table_get(cluster->nodes[i].node);
 		for (k = 1; k <= 3; k++)
 			if (t->rows[k].state != NODE_STATE_ACTIVE ||
 			    strcmp(t->rows[k].address, "simulated:1") || t->rows[k].disk_id[3] != k)
@@ -101,68 +102,69 @@ static bool all_entered(void)
 	return true;
 }
 
-static void test_founders_are_entered(void **state)
+static void test_bootstrap_nodes_are_registered(void **state)
 {
 	const struct node_table *t;
 	unsigned k;
 
 	(void)state;
-	assert_true(until(all_entered, 60 * S));
-	t = node_table_get(w->nodes[2].node);
+	assert_true(run_until(all_registered, 60 * S));
+	t = node_table_get(cluster->nodes[2].node);
 	assert_int_equal(t->rows[4].state, NODE_STATE_NONE);
-	assert_int_equal(t->epoch, 6); /* three rows, three disks */
+	assert_int_equal(t->epoch, 6); /* three new rows and three disk ID updates */
 	assert_int_equal(t->bootstrap_nodes, 0xe);
 	for (k = 1; k <= 3; k++)
 		assert_true(t->rows[k].version >= 1 && t->rows[k].version <= 6);
 }
 
-static unsigned told;
+static unsigned n_changes;
 static void on_change(void *arg)
 {
 	(void)arg;
-	told++;
+	n_changes++;
 }
 
-static bool one_saved(void)
+static bool node1_saved_table(void)
 {
 	struct node_table t;
 	struct err e;
 
-	return !node_table_load(&t, w->nodes[1].disk, w->cfg.node.cluster_id, &e) && t.epoch == 6;
+	return !node_table_load(&t, cluster->nodes[1].disk, cluster->cfg.node.cluster_id, &e) &&
+	       t.epoch == 6;
 }
 
-static void test_a_restart_knows(void **state)
+static void test_table_is_restored_after_restart(void **state)
 {
 	(void)state;
-	assert_true(until(all_entered, 60 * S));
-	assert_true(until(one_saved, 10 * S));
-	world_crash(w, 1, WORLD_POWER);
-	world_crash(w, 2, WORLD_POWER);
-	assert_true(world_start(w, 1));
-	assert_int_equal(node_table_get(w->nodes[1].node)->epoch, 6);
-	/* Damage is no reason not to start: the others know. */
-	world_crash(w, 1, WORLD_POWER);
-	assert_true(disk_sim_flip(w->nodes[1].medium, "members", 60, 1));
-	assert_true(world_start(w, 1));
-	assert_int_equal(node_table_get(w->nodes[1].node)->epoch, 0);
-	node_table_watch(w->nodes[1].node, on_change, NULL);
-	told = 0;
-	assert_true(world_start(w, 2));
-	assert_true(until(all_entered, 60 * S));
-	assert_true(told >= 1);
+	assert_true(run_until(all_registered, 60 * S));
+	assert_true(run_until(node1_saved_table, 10 * S));
+	sim_cluster_crash(cluster, 1, SIM_CRASH_POWER);
+	sim_cluster_crash(cluster, 2, SIM_CRASH_POWER);
+	assert_true(sim_cluster_start(cluster, 1));
+	assert_int_equal(node_table_get(cluster->nodes[1].node)->epoch, 6);
+	/* With a corrupt file, the node starts with an empty table and gets it from its peers. */
+	sim_cluster_crash(cluster, 1, SIM_CRASH_POWER);
+	assert_true(disk_sim_flip(cluster->nodes[1].disk_sim, "members", 60, 1));
+	assert_true(sim_cluster_start(cluster, 1));
+	assert_int_equal(node_table_get(cluster->nodes[1].node)->epoch, 0);
+	node_table_watch(cluster->nodes[1].node, on_change, NULL);
+	n_changes = 0;
+	assert_true(sim_cluster_start(cluster, 2));
+	assert_true(run_until(all_registered, 60 * S));
+	assert_true(n_changes >= 1);
 }
 
-static void test_who_is_let_in(void **state)
+static void test_admission_requires_listed_node_and_disk(void **state)
 {
 	uint8_t disk[16];
 	struct node *n;
 	struct err e;
 
 	(void)state;
-	n = w->nodes[1].node;
+	n = cluster->nodes[1].node;
 	memset(disk, 9, 16);
-	assert_int_equal(node_admit(n, 3, disk, &e), 0); /* nothing is known yet */
-	assert_true(until(all_entered, 60 * S));
+	assert_int_equal(node_admit(n, 3, disk, &e), 0); /* the table is still empty */
+	assert_true(run_until(all_registered, 60 * S));
 	assert_int_equal(node_admit(n, 4, disk, &e), ERR_PERM);
 	assert_non_null(strstr(e.msg, "node add"));
 	assert_int_equal(node_admit(n, 64, disk, &e), ERR_PERM);
@@ -178,10 +180,13 @@ static void test_who_is_let_in(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_bytes),
-		cmocka_unit_test_setup_teardown(test_founders_are_entered, setup, teardown),
-		cmocka_unit_test_setup_teardown(test_a_restart_knows, setup, teardown),
-		cmocka_unit_test_setup_teardown(test_who_is_let_in, setup, teardown),
+		cmocka_unit_test(test_file_matches_golden_bytes),
+		cmocka_unit_test_setup_teardown(test_bootstrap_nodes_are_registered, setup,
+						teardown),
+		cmocka_unit_test_setup_teardown(test_table_is_restored_after_restart, setup,
+						teardown),
+		cmocka_unit_test_setup_teardown(test_admission_requires_listed_node_and_disk, setup,
+						teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

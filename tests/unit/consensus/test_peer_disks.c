@@ -1,4 +1,6 @@
-/* Which disks may come: the file, its damage, and the rules. */
+/* Tests the record of peers' disk IDs (consensus/transport/peer_disks.h) on a simulated disk: file
+ * format, admission rules, corruption and power loss. The file is named "known" and has a mirror,
+ * "known.2". */
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
 #include "base/logf.h"
@@ -18,72 +20,72 @@
 static const uint8_t disk_a[16] = "disk a 01234567", disk_b[16] = "disk b 01234567",
 		     disk_c[16] = "disk c 01234567";
 
-struct world {
-	struct disk_world d;
-	struct nodemeta meta; /* of node 1, founder with 2 and 3 */
+struct fixture {
+	struct disk_fixture d;
+	struct nodemeta meta; /* of node 1; the bootstrap nodes are 1, 2 and 3 */
 	struct err e;
 };
 
-static void quiet(void *arg, const char *line)
+static void no_log(void *arg, const char *line)
 {
 	(void)arg;
 	(void)line;
 }
 
-static void world_init(struct world *w)
+static void fixture_init(struct fixture *fx)
 {
-	memset(w, 0, sizeof *w);
-	disk_world_init(&w->d);
-	w->meta.version = NODEMETA_VERSION;
-	w->meta.node_id = 1;
-	w->meta.bootstrap_nodes = 1 << 1 | 1 << 2 | 1 << 3;
-	memcpy(w->meta.cluster_id, "cluster-0123456", 16);
+	memset(fx, 0, sizeof *fx);
+	disk_fixture_init(&fx->d);
+	fx->meta.version = NODEMETA_VERSION;
+	fx->meta.node_id = 1;
+	fx->meta.bootstrap_nodes = 1 << 1 | 1 << 2 | 1 << 3;
+	memcpy(fx->meta.cluster_id, "cluster-0123456", 16);
 }
 
-static void power_went(void *arg)
+static void on_power_loss(void *arg)
 {
 	*(bool *)arg = true;
 }
 
-static void open_good(struct world *w, struct peer_disks *k)
+static void open_or_fail(struct fixture *fx, struct peer_disks *disks)
 {
-	if (peer_disks_open(k, w->d.disk, &w->meta, &w->e))
-		fail_msg("known_open: %s", w->e.msg);
+	if (peer_disks_open(disks, fx->d.disk, &fx->meta, &fx->e))
+		fail_msg("peer_disks_open: %s", fx->e.msg);
 }
 
-/* The folder has data from here on. */
-static void make_data(struct world *w)
+/* Creates a journal directory, so that the data directory no longer counts as new. */
+static void create_journal_dir(struct fixture *fx)
 {
-	assert_int_equal(w->d.disk->ops->mkdir(w->d.disk, "journal", &w->e), 0);
-	assert_int_equal(w->d.disk->ops->fsync_dir(w->d.disk, "", &w->e), 0);
+	assert_int_equal(fx->d.disk->ops->mkdir(fx->d.disk, "journal", &fx->e), 0);
+	assert_int_equal(fx->d.disk->ops->fsync_dir(fx->d.disk, "", &fx->e), 0);
 }
 
-static int come(struct world *w, struct peer_disks *k, uint64_t id, const uint8_t *disk,
-		bool joined)
+static int admit(struct fixture *fx, struct peer_disks *disks, uint64_t id, const uint8_t *disk,
+		 bool joined)
 {
-	return peer_disks_admit(k, id, disk, joined, &w->e);
+	return peer_disks_admit(disks, id, disk, joined, &fx->e);
 }
 
-static void bytes_are_as_documented(void **state)
+static void test_file_matches_golden_bytes(void **state)
 {
-	static struct peer_disks k, got;
+	static struct peer_disks disks, got;
 	uint8_t bytes[PEER_DISKS_SIZE], want[PEER_DISKS_SIZE + 1];
 	struct err e;
 	unsigned i;
 	FILE *f;
 
 	(void)state;
-	k.seq = 7;
-	k.self = 1;
-	memcpy(k.cluster_id, "cluster-0123456", 16);
-	k.rejected_by = 3;
-	k.peers[2].seen = true;
-	memcpy(k.peers[2].disk_id, disk_a, 16);
-	k.peers[5] = (struct peer_disk){
+	disks.seq = 7;
+	disks.self = 1;
+	memcpy(disks.cluster_id, "cluster-0123456", 16);
+	disks.rejected_by = 3;
+	disks.peers[2].seen = true;
+	memcpy(disks.peers[2].disk_id, disk_a, 16);
+	disks.peers[5] = (struct peer_disk){
 		.seen = true, .joined = true, .replaceable = true, .serial = 9
 	};
-	memcpy(k.peers[5].disk_id, disk_b, 16);
-	peer_disks_encode(&k, bytes);
+	memcpy(disks.peers[5].disk_id, disk_b, 16);
+	peer_disks_encode(&disks, bytes);
 	if (getenv("QUIPU_GOLDEN")) {
 		f = fopen(GOLDEN, "wb");
 		assert_non_null(f);
@@ -96,7 +98,7 @@ static void bytes_are_as_documented(void **state)
 	fclose(f);
 	assert_memory_equal(want, bytes, sizeof bytes);
 	assert_int_equal(peer_disks_decode(&got, bytes, sizeof bytes, &e), 0);
-	assert_memory_equal(&got, &k, sizeof k);
+	assert_memory_equal(&got, &disks, sizeof disks);
 	for (i = 0; i < sizeof bytes; i++) {
 		int rv;
 
@@ -107,165 +109,165 @@ static void bytes_are_as_documented(void **state)
 	}
 }
 
-static void the_first_disk_is_the_only_one(void **state)
+static void test_only_first_seen_disk_is_admitted(void **state)
 {
-	struct peer_disks k;
-	struct world w;
+	struct peer_disks disks;
+	struct fixture fx;
 
 	(void)state;
-	world_init(&w);
-	open_good(&w, &k);
-	assert_int_equal(come(&w, &k, 2, NULL, false), 0); /* an older version */
-	assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
-	make_data(&w);
-	disk_world_restart(&w.d);
-	open_good(&w, &k);
-	assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
-	assert_int_equal(come(&w, &k, 2, disk_b, false), ERR_PERM);
-	assert_non_null(strstr(w.e.msg, "quipuctl node replace 2"));
-	assert_int_equal(come(&w, &k, 2, disk_b, true), ERR_PERM);
-	assert_int_equal(come(&w, &k, 2, disk_a, true), ERR_PERM);
-	assert_int_equal(come(&w, &k, 2, NULL, false), ERR_PERM);
-	assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
-	/* Founders found, others join. */
-	assert_int_equal(come(&w, &k, 3, disk_c, true), ERR_PERM);
-	assert_int_equal(come(&w, &k, 4, disk_b, false), ERR_PERM);
-	assert_non_null(strstr(w.e.msg, "--join"));
-	assert_int_equal(come(&w, &k, 4, disk_b, true), 0);
-	/* Who joined does not know who founded. */
-	w.meta.bootstrap_nodes = 0;
-	open_good(&w, &k);
-	assert_int_equal(come(&w, &k, 3, disk_c, false), 0);
-	disk_world_free(&w.d);
+	fixture_init(&fx);
+	open_or_fail(&fx, &disks);
+	assert_int_equal(admit(&fx, &disks, 2, NULL, false), 0); /* an old peer sends no disk ID */
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
+	create_journal_dir(&fx);
+	disk_fixture_restart(&fx.d);
+	open_or_fail(&fx, &disks);
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
+	assert_int_equal(admit(&fx, &disks, 2, disk_b, false), ERR_PERM);
+	assert_non_null(strstr(fx.e.msg, "quipuctl node replace 2"));
+	assert_int_equal(admit(&fx, &disks, 2, disk_b, true), ERR_PERM);
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, true), ERR_PERM);
+	assert_int_equal(admit(&fx, &disks, 2, NULL, false), ERR_PERM);
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
+	/* Bootstrap nodes must not have the `joined` flag, and all other nodes must have it. */
+	assert_int_equal(admit(&fx, &disks, 3, disk_c, true), ERR_PERM);
+	assert_int_equal(admit(&fx, &disks, 4, disk_b, false), ERR_PERM);
+	assert_non_null(strstr(fx.e.msg, "--join"));
+	assert_int_equal(admit(&fx, &disks, 4, disk_b, true), 0);
+	/* A node that joined later has no list of bootstrap nodes to check against. */
+	fx.meta.bootstrap_nodes = 0;
+	open_or_fail(&fx, &disks);
+	assert_int_equal(admit(&fx, &disks, 3, disk_c, false), 0);
+	disk_fixture_free(&fx.d);
 }
 
-static void a_replacement_is_approved_once(void **state)
+static void test_approval_admits_one_replacement(void **state)
 {
-	struct peer_disks k;
-	struct world w;
+	struct peer_disks disks;
+	struct fixture fx;
 
 	(void)state;
-	world_init(&w);
-	open_good(&w, &k);
-	make_data(&w);
-	assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
-	assert_int_equal(peer_disks_approve(&k, 2, NULL, 1, &w.e), 0);
-	disk_world_restart(&w.d);
-	open_good(&w, &k);
-	/* Not as a founder without what it founded; the old one may still come. */
-	assert_int_equal(come(&w, &k, 2, disk_b, false), ERR_PERM);
-	assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
-	assert_int_equal(come(&w, &k, 2, disk_b, true), 0);
-	assert_int_equal(come(&w, &k, 2, disk_a, false), ERR_PERM);
-	assert_int_equal(come(&w, &k, 2, disk_c, true), ERR_PERM);
-	/* An old approval is none. */
-	assert_int_equal(peer_disks_approve(&k, 2, NULL, 1, &w.e), 0);
-	assert_int_equal(come(&w, &k, 2, disk_c, true), ERR_PERM);
-	assert_int_equal(peer_disks_approve(&k, 2, disk_c, 2, &w.e), 0);
-	assert_int_equal(come(&w, &k, 2, disk_b, true), ERR_PERM);
-	assert_int_equal(come(&w, &k, 2, disk_c, true), 0);
-	/* A founder that was never seen, replaced. */
-	assert_int_equal(peer_disks_approve(&k, 3, NULL, 1, &w.e), 0);
-	assert_int_equal(come(&w, &k, 3, disk_a, true), 0);
-	assert_int_equal(peer_disks_approve(&k, 64, NULL, 1, &w.e), ERR_INVALID);
-	assert_int_equal(peer_disks_approve(&k, 1, NULL, 9, &w.e), 0); /* itself */
-	disk_world_free(&w.d);
+	fixture_init(&fx);
+	open_or_fail(&fx, &disks);
+	create_journal_dir(&fx);
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
+	assert_int_equal(peer_disks_approve(&disks, 2, NULL, 1, &fx.e), 0);
+	disk_fixture_restart(&fx.d);
+	open_or_fail(&fx, &disks);
+	/* The new disk must join instead of bootstrapping. Until then the old disk is admitted. */
+	assert_int_equal(admit(&fx, &disks, 2, disk_b, false), ERR_PERM);
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
+	assert_int_equal(admit(&fx, &disks, 2, disk_b, true), 0);
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), ERR_PERM);
+	assert_int_equal(admit(&fx, &disks, 2, disk_c, true), ERR_PERM);
+	/* An approval with a used serial number is ignored. */
+	assert_int_equal(peer_disks_approve(&disks, 2, NULL, 1, &fx.e), 0);
+	assert_int_equal(admit(&fx, &disks, 2, disk_c, true), ERR_PERM);
+	assert_int_equal(peer_disks_approve(&disks, 2, disk_c, 2, &fx.e), 0);
+	assert_int_equal(admit(&fx, &disks, 2, disk_b, true), ERR_PERM);
+	assert_int_equal(admit(&fx, &disks, 2, disk_c, true), 0);
+	/* A bootstrap node can be replaced even if it never connected. */
+	assert_int_equal(peer_disks_approve(&disks, 3, NULL, 1, &fx.e), 0);
+	assert_int_equal(admit(&fx, &disks, 3, disk_a, true), 0);
+	assert_int_equal(peer_disks_approve(&disks, 64, NULL, 1, &fx.e), ERR_INVALID);
+	assert_int_equal(peer_disks_approve(&disks, 1, NULL, 9, &fx.e), 0); /* the local node */
+	disk_fixture_free(&fx.d);
 }
 
-/* What others have met need not be believed at first sight. */
-static void the_cluster_knows_more(void **state)
+/* A disk ID from the node table applies even before the peer's first connection. */
+static void test_disk_ids_are_learned_from_node_table(void **state)
 {
-	struct peer_disks k;
-	struct world w;
+	struct peer_disks disks;
+	struct fixture fx;
 
 	(void)state;
-	world_init(&w);
-	open_good(&w, &k);
-	make_data(&w);
-	assert_int_equal(peer_disks_learn(&k, 4, disk_a, true, &w.e), 0);
-	assert_int_equal(peer_disks_check(&k, 4, disk_b, true, &w.e), ERR_PERM);
-	assert_int_equal(come(&w, &k, 2, disk_b, false), 0);
-	/* It does not overrule what was seen. */
-	assert_int_equal(peer_disks_learn(&k, 2, disk_c, false, &w.e), 0);
-	disk_world_restart(&w.d);
-	open_good(&w, &k);
-	assert_int_equal(come(&w, &k, 2, disk_c, false), ERR_PERM);
-	assert_int_equal(come(&w, &k, 2, disk_b, false), 0);
-	assert_int_equal(come(&w, &k, 4, disk_b, true), ERR_PERM);
-	assert_int_equal(come(&w, &k, 4, disk_a, true), 0);
-	/* To ask is not to let in. */
-	assert_int_equal(peer_disks_check(&k, 5, disk_a, true, &w.e), 0);
-	assert_int_equal(peer_disks_check(&k, 5, disk_b, true, &w.e), 0);
-	disk_world_free(&w.d);
+	fixture_init(&fx);
+	open_or_fail(&fx, &disks);
+	create_journal_dir(&fx);
+	assert_int_equal(peer_disks_learn(&disks, 4, disk_a, true, &fx.e), 0);
+	assert_int_equal(peer_disks_check(&disks, 4, disk_b, true, &fx.e), ERR_PERM);
+	assert_int_equal(admit(&fx, &disks, 2, disk_b, false), 0);
+	/* It does not override a disk ID that is already recorded. */
+	assert_int_equal(peer_disks_learn(&disks, 2, disk_c, false, &fx.e), 0);
+	disk_fixture_restart(&fx.d);
+	open_or_fail(&fx, &disks);
+	assert_int_equal(admit(&fx, &disks, 2, disk_c, false), ERR_PERM);
+	assert_int_equal(admit(&fx, &disks, 2, disk_b, false), 0);
+	assert_int_equal(admit(&fx, &disks, 4, disk_b, true), ERR_PERM);
+	assert_int_equal(admit(&fx, &disks, 4, disk_a, true), 0);
+	/* peer_disks_check() records nothing. */
+	assert_int_equal(peer_disks_check(&disks, 5, disk_a, true, &fx.e), 0);
+	assert_int_equal(peer_disks_check(&disks, 5, disk_b, true, &fx.e), 0);
+	disk_fixture_free(&fx.d);
 }
 
-static void a_refused_founder_refuses_all(void **state)
+static void test_rejected_bootstrap_node_rejects_all_peers(void **state)
 {
-	struct peer_disks k;
-	struct world w;
+	struct peer_disks disks;
+	struct fixture fx;
 
 	(void)state;
-	world_init(&w);
-	open_good(&w, &k);
-	make_data(&w);
-	assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
-	assert_true(peer_disks_on_rejected(&k, 3));
-	assert_int_equal(come(&w, &k, 2, disk_a, false), ERR_FAULTY);
-	disk_world_restart(&w.d);
-	open_good(&w, &k);
-	assert_int_equal(come(&w, &k, 2, disk_a, false), ERR_FAULTY);
-	assert_non_null(strstr(w.e.msg, "node 3 rejected its disk"));
-	disk_world_free(&w.d);
-	/* Who joins waits to be approved. */
-	world_init(&w);
-	w.meta.bootstrap_nodes = 0;
-	open_good(&w, &k);
-	assert_false(peer_disks_on_rejected(&k, 3));
-	assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
-	disk_world_free(&w.d);
+	fixture_init(&fx);
+	open_or_fail(&fx, &disks);
+	create_journal_dir(&fx);
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
+	assert_true(peer_disks_on_rejected(&disks, 3));
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), ERR_FAULTY);
+	disk_fixture_restart(&fx.d);
+	open_or_fail(&fx, &disks);
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), ERR_FAULTY);
+	assert_non_null(strstr(fx.e.msg, "node 3 rejected its disk"));
+	disk_fixture_free(&fx.d);
+	/* A joining node keeps accepting peers while it waits for approval. */
+	fixture_init(&fx);
+	fx.meta.bootstrap_nodes = 0;
+	open_or_fail(&fx, &disks);
+	assert_false(peer_disks_on_rejected(&disks, 3));
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
+	disk_fixture_free(&fx.d);
 }
 
-static void nothing_is_forgotten_in_silence(void **state)
+static void test_corruption_is_repaired_or_reported(void **state)
 {
-	struct peer_disks k;
-	struct world w;
+	struct peer_disks disks;
+	struct fixture fx;
 
 	(void)state;
-	world_init(&w);
-	open_good(&w, &k);
-	make_data(&w);
-	assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
-	/* One bad copy is written anew from the other, either. */
-	assert_true(disk_sim_flip(w.d.ds, "known", 130, 0));
-	open_good(&w, &k);
-	assert_true(disk_sim_flip(w.d.ds, "known.2", 130, 0));
-	open_good(&w, &k);
-	assert_int_equal(come(&w, &k, 2, disk_b, false), ERR_PERM);
-	w.meta.node_id = 2;
-	assert_int_equal(peer_disks_open(&k, w.d.disk, &w.meta, &w.e), ERR_CONFIG);
-	w.meta.node_id = 1;
-	assert_int_equal(w.d.disk->ops->unlink(w.d.disk, "known.2", &w.e), 0);
-	open_good(&w, &k);
-	assert_true(disk_sim_flip(w.d.ds, "known", 130, 0));
-	assert_true(disk_sim_flip(w.d.ds, "known.2", 131, 0));
-	assert_int_equal(peer_disks_open(&k, w.d.disk, &w.meta, &w.e), ERR_CORRUPT);
-	assert_non_null(strstr(w.e.msg, "corrupt"));
-	w.meta.version = 1;
-	assert_int_equal(peer_disks_open(&k, w.d.disk, &w.meta, &w.e), ERR_CORRUPT);
-	w.meta.version = NODEMETA_VERSION;
-	assert_int_equal(w.d.disk->ops->unlink(w.d.disk, "known", &w.e), 0);
-	assert_int_equal(w.d.disk->ops->unlink(w.d.disk, "known.2", &w.e), 0);
-	assert_int_equal(peer_disks_open(&k, w.d.disk, &w.meta, &w.e), ERR_CORRUPT);
-	assert_non_null(strstr(w.e.msg, "missing"));
-	/* A folder of the version before this file. */
-	w.meta.version = 1;
-	open_good(&w, &k);
-	disk_world_free(&w.d);
+	fixture_init(&fx);
+	open_or_fail(&fx, &disks);
+	create_journal_dir(&fx);
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
+	/* Either copy is repaired from the other. */
+	assert_true(disk_sim_flip(fx.d.ds, "known", 130, 0));
+	open_or_fail(&fx, &disks);
+	assert_true(disk_sim_flip(fx.d.ds, "known.2", 130, 0));
+	open_or_fail(&fx, &disks);
+	assert_int_equal(admit(&fx, &disks, 2, disk_b, false), ERR_PERM);
+	fx.meta.node_id = 2;
+	assert_int_equal(peer_disks_open(&disks, fx.d.disk, &fx.meta, &fx.e), ERR_CONFIG);
+	fx.meta.node_id = 1;
+	assert_int_equal(fx.d.disk->ops->unlink(fx.d.disk, "known.2", &fx.e), 0);
+	open_or_fail(&fx, &disks);
+	assert_true(disk_sim_flip(fx.d.ds, "known", 130, 0));
+	assert_true(disk_sim_flip(fx.d.ds, "known.2", 131, 0));
+	assert_int_equal(peer_disks_open(&disks, fx.d.disk, &fx.meta, &fx.e), ERR_CORRUPT);
+	assert_non_null(strstr(fx.e.msg, "corrupt"));
+	fx.meta.version = 1;
+	assert_int_equal(peer_disks_open(&disks, fx.d.disk, &fx.meta, &fx.e), ERR_CORRUPT);
+	fx.meta.version = NODEMETA_VERSION;
+	assert_int_equal(fx.d.disk->ops->unlink(fx.d.disk, "known", &fx.e), 0);
+	assert_int_equal(fx.d.disk->ops->unlink(fx.d.disk, "known.2", &fx.e), 0);
+	assert_int_equal(peer_disks_open(&disks, fx.d.disk, &fx.meta, &fx.e), ERR_CORRUPT);
+	assert_non_null(strstr(fx.e.msg, "missing"));
+	/* Version 1 data directories predate this file, so it may be missing. */
+	fx.meta.version = 1;
+	open_or_fail(&fx, &disks);
+	disk_fixture_free(&fx.d);
 }
 
-/* The power goes at each step: a disk that was let in is the only one from then on,
- * and the node starts. */
-static void power_cuts(void **state)
+/* Cuts the power at each disk operation, first of creating the file and then of admitting a peer.
+ * The file must open afterwards, and a completed admission must be durable. */
+static void test_updates_survive_power_loss(void **state)
 {
 	unsigned round;
 
@@ -274,67 +276,67 @@ static void power_cuts(void **state)
 		uint64_t n;
 
 		for (n = 1;; n++) {
-			struct peer_disks k;
-			struct world w;
-			bool frozen = false;
+			struct peer_disks disks;
+			struct fixture fx;
+			bool crashed = false;
 
-			world_init(&w);
+			fixture_init(&fx);
 			if (round)
-				open_good(&w, &k);
-			disk_sim_crash_at(w.d.ds, n, power_went, &frozen);
+				open_or_fail(&fx, &disks);
+			disk_sim_crash_at(fx.d.ds, n, on_power_loss, &crashed);
 			if (!round)
-				open_good(&w, &k);
+				open_or_fail(&fx, &disks);
 			if (round) {
-				make_data(&w);
-				assert_int_equal(come(&w, &k, 2, disk_a, false), 0);
+				create_journal_dir(&fx);
+				assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
 			}
-			disk_sim_crash_at(w.d.ds, 0, NULL, NULL);
-			disk_world_restart(&w.d);
-			open_good(&w, &k);
-			if (!frozen && round)
-				assert_int_equal(come(&w, &k, 2, disk_b, false), ERR_PERM);
-			disk_world_free(&w.d);
-			if (!frozen)
+			disk_sim_crash_at(fx.d.ds, 0, NULL, NULL);
+			disk_fixture_restart(&fx.d);
+			open_or_fail(&fx, &disks);
+			if (!crashed && round)
+				assert_int_equal(admit(&fx, &disks, 2, disk_b, false), ERR_PERM);
+			disk_fixture_free(&fx.d);
+			if (!crashed)
 				break;
 		}
 		assert_true(n > 6);
 	}
 }
 
-static void a_full_disk_lets_nobody_in(void **state)
+static void test_write_error_rejects_new_peer(void **state)
 {
-	struct peer_disks k;
-	struct world w;
+	struct peer_disks disks;
+	struct fixture fx;
 
 	(void)state;
-	world_init(&w);
-	open_good(&w, &k);
-	make_data(&w);
-	disk_sim_fail_at(w.d.ds, 2, ERR_IO);
-	assert_int_equal(come(&w, &k, 2, disk_a, false), ERR_IO);
-	assert_non_null(strstr(w.e.msg, "node 2"));
-	assert_false(k.peers[2].seen);
-	assert_int_equal(come(&w, &k, 2, disk_b, false), 0);
-	disk_world_restart(&w.d);
-	open_good(&w, &k);
-	assert_int_equal(come(&w, &k, 2, disk_b, false), 0);
-	assert_int_equal(come(&w, &k, 2, disk_a, false), ERR_PERM);
-	disk_world_free(&w.d);
+	fixture_init(&fx);
+	open_or_fail(&fx, &disks);
+	create_journal_dir(&fx);
+	disk_sim_fail_at(fx.d.ds, 2, ERR_IO);
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), ERR_IO);
+	assert_non_null(strstr(fx.e.msg, "node 2"));
+	assert_false(disks.peers[2].seen);
+	assert_int_equal(admit(&fx, &disks, 2, disk_b, false), 0);
+	disk_fixture_restart(&fx.d);
+	open_or_fail(&fx, &disks);
+	assert_int_equal(admit(&fx, &disks, 2, disk_b, false), 0);
+	assert_int_equal(admit(&fx, &disks, 2, disk_a, false), ERR_PERM);
+	disk_fixture_free(&fx.d);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(bytes_are_as_documented),
-		cmocka_unit_test(the_first_disk_is_the_only_one),
-		cmocka_unit_test(a_replacement_is_approved_once),
-		cmocka_unit_test(the_cluster_knows_more),
-		cmocka_unit_test(a_refused_founder_refuses_all),
-		cmocka_unit_test(nothing_is_forgotten_in_silence),
-		cmocka_unit_test(power_cuts),
-		cmocka_unit_test(a_full_disk_lets_nobody_in),
+		cmocka_unit_test(test_file_matches_golden_bytes),
+		cmocka_unit_test(test_only_first_seen_disk_is_admitted),
+		cmocka_unit_test(test_approval_admits_one_replacement),
+		cmocka_unit_test(test_disk_ids_are_learned_from_node_table),
+		cmocka_unit_test(test_rejected_bootstrap_node_rejects_all_peers),
+		cmocka_unit_test(test_corruption_is_repaired_or_reported),
+		cmocka_unit_test(test_updates_survive_power_loss),
+		cmocka_unit_test(test_write_error_rejects_new_peer),
 	};
 
-	log_set_sink(quiet, NULL);
+	log_set_sink(no_log, NULL);
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

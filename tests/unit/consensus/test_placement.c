@@ -1,8 +1,8 @@
-/* The planner: a few plans by hand, then random clusters that are taken through
- * random trouble to rest.  After every step of every plan the rules of consensus/cluster/placement.h
- * are checked; at rest, that nothing is left which should and could be better.
+/* Tests the placement planner (consensus/cluster/placement.h) with fixed scenarios and with random
+ * clusters that undergo random events. Each step of a plan is checked against the safety rules.
+ * When the planner has converged, the placement must be complete and balanced.
  *
- * The clusters come from PLACEMENT_SEED (default 1) on, PLACEMENT_RUNS of them. */
+ * PLACEMENT_SEED sets the first seed (default 1), and PLACEMENT_RUNS the number of clusters. */
 #include "base/alloc.h"
 #include "base/rand.h"
 #include "consensus/cluster/placement.h"
@@ -15,28 +15,29 @@
 
 #include <cmocka.h>
 
-#define SHARDS_TRIED 64
+#define MAX_TEST_SHARDS 64
 
-struct story {
-	struct placement_cluster w;
-	struct placement_shard shard[SHARDS_TRIED];
+struct fixture {
+	struct placement_cluster cluster;
+	struct placement_shard shard[MAX_TEST_SHARDS];
 	struct rand rand;
 	uint64_t seed;
-	unsigned steps, stuck; /* carried out; of the last plan */
+	unsigned steps; /* applied so far */
+	unsigned stuck; /* shards that the last plan reported as stuck */
 };
 
-#define CHECK(st, cond, ...)                                                               \
+#define CHECK(fx, cond, ...)                                                               \
 	do {                                                                               \
 		if (!(cond)) {                                                             \
-			print_error("seed %llu step %u: ", (unsigned long long)(st)->seed, \
-				    (st)->steps);                                          \
+			print_error("seed %llu step %u: ", (unsigned long long)(fx)->seed, \
+				    (fx)->steps);                                          \
 			print_error(__VA_ARGS__);                                          \
 			print_error("\n");                                                 \
 			fail();                                                            \
 		}                                                                          \
 	} while (0)
 
-static struct placement_replica *at(struct placement_shard *s, uint8_t id)
+static struct placement_replica *find_replica(struct placement_shard *s, uint8_t id)
 {
 	unsigned i;
 
@@ -46,319 +47,329 @@ static struct placement_replica *at(struct placement_shard *s, uint8_t id)
 	return NULL;
 }
 
-static unsigned n_voters(const struct placement_shard *s, const struct placement_cluster *w,
+static unsigned n_voters(const struct placement_shard *s, const struct placement_cluster *cluster,
 			 bool up_only)
 {
 	unsigned i, n = 0;
 
 	for (i = 0; i < s->n; i++)
-		n += s->replica[i].voter && (!up_only || w->node[s->replica[i].node].up);
+		n += s->replica[i].voter && (!up_only || cluster->node[s->replica[i].node].up);
 	return n;
 }
 
-static bool is_leaving(const struct placement_cluster *w, uint8_t id)
+static bool is_leaving(const struct placement_cluster *cluster, uint8_t id)
 {
-	return w->node[id].state == NODE_STATE_LEAVING || w->node[id].state == NODE_STATE_GONE;
+	return cluster->node[id].state == NODE_STATE_LEAVING ||
+	       cluster->node[id].state == NODE_STATE_GONE;
 }
 
-/* ---- what a step must obey ------------------------------------------------------ */
+/* ---- Safety rules for each step ---- */
 
-static void check_step(struct story *st, const struct placement_step *p)
+static void check_step(struct fixture *fx, const struct placement_step *p)
 {
-	struct placement_shard *s = &st->shard[p->shard];
-	struct placement_replica *r = at(s, p->node);
-	const struct placement_node *n = &st->w.node[p->node];
+	struct placement_shard *s = &fx->shard[p->shard];
+	struct placement_replica *r = find_replica(s, p->node);
+	const struct placement_node *n = &fx->cluster.node[p->node];
 
-	CHECK(st, s->leader && !s->busy, "shard %u: busy or without a leader", p->shard);
-	CHECK(st, p->reason[0], "shard %u: no reason", p->shard);
+	CHECK(fx, s->leader && !s->busy, "shard %u: busy or without a leader", p->shard);
+	CHECK(fx, p->reason[0], "shard %u: no reason", p->shard);
 	switch (p->op) {
 	case PLACEMENT_ADD:
-		CHECK(st, !r, "shard %u: node %u twice", p->shard, p->node);
-		CHECK(st, n->state == NODE_STATE_ACTIVE && n->up, "shard %u: added on node %u, %s",
+		CHECK(fx, !r, "shard %u: node %u already has a replica", p->shard, p->node);
+		CHECK(fx, n->state == NODE_STATE_ACTIVE && n->up, "shard %u: added on node %u, %s",
 		      p->shard, p->node, node_state_name(n->state));
 		break;
 	case PLACEMENT_PROMOTE:
-		CHECK(st, r && !r->voter && r->ready, "shard %u: promoted node %u before its time",
+		CHECK(fx, r && !r->voter && r->ready, "shard %u: node %u is not a ready standby",
 		      p->shard, p->node);
 		break;
 	case PLACEMENT_REMOVE:
-		CHECK(st, r && p->node != s->leader, "shard %u: removed node %u", p->shard,
+		CHECK(fx, r && p->node != s->leader, "shard %u: removed node %u", p->shard,
 		      p->node);
 		if (r->voter) {
-			unsigned v = n_voters(s, &st->w, false) - 1;
-			unsigned up = n_voters(s, &st->w, true) - n->up;
+			unsigned v = n_voters(s, &fx->cluster, false) - 1;
+			unsigned up = n_voters(s, &fx->cluster, true) - n->up;
 
-			CHECK(st, v >= st->w.factor, "shard %u: %u voters left", p->shard, v);
-			CHECK(st, up >= v / 2 + 1, "shard %u: %u of %u up", p->shard, up, v);
+			CHECK(fx, v >= fx->cluster.factor, "shard %u: %u voters left", p->shard, v);
+			CHECK(fx, up >= v / 2 + 1, "shard %u: %u of %u up", p->shard, up, v);
 		}
 		break;
 	case PLACEMENT_TRANSFER:
-		CHECK(st,
+		CHECK(fx,
 		      r && r->voter && r->ready && n->up && p->from == s->leader &&
 			      p->node != p->from &&
 			      (n->state == NODE_STATE_ACTIVE || n->state == NODE_STATE_CORDONED ||
-			       (n->state == NODE_STATE_DRAINING && is_leaving(&st->w, p->from))),
+			       (n->state == NODE_STATE_DRAINING &&
+				is_leaving(&fx->cluster, p->from))),
 		      "shard %u: led by node %u, %s", p->shard, p->node, node_state_name(n->state));
 		break;
 	}
 }
 
-static unsigned in_a_move(const struct story *st)
+static unsigned count_moving(const struct fixture *fx)
 {
 	unsigned i, n = 0;
 
-	for (i = 0; i < st->w.n_shards; i++) {
-		unsigned v = n_voters(&st->shard[i], &st->w, false);
+	for (i = 0; i < fx->cluster.n_shards; i++) {
+		unsigned v = n_voters(&fx->shard[i], &fx->cluster, false);
 
-		n += st->shard[i].leader && v < st->shard[i].n;
+		n += fx->shard[i].leader && v < fx->shard[i].n;
 	}
 	return n;
 }
 
-static void check_plan(struct story *st, const struct placement_plan *p)
+static void check_plan(struct fixture *fx, const struct placement_plan *p)
 {
 	unsigned i, k, adds = 0, transfers = 0;
 
 	for (i = 0; i < p->n; i++) {
 		for (k = 0; k < i; k++)
-			CHECK(st, p->step[k].shard != p->step[i].shard,
+			CHECK(fx, p->step[k].shard != p->step[i].shard,
 			      "shard %u: two steps at a time", p->step[i].shard);
 		adds += p->step[i].op == PLACEMENT_ADD;
 		transfers += p->step[i].op == PLACEMENT_TRANSFER;
-		check_step(st, &p->step[i]);
+		check_step(fx, &p->step[i]);
 	}
-	CHECK(st, !adds || in_a_move(st) + adds <= placement_default_limits.moves_max,
-	      "%u shards in a move and %u more", in_a_move(st), adds);
-	CHECK(st, transfers <= placement_default_limits.transfers_max, "%u hand-overs", transfers);
+	CHECK(fx, !adds || count_moving(fx) + adds <= placement_default_limits.moves_max,
+	      "%u shards are moving and %u more start", count_moving(fx), adds);
+	CHECK(fx, transfers <= placement_default_limits.transfers_max, "%u transfers", transfers);
 }
 
-/* ---- what is to be seen at rest --------------------------------------------------- */
+/* ---- Expected state after convergence ---- */
 
-static bool same_rack(const struct placement_cluster *w, uint8_t a, uint8_t b)
+static bool same_rack(const struct placement_cluster *cluster, uint8_t a, uint8_t b)
 {
-	return a == b || (w->node[a].rack[0] && strcmp(w->node[a].rack, w->node[b].rack) == 0);
+	return a == b || (cluster->node[a].rack[0] &&
+			  strcmp(cluster->node[a].rack, cluster->node[b].rack) == 0);
 }
 
-static unsigned shares(const struct story *st, const struct placement_shard *s, uint8_t id,
-		       uint8_t but)
+/* Counts the shard's other replicas in the rack of node `id`, ignoring node `excluded` and nodes
+ * that are leaving. */
+static unsigned rack_neighbors(const struct fixture *fx, const struct placement_shard *s,
+			       uint8_t id, uint8_t excluded)
 {
 	unsigned i, n = 0;
 
 	for (i = 0; i < s->n; i++)
-		n += s->replica[i].node != but && s->replica[i].node != id &&
-		     !is_leaving(&st->w, s->replica[i].node) &&
-		     same_rack(&st->w, s->replica[i].node, id);
+		n += s->replica[i].node != excluded && s->replica[i].node != id &&
+		     !is_leaving(&fx->cluster, s->replica[i].node) &&
+		     same_rack(&fx->cluster, s->replica[i].node, id);
 	return n;
 }
 
-static bool is_place(const struct story *st, struct placement_shard *s, uint8_t id)
+static bool is_candidate(const struct fixture *fx, struct placement_shard *s, uint8_t id)
 {
-	return st->w.node[id].state == NODE_STATE_ACTIVE && st->w.node[id].up && !at(s, id);
+	return fx->cluster.node[id].state == NODE_STATE_ACTIVE && fx->cluster.node[id].up &&
+	       !find_replica(s, id);
 }
 
-static bool has_place(const struct story *st, struct placement_shard *s)
+static bool has_candidate(const struct fixture *fx, struct placement_shard *s)
 {
 	uint8_t id;
 
 	for (id = 1; id < NODE_ID_LIMIT; id++)
-		if (is_place(st, s, id))
+		if (is_candidate(fx, s, id))
 			return true;
 	return false;
 }
 
-static void check_shard_at_rest(struct story *st, uint32_t i)
+static void check_final_replicas(struct fixture *fx, uint32_t i)
 {
-	struct placement_shard *s = &st->shard[i];
-	unsigned k, v = n_voters(s, &st->w, false);
+	struct placement_shard *s = &fx->shard[i];
+	unsigned k, v = n_voters(s, &fx->cluster, false);
 	uint8_t id;
 
 	if (!s->leader)
 		return;
-	CHECK(st, v == s->n, "shard %u rests with a standby", i);
-	CHECK(st, v <= st->w.factor || st->stuck,
-	      "shard %u rests with %u voters and nobody was told", i, v);
-	if (v > st->w.factor) /* too few are up to remove one */
+	CHECK(fx, v == s->n, "shard %u still has a standby", i);
+	CHECK(fx, v <= fx->cluster.factor || fx->stuck,
+	      "shard %u has %u voters but is not reported as stuck", i, v);
+	if (v > fx->cluster.factor) /* too few voters are up to remove one */
 		return;
-	if (has_place(st, s))
-		CHECK(st, v >= st->w.factor, "shard %u rests with %u voters", i, v);
+	if (has_candidate(fx, s))
+		CHECK(fx, v >= fx->cluster.factor, "shard %u has only %u voters", i, v);
 	for (k = 0; k < s->n; k++) {
 		uint8_t a = s->replica[k].node;
 
-		CHECK(st, !is_leaving(&st->w, a) || !has_place(st, s),
-		      "shard %u rests on leaving node %u", i, a);
-		if (st->w.node[a].state != NODE_STATE_ACTIVE)
+		CHECK(fx, !is_leaving(&fx->cluster, a) || !has_candidate(fx, s),
+		      "shard %u is still on leaving node %u", i, a);
+		if (fx->cluster.node[a].state != NODE_STATE_ACTIVE)
 			continue;
 		for (id = 1; id < NODE_ID_LIMIT; id++)
-			if (is_place(st, s, id))
-				CHECK(st, shares(st, s, id, a) >= shares(st, s, a, 0),
+			if (is_candidate(fx, s, id))
+				CHECK(fx,
+				      rack_neighbors(fx, s, id, a) >= rack_neighbors(fx, s, a, 0),
 				      "shard %u: node %u shares a rack, node %u "
 				      "would not",
 				      i, a, id);
 	}
 }
 
-static void check_leader_at_rest(struct story *st, uint32_t i)
+static void check_final_leader(struct fixture *fx, uint32_t i)
 {
-	struct placement_shard *s = &st->shard[i];
-	enum node_state ls = st->w.node[s->leader].state;
+	struct placement_shard *s = &fx->shard[i];
+	enum node_state leader_state = fx->cluster.node[s->leader].state;
 	unsigned k;
 
 	if (!s->leader)
 		return;
 	for (k = 0; k < s->n; k++) {
 		uint8_t id = s->replica[k].node;
-		enum node_state h = st->w.node[id].state;
+		enum node_state state = fx->cluster.node[id].state;
 
-		if (id == s->leader || !st->w.node[id].up ||
-		    (h != NODE_STATE_ACTIVE && h != NODE_STATE_CORDONED))
+		if (id == s->leader || !fx->cluster.node[id].up ||
+		    (state != NODE_STATE_ACTIVE && state != NODE_STATE_CORDONED))
 			continue;
-		CHECK(st, ls == NODE_STATE_ACTIVE || ls == NODE_STATE_CORDONED,
-		      "shard %u rests led by node %u, %s", i, s->leader, node_state_name(ls));
-		CHECK(st,
-		      placement_count_leaders(&st->w, s->leader) <
-			      placement_count_leaders(&st->w, id) +
+		CHECK(fx, leader_state == NODE_STATE_ACTIVE || leader_state == NODE_STATE_CORDONED,
+		      "shard %u is still led by node %u, %s", i, s->leader,
+		      node_state_name(leader_state));
+		CHECK(fx,
+		      placement_count_leaders(&fx->cluster, s->leader) <
+			      placement_count_leaders(&fx->cluster, id) +
 				      placement_default_limits.leader_slack,
 		      "shard %u: node %u leads %u, node %u %u", i, s->leader,
-		      placement_count_leaders(&st->w, s->leader), id,
-		      placement_count_leaders(&st->w, id));
+		      placement_count_leaders(&fx->cluster, s->leader), id,
+		      placement_count_leaders(&fx->cluster, id));
 	}
 }
 
-static void check_loads_at_rest(struct story *st, uint32_t i)
+static void check_final_balance(struct fixture *fx, uint32_t i)
 {
-	struct placement_shard *s = &st->shard[i];
+	struct placement_shard *s = &fx->shard[i];
 	unsigned k;
 	uint8_t id;
 
-	if (!s->leader || n_voters(s, &st->w, false) != st->w.factor)
+	if (!s->leader || n_voters(s, &fx->cluster, false) != fx->cluster.factor)
 		return;
 	for (k = 0; k < s->n; k++) {
 		uint8_t a = s->replica[k].node;
 
 		for (id = 1; id < NODE_ID_LIMIT; id++) {
-			if (!is_place(st, s, id) || st->w.node[a].state != NODE_STATE_ACTIVE ||
-			    shares(st, s, id, a) > shares(st, s, a, 0))
+			if (!is_candidate(fx, s, id) ||
+			    fx->cluster.node[a].state != NODE_STATE_ACTIVE ||
+			    rack_neighbors(fx, s, id, a) > rack_neighbors(fx, s, a, 0))
 				continue;
-			CHECK(st,
-			      placement_count_replicas(&st->w, a) <
-				      placement_count_replicas(&st->w, id) +
+			CHECK(fx,
+			      placement_count_replicas(&fx->cluster, a) <
+				      placement_count_replicas(&fx->cluster, id) +
 					      placement_default_limits.replica_slack,
 			      "shard %u: node %u has %u replicas, node %u %u", i, a,
-			      placement_count_replicas(&st->w, a), id,
-			      placement_count_replicas(&st->w, id));
+			      placement_count_replicas(&fx->cluster, a), id,
+			      placement_count_replicas(&fx->cluster, id));
 		}
 	}
 }
 
-/* ---- the stories -------------------------------------------------------------------- */
+/* ---- Random clusters ---- */
 
-/* Standbys catch up, leaders that are down are followed by another voter. */
-static void time_passes(struct story *st, bool all)
+/* Lets replicas catch up, and replaces leaders that are down. Unless `reliable` is set, only some
+ * replicas catch up and some shards become busy. */
+static void advance_time(struct fixture *fx, bool reliable)
 {
 	uint32_t i;
 	unsigned k;
 
-	for (i = 0; i < st->w.n_shards; i++) {
-		struct placement_shard *s = &st->shard[i];
+	for (i = 0; i < fx->cluster.n_shards; i++) {
+		struct placement_shard *s = &fx->shard[i];
 
 		for (k = 0; k < s->n; k++) {
 			struct placement_replica *r = &s->replica[k];
 
-			if (!st->w.node[r->node].up)
+			if (!fx->cluster.node[r->node].up)
 				r->ready = false;
-			else if (all || rand_below(&st->rand, 3) == 0)
+			else if (reliable || rand_below(&fx->rand, 3) == 0)
 				r->ready = true;
 		}
-		s->busy = !all && rand_below(&st->rand, 10) == 0;
-		if (s->leader && st->w.node[s->leader].up)
+		s->busy = !reliable && rand_below(&fx->rand, 10) == 0;
+		if (s->leader && fx->cluster.node[s->leader].up)
 			continue;
 		s->leader = 0;
-		if (n_voters(s, &st->w, true) < n_voters(s, &st->w, false) / 2 + 1)
+		if (n_voters(s, &fx->cluster, true) < n_voters(s, &fx->cluster, false) / 2 + 1)
 			continue;
-		k = (unsigned)rand_below(&st->rand, s->n);
-		while (!s->replica[k].voter || !st->w.node[s->replica[k].node].up)
+		k = (unsigned)rand_below(&fx->rand, s->n);
+		while (!s->replica[k].voter || !fx->cluster.node[s->replica[k].node].up)
 			k = (k + 1) % s->n;
 		s->leader = s->replica[k].node;
 	}
 }
 
-/* One plan, carried out in whole or in part; how many steps it had. */
-static unsigned round_of(struct story *st, bool all)
+/* Computes and checks one plan, and applies it. Unless `reliable` is set, some steps are skipped.
+ * Returns the number of steps in the plan. */
+static unsigned run_round(struct fixture *fx, bool reliable)
 {
 	struct placement_plan p;
 	unsigned i;
 
-	time_passes(st, all);
-	placement_plan(&st->w, &placement_default_limits, &p);
-	check_plan(st, &p);
-	st->stuck = p.n_stuck;
+	advance_time(fx, reliable);
+	placement_plan(&fx->cluster, &placement_default_limits, &p);
+	check_plan(fx, &p);
+	fx->stuck = p.n_stuck;
 	for (i = 0; i < p.n; i++) {
-		if (!all && rand_below(&st->rand, 4) == 0)
+		if (!reliable && rand_below(&fx->rand, 4) == 0)
 			continue;
-		placement_apply(&st->w, &p.step[i]);
-		st->steps++;
+		placement_apply(&fx->cluster, &p.step[i]);
+		fx->steps++;
 	}
 	return p.n;
 }
 
-static unsigned nodes_in(const struct story *st, enum node_state state)
+static unsigned count_nodes_in_state(const struct fixture *fx, enum node_state state)
 {
 	unsigned id, n = 0;
 
 	for (id = 1; id < NODE_ID_LIMIT; id++)
-		n += st->w.node[id].state == state;
+		n += fx->cluster.node[id].state == state;
 	return n;
 }
 
-static void label(struct story *st, uint8_t id)
+static void assign_random_rack(struct fixture *fx, uint8_t id)
 {
-	if (rand_below(&st->rand, 3))
-		snprintf(st->w.node[id].rack, sizeof st->w.node[id].rack, "rack-%u",
-			 (unsigned)rand_below(&st->rand, 4));
+	if (rand_below(&fx->rand, 3))
+		snprintf(fx->cluster.node[id].rack, sizeof fx->cluster.node[id].rack, "rack-%u",
+			 (unsigned)rand_below(&fx->rand, 4));
 }
 
-/* An operator wants a replica elsewhere; where that is nonsense it is asked for all
- * the same. */
-static void wish(struct story *st, uint8_t to)
+/* Simulates an operator's request to move a random replica to node `to`. It may be infeasible. */
+static void request_random_move(struct fixture *fx, uint8_t to)
 {
-	struct placement_shard *s = &st->shard[rand_below(&st->rand, st->w.n_shards)];
+	struct placement_shard *s = &fx->shard[rand_below(&fx->rand, fx->cluster.n_shards)];
 
-	s->from = s->replica[rand_below(&st->rand, s->n)].node;
+	s->from = s->replica[rand_below(&fx->rand, s->n)].node;
 	s->to = to;
 	s->held = true;
 	if (s->from == to)
 		s->from = s->to = 0;
 }
 
-/* As consensus/cluster/reconcile.c does it: a wish that is fulfilled is none. */
-static void wishes_end(struct story *st, bool all)
+/* Clears completed move requests, as consensus/cluster/reconcile.c does, or all if `all` is set. */
+static void clear_move_requests(struct fixture *fx, bool all)
 {
 	uint32_t i;
 
-	for (i = 0; i < st->w.n_shards; i++) {
-		struct placement_shard *s = &st->shard[i];
+	for (i = 0; i < fx->cluster.n_shards; i++) {
+		struct placement_shard *s = &fx->shard[i];
 
-		if (!all && s->from && (at(s, s->from) || !at(s, s->to)))
+		if (!all && s->from && (find_replica(s, s->from) || !find_replica(s, s->to)))
 			continue;
 		s->from = s->to = 0;
 		s->held = false;
 	}
 }
 
-static void trouble(struct story *st)
+static void random_event(struct fixture *fx)
 {
-	uint8_t id = (uint8_t)(1 + rand_below(&st->rand, 12));
-	struct placement_node *n = &st->w.node[id];
+	uint8_t id = (uint8_t)(1 + rand_below(&fx->rand, 12));
+	struct placement_node *n = &fx->cluster.node[id];
 
-	switch (rand_below(&st->rand, 7)) {
+	switch (rand_below(&fx->rand, 7)) {
 	case 6:
-		wish(st, id);
+		request_random_move(fx, id);
 		break;
-	case 0: /* a new node, or one that comes back empty under a new number */
+	case 0: /* add a node */
 		if (n->state == NODE_STATE_NONE) {
 			n->state = NODE_STATE_ACTIVE;
 			n->up = true;
-			label(st, id);
+			assign_random_rack(fx, id);
 		}
 		break;
 	case 1:
@@ -367,84 +378,86 @@ static void trouble(struct story *st)
 		break;
 	case 2:
 		if (n->state != NODE_STATE_NONE && n->state != NODE_STATE_GONE)
-			n->state = (enum node_state)(NODE_STATE_ACTIVE + rand_below(&st->rand, 3));
+			n->state = (enum node_state)(NODE_STATE_ACTIVE + rand_below(&fx->rand, 3));
 		break;
 	case 3:
-		if (n->state == NODE_STATE_ACTIVE && nodes_in(st, NODE_STATE_ACTIVE) > st->w.factor)
+		if (n->state == NODE_STATE_ACTIVE &&
+		    count_nodes_in_state(fx, NODE_STATE_ACTIVE) > fx->cluster.factor)
 			n->state = NODE_STATE_LEAVING;
 		break;
 	case 4:
 		if (n->state == NODE_STATE_ACTIVE && !n->up &&
-		    nodes_in(st, NODE_STATE_ACTIVE) > st->w.factor) {
+		    count_nodes_in_state(fx, NODE_STATE_ACTIVE) > fx->cluster.factor) {
 			n->state = NODE_STATE_GONE;
-			n->successor = (uint8_t)rand_below(&st->rand, 12);
+			n->successor = (uint8_t)rand_below(&fx->rand, 12);
 		}
 		break;
 	default:
-		if (rand_below(&st->rand, 8) == 0)
-			st->w.factor = 1 + (unsigned)rand_below(&st->rand, 3) * 2;
+		if (rand_below(&fx->rand, 8) == 0)
+			fx->cluster.factor = 1 + (unsigned)rand_below(&fx->rand, 3) * 2;
 	}
 }
 
-static void story_init(struct story *st, uint64_t seed)
+static void init_random_cluster(struct fixture *fx, uint64_t seed)
 {
 	unsigned nodes, i, k;
 
-	memset(st, 0, sizeof *st);
-	st->seed = seed;
-	rand_seeded(&st->rand, seed);
-	st->w.shard = st->shard;
-	st->w.factor = 1 + (unsigned)rand_below(&st->rand, 3) * 2;
-	st->w.n_shards = 1 + (uint32_t)rand_below(&st->rand, SHARDS_TRIED);
-	nodes = st->w.factor + (unsigned)rand_below(&st->rand, 6);
+	memset(fx, 0, sizeof *fx);
+	fx->seed = seed;
+	rand_seeded(&fx->rand, seed);
+	fx->cluster.shard = fx->shard;
+	fx->cluster.factor = 1 + (unsigned)rand_below(&fx->rand, 3) * 2;
+	fx->cluster.n_shards = 1 + (uint32_t)rand_below(&fx->rand, MAX_TEST_SHARDS);
+	nodes = fx->cluster.factor + (unsigned)rand_below(&fx->rand, 6);
 	for (i = 1; i <= nodes; i++) {
-		st->w.node[i].state = NODE_STATE_ACTIVE;
-		st->w.node[i].up = true;
-		label(st, (uint8_t)i);
+		fx->cluster.node[i].state = NODE_STATE_ACTIVE;
+		fx->cluster.node[i].up = true;
+		assign_random_rack(fx, (uint8_t)i);
 	}
-	for (i = 0; i < st->w.n_shards; i++) {
-		struct placement_shard *s = &st->shard[i];
+	for (i = 0; i < fx->cluster.n_shards; i++) {
+		struct placement_shard *s = &fx->shard[i];
 
-		/* Half of them all on the first nodes, as a cluster that grew. */
-		for (k = 0; s->n < st->w.factor; k++) {
-			uint8_t id = (uint8_t)(1 + (i % 2 ? rand_below(&st->rand, nodes) : k));
-			if (!at(s, id))
+		/* Put half of the shards on the first nodes, as in a cluster that has grown. */
+		for (k = 0; s->n < fx->cluster.factor; k++) {
+			uint8_t id = (uint8_t)(1 + (i % 2 ? rand_below(&fx->rand, nodes) : k));
+			if (!find_replica(s, id))
 				s->replica[s->n++] = (struct placement_replica){ id, true, true };
 		}
 		s->leader = s->replica[0].node;
 	}
 }
 
-static void rest(struct story *st)
+static void converge(struct fixture *fx)
 {
 	unsigned rounds = 0;
 
-	while (round_of(st, true)) {
+	while (run_round(fx, true)) {
 		rounds++;
-		CHECK(st, rounds < 60 * st->w.n_shards + 60, "no rest in %u rounds", rounds);
-		wishes_end(st, false);
+		CHECK(fx, rounds < 60 * fx->cluster.n_shards + 60, "no convergence in %u rounds",
+		      rounds);
+		clear_move_requests(fx, false);
 	}
 }
 
-static void to_rest(struct story *st)
+static void converge_and_check(struct fixture *fx)
 {
 	bool settled = true;
 	uint32_t i;
 
-	rest(st);
-	wishes_end(st, true); /* what can never be */
-	rest(st);
-	for (i = 0; i < st->w.n_shards; i++)
-		settled &= st->shard[i].leader != 0 && st->shard[i].n <= st->w.factor;
-	for (i = 0; i < st->w.n_shards; i++) {
-		check_shard_at_rest(st, i);
-		check_leader_at_rest(st, i);
-		if (settled) /* else a move that cannot go on is counted */
-			check_loads_at_rest(st, i);
+	converge(fx);
+	clear_move_requests(fx, true); /* the remaining requests are infeasible */
+	converge(fx);
+	for (i = 0; i < fx->cluster.n_shards; i++)
+		settled &= fx->shard[i].leader != 0 && fx->shard[i].n <= fx->cluster.factor;
+	for (i = 0; i < fx->cluster.n_shards; i++) {
+		check_final_replicas(fx, i);
+		check_final_leader(fx, i);
+		if (settled) /* a blocked move would distort the replica counts */
+			check_final_balance(fx, i);
 	}
 }
 
-static void test_random_clusters_come_to_rest(void **state)
+static void test_random_clusters_converge(void **state)
 {
 	const char *from = getenv("PLACEMENT_SEED"), *runs = getenv("PLACEMENT_RUNS");
 	uint64_t seed = from ? strtoull(from, NULL, 10) : 1;
@@ -455,124 +468,126 @@ static void test_random_clusters_come_to_rest(void **state)
 	print_message("placement: seeds %llu to %llu\n", (unsigned long long)seed,
 		      (unsigned long long)(seed + n - 1));
 	for (i = 0; i < n; i++) {
-		struct story *st = xcalloc(1, sizeof *st);
+		struct fixture *fx = xcalloc(1, sizeof *fx);
 
-		story_init(st, seed + i);
-		to_rest(st);
+		init_random_cluster(fx, seed + i);
+		converge_and_check(fx);
 		for (k = 0; k < 60; k++) {
-			trouble(st);
-			round_of(st, false);
+			random_event(fx);
+			run_round(fx, false);
 		}
-		to_rest(st);
-		/* All who can come back do. */
+		converge_and_check(fx);
+		/* Restart all nodes that are not permanently gone. */
 		for (k = 1; k < NODE_ID_LIMIT; k++)
-			if (st->w.node[k].state != NODE_STATE_GONE)
-				st->w.node[k].up = st->w.node[k].state != NODE_STATE_NONE;
-		to_rest(st);
-		steps += st->steps;
-		free(st);
+			if (fx->cluster.node[k].state != NODE_STATE_GONE)
+				fx->cluster.node[k].up = fx->cluster.node[k].state !=
+							 NODE_STATE_NONE;
+		converge_and_check(fx);
+		steps += fx->steps;
+		free(fx);
 	}
 	print_message("placement: %u steps\n", steps);
 }
 
-/* ---- by hand -------------------------------------------------------------------------- */
+/* ---- Fixed scenarios ---- */
 
-static void three_nodes(struct story *st, uint32_t shards)
+static void init_three_nodes(struct fixture *fx, uint32_t shards)
 {
 	uint32_t i;
 	uint8_t k;
 
-	memset(st, 0, sizeof *st);
-	st->w.shard = st->shard;
-	st->w.factor = 3;
-	st->w.n_shards = shards;
+	memset(fx, 0, sizeof *fx);
+	fx->cluster.shard = fx->shard;
+	fx->cluster.factor = 3;
+	fx->cluster.n_shards = shards;
 	for (k = 1; k <= 3; k++)
-		st->w.node[k] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
+		fx->cluster.node[k] = (struct placement_node){ .state = NODE_STATE_ACTIVE,
+							       .up = true };
 	for (i = 0; i < shards; i++) {
 		for (k = 1; k <= 3; k++)
-			st->shard[i].replica[st->shard[i].n++] =
+			fx->shard[i].replica[fx->shard[i].n++] =
 				(struct placement_replica){ k, true, true };
-		st->shard[i].leader = (uint8_t)(1 + i % 3);
+		fx->shard[i].leader = (uint8_t)(1 + i % 3);
 	}
 }
 
-static void test_a_cluster_at_rest_is_left_alone(void **state)
+static void test_balanced_cluster_needs_no_steps(void **state)
 {
-	struct story st;
+	struct fixture fx;
 	struct placement_plan p;
 
 	(void)state;
-	three_nodes(&st, 16); /* leads 6, 5, 5 */
-	placement_plan(&st.w, &placement_default_limits, &p);
+	init_three_nodes(&fx, 16); /* the nodes lead 6, 5 and 5 shards */
+	placement_plan(&fx.cluster, &placement_default_limits, &p);
 	assert_int_equal(p.n, 0);
 	assert_int_equal(p.n_stuck, 0);
 }
 
-static void test_leaders_leave_a_draining_node_and_stay_away(void **state)
+static void test_draining_node_loses_leaderships(void **state)
 {
-	struct story st;
+	struct fixture fx;
 	struct placement_plan p;
 
 	(void)state;
-	three_nodes(&st, 16);
-	st.w.node[2].state = NODE_STATE_DRAINING;
-	placement_plan(&st.w, &placement_default_limits, &p);
-	assert_int_equal(p.n, 4); /* of 5: transfers_max */
+	init_three_nodes(&fx, 16);
+	fx.cluster.node[2].state = NODE_STATE_DRAINING;
+	placement_plan(&fx.cluster, &placement_default_limits, &p);
+	assert_int_equal(p.n, 4); /* five are needed, but transfers_max is 4 */
 	assert_int_equal(p.step[0].op, PLACEMENT_TRANSFER);
 	assert_int_equal(p.step[0].from, 2);
 	assert_string_equal(p.step[0].reason, "leader node 2 is draining");
-	rest(&st);
-	assert_int_equal(placement_count_leaders(&st.w, 2), 0);
-	assert_int_equal(placement_count_leaders(&st.w, 1), 8);
-	assert_int_equal(placement_count_replicas(&st.w, 2), 16);
-	/* Back: a third each again, as far as the slack goes. */
-	st.w.node[2].state = NODE_STATE_ACTIVE;
-	rest(&st);
-	assert_true(placement_count_leaders(&st.w, 2) >= 5);
+	converge(&fx);
+	assert_int_equal(placement_count_leaders(&fx.cluster, 2), 0);
+	assert_int_equal(placement_count_leaders(&fx.cluster, 1), 8);
+	assert_int_equal(placement_count_replicas(&fx.cluster, 2), 16);
+	/* Once reactivated, node 2 leads about a third of the shards again. */
+	fx.cluster.node[2].state = NODE_STATE_ACTIVE;
+	converge(&fx);
+	assert_true(placement_count_leaders(&fx.cluster, 2) >= 5);
 }
 
-static void test_a_replacement_comes_before_the_removal(void **state)
+static void test_replacement_is_added_before_removal(void **state)
 {
 	static const enum placement_op want[] = { PLACEMENT_TRANSFER, PLACEMENT_ADD,
 						  PLACEMENT_PROMOTE, PLACEMENT_REMOVE };
-	struct story st;
+	struct fixture fx;
 	struct placement_plan p;
 	unsigned i;
 
 	(void)state;
-	three_nodes(&st, 1);
-	st.w.node[1].state = NODE_STATE_LEAVING;
-	st.w.node[1].successor = 9;
-	st.w.node[8] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
-	st.w.node[9] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
+	init_three_nodes(&fx, 1);
+	fx.cluster.node[1].state = NODE_STATE_LEAVING;
+	fx.cluster.node[1].successor = 9;
+	fx.cluster.node[8] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
+	fx.cluster.node[9] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
 	for (i = 0; i < 4; i++) {
-		time_passes(&st, true);
-		placement_plan(&st.w, &placement_default_limits, &p);
+		advance_time(&fx, true);
+		placement_plan(&fx.cluster, &placement_default_limits, &p);
 		assert_int_equal(p.n, 1);
 		assert_int_equal(p.step[0].op, want[i]);
 		if (want[i] == PLACEMENT_ADD)
 			assert_int_equal(p.step[0].node, 9);
-		placement_apply(&st.w, &p.step[0]);
+		placement_apply(&fx.cluster, &p.step[0]);
 	}
 	assert_int_equal(p.step[0].node, 1);
-	placement_plan(&st.w, &placement_default_limits, &p);
+	placement_plan(&fx.cluster, &placement_default_limits, &p);
 	assert_int_equal(p.n, 0);
 }
 
-static void test_who_has_nowhere_to_go_is_told(void **state)
+static void test_irreplaceable_replica_is_reported_as_stuck(void **state)
 {
-	struct story st;
+	struct fixture fx;
 	struct placement_plan p;
 
 	(void)state;
-	three_nodes(&st, 12);
-	st.w.node[3].state = NODE_STATE_LEAVING;
-	rest(&st);
-	placement_plan(&st.w, &placement_default_limits, &p);
+	init_three_nodes(&fx, 12);
+	fx.cluster.node[3].state = NODE_STATE_LEAVING;
+	converge(&fx);
+	placement_plan(&fx.cluster, &placement_default_limits, &p);
 	assert_int_equal(p.n, 0);
 	assert_int_equal(p.n_stuck, 12);
 	assert_string_equal(p.stuck[0].reason, "no node can replace node 3, which is leaving");
-	assert_int_equal(placement_count_leaders(&st.w, 3), 0);
+	assert_int_equal(placement_count_leaders(&fx.cluster, 3), 0);
 }
 
 static const struct placement_step *step_of(const struct placement_plan *p, uint32_t shard)
@@ -585,127 +600,128 @@ static const struct placement_step *step_of(const struct placement_plan *p, uint
 	return NULL;
 }
 
-/* A move that was asked for takes that replica and no other, though the loads say
- * otherwise, and the leadership goes first. */
-static void test_a_move_that_was_asked_for(void **state)
+/* A requested move removes exactly the requested replica, even if that unbalances the cluster. If
+ * the replica is the leader, its leadership is transferred first. */
+static void test_requested_move_is_carried_out(void **state)
 {
-	static struct story s;
-	struct story *st = &s;
+	static struct fixture s;
+	struct fixture *fx = &s;
 	struct placement_plan p;
 	uint8_t id;
 	uint32_t i;
 
 	(void)state;
-	memset(st, 0, sizeof *st);
-	st->w.shard = st->shard;
-	st->w.n_shards = 4;
-	st->w.factor = 3;
+	memset(fx, 0, sizeof *fx);
+	fx->cluster.shard = fx->shard;
+	fx->cluster.n_shards = 4;
+	fx->cluster.factor = 3;
 	for (id = 1; id <= 4; id++)
-		st->w.node[id] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
+		fx->cluster.node[id] = (struct placement_node){ .state = NODE_STATE_ACTIVE,
+								.up = true };
 	for (i = 0; i < 4; i++) {
 		for (id = 1; id <= 4; id++)
 			if (id != i + 1)
-				st->shard[i].replica[st->shard[i].n++] =
+				fx->shard[i].replica[fx->shard[i].n++] =
 					(struct placement_replica){ id, true, true };
-		st->shard[i].leader = (uint8_t)(1 + (i + 1) % 4);
+		fx->shard[i].leader = (uint8_t)(1 + (i + 1) % 4);
 	}
-	placement_plan(&st->w, &placement_default_limits, &p);
+	placement_plan(&fx->cluster, &placement_default_limits, &p);
 	assert_int_equal(p.n, 0);
-	/* Shard 0 is on 2, 3, 4 and led by 2. */
-	st->shard[0].from = 2;
-	st->shard[0].to = 1;
-	st->shard[0].held = true;
-	placement_plan(&st->w, &placement_default_limits, &p);
+	/* Shard 0 is on nodes 2, 3 and 4, and node 2 leads it. */
+	fx->shard[0].from = 2;
+	fx->shard[0].to = 1;
+	fx->shard[0].held = true;
+	placement_plan(&fx->cluster, &placement_default_limits, &p);
 	assert_int_equal(step_of(&p, 0)->op, PLACEMENT_ADD);
 	assert_int_equal(step_of(&p, 0)->node, 1);
-	placement_apply(&st->w, step_of(&p, 0));
-	at(&st->shard[0], 1)->ready = true;
-	placement_plan(&st->w, &placement_default_limits, &p);
+	placement_apply(&fx->cluster, step_of(&p, 0));
+	find_replica(&fx->shard[0], 1)->ready = true;
+	placement_plan(&fx->cluster, &placement_default_limits, &p);
 	assert_int_equal(step_of(&p, 0)->op, PLACEMENT_PROMOTE);
-	placement_apply(&st->w, step_of(&p, 0));
-	/* Another voter is down: it could be removed, and is not. */
-	st->w.node[3].up = false;
-	placement_plan(&st->w, &placement_default_limits, &p);
+	placement_apply(&fx->cluster, step_of(&p, 0));
+	/* Node 3 goes down, but the planner must still remove node 2. */
+	fx->cluster.node[3].up = false;
+	placement_plan(&fx->cluster, &placement_default_limits, &p);
 	assert_int_equal(step_of(&p, 0)->op, PLACEMENT_TRANSFER);
-	placement_apply(&st->w, step_of(&p, 0));
-	st->w.node[4].up = false;
-	placement_plan(&st->w, &placement_default_limits, &p);
+	placement_apply(&fx->cluster, step_of(&p, 0));
+	fx->cluster.node[4].up = false;
+	placement_plan(&fx->cluster, &placement_default_limits, &p);
 	assert_true(!step_of(&p, 0) || step_of(&p, 0)->op == PLACEMENT_TRANSFER);
 	assert_true(p.n_stuck > 0);
-	st->w.node[4].up = true;
-	placement_plan(&st->w, &placement_default_limits, &p);
+	fx->cluster.node[4].up = true;
+	placement_plan(&fx->cluster, &placement_default_limits, &p);
 	assert_int_equal(step_of(&p, 0)->op, PLACEMENT_REMOVE);
 	assert_int_equal(step_of(&p, 0)->node, 2);
-	placement_apply(&st->w, step_of(&p, 0));
-	st->w.node[3].up = true;
-	/* Now node 1 has four replicas and node 2 two: another shard evens it out. */
-	to_rest(st);
-	assert_non_null(at(&st->shard[0], 1));
-	assert_null(at(&st->shard[0], 2));
+	placement_apply(&fx->cluster, step_of(&p, 0));
+	fx->cluster.node[3].up = true;
+	/* Node 1 now has four replicas and node 2 has two. Rebalancing must move another shard. */
+	converge_and_check(fx);
+	assert_non_null(find_replica(&fx->shard[0], 1));
+	assert_null(find_replica(&fx->shard[0], 2));
 }
 
-static void test_racks_come_before_loads(void **state)
+static void test_rack_diversity_outranks_balance(void **state)
 {
-	struct story st;
+	struct fixture fx;
 	uint32_t i;
 	uint8_t k;
 
 	(void)state;
-	three_nodes(&st, 8);
+	init_three_nodes(&fx, 8);
 	for (k = 1; k <= 3; k++)
-		snprintf(st.w.node[k].rack, sizeof st.w.node[k].rack, "%s",
+		snprintf(fx.cluster.node[k].rack, sizeof fx.cluster.node[k].rack, "%s",
 			 k < 3 ? "north" : "south");
-	st.w.node[4] =
+	fx.cluster.node[4] =
 		(struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true, .rack = "west" };
-	to_rest(&st);
-	/* One of each shard must be in the only rack that is left. */
-	assert_int_equal(placement_count_replicas(&st.w, 4), 8);
-	assert_int_equal(placement_count_replicas(&st.w, 1), 4);
+	converge_and_check(&fx);
+	/* To span three racks, every shard needs a replica on node 4. */
+	assert_int_equal(placement_count_replicas(&fx.cluster, 4), 8);
+	assert_int_equal(placement_count_replicas(&fx.cluster, 1), 4);
 	for (i = 0; i < 8; i++)
-		assert_int_equal(st.shard[i].n, 3);
+		assert_int_equal(fx.shard[i].n, 3);
 }
 
-static void test_one_grows_to_three_and_back(void **state)
+static void test_cluster_grows_to_three_nodes_and_shrinks(void **state)
 {
-	struct story st;
+	struct fixture fx;
 	uint32_t i;
 
 	(void)state;
-	memset(&st, 0, sizeof st);
-	st.w.shard = st.shard;
-	st.w.factor = 1;
-	st.w.n_shards = 16;
-	st.w.node[1] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
+	memset(&fx, 0, sizeof fx);
+	fx.cluster.shard = fx.shard;
+	fx.cluster.factor = 1;
+	fx.cluster.n_shards = 16;
+	fx.cluster.node[1] = (struct placement_node){ .state = NODE_STATE_ACTIVE, .up = true };
 	for (i = 0; i < 16; i++) {
-		st.shard[i].replica[0] = (struct placement_replica){ 1, true, true };
-		st.shard[i].n = 1;
-		st.shard[i].leader = 1;
+		fx.shard[i].replica[0] = (struct placement_replica){ 1, true, true };
+		fx.shard[i].n = 1;
+		fx.shard[i].leader = 1;
 	}
-	to_rest(&st);
-	assert_int_equal(st.steps, 0);
-	st.w.factor = 3;
-	st.w.node[2] = st.w.node[3] = st.w.node[1];
-	to_rest(&st);
-	assert_int_equal(placement_count_replicas(&st.w, 3), 16);
-	assert_true(placement_count_leaders(&st.w, 1) <= 6);
-	st.w.factor = 1;
-	st.w.node[2].state = st.w.node[3].state = NODE_STATE_LEAVING;
-	to_rest(&st);
-	assert_int_equal(placement_count_replicas(&st.w, 1), 16);
-	assert_int_equal(placement_count_leaders(&st.w, 1), 16);
+	converge_and_check(&fx);
+	assert_int_equal(fx.steps, 0);
+	fx.cluster.factor = 3;
+	fx.cluster.node[2] = fx.cluster.node[3] = fx.cluster.node[1];
+	converge_and_check(&fx);
+	assert_int_equal(placement_count_replicas(&fx.cluster, 3), 16);
+	assert_true(placement_count_leaders(&fx.cluster, 1) <= 6);
+	fx.cluster.factor = 1;
+	fx.cluster.node[2].state = fx.cluster.node[3].state = NODE_STATE_LEAVING;
+	converge_and_check(&fx);
+	assert_int_equal(placement_count_replicas(&fx.cluster, 1), 16);
+	assert_int_equal(placement_count_leaders(&fx.cluster, 1), 16);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_a_cluster_at_rest_is_left_alone),
-		cmocka_unit_test(test_leaders_leave_a_draining_node_and_stay_away),
-		cmocka_unit_test(test_a_replacement_comes_before_the_removal),
-		cmocka_unit_test(test_who_has_nowhere_to_go_is_told),
-		cmocka_unit_test(test_a_move_that_was_asked_for),
-		cmocka_unit_test(test_racks_come_before_loads),
-		cmocka_unit_test(test_one_grows_to_three_and_back),
-		cmocka_unit_test(test_random_clusters_come_to_rest),
+		cmocka_unit_test(test_balanced_cluster_needs_no_steps),
+		cmocka_unit_test(test_draining_node_loses_leaderships),
+		cmocka_unit_test(test_replacement_is_added_before_removal),
+		cmocka_unit_test(test_irreplaceable_replica_is_reported_as_stuck),
+		cmocka_unit_test(test_requested_move_is_carried_out),
+		cmocka_unit_test(test_rack_diversity_outranks_balance),
+		cmocka_unit_test(test_cluster_grows_to_three_nodes_and_shrinks),
+		cmocka_unit_test(test_random_clusters_converge),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,7 +1,8 @@
-/* Groups under partitions, crashes, slow disks and transfers, by seed.
+/* Randomized tests of a Raft group under partitions, crashes, slow disks and leadership transfers.
+ * The simulated cluster checks the invariants listed in tests/lib/raft_cluster.h.
  *
- *   GROUP_SEEDS=500 test_group_chaos     that many seeds of each kind
- *   GROUP_SEED=17 test_group_chaos       this one, with its story on stdout */
+ *   GROUP_SEEDS=500 test_raft_chaos     runs 500 seeds for each cluster size
+ *   GROUP_SEED=17 test_raft_chaos       runs one seed and prints its trace */
 #include "base/alloc.h"
 #include "tests/lib/raft_chaos.h"
 
@@ -15,189 +16,190 @@
 #include <cmocka.h>
 
 #define CHAOS_MS 12000
-#define SEEDS 12 /* of each kind, unless GROUP_SEEDS says so */
+#define SEEDS 12 /* default for GROUP_SEEDS */
 
-static struct gw w;
+static struct raft_cluster cluster;
 
-static uint64_t below(uint64_t n)
+static uint64_t random_below(uint64_t n)
 {
-	return rand_below(&w.sim.rand, n);
+	return rand_below(&cluster.sim.rand, n);
 }
 
-static unsigned some_node(void)
+static unsigned random_node(void)
 {
-	return 1 + (unsigned)below(w.cfg.nodes);
+	return 1 + (unsigned)random_below(cluster.cfg.nodes);
 }
 
 static void cut_both(unsigned a, unsigned b)
 {
-	net_sim_cut(w.net, a, b, true);
-	net_sim_cut(w.net, b, a, true);
+	net_sim_cut(cluster.net, a, b, true);
+	net_sim_cut(cluster.net, b, a, true);
 }
 
 static void isolate(unsigned node)
 {
 	unsigned b;
 
-	sim_trace(&w.sim, "node %u is cut off", node);
-	for (b = 1; b <= w.cfg.nodes; b++)
+	sim_trace(&cluster.sim, "node %u is isolated", node);
+	for (b = 1; b <= cluster.cfg.nodes; b++)
 		if (b != node)
 			cut_both(node, b);
 }
 
-static void split(void)
+static void random_partition(void)
 {
-	unsigned a, b, side = (unsigned)below(1u << w.cfg.nodes);
+	unsigned a, b, side = (unsigned)random_below(1u << cluster.cfg.nodes);
 
-	sim_trace(&w.sim, "split %x", side);
-	for (a = 1; a <= w.cfg.nodes; a++)
-		for (b = a + 1; b <= w.cfg.nodes; b++)
+	sim_trace(&cluster.sim, "split %x", side);
+	for (a = 1; a <= cluster.cfg.nodes; a++)
+		for (b = a + 1; b <= cluster.cfg.nodes; b++)
 			if ((side >> (a - 1) ^ side >> (b - 1)) & 1)
 				cut_both(a, b);
 }
 
 static void crash(unsigned node)
 {
-	if (w.n[node].alive)
-		gw_crash(&w, node, below(3) > 0);
+	if (cluster.nodes[node].alive)
+		raft_cluster_crash(&cluster, node, random_below(3) > 0);
 }
 
-static void transfer(void)
+static void random_transfer(void)
 {
-	unsigned l = gw_leader(&w), to = some_node();
+	unsigned leader = raft_cluster_leader(&cluster), to = random_node();
 
-	if (l && to != l && !raft_group_transfer(w.n[l].group, to))
-		sim_trace(&w.sim, "transfer %u to %u", l, to);
+	if (leader && to != leader && !raft_group_transfer(cluster.nodes[leader].group, to))
+		sim_trace(&cluster.sim, "transfer %u to %u", leader, to);
 }
 
-static void disaster(void)
+static void inject_random_fault(void)
 {
-	unsigned a = some_node(), b = some_node(), l = gw_leader(&w);
+	unsigned a = random_node(), b = random_node(), leader = raft_cluster_leader(&cluster);
 
-	switch (below(14)) {
+	switch (random_below(14)) {
 	case 0:
-		if (l)
-			isolate(l);
+		if (leader)
+			isolate(leader);
 		break;
 	case 1:
 		isolate(a);
 		break;
 	case 2:
-		split();
+		random_partition();
 		break;
 	case 3:
 	case 4:
 		if (a != b)
-			net_sim_cut(w.net, a, b, true);
+			net_sim_cut(cluster.net, a, b, true);
 		break;
 	case 5:
 	case 6:
 		crash(a);
 		break;
 	case 7:
-		if (l)
-			crash(l);
+		if (leader)
+			crash(leader);
 		break;
 	case 8:
 		crash(a);
 		crash(b);
 		break;
 	case 9:
-		if (below(8) == 0) /* all at once */
-			for (a = 1; a <= w.cfg.nodes; a++)
+		if (random_below(8) == 0) /* crash all nodes */
+			for (a = 1; a <= cluster.cfg.nodes; a++)
 				crash(a);
 		break;
 	case 10:
-		disk_sim_stall(w.n[a].medium, below(300000));
+		disk_sim_stall(cluster.nodes[a].disk_sim, random_below(300000));
 		break;
 	case 11:
-		transfer();
+		random_transfer();
 		break;
 	default:
-		net_sim_heal_all(w.net);
-		disk_sim_stall(w.n[a].medium, 0);
+		net_sim_heal_all(cluster.net);
+		disk_sim_stall(cluster.nodes[a].disk_sim, 0);
 		break;
 	}
-	chaos_restart_some(&w);
+	chaos_restart_some(&cluster);
 }
 
-static uint64_t chaos(unsigned nodes, uint64_t seed, bool verbose)
+/* Runs one seed and returns the hash of its event trace. */
+static uint64_t run_chaos(unsigned nodes, uint64_t seed, bool verbose)
 {
-	struct gw_config cfg = { .nodes = nodes, .verbose = verbose };
+	struct raft_cluster_config cfg = { .nodes = nodes, .verbose = verbose };
 	uint64_t end, next, hash;
 
 	chaos_config(&cfg, seed);
 	if (seed % 10 == 3) {
-		/* The journal is full now and then.  It holds twice what may
-		 * be uncommitted: full of that alone, it would never empty. */
+		/* Use a journal that fills up occasionally. It holds twice the maximum of
+		 * uncommitted data, because uncommitted entries cannot be released. */
 		cfg.ring_bytes = 4u << 20;
 		cfg.checkpoint_ms = 2500;
 	}
-	gw_init(&w, &cfg);
-	gw_start_all(&w);
-	end = w.sim.now_us + CHAOS_MS * 1000;
-	next = w.sim.now_us;
-	while (w.sim.now_us < end) {
-		if (w.sim.now_us >= next) {
-			disaster();
-			next += 20000 + below(400000);
+	raft_cluster_init(&cluster, &cfg);
+	raft_cluster_start_all(&cluster);
+	end = cluster.sim.now_us + CHAOS_MS * 1000;
+	next = cluster.sim.now_us;
+	while (cluster.sim.now_us < end) {
+		if (cluster.sim.now_us >= next) {
+			inject_random_fault();
+			next += 20000 + random_below(400000);
 		}
-		chaos_clients(&w, 12, 3000);
-		gw_run_ms(&w, 1 + below(15));
+		chaos_client_load(&cluster, 12, 3000);
+		raft_cluster_run_ms(&cluster, 1 + random_below(15));
 	}
-	chaos_heal(&w);
-	chaos_ends_well(&w, 2500);
-	gw_check_logs(&w);
-	hash = w.sim.trace_hash;
+	chaos_heal(&cluster);
+	chaos_check_liveness(&cluster, 2500);
+	raft_cluster_check_logs(&cluster);
+	hash = cluster.sim.trace_hash;
 	printf("  seed %-5" PRIu64 " nodes %u: %" PRIu64 " entries, %" PRIu64 " leaders, %" PRIu64
-	       " crashes, %" PRIu64 "+%" PRIu64 " reads, %" PRIu64 " refused\n",
-	       seed, nodes, w.last, w.stats.leaders, w.stats.crashes, w.stats.reads_ok,
-	       w.stats.reads_failed, w.stats.refused);
-	gw_release(&w);
+	       " crashes, %" PRIu64 " reads, %" PRIu64 " failed reads, %" PRIu64 " rejected\n",
+	       seed, nodes, cluster.last, cluster.stats.leaders, cluster.stats.crashes,
+	       cluster.stats.reads_ok, cluster.stats.reads_failed, cluster.stats.rejected);
+	raft_cluster_release(&cluster);
 	return hash;
 }
 
-static void run(const void *nodes, uint64_t seed, bool verbose)
+static void run_seed(const void *nodes, uint64_t seed, bool verbose)
 {
-	chaos(*(const unsigned *)nodes, seed, verbose);
+	run_chaos(*(const unsigned *)nodes, seed, verbose);
 }
 
-static void seeds(unsigned nodes)
+static void run_seeds(unsigned nodes)
 {
-	chaos_seeds(SEEDS, run, &nodes);
+	chaos_run_seeds(SEEDS, run_seed, &nodes);
 }
 
-static void test_one(void **state)
+static void test_one_node_survives_faults(void **state)
 {
 	(void)state;
-	seeds(1);
+	run_seeds(1);
 }
 
-static void test_three(void **state)
+static void test_three_nodes_survive_faults(void **state)
 {
 	(void)state;
-	seeds(3);
+	run_seeds(3);
 }
 
-static void test_five(void **state)
+static void test_five_nodes_survive_faults(void **state)
 {
 	(void)state;
-	seeds(5);
+	run_seeds(5);
 }
 
-/* A finding is worth nothing if its seed does not repeat it. */
-static void test_seeds_repeat(void **state)
+/* A failure can be debugged only if its seed reproduces the run. */
+static void test_runs_are_deterministic(void **state)
 {
 	(void)state;
-	assert_int_equal(chaos(3, 1001, false), chaos(3, 1001, false));
-	assert_int_not_equal(chaos(3, 1001, false), chaos(3, 1002, false));
+	assert_int_equal(run_chaos(3, 1001, false), run_chaos(3, 1001, false));
+	assert_int_not_equal(run_chaos(3, 1001, false), run_chaos(3, 1002, false));
 }
 
 static const struct CMUnitTest tests[] = {
-	cmocka_unit_test(test_one),
-	cmocka_unit_test(test_three),
-	cmocka_unit_test(test_five),
-	cmocka_unit_test(test_seeds_repeat),
+	cmocka_unit_test(test_one_node_survives_faults),
+	cmocka_unit_test(test_three_nodes_survive_faults),
+	cmocka_unit_test(test_five_nodes_survive_faults),
+	cmocka_unit_test(test_runs_are_deterministic),
 };
 
 int main(void)

@@ -1,4 +1,5 @@
-/* Groups of one, three and five nodes over simulated disks, network and time. */
+/* Election, replication and failover in Raft groups of one, three and five nodes, on the simulated
+ * cluster in tests/lib/raft_cluster.h. */
 #include "base/alloc.h"
 #include "tests/lib/raft_cluster.h"
 
@@ -10,373 +11,374 @@
 
 #include <cmocka.h>
 
-static struct gw w;
+static struct raft_cluster cluster;
 
-static void world(unsigned nodes, uint64_t seed)
+static void start_cluster(unsigned nodes, uint64_t seed)
 {
-	struct gw_config cfg = { .nodes = nodes,
-				 .seed = seed,
-				 .net = gw_net_calm,
-				 .disk = disk_sim_fast,
-				 .verbose = getenv("VERBOSE") != NULL };
+	struct raft_cluster_config cfg = { .nodes = nodes,
+					   .seed = seed,
+					   .net = raft_cluster_fast_net,
+					   .disk = disk_sim_fast,
+					   .verbose = getenv("VERBOSE") != NULL };
 
-	gw_init(&w, &cfg);
-	gw_start_all(&w);
+	raft_cluster_init(&cluster, &cfg);
+	raft_cluster_start_all(&cluster);
 }
 
 static uint64_t applied_at(unsigned node)
 {
-	return w.n[node].applied;
+	return cluster.nodes[node].applied;
 }
 
-/* ---- one node ---- */
+/* ---- One node ---- */
 
-static void test_lone_voter_leads_at_once(void **state)
+static void test_sole_voter_leads_immediately(void **state)
 {
 	(void)state;
-	world(1, 1);
-	assert_int_equal(w.n[1].role, RAFT_GROUP_LEADER);
-	assert_int_equal(w.n[1].applied, 0); /* nothing is durable yet */
-	assert_int_equal(gw_submit(&w, 1, 5, 100), 0);
-	assert_true(gw_run_until(&w, gw_settled, 100));
+	start_cluster(1, 1);
+	assert_int_equal(cluster.nodes[1].role, RAFT_GROUP_LEADER);
+	assert_int_equal(cluster.nodes[1].applied, 0); /* nothing is durable yet */
+	assert_int_equal(raft_cluster_submit(&cluster, 1, 5, 100), 0);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_settled, 100));
 	assert_int_equal(applied_at(1), 6); /* the configuration is entry 1 */
-	gw_read(&w, 1);
-	assert_int_equal(w.stats.reads_ok, 1);
-	gw_release(&w);
+	raft_cluster_read(&cluster, 1);
+	assert_int_equal(cluster.stats.reads_ok, 1);
+	raft_cluster_release(&cluster);
 }
 
-static void test_lone_voter_keeps_all_over_restarts(void **state)
+static void test_sole_voter_keeps_log_across_restarts(void **state)
 {
 	uint64_t term = 0;
 	unsigned i;
 
 	(void)state;
-	world(1, 2);
+	start_cluster(1, 2);
 	for (i = 0; i < 20; i++) {
-		assert_true(w.n[1].term > term); /* a new term each time */
-		term = w.n[1].term;
-		assert_int_equal(gw_submit(&w, 1, 10, 2000), 0);
-		assert_true(gw_run_until(&w, gw_settled, 100));
-		assert_int_equal(w.last, 1 + 10 * (i + 1));
-		/* What is under way may be lost or kept, not what is applied */
-		gw_crash(&w, 1, i % 2);
-		gw_start(&w, 1);
+		assert_true(cluster.nodes[1].term > term); /* a new term each time */
+		term = cluster.nodes[1].term;
+		assert_int_equal(raft_cluster_submit(&cluster, 1, 10, 2000), 0);
+		assert_true(raft_cluster_run_until(&cluster, raft_cluster_settled, 100));
+		assert_int_equal(cluster.last, 1 + 10 * (i + 1));
+		/* Applied entries must survive both a kill and a power loss. */
+		raft_cluster_crash(&cluster, 1, i % 2);
+		raft_cluster_start(&cluster, 1);
 	}
-	assert_true(gw_run_until(&w, gw_settled, 100));
-	gw_check_logs(&w);
-	gw_release(&w);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_settled, 100));
+	raft_cluster_check_logs(&cluster);
+	raft_cluster_release(&cluster);
 }
 
-/* ---- three nodes ---- */
+/* ---- Three nodes ---- */
 
-static void test_three_elect_and_replicate(void **state)
+static void test_three_nodes_elect_and_replicate(void **state)
 {
-	unsigned l, i;
+	unsigned leader, i;
 
 	(void)state;
-	world(3, 3);
-	assert_true(gw_run_until(&w, gw_has_leader, 5000));
-	l = gw_leader(&w);
+	start_cluster(3, 3);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+	leader = raft_cluster_leader(&cluster);
 	for (i = 0; i < 50; i++) {
-		assert_int_equal(gw_submit(&w, l, 4, 500), 0);
-		gw_run_ms(&w, 5);
+		assert_int_equal(raft_cluster_submit(&cluster, leader, 4, 500), 0);
+		raft_cluster_run_ms(&cluster, 5);
 	}
-	assert_true(gw_run_until(&w, gw_settled, 1000));
-	assert_int_equal(gw_leader(&w), l);
-	assert_true(w.last >= 201);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_settled, 1000));
+	assert_int_equal(raft_cluster_leader(&cluster), leader);
+	assert_true(cluster.last >= 201);
 	for (i = 1; i <= 3; i++)
-		assert_int_equal(w.n[i].leader, l);
-	gw_check_logs(&w);
-	gw_release(&w);
+		assert_int_equal(cluster.nodes[i].leader, leader);
+	raft_cluster_check_logs(&cluster);
+	raft_cluster_release(&cluster);
 }
 
-static void test_leader_loss(void **state)
+static void test_crashed_leader_is_replaced(void **state)
 {
-	unsigned old, l;
+	unsigned old_leader, leader;
 	uint64_t last;
 
 	(void)state;
-	world(3, 4);
-	assert_true(gw_run_until(&w, gw_has_leader, 5000));
-	old = gw_leader(&w);
-	assert_int_equal(gw_submit(&w, old, 10, 100), 0);
-	assert_true(gw_run_until(&w, gw_settled, 1000));
-	last = w.last;
-	gw_crash(&w, old, false);
-	assert_true(gw_run_until(&w, gw_has_leader, 5000));
-	l = gw_leader(&w);
-	assert_int_not_equal(l, old);
-	assert_int_equal(gw_submit(&w, l, 10, 100), 0);
-	assert_true(gw_run_until(&w, gw_settled, 1000));
-	assert_true(w.last >= last + 10);
-	gw_start(&w, old);
-	gw_run_ms(&w, 1500);
-	assert_true(gw_run_until(&w, gw_settled, 3000));
-	assert_int_equal(gw_leader(&w), l); /* nobody is disturbed */
-	assert_int_equal(applied_at(old), w.last);
-	gw_check_logs(&w);
-	gw_release(&w);
+	start_cluster(3, 4);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+	old_leader = raft_cluster_leader(&cluster);
+	assert_int_equal(raft_cluster_submit(&cluster, old_leader, 10, 100), 0);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_settled, 1000));
+	last = cluster.last;
+	raft_cluster_crash(&cluster, old_leader, false);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+	leader = raft_cluster_leader(&cluster);
+	assert_int_not_equal(leader, old_leader);
+	assert_int_equal(raft_cluster_submit(&cluster, leader, 10, 100), 0);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_settled, 1000));
+	assert_true(cluster.last >= last + 10);
+	raft_cluster_start(&cluster, old_leader);
+	raft_cluster_run_ms(&cluster, 1500);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_settled, 3000));
+	assert_int_equal(raft_cluster_leader(&cluster),
+			 leader); /* the restarted node does not disrupt it */
+	assert_int_equal(applied_at(old_leader), cluster.last);
+	raft_cluster_check_logs(&cluster);
+	raft_cluster_release(&cluster);
 }
 
-/* A process that ends closes its links: nobody waits for an election timeout.  Two
- * that ask at the same time may have to ask again. */
-static void test_a_dead_leader_is_replaced_soon(void **state)
+/* A killed process closes its connections, so the followers campaign without waiting for an
+ * election timeout. A few runs take longer because of a split vote. */
+static void test_closed_connection_triggers_early_election(void **state)
 {
-	unsigned seed, soon = 0;
+	unsigned seed, fast_elections = 0;
 
 	(void)state;
 	for (seed = 100; seed < 120; seed++) {
-		world(3, seed);
-		assert_true(gw_run_until(&w, gw_has_leader, 5000));
-		gw_run_ms(&w, 500);
-		gw_crash(&w, gw_leader(&w), false);
-		soon += gw_run_until(&w, gw_has_leader, 450);
-		assert_true(gw_run_until(&w, gw_has_leader, 5000));
-		gw_release(&w);
+		start_cluster(3, seed);
+		assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+		raft_cluster_run_ms(&cluster, 500);
+		raft_cluster_crash(&cluster, raft_cluster_leader(&cluster), false);
+		fast_elections += raft_cluster_run_until(&cluster, raft_cluster_has_leader, 450);
+		assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+		raft_cluster_release(&cluster);
 	}
-	assert_true(soon >= 16);
+	assert_true(fast_elections >= 16);
 }
 
-/* Submits for so long; only what the leader takes. */
-static void load(unsigned ms)
+/* Submits two commands per millisecond for `ms`, ignoring rejections. */
+static void run_load(unsigned ms)
 {
 	while (ms--) {
-		unsigned l = gw_leader(&w);
+		unsigned leader = raft_cluster_leader(&cluster);
 
-		if (l)
-			gw_submit(&w, l, 2, 1000);
-		gw_run_ms(&w, 1);
+		if (leader)
+			raft_cluster_submit(&cluster, leader, 2, 1000);
+		raft_cluster_run_ms(&cluster, 1);
 	}
 }
 
-static void cut_off(unsigned node, bool cut)
+static void set_isolated(unsigned node, bool cut)
 {
 	unsigned b;
 
-	for (b = 1; b <= w.cfg.nodes; b++) {
+	for (b = 1; b <= cluster.cfg.nodes; b++) {
 		if (b == node)
 			continue;
-		net_sim_cut(w.net, node, b, cut);
-		net_sim_cut(w.net, b, node, cut);
+		net_sim_cut(cluster.net, node, b, cut);
+		net_sim_cut(cluster.net, b, node, cut);
 	}
 }
 
 static void settle(void)
 {
-	assert_true(gw_run_until(&w, gw_has_leader, 5000));
-	while (gw_submit(&w, gw_leader(&w), 1, 1))
-		gw_run_ms(&w, 5);
-	assert_true(gw_run_until(&w, gw_settled, 5000));
-	gw_check_logs(&w);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+	while (raft_cluster_submit(&cluster, raft_cluster_leader(&cluster), 1, 1))
+		raft_cluster_run_ms(&cluster, 5);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_settled, 5000));
+	raft_cluster_check_logs(&cluster);
 }
 
-/* What a leader takes while it is cut off is not committed, it steps down, and on
- * its return all have the log of its successor. */
-static void test_leader_cut_off(void **state)
+/* An isolated leader commits nothing, serves no reads and steps down. When the partition heals,
+ * all nodes have the new leader's log. */
+static void test_isolated_leader_steps_down(void **state)
 {
-	unsigned old;
+	unsigned old_leader;
 	uint64_t ok, last;
 
 	(void)state;
-	world(3, 5);
-	assert_true(gw_run_until(&w, gw_has_leader, 5000));
-	load(50);
-	old = gw_leader(&w);
-	cut_off(old, true);
-	gw_run_ms(&w, 1);
-	last = w.last;
-	assert_int_equal(gw_submit(&w, old, 20, 100), 0);
-	ok = w.stats.reads_ok;
-	gw_read(&w, old);
-	gw_run_ms(&w, 900);
-	assert_int_equal(w.stats.reads_ok, ok);
-	gw_run_ms(&w, 4000);
-	assert_int_not_equal(w.n[old].role, RAFT_GROUP_LEADER);
-	assert_int_equal(w.stats.reads_ok, ok);
-	assert_int_equal(w.stats.reads_failed, 1);
-	assert_int_not_equal(gw_leader(&w), old);
-	load(50);
-	assert_true(w.last > last);
-	cut_off(old, false);
-	gw_run_ms(&w, 3000);
+	start_cluster(3, 5);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+	run_load(50);
+	old_leader = raft_cluster_leader(&cluster);
+	set_isolated(old_leader, true);
+	raft_cluster_run_ms(&cluster, 1);
+	last = cluster.last;
+	assert_int_equal(raft_cluster_submit(&cluster, old_leader, 20, 100), 0);
+	ok = cluster.stats.reads_ok;
+	raft_cluster_read(&cluster, old_leader);
+	raft_cluster_run_ms(&cluster, 900);
+	assert_int_equal(cluster.stats.reads_ok, ok);
+	raft_cluster_run_ms(&cluster, 4000);
+	assert_int_not_equal(cluster.nodes[old_leader].role, RAFT_GROUP_LEADER);
+	assert_int_equal(cluster.stats.reads_ok, ok);
+	assert_int_equal(cluster.stats.reads_failed, 1);
+	assert_int_not_equal(raft_cluster_leader(&cluster), old_leader);
+	run_load(50);
+	assert_true(cluster.last > last);
+	set_isolated(old_leader, false);
+	raft_cluster_run_ms(&cluster, 3000);
 	settle();
-	gw_release(&w);
+	raft_cluster_release(&cluster);
 }
 
-/* One direction is enough: a leader that hears nobody leads nobody. */
-static void test_leader_is_deaf(void **state)
+/* A leader that can send but not receive is replaced too. */
+static void test_leader_that_cannot_receive_is_replaced(void **state)
 {
-	unsigned old, b;
+	unsigned old_leader, b;
 
 	(void)state;
-	world(3, 6);
-	assert_true(gw_run_until(&w, gw_has_leader, 5000));
-	old = gw_leader(&w);
+	start_cluster(3, 6);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+	old_leader = raft_cluster_leader(&cluster);
 	for (b = 1; b <= 3; b++)
-		if (b != old)
-			net_sim_cut(w.net, b, old, true);
-	gw_run_ms(&w, 6000);
-	assert_int_not_equal(gw_leader(&w), old);
-	load(50);
-	net_sim_heal_all(w.net);
-	gw_run_ms(&w, 3000);
+		if (b != old_leader)
+			net_sim_cut(cluster.net, b, old_leader, true);
+	raft_cluster_run_ms(&cluster, 6000);
+	assert_int_not_equal(raft_cluster_leader(&cluster), old_leader);
+	run_load(50);
+	net_sim_heal_all(cluster.net);
+	raft_cluster_run_ms(&cluster, 3000);
 	settle();
-	gw_release(&w);
+	raft_cluster_release(&cluster);
 }
 
-/* Leadership goes where it is told, without an election timeout. */
-static void test_transfer(void **state)
+/* Leadership moves to the requested node without an election timeout. */
+static void test_transfer_moves_leadership(void **state)
 {
 	unsigned round, i;
 
 	(void)state;
-	world(3, 7);
-	assert_true(gw_run_until(&w, gw_has_leader, 5000));
+	start_cluster(3, 7);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
 	for (round = 0; round < 6; round++) {
-		unsigned from = gw_leader(&w), to = from % 3 + 1;
+		unsigned from = raft_cluster_leader(&cluster), to = from % 3 + 1;
 
-		load(30);
-		assert_int_equal(raft_group_transfer(w.n[from].group, to), 0);
-		for (i = 0; i < 100 && gw_leader(&w) != to; i++)
-			gw_run_ms(&w, 1);
-		assert_int_equal(gw_leader(&w), to);
+		run_load(30);
+		assert_int_equal(raft_group_transfer(cluster.nodes[from].group, to), 0);
+		for (i = 0; i < 100 && raft_cluster_leader(&cluster) != to; i++)
+			raft_cluster_run_ms(&cluster, 1);
+		assert_int_equal(raft_cluster_leader(&cluster), to);
 	}
 	settle();
-	gw_release(&w);
+	raft_cluster_release(&cluster);
 }
 
-/* A follower that was away gets from the journal what memory holds no more. */
-static void test_lagging_follower(void **state)
+/* The leader reads entries that have left its cache from the journal. */
+static void test_lagging_follower_catches_up_from_journal(void **state)
 {
-	struct gw_config cfg = { .nodes = 3,
-				 .seed = 8,
-				 .cache_bytes = 20000,
-				 .net = gw_net_calm,
-				 .disk = disk_sim_fast };
-	unsigned away;
-	uint64_t had;
+	struct raft_cluster_config cfg = { .nodes = 3,
+					   .seed = 8,
+					   .cache_bytes = 20000,
+					   .net = raft_cluster_fast_net,
+					   .disk = disk_sim_fast };
+	unsigned lagging;
+	uint64_t last_before_restart;
 
 	(void)state;
-	gw_init(&w, &cfg);
-	gw_start_all(&w);
-	assert_true(gw_run_until(&w, gw_has_leader, 5000));
-	away = gw_leader(&w) % 3 + 1;
-	load(20);
-	gw_crash(&w, away, true);
-	load(1500);
-	had = w.last;
-	assert_true(had > 2000);
-	gw_start(&w, away);
-	gw_run_ms(&w, 2000);
-	assert_true(applied_at(away) >= had);
+	raft_cluster_init(&cluster, &cfg);
+	raft_cluster_start_all(&cluster);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+	lagging = raft_cluster_leader(&cluster) % 3 + 1;
+	run_load(20);
+	raft_cluster_crash(&cluster, lagging, true);
+	run_load(1500);
+	last_before_restart = cluster.last;
+	assert_true(last_before_restart > 2000);
+	raft_cluster_start(&cluster, lagging);
+	raft_cluster_run_ms(&cluster, 2000);
+	assert_true(applied_at(lagging) >= last_before_restart);
 	settle();
-	gw_release(&w);
+	raft_cluster_release(&cluster);
 }
 
-/* A slow disk at one follower slows nobody; at the leader the others commit. */
-static void test_slow_disks(void **state)
+/* A single stalled disk, on a follower or on the leader, does not delay commits. */
+static void test_one_slow_disk_does_not_delay_commits(void **state)
 {
-	unsigned l, f;
+	unsigned leader, follower;
 	uint64_t last;
 
 	(void)state;
-	world(3, 9);
-	assert_true(gw_run_until(&w, gw_has_leader, 5000));
-	l = gw_leader(&w);
-	f = l % 3 + 1;
-	disk_sim_stall(w.n[f].medium, 400000);
-	last = w.last;
-	load(200);
-	assert_true(w.last >= last + 350);
-	disk_sim_stall(w.n[f].medium, 0);
-	gw_run_ms(&w, 1000);
-	disk_sim_stall(w.n[l].medium, 400000);
-	last = w.last;
-	gw_submit(&w, l, 1, 10);
-	gw_run_ms(&w, 200);
-	/* Committed, and known to the followers, but the leader applies
-	 * only what its own journal has. */
-	assert_int_equal(applied_at(f), last + 1);
-	assert_int_equal(applied_at(l), last);
-	gw_run_ms(&w, 400);
-	assert_int_equal(applied_at(l), last + 1);
+	start_cluster(3, 9);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+	leader = raft_cluster_leader(&cluster);
+	follower = leader % 3 + 1;
+	disk_sim_stall(cluster.nodes[follower].disk_sim, 400000);
+	last = cluster.last;
+	run_load(200);
+	assert_true(cluster.last >= last + 350);
+	disk_sim_stall(cluster.nodes[follower].disk_sim, 0);
+	raft_cluster_run_ms(&cluster, 1000);
+	disk_sim_stall(cluster.nodes[leader].disk_sim, 400000);
+	last = cluster.last;
+	raft_cluster_submit(&cluster, leader, 1, 10);
+	raft_cluster_run_ms(&cluster, 200);
+	/* The entry is committed and the followers apply it, but the leader waits until the
+	 * entry is durable in its own journal. */
+	assert_int_equal(applied_at(follower), last + 1);
+	assert_int_equal(applied_at(leader), last);
+	raft_cluster_run_ms(&cluster, 400);
+	assert_int_equal(applied_at(leader), last + 1);
 	settle();
-	gw_release(&w);
+	raft_cluster_release(&cluster);
 }
 
-/* All lose power at once, again and again: what was answered is there. */
-static void test_all_lose_power(void **state)
+/* Acknowledged entries survive repeated power losses of all nodes at once. */
+static void test_acked_entries_survive_total_power_loss(void **state)
 {
 	unsigned round, i;
 
 	(void)state;
-	world(3, 10);
+	start_cluster(3, 10);
 	for (round = 0; round < 10; round++) {
-		uint64_t told;
+		uint64_t acked_index;
 
-		assert_true(gw_run_until(&w, gw_has_leader, 5000));
-		load(20 + round);
-		told = w.told;
+		assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+		run_load(20 + round);
+		acked_index = cluster.acked_index;
 		for (i = 1; i <= 3; i++)
-			gw_crash(&w, i, true);
+			raft_cluster_crash(&cluster, i, true);
 		for (i = 1; i <= 3; i++)
-			gw_start(&w, i);
+			raft_cluster_start(&cluster, i);
 		settle();
-		assert_true(applied_at(gw_leader(&w)) > told);
+		assert_true(applied_at(raft_cluster_leader(&cluster)) > acked_index);
 	}
-	gw_release(&w);
+	raft_cluster_release(&cluster);
 }
 
-/* ---- five nodes ---- */
+/* ---- Five nodes ---- */
 
-static void test_five_outlive_two(void **state)
+static void test_five_nodes_tolerate_two_crashes(void **state)
 {
-	unsigned i, dead = 0;
+	unsigned i, n_down = 0;
 	uint64_t last;
 
 	(void)state;
-	world(5, 11);
+	start_cluster(5, 11);
 	for (i = 0; i < 2; i++) {
-		assert_true(gw_run_until(&w, gw_has_leader, 5000));
-		load(50);
-		gw_crash(&w, gw_leader(&w), i);
+		assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 5000));
+		run_load(50);
+		raft_cluster_crash(&cluster, raft_cluster_leader(&cluster), i);
 	}
-	assert_true(gw_run_until(&w, gw_has_leader, 8000));
-	last = w.last;
-	load(50);
-	assert_true(w.last > last + 50);
-	assert_true(gw_run_until(&w, gw_settled, 2000));
-	/* A third is too many: nothing is committed any more. */
-	gw_crash(&w, gw_leader(&w), false);
-	last = w.last;
-	gw_run_ms(&w, 10000);
-	load(50);
-	assert_int_equal(w.last, last);
-	assert_int_equal(gw_leader(&w), 0);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_has_leader, 8000));
+	last = cluster.last;
+	run_load(50);
+	assert_true(cluster.last > last + 50);
+	assert_true(raft_cluster_run_until(&cluster, raft_cluster_settled, 2000));
+	/* A third crash loses the quorum, so commits stop. */
+	raft_cluster_crash(&cluster, raft_cluster_leader(&cluster), false);
+	last = cluster.last;
+	raft_cluster_run_ms(&cluster, 10000);
+	run_load(50);
+	assert_int_equal(cluster.last, last);
+	assert_int_equal(raft_cluster_leader(&cluster), 0);
 	for (i = 1; i <= 5; i++) {
-		if (w.n[i].alive)
+		if (cluster.nodes[i].alive)
 			continue;
-		dead++;
-		gw_start(&w, i);
+		n_down++;
+		raft_cluster_start(&cluster, i);
 	}
-	assert_int_equal(dead, 3);
+	assert_int_equal(n_down, 3);
 	settle();
-	gw_release(&w);
+	raft_cluster_release(&cluster);
 }
 
 static const struct CMUnitTest tests[] = {
-	cmocka_unit_test(test_lone_voter_leads_at_once),
-	cmocka_unit_test(test_lone_voter_keeps_all_over_restarts),
-	cmocka_unit_test(test_three_elect_and_replicate),
-	cmocka_unit_test(test_leader_loss),
-	cmocka_unit_test(test_a_dead_leader_is_replaced_soon),
-	cmocka_unit_test(test_leader_cut_off),
-	cmocka_unit_test(test_leader_is_deaf),
-	cmocka_unit_test(test_transfer),
-	cmocka_unit_test(test_lagging_follower),
-	cmocka_unit_test(test_slow_disks),
-	cmocka_unit_test(test_all_lose_power),
-	cmocka_unit_test(test_five_outlive_two),
+	cmocka_unit_test(test_sole_voter_leads_immediately),
+	cmocka_unit_test(test_sole_voter_keeps_log_across_restarts),
+	cmocka_unit_test(test_three_nodes_elect_and_replicate),
+	cmocka_unit_test(test_crashed_leader_is_replaced),
+	cmocka_unit_test(test_closed_connection_triggers_early_election),
+	cmocka_unit_test(test_isolated_leader_steps_down),
+	cmocka_unit_test(test_leader_that_cannot_receive_is_replaced),
+	cmocka_unit_test(test_transfer_moves_leadership),
+	cmocka_unit_test(test_lagging_follower_catches_up_from_journal),
+	cmocka_unit_test(test_one_slow_disk_does_not_delay_commits),
+	cmocka_unit_test(test_acked_entries_survive_total_power_loss),
+	cmocka_unit_test(test_five_nodes_tolerate_two_crashes),
 };
 
 int main(void)

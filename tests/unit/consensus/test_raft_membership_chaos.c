@@ -1,9 +1,9 @@
-/* Groups whose members change under partitions, crashes and wiped disks, by seed:
- * one to three to five voters and back, replacements on the same node, removed
- * replicas that go on without knowing.  What is checked is group_world's list.
+/* Randomized tests of membership changes under partitions, crashes and wiped disks. Groups grow and
+ * shrink, replicas are replaced on the same node, and removed replicas keep running. The simulated
+ * cluster checks the invariants listed in tests/lib/raft_cluster.h.
  *
- *   GROUP_SEEDS=500 test_group_members     that many seeds of each kind
- *   GROUP_SEED=17 test_group_members       this one, with its story on stdout */
+ *   GROUP_SEEDS=500 test_raft_membership_chaos     runs 500 seeds for each cluster size
+ *   GROUP_SEED=17 test_raft_membership_chaos       runs one seed and prints its trace */
 #include "base/alloc.h"
 #include "consensus/raft/raft_impl.h"
 #include "tests/lib/raft_chaos.h"
@@ -19,260 +19,266 @@
 
 #define CHAOS_MS 15000
 #define HEAL_MS 30000
-#define SEEDS 12 /* of each kind, unless GROUP_SEEDS says so */
+#define SEEDS 12 /* default for GROUP_SEEDS */
 #define OPS 4
 
-static struct gw w;
+static struct raft_cluster cluster;
 static struct raft_group_change change;
-static bool asked;
-static unsigned done[OPS], unknown, lost, peak;
+static bool change_pending;
+static unsigned n_done[OPS], n_unknown, n_failed, max_voters;
 
-static uint64_t below(uint64_t n)
+static uint64_t random_below(uint64_t n)
 {
-	return rand_below(&w.sim.rand, n);
+	return rand_below(&cluster.sim.rand, n);
 }
 
-static unsigned some_node(void)
+static unsigned random_node(void)
 {
-	return 1 + (unsigned)below(w.cfg.nodes);
+	return 1 + (unsigned)random_below(cluster.cfg.nodes);
 }
 
-/* ---- changes ---------------------------------------------------------------------- */
+/* ---- Membership changes ---- */
 
 static void on_change(struct raft_group_change *c, int status)
 {
-	asked = false;
-	sim_trace(&w.sim, "change %d of node %" PRIu64 ": %d", c->op, c->id, status);
+	change_pending = false;
+	sim_trace(&cluster.sim, "change %d of node %" PRIu64 ": %d", c->op, c->id, status);
 	if (!status) {
-		done[c->op]++;
+		n_done[c->op]++;
 	} else if (status == ERR_UNKNOWN_OUTCOME) {
-		unknown++;
+		n_unknown++;
 	} else {
-		lost++;
+		n_failed++;
 	}
 }
 
-static unsigned voters(void)
+static unsigned count_voters(void)
 {
 	unsigned i, n = 0;
 
-	for (i = 0; i < w.conf.n; i++)
-		n += w.conf.members[i].voter;
-	if (n > peak)
-		peak = n;
+	for (i = 0; i < cluster.conf.n; i++)
+		n += cluster.conf.members[i].voter;
+	if (n > max_voters)
+		max_voters = n;
 	return n;
 }
 
-/* Any change at all, wanted or not: the group has to refuse what must not be. */
-static void some_change(void)
+/* Requests a random change. It may be invalid, in which case the group must reject it. */
+static void request_random_change(void)
 {
-	unsigned l = gw_leader(&w), id = some_node(), goal;
+	unsigned leader = raft_cluster_leader(&cluster), id = random_node(), goal;
 	struct raft_group_info info;
 	struct err e = { 0 };
 
-	if (!l || asked)
+	if (!leader || change_pending)
 		return;
-	raft_group_info(w.n[l].group, &info);
-	goal = 1 + 2 * (unsigned)below(3);
+	raft_group_info(cluster.nodes[leader].group, &info);
+	goal = 1 + 2 * (unsigned)random_below(3);
 	memset(&change, 0, sizeof change);
 	change.cb = on_change;
 	change.id = id;
-	change.allow_single_voter = below(3) == 0;
-	if (below(4) == 0)
-		change.op = (enum raft_group_change_op)below(OPS);
+	change.allow_single_voter = random_below(3) == 0;
+	if (random_below(4) == 0)
+		change.op = (enum raft_group_change_op)random_below(OPS);
 	else if (info.joiners >> id & 1)
 		change.op = RAFT_GROUP_ADD;
-	else if (voters() < goal)
+	else if (count_voters() < goal)
 		change.op = RAFT_GROUP_PROMOTE;
 	else
-		change.op = below(2) ? RAFT_GROUP_REMOVE : RAFT_GROUP_DEMOTE;
-	if (id == l && change.op >= RAFT_GROUP_DEMOTE && below(2)) {
-		raft_group_transfer(w.n[l].group, some_node());
+		change.op = random_below(2) ? RAFT_GROUP_REMOVE : RAFT_GROUP_DEMOTE;
+	if (id == leader && change.op >= RAFT_GROUP_DEMOTE && random_below(2)) {
+		raft_group_transfer(cluster.nodes[leader].group, random_node());
 		return;
 	}
-	if (!raft_group_change(w.n[l].group, &change, &e)) {
-		sim_trace(&w.sim, "leader %u: change %d of node %u", l, change.op, id);
-		asked = true;
+	if (!raft_group_change(cluster.nodes[leader].group, &change, &e)) {
+		sim_trace(&cluster.sim, "leader %u: change %d of node %u", leader, change.op, id);
+		change_pending = true;
 	}
 }
 
-/* A replica that is no member may be wiped and made anew; others never. */
-static void some_joiner(void)
+/* Gives a random node a new, empty replica, unless its current replica is a member. */
+static void start_random_joiner(void)
 {
-	unsigned id = some_node();
+	unsigned id = random_node();
 
-	if (!gw_is_member(&w, id) && w.n_old < GW_OLD_MEDIA_MAX - 1) {
-		sim_trace(&w.sim, "node %u: a new replica", id);
-		gw_join(&w, id);
+	if (!raft_cluster_is_member(&cluster, id) &&
+	    cluster.n_old_disks < CLUSTER_OLD_DISKS_MAX - 1) {
+		sim_trace(&cluster.sim, "node %u: a new replica", id);
+		raft_cluster_join(&cluster, id);
 	}
 }
 
-/* ---- disasters -------------------------------------------------------------------- */
+/* ---- Faults ---- */
 
-/* A node that dies takes the struct of its change along: no callback comes. */
+/* If the leader crashes, the callback of its pending change never runs. */
 static void crash(unsigned node)
 {
-	if (!w.n[node].alive)
+	if (!cluster.nodes[node].alive)
 		return;
-	if (w.n[node].role == RAFT_GROUP_LEADER)
-		asked = false;
-	gw_crash(&w, node, below(3) > 0);
+	if (cluster.nodes[node].role == RAFT_GROUP_LEADER)
+		change_pending = false;
+	raft_cluster_crash(&cluster, node, random_below(3) > 0);
 }
 
-static void disaster(void)
+static void inject_random_fault(void)
 {
-	unsigned a = some_node(), b = some_node(), l = gw_leader(&w), i, side;
+	unsigned a = random_node(), b = random_node(), leader = raft_cluster_leader(&cluster), i,
+		 side;
 
-	switch (below(12)) {
+	switch (random_below(12)) {
 	case 0:
 	case 1:
-		side = (unsigned)below(1u << w.cfg.nodes);
-		for (a = 1; a <= w.cfg.nodes; a++)
-			for (b = 1; b <= w.cfg.nodes; b++)
+		side = (unsigned)random_below(1u << cluster.cfg.nodes);
+		for (a = 1; a <= cluster.cfg.nodes; a++)
+			for (b = 1; b <= cluster.cfg.nodes; b++)
 				if ((side >> (a - 1) ^ side >> (b - 1)) & 1)
-					net_sim_cut(w.net, a, b, true);
+					net_sim_cut(cluster.net, a, b, true);
 		break;
 	case 2:
-		if (l)
-			for (i = 1; i <= w.cfg.nodes; i++)
-				if (i != l && below(4)) {
-					net_sim_cut(w.net, l, i, true);
-					net_sim_cut(w.net, i, l, true);
+		if (leader)
+			for (i = 1; i <= cluster.cfg.nodes; i++)
+				if (i != leader && random_below(4)) {
+					net_sim_cut(cluster.net, leader, i, true);
+					net_sim_cut(cluster.net, i, leader, true);
 				}
 		break;
 	case 3:
 		if (a != b)
-			net_sim_cut(w.net, a, b, true);
+			net_sim_cut(cluster.net, a, b, true);
 		break;
 	case 4:
 		crash(a);
 		break;
 	case 5:
-		if (l)
-			crash(l);
+		if (leader)
+			crash(leader);
 		break;
 	case 6:
 		crash(a);
 		crash(b);
 		break;
 	case 7:
-		disk_sim_stall(w.n[a].medium, below(300000));
+		disk_sim_stall(cluster.nodes[a].disk_sim, random_below(300000));
 		break;
 	default:
-		net_sim_heal_all(w.net);
-		disk_sim_stall(w.n[a].medium, 0);
+		net_sim_heal_all(cluster.net);
+		disk_sim_stall(cluster.nodes[a].disk_sim, 0);
 		break;
 	}
-	chaos_restart_some(&w);
+	chaos_restart_some(&cluster);
 }
 
-/* Replicas that were members once know by now that they are none. */
-static bool outsiders_know(struct gw *gw)
+/* Returns true if no removed replica still considers itself a member. */
+static bool all_removals_detected(struct raft_cluster *c)
 {
 	unsigned i;
 
-	for (i = 1; i <= gw->cfg.nodes; i++) {
-		const struct gw_node *n = &gw->n[i];
+	for (i = 1; i <= c->cfg.nodes; i++) {
+		const struct raft_node *n = &c->nodes[i];
 
-		if (!n->alive || gw_is_member(gw, i) || raft_group_is_removed(n->group))
+		if (!n->alive || raft_cluster_is_member(c, i) || raft_group_is_removed(n->group))
 			continue;
-		/* One that never knew that it was one asks to join. */
+		/* A replica that never received the entry that added it is still joining. */
 		if (self_is_member(n->group))
 			return false;
 	}
 	return true;
 }
 
-static uint64_t chaos(unsigned nodes, unsigned founders, uint64_t seed, bool verbose)
+/* Runs one seed and returns the hash of its event trace. */
+static uint64_t run_chaos(unsigned nodes, unsigned bootstrap_nodes, uint64_t seed, bool verbose)
 {
-	struct gw_config cfg = { .nodes = nodes, .founders = founders, .verbose = verbose };
+	struct raft_cluster_config cfg = { .nodes = nodes,
+					   .bootstrap_nodes = bootstrap_nodes,
+					   .verbose = verbose };
 	uint64_t end, next, hash;
 
 	chaos_config(&cfg, seed);
-	asked = false;
-	unknown = lost = peak = 0;
-	memset(done, 0, sizeof done);
-	gw_init(&w, &cfg);
-	gw_start_all(&w);
-	end = w.sim.now_us + CHAOS_MS * 1000;
-	next = w.sim.now_us;
-	while (w.sim.now_us < end) {
-		if (w.sim.now_us >= next) {
-			if (seed % 6) /* else changes alone */
-				disaster();
-			next += 20000 + below(500000);
+	change_pending = false;
+	n_unknown = n_failed = max_voters = 0;
+	memset(n_done, 0, sizeof n_done);
+	raft_cluster_init(&cluster, &cfg);
+	raft_cluster_start_all(&cluster);
+	end = cluster.sim.now_us + CHAOS_MS * 1000;
+	next = cluster.sim.now_us;
+	while (cluster.sim.now_us < end) {
+		if (cluster.sim.now_us >= next) {
+			if (seed % 6) /* every sixth seed runs without faults */
+				inject_random_fault();
+			next += 20000 + random_below(500000);
 		}
-		if (below(4) == 0)
-			some_change();
-		if (below(60) == 0)
-			some_joiner();
-		chaos_clients(&w, 8, 500);
-		gw_run_ms(&w, 1 + below(30));
+		if (random_below(4) == 0)
+			request_random_change();
+		if (random_below(60) == 0)
+			start_random_joiner();
+		chaos_client_load(&cluster, 8, 500);
+		raft_cluster_run_ms(&cluster, 1 + random_below(30));
 	}
-	chaos_heal(&w);
-	chaos_ends_well(&w, 4000);
-	if (!gw_run_until(&w, outsiders_know, HEAL_MS))
-		gw_fail(&w, "a removed replica does not know it");
-	gw_check_logs(&w);
-	hash = w.sim.trace_hash;
-	printf("  seed %-5" PRIu64 " of %u: %" PRIu64 " entries, %" PRIu64 " leaders, %" PRIu64
-	       " crashes, %u+%u+%u+%u changes, %u unknown,"
+	chaos_heal(&cluster);
+	chaos_check_liveness(&cluster, 4000);
+	if (!raft_cluster_run_until(&cluster, all_removals_detected, HEAL_MS))
+		raft_cluster_fail(&cluster, "a removed replica has not learned of its removal");
+	raft_cluster_check_logs(&cluster);
+	hash = cluster.sim.trace_hash;
+	printf("  seed %-5" PRIu64 " nodes %u: %" PRIu64 " entries, %" PRIu64 " leaders, %" PRIu64
+	       " crashes, %u added, %u promoted, %u demoted, %u removed, %u unknown,"
 	       " up to %u voters, %u at the end, %" PRIu64 " installs\n",
-	       seed, nodes, w.last, w.stats.leaders, w.stats.crashes, done[RAFT_GROUP_ADD],
-	       done[RAFT_GROUP_PROMOTE], done[RAFT_GROUP_DEMOTE], done[RAFT_GROUP_REMOVE], unknown,
-	       peak, voters(), w.stats.installs);
-	gw_release(&w);
+	       seed, nodes, cluster.last, cluster.stats.leaders, cluster.stats.crashes,
+	       n_done[RAFT_GROUP_ADD], n_done[RAFT_GROUP_PROMOTE], n_done[RAFT_GROUP_DEMOTE],
+	       n_done[RAFT_GROUP_REMOVE], n_unknown, max_voters, count_voters(),
+	       cluster.stats.installs);
+	raft_cluster_release(&cluster);
 	return hash;
 }
 
-struct kind {
-	unsigned nodes, founders;
+struct cluster_size {
+	unsigned nodes, bootstrap_nodes;
 };
 
-static void run(const void *arg, uint64_t seed, bool verbose)
+static void run_seed(const void *arg, uint64_t seed, bool verbose)
 {
-	const struct kind *k = arg;
+	const struct cluster_size *k = arg;
 
-	chaos(k->nodes, k->founders, seed, verbose);
+	run_chaos(k->nodes, k->bootstrap_nodes, seed, verbose);
 }
 
-static void seeds(unsigned nodes, unsigned founders)
+static void run_seeds(unsigned nodes, unsigned bootstrap_nodes)
 {
-	struct kind k = { nodes, founders };
+	struct cluster_size k = { nodes, bootstrap_nodes };
 
-	chaos_seeds(SEEDS, run, &k);
+	chaos_run_seeds(SEEDS, run_seed, &k);
 }
 
-static void test_grown_from_one(void **state)
+static void test_one_bootstrap_voter_on_five_nodes(void **state)
 {
 	(void)state;
-	seeds(5, 1);
+	run_seeds(5, 1);
 }
 
-static void test_three_of_five(void **state)
+static void test_three_bootstrap_voters_on_five_nodes(void **state)
 {
 	(void)state;
-	seeds(5, 3);
+	run_seeds(5, 3);
 }
 
-static void test_five_of_seven(void **state)
+static void test_five_bootstrap_voters_on_seven_nodes(void **state)
 {
 	(void)state;
-	seeds(7, 5);
+	run_seeds(7, 5);
 }
 
-static void test_seeds_repeat(void **state)
+static void test_runs_are_deterministic(void **state)
 {
 	(void)state;
-	assert_int_equal(chaos(5, 3, 1001, false), chaos(5, 3, 1001, false));
-	assert_int_not_equal(chaos(5, 3, 1001, false), chaos(5, 3, 1002, false));
+	assert_int_equal(run_chaos(5, 3, 1001, false), run_chaos(5, 3, 1001, false));
+	assert_int_not_equal(run_chaos(5, 3, 1001, false), run_chaos(5, 3, 1002, false));
 }
 
 static const struct CMUnitTest tests[] = {
-	cmocka_unit_test(test_grown_from_one),
-	cmocka_unit_test(test_three_of_five),
-	cmocka_unit_test(test_five_of_seven),
-	cmocka_unit_test(test_seeds_repeat),
+	cmocka_unit_test(test_one_bootstrap_voter_on_five_nodes),
+	cmocka_unit_test(test_three_bootstrap_voters_on_five_nodes),
+	cmocka_unit_test(test_five_bootstrap_voters_on_seven_nodes),
+	cmocka_unit_test(test_runs_are_deterministic),
 };
 
 int main(void)

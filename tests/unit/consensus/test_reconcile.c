@@ -1,5 +1,5 @@
-/* The loop that moves replicas and leaderships, over a pretended cluster in which every
- * step does at once what it should. */
+/* Tests the reconciler (consensus/cluster/reconcile.h), which moves replicas and leaderships. It
+ * runs against a fake cluster in which every step succeeds immediately. */
 #include "consensus/cluster/reconcile.h"
 #include "base/logf.h"
 
@@ -13,21 +13,22 @@
 
 enum { SHARDS = 12 };
 
-static struct cluster {
+static struct fixture {
 	struct reconcile r;
 	struct node_table t;
-	uint64_t up, unfit, now_ms;
+	uint64_t up, ineligible; /* bit masks of node IDs */
+	uint64_t now_ms;
 	struct shard_report shard[SHARDS];
-	uint64_t lacks[SHARDS]; /* bits by id */
-	bool mute[SHARDS];	/* its leader does not answer */
-	bool lazy;		/* steps have no outcome */
-	bool frozen;		/* standbys get nothing */
-	bool looked[SHARDS];
-	struct placement_step asked[PLACEMENT_STEPS_MAX + SHARDS];
-	bool to_one[PLACEMENT_STEPS_MAX + SHARDS];
-	unsigned n_asked;
-	unsigned looks, steps;
-} *c;
+	uint64_t missing[SHARDS]; /* bit mask of the nodes that report having no replica */
+	bool no_report[SHARDS];	  /* the shard's leader sends no report */
+	bool drop_steps;	  /* steps are neither executed nor completed */
+	bool standbys_stalled;	  /* standbys do not catch up */
+	bool report_requested[SHARDS];
+	struct placement_step pending_steps[PLACEMENT_STEPS_MAX + SHARDS];
+	bool allow_single_voter[PLACEMENT_STEPS_MAX + SHARDS];
+	unsigned n_pending;
+	unsigned report_requests, steps;
+} *fx;
 
 static void no_log(void *arg, const char *line)
 {
@@ -35,51 +36,51 @@ static void no_log(void *arg, const char *line)
 	(void)line;
 }
 
-static void view(void *arg, uint32_t shard)
+static void request_report(void *arg, uint32_t shard)
 {
 	(void)arg;
-	c->looked[shard] = true;
-	c->looks++;
+	fx->report_requested[shard] = true;
+	fx->report_requests++;
 }
 
-static void ask_step(void *arg, const struct placement_step *s, bool to_one)
+static void execute_step(void *arg, const struct placement_step *s, bool allow_single_voter)
 {
 	(void)arg;
-	c->to_one[c->n_asked] = to_one;
-	c->asked[c->n_asked++] = *s;
-	c->steps++;
+	fx->allow_single_voter[fx->n_pending] = allow_single_voter;
+	fx->pending_steps[fx->n_pending++] = *s;
+	fx->steps++;
 }
 
-static bool lacks(void *arg, uint8_t id, uint32_t shard)
+static bool replica_missing(void *arg, uint8_t id, uint32_t shard)
 {
 	(void)arg;
-	return c->lacks[shard] >> id & 1;
+	return fx->missing[shard] >> id & 1;
 }
 
-static const struct reconcile_ops ops = { view, ask_step, lacks };
+static const struct reconcile_ops ops = { request_report, execute_step, replica_missing };
 
 static unsigned voters(uint32_t shard)
 {
 	unsigned i, n = 0;
 
-	for (i = 0; i < c->shard[shard].n; i++)
-		n += c->shard[shard].member[i].voter;
+	for (i = 0; i < fx->shard[shard].n; i++)
+		n += fx->shard[shard].member[i].voter;
 	return n;
 }
 
-static bool has(uint32_t shard, uint8_t id)
+static bool has_replica(uint32_t shard, uint8_t id)
 {
 	unsigned i;
 
-	for (i = 0; i < c->shard[shard].n; i++)
-		if (c->shard[shard].member[i].id == id)
+	for (i = 0; i < fx->shard[shard].n; i++)
+		if (fx->shard[shard].member[i].id == id)
 			return true;
 	return false;
 }
 
-static void do_step(const struct placement_step *s)
+static void apply_step(const struct placement_step *s)
 {
-	struct shard_report *p = &c->shard[s->shard];
+	struct shard_report *p = &fx->shard[s->shard];
 	unsigned i;
 
 	for (i = 0; i < p->n; i++)
@@ -88,7 +89,7 @@ static void do_step(const struct placement_step *s)
 	switch (s->op) {
 	case PLACEMENT_ADD:
 		assert_int_equal(i, p->n);
-		c->lacks[s->shard] &= ~(1ull << s->node);
+		fx->missing[s->shard] &= ~(1ull << s->node);
 		memset(&p->member[p->n], 0, sizeof p->member[0]);
 		p->member[p->n++].id = s->node;
 		break;
@@ -99,7 +100,7 @@ static void do_step(const struct placement_step *s)
 	case PLACEMENT_REMOVE:
 		assert_true(i < p->n && s->node != p->leader);
 		p->member[i] = p->member[--p->n];
-		c->lacks[s->shard] |= 1ull << s->node;
+		fx->missing[s->shard] |= 1ull << s->node;
 		assert_true(voters(s->shard) >= 1);
 		break;
 	case PLACEMENT_TRANSFER:
@@ -109,66 +110,66 @@ static void do_step(const struct placement_step *s)
 	}
 }
 
-static void answers(void)
+static void complete_requests(void)
 {
 	uint32_t i;
-	unsigned k, n = c->n_asked;
+	unsigned k, n = fx->n_pending;
 
 	for (i = 0; i < SHARDS; i++) {
-		if (!c->looked[i] || c->mute[i])
+		if (!fx->report_requested[i] || fx->no_report[i])
 			continue;
-		c->looked[i] = false;
-		reconcile_on_report(&c->r, c->r.round, i, &c->shard[i]);
+		fx->report_requested[i] = false;
+		reconcile_on_report(&fx->r, fx->r.round, i, &fx->shard[i]);
 	}
-	c->n_asked = 0;
-	for (k = 0; k < n && !c->lazy; k++) {
-		do_step(&c->asked[k]);
-		reconcile_on_step_done(&c->r, c->r.round, &c->asked[k], 0, "");
+	fx->n_pending = 0;
+	for (k = 0; k < n && !fx->drop_steps; k++) {
+		apply_step(&fx->pending_steps[k]);
+		reconcile_on_step_done(&fx->r, fx->r.round, &fx->pending_steps[k], 0, "");
 	}
-	for (i = 0; i < SHARDS && !c->frozen; i++)
-		for (k = 0; k < c->shard[i].n; k++)
-			if (!c->shard[i].member[k].ready)
-				c->shard[i].member[k].ready = true;
+	for (i = 0; i < SHARDS && !fx->standbys_stalled; i++)
+		for (k = 0; k < fx->shard[i].n; k++)
+			if (!fx->shard[i].member[k].ready)
+				fx->shard[i].member[k].ready = true;
 }
 
-static void run(uint64_t ms)
+static void run_for(uint64_t ms)
 {
-	uint64_t end = c->now_ms + ms;
+	uint64_t end = fx->now_ms + ms;
 
-	while (c->now_ms < end) {
-		c->now_ms += 100;
-		reconcile_tick(&c->r, c->now_ms, true, &c->t, c->up, c->unfit);
-		answers();
+	while (fx->now_ms < end) {
+		fx->now_ms += 100;
+		reconcile_tick(&fx->r, fx->now_ms, true, &fx->t, fx->up, fx->ineligible);
+		complete_requests();
 	}
 }
 
-static void node(uint8_t id, enum node_state s)
+static void set_node(uint8_t id, enum node_state s)
 {
-	struct node_row *m = &c->t.rows[id];
+	struct node_row *m = &fx->t.rows[id];
 
 	*m = (struct node_row){
-		.id = id, .state = s, .version = ++c->t.epoch, .replaced = m->replaced
+		.id = id, .state = s, .version = ++fx->t.epoch, .replaced = m->replaced
 	};
 	if (s != NODE_STATE_GONE)
-		c->up |= 1ull << id;
+		fx->up |= 1ull << id;
 	else
-		c->up &= ~(1ull << id);
+		fx->up &= ~(1ull << id);
 }
 
-/* So many founders, each with a replica of everything. */
-static void make(unsigned founders, struct reconcile_config cfg)
+/* Creates a cluster of bootstrap nodes, each with a replica of every shard. */
+static void bootstrap(unsigned n_nodes, struct reconcile_config cfg)
 {
 	unsigned id, i;
 
-	reconcile_init(&c->r, SHARDS, &cfg, &ops, NULL);
-	for (id = 1; id <= founders; id++) {
-		node((uint8_t)id, NODE_STATE_ACTIVE);
-		c->t.bootstrap_nodes |= 1ull << id;
+	reconcile_init(&fx->r, SHARDS, &cfg, &ops, NULL);
+	for (id = 1; id <= n_nodes; id++) {
+		set_node((uint8_t)id, NODE_STATE_ACTIVE);
+		fx->t.bootstrap_nodes |= 1ull << id;
 		for (i = 0; i < SHARDS; i++) {
-			struct shard_report *p = &c->shard[i];
+			struct shard_report *p = &fx->shard[i];
 
 			p->known = true;
-			p->leader = (uint8_t)(1 + i % founders);
+			p->leader = (uint8_t)(1 + i % n_nodes);
 			p->member[p->n].id = (uint8_t)id;
 			p->member[p->n].voter = p->member[p->n].ready = true;
 			p->n++;
@@ -176,32 +177,32 @@ static void make(unsigned founders, struct reconcile_config cfg)
 	}
 }
 
-static const struct reconcile_config usual = { .automatic = true };
+static const struct reconcile_config auto_config = { .automatic = true };
 
 static int setup(void **state)
 {
 	(void)state;
 	log_set_sink(no_log, NULL);
-	c = calloc(1, sizeof *c);
-	assert_non_null(c);
-	c->now_ms = 1000;
+	fx = calloc(1, sizeof *fx);
+	assert_non_null(fx);
+	fx->now_ms = 1000;
 	return 0;
 }
 
 static int teardown(void **state)
 {
 	(void)state;
-	free(c);
+	free(fx);
 	return 0;
 }
 
-static unsigned held_by(uint8_t id)
+static unsigned replicas_on(uint8_t id)
 {
 	unsigned n = 0;
 	uint32_t i;
 
 	for (i = 0; i < SHARDS; i++)
-		n += has(i, id);
+		n += has_replica(i, id);
 	return n;
 }
 
@@ -211,514 +212,517 @@ static unsigned led_by(uint8_t id)
 	uint32_t i;
 
 	for (i = 0; i < SHARDS; i++)
-		n += c->shard[i].leader == id;
+		n += fx->shard[i].leader == id;
 	return n;
 }
 
-static void all_have(unsigned want)
+static void assert_voters_per_shard(unsigned want)
 {
 	uint32_t i;
 
 	for (i = 0; i < SHARDS; i++) {
-		assert_int_equal(c->shard[i].n, want);
+		assert_int_equal(fx->shard[i].n, want);
 		assert_int_equal(voters(i), want);
 	}
 }
 
-static void test_founders_are_left_alone(void **state)
+static void test_balanced_cluster_needs_no_steps(void **state)
 {
 	(void)state;
-	make(3, usual);
-	run(60000);
-	assert_in_range(c->looks, SHARDS, 13 * SHARDS);
-	assert_int_equal(c->steps, 0);
+	bootstrap(3, auto_config);
+	run_for(60000);
+	assert_in_range(fx->report_requests, SHARDS, 13 * SHARDS);
+	assert_int_equal(fx->steps, 0);
 }
 
-/* A founder says that it lost a replica: that one is made anew, and nothing else is
- * moved, whether or not replicas are evened out. */
-static void test_a_founder_that_forgot(void **state)
+/* A bootstrap node reports a lost replica. Only that replica is recreated, with or without
+ * automatic balancing. */
+static void test_lost_replica_is_recreated(void **state)
 {
-	struct reconcile_config never = { .replicas = 3 };
+	struct reconcile_config manual_config = { .replicas = 3 };
 	unsigned i;
 
 	(void)state;
 	for (i = 0; i < 2; i++) {
-		memset(c, 0, sizeof *c);
-		c->now_ms = 1000;
-		make(3, i ? never : usual);
-		run(10000);
-		c->lacks[4] |= 1ull << (c->shard[4].leader == 2 ? 3 : 2);
-		run(12000);
-		assert_int_equal(c->steps, 3); /* REMOVE, ADD, PROMOTE */
-		all_have(3);
-		/* Two of them lost theirs: the group has no leader that could. */
-		c->shard[5].known = false;
-		c->lacks[5] |= 1ull << 2 | 1ull << 3;
-		run(60000);
-		assert_int_equal(c->steps, 3);
+		memset(fx, 0, sizeof *fx);
+		fx->now_ms = 1000;
+		bootstrap(3, i ? manual_config : auto_config);
+		run_for(10000);
+		fx->missing[4] |= 1ull << (fx->shard[4].leader == 2 ? 3 : 2);
+		run_for(12000);
+		assert_int_equal(fx->steps, 3); /* REMOVE, ADD, PROMOTE */
+		assert_voters_per_shard(3);
+		/* If two replicas are lost, the shard has no leader, so no step is possible. */
+		fx->shard[5].known = false;
+		fx->missing[5] |= 1ull << 2 | 1ull << 3;
+		run_for(60000);
+		assert_int_equal(fx->steps, 3);
 	}
 }
 
-/* A row after the other: until all are there, nobody is too many. */
-static void test_founders_that_enter(void **state)
+/* Bootstrap nodes register one at a time. Replicas on unregistered nodes must not be removed. */
+static void test_no_steps_while_bootstrap_nodes_register(void **state)
 {
 	(void)state;
-	make(3, usual);
-	c->t.bootstrap_nodes = 1ull << 1;
-	c->t.rows[2].state = c->t.rows[3].state = NODE_STATE_NONE;
-	c->lacks[4] |= 1ull << 2;
-	run(60000);
-	assert_int_equal(c->steps, 0);
-	c->t.bootstrap_nodes = 1ull << 1 | 1ull << 2;
-	c->t.rows[2].state = NODE_STATE_ACTIVE;
-	run(60000);
-	assert_int_equal(c->steps, 0);
+	bootstrap(3, auto_config);
+	fx->t.bootstrap_nodes = 1ull << 1;
+	fx->t.rows[2].state = fx->t.rows[3].state = NODE_STATE_NONE;
+	fx->missing[4] |= 1ull << 2;
+	run_for(60000);
+	assert_int_equal(fx->steps, 0);
+	fx->t.bootstrap_nodes = 1ull << 1 | 1ull << 2;
+	fx->t.rows[2].state = NODE_STATE_ACTIVE;
+	run_for(60000);
+	assert_int_equal(fx->steps, 0);
 }
 
-static void test_only_the_leader_of_the_meta_shard(void **state)
+static void test_only_the_controller_reconciles(void **state)
 {
 	unsigned i;
 
 	(void)state;
-	make(1, usual);
-	node(2, NODE_STATE_ACTIVE);
+	bootstrap(1, auto_config);
+	set_node(2, NODE_STATE_ACTIVE);
 	for (i = 0; i < 100; i++)
-		reconcile_tick(&c->r, 1000 + 100 * i, false, &c->t, c->up, c->unfit);
-	assert_int_equal(c->looks, 0);
+		reconcile_tick(&fx->r, 1000 + 100 * i, false, &fx->t, fx->up, fx->ineligible);
+	assert_int_equal(fx->report_requests, 0);
 }
 
-/* The story of the cluster: 1, 3, 5, one dead and replaced, drained, 3. */
-static void test_a_clusters_life(void **state)
+/* Grows a cluster from one node to three and five, replaces a dead node, drains a node, and shrinks
+ * back to three. */
+static void test_cluster_grows_and_shrinks(void **state)
 {
 	uint8_t id;
 
 	(void)state;
-	make(1, usual);
-	node(2, NODE_STATE_ACTIVE);
-	node(3, NODE_STATE_ACTIVE);
-	run(120000);
-	all_have(3);
+	bootstrap(1, auto_config);
+	set_node(2, NODE_STATE_ACTIVE);
+	set_node(3, NODE_STATE_ACTIVE);
+	run_for(120000);
+	assert_voters_per_shard(3);
 	for (id = 1; id <= 3; id++)
 		assert_in_range(led_by(id), 3, 5);
-	node(4, NODE_STATE_ACTIVE);
-	node(5, NODE_STATE_ACTIVE);
-	run(300000);
-	all_have(3);
+	set_node(4, NODE_STATE_ACTIVE);
+	set_node(5, NODE_STATE_ACTIVE);
+	run_for(300000);
+	assert_voters_per_shard(3);
 	for (id = 1; id <= 5; id++)
-		assert_in_range(held_by(id), 6, 9);
-	node(2, NODE_STATE_GONE);
-	run(300000);
-	all_have(3);
-	assert_int_equal(held_by(2), 0);
-	node(6, NODE_STATE_ACTIVE);
-	run(300000);
-	assert_in_range(held_by(6), 5, 9);
-	node(3, NODE_STATE_DRAINING);
-	run(60000);
+		assert_in_range(replicas_on(id), 6, 9);
+	set_node(2, NODE_STATE_GONE);
+	run_for(300000);
+	assert_voters_per_shard(3);
+	assert_int_equal(replicas_on(2), 0);
+	set_node(6, NODE_STATE_ACTIVE);
+	run_for(300000);
+	assert_in_range(replicas_on(6), 5, 9);
+	set_node(3, NODE_STATE_DRAINING);
+	run_for(60000);
 	assert_int_equal(led_by(3), 0);
-	node(3, NODE_STATE_ACTIVE);
-	node(4, NODE_STATE_LEAVING);
-	node(5, NODE_STATE_LEAVING);
-	run(300000);
-	all_have(3);
-	assert_int_equal(held_by(4) + held_by(5), 0);
-	assert_int_equal(held_by(1), SHARDS);
-	id = (uint8_t)c->steps;
-	run(60000);
-	assert_int_equal((uint8_t)c->steps, id); /* it is at rest */
+	set_node(3, NODE_STATE_ACTIVE);
+	set_node(4, NODE_STATE_LEAVING);
+	set_node(5, NODE_STATE_LEAVING);
+	run_for(300000);
+	assert_voters_per_shard(3);
+	assert_int_equal(replicas_on(4) + replicas_on(5), 0);
+	assert_int_equal(replicas_on(1), SHARDS);
+	id = (uint8_t)fx->steps;
+	run_for(60000);
+	assert_int_equal((uint8_t)fx->steps, id); /* no further steps */
 }
 
-static void test_down_to_one(void **state)
+static void test_cluster_shrinks_to_one_node(void **state)
 {
-	unsigned i, ones = 0;
+	unsigned i, n_single_voter = 0;
 
 	(void)state;
-	make(2, usual);
-	node(2, NODE_STATE_LEAVING);
-	run(60000);
-	all_have(1);
+	bootstrap(2, auto_config);
+	set_node(2, NODE_STATE_LEAVING);
+	run_for(60000);
+	assert_voters_per_shard(1);
 	for (i = 0; i < SHARDS; i++)
-		ones += c->to_one[i];
-	assert_true(ones > 0);
+		n_single_voter += fx->allow_single_voter[i];
+	assert_true(n_single_voter > 0);
 	assert_int_equal(led_by(1), SHARDS);
 }
 
-static void test_another_disk(void **state)
+static void test_replaced_disk_gets_new_replicas(void **state)
 {
 	uint32_t i;
 
 	(void)state;
-	make(3, usual);
+	bootstrap(3, auto_config);
 	for (i = 0; i < SHARDS; i++)
-		if (c->shard[i].leader == 3)
-			c->shard[i].leader = 1;
-	c->t.rows[3].replaced = true;
-	c->t.epoch++;
+		if (fx->shard[i].leader == 3)
+			fx->shard[i].leader = 1;
+	fx->t.rows[3].replaced = true;
+	fx->t.epoch++;
 	for (i = 0; i < SHARDS; i++)
-		c->lacks[i] = 1ull << 3;
-	run(1500); /* all of them at once, for it copies nothing; then four copies */
-	assert_in_range(held_by(3), 0, 4);
-	assert_true(c->steps >= SHARDS);
-	run(120000);
-	all_have(3);
-	assert_int_equal(held_by(3), SHARDS);
+		fx->missing[i] = 1ull << 3;
+	run_for(1500); /* all lost replicas are removed at once, but at most four are added */
+	assert_in_range(replicas_on(3), 0, 4);
+	assert_true(fx->steps >= SHARDS);
+	run_for(120000);
+	assert_voters_per_shard(3);
+	assert_int_equal(replicas_on(3), SHARDS);
 }
 
-static void test_a_standby_that_stands_still(void **state)
+static void test_stalled_standby_is_recreated(void **state)
 {
 	(void)state;
-	make(1, usual);
-	c->frozen = true;
-	node(2, NODE_STATE_ACTIVE);
-	run(RECONCILE_STALL_MS - 60000);
-	assert_true(held_by(2) > 0);
-	assert_int_equal(c->r.plan.n, 0); /* waits */
-	run(120000);
-	assert_true(c->steps > 4); /* taken away, and tried again */
-	c->frozen = false;
-	run(120000);
-	all_have(2);
+	bootstrap(1, auto_config);
+	fx->standbys_stalled = true;
+	set_node(2, NODE_STATE_ACTIVE);
+	run_for(RECONCILE_STALL_MS - 60000);
+	assert_true(replicas_on(2) > 0);
+	assert_int_equal(fx->r.plan.n, 0); /* still waiting for the standbys */
+	run_for(120000);
+	assert_true(fx->steps > 4); /* the standbys were removed and added again */
+	fx->standbys_stalled = false;
+	run_for(120000);
+	assert_voters_per_shard(2);
 }
 
-static void test_who_does_not_answer(void **state)
+static void test_missing_responses_do_not_block_progress(void **state)
 {
 	(void)state;
-	make(1, usual);
-	c->mute[5] = true;
-	node(2, NODE_STATE_ACTIVE);
-	run(200000);
-	assert_int_equal(held_by(2), SHARDS - 1);
-	c->mute[5] = false;
-	c->lazy = true; /* nor do steps */
-	run(RECONCILE_STEPS_MS);
-	c->lazy = false;
-	run(2 * RECONCILE_STEPS_MS);
-	all_have(2);
+	bootstrap(1, auto_config);
+	fx->no_report[5] = true;
+	set_node(2, NODE_STATE_ACTIVE);
+	run_for(200000);
+	assert_int_equal(replicas_on(2), SHARDS - 1);
+	fx->no_report[5] = false;
+	fx->drop_steps = true;
+	run_for(RECONCILE_STEPS_MS);
+	fx->drop_steps = false;
+	run_for(2 * RECONCILE_STEPS_MS);
+	assert_voters_per_shard(2);
 }
 
-static void test_not_by_itself(void **state)
+static void test_manual_mode_does_only_required_moves(void **state)
 {
 	struct reconcile_config cfg = { .replicas = 3 };
 	uint32_t i;
 
 	(void)state;
-	make(3, cfg);
+	bootstrap(3, cfg);
 	for (i = 0; i < SHARDS; i++)
-		c->shard[i].leader = 1;
-	node(4, NODE_STATE_ACTIVE);
-	run(60000);
-	assert_int_equal(held_by(4), 0);
+		fx->shard[i].leader = 1;
+	set_node(4, NODE_STATE_ACTIVE);
+	run_for(60000);
+	assert_int_equal(replicas_on(4), 0);
 	assert_int_equal(led_by(1), SHARDS);
-	/* What a state demands is done all the same. */
-	node(2, NODE_STATE_LEAVING);
-	run(200000);
-	assert_int_equal(held_by(4), SHARDS);
-	assert_int_equal(held_by(2), 0);
+	/* Replicas still move off a leaving node. */
+	set_node(2, NODE_STATE_LEAVING);
+	run_for(200000);
+	assert_int_equal(replicas_on(4), SHARDS);
+	assert_int_equal(replicas_on(2), 0);
 }
 
-static void test_a_short_break(void **state)
+static void test_standbys_survive_short_outage(void **state)
 {
 	(void)state;
-	make(3, usual);
-	node(4, NODE_STATE_ACTIVE);
-	c->frozen = true;
-	run(20000);
-	assert_true(held_by(4) > 0);
-	c->up &= ~(1ull << 4); /* its standbys would go */
-	run(RECONCILE_DOWN_MS - 1000);
-	assert_true(held_by(4) > 0);
-	run(20000);
-	assert_int_equal(held_by(4), 0);
+	bootstrap(3, auto_config);
+	set_node(4, NODE_STATE_ACTIVE);
+	fx->standbys_stalled = true;
+	run_for(20000);
+	assert_true(replicas_on(4) > 0);
+	fx->up &= ~(1ull << 4); /* node 4 goes down */
+	run_for(RECONCILE_DOWN_MS - 1000);
+	assert_true(replicas_on(4) > 0);
+	run_for(20000);
+	assert_int_equal(replicas_on(4), 0);
 }
 
-/* A node whose disk is full leads nothing and gets nothing, and keeps what it has. */
-static void test_a_full_disk(void **state)
+/* A node with a full disk keeps its replicas, but gets no leaderships and no new replicas. */
+static void test_ineligible_node_gets_no_new_work(void **state)
 {
 	(void)state;
-	make(3, usual);
-	node(4, NODE_STATE_ACTIVE);
-	c->unfit = 1ull << 4 | 1ull << 2;
-	run(120000);
-	assert_int_equal(held_by(4), 0);
-	assert_int_equal(held_by(2), SHARDS);
+	bootstrap(3, auto_config);
+	set_node(4, NODE_STATE_ACTIVE);
+	fx->ineligible = 1ull << 4 | 1ull << 2;
+	run_for(120000);
+	assert_int_equal(replicas_on(4), 0);
+	assert_int_equal(replicas_on(2), SHARDS);
 	assert_int_equal(led_by(2), 0);
-	c->unfit = 0;
-	run(300000);
-	assert_in_range(held_by(4), 8, 9);
+	fx->ineligible = 0;
+	run_for(300000);
+	assert_in_range(replicas_on(4), 8, 9);
 	assert_in_range(led_by(2), 2, 4);
 }
 
-static unsigned foreseen;
-static void count(void *arg, const struct placement_step *s)
+static unsigned n_planned;
+static void count_step(void *arg, const struct placement_step *s)
 {
 	(void)arg;
 	(void)s;
-	foreseen++;
+	n_planned++;
 }
 
-static void test_foresee(void **state)
+static void test_dry_run_lists_all_steps(void **state)
 {
-	static struct placement_shard places[SHARDS];
-	struct placement_cluster w = { .shard = places, .n_shards = SHARDS };
+	static struct placement_shard shards[SHARDS];
+	struct placement_cluster view = { .shard = shards, .n_shards = SHARDS };
 	struct placement_plan last;
 	unsigned n;
 	uint32_t i;
 
 	(void)state;
-	make(3, usual);
-	node(4, NODE_STATE_ACTIVE);
-	node(2, NODE_STATE_LEAVING);
+	bootstrap(3, auto_config);
+	set_node(4, NODE_STATE_ACTIVE);
+	set_node(2, NODE_STATE_LEAVING);
 	for (i = 0; i < SHARDS; i++)
-		assert_true(reconcile_shard(&places[i], &c->shard[i]));
-	reconcile_nodes(&w, &c->t, c->up, 0, 0);
-	foreseen = 0;
-	n = reconcile_dry_run(&w, RECONCILE_ALL, count, NULL, &last);
-	assert_int_equal(n, foreseen);
-	/* Add, promote, remove of each, and some hand-overs. */
-	assert_in_range(foreseen, 3 * SHARDS, 5 * SHARDS);
+		assert_true(reconcile_shard(&shards[i], &fx->shard[i]));
+	reconcile_nodes(&view, &fx->t, fx->up, 0, 0);
+	n_planned = 0;
+	n = reconcile_dry_run(&view, RECONCILE_ALL, count_step, NULL, &last);
+	assert_int_equal(n, n_planned);
+	/* Each shard needs an add, a promotion and a removal, and some need transfers. */
+	assert_in_range(n_planned, 3 * SHARDS, 5 * SHARDS);
 	assert_int_equal(last.n_stuck, 0);
-	assert_int_equal(placement_count_replicas(&w, 2), 0);
-	assert_int_equal(placement_count_replicas(&w, 4), SHARDS);
+	assert_int_equal(placement_count_replicas(&view, 2), 0);
+	assert_int_equal(placement_count_replicas(&view, 4), SHARDS);
 }
 
-/* What is under way is not done: who waits for the end of it must not be told that there
- * is nothing to do while a standby has still to catch up. */
-static void test_foresee_what_has_begun(void **state)
+/* A dry run includes the remaining steps of moves whose standbys are still catching up. Otherwise
+ * a caller that waits for an empty plan would finish too early. */
+static void test_dry_run_includes_moves_in_progress(void **state)
 {
-	static struct placement_shard places[SHARDS];
-	struct placement_cluster w = { .shard = places, .n_shards = SHARDS };
+	static struct placement_shard shards[SHARDS];
+	struct placement_cluster view = { .shard = shards, .n_shards = SHARDS };
 	struct placement_plan last;
 	unsigned standbys = 0, k;
 	uint32_t i;
 
 	(void)state;
-	make(3, usual);
-	node(4, NODE_STATE_ACTIVE);
-	node(2, NODE_STATE_LEAVING);
-	c->frozen = true;
-	run(20000);
+	bootstrap(3, auto_config);
+	set_node(4, NODE_STATE_ACTIVE);
+	set_node(2, NODE_STATE_LEAVING);
+	fx->standbys_stalled = true;
+	run_for(20000);
 	for (i = 0; i < SHARDS; i++) {
-		assert_true(reconcile_shard(&places[i], &c->shard[i]));
-		for (k = 0; k < places[i].n; k++)
-			standbys += !places[i].replica[k].voter && !places[i].replica[k].ready;
+		assert_true(reconcile_shard(&shards[i], &fx->shard[i]));
+		for (k = 0; k < shards[i].n; k++)
+			standbys += !shards[i].replica[k].voter && !shards[i].replica[k].ready;
 	}
 	assert_true(standbys > 0);
-	/* Of the last one that moves, say. */
+	/* Keep only the shards that are moving, as if they were the last ones. */
 	for (i = 0, k = 0; i < SHARDS; i++)
-		if (places[i].n == 4)
-			places[k++] = places[i];
-	w.n_shards = k;
-	reconcile_nodes(&w, &c->t, c->up, 0, 0);
-	/* Promote it, remove the other. */
-	assert_true(reconcile_dry_run(&w, RECONCILE_ALL, NULL, NULL, &last) >= 2 * k);
+		if (shards[i].n == 4)
+			shards[k++] = shards[i];
+	view.n_shards = k;
+	reconcile_nodes(&view, &fx->t, fx->up, 0, 0);
+	/* Each needs a promotion and a removal. */
+	assert_true(reconcile_dry_run(&view, RECONCILE_ALL, NULL, NULL, &last) >= 2 * k);
 	assert_int_equal(last.n_stuck, 0);
 }
 
-static void test_factor(void **state)
+static void test_replication_factor_follows_node_count(void **state)
 {
 	(void)state;
-	make(1, usual);
-	assert_int_equal(reconcile_factor(&c->t, 0), 1);
-	node(2, NODE_STATE_ACTIVE);
-	assert_int_equal(reconcile_factor(&c->t, 0), 2);
-	node(3, NODE_STATE_DRAINING);
-	node(4, NODE_STATE_ACTIVE);
-	assert_int_equal(reconcile_factor(&c->t, 0), 3);
-	assert_int_equal(reconcile_factor(&c->t, 5), 4);
-	node(4, NODE_STATE_LEAVING);
-	assert_int_equal(reconcile_factor(&c->t, 5), 3);
-	c->t.bootstrap_nodes = 0x3e;
-	node(4, NODE_STATE_ACTIVE);
-	node(5, NODE_STATE_ACTIVE);
-	assert_int_equal(reconcile_factor(&c->t, 0), 5);
+	bootstrap(1, auto_config);
+	assert_int_equal(reconcile_factor(&fx->t, 0), 1);
+	set_node(2, NODE_STATE_ACTIVE);
+	assert_int_equal(reconcile_factor(&fx->t, 0), 2);
+	set_node(3, NODE_STATE_DRAINING);
+	set_node(4, NODE_STATE_ACTIVE);
+	assert_int_equal(reconcile_factor(&fx->t, 0), 3);
+	assert_int_equal(reconcile_factor(&fx->t, 5), 4);
+	set_node(4, NODE_STATE_LEAVING);
+	assert_int_equal(reconcile_factor(&fx->t, 5), 3);
+	fx->t.bootstrap_nodes = 0x3e;
+	set_node(4, NODE_STATE_ACTIVE);
+	set_node(5, NODE_STATE_ACTIVE);
+	assert_int_equal(reconcile_factor(&fx->t, 0), 5);
 }
 
-/* ---- what operators ask for by name ----------------------------------------------- */
+/* ---- Operator requests ---- */
 
-static void world_of(struct placement_cluster *w, struct placement_shard *places)
+static void build_view(struct placement_cluster *view, struct placement_shard *shards)
 {
 	uint32_t i;
 
-	*w = (struct placement_cluster){ .shard = places, .n_shards = SHARDS };
+	*view = (struct placement_cluster){ .shard = shards, .n_shards = SHARDS };
 	for (i = 0; i < SHARDS; i++)
-		reconcile_shard(&places[i], &c->shard[i]);
-	reconcile_nodes(w, &c->t, c->up, c->unfit, c->r.cfg.replicas);
+		reconcile_shard(&shards[i], &fx->shard[i]);
+	reconcile_nodes(view, &fx->t, fx->up, fx->ineligible, fx->r.cfg.replicas);
 }
 
-static int may_move(uint32_t shard, uint8_t from, uint8_t to, struct err *e)
+static int validate_move(uint32_t shard, uint8_t from, uint8_t to, struct err *e)
 {
-	static struct placement_shard places[SHARDS];
-	struct placement_cluster w;
+	static struct placement_shard shards[SHARDS];
+	struct placement_cluster view;
 	unsigned n;
 
-	world_of(&w, places);
+	build_view(&view, shards);
 	memset(e, 0, sizeof *e);
-	return reconcile_validate_move(&w, c->r.cfg.automatic ? RECONCILE_ALL : RECONCILE_REQUIRED,
+	return reconcile_validate_move(&view,
+				       fx->r.cfg.automatic ? RECONCILE_ALL : RECONCILE_REQUIRED,
 				       shard, from, to, NULL, NULL, &n, e);
 }
 
-/* A shard of which `from` has a replica, and `to` has none. */
-static uint32_t shard_between(uint8_t from, uint8_t to)
+/* Returns a shard that has a replica on `from` and none on `to`. */
+static uint32_t movable_shard(uint8_t from, uint8_t to)
 {
 	uint32_t i;
 
 	for (i = 0; i < SHARDS; i++)
-		if (has(i, from) && !has(i, to))
+		if (has_replica(i, from) && !has_replica(i, to))
 			return i;
 	fail_msg("no such shard");
 	return 0;
 }
 
-static void test_a_move(void **state)
+static void test_requested_move_is_not_undone(void **state)
 {
 	struct err e = { 0 };
 	uint32_t s;
 
 	(void)state;
-	make(3, usual);
-	node(4, NODE_STATE_ACTIVE);
-	run(300000);
-	s = shard_between(2, 4);
-	assert_int_equal(may_move(s, 2, 4, &e), 0);
-	assert_int_equal(reconcile_move(&c->r, c->now_ms, s, 2, 4, &e), 0);
-	assert_int_equal(reconcile_move(&c->r, c->now_ms, s, 2, 4, &e), 0);
-	assert_int_equal(reconcile_move(&c->r, c->now_ms, s, 1, 4, &e), ERR_BUSY);
+	bootstrap(3, auto_config);
+	set_node(4, NODE_STATE_ACTIVE);
+	run_for(300000);
+	s = movable_shard(2, 4);
+	assert_int_equal(validate_move(s, 2, 4, &e), 0);
+	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 2, 4, &e), 0);
+	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 2, 4, &e), 0);
+	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 1, 4, &e), ERR_BUSY);
 	assert_non_null(strstr(e.msg, "already moving from node 2 to node 4"));
-	run(20000);
-	assert_true(has(s, 4) && !has(s, 2) && voters(s) == 3);
-	/* Others make up for it, and it stays. */
-	run(600000);
-	all_have(3);
-	assert_true(has(s, 4) && !has(s, 2));
-	assert_in_range(held_by(2), 8, 10);
-	assert_false(c->r.has_requests);
-	assert_int_equal(reconcile_move(&c->r, c->now_ms, SHARDS, 2, 4, &e), ERR_INVALID);
+	run_for(20000);
+	assert_true(has_replica(s, 4) && !has_replica(s, 2) && voters(s) == 3);
+	/* Balancing moves other shards instead of undoing the request. */
+	run_for(600000);
+	assert_voters_per_shard(3);
+	assert_true(has_replica(s, 4) && !has_replica(s, 2));
+	assert_in_range(replicas_on(2), 8, 10);
+	assert_false(fx->r.has_requests);
+	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, SHARDS, 2, 4, &e), ERR_INVALID);
 }
 
-/* Whoever led the meta shard forgets; what has begun comes to an end all the same. */
-static void test_a_move_under_a_new_leader(void **state)
+/* A controller that loses leadership drops its requests, but the shard still ends up with three
+ * voters. */
+static void test_move_finishes_after_controller_failover(void **state)
 {
 	struct err e = { 0 };
 	uint32_t s;
 
 	(void)state;
-	make(3, usual);
-	node(4, NODE_STATE_ACTIVE);
-	run(300000);
-	s = shard_between(2, 4);
-	assert_int_equal(reconcile_move(&c->r, c->now_ms, s, 2, 4, &e), 0);
-	run(1500);
-	assert_true(has(s, 4) && has(s, 2));
-	reconcile_tick(&c->r, c->now_ms, false, &c->t, c->up, c->unfit);
-	assert_false(c->r.has_requests);
-	run(300000);
-	all_have(3);
+	bootstrap(3, auto_config);
+	set_node(4, NODE_STATE_ACTIVE);
+	run_for(300000);
+	s = movable_shard(2, 4);
+	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 2, 4, &e), 0);
+	run_for(1500);
+	assert_true(has_replica(s, 4) && has_replica(s, 2));
+	reconcile_tick(&fx->r, fx->now_ms, false, &fx->t, fx->up, fx->ineligible);
+	assert_false(fx->r.has_requests);
+	run_for(300000);
+	assert_voters_per_shard(3);
 }
 
-static void test_a_move_that_cannot_be(void **state)
+static void test_invalid_moves_are_rejected(void **state)
 {
 	struct err e = { 0 };
 	uint32_t s;
 
 	(void)state;
-	make(3, usual);
-	node(4, NODE_STATE_ACTIVE);
-	run(300000);
-	s = shard_between(2, 4);
-	assert_int_equal(may_move(SHARDS, 2, 4, &e), ERR_NOT_FOUND);
-	assert_int_equal(may_move(s, 2, 9, &e), ERR_NOT_FOUND);
+	bootstrap(3, auto_config);
+	set_node(4, NODE_STATE_ACTIVE);
+	run_for(300000);
+	s = movable_shard(2, 4);
+	assert_int_equal(validate_move(SHARDS, 2, 4, &e), ERR_NOT_FOUND);
+	assert_int_equal(validate_move(s, 2, 9, &e), ERR_NOT_FOUND);
 	assert_non_null(strstr(e.msg, "no node 9"));
-	assert_int_equal(may_move(s, 4, 2, &e), ERR_NOT_FOUND);
+	assert_int_equal(validate_move(s, 4, 2, &e), ERR_NOT_FOUND);
 	assert_non_null(strstr(e.msg, "node 4 has no replica"));
-	assert_int_equal(may_move(s, 1, 2, &e), ERR_EXISTS);
-	c->shard[s].busy = true;
-	assert_int_equal(may_move(s, 2, 4, &e), ERR_BUSY);
-	c->shard[s].busy = false;
-	c->up &= ~(1ull << 4);
-	assert_int_equal(may_move(s, 2, 4, &e), ERR_UNAVAILABLE);
+	assert_int_equal(validate_move(s, 1, 2, &e), ERR_EXISTS);
+	fx->shard[s].busy = true;
+	assert_int_equal(validate_move(s, 2, 4, &e), ERR_BUSY);
+	fx->shard[s].busy = false;
+	fx->up &= ~(1ull << 4);
+	assert_int_equal(validate_move(s, 2, 4, &e), ERR_UNAVAILABLE);
 	assert_non_null(strstr(e.msg, "down"));
-	c->up |= 1ull << 4;
-	c->t.rows[4].state = NODE_STATE_CORDONED;
-	assert_int_equal(may_move(s, 2, 4, &e), ERR_UNAVAILABLE);
+	fx->up |= 1ull << 4;
+	fx->t.rows[4].state = NODE_STATE_CORDONED;
+	assert_int_equal(validate_move(s, 2, 4, &e), ERR_UNAVAILABLE);
 	assert_non_null(strstr(e.msg, "cordoned"));
-	c->t.rows[4].state = NODE_STATE_ACTIVE;
-	c->up &= ~(1ull << 1 | 1ull << 3);
-	assert_int_equal(may_move(s, 2, 4, &e), ERR_UNAVAILABLE);
+	fx->t.rows[4].state = NODE_STATE_ACTIVE;
+	fx->up &= ~(1ull << 1 | 1ull << 3);
+	assert_int_equal(validate_move(s, 2, 4, &e), ERR_UNAVAILABLE);
 	assert_non_null(strstr(e.msg, "majority"));
-	c->up |= 1ull << 1 | 1ull << 3;
-	c->shard[s].known = false;
-	assert_int_equal(may_move(s, 2, 4, &e), ERR_UNAVAILABLE);
-	c->shard[s].known = true;
-	assert_int_equal(may_move(s, 2, 4, &e), 0);
+	fx->up |= 1ull << 1 | 1ull << 3;
+	fx->shard[s].known = false;
+	assert_int_equal(validate_move(s, 2, 4, &e), ERR_UNAVAILABLE);
+	fx->shard[s].known = true;
+	assert_int_equal(validate_move(s, 2, 4, &e), 0);
 }
 
-/* The planner would take it back: it says so first. */
-static void test_a_move_that_would_not_stay(void **state)
+/* A move that automatic rack balancing would undo is rejected in advance. */
+static void test_move_that_breaks_rack_diversity_is_rejected(void **state)
 {
 	struct err e = { 0 };
 	uint32_t s;
 
 	(void)state;
-	make(3, usual);
-	c->t.rows[1].rack[0] = 'a';
-	c->t.rows[2].rack[0] = 'b';
-	c->t.rows[3].rack[0] = 'c';
-	node(4, NODE_STATE_ACTIVE);
-	c->t.rows[4].rack[0] = 'c';
-	run(300000);
-	for (s = 0; s < SHARDS && !has(s, 3); s++)
+	bootstrap(3, auto_config);
+	fx->t.rows[1].rack[0] = 'a';
+	fx->t.rows[2].rack[0] = 'b';
+	fx->t.rows[3].rack[0] = 'c';
+	set_node(4, NODE_STATE_ACTIVE);
+	fx->t.rows[4].rack[0] = 'c';
+	run_for(300000);
+	for (s = 0; s < SHARDS && !has_replica(s, 3); s++)
 		;
-	assert_true(!has(s, 4));
-	assert_int_equal(may_move(s, 1, 4, &e), ERR_INVALID);
+	assert_true(!has_replica(s, 4));
+	assert_int_equal(validate_move(s, 1, 4, &e), ERR_INVALID);
 	assert_non_null(strstr(e.msg, "rack"));
-	c->r.cfg.automatic = false;
-	assert_int_equal(may_move(s, 1, 4, &e), 0);
+	fx->r.cfg.automatic = false;
+	assert_int_equal(validate_move(s, 1, 4, &e), 0);
 }
 
-/* A node that was to get it goes: nothing is left of the wish. */
-static void test_a_move_is_given_up(void **state)
+/* The request is dropped when its target node starts to leave. */
+static void test_move_to_leaving_node_is_abandoned(void **state)
 {
 	struct err e = { 0 };
 	uint32_t s;
 
 	(void)state;
-	make(3, usual);
-	node(4, NODE_STATE_ACTIVE);
-	run(300000);
-	s = shard_between(2, 4);
-	c->frozen = true;
-	assert_int_equal(reconcile_move(&c->r, c->now_ms, s, 2, 4, &e), 0);
-	run(5000);
-	assert_true(has(s, 4));
-	node(4, NODE_STATE_LEAVING);
-	c->frozen = false;
-	run(300000);
-	all_have(3);
-	assert_false(has(s, 4));
-	assert_false(c->r.has_requests);
+	bootstrap(3, auto_config);
+	set_node(4, NODE_STATE_ACTIVE);
+	run_for(300000);
+	s = movable_shard(2, 4);
+	fx->standbys_stalled = true;
+	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 2, 4, &e), 0);
+	run_for(5000);
+	assert_true(has_replica(s, 4));
+	set_node(4, NODE_STATE_LEAVING);
+	fx->standbys_stalled = false;
+	run_for(300000);
+	assert_voters_per_shard(3);
+	assert_false(has_replica(s, 4));
+	assert_false(fx->r.has_requests);
 }
 
-static void test_balance(void **state)
+static void test_balance_request_spreads_leaders_once(void **state)
 {
 	struct reconcile_config cfg = { .replicas = 3 };
 	uint32_t i;
 
 	(void)state;
-	make(3, cfg);
-	node(4, NODE_STATE_CORDONED);
+	bootstrap(3, cfg);
+	set_node(4, NODE_STATE_CORDONED);
 	for (i = 0; i < SHARDS; i++)
-		c->shard[i].leader = 1;
-	run(30000);
+		fx->shard[i].leader = 1;
+	run_for(30000);
 	assert_int_equal(led_by(1), SHARDS);
-	reconcile_balance(&c->r, c->now_ms);
-	run(3000);
+	reconcile_balance(&fx->r, fx->now_ms);
+	run_for(3000);
 	assert_int_equal(led_by(1), SHARDS / 3);
 	assert_int_equal(led_by(2), SHARDS / 3);
-	/* Once. */
-	run(10000);
+	/* The request applies only once. */
+	run_for(10000);
 	for (i = 0; i < SHARDS; i++)
-		c->shard[i].leader = 1;
-	run(30000);
+		fx->shard[i].leader = 1;
+	run_for(30000);
 	assert_int_equal(led_by(1), SHARDS);
 }
 
@@ -727,27 +731,27 @@ static void test_balance(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(test_founders_are_left_alone),
-		T(test_a_founder_that_forgot),
-		T(test_founders_that_enter),
-		T(test_only_the_leader_of_the_meta_shard),
-		T(test_a_clusters_life),
-		T(test_down_to_one),
-		T(test_another_disk),
-		T(test_a_standby_that_stands_still),
-		T(test_who_does_not_answer),
-		T(test_not_by_itself),
-		T(test_a_short_break),
-		T(test_a_full_disk),
-		T(test_foresee),
-		T(test_foresee_what_has_begun),
-		T(test_factor),
-		T(test_a_move),
-		T(test_a_move_under_a_new_leader),
-		T(test_a_move_that_cannot_be),
-		T(test_a_move_that_would_not_stay),
-		T(test_a_move_is_given_up),
-		T(test_balance),
+		T(test_balanced_cluster_needs_no_steps),
+		T(test_lost_replica_is_recreated),
+		T(test_no_steps_while_bootstrap_nodes_register),
+		T(test_only_the_controller_reconciles),
+		T(test_cluster_grows_and_shrinks),
+		T(test_cluster_shrinks_to_one_node),
+		T(test_replaced_disk_gets_new_replicas),
+		T(test_stalled_standby_is_recreated),
+		T(test_missing_responses_do_not_block_progress),
+		T(test_manual_mode_does_only_required_moves),
+		T(test_standbys_survive_short_outage),
+		T(test_ineligible_node_gets_no_new_work),
+		T(test_dry_run_lists_all_steps),
+		T(test_dry_run_includes_moves_in_progress),
+		T(test_replication_factor_follows_node_count),
+		T(test_requested_move_is_not_undone),
+		T(test_move_finishes_after_controller_failover),
+		T(test_invalid_moves_are_rejected),
+		T(test_move_that_breaks_rack_diversity_is_rejected),
+		T(test_move_to_leaving_node_is_abandoned),
+		T(test_balance_request_spreads_leaders_once),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
-/* Whom a link lets in, and what it says to others: certificates and clusters,
- * strangers at the port, disks, the version before. */
+/* Tests which peers the transport accepts: certificates, cluster IDs, invalid handshakes, disk IDs
+ * and the previous protocol version. Nodes connect over loopback sockets (peer_fixture.h). */
 #include "base/crypto/tls.h"
 #include "consensus/transport/peer_impl.h"
 #include "tests/unit/consensus/peer_fixture.h"
@@ -10,10 +10,11 @@
 #include <time.h>
 #include <unistd.h>
 
-/* ---- refusals ------------------------------------------------------------- */
+/* ---- Certificates and cluster membership ---- */
 
-/* Node 1 of the setup and a good node 2 never come up; the log says why. */
-static void expect_refused(struct setup s1, struct setup s2, const char *why1, const char *why2)
+/* Checks that nodes 1 and 2 fail to connect, and that the log contains both texts (NULL: skip). */
+static void expect_rejected(struct node_options s1, struct node_options s2, const char *text1,
+			    const char *text2)
 {
 	struct node a, b;
 
@@ -21,28 +22,27 @@ static void expect_refused(struct setup s1, struct setup s2, const char *why1, c
 	s1.peer = 2;
 	s1.peer_port = transport_port(b.net);
 	node_open(&a, 1, &s1);
-	WAIT(&a, &b, (!why1 || strstr(log_text, why1)) && (!why2 || strstr(log_text, why2)));
+	WAIT(&a, &b, (!text1 || strstr(log_text, text1)) && (!text2 || strstr(log_text, text2)));
 	assert_int_equal(b.ups[1], 0);
 	assert_int_equal(a.ups[2], 0);
 	pair_close(&a, &b);
 }
 
-static void other_ca(void **state)
+static void test_foreign_ca_is_rejected(void **state)
 {
-	struct setup s = { .cert = "x1", .ca = "xca" };
+	struct node_options s = { .cert = "x1", .ca = "xca" };
 
 	(void)state;
-	expect_refused(s, n2_tls,
-		       "self-signed certificate in certificate chain"
-		       "",
-		       NULL);
+	expect_rejected(s, n2_tls,
+			"self-signed certificate in certificate chain"
+			"",
+			NULL);
 }
 
-static void other_node_name(void **state)
+static void test_wrong_certificate_name_is_rejected(void **state)
 {
-	/* Node 3's certificate used by who listens as node 2 is refused at
-	 * home; a peer with it is refused by name. */
-	struct setup s1 = { .cert = "n1" }, s2 = n2_tls;
+	/* A node does not start with another node's certificate. */
+	struct node_options s1 = { .cert = "n1" }, s2 = n2_tls;
 	struct node n;
 	struct err e = { 0 };
 
@@ -50,48 +50,48 @@ static void other_node_name(void **state)
 	s1.cert = "n3";
 	s1.peer = 2;
 	s1.peer_port = 1;
-	assert_int_equal(node_try(&n, 1, &s1, &e), ERR_TLS);
+	assert_int_equal(node_try_open(&n, 1, &s1, &e), ERR_TLS);
 	assert_non_null(strstr(e.msg, "is for node-3.t.quipu, not for "
 				      "node-1.t.quipu"));
-	/* Of another cluster, but of the same CA. */
+	/* A certificate from the same CA but for a different cluster name is rejected. */
 	s1.cert = "o1";
 	s1.cluster = "o";
-	expect_refused(s1, s2, "is for node-2.t.quipu, not for node-2.o.quipu", NULL);
+	expect_rejected(s1, s2, "is for node-2.t.quipu, not for node-2.o.quipu", NULL);
 }
 
-static void other_cluster(void **state)
+static void test_other_cluster_id_is_rejected(void **state)
 {
-	struct setup s1 = { .cert = "n1", .cluster_byte = 1 };
+	struct node_options s1 = { .cert = "n1", .cluster_byte = 1 };
 
 	(void)state;
-	expect_refused(s1, n2_tls,
-		       "rejected by the peer: node 1 belongs to "
-		       "another cluster",
-		       "peer_rejected");
+	expect_rejected(s1, n2_tls,
+			"rejected by the peer: node 1 belongs to "
+			"another cluster",
+			"peer_rejected");
 }
 
-static void unknown_node(void **state)
+static void test_unknown_node_is_rejected(void **state)
 {
-	struct setup s1 = { .cert = "n1" }, s2 = n2_tls;
+	struct node_options s1 = { .cert = "n1" }, s2 = n2_tls;
 
 	(void)state;
 	s2.peer = 3;
-	expect_refused(s1, s2, "node 1 is not one of the peers of node 2", NULL);
+	expect_rejected(s1, s2, "node 1 is not one of the peers of node 2", NULL);
 }
 
-static void expect_error(struct setup s, int code, const char *what)
+static void expect_error(struct node_options s, int code, const char *text)
 {
 	struct node n;
 	struct err e = { 0 };
 
 	s.peer = 2;
 	s.peer_port = 1;
-	assert_int_equal(node_try(&n, 1, &s, &e), code);
-	if (!strstr(e.msg, what))
-		fail_msg("\"%s\" does not tell of \"%s\"", e.msg, what);
+	assert_int_equal(node_try_open(&n, 1, &s, &e), code);
+	if (!strstr(e.msg, text))
+		fail_msg("\"%s\" does not contain \"%s\"", e.msg, text);
 }
 
-static void bad_configurations_are_named(void **state)
+static void test_configuration_errors_are_reported(void **state)
 {
 	struct node b;
 	char listen[32];
@@ -99,23 +99,25 @@ static void bad_configurations_are_named(void **state)
 	(void)state;
 	node_open(&b, 2, &n2_tls);
 	snprintf(listen, sizeof listen, "127.0.0.1:%u", transport_port(b.net));
-	expect_error((struct setup){ .cert = "n1", .listen = listen }, ERR_IO,
+	expect_error((struct node_options){ .cert = "n1", .listen = listen }, ERR_IO,
 		     "Address already in use");
 	node_close(&b);
-	expect_error((struct setup){ .cert = "none" }, ERR_NOT_FOUND, "none.crt: No such file");
-	expect_error((struct setup){ .cert = "broken" }, ERR_TLS, "broken.crt: ");
-	expect_error((struct setup){ .cert = "mixed" }, ERR_TLS, "mixed.key: key values mismatch");
-	expect_error((struct setup){ .cert = "old1" }, ERR_TLS, "expired");
-	expect_error((struct setup){ .cert = "x1" }, ERR_TLS, "unable to get local issuer");
-	expect_error((struct setup){ .cert = "nosan" }, ERR_TLS, "not one of its dNSNames");
-	expect_error((struct setup){ .listen = "0.0.0.0:0" }, ERR_CONFIG, "requires TLS");
-	expect_error((struct setup){ .cert = "n1", .listen = "127.0.0.1" }, ERR_CONFIG,
+	expect_error((struct node_options){ .cert = "none" }, ERR_NOT_FOUND,
+		     "none.crt: No such file");
+	expect_error((struct node_options){ .cert = "broken" }, ERR_TLS, "broken.crt: ");
+	expect_error((struct node_options){ .cert = "mixed" }, ERR_TLS,
+		     "mixed.key: key values mismatch");
+	expect_error((struct node_options){ .cert = "old1" }, ERR_TLS, "expired");
+	expect_error((struct node_options){ .cert = "x1" }, ERR_TLS, "unable to get local issuer");
+	expect_error((struct node_options){ .cert = "nosan" }, ERR_TLS, "not one of its dNSNames");
+	expect_error((struct node_options){ .listen = "0.0.0.0:0" }, ERR_CONFIG, "requires TLS");
+	expect_error((struct node_options){ .cert = "n1", .listen = "127.0.0.1" }, ERR_CONFIG,
 		     "expected host:port");
 }
 
-/* ---- strangers at the port ------------------------------------------------- */
+/* ---- Invalid handshakes from raw sockets ---- */
 
-static int stranger(uint16_t port)
+static int connect_raw(uint16_t port)
 {
 	struct sockaddr_in sa = { .sin_family = AF_INET, .sin_port = htons(port) };
 	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -126,7 +128,7 @@ static int stranger(uint16_t port)
 	return fd;
 }
 
-static bool hung_up(int fd)
+static bool closed_by_peer(int fd)
 {
 	char b[1024];
 	ssize_t n;
@@ -136,12 +138,12 @@ static bool hung_up(int fd)
 	return n == 0 || (errno != EAGAIN && errno != EWOULDBLOCK);
 }
 
-static void strangers_are_turned_away(void **state)
+static void test_invalid_frames_close_connection(void **state)
 {
 	static const uint8_t huge[] = { 1, 1, 0, 0, 'x' };
 	struct buf b = BUF_INIT;
 	struct peer_hello h = { .version = PEER_VERSION, .from = 1, .to = 2 };
-	struct setup plain = { .peer = 1, .peer_port = 1 };
+	struct node_options plain = { .peer = 1, .peer_port = 1 };
 	uint8_t junk[4096];
 	struct node n;
 	unsigned round;
@@ -149,23 +151,23 @@ static void strangers_are_turned_away(void **state)
 
 	(void)state;
 	for (round = 0; round < 6; round++) {
-		struct setup s = round == 0 ? n2_tls : plain;
+		struct node_options s = round == 0 ? n2_tls : plain;
 
 		node_open(&n, 2, &s);
-		fd = stranger(transport_port(n.net));
+		fd = connect_raw(transport_port(n.net));
 		buf_clear(&b);
 		rand_fill(&rand_real, junk, sizeof junk);
 		memset(h.cluster_id, 7, 16);
 		h.version = PEER_VERSION;
 		switch (round) {
-		case 0: /* noise where TLS is expected */
+		case 0: /* random bytes instead of a TLS handshake */
 			memset(junk, 0xff, 8);
 			buf_put(&b, junk, sizeof junk);
 			break;
 		case 1: /* a first frame longer than a hello */
 			buf_put(&b, huge, sizeof huge);
 			break;
-		case 2: /* no hello */
+		case 2: /* a frame that is not a hello */
 			buf_u32(&b, 48);
 			buf_put(&b, junk, 48);
 			b.data[4] = 'X';
@@ -174,16 +176,16 @@ static void strangers_are_turned_away(void **state)
 			h.version = PEER_VERSION + 1;
 			peer_hello_put(&b, &h);
 			break;
-		case 4: /* an empty frame is no hello */
+		case 4: /* an empty frame */
 			buf_u32(&b, 0);
 			break;
-		default: /* a good hello, then a frame beyond the limit */
+		default: /* a valid handshake, then an oversized frame */
 			peer_hello_put(&b, &h);
 			peer_welcome_put(&b);
 			buf_u32(&b, NET_MESSAGE_MAX + 1);
 		}
 		assert_int_equal(write(fd, b.data, b.len), (ssize_t)b.len);
-		WAIT(&n, NULL, hung_up(fd));
+		WAIT(&n, NULL, closed_by_peer(fd));
 		close(fd);
 		assert_int_equal(n.ups[1], round == 5);
 		assert_int_equal(n.downs[1], round == 5);
@@ -195,72 +197,72 @@ static void strangers_are_turned_away(void **state)
 	buf_release(&b);
 }
 
-/* Whoever connects and says nothing holds one of a few places for a while. */
-static void silent_strangers_are_few(void **state)
+/* At most PEER_ACCEPTING_MAX connections may be waiting for their handshake. */
+static void test_pending_handshakes_are_limited(void **state)
 {
 	int fds[PEER_ACCEPTING_MAX + 4];
-	unsigned i, gone;
+	unsigned i, n_closed;
 	struct node n;
 
 	(void)state;
 	node_open(&n, 2, &n2_tls);
 	for (i = 0; i < PEER_ACCEPTING_MAX + 4; i++) {
-		fds[i] = stranger(transport_port(n.net));
-		turn(&n);
+		fds[i] = connect_raw(transport_port(n.net));
+		poll_node(&n);
 	}
 	do {
-		turn(&n);
-		for (i = gone = 0; i < PEER_ACCEPTING_MAX + 4; i++)
-			gone += hung_up(fds[i]);
-	} while (gone < 4);
-	assert_int_equal(gone, 4);
-	/* After PEER_HANDSHAKE_MS all are gone. */
-	WAIT(&n, NULL, hung_up(fds[0]));
+		poll_node(&n);
+		for (i = n_closed = 0; i < PEER_ACCEPTING_MAX + 4; i++)
+			n_closed += closed_by_peer(fds[i]);
+	} while (n_closed < 4);
+	assert_int_equal(n_closed, 4);
+	/* The remaining ones are closed after PEER_HANDSHAKE_MS. */
+	WAIT(&n, NULL, closed_by_peer(fds[0]));
 	for (i = 0; i < PEER_ACCEPTING_MAX + 4; i++)
 		close(fds[i]);
 	node_close(&n);
 }
 
-/* ---- disks ----------------------------------------------------------------- */
+/* ---- Disk IDs and protocol versions ---- */
 
-/* Whoever refuses, the dialer or the dialled: nobody hears anything, both know why,
- * and it is asked again until the answer is another one. */
-static void another_disk_is_refused(void **state)
+/* Either end can reject the other's disk. Both ends then report the rejection, and they keep
+ * retrying until the disk is approved. */
+static void test_rejected_disk_connects_after_approval(void **state)
 {
-	unsigned who;
+	unsigned rejecting_id;
 
 	(void)state;
-	for (who = 1; who <= 2; who++) {
-		struct door here = { .verdict = ERR_PERM }, there = { 0 };
-		struct setup s2 = n2_tls, s1 = { .cert = "n1", .peer = 2 };
-		struct node a, b, *no, *yes;
+	for (rejecting_id = 1; rejecting_id <= 2; rejecting_id++) {
+		struct fake_admission rejecting = { .result = ERR_PERM }, accepting = { 0 };
+		struct node_options s2 = n2_tls, s1 = { .cert = "n1", .peer = 2 };
+		struct node a, b, *rejecter, *rejected;
 		struct peer_stats st;
-		char why[160];
+		char reason[160];
 
-		s1.door = who == 1 ? &here : &there;
-		s2.door = who == 2 ? &here : &there;
+		s1.admission = rejecting_id == 1 ? &rejecting : &accepting;
+		s2.admission = rejecting_id == 2 ? &rejecting : &accepting;
 		node_open(&b, 2, &s2);
 		s1.peer_port = transport_port(b.net);
 		node_open(&a, 1, &s1);
-		no = who == 1 ? &a : &b;
-		yes = who == 1 ? &b : &a;
-		WAIT(&a, &b, there.refused >= 3);
+		rejecter = rejecting_id == 1 ? &a : &b;
+		rejected = rejecting_id == 1 ? &b : &a;
+		WAIT(&a, &b, accepting.n_rejections >= 3);
 		assert_int_equal(a.ups[2] + b.ups[1], 0);
-		assert_int_equal(here.refused, 0);
-		assert_int_equal(here.disk_id[0], 64 + yes->id);
-		assert_int_equal(transport_disk_rejections(yes->net, why), 1);
-		assert_non_null(strstr(why, "has an empty disk"));
-		assert_int_equal(transport_disk_rejections(no->net, why), 0);
-		assert_int_equal(transport_stats(no->net, yes->id, &st), 0);
+		assert_int_equal(rejecting.n_rejections, 0);
+		assert_int_equal(rejecting.disk_id[0], 64 + rejected->id);
+		assert_int_equal(transport_disk_rejections(rejected->net, reason), 1);
+		assert_non_null(strstr(reason, "has an empty disk"));
+		assert_int_equal(transport_disk_rejections(rejecter->net, reason), 0);
+		assert_int_equal(transport_stats(rejecter->net, rejected->id, &st), 0);
 		assert_true(st.rejected_locally && !st.rejected_by_peer && !st.up);
-		assert_int_equal(transport_stats(yes->net, no->id, &st), 0);
+		assert_int_equal(transport_stats(rejected->net, rejecter->id, &st), 0);
 		assert_true(st.rejected_by_peer && !st.rejected_locally && !st.up);
 		assert_non_null(strstr(log_text, "event=peer_disk_rejected"));
 		assert_non_null(strstr(log_text, "event=disk_rejected"));
-		/* An operator approves. */
-		here.verdict = 0;
+		/* Simulate an operator approving the disk. */
+		rejecting.result = 0;
 		WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
-		assert_int_equal(transport_disk_rejections(yes->net, why), 0);
+		assert_int_equal(transport_disk_rejections(rejected->net, reason), 0);
 		assert_int_equal(send_counter(&a, 2, 0, 8), 0);
 		assert_int_equal(send_counter(&b, 1, 0, 8), 0);
 		WAIT(&a, &b, a.messages == 1 && b.messages == 1);
@@ -268,101 +270,103 @@ static void another_disk_is_refused(void **state)
 	}
 }
 
-/* A node that is refused for good is not heard by those who would hear it either. */
-static void refused_by_one_silent_to_all(void **state)
+/* A node that is permanently rejected by one peer also disconnects from peers that accept it. */
+static void test_rejected_node_disconnects_from_all_peers(void **state)
 {
-	struct door mute = { .mute = true }, firm = { .verdict = ERR_PERM };
-	struct setup s2 = n2_tls, s3 = { .cert = "n3", .peer = 1, .peer_port = 1 };
-	struct setup s1 = { .cert = "n1", .peer = 3 };
+	struct fake_admission isolating = { .isolate_on_rejection = true },
+			      rejecting = { .result = ERR_PERM };
+	struct node_options s2 = n2_tls, s3 = { .cert = "n3", .peer = 1, .peer_port = 1 };
+	struct node_options s1 = { .cert = "n1", .peer = 3 };
 	struct err e = { 0 };
 	struct node a, b, c;
 	char at[32];
 
 	(void)state;
-	s1.door = &mute;
-	s2.door = &firm;
+	s1.admission = &isolating;
+	s2.admission = &rejecting;
 	node_open(&c, 3, &s3);
 	s1.peer_port = transport_port(c.net);
 	node_open(&a, 1, &s1);
 	WAIT(&a, &c, is_up(&a, 3) && is_up(&c, 1));
-	assert_true(mute.joined);
+	assert_true(isolating.joined);
 	node_open(&b, 2, &s2);
 	snprintf(at, sizeof at, "127.0.0.1:%u", transport_port(b.net));
 	assert_int_equal(transport_set_peer(a.net, 2, at, &e), 0);
-	WAIT(&a, &b, mute.refused && a.downs[3] == 1);
+	WAIT(&a, &b, isolating.n_rejections && a.downs[3] == 1);
 	WAIT(&a, &c, c.downs[1] == 1);
-	/* Those that it would dial, and that dial it, still tell it why. */
-	mute.verdict = ERR_FAULTY;
-	mute.refused = 0;
-	WAIT(&a, &b, mute.refused);
+	/* It is still notified of rejections, first as the connecting node and then as the
+	 * accepting node. */
+	isolating.result = ERR_FAULTY;
+	isolating.n_rejections = 0;
+	WAIT(&a, &b, isolating.n_rejections);
 	node_close(&a);
 	node_close(&b);
-	memset(&mute, 0, sizeof mute);
-	mute.mute = true;
-	mute.verdict = ERR_FAULTY;
-	s2.door = &mute;
-	s1.door = &firm;
+	memset(&isolating, 0, sizeof isolating);
+	isolating.isolate_on_rejection = true;
+	isolating.result = ERR_FAULTY;
+	s2.admission = &isolating;
+	s1.admission = &rejecting;
 	s1.peer = 2;
 	node_open(&b, 2, &s2);
 	s1.peer_port = transport_port(b.net);
 	node_open(&a, 1, &s1);
-	WAIT(&a, &b, mute.refused);
-	firm.verdict = 0;
-	firm.asked = 0;
-	WAIT(&a, &b, firm.asked >= 2);
+	WAIT(&a, &b, isolating.n_rejections);
+	rejecting.result = 0;
+	rejecting.n_checks = 0;
+	WAIT(&a, &b, rejecting.n_checks >= 2);
 	assert_int_equal(b.ups[1], 0);
 	pair_close(&a, &b);
 	node_close(&c);
 }
 
-static void founders_must_agree(void **state)
+static void test_bootstrap_nodes_must_match(void **state)
 {
-	struct setup s1 = { .cert = "n1", .founders = 6 }, s2 = n2_tls;
+	struct node_options s1 = { .cert = "n1", .bootstrap_nodes = 6 }, s2 = n2_tls;
 
 	(void)state;
-	s2.founders = 14;
-	expect_refused(s1, s2, "rejected by the peer: node 1 has bootstrap node mask 6",
-		       "event=peer_rejected");
+	s2.bootstrap_nodes = 14;
+	expect_rejected(s1, s2, "rejected by the peer: node 1 has bootstrap node mask 6",
+			"event=peer_rejected");
 }
 
-static bool frame_is_here(int fd, uint8_t *p, size_t n)
+static bool try_read_frame(int fd, uint8_t *p, size_t n)
 {
 	return recv(fd, p, n, MSG_PEEK | MSG_DONTWAIT) == (ssize_t)n &&
 	       recv(fd, p, n, 0) == (ssize_t)n;
 }
 
-/* Node 2 is of the version before, which knows no disks: it says so once. */
-static void the_version_before_is_understood(void **state)
+/* The test plays a peer with protocol version 1, which has no disk IDs. */
+static void test_previous_protocol_version_is_supported(void **state)
 {
 	struct peer_hello h = { .version = PEER_VERSION_OLD, .from = 1, .to = 2 };
 	struct sockaddr_in sa = { .sin_family = AF_INET };
-	struct setup plain = { .peer = 2 };
+	struct node_options plain = { .peer = 2 };
 	uint8_t got[PEER_FRAME_HEADER + PEER_HELLO_LEN];
-	struct door door = { 0 };
+	struct fake_admission admission = { 0 };
 	struct buf b = BUF_INIT;
 	socklen_t len = sizeof sa;
 	struct node n;
 	int at, fd;
 
 	(void)state;
-	plain.door = &door;
-	/* It dials. */
+	plain.admission = &admission;
+	/* The old peer connects, and the node responds with a version 1 hello. */
 	plain.peer = 1;
 	plain.peer_port = 1;
 	node_open(&n, 2, &plain);
 	memset(h.cluster_id, 7, 16);
 	peer_hello_put(&b, &h);
-	fd = stranger(transport_port(n.net));
+	fd = connect_raw(transport_port(n.net));
 	assert_int_equal(b.len, PEER_FRAME_HEADER + PEER_HELLO_LEN_1);
 	assert_int_equal(write(fd, b.data, b.len), (ssize_t)b.len);
-	WAIT(&n, NULL, frame_is_here(fd, got, b.len));
+	WAIT(&n, NULL, try_read_frame(fd, got, b.len));
 	assert_int_equal(get_u16(got + 8), PEER_VERSION_OLD);
 	assert_int_equal(n.ups[1], 1);
-	assert_true(door.none);
+	assert_true(admission.no_disk_id);
 	close(fd);
 	node_close(&n);
 
-	/* It is dialled. */
+	/* The node connects. The old peer rejects version 2, so the node retries with version 1. */
 	at = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	sa.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
 	assert_int_equal(bind(at, (struct sockaddr *)&sa, sizeof sa), 0);
@@ -370,11 +374,11 @@ static void the_version_before_is_understood(void **state)
 	assert_int_equal(getsockname(at, (struct sockaddr *)&sa, &len), 0);
 	plain.peer = 2;
 	plain.peer_port = ntohs(sa.sin_port);
-	door.none = false;
+	admission.no_disk_id = false;
 	node_open(&n, 1, &plain);
-	turn(&n);
+	poll_node(&n);
 	WAIT(&n, NULL, (fd = accept(at, NULL, NULL)) >= 0 || errno != EAGAIN);
-	WAIT(&n, NULL, frame_is_here(fd, got, sizeof got));
+	WAIT(&n, NULL, try_read_frame(fd, got, sizeof got));
 	assert_int_equal(get_u16(got + 8), PEER_VERSION);
 	buf_clear(&b);
 	peer_rejection_put(&b, false,
@@ -384,7 +388,7 @@ static void the_version_before_is_understood(void **state)
 	close(fd);
 	WAIT(&n, NULL, (fd = accept(at, NULL, NULL)) >= 0 || errno != EAGAIN);
 	assert_true(fd >= 0);
-	WAIT(&n, NULL, frame_is_here(fd, got, PEER_FRAME_HEADER + PEER_HELLO_LEN_1));
+	WAIT(&n, NULL, try_read_frame(fd, got, PEER_FRAME_HEADER + PEER_HELLO_LEN_1));
 	assert_int_equal(get_u16(got + 8), PEER_VERSION_OLD);
 	buf_clear(&b);
 	h.from = 2;
@@ -392,11 +396,11 @@ static void the_version_before_is_understood(void **state)
 	peer_hello_put(&b, &h);
 	assert_int_equal(write(fd, b.data, b.len), (ssize_t)b.len);
 	WAIT(&n, NULL, is_up(&n, 2));
-	assert_true(door.none);
-	/* No welcome: it would be a message. */
+	assert_true(admission.no_disk_id);
+	/* The node must not send a welcome frame, which version 1 would treat as a message. */
 	assert_int_equal(send_counter(&n, 2, 5, 8), 0);
-	turn(&n);
-	WAIT(&n, NULL, frame_is_here(fd, got, 12));
+	poll_node(&n);
+	WAIT(&n, NULL, try_read_frame(fd, got, 12));
 	assert_int_equal(get_u64(got + 4), 5);
 	close(fd);
 	close(at);
@@ -404,7 +408,7 @@ static void the_version_before_is_understood(void **state)
 	buf_release(&b);
 }
 
-/* ---- certificates that change ------------------------------------------------ */
+/* ---- Certificate reload ---- */
 
 static int reload(struct node *n, const char *ca, const char *cert, struct err *e)
 {
@@ -417,39 +421,39 @@ static int reload(struct node *n, const char *ca, const char *cert, struct err *
 	return transport_reload(n->net, &files, e);
 }
 
-/* Files that are no good change nothing; good ones are what the next handshake goes
- * by, while the link that is there stays. */
-static void certificates_are_read_again(void **state)
+/* Reloading invalid files changes nothing. Valid files apply from the next handshake, and existing
+ * connections stay up. */
+static void test_certificates_can_be_reloaded(void **state)
 {
-	static const char *const bad[] = { "mixed", "broken", "old1", "nosan",
-					   "n2",    "x1",     "none", "server1" };
-	struct setup s2 = n2_tls;
+	static const char *const invalid[] = { "mixed", "broken", "old1", "nosan",
+					       "n2",	"x1",	  "none", "server1" };
+	struct node_options s2 = n2_tls;
 	struct err e = { 0 };
 	struct node a, b;
 	char listen[32];
-	int64_t until;
+	int64_t expires;
 	unsigned i;
 
 	(void)state;
 	pair_open(&a, &b, true);
 	snprintf(listen, sizeof listen, "127.0.0.1:%u", transport_port(b.net));
 	s2.listen = listen;
-	until = transport_cert_expires(a.net);
-	assert_in_range(until - time(NULL), 9 * 86400, 10 * 86400);
-	for (i = 0; i < sizeof bad / sizeof bad[0]; i++) {
-		if (!reload(&a, "ca", bad[i], &e))
-			fail_msg("%s was taken", bad[i]);
-		assert_non_null(strstr(e.msg, bad[i]));
+	expires = transport_cert_expires(a.net);
+	assert_in_range(expires - time(NULL), 9 * 86400, 10 * 86400);
+	for (i = 0; i < sizeof invalid / sizeof invalid[0]; i++) {
+		if (!reload(&a, "ca", invalid[i], &e))
+			fail_msg("%s was accepted", invalid[i]);
+		assert_non_null(strstr(e.msg, invalid[i]));
 	}
-	assert_int_equal(transport_cert_expires(a.net), until);
-	/* What was in force still is. */
+	assert_int_equal(transport_cert_expires(a.net), expires);
+	/* The original certificate still works for a new connection. */
 	node_close(&b);
 	WAIT(&a, NULL, a.downs[2] == 1);
 	node_open(&b, 2, &s2);
 	WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
 
 	assert_int_equal(reload(&a, "ca", "later1", &e), 0);
-	assert_true(transport_cert_expires(a.net) > until);
+	assert_true(transport_cert_expires(a.net) > expires);
 	assert_int_equal(reload(&a, "xca", "x1", &e), 0);
 	assert_int_equal(send_counter(&a, 2, 0, 8), 0);
 	WAIT(&a, &b, b.messages == 1);
@@ -465,7 +469,7 @@ static void certificates_are_read_again(void **state)
 	pair_close(&a, &b);
 }
 
-static void plain_links_have_nothing_to_read(void **state)
+static void test_reload_without_tls_does_nothing(void **state)
 {
 	struct err e = { 0 };
 	struct node a, b;
@@ -480,19 +484,19 @@ static void plain_links_have_nothing_to_read(void **state)
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup(certificates_are_read_again, setup_one),
-		cmocka_unit_test_setup(plain_links_have_nothing_to_read, setup_one),
-		cmocka_unit_test_setup(other_ca, setup_one),
-		cmocka_unit_test_setup(other_node_name, setup_one),
-		cmocka_unit_test_setup(other_cluster, setup_one),
-		cmocka_unit_test_setup(unknown_node, setup_one),
-		cmocka_unit_test_setup(bad_configurations_are_named, setup_one),
-		cmocka_unit_test_setup(strangers_are_turned_away, setup_one),
-		cmocka_unit_test_setup(silent_strangers_are_few, setup_one),
-		cmocka_unit_test_setup(another_disk_is_refused, setup_one),
-		cmocka_unit_test_setup(refused_by_one_silent_to_all, setup_one),
-		cmocka_unit_test_setup(founders_must_agree, setup_one),
-		cmocka_unit_test_setup(the_version_before_is_understood, setup_one),
+		cmocka_unit_test_setup(test_certificates_can_be_reloaded, setup_one),
+		cmocka_unit_test_setup(test_reload_without_tls_does_nothing, setup_one),
+		cmocka_unit_test_setup(test_foreign_ca_is_rejected, setup_one),
+		cmocka_unit_test_setup(test_wrong_certificate_name_is_rejected, setup_one),
+		cmocka_unit_test_setup(test_other_cluster_id_is_rejected, setup_one),
+		cmocka_unit_test_setup(test_unknown_node_is_rejected, setup_one),
+		cmocka_unit_test_setup(test_configuration_errors_are_reported, setup_one),
+		cmocka_unit_test_setup(test_invalid_frames_close_connection, setup_one),
+		cmocka_unit_test_setup(test_pending_handshakes_are_limited, setup_one),
+		cmocka_unit_test_setup(test_rejected_disk_connects_after_approval, setup_one),
+		cmocka_unit_test_setup(test_rejected_node_disconnects_from_all_peers, setup_one),
+		cmocka_unit_test_setup(test_bootstrap_nodes_must_match, setup_one),
+		cmocka_unit_test_setup(test_previous_protocol_version_is_supported, setup_one),
 	};
 
 	return cmocka_run_group_tests(tests, setup_all, teardown_all);

@@ -1,4 +1,5 @@
-/* Three simulated nodes that run, for stories about what they say of each other. */
+/* Fixture that starts a simulated cluster of three nodes (tests/lib/sim_cluster.h) and runs it
+ * until a condition holds. */
 #ifndef QUIPU_TESTS_UNIT_CONSENSUS_THREE_NODES_H
 #define QUIPU_TESTS_UNIT_CONSENSUS_THREE_NODES_H
 
@@ -13,9 +14,9 @@
 
 #include <cmocka.h>
 
-#define S 1000000ull
+#define S 1000000ull /* one second, in microseconds */
 
-static struct world *w;
+static struct sim_cluster *cluster;
 
 static inline void no_log(void *arg, const char *line)
 {
@@ -23,44 +24,44 @@ static inline void no_log(void *arg, const char *line)
 	(void)line;
 }
 
-static inline void three_start(uint64_t seed, unsigned shards, bool automatic)
+static inline void start_three_nodes(uint64_t seed, unsigned shards, bool auto_placement)
 {
-	struct world_config cfg = { .seed = seed,
-				    .nodes = 3,
-				    .net = { .delay_min_us = 200, .delay_max_us = 2000 } };
+	struct sim_cluster_config cfg = { .seed = seed,
+					  .nodes = 3,
+					  .net = { .delay_min_us = 200, .delay_max_us = 2000 } };
 	unsigned i;
 
 	log_set_sink(no_log, NULL);
-	world_config_small(&cfg);
+	sim_cluster_config_small(&cfg);
 	cfg.node.shards = shards;
 	cfg.node.election_ms = 300;
 	cfg.node.heartbeat_ms = 60;
-	cfg.node.placement.automatic = automatic;
-	w = xcalloc(1, sizeof *w);
-	world_init(w, &cfg);
+	cfg.node.placement.automatic = auto_placement;
+	cluster = xcalloc(1, sizeof *cluster);
+	sim_cluster_init(cluster, &cfg);
 	for (i = 1; i <= 3; i++)
-		assert_true(world_start(w, i));
+		assert_true(sim_cluster_start(cluster, i));
 }
 
 static inline int teardown(void **state)
 {
 	(void)state;
-	world_release(w);
-	free(w);
-	w = NULL;
+	sim_cluster_release(cluster);
+	free(cluster);
+	cluster = NULL;
 	return 0;
 }
 
-/* The condition holds within so many simulated microseconds. */
-static inline bool until(bool (*cond)(void), uint64_t us)
+/* Runs until cond() holds or `us` simulated microseconds have passed. Returns cond(). */
+static inline bool run_until(bool (*cond)(void), uint64_t us)
 {
-	uint64_t end = w->sim.now_us + us;
+	uint64_t end = cluster->sim.now_us + us;
 
-	while (!cond() && w->sim.now_us < end && !w->failure[0])
-		if (!world_step(w))
+	while (!cond() && cluster->sim.now_us < end && !cluster->failure[0])
+		if (!sim_cluster_step(cluster))
 			break;
-	if (w->failure[0])
-		fail_msg("%s", w->failure);
+	if (cluster->failure[0])
+		fail_msg("%s", cluster->failure);
 	return cond();
 }
 

@@ -1,6 +1,7 @@
-/* A session alone in the world: what it asks of the node is written down here and
- * answered by the test, word by word.  Defines node_propose() and friends in place
- * of consensus/node.c, so only one program may include it. */
+/* Runs one WebSocket session against a fake node, clock and transport. The fixture records the
+ * session's commands, queries and outgoing frames, and the test completes each call explicitly.
+ * It defines service_propose(), shard_client_subscribe() and related functions in place of the
+ * real ones, so only one source file of a program may include it. */
 #ifndef QUIPU_TESTS_UNIT_GATEWAY_SESSION_FIXTURE_H
 #define QUIPU_TESTS_UNIT_GATEWAY_SESSION_FIXTURE_H
 
@@ -14,7 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#ifdef SESSION_WORLD_ASSERTS /* a fuzz target: no test to fail, so it aborts */
+#ifdef SESSION_FIXTURE_NO_CMOCKA /* for fuzz targets: a failed assertion aborts */
 #include "base/assert.h"
 #define assert_true(x) AN(x)
 #define assert_false(x) AZ(x)
@@ -25,64 +26,65 @@
 #define assert_string_equal(a, b) AZ(strcmp(a, b))
 #define print_message printf
 #else
-/* after the four headers that it needs */
+/* cmocka.h needs the headers above. */
 #include <cmocka.h>
 #endif
 
-#define ANN 0xa11ceull
+#define ALICE 0xa11ceull
 #define BOB 0xb0bull
 #define CALLS_MAX 64
 #define FRAMES_MAX 4096
 
-struct asked {
+/* A command or query that the session has submitted and the test has not yet completed. */
+struct pending_call {
 	struct service_call *call;
 	bool is_query;
 	uint32_t shard;
 	struct cmd cmd;
 	struct query query;
-	uint8_t body[256], headers[256]; /* what cmd.send pointed at */
+	uint8_t body[256], headers[256]; /* copies of cmd.send.body and cmd.send.headers */
 };
 
-struct world {
+struct session_fixture {
 	struct clock clock;
 	uint64_t now_us, wall_ms, armed_ms;
 	struct rand rand;
-	struct router route;
+	struct router router;
 	struct session_env env;
-	struct ws_session s;
+	struct ws_session s; /* the session under test */
 	enum wire_format format;
 
-	struct asked asked[CALLS_MAX]; /* oldest first */
-	unsigned n_asked, cancelled;
+	struct pending_call calls[CALLS_MAX]; /* oldest first */
+	unsigned n_calls, canceled;
 	struct shard_subscription *sub; /* NULL: not subscribed */
 	unsigned subs, unsubs;
 	uint64_t credit_acked;
 	uint32_t credit_window;
 	unsigned credits;
-	bool sub_paused, here;
-	unsigned whispers;
-	struct ephemeral whisper; /* the last one */
-	uint8_t whispered[EPHEMERAL_PAYLOAD_MAX];
+	bool sub_paused, online;
+	unsigned n_datagrams;
+	struct ephemeral datagram; /* the last ephemeral signal that the session sent */
+	uint8_t datagram_payload[EPHEMERAL_PAYLOAD_MAX];
 
-	struct buf frames[FRAMES_MAX];
-	unsigned n_frames, frame; /* of them read */
+	struct buf frames[FRAMES_MAX]; /* sent by the session */
+	unsigned n_frames, frame;      /* `frame` is the next one that expect() reads */
 	bool in_frame;
-	struct wire w;	    /* the last one read */
-	struct buf scratch; /* behind w */
-	unsigned code;	    /* of close, 0: open */
+	struct wire w;	    /* the frame that expect() decoded last */
+	struct buf scratch; /* backing storage of `w` */
+	unsigned code;	    /* WebSocket close code, or 0 while open */
 	char reason[128];
 };
-static struct world *the_world;
+static struct session_fixture *current_fixture;
 
-/* ---- the node ----------------------------------------------------------------- */
+/* ---- Fake node --------------------------------------------------------------------------- */
 
-static struct asked *ask(struct service_call *c, uint32_t shard)
+static struct pending_call *record_call(struct service_call *c, uint32_t shard)
 {
-	struct world *d = the_world;
-	struct asked *a;
+	struct session_fixture *d = current_fixture;
+	struct pending_call *a;
 
-	assert_true(d->n_asked < CALLS_MAX);
-	a = &d->asked[d->n_asked++];
+	assert_true(d->n_calls < CALLS_MAX);
+	a = &d->calls[d->n_calls++];
 	memset(a, 0, sizeof *a);
 	a->call = c;
 	a->shard = shard;
@@ -92,7 +94,7 @@ static struct asked *ask(struct service_call *c, uint32_t shard)
 void service_propose(struct shard_client *n, uint32_t shard, const struct cmd *cmd,
 		     struct service_call *c)
 {
-	struct asked *a = ask(c, shard);
+	struct pending_call *a = record_call(c, shard);
 
 	(void)n;
 	a->cmd = *cmd;
@@ -107,65 +109,65 @@ void service_propose(struct shard_client *n, uint32_t shard, const struct cmd *c
 void service_query(struct shard_client *n, uint32_t shard, const struct query *q,
 		   struct service_call *c)
 {
-	struct asked *a = ask(c, shard);
+	struct pending_call *a = record_call(c, shard);
 
 	(void)n;
 	a->is_query = true;
 	a->query = *q;
 }
 
-static void asked_remove(struct world *d, unsigned i)
+static void remove_call(struct session_fixture *d, unsigned i)
 {
-	d->n_asked--;
-	memmove(&d->asked[i], &d->asked[i + 1], (d->n_asked - i) * sizeof d->asked[0]);
+	d->n_calls--;
+	memmove(&d->calls[i], &d->calls[i + 1], (d->n_calls - i) * sizeof d->calls[0]);
 }
 
 void service_cancel(struct shard_client *n, struct service_call *c)
 {
-	struct world *d = the_world;
+	struct session_fixture *d = current_fixture;
 	unsigned i;
 
 	(void)n;
-	for (i = 0; i < d->n_asked; i++)
-		if (d->asked[i].call == c)
+	for (i = 0; i < d->n_calls; i++)
+		if (d->calls[i].call == c)
 			break;
-	assert_true(i < d->n_asked); /* only what is open is cancelled */
-	asked_remove(d, i);
-	d->cancelled++;
+	assert_true(i < d->n_calls); /* only a pending call may be canceled */
+	remove_call(d, i);
+	d->canceled++;
 }
 
 void shard_client_subscribe(struct shard_client *n, uint32_t shard, struct shard_subscription *s)
 {
 	(void)n;
-	assert_null(the_world->sub);
+	assert_null(current_fixture->sub);
 	assert_int_equal(shard, s->key % 16);
-	the_world->sub = s;
-	the_world->subs++;
-	the_world->sub_paused = false;
+	current_fixture->sub = s;
+	current_fixture->subs++;
+	current_fixture->sub_paused = false;
 }
 
 void shard_client_credit(struct shard_client *n, struct shard_subscription *s, uint64_t acked,
 			 uint32_t window)
 {
 	(void)n;
-	assert_ptr_equal(the_world->sub, s);
-	the_world->credit_acked = acked;
-	the_world->credit_window = window;
-	the_world->credits++;
+	assert_ptr_equal(current_fixture->sub, s);
+	current_fixture->credit_acked = acked;
+	current_fixture->credit_window = window;
+	current_fixture->credits++;
 }
 
 void shard_client_pause(struct shard_client *n, struct shard_subscription *s, bool paused)
 {
 	(void)n;
-	assert_ptr_equal(the_world->sub, s);
-	the_world->sub_paused = paused;
+	assert_ptr_equal(current_fixture->sub, s);
+	current_fixture->sub_paused = paused;
 }
 
 void shard_client_set_flags(struct shard_client *n, struct shard_subscription *s, uint8_t flags)
 {
 	(void)n;
-	assert_ptr_equal(the_world->sub, s);
-	the_world->here = flags & SUBSCRIBER_ONLINE;
+	assert_ptr_equal(current_fixture->sub, s);
+	current_fixture->online = flags & SUBSCRIBER_ONLINE;
 }
 
 static inline void start_subscription(struct shard_subscription *sub, const struct result *r)
@@ -180,7 +182,7 @@ static inline void start_subscription(struct shard_subscription *sub, const stru
 	buf_release(&data);
 }
 
-static inline void deliver_signal(struct world *d, const struct ephemeral *signal)
+static inline void deliver_signal(struct session_fixture *d, const struct ephemeral *signal)
 {
 	uint8_t data[EPHEMERAL_ENCODED_MAX];
 
@@ -196,50 +198,50 @@ uint32_t shard_client_shard_of(const struct shard_client *client, uint64_t key)
 void shard_client_send_datagram(struct shard_client *n, uint32_t shard, const uint8_t *data,
 				size_t len)
 {
-	struct ephemeral *w = &the_world->whisper;
+	struct ephemeral *w = &current_fixture->datagram;
 
 	(void)n;
-	the_world->whispers++;
+	current_fixture->n_datagrams++;
 	assert_true(ephemeral_decode(w, data, len));
 	assert_int_equal(shard, w->to % 16);
-	assert_true(w->len <= sizeof the_world->whispered);
+	assert_true(w->len <= sizeof current_fixture->datagram_payload);
 	if (w->len)
-		memcpy(the_world->whispered, w->bytes, w->len);
-	the_world->whisper.bytes = the_world->whispered;
+		memcpy(current_fixture->datagram_payload, w->bytes, w->len);
+	current_fixture->datagram.bytes = current_fixture->datagram_payload;
 }
 
 void shard_client_unsubscribe(struct shard_client *n, struct shard_subscription *s)
 {
 	(void)n;
-	assert_ptr_equal(the_world->sub, s);
-	the_world->sub = NULL;
-	the_world->unsubs++;
+	assert_ptr_equal(current_fixture->sub, s);
+	current_fixture->sub = NULL;
+	current_fixture->unsubs++;
 }
 
-/* The i-th open call gets its answer. */
-static void answer(struct world *d, unsigned i, int status, struct result *r)
+/* Removes pending call `i` and invokes its callback. */
+static void complete_call(struct session_fixture *d, unsigned i, int status, struct result *r)
 {
-	struct service_call *c = d->asked[i].call;
+	struct service_call *c = d->calls[i].call;
 
-	assert_true(i < d->n_asked);
-	asked_remove(d, i);
+	assert_true(i < d->n_calls);
+	remove_call(d, i);
 	c->cb(c, status, r);
 }
 
-static inline void answer_status(struct world *d, unsigned i, int st)
+static inline void complete_call_with_status(struct session_fixture *d, unsigned i, int st)
 {
 	struct result r = { .status = st };
 
-	answer(d, i, 0, &r);
+	complete_call(d, i, 0, &r);
 }
 
-static inline void sub_end(struct world *d, int why)
+static inline void end_subscription(struct session_fixture *d, int reason)
 {
 	struct shard_subscription *s = d->sub;
 
 	assert_non_null(s);
 	d->sub = NULL;
-	s->end(s, why);
+	s->end(s, reason);
 }
 
 static struct record record_of(uint64_t n)
@@ -247,7 +249,7 @@ static struct record record_of(uint64_t n)
 	return (struct record){
 		.kind = RECORD_MESSAGE,
 		.cls = 1,
-		.key = ANN,
+		.key = ALICE,
 		.n = n,
 		.offset = 100 + n,
 		.time_ms = 5000 + n,
@@ -260,8 +262,8 @@ static struct record record_of(uint64_t n)
 	};
 }
 
-/* Records [from, to] and the end of their run. */
-static inline void records(struct world *d, uint64_t from, uint64_t to)
+/* Delivers the records numbered `from` to `to`, inclusive, and flushes the subscription. */
+static inline void deliver_records(struct session_fixture *d, uint64_t from, uint64_t to)
 {
 	for (; from <= to && d->sub; from++) {
 		struct record r = record_of(from);
@@ -272,29 +274,29 @@ static inline void records(struct world *d, uint64_t from, uint64_t to)
 		d->sub->flush(d->sub);
 }
 
-/* ---- clock, tokens, the socket --------------------------------------------------- */
+/* ---- Fake clock, token verifier and transport -------------------------------------------- */
 
-static uint64_t world_mono(struct clock *c)
+static uint64_t fake_mono_us(struct clock *c)
 {
 	(void)c;
-	return the_world->now_us;
+	return current_fixture->now_us;
 }
 
-static uint64_t world_wall(struct clock *c)
+static uint64_t fake_wall_ms(struct clock *c)
 {
 	(void)c;
-	return the_world->wall_ms;
+	return current_fixture->wall_ms;
 }
 
-/* Tokens of this world: "good ACCOUNT DEVICE EPOCH EXPIRES_S", all hex. */
-static enum token_status world_verify(void *arg, const char *token, size_t len, uint64_t now_s,
-				      struct token_claims *claims, const char **why)
+/* Accepts tokens of the form "good ACCOUNT DEVICE EPOCH EXPIRES_S", with hexadecimal numbers. */
+static enum token_status fake_verify_token(void *arg, const char *token, size_t len, uint64_t now_s,
+					   struct token_claims *claims, const char **reason)
 {
 	char text[128] = { 0 };
 	unsigned long long account, device, epoch, expires;
 
 	(void)arg;
-	*why = "said the test";
+	*reason = "test token";
 	if (len == 0)
 		return TOKEN_MISSING;
 	assert_true(len < sizeof text);
@@ -312,7 +314,7 @@ static enum token_status world_verify(void *arg, const char *token, size_t len, 
 
 static struct buf *io_begin(void *arg)
 {
-	struct world *d = arg;
+	struct session_fixture *d = arg;
 
 	assert_int_equal(d->code, 0);
 	assert_false(d->in_frame);
@@ -323,12 +325,12 @@ static struct buf *io_begin(void *arg)
 
 static void io_end(void *arg)
 {
-	((struct world *)arg)->in_frame = false;
+	((struct session_fixture *)arg)->in_frame = false;
 }
 
 static void io_close(void *arg, unsigned code, const char *reason)
 {
-	struct world *d = arg;
+	struct session_fixture *d = arg;
 
 	assert_int_equal(d->code, 0);
 	assert_int_equal(d->s.state, SESSION_CLOSED);
@@ -338,32 +340,32 @@ static void io_close(void *arg, unsigned code, const char *reason)
 
 static void io_arm(void *arg, uint64_t deadline_ms)
 {
-	struct world *d = arg;
+	struct session_fixture *d = arg;
 
 	if (deadline_ms < d->armed_ms)
 		d->armed_ms = deadline_ms;
 }
 
-static const struct session_io world_io = { io_begin, io_end, io_close, io_arm };
+static const struct session_io fake_io = { io_begin, io_end, io_close, io_arm };
 
-/* Time passes; timers run when they were asked for, as gateway/ws/conn.c does it. */
-static inline void pass(struct world *d, uint64_t ms)
+/* Advances the clock and runs each timer at its deadline, as gateway/ws/conn.c does. */
+static inline void advance_ms(struct session_fixture *d, uint64_t ms)
 {
 	uint64_t until_us = d->now_us + ms * 1000;
 
 	for (;;) {
-		uint64_t due = d->armed_ms * 1000, route = router_deadline_us(&d->route);
-		uint64_t next = route < due ? route : due;
+		uint64_t due = d->armed_ms * 1000, router = router_deadline_us(&d->router);
+		uint64_t next = router < due ? router : due;
 
 		if (d->armed_ms == UINT64_MAX)
-			next = route;
+			next = router;
 		if (next > until_us)
 			break;
 		if (next > d->now_us) {
 			d->wall_ms += (next - d->now_us) / 1000;
 			d->now_us = next;
 		}
-		router_tick(&d->route);
+		router_tick(&d->router);
 		if (d->armed_ms > d->now_us / 1000)
 			continue;
 		d->armed_ms = UINT64_MAX;
@@ -376,9 +378,9 @@ static inline void pass(struct world *d, uint64_t ms)
 	d->now_us = until_us;
 }
 
-/* ---- the client ------------------------------------------------------------------- */
+/* ---- Client side ------------------------------------------------------------------------- */
 
-static inline void say(struct world *d, const struct wire *w)
+static inline void send_to_session(struct session_fixture *d, const struct wire *w)
 {
 	struct buf b = BUF_INIT;
 
@@ -387,8 +389,8 @@ static inline void say(struct world *d, const struct wire *w)
 	buf_release(&b);
 }
 
-/* The next frame, which must be `t`. */
-static struct wire *expect(struct world *d, unsigned t)
+/* Decodes the next frame that the session sent, and asserts that its type is `t`. */
+static struct wire *expect(struct session_fixture *d, unsigned t)
 {
 	struct buf *b = &d->frames[d->frame];
 	struct err e = { 0 };
@@ -404,12 +406,13 @@ static struct wire *expect(struct world *d, unsigned t)
 	return &d->w;
 }
 
-static inline void expect_nothing(struct world *d)
+static inline void expect_nothing(struct session_fixture *d)
 {
 	assert_int_equal(d->frame, d->n_frames);
 }
 
-static inline void expect_error(struct world *d, const char *name, uint64_t id, unsigned code)
+static inline void expect_error(struct session_fixture *d, const char *name, uint64_t id,
+				unsigned code)
 {
 	struct wire *w = expect(d, WIRE_ERROR);
 	char got[64];
@@ -423,7 +426,7 @@ static inline void expect_error(struct world *d, const char *name, uint64_t id, 
 	assert_int_equal(wire_u(w, W_CODE), code);
 }
 
-static inline void expect_close(struct world *d, unsigned code)
+static inline void expect_close(struct session_fixture *d, unsigned code)
 {
 	expect_nothing(d);
 	assert_int_equal(d->code, code);

@@ -1,4 +1,5 @@
-/* Request heads that the HTTP library lets pass and we do not. */
+/* Tests the strict validation of HTTP request headers, which rejects malformed or ambiguous
+ * requests that the HTTP library would accept. */
 #include "gateway/http/header_check.h"
 
 #include <setjmp.h>
@@ -8,7 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka.h needs the headers above. */
 #include <cmocka.h>
 
 struct field {
@@ -30,37 +31,37 @@ static const char *check(const char *method, const char *version, const char *ta
 
 static const struct field host[] = { { "Host", "localhost:8080" } };
 
-static const char *target(const char *t)
+static const char *check_target(const char *t)
 {
 	return check("GET", "HTTP/1.1", t, host, 1);
 }
 
-static const char *fields(const struct field *f, size_t n)
+static const char *check_fields(const struct field *f, size_t n)
 {
 	return check("GET", "HTTP/1.1", "/livez", f, n);
 }
-#define FIELDS(...)                                   \
-	fields((const struct field[]){ __VA_ARGS__ }, \
-	       sizeof((const struct field[]){ __VA_ARGS__ }) / sizeof(struct field))
-#define H { "Host", "localhost" }
+#define FIELDS(...)                                         \
+	check_fields((const struct field[]){ __VA_ARGS__ }, \
+		     sizeof((const struct field[]){ __VA_ARGS__ }) / sizeof(struct field))
+#define HOST { "Host", "localhost" }
 
-static void good_heads_pass(void **state)
+static void valid_headers_are_accepted(void **state)
 {
 	(void)state;
-	assert_null(target("/"));
-	assert_null(target("/v1/sync?cursor=10&limit=100"));
-	assert_null(target("/v1/messages/4f0c9a1be2d37715"));
-	assert_null(target("/a.b/..c/c../...?x=../.."));
-	assert_null(target("/%41%7e"));
-	assert_null(target("/v1/sync?cursor=1%2B1"));
-	assert_null(FIELDS(H, { "Accept", "*/*" }, { "Accept", "text/html" }));
-	assert_null(FIELDS(H, { "Content-Length", "12" }));
+	assert_null(check_target("/"));
+	assert_null(check_target("/v1/sync?cursor=10&limit=100"));
+	assert_null(check_target("/v1/messages/4f0c9a1be2d37715"));
+	assert_null(check_target("/a.b/..c/c../...?x=../.."));
+	assert_null(check_target("/%41%7e"));
+	assert_null(check_target("/v1/sync?cursor=1%2B1"));
+	assert_null(FIELDS(HOST, { "Accept", "*/*" }, { "Accept", "text/html" }));
+	assert_null(FIELDS(HOST, { "Content-Length", "12" }));
 	assert_null(FIELDS({ "hOST", "[::1]:80" }, { "X-Tab", "a\tb" }));
-	assert_null(FIELDS(H, { "Transfer-Encoding", "Chunked" }));
+	assert_null(FIELDS(HOST, { "Transfer-Encoding", "Chunked" }));
 	assert_null(check("GET", "HTTP/1.0", "/", NULL, 0));
 }
 
-static void targets_that_could_mean_two_paths_are_refused(void **state)
+static void ambiguous_targets_are_rejected(void **state)
 {
 	static const char *const bad[] = {
 		"",	      "*",
@@ -87,11 +88,11 @@ static void targets_that_could_mean_two_paths_are_refused(void **state)
 
 	(void)state;
 	for (i = 0; i < sizeof bad / sizeof bad[0]; i++)
-		if (!target(bad[i]))
+		if (!check_target(bad[i]))
 			fail_msg("target \"%s\" passed", bad[i]);
 }
 
-static void a_target_has_an_end(void **state)
+static void target_length_is_limited(void **state)
 {
 	char t[HTTP_TARGET_MAX + 2];
 
@@ -99,13 +100,13 @@ static void a_target_has_an_end(void **state)
 	memset(t, 'a', sizeof t);
 	t[0] = '/';
 	t[HTTP_TARGET_MAX] = 0;
-	assert_null(target(t));
+	assert_null(check_target(t));
 	t[HTTP_TARGET_MAX] = 'a';
 	t[HTTP_TARGET_MAX + 1] = 0;
-	assert_non_null(target(t));
+	assert_non_null(check_target(t));
 }
 
-static void a_nul_in_the_target_is_seen(void **state)
+static void nul_in_target_is_rejected(void **state)
 {
 	struct header_check h;
 
@@ -115,7 +116,7 @@ static void a_nul_in_the_target_is_seen(void **state)
 	assert_non_null(header_check_end(&h));
 }
 
-static void methods_and_versions_are_known(void **state)
+static void invalid_methods_and_versions_are_rejected(void **state)
 {
 	(void)state;
 	assert_null(check("PATCH", "HTTP/1.1", "/", host, 1));
@@ -130,9 +131,9 @@ static void methods_and_versions_are_known(void **state)
 	assert_non_null(check("GET", "HTTP/1.1 ", "/", host, 1));
 }
 
-static void what_comes_once_comes_once(void **state)
+static void duplicate_singleton_fields_are_rejected(void **state)
 {
-	static const char *const once[] = {
+	static const char *const singletons[] = {
 		"Host",
 		"Content-Length",
 		"Authorization",
@@ -147,18 +148,20 @@ static void what_comes_once_comes_once(void **state)
 	size_t i;
 
 	(void)state;
-	for (i = 0; i < sizeof once / sizeof once[0]; i++) {
-		struct field f[3] = { { "Host", "1" }, { once[i], "1" }, { once[i], "1" } };
+	for (i = 0; i < sizeof singletons / sizeof singletons[0]; i++) {
+		struct field f[3] = { { "Host", "1" },
+				      { singletons[i], "1" },
+				      { singletons[i], "1" } };
 
-		if (!(i ? fields(f, 3) : fields(f + 1, 2)))
-			fail_msg("%s passed twice", once[i]);
-		assert_null(i ? fields(f, 2) : fields(f, 1));
+		if (!(i ? check_fields(f, 3) : check_fields(f + 1, 2)))
+			fail_msg("%s passed twice", singletons[i]);
+		assert_null(i ? check_fields(f, 2) : check_fields(f, 1));
 	}
-	assert_non_null(
-		FIELDS(H, { "Transfer-Encoding", "chunked" }, { "transfer-encoding", "chunked" }));
+	assert_non_null(FIELDS(HOST, { "Transfer-Encoding", "chunked" },
+			       { "transfer-encoding", "chunked" }));
 }
 
-static void bodies_have_one_length(void **state)
+static void ambiguous_body_length_is_rejected(void **state)
 {
 	static const char *const lengths[] = {
 		"", "+1", "-1", "1,1", "1 1", "0x10", "1234567890123456"
@@ -171,21 +174,22 @@ static void bodies_have_one_length(void **state)
 	for (i = 0; i < sizeof lengths / sizeof lengths[0]; i++) {
 		struct field f[2] = { { "Host", "a" }, { "Content-Length", lengths[i] } };
 
-		if (!fields(f, 2))
+		if (!check_fields(f, 2))
 			fail_msg("Content-Length \"%s\" passed", lengths[i]);
 	}
 	for (i = 0; i < sizeof codings / sizeof codings[0]; i++) {
 		struct field f[2] = { { "Host", "a" }, { "Transfer-Encoding", codings[i] } };
 
-		if (!fields(f, 2))
+		if (!check_fields(f, 2))
 			fail_msg("Transfer-Encoding \"%s\" passed", codings[i]);
 	}
-	assert_non_null(FIELDS(H, { "Content-Length", "3" }, { "Transfer-Encoding", "chunked" }));
+	assert_non_null(
+		FIELDS(HOST, { "Content-Length", "3" }, { "Transfer-Encoding", "chunked" }));
 	assert_non_null(check("GET", "HTTP/1.0", "/",
 			      (const struct field[]){ { "Transfer-Encoding", "chunked" } }, 1));
 }
 
-static void hosts_are_there_and_are_hosts(void **state)
+static void missing_or_invalid_host_is_rejected(void **state)
 {
 	(void)state;
 	assert_non_null(check("GET", "HTTP/1.1", "/", NULL, 0));
@@ -196,26 +200,26 @@ static void hosts_are_there_and_are_hosts(void **state)
 	assert_non_null(FIELDS({ "Host", "a,b" }));
 }
 
-static void fields_are_tokens_and_printable(void **state)
+static void invalid_field_characters_are_rejected(void **state)
 {
 	struct header_check h;
 
 	(void)state;
-	assert_non_null(FIELDS(H, { "X Y", "1" }));
-	assert_non_null(FIELDS(H, { "X:Y", "1" }));
-	assert_non_null(FIELDS(H, { "", "1" }));
-	assert_non_null(FIELDS(H, { "X-\xc3\xa4", "1" }));
-	assert_non_null(FIELDS(H, { "X", "a\rb" }));
-	assert_non_null(FIELDS(H, { "X", "a\nb" }));
-	assert_non_null(FIELDS(H, { "X", "\x01" }));
-	assert_non_null(FIELDS(H, { "X", "\x7f" }));
+	assert_non_null(FIELDS(HOST, { "X Y", "1" }));
+	assert_non_null(FIELDS(HOST, { "X:Y", "1" }));
+	assert_non_null(FIELDS(HOST, { "", "1" }));
+	assert_non_null(FIELDS(HOST, { "X-\xc3\xa4", "1" }));
+	assert_non_null(FIELDS(HOST, { "X", "a\rb" }));
+	assert_non_null(FIELDS(HOST, { "X", "a\nb" }));
+	assert_non_null(FIELDS(HOST, { "X", "\x01" }));
+	assert_non_null(FIELDS(HOST, { "X", "\x7f" }));
 	header_check_begin(&h, "GET", "HTTP/1.1", "/", 1);
 	header_check_field(&h, "Host", 4, "a", 1);
 	header_check_field(&h, "X", 1, "a\0b", 3);
 	assert_non_null(header_check_end(&h));
 }
 
-static void fields_have_a_number(void **state)
+static void field_count_is_limited(void **state)
 {
 	struct header_check h;
 	unsigned i;
@@ -230,64 +234,64 @@ static void fields_have_a_number(void **state)
 	assert_non_null(header_check_end(&h));
 }
 
-/* ---- raw ---- */
+/* ---- Unparsed headers -------------------------------------------------------------------- */
 
-static void looks(enum header_result want, unsigned status, const char *p, size_t n)
+static void assert_raw_result(enum header_result want, unsigned status, const char *p, size_t n)
 {
-	const char *why = NULL;
+	const char *reason = NULL;
 	unsigned got;
-	char *copy = malloc(n ? n : 1); /* ASan knows its end */
+	char *copy = malloc(n ? n : 1); /* exact size, so that ASan detects overreads */
 
 	memcpy(copy, p, n);
-	if (header_check_raw(copy, n, &got, &why) != want)
-		fail_msg("%.*s: %s", (int)n, p, why ? why : "-");
+	if (header_check_raw(copy, n, &got, &reason) != want)
+		fail_msg("%.*s: %s", (int)n, p, reason ? reason : "-");
 	if (want == HEADER_INVALID)
 		assert_int_equal(got, status);
 	free(copy);
 }
 
-#define LOOK(want, status, text) looks(want, status, text, sizeof text - 1)
+#define ASSERT_RAW(want, status, text) assert_raw_result(want, status, text, sizeof text - 1)
 
-static void a_whole_head_is_good_and_a_part_waits(void **state)
+static void header_is_incomplete_until_the_blank_line(void **state)
 {
 	static const char good[] = "\r\nPOST /v1/sync/ack?a=b HTTP/1.1\r\nHost: a:1\r\nX:\r\n"
-				   "Y: \t b c \t\r\nContent-Length: 3\r\n\r\nabc\n\nno head";
+				   "Y: \t b c \t\r\nContent-Length: 3\r\n\r\nabc\n\nin body";
 	size_t end = (size_t)(strstr(good, "abc") - good), n;
 
 	(void)state;
 	for (n = 0; n < sizeof good - 1; n++)
-		looks(n < end ? HEADER_INCOMPLETE : HEADER_VALID, 0, good, n);
+		assert_raw_result(n < end ? HEADER_INCOMPLETE : HEADER_VALID, 0, good, n);
 }
 
-static void what_a_strict_parser_refuses_is_bad(void **state)
+static void malformed_raw_headers_are_rejected(void **state)
 {
 	(void)state;
-	LOOK(HEADER_INVALID, 400, "\r\n\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "\n\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\nHost: a\n\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n b\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n\tb: c\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost : a\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n: b\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX: b\rc\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX: b\0c\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET /\r\nHost: a\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET  / HTTP/1.1\r\nHost: a\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1 \r\nHost: a\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1x\r\nHost: a\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, " / HTTP/1.1\r\nHost: a\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "G\0T / HTTP/1.1\r\nHost: a\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET /\0 HTTP/1.1\r\nHost: a\r\n\r\n");
-	LOOK(HEADER_INVALID, 400, "GET / HTTP/1.1\0\r\nHost: a\r\n\r\n");
-	LOOK(HEADER_INVALID, 505, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-	LOOK(HEADER_INVALID, 505, "GET / HTTP/3.0\r\nHost: a\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "\r\n\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "\n\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\nHost: a\n\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n b\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n\tb: c\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost : a\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\n: b\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX: b\rc\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\nHost: a\r\nX: b\0c\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET /\r\nHost: a\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET  / HTTP/1.1\r\nHost: a\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1 \r\nHost: a\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1x\r\nHost: a\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, " / HTTP/1.1\r\nHost: a\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "G\0T / HTTP/1.1\r\nHost: a\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET /\0 HTTP/1.1\r\nHost: a\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 400, "GET / HTTP/1.1\0\r\nHost: a\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 505, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+	ASSERT_RAW(HEADER_INVALID, 505, "GET / HTTP/3.0\r\nHost: a\r\n\r\n");
 }
 
-static void a_head_has_an_end(void **state)
+static void header_size_is_limited(void **state)
 {
 	static const char start[] = "GET / HTTP/1.1\r\nHost: a\r\nX: ";
 	static char text[HTTP_HEADER_MAX + 100];
@@ -295,30 +299,30 @@ static void a_head_has_an_end(void **state)
 	(void)state;
 	memset(text, 'a', sizeof text);
 	memcpy(text, start, sizeof start - 1);
-	looks(HEADER_INCOMPLETE, 0, text, HTTP_HEADER_MAX - 1);
-	looks(HEADER_INVALID, 431, text, HTTP_HEADER_MAX);
+	assert_raw_result(HEADER_INCOMPLETE, 0, text, HTTP_HEADER_MAX - 1);
+	assert_raw_result(HEADER_INVALID, 431, text, HTTP_HEADER_MAX);
 	memcpy(text + HTTP_HEADER_MAX - 4, "\r\n\r\n", 4);
-	looks(HEADER_VALID, 0, text, sizeof text);
+	assert_raw_result(HEADER_VALID, 0, text, sizeof text);
 	memcpy(text + HTTP_HEADER_MAX - 4, "a\r\n\r\n", 5);
-	looks(HEADER_INVALID, 431, text, sizeof text);
+	assert_raw_result(HEADER_INVALID, 431, text, sizeof text);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(good_heads_pass),
-		cmocka_unit_test(targets_that_could_mean_two_paths_are_refused),
-		cmocka_unit_test(a_target_has_an_end),
-		cmocka_unit_test(a_nul_in_the_target_is_seen),
-		cmocka_unit_test(methods_and_versions_are_known),
-		cmocka_unit_test(what_comes_once_comes_once),
-		cmocka_unit_test(bodies_have_one_length),
-		cmocka_unit_test(hosts_are_there_and_are_hosts),
-		cmocka_unit_test(fields_are_tokens_and_printable),
-		cmocka_unit_test(fields_have_a_number),
-		cmocka_unit_test(a_whole_head_is_good_and_a_part_waits),
-		cmocka_unit_test(what_a_strict_parser_refuses_is_bad),
-		cmocka_unit_test(a_head_has_an_end),
+		cmocka_unit_test(valid_headers_are_accepted),
+		cmocka_unit_test(ambiguous_targets_are_rejected),
+		cmocka_unit_test(target_length_is_limited),
+		cmocka_unit_test(nul_in_target_is_rejected),
+		cmocka_unit_test(invalid_methods_and_versions_are_rejected),
+		cmocka_unit_test(duplicate_singleton_fields_are_rejected),
+		cmocka_unit_test(ambiguous_body_length_is_rejected),
+		cmocka_unit_test(missing_or_invalid_host_is_rejected),
+		cmocka_unit_test(invalid_field_characters_are_rejected),
+		cmocka_unit_test(field_count_is_limited),
+		cmocka_unit_test(header_is_incomplete_until_the_blank_line),
+		cmocka_unit_test(malformed_raw_headers_are_rejected),
+		cmocka_unit_test(header_size_is_limited),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,5 @@
-/* CIDR ranges, X-Forwarded-For and PROXY v2. HAProxy 2.6 produced tests/golden/proxy/. */
+/* Tests how the client address is determined behind a proxy: CIDR lists, X-Forwarded-For and the
+ * PROXY protocol v2. The headers in tests/golden/proxy/ were produced by HAProxy 2.6. */
 #include "gateway/net/proxy_decode.h"
 
 #include <arpa/inet.h>
@@ -117,7 +118,7 @@ static void golden_headers_decode_without_reading_past_their_end(void **state)
 
 static void malformed_headers_are_rejected(void **state)
 {
-	/* Offset and new value. */
+	/* Each pair is an offset in a valid header and the invalid byte to write there. */
 	static const uint8_t edits[][2] = { { 0, 'P' },	  { 11, 0 },	{ 12, 0x11 },
 					    { 12, 0x22 }, { 13, 0x41 }, { 13, 0x13 },
 					    { 13, 0x21 }, { 14, 0x10 }, { 15, 11 } };

@@ -1,4 +1,5 @@
-/* The gateway's scheduler, with a clock that advances only while connections work. */
+/* Tests that the gateway's scheduler shares CPU time, memory and connections fairly among clients.
+ * Each fake connection simulates work by advancing a fake clock by its `cost_us`. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -75,7 +76,7 @@ static int teardown(void **state)
 	return 0;
 }
 
-static void test_connections_and_request_cost_buy_no_extra_time(void **state)
+static void test_share_is_independent_of_connection_count_and_request_cost(void **state)
 {
 	struct test_conn *honest = add_conn(HONEST, 10, 0);
 	unsigned i;
@@ -150,7 +151,7 @@ static void test_loop_sleeps_while_an_account_is_over_its_quota(void **state)
 	set_quota(10);
 	add_conn(HOSTILE, 300, 0);
 	assert_in_range(run_until(9000000), 7900000, 8000000);
-	assert_in_range(conns[0].used_us, 990000, 1010000); /* of 9 s and the burst */
+	assert_in_range(conns[0].used_us, 990000, 1010000); /* 10% of 9 s, plus the burst */
 }
 
 static void test_address_has_no_quota(void **state)
@@ -177,7 +178,7 @@ static void test_quota_outlives_connections_and_ignores_a_stall(void **state)
 	sched_end(&s);
 }
 
-static void test_largest_holder_loses_memory_first(void **state)
+static void test_client_with_most_buffered_bytes_is_evicted_first(void **state)
 {
 	struct test_conn *honest = add_conn(HONEST, 0, 1000);
 	unsigned i;
@@ -196,7 +197,7 @@ static void test_largest_holder_loses_memory_first(void **state)
 	assert_true(sched_may_buffer(&s, &conns[100].sched, 1000));
 }
 
-static void test_only_hoarders_lose_connections(void **state)
+static void test_shedding_spares_clients_with_few_connections(void **state)
 {
 	unsigned i;
 
@@ -213,14 +214,14 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 	const struct CMUnitTest tests[] = {
-		TEST(test_connections_and_request_cost_buy_no_extra_time),
+		TEST(test_share_is_independent_of_connection_count_and_request_cost),
 		TEST(test_iteration_is_bounded_and_no_client_starves),
 		TEST(test_idle_client_runs_ahead_of_the_backlog),
 		TEST(test_loop_sleeps_while_an_account_is_over_its_quota),
 		TEST(test_address_has_no_quota),
 		TEST(test_quota_outlives_connections_and_ignores_a_stall),
-		TEST(test_largest_holder_loses_memory_first),
-		TEST(test_only_hoarders_lose_connections),
+		TEST(test_client_with_most_buffered_bytes_is_evicted_first),
+		TEST(test_shedding_spares_clients_with_few_connections),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

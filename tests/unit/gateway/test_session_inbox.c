@@ -1,20 +1,21 @@
-/* The inbox side of a session: deliver, the window, recv, stalls, a moved leader,
- * pages (protocol.md 4, 11). */
+/* Tests how a session delivers the inbox: deliver frames, flow control, cursor commits, leader
+ * changes and paging. See "Receiving" in docs/reference/protocol.md. The node and the clock are
+ * fakes (session_fixture.h). */
 #include "tests/unit/gateway/session_client.h"
 
-/* ---- deliver and flow -------------------------------------------------- */
+/* ---- Delivery and flow control ----------------------------------------------------------- */
 
 static void a_record_becomes_a_deliver_frame(void **state)
 {
-	static const uint8_t headers[] = { 3, 2, /* list 3, two keys */
+	static const uint8_t headers[] = { 3, 2, /* device list epoch 3, two keys */
 					   2, 1, 3, 'f', 'o', 'o', 1, 2, 2, 'm', 'e' };
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 	struct record r = record_of(1);
 	struct wire_iter it;
 	struct wire_key key;
 	struct wire *w;
 
-	live(d, 1);
+	establish_session(d, 1);
 	r.headers = headers;
 	r.headers_len = sizeof headers;
 	r.flags = RECORD_HAS_SOURCE;
@@ -54,11 +55,11 @@ static void an_unencodable_record_does_not_block_the_inbox(void **state)
 	static const uint8_t large[RECORD_PAYLOAD_MAX], bad_key[] = { 3, 1, 1, 9, 1, 'k' };
 	struct record r[] = { record_of(1), record_of(2), record_of(3), record_of(4),
 			      record_of(5) };
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 	struct wire *w;
 	unsigned i;
 
-	live(d, 1);
+	establish_session(d, 1);
 	r[0].lamport = WIRE_U_MAX + 1;
 	r[1].cls = 8;
 	r[2].payload = large;
@@ -83,30 +84,30 @@ static void an_unencodable_record_does_not_block_the_inbox(void **state)
 
 static void an_unencodable_response_closes_the_session(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 	struct record r = record_of(1);
 	unsigned frames;
 
-	live(d, 1);
+	establish_session(d, 1);
 	send_one(d, 2, 1, 0);
-	appended(d, 0, WIRE_U_MAX + 1, 0);
+	complete_send(d, 0, WIRE_U_MAX + 1, 0);
 	assert_int_equal(expect(d, WIRE_ERROR)->u[W_CODE], 1011);
 	frames = d->n_frames;
 	d->sub->record(d->sub, &r);
-	ping(d);
+	send_ping(d);
 	assert_int_equal(d->n_frames, frames);
 	assert_true(d->armed_ms <= d->now_us / 1000);
 	session_tick(&d->s);
 	assert_int_equal(d->s.state, SESSION_CLOSED);
 }
 
-static void what_ran_out_keeps_its_number(void **state)
+static void expired_and_erased_records_are_delivered_without_body(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 	struct record r = record_of(1);
 	struct wire *w;
 
-	live(d, 1);
+	establish_session(d, 1);
 	r.ttl = 60;
 	r.time_ms = d->wall_ms - 61000;
 	d->sub->record(d->sub, &r);
@@ -122,201 +123,201 @@ static void what_ran_out_keeps_its_number(void **state)
 	assert_memory_equal(w->b[W_KIND].p, "erased", 6);
 }
 
-static void received_records_are_told_once_a_second(void **state)
+static void cursor_is_committed_once_per_second(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 
-	live(d, 1);
-	records(d, 1, 5);
-	recv_to(d, 2);
-	recv_to(d, 4);
-	recv_to(d, 3); /* lower: ignored */
-	assert_int_equal(d->n_asked, 0);
-	pass(d, 1000);
-	assert_int_equal(d->n_asked, 1);
-	assert_int_equal(d->asked[0].cmd.cursor, 4);
-	assert_int_equal(d->asked[0].cmd.account, ANN);
-	assert_int_equal(d->asked[0].cmd.device, 1);
-	recv_to(d, 5);
-	pass(d, 5000); /* one at a time */
-	assert_int_equal(d->n_asked, 1);
-	answer_status(d, 0, ST_OK);
-	pass(d, 999);
-	assert_int_equal(d->n_asked, 0);
-	pass(d, 1);
-	assert_int_equal(d->asked[0].cmd.cursor, 5);
-	answer_status(d, 0, ST_OK);
-	pass(d, 5000);
-	assert_int_equal(d->n_asked, 0);
+	establish_session(d, 1);
+	deliver_records(d, 1, 5);
+	ack_up_to(d, 2);
+	ack_up_to(d, 4);
+	ack_up_to(d, 3); /* a lower cursor is ignored */
+	assert_int_equal(d->n_calls, 0);
+	advance_ms(d, 1000);
+	assert_int_equal(d->n_calls, 1);
+	assert_int_equal(d->calls[0].cmd.cursor, 4);
+	assert_int_equal(d->calls[0].cmd.account, ALICE);
+	assert_int_equal(d->calls[0].cmd.device, 1);
+	ack_up_to(d, 5);
+	advance_ms(d, 5000); /* only one cursor command is in flight at a time */
+	assert_int_equal(d->n_calls, 1);
+	complete_call_with_status(d, 0, ST_OK);
+	advance_ms(d, 999);
+	assert_int_equal(d->n_calls, 0);
+	advance_ms(d, 1);
+	assert_int_equal(d->calls[0].cmd.cursor, 5);
+	complete_call_with_status(d, 0, ST_OK);
+	advance_ms(d, 5000);
+	assert_int_equal(d->n_calls, 0);
 }
 
-static void a_thousand_records_are_told_at_once(void **state)
+static void cursor_is_committed_immediately_after_1000_records(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 
-	hello(d, 1024, NONE);
-	start(d, 0, 0, 1);
-	records(d, 1, 1000);
-	recv_to(d, 999);
-	assert_int_equal(d->n_asked, 0);
-	recv_to(d, 1000);
-	assert_int_equal(d->n_asked, 1);
-	assert_int_equal(d->asked[0].cmd.cursor, 1000);
+	send_hello(d, 1024, NONE);
+	confirm_subscription(d, 0, 0, 1);
+	deliver_records(d, 1, 1000);
+	ack_up_to(d, 999);
+	assert_int_equal(d->n_calls, 0);
+	ack_up_to(d, 1000);
+	assert_int_equal(d->n_calls, 1);
+	assert_int_equal(d->calls[0].cmd.cursor, 1000);
 }
 
-static void the_last_acknowledgement_survives_the_socket(void **state)
+static void cursor_is_committed_on_disconnect(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 
-	live(d, 1);
-	records(d, 1, 3);
-	recv_to(d, 3);
+	establish_session(d, 1);
+	deliver_records(d, 1, 3);
+	ack_up_to(d, 3);
 	session_release(&d->s);
-	assert_int_equal(d->n_asked, 1);
-	assert_int_equal(d->asked[0].cmd.cursor, 3);
-	/* Its answer finds nobody, and the call its pool: teardown looks. */
+	assert_int_equal(d->n_calls, 1);
+	assert_int_equal(d->calls[0].cmd.cursor, 3);
+	/* teardown() completes the call without a session and checks that it is freed. */
 }
 
 static void recv_beyond_the_inbox_closes_4400(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 
-	live(d, 1);
-	records(d, 1, 3);
+	establish_session(d, 1);
+	deliver_records(d, 1, 3);
 	while (d->frame < d->n_frames)
 		expect(d, WIRE_DELIVER);
-	recv_to(d, 4);
+	ack_up_to(d, 4);
 	expect_error(d, "bad-frame", NONE, 4400);
 	expect_close(d, 4400);
 }
 
 static void the_window_moves_with_recv_and_credit(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 	struct wire w;
 
-	hello(d, 4, NONE);
-	start(d, 0, 0, 1);
-	records(d, 1, 4);
-	recv_to(d, 1); /* the reader waits for it: told at once */
+	send_hello(d, 4, NONE);
+	confirm_subscription(d, 0, 0, 1);
+	deliver_records(d, 1, 4);
+	ack_up_to(d, 1); /* the window was full, so credit is sent immediately */
 	assert_int_equal(d->credits, 1);
 	assert_int_equal(d->credit_acked, 1);
 	assert_int_equal(d->credit_window, 4);
 	wire_start(&w, WIRE_CREDIT);
 	wire_set(&w, W_WINDOW, 10);
-	say(d, &w);
+	send_to_session(d, &w);
 	assert_int_equal(d->credits, 2);
 	assert_int_equal(d->credit_window, 10);
 	wire_set(&w, W_WINDOW, 0);
 	d->frame = d->n_frames;
-	say(d, &w);
+	send_to_session(d, &w);
 	expect_error(d, "bad-frame", NONE, 4400);
 	expect_close(d, 4400);
 }
 
 static void a_full_window_without_progress_closes_1013(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 
-	hello(d, 4, NONE);
-	start(d, 0, 0, 1);
-	records(d, 1, 4);
-	pass(d, 29000);
-	recv_to(d, 1); /* progress */
-	records(d, 5, 5);
-	pass(d, 29000);
+	send_hello(d, 4, NONE);
+	confirm_subscription(d, 0, 0, 1);
+	deliver_records(d, 1, 4);
+	advance_ms(d, 29000);
+	ack_up_to(d, 1); /* progress */
+	deliver_records(d, 5, 5);
+	advance_ms(d, 29000);
 	assert_int_equal(d->code, 0);
 	d->frame = d->n_frames;
-	pass(d, 1100);
+	advance_ms(d, 1100);
 	expect_close(d, 1013);
 }
 
-static void unread_output_pauses_the_reader_and_then_closes_1013(void **state)
+static void unread_output_pauses_subscription_then_closes_1013(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 
-	live(d, 1);
+	establish_session(d, 1);
 	session_pause(&d->s, true);
 	assert_true(d->sub_paused);
-	pass(d, 20000);
-	session_pause(&d->s, true); /* some bytes left */
-	pass(d, 20000);
+	advance_ms(d, 20000);
+	session_pause(&d->s, true); /* some output was written, which restarts the timeout */
+	advance_ms(d, 20000);
 	session_pause(&d->s, false);
 	assert_false(d->sub_paused);
-	pass(d, 12000);
-	ping(d);
+	advance_ms(d, 12000);
+	send_ping(d);
 	expect(d, WIRE_PONG);
 	session_pause(&d->s, true);
-	pass(d, 30000);
+	advance_ms(d, 30000);
 	expect_close(d, 1013);
 }
 
 static void a_gap_is_never_delivered(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 	struct record r = record_of(3);
 
-	live(d, 1);
-	records(d, 1, 1);
+	establish_session(d, 1);
+	deliver_records(d, 1, 1);
 	assert_int_equal(expect(d, WIRE_DELIVER)->u[W_N], 1);
-	d->sub->record(d->sub, &r); /* where is 2? */
+	d->sub->record(d->sub, &r); /* skips record 2 */
 	expect_nothing(d);
 	assert_null(d->sub);
-	pass(d, 20);
-	assert_non_null(d->sub); /* asked again, from what is missing */
+	advance_ms(d, 20);
+	assert_non_null(d->sub); /* resubscribed, starting at the missing record */
 	assert_int_equal(d->sub->from, 2);
-	start(d, 3, 0, 1);
-	records(d, 2, 3);
+	confirm_subscription(d, 3, 0, 1);
+	deliver_records(d, 2, 3);
 	assert_int_equal(expect(d, WIRE_DELIVER)->u[W_N], 2);
 	assert_int_equal(expect(d, WIRE_DELIVER)->u[W_N], 3);
 }
 
-static void a_moved_leader_is_only_a_pause(void **state)
+static void delivery_resumes_after_leader_change(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 
-	hello(d, 10, NONE);
-	start(d, 20, 0, 1);
+	send_hello(d, 10, NONE);
+	confirm_subscription(d, 20, 0, 1);
 	expect(d, WIRE_WELCOME);
-	records(d, 1, 6);
-	recv_to(d, 2);
+	deliver_records(d, 1, 6);
+	ack_up_to(d, 2);
 	d->frame = d->n_frames;
-	sub_end(d, ERR_NOT_LEADER);
+	end_subscription(d, ERR_NOT_LEADER);
 	assert_null(d->sub);
-	pass(d, 10);
+	advance_ms(d, 10);
 	assert_non_null(d->sub);
-	sub_end(d, ERR_UNAVAILABLE);
-	pass(d, 20);
-	/* 4 of 10 are on their way: room for 6. */
+	end_subscription(d, ERR_UNAVAILABLE);
+	advance_ms(d, 20);
+	/* Four records are unacknowledged, which leaves 6 of the window of 10. */
 	assert_int_equal(d->sub->from, 7);
 	assert_int_equal(d->sub->window, 6);
-	recv_to(d, 5);
-	start(d, 20, 2, 1);
-	/* 7..15 may come now: after 6, which it takes as received, 9. */
+	ack_up_to(d, 5);
+	confirm_subscription(d, 20, 2, 1);
+	/* The window now ends at record 15. The new subscription starts after 6, so it gets 9. */
 	assert_int_equal(d->credit_acked, 6);
 	assert_int_equal(d->credit_window, 9);
-	records(d, 5, 8); /* what was sent is not sent again */
+	deliver_records(d, 5, 8); /* 5 and 6 were already delivered */
 	assert_int_equal(expect(d, WIRE_DELIVER)->u[W_N], 7);
 	assert_int_equal(expect(d, WIRE_DELIVER)->u[W_N], 8);
 	expect_nothing(d);
 	assert_int_equal(d->subs, 3);
 }
 
-static void a_pause_outlives_the_subscription(void **state)
+static void pause_persists_across_resubscription(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 
-	live(d, 1);
+	establish_session(d, 1);
 	session_pause(&d->s, true);
-	sub_end(d, ERR_UNAVAILABLE);
-	pass(d, 10);
-	start(d, 0, 0, 1);
+	end_subscription(d, ERR_UNAVAILABLE);
+	advance_ms(d, 10);
+	confirm_subscription(d, 0, 0, 1);
 	assert_true(d->sub_paused);
 }
 
-/* ---- pages ------------------------------------------------------------- */
+/* ---- Paging ------------------------------------------------------------------------------ */
 
-static void sync_call(struct world *d, uint64_t id, uint64_t cursor, uint64_t before,
+static void send_sync(struct session_fixture *d, uint64_t id, uint64_t cursor, uint64_t before,
 		      uint64_t limit)
 {
 	struct wire w;
@@ -328,10 +329,11 @@ static void sync_call(struct world *d, uint64_t id, uint64_t cursor, uint64_t be
 		wire_set(&w, W_CURSOR, cursor);
 	if (before != NONE)
 		wire_set(&w, W_BEFORE, before);
-	say(d, &w);
+	send_to_session(d, &w);
 }
 
-static void answer_page(struct world *d, uint64_t from, uint64_t to, uint32_t body_len, bool back)
+static void complete_page_query(struct session_fixture *d, uint64_t from, uint64_t to,
+				uint32_t body_len, bool back)
 {
 	static uint8_t body[BODY_MAX];
 	struct buf b = BUF_INIT;
@@ -349,25 +351,25 @@ static void answer_page(struct world *d, uint64_t from, uint64_t to, uint32_t bo
 		r.next = to;
 	r.records = b.data;
 	r.records_len = b.len;
-	answer(d, 0, 0, &r);
+	complete_call(d, 0, 0, &r);
 	buf_release(&b);
 }
 
-static void a_page_is_read_and_moves_nothing(void **state)
+static void paging_does_not_move_the_cursor(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 	struct wire_iter it;
 	struct wire item;
 	struct wire *w;
 	uint64_t n;
 
-	live(d, 1);
-	sync_call(d, 5, 10, NONE, 100);
-	assert_int_equal(d->asked[0].query.type, QUERY_PAGE);
-	assert_int_equal(d->asked[0].query.from, 11);
-	assert_int_equal(d->asked[0].query.limit, 100);
-	assert_false(d->asked[0].query.back);
-	answer_page(d, 11, 14, 5, false);
+	establish_session(d, 1);
+	send_sync(d, 5, 10, NONE, 100);
+	assert_int_equal(d->calls[0].query.type, QUERY_PAGE);
+	assert_int_equal(d->calls[0].query.from, 11);
+	assert_int_equal(d->calls[0].query.limit, 100);
+	assert_false(d->calls[0].query.back);
+	complete_page_query(d, 11, 14, 5, false);
 	w = expect(d, WIRE_PAGE);
 	assert_int_equal(w->u[W_ID], 5);
 	assert_int_equal(w->u[W_NEXT], 15);
@@ -378,48 +380,48 @@ static void a_page_is_read_and_moves_nothing(void **state)
 		assert_int_equal(item.u[W_N], n);
 	}
 	assert_false(wire_iter_item(&it, &item));
-	sync_call(d, 6, NONE, 14, 2);
-	assert_true(d->asked[0].query.back);
-	assert_int_equal(d->asked[0].query.from, 14);
-	answer_page(d, 13, 12, 5, true);
+	send_sync(d, 6, NONE, 14, 2);
+	assert_true(d->calls[0].query.back);
+	assert_int_equal(d->calls[0].query.from, 14);
+	complete_page_query(d, 13, 12, 5, true);
 	assert_int_equal(expect(d, WIRE_PAGE)->u[W_NEXT], 12);
 	assert_int_equal(d->s.acked, 0);
-	/* What pages showed may be acknowledged, and does not come again. */
-	recv_to(d, 14);
+	/* Records that were returned in a page can be acknowledged, and are then not delivered. */
+	ack_up_to(d, 14);
 	assert_int_equal(d->code, 0);
-	records(d, 1, 15);
+	deliver_records(d, 1, 15);
 	assert_int_equal(expect(d, WIRE_DELIVER)->u[W_N], 15);
 }
 
 static void a_page_stays_below_256_kib(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 	struct wire *w;
 
-	live(d, 1);
-	sync_call(d, 5, 0, NONE, 500);
-	answer_page(d, 1, 5, BODY_MAX, false);
+	establish_session(d, 1);
+	send_sync(d, 5, 0, NONE, 500);
+	complete_page_query(d, 1, 5, BODY_MAX, false);
 	w = expect(d, WIRE_PAGE);
 	assert_true(d->frames[d->frame - 1].len <= 256u << 10);
 	assert_int_equal(w->u[W_COMPLETE], 0);
 	assert_in_range(w->u[W_NEXT], 3, 5);
 }
 
-static void four_pages_at_one_time(void **state)
+static void concurrent_page_requests_are_limited(void **state)
 {
-	struct world *d = *state;
+	struct session_fixture *d = *state;
 	unsigned i;
 
-	live(d, 1);
+	establish_session(d, 1);
 	for (i = 0; i < SESSION_PAGES_MAX; i++)
-		sync_call(d, i, 0, NONE, 10);
-	sync_call(d, 9, 0, NONE, 10);
+		send_sync(d, i, 0, NONE, 10);
+	send_sync(d, 9, 0, NONE, 10);
 	expect_error(d, "too-many-open", 9, 0);
-	sync_call(d, 10, 0, 5, 10); /* both ways at once */
+	send_sync(d, 10, 0, 5, 10); /* `cursor` and `before` are mutually exclusive */
 	expect_error(d, "bad-request", 10, 0);
-	answer(d, 0, ERR_FORMAT, NULL);
+	complete_call(d, 0, ERR_FORMAT, NULL);
 	expect_error(d, "internal", 0, 0);
-	answer_status(d, 0, ST_NOT_FOUND);
+	complete_call_with_status(d, 0, ST_NOT_FOUND);
 	expect_error(d, "not-found", 1, 0);
 }
 
@@ -427,26 +429,26 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(a_record_becomes_a_deliver_frame),
-		T(what_ran_out_keeps_its_number),
-		T(received_records_are_told_once_a_second),
-		T(a_thousand_records_are_told_at_once),
-		T(the_last_acknowledgement_survives_the_socket),
+		T(expired_and_erased_records_are_delivered_without_body),
+		T(cursor_is_committed_once_per_second),
+		T(cursor_is_committed_immediately_after_1000_records),
+		T(cursor_is_committed_on_disconnect),
 		T(recv_beyond_the_inbox_closes_4400),
 		T(the_window_moves_with_recv_and_credit),
 		T(a_full_window_without_progress_closes_1013),
-		T(unread_output_pauses_the_reader_and_then_closes_1013),
+		T(unread_output_pauses_subscription_then_closes_1013),
 		T(a_gap_is_never_delivered),
-		T(a_moved_leader_is_only_a_pause),
-		T(a_pause_outlives_the_subscription),
-		T(a_page_is_read_and_moves_nothing),
+		T(delivery_resumes_after_leader_change),
+		T(pause_persists_across_resubscription),
+		T(paging_does_not_move_the_cursor),
 		T(a_page_stays_below_256_kib),
-		T(four_pages_at_one_time),
+		T(concurrent_page_requests_are_limited),
 		T(an_unencodable_record_does_not_block_the_inbox),
 		T(an_unencodable_response_closes_the_session),
 		J(an_unencodable_record_does_not_block_the_inbox),
 		J(an_unencodable_response_closes_the_session),
 		J(a_record_becomes_a_deliver_frame),
-		J(a_page_is_read_and_moves_nothing),
+		J(paging_does_not_move_the_cursor),
 		J(a_page_stays_below_256_kib),
 	};
 

@@ -1,11 +1,12 @@
-/* The TLS bridge with a client that speaks TLS and nothing else. */
+/* Tests the TLS proxy that terminates TLS in front of the HTTP parser. An OpenSSL client connects
+ * over a socket pair, and a stub takes the place of the parser. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the headers that it needs */
+/* cmocka.h needs the headers above. */
 #include <cmocka.h>
 
 #include "base/alloc.h"
@@ -17,7 +18,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-static bool was_taken; /* by the HTTP parser */
+static bool parser_accepted; /* the proxy has passed the connection to the HTTP parser */
 static int parser_fd;
 
 static bool on_first_bytes(void *arg, const void *p, size_t n, struct buf *out)
@@ -29,13 +30,13 @@ static void on_accept(void *arg, int fd, const struct sockaddr_in6 *client)
 {
 	(void)arg;
 	(void)client;
-	was_taken = true;
+	parser_accepted = true;
 	parser_fd = fd;
 }
 
 static const struct tls_backend backend = { on_first_bytes, on_accept };
 
-struct bench {
+struct proxy_fixture {
 	uv_loop_t loop;
 	struct io_context io;
 	struct tls_proxy *proxy;
@@ -47,7 +48,7 @@ struct bench {
 
 static int setup(void **state)
 {
-	struct bench *b = calloc(1, sizeof *b);
+	struct proxy_fixture *b = calloc(1, sizeof *b);
 	struct sockaddr_in6 addr = { .sin6_family = AF_INET6 };
 	char dir[256], cert[300], key[300];
 	struct tls_files files = { .cert = cert, .key = key };
@@ -73,14 +74,14 @@ static int setup(void **state)
 	b->ctx = SSL_CTX_new(TLS_client_method());
 	b->ssl = SSL_new(b->ctx);
 	SSL_set_fd(b->ssl, b->fd);
-	was_taken = false;
+	parser_accepted = false;
 	*state = b;
 	return 0;
 }
 
 static int teardown(void **state)
 {
-	struct bench *b = *state;
+	struct proxy_fixture *b = *state;
 
 	tls_proxy_free(b->proxy);
 	uv_run(&b->loop, UV_RUN_DEFAULT);
@@ -91,13 +92,13 @@ static int teardown(void **state)
 	SSL_free(b->ssl);
 	SSL_CTX_free(b->ctx);
 	close(b->fd);
-	if (was_taken)
+	if (parser_accepted)
 		close(parser_fd);
 	free(b);
 	return 0;
 }
 
-static void run_loop(struct bench *b)
+static void run_loop(struct proxy_fixture *b)
 {
 	uv_run(&b->loop, UV_RUN_NOWAIT);
 	do
@@ -105,7 +106,7 @@ static void run_loop(struct bench *b)
 	while (sched_deadline_us(&b->io.sched) != UINT64_MAX);
 }
 
-static void shake(struct bench *b)
+static void tls_handshake(struct proxy_fixture *b)
 {
 	unsigned i;
 
@@ -114,31 +115,31 @@ static void shake(struct bench *b)
 	assert_true(SSL_is_init_finished(b->ssl));
 }
 
-/* Each key update asks for one in answer.  A client that reads none of them must
- * not make the queue of answers grow as long as it likes. */
-static void answers_that_nobody_reads_stop_the_reading(void **state)
+/* Each TLS KeyUpdate requests one in response. A client that never reads the responses must not be
+ * able to grow the output queue without bound. */
+static void unread_responses_pause_reading(void **state)
 {
-	struct bench *b = *state;
+	struct proxy_fixture *b = *state;
 	unsigned i, idle = 0;
 
-	shake(b);
+	tls_handshake(b);
 	for (i = 0; i < 60000 && idle < 100; i++) {
 		assert_int_equal(SSL_key_update(b->ssl, SSL_KEY_UPDATE_REQUESTED), 1);
 		for (idle = 0; idle < 100 && SSL_do_handshake(b->ssl) != 1; idle++)
 			run_loop(b);
 	}
 	assert_int_equal(idle, 100);
-	assert_int_equal(b->io.n_sockets, 1); /* it waits, it has not failed */
-	assert_false(was_taken);
+	assert_int_equal(b->io.n_sockets, 1); /* paused, not closed */
+	assert_false(parser_accepted);
 }
 
-/* The room for a record that never comes whole is given back (LeakSanitizer says). */
-static void half_a_record_and_the_end(void **state)
+/* LeakSanitizer checks that the buffer of the incomplete record is freed. */
+static void eof_in_partial_record_closes_connection(void **state)
 {
-	struct bench *b = *state;
+	struct proxy_fixture *b = *state;
 	unsigned i;
 
-	shake(b);
+	tls_handshake(b);
 	run_loop(b);
 	assert_int_equal(write(b->fd, "\x17\x03\x03\x40\x00", 5), 5);
 	for (i = 0; i < 4; i++)
@@ -148,26 +149,26 @@ static void half_a_record_and_the_end(void **state)
 	for (i = 0; i < 100 && b->io.n_sockets; i++)
 		run_loop(b);
 	assert_int_equal(b->io.n_sockets, 0);
-	assert_false(was_taken);
+	assert_false(parser_accepted);
 }
 
-static void the_first_plain_bytes_go_to_the_parser(void **state)
+static void first_plaintext_starts_the_parser(void **state)
 {
-	struct bench *b = *state;
+	struct proxy_fixture *b = *state;
 	unsigned i;
 
-	shake(b);
+	tls_handshake(b);
 	assert_int_equal(SSL_write(b->ssl, "GET /", 5), 5);
-	for (i = 0; i < 100 && !was_taken; i++)
+	for (i = 0; i < 100 && !parser_accepted; i++)
 		run_loop(b);
-	assert_true(was_taken);
+	assert_true(parser_accepted);
 }
 
-static void a_bridge_that_outlives_the_parser_is_counted_and_expires(void **state)
+static void connection_that_outlives_the_parser_is_counted_and_times_out(void **state)
 {
-	struct bench *b = *state;
+	struct proxy_fixture *b = *state;
 
-	the_first_plain_bytes_go_to_the_parser(state);
+	first_plaintext_starts_the_parser(state);
 	tls_proxy_backend_closed(b->proxy, parser_fd);
 	assert_int_equal(b->io.n_sockets, 1);
 	tls_proxy_tick(b->proxy, clock_ms(b->io.clock) + IO_BODY_TIMEOUT_MS);
@@ -179,10 +180,10 @@ static void a_bridge_that_outlives_the_parser_is_counted_and_expires(void **stat
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(answers_that_nobody_reads_stop_the_reading),
-		T(a_bridge_that_outlives_the_parser_is_counted_and_expires),
-		T(half_a_record_and_the_end),
-		T(the_first_plain_bytes_go_to_the_parser),
+		T(unread_responses_pause_reading),
+		T(connection_that_outlives_the_parser_is_counted_and_times_out),
+		T(eof_in_partial_record_closes_connection),
+		T(first_plaintext_starts_the_parser),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
-/* Access tokens against RFC 7515, 8037 and 8725: what is ours is taken, and nothing
- * that was signed, spelt or meant otherwise. */
+/* Tests the creation and strict verification of access tokens (JWTs; RFC 7515, 8037 and 8725) and
+ * the handling of their key files. Most tokens are signed with the example key of RFC 8037. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/crypto/secret.h"
@@ -18,7 +18,7 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
-/* after the four headers that it needs */
+/* cmocka.h needs the headers above. */
 #include <cmocka.h>
 
 #define NOW 1800000000ull
@@ -60,7 +60,7 @@ static void write_file(const char *text, mode_t mode)
 	close(fd);
 }
 
-static struct token_keys *keys_of(const char *text)
+static struct token_keys *load_keys(const char *text)
 {
 	struct token_keys *k = NULL;
 	struct err e = { 0 };
@@ -73,12 +73,12 @@ static struct token_keys *keys_of(const char *text)
 
 static struct token_keys *rfc_keys(void)
 {
-	return keys_of("{\"keys\":[" RFC_KEY "]}\n");
+	return load_keys("{\"keys\":[" RFC_KEY "]}\n");
 }
 
-/* ---- making tokens that token_create() would not ------------------------------- */
+/* ---- Signing arbitrary headers and payloads ---------------------------------------------- */
 
-static void put64(struct buf *b, const char *s)
+static void put_base64url(struct buf *b, const char *s)
 {
 	base64url_put(b, s, strlen(s));
 }
@@ -93,9 +93,9 @@ static char *sign(const char *seed64, const char *header, const char *payload)
 
 	assert_true(base64url_get(&seed, seed64, strlen(seed64)));
 	key = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, seed.data, seed.len);
-	put64(&t, header);
+	put_base64url(&t, header);
 	buf_u8(&t, '.');
-	put64(&t, payload);
+	put_base64url(&t, payload);
 	assert_int_equal(EVP_DigestSignInit(md, NULL, NULL, NULL, key), 1);
 	assert_int_equal(EVP_DigestSign(md, sig, &n, t.data, t.len), 1);
 	buf_u8(&t, '.');
@@ -116,15 +116,15 @@ static char *sign(const char *seed64, const char *header, const char *payload)
 static enum token_status verify(const struct token_keys *k, const char *t, uint64_t now_s)
 {
 	struct token_claims c = { .account = 77 };
-	const char *why = NULL;
-	enum token_status v = token_verify(k, t, strlen(t), now_s, &c, &why);
+	const char *reason = NULL;
+	enum token_status v = token_verify(k, t, strlen(t), now_s, &c, &reason);
 
-	assert_non_null(why);
+	assert_non_null(reason);
 	assert_true(v == TOKEN_OK || c.account == 77);
 	return v;
 }
 
-static enum token_status verdict(const char *header, const char *payload)
+static enum token_status sign_and_verify(const char *header, const char *payload)
 {
 	struct token_keys *k = rfc_keys();
 	char *t = sign(RFC_D, header, payload);
@@ -135,9 +135,9 @@ static enum token_status verdict(const char *header, const char *payload)
 	return v;
 }
 
-/* ---- tokens ------------------------------------------------------------------ */
+/* ---- Tokens ------------------------------------------------------------------------------ */
 
-static void what_is_made_is_taken(void **state)
+static void created_token_verifies(void **state)
 {
 	struct token_claims c = { .account = 0xfedcba9876543210,
 				  .device = 7,
@@ -147,29 +147,29 @@ static void what_is_made_is_taken(void **state)
 			    got;
 	struct token_keys *k = rfc_keys();
 	struct buf t = BUF_INIT;
-	const char *why;
+	const char *reason;
 
 	(void)state;
 	token_create(k, &c, &rand_real, &t);
-	assert_int_equal(token_verify(k, (char *)t.data, t.len, NOW, &got, &why), TOKEN_OK);
+	assert_int_equal(token_verify(k, (char *)t.data, t.len, NOW, &got, &reason), TOKEN_OK);
 	assert_true(got.account == c.account && got.device == 7 && got.epoch == 3 &&
 		    got.issued_s == NOW && got.expires_s == NOW + 600);
 	buf_release(&t);
 	token_keys_free(k);
 }
 
-static void a_token_by_other_hands_is_taken(void **state)
+static void externally_encoded_token_verifies(void **state)
 {
 	(void)state;
-	assert_int_equal(verdict(HEADER(""), PAYLOAD), TOKEN_OK);
-	/* Members that we do not know, blanks, another order. */
-	assert_int_equal(verdict("{ \"typ\" : \"quipu-at+jwt\",\"x\":1,\n"
-				 "\"kid\":\"" RFC_KID "\",\"alg\":\"EdDSA\"}",
-				 PAYLOAD),
+	assert_int_equal(sign_and_verify(HEADER(""), PAYLOAD), TOKEN_OK);
+	/* Unknown fields, whitespace and a different field order are allowed. */
+	assert_int_equal(sign_and_verify("{ \"typ\" : \"quipu-at+jwt\",\"x\":1,\n"
+					 "\"kid\":\"" RFC_KID "\",\"alg\":\"EdDSA\"}",
+					 PAYLOAD),
 			 TOKEN_OK);
 }
 
-static void every_changed_bit_is_refused(void **state)
+static void changing_any_byte_invalidates_token(void **state)
 {
 	struct token_keys *k = rfc_keys();
 	char *t = sign(RFC_D, HEADER(""), PAYLOAD);
@@ -181,7 +181,7 @@ static void every_changed_bit_is_refused(void **state)
 
 		t[i] = (char)(c ^ 1);
 		if (verify(k, t, NOW) == TOKEN_OK)
-			fail_msg("byte %zu changed and taken", i);
+			fail_msg("token accepted although byte %zu was changed", i);
 		t[i] = c;
 	}
 	assert_int_equal(verify(k, t, NOW), TOKEN_OK);
@@ -189,7 +189,7 @@ static void every_changed_bit_is_refused(void **state)
 	token_keys_free(k);
 }
 
-static void the_key_fixes_the_algorithm(void **state)
+static void only_eddsa_is_accepted(void **state)
 {
 	static const char *const algs[] = { "none",   "None",  "HS256",	  "ES256", "RS256",
 					    "EdDSA ", "eddsa", "Ed25519", "" };
@@ -201,76 +201,80 @@ static void the_key_fixes_the_algorithm(void **state)
 		snprintf(header, sizeof header,
 			 "{\"alg\":\"%s\",\"kid\":\"" RFC_KID "\",\"typ\":\"quipu-at+jwt\"}",
 			 algs[i]);
-		if (verdict(header, PAYLOAD) != TOKEN_INVALID)
+		if (sign_and_verify(header, PAYLOAD) != TOKEN_INVALID)
 			fail_msg("alg %s passed", algs[i]);
 	}
-	assert_int_equal(verdict("{\"kid\":\"" RFC_KID "\",\"typ\":\"quipu-at+jwt\"}", PAYLOAD),
-			 TOKEN_INVALID);
-}
-
-static void the_kid_is_one_of_ours(void **state)
-{
-	(void)state;
-	assert_int_equal(verdict("{\"alg\":\"EdDSA\",\"typ\":\"quipu-at+jwt\"}", PAYLOAD),
-			 TOKEN_INVALID);
-	assert_int_equal(verdict("{\"alg\":\"EdDSA\",\"kid\":\"../token.key\","
-				 "\"typ\":\"quipu-at+jwt\"}",
-				 PAYLOAD),
-			 TOKEN_INVALID);
-	assert_int_equal(verdict("{\"alg\":\"EdDSA\",\"kid\":1,"
-				 "\"typ\":\"quipu-at+jwt\"}",
-				 PAYLOAD),
-			 TOKEN_INVALID);
-}
-
-static void the_type_keeps_other_tokens_out(void **state)
-{
-	(void)state;
-	assert_int_equal(verdict("{\"alg\":\"EdDSA\",\"kid\":\"" RFC_KID "\"}", PAYLOAD),
-			 TOKEN_INVALID);
 	assert_int_equal(
-		verdict("{\"alg\":\"EdDSA\",\"kid\":\"" RFC_KID "\",\"typ\":\"JWT\"}", PAYLOAD),
+		sign_and_verify("{\"kid\":\"" RFC_KID "\",\"typ\":\"quipu-at+jwt\"}", PAYLOAD),
 		TOKEN_INVALID);
 }
 
-static void headers_bring_no_keys_along(void **state)
+static void missing_or_unknown_kid_is_rejected(void **state)
 {
 	(void)state;
-	assert_int_equal(verdict(HEADER(",\"jku\":\"x\""), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"jwk\":\"x\""), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"jwk\":{\"kty\":\"OKP\"}"), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"x5u\":\"x\""), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"x5c\":[\"x\"]"), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"crit\":[\"exp\"]"), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"b64\":false"), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"zip\":\"DEF\""), PAYLOAD), TOKEN_INVALID);
-}
-
-static void members_come_once_and_without_escapes(void **state)
-{
-	(void)state;
-	assert_int_equal(verdict(HEADER(",\"alg\":\"none\""), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(""), "{\"aud\":\"quipu\",\"dep\":1,\"did\":2,"
-					     "\"exp\":1800000600,\"iat\":1800000000,"
-					     "\"iss\":\"quipu\",\"scope\":\"device\","
-					     "\"sub\":\"4f0c9a1be2d37715\","
-					     "\"sub\":\"4f0c9a1be2d37716\"}"),
+	assert_int_equal(sign_and_verify("{\"alg\":\"EdDSA\",\"typ\":\"quipu-at+jwt\"}", PAYLOAD),
 			 TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"x\":\"\\u0061\""), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"x\":\"caf\xc3\xa9\""), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER("") "x", PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(""), PAYLOAD "{}"), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER("") " ", PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"alg\":\"EdDSA\""), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"x\":-0"), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"x\":null"), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(",\"x\":[]"), PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict("[]", PAYLOAD), TOKEN_INVALID);
-	assert_int_equal(verdict(HEADER(""), "1"), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify("{\"alg\":\"EdDSA\",\"kid\":\"../token.key\","
+					 "\"typ\":\"quipu-at+jwt\"}",
+					 PAYLOAD),
+			 TOKEN_INVALID);
+	assert_int_equal(sign_and_verify("{\"alg\":\"EdDSA\",\"kid\":1,"
+					 "\"typ\":\"quipu-at+jwt\"}",
+					 PAYLOAD),
+			 TOKEN_INVALID);
 }
 
-/* One claim of PAYLOAD replaced: `name` from its quote to the comma or brace. */
-static enum token_status with_claim(const char *name, const char *text)
+static void missing_or_wrong_typ_is_rejected(void **state)
+{
+	(void)state;
+	assert_int_equal(sign_and_verify("{\"alg\":\"EdDSA\",\"kid\":\"" RFC_KID "\"}", PAYLOAD),
+			 TOKEN_INVALID);
+	assert_int_equal(sign_and_verify("{\"alg\":\"EdDSA\",\"kid\":\"" RFC_KID
+					 "\",\"typ\":\"JWT\"}",
+					 PAYLOAD),
+			 TOKEN_INVALID);
+}
+
+static void embedded_keys_and_extensions_are_rejected(void **state)
+{
+	(void)state;
+	assert_int_equal(sign_and_verify(HEADER(",\"jku\":\"x\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"jwk\":\"x\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"jwk\":{\"kty\":\"OKP\"}"), PAYLOAD),
+			 TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"x5u\":\"x\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"x5c\":[\"x\"]"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"crit\":[\"exp\"]"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"b64\":false"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"zip\":\"DEF\""), PAYLOAD), TOKEN_INVALID);
+}
+
+static void duplicate_fields_and_unsupported_json_are_rejected(void **state)
+{
+	(void)state;
+	assert_int_equal(sign_and_verify(HEADER(",\"alg\":\"none\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(""), "{\"aud\":\"quipu\",\"dep\":1,\"did\":2,"
+						     "\"exp\":1800000600,\"iat\":1800000000,"
+						     "\"iss\":\"quipu\",\"scope\":\"device\","
+						     "\"sub\":\"4f0c9a1be2d37715\","
+						     "\"sub\":\"4f0c9a1be2d37716\"}"),
+			 TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"x\":\"\\u0061\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"x\":\"caf\xc3\xa9\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER("") "x", PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(""), PAYLOAD "{}"), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER("") " ", PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"alg\":\"EdDSA\""), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"x\":-0"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"x\":null"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(",\"x\":[]"), PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify("[]", PAYLOAD), TOKEN_INVALID);
+	assert_int_equal(sign_and_verify(HEADER(""), "1"), TOKEN_INVALID);
+}
+
+/* Verifies a token whose payload is PAYLOAD with claim `name` (key and value) replaced by `text`.
+ * An empty `text` removes the claim. */
+static enum token_status verify_with_claim(const char *name, const char *text)
 {
 	char quoted[32], p[512];
 	const char *at, *end;
@@ -279,41 +283,41 @@ static enum token_status with_claim(const char *name, const char *text)
 	at = strstr(PAYLOAD, quoted);
 	assert_non_null(at);
 	end = at + strcspn(at, ",}");
-	if (!*text && *end == ',') /* left out, its comma too */
+	if (!*text && *end == ',') /* remove the comma too */
 		end++;
 	snprintf(p, sizeof p, "%.*s%s%s", (int)(at - PAYLOAD), PAYLOAD, text, end);
-	return verdict(HEADER(""), p);
+	return sign_and_verify(HEADER(""), p);
 }
 
-static void claims_are_all_there_and_ours(void **state)
+static void missing_or_invalid_claims_are_rejected(void **state)
 {
-	static const char *const needed[] = { "aud", "dep", "did", "exp", "iat", "iss", "scope" };
+	static const char *const required[] = { "aud", "dep", "did", "exp", "iat", "iss", "scope" };
 	size_t i;
 
 	(void)state;
-	for (i = 0; i < sizeof needed / sizeof needed[0]; i++)
-		if (with_claim(needed[i], "") != TOKEN_INVALID)
-			fail_msg("a token without %s passed", needed[i]);
-	assert_int_equal(with_claim("jti", "\"jti\":\"other\""), TOKEN_OK);
-	assert_int_equal(with_claim("aud", "\"aud\":\"other\""), TOKEN_INVALID);
-	assert_int_equal(with_claim("aud", "\"aud\":[\"quipu\"]"), TOKEN_INVALID);
-	assert_int_equal(with_claim("iss", "\"iss\":\"quip\""), TOKEN_INVALID);
-	assert_int_equal(with_claim("scope", "\"scope\":\"admin\""), TOKEN_INVALID);
-	assert_int_equal(with_claim("did", "\"did\":0"), TOKEN_INVALID);
-	assert_int_equal(with_claim("did", "\"did\":\"2\""), TOKEN_INVALID);
-	assert_int_equal(with_claim("did", "\"did\":4294967296"), TOKEN_INVALID);
-	assert_int_equal(with_claim("did", "\"did\":2.0"), TOKEN_INVALID);
-	assert_int_equal(with_claim("did", "\"did\":-2"), TOKEN_INVALID);
-	assert_int_equal(with_claim("did", "\"did\":02"), TOKEN_INVALID);
-	assert_int_equal(with_claim("dep", "\"dep\":true"), TOKEN_INVALID);
-	assert_int_equal(with_claim("exp", "\"exp\":1e10"), TOKEN_INVALID);
-	assert_int_equal(with_claim("exp", "\"exp\":99999999999999999999"), TOKEN_INVALID);
-	assert_int_equal(with_claim("sub", "\"sub\":\"4F0C9A1BE2D37715\""), TOKEN_INVALID);
-	assert_int_equal(with_claim("sub", "\"sub\":\"4f0c9a1be2d3771\""), TOKEN_INVALID);
-	assert_int_equal(with_claim("sub", "\"sub\":\"0000000000000000\""), TOKEN_INVALID);
+	for (i = 0; i < sizeof required / sizeof required[0]; i++)
+		if (verify_with_claim(required[i], "") != TOKEN_INVALID)
+			fail_msg("a token without %s passed", required[i]);
+	assert_int_equal(verify_with_claim("jti", "\"jti\":\"other\""), TOKEN_OK);
+	assert_int_equal(verify_with_claim("aud", "\"aud\":\"other\""), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("aud", "\"aud\":[\"quipu\"]"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("iss", "\"iss\":\"quip\""), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("scope", "\"scope\":\"admin\""), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("did", "\"did\":0"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("did", "\"did\":\"2\""), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("did", "\"did\":4294967296"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("did", "\"did\":2.0"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("did", "\"did\":-2"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("did", "\"did\":02"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("dep", "\"dep\":true"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("exp", "\"exp\":1e10"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("exp", "\"exp\":99999999999999999999"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("sub", "\"sub\":\"4F0C9A1BE2D37715\""), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("sub", "\"sub\":\"4f0c9a1be2d3771\""), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("sub", "\"sub\":\"0000000000000000\""), TOKEN_INVALID);
 }
 
-static void tokens_have_a_time(void **state)
+static void validity_period_is_enforced(void **state)
 {
 	struct token_keys *k = rfc_keys();
 	char *t = sign(RFC_D, HEADER(""), PAYLOAD);
@@ -325,15 +329,15 @@ static void tokens_have_a_time(void **state)
 	assert_int_equal(verify(k, t, NOW + 600 + TOKEN_SKEW_S), TOKEN_EXPIRED);
 	free(t);
 	token_keys_free(k);
-	/* Before it was issued it cannot end, and not years after. */
-	assert_int_equal(with_claim("exp", "\"exp\":1799999999"), TOKEN_INVALID);
-	assert_int_equal(with_claim("exp", "\"exp\":1900000000"), TOKEN_INVALID);
-	assert_int_equal(with_claim("jti", "\"nbf\":1800000060"), TOKEN_OK);
-	assert_int_equal(with_claim("jti", "\"nbf\":1800000061"), TOKEN_INVALID);
-	assert_int_equal(with_claim("jti", "\"nbf\":\"0\""), TOKEN_INVALID);
+	/* The expiry must not precede the issue time or follow it by years. */
+	assert_int_equal(verify_with_claim("exp", "\"exp\":1799999999"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("exp", "\"exp\":1900000000"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("jti", "\"nbf\":1800000060"), TOKEN_OK);
+	assert_int_equal(verify_with_claim("jti", "\"nbf\":1800000061"), TOKEN_INVALID);
+	assert_int_equal(verify_with_claim("jti", "\"nbf\":\"0\""), TOKEN_INVALID);
 }
 
-static void only_strict_base64url_in_three_parts(void **state)
+static void token_must_be_three_strict_base64url_parts(void **state)
 {
 	struct token_keys *k = rfc_keys();
 	char *t = sign(RFC_D, HEADER(""), PAYLOAD), bad[TOKEN_MAX + 2];
@@ -354,7 +358,7 @@ static void only_strict_base64url_in_three_parts(void **state)
 	assert_int_equal(verify(k, bad, NOW), TOKEN_INVALID);
 	snprintf(bad, sizeof bad, "%.*s", (int)n - 1, t);
 	assert_int_equal(verify(k, bad, NOW), TOKEN_INVALID);
-	/* 64 bytes end in 2 characters with 4 bits that must be zero. */
+	/* The last character of a 64-byte signature has 4 unused bits, which must be zero. */
 	snprintf(bad, sizeof bad, "%s", t);
 	bad[n - 1]++;
 	assert_int_equal(verify(k, bad, NOW), TOKEN_INVALID);
@@ -365,7 +369,7 @@ static void only_strict_base64url_in_three_parts(void **state)
 	token_keys_free(k);
 }
 
-static void another_signer_is_not_believed(void **state)
+static void signature_by_unknown_key_is_rejected(void **state)
 {
 	struct token_keys *k = rfc_keys();
 	char *t = sign("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA", HEADER(""), PAYLOAD);
@@ -376,7 +380,7 @@ static void another_signer_is_not_believed(void **state)
 	token_keys_free(k);
 }
 
-static void names_of_issuer_and_audience_count(void **state)
+static void issuer_and_audience_must_match(void **state)
 {
 	struct token_claims c = {
 		.account = 1, .device = 1, .issued_s = NOW, .expires_s = NOW + 1
@@ -399,9 +403,9 @@ static void names_of_issuer_and_audience_count(void **state)
 	token_keys_free(k);
 }
 
-/* ---- keys -------------------------------------------------------------------- */
+/* ---- Keys -------------------------------------------------------------------------------- */
 
-static void the_thumbprint_is_that_of_the_rfc(void **state)
+static void key_thumbprint_matches_rfc_8037(void **state)
 {
 	struct token_keys *k = rfc_keys();
 	struct buf b = BUF_INIT;
@@ -417,7 +421,7 @@ static void the_thumbprint_is_that_of_the_rfc(void **state)
 	token_keys_free(k);
 }
 
-static void a_key_file_is_made_once(void **state)
+static void key_file_is_created_once_and_reused(void **state)
 {
 	struct token_claims c = {
 		.account = 1, .device = 1, .issued_s = NOW, .expires_s = NOW + 600
@@ -444,7 +448,7 @@ static void a_key_file_is_made_once(void **state)
 
 static void the_first_key_signs_and_all_verify(void **state)
 {
-	struct token_keys *one, *two;
+	struct token_keys *old_keys, *rotated_keys;
 	struct token_claims c = {
 		.account = 1, .device = 1, .issued_s = NOW, .expires_s = NOW + 600
 	};
@@ -456,8 +460,8 @@ static void the_first_key_signs_and_all_verify(void **state)
 
 	(void)state;
 	unlink(path);
-	assert_int_equal(token_keys_open(&two, path, true, &rand_real, &e), 0);
-	token_keys_free(two);
+	assert_int_equal(token_keys_open(&rotated_keys, path, true, &rand_real, &e), 0);
+	token_keys_free(rotated_keys);
 	f = fopen(path, "r");
 	assert_non_null(f);
 	other[fread(other, 1, sizeof other - 1, f)] = 0;
@@ -466,19 +470,19 @@ static void the_first_key_signs_and_all_verify(void **state)
 	assert_non_null(p);
 	*p = 0;
 	snprintf(text, sizeof text, "%s," RFC_KEY "]}", other);
-	two = keys_of(text);
-	one = rfc_keys();
-	token_create(one, &c, &rand_real, &old);
+	rotated_keys = load_keys(text);
+	old_keys = rfc_keys();
+	token_create(old_keys, &c, &rand_real, &old);
 	buf_u8(&old, 0);
-	token_create(two, &c, &rand_real, &new);
+	token_create(rotated_keys, &c, &rand_real, &new);
 	buf_u8(&new, 0);
-	assert_int_equal(verify(two, (char *)old.data, NOW), TOKEN_OK);
-	assert_int_equal(verify(two, (char *)new.data, NOW), TOKEN_OK);
-	assert_int_equal(verify(one, (char *)new.data, NOW), TOKEN_INVALID);
+	assert_int_equal(verify(rotated_keys, (char *)old.data, NOW), TOKEN_OK);
+	assert_int_equal(verify(rotated_keys, (char *)new.data, NOW), TOKEN_OK);
+	assert_int_equal(verify(old_keys, (char *)new.data, NOW), TOKEN_INVALID);
 	buf_release(&old);
 	buf_release(&new);
-	token_keys_free(one);
-	token_keys_free(two);
+	token_keys_free(old_keys);
+	token_keys_free(rotated_keys);
 }
 
 static int open_text(const char *text, mode_t mode)
@@ -495,7 +499,7 @@ static int open_text(const char *text, mode_t mode)
 	return rv;
 }
 
-static void bad_key_files_are_refused(void **state)
+static void bad_key_files_are_rejected(void **state)
 {
 	struct buf many = BUF_INIT;
 	unsigned i;
@@ -508,7 +512,7 @@ static void bad_key_files_are_refused(void **state)
 	assert_int_equal(open_text("{\"keys\":[]}", 0600), ERR_FORMAT);
 	assert_int_equal(open_text("{\"keys\":[" RFC_KEY "]", 0600), ERR_FORMAT);
 	assert_int_equal(open_text("{\"keys\":[" RFC_KEY "]}x", 0600), ERR_FORMAT);
-	/* The public half of one and the private half of another. */
+	/* The private key does not match the public key. */
 	assert_int_equal(open_text("{\"keys\":[{\"kty\":\"OKP\",\"crv\":"
 				   "\"Ed25519\",\"d\":\"" RFC_X "\",\"x\":\"" RFC_X "\"}]}",
 				   0600),
@@ -530,17 +534,17 @@ static void bad_key_files_are_refused(void **state)
 	buf_release(&many);
 }
 
-static void a_token_is_issued_from_the_file_alone(void **state)
+static void token_can_be_issued_from_key_file(void **state)
 {
 	struct err e = { 0 };
 	struct token_keys *k = rfc_keys();
 	struct token_claims c;
-	const char *why;
+	const char *reason;
 	char *t = token_issue(path, 0xabc, 2, 5, 60, &e);
 
 	(void)state;
 	assert_non_null(t);
-	assert_int_equal(token_verify(k, t, strlen(t), 0, &c, &why), TOKEN_INVALID);
+	assert_int_equal(token_verify(k, t, strlen(t), 0, &c, &reason), TOKEN_INVALID);
 	assert_int_equal(verify(k, t, (uint64_t)time(NULL)), TOKEN_OK);
 	free(t);
 	assert_null(token_issue(path, 0, 2, 5, 60, &e));
@@ -561,7 +565,7 @@ static void a_replaced_file_keeps_its_owner(void **state)
 	write_file("old", 0600);
 	if (!geteuid())
 		assert_int_equal(chown(path, server, 4711), 0);
-	/* A crash left it, half written. */
+	/* Simulate a temporary file left behind by a crash. */
 	snprintf(tmp, sizeof tmp, "%s.tmp", path);
 	close(open(tmp, O_WRONLY | O_CREAT, 0600));
 	assert_int_equal(secret_replace(path, "new", 3, &e), 0);
@@ -570,7 +574,7 @@ static void a_replaced_file_keeps_its_owner(void **state)
 	assert_int_equal(st.st_mode & 07777, 0600);
 	assert_int_equal(st.st_size, 3);
 	assert_int_equal(access(tmp, F_OK), -1);
-	/* One that is made does not replace. */
+	/* secret_create() does not overwrite an existing file. */
 	assert_int_equal(secret_create(path, "other", 5, &e), 0);
 	assert_int_equal(stat(path, &st), 0);
 	assert_int_equal(st.st_size, 3);
@@ -580,24 +584,24 @@ static void a_replaced_file_keeps_its_owner(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(what_is_made_is_taken),
-		cmocka_unit_test(a_token_by_other_hands_is_taken),
-		cmocka_unit_test(every_changed_bit_is_refused),
-		cmocka_unit_test(the_key_fixes_the_algorithm),
-		cmocka_unit_test(the_kid_is_one_of_ours),
-		cmocka_unit_test(the_type_keeps_other_tokens_out),
-		cmocka_unit_test(headers_bring_no_keys_along),
-		cmocka_unit_test(members_come_once_and_without_escapes),
-		cmocka_unit_test(claims_are_all_there_and_ours),
-		cmocka_unit_test(tokens_have_a_time),
-		cmocka_unit_test(only_strict_base64url_in_three_parts),
-		cmocka_unit_test(another_signer_is_not_believed),
-		cmocka_unit_test(names_of_issuer_and_audience_count),
-		cmocka_unit_test(the_thumbprint_is_that_of_the_rfc),
-		cmocka_unit_test(a_key_file_is_made_once),
+		cmocka_unit_test(created_token_verifies),
+		cmocka_unit_test(externally_encoded_token_verifies),
+		cmocka_unit_test(changing_any_byte_invalidates_token),
+		cmocka_unit_test(only_eddsa_is_accepted),
+		cmocka_unit_test(missing_or_unknown_kid_is_rejected),
+		cmocka_unit_test(missing_or_wrong_typ_is_rejected),
+		cmocka_unit_test(embedded_keys_and_extensions_are_rejected),
+		cmocka_unit_test(duplicate_fields_and_unsupported_json_are_rejected),
+		cmocka_unit_test(missing_or_invalid_claims_are_rejected),
+		cmocka_unit_test(validity_period_is_enforced),
+		cmocka_unit_test(token_must_be_three_strict_base64url_parts),
+		cmocka_unit_test(signature_by_unknown_key_is_rejected),
+		cmocka_unit_test(issuer_and_audience_must_match),
+		cmocka_unit_test(key_thumbprint_matches_rfc_8037),
+		cmocka_unit_test(key_file_is_created_once_and_reused),
 		cmocka_unit_test(the_first_key_signs_and_all_verify),
-		cmocka_unit_test(bad_key_files_are_refused),
-		cmocka_unit_test(a_token_is_issued_from_the_file_alone),
+		cmocka_unit_test(bad_key_files_are_rejected),
+		cmocka_unit_test(token_can_be_issued_from_key_file),
 		cmocka_unit_test(a_replaced_file_keeps_its_owner),
 	};
 

@@ -1,4 +1,5 @@
-/* A journal over the simulator's disk, and what the test knows of its shards. */
+/* Fixture for the journal tests: a journal on a simulated disk, and a model of each shard's
+ * expected state. The model's durable_* fields advance when a request's callback runs. */
 #ifndef QUIPU_TESTS_UNIT_LOG_JOURNAL_FIXTURE_H
 #define QUIPU_TESTS_UNIT_LOG_JOURNAL_FIXTURE_H
 
@@ -19,16 +20,16 @@
 #define SHARDS 5
 #define MAX_INDEX 4000
 
-/* What the test knows of a shard. */
+/* The expected state of one shard. Each entry has a tag, from which its payload is derived. */
 struct shard_model {
 	uint64_t term_of[MAX_INDEX + 1], tag_of[MAX_INDEX + 1];
-	uint64_t last, durable_last; /* submitted; called back */
+	uint64_t last, durable_last; /* last index submitted, and last index acknowledged */
 	uint64_t term, vote, durable_term, durable_vote;
-	uint64_t mark, durable_mark;
+	uint64_t checkpoint, durable_checkpoint;
 	bool truncating; /* a truncation is in flight */
 };
 
-struct world {
+struct fixture {
 	struct sim sim;
 	struct disk_sim *ds;
 	struct disk *disk;
@@ -36,85 +37,86 @@ struct world {
 	struct journal_config cfg;
 	struct shard_model shard[SHARDS];
 	struct rand rand;
-	struct req *live[16]; /* in flight */
+	struct req *pending[16]; /* requests in flight */
 	unsigned in_flight;
-	bool dead;
-	bool tight; /* marks are many and near */
+	bool crashed; /* the disk has failed or lost power, so callbacks no longer count */
+	bool eager_checkpoints; /* checkpoint often, and at the last durable index */
 	uint64_t acked;
 };
 
 struct req {
-	struct journal_req r; /* first */
-	struct world *w;
-	uint64_t last, term, vote, mark;
+	struct journal_req r; /* must be first */
+	struct fixture *fx;
+	uint64_t last, term, vote, checkpoint;
 };
 
 static inline void on_fatal(void *arg, const struct err *e)
 {
-	struct world *w = arg;
+	struct fixture *fx = arg;
 
 	(void)e;
-	w->dead = true;
+	fx->crashed = true;
 }
 
-static inline int reopen(struct world *w, struct err *e)
+static inline int reopen(struct fixture *fx, struct err *e)
 {
-	w->disk = disk_sim_start(w->ds);
-	return journal_open(&w->j, w->disk, &w->sim.clock, &w->cfg, on_fatal, w, e);
+	fx->disk = disk_sim_start(fx->ds);
+	return journal_open(&fx->j, fx->disk, &fx->sim.clock, &fx->cfg, on_fatal, fx, e);
 }
 
-static inline void world_sized(struct world *w, uint64_t seed, uint64_t file_size, unsigned files,
-			       uint64_t queue_bytes)
+/* Opens a journal of at most `files` files on a new simulated disk. */
+static inline void fixture_init_sized(struct fixture *fx, uint64_t seed, uint64_t file_size,
+				      unsigned files, uint64_t queue_bytes)
 {
 	struct err e = { 0 };
 	int rv;
 
-	memset(w, 0, sizeof *w);
-	sim_init(&w->sim, seed);
-	rand_seeded(&w->rand, seed * 77 + 1);
-	w->ds = disk_sim_new(&w->sim, 0, seed, &disk_sim_fast);
-	w->cfg = (struct journal_config){ .node_id = 3,
-					  .file_size = file_size,
-					  .max_bytes = files * file_size,
-					  .queue_bytes = queue_bytes };
-	memset(w->cfg.cluster_id, 5, 16);
-	rv = reopen(w, &e);
+	memset(fx, 0, sizeof *fx);
+	sim_init(&fx->sim, seed);
+	rand_seeded(&fx->rand, seed * 77 + 1);
+	fx->ds = disk_sim_new(&fx->sim, 0, seed, &disk_sim_fast);
+	fx->cfg = (struct journal_config){ .node_id = 3,
+					   .file_size = file_size,
+					   .max_bytes = files * file_size,
+					   .queue_bytes = queue_bytes };
+	memset(fx->cfg.cluster_id, 5, 16);
+	rv = reopen(fx, &e);
 	if (rv)
 		print_message("%s\n", e.msg);
 	assert_int_equal(rv, 0);
 }
 
-static inline void world_init(struct world *w, uint64_t seed)
+static inline void fixture_init(struct fixture *fx, uint64_t seed)
 {
-	world_sized(w, seed, 256u << 10, 8, 1u << 20);
+	fixture_init_sized(fx, seed, 256u << 10, 8, 1u << 20);
 }
 
-static inline void go(struct world *w, struct req *q)
+static inline void track_request(struct fixture *fx, struct req *q)
 {
-	assert_true(w->in_flight < 16);
-	w->live[w->in_flight++] = q;
+	assert_true(fx->in_flight < 16);
+	fx->pending[fx->in_flight++] = q;
 }
 
-/* The process is gone, and with it what it waited for. */
-static inline void forget_live(struct world *w)
+/* Frees the requests in flight after a crash, since their callbacks will never run. */
+static inline void free_pending_requests(struct fixture *fx)
 {
-	while (w->in_flight)
-		free(w->live[--w->in_flight]);
+	while (fx->in_flight)
+		free(fx->pending[--fx->in_flight]);
 }
 
-static inline void world_free(struct world *w)
+static inline void fixture_free(struct fixture *fx)
 {
-	disk_sim_crash(w->ds);
-	if (w->j)
-		journal_close(w->j);
-	while (sim_step(&w->sim, &(int){ 0 }))
+	disk_sim_crash(fx->ds);
+	if (fx->j)
+		journal_close(fx->j);
+	while (sim_step(&fx->sim, &(int){ 0 }))
 		;
-	forget_live(w);
-	disk_sim_free(w->ds);
-	sim_release(&w->sim);
+	free_pending_requests(fx);
+	disk_sim_free(fx->ds);
+	sim_release(&fx->sim);
 }
 
-static inline void payload_of(uint8_t *p, uint32_t len, uint64_t tag)
+static inline void fill_payload(uint8_t *p, uint32_t len, uint64_t tag)
 {
 	uint32_t i;
 
@@ -127,14 +129,14 @@ static inline void payload_of(uint8_t *p, uint32_t len, uint64_t tag)
 static inline void on_done(struct journal_req *r)
 {
 	struct req *q = (struct req *)r;
-	struct world *w = q->w;
-	struct shard_model *m = &w->shard[r->shard];
+	struct fixture *fx = q->fx;
+	struct shard_model *m = &fx->shard[r->shard];
 	unsigned i = 0;
 
-	while (w->live[i] != q)
+	while (fx->pending[i] != q)
 		i++;
-	w->live[i] = w->live[--w->in_flight];
-	if (!w->dead) {
+	fx->pending[i] = fx->pending[--fx->in_flight];
+	if (!fx->crashed) {
 		if (r->n_entries || r->truncate_from)
 			m->durable_last = q->last;
 		if (r->has_vote) {
@@ -142,36 +144,37 @@ static inline void on_done(struct journal_req *r)
 			m->durable_vote = q->vote;
 		}
 		if (r->has_checkpoint)
-			m->durable_mark = q->mark;
+			m->durable_checkpoint = q->checkpoint;
 		if (r->truncate_from)
 			m->truncating = false;
-		w->acked++;
+		fx->acked++;
 	}
 	free(q);
 }
 
-static inline void step(struct world *w)
+static inline void step(struct fixture *fx)
 {
 	uint64_t at;
 	int owner;
 
-	journal_flush(w->j);
-	at = journal_tick(w->j, w->sim.now_us);
+	journal_flush(fx->j);
+	at = journal_tick(fx->j, fx->sim.now_us);
 	(void)at;
-	sim_step(&w->sim, &owner);
+	sim_step(&fx->sim, &owner);
 }
 
-static inline struct err restart(struct world *w)
+/* Simulates a power failure and reopens the journal. Returns the error from opening, if any. */
+static inline struct err restart(struct fixture *fx)
 {
 	struct err e = { 0 };
 
-	disk_sim_crash(w->ds);
-	journal_close(w->j);
-	w->j = NULL;
-	while (sim_step(&w->sim, &(int){ 0 }))
+	disk_sim_crash(fx->ds);
+	journal_close(fx->j);
+	fx->j = NULL;
+	while (sim_step(&fx->sim, &(int){ 0 }))
 		;
-	forget_live(w);
-	reopen(w, &e);
+	free_pending_requests(fx);
+	reopen(fx, &e);
 	return e;
 }
 

@@ -1,4 +1,5 @@
-/* The real disk's threads: what they do comes back on the loop, until they are stopped. */
+/* Tests the worker threads of the real (libuv) disk in a temporary directory. Completion callbacks
+ * run on the event loop, unless the disk has been stopped. */
 #include "log/disk.h"
 
 #include <setjmp.h>
@@ -18,31 +19,31 @@ struct job {
 	struct disk_work work;
 	struct disk_write write;
 	struct iovec iov;
-	bool ran, back, written;
+	bool ran, completed, written;
 };
 
-static struct world {
+static struct fixture {
 	char dir[64];
 	uv_loop_t loop;
 	struct disk *disk;
 	struct disk_file *file;
 	struct job job[JOBS];
 	char byte;
-} *w;
+} *fx;
 
 static int setup(void **state)
 {
 	struct err e;
 
 	(void)state;
-	w = calloc(1, sizeof *w);
-	assert_non_null(w);
-	snprintf(w->dir, sizeof w->dir, "/tmp/quipu-disk-XXXXXX");
-	assert_non_null(mkdtemp(w->dir));
-	assert_int_equal(uv_loop_init(&w->loop), 0);
-	assert_int_equal(disk_uv_open(&w->disk, &w->loop, w->dir, &e), 0);
+	fx = calloc(1, sizeof *fx);
+	assert_non_null(fx);
+	snprintf(fx->dir, sizeof fx->dir, "/tmp/quipu-disk-XXXXXX");
+	assert_non_null(mkdtemp(fx->dir));
+	assert_int_equal(uv_loop_init(&fx->loop), 0);
+	assert_int_equal(disk_uv_open(&fx->disk, &fx->loop, fx->dir, &e), 0);
 	assert_int_equal(
-		w->disk->ops->open(w->disk, "file", DISK_WRITE | DISK_CREATE, &w->file, &e), 0);
+		fx->disk->ops->open(fx->disk, "file", DISK_WRITE | DISK_CREATE, &fx->file, &e), 0);
 	return 0;
 }
 
@@ -51,14 +52,14 @@ static int teardown(void **state)
 	char path[80];
 
 	(void)state;
-	w->disk->ops->close(w->file);
-	disk_uv_close(w->disk);
-	uv_run(&w->loop, UV_RUN_DEFAULT);
-	assert_int_equal(uv_loop_close(&w->loop), 0);
-	snprintf(path, sizeof path, "%s/file", w->dir);
+	fx->disk->ops->close(fx->file);
+	disk_uv_close(fx->disk);
+	uv_run(&fx->loop, UV_RUN_DEFAULT);
+	assert_int_equal(uv_loop_close(&fx->loop), 0);
+	snprintf(path, sizeof path, "%s/file", fx->dir);
 	assert_int_equal(unlink(path), 0);
-	assert_int_equal(rmdir(w->dir), 0);
-	free(w);
+	assert_int_equal(rmdir(fx->dir), 0);
+	free(fx);
 	return 0;
 }
 
@@ -67,12 +68,12 @@ static void run_job(struct disk_work *work)
 	((struct job *)work->arg)->ran = true;
 }
 
-static void job_back(struct disk_work *work)
+static void on_job_done(struct disk_work *work)
 {
-	((struct job *)work->arg)->back = true;
+	((struct job *)work->arg)->completed = true;
 }
 
-static void job_written(struct disk_write *write, int status, const struct err *e)
+static void on_job_written(struct disk_write *write, int status, const struct err *e)
 {
 	(void)e;
 	assert_int_equal(status, 0);
@@ -84,34 +85,34 @@ static void submit_all(void)
 	unsigned i;
 
 	for (i = 0; i < JOBS; i++) {
-		struct job *j = &w->job[i];
+		struct job *j = &fx->job[i];
 
-		j->work = (struct disk_work){ .run = run_job, .done = job_back, .arg = j };
-		w->disk->ops->work(w->disk, &j->work);
-		j->iov = (struct iovec){ &w->byte, 1 };
-		j->write = (struct disk_write){ .file = w->file,
+		j->work = (struct disk_work){ .run = run_job, .done = on_job_done, .arg = j };
+		fx->disk->ops->work(fx->disk, &j->work);
+		j->iov = (struct iovec){ &fx->byte, 1 };
+		j->write = (struct disk_write){ .file = fx->file,
 						.iov = &j->iov,
 						.iovcnt = 1,
 						.offset = i,
-						.cb = job_written,
+						.cb = on_job_written,
 						.arg = j };
-		w->disk->ops->write_sync(w->disk, &j->write);
+		fx->disk->ops->write_sync(fx->disk, &j->write);
 	}
 }
 
-static void test_comes_back(void **state)
+static void test_callbacks_run_on_the_loop(void **state)
 {
 	unsigned i;
 
 	(void)state;
 	submit_all();
-	uv_run(&w->loop, UV_RUN_DEFAULT);
+	uv_run(&fx->loop, UV_RUN_DEFAULT);
 	for (i = 0; i < JOBS; i++)
-		assert_true(w->job[i].ran && w->job[i].back && w->job[i].written);
+		assert_true(fx->job[i].ran && fx->job[i].completed && fx->job[i].written);
 }
 
-/* All is done, nobody is told, and who would have been may be gone. */
-static void test_stopped(void **state)
+/* Stopping finishes the queued work but runs no callbacks, whose owners may no longer exist. */
+static void test_stop_finishes_work_without_callbacks(void **state)
 {
 	struct err e;
 	uint64_t size;
@@ -119,21 +120,22 @@ static void test_stopped(void **state)
 
 	(void)state;
 	submit_all();
-	disk_uv_stop(w->disk);
+	disk_uv_stop(fx->disk);
 	for (i = 0; i < JOBS; i++)
-		assert_true(w->job[i].ran);
-	uv_run(&w->loop, UV_RUN_DEFAULT);
+		assert_true(fx->job[i].ran);
+	uv_run(&fx->loop, UV_RUN_DEFAULT);
 	for (i = 0; i < JOBS; i++)
-		assert_false(w->job[i].back || w->job[i].written);
-	assert_int_equal(w->disk->ops->size(w->file, &size, &e), 0);
+		assert_false(fx->job[i].completed || fx->job[i].written);
+	assert_int_equal(fx->disk->ops->size(fx->file, &size, &e), 0);
 	assert_int_equal(size, JOBS);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(test_comes_back, setup, teardown),
-		cmocka_unit_test_setup_teardown(test_stopped, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_callbacks_run_on_the_loop, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_stop_finishes_work_without_callbacks, setup,
+						teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

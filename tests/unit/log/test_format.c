@@ -1,6 +1,6 @@
-/* Golden bytes of the disk formats: what the product writes for fixed input, made by
- * the real journal and store over the simulated disk.  docs/reference/disk-format.md walks through
- * these files.  QUIPU_GOLDEN=write makes them anew: only for a new format version. */
+/* Compares the on-disk formats with the golden files that docs/reference/disk-format.md describes,
+ * and tests recovery of the metadata files. The real journal and store write fixed input to a
+ * simulated disk. Set QUIPU_GOLDEN=write to regenerate the files for a new format version. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "log/meta/clock_file.h"
@@ -23,7 +23,7 @@
 
 #define GOLDEN "tests/golden/format/"
 
-static void golden(const char *name, const void *p, size_t n)
+static void assert_golden_bytes(const char *name, const void *p, size_t n)
 {
 	char path[128];
 	uint8_t *want = xmalloc(n + 1);
@@ -48,21 +48,21 @@ static void golden(const char *name, const void *p, size_t n)
 	free(want);
 }
 
-static void golden_file(struct disk_world *w, const char *name, const char *path)
+static void assert_golden_file(struct disk_fixture *fx, const char *name, const char *path)
 {
 	size_t n;
-	uint8_t *p = disk_world_read(w, path, &n);
+	uint8_t *p = disk_fixture_read(fx, path, &n);
 
-	golden(name, p, n);
+	assert_golden_bytes(name, p, n);
 	free(p);
 }
 
-static void cluster(uint8_t id[16])
+static void set_cluster_id(uint8_t id[16])
 {
 	memcpy(id, "cluster-0123456", 16);
 }
 
-static void test_nodemeta(void **state)
+static void test_nodemeta_matches_golden_bytes(void **state)
 {
 	struct nodemeta m, got;
 	uint8_t bytes[NODEMETA_SIZE];
@@ -73,10 +73,10 @@ static void test_nodemeta(void **state)
 	memset(&m, 0, sizeof m);
 	m.version = 1;
 	m.node_id = 2;
-	cluster(m.cluster_id);
+	set_cluster_id(m.cluster_id);
 	memcpy(m.disk_id, "disk-0123456789", 16);
 	nodemeta_encode(&m, bytes);
-	golden("node.meta.v1", bytes, sizeof bytes);
+	assert_golden_bytes("node.meta.v1", bytes, sizeof bytes);
 	assert_int_equal(nodemeta_decode(&got, bytes, sizeof bytes, &e), 0);
 	assert_memory_equal(&got, &m, sizeof m);
 	m.version = 2;
@@ -86,7 +86,7 @@ static void test_nodemeta(void **state)
 	m.bootstrap_nodes = 1 << 1 | 1 << 2 | 1 << 3;
 	m.shards = 64;
 	nodemeta_encode(&m, bytes);
-	golden("node.meta", bytes, sizeof bytes);
+	assert_golden_bytes("node.meta", bytes, sizeof bytes);
 	assert_int_equal(nodemeta_decode(&got, bytes, sizeof bytes, &e), 0);
 	assert_memory_equal(&got, &m, sizeof m);
 	for (i = 0; i < sizeof bytes; i++) {
@@ -99,23 +99,23 @@ static void test_nodemeta(void **state)
 	}
 }
 
-static void no_more(void *arg)
+static void ignore_crash(void *arg)
 {
 	(void)arg;
 }
 
-static void some_replicas(struct replicameta *m)
+static void sample_replicameta(struct replicameta *m)
 {
 	memset(m, 0, sizeof *m);
 	m->node_id = 4;
-	cluster(m->cluster_id);
+	set_cluster_id(m->cluster_id);
 	m->seq = 7;
 	m->shard[0].state = REPLICA_ABSENT;
 	m->shard[5].state = REPLICA_PRESENT;
 	m->shard[5].replica_id = 0x1122334455667788;
 }
 
-static void test_replicameta(void **state)
+static void test_replicameta_matches_golden_bytes(void **state)
 {
 	static struct replicameta m, got;
 	uint8_t bytes[REPLICAMETA_SIZE];
@@ -123,9 +123,9 @@ static void test_replicameta(void **state)
 	unsigned i;
 
 	(void)state;
-	some_replicas(&m);
+	sample_replicameta(&m);
 	replicameta_encode(&m, bytes);
-	golden("replicas.meta", bytes, sizeof bytes);
+	assert_golden_bytes("replicas.meta", bytes, sizeof bytes);
 	assert_int_equal(replicameta_decode(&got, bytes, sizeof bytes, &e), 0);
 	assert_memory_equal(&got, &m, sizeof m);
 	for (i = 0; i < sizeof bytes; i++) {
@@ -138,23 +138,23 @@ static void test_replicameta(void **state)
 	}
 	for (i = 0; i < sizeof bytes; i++)
 		assert_int_not_equal(replicameta_decode(&got, bytes, i, &e), 0);
-	/* What an older program must not open is of another version. */
+	/* REPLICA_STATE_LOST raises the version (byte 8), so older releases reject the file. */
 	assert_int_equal(bytes[8], 1);
 	m.shard[1].state = m.shard[5].state = REPLICA_STATE_LOST;
 	replicameta_encode(&m, bytes);
 	assert_int_equal(bytes[8], 2);
-	golden("forgot/replicas.meta", bytes, sizeof bytes);
-	m.shard[2].corrupt_generation = 3; /* of a founder */
+	assert_golden_bytes("forgot/replicas.meta", bytes, sizeof bytes);
+	m.shard[2].corrupt_generation = 3; /* allowed for a bootstrap replica too */
 	replicameta_encode(&m, bytes);
 	assert_int_equal(replicameta_decode(&got, bytes, sizeof bytes, &e), 0);
 	assert_memory_equal(&got, &m, sizeof m);
 }
 
-static void some_recovery(struct recovery_marker *r)
+static void sample_recovery_marker(struct recovery_marker *r)
 {
 	memset(r, 0, sizeof *r);
 	r->node_id = 4;
-	cluster(r->cluster_id);
+	set_cluster_id(r->cluster_id);
 	r->phase = RECOVERY_DONE;
 	r->epoch = 65543;
 	r->dead = 1 << 2 | 1 << 3;
@@ -166,40 +166,40 @@ static void some_recovery(struct recovery_marker *r)
 	shard_bitmap_set(r->discarded, 9);
 }
 
-static void test_recovered(void **state)
+static void test_recovery_marker_format_and_repair(void **state)
 {
 	struct recovery_marker r, got = { .node_id = 4 };
 	uint8_t bytes[RECOVERY_MARKER_SIZE];
-	struct disk_world w;
+	struct disk_fixture fx;
 	struct err e;
 	unsigned i;
 
 	(void)state;
-	some_recovery(&r);
-	disk_world_init(&w);
-	cluster(got.cluster_id);
-	assert_int_equal(recovery_marker_open(w.disk, &got, &e), 0);
+	sample_recovery_marker(&r);
+	disk_fixture_init(&fx);
+	set_cluster_id(got.cluster_id);
+	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), 0);
 	assert_int_equal(got.phase, RECOVERY_NONE);
-	assert_int_equal(recovery_marker_save(w.disk, &r, &e), 0);
-	golden_file(&w, "recovered", "recovered");
-	assert_int_equal(recovery_marker_open(w.disk, &got, &e), 0);
+	assert_int_equal(recovery_marker_save(fx.disk, &r, &e), 0);
+	assert_golden_file(&fx, "recovered", "recovered");
+	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), 0);
 	assert_memory_equal(&got, &r, sizeof r);
-	/* Of two good copies the newer one counts; a bad one is written anew. */
+	/* The latest save is read back, and a corrupt copy is repaired from the other. */
 	r.phase = RECOVERY_ACKNOWLEDGED;
-	assert_int_equal(recovery_marker_save(w.disk, &r, &e), 0);
-	assert_true(disk_sim_flip(w.ds, "recovered", 70, 0));
-	assert_int_equal(recovery_marker_open(w.disk, &got, &e), 0);
+	assert_int_equal(recovery_marker_save(fx.disk, &r, &e), 0);
+	assert_true(disk_sim_flip(fx.ds, "recovered", 70, 0));
+	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), 0);
 	assert_memory_equal(&got, &r, sizeof r);
-	assert_true(disk_sim_flip(w.ds, "recovered.2", 70, 0));
-	assert_int_equal(recovery_marker_open(w.disk, &got, &e), 0);
+	assert_true(disk_sim_flip(fx.ds, "recovered.2", 70, 0));
+	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), 0);
 	assert_int_equal(got.seq, 2);
 	got.node_id = 1;
-	assert_int_equal(recovery_marker_open(w.disk, &got, &e), ERR_CONFIG);
-	assert_true(disk_sim_flip(w.ds, "recovered", 70, 0));
-	assert_true(disk_sim_flip(w.ds, "recovered.2", 71, 0));
+	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), ERR_CONFIG);
+	assert_true(disk_sim_flip(fx.ds, "recovered", 70, 0));
+	assert_true(disk_sim_flip(fx.ds, "recovered.2", 71, 0));
 	got.node_id = 4;
-	assert_int_equal(recovery_marker_open(w.disk, &got, &e), ERR_CORRUPT);
-	disk_world_free(&w);
+	assert_int_equal(recovery_marker_open(fx.disk, &got, &e), ERR_CORRUPT);
+	disk_fixture_free(&fx);
 
 	recovery_marker_encode(&r, bytes);
 	for (i = 0; i < sizeof bytes; i++) {
@@ -213,7 +213,7 @@ static void test_recovered(void **state)
 	}
 }
 
-static void test_clock_file(void **state)
+static void test_clock_file_matches_golden_bytes(void **state)
 {
 	struct clock_file c = { 1700000000500, 123456789, 1700000000000 }, got;
 	uint8_t bytes[CLOCK_FILE_SIZE];
@@ -221,162 +221,162 @@ static void test_clock_file(void **state)
 
 	(void)state;
 	clock_file_encode(&c, bytes);
-	golden("clock", bytes, sizeof bytes);
+	assert_golden_bytes("clock", bytes, sizeof bytes);
 	assert_int_equal(clock_file_decode(&got, bytes, sizeof bytes, &e), 0);
 	assert_memory_equal(&got, &c, sizeof c);
 	bytes[20] ^= 1;
 	assert_int_equal(clock_file_decode(&got, bytes, sizeof bytes, &e), ERR_CHECKSUM);
 }
 
-static void test_replicameta_open(void **state)
+static void test_replicameta_survives_one_corrupt_copy(void **state)
 {
 	static struct replicameta m, got;
-	struct disk_world w;
+	struct disk_fixture fx;
 	struct err e;
 
 	(void)state;
-	some_replicas(&m);
-	disk_world_init(&w);
+	sample_replicameta(&m);
+	disk_fixture_init(&fx);
 	got = (struct replicameta){ .node_id = 4 };
-	cluster(got.cluster_id);
-	assert_int_equal(replicameta_open(w.disk, &got, &e), 0);
+	set_cluster_id(got.cluster_id);
+	assert_int_equal(replicameta_open(fx.disk, &got, &e), 0);
 	assert_int_equal(got.seq, 0);
-	assert_int_equal(replicameta_save(w.disk, &m, &e), 0);
-	assert_int_equal(replicameta_open(w.disk, &got, &e), 0);
+	assert_int_equal(replicameta_save(fx.disk, &m, &e), 0);
+	assert_int_equal(replicameta_open(fx.disk, &got, &e), 0);
 	assert_memory_equal(&got, &m, sizeof m);
-	/* One bad copy is written anew. */
-	assert_true(disk_sim_flip(w.ds, "replicas.meta", 70, 0));
-	assert_int_equal(replicameta_open(w.disk, &got, &e), 0);
+	/* A corrupt copy is repaired from the other. */
+	assert_true(disk_sim_flip(fx.ds, "replicas.meta", 70, 0));
+	assert_int_equal(replicameta_open(fx.disk, &got, &e), 0);
 	assert_memory_equal(&got, &m, sizeof m);
-	assert_true(disk_sim_flip(w.ds, "replicas.meta.2", 70, 0));
-	assert_int_equal(replicameta_open(w.disk, &got, &e), 0);
+	assert_true(disk_sim_flip(fx.ds, "replicas.meta.2", 70, 0));
+	assert_int_equal(replicameta_open(fx.disk, &got, &e), 0);
 	assert_memory_equal(&got, &m, sizeof m);
 	got.node_id = 5;
-	assert_int_equal(replicameta_open(w.disk, &got, &e), ERR_CONFIG);
-	assert_true(disk_sim_flip(w.ds, "replicas.meta", 70, 0));
-	assert_true(disk_sim_flip(w.ds, "replicas.meta.2", 71, 0));
+	assert_int_equal(replicameta_open(fx.disk, &got, &e), ERR_CONFIG);
+	assert_true(disk_sim_flip(fx.ds, "replicas.meta", 70, 0));
+	assert_true(disk_sim_flip(fx.ds, "replicas.meta.2", 71, 0));
 	got.node_id = 4;
-	assert_int_equal(replicameta_open(w.disk, &got, &e), ERR_CORRUPT);
-	disk_world_free(&w);
+	assert_int_equal(replicameta_open(fx.disk, &got, &e), ERR_CORRUPT);
+	disk_fixture_free(&fx);
 }
 
-static void test_nodemeta_open(void **state)
+static void test_nodemeta_survives_one_corrupt_copy(void **state)
 {
 	struct nodemeta m = { .node_id = 2 }, other = { .node_id = 3 };
-	struct disk_world w;
+	struct disk_fixture fx;
 	struct rand r;
 	struct err e;
 	uint8_t disk[16];
-	bool made;
+	bool created;
 
 	(void)state;
-	disk_world_init(&w);
+	disk_fixture_init(&fx);
 	rand_seeded(&r, 9);
-	cluster(m.cluster_id);
-	cluster(other.cluster_id);
-	assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), 0);
+	set_cluster_id(m.cluster_id);
+	set_cluster_id(other.cluster_id);
+	assert_int_equal(nodemeta_open(fx.disk, &m, &r, &created, &e), 0);
 	memcpy(disk, m.disk_id, 16);
-	/* One bad copy is written anew, from the other. */
-	assert_true(disk_sim_flip(w.ds, "node.meta", 30, 0));
+	/* A corrupt copy is repaired from the other. */
+	assert_true(disk_sim_flip(fx.ds, "node.meta", 30, 0));
 	memset(m.disk_id, 0, 16);
-	assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), 0);
+	assert_int_equal(nodemeta_open(fx.disk, &m, &r, &created, &e), 0);
 	assert_memory_equal(m.disk_id, disk, 16);
-	assert_true(disk_sim_flip(w.ds, "node.meta.2", 30, 0));
-	assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), 0);
-	assert_int_equal(nodemeta_open(w.disk, &other, &r, &made, &e), ERR_CONFIG);
+	assert_true(disk_sim_flip(fx.ds, "node.meta.2", 30, 0));
+	assert_int_equal(nodemeta_open(fx.disk, &m, &r, &created, &e), 0);
+	assert_int_equal(nodemeta_open(fx.disk, &other, &r, &created, &e), ERR_CONFIG);
 	assert_non_null(strstr(e.msg, "node 2"));
-	assert_true(disk_sim_flip(w.ds, "node.meta", 30, 0));
-	assert_true(disk_sim_flip(w.ds, "node.meta.2", 31, 0));
-	assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), ERR_CORRUPT);
-	disk_world_free(&w);
+	assert_true(disk_sim_flip(fx.ds, "node.meta", 30, 0));
+	assert_true(disk_sim_flip(fx.ds, "node.meta.2", 31, 0));
+	assert_int_equal(nodemeta_open(fx.disk, &m, &r, &created, &e), ERR_CORRUPT);
+	disk_fixture_free(&fx);
 }
 
-/* A folder of the program before stays readable to it until something is saved, also
- * when one copy has to be mended; a save that ends in the middle counts. */
-static void test_nodemeta_versions(void **state)
+/* A version 1 file stays in that format until the next save, even when a copy is repaired, so that
+ * the previous release can still read it. A save that reached only the first copy takes effect. */
+static void test_nodemeta_is_upgraded_only_when_saved(void **state)
 {
 	struct nodemeta m, want;
-	uint8_t old[NODEMETA_SIZE], now[NODEMETA_SIZE], *p;
-	struct disk_world w;
+	uint8_t old[NODEMETA_SIZE], current[NODEMETA_SIZE], *p;
+	struct disk_fixture fx;
 	struct rand r;
 	struct err e;
 	size_t n;
-	bool made;
+	bool created;
 
 	(void)state;
-	disk_world_init(&w);
+	disk_fixture_init(&fx);
 	rand_seeded(&r, 9);
 	memset(&m, 0, sizeof m);
 	m.version = 1;
 	m.node_id = 2;
-	cluster(m.cluster_id);
+	set_cluster_id(m.cluster_id);
 	memcpy(m.disk_id, "disk-0123456789", 16);
 	nodemeta_encode(&m, old);
-	disk_world_write(&w, "node.meta", old, sizeof old);
+	disk_fixture_write(&fx, "node.meta", old, sizeof old);
 	memset(&want, 0, sizeof want);
 	want.node_id = 2;
-	cluster(want.cluster_id);
+	set_cluster_id(want.cluster_id);
 	want.bootstrap_nodes = 14;
 	want.shards = 16;
 	m = want;
-	assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), 0);
-	assert_false(made);
+	assert_int_equal(nodemeta_open(fx.disk, &m, &r, &created, &e), 0);
+	assert_false(created);
 	assert_int_equal(m.bootstrap_nodes, 14);
 	assert_int_equal(m.shards, 16);
 	assert_memory_equal(m.disk_id, "disk-0123456789", 16);
-	p = disk_world_read(&w, "node.meta.2", &n);
+	p = disk_fixture_read(&fx, "node.meta.2", &n);
 	assert_memory_equal(p, old, n);
 	free(p);
 	m.feature_level = 2;
-	assert_int_equal(nodemeta_save(w.disk, &m, &e), 0);
-	nodemeta_encode(&m, now);
-	/* The power went between the copies. */
-	disk_world_write(&w, "node.meta.2", old, sizeof old);
+	assert_int_equal(nodemeta_save(fx.disk, &m, &e), 0);
+	nodemeta_encode(&m, current);
+	/* Simulate a power failure between the writes of the two copies. */
+	disk_fixture_write(&fx, "node.meta.2", old, sizeof old);
 	m = want;
 	m.bootstrap_nodes = 6;
-	assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), 0);
+	assert_int_equal(nodemeta_open(fx.disk, &m, &r, &created, &e), 0);
 	assert_int_equal(m.bootstrap_nodes, 14);
 	assert_int_equal(m.feature_level, 2);
-	p = disk_world_read(&w, "node.meta.2", &n);
-	assert_memory_equal(p, now, n);
+	p = disk_fixture_read(&fx, "node.meta.2", &n);
+	assert_memory_equal(p, current, n);
 	free(p);
-	disk_world_free(&w);
+	disk_fixture_free(&fx);
 }
 
-/* The power goes at each step of a node's first start; it must start the next time,
- * as one and the same from the moment it said that it had started. */
-static void test_nodemeta_first_start(void **state)
+/* The power fails at each step of a node's first start. The next start must succeed, and must keep
+ * the disk ID if the first start had completed. */
+static void test_nodemeta_survives_crash_during_first_start(void **state)
 {
 	struct nodemeta m = { .node_id = 2 };
 	struct err e;
 	uint64_t n;
 
 	(void)state;
-	cluster(m.cluster_id);
+	set_cluster_id(m.cluster_id);
 	for (n = 1;; n++) {
-		struct disk_world w;
+		struct disk_fixture fx;
 		struct rand r;
 		uint8_t disk[16];
-		bool whole, made;
+		bool completed, created;
 
-		disk_world_init(&w);
+		disk_fixture_init(&fx);
 		rand_seeded(&r, 9);
-		disk_sim_crash_at(w.ds, n, no_more, NULL);
-		/* After the crash the frozen disk pretends. */
-		assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), 0);
-		whole = disk_sim_ops_done(w.ds) < n;
+		disk_sim_crash_at(fx.ds, n, ignore_crash, NULL);
+		/* The call succeeds because a crashed simulated disk silently ignores writes. */
+		assert_int_equal(nodemeta_open(fx.disk, &m, &r, &created, &e), 0);
+		completed = disk_sim_ops_done(fx.ds) < n;
 		memcpy(disk, m.disk_id, 16);
-		disk_sim_crash_at(w.ds, 0, NULL, NULL);
-		disk_sim_crash(w.ds);
-		w.disk = disk_sim_start(w.ds);
-		assert_int_equal(nodemeta_open(w.disk, &m, &r, &made, &e), 0);
-		if (whole)
+		disk_sim_crash_at(fx.ds, 0, NULL, NULL);
+		disk_sim_crash(fx.ds);
+		fx.disk = disk_sim_start(fx.ds);
+		assert_int_equal(nodemeta_open(fx.disk, &m, &r, &created, &e), 0);
+		if (completed)
 			assert_memory_equal(m.disk_id, disk, 16);
-		disk_world_free(&w);
-		if (whole)
+		disk_fixture_free(&fx);
+		if (completed)
 			break;
 	}
-	assert_true(n > 6); /* two copies: write, sync, name */
+	assert_true(n > 6); /* a write, a sync and a directory sync for each of two copies */
 }
 
 static void on_fatal(void *arg, const struct err *e)
@@ -388,67 +388,67 @@ static void on_fatal(void *arg, const struct err *e)
 
 static void on_written(struct journal_req *r)
 {
-	((struct disk_world *)r->arg)->done++;
+	((struct disk_fixture *)r->arg)->done++;
 }
 
-static void test_journal(void **state)
+static void test_journal_matches_golden_bytes(void **state)
 {
 	struct journal_config cfg = {
 		.node_id = 2, .file_size = 1u << 20, .max_bytes = 8u << 20, .queue_bytes = 1u << 20
 	};
 	struct journal_req r = { .shard = 5, .cb = on_written };
-	struct entry *en[2];
+	struct entry *entries[2];
 	struct journal *j;
-	struct disk_world w;
+	struct disk_fixture fx;
 	struct err e;
 	uint8_t *p;
 	size_t n;
 	unsigned i;
 
 	(void)state;
-	disk_world_init(&w);
-	cluster(cfg.cluster_id);
-	assert_int_equal(journal_open(&j, w.disk, &w.sim.clock, &cfg, on_fatal, &w, &e), 0);
+	disk_fixture_init(&fx);
+	set_cluster_id(cfg.cluster_id);
+	assert_int_equal(journal_open(&j, fx.disk, &fx.sim.clock, &cfg, on_fatal, &fx, &e), 0);
 	for (i = 0; i < 2; i++) {
-		en[i] = entry_new(5, 6);
-		memcpy(entry_payload(en[i]), i ? "\2world" : "\2hello", 6);
-		en[i]->term = 3;
-		en[i]->index = 7 + i;
+		entries[i] = entry_new(5, 6);
+		memcpy(entry_payload(entries[i]), i ? "\2world" : "\2hello", 6);
+		entries[i]->term = 3;
+		entries[i]->index = 7 + i;
 	}
-	r.arg = &w;
+	r.arg = &fx;
 	r.has_vote = true;
 	r.term = 3;
 	r.vote = 2;
-	r.entries = en;
+	r.entries = entries;
 	r.n_entries = 2;
 	r.has_checkpoint = true;
 	r.checkpoint_index = 6;
 	r.checkpoint_term = 2;
 	assert_int_equal(journal_submit(j, &r), 0);
-	entry_unref(en[0]);
-	entry_unref(en[1]);
-	while (!w.done) {
+	entry_unref(entries[0]);
+	entry_unref(entries[1]);
+	while (!fx.done) {
 		journal_flush(j);
-		sim_step(&w.sim, &(int){ 0 });
+		sim_step(&fx.sim, &(int){ 0 });
 	}
-	p = disk_world_read(&w, "journal/00000000.jnl", &n);
+	p = disk_fixture_read(&fx, "journal/00000000.jnl", &n);
 	assert_int_equal(n, cfg.file_size);
-	golden("journal.head", p, JF_HEADER + JF_BLOCK);
+	assert_golden_bytes("journal.head", p, JF_HEADER + JF_BLOCK);
 	free(p);
 	journal_close(j);
-	disk_world_free(&w);
+	disk_fixture_free(&fx);
 }
 
-static void on_ckpt(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
+static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
 {
 	(void)e;
 	(void)term;
 	assert_int_equal(status, 0);
 	assert_int_equal(index, 11);
-	((struct disk_world *)arg)->done++;
+	((struct disk_fixture *)arg)->done++;
 }
 
-static void test_store(void **state)
+static void test_segments_match_golden_bytes(void **state)
 {
 	struct store_config cfg = { .shard = 5,
 				    .segment_bytes = 440,
@@ -481,22 +481,22 @@ static void test_store(void **state)
 		  .payload_len = 2 },
 	};
 	struct store *s;
-	struct compaction *rw;
+	struct compaction *compaction;
 	bool done;
-	struct disk_world w;
+	struct disk_fixture fx;
 	struct err e = { 0 };
 	unsigned i;
 
 	(void)state;
-	disk_world_init(&w);
-	cluster(cfg.cluster_id);
+	disk_fixture_init(&fx);
+	set_cluster_id(cfg.cluster_id);
 	for (i = 0; i < 16; i++) {
 		recs[0].mid[i] = recs[0].nonce[i] = (uint8_t)i;
 		recs[1].mid[i] = recs[1].nonce[i] = (uint8_t)(0xf0 + i);
 	}
-	assert_int_equal(store_open(&s, w.disk, &kv_mem, NULL, &cfg, &e), 0);
-	/* Bodies under 128 bytes are stored as they are: LZ4's output may differ
-	 * from release to release. */
+	assert_int_equal(store_open(&s, fx.disk, &kv_mem, NULL, &cfg, &e), 0);
+	/* Bodies under 128 bytes are stored uncompressed. The test relies on this, because LZ4's
+	 * output may differ between releases. */
 	assert_int_equal(store_append(s, 3, 7, recs, 1, &e), 0);
 	recs[1].flags = RECORD_HAS_SOURCE;
 	recs[1].source_shard = 9;
@@ -504,39 +504,39 @@ static void test_store(void **state)
 	recs[1].source_lamport = 30;
 	/* The second frame fills the segment, which is sealed. */
 	assert_int_equal(store_append(s, 3, 11, recs + 1, 1, &e), 0);
-	assert_int_equal(store_checkpoint(s, on_ckpt, &w), 0);
-	while (!w.done)
-		sim_step(&w.sim, &(int){ 0 });
-	golden_file(&w, "segment.seg", "shards/0005-1/seg/0000000000000000.0.seg");
-	golden_file(&w, "segment.idx", "shards/0005-1/seg/0000000000000000.0.idx");
-	/* The first record's content is destroyed: same root, same chain. */
+	assert_int_equal(store_checkpoint(s, on_checkpoint, &fx), 0);
+	while (!fx.done)
+		sim_step(&fx.sim, &(int){ 0 });
+	assert_golden_file(&fx, "segment.seg", "shards/0005-1/seg/0000000000000000.0.seg");
+	assert_golden_file(&fx, "segment.idx", "shards/0005-1/seg/0000000000000000.0.idx");
+	/* Redact the first record. Compaction preserves the Merkle root and the hash chain. */
 	store_mark_dead(s, 0, 1, 0, &(uint8_t){ 1 }, 1);
 	store_request_compaction(s, 0, 2, 1);
-	rw = store_compaction_begin(s);
-	assert_non_null(rw);
+	compaction = store_compaction_begin(s);
+	assert_non_null(compaction);
 	for (done = false; !done;)
-		assert_int_equal(compaction_step(rw, 1, &done, &e), 0);
-	assert_true(store_compaction_commit(s, rw));
-	compaction_free(rw);
-	golden_file(&w, "segment-stub.seg", "shards/0005-1/seg/0000000000000000.1.seg");
-	golden_file(&w, "segment-stub.idx", "shards/0005-1/seg/0000000000000000.1.idx");
+		assert_int_equal(compaction_step(compaction, 1, &done, &e), 0);
+	assert_true(store_compaction_commit(s, compaction));
+	compaction_free(compaction);
+	assert_golden_file(&fx, "segment-stub.seg", "shards/0005-1/seg/0000000000000000.1.seg");
+	assert_golden_file(&fx, "segment-stub.idx", "shards/0005-1/seg/0000000000000000.1.idx");
 	store_close(s);
-	disk_world_free(&w);
+	disk_fixture_free(&fx);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_nodemeta),
-		cmocka_unit_test(test_nodemeta_open),
-		cmocka_unit_test(test_replicameta),
-		cmocka_unit_test(test_replicameta_open),
-		cmocka_unit_test(test_recovered),
-		cmocka_unit_test(test_clock_file),
-		cmocka_unit_test(test_nodemeta_versions),
-		cmocka_unit_test(test_nodemeta_first_start),
-		cmocka_unit_test(test_journal),
-		cmocka_unit_test(test_store),
+		cmocka_unit_test(test_nodemeta_matches_golden_bytes),
+		cmocka_unit_test(test_nodemeta_survives_one_corrupt_copy),
+		cmocka_unit_test(test_replicameta_matches_golden_bytes),
+		cmocka_unit_test(test_replicameta_survives_one_corrupt_copy),
+		cmocka_unit_test(test_recovery_marker_format_and_repair),
+		cmocka_unit_test(test_clock_file_matches_golden_bytes),
+		cmocka_unit_test(test_nodemeta_is_upgraded_only_when_saved),
+		cmocka_unit_test(test_nodemeta_survives_crash_during_first_start),
+		cmocka_unit_test(test_journal_matches_golden_bytes),
+		cmocka_unit_test(test_segments_match_golden_bytes),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

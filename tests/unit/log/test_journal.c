@@ -1,61 +1,63 @@
-/* The journal over the simulator's disk: what was called back survives every crash,
- * a torn tail is cut, rot is named and never cut.  Files that go round, and what
- * happens when they are full: test_journal_ring.c. */
+/* Tests journal recovery on a simulated disk. Acknowledged writes must survive every crash, a torn
+ * tail is discarded, and corruption is reported without truncating the journal. See
+ * test_journal_ring.c for the behavior of a full journal. */
 #include "tests/unit/log/journal_fixture.h"
 
 static void on_crash(void *arg)
 {
-	((struct world *)arg)->dead = true;
+	((struct fixture *)arg)->crashed = true;
 }
 
-static uint32_t len_of(uint64_t tag)
+static uint32_t payload_len(uint64_t tag)
 {
 	return 9 + (uint32_t)(tag * 2654435761u % 1500);
 }
 
-/* One random request of one shard, as raft would make it. */
-static void submit(struct world *w)
+/* Submits a random request for a random shard, as Raft would, and updates the model. */
+static void submit_random_request(struct fixture *fx)
 {
 	static uint64_t tags;
-	uint32_t s = (uint32_t)rand_below(&w->rand, SHARDS);
-	struct shard_model *m = &w->shard[s];
+	uint32_t s = (uint32_t)rand_below(&fx->rand, SHARDS);
+	struct shard_model *m = &fx->shard[s];
 	struct req *q = xcalloc(1, sizeof *q);
 	struct entry *entries[8];
 	struct shard_model before = *m;
 	unsigned i;
 	int rv;
 
-	q->w = w;
+	q->fx = fx;
 	q->r.shard = s;
 	q->r.cb = on_done;
-	if (rand_below(&w->rand, 8) == 0) {
+	if (rand_below(&fx->rand, 8) == 0) {
 		q->r.has_vote = true;
 		q->term = q->r.term = ++m->term;
-		q->vote = q->r.vote = rand_below(&w->rand, 4);
+		q->vote = q->r.vote = rand_below(&fx->rand, 4);
 		m->vote = q->vote;
 	}
-	if (rand_below(&w->rand, 12) == 0 && !m->truncating && m->last > m->mark + 3) {
-		m->last -= 1 + rand_below(&w->rand, m->last - m->mark - 1);
+	if (rand_below(&fx->rand, 12) == 0 && !m->truncating && m->last > m->checkpoint + 3) {
+		m->last -= 1 + rand_below(&fx->rand, m->last - m->checkpoint - 1);
 		q->r.truncate_from = m->last + 1;
 		m->truncating = true;
 	}
-	if (rand_below(&w->rand, w->tight ? 3 : 10) == 0 && m->durable_last > m->mark &&
-	    !m->truncating && m->durable_last <= m->last) {
+	if (rand_below(&fx->rand, fx->eager_checkpoints ? 3 : 10) == 0 &&
+	    m->durable_last > m->checkpoint && !m->truncating && m->durable_last <= m->last) {
 		q->r.has_checkpoint = true;
-		q->mark = q->r.checkpoint_index =
-			w->tight ? m->durable_last :
-				   m->mark + 1 + rand_below(&w->rand, m->durable_last - m->mark);
-		q->r.checkpoint_term = m->term_of[q->mark];
-		m->mark = q->mark;
+		q->checkpoint = q->r.checkpoint_index =
+			fx->eager_checkpoints ?
+				m->durable_last :
+				m->checkpoint + 1 +
+					rand_below(&fx->rand, m->durable_last - m->checkpoint);
+		q->r.checkpoint_term = m->term_of[q->checkpoint];
+		m->checkpoint = q->checkpoint;
 	}
-	q->r.n_entries = (unsigned)rand_below(&w->rand, 9);
+	q->r.n_entries = (unsigned)rand_below(&fx->rand, 9);
 	if (m->last + 8 > MAX_INDEX)
 		q->r.n_entries = 0;
 	for (i = 0; i < q->r.n_entries; i++) {
 		uint64_t tag = ++tags, index = ++m->last;
 
-		entries[i] = entry_new(s, len_of(tag));
-		payload_of(entry_payload(entries[i]), len_of(tag), tag);
+		entries[i] = entry_new(s, payload_len(tag));
+		fill_payload(entry_payload(entries[i]), payload_len(tag), tag);
 		entries[i]->term = m->term + 1;
 		entries[i]->index = index;
 		m->term_of[index] = m->term + 1;
@@ -63,7 +65,7 @@ static void submit(struct world *w)
 	}
 	q->r.entries = entries;
 	q->last = m->last;
-	rv = journal_submit(w->j, &q->r);
+	rv = journal_submit(fx->j, &q->r);
 	for (i = 0; i < q->r.n_entries; i++)
 		entry_unref(entries[i]);
 	if (rv) {
@@ -72,21 +74,21 @@ static void submit(struct world *w)
 		free(q);
 		return;
 	}
-	go(w, q);
+	track_request(fx, q);
 }
 
-static void check_shard(struct world *w, uint32_t s)
+static void check_shard(struct fixture *fx, uint32_t s)
 {
-	const struct journal_shard *js = journal_shard(w->j, s);
-	struct shard_model *m = &w->shard[s];
+	const struct journal_shard *js = journal_shard(fx->j, s);
+	struct shard_model *m = &fx->shard[s];
 	uint64_t i;
 
 	assert_false(js->faulty);
 	assert_true(js->term >= m->durable_term);
 	if (js->term == m->durable_term && js->term)
 		assert_int_equal(js->vote, m->durable_vote);
-	assert_true(js->checkpoint_index >= m->durable_mark);
-	assert_true(js->checkpoint_index <= m->mark);
+	assert_true(js->checkpoint_index >= m->durable_checkpoint);
+	assert_true(js->checkpoint_index <= m->checkpoint);
 	/* A truncation in flight may or may not have happened. */
 	if (!m->truncating)
 		assert_true(js->last_index >= m->durable_last ||
@@ -96,35 +98,35 @@ static void check_shard(struct world *w, uint32_t s)
 		struct err err = { 0 };
 		uint8_t want[2048];
 
-		if (journal_read(w->j, s, i, &e, &err)) {
+		if (journal_read(fx->j, s, i, &e, &err)) {
 			print_message("shard %u index %llu: %s\n", s, (unsigned long long)i,
 				      err.msg);
 			fail();
 		}
 		assert_int_equal(e->term, m->term_of[i]);
 		assert_int_equal(e->index, i);
-		assert_int_equal(e->len, len_of(m->tag_of[i]));
-		payload_of(want, e->len, m->tag_of[i]);
+		assert_int_equal(e->len, payload_len(m->tag_of[i]));
+		fill_payload(want, e->len, m->tag_of[i]);
 		assert_memory_equal(entry_payload(e), want, e->len);
 		entry_unref(e);
 	}
 }
 
-/* Go on from what the disk holds, as a restarted node would. */
-static void adopt(struct world *w)
+/* Checks the recovered state against the model, then resets the model to that state. */
+static void verify_and_resync_model(struct fixture *fx)
 {
 	uint32_t s;
 
 	for (s = 0; s < SHARDS; s++) {
-		const struct journal_shard *js = journal_shard(w->j, s);
-		struct shard_model *m = &w->shard[s];
+		const struct journal_shard *js = journal_shard(fx->j, s);
+		struct shard_model *m = &fx->shard[s];
 		uint64_t i;
 
-		check_shard(w, s);
+		check_shard(fx, s);
 		m->truncating = false;
 		m->term = m->durable_term = js->term;
 		m->vote = m->durable_vote = js->vote;
-		m->mark = m->durable_mark = js->checkpoint_index;
+		m->checkpoint = m->durable_checkpoint = js->checkpoint_index;
 		m->last = js->last_index > js->checkpoint_index ? js->last_index :
 								  js->checkpoint_index;
 		m->durable_last = m->last;
@@ -132,7 +134,7 @@ static void adopt(struct world *w)
 			struct entry *e;
 			struct err err;
 
-			assert_int_equal(journal_read(w->j, s, i, &e, &err), 0);
+			assert_int_equal(journal_read(fx->j, s, i, &e, &err), 0);
 			m->term_of[i] = e->term;
 			m->tag_of[i] = get_u64(entry_payload(e) + 1);
 			entry_unref(e);
@@ -140,58 +142,61 @@ static void adopt(struct world *w)
 	}
 }
 
-/* `shrink`: the ring is to be half as large after a time, and larger again. */
+/* Runs six rounds of random requests, each ending in a crash and recovery. With `shrink`, the
+ * journal's size limit alternates between 8 and 2 files. Returns the number of rounds in which the
+ * number of files decreased. */
 static unsigned run_seed(uint64_t seed, bool shrink)
 {
-	struct world *w = xmalloc(sizeof *w);
-	unsigned round, i, fewer = 0;
+	struct fixture *fx = xmalloc(sizeof *fx);
+	unsigned round, i, shrunk = 0;
 
 	if (shrink)
-		world_sized(w, seed, 8 * JF_HEADER, 8, 1u << 20);
+		fixture_init_sized(fx, seed, 8 * JF_HEADER, 8, 1u << 20);
 	else
-		world_init(w, seed);
+		fixture_init(fx, seed);
 	for (round = 0; round < 6; round++) {
 		struct journal_stats st;
 		struct err e = { 0 };
 		uint64_t files;
 		int rv;
 
-		journal_stats(w->j, &st);
+		journal_stats(fx->j, &st);
 		files = st.files;
 
-		disk_sim_crash_at(w->ds, 1 + rand_below(&w->rand, shrink ? 400 : 120), on_crash, w);
-		for (i = 0; i < (shrink ? 9000 : 3000) && !w->dead; i++) {
-			if (w->in_flight < 12)
-				submit(w);
-			if (rand_below(&w->rand, 3))
-				step(w);
+		disk_sim_crash_at(fx->ds, 1 + rand_below(&fx->rand, shrink ? 400 : 120), on_crash,
+				  fx);
+		for (i = 0; i < (shrink ? 9000 : 3000) && !fx->crashed; i++) {
+			if (fx->in_flight < 12)
+				submit_random_request(fx);
+			if (rand_below(&fx->rand, 3))
+				step(fx);
 		}
-		journal_stats(w->j, &st);
-		fewer += st.files < files;
-		w->dead = true;
-		disk_sim_crash(w->ds);
-		journal_close(w->j);
-		w->j = NULL;
-		while (sim_step(&w->sim, &(int){ 0 }))
+		journal_stats(fx->j, &st);
+		shrunk += st.files < files;
+		fx->crashed = true;
+		disk_sim_crash(fx->ds);
+		journal_close(fx->j);
+		fx->j = NULL;
+		while (sim_step(&fx->sim, &(int){ 0 }))
 			;
-		forget_live(w);
-		w->dead = false;
-		w->tight = shrink && round % 2 == 0;
+		free_pending_requests(fx);
+		fx->crashed = false;
+		fx->eager_checkpoints = shrink && round % 2 == 0;
 		if (shrink)
-			w->cfg.max_bytes = (w->tight ? 2 : 8) * w->cfg.file_size;
-		rv = reopen(w, &e);
+			fx->cfg.max_bytes = (fx->eager_checkpoints ? 2 : 8) * fx->cfg.file_size;
+		rv = reopen(fx, &e);
 		if (rv)
 			print_message("seed %llu: %s\n", (unsigned long long)seed, e.msg);
 		assert_int_equal(rv, 0);
-		adopt(w);
+		verify_and_resync_model(fx);
 	}
-	assert_true(w->acked > 20);
-	world_free(w);
-	free(w);
-	return fewer;
+	assert_true(fx->acked > 20);
+	fixture_free(fx);
+	free(fx);
+	return shrunk;
 }
 
-static void test_crashes(void **state)
+static void test_acknowledged_writes_survive_crashes(void **state)
 {
 	uint64_t seed;
 
@@ -200,210 +205,211 @@ static void test_crashes(void **state)
 		run_seed(seed, false);
 }
 
-static void test_crashes_of_a_ring_that_shrinks(void **state)
+static void test_writes_survive_crashes_while_ring_shrinks(void **state)
 {
-	unsigned fewer = 0;
+	unsigned shrunk = 0;
 	uint64_t seed;
 
 	(void)state;
 	for (seed = 1; seed <= 60; seed++)
-		fewer += run_seed(seed, true);
-	print_message("a file was removed in %u lives\n", fewer);
-	assert_true(fewer > 20);
+		shrunk += run_seed(seed, true);
+	print_message("the ring shrank in %u rounds\n", shrunk);
+	assert_true(shrunk > 20);
 }
 
-/* Entries of two shards in groups of their own, all called back. */
-static void fill(struct world *w, unsigned n)
+/* Writes n entries, alternating between shards 0 and 1, each in its own commit batch. */
+static void write_entries(struct fixture *fx, unsigned n)
 {
 	unsigned i;
 
 	for (i = 0; i < n; i++) {
 		struct req *q = xcalloc(1, sizeof *q);
-		struct shard_model *m = &w->shard[i % 2];
+		struct shard_model *m = &fx->shard[i % 2];
 		struct entry *e = entry_new(i % 2, 600);
 
-		payload_of(entry_payload(e), 600, i);
+		fill_payload(entry_payload(e), 600, i);
 		e->term = 1;
 		e->index = ++m->last;
-		q->w = w;
+		q->fx = fx;
 		q->r.shard = i % 2;
 		q->r.entries = &e;
 		q->r.n_entries = 1;
 		q->r.cb = on_done;
 		q->last = m->last;
-		assert_int_equal(journal_submit(w->j, &q->r), 0);
+		assert_int_equal(journal_submit(fx->j, &q->r), 0);
 		entry_unref(e);
-		go(w, q);
-		while (w->in_flight)
-			step(w);
+		track_request(fx, q);
+		while (fx->in_flight)
+			step(fx);
 	}
 }
 
-static void test_rot_is_named(void **state)
+static void test_corruption_marks_only_the_affected_shard_faulty(void **state)
 {
-	struct world *w = xmalloc(sizeof *w);
-	uint64_t off = JF_HEADER + 4 * JF_BLOCK; /* the fifth group: shard 0 */
+	struct fixture *fx = xmalloc(sizeof *fx);
+	uint64_t off = JF_HEADER + 4 * JF_BLOCK; /* the fifth batch, which belongs to shard 0 */
 	struct err e = { 0 };
 	struct entry *entry;
 
 	(void)state;
-	world_init(w, 5);
-	fill(w, 12);
-	assert_true(disk_sim_flip(w->ds, "journal/00000000.jnl", off + 200, 3));
-	e = restart(w);
+	fixture_init(fx, 5);
+	write_entries(fx, 12);
+	assert_true(disk_sim_flip(fx->ds, "journal/00000000.jnl", off + 200, 3));
+	e = restart(fx);
 	assert_int_equal(e.code, 0);
-	assert_true(journal_shard(w->j, 0)->faulty);
-	assert_non_null(strstr(journal_shard(w->j, 0)->fault_reason, "batch 5"));
-	assert_false(journal_shard(w->j, 1)->faulty);
-	assert_int_equal(journal_shard(w->j, 1)->last_index, 6);
-	assert_int_equal(journal_read(w->j, 1, 6, &entry, &e), 0);
+	assert_true(journal_shard(fx->j, 0)->faulty);
+	assert_non_null(strstr(journal_shard(fx->j, 0)->fault_reason, "batch 5"));
+	assert_false(journal_shard(fx->j, 1)->faulty);
+	assert_int_equal(journal_shard(fx->j, 1)->last_index, 6);
+	assert_int_equal(journal_read(fx->j, 1, 6, &entry, &e), 0);
 	entry_unref(entry);
-	/* The bit back, and all of it is there: nothing was cut. */
-	assert_true(disk_sim_flip(w->ds, "journal/00000000.jnl", off + 200, 3));
-	e = restart(w);
+	/* Restoring the bit restores all entries, which shows that nothing was truncated. */
+	assert_true(disk_sim_flip(fx->ds, "journal/00000000.jnl", off + 200, 3));
+	e = restart(fx);
 	assert_int_equal(e.code, 0);
-	assert_false(journal_shard(w->j, 0)->faulty);
-	assert_int_equal(journal_shard(w->j, 0)->last_index, 6);
-	world_free(w);
-	free(w);
+	assert_false(journal_shard(fx->j, 0)->faulty);
+	assert_int_equal(journal_shard(fx->j, 0)->last_index, 6);
+	fixture_free(fx);
+	free(fx);
 }
 
-static void write_gone(struct world *w, uint32_t shard, uint32_t incarnation)
+/* Records that the shard's replica was removed: an install at index 0. */
+static void write_removal(struct fixture *fx, uint32_t shard, uint32_t generation)
 {
 	struct req *q = xcalloc(1, sizeof *q);
 
-	q->w = w;
+	q->fx = fx;
 	q->r.shard = shard;
-	q->r.install_generation = incarnation;
+	q->r.install_generation = generation;
 	q->r.cb = on_done;
-	assert_int_equal(journal_submit(w->j, &q->r), 0);
-	go(w, q);
-	while (w->in_flight)
-		step(w);
+	assert_int_equal(journal_submit(fx->j, &q->r), 0);
+	track_request(fx, q);
+	while (fx->in_flight)
+		step(fx);
 }
 
-/* What was promised in front of the record that a replica is gone, was promised under a
- * life that is over: its damage concerns the shard no more, now or after a start. */
-static void test_rot_of_a_life_that_is_over(void **state)
+/* Corruption that precedes a replica's removal record affects only the removed replica. It no
+ * longer makes the shard faulty, either immediately or after a restart. */
+static void test_corruption_before_replica_removal_is_ignored(void **state)
 {
-	struct world *w = xmalloc(sizeof *w);
-	uint64_t off = JF_HEADER + 4 * JF_BLOCK; /* the fifth group: shard 0 */
+	struct fixture *fx = xmalloc(sizeof *fx);
+	uint64_t off = JF_HEADER + 4 * JF_BLOCK; /* the fifth batch, which belongs to shard 0 */
 	struct err e = { 0 };
-	unsigned whole;
+	unsigned in_header;
 
 	(void)state;
-	for (whole = 0; whole < 2; whole++) {
-		world_init(w, 5);
-		fill(w, 12);
-		/* One record of shard 0, or a group that is as good as gone. */
-		assert_true(
-			disk_sim_flip(w->ds, "journal/00000000.jnl", off + (whole ? 9 : 200), 3));
-		e = restart(w);
+	for (in_header = 0; in_header < 2; in_header++) {
+		fixture_init(fx, 5);
+		write_entries(fx, 12);
+		/* Corrupt one record of shard 0, or the batch header, which affects all shards. */
+		assert_true(disk_sim_flip(fx->ds, "journal/00000000.jnl",
+					  off + (in_header ? 9 : 200), 3));
+		e = restart(fx);
 		assert_int_equal(e.code, 0);
-		assert_true(journal_shard(w->j, 0)->faulty);
-		assert_int_equal(journal_shard(w->j, 1)->faulty, whole);
-		write_gone(w, 0, 3);
-		assert_false(journal_shard(w->j, 0)->faulty);
-		w->shard[0].last = 0;
-		w->shard[1].last = 6;
-		e = restart(w);
+		assert_true(journal_shard(fx->j, 0)->faulty);
+		assert_int_equal(journal_shard(fx->j, 1)->faulty, in_header);
+		write_removal(fx, 0, 3);
+		assert_false(journal_shard(fx->j, 0)->faulty);
+		fx->shard[0].last = 0;
+		fx->shard[1].last = 6;
+		e = restart(fx);
 		assert_int_equal(e.code, 0);
-		assert_false(journal_shard(w->j, 0)->faulty);
-		assert_int_equal(journal_shard(w->j, 0)->last_index, 0);
-		assert_int_equal(journal_shard(w->j, 0)->generation, 3);
-		/* Another shard's promises are what they were. */
-		assert_int_equal(journal_shard(w->j, 1)->faulty, whole);
-		/* The new life is as easily hit as the old one. */
-		fill(w, 4);
-		assert_true(disk_sim_flip(w->ds, "journal/00000000.jnl",
+		assert_false(journal_shard(fx->j, 0)->faulty);
+		assert_int_equal(journal_shard(fx->j, 0)->last_index, 0);
+		assert_int_equal(journal_shard(fx->j, 0)->generation, 3);
+		/* The other shard's status is unchanged. */
+		assert_int_equal(journal_shard(fx->j, 1)->faulty, in_header);
+		/* Corruption after the removal record makes the shard faulty again. */
+		write_entries(fx, 4);
+		assert_true(disk_sim_flip(fx->ds, "journal/00000000.jnl",
 					  JF_HEADER + 13 * JF_BLOCK + 200, 3));
-		e = restart(w);
+		e = restart(fx);
 		assert_int_equal(e.code, 0);
-		assert_true(journal_shard(w->j, 0)->faulty);
-		world_free(w);
+		assert_true(journal_shard(fx->j, 0)->faulty);
+		fixture_free(fx);
 	}
-	free(w);
+	free(fx);
 }
 
-static void test_torn_tail(void **state)
+static void test_torn_tail_is_discarded(void **state)
 {
-	struct world *w = xmalloc(sizeof *w);
+	struct fixture *fx = xmalloc(sizeof *fx);
 	struct journal_stats st;
 	struct err e;
 
 	(void)state;
-	world_init(w, 6);
-	fill(w, 5);
-	/* The last group, not followed by any: as after a cut in mid-write. */
+	fixture_init(fx, 6);
+	write_entries(fx, 5);
+	/* Corruption in the last batch is indistinguishable from an interrupted write. */
 	assert_true(
-		disk_sim_flip(w->ds, "journal/00000000.jnl", JF_HEADER + 4 * JF_BLOCK + 300, 1));
-	e = restart(w);
+		disk_sim_flip(fx->ds, "journal/00000000.jnl", JF_HEADER + 4 * JF_BLOCK + 300, 1));
+	e = restart(fx);
 	assert_int_equal(e.code, 0);
-	journal_stats(w->j, &st);
+	journal_stats(fx->j, &st);
 	assert_int_equal(st.torn_tails, 1);
-	assert_false(journal_shard(w->j, 0)->faulty);
-	assert_int_equal(journal_shard(w->j, 0)->last_index, 2);
-	assert_int_equal(journal_shard(w->j, 1)->last_index, 2);
-	world_free(w);
-	free(w);
+	assert_false(journal_shard(fx->j, 0)->faulty);
+	assert_int_equal(journal_shard(fx->j, 0)->last_index, 2);
+	assert_int_equal(journal_shard(fx->j, 1)->last_index, 2);
+	fixture_free(fx);
+	free(fx);
 }
 
-static void test_newer_format(void **state)
+static void test_newer_format_version_is_rejected(void **state)
 {
-	struct world *w = xmalloc(sizeof *w);
+	struct fixture *fx = xmalloc(sizeof *fx);
 	struct err e;
 
 	(void)state;
-	world_init(w, 7);
-	fill(w, 3);
-	/* Version 1 becomes 3. */
-	assert_true(disk_sim_flip(w->ds, "journal/00000000.jnl", 8, 1));
-	e = restart(w);
+	fixture_init(fx, 7);
+	write_entries(fx, 3);
+	/* Change the format version from 1 to 3. */
+	assert_true(disk_sim_flip(fx->ds, "journal/00000000.jnl", 8, 1));
+	e = restart(fx);
 	assert_int_equal(e.code, ERR_VERSION);
 	assert_non_null(strstr(e.msg, "nothing was changed"));
-	w->j = NULL;
-	world_free(w);
-	free(w);
+	fx->j = NULL;
+	fixture_free(fx);
+	free(fx);
 }
 
-static void write_vote(struct world *w, uint64_t term, uint64_t vote)
+static void write_vote(struct fixture *fx, uint64_t term, uint64_t vote)
 {
 	struct req *q = xcalloc(1, sizeof *q);
 
-	q->w = w;
+	q->fx = fx;
 	q->r.has_vote = true;
 	q->r.term = q->term = term;
 	q->r.vote = q->vote = vote;
 	q->r.cb = on_done;
-	assert_int_equal(journal_submit(w->j, &q->r), 0);
-	go(w, q);
-	while (w->in_flight)
-		step(w);
+	assert_int_equal(journal_submit(fx->j, &q->r), 0);
+	track_request(fx, q);
+	while (fx->in_flight)
+		step(fx);
 }
 
-/* A vote may reach the disk before an older one that waits with entries, when the
- * ring is full: the older one takes back neither term nor vote. */
-static void test_older_vote_comes_later(void **state)
+/* When the ring is full, a vote can overtake an older one that is queued together with entries.
+ * The older vote must not roll back the term or the vote. */
+static void test_stale_vote_does_not_override_newer_vote(void **state)
 {
-	struct world *w = xmalloc(sizeof *w);
+	struct fixture *fx = xmalloc(sizeof *fx);
 	unsigned round;
 	struct err e;
 
 	(void)state;
-	world_init(w, 9);
-	write_vote(w, 7, 2);
-	write_vote(w, 7, 0);
-	write_vote(w, 6, 3);
+	fixture_init(fx, 9);
+	write_vote(fx, 7, 2);
+	write_vote(fx, 7, 0);
+	write_vote(fx, 6, 3);
 	for (round = 0; round < 2; round++) {
-		assert_int_equal(journal_shard(w->j, 0)->term, 7);
-		assert_int_equal(journal_shard(w->j, 0)->vote, 2);
-		e = restart(w);
+		assert_int_equal(journal_shard(fx->j, 0)->term, 7);
+		assert_int_equal(journal_shard(fx->j, 0)->vote, 2);
+		e = restart(fx);
 		assert_int_equal(e.code, 0);
 	}
-	write_vote(w, 8, 0);
-	assert_int_equal(journal_shard(w->j, 0)->vote, 0);
-	world_free(w);
-	free(w);
+	write_vote(fx, 8, 0);
+	assert_int_equal(journal_shard(fx->j, 0)->vote, 0);
+	fixture_free(fx);
+	free(fx);
 }
 
 static void count_event(void *arg, const struct journal_walk_event *ev)
@@ -412,44 +418,44 @@ static void count_event(void *arg, const struct journal_walk_event *ev)
 
 	n[ev->kind]++;
 	if (ev->kind == JW_FILE && ev->corruption)
-		n[JW_FILE]--; /* never used */
+		n[JW_FILE]--; /* an unused file has no valid header */
 }
 
-static void test_walk(void **state)
+static void test_walk_reports_records_and_corruption(void **state)
 {
-	struct world *w = xmalloc(sizeof *w);
+	struct fixture *fx = xmalloc(sizeof *fx);
 	unsigned n[4] = { 0 };
 	struct err e;
 
 	(void)state;
-	world_init(w, 8);
-	fill(w, 12);
-	assert_int_equal(journal_walk(w->disk, "journal", count_event, n, &e), 0);
+	fixture_init(fx, 8);
+	write_entries(fx, 12);
+	assert_int_equal(journal_walk(fx->disk, "journal", count_event, n, &e), 0);
 	assert_int_equal(n[JW_FILE], 1);
 	assert_int_equal(n[JW_BATCH], 12);
 	assert_int_equal(n[JW_RECORD], 12);
 	assert_int_equal(n[JW_CORRUPTION], 0);
 	assert_true(
-		disk_sim_flip(w->ds, "journal/00000000.jnl", JF_HEADER + 4 * JF_BLOCK + 200, 3));
+		disk_sim_flip(fx->ds, "journal/00000000.jnl", JF_HEADER + 4 * JF_BLOCK + 200, 3));
 	memset(n, 0, sizeof n);
-	assert_int_equal(journal_walk(w->disk, "journal", count_event, n, &e), 0);
+	assert_int_equal(journal_walk(fx->disk, "journal", count_event, n, &e), 0);
 	assert_int_equal(n[JW_RECORD], 11);
 	assert_int_equal(n[JW_CORRUPTION], 1);
-	world_free(w);
-	free(w);
+	fixture_free(fx);
+	free(fx);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_crashes),
-		cmocka_unit_test(test_crashes_of_a_ring_that_shrinks),
-		cmocka_unit_test(test_rot_is_named),
-		cmocka_unit_test(test_rot_of_a_life_that_is_over),
-		cmocka_unit_test(test_torn_tail),
-		cmocka_unit_test(test_newer_format),
-		cmocka_unit_test(test_older_vote_comes_later),
-		cmocka_unit_test(test_walk),
+		cmocka_unit_test(test_acknowledged_writes_survive_crashes),
+		cmocka_unit_test(test_writes_survive_crashes_while_ring_shrinks),
+		cmocka_unit_test(test_corruption_marks_only_the_affected_shard_faulty),
+		cmocka_unit_test(test_corruption_before_replica_removal_is_ignored),
+		cmocka_unit_test(test_torn_tail_is_discarded),
+		cmocka_unit_test(test_newer_format_version_is_rejected),
+		cmocka_unit_test(test_stale_vote_does_not_override_newer_vote),
+		cmocka_unit_test(test_walk_reports_records_and_corruption),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
-/* Damage in the journal that nobody reads: found by a pass of the scrubber, and gone
- * before a start would have to believe it. */
+/* Tests journal scrubbing on a simulated disk. A scrub finds corruption in data that a running node
+ * never reads, and the corrupt file is recycled before a restart would depend on it. */
 #include "tests/unit/log/journal_fixture.h"
 
 #define ENTRIES 150
@@ -10,53 +10,53 @@ static void on_written(struct journal_req *r)
 	(void)r;
 }
 
-static void settle(struct world *w)
+static void run_until_idle(struct fixture *fx)
 {
-	journal_flush(w->j);
-	while (sim_step(&w->sim, &(int){ 0 }))
+	journal_flush(fx->j);
+	while (sim_step(&fx->sim, &(int){ 0 }))
 		;
 }
 
-static void submit(struct world *w, struct journal_req *r)
+static void submit(struct fixture *fx, struct journal_req *r)
 {
 	r->cb = on_written;
-	assert_int_equal(journal_submit(w->j, r), 0);
-	settle(w);
+	assert_int_equal(journal_submit(fx->j, r), 0);
+	run_until_idle(fx);
 }
 
-/* A vote of each shard, then entries of all: two files and a bit. */
-static void fill(struct world *w)
+/* Writes a vote for each shard, then enough entries to fill a little more than two files. */
+static void fill_journal(struct fixture *fx)
 {
 	struct journal_req r;
 	uint32_t s, i;
 
 	for (s = 0; s < SHARDS; s++) {
 		r = (struct journal_req){ .shard = s, .has_vote = true, .term = 7, .vote = s + 1 };
-		submit(w, &r);
+		submit(fx, &r);
 	}
 	for (i = 0; i < ENTRIES; i++) {
 		struct entry *e = entry_new(i % SHARDS, LEN);
 
-		payload_of(entry_payload(e), LEN, i);
+		fill_payload(entry_payload(e), LEN, i);
 		e->term = 7;
 		e->index = 1 + i / SHARDS;
 		r = (struct journal_req){ .shard = i % SHARDS, .entries = &e, .n_entries = 1 };
-		submit(w, &r);
+		submit(fx, &r);
 		entry_unref(e);
 	}
-	assert_true(w->j->n_files > 1 && w->j->cur_off > JF_HEADER);
+	assert_true(fx->j->n_files > 1 && fx->j->cur_off > JF_HEADER);
 }
 
-/* The first damage it finds, or none. */
-static struct err pass(struct world *w, uint64_t budget, uint64_t *bytes)
+/* Runs a full scrub pass. Returns the first corruption found, or an error with code 0. */
+static struct err scrub(struct fixture *fx, uint64_t budget, uint64_t *bytes)
 {
 	struct err first = { 0 };
 	struct journal_check c;
 
-	journal_check_begin(w->j, &c);
-	while (journal_check_next(w->j, &c)) {
-		journal_check_read(&c, w->disk, budget);
-		if (journal_check_result(w->j, &c) && !first.code)
+	journal_check_begin(fx->j, &c);
+	while (journal_check_next(fx->j, &c)) {
+		journal_check_read(&c, fx->disk, budget);
+		if (journal_check_result(fx->j, &c) && !first.code)
 			first = c.error;
 	}
 	if (bytes)
@@ -64,7 +64,7 @@ static struct err pass(struct world *w, uint64_t budget, uint64_t *bytes)
 	return first;
 }
 
-static void mark_all(struct world *w)
+static void checkpoint_all_shards(struct fixture *fx)
 {
 	uint32_t s;
 
@@ -73,186 +73,187 @@ static void mark_all(struct world *w)
 			.shard = s,
 			.has_checkpoint = true,
 			.checkpoint_term = 7,
-			.checkpoint_index = journal_shard(w->j, s)->last_index,
+			.checkpoint_index = journal_shard(fx->j, s)->last_index,
 		};
 
-		submit(w, &r);
+		submit(fx, &r);
 	}
 }
 
-static unsigned faulty(const struct world *w)
+static unsigned count_faulty(const struct fixture *fx)
 {
 	unsigned s, n = 0;
 
 	for (s = 0; s < SHARDS; s++)
-		n += journal_shard(w->j, s)->faulty;
+		n += journal_shard(fx->j, s)->faulty;
 	return n;
 }
 
-static void votes_are_kept(const struct world *w)
+static void assert_votes_preserved(const struct fixture *fx)
 {
 	uint32_t s;
 
 	for (s = 0; s < SHARDS; s++) {
-		assert_int_equal(journal_shard(w->j, s)->term, 7);
-		assert_int_equal(journal_shard(w->j, s)->vote, s + 1);
-		assert_int_equal(journal_shard(w->j, s)->checkpoint_index, ENTRIES / SHARDS);
+		assert_int_equal(journal_shard(fx->j, s)->term, 7);
+		assert_int_equal(journal_shard(fx->j, s)->vote, s + 1);
+		assert_int_equal(journal_shard(fx->j, s)->checkpoint_index, ENTRIES / SHARDS);
 	}
 }
 
-static void test_all_is_read(void **state)
+static void test_scrub_reads_every_durable_byte(void **state)
 {
 	uint64_t seed, bytes, want;
 	uint32_t i;
 
 	(void)state;
 	for (seed = 1; seed <= 4; seed++) {
-		struct world *w = xmalloc(sizeof *w);
+		struct fixture *fx = xmalloc(sizeof *fx);
 
-		world_init(w, seed);
-		assert_int_equal(pass(w, 0, &bytes).code, 0);
+		fixture_init(fx, seed);
+		assert_int_equal(scrub(fx, 0, &bytes).code, 0);
 		assert_int_equal(bytes, 0);
-		fill(w);
-		for (i = 0, want = 0; i < w->j->n_files; i++)
-			want += w->j->files[i].end;
-		assert_int_equal(pass(w, seed % 2 ? 0 : 1 << 20, &bytes).code, 0);
+		fill_journal(fx);
+		for (i = 0, want = 0; i < fx->j->n_files; i++)
+			want += fx->j->files[i].end;
+		assert_int_equal(scrub(fx, seed % 2 ? 0 : 1 << 20, &bytes).code, 0);
 		assert_int_equal(bytes, want);
-		/* A start knows where each ends, too. */
-		assert_int_equal(restart(w).code, 0);
-		assert_int_equal(pass(w, 0, &bytes).code, 0);
+		/* Recovery finds the same end offset for each file. */
+		assert_int_equal(restart(fx).code, 0);
+		assert_int_equal(scrub(fx, 0, &bytes).code, 0);
 		assert_int_equal(bytes, want);
-		assert_false(journal_recycle_pending(w->j));
-		world_free(w);
-		free(w);
+		assert_false(journal_recycle_pending(fx->j));
+		fixture_free(fx);
+		free(fx);
 	}
 }
 
-/* A byte that counts: of a file's header, a group's, or an entry. */
-static uint64_t some_byte(struct world *w, const struct jfile **f)
+/* Picks a random checksummed byte in a file header, a batch header or an entry. */
+static uint64_t pick_random_byte(struct fixture *fx, const struct jfile **f)
 {
-	uint32_t s = (uint32_t)rand_below(&w->rand, SHARDS);
-	const struct jindex *x = &w->j->shards[s];
-	const struct jlocation *p = jindex_lookup(x, x->s.first_index + rand_below(&w->rand, x->n));
+	uint32_t s = (uint32_t)rand_below(&fx->rand, SHARDS);
+	const struct jindex *x = &fx->j->shards[s];
+	const struct jlocation *p = jindex_lookup(x,
+						  x->s.first_index + rand_below(&fx->rand, x->n));
 
-	*f = &w->j->files[p->file];
-	switch (rand_below(&w->rand, 4)) {
+	*f = &fx->j->files[p->file];
+	switch (rand_below(&fx->rand, 4)) {
 	case 0:
-		return rand_below(&w->rand, JF_HEADER);
+		return rand_below(&fx->rand, JF_HEADER);
 	case 1:
-		return JF_HEADER + rand_below(&w->rand, JB_HEADER);
+		return JF_HEADER + rand_below(&fx->rand, JB_HEADER);
 	default:
-		return p->off + rand_below(&w->rand, LEN);
+		return p->off + rand_below(&fx->rand, LEN);
 	}
 }
 
-static void test_damage_is_cured_before_a_start(void **state)
+static void test_scrub_recycles_corrupt_file_before_restart(void **state)
 {
-	unsigned unseen = 0, tries;
+	unsigned faulty_restarts = 0, tries;
 	uint64_t seed;
 
 	(void)state;
 	for (seed = 1; seed <= 60; seed++) {
-		struct world *w = xmalloc(sizeof *w);
+		struct fixture *fx = xmalloc(sizeof *fx);
 		const struct jfile *f;
 		char path[64], name[16];
 		struct err e;
 		uint64_t at;
 
-		world_init(w, seed);
-		fill(w);
-		at = some_byte(w, &f);
+		fixture_init(fx, seed);
+		fill_journal(fx);
+		at = pick_random_byte(fx, &f);
 		snprintf(path, sizeof path, "journal/%08u.jnl", f->number);
 		snprintf(name, sizeof name, "%08u", f->number);
-		assert_true(disk_sim_flip(w->ds, path, at, seed % 8));
-		/* Without the scrubber a start finds replicas that may have forgotten. */
+		assert_true(disk_sim_flip(fx->ds, path, at, seed % 8));
+		/* A restart without a preceding scrub usually leaves shards faulty. */
 		if (seed % 3 == 0) {
-			assert_int_equal(restart(w).code, 0);
-			unseen += faulty(w) != 0;
-			/* It is the only witness of that, and stays. */
-			pass(w, 0, NULL);
-			mark_all(w);
+			assert_int_equal(restart(fx).code, 0);
+			faulty_restarts += count_faulty(fx) != 0;
+			/* The corrupt file is the only evidence of that, so it is not recycled. */
+			scrub(fx, 0, NULL);
+			checkpoint_all_shards(fx);
 			for (tries = 0; tries < 20; tries++) {
-				journal_recycle_corrupt(w->j);
-				settle(w);
+				journal_recycle_corrupt(fx->j);
+				run_until_idle(fx);
 			}
-			assert_int_equal(journal_recycle_pending(w->j), faulty(w) != 0);
-			world_free(w);
-			free(w);
+			assert_int_equal(journal_recycle_pending(fx->j), count_faulty(fx) != 0);
+			fixture_free(fx);
+			free(fx);
 			continue;
 		}
-		e = pass(w, rand_below(&w->rand, 1 << 20), NULL);
+		e = scrub(fx, rand_below(&fx->rand, 1 << 20), NULL);
 		assert_int_equal(e.code, ERR_CORRUPT);
 		assert_non_null(strstr(e.msg, name));
-		assert_true(journal_recycle_pending(w->j));
-		/* Entries that no checkpoint has are nowhere else. */
+		assert_true(journal_recycle_pending(fx->j));
+		/* The file is not recycled while it holds entries that no checkpoint covers. */
 		for (tries = 0; tries < 20; tries++) {
-			journal_recycle_corrupt(w->j);
-			settle(w);
+			journal_recycle_corrupt(fx->j);
+			run_until_idle(fx);
 		}
-		assert_true(journal_recycle_pending(w->j));
-		assert_int_not_equal(journal_pinned_by(w->j), UINT32_MAX);
-		mark_all(w);
-		for (tries = 0; journal_recycle_pending(w->j); tries++) {
+		assert_true(journal_recycle_pending(fx->j));
+		assert_int_not_equal(journal_pinned_by(fx->j), UINT32_MAX);
+		checkpoint_all_shards(fx);
+		for (tries = 0; journal_recycle_pending(fx->j); tries++) {
 			assert_true(tries < 20);
-			journal_recycle_corrupt(w->j);
-			settle(w);
+			journal_recycle_corrupt(fx->j);
+			run_until_idle(fx);
 		}
-		assert_int_equal(pass(w, 0, NULL).code, 0);
-		assert_int_equal(restart(w).code, 0);
-		assert_int_equal(faulty(w), 0);
-		votes_are_kept(w);
-		assert_int_equal(pass(w, 0, NULL).code, 0);
-		world_free(w);
-		free(w);
+		assert_int_equal(scrub(fx, 0, NULL).code, 0);
+		assert_int_equal(restart(fx).code, 0);
+		assert_int_equal(count_faulty(fx), 0);
+		assert_votes_preserved(fx);
+		assert_int_equal(scrub(fx, 0, NULL).code, 0);
+		fixture_free(fx);
+		free(fx);
 	}
-	assert_true(unseen > 10);
+	assert_true(faulty_restarts > 10);
 }
 
-/* The power goes at any moment of the cure, which a file begun anew must survive. */
-static void test_power_may_go_while_it_is_cured(void **state)
+/* The power fails at various points while the corrupt file is being recycled. */
+static void test_recycling_survives_power_failure(void **state)
 {
-	unsigned cut = 0;
+	unsigned interrupted = 0;
 	uint64_t seed;
 
 	(void)state;
 	for (seed = 1; seed <= 60; seed++) {
-		struct world *w = xmalloc(sizeof *w);
+		struct fixture *fx = xmalloc(sizeof *fx);
 		unsigned i, steps = (unsigned)(seed % 12);
 		const struct jfile *f;
 		char path[64];
-		bool renewed;
+		bool recycled;
 		uint64_t at;
 
-		world_init(w, seed);
-		fill(w);
-		mark_all(w);
-		at = some_byte(w, &f);
+		fixture_init(fx, seed);
+		fill_journal(fx);
+		checkpoint_all_shards(fx);
+		at = pick_random_byte(fx, &f);
 		snprintf(path, sizeof path, "journal/%08u.jnl", f->number);
-		assert_true(disk_sim_flip(w->ds, path, at, seed % 8));
-		assert_int_equal(pass(w, 1 << 20, NULL).code, ERR_CORRUPT);
+		assert_true(disk_sim_flip(fx->ds, path, at, seed % 8));
+		assert_int_equal(scrub(fx, 1 << 20, NULL).code, ERR_CORRUPT);
 		for (i = 0; i < steps; i++) {
-			journal_recycle_corrupt(w->j);
-			sim_step(&w->sim, &(int){ 0 });
+			journal_recycle_corrupt(fx->j);
+			sim_step(&fx->sim, &(int){ 0 });
 		}
-		renewed = !journal_recycle_pending(w->j);
-		cut += !renewed;
-		assert_int_equal(restart(w).code, 0);
-		if (renewed) {
-			assert_int_equal(faulty(w), 0);
-			votes_are_kept(w);
+		recycled = !journal_recycle_pending(fx->j);
+		interrupted += !recycled;
+		assert_int_equal(restart(fx).code, 0);
+		if (recycled) {
+			assert_int_equal(count_faulty(fx), 0);
+			assert_votes_preserved(fx);
 		}
-		world_free(w);
-		free(w);
+		fixture_free(fx);
+		free(fx);
 	}
-	assert_true(cut > 4 && cut < 56);
+	assert_true(interrupted > 4 && interrupted < 56);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_all_is_read),
-		cmocka_unit_test(test_damage_is_cured_before_a_start),
-		cmocka_unit_test(test_power_may_go_while_it_is_cured),
+		cmocka_unit_test(test_scrub_reads_every_durable_byte),
+		cmocka_unit_test(test_scrub_recycles_corrupt_file_before_restart),
+		cmocka_unit_test(test_recycling_survives_power_failure),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

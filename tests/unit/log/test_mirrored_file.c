@@ -1,5 +1,5 @@
-/* Files that are kept twice: whatever happens to one copy or between the two, what
- * was durable is read, and the other copy is mended from it. */
+/* Tests files that are stored in two copies, on a simulated disk. After corruption of one copy or
+ * an interrupted write, the durable contents are read and the other copy is repaired. */
 #include "base/bytes.h"
 #include "log/checked_header.h"
 #include "log/mirrored_file.h"
@@ -12,240 +12,246 @@
 
 #include <cmocka.h>
 
-#define SIZE 1600u    /* over several sectors, so that a copy can be torn */
-#define WRITE_STEPS 6 /* of two copies: write, sync, name */
+#define SIZE 1600u    /* spans several sectors, so that a write can be torn */
+#define WRITE_STEPS 6 /* a write, a sync and a directory sync for each of two copies */
 
-static const struct checked_format form = { "QUIPUTT1", "file of pairs", 3 };
+static const struct checked_format header_format = { "QUIPUTT1", "test file", 3 };
 
-static int look_seq(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
+static int validate_with_seq(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
-	int rv = checked_header_verify(&form, p, n, SIZE, e);
+	int rv = checked_header_verify(&header_format, p, n, SIZE, e);
 
 	*seq = rv ? 0 : get_u64(p + 16);
 	return rv;
 }
 
-static int look_none(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
+static int validate_without_seq(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
 	*seq = 0;
-	return checked_header_verify(&form, p, n, SIZE, e);
+	return checked_header_verify(&header_format, p, n, SIZE, e);
 }
 
-static const struct mirrored_format counted = { { "pair", "pair.2" }, SIZE, look_seq };
-static const struct mirrored_format plain = { { "pair", "pair.2" }, SIZE, look_none };
+static const struct mirrored_format with_seq = { { "pair", "pair.2" }, SIZE, validate_with_seq };
+static const struct mirrored_format without_seq = { { "pair", "pair.2" },
+						    SIZE,
+						    validate_without_seq };
 
-static const uint8_t *pair(uint64_t seq, uint32_t version)
+/* Returns valid file contents with the given sequence number and version, in a static buffer. */
+static const uint8_t *make_contents(uint64_t seq, uint32_t version)
 {
 	static uint8_t p[SIZE];
 
-	checked_header_init(&form, version, p, SIZE);
+	checked_header_init(&header_format, version, p, SIZE);
 	put_u64(p + 16, seq);
 	memset(p + 24, (int)(seq + 1), SIZE - 32);
 	checked_header_finish(p, SIZE);
 	return p;
 }
 
-static void save(struct disk_world *w, uint64_t seq)
+static void save(struct disk_fixture *fx, uint64_t seq)
 {
 	struct err e;
 
-	assert_int_equal(mirrored_write(&counted, w->disk, pair(seq, 3), &e), 0);
+	assert_int_equal(mirrored_write(&with_seq, fx->disk, make_contents(seq, 3), &e), 0);
 }
 
-static uint64_t read_good(struct disk_world *w, const struct mirrored_format *k,
-			  struct mirrored_file *t)
+/* Reads the file, which must have a valid copy, and returns its sequence number. */
+static uint64_t read_seq(struct disk_fixture *fx, const struct mirrored_format *format,
+			 struct mirrored_file *file)
 {
 	struct err e = { 0 };
 
-	if (mirrored_read(t, k, w->disk, &e))
-		fail_msg("twin_read: %s", e.msg);
-	assert_true(t->best >= 0);
-	return get_u64(mirrored_contents(t) + 16);
+	if (mirrored_read(file, format, fx->disk, &e))
+		fail_msg("mirrored_read: %s", e.msg);
+	assert_true(file->best >= 0);
+	return get_u64(mirrored_contents(file) + 16);
 }
 
-/* Both copies are good and the same, and say `seq`. */
-static void assert_whole(struct disk_world *w, uint64_t seq)
+/* Asserts that both copies are valid and identical, and have sequence number `seq`. */
+static void assert_intact(struct disk_fixture *fx, uint64_t seq)
 {
-	struct mirrored_file t;
+	struct mirrored_file file;
 
-	assert_int_equal(read_good(w, &counted, &t), seq);
-	assert_int_equal(t.status[0], 0);
-	assert_int_equal(t.status[1], 0);
-	assert_memory_equal(t.bytes[0], t.bytes[1], SIZE);
-	assert_true(mirrored_is_intact(&counted, w->disk, true, &(struct err){ 0 }));
+	assert_int_equal(read_seq(fx, &with_seq, &file), seq);
+	assert_int_equal(file.status[0], 0);
+	assert_int_equal(file.status[1], 0);
+	assert_memory_equal(file.bytes[0], file.bytes[1], SIZE);
+	assert_true(mirrored_is_intact(&with_seq, fx->disk, true, &(struct err){ 0 }));
 }
 
-static void assert_mended(struct disk_world *w, uint64_t seq)
+static void repair_and_verify(struct disk_fixture *fx, uint64_t seq)
 {
-	struct mirrored_file t;
+	struct mirrored_file file;
 	struct err e;
 
-	assert_int_equal(read_good(w, &counted, &t), seq);
-	assert_int_equal(mirrored_repair(&t, &e), 0);
-	disk_world_restart(w); /* it is durable */
-	assert_whole(w, seq);
+	assert_int_equal(read_seq(fx, &with_seq, &file), seq);
+	assert_int_equal(mirrored_repair(&file, &e), 0);
+	disk_fixture_restart(fx); /* the repair must be durable */
+	assert_intact(fx, seq);
 }
 
-static void nothing_there_is_said(void **state)
+static void missing_file_is_reported(void **state)
 {
-	struct disk_world w;
-	struct mirrored_file t;
+	struct disk_fixture fx;
+	struct mirrored_file file;
 	struct err e;
 
 	(void)state;
-	disk_world_init(&w);
-	assert_int_equal(mirrored_read(&t, &counted, w.disk, &e), 0);
-	assert_int_equal(t.best, -1);
-	assert_int_equal(t.status[0], ERR_NOT_FOUND);
-	assert_int_equal(t.status[1], ERR_NOT_FOUND);
-	assert_true(mirrored_is_intact(&counted, w.disk, false, &e));
-	assert_false(mirrored_is_intact(&counted, w.disk, true, &e));
-	assert_int_equal(disk_sim_ops_done(w.ds), 0);
-	disk_world_free(&w);
+	disk_fixture_init(&fx);
+	assert_int_equal(mirrored_read(&file, &with_seq, fx.disk, &e), 0);
+	assert_int_equal(file.best, -1);
+	assert_int_equal(file.status[0], ERR_NOT_FOUND);
+	assert_int_equal(file.status[1], ERR_NOT_FOUND);
+	assert_true(mirrored_is_intact(&with_seq, fx.disk, false, &e));
+	assert_false(mirrored_is_intact(&with_seq, fx.disk, true, &e));
+	assert_int_equal(disk_sim_ops_done(fx.ds), 0);
+	disk_fixture_free(&fx);
 }
 
-static void either_copy_is_enough(void **state)
+static void either_copy_is_repaired_from_the_other(void **state)
 {
-	struct disk_world w;
+	struct disk_fixture fx;
 	struct err e;
 	int i;
 
 	(void)state;
-	disk_world_init(&w);
-	save(&w, 7);
+	disk_fixture_init(&fx);
+	save(&fx, 7);
 	for (i = 0; i < 2; i++) {
-		const char *name = counted.names[i];
+		const char *name = with_seq.names[i];
 
-		assert_int_equal(w.disk->ops->unlink(w.disk, name, &e), 0);
-		assert_false(mirrored_is_intact(&counted, w.disk, false, &e));
-		assert_mended(&w, 7);
-		assert_true(disk_sim_flip(w.ds, name, 700, 3));
-		assert_false(mirrored_is_intact(&counted, w.disk, false, &e));
-		assert_mended(&w, 7);
-		assert_true(disk_sim_zero(w.ds, name, 0, 512));
-		assert_false(mirrored_is_intact(&counted, w.disk, false, &e));
-		assert_mended(&w, 7);
+		assert_int_equal(fx.disk->ops->unlink(fx.disk, name, &e), 0);
+		assert_false(mirrored_is_intact(&with_seq, fx.disk, false, &e));
+		repair_and_verify(&fx, 7);
+		assert_true(disk_sim_flip(fx.ds, name, 700, 3));
+		assert_false(mirrored_is_intact(&with_seq, fx.disk, false, &e));
+		repair_and_verify(&fx, 7);
+		assert_true(disk_sim_zero(fx.ds, name, 0, 512));
+		assert_false(mirrored_is_intact(&with_seq, fx.disk, false, &e));
+		repair_and_verify(&fx, 7);
 	}
-	disk_world_free(&w);
+	disk_fixture_free(&fx);
 }
 
-static void whole_copies_are_left_alone(void **state)
+static void intact_copies_are_not_rewritten(void **state)
 {
-	struct disk_world w;
-	struct mirrored_file t;
+	struct disk_fixture fx;
+	struct mirrored_file file;
 	struct err e;
 	uint64_t ops;
 
 	(void)state;
-	disk_world_init(&w);
-	save(&w, 7);
-	ops = disk_sim_ops_done(w.ds);
-	assert_int_equal(read_good(&w, &counted, &t), 7);
-	assert_int_equal(mirrored_repair(&t, &e), 0);
-	assert_int_equal(disk_sim_ops_done(w.ds), ops);
-	disk_world_free(&w);
+	disk_fixture_init(&fx);
+	save(&fx, 7);
+	ops = disk_sim_ops_done(fx.ds);
+	assert_int_equal(read_seq(&fx, &with_seq, &file), 7);
+	assert_int_equal(mirrored_repair(&file, &e), 0);
+	assert_int_equal(disk_sim_ops_done(fx.ds), ops);
+	disk_fixture_free(&fx);
 }
 
-static void two_bad_ones_are_said(void **state)
+static void corruption_of_both_copies_is_reported(void **state)
 {
-	struct disk_world w;
-	struct mirrored_file t;
+	struct disk_fixture fx;
+	struct mirrored_file file;
 	struct err e;
 
 	(void)state;
-	disk_world_init(&w);
-	save(&w, 7);
-	assert_true(disk_sim_flip(w.ds, "pair", 700, 3));
-	assert_true(disk_sim_flip(w.ds, "pair.2", 0, 3));
-	assert_int_equal(mirrored_read(&t, &counted, w.disk, &e), 0);
-	assert_int_equal(t.best, -1);
-	assert_int_equal(t.status[0], ERR_CHECKSUM);
-	assert_int_equal(t.status[1], ERR_FORMAT);
-	assert_string_equal(e.msg, "pair.2: not a file of pairs");
-	disk_world_free(&w);
+	disk_fixture_init(&fx);
+	save(&fx, 7);
+	assert_true(disk_sim_flip(fx.ds, "pair", 700, 3));
+	assert_true(disk_sim_flip(fx.ds, "pair.2", 0, 3));
+	assert_int_equal(mirrored_read(&file, &with_seq, fx.disk, &e), 0);
+	assert_int_equal(file.best, -1);
+	assert_int_equal(file.status[0], ERR_CHECKSUM);
+	assert_int_equal(file.status[1], ERR_FORMAT);
+	assert_string_equal(e.msg, "pair.2: not a test file");
+	disk_fixture_free(&fx);
 }
 
-static void the_newer_one_counts(void **state)
+static void higher_sequence_number_wins(void **state)
 {
-	struct disk_world w;
-	struct mirrored_file t;
+	struct disk_fixture fx;
+	struct mirrored_file file;
 	struct err e;
 	int i;
 
 	(void)state;
-	disk_world_init(&w);
+	disk_fixture_init(&fx);
 	for (i = 0; i < 2; i++) {
-		save(&w, 7);
-		disk_world_write(&w, counted.names[i], pair(8, 3), SIZE);
-		assert_mended(&w, 8);
+		save(&fx, 7);
+		disk_fixture_write(&fx, with_seq.names[i], make_contents(8, 3), SIZE);
+		repair_and_verify(&fx, 8);
 	}
-	/* Without a sequence it is the first. */
-	disk_world_write(&w, "pair.2", pair(9, 3), SIZE);
-	assert_int_equal(read_good(&w, &plain, &t), 8);
-	assert_int_equal(mirrored_repair(&t, &e), 0);
-	assert_whole(&w, 8);
-	disk_world_free(&w);
+	/* If the format has no sequence number, the first copy wins. */
+	disk_fixture_write(&fx, "pair.2", make_contents(9, 3), SIZE);
+	assert_int_equal(read_seq(&fx, &without_seq, &file), 8);
+	assert_int_equal(mirrored_repair(&file, &e), 0);
+	assert_intact(&fx, 8);
+	disk_fixture_free(&fx);
 }
 
-static void a_newer_version_is_not_touched(void **state)
+static void newer_format_version_is_rejected_unmodified(void **state)
 {
-	struct disk_world w;
-	struct mirrored_file t;
+	struct disk_fixture fx;
+	struct mirrored_file file;
 	struct err e;
 	uint64_t ops;
 	int i;
 
 	(void)state;
-	disk_world_init(&w);
+	disk_fixture_init(&fx);
 	for (i = 0; i < 2; i++) {
-		save(&w, 7);
-		disk_world_write(&w, counted.names[i], pair(8, 4), SIZE);
-		ops = disk_sim_ops_done(w.ds);
-		assert_int_equal(mirrored_read(&t, &counted, w.disk, &e), ERR_VERSION);
-		assert_non_null(strstr(e.msg, counted.names[i]));
+		save(&fx, 7);
+		disk_fixture_write(&fx, with_seq.names[i], make_contents(8, 4), SIZE);
+		ops = disk_sim_ops_done(fx.ds);
+		assert_int_equal(mirrored_read(&file, &with_seq, fx.disk, &e), ERR_VERSION);
+		assert_non_null(strstr(e.msg, with_seq.names[i]));
 		assert_non_null(strstr(e.msg, "format version 4 is newer"));
-		assert_int_equal(disk_sim_ops_done(w.ds), ops);
+		assert_int_equal(disk_sim_ops_done(fx.ds), ops);
 	}
-	/* An earlier one is read, and mended as it is; 0 never was one. */
-	save(&w, 7);
-	disk_world_write(&w, "pair", pair(9, 1), SIZE);
-	assert_mended(&w, 9);
-	assert_int_equal(read_good(&w, &counted, &t), 9);
-	assert_int_equal(get_u32(mirrored_contents(&t) + 8), 1);
-	disk_world_write(&w, "pair", pair(10, 0), SIZE);
-	assert_mended(&w, 9);
-	disk_world_free(&w);
+	/* An older version is accepted and copied without an upgrade. Version 0 is invalid. */
+	save(&fx, 7);
+	disk_fixture_write(&fx, "pair", make_contents(9, 1), SIZE);
+	repair_and_verify(&fx, 9);
+	assert_int_equal(read_seq(&fx, &with_seq, &file), 9);
+	assert_int_equal(get_u32(mirrored_contents(&file) + 8), 1);
+	disk_fixture_write(&fx, "pair", make_contents(10, 0), SIZE);
+	repair_and_verify(&fx, 9);
+	disk_fixture_free(&fx);
 }
 
-static void a_wrong_length_is_damage(void **state)
+static void wrong_length_counts_as_corruption(void **state)
 {
-	struct disk_world w;
+	struct disk_fixture fx;
 	struct disk_file *f;
 	struct err e;
-	struct mirrored_file t;
+	struct mirrored_file file;
 	int i;
 
 	(void)state;
-	disk_world_init(&w);
-	save(&w, 7);
+	disk_fixture_init(&fx);
+	save(&fx, 7);
 	for (i = 0; i < 2; i++) {
 		static const uint64_t sizes[] = { 0, 15, SIZE - 1, SIZE + 1 };
-		unsigned k;
+		unsigned format;
 
-		for (k = 0; k < 4; k++) {
+		for (format = 0; format < 4; format++) {
 			assert_int_equal(
-				w.disk->ops->open(w.disk, counted.names[i], DISK_WRITE, &f, &e), 0);
-			assert_int_equal(w.disk->ops->truncate(f, sizes[k], &e), 0);
-			w.disk->ops->close(f);
-			assert_int_equal(read_good(&w, &counted, &t), 7);
-			assert_int_not_equal(t.status[i], 0);
-			assert_mended(&w, 7);
+				fx.disk->ops->open(fx.disk, with_seq.names[i], DISK_WRITE, &f, &e),
+				0);
+			assert_int_equal(fx.disk->ops->truncate(f, sizes[format], &e), 0);
+			fx.disk->ops->close(f);
+			assert_int_equal(read_seq(&fx, &with_seq, &file), 7);
+			assert_int_not_equal(file.status[i], 0);
+			repair_and_verify(&fx, 7);
 		}
 	}
-	disk_world_free(&w);
+	disk_fixture_free(&fx);
 }
 
-static int no_read(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *got, struct err *e)
+static int failing_pread(struct disk_file *f, void *p, size_t n, uint64_t off, size_t *got,
+			 struct err *e)
 {
 	(void)f;
 	(void)p;
@@ -255,70 +261,70 @@ static int no_read(struct disk_file *f, void *p, size_t n, uint64_t off, size_t 
 	return err_set(e, ERR_IO, "read: injected");
 }
 
-/* It may be the newer one: no answer without it. */
-static void one_that_cannot_be_read_may_be_good(void **state)
+/* An unreadable copy might be the newer one, so the read fails. */
+static void read_error_is_not_treated_as_corruption(void **state)
 {
-	struct disk_world w;
+	struct disk_fixture fx;
 	struct disk_ops ops;
 	const struct disk_ops *real;
-	struct mirrored_file t;
+	struct mirrored_file file;
 	struct err e;
 
 	(void)state;
-	disk_world_init(&w);
-	save(&w, 7);
-	real = w.disk->ops;
+	disk_fixture_init(&fx);
+	save(&fx, 7);
+	real = fx.disk->ops;
 	ops = *real;
-	ops.pread = no_read;
-	w.disk->ops = &ops;
-	assert_int_equal(mirrored_read(&t, &counted, w.disk, &e), ERR_IO);
-	w.disk->ops = real;
-	assert_whole(&w, 7);
-	disk_world_free(&w);
+	ops.pread = failing_pread;
+	fx.disk->ops = &ops;
+	assert_int_equal(mirrored_read(&file, &with_seq, fx.disk, &e), ERR_IO);
+	fx.disk->ops = real;
+	assert_intact(&fx, 7);
+	disk_fixture_free(&fx);
 }
 
-static void power_went(void *arg)
+static void on_crash(void *arg)
 {
 	*(bool *)arg = true;
 }
 
-/* The power goes before each step of a write, and of the mending after it. */
-static void power_cuts_leave_the_old_or_the_new(void **state)
+/* The power fails before each step of a write, and then of the subsequent repair. */
+static void power_failure_leaves_old_or_new_contents(void **state)
 {
 	uint64_t n, m;
 
 	(void)state;
 	for (n = 1; n <= WRITE_STEPS + 1; n++) {
 		for (m = 1; m <= WRITE_STEPS / 2 + 1; m++) {
-			struct disk_world w;
-			bool frozen = false;
-			struct mirrored_file t;
+			struct disk_fixture fx;
+			bool crashed = false;
+			struct mirrored_file file;
 			struct err e;
 			uint64_t seq;
 
-			disk_world_init(&w);
-			save(&w, 7);
-			disk_sim_crash_at(w.ds, n, power_went, &frozen);
-			save(&w, 8);
-			disk_sim_crash_at(w.ds, 0, NULL, NULL);
-			assert_int_equal(frozen, n <= WRITE_STEPS);
-			disk_world_restart(&w);
-			seq = read_good(&w, &counted, &t);
+			disk_fixture_init(&fx);
+			save(&fx, 7);
+			disk_sim_crash_at(fx.ds, n, on_crash, &crashed);
+			save(&fx, 8);
+			disk_sim_crash_at(fx.ds, 0, NULL, NULL);
+			assert_int_equal(crashed, n <= WRITE_STEPS);
+			disk_fixture_restart(&fx);
+			seq = read_seq(&fx, &with_seq, &file);
 			assert_true(seq == 7 || seq == 8);
-			/* The first copy was durable: it is the new one. */
+			/* Once the first copy is durable, the new contents must be read. */
 			if (n > WRITE_STEPS / 2)
 				assert_int_equal(seq, 8);
-			disk_sim_crash_at(w.ds, m, power_went, &frozen);
-			assert_int_equal(mirrored_repair(&t, &e), 0);
-			disk_sim_crash_at(w.ds, 0, NULL, NULL);
-			disk_world_restart(&w);
-			assert_mended(&w, seq);
-			disk_world_free(&w);
+			disk_sim_crash_at(fx.ds, m, on_crash, &crashed);
+			assert_int_equal(mirrored_repair(&file, &e), 0);
+			disk_sim_crash_at(fx.ds, 0, NULL, NULL);
+			disk_fixture_restart(&fx);
+			repair_and_verify(&fx, seq);
+			disk_fixture_free(&fx);
 		}
 	}
 }
 
-static void failing_writes_leave_the_old_or_the_new(void **state)
+static void write_error_leaves_old_or_new_contents(void **state)
 {
 	static const int codes[] = { ERR_IO, ERR_NOSPACE };
 	unsigned c;
@@ -327,38 +333,39 @@ static void failing_writes_leave_the_old_or_the_new(void **state)
 	(void)state;
 	for (c = 0; c < 2; c++) {
 		for (n = 1; n <= WRITE_STEPS; n++) {
-			struct disk_world w;
-			struct mirrored_file t;
+			struct disk_fixture fx;
+			struct mirrored_file file;
 			struct err e;
 			uint64_t seq;
 
-			disk_world_init(&w);
-			save(&w, 7);
-			disk_sim_fail_at(w.ds, n, codes[c]);
-			assert_int_equal(mirrored_write(&counted, w.disk, pair(8, 3), &e),
-					 codes[c]);
-			disk_sim_fail_at(w.ds, 0, 0);
-			assert_int_equal(read_good(&w, &counted, &t), n == 1 ? 7 : 8);
-			/* The second is not begun before the first is durable. */
+			disk_fixture_init(&fx);
+			save(&fx, 7);
+			disk_sim_fail_at(fx.ds, n, codes[c]);
+			assert_int_equal(
+				mirrored_write(&with_seq, fx.disk, make_contents(8, 3), &e),
+				codes[c]);
+			disk_sim_fail_at(fx.ds, 0, 0);
+			assert_int_equal(read_seq(&fx, &with_seq, &file), n == 1 ? 7 : 8);
+			/* The second copy is not written until the first is durable. */
 			if (n <= WRITE_STEPS / 2)
-				assert_memory_equal(t.bytes[1], pair(7, 3), SIZE);
-			disk_world_restart(&w);
-			seq = read_good(&w, &counted, &t);
+				assert_memory_equal(file.bytes[1], make_contents(7, 3), SIZE);
+			disk_fixture_restart(&fx);
+			seq = read_seq(&fx, &with_seq, &file);
 			assert_true(seq == 7 || seq == 8);
-			assert_mended(&w, seq);
-			/* And of the mending. */
-			assert_true(disk_sim_flip(w.ds, "pair", 700, 3));
-			read_good(&w, &counted, &t);
-			disk_sim_fail_at(w.ds, 1 + n % 3, codes[c]);
-			assert_int_equal(mirrored_repair(&t, &e), codes[c]);
-			disk_sim_fail_at(w.ds, 0, 0);
-			assert_mended(&w, seq);
-			disk_world_free(&w);
+			repair_and_verify(&fx, seq);
+			/* The same error during a repair must be harmless too. */
+			assert_true(disk_sim_flip(fx.ds, "pair", 700, 3));
+			read_seq(&fx, &with_seq, &file);
+			disk_sim_fail_at(fx.ds, 1 + n % 3, codes[c]);
+			assert_int_equal(mirrored_repair(&file, &e), codes[c]);
+			disk_sim_fail_at(fx.ds, 0, 0);
+			repair_and_verify(&fx, seq);
+			disk_fixture_free(&fx);
 		}
 	}
 }
 
-static void each_byte_is_sealed(void **state)
+static void checked_header_covers_every_byte(void **state)
 {
 	uint8_t p[SIZE];
 	struct err e;
@@ -366,34 +373,34 @@ static void each_byte_is_sealed(void **state)
 	int rv;
 
 	(void)state;
-	memcpy(p, pair(7, 3), SIZE);
-	assert_int_equal(checked_header_verify(&form, p, SIZE, SIZE, &e), 0);
+	memcpy(p, make_contents(7, 3), SIZE);
+	assert_int_equal(checked_header_verify(&header_format, p, SIZE, SIZE, &e), 0);
 	for (i = 0; i < SIZE; i++) {
 		p[i] ^= 0x10;
-		rv = checked_header_verify(&form, p, SIZE, SIZE, &e);
+		rv = checked_header_verify(&header_format, p, SIZE, SIZE, &e);
 		assert_true(rv == ERR_FORMAT || rv == ERR_VERSION || rv == ERR_CHECKSUM);
 		p[i] ^= 0x10;
 	}
 	for (i = 0; i < SIZE; i++) {
-		assert_int_not_equal(checked_header_verify(&form, p, i, SIZE, &e), 0);
-		assert_int_not_equal(checked_header_verify(&form, p, i, i, &e), 0);
+		assert_int_not_equal(checked_header_verify(&header_format, p, i, SIZE, &e), 0);
+		assert_int_not_equal(checked_header_verify(&header_format, p, i, i, &e), 0);
 	}
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(nothing_there_is_said),
-		cmocka_unit_test(either_copy_is_enough),
-		cmocka_unit_test(whole_copies_are_left_alone),
-		cmocka_unit_test(two_bad_ones_are_said),
-		cmocka_unit_test(the_newer_one_counts),
-		cmocka_unit_test(a_newer_version_is_not_touched),
-		cmocka_unit_test(a_wrong_length_is_damage),
-		cmocka_unit_test(one_that_cannot_be_read_may_be_good),
-		cmocka_unit_test(power_cuts_leave_the_old_or_the_new),
-		cmocka_unit_test(failing_writes_leave_the_old_or_the_new),
-		cmocka_unit_test(each_byte_is_sealed),
+		cmocka_unit_test(missing_file_is_reported),
+		cmocka_unit_test(either_copy_is_repaired_from_the_other),
+		cmocka_unit_test(intact_copies_are_not_rewritten),
+		cmocka_unit_test(corruption_of_both_copies_is_reported),
+		cmocka_unit_test(higher_sequence_number_wins),
+		cmocka_unit_test(newer_format_version_is_rejected_unmodified),
+		cmocka_unit_test(wrong_length_counts_as_corruption),
+		cmocka_unit_test(read_error_is_not_treated_as_corruption),
+		cmocka_unit_test(power_failure_leaves_old_or_new_contents),
+		cmocka_unit_test(write_error_leaves_old_or_new_contents),
+		cmocka_unit_test(checked_header_covers_every_byte),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,6 @@
-/* Snapshots: the manifest's bytes, a folder made from an export, damage of any byte of
- * it, and what the journal makes of an INSTALL record. */
+/* Tests snapshots on a simulated disk: the manifest format, verification of received files, and the
+ * journal's install and repair records. A transfer is simulated by copying the exported files from
+ * the shard's generation 1 directory to generation 2. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "consensus/shard/fsm.h"
@@ -20,28 +21,28 @@
 #define GOLDEN "tests/golden/format/snapshot.manifest"
 #define SHARD 5
 
-struct world {
-	struct disk_world d;
+struct fixture {
+	struct disk_fixture d;
 	struct store *s;
 };
 
-static void world_init(struct world *w)
+static void fixture_init(struct fixture *fx)
 {
-	memset(w, 0, sizeof *w);
-	disk_world_init(&w->d);
+	memset(fx, 0, sizeof *fx);
+	disk_fixture_init(&fx->d);
 }
 
-static void world_free(struct world *w)
+static void fixture_free(struct fixture *fx)
 {
-	disk_world_free(&w->d);
+	disk_fixture_free(&fx->d);
 }
 
 /* ---- a store with a few segments ---------------------------------------------- */
 
-static struct store_config config(uint32_t incarnation)
+static struct store_config config(uint32_t generation)
 {
 	struct store_config cfg = { .shard = SHARD,
-				    .generation = incarnation,
+				    .generation = generation,
 				    .segment_bytes = 2000,
 				    .dirty_max_bytes = 1u << 20,
 				    .tail_cache_bytes = 1u << 20,
@@ -78,38 +79,38 @@ static void append(struct store *s, uint64_t index)
 	assert_int_equal(store_append(s, 3, index, recs, 2, &e), 0);
 }
 
-static void on_ckpt(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
+static void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
 {
 	(void)e;
 	(void)term;
 	(void)index;
 	assert_int_equal(status, 0);
-	((struct world *)arg)->d.done++;
+	((struct fixture *)arg)->d.done++;
 }
 
-static void checkpoint(struct world *w)
+static void checkpoint(struct fixture *fx)
 {
-	w->d.done = 0;
-	assert_int_equal(store_checkpoint(w->s, on_ckpt, w), 0);
-	while (!w->d.done)
-		sim_step(&w->d.sim, &(int){ 0 });
+	fx->d.done = 0;
+	assert_int_equal(store_checkpoint(fx->s, on_checkpoint, fx), 0);
+	while (!fx->d.done)
+		sim_step(&fx->d.sim, &(int){ 0 });
 }
 
-static void make(struct world *w, uint64_t entries)
+static void populate_store(struct fixture *fx, uint64_t entries)
 {
 	struct store_config cfg = config(1);
 	struct err e = { 0 };
 	uint64_t i;
 
-	assert_int_equal(store_open(&w->s, w->d.disk, &kv_mem, NULL, &cfg, &e), 0);
-	store_set_conf(w->s, 1, "the voters", 10);
+	assert_int_equal(store_open(&fx->s, fx->d.disk, &kv_mem, NULL, &cfg, &e), 0);
+	store_set_conf(fx->s, 1, "the voters", 10);
 	for (i = 2; i < 2 + entries; i++)
-		append(w->s, i);
-	checkpoint(w);
-	append(w->s, 2 + entries); /* behind the checkpoint: not part of it */
+		append(fx->s, i);
+	checkpoint(fx);
+	append(fx->s, 2 + entries); /* follows the checkpoint, so it is not in the snapshot */
 }
 
-static void copy_to(struct world *w, const char *from, struct disk *disk, const char *to,
+static void copy_to(struct fixture *fx, const char *from, struct disk *disk, const char *to,
 		    uint64_t n)
 {
 	struct disk_file *a, *b;
@@ -118,41 +119,41 @@ static void copy_to(struct world *w, const char *from, struct disk *disk, const 
 	struct iovec iov = { p, n };
 	size_t got;
 
-	assert_int_equal(w->d.disk->ops->open(w->d.disk, from, DISK_READ, &a, &e), 0);
+	assert_int_equal(fx->d.disk->ops->open(fx->d.disk, from, DISK_READ, &a, &e), 0);
 	assert_int_equal(disk->ops->open(disk, to, DISK_WRITE | DISK_CREATE, &b, &e), 0);
-	assert_int_equal(w->d.disk->ops->pread(a, p, n, 0, &got, &e), 0);
+	assert_int_equal(fx->d.disk->ops->pread(a, p, n, 0, &got, &e), 0);
 	assert_int_equal(got, n);
 	assert_int_equal(disk->ops->truncate(b, 0, &e), 0);
 	assert_int_equal(disk->ops->pwritev(b, &iov, 1, 0, &e), 0);
-	w->d.disk->ops->close(a);
+	fx->d.disk->ops->close(a);
 	disk->ops->close(b);
 	free(p);
 }
 
-static void copy(struct world *w, const char *from, const char *to, uint64_t n)
+static void copy(struct fixture *fx, const char *from, const char *to, uint64_t n)
 {
-	copy_to(w, from, w->d.disk, to, n);
+	copy_to(fx, from, fx->d.disk, to, n);
 }
 
-static void ship(struct world *w, const struct snap_manifest *m)
+static void transfer_snapshot(struct fixture *fx, const struct snap_manifest *m)
 {
 	struct err e = { 0 };
 	char from[96], to[96];
 	uint32_t f;
 
-	assert_int_equal(snap_dir_create(w->d.disk, SHARD, 2, &e), 0);
-	assert_int_equal(snap_dir_clear(w->d.disk, SHARD, 2, false, &e), 0);
+	assert_int_equal(snap_dir_create(fx->d.disk, SHARD, 2, &e), 0);
+	assert_int_equal(snap_dir_clear(fx->d.disk, SHARD, 2, false, &e), 0);
 	for (f = 0; f < snap_files(m); f++) {
 		snap_file_path(m, f, 1, from, sizeof from);
 		snap_file_path(m, f, 2, to, sizeof to);
 		if (snap_file_bytes(m, f))
-			copy(w, from, to, snap_file_bytes(m, f));
+			copy(fx, from, to, snap_file_bytes(m, f));
 	}
 }
 
-static int check(struct world *w, const struct snap_manifest *m)
+static int verify_snapshot(struct fixture *fx, const struct snap_manifest *m)
 {
-	struct snap_check *c = snap_check_new(w->d.disk, &kv_mem, NULL, m, 2);
+	struct snap_check *c = snap_check_new(fx->d.disk, &kv_mem, NULL, m, 2);
 	struct err e = { 0 };
 	bool done = false;
 	int rv = 0;
@@ -163,86 +164,88 @@ static int check(struct world *w, const struct snap_manifest *m)
 	return rv;
 }
 
-static void test_a_folder_from_an_export(void **state)
+static void test_exported_snapshot_opens_as_identical_store(void **state)
 {
 	struct store_config cfg = config(2);
 	struct snap_manifest m;
-	struct store_meta was;
+	struct store_meta expected;
 	struct store *s;
-	struct world w;
+	struct fixture fx;
 	struct err e = { 0 };
 	uint8_t a[32], b[32];
 	uint32_t len;
 	uint64_t i;
 
 	(void)state;
-	world_init(&w);
-	make(&w, 20);
-	assert_int_equal(snap_export(w.s, &m, &e), 0);
+	fixture_init(&fx);
+	populate_store(&fx, 20);
+	assert_int_equal(snap_export(fx.s, &m, &e), 0);
 	assert_int_equal(m.index, 21);
 	assert_int_equal(m.leaves, 40);
 	assert_true(m.n_segments > 3);
-	ship(&w, &m);
-	assert_int_equal(check(&w, &m), 0);
-	assert_int_equal(store_open(&s, w.d.disk, &kv_mem, NULL, &cfg, &e), 0);
+	transfer_snapshot(&fx, &m);
+	assert_int_equal(verify_snapshot(&fx, &m), 0);
+	assert_int_equal(store_open(&s, fx.d.disk, &kv_mem, NULL, &cfg, &e), 0);
 	assert_int_equal(store_meta(s)->applied_index, 21);
 	assert_int_equal(store_meta(s)->conf_len, 10);
 	assert_memory_equal(store_meta(s)->conf, "the voters", 10);
-	/* It goes on as the other one does. */
+	/* Appending the same entry gives the copy the same state as the original. */
 	append(s, 22);
 	store_root(s, a);
-	store_root(w.s, b);
+	store_root(fx.s, b);
 	assert_memory_equal(a, b, 32);
-	was = *store_meta(s);
-	assert_memory_equal(was.chain, store_meta(w.s)->chain, 32);
+	expected = *store_meta(s);
+	assert_memory_equal(expected.chain, store_meta(fx.s)->chain, 32);
 	for (i = 2; i <= 22; i++)
 		assert_non_null(row_get(s, 1, &i, 8, &len));
 	assert_int_equal(store_key_last(s, 1), 22);
 	store_close(s);
-	store_close(w.s);
+	store_close(fx.s);
 	snap_release(&m);
-	world_free(&w);
+	fixture_free(&fx);
 }
 
-/* Two segments are trimmed, the third is full of stubs. */
-static void retain(struct world *w)
+/* Trims two segments and redacts all records of the third. */
+static void trim_and_compact(struct fixture *fx)
 {
-	struct store_segment g;
+	struct store_segment segment;
 	struct compaction *r;
 	struct err e = { 0 };
 	uint8_t bits[100];
 	unsigned i;
 	bool done = false;
 
-	checkpoint(w);
+	checkpoint(fx);
 	for (i = 0; i < 2; i++) {
-		store_segment_info(w->s, 0, &g);
-		store_trim(w->s, g.base, g.end, g.end);
+		store_segment_info(fx->s, 0, &segment);
+		store_trim(fx->s, segment.base, segment.end, segment.end);
 	}
-	store_segment_info(w->s, 0, &g);
+	store_segment_info(fx->s, 0, &segment);
 	memset(bits, 0xff, sizeof bits);
-	store_mark_dead(w->s, g.base, 1, 0, bits, (uint32_t)(g.end - g.base + 7) / 8);
-	store_request_compaction(w->s, g.base, g.end, 1);
-	r = store_compaction_begin(w->s);
+	store_mark_dead(fx->s, segment.base, 1, 0, bits,
+			(uint32_t)(segment.end - segment.base + 7) / 8);
+	store_request_compaction(fx->s, segment.base, segment.end, 1);
+	r = store_compaction_begin(fx->s);
 	assert_non_null(r);
 	while (!done)
 		assert_int_equal(compaction_step(r, 1 << 20, &done, &e), 0);
-	assert_true(store_compaction_commit(w->s, r));
+	assert_true(store_compaction_commit(fx->s, r));
 	compaction_free(r);
-	checkpoint(w);
-	checkpoint(w);
+	checkpoint(fx);
+	checkpoint(fx);
 }
 
-static bool count_stub(void *arg, const struct record *r)
+static bool count_redacted(void *arg, const struct record *r)
 {
 	*(unsigned *)arg += r->flags & RECORD_REDACTED;
 	return true;
 }
 
-/* A header that is whole, with one bit of what was trimmed another. */
-static void tree_lies(struct world *w, const char *path, unsigned at)
+/* Flips a bit in the Merkle peaks that summarize the trimmed records in a segment header, and
+ * re-encodes the header so that its checksum is valid. */
+static void corrupt_merkle_peak(struct fixture *fx, const char *path, unsigned at)
 {
-	const struct disk_ops *ops = w->d.disk->ops;
+	const struct disk_ops *ops = fx->d.disk->ops;
 	uint8_t page[SEGMENT_HEADER];
 	struct iovec iov = { page, sizeof page };
 	struct segment_header h;
@@ -250,7 +253,7 @@ static void tree_lies(struct world *w, const char *path, unsigned at)
 	struct err e = { 0 };
 	size_t got;
 
-	assert_int_equal(ops->open(w->d.disk, path, DISK_WRITE, &f, &e), 0);
+	assert_int_equal(ops->open(fx->d.disk, path, DISK_WRITE, &f, &e), 0);
 	assert_int_equal(ops->pread(f, page, sizeof page, 0, &got, &e), 0);
 	assert_int_equal(segment_header_decode(&h, page, &e), 0);
 	assert_true(h.tree.n > at / 32);
@@ -260,152 +263,154 @@ static void tree_lies(struct world *w, const char *path, unsigned at)
 	ops->close(f);
 }
 
-static void test_a_trimmed_shard_goes_on_from_its_first_header(void **state)
+static void test_trimmed_snapshot_is_verified_from_first_segment_header(void **state)
 {
 	struct store_config cfg = config(2);
-	struct snap_manifest m, again;
+	struct snap_manifest m, round_trip;
 	struct buf b = BUF_INIT;
 	struct store *s;
-	struct world w;
+	struct fixture fx;
 	struct err e = { 0 };
-	uint8_t a[32], was[32];
-	unsigned stubs = 0, i;
+	uint8_t a[32], expected[32];
+	unsigned redacted = 0, i;
 	char path[96];
 
 	(void)state;
-	world_init(&w);
-	make(&w, 20);
-	retain(&w);
-	assert_int_equal(snap_export(w.s, &m, &e), 0);
-	assert_true(m.base > 0 && m.base == store_trim_offset(w.s));
+	fixture_init(&fx);
+	populate_store(&fx, 20);
+	trim_and_compact(&fx);
+	assert_int_equal(snap_export(fx.s, &m, &e), 0);
+	assert_true(m.base > 0 && m.base == store_trim_offset(fx.s));
 	snap_encode(&m, &b);
-	assert_int_equal(snap_decode(&again, b.data, b.len, &e), 0);
-	assert_int_equal(again.base, m.base);
-	snap_release(&again);
+	assert_int_equal(snap_decode(&round_trip, b.data, b.len, &e), 0);
+	assert_int_equal(round_trip.base, m.base);
+	snap_release(&round_trip);
 	buf_release(&b);
 	for (i = 0; i < 32 * (unsigned)__builtin_popcountll(m.base); i += 7) {
-		ship(&w, &m);
+		transfer_snapshot(&fx, &m);
 		snap_file_path(&m, 1, 2, path, sizeof path);
-		tree_lies(&w, path, i);
-		assert_int_equal(check(&w, &m), ERR_CORRUPT);
+		corrupt_merkle_peak(&fx, path, i);
+		assert_int_equal(verify_snapshot(&fx, &m), ERR_CORRUPT);
 	}
-	ship(&w, &m);
-	assert_int_equal(check(&w, &m), 0);
-	assert_int_equal(store_open(&s, w.d.disk, &kv_mem, NULL, &cfg, &e), 0);
+	transfer_snapshot(&fx, &m);
+	assert_int_equal(verify_snapshot(&fx, &m), 0);
+	assert_int_equal(store_open(&s, fx.d.disk, &kv_mem, NULL, &cfg, &e), 0);
 	assert_int_equal(store_trim_offset(s), m.base);
 	assert_int_equal(store_pending_deletes(s), 0);
-	assert_int_equal(store_read(s, m.base, UINT32_MAX, count_stub, &stubs, &e), 0);
-	assert_true(stubs > 0);
-	assert_int_equal(store_read(s, m.base - 1, 1, count_stub, &stubs, &e), ERR_TRUNCATED);
+	assert_int_equal(store_read(s, m.base, UINT32_MAX, count_redacted, &redacted, &e), 0);
+	assert_true(redacted > 0);
+	assert_int_equal(store_read(s, m.base - 1, 1, count_redacted, &redacted, &e),
+			 ERR_TRUNCATED);
 	append(s, 23);
-	append(w.s, 23);
+	append(fx.s, 23);
 	store_root(s, a);
-	store_root(w.s, was);
-	assert_memory_equal(a, was, 32);
+	store_root(fx.s, expected);
+	assert_memory_equal(a, expected, 32);
 	store_close(s);
-	store_close(w.s);
+	store_close(fx.s);
 	snap_release(&m);
-	world_free(&w);
+	fixture_free(&fx);
 }
 
-static void test_no_checkpoint_no_snapshot(void **state)
+static void test_export_requires_a_checkpoint(void **state)
 {
 	struct store_config cfg = config(1);
 	struct snap_manifest m;
-	struct world w;
+	struct fixture fx;
 	struct err e = { 0 };
 
 	(void)state;
-	world_init(&w);
-	assert_int_equal(store_open(&w.s, w.d.disk, &kv_mem, NULL, &cfg, &e), 0);
-	append(w.s, 2);
-	assert_int_equal(snap_export(w.s, &m, &e), ERR_NOT_FOUND);
-	store_close(w.s);
-	world_free(&w);
+	fixture_init(&fx);
+	assert_int_equal(store_open(&fx.s, fx.d.disk, &kv_mem, NULL, &cfg, &e), 0);
+	append(fx.s, 2);
+	assert_int_equal(snap_export(fx.s, &m, &e), ERR_NOT_FOUND);
+	store_close(fx.s);
+	fixture_free(&fx);
 }
 
-/* A bit anywhere in rows or segments is seen; in an index, which is derived, it
- * costs the index. */
-static void test_every_damage_is_seen(void **state)
+/* A flipped bit in the rows file or a segment fails verification. One in an index file does not,
+ * because the index can be rebuilt. */
+static void test_corruption_is_detected_throughout_the_files(void **state)
 {
 	struct snap_manifest m;
-	struct world w;
+	struct fixture fx;
 	struct err e = { 0 };
 	uint32_t f;
 	uint64_t off;
 
 	(void)state;
-	world_init(&w);
-	make(&w, 12);
-	assert_int_equal(snap_export(w.s, &m, &e), 0);
+	fixture_init(&fx);
+	populate_store(&fx, 12);
+	assert_int_equal(snap_export(fx.s, &m, &e), 0);
 	for (f = 0; f < snap_files(&m); f++) {
 		uint64_t size = snap_file_bytes(&m, f);
 
 		for (off = 0; off < size; off += 1 + size / 41) {
 			char path[96];
 
-			ship(&w, &m);
+			transfer_snapshot(&fx, &m);
 			snap_file_path(&m, f, 2, path, sizeof path);
-			assert_true(disk_sim_flip(w.d.ds, path, off, (unsigned)off % 8));
+			assert_true(disk_sim_flip(fx.d.ds, path, off, (unsigned)off % 8));
 			if (f && f % 2 == 0) {
-				assert_int_equal(check(&w, &m), 0);
+				assert_int_equal(verify_snapshot(&fx, &m), 0);
 				continue;
 			}
-			assert_int_equal(check(&w, &m), ERR_CORRUPT);
+			assert_int_equal(verify_snapshot(&fx, &m), ERR_CORRUPT);
 		}
 	}
-	store_close(w.s);
+	store_close(fx.s);
 	snap_release(&m);
-	world_free(&w);
+	fixture_free(&fx);
 }
 
-/* A manifest that promises something else than its files hold. */
-/* One pass finds every segment that must come again, and leaves the others. */
-static void test_all_that_is_bad_goes_at_once(void **state)
+/* One verification pass deletes every corrupt segment, so that all can be fetched again together,
+ * and keeps the intact ones. */
+static void test_verification_deletes_all_corrupt_segments(void **state)
 {
 	struct snap_manifest m;
 	struct disk_file *f;
-	struct world w;
+	struct fixture fx;
 	struct err e = { 0 };
 	char path[96];
 	uint32_t k;
 
 	(void)state;
-	world_init(&w);
-	make(&w, 40);
-	assert_int_equal(snap_export(w.s, &m, &e), 0);
+	fixture_init(&fx);
+	populate_store(&fx, 40);
+	assert_int_equal(snap_export(fx.s, &m, &e), 0);
 	assert_true(m.n_segments > 6);
-	ship(&w, &m);
+	transfer_snapshot(&fx, &m);
 	for (k = 1; k < m.n_segments; k += 2) {
 		snap_file_path(&m, 2 * k + 1, 2, path, sizeof path);
-		assert_true(disk_sim_flip(w.d.ds, path, m.segments[k].bytes / 2, 1));
+		assert_true(disk_sim_flip(fx.d.ds, path, m.segments[k].bytes / 2, 1));
 	}
-	assert_int_equal(check(&w, &m), ERR_CORRUPT);
+	assert_int_equal(verify_snapshot(&fx, &m), ERR_CORRUPT);
 	for (k = 0; k < m.n_segments; k++) {
 		snap_file_path(&m, 2 * k + 1, 2, path, sizeof path);
-		assert_int_equal(w.d.disk->ops->open(w.d.disk, path, DISK_READ, &f, NULL),
+		assert_int_equal(fx.d.disk->ops->open(fx.d.disk, path, DISK_READ, &f, NULL),
 				 k % 2 ? ERR_NOT_FOUND : 0);
 		if (k % 2 == 0)
-			w.d.disk->ops->close(f);
+			fx.d.disk->ops->close(f);
 	}
-	store_close(w.s);
+	store_close(fx.s);
 	snap_release(&m);
-	world_free(&w);
+	fixture_free(&fx);
 }
 
-static void test_another_manifest(void **state)
+/* Each iteration changes one manifest field, so that it no longer describes the files. */
+static void test_mismatched_manifest_is_rejected(void **state)
 {
 	struct snap_manifest m, other;
-	struct world w;
+	struct fixture fx;
 	struct err e = { 0 };
 	unsigned i;
 
 	(void)state;
-	world_init(&w);
-	make(&w, 12);
-	assert_int_equal(snap_export(w.s, &m, &e), 0);
+	fixture_init(&fx);
+	populate_store(&fx, 12);
+	assert_int_equal(snap_export(fx.s, &m, &e), 0);
 	for (i = 0; i < 7; i++) {
-		ship(&w, &m);
+		transfer_snapshot(&fx, &m);
 		other = m;
 		other.index += i == 0;
 		other.digest += i == 1;
@@ -414,16 +419,16 @@ static void test_another_manifest(void **state)
 		other.root[31] ^= i == 4;
 		other.leaves += i == 5;
 		other.conf[3] ^= i == 6;
-		assert_int_equal(check(&w, &other), ERR_CORRUPT);
+		assert_int_equal(verify_snapshot(&fx, &other), ERR_CORRUPT);
 	}
-	store_close(w.s);
+	store_close(fx.s);
 	snap_release(&m);
-	world_free(&w);
+	fixture_free(&fx);
 }
 
 /* ---- manifest ------------------------------------------------------------------- */
 
-static void test_manifest(void **state)
+static void test_manifest_encoding_and_validation(void **state)
 {
 	struct snap_segment segs[2] = {
 		{ .base = 0,
@@ -449,7 +454,7 @@ static void test_manifest(void **state)
 				   .n_segments = 2,
 				   .segments = segs };
 	struct snap_manifest got;
-	struct buf b = BUF_INIT, again = BUF_INIT;
+	struct buf b = BUF_INIT, round_trip = BUF_INIT;
 	struct err e = { 0 };
 	uint8_t want[1024];
 	size_t n, i;
@@ -473,9 +478,9 @@ static void test_manifest(void **state)
 	assert_memory_equal(want, b.data, n);
 	assert_int_equal(snap_decode(&got, b.data, b.len, &e), 0);
 	assert_int_equal(got.id, m.id);
-	snap_encode(&got, &again);
-	assert_int_equal(again.len, b.len);
-	assert_memory_equal(again.data, b.data, b.len);
+	snap_encode(&got, &round_trip);
+	assert_int_equal(round_trip.len, b.len);
+	assert_memory_equal(round_trip.data, b.data, b.len);
 	snap_release(&got);
 	for (i = 0; i < b.len; i++) {
 		b.data[i] ^= 1;
@@ -483,7 +488,7 @@ static void test_manifest(void **state)
 		b.data[i] ^= 1;
 		assert_true(snap_decode(&got, b.data, i, &e) < 0);
 	}
-	/* Whole, but it contradicts itself. */
+	/* The checksum is valid, but there is a gap between the segments. */
 	segs[1].base = segs[0].end = 29;
 	segs[1].base = 31;
 	buf_clear(&b);
@@ -495,13 +500,13 @@ static void test_manifest(void **state)
 	snap_encode(&m, &b);
 	assert_int_equal(snap_decode(&got, b.data, b.len, &e), 0);
 	snap_release(&got);
-	/* More rows than any state can have: sums of sizes would go round. */
+	/* An excessive size is rejected, because sums of file sizes would overflow. */
 	m.rows_bytes = UINT64_MAX;
 	buf_clear(&b);
 	snap_encode(&m, &b);
 	assert_int_equal(snap_decode(&got, b.data, b.len, &e), ERR_FORMAT);
 	buf_release(&b);
-	buf_release(&again);
+	buf_release(&round_trip);
 }
 
 /* ---- journal -------------------------------------------------------------------- */
@@ -515,24 +520,24 @@ static void on_fatal(void *arg, const struct err *e)
 
 static void on_written(struct journal_req *r)
 {
-	((struct world *)r->arg)->d.done++;
+	((struct fixture *)r->arg)->d.done++;
 }
 
-static void submit(struct world *w, struct journal *j, struct journal_req *r)
+static void submit(struct fixture *fx, struct journal *j, struct journal_req *r)
 {
 	r->shard = SHARD;
 	r->cb = on_written;
-	r->arg = w;
-	w->d.done = 0;
+	r->arg = fx;
+	fx->d.done = 0;
 	assert_int_equal(journal_submit(j, r), 0);
-	while (!w->d.done) {
+	while (!fx->d.done) {
 		journal_flush(j);
-		sim_step(&w->d.sim, &(int){ 0 });
+		sim_step(&fx->d.sim, &(int){ 0 });
 	}
 }
 
-static void entry_at(struct world *w, struct journal *j, uint64_t index, uint64_t term,
-		     uint32_t len)
+static void write_entry(struct fixture *fx, struct journal *j, uint64_t index, uint64_t term,
+			uint32_t len)
 {
 	struct entry *en = entry_new(SHARD, len);
 	struct journal_req r = { .entries = &en, .n_entries = 1 };
@@ -540,11 +545,11 @@ static void entry_at(struct world *w, struct journal *j, uint64_t index, uint64_
 	memset(entry_payload(en), 2, len);
 	en->index = index;
 	en->term = term;
-	submit(w, j, &r);
+	submit(fx, j, &r);
 	entry_unref(en);
 }
 
-static struct journal *reopen(struct world *w, struct journal *j)
+static struct journal *reopen(struct fixture *fx, struct journal *j)
 {
 	struct journal_config cfg = { .node_id = 2,
 				      .file_size = 256u << 10,
@@ -554,80 +559,80 @@ static struct journal *reopen(struct world *w, struct journal *j)
 
 	if (j)
 		journal_close(j);
-	assert_int_equal(journal_open(&j, w->d.disk, &w->d.sim.clock, &cfg, on_fatal, w, &e), 0);
+	assert_int_equal(journal_open(&j, fx->d.disk, &fx->d.sim.clock, &cfg, on_fatal, fx, &e), 0);
 	return j;
 }
 
-static void expect(const struct journal *j, uint32_t incarnation, uint64_t first, uint64_t last,
-		   uint64_t mark)
+static void assert_shard_state(const struct journal *j, uint32_t generation, uint64_t first,
+			       uint64_t last, uint64_t ckpt)
 {
 	const struct journal_shard *s = journal_shard(j, SHARD);
 
 	assert_false(s->faulty);
-	assert_int_equal(s->generation, incarnation);
+	assert_int_equal(s->generation, generation);
 	assert_int_equal(s->first_index, first);
 	assert_int_equal(s->last_index, last);
-	assert_int_equal(s->checkpoint_index, mark);
+	assert_int_equal(s->checkpoint_index, ckpt);
 	assert_int_equal(s->term, 4);
 	assert_int_equal(s->vote, 2);
 }
 
-/* Entries before it are void, also those with a greater index; what follows counts;
- * all of it after a restart too, and when its own file was used again. */
-static void test_install_record(void **state)
+/* An install record discards all earlier entries, even those with a higher index, and later entries
+ * follow it. This holds after a restart, and after the record's journal file has been recycled. */
+static void test_install_record_discards_earlier_entries(void **state)
 {
 	struct journal_req vote = { .has_vote = true, .term = 4, .vote = 2 };
 	struct journal_req install = { .install_generation = 2,
 				       .install_index = 100,
 				       .install_term = 4 };
 	struct journal *j;
-	struct world w;
+	struct fixture fx;
 	uint64_t i;
 
 	(void)state;
-	world_init(&w);
-	j = reopen(&w, NULL);
-	submit(&w, j, &vote);
+	fixture_init(&fx);
+	j = reopen(&fx, NULL);
+	submit(&fx, j, &vote);
 	for (i = 1; i <= 110; i++)
-		entry_at(&w, j, i, 3, 100);
-	submit(&w, j, &install);
-	expect(j, 2, 101, 100, 100);
+		write_entry(&fx, j, i, 3, 100);
+	submit(&fx, j, &install);
+	assert_shard_state(j, 2, 101, 100, 100);
 	assert_int_equal(journal_term(j, SHARD, 105), 0);
-	j = reopen(&w, j);
-	expect(j, 2, 101, 100, 100);
+	j = reopen(&fx, j);
+	assert_shard_state(j, 2, 101, 100, 100);
 	for (i = 101; i <= 104; i++)
-		entry_at(&w, j, i, 4, 100);
-	expect(j, 2, 101, 104, 100);
-	j = reopen(&w, j);
-	expect(j, 2, 101, 104, 100);
+		write_entry(&fx, j, i, 4, 100);
+	assert_shard_state(j, 2, 101, 104, 100);
+	j = reopen(&fx, j);
+	assert_shard_state(j, 2, 101, 104, 100);
 	assert_int_equal(journal_term(j, SHARD, 103), 4);
 	for (i = 105; i <= 1200; i++) {
-		struct journal_req mark = { .has_checkpoint = true,
+		struct journal_req ckpt = { .has_checkpoint = true,
 					    .checkpoint_index = i,
 					    .checkpoint_term = 4 };
 
-		entry_at(&w, j, i, 4, 3000);
+		write_entry(&fx, j, i, 4, 3000);
 		if (i % 20 == 0)
-			submit(&w, j, &mark);
+			submit(&fx, j, &ckpt);
 	}
 	assert_true(journal_shard(j, SHARD)->first_index > 200);
 	i = journal_shard(j, SHARD)->first_index;
-	j = reopen(&w, j);
-	expect(j, 2, i, 1200, 1200);
-	/* And once more. */
+	j = reopen(&fx, j);
+	assert_shard_state(j, 2, i, 1200, 1200);
+	/* A second install replaces the first. */
 	install.install_generation = 3;
 	install.install_index = 5000;
-	submit(&w, j, &install);
-	j = reopen(&w, j);
-	expect(j, 3, 5001, 5000, 5000);
+	submit(&fx, j, &install);
+	j = reopen(&fx, j);
+	assert_shard_state(j, 3, 5001, 5000, 5000);
 	journal_close(j);
-	world_free(&w);
+	fixture_free(&fx);
 }
 
-/* What was promised stays, whatever folder it is applied to. */
-static void test_repair_record(void **state)
+/* A repair record switches to a new directory generation but keeps the entries and the vote. */
+static void test_repair_record_keeps_entries_and_vote(void **state)
 {
-	struct journal_req mark = { .has_checkpoint = true,
+	struct journal_req ckpt = { .has_checkpoint = true,
 				    .checkpoint_index = 50,
 				    .checkpoint_term = 3 };
 	struct journal_req vote = { .has_vote = true, .term = 4, .vote = 2 };
@@ -641,48 +646,48 @@ static void test_repair_record(void **state)
 				       .install_index = 20,
 				       .install_term = 3 };
 	struct journal *j;
-	struct world w;
+	struct fixture fx;
 	uint64_t i;
 
 	(void)state;
-	world_init(&w);
-	j = reopen(&w, NULL);
-	submit(&w, j, &vote);
-	/* One of the past does not undo it. */
-	submit(&w, j, &install);
+	fixture_init(&fx);
+	j = reopen(&fx, NULL);
+	submit(&fx, j, &vote);
+	/* Replaying this earlier install during recovery must not undo the repair. */
+	submit(&fx, j, &install);
 	for (i = 21; i <= 110; i++)
-		entry_at(&w, j, i, 3, 100);
-	submit(&w, j, &mark);
-	submit(&w, j, &repair);
+		write_entry(&fx, j, i, 3, 100);
+	submit(&fx, j, &ckpt);
+	submit(&fx, j, &repair);
 	for (i = 0; i < 2; i++) {
-		expect(j, 2, 21, 110, 80);
+		assert_shard_state(j, 2, 21, 110, 80);
 		assert_int_equal(journal_term(j, SHARD, 110), 3);
 		assert_int_equal(journal_shard(j, SHARD)->checkpoint_term, 3);
-		j = reopen(&w, j);
+		j = reopen(&fx, j);
 	}
-	/* Not when headers of later files say it either. */
+	/* The repair persists after its file is recycled and only file headers record it. */
 	for (i = 111; i <= 1200; i++) {
-		struct journal_req more = { .has_checkpoint = true,
-					    .checkpoint_index = i,
-					    .checkpoint_term = 4 };
+		struct journal_req next_ckpt = { .has_checkpoint = true,
+						 .checkpoint_index = i,
+						 .checkpoint_term = 4 };
 
-		entry_at(&w, j, i, 4, 3000);
+		write_entry(&fx, j, i, 4, 3000);
 		if (i % 20 == 0)
-			submit(&w, j, &more);
+			submit(&fx, j, &next_ckpt);
 	}
 	i = journal_shard(j, SHARD)->first_index;
 	assert_true(i > 200);
-	j = reopen(&w, j);
-	expect(j, 2, i, 1200, 1200);
+	j = reopen(&fx, j);
+	assert_shard_state(j, 2, i, 1200, 1200);
 	journal_close(j);
-	world_free(&w);
+	fixture_free(&fx);
 }
 
-/* What waits in the queue is void with it, and comes back all the same. */
-static void test_install_voids_the_queue(void **state)
+/* An install discards the shard's queued requests, but their callbacks still run. */
+static void test_install_discards_queued_requests(void **state)
 {
 	struct journal_req vote = { .has_vote = true, .term = 4, .vote = 2 };
-	struct journal_req wait[2] = { { .shard = SHARD }, { .shard = SHARD } };
+	struct journal_req queued[2] = { { .shard = SHARD }, { .shard = SHARD } };
 	struct journal_req install = { .shard = SHARD,
 				       .install_generation = 2,
 				       .install_index = 100,
@@ -690,56 +695,56 @@ static void test_install_voids_the_queue(void **state)
 				       .cb = on_written };
 	struct entry *en[2];
 	struct journal *j;
-	struct world w;
+	struct fixture fx;
 	unsigned i;
 
 	(void)state;
-	world_init(&w);
-	j = reopen(&w, NULL);
-	submit(&w, j, &vote);
-	entry_at(&w, j, 1, 3, 100);
-	w.d.done = 0;
+	fixture_init(&fx);
+	j = reopen(&fx, NULL);
+	submit(&fx, j, &vote);
+	write_entry(&fx, j, 1, 3, 100);
+	fx.d.done = 0;
 	for (i = 0; i < 2; i++) {
 		en[i] = entry_new(SHARD, 50);
 		memset(entry_payload(en[i]), 2, 50);
 		en[i]->index = 2 + i;
 		en[i]->term = 4;
-		wait[i].entries = &en[i];
-		wait[i].n_entries = 1;
-		wait[i].truncate_from = i ? 0 : 2;
-		wait[i].cb = on_written;
-		wait[i].arg = &w;
-		assert_int_equal(journal_submit(j, &wait[i]), 0);
+		queued[i].entries = &en[i];
+		queued[i].n_entries = 1;
+		queued[i].truncate_from = i ? 0 : 2;
+		queued[i].cb = on_written;
+		queued[i].arg = &fx;
+		assert_int_equal(journal_submit(j, &queued[i]), 0);
 	}
-	install.arg = &w;
+	install.arg = &fx;
 	assert_int_equal(journal_submit(j, &install), 0);
-	while (w.d.done < 3) {
+	while (fx.d.done < 3) {
 		journal_flush(j);
-		sim_step(&w.d.sim, &(int){ 0 });
+		sim_step(&fx.d.sim, &(int){ 0 });
 	}
 	for (i = 0; i < 2; i++)
 		entry_unref(en[i]);
 	assert_true(journal_idle(j));
-	expect(j, 2, 101, 100, 100);
-	j = reopen(&w, j);
-	expect(j, 2, 101, 100, 100);
+	assert_shard_state(j, 2, 101, 100, 100);
+	j = reopen(&fx, j);
+	assert_shard_state(j, 2, 101, 100, 100);
 	journal_close(j);
-	world_free(&w);
+	fixture_free(&fx);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_manifest),
-		cmocka_unit_test(test_a_folder_from_an_export),
-		cmocka_unit_test(test_a_trimmed_shard_goes_on_from_its_first_header),
-		cmocka_unit_test(test_no_checkpoint_no_snapshot),
-		cmocka_unit_test(test_every_damage_is_seen),
-		cmocka_unit_test(test_all_that_is_bad_goes_at_once),
-		cmocka_unit_test(test_another_manifest),
-		cmocka_unit_test(test_install_record),
-		cmocka_unit_test(test_repair_record),
-		cmocka_unit_test(test_install_voids_the_queue),
+		cmocka_unit_test(test_manifest_encoding_and_validation),
+		cmocka_unit_test(test_exported_snapshot_opens_as_identical_store),
+		cmocka_unit_test(test_trimmed_snapshot_is_verified_from_first_segment_header),
+		cmocka_unit_test(test_export_requires_a_checkpoint),
+		cmocka_unit_test(test_corruption_is_detected_throughout_the_files),
+		cmocka_unit_test(test_verification_deletes_all_corrupt_segments),
+		cmocka_unit_test(test_mismatched_manifest_is_rejected),
+		cmocka_unit_test(test_install_record_discards_earlier_entries),
+		cmocka_unit_test(test_repair_record_keeps_entries_and_vote),
+		cmocka_unit_test(test_install_discards_queued_requests),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

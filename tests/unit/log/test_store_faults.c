@@ -1,6 +1,6 @@
-/* A store whose disk fails, at each operation of appends and of a checkpoint: a
- * failure is never swallowed, a full disk in the commit costs nothing, and what a
- * checkpoint called durable is there afterwards. */
+/* Injects a disk error at each operation of a store's appends and checkpoints, on a simulated disk.
+ * Every error must be reported, and completed checkpoints must survive. A full disk is recoverable
+ * only if it occurs in the checkpoint's final key-value commit. */
 #include "log/store/store.h"
 #include "tests/lib/disk_sim.h"
 #include "tests/lib/kv_mem.h"
@@ -20,63 +20,64 @@ static struct {
 	struct store_config cfg;
 	struct store *store;
 	uint64_t index;
-	int done, status; /* of the last checkpoint */
-	char why[160];
-} w;
+	int done, status; /* number of finished checkpoints, and the result of the last one */
+	char error[160];
+} fx;
 
-static void settle(void)
+static void run_until_idle(void)
 {
 	int owner;
 
-	while (sim_step(&w.sim, &owner))
+	while (sim_step(&fx.sim, &owner))
 		;
 }
 
-static void start(void)
+static void open_store(void)
 {
 	struct err e;
 
-	assert_int_equal(store_open(&w.store, disk_sim_start(w.ds), &kv_mem, NULL, &w.cfg, &e), 0);
-	w.index = store_meta(w.store)->applied_index;
+	assert_int_equal(store_open(&fx.store, disk_sim_start(fx.ds), &kv_mem, NULL, &fx.cfg, &e),
+			 0);
+	fx.index = store_meta(fx.store)->applied_index;
 }
 
 static int setup(void **state)
 {
 	(void)state;
-	memset(&w, 0, sizeof w);
-	sim_init(&w.sim, 1);
-	w.ds = disk_sim_new(&w.sim, 0, 1, &disk_sim_fast);
-	w.cfg = (struct store_config){ .shard = 7,
-				       .segment_bytes = 16u << 10,
-				       .dirty_max_bytes = 1u << 20,
-				       .tail_cache_bytes = 16u << 10,
-				       .row_cache_max = 8 };
-	start();
+	memset(&fx, 0, sizeof fx);
+	sim_init(&fx.sim, 1);
+	fx.ds = disk_sim_new(&fx.sim, 0, 1, &disk_sim_fast);
+	fx.cfg = (struct store_config){ .shard = 7,
+					.segment_bytes = 16u << 10,
+					.dirty_max_bytes = 1u << 20,
+					.tail_cache_bytes = 16u << 10,
+					.row_cache_max = 8 };
+	open_store();
 	return 0;
 }
 
-static void stop(void)
+static void close_store(void)
 {
-	disk_sim_fail_at(w.ds, 0, 0);
-	disk_sim_kill(w.ds);
-	store_close(w.store);
-	settle();
+	disk_sim_fail_at(fx.ds, 0, 0);
+	disk_sim_kill(fx.ds);
+	store_close(fx.store);
+	run_until_idle();
 }
 
 static int teardown(void **state)
 {
 	(void)state;
-	stop();
-	disk_sim_free(w.ds);
-	sim_release(&w.sim);
+	close_store();
+	disk_sim_free(fx.ds);
+	sim_release(&fx.sim);
 	return 0;
 }
 
-/* The entry after the last; the same bytes whenever it is made. */
+/* Appends the next entry. Its contents depend only on its index, so it can be replayed. */
 static int append(struct err *e)
 {
 	struct record recs[BATCH];
-	uint64_t index = w.index + 1, i;
+	uint64_t index = fx.index + 1, i;
 	uint8_t key[8] = { 0 }, *row;
 
 	memset(recs, 0, sizeof recs);
@@ -94,17 +95,17 @@ static int append(struct err *e)
 		r->payload_len = 24;
 	}
 	key[0] = (uint8_t)(index % 50);
-	row = row_put(w.store, 5, key, 8, 16);
+	row = row_put(fx.store, 5, key, 8, 16);
 	memcpy(row, &index, 8);
-	w.index = index;
-	return store_append(w.store, 1, index, recs, BATCH, e);
+	fx.index = index;
+	return store_append(fx.store, 1, index, recs, BATCH, e);
 }
 
 static void append_to(uint64_t index)
 {
 	struct err e = { 0 };
 
-	while (w.index < index)
+	while (fx.index < index)
 		if (append(&e))
 			fail_msg("%s", e.msg);
 }
@@ -112,24 +113,24 @@ static void append_to(uint64_t index)
 static void on_done(void *arg, int status, uint64_t index, uint64_t term, const struct err *e)
 {
 	(void)arg;
-	assert_int_equal(index, w.index);
+	assert_int_equal(index, fx.index);
 	assert_int_equal(term, 1);
-	w.done++;
-	w.status = status;
+	fx.done++;
+	fx.status = status;
 	if (status) {
 		assert_non_null(e);
-		snprintf(w.why, sizeof w.why, "%.*s", (int)sizeof w.why - 1, e->msg);
+		snprintf(fx.error, sizeof fx.error, "%.*s", (int)sizeof fx.error - 1, e->msg);
 	}
 }
 
 static int checkpoint(void)
 {
-	int before = w.done;
+	int before = fx.done;
 
-	assert_int_equal(store_checkpoint(w.store, on_done, NULL), 0);
-	settle();
-	assert_int_equal(w.done, before + 1);
-	return w.status;
+	assert_int_equal(store_checkpoint(fx.store, on_done, NULL), 0);
+	run_until_idle();
+	assert_int_equal(fx.done, before + 1);
+	return fx.status;
 }
 
 static bool count_record(void *arg, const struct record *r)
@@ -141,24 +142,24 @@ static bool count_record(void *arg, const struct record *r)
 	return true;
 }
 
-/* After the power went: the store is as of entry `index`, whole. */
-static void reopened_at(uint64_t index)
+/* Simulates a power failure, reopens the store and checks that it is intact up to `index`. */
+static void crash_and_expect_index(uint64_t index)
 {
 	uint64_t n = 0;
 	struct err e;
 
-	disk_sim_fail_at(w.ds, 0, 0);
-	disk_sim_crash(w.ds);
-	store_close(w.store);
-	settle();
-	start();
-	assert_int_equal(w.index, index);
-	assert_int_equal(store_meta(w.store)->next_offset, index * BATCH);
-	assert_int_equal(store_read(w.store, 0, UINT32_MAX, count_record, &n, &e), 0);
+	disk_sim_fail_at(fx.ds, 0, 0);
+	disk_sim_crash(fx.ds);
+	store_close(fx.store);
+	run_until_idle();
+	open_store();
+	assert_int_equal(fx.index, index);
+	assert_int_equal(store_meta(fx.store)->next_offset, index * BATCH);
+	assert_int_equal(store_read(fx.store, 0, UINT32_MAX, count_record, &n, &e), 0);
 	assert_int_equal(n, index * BATCH);
 }
 
-static void test_each_step_of_a_checkpoint_fails(void **state)
+static void test_io_error_at_each_checkpoint_step_is_reported(void **state)
 {
 	uint64_t n;
 
@@ -166,47 +167,47 @@ static void test_each_step_of_a_checkpoint_fails(void **state)
 		append_to(BATCHES);
 		assert_int_equal(checkpoint(), 0);
 		append_to(2 * BATCHES);
-		disk_sim_fail_at(w.ds, n, ERR_IO);
+		disk_sim_fail_at(fx.ds, n, ERR_IO);
 		if (!checkpoint())
-			break; /* it has fewer than n */
-		assert_int_equal(w.status, ERR_IO);
-		assert_non_null(strstr(w.why, "injected"));
-		/* The process ends; what the first one made durable is there. */
-		reopened_at(BATCHES);
+			break; /* the checkpoint needed fewer than n operations */
+		assert_int_equal(fx.status, ERR_IO);
+		assert_non_null(strstr(fx.error, "injected"));
+		/* After a restart, the store is at the first checkpoint. */
+		crash_and_expect_index(BATCHES);
 		teardown(state);
 		setup(state);
 	}
-	assert_true(n > 5); /* the tree, segments, names, the commit */
-	reopened_at(2 * BATCHES);
+	assert_true(n > 5); /* Merkle tree, segments, directories and the commit */
+	crash_and_expect_index(2 * BATCHES);
 }
 
-static void test_a_full_disk_is_survived_only_in_the_commit(void **state)
+static void test_full_disk_is_recoverable_only_during_commit(void **state)
 {
 	unsigned survived = 0;
 	uint64_t n;
 
 	for (n = 1;; n++) {
 		append_to(BATCHES);
-		disk_sim_fail_at(w.ds, n, ERR_NOSPACE);
+		disk_sim_fail_at(fx.ds, n, ERR_NOSPACE);
 		if (!checkpoint())
 			break;
-		if (w.status == ERR_NOSPACE) {
+		if (fx.status == ERR_NOSPACE) {
 			survived++;
-			/* Nothing is forgotten: the next one has it all. */
+			/* The next checkpoint includes the changes that failed to commit. */
 			append_to(BATCHES + 5);
 			assert_int_equal(checkpoint(), 0);
-			reopened_at(BATCHES + 5);
+			crash_and_expect_index(BATCHES + 5);
 		} else {
-			assert_int_equal(w.status, ERR_IO);
+			assert_int_equal(fx.status, ERR_IO);
 		}
 		teardown(state);
 		setup(state);
 	}
 	assert_int_equal(survived, 1);
-	reopened_at(BATCHES);
+	crash_and_expect_index(BATCHES);
 }
 
-static void test_each_write_of_an_append_fails(void **state)
+static void test_io_error_at_each_append_write_is_reported(void **state)
 {
 	uint64_t n;
 
@@ -215,17 +216,17 @@ static void test_each_write_of_an_append_fails(void **state)
 
 		append_to(3);
 		assert_int_equal(checkpoint(), 0);
-		disk_sim_fail_at(w.ds, n, ERR_IO);
-		while (w.index < BATCHES && !append(&e))
+		disk_sim_fail_at(fx.ds, n, ERR_IO);
+		while (fx.index < BATCHES && !append(&e))
 			;
-		if (w.index == BATCHES && !e.code)
+		if (fx.index == BATCHES && !e.code)
 			break;
 		assert_int_equal(e.code, ERR_IO);
 		assert_non_null(strstr(e.msg, "injected"));
-		reopened_at(3);
-		append_to(BATCHES); /* the journal has them */
+		crash_and_expect_index(3);
+		append_to(BATCHES); /* replay the entries, as the journal would */
 		assert_int_equal(checkpoint(), 0);
-		reopened_at(BATCHES);
+		crash_and_expect_index(BATCHES);
 		teardown(state);
 		setup(state);
 	}
@@ -235,12 +236,12 @@ static void test_each_write_of_an_append_fails(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(test_each_step_of_a_checkpoint_fails, setup,
-						teardown),
-		cmocka_unit_test_setup_teardown(test_a_full_disk_is_survived_only_in_the_commit,
+		cmocka_unit_test_setup_teardown(test_io_error_at_each_checkpoint_step_is_reported,
 						setup, teardown),
-		cmocka_unit_test_setup_teardown(test_each_write_of_an_append_fails, setup,
-						teardown),
+		cmocka_unit_test_setup_teardown(test_full_disk_is_recoverable_only_during_commit,
+						setup, teardown),
+		cmocka_unit_test_setup_teardown(test_io_error_at_each_append_write_is_reported,
+						setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,5 @@
-/* Fields of up- and downloads: ranges of every odd shape, metadata and checksums of tus. */
+/* Tests the parsing of HTTP headers for media transfers: Range for downloads, and the metadata and
+ * checksum headers of the tus resumable upload protocol. */
 #include "base/codec/base64.h"
 #include "media/range.h"
 #include "media/tus.h"
@@ -10,14 +11,14 @@
 
 #include <cmocka.h>
 
-static void test_ranges(void **state)
+static void test_range_header_parsing(void **state)
 {
 	static const struct {
 		const char *s;
 		uint64_t size;
 		enum range want;
 		uint64_t from, len;
-	} rows[] = {
+	} cases[] = {
 		{ NULL, 10, RANGE_ALL, 0, 10 },
 		{ "bytes=0-0", 10, RANGE_PART, 0, 1 },
 		{ "bytes=2-4", 10, RANGE_PART, 2, 3 },
@@ -47,16 +48,17 @@ static void test_ranges(void **state)
 	unsigned i;
 
 	(void)state;
-	for (i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+	for (i = 0; i < sizeof cases / sizeof cases[0]; i++) {
 		uint64_t from, len;
 
-		if (range_parse(rows[i].s, rows[i].size, &from, &len) != rows[i].want ||
-		    from != rows[i].from || len != rows[i].len)
-			fail_msg("%s of %d", rows[i].s, (int)rows[i].size);
+		if (range_parse(cases[i].s, cases[i].size, &from, &len) != cases[i].want ||
+		    from != cases[i].from || len != cases[i].len)
+			fail_msg("wrong result for %s with size %d", cases[i].s,
+				 (int)cases[i].size);
 	}
 }
 
-static void test_base64(void **state)
+static void test_padded_base64_is_strict(void **state)
 {
 	static const char *const good[] = { "", "Zg==", "Zm8=", "Zm9v", "+/+/" };
 	static const char *const bad[] = { "Z",	   "Zg",       "Zg=",  "Zh==",	"Zm9=",
@@ -66,29 +68,30 @@ static void test_base64(void **state)
 
 	(void)state;
 	for (i = 0; i < sizeof good / sizeof *good; i++) {
-		struct buf again = BUF_INIT;
+		struct buf reencoded = BUF_INIT;
 
 		buf_clear(&b);
 		assert_true(base64_get(&b, good[i], strlen(good[i])));
-		base64_put(&again, b.data, b.len);
-		assert_int_equal(again.len, strlen(good[i]));
-		assert_memory_equal(again.data ? (char *)again.data : "", good[i], again.len);
-		buf_release(&again);
+		base64_put(&reencoded, b.data, b.len);
+		assert_int_equal(reencoded.len, strlen(good[i]));
+		assert_memory_equal(reencoded.data ? (char *)reencoded.data : "", good[i],
+				    reencoded.len);
+		buf_release(&reencoded);
 	}
 	for (i = 0; i < sizeof bad / sizeof *bad; i++)
 		if (base64_get(&b, bad[i], strlen(bad[i])))
-			fail_msg("%s", bad[i]);
+			fail_msg("%s was accepted", bad[i]);
 	buf_release(&b);
 }
 
 #define ZEROS "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 
-static void test_metadata(void **state)
+static void test_tus_metadata_parsing(void **state)
 {
 	static const struct {
 		const char *s;
-		bool good, has;
-	} rows[] = {
+		bool good, has_digest;
+	} cases[] = {
 		{ "digest " ZEROS, true, true },
 		{ "filename YQ==,digest " ZEROS ",private", true, true },
 		{ "filename YQ==, digest " ZEROS, true, true },
@@ -107,26 +110,26 @@ static void test_metadata(void **state)
 	uint8_t digest[32];
 	struct buf b = BUF_INIT;
 	unsigned i;
-	bool has;
+	bool has_digest;
 
 	(void)state;
-	for (i = 0; i < sizeof rows / sizeof *rows; i++) {
-		bool good = tus_parse_metadata(rows[i].s, digest, &has);
+	for (i = 0; i < sizeof cases / sizeof *cases; i++) {
+		bool good = tus_parse_metadata(cases[i].s, digest, &has_digest);
 
-		if (good != rows[i].good || (good && has != rows[i].has))
-			fail_msg("%s", rows[i].s);
+		if (good != cases[i].good || (good && has_digest != cases[i].has_digest))
+			fail_msg("wrong result for %s", cases[i].s);
 	}
-	/* As python3-tuspy has it, which takes texts. */
+	/* The digest may also be hex text, because python3-tuspy can send only strings. */
 	buf_puts(&b, "digest ");
 	base64_put(&b, "00112233445566778899aabbccddeeff00112233445566778899AABBCCDDEEFF", 64);
 	buf_u8(&b, 0);
-	assert_true(tus_parse_metadata((char *)b.data, digest, &has) && has);
+	assert_true(tus_parse_metadata((char *)b.data, digest, &has_digest) && has_digest);
 	assert_int_equal(digest[1], 0x11);
 	assert_int_equal(digest[31], 0xff);
 	buf_release(&b);
 }
 
-static void test_checksums_and_numbers(void **state)
+static void test_tus_checksums_numbers_and_dates(void **state)
 {
 	struct tus_checksum c;
 	char date[32];
@@ -154,10 +157,10 @@ static void test_checksums_and_numbers(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_ranges),
-		cmocka_unit_test(test_base64),
-		cmocka_unit_test(test_metadata),
-		cmocka_unit_test(test_checksums_and_numbers),
+		cmocka_unit_test(test_range_header_parsing),
+		cmocka_unit_test(test_padded_base64_is_strict),
+		cmocka_unit_test(test_tus_metadata_parsing),
+		cmocka_unit_test(test_tus_checksums_numbers_and_dates),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

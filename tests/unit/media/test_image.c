@@ -1,13 +1,12 @@
-/* What surrounds the decoding of pictures: hashes, first bytes, and the call of
- * quipu-image, as a real process.  What that makes of pictures is told in
- * tests/scenario/test_image.py. */
+/* Tests the support code for images: BlurHash, content type sniffing, object IDs, and running
+ * quipu-image as a child process. tests/scenario/test_image.py tests the conversion itself. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the headers that it needs */
+/* cmocka.h must follow the standard headers. */
 #include <cmocka.h>
 
 #include "media/image.h"
@@ -28,7 +27,7 @@ static uint8_t pixel(unsigned formula, unsigned x, unsigned y, unsigned k)
 	switch (formula) {
 	case 0:
 		return 255;
-	case 1: /* slopes */
+	case 1: /* gradients */
 		return (uint8_t)(k == 0 ? x * 4 : k == 1 ? y * 4 : 128);
 	case 2: /* noise */
 		return (uint8_t)(x * 37 + y * 91 + k * 53 + x * y * 7);
@@ -37,14 +36,14 @@ static uint8_t pixel(unsigned formula, unsigned x, unsigned y, unsigned k)
 	}
 }
 
-/* Hashes of pictures that a formula makes, by the authors' own encoder in C (Debian's
- * python3-blurhash 1.1.4).  That of npm forgets the signs in field 2. */
-static void the_same_hash_as_its_authors(void **state)
+/* The expected hashes come from the reference C encoder (Debian's python3-blurhash 1.1.4). The npm
+ * encoder differs, because it mishandles negative values in the second field (maximum AC). */
+static void blurhash_matches_reference_encoder(void **state)
 {
 	static const struct {
 		unsigned formula, width, height, nx, ny;
 		const char *hash;
-	} rows[] = {
+	} cases[] = {
 		{ 0, 8, 8, 4, 3, "LfTSUA~qfQ~q~qt7fQt7fQfQfQfQ" },
 		{ 1, 64, 48, 4, 3, "L#HKCj2Y$5Sgmsazjtf7g0fQfQfQ" },
 		{ 1, 48, 64, 3, 4, "T#C[5QFvsUhpazfQgcfjfQi~a|fQ" },
@@ -62,28 +61,28 @@ static void the_same_hash_as_its_authors(void **state)
 	unsigned i, x, y, k;
 
 	(void)state;
-	for (i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+	for (i = 0; i < sizeof cases / sizeof cases[0]; i++) {
 		p = rgb;
-		for (y = 0; y < rows[i].height; y++)
-			for (x = 0; x < rows[i].width; x++)
+		for (y = 0; y < cases[i].height; y++)
+			for (x = 0; x < cases[i].width; x++)
 				for (k = 0; k < 3; k++)
-					*p++ = pixel(rows[i].formula, x, y, k);
-		blurhash(out, rgb, rows[i].width, rows[i].height, rows[i].nx, rows[i].ny);
-		assert_string_equal(out, rows[i].hash);
+					*p++ = pixel(cases[i].formula, x, y, k);
+		blurhash(out, rgb, cases[i].width, cases[i].height, cases[i].nx, cases[i].ny);
+		assert_string_equal(out, cases[i].hash);
 	}
 }
 
-/* ---- first bytes ------------------------------------------------------------------------ */
+/* ---- content type sniffing -------------------------------------------------------------- */
 
 #define BYTES(text) text, sizeof text - 1
 
-static void kinds_by_their_first_bytes(void **state)
+static void content_type_is_sniffed_from_leading_bytes(void **state)
 {
 	static const struct {
 		const char *bytes;
 		size_t n;
 		const char *type;
-	} rows[] = {
+	} cases[] = {
 		{ BYTES("\xff\xd8\xff\xe1"), "image/jpeg" },
 		{ BYTES("\xff\xd8"), "application/octet-stream" },
 		{ BYTES("\x89PNG\r\n\x1a\n"), "image/png" },
@@ -96,7 +95,7 @@ static void kinds_by_their_first_bytes(void **state)
 		{ BYTES("\0\0\0\x18"
 			"ftypheic\0\0\0\0mif1heic"),
 		  "image/heic" },
-		/* A brand behind the box is none of it. */
+		/* A brand after the end of the ftyp box is ignored. */
 		{ BYTES("\0\0\0\x14"
 			"ftypisom\0\0\0\0mp41avif"),
 		  "video/mp4" },
@@ -110,8 +109,8 @@ static void kinds_by_their_first_bytes(void **state)
 	size_t i;
 
 	(void)state;
-	for (i = 0; i < sizeof rows / sizeof rows[0]; i++)
-		assert_string_equal(sniff(rows[i].bytes, rows[i].n), rows[i].type);
+	for (i = 0; i < sizeof cases / sizeof cases[0]; i++)
+		assert_string_equal(sniff(cases[i].bytes, cases[i].n), cases[i].type);
 	assert_true(sniff_same("image/JPG", "image/jpeg"));
 	assert_true(sniff_same("image/png;a=b", "image/png"));
 	assert_true(sniff_same("image/heif", "image/avif"));
@@ -120,10 +119,10 @@ static void kinds_by_their_first_bytes(void **state)
 	assert_false(sniff_same("", "image/jpeg"));
 }
 
-/* ---- ids ------------------------------------------------------------------------------------ */
+/* ---- object IDs ----------------------------------------------------------------------------- */
 
-/* Only what a gateway made anew is ever shown to everybody. */
-static void ids_say_what_is_shown(void **state)
+/* Only images that a gateway has sanitized may be public, so a new ID must never have the flag. */
+static void ids_are_private_unless_marked_public(void **state)
 {
 	uint8_t id[MEDIA_ID];
 	unsigned i;
@@ -138,8 +137,8 @@ static void ids_say_what_is_shown(void **state)
 	}
 }
 
-/* An upload that is begun again is found by what both requests have. */
-static void ids_follow_from_key_and_bytes(void **state)
+/* A retried upload gets the same ID, derived from the owner, idempotency key and content digest. */
+static void derived_id_depends_on_owner_key_and_digest(void **state)
 {
 	const uint64_t owner = 0x4f0c9a1be2d37715;
 	uint8_t digest[SHA256_LEN] = { 1 }, id[5][MEDIA_ID];
@@ -160,105 +159,106 @@ static void ids_follow_from_key_and_bytes(void **state)
 			assert_memory_not_equal(id[i], id[k], MEDIA_ID);
 }
 
-/* ---- the program -------------------------------------------------------------------------- */
+/* ---- the quipu-image process -------------------------------------------------------------- */
 
 struct job {
 	struct image_job p;
-	unsigned ended;
+	unsigned completions;
 	int status;
-	char why[ERR_MSG_MAX], made[32], hash[65];
+	char error[ERR_MSG_MAX], output_type[32], hash[65];
 	uint32_t width;
-	size_t len, small_len;
-	uint8_t first[4];
+	size_t len, thumbnail_len;
+	uint8_t magic[4];
 };
 
 static uv_loop_t loop;
-static char path[PATH_MAX];
+static char program_path[PATH_MAX];
 
-/* In the folder above this program's. */
-static bool found(void)
+/* Stores the path of quipu-image in this test's build directory. Returns false if it is missing. */
+static bool find_image_program(void)
 {
-	ssize_t n = readlink("/proc/self/exe", path, sizeof path - 32);
+	ssize_t n = readlink("/proc/self/exe", program_path, sizeof program_path - 32);
 	char *at;
 
-	path[n > 0 ? n : 0] = 0;
-	at = strstr(path, "/tests/unit/");
+	program_path[n > 0 ? n : 0] = 0;
+	at = strstr(program_path, "/tests/unit/");
 	if (!at)
 		return false;
 	snprintf(at, 32, "/quipu-image");
-	return access(path, X_OK) == 0;
+	return access(program_path, X_OK) == 0;
 }
 
-static void on_end(struct image_job *p, int status, const struct err *e)
+static void on_done(struct image_job *p, int status, const struct err *e)
 {
 	struct job *j = p->arg;
 
-	j->ended++;
+	j->completions++;
 	j->status = status;
-	snprintf(j->why, sizeof j->why, "%s", status ? e->msg : "");
+	snprintf(j->error, sizeof j->error, "%s", status ? e->msg : "");
 	if (status)
 		return;
-	memcpy(j->made, p->output_type, sizeof j->made);
+	memcpy(j->output_type, p->output_type, sizeof j->output_type);
 	memcpy(j->hash, p->blurhash, sizeof j->hash);
 	j->width = p->width;
 	j->len = p->len;
-	j->small_len = p->thumbnail_len;
-	memcpy(j->first, p->bytes, 4);
+	j->thumbnail_len = p->thumbnail_len;
+	memcpy(j->magic, p->bytes, 4);
 }
 
-static void run(struct child_pool *cs, struct job *j, const void *in, size_t n)
+static void run_job(struct child_pool *pool, struct job *j, const void *in, size_t n)
 {
 	j->p.fd = -1;
 	j->p.in = in;
 	j->p.in_len = n;
-	j->p.done = on_end;
+	j->p.done = on_done;
 	j->p.arg = j;
 	if (!j->p.program)
-		j->p.program = path;
-	assert_int_equal(image_job_start(cs, &j->p), 0);
-	while (!j->ended)
+		j->p.program = program_path;
+	assert_int_equal(image_job_start(pool, &j->p), 0);
+	while (!j->completions)
 		uv_run(&loop, UV_RUN_ONCE);
 }
 
 /* 2 x 1 pixels, red and blue. */
 static const char gif[] = "GIF89a\2\0\1\0\x80\0\0\xff\0\0\0\0\xff,\0\0\0\0\2\0\1\0\0\2\2D\n\0;";
 
-static void a_picture_is_made_anew(void **state)
+static void image_is_transcoded_and_failures_are_reported(void **state)
 {
-	struct child_pool *cs;
+	struct child_pool *pool;
 	struct job good = { .p = { .thumb = true,
 				   .format = "png",
 				   .type = "image/gif",
 				   .edge = 1,
 				   .still = true,
 				   .require_sandbox = true } };
-	struct job lie = { .p.type = "image/png" }, broken = { 0 }, none = { 0 };
-	struct job foreign = { .p.program = "/bin/echo" };
+	struct job wrong_type = { .p.type = "image/png" }, truncated = { 0 }, missing = { 0 };
+	struct job bad_output = { .p.program = "/bin/echo" };
 
 	(void)state;
-	if (!found())
+	if (!find_image_program())
 		skip();
 	assert_int_equal(uv_loop_init(&loop), 0);
-	cs = child_pool_open(&loop, IMAGE_CONCURRENCY);
-	run(cs, &good, gif, sizeof gif - 1);
-	assert_string_equal(good.why, "");
-	assert_string_equal(good.made, "image/png");
-	assert_memory_equal(good.first, "\x89PNG", 4);
+	pool = child_pool_open(&loop, IMAGE_CONCURRENCY);
+	run_job(pool, &good, gif, sizeof gif - 1);
+	assert_string_equal(good.error, "");
+	assert_string_equal(good.output_type, "image/png");
+	assert_memory_equal(good.magic, "\x89PNG", 4);
 	assert_int_equal(good.width, 1);
 	assert_int_equal(strlen(good.hash), 28);
-	assert_in_range(good.small_len, 20, IMAGE_THUMBNAIL_MAX);
-	run(cs, &lie, gif, sizeof gif - 1);
-	assert_int_equal(lie.status, ERR_INVALID);
-	assert_string_equal(lie.why, "it says image/png and is image/gif");
-	run(cs, &broken, gif, 12);
-	assert_int_equal(broken.status, ERR_FORMAT);
-	/* One that was taken over may say anything. */
-	run(cs, &foreign, gif, sizeof gif - 1);
-	assert_int_equal(foreign.status, ERR_CORRUPT);
-	none.p.program = "/no/such/program";
-	run(cs, &none, gif, sizeof gif - 1);
-	assert_int_equal(none.status, ERR_NOT_FOUND);
-	child_pool_close(cs);
+	assert_in_range(good.thumbnail_len, 20, IMAGE_THUMBNAIL_MAX);
+	run_job(pool, &wrong_type, gif, sizeof gif - 1);
+	assert_int_equal(wrong_type.status, ERR_INVALID);
+	assert_string_equal(wrong_type.error,
+			    "the declared type is image/png, but the content is image/gif");
+	run_job(pool, &truncated, gif, 12);
+	assert_int_equal(truncated.status, ERR_FORMAT);
+	/* A compromised converter can output anything, so invalid output must be rejected. */
+	run_job(pool, &bad_output, gif, sizeof gif - 1);
+	assert_int_equal(bad_output.status, ERR_CORRUPT);
+	missing.p.program = "/no/such/program";
+	run_job(pool, &missing, gif, sizeof gif - 1);
+	assert_int_equal(missing.status, ERR_NOT_FOUND);
+	child_pool_close(pool);
 	uv_run(&loop, UV_RUN_DEFAULT);
 	assert_int_equal(uv_loop_close(&loop), 0);
 }
@@ -266,11 +266,11 @@ static void a_picture_is_made_anew(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(the_same_hash_as_its_authors),
-		cmocka_unit_test(kinds_by_their_first_bytes),
-		cmocka_unit_test(ids_say_what_is_shown),
-		cmocka_unit_test(ids_follow_from_key_and_bytes),
-		cmocka_unit_test(a_picture_is_made_anew),
+		cmocka_unit_test(blurhash_matches_reference_encoder),
+		cmocka_unit_test(content_type_is_sniffed_from_leading_bytes),
+		cmocka_unit_test(ids_are_private_unless_marked_public),
+		cmocka_unit_test(derived_id_depends_on_owner_key_and_digest),
+		cmocka_unit_test(image_is_transcoded_and_failures_are_reported),
 	};
 
 	signal(SIGPIPE, SIG_IGN);

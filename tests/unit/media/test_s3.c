@@ -1,6 +1,6 @@
-/* The driver of buckets against a server that does what a real one cannot be made to: it
- * is busy, silent, gone in the middle of an answer, or lies.  tests/interop/test_s3.py has a
- * real one. */
+/* Tests the S3 media store against a scripted HTTP server that injects faults: throttling,
+ * timeouts, truncated responses and invalid responses. tests/interop/test_s3.py tests against a
+ * real S3 server. */
 #include "media/store/s3.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
@@ -25,30 +25,29 @@
 #define NAME "00112233445566778899aabbccddeeff"
 #define OBJECT " /bucket/q/" NAME
 #define XML "Content-Type: application/xml\r\n"
-#define HELLO "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824"
-#define META "x-amz-meta-sha256: " HELLO "\r\n"
+#define HELLO_SHA256 "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824"
+#define META "x-amz-meta-sha256: " HELLO_SHA256 "\r\n"
 
-/* ---- the server ---------------------------------------------------------------------
- *
- * Each request gets the next turn: what its first line begins with, and the answer. */
+/* ---- scripted server ------------------------------------------------------------- */
 
-struct turn {
-	const char *wants, *status, *fields, *body;
+/* One step of a script: the prefix that the next request must have, and the response to it. A
+ * script ends with a zeroed step. */
+struct step {
+	const char *request, *status, *headers, *body;
 	enum {
-		WHOLE,
-		SILENT,
-		CUT,
-		HASTY
-	} how; /* CUT: the last byte is missing; HASTY: before
-						   the body was read */
+		NORMAL,
+		NO_RESPONSE,
+		TRUNCATED,     /* omit the last byte and close the connection */
+		EARLY_RESPONSE /* respond before reading the request body */
+	} mode;
 };
 
-static const struct turn *turns;
-static atomic_uint turn_at, strange;
+static const struct step *steps;
+static atomic_uint step_index, unexpected_requests;
 static int listener;
-static char place[400], dir[64];
-static char seen[8192]; /* the last head; read when its answer is there */
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* of `turns` and `seen` */
+static char store_url[400], dir[64];
+static char last_request[8192];				 /* the most recent request's headers */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards `steps` and `last_request` */
 
 static void skip_body(int fd, size_t left)
 {
@@ -63,67 +62,70 @@ static void skip_body(int fd, size_t left)
 	}
 }
 
-/* false: the connection ends. */
-static bool answer(int fd, const char *asked, const struct turn *t, size_t had)
+/* Checks the request and sends the step's response. `body_read` bytes of the request body have
+ * already been read. Returns false if the connection must be closed. */
+static bool send_response(int fd, const char *request, const struct step *t, size_t body_read)
 {
-	const char *length = strstr(asked, "Content-Length: ");
+	const char *length = strstr(request, "Content-Length: ");
 	size_t body = length ? strtoull(length + 16, NULL, 10) : 0;
-	char head[600];
+	char header[600];
 	int n;
 
-	if (!t->wants || strncmp(asked, t->wants, strlen(t->wants))) {
-		fprintf(stderr, "not what was expected (%s):\n%s", t->wants ? t->wants : "nothing",
-			asked);
-		atomic_fetch_add(&strange, 1);
+	if (!t->request || strncmp(request, t->request, strlen(t->request))) {
+		fprintf(stderr, "unexpected request (expected %s):\n%s",
+			t->request ? t->request : "none", request);
+		atomic_fetch_add(&unexpected_requests, 1);
 		return false;
 	}
-	if (t->how == SILENT) { /* until the other side has enough */
+	if (t->mode == NO_RESPONSE) { /* block until the client times out and disconnects */
 		skip_body(fd, 1);
 		return false;
 	}
-	if (t->how != HASTY) {
-		if (strstr(asked, "Expect: 100-continue") &&
+	if (t->mode != EARLY_RESPONSE) {
+		if (strstr(request, "Expect: 100-continue") &&
 		    write(fd, "HTTP/1.1 100 Continue\r\n\r\n", 25) != 25)
 			return false;
-		skip_body(fd, body > had ? body - had : 0);
+		skip_body(fd, body > body_read ? body - body_read : 0);
 	}
-	n = snprintf(head, sizeof head, "HTTP/1.1 %s\r\n%s", t->status, t->fields ? t->fields : "");
-	if (!t->fields || !strstr(t->fields, "Content-Length"))
-		n += snprintf(head + n, sizeof head - (size_t)n, "Content-Length: %zu\r\n",
+	n = snprintf(header, sizeof header, "HTTP/1.1 %s\r\n%s", t->status,
+		     t->headers ? t->headers : "");
+	if (!t->headers || !strstr(t->headers, "Content-Length"))
+		n += snprintf(header + n, sizeof header - (size_t)n, "Content-Length: %zu\r\n",
 			      t->body ? strlen(t->body) : 0);
-	n += snprintf(head + n, sizeof head - (size_t)n, "\r\n");
-	if (write(fd, head, (size_t)n) != n)
+	n += snprintf(header + n, sizeof header - (size_t)n, "\r\n");
+	if (write(fd, header, (size_t)n) != n)
 		return false;
-	body = t->body && strncmp(asked, "HEAD", 4) ? strlen(t->body) - (t->how == CUT) : 0;
-	return write(fd, t->body ? t->body : "", body) == (ssize_t)body && t->how == WHOLE;
+	body = t->body && strncmp(request, "HEAD", 4) ? strlen(t->body) - (t->mode == TRUNCATED) :
+							0;
+	return write(fd, t->body ? t->body : "", body) == (ssize_t)body && t->mode == NORMAL;
 }
 
-static struct turn next_turn(const char *asked)
+static struct step next_step(const char *request)
 {
-	struct turn t;
+	struct step t;
 
 	pthread_mutex_lock(&lock);
-	t = turns[atomic_fetch_add(&turn_at, 1)];
-	memcpy(seen, asked, strlen(asked) + 1);
+	t = steps[atomic_fetch_add(&step_index, 1)];
+	memcpy(last_request, request, strlen(request) + 1);
 	pthread_mutex_unlock(&lock);
 	return t;
 }
 
-static void serve_one(int fd)
+static void serve_connection(int fd)
 {
-	struct turn t;
-	char asked[sizeof seen], *rest;
+	struct step t;
+	char request[sizeof last_request], *rest;
 	size_t n = 0;
 	ssize_t got;
 
-	while ((got = read(fd, asked + n, sizeof asked - 1 - n)) > 0) {
+	while ((got = read(fd, request + n, sizeof request - 1 - n)) > 0) {
 		n += (size_t)got;
-		asked[n] = 0;
-		rest = strstr(asked, "\r\n\r\n");
+		request[n] = 0;
+		rest = strstr(request, "\r\n\r\n");
 		if (!rest)
 			continue;
-		t = next_turn(asked);
-		if (!answer(fd, asked, &t, n - (size_t)(rest + 4 - asked)))
+		t = next_step(request);
+		if (!send_response(fd, request, &t, n - (size_t)(rest + 4 - request)))
 			break;
 		n = 0;
 	}
@@ -132,11 +134,11 @@ static void serve_one(int fd)
 
 static void *serve_thread(void *arg)
 {
-	serve_one((int)(intptr_t)arg);
+	serve_connection((int)(intptr_t)arg);
 	return NULL;
 }
 
-static void *serve(void *arg)
+static void *accept_connections(void *arg)
 {
 	pthread_t t;
 	int fd;
@@ -149,35 +151,35 @@ static void *serve(void *arg)
 	return NULL;
 }
 
-/* Once its answer is there. */
-static const char *last_head(void)
+/* Returns a copy of the last request's headers. Call it after the response has arrived. */
+static const char *last_request_headers(void)
 {
-	static char copy[sizeof seen];
+	static char copy[sizeof last_request];
 
 	pthread_mutex_lock(&lock);
-	memcpy(copy, seen, sizeof copy);
+	memcpy(copy, last_request, sizeof copy);
 	pthread_mutex_unlock(&lock);
 	return copy;
 }
 
-/* The script stays until all of it was said. */
-static void expect(const struct turn *script)
+/* Installs a script, which must stay valid until all of its steps have run. */
+static void set_script(const struct step *script)
 {
 	pthread_mutex_lock(&lock);
-	turns = script;
+	steps = script;
 	pthread_mutex_unlock(&lock);
 }
 
-/* ---- us -------------------------------------------------------------------------- */
+/* ---- client fixture -------------------------------------------------------------- */
 
 static const uint8_t cluster[16] = { 0xab };
-static const char mark[] = "ab000000000000000000000000000000";
+static const char cluster_id_hex[] = "ab000000000000000000000000000000";
 static uv_loop_t loop;
-static struct io_workers *lanes;
+static struct io_workers *workers;
 static struct media_store *store;
 static pthread_t server;
 
-static int set_up(void **state)
+static int setup_server(void **state)
 {
 	static const char key[] = "[default]\naws_access_key_id = me\n"
 				  "aws_secret_access_key = hidden\n";
@@ -195,15 +197,15 @@ static int set_up(void **state)
 	assert_int_equal(bind(listener, (struct sockaddr *)&a, sizeof a), 0);
 	assert_int_equal(listen(listener, 8), 0);
 	getsockname(listener, (struct sockaddr *)&a, &n);
-	pthread_create(&server, NULL, serve, NULL);
-	snprintf(place, sizeof place,
+	pthread_create(&server, NULL, accept_connections, NULL);
+	snprintf(store_url, sizeof store_url,
 		 "s3://bucket/q?key=%s&server=http://127.0.0.1:%d&allow_private=yes"
 		 "&timeout_s=1&part_mib=5",
 		 path, ntohs(a.sin_port));
 	return uv_loop_init(&loop);
 }
 
-static int tear_down(void **state)
+static int teardown_server(void **state)
 {
 	char command[100];
 
@@ -215,42 +217,43 @@ static int tear_down(void **state)
 	return uv_loop_close(&loop) || system(command);
 }
 
-/* A process of its own for each story: it does not know yet whose bucket it is. */
-static int begin(void **state)
+/* Each test opens a new store, whose first request checks which cluster owns the bucket. */
+static int open_store(void **state)
 {
 	char path[100];
 
 	(void)state;
 	snprintf(path, sizeof path, "%s/media", dir);
-	atomic_store(&turn_at, 0);
-	atomic_store(&strange, 0);
-	if (io_workers_open(&lanes, &loop, path, cluster, NULL))
+	atomic_store(&step_index, 0);
+	atomic_store(&unexpected_requests, 0);
+	if (io_workers_open(&workers, &loop, path, cluster, NULL))
 		return -1;
-	return s3_open(&store, place, &loop, lanes, cluster, &clock_real, &rand_real, NULL);
+	return s3_open(&store, store_url, &loop, workers, cluster, &clock_real, &rand_real, NULL);
 }
 
-static int end(void **state)
+static int close_store(void **state)
 {
 	(void)state;
-	expect(NULL);
+	set_script(NULL);
 	s3_stop(store);
-	io_workers_close(lanes);
+	io_workers_close(workers);
 	store->ops->close(store);
 	return uv_run(&loop, UV_RUN_DEFAULT);
 }
 
-struct told {
+struct result {
 	bool done;
 	int status;
 	struct err err;
-	struct buf got;
-	bool slow, wants; /* slow: takes a part when it asked for one */
-	bool leaves;	  /* with the first part */
+	struct buf data;
+	bool slow;	   /* pause the download after each part */
+	bool resumed;	   /* the download is not paused, so a part may arrive */
+	bool cancel_early; /* cancel the download after the first part */
 };
 
 static void on_done(struct media_store_call *c, int status, const struct err *e)
 {
-	struct told *t = c->arg;
+	struct result *t = c->arg;
 
 	t->done = true;
 	t->status = status;
@@ -260,13 +263,13 @@ static void on_done(struct media_store_call *c, int status, const struct err *e)
 
 static bool on_part(struct media_store_call *c, const void *p, size_t n)
 {
-	struct told *t = c->arg;
+	struct result *t = c->arg;
 
 	assert_true(n <= MEDIA_PART_MAX);
-	assert_true(!t->slow || t->wants);
-	t->wants = false;
-	buf_put(&t->got, p, n);
-	if (t->leaves) {
+	assert_true(!t->slow || t->resumed);
+	t->resumed = false;
+	buf_put(&t->data, p, n);
+	if (t->cancel_early) {
 		store->ops->cancel(store, c);
 		t->done = true;
 	}
@@ -275,12 +278,13 @@ static bool on_part(struct media_store_call *c, const void *p, size_t n)
 
 typedef void (*operation)(struct media_store *s, struct media_store_call *c);
 
-static struct told call_as(struct told t, operation op, struct media_store_call *c,
-			   const struct turn *script)
+/* Runs one store operation against `script` and checks that every step was used. */
+static struct result run_op_with(struct result t, operation op, struct media_store_call *c,
+				 const struct step *script)
 {
 	unsigned n;
 
-	expect(script);
+	set_script(script);
 	memcpy(c->name, NAME, MEDIA_NAME_SIZE);
 	c->part = on_part;
 	c->done = on_done;
@@ -289,40 +293,40 @@ static struct told call_as(struct told t, operation op, struct media_store_call 
 	assert_false(t.done);
 	while (!t.done) {
 		uv_run(&loop, UV_RUN_ONCE);
-		if (t.slow && !t.wants && !t.done) {
-			t.wants = true;
+		if (t.slow && !t.resumed && !t.done) {
+			t.resumed = true;
 			store->ops->resume(store, c);
 		}
 	}
-	for (n = 0; script[n].wants; n++)
+	for (n = 0; script[n].request; n++)
 		;
-	assert_int_equal(atomic_load(&strange), 0);
-	assert_int_equal(atomic_load(&turn_at), n);
-	atomic_store(&turn_at, 0);
+	assert_int_equal(atomic_load(&unexpected_requests), 0);
+	assert_int_equal(atomic_load(&step_index), n);
+	atomic_store(&step_index, 0);
 	return t;
 }
 
-static struct told call(operation op, struct media_store_call *c, const struct turn *script)
+static struct result run_op(operation op, struct media_store_call *c, const struct step *script)
 {
-	return call_as((struct told){ .status = 1 }, op, c, script);
+	return run_op_with((struct result){ .status = 1 }, op, c, script);
 }
 
-#define OURS { "GET /bucket/q/media.id", "200 OK", NULL, mark, WHOLE }
+#define OWNER_CHECK { "GET /bucket/q/media.id", "200 OK", NULL, cluster_id_hex, NORMAL }
 #define BUSY(request)                    \
 	{ request, "503 Slow Down", XML, \
-	  "<Error><Code>SlowDown</Code><Message>no</Message></Error>", WHOLE }
+	  "<Error><Code>SlowDown</Code><Message>no</Message></Error>", NORMAL }
 
-static void busy_silent_and_gone(void **state)
+static void throttling_and_timeouts_are_retried(void **state)
 {
-	const struct turn script[] = {
-		OURS,
+	const struct step script[] = {
+		OWNER_CHECK,
 		BUSY("HEAD" OBJECT),
-		{ "HEAD" OBJECT, NULL, NULL, NULL, SILENT },
-		{ "HEAD" OBJECT, "200 OK", "Content-Length: 5\r\n" META, NULL, WHOLE },
+		{ "HEAD" OBJECT, NULL, NULL, NULL, NO_RESPONSE },
+		{ "HEAD" OBJECT, "200 OK", "Content-Length: 5\r\n" META, NULL, NORMAL },
 		{ 0 },
 	};
 	struct media_store_call c = { .open = true };
-	struct told t = call(store->ops->head, &c, script);
+	struct result t = run_op(store->ops->head, &c, script);
 	struct s3_info info;
 
 	(void)state;
@@ -335,21 +339,21 @@ static void busy_silent_and_gone(void **state)
 	assert_int_equal(info.down_ms, 0);
 }
 
-/* A server that never gets better: few tries, then a clear word. */
-static void always_busy(void **state)
+/* The store gives up after six attempts and reports the HTTP status. */
+static void persistent_throttling_reports_unavailable(void **state)
 {
 	/* clang-format off */
-	const struct turn script[] = {
-		OURS, BUSY("HEAD" OBJECT), BUSY("HEAD" OBJECT), BUSY("HEAD" OBJECT),
+	const struct step script[] = {
+		OWNER_CHECK, BUSY("HEAD" OBJECT), BUSY("HEAD" OBJECT), BUSY("HEAD" OBJECT),
 		BUSY("HEAD" OBJECT), BUSY("HEAD" OBJECT), BUSY("HEAD" OBJECT), { 0 },
 	};
 	/* clang-format on */
-	const struct turn later[] = {
-		{ "HEAD" OBJECT, "503 Slow Down", "Retry-After: 60\r\n", NULL, WHOLE },
+	const struct step long_retry_after[] = {
+		{ "HEAD" OBJECT, "503 Slow Down", "Retry-After: 60\r\n", NULL, NORMAL },
 		{ 0 },
 	};
 	struct media_store_call c = { .open = false };
-	struct told t = call(store->ops->head, &c, script);
+	struct result t = run_op(store->ops->head, &c, script);
 	struct s3_info info;
 
 	(void)state;
@@ -357,122 +361,125 @@ static void always_busy(void **state)
 	assert_non_null(strstr(t.err.msg, "503"));
 	s3_info(store, &info);
 	assert_true(info.down_ms > 0);
-	/* Longer than anybody waits. */
-	assert_int_equal(call(store->ops->head, &c, later).status, ERR_UNAVAILABLE);
+	/* A Retry-After that is too long fails the request without a retry. */
+	assert_int_equal(run_op(store->ops->head, &c, long_retry_after).status, ERR_UNAVAILABLE);
 }
 
 #define RANGE(range, more) "Content-Range: bytes " range "/5\r\n" META more
 
-/* The answer breaks off, and goes on where it was; nobody notices. */
-static void goes_on(void **state)
+/* A truncated download resumes with a range request, transparently to the caller. */
+static void truncated_download_is_resumed(void **state)
 {
-	const struct turn script[] = {
-		OURS,
-		{ "GET" OBJECT, "206 Partial Content", RANGE("0-4", ""), "hello", CUT },
-		{ "GET" OBJECT, "206 Partial Content", RANGE("4-4", ""), "o", WHOLE },
+	const struct step script[] = {
+		OWNER_CHECK,
+		{ "GET" OBJECT, "206 Partial Content", RANGE("0-4", ""), "hello", TRUNCATED },
+		{ "GET" OBJECT, "206 Partial Content", RANGE("4-4", ""), "o", NORMAL },
 		{ 0 },
 	};
 	struct media_store_call c = { .len = 5 };
-	struct told t = call(store->ops->get, &c, script);
+	struct result t = run_op(store->ops->get, &c, script);
 
 	(void)state;
 	assert_int_equal(t.status, 0);
 	assert_int_equal(c.size, 5);
-	assert_int_equal(t.got.len, 5);
-	assert_memory_equal(t.got.data, "hello", 5);
-	assert_non_null(strstr(last_head(), "range: bytes=4-4\r\n"));
-	buf_release(&t.got);
+	assert_int_equal(t.data.len, 5);
+	assert_memory_equal(t.data.data, "hello", 5);
+	assert_non_null(strstr(last_request_headers(), "range: bytes=4-4\r\n"));
+	buf_release(&t.data);
 }
 
-#define LONG 3000000
+#define LARGE_SIZE 3000000
 
-/* Who is slow gets a part for each that he asks for, and who leaves gets no more. */
-static void waits(void **state)
+/* A paused reader receives one part per resume(), and a reader that cancels receives no more. */
+static void download_can_be_paused_and_canceled(void **state)
 {
-	static char body[LONG + 1]; /* the server may still write it when we have left */
-	const struct turn script[] = {
-		OURS,
+	/* Static, because the server may still be sending it after the test has returned. */
+	static char body[LARGE_SIZE + 1];
+	const struct step script[] = {
+		OWNER_CHECK,
 		{ "GET" OBJECT, "206 Partial Content",
-		  "Content-Range: bytes 0-2999999/3000000\r\n" META, body, WHOLE },
+		  "Content-Range: bytes 0-2999999/3000000\r\n" META, body, NORMAL },
 		{ 0 },
 	};
-	struct media_store_call c = { .len = LONG };
-	struct told t;
+	struct media_store_call c = { .len = LARGE_SIZE };
+	struct result t;
 
 	(void)state;
-	memset(body, 'x', LONG);
-	t = call_as((struct told){ .slow = true, .wants = true }, store->ops->get, &c, script);
+	memset(body, 'x', LARGE_SIZE);
+	t = run_op_with((struct result){ .slow = true, .resumed = true }, store->ops->get, &c,
+			script);
 	assert_int_equal(t.status, 0);
-	assert_int_equal(t.got.len, LONG);
-	buf_release(&t.got);
-	t = call_as((struct told){ .leaves = true }, store->ops->get, &c, script + 1);
-	assert_true(t.got.len < LONG);
-	buf_release(&t.got);
+	assert_int_equal(t.data.len, LARGE_SIZE);
+	buf_release(&t.data);
+	t = run_op_with((struct result){ .cancel_early = true }, store->ops->get, &c, script + 1);
+	assert_true(t.data.len < LARGE_SIZE);
+	buf_release(&t.data);
 }
 
-static void lies(void **state)
+static void invalid_range_responses_are_rejected(void **state)
 {
-	static const struct turn answers[] = {
-		/* The whole, though a range was asked for; another one; no digest */
-		{ "GET" OBJECT, "200 OK", META, "hello", WHOLE },
-		{ "GET" OBJECT, "206 Partial Content", RANGE("1-4", ""), "ello", WHOLE },
+	static const struct step responses[] = {
+		/* Range ignored, wrong range, missing digest, body too long, body too short. */
+		{ "GET" OBJECT, "200 OK", META, "hello", NORMAL },
+		{ "GET" OBJECT, "206 Partial Content", RANGE("1-4", ""), "ello", NORMAL },
 		{ "GET" OBJECT, "206 Partial Content", "Content-Range: bytes 0-4/5\r\n", "hello",
-		  WHOLE },
-		{ "GET" OBJECT, "206 Partial Content", RANGE("0-4", ""), "hello, and more", WHOLE },
-		{ "GET" OBJECT, "206 Partial Content", RANGE("0-4", ""), "hell", WHOLE },
+		  NORMAL },
+		{ "GET" OBJECT, "206 Partial Content", RANGE("0-4", ""), "hello, and more",
+		  NORMAL },
+		{ "GET" OBJECT, "206 Partial Content", RANGE("0-4", ""), "hell", NORMAL },
 	};
-	const struct turn ours[] = { OURS,
-				     { "HEAD" OBJECT, "404 Not Found", NULL, NULL, WHOLE },
-				     { 0 } };
+	const struct step first_call[] = { OWNER_CHECK,
+					   { "HEAD" OBJECT, "404 Not Found", NULL, NULL, NORMAL },
+					   { 0 } };
 	struct media_store_call c = { .open = false };
 	unsigned i;
 
 	(void)state;
-	assert_int_equal(call(store->ops->head, &c, ours).status, ERR_NOT_FOUND);
-	for (i = 0; i < sizeof answers / sizeof answers[0]; i++) {
-		const struct turn script[] = { answers[i], { 0 } };
-		struct told t;
+	assert_int_equal(run_op(store->ops->head, &c, first_call).status, ERR_NOT_FOUND);
+	for (i = 0; i < sizeof responses / sizeof responses[0]; i++) {
+		const struct step script[] = { responses[i], { 0 } };
+		struct result t;
 
 		c = (struct media_store_call){ .len = 5 };
-		t = call(store->ops->get, &c, script);
+		t = run_op(store->ops->get, &c, script);
 		assert_int_equal(t.status, ERR_CORRUPT);
-		assert_true(t.got.len <= 5);
-		buf_release(&t.got);
+		assert_true(t.data.len <= 5);
+		buf_release(&t.data);
 	}
 }
 
 static void redirects_are_not_followed(void **state)
 {
-	const struct turn script[] = {
-		OURS,
+	const struct step script[] = {
+		OWNER_CHECK,
 		{ "HEAD" OBJECT, "301 Moved Permanently",
 		  "Location: http://127.0.0.1:1/\r\nx-amz-bucket-region: eu-west-1\r\n", NULL,
-		  WHOLE },
+		  NORMAL },
 		{ 0 },
 	};
 	struct media_store_call c = { .open = false };
-	struct told t = call(store->ops->head, &c, script);
+	struct result t = run_op(store->ops->head, &c, script);
 
 	(void)state;
 	assert_int_equal(t.status, ERR_UNAVAILABLE);
 	assert_non_null(strstr(t.err.msg, "region=eu-west-1"));
 }
 
-/* Another cluster's files would be collected as nobody's. */
-static void another_ones_bucket(void **state)
+/* Using another cluster's bucket would delete that cluster's objects as orphans. */
+static void bucket_of_another_cluster_is_rejected(void **state)
 {
-	const struct turn script[] = {
+	const struct step script[] = {
 		{ "GET /bucket/q/media.id", "200 OK", NULL, "cd000000000000000000000000000000",
-		  WHOLE },
+		  NORMAL },
 		{ 0 },
 	};
 	struct media_store_call c = { .open = false };
-	struct told t = call(store->ops->list, &c, script);
+	struct result t = run_op(store->ops->list, &c, script);
 
 	(void)state;
 	assert_int_equal(t.status, ERR_UNAVAILABLE);
 	assert_non_null(strstr(t.err.msg, "another cluster"));
-	assert_int_equal(call(store->ops->del, &c, script).status, ERR_UNAVAILABLE);
+	assert_int_equal(run_op(store->ops->del, &c, script).status, ERR_UNAVAILABLE);
 }
 
 #define KEY(name) "<Contents><Key>q/" name "</Key></Contents>"
@@ -481,31 +488,33 @@ static void another_ones_bucket(void **state)
 	"</ListBucketResult>"
 #define LIST "GET /bucket?encoding-type=url&list-type=2&max-keys=1000&prefix=q%2F"
 
-static void lists(void **state)
+static void listing_pages_and_rejects_bad_responses(void **state)
 {
-	const struct turn script[] = {
-		OURS,
-		{ LIST " ", "200 OK", XML, PAGE("true", KEY("media.id") KEY("a%20b")), WHOLE },
+	const struct step script[] = {
+		OWNER_CHECK,
+		{ LIST " ", "200 OK", XML, PAGE("true", KEY("media.id") KEY("a%20b")), NORMAL },
 		{ LIST "&start-after=q%2Fa%20b ", "200 OK", XML,
-		  PAGE("true", KEY("b%2") KEY(NAME) KEY("zz")), WHOLE },
+		  PAGE("true", KEY("b%2") KEY(NAME) KEY("zz")), NORMAL },
 		{ 0 },
 	};
-	const struct turn circle[] = {
-		{ LIST "&start-after=q%2F" NAME " ", "200 OK", XML, PAGE("true", KEY("0")), WHOLE },
+	const struct step no_progress[] = {
+		{ LIST "&start-after=q%2F" NAME " ", "200 OK", XML, PAGE("true", KEY("0")),
+		  NORMAL },
 		{ 0 },
 	};
-	const struct turn bomb[] = {
-		{ LIST, "200 OK", XML, "<!DOCTYPE x [<!ENTITY a 'b'>]><ListBucketResult/>", WHOLE },
+	const struct step with_doctype[] = {
+		{ LIST, "200 OK", XML, "<!DOCTYPE x [<!ENTITY a 'b'>]><ListBucketResult/>",
+		  NORMAL },
 		{ 0 },
 	};
 	struct media_store_call c = { .open = false };
-	struct told t;
+	struct result t;
 
 	(void)state;
-	expect(script);
+	set_script(script);
 	c.done = on_done;
 	c.arg = &t;
-	t = (struct told){ .status = 1 };
+	t = (struct result){ .status = 1 };
 	store->ops->list(store, &c);
 	while (!t.done)
 		uv_run(&loop, UV_RUN_ONCE);
@@ -513,11 +522,11 @@ static void lists(void **state)
 	assert_true(c.more);
 	assert_int_equal(c.names.len, MEDIA_NAME_SIZE);
 	assert_string_equal((char *)c.names.data, NAME);
-	atomic_store(&turn_at, 0);
-	t = call(store->ops->list, &c, circle);
+	atomic_store(&step_index, 0);
+	t = run_op(store->ops->list, &c, no_progress);
 	assert_int_equal(t.status, ERR_UNAVAILABLE);
 	assert_non_null(strstr(t.err.msg, "does not advance"));
-	t = call(store->ops->list, &c, bomb);
+	t = run_op(store->ops->list, &c, with_doctype);
 	assert_int_equal(t.status, ERR_UNAVAILABLE);
 	assert_non_null(strstr(t.err.msg, "document type"));
 	buf_release(&c.names);
@@ -525,28 +534,28 @@ static void lists(void **state)
 
 /* ---- PUT ------------------------------------------------------------------------- */
 
-#define NONE { "HEAD" OBJECT, "404 Not Found", NULL, NULL, WHOLE }
-#define UPLOADS                                                                         \
+#define HEAD_NOT_FOUND { "HEAD" OBJECT, "404 Not Found", NULL, NULL, NORMAL }
+#define ABORT_STALE_UPLOAD                                                              \
 	{ "GET /bucket?encoding-type=url&prefix=q%2F" NAME "&uploads= ", "200 OK", XML, \
 	  "<ListMultipartUploadsResult><Upload><Key>q%2F" NAME "</Key><UploadId>old"    \
 	  "</UploadId></Upload></ListMultipartUploadsResult>",                          \
-	  WHOLE },                                                                      \
+	  NORMAL },                                                                     \
 	{                                                                               \
-		"DELETE" OBJECT "?uploadId=old ", "204 No Content", NULL, NULL, WHOLE   \
+		"DELETE" OBJECT "?uploadId=old ", "204 No Content", NULL, NULL, NORMAL  \
 	}
-#define BEGUN                                                         \
+#define CREATE_UPLOAD                                                 \
 	{ "POST" OBJECT "?uploads= ", "200 OK", XML,                  \
 	  "<InitiateMultipartUploadResult>"                           \
 	  "<UploadId>new</UploadId></InitiateMultipartUploadResult>", \
-	  WHOLE }
+	  NORMAL }
 #define PART(n) "PUT" OBJECT "?partNumber=" n "&uploadId=new "
-#define TAG "ETag: \"t\"\r\n"
+#define ETAG "ETag: \"t\"\r\n"
 
-/* A file of so many zeros. */
-static struct told put(size_t n, const struct turn *script, struct media_store_call *c)
+/* Uploads a file of n zero bytes. */
+static struct result put_zeros(size_t n, const struct step *script, struct media_store_call *c)
 {
 	uint8_t *zeros = xcalloc(1, n);
-	struct told t;
+	struct result t;
 	char path[100];
 
 	snprintf(path, sizeof path, "%s/file", dir);
@@ -557,57 +566,58 @@ static struct told put(size_t n, const struct turn *script, struct media_store_c
 	c->file = NAME;
 	c->len = n;
 	free(zeros);
-	t = call(store->ops->put, c, script);
+	t = run_op(store->ops->put, c, script);
 	close(c->fd);
 	return t;
 }
 
-#define ZERO5 "8855508aade16ec573d21e6a485dfd0a7624085c1a14b5ecdd6485de0c6839a4"
-#define THERE5                                                                                    \
-	{ "HEAD" OBJECT, "200 OK", "Content-Length: 5\r\nx-amz-meta-sha256: " ZERO5 "\r\n", NULL, \
-	  WHOLE }
+#define FIVE_ZEROS_SHA256 "8855508aade16ec573d21e6a485dfd0a7624085c1a14b5ecdd6485de0c6839a4"
+#define HEAD_FIVE_ZEROS            \
+	{ "HEAD" OBJECT, "200 OK", \
+	  "Content-Length: 5\r\nx-amz-meta-sha256: " FIVE_ZEROS_SHA256 "\r\n", NULL, NORMAL }
 
-static void puts_small(void **state)
+static void small_put_is_idempotent_and_verified(void **state)
 {
-	const struct turn script[] = {
-		OURS,	NONE,  BUSY("PUT" OBJECT), { "PUT" OBJECT, "200 OK", NULL, NULL, WHOLE },
-		THERE5, { 0 },
+	const struct step script[] = {
+		OWNER_CHECK,	    HEAD_NOT_FOUND,
+		BUSY("PUT" OBJECT), { "PUT" OBJECT, "200 OK", NULL, NULL, NORMAL },
+		HEAD_FIVE_ZEROS,    { 0 },
 	};
-	const struct turn again[] = { THERE5, { 0 } };
-	const struct turn other[] = {
-		{ "HEAD" OBJECT, "200 OK", "Content-Length: 5\r\n" META, NULL, WHOLE },
+	const struct step already_stored[] = { HEAD_FIVE_ZEROS, { 0 } };
+	const struct step conflicting[] = {
+		{ "HEAD" OBJECT, "200 OK", "Content-Length: 5\r\n" META, NULL, NORMAL },
 		{ 0 },
 	};
-	const struct turn lost[] = {
-		NONE,
-		{ "PUT" OBJECT, "200 OK", NULL, NULL, WHOLE },
-		NONE,
+	const struct step lost[] = {
+		HEAD_NOT_FOUND,
+		{ "PUT" OBJECT, "200 OK", NULL, NULL, NORMAL },
+		HEAD_NOT_FOUND,
 		{ 0 },
 	};
 	struct media_store_call c;
 
 	(void)state;
-	assert_int_equal(put(5, script, &c).status, 0);
-	assert_int_equal(put(5, again, &c).status, 0);
-	assert_int_equal(put(5, other, &c).status, ERR_EXISTS);
-	/* It was "taken", and is not there. */
-	assert_int_equal(put(5, lost, &c).status, ERR_UNAVAILABLE);
+	assert_int_equal(put_zeros(5, script, &c).status, 0);
+	assert_int_equal(put_zeros(5, already_stored, &c).status, 0);
+	assert_int_equal(put_zeros(5, conflicting, &c).status, ERR_EXISTS);
+	/* The PUT succeeds, but the object does not exist afterwards. */
+	assert_int_equal(put_zeros(5, lost, &c).status, ERR_UNAVAILABLE);
 }
 
-/* Whose fault is it: the file's, or the way's?  What is wrong here is never sent, as some
- * servers take it. */
-static void other_bytes(void **state)
+/* A mismatch that the server reports is a transport error. A local file that does not match its
+ * digest is ERR_CHECKSUM and is never sent, because some servers would accept it. */
+static void local_and_remote_digest_mismatches_differ(void **state)
 {
-	const struct turn script[] = {
-		OURS,
-		NONE,
+	const struct step script[] = {
+		OWNER_CHECK,
+		HEAD_NOT_FOUND,
 		{ "PUT" OBJECT, "400 Bad Request", XML,
-		  "<Error><Code>XAmzContentSHA256Mismatch</Code></Error>", WHOLE },
+		  "<Error><Code>XAmzContentSHA256Mismatch</Code></Error>", NORMAL },
 		{ 0 },
 	};
-	const struct turn unsent[] = { NONE, { 0 } };
+	const struct step unsent[] = { HEAD_NOT_FOUND, { 0 } };
 	struct media_store_call c;
-	struct told t = put(5, script, &c);
+	struct result t = put_zeros(5, script, &c);
 	char path[100];
 
 	(void)state;
@@ -616,31 +626,31 @@ static void other_bytes(void **state)
 	c.digest[0] ^= 1;
 	snprintf(path, sizeof path, "%s/file", dir);
 	c.fd = open(path, O_RDONLY);
-	t = call(store->ops->put, &c, unsent);
+	t = run_op(store->ops->put, &c, unsent);
 	close(c.fd);
 	assert_int_equal(t.status, ERR_CHECKSUM);
 }
 
 #define MIB6 (6u << 20)
 
-static void puts_parts(void **state)
+static void multipart_upload_retries_failed_steps(void **state)
 {
-	static char there[200];
+	static char object_headers[200];
 	uint8_t *zeros = xcalloc(1, MIB6), digest[32];
-	const struct turn script[] = {
-		OURS,
-		NONE,
-		UPLOADS,
-		BEGUN,
-		{ PART("1"), "200 OK", TAG, NULL, WHOLE },
+	const struct step script[] = {
+		OWNER_CHECK,
+		HEAD_NOT_FOUND,
+		ABORT_STALE_UPLOAD,
+		CREATE_UPLOAD,
+		{ PART("1"), "200 OK", ETAG, NULL, NORMAL },
 		BUSY(PART("2")),
-		{ PART("2"), "200 OK", TAG, NULL, WHOLE },
-		/* Minutes may pass, and then it was in vain: the same once more. */
+		{ PART("2"), "200 OK", ETAG, NULL, NORMAL },
+		/* S3 can report an error in the body of a 200 response; the request is retried. */
 		{ "POST" OBJECT "?uploadId=new ", "200 OK", XML,
-		  " \n<Error><Code>InternalError</Code></Error>", WHOLE },
+		  " \n<Error><Code>InternalError</Code></Error>", NORMAL },
 		{ "POST" OBJECT "?uploadId=new ", "200 OK", XML, "<CompleteMultipartUploadResult/>",
-		  WHOLE },
-		{ "HEAD" OBJECT, "200 OK", there, NULL, WHOLE },
+		  NORMAL },
+		{ "HEAD" OBJECT, "200 OK", object_headers, NULL, NORMAL },
 		{ 0 },
 	};
 	struct media_store_call c;
@@ -650,47 +660,48 @@ static void puts_parts(void **state)
 	(void)state;
 	sha256(zeros, MIB6, digest);
 	free(zeros);
-	n = snprintf(there, sizeof there, "Content-Length: %u\r\nx-amz-meta-sha256: ", MIB6);
+	n = snprintf(object_headers, sizeof object_headers,
+		     "Content-Length: %u\r\nx-amz-meta-sha256: ", MIB6);
 	for (i = 0; i < 32; i++)
-		n += snprintf(there + n, 5, "%02x%s", digest[i], i == 31 ? "\r\n" : "");
-	assert_int_equal(put(MIB6, script, &c).status, 0);
+		n += snprintf(object_headers + n, 5, "%02x%s", digest[i], i == 31 ? "\r\n" : "");
+	assert_int_equal(put_zeros(MIB6, script, &c).status, 0);
 }
 
-/* Parts that nobody will complete cost money. */
-static void gives_up(void **state)
+/* A failed multipart upload is aborted, because leftover parts are billed as storage. */
+static void failed_multipart_upload_is_aborted(void **state)
 {
-	const struct turn script[] = {
-		OURS,
-		NONE,
-		UPLOADS,
-		BEGUN,
+	const struct step script[] = {
+		OWNER_CHECK,
+		HEAD_NOT_FOUND,
+		ABORT_STALE_UPLOAD,
+		CREATE_UPLOAD,
 		{ PART("1"), "403 Forbidden", XML, "<Error><Code>AccessDenied</Code></Error>",
-		  WHOLE },
-		{ "DELETE" OBJECT "?uploadId=new ", "204 No Content", NULL, NULL, WHOLE },
+		  NORMAL },
+		{ "DELETE" OBJECT "?uploadId=new ", "204 No Content", NULL, NULL, NORMAL },
 		{ 0 },
 	};
-	const struct turn hasty[] = {
-		NONE,
-		UPLOADS,
-		BEGUN,
-		{ PART("1"), "200 OK", TAG, NULL, HASTY },
-		{ "DELETE" OBJECT "?uploadId=new ", "204 No Content", NULL, NULL, WHOLE },
+	const struct step early_response[] = {
+		HEAD_NOT_FOUND,
+		ABORT_STALE_UPLOAD,
+		CREATE_UPLOAD,
+		{ PART("1"), "200 OK", ETAG, NULL, EARLY_RESPONSE },
+		{ "DELETE" OBJECT "?uploadId=new ", "204 No Content", NULL, NULL, NORMAL },
 		{ 0 },
 	};
 	struct media_store_call c;
-	struct told t = put(MIB6, script, &c);
+	struct result t = put_zeros(MIB6, script, &c);
 
 	(void)state;
 	assert_int_equal(t.status, ERR_UNAVAILABLE);
 	assert_non_null(strstr(t.err.msg, "AccessDenied"));
-	t = put(MIB6, hasty, &c);
+	t = put_zeros(MIB6, early_response, &c);
 	assert_int_equal(t.status, ERR_UNAVAILABLE);
 	assert_non_null(strstr(t.err.msg, "before the body was sent"));
 }
 
-/* ---- addresses --------------------------------------------------------------------- */
+/* ---- configuration ----------------------------------------------------------------- */
 
-static void places(void **state)
+static void store_url_is_parsed_and_validated(void **state)
 {
 	/* clang-format off */
 	static const char *const bad[] = {
@@ -717,20 +728,25 @@ static void places(void **state)
 		assert_int_equal(s3_config_parse(&p, bad[i], &e), ERR_CONFIG);
 }
 
-#define STORY(f) cmocka_unit_test_setup_teardown(f, begin, end)
+#define STORE_TEST(f) cmocka_unit_test_setup_teardown(f, open_store, close_store)
 
 int main(void)
 {
-	/* clang-format off */
 	const struct CMUnitTest tests[] = {
-		STORY(busy_silent_and_gone), STORY(always_busy),	 STORY(goes_on),
-		STORY(waits),
-		STORY(lies),		     STORY(redirects_are_not_followed),
-		STORY(another_ones_bucket),  STORY(lists),	 STORY(puts_small),
-		STORY(other_bytes),	     STORY(puts_parts),	 STORY(gives_up),
-		cmocka_unit_test(places),
+		STORE_TEST(throttling_and_timeouts_are_retried),
+		STORE_TEST(persistent_throttling_reports_unavailable),
+		STORE_TEST(truncated_download_is_resumed),
+		STORE_TEST(download_can_be_paused_and_canceled),
+		STORE_TEST(invalid_range_responses_are_rejected),
+		STORE_TEST(redirects_are_not_followed),
+		STORE_TEST(bucket_of_another_cluster_is_rejected),
+		STORE_TEST(listing_pages_and_rejects_bad_responses),
+		STORE_TEST(small_put_is_idempotent_and_verified),
+		STORE_TEST(local_and_remote_digest_mismatches_differ),
+		STORE_TEST(multipart_upload_retries_failed_steps),
+		STORE_TEST(failed_multipart_upload_is_aborted),
+		cmocka_unit_test(store_url_is_parsed_and_validated),
 	};
-	/* clang-format on */
 
-	return cmocka_run_group_tests(tests, set_up, tear_down);
+	return cmocka_run_group_tests(tests, setup_server, teardown_server);
 }

@@ -1,5 +1,5 @@
-/* Signatures against the examples that AWS publishes ("Examples: Signature Calculations" of
- * the S3 API reference). */
+/* Tests AWS Signature Version 4 against "Examples: Signature Calculations" in the S3 API
+ * reference. */
 #include "media/store/sigv4.h"
 #include "base/crypto/hash.h"
 #include "tests/lib/hex.h"
@@ -10,13 +10,13 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-/* after the four headers that it needs */
+/* cmocka.h must follow the standard headers. */
 #include <cmocka.h>
 
-#define EMPTY "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+#define EMPTY_SHA256 "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 #define SCOPE "AWS4-HMAC-SHA256 Credential=AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/aws4_request"
 
-static struct sigv4 example(const char *path)
+static struct sigv4 example_request(const char *path)
 {
 	return (struct sigv4){
 		.id = "AKIAIOSFODNN7EXAMPLE",
@@ -28,38 +28,39 @@ static struct sigv4 example(const char *path)
 		.path = path,
 		.headers = { { "x-amz-date", "20130524T000000Z" },
 			     { "host", "examplebucket.s3.amazonaws.com" },
-			     { "x-amz-content-sha256", EMPTY } },
+			     { "x-amz-content-sha256", EMPTY_SHA256 } },
 		.n_headers = 3,
-		.payload = EMPTY,
+		.payload = EMPTY_SHA256,
 	};
 }
 
-static void signs(const struct sigv4 *s, const char *names, const char *signature)
+static void assert_authorization(const struct sigv4 *s, const char *signed_headers,
+				 const char *signature)
 {
 	struct buf got = BUF_INIT, want = BUF_INIT;
 
 	sigv4_authorization(&got, s);
 	buf_u8(&got, 0);
-	buf_printf(&want, SCOPE ",SignedHeaders=%s,Signature=%s", names, signature);
+	buf_printf(&want, SCOPE ",SignedHeaders=%s,Signature=%s", signed_headers, signature);
 	buf_u8(&want, 0);
 	assert_string_equal((char *)got.data, (char *)want.data);
 	buf_release(&got);
 	buf_release(&want);
 }
 
-static void test_get_a_range(void **state)
+static void test_range_get_matches_aws_example(void **state)
 {
-	struct sigv4 s = example("/test.txt");
+	struct sigv4 s = example_request("/test.txt");
 
 	(void)state;
 	s.headers[s.n_headers++] = (struct sigv4_pair){ "range", "bytes=0-9" };
-	signs(&s, "host;range;x-amz-content-sha256;x-amz-date",
-	      "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41");
+	assert_authorization(&s, "host;range;x-amz-content-sha256;x-amz-date",
+			     "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41");
 }
 
-static void test_put(void **state)
+static void test_put_matches_aws_example(void **state)
 {
-	struct sigv4 s = example("/test$file.text");
+	struct sigv4 s = example_request("/test$file.text");
 	struct buf target = BUF_INIT;
 	uint8_t hash[SHA256_LEN];
 	char *sum;
@@ -72,8 +73,8 @@ static void test_put(void **state)
 	s.headers[3] = (struct sigv4_pair){ "date", "Fri, 24 May 2013 00:00:00 GMT" };
 	s.headers[4] = (struct sigv4_pair){ "x-amz-storage-class", "REDUCED_REDUNDANCY" };
 	s.n_headers = 5;
-	signs(&s, "date;host;x-amz-content-sha256;x-amz-date;x-amz-storage-class",
-	      "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd");
+	assert_authorization(&s, "date;host;x-amz-content-sha256;x-amz-date;x-amz-storage-class",
+			     "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd");
 	sigv4_target(&target, &s);
 	assert_int_equal(target.len, 17);
 	assert_memory_equal(target.data, "/test%24file.text", 17);
@@ -81,28 +82,28 @@ static void test_put(void **state)
 	free(sum);
 }
 
-static void test_a_query(void **state)
+static void test_query_strings_match_aws_examples(void **state)
 {
-	struct sigv4 s = example("/");
+	struct sigv4 s = example_request("/");
 	struct buf target = BUF_INIT;
 
 	(void)state;
 	s.query[s.n_query++] = (struct sigv4_pair){ "lifecycle", "" };
-	signs(&s, "host;x-amz-content-sha256;x-amz-date",
-	      "fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543");
+	assert_authorization(&s, "host;x-amz-content-sha256;x-amz-date",
+			     "fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543");
 	s.query[0] = (struct sigv4_pair){ "prefix", "J" };
 	s.query[s.n_query++] = (struct sigv4_pair){ "max-keys", "2" };
-	signs(&s, "host;x-amz-content-sha256;x-amz-date",
-	      "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7");
+	assert_authorization(&s, "host;x-amz-content-sha256;x-amz-date",
+			     "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7");
 	sigv4_target(&target, &s);
 	assert_int_equal(target.len, 21);
 	assert_memory_equal(target.data, "/?max-keys=2&prefix=J", 21);
 	buf_release(&target);
 }
 
-static void test_a_url(void **state)
+static void test_presigned_url_matches_aws_example(void **state)
 {
-	struct sigv4 s = example("/test.txt");
+	struct sigv4 s = example_request("/test.txt");
 	struct buf url = BUF_INIT;
 
 	(void)state;
@@ -122,10 +123,10 @@ static void test_a_url(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_get_a_range),
-		cmocka_unit_test(test_put),
-		cmocka_unit_test(test_a_query),
-		cmocka_unit_test(test_a_url),
+		cmocka_unit_test(test_range_get_matches_aws_example),
+		cmocka_unit_test(test_put_matches_aws_example),
+		cmocka_unit_test(test_query_strings_match_aws_examples),
+		cmocka_unit_test(test_presigned_url_matches_aws_example),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

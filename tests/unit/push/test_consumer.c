@@ -1,6 +1,6 @@
-/* Devices that are not connected are woken, by shards that three nodes lead, of which some
- * die: once for each number, by the same id when again, and not when they came by
- * themselves. */
+/* Tests the push consumer, which notifies offline devices of new inbox records. It runs on a
+ * simulated cluster of three nodes with a simulated provider (tests/lib/push_sim.h). The tests
+ * cover delays, coalescing, retries and leader failures. Most of them send to BOB's only device. */
 #include "base/alloc.h"
 #include "base/metric.h"
 #include "consensus/cluster/feature.h"
@@ -11,34 +11,43 @@
 #include "tests/lib/push_sim.h"
 #include "tests/unit/consensus/three_nodes.h"
 
-enum { ALICE = 11, BOB = 22, CROWD = 1000, CROWD_N = 200, FLYING = 50, GOT_MAX = 64 };
+enum {
+	ALICE = 11,
+	BOB = 22,
+	FIRST_LOAD_ACCOUNT = 1000,
+	LOAD_ACCOUNTS = 200,
+	MAX_IN_FLIGHT = 50,
+	RECEIVED_MAX = 64
+};
 
-static struct carrier carrier;
-static struct got {
+static struct push_sim provider;
+/* The notifications that BOB's device has received. */
+static struct received {
 	uint8_t id[16];
 	uint64_t at_us;
 	uint32_t badge;
 	bool urgent;
-} got[GOT_MAX];
-static unsigned n_got;
-static unsigned crowd[CROWD_N]; /* wake-ups of each */
-static unsigned n_crowd, flying_most;
+} received[RECEIVED_MAX];
+static unsigned n_received;
+static unsigned
+	load_counts[LOAD_ACCOUNTS]; /* notifications received by each account of the load test */
+static unsigned n_load_notified, peak_in_flight;
 
 static void on_outcome(void *arg, const struct push_notification *j, enum push_outcome o)
 {
-	struct got *g = &got[n_got];
+	struct received *g = &received[n_received];
 
 	(void)arg;
 	if (o != PUSH_SENT)
 		return;
 	if (memcmp(j->endpoint, "here", 4)) {
-		n_crowd += !crowd[get_u32(j->endpoint)]++;
+		n_load_notified += !load_counts[get_u32(j->endpoint)]++;
 		return;
 	}
-	n_got++;
-	assert_true(n_got < GOT_MAX);
+	n_received++;
+	assert_true(n_received < RECEIVED_MAX);
 	memcpy(g->id, j->id, 16);
-	g->at_us = w->sim.now_us;
+	g->at_us = cluster->sim.now_us;
 	g->badge = j->badge;
 	g->urgent = j->urgent;
 	assert_int_equal(j->endpoint_len, 4);
@@ -51,55 +60,56 @@ static void on_started(void *arg, unsigned node)
 							 .min_interval_ms = 30000,
 							 .low_priority_delay_ms = 900000,
 							 .max_attempts = 300,
-							 .max_in_flight = FLYING };
+							 .max_in_flight = MAX_IN_FLIGHT };
 
 	(void)arg;
-	push_consumer_configure(w->nodes[node].node, carrier_out(&carrier, node), &cfg);
+	push_consumer_configure(cluster->nodes[node].node, push_sim_sender(&provider, node), &cfg);
 }
 
-/* ---- commands ------------------------------------------------------------------------- */
+/* ---- Helpers -------------------------------------------------------------------------------- */
 
-static struct answer {
+static struct response {
 	bool done;
 	int status;
 	struct result res;
-} answer;
+} response;
 
-static void on_answer(struct router_call *c, int status, const struct result *res)
+static void on_result(struct router_call *c, int status, const struct result *res)
 {
-	answer.done = true;
-	answer.status = status;
+	response.done = true;
+	response.status = status;
 	if (!status)
-		answer.res = *res;
+		response.res = *res;
 	router_free(c->router, c);
 }
 
-/* By way of node 3, which is up whenever something is asked for. */
-static const struct result *does_for(uint64_t account, const struct cmd *cmd)
+/* Proposes a command through node 3, which must be up. Retries until it completes. */
+static const struct result *propose_for(uint64_t account, const struct cmd *cmd)
 {
 	do {
-		struct router_call *c = router_alloc(&w->nodes[3].route);
+		struct router_call *c = router_alloc(&cluster->nodes[3].route);
 
-		answer.done = false;
+		response.done = false;
 		c->id = account;
-		c->cb = on_answer;
+		c->cb = on_result;
 		c->cmd = *cmd;
-		assert_int_equal(router_propose(&w->nodes[3].route, c), 0);
-		world_poke(w, 3);
-		while (!answer.done && world_step(w))
+		assert_int_equal(router_propose(&cluster->nodes[3].route, c), 0);
+		sim_cluster_poll(cluster, 3);
+		while (!response.done && sim_cluster_step(cluster))
 			;
-		if (w->failure[0])
-			fail_msg("%s", w->failure);
-	} while (answer.status);
-	return &answer.res;
+		if (cluster->failure[0])
+			fail_msg("%s", cluster->failure);
+	} while (response.status);
+	return &response.res;
 }
 
-static const struct result *does(const struct cmd *cmd)
+static const struct result *propose(const struct cmd *cmd)
 {
-	return does_for(BOB, cmd);
+	return propose_for(BOB, cmd);
 }
 
-static uint64_t say_as(uint8_t cls, uint64_t seq)
+/* Sends BOB a message of class `cls`, and returns the time at which it was acknowledged. */
+static uint64_t send_class(uint8_t cls, uint64_t seq)
 {
 	struct cmd c = { .type = CMD_SEND };
 
@@ -112,26 +122,26 @@ static uint64_t say_as(uint8_t cls, uint64_t seq)
 				    .body = (const uint8_t *)"x",
 				    .body_len = 1 };
 	put_u64(c.send.mid, seq);
-	assert_int_equal(does(&c)->status, ST_OK);
-	return w->sim.now_us;
+	assert_int_equal(propose(&c)->status, ST_OK);
+	return cluster->sim.now_us;
 }
 
-static uint64_t say(uint64_t seq)
+static uint64_t send_message(uint64_t seq)
 {
-	return say_as(1, seq);
+	return send_class(1, seq);
 }
 
-static void comes(uint64_t n)
+static void ack_up_to(uint64_t n)
 {
 	struct cmd c = { .type = CMD_CURSOR, .account = BOB, .device = 1, .cursor = n };
 
-	assert_int_equal(does(&c)->status, ST_OK);
+	assert_int_equal(propose(&c)->status, ST_OK);
 }
 
 static unsigned leader(void)
 {
 	struct node_shard_info info;
-	struct node *n = w->nodes[3].node;
+	struct node *n = cluster->nodes[3].node;
 
 	node_shard_info(n, node_shard_of(n, BOB), &info);
 	return (unsigned)info.raft.leader;
@@ -142,52 +152,52 @@ static bool ready(void)
 	unsigned i;
 
 	for (i = 1; i <= 3; i++)
-		if (!w->nodes[i].node || !node_ready(w->nodes[i].node) ||
-		    feature_level(w->nodes[i].node) < FEATURE_MAX)
+		if (!cluster->nodes[i].node || !node_ready(cluster->nodes[i].node) ||
+		    feature_level(cluster->nodes[i].node) < FEATURE_MAX)
 			return false;
 	return true;
 }
 
-static void begin(void)
+static void start_cluster(void)
 {
 	struct cmd c = { .type = CMD_ACCOUNT_ADD, .account = BOB };
 	struct buf b = BUF_INIT;
 	unsigned i;
 
-	three_start(5, 4, false);
-	n_got = 0;
-	carrier_init(&carrier, &w->sim, 5);
-	carrier.outcome = on_outcome;
-	w->started = on_started;
+	start_three_nodes(5, 4, false);
+	n_received = 0;
+	push_sim_init(&provider, &cluster->sim, 5);
+	provider.outcome = on_outcome;
+	cluster->started = on_started;
 	for (i = 1; i <= 3; i++)
 		on_started(NULL, i);
-	assert_true(until(ready, 20 * S));
-	does(&c);
+	assert_true(run_until(ready, 20 * S));
+	propose(&c);
 	c.type = CMD_DEVICE_ADD;
-	assert_int_equal(does(&c)->device, 1);
+	assert_int_equal(propose(&c)->device, 1);
 	push_register_cmd(&c, BOB, 1, 1, "here", 4, &b);
-	assert_int_equal(does(&c)->status, ST_OK);
+	assert_int_equal(propose(&c)->status, ST_OK);
 	buf_release(&b);
 }
 
-static void pass(uint64_t us)
+static void run_for(uint64_t us)
 {
-	uint64_t end = w->sim.now_us + us;
+	uint64_t end = cluster->sim.now_us + us;
 
-	while (w->sim.now_us < end && world_step(w))
+	while (cluster->sim.now_us < end && sim_cluster_step(cluster))
 		;
-	if (w->failure[0])
-		fail_msg("%s", w->failure);
+	if (cluster->failure[0])
+		fail_msg("%s", cluster->failure);
 }
 
-/* Nothing of it is left in any memory, and the log knows that. */
-static void at_rest(void)
+/* Asserts that no node has push work left, either in memory or in the replicated state. */
+static void assert_idle(void)
 {
-	uint64_t mark, end, late;
+	uint64_t committed, end, retries;
 	unsigned i;
 
 	for (i = 1; i <= 3; i++) {
-		struct node *n = w->nodes[i].node;
+		struct node *n = cluster->nodes[i].node;
 		struct push_consumer_info info = { 0 };
 
 		if (n)
@@ -195,292 +205,293 @@ static void at_rest(void)
 		assert_int_equal(info.shards, 0);
 		if (n)
 			assert_false(push_fsm_backlog(&node_shard(n, node_shard_of(n, BOB))->fsm,
-						      &mark, &end, &late));
+						      &committed, &end, &retries));
 	}
 }
 
-/* ---- stories --------------------------------------------------------------------------- */
+/* ---- One offline device --------------------------------------------------------------------- */
 
-static void test_woken_once_for_what_is_new(void **state)
+static void test_new_messages_are_coalesced_into_one_notification(void **state)
 {
 	uint64_t at;
 
 	(void)state;
-	begin();
-	at = say(1);
-	say(2);
-	pass(9 * S);
-	assert_int_equal(n_got, 0);
-	pass(3 * S);
-	assert_int_equal(n_got, 1);
-	assert_true(got[0].at_us - at < 10 * S + 100000);
-	assert_true(got[0].urgent);
-	assert_int_equal(got[0].badge, 2);
-	at_rest();
-	/* The next ones are gathered. */
-	say(3);
-	pass(15 * S);
-	assert_int_equal(n_got, 1);
-	say(4);
-	pass(15 * S);
-	assert_int_equal(n_got, 2);
-	assert_true(got[1].at_us - got[0].at_us < 31 * S);
-	assert_int_equal(got[1].badge, 4);
-	assert_memory_not_equal(got[0].id, got[1].id, 16);
-	/* It came, and is woken for one. */
-	comes(4);
-	say(5);
-	comes(5);
-	pass(60 * S);
-	assert_int_equal(n_got, 2);
-	say(6);
-	pass(13 * S);
-	assert_int_equal(n_got, 3);
-	assert_int_equal(got[2].badge, 1);
-	at_rest();
+	start_cluster();
+	at = send_message(1);
+	send_message(2);
+	run_for(9 * S);
+	assert_int_equal(n_received, 0);
+	run_for(3 * S);
+	assert_int_equal(n_received, 1);
+	assert_true(received[0].at_us - at < 10 * S + 100000);
+	assert_true(received[0].urgent);
+	assert_int_equal(received[0].badge, 2);
+	assert_idle();
+	/* Further messages are coalesced until the minimum interval has passed. */
+	send_message(3);
+	run_for(15 * S);
+	assert_int_equal(n_received, 1);
+	send_message(4);
+	run_for(15 * S);
+	assert_int_equal(n_received, 2);
+	assert_true(received[1].at_us - received[0].at_us < 31 * S);
+	assert_int_equal(received[1].badge, 4);
+	assert_memory_not_equal(received[0].id, received[1].id, 16);
+	/* Acknowledged messages cause no notification and do not count toward the badge. */
+	ack_up_to(4);
+	send_message(5);
+	ack_up_to(5);
+	run_for(60 * S);
+	assert_int_equal(n_received, 2);
+	send_message(6);
+	run_for(13 * S);
+	assert_int_equal(n_received, 3);
+	assert_int_equal(received[2].badge, 1);
+	assert_idle();
 }
 
-static void test_classes(void **state)
+static void test_message_class_determines_delay_and_urgency(void **state)
 {
 	uint64_t at;
 
 	(void)state;
-	begin();
-	say_as(2, 1);
-	say_as(6, 2);
-	pass(1000 * S);
-	assert_int_equal(n_got, 0);
-	at_rest();
-	at = say_as(3, 3);
-	pass(890 * S);
-	assert_int_equal(n_got, 0);
-	pass(20 * S);
-	assert_int_equal(n_got, 1);
-	assert_false(got[0].urgent);
-	assert_true(got[0].at_us - at >= 899 * S);
-	at = say_as(5, 4);
-	pass(1 * S);
-	assert_int_equal(n_got, 2);
-	assert_true(got[1].at_us - at < S / 5);
-	assert_true(got[1].urgent);
+	start_cluster();
+	send_class(2, 1); /* receipt */
+	send_class(6, 2); /* account state */
+	run_for(1000 * S);
+	assert_int_equal(n_received, 0);
+	assert_idle();
+	at = send_class(3, 3); /* control message: low priority */
+	run_for(890 * S);
+	assert_int_equal(n_received, 0);
+	run_for(20 * S);
+	assert_int_equal(n_received, 1);
+	assert_false(received[0].urgent);
+	assert_true(received[0].at_us - at >= 899 * S);
+	at = send_class(5, 4); /* call: no grace period */
+	run_for(1 * S);
+	assert_int_equal(n_received, 2);
+	assert_true(received[1].at_us - at < S / 5);
+	assert_true(received[1].urgent);
 }
 
-static bool was_got(void)
+static bool any_received(void)
 {
-	return n_got > 0;
+	return n_received > 0;
 }
 
-/* The carrier has delivered, and the leader dies before it hears of it. */
-static void test_again_by_the_same_id(void **state)
+/* The provider delivers the notification, but the leader crashes before the response arrives. */
+static void test_notification_repeated_after_failover_has_same_id(void **state)
 {
-	unsigned dead;
+	unsigned crashed;
 
 	(void)state;
-	begin();
-	carrier.delay_max_us = 5 * S;
-	say(1);
-	assert_true(until(was_got, 12 * S));
-	dead = leader();
-	world_crash(w, dead, WORLD_KILL);
-	pass(25 * S);
-	assert_int_equal(n_got, 2);
-	assert_memory_equal(got[0].id, got[1].id, 16);
-	assert_true(world_start(w, dead));
-	pass(25 * S);
-	assert_int_equal(n_got, 2);
-	at_rest();
+	start_cluster();
+	provider.delay_max_us = 5 * S;
+	send_message(1);
+	assert_true(run_until(any_received, 12 * S));
+	crashed = leader();
+	sim_cluster_crash(cluster, crashed, SIM_CRASH_KILL);
+	run_for(25 * S);
+	assert_int_equal(n_received, 2);
+	assert_memory_equal(received[0].id, received[1].id, 16);
+	assert_true(sim_cluster_start(cluster, crashed));
+	run_for(25 * S);
+	assert_int_equal(n_received, 2);
+	assert_idle();
 }
 
-static void test_who_was_woken_costs_nothing_at_a_start(void **state)
+static void test_restart_does_not_repeat_notifications(void **state)
 {
 	unsigned i;
 
 	(void)state;
-	begin();
-	say(1);
-	pass(12 * S);
-	assert_int_equal(n_got, 1);
+	start_cluster();
+	send_message(1);
+	run_for(12 * S);
+	assert_int_equal(n_received, 1);
 	for (i = 1; i <= 3; i++)
-		world_crash(w, i, WORLD_POWER);
+		sim_cluster_crash(cluster, i, SIM_CRASH_POWER);
 	for (i = 1; i <= 3; i++)
-		assert_true(world_start(w, i));
-	pass(60 * S);
-	assert_int_equal(n_got, 1);
-	at_rest();
+		assert_true(sim_cluster_start(cluster, i));
+	run_for(60 * S);
+	assert_int_equal(n_received, 1);
+	assert_idle();
 }
 
-/* No carrier for an hour, and another leader meanwhile, whose log has gone on. */
-static void test_late_ones_are_not_lost(void **state)
+/* The provider is down for an hour, during which the leader changes. */
+static void test_retries_survive_provider_outage_and_leader_change(void **state)
 {
-	uint64_t mark, end, late;
+	uint64_t committed, end, retries;
 	struct node *n;
 
 	(void)state;
-	begin();
-	carrier.down = true;
-	say(1);
-	say(2);
-	pass(600 * S);
-	assert_int_equal(n_got, 0);
-	n = w->nodes[leader()].node;
-	assert_true(
-		push_fsm_backlog(&node_shard(n, node_shard_of(n, BOB))->fsm, &mark, &end, &late));
-	assert_int_equal(late, 1);
-	assert_int_equal(mark, end);
+	start_cluster();
+	provider.down = true;
+	send_message(1);
+	send_message(2);
+	run_for(600 * S);
+	assert_int_equal(n_received, 0);
+	n = cluster->nodes[leader()].node;
+	assert_true(push_fsm_backlog(&node_shard(n, node_shard_of(n, BOB))->fsm, &committed, &end,
+				     &retries));
+	assert_int_equal(retries, 1);
+	assert_int_equal(committed, end);
 	node_transfer(n, node_shard_of(n, BOB), 1 + leader() % 3);
-	world_poke(w, (unsigned)n->cfg.id);
-	pass(3000 * S);
-	carrier.down = false;
-	pass(460 * S);
-	assert_int_equal(n_got, 1);
-	assert_int_equal(got[0].badge, 2);
-	at_rest();
-	/* It came by itself. */
-	carrier.down = true;
-	say(3);
-	pass(60 * S);
-	comes(3);
-	pass(460 * S);
-	carrier.down = false;
-	pass(460 * S);
-	assert_int_equal(n_got, 1);
-	at_rest();
+	sim_cluster_poll(cluster, (unsigned)n->cfg.id);
+	run_for(3000 * S);
+	provider.down = false;
+	run_for(460 * S);
+	assert_int_equal(n_received, 1);
+	assert_int_equal(received[0].badge, 2);
+	assert_idle();
+	/* A retry is canceled when the device acknowledges the message in the meantime. */
+	provider.down = true;
+	send_message(3);
+	run_for(60 * S);
+	ack_up_to(3);
+	run_for(460 * S);
+	provider.down = false;
+	run_for(460 * S);
+	assert_int_equal(n_received, 1);
+	assert_idle();
 }
 
-static unsigned led_by;
+static unsigned old_leader;
 
-static bool led_by_another(void)
+static bool leader_changed(void)
 {
-	return leader() && leader() != led_by;
+	return leader() && leader() != old_leader;
 }
 
-/* It is late for the first under one leader, woken for it and for those that came meanwhile
- * under the next, at once, and the third has nothing to do. */
-static void test_what_came_meanwhile_is_not_lost(void **state)
+/* The first notification fails under one leader. The second leader sends a single notification that
+ * also covers two newer messages, and the third leader has nothing left to send. */
+static void test_retry_covers_messages_that_arrived_later(void **state)
 {
 	struct node *n;
 
 	(void)state;
-	begin();
-	carrier.down = true;
-	say(1);
-	pass(60 * S);
-	led_by = leader();
-	n = w->nodes[led_by].node;
-	node_transfer(n, node_shard_of(n, BOB), 1 + led_by % 3);
-	world_poke(w, led_by);
-	assert_true(until(led_by_another, 20 * S));
-	say(2);
-	say(3);
-	carrier.down = false;
-	assert_true(until(was_got, 400 * S));
-	pass(5 * S); /* a mark alone is written each second */
-	assert_int_equal(n_got, 1);
-	assert_int_equal(got[0].badge, 3);
-	world_crash(w, leader(), WORLD_KILL);
-	pass(60 * S);
-	assert_int_equal(n_got, 1);
-	at_rest();
+	start_cluster();
+	provider.down = true;
+	send_message(1);
+	run_for(60 * S);
+	old_leader = leader();
+	n = cluster->nodes[old_leader].node;
+	node_transfer(n, node_shard_of(n, BOB), 1 + old_leader % 3);
+	sim_cluster_poll(cluster, old_leader);
+	assert_true(run_until(leader_changed, 20 * S));
+	send_message(2);
+	send_message(3);
+	provider.down = false;
+	assert_true(run_until(any_received, 400 * S));
+	run_for(5 * S); /* progress is committed once per second */
+	assert_int_equal(n_received, 1);
+	assert_int_equal(received[0].badge, 3);
+	sim_cluster_crash(cluster, leader(), SIM_CRASH_KILL);
+	run_for(60 * S);
+	assert_int_equal(n_received, 1);
+	assert_idle();
 }
 
-static void test_refused_is_a_dead_letter(void **state)
+static void test_rejected_notification_becomes_a_dead_letter(void **state)
 {
 	struct cmd c;
 	struct buf b = BUF_INIT;
 
 	(void)state;
-	begin();
-	carrier.refused = 1000;
-	say(1);
-	pass(60 * S);
-	assert_int_equal(carrier.n_asked, 1);
-	at_rest();
-	carrier.refused = 0;
+	start_cluster();
+	provider.rejected_permille = 1000;
+	send_message(1);
+	run_for(60 * S);
+	assert_int_equal(provider.n_requests, 1);
+	assert_idle();
+	provider.rejected_permille = 0;
 	push_requeue_cmd(&c, BOB, &b);
-	assert_int_equal(does(&c)->n, 1);
-	pass(20 * S);
-	assert_int_equal(n_got, 1);
-	at_rest();
-	/* A place that is gone is not asked for again. */
-	carrier.gone = 1000;
-	say(2);
-	pass(60 * S);
-	say(3);
-	pass(60 * S);
-	assert_int_equal(carrier.n_asked, 3);
-	at_rest();
+	assert_int_equal(propose(&c)->n, 1);
+	run_for(20 * S);
+	assert_int_equal(n_received, 1);
+	assert_idle();
+	/* An endpoint that the provider reports as gone is not used again. */
+	provider.gone_permille = 1000;
+	send_message(2);
+	run_for(60 * S);
+	send_message(3);
+	run_for(60 * S);
+	assert_int_equal(provider.n_requests, 3);
+	assert_idle();
 	buf_release(&b);
 }
 
-/* ---- a crowd -------------------------------------------------------------------------------- */
+/* ---- Many offline devices ------------------------------------------------------------------- */
 
-/* All in one shard, so that one node has them all. */
-static void crowd_one(unsigned i)
+/* Creates account number `i` with a push endpoint and sends it a message. All these accounts are in
+ * BOB's shard, so that one node handles them. */
+static void add_load_account(unsigned i)
 {
 	static uint64_t last;
-	const struct node *n = w->nodes[3].node;
+	const struct node *n = cluster->nodes[3].node;
 	struct cmd c = { .type = CMD_ACCOUNT_ADD };
 	struct buf b = BUF_INIT;
-	uint8_t place[4];
+	uint8_t endpoint[4];
 	uint64_t id;
 
-	last = i ? last : CROWD;
+	last = i ? last : FIRST_LOAD_ACCOUNT;
 	while (node_shard_of(n, ++last) != node_shard_of(n, BOB))
 		;
 	c.account = id = last;
-	does_for(id, &c);
+	propose_for(id, &c);
 	c.type = CMD_DEVICE_ADD;
-	does_for(id, &c);
-	put_u32(place, i);
-	push_register_cmd(&c, id, 1, 1, place, 4, &b);
-	assert_int_equal(does_for(id, &c)->status, ST_OK);
+	propose_for(id, &c);
+	put_u32(endpoint, i);
+	push_register_cmd(&c, id, 1, 1, endpoint, 4, &b);
+	assert_int_equal(propose_for(id, &c)->status, ST_OK);
 	buf_release(&b);
 	c = (struct cmd){ .type = CMD_SEND };
 	c.send = (struct cmd_send){ .to = id, .from = ALICE, .device = 1, .cls = 1, .seq = i + 1 };
 	put_u64(c.send.mid, i + 1);
-	assert_int_equal(does_for(id, &c)->status, ST_OK);
+	assert_int_equal(propose_for(id, &c)->status, ST_OK);
 }
 
-static bool all_woken(void)
+static bool all_notified(void)
 {
 	struct push_consumer_info info;
 	unsigned i;
 
 	for (i = 1; i <= 3; i++) {
-		if (!w->nodes[i].node)
+		if (!cluster->nodes[i].node)
 			continue;
-		push_consumer_get_info(w->nodes[i].node, &info);
-		if (info.in_flight > flying_most)
-			flying_most = info.in_flight;
+		push_consumer_get_info(cluster->nodes[i].node, &info);
+		if (info.in_flight > peak_in_flight)
+			peak_in_flight = info.in_flight;
 	}
-	return n_crowd == CROWD_N;
+	return n_load_notified == LOAD_ACCOUNTS;
 }
 
-/* Carriers that take a minute have no more than they may; the rest waits its turn. */
-static void test_a_crowd(void **state)
+/* With a slow provider, at most MAX_IN_FLIGHT requests are outstanding and the others wait. */
+static void test_requests_in_flight_are_limited(void **state)
 {
 	unsigned i;
 
 	(void)state;
-	begin();
-	carrier.delay_max_us = 120 * S;
-	for (i = 0; i < CROWD_N; i++)
-		crowd_one(i);
-	assert_true(until(all_woken, 600 * S));
-	assert_int_equal(flying_most, FLYING);
-	pass(130 * S);
-	for (i = 0; i < CROWD_N; i++)
-		assert_int_equal(crowd[i], 1);
-	at_rest();
+	start_cluster();
+	provider.delay_max_us = 120 * S;
+	for (i = 0; i < LOAD_ACCOUNTS; i++)
+		add_load_account(i);
+	assert_true(run_until(all_notified, 600 * S));
+	assert_int_equal(peak_in_flight, MAX_IN_FLIGHT);
+	run_for(130 * S);
+	for (i = 0; i < LOAD_ACCOUNTS; i++)
+		assert_int_equal(load_counts[i], 1);
+	assert_idle();
 	i = leader();
-	world_crash(w, i, WORLD_POWER);
-	assert_true(world_start(w, i));
-	pass(60 * S);
-	for (i = 0; i < CROWD_N; i++)
-		assert_int_equal(crowd[i], 1);
+	sim_cluster_crash(cluster, i, SIM_CRASH_POWER);
+	assert_true(sim_cluster_start(cluster, i));
+	run_for(60 * S);
+	for (i = 0; i < LOAD_ACCOUNTS; i++)
+		assert_int_equal(load_counts[i], 1);
 }
 
-/* ---- connected ------------------------------------------------------------------------------ */
+/* ---- Connected devices ---------------------------------------------------------------------- */
 
 static void on_start(struct shard_subscription *s, const struct fsm_result *r)
 {
@@ -499,13 +510,13 @@ static void on_flush(struct shard_subscription *s)
 	(void)s;
 }
 
-static void on_end(struct shard_subscription *s, int why)
+static void on_end(struct shard_subscription *s, int reason)
 {
-	(void)why;
+	(void)reason;
 	s->arg = s;
 }
 
-static void test_connected_devices(void **state)
+static void test_connected_device_is_notified_only_without_ack(void **state)
 {
 	struct shard_subscription sub = { .key = BOB,
 					  .reader = 1,
@@ -517,27 +528,27 @@ static void test_connected_devices(void **state)
 	struct node *n;
 
 	(void)state;
-	begin();
-	n = w->nodes[3].node;
+	start_cluster();
+	n = cluster->nodes[3].node;
 	shard_client_subscribe(node_client(n), node_shard_of(n, BOB), &sub);
-	world_poke(w, 3);
-	pass(1 * S);
-	say(1);
-	pass(40 * S);
-	assert_int_equal(n_got, 0);
-	/* It hangs up, and has acknowledged nothing. */
+	sim_cluster_poll(cluster, 3);
+	run_for(1 * S);
+	send_message(1);
+	run_for(40 * S);
+	assert_int_equal(n_received, 0);
+	/* The device disconnects without acknowledging the message. */
 	shard_client_unsubscribe(node_client(n), &sub);
-	world_poke(w, 3);
-	pass(11 * S);
-	assert_int_equal(n_got, 1);
-	/* Its connection is dead, and nobody has noticed. */
+	sim_cluster_poll(cluster, 3);
+	run_for(11 * S);
+	assert_int_equal(n_received, 1);
+	/* The device stays subscribed but never acknowledges, as with a dead connection. */
 	shard_client_subscribe(node_client(n), node_shard_of(n, BOB), &sub);
-	world_poke(w, 3);
-	say(2);
-	pass(59 * S);
-	assert_int_equal(n_got, 1);
-	pass(12 * S);
-	assert_int_equal(n_got, 2);
+	sim_cluster_poll(cluster, 3);
+	send_message(2);
+	run_for(59 * S);
+	assert_int_equal(n_received, 1);
+	run_for(12 * S);
+	assert_int_equal(n_received, 2);
 	assert_null(sub.arg);
 	shard_client_unsubscribe(node_client(n), &sub);
 }
@@ -547,15 +558,15 @@ static void test_connected_devices(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(woken_once_for_what_is_new),
-		T(classes),
-		T(again_by_the_same_id),
-		T(who_was_woken_costs_nothing_at_a_start),
-		T(late_ones_are_not_lost),
-		T(what_came_meanwhile_is_not_lost),
-		T(refused_is_a_dead_letter),
-		T(connected_devices),
-		T(a_crowd),
+		T(new_messages_are_coalesced_into_one_notification),
+		T(message_class_determines_delay_and_urgency),
+		T(notification_repeated_after_failover_has_same_id),
+		T(restart_does_not_repeat_notifications),
+		T(retries_survive_provider_outage_and_leader_change),
+		T(retry_covers_messages_that_arrived_later),
+		T(rejected_notification_becomes_a_dead_letter),
+		T(connected_device_is_notified_only_without_ack),
+		T(requests_in_flight_are_limited),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,6 @@
-/* What stands in the log of a device's place, the encryption of Web Push by the vectors
- * of its RFCs, signed tokens, and servers that are left alone. */
+/* Tests the building blocks of push notifications: endpoint encoding and validation, Web Push
+ * encryption (with the test vectors of RFC 8188 and RFC 8291), JWS signing, and the circuit
+ * breaker. */
 #include "base/codec/base64.h"
 #include "push/provider/provider.h"
 #include "base/crypto/jws.h"
@@ -20,7 +21,7 @@
 
 #include <cmocka.h>
 
-static void unbase64(const char *text, void *out, size_t n)
+static void decode_base64(const char *text, void *out, size_t n)
 {
 	struct buf b = BUF_INIT;
 
@@ -30,7 +31,7 @@ static void unbase64(const char *text, void *out, size_t n)
 	buf_release(&b);
 }
 
-static void is_base64(const struct buf *b, const char *want)
+static void assert_base64(const struct buf *b, const char *want)
 {
 	struct buf text = BUF_INIT;
 
@@ -40,9 +41,9 @@ static void is_base64(const struct buf *b, const char *want)
 	buf_release(&text);
 }
 
-/* ---- places -------------------------------------------------------------------------- */
+/* ---- Endpoints ------------------------------------------------------------------------------ */
 
-/* RFC 8291, 5 */
+/* The user agent's public key and authentication secret from RFC 8291, section 5. */
 #define UA_POINT                                                                   \
 	"BCVxsr7N_eNgVRqvHtD0zTZsEc6-VV-JvLexhqUzORcxaOzi6-AYWXvTBHm4bjyPjs7Vd8pZ" \
 	"GH6SRpkNtoIAiw4"
@@ -50,7 +51,7 @@ static void is_base64(const struct buf *b, const char *want)
 
 static uint8_t point[WEB_POINT_LEN], auth[WEB_AUTH_LEN];
 
-static struct push_endpoint place(enum push_kind kind, const char *topic, const char *token)
+static struct push_endpoint make_endpoint(enum push_kind kind, const char *topic, const char *token)
 {
 	struct push_endpoint p = { .kind = kind,
 				   .topic = topic,
@@ -68,12 +69,12 @@ static struct push_endpoint place(enum push_kind kind, const char *topic, const 
 #define APNS_TOKEN "00fc13adff785122b4ad28809a3420982341241421348097878e577c991de8f0"
 #define FCM_TOKEN "bk3RNwTe3H0:CI2k_HHwgIpoDKCIZvvDMExUdFQ3P1-x%2F.y"
 
-static void test_bytes(void **state)
+static void test_endpoint_encoding_round_trips_and_matches_golden(void **state)
 {
 	struct push_endpoint all[] = {
-		place(PUSH_APNS, "org.example.quipu", APNS_TOKEN),
-		place(PUSH_FCM, "", FCM_TOKEN),
-		place(PUSH_WEB, "", "https://push.example.net:8443/w/aBc?d=1"),
+		make_endpoint(PUSH_APNS, "org.example.quipu", APNS_TOKEN),
+		make_endpoint(PUSH_FCM, "", FCM_TOKEN),
+		make_endpoint(PUSH_WEB, "", "https://push.example.net:8443/w/aBc?d=1"),
 	};
 	json_t *doc = json_array();
 	struct err e = { 0 };
@@ -82,7 +83,7 @@ static void test_bytes(void **state)
 	(void)state;
 	all[0].flags = PUSH_SANDBOX;
 	for (i = 0; i < 3; i++) {
-		struct buf b = BUF_INIT, again = BUF_INIT;
+		struct buf b = BUF_INIT, reencoded = BUF_INIT;
 		struct push_endpoint p;
 		size_t n;
 
@@ -92,30 +93,30 @@ static void test_bytes(void **state)
 		for (n = 0; n < b.len; n++)
 			assert_int_equal(push_endpoint_decode(&p, b.data, n, &e), ERR_FORMAT);
 		assert_int_equal(push_endpoint_decode(&p, b.data, b.len, &e), 0);
-		push_endpoint_encode(&again, &p);
-		assert_int_equal(again.len, b.len);
-		assert_memory_equal(again.data, b.data, b.len);
+		push_endpoint_encode(&reencoded, &p);
+		assert_int_equal(reencoded.len, b.len);
+		assert_memory_equal(reencoded.data, b.data, b.len);
 		buf_u8(&b, 0);
 		assert_int_equal(push_endpoint_decode(&p, b.data, b.len, &e), ERR_FORMAT);
 		json_array_append_new(doc, golden_hex(b.data, b.len - 1));
 		buf_release(&b);
-		buf_release(&again);
+		buf_release(&reencoded);
 	}
-	assert_true(golden_same("tests/golden/format/push.json", doc));
+	assert_true(golden_matches("tests/golden/format/push.json", doc));
 }
 
-static void refused(struct push_endpoint p, const char *why)
+static void assert_invalid(struct push_endpoint p, const char *message)
 {
 	struct err e = { 0 };
 
 	if (!push_endpoint_validate(&p, &e))
-		fail_msg("%.*s was taken", (int)p.token_len, p.token);
+		fail_msg("%.*s was accepted", (int)p.token_len, p.token);
 	assert_int_equal(e.code, ERR_INVALID);
-	if (!strstr(e.msg, why))
-		fail_msg("\"%s\" does not say \"%s\"", e.msg, why);
+	if (!strstr(e.msg, message))
+		fail_msg("\"%s\" does not contain \"%s\"", e.msg, message);
 }
 
-static void test_what_is_no_place(void **state)
+static void test_invalid_endpoints_are_rejected(void **state)
 {
 	/* clang-format off */
 	static const char *const urls[] = {
@@ -136,36 +137,36 @@ static void test_what_is_no_place(void **state)
 
 	(void)state;
 	for (i = 0; i < sizeof urls / sizeof urls[0]; i++)
-		refused(place(PUSH_WEB, "", urls[i]), "https URL");
+		assert_invalid(make_endpoint(PUSH_WEB, "", urls[i]), "https URL");
 	memset(big, 'a', sizeof big);
 	memcpy(big, "https://a/", 10);
 	big[2049] = 0;
-	refused(place(PUSH_WEB, "", big), "2048");
-	p = place(PUSH_WEB, "", "https://push.example.net/");
+	assert_invalid(make_endpoint(PUSH_WEB, "", big), "2048");
+	p = make_endpoint(PUSH_WEB, "", "https://push.example.net/");
 	p.auth = NULL;
-	refused(p, "auth");
-	p = place(PUSH_WEB, "", "https://push.example.net/");
+	assert_invalid(p, "auth");
+	p = make_endpoint(PUSH_WEB, "", "https://push.example.net/");
 	point[40] ^= 1;
-	refused(p, "P-256");
+	assert_invalid(p, "P-256");
 	point[40] ^= 1;
 	point[0] = 2;
-	refused(p, "P-256");
+	assert_invalid(p, "P-256");
 	point[0] = 4;
 	assert_int_equal(push_endpoint_validate(&p, NULL), 0);
 	p.flags = PUSH_SANDBOX;
-	refused(p, "sandbox");
-	refused(place(PUSH_APNS, "org.example", "abc"), "hex");
-	refused(place(PUSH_APNS, "org.example", "../../x/"), "hex");
-	refused(place(PUSH_APNS, "org.example", ""), "hex");
-	refused(place(PUSH_APNS, "", "abcd"), "bundle");
-	refused(place(PUSH_APNS, "a\r\nb: c", "abcd"), "bundle");
-	refused(place(PUSH_FCM, "", "a\"b"), "FCM");
-	refused(place(PUSH_FCM, "", ""), "FCM");
-	refused(place(PUSH_FCM, "topic", "ab"), "topic");
-	refused(place(77, "", "ab"), "unknown push provider");
+	assert_invalid(p, "sandbox");
+	assert_invalid(make_endpoint(PUSH_APNS, "org.example", "abc"), "hex");
+	assert_invalid(make_endpoint(PUSH_APNS, "org.example", "../../x/"), "hex");
+	assert_invalid(make_endpoint(PUSH_APNS, "org.example", ""), "hex");
+	assert_invalid(make_endpoint(PUSH_APNS, "", "abcd"), "bundle");
+	assert_invalid(make_endpoint(PUSH_APNS, "a\r\nb: c", "abcd"), "bundle");
+	assert_invalid(make_endpoint(PUSH_FCM, "", "a\"b"), "FCM");
+	assert_invalid(make_endpoint(PUSH_FCM, "", ""), "FCM");
+	assert_invalid(make_endpoint(PUSH_FCM, "topic", "ab"), "topic");
+	assert_invalid(make_endpoint(77, "", "ab"), "unknown push provider");
 }
 
-static void origin(const char *url, const char *want)
+static void assert_origin(const char *url, const char *want)
 {
 	size_t n = push_url_origin(url, strlen(url));
 
@@ -173,48 +174,49 @@ static void origin(const char *url, const char *want)
 	assert_memory_equal(url, want, n);
 }
 
-static void test_origins(void **state)
+static void test_origin_is_extracted_from_url(void **state)
 {
 	(void)state;
-	origin("https://a.example", "https://a.example");
-	origin("https://a.example?x", "https://a.example");
-	origin("https://a.example:443/x", "https://a.example");
-	origin("https://a.example:8443/x:1", "https://a.example:8443");
-	origin("https://[2001:db8::1]:444/", "https://[2001:db8::1]:444");
-	origin("http://127.0.0.1:80/x", "http://127.0.0.1");
-	origin("http://localhost:8080/x", "http://localhost:8080");
+	assert_origin("https://a.example", "https://a.example");
+	assert_origin("https://a.example?x", "https://a.example");
+	assert_origin("https://a.example:443/x", "https://a.example");
+	assert_origin("https://a.example:8443/x:1", "https://a.example:8443");
+	assert_origin("https://[2001:db8::1]:444/", "https://[2001:db8::1]:444");
+	assert_origin("http://127.0.0.1:80/x", "http://127.0.0.1");
+	assert_origin("http://localhost:8080/x", "http://localhost:8080");
 }
 
-/* ---- Web Push ---------------------------------------------------------------------------- */
+/* ---- Web Push encryption -------------------------------------------------------------------- */
 
-/* RFC 8188, 3.1 */
-static void test_a_record(void **state)
+/* RFC 8188, section 3.1. */
+static void test_record_encryption_matches_rfc_8188(void **state)
 {
 	uint8_t key[16], salt[16];
 	struct buf b = BUF_INIT;
 
 	(void)state;
-	unbase64("yqdlZ-tYemfogSmv7Ws5PQ", key, sizeof key);
-	unbase64("I1BsxtFttlv3u_Oo94xnmw", salt, sizeof salt);
+	decode_base64("yqdlZ-tYemfogSmv7Ws5PQ", key, sizeof key);
+	decode_base64("I1BsxtFttlv3u_Oo94xnmw", salt, sizeof salt);
 	webpush_encrypt_record(&b, key, sizeof key, salt, "", 0, "I am the walrus", 15, 0);
-	is_base64(&b, "I1BsxtFttlv3u_Oo94xnmwAAEAAA-NAVub2qFgBEuQKRapoZu-IxkIva3MEB1PD-ly8Thjg");
+	assert_base64(&b,
+		      "I1BsxtFttlv3u_Oo94xnmwAAEAAA-NAVub2qFgBEuQKRapoZu-IxkIva3MEB1PD-ly8Thjg");
 	buf_release(&b);
 }
 
-/* RFC 8291, 5 */
-static void test_a_message(void **state)
+/* RFC 8291, section 5. */
+static void test_message_encryption_matches_rfc_8291(void **state)
 {
 	static const char text[] = "When I grow up, I want to be a watermelon";
 	uint8_t scalar[32], salt[16];
 	struct buf b = BUF_INIT;
 
 	(void)state;
-	unbase64("yfWPiYE-n46HLnH0KqZOF1fJJU3MYrct3AELtAQ-oRw", scalar, sizeof scalar);
-	unbase64("DGv6ra1nlYgDCS1FRnbzlw", salt, sizeof salt);
+	decode_base64("yfWPiYE-n46HLnH0KqZOF1fJJU3MYrct3AELtAQ-oRw", scalar, sizeof scalar);
+	decode_base64("DGv6ra1nlYgDCS1FRnbzlw", salt, sizeof salt);
 	assert_true(webpush_encrypt(&b, point, auth, scalar, salt, text, sizeof text - 1, 0));
-	is_base64(&b, "DGv6ra1nlYgDCS1FRnbzlwAAEABBBP4z9KsN6nGRTbVYI_c7VJSPQTBtkgcy27mlmlMo"
-		      "ZIIgDll6e3vCYLocInmYWAmS6TlzAC8wEqKK6PBru3jl7A_yl95bQpu6cVPTpK4Mqgkf1C"
-		      "XztLVBSt2Ks3oZwbuwXPXLWyouBWLVWGNWQexSgSxsj_Qulcy4a-fN");
+	assert_base64(&b, "DGv6ra1nlYgDCS1FRnbzlwAAEABBBP4z9KsN6nGRTbVYI_c7VJSPQTBtkgcy27mlmlMo"
+			  "ZIIgDll6e3vCYLocInmYWAmS6TlzAC8wEqKK6PBru3jl7A_yl95bQpu6cVPTpK4Mqgkf1C"
+			  "XztLVBSt2Ks3oZwbuwXPXLWyouBWLVWGNWQexSgSxsj_Qulcy4a-fN");
 	buf_clear(&b);
 	memset(scalar, 0, sizeof scalar);
 	assert_false(webpush_encrypt(&b, point, auth, scalar, salt, text, 1, 0));
@@ -224,7 +226,7 @@ static void test_a_message(void **state)
 	buf_release(&b);
 }
 
-/* ---- tokens ------------------------------------------------------------------------------- */
+/* ---- JWS tokens ----------------------------------------------------------------------------- */
 
 static struct buf pem_of(EVP_PKEY *key)
 {
@@ -240,7 +242,7 @@ static struct buf pem_of(EVP_PKEY *key)
 	return b;
 }
 
-/* r and s as OpenSSL wants them. */
+/* Converts a raw ECDSA signature (r and s) to the DER form that OpenSSL verifies. */
 static size_t der_of(const uint8_t rs[64], uint8_t **der)
 {
 	ECDSA_SIG *sig = ECDSA_SIG_new();
@@ -273,7 +275,7 @@ static void verify(EVP_PKEY *key, const struct buf *token, bool ec)
 	buf_release(&sig);
 }
 
-static void test_tokens(void **state)
+static void test_jws_signatures_verify_with_openssl(void **state)
 {
 	EVP_PKEY *ec = EVP_EC_gen("P-256"), *other = EVP_EC_gen("P-384");
 	EVP_PKEY *rsa = EVP_RSA_gen(2048);
@@ -287,7 +289,7 @@ static void test_tokens(void **state)
 
 	(void)state;
 	assert_int_equal(jws_key_read(&k, JWS_ES256, pems[0].data, pems[0].len, &e), 0);
-	for (i = 0; i < 50; i++) { /* r and s have zeros in front at times */
+	for (i = 0; i < 50; i++) { /* repeated, because r or s occasionally has leading zeros */
 		buf_clear(&t);
 		jws_put(&t, k, ",\"kid\":\"K\"", "{\"iss\":\"T\"}");
 		assert_memory_equal(t.data,
@@ -317,68 +319,72 @@ static void test_tokens(void **state)
 	EVP_PKEY_free(rsa);
 }
 
-/* ---- gates ---------------------------------------------------------------------------------- */
+/* ---- Circuit breaker ------------------------------------------------------------------------ */
 
-static void test_gate(void **state)
+static void test_circuit_breaker_opens_backs_off_and_closes(void **state)
 {
-	struct circuit_breaker g = { 0 };
-	struct rand dice;
+	struct circuit_breaker breaker = { 0 };
+	struct rand rng;
 	uint64_t now = 1000000, last = 0;
 	unsigned i;
 
 	(void)state;
-	rand_seeded(&dice, 1);
-	/* Some failures between answers are nothing. */
+	rand_seeded(&rng, 1);
+	/* Failures with successes in between do not open the breaker. */
 	for (i = 0; i < 20; i++) {
-		assert_int_equal(breaker_admit(&g, now, &dice), 0);
-		assert_false(breaker_record_failure(&g, now, 0, &dice));
+		assert_int_equal(breaker_admit(&breaker, now, &rng), 0);
+		assert_false(breaker_record_failure(&breaker, now, 0, &rng));
 		if (i % 4 == 3)
-			breaker_record_success(&g, now);
+			breaker_record_success(&breaker, now);
 	}
 	for (i = 1; i < BREAKER_FAILURES; i++)
-		assert_false(breaker_record_failure(&g, now, 0, &dice));
-	assert_true(breaker_record_failure(&g, now, 0, &dice));
-	/* What was under way meanwhile makes it neither better nor worse. */
-	assert_false(breaker_record_failure(&g, now, 0, &dice));
-	breaker_record_success(&g, now);
-	/* One may try when the time is over; each rest is longer, to a limit. */
+		assert_false(breaker_record_failure(&breaker, now, 0, &rng));
+	assert_true(breaker_record_failure(&breaker, now, 0, &rng));
+	/* Results of requests that were already in flight do not affect an open breaker. */
+	assert_false(breaker_record_failure(&breaker, now, 0, &rng));
+	breaker_record_success(&breaker, now);
+	/* After each backoff one probe is admitted. The backoff grows up to a maximum. */
 	for (i = 0; i < 12; i++) {
-		uint64_t rest = g.until_ms - now;
+		uint64_t backoff = breaker.until_ms - now;
 
-		assert_true(rest <= BREAKER_BACKOFF_MAX_MS && rest >= BREAKER_BACKOFF_MIN_MS / 2);
-		assert_true(rest * 4 > last);
-		last = rest;
-		assert_true(breaker_admit(&g, now, &dice) >= rest);
-		now = g.until_ms;
-		assert_int_equal(breaker_admit(&g, now, &dice), 0);
-		assert_true(breaker_admit(&g, now, &dice) > 0);
-		assert_true(breaker_record_failure(&g, now, 0, &dice));
+		assert_true(backoff <= BREAKER_BACKOFF_MAX_MS &&
+			    backoff >= BREAKER_BACKOFF_MIN_MS / 2);
+		assert_true(backoff * 4 > last);
+		last = backoff;
+		assert_true(breaker_admit(&breaker, now, &rng) >= backoff);
+		now = breaker.until_ms;
+		assert_int_equal(breaker_admit(&breaker, now, &rng), 0);
+		assert_true(breaker_admit(&breaker, now, &rng) > 0);
+		assert_true(breaker_record_failure(&breaker, now, 0, &rng));
 	}
 	assert_true(last >= BREAKER_BACKOFF_MAX_MS / 2);
-	now = g.until_ms;
-	assert_int_equal(breaker_admit(&g, now, &dice), 0);
-	breaker_record_cancel(&g);
-	assert_int_equal(breaker_admit(&g, now, &dice), 0);
-	breaker_record_success(&g, now);
-	assert_int_equal(breaker_admit(&g, now, &dice), 0);
-	assert_int_equal(breaker_admit(&g, now, &dice), 0);
-	/* What the server says counts at once, but not for ever. */
-	assert_true(breaker_record_failure(&g, now, 20000, &dice));
-	assert_int_equal(g.until_ms, now + 20000);
-	breaker_record_failure(&g, now, UINT32_MAX, &dice);
-	assert_int_equal(g.until_ms, now + BREAKER_RETRY_AFTER_MAX_MS);
+	now = breaker.until_ms;
+	assert_int_equal(breaker_admit(&breaker, now, &rng), 0);
+	breaker_record_cancel(&breaker);
+	assert_int_equal(breaker_admit(&breaker, now, &rng), 0);
+	breaker_record_success(&breaker, now);
+	assert_int_equal(breaker_admit(&breaker, now, &rng), 0);
+	assert_int_equal(breaker_admit(&breaker, now, &rng), 0);
+	/* Retry-After opens the breaker immediately, but its duration is capped. */
+	assert_true(breaker_record_failure(&breaker, now, 20000, &rng));
+	assert_int_equal(breaker.until_ms, now + 20000);
+	breaker_record_failure(&breaker, now, UINT32_MAX, &rng);
+	assert_int_equal(breaker.until_ms, now + BREAKER_RETRY_AFTER_MAX_MS);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_bytes),	  cmocka_unit_test(test_what_is_no_place),
-		cmocka_unit_test(test_origins),	  cmocka_unit_test(test_a_record),
-		cmocka_unit_test(test_a_message), cmocka_unit_test(test_tokens),
-		cmocka_unit_test(test_gate),
+		cmocka_unit_test(test_endpoint_encoding_round_trips_and_matches_golden),
+		cmocka_unit_test(test_invalid_endpoints_are_rejected),
+		cmocka_unit_test(test_origin_is_extracted_from_url),
+		cmocka_unit_test(test_record_encryption_matches_rfc_8188),
+		cmocka_unit_test(test_message_encryption_matches_rfc_8291),
+		cmocka_unit_test(test_jws_signatures_verify_with_openssl),
+		cmocka_unit_test(test_circuit_breaker_opens_backs_off_and_closes),
 	};
 
-	unbase64(UA_POINT, point, sizeof point);
-	unbase64(UA_AUTH, auth, sizeof auth);
+	decode_base64(UA_POINT, point, sizeof point);
+	decode_base64(UA_AUTH, auth, sizeof auth);
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,6 @@
-/* One shard's state machine over the real store on the simulated disk: commands in,
- * results and rows out. */
+/* Runs one shard's state machine on the real store and a simulated disk, without Raft. Tests queue
+ * commands with batch_add() and apply them as one log entry with apply_batch(), or use apply_one().
+ * The fixture keeps every entry, so that restart() can replay the log after a crash. */
 #ifndef QUIPU_TESTS_UNIT_SERVICES_FSM_FIXTURE_H
 #define QUIPU_TESTS_UNIT_SERVICES_FSM_FIXTURE_H
 
@@ -21,7 +22,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#ifdef MACHINE_WORLD_ASSERTS /* a fuzz target: no test to fail, so it aborts */
+#ifdef FSM_FIXTURE_NO_CMOCKA /* for fuzz targets: a failed assertion aborts */
 #include "base/assert.h"
 #define LOSSY_OPERATIONS 0
 #define assert_true(x) AN(x)
@@ -30,204 +31,205 @@
 #define fail_msg(...) WRONG("" #__VA_ARGS__)
 #else
 #include <cmocka.h>
-#define LOSSY_OPERATIONS 200 /* per test; longer tests only repeat themselves */
+#define LOSSY_OPERATIONS 200 /* operations per test that are also run with lost rows */
 #endif
 
-enum { ALICE = 11, BOB = 22, NOBODY = 99, ENTRIES_MAX = 512 };
+enum { ALICE = 11, BOB = 22, UNKNOWN_ACCOUNT = 99, ENTRIES_MAX = 512 };
 
-static struct world {
+static struct fsm_fixture {
 	struct sim sim;
 	struct disk_sim *ds;
 	struct store_config cfg;
 	struct kv_ops kv;
 	struct fsm m;
-	struct entry *entry[ENTRIES_MAX]; /* by index, from 1 */
+	struct entry *entry[ENTRIES_MAX]; /* indexed by log index, which starts at 1 */
 	uint64_t last, time_ms;
 	uint64_t expiry_lag_ms; /* time_ms minus the expiry time of the next batch */
 	uint32_t level;		/* feature level of the next batch */
 	struct quota_config quota;
-	struct buf batch; /* commands */
+	struct buf batch; /* the encoded commands of the next batch */
 	unsigned n_batch;
-	int operations; /* batches and queries so far */
-	bool checkpoint;
-} *w;
+	int operations;	 /* batches and queries so far */
+	bool checkpoint; /* a checkpoint is in progress */
+} *fx;
 
 static struct record recs[FSM_RECORDS_MAX];
 static struct result results[BATCH_COMMANDS_MAX];
 static struct buf reply;
 
-/* ---- a shard ------------------------------------------------------------------ */
+/* ---- Shard ---------------------------------------------------------------------------------- */
 
-static inline void settle(void)
+static inline void run_until_idle(void)
 {
 	int owner;
 
-	while (sim_step(&w->sim, &owner))
+	while (sim_step(&fx->sim, &owner))
 		;
 }
 
-static inline void start(void)
+static inline void open_shard(void)
 {
 	struct err e;
 
-	assert_int_equal(store_open(&w->m.store, disk_sim_start(w->ds), &w->kv, NULL, &w->cfg, &e),
-			 0);
-	w->m.shard = w->cfg.shard;
-	w->m.recs = recs;
-	fsm_driver_init(&w->m);
-	w->m.result_data = &reply;
+	assert_int_equal(
+		store_open(&fx->m.store, disk_sim_start(fx->ds), &fx->kv, NULL, &fx->cfg, &e), 0);
+	fx->m.shard = fx->cfg.shard;
+	fx->m.recs = recs;
+	fsm_driver_init(&fx->m);
+	fx->m.result_data = &reply;
 }
 
-static inline struct world *world_new(uint32_t shard)
+static inline struct fsm_fixture *fsm_fixture_new(uint32_t shard)
 {
-	w = xcalloc(1, sizeof *w);
-	sim_init(&w->sim, 1);
-	w->ds = disk_sim_new(&w->sim, 0, 1, &disk_sim_fast);
-	w->cfg = (struct store_config){ .shard = shard,
-					.segment_bytes = 64u << 10,
-					.dirty_max_bytes = 64u << 20,
-					.tail_cache_bytes = 16u << 10,
-					.row_cache_max = 2 };
-	w->kv = kv_mem;
-	w->time_ms = 1000;
-	w->level = FEATURE_MAX;
-	start();
-	return w;
+	fx = xcalloc(1, sizeof *fx);
+	sim_init(&fx->sim, 1);
+	fx->ds = disk_sim_new(&fx->sim, 0, 1, &disk_sim_fast);
+	fx->cfg = (struct store_config){ .shard = shard,
+					 .segment_bytes = 64u << 10,
+					 .dirty_max_bytes = 64u << 20,
+					 .tail_cache_bytes = 16u << 10,
+					 .row_cache_max = 2 };
+	fx->kv = kv_mem;
+	fx->time_ms = 1000;
+	fx->level = FEATURE_MAX;
+	open_shard();
+	return fx;
 }
 
-static inline void world_free(struct world *x)
+static inline void fsm_fixture_free(struct fsm_fixture *x)
 {
-	w = x;
-	settle();
-	disk_sim_kill(w->ds);
-	store_close(w->m.store);
-	settle();
-	disk_sim_free(w->ds);
-	sim_release(&w->sim);
-	while (w->last)
-		entry_unref(w->entry[w->last--]);
-	buf_release(&w->batch);
-	free(w);
-	w = NULL;
+	fx = x;
+	run_until_idle();
+	disk_sim_kill(fx->ds);
+	store_close(fx->m.store);
+	run_until_idle();
+	disk_sim_free(fx->ds);
+	sim_release(&fx->sim);
+	while (fx->last)
+		entry_unref(fx->entry[fx->last--]);
+	buf_release(&fx->batch);
+	free(fx);
+	fx = NULL;
 }
 
 static inline int setup(void **state)
 {
 	(void)state;
-	world_new(7);
+	fsm_fixture_new(7);
 	return 0;
 }
 
 static inline int teardown(void **state)
 {
 	(void)state;
-	world_free(w);
+	fsm_fixture_free(fx);
 	return 0;
 }
 
-static inline void add_bytes(const void *p, size_t n)
+static inline void batch_add_bytes(const void *p, size_t n)
 {
-	memset(buf_extend(&w->batch, 16), (int)(w->n_batch + 1), 16); /* nonce */
-	buf_lv(&w->batch, p, n);
-	w->n_batch++;
+	memset(buf_extend(&fx->batch, 16), (int)(fx->n_batch + 1), 16); /* nonce */
+	buf_lv(&fx->batch, p, n);
+	fx->n_batch++;
 }
 
-/* One more command for the batch that is being made. */
-static inline void add(const struct cmd *c)
+/* Appends a command to the next batch. */
+static inline void batch_add(const struct cmd *c)
 {
 	struct buf b = BUF_INIT;
 
 	cmd_encode(&b, c);
-	add_bytes(b.data, b.len);
+	batch_add_bytes(b.data, b.len);
 	buf_release(&b);
 }
 
 static inline void checkpoint(void);
 
-/* A batch or query first runs in child processes that each lose one of the rows that it
- * reads (kv_lossy.h). Returns true in the child, whose row cache is empty. */
+/* Fault injection: each batch or query first runs in child processes, each of which loses one of
+ * the rows that it reads (tests/lib/kv_lossy.h). Returns true in the child, whose row cache is
+ * empty. */
 static inline bool fork_with_lost_rows(void)
 {
-	if (w->operations++ >= LOSSY_OPERATIONS || store_check(w->m.store, NULL) ||
+	if (fx->operations++ >= LOSSY_OPERATIONS || store_check(fx->m.store, NULL) ||
 	    !kv_lossy_fork())
 		return false;
-	settle();
+	run_until_idle();
 	checkpoint();
-	disk_sim_kill(w->ds);
-	store_close(w->m.store);
-	settle();
-	w->cfg.row_cache_max = UINT32_MAX;
-	start();
-	w->kv.get = kv_lossy_get;
+	disk_sim_kill(fx->ds);
+	store_close(fx->m.store);
+	run_until_idle();
+	fx->cfg.row_cache_max = UINT32_MAX;
+	open_shard();
+	fx->kv.get = kv_lossy_get;
 	return true;
 }
 
 static inline int run_query(const struct query *q, struct result *r, struct buf *out, struct err *e)
 {
 	if (fork_with_lost_rows()) {
-		fsm_driver_query(&w->m, q, r, out, e);
+		fsm_driver_query(&fx->m, q, r, out, e);
 		_exit(0);
 	}
-	return fsm_driver_query(&w->m, q, r, out, e);
+	return fsm_driver_query(&fx->m, q, r, out, e);
 }
 
 static inline int apply_bytes(const struct buf *b, unsigned *n, struct err *e)
 {
-	struct entry *x = entry_new(w->cfg.shard, (uint32_t)b->len);
+	struct entry *x = entry_new(fx->cfg.shard, (uint32_t)b->len);
 
 	memcpy(entry_payload(x), b->data, b->len);
 	x->term = 1;
-	x->index = ++w->last;
-	assert_true(w->last < ENTRIES_MAX);
-	w->entry[w->last] = x;
+	x->index = ++fx->last;
+	assert_true(fx->last < ENTRIES_MAX);
+	fx->entry[fx->last] = x;
 	if (fork_with_lost_rows()) {
-		fsm_driver_apply(&w->m, x, results, n, e);
+		fsm_driver_apply(&fx->m, x, results, n, e);
 		_exit(0);
 	}
-	return fsm_driver_apply(&w->m, x, results, n, e);
+	return fsm_driver_apply(&fx->m, x, results, n, e);
 }
 
-/* Apply what was added; results[] has the outcomes. */
-static inline void batch(void)
+/* Applies the queued commands as one entry, and stores their results in results[]. */
+static inline void apply_batch(void)
 {
 	struct buf b = BUF_INIT;
 	struct err e = { 0 };
 	unsigned n;
 
 	batch_header_encode(&b,
-			    &(struct batch_header){ .time_ms = w->time_ms,
-						    .expiry_ms = w->time_ms - w->expiry_lag_ms,
-						    .lamport_ceiling = w->time_ms * LAMPORT_PER_MS,
-						    .settings = quota_to_settings(w->quota),
-						    .level = w->level,
-						    .count = w->n_batch });
-	buf_put(&b, w->batch.data, w->batch.len);
+			    &(struct batch_header){ .time_ms = fx->time_ms,
+						    .expiry_ms = fx->time_ms - fx->expiry_lag_ms,
+						    .lamport_ceiling = fx->time_ms * LAMPORT_PER_MS,
+						    .settings = quota_to_settings(fx->quota),
+						    .level = fx->level,
+						    .count = fx->n_batch });
+	buf_put(&b, fx->batch.data, fx->batch.len);
 	if (apply_bytes(&b, &n, &e))
 		fail_msg("%s", e.msg);
-	assert_int_equal(n, w->n_batch);
-	buf_clear(&w->batch);
-	w->n_batch = 0;
+	assert_int_equal(n, fx->n_batch);
+	buf_clear(&fx->batch);
+	fx->n_batch = 0;
 	buf_release(&b);
 }
 
-static inline struct result one(struct cmd c)
+static inline struct result apply_one(struct cmd c)
 {
-	add(&c);
-	batch();
+	batch_add(&c);
+	apply_batch();
 	return results[0];
 }
 
 static inline uint64_t n_records(void)
 {
-	return store_meta(w->m.store)->next_offset;
+	return store_meta(fx->m.store)->next_offset;
 }
 
 static inline uint64_t shard_clock(void)
 {
-	return store_meta(w->m.store)->clock;
+	return store_meta(fx->m.store)->clock;
 }
 
-/* ---- commands ------------------------------------------------------------------ */
+/* ---- Commands ------------------------------------------------------------------------------- */
 
 static inline struct cmd account_add(uint64_t account)
 {
@@ -251,7 +253,8 @@ static inline struct cmd cursor_to(uint64_t account, uint32_t device, uint64_t n
 	};
 }
 
-/* From ALICE's first device to BOB; the mid follows from the number. */
+/* A message from ALICE's device 1 to BOB, which must follow her message number `after` (0 for
+ * none). The message ID is derived from `seq`. */
 static inline struct cmd send_after(uint64_t seq, uint64_t after)
 {
 	struct cmd c = { .type = CMD_SEND };
@@ -275,6 +278,7 @@ static inline struct cmd send_seq(uint64_t seq)
 	return send_after(seq, seq - 1);
 }
 
+/* Part 1 of a send: the copy that goes to the sender's own inbox, for her other devices. */
 static inline struct cmd own_copy(uint64_t seq, uint64_t origin_lamport)
 {
 	struct cmd c = send_after(seq, 0);
@@ -287,29 +291,30 @@ static inline struct cmd own_copy(uint64_t seq, uint64_t origin_lamport)
 	return c;
 }
 
-static inline void people(void)
+/* Creates ALICE and BOB with one device each. */
+static inline void add_users(void)
 {
-	assert_int_equal(one(account_add(ALICE)).status, ST_OK);
-	assert_int_equal(one(device_add(ALICE)).status, ST_OK);
-	assert_int_equal(one(account_add(BOB)).status, ST_OK);
-	assert_int_equal(one(device_add(BOB)).status, ST_OK);
+	assert_int_equal(apply_one(account_add(ALICE)).status, ST_OK);
+	assert_int_equal(apply_one(device_add(ALICE)).status, ST_OK);
+	assert_int_equal(apply_one(account_add(BOB)).status, ST_OK);
+	assert_int_equal(apply_one(device_add(BOB)).status, ST_OK);
 }
 
-static inline struct result account_of(uint64_t account, uint32_t device)
+static inline struct result query_account(uint64_t account, uint32_t device)
 {
 	struct query q = { .type = QUERY_ACCOUNT, .account = account, .device = device };
-	struct buf none = BUF_INIT;
+	struct buf out = BUF_INIT;
 	struct result r;
 	struct err e;
 
-	assert_int_equal(run_query(&q, &r, &none, &e), 0);
-	buf_release(&none);
+	assert_int_equal(run_query(&q, &r, &out, &e), 0);
+	buf_release(&out);
 	return r;
 }
 
 static inline bool copy_record(void *arg, const struct record *r)
 {
-	*(struct record *)arg = *r; /* what it borrows is not looked at */
+	*(struct record *)arg = *r; /* the payload pointers become invalid, but are not used */
 	return false;
 }
 
@@ -318,20 +323,20 @@ static inline struct record record_at(uint64_t offset)
 	struct record r = { 0 };
 	struct err e;
 
-	assert_int_equal(store_read(w->m.store, offset, 1, copy_record, &r, &e), 0);
+	assert_int_equal(store_read(fx->m.store, offset, 1, copy_record, &r, &e), 0);
 	assert_int_equal(r.offset, offset);
 	return r;
 }
 
-static inline void same_ack(const struct result *again, const struct result *first)
+static inline void assert_same_ack(const struct result *retry, const struct result *first)
 {
-	assert_int_equal(again->status, ST_OK);
-	assert_true(again->dup);
-	assert_int_equal(again->offset, first->offset);
-	assert_int_equal(again->lamport, first->lamport);
-	assert_int_equal(again->stamp, first->stamp);
-	assert_int_equal(again->time_ms, first->time_ms);
-	assert_int_equal(again->n, first->n);
+	assert_int_equal(retry->status, ST_OK);
+	assert_true(retry->dup);
+	assert_int_equal(retry->offset, first->offset);
+	assert_int_equal(retry->lamport, first->lamport);
+	assert_int_equal(retry->stamp, first->stamp);
+	assert_int_equal(retry->time_ms, first->time_ms);
+	assert_int_equal(retry->n, first->n);
 }
 
 static inline void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term,
@@ -342,34 +347,34 @@ static inline void on_checkpoint(void *arg, int status, uint64_t index, uint64_t
 	(void)term;
 	(void)e;
 	assert_int_equal(status, 0);
-	w->checkpoint = false;
+	fx->checkpoint = false;
 }
 
 static inline void checkpoint(void)
 {
-	w->checkpoint = true;
-	assert_int_equal(store_checkpoint(w->m.store, on_checkpoint, NULL), 0);
-	settle();
-	assert_false(w->checkpoint);
+	fx->checkpoint = true;
+	assert_int_equal(store_checkpoint(fx->m.store, on_checkpoint, NULL), 0);
+	run_until_idle();
+	assert_false(fx->checkpoint);
 }
 
-/* The process dies, or the power goes; the journal has every entry. */
-static inline void restart(bool power)
+/* Simulates a process kill or a power loss, reopens the store and replays the lost entries. */
+static inline void restart(bool power_loss)
 {
 	uint64_t i;
 	unsigned n;
 
-	if (power)
-		disk_sim_crash(w->ds);
+	if (power_loss)
+		disk_sim_crash(fx->ds);
 	else
-		disk_sim_kill(w->ds);
-	store_close(w->m.store);
-	settle();
-	start();
-	for (i = store_meta(w->m.store)->applied_index + 1; i <= w->last; i++) {
+		disk_sim_kill(fx->ds);
+	store_close(fx->m.store);
+	run_until_idle();
+	open_shard();
+	for (i = store_meta(fx->m.store)->applied_index + 1; i <= fx->last; i++) {
 		struct err e = { 0 };
 
-		if (fsm_driver_apply(&w->m, w->entry[i], results, &n, &e))
+		if (fsm_driver_apply(&fx->m, fx->entry[i], results, &n, &e))
 			fail_msg("%s", e.msg);
 	}
 }

@@ -1,20 +1,21 @@
-/* The state machine: accounts, devices and cursors, what is no batch, and replay
- * (sends: test_send.c). */
+/* Tests accounts, devices and cursors in the state machine, the rejection of malformed batches, and
+ * deterministic replay. The fixture (fsm_fixture.h) is one shard without Raft. Sends are tested in
+ * test_send.c. */
 #include "tests/unit/services/fsm_fixture.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/chat_impl.h"
 #include "services/events.h"
 
-/* ---- accounts, devices, cursors --------------------------------------------------- */
+/* ---- Accounts, devices and cursors ---------------------------------------------------------- */
 
-static void test_account_add(void **state)
+static void test_account_is_created_only_once(void **state)
 {
 	(void)state;
-	assert_int_equal(one(account_add(BOB)).status, ST_OK);
-	assert_int_equal(one(device_add(BOB)).status, ST_OK);
-	assert_int_equal(one(account_add(BOB)).status, ST_EXISTS);
-	assert_int_equal(account_of(BOB, 0).n_devices, 1); /* not made anew */
-	assert_int_equal(account_of(NOBODY, 0).status, ST_NOT_FOUND);
+	assert_int_equal(apply_one(account_add(BOB)).status, ST_OK);
+	assert_int_equal(apply_one(device_add(BOB)).status, ST_OK);
+	assert_int_equal(apply_one(account_add(BOB)).status, ST_EXISTS);
+	assert_int_equal(query_account(BOB, 0).n_devices, 1); /* the account was not reset */
+	assert_int_equal(query_account(UNKNOWN_ACCOUNT, 0).status, ST_NOT_FOUND);
 	assert_int_equal(n_records(), 0);
 }
 
@@ -25,12 +26,12 @@ static void test_a_missing_device_row_fails_the_store(void **state)
 	struct err e;
 
 	for (removed = 1; removed <= 2; removed++) {
-		one(account_add(BOB));
-		one(device_add(BOB));
-		one(device_add(BOB));
-		row_del(w->m.store, T_DEVICE, key, account_device_key(key, BOB, 1));
-		account_remove_device(&w->m, BOB, removed);
-		assert_int_equal(store_check(w->m.store, &e), ERR_CORRUPT);
+		apply_one(account_add(BOB));
+		apply_one(device_add(BOB));
+		apply_one(device_add(BOB));
+		row_del(fx->m.store, T_DEVICE, key, account_device_key(key, BOB, 1));
+		account_remove_device(&fx->m, BOB, removed);
+		assert_int_equal(store_check(fx->m.store, &e), ERR_CORRUPT);
 		teardown(state);
 		setup(state);
 	}
@@ -41,49 +42,49 @@ static void test_records_of_a_missing_account_row_do_not_expire(void **state)
 	const struct record_summary expired = { .key = BOB, .n = 1 };
 
 	(void)state;
-	people();
-	assert_int_equal(chat_classify_record(&w->m, &expired, 2000, 1000), VERDICT_DEAD);
-	row_del(w->m.store, T_ACCOUNT, &(uint64_t){ __builtin_bswap64(BOB) }, 8);
-	assert_int_equal(chat_classify_record(&w->m, &expired, 2000, 1000), VERDICT_LIVE);
-	assert_int_equal(store_check(w->m.store, NULL), ERR_CORRUPT);
+	add_users();
+	assert_int_equal(chat_classify_record(&fx->m, &expired, 2000, 1000), VERDICT_DEAD);
+	row_del(fx->m.store, T_ACCOUNT, &(uint64_t){ __builtin_bswap64(BOB) }, 8);
+	assert_int_equal(chat_classify_record(&fx->m, &expired, 2000, 1000), VERDICT_LIVE);
+	assert_int_equal(store_check(fx->m.store, NULL), ERR_CORRUPT);
 }
 
-static void test_device_numbers_are_never_given_twice(void **state)
+static void test_device_numbers_are_never_reused(void **state)
 {
 	unsigned i;
 
 	(void)state;
-	assert_int_equal(one(device_add(BOB)).status, ST_NOT_FOUND);
-	assert_int_equal(one(account_add(BOB)).status, ST_OK);
+	assert_int_equal(apply_one(device_add(BOB)).status, ST_NOT_FOUND);
+	assert_int_equal(apply_one(account_add(BOB)).status, ST_OK);
 	for (i = 1; i <= DEVICES_MAX; i++) {
-		struct result r = one(device_add(BOB));
+		struct result r = apply_one(device_add(BOB));
 
 		assert_int_equal(r.status, ST_OK);
 		assert_int_equal(r.device, i);
 		assert_int_equal(r.epoch, 1);
 	}
-	assert_int_equal(one(device_add(BOB)).status, ST_TOO_MANY_DEVICES);
-	assert_int_equal(one(device_remove(BOB, 2)).status, ST_OK);
-	assert_int_equal(one(device_add(BOB)).device, DEVICES_MAX + 1);
-	assert_int_equal(account_of(BOB, 0).n_devices, DEVICES_MAX);
+	assert_int_equal(apply_one(device_add(BOB)).status, ST_TOO_MANY_DEVICES);
+	assert_int_equal(apply_one(device_remove(BOB, 2)).status, ST_OK);
+	assert_int_equal(apply_one(device_add(BOB)).device, DEVICES_MAX + 1);
+	assert_int_equal(query_account(BOB, 0).n_devices, DEVICES_MAX);
 }
 
 static void assert_devices(const struct result *r, const uint32_t want[DEVICES_MAX])
 {
 	struct buf b = BUF_INIT;
-	struct result read;
+	struct result decoded;
 	struct err e;
 
 	assert_memory_equal(r->devices, want, sizeof r->devices);
-	/* And so it comes to the gateway of another node. */
+	/* The list must survive the encoding that is used between nodes. */
 	result_encode(&b, r);
-	assert_int_equal(result_decode(&read, b.data, b.len, &e), 0);
-	assert_memory_equal(read.devices, want, sizeof read.devices);
-	assert_null(read.records);
+	assert_int_equal(result_decode(&decoded, b.data, b.len, &e), 0);
+	assert_memory_equal(decoded.devices, want, sizeof decoded.devices);
+	assert_null(decoded.records);
 	buf_release(&b);
 }
 
-static void test_devices_are_listed_whatever_their_number(void **state)
+static void test_low_and_high_device_numbers_are_listed(void **state)
 {
 	static const uint32_t low[DEVICES_MAX] = { 1, 2, 3, 31, 32, 33 },
 			      high[DEVICES_MAX] = { 1, 2, 33, 70, 71 };
@@ -91,36 +92,37 @@ static void test_devices_are_listed_whatever_their_number(void **state)
 	uint32_t d = 0;
 
 	(void)state;
-	assert_int_equal(one(account_add(BOB)).status, ST_OK);
+	assert_int_equal(apply_one(account_add(BOB)).status, ST_OK);
 	while (d < 71) {
-		r = one(device_add(BOB));
+		r = apply_one(device_add(BOB));
 		assert_int_equal(r.status, ST_OK);
 		d = r.device;
 		if (d == 33) {
-			r = account_of(BOB, 0);
+			r = query_account(BOB, 0);
 			assert_devices(&r, low);
 		}
-		/* 1, 2, 3 and 31 to 33 stay at first, then others have their places. */
+		/* Keep devices 1-3 and 31-33 at first, then replace some with higher numbers. */
 		if ((d > 3 && d < 31) || (d > 33 && d < 70))
-			assert_int_equal(one(device_remove(BOB, d)).status, ST_OK);
+			assert_int_equal(apply_one(device_remove(BOB, d)).status, ST_OK);
 		if (d == 33)
-			assert_int_equal(one(device_remove(BOB, 3)).status, ST_OK);
+			assert_int_equal(apply_one(device_remove(BOB, 3)).status, ST_OK);
 		if (d == 69) {
-			assert_int_equal(one(device_remove(BOB, 31)).status, ST_OK);
-			assert_int_equal(one(device_remove(BOB, 32)).status, ST_OK);
+			assert_int_equal(apply_one(device_remove(BOB, 31)).status, ST_OK);
+			assert_int_equal(apply_one(device_remove(BOB, 32)).status, ST_OK);
 		}
 	}
-	r = account_of(BOB, 0);
+	r = query_account(BOB, 0);
 	assert_int_equal(r.n_devices, 5);
 	assert_devices(&r, high);
 }
 
-/* What a peer made up is refused: no room, no order, half a number. */
-static void test_devices_that_nobody_has_are_refused(void **state)
+/* Device numbers above 32 are encoded as a list of u32. The decoder must reject a list that is too
+ * long, unordered or truncated, or that contains a low number. */
+static void test_invalid_device_lists_fail_to_decode(void **state)
 {
 	static const uint32_t seven[] = { 33, 34, 35, 36, 37, 38, 39 };
 	struct buf b = BUF_INIT;
-	struct result r = { .n_devices = 1 }, read;
+	struct result r = { .n_devices = 1 }, decoded;
 	struct err e;
 	size_t n;
 
@@ -130,133 +132,133 @@ static void test_devices_that_nobody_has_are_refused(void **state)
 		r.records_len = n;
 		buf_clear(&b);
 		result_encode(&b, &r);
-		assert_int_equal(result_decode(&read, b.data, b.len, &e),
+		assert_int_equal(result_decode(&decoded, b.data, b.len, &e),
 				 n % 4 || n > 24 ? ERR_FORMAT : 0);
 	}
 	r.records = (const uint8_t *)(const uint32_t[]){ 34, 33 };
 	r.records_len = 8;
 	buf_clear(&b);
 	result_encode(&b, &r);
-	assert_int_equal(result_decode(&read, b.data, b.len, &e), ERR_FORMAT);
+	assert_int_equal(result_decode(&decoded, b.data, b.len, &e), ERR_FORMAT);
 	r.records = (const uint8_t *)(const uint32_t[]){ 32 };
 	r.records_len = 4;
 	buf_clear(&b);
 	result_encode(&b, &r);
-	assert_int_equal(result_decode(&read, b.data, b.len, &e), ERR_FORMAT);
+	assert_int_equal(result_decode(&decoded, b.data, b.len, &e), ERR_FORMAT);
 	buf_release(&b);
 }
 
-static void test_removal_raises_the_epoch(void **state)
+static void test_device_removal_increments_device_epoch(void **state)
 {
 	struct result r;
 
 	(void)state;
-	people();
-	assert_int_equal(account_of(BOB, 1).epoch, 1);
-	assert_int_equal(account_of(BOB, 1).status, ST_OK);
-	assert_int_equal(one(device_remove(BOB, 9)).status, ST_NOT_FOUND);
-	assert_int_equal(one(device_remove(BOB, 0)).status, ST_NOT_FOUND);
-	assert_int_equal(one(device_remove(NOBODY, 1)).status, ST_NOT_FOUND);
-	assert_false(w->m.events & EVENT_DEVICE_REMOVED);
-	assert_int_equal(one(device_remove(BOB, 1)).status, ST_OK);
-	assert_true(w->m.events & EVENT_DEVICE_REMOVED);
-	r = account_of(BOB, 1);
+	add_users();
+	assert_int_equal(query_account(BOB, 1).epoch, 1);
+	assert_int_equal(query_account(BOB, 1).status, ST_OK);
+	assert_int_equal(apply_one(device_remove(BOB, 9)).status, ST_NOT_FOUND);
+	assert_int_equal(apply_one(device_remove(BOB, 0)).status, ST_NOT_FOUND);
+	assert_int_equal(apply_one(device_remove(UNKNOWN_ACCOUNT, 1)).status, ST_NOT_FOUND);
+	assert_false(fx->m.events & EVENT_DEVICE_REMOVED);
+	assert_int_equal(apply_one(device_remove(BOB, 1)).status, ST_OK);
+	assert_true(fx->m.events & EVENT_DEVICE_REMOVED);
+	r = query_account(BOB, 1);
 	assert_int_equal(r.status, ST_DEVICE_REMOVED);
 	assert_int_equal(r.epoch, 2);
-	assert_int_equal(one(device_remove(BOB, 1)).status, ST_NOT_FOUND);
-	assert_int_equal(account_of(BOB, 1).epoch, 2);
-	assert_int_equal(account_of(BOB, 7).status, ST_NOT_FOUND);
+	assert_int_equal(apply_one(device_remove(BOB, 1)).status, ST_NOT_FOUND);
+	assert_int_equal(query_account(BOB, 1).epoch, 2);
+	assert_int_equal(query_account(BOB, 7).status, ST_NOT_FOUND);
 }
 
-static void test_cursors(void **state)
+static void test_cursor_only_advances_within_the_inbox(void **state)
 {
 	(void)state;
-	people();
-	assert_int_equal(one(send_seq(1)).n, 1);
-	assert_int_equal(one(send_seq(2)).n, 2);
-	/* A linked device begins at the end: its history comes from another. */
-	assert_int_equal(one(device_add(BOB)).device, 2);
-	assert_int_equal(account_of(BOB, 1).cursor, 0);
-	assert_int_equal(account_of(BOB, 2).cursor, 2);
+	add_users();
+	assert_int_equal(apply_one(send_seq(1)).n, 1);
+	assert_int_equal(apply_one(send_seq(2)).n, 2);
+	/* A new device starts at the end of the inbox; another device sends it the history. */
+	assert_int_equal(apply_one(device_add(BOB)).device, 2);
+	assert_int_equal(query_account(BOB, 1).cursor, 0);
+	assert_int_equal(query_account(BOB, 2).cursor, 2);
 
-	assert_int_equal(one(cursor_to(BOB, 1, 2)).status, ST_OK);
-	assert_int_equal(account_of(BOB, 1).cursor, 2);
-	assert_int_equal(one(cursor_to(BOB, 1, 1)).status, ST_OK); /* lower: ignored */
-	assert_int_equal(account_of(BOB, 1).cursor, 2);
-	assert_int_equal(one(cursor_to(BOB, 1, 3)).status, ST_AHEAD);
-	assert_int_equal(account_of(BOB, 1).cursor, 2);
-	assert_int_equal(one(cursor_to(BOB, 9, 1)).status, ST_NOT_FOUND);
-	assert_int_equal(one(cursor_to(NOBODY, 1, 0)).status, ST_NOT_FOUND);
-	assert_int_equal(one(device_remove(BOB, 1)).status, ST_OK);
-	assert_int_equal(one(cursor_to(BOB, 1, 2)).status, ST_DEVICE_REMOVED);
-	assert_int_equal(n_records(), 2); /* none of this is an event */
+	assert_int_equal(apply_one(cursor_to(BOB, 1, 2)).status, ST_OK);
+	assert_int_equal(query_account(BOB, 1).cursor, 2);
+	assert_int_equal(apply_one(cursor_to(BOB, 1, 1)).status, ST_OK); /* lower: ignored */
+	assert_int_equal(query_account(BOB, 1).cursor, 2);
+	assert_int_equal(apply_one(cursor_to(BOB, 1, 3)).status, ST_AHEAD);
+	assert_int_equal(query_account(BOB, 1).cursor, 2);
+	assert_int_equal(apply_one(cursor_to(BOB, 9, 1)).status, ST_NOT_FOUND);
+	assert_int_equal(apply_one(cursor_to(UNKNOWN_ACCOUNT, 1, 0)).status, ST_NOT_FOUND);
+	assert_int_equal(apply_one(device_remove(BOB, 1)).status, ST_OK);
+	assert_int_equal(apply_one(cursor_to(BOB, 1, 2)).status, ST_DEVICE_REMOVED);
+	assert_int_equal(n_records(), 2); /* only the two sends appended records */
 	assert_int_equal(shard_clock(), 2);
 	checkpoint();
 	restart(true);
-	assert_int_equal(account_of(BOB, 1).cursor, 2);
-	assert_int_equal(account_of(BOB, 1).status, ST_DEVICE_REMOVED);
+	assert_int_equal(query_account(BOB, 1).cursor, 2);
+	assert_int_equal(query_account(BOB, 1).status, ST_DEVICE_REMOVED);
 }
 
 static uint32_t feature_row(void)
 {
 	uint32_t len;
-	const uint8_t *row = row_get(w->m.store, T_META, "feature", 7, &len);
+	const uint8_t *row = row_get(fx->m.store, T_META, "feature", 7, &len);
 
 	return row ? get_u32(row) : 0;
 }
 
-static void test_feature(void **state)
+static void test_feature_level_is_stored_in_metadata_shard(void **state)
 {
 	struct cmd c = { .type = CMD_FEATURE, .level = 2 },
 		   init = { .type = CMD_META_INIT, .shards = 4, .level = 2 };
-	struct world *other = w;
+	struct fsm_fixture *other = fx;
 
 	(void)state;
-	assert_int_equal(one(c).status, ST_BAD_REQUEST); /* shard 7 */
-	world_new(0);
-	assert_int_equal(one(c).status, ST_OK);
-	assert_true(w->m.feature_raised);
-	assert_int_equal(one(c).status, ST_EXISTS);
+	assert_int_equal(apply_one(c).status, ST_BAD_REQUEST); /* not the metadata shard */
+	fsm_fixture_new(0);
+	assert_int_equal(apply_one(c).status, ST_OK);
+	assert_true(fx->m.feature_raised);
+	assert_int_equal(apply_one(c).status, ST_EXISTS);
 	checkpoint();
 	restart(true);
 	assert_int_equal(feature_row(), 2);
-	world_free(w);
-	world_new(0);
-	assert_int_equal(one(init).status, ST_OK);
+	fsm_fixture_free(fx);
+	fsm_fixture_new(0);
+	assert_int_equal(apply_one(init).status, ST_OK);
 	assert_int_equal(feature_row(), 2);
-	assert_int_equal(one(c).status, ST_EXISTS);
-	world_free(w);
-	w = other;
+	assert_int_equal(apply_one(c).status, ST_EXISTS);
+	fsm_fixture_free(fx);
+	fx = other;
 }
 
-static void test_meta_init(void **state)
+static void test_meta_init_creates_the_slot_table_once(void **state)
 {
 	struct cmd c = { .type = CMD_META_INIT, .shards = 48 };
-	struct world *other = w;
+	struct fsm_fixture *other = fx;
 	uint32_t len, i;
 	uint8_t *row;
 
 	(void)state;
-	assert_int_equal(one(c).status, ST_BAD_REQUEST); /* shard 7 */
-	assert_null(row_get(w->m.store, T_META, "slots", 5, &len));
-	world_new(0);
-	assert_int_equal(one(c).status, ST_OK);
+	assert_int_equal(apply_one(c).status, ST_BAD_REQUEST); /* not the metadata shard */
+	assert_null(row_get(fx->m.store, T_META, "slots", 5, &len));
+	fsm_fixture_new(0);
+	assert_int_equal(apply_one(c).status, ST_OK);
 	c.shards = 3;
-	assert_int_equal(one(c).status, ST_EXISTS);
+	assert_int_equal(apply_one(c).status, ST_EXISTS);
 	checkpoint();
 	restart(true);
-	row = row_get(w->m.store, T_META, "slots", 5, &len);
+	row = row_get(fx->m.store, T_META, "slots", 5, &len);
 	assert_non_null(row);
 	assert_int_equal(len, 8 + 2 * 16384);
 	assert_int_equal(get_u32(row), 1);
 	assert_int_equal(get_u32(row + 4), 48);
 	for (i = 0; i < 16384; i++)
 		assert_int_equal(get_u16(row + 8 + 2 * i), i % 48);
-	world_free(w);
-	w = other;
+	fsm_fixture_free(fx);
+	fx = other;
 }
 
-static void test_pages(void **state)
+static void test_inbox_is_paged_in_both_directions(void **state)
 {
 	struct query q = { .type = QUERY_PAGE, .account = BOB, .from = 3, .limit = 4 };
 	struct buf bytes = BUF_INIT;
@@ -267,9 +269,9 @@ static void test_pages(void **state)
 	uint64_t i;
 
 	(void)state;
-	people();
+	add_users();
 	for (i = 1; i <= 10; i++)
-		assert_int_equal(one(send_seq(i)).n, i);
+		assert_int_equal(apply_one(send_seq(i)).n, i);
 	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 4);
 	assert_int_equal(r.next, 7);
@@ -288,7 +290,7 @@ static void test_pages(void **state)
 	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 2);
 	assert_true(r.complete);
-	q.from = 11; /* nothing yet */
+	q.from = 11; /* past the end of the inbox */
 	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
 	assert_int_equal(r.n_records, 0);
 	assert_int_equal(r.next, 11);
@@ -304,24 +306,24 @@ static void test_pages(void **state)
 	buf_release(&bytes);
 }
 
-/* ---- what is no batch ------------------------------------------------------------- */
+/* ---- Malformed batches ---------------------------------------------------------------------- */
 
-static void refused_batch(const struct buf *b, const char *why)
+static void assert_batch_rejected(const struct buf *b, const char *message)
 {
 	struct err e = { 0 };
-	uint64_t applied = store_meta(w->m.store)->applied_index;
+	uint64_t applied = store_meta(fx->m.store)->applied_index;
 	unsigned n = 99;
 
 	assert_int_equal(apply_bytes(b, &n, &e), ERR_FORMAT);
-	if (!strstr(e.msg, why))
-		fail_msg("\"%s\" does not say \"%s\"", e.msg, why);
+	if (!strstr(e.msg, message))
+		fail_msg("\"%s\" does not contain \"%s\"", e.msg, message);
 	assert_int_equal(n, 0);
-	/* The replica stops: nothing of it may be in the log. */
-	assert_int_equal(store_meta(w->m.store)->applied_index, applied);
+	/* A rejected batch must leave the store unchanged. */
+	assert_int_equal(store_meta(fx->m.store)->applied_index, applied);
 	assert_int_equal(n_records(), 0);
 }
 
-static void batch_head(struct buf *b, unsigned count)
+static void begin_batch(struct buf *b, unsigned count)
 {
 	buf_clear(b);
 	buf_u8(b, RAFT_GROUP_COMMAND);
@@ -331,71 +333,71 @@ static void batch_head(struct buf *b, unsigned count)
 
 static void batch_of_bytes(struct buf *b, const void *p, size_t n)
 {
-	batch_head(b, 1);
+	begin_batch(b, 1);
 	memset(buf_extend(b, 16), 0, 16);
 	buf_lv(b, p, n);
 }
 
-static void test_malformed_batches(void **state)
+static void test_malformed_batches_are_rejected(void **state)
 {
-	struct cmd good = account_add(NOBODY), c;
+	struct cmd good = account_add(UNKNOWN_ACCOUNT), c;
 	struct buf b = BUF_INIT, one_cmd = BUF_INIT;
-	size_t whole, n;
+	size_t full_len, n;
 
 	(void)state;
-	people();
+	add_users();
 	cmd_encode(&one_cmd, &good);
 	batch_of_bytes(&b, one_cmd.data, one_cmd.len);
-	whole = b.len;
+	full_len = b.len;
 	buf_u8(&b, 0);
-	refused_batch(&b, "trailing bytes");
-	for (n = 1; n < whole; n++) { /* cut short anywhere */
+	assert_batch_rejected(&b, "trailing bytes");
+	for (n = 1; n < full_len; n++) { /* truncated at every length */
 		b.len = n;
-		refused_batch(&b, n < 10 ? "invalid header" : "truncated");
+		assert_batch_rejected(&b, n < 10 ? "invalid header" : "truncated");
 	}
-	batch_head(&b, BATCH_COMMANDS_MAX + 1);
-	refused_batch(&b, "invalid header");
+	begin_batch(&b, BATCH_COMMANDS_MAX + 1);
+	assert_batch_rejected(&b, "invalid header");
 	batch_of_bytes(&b, "\x09", 1);
-	refused_batch(&b, "unknown command type 9");
+	assert_batch_rejected(&b, "unknown command type 9");
 	batch_of_bytes(&b, "", 0);
-	refused_batch(&b, "it is empty");
+	assert_batch_rejected(&b, "it is empty");
 	batch_of_bytes(&b, one_cmd.data, one_cmd.len - 1);
-	refused_batch(&b, "wrong length");
+	assert_batch_rejected(&b, "wrong length");
 	memset(one_cmd.data + 1, 0, 8);
 	batch_of_bytes(&b, one_cmd.data, one_cmd.len);
-	refused_batch(&b, "the account ID is 0");
-	/* A good command in front of a bad one leaves no event either. */
-	batch_head(&b, 2);
+	assert_batch_rejected(&b, "the account ID is 0");
+	/* A valid command that precedes an invalid one appends no record either. */
+	begin_batch(&b, 2);
 	memset(buf_extend(&b, 16), 0, 16);
 	c = send_seq(1);
 	buf_clear(&one_cmd);
 	cmd_encode(&one_cmd, &c);
 	buf_lv(&b, one_cmd.data, one_cmd.len);
 	memset(buf_extend(&b, 16), 0, 16);
-	c.send.after = 1; /* not below seq */
+	c.send.after = 1; /* `after` must be lower than `seq` */
 	buf_clear(&one_cmd);
 	cmd_encode(&one_cmd, &c);
 	buf_lv(&b, one_cmd.data, one_cmd.len);
-	refused_batch(&b, "out of range");
+	assert_batch_rejected(&b, "invalid to, from, device, seq, after, part or class");
 	buf_release(&b);
 	buf_release(&one_cmd);
 }
 
-static void test_malformed_sends(void **state)
+static void test_malformed_sends_are_rejected(void **state)
 {
 	struct cmd bad[12];
 	struct buf b = BUF_INIT, one_cmd = BUF_INIT;
 	unsigned i, n = 0;
 
 	(void)state;
-	people();
+	add_users();
 #define BAD(change) (bad[n] = send_seq(1), bad[n].send.change, n++)
 	BAD(to = 0);
 	BAD(from = 0);
 	BAD(device = 0);
 	BAD(seq = 0);
 	BAD(part = 2);
-	BAD(part = 1); /* to another account */
+	BAD(part = 1); /* an own copy addressed to another account */
 	BAD(cls = 8);
 	BAD(ttl = TTL_MAX_S + 1);
 	BAD(seq = 1ull << 53);
@@ -410,16 +412,17 @@ static void test_malformed_sends(void **state)
 		buf_clear(&one_cmd);
 		cmd_encode(&one_cmd, &bad[i]);
 		batch_of_bytes(&b, one_cmd.data, one_cmd.len);
-		refused_batch(&b, "send: ");
+		assert_batch_rejected(&b, "send: ");
 		free(zero);
 	}
 	buf_release(&b);
 	buf_release(&one_cmd);
 }
 
-/* ---- replay ----------------------------------------------------------------------- */
+/* ---- Replay --------------------------------------------------------------------------------- */
 
-static void script(unsigned from, unsigned to, unsigned checkpoint_at, bool crash)
+/* Applies a fixed mix of sends, own copies and cursor updates, with optional crashes. */
+static void run_workload(unsigned from, unsigned to, unsigned checkpoint_at, bool crash)
 {
 	unsigned i;
 
@@ -433,49 +436,49 @@ static void script(unsigned from, unsigned to, unsigned checkpoint_at, bool cras
 			c.send.part = 1;
 			c.send.origin_lamport = i;
 		}
-		w->time_ms += 10;
-		add(&c);
+		fx->time_ms += 10;
+		batch_add(&c);
 		if (i % 3 == 0)
 			continue;
 		if (i % 11 == 1) {
 			struct cmd d = cursor_to(BOB, 1, i / 4);
 
-			add(&d);
+			batch_add(&d);
 		}
-		batch();
+		apply_batch();
 		if (i == checkpoint_at)
 			checkpoint();
 		if (crash && i % 40 == 31)
 			restart(i % 80 == 31);
 	}
-	if (w->n_batch)
-		batch();
+	if (fx->n_batch)
+		apply_batch();
 }
 
-static void facts(uint8_t root[32], struct store_meta *m)
+static void read_root_and_meta(uint8_t root[32], struct store_meta *m)
 {
-	checkpoint(); /* the digest is of the last one */
-	store_root(w->m.store, root);
-	*m = *store_meta(w->m.store);
+	checkpoint(); /* the digest is computed at checkpoints */
+	store_root(fx->m.store, root);
+	*m = *store_meta(fx->m.store);
 }
 
 static void test_replay_gives_equal_rows_and_root(void **state)
 {
 	uint8_t root[32], root2[32];
 	struct store_meta m, m2;
-	struct world *first = w;
+	struct fsm_fixture *first = fx;
 
 	(void)state;
-	people();
-	script(0, 300, UINT32_MAX, false);
-	facts(root, &m);
+	add_users();
+	run_workload(0, 300, UINT32_MAX, false);
+	read_root_and_meta(root, &m);
 	assert_true(n_records() > 100);
-	/* The same entries, with checkpoints elsewhere and two kinds of crash. */
-	world_new(7);
-	people();
-	script(0, 300, 100, true);
+	/* Apply the same entries with an extra checkpoint, process kills and power losses. */
+	fsm_fixture_new(7);
+	add_users();
+	run_workload(0, 300, 100, true);
 	restart(true);
-	facts(root2, &m2);
+	read_root_and_meta(root2, &m2);
 	assert_memory_equal(root, root2, 32);
 	assert_int_equal(m.digest, m2.digest);
 	assert_memory_equal(m.chain, m2.chain, 32);
@@ -483,31 +486,32 @@ static void test_replay_gives_equal_rows_and_root(void **state)
 	assert_int_equal(m.next_offset, m2.next_offset);
 	assert_int_equal(m.last_time_ms, m2.last_time_ms);
 	assert_int_equal(m.applied_index, m2.applied_index);
-	/* One cursor more on one of them, and the digests part: they do look. */
-	assert_int_equal(one(cursor_to(BOB, 1, account_of(BOB, 1).inbox_end)).status, ST_OK);
-	facts(root2, &m2);
+	/* Check that the digest is sensitive: one more cursor update changes it. */
+	assert_int_equal(apply_one(cursor_to(BOB, 1, query_account(BOB, 1).inbox_end)).status,
+			 ST_OK);
+	read_root_and_meta(root2, &m2);
 	assert_memory_equal(root, root2, 32);
 	assert_int_not_equal(m.digest, m2.digest);
-	world_free(w);
-	w = first;
+	fsm_fixture_free(fx);
+	fx = first;
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(account_add),
+		T(account_is_created_only_once),
 		T(a_missing_device_row_fails_the_store),
 		T(records_of_a_missing_account_row_do_not_expire),
-		T(device_numbers_are_never_given_twice),
-		T(devices_are_listed_whatever_their_number),
-		T(devices_that_nobody_has_are_refused),
-		T(removal_raises_the_epoch),
-		T(cursors),
-		T(feature),
-		T(meta_init),
-		T(pages),
-		T(malformed_batches),
-		T(malformed_sends),
+		T(device_numbers_are_never_reused),
+		T(low_and_high_device_numbers_are_listed),
+		T(invalid_device_lists_fail_to_decode),
+		T(device_removal_increments_device_epoch),
+		T(cursor_only_advances_within_the_inbox),
+		T(feature_level_is_stored_in_metadata_shard),
+		T(meta_init_creates_the_slot_table_once),
+		T(inbox_is_paged_in_both_directions),
+		T(malformed_batches_are_rejected),
+		T(malformed_sends_are_rejected),
 		T(replay_gives_equal_rows_and_root),
 	};
 

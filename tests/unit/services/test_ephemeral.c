@@ -1,5 +1,6 @@
-/* Past the log, between nodes: from any node to the leader of a shard, and from there to
- * the nodes where the account's devices are. */
+/* Tests the routing of ephemeral signals and presence, which bypass the log. A signal travels from
+ * any node to the leader of the recipient's shard, and from there to the nodes where the
+ * recipient's devices are subscribed. The tests run on a simulated cluster of three nodes. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "consensus/cluster/feature.h"
@@ -16,18 +17,18 @@
 
 #include <cmocka.h>
 
-enum { NODES = 3, SECOND = 1000000, ANN = 100, BOB = 101, CAROL = 102 };
+enum { NODES = 3, SECOND = 1000000, ALICE = 100, BOB = 101, CAROL = 102 };
 
-static struct test {
-	struct world w;
+static struct fixture {
+	struct sim_cluster w;
 	uint64_t now_us;
 	struct service_call call;
-	bool answered;
+	bool completed;
 	int status;
 	struct reader {
 		struct shard_subscription sub;
-		unsigned node, heard;
-		bool started, ended, here;
+		unsigned node, n_received;
+		bool started, ended, online;
 		struct ephemeral last;
 		uint8_t bytes[EPHEMERAL_PAYLOAD_MAX];
 	} readers[4];
@@ -38,7 +39,7 @@ static struct node *node_at(unsigned i)
 	return t->w.nodes[i].node;
 }
 
-/* Leaderships are evened out meanwhile: as a session does, it follows. */
+/* Also called to resubscribe, as a session does, when a shard's leader changes. */
 static void subscribe(struct reader *x)
 {
 	x->started = x->ended = false;
@@ -46,7 +47,8 @@ static void subscribe(struct reader *x)
 			       node_shard_of(node_at(x->node), x->sub.key), &x->sub);
 }
 
-/* In steps shorter than a heartbeat: the world's own clock stands still between events. */
+/* Runs the cluster for `us` microseconds. The steps are shorter than a heartbeat interval, because
+ * the simulated clock advances only at events. */
 static void run(uint64_t us)
 {
 	uint64_t until = t->now_us + us;
@@ -58,16 +60,16 @@ static void run(uint64_t us)
 			if (t->readers[i].ended)
 				subscribe(&t->readers[i]);
 		for (i = 1; i <= NODES; i++)
-			world_poke(&t->w, i);
+			sim_cluster_poll(&t->w, i);
 		while (t->w.sim.n && t->w.sim.heap[0].at_us <= t->now_us)
-			if (!world_step(&t->w))
+			if (!sim_cluster_step(&t->w))
 				break;
 		if (t->w.failure[0])
 			fail_msg("%s", t->w.failure);
 	}
 }
 
-static void ready(void)
+static void wait_until_ready(void)
 {
 	unsigned i, tries;
 
@@ -79,26 +81,27 @@ static void ready(void)
 			return;
 		run(20000);
 	}
-	fail_msg("not ready");
+	fail_msg("the cluster did not become ready");
 }
 
-static void on_answer(struct service_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct result *r)
 {
 	(void)c;
-	t->answered = true;
+	t->completed = true;
 	t->status = status ? status : r->status;
 }
 
-static void must(struct cmd c)
+/* Proposes a command through node 1, and retries until it succeeds. */
+static void propose_until_ok(struct cmd c)
 {
 	unsigned tries;
 
 	for (tries = 0; tries < 100; tries++) {
-		t->answered = false;
-		t->call = (struct service_call){ .cb = on_answer };
+		t->completed = false;
+		t->call = (struct service_call){ .cb = on_result };
 		service_propose(node_client(node_at(1)), node_shard_of(node_at(1), c.account), &c,
 				&t->call);
-		while (!t->answered)
+		while (!t->completed)
 			run(5000);
 		if (t->status == ST_OK)
 			return;
@@ -106,23 +109,24 @@ static void must(struct cmd c)
 	fail_msg("status %d", t->status);
 }
 
-static void contact(uint64_t account, struct contact_cmd x)
+static void apply_contact(uint64_t account, struct contact_cmd x)
 {
 	struct buf b = BUF_INIT;
 
 	x.epoch = 1;
 	contact_encode(&b, &x);
-	must((struct cmd){ .type = CMD_CONTACT,
-			   .account = account,
-			   .device = 1,
-			   .bytes = b.data,
-			   .bytes_len = (uint32_t)b.len });
+	propose_until_ok((struct cmd){ .type = CMD_CONTACT,
+				       .account = account,
+				       .device = 1,
+				       .bytes = b.data,
+				       .bytes_len = (uint32_t)b.len });
 	buf_release(&b);
 }
 
-static void relate(uint64_t account, uint64_t other, uint32_t flags)
+static void set_contact(uint64_t account, uint64_t other, uint32_t flags)
 {
-	contact(account, (struct contact_cmd){ .op = CONTACT_SET, .other = other, .flags = flags });
+	apply_contact(account,
+		      (struct contact_cmd){ .op = CONTACT_SET, .other = other, .flags = flags });
 }
 
 static void on_start(struct shard_subscription *s, const struct fsm_result *r)
@@ -131,7 +135,7 @@ static void on_start(struct shard_subscription *s, const struct fsm_result *r)
 
 	assert_int_equal(r->status, ST_OK);
 	x->started = true;
-	if (x->here)
+	if (x->online)
 		ephemeral_set_online(node_client(node_at(x->node)), s, true);
 }
 
@@ -146,26 +150,26 @@ static void on_flush(struct shard_subscription *s)
 	(void)s;
 }
 
-static void on_end(struct shard_subscription *s, int why)
+static void on_end(struct shard_subscription *s, int reason)
 {
 	struct reader *x = s->arg;
 
-	assert_true(why == ERR_NOT_LEADER || why == ERR_UNAVAILABLE);
+	assert_true(reason == ERR_NOT_LEADER || reason == ERR_UNAVAILABLE);
 	x->started = false;
 	x->ended = true;
 }
 
-static void on_whisper(struct shard_subscription *s, const uint8_t *data, size_t len)
+static void on_datagram(struct shard_subscription *s, const uint8_t *data, size_t len)
 {
 	struct reader *x = s->arg;
 
 	assert_true(x->started);
-	x->heard++;
+	x->n_received++;
 	assert_true(ephemeral_decode(&x->last, data, len));
 	memcpy(x->bytes, x->last.bytes, x->last.len);
 }
 
-static void settled(void)
+static void wait_for_subscriptions(void)
 {
 	unsigned i, tries = 0;
 
@@ -175,11 +179,11 @@ static void settled(void)
 		for (i = 0; i < 4 && (t->readers[i].started || !t->readers[i].node); i++)
 			;
 	} while (i < 4);
-	ready();
+	wait_until_ready();
 }
 
-/* `account` at a node. */
-static struct reader *follow(unsigned i, unsigned node, uint64_t account, uint32_t device)
+/* Subscribes reader `i` to a device's inbox through `node`. */
+static struct reader *add_reader(unsigned i, unsigned node, uint64_t account, uint32_t device)
 {
 	struct reader *x = &t->readers[i];
 
@@ -190,16 +194,16 @@ static struct reader *follow(unsigned i, unsigned node, uint64_t account, uint32
 					      .record = on_record,
 					      .flush = on_flush,
 					      .end = on_end,
-					      .datagram = on_whisper,
+					      .datagram = on_datagram,
 					      .arg = x };
 	x->node = node;
 	subscribe(x);
-	settled();
+	wait_for_subscriptions();
 	return x;
 }
 
-static void say(unsigned node, enum ephemeral_kind kind, uint64_t from, uint64_t to,
-		uint32_t device)
+static void send_ephemeral(unsigned node, enum ephemeral_kind kind, uint64_t from, uint64_t to,
+			   uint32_t device)
 {
 	struct ephemeral w = { .kind = kind,
 			       .from = from,
@@ -209,36 +213,36 @@ static void say(unsigned node, enum ephemeral_kind kind, uint64_t from, uint64_t
 			       .bytes = (const uint8_t *)"typing",
 			       .len = kind == EPHEMERAL_SIGNAL ? 6 : 0 };
 
-	settled();
+	wait_for_subscriptions();
 	ephemeral_send(node_client(node_at(node)), &w);
 	run(SECOND / 20);
 }
 
 static int setup(void **state)
 {
-	struct world_config cfg = { .seed = 5, .nodes = NODES };
+	struct sim_cluster_config cfg = { .seed = 5, .nodes = NODES };
 	uint64_t account;
 	unsigned i;
 
 	(void)state;
 	cfg.net.delay_min_us = 200;
 	cfg.net.delay_max_us = 3000;
-	world_config_small(&cfg);
+	sim_cluster_config_small(&cfg);
 	cfg.node.shards = 6;
 	cfg.node.election_ms = 300;
 	cfg.node.heartbeat_ms = 60;
 	cfg.node.journal.max_bytes = 16u << 20;
 	cfg.node.disk_pressure.refuse = 98;
 	t = xcalloc(1, sizeof *t);
-	world_init(&t->w, &cfg);
+	sim_cluster_init(&t->w, &cfg);
 	for (i = 1; i <= NODES; i++)
-		assert_true(world_start(&t->w, i));
-	ready();
-	for (account = ANN; account <= CAROL; account++) {
-		must((struct cmd){ .type = CMD_ACCOUNT_ADD, .account = account });
-		must((struct cmd){ .type = CMD_DEVICE_ADD, .account = account });
+		assert_true(sim_cluster_start(&t->w, i));
+	wait_until_ready();
+	for (account = ALICE; account <= CAROL; account++) {
+		propose_until_ok((struct cmd){ .type = CMD_ACCOUNT_ADD, .account = account });
+		propose_until_ok((struct cmd){ .type = CMD_DEVICE_ADD, .account = account });
 	}
-	must((struct cmd){ .type = CMD_DEVICE_ADD, .account = BOB });
+	propose_until_ok((struct cmd){ .type = CMD_DEVICE_ADD, .account = BOB });
 	return 0;
 }
 
@@ -251,93 +255,96 @@ static int teardown(void **state)
 		if (t->readers[i].started)
 			shard_client_unsubscribe(node_client(node_at(t->readers[i].node)),
 						 &t->readers[i].sub);
-	world_release(&t->w);
+	sim_cluster_release(&t->w);
 	free(t);
 	return 0;
 }
 
-static void signals_pass_from_who_is_accepted(void **state)
+static void signals_are_delivered_only_from_accepted_contacts(void **state)
 {
-	struct reader *one, *two;
+	struct reader *device1, *device2;
 	unsigned node;
 
 	(void)state;
-	one = follow(0, 1, BOB, 1);
-	two = follow(1, 2, BOB, 2);
-	say(1, EPHEMERAL_SIGNAL, ANN, BOB, 0);
-	assert_int_equal(one->heard + two->heard, 0);
-	relate(BOB, ANN, CONTACT_ACCEPTED);
-	/* From each node: the leader is here or there. */
+	device1 = add_reader(0, 1, BOB, 1);
+	device2 = add_reader(1, 2, BOB, 2);
+	send_ephemeral(1, EPHEMERAL_SIGNAL, ALICE, BOB, 0);
+	assert_int_equal(device1->n_received + device2->n_received, 0);
+	set_contact(BOB, ALICE, CONTACT_ACCEPTED);
+	/* Send from every node, so that both a local and a remote leader are covered. */
 	for (node = 1; node <= NODES; node++) {
-		say(node, EPHEMERAL_SIGNAL, ANN, BOB, 0);
-		assert_int_equal(one->heard, node);
-		assert_int_equal(two->heard, node);
+		send_ephemeral(node, EPHEMERAL_SIGNAL, ALICE, BOB, 0);
+		assert_int_equal(device1->n_received, node);
+		assert_int_equal(device2->n_received, node);
 	}
-	assert_int_equal(one->last.from, ANN);
-	assert_int_equal(one->last.from_device, 1);
-	assert_int_equal(one->last.len, 6);
-	assert_memory_equal(one->bytes, "typing", 6);
-	say(3, EPHEMERAL_SIGNAL, ANN, BOB, 2);
-	assert_int_equal(one->heard, 3);
-	assert_int_equal(two->heard, 4);
-	say(1, EPHEMERAL_SIGNAL, CAROL, BOB, 0);
-	relate(BOB, ANN, CONTACT_ACCEPTED | CONTACT_BLOCKED);
-	say(2, EPHEMERAL_SIGNAL, ANN, BOB, 0);
-	assert_int_equal(one->heard, 3);
-	assert_int_equal(two->heard, 4);
+	assert_int_equal(device1->last.from, ALICE);
+	assert_int_equal(device1->last.from_device, 1);
+	assert_int_equal(device1->last.len, 6);
+	assert_memory_equal(device1->bytes, "typing", 6);
+	send_ephemeral(3, EPHEMERAL_SIGNAL, ALICE, BOB, 2);
+	assert_int_equal(device1->n_received, 3);
+	assert_int_equal(device2->n_received, 4);
+	send_ephemeral(1, EPHEMERAL_SIGNAL, CAROL, BOB, 0);
+	set_contact(BOB, ALICE, CONTACT_ACCEPTED | CONTACT_BLOCKED);
+	send_ephemeral(2, EPHEMERAL_SIGNAL, ALICE, BOB, 0);
+	assert_int_equal(device1->n_received, 3);
+	assert_int_equal(device2->n_received, 4);
 }
 
-static void asked(struct reader *x, unsigned heard, bool here)
+/* ALICE requests BOB's presence. Checks the number of responses and the reported state. */
+static void check_presence(struct reader *x, unsigned n_received, bool online)
 {
-	unsigned before = x->heard;
+	unsigned before = x->n_received;
 
-	say(3, EPHEMERAL_PRESENCE_REQUEST, ANN, BOB, 0);
-	assert_int_equal(x->heard - before, heard);
-	if (!heard)
+	send_ephemeral(3, EPHEMERAL_PRESENCE_REQUEST, ALICE, BOB, 0);
+	assert_int_equal(x->n_received - before, n_received);
+	if (!n_received)
 		return;
 	assert_int_equal(x->last.kind, EPHEMERAL_PRESENCE);
 	assert_int_equal(x->last.from, BOB);
 	assert_int_equal(x->last.len, 5);
-	assert_int_equal(x->bytes[0], here);
+	assert_int_equal(x->bytes[0], online);
 }
 
-static void presence_is_for_who_was_accepted(void **state)
+static void presence_is_shared_only_with_accepted_contacts(void **state)
 {
-	struct reader *ann, *bob;
+	struct reader *alice, *bob;
 
 	(void)state;
-	ann = follow(0, 1, ANN, 1);
-	bob = follow(1, 2, BOB, 2);
-	asked(ann, 0, false);
-	relate(ANN, BOB, CONTACT_ACCEPTED); /* the wrong way round */
-	asked(ann, 0, false);
-	relate(BOB, ANN, CONTACT_ACCEPTED);
-	asked(ann, 1, false);
-	assert_int_equal(get_u32(ann->bytes + 1), 0);
-	bob->here = true;
+	alice = add_reader(0, 1, ALICE, 1);
+	bob = add_reader(1, 2, BOB, 2);
+	check_presence(alice, 0, false);
+	set_contact(ALICE, BOB, CONTACT_ACCEPTED); /* not enough: BOB must accept ALICE */
+	check_presence(alice, 0, false);
+	set_contact(BOB, ALICE, CONTACT_ACCEPTED);
+	check_presence(alice, 1, false);
+	assert_int_equal(get_u32(alice->bytes + 1), 0);
+	bob->online = true;
 	ephemeral_set_online(node_client(node_at(2)), &bob->sub, true);
-	asked(ann, 1, true);
-	bob->here = false;
+	check_presence(alice, 1, true);
+	bob->online = false;
 	ephemeral_set_online(node_client(node_at(2)), &bob->sub, false);
-	contact(BOB, (struct contact_cmd){ .op = CONTACT_SEEN });
-	asked(ann, 1, false);
-	assert_true(get_u32(ann->bytes + 1) > 0);
-	/* Who hides is not seen, and sees nobody. */
-	contact(BOB,
-		(struct contact_cmd){ .op = CONTACT_SETTINGS, .flags = SETTING_HIDE_PRESENCE });
-	asked(ann, 0, false);
-	contact(BOB, (struct contact_cmd){ .op = CONTACT_SETTINGS });
-	contact(ANN,
-		(struct contact_cmd){ .op = CONTACT_SETTINGS, .flags = SETTING_HIDE_PRESENCE });
-	asked(ann, 0, false);
-	assert_int_equal(bob->heard, 0);
+	apply_contact(BOB, (struct contact_cmd){ .op = CONTACT_SEEN });
+	check_presence(alice, 1, false);
+	assert_true(get_u32(alice->bytes + 1) > 0);
+	/* An account that hides its presence neither shares nor receives presence. */
+	apply_contact(BOB, (struct contact_cmd){ .op = CONTACT_SETTINGS,
+						 .flags = SETTING_HIDE_PRESENCE });
+	check_presence(alice, 0, false);
+	apply_contact(BOB, (struct contact_cmd){ .op = CONTACT_SETTINGS });
+	apply_contact(ALICE, (struct contact_cmd){ .op = CONTACT_SETTINGS,
+						   .flags = SETTING_HIDE_PRESENCE });
+	check_presence(alice, 0, false);
+	assert_int_equal(bob->n_received, 0);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(signals_pass_from_who_is_accepted, setup, teardown),
-		cmocka_unit_test_setup_teardown(presence_is_for_who_was_accepted, setup, teardown),
+		cmocka_unit_test_setup_teardown(signals_are_delivered_only_from_accepted_contacts,
+						setup, teardown),
+		cmocka_unit_test_setup_teardown(presence_is_shared_only_with_accepted_contacts,
+						setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

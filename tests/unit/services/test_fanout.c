@@ -1,5 +1,5 @@
-/* A group's records on their way to its members, in shards that are led by three
- * nodes, of which one dies. */
+/* Tests fan-out, which copies a group's records into the inboxes of its members, on a simulated
+ * cluster of three nodes. The tests crash leaders and corrupt rows, and then check the inboxes. */
 #include "base/cursor.h"
 #include "base/proto/group_rules.h"
 #include "base/metric.h"
@@ -10,83 +10,83 @@
 #include "consensus/node_core.h"
 #include "tests/unit/consensus/three_nodes.h"
 
-enum { MEMBERS = 40, SAID = 60 };
-static const uint64_t GROUP = CHAT_GROUP_BIT | 77, FIRST = 1000;
+enum { MEMBERS = 40, MESSAGES = 60 };
+static const uint64_t GROUP = CHAT_GROUP_BIT | 77, FIRST_ACCOUNT = 1000;
 
-static struct answer {
+static struct response {
 	bool done;
 	int status;
 	struct result res;
 	struct buf records;
-} got;
+} last_response;
 
-static void on_answer(struct router_call *c, int status, const struct result *res)
+static void on_result(struct router_call *c, int status, const struct result *res)
 {
-	got.done = true;
-	got.status = status;
-	buf_clear(&got.records);
+	last_response.done = true;
+	last_response.status = status;
+	buf_clear(&last_response.records);
 	if (!status) {
-		got.res = *res;
-		buf_put(&got.records, res->records, res->records_len);
+		last_response.res = *res;
+		buf_put(&last_response.records, res->records, res->records_len);
 	}
 	router_free(c->router, c);
 }
 
-/* By way of node 3, which never dies here. */
-static const struct result *ask(uint64_t id, const struct cmd *cmd, const struct query *q)
+/* Runs a command or a query through node 3, which never crashes. Retries until it completes. */
+static const struct result *request(uint64_t id, const struct cmd *cmd, const struct query *q)
 {
 	do {
-		struct router_call *c = router_alloc(&w->nodes[3].route);
+		struct router_call *c = router_alloc(&cluster->nodes[3].route);
 
-		got.done = false;
+		last_response.done = false;
 		c->id = id;
-		c->cb = on_answer;
+		c->cb = on_result;
 		if (cmd) {
 			c->cmd = *cmd;
-			router_propose(&w->nodes[3].route, c);
+			router_propose(&cluster->nodes[3].route, c);
 		} else {
 			c->query = *q;
-			router_query(&w->nodes[3].route, c);
+			router_query(&cluster->nodes[3].route, c);
 		}
-		world_poke(w, 3);
-		while (!got.done && world_step(w))
+		sim_cluster_poll(cluster, 3);
+		while (!last_response.done && sim_cluster_step(cluster))
 			;
-		if (w->failure[0])
-			fail_msg("%s", w->failure);
-	} while (got.status);
-	return &got.res;
+		if (cluster->failure[0])
+			fail_msg("%s", cluster->failure);
+	} while (last_response.status);
+	return &last_response.res;
 }
 
-static struct sign_key ik;
-static struct groupstate state_now;
+static struct sign_key identity_key;
+static struct groupstate group_state;
 static struct buf bytes;
 
-static void change(enum groupchange_action action, const uint64_t *targets, unsigned n)
+static void change_group(enum groupchange_action action, const uint64_t *targets, unsigned n)
 {
-	struct chat_change ch = { .key = ik.public };
+	struct chat_change ch = { .key = identity_key.public };
 	struct groupchange c;
-	struct buf made = BUF_INIT;
+	struct buf encoded = BUF_INIT;
 	struct cmd cmd;
 
-	groupstate_init_change(&state_now, &c, action, FIRST, 1);
+	groupstate_init_change(&group_state, &c, action, FIRST_ACCOUNT, 1);
 	c.group = GROUP;
 	c.n = n;
 	memcpy(c.targets, targets, 8 * n);
-	groupchange_sign(&c, &ik, NULL);
-	groupchange_encode(&made, &c);
-	assert_int_equal(groupstate_apply(&state_now, &c), GROUP_ACCEPTED);
-	ch.bytes = made.data;
-	ch.len = made.len;
+	groupchange_sign(&c, &identity_key, NULL);
+	groupchange_encode(&encoded, &c);
+	assert_int_equal(groupstate_apply(&group_state, &c), GROUP_ACCEPTED);
+	ch.bytes = encoded.data;
+	ch.len = encoded.len;
 	chat_change_cmd(&cmd, GROUP, 1, &ch, &bytes);
-	assert_int_equal(ask(GROUP, &cmd, NULL)->status, ST_OK);
-	buf_release(&made);
+	assert_int_equal(request(GROUP, &cmd, NULL)->status, ST_OK);
+	buf_release(&encoded);
 }
 
-static void say(uint64_t seq)
+static void send_to_group(uint64_t seq)
 {
 	static uint8_t body[2000];
 	struct cmd_send s = { .to = GROUP,
-			      .from = FIRST,
+			      .from = FIRST_ACCOUNT,
 			      .device = 1,
 			      .cls = 1,
 			      .seq = seq,
@@ -96,30 +96,31 @@ static void say(uint64_t seq)
 	struct cmd c;
 
 	put_u64(s.mid, seq);
-	chat_send_cmd(&c, &s, state_now.epoch, &bytes);
-	assert_int_equal(ask(GROUP, &c, NULL)->status, ST_OK);
+	chat_send_cmd(&c, &s, group_state.epoch, &bytes);
+	assert_int_equal(request(GROUP, &c, NULL)->status, ST_OK);
 }
 
 static uint64_t inbox_end(uint64_t account)
 {
 	struct query q = { .type = QUERY_ACCOUNT, .account = account };
 
-	return ask(account, NULL, &q)->inbox_end;
+	return request(account, NULL, &q)->inbox_end;
 }
 
-/* All records of an inbox: the origins rise, and there are so many. */
-static void inbox_is(uint64_t account, unsigned n, uint64_t last_seq)
+/* Waits for the inbox to hold `n` records, and checks that they are in the group's order and that
+ * the last one has sequence number `last_seq`. */
+static void assert_inbox(uint64_t account, unsigned n, uint64_t last_seq)
 {
 	struct query q = { .type = QUERY_PAGE, .account = account, .limit = 500 };
-	uint64_t lamport = 0, end = w->sim.now_us + 20 * S;
+	uint64_t lamport = 0, end = cluster->sim.now_us + 20 * S;
 	struct record r = { 0 };
 	struct cursor in;
 	unsigned i;
 
-	while (inbox_end(account) < n && w->sim.now_us < end)
+	while (inbox_end(account) < n && cluster->sim.now_us < end)
 		;
-	assert_int_equal(ask(account, NULL, &q)->n_records, n);
-	in = cursor_of(got.records.data, got.records.len);
+	assert_int_equal(request(account, NULL, &q)->n_records, n);
+	in = cursor_of(last_response.records.data, last_response.records.len);
 	for (i = 0; i < n; i++) {
 		assert_int_equal(record_get_wire(&r, &in), 0);
 		assert_true(r.source_lamport > lamport);
@@ -129,21 +130,21 @@ static void inbox_is(uint64_t account, unsigned n, uint64_t last_seq)
 	assert_int_equal(r.seq, last_seq);
 }
 
-static bool all_led(void)
+static bool all_nodes_ready(void)
 {
-	return node_ready(w->nodes[1].node) && node_ready(w->nodes[2].node) &&
-	       node_ready(w->nodes[3].node);
+	return node_ready(cluster->nodes[1].node) && node_ready(cluster->nodes[2].node) &&
+	       node_ready(cluster->nodes[3].node);
 }
 
-static void make_people(void)
+static void create_accounts(void)
 {
 	unsigned i;
 
-	assert_true(until(all_led, 20 * S));
+	assert_true(run_until(all_nodes_ready, 20 * S));
 	for (i = 0; i <= MEMBERS; i++) {
-		struct cmd c = { .type = CMD_ACCOUNT_ADD, .account = FIRST + i };
+		struct cmd c = { .type = CMD_ACCOUNT_ADD, .account = FIRST_ACCOUNT + i };
 
-		ask(FIRST + i, &c, NULL);
+		request(FIRST_ACCOUNT + i, &c, NULL);
 	}
 }
 
@@ -151,44 +152,44 @@ static unsigned leader(uint64_t id)
 {
 	struct node_shard_info info;
 
-	node_shard_info(w->nodes[3].node, node_shard_of(w->nodes[3].node, id), &info);
+	node_shard_info(cluster->nodes[3].node, node_shard_of(cluster->nodes[3].node, id), &info);
 	return (unsigned)info.raft.leader;
 }
 
-static void test_members_get_all_once_though_leaders_die(void **state)
+static void test_fanout_is_exactly_once_across_leader_crash(void **state)
 {
 	static const uint8_t seed[32] = { 9 };
-	uint64_t members[MEMBERS], last = FIRST + 1;
-	unsigned i, dead = 0;
+	uint64_t members[MEMBERS], last = FIRST_ACCOUNT + 1;
+	unsigned i, crashed = 0;
 
 	(void)state;
-	three_start(5, 6, false);
-	memset(&state_now, 0, sizeof state_now);
-	sign_key_from_seed(&ik, seed);
-	make_people();
+	start_three_nodes(5, 6, false);
+	memset(&group_state, 0, sizeof group_state);
+	sign_key_from_seed(&identity_key, seed);
+	create_accounts();
 	for (i = 0; i < MEMBERS; i++)
-		members[i] = FIRST + 1 + i;
-	change(GROUPCHANGE_CREATE, members, MEMBERS - 1);
-	for (i = 1; i <= SAID; i++) {
-		say(i);
-		if (i == SAID / 3) {
-			dead = leader(GROUP);
-			if (dead != 3)
-				world_crash(w, dead, WORLD_KILL);
+		members[i] = FIRST_ACCOUNT + 1 + i;
+	change_group(GROUPCHANGE_CREATE, members, MEMBERS - 1);
+	for (i = 1; i <= MESSAGES; i++) {
+		send_to_group(i);
+		if (i == MESSAGES / 3) {
+			crashed = leader(GROUP);
+			if (crashed != 3)
+				sim_cluster_crash(cluster, crashed, SIM_CRASH_KILL);
 			else
-				world_crash(w, dead = 1, WORLD_POWER);
+				sim_cluster_crash(cluster, crashed = 1, SIM_CRASH_POWER);
 		}
-		if (i == SAID / 2)
-			change(GROUPCHANGE_REMOVE, &last, 1);
-		if (i == 2 * SAID / 3)
-			assert_true(world_start(w, dead));
+		if (i == MESSAGES / 2)
+			change_group(GROUPCHANGE_REMOVE, &last, 1);
+		if (i == 2 * MESSAGES / 3)
+			assert_true(sim_cluster_start(cluster, crashed));
 	}
-	change(GROUPCHANGE_ADD, members + MEMBERS - 1, 1);
-	inbox_is(FIRST + 1, SAID / 2 + 2, 0);
+	change_group(GROUPCHANGE_ADD, members + MEMBERS - 1, 1);
+	assert_inbox(FIRST_ACCOUNT + 1, MESSAGES / 2 + 2, 0);
 	for (i = 2; i < MEMBERS; i++)
-		inbox_is(FIRST + i, SAID + 3, 0);
-	inbox_is(FIRST, SAID + 3, 0);
-	inbox_is(FIRST + MEMBERS, 1, 0);
+		assert_inbox(FIRST_ACCOUNT + i, MESSAGES + 3, 0);
+	assert_inbox(FIRST_ACCOUNT, MESSAGES + 3, 0);
+	assert_inbox(FIRST_ACCOUNT + MEMBERS, 1, 0);
 }
 
 static bool was_dropped(void)
@@ -196,86 +197,86 @@ static bool was_dropped(void)
 	return metric_get(M_FANOUT_DROPPED) > 0;
 }
 
-/* The group's home names a member twice, which the members' shard refuses as nonsense,
- * today and tomorrow.  What is said afterwards comes all the same. */
-static void test_nonsense_is_not_sent_for_ever(void **state)
+/* A corrupt member list names one member twice, so the members' shard permanently rejects the copy.
+ * Fan-out must drop that copy and deliver later messages. */
+static void test_rejected_copy_does_not_block_fanout(void **state)
 {
 	static const uint8_t seed[32] = { 9 };
-	const uint64_t members[] = { FIRST + 1, FIRST + 2 };
-	uint64_t key = __builtin_bswap64(GROUP), right;
+	const uint64_t members[] = { FIRST_ACCOUNT + 1, FIRST_ACCOUNT + 2 };
+	uint64_t key = __builtin_bswap64(GROUP), original;
 	uint8_t *row;
 	uint32_t len;
 
 	(void)state;
 	metric_reset();
-	three_start(8, 1, false);
-	memset(&state_now, 0, sizeof state_now);
-	sign_key_from_seed(&ik, seed);
-	make_people();
-	change(GROUPCHANGE_CREATE, members, 2);
-	inbox_is(FIRST + 2, 1, 0);
+	start_three_nodes(8, 1, false);
+	memset(&group_state, 0, sizeof group_state);
+	sign_key_from_seed(&identity_key, seed);
+	create_accounts();
+	change_group(GROUPCHANGE_CREATE, members, 2);
+	assert_inbox(FIRST_ACCOUNT + 2, 1, 0);
 
-	row = row_get(node_shard(w->nodes[leader(GROUP)].node, 0)->store, T_GROUP_MEMBERS, &key, 8,
-		      &len);
+	row = row_get(node_shard(cluster->nodes[leader(GROUP)].node, 0)->store, T_GROUP_MEMBERS,
+		      &key, 8, &len);
 	assert_non_null(row);
-	row += len / 3; /* the second of three; it begins with the account */
-	right = get_u64(row);
-	assert_int_equal(right, FIRST + 1);
-	put_u64(row, FIRST + 2);
-	say(1);
-	assert_true(until(was_dropped, 5 * S));
-	put_u64(row, right);
+	row += len / 3; /* the second of three members; its first field is the account ID */
+	original = get_u64(row);
+	assert_int_equal(original, FIRST_ACCOUNT + 1);
+	put_u64(row, FIRST_ACCOUNT + 2);
+	send_to_group(1);
+	assert_true(run_until(was_dropped, 5 * S));
+	put_u64(row, original);
 
-	say(2);
-	inbox_is(FIRST + 1, 2, 2);
-	inbox_is(FIRST + 2, 2, 2);
+	send_to_group(2);
+	assert_inbox(FIRST_ACCOUNT + 1, 2, 2);
+	assert_inbox(FIRST_ACCOUNT + 2, 2, 2);
 	assert_int_equal(metric_get(M_FANOUT_DROPPED), 3);
 }
 
 static void test_a_leader_that_lost_the_member_list_skips_no_message(void **state)
 {
 	static const uint8_t seed[32] = { 9 };
-	const uint64_t member = FIRST + 1, key = __builtin_bswap64(GROUP);
+	const uint64_t member = FIRST_ACCOUNT + 1, key = __builtin_bswap64(GROUP);
 	struct node *n;
 	uint32_t epoch;
 
 	(void)state;
-	three_start(8, 1, false);
-	memset(&state_now, 0, sizeof state_now);
-	sign_key_from_seed(&ik, seed);
-	make_people();
-	change(GROUPCHANGE_CREATE, &member, 1);
-	inbox_is(member, 1, 0);
+	start_three_nodes(8, 1, false);
+	memset(&group_state, 0, sizeof group_state);
+	sign_key_from_seed(&identity_key, seed);
+	create_accounts();
+	change_group(GROUPCHANGE_CREATE, &member, 1);
+	assert_inbox(member, 1, 0);
 
-	n = w->nodes[leader(GROUP)].node;
+	n = cluster->nodes[leader(GROUP)].node;
 	epoch = feature_epoch(n);
 	feature_override_epoch(n, 0); /* pauses the fan-out */
-	say(1);
+	send_to_group(1);
 	assert_int_equal(inbox_end(member), 1);
 	row_del(node_shard(n, 0)->store, T_GROUP_MEMBERS, &key, 8);
 	feature_override_epoch(n, epoch);
-	inbox_is(member, 2, 1);
+	assert_inbox(member, 2, 1);
 }
 
-/* All go on from an earlier point of the group's shard (quipuctl unsafe-recover): its
- * members were told of offsets that are only now written.  They get what is said. */
-static void test_another_history_reaches_the_members(void **state)
+/* Simulates `quipuctl unsafe-recover`, which rewinds the group's shard and starts a new cluster
+ * epoch. The members' high-water mark is then ahead of the log, but new messages must arrive. */
+static void test_fanout_continues_in_new_cluster_epoch(void **state)
 {
 	static const uint8_t seed[32] = { 9 };
-	const uint64_t members[] = { FIRST + 1, FIRST + 2 };
+	const uint64_t members[] = { FIRST_ACCOUNT + 1, FIRST_ACCOUNT + 2 };
 	uint32_t source = 0, len;
 	unsigned i;
 
 	(void)state;
-	three_start(8, 1, false);
-	memset(&state_now, 0, sizeof state_now);
-	sign_key_from_seed(&ik, seed);
-	make_people();
-	change(GROUPCHANGE_CREATE, members, 2);
-	inbox_is(FIRST + 2, 1, 0);
+	start_three_nodes(8, 1, false);
+	memset(&group_state, 0, sizeof group_state);
+	sign_key_from_seed(&identity_key, seed);
+	create_accounts();
+	change_group(GROUPCHANGE_CREATE, members, 2);
+	assert_inbox(FIRST_ACCOUNT + 2, 1, 0);
 
 	for (i = 1; i <= 3; i++) {
-		struct node *n = w->nodes[i].node;
+		struct node *n = cluster->nodes[i].node;
 		uint8_t *row = row_get(node_shard(n, 0)->store, T_FANIN, &source, 4, &len);
 
 		assert_non_null(row);
@@ -283,19 +284,20 @@ static void test_another_history_reaches_the_members(void **state)
 		row_dirty(node_shard(n, 0)->store, row);
 		feature_override_epoch(n, 1u << 16);
 	}
-	say(1);
-	inbox_is(FIRST + 1, 2, 1);
-	inbox_is(FIRST + 2, 2, 1);
+	send_to_group(1);
+	assert_inbox(FIRST_ACCOUNT + 1, 2, 1);
+	assert_inbox(FIRST_ACCOUNT + 2, 2, 1);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_teardown(test_members_get_all_once_though_leaders_die, teardown),
-		cmocka_unit_test_teardown(test_nonsense_is_not_sent_for_ever, teardown),
+		cmocka_unit_test_teardown(test_fanout_is_exactly_once_across_leader_crash,
+					  teardown),
+		cmocka_unit_test_teardown(test_rejected_copy_does_not_block_fanout, teardown),
 		cmocka_unit_test_teardown(test_a_leader_that_lost_the_member_list_skips_no_message,
 					  teardown),
-		cmocka_unit_test_teardown(test_another_history_reaches_the_members, teardown),
+		cmocka_unit_test_teardown(test_fanout_continues_in_new_cluster_epoch, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

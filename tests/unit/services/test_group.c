@@ -1,5 +1,6 @@
-/* Chat groups in the state machine: signed changes, sends, and copies in the shards of
- * the members. */
+/* Tests group chats in the state machine: signed membership changes, sends, and the copies that
+ * fan-out delivers to the members. One shard (fsm_fixture.h) holds both the group and its members,
+ * and the tests apply the copy commands themselves. */
 #include "base/proto/group_rules.h"
 #include "services/account/auth.h"
 #include "services/chat/chat_fsm.h"
@@ -11,57 +12,57 @@
 enum { CAROL = 33, DAVE = 44, GROUP_N = 5 };
 static const uint64_t GROUP = CHAT_GROUP_BIT | GROUP_N;
 
-static struct sign_key ik;
-static struct groupstate known; /* as a client would follow the chain */
-static struct buf made, bytes;
+static struct sign_key identity_key;
+static struct groupstate client_state; /* the group state as a client would compute it */
+static struct buf signed_change, bytes;
 
-static void fresh(void)
+static void reset_client(void)
 {
 	static const uint8_t seed[32] = { 7 };
 
-	memset(&known, 0, sizeof known);
-	known.group = 0;
-	sign_key_from_seed(&ik, seed);
+	memset(&client_state, 0, sizeof client_state);
+	client_state.group = 0;
+	sign_key_from_seed(&identity_key, seed);
 }
 
-/* The next change by ALICE's device 1; `made` has it. */
-static struct cmd change(enum groupchange_action action, const uint64_t *targets, unsigned n,
-			 unsigned role)
+/* Builds the next change, signed by ALICE's device 1. Its encoding remains in `signed_change`. */
+static struct cmd change_cmd(enum groupchange_action action, const uint64_t *targets, unsigned n,
+			     unsigned role)
 {
-	struct chat_change ch = { .key = ik.public };
+	struct chat_change ch = { .key = identity_key.public };
 	struct groupchange c;
-	struct groupstate after = known;
+	struct groupstate after = client_state;
 	struct cmd cmd;
 
-	groupstate_init_change(&known, &c, action, ALICE, 1);
+	groupstate_init_change(&client_state, &c, action, ALICE, 1);
 	c.group = GROUP;
 	c.n = n;
 	c.role = (uint8_t)role;
 	if (n)
 		memcpy(c.targets, targets, 8 * n);
-	groupchange_sign(&c, &ik, NULL);
-	buf_clear(&made);
-	groupchange_encode(&made, &c);
+	groupchange_sign(&c, &identity_key, NULL);
+	buf_clear(&signed_change);
+	groupchange_encode(&signed_change, &c);
 	if (groupstate_apply(&after, &c) == GROUP_ACCEPTED)
-		known = after;
-	ch.bytes = made.data;
-	ch.len = made.len;
+		client_state = after;
+	ch.bytes = signed_change.data;
+	ch.len = signed_change.len;
 	chat_change_cmd(&cmd, GROUP, 1, &ch, &bytes);
 	return cmd;
 }
 
-static void create(void)
+static void create_group(void)
 {
 	static const uint64_t others[] = { BOB, CAROL };
 	struct result r;
 
-	fresh();
-	r = one(change(GROUPCHANGE_CREATE, others, 2, 0));
+	reset_client();
+	r = apply_one(change_cmd(GROUPCHANGE_CREATE, others, 2, 0));
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.epoch, 1);
 }
 
-static struct cmd say_as(uint64_t from, uint64_t seq, uint32_t gepoch)
+static struct cmd send_cmd(uint64_t from, uint64_t seq, uint32_t gepoch)
 {
 	struct cmd_send s = { .to = GROUP,
 			      .from = from,
@@ -80,126 +81,128 @@ static struct cmd say_as(uint64_t from, uint64_t seq, uint32_t gepoch)
 	return c;
 }
 
-static unsigned told(uint64_t offset, uint64_t *who)
+static unsigned get_recipients(uint64_t offset, uint64_t *recipients)
 {
-	return chat_group_recipients(&w->m, GROUP, offset, who);
+	return chat_group_recipients(&fx->m, GROUP, offset, recipients);
 }
 
-static void test_a_group_is_what_its_changes_say(void **state)
+static void test_changes_determine_members_and_recipients(void **state)
 {
-	uint64_t who[CHAT_RECIPIENTS_MAX], mark, end, dave = DAVE, bob = BOB;
+	uint64_t recipients[CHAT_RECIPIENTS_MAX], committed, end, dave = DAVE, bob = BOB;
 	struct result r;
 	struct record rec;
 
 	(void)state;
-	create();
+	create_group();
 	rec = record_at(0);
 	assert_int_equal(rec.kind, RECORD_DIRECTORY);
 	assert_int_equal(rec.cls, 7);
 	assert_int_equal(rec.key, GROUP);
 	assert_int_equal(rec.n, 1);
-	assert_memory_equal(rec.mid, known.hash, 16);
-	assert_int_equal(told(0, who), 3);
+	assert_memory_equal(rec.mid, client_state.hash, 16);
+	assert_int_equal(get_recipients(0, recipients), 3);
 
-	/* The same again is the same; another on top of nothing is refused. */
-	r = one((struct cmd){ .type = CMD_GROUP,
-			      .account = GROUP,
-			      .device = 1,
-			      .bytes = bytes.data,
-			      .bytes_len = (uint32_t)bytes.len });
+	/* Repeating the change is reported as a duplicate and appends nothing. */
+	r = apply_one((struct cmd){ .type = CMD_GROUP,
+				    .account = GROUP,
+				    .device = 1,
+				    .bytes = bytes.data,
+				    .bytes_len = (uint32_t)bytes.len });
 	assert_int_equal(r.status, ST_OK);
 	assert_true(r.dup);
 	assert_int_equal(n_records(), 1);
 
-	r = one(change(GROUPCHANGE_ADD, &dave, 1, 0));
+	r = apply_one(change_cmd(GROUPCHANGE_ADD, &dave, 1, 0));
 	assert_int_equal(r.epoch, 2);
-	r = one(change(GROUPCHANGE_REMOVE, &bob, 1, 0));
+	r = apply_one(change_cmd(GROUPCHANGE_REMOVE, &bob, 1, 0));
 	assert_int_equal(r.epoch, 3);
-	r = one(change(GROUPCHANGE_ADD, &bob, 1, 0));
+	r = apply_one(change_cmd(GROUPCHANGE_ADD, &bob, 1, 0));
 	assert_int_equal(r.epoch, 4);
 
-	/* Each record goes to those who were there then. */
-	assert_int_equal(told(0, who), 3);
-	assert_int_equal(told(1, who), 4);
-	assert_int_equal(told(2, who), 4);
-	assert_int_equal(who[1], BOB | CHAT_LEAVES);
-	assert_int_equal(told(3, who), 4);
-	assert_int_equal(who[1], BOB);
-	assert_true(chat_fanout_pending(&w->m, &mark, &end));
-	assert_int_equal(mark, 0);
+	/* Each record goes to the accounts that were members when it was appended. */
+	assert_int_equal(get_recipients(0, recipients), 3);
+	assert_int_equal(get_recipients(1, recipients), 4);
+	assert_int_equal(get_recipients(2, recipients), 4);
+	assert_int_equal(recipients[1], BOB | CHAT_LEAVES);
+	assert_int_equal(get_recipients(3, recipients), 4);
+	assert_int_equal(recipients[1], BOB);
+	assert_true(chat_fanout_pending(&fx->m, &committed, &end));
+	assert_int_equal(committed, 0);
 	assert_int_equal(end, 4);
 }
 
-static void test_a_change_is_checked(void **state)
+static void test_invalid_changes_are_rejected(void **state)
 {
 	uint64_t dave = DAVE;
 	struct cmd c;
-	struct groupstate was;
+	struct groupstate saved;
 	struct result r;
 
 	(void)state;
-	create();
-	/* By nobody's key. */
-	was = known;
-	c = change(GROUPCHANGE_ADD, &dave, 1, 0);
+	create_group();
+	/* A corrupt signing key. */
+	saved = client_state;
+	c = change_cmd(GROUPCHANGE_ADD, &dave, 1, 0);
 	bytes.data[3] ^= 1;
-	assert_int_equal(one(c).status, ST_SIGNATURE);
-	known = was;
-	/* For another epoch: the answer has the present one and its hash. */
-	known.epoch = 7;
-	r = one(change(GROUPCHANGE_ADD, &dave, 1, 0));
+	assert_int_equal(apply_one(c).status, ST_SIGNATURE);
+	client_state = saved;
+	/* A change for the wrong epoch. The result contains the current epoch and its hash. */
+	client_state.epoch = 7;
+	r = apply_one(change_cmd(GROUPCHANGE_ADD, &dave, 1, 0));
 	assert_int_equal(r.status, ST_GROUP_EPOCH);
 	assert_int_equal(r.epoch, 1);
 	assert_int_equal(r.records_len, 32);
-	assert_memory_equal(r.records, was.hash, 32);
-	known = was;
-	known.hash[0] ^= 1;
-	assert_int_equal(one(change(GROUPCHANGE_ADD, &dave, 1, 0)).status, ST_GROUP_HISTORY);
-	known = was;
-	assert_int_equal(one(change(GROUPCHANGE_REMOVE, &dave, 1, 0)).status, ST_NO_TARGET);
+	assert_memory_equal(r.records, saved.hash, 32);
+	client_state = saved;
+	client_state.hash[0] ^= 1;
+	assert_int_equal(apply_one(change_cmd(GROUPCHANGE_ADD, &dave, 1, 0)).status,
+			 ST_GROUP_HISTORY);
+	client_state = saved;
+	assert_int_equal(apply_one(change_cmd(GROUPCHANGE_REMOVE, &dave, 1, 0)).status,
+			 ST_NO_TARGET);
 	assert_int_equal(n_records(), 1);
 }
 
-static void test_sends_pass_the_checks_in_order(void **state)
+static void test_sends_require_membership_order_and_current_epoch(void **state)
 {
 	uint64_t bob = BOB;
 	struct result first, r;
 
 	(void)state;
-	fresh();
-	assert_int_equal(one(say_as(ALICE, 1, 1)).status, ST_NOT_MEMBER);
-	create();
-	first = one(say_as(ALICE, 1, 1));
+	reset_client();
+	assert_int_equal(apply_one(send_cmd(ALICE, 1, 1)).status, ST_NOT_MEMBER);
+	create_group();
+	first = apply_one(send_cmd(ALICE, 1, 1));
 	assert_int_equal(first.status, ST_OK);
 	assert_int_equal(first.n, 2);
-	r = one(say_as(ALICE, 1, 1));
-	same_ack(&r, &first);
-	assert_int_equal(one(say_as(ALICE, 3, 1)).status, ST_GAP);
-	assert_int_equal(one(say_as(DAVE, 1, 1)).status, ST_NOT_MEMBER);
-	r = one(say_as(ALICE, 2, 9));
+	r = apply_one(send_cmd(ALICE, 1, 1));
+	assert_same_ack(&r, &first);
+	assert_int_equal(apply_one(send_cmd(ALICE, 3, 1)).status, ST_GAP);
+	assert_int_equal(apply_one(send_cmd(DAVE, 1, 1)).status, ST_NOT_MEMBER);
+	r = apply_one(send_cmd(ALICE, 2, 9));
 	assert_int_equal(r.status, ST_GROUP_EPOCH);
 	assert_int_equal(r.epoch, 1);
-	assert_int_equal(one(say_as(BOB, 1, 1)).status, ST_OK);
-	assert_int_equal(one(change(GROUPCHANGE_REMOVE, &bob, 1, 0)).status, ST_OK);
-	assert_int_equal(one(say_as(BOB, 2, 2)).status, ST_NOT_MEMBER);
-	/* What was acked before is still known. */
-	assert_true(one(say_as(BOB, 1, 1)).dup);
-	assert_int_equal(one(say_as(ALICE, 2, 2)).status, ST_OK);
+	assert_int_equal(apply_one(send_cmd(BOB, 1, 1)).status, ST_OK);
+	assert_int_equal(apply_one(change_cmd(GROUPCHANGE_REMOVE, &bob, 1, 0)).status, ST_OK);
+	assert_int_equal(apply_one(send_cmd(BOB, 2, 2)).status, ST_NOT_MEMBER);
+	/* A retry of a send from before the removal is still acknowledged. */
+	assert_true(apply_one(send_cmd(BOB, 1, 1)).dup);
+	assert_int_equal(apply_one(send_cmd(ALICE, 2, 2)).status, ST_OK);
 	restart(true);
-	assert_int_equal(one(say_as(ALICE, 3, 2)).status, ST_OK);
+	assert_int_equal(apply_one(send_cmd(ALICE, 3, 2)).status, ST_OK);
 	assert_int_equal(record_at(n_records() - 1).n, 6);
 }
 
-/* ---- copies ------------------------------------------------------------------------ */
+/* ---- Copies --------------------------------------------------------------------------------- */
 
-static uint32_t history = 1; /* its epoch */
+static uint32_t cluster_epoch = 1; /* stored in the commands that copy_cmd() builds */
 
-static struct cmd copy(uint64_t offset, struct chat_position prev, const uint64_t *members,
-		       unsigned n, uint8_t cls)
+static struct cmd copy_cmd(uint64_t offset, struct chat_position prev, const uint64_t *members,
+			   unsigned n, uint8_t cls)
 {
 	static uint8_t list[8 * 16], headers[CHAT_HEADERS];
 	struct chat_copy k = { .source = 3,
-			       .epoch = history,
+			       .epoch = cluster_epoch,
 			       .offset = offset,
 			       .lamport = 1000 + offset,
 			       .prev = prev,
@@ -224,16 +227,16 @@ static struct cmd copy(uint64_t offset, struct chat_position prev, const uint64_
 	return c;
 }
 
-static const struct chat_position none;
+static const struct chat_position no_predecessor;
 
-static void test_copies_come_exactly_once_and_in_order(void **state)
+static void test_copies_are_applied_exactly_once_and_in_order(void **state)
 {
 	static const uint64_t both[] = { ALICE, BOB }, all[] = { ALICE, BOB, CAROL };
 	struct record r;
 
 	(void)state;
-	people();
-	assert_int_equal(one(copy(5, none, both, 2, 1)).status, ST_OK);
+	add_users();
+	assert_int_equal(apply_one(copy_cmd(5, no_predecessor, both, 2, 1)).status, ST_OK);
 	assert_int_equal(n_records(), 2);
 	r = record_at(0);
 	assert_int_equal(r.key, ALICE);
@@ -246,58 +249,61 @@ static void test_copies_come_exactly_once_and_in_order(void **state)
 	assert_int_equal(record_at(1).lamport, 1007);
 	assert_int_equal(record_at(1).msg_flags, 0);
 
-	/* Again, cut differently: only who is new.  CAROL has no account here. */
-	assert_int_equal(one(copy(5, none, both, 1, 1)).status, ST_OK);
-	assert_int_equal(one(copy(5, none, all, 3, 1)).status, ST_OK);
+	/* A retry with other recipients skips those already served. CAROL has no account. */
+	assert_int_equal(apply_one(copy_cmd(5, no_predecessor, both, 1, 1)).status, ST_OK);
+	assert_int_equal(apply_one(copy_cmd(5, no_predecessor, all, 3, 1)).status, ST_OK);
 	assert_int_equal(n_records(), 2);
 
-	/* One that overtook another waits. */
-	assert_int_equal(one(copy(9, (struct chat_position){ 7, BOB }, both, 2, 1)).status,
-			 ST_COPY_GAP);
-	assert_int_equal(one(copy(7, (struct chat_position){ 5, CAROL }, both, 2, 1)).status,
-			 ST_OK);
-	assert_int_equal(one(copy(9, (struct chat_position){ 7, BOB }, both, 2, 1)).status, ST_OK);
+	/* A copy that arrives before its predecessor is rejected until the gap is filled. */
+	assert_int_equal(
+		apply_one(copy_cmd(9, (struct chat_position){ 7, BOB }, both, 2, 1)).status,
+		ST_COPY_GAP);
+	assert_int_equal(
+		apply_one(copy_cmd(7, (struct chat_position){ 5, CAROL }, both, 2, 1)).status,
+		ST_OK);
+	assert_int_equal(
+		apply_one(copy_cmd(9, (struct chat_position){ 7, BOB }, both, 2, 1)).status, ST_OK);
 	restart(true);
-	assert_int_equal(one(copy(7, none, both, 2, 1)).status, ST_OK);
+	assert_int_equal(apply_one(copy_cmd(7, no_predecessor, both, 2, 1)).status, ST_OK);
 	assert_int_equal(n_records(), 6);
 }
 
-/* The group's shard lost its end with a majority and writes on, at offsets that were
- * copied before.  Here nothing was lost. */
-static void test_another_history_is_no_repetition(void **state)
+/* After an unsafe recovery, the group's shard reuses offsets that it has already copied. The new
+ * cluster epoch distinguishes these copies from duplicates. */
+static void test_copies_from_a_new_cluster_epoch_are_not_duplicates(void **state)
 {
 	static const uint64_t both[] = { ALICE, BOB };
 
 	(void)state;
-	people();
-	one(copy(5, none, both, 2, 1));
-	one(copy(9, none, both, 2, 1));
+	add_users();
+	apply_one(copy_cmd(5, no_predecessor, both, 2, 1));
+	apply_one(copy_cmd(9, no_predecessor, both, 2, 1));
 	assert_int_equal(n_records(), 4);
-	history = 1u << 16;
-	assert_int_equal(one(copy(6, none, both, 2, 1)).status, ST_OK);
-	assert_int_equal(one(copy(6, none, both, 2, 1)).status, ST_OK);
+	cluster_epoch = 1u << 16;
+	assert_int_equal(apply_one(copy_cmd(6, no_predecessor, both, 2, 1)).status, ST_OK);
+	assert_int_equal(apply_one(copy_cmd(6, no_predecessor, both, 2, 1)).status, ST_OK);
 	assert_int_equal(n_records(), 6);
 	assert_int_equal(record_at(5).source_offset, 6);
-	/* Who lives in the past is not believed. */
-	history = 1;
-	assert_int_equal(one(copy(10, none, both, 2, 1)).status, ST_COPY_GAP);
+	/* A copy from the old epoch is rejected. */
+	cluster_epoch = 1;
+	assert_int_equal(apply_one(copy_cmd(10, no_predecessor, both, 2, 1)).status, ST_COPY_GAP);
 	assert_int_equal(n_records(), 6);
 }
 
-static void test_a_full_mailbox_gets_a_pointer(void **state)
+static void test_full_mailbox_receives_pointer_instead_of_body(void **state)
 {
 	uint64_t bob = BOB, i;
 	struct record r;
 	uint8_t *row;
 
 	(void)state;
-	people();
-	row = row_get(w->m.store, T_ACCOUNT, &(uint64_t){ __builtin_bswap64(BOB) }, 8,
+	add_users();
+	row = row_get(fx->m.store, T_ACCOUNT, &(uint64_t){ __builtin_bswap64(BOB) }, 8,
 		      &(uint32_t){ 0 });
-	put_u64(row + 8, MAILBOX_RECORDS_MAX); /* A_LAST_N */
-	row_dirty(w->m.store, row);
+	put_u64(row + 8, MAILBOX_RECORDS_MAX); /* the account's last inbox number */
+	row_dirty(fx->m.store, row);
 	for (i = 1; i <= 2; i++) {
-		assert_int_equal(one(copy(i, none, &bob, 1, 1)).status, ST_OK);
+		assert_int_equal(apply_one(copy_cmd(i, no_predecessor, &bob, 1, 1)).status, ST_OK);
 		r = record_at(i - 1);
 		assert_int_equal(r.msg_flags, CHAT_FLAG_POINTER);
 		assert_int_equal(r.payload_len, 0);
@@ -305,11 +311,11 @@ static void test_a_full_mailbox_gets_a_pointer(void **state)
 	}
 }
 
-/* ---- a device that is lost ----------------------------------------------------------- */
+/* ---- Device removal ------------------------------------------------------------------------- */
 
-static void test_a_lost_device_raises_the_epoch(void **state)
+static void test_device_removal_increments_the_group_epoch(void **state)
 {
-	uint64_t leaves = ALICE | CHAT_LEAVES, alice = ALICE, mark, end;
+	uint64_t leaves = ALICE | CHAT_LEAVES, alice = ALICE, committed, end;
 	uint8_t groups[8];
 	struct chat_copy k = {
 		.source = 2, .offset = 70, .list_epoch = 4, .members = groups, .n_members = 1
@@ -318,29 +324,30 @@ static void test_a_lost_device_raises_the_epoch(void **state)
 	struct cmd c;
 
 	(void)state;
-	people();
-	/* Nobody has to hear of it while it is in no group. */
-	one(device_remove(ALICE, 1));
-	assert_false(chat_fanout_pending(&w->m, &mark, &end));
-	one(device_add(ALICE));
-	one(copy(1, none, &alice, 1, 7));
-	one(device_remove(ALICE, 2));
-	assert_true(chat_fanout_pending(&w->m, &mark, &end));
-	assert_int_equal(record_at(mark).msg_flags, CHAT_FLAG_NOTICE);
-	assert_int_equal(record_at(mark).n, 0);
-	one(copy(2, none, &leaves, 1, 7));
-	one(device_add(ALICE));
-	one(device_remove(ALICE, 3));
-	assert_true(chat_fanout_pending(&w->m, &mark, &end));
-	assert_int_equal(end, mark + 1);
+	add_users();
+	/* No notice is needed while the account is in no group. */
+	apply_one(device_remove(ALICE, 1));
+	assert_false(chat_fanout_pending(&fx->m, &committed, &end));
+	apply_one(device_add(ALICE));
+	apply_one(copy_cmd(1, no_predecessor, &alice, 1, 7));
+	apply_one(device_remove(ALICE, 2));
+	assert_true(chat_fanout_pending(&fx->m, &committed, &end));
+	assert_int_equal(record_at(committed).msg_flags, CHAT_FLAG_NOTICE);
+	assert_int_equal(record_at(committed).n, 0);
+	apply_one(copy_cmd(2, no_predecessor, &leaves, 1, 7));
+	apply_one(device_add(ALICE));
+	apply_one(device_remove(ALICE, 3));
+	assert_true(chat_fanout_pending(&fx->m, &committed, &end));
+	assert_int_equal(end, committed + 1);
 
-	/* In the group's home. */
-	create();
+	/* The group's shard receives the notice. */
+	create_group();
 	put_u64(groups, GROUP);
 	chat_notice_cmd(&c, BOB, &k, &bytes);
-	assert_int_equal(one(c).status, ST_OK);
-	assert_int_equal(one(c).status, ST_OK); /* told twice, raised once */
-	r = one(say_as(ALICE, 1, 1));
+	assert_int_equal(apply_one(c).status, ST_OK);
+	assert_int_equal(apply_one(c).status,
+			 ST_OK); /* a duplicate does not increment the epoch again */
+	r = apply_one(send_cmd(ALICE, 1, 1));
 	assert_int_equal(r.status, ST_GROUP_EPOCH);
 	assert_int_equal(r.epoch, 2);
 }
@@ -348,11 +355,11 @@ static void test_a_lost_device_raises_the_epoch(void **state)
 /* Applies the command in `bytes` for ALICE. */
 static int apply_for_alice(enum cmd_type type, uint32_t device)
 {
-	return one((struct cmd){ .type = type,
-				 .account = ALICE,
-				 .device = device,
-				 .bytes = bytes.data,
-				 .bytes_len = (uint32_t)bytes.len })
+	return apply_one((struct cmd){ .type = type,
+				       .account = ALICE,
+				       .device = device,
+				       .bytes = bytes.data,
+				       .bytes_len = (uint32_t)bytes.len })
 		.status;
 }
 
@@ -363,24 +370,24 @@ static void apply_auth(const struct auth_cmd *a, uint32_t device)
 	assert_int_equal(apply_for_alice(CMD_AUTH, device), ST_OK);
 }
 
-static void test_a_new_holder_cannot_publish_keys_before_the_demotion(void **state)
+static void test_reregistered_account_cannot_publish_keys_until_groups_are_notified(void **state)
 {
 	struct auth_cmd a = { .op = AUTH_REGISTER, .key = { 1 }, .refresh = { 1 }, .n = 1 };
-	uint64_t alice = ALICE, mark, end;
+	uint64_t alice = ALICE, committed, end;
 	struct keychain keys;
 	struct cmd c;
 
 	(void)state;
 	keychain_init(&keys, ALICE);
 	keychain_add(&keys, 3, true);
-	buf_clear(&made);
-	keychain_list(&keys, &made);
+	buf_clear(&signed_change);
+	keychain_list(&keys, &signed_change);
 	memcpy(a.identity, keys.aik.public, 32);
 	apply_auth(&a, 0);
-	one(copy(1, none, &alice, 1, 7));
+	apply_one(copy_cmd(1, no_predecessor, &alice, 1, 7));
 	a.n++;
 	apply_auth(&a, 0);
-	assert_true(chat_fanout_pending(&w->m, &mark, &end));
+	assert_true(chat_fanout_pending(&fx->m, &committed, &end));
 	assert_int_equal(record_at(end - 1).msg_flags, CHAT_FLAG_NOTICE | CHAT_FLAG_REREGISTERED);
 
 	/* Setting a PIN and registering with it does not lift the restriction. */
@@ -388,31 +395,32 @@ static void test_a_new_holder_cannot_publish_keys_before_the_demotion(void **sta
 	a.n++;
 	a.proof[0] = 9;
 	apply_auth(&a, 0);
-	for (; mark <= end; mark++) {
-		chat_fanout_offset_cmd(&c, mark, &bytes);
-		assert_int_equal(one(c).status, ST_OK);
+	for (; committed <= end; committed++) {
+		chat_fanout_offset_cmd(&c, committed, &bytes);
+		assert_int_equal(apply_one(c).status, ST_OK);
 		buf_clear(&bytes);
-		keys_list_put(&bytes, made.data, made.len);
-		assert_int_equal(apply_for_alice(CMD_KEYS, 3), mark < end ? ST_GROUP_BUSY : ST_OK);
+		keys_list_put(&bytes, signed_change.data, signed_change.len);
+		assert_int_equal(apply_for_alice(CMD_KEYS, 3),
+				 committed < end ? ST_GROUP_BUSY : ST_OK);
 	}
 }
 
-/* ---- questions ----------------------------------------------------------------------- */
+/* ---- Queries -------------------------------------------------------------------------------- */
 
-static struct result ask(enum chat_query_kind what, uint64_t account, uint64_t from,
-			 struct buf *out)
+static struct result query_group(enum chat_query_kind kind, uint64_t account, uint64_t from,
+				 struct buf *out)
 {
 	struct query q;
 	struct result r;
 	struct err e;
 
-	chat_query(&q, what, GROUP, account);
+	chat_query(&q, kind, GROUP, account);
 	q.from = from;
 	assert_int_equal(run_query(&q, &r, out, &e), 0);
 	return r;
 }
 
-static void test_members_may_ask(void **state)
+static void test_only_members_can_query_the_group(void **state)
 {
 	struct buf out = BUF_INIT;
 	struct groupstate gs;
@@ -423,33 +431,33 @@ static void test_members_may_ask(void **state)
 	size_t len;
 
 	(void)state;
-	create();
-	one(say_as(ALICE, 1, 1));
-	one(change(GROUPCHANGE_REMOVE, &bob, 1, 0));
-	assert_int_equal(ask(CHAT_STATE, BOB, 0, &out).status, ST_NOT_FOUND);
-	r = ask(CHAT_STATE, CAROL, 0, &out);
+	create_group();
+	apply_one(send_cmd(ALICE, 1, 1));
+	apply_one(change_cmd(GROUPCHANGE_REMOVE, &bob, 1, 0));
+	assert_int_equal(query_group(CHAT_STATE, BOB, 0, &out).status, ST_NOT_FOUND);
+	r = query_group(CHAT_STATE, CAROL, 0, &out);
 	assert_int_equal(r.epoch, 2);
 	assert_int_equal(groupstate_decode(&gs, r.records, r.records_len, &e), 0);
-	assert_memory_equal(&gs, &known, sizeof gs);
-	r = ask(CHAT_CHANGES, CAROL, 2, &out);
+	assert_memory_equal(&gs, &client_state, sizeof gs);
+	r = query_group(CHAT_CHANGES, CAROL, 2, &out);
 	assert_true(r.complete);
 	in = cursor_of(r.records, r.records_len);
-	assert_memory_equal(cursor_lv(&in, 4096, &len), made.data, made.len);
+	assert_memory_equal(cursor_lv(&in, 4096, &len), signed_change.data, signed_change.len);
 	assert_true(cursor_done(&in));
-	assert_int_equal(ask(CHAT_RECORD, CAROL, 1, &out).n_records, 1);
-	assert_int_equal(ask(CHAT_RECORD, CAROL, 99, &out).status, ST_NOT_FOUND);
-	assert_int_equal(ask(CHAT_RECORD, DAVE, 1, &out).status, ST_NOT_FOUND);
-	/* Its row cannot be read: that ends the replica, not the node. */
-	row_del(w->m.store, T_GROUP, &(uint64_t){ __builtin_bswap64(GROUP) }, 8);
-	assert_int_equal(ask(CHAT_STATE, CAROL, 0, &out).status, ST_NOT_FOUND);
-	assert_int_equal(ask(CHAT_CHANGES, CAROL, 1, &out).status, ST_NOT_FOUND);
+	assert_int_equal(query_group(CHAT_RECORD, CAROL, 1, &out).n_records, 1);
+	assert_int_equal(query_group(CHAT_RECORD, CAROL, 99, &out).status, ST_NOT_FOUND);
+	assert_int_equal(query_group(CHAT_RECORD, DAVE, 1, &out).status, ST_NOT_FOUND);
+	/* A missing group row must not crash the node. */
+	row_del(fx->m.store, T_GROUP, &(uint64_t){ __builtin_bswap64(GROUP) }, 8);
+	assert_int_equal(query_group(CHAT_STATE, CAROL, 0, &out).status, ST_NOT_FOUND);
+	assert_int_equal(query_group(CHAT_CHANGES, CAROL, 1, &out).status, ST_NOT_FOUND);
 	buf_release(&out);
 }
 
-static int leave(void **state)
+static int release_buffers(void **state)
 {
 	(void)state;
-	buf_release(&made);
+	buf_release(&signed_change);
 	buf_release(&bytes);
 	buf_release(&reply);
 	return 0;
@@ -458,16 +466,16 @@ static int leave(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(a_group_is_what_its_changes_say),
-		T(a_change_is_checked),
-		T(sends_pass_the_checks_in_order),
-		T(copies_come_exactly_once_and_in_order),
-		T(another_history_is_no_repetition),
-		T(a_full_mailbox_gets_a_pointer),
-		T(a_lost_device_raises_the_epoch),
-		T(a_new_holder_cannot_publish_keys_before_the_demotion),
-		T(members_may_ask),
+		T(changes_determine_members_and_recipients),
+		T(invalid_changes_are_rejected),
+		T(sends_require_membership_order_and_current_epoch),
+		T(copies_are_applied_exactly_once_and_in_order),
+		T(copies_from_a_new_cluster_epoch_are_not_duplicates),
+		T(full_mailbox_receives_pointer_instead_of_body),
+		T(device_removal_increments_the_group_epoch),
+		T(reregistered_account_cannot_publish_keys_until_groups_are_notified),
+		T(only_members_can_query_the_group),
 	};
 
-	return cmocka_run_group_tests(tests, NULL, leave);
+	return cmocka_run_group_tests(tests, NULL, release_buffers);
 }

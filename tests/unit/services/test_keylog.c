@@ -1,6 +1,6 @@
-/* The key log as a shard keeps it and as a client checks it: roots against trees made anew
- * from all entries, proofs of accounts that are there and that are not, and no bit of them
- * that could be another one. */
+/* Tests the key transparency log. The shard's roots are compared with Merkle trees that the test
+ * recomputes from all entries, and its inclusion, absence and consistency proofs are verified as a
+ * client would verify them. */
 #include "base/proto/keylog.h"
 #include "services/keys/keylog_impl.h"
 #include "services/keys/keys.h"
@@ -9,12 +9,12 @@
 #include "tools/lib/keylog_replay.h"
 
 #define ENTRIES 700
-#define ACCOUNTS 300 /* of which some never publish */
+#define ACCOUNTS 300 /* the last 20 never publish a device list */
 
 static struct sign_key key;
-static struct keylog_head head; /* of the last answer */
+static struct keylog_head head; /* the tree head of the last query_proof() */
 
-static void keys_ready(void)
+static void generate_signing_key(void)
 {
 	struct rand r;
 
@@ -22,13 +22,13 @@ static void keys_ready(void)
 	sign_key_generate(&key, &r);
 }
 
-/* An account of shard 0 of 1. */
-static uint64_t account_of_no(uint64_t n)
+/* Returns the ID of the nth test account. */
+static uint64_t account_id(uint64_t n)
 {
 	return 0x1000 + n * 77;
 }
 
-/* ---- made anew ------------------------------------------------------------------------------ */
+/* ---- Reference implementation --------------------------------------------------------------- */
 
 static void entry_leaf(void *arg, uint64_t i, tlog_hash out)
 {
@@ -62,7 +62,7 @@ static int by_path(const void *a, const void *b)
 		      SHA256_LEN);
 }
 
-/* The definition in base/proto/keymap.h, over sorted leaves. */
+/* Computes the root of sorted leaves directly from the definition in base/proto/keymap.h. */
 static void map_root(const struct keymap_leaf *l, unsigned n, unsigned bit, tlog_hash out)
 {
 	tlog_hash left, right;
@@ -80,7 +80,8 @@ static void map_root(const struct keymap_leaf *l, unsigned n, unsigned bit, tlog
 	keymap_node(left, right, out);
 }
 
-static void remember(uint64_t account, uint32_t epoch, const uint8_t *list, uint64_t index)
+static void set_reference_leaf(uint64_t account, uint32_t epoch, const uint8_t *list,
+			       uint64_t index)
 {
 	struct keymap_leaf l = { .epoch = epoch, .index = index };
 	unsigned i;
@@ -94,10 +95,11 @@ static void remember(uint64_t account, uint32_t epoch, const uint8_t *list, uint
 	qsort(leaf, n_leaves, sizeof *leaf, by_path);
 }
 
-/* ---- asked as a client asks --------------------------------------------------------------- */
+/* ---- Client side ---------------------------------------------------------------------------- */
 
-/* The proof's bytes; `head` is signed as a gateway signs it, and read again. */
-static void ask(uint64_t account, uint64_t from, struct buf *proof, struct buf *list)
+/* Fetches the proof for `account`, with consistency from log size `from`, and optionally its device
+ * list. Sets `head` by signing the tree head as a gateway does and then verifying it. */
+static void query_proof(uint64_t account, uint64_t from, struct buf *proof, struct buf *list)
 {
 	struct query q = { .type = QUERY_KEYS, .account = account, .key_len = KEYS_LOG_QUERY_LEN };
 	struct buf out = BUF_INIT, text = BUF_INIT;
@@ -131,8 +133,8 @@ static void ask(uint64_t account, uint64_t from, struct buf *proof, struct buf *
 	buf_release(&out);
 }
 
-static int check(const struct buf *proof, const struct keylog_head *known, uint64_t account,
-		 struct keymap_leaf *out)
+static int verify_proof(const struct buf *proof, const struct keylog_head *known, uint64_t account,
+			struct keymap_leaf *out)
 {
 	struct keylog_proof p;
 	struct err e = { 0 };
@@ -141,37 +143,37 @@ static int check(const struct buf *proof, const struct keylog_head *known, uint6
 	       keylog_proof_verify(&p, &head, known, account, out, &e);
 }
 
-/* ---- tests --------------------------------------------------------------------------------- */
+/* ---- Tests ---------------------------------------------------------------------------------- */
 
-/* An auditor comes to the same, and to nothing with an entry that was touched or left out. */
-static void audited(void)
+/* Replays the log as an auditor. A modified entry is detected, and the real log matches `head`. */
+static void check_audit(void)
 {
 	uint8_t bytes[KEYLOG_ENTRY_LEN];
 	struct keylog_entry e;
 	struct replay r;
-	struct err why = { 0 };
+	struct err err = { 0 };
 	tlog_hash root;
 	uint64_t i;
 
 	replay_init(&r);
 	for (i = 0; i < ENTRIES; i++) {
-		keylog_store_entry(&w->m, i, &e);
+		keylog_store_entry(&fx->m, i, &e);
 		keylog_entry_put(bytes, &e);
 		if (i % 50 == 7) {
 			bytes[i % sizeof bytes] ^= 1;
-			assert_int_equal(replay_add(&r, bytes, &why), ERR_CORRUPT);
+			assert_int_equal(replay_add(&r, bytes, &err), ERR_CORRUPT);
 			break;
 		}
-		if (replay_add(&r, bytes, &why))
-			fail_msg("%s", why.msg);
+		if (replay_add(&r, bytes, &err))
+			fail_msg("%s", err.msg);
 	}
 	replay_release(&r);
 	replay_init(&r);
 	for (i = 0; i < ENTRIES; i++) {
-		keylog_store_entry(&w->m, i, &e);
+		keylog_store_entry(&fx->m, i, &e);
 		keylog_entry_put(bytes, &e);
-		if (replay_add(&r, bytes, &why))
-			fail_msg("%s", why.msg);
+		if (replay_add(&r, bytes, &err))
+			fail_msg("%s", err.msg);
 	}
 	replay_root(&r, root);
 	assert_memory_equal(root, head.root, sizeof root);
@@ -179,7 +181,7 @@ static void audited(void)
 	replay_release(&r);
 }
 
-static void test_roots_and_proofs(void **state)
+static void test_roots_match_reference_and_proofs_verify(void **state)
 {
 	static struct keylog_head known[ENTRIES + 1];
 	uint32_t epochs[ACCOUNTS] = { 0 };
@@ -189,52 +191,51 @@ static void test_roots_and_proofs(void **state)
 	uint64_t i;
 
 	(void)state;
-	keys_ready();
+	generate_signing_key();
 	rand_seeded(&r, 7);
 	n_leaves = 0;
-	ask(account_of_no(0), 0, &proof, NULL);
+	query_proof(account_id(0), 0, &proof, NULL);
 	known[0] = head;
-	assert_int_equal(check(&proof, NULL, account_of_no(0), &l), 0);
+	assert_int_equal(verify_proof(&proof, NULL, account_id(0), &l), 0);
 	assert_int_equal(l.epoch, 0);
 	for (i = 0; i < ENTRIES; i++) {
-		uint64_t who = rand_below(&r, ACCOUNTS - 20), other;
+		uint64_t user = rand_below(&r, ACCOUNTS - 20), other;
 		struct keylog_entry e;
 		uint8_t list[SHA256_LEN];
 		tlog_hash root;
 
 		rand_fill(&r, list, sizeof list);
-		w->m.time_ms = 5000 + i;
-		keylog_store_add(&w->m, account_of_no(who), ++epochs[who], list);
-		remember(account_of_no(who), epochs[who], list, i);
-		keylog_store_entry(&w->m, i, &e);
+		fx->m.time_ms = 5000 + i;
+		keylog_store_add(&fx->m, account_id(user), ++epochs[user], list);
+		set_reference_leaf(account_id(user), epochs[user], list, i);
+		keylog_store_entry(&fx->m, i, &e);
 		assert_int_equal(e.time_ms, 5000 + i);
-		assert_int_equal(e.previous != 0, epochs[who] > 1);
+		assert_int_equal(e.previous != 0, epochs[user] > 1);
 		map_root(leaf, n_leaves, 0, root);
 		assert_memory_equal(e.map, root, sizeof root);
 
-		/* From any head that was seen before, for anybody. */
+		/* Verify the proof of a random account against an earlier tree head. */
 		other = rand_below(&r, ACCOUNTS);
-		ask(account_of_no(other), known[i / 2].size, &proof, NULL);
-		tlog_root(i + 1, read_naive, &w->m, root);
+		query_proof(account_id(other), known[i / 2].size, &proof, NULL);
+		tlog_root(i + 1, read_naive, &fx->m, root);
 		assert_memory_equal(head.root, root, sizeof root);
-		assert_int_equal(check(&proof, &known[i / 2], account_of_no(other), &l), 0);
+		assert_int_equal(verify_proof(&proof, &known[i / 2], account_id(other), &l), 0);
 		assert_int_equal(l.epoch, epochs[other]);
 		known[i + 1] = head;
 	}
-	audited();
-	/* Not from one that never was. */
+	check_audit();
+	/* Verification fails against a forged tree head, or one of the wrong size. */
 	known[9].root[3] ^= 1;
-	ask(account_of_no(1), known[9].size, &proof, NULL);
-	assert_int_not_equal(check(&proof, &known[9], account_of_no(1), &l), 0);
-	assert_int_not_equal(check(&proof, &known[8], account_of_no(1), &l), 0);
+	query_proof(account_id(1), known[9].size, &proof, NULL);
+	assert_int_not_equal(verify_proof(&proof, &known[9], account_id(1), &l), 0);
+	assert_int_not_equal(verify_proof(&proof, &known[8], account_id(1), &l), 0);
 	buf_release(&proof);
 }
 
-/* Each bit of a proof and of a head counts. */
-static void test_no_other_bits(void **state)
+static void test_any_flipped_bit_fails_verification(void **state)
 {
 	struct buf proof = BUF_INIT, text = BUF_INIT;
-	struct keymap_leaf l, was;
+	struct keymap_leaf l, original;
 	struct keylog_head known, h;
 	uint8_t list[SHA256_LEN] = { 1 };
 	struct err e = { 0 };
@@ -242,22 +243,23 @@ static void test_no_other_bits(void **state)
 	size_t bit;
 
 	(void)state;
-	keys_ready();
+	generate_signing_key();
 	for (i = 0; i < 40; i++) {
-		keylog_store_add(&w->m, account_of_no(i), 1, list);
+		keylog_store_add(&fx->m, account_id(i), 1, list);
 		if (i == 12) {
-			ask(1, 0, &proof, NULL);
+			query_proof(1, 0, &proof, NULL);
 			known = head;
 		}
 	}
-	for (i = 3; i < 300; i += 290) { /* one that is there, one that is not */
-		ask(account_of_no(i), known.size, &proof, NULL);
-		assert_int_equal(check(&proof, &known, account_of_no(i), &was), 0);
-		assert_int_equal(was.epoch, i == 3);
+	for (i = 3; i < 300; i += 290) { /* one account that is in the log and one that is not */
+		query_proof(account_id(i), known.size, &proof, NULL);
+		assert_int_equal(verify_proof(&proof, &known, account_id(i), &original), 0);
+		assert_int_equal(original.epoch, i == 3);
 		for (bit = 0; bit < proof.len * 8; bit++) {
 			proof.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
-			if (check(&proof, &known, account_of_no(i), &l) == 0)
-				fail_msg("bit %zu of %zu", bit, proof.len * 8);
+			if (verify_proof(&proof, &known, account_id(i), &l) == 0)
+				fail_msg("flipped proof bit %zu of %zu was accepted", bit,
+					 proof.len * 8);
 			proof.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
 		}
 	}
@@ -265,7 +267,7 @@ static void test_no_other_bits(void **state)
 	for (bit = 0; bit < text.len * 8; bit++) {
 		text.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
 		if (keylog_head_verify(&h, text.data, text.len, key.public, &e) == 0)
-			fail_msg("bit %zu of the head", bit);
+			fail_msg("flipped tree head bit %zu was accepted", bit);
 		text.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
 	}
 	assert_int_equal(keylog_head_verify(&h, text.data, text.len, key.public, &e), 0);
@@ -273,20 +275,20 @@ static void test_no_other_bits(void **state)
 	buf_release(&proof);
 }
 
-/* What a device publishes is in it, with its hash; and so is its end. */
-static void test_published_lists(void **state)
+/* Each published device list adds its hash to the log, and erasure adds an all-zero hash. */
+static void test_device_lists_and_erasure_are_logged(void **state)
 {
-	struct buf list = BUF_INIT, b = BUF_INIT, proof = BUF_INIT, shown = BUF_INIT;
+	struct buf list = BUF_INIT, b = BUF_INIT, proof = BUF_INIT, returned_list = BUF_INIT;
 	struct cmd erase = { .type = CMD_RETAIN, .account = BOB };
-	static const uint8_t none[SHA256_LEN];
+	static const uint8_t zero_hash[SHA256_LEN];
 	struct keymap_leaf l;
 	struct keychain bob;
 	struct devlist d;
 	unsigned i;
 
 	(void)state;
-	keys_ready();
-	people();
+	generate_signing_key();
+	add_users();
 	keychain_init(&bob, BOB);
 	keychain_add(&bob, 1, true);
 	for (i = 1; i <= 3; i++) {
@@ -294,46 +296,47 @@ static void test_published_lists(void **state)
 		buf_clear(&b);
 		keychain_list(&bob, &list);
 		keys_list_put(&b, list.data, list.len);
-		assert_int_equal(one((struct cmd){ .type = CMD_KEYS,
-						   .account = BOB,
-						   .device = 1,
-						   .bytes = b.data,
-						   .bytes_len = (uint32_t)b.len })
+		assert_int_equal(apply_one((struct cmd){ .type = CMD_KEYS,
+							 .account = BOB,
+							 .device = 1,
+							 .bytes = b.data,
+							 .bytes_len = (uint32_t)b.len })
 					 .status,
 				 ST_OK);
-		assert_int_equal(keylog_store_size(&w->m), i);
+		assert_int_equal(keylog_store_size(&fx->m), i);
 		checkpoint();
 		restart(i & 1);
 	}
-	ask(BOB, 0, &proof, &shown);
-	assert_int_equal(check(&proof, NULL, BOB, &l), 0);
-	assert_int_equal(devlist_decode(&d, shown.data, shown.len, NULL), 0);
+	query_proof(BOB, 0, &proof, &returned_list);
+	assert_int_equal(verify_proof(&proof, NULL, BOB, &l), 0);
+	assert_int_equal(devlist_decode(&d, returned_list.data, returned_list.len, NULL), 0);
 	assert_int_equal(l.epoch, 3);
 	assert_memory_equal(l.list, d.hash, sizeof l.list);
 	erase.retain.op = RETAIN_ERASE;
-	assert_int_equal(one(erase).status, ST_OK);
-	ask(BOB, 2, &proof, &shown);
-	assert_int_equal(shown.len, 0);
-	assert_int_not_equal(check(&proof, NULL, BOB, &l), 0); /* from 2, not 0 */
-	ask(BOB, 0, &proof, &shown);
-	assert_int_equal(check(&proof, NULL, BOB, &l), 0);
+	assert_int_equal(apply_one(erase).status, ST_OK);
+	query_proof(BOB, 2, &proof, &returned_list);
+	assert_int_equal(returned_list.len, 0);
+	assert_int_not_equal(verify_proof(&proof, NULL, BOB, &l),
+			     0); /* the proof starts at size 2, not 0 */
+	query_proof(BOB, 0, &proof, &returned_list);
+	assert_int_equal(verify_proof(&proof, NULL, BOB, &l), 0);
 	assert_int_equal(l.epoch, 4);
-	assert_memory_equal(l.list, none, sizeof none);
-	ask(ALICE, 0, &proof, &shown);
-	assert_int_equal(check(&proof, NULL, ALICE, &l), 0);
+	assert_memory_equal(l.list, zero_hash, sizeof zero_hash);
+	query_proof(ALICE, 0, &proof, &returned_list);
+	assert_int_equal(verify_proof(&proof, NULL, ALICE, &l), 0);
 	assert_int_equal(l.epoch, 0);
 	buf_release(&list);
 	buf_release(&b);
 	buf_release(&proof);
-	buf_release(&shown);
+	buf_release(&returned_list);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(roots_and_proofs),
-		T(no_other_bits),
-		T(published_lists),
+		T(roots_match_reference_and_proofs_verify),
+		T(any_flipped_bit_fails_verification),
+		T(device_lists_and_erasure_are_logged),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,6 @@
-/* The key directory as the shard keeps it: who may publish what, what is handed out,
- * and that no one-time key is handed out twice. */
+/* Tests the key service in the state machine: publishing signed device lists and prekeys, claiming
+ * prekey bundles, and checking the per-device keys of a send. BOB publishes and ALICE claims. A
+ * keychain (tests/lib/keychain.h) generates and signs an account's keys. */
 #include "services/chat/group.h"
 #include "services/account/contact.h"
 #include "services/keys/keys.h"
@@ -8,15 +9,15 @@
 
 static struct keychain bob;
 
-/* ---- commands ---------------------------------------------------------------------- */
+/* ---- Commands ------------------------------------------------------------------------------- */
 
-static struct result put(uint64_t account, uint32_t device, const struct buf *bytes)
+static struct result apply_keys(uint64_t account, uint32_t device, const struct buf *bytes)
 {
-	return one((struct cmd){ .type = CMD_KEYS,
-				 .account = account,
-				 .device = device,
-				 .bytes = bytes->data,
-				 .bytes_len = (uint32_t)bytes->len });
+	return apply_one((struct cmd){ .type = CMD_KEYS,
+				       .account = account,
+				       .device = device,
+				       .bytes = bytes->data,
+				       .bytes_len = (uint32_t)bytes->len });
 }
 
 static struct result put_list(struct keychain *k, uint32_t device, const struct buf *list)
@@ -25,7 +26,7 @@ static struct result put_list(struct keychain *k, uint32_t device, const struct 
 	struct result r;
 
 	keys_list_put(&b, list->data, list->len);
-	r = put(k->account, device, &b);
+	r = apply_keys(k->account, device, &b);
 	buf_release(&b);
 	return r;
 }
@@ -49,24 +50,24 @@ static int put_prekeys(struct keychain *k, uint32_t device, const struct buf *ke
 	int st;
 
 	keys_publish_put(&b, &p);
-	st = put(k->account, device, &b).status;
+	st = apply_keys(k->account, device, &b).status;
 	buf_release(&b);
 	return st;
 }
 
-static int publish(struct keychain *k, uint32_t device, unsigned ones, unsigned kems)
+static int publish(struct keychain *k, uint32_t device, unsigned n_one_time, unsigned n_kem)
 {
 	struct buf keys = BUF_INIT;
 	int st;
 
-	keychain_prekeys(k, device, ones, kems, &keys);
+	keychain_prekeys(k, device, n_one_time, n_kem, &keys);
 	st = put_prekeys(k, device, &keys);
 	buf_release(&keys);
 	return st;
 }
 
-/* Alice's device 1 takes; bundles are copied, as replies end with the next batch. */
-static struct keys_claim take_of(unsigned token)
+/* Builds a claim by ALICE's device 1, with `token` as its idempotency key. */
+static struct keys_claim make_claim(unsigned token)
 {
 	struct keys_claim t = { .from = ALICE, .from_device = 1, .suites = 1 << 1 | 1 << 2 };
 
@@ -74,15 +75,16 @@ static struct keys_claim take_of(unsigned token)
 	return t;
 }
 
-struct got {
+struct claim_result {
 	int status;
 	unsigned n;
-	struct prekey_bundle of[DEVICES_MAX];
+	struct prekey_bundle bundles[DEVICES_MAX];
 };
 
-static void got_read(struct got *g, const struct result *r)
+/* Verifies the bundles and copies them, because the next batch invalidates the result's data. */
+static void read_claim_result(struct claim_result *g, const struct result *r)
 {
-	static struct devlist_device me = { .suites = { 2, 1 } };
+	static struct devlist_device requester = { .suites = { 2, 1 } };
 	struct keys_bundles b;
 	struct err e = { 0 };
 	unsigned i;
@@ -95,35 +97,36 @@ static void got_read(struct got *g, const struct result *r)
 	for (i = 0; i < b.n; i++) {
 		if (!b.devices[i].len)
 			continue;
-		if (prekey_bundle_decode(&g->of[g->n], b.devices[i].bytes, b.devices[i].len, &e) ||
-		    prekey_bundle_verify(&g->of[g->n], &bob.list, &me, &e))
+		if (prekey_bundle_decode(&g->bundles[g->n], b.devices[i].bytes, b.devices[i].len,
+					 &e) ||
+		    prekey_bundle_verify(&g->bundles[g->n], &bob.list, &requester, &e))
 			fail_msg("%s", e.msg);
-		assert_int_equal(g->of[g->n].device, b.devices[i].device);
-		assert_int_equal(g->of[g->n].list_epoch, b.epoch);
+		assert_int_equal(g->bundles[g->n].device, b.devices[i].device);
+		assert_int_equal(g->bundles[g->n].list_epoch, b.epoch);
 		g->n++;
 	}
 }
 
-static void add_take(const struct keys_claim *t)
+static void queue_claim(const struct keys_claim *t)
 {
 	struct buf b = BUF_INIT;
 
 	keys_claim_put(&b, t);
-	add(&(struct cmd){ .type = CMD_KEYS,
-			   .account = BOB,
-			   .device = t->from_device,
-			   .bytes = b.data,
-			   .bytes_len = (uint32_t)b.len });
+	batch_add(&(struct cmd){ .type = CMD_KEYS,
+				 .account = BOB,
+				 .device = t->from_device,
+				 .bytes = b.data,
+				 .bytes_len = (uint32_t)b.len });
 	buf_release(&b);
 }
 
-static struct got take(struct keys_claim t)
+static struct claim_result claim(struct keys_claim t)
 {
-	static struct got g;
+	static struct claim_result g;
 
-	add_take(&t);
-	batch();
-	got_read(&g, &results[0]);
+	queue_claim(&t);
+	apply_batch();
+	read_claim_result(&g, &results[0]);
 	return g;
 }
 
@@ -146,23 +149,23 @@ static struct keys_counts counts(uint32_t device)
 	return k;
 }
 
-/* BOB with devices 1 and 2 on a signed list. */
-static void bob_listed(void)
+/* Creates the users and publishes BOB's first device list, with devices 1 and 2. */
+static void setup_bob(void)
 {
-	people();
-	assert_int_equal(one(device_add(BOB)).device, 2);
+	add_users();
+	assert_int_equal(apply_one(device_add(BOB)).device, 2);
 	keychain_init(&bob, BOB);
 	keychain_add(&bob, 1, true);
 	keychain_add(&bob, 2, true);
 	assert_int_equal(publish_list(&bob, 1), ST_OK);
 }
 
-/* ---- lists --------------------------------------------------------------------------- */
+/* ---- Device lists --------------------------------------------------------------------------- */
 
-static void test_a_list_is_kept_when_it_follows(void **state)
+static void test_only_the_next_signed_list_is_accepted(void **state)
 {
-	struct keychain thief;
-	struct buf list = BUF_INIT, again = BUF_INIT;
+	struct keychain attacker;
+	struct buf list = BUF_INIT, other_list = BUF_INIT;
 	struct query q = { .type = QUERY_KEYS,
 			   .account = BOB,
 			   .key_len = KEYS_QUERY_LEN,
@@ -175,37 +178,37 @@ static void test_a_list_is_kept_when_it_follows(void **state)
 	size_t n;
 
 	(void)state;
-	bob_listed();
+	setup_bob();
 	old = bob;
 	keychain_list(&bob, &list);
 	assert_int_equal(put_list(&bob, 1, &list).status, ST_OK);
-	/* The answer was lost. */
+	/* A retry, as after a lost response. */
 	r = put_list(&bob, 1, &list);
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.epoch, 2);
-	/* Another second list; one that leaves a gap; one of somebody else. */
+	/* Rejected: a different list for epoch 2, a skipped epoch, and another identity key. */
 	keychain_remove(&old, 2);
-	keychain_list(&old, &again);
-	r = put_list(&bob, 1, &again);
+	keychain_list(&old, &other_list);
+	r = put_list(&bob, 1, &other_list);
 	assert_int_equal(r.status, ST_LIST_EPOCH);
 	assert_int_equal(r.epoch, 2);
 	old = bob;
 	old.list.epoch++;
 	assert_int_equal(publish_list(&old, 1), ST_LIST_EPOCH);
-	keychain_init(&thief, BOB + 1);
-	thief.account = BOB;
-	thief.list = bob.list;
-	keychain_add(&thief, 1, true);
-	assert_int_equal(publish_list(&thief, 1), ST_IDENTITY);
-	/* One bit. */
-	buf_clear(&again);
+	keychain_init(&attacker, BOB + 1);
+	attacker.account = BOB;
+	attacker.list = bob.list;
+	keychain_add(&attacker, 1, true);
+	assert_int_equal(publish_list(&attacker, 1), ST_IDENTITY);
+	/* A corrupt signature, then a truncated list. */
+	buf_clear(&other_list);
 	old = bob;
-	keychain_list(&old, &again);
-	again.data[again.len - 1] ^= 1;
-	assert_int_equal(put_list(&bob, 1, &again).status, ST_SIGNATURE);
-	again.len--;
-	assert_int_equal(put_list(&bob, 1, &again).status, ST_BAD_REQUEST);
-	/* All versions are there, as they were sent. */
+	keychain_list(&old, &other_list);
+	other_list.data[other_list.len - 1] ^= 1;
+	assert_int_equal(put_list(&bob, 1, &other_list).status, ST_SIGNATURE);
+	other_list.len--;
+	assert_int_equal(put_list(&bob, 1, &other_list).status, ST_BAD_REQUEST);
+	/* The query returns every accepted version unchanged. */
 	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.epoch, 2);
 	assert_int_equal(r.next, 3);
@@ -216,11 +219,11 @@ static void test_a_list_is_kept_when_it_follows(void **state)
 	assert_true(cursor_done(&c));
 	buf_release(&out);
 	buf_release(&list);
-	buf_release(&again);
+	buf_release(&other_list);
 }
 
-/* Copies of groups' records make more records than there are commands. */
-static void test_a_new_list_comes_behind_many_copies(void **state)
+/* Group copies make a batch append more records than it has commands. */
+static void test_list_is_accepted_after_many_copies_in_one_batch(void **state)
 {
 	enum { COPIES = BATCH_COMMANDS_MAX / 2 + 1 };
 	uint64_t before;
@@ -236,13 +239,13 @@ static void test_a_new_list_comes_behind_many_copies(void **state)
 	struct cmd c;
 
 	(void)state;
-	bob_listed();
+	setup_bob();
 	before = n_records();
 	put_u64(both, ALICE);
 	put_u64(both + 8, BOB);
 	for (k.offset = 1; k.offset <= COPIES; k.offset++) {
 		chat_copy_cmd(&c, CHAT_GROUP_BIT | 5, &k, &b);
-		add(&c);
+		batch_add(&c);
 	}
 	publish_list(&bob, 1);
 	assert_int_equal(results[COPIES].status, ST_OK);
@@ -260,19 +263,19 @@ static void test_only_devices_of_the_account_are_listed(void **state)
 	struct result r;
 
 	(void)state;
-	bob_listed();
+	setup_bob();
 	k = bob;
-	keychain_add(&k, 3, true); /* a ghost */
+	keychain_add(&k, 3, true); /* the account has no device 3 yet */
 	keychain_list(&k, &list);
 	r = put_list(&k, 1, &list);
 	assert_int_equal(r.status, ST_DEVICE_MISMATCH);
 	assert_int_equal(keys_mismatch_get(&x, r.records, r.records_len), 0);
 	assert_int_equal(x.n_extra, 1);
 	assert_int_equal(x.extra[0], 3);
-	assert_int_equal(one(device_add(BOB)).device, 3);
+	assert_int_equal(apply_one(device_add(BOB)).device, 3);
 	assert_int_equal(put_list(&k, 1, &list).status, ST_OK);
 	bob = k;
-	assert_int_equal(one(device_remove(BOB, 2)).status, ST_OK);
+	assert_int_equal(apply_one(device_remove(BOB, 2)).status, ST_OK);
 	assert_int_equal(publish_list(&k, 1), ST_DEVICE_MISMATCH);
 	keychain_remove(&bob, 2);
 	assert_int_equal(publish_list(&bob, 2), ST_DEVICE_REMOVED);
@@ -283,68 +286,69 @@ static void test_only_devices_of_the_account_are_listed(void **state)
 	buf_release(&list);
 }
 
-static void test_a_new_identity_needs_the_old_devices_gone(void **state)
+static void test_new_identity_requires_removal_of_old_devices(void **state)
 {
-	struct keychain again;
+	struct keychain new_identity;
 
 	(void)state;
-	bob_listed();
-	assert_int_equal(one(device_add(BOB)).device, 3);
-	keychain_init(&again, BOB);
-	sign_key_generate(&again.aik, &again.rand);
-	again.list = bob.list;
-	keychain_add(&again, 3, true);
-	assert_int_equal(publish_list(&again, 3), ST_IDENTITY);
-	assert_int_equal(one(device_remove(BOB, 1)).status, ST_OK);
-	again.list = bob.list;
-	assert_int_equal(publish_list(&again, 3), ST_IDENTITY);
-	assert_int_equal(one(device_remove(BOB, 2)).status, ST_OK);
-	again.list = bob.list;
-	assert_int_equal(publish_list(&again, 3), ST_OK);
+	setup_bob();
+	assert_int_equal(apply_one(device_add(BOB)).device, 3);
+	keychain_init(&new_identity, BOB);
+	sign_key_generate(&new_identity.aik, &new_identity.rand);
+	new_identity.list = bob.list;
+	keychain_add(&new_identity, 3, true);
+	assert_int_equal(publish_list(&new_identity, 3), ST_IDENTITY);
+	assert_int_equal(apply_one(device_remove(BOB, 1)).status, ST_OK);
+	new_identity.list = bob.list;
+	assert_int_equal(publish_list(&new_identity, 3), ST_IDENTITY);
+	assert_int_equal(apply_one(device_remove(BOB, 2)).status, ST_OK);
+	new_identity.list = bob.list;
+	assert_int_equal(publish_list(&new_identity, 3), ST_OK);
 }
 
-static void test_the_devices_are_told_of_a_new_list(void **state)
+static void test_new_list_appends_an_inbox_event(void **state)
 {
 	struct record rec;
 
 	(void)state;
-	bob_listed();
+	setup_bob();
 	rec = record_at(n_records() - 1);
 	assert_int_equal(rec.kind, RECORD_DIRECTORY);
 	assert_int_equal(rec.cls, 7);
 	assert_int_equal(rec.key, BOB);
 	assert_int_equal(rec.n, 1);
-	assert_int_equal(account_of(BOB, 1).inbox_end, 1);
+	assert_int_equal(query_account(BOB, 1).inbox_end, 1);
 }
 
-/* ---- prekeys -------------------------------------------------------------------------- */
+/* ---- Prekeys -------------------------------------------------------------------------------- */
 
-static void test_the_lowest_keys_go_first_and_once(void **state)
+static void test_prekeys_are_claimed_once_in_id_order(void **state)
 {
-	struct got g;
+	struct claim_result g;
 	unsigned i;
 
 	(void)state;
-	bob_listed();
-	g = take(take_of(1));
+	setup_bob();
+	g = claim(make_claim(1));
 	assert_int_equal(g.status, ST_PREKEYS_EMPTY);
 	assert_int_equal(publish(&bob, 1, 40, 3), ST_OK);
 	for (i = 1; i <= 45; i++) {
-		g = take(take_of(i));
+		g = claim(make_claim(i));
 		assert_int_equal(g.n, 1);
-		assert_int_equal(g.of[0].has_one_time, i <= 40);
+		assert_int_equal(g.bundles[0].has_one_time, i <= 40);
 		if (i <= 40)
-			assert_int_equal(g.of[0].one_time.id, i);
-		assert_true(g.of[0].has_kem);
-		assert_int_equal(g.of[0].kem.kind, i <= 3 ? PREKEY_ONE_TIME : PREKEY_LAST_RESORT);
+			assert_int_equal(g.bundles[0].one_time.id, i);
+		assert_true(g.bundles[0].has_kem);
+		assert_int_equal(g.bundles[0].kem.kind,
+				 i <= 3 ? PREKEY_ONE_TIME : PREKEY_LAST_RESORT);
 		if (i <= 3)
-			assert_int_equal(g.of[0].kem.id, i);
+			assert_int_equal(g.bundles[0].kem.id, i);
 	}
 	assert_int_equal(counts(1).one_time, 0);
 	assert_int_equal(counts(1).one_time_id, 40);
 }
 
-static void test_who_is_blocked_gets_none(void **state)
+static void test_blocked_account_cannot_claim_prekeys(void **state)
 {
 	struct contact_cmd x = {
 		.op = CONTACT_SET, .epoch = 1, .other = ALICE, .flags = CONTACT_BLOCKED
@@ -352,100 +356,101 @@ static void test_who_is_blocked_gets_none(void **state)
 	struct buf b = BUF_INIT;
 
 	(void)state;
-	bob_listed();
+	setup_bob();
 	assert_int_equal(publish(&bob, 1, 5, 1), ST_OK);
-	assert_int_equal(take(take_of(1)).n, 1);
+	assert_int_equal(claim(make_claim(1)).n, 1);
 	contact_encode(&b, &x);
-	assert_int_equal(one((struct cmd){ .type = CMD_CONTACT,
-					   .account = BOB,
-					   .device = 1,
-					   .bytes = b.data,
-					   .bytes_len = (uint32_t)b.len })
+	assert_int_equal(apply_one((struct cmd){ .type = CMD_CONTACT,
+						 .account = BOB,
+						 .device = 1,
+						 .bytes = b.data,
+						 .bytes_len = (uint32_t)b.len })
 				 .status,
 			 ST_OK);
 	buf_release(&b);
-	assert_int_equal(take(take_of(2)).status, ST_UNKNOWN_RECIPIENT);
+	assert_int_equal(claim(make_claim(2)).status, ST_UNKNOWN_RECIPIENT);
 	assert_int_equal(counts(1).one_time, 4);
 }
 
 static void test_a_retry_gets_the_same_keys(void **state)
 {
-	struct got first, g;
+	struct claim_result first, g;
 	unsigned i;
 
 	(void)state;
-	bob_listed();
+	setup_bob();
 	assert_int_equal(publish(&bob, 1, 100, 20), ST_OK);
 	assert_int_equal(publish(&bob, 2, 100, 20), ST_OK);
-	first = take(take_of(1));
+	first = claim(make_claim(1));
 	assert_int_equal(first.n, 2);
-	/* In the same batch, in a later one, after a crash. */
-	add_take(&(struct keys_claim){
+	/* Retry within one batch, and then in later batches after a crash. */
+	queue_claim(&(struct keys_claim){
 		.from = ALICE, .from_device = 1, .suites = 4, .token = { 2 } });
-	add_take(&(struct keys_claim){
+	queue_claim(&(struct keys_claim){
 		.from = ALICE, .from_device = 1, .suites = 4, .token = { 2 } });
-	batch();
+	apply_batch();
 	assert_int_equal(results[0].records_len, results[1].records_len);
 	assert_memory_equal(results[0].records, results[1].records, results[0].records_len);
 	checkpoint();
 	restart(true);
 	for (i = 3; i <= KEYS_CLAIMS_KEPT; i++) {
-		take(take_of(i));
-		g = take(take_of(1));
+		claim(make_claim(i));
+		g = claim(make_claim(1));
 		assert_memory_equal(&g, &first, sizeof g);
 	}
 	assert_int_equal(counts(1).one_time, 100 - KEYS_CLAIMS_KEPT);
-	/* One more, and the first is too old: it counts as a new one. */
-	take(take_of(i));
-	g = take(take_of(1));
-	assert_int_equal(g.of[0].one_time.id, first.of[0].one_time.id + KEYS_CLAIMS_KEPT + 1);
+	/* One more claim evicts the first, so its retry counts as a new claim. */
+	claim(make_claim(i));
+	g = claim(make_claim(1));
+	assert_int_equal(g.bundles[0].one_time.id,
+			 first.bundles[0].one_time.id + KEYS_CLAIMS_KEPT + 1);
 	assert_int_equal(counts(1).one_time, 100 - KEYS_CLAIMS_KEPT - 2);
 }
 
-static void test_what_is_published_again_does_not_come_back(void **state)
+static void test_republishing_does_not_restore_claimed_prekeys(void **state)
 {
 	struct buf keys = BUF_INIT;
-	struct got g;
+	struct claim_result g;
 	unsigned i;
 
 	(void)state;
-	bob_listed();
+	setup_bob();
 	keychain_prekeys(&bob, 1, 30, 5, &keys);
 	assert_int_equal(put_prekeys(&bob, 1, &keys), ST_OK);
 	for (i = 1; i <= 30; i++)
-		take(take_of(i));
+		claim(make_claim(i));
 	assert_int_equal(put_prekeys(&bob, 1, &keys), ST_OK);
 	assert_int_equal(counts(1).one_time, 0);
-	g = take(take_of(31));
-	assert_false(g.of[0].has_one_time);
-	/* Others behind them do, in rows that are half used. */
+	g = claim(make_claim(31));
+	assert_false(g.bundles[0].has_one_time);
+	/* Keys with higher IDs are accepted, and are added to partly used rows. */
 	assert_int_equal(publish(&bob, 1, 100, 1), ST_OK);
 	for (i = 31; i <= 130; i++) {
-		g = take(take_of(i));
-		assert_int_equal(g.of[0].one_time.id, i);
+		g = claim(make_claim(i));
+		assert_int_equal(g.bundles[0].one_time.id, i);
 	}
 	buf_release(&keys);
 }
 
-static void test_only_a_listed_device_publishes_and_not_without_end(void **state)
+static void test_publishing_requires_a_listed_device_and_is_limited(void **state)
 {
 	struct buf keys = BUF_INIT;
 	struct keys_publish p;
 
 	(void)state;
-	bob_listed();
-	assert_int_equal(one(device_add(BOB)).device, 3);
+	setup_bob();
+	assert_int_equal(apply_one(device_add(BOB)).device, 3);
 	keychain_prekeys(&bob, 1, 10, 1, &keys);
 	p = (struct keys_publish){ keychain_identity(&bob, 2), keys.data, (uint32_t)keys.len };
 	{
 		struct buf b = BUF_INIT;
 
 		keys_publish_put(&b, &p);
-		assert_int_equal(put(BOB, 1, &b).status, ST_SIGNATURE);
-		assert_int_equal(put(BOB, 3, &b).status, ST_NOT_LISTED);
-		assert_int_equal(put(NOBODY, 1, &b).status, ST_UNKNOWN_RECIPIENT);
+		assert_int_equal(apply_keys(BOB, 1, &b).status, ST_SIGNATURE);
+		assert_int_equal(apply_keys(BOB, 3, &b).status, ST_NOT_LISTED);
+		assert_int_equal(apply_keys(UNKNOWN_ACCOUNT, 1, &b).status, ST_UNKNOWN_RECIPIENT);
 		b.len--;
-		assert_int_equal(put(BOB, 2, &b).status, ST_BAD_REQUEST);
+		assert_int_equal(apply_keys(BOB, 2, &b).status, ST_BAD_REQUEST);
 		buf_release(&b);
 	}
 	assert_int_equal(publish(&bob, 1, 100, 20), ST_OK);
@@ -456,91 +461,91 @@ static void test_only_a_listed_device_publishes_and_not_without_end(void **state
 	buf_release(&keys);
 }
 
-static void test_an_older_suite_needs_a_one_time_key(void **state)
+static void test_classic_suite_requires_a_one_time_prekey(void **state)
 {
-	struct keys_claim t = take_of(1);
-	struct got g;
+	struct keys_claim t = make_claim(1);
+	struct claim_result g;
 
 	(void)state;
-	people();
+	add_users();
 	keychain_init(&bob, BOB);
 	keychain_add(&bob, 1, false);
 	assert_int_equal(publish_list(&bob, 1), ST_OK);
 	assert_int_equal(publish(&bob, 1, 2, 0), ST_OK);
-	g = take(t);
+	g = claim(t);
 	assert_int_equal(g.n, 1);
-	assert_int_equal(g.of[0].signed_key.suite, 1);
-	assert_false(g.of[0].has_kem);
+	assert_int_equal(g.bundles[0].signed_key.suite, 1);
+	assert_false(g.bundles[0].has_kem);
 	t.token[0] = 2;
-	t.suites = 1 << 2; /* nothing in common */
-	assert_int_equal(take(t).status, ST_PREKEYS_EMPTY);
+	t.suites = 1 << 2; /* no common cipher suite */
+	assert_int_equal(claim(t).status, ST_PREKEYS_EMPTY);
 	t.suites = 1 << 1;
-	assert_int_equal(take(t).n, 1);
+	assert_int_equal(claim(t).n, 1);
 	t.token[0] = 3;
-	assert_int_equal(take(t).status, ST_PREKEYS_EMPTY);
+	assert_int_equal(claim(t).status, ST_PREKEYS_EMPTY);
 }
 
-static void test_nobody_can_empty_a_device(void **state)
+static void test_one_time_prekey_claims_are_rate_limited(void **state)
 {
-	struct keys_claim t = take_of(0);
+	struct keys_claim t = make_claim(0);
 	unsigned i;
 
 	(void)state;
-	bob_listed();
+	setup_bob();
 	assert_int_equal(publish(&bob, 1, 100, 20), ST_OK);
 	t.per_requester = (struct keys_limit){ 6, 600000 };
 	t.total = (struct keys_limit){ 60, 60000 };
 	for (i = 1; i <= 10; i++) {
 		put_u32(t.token, i);
-		assert_int_equal(take(t).of[0].has_one_time, i <= 6);
+		assert_int_equal(claim(t).bundles[0].has_one_time, i <= 6);
 	}
-	/* Ten minutes later there is one more permit. */
-	w->time_ms += 600000;
+	/* After ten minutes the requester's bucket has one more token. */
+	fx->time_ms += 600000;
 	for (; i <= 12; i++) {
 		put_u32(t.token, i);
-		assert_int_equal(take(t).of[0].has_one_time, i == 11);
+		assert_int_equal(claim(t).bundles[0].has_one_time, i == 11);
 	}
-	/* Many who ask once: 60 at a time, of which ten minutes gave back all. */
+	/* Many requesters claim once each, and use up the shared bucket's remaining 59 tokens. */
 	for (i = 100; i < 170; i++) {
 		t.from = i;
 		put_u32(t.token, i);
-		assert_int_equal(take(t).of[0].has_one_time, i < 159);
+		assert_int_equal(claim(t).bundles[0].has_one_time, i < 159);
 	}
-	w->time_ms += 60000;
+	fx->time_ms += 60000;
 	put_u32(t.token, i);
-	assert_true(take(t).of[0].has_one_time);
+	assert_true(claim(t).bundles[0].has_one_time);
 }
 
-static void test_a_device_is_told_once_that_few_are_left(void **state)
+static void test_low_prekey_event_is_sent_once_per_device(void **state)
 {
 	uint64_t before;
 	unsigned i;
 
 	(void)state;
-	bob_listed();
+	setup_bob();
 	assert_int_equal(publish(&bob, 1, 30, 20), ST_OK);
 	assert_int_equal(publish(&bob, 2, 30, 20), ST_OK);
-	before = account_of(BOB, 1).inbox_end;
+	before = query_account(BOB, 1).inbox_end;
 	for (i = 1; i <= 5; i++)
-		take(take_of(i));
-	assert_int_equal(account_of(BOB, 1).inbox_end, before);
-	take(take_of(6)); /* both have 24: one event for a command */
-	assert_int_equal(account_of(BOB, 1).inbox_end, before + 1);
+		claim(make_claim(i));
+	assert_int_equal(query_account(BOB, 1).inbox_end, before);
+	claim(make_claim(6)); /* both devices have 24 left, but a command emits only one event */
+	assert_int_equal(query_account(BOB, 1).inbox_end, before + 1);
 	assert_int_equal(record_at(n_records() - 1).device, 1);
-	take(take_of(7));
+	claim(make_claim(7));
 	assert_int_equal(record_at(n_records() - 1).device, 2);
-	take(take_of(8));
-	assert_int_equal(account_of(BOB, 1).inbox_end, before + 2);
+	claim(make_claim(8));
+	assert_int_equal(query_account(BOB, 1).inbox_end, before + 2);
 	assert_int_equal(publish(&bob, 1, 2, 0), ST_OK); /* 24: still low */
-	take(take_of(9));
-	assert_int_equal(account_of(BOB, 1).inbox_end, before + 2);
+	claim(make_claim(9));
+	assert_int_equal(query_account(BOB, 1).inbox_end, before + 2);
 	assert_int_equal(publish(&bob, 1, 10, 0), ST_OK);
 	for (i = 10; i < 30; i++)
-		take(take_of(i));
-	assert_int_equal(account_of(BOB, 1).inbox_end, before + 3);
+		claim(make_claim(i));
+	assert_int_equal(query_account(BOB, 1).inbox_end, before + 3);
 }
 
-static bool count(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+static bool count_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	(void)key;
 	(void)klen;
@@ -550,45 +555,45 @@ static bool count(void *arg, const void *key, unsigned klen, const void *val, ui
 	return true;
 }
 
-static unsigned rows(void)
+static unsigned count_key_rows(void)
 {
 	unsigned n = 0, t;
 	struct err e;
 
 	for (t = T_DEVICE_LIST; t <= T_CLAIM_LIMIT; t++)
-		assert_int_equal(row_walk(w->m.store, t, count, &n, &e), 0);
+		assert_int_equal(row_walk(fx->m.store, t, count_row, &n, &e), 0);
 	return n;
 }
 
-static void test_a_removed_device_takes_its_keys_along(void **state)
+static void test_device_removal_deletes_its_prekeys(void **state)
 {
-	struct keys_claim t = take_of(1);
+	struct keys_claim t = make_claim(1);
 	struct cmd erase = { .type = CMD_RETAIN, .account = BOB };
 	unsigned before;
 
 	(void)state;
-	bob_listed();
-	before = rows();
+	setup_bob();
+	before = count_key_rows();
 	assert_int_equal(publish(&bob, 2, 90, 20), ST_OK);
-	take(take_of(1));
-	assert_int_equal(one(device_remove(BOB, 2)).status, ST_OK);
-	assert_int_equal(rows(), before);
+	claim(make_claim(1));
+	assert_int_equal(apply_one(device_remove(BOB, 2)).status, ST_OK);
+	assert_int_equal(count_key_rows(), before);
 	assert_int_equal(publish(&bob, 2, 10, 1), ST_NOT_LISTED);
 	t.n = 1;
 	t.devices[0] = 2;
-	assert_int_equal(take(t).n, 0);
-	/* And an account that is erased leaves nothing. */
+	assert_int_equal(claim(t).n, 0);
+	/* Erasing the account deletes all of its key rows. */
 	assert_int_equal(publish(&bob, 1, 100, 20), ST_OK);
-	t = take_of(3);
+	t = make_claim(3);
 	t.per_requester = (struct keys_limit){ 6, 600000 };
-	take(t);
+	claim(t);
 	erase.retain.op = RETAIN_ERASE;
-	assert_int_equal(one(erase).status, ST_OK);
-	assert_int_equal(rows(), 0);
-	assert_int_equal(take(take_of(4)).status, ST_UNKNOWN_RECIPIENT);
+	assert_int_equal(apply_one(erase).status, ST_OK);
+	assert_int_equal(count_key_rows(), 0);
+	assert_int_equal(claim(make_claim(4)).status, ST_UNKNOWN_RECIPIENT);
 }
 
-/* ---- sends (check 6) -------------------------------------------------------------------- */
+/* ---- Per-device keys of a send -------------------------------------------------------------- */
 
 static struct result send_to(uint64_t seq, uint64_t to, const uint32_t *devices, unsigned n)
 {
@@ -609,7 +614,7 @@ static struct result send_to(uint64_t seq, uint64_t to, const uint32_t *devices,
 	c.send.to = to;
 	c.send.headers = h.data;
 	c.send.headers_len = (uint32_t)h.len;
-	r = one(c);
+	r = apply_one(c);
 	buf_release(&h);
 	return r;
 }
@@ -622,7 +627,7 @@ static struct keys_mismatch mismatch(const struct result *r)
 	return x;
 }
 
-static void test_keys_name_exactly_the_devices_of_the_list(void **state)
+static void test_send_must_address_exactly_the_listed_devices(void **state)
 {
 	static const uint32_t both[] = { 1, 2 }, other[] = { 1, 3 }, twice[] = { 1, 2, 2 };
 	struct keys_mismatch x;
@@ -630,12 +635,13 @@ static void test_keys_name_exactly_the_devices_of_the_list(void **state)
 	struct cmd plain;
 
 	(void)state;
-	people();
-	assert_int_equal(one(send_seq(1)).status, ST_OK); /* no list: nothing is asked */
-	world_free(w);
-	world_new(7);
-	bob_listed();
-	r = one(send_after(1, 0));
+	add_users();
+	assert_int_equal(apply_one(send_seq(1)).status,
+			 ST_OK); /* without a device list, no keys are required */
+	fsm_fixture_free(fx);
+	fsm_fixture_new(7);
+	setup_bob();
+	r = apply_one(send_after(1, 0));
 	assert_int_equal(r.status, ST_DEVICE_MISMATCH);
 	x = mismatch(&r);
 	assert_int_equal(x.n_missing, 2);
@@ -649,18 +655,18 @@ static void test_keys_name_exactly_the_devices_of_the_list(void **state)
 	assert_int_equal(x.n_extra, 1);
 	assert_int_equal(x.extra[0], 3);
 	assert_int_equal(send_to(1, BOB, twice, 3).status, ST_DEVICE_MISMATCH);
-	/* The corrected one has the same number. */
+	/* The corrected send reuses the sequence number. */
 	assert_int_equal(send_to(1, BOB, both, 2).status, ST_OK);
 	assert_true(send_to(1, BOB, other, 2).dup);
 	plain = send_after(2, 0);
 	plain.send.cls = 0;
-	assert_int_equal(one(plain).status, ST_OK);
+	assert_int_equal(apply_one(plain).status, ST_OK);
 	plain = send_after(3, 0);
 	plain.send.headers = (const uint8_t *)"\1\377";
 	plain.send.headers_len = 2;
-	assert_int_equal(one(plain).status, ST_BAD_REQUEST);
-	/* A removed device is still on the list: the sender drops it. */
-	assert_int_equal(one(device_remove(BOB, 2)).status, ST_OK);
+	assert_int_equal(apply_one(plain).status, ST_BAD_REQUEST);
+	/* A removed device that is still on the list is reported as stale. */
+	assert_int_equal(apply_one(device_remove(BOB, 2)).status, ST_OK);
 	r = send_to(3, BOB, both, 2);
 	assert_int_equal(r.status, ST_DEVICE_STALE);
 	x = mismatch(&r);
@@ -677,26 +683,26 @@ static void test_own_copies_are_for_the_other_devices(void **state)
 	struct cmd c;
 
 	(void)state;
-	people();
-	assert_int_equal(one(device_add(ALICE)).device, 2);
+	add_users();
+	assert_int_equal(apply_one(device_add(ALICE)).device, 2);
 	keychain_init(&alice, ALICE);
 	keychain_add(&alice, 1, true);
 	keychain_add(&alice, 2, true);
 	assert_int_equal(publish_list(&alice, 1), ST_OK);
 	c = own_copy(1, 5);
-	r = one(c);
+	r = apply_one(c);
 	assert_int_equal(r.status, ST_DEVICE_MISMATCH);
 	assert_int_equal(mismatch(&r).missing[0], 2);
 	c.send.headers = (const uint8_t *)"\1\1\2\2\1k";
 	c.send.headers_len = 6;
-	assert_int_equal(one(c).status, ST_OK);
+	assert_int_equal(apply_one(c).status, ST_OK);
 	assert_int_equal(send_to(2, ALICE, first, 1).status, ST_DEVICE_MISMATCH);
 	assert_int_equal(send_to(2, ALICE, second, 1).status, ST_OK);
 }
 
-/* ---- the rest ---------------------------------------------------------------------------- */
+/* ---- List comparison and randomized claims -------------------------------------------------- */
 
-static void test_many_lists_are_compared_at_once(void **state)
+static void test_check_query_returns_the_changed_lists(void **state)
 {
 	struct query q = { .type = QUERY_KEYS, .account = BOB, .key = { KEYS_Q_CHECK } };
 	struct buf out = BUF_INIT;
@@ -704,11 +710,11 @@ static void test_many_lists_are_compared_at_once(void **state)
 	struct err e;
 
 	(void)state;
-	bob_listed();
+	setup_bob();
 	put_u64(q.key + 1, BOB);
 	memcpy(q.key + 9, bob.list.hash, 8);
-	put_u64(q.key + 17, ALICE);  /* no list, */
-	put_u64(q.key + 33, NOBODY); /* no account: the same */
+	put_u64(q.key + 17, ALICE);	      /* has no device list */
+	put_u64(q.key + 33, UNKNOWN_ACCOUNT); /* must be indistinguishable from ALICE */
 	q.key_len = 49;
 	assert_int_equal(run_query(&q, &r, &out, &e), 0);
 	assert_int_equal(r.records_len, 2 * KEYS_CHANGED_LEN);
@@ -725,74 +731,74 @@ static void test_many_lists_are_compared_at_once(void **state)
 	buf_release(&out);
 }
 
-/* Every key that is handed out by whatever comes is handed out once, and two replicas
- * of which one lost its memory time and again say the same. */
+/* Mixes random publications, claims, checkpoints and crashes. Every one-time prekey must be either
+ * claimed exactly once or still available. */
 static void test_no_key_is_handed_out_twice(void **state)
 {
-	static bool one_given[20000], kem_given[20000];
-	unsigned i, k, token = 0, given = 0;
-	struct rand dice;
-	struct got g;
+	static bool one_time_claimed[20000], kem_claimed[20000];
+	unsigned i, k, token = 0, n_claimed = 0;
+	struct rand rng;
+	struct claim_result g;
 
 	(void)state;
-	bob_listed();
-	rand_seeded(&dice, 5);
-	memset(one_given, 0, sizeof one_given);
-	memset(kem_given, 0, sizeof kem_given);
+	setup_bob();
+	rand_seeded(&rng, 5);
+	memset(one_time_claimed, 0, sizeof one_time_claimed);
+	memset(kem_claimed, 0, sizeof kem_claimed);
 	for (i = 0; i < 60; i++) {
 		if (counts(1).one_time < 80)
-			publish(&bob, 1, (unsigned)rand_below(&dice, 100),
-				(unsigned)rand_below(&dice, 20));
+			publish(&bob, 1, (unsigned)rand_below(&rng, 100),
+				(unsigned)rand_below(&rng, 20));
 		for (k = 0; k < 50; k++) {
-			struct keys_claim t = take_of(++token);
+			struct keys_claim t = make_claim(++token);
 
-			t.from_device = 1 + (uint32_t)rand_below(&dice, 3);
-			add_take(&t);
+			t.from_device = 1 + (uint32_t)rand_below(&rng, 3);
+			queue_claim(&t);
 		}
-		batch();
+		apply_batch();
 		for (k = 0; k < 50; k++) {
-			got_read(&g, &results[k]);
+			read_claim_result(&g, &results[k]);
 			if (!g.n)
 				continue;
-			if (g.of[0].has_one_time) {
-				assert_false(one_given[g.of[0].one_time.id]);
-				one_given[g.of[0].one_time.id] = true;
-				given++;
+			if (g.bundles[0].has_one_time) {
+				assert_false(one_time_claimed[g.bundles[0].one_time.id]);
+				one_time_claimed[g.bundles[0].one_time.id] = true;
+				n_claimed++;
 			}
-			if (g.of[0].kem.kind == PREKEY_ONE_TIME) {
-				assert_false(kem_given[g.of[0].kem.id]);
-				kem_given[g.of[0].kem.id] = true;
+			if (g.bundles[0].kem.kind == PREKEY_ONE_TIME) {
+				assert_false(kem_claimed[g.bundles[0].kem.id]);
+				kem_claimed[g.bundles[0].kem.id] = true;
 			}
 		}
-		if (rand_below(&dice, 4) == 0)
+		if (rand_below(&rng, 4) == 0)
 			checkpoint();
-		if (rand_below(&dice, 4) == 0)
-			restart(rand_below(&dice, 2));
+		if (rand_below(&rng, 4) == 0)
+			restart(rand_below(&rng, 2));
 	}
-	assert_true(given > 1000);
-	assert_int_equal(given, bob.one_id - counts(1).one_time);
+	assert_true(n_claimed > 1000);
+	assert_int_equal(n_claimed, bob.one_id - counts(1).one_time);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(a_list_is_kept_when_it_follows),
-		T(a_new_list_comes_behind_many_copies),
+		T(only_the_next_signed_list_is_accepted),
+		T(list_is_accepted_after_many_copies_in_one_batch),
 		T(only_devices_of_the_account_are_listed),
-		T(a_new_identity_needs_the_old_devices_gone),
-		T(the_devices_are_told_of_a_new_list),
-		T(the_lowest_keys_go_first_and_once),
-		T(who_is_blocked_gets_none),
+		T(new_identity_requires_removal_of_old_devices),
+		T(new_list_appends_an_inbox_event),
+		T(prekeys_are_claimed_once_in_id_order),
+		T(blocked_account_cannot_claim_prekeys),
 		T(a_retry_gets_the_same_keys),
-		T(what_is_published_again_does_not_come_back),
-		T(only_a_listed_device_publishes_and_not_without_end),
-		T(an_older_suite_needs_a_one_time_key),
-		T(nobody_can_empty_a_device),
-		T(a_device_is_told_once_that_few_are_left),
-		T(a_removed_device_takes_its_keys_along),
-		T(keys_name_exactly_the_devices_of_the_list),
+		T(republishing_does_not_restore_claimed_prekeys),
+		T(publishing_requires_a_listed_device_and_is_limited),
+		T(classic_suite_requires_a_one_time_prekey),
+		T(one_time_prekey_claims_are_rate_limited),
+		T(low_prekey_event_is_sent_once_per_device),
+		T(device_removal_deletes_its_prekeys),
+		T(send_must_address_exactly_the_listed_devices),
 		T(own_copies_are_for_the_other_devices),
-		T(many_lists_are_compared_at_once),
+		T(check_query_returns_the_changed_lists),
 		T(no_key_is_handed_out_twice),
 	};
 

@@ -1,9 +1,8 @@
-/* One-time prekeys under failure: three nodes in simulated time lose leaders, power and
- * links while hundreds of takes are under way and tried again.  No key may reach two of
- * them, and in the end all replicas have the same rows.
+/* Tests that no one-time prekey is claimed twice during failovers. A simulated cluster of three
+ * nodes suffers crashes, power losses and partitions while many clients claim prekeys and retry.
+ * At the end, all replicas must have the same state.
  *
- *	KEYS_TAKES=1000000 build/release/tests/unit/test_keys_failover     the long one
- *	KEYS_SEED=17 ... */
+ * The environment variable KEYS_CLAIMS sets the number of claims, and KEYS_SEED the seed. */
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "services/client.h"
@@ -20,37 +19,39 @@
 
 #include <cmocka.h>
 
-enum { NODES = 3, SHARDS = 2, TARGETS = 16, TAKERS = 64, SECOND = 1000000 };
+enum { NODES = 3, SHARDS = 2, TARGETS = 16, CLAIMANTS = 64, SECOND = 1000000 };
 
-/* An account with one device, which refills its stock. */
+/* An account with one device, which keeps publishing prekeys. */
 struct target {
 	struct service_call call;
 	struct keychain keys;
-	struct buf bytes; /* of the command under way, for its repetitions */
-	unsigned at;
+	struct buf bytes; /* the current command, kept for retries */
+	unsigned node_id; /* the node that handles the call */
 	bool busy, done;
-	uint32_t left;	     /* keys that it thinks are left */
-	uint32_t *one, *kem; /* whose they are, by id */
-	uint32_t ids;
+	uint32_t left; /* estimate of the remaining one-time prekeys */
+	uint32_t *one_time_owner,
+		*kem; /* by prekey ID: the token of the claim that received the key */
+	uint32_t ids; /* length of these arrays */
 };
 
-/* A take that is tried until it has an answer. */
-struct taker {
+/* A client that retries its claim until it gets a response. */
+struct claimant {
 	struct service_call call;
-	struct target *of;
+	struct target *target;
 	uint32_t token;
-	unsigned at;
-	bool busy, heard; /* heard: it had its answer, and asks again */
+	unsigned node_id; /* the node that handles the call */
+	bool busy;
+	bool repeating; /* repeats a completed claim, as after a lost response */
 };
 
-static struct test {
-	struct world w;
+static struct fixture {
+	struct sim_cluster w;
 	struct rand rand;
-	uint64_t now_us, goal, done, ones, kems, again, token;
+	uint64_t now_us, goal, done, n_one_time, n_kem, retries, token;
 	uint64_t fault_us, heal_us;
 	unsigned down, cut, failovers;
 	struct target targets[TARGETS];
-	struct taker takers[TAKERS];
+	struct claimant claimants[CLAIMANTS];
 } *t;
 
 static struct node *node_at(unsigned i)
@@ -64,29 +65,29 @@ static void run(uint64_t us)
 
 	t->now_us += us;
 	for (i = 1; i <= NODES; i++)
-		world_poke(&t->w, i);
+		sim_cluster_poll(&t->w, i);
 	while (t->w.sim.n && t->w.sim.heap[0].at_us <= t->now_us)
-		if (!world_step(&t->w))
+		if (!sim_cluster_step(&t->w))
 			break;
 	if (t->w.failure[0])
 		fail_msg("%s", t->w.failure);
 }
 
-/* Calls of a node that went down get no answer. */
+/* Calls to a crashed node never complete, so mark them for retry. */
 static void on_down(void *arg, unsigned node)
 {
 	unsigned i;
 
 	(void)arg;
-	for (i = 0; i < TAKERS; i++)
-		if (t->takers[i].at == node)
-			t->takers[i].busy = false;
+	for (i = 0; i < CLAIMANTS; i++)
+		if (t->claimants[i].node_id == node)
+			t->claimants[i].busy = false;
 	for (i = 0; i < TARGETS; i++)
-		if (t->targets[i].at == node)
+		if (t->targets[i].node_id == node)
 			t->targets[i].busy = false;
 }
 
-static unsigned some_node(void)
+static unsigned random_live_node(void)
 {
 	unsigned first = (unsigned)rand_below(&t->rand, NODES), i;
 
@@ -96,19 +97,20 @@ static unsigned some_node(void)
 	return 0;
 }
 
-static bool propose(uint64_t account, const struct cmd *c, struct service_call *call, unsigned *at)
+static bool propose(uint64_t account, const struct cmd *c, struct service_call *call,
+		    unsigned *node_id)
 {
 	struct node *n;
 
-	*at = some_node();
-	n = node_at(*at);
+	*node_id = random_live_node();
+	n = node_at(*node_id);
 	if (!n)
 		return false;
 	service_propose(node_client(n), node_shard_of(n, account), c, call);
 	return true;
 }
 
-/* ---- targets ------------------------------------------------------------------------ */
+/* ---- Accounts that publish prekeys ---------------------------------------------------------- */
 
 static void on_target(struct service_call *c, int status, const struct result *r)
 {
@@ -116,10 +118,10 @@ static void on_target(struct service_call *c, int status, const struct result *r
 	struct keys_counts k;
 
 	x->busy = false;
-	if (status || r->status == ST_TOO_LARGE) /* it thought that fewer are left */
+	if (status || r->status == ST_TOO_LARGE) /* ST_TOO_LARGE: `left` was too low */
 		return;
 	if (r->status != ST_OK)
-		fail_msg("a target was refused: %s", status_problem(r->status));
+		fail_msg("a target's command was rejected: %s", status_problem(r->status));
 	if (r->records_len) {
 		assert_int_equal(keys_counts_get(&k, r->records, r->records_len), 0);
 		x->left = k.one_time;
@@ -127,7 +129,7 @@ static void on_target(struct service_call *c, int status, const struct result *r
 	x->done = true;
 }
 
-static void target_do(struct target *x, enum cmd_type type)
+static void submit_command(struct target *x, enum cmd_type type)
 {
 	struct cmd c = { .type = type,
 			 .account = x->keys.account,
@@ -138,10 +140,10 @@ static void target_do(struct target *x, enum cmd_type type)
 	if (x->busy || x->done)
 		return;
 	x->call = (struct service_call){ .cb = on_target, .arg = x };
-	x->busy = propose(x->keys.account, &c, &x->call, &x->at);
+	x->busy = propose(x->keys.account, &c, &x->call, &x->node_id);
 }
 
-/* The next publication, once the last one is known to have arrived. */
+/* Publishes more prekeys if few are left and the previous publication has completed. */
 static void refill(struct target *x)
 {
 	struct keys_publish p;
@@ -157,10 +159,10 @@ static void refill(struct target *x)
 		buf_release(&keys);
 		x->done = false;
 	}
-	target_do(x, CMD_KEYS);
+	submit_command(x, CMD_KEYS);
 }
 
-static void all_do(enum cmd_type type)
+static void run_on_all_targets(enum cmd_type type)
 {
 	unsigned i, left;
 
@@ -168,7 +170,7 @@ static void all_do(enum cmd_type type)
 		t->targets[i].done = false;
 	do {
 		for (i = left = 0; i < TARGETS; i++) {
-			target_do(&t->targets[i], type);
+			submit_command(&t->targets[i], type);
 			left += !t->targets[i].done;
 		}
 		run(20000);
@@ -176,7 +178,7 @@ static void all_do(enum cmd_type type)
 	} while (left);
 }
 
-static void targets_make(void)
+static void create_targets(void)
 {
 	struct buf list = BUF_INIT;
 	unsigned i, stocked = 0;
@@ -187,17 +189,17 @@ static void targets_make(void)
 		keychain_init(&x->keys, 1000 + i);
 		keychain_add(&x->keys, 1, true);
 		x->ids = (uint32_t)(t->goal / TARGETS * 3 + 20000);
-		x->one = xcalloc(x->ids, sizeof *x->one);
+		x->one_time_owner = xcalloc(x->ids, sizeof *x->one_time_owner);
 		x->kem = xcalloc(x->ids, sizeof *x->kem);
 	}
-	all_do(CMD_ACCOUNT_ADD);
-	all_do(CMD_DEVICE_ADD);
+	run_on_all_targets(CMD_ACCOUNT_ADD);
+	run_on_all_targets(CMD_DEVICE_ADD);
 	for (i = 0; i < TARGETS; i++) {
 		buf_clear(&list);
 		keychain_list(&t->targets[i].keys, &list);
 		keys_list_put(&t->targets[i].bytes, list.data, list.len);
 	}
-	all_do(CMD_KEYS);
+	run_on_all_targets(CMD_KEYS);
 	while (stocked < TARGETS) {
 		for (i = stocked = 0; i < TARGETS; i++) {
 			refill(&t->targets[i]);
@@ -208,30 +210,30 @@ static void targets_make(void)
 	buf_release(&list);
 }
 
-/* ---- takers --------------------------------------------------------------------------- */
+/* ---- Clients that claim prekeys ------------------------------------------------------------- */
 
-/* Counts a key that is new. */
-static void owned(uint32_t *owner, uint32_t id, const struct taker *x, uint64_t *n,
-		  const char *what)
+/* Records that claim `x` received prekey `id`. Fails if another claim already did. */
+static void record_owner(uint32_t *owner, uint32_t id, const struct claimant *x, uint64_t *n,
+			 const char *kind)
 {
-	assert_true(id < x->of->ids);
+	assert_true(id < x->target->ids);
 	if (owner[id] && owner[id] != x->token)
-		fail_msg("%s key %u of account %llu went to takes %u and %u", what, id,
-			 (unsigned long long)x->of->keys.account, owner[id], x->token);
+		fail_msg("%s key %u of account %llu went to claims %u and %u", kind, id,
+			 (unsigned long long)x->target->keys.account, owner[id], x->token);
 	*n += !owner[id];
 	owner[id] = x->token;
 }
 
-static void on_taken(struct service_call *c, int status, const struct result *r)
+static void on_claimed(struct service_call *c, int status, const struct result *r)
 {
-	struct taker *x = c->arg;
+	struct claimant *x = c->arg;
 	struct prekey_bundle b;
 	struct keys_bundles all;
 	struct err e;
 
 	x->busy = false;
-	if (status) { /* the same token goes to another node */
-		t->again++;
+	if (status) { /* retry with the same token through a random node */
+		t->retries++;
 		return;
 	}
 	assert_int_equal(r->status, ST_OK);
@@ -239,18 +241,19 @@ static void on_taken(struct service_call *c, int status, const struct result *r)
 	assert_int_equal(all.n, 1);
 	assert_int_equal(prekey_bundle_decode(&b, all.devices[0].bytes, all.devices[0].len, &e), 0);
 	if (b.has_one_time) {
-		owned(x->of->one, b.one_time.id, x, &t->ones, "one-time");
-		x->of->left -= x->of->left > 0;
+		record_owner(x->target->one_time_owner, b.one_time.id, x, &t->n_one_time,
+			     "one-time");
+		x->target->left -= x->target->left > 0;
 	}
 	if (b.kem.kind == PREKEY_ONE_TIME)
-		owned(x->of->kem, b.kem.id, x, &t->kems, "KEM");
-	t->done += !x->heard;
-	x->heard = rand_below(&t->rand, 50) == 0;
-	if (!x->heard)
+		record_owner(x->target->kem, b.kem.id, x, &t->n_kem, "KEM");
+	t->done += !x->repeating;
+	x->repeating = rand_below(&t->rand, 50) == 0;
+	if (!x->repeating)
 		x->token = 0;
 }
 
-static void take(struct taker *x)
+static void submit_claim(struct claimant *x)
 {
 	struct keys_claim k = { .from = 1, .from_device = 1, .suites = 1 << 2 };
 	struct buf bytes = BUF_INIT;
@@ -260,21 +263,21 @@ static void take(struct taker *x)
 		return;
 	if (!x->token) {
 		x->token = (uint32_t)++t->token;
-		x->of = &t->targets[rand_below(&t->rand, TARGETS)];
+		x->target = &t->targets[rand_below(&t->rand, TARGETS)];
 	}
 	put_u32(k.token, x->token);
 	keys_claim_put(&bytes, &k);
-	c.account = x->of->keys.account;
+	c.account = x->target->keys.account;
 	c.bytes = bytes.data;
 	c.bytes_len = (uint32_t)bytes.len;
-	x->call = (struct service_call){ .cb = on_taken, .arg = x };
-	x->busy = propose(c.account, &c, &x->call, &x->at);
+	x->call = (struct service_call){ .cb = on_claimed, .arg = x };
+	x->busy = propose(c.account, &c, &x->call, &x->node_id);
 	buf_release(&bytes);
 }
 
-/* ---- faults ----------------------------------------------------------------------------- */
+/* ---- Faults --------------------------------------------------------------------------------- */
 
-static unsigned leader(void)
+static unsigned random_leader(void)
 {
 	uint32_t shard = (uint32_t)rand_below(&t->rand, SHARDS);
 	unsigned i;
@@ -285,15 +288,15 @@ static unsigned leader(void)
 	return 1 + (unsigned)rand_below(&t->rand, NODES);
 }
 
-/* One thing at a time, mostly to a leader: so a majority is there. */
-static void fault(void)
+/* Crashes or isolates a leader, or heals the previous fault, so that a majority stays up. */
+static void inject_or_heal_fault(void)
 {
-	unsigned at = leader(), i;
+	unsigned node_id = random_leader(), i;
 
 	if (t->now_us < t->fault_us)
 		return;
 	if (t->down || t->cut) {
-		if (t->down && !world_start(&t->w, t->down))
+		if (t->down && !sim_cluster_start(&t->w, t->down))
 			return;
 		net_sim_heal_all(t->w.net);
 		t->down = t->cut = 0;
@@ -302,22 +305,23 @@ static void fault(void)
 	}
 	t->failovers++;
 	if (rand_below(&t->rand, 3)) {
-		world_crash(&t->w, at, rand_below(&t->rand, 2) ? WORLD_POWER : WORLD_KILL);
-		t->down = at;
+		sim_cluster_crash(&t->w, node_id,
+				  rand_below(&t->rand, 2) ? SIM_CRASH_POWER : SIM_CRASH_KILL);
+		t->down = node_id;
 	} else {
 		for (i = 1; i <= NODES; i++) {
-			if (i == at)
+			if (i == node_id)
 				continue;
-			net_sim_cut(t->w.net, at, i, true);
-			net_sim_cut(t->w.net, i, at, true);
+			net_sim_cut(t->w.net, node_id, i, true);
+			net_sim_cut(t->w.net, i, node_id, true);
 		}
-		t->cut = at;
+		t->cut = node_id;
 	}
 	t->fault_us = t->now_us + 100000 + rand_below(&t->rand, 400000);
 }
 
-/* All that is applied is equal everywhere. */
-static bool equal(void)
+/* Returns false while a replica lags. Asserts that replicas at the same index are identical. */
+static bool replicas_converged(void)
 {
 	struct store_roots a, b;
 	unsigned i, s;
@@ -341,64 +345,64 @@ static void no_log(void *arg, const char *line)
 	(void)line;
 }
 
-static void begin(void)
+static void start_cluster(void)
 {
-	const char *goal = getenv("KEYS_TAKES"), *seed = getenv("KEYS_SEED");
-	struct world_config cfg = { .nodes = NODES };
+	const char *goal = getenv("KEYS_CLAIMS"), *seed = getenv("KEYS_SEED");
+	struct sim_cluster_config cfg = { .nodes = NODES };
 	unsigned i;
 
 	cfg.seed = seed ? strtoull(seed, NULL, 10) : 1;
 	cfg.net.delay_min_us = 500;
 	cfg.net.delay_max_us = 5000;
-	world_config_small(&cfg);
+	sim_cluster_config_small(&cfg);
 	cfg.node.shards = SHARDS;
 	cfg.node.election_ms = 150;
 	cfg.node.heartbeat_ms = 30;
-	cfg.node.journal.max_bytes = 4 << 20; /* it is read at each start */
+	cfg.node.journal.max_bytes = 4 << 20; /* small, because each restart reads it */
 	cfg.node.store.row_cache_max = 4096;
 	cfg.node.store.dirty_max_bytes = 8 << 20;
 	log_set_sink(no_log, NULL);
 	t = xcalloc(1, sizeof *t);
 	t->goal = goal ? strtoull(goal, NULL, 10) : 15000;
 	rand_seeded(&t->rand, cfg.seed);
-	world_init(&t->w, &cfg);
+	sim_cluster_init(&t->w, &cfg);
 	t->w.down = on_down;
 	for (i = 1; i <= NODES; i++)
-		assert_true(world_start(&t->w, i));
+		assert_true(sim_cluster_start(&t->w, i));
 	run(5 * SECOND);
-	targets_make();
+	create_targets();
 }
 
-static void test_no_prekey_goes_to_two(void **state)
+static void test_no_prekey_is_claimed_twice(void **state)
 {
 	unsigned i;
 
 	(void)state;
-	begin();
+	start_cluster();
 	while (t->done < t->goal) {
 		for (i = 0; i < TARGETS; i++)
 			refill(&t->targets[i]);
-		for (i = 0; i < TAKERS; i++)
-			take(&t->takers[i]);
-		fault();
+		for (i = 0; i < CLAIMANTS; i++)
+			submit_claim(&t->claimants[i]);
+		inject_or_heal_fault();
 		run(2000);
 	}
 	if (t->down)
-		assert_true(world_start(&t->w, t->down));
+		assert_true(sim_cluster_start(&t->w, t->down));
 	net_sim_heal_all(t->w.net);
-	for (i = 0; i < 300 && !equal(); i++)
+	for (i = 0; i < 300 && !replicas_converged(); i++)
 		run(100000);
-	assert_true(equal());
-	printf("%llu takes, %llu one-time and %llu KEM keys; %u failovers, %llu tries "
-	       "again, %llu s simulated: twice 0\n",
-	       (unsigned long long)t->done, (unsigned long long)t->ones,
-	       (unsigned long long)t->kems, t->failovers, (unsigned long long)t->again,
+	assert_true(replicas_converged());
+	printf("%llu claims, %llu one-time and %llu KEM keys, %u failovers, %llu retries, "
+	       "%llu s simulated: no key claimed twice\n",
+	       (unsigned long long)t->done, (unsigned long long)t->n_one_time,
+	       (unsigned long long)t->n_kem, t->failovers, (unsigned long long)t->retries,
 	       (unsigned long long)(t->now_us / SECOND));
-	assert_true(t->ones > t->done / 2 && t->failovers > 3 && t->again);
-	world_release(&t->w);
+	assert_true(t->n_one_time > t->done / 2 && t->failovers > 3 && t->retries);
+	sim_cluster_release(&t->w);
 	for (i = 0; i < TARGETS; i++) {
 		buf_release(&t->targets[i].bytes);
-		free(t->targets[i].one);
+		free(t->targets[i].one_time_owner);
 		free(t->targets[i].kem);
 	}
 	free(t);
@@ -407,7 +411,7 @@ static void test_no_prekey_goes_to_two(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_no_prekey_goes_to_two),
+		cmocka_unit_test(test_no_prekey_is_claimed_twice),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

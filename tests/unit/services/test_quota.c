@@ -1,4 +1,6 @@
-/* Storage quotas, send limits, mailbox pools and group invitations in the state machine. */
+/* Tests storage quotas, send limits, mailbox limits and group invitations in the state machine
+ * (docs/decisions/0031-quotas-and-invitations.md). BOB is the recipient, ALICE is his contact, and
+ * EVE and the accounts from STRANGERS upward are non-contacts. */
 #include "base/proto/group_change.h"
 #include "services/account/account_fsm.h"
 #include "services/account/quota.h"
@@ -7,7 +9,7 @@
 #include "services/account/contact.h"
 #include "tests/unit/services/fsm_fixture.h"
 
-enum { EVE = 33, CROWD = 1000, HOUR_MS = 3600000, FLAG_REQUEST = 2 };
+enum { EVE = 33, STRANGERS = 1000, HOUR_MS = 3600000, FLAG_REQUEST = 2 };
 #define GROUP(n) (CHAT_GROUP_BIT | (n))
 
 static const uint8_t body[BODY_MAX];
@@ -19,23 +21,23 @@ static void set_contact(uint64_t other, uint32_t flags)
 
 	contact_encode(&b, &(struct contact_cmd){
 				   .op = CONTACT_SET, .epoch = 1, .other = other, .flags = flags });
-	assert_int_equal(one((struct cmd){ .type = CMD_CONTACT,
-					   .account = BOB,
-					   .device = 1,
-					   .bytes = b.data,
-					   .bytes_len = (uint32_t)b.len })
+	assert_int_equal(apply_one((struct cmd){ .type = CMD_CONTACT,
+						 .account = BOB,
+						 .device = 1,
+						 .bytes = b.data,
+						 .bytes_len = (uint32_t)b.len })
 				 .status,
 			 ST_OK);
 	buf_release(&b);
 }
 
-/* BOB is the recipient, and ALICE is his only contact. */
-static void begin(void **state)
+/* Creates the users, and limits each non-contact to 2 messages and then one per hour. */
+static void setup_recipient(void **state)
 {
 	(void)state;
-	people();
+	add_users();
 	set_contact(ALICE, CONTACT_ACCEPTED);
-	w->quota.non_contact = (struct quota_rate){ 2, HOUR_MS };
+	fx->quota.non_contact = (struct quota_rate){ 2, HOUR_MS };
 }
 
 static struct cmd message(uint64_t from, uint8_t cls, uint32_t bytes)
@@ -65,7 +67,7 @@ static void queue_copy(uint64_t group, uint64_t sender, uint8_t cls, const uint8
 	struct cmd c;
 
 	chat_copy_cmd(&c, group, &k, &b);
-	add(&c);
+	batch_add(&c);
 	buf_release(&b);
 }
 
@@ -73,8 +75,8 @@ static void queue_copy(uint64_t group, uint64_t sender, uint8_t cls, const uint8
 static bool group_send(uint64_t group, uint64_t sender, uint8_t cls)
 {
 	queue_copy(group, sender, cls, body, 4);
-	batch();
-	return w->m.n_recs;
+	apply_batch();
+	return fx->m.n_recs;
 }
 
 static bool group_add(uint64_t group, uint64_t actor)
@@ -90,73 +92,76 @@ static bool group_add(uint64_t group, uint64_t actor)
 
 	groupchange_encode(&b, &c);
 	queue_copy(group, actor, CHAT_CLASS_EVENT, b.data, b.len);
-	batch();
+	apply_batch();
 	buf_release(&b);
-	return w->m.n_recs;
+	return fx->m.n_recs;
 }
 
-/* Sends until the shard refuses, and returns the number of delivered messages. */
-static uint64_t flood(uint64_t from, uint8_t cls, uint32_t bytes, int refusal)
+/* Sends until the shard returns `final_status`, and returns the number of delivered messages. If
+ * `from` is STRANGERS, each message of a batch has a different sender. */
+static uint64_t flood(uint64_t from, uint8_t cls, uint32_t bytes, int final_status)
 {
-	uint64_t before = account_inbox_end(&w->m, BOB);
+	uint64_t before = account_inbox_end(&fx->m, BOB);
 	unsigned per_batch = bytes > 100 ? 12 : BATCH_COMMANDS_MAX, i;
 
 	do {
 		for (i = 0; i < per_batch; i++) {
-			struct cmd c = message(from == CROWD ? CROWD + i : from, cls, bytes);
+			struct cmd c = message(from == STRANGERS ? STRANGERS + i : from, cls,
+					       bytes);
 
-			add(&c);
+			batch_add(&c);
 		}
-		batch();
+		apply_batch();
 	} while (results[per_batch - 1].status == ST_OK);
-	assert_int_equal(results[per_batch - 1].status, refusal);
-	return account_inbox_end(&w->m, BOB) - before;
+	assert_int_equal(results[per_batch - 1].status, final_status);
+	return account_inbox_end(&fx->m, BOB) - before;
 }
 
-static void test_non_contacts_and_groups_leave_contacts_the_whole_mailbox(void **state)
+static void test_non_contacts_and_groups_do_not_use_the_mailbox_limit_of_contacts(void **state)
 {
 	unsigned i;
 
-	begin(state);
-	w->quota.non_contact.burst = 0;
-	assert_int_equal(flood(CROWD, 1, 4, ST_RATE), MAILBOX_REQUESTS_MAX);
-	assert_int_equal(flood(CROWD, 4, 4, ST_RATE), MAILBOX_QUIET_MAX);
+	setup_recipient(state);
+	fx->quota.non_contact.burst = 0;
+	assert_int_equal(flood(STRANGERS, 1, 4, ST_RATE), MAILBOX_REQUESTS_MAX);
+	assert_int_equal(flood(STRANGERS, 4, 4, ST_RATE), MAILBOX_QUIET_MAX);
 	assert_false(group_add(GROUP(1), EVE));
 	assert_false(group_send(GROUP(1), EVE, 1));
 	assert_true(group_add(GROUP(2), ALICE));
 	for (i = 1; i <= MAILBOX_RECORDS_MAX; i++) {
 		queue_copy(GROUP(2), EVE, 1, body, 4);
 		if (i % 1000 == 0)
-			batch();
+			apply_batch();
 	}
 	assert_int_equal(recs[998].msg_flags, 0);
 	assert_int_equal(recs[999].msg_flags, CHAT_FLAG_POINTER);
 	assert_int_equal(flood(ALICE, 1, 4, ST_MAILBOX_FULL), MAILBOX_RECORDS_MAX);
-	one(cursor_to(BOB, 1, MAILBOX_REQUESTS_MAX / 2));
-	assert_int_equal(flood(CROWD, 1, 4, ST_RATE), MAILBOX_REQUESTS_MAX / 2);
+	apply_one(cursor_to(BOB, 1, MAILBOX_REQUESTS_MAX / 2));
+	assert_int_equal(flood(STRANGERS, 1, 4, ST_RATE), MAILBOX_REQUESTS_MAX / 2);
 }
 
 static void test_non_contacts_share_a_byte_limit(void **state)
 {
-	begin(state);
-	w->quota.non_contact.burst = 0;
-	assert_int_equal(flood(CROWD, 1, BODY_MAX, ST_RATE), MAILBOX_POOL_BYTES_MAX / BODY_MAX + 1);
+	setup_recipient(state);
+	fx->quota.non_contact.burst = 0;
+	assert_int_equal(flood(STRANGERS, 1, BODY_MAX, ST_RATE),
+			 MAILBOX_POOL_BYTES_MAX / BODY_MAX + 1);
 	set_contact(EVE, CONTACT_BLOCKED);
-	assert_int_equal(one(message(EVE, 1, 4)).device, SEND_LIMIT_POOL);
-	assert_int_equal(one(message(ALICE, 1, BODY_MAX)).status, ST_OK);
+	assert_int_equal(apply_one(message(EVE, 1, 4)).device, SEND_LIMIT_POOL);
+	assert_int_equal(apply_one(message(ALICE, 1, BODY_MAX)).status, ST_OK);
 }
 
 static void test_send_limits_refill_and_recover_from_a_clock_step(void **state)
 {
-	begin(state);
-	w->time_ms = 10000ull * HOUR_MS;
+	setup_recipient(state);
+	fx->time_ms = 10000ull * HOUR_MS;
 	assert_int_equal(flood(EVE, 1, 4, ST_RATE), 2);
 	assert_int_equal(flood(EVE, 2, 4, ST_RATE), 100);
-	w->time_ms += HOUR_MS;
+	fx->time_ms += HOUR_MS;
 	restart(true);
 	assert_int_equal(flood(EVE, 3, 4, ST_RATE), 1);
 	assert_int_equal(flood(EVE, 4, BODY_MAX, ST_RATE), 3);
-	w->time_ms = HOUR_MS;
+	fx->time_ms = HOUR_MS;
 	assert_int_equal(flood(EVE, 1, 4, ST_RATE), 2);
 }
 
@@ -165,46 +170,46 @@ static void test_a_dropped_message_is_charged_but_not_stored(void **state)
 	struct cmd c = message(EVE, 1, 16000);
 	struct result first, retry;
 
-	begin(state);
+	setup_recipient(state);
 	set_contact(EVE, CONTACT_BLOCKED);
-	w->quota.storage_bytes = 16000;
-	first = one(c);
+	fx->quota.storage_bytes = 16000;
+	first = apply_one(c);
 	assert_int_equal(record_at(first.offset).payload_len, 0);
-	assert_int_equal(one(message(EVE, 1, 4)).status, ST_STORAGE_QUOTA);
-	retry = one(c);
-	same_ack(&retry, &first);
-	assert_int_equal(one(message(EVE, 0, 0)).status, ST_OK);
+	assert_int_equal(apply_one(message(EVE, 1, 4)).status, ST_STORAGE_QUOTA);
+	retry = apply_one(c);
+	assert_same_ack(&retry, &first);
+	assert_int_equal(apply_one(message(EVE, 0, 0)).status, ST_OK);
 	flood(EVE, 0, 0, ST_STORAGE_QUOTA);
 }
 
-static void test_the_storage_quota_returns_over_thirty_days(void **state)
+static void test_storage_quota_refills_over_thirty_days(void **state)
 {
-	begin(state);
-	w->quota.storage_bytes = 30 * (1000 + QUOTA_RECORD_OVERHEAD);
+	setup_recipient(state);
+	fx->quota.storage_bytes = 30 * (1000 + QUOTA_RECORD_OVERHEAD);
 	assert_int_equal(flood(BOB, 6, 1000, ST_STORAGE_QUOTA), 30);
-	w->time_ms += 24 * HOUR_MS;
+	fx->time_ms += 24 * HOUR_MS;
 	assert_int_equal(flood(BOB, 6, 1000, ST_STORAGE_QUOTA), 1);
-	w->time_ms += 10000ull * HOUR_MS;
+	fx->time_ms += 10000ull * HOUR_MS;
 	assert_int_equal(flood(BOB, 6, 1000, ST_STORAGE_QUOTA), 30);
-	w->time_ms = HOUR_MS; /* the clock is corrected */
+	fx->time_ms = HOUR_MS; /* the clock is corrected */
 	assert_int_equal(flood(BOB, 6, 1000, ST_STORAGE_QUOTA), 0);
-	w->time_ms += 24 * HOUR_MS;
+	fx->time_ms += 24 * HOUR_MS;
 	assert_int_equal(flood(BOB, 6, 1000, ST_STORAGE_QUOTA), 1);
 }
 
 static void test_a_pending_group_uses_the_budget_of_its_inviter(void **state)
 {
-	begin(state);
+	setup_recipient(state);
 	assert_true(group_add(GROUP(1), EVE));
 	assert_true(group_add(GROUP(2), EVE));
 	assert_false(group_add(GROUP(3), EVE));
-	assert_true(group_send(GROUP(1), CROWD, 1));
-	assert_true(group_send(GROUP(2), CROWD + 1, 1));
+	assert_true(group_send(GROUP(1), STRANGERS, 1));
+	assert_true(group_send(GROUP(2), STRANGERS + 1, 1));
 	assert_int_equal(recs[0].msg_flags, FLAG_REQUEST);
-	group_send(GROUP(1), BOB, 2); /* a receipt is not consent */
-	assert_false(group_send(GROUP(1), CROWD + 2, 1));
+	group_send(GROUP(1), BOB, 2); /* sending a receipt does not accept the invitation */
+	assert_false(group_send(GROUP(1), STRANGERS + 2, 1));
 	assert_true(group_send(GROUP(1), BOB, 1));
-	assert_true(group_send(GROUP(1), CROWD + 2, 1));
+	assert_true(group_send(GROUP(1), STRANGERS + 2, 1));
 	assert_false(group_send(GROUP(2), EVE, 1));
 	set_contact(EVE, CONTACT_ACCEPTED);
 	assert_true(group_send(GROUP(2), EVE, 1));
@@ -213,12 +218,12 @@ static void test_a_pending_group_uses_the_budget_of_its_inviter(void **state)
 
 static void test_a_blocked_account_delivers_nothing_through_groups(void **state)
 {
-	begin(state);
+	setup_recipient(state);
 	assert_true(group_add(GROUP(1), EVE));
 	set_contact(EVE, CONTACT_BLOCKED);
-	assert_false(group_send(GROUP(1), CROWD, 1));
+	assert_false(group_send(GROUP(1), STRANGERS, 1));
 	assert_false(group_add(GROUP(2), EVE));
-	assert_false(group_send(GROUP(2), CROWD, CHAT_CLASS_EVENT));
+	assert_false(group_send(GROUP(2), STRANGERS, CHAT_CLASS_EVENT));
 	assert_true(group_add(GROUP(3), ALICE));
 	assert_false(group_send(GROUP(3), EVE, 1));
 	assert_true(group_send(GROUP(3), EVE, CHAT_CLASS_EVENT));
@@ -228,63 +233,63 @@ static void test_invitations_cannot_fill_the_list_of_groups(void **state)
 {
 	uint64_t groups[CHAT_GROUPS_MAX], i;
 
-	begin(state);
+	setup_recipient(state);
 	for (i = 1; i <= INVITATIONS_MAX; i++)
-		assert_true(group_add(GROUP(i), CROWD + i));
+		assert_true(group_add(GROUP(i), STRANGERS + i));
 	assert_false(group_add(GROUP(i), EVE));
-	assert_true(group_send(GROUP(1), EVE, 1)); /* the oldest was not displaced */
-	set_contact(CROWD + 1, CONTACT_BLOCKED);
+	assert_true(group_send(GROUP(1), EVE, 1)); /* the oldest invitation was not evicted */
+	set_contact(STRANGERS + 1, CONTACT_BLOCKED);
 	assert_true(group_add(GROUP(i), EVE));
-	assert_int_equal(chat_account_groups(&w->m, BOB, groups), INVITATIONS_MAX + 1);
+	assert_int_equal(chat_account_groups(&fx->m, BOB, groups), INVITATIONS_MAX + 1);
 	assert_false(group_send(GROUP(1), EVE, 1));
 	assert_true(group_send(GROUP(2), EVE, 1));
 }
 
-static void test_an_ignored_group_is_either_recorded_or_left(void **state)
+static void test_account_leaves_group_when_ignore_list_is_full(void **state)
 {
 	uint64_t groups[CHAT_GROUPS_MAX], i;
 
-	begin(state);
+	setup_recipient(state);
 	set_contact(EVE, CONTACT_BLOCKED);
 	assert_true(group_add(GROUP(1), ALICE));
 	for (i = 2; i < 2 + CHAT_IGNORED_MAX; i++)
 		assert_false(group_add(GROUP(i), EVE));
 	group_add(GROUP(i), EVE);
-	assert_int_equal(w->m.n_recs, 1);
+	assert_int_equal(fx->m.n_recs, 1);
 	assert_int_equal(recs[0].msg_flags, CHAT_FLAG_NOTICE | CHAT_FLAG_ONE_GROUP);
 	assert_int_equal(get_u64(recs[0].mid), GROUP(i));
 	assert_true(group_send(GROUP(5), BOB, 1)); /* accepting adds no second entry */
-	assert_int_equal(chat_account_groups(&w->m, BOB, groups), CHAT_IGNORED_MAX + 1);
+	assert_int_equal(chat_account_groups(&fx->m, BOB, groups), CHAT_IGNORED_MAX + 1);
 	for (i = 0; i <= CHAT_IGNORED_MAX; i++)
 		assert_int_equal(groups[i], GROUP(i + 1));
 }
 
-static void test_older_batches_keep_their_rules(void **state)
+static void test_limits_do_not_apply_below_their_feature_level(void **state)
 {
-	w->level = FEATURE_ISOLATION - 1;
-	begin(state);
+	fx->level = FEATURE_ISOLATION - 1;
+	setup_recipient(state);
 	assert_true(group_add(GROUP(1), EVE));
 	set_contact(EVE, CONTACT_BLOCKED);
 	assert_true(group_send(GROUP(1), EVE, 1));
-	assert_int_equal(record_at(one(message(EVE, 1, 4)).offset).payload_len, 4);
-	w->level = FEATURE_ISOLATION;
-	assert_true(group_send(GROUP(1), CROWD, 1));
+	assert_int_equal(record_at(apply_one(message(EVE, 1, 4)).offset).payload_len, 4);
+	fx->level = FEATURE_ISOLATION;
+	assert_true(group_send(GROUP(1), STRANGERS, 1));
 	assert_int_equal(recs[0].msg_flags, 0);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(non_contacts_and_groups_leave_contacts_the_whole_mailbox),
+		T(non_contacts_and_groups_do_not_use_the_mailbox_limit_of_contacts),
 		T(non_contacts_share_a_byte_limit),
 		T(send_limits_refill_and_recover_from_a_clock_step),
 		T(a_dropped_message_is_charged_but_not_stored),
-		T(the_storage_quota_returns_over_thirty_days),
+		T(storage_quota_refills_over_thirty_days),
 		T(a_pending_group_uses_the_budget_of_its_inviter),
 		T(a_blocked_account_delivers_nothing_through_groups),
 		T(invitations_cannot_fill_the_list_of_groups),
-		T(an_ignored_group_is_either_recorded_or_left),
-		T(older_batches_keep_their_rules),
+		T(account_leaves_group_when_ignore_list_is_full),
+		T(limits_do_not_apply_below_their_feature_level),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

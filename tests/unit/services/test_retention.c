@@ -1,4 +1,6 @@
-/* Retention in the state machine: what may go, and what is said of it afterwards. */
+/* Tests retention in the state machine: which records may be deleted, audit holds, account erasure,
+ * and how retries and queries behave after a trim. The fixture (fsm_fixture.h) is one shard without
+ * Raft. */
 #include "tests/unit/services/fsm_fixture.h"
 #include "services/chat/chat_fsm.h"
 
@@ -9,7 +11,7 @@ static struct cmd retain(unsigned op, uint64_t base, uint64_t end)
 	c.retain.op = op;
 	c.retain.base = base;
 	c.retain.end = end;
-	c.retain.epoch = fsm_retention_epoch(&w->m);
+	c.retain.epoch = fsm_retention_epoch(&fx->m);
 	return c;
 }
 
@@ -30,7 +32,7 @@ static struct cmd erase(uint64_t account)
 	return c;
 }
 
-static struct record_summary fact_at(uint64_t offset)
+static struct record_summary summary_at(uint64_t offset)
 {
 	struct record r = record_at(offset);
 	struct record_summary f = { .offset = offset,
@@ -49,92 +51,93 @@ static struct record_summary fact_at(uint64_t offset)
 	return f;
 }
 
-static enum retain_verdict verdict(uint64_t offset, uint64_t now_ms)
+static enum retain_verdict classify(uint64_t offset, uint64_t now_ms)
 {
-	struct record_summary f = fact_at(offset);
+	struct record_summary f = summary_at(offset);
 
-	return chat_classify_record(&w->m, &f, now_ms, fsm_ttl_ms(&w->m));
+	return chat_classify_record(&fx->m, &f, now_ms, fsm_ttl_ms(&fx->m));
 }
 
-static int code(struct cmd c)
+static int apply_status(struct cmd c)
 {
-	return one(c).status;
+	return apply_one(c).status;
 }
 
-static void test_what_may_go(void **state)
+static void test_records_expire_by_ttl_or_ack_unless_held(void **state)
 {
 	struct cmd ttl = { .type = CMD_RETAIN };
-	uint64_t at, sent_ms;
+	uint64_t offset, sent_ms;
 
 	(void)state;
-	people();
-	at = one(send_seq(1)).offset;
-	sent_ms = record_at(at).time_ms;
-	assert_int_equal(verdict(at, sent_ms), VERDICT_LIVE);
-	assert_int_equal(verdict(at, sent_ms + 59999), VERDICT_LIVE);
-	assert_int_equal(verdict(at, sent_ms + 60000), VERDICT_DEAD); /* its own */
+	add_users();
+	offset = apply_one(send_seq(1)).offset;
+	sent_ms = record_at(offset).time_ms;
+	assert_int_equal(classify(offset, sent_ms), VERDICT_LIVE);
+	assert_int_equal(classify(offset, sent_ms + 59999), VERDICT_LIVE);
+	assert_int_equal(classify(offset, sent_ms + 60000),
+			 VERDICT_DEAD); /* the record's TTL is 60 s */
 	ttl.retain.op = RETAIN_POLICY;
 	ttl.retain.ttl_ms = 5000;
-	assert_int_equal(code(ttl), ST_OK);
-	assert_int_equal(verdict(at, sent_ms + 4999), VERDICT_LIVE);
-	assert_int_equal(verdict(at, sent_ms + 5000), VERDICT_DEAD);
-	/* A hold is stronger than time. */
-	assert_int_equal(code(hold(BOB, true)), ST_OK);
-	assert_int_equal(verdict(at, sent_ms + 5000), VERDICT_HELD);
-	assert_int_equal(code(erase(BOB)), ST_HELD);
-	assert_int_equal(code(hold(BOB, false)), ST_OK);
-	assert_int_equal(verdict(at, sent_ms), VERDICT_LIVE);
-	/* Of two devices the slower one counts. */
-	assert_int_equal(code(device_add(BOB)), ST_OK);
-	at = one(send_seq(2)).offset;
-	assert_int_equal(code(cursor_to(BOB, 1, 2)), ST_OK);
-	assert_int_equal(verdict(at, sent_ms), VERDICT_LIVE);
-	assert_int_equal(code(cursor_to(BOB, 2, 2)), ST_OK);
-	assert_int_equal(verdict(at, sent_ms), VERDICT_DEAD);
-	assert_int_equal(code(hold(NOBODY, true)), ST_NOT_FOUND);
+	assert_int_equal(apply_status(ttl), ST_OK);
+	assert_int_equal(classify(offset, sent_ms + 4999), VERDICT_LIVE);
+	assert_int_equal(classify(offset, sent_ms + 5000), VERDICT_DEAD);
+	/* An audit hold overrides expiry and prevents erasure. */
+	assert_int_equal(apply_status(hold(BOB, true)), ST_OK);
+	assert_int_equal(classify(offset, sent_ms + 5000), VERDICT_HELD);
+	assert_int_equal(apply_status(erase(BOB)), ST_HELD);
+	assert_int_equal(apply_status(hold(BOB, false)), ST_OK);
+	assert_int_equal(classify(offset, sent_ms), VERDICT_LIVE);
+	/* A record becomes deletable once every device has acknowledged it. */
+	assert_int_equal(apply_status(device_add(BOB)), ST_OK);
+	offset = apply_one(send_seq(2)).offset;
+	assert_int_equal(apply_status(cursor_to(BOB, 1, 2)), ST_OK);
+	assert_int_equal(classify(offset, sent_ms), VERDICT_LIVE);
+	assert_int_equal(apply_status(cursor_to(BOB, 2, 2)), ST_OK);
+	assert_int_equal(classify(offset, sent_ms), VERDICT_DEAD);
+	assert_int_equal(apply_status(hold(UNKNOWN_ACCOUNT, true)), ST_NOT_FOUND);
 }
 
-static void test_a_stale_judgement_does_nothing(void **state)
+static void test_trim_with_stale_retention_epoch_is_rejected(void **state)
 {
 	struct cmd trim;
 	uint64_t n;
 
 	(void)state;
-	people();
-	one(send_seq(1));
+	add_users();
+	apply_one(send_seq(1));
 	n = n_records();
 	trim = retain(RETAIN_TRIM, 0, n);
-	assert_int_equal(code(hold(BOB, true)), ST_OK);
-	assert_int_equal(code(trim), ST_SETTLED);
-	assert_int_equal(store_trim_offset(w->m.store), 0);
+	assert_int_equal(apply_status(hold(BOB, true)), ST_OK);
+	assert_int_equal(apply_status(trim), ST_SETTLED);
+	assert_int_equal(store_trim_offset(fx->m.store), 0);
 	assert_int_equal(n_records(), n);
-	assert_int_equal(code(retain(RETAIN_TRIM, 0, n + 1)), ST_BAD_REQUEST);
-	assert_int_equal(code(retain(RETAIN_TRIM, 0, n)), ST_OK);
-	assert_int_equal(store_trim_offset(w->m.store), n);
-	/* It is an event itself. */
+	assert_int_equal(apply_status(retain(RETAIN_TRIM, 0, n + 1)), ST_BAD_REQUEST);
+	assert_int_equal(apply_status(retain(RETAIN_TRIM, 0, n)), ST_OK);
+	assert_int_equal(store_trim_offset(fx->m.store), n);
+	/* The trim appends a record of its own. */
 	assert_int_equal(n_records(), n + 1);
 	assert_int_equal(record_at(n).kind, RECORD_TRIM);
-	assert_int_equal(code(retain(RETAIN_TRIM, 0, n)), ST_BAD_REQUEST);
+	assert_int_equal(apply_status(retain(RETAIN_TRIM, 0, n)), ST_BAD_REQUEST);
 }
 
-/* Guarantee 2 outlives the record. */
-static void test_a_retry_after_the_trim(void **state)
+/* A retry must get the original ack even after its record has been trimmed. */
+static void test_retry_after_trim_gets_the_original_ack(void **state)
 {
 	struct dedupe_result rc = { .from = ALICE, .device = 1 };
-	struct result first[3], again;
+	struct result first[3], retry;
 	struct cmd keep, other;
 	struct buf b = BUF_INIT;
 	uint64_t n, i;
 
 	(void)state;
-	people();
+	add_users();
 	for (i = 0; i < 3; i++)
-		first[i] = one(send_seq(i + 1));
+		first[i] = apply_one(send_seq(i + 1));
 	n = n_records();
 	for (i = 0; i < 2; i++) {
-		struct record_summary f = fact_at(first[i].offset);
+		struct record_summary f = summary_at(first[i].offset);
 
-		assert_true(dedupe_contains(&w->m, ALICE, 1, f.seq << 1, f.offset));
+		assert_true(dedupe_contains(&fx->m, ALICE, 1, f.seq << 1, f.offset));
 		rc.id = f.seq << 1;
 		rc.offset = f.offset;
 		rc.lamport = f.lamport;
@@ -144,73 +147,73 @@ static void test_a_retry_after_the_trim(void **state)
 		memcpy(rc.mid, f.mid, 16);
 		dedupe_result_put(&b, &rc);
 	}
-	/* One that nobody can ask for leaves nothing. */
+	/* A result that matches no entry of the deduplication window is ignored. */
 	rc.offset++;
 	dedupe_result_put(&b, &rc);
 	keep = retain(RETAIN_SUMMARIES, 0, n);
 	keep.retain.bytes = b.data;
 	keep.retain.bytes_len = (uint32_t)b.len;
-	assert_int_equal(code(keep), ST_OK);
-	assert_int_equal(code(retain(RETAIN_TRIM, 0, n)), ST_OK);
+	assert_int_equal(apply_status(keep), ST_OK);
+	assert_int_equal(apply_status(retain(RETAIN_TRIM, 0, n)), ST_OK);
 	checkpoint();
 	restart(true);
 	for (i = 0; i < 2; i++) {
-		again = one(send_seq(i + 1));
-		same_ack(&again, &first[i]);
+		retry = apply_one(send_seq(i + 1));
+		assert_same_ack(&retry, &first[i]);
 	}
 	other = send_seq(1);
 	other.send.mid[0] ^= 1;
-	assert_int_equal(code(other), ST_SEQ_CONFLICT);
-	/* Without a receipt it is known to be there, and no more. */
-	assert_int_equal(code(send_seq(3)), ST_SETTLED);
-	/* Out of the set, out of the rows. */
+	assert_int_equal(apply_status(other), ST_SEQ_CONFLICT);
+	/* Without a saved result, the shard can only report that the send is settled. */
+	assert_int_equal(apply_status(send_seq(3)), ST_SETTLED);
+	/* A saved result is dropped when its send leaves the deduplication window. */
 	for (i = 4; i < 4 + DEDUPE_SET_MAX; i++)
-		assert_int_equal(code(send_after(i, 0)), ST_OK);
-	assert_int_equal(code(send_seq(1)), ST_SETTLED);
+		assert_int_equal(apply_status(send_after(i, 0)), ST_OK);
+	assert_int_equal(apply_status(send_seq(1)), ST_SETTLED);
 	buf_release(&b);
 }
 
-static void test_an_erased_account(void **state)
+static void test_erased_account_rejects_new_commands(void **state)
 {
 	struct result r;
-	uint64_t at;
+	uint64_t offset;
 
 	(void)state;
-	people();
-	at = one(send_seq(1)).offset;
-	assert_int_equal(code(erase(BOB)), ST_OK);
-	assert_int_equal(verdict(at, 0), VERDICT_ERASED);
+	add_users();
+	offset = apply_one(send_seq(1)).offset;
+	assert_int_equal(apply_status(erase(BOB)), ST_OK);
+	assert_int_equal(classify(offset, 0), VERDICT_ERASED);
 	assert_int_equal(record_at(n_records() - 1).kind, RECORD_ERASE);
-	assert_int_equal(code(erase(BOB)), ST_EXISTS);
-	assert_int_equal(code(hold(BOB, true)), ST_NOT_FOUND);
-	assert_int_equal(code(send_seq(2)), ST_UNKNOWN_RECIPIENT);
-	assert_int_equal(code(send_after(3, 2)), ST_UNKNOWN_RECIPIENT); /* no gap */
-	/* What was acked before stays so. */
-	r = one(send_seq(1));
+	assert_int_equal(apply_status(erase(BOB)), ST_EXISTS);
+	assert_int_equal(apply_status(hold(BOB, true)), ST_NOT_FOUND);
+	assert_int_equal(apply_status(send_seq(2)), ST_UNKNOWN_RECIPIENT);
+	assert_int_equal(apply_status(send_after(3, 2)), ST_UNKNOWN_RECIPIENT); /* not ST_GAP */
+	/* A retry of a send from before the erasure is still acknowledged. */
+	r = apply_one(send_seq(1));
 	assert_int_equal(r.status, ST_OK);
 	assert_true(r.dup);
-	assert_int_equal(code(device_add(BOB)), ST_NOT_FOUND);
-	assert_int_equal(code(account_add(BOB)), ST_EXISTS);
-	assert_int_equal(account_of(BOB, 0).status, ST_NOT_FOUND);
-	assert_int_equal(account_of(BOB, 1).status, ST_DEVICE_REMOVED);
+	assert_int_equal(apply_status(device_add(BOB)), ST_NOT_FOUND);
+	assert_int_equal(apply_status(account_add(BOB)), ST_EXISTS);
+	assert_int_equal(query_account(BOB, 0).status, ST_NOT_FOUND);
+	assert_int_equal(query_account(BOB, 1).status, ST_DEVICE_REMOVED);
 }
 
-static void test_a_roll_seals(void **state)
+static void test_roll_seals_the_active_segment(void **state)
 {
 	struct store_segment g;
 
 	(void)state;
-	people();
-	one(send_seq(1));
-	assert_int_equal(code(retain(RETAIN_ROLL, 0, 0)), ST_OK);
-	store_segment_info(w->m.store, 0, &g);
+	add_users();
+	apply_one(send_seq(1));
+	assert_int_equal(apply_status(retain(RETAIN_ROLL, 0, 0)), ST_OK);
+	store_segment_info(fx->m.store, 0, &g);
 	assert_true(g.sealed);
-	assert_int_equal(code(retain(RETAIN_ROLL, 0, 0)), ST_OK);
-	one(send_seq(2));
-	assert_int_equal(store_segments(w->m.store), 2);
+	assert_int_equal(apply_status(retain(RETAIN_ROLL, 0, 0)), ST_OK);
+	apply_one(send_seq(2));
+	assert_int_equal(store_segments(fx->m.store), 2);
 }
 
-static void test_what_a_page_says_after_a_trim(void **state)
+static void test_page_reports_oldest_record_after_trim(void **state)
 {
 	struct query q = { .type = QUERY_PAGE, .account = BOB, .from = 1, .limit = 10 };
 	struct buf b = BUF_INIT;
@@ -219,14 +222,14 @@ static void test_what_a_page_says_after_a_trim(void **state)
 	uint64_t i, n;
 
 	(void)state;
-	people();
+	add_users();
 	for (i = 1; i <= 3; i++)
-		one(send_seq(i));
-	assert_int_equal(code(retain(RETAIN_ROLL, 0, 0)), ST_OK);
+		apply_one(send_seq(i));
+	assert_int_equal(apply_status(retain(RETAIN_ROLL, 0, 0)), ST_OK);
 	n = n_records();
 	for (i = 4; i <= 6; i++)
-		one(send_seq(i));
-	assert_int_equal(code(retain(RETAIN_TRIM, 0, n)), ST_OK);
+		apply_one(send_seq(i));
+	assert_int_equal(apply_status(retain(RETAIN_TRIM, 0, n)), ST_OK);
 	assert_int_equal(run_query(&q, &r, &b, &e), 0);
 	assert_int_equal(r.inbox_oldest, 4);
 	assert_int_equal(r.n_records, 3);
@@ -238,9 +241,9 @@ static void test_what_a_page_says_after_a_trim(void **state)
 	assert_int_equal(r.inbox_oldest, 4);
 	assert_int_equal(r.n_records, 3);
 	assert_true(r.complete);
-	/* All of it: nothing is left, and that is said too. */
-	assert_int_equal(code(retain(RETAIN_ROLL, 0, 0)), ST_OK);
-	assert_int_equal(code(retain(RETAIN_TRIM, n, n_records())), ST_OK);
+	/* After a trim of all records, the page is empty and reports the next inbox number. */
+	assert_int_equal(apply_status(retain(RETAIN_ROLL, 0, 0)), ST_OK);
+	assert_int_equal(apply_status(retain(RETAIN_TRIM, n, n_records())), ST_OK);
 	q.back = false;
 	q.from = 2;
 	assert_int_equal(run_query(&q, &r, &b, &e), 0);
@@ -248,19 +251,19 @@ static void test_what_a_page_says_after_a_trim(void **state)
 	assert_int_equal(r.n_records, 0);
 	assert_int_equal(r.next, 7);
 	assert_true(r.complete);
-	assert_int_equal(account_of(BOB, 1).inbox_oldest, 7);
+	assert_int_equal(query_account(BOB, 1).inbox_oldest, 7);
 	buf_release(&b);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(what_may_go),
-		T(a_stale_judgement_does_nothing),
-		T(a_retry_after_the_trim),
-		T(an_erased_account),
-		T(a_roll_seals),
-		T(what_a_page_says_after_a_trim),
+		T(records_expire_by_ttl_or_ack_unless_held),
+		T(trim_with_stale_retention_epoch_is_rejected),
+		T(retry_after_trim_gets_the_original_ack),
+		T(erased_account_rejects_new_commands),
+		T(roll_seals_the_active_segment),
+		T(page_reports_oldest_record_after_trim),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,229 +1,232 @@
-/* What becomes of a send, rule by rule (protocol.md 6, 7, 8). */
+/* Tests how the state machine applies a send: deduplication, ordering, the mailbox limit and
+ * Lamport timestamps ("Sending" in docs/reference/protocol.md). A shard remembers the highest
+ * DEDUPE_SET_MAX sequence numbers of each device; this is its deduplication window. Numbers below
+ * the window are "settled" and can no longer be used. A "void" is a send of class 0, which uses up
+ * a sequence number without delivering anything. */
 #include "tests/unit/services/fsm_fixture.h"
 
-/* ---- section 6: the checks, by number --------------------------------------------- */
+/* ---- Deduplication, ordering and limits ----------------------------------------------------- */
 
-static void test_1_unknown_recipient(void **state)
+static void test_unknown_recipient_is_rejected(void **state)
 {
 	struct result r;
 
 	(void)state;
-	r = one(send_seq(1));
+	r = apply_one(send_seq(1));
 	assert_int_equal(r.status, ST_UNKNOWN_RECIPIENT);
 	assert_int_equal(n_records(), 0);
 	assert_int_equal(shard_clock(), 0);
-	/* Refused, so the number is still free. */
-	people();
-	r = one(send_seq(1));
+	/* The rejected send did not use up its sequence number. */
+	add_users();
+	r = apply_one(send_seq(1));
 	assert_int_equal(r.status, ST_OK);
 	assert_false(r.dup);
 }
 
-static void test_2_retry_gets_the_first_ack(void **state)
+static void test_retry_gets_the_original_ack(void **state)
 {
 	struct result first, r;
 	struct cmd c = send_seq(1);
 
 	(void)state;
-	people();
-	w->time_ms = 5000;
-	first = one(c);
+	add_users();
+	fx->time_ms = 5000;
+	first = apply_one(c);
 	assert_int_equal(first.status, ST_OK);
 	assert_false(first.dup);
 	assert_int_equal(first.n, 1);
 	assert_int_equal(first.time_ms, 5000);
 	assert_int_equal(first.shard, 7);
-	w->time_ms = 6000;
-	/* What else the retry says does not matter: seen moves between tries. */
+	fx->time_ms = 6000;
+	/* Only the sequence number and message ID must match. `seen` can change between retries. */
 	c.send.seen = 77;
 	c.send.body_len = 2;
-	r = one(c);
-	same_ack(&r, &first);
+	r = apply_one(c);
+	assert_same_ack(&r, &first);
 	assert_int_equal(n_records(), 1);
 	assert_int_equal(shard_clock(), first.stamp);
-	/* Also when the rows come from the disk, and the record from a segment. */
+	/* The ack is the same after a restart, when it is rebuilt from disk. */
 	checkpoint();
 	restart(true);
-	r = one(c);
-	same_ack(&r, &first);
+	r = apply_one(c);
+	assert_same_ack(&r, &first);
 	assert_int_equal(n_records(), 1);
 }
 
-static void test_2_retry_inside_one_batch(void **state)
+static void test_retry_within_one_batch_is_deduplicated(void **state)
 {
 	struct cmd c = send_seq(1), other = send_seq(2);
 
 	(void)state;
-	people();
-	add(&c);
-	add(&other);
-	add(&c);
-	batch();
-	same_ack(&results[2], &results[0]);
+	add_users();
+	batch_add(&c);
+	batch_add(&other);
+	batch_add(&c);
+	apply_batch();
+	assert_same_ack(&results[2], &results[0]);
 	assert_int_equal(results[1].n, 2);
 	assert_int_equal(n_records(), 2);
 }
 
-static void test_2_number_used_for_another_message(void **state)
+static void test_reused_seq_with_other_message_id_conflicts(void **state)
 {
 	struct cmd c = send_seq(1);
 
 	(void)state;
-	people();
-	assert_int_equal(one(c).status, ST_OK);
+	add_users();
+	assert_int_equal(apply_one(c).status, ST_OK);
 	c.send.mid[15] ^= 1;
-	assert_int_equal(one(c).status, ST_SEQ_CONFLICT);
+	assert_int_equal(apply_one(c).status, ST_SEQ_CONFLICT);
 	assert_int_equal(n_records(), 1);
-	/* Another device of the same account has numbers of its own. */
+	/* Each device has its own sequence numbers. */
 	c.send.device = 2;
-	assert_int_equal(one(c).status, ST_OK);
+	assert_int_equal(apply_one(c).status, ST_OK);
 	assert_int_equal(n_records(), 2);
 }
 
-static void test_2_comes_before_the_mailbox_and_the_clock(void **state)
+static void test_deduplication_precedes_the_clock_check(void **state)
 {
 	struct result first, r;
 	struct cmd c = send_seq(1);
 
 	(void)state;
-	people();
-	first = one(c);
+	add_users();
+	first = apply_one(c);
 	c.send.seen = CLOCK_SKEW_MAX * 8;
 	c.send.after = 0;
-	r = one(c);
-	same_ack(&r, &first);
+	r = apply_one(c);
+	assert_same_ack(&r, &first);
 }
 
-static void test_3_settled_below_the_floor(void **state)
+static void test_seq_below_the_window_is_settled(void **state)
 {
 	uint64_t seq;
 	struct result r;
 
 	(void)state;
-	people();
+	add_users();
 	for (seq = 1; seq <= DEDUPE_SET_MAX; seq++)
-		assert_int_equal(one(send_seq(seq)).status, ST_OK);
-	r = one(send_seq(1)); /* the set is full, nobody has left it */
+		assert_int_equal(apply_one(send_seq(seq)).status, ST_OK);
+	r = apply_one(send_seq(1)); /* the window is full but still contains 1 */
 	assert_true(r.dup);
-	assert_int_equal(one(send_seq(seq)).status, ST_OK); /* 1 leaves */
-	r = one(send_seq(1));
+	assert_int_equal(apply_one(send_seq(seq)).status, ST_OK); /* evicts 1 */
+	r = apply_one(send_seq(1));
 	assert_int_equal(r.status, ST_SETTLED);
 	assert_false(r.dup);
-	r = one(send_seq(2));
+	r = apply_one(send_seq(2));
 	assert_true(r.dup);
 	assert_int_equal(n_records(), DEDUPE_SET_MAX + 1);
-	/* 3 before 4: a settled number is not a gap. */
-	assert_int_equal(one(send_after(1, 0)).status, ST_SETTLED);
+	/* A settled number is reported as settled, not as a gap. */
+	assert_int_equal(apply_one(send_after(1, 0)).status, ST_SETTLED);
 	checkpoint();
 	restart(false);
-	assert_int_equal(one(send_seq(1)).status, ST_SETTLED);
-	assert_true(one(send_seq(2)).dup);
+	assert_int_equal(apply_one(send_seq(1)).status, ST_SETTLED);
+	assert_true(apply_one(send_seq(2)).dup);
 }
 
-static void test_3_the_floor_lives_as_long_as_the_device(void **state)
+static void test_window_survives_time_and_device_removal(void **state)
 {
 	uint64_t seq;
 
 	(void)state;
-	people();
+	add_users();
 	for (seq = 1; seq <= DEDUPE_SET_MAX + 5; seq++)
-		assert_int_equal(one(send_seq(seq)).status, ST_OK);
-	w->time_ms += 365ull * 86400 * 1000; /* no window of time */
-	assert_int_equal(one(device_remove(ALICE, 1)).status, ST_OK);
-	assert_int_equal(one(send_seq(5)).status, ST_SETTLED);
-	assert_true(one(send_seq(6)).dup);
+		assert_int_equal(apply_one(send_seq(seq)).status, ST_OK);
+	fx->time_ms += 365ull * 86400 * 1000; /* the window does not expire */
+	assert_int_equal(apply_one(device_remove(ALICE, 1)).status, ST_OK);
+	assert_int_equal(apply_one(send_seq(5)).status, ST_SETTLED);
+	assert_true(apply_one(send_seq(6)).dup);
 }
 
-static void test_7_the_set_keeps_the_newest_out_of_order(void **state)
+static void test_window_keeps_highest_seqs_in_any_arrival_order(void **state)
 {
 	uint64_t seq;
 
 	(void)state;
-	people();
-	/* Odd numbers, downwards; then the even ones between them, upwards: what
-	 * leaves is always the lowest. */
+	add_users();
+	/* Send the odd numbers in descending order, then some even ones in ascending order. The
+	 * window always evicts its lowest number. */
 	for (seq = 2 * DEDUPE_SET_MAX - 1; seq < UINT64_MAX; seq -= 2)
-		assert_int_equal(one(send_after(seq, 0)).status, ST_OK);
+		assert_int_equal(apply_one(send_after(seq, 0)).status, ST_OK);
 	for (seq = 2; seq <= 20; seq += 2) {
 		uint64_t floor = seq == 2 ? 0 : seq / 2 - 1;
-		struct result r = one(send_after(seq, 0));
+		struct result r = apply_one(send_after(seq, 0));
 
-		/* By then the floor is 1, 2, 3 .. : the even ones stand above it
-		 * until it has passed them. */
+		/* Each even number is still above the floor, the highest evicted number. */
 		assert_int_equal(r.status, seq <= floor ? ST_SETTLED : ST_OK);
 		assert_false(r.dup);
-		r = one(send_after(seq / 2, 0));
+		r = apply_one(send_after(seq / 2, 0));
 		assert_int_equal(r.status, ST_SETTLED);
 		if (seq > 2)
-			assert_true(one(send_after(seq, 0)).dup);
+			assert_true(apply_one(send_after(seq, 0)).dup);
 	}
-	assert_true(one(send_after(2 * DEDUPE_SET_MAX - 1, 0)).dup);
+	assert_true(apply_one(send_after(2 * DEDUPE_SET_MAX - 1, 0)).dup);
 }
 
-static void test_7_parts_are_two_members_of_the_set(void **state)
+static void test_message_and_own_copy_are_deduplicated_separately(void **state)
 {
 	struct cmd own = own_copy(1, 9), c = send_after(1, 0);
 	struct result first, r;
 
 	(void)state;
-	people();
-	c.send.to = ALICE; /* a message to oneself: both parts in one shard */
-	first = one(c);
+	add_users();
+	c.send.to = ALICE; /* a note to self puts both parts in one shard */
+	first = apply_one(c);
 	assert_int_equal(first.status, ST_OK);
-	r = one(own);
+	r = apply_one(own);
 	assert_int_equal(r.status, ST_OK);
 	assert_false(r.dup);
 	assert_int_equal(n_records(), 2);
 	assert_int_equal(r.n, 2);
-	r = one(c);
-	same_ack(&r, &first);
+	r = apply_one(c);
+	assert_same_ack(&r, &first);
 }
 
-static void test_4_gap(void **state)
+static void test_missing_predecessor_is_a_gap(void **state)
 {
 	uint64_t seq;
 
 	(void)state;
-	people();
-	/* Nothing of this device was ever written here. */
-	assert_int_equal(one(send_after(5, 4)).status, ST_GAP);
-	assert_int_equal(one(send_after(5, 0)).status, ST_OK);
-	assert_int_equal(one(send_after(7, 6)).status, ST_GAP);
-	/* Refused twice is refused: 7 does not stand in for 6. */
-	assert_int_equal(one(send_after(8, 7)).status, ST_GAP);
-	assert_int_equal(one(send_after(7, 5)).status, ST_OK);
-	assert_int_equal(one(send_after(8, 7)).status, ST_OK);
+	add_users();
+	/* The shard has no record of this device yet. */
+	assert_int_equal(apply_one(send_after(5, 4)).status, ST_GAP);
+	assert_int_equal(apply_one(send_after(5, 0)).status, ST_OK);
+	assert_int_equal(apply_one(send_after(7, 6)).status, ST_GAP);
+	/* A rejected send does not count as a predecessor. */
+	assert_int_equal(apply_one(send_after(8, 7)).status, ST_GAP);
+	assert_int_equal(apply_one(send_after(7, 5)).status, ST_OK);
+	assert_int_equal(apply_one(send_after(8, 7)).status, ST_OK);
 	assert_int_equal(n_records(), 3);
-	/* Whatever lies at or below the floor has been. */
+	/* A predecessor below the window is assumed to have arrived. */
 	for (seq = 9; seq < 9 + DEDUPE_SET_MAX; seq++)
-		assert_int_equal(one(send_after(seq, seq - 1)).status, ST_OK);
-	assert_int_equal(one(send_after(100, 6)).status, ST_OK);
-	assert_int_equal(one(send_after(102, 101)).status, ST_GAP);
+		assert_int_equal(apply_one(send_after(seq, seq - 1)).status, ST_OK);
+	assert_int_equal(apply_one(send_after(100, 6)).status, ST_OK);
+	assert_int_equal(apply_one(send_after(102, 101)).status, ST_GAP);
 }
 
-static void test_4_counts_only_the_recipients_record(void **state)
+static void test_gap_check_ignores_own_copies(void **state)
 {
 	struct cmd c = send_after(2, 1), own = own_copy(1, 5);
 
 	(void)state;
-	people();
-	assert_int_equal(one(own).status, ST_OK); /* itself is not asked for `after` */
-	assert_int_equal(one(c).status, ST_GAP);  /* and does not answer for it */
+	add_users();
+	assert_int_equal(apply_one(own).status, ST_OK);
+	assert_int_equal(apply_one(c).status, ST_GAP); /* an own copy is not a predecessor */
 	own = own_copy(3, 6);
-	own.send.after = 2;
-	assert_int_equal(one(own).status, ST_OK);
+	own.send.after = 2; /* not checked for an own copy */
+	assert_int_equal(apply_one(own).status, ST_OK);
 }
 
-static void test_4_in_one_batch(void **state)
+static void test_predecessor_may_be_in_the_same_batch(void **state)
 {
 	struct cmd a = send_seq(1), b = send_seq(2), d = send_after(4, 3);
 
 	(void)state;
-	people();
-	add(&a);
-	add(&b);
-	add(&d);
-	batch();
+	add_users();
+	batch_add(&a);
+	batch_add(&b);
+	batch_add(&d);
+	apply_batch();
 	assert_int_equal(results[0].status, ST_OK);
 	assert_int_equal(results[1].status, ST_OK);
 	assert_int_equal(results[2].status, ST_GAP);
@@ -239,51 +242,51 @@ static void fill_mailbox(void)
 		do {
 			struct cmd c = send_seq(++seq);
 
-			add(&c);
-		} while (seq < MAILBOX_RECORDS_MAX && w->n_batch < BATCH_COMMANDS_MAX);
-		batch();
+			batch_add(&c);
+		} while (seq < MAILBOX_RECORDS_MAX && fx->n_batch < BATCH_COMMANDS_MAX);
+		apply_batch();
 		assert_int_equal(results[0].status, ST_OK);
 	}
 }
 
-static void test_7_mailbox_limit(void **state)
+static void test_full_mailbox_rejects_new_messages(void **state)
 {
 	enum { LAST = MAILBOX_RECORDS_MAX };
 	struct cmd c, own = own_copy(1, 4);
 	struct result r;
 
 	(void)state;
-	people();
+	add_users();
 	fill_mailbox();
-	assert_int_equal(account_of(BOB, 0).inbox_end, LAST);
+	assert_int_equal(query_account(BOB, 0).inbox_end, LAST);
 	c = send_seq(LAST + 1);
-	assert_int_equal(one(c).status, ST_MAILBOX_FULL);
+	assert_int_equal(apply_one(c).status, ST_MAILBOX_FULL);
 	assert_int_equal(n_records(), LAST);
-	/* A retry of what is in is no new record; nor does a full mailbox stand in
-	 * the way of a void, of an own copy or of another account. */
-	r = one(send_seq(LAST));
+	/* A full mailbox does not block a retry, an own copy, a void, or a send to another
+	 * account. */
+	r = apply_one(send_seq(LAST));
 	assert_int_equal(r.status, ST_OK);
 	assert_true(r.dup);
 	own.send.to = own.send.from = BOB;
-	assert_int_equal(one(own).n, LAST + 1);
+	assert_int_equal(apply_one(own).n, LAST + 1);
 	c.send.cls = 0;
-	assert_int_equal(one(c).status, ST_OK);
+	assert_int_equal(apply_one(c).status, ST_OK);
 	c = send_after(LAST + 2, 0);
 	c.send.to = ALICE;
-	assert_int_equal(one(c).status, ST_OK);
-	/* Room for one: what was acknowledged by every device. */
-	assert_int_equal(one(cursor_to(BOB, 1, 2)).status, ST_OK);
-	assert_int_equal(one(send_after(LAST + 3, 0)).status, ST_OK);
-	assert_int_equal(one(send_after(LAST + 4, 0)).status, ST_MAILBOX_FULL);
-	/* A second device that reads nothing holds the room. */
-	assert_int_equal(one(device_add(BOB)).device, 2);
-	assert_int_equal(one(cursor_to(BOB, 1, 50)).status, ST_OK);
-	assert_int_equal(one(send_after(LAST + 5, 0)).status, ST_OK);
-	assert_int_equal(one(cursor_to(BOB, 1, LAST + 1)).status, ST_OK);
-	assert_int_equal(one(send_after(LAST + 6, 0)).status, ST_OK);
+	assert_int_equal(apply_one(c).status, ST_OK);
+	/* Acknowledging records frees space, here for one more message. */
+	assert_int_equal(apply_one(cursor_to(BOB, 1, 2)).status, ST_OK);
+	assert_int_equal(apply_one(send_after(LAST + 3, 0)).status, ST_OK);
+	assert_int_equal(apply_one(send_after(LAST + 4, 0)).status, ST_MAILBOX_FULL);
+	/* With two devices, the lower cursor determines the free space. */
+	assert_int_equal(apply_one(device_add(BOB)).device, 2);
+	assert_int_equal(apply_one(cursor_to(BOB, 1, 50)).status, ST_OK);
+	assert_int_equal(apply_one(send_after(LAST + 5, 0)).status, ST_OK);
+	assert_int_equal(apply_one(cursor_to(BOB, 1, LAST + 1)).status, ST_OK);
+	assert_int_equal(apply_one(send_after(LAST + 6, 0)).status, ST_OK);
 }
 
-static void test_refused_leaves_no_event(void **state)
+static void test_rejected_send_has_no_effect(void **state)
 {
 	struct cmd c[4] = { send_seq(2), send_after(9, 8), send_seq(1), send_seq(2) };
 	struct buf before = BUF_INIT, after = BUF_INIT;
@@ -292,290 +295,290 @@ static void test_refused_leaves_no_event(void **state)
 	unsigned i;
 
 	(void)state;
-	people();
-	assert_int_equal(one(send_seq(1)).status, ST_OK);
-	r = account_of(BOB, 1);
+	add_users();
+	assert_int_equal(apply_one(send_seq(1)).status, ST_OK);
+	r = query_account(BOB, 1);
 	result_encode(&before, &r);
 	clock = shard_clock();
-	c[0].send.to = NOBODY;
+	c[0].send.to = UNKNOWN_ACCOUNT;
 	c[2].send.mid[0] ^= 1;
 	c[3].send.seen = clock + CLOCK_SKEW_MAX + 1;
 	for (i = 0; i < 4; i++)
-		add(&c[i]);
-	batch();
+		batch_add(&c[i]);
+	apply_batch();
 	assert_int_equal(results[0].status, ST_UNKNOWN_RECIPIENT);
 	assert_int_equal(results[1].status, ST_GAP);
 	assert_int_equal(results[2].status, ST_SEQ_CONFLICT);
 	assert_int_equal(results[3].status, ST_CLOCK);
 	assert_int_equal(n_records(), 1);
 	assert_int_equal(shard_clock(), clock);
-	assert_int_equal(w->m.n_recs, 0);
-	r = account_of(BOB, 1);
+	assert_int_equal(fx->m.n_recs, 0);
+	r = query_account(BOB, 1);
 	result_encode(&after, &r);
 	assert_int_equal(before.len, after.len);
 	assert_memory_equal(before.data, after.data, after.len);
 	buf_release(&before);
 	buf_release(&after);
-	assert_int_equal(store_meta(w->m.store)->applied_index, w->last);
-	c[3].send.seen = 0; /* the number is as free as before */
-	assert_int_equal(one(c[3]).status, ST_OK);
+	assert_int_equal(store_meta(fx->m.store)->applied_index, fx->last);
+	c[3].send.seen = 0; /* the sequence number is still unused */
+	assert_int_equal(apply_one(c[3]).status, ST_OK);
 }
 
-static void test_void_takes_the_number_away(void **state)
+static void test_void_uses_up_the_sequence_number(void **state)
 {
-	struct cmd c = send_seq(1), nothing = c;
+	struct cmd c = send_seq(1), void_send = c;
 	struct result r;
 
 	(void)state;
-	people();
-	nothing.send.cls = 0;
-	nothing.send.body_len = 0;
-	r = one(nothing);
+	add_users();
+	void_send.send.cls = 0;
+	void_send.send.body_len = 0;
+	r = apply_one(void_send);
 	assert_int_equal(r.status, ST_OK);
 	assert_false(r.dup);
 	assert_int_equal(r.n, 0);
-	assert_int_equal(account_of(BOB, 0).inbox_end, 0);
-	assert_int_equal(n_records(), 1); /* provable all the same */
+	assert_int_equal(query_account(BOB, 0).inbox_end, 0);
+	assert_int_equal(n_records(), 1); /* the void is still logged */
 	assert_int_equal(record_at(0).cls, 0);
-	/* The late duplicate of the message finds its number taken. */
-	r = one(c);
+	/* A late copy of the voided message is treated as a duplicate. */
+	r = apply_one(c);
 	assert_int_equal(r.status, ST_OK);
 	assert_true(r.dup);
 	assert_int_equal(r.n, 0);
-	assert_int_equal(account_of(BOB, 0).inbox_end, 0);
-	/* What comes after the void is no gap. */
-	assert_int_equal(one(send_seq(2)).n, 1);
+	assert_int_equal(query_account(BOB, 0).inbox_end, 0);
+	/* The void counts as a predecessor. */
+	assert_int_equal(apply_one(send_seq(2)).n, 1);
 }
 
-static void test_void_after_the_message_shows_it(void **state)
+static void test_void_after_the_message_gets_the_original_ack(void **state)
 {
 	struct result first, r;
 	struct cmd c = send_seq(1);
 
 	(void)state;
-	people();
-	first = one(c);
+	add_users();
+	first = apply_one(c);
 	c.send.cls = 0;
 	c.send.body_len = 0;
-	r = one(c);
-	same_ack(&r, &first);
+	r = apply_one(c);
+	assert_same_ack(&r, &first);
 	assert_int_equal(n_records(), 1);
-	/* Checks 1 to 4 hold for a void too. */
+	/* The recipient and ordering checks also apply to a void. */
 	c = send_after(9, 8);
 	c.send.cls = 0;
-	assert_int_equal(one(c).status, ST_GAP);
+	assert_int_equal(apply_one(c).status, ST_GAP);
 	c.send.after = 0;
-	c.send.to = NOBODY;
-	assert_int_equal(one(c).status, ST_UNKNOWN_RECIPIENT);
+	c.send.to = UNKNOWN_ACCOUNT;
+	assert_int_equal(apply_one(c).status, ST_UNKNOWN_RECIPIENT);
 }
 
-/* ---- section 8: numbers of order, time -------------------------------------------- */
+/* ---- Lamport timestamps and record times ---------------------------------------------------- */
 
-static void test_8_stamp_is_above_the_clock_and_what_was_seen(void **state)
+static void test_stamp_exceeds_shard_clock_and_seen(void **state)
 {
 	struct cmd c = send_seq(1);
 	struct result r;
 
 	(void)state;
-	people();
-	r = one(c);
+	add_users();
+	r = apply_one(c);
 	assert_int_equal(r.stamp, 1);
 	assert_int_equal(r.lamport, 1);
 	c = send_seq(2);
 	c.send.seen = 500;
-	r = one(c);
+	r = apply_one(c);
 	assert_int_equal(r.stamp, 501);
 	assert_int_equal(r.lamport, 501);
 	c = send_seq(3);
 	c.send.seen = 20; /* older than the shard's clock */
-	assert_int_equal(one(c).stamp, 502);
+	assert_int_equal(apply_one(c).stamp, 502);
 	assert_int_equal(shard_clock(), 502);
 	assert_int_equal(record_at(2).lamport, 502);
 }
 
-static void test_8_every_record_of_a_batch_is_above_the_last(void **state)
+static void test_stamps_increase_within_a_batch(void **state)
 {
 	struct cmd c[3] = { send_seq(1), send_seq(2), send_seq(3) };
 	unsigned i;
 
 	(void)state;
-	people();
+	add_users();
 	c[1].send.seen = 100;
 	for (i = 0; i < 3; i++)
-		add(&c[i]);
-	batch();
+		batch_add(&c[i]);
+	apply_batch();
 	assert_int_equal(results[0].stamp, 1);
 	assert_int_equal(results[1].stamp, 101);
 	assert_int_equal(results[2].stamp, 102);
 	checkpoint();
 	restart(true);
-	assert_int_equal(one(send_seq(4)).stamp, 103);
+	assert_int_equal(apply_one(send_seq(4)).stamp, 103);
 }
 
-static void test_8_nobody_pushes_the_clock_to_its_end(void **state)
+static void test_clock_jumps_are_limited_at_older_feature_level(void **state)
 {
 	struct cmd c = send_seq(1), own = own_copy(2, 0);
 	struct result r;
 
 	(void)state;
-	people();
-	w->level = FEATURE_ISOLATION - 1;
+	add_users();
+	fx->level = FEATURE_ISOLATION - 1;
 	c.send.seen = CLOCK_SKEW_MAX + 1;
-	assert_int_equal(one(c).status, ST_CLOCK);
+	assert_int_equal(apply_one(c).status, ST_CLOCK);
 	assert_int_equal(shard_clock(), 0);
 	own.send.origin_lamport = CLOCK_SKEW_MAX + 1;
-	assert_int_equal(one(own).status, ST_CLOCK);
+	assert_int_equal(apply_one(own).status, ST_CLOCK);
 	assert_int_equal(n_records(), 0);
 	c.send.seen = CLOCK_SKEW_MAX;
-	r = one(c);
+	r = apply_one(c);
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.stamp, CLOCK_SKEW_MAX + 1);
-	/* In 1970 the shard's time allows no more. */
+	/* The shard's time is still in 1970, which allows no larger timestamp. */
 	own.send.origin_lamport = CLOCK_SKEW_MAX + 2;
-	assert_int_equal(one(own).status, ST_CLOCK);
-	w->time_ms = 2 * CLOCK_SKEW_MAX / LAMPORT_PER_MS;
+	assert_int_equal(apply_one(own).status, ST_CLOCK);
+	fx->time_ms = 2 * CLOCK_SKEW_MAX / LAMPORT_PER_MS;
 	own.send.origin_lamport = 2 * CLOCK_SKEW_MAX + 1;
-	assert_int_equal(one(own).status, ST_CLOCK);
+	assert_int_equal(apply_one(own).status, ST_CLOCK);
 	own.send.origin_lamport = 2 * CLOCK_SKEW_MAX;
-	assert_int_equal(one(own).status, ST_OK);
+	assert_int_equal(apply_one(own).status, ST_OK);
 }
 
-static void test_8_the_largest_number_is_out_of_reach(void **state)
+static void test_clock_cannot_reach_its_maximum_at_older_feature_level(void **state)
 {
 	uint64_t seq, limit;
 	struct cmd c;
 
 	(void)state;
-	people();
-	w->level = FEATURE_ISOLATION - 1;
-	w->time_ms = 1800000000000; /* 2027 */
-	limit = w->time_ms * LAMPORT_PER_MS;
-	/* A sender that takes the largest step each time. */
+	add_users();
+	fx->level = FEATURE_ISOLATION - 1;
+	fx->time_ms = 1800000000000; /* 2027 */
+	limit = fx->time_ms * LAMPORT_PER_MS;
+	/* The sender advances the clock by the largest allowed step each time. */
 	for (seq = 1; shard_clock() < limit; seq++) {
 		c = send_seq(seq);
 		c.send.seen = shard_clock() + CLOCK_SKEW_MAX;
 		if (c.send.seen > limit)
 			c.send.seen = limit;
 		if (seq % 1000 == 1 || c.send.seen == limit) {
-			add(&c);
-			batch();
+			batch_add(&c);
+			apply_batch();
 			assert_int_equal(results[0].status, ST_OK);
 			continue;
 		}
-		/* The rest of the way without a record of each. */
-		store_raise_clock(w->m.store, c.send.seen);
+		/* Advance the clock directly, to avoid appending a record for every step. */
+		store_raise_clock(fx->m.store, c.send.seen);
 		seq--;
 	}
 	assert_true(shard_clock() < LAMPORT_MAX / 2);
 	c = send_seq(seq);
 	c.send.seen = limit + 2;
-	assert_int_equal(one(c).status, ST_CLOCK);
-	/* Others go on, one by one. */
+	assert_int_equal(apply_one(c).status, ST_CLOCK);
+	/* Sends still succeed, and each advances the clock by one. */
 	c.send.seen = limit;
-	assert_int_equal(one(c).stamp, limit + 2);
+	assert_int_equal(apply_one(c).stamp, limit + 2);
 	c = send_seq(seq + 1);
-	c.send.seen = limit + 2; /* above the limit, but it is the shard's clock */
-	assert_int_equal(one(c).stamp, limit + 3);
+	c.send.seen = limit + 2; /* above the limit, but equal to the shard's clock */
+	assert_int_equal(apply_one(c).stamp, limit + 3);
 }
 
-static void test_8_own_copy_carries_its_origin(void **state)
+static void test_own_copy_keeps_its_source_position(void **state)
 {
 	struct cmd own = own_copy(1, 700);
 	struct record rec;
-	struct result r, again;
+	struct result r, retry;
 
 	(void)state;
-	people();
+	add_users();
 	own.send.seen = 30;
-	r = one(own);
+	r = apply_one(own);
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.lamport, 700); /* the recipient's shard decided */
+	assert_int_equal(r.lamport, 700); /* assigned by the recipient's shard */
 	assert_int_equal(r.stamp, 701);
 	assert_int_equal(r.n, 1);
 	rec = record_at(r.offset);
 	assert_int_equal(rec.key, ALICE);
 	assert_int_equal(rec.part, 1);
 	assert_true(rec.flags & RECORD_HAS_SOURCE);
-	assert_true(rec.msg_flags & 1); /* own copy, protocol.md 3 */
+	assert_true(rec.msg_flags & 1); /* the own-copy flag */
 	assert_int_equal(rec.source_shard, 3);
 	assert_int_equal(rec.source_offset, 500);
 	assert_int_equal(rec.source_lamport, 700);
-	again = one(own);
-	same_ack(&again, &r);
+	retry = apply_one(own);
+	assert_same_ack(&retry, &r);
 	/* An origin below the clock does not lower the stamp. */
 	own = own_copy(2, 5);
 	own.send.seen = 900;
-	r = one(own);
+	r = apply_one(own);
 	assert_int_equal(r.lamport, 5);
 	assert_int_equal(r.stamp, 901);
-	assert_int_equal(account_of(ALICE, 0).inbox_end, 2);
+	assert_int_equal(query_account(ALICE, 0).inbox_end, 2);
 }
 
-static void test_time_never_falls(void **state)
+static void test_record_time_never_decreases(void **state)
 {
 	(void)state;
-	people();
-	w->time_ms = 9000;
-	assert_int_equal(one(send_seq(1)).time_ms, 9000);
-	w->time_ms = 4000; /* the next leader's clock is behind */
-	assert_int_equal(one(send_seq(2)).time_ms, 9000);
+	add_users();
+	fx->time_ms = 9000;
+	assert_int_equal(apply_one(send_seq(1)).time_ms, 9000);
+	fx->time_ms = 4000; /* the next leader's clock is behind */
+	assert_int_equal(apply_one(send_seq(2)).time_ms, 9000);
 	checkpoint();
 	restart(false);
-	w->time_ms = 8999;
-	assert_int_equal(one(send_seq(3)).time_ms, 9000);
+	fx->time_ms = 8999;
+	assert_int_equal(apply_one(send_seq(3)).time_ms, 9000);
 	assert_int_equal(record_at(2).time_ms, 9000);
-	w->time_ms = 9001;
-	assert_int_equal(one(send_seq(4)).time_ms, 9001);
+	fx->time_ms = 9001;
+	assert_int_equal(apply_one(send_seq(4)).time_ms, 9001);
 }
 
 static void test_seen_is_bounded_by_the_ceiling(void **state)
 {
-	uint64_t ceiling = w->time_ms * LAMPORT_PER_MS;
+	uint64_t ceiling = fx->time_ms * LAMPORT_PER_MS;
 	struct cmd c = send_seq(1);
 	struct result r;
 
 	(void)state;
-	people();
+	add_users();
 	c.send.seen = ceiling + 5 * LAMPORT_PER_MS - 1;
-	r = one(c);
+	r = apply_one(c);
 	assert_int_equal(r.status, ST_CLOCK);
 	assert_int_equal(r.n, 5);
-	w->time_ms += r.n;
-	assert_int_equal(one(c).stamp, c.send.seen + 1);
+	fx->time_ms += r.n;
+	assert_int_equal(apply_one(c).stamp, c.send.seen + 1);
 	/* A copy from a shard that is far ahead is accepted, and so is the reply to it. */
-	assert_int_equal(one(own_copy(2, 9 * ceiling)).stamp, 9 * ceiling + 1);
+	assert_int_equal(apply_one(own_copy(2, 9 * ceiling)).stamp, 9 * ceiling + 1);
 	c = send_after(3, 1);
 	c.send.seen = 9 * ceiling + 3;
-	assert_int_equal(one(c).status, ST_CLOCK);
+	assert_int_equal(apply_one(c).status, ST_CLOCK);
 	c.send.seen--;
-	assert_int_equal(one(c).status, ST_OK);
+	assert_int_equal(apply_one(c).status, ST_OK);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(1_unknown_recipient),
-		T(2_retry_gets_the_first_ack),
-		T(2_retry_inside_one_batch),
-		T(2_number_used_for_another_message),
-		T(2_comes_before_the_mailbox_and_the_clock),
-		T(3_settled_below_the_floor),
-		T(3_the_floor_lives_as_long_as_the_device),
-		T(7_the_set_keeps_the_newest_out_of_order),
-		T(7_parts_are_two_members_of_the_set),
-		T(4_gap),
-		T(4_counts_only_the_recipients_record),
-		T(4_in_one_batch),
-		T(7_mailbox_limit),
-		T(refused_leaves_no_event),
-		T(void_takes_the_number_away),
-		T(void_after_the_message_shows_it),
-		T(8_stamp_is_above_the_clock_and_what_was_seen),
-		T(8_every_record_of_a_batch_is_above_the_last),
-		T(8_nobody_pushes_the_clock_to_its_end),
-		T(8_the_largest_number_is_out_of_reach),
-		T(8_own_copy_carries_its_origin),
-		T(time_never_falls),
+		T(unknown_recipient_is_rejected),
+		T(retry_gets_the_original_ack),
+		T(retry_within_one_batch_is_deduplicated),
+		T(reused_seq_with_other_message_id_conflicts),
+		T(deduplication_precedes_the_clock_check),
+		T(seq_below_the_window_is_settled),
+		T(window_survives_time_and_device_removal),
+		T(window_keeps_highest_seqs_in_any_arrival_order),
+		T(message_and_own_copy_are_deduplicated_separately),
+		T(missing_predecessor_is_a_gap),
+		T(gap_check_ignores_own_copies),
+		T(predecessor_may_be_in_the_same_batch),
+		T(full_mailbox_rejects_new_messages),
+		T(rejected_send_has_no_effect),
+		T(void_uses_up_the_sequence_number),
+		T(void_after_the_message_gets_the_original_ack),
+		T(stamp_exceeds_shard_clock_and_seen),
+		T(stamps_increase_within_a_batch),
+		T(clock_jumps_are_limited_at_older_feature_level),
+		T(clock_cannot_reach_its_maximum_at_older_feature_level),
+		T(own_copy_keeps_its_source_position),
+		T(record_time_never_decreases),
 		T(seen_is_bounded_by_the_ceiling),
 	};
 

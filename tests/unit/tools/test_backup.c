@@ -1,5 +1,5 @@
-/* backup.json (docs/reference/disk-format.md, "Backup"): its bytes, what of it is believed, names
- * of files, and files that are not what it says. */
+/* Tests the backup directory format (docs/reference/disk-format.md, "Backup"): parsing and
+ * validation of backup.json, file naming, and checksummed file copies. */
 #include "base/alloc.h"
 #include "base/buf.h"
 #include "tools/lib/backup_dir.h"
@@ -37,8 +37,8 @@ static void write_text(const char *path, const char *text)
 	assert_int_equal(fclose(f), 0);
 }
 
-/* Written as it was read; files are found by their numbers. */
-static void test_golden(void **state)
+/* Parsing and saving reproduces the golden file, and files can be looked up by number. */
+static void test_golden_file_round_trips(void **state)
 {
 	char dir[] = "/tmp/quipu-backup-XXXXXX", path[64];
 	struct err e = { 0 };
@@ -73,10 +73,10 @@ static void test_golden(void **state)
 	free(got);
 }
 
-static void test_what_is_refused(void **state)
+static void test_invalid_backup_json_is_rejected(void **state)
 {
 	static const struct {
-		const char *was, *is;
+		const char *original, *replacement;
 		int code;
 	} changes[] = {
 		{ "\"format\": 1", "\"format\": 2", ERR_VERSION },
@@ -98,7 +98,7 @@ static void test_what_is_refused(void **state)
 		{ "\"bytes\": 1000", "\"bytes\": 1.5", ERR_FORMAT },
 		{ "\"sha256\": \"00", "\"sha256\": \"0", ERR_FORMAT },
 		{ "\"sha256\"", "\"sha512\"", ERR_FORMAT },
-		{ "\"files\"", "\"shard\"", ERR_FORMAT }, /* twice */
+		{ "\"files\"", "\"shard\"", ERR_FORMAT }, /* duplicate key */
 		{ "{", "[", ERR_FORMAT },
 	};
 	size_t n, i;
@@ -109,12 +109,12 @@ static void test_what_is_refused(void **state)
 	(void)state;
 	for (i = 0; i < sizeof changes / sizeof changes[0]; i++) {
 		struct buf b = BUF_INIT;
-		const char *at = strstr(text, changes[i].was);
+		const char *at = strstr(text, changes[i].original);
 
 		assert_non_null(at);
 		buf_put(&b, text, (size_t)(at - text));
-		buf_put(&b, changes[i].is, strlen(changes[i].is));
-		at += strlen(changes[i].was);
+		buf_put(&b, changes[i].replacement, strlen(changes[i].replacement));
+		at += strlen(changes[i].original);
 		buf_put(&b, at, strlen(at));
 		assert_int_equal(backup_parse(b.data, b.len, &o, &e), changes[i].code);
 		assert_null(o);
@@ -126,9 +126,9 @@ static void test_what_is_refused(void **state)
 	free(text);
 }
 
-/* Every file of every kind has a name of its own, and a growing one another each time
- * it has grown. */
-static void test_names(void **state)
+/* Each file has a distinct name. A segment's name includes its end offset, so an open segment gets
+ * a new name whenever it has grown. */
+static void test_file_names_identify_their_contents(void **state)
 {
 	struct snap_segment segs[2] = {
 		{ .base = 4096,
@@ -162,7 +162,7 @@ static void test_names(void **state)
 	assert_string_equal(name, "0255/manifest-ffffffffffffffff.snap");
 }
 
-static void test_files(void **state)
+static void test_file_copies_are_checksummed_and_atomic(void **state)
 {
 	static const char abc[] = "ba7816bf8f01cfea414140de5dae2223"
 				  "b00361a396177a9cb410ff61f20015ad";
@@ -179,7 +179,7 @@ static void test_files(void **state)
 	assert_int_equal(backup_mkdirs(dir, "a/from", &e), 0);
 	assert_int_equal(backup_put(from, "abc", 3, sha, &e), 0);
 	assert_string_equal(sha, abc);
-	/* It may have grown meanwhile; what is asked for is copied. */
+	/* If the source has grown, only the requested length is copied. */
 	write_text(from, "abcd");
 	assert_int_equal(backup_copy(from, to, 3, sha, NULL, &e), 0);
 	assert_string_equal(sha, abc);
@@ -188,7 +188,7 @@ static void test_files(void **state)
 	free(got);
 	assert_int_equal(backup_copy(from, to, 5, sha, NULL, &e), ERR_CORRUPT);
 	got = read_text(to, &n);
-	assert_string_equal(got, "abc"); /* the name is of what was whole */
+	assert_string_equal(got, "abc"); /* the failed copy left the destination intact */
 	free(got);
 	assert_int_equal(backup_sha(to, 3, sha, NULL, &e), 0);
 	assert_int_equal(backup_sha(to, 2, sha, NULL, &e), ERR_CORRUPT);
@@ -206,10 +206,10 @@ static void test_files(void **state)
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_golden),
-		cmocka_unit_test(test_what_is_refused),
-		cmocka_unit_test(test_names),
-		cmocka_unit_test(test_files),
+		cmocka_unit_test(test_golden_file_round_trips),
+		cmocka_unit_test(test_invalid_backup_json_is_rejected),
+		cmocka_unit_test(test_file_names_identify_their_contents),
+		cmocka_unit_test(test_file_copies_are_checksummed_and_atomic),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
