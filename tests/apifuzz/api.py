@@ -1,7 +1,7 @@
 """The operations to fuzz, each with a JSON Schema of its request.
 
-Frames come from base/proto/wire.tbl and REST routes from docs/reference/openapi.yaml, so a new frame, route or
-field is fuzzed without a change here.
+Frames come from base/proto/wire.tbl and REST routes from docs/reference/openapi.yaml,
+so a new frame, route or field is fuzzed without a change here.
 """
 
 import re
@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import apidoc
 import yaml
-from lib.checked import ROOT
+from lib.testenv import ROOT
 
 # Administrative commands that do not, by design, take the service away from a bystander.
 ADMIN_COMMANDS = {

@@ -18,14 +18,14 @@ import cbor2
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from lib import group as groups
 from lib import tus, wire
-from lib.keyring import Keyring, data, public, sign, text
+from lib.keyring import Keyring, unb64, pubkey, sign, b64
 from lib.phones import Phone
 from lib.push_service import Browser
 from values import INTEGERS
 
 ACTIVE_ACCOUNTS = 6
 SIGNATURE_BYTES = 64
-DIRECT_IO_BYTES = 9 << 20       # above HTTP_PAST_MIN of gateway/http/http.h
+DIRECT_IO_BYTES = 9 << 20       # above HTTP_DIRECT_MIN of gateway/http/http.h
 BUILDERS = {}
 
 
@@ -109,7 +109,7 @@ class Model:
         if self.distorting:
             fields = self.values.distort(fields)
         body = cbor2.dumps(fields, canonical=True)
-        return text(body + b"".join(sign(key, label, body) for key in keys))
+        return b64(body + b"".join(sign(key, label, body) for key in keys))
 
     # ---- registration and devices
 
@@ -144,7 +144,7 @@ class Model:
     @builds("POST /v1/accounts")
     def register(self, account, device, request):
         phone = self.new_phone(3, account.number if account and self.rng.random() < 0.5 else None)
-        request["body"].update(phone.form())
+        request["body"].update(phone.registration_body())
 
         def registered(response):
             phone.account, phone.device, phone.token = (
@@ -169,19 +169,19 @@ class Model:
 
     @builds("PUT /v1/accounts/me/lock")
     def set_lock(self, account, device, request):
-        request["body"] = self.rng.choice(({}, {"salt": text(bytes(16)), "lock": text(bytes(32))}))
+        request["body"] = self.rng.choice(({}, {"salt": b64(bytes(16)), "lock": b64(bytes(32))}))
 
     @builds("POST /v1/tokens/refresh")
     def refresh(self, account, device, request):
         following = self.rng.randbytes(32)
-        request["body"] = device.renewal(following)
+        request["body"] = device.refresh_body(following)
 
         def refreshed(response):
-            device.present, device.token = following, response.body["token"]
+            device.refresh_secret, device.token = following, response.body["token"]
         return refreshed
 
     def link_request(self, phone):
-        form = phone.form(xwing=text(self.rng.randbytes(1216)))
+        form = phone.registration_body(xwing=b64(self.rng.randbytes(1216)))
         del form["verification"]
         return form
 
@@ -220,7 +220,7 @@ class Model:
         if current.ok:
             live = {entry["device"] for entry in current.body["devices"]}
             account.devices = [d for d in account.devices if d.device in live]
-            keys.epoch, keys.last = current.body["epoch"], data(current.body.get("list", ""))
+            keys.epoch, keys.last = current.body["epoch"], unb64(current.body.get("list", ""))
         keys.devices = {d.device: (d.identity, d.auth) for d in account.devices}
         fields = cbor2.loads(keys.list()[:-SIGNATURE_BYTES])
         request["body"]["list"] = self.signed(fields, "quipu/1 device-list", keys.aik)
@@ -236,19 +236,19 @@ class Model:
             kind, used = self.rng.choice((("signed", 1), ("onetime", counts[0]),
                                           ("kem", counts[1] + 1)))
             keys.ids[kind] = self.rng.choice((-1, ids[kind], 2 ** 32 - 1 - used))
-        request["body"]["keys"] = text(keys.prekeys(device.device, *counts))
+        request["body"]["keys"] = b64(keys.prekeys(device.device, *counts))
         if self.distorting:
             keys.ids = ids
 
     @builds("POST /v1/keys/check")
     def check_keys(self, account, device, request):
-        request["body"]["contacts"] = {self.peer(): text(bytes(32)) for _ in range(8)}
+        request["body"]["contacts"] = {self.peer(): b64(bytes(32)) for _ in range(8)}
 
     @builds("POST /v1/discovery/evaluate")
     def evaluate(self, account, device, request):
         # The generator of ristretto255 (RFC 9496, appendix A.1).
         point = bytes.fromhex("e2f2ae0a6abc4e71a884a961c500515f58e30b6aa582dd8db6a65945e08d2d76")
-        request["body"]["elements"] = [text(point)] * self.rng.choice((1, 2, 200, 201))
+        request["body"]["elements"] = [b64(point)] * self.rng.choice((1, 2, 200, 201))
 
     # ---- groups
 
@@ -263,12 +263,12 @@ class Model:
             return response.body
         if group in account.groups:
             account.groups.remove(group)
-        return {"gepoch": 1, "hash": text(b"\1" * 32), "members": [{"account": account.id}]}
+        return {"gepoch": 1, "hash": b64(b"\1" * 32), "members": [{"account": account.id}]}
 
     def group_change(self, device, request, group, state, action, fields):
         """The numbers of the fields are those of base/proto/group_change.h."""
         targets = list(fields.get(5, ()))
-        fields |= {1: int(group, 16), 2: state["gepoch"] + 1, 3: data(state["hash"]), 4: action,
+        fields |= {1: int(group, 16), 2: state["gepoch"] + 1, 3: unb64(state["hash"]), 4: action,
                    5: sorted(int(target, 16) for target in targets),
                    7: int(device.account, 16), 8: device.device}
         request["body"]["change"] = self.signed(
@@ -285,7 +285,7 @@ class Model:
     def create_group(self, account, device, request):
         group = f"{self.rng.getrandbits(63) | 1 << 63:016x}"
         members = {self.peer() for _ in range(4)} - {account.id}
-        return self.group_change(device, request, group, {"gepoch": 0, "hash": text(bytes(32))},
+        return self.group_change(device, request, group, {"gepoch": 0, "hash": b64(bytes(32))},
                                  groups.CREATE, {5: members, 9: b"title"})
 
     @builds("POST /v1/groups/{group}/changes")
@@ -297,7 +297,7 @@ class Model:
             (groups.ADD, {5: [self.peer()]}), (groups.REMOVE, {5: [member]}), (groups.LEAVE, {}),
             (groups.ROLE, {5: [member], 6: rng.randint(1, 3)}), (groups.TITLE, {9: b"title"}),
             (groups.TIMER, {10: 60}), (groups.RULES, {10: rng.randrange(17)}),
-            (groups.LINK, {9: public(self.link_key)}), (groups.JOIN, {}),
+            (groups.LINK, {9: pubkey(self.link_key)}), (groups.JOIN, {}),
             (groups.APPROVE, {5: [member]})))
         admins = {m["account"] for m in state["members"] if m.get("role") != "member"}
         senders = [a for a in self.active if (a.id in admins) != (action == groups.JOIN)]
@@ -317,19 +317,19 @@ class Model:
 
     def compose(self, account, device, send, to):
         def keys_for(owner):
-            return [{"device": number, "kind": rng.randint(1, 2), "bytes": text(bytes(size))}
+            return [{"device": number, "kind": rng.randint(1, 2), "bytes": b64(bytes(size))}
                     for number in (owner.listed if owner else range(1, 9))
                     if (owner, number) != (account, device.device)]
 
         rng, size = self.rng, self.rng.choice((0, 48, 48, 48, 2040))
         seq = device.seq = device.seq + 1
-        send.update({"seq": seq, "after": device.after.get(to, 0), "mid": text(rng.randbytes(16)),
+        send.update({"seq": seq, "after": device.after.get(to, 0), "mid": b64(rng.randbytes(16)),
                      "seen": rng.choice(self.values.seen["stamp"] or [0]),
                      "class": rng.choice((0, 1, 1, 1, 2, 3, 4, 5, 6 if to == account.id else 1))})
         for name in "body", "keys", "own":
             send.pop(name, None)
         if send["class"]:
-            send["body"] = text(rng.randbytes(rng.choice((1, 100, 100, 100, 5000, 61440))))
+            send["body"] = b64(rng.randbytes(rng.choice((1, 100, 100, 100, 5000, 61440))))
         if int(to, 16) >> 63:
             send["gepoch"] = self.group_state(account, device, to)["gepoch"]
         elif send["class"]:
@@ -375,7 +375,7 @@ class Model:
     @builds("PUT /v1/push")
     def subscribe(self, account, device, request):
         self.push.status = self.rng.choice((201, 201, 201, 301, 400, 401, 410, 429, 500))
-        request["body"].update(Browser(self.push, account.id).place())
+        request["body"].update(Browser(self.push, account.id).subscription())
 
     @builds("admin plan")
     def plan(self, account, device, request):

@@ -4,8 +4,8 @@ The sweep sends every field of every operation with each value at the edge of it
 The random phase then combines boundary values, repeats requests and disconnects in the middle.
 
 A run fails on a crash, a sanitizer report, a 500, a request without a response, a status that
-docs/reference/openapi.yaml lacks, or a bystander that can no longer send and receive.  It continues after
-a failure for as long as all nodes run.  QUIPU_BUILD selects the binaries.
+docs/reference/openapi.yaml lacks, or a bystander that can no longer send and receive.
+It continues after a failure for as long as all nodes run. QUIPU_BUILD selects the binaries.
 """
 
 import argparse
@@ -25,11 +25,11 @@ sys.path += [str(ROOT / "tests/scenario"), str(ROOT / "tools/dev")]
 
 import transport  # noqa: E402
 from api import load_operations  # noqa: E402
-from lib import checked, push_service, wire  # noqa: E402
-from lib.device import Closed, Refused, people  # noqa: E402
+from lib import testenv, push_service, wire  # noqa: E402
+from lib.device import Closed, RequestError, new_accounts  # noqa: E402
 from lib.keyring import rest  # noqa: E402
-from lib.phones import Carrier  # noqa: E402
-from lib.server import QUIPUD, Cluster, drop_folder, new_folder  # noqa: E402
+from lib.phones import SmsProvider  # noqa: E402
+from lib.server import QUIPUD, Cluster, remove_dir, make_temp_dir  # noqa: E402
 from model import Model  # noqa: E402
 from values import Values, fields  # noqa: E402
 
@@ -40,16 +40,17 @@ SETTINGS = [
     "gateway.auth_failures=1000000", "registration.number_codes=1000",
     "registration.country_hourly_limit=1000000",
     # Background work runs often, so that it reads what the fuzzer has stored.
-    "store.segment_size=1MiB", "checkpoint.age_s=5s", "retain.period_s=5s", "scrub.consistency_interval_s=20s",
-    "media.gc_interval_s=5s", "push.grace_ms=100ms", "push.min_interval_s=1s", "journal.file_size=8MiB"]
+    "store.segment_size=1MiB", "checkpoint.age_s=5s", "retain.period_s=5s",
+    "scrub.consistency_interval_s=20s", "media.gc_interval_s=5s",
+    "push.grace_ms=100ms", "push.min_interval_s=1s", "journal.file_size=8MiB"]
 # Relative frequency in the random phase.  Accounts must live long enough to accumulate state.
 WEIGHTS = {"frame": 2, "rest": 1, "admin": 0.2, "frame send": 15, "PUT /v1/messages/{account}": 5,
            "POST /v1/groups/{group}/changes": 6, "PATCH /v1/media/{media}": 3,
            "DELETE /v1/accounts/me": 0.2, "DELETE /v1/tokens": 0.1, "POST /v1/accounts": 0.6,
            "DELETE /v1/devices/{device}": 0.3, "POST /v1/pictures": 0.1}
 FAULT_EVENTS = re.compile(
-    r"event=(encode_failed|inbox_gap|query_failed|subscription_read_failed|fanout_dropped|shard_faulty"
-    r"|peer_message_invalid)\b")
+    r"event=(encode_failed|inbox_gap|query_failed|subscription_read_failed|fanout_dropped"
+    r"|shard_faulty|peer_message_invalid)\b")
 # Request headers that any route may receive, although the OpenAPI document does not list them.
 HEADERS = [("Connection", "close"), ("Connection", "close, upgrade"), ("Expect", "100-continue"),
            ("Content-Type", ""), ("Transfer-Encoding", "chunked"), ("Authorization", "Bearer "),
@@ -77,7 +78,7 @@ class Fuzzer:
         self.protocol = wire.CBOR       # of the frames of the current step
         self.loop = asyncio.new_event_loop()
         self.wait = self.loop.run_until_complete
-        (self.victim,), (self.friend,) = people(nodes[0], 2)
+        (self.victim,), (self.friend,) = new_accounts(nodes[0], 2)
         for device in self.victim, self.friend:     # they accept messages and groups from anyone
             assert rest(nodes[0], device, "PUT", "/v1/settings", {"requests": False})[0] == 204
         self.model = Model(self.values, self.perform, sms, push, f"{self.victim.account:016x}")
@@ -217,7 +218,7 @@ class Fuzzer:
                 await recipient.until(lambda: body in recipient.bodies())
                 bodies = []
                 while body not in bodies:
-                    page = await recipient.ask("sync", cursor=cursor, limit=500)
+                    page = await recipient.request("sync", cursor=cursor, limit=500)
                     assert page["items"], f"no page contains the message: {page}"
                     bodies, cursor = [item.get("body") for item in page["items"]], page["next"] - 1
         finally:
@@ -230,16 +231,16 @@ class Fuzzer:
             node.admin("status")
             for line in filter(FAULT_EVENTS.search, node.process.log.splitlines()):
                 self.fail(f"a node logged {FAULT_EVENTS.search(line)[1]}", line)
-        checked.look()
+        testenv.assert_no_reports()
         try:
             self.wait(self.exchange_messages())
-        except (Closed, Refused, asyncio.TimeoutError, AssertionError) as error:
+        except (Closed, RequestError, asyncio.TimeoutError, AssertionError) as error:
             self.fail("a bystander can no longer send and receive", repr(error))
 
     def report_crashes(self):
         for node in self.nodes:
             try:
-                code = node.process.end(timeout=checked.SLOW)
+                code = node.process.end(timeout=testenv.SLOW)
             except subprocess.TimeoutExpired:
                 continue
             self.fail(f"node {node.address} exited with status {code}",
@@ -285,20 +286,21 @@ def main():
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE",
                         help="override a server setting, for example to lower a limit")
     args = parser.parse_args()
-    print(f"seed {args.seed}, {args.nodes} nodes of {checked.BUILD}", flush=True)
+    print(f"seed {args.seed}, {args.nodes} nodes of {testenv.BUILD}", flush=True)
     with ExitStack() as stack:
-        checked.begin()
-        stack.callback(checked.end)
-        folder = new_folder()
-        stack.callback(drop_folder, folder)
-        sms = stack.enter_context(closing(Carrier()))
+        testenv.enable_reports()
+        stack.callback(testenv.finish_reports)
+        folder = make_temp_dir()
+        stack.callback(remove_dir, folder)
+        sms = stack.enter_context(closing(SmsProvider()))
         push = stack.enter_context(closing(push_service.Service()))
         for service in sms, push:   # an abandoned request makes the node disconnect from them
             service.server.handle_error = lambda *_: None
         cluster = stack.enter_context(Cluster(args.nodes, [
             *supported(SETTINGS), *push_service.settings(folder), "push.allow_private_hosts=yes",
             "registration.provider=webhook", f"registration.url={sms.url}",
-            "registration.allow_private_hosts=yes", f"registration.key={folder}/number.key", *args.set],
+            "registration.allow_private_hosts=yes",
+            f"registration.key={folder}/number.key", *args.set],
             shards=4))
         fuzzer = Fuzzer(cluster.running(), args.seed, sms, push)
         fuzzer.run(args.steps, args.minutes * 60)

@@ -10,7 +10,7 @@ from urllib.parse import quote, urlencode
 
 import cbor2
 from lib import wire
-from lib.checked import WAIT_S
+from lib.testenv import WAIT_S
 from lib.device import Closed, Stream
 from lib.server import Admin, AdminError
 from websockets import ConnectionClosed

@@ -1,7 +1,7 @@
-"""One quipud for all clients of other people: `make interop`.
+"""Shared fixtures for `make interop`, which tests Quipu against third-party software.
 
-The server listens where the system chooses; accounts, devices and tokens come
-from its admin socket (gateway/admin/admin.h), so that nothing here needs our own tools.
+Most tests share one quipud on an ephemeral port. Accounts, devices and tokens are created
+through its admin socket (gateway/admin/admin.h), so no Quipu client code is involved.
 """
 import http.server
 import json
@@ -21,7 +21,7 @@ ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ.get("QUIPU_BUILD", ROOT / "build/release"))
 HERE = Path(__file__).resolve().parent
 WAIT_S = 30
-# The server must not hear the settings of whoever runs the tests.
+# Keep any QUIPU_* settings in the caller's environment away from the server.
 ENV = {k: v for k, v in os.environ.items() if not re.match(r"QUIPU_[A-Z]+_", k)}
 
 sys.path.append(str(ROOT / "tests/scenario"))
@@ -30,21 +30,21 @@ from seaweed import WEED, Seaweed  # noqa: E402
 from swift import Swift  # noqa: E402
 
 
-class Pages:
-    """Serves tests/interop/*.html, or a folder; a page reports by POST /result."""
+class PageServer:
+    """An HTTP server for test pages. A page reports its outcome with POST /result."""
 
-    def __init__(self, folder=HERE):
+    def __init__(self, directory=HERE):
         pages = self
         self.results = {}
 
         class Handler(http.server.SimpleHTTPRequestHandler):
             def __init__(self, *args):
-                super().__init__(*args, directory=str(folder))
+                super().__init__(*args, directory=str(directory))
 
             def do_POST(self):
                 body = self.rfile.read(int(self.headers["Content-Length"]))
-                said = json.loads(body)
-                pages.results[said["test"]] = said
+                result = json.loads(body)
+                pages.results[result["test"]] = result
                 self.send_response(204)
                 self.end_headers()
 
@@ -61,40 +61,40 @@ class Pages:
 
 
 class Quipud:
-    def __init__(self, folder, origins):
-        self.data = folder / "data"
-        self.log = folder / "log"
+    def __init__(self, directory, origins):
+        self.data = directory / "data"
+        self.log = directory / "log"
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
                 [BUILD / "quipud", "--data", self.data, "--listen", "127.0.0.1:0",
                  "--set", "gateway.origins=" + ",".join(origins),
                  "--set", "registration.provider=log"],
                 stdout=log, stderr=log, stdin=subprocess.DEVNULL, env=ENV)
-        self.address = until(self.listening, "quipud listens")
-        until(lambda: self.has("event=ready"), "quipud is ready")
+        self.address = until(self.listening, "quipud is listening")
+        until(lambda: self.log_contains("event=ready"), "quipud is ready")
         self.http = f"http://{self.address}"
         self.ws = f"ws://{self.address}/v1/stream"
 
-    def has(self, text):
-        assert self.process.poll() is None, "quipud ended:\n" + self.log.read_text()
+    def log_contains(self, text):
+        assert self.process.poll() is None, "quipud exited:\n" + self.log.read_text()
         return text in self.log.read_text()
 
     def listening(self):
-        if not self.has("event=listening"):
+        if not self.log_contains("event=listening"):
             return None
         return re.search(r"event=listening gateway=(\S+)", self.log.read_text()).group(1)
 
-    def admin(self, verb, **members):
+    def admin(self, command, **params):
         with socket.socket(socket.AF_UNIX) as s:
             s.settimeout(WAIT_S)
             s.connect(str(self.data / "admin.sock"))
-            s.sendall(json.dumps({"command": verb, **members}).encode() + b"\n")
-            answer = json.loads(s.makefile().readline())
-        assert answer["ok"], (verb, members, answer)
-        return answer
+            s.sendall(json.dumps({"command": command, **params}).encode() + b"\n")
+            response = json.loads(s.makefile().readline())
+        assert response["ok"], (command, params, response)
+        return response
 
-    def person(self):
-        """A new account with one device: {account, device, token}."""
+    def new_user(self):
+        """Creates an account with one device, and returns {account, device, token}."""
         account = self.admin("account-add")["id"]
         device = self.admin("device-add", account=account)["device"]
         token = self.admin("token", account=account, device=device)["token"]
@@ -111,15 +111,15 @@ class Quipud:
 
 @pytest.fixture(scope="session")
 def pages():
-    p = Pages()
+    p = PageServer()
     yield p
     p.close()
 
 
 @pytest.fixture(scope="session")
-def foreign_pages():
-    """Pages of an origin that the gateway does not know."""
-    p = Pages()
+def unlisted_pages():
+    """Serves the pages from an origin that is not in gateway.origins."""
+    p = PageServer()
     yield p
     p.close()
 
@@ -132,8 +132,8 @@ def server(tmp_path_factory, pages):
 
 
 @pytest.fixture
-def two(server):
-    return server.person(), server.person()
+def two_users(server):
+    return server.new_user(), server.new_user()
 
 
 @pytest.fixture(scope="session", params=[
@@ -141,7 +141,7 @@ def two(server):
     pytest.param(Seaweed, id="seaweed", marks=pytest.mark.skipif(
         not WEED, reason="no weed (SeaweedFS) on the PATH"))])
 def service(request, tmp_path_factory):
-    """Somebody who speaks S3, with room for buckets."""
+    """A running S3-compatible service."""
     s = request.param(tmp_path_factory.mktemp("service"))
     try:
         yield s.start()
@@ -149,39 +149,39 @@ def service(request, tmp_path_factory):
         s.stop()
 
 
-def with_packages(source, folder):
-    """`folder` becomes a copy of `source` with the npm packages of its lock file: the
-    tree itself has none."""
-    mark = folder / "node_modules/.package-lock-of"
+def install_packages(source, directory):
+    """Copies `source` to `directory` and installs the npm packages of its lock file there,
+    which keeps node_modules out of the source tree."""
+    marker = directory / "node_modules/.package-lock-of"
     lock = (source / "package-lock.json").read_text()
-    fresh = not mark.exists() or mark.read_text() != lock
-    for old in folder.glob("*"):
-        if old.name != "node_modules" or fresh:
+    outdated = not marker.exists() or marker.read_text() != lock
+    for old in directory.glob("*"):
+        if old.name != "node_modules" or outdated:
             shutil.rmtree(old) if old.is_dir() else old.unlink()
-    shutil.copytree(source, folder, dirs_exist_ok=True,
+    shutil.copytree(source, directory, dirs_exist_ok=True,
                     ignore=shutil.ignore_patterns("node_modules"))
-    if fresh:
+    if outdated:
         subprocess.run(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"],
-                       cwd=folder, check=True, stdout=subprocess.DEVNULL, timeout=300)
-        mark.write_text(lock)
-    return folder
+                       cwd=directory, check=True, stdout=subprocess.DEVNULL, timeout=300)
+        marker.write_text(lock)
+    return directory
 
 
 @pytest.fixture(scope="session")
-def node_folder():
-    """tests/interop/node with its packages."""
-    return with_packages(HERE / "node", BUILD / "interop-node")
+def node_dir():
+    """A copy of tests/interop/node with its packages installed."""
+    return install_packages(HERE / "node", BUILD / "interop-node")
 
 
-def needs_node_20(who):
+def needs_node_20(package):
     version = subprocess.run(["node", "--version"], capture_output=True, text=True,
                              check=True).stdout
     if int(re.match(r"v(\d+)", version).group(1)) < 20:
-        pytest.skip(f"{who} needs Node.js 20, here is {version.strip()}")
+        pytest.skip(f"{package} needs Node.js 20, found {version.strip()}")
 
 
 @pytest.fixture(scope="session")
-def web_folder():
-    """client/web with its packages."""
+def web_dir():
+    """A copy of client/web with its packages installed."""
     needs_node_20("client/web")
-    return with_packages(ROOT / "client/web", BUILD / "interop-web")
+    return install_packages(ROOT / "client/web", BUILD / "interop-web")

@@ -1,20 +1,22 @@
-/* One device with the C suite, for a partner of another language: tests/interop/node/
- * e2ee.mjs writes requests to it and reads answers.
+/* One device that uses the C implementation of end-to-end encryption. node/e2ee.mjs and
+ * test_omemo.py drive it through stdin and stdout.
  *
- *	request   u32 length, u8 what, fields     (little-endian; bytes are a varint
- *	answer    u32 length, u8 0, fields         length and themselves)
- *	refused   u32 length, u8 1, name of the error
+ * Integers are little-endian, and "bytes" is a varint length followed by the data.
  *
- *	I identity    u64 seed, u64 account, u32 device, u8 suites    bytes IK
- *	K keys                                        bytes: all prekeys (base/proto/prekey.h)
- *	P peer        u64 account, u32 device, u8 suites, bytes IK    no session yet
- *	B begin       bytes: a bundle (base/proto/prekey.h)
- *	S seal        u8 empty, bytes content         u8 kind, bytes key, bytes body
- *	O open        u8 kind, bytes key, bytes body  u8 empty, u8 heartbeat, bytes content
- *	C caught up: one-time keys that were used go
- *	D decapsulate bytes seed, bytes ciphertext    bytes secret
+ *	request    u32 length, u8 opcode, fields
+ *	response   u32 length, u8 0, fields
+ *	error      u32 length, u8 1, bytes error name
  *
- * Its state goes through its rows after each request, as between two runs of a client. */
+ *	I  new identity     u64 seed, u64 account, u32 device, u8 suites -> bytes identity key
+ *	K  publish prekeys  -> bytes prekeys (base/proto/prekey.h)
+ *	P  set the peer     u64 account, u32 device, u8 suites, bytes identity key
+ *	B  begin a session  bytes prekey bundle (base/proto/prekey.h)
+ *	S  encrypt          u8 empty, bytes content -> u8 kind, bytes key, bytes body
+ *	O  decrypt          u8 kind, bytes key, bytes body -> u8 empty, u8 heartbeat, bytes content
+ *	C  caught up        deletes the used one-time prekeys
+ *	D  decapsulate      bytes seed, bytes ciphertext -> bytes secret
+ *
+ * After each request, all state is serialized and reloaded, as if the client had restarted. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/e2ee/envelope.h"
@@ -23,14 +25,14 @@
 #include <stdlib.h>
 
 enum { REQUEST_MAX = 1 << 20 };
-#define NOW 1800000000000ull /* some day in 2027 */
+#define NOW 1800000000000ull /* January 2027, in milliseconds */
 
 struct device {
 	struct device_identity self;
 	struct keyring keyring;
 	struct rand rand;
 	struct remote_device peer;
-	struct session_set sessions; /* with it */
+	struct session_set sessions; /* with the peer */
 };
 
 static void get_bytes(struct cursor *c, struct buf *out)
@@ -54,7 +56,7 @@ static void get_key(struct cursor *c, uint8_t out[PRIM_KEY])
 		c->bad = true;
 }
 
-static void stored(struct device *d)
+static void reload_state(struct device *d)
 {
 	struct buf row = BUF_INIT;
 
@@ -131,7 +133,7 @@ static int do_begin(struct device *d, struct cursor *c, struct buf *out)
 		    session_set_initiate(&d->sessions, &d->self, &d->peer, &b, NOW, &d->rand, NULL);
 }
 
-static int do_seal(struct device *d, struct cursor *c, struct buf *out)
+static int do_encrypt(struct device *d, struct cursor *c, struct buf *out)
 {
 	struct envelope_recipient to = { &d->peer, &d->sessions, 0, BUF_INIT };
 	struct buf content = BUF_INIT, body = BUF_INIT;
@@ -153,22 +155,22 @@ static int do_seal(struct device *d, struct cursor *c, struct buf *out)
 	return rv;
 }
 
-static int do_open(struct device *d, struct cursor *c, struct buf *out)
+static int do_decrypt(struct device *d, struct cursor *c, struct buf *out)
 {
 	enum e2ee_message_kind kind = cursor_u8(c);
 	struct buf key = BUF_INIT, body = BUF_INIT;
-	struct envelope_plaintext opened;
+	struct envelope_plaintext plaintext;
 	int rv;
 
 	get_bytes(c, &key);
 	get_bytes(c, &body);
 	rv = envelope_decrypt(&d->self, &d->keyring, &d->peer, &d->sessions, kind, key.data,
-			      key.len, body.data, body.len, NOW, &opened, NULL);
+			      key.len, body.data, body.len, NOW, &plaintext, NULL);
 	if (rv == 0) {
-		buf_u8(out, opened.empty);
-		buf_u8(out, opened.heartbeat);
-		buf_lv(out, opened.content.data, opened.content.len);
-		prim_wipe_buf(&opened.content);
+		buf_u8(out, plaintext.empty);
+		buf_u8(out, plaintext.heartbeat);
+		buf_lv(out, plaintext.content.data, plaintext.content.len);
+		prim_wipe_buf(&plaintext.content);
 	}
 	buf_release(&key);
 	buf_release(&body);
@@ -202,30 +204,30 @@ static int do_decapsulate(struct device *d, struct cursor *c, struct buf *out)
 }
 
 static const struct {
-	char what;
-	int (*answer)(struct device *d, struct cursor *c, struct buf *out);
+	char opcode;
+	int (*handler)(struct device *d, struct cursor *c, struct buf *out);
 } requests[] = { { 'I', do_identity },	{ 'K', do_keys },	{ 'P', do_peer },
-		 { 'B', do_begin },	{ 'S', do_seal },	{ 'O', do_open },
+		 { 'B', do_begin },	{ 'S', do_encrypt },	{ 'O', do_decrypt },
 		 { 'C', do_caught_up }, { 'D', do_decapsulate } };
 
-static void answer(struct device *d, struct cursor *c, struct buf *out)
+static void handle_request(struct device *d, struct cursor *c, struct buf *out)
 {
-	uint8_t what = cursor_u8(c);
+	uint8_t opcode = cursor_u8(c);
 	size_t i, n = sizeof requests / sizeof *requests;
 	int rv;
 
-	for (i = 0; i < n && requests[i].what != what; i++)
+	for (i = 0; i < n && requests[i].opcode != opcode; i++)
 		;
 	AN(i < n);
 	buf_u8(out, 0);
-	rv = requests[i].answer(d, c, out);
+	rv = requests[i].handler(d, c, out);
 	AN(cursor_done(c));
 	if (rv) {
 		buf_clear(out);
 		buf_u8(out, 1);
 		buf_lv(out, err_name(rv), strlen(err_name(rv)));
 	}
-	stored(d);
+	reload_state(d);
 }
 
 int main(void)
@@ -246,7 +248,7 @@ int main(void)
 			break;
 		c = cursor_of(in.data, len);
 		buf_clear(&out);
-		answer(d, &c, &out);
+		handle_request(d, &c, &out);
 		len = (uint32_t)out.len;
 		if (fwrite(&len, sizeof len, 1, stdout) != 1 ||
 		    fwrite(out.data, 1, out.len, stdout) != out.len || fflush(stdout))

@@ -1,5 +1,5 @@
-"""An OpenStack Swift of one disk on loopback, which speaks S3 (its s3api): a real peer for
-the driver of buckets.  Nothing of the system's own Swift is used."""
+"""Runs a single-disk OpenStack Swift with its s3api middleware on loopback, as a real S3
+service for the media store tests. It does not use the system's Swift configuration."""
 import http.client
 import os
 import re
@@ -17,8 +17,8 @@ bind_ip = 127.0.0.1
 bind_port = {port}
 workers = 0
 user = {user}
-swift_dir = {folder}
-devices = {folder}/dev
+swift_dir = {directory}
+devices = {directory}/dev
 mount_check = false
 fallocate_reserve = 0
 [pipeline:main]
@@ -32,7 +32,7 @@ bind_ip = 127.0.0.1
 bind_port = {port}
 workers = 0
 user = {user}
-swift_dir = {folder}
+swift_dir = {directory}
 [pipeline:main]
 pipeline = catch_errors gatekeeper healthcheck cache s3api tempauth bulk slo proxy-server
 [app:proxy-server]
@@ -71,48 +71,48 @@ def free_ports(n):
 class Swift:
     key_id = "test:tester"
     secret = "testing"
-    keeps_parts = True      # of what is finished: the object is a list of them
+    keeps_parts = True      # a completed multipart object is a manifest that lists its parts
 
-    def __init__(self, folder):
-        self.folder = folder
+    def __init__(self, directory):
+        self.directory = directory
         self.processes = {}
         *ports, self.port, self.cache = free_ports(len(SERVERS) + 2)
         self.address = f"127.0.0.1:{self.port}"
-        (folder / "dev/sdb1").mkdir(parents=True)
-        (folder / "swift.conf").write_text(
+        (directory / "dev/sdb1").mkdir(parents=True)
+        (directory / "swift.conf").write_text(
             "[swift-hash]\nswift_hash_path_suffix = a\nswift_hash_path_prefix = b\n"
             "[storage-policy:0]\nname = one\ndefault = yes\n")
-        values = {"folder": folder, "user": os.environ.get("USER") or "root",
+        values = {"directory": directory, "user": os.environ.get("USER") or "root",
                   "cache": self.cache}
         for name, port in zip(SERVERS, ports):
-            (folder / f"{name}.conf").write_text(
+            (directory / f"{name}.conf").write_text(
                 SERVER.format(name=name, port=port, **values))
             for args in (["create", "4", "1", "1"],
                          ["add", f"r1z1-127.0.0.1:{port}/sdb1", "1"], ["rebalance"]):
-                # 1 is a warning
-                done = subprocess.run(["swift-ring-builder", f"{name}.builder", *args],
-                                      cwd=folder, capture_output=True, text=True)
-                assert done.returncode in (0, 1), done.stdout + done.stderr
-        (folder / "proxy.conf").write_text(PROXY.format(port=self.port, **values))
+                # Exit status 1 is only a warning.
+                result = subprocess.run(["swift-ring-builder", f"{name}.builder", *args],
+                                        cwd=directory, capture_output=True, text=True)
+                assert result.returncode in (0, 1), result.stdout + result.stderr
+        (directory / "proxy.conf").write_text(PROXY.format(port=self.port, **values))
 
-    def _begin(self, name, *args):
-        with open(self.folder / f"{name}.log", "ab") as log:
+    def _spawn(self, name, *args):
+        with open(self.directory / f"{name}.log", "ab") as log:
             self.processes[name] = subprocess.Popen(
                 args, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
-                env={**os.environ, "SWIFT_CONF": str(self.folder / "swift.conf")})
+                env={**os.environ, "SWIFT_CONF": str(self.directory / "swift.conf")})
 
     def start(self):
         user = ["-u", "nobody"] if os.getuid() == 0 else []
-        self._begin("memcached", "memcached", "-l", "127.0.0.1", "-p", str(self.cache), *user)
+        self._spawn("memcached", "memcached", "-l", "127.0.0.1", "-p", str(self.cache), *user)
         for name in (*SERVERS, "proxy"):
-            self._begin(name, f"swift-{name}-server", str(self.folder / f"{name}.conf"), "-v")
-        until(self._healthy, "Swift is there", WAIT_S)
-        until(self._stores, "it has somewhere to store", WAIT_S)
+            self._spawn(name, f"swift-{name}-server", str(self.directory / f"{name}.conf"), "-v")
+        until(self._healthy, "Swift is healthy", WAIT_S)
+        until(self._accepts_writes, "Swift accepts writes", WAIT_S)
         return self
 
     def _healthy(self):
         for name, process in self.processes.items():
-            assert process.poll() is None, (self.folder / f"{name}.log").read_text()
+            assert process.poll() is None, (self.directory / f"{name}.log").read_text()
         c = http.client.HTTPConnection(self.address, timeout=WAIT_S)
         try:
             c.request("GET", "/healthcheck")
@@ -122,11 +122,11 @@ class Swift:
         finally:
             c.close()
 
-    def _stores(self):
+    def _accepts_writes(self):
         return self.call("PUT", "first")[0] // 100 == 2
 
     def native(self, method, path, body=None):
-        """By Swift's own protocol: the names and bytes that lie there, without S3."""
+        """Sends a request to Swift's native API, bypassing S3, and asserts that it succeeds."""
         status, content = self.call(method, path, body)
         assert status // 100 == 2, (method, path, status, content)
         return content
@@ -136,16 +136,16 @@ class Swift:
         try:
             c.request("GET", "/auth/v1.0", headers={"X-Auth-User": self.key_id,
                                                     "X-Auth-Key": self.secret})
-            answer = c.getresponse()
-            answer.read()
+            response = c.getresponse()
+            response.read()
             c.request(method, f"/v1/AUTH_test/{path}", body,
-                      headers={"X-Auth-Token": answer.headers["X-Auth-Token"]})
-            answer = c.getresponse()
-            return answer.status, answer.read()
+                      headers={"X-Auth-Token": response.headers["X-Auth-Token"]})
+            response = c.getresponse()
+            return response.status, response.read()
         finally:
             c.close()
 
-    def make(self, bucket):
+    def create_bucket(self, bucket):
         self.native("PUT", bucket)
         self.native("PUT", f"{bucket}+segments")
 
@@ -156,11 +156,11 @@ class Swift:
         return self.native("GET", bucket).decode().split()
 
     def parts(self, bucket):
-        """OBJECT/UPLOAD/NUMBER"""
+        """Lists the parts of multipart uploads, as OBJECT/UPLOAD/NUMBER."""
         return [n for n in self.names(f"{bucket}+segments") if re.fullmatch(r".*/\d+", n)]
 
     def pause(self):
-        """It takes connections, and says nothing."""
+        """Stops the proxy, so that connections are accepted but never served."""
         self.processes["proxy"].send_signal(signal.SIGSTOP)
 
     def resume(self):

@@ -1,5 +1,5 @@
-"""URLs for CloudFront are those of Amazon's own signer, and its client understands the cache
-policy of docs/.  Nothing here talks to Amazon."""
+"""Checks that Quipu signs CloudFront URLs exactly as the AWS SDK does, and that the SDK accepts
+the documented cache policy. The tests do not contact AWS."""
 import http.server
 import json
 import os
@@ -20,11 +20,11 @@ POLICY = ROOT / "docs/operations/cloudfront-cache-policy.json"
 
 
 @pytest.fixture
-def api():
-    """Takes one call, and keeps it."""
+def mock_api():
+    """A mock CloudFront API. Yields its URL and the list of (path, body) that it received."""
     class Api(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
-            got.append((self.path, self.rfile.read(int(self.headers["Content-Length"]))))
+            received.append((self.path, self.rfile.read(int(self.headers["Content-Length"]))))
             self.send_response(201)
             self.send_header("Content-Length", "0")
             self.end_headers()
@@ -32,10 +32,10 @@ def api():
         def log_message(self, *_):
             pass
 
-    got = []
+    received = []
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Api)
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    yield f"http://127.0.0.1:{server.server_port}", got
+    yield f"http://127.0.0.1:{server.server_port}", received
     server.shutdown()
 
 
@@ -45,7 +45,7 @@ def leaves(tree, path=()):
     return [(path, str(tree).lower() if isinstance(tree, bool) else str(tree))]
 
 
-def test_urls_and_policy_are_amazons(node_folder, api, tmp_path):
+def test_signed_url_and_cache_policy_match_aws_sdk(node_dir, mock_api, tmp_path):
     key = tmp_path / "key.pem"
     subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True,
                    stderr=subprocess.DEVNULL)
@@ -55,18 +55,18 @@ def test_urls_and_policy_are_amazons(node_folder, api, tmp_path):
         f"media.origin_key={key}", f"media.origin_key_id={KEY_ID}"]).start()
     try:
         account, (device,) = node.account()
-        u = Upload(node.address, node.token(account, device), os.urandom(1000)).whole()
-        ours = until(lambda: u.get().fields.get("Location"), "a way to the origin")
+        u = Upload(node.address, node.token(account, device), os.urandom(1000)).upload_all()
+        ours = until(lambda: u.get().fields.get("Location"), "downloads redirect to the origin")
     finally:
         node.finish()
     seconds = re.search(r"Expires=(\d+)", ours).group(1)
-    address, got = api
+    address, received = mock_api
     theirs = subprocess.run(
         ["node", "cloudfront.mjs", ours.split("?")[0], KEY_ID, key, seconds, POLICY, address],
-        cwd=node_folder, text=True, stdout=subprocess.PIPE, timeout=WAIT_S, check=True).stdout
+        cwd=node_dir, text=True, stdout=subprocess.PIPE, timeout=WAIT_S, check=True).stdout
     assert ours == theirs.strip()
 
-    ((path, body),) = got
+    ((path, body),) = received
     assert path.endswith("/cache-policy")
     sent = xml.fromstring(re.sub(rb' xmlns="[^"]*"', b"", body))
     for names, value in leaves(json.loads(POLICY.read_text())):

@@ -1,4 +1,4 @@
-"""curl speaks to the gateway's REST side."""
+"""Tests the gateway's REST API with curl."""
 import base64
 import json
 import os
@@ -6,11 +6,11 @@ import subprocess
 
 
 def curl(*args, status=None):
-    """(status, headers, body)"""
+    """Runs curl and returns (status, headers, body)."""
     out = subprocess.run(["curl", "-sS", "-i", "--noproxy", "*", "--max-time", "20",
                           *args], capture_output=True, check=True).stdout
-    head, _, body = out.partition(b"\r\n\r\n")
-    lines = head.decode().split("\r\n")
+    raw_headers, _, body = out.partition(b"\r\n\r\n")
+    lines = raw_headers.decode().split("\r\n")
     code = int(lines[0].split()[1])
     headers = {k.lower(): v.strip() for k, _, v in (x.partition(":") for x in lines[1:])}
     if status is not None:
@@ -26,8 +26,8 @@ def b64(text):
     return base64.urlsafe_b64encode(text.encode()).decode().rstrip("=")
 
 
-def bearer(person):
-    return ["-H", "Authorization: Bearer " + person["token"]]
+def bearer(user):
+    return ["-H", "Authorization: Bearer " + user["token"]]
 
 
 def put(server, sender, to, frame):
@@ -35,7 +35,7 @@ def put(server, sender, to, frame):
                 "-d", json.dumps(frame), f"{server.http}/v1/messages/{to['account']}")
 
 
-def test_health_and_keys(server):
+def test_health_checks_and_jwks(server):
     curl(server.http + "/livez", status=200)
     curl(server.http + "/readyz", status=200)
     _, headers, body = curl(server.http + "/.well-known/jwks.json", status=200)
@@ -44,7 +44,7 @@ def test_health_and_keys(server):
     assert key["kty"] == "OKP" and key["crv"] == "Ed25519" and "d" not in key
 
 
-def test_metrics_in_both_formats(server):
+def test_metrics_in_prometheus_and_openmetrics_formats(server):
     _, headers, body = curl(server.http + "/metrics", status=200)
     assert b"# TYPE quipu_sends" in body
     _, headers, body = curl("-H", "Accept: application/openmetrics-text; version=1.0.0",
@@ -53,7 +53,7 @@ def test_metrics_in_both_formats(server):
     assert body.endswith(b"# EOF\n")
 
 
-def test_problems(server, two):
+def test_errors_are_problem_documents(server, two_users):
     code, headers, body = curl(server.http + "/v1/nothing-here")
     assert code == 404
     assert headers["content-type"] == "application/problem+json"
@@ -62,23 +62,23 @@ def test_problems(server, two):
     assert code == 405 and "GET" in headers["allow"]
     code, headers, body = curl(server.http + "/v1/account")
     assert code == 401 and json.loads(body)["type"] == "/problems/token-missing"
-    bad = dict(two[0], token=two[0]["token"][:-6] + "AAAAAA")
+    bad = dict(two_users[0], token=two_users[0]["token"][:-6] + "AAAAAA")
     code, headers, body = curl(*bearer(bad), server.http + "/v1/account")
     assert code == 401 and json.loads(body)["type"] == "/problems/token-invalid"
 
 
-def test_a_send_its_repeat_and_the_inbox(server, two):
-    alice, bob = two
+def test_retried_send_is_delivered_once(server, two_users):
+    alice, bob = two_users
     frame = {"seq": 1, "after": 0, "mid": mid(), "seen": 0, "class": 1,
              "body": b64("from curl")}
     code, _, first = put(server, alice, bob, frame)
     assert code == 200, first
     first = json.loads(first)
-    code, _, again = put(server, alice, bob, frame)
-    again = json.loads(again)
-    assert code == 200 and again["dup"] is True
+    code, _, retry = put(server, alice, bob, frame)
+    retry = json.loads(retry)
+    assert code == 200 and retry["dup"] is True
     for field in ("seq", "lamport", "stamp", "shard", "offset", "time"):
-        assert first[field] == again[field]
+        assert first[field] == retry[field]
     _, _, page = curl(*bearer(bob), server.http + "/v1/sync?cursor=0&limit=10", status=200)
     items = json.loads(page)["items"]
     assert [base64.urlsafe_b64decode(i["body"] + "==") for i in items] == [b"from curl"]
@@ -88,20 +88,20 @@ def test_a_send_its_repeat_and_the_inbox(server, two):
     assert code == 409 and json.loads(body)["type"] == "/problems/seq-conflict"
 
 
-def test_two_requests_on_one_connection(server):
+def test_connection_is_reused(server):
     out = subprocess.run(["curl", "-sS", "-v", "--noproxy", "*", "--max-time", "20",
                           server.http + "/livez", server.http + "/readyz"],
                          capture_output=True, check=True, text=True)
     assert "Re-using existing connection" in out.stderr
 
 
-def test_a_large_body_with_expect(server, two):
-    alice, bob = two
+def test_large_body_with_expect_100_continue(server, two_users):
+    alice, bob = two_users
     frame = {"seq": 1, "after": 0, "mid": mid(), "seen": 0, "class": 1,
              "body": b64("x" * 60000)}
     code, _, body = curl("-X", "PUT", *bearer(alice), "-H", "Expect: 100-continue", "-H",
                          "Content-Type: application/json", "-d", json.dumps(frame),
                          f"{server.http}/v1/messages/{bob['account']}")
-    # curl -i shows the interim answer too, so the final status may follow it.
+    # curl -i also prints the interim 100 response, before the final one.
     assert code in (100, 200)
     assert b'"lamport"' in body

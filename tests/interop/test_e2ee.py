@@ -1,5 +1,5 @@
-"""The end-to-end suite for browsers (client/web), in Node.js: by itself, and against
-the C suite."""
+"""Tests the JavaScript end-to-end encryption (client/web) in Node.js, both on its own and
+against the C implementation."""
 import json
 import os
 import subprocess
@@ -8,33 +8,34 @@ import time
 from conftest import BUILD, HERE, ROOT
 
 
-def test_its_own_tests(web_folder):
-    out = subprocess.run(["npm", "test", "--silent"], cwd=web_folder, text=True,
+def test_web_client_unit_tests_pass(web_dir):
+    out = subprocess.run(["npm", "test", "--silent"], cwd=web_dir, text=True,
                          env=dict(os.environ, E2EE_GOLDEN=str(ROOT / "tests/golden/e2ee")),
                          capture_output=True, timeout=900)
     assert out.returncode == 0, out.stdout + out.stderr
 
 
-def test_c_and_javascript_read_each_other(web_folder):
-    """Random talks over a bad network; E2EE_TALKS of them, from E2EE_SEED on."""
-    talks = int(os.environ.get("E2EE_TALKS", 1000))
+def test_c_and_javascript_decrypt_each_other(web_dir):
+    """Runs E2EE_CONVERSATIONS random conversations over a faulty network (node/e2ee.mjs).
+    Set E2EE_SEED to reproduce a run."""
+    conversations = int(os.environ.get("E2EE_CONVERSATIONS", 1000))
     seed = int(os.environ.get("E2EE_SEED", time.time()))
-    command = ["node", HERE / "node/e2ee.mjs", web_folder,
-               BUILD / "tests/interop/e2ee_peer", str(talks), str(seed)]
-    out = subprocess.run(command, text=True, capture_output=True, timeout=600 + talks)
+    command = ["node", HERE / "node/e2ee.mjs", web_dir,
+               BUILD / "tests/interop/e2ee_peer", str(conversations), str(seed)]
+    out = subprocess.run(command, text=True, capture_output=True, timeout=600 + conversations)
     print(" ".join(map(str, command)))
     assert out.returncode == 0, out.stderr
-    said = json.loads(out.stdout)
-    print(json.dumps(said, indent=1))
-    assert said["talks"] == talks
-    assert said["undecryptable"] == 0, out.stderr
-    assert said["read"] + said["lost"] == said["sent"]
-    if talks >= 1000:  # then the dice give everything a chance
-        assert all(said[name] > 0 for name in said if name != "undecryptable"), said
+    counts = json.loads(out.stdout)
+    print(json.dumps(counts, indent=1))
+    assert counts["conversations"] == conversations
+    assert counts["undecryptable"] == 0, out.stderr
+    assert counts["read"] + counts["lost"] == counts["sent"]
+    if conversations >= 1000:  # enough for every kind of event to occur
+        assert all(counts[name] > 0 for name in counts if name != "undecryptable"), counts
 
 
-def test_ml_kem_as_another_library_has_it(web_folder, node_folder):
-    out = subprocess.run(["node", node_folder / "kem.mjs", web_folder,
+def test_ml_kem_matches_independent_implementation(web_dir, node_dir):
+    out = subprocess.run(["node", node_dir / "kem.mjs", web_dir,
                           BUILD / "tests/interop/e2ee_peer", "100"],
                          text=True, capture_output=True, timeout=600)
     assert out.returncode == 0, out.stderr

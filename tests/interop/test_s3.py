@@ -1,4 +1,4 @@
-"""Finished objects in a bucket of real services that speak S3 (swift.py, seaweed.py)."""
+"""Tests the S3 media store against real S3-compatible services (swift.py and seaweed.py)."""
 import hashlib
 import json
 import os
@@ -21,13 +21,13 @@ SETTINGS = ["media.gc_interval_s=1", "media.orphan_scan_interval_s=1h"]
 class Bucket:
     count = 0
 
-    def __init__(self, service, folder):
+    def __init__(self, service, directory):
         Bucket.count += 1
         self.service = service
         self.bucket = f"bucket-{os.getpid()}-{Bucket.count}"
-        self.key = folder / "key"
+        self.key = directory / "key"
         self.write_key(service.secret)
-        service.make(self.bucket)
+        service.create_bucket(self.bucket)
         self.setting = (f"media.store=s3://{self.bucket}/q?key={self.key}&allow_private=yes"
                         f"&server=http://{service.address}&part_mib=5&timeout_s=1")
 
@@ -37,13 +37,13 @@ class Bucket:
                             f"aws_secret_access_key = {secret}\n")
 
 
-class Site(Bucket):
-    """A node, and a bucket of its own."""
+class BucketNode(Bucket):
+    """A new bucket, and a node that uses it as its media store."""
 
-    def __init__(self, service, folder, more=""):
-        super().__init__(service, folder)
-        self.node = Node(folder / "data", [*SETTINGS, "media.url_ttl_s=15",
-                                           self.setting + more]).start()
+    def __init__(self, service, directory, options=""):
+        super().__init__(service, directory)
+        self.node = Node(directory / "data", [*SETTINGS, "media.url_ttl_s=15",
+                                              self.setting + options]).start()
         account, (device,) = self.node.account()
         self.token = self.node.token(account, device)
 
@@ -53,18 +53,18 @@ class Site(Bucket):
         return u
 
     def names(self):
-        """Of objects, by the service's own words."""
+        """Returns the names of the stored objects, as the service lists them."""
         return {n[2:] for n in self.service.names(self.bucket)
                 if n.startswith("q/") and n != "q/media.id"}
 
     def parts(self):
-        """Of uploads: .../UPLOAD/NUMBER."""
+        """Returns the parts of multipart uploads, as .../UPLOAD/NUMBER."""
         return self.service.parts(self.bucket)
 
 
 @pytest.fixture
-def site(service, tmp_path):
-    s = Site(service, tmp_path)
+def store(service, tmp_path):
+    s = BucketNode(service, tmp_path)
     yield s
     s.node.finish()
 
@@ -73,58 +73,59 @@ def name_of(u):
     return u.url.rsplit("/", 1)[1]
 
 
-def test_objects_of_any_size(site):
+def test_objects_of_any_size_round_trip(store):
     for n in (0, 1, 300_000, PART, 2 * PART + 12345):
-        u = site.upload(n)
+        u = store.upload(n)
         if n:
             assert u.patch().status == 204
-        answer = u.get()
-        assert answer.status == 200 and answer.content == u.data
-        assert answer.fields["ETag"] == f'"{u.digest.hex()}"'
-        assert name_of(u) in site.names()
+        response = u.get()
+        assert response.status == 200 and response.content == u.data
+        assert response.fields["ETag"] == f'"{u.digest.hex()}"'
+        assert name_of(u) in store.names()
         for start, end in ((0, 0), (n // 2, n // 2 + 99), (PART - 10, PART + 10)):
             if end < n:
-                answer = u.get(Range=f"bytes={start}-{end}")
-                assert (answer.status, answer.content) == (206, u.data[start:end + 1])
-    assert len(site.parts()) == 3 * site.service.keeps_parts    # of the last one alone
-    assert not list((site.node.data / "media/staging").iterdir())
-    assert site.node.admin("media-verify", bytes=True)["checked"] == 5
+                response = u.get(Range=f"bytes={start}-{end}")
+                assert (response.status, response.content) == (206, u.data[start:end + 1])
+    # Only the last object was uploaded in parts.
+    assert len(store.parts()) == 3 * store.service.keeps_parts
+    assert not list((store.node.data / "media/staging").iterdir())
+    assert store.node.admin("media-verify", bytes=True)["checked"] == 5
     assert u.call("DELETE").status == 204
-    until(lambda: name_of(u) not in site.names() and not site.parts(), "its end")
+    until(lambda: name_of(u) not in store.names() and not store.parts(), "the object is deleted")
 
 
-def test_a_wrong_secret(site):
-    site.write_key("something-else")
-    site.node.admin("reload")
-    u = site.upload(1000)
-    answer = u.patch()
-    assert answer.status == 503 and "media store" in answer.content.decode()
-    assert "SignatureDoesNotMatch" in site.node.admin("media")["bucket"]["reason"]
-    site.write_key(site.service.secret)
-    site.node.admin("reload")
+def test_upload_fails_with_wrong_secret_and_recovers_after_reload(store):
+    store.write_key("something-else")
+    store.node.admin("reload")
+    u = store.upload(1000)
+    response = u.patch()
+    assert response.status == 503 and "media store" in response.content.decode()
+    assert "SignatureDoesNotMatch" in store.node.admin("media")["bucket"]["reason"]
+    store.write_key(store.service.secret)
+    store.node.admin("reload")
     assert u.offset() == 1000
     assert u.get().content == u.data
-    log = site.node.process.log
+    log = store.node.process.log
     assert "SignatureDoesNotMatch" in log
-    assert site.service.secret not in log and "something-else" not in log
+    assert store.service.secret not in log and "something-else" not in log
 
 
-def test_urls_that_others_read(service, tmp_path, node_folder):
-    """curl, and the AWS SDK: by our URL, and by its own requests."""
-    site = Site(service, tmp_path, "&direct=yes")
+def test_third_party_clients_read_stored_object(service, tmp_path, node_dir):
+    """curl and fetch() read a presigned URL, and the AWS SDK reads the object itself."""
+    store = BucketNode(service, tmp_path, "&direct=yes")
     try:
-        u = site.upload(2 * PART + 5)
+        u = store.upload(2 * PART + 5)
         assert u.patch().status == 204
-        answer = u.get()
-        assert answer.status == 302
-        assert call(site.node.address, "GET", u.url + "?here=1", site.token).content == u.data
-        url = answer.fields["Location"]
+        response = u.get()
+        assert response.status == 302
+        assert call(store.node.address, "GET", u.url + "?here=1", store.token).content == u.data
+        url = response.fields["Location"]
         signed = json.loads(u.call("POST", u.url + "/url").content)
-        assert signed["url"].startswith(f"http://{service.address}/{site.bucket}/q/")
+        assert signed["url"].startswith(f"http://{service.address}/{store.bucket}/q/")
         curl = subprocess.run(["curl", "-sf", "-r", "5-9", url], capture_output=True)
         assert curl.stdout == u.data[5:10]
         out = subprocess.run(
-            ["node", node_folder / "s3.mjs", f"http://{service.address}", site.bucket,
+            ["node", node_dir / "s3.mjs", f"http://{service.address}", store.bucket,
              f"q/{name_of(u)}", u.get().fields["Location"]],
             capture_output=True, text=True, timeout=WAIT_S,
             env={**os.environ, "AWS_ACCESS_KEY_ID": service.key_id,
@@ -135,42 +136,42 @@ def test_urls_that_others_read(service, tmp_path, node_folder):
             "fetched": digest, "got": digest, "meta": digest, "length": len(u.data),
             "type": "application/octet-stream", "keys": sorted([f"q/{name_of(u)}", "q/media.id"])}
         fresh = u.get().fields["Location"]
-        wrong = fresh[:-1] + ("0" if fresh[-1] != "0" else "1")
-        assert requests.get(wrong, timeout=WAIT_S).status_code == 403
-        until(lambda: requests.get(url, timeout=WAIT_S).status_code == 403, "the URL's end")
+        tampered = fresh[:-1] + ("0" if fresh[-1] != "0" else "1")
+        assert requests.get(tampered, timeout=WAIT_S).status_code == 403
+        until(lambda: requests.get(url, timeout=WAIT_S).status_code == 403, "the URL expires")
     finally:
-        site.node.finish()
+        store.node.finish()
 
 
-def test_killed_on_the_way_to_the_bucket(site):
-    """What a dead node left is ended, and its upload goes on where it was."""
-    u = site.upload(6 * PART)
+def test_crash_during_multipart_upload_is_recovered(store):
+    """The restarted node aborts the interrupted multipart upload and stores the object."""
+    u = store.upload(6 * PART)
     assert u.patch(0, 5 * PART).status == 204
 
-    def last():
+    def send_last_part():
         with pytest.raises(OSError):
             u.patch(5 * PART)
 
-    client = threading.Thread(target=last)
+    client = threading.Thread(target=send_last_part)
     client.start()
-    until(site.parts, "a part in the bucket")
-    site.node.kill()
+    until(store.parts, "a part is in the bucket")
+    store.node.kill()
     client.join(WAIT_S)
-    left = {n.split("/")[-2] for n in site.parts()}
-    assert name_of(u) not in site.names()
-    site.node.start()
-    u.address = site.node.address
-    answer = until(lambda: (a := u.call("HEAD")).status == 200 and a, "the lock")
-    assert answer.offset == len(u.data)
+    interrupted = {n.split("/")[-2] for n in store.parts()}
+    assert name_of(u) not in store.names()
+    store.node.start()
+    u.address = store.node.address
+    response = until(lambda: (a := u.call("HEAD")).status == 200 and a, "the upload is unlocked")
+    assert response.offset == len(u.data)
     assert u.get().content == u.data
-    now = {n.split("/")[-2] for n in site.parts()}
-    assert len(now) == site.service.keeps_parts and not now & left
+    remaining = {n.split("/")[-2] for n in store.parts()}
+    assert len(remaining) == store.service.keeps_parts and not remaining & interrupted
 
 
-def test_a_bucket_that_is_down(site, service):
-    before = site.upload(100_000)
+def test_uploads_resume_after_bucket_outage(store, service):
+    before = store.upload(100_000)
     assert before.patch().status == 204
-    u = site.upload(100_000)
+    u = store.upload(100_000)
     assert u.patch(0, 50_000).status == 204
     service.pause()
     try:
@@ -178,23 +179,23 @@ def test_a_bucket_that_is_down(site, service):
         assert u.patch(50_000).status == 503
         assert time.monotonic() - begun < WAIT_S
         assert before.get().status == 503
-        late = site.upload(1000)        # the folder takes it
+        late = store.upload(1000)        # unfinished uploads are staged on the local disk
         assert late.patch(0, 999).status == 204
-        assert site.node.admin("media")["bucket"]["down_s"] > 0
-        assert "event=media_bucket_down" in site.node.process.log
-        found = subprocess.run([BUILD / "quipuctl", "-d", site.node.data, "doctor"],
-                               capture_output=True, text=True, timeout=WAIT_S).stdout
-        assert "the bucket has not responded" in found
+        assert store.node.admin("media")["bucket"]["down_s"] > 0
+        assert "event=media_bucket_down" in store.node.process.log
+        diagnosis = subprocess.run([BUILD / "quipuctl", "-d", store.node.data, "doctor"],
+                                   capture_output=True, text=True, timeout=WAIT_S).stdout
+        assert "the bucket has not responded" in diagnosis
     finally:
         service.resume()
     assert u.offset() == 100_000
     assert late.patch(999).status == 204
     for x in (before, u, late):
         assert x.get().content == x.data
-    assert "event=media_bucket_up" in site.node.process.log
+    assert "event=media_bucket_up" in store.node.process.log
 
 
-def test_nodes_without_a_common_folder(service, tmp_path):
+def test_nodes_share_bucket_without_shared_directory(service, tmp_path):
     bucket = Bucket(service, tmp_path)
     with Cluster(settings=[*SETTINGS, "media.path=", bucket.setting]) as cluster:
         one, two, three = cluster.running()
@@ -203,30 +204,30 @@ def test_nodes_without_a_common_folder(service, tmp_path):
         assert u.create().status == 201
         assert u.patch(0, 50_000).offset == 50_000
         u.address = two.address
-        assert u.offset() == 0              # it has none of it
+        assert u.offset() == 0              # the staged data is only on the first node
         assert u.patch().status == 204
         u.address = one.address
-        assert u.offset() == 100_000        # which is final, whatever lies here
+        assert u.offset() == 100_000        # complete, despite this node's partial copy
         u.address = three.address
         assert u.get().content == u.data
 
 
-def test_what_belongs_to_nobody(site, service):
-    u = site.upload(10)
+def test_gc_deletes_orphans_but_not_unrelated_objects(store, service):
+    u = store.upload(10)
     assert u.patch().status == 204
     orphan = "0123456789abcdef" * 2
     for name in (orphan, "readme", "x" * 32):
-        service.put(site.bucket, f"q/{name}", b"?")
-    service.put(site.bucket, orphan, b"?")    # beside our prefix
+        service.put(store.bucket, f"q/{name}", b"?")
+    service.put(store.bucket, orphan, b"?")    # outside the store's prefix
 
     def passes():
-        return site.node.admin("media")["gc"]["passes"]
+        return store.node.admin("media")["gc"]["passes"]
 
     for _ in range(2):
-        assert orphan in site.names()
+        assert orphan in store.names()
         n = passes()
-        site.node.admin("media-gc")
-        until(lambda: passes() > n, "a pass")
-    assert site.names() == {name_of(u), "readme", "x" * 32}
-    assert orphan in service.names(site.bucket)
+        store.node.admin("media-gc")
+        until(lambda: passes() > n, "a garbage collection pass finishes")
+    assert store.names() == {name_of(u), "readme", "x" * 32}
+    assert orphan in service.names(store.bucket)
     assert u.get().content == u.data

@@ -1,4 +1,4 @@
-"""Fixtures for tests against real processes."""
+"""Shared pytest fixtures for the scenario tests, which run real quipud processes."""
 
 import os
 import re
@@ -10,17 +10,18 @@ import pytest
 
 sys.path.insert(0, str(Path(__file__).parent))
 
-from lib import checked  # noqa: E402
-from lib.server import QUIPUD, Cluster, Node, drop_folder, new_folder  # noqa: E402
+from lib import testenv  # noqa: E402
+from lib.server import QUIPUD, Cluster, Node, remove_dir, make_temp_dir  # noqa: E402
 
 
-# Settings of whoever runs the tests would win over those of a test.
-SECTIONS = re.findall(r"^SECTION\((\w+),", (checked.ROOT / "base/conf.tbl").read_text(), re.M)
+# QUIPU_* variables inherited from the user's shell would override a test's settings.
+SECTIONS = re.findall(r"^SECTION\((\w+),", (testenv.ROOT / "base/conf.tbl").read_text(), re.M)
 for variable in list(os.environ):
     if re.match(rf"QUIPU_({'|'.join(SECTIONS)})_", variable, re.I):
         del os.environ[variable]
-# Most tests write much, to accounts that never reply, so these limits are off. Regression
-# tests also run against older builds (QUIPU_BUILD), which reject unknown settings.
+# Most tests send many messages to accounts that never reply, so these limits are disabled.
+# Regression tests also run against older builds (QUIPU_BUILD), which reject unknown settings,
+# so each setting is probed first.
 UNLIMITED = ["sends.burst", "sends.non_contact_burst", "quota.write_rate", "quota.storage",
              "quota.upload_rate"]
 if QUIPUD.exists():
@@ -31,58 +32,59 @@ if QUIPUD.exists():
 
 
 @pytest.fixture(scope="session", autouse=True)
-def built():
+def test_session():
     if not QUIPUD.exists():
-        pytest.exit(f"{QUIPUD} is not built: make", 2)
-    checked.begin()
+        pytest.exit(f"{QUIPUD} does not exist; run make first", 2)
+    testenv.enable_reports()
     yield
-    checked.end()
+    testenv.finish_reports()
 
 
-# Autouse fixtures are first to come and last to go: these look when the processes
-# of a test, or those that the tests of a file share, are gone.
+# Autouse fixtures are torn down last, so these two check for sanitizer reports after the
+# processes of the module or of the test have exited.
 
 @pytest.fixture(scope="module", autouse=True)
-def no_reports_of_the_file(built):
+def check_module_reports(test_session):
     yield
-    checked.look()
+    testenv.assert_no_reports()
 
 
 @pytest.fixture(autouse=True)
-def no_reports(built):
+def check_test_reports(test_session):
     yield
-    checked.look()
+    testenv.assert_no_reports()
 
 
 @pytest.fixture
-def folder():
-    path = new_folder()
+def work_dir():
+    """A temporary directory that is removed after the test."""
+    path = make_temp_dir()
     yield path
-    drop_folder(path)
+    remove_dir(path)
 
 
 @pytest.fixture
-def fresh_node(folder):
-    """A single node of this test's own, started."""
-    node = Node(folder / "data").start()
+def fresh_node(work_dir):
+    """A running single node that belongs to one test."""
+    node = Node(work_dir / "data").start()
     yield node
     node.finish()
 
 
 @pytest.fixture(scope="module")
 def node():
-    """A single node that the tests of a file share."""
-    path = new_folder()
-    made = Node(path / "data").start()
-    yield made
+    """A running single node shared by the tests of a module."""
+    path = make_temp_dir()
+    instance = Node(path / "data").start()
+    yield instance
     try:
-        made.finish()
+        instance.finish()
     finally:
-        drop_folder(path)
+        remove_dir(path)
 
 
 @pytest.fixture(scope="module")
 def cluster():
-    """Three nodes that the tests of a file share."""
-    with Cluster(settings=["gateway.send_timeout_ms=3s"]) as made:
-        yield made
+    """A running three-node cluster shared by the tests of a module."""
+    with Cluster(settings=["gateway.send_timeout_ms=3s"]) as instance:
+        yield instance

@@ -1,4 +1,7 @@
-"""Accounts by phone number: verified, registered, refreshed, linked, lost."""
+"""Tests phone-number accounts over REST, against a node with a mock SMS provider.
+
+Covers verification, registration, token refresh, device linking, number changes and deletion.
+"""
 
 import asyncio
 import base64
@@ -9,10 +12,10 @@ import time
 
 import pytest
 
-from lib.checked import BUILD, SLOW, WAIT_S
+from lib.testenv import BUILD, SLOW, WAIT_S
 from lib.device import Device, Closed
 from lib.keyring import Keyring
-from lib.phones import Carrier, Phone, call, codes_of, text
+from lib.phones import SmsProvider, Phone, call, code_reader, b64
 from lib.server import Cluster, Node
 from lib.terminal import Terminal
 
@@ -24,146 +27,147 @@ def run(coroutine):
 
 
 @pytest.fixture(scope="module")
-def carrier():
-    carrier = Carrier()
-    yield carrier
-    carrier.close()
+def provider():
+    provider = SmsProvider()
+    yield provider
+    provider.close()
 
 
 @pytest.fixture(scope="module")
-def node(carrier, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("accounts")
-    (folder / "secret").touch(0o600)
-    (folder / "secret").write_text("let me in\n")
-    node = Node(folder / "data", [
-        "registration.provider=webhook", f"registration.url={carrier.url}/sms",
-        f"registration.secret={folder}/secret", "registration.allow_private_hosts=yes",
+def node(provider, tmp_path_factory):
+    work_dir = tmp_path_factory.mktemp("accounts")
+    (work_dir / "secret").touch(0o600)
+    (work_dir / "secret").write_text("let me in\n")
+    node = Node(work_dir / "data", [
+        "registration.provider=webhook", f"registration.url={provider.url}/sms",
+        f"registration.secret={work_dir}/secret", "registration.allow_private_hosts=yes",
         "registration.timeout_ms=500", "gateway.auth_failures=0"]).start()
     yield node
     node.finish()
 
 
 @pytest.fixture
-def person(node, carrier):
-    carrier.answer = 200
-    return lambda: Phone(next(NUMBERS), carrier.code)
+def new_phone(node, provider):
+    """A factory for unregistered phones, each with a new number."""
+    provider.response = 200
+    return lambda: Phone(next(NUMBERS), provider.code)
 
 
-async def online(at, phone):
+async def connect(address, phone):
     device = Device(phone.account, phone.device, phone.token)
-    await device.connect(at)
+    await device.connect(address)
     return device
 
 
-def test_from_a_number_to_a_chat(node, carrier, person):
-    at = node.address
-    anna, ben = person(), person()
-    assert anna.begin(at).status == 202
-    path, headers, body = carrier.seen[-1]
+def test_register_and_send_a_message(node, provider, new_phone):
+    address = node.address
+    anna, ben = new_phone(), new_phone()
+    assert anna.start_verification(address).status == 202
+    path, headers, body = provider.requests[-1]
     assert path == "/sms" and headers["Authorization"] == "Bearer let me in"
-    said = json.loads(body)
-    assert said["to"] == anna.number.replace(" ", "") and said["locale"] == "en"
-    assert said["code"] in said["text"]
-    wrong = anna.say(at, f"{(int(said['code']) + 1) % 1000000:06}")
+    sms = json.loads(body)
+    assert sms["to"] == anna.number.replace(" ", "") and sms["locale"] == "en"
+    assert sms["code"] in sms["text"]
+    wrong = anna.submit_code(address, f"{(int(sms['code']) + 1) % 1000000:06}")
     assert (wrong.status, wrong.problem, wrong["tries"]) == (422, "wrong-code", 4)
-    assert anna.join(at).problem == "not-verified"
-    assert anna.say(at, said["code"]).status == 200
-    assert anna.join(at).status == 201
+    assert anna.create_account(address).problem == "not-verified"
+    assert anna.submit_code(address, sms["code"]).status == 200
+    assert anna.create_account(address).status == 201
     first = anna.account, anna.device
-    assert anna.join(at).status == 201  # its answer was lost: the same once more
+    assert anna.create_account(address).status == 201  # a retry returns the same account
     assert (anna.account, anna.device) == first
-    ben.register(at)
+    ben.register(address)
 
     async def chat():
-        a, b = await online(at, anna), await online(at, ben)
+        a, b = await connect(address, anna), await connect(address, ben)
         await a.send(ben.account, b"hello")
         await b.wait_inbox(1)
         assert b.bodies() == [b"hello"]
         await a.close()
         await b.close()
     run(chat())
-    # Nothing of a number is in what the server wrote.
+    # The phone number appears in neither the server's files nor its log.
     digits = anna.number.replace(" ", "")[1:]
-    spelt = digits.encode(), int(digits).to_bytes(8, "little")
+    encodings = digits.encode(), int(digits).to_bytes(8, "little")
     for path in node.data.rglob("*"):
         if path.is_file():
-            held = path.read_bytes()
-            assert not any(form in held for form in spelt), path
+            content = path.read_bytes()
+            assert not any(encoded in content for encoded in encodings), path
     assert digits not in node.process.log
 
 
-@pytest.mark.parametrize("answer, status, problem", [
+@pytest.mark.parametrize("response, status, problem", [
     (400, 422, "not-reachable"), (404, 422, "not-reachable"),
     (500, 503, "unavailable"), (401, 503, "unavailable"), (429, 503, "unavailable"),
     (428, 503, "unavailable"), ({"token": 1, "kinds": []}, 503, "unavailable"),
     ("/elsewhere", 503, "unavailable"), (None, 503, "unavailable")])
-def test_a_carrier_has_trouble(node, carrier, person, answer, status, problem):
-    phone = person()
-    carrier.answer = answer
-    before = len(carrier.seen)
-    got = phone.begin(node.address)
-    assert (got.status, got.problem) == (status, problem)
-    assert len(carrier.seen) == before + 1  # no redirect was followed, nothing repeated
+def test_provider_errors_become_problems(node, provider, new_phone, response, status, problem):
+    phone = new_phone()
+    provider.response = response
+    before = len(provider.requests)
+    result = phone.start_verification(node.address)
+    assert (result.status, result.problem) == (status, problem)
+    assert len(provider.requests) == before + 1  # no redirect was followed and nothing was retried
     if status == 503:
-        assert int(got.headers["Retry-After"]) > 0
+        assert int(result.headers["Retry-After"]) > 0
 
 
-def test_a_carrier_wants_something_solved_first(node, carrier, person):
-    phone = person()
-    carrier.answer = {"token": "t-\"1", "kinds": ["captcha"], "detail": "Open a page"}
-    got = phone.begin(node.address)
-    assert (got.status, got.problem) == (428, "challenge-required")
-    assert {name: got[name] for name in carrier.answer} == carrier.answer
-    assert "answer" not in json.loads(carrier.seen[-1][2])
-    carrier.answer = 200
+def test_provider_challenge_is_relayed(node, provider, new_phone):
+    phone = new_phone()
+    provider.response = {"token": "t-\"1", "kinds": ["captcha"], "detail": "Open a page"}
+    result = phone.start_verification(node.address)
+    assert (result.status, result.problem) == (428, "challenge-required")
+    assert {name: result[name] for name in provider.response} == provider.response
+    assert "answer" not in json.loads(provider.requests[-1][2])
+    provider.response = 200
     code = f"/v1/verification/{phone.verification}/code"
     assert call(node.address, "POST", code, {"answer": "two words"}).status == 400
     assert call(node.address, "POST", code, {"answer": "sol.ved"}).status == 202
-    said = json.loads(carrier.seen[-1][2])
-    assert said["answer"] == "sol.ved"
-    assert phone.say(node.address, said["code"]).status == 200
+    sms = json.loads(provider.requests[-1][2])
+    assert sms["answer"] == "sol.ved"
+    assert phone.submit_code(node.address, sms["code"]).status == 200
 
 
-def test_quipu_passes_a_challenge_on(node, carrier, folder):
+def test_terminal_client_prompts_for_a_challenge(node, provider, work_dir):
     number = next(NUMBERS).replace(" ", "")
-    carrier.answer = {"token": "t", "kinds": ["captcha"], "detail": "Open a page"}
-    terminal = Terminal([str(BUILD / "quipu"), "--home", str(folder / "eve"), "--name", "eve",
+    provider.response = {"token": "t", "kinds": ["captcha"], "detail": "Open a page"}
+    terminal = Terminal([str(BUILD / "quipu"), "--home", str(work_dir / "eve"), "--name", "eve",
                          "--gateway", f"ws://{node.address}", "register", number])
-    terminal.shows("Answer: ", terminal.shows("Open a page"))
-    carrier.answer = 200
+    terminal.expect("Answer: ", terminal.expect("Open a page"))
+    provider.response = 200
     terminal.type("solved")
-    terminal.shows("Enter the code sent to ")
-    terminal.type(carrier.code(number))
-    terminal.shows("Registered as eve (account ")
+    terminal.expect("Enter the code sent to ")
+    terminal.type(provider.code(number))
+    terminal.expect("Registered as eve (account ")
     terminal.end()
 
 
-def test_a_carrier_must_be_far_away(carrier, folder):
-    """Unless the operator says so: a URL does not reach into the machine."""
-    node = Node(folder / "data", ["registration.provider=webhook",
-                                  f"registration.url={carrier.url}".replace("http", "https")])
+def test_provider_on_a_private_address_is_rejected(provider, work_dir):
+    """A provider URL may point to a private address only with allow_private_hosts."""
+    node = Node(work_dir / "data", ["registration.provider=webhook",
+                                    f"registration.url={provider.url}".replace("http", "https")])
     node.start()
     try:
-        before = len(carrier.seen)
-        got = Phone(next(NUMBERS), None).begin(node.address)
-        assert (got.status, got.problem) == (503, "unavailable")
-        assert len(carrier.seen) == before
+        before = len(provider.requests)
+        result = Phone(next(NUMBERS), None).start_verification(node.address)
+        assert (result.status, result.problem) == (503, "unavailable")
+        assert len(provider.requests) == before
         node.process.wait_line("event=sms_failed status=0 reason=.*private or reserved")
     finally:
         node.finish()
 
 
-def test_twilio(carrier, folder):
-    (folder / "secret").touch(0o600)
-    (folder / "secret").write_text("AC123:s3cr:et\n")
-    carrier.answer = 201
-    node = Node(folder / "data", [
-        "registration.provider=twilio", f"registration.url={carrier.url}",
-        f"registration.secret={folder}/secret", "registration.allow_private_hosts=yes",
+def test_twilio_request_format(provider, work_dir):
+    (work_dir / "secret").touch(0o600)
+    (work_dir / "secret").write_text("AC123:s3cr:et\n")
+    provider.response = 201
+    node = Node(work_dir / "data", [
+        "registration.provider=twilio", f"registration.url={provider.url}",
+        f"registration.secret={work_dir}/secret", "registration.allow_private_hosts=yes",
         "registration.from=+15005550006"]).start()
     try:
-        assert Phone("+1 (650) 253-0000", None).begin(node.address).status == 202
-        path, headers, body = carrier.seen.pop()
+        assert Phone("+1 (650) 253-0000", None).start_verification(node.address).status == 202
+        path, headers, body = provider.requests.pop()
         assert path == "/2010-04-01/Accounts/AC123/Messages.json"
         assert base64.b64decode(headers["Authorization"].split()[1]) == b"AC123:s3cr:et"
         assert body.startswith("To=%2B16502530000&From=%2B15005550006&Body=")
@@ -171,319 +175,322 @@ def test_twilio(carrier, folder):
         node.finish()
 
 
-def test_numbers_and_limits(node, person):
-    at = node.address
+def test_invalid_numbers_and_code_rate_limit(node, new_phone):
+    address = node.address
     for number in ("", "0701234567", "+4670", "+999 123 456 789", "+46 70 123 45 6x",
                    "+46701234567890123", "+870 773 111 222", 7, None):
-        got = call(at, "POST", "/v1/verification", {"number": number})
-        assert (got.status, got.problem) == (400, "bad-request"), number
-    phone = person()
-    assert phone.begin(at).status == 202
-    assert [phone.ask(at).status for _ in range(3)] == [202, 202, 429]
-    got = phone.ask(at)
-    assert got.problem == "rate" and got["bucket"] == "codes-number"
-    assert 500 < int(got.headers["Retry-After"]) <= 600
-    # Another verification of the number does not help, another number does.
-    again = Phone(phone.number, None)
-    assert again.begin(at).status == 429
+        result = call(address, "POST", "/v1/verification", {"number": number})
+        assert (result.status, result.problem) == (400, "bad-request"), number
+    phone = new_phone()
+    assert phone.start_verification(address).status == 202
+    assert [phone.request_code(address).status for _ in range(3)] == [202, 202, 429]
+    result = phone.request_code(address)
+    assert result.problem == "rate" and result["bucket"] == "codes-number"
+    assert 500 < int(result.headers["Retry-After"]) <= 600
+    # The limit is per number, so a new verification does not reset it.
+    duplicate = Phone(phone.number, None)
+    assert duplicate.start_verification(address).status == 429
 
 
-async def ends(device, code):
-    begun = time.monotonic()
+async def wait_closed(device, code):
+    """Waits for the connection to close with `code`. Returns the elapsed seconds."""
+    started = time.monotonic()
     with pytest.raises(Closed) as closed:
         await device.until(lambda: False)
     assert closed.value.code == code
-    return time.monotonic() - begun
+    return time.monotonic() - started
 
 
-def test_refresh_tokens(node, person):
-    at = node.address
-    phone = person().register(at)
-    first, following = phone.present, os.urandom(32)
-    said = phone.renewal(following)
-    assert call(at, "POST", "/v1/tokens/refresh", said).status == 200
-    assert call(at, "POST", "/v1/tokens/refresh", said).status == 200  # answer lost
-    phone.present = following
-    assert phone.refresh(at).status == 200
-    assert call(at, "GET", "/v1/account", token=phone.token).status == 200
-    # Who has the token and not the key gets nothing, and harms nobody.
-    other = person()
-    for wrong in (phone.renewal(b"x", key=other.auth), phone.renewal(b"x", first, other.auth),
-                  {**phone.renewal(b"x"), "device": 9},
-                  {**phone.renewal(b"x"), "account": "4f0c9a1be2d37715"}):
-        got = call(at, "POST", "/v1/tokens/refresh", wrong)
-        assert (got.status, got.problem) == (401, "token-invalid")
-    assert phone.refresh(at).status == 200
-    # Nor can he keep the device from its next token.
-    wrong = phone.renewal(b"x", key=other.auth)
+def test_refresh_tokens(node, new_phone):
+    address = node.address
+    phone = new_phone().register(address)
+    first, next_secret = phone.refresh_secret, os.urandom(32)
+    body = phone.refresh_body(next_secret)
+    assert call(address, "POST", "/v1/tokens/refresh", body).status == 200
+    assert call(address, "POST", "/v1/tokens/refresh", body).status == 200  # retry
+    phone.refresh_secret = next_secret
+    assert phone.refresh(address).status == 200
+    assert call(address, "GET", "/v1/account", token=phone.token).status == 200
+    # A stolen refresh secret is useless without the device key, and does not revoke the device.
+    other = new_phone()
+    for wrong in (phone.refresh_body(b"x", key=other.auth),
+                  phone.refresh_body(b"x", first, other.auth),
+                  {**phone.refresh_body(b"x"), "device": 9},
+                  {**phone.refresh_body(b"x"), "account": "4f0c9a1be2d37715"}):
+        result = call(address, "POST", "/v1/tokens/refresh", wrong)
+        assert (result.status, result.problem) == (401, "token-invalid")
+    assert phone.refresh(address).status == 200
+    # Nor can an attacker exhaust the device's rate limit.
+    wrong = phone.refresh_body(b"x", key=other.auth)
     for _ in range(70):
-        assert call(at, "POST", "/v1/tokens/refresh", wrong).status == 401
-    assert phone.refresh(at).status == 200
+        assert call(address, "POST", "/v1/tokens/refresh", wrong).status == 401
+    assert phone.refresh(address).status == 200
 
-    async def stolen():
-        device = await online(at, phone)
-        got = call(at, "POST", "/v1/tokens/refresh", phone.renewal(b"x", first))
-        assert (got.status, got.problem) == (403, "device-removed")
-        assert await ends(device, 4403) < 5 * SLOW
-    run(stolen())
-    assert phone.refresh(at).status == 401
-    assert call(at, "GET", "/v1/account", token=phone.token).problem == "device-removed"
+    async def reuse_old_secret():
+        device = await connect(address, phone)
+        result = call(address, "POST", "/v1/tokens/refresh", phone.refresh_body(b"x", first))
+        assert (result.status, result.problem) == (403, "device-removed")
+        assert await wait_closed(device, 4403) < 5 * SLOW
+    run(reuse_old_secret())
+    assert phone.refresh(address).status == 401
+    assert call(address, "GET", "/v1/account", token=phone.token).problem == "device-removed"
 
 
-def test_a_new_key_signs_and_nobody_is_logged_out(node, person):
-    at, phone = node.address, person().register(node.address)
+def test_token_key_rotation_keeps_devices_logged_in(node, new_phone):
+    address, phone = node.address, new_phone().register(node.address)
 
     def kids():
-        return [key["kid"] for key in call(at, "GET", "/.well-known/jwks.json")["keys"]]
+        return [key["kid"] for key in call(address, "GET", "/.well-known/jwks.json")["keys"]]
 
     def step(name):
         for args in (["token-keys", name, node.data / "token.key"], ["reload"]):
             subprocess.run([BUILD / "quipuctl", "--data", node.data, *args], check=True,
                            stdout=subprocess.DEVNULL)
 
-    def is_good(token):
-        return call(at, "GET", "/v1/account", token=token).status == 200
+    def is_accepted(token):
+        return call(address, "GET", "/v1/account", token=token).status == 200
 
     old, (first,) = phone.token, kids()
     step("add")
     assert kids()[0] == first and len(kids()) == 2
     second = kids()[1]
-    assert phone.refresh(at).status == 200 and signed_by(phone.token) == first
+    assert phone.refresh(address).status == 200 and signed_by(phone.token) == first
     step("switch")
     assert kids() == [second, first]
-    assert phone.refresh(at).status == 200 and signed_by(phone.token) == second
-    assert is_good(old) and is_good(phone.token)
+    assert phone.refresh(address).status == 200 and signed_by(phone.token) == second
+    assert is_accepted(old) and is_accepted(phone.token)
     step("retire")
     assert kids() == [second]
-    assert is_good(phone.token) and not is_good(old)
-    assert phone.refresh(at).status == 200
+    assert is_accepted(phone.token) and not is_accepted(old)
+    assert phone.refresh(address).status == 200
 
 
 def signed_by(token):
-    head = token.split(".")[0]
-    return json.loads(base64.urlsafe_b64decode(head + "=" * (-len(head) % 4)))["kid"]
+    header = token.split(".")[0]
+    return json.loads(base64.urlsafe_b64decode(header + "=" * (-len(header) % 4)))["kid"]
 
 
-def test_a_device_logs_out(node, person):
-    phone = person().register(node.address)
+def test_a_device_logs_out(node, new_phone):
+    phone = new_phone().register(node.address)
     assert phone.signed(node.address, "DELETE", "/v1/tokens").status == 204
     assert phone.signed(node.address, "DELETE", "/v1/tokens").problem == "device-removed"
     assert phone.refresh(node.address).status == 401
 
 
-def test_the_number_has_a_new_owner(node, person):
-    at = node.address
-    old, friend = person().register(at), person().register(at)
+def test_reregistration_replaces_the_old_device(node, new_phone):
+    address = node.address
+    old, friend = new_phone().register(address), new_phone().register(address)
     new = Phone(old.number, old.codes)
 
-    async def taken():
-        device, other = await online(at, old), await online(at, friend)
+    async def reregister():
+        device, other = await connect(address, old), await connect(address, friend)
         await other.send(old.account, b"for the old one")
         await device.wait_inbox(1)
-        new.register(at)
-        assert await ends(device, 4403) < 5 * SLOW
-        await other.send(old.account, b"for whoever it is")
+        new.register(address)
+        assert await wait_closed(device, 4403) < 5 * SLOW
+        await other.send(old.account, b"for the new one")
         await other.close()
-    run(taken())
-    # Not even who had written.
-    before, after = call(at, "GET", "/v1/sync", token=new.token)["items"]
+    run(reregister())
+    # The new owner sees neither the body nor the sender of the earlier message.
+    before, after = call(address, "GET", "/v1/sync", token=new.token)["items"]
     assert before["flags"] == 16 and "body" not in before
     assert before["from"] == "0" * 16 and not before["time"]
     assert (after["from"], after["n"]) == (friend.account, 2)
     assert new.account == old.account and new.device != old.device
-    assert old.refresh(at).status == 401
-    assert old.join(at).problem == "superseded"
+    assert old.refresh(address).status == 401
+    assert old.create_account(address).problem == "superseded"
 
 
-def test_a_linked_device_cannot_replace_the_identity(node, person):
-    at = node.address
-    anna, thief = person().register(at), person()
+def test_a_linked_device_cannot_replace_the_identity(node, new_phone):
+    address = node.address
+    anna, thief = new_phone().register(address), new_phone()
     account = int(anna.account, 16)
-    keys, others = anna.keyring(), Keyring(account, [2])
+    keys, thief_keys = anna.keyring(), Keyring(account, [2])
 
     def publish(keyring, token):
-        return call(at, "PUT", "/v1/devices/list", {"list": text(keyring.list())}, token)
+        return call(address, "PUT", "/v1/devices/list", {"list": b64(keyring.list())}, token)
 
     assert publish(keys, anna.token).status == 200
-    link = f"/v1/devices/link/{thief.offer(at)}"
-    thief.device = anna.signed(at, "PUT", link, {"sealed": "AAAA"})["device"]
+    link = f"/v1/devices/link/{thief.request_link(address)}"
+    thief.device = anna.signed(address, "PUT", link, {"sealed": "AAAA"})["device"]
     thief.account = anna.account
-    assert thief.refresh(at).status == 200
-    assert anna.signed(at, "DELETE", "/v1/devices/1").status == 204
-    others.epoch, others.last = 1, keys.last
-    got = publish(others, thief.token)
-    assert (got.status, got.problem) == (409, "identity")
-    again = Phone(anna.number, anna.codes).register(at)
-    assert publish(again.keyring(keys), again.token).status == 200
+    assert thief.refresh(address).status == 200
+    assert anna.signed(address, "DELETE", "/v1/devices/1").status == 204
+    thief_keys.epoch, thief_keys.last = 1, keys.last
+    result = publish(thief_keys, thief.token)
+    assert (result.status, result.problem) == (409, "identity")
+    duplicate = Phone(anna.number, anna.codes).register(address)
+    assert publish(duplicate.keyring(keys), duplicate.token).status == 200
 
 
-def test_a_stolen_token_does_not_move_the_account(node, person):
-    """To a number of the thief's, who would register that, and be the account."""
-    at = node.address
-    anna, thief = person().register(at), person()
-    thief.verify(at)
-    path, form = "/v1/accounts/me/number", {"verification": thief.verification}
-    assert call(at, "PUT", path, form, anna.token).problem == "signature-required"
-    assert anna.move(at, thief.verification, thief.auth).problem == "signature"
-    assert thief.register(at).account != anna.account
+def test_stolen_token_cannot_change_the_number(node, new_phone):
+    """Otherwise the thief could register the new number and take over the account."""
+    address = node.address
+    anna, thief = new_phone().register(address), new_phone()
+    thief.verify(address)
+    path, body = "/v1/accounts/me/number", {"verification": thief.verification}
+    assert call(address, "PUT", path, body, anna.token).problem == "signature-required"
+    assert anna.change_number(address, thief.verification, thief.auth).problem == "signature"
+    assert thief.register(address).account != anna.account
 
 
-def test_registration_lock(node, person):
-    at = node.address
-    phone = person().register(at)
+def test_registration_lock(node, new_phone):
+    address = node.address
+    phone = new_phone().register(address)
     salt, lock = os.urandom(16), os.urandom(32)
     path = "/v1/accounts/me/lock"
-    assert phone.signed(at, "PUT", path, {"salt": text(salt), "lock": text(lock)}).status == 204
+    assert phone.signed(address, "PUT", path, {"salt": b64(salt), "lock": b64(lock)}).status == 204
     thief = Phone(phone.number, phone.codes)
-    thief.verify(at)
-    for more in ({}, {"lock": text(os.urandom(32))}, {"lock": text(salt * 2)}):
-        got = thief.join(at, **more)
-        assert (got.status, got.problem) == (423, "registration-lock")
-        assert got["salt"] == text(salt) and 600000 < got["wait"] <= 604800
-    assert phone.refresh(at).status == 200
-    assert thief.join(at, lock=text(lock)).status == 201
-    assert phone.signed(at, "PUT", path, {}).problem == "device-removed"
-    assert thief.signed(at, "PUT", path, {}).status == 204
+    thief.verify(address)
+    for extra in ({}, {"lock": b64(os.urandom(32))}, {"lock": b64(salt * 2)}):
+        result = thief.create_account(address, **extra)
+        assert (result.status, result.problem) == (423, "registration-lock")
+        assert result["salt"] == b64(salt) and 600000 < result["wait"] <= 604800
+    assert phone.refresh(address).status == 200
+    assert thief.create_account(address, lock=b64(lock)).status == 201
+    assert phone.signed(address, "PUT", path, {}).problem == "device-removed"
+    assert thief.signed(address, "PUT", path, {}).status == 204
 
 
-def test_linking(node, person):
-    at = node.address
-    phone, tablet, stranger = person().register(at), person(), person().register(at)
-    link = f"/v1/devices/link/{tablet.offer(at)}"
-    seen = call(at, "GET", link)
-    assert {name: seen[name] for name in tablet.keys} == tablet.keys
-    assert "account" not in seen.body
-    assert call(at, "PUT", link, {}).status == 401
-    number = phone.signed(at, "PUT", link, {})["device"]
-    assert stranger.signed(at, "PUT", link, {"sealed": "AAAA"}).status == 404
-    assert "account" not in call(at, "GET", link).body
+def test_device_linking(node, new_phone):
+    address = node.address
+    phone, tablet = new_phone().register(address), new_phone()
+    outsider = new_phone().register(address)
+    link = f"/v1/devices/link/{tablet.request_link(address)}"
+    link_state = call(address, "GET", link)
+    assert {name: link_state[name] for name in tablet.keys} == tablet.keys
+    assert "account" not in link_state.body
+    assert call(address, "PUT", link, {}).status == 401
+    number = phone.signed(address, "PUT", link, {})["device"]
+    assert outsider.signed(address, "PUT", link, {"sealed": "AAAA"}).status == 404
+    assert "account" not in call(address, "GET", link).body
     for _ in range(2):
-        got = phone.signed(at, "PUT", link, {"sealed": text(b"for you")})
-        assert got.status == 200 and got["device"] == number
-    assert phone.signed(at, "PUT", link, {"sealed": "AAAA"}).status == 409
-    seen = call(at, "GET", link + "?wait=20")
-    assert (seen["account"], seen["device"]) == (phone.account, number)
-    assert seen["sealed"] == text(b"for you")
-    tablet.account, tablet.device = seen["account"], seen["device"]
-    assert tablet.refresh(at).status == 200
-    assert call(at, "GET", "/v1/account", token=tablet.token)["devices"] == [1, number]
-    # It lets nobody in, and does not end the account.
-    link = f"/v1/devices/link/{person().offer(at)}"
-    assert tablet.signed(at, "PUT", link, {}).problem == "forbidden"
-    assert tablet.signed(at, "DELETE", "/v1/accounts/me").problem == "forbidden"
-    assert tablet.signed(at, "PUT", "/v1/accounts/me/lock", {}).status == 403
+        result = phone.signed(address, "PUT", link, {"sealed": b64(b"for you")})
+        assert result.status == 200 and result["device"] == number
+    assert phone.signed(address, "PUT", link, {"sealed": "AAAA"}).status == 409
+    link_state = call(address, "GET", link + "?wait=20")
+    assert (link_state["account"], link_state["device"]) == (phone.account, number)
+    assert link_state["sealed"] == b64(b"for you")
+    tablet.account, tablet.device = link_state["account"], link_state["device"]
+    assert tablet.refresh(address).status == 200
+    assert call(address, "GET", "/v1/account", token=tablet.token)["devices"] == [1, number]
+    # A linked device cannot link other devices, delete the account or set the lock.
+    link = f"/v1/devices/link/{new_phone().request_link(address)}"
+    assert tablet.signed(address, "PUT", link, {}).problem == "forbidden"
+    assert tablet.signed(address, "DELETE", "/v1/accounts/me").problem == "forbidden"
+    assert tablet.signed(address, "PUT", "/v1/accounts/me/lock", {}).status == 403
 
 
-def test_another_number(node, person):
-    at = node.address
-    phone, other = person().register(at), person().register(at)
-    new = person()
+def test_number_change(node, new_phone):
+    address = node.address
+    phone, other = new_phone().register(address), new_phone().register(address)
+    new = new_phone()
 
     def move(verification):
-        return phone.move(at, verification)
+        return phone.change_number(address, verification)
     assert move("nonsense").status == 404
-    new.begin(at)
+    new.start_verification(address)
     assert move(new.verification).problem == "not-verified"
-    again = Phone(other.number, other.codes)
-    again.verify(at)
-    assert move(again.verification).problem == "exists"
-    new.verify(at)
+    duplicate = Phone(other.number, other.codes)
+    duplicate.verify(address)
+    assert move(duplicate.verification).problem == "exists"
+    new.verify(address)
     for _ in range(2):
         assert move(new.verification).status == 204
-    assert call(at, "GET", "/v1/account", token=phone.token).status == 200
-    # The old number is free, the new one leads to the account.
-    assert Phone(phone.number, phone.codes).register(at).account != phone.account
-    assert Phone(new.number, new.codes).register(at).account == phone.account
+    assert call(address, "GET", "/v1/account", token=phone.token).status == 200
+    # The old number is free again, and the new one resolves to the account.
+    assert Phone(phone.number, phone.codes).register(address).account != phone.account
+    assert Phone(new.number, new.codes).register(address).account == phone.account
 
 
-def test_the_end_of_an_account(node, person):
-    at = node.address
-    phone = person().register(at)
-    assert phone.signed(at, "DELETE", "/v1/accounts/me").status == 204
-    assert phone.signed(at, "DELETE", "/v1/accounts/me").status == 403
-    assert phone.refresh(at).status == 401
-    again = Phone(phone.number, phone.codes).register(at)
-    assert again.account != phone.account
-    # An operator erases by id and knows no number.
-    node.admin("account-erase", account=again.account)
-    last = Phone(phone.number, phone.codes).register(at)
-    assert last.account not in (phone.account, again.account)
+def test_account_deletion_frees_the_number(node, new_phone):
+    address = node.address
+    phone = new_phone().register(address)
+    assert phone.signed(address, "DELETE", "/v1/accounts/me").status == 204
+    assert phone.signed(address, "DELETE", "/v1/accounts/me").status == 403
+    assert phone.refresh(address).status == 401
+    duplicate = Phone(phone.number, phone.codes).register(address)
+    assert duplicate.account != phone.account
+    # An operator erases an account by ID, without knowing its number.
+    node.admin("account-erase", account=duplicate.account)
+    last = Phone(phone.number, phone.codes).register(address)
+    assert last.account not in (phone.account, duplicate.account)
 
 
-def test_what_is_malformed(node, person):
-    at = node.address
-    phone, other = person(), person()
-    phone.verify(at)
-    other.begin(at)
-    good = phone.form()
+def test_malformed_requests_are_rejected(node, new_phone):
+    address = node.address
+    phone, other = new_phone(), new_phone()
+    phone.verify(address)
+    other.start_verification(address)
+    good = phone.registration_body()
     for name in good:
         for wrong in (None, 7, "", "=", good[name][:-1], good[name] + "A", "A" * 43,
                       ["x"], "\u00e5"):
-            got = call(at, "POST", "/v1/accounts", {**good, name: wrong})
-            assert got.status in (400, 404), (name, wrong, got)
-        got = call(at, "POST", "/v1/accounts", {k: good[k] for k in good if k != name})
-        assert got.status == 400, (name, got)
+            result = call(address, "POST", "/v1/accounts", {**good, name: wrong})
+            assert result.status in (400, 404), (name, wrong, result)
+        result = call(address, "POST", "/v1/accounts", {k: good[k] for k in good if k != name})
+        assert result.status == 400, (name, result)
     for body in (b"", b"[]", b"{", b'{"a":1,"a":1}', b"\xff", b"null"):
-        assert call(at, "POST", "/v1/accounts", body).status == 400, body
-        assert call(at, "POST", "/v1/tokens/refresh", body).status == 400, body
-    # Somebody else's verification is worth nothing with this one's code.
-    assert call(at, "POST", "/v1/accounts",
+        assert call(address, "POST", "/v1/accounts", body).status == 400, body
+        assert call(address, "POST", "/v1/tokens/refresh", body).status == 400, body
+    # Verifying one number does not verify another.
+    assert call(address, "POST", "/v1/accounts",
                 {**good, "verification": other.verification}).problem == "not-verified"
-    assert other.say(at, "12345").status == 400
+    assert other.submit_code(address, "12345").status == 400
     for path in ("x", "A" * 54, other.verification[:-1], other.verification + "A"):
-        assert call(at, "PUT", f"/v1/verification/{path}/code",
+        assert call(address, "PUT", f"/v1/verification/{path}/code",
                     {"code": "123456"}).status == 404
-    assert call(at, "GET", "/v1/devices/link/AAAAAAAAAAAAAAAAAAAAAA").status == 404
-    # A token for one thing is none for another.
-    assert call(at, "GET", "/v1/account", token=phone.verification).status == 401
-    assert call(at, "GET", "/v1/account", token=good["refresh"]).status == 401
-    assert phone.join(at).status == 201
+    assert call(address, "GET", "/v1/devices/link/AAAAAAAAAAAAAAAAAAAAAA").status == 404
+    # Neither a verification token nor a refresh hash is accepted as an access token.
+    assert call(address, "GET", "/v1/account", token=phone.verification).status == 401
+    assert call(address, "GET", "/v1/account", token=good["refresh"]).status == 401
+    assert phone.create_account(address).status == 201
 
 
-def test_killed_in_the_middle(folder):
-    """Each step stands on what the one before has left on disk."""
-    node = Node(folder / "data", ["registration.provider=log"]).start()
-    phone = Phone("+46 70 111 22 33", codes_of(node))
+def test_registration_survives_restarts(work_dir):
+    """The node is killed after each step, so each step must be durable."""
+    node = Node(work_dir / "data", ["registration.provider=log"]).start()
+    phone = Phone("+46 70 111 22 33", code_reader(node))
 
-    def again():
+    def restart():
         node.kill()
         node.start()
     try:
-        assert phone.begin(node.address).status == 202
-        again()
+        assert phone.start_verification(node.address).status == 202
+        restart()
         code = phone.codes(phone.number)
-        assert phone.say(node.address, code).status == 200
-        again()
-        assert phone.join(node.address).status == 201
+        assert phone.submit_code(node.address, code).status == 200
+        restart()
+        assert phone.create_account(node.address).status == 201
         before = phone.account, phone.device
-        again()
-        assert phone.join(node.address).status == 201
+        restart()
+        assert phone.create_account(node.address).status == 201
         assert (phone.account, phone.device) == before
         assert phone.refresh(node.address).status == 200
     finally:
         node.finish()
 
 
-def test_any_gateway_of_a_cluster(folder):
-    settings = ["registration.provider=log", f"registration.key={folder}/number.key",
+def test_registration_steps_work_on_any_gateway(work_dir):
+    settings = ["registration.provider=log", f"registration.key={work_dir}/number.key",
                 "registration.allow_insecure_log=yes"]
     with Cluster(3, settings) as cluster:
         one, two, three = cluster.nodes.values()
-        phone = Phone("+46 70 111 22 33", codes_of(two))
+        phone = Phone("+46 70 111 22 33", code_reader(two))
         phone.verification = call(one.address, "POST", "/v1/verification",
                                   {"number": phone.number})["id"]
-        assert phone.ask(two.address).status == 202
-        assert phone.say(three.address, phone.codes(phone.number)).status == 200
-        assert phone.join(one.address).status == 201
+        assert phone.request_code(two.address).status == 202
+        assert phone.submit_code(three.address, phone.codes(phone.number)).status == 200
+        assert phone.create_account(one.address).status == 201
         one.kill()
         assert phone.refresh(two.address).status == 200
-        link = Phone(None, None).offer(three.address)
+        link = Phone(None, None).request_link(three.address)
         assert phone.signed(two.address, "PUT", f"/v1/devices/link/{link}", {})["device"] == 2
 
 
-def test_codes_in_a_log_are_for_this_machine(folder):
-    node = Node(folder / "data", ["registration.provider=log", "gateway.insecure=yes",
-                                  "gateway.listen=0.0.0.0:0"],
+def test_log_provider_requires_a_loopback_listener(work_dir):
+    node = Node(work_dir / "data", ["registration.provider=log", "gateway.insecure=yes",
+                                    "gateway.listen=0.0.0.0:0"],
                 args=["--listen", "0.0.0.0:0"])
     with pytest.raises(AssertionError, match="registration.allow_insecure_log"):
         node.start()

@@ -1,4 +1,4 @@
-"""The operators' door: every verb, its refusals, and answers in order."""
+"""Tests the admin socket: its basic commands, their errors, pipelining and limits."""
 
 import json
 import os
@@ -13,17 +13,17 @@ from lib.server import Admin, AdminError, Node, until
 
 @pytest.fixture
 def admin(node):
-    with Admin(node.data) as made:
-        yield made
+    with Admin(node.data) as result:
+        yield result
 
 
-def error_of(admin, verb, **members):
+def error_of(admin, command, **fields):
     with pytest.raises(AdminError) as e:
-        admin(verb, **members)
+        admin(command, **fields)
     return e.value.error
 
 
-def test_only_the_owner_may_use_it(node):
+def test_socket_is_accessible_only_to_its_owner(node):
     mode = os.stat(node.data / "admin.sock").st_mode
     assert stat.S_ISSOCK(mode) and stat.S_IMODE(mode) == 0o600
 
@@ -69,9 +69,9 @@ def test_accounts_and_devices(admin):
     account = admin("account-add")["id"]
     assert len(account) == 16 and int(account, 16) >> 63 == 0
     assert error_of(admin, "account-add", id=account) == "exists"
-    seen = admin("account", account=account)
-    assert seen["n_devices"] == 0 and seen["devices"] == []
-    assert seen["end"] == 0 and seen["oldest"] == 1
+    info = admin("account", account=account)
+    assert info["n_devices"] == 0 and info["devices"] == []
+    assert info["end"] == 0 and info["oldest"] == 1
     for i in range(1, 7):
         added = admin("device-add", account=account)
         assert added["device"] == i and added["epoch"] == 1
@@ -80,42 +80,42 @@ def test_accounts_and_devices(admin):
     assert error_of(admin, "device-remove", account=account,
                     device=2) == "not-found"
     assert admin("account", account=account)["devices"] == [1, 3, 4, 5, 6]
-    # Numbers are never used twice.
+    # Device numbers are never reused.
     assert admin("device-add", account=account)["device"] == 7
-    # Nor do they end anywhere.
+    # They keep increasing beyond the limit on simultaneous devices.
     for number in range(7, 40):
         admin("device-remove", account=account, device=number)
         assert admin("device-add", account=account)["device"] == number + 1
     assert admin("account", account=account)["devices"] == [1, 3, 4, 5, 6, 40]
 
 
-def test_an_id_of_ones_own_choice(admin):
+def test_account_add_with_an_explicit_id(admin):
     own = f"{int.from_bytes(os.urandom(8), 'big') >> 1 | 1:016x}"
     assert admin("account-add", id=own)["id"] == own
     for bad in ("0" * 16, "f" * 16, "1234", own.upper() + "X", 5, None, ""):
         assert error_of(admin, "account-add", id=bad) == "bad-request"
 
 
-def test_who_is_not_there_is_not_found(admin):
-    nobody = "00000000deadbeef"
-    for verb, more in (("account", {}), ("device-add", {}),
-                       ("device-remove", {"device": 1}),
-                       ("token", {"device": 1})):
-        assert error_of(admin, verb, account=nobody, **more) == "not-found"
+def test_unknown_account_is_not_found(admin):
+    unknown = "00000000deadbeef"
+    for command, extra in (("account", {}), ("device-add", {}),
+                           ("device-remove", {"device": 1}),
+                           ("token", {"device": 1})):
+        assert error_of(admin, command, account=unknown, **extra) == "not-found"
 
 
 def test_tokens(admin):
     account = admin("account-add")["id"]
     device = admin("device-add", account=account)["device"]
-    made = admin("token", account=account, device=device, ttl=60)
-    assert made["token"].count(".") == 2
+    result = admin("token", account=account, device=device, ttl=60)
+    assert result["token"].count(".") == 2
     other = admin("token", account=account, device=device, epoch=1)
-    assert other["token"] != made["token"]
-    assert 500 < other["expires_s"] - made["expires_s"] < 560
+    assert other["token"] != result["token"]
+    assert 500 < other["expires_s"] - result["expires_s"] < 560
     for bad in ({"device": 0}, {"device": "1"}, {"ttl": 0}, {"ttl": 1 << 40},
                 {"ttl": "x"}, {"epoch": -1}, {"account": "x"}):
-        members = {"account": account, "device": device, **bad}
-        assert error_of(admin, "token", **members) == "bad-request"
+        fields = {"account": account, "device": device, **bad}
+        assert error_of(admin, "token", **fields) == "bad-request"
     assert error_of(admin, "token", account=account, device=9) == "not-found"
 
 
@@ -139,16 +139,16 @@ def test_transfer_needs_another_node(admin):
     b"", b"nope", b"[]", b'"status"', b"{}", b'{"command":1}', b'{"command":"fly"}',
     b'{"command":"status","command":"status"}', b'{"command":"status"', b"\xff\xfe",
     b'{"command":"status\0"}'])
-def test_a_bad_line_is_answered_and_the_next_one_too(admin, line):
-    answer = admin.raw(line)
-    assert answer["ok"] is False and answer["error"] == "bad-request"
-    assert answer["detail"]
+def test_malformed_request_leaves_the_connection_usable(admin, line):
+    response = admin.raw(line)
+    assert response["ok"] is False and response["error"] == "bad-request"
+    assert response["detail"]
     assert admin("status")["ok"]
 
 
-def test_answers_keep_the_order_of_requests(admin):
+def test_responses_keep_the_order_of_requests(admin):
     account = admin("account-add")["id"]
-    # Those that wait for the log among those that do not.
+    # Mix commands that wait for a Raft commit with commands that complete immediately.
     lines, want = [], []
     for i in range(200):
         if i % 3 == 0:
@@ -168,28 +168,28 @@ def test_answers_keep_the_order_of_requests(admin):
     writer = threading.Thread(target=write)
     writer.start()
     for name in want:
-        answer = json.loads(admin.file.readline())
-        assert answer["ok"] and name in answer
+        response = json.loads(admin.file.readline())
+        assert response["ok"] and name in response
     writer.join()
 
 
-def test_what_was_asked_before_the_end_is_answered(node):
+def test_pending_requests_complete_after_half_close(node):
     with Admin(node.data) as admin:
         admin.file.write(b'{"command":"account-add"}\n' * 20)
         admin.file.flush()
         admin.sock.shutdown(socket.SHUT_WR)
-        answers = [json.loads(line) for line in admin.file]
-        assert len(answers) == 20 and all(a["ok"] for a in answers)
+        responses = [json.loads(line) for line in admin.file]
+        assert len(responses) == 20 and all(a["ok"] for a in responses)
 
 
-def test_who_does_not_read_is_not_read(admin):
+def test_client_that_does_not_read_gets_backpressure(admin):
     line = b'{"command":"status","x":"%s"}\n' % (b"x" * 1000)
     admin.sock.settimeout(2)
     with pytest.raises(TimeoutError):
         admin.sock.sendall(line * 4000)
 
 
-def test_a_line_too_long_ends_the_connection(node, admin):
+def test_overlong_request_closes_the_connection(node, admin):
     admin.file.write(b"x" * 5000)
     admin.file.flush()
     assert json.loads(admin.file.readline())["error"] == "bad-request"
@@ -201,33 +201,33 @@ def test_a_line_too_long_ends_the_connection(node, admin):
         assert other("status")["ok"]
 
 
-def test_connections_have_a_number(node):
-    taken = []
+def test_number_of_connections_is_limited(node):
+    connections = []
     try:
         for _ in range(20):
-            taken.append(Admin(node.data))
-        good = 0
-        for admin in taken:
+            connections.append(Admin(node.data))
+        accepted = 0
+        for admin in connections:
             try:
-                good += admin("status")["ok"]
+                accepted += admin("status")["ok"]
             except (json.JSONDecodeError, OSError):
                 pass
-        assert 10 <= good <= 16
+        assert 10 <= accepted <= 16
     finally:
-        for admin in taken:
+        for admin in connections:
             admin.close()
 
-    def free():
+    def can_connect():
         try:
             with Admin(node.data) as other:
                 return other("status")["ok"]
         except (json.JSONDecodeError, OSError):
             return False
-    until(free, "connections given back")
+    until(can_connect, "a free connection slot")
 
 
-def test_a_long_folder_has_its_socket_too(folder):
-    deep = folder / ("d" * 100) / ("e" * 100)
+def test_socket_works_in_a_data_directory_with_a_long_path(work_dir):
+    deep = work_dir / ("d" * 100) / ("e" * 100)
     deep.mkdir(parents=True)
     node = Node(deep / "data").start()
     try:

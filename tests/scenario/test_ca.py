@@ -1,5 +1,8 @@
-"""quipuctl ca, and certificates that are read again while everything runs: what is
-made, who is let in, a rotation to a new CA under load, and files that are no good."""
+"""Tests `quipuctl ca` and certificate reloading.
+
+Covers the generated files, peer authentication, rotation to a new CA under load, and reloading
+of invalid files.
+"""
 
 import asyncio
 import datetime
@@ -18,23 +21,23 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from lib.checked import BUILD, WAIT_S
-from lib.device import people
+from lib.testenv import BUILD, WAIT_S
+from lib.device import new_accounts
 from lib.server import AdminError, Cluster, Node, until
-from test_cluster import Sender, assert_complete, inbox_of
+from test_cluster import Sender, assert_complete, read_inbox
 
 QUIPUCTL = BUILD / "quipuctl"
 
 
-def ca(folder, *args, fails=None):
-    """quipuctl ca; `fails`: a part of what it must say."""
-    done = subprocess.run([QUIPUCTL, "ca", *map(str, args), "--dir", folder],
-                          capture_output=True, text=True, timeout=WAIT_S)
+def ca(work_dir, *args, fails=None):
+    """Runs `quipuctl ca`. With `fails`, expects a failure whose message contains that text."""
+    result = subprocess.run([QUIPUCTL, "ca", *map(str, args), "--dir", work_dir],
+                            capture_output=True, text=True, timeout=WAIT_S)
     if fails:
-        assert done.returncode in (1, 2) and fails in done.stderr, done
+        assert result.returncode in (1, 2) and fails in result.stderr, result
     else:
-        assert done.returncode == 0, done.stderr
-    return done.stdout
+        assert result.returncode == 0, result.stderr
+    return result.stdout
 
 
 def load(path):
@@ -53,15 +56,15 @@ def usages(cert):
     return set(cert.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value)
 
 
-def signed_by(cert, by):
-    by.public_key().verify(cert.signature, cert.tbs_certificate_bytes,
-                           ec.ECDSA(cert.signature_hash_algorithm))
+def signed_by(cert, issuer):
+    issuer.public_key().verify(cert.signature, cert.tbs_certificate_bytes,
+                               ec.ECDSA(cert.signature_hash_algorithm))
 
 
-# ---- files ------------------------------------------------------------------------
+# ---- generated files ---------------------------------------------------------------
 
-def test_what_is_made(folder):
-    pki = folder / "ca"
+def test_generated_certificates_and_file_modes(work_dir):
+    pki = work_dir / "ca"
     ca(pki, "init", "prod")
     ca(pki, "issue", "node", 7, "--days", 90)
     ca(pki, "issue", "gateway", "chat.example.com", "10.0.0.1", "::1")
@@ -92,8 +95,8 @@ def test_what_is_made(folder):
     assert all(c["key"] == "ok" for c in shown.values())
 
 
-def test_nothing_is_written_over(folder):
-    pki = folder / "ca"
+def test_existing_files_are_overwritten_only_with_force(work_dir):
+    pki = work_dir / "ca"
     ca(pki, "init", "prod")
     ca(pki, "issue", "node", 1)
     before = {p: p.read_bytes() for p in pki.iterdir()}
@@ -109,7 +112,7 @@ def test_nothing_is_written_over(folder):
     assert (pki / "node-1.crt").read_bytes() != before[pki / "node-1.crt"]
 
 
-@pytest.mark.parametrize("args, why", [
+@pytest.mark.parametrize("args, reason", [
     (("init",), "CLUSTER"),
     (("init", "a,CA:TRUE"), "letters"),
     (("issue", "node", "0"), "1 to 63"),
@@ -122,36 +125,36 @@ def test_nothing_is_written_over(folder):
     (("rotate", "finish"), "begin and switch steps first"),
     (("rotate",), "begin, switch and finish"),
 ])
-def test_refusals(folder, args, why):
-    ca(folder / "ca", "init", "prod")
-    files = sorted(folder.rglob("*"))
-    ca(folder / "ca", *args, fails=why)
-    assert sorted(folder.rglob("*")) == files
+def test_invalid_arguments_are_rejected(work_dir, args, reason):
+    ca(work_dir / "ca", "init", "prod")
+    files = sorted(work_dir.rglob("*"))
+    ca(work_dir / "ca", *args, fails=reason)
+    assert sorted(work_dir.rglob("*")) == files
 
 
-def test_without_a_ca(folder):
-    ca(folder / "none", "issue", "node", 1, fails="ca.crt")
-    ca(folder / "none", "show", fails="none")
+def test_commands_fail_without_a_ca(work_dir):
+    ca(work_dir / "none", "issue", "node", 1, fails="ca.crt")
+    ca(work_dir / "none", "show", fails="none")
 
 
-# ---- a cluster with them -----------------------------------------------------------
+# ---- peer certificates -------------------------------------------------------------
 
 class Pki:
-    """The CA of a cluster, and the copying of its files to the nodes."""
+    """Creates a cluster's CA and distributes the certificates to the nodes."""
 
     def __init__(self, cluster):
-        self.cluster, self.dir = cluster, cluster.folder / "ca"
+        self.cluster, self.dir = cluster, cluster.dir / "ca"
         ca(self.dir, "init", "quipu")
         for n in cluster.nodes:
             ca(self.dir, "issue", "node", n)
             self.copy(n)
 
     def copy(self, n):
-        """What a node reads: its trust of its own, as on machines of their own."""
+        """Installs node n's files. Each node has its own trust bundle, as on separate hosts."""
         for name, to in (("bundle.crt", f"trust-{n}.crt"),
                          (f"node-{n}.crt", f"node-{n}.crt"),
                          (f"node-{n}.key", f"node-{n}.key")):
-            shutil.copy(self.dir / name, self.cluster.folder / to)
+            shutil.copy(self.dir / name, self.cluster.dir / to)
 
     def peer(self, n):
         for arg in self.cluster.nodes[n].args:
@@ -159,9 +162,12 @@ class Pki:
                 host, port = arg.split("=")[1].rsplit(":", 1)
                 return host, int(port)
 
-    def shake(self, n, cert, trust):
-        """A handshake with node n's peer port as `cert`: the serial it shows, or
-        None where it refuses.  TLS 1.3 tells a client of that with its first read."""
+    def handshake(self, n, cert, trust):
+        """Connects to node n's peer port with the client certificate `cert`.
+
+        Returns the serial number of the node's certificate, or None if the node rejects the
+        client. In TLS 1.3, a client sees the rejection only on its first read.
+        """
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.load_verify_locations(trust)
@@ -171,7 +177,7 @@ class Pki:
                 with context.wrap_socket(plain) as s:
                     serial = x509.load_der_x509_certificate(
                         s.getpeercert(True)).serial_number
-                    s.settimeout(0.3)   # who is let in hears nothing before hello
+                    s.settimeout(0.3)   # an accepted client gets no data before its hello
                     try:
                         s.recv(1)
                     except TimeoutError:
@@ -182,67 +188,69 @@ class Pki:
 
 
 def cluster_with_pki():
-    made = Cluster(settings=["gateway.send_timeout_ms=3s", "node.reload_s=0"])
-    pki = Pki(made)
-    for n, node in made.nodes.items():
-        node.args += ["--set", f"tls.ca={made.folder}/trust-{n}.crt"]
-    return made, pki
+    cluster = Cluster(settings=["gateway.send_timeout_ms=3s", "node.reload_s=0"])
+    pki = Pki(cluster)
+    for n, node in cluster.nodes.items():
+        node.args += ["--set", f"tls.ca={cluster.dir}/trust-{n}.crt"]
+    return cluster, pki
 
 
-def links_up(cluster):
+def wait_peers_connected(cluster):
     cluster.wait_ready()
     for node in cluster.running():
-        until(lambda n=node: all(p["up"] for p in n.admin("nodes")["nodes"]), "links")
+        until(lambda n=node: all(p["up"] for p in n.admin("nodes")["nodes"]), "peer connections")
 
 
-def test_a_rotation_without_a_stop(folder):
+def test_ca_rotation_under_load(work_dir):
     cluster, pki = cluster_with_pki()
 
-    def step(what, again=False):
-        """On one node after the other: files, reload, and new handshakes of that
-        node with others that have theirs, or not yet."""
-        if what:
-            ca(pki.dir, "rotate", what)
+    def step(phase, reissue=False):
+        """Runs a rotation phase, then updates and reloads one node at a time.
+
+        After each reload, the node must accept a peer that may not have been updated yet.
+        """
+        if phase:
+            ca(pki.dir, "rotate", phase)
         for n, node in cluster.nodes.items():
-            if again:
+            if reissue:
                 ca(pki.dir, "issue", "node", n, "--force")
             pki.copy(n)
-            serial = load(cluster.folder / f"node-{n}.crt").serial_number
+            serial = load(cluster.dir / f"node-{n}.crt").serial_number
             node.admin("reload")
             other = n % 3 + 1
-            assert pki.shake(n, cluster.folder / f"node-{other}",
-                             cluster.folder / f"trust-{other}.crt") == serial
-        links_up(cluster)
-        # Links that are new from one side, none of them from the other.
+            assert pki.handshake(n, cluster.dir / f"node-{other}",
+                                 cluster.dir / f"trust-{other}.crt") == serial
+        wait_peers_connected(cluster)
+        # Restart one node, so that its peer connections need new handshakes.
         cluster.nodes[2].kill()
         cluster.nodes[2].start(wait=False)
-        links_up(cluster)
+        wait_peers_connected(cluster)
 
     async def run():
-        (a,), (b,), (c,) = people(cluster.any(), 3)
+        (a,), (b,), (c,) = new_accounts(cluster.any(), 3)
         senders = [Sender(cluster, d, c) for d in (a, b)]
         for s in senders:
             s.start(4)
         for s in senders:
-            await s.more(20)
-        first = cluster.folder / "first"
-        for end in "crt", "key":
-            shutil.copy(pki.dir / f"node-3.{end}", first.with_suffix(f".{end}"))
+            await s.wait_acks(20)
+        first = cluster.dir / "first"
+        for suffix in "crt", "key":
+            shutil.copy(pki.dir / f"node-3.{suffix}", first.with_suffix(f".{suffix}"))
         await asyncio.to_thread(step, "begin")
         await asyncio.to_thread(ca, pki.dir, "rotate", "finish", fails="begin")
         await asyncio.to_thread(ca, pki.dir, "rotate", "switch")
         await asyncio.to_thread(ca, pki.dir, "rotate", "finish", fails="old CA")
         await asyncio.to_thread(step, None, True)
-        trust = cluster.folder / "trust-1.crt"
-        # The old CA is good until the end of it, and not a handshake longer.
-        assert pki.shake(1, first, trust)
+        trust = cluster.dir / "trust-1.crt"
+        # The old CA is trusted until the "finish" phase, and not afterwards.
+        assert pki.handshake(1, first, trust)
         await asyncio.to_thread(step, "finish")
-        assert pki.shake(1, first, trust) is None
+        assert pki.handshake(1, first, trust) is None
         for s in senders:
-            await s.more(20)
+            await s.wait_acks(20)
         for s in senders:
             await s.finish()
-        assert_complete(senders, await inbox_of(
+        assert_complete(senders, await read_inbox(
             cluster, c, sum(len(s.acked) for s in senders)))
 
     with cluster:
@@ -253,110 +261,110 @@ def metric(node, name):
     return node.admin("stats")["stats"][name]
 
 
-def test_bad_files_change_nothing():
+def test_failed_reload_keeps_the_old_certificates():
     cluster, pki = cluster_with_pki()
     with cluster:
-        links_up(cluster)
-        node, cert = cluster.nodes[1], cluster.folder / "node-1.crt"
-        good = {p: p.read_bytes() for p in (cert, cluster.folder / "node-1.key",
-                                            cluster.folder / "trust-1.crt")}
-        as2 = cluster.folder / "node-2", cluster.folder / "trust-2.crt"
+        wait_peers_connected(cluster)
+        node, cert = cluster.nodes[1], cluster.dir / "node-1.crt"
+        good = {p: p.read_bytes() for p in (cert, cluster.dir / "node-1.key",
+                                            cluster.dir / "trust-1.crt")}
+        as_node_2 = cluster.dir / "node-2", cluster.dir / "trust-2.crt"
         serial = load(cert).serial_number
-        other = folder_ca(cluster.folder / "other")
-        for path, content, why in (
+        other = init_ca(cluster.dir / "other")
+        for path, content, reason in (
                 (cert, b"", "node-1.crt"),
                 (cert, (pki.dir / "node-2.crt").read_bytes(), "node-1.key"),
-                (cluster.folder / "node-1.key", b"x", "node-1.key"),
-                (cluster.folder / "trust-1.crt", b"x", "trust-1.crt"),
-                (cluster.folder / "trust-1.crt", (other / "ca.crt").read_bytes(),
+                (cluster.dir / "node-1.key", b"x", "node-1.key"),
+                (cluster.dir / "trust-1.crt", b"x", "trust-1.crt"),
+                (cluster.dir / "trust-1.crt", (other / "ca.crt").read_bytes(),
                  "issuer")):
             path.write_bytes(content)
-            with pytest.raises(AdminError, match=why) as refused:
+            with pytest.raises(AdminError, match=reason) as refused:
                 node.admin("reload")
             assert refused.value.error == "rejected"
-            assert pki.shake(1, *as2) == serial
+            assert pki.handshake(1, *as_node_2) == serial
             path.write_bytes(good[path])
         cert.unlink()
         node.process.process.send_signal(signal.SIGHUP)
         node.process.wait_line(r"event=certs_reload_failed reason=.*node-1\.crt.*No such file")
         assert metric(node, "cert_reloads_failed") == 6
         assert metric(node, "cert_reloads") == 0
-        # Another node's certificate with its own key: good for TLS, but not for us.
-        for end in "crt", "key":
-            shutil.copy(pki.dir / f"node-2.{end}", cluster.folder / f"node-1.{end}")
+        # Another node's certificate and key are valid for TLS but have the wrong node ID.
+        for suffix in "crt", "key":
+            shutil.copy(pki.dir / f"node-2.{suffix}", cluster.dir / f"node-1.{suffix}")
         with pytest.raises(AdminError, match="is for node-2"):
             node.admin("reload")
         ca(pki.dir, "issue", "node", 1, "--force", "--days", 20)
         pki.copy(1)
         node.process.process.send_signal(signal.SIGHUP)
         node.process.wait_line("event=certs_reloaded peer_expires=[1-9]")
-        assert pki.shake(1, *as2) == load(cert).serial_number != serial
+        assert pki.handshake(1, *as_node_2) == load(cert).serial_number != serial
         assert 19 * 86400 < metric(node, "peer_cert_seconds") <= 20 * 86400
         assert metric(node, "gateway_cert_seconds") == 0
-        links_up(cluster)
+        wait_peers_connected(cluster)
 
 
-def folder_ca(path):
+def init_ca(path):
     ca(path, "init", "quipu")
     return path
 
 
-def test_strangers_are_not_let_in():
-    """Another CA; our CA, but the certificate of a gateway."""
+def test_untrusted_peers_are_rejected():
+    """Tries a certificate from another CA, and a gateway certificate from the cluster's CA."""
     cluster, pki = cluster_with_pki()
     with cluster:
-        links_up(cluster)
-        other = folder_ca(cluster.folder / "other")
+        wait_peers_connected(cluster)
+        other = init_ca(cluster.dir / "other")
         ca(other, "issue", "node", 2)
         ca(pki.dir, "issue", "gateway", "localhost")
-        trust = cluster.folder / "trust-2.crt"
-        assert pki.shake(1, cluster.folder / "node-2", trust)
+        trust = cluster.dir / "trust-2.crt"
+        assert pki.handshake(1, cluster.dir / "node-2", trust)
 
-        def refused(cert, why):
-            """In the log too, which has a line a second for all strangers."""
-            assert pki.shake(1, cert, trust) is None
-            return re.search(f"event=peer_rejected .*{why}", cluster.nodes[1].process.log)
-        until(lambda: refused(other / "node-2", "issuer"), "another CA's is refused")
-        until(lambda: refused(pki.dir / "gateway", "purpose"), "a gateway's is refused")
+        def refused(cert, reason):
+            """Also checks the log. It is limited to one rejection per second, so callers poll."""
+            assert pki.handshake(1, cert, trust) is None
+            return re.search(f"event=peer_rejected .*{reason}", cluster.nodes[1].process.log)
+        until(lambda: refused(other / "node-2", "issuer"), "rejection of the other CA")
+        until(lambda: refused(pki.dir / "gateway", "purpose"), "rejection of the gateway cert")
 
 
-# ---- what clients see ---------------------------------------------------------------
+# ---- gateway certificate -----------------------------------------------------------
 
-def test_the_gateway_reads_its_certificate_again(folder):
-    pki = folder / "ca"
+def test_gateway_reloads_its_certificate(work_dir):
+    pki = work_dir / "ca"
     ca(pki, "init", "web")
     ca(pki, "issue", "gateway", "localhost", "127.0.0.1", "--days", 30)
-    node = Node(folder / "data", [f"gateway.tls_cert={pki}/gateway.crt",
-                                  f"gateway.tls_key={pki}/gateway.key",
-                                  "node.reload_s=0"]).start()
+    node = Node(work_dir / "data", [f"gateway.tls_cert={pki}/gateway.crt",
+                                    f"gateway.tls_key={pki}/gateway.key",
+                                    "node.reload_s=0"]).start()
     context = ssl.create_default_context(cafile=str(pki / "ca.crt"))
 
-    def shown():
+    def served_serial():
         with socket.create_connection((node.host, node.port), WAIT_S) as plain:
             with context.wrap_socket(plain, server_hostname="localhost") as s:
                 return x509.load_der_x509_certificate(s.getpeercert(True)).serial_number
 
     async def run():
-        (a,), (b,) = people(node, 2)
+        (a,), (b,) = new_accounts(node, 2)
         for device in a, b:
             await device.connect(node.address, scheme="wss", ssl=context)
         before = load(pki / "gateway.crt").serial_number
-        assert await asyncio.to_thread(shown) == before
+        assert await asyncio.to_thread(served_serial) == before
         assert 29 * 86400 < metric(node, "gateway_cert_seconds") <= 30 * 86400
         ca(pki, "issue", "gateway", "localhost", "127.0.0.1", "--force", "--days", 60)
-        assert await asyncio.to_thread(shown) == before
-        done = subprocess.run([QUIPUCTL, "-d", node.data, "reload"],
-                              capture_output=True, text=True, timeout=WAIT_S)
-        assert done.returncode == 0 and "reloaded" in done.stdout, done
+        assert await asyncio.to_thread(served_serial) == before
+        result = subprocess.run([QUIPUCTL, "-d", node.data, "reload"],
+                                capture_output=True, text=True, timeout=WAIT_S)
+        assert result.returncode == 0 and "reloaded" in result.stdout, result
         after = load(pki / "gateway.crt").serial_number
-        assert after != before and await asyncio.to_thread(shown) == after
+        assert after != before and await asyncio.to_thread(served_serial) == after
         assert metric(node, "gateway_cert_seconds") > 59 * 86400
         (pki / "gateway.crt").write_text("no certificate")
-        done = subprocess.run([QUIPUCTL, "-d", node.data, "reload"],
-                              capture_output=True, text=True, timeout=WAIT_S)
-        assert done.returncode == 1 and "gateway.crt" in done.stderr, done
-        assert await asyncio.to_thread(shown) == after
-        # Who was connected all the while still is.
+        result = subprocess.run([QUIPUCTL, "-d", node.data, "reload"],
+                                capture_output=True, text=True, timeout=WAIT_S)
+        assert result.returncode == 1 and "gateway.crt" in result.stderr, result
+        assert await asyncio.to_thread(served_serial) == after
+        # Existing connections survive the reloads.
         await a.send(b.account, b"still here")
         await b.wait_inbox(1)
         for device in a, b:

@@ -1,5 +1,8 @@
-"""Three nodes, mutual TLS: kill -9 of any, of all, and nothing acknowledged is lost,
-doubled or out of order, on whichever gateway a device comes back."""
+"""Failover tests on a three-node cluster with mutual TLS.
+
+After SIGKILL of one node or of all nodes, no acknowledged message may be lost, duplicated or
+reordered, regardless of the gateway to which a device reconnects.
+"""
 
 import asyncio
 import os
@@ -10,14 +13,14 @@ import pytest
 import websockets
 
 from lib import wire
-from lib.checked import WAIT_S
-from lib.device import Closed, Refused, device_of, people
+from lib.testenv import WAIT_S
+from lib.device import Closed, RequestError, device_of, new_accounts
 from lib.server import AdminError, until
-from lib.waiting import soon
+from lib.waiting import until_async
 
-# What a client sees of a server that dies; all of it means: again, elsewhere.
-TROUBLE = (Closed, Refused, OSError, EOFError, asyncio.TimeoutError,
-           websockets.WebSocketException)
+# Errors that a client sees when a server dies. All of them mean: retry on another node.
+RETRYABLE = (Closed, RequestError, OSError, EOFError, asyncio.TimeoutError,
+             websockets.WebSocketException)
 
 
 def run(coroutine, timeout=4 * WAIT_S):
@@ -25,8 +28,8 @@ def run(coroutine, timeout=4 * WAIT_S):
 
 
 @pytest.fixture(autouse=True)
-def whole(cluster):
-    """Every test begins with three nodes that are ready."""
+def all_nodes_ready(cluster):
+    """Restarts the nodes that the previous test left stopped."""
     for node in cluster.nodes.values():
         if not node.process:
             node.start(wait=False)
@@ -41,7 +44,7 @@ def hex_id(device):
 
 
 class Sender:
-    """Sends one after the other, or a few at a time, and never gives up one."""
+    """Sends numbered messages in batches and retries each one until it is acknowledged."""
 
     def __init__(self, cluster, device, to):
         self.cluster = cluster
@@ -50,13 +53,13 @@ class Sender:
         self.acked = []
         self.dups = 0
         self.retries = 0
-        self.whys = []          # what each retry was for
+        self.retry_errors = []  # the error that caused each retry
         self.stopped = False
 
     async def connected(self):
-        await soon(self.connects, "a node that takes the device", 10 * WAIT_S)
+        await until_async(self.try_connect, "a node that accepts the connection", 10 * WAIT_S)
 
-    async def connects(self):
+    async def try_connect(self):
         running = self.cluster.running()
         if not running:
             return False
@@ -64,34 +67,34 @@ class Sender:
             await self.device.connect(random.choice(running).address,
                                       random.choice([wire.CBOR, wire.JSON]))
             return True
-        except TROUBLE:
-            await self.device.vanish()
+        except RETRYABLE:
+            await self.device.abort()
             return False
 
     async def deliver(self, sends):
-        """All of them, however often it takes; in order each time."""
-        open_sends = list(sends)
-        while open_sends:
+        """Retries the sends, in their original order, until all are acknowledged."""
+        pending = list(sends)
+        while pending:
             if not self.device.reader or self.device.closed:
-                await self.device.vanish()
+                await self.device.abort()
                 await self.connected()
-            answers = await asyncio.gather(
-                *[self.device.repeat(s) for s in open_sends],
+            responses = await asyncio.gather(
+                *[self.device.submit(s) for s in pending],
                 return_exceptions=True)
             left = []
-            for send, answer in zip(open_sends, answers):
-                if isinstance(answer, dict):
-                    self.dups += bool(answer.get("dup"))
-                    self.acked.append((answer["lamport"], send["body"]))
-                elif isinstance(answer, TROUBLE):
+            for send, response in zip(pending, responses):
+                if isinstance(response, dict):
+                    self.dups += bool(response.get("dup"))
+                    self.acked.append((response["lamport"], send["body"]))
+                elif isinstance(response, RETRYABLE):
                     left.append(send)
-                    self.whys.append(answer)
+                    self.retry_errors.append(response)
                 else:
-                    raise answer
+                    raise response
             self.retries += len(left)
-            open_sends = left
+            pending = left
 
-    async def go(self, batch=8):
+    async def send_loop(self, batch=8):
         i = 0
         while not self.stopped:
             sends = [self.device.compose(self.to.account,
@@ -102,12 +105,13 @@ class Sender:
         await self.device.close()
 
     def start(self, batch=8):
-        self.task = asyncio.ensure_future(self.go(batch))
+        self.task = asyncio.ensure_future(self.send_loop(batch))
 
-    async def more(self, n, timeout=2 * WAIT_S):
-        """Until n more sends are acked."""
+    async def wait_acks(self, n, timeout=2 * WAIT_S):
+        """Waits until n more sends are acknowledged."""
         want = len(self.acked) + n
-        await soon(lambda: len(self.acked) >= want or self.task.done(), f"{n} acks", timeout)
+        await until_async(lambda: len(self.acked) >= want or self.task.done(), f"{n} acks",
+                          timeout)
         if len(self.acked) < want:
             await self.task
 
@@ -119,24 +123,26 @@ class Sender:
         return [body for _, body in self.acked]
 
 
-async def inbox_of(cluster, device, n, node=None):
-    """Everything up to n, on some gateway; on a named one nothing is acknowledged,
-    so that it can be read again."""
+async def read_inbox(cluster, device, n, node=None):
+    """Reads the inbox up to number n from a random gateway, or from `node`.
+
+    With `node`, the records are not acknowledged, so they can be read again.
+    """
     device.cursor = None
     device.inbox.clear()
-    where = node or random.choice(cluster.running())
-    await device.connect(where.address, recv=node is None)
+    gateway = node or random.choice(cluster.running())
+    await device.connect(gateway.address, recv=node is None)
     await device.wait_inbox(n, 2 * WAIT_S)
     await device.close()
     return [device.inbox[i] for i in sorted(device.inbox)]
 
 
 def assert_complete(senders, inbox):
-    """Exactly once, each sender's in order, Lamport numbers rising along."""
+    """Asserts exactly-once delivery, per-sender order and increasing Lamport timestamps."""
     for sender in senders:
-        mine = [r for r in inbox if r["from"] == sender.device.account]
-        assert [r["body"] for r in mine] == sender.bodies()
-        lamports = [r["lamport"] for r in mine]
+        records = [r for r in inbox if r["from"] == sender.device.account]
+        assert [r["body"] for r in records] == sender.bodies()
+        lamports = [r["lamport"] for r in records]
         assert lamports == sorted(set(lamports))
         assert lamports == [lamport for lamport, _ in sender.acked]
     assert len(inbox) == sum(len(s.acked) for s in senders)
@@ -147,9 +153,9 @@ async def in_thread(function, *args):
                                                             *args)
 
 
-def test_people_on_different_gateways_talk(cluster):
-    async def talk():
-        (a,), (b,), (c,) = people(cluster.any(), 3)
+def test_messages_are_delivered_across_gateways(cluster):
+    async def scenario():
+        (a,), (b,), (c,) = new_accounts(cluster.any(), 3)
         for device, node in zip((a, b, c), cluster.nodes.values()):
             await device.connect(node.address)
         for one in (a, b, c):
@@ -159,22 +165,22 @@ def test_people_on_different_gateways_talk(cluster):
         for device in (a, b, c):
             await device.wait_inbox(2)
             await device.close()
-            assert device.twice == 0
-    run(talk())
+            assert device.duplicates == 0
+    run(scenario())
 
 
-def test_every_gateway_takes_every_token_and_shows_the_same(cluster):
-    async def talk():
-        (a,), (b,) = people(cluster.nodes[1], 2)
+def test_every_gateway_accepts_a_token_and_serves_the_same_inbox(cluster):
+    async def scenario():
+        (a,), (b,) = new_accounts(cluster.nodes[1], 2)
         await a.connect(cluster.nodes[2].address)
         for i in range(30):
             await a.send(b.account, b"%d" % i)
         await a.close()
         seen = []
         for node in cluster.nodes.values():
-            seen.append(await inbox_of(cluster, b, 30, node))
+            seen.append(await read_inbox(cluster, b, 30, node))
         assert seen[0] == seen[1] == seen[2]
-    run(talk())
+    run(scenario())
 
 
 def test_leaders_are_spread(cluster):
@@ -185,9 +191,9 @@ def test_leaders_are_spread(cluster):
     until(spread, "every node leads some shard")
 
 
-def test_leadership_is_handed_over_without_loss(cluster):
-    async def talk():
-        (a,), (b,) = people(cluster.any(), 2)
+def test_leadership_transfer_loses_nothing(cluster):
+    async def scenario():
+        (a,), (b,) = new_accounts(cluster.any(), 2)
         shard = cluster.shard_of(hex_id(b))
         sender = Sender(cluster, a, b)
         sender.start()
@@ -198,16 +204,16 @@ def test_leadership_is_handed_over_without_loss(cluster):
                 cluster.nodes[leader].admin("transfer", shard=shard, to=to)
             except AdminError as e:
                 assert e.error in ("busy", "no-leader")
-            await sender.more(20)
+            await sender.wait_acks(20)
         await sender.finish()
         assert sender.acked
-        assert_complete([sender], await inbox_of(cluster, b, len(sender.acked)))
-    run(talk())
+        assert_complete([sender], await read_inbox(cluster, b, len(sender.acked)))
+    run(scenario())
 
 
 def test_kill_of_the_leader_loses_nothing(cluster):
-    async def talk():
-        (a,), (c,), (b,) = people(cluster.any(), 3)
+    async def scenario():
+        (a,), (c,), (b,) = new_accounts(cluster.any(), 3)
         shard = cluster.shard_of(hex_id(b))
         senders = [Sender(cluster, a, b), Sender(cluster, c, b)]
         for s in senders:
@@ -215,26 +221,26 @@ def test_kill_of_the_leader_loses_nothing(cluster):
         for _ in range(3):
             leader = await in_thread(cluster.leader_of, shard)
             await in_thread(cluster.nodes[leader].kill)
-            # Acks come again although one of three is gone.
+            # Sends are acknowledged again while one node is down.
             for s in senders:
-                await s.more(50)
+                await s.wait_acks(50)
             await in_thread(cluster.nodes[leader].start, False)
             await in_thread(cluster.wait_ready)
         for s in senders:
             await s.finish()
-        inbox = await inbox_of(cluster, b, sum(len(s.acked) for s in senders))
+        inbox = await read_inbox(cluster, b, sum(len(s.acked) for s in senders))
         assert_complete(senders, inbox)
-    run(talk())
+    run(scenario())
 
 
 def test_kill_of_all_nodes_loses_nothing(cluster):
-    async def talk():
-        (a,), (b,) = people(cluster.any(), 2)
+    async def scenario():
+        (a,), (b,) = new_accounts(cluster.any(), 2)
         sender = Sender(cluster, a, b)
         sender.start(batch=16)
         for _ in range(2):
-            await sender.more(100)
-            # All at one moment, as when the room loses power.
+            await sender.wait_acks(100)
+            # Kill all nodes at the same moment, as a power failure would.
             for node in cluster.nodes.values():
                 node.process.process.send_signal(signal.SIGKILL)
             for node in cluster.nodes.values():
@@ -243,90 +249,90 @@ def test_kill_of_all_nodes_loses_nothing(cluster):
                 await in_thread(node.start, False)
             await in_thread(cluster.wait_ready)
         await sender.finish()
-        assert_complete([sender], await inbox_of(cluster, b, len(sender.acked)))
-    run(talk())
+        assert_complete([sender], await read_inbox(cluster, b, len(sender.acked)))
+    run(scenario())
 
 
-def test_a_device_comes_back_on_another_gateway(cluster):
-    async def talk():
-        (a,), (b,) = people(cluster.any(), 2)
+def test_device_resumes_on_another_gateway(cluster):
+    async def scenario():
+        (a,), (b,) = new_accounts(cluster.any(), 2)
         await a.connect(cluster.nodes[1].address)
         await b.connect(cluster.nodes[2].address)
         for i in range(40):
             await a.send(b.account, b"%d" % i)
         await b.wait_inbox(40)
         await in_thread(cluster.nodes[2].kill)
-        await b.vanish()
+        await b.abort()
         for i in range(40, 80):
             send = a.compose(b.account, b"%d" % i)
             for _ in range(100):
                 try:
-                    await a.repeat(send)
+                    await a.submit(send)
                     break
-                except Refused as e:
+                except RequestError as e:
                     assert e.name in ("unavailable", "no-leader", "busy")
         welcome = await b.connect(cluster.nodes[3].address)
         assert welcome["resumed"]
         await b.wait_inbox(80)
         assert b.bodies() == [b"%d" % i for i in range(80)]
-        assert b.twice == 0
+        assert b.duplicates == 0
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_client_killed_in_mid_send_doubles_nothing(cluster):
-    async def talk():
-        (a,), (b,) = people(cluster.any(), 2)
+def test_retry_after_client_crash_creates_no_duplicate(cluster):
+    async def scenario():
+        (a,), (b,) = new_accounts(cluster.any(), 2)
         for i in range(20):
             send = a.compose(b.account, b"%d" % i)
             await a.connect(random.choice(cluster.running()).address)
             await a.stream.put("send", id=99, **send)
-            for _ in range(random.randrange(100) * (i % 2)):  # at any step of its way
+            for _ in range(random.randrange(100) * (i % 2)):  # vary when the client dies
                 await asyncio.sleep(0)
-            await a.vanish()
+            await a.abort()
             await a.connect(random.choice(cluster.running()).address)
-            await a.repeat(send)
+            await a.submit(send)
             await a.close()
         await b.connect(cluster.any().address)
         await b.wait_inbox(20)
         assert b.bodies() == [b"%d" % i for i in range(20)]
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_two_of_three_gone_is_unavailable_and_not_wrong(cluster):
-    async def talk():
-        (a,), (b,) = people(cluster.any(), 2)
+def test_send_fails_without_quorum_and_succeeds_on_retry(cluster):
+    async def scenario():
+        (a,), (b,) = new_accounts(cluster.any(), 2)
         await a.connect(cluster.nodes[1].address)
         await a.send(b.account, b"before")
         for i in (2, 3):
             await in_thread(cluster.nodes[i].kill)
         send = a.compose(b.account, b"during")
-        with pytest.raises(Refused) as e:
-            await a.repeat(send)
+        with pytest.raises(RequestError) as e:
+            await a.submit(send)
         assert e.value.name == "unavailable"
         assert e.value.problem["outcome"] in ("none", "unknown")
         assert cluster.nodes[1].admin("status")["ready"] is False
         for i in (2, 3):
             await in_thread(cluster.nodes[i].start, False)
         await in_thread(cluster.wait_ready)
-        await a.repeat(send)
+        await a.submit(send)
         await a.send(b.account, b"after")
-        inbox = await inbox_of(cluster, b, 3)
+        inbox = await read_inbox(cluster, b, 3)
         assert [r["body"] for r in inbox] == [b"before", b"during", b"after"]
         await a.close()
-    run(talk())
+    run(scenario())
 
 
 def test_replicas_end_with_equal_logs(cluster):
-    async def talk():
-        (a,), (b,) = people(cluster.any(), 2)
+    async def scenario():
+        (a,), (b,) = new_accounts(cluster.any(), 2)
         await a.connect(cluster.any().address)
         for _ in range(50):
             await a.send(b.account, os.urandom(50))
         await a.close()
-    run(talk())
+    run(scenario())
 
     def equal():
         per_shard = {}
@@ -339,25 +345,25 @@ def test_replicas_end_with_equal_logs(cluster):
     until(equal, "the same Merkle roots on all nodes")
 
 
-def test_a_stop_hands_leaders_over(cluster):
-    async def talk():
-        (a,), (b,) = people(cluster.any(), 2)
+def test_graceful_stop_transfers_leadership(cluster):
+    async def scenario():
+        (a,), (b,) = new_accounts(cluster.any(), 2)
         sender = Sender(cluster, a, b)
         sender.start()
         for i in (1, 2, 3):
             log = await in_thread(cluster.nodes[i].stop)
             assert "event=stopped" in log
-            await sender.more(30)
+            await sender.wait_acks(30)
             await in_thread(cluster.nodes[i].start, False)
             await in_thread(cluster.wait_ready)
         await sender.finish()
-        assert_complete([sender], await inbox_of(cluster, b, len(sender.acked)))
-    run(talk())
+        assert_complete([sender], await read_inbox(cluster, b, len(sender.acked)))
+    run(scenario())
 
 
 def test_a_removed_device_is_refused_everywhere(cluster):
-    async def talk():
-        (a,), = people(cluster.nodes[1], 1)
+    async def scenario():
+        (a,), = new_accounts(cluster.nodes[1], 1)
         cluster.nodes[2].admin("device-remove", account=hex_id(a),
                                device=a.number)
         for node in cluster.nodes.values():
@@ -365,4 +371,4 @@ def test_a_removed_device_is_refused_everywhere(cluster):
             with pytest.raises(Closed) as e:
                 await other.connect(node.address)
             assert e.value.code == 4403
-    run(talk())
+    run(scenario())

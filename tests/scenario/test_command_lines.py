@@ -12,7 +12,7 @@ import subprocess
 
 import pytest
 
-from lib.checked import BUILD, ROOT, WAIT_S
+from lib.testenv import BUILD, ROOT, WAIT_S
 
 PROGRAMS = sorted(source.parent.name for source in ROOT.glob("tools/*/main.c"))
 OPTIONAL_PROGRAMS = ("quipu-image", "quipu-video")

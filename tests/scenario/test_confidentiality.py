@@ -1,5 +1,8 @@
-"""What people write is for them alone: the server's files, its log and all that went over
-the wire are searched for it."""
+"""Tests end-to-end encryption through the terminal client.
+
+The first test searches the server's files and all client traffic for the plaintext. The others
+cover local key protection, safety numbers, missing keys, edits and device linking.
+"""
 
 import json
 import os
@@ -10,20 +13,20 @@ import socket
 import subprocess
 import threading
 
-from lib.checked import WAIT_S
+from lib.testenv import WAIT_S
 from lib.server import Node, until
-from test_quipu import FIRST, QUIPU, People, ctl, run
+from test_quipu import FIRST_MESSAGE, QUIPU, Users, ctl, run
 
 SECRET = "the-cormorant-flies-at-noon"
 
 
 class Wiretap:
-    """A port in front of a server that keeps every byte of both directions."""
+    """A TCP proxy that records all bytes in both directions."""
 
     def __init__(self, address):
         host, port = address.rsplit(":", 1)
         self.target = (host, int(port))
-        self.heard = bytearray()
+        self.captured = bytearray()
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.address = "127.0.0.1:%d" % self.listener.getsockname()[1]
         threading.Thread(target=self.accept, daemon=True).start()
@@ -31,17 +34,17 @@ class Wiretap:
     def accept(self):
         while True:
             try:
-                one, _ = self.listener.accept()
+                client, _ = self.listener.accept()
             except OSError:
                 return
-            two = socket.create_connection(self.target)
-            for a, b in ((one, two), (two, one)):
-                threading.Thread(target=self.pass_on, args=(a, b), daemon=True).start()
+            server = socket.create_connection(self.target)
+            for a, b in ((client, server), (server, client)):
+                threading.Thread(target=self.forward, args=(a, b), daemon=True).start()
 
-    def pass_on(self, a, b):
+    def forward(self, a, b):
         try:
             while data := a.recv(65536):
-                self.heard += data
+                self.captured += data
                 b.sendall(data)
             b.shutdown(socket.SHUT_WR)
         except OSError:
@@ -51,186 +54,187 @@ class Wiretap:
         self.listener.close()
 
 
-def found_in(folder, needle):
-    return [path for path, _, names in os.walk(folder) for name in names
+def found_in(work_dir, needle):
+    return [path for path, _, names in os.walk(work_dir) for name in names
             if needle in open(os.path.join(path, name), "rb").read()]
 
 
-def test_nobody_but_the_two_can_read_it(fresh_node, folder):
+def test_plaintext_appears_neither_on_the_wire_nor_on_disk(fresh_node, work_dir):
     tap = Wiretap(fresh_node.address)
-    two = People(fresh_node, folder / "people", gateways=[f"ws://{tap.address}"])
-    alice = two.start("alice", "--json", "chat", "bob")
-    bob = two.start("bob", "--json", "chat", "alice")
+    users = Users(fresh_node, work_dir / "users", gateways=[f"ws://{tap.address}"])
+    alice = users.start("alice", "--json", "chat", "bob")
+    bob = users.start("bob", "--json", "chat", "alice")
     alice.type(SECRET)
-    bob.has(event="message", text=SECRET, encrypted=True)
+    bob.wait_event(event="message", text=SECRET, encrypted=True)
     bob.type(f"{SECRET}, really?")
-    alice.has(event="message", text=f"{SECRET}, really?", encrypted=True)
-    alice.has(event="ticks", text=SECRET, read=True)
+    alice.wait_event(event="message", text=f"{SECRET}, really?", encrypted=True)
+    alice.wait_event(event="ticks", text=SECRET, read=True)
     for program in (alice, bob):
         program.type("/quit")
         program.end()
     needle = SECRET.encode()
-    assert len(tap.heard) > 10000 and b"/v1/keys" in tap.heard
-    assert needle not in tap.heard
+    assert len(tap.captured) > 10000 and b"/v1/keys" in tap.captured
+    assert needle not in tap.captured
     fresh_node.stop()
     assert not found_in(fresh_node.data, needle)
-    # Nor in the people's own homes, which the key alone opens.
-    assert not found_in(two.home, needle)
-    (two.home / "bob" / "master.key").unlink()
-    said = two.json("bob", "history")
-    assert said and not any(SECRET in json.dumps(m) for m in said)
+    # The clients' own files are encrypted too, and unreadable without the master key.
+    assert not found_in(users.home, needle)
+    (users.home / "bob" / "master.key").unlink()
+    history = users.json("bob", "history")
+    assert history and not any(SECRET in json.dumps(m) for m in history)
     tap.close()
 
 
-def test_the_key_may_lie_behind_a_passphrase(node, folder, monkeypatch):
+def test_master_key_can_be_protected_by_a_passphrase(node, work_dir, monkeypatch):
     monkeypatch.setenv("QUIPU_PASSPHRASE", "correct horse")
-    two = People(node, folder / "people")
-    two.run("alice", "send", "bob", SECRET)
-    two.run("bob", "--sync", "-q", "follow")
+    users = Users(node, work_dir / "users")
+    users.run("alice", "send", "bob", SECRET)
+    users.run("bob", "--sync", "-q", "follow")
     monkeypatch.setenv("QUIPU_PASSPHRASE", "battery staple")
-    assert "QUIPU_PASSPHRASE" in two.run("bob", "history", want=1).stderr
+    assert "QUIPU_PASSPHRASE" in users.run("bob", "history", want=1).stderr
     monkeypatch.setenv("QUIPU_PASSPHRASE", "correct horse")
-    assert two.texts("bob") == [(1, SECRET)]
+    assert users.texts("bob") == [(1, SECRET)]
 
 
-def test_both_see_the_same_safety_number(node, folder):
-    two = People(node, folder / "people")
-    (a,) = two.json("alice", "safety", "bob")
-    (b,) = two.json("bob", "safety", "alice", "verified")
+def test_both_see_the_same_safety_number(node, work_dir):
+    users = Users(node, work_dir / "users")
+    (a,) = users.json("alice", "safety", "bob")
+    (b,) = users.json("bob", "safety", "alice", "verified")
     assert a["digits"] == b["digits"] and len(a["digits"]) == 60
     assert (a["verified"], b["verified"]) == (False, True)
-    (device,) = two.json("alice", "devices")
+    (device,) = users.json("alice", "devices")
     assert device["primary"] and device["current"]
 
 
-def test_an_account_without_keys_is_written_to_only_by_order(node, folder):
-    two = People(node, folder / "people", names=("alice",))
+def test_sending_to_an_account_without_keys_requires_plain(node, work_dir):
+    users = Users(node, work_dir / "users", names=("alice",))
     account = json.loads(ctl(node, "--json", "account", "add").stdout)["id"]
     ctl(node, "device", "add", account)
-    two.run("alice", "contacts", "add", "machine", account)
-    done = two.run("alice", "send", "machine", SECRET, want=1)
-    assert "no encryption keys" in done.stderr and "--plain" in done.stderr
-    (sent,) = two.json("alice", "--plain", "send", "machine", "hello, machine")
+    users.run("alice", "contacts", "add", "machine", account)
+    result = users.run("alice", "send", "machine", SECRET, want=1)
+    assert "no encryption keys" in result.stderr and "--plain" in result.stderr
+    (sent,) = users.json("alice", "--plain", "send", "machine", "hello, machine")
     assert sent["outcome"] == "acked"
-    assert "not encrypted" in two.run("alice", "history", "machine").stdout
+    assert "not encrypted" in users.run("alice", "history", "machine").stdout
 
 
-def test_a_device_that_nobody_has_linked_writes_to_nobody(node, folder):
-    """Bob's home is lost; the operators give him another device.  The account's keys are
-    on the old one, and nobody but that can list a new one."""
-    two = People(node, folder / "people")
-    two.run("alice", "send", "bob", "one")
-    profile = json.loads((two.home / "bob" / "profile.json").read_text())
-    shutil.rmtree(two.home / "bob")
+def test_unlinked_device_cannot_send(node, work_dir):
+    """Bob loses his profile, and an operator adds a new device. Only the lost device has the
+    account's keys, so the new one cannot be added to the signed device list."""
+    users = Users(node, work_dir / "users")
+    users.run("alice", "send", "bob", "one")
+    profile = json.loads((users.home / "bob" / "profile.json").read_text())
+    shutil.rmtree(users.home / "bob")
     device = json.loads(ctl(node, "--json", "device", "add",
                             profile["account"]).stdout)["device"]
     token = ctl(node, "token", profile["account"], device).stdout.strip()
-    run([*two.args("bob", "--token", token, "--name", "bob", "--gateway",
-                   profile["gateways"][0], "login")])
-    # The account has a list, and this device is not on it: it says so.
-    alice = json.loads((two.home / "alice" / "profile.json").read_text())["account"]
-    (sent,) = [e for e in two.json("bob", "send", alice, "it is me", want=1)
+    run([*users.args("bob", "--token", token, "--name", "bob", "--gateway",
+                     profile["gateways"][0], "login")])
+    # Sending fails because the device is not in the account's device list.
+    alice = json.loads((users.home / "alice" / "profile.json").read_text())["account"]
+    (sent,) = [e for e in users.json("bob", "send", alice, "it is me", want=1)
                if e["event"] == "settled"]
     assert sent["problem"] == "not-linked"
 
 
-def test_a_letter_of_a_stranger_waits_for_his_keys(node, folder):
-    """Bob has never heard of Carol: her list is fetched before her message is read."""
-    two = People(node, folder / "people", names=("bob", "carol"))
-    two.run("carol", "send", "bob", SECRET)
-    bob = two.start("bob", "--json", "follow")
-    bob.has(event="message", name="carol", text=SECRET, n=FIRST)
+def test_message_from_an_unknown_sender_is_decrypted(node, work_dir):
+    """Bob has no keys for Carol, so he fetches her device list before decrypting."""
+    users = Users(node, work_dir / "users", names=("bob", "carol"))
+    users.run("carol", "send", "bob", SECRET)
+    bob = users.start("bob", "--json", "follow")
+    bob.wait_event(event="message", name="carol", text=SECRET, n=FIRST_MESSAGE)
     bob.process.send_signal(signal.SIGTERM)
     bob.end()
 
-def test_a_phone_number_becomes_a_person(folder):
-    node = Node(folder / "data", ["registration.provider=log"]).start()
+
+def test_accounts_registered_by_phone_number_exchange_messages(work_dir):
+    node = Node(work_dir / "data", ["registration.provider=log"]).start()
     try:
-        homes = folder / "people"
+        homes = work_dir / "users"
         for name, number in (("alice", "+4915112345678"), ("bob", "+4915112345679")):
             program = subprocess.Popen(
                 [QUIPU, "--home", homes / name, "--json", "--name", name, "--gateway",
                  f"ws://{node.address}", "register", number], text=True,
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-            log = folder / "data" / "sms.log"
+            log = work_dir / "data" / "sms.log"
             until(lambda n=number: log.exists() and n in log.read_text(), "the code")
             code = re.findall(r"\b(\d{6})\b", [line for line in log.read_text().splitlines()
                                                if number in line][-1])[-1]
             out, errors = program.communicate(code + "\n", timeout=WAIT_S)
             assert program.returncode == 0, (out, errors)
-        two = People.__new__(People)
-        two.home = homes
+        users = Users.__new__(Users)
+        users.home = homes
         ctl(node, "--home", homes, "introduce", "alice", "bob")
-        two.run("alice", "send", "bob", SECRET)
-        two.run("bob", "--sync", "-q", "follow")
-        assert SECRET in two.run("bob", "history", "alice").stdout
-        # A token that is over is renewed on the way to a file.
-        (folder / "plan.txt").write_text("plan")
-        two.run("alice", "--file", folder / "plan.txt", "send", "bob")
-        two.run("bob", "--sync", "get")
+        users.run("alice", "send", "bob", SECRET)
+        users.run("bob", "--sync", "-q", "follow")
+        assert SECRET in users.run("bob", "history", "alice").stdout
+        # An expired token is refreshed during a download.
+        (work_dir / "plan.txt").write_text("plan")
+        users.run("alice", "--file", work_dir / "plan.txt", "send", "bob")
+        users.run("bob", "--sync", "get")
         path = homes / "bob" / "profile.json"
         profile = json.loads(path.read_text())
-        over = profile["token"] = "e30.eyJleHAiOjF9.AA"
+        expired = profile["token"] = "e30.eyJleHAiOjF9.AA"
         path.write_text(json.dumps(profile))
-        two.run("bob", "--output", folder / "there", "get", 1)
-        assert (folder / "there" / "plan.txt").read_text() == "plan"
-        assert json.loads(path.read_text())["token"] != over
+        users.run("bob", "--output", work_dir / "output", "get", 1)
+        assert (work_dir / "output" / "plan.txt").read_text() == "plan"
+        assert json.loads(path.read_text())["token"] != expired
     finally:
         node.kill()
 
 
-def test_what_was_said_can_be_changed_by_who_said_it(node, folder):
-    two = People(node, folder / "people")
-    two.run("alice", "send", "bob", "see you at nine")
-    two.run("bob", "--sync", "-q", "follow")
-    two.run("bob", "react", "alice", "\U0001f44d")
-    two.run("alice", "edit", "bob", "see you at ten")
-    two.run("bob", "edit", "alice", "at midnight", want=1)    # it is not his
-    two.run("alice", "send", "bob", "never mind")
-    two.run("alice", "delete", "bob")
+def test_only_the_author_can_edit_a_message(node, work_dir):
+    users = Users(node, work_dir / "users")
+    users.run("alice", "send", "bob", "see you at nine")
+    users.run("bob", "--sync", "-q", "follow")
+    users.run("bob", "react", "alice", "\U0001f44d")
+    users.run("alice", "edit", "bob", "see you at ten")
+    users.run("bob", "edit", "alice", "at midnight", want=1)    # Bob is not the author
+    users.run("alice", "send", "bob", "never mind")
+    users.run("alice", "delete", "bob")
     for name, other in (("alice", "bob"), ("bob", "alice")):
-        first, last = two.json(name, "--sync", "history", other)
+        first, last = users.json(name, "--sync", "history", other)
         assert first["text"] == "see you at ten" and first["edited"], name
         assert "\U0001f44d" in (first.get("reaction"), first.get("own_reaction"))
         assert last["deleted"] and last["text"] == ""
-        assert [m["text"] for m in two.json(name, "search", "TEN")] == ["see you at ten"]
+        assert [m["text"] for m in users.json(name, "search", "TEN")] == ["see you at ten"]
 
 
-def test_two_devices_of_one_account(node, folder):
-    """Linked by two texts from screen to screen; then each sees what the other does."""
-    two = People(node, folder / "people")
-    two.run("bob", "send", "alice", "before the tablet")
-    phone = two.start("alice", "--json", "link")
+def test_two_devices_of_one_account(node, work_dir):
+    """Links a tablet by exchanging an invitation and a code. Both devices then stay in sync."""
+    users = Users(node, work_dir / "users")
+    users.run("bob", "send", "alice", "before the tablet")
+    phone = users.start("alice", "--json", "link")
     phone.until(lambda events: events, "the invitation")
-    tablet = two.start("tablet", "--json", "--name", "alice", "--gateway",
-                       f"ws://{node.address}", "link", phone.events[0]["invitation"])
+    tablet = users.start("tablet", "--json", "--name", "alice", "--gateway",
+                         f"ws://{node.address}", "link", phone.events[0]["invitation"])
     tablet.until(lambda events: events, "the code")
     phone.type(tablet.events[0]["code"])
     phone.end()
     tablet.end()
     assert phone.events[1]["digits"] == tablet.events[1]["digits"]
     assert tablet.events[-1] == {"event": "history", "messages": 1, "complete": True}
-    assert [d["current"] for d in two.json("tablet", "devices")] == [False, True]
-    two.run("tablet", "contacts", "add", "bob",
-            json.loads((two.home / "bob" / "profile.json").read_text())["account"])
-    # Bob's list of Alice's devices is old: he meets 409, and sends the same number again.
-    two.run("bob", "send", "alice", SECRET)
-    two.run("alice", "send", "bob", "from the phone")
-    two.run("tablet", "send", "bob", "from the tablet")
-    # In the same order everywhere, whatever it is: nobody had read the others' words.
-    seen = {name: [m["text"] for m in two.json(name, "--sync", "history", other)]
-            for name, other in (("tablet", "bob"), ("alice", "bob"), ("bob", "alice"))}
-    assert sorted(seen["alice"]) == sorted(
+    assert [d["current"] for d in users.json("tablet", "devices")] == [False, True]
+    users.run("tablet", "contacts", "add", "bob",
+              json.loads((users.home / "bob" / "profile.json").read_text())["account"])
+    # Bob's copy of Alice's device list is stale: he gets 409 and retries with the same seq.
+    users.run("bob", "send", "alice", SECRET)
+    users.run("alice", "send", "bob", "from the phone")
+    users.run("tablet", "send", "bob", "from the tablet")
+    # The messages are concurrent, so any order is valid if all devices agree on it.
+    histories = {name: [m["text"] for m in users.json(name, "--sync", "history", other)]
+                 for name, other in (("tablet", "bob"), ("alice", "bob"), ("bob", "alice"))}
+    assert sorted(histories["alice"]) == sorted(
         ["before the tablet", SECRET, "from the phone", "from the tablet"])
-    assert seen["alice"] == seen["bob"]
-    # What was said before the tablet was there came with the link.
-    assert seen["tablet"] == seen["bob"]
-    assert [m["text"] for m in two.json("tablet", "search", "before")] == [
+    assert histories["alice"] == histories["bob"]
+    # The message from before the link arrived with the history transfer.
+    assert histories["tablet"] == histories["bob"]
+    assert [m["text"] for m in users.json("tablet", "search", "before")] == [
         "before the tablet"]
-    # The tablet is lost.  Bob hears by 410 that it reads nothing any more.
-    two.run("alice", "devices", "remove", 2)
-    two.run("alice", "devices", "remove", 2, want=1)
-    assert [d["device"] for d in two.json("alice", "devices")] == [1]
-    two.run("bob", "send", "alice", "without the tablet")
-    assert two.json("alice", "--sync", "history", "bob")[-1]["text"] == "without the tablet"
-    assert "was removed" in two.run("tablet", "--sync", "follow", want=1).stderr
+    # The tablet is removed. Bob gets 410 and stops encrypting for it.
+    users.run("alice", "devices", "remove", 2)
+    users.run("alice", "devices", "remove", 2, want=1)
+    assert [d["device"] for d in users.json("alice", "devices")] == [1]
+    users.run("bob", "send", "alice", "without the tablet")
+    assert users.json("alice", "--sync", "history", "bob")[-1]["text"] == "without the tablet"
+    assert "was removed" in users.run("tablet", "--sync", "follow", want=1).stderr

@@ -1,5 +1,5 @@
-"""How people deal with each other: contacts, requests, blocks, settings, sealed profile
-and state over REST; signals and presence between the gateways of a cluster."""
+"""Tests contacts, message requests, blocking, settings, profiles and account state over REST,
+and ephemeral signals and presence across the gateways of a cluster."""
 
 import asyncio
 import base64
@@ -12,23 +12,23 @@ import urllib.request
 
 import pytest
 
-from lib.checked import BUILD, WAIT_S
-from lib.device import people
-from lib.waiting import soon
+from lib.testenv import BUILD, WAIT_S
+from lib.device import new_accounts
+from lib.waiting import until_async
 
-REQUEST = 2     # flag of a record
+REQUEST = 2     # record flag: the message is a request from a non-contact
 
 
 def run(coroutine):
     return asyncio.run(asyncio.wait_for(coroutine, 4 * WAIT_S))
 
 
-def text(data):
+def b64(data):
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
 def call(node, device, method, path, body=None, **headers):
-    """(status, ETag, JSON or None)"""
+    """Returns (status, ETag, parsed JSON or None)."""
     headers = {name.replace("_", "-"): value for name, value in headers.items()}
     if body is not None:
         headers["Content-Type"] = "application/json"
@@ -37,37 +37,37 @@ def call(node, device, method, path, body=None, **headers):
         None if body is None else json.dumps(body).encode(),
         {"Authorization": f"Bearer {device.token}", **headers}, method=method)
     try:
-        with urllib.request.urlopen(request, timeout=WAIT_S) as answer:
-            content = answer.read()
-            return (answer.status, answer.headers["ETag"],
+        with urllib.request.urlopen(request, timeout=WAIT_S) as response:
+            content = response.read()
+            return (response.status, response.headers["ETag"],
                     json.loads(content) if content else None)
     except urllib.error.HTTPError as e:
         content = e.read()
         return e.code, e.headers["ETag"], json.loads(content) if content else None
 
 
-def name(answer):
-    return answer[2]["type"].rsplit("/", 1)[-1]
+def problem(response):
+    return response[2]["type"].rsplit("/", 1)[-1]
 
 
-def relation(device):
+def contact_path(device):
     return f"/v1/contacts/{device.account:016x}"
 
 
-def relate(node, device, other, **flags):
-    answer = call(node, device, "PUT", relation(other), flags)
-    assert answer[0] == 204, answer
+def set_contact(node, device, other, **flags):
+    response = call(node, device, "PUT", contact_path(other), flags)
+    assert response[0] == 204, response
 
 
 def test_requests_and_blocks(cluster):
     node = cluster.any()
 
-    async def talk():
-        (ann,), (bob,) = people(node, 2)
+    async def scenario():
+        (ann,), (bob,) = new_accounts(node, 2)
         await ann.connect(node.address)
         await bob.connect(cluster.nodes[2].address)
         await ann.send(bob.account, b"1")
-        # From here on Bob's account has rules.
+        # Once Bob has settings, messages from non-contacts are flagged as requests.
         assert call(node, bob, "PUT", "/v1/settings", {})[0] == 204
         await ann.send(bob.account, b"2")
         await bob.wait_inbox(2)
@@ -76,66 +76,66 @@ def test_requests_and_blocks(cluster):
 
         def contacts():
             return call(node, bob, "GET", "/v1/contacts")[2]["contacts"]
-        assert await soon(contacts, "what goes beside the send") == [
+        assert await until_async(contacts, "Bob's reply to accept Ann") == [
             {"account": f"{ann.account:016x}", "accepted": True, "blocked": False}]
         await ann.send(bob.account, b"3")
-        relate(node, bob, ann, blocked=True)
+        set_contact(node, bob, ann, blocked=True)
         ack = await ann.send(bob.account, b"4")
         assert ack["offset"] >= 0 and "n" not in ack
         await ann.send(bob.account, b"5")
-        relate(node, bob, ann, accepted=True)
+        set_contact(node, bob, ann, accepted=True)
         await ann.send(bob.account, b"6")
         await bob.wait_inbox(4)
         assert bob.bodies() == [b"1", b"2", b"3", b"6"]
         assert [bob.inbox[n]["flags"] for n in (3, 4)] == [0, 0]
-        assert call(node, bob, "DELETE", relation(ann))[0] == 204
+        assert call(node, bob, "DELETE", contact_path(ann))[0] == 204
         assert contacts() == []
         await ann.close()
         await bob.close()
-    run(talk())
+    run(scenario())
 
 
-def test_two_devices_do_not_undo_each_other(cluster):
+def test_conditional_put_prevents_lost_settings_updates(cluster):
     one, two = cluster.nodes[1], cluster.nodes[2]
-    (a, b), = people(one, 1, devices=2)
+    (a, b), = new_accounts(one, 1, devices=2)
     status, tag, settings = call(one, a, "GET", "/v1/settings")
     assert status == 200
     assert settings == {"receipts": True, "presence": True, "requests": False,
                         "discovery": True}
     changed = call(two, b, "PUT", "/v1/settings", {"receipts": False}, If_Match=tag)
     assert changed[0] == 204 and changed[1] != tag
-    late = call(one, a, "PUT", "/v1/settings", {"presence": False}, If_Match=tag)
-    assert (late[0], name(late), late[1]) == (412, "if-match", changed[1])
+    stale = call(one, a, "PUT", "/v1/settings", {"presence": False}, If_Match=tag)
+    assert (stale[0], problem(stale), stale[1]) == (412, "if-match", changed[1])
     assert call(one, a, "GET", "/v1/settings")[2] == {
         "receipts": False, "presence": True, "requests": True, "discovery": True}
     assert call(one, a, "GET", "/v1/settings", If_None_Match=changed[1])[0] == 304
 
 
-def test_a_profile_is_for_others_too(cluster):
+def test_profile_is_visible_to_accounts_that_are_not_blocked(cluster):
     node = cluster.any()
-    (ann,), (bob,) = people(node, 2)
+    (ann,), (bob,) = new_accounts(node, 2)
     other = f"/v1/profile/{ann.account:016x}"
     absent = call(node, bob, "GET", "/v1/profile/00000000000000aa")
     none = call(node, bob, "GET", other)
-    assert (none[0], name(none)) == (absent[0], name(absent)) == (404, "not-found")
-    sealed = {"profile": text(os.urandom(16384))}
-    put = call(node, ann, "PUT", "/v1/profile", sealed, If_None_Match="*")
+    assert (none[0], problem(none)) == (absent[0], problem(absent)) == (404, "not-found")
+    encrypted = {"profile": b64(os.urandom(16384))}
+    put = call(node, ann, "PUT", "/v1/profile", encrypted, If_None_Match="*")
     assert put[0] == 204
     assert call(node, ann, "PUT", "/v1/profile", {"profile": "AA"},
                 If_None_Match="*")[0] == 412
-    assert call(node, bob, "GET", other) == (200, put[1], sealed)
-    assert call(node, ann, "GET", "/v1/profile") == (200, put[1], sealed)
-    relate(node, ann, bob, blocked=True)
+    assert call(node, bob, "GET", other) == (200, put[1], encrypted)
+    assert call(node, ann, "GET", "/v1/profile") == (200, put[1], encrypted)
+    set_contact(node, ann, bob, blocked=True)
     assert call(node, bob, "GET", other)[0] == 404
-    large = call(node, ann, "PUT", "/v1/profile", {"profile": text(bytes(16385))})
-    assert (large[0], name(large), large[2]["limit"]) == (413, "too-large", 16384)
+    large = call(node, ann, "PUT", "/v1/profile", {"profile": b64(bytes(16385))})
+    assert (large[0], problem(large), large[2]["limit"]) == (413, "too-large", 16384)
 
 
-def test_a_state_of_a_mebibyte_comes_back(cluster):
+def test_account_state_of_one_mebibyte_round_trips(cluster):
     one, two = cluster.nodes[1], cluster.nodes[2]
-    (a, b), = people(one, 1, devices=2)
+    (a, b), = new_accounts(one, 1, devices=2)
     assert call(one, a, "GET", "/v1/state")[0] == 404
-    first, second = ({"state": text(os.urandom(n))} for n in (1 << 20, 100001))
+    first, second = ({"state": b64(os.urandom(n))} for n in (1 << 20, 100001))
     put = call(one, a, "PUT", "/v1/state", first, If_None_Match="*")
     assert put[0] == 204
     assert call(two, b, "GET", "/v1/state") == (200, put[1], first)
@@ -145,13 +145,13 @@ def test_a_state_of_a_mebibyte_comes_back(cluster):
     assert call(one, a, "PUT", "/v1/state", {"state": ""})[0] == 204
     assert call(one, a, "GET", "/v1/state")[0] == 404
     assert call(one, a, "PUT", "/v1/state",
-                {"state": text(bytes((1 << 20) + 1))})[0] == 413
+                {"state": b64(bytes((1 << 20) + 1))})[0] == 413
 
 
 @pytest.mark.parametrize("method, path, body, headers", [
     ("PUT", "/v1/contacts/00000000000000aa", {}, {}),
     ("PUT", "/v1/contacts/00000000000000aa", {"blocked": 1}, {}),
-    ("PUT", "/v1/contacts/nobody", {"blocked": True}, {}),
+    ("PUT", "/v1/contacts/invalid", {"blocked": True}, {}),
     ("DELETE", "/v1/contacts/0000000000000000", None, {}),
     ("PUT", "/v1/settings", {"presence": "no"}, {}),
     ("PUT", "/v1/settings", [], {}),
@@ -163,72 +163,72 @@ def test_a_state_of_a_mebibyte_comes_back(cluster):
     ("GET", "/v1/profile/xyz", None, {}),
     ("PUT", "/v1/state", {"state": 7}, {}),
 ])
-def test_what_is_malformed_is_refused(cluster, method, path, body, headers):
+def test_malformed_requests_are_rejected(cluster, method, path, body, headers):
     node = cluster.any()
-    (device,), = people(node, 1)
-    answer = call(node, device, method, path, body, **headers)
-    assert (answer[0], name(answer)) == (400, "bad-request")
+    (device,), = new_accounts(node, 1)
+    response = call(node, device, method, path, body, **headers)
+    assert (response[0], problem(response)) == (400, "bad-request")
 
 
-def test_a_removed_device_has_no_say(cluster):
+def test_removed_device_is_rejected(cluster):
     node = cluster.any()
-    (a, b), = people(node, 1, devices=2)
+    (a, b), = new_accounts(node, 1, devices=2)
     node.admin("device-remove", account=f"{b.account:016x}", device=b.number)
     for method, path, body in (("GET", "/v1/contacts", None), ("GET", "/v1/state", None),
                                ("GET", "/v1/profile", None),
                                ("GET", f"/v1/profile/{a.account:016x}", None),
                                ("PUT", "/v1/settings", {})):
-        answer = call(node, b, method, path, body)
-        assert (answer[0], name(answer)) == (403, "device-removed")
+        response = call(node, b, method, path, body)
+        assert (response[0], problem(response)) == (403, "device-removed")
     assert call(node, a, "GET", "/v1/contacts")[0] == 200
 
 
 def test_signals_and_presence_cross_gateways(cluster):
     one, two = cluster.nodes[1], cluster.nodes[2]
 
-    async def talk():
-        (ann,), (bob, phone), (eve,) = (people(one, 1) + people(one, 1, devices=2) +
-                                        people(one, 1))
-        relate(one, bob, ann, accepted=True)
+    async def scenario():
+        (ann,), (bob, phone), (eve,) = (
+            new_accounts(one, 1) + new_accounts(one, 1, devices=2) + new_accounts(one, 1))
+        set_contact(one, bob, ann, accepted=True)
         for device, node in ((ann, one), (bob, two), (phone, one), (eve, two)):
             await device.connect(node.address)
 
-        async def typing(device, **more):
+        async def typing(device, **extra):
             await device.stream.put("signal", to=bob.account, kind="typing",
-                                    body=b"sealed", ttl=6, **more)
+                                    body=b"sealed", ttl=6, **extra)
         await typing(eve)
         await typing(ann)
         for device in (bob, phone):
-            await device.until(lambda d=device: d.heard)
-            (what, frame), = device.heard
-            assert what == "signal" and frame["from"] == ann.account
+            await device.until(lambda d=device: d.events)
+            (frame_name, frame), = device.events
+            assert frame_name == "signal" and frame["from"] == ann.account
             assert (frame["kind"], frame["body"], frame["ttl"], frame["dev"]) == (
                 "typing", b"sealed", 6, ann.number)
         await typing(ann, dev=phone.number)
-        await phone.until(lambda: len(phone.heard) == 2)
-        assert len(bob.heard) == 1
+        await phone.until(lambda: len(phone.events) == 2)
+        assert len(bob.events) == 1
 
-        # Bob has accepted Ann, and nobody has accepted Eve.
+        # Bob has accepted Ann but not Eve.
         await bob.stream.put("presence", presence=1)
-        await bob.ask("ping")
-        await eve.ask("watch", accounts=[bob.account])
-        await ann.ask("watch", accounts=[bob.account])
-        await ann.until(lambda: ann.heard)
-        assert ann.heard == [("presence", {"presence": 1, "from": bob.account})]
+        await bob.request("ping")
+        await eve.request("watch", accounts=[bob.account])
+        await ann.request("watch", accounts=[bob.account])
+        await ann.until(lambda: ann.events)
+        assert ann.events == [("presence", {"presence": 1, "from": bob.account})]
         await bob.stream.put("presence", presence=0)
-        await ann.until(lambda: len(ann.heard) == 2)
-        _, away = ann.heard[1]
-        assert away["presence"] == 0
-        assert abs(away["last"] - time.time() / 60) < 3
-        assert eve.heard == []
+        await ann.until(lambda: len(ann.events) == 2)
+        _, offline = ann.events[1]
+        assert offline["presence"] == 0
+        assert abs(offline["last"] - time.time() / 60) < 3
+        assert eve.events == []
         for device in (ann, bob, phone, eve):
             await device.close()
-    run(talk())
+    run(scenario())
 
 
-def test_rows_are_shown_by_the_names_of_their_tables(fresh_node):
-    (ann,), (bob,) = people(fresh_node, 2)
-    relate(fresh_node, ann, bob, accepted=True)
+def test_dump_shows_table_names(fresh_node):
+    (ann,), (bob,) = new_accounts(fresh_node, 2)
+    set_contact(fresh_node, ann, bob, accepted=True)
     assert call(fresh_node, ann, "PUT", "/v1/profile", {"profile": "AA"})[0] == 204
     fresh_node.stop()
     rows = subprocess.run([BUILD / "quipu-dump", fresh_node.data / "shards"], text=True,

@@ -1,5 +1,8 @@
-"""docs/reference/openapi.yaml against a server: every example is sent, in the order of the document,
-and the answer's status, type and members are the documented ones, no more and no fewer."""
+"""Checks docs/reference/openapi.yaml against a running server.
+
+Every example request is sent in document order. The status, content type and fields of each
+response must be exactly the documented ones.
+"""
 
 import hashlib
 import http.client
@@ -11,11 +14,11 @@ import jsonschema
 import pytest
 import yaml
 
-from lib.checked import ROOT, WAIT_S
-from lib.device import people
+from lib.testenv import ROOT, WAIT_S
+from lib.device import new_accounts
 from lib.group import ADD, CREATE, Group
-from lib.keyring import Keyring, rest, text
-from lib.phones import Phone, codes_of, public, signer_of
+from lib.keyring import Keyring, rest, b64
+from lib.phones import Phone, code_reader, pubkey, signer_of
 from lib.push_service import settings
 from lib.server import Node
 
@@ -29,26 +32,26 @@ UPGRADE = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Versi
 
 
 def strict(schema):
-    """Members that the document does not name are errors here."""
+    """Returns a copy of the schema that rejects undocumented properties."""
     if isinstance(schema, list):
         return [strict(s) for s in schema]
     if not isinstance(schema, dict):
         return schema
-    made = {name: strict(s) for name, s in schema.items()}
+    result = {name: strict(s) for name, s in schema.items()}
     if isinstance(schema.get("properties"), dict) and schema.get("type") == "object":
-        made.setdefault("additionalProperties", False)
-    return made
+        result.setdefault("additionalProperties", False)
+    return result
 
 
 STRICT = strict(API["components"])
 
 
-def judge(schema, value):
+def validate(schema, value):
     jsonschema.Draft202012Validator({**strict(schema), "components": STRICT}).validate(value)
 
 
 def send(address, method, path, body=None, token=None, headers={}):
-    """(status, media type, content, header fields)"""
+    """Returns (status, media type, content, headers)."""
     headers = dict(headers)
     if token:
         headers["Authorization"] = f"Bearer {token}"
@@ -58,73 +61,73 @@ def send(address, method, path, body=None, token=None, headers={}):
     c = http.client.HTTPConnection(address, timeout=WAIT_S)
     try:
         c.request(method, path, body, headers)
-        answer = c.getresponse()
-        kind = (answer.headers["Content-Type"] or "").split(";")[0]
-        return (answer.status, kind, b"" if answer.status == 101 else answer.read(),
-                answer.headers)
+        response = c.getresponse()
+        kind = (response.headers["Content-Type"] or "").split(";")[0]
+        return (response.status, kind, b"" if response.status == 101 else response.read(),
+                response.headers)
     finally:
         c.close()
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("contracts")
-    node = Node(folder / "data", ["registration.provider=log", *settings(folder)]).start()
+    work_dir = tmp_path_factory.mktemp("contracts")
+    node = Node(work_dir / "data", ["registration.provider=log", *settings(work_dir)]).start()
     yield node
     node.finish()
 
 
-def example_of(said, world):
-    """(body, head fields) of a route's example."""
-    fields = dict(said.get("headers", {}))
-    if "raw" in said:
-        return said["example"], {**fields, "Content-Type": said["raw"]}
-    return filled(said["example"], world) if "body" in said else None, fields
+def example_of(route, values):
+    """Returns (body, headers) of a route's example request."""
+    fields = dict(route.get("headers", {}))
+    if "raw" in route:
+        return route["example"], {**fields, "Content-Type": route["raw"]}
+    return substitute(route["example"], values) if "body" in route else None, fields
 
 
-def wants_token(operation):
-    """It, and nothing else, opens the route."""
+def requires_token(operation):
+    """Returns whether a bearer token is the only way to authorize the route."""
     return operation["security"] == [{"token": []}]
 
 
-def wants_json(operation):
+def takes_json(operation):
     return "application/json" in operation.get("requestBody", {}).get("content", {})
 
 
-class World:
-    """Live values for the samples of gateway/rest/rest.yaml."""
+class ExampleValues:
+    """Real values for the $placeholders in the examples of gateway/rest/rest.yaml."""
 
     def __init__(self, node):
         self.node = node
-        self.phone = Phone("+46 70 123 45 67", codes_of(node))
-        (self.alice, _), (self.bob,) = people(node, 1, devices=2) + people(node, 1)
-        keys, others = Keyring(self.alice.account, [1, 2]), Keyring(self.bob.account, [1])
-        for path, body in (("/v1/devices/list", {"list": text(others.list())}),
-                           ("/v1/keys", {"keys": text(others.prekeys(1))}),
+        self.phone = Phone("+46 70 123 45 67", code_reader(node))
+        (self.alice, _), (self.bob,) = new_accounts(node, 1, devices=2) + new_accounts(node, 1)
+        keys, bob_keys = Keyring(self.alice.account, [1, 2]), Keyring(self.bob.account, [1])
+        for path, body in (("/v1/devices/list", {"list": b64(bob_keys.list())}),
+                           ("/v1/keys", {"keys": b64(bob_keys.prekeys(1))}),
                            ("/v1/profile", {"profile": "AAAA"})):
             assert rest(node, self.bob, "PUT", path, body)[0] in (200, 204)
         self.signers = {self.alice.token: signer_of(self.alice, keys),
-                        self.bob.token: signer_of(self.bob, others)}
+                        self.bob.token: signer_of(self.bob, bob_keys)}
         group = Group()
         change = group.last = group.change(self.alice, keys, CREATE)
         group.gepoch = 1
-        following = os.urandom(32)
+        next_secret = os.urandom(32)
         self.live = {
             "account": f"{self.bob.account:016x}", "device": 2, "number": self.phone.number,
-            "list": text(keys.list()), "keys": text(keys.prekeys(1)),
-            "hash": text(bytes(32)), "group": f"{group.id:016x}", "change": text(change),
-            "next_change": text(group.change(self.alice, keys, ADD, [self.bob])),
-            "identity": text(public(self.phone.identity)),
-            "auth_key": text(public(self.phone.auth)),
-            "refresh": text(hashlib.sha256(self.phone.present).digest()),
-            "xwing": text(os.urandom(1216)),
+            "list": b64(keys.list()), "keys": b64(keys.prekeys(1)),
+            "hash": b64(bytes(32)), "group": f"{group.id:016x}", "change": b64(change),
+            "next_change": b64(group.change(self.alice, keys, ADD, [self.bob])),
+            "identity": b64(pubkey(self.phone.identity)),
+            "auth_key": b64(pubkey(self.phone.auth)),
+            "refresh": b64(hashlib.sha256(self.phone.refresh_secret).digest()),
+            "xwing": b64(os.urandom(1216)),
             **{name: SOURCE["samples"][name]
                for name in ("element", "prefix", "p256dh", "push_auth")}}
-        self.following = following
+        self.next_secret = next_secret
 
     def __getitem__(self, name):
         if name == "mid":
-            return text(os.urandom(16))
+            return b64(os.urandom(16))
         if name == "code":
             return self.phone.codes(self.phone.number)
         if name == "other_verification":
@@ -132,80 +135,82 @@ class World:
             other.verify(self.node.address)
             return other.verification
         if name in ("own_account", "present", "next", "signature"):
-            said = self.phone.renewal(self.following)
-            return said["account" if name == "own_account" else name]
+            body = self.phone.refresh_body(self.next_secret)
+            return body["account" if name == "own_account" else name]
         return self.live[name]
 
     def token(self, method, path):
         if path == "/v1/tokens":
             return self.bob.token
-        of_phone = path.startswith(("/v1/accounts/", "/v1/devices/link"))
-        return self.phone.token if of_phone else self.alice.token
+        uses_phone = path.startswith(("/v1/accounts/", "/v1/devices/link"))
+        return self.phone.token if uses_phone else self.alice.token
 
-    def heard(self, method, path, answer, fields={}):
-        """What later examples need of this one's answer."""
+    def record_response(self, method, path, response, fields={}):
+        """Saves the values from a response that later examples need."""
         if (method, path) == ("POST", "/v1/media"):
             self.live["media"] = fields["Location"].rsplit("/", 1)[-1]
         if (method, path) == ("POST", "/v1/pictures"):
-            self.live["picture"] = answer["id"]
+            self.live["picture"] = response["id"]
         if (method, path) == ("POST", "/v1/verification"):
-            self.live["verification"] = answer["id"]
+            self.live["verification"] = response["id"]
         elif (method, path) == ("POST", "/v1/accounts"):
-            self.phone.account, self.phone.device = answer["account"], answer["device"]
-            self.phone.token = answer["token"]
+            self.phone.account, self.phone.device = response["account"], response["device"]
+            self.phone.token = response["token"]
             self.signers[self.phone.token] = self.phone.signer()
         elif (method, path) == ("POST", "/v1/devices/link"):
-            self.live["link"] = answer["id"]
+            self.live["link"] = response["id"]
         elif (method, path) == ("PUT", "/v1/groups/{group}/messages"):
-            self.live["offset"] = answer["offset"]
+            self.live["offset"] = response["offset"]
 
 
-def filled(example, world):
+def substitute(example, values):
     if isinstance(example, dict):
-        return {filled(k, world): filled(v, world) for k, v in example.items()}
+        return {substitute(k, values): substitute(v, values) for k, v in example.items()}
     if isinstance(example, list):
-        return [filled(v, world) for v in example]
+        return [substitute(v, values) for v in example]
     if isinstance(example, str) and example.startswith("$"):
-        return world[example[1:]]
+        return values[example[1:]]
     return example
 
 
-def fits(documented, fields):
-    """Fields that the document has for the answer, where they came, are as it says; the
-    version always comes.  No others of that kind do."""
-    said = documented.get("headers", {})
+def validate_headers(documented, fields):
+    """Validates the response headers that the document defines as components.
+
+    Such a header may appear only where it is documented, and a documented ETag is mandatory.
+    """
+    expected = documented.get("headers", {})
     for name, header in API["components"]["headers"].items():
         value = fields[name]
-        assert value is None or name in said, f"{name} is not in the document"
-        assert value is not None or name != "ETag" or name not in said, "no ETag"
+        assert value is None or name in expected, f"{name} is not in the document"
+        assert value is not None or name != "ETag" or name not in expected, "no ETag"
         if value is not None:
             kind = header["schema"]["type"]
-            judge(header["schema"], int(value) if kind == "integer" else value)
+            validate(header["schema"], int(value) if kind == "integer" else value)
 
 
-def refused(operation, answer):
-    """A problem that the document has for the route."""
-    status, kind, content, fields = answer
-    assert kind == "application/problem+json", answer
+def documented_problem(operation, response):
+    """Asserts that the response is a problem documented for the route. Returns its name."""
+    status, kind, content, fields = response
+    assert kind == "application/problem+json", response
     problem = json.loads(content)
-    judge({"$ref": "#/components/schemas/Problem"}, problem)
+    validate({"$ref": "#/components/schemas/Problem"}, problem)
     name = problem["type"].rsplit("/", 1)[-1]
     documented = operation["responses"][str(status)]
     documented = API["components"]["responses"][documented["$ref"].rsplit("/", 1)[-1]]
     assert name in documented["content"][kind]["examples"], (name, documented)
-    fits(documented, fields)
+    validate_headers(documented, fields)
     return name
 
 
-def test_every_problem_of_the_sources_is_in_the_document():
-    """Those that the gateway says itself, with a name in the call."""
+def test_every_problem_type_is_documented():
+    """Covers the problem names that appear as literals in http_problem() calls."""
     text = "".join(file.read_text() for file in (ROOT / "gateway").rglob("*.c"))
-    said = set(re.findall(r'http_problem\(\w+, \d+, "([a-z-]+)"', text))
-    known = set(API["components"]["examples"]) | {"method-not-allowed"}  # of no route
-    assert len(said) > 15 and said <= known, said - known
+    used = set(re.findall(r'http_problem\(\w+, \d+, "([a-z-]+)"', text))
+    known = set(API["components"]["examples"]) | {"method-not-allowed"}  # belongs to no route
+    assert len(used) > 15 and used <= known, used - known
 
 
-def test_the_document_has_the_routes_of_the_tables():
+def test_documented_routes_match_the_route_tables():
     tables = {(method, path) for file in (ROOT / "gateway").rglob("*.c")
               for method, path in re.findall(r'^\t\{ "([A-Z]+)", "(/[^"]*)",',
                                              file.read_text(), re.M)}
@@ -213,85 +218,87 @@ def test_the_document_has_the_routes_of_the_tables():
     assert {(m, re.sub(r"{\w+}", "{}", p)) for m, p, _ in ROUTES} == tables
 
 
-def test_examples_are_answered_as_documented(node):
-    world = World(node)
-    wrong = []
-    for name, said in SOURCE["routes"].items():
+def test_examples_get_the_documented_responses(node):
+    values = ExampleValues(node)
+    failures = []
+    for name, route in SOURCE["routes"].items():
         method, path = name.split()
         operation = API["paths"][path][method.lower()]
-        body, head = example_of(said, world)
-        if "body" in said:
+        body, headers = example_of(route, values)
+        if "body" in route:
             content = operation["requestBody"]["content"]["application/json"]
-            judge(content["schema"], content["example"])
-            judge(content["schema"], body)
-        url = re.sub(r"{(\w+)}", lambda m: str(world[m.group(1)]), path)
-        ask = filled(said.get("query_example", {}), world)
-        url += "?" * bool(ask) + "&".join(f"{k}={v}" for k, v in ask.items())
-        token = world.token(method, path) if operation["security"] else None
+            validate(content["schema"], content["example"])
+            validate(content["schema"], body)
+        url = re.sub(r"{(\w+)}", lambda m: str(values[m.group(1)]), path)
+        query = substitute(route.get("query_example", {}), values)
+        url += "?" * bool(query) + "&".join(f"{k}={v}" for k, v in query.items())
+        token = values.token(method, path) if operation["security"] else None
         status, kind, content, fields = send(node.address, method, url, body, token,
-                                             UPGRADE if path == "/v1/stream" else head)
+                                             UPGRADE if path == "/v1/stream" else headers)
         if any(p["name"] == "Quipu-Signature" for p in operation["parameters"]):
-            assert refused(operation, (status, kind, content, fields)) == "signature-required"
-            header = world.signers[token].header(fields["Quipu-Challenge"], method, url, body)
+            assert documented_problem(
+                operation, (status, kind, content, fields)) == "signature-required"
+            header = values.signers[token].header(fields["Quipu-Challenge"], method, url, body)
             status, kind, content, fields = send(node.address, method, url, body, token,
                                                  {"Quipu-Signature": header})
         documented = operation["responses"].get(str(status))
         if (not documented or status >= 400 or
-                ([kind] if kind else []) != list(documented.get("content", {}))):
-            wrong.append(f"{name}: {status} {kind} {content[:300]}")
+            ([kind] if kind else []) != list(documented.get("content", {}))):
+            failures.append(f"{name}: {status} {kind} {content[:300]}")
             continue
-        absent = [name for name in said.get("response_headers", []) if fields[name] is None]
+        absent = [name for name in route.get("response_headers", []) if fields[name] is None]
         if absent:
-            wrong.append(f"{name}: without {absent}")
+            failures.append(f"{name}: missing headers {absent}")
         try:
-            fits(documented, fields)
+            validate_headers(documented, fields)
         except (AssertionError, jsonschema.ValidationError) as e:
-            wrong.append(f"{name}: {e}")
+            failures.append(f"{name}: {e}")
         if "304" in operation["responses"]:
-            again = send(node.address, method, url, body, token,
-                         {"If-None-Match": fields["ETag"]})
-            if again[0] != 304 or again[2] or again[3]["ETag"] != fields["ETag"]:
-                wrong.append(f"{name}: {again[0]} for the version that it has")
+            conditional = send(node.address, method, url, body, token,
+                               {"If-None-Match": fields["ETag"]})
+            if conditional[0] != 304 or conditional[2] or conditional[3]["ETag"] != fields["ETag"]:
+                failures.append(f"{name}: status {conditional[0]} for the current ETag")
         if kind.endswith("json"):
-            answer = json.loads(content)
+            response = json.loads(content)
             try:
-                judge(documented["content"][kind]["schema"], answer)
+                validate(documented["content"][kind]["schema"], response)
             except jsonschema.ValidationError as e:
-                wrong.append(f"{name}: {e.message}: {answer}")
-            world.heard(method, path, answer)
+                failures.append(f"{name}: {e.message}: {response}")
+            values.record_response(method, path, response)
         elif method == "POST":
-            world.heard(method, path, None, fields)
-    assert not wrong, "\n".join(wrong)
+            values.record_response(method, path, None, fields)
+    assert not failures, "\n".join(failures)
 
 
-def test_a_token_is_asked_for_where_the_document_says(node):
+def test_protected_routes_require_a_token(node):
     for method, path, operation in ROUTES:
-        if wants_token(operation):
+        if requires_token(operation):
             url = re.sub(r"{\w+}", "1", path)
-            body = {} if wants_json(operation) else None
-            answer = send(node.address, method, url, body)
-            assert answer[0] == 401 and refused(operation, answer) == "token-missing"
+            body = {} if takes_json(operation) else None
+            response = send(node.address, method, url, body)
+            assert response[0] == 401 and documented_problem(operation, response) == "token-missing"
 
 
-def test_nonsense_is_refused_as_documented(node):
-    """What is malformed, for another thing, or not there."""
-    (device,), = people(node, 1)
+def test_invalid_requests_get_documented_problems(node):
+    """Sends malformed IDs, IDs of the wrong kind, unknown IDs and invalid bodies."""
+    (device,), = new_accounts(node, 1)
     seen = set()
     for method, path, operation in ROUTES:
         for value in "1", "00000000000000aa", "80000000000000aa":
-            answer = send(node.address, method, re.sub(r"{\w+}", value, path),
-                          {} if wants_json(operation) else None, device.token)
-            if answer[0] >= 400 and method != "HEAD":   # which has no content
-                seen.add(refused(operation, answer))
-        if wants_json(operation):
+            response = send(node.address, method, re.sub(r"{\w+}", value, path),
+                            {} if takes_json(operation) else None, device.token)
+            if response[0] >= 400 and method != "HEAD":   # a HEAD response has no body
+                seen.add(documented_problem(operation, response))
+        if takes_json(operation):
             for kind, body, name in (("text/plain", "{}", "media-type"),
                                      ("application/json", "[]", "bad-request")):
                 c = http.client.HTTPConnection(node.address, timeout=WAIT_S)
                 c.request(method, re.sub(r"{\w+}", "80000000000000aa", path), body, {
                     "Content-Type": kind, "Authorization": f"Bearer {device.token}"})
-                answer = c.getresponse()
-                got = refused(operation, (answer.status, answer.headers["Content-Type"],
-                                          answer.read(), answer.headers))
+                response = c.getresponse()
+                got = documented_problem(operation, (
+                    response.status, response.headers["Content-Type"], response.read(),
+                    response.headers))
                 assert got in (name, "not-found", "no-device-key"), (method, path, got)
                 c.close()
     assert seen >= {"bad-request", "not-found", "upgrade-required"}, seen

@@ -1,5 +1,8 @@
-"""The messages of a corpus through three nodes, by quipu-bench, which compares: all
-there, once, byte for byte, in order.  Plain, with leaders killed, with all killed."""
+"""Sends the SMS corpus through a three-node cluster with quipu-bench.
+
+quipu-bench verifies that every message arrives exactly once, unchanged and in order. The
+tests run it without faults, while leaders are killed, and while all nodes are killed.
+"""
 
 import json
 import random
@@ -7,51 +10,53 @@ import subprocess
 
 import pytest
 
-from lib.checked import BUILD, CHECKED, SLOW, WAIT_S
+from lib.testenv import BUILD, SANITIZED, SLOW, WAIT_S
 from lib.corpus import CORPUS
 from lib.server import Cluster, until
 
 BENCH = BUILD / "quipu-bench"
-# All of it takes seconds, but minutes with a sanitizer.
-MESSAGES = 3000 if CHECKED else 55835
-# Some seconds of work, in which nodes are killed; with a sanitizer one needs as long
-# as that to start again.
+# The full corpus takes seconds, but minutes with a sanitizer.
+MESSAGES = 3000 if SANITIZED else 55835
+# The rate limit stretches a run to several seconds, during which nodes are killed. Sanitizer
+# builds need a longer run, because they restart slowly.
 RATE = 1500 // SLOW
-RATED = RATE * (30 if CHECKED else 6)
+RATE_LIMITED_MESSAGES = RATE * (30 if SANITIZED else 6)
 
 
 @pytest.fixture(scope="module")
-def three():
-    with Cluster() as made:
-        # A node that starts again is where it was: the bench knows addresses.
-        for node in made.nodes.values():
+def cluster():
+    with Cluster() as instance:
+        # Keep each node's port across restarts, because quipu-bench has fixed addresses.
+        for node in instance.nodes.values():
             node.args[node.args.index("127.0.0.1:0")] = node.address
-        yield made
+        yield instance
 
 
 @pytest.fixture
-def said(capsys):
+def corpus_notice(capsys):
     if not CORPUS.exists():
         with capsys.disabled():
-            print(f"\n{CORPUS} is absent: made up messages of its shape", end=" ")
+            print(f"\n{CORPUS} is absent; using synthetic messages", end=" ")
 
 
-class Run:
+class BenchRun:
+    """A `quipu-bench corpus` process."""
+
     def __init__(self, cluster, *options):
         nodes = cluster.nodes.values()
-        self.begun = cluster.folder / "begun"
-        self.begun.unlink(missing_ok=True)
+        self.ready_file = cluster.dir / "begun"
+        self.ready_file.unlink(missing_ok=True)
         self.process = subprocess.Popen(
-            [BENCH, "corpus", "--json", "--quiet", "--ready-file", self.begun,
+            [BENCH, "corpus", "--json", "--quiet", "--ready-file", self.ready_file,
              "--gateway", ",".join(n.address for n in nodes),
              "--admin", ",".join(f"{n.data}/admin.sock" for n in nodes),
-             "--token-key", cluster.folder / "token.key",
-             "--data", cluster.folder, "--stall", str(WAIT_S), *options,
+             "--token-key", cluster.dir / "token.key",
+             "--data", cluster.dir, "--stall", str(WAIT_S), *options,
              *([CORPUS] if CORPUS.exists() else [])],
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
-    def sending(self):
-        until(lambda: self.begun.exists() or self.process.poll() is not None,
+    def wait_sending(self):
+        until(lambda: self.ready_file.exists() or self.process.poll() is not None,
               "the first message")
         assert self.process.poll() is None, self.process.communicate()
 
@@ -70,77 +75,77 @@ class Run:
 
 
 @pytest.fixture
-def bench(three):
+def bench(cluster):
     runs = []
 
     def start(*options):
-        runs.append(Run(three, *options))
+        runs.append(BenchRun(cluster, *options))
         return runs[-1]
     yield start
     for run in runs:
         run.end()
-    for node in three.nodes.values():
+    for node in cluster.nodes.values():
         if not node.process:
             node.start(wait=False)
-    three.wait_ready()
+    cluster.wait_ready()
 
 
 def wait_acks(cluster, run, n):
-    """Until the gateways have sent n acks more, while the run goes on."""
+    """Waits until the gateways have sent n more acks. The run must still be in progress."""
     def acks():
         return sum(node.admin("stats")["stats"]["acks"] for node in cluster.running())
     before = acks()
     until(lambda: acks() - before >= n or run.process.poll() is not None, f"{n} acks")
-    assert run.process.poll() is None, "the run was over too soon"
+    assert run.process.poll() is None, "the run finished too early"
 
 
-def complete(result, n):
+def assert_all_read_back(result, n):
     assert result["messages"] == n
     assert result["read_back"] == n
     return result
 
 
-def test_the_whole_corpus(three, bench, said):
-    result = complete(bench("-m", str(MESSAGES)).result(), MESSAGES)
+def test_corpus_is_delivered(cluster, bench, corpus_notice):
+    result = assert_all_read_back(bench("-m", str(MESSAGES)).result(), MESSAGES)
     assert result["reconnects"] == 0
     assert result["replicas"] == 3
     assert result["server_fdatasyncs"] > 0
 
 
-def test_while_leaders_are_killed(three, bench, said):
-    run = bench("-m", str(RATED), "--rate", str(RATE))
-    run.sending()
+def test_corpus_is_delivered_while_leaders_are_killed(cluster, bench, corpus_notice):
+    run = bench("-m", str(RATE_LIMITED_MESSAGES), "--rate", str(RATE))
+    run.wait_sending()
     for _ in range(2):
-        wait_acks(three, run, RATE)
+        wait_acks(cluster, run, RATE)
         shard = random.randrange(8)
-        node = three.nodes[three.leader_of(shard)]
+        node = cluster.nodes[cluster.leader_of(shard)]
         node.kill()
         node.start()
-        three.wait_ready()
-    result = complete(run.result(), RATED)
+        cluster.wait_ready()
+    result = assert_all_read_back(run.result(), RATE_LIMITED_MESSAGES)
     assert result["reconnects"] > 0
 
 
-def test_across_the_death_of_all(three, bench, said):
-    run = bench("-m", str(RATED), "--rate", str(RATE))
-    run.sending()
-    wait_acks(three, run, RATE)
-    for node in three.nodes.values():
+def test_corpus_is_delivered_when_all_nodes_are_killed(cluster, bench, corpus_notice):
+    run = bench("-m", str(RATE_LIMITED_MESSAGES), "--rate", str(RATE))
+    run.wait_sending()
+    wait_acks(cluster, run, RATE)
+    for node in cluster.nodes.values():
         node.process.process.kill()
-    for node in three.nodes.values():
+    for node in cluster.nodes.values():
         node.kill()
-    for node in three.nodes.values():
+    for node in cluster.nodes.values():
         node.start(wait=False)
-    result = complete(run.result(), RATED)
+    result = assert_all_read_back(run.result(), RATE_LIMITED_MESSAGES)
     assert result["reconnects"] >= 3
 
 
-def test_a_failed_run_says_so(three, bench):
-    """Nobody serves there: no ok, and not exit code 0."""
+def test_failed_run_is_reported(cluster, bench):
+    """With an unreachable server, quipu-bench reports the failure and exits with 1."""
     run = subprocess.run(
         [BENCH, "corpus", "--json", "--quiet", "-m", "10", "--gateway", "127.0.0.1:1",
-         "--admin", f"{three.nodes[1].data}/none.sock", "--token-key",
-         three.folder / "token.key", "--data", three.folder],
+         "--admin", f"{cluster.nodes[1].data}/none.sock", "--token-key",
+         cluster.dir / "token.key", "--data", cluster.dir],
         capture_output=True, text=True, timeout=WAIT_S)
     assert run.returncode == 1
     result = json.loads(run.stdout)

@@ -1,5 +1,8 @@
-"""Rot on the disk: it is found, named and never cut, other shards and other nodes go
-on, and the right bytes put back make everything whole."""
+"""Tests detection and repair of on-disk corruption, by modifying the files of real nodes.
+
+Corrupt data must be reported and never truncated, and other shards and nodes must keep working.
+A single node recovers when the original bytes are restored; a cluster repairs from its peers.
+"""
 
 import asyncio
 import json
@@ -10,8 +13,8 @@ import urllib.request
 
 import pytest
 
-from lib.checked import BUILD, WAIT_S
-from lib.device import people
+from lib.testenv import BUILD, WAIT_S
+from lib.device import new_accounts
 from lib.server import AdminError, Cluster, Node, until
 
 COUNT = 60
@@ -21,23 +24,23 @@ def run(coroutine):
     return asyncio.run(asyncio.wait_for(coroutine, 3 * WAIT_S))
 
 
-def flip(path, at):
+def flip(path, offset):
     data = bytearray(path.read_bytes())
-    data[at] ^= 0x10
+    data[offset] ^= 0x10
     path.write_bytes(data)
 
 
 def readyz(node):
     try:
         with urllib.request.urlopen(f"http://{node.address}/readyz",
-                                    timeout=20) as answer:
-            return answer.status
+                                    timeout=20) as response:
+            return response.status
     except urllib.error.HTTPError as e:
         assert json.loads(e.read())["type"] == "/problems/no-leader"
         return e.code
 
 
-async def say(node, a, b, texts):
+async def send_all(node, a, b, texts):
     await a.connect(node.address)
     for text in texts:
         await a.send(b.account, text)
@@ -48,7 +51,7 @@ def texts(n=COUNT, start=0):
     return [b"message %04d " % i + b"." * 300 for i in range(start, start + n)]
 
 
-async def all_there(node, b, want):
+async def assert_inbox(node, b, want):
     b.cursor = None
     b.inbox.clear()
     await b.connect(node.address, recv=False)
@@ -58,12 +61,12 @@ async def all_there(node, b, want):
 
 
 @pytest.fixture
-def talked(folder):
-    """A running node and two people who talked."""
-    node = Node(folder / "data", ["shards.count=2"]).start()
-    (a,), (b,) = people(node, 2)
-    run(say(node, a, b, texts()))
-    node.people = (a, b)
+def populated_node(work_dir):
+    """A running node on which one account has sent COUNT messages to another."""
+    node = Node(work_dir / "data", ["shards.count=2"]).start()
+    (a,), (b,) = new_accounts(node, 2)
+    run(send_all(node, a, b, texts()))
+    node.accounts = (a, b)
     yield node
     node.kill()
 
@@ -73,7 +76,7 @@ def faulty_shards(node):
 
 
 def expect_faulty(node, *words):
-    """Starts the node and looks at what it says; returns the faulty shards."""
+    """Starts the node, checks that it reports faulty shards, and returns them."""
     node.start(wait=False)
     line = node.process.wait_line("event=shard_faulty.*").group(0)
     for word in words:
@@ -85,37 +88,37 @@ def expect_faulty(node, *words):
     return bad
 
 
-def test_a_damaged_middle_of_the_journal(talked):
-    node = talked
-    a, b = node.people
+def test_corruption_inside_the_journal_is_reported_and_not_truncated(populated_node):
+    node = populated_node
+    a, b = node.accounts
     shard = node.admin("account", account=f"{b.account:016x}")["shard"]
     node.kill()
     journal = node.data / "journal" / "00000000.jnl"
     good = journal.read_bytes()
-    at = good.index(b"message 0020 ")
+    offset = good.index(b"message 0020 ")
     end = good.index(b"message %04d " % (COUNT - 1))
-    flip(journal, at)
+    flip(journal, offset)
     bad = journal.read_bytes()
     shards = expect_faulty(node)
     assert shard in [s["shard"] for s in shards]
     node.stop()
     assert journal.read_bytes()[:end + 300] == bad[:end + 300]
-    # Another start says the same.
+    # A second start reports the same fault.
     expect_faulty(node)
     node.kill()
-    # The right bytes, from a copy of the disk, say; not all of that copy: the sound
-    # shard has gone on since, and remembers it.
-    flip(journal, at)
+    # Restore only the corrupt byte. Restoring the whole file would discard what the healthy
+    # shard has written since.
+    flip(journal, offset)
     assert journal.read_bytes()[:end + 300] == good[:end + 300]
     node.start()
-    run(all_there(node, b, texts()))
+    run(assert_inbox(node, b, texts()))
     node.stop()
 
 
-def test_a_damaged_segment(talked):
-    node = talked
-    a, b = node.people
-    node.stop()  # all is in segments now
+def test_corrupt_segment_makes_the_shard_faulty(populated_node):
+    node = populated_node
+    a, b = node.accounts
+    node.stop()  # a clean stop checkpoints everything into segments
     found = [p for p in (node.data / "shards").rglob("seg/*")
              if b"message 0020 " in p.read_bytes()]
     assert len(found) == 1
@@ -128,13 +131,13 @@ def test_a_damaged_segment(talked):
     assert segment.read_bytes() == bad
     segment.write_bytes(good)
     node.start()
-    run(all_there(node, b, texts()))
+    run(assert_inbox(node, b, texts()))
     node.stop()
 
 
-def test_a_segment_that_is_gone(talked):
-    node = talked
-    a, b = node.people
+def test_missing_segment_makes_the_shard_faulty(populated_node):
+    node = populated_node
+    a, b = node.accounts
     node.stop()
     segment = next(p for p in (node.data / "shards").rglob("seg/*")
                    if b"message 0020 " in p.read_bytes())
@@ -144,83 +147,82 @@ def test_a_segment_that_is_gone(talked):
     node.stop()
     aside.rename(segment)
     node.start()
-    run(all_there(node, b, texts()))
+    run(assert_inbox(node, b, texts()))
     node.stop()
 
 
-def test_a_tail_torn_by_a_crash_is_cut(talked):
-    node = talked
-    a, b = node.people
+def test_torn_journal_tail_is_truncated(populated_node):
+    node = populated_node
+    a, b = node.accounts
     journal = node.data / "journal" / "00000000.jnl"
 
-    def last_group():
-        """Where it begins, once it is the empty one that follows all work."""
+    def last_batch():
+        """Returns the offset of the last commit batch if it is the empty one written on idle."""
         data = journal.read_bytes()
-        at = data.rindex(b"QJG1")
-        empty = int.from_bytes(data[at + 28:at + 30], "little") == 0
-        return at if empty else None
+        offset = data.rindex(b"QJG1")
+        empty = int.from_bytes(data[offset + 28:offset + 30], "little") == 0
+        return offset if empty else None
 
-    def died_behind_it():
-        until(last_group, "the empty group")
+    def kill_after_empty_batch():
+        until(last_batch, "the empty commit batch")
         node.kill()
-        at = last_group()   # something may have come in between
-        if not at:
+        offset = last_batch()   # another batch may have been written before the kill
+        if not offset:
             node.start()
-        return at
+        return offset
 
-    at = until(died_behind_it, "a death behind it")
+    offset = until(kill_after_empty_batch, "a kill right after the empty commit batch")
     data = bytearray(journal.read_bytes())
-    data[at + 8:at + 40] = bytes(32)  # half of it was written
+    data[offset + 8:offset + 40] = bytes(32)  # simulate a torn write
     journal.write_bytes(data)
     node.start()
-    run(all_there(node, b, texts()))
-    run(say(node, a, b, texts(10, COUNT)))
+    run(assert_inbox(node, b, texts()))
+    run(send_all(node, a, b, texts(10, COUNT)))
     node.kill()
     node.start()
-    run(all_there(node, b, texts(COUNT + 10)))
+    run(assert_inbox(node, b, texts(COUNT + 10)))
     node.stop()
 
 
-def test_one_damaged_replica_stops_nobody():
+def test_cluster_keeps_serving_with_one_corrupt_replica():
     with Cluster(3, shards=2,
                  settings=["gateway.send_timeout_ms=3s"]) as cluster:
-        (a,), (b,) = people(cluster.nodes[1], 2)
-        run(say(cluster.nodes[1], a, b, texts()))
+        (a,), (b,) = new_accounts(cluster.nodes[1], 2)
+        run(send_all(cluster.nodes[1], a, b, texts()))
         broken = cluster.nodes[3]
         journal = broken.data / "journal" / "00000000.jnl"
-        until(lambda: b"message 0059 " in journal.read_bytes(), "it has them all")
+        until(lambda: b"message 0059 " in journal.read_bytes(), "replication to node 3")
         broken.kill()
         flip(journal, journal.read_bytes().index(b"message 0020 "))
         broken.start(wait=False)
         broken.process.wait_line("event=shard_faulty.*kind=journal")
-        run(say(cluster.nodes[2], a, b, texts(COUNT, COUNT)))
+        run(send_all(cluster.nodes[2], a, b, texts(COUNT, COUNT)))
         for node in (cluster.nodes[1], cluster.nodes[2]):
             assert not faulty_shards(node)
             until(lambda n=node: n.admin("status")["ready"], "ready")
-            run(all_there(node, b, texts(2 * COUNT)))
-        # Its gateway serves the shard all the same, from the other two, until it has
-        # another replica of its own.
-        run(all_there(broken, b, texts(2 * COUNT)))
-        run(say(broken, a, b, texts(5, 2 * COUNT)))
-        run(all_there(cluster.nodes[1], b, texts(2 * COUNT + 5)))
+            run(assert_inbox(node, b, texts(2 * COUNT)))
+        # The broken node's gateway still serves the shard, through the other two replicas.
+        run(assert_inbox(broken, b, texts(2 * COUNT)))
+        run(send_all(broken, a, b, texts(5, 2 * COUNT)))
+        run(assert_inbox(cluster.nodes[1], b, texts(2 * COUNT + 5)))
 
 
-def rot(journal, what):
-    """What may hold a promise is gone: a record, or a group with its rows."""
+def corrupt_journal(journal, target):
+    """Destroys durable Raft state: one record, or the header of its commit batch."""
     data = journal.read_bytes()
-    at = data.index(b"message 0020 ")
-    if what == "record":
-        flip(journal, at)
+    offset = data.index(b"message 0020 ")
+    if target == "record":
+        flip(journal, offset)
     else:
-        # Header and first page of that record's group.
-        begin = data.rindex(b"QJG1", 0, at)
+        # Zero the header of the commit batch that contains the record.
+        begin = data.rindex(b"QJG1", 0, offset)
         raw = bytearray(data)
         raw[begin:begin + 40] = bytes(40)
         journal.write_bytes(raw)
 
 
-def votes_everywhere(cluster):
-    """By their leaders, every shard has all nodes for its voters."""
+def all_nodes_vote(cluster):
+    """Returns whether each shard's leader lists all nodes as voters."""
     led = {}
     for node in cluster.nodes.values():
         for s in node.admin("shards")["shards"]:
@@ -229,77 +231,76 @@ def votes_everywhere(cluster):
     return len(led) == 2 and all(v == set(cluster.nodes) for v in led.values())
 
 
-@pytest.mark.parametrize("what", ["record", "group"])
-def test_a_replica_whose_journal_forgot_is_replaced(what):
-    """Founders alone: the others remove it, it comes back under another life and votes."""
+@pytest.mark.parametrize("target", ["record", "batch"])
+def test_replica_that_lost_raft_state_is_replaced(target):
+    """Without spare nodes, the replica is removed and re-added with a new replica ID."""
     with Cluster(3, shards=2) as cluster:
-        (a,), (b,) = people(cluster.nodes[1], 2)
-        run(say(cluster.nodes[1], a, b, texts()))
+        (a,), (b,) = new_accounts(cluster.nodes[1], 2)
+        run(send_all(cluster.nodes[1], a, b, texts()))
         broken = cluster.nodes[3]
         journal = broken.data / "journal" / "00000000.jnl"
-        until(lambda: b"message 0059 " in journal.read_bytes(), "it has them all")
-        broken.kill()  # nothing of it is below a mark
-        rot(journal, what)
-        run(say(cluster.nodes[2], a, b, texts(COUNT, COUNT)))
+        until(lambda: b"message 0059 " in journal.read_bytes(), "replication to node 3")
+        broken.kill()  # none of the entries has been checkpointed
+        corrupt_journal(journal, target)
+        run(send_all(cluster.nodes[2], a, b, texts(COUNT, COUNT)))
         broken.start(wait=False)
         broken.process.wait_line("event=replica_state_lost")
-        gone = broken.process.wait_line("event=replica_retired shard=([0-9]+)").group(1)
-        broken.process.wait_line(f"event=replica_created shard={gone} ")
+        retired = broken.process.wait_line("event=replica_retired shard=([0-9]+)").group(1)
+        broken.process.wait_line(f"event=replica_created shard={retired} ")
         until(lambda: broken.admin("status")["ready"] and not faulty_shards(broken),
               "ready", 60)
-        until(lambda: votes_everywhere(cluster), "a voter", 60)
-        # It forgot once: the damage is still in its journal, and concerns nobody.
+        until(lambda: all_nodes_vote(cluster), "a voter", 60)
+        # The corrupt bytes remain in the journal, but no replica depends on them any more.
         broken.kill()
         broken.start()
         assert not faulty_shards(broken)
-        until(lambda: votes_everywhere(cluster), "a voter", 60)
+        until(lambda: all_nodes_vote(cluster), "a voter", 60)
         cluster.nodes[1].kill()
-        run(say(broken, a, b, texts(5, 2 * COUNT)))
-        run(all_there(broken, b, texts(2 * COUNT + 5)))
+        run(send_all(broken, a, b, texts(5, 2 * COUNT)))
+        run(assert_inbox(broken, b, texts(2 * COUNT + 5)))
 
 
 def zero_middle(path):
     data = bytearray(path.read_bytes())
-    at = len(data) // 2
-    data[at:at + 4096] = bytes(len(data[at:at + 4096]))
+    offset = len(data) // 2
+    data[offset:offset + 4096] = bytes(len(data[offset:offset + 4096]))
     path.write_bytes(data)
 
 
-@pytest.mark.parametrize("what", ["segment", "segment gone", "state"])
-def test_a_damaged_folder_is_repaired_from_peers(what):
+@pytest.mark.parametrize("target", ["segment", "segment gone", "state"])
+def test_corrupt_replica_is_repaired_from_peers(target):
     with Cluster(3, shards=2) as cluster:
-        (a,), (b,) = people(cluster.nodes[1], 2)
-        run(say(cluster.nodes[1], a, b, texts()))
+        (a,), (b,) = new_accounts(cluster.nodes[1], 2)
+        run(send_all(cluster.nodes[1], a, b, texts()))
         broken = cluster.nodes[3]
-        broken.stop()  # all is in segments and rows now
+        broken.stop()  # a clean stop checkpoints everything into segments and rows
         shards = broken.data / "shards"
         segment = next(p for p in shards.rglob("seg/*.seg")
                        if b"message 0020 " in p.read_bytes())
-        if what == "segment":
+        if target == "segment":
             flip(segment, segment.read_bytes().index(b"message 0020 "))
-        elif what == "segment gone":
+        elif target == "segment gone":
             segment.unlink()
         else:
             zero_middle(segment.parent.parent / "state.mdb")
-        # Others go on meanwhile.
-        run(say(cluster.nodes[2], a, b, texts(COUNT, COUNT)))
+        # The other nodes keep accepting writes.
+        run(send_all(cluster.nodes[2], a, b, texts(COUNT, COUNT)))
         broken.start(wait=False)
         broken.process.wait_line("event=shard_faulty.*kind=state")
         broken.process.wait_line("event=shard_repaired")
         until(lambda: broken.admin("status")["ready"], "ready")
         assert not faulty_shards(broken)
-        # What was damaged is kept.
+        # The corrupt directory is kept in quarantine.
         assert [p.name for p in (broken.data / "quarantine").iterdir()
                 if p.name.startswith("000001-")]
-        # The repaired one is as good as any: with one of the others gone its ack is
-        # one of the two that count, and the records are its own.
+        # With another node down, the repaired replica is needed for the quorum.
         cluster.nodes[1].kill()
-        run(say(broken, a, b, texts(5, 2 * COUNT)))
-        run(all_there(broken, b, texts(2 * COUNT + 5)))
+        run(send_all(broken, a, b, texts(5, 2 * COUNT)))
+        run(assert_inbox(broken, b, texts(2 * COUNT + 5)))
 
 
-def compared(node, shard):
-    """What a comparison finds; None where there is no leader just now."""
+def check_consistency(node, shard):
+    """Runs a consistency check. Returns None if the shard has no leader at the moment."""
     try:
         return node.admin("verify", shard=shard)
     except AdminError as e:
@@ -308,36 +309,36 @@ def compared(node, shard):
 
 
 def all_same(node, shard):
-    found = compared(node, shard)
+    found = check_consistency(node, shard)
     assert not found or not (found["differ"] or found["diverged"])
     return found and found["index"] and found["same"] == [1, 2, 3]
 
 
-def told(node, *command):
-    """(exit status, answer) of quipuctl --json."""
-    done = subprocess.run([BUILD / "quipuctl", "-d", node.data, "--json", *command],
-                          capture_output=True, text=True, timeout=WAIT_S)
-    return done.returncode, json.loads(done.stdout)
+def ctl_json(node, *command):
+    """Runs quipuctl --json and returns (exit status, parsed output)."""
+    result = subprocess.run([BUILD / "quipuctl", "-d", node.data, "--json", *command],
+                            capture_output=True, text=True, timeout=WAIT_S)
+    return result.returncode, json.loads(result.stdout)
 
 
-def test_replicas_are_compared_and_one_is_made_anew():
+def test_consistency_check_and_manual_repair():
     with Cluster(3, shards=2) as cluster:
-        (a,), (b,) = people(cluster.nodes[1], 2)
-        run(say(cluster.nodes[1], a, b, texts()))
+        (a,), (b,) = new_accounts(cluster.nodes[1], 2)
+        run(send_all(cluster.nodes[1], a, b, texts()))
         for node in cluster.nodes.values():
             for shard in (0, 1):
-                until(lambda n=node, s=shard: all_same(n, s), "three that are equal")
-        status, answer = told(cluster.nodes[2], "verify", "all")
-        assert (status, answer["ok"]) == (0, True)
+                until(lambda n=node, s=shard: all_same(n, s), "three equal replicas")
+        status, response = ctl_json(cluster.nodes[2], "verify", "all")
+        assert (status, response["ok"]) == (0, True)
         assert [(s["shard"], s["same"], s["differ"], s["unreachable"], s["diverged"])
-                for s in answer["shards"]] == [(i, [1, 2, 3], [], [], False)
-                                               for i in (0, 1)]
-        assert all(s["index"] for s in answer["shards"])
+                for s in response["shards"]] == [(i, [1, 2, 3], [], [], False)
+                                                 for i in (0, 1)]
+        assert all(s["index"] for s in response["shards"])
         cluster.nodes[3].kill()
-        until(lambda: (compared(cluster.nodes[1], 1) or {}).get("unreachable") == [3],
-              "a comparison without the third")
-        status, answer = told(cluster.nodes[1], "verify", "1")
-        assert (status, answer["shards"][0]["unreachable"]) == (4, [3])
+        until(lambda: (check_consistency(cluster.nodes[1], 1) or {}).get("unreachable") == [3],
+              "a consistency check without node 3")
+        status, response = ctl_json(cluster.nodes[1], "verify", "1")
+        assert (status, response["shards"][0]["unreachable"]) == (4, [3])
         cluster.nodes[3].start()
         for node in cluster.nodes.values():
             with pytest.raises(AdminError, match="rejected"):
@@ -346,17 +347,17 @@ def test_replicas_are_compared_and_one_is_made_anew():
                 node.admin("repair", shard=2)
         follower = cluster.nodes[3]
 
-        def begun():
+        def start_repair():
             try:
                 return follower.admin("repair", shard=1)["ok"]
             except AdminError as e:
-                assert e.error == "busy"    # it leads: handed over first
+                assert e.error == "busy"    # it is the leader and transfers leadership first
                 return False
-        until(begun, "a repair")
+        until(start_repair, "a repair")
         follower.process.wait_line("event=shard_repaired")
         until(lambda: follower.admin("status")["ready"], "ready")
-        until(lambda: all_same(follower, 1), "three that are equal")
-        run(all_there(follower, b, texts()))
+        until(lambda: all_same(follower, 1), "three equal replicas")
+        run(assert_inbox(follower, b, texts()))
 
 
 def is_durable(node, shard):
@@ -365,7 +366,7 @@ def is_durable(node, shard):
 
 
 def padding(data):
-    """Where a frame of a segment has some: docs/reference/disk-format.md."""
+    """Returns the offset of a padding byte in a segment (docs/reference/disk-format.md)."""
     for frame in re.finditer(b"QFR1", data):
         end = frame.start() + 152 + int.from_bytes(data[frame.start() + 20:][:4], "little")
         if end % 8:
@@ -373,11 +374,11 @@ def padding(data):
     raise AssertionError("every frame ends at a multiple of 8")
 
 
-@pytest.mark.parametrize("what", ["segment", "padding", "state"])
-def test_damage_that_nobody_reads_is_found_by_the_scrubber(what):
+@pytest.mark.parametrize("target", ["segment", "padding", "state"])
+def test_scrubber_finds_latent_corruption(target):
     with Cluster(3, shards=2, settings=["checkpoint.age_s=1"]) as cluster:
-        (a,), (b,) = people(cluster.nodes[1], 2)
-        run(say(cluster.nodes[1], a, b, texts()))
+        (a,), (b,) = new_accounts(cluster.nodes[1], 2)
+        run(send_all(cluster.nodes[1], a, b, texts()))
         broken = cluster.nodes[3]
         shard = broken.admin("account", account=f"{b.account:016x}")["shard"]
 
@@ -387,95 +388,97 @@ def test_damage_that_nobody_reads_is_found_by_the_scrubber(what):
               ["shards"][0]["pending"], "the end of a pass")
         found = broken.admin("scrub", shard=shard, status=True)["shards"][0]
         assert found["ended_s"] and found["bytes"] and not found["corrupt"]
-        status, answer = told(broken, "scrub", str(shard), "--wait")
-        assert status == 0 and [s["corrupt"] for s in answer["shards"]] == [False]
-        folder = broken.data / "shards" / f"{shard:04d}-1"
-        if what == "state":
-            path = folder / "state.mdb"
+        status, response = ctl_json(broken, "scrub", str(shard), "--wait")
+        assert status == 0 and [s["corrupt"] for s in response["shards"]] == [False]
+        replica_dir = broken.data / "shards" / f"{shard:04d}-1"
+        if target == "state":
+            path = replica_dir / "state.mdb"
             key = b.account.to_bytes(8, "big")
-            spots, at = [], path.read_bytes().find(key)
-            while at >= 0:
-                spots.append(at + 7)
-                at = path.read_bytes().find(key, at + 1)
+            positions, offset = [], path.read_bytes().find(key)
+            while offset >= 0:
+                positions.append(offset + 7)
+                offset = path.read_bytes().find(key, offset + 1)
         else:
-            path = next((folder / "seg").iterdir())
+            path = next((replica_dir / "seg").iterdir())
             data = path.read_bytes()
-            spots = [padding(data) if what == "padding" else data.index(b"message 0020 ")]
-        assert spots
+            positions = [padding(data) if target == "padding" else data.index(b"message 0020 ")]
+        assert positions
         with open(path, "r+b") as f:
-            for at in spots:
-                f.seek(at)
+            for offset in positions:
+                f.seek(offset)
                 byte = f.read(1)[0]
-                f.seek(at)
+                f.seek(offset)
                 f.write(bytes([byte ^ 0x10]))
-        status, answer = told(broken, "scrub", "all", "--wait")
+        status, response = ctl_json(broken, "scrub", "all", "--wait")
         broken.process.wait_line(f"event=scrub_corruption shard={shard}")
-        assert status == 5 and answer["ok"]
-        assert [s["shard"] for s in answer["shards"] if s["corrupt"]] == [shard]
-        assert all(s["ended_s"] and not s["pending"] for s in answer["shards"])
-        status, answer = told(broken, "doctor")
-        assert [f["location"] for f in answer["findings"] if f["id"] == "scrub-corruption"] == [
+        assert status == 5 and response["ok"]
+        assert [s["shard"] for s in response["shards"] if s["corrupt"]] == [shard]
+        assert all(s["ended_s"] and not s["pending"] for s in response["shards"])
+        status, response = ctl_json(broken, "doctor")
+        assert [f["location"] for f in response["findings"] if f["id"] == "scrub-corruption"] == [
             "node 3"]
         broken.process.wait_line("event=shard_repaired")
         until(lambda: broken.admin("status")["ready"], "ready")
-        until(lambda: all_same(broken, shard), "three that are equal")
-        run(all_there(broken, b, texts()))
+        until(lambda: all_same(broken, shard), "three equal replicas")
+        run(assert_inbox(broken, b, texts()))
 
 
-def test_damage_of_what_is_no_shards_is_cured():
-    """The journal's, and of files that are kept twice: a start would have to believe
-    them, and a replica whose journal is damaged may have forgotten a vote."""
+def test_scrubber_repairs_node_level_files():
+    """The scrubber repairs the journal and the mirrored files while the node is running.
+
+    The next start depends on them, and a corrupt journal could make a replica forget a vote.
+    """
     with Cluster(3, shards=2) as cluster:
-        (a,), (b,) = people(cluster.nodes[1], 2)
-        run(say(cluster.nodes[1], a, b, texts()))
+        (a,), (b,) = new_accounts(cluster.nodes[1], 2)
+        run(send_all(cluster.nodes[1], a, b, texts()))
         broken = cluster.nodes[3]
         shard = broken.admin("account", account=f"{b.account:016x}")["shard"]
         until(lambda: broken.admin("shards", shard=shard)["shards"][0]["applied"] ==
               cluster.nodes[1].admin("shards", shard=shard)["shards"][0]["applied"],
               "all records")
-        status, answer = told(broken, "scrub", "node", "--wait")
-        assert status == 0 and not answer["node"]["corrupt"] and answer["node"]["bytes"]
+        status, response = ctl_json(broken, "scrub", "node", "--wait")
+        assert status == 0 and not response["node"]["corrupt"] and response["node"]["bytes"]
 
         journal = next(p for p in (broken.data / "journal").iterdir()
                        if b"message 0020 " in p.read_bytes())
         metas = [broken.data / "node.meta", broken.data / "known.2"]
-        spots = [(journal, journal.read_bytes().index(b"message 0020 ")),
-                 *((p, 40) for p in metas)]
-        whole = [p.read_bytes() for p in metas]
-        for path, at in spots:
+        positions = [(journal, journal.read_bytes().index(b"message 0020 ")),
+                     *((p, 40) for p in metas)]
+        originals = [p.read_bytes() for p in metas]
+        for path, offset in positions:
             with open(path, "r+b") as f:
-                f.seek(at)
+                f.seek(offset)
                 byte = f.read(1)[0]
-                f.seek(at)
+                f.seek(offset)
                 f.write(bytes([byte ^ 0x10]))
-        status, answer = told(broken, "scrub", "node", "--wait")
-        assert status == 5 and journal.name[:8] in answer["node"]["reason"]
+        status, response = ctl_json(broken, "scrub", "node", "--wait")
+        assert status == 5 and journal.name[:8] in response["node"]["reason"]
         broken.process.wait_line("event=scrub_mirror_repaired file=node.meta ")
         broken.process.wait_line("event=scrub_mirror_repaired file=known ")
         broken.process.wait_line(f"event=scrub_journal_corrupt reason=.*{journal.name[:8]}")
         broken.process.wait_line("event=journal_repaired")
-        assert [p.read_bytes() for p in metas] == whole
-        status, answer = told(broken, "doctor")
-        assert [f["location"] for f in answer["findings"] if f["id"] == "scrub-corruption"] == [
+        assert [p.read_bytes() for p in metas] == originals
+        status, response = ctl_json(broken, "doctor")
+        assert [f["location"] for f in response["findings"] if f["id"] == "scrub-corruption"] == [
             "node 3"]
         for name in ["node.meta", "node.meta.2", "known", "known.2"]:
             (broken.data / name).unlink()
-        status, answer = told(broken, "scrub", "node", "--wait")
-        assert status == 5 and "missing" in answer["node"]["reason"]
-        assert metas[0].read_bytes() == whole[0]
+        status, response = ctl_json(broken, "scrub", "node", "--wait")
+        assert status == 5 and "missing" in response["node"]["reason"]
+        assert metas[0].read_bytes() == originals[0]
         broken.kill()
         broken.start()
         assert "journal_corrupt" not in broken.process.log and not faulty_shards(broken)
-        status, answer = told(broken, "scrub", "node", "--wait")
+        status, response = ctl_json(broken, "scrub", "node", "--wait")
         assert status == 0
-        run(all_there(broken, b, texts()))
+        run(assert_inbox(broken, b, texts()))
 
 
-def test_damage_is_remembered():
-    """Known of a file that no start reads, and nobody was there to repair it."""
+def test_detected_corruption_is_remembered_across_restarts():
+    """The corrupt file is not read at startup, and no peer was available to repair it."""
     with Cluster(3, shards=2, settings=["checkpoint.age_s=1"]) as cluster:
-        (a,), (b,) = people(cluster.nodes[1], 2)
-        run(say(cluster.nodes[1], a, b, texts()))
+        (a,), (b,) = new_accounts(cluster.nodes[1], 2)
+        run(send_all(cluster.nodes[1], a, b, texts()))
         broken = cluster.nodes[3]
         shard = broken.admin("account", account=f"{b.account:016x}")["shard"]
         until(lambda: is_durable(broken, shard), "a checkpoint of everything")
@@ -487,7 +490,7 @@ def test_damage_is_remembered():
             f.write(b"MESSAGE")
         broken.admin("scrub", shard=shard)
         broken.process.wait_line(f"event=shard_faulty shard={shard}")
-        until((broken.data / "replicas.meta.2").exists, "a note of it")
+        until((broken.data / "replicas.meta.2").exists, "the fault to be persisted")
         broken.kill()
         broken.start(wait=False)
         broken.process.wait_line(f"event=shard_faulty shard={shard} .*before the last restart")
@@ -495,8 +498,8 @@ def test_damage_is_remembered():
         cluster.nodes[2].start(wait=False)
         broken.process.wait_line("event=shard_repaired")
         until(lambda: broken.admin("status")["ready"], "ready")
-        # Its new folder is believed.
+        # The repaired replica is no longer marked as faulty after a restart.
         broken.kill()
         broken.start()
         assert not faulty_shards(broken)
-        run(all_there(broken, b, texts()))
+        run(assert_inbox(broken, b, texts()))

@@ -1,5 +1,8 @@
-"""A disk that fills up under a running node: it says so, refuses, lives, and comes back
-by itself (docs/operations/README.md, "Full disks")."""
+"""Tests a node whose disk fills up (docs/operations/README.md, "Full disks").
+
+The node runs on a small tmpfs. It must report the disk pressure, reject writes, stay up, and
+recover by itself when space is freed.
+"""
 
 import asyncio
 import base64
@@ -11,9 +14,9 @@ import urllib.request
 
 import pytest
 
-from lib import space
-from lib.checked import BUILD, WAIT_S
-from lib.device import Refused, people
+from lib.tmpfs import Tmpfs
+from lib.testenv import BUILD, WAIT_S
+from lib.device import RequestError, new_accounts
 from lib.server import Admin, Node, until
 
 SETTINGS = ["journal.file_size=1MiB", "journal.max=8MiB", "journal.queue=2MiB",
@@ -22,15 +25,15 @@ SIZE = 64 << 20
 
 
 @pytest.fixture
-def small():
-    with space.Space(SIZE) as made:
-        yield made
+def disk():
+    with Tmpfs(SIZE) as tmpfs:
+        yield tmpfs
 
 
 @pytest.fixture
-def node(small):
-    node = Node(small.path / "data", SETTINGS, wrap=small.wrap)
-    node.args[1] = f"{small.inside}/data"
+def node(disk):
+    node = Node(disk.path / "data", SETTINGS, wrap=disk.wrap)
+    node.args[1] = f"{disk.mount_point}/data"
     node.start()
     try:
         yield node
@@ -43,13 +46,13 @@ def run(coroutine):
     return asyncio.run(asyncio.wait_for(coroutine, 4 * WAIT_S))
 
 
-def leave(small, free):
-    """A file of somebody else's takes all but so many bytes; None: it is gone."""
-    filler = small.path / "filler"
+def leave_free(disk, free):
+    """Creates a filler file that leaves `free` bytes available. None removes the file."""
+    filler = disk.path / "filler"
     filler.unlink(missing_ok=True)
     if free is not None:
         with open(filler, "wb") as f:
-            os.posix_fallocate(f.fileno(), 0, small.free() - free)
+            os.posix_fallocate(f.fileno(), 0, disk.free() - free)
 
 
 def wait_level(node, name):
@@ -65,39 +68,39 @@ def metric(node, name):
 
 
 def rest(node, device, method, path, body):
-    """Status, Retry-After, problem."""
+    """Returns (status, Retry-After, problem)."""
     request = urllib.request.Request(
         f"http://{node.address}{path}", json.dumps(body).encode(),
         {"Authorization": f"Bearer {device.token}",
          "Content-Type": "application/json"}, method=method)
     try:
-        with urllib.request.urlopen(request, timeout=WAIT_S) as answer:
-            return answer.status, None, None
+        with urllib.request.urlopen(request, timeout=WAIT_S) as response:
+            return response.status, None, None
     except urllib.error.HTTPError as e:
         return e.code, e.headers["Retry-After"], json.load(e)
 
 
-def text(data):
+def b64(data):
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
 def put(node, device, fields):
-    body = {**fields, "mid": text(fields["mid"]), "body": text(fields["body"])}
+    body = {**fields, "mid": b64(fields["mid"]), "body": b64(fields["body"])}
     return rest(node, device, "PUT", "/v1/messages/%016x" % body.pop("to"), body)
 
 
-async def refused(device, fields):
-    with pytest.raises(Refused) as e:
-        await device.repeat(fields)
+async def assert_disk_full(device, fields):
+    with pytest.raises(RequestError) as e:
+        await device.submit(fields)
     assert e.value.name == "disk-full" and e.value.problem["status"] == 503
     assert e.value.frame["retry_ms"] >= 1000
 
 
-def test_refused_then_read_only_then_back(small, node):
-    (a,), (b,) = people(node, 2)
+def test_disk_pressure_rises_through_all_levels_and_recovers(disk, node):
+    (a,), (b,) = new_accounts(node, 2)
     bodies = [os.urandom(5000) for _ in range(60)]
 
-    async def story():
+    async def scenario():
         await a.connect(node.address)
         await b.connect(node.address)
         assert node.admin("status")["disk"]["level"] == "ok"
@@ -105,49 +108,49 @@ def test_refused_then_read_only_then_back(small, node):
             await a.send(b.account, body)
         await b.wait_inbox(40)
 
-        leave(small, SIZE // 6)
+        leave_free(disk, SIZE // 6)
         wait_level(node, "warn")
         await a.send(b.account, bodies[40])
 
-        leave(small, SIZE // 10)
+        leave_free(disk, SIZE // 10)
         wait_level(node, "refuse")
         fields = a.compose(b.account, bodies[41])
-        await refused(a, fields)
+        await assert_disk_full(a, fields)
         status, retry, problem = put(node, a, fields)
         assert status == 503 and int(retry) >= 1
         assert problem["type"] == "/problems/disk-full"
-        # So are new accounts and devices, by whatever door.
-        for verb, members in (("account-add", {}),
-                              ("device-add", {"account": f"{a.account:016x}"})):
-            answer = node_admin.raw(json.dumps({"command": verb, **members}).encode())
-            assert not answer["ok"] and answer["error"] == "disk-full"
-            assert answer["retry_ms"] >= 1000
-            assert "try again in 2 s" in answer["detail"]
-        # Cursors, checkpoints, removals.
+        # The admin socket rejects new accounts and devices too.
+        for command, params in (("account-add", {}),
+                                ("device-add", {"account": f"{a.account:016x}"})):
+            response = node_admin.raw(json.dumps({"command": command, **params}).encode())
+            assert not response["ok"] and response["error"] == "disk-full"
+            assert response["retry_ms"] >= 1000
+            assert "try again in 2 s" in response["detail"]
+        # Cursor updates and device removals are still accepted.
         await b.wait_inbox(41)
         applied = node.admin("status")["journal"]["entries"]
         assert rest(node, b, "POST", "/v1/sync/ack", {"cursor": 41})[0] == 204
         assert node.admin("status")["journal"]["entries"] > applied
-        node.admin("device-remove", account="%016x" % node_third, device=1)
+        node.admin("device-remove", account="%016x" % third_account, device=1)
         assert metric(node, "quipu_disk_pressure") == 2
         assert metric(node, "quipu_disk_size_bytes") == SIZE
         assert 0 < metric(node, "quipu_disk_free_bytes") < SIZE / 8
         assert metric(node, 'quipu_sends_rejected_total{reason="disk-full"}') >= 2
 
-        # To the last byte: nothing is written that could fail.
-        leave(small, 64 << 10)
+        # On an almost full disk, the node stops writing rather than risk a failed write.
+        leave_free(disk, 64 << 10)
         wait_level(node, "readonly")
-        await refused(a, fields)
-        shown = subprocess.run(
+        await assert_disk_full(a, fields)
+        result = subprocess.run(
             [BUILD / "quipuctl", "--socket", node.data / "admin.sock", "status"],
             capture_output=True, text=True, timeout=WAIT_S)
-        assert shown.returncode == 0
-        assert "disk.level" in shown.stdout and "readonly" in shown.stdout
+        assert result.returncode == 0
+        assert "disk.level" in result.stdout and "readonly" in result.stdout
         assert node.process.process.poll() is None
 
-        leave(small, None)
+        leave_free(disk, None)
         wait_level(node, "ok")
-        await a.repeat(fields)
+        await a.submit(fields)
         for body in bodies[42:]:
             await a.send(b.account, body)
         await b.wait_inbox(60)
@@ -155,53 +158,53 @@ def test_refused_then_read_only_then_back(small, node):
         await a.close()
         await b.close()
 
-    ((third,),) = people(node, 1)
-    node_third = third.account
+    ((third,),) = new_accounts(node, 1)
+    third_account = third.account
     with Admin(node.data) as node_admin:
-        run(story())
+        run(scenario())
     log = node.process.log
     for level in ("warn", "refuse", "readonly", "ok"):
         assert f"event=disk_pressure level={level} " in log
     assert "fatal" not in log
 
 
-def test_its_own_messages_fill_it(small, node):
-    """Until it refuses, for a while longer, over a start, and then again."""
-    (a,), (b,) = people(node, 2)
+def test_disk_filled_by_messages_loses_nothing(disk, node):
+    """The node keeps rejecting sends, also after a restart, until space is freed."""
+    (a,), (b,) = new_accounts(node, 2)
     acked = []
 
     async def fill():
         await a.connect(node.address)
-        leave(small, SIZE // 4)
+        leave_free(disk, SIZE // 4)
         try:
             while len(acked) < 3000:
                 body = os.urandom(20000)
                 fields = a.compose(b.account, body)
-                await a.repeat(fields)
+                await a.submit(fields)
                 acked.append(body)
-        except Refused as e:
+        except RequestError as e:
             assert e.name == "disk-full"
         assert 100 < len(acked) < 3000
         for _ in range(20):
-            await refused(a, fields)
+            await assert_disk_full(a, fields)
         return fields, body
 
     fields, body = run(fill())
     a.reader = None
-    assert small.free() > SIZE // 32
+    assert disk.free() > SIZE // 32
     node.kill()
     node.start()
 
-    async def again():
+    async def after_restart():
         await a.connect(node.address)
-        await refused(a, fields)
-        leave(small, None)
+        await assert_disk_full(a, fields)
+        leave_free(disk, None)
         wait_level(node, "ok")
-        await a.repeat(fields)
+        await a.submit(fields)
         acked.append(body)
         await b.connect(node.address, window=50)
         await b.wait_inbox(len(acked))
         assert b.bodies() == acked
         await a.close()
         await b.close()
-    run(again())
+    run(after_restart())

@@ -1,7 +1,9 @@
-"""Messages of the corpus between people who registered, with one to three devices each, and
-in groups, all encrypted, while a leader is killed.  Then the servers' files, logs and memory
-and all that went over the wire are searched for what was said; and the same search has to
-find messages that were sent as they are."""
+"""Checks that end-to-end encrypted messages never appear as plaintext on the servers.
+
+quipu-bench sends the corpus between registered accounts with one to three devices, and in
+groups, while a leader is killed. It then searches the servers' files, logs and memory and the
+captured traffic for the plaintext. A control test shows that unencrypted messages are found.
+"""
 
 import json
 import os
@@ -9,45 +11,46 @@ import subprocess
 
 import pytest
 
-from lib.checked import CHECKED, WAIT_S
+from lib.testenv import SANITIZED, WAIT_S
 from lib.corpus import CORPUS
 from lib.server import Cluster, until
-from test_corpus import BENCH, Run, said, wait_acks
+from test_corpus import BENCH, BenchRun, corpus_notice, wait_acks
 
-__all__ = ["said"]  # a fixture
+__all__ = ["corpus_notice"]  # an imported fixture
 
-# Of the beginning of the corpus, where few write much; made up ones have more people.
+# The start of the real corpus has few senders. Synthetic messages have more, so use fewer.
 MESSAGES = ["--every", "5", "-m",
-            "300" if CHECKED else "2000" if CORPUS.exists() else "400"]
+            "300" if SANITIZED else "2000" if CORPUS.exists() else "400"]
 PLAIN = ["--every", "5", "-m", "200"]
 
 
 @pytest.fixture(scope="module")
-def three(tmp_path_factory):
+def cluster(tmp_path_factory):
     key = tmp_path_factory.mktemp("registration") / "number.key"
     with Cluster(settings=["registration.provider=log", f"registration.key={key}",
-                           "registration.country_hourly_limit=0"]) as made:
-        for node in made.nodes.values():
+                           "registration.country_hourly_limit=0"]) as instance:
+        for node in instance.nodes.values():
             node.args[node.args.index("127.0.0.1:0")] = node.address
-        yield made
+        yield instance
 
 
-def command(what, *options):
-    return [BENCH, what, "--json", "--quiet", *options, *([CORPUS] if CORPUS.exists() else [])]
+def command(subcommand, *options):
+    return [BENCH, subcommand, "--json", "--quiet", *options,
+            *([CORPUS] if CORPUS.exists() else [])]
 
 
 class Tap:
-    """Reads along on loopback, between the nodes too."""
+    """Captures loopback traffic, both from clients and between nodes."""
 
     def __init__(self, cluster, *options):
-        begun = cluster.folder / "tapped"
-        begun.unlink(missing_ok=True)
-        places = [node.address for node in cluster.nodes.values()]
-        places += [cluster.peer_address(i) for i in cluster.nodes]
+        ready_file = cluster.dir / "tapped"
+        ready_file.unlink(missing_ok=True)
+        addresses = [node.address for node in cluster.nodes.values()]
+        addresses += [cluster.peer_address(i) for i in cluster.nodes]
         self.process = subprocess.Popen(
-            command("tap", "--gateway", ",".join(places), "--ready-file", begun, *options),
+            command("tap", "--gateway", ",".join(addresses), "--ready-file", ready_file, *options),
             stdout=subprocess.PIPE, text=True)
-        until(lambda: begun.exists() or self.process.poll() is not None, "the tap")
+        until(lambda: ready_file.exists() or self.process.poll() is not None, "the tap")
 
     def result(self):
         self.process.terminate()
@@ -55,21 +58,21 @@ class Tap:
 
 
 @pytest.fixture
-def tap(three):
+def tap(cluster):
     taps = []
 
     def start(*options):
-        taps.append(Tap(three, *options))
+        taps.append(Tap(cluster, *options))
         return taps[-1]
     yield start
     for each in taps:
         each.process.kill()
 
 
-def memory(nodes):
-    """A sanitizer's shadow is terabytes of memory."""
+def memory_options(nodes):
+    """Returns the options for a memory search; none with a sanitizer, whose shadow is huge."""
     pids = [str(node.process.process.pid) for node in nodes]
-    return [] if CHECKED else ["--pids", ",".join(pids)]
+    return [] if SANITIZED else ["--pids", ",".join(pids)]
 
 
 def search(*options):
@@ -77,55 +80,55 @@ def search(*options):
                                      text=True, timeout=4 * WAIT_S).stdout)
 
 
-def keep_log(cluster, process, name):
-    (cluster.folder / f"{name}.log").write_text(process.log)
+def save_log(cluster, process, name):
+    (cluster.dir / f"{name}.log").write_text(process.log)
 
 
-def look_everywhere(cluster, *options):
+def search_nodes(cluster, *options):
     for i, node in cluster.nodes.items():
-        keep_log(cluster, node.process, f"node-{i}")
-    return search("--paths", cluster.folder, *memory(cluster.nodes.values()), *options)
+        save_log(cluster, node.process, f"node-{i}")
+    return search("--paths", cluster.dir, *memory_options(cluster.nodes.values()), *options)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="reads memory and packets of others: root")
-def test_only_those_it_is_for_can_read_it(three, tap, said):
-    ear = tap(*MESSAGES)
-    run = Run(three, "--encrypted", "--groups", "3" if CHECKED else "12", *MESSAGES)
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to read memory and packets")
+def test_plaintext_never_reaches_the_servers(cluster, tap, corpus_notice):
+    capture = tap(*MESSAGES)
+    run = BenchRun(cluster, "--encrypted", "--groups", "3" if SANITIZED else "12", *MESSAGES)
     try:
-        # Two hundred devices make their keys first.
-        until(lambda: run.begun.exists() or run.process.poll() is not None,
+        # About 200 devices generate their keys first.
+        until(lambda: run.ready_file.exists() or run.process.poll() is not None,
               "all devices", 4 * WAIT_S)
-        run.sending()
-        wait_acks(three, run, 100)
-        node = three.nodes[three.leader_of(0)]
+        run.wait_sending()
+        wait_acks(cluster, run, 100)
+        node = cluster.nodes[cluster.leader_of(0)]
         before = node.process
-        if not CHECKED:
-            assert search(*memory([node]), *MESSAGES)["ok"]
+        if not SANITIZED:
+            assert search(*memory_options([node]), *MESSAGES)["ok"]
         node.kill()
-        keep_log(three, before, "killed")
+        save_log(cluster, before, "killed")
         node.start()
         result = run.result()
     finally:
         run.end()
-    for trouble in ("undecryptable", "lost", "duplicated", "reordered", "corrupted"):
-        assert result[trouble] == 0, result
+    for counter in ("undecryptable", "lost", "duplicated", "reordered", "corrupted"):
+        assert result[counter] == 0, result
     assert result["decrypted"] == result["envelopes"] > result["messages"]
     assert result["devices"] > result["accounts"] and result["groups"] > 0
     assert result["servers_killed"] == 1
-    heard = ear.result()
-    assert heard["ok"] and heard["bytes_on_the_wire"] > 1000000, heard
-    found = look_everywhere(three, *MESSAGES)
+    captured = capture.result()
+    assert captured["ok"] and captured["bytes_on_the_wire"] > 1000000, captured
+    found = search_nodes(cluster, *MESSAGES)
     assert found["ok"] and found["bytes_unpacked"] > 0, found
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="reads memory and packets of others: root")
-def test_the_search_finds_what_is_there(three, tap, said):
-    ear = tap(*PLAIN)
-    run = Run(three, *PLAIN)
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to read memory and packets")
+def test_search_finds_unencrypted_messages(cluster, tap, corpus_notice):
+    capture = tap(*PLAIN)
+    run = BenchRun(cluster, *PLAIN)
     try:
         assert run.result()["ok"]
     finally:
         run.end()
-    found = ear.result() | look_everywhere(three, *PLAIN)
-    for place in ("on_the_wire", "in_files", "unpacked", *([] if CHECKED else ["in_memory"])):
-        assert found[f"found_{place}"] > 0, (place, found)
+    found = capture.result() | search_nodes(cluster, *PLAIN)
+    for location in ("on_the_wire", "in_files", "unpacked", *([] if SANITIZED else ["in_memory"])):
+        assert found[f"found_{location}"] > 0, (location, found)

@@ -1,7 +1,8 @@
-"""The feature level: what is new waits for the oldest program of the cluster, and an
-older program does not open what is newer (docs/operations/README.md, "Feature level").
+"""Tests the cluster feature level (docs/operations/README.md, "Feature level").
 
-`feature.max` makes a node an older program in all that it says and takes."""
+A new feature stays disabled until every node supports it, and an older version refuses to open
+newer data. The `feature.max` setting makes a node behave like an older version.
+"""
 
 import json
 import re
@@ -9,7 +10,7 @@ import subprocess
 
 import pytest
 
-from lib.checked import BUILD, ROOT, WAIT_S
+from lib.testenv import BUILD, ROOT, WAIT_S
 from lib.server import AdminError, Cluster, Process, until
 
 NEWEST = int(re.search(r"define FEATURE_MAX (\d+)u",
@@ -28,10 +29,10 @@ def level(node):
 
 def contents(node):
     return {p: p.read_bytes() for p in node.data.rglob("*")
-            if p.is_file() and p.name != "lock"}    # that has the process's id
+            if p.is_file() and p.name != "lock"}    # the lock file contains the PID
 
 
-def test_the_oldest_program_is_waited_for():
+def test_level_rises_only_when_all_nodes_support_it():
     with Cluster() as cluster:
         assert [level(n) for n in cluster.running()] == [NEWEST] * 3
         cluster.any().admin("retention-ttl", seconds=1000)
@@ -41,17 +42,17 @@ def test_the_oldest_program_is_waited_for():
     node = cluster.nodes[3]
     args = node.args
     node.args = args + ["--set", *old]
-    # It is there first: a new cluster waits for nobody longer than two seconds.
+    # Start the old node first: a new cluster waits only two seconds for missing nodes.
     cluster.nodes = {i: cluster.nodes[i] for i in (3, 1, 2)}
     with cluster:
         for n in cluster.running():
             until(lambda n=n: all(p["up"] for p in n.admin("nodes")["nodes"]), "links")
         assert [level(n) for n in cluster.running()] == [1, 1, 1]
-        with pytest.raises(AdminError) as refused:
+        with pytest.raises(AdminError) as error:
             cluster.any().admin("retention-ttl", seconds=1000)
-        assert refused.value.error == "feature-level"
-        shown = ctl(cluster.any(), "feature", "status")
-        assert "level 1 is active; all nodes support level 1" in shown.stdout
+        assert error.value.error == "feature-level"
+        status = ctl(cluster.any(), "feature", "status")
+        assert "level 1 is active; all nodes support level 1" in status.stdout
         assert ctl(cluster.any(), "feature", "raise", "2").returncode == 1
         node.stop()
         node.args = args
@@ -59,11 +60,11 @@ def test_the_oldest_program_is_waited_for():
         for n in cluster.running():
             until(lambda n=n: level(n) == NEWEST, "the level")
         cluster.any().admin("retention-ttl", seconds=1000)
-        shown = json.loads(ctl(cluster.any(), "--json", "feature", "status").stdout)
-        assert shown["supported"] == NEWEST and not any(n["blocking"] for n in shown["nodes"])
+        status = json.loads(ctl(cluster.any(), "--json", "feature", "status").stdout)
+        assert status["supported"] == NEWEST and not any(n["blocking"] for n in status["nodes"])
 
 
-def test_an_older_program_changes_nothing(fresh_node):
+def test_older_version_refuses_newer_data_and_leaves_it_unchanged(fresh_node):
     node = fresh_node
     assert level(node) == NEWEST
     node.stop()

@@ -1,5 +1,8 @@
-"""Files between people: `quipu send --file` and `quipu get`, also when client or server are
-killed in the middle; byte for byte what was sent, and readable nowhere in between."""
+"""Tests attachments with `quipu send --file` and `quipu get`.
+
+Files must arrive unchanged, even if the client or the server is killed during the transfer,
+and must never be stored as plaintext on the server or in a client's profile.
+"""
 
 import hashlib
 import json
@@ -12,47 +15,47 @@ from pathlib import Path
 import pytest
 
 from lib import certs
-from lib.checked import BUILD, CHECKED, WAIT_S
+from lib.testenv import BUILD, SANITIZED, WAIT_S
 from lib.server import Node, own_address, until
-from test_quipu import QUIPU, People, ctl, run
+from test_quipu import QUIPU, Users, ctl, run
 
 CHUNK = 65536
-# 1024 and 50 for a long run
-MIB = int(os.environ.get("QUIPU_FILE_MIB", 4 if CHECKED else 48))
+# For a long run, set QUIPU_FILE_MIB=1024 and QUIPU_FILE_KILLS=50.
+MIB = int(os.environ.get("QUIPU_FILE_MIB", 4 if SANITIZED else 48))
 KILLS = int(os.environ.get("QUIPU_FILE_KILLS", 8))
-PATIENCE = 3 * WAIT_S + MIB / 4
+TRANSFER_TIMEOUT_S = 3 * WAIT_S + MIB / 4
 SIZES = [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 5 << 20]
 
 
 @pytest.fixture
-def two(node, folder):
-    return People(node, folder / "people")
+def users(node, work_dir):
+    return Users(node, work_dir / "users")
 
 
 @pytest.fixture
-def steady(folder):
-    """A node that comes back where it was."""
-    node = Node(folder / "data", args=["--listen", f"{own_address()}:19100"]).start()
+def fixed_node(work_dir):
+    """A node that keeps its address across restarts."""
+    node = Node(work_dir / "data", args=["--listen", f"{own_address()}:19100"]).start()
     yield node
     node.kill()
 
 
-def make(path, size, seed=1):
-    """A file of random bytes, with words in it that must be found nowhere."""
-    dice = random.Random(seed + size)
+def make_file(path, size, seed=1):
+    """Writes random bytes with a marker string that assert_no_plaintext() searches for."""
+    rng = random.Random(seed + size)
     with path.open("wb") as file:
-        for at in range(0, size, 1 << 20):
-            file.write(dice.randbytes(min(1 << 20, size - at)))
+        for offset in range(0, size, 1 << 20):
+            file.write(rng.randbytes(min(1 << 20, size - offset)))
         if size >= 64:
             file.seek(size // 2)
             file.write(b"a very secret pl")
     return path
 
 
-def files_of(two, name):
-    """What `quipu get` has to offer: {number: (name, size, type)}."""
+def files_of(users, name):
+    """Returns the attachments that `quipu get` lists, as {number: (name, size, type)}."""
     return {f["number"]: (f["name"], f["size"], f["type"])
-            for m in two.json(name, "--sync", "get") for f in m["files"]}
+            for m in users.json(name, "--sync", "get") for f in m["files"]}
 
 
 def digest(path):
@@ -64,76 +67,76 @@ def same(a, b):
     return a.stat().st_size == b.stat().st_size and digest(a) == digest(b)
 
 
-def no_secret_below(*folders):
-    for folder in folders:
-        for path in folder.rglob("*"):
+def assert_no_plaintext(*directories):
+    for directory in directories:
+        for path in directory.rglob("*"):
             if path.is_file():
                 assert b"secret" not in path.read_bytes(), path
 
 
-def test_files_of_all_sizes_arrive_as_they_were(two, node, folder):
-    sent = [make(folder / f"{size}.bin", size) for size in SIZES]
+def test_files_of_all_sizes_arrive_unchanged(users, node, work_dir):
+    sent = [make_file(work_dir / f"{size}.bin", size) for size in SIZES]
     options = [a for path in sent for a in ("--file", path)]
-    (settled,) = [e for e in two.json("alice", *options, "send", "bob", "all", "of", "them")
+    (settled,) = [e for e in users.json("alice", *options, "send", "bob", "all", "of", "them")
                   if e["event"] == "settled"]
     assert settled["outcome"] == "acked"
-    got = files_of(two, "bob")
-    assert list(got.values()) == [(p.name, p.stat().st_size, "application/octet-stream")
-                                  for p in sent]
-    (message,) = two.json("bob", "history", "alice")
+    files = files_of(users, "bob")
+    assert list(files.values()) == [(p.name, p.stat().st_size, "application/octet-stream")
+                                    for p in sent]
+    (message,) = users.json("bob", "history", "alice")
     assert message["text"] == "all of them" and len(message["files"]) == len(SIZES)
-    there = folder / "there"
-    there.mkdir()
-    two.run("bob", "--output", there, "get", *got)
-    assert sorted(p.name for p in there.iterdir()) == sorted(p.name for p in sent)
-    assert all(same(p, there / p.name) for p in sent)
-    # A second time nothing is overwritten.
-    done = two.run("bob", "--output", there, "get", 2)
-    assert done.stdout == f"{there}/1 (2).bin\n"
-    # The sender can have them back, from another device too; nobody else has the key.
-    two.run("alice", "--output", there, "get", len(SIZES))
-    assert same(sent[-1], there / f"{SIZES[-1]} (2).bin")
+    out_dir = work_dir / "output"
+    out_dir.mkdir()
+    users.run("bob", "--output", out_dir, "get", *files)
+    assert sorted(p.name for p in out_dir.iterdir()) == sorted(p.name for p in sent)
+    assert all(same(p, out_dir / p.name) for p in sent)
+    # A second download does not overwrite the first.
+    result = users.run("bob", "--output", out_dir, "get", 2)
+    assert result.stdout == f"{out_dir}/1 (2).bin\n"
+    # The sender can download its own attachments too.
+    users.run("alice", "--output", out_dir, "get", len(SIZES))
+    assert same(sent[-1], out_dir / f"{SIZES[-1]} (2).bin")
     assert b"secret" in sent[-1].read_bytes()
-    no_secret_below(two.home, node.data)
-    assert not list((two.home / "alice" / "sending").iterdir())
+    assert_no_plaintext(users.home, node.data)
+    assert not list((users.home / "alice" / "sending").iterdir())
 
 
-def test_a_group_gets_a_file(two, folder):
-    path = make(folder / "plan.txt", 1000)
-    two.run("alice", "group", "create", "trip", "bob")
-    two.run("alice", "--file", path, "send", "trip")
-    (message,) = [e for e in two.json("bob", "--sync", "follow") if e.get("files")]
+def test_a_group_gets_a_file(users, work_dir):
+    path = make_file(work_dir / "plan.txt", 1000)
+    users.run("alice", "group", "create", "trip", "bob")
+    users.run("alice", "--file", path, "send", "trip")
+    (message,) = [e for e in users.json("bob", "--sync", "follow") if e.get("files")]
     assert "file 1: plan.txt, 1000 bytes, text/plain" in \
-        two.run("bob", "history", "trip").stdout
-    two.run("bob", "--output", folder / "people", "get", message["files"][0]["object"])
-    assert same(path, folder / "people" / "plan.txt")
+        users.run("bob", "history", "trip").stdout
+    users.run("bob", "--output", work_dir / "users", "get", message["files"][0]["object"])
+    assert same(path, work_dir / "users" / "plan.txt")
 
 
 @pytest.mark.skipif(not (BUILD / "quipu-image").exists(), reason="needs libvips")
-def test_a_picture_says_nothing_of_its_place(two, folder):
-    """One of a Debian package, with a place put into it."""
+def test_image_metadata_is_stripped(users, work_dir):
+    """Adds a street address to the EXIF data of an image from a Debian package."""
     image = pytest.importorskip("PIL.Image")
-    path = folder / "earth.jpg"
-    with image.open("/usr/share/xplanet/images/earth.jpg") as picture:
-        exif = picture.getexif()
+    path = work_dir / "earth.jpg"
+    with image.open("/usr/share/xplanet/images/earth.jpg") as opened:
+        exif = opened.getexif()
         exif[0x010e] = "Drottninggatan 1"   # ImageDescription
-        exif[0x0112] = 6                    # lies on its side
-        picture.save(path, exif=exif)
-    two.run("alice", "--file", path, "send", "bob")
-    two.run("alice", "--original", "--file", path, "send", "bob")
-    (folder / "IMG_0001").write_bytes(path.read_bytes())    # its name does not say what it is
-    two.run("alice", "--file", folder / "IMG_0001", "send", "bob")
-    clean, original, unnamed = [m["files"][0] for m in two.json("bob", "--sync", "get")]
+        exif[0x0112] = 6                    # Orientation: rotated by 90 degrees
+        opened.save(path, exif=exif)
+    users.run("alice", "--file", path, "send", "bob")
+    users.run("alice", "--original", "--file", path, "send", "bob")
+    (work_dir / "IMG_0001").write_bytes(path.read_bytes())    # no file extension
+    users.run("alice", "--file", work_dir / "IMG_0001", "send", "bob")
+    clean, original, unnamed = [m["files"][0] for m in users.json("bob", "--sync", "get")]
     assert (clean["type"], clean["width"], clean["height"]) == ("image/jpeg", 1024, 2048)
-    there = folder / "there"
-    there.mkdir()
-    two.run("bob", "--output", there, "get", clean["number"], original["number"],
-            unnamed["number"])
+    out_dir = work_dir / "output"
+    out_dir.mkdir()
+    users.run("bob", "--output", out_dir, "get", clean["number"], original["number"],
+              unnamed["number"])
     for name in ("earth.jpg", "IMG_0001.jpeg"):
-        assert b"Drottninggatan" not in (there / name).read_bytes()
-        with image.open(there / name) as picture:
-            assert picture.size == (1024, 2048) and not dict(picture.getexif())
-    assert same(path, there / "earth (2).jpg")
+        assert b"Drottninggatan" not in (out_dir / name).read_bytes()
+        with image.open(out_dir / name) as opened:
+            assert opened.size == (1024, 2048) and not dict(opened.getexif())
+    assert same(path, out_dir / "earth (2).jpg")
 
 
 def children(process):
@@ -141,214 +144,215 @@ def children(process):
 
 
 @pytest.mark.skipif(not (BUILD / "quipu-image").exists(), reason="needs libvips")
-def test_a_picture_that_cannot_be_cleaned_is_not_sent(two, folder):
-    """Broken, of a kind that is not known, or its decoder crashed."""
+def test_image_that_cannot_be_sanitized_is_not_sent(users, work_dir):
+    """Covers a truncated image, an unsupported format, and a decoder that dies."""
     image = pytest.importorskip("PIL.Image")
-    big, cut, drawing = folder / "big.png", folder / "cut.png", folder / "drawing.svg"
+    big, truncated, drawing = work_dir / "big.png", work_dir / "cut.png", work_dir / "drawing.svg"
     image.frombytes("L", (7000, 7000), random.Random(1).randbytes(7000 * 7000)).save(
-        big, compress_level=1)      # to be met at work
-    cut.write_bytes(big.read_bytes()[:5000])
+        big, compress_level=1)      # large enough to kill the decoder while it runs
+    truncated.write_bytes(big.read_bytes()[:5000])
     drawing.write_text("<svg xmlns='http://www.w3.org/2000/svg'/>")
-    for path, why in ((cut, "image/png, but broken"), (drawing, "not let through")):
-        # Both or none.
-        done = two.run("alice", "--file", __file__, "--file", path, "send", "bob", want=1)
-        assert path.name in done.stderr and why in done.stderr, done.stderr
-        assert "--original to send it unchanged" in done.stderr
-    for how, why in ((signal.SIGSEGV, "process crashed"), (signal.SIGXCPU, "CPU time limit")):
-        alice = two.start("alice", "--file", big, "send", "bob")
+    for path, reason in ((truncated, "cannot decode image/png"), (drawing, "is not supported")):
+        # The other, valid attachment must not be sent either.
+        result = users.run("alice", "--file", __file__, "--file", path, "send", "bob", want=1)
+        assert path.name in result.stderr and reason in result.stderr, result.stderr
+        assert "--original to send it unchanged" in result.stderr
+    for signum, reason in ((signal.SIGSEGV, "process crashed"), (signal.SIGXCPU, "CPU time limit")):
+        alice = users.start("alice", "--file", big, "send", "bob")
         (pid,) = until(lambda p=alice.process: children(p), "a decoder")
-        os.kill(int(pid), how)
-        said = alice.process.communicate(timeout=WAIT_S)[1].decode()
-        assert alice.process.returncode == 1 and why in said and "big.png" in said, said
-    assert two.json("bob", "--sync", "get") == []
-    two.run("alice", "--original", "--file", drawing, "send", "bob")
-    assert len(two.json("bob", "--sync", "get")) == 1
-    assert os.listdir(two.home / "alice" / "sending") == []
+        os.kill(int(pid), signum)
+        stderr = alice.process.communicate(timeout=WAIT_S)[1].decode()
+        assert alice.process.returncode == 1 and reason in stderr and "big.png" in stderr, stderr
+    assert users.json("bob", "--sync", "get") == []
+    users.run("alice", "--original", "--file", drawing, "send", "bob")
+    assert len(users.json("bob", "--sync", "get")) == 1
+    assert os.listdir(users.home / "alice" / "sending") == []
 
 
-def test_without_its_helpers_files_go_as_they_are(two, folder):
-    """As where libvips and ffmpeg are not: quipu alone in a folder."""
-    alone = shutil.copy(QUIPU, folder / "quipu")
-    for name, lacks in (("trip.jpg", "quipu-image"), ("trip.mp4", "quipu-video")):
-        path = make(folder / name, 5000)
-        done = run([alone, *two.args("alice", "--file", path, "send", "bob")[1:]])
-        assert f"{name} will be sent unchanged" in done.stderr
-        assert f"{lacks} is not installed" in done.stderr
-    assert [f[0] for f in files_of(two, "bob").values()] == ["trip.jpg", "trip.mp4"]
+def test_files_are_sent_unchanged_without_the_media_tools(users, work_dir):
+    """Copies quipu to a directory without quipu-image and quipu-video."""
+    standalone = shutil.copy(QUIPU, work_dir / "quipu")
+    for name, helper in (("trip.jpg", "quipu-image"), ("trip.mp4", "quipu-video")):
+        path = make_file(work_dir / name, 5000)
+        result = run([standalone, *users.args("alice", "--file", path, "send", "bob")[1:]])
+        assert f"{name} will be sent unchanged" in result.stderr
+        assert f"{helper} is not installed" in result.stderr
+    assert [f[0] for f in files_of(users, "bob").values()] == ["trip.jpg", "trip.mp4"]
 
 
-def test_a_chat_sends_and_fetches(two, folder, monkeypatch):
-    path = make(folder / "to bob.pdf", 200000)
-    here = folder / "here"
-    here.mkdir()
-    monkeypatch.chdir(here)
-    alice = two.start("alice", "--json", "chat", "bob")
-    bob = two.start("bob", "--json", "chat", "alice")
+def test_file_and_get_commands_in_a_chat(users, work_dir, monkeypatch):
+    path = make_file(work_dir / "to bob.pdf", 200000)
+    cwd = work_dir / "cwd"
+    cwd.mkdir()
+    monkeypatch.chdir(cwd)
+    alice = users.start("alice", "--json", "chat", "bob")
+    bob = users.start("bob", "--json", "chat", "alice")
     alice.type(f"/file {path}")
     alice.until(lambda events: any(e["event"] == "message" and e.get("files") and
                                    e["state"] == "acked" for e in events))
     bob.until(lambda events: any(e["event"] == "message" and e.get("files")
                                  for e in events))
     bob.type("/get")
-    until(lambda: (here / "to bob.pdf").exists(), "the file")
-    assert same(path, here / "to bob.pdf")
+    until(lambda: (cwd / "to bob.pdf").exists(), "the file")
+    assert same(path, cwd / "to bob.pdf")
     bob.end()
     alice.end()
 
 
-def test_a_sender_killed_at_any_moment_sends_the_file_once(two, folder):
-    path = make(folder / "large.bin", MIB << 20)
-    dice = random.Random(4)
+def test_a_sender_killed_at_any_moment_sends_the_file_once(users, work_dir):
+    path = make_file(work_dir / "large.bin", MIB << 20)
+    rng = random.Random(4)
     command = ("--json", "--file", path, "send", "bob", "one")
     kept = 0
     for _ in range(12):
-        alice = two.start("alice", *command)
-        # Anywhere between the first byte that is sealed and the last that is sent.
-        n = dice.randrange(6)
+        alice = users.start("alice", *command)
+        # Kill at a random point between the start of encryption and the end of the upload.
+        n = rng.randrange(6)
         alice.until(lambda events, n=n: len([e for e in events if e["event"] == "progress"])
                     >= n or any(e["event"] == "settled" for e in events))
         alice.kill()
         if any(e["event"] == "settled" for e in alice.events):
             break
-        kept += bool(list((two.home / "alice" / "sending").glob("*-0")))
+        kept += bool(list((users.home / "alice" / "sending").glob("*-0")))
     else:
-        two.run("alice", *command)
+        users.run("alice", *command)
     assert kept > 0
-    two.run("alice", "flush")
-    (number,) = files_of(two, "bob")
-    two.run("bob", "--output", folder / "people", "get", number)
-    assert same(path, folder / "people" / path.name)
+    users.run("alice", "flush")
+    (number,) = files_of(users, "bob")
+    users.run("bob", "--output", work_dir / "users", "get", number)
+    assert same(path, work_dir / "users" / path.name)
 
 
-def test_a_fetch_killed_at_any_moment_goes_on(two, folder):
-    path = make(folder / "large.bin", MIB << 20)
-    two.run("alice", "--file", path, "send", "bob")
-    (number,) = files_of(two, "bob")
-    there = folder / "there"
-    there.mkdir()
-    dice = random.Random(5)
-    had = 0
+def test_killed_download_resumes(users, work_dir):
+    path = make_file(work_dir / "large.bin", MIB << 20)
+    users.run("alice", "--file", path, "send", "bob")
+    (number,) = files_of(users, "bob")
+    out_dir = work_dir / "output"
+    out_dir.mkdir()
+    rng = random.Random(5)
+    downloaded = 0
     for _ in range(8):
-        bob = two.start("bob", "--output", there, "get", number)
-        want = had + dice.randrange(path.stat().st_size // 6)
+        bob = users.start("bob", "--output", out_dir, "get", number)
+        want = downloaded + rng.randrange(path.stat().st_size // 6)
 
-        def part():
-            return sum(p.stat().st_size for p in there.glob("quipu-*.part"))
-        until(lambda w=want, b=bob: part() > w or b.process.poll() is not None, "a part")
+        def partial_size():
+            return sum(p.stat().st_size for p in out_dir.glob("quipu-*.part"))
+        until(lambda w=want, b=bob: partial_size() > w or b.process.poll() is not None, "a part")
         bob.process.send_signal(signal.SIGKILL)
         bob.process.wait(WAIT_S)
         bob.close()
-        if (there / path.name).exists():
+        if (out_dir / path.name).exists():
             break
-        assert part() >= had - CHUNK    # nothing is fetched twice
-        had = part()
+        assert partial_size() >= downloaded - CHUNK    # nothing is fetched twice
+        downloaded = partial_size()
     else:
-        two.run("bob", "--output", there, "get", number)
-    assert [p.name for p in there.iterdir()] == [path.name] and same(path, there / path.name)
+        users.run("bob", "--output", out_dir, "get", number)
+    assert [p.name for p in out_dir.iterdir()] == [path.name] and same(path, out_dir / path.name)
 
 
-def sent_so_far(events):
-    """Of the sealed file, 0 to 1; 2: the message is there."""
+def upload_progress(events):
+    """Returns the uploaded fraction from 0 to 1, or 2 once the message is acknowledged."""
     if any(e["event"] == "settled" for e in events):
         return 2
     return max([e["done"] / e["total"] for e in events if e["event"] == "progress" and
                 e["what"].startswith("sending")], default=0)
 
 
-def test_a_large_file_survives_kills_of_client_and_server(steady, folder):
-    """Half of them on its way up, half on its way down."""
-    two = People(steady, folder / "people")
-    path = make(folder / "large.bin", MIB << 20)
-    there = folder / "there"
-    there.mkdir()
-    dice = random.Random(6)
+def test_a_large_file_survives_kills_of_client_and_server(fixed_node, work_dir):
+    """Half of the kills happen during the upload and half during the download."""
+    users = Users(fixed_node, work_dir / "users")
+    path = make_file(work_dir / "large.bin", MIB << 20)
+    out_dir = work_dir / "output"
+    out_dir.mkdir()
+    rng = random.Random(6)
     killed = {"client": 0, "server": 0}
 
-    def kill(client, again):
-        killed[victim := dice.choice(list(killed))] += 1
+    def kill(client, restart):
+        killed[victim := rng.choice(list(killed))] += 1
         if victim == "client":
             client.kill()
-            return again()
-        steady.kill()
-        steady.start()
+            return restart()
+        fixed_node.kill()
+        fixed_node.start()
         return client
 
     def send():
-        return two.start("alice", "--json", "--id", "one", "--file", path, "send", "bob")
+        return users.start("alice", "--json", "--id", "one", "--file", path, "send", "bob")
 
     def fetch():
-        return two.start("bob", "--output", there, "get", number)
+        return users.start("bob", "--output", out_dir, "get", number)
 
-    def part():
+    def partial_size():
         try:
-            return 2 if (there / path.name).exists() else \
-                sum(p.stat().st_size for p in there.iterdir()) / path.stat().st_size
+            return 2 if (out_dir / path.name).exists() else \
+                sum(p.stat().st_size for p in out_dir.iterdir()) / path.stat().st_size
         except FileNotFoundError:
-            return 2    # it has just got its name
+            return 2    # the partial file has just been renamed
 
     alice = send()
     for i in range(KILLS // 2):
-        alice.until(lambda events, n=i: sent_so_far(events) > n / (KILLS // 2), "sent",
-                    PATIENCE)
-        if sent_so_far(alice.events) < 2:
+        alice.until(lambda events, n=i: upload_progress(events) > n / (KILLS // 2), "sent",
+                    TRANSFER_TIMEOUT_S)
+        if upload_progress(alice.events) < 2:
             alice = kill(alice, send)
-    alice.until(lambda events: sent_so_far(events) == 2, "all sent", PATIENCE)
+    alice.until(lambda events: upload_progress(events) == 2, "all sent", TRANSFER_TIMEOUT_S)
     alice.end()
-    (number,) = files_of(two, "bob")
+    (number,) = files_of(users, "bob")
     bob = fetch()
     for i in range(KILLS // 2):
-        until(lambda n=i: part() > n / (KILLS // 2), "fetched", PATIENCE)
-        if part() < 2:
+        until(lambda n=i: partial_size() > n / (KILLS // 2), "fetched", TRANSFER_TIMEOUT_S)
+        if partial_size() < 2:
             bob = kill(bob, fetch)
-    assert bob.process.wait(PATIENCE) == 0
+    assert bob.process.wait(TRANSFER_TIMEOUT_S) == 0
     bob.close()
     print(f"{MIB} MiB, killed: {killed}")
-    # Killed between the end and its last word, it has fetched another one.
-    assert all(same(path, p) for p in there.iterdir())
+    # A client killed just after finishing downloads a second copy when it is restarted.
+    assert all(same(path, p) for p in out_dir.iterdir())
     assert sum(killed.values()) >= KILLS // 4
 
 
-def test_files_go_over_tls(folder):
-    certs.ca(folder)
-    certs.leaf(folder, "web", "localhost", addresses=["127.0.0.1"])
-    node = Node(folder / "data", [f"gateway.tls_cert={folder}/web.crt",
-                                  f"gateway.tls_key={folder}/web.key"]).start()
-    home = folder / "people"
+def test_transfer_over_tls(work_dir):
+    certs.ca(work_dir)
+    certs.leaf(work_dir, "web", "localhost", addresses=["127.0.0.1"])
+    node = Node(work_dir / "data", [f"gateway.tls_cert={work_dir}/web.crt",
+                                    f"gateway.tls_key={work_dir}/web.key"]).start()
+    home = work_dir / "users"
     try:
         for name in ("alice", "bob"):
-            ctl(node, "-H", home, "--ca", folder / "ca.crt", "invite", name)
+            ctl(node, "-H", home, "--ca", work_dir / "ca.crt", "invite", name)
         ctl(node, "-H", home, "introduce", "alice", "bob")
-        path = make(folder / "large.bin", 5 << 20)
+        path = make_file(work_dir / "large.bin", 5 << 20)
         run([QUIPU, "--home", home / "alice", "--file", path, "send", "bob"])
         run([QUIPU, "--home", home / "bob", "--sync", "get"])
-        run([QUIPU, "--home", home / "bob", "--output", folder / "there", "get", 1])
-        assert same(path, folder / "there" / path.name)
+        run([QUIPU, "--home", home / "bob", "--output", work_dir / "output", "get", 1])
+        assert same(path, work_dir / "output" / path.name)
     finally:
         node.kill()
 
 
-def test_what_cannot_be_sent_or_fetched_says_why(two, folder):
-    done = two.run("alice", "--file", folder / "none", "send", "bob", want=1)
-    assert "No such file" in done.stderr or "no such file" in done.stderr
-    done = two.run("alice", "--file", folder, "send", "bob", want=1)
-    assert "not a regular file" in done.stderr
-    done = two.run("alice", "--plain", "--file", make(folder / "x", 1), "send", "bob", want=2)
-    assert "always encrypted" in done.stderr
-    done = two.run("bob", "get", 99, want=1)
-    assert "no such attachment 99" in done.stderr
-    assert two.json("bob", "get") == []
+def test_errors_name_their_cause(users, work_dir):
+    result = users.run("alice", "--file", work_dir / "none", "send", "bob", want=1)
+    assert "No such file" in result.stderr or "no such file" in result.stderr
+    result = users.run("alice", "--file", work_dir, "send", "bob", want=1)
+    assert "not a regular file" in result.stderr
+    result = users.run("alice", "--plain", "--file", make_file(work_dir / "x", 1),
+                       "send", "bob", want=2)
+    assert "always encrypted" in result.stderr
+    result = users.run("bob", "get", 99, want=1)
+    assert "no such attachment 99" in result.stderr
+    assert users.json("bob", "get") == []
 
 
-def test_without_a_server_a_file_waits(two, node, folder):
-    path = make(folder / "later.bin", 100000)
-    two.gateways("alice", ["ws://127.0.0.1:9"])
-    alice = two.start("alice", "--json", "--file", path, "send", "bob")
-    alice.has(event="kept", files=1)
-    path.unlink()       # it was sealed, and is not needed any more
+def test_attachment_is_queued_while_offline(users, node, work_dir):
+    path = make_file(work_dir / "later.bin", 100000)
+    users.gateways("alice", ["ws://127.0.0.1:9"])
+    alice = users.start("alice", "--json", "--file", path, "send", "bob")
+    alice.wait_event(event="kept", files=1)
+    path.unlink()       # the client has already made an encrypted copy
     alice.process.send_signal(signal.SIGTERM)
     alice.end(want=3)
-    two.gateways("alice", [f"ws://{node.address}"])
-    two.run("alice", "flush")
-    assert [f[0] for f in files_of(two, "bob").values()] == ["later.bin"]
-    assert json.loads((two.home / "alice" / "profile.json").read_text())
-    assert os.listdir(two.home / "alice" / "sending") == []
+    users.gateways("alice", [f"ws://{node.address}"])
+    users.run("alice", "flush")
+    assert [f[0] for f in files_of(users, "bob").values()] == ["later.bin"]
+    assert json.loads((users.home / "alice" / "profile.json").read_text())
+    assert os.listdir(users.home / "alice" / "sending") == []

@@ -1,7 +1,9 @@
-"""The years of a cluster, as docs/operations/maintenance.md has them: the block of commands there is
-what runs here, while people write as fast as they may and others read.  Every text is
-compared byte for byte; nothing is lost, doubled or out of order, and every send that was
-refused is taken when it is repeated."""
+"""Runs the worked example of docs/operations/maintenance.md against a cluster under load.
+
+The example's commands grow, restart and shrink the cluster while clients write at full speed
+and others read. No message may be lost, changed, duplicated or reordered, and every rejected
+send must succeed when it is retried.
+"""
 
 import asyncio
 import collections
@@ -10,121 +12,121 @@ import json
 import re
 import subprocess
 
-from lib.checked import BUILD, ROOT, WAIT_S
+from lib.testenv import BUILD, ROOT, WAIT_S
 from lib.corpus import CORPUS, texts
-from lib.device import Closed, Device, Refused, people
+from lib.device import Closed, Device, RequestError, new_accounts
 from lib.server import Cluster, until
-from lib.waiting import soon
-from test_cluster import TROUBLE, Sender
+from lib.waiting import until_async
+from test_cluster import RETRYABLE, Sender
 
 SHARDS = 6
 SENDERS = 6
 READERS = 3
-WINDOW = 32         # sends of a device that may be open at one time (docs/reference/protocol.md)
+WINDOW = 32         # maximum sends in flight per device (docs/reference/protocol.md)
 BACKOFF_S = 0.05
-# More than this much unread on average and senders wait: a mailbox has an end, and
-# what is measured is the story, not how far behind this process reads.
-UNREAD = 4000
-PATIENCE_S = 2 * WAIT_S     # of one send, over all its tries
-# No repetition makes these right.
-FINAL = {"bad-request", "unknown-recipient", "seq-conflict", "settled", "clock",
-         "too-large", "forbidden"}
+# Writers pause while more messages than this are unread. Inboxes are bounded, and the test
+# should not fail merely because this process reads slowly.
+MAX_UNREAD = 4000
+SEND_TIMEOUT_S = 2 * WAIT_S     # for one send, including all retries
+# Problems that a retry cannot fix.
+PERMANENT_ERRORS = {"bad-request", "unknown-recipient", "seq-conflict", "settled", "clock",
+                    "too-large", "forbidden"}
 
 
-def kind(why):
-    if isinstance(why, Refused):
-        return why.name
-    if isinstance(why, Closed):
-        return f"closed {why.code}"
-    return type(why).__name__
+def error_name(error):
+    if isinstance(error, RequestError):
+        return error.name
+    if isinstance(error, Closed):
+        return f"closed {error.code}"
+    return type(error).__name__
 
 
 class Writer(Sender):
-    """As many sends open as the protocol allows, to all the readers."""
+    """Sends to all readers in turn, with as many sends in flight as the protocol allows."""
 
-    def __init__(self, cluster, device, readers, corpus, held):
+    def __init__(self, cluster, device, readers, corpus, throttled):
         super().__init__(cluster, device, None)
         self.readers = readers
         self.corpus = corpus
-        self.held = held            # true while readers are too far behind
+        self.throttled = throttled            # returns true while the readers are too far behind
         self.acks = collections.defaultdict(list)   # reader -> [(lamport, mid, text)]
 
     async def deliver(self, sends):
-        """All of them, in order; each refusal is counted, and has to pass."""
+        """Retries the sends in order until all are acknowledged. Every error must be transient."""
         loop = asyncio.get_running_loop()
-        begun, seen = loop.time(), len(self.whys)
+        started, seen = loop.time(), len(self.retry_errors)
         while sends:
             if not self.device.reader or self.device.closed:
-                await self.device.vanish()
-                await asyncio.wait_for(self.connected(), PATIENCE_S)
-            answers = await asyncio.gather(*[self.device.repeat(s) for s in sends],
-                                           return_exceptions=True)
+                await self.device.abort()
+                await asyncio.wait_for(self.connected(), SEND_TIMEOUT_S)
+            responses = await asyncio.gather(*[self.device.submit(s) for s in sends],
+                                             return_exceptions=True)
             left = []
-            for send, answer in zip(sends, answers):
-                if isinstance(answer, dict):
-                    self.dups += bool(answer.get("dup"))
-                    self.acked.append((answer["lamport"], send["body"]))
+            for send, response in zip(sends, responses):
+                if isinstance(response, dict):
+                    self.dups += bool(response.get("dup"))
+                    self.acked.append((response["lamport"], send["body"]))
                     self.acks[send["to"]].append(
-                        (answer["lamport"], send["mid"], send["body"]))
-                elif isinstance(answer, TROUBLE):
-                    assert kind(answer) not in FINAL, answer
+                        (response["lamport"], send["mid"], send["body"]))
+                elif isinstance(response, RETRYABLE):
+                    assert error_name(response) not in PERMANENT_ERRORS, response
                     left.append(send)
-                    self.whys.append(answer)
+                    self.retry_errors.append(response)
                 else:
-                    raise answer
+                    raise response
             sends = left
             if left:
                 self.retries += len(left)
-                whys = collections.Counter(map(kind, self.whys[seen:]))
-                assert loop.time() - begun < PATIENCE_S, (len(left), whys)
+                errors = collections.Counter(map(error_name, self.retry_errors[seen:]))
+                assert loop.time() - started < SEND_TIMEOUT_S, (len(left), errors)
                 await asyncio.sleep(BACKOFF_S)
 
-    async def go(self, batch=WINDOW):
-        turns = itertools.cycle(self.readers)
+    async def send_loop(self, batch=WINDOW):
+        recipients = itertools.cycle(self.readers)
         while not self.stopped:
-            await soon(lambda: self.stopped or not self.held(), "readers that keep up",
-                       PATIENCE_S)
+            await until_async(lambda: self.stopped or not self.throttled(),
+                              "the readers to catch up", SEND_TIMEOUT_S)
             await self.deliver([self.device.compose(to.account, next(self.corpus))
-                                for to in itertools.islice(turns, batch)])
+                                for to in itertools.islice(recipients, batch)])
         await self.device.close()
 
 
 class Reader(Device):
-    """Is there, reads and acknowledges; comes back where a node has gone."""
+    """Reads and acknowledges continuously, and reconnects when its node goes down."""
 
-    wrong = None
-    backs = 0
+    violation = None
+    connections = 0
     stopped = False
 
-    async def _on(self, name, frame):
+    async def _handle_frame(self, name, frame):
         if name == "deliver":
-            # One that came before is dropped (docs/reference/protocol.md), and is the same one.
-            had = self.inbox.get(frame["n"])
-            if had and any(had.get(f) != frame.get(f)
-                           for f in ("from", "mid", "lamport", "body")):
-                self.wrong = self.wrong or (had, frame)
-            if not had and frame["n"] != self.cursor + 1:
-                self.wrong = self.wrong or (self.cursor, frame)
-        await super()._on(name, frame)
+            # A redelivered record must equal the first copy (docs/reference/protocol.md).
+            previous = self.inbox.get(frame["n"])
+            if previous and any(previous.get(f) != frame.get(f)
+                                for f in ("from", "mid", "lamport", "body")):
+                self.violation = self.violation or (previous, frame)
+            if not previous and frame["n"] != self.cursor + 1:
+                self.violation = self.violation or (self.cursor, frame)
+        await super()._handle_frame(name, frame)
 
-    async def stay(self, cluster):
-        sender = Sender(cluster, self, None)    # knows how to come back
+    async def read_loop(self, cluster):
+        sender = Sender(cluster, self, None)    # used only for reconnecting
         while not self.stopped:
             await sender.connected()
             before = self.cursor
-            assert self.welcome["resumed"] or not self.backs, self.welcome
-            self.backs += 1
+            assert self.welcome["resumed"] or not self.connections, self.welcome
+            self.connections += 1
             async with self.changed:
                 await self.changed.wait_for(lambda: self.closed or self.stopped)
             assert self.cursor >= before
             if not self.stopped:
-                await self.vanish()
+                await self.abort()
                 await asyncio.sleep(BACKOFF_S)
 
-    async def all(self, n):
-        """Until n are here, over however many connections."""
-        await soon(lambda: (self.cursor or 0) >= n or self.task.done(), f"{n} read",
-                   PATIENCE_S)
+    async def finish(self, n):
+        """Waits until n records have arrived, across any number of connections, then stops."""
+        await until_async(lambda: (self.cursor or 0) >= n or self.task.done(), f"{n} records",
+                          SEND_TIMEOUT_S)
         if (self.cursor or 0) < n:
             await self.task
         self.stopped = True
@@ -134,49 +136,49 @@ class Reader(Device):
         await self.close()
 
 
-def assert_the_same(writers, reader):
-    """What was acknowledged is what was read, once, in each writer's order."""
-    assert not reader.wrong, reader.wrong
+def assert_all_read(writers, reader):
+    """Asserts that every acknowledged message was read exactly once, in its writer's order."""
+    assert not reader.violation, reader.violation
     assert sorted(reader.inbox) == list(range(1, len(reader.inbox) + 1))
     read = collections.defaultdict(list)
     for n in sorted(reader.inbox):
         r = reader.inbox[n]
         read[r["from"]].append((r["lamport"], r["mid"], r["body"]))
     for w in writers:
-        mine = read.pop(w.device.account, [])
-        # The first difference is worth more than two long lists.
-        for i, (got, want) in enumerate(zip(mine, w.acks[reader.account])):
+        received = read.pop(w.device.account, [])
+        # Compare item by item, so that a failure shows the first difference.
+        for i, (got, want) in enumerate(zip(received, w.acks[reader.account])):
             assert got == want, i
-        assert len(mine) == len(w.acks[reader.account])
-        lamports = [lamport for lamport, *_ in mine]
+        assert len(received) == len(w.acks[reader.account])
+        lamports = [lamport for lamport, *_ in received]
         assert lamports == sorted(set(lamports))
     assert not read
 
 
-# ---- the story --------------------------------------------------------------------
+# ---- the worked example -----------------------------------------------------------
 
 def commands():
-    """[(on node or None, command, what to wait for)] of docs/operations/maintenance.md."""
+    """Yields (node ID or None, command, condition to wait for) for each line of the example."""
     text = (ROOT / "docs/operations/maintenance.md").read_text()
     block = text.split("## Worked example\n", 1)[1].split("```")[1]
     for line in block.splitlines():
         if not line or line.startswith("#"):
             continue
         match = re.fullmatch(r"(?:node-(\d+))?\$ (.*?)(?: +# until (.*))?", line)
-        assert match, f"no command: {line}"
-        on, command, awaited = match.groups()
-        yield on and int(on), command, awaited
+        assert match, f"not a command: {line}"
+        node_id, command, awaited = match.groups()
+        yield node_id and int(node_id), command, awaited
 
 
 class Operator:
-    """Types the commands, each where it is to be typed."""
+    """Executes the example's commands, each on the node that its prompt names."""
 
     def __init__(self, cluster):
         self.cluster = cluster
-        self.gone = set()       # killed for good
+        self.gone = set()       # permanently killed nodes
 
-    def ctl(self, on, *args):
-        node = self.cluster.nodes[on] if on else \
+    def ctl(self, node_id, *args):
+        node = self.cluster.nodes[node_id] if node_id else \
             next(n for n in self.cluster.running() if n.admin("status")["ready"])
         p = subprocess.run([BUILD / "quipuctl", "--socket", node.data / "admin.sock",
                             *map(str, args)],
@@ -188,96 +190,96 @@ class Operator:
         return {n["id"]: n for n in json.loads(self.ctl(None, "--json", "node", "list"))
                 ["nodes"]}
 
-    def settled(self, ids):
-        """Those nodes are the cluster: all are up, hold about as much as each other,
-        and every shard has its three voters and no one else."""
-        def so():
+    def wait_settled(self, ids):
+        """Waits until exactly these nodes are members, all are up, and the replicas are
+        complete and balanced."""
+        def is_settled():
             nodes = self.nodes()
             if sorted(nodes) != ids or not all(n["up"] for n in nodes.values()):
                 return False
-            held = [n["replicas"] for n in nodes.values()]
-            return sum(held) == min(3, len(ids)) * SHARDS and max(held) - min(held) <= 2
-        until(so, f"a cluster of {ids}", 4 * WAIT_S)
+            counts = [n["replicas"] for n in nodes.values()]
+            return sum(counts) == min(3, len(ids)) * SHARDS and max(counts) - min(counts) <= 2
+        until(is_settled, f"a cluster of {ids}", 4 * WAIT_S)
 
-    def quipuctl(self, on, args, awaited):
+    def quipuctl(self, node_id, args, awaited):
         args = [self.cluster.peer_address(int(m.group(1)))
                 if (m := re.fullmatch(r"10\.0\.0\.(\d+):9081", a)) else a for a in args]
-        self.ctl(on, *args)
+        self.ctl(node_id, *args)
         if awaited and args == ["node", "list"]:
-            self.settled(list(map(int, awaited.split())))
+            self.wait_settled(list(map(int, awaited.split())))
         elif awaited:
             name, value = awaited.split()
-            until(lambda: self.cluster.nodes[on].admin(args[0])[name] == int(value),
-                  f"node {on}: {awaited}")
+            until(lambda: self.cluster.nodes[node_id].admin(args[0])[name] == int(value),
+                  f"node {node_id}: {awaited}")
 
-    def quipud(self, on, args):
+    def quipud(self, node_id, args):
         assert args[:2] == ["--config", "quipud.conf"]
         if args[2:] == ["--join"]:
-            self.cluster.joiner(on).start(wait=False)
-            until(lambda: self.nodes()[on]["up"], f"node {on} to be there")
+            self.cluster.joining_node(node_id).start(wait=False)
+            until(lambda: self.nodes()[node_id]["up"], f"node {node_id} to join")
         else:
             assert not args[2:]
-            self.cluster.nodes[on].start()
+            self.cluster.nodes[node_id].start()
 
-    def type(self, on, command, awaited):
+    def type(self, node_id, command, awaited):
         program, *args = command.split()
         if program == "quipuctl":
-            self.quipuctl(on, args, awaited)
+            self.quipuctl(node_id, args, awaited)
         elif program == "quipud":
-            self.quipud(on, args)
+            self.quipud(node_id, args)
         elif command == "kill -TERM quipud":
-            self.cluster.nodes[on].stop()
+            self.cluster.nodes[node_id].stop()
         elif command == "kill -KILL quipud":
-            self.cluster.nodes[on].kill()
+            self.cluster.nodes[node_id].kill()
         else:
-            raise AssertionError(f"what is {command}?")
+            raise AssertionError(f"unknown command: {command}")
 
 
-def story(cluster, said):
+def run_example(cluster, report):
     operator = Operator(cluster)
-    for on, command, awaited in commands():
-        operator.type(on, command, awaited)
+    for node_id, command, awaited in commands():
+        operator.type(node_id, command, awaited)
         if command.startswith("quipuctl node list"):
-            said(awaited)
+            report(awaited)
 
 
-def test_years_of_a_cluster(capsys):
+def test_maintenance_example_under_load_loses_nothing(capsys):
     async def run(cluster):
-        made = [d for (d,) in people(cluster.any(), SENDERS + READERS)]
-        readers = [Reader(d.account, d.number, d.token) for d in made[SENDERS:]]
+        devices = [d for (d,) in new_accounts(cluster.any(), SENDERS + READERS)]
+        readers = [Reader(d.account, d.number, d.token) for d in devices[SENDERS:]]
         corpus = itertools.cycle(texts())
 
-        def held():
+        def throttled():
             acked = sum(len(w.acked) for w in writers)
-            return acked - sum(r.cursor or 0 for r in readers) > UNREAD
-        writers = [Writer(cluster, d, readers, corpus, held) for d in made[:SENDERS]]
+            return acked - sum(r.cursor or 0 for r in readers) > MAX_UNREAD
+        writers = [Writer(cluster, d, readers, corpus, throttled) for d in devices[:SENDERS]]
 
-        def kinds():
-            return dict(collections.Counter(kind(y) for w in writers for y in w.whys))
+        def retry_counts():
+            return dict(collections.Counter(error_name(y) for w in writers for y in w.retry_errors))
 
-        def said(what):
+        def report(label):
             with capsys.disabled():
-                print(f"\n  {what}: {sum(len(w.acked) for w in writers)} acked, "
-                      f"{sum(len(r.inbox) for r in readers)} read, again for {kinds()}",
+                print(f"\n  {label}: {sum(len(w.acked) for w in writers)} acked, "
+                      f"{sum(len(r.inbox) for r in readers)} read, retries: {retry_counts()}",
                       end="")
         if not CORPUS.exists():
-            said(f"{CORPUS} is absent, made up texts")
+            report(f"{CORPUS} is absent; using synthetic texts")
         for r in readers:
-            r.task = asyncio.ensure_future(r.stay(cluster))
+            r.task = asyncio.ensure_future(r.read_loop(cluster))
         for w in writers:
             w.start(WINDOW)
         for w in writers:
-            await w.more(20)
-        await asyncio.to_thread(story, cluster, said)
+            await w.wait_acks(20)
+        await asyncio.to_thread(run_example, cluster, report)
         for w in writers:
-            await w.more(20)
+            await w.wait_acks(20)
         for w in writers:
             await w.finish()
         for r in readers:
-            await r.all(sum(len(w.acks[r.account]) for w in writers))
-        said("the end")
+            await r.finish(sum(len(w.acks[r.account]) for w in writers))
+        report("finished")
         for r in readers:
-            assert_the_same(writers, r)
+            assert_all_read(writers, r)
 
     with Cluster(1, shards=SHARDS) as cluster:
         asyncio.run(asyncio.wait_for(run(cluster), 40 * WAIT_S))

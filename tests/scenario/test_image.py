@@ -1,5 +1,5 @@
-"""quipu-image with pictures that others made (Pillow, libheif's encoder, Debian's
-packages), and the sandbox around it, seen from outside."""
+"""Tests quipu-image, which re-encodes images without their metadata, its sandbox, and
+POST /v1/pictures. The inputs come from Pillow, heif-enc and Debian packages."""
 
 import base64
 import io
@@ -18,252 +18,261 @@ import pytest
 import seccomp
 from PIL import Image, ImageCms, ImageOps
 
-from lib.checked import BUILD, CHECKED, SLOW
+from lib.testenv import BUILD, SANITIZED, SLOW
 from lib.tus import Upload, call
 from lib.waiting import until
 
-pytestmark = pytest.mark.skipif(BUILD.name == "tsan", reason="left out: see the Makefile")
+pytestmark = pytest.mark.skipif(BUILD.name == "tsan", reason="not built with TSan")
 PROGRAM = BUILD / "quipu-image"
 BROKEN, USAGE, REFUSED, TOO_LARGE, NO_SANDBOX = 1, 2, 3, 4, 5
 CORNERS = {(0, 0): (220, 30, 30), (1, 0): (30, 200, 30), (0, 1): (30, 30, 220),
            (1, 1): (230, 220, 40)}
-PLACE = b"Drottninggatan"     # where a picture was taken, spelt out
+LOCATION = b"Drottninggatan"     # a street name that stands for private location metadata
 
 
-def run(data, *args, want=0, **more):
-    done = subprocess.run([PROGRAM, *map(str, args)], input=data, capture_output=True,
-                          timeout=60 * SLOW, **more)
-    assert done.returncode == want, (done.returncode, done.stderr)
+def run(data, *args, want=0, **options):
+    """Runs quipu-image and checks its exit status. Returns stderr if `want` is nonzero, and
+    otherwise the JSON header, extended by the image ("bytes") and the thumbnail ("preview")."""
+    process = subprocess.run([PROGRAM, *map(str, args)], input=data, capture_output=True,
+                             timeout=60 * SLOW, **options)
+    assert process.returncode == want, (process.returncode, process.stderr)
     if want:
-        assert not done.stdout and done.stderr.count(b"\n") == 1, done.stderr
-        return done.stderr.decode()
-    line, _, rest = done.stdout.partition(b"\n")
-    head = json.loads(line)
-    assert len(rest) == head["length"] + head["thumbnail"] and not done.stderr
-    head["bytes"], head["small"] = rest[:head["length"]], rest[head["length"]:]
-    return head
+        assert not process.stdout and process.stderr.count(b"\n") == 1, process.stderr
+        return process.stderr.decode()
+    line, _, rest = process.stdout.partition(b"\n")
+    header = json.loads(line)
+    assert len(rest) == header["length"] + header["thumbnail"] and not process.stderr
+    header["bytes"], header["preview"] = rest[:header["length"]], rest[header["length"]:]
+    return header
 
 
-def opened(data):
+def decode_image(data):
     image = Image.open(io.BytesIO(data))
     image.load()
     return image
 
 
-def corners(width=96, height=64):
-    """A picture that tells how it is turned."""
+def quadrant_image(width=96, height=64):
+    """Returns an image with four colored quadrants, which reveal its orientation."""
     image = Image.new("RGB", (width, height))
-    for (x, y), colour in CORNERS.items():
-        image.paste(colour, (x * width // 2, y * height // 2, (x + 1) * width // 2,
-                             (y + 1) * height // 2))
+    for (x, y), color in CORNERS.items():
+        image.paste(color, (x * width // 2, y * height // 2, (x + 1) * width // 2,
+                            (y + 1) * height // 2))
     return image
 
 
-def encoded(image, kind, **more):
+def encode_image(image, kind, **options):
     out = io.BytesIO()
-    image.save(out, kind, **more)
+    image.save(out, kind, **options)
     return out.getvalue()
 
 
-def is_upright(image, width=96, height=64):
+def assert_upright(image, width=96, height=64):
     assert image.size == (width, height)
     rgb = image.convert("RGB")
-    for (x, y), colour in CORNERS.items():
-        seen = rgb.getpixel(((2 * x + 1) * width // 4, (2 * y + 1) * height // 4))
-        assert all(abs(a - b) < 24 for a, b in zip(seen, colour)), (x, y, seen)
+    for (x, y), color in CORNERS.items():
+        actual = rgb.getpixel(((2 * x + 1) * width // 4, (2 * y + 1) * height // 4))
+        assert all(abs(a - b) < 24 for a, b in zip(actual, color)), (x, y, actual)
 
 
-def heif(folder, kind):
-    """By libheif's encoder, which is not in what is tested."""
-    (folder / "in.png").write_bytes(encoded(corners(), "PNG"))
+def encode_heif(work_dir, kind):
+    """Encodes the test image as HEIC or AVIF with heif-enc."""
+    (work_dir / "in.png").write_bytes(encode_image(quadrant_image(), "PNG"))
     subprocess.run(["heif-enc", *(["-A"] if kind == "avif" else []), "-q", "90", "-o",
-                    folder / f"out.{kind}", folder / "in.png"], check=True,
+                    work_dir / f"out.{kind}", work_dir / "in.png"], check=True,
                    capture_output=True, timeout=60 * SLOW)
-    return (folder / f"out.{kind}").read_bytes()
+    return (work_dir / f"out.{kind}").read_bytes()
 
 
-# ---- kinds --------------------------------------------------------------------------
+# ---- Formats -----------------------------------------------------------------------------
 
-@pytest.mark.parametrize("kind, kept", [
+@pytest.mark.parametrize("kind, default_format", [
     ("jpeg", "jpeg"), ("png", "png"), ("webp", "webp"), ("gif", "gif"), ("tiff", "png"),
     ("heic", "jpeg"), ("avif", "jpeg")])
-def test_what_is_let_through(folder, kind, kept):
-    data = (heif(folder, kind) if kind in ("heic", "avif") else
-            encoded(corners(), kind))
-    for form in ("keep", "jpeg", "png", "webp"):
-        made = run(data, "--format", form, "--type", f"image/{kind}", "--thumb")
-        want = kept if form == "keep" else form
-        assert made["type"] == f"image/{want}" and made["was"] == f"image/{kind}"
-        image = opened(made["bytes"])
+def test_supported_formats_are_converted(work_dir, kind, default_format):
+    data = (encode_heif(work_dir, kind) if kind in ("heic", "avif") else
+            encode_image(quadrant_image(), kind))
+    for output_format in ("keep", "jpeg", "png", "webp"):
+        result = run(data, "--format", output_format, "--type", f"image/{kind}", "--thumb")
+        want = default_format if output_format == "keep" else output_format
+        assert result["type"] == f"image/{want}" and result["was"] == f"image/{kind}"
+        image = decode_image(result["bytes"])
         assert image.format.lower() == want
-        assert (made["width"], made["height"], made["frames"]) == (96, 64, 1)
-        is_upright(image)
-        is_upright(opened(made["small"]))
+        assert (result["width"], result["height"], result["frames"]) == (96, 64, 1)
+        assert_upright(image)
+        assert_upright(decode_image(result["preview"]))
 
 
-OTHERS = {
+UNSUPPORTED = {
     "image/svg+xml": b"<?xml version='1.0'?>\n<svg xmlns='http://www.w3.org/2000/svg' "
                      b"width='9' height='9' onload='alert(1)'><script>alert(1)</script></svg>",
     "application/pdf": b"%PDF-1.4\n1 0 obj<</Type/Catalog>>endobj\ntrailer<</Root 1 0 R>>\n%%EOF",
     "text/html": b"<!doctype html><html><script>alert(1)</script></html>",
     "application/gzip": b"\x1f\x8b\x08\0\0\0\0\0\0\3",
     "application/postscript": b"%!PS-Adobe-3.0\n(%pipe%id) (r) file\n",
-    "image/bmp": encoded(corners(), "BMP"),
-    "image/jp2": encoded(corners(), "JPEG2000"),
-    "image/vnd.microsoft.icon": encoded(corners(64, 64), "ICO"),
+    "image/bmp": encode_image(quadrant_image(), "BMP"),
+    "image/jp2": encode_image(quadrant_image(), "JPEG2000"),
+    "image/vnd.microsoft.icon": encode_image(quadrant_image(64, 64), "ICO"),
     "image/vnd.radiance": b"#?RADIANCE\nFORMAT=32-bit_rle_rgbe\n\n-Y 1 +X 1\n\0\0\0\0",
     "application/octet-stream": b"P6 1 1 255\n\0\0\0",
 }
 
 
-@pytest.mark.parametrize("kind", OTHERS)
-def test_what_is_not(kind):
-    assert f"{kind} is not let through" in run(OTHERS[kind], want=REFUSED)
+@pytest.mark.parametrize("kind", UNSUPPORTED)
+def test_unsupported_formats_are_rejected(kind):
+    assert f"{kind} is not supported" in run(UNSUPPORTED[kind], want=REFUSED)
 
 
-def test_what_lies():
-    jpeg = encoded(corners(), "JPEG")
-    assert "it says image/png and is image/jpeg" in run(jpeg, "--type", "image/png",
-                                                        want=REFUSED)
-    assert "it says image/jpeg and is image/svg+xml" in run(
-        OTHERS["image/svg+xml"], "--type", "image/jpeg", want=REFUSED)
+def test_content_must_match_the_declared_type():
+    jpeg = encode_image(quadrant_image(), "JPEG")
+    assert "the declared type is image/png, but the content is image/jpeg" in run(
+        jpeg, "--type", "image/png", want=REFUSED)
+    assert "the declared type is image/jpeg, but the content is image/svg+xml" in run(
+        UNSUPPORTED["image/svg+xml"], "--type", "image/jpeg", want=REFUSED)
     assert run(jpeg, "--type", "IMAGE/JPG; q=1")["was"] == "image/jpeg"
-    # The first bytes of one kind in front of another.
-    run(b"\xff\xd8\xff" + OTHERS["image/svg+xml"], want=BROKEN)
+    # The signature of one format followed by the content of another.
+    run(b"\xff\xd8\xff" + UNSUPPORTED["image/svg+xml"], want=BROKEN)
     run(b"GIF89a" + jpeg, want=BROKEN)
-    assert "nothing at all" in run(b"", want=REFUSED)
+    assert "the input is empty" in run(b"", want=REFUSED)
 
 
-# ---- what goes along, and what does not -----------------------------------------------
+# ---- Orientation, metadata and color -----------------------------------------------------
 
 def exif(orientation=1):
     tags = Image.Exif()
     tags[0x0112] = orientation
     tags[0x010f] = "Maker of cameras"
     tags[0x8825] = {1: "N", 2: (59.0, 19.0, 58.8), 3: "E", 4: (18.0, 3.0, 46.1),
-                    27: b"ASCII\0\0\0" + PLACE}
+                    27: b"ASCII\0\0\0" + LOCATION}
     return tags
 
 
-@pytest.mark.parametrize("turn", range(1, 9))
-def test_it_is_upright(turn):
-    upright = corners()
-    # What a camera that was held like that would have stored.
-    back = {2: Image.Transpose.FLIP_LEFT_RIGHT, 3: Image.Transpose.ROTATE_180,
-            4: Image.Transpose.FLIP_TOP_BOTTOM, 5: Image.Transpose.TRANSPOSE,
-            6: Image.Transpose.ROTATE_90, 7: Image.Transpose.TRANSVERSE,
-            8: Image.Transpose.ROTATE_270}
-    stored = upright.transpose(back[turn]) if turn in back else upright
-    data = encoded(stored, "JPEG", quality=95, exif=exif(turn))
-    is_upright(ImageOps.exif_transpose(opened(data)))
-    made = run(data, "--thumb")
-    assert (made["width"], made["height"]) == (96, 64)
-    is_upright(opened(made["bytes"]))
-    is_upright(opened(made["small"]))
+@pytest.mark.parametrize("orientation", range(1, 9))
+def test_exif_orientation_is_applied(orientation):
+    upright = quadrant_image()
+    # The inverse of each orientation, which gives the pixels as a camera stores them.
+    inverse = {2: Image.Transpose.FLIP_LEFT_RIGHT, 3: Image.Transpose.ROTATE_180,
+               4: Image.Transpose.FLIP_TOP_BOTTOM, 5: Image.Transpose.TRANSPOSE,
+               6: Image.Transpose.ROTATE_90, 7: Image.Transpose.TRANSVERSE,
+               8: Image.Transpose.ROTATE_270}
+    stored = upright.transpose(inverse[orientation]) if orientation in inverse else upright
+    data = encode_image(stored, "JPEG", quality=95, exif=exif(orientation))
+    assert_upright(ImageOps.exif_transpose(decode_image(data)))
+    result = run(data, "--thumb")
+    assert (result["width"], result["height"]) == (96, 64)
+    assert_upright(decode_image(result["bytes"]))
+    assert_upright(decode_image(result["preview"]))
 
 
 @pytest.mark.parametrize("kind", ["JPEG", "PNG", "WEBP", "TIFF"])
-def test_nobody_learns_where_it_was(kind):
-    more = {"xmp": b"<x:xmpmeta>" + PLACE + b"</x:xmpmeta>"} if kind == "WEBP" else {}
+def test_metadata_and_trailing_data_are_removed(kind):
+    options = {"xmp": b"<x:xmpmeta>" + LOCATION + b"</x:xmpmeta>"} if kind == "WEBP" else {}
     if kind == "JPEG":
-        more["comment"] = PLACE
-    data = encoded(corners(), kind, exif=exif().tobytes(),
-                   icc_profile=ImageCms.ImageCmsProfile(
-                       ImageCms.createProfile("sRGB")).tobytes(), **more)
+        options["comment"] = LOCATION
+    data = encode_image(quadrant_image(), kind, exif=exif().tobytes(),
+                        icc_profile=ImageCms.ImageCmsProfile(
+                            ImageCms.createProfile("sRGB")).tobytes(), **options)
     archive = io.BytesIO()
     with zipfile.ZipFile(archive, "w") as z:
-        z.writestr("hidden", PLACE)
+        z.writestr("hidden", LOCATION)
     data += archive.getvalue()
-    assert PLACE in data and b"Maker of cameras" in data
-    for form in ("keep", "jpeg", "png", "webp"):
-        made = run(data, "--format", form, "--thumb")
-        everything = made["bytes"] + made["small"]
-        for word in (PLACE, b"Maker", b"Exif", b"EXIF", b"eXIf", b"GPS", b"xmp", b"PK\3\4",
+    assert LOCATION in data and b"Maker of cameras" in data
+    for output_format in ("keep", "jpeg", "png", "webp"):
+        result = run(data, "--format", output_format, "--thumb")
+        everything = result["bytes"] + result["preview"]
+        for word in (LOCATION, b"Maker", b"Exif", b"EXIF", b"eXIf", b"GPS", b"xmp", b"PK\3\4",
                      b"ICC_PROFILE", b"iCCP", b"ICCP", b"acsp", b"vips"):
             assert word not in everything, word
-        image = opened(made["bytes"])
+        image = decode_image(result["bytes"])
         assert not dict(image.getexif()) and "icc_profile" not in image.info
-        is_upright(image)
+        assert_upright(image)
 
 
-def test_colours_are_those_of_its_profile():
-    """A profile that calls red what others call green, and the other way."""
+def test_icc_profile_is_applied():
+    """The profile swaps the red and green primaries, so a red image must become green."""
     profile = bytearray(ImageCms.ImageCmsProfile(ImageCms.createProfile("sRGB")).tobytes())
     for at in range(132, 132 + 12 * struct.unpack_from(">I", profile, 128)[0], 12):
         name = bytes(profile[at:at + 4])
         profile[at:at + 4] = {b"rXYZ": b"gXYZ", b"gXYZ": b"rXYZ"}.get(name, name)
     red = Image.new("RGB", (16, 16), (250, 0, 0))
     for kind in ("PNG", "JPEG"):
-        made = run(encoded(red, kind, icc_profile=bytes(profile)), "--format", "png")
-        r, g, b = opened(made["bytes"]).convert("RGB").getpixel((8, 8))
+        result = run(encode_image(red, kind, icc_profile=bytes(profile)), "--format", "png")
+        r, g, b = decode_image(result["bytes"]).convert("RGB").getpixel((8, 8))
         assert g > 230 and r < 40 and b < 40, (r, g, b)
 
 
-def test_transparency_stays_or_becomes_white():
-    image = corners().convert("RGBA")
+def test_transparency_is_kept_or_flattened_to_white():
+    image = quadrant_image().convert("RGBA")
     image.putpixel((0, 0), (0, 0, 0, 0))
     image.paste((9, 9, 9, 0), (0, 0, 20, 20))
-    data = encoded(image, "PNG")
-    for form in ("png", "webp"):
-        assert opened(run(data, "--format", form)["bytes"]).getpixel((5, 5))[3] == 0
-    assert min(opened(run(data, "--format", "jpeg")["bytes"]).getpixel((5, 5))) > 240
+    data = encode_image(image, "PNG")
+    for output_format in ("png", "webp"):
+        assert decode_image(run(data, "--format", output_format)["bytes"]).getpixel((5, 5))[3] == 0
+    assert min(decode_image(run(data, "--format", "jpeg")["bytes"]).getpixel((5, 5))) > 240
 
 
-def test_grey_deep_and_printed_ones():
-    grey = corners().convert("L")
-    for image, kind in ((grey, "PNG"), (grey, "JPEG"), (corners().convert("CMYK"), "JPEG"),
-                        (corners().convert("P"), "PNG"), (grey.convert("1"), "PNG"),
-                        (grey.convert("I;16") if hasattr(grey, "x") else grey, "TIFF")):
-        made = run(encoded(image, kind), "--format", "png", "--thumb")
-        assert opened(made["bytes"]).mode in ("L", "RGB")
+def test_grayscale_cmyk_palette_and_bilevel_images():
+    gray = quadrant_image().convert("L")
+    for image, kind in ((gray, "PNG"), (gray, "JPEG"), (quadrant_image().convert("CMYK"), "JPEG"),
+                        (quadrant_image().convert("P"), "PNG"), (gray.convert("1"), "PNG"),
+                        (gray, "TIFF")):
+        result = run(encode_image(image, kind), "--format", "png", "--thumb")
+        assert decode_image(result["bytes"]).mode in ("L", "RGB")
         want = image.convert("RGB").getpixel((24, 16))
-        seen = opened(made["bytes"]).convert("RGB").getpixel((24, 16))
-        assert all(abs(a - b) < 40 for a, b in zip(want, seen)), (image.mode, kind, seen)
+        actual = decode_image(result["bytes"]).convert("RGB").getpixel((24, 16))
+        assert all(abs(a - b) < 40 for a, b in zip(want, actual)), (image.mode, kind, actual)
 
 
-# ---- real ones ----------------------------------------------------------------------------
+def test_16_bit_samples_are_scaled_to_8_bits():
+    image = Image.new("I;16", (32, 32), 0x8000)
+    output = decode_image(run(encode_image(image, "PNG"), "--format", "png")["bytes"])
+    assert output.mode in ("L", "RGB")
+    assert abs(output.convert("L").getpixel((5, 5)) - 0x80) <= 2
+
+
+# ---- Real images -------------------------------------------------------------------------
 
 def average(image):
     small = image.convert("RGBA").convert("RGB").resize((1, 1), Image.Resampling.BOX)
     return small.getpixel((0, 0))
 
 
-def test_pictures_of_debian_packages():
-    """A photograph, maps, icons; and drawings, which are refused."""
+def test_images_from_debian_packages():
+    """Photographs, maps and icons are converted. SVG and PDF files are rejected."""
     listed = subprocess.run(["dpkg", "-L", "xplanet-images", "python-matplotlib-data"], check=True,
                             capture_output=True, text=True).stdout.splitlines()
-    made = refused = 0
+    converted = rejected = 0
     for path in map(Path, listed):
         if path.suffix in (".svg", ".pdf"):
-            refused += 1
-            if refused <= 6:
+            rejected += 1
+            if rejected <= 6:
                 run(path.read_bytes(), want=REFUSED)
         elif path.suffix in (".jpg", ".png"):
-            made += 1
-            old = opened(path.read_bytes())
+            converted += 1
+            old = decode_image(path.read_bytes())
             new = run(path.read_bytes(), "--thumb")
-            image = opened(new["bytes"])
+            image = decode_image(new["bytes"])
             assert image.size == old.size and image.format == old.format, path
             assert all(abs(a - b) < 6 for a, b in zip(average(old), average(image))), path
             assert not {"photoshop", "comment"} & set(image.info), path
             assert 0 < new["thumbnail"] <= 4096 and len(new["blurhash"]) == 28
-    assert made >= 30 and refused >= 20, (made, refused)
+    assert converted >= 30 and rejected >= 20, (converted, rejected)
 
 
-# ---- sizes, animations ------------------------------------------------------------------
+# ---- Sizes and animations ----------------------------------------------------------------
 
-def test_sizes(folder):
-    data = encoded(corners(960, 640), "JPEG", quality=95)
-    made = run(data, "--edge", 300, "--format", "webp", "--thumb")
-    assert (made["width"], made["height"]) == (300, 200)
-    is_upright(opened(made["bytes"]), 300, 200)
-    assert max(opened(made["small"]).size) == 160
-    assert run(data, "--edge", 5000)["width"] == 960    # none grows
-    assert run(encoded(corners(3, 640), "PNG"), "--edge", 64, "--thumb")["width"] == 1
-    # The worst that there is for a small one: noise.
+def test_images_are_scaled_down_and_thumbnails_are_bounded(work_dir):
+    data = encode_image(quadrant_image(960, 640), "JPEG", quality=95)
+    result = run(data, "--edge", 300, "--format", "webp", "--thumb")
+    assert (result["width"], result["height"]) == (300, 200)
+    assert_upright(decode_image(result["bytes"]), 300, 200)
+    assert max(decode_image(result["preview"]).size) == 160
+    assert run(data, "--edge", 5000)["width"] == 960    # never scaled up
+    assert run(encode_image(quadrant_image(3, 640), "PNG"), "--edge", 64, "--thumb")["width"] == 1
+    # Noise is the worst case for the size of the thumbnail.
     noise = Image.frombytes("RGB", (640, 480), os.urandom(640 * 480 * 3))
-    small = run(encoded(noise, "PNG"), "--thumb")["small"]
-    assert 0 < len(small) <= 4096 and opened(small).size[0] >= 32
+    small = run(encode_image(noise, "PNG"), "--thumb")["preview"]
+    assert 0 < len(small) <= 4096 and decode_image(small).size[0] >= 32
 
 
 def frames(n, width=40, height=30):
@@ -272,135 +281,134 @@ def frames(n, width=40, height=30):
 
 
 @pytest.mark.parametrize("kind", ["GIF", "WEBP"])
-def test_animations(kind):
-    first, *more = frames(12)
-    data = encoded(first, kind, save_all=True, append_images=more, duration=70, loop=0)
-    assert opened(data).n_frames == 12
+def test_animations_are_kept_or_reduced_to_one_frame(kind):
+    first, *others = frames(12)
+    data = encode_image(first, kind, save_all=True, append_images=others, duration=70, loop=0)
+    assert decode_image(data).n_frames == 12
     for args, count in (((), 12), (("--format", "webp", "--edge", 20), 12), (("--still",), 1),
                         (("--format", "png"), 1)):
-        made = run(data, "--thumb", *args)
-        image = opened(made["bytes"])
-        assert made["frames"] == getattr(image, "n_frames", 1) == count
-        assert image.size == (made["width"], made["height"])
+        result = run(data, "--thumb", *args)
+        image = decode_image(result["bytes"])
+        assert result["frames"] == getattr(image, "n_frames", 1) == count
+        assert image.size == (result["width"], result["height"])
         if count > 1:
             image.seek(11)
             assert image.convert("RGB").getpixel((5, 5))[0] > 200
             assert image.info["duration"] == 70
-        assert getattr(opened(made["small"]), "n_frames", 1) == 1
+        assert getattr(decode_image(result["preview"]), "n_frames", 1) == 1
     assert "12 frame" in run(data, "--max-pixels", 40 * 30 * 11, want=TOO_LARGE)
 
 
-# ---- bombs, cuts -----------------------------------------------------------------------------
+# ---- Decompression bombs and truncated files ---------------------------------------------
 
-def png(width, height, bits=1, colour=0, rows=b"", chunks=b""):
+def png(width, height, bits=1, color=0, rows=b"", chunks=b""):
     def chunk(name, body):
         return (struct.pack(">I", len(body)) + name + body +
                 struct.pack(">I", zlib.crc32(name + body)))
-    head = struct.pack(">IIBBBBB", width, height, bits, colour, 0, 0, 0)
-    return (b"\x89PNG\r\n\x1a\n" + chunk(b"IHDR", head) + chunks +
+    header = struct.pack(">IIBBBBB", width, height, bits, color, 0, 0, 0)
+    return (b"\x89PNG\r\n\x1a\n" + chunk(b"IHDR", header) + chunks +
             chunk(b"IDAT", rows) + chunk(b"IEND", b""))
 
 
-def test_bombs():
+def test_decompression_bombs_are_rejected_cheaply():
     def cost(data, *args, want):
         before = resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime
-        said = run(data, *args, want=want)
-        return said, resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime - before
+        error = run(data, *args, want=want)
+        return error, resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime - before
     rows = zlib.compress(bytes(1 + 30000 // 8) * 30000)
     bomb = png(30000, 30000, rows=rows)
     assert len(bomb) < 200_000
-    said, spent = cost(bomb, want=TOO_LARGE)
-    assert "30000 x 30000 pixels" in said and spent < 2 * SLOW
-    if not CHECKED:     # their shadow memory has no limit
-        said, spent = cost(png(60000, 60000, rows=rows), "--max-pixels", 10**10,
-                           want=TOO_LARGE)
-        assert "memory" in said and spent < 2
-    # A screen of 65,535 pixels each way, with nothing on it.
+    error, cpu_s = cost(bomb, want=TOO_LARGE)
+    assert "30000 x 30000 pixels" in error and cpu_s < 2 * SLOW
+    if not SANITIZED:     # sanitizer builds have no memory limit because of their shadow memory
+        error, cpu_s = cost(png(60000, 60000, rows=rows), "--max-pixels", 10**10,
+                            want=TOO_LARGE)
+        assert "memory" in error and cpu_s < 2
+    # An empty GIF with a canvas of 65,535 x 65,535 pixels.
     gif = b"GIF89a\xff\xff\xff\xff\0\0\0,\0\0\0\0\xff\xff\xff\xff\0\2\2D\1\0;"
     run(gif, want=TOO_LARGE)
-    first, *more = [Image.new("L", (1, 1), i % 2 * 255) for i in range(1001)]
-    many = encoded(first, "GIF", save_all=True, append_images=more)
+    first, *others = [Image.new("L", (1, 1), i % 2 * 255) for i in range(1001)]
+    many = encode_image(first, "GIF", save_all=True, append_images=others)
     assert "1001 frames" in run(many, want=TOO_LARGE)
-    jpeg = encoded(corners(), "JPEG")
-    assert "more than 100 bytes" in run(jpeg, "--max-bytes", 100, want=TOO_LARGE)
+    jpeg = encode_image(quadrant_image(), "JPEG")
+    assert "limit of 100 bytes" in run(jpeg, "--max-bytes", 100, want=TOO_LARGE)
 
 
-def test_cuts():
-    """Less than the whole is refused, wherever it ends; and never by a crash."""
+def test_truncated_images_are_rejected_without_a_crash():
     noise = Image.frombytes("RGB", (64, 48), bytes(i * i % 251 for i in range(64 * 48 * 3)))
     for kind in ("JPEG", "PNG", "WEBP", "TIFF"):
-        data = encoded(noise, kind)
+        data = encode_image(noise, kind)
         run(data)
         for part in (0.02, 0.3, 0.6, 0.9):
-            done = subprocess.run([PROGRAM], input=data[:int(len(data) * part)],
-                                  capture_output=True, timeout=60 * SLOW)
-            assert done.returncode in (BROKEN, REFUSED) and not done.stdout, (kind, part)
+            process = subprocess.run([PROGRAM], input=data[:int(len(data) * part)],
+                                     capture_output=True, timeout=60 * SLOW)
+            assert process.returncode in (BROKEN, REFUSED) and not process.stdout, (kind, part)
 
 
-# ---- the sandbox ---------------------------------------------------------------------------------
+# ---- Sandbox -----------------------------------------------------------------------------
 
-def test_each_part_holds():
-    done = subprocess.run([PROGRAM, "--check"], capture_output=True, text=True,
-                          timeout=60 * SLOW)
-    refused = json.loads(done.stdout)
-    assert done.returncode == 0, refused
-    for deed in ("open a file", "make a socket", "connect to a port", "run a program",
-                 "make a process", "signal another", "map code"):
-        assert "seccomp" in refused[deed], refused
-    assert {"landlock", "limits"} <= set(refused["open a file"])
-    assert "landlock" in refused["run a program"]
-    assert CHECKED or refused["take all memory"] == ["limits"]
+def test_sandbox_self_test_blocks_every_action():
+    process = subprocess.run([PROGRAM, "--check"], capture_output=True, text=True,
+                             timeout=60 * SLOW)
+    rejected = json.loads(process.stdout)
+    assert process.returncode == 0, rejected
+    for action in ("open a file", "create a socket", "connect to a port", "run a program",
+                   "create a process", "signal another process", "map executable memory"):
+        assert "seccomp" in rejected[action], rejected
+    assert {"landlock", "limits"} <= set(rejected["open a file"])
+    assert "landlock" in rejected["run a program"]
+    assert SANITIZED or rejected["exceed the memory limit"] == ["limits"]
 
 
-def test_it_is_locked_before_it_reads():
-    """Seen by the kernel's own account, while it waits for the first byte."""
+def test_sandbox_is_active_before_input_is_read():
+    """Inspects /proc while the process waits for its first byte."""
     def field(name):
-        text = Path(f"/proc/{waits.pid}/status").read_text()
+        text = Path(f"/proc/{child.pid}/status").read_text()
         return next(line.split()[1] for line in text.splitlines()
                     if line.startswith(name + ":"))
     with open("/etc/passwd") as inherited:
-        waits = subprocess.Popen([PROGRAM], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+        child = subprocess.Popen([PROGRAM], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                  pass_fds=[inherited.fileno()])
         try:
-            until(lambda: field("Seccomp") == "2", "a filter")
+            until(lambda: field("Seccomp") == "2", "the seccomp filter")
             assert field("NoNewPrivs") == "1" and field("Threads") == "1"
-            limits = Path(f"/proc/{waits.pid}/limits").read_text()
+            limits = Path(f"/proc/{child.pid}/limits").read_text()
             assert "Max open files            0 " in limits
             assert "Max core file size        0 " in limits
             if os.geteuid() == 0:
-                assert sorted(os.listdir(f"/proc/{waits.pid}/fd")) == ["0", "1", "2"]
-            waits.send_signal(signal.SIGKILL)
-            assert waits.wait(10) == -signal.SIGKILL
+                assert sorted(os.listdir(f"/proc/{child.pid}/fd")) == ["0", "1", "2"]
+            child.send_signal(signal.SIGKILL)
+            assert child.wait(10) == -signal.SIGKILL
         finally:
-            waits.kill()
-            waits.communicate()
-    assert run(encoded(corners(), "PNG"))["width"] == 96
+            child.kill()
+            child.communicate()
+    assert run(encode_image(quadrant_image(), "PNG"))["width"] == 96
 
 
-@pytest.mark.parametrize("call, lacks", [("landlock_create_ruleset", "landlock"),
-                                         ("seccomp", "seccomp")])
-def test_a_kernel_that_lacks_a_part(call, lacks):
-    def lack():
+@pytest.mark.parametrize("syscall, feature", [("landlock_create_ruleset", "landlock"),
+                                              ("seccomp", "seccomp")])
+def test_kernel_without_a_sandbox_feature(syscall, feature):
+    def disable_feature():
         f = seccomp.SyscallFilter(seccomp.ALLOW)
-        f.add_rule(seccomp.ERRNO(38), call)     # ENOSYS
-        if call == "seccomp":
+        f.add_rule(seccomp.ERRNO(38), syscall)     # ENOSYS
+        if syscall == "seccomp":
             f.add_rule(seccomp.ERRNO(22), "prctl", seccomp.Arg(0, seccomp.EQ, 22))
         f.load()
-    data = encoded(corners(), "PNG")
-    whole = run(data, "--require-sandbox")
-    assert whole["seccomp"] and whole["landlock"] and whole["limits"]
-    assert not run(data, preexec_fn=lack)[lacks]
-    said = run(data, "--require-sandbox", preexec_fn=lack, want=NO_SANDBOX)
-    assert lacks in said.lower()
+    data = encode_image(quadrant_image(), "PNG")
+    sandbox = run(data, "--require-sandbox")
+    assert sandbox["seccomp"] and sandbox["landlock"] and sandbox["limits"]
+    assert not run(data, preexec_fn=disable_feature)[feature]
+    error = run(data, "--require-sandbox", preexec_fn=disable_feature, want=NO_SANDBOX)
+    assert feature in error.lower()
 
 
-# ---- for everybody: POST /v1/pictures ----------------------------------------------------
+# ---- Public images: POST /v1/pictures ----------------------------------------------------
 
-def offer(node, token, data, kind="image/jpeg"):
+def post_image(node, token, data, kind="image/jpeg"):
     return call(node.address, "POST", "/v1/pictures", token, data, Content_Type=kind)
 
 
-def token_of(node):
+def new_token(node):
     account, (device,) = node.account()
     return node.token(account, device)
 
@@ -410,64 +418,64 @@ def children(node):
     return Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
 
 
-def test_a_picture_for_everybody(node):
-    """What is shown was made anew; it belongs to who sent it, and only he takes it away."""
-    token = token_of(node)
-    data = encoded(corners(2400, 1600), "JPEG", quality=95, exif=exif(1).tobytes())
-    answer = offer(node, token, data)
-    assert answer.status == 201, answer
-    made = json.loads(answer.content)
-    url = answer.fields["Location"]
-    assert url == f"/v1/pictures/{made['id']}" and (made["width"], made["height"]) == (1024, 683)
-    assert len(made["blurhash"]) == 28
-    is_upright(opened(base64.urlsafe_b64decode(made["thumbnail"] + "==")), 160, 107)
-    shown = call(node.address, "GET", url)
-    assert shown.status == 200 and shown.fields["Content-Type"] == "image/webp"
-    assert shown.fields["X-Content-Type-Options"] == "nosniff"
-    is_upright(opened(shown.content), 1024, 683)
-    assert PLACE in data and PLACE not in shown.content and b"Exif" not in shown.content
+def test_public_image_is_reencoded_and_only_its_owner_can_delete_it(node):
+    token = new_token(node)
+    data = encode_image(quadrant_image(2400, 1600), "JPEG", quality=95, exif=exif(1).tobytes())
+    response = post_image(node, token, data)
+    assert response.status == 201, response
+    result = json.loads(response.content)
+    url = response.fields["Location"]
+    assert url == f"/v1/pictures/{result['id']}"
+    assert (result["width"], result["height"]) == (1024, 683)
+    assert len(result["blurhash"]) == 28
+    assert_upright(decode_image(base64.urlsafe_b64decode(result["thumbnail"] + "==")), 160, 107)
+    download = call(node.address, "GET", url)
+    assert download.status == 200 and download.fields["Content-Type"] == "image/webp"
+    assert download.fields["X-Content-Type-Options"] == "nosniff"
+    assert_upright(decode_image(download.content), 1024, 683)
+    assert LOCATION in data and LOCATION not in download.content and b"Exif" not in download.content
     part = call(node.address, "GET", url, Range="bytes=8-11")
     assert part.status == 206 and part.content == b"WEBP"
-    # Nothing of the old file lies anywhere.
+    # The original metadata is not stored anywhere in the data directory.
     for file in node.data.rglob("*"):
-        assert not file.is_file() or PLACE not in file.read_bytes(), file
+        assert not file.is_file() or LOCATION not in file.read_bytes(), file
     media = url.replace("pictures", "media")
-    assert call(node.address, "DELETE", media, token_of(node)).status == 404
+    assert call(node.address, "DELETE", media, new_token(node)).status == 404
     assert call(node.address, "DELETE", media, token).status == 204
-    until(lambda: call(node.address, "HEAD", url).status == 404, "gone")
+    until(lambda: call(node.address, "HEAD", url).status == 404, "the deletion")
 
 
-def test_nothing_else_is_shown(node):
-    """Neither what came by another way, nor what is no picture."""
-    token = token_of(node)
-    webp = encoded(corners(), "WEBP")
-    sent = Upload(node.address, token, webp).whole()
+def test_only_valid_images_are_served_publicly(node):
+    """Ordinary uploads are not served under /v1/pictures, and invalid images are rejected."""
+    token = new_token(node)
+    webp = encode_image(quadrant_image(), "WEBP")
+    sent = Upload(node.address, token, webp).upload_all()
     assert sent.get().status == 200
     assert call(node.address, "GET", sent.url.replace("media", "pictures")).status == 404
     for data, kind, status, problem in (
-            (OTHERS["image/svg+xml"], "image/svg+xml", 422, "picture"),
-            (OTHERS["image/svg+xml"], "image/png", 422, "picture"),
+            (UNSUPPORTED["image/svg+xml"], "image/svg+xml", 422, "picture"),
+            (UNSUPPORTED["image/svg+xml"], "image/png", 422, "picture"),
             (webp[:len(webp) // 2], "image/webp", 422, "picture"),
             (webp, "image/png", 422, "picture"),
             (webp, "text/plain", 415, "media-type"),
             (b"", "image/png", 413, "too-large"),
             (png(30000, 30000), "image/png", 413, "too-large")):
-        answer = offer(node, token, data, kind)
-        assert (answer.status, answer.problem) == (status, problem), (kind, answer)
-    detail = json.loads(offer(node, token, webp, "image/png").content)["detail"]
-    assert detail == "it says image/png and is image/webp"
-    assert offer(node, None, webp).status == 401
+        response = post_image(node, token, data, kind)
+        assert (response.status, response.problem) == (status, problem), (kind, response)
+    detail = json.loads(post_image(node, token, webp, "image/png").content)["detail"]
+    assert detail == "the declared type is image/png, but the content is image/webp"
+    assert post_image(node, None, webp).status == 401
 
 
-def test_a_killed_decoder_costs_one_request(fresh_node):
-    node, token = fresh_node, token_of(fresh_node)
-    big = encoded(corners(7000, 7000), "PNG", compress_level=1)     # to be met at work
+def test_decoder_crash_fails_only_one_request(fresh_node):
+    node, token = fresh_node, new_token(fresh_node)
+    big = encode_image(quadrant_image(7000, 7000), "PNG", compress_level=1)     # slow to decode
     with ThreadPoolExecutor(2) as pool:
-        victim = pool.submit(offer, node, token, big, "image/png")
-        (pid,) = until(lambda: children(node), "a decoder")
+        victim = pool.submit(post_image, node, token, big, "image/png")
+        (pid,) = until(lambda: children(node), "a decoder process")
         os.kill(int(pid), signal.SIGSEGV)
-        answer = victim.result()
-    assert (answer.status, answer.problem) == (422, "picture"), answer
-    assert "crashed" in json.loads(answer.content)["detail"]
-    assert offer(node, token, encoded(corners(), "PNG"), "image/png").status == 201
+        response = victim.result()
+    assert (response.status, response.problem) == (422, "picture"), response
+    assert "crashed" in json.loads(response.content)["detail"]
+    assert post_image(node, token, encode_image(quadrant_image(), "PNG"), "image/png").status == 201
     assert not children(node)

@@ -1,5 +1,5 @@
-"""Three hundred real pictures of Debian packages through POST /v1/pictures, and what is
-shown then, decoded by Pillow: the same picture, upright, and nothing but a picture."""
+"""Sends several hundred images from Debian packages to POST /v1/pictures. Pillow decodes each
+result and checks that it resembles the original, is upright and contains no metadata."""
 
 import base64
 import collections
@@ -14,20 +14,20 @@ from pathlib import Path
 import pytest
 from PIL import Image, ImageChops, ImageStat
 
-from lib.checked import BUILD, CHECKED, SLOW
+from lib.testenv import BUILD, SANITIZED, SLOW
 from lib.tus import call
-from test_image import PLACE, exif
+from test_image import LOCATION, exif
 
 pytestmark = pytest.mark.skipif(not (BUILD / "quipu-image").exists(), reason="needs libvips")
-# tools/dev/packages has them; none of their files is in this tree.
+# These packages are listed in tools/dev/packages.
 PACKAGES = ["xplanet-images", "python-matplotlib-data", "adwaita-icon-theme"]
-MANY = 100 if CHECKED else 340
-EACH = 10               # pictures of one account: more at once are refused (429)
-EDGE, SMALL_EDGE = 1024, 160
+IMAGE_COUNT = 100 if SANITIZED else 340
+IMAGES_PER_ACCOUNT = 10               # a larger burst from one account gets 429
+EDGE, THUMBNAIL_EDGE = 1024, 160
 
 
-def real_pictures(n, dice):
-    """As many of each kind as there are, up to n in all."""
+def sample_images(n, rng):
+    """Returns up to n paths: all JPEG files, some SVG and PDF files, and PNG files for the rest."""
     kinds = collections.defaultdict(list)
     for package in PACKAGES:
         listed = subprocess.run(["dpkg", "-L", package], capture_output=True, text=True)
@@ -35,13 +35,13 @@ def real_pictures(n, dice):
             if path.suffix in (".png", ".jpg", ".svg", ".pdf") and path.is_file() and \
                     not path.is_symlink() and path.stat().st_size < 4 << 20:
                 kinds[path.suffix].append(path)
-    chosen = kinds[".jpg"] + dice.sample(kinds[".svg"], min(12, len(kinds[".svg"]))) + \
+    chosen = kinds[".jpg"] + rng.sample(kinds[".svg"], min(12, len(kinds[".svg"]))) + \
         kinds[".pdf"][:8]
-    return chosen + dice.sample(kinds[".png"], min(n - len(chosen), len(kinds[".png"])))
+    return chosen + rng.sample(kinds[".png"], min(n - len(chosen), len(kinds[".png"])))
 
 
-def white(image, size=None):
-    """As it looks on a page."""
+def on_white(image, size=None):
+    """Returns the image composited over a white background."""
     image = image.convert("RGBA")
     if size:
         image = image.resize(size, Image.Resampling.BOX)
@@ -49,23 +49,25 @@ def white(image, size=None):
     return Image.alpha_composite(page, image).convert("RGB")
 
 
-def apart(a, b):
-    """The mean difference of two pictures, each seen as 12 by 12 points: 0 to 255."""
-    return sum(ImageStat.Stat(ImageChops.difference(white(a, (12, 12)),
-                                                    white(b, (12, 12)))).mean) / 3
+def mean_difference(a, b):
+    """Returns the mean difference (0 to 255) of two images after scaling both to 12 x 12."""
+    difference = ImageChops.difference(on_white(a, (12, 12)), on_white(b, (12, 12)))
+    return sum(ImageStat.Stat(difference).mean) / 3
 
 
-def heif(image, kind, folder, name):
-    image.save(folder / f"{name}.png")
+def encode_heif(image, kind, work_dir, name):
+    image.save(work_dir / f"{name}.png")
     subprocess.run(["heif-enc", *(["-A"] if kind == "avif" else []), "-q", "80", "-o",
-                    folder / f"{name}.{kind}", folder / f"{name}.png"], check=True,
+                    work_dir / f"{name}.{kind}", work_dir / f"{name}.png"], check=True,
                    capture_output=True, timeout=60 * SLOW)
-    return (folder / f"{name}.{kind}").read_bytes()
+    return (work_dir / f"{name}.{kind}").read_bytes()
 
 
-def as_sent(path, i, folder):
-    """(type, bytes, the picture that people should see).  Formats that no package has are
-    made of its pictures; every third jpeg lies on its side, as phones write them."""
+def prepare_upload(path, i, work_dir):
+    """Returns (content type, bytes, expected image or None if the upload must be rejected).
+
+    Formats that the packages lack are converted from their PNG files. Every third JPEG is
+    stored rotated with an Exif orientation, as phones do."""
     data = path.read_bytes()
     if path.suffix in (".svg", ".pdf"):
         return {".svg": "image/svg+xml", ".pdf": "image/pdf"}[path.suffix], data, None
@@ -77,24 +79,26 @@ def as_sent(path, i, folder):
         kind = "jpeg"
     elif kind == "png":
         return "image/png", data, image
-    seen = white(image)
-    if min(seen.size) < 64:     # of icons, coders that halve colours leave too little
-        seen = seen.resize((4 * seen.width, 4 * seen.height), Image.Resampling.NEAREST)
+    expected = on_white(image)
+    if min(expected.size) < 64:     # chroma subsampling would distort tiny icons too much
+        expected = expected.resize((4 * expected.width, 4 * expected.height),
+                                   Image.Resampling.NEAREST)
     if kind in ("avif", "heic"):
-        # Its encoder wants an even number of pixels.
-        seen = seen.crop((0, 0, max(seen.width & ~1, 16), max(seen.height & ~1, 16)))
-        return f"image/{kind}", heif(seen, kind, folder, f"{i}"), seen
-    out, more = io.BytesIO(), {}
-    turned = kind == "jpeg" and i % 3 == 0
+        # The encoder requires even dimensions.
+        expected = expected.crop((0, 0, max(expected.width & ~1, 16),
+                                  max(expected.height & ~1, 16)))
+        return f"image/{kind}", encode_heif(expected, kind, work_dir, f"{i}"), expected
+    out, options = io.BytesIO(), {}
+    rotated = kind == "jpeg" and i % 3 == 0
     if kind in ("jpeg", "webp", "tiff"):
-        more["exif"] = exif(6 if turned else 1).tobytes()
-    stored = seen.transpose(Image.Transpose.ROTATE_90) if turned else seen
-    stored.save(out, kind, **more)
-    return f"image/{kind}", out.getvalue(), None if kind == "bmp" else seen
+        options["exif"] = exif(6 if rotated else 1).tobytes()
+    stored = expected.transpose(Image.Transpose.ROTATE_90) if rotated else expected
+    stored.save(out, kind, **options)
+    return f"image/{kind}", out.getvalue(), None if kind == "bmp" else expected
 
 
 def chunks(webp):
-    """The names of its parts (RFC 9649, 2.3)."""
+    """Returns the chunk names of a WebP file (RFC 9649, 2.3)."""
     at, names = 12, []
     while at + 8 <= len(webp):
         names.append(webp[at:at + 4])
@@ -103,56 +107,58 @@ def chunks(webp):
     return set(names)
 
 
-def judge(data, seen, edge):
-    """It is the same picture, no larger than `edge`, and nothing besides."""
+def check_image(data, expected, edge):
+    """Checks the format, size and absence of metadata. Returns the difference from `expected`."""
     image = Image.open(io.BytesIO(data))
     image.load()
     assert image.format == "WEBP" and getattr(image, "n_frames", 1) == 1
     assert chunks(data) <= {b"VP8 ", b"VP8L", b"VP8X", b"ALPH"}
-    assert PLACE not in data and not {"exif", "xmp", "icc_profile"} & set(image.info)
-    scale = min(1, edge / max(seen.size))
-    for now, before in zip(image.size, seen.size):
-        assert abs(now - max(1, before * scale)) <= 1, (image.size, seen.size)
-    return apart(image, seen)
+    assert LOCATION not in data and not {"exif", "xmp", "icc_profile"} & set(image.info)
+    scale = min(1, edge / max(expected.size))
+    for actual, original in zip(image.size, expected.size):
+        assert abs(actual - max(1, original * scale)) <= 1, (image.size, expected.size)
+    return mean_difference(image, expected)
 
 
-def test_real_pictures_for_everybody(node, folder):
-    dice = random.Random(5)
-    paths = real_pictures(MANY, dice)
-    if len(paths) < MANY:
-        pytest.skip(f"too few pictures in {', '.join(PACKAGES)}")
-    dice.shuffle(paths)
+def test_real_images_are_reencoded_faithfully(node, work_dir):
+    rng = random.Random(5)
+    paths = sample_images(IMAGE_COUNT, rng)
+    if len(paths) < IMAGE_COUNT:
+        pytest.skip(f"too few images in {', '.join(PACKAGES)}")
+    rng.shuffle(paths)
     tokens = []
-    for _ in range(0, MANY, EACH):
+    for _ in range(0, IMAGE_COUNT, IMAGES_PER_ACCOUNT):
         account, (device,) = node.account()
         tokens.append(node.token(account, device))
     worst = 0
 
-    def one(i):
+    def upload_and_check(i):
         nonlocal worst
-        kind, data, seen = as_sent(paths[i], i, folder)
-        answer = call(node.address, "POST", "/v1/pictures", tokens[i // EACH], data,
-                      Content_Type=kind)
-        if seen is None:
-            assert (answer.status, answer.problem) == (422, "picture"), (paths[i], answer)
-            return kind, "refused"
-        assert answer.status == 201, (paths[i], kind, answer)
-        made = json.loads(answer.content)
-        shown = call(node.address, "GET", answer.fields["Location"]).content
-        small = base64.urlsafe_b64decode(made["thumbnail"] + "==")
-        assert len(small) <= 4096
-        difference = judge(shown, seen, EDGE)
-        small_edge = max(Image.open(io.BytesIO(small)).size)
-        assert small_edge == min(SMALL_EDGE, max(seen.size)) or len(small) > 1500
-        difference = max(difference, judge(small, seen, small_edge))
+        kind, data, expected = prepare_upload(paths[i], i, work_dir)
+        response = call(node.address, "POST", "/v1/pictures", tokens[i // IMAGES_PER_ACCOUNT], data,
+                        Content_Type=kind)
+        if expected is None:
+            assert (response.status, response.problem) == (422, "picture"), (paths[i], response)
+            return kind, "rejected"
+        assert response.status == 201, (paths[i], kind, response)
+        created = json.loads(response.content)
+        served = call(node.address, "GET", response.fields["Location"]).content
+        thumbnail = base64.urlsafe_b64decode(created["thumbnail"] + "==")
+        assert len(thumbnail) <= 4096
+        difference = check_image(served, expected, EDGE)
+        thumbnail_edge = max(Image.open(io.BytesIO(thumbnail)).size)
+        assert thumbnail_edge == min(THUMBNAIL_EDGE, max(expected.size)) or len(thumbnail) > 1500
+        difference = max(difference, check_image(thumbnail, expected, thumbnail_edge))
         assert difference < 12, (paths[i], kind, difference)
         worst = max(worst, difference)
-        return kind, "shown"
+        return kind, "accepted"
 
     with ThreadPoolExecutor(2) as pool:
-        counts = collections.Counter(pool.map(one, range(MANY)))
-    print(f"{MANY} pictures, at most {worst:.1f} of 255 apart:",
-          ", ".join(f"{kind} {what} {n}" for (kind, what), n in sorted(counts.items())))
-    shown = {kind for kind, what in counts if what == "shown"}
-    assert shown == {f"image/{k}" for k in ("png", "jpeg", "webp", "gif", "tiff", "avif", "heic")}
-    assert {kind for kind, what in counts if what == "refused"} >= {"image/svg+xml", "image/pdf"}
+        counts = collections.Counter(pool.map(upload_and_check, range(IMAGE_COUNT)))
+    print(f"{IMAGE_COUNT} images, largest difference {worst:.1f} of 255:",
+          ", ".join(f"{kind} {outcome} {n}" for (kind, outcome), n in sorted(counts.items())))
+    accepted = {kind for kind, outcome in counts if outcome == "accepted"}
+    assert accepted == {f"image/{k}"
+                        for k in ("png", "jpeg", "webp", "gif", "tiff", "avif", "heic")}
+    rejected = {kind for kind, outcome in counts if outcome == "rejected"}
+    assert rejected >= {"image/svg+xml", "image/pdf"}

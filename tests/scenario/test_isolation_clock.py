@@ -10,19 +10,19 @@ import time
 import pytest
 
 from lib import tus
-from lib.checked import BUILD, CHECKED, WAIT_S
-from lib.device import Refused, device_of, people
-from lib.group import CREATE, Group, listed
-from lib.phones import Phone, call, codes_of
+from lib.testenv import BUILD, SANITIZED, WAIT_S
+from lib.device import RequestError, device_of, new_accounts
+from lib.group import CREATE, Group, publish_devices
+from lib.phones import Phone, call, code_reader
 from lib.server import Cluster, Node, until
 from lib.terminal import Terminal
-from test_quipu import People
+from test_quipu import Users
 
 DAY_S = 86400
 LAMPORT_PER_S = 2048 * 1000
 FAST_EXPIRY = ["journal.file_size=1MiB", "retain.period_s=1", "retain.roll_s=1",
                "checkpoint.age_s=1"]
-needs_shim = pytest.mark.skipif(CHECKED, reason="sanitizers reject a preloaded library")
+needs_shim = pytest.mark.skipif(SANITIZED, reason="sanitizers reject a preloaded library")
 
 
 class SystemClock:
@@ -41,8 +41,8 @@ class SystemClock:
 
 
 @pytest.fixture
-def single(folder):
-    node = Node(folder / "data", ["shards.count=1", "registration.provider=log", *FAST_EXPIRY])
+def single_node(work_dir):
+    node = Node(work_dir / "data", ["shards.count=1", "registration.provider=log", *FAST_EXPIRY])
     clock = SystemClock(node)
     yield node.start(), clock
     node.finish()
@@ -101,7 +101,7 @@ def test_a_timestamp_from_one_shard_is_valid_in_all_shards():
             account, (number, _) = node.account(devices=2)
             by_shard[cluster.shard_of(account)] = device_of(node, account, number)
         alice, bob, carol = by_shard.values()
-        [eve], [dave] = people(node, 2)
+        [eve], [dave] = new_accounts(node, 2)
 
         def attack(seen):
             last = send(node, eve, alice.account, b"spam", seen=seen)["lamport"]
@@ -120,10 +120,10 @@ def test_a_timestamp_from_one_shard_is_valid_in_all_shards():
         converse(attack(int((time.time() + 0.3) * LAMPORT_PER_S)))
         dave.clock = attack(int((time.time() + 0.1) * LAMPORT_PER_S)) + 1
         group = Group()
-        group.make(node, dave, listed(node, [dave]), CREATE)
+        group.apply(node, dave, publish_devices(node, [dave]), CREATE)
         last = dave.clock
         assert send(node, dave, group.id, b"post", gepoch=1)["lamport"] > last
-        with pytest.raises(Refused, match="clock"):
+        with pytest.raises(RequestError, match="clock"):
             attack(int((time.time() + DAY_S) * LAMPORT_PER_S))
 
 
@@ -132,11 +132,11 @@ def test_a_leader_with_a_wrong_clock_deletes_nothing_and_keeps_serving():
     cluster = Cluster(shards=1, settings=FAST_EXPIRY)
     clocks = {n: SystemClock(node) for n, node in cluster.nodes.items()}
     with cluster:
-        [alice], [bob] = people(cluster.any(), 2)
+        [alice], [bob] = new_accounts(cluster.any(), 2)
         # Leadership returns to node 1 by itself, so another leader would not be stable.
         until(lambda: cluster.leader_of(0) == 1, "node 1 leads")
         leader, follower = cluster.nodes[1], cluster.nodes[2]
-        upload = tus.Upload(leader.address, alice.token, b"file").whole()
+        upload = tus.Upload(leader.address, alice.token, b"file").upload_all()
         send(leader, alice, bob.account, b"still here", ttl=3600)
         clocks[1].set(days=40)
         wait_for_expiry_passes(leader)
@@ -152,10 +152,10 @@ def test_a_leader_with_a_wrong_clock_deletes_nothing_and_keeps_serving():
 
 @needs_shim
 @pytest.mark.parametrize("restart", [False, True])
-def test_a_single_node_suspends_expiry_until_the_operator_accepts_a_step(single, restart):
-    node, clock = single
-    [alice], [bob] = people(node, 2)
-    upload = tus.Upload(node.address, alice.token, b"file").whole()
+def test_a_single_node_suspends_expiry_until_the_operator_accepts_a_step(single_node, restart):
+    node, clock = single_node
+    [alice], [bob] = new_accounts(node, 2)
+    upload = tus.Upload(node.address, alice.token, b"file").upload_all()
     send(node, alice, bob.account, b"still here", ttl=3600)
     if restart:
         node.stop()
@@ -182,30 +182,30 @@ def test_a_single_node_suspends_expiry_until_the_operator_accepts_a_step(single,
 
 @needs_shim
 @pytest.mark.parametrize("days", [4000, -4000])
-def test_a_single_node_recovers_when_its_clock_is_corrected(single, days):
-    node, clock = single
-    [alice], = people(node, 1)
+def test_a_single_node_recovers_when_its_clock_is_corrected(single_node, days):
+    node, clock = single_node
+    [alice], = new_accounts(node, 1)
     clock.set(days)
-    bob = Phone("+46701234500", codes_of(node)).register(node.address)
+    bob = Phone("+46701234500", code_reader(node)).register(node.address)
     send(node, renew(node, alice), bob.account, b"during", ttl=3600)
     clock.set(days=0)
     assert is_now(send(node, renew(node, alice), bob.account, b"after"))
     assert bob.refresh(node.address).status == 200
     assert readable(node, bob) == 2
-    assert bob.begin(node.address).status == 202    # the rate limit has recovered
+    assert bob.start_verification(node.address).status == 202    # the rate limit has recovered
     assert not node.admin("clock")["suspended"]
 
 
 @needs_shim
-def test_the_terminal_client_renews_its_token_after_each_step(single, folder):
-    node, clock = single
-    users, number = People(node, folder, names=("alice", "carol")), "+46705570001"
+def test_the_terminal_client_renews_its_token_after_each_step(single_node, work_dir):
+    node, clock = single_node
+    users, number = Users(node, work_dir, names=("alice", "carol")), "+46705570001"
     terminal = Terminal(users.args("bob", "--name", "bob", "--gateway", f"ws://{node.address}",
                                    "register", number))
-    terminal.shows("Enter the code sent to ")
-    terminal.type(codes_of(node)(number))
+    terminal.expect("Enter the code sent to ")
+    terminal.type(code_reader(node)(number))
     terminal.end()
-    alice = json.loads((folder / "alice" / "profile.json").read_text())["account"]
+    alice = json.loads((work_dir / "alice" / "profile.json").read_text())["account"]
     clock.set(days=2)
     users.run("bob", "send", alice, "while the clock is ahead")
     clock.set(days=0)

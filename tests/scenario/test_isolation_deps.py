@@ -118,7 +118,7 @@ class Checkout:
         run("gcc", "-Ibuild/deps/include", "-x", "c", "-", "-x", "none",
             f"build/deps/lib/{library}.a", cwd=self.root, text=True,
             input=f"#include <{library.removeprefix('lib')}.h>\n#include <stdio.h>\n"
-                  "int main(void) { puts(version()); }")
+            "int main(void) { puts(version()); }")
         return run(self.root / "a.out", text=True).strip()
 
 

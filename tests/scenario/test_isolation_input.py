@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from lib import wire
-from lib.checked import ROOT, WAIT_S
-from lib.device import Refused, people
+from lib.testenv import ROOT, WAIT_S
+from lib.device import RequestError, new_accounts
 from lib.keyring import rest
 
 LARGEST = 2 ** 53 - 1
@@ -20,10 +20,10 @@ def over_stream(node, device, name, fields, protocol=wire.CBOR):
     async def exchange():
         await device.connect(node.address, protocol)
         try:
-            result = 200, await device.ask(name, **fields)
-        except Refused as refused:
+            result = 200, await device.request(name, **fields)
+        except RequestError as refused:
             result = refused.problem["status"], refused.problem
-        await device.ask("ping")
+        await device.request("ping")
         await device.close()
         return result
     return asyncio.run(exchange())
@@ -39,7 +39,7 @@ def send_both_ways(node, device, fields):
 
 @pytest.mark.parametrize("protocol", [wire.JSON, wire.CBOR])
 def test_sync_with_the_largest_cursor_is_rejected(fresh_node, protocol):
-    (device,), = people(fresh_node, 1)
+    (device,), = new_accounts(fresh_node, 1)
     for name, value, status in (("cursor", LARGEST, 400), ("cursor", LARGEST - 1, 200),
                                 ("before", LARGEST, 200)):
         frame = {"limit": 1, name: value}
@@ -48,13 +48,13 @@ def test_sync_with_the_largest_cursor_is_rejected(fresh_node, protocol):
 
 
 def test_a_send_without_its_predecessor_gets_409(node):
-    (alice,), (bob,) = people(node, 2)
+    (alice,), (bob,) = new_accounts(node, 2)
     fields = alice.compose(bob.account, b"early", seq=6, after=1)
     assert send_both_ways(node, alice, fields) == {(409, "/problems/gap")}
 
 
 def test_a_send_with_oversized_own_keys_is_not_delivered(node):
-    (alice, _), (bob, _) = people(node, 2, devices=2)
+    (alice, _), (bob, _) = new_accounts(node, 2, devices=2)
     own = [{"device": n, "kind": 2, "bytes": bytes(2048)} for n in range(1, 9)]
     fields = alice.compose(bob.account, b"large", own=own)
     assert send_both_ways(node, alice, fields) == {(413, "/problems/too-large")}
@@ -62,7 +62,7 @@ def test_a_send_with_oversized_own_keys_is_not_delivered(node):
 
 
 def test_an_overlong_path_parameter_gets_the_status_of_any_malformed_one(node):
-    (device,), = people(node, 1)
+    (device,), = new_accounts(node, 1)
     for method, path, status in (("DELETE", "/v1/contacts/", 400), ("GET", "/v1/groups/", 404)):
         for length in 17, 63, 64, 600:
             assert rest(node, device, method, path + "a" * length)[0] == status

@@ -10,7 +10,7 @@ import threading
 
 import pytest
 
-from lib.checked import BUILD, ROOT, WAIT_S
+from lib.testenv import BUILD, ROOT, WAIT_S
 from lib.server import Node, Process
 
 SMALL = ["shards.count=1", "journal.file_size=1MiB"]
@@ -74,11 +74,11 @@ def test_boundary_arguments_do_not_abort(workdir, command):
 
 
 @pytest.mark.parametrize("bound", ["min", "max"])
-def test_a_node_starts_with_its_numeric_settings_at_their_bounds(folder, bound):
+def test_a_node_starts_with_its_numeric_settings_at_their_bounds(work_dir, bound):
     rows = re.finditer(r'^X\((\w+), (\w+), U64, "[^"]*", (?P<min>\d+), (?P<max>\d+)',
                        (ROOT / "base/conf.tbl").read_text(), re.M)
     env = os.environ | {f"QUIPU_{row[1]}_{row[2]}".upper(): row[bound] for row in rows}
-    node = Node(folder / "data", SMALL)
+    node = Node(work_dir / "data", SMALL)
     try:
         node.start(wait=False, env=env).admin("status")
     finally:
@@ -102,17 +102,17 @@ P256 = "-newkey ec -pkeyopt ec_paramgen_curve:P-256"
      "no subject key identifier"),
     ("-newkey ed25519 -subj /O=a", "neither ECDSA nor RSA"),
 ])
-def test_an_unsuitable_ca_is_explained(folder, options, message):
+def test_an_unsuitable_ca_is_explained(work_dir, options, message):
     command = f"openssl req -x509 -nodes -days 999 -keyout ca.key -out ca.crt {options}"
-    subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
-    status, output = run("quipuctl ca issue node 1 --dir .", folder)
+    subprocess.run(command.split(), cwd=work_dir, check=True, capture_output=True)
+    status, output = run("quipuctl ca issue node 1 --dir .", work_dir)
     assert status and message in output
 
 
-def test_a_truncated_state_file_is_reported_as_corrupt(folder):
-    node = Node(folder / "data", SMALL).start()
+def test_a_truncated_state_file_is_reported_as_corrupt(work_dir):
+    node = Node(work_dir / "data", SMALL).start()
     node.finish()
-    os.truncate(next(folder.rglob("state.mdb")), 2 * os.sysconf("SC_PAGESIZE"))
+    os.truncate(next(work_dir.rglob("state.mdb")), 2 * os.sysconf("SC_PAGESIZE"))
     process = Process(node.args)
     try:
         process.wait_line("state.mdb: LMDB open failed: MDB_PAGE_NOTFOUND")
@@ -148,14 +148,14 @@ def hostile_url():
         server.shutdown()
 
 
-def test_a_redirect_to_an_invalid_url_fails_the_request(folder, hostile_url):
-    assert run("quipu-audit @", folder, hostile_url)[0] == 3
+def test_a_redirect_to_an_invalid_url_fails_the_request(work_dir, hostile_url):
+    assert run("quipu-audit @", work_dir, hostile_url)[0] == 3
 
 
-def test_an_oversized_token_is_not_stored(folder, hostile_url):
-    (folder / "profile.json").write_text(json.dumps({
+def test_an_oversized_token_is_not_stored(work_dir, hostile_url):
+    (work_dir / "profile.json").write_text(json.dumps({
         "version": 1, "name": "ann", "account": "1" * 16, "device": 1, "token": "expired",
         "refresh": "A" * 43, "gateways": [hostile_url]}))
-    _, output = run("quipu -H . flush", folder)
-    assert json.loads((folder / "profile.json").read_text())["token"] == "expired"
+    _, output = run("quipu -H . flush", work_dir)
+    assert json.loads((work_dir / "profile.json").read_text())["token"] == "expired"
     assert "no token of at most 2048 bytes" in output

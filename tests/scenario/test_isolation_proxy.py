@@ -1,4 +1,5 @@
-"""Client addresses behind proxies, and the size limit of request heads."""
+"""Tests how the gateway determines a client's address behind a proxy (X-Forwarded-For and the
+PROXY protocol), and the size limit of request headers."""
 
 import http.client
 import ipaddress
@@ -12,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from lib import certs
-from lib.checked import WAIT_S
+from lib.testenv import WAIT_S
 from lib.server import Node, until
 
 LIMIT = 3
@@ -26,18 +27,19 @@ numbers = itertools.count(4915100000000)
 
 
 @pytest.fixture
-def start(folder):
+def start(work_dir):
     nodes = []
 
     def start_node(*settings, tls=False):
         if tls:
-            certs.ca(folder)
-            certs.leaf(folder, "web", "localhost")
-            settings += (f"gateway.tls_cert={folder}/web.crt", f"gateway.tls_key={folder}/web.key")
-        node = Node(folder / "data", ["shards.count=1", "journal.file_size=1MiB",
-                                      "registration.provider=log",
-                                      f"registration.address_codes={LIMIT}", *settings])
-        node.tls = tls and ssl.create_default_context(cafile=folder / "ca.crt")
+            certs.ca(work_dir)
+            certs.leaf(work_dir, "web", "localhost")
+            settings += (f"gateway.tls_cert={work_dir}/web.crt",
+                         f"gateway.tls_key={work_dir}/web.key")
+        node = Node(work_dir / "data", ["shards.count=1", "journal.file_size=1MiB",
+                                        "registration.provider=log",
+                                        f"registration.address_codes={LIMIT}", *settings])
+        node.tls = tls and ssl.create_default_context(cafile=work_dir / "ca.crt")
         nodes.append(node)
         return node.start()
 
@@ -129,7 +131,7 @@ def test_no_forwarding_header_evades_the_address_limit(start, case):
     assert request_code(node, forwarded("192.0.2.2")) == 202
 
 
-def test_more_verifications_do_not_buy_more_code_checks(start):
+def test_code_checks_are_limited_per_address_across_verifications(start):
     node, client = start("gateway.forwarded=yes"), forwarded("192.0.2.1")
 
     def responses(sock):
@@ -185,11 +187,11 @@ def test_metrics_are_served_only_to_private_clients(start):
 @pytest.mark.parametrize("tls", [False, True])
 def test_the_proxy_protocol_supplies_the_client_address(start, tls):
     node = start("gateway.proxy_protocol=yes", f"gateway.connect_burst={LIMIT + 1}", tls=tls)
-    for prefix, refusal in ((proxy_header("192.0.2.1"), CLOSED),
-                            (proxy_header("2001:db8::1", b"\x04\0\x02ab"), CLOSED), (LOCAL, 429)):
+    for prefix, rejection in ((proxy_header("192.0.2.1"), CLOSED),
+                              (proxy_header("2001:db8::1", b"\x04\0\x02ab"), CLOSED), (LOCAL, 429)):
         got = [request_code(node, forwarded(f"8.8.8.{n}"), prefix=prefix) for n in range(LIMIT + 1)]
         assert got == [202] * LIMIT + [429]
-        assert get(node, PUBLIC_PATH, prefix=prefix) == refusal
+        assert get(node, PUBLIC_PATH, prefix=prefix) == rejection
     assert get(node, "/readyz", prefix=LOCAL) == 200
     assert get(node, "/v1/stream", UPGRADE, prefix=proxy_header("8.8.8.8")) == 101
     assert get(node, "/metrics", prefix=proxy_header("8.8.8.8")) == 403
@@ -212,15 +214,15 @@ def test_a_proxy_header_may_arrive_in_pieces(start):
 
 @pytest.mark.parametrize("tls", [False, True])
 @pytest.mark.parametrize("position", ["split", "second"])
-def test_an_oversized_head_gets_431(start, position, tls):
+def test_oversized_header_gets_431(start, position, tls):
     node = start(tls=tls)
     for size, padding in itertools.product((8192, 8193, 9000, 16000, 17000), (b"a", b" ")):
-        head = b"GET /livez HTTP/1.1\r\nHost: x\r\nX:".ljust(size - 5, padding) + b"a\r\n\r\n"
+        header = b"GET /livez HTTP/1.1\r\nHost: x\r\nX:".ljust(size - 5, padding) + b"a\r\n\r\n"
         with connect(node) as sock:
             if position == "split":
-                send_separately(sock, head[:100])
-                head = head[100:]
+                send_separately(sock, header[:100])
+                header = header[100:]
             else:
                 assert request(sock, "/livez")[0] == 200
-            sock.sendall(head)
+            sock.sendall(header)
             assert read_response(sock)[0] == (200 if size == 8192 else 431), size

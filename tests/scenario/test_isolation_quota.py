@@ -11,13 +11,13 @@ import pytest
 from websockets.frames import Frame, Opcode
 
 from lib import wire
-from lib.device import Refused, people
-from lib.group import CREATE, Group, listed
-from lib.keyring import rest, text
+from lib.device import RequestError, new_accounts
+from lib.group import CREATE, Group, publish_devices
+from lib.keyring import rest, b64
 from lib.phones import signed_rest
 from lib.server import Cluster, Node
 from lib.waiting import until
-from test_quipu import People, ctl
+from test_quipu import Users, ctl
 from test_quipu_groups import texts
 
 WRITE_RATE, WRITE_BURST, NON_CONTACT_BURST = 512 << 10, 4 << 20, 20
@@ -33,11 +33,11 @@ def default_limits(monkeypatch):
 
 
 @pytest.fixture
-def start(folder):
+def start(work_dir):
     nodes = []
 
     def start_node(*settings):
-        nodes.append(Node(folder / "data", ["shards.count=2", *settings]).start())
+        nodes.append(Node(work_dir / "data", ["shards.count=2", *settings]).start())
         return nodes[-1]
     yield start_node
     for node in nodes:
@@ -46,7 +46,7 @@ def start(folder):
 
 def protected(node, n):
     """Returns the devices of n accounts that distinguish contacts from non-contacts."""
-    devices = [device for device, in people(node, n)]
+    devices = [device for device, in new_accounts(node, n)]
     for device in devices:
         assert rest(node, device, "PUT", "/v1/settings", {})[0] == 204
     return devices
@@ -64,9 +64,9 @@ def send_all(node, device, sends, window=1):
     """Pipelines `window` sends at a time. Returns "ack", or the limit or problem, of each."""
     async def outcome(fields):
         try:
-            await device.repeat(fields)
+            await device.submit(fields)
             return "ack"
-        except Refused as refused:
+        except RequestError as refused:
             return refused.problem.get("bucket", refused.name)
 
     async def run():
@@ -83,26 +83,26 @@ def put_message(node, device, to):
     fields = device.compose(to.account, b"")
     return rest(node, device, "PUT", f"/v1/messages/{to.account:016x}",
                 {"seq": fields["seq"], "after": 0, "seen": 0, "class": 1, "body": "aGk",
-                 "mid": text(fields["mid"])})
+                 "mid": b64(fields["mid"])})
 
 
 def test_notes_to_self_obey_the_byte_rate(start):
     node = start()
     eve, bob = protected(node, 2)
-    began = time.monotonic()
+    started = time.monotonic()
     outcomes = send_all(node, eve, messages(eve, eve.account, 400, BODY), window=8)
-    allowed = WRITE_BURST + WRITE_RATE * (time.monotonic() - began) + len(BODY)
+    allowed = WRITE_BURST + WRITE_RATE * (time.monotonic() - started) + len(BODY)
     assert WRITE_BURST - len(BODY) <= outcomes.count("ack") * len(BODY) <= allowed
     assert set(outcomes) <= {"ack", "writes"}
     assert put_message(node, bob, eve)[0] == 200
 
 
-def test_voids_cannot_carry_keys(start):
+def test_void_sends_cannot_carry_keys(start):
     node = start()
     eve, bob = protected(node, 2)
     set_contact(node, bob, eve, blocked=True)
-    keys = [{"device": n, "kind": 1, "bytes": text(BODY[:2000])} for n in range(1, 9)]
-    void = {"seq": 1, "after": 0, "seen": 0, "class": 0, "mid": text(os.urandom(16))}
+    keys = [{"device": n, "kind": 1, "bytes": b64(BODY[:2000])} for n in range(1, 9)]
+    void = {"seq": 1, "after": 0, "seen": 0, "class": 0, "mid": b64(os.urandom(16))}
     path = f"/v1/messages/{bob.account:016x}"
     assert rest(node, eve, "PUT", path, void | {"keys": keys})[0] == 400
     assert rest(node, eve, "PUT", path, void)[0] == 200
@@ -111,8 +111,8 @@ def test_voids_cannot_carry_keys(start):
 def test_all_writes_of_an_account_share_one_byte_rate(start):
     node = start("quota.write_rate=1", "quota.write_burst=16KiB")
     eve, bob = protected(node, 2)
-    keys, group = listed(node, [eve]), Group()
-    assert rest(node, eve, "PUT", "/v1/profile", {"profile": text(BODY[:16000])})[0] == 204
+    keys, group = publish_devices(node, [eve]), Group()
+    assert rest(node, eve, "PUT", "/v1/profile", {"profile": b64(BODY[:16000])})[0] == 204
     responses = [rest(node, eve, "PUT", "/v1/state", {"state": "AAAA"}),
                  rest(node, eve, "PUT", "/v1/settings", {}),
                  rest(node, eve, "DELETE", f"/v1/contacts/{bob.account:016x}"),
@@ -123,12 +123,12 @@ def test_all_writes_of_an_account_share_one_byte_rate(start):
     assert rest(node, eve, "POST", "/v1/sync/ack", {"cursor": 1})[0] == 204
 
 
-def test_quipu_retries_sends_that_exceed_the_byte_rate(start, folder):
+def test_quipu_retries_sends_that_exceed_the_byte_rate(start, work_dir):
     node = start("quota.write_rate=256KiB", "quota.write_burst=128KiB")
-    two = People(node, folder / "people")
+    users = Users(node, work_dir / "users")
     texts = [f"{n} " + "x" * 15000 for n in range(NON_CONTACT_BURST)]
-    two.run("alice", "send", "bob", stdin="\n".join(texts) + "\n")
-    assert [m["text"] for m in two.json("bob", "--sync", "follow") if "text" in m] == texts
+    users.run("alice", "send", "bob", stdin="\n".join(texts) + "\n")
+    assert [m["text"] for m in users.json("bob", "--sync", "follow") if "text" in m] == texts
 
 
 def test_the_storage_quota_survives_a_restart(start):
@@ -146,7 +146,7 @@ def test_copies_of_a_group_message_count_against_the_byte_rate(start):
     node = start("quota.write_rate=1", "quota.write_burst=256KiB")
     eve, *members = protected(node, 5)
     group = Group()
-    group.make(node, eve, listed(node, [eve]), CREATE, members)
+    group.apply(node, eve, publish_devices(node, [eve]), CREATE, members)
     assert send_all(node, eve, messages(eve, group.id, 2, BODY, gepoch=1)) == ["ack", "writes"]
 
 
@@ -201,9 +201,9 @@ def send_to_groups(node, sender, groups, n):
 
 
 def create_groups(node, owner, member, n):
-    keys, groups = listed(node, [owner]), [Group() for _ in range(n)]
+    keys, groups = publish_devices(node, [owner]), [Group() for _ in range(n)]
     for group in groups:
-        group.make(node, owner, keys, CREATE, [member])
+        group.apply(node, owner, keys, CREATE, [member])
     return groups
 
 
@@ -235,34 +235,34 @@ def test_an_invitation_can_be_accepted_or_declined(start):
     assert [(m["group"], m["flags"]) for m in inbox(node, bob)[2:]] == [(wanted, 0)] * 30
 
 
-def test_invited_accounts_are_non_contacts_until_they_are_introduced(start, folder):
+def test_invited_accounts_are_non_contacts_until_they_are_introduced(start, work_dir):
     node = start("sends.non_contact_burst=1")
-    two = People(node, folder / "people", introduce=False)
-    two.run("alice", "send", "bob", "hello")
-    assert "the recipient replies" in two.run("alice", "send", "bob", "hello?", want=1).stderr
-    ctl(node, "--home", two.home, "introduce", "alice", "bob")
-    two.run("alice", "send", "bob", stdin="one\ntwo\nthree\n")
+    users = Users(node, work_dir / "users", introduce=False)
+    users.run("alice", "send", "bob", "hello")
+    assert "the recipient replies" in users.run("alice", "send", "bob", "hello?", want=1).stderr
+    ctl(node, "--home", users.home, "introduce", "alice", "bob")
+    users.run("alice", "send", "bob", stdin="one\ntwo\nthree\n")
 
 
-def test_quipu_accepts_and_declines_invitations(start, folder):
-    two = People(start("shards.count=1"), folder / "people", introduce=False)
+def test_quipu_accepts_and_declines_invitations(start, work_dir):
+    users = Users(start("shards.count=1"), work_dir / "users", introduce=False)
     for name in ("hiking", "spam"):
-        two.run("alice", "group", "create", name, "bob")
-    two.run("alice", "send", "hiking", "welcome")
-    until(lambda: "welcome (invitation" in two.run("bob", "--sync", "follow").stdout, "the text")
-    assert [i["name"] for i in two.json("bob", "group", "invitations")] == ["hiking", "spam"]
-    two.run("bob", "group", "accept", "hiking")
-    two.run("bob", "group", "decline", "spam")
-    assert two.json("bob", "group", "invitations") == []
-    (spam,) = two.json("bob", "group", "members", "spam")
+        users.run("alice", "group", "create", name, "bob")
+    users.run("alice", "send", "hiking", "welcome")
+    until(lambda: "welcome (invitation" in users.run("bob", "--sync", "follow").stdout, "the text")
+    assert [i["name"] for i in users.json("bob", "group", "invitations")] == ["hiking", "spam"]
+    users.run("bob", "group", "accept", "hiking")
+    users.run("bob", "group", "decline", "spam")
+    assert users.json("bob", "group", "invitations") == []
+    (spam,) = users.json("bob", "group", "members", "spam")
     assert [member["name"] for member in spam["members"]] == ["alice"]
-    assert [group["name"] for group in two.json("bob", "group", "list")] == ["hiking"]
+    assert [group["name"] for group in users.json("bob", "group", "list")] == ["hiking"]
 
 
-def test_an_invitee_that_missed_messages_reads_every_member_after_accepting(start, folder):
+def test_an_invitee_that_missed_messages_reads_every_member_after_accepting(start, work_dir):
     node, members = start("shards.count=1"), ("alice", "carol")
-    users = People(node, folder / "people", names=members)
-    People(node, users.home, names=("bob",))
+    users = Users(node, work_dir / "users", names=members)
+    Users(node, users.home, names=("bob",))
     users.add_name("alice", "bob")
     group = users.json("alice", "group", "create", "club", "bob")[-1]["group"]
     users.run("alice", "send", group, stdin="early\n" * (NON_CONTACT_BURST + 5))
@@ -289,7 +289,7 @@ def test_an_account_leaves_a_group_that_its_shard_cannot_record(start):
 
 def test_writing_accepts_the_recipient_as_soon_as_the_account_is_protected(start):
     node = start("shards.count=1")
-    [ann], [bob], [carol] = people(node, 3)
+    [ann], [bob], [carol] = new_accounts(node, 3)
     assert send_all(node, ann, messages(ann, carol.account, 2)) == ["ack"] * 2
     node.admin("account-protect", account=f"{ann.account:016x}", device=ann.number)
     for other in bob, carol:
@@ -299,15 +299,15 @@ def test_writing_accepts_the_recipient_as_soon_as_the_account_is_protected(start
 
 
 def put_list(node, device, signed_list):
-    return rest(node, device, "PUT", "/v1/devices/list", {"list": text(signed_list)})
+    return rest(node, device, "PUT", "/v1/devices/list", {"list": b64(signed_list)})
 
 
 def test_device_lists_are_limited_by_the_groups_that_they_notify(start):
     node = start("shards.count=1")
-    [[eve]] = people(node, 1)
-    keys = listed(node, [eve])
+    [[eve]] = new_accounts(node, 1)
+    keys = publish_devices(node, [eve])
     for _ in range(55):
-        Group().make(node, eve, keys, CREATE)
+        Group().apply(node, eve, keys, CREATE)
     for accepted in range(18):
         status, problem = put_list(node, eve, keys.list())
         if status != 200:
@@ -317,21 +317,21 @@ def test_device_lists_are_limited_by_the_groups_that_they_notify(start):
 
 def test_a_removed_device_cannot_drain_the_limits_of_its_account(start):
     node = start("quota.write_rate=1", "quota.write_burst=64KiB")
-    [owner, stolen], = people(node, 1, 2)
-    keys = listed(node, [owner, stolen])
+    [owner, stolen], = new_accounts(node, 1, 2)
+    keys = publish_devices(node, [owner, stolen])
     assert 429 in [put_list(node, stolen, keys.last)[0] for _ in range(21)]
     assert signed_rest(node, owner, keys, "DELETE", f"/v1/devices/{stolen.number}")[0] == 204
     until(lambda: put_list(node, stolen, keys.last)[0] == 403, "the removal at the gateway")
     for _ in range(40):
-        assert rest(node, stolen, "PUT", "/v1/profile", {"profile": text(BODY[:2000])})[0] == 403
+        assert rest(node, stolen, "PUT", "/v1/profile", {"profile": b64(BODY[:2000])})[0] == 403
     del keys.devices[stolen.number]
     assert put_list(node, owner, keys.list())[0] == 200
 
 
 def test_open_requests_cannot_block_the_revocation_of_their_token(start):
     node = start()
-    [owner], = people(node, 1)
-    keys = listed(node, [owner])
+    [owner], = new_accounts(node, 1)
+    keys = publish_devices(node, [owner])
     with contextlib.ExitStack() as stack:
         def hold_one_more():
             stack.enter_context(socket.create_connection((node.host, node.port))).sendall(
@@ -344,8 +344,8 @@ def test_open_requests_cannot_block_the_revocation_of_their_token(start):
 
 def test_only_a_revoking_device_list_is_accepted_over_the_quota(start):
     node = start("quota.storage=32KiB")
-    [eve, second], = people(node, 1, 2)
-    keys = listed(node, [eve, second])
+    [eve, second], = new_accounts(node, 1, 2)
+    keys = publish_devices(node, [eve, second])
     for _ in range(10):
         before = keys.epoch, keys.last
         status, problem = put_list(node, eve, keys.list())
@@ -361,7 +361,7 @@ def test_group_copies_are_charged_when_the_sender_disconnects(start):
     node = start("quota.write_rate=1", "quota.write_burst=256KiB")
     eve, *members = protected(node, 11)
     group = Group()
-    group.make(node, eve, listed(node, [eve]), CREATE, members)
+    group.apply(node, eve, publish_devices(node, [eve]), CREATE, members)
 
     async def send_and_close():
         await members[0].connect(node.address)
@@ -372,16 +372,16 @@ def test_group_copies_are_charged_when_the_sender_disconnects(start):
                                           Frame(Opcode.CLOSE, b"").serialize(mask=True))
         await members[0].until(lambda: BODY[:30000] in members[0].bodies())
         await members[0].close()
-        await eve.vanish()
+        await eve.abort()
     asyncio.run(send_and_close())
     assert put_message(node, eve, members[0])[1]["bucket"] == "writes"
 
 
-def test_quipu_contacts_add_accepts_but_does_not_unblock(start, folder):
-    two = People(start("sends.non_contact_burst=1"), folder / "people", introduce=False)
-    alice = two.json("alice", "whoami")[0]["account"]
-    two.run("bob", "contacts", "add", "alice", alice)
-    two.run("alice", "send", "bob", stdin="one\ntwo\nthree\n")
-    two.run("bob", "block", "alice")
-    two.run("bob", "contacts", "add", "alice", alice)
-    assert [entry["account"] for entry in two.json("bob", "block")] == [alice]
+def test_quipu_contacts_add_accepts_but_does_not_unblock(start, work_dir):
+    users = Users(start("sends.non_contact_burst=1"), work_dir / "users", introduce=False)
+    alice = users.json("alice", "whoami")[0]["account"]
+    users.run("bob", "contacts", "add", "alice", alice)
+    users.run("alice", "send", "bob", stdin="one\ntwo\nthree\n")
+    users.run("bob", "block", "alice")
+    users.run("bob", "contacts", "add", "alice", alice)
+    assert [entry["account"] for entry in users.json("bob", "block")] == [alice]

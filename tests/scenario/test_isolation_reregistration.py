@@ -1,4 +1,5 @@
-"""What the new holder of a phone number can do in the account's groups."""
+"""Tests the group privileges of an account after its phone number is registered again. Without
+the PIN, the new holder loses the previous role and may need an admin's approval."""
 
 import itertools
 import json
@@ -8,13 +9,13 @@ import pytest
 
 from lib.device import Device
 from lib.group import REMOVE, Group
-from lib.keyring import data, rest, text
-from lib.phones import Phone, codes_of
+from lib.keyring import unb64, rest, b64
+from lib.phones import Phone, code_reader
 from lib.server import Node
 from lib.terminal import Terminal
 from lib.waiting import until
-from test_quipu import People
-from test_quipu_groups import change, refused, roles, texts
+from test_quipu import Users
+from test_quipu_groups import group_command, assert_refused, roles, texts
 
 NUMBERS = (f"+4670556{i:04}" for i in itertools.count())
 
@@ -27,7 +28,7 @@ def node(tmp_path_factory):
     node.finish()
 
 
-class Friends(People):
+class Friends(Users):
     """Bob has a phone number and owns the group. Alice is an admin, Carol a member."""
 
     def __init__(self, node, home):
@@ -36,8 +37,8 @@ class Friends(People):
         self.register_bob()
         for name in "alice", "carol":
             self.run(name, "accept", self.account("bob"), "bob")
-        self.group = change(self, "bob", "create", "friends", "alice", "carol")["group"]
-        change(self, "bob", "promote", "friends", "alice")
+        self.group = group_command(self, "bob", "create", "friends", "alice", "carol")["group"]
+        group_command(self, "bob", "promote", "friends", "alice")
         for name in "alice", "carol":
             self.wait_for_change(name, "role")
 
@@ -49,8 +50,8 @@ class Friends(People):
         terminal = Terminal(self.args("bob", "--name", "bob", "--gateway",
                                       f"ws://{self.node.address}", *options,
                                       "register", self.number))
-        terminal.shows("Enter the code sent to ")
-        terminal.type(codes_of(self.node)(self.number))
+        terminal.expect("Enter the code sent to ")
+        terminal.type(code_reader(self.node)(self.number))
         terminal.end()
         assert "list-epoch" not in terminal.text()
         for name in "alice", "carol":
@@ -69,16 +70,16 @@ class Friends(People):
 
 
 @pytest.fixture
-def friends(node, folder):
-    return Friends(node, folder)
+def friends(node, work_dir):
+    return Friends(node, work_dir)
 
 
 def test_the_new_holder_cannot_use_the_owners_role(friends, node):
-    mallory = Phone(friends.number, codes_of(node)).register(node.address)
+    mallory = Phone(friends.number, code_reader(node)).register(node.address)
     device, keys = Device(mallory.account, mallory.device, mallory.token), mallory.keyring()
     _, devices = rest(node, device, "GET", "/v1/devices")
-    keys.epoch, keys.last = devices["epoch"], data(devices["list"])
-    assert rest(node, device, "PUT", "/v1/devices/list", {"list": text(keys.list())})[0] == 200
+    keys.epoch, keys.last = devices["epoch"], unb64(devices["list"])
+    assert rest(node, device, "PUT", "/v1/devices/list", {"list": b64(keys.list())})[0] == 200
     group, status = Group(), 409
     group.id = int(friends.group, 16)
     carol = Device(friends.account("carol"), 1, None)
@@ -91,31 +92,31 @@ def test_the_new_holder_cannot_use_the_owners_role(friends, node):
 
 
 def test_members_see_the_demotion_even_if_the_new_holder_stays_silent(friends, node):
-    change(friends, "alice", "approval", friends.group, "on")
+    group_command(friends, "alice", "approval", friends.group, "on")
     friends.run("alice", "safety", "bob", "verified")
-    Phone(friends.number, codes_of(node)).register(node.address)
+    Phone(friends.number, code_reader(node)).register(node.address)
     for name in "alice", "carol":
         friends.wait_for_change(name, "reregistered")
     assert "bob re-registered without a PIN" in friends.run("carol", "history").stdout
-    assert roles(change(friends, "carol", "members", friends.group)) == {
+    assert roles(group_command(friends, "carol", "members", friends.group)) == {
         "alice": "owner", "bob": "member", "me": "member"}
     # Alice has verified only the previous holder.
-    refused(friends, "alice", "unverified", "approve", friends.group, "bob")
+    assert_refused(friends, "alice", "unverified", "approve", friends.group, "bob")
 
 
-def test_registering_with_the_pin_keeps_the_role_and_needs_no_approval(friends, folder):
-    (folder / "pin").write_text("bridge7\n")
-    change(friends, "bob", "approval", friends.group, "on")
-    friends.run("bob", "--pin-file", folder / "pin", "lock")
-    friends.register_bob("--pin-file", folder / "pin")
-    assert roles(change(friends, "bob", "promote", friends.group, "carol"))["me"] == "owner"
+def test_registering_with_the_pin_keeps_the_role_and_needs_no_approval(friends, work_dir):
+    (work_dir / "pin").write_text("bridge7\n")
+    group_command(friends, "bob", "approval", friends.group, "on")
+    friends.run("bob", "--pin-file", work_dir / "pin", "lock")
+    friends.register_bob("--pin-file", work_dir / "pin")
+    assert roles(group_command(friends, "bob", "promote", friends.group, "carol"))["me"] == "owner"
     friends.run("alice", "send", friends.group, "welcome back")
     friends.wait_for_text("bob", "welcome back")
 
 
 def test_keys_are_withheld_until_an_admin_approves(friends):
     group = friends.group
-    assert change(friends, "alice", "approval", group, "on")["approval"]
+    assert group_command(friends, "alice", "approval", group, "on")["approval"]
     friends.run("carol", "send", group, "before")
     friends.register_bob()
     until(lambda: "admin's approval" in friends.run("alice", "follow", "--sync").stderr,
@@ -127,23 +128,23 @@ def test_keys_are_withheld_until_an_admin_approves(friends):
     until(lambda: ("carol", "") in texts(friends, "bob", group), "the unreadable message")
     friends.wait_for_change("bob", "reregistered")
     assert "awaiting approval" in friends.run("alice", "group", "members", group).stdout
-    refused(friends, "bob", "role", "approval", group, "off")
+    assert_refused(friends, "bob", "role", "approval", group, "off")
     friends.run("carol", "send", group, "withheld, but fetched after the approval")
-    refused(friends, "carol", "role", "approve", group, "bob")
-    refused(friends, "alice", "unverified", "approve", group, "bob")
+    assert_refused(friends, "carol", "role", "approve", group, "bob")
+    assert_refused(friends, "alice", "unverified", "approve", group, "bob")
     friends.run("alice", "safety", "bob", "verified")
-    change(friends, "alice", "approve", group, "bob")
+    group_command(friends, "alice", "approve", group, "bob")
     friends.run("carol", "send", group, "after")
     friends.wait_for_text("bob", "after")
     assert friends.readable("bob") == ["after"]
 
 
 def test_a_group_that_was_declined_but_not_left_demotes_the_new_holder(friends, node):
-    People(node, friends.home, names=("dave",))
+    Users(node, friends.home, names=("dave",))
     friends.add_name("dave", "bob")
-    friends.group = group = change(friends, "dave", "create", "club", "bob")["group"]
-    change(friends, "dave", "promote", group, "bob")
-    change(friends, "dave", "approval", group, "on")
+    friends.group = group = group_command(friends, "dave", "create", "club", "bob")["group"]
+    group_command(friends, "dave", "promote", group, "bob")
+    group_command(friends, "dave", "approval", group, "on")
     token = json.loads((friends.home / "bob" / "profile.json").read_text())["token"]
     bob = Device(friends.account("bob"), 1, token)
     until(lambda: rest(node, bob, "DELETE", f"/v1/invitations/{group}")[0] == 204, "the decline")

@@ -7,15 +7,15 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from lib.device import people
-from lib.keyring import Keyring, data, text
-from lib.phones import Phone, Signer, call, codes_of
+from lib.device import new_accounts
+from lib.keyring import Keyring, unb64, b64
+from lib.phones import Phone, Signer, call, code_reader
 from lib.server import Node
-from test_quipu import People
+from test_quipu import Users
 
 NUMBERS = (f"+4670555{i:04}" for i in itertools.count())
 LOCK_PATH = "/v1/accounts/me/lock"
-LOCK = {"salt": text(bytes(16)), "lock": text(b"x" * 32)}
+LOCK = {"salt": b64(bytes(16)), "lock": b64(b"x" * 32)}
 ATTACKS = ["link", "remove", "log-out", "set-pin", "clear-pin", "number", "erase"]
 
 
@@ -29,14 +29,14 @@ def node(tmp_path_factory):
 
 @pytest.fixture
 def owner(node):
-    return Phone(next(NUMBERS), codes_of(node)).register(node.address)
+    return Phone(next(NUMBERS), code_reader(node)).register(node.address)
 
 
 def attack_request(node, attack):
     """Returns (method, path, body)."""
-    thief = Phone(next(NUMBERS), codes_of(node))
+    thief = Phone(next(NUMBERS), code_reader(node))
     thief.verify(node.address)
-    return {"link": ("PUT", f"/v1/devices/link/{thief.offer(node.address)}", {}),
+    return {"link": ("PUT", f"/v1/devices/link/{thief.request_link(node.address)}", {}),
             "remove": ("DELETE", "/v1/devices/1", None),
             "log-out": ("DELETE", "/v1/tokens", None),
             "set-pin": ("PUT", LOCK_PATH, LOCK),
@@ -63,10 +63,10 @@ def test_a_token_without_the_device_key_is_refused(node, owner, attack):
     assert owner.signed(node.address, *request).status in (200, 204)
 
 
-def test_accounts_created_by_an_operator_are_protected(node, folder):
-    People(node, folder, names=("alice",))
-    invited = json.loads((folder / "alice/profile.json").read_text())["token"]
-    (keyless,), = people(node, 1)
+def test_accounts_created_by_an_operator_are_protected(node, work_dir):
+    Users(node, work_dir, names=("alice",))
+    invited = json.loads((work_dir / "alice/profile.json").read_text())["token"]
+    (keyless,), = new_accounts(node, 1)
     for token, problem in (invited, "signature-required"), (keyless.token, "no-device-key"):
         for attack in ATTACKS:
             response = call(node.address, *attack_request(node, attack), token)
@@ -81,7 +81,7 @@ def test_a_token_cannot_publish_another_identity(node, owner):
         forged.epoch, forged.last = keys.epoch, keys.last
         for keyring, status in (forged, 409), (keys, 200):
             assert call(node.address, "PUT", "/v1/devices/list",
-                        {"list": text(keyring.list())}, owner.token).status == status
+                        {"list": b64(keyring.list())}, owner.token).status == status
         previous, owner = keys, Phone(owner.number, owner.codes).register(node.address)
 
 
@@ -109,12 +109,12 @@ def test_a_signature_is_accepted_once(node, owner):
     assert clear_pin(node, owner, signature).problem == "signature-required"
     thief = Phone(owner.number, owner.codes)
     thief.verify(node.address)
-    assert thief.join(node.address).problem == "registration-lock"
+    assert thief.create_account(node.address).problem == "registration-lock"
 
 
 def test_an_unused_challenge_expires(node, owner):
-    counter, issued_ms = struct.unpack("<QQ", data(challenge_for(node, owner)))
+    counter, issued_ms = struct.unpack("<QQ", unb64(challenge_for(node, owner)))
     for age_ms, status in (121_000, 403), (-3_600_000, 403), (1000, 204):
-        challenge = text(struct.pack("<QQ", counter, issued_ms - age_ms))
+        challenge = b64(struct.pack("<QQ", counter, issued_ms - age_ms))
         signature = owner.signer().header(challenge, "PUT", LOCK_PATH, {})
         assert clear_pin(node, owner, signature).status == status

@@ -1,77 +1,78 @@
-"""A node that joins a cluster: it waits to be let in, and founds nothing meanwhile."""
+"""Tests a node that is started with --join. It must wait until a peer accepts it, and must not
+bootstrap a cluster of its own in the meantime."""
 
 import subprocess
 
 import pytest
 
-from lib.checked import BUILD, WAIT_S
+from lib.testenv import BUILD, WAIT_S
 from lib.server import Node, own_address, until
 
 PORT = 28100
 
 
 @pytest.fixture
-def pair(folder):
-    """A founder, alone with its own row of [peers], and one that is to join it."""
-    rows = [f"peers.{n}={own_address()}:{PORT + n}" for n in (1, 2)]
-    # Below level 2 there is no table of nodes to be added to: [peers] says it all.
-    founder = Node(folder / "data-1", ["node.id=1", "feature.max=1", rows[0]]).start()
-    joiner = Node(folder / "data-2", ["node.id=2", *rows], ["--join"])
-    yield founder, joiner, rows
-    founder.finish()
+def pair(work_dir):
+    """A running single-node cluster, an unstarted joining node, and both [peers] settings."""
+    peers = [f"peers.{n}={own_address()}:{PORT + n}" for n in (1, 2)]
+    # Below feature level 2 there is no node table, so [peers] alone defines the membership.
+    existing = Node(work_dir / "data-1", ["node.id=1", "feature.max=1", peers[0]]).start()
+    joiner = Node(work_dir / "data-2", ["node.id=2", *peers], ["--join"])
+    yield existing, joiner, peers
+    existing.finish()
     joiner.kill()
 
 
-def begin(node):
-    """As start(), for one that may not listen for clients yet."""
+def spawn(node):
+    """Starts the process without waiting for it to listen, unlike Node.start()."""
     from lib.server import Process
 
     node.process = Process(node.args)
     return node.process
 
 
-def dumped(path):
+def dump(path):
     return subprocess.run([BUILD / "quipu-dump", path], capture_output=True, text=True,
                           timeout=WAIT_S).stdout
 
 
-def test_who_is_not_let_in_waits(pair):
-    founder, joiner, _ = pair
-    process = begin(joiner)
+def test_joining_node_waits_until_it_is_accepted(pair):
+    existing, joiner, _ = pair
+    process = spawn(joiner)
     process.wait_line("event=data_dir_initialized node=2 joins=yes")
     process.wait_line("event=join_waiting")
     assert not (joiner.data / "shards").exists()
     assert process.terminate() == 0
     joiner.process = None
-    # The folder says what it is, also without the option.
+    # The data directory records that the node is joining, so the option is no longer needed.
     joiner.args.remove("--join")
-    begin(joiner).wait_line("event=join_waiting")
+    spawn(joiner).wait_line("event=join_waiting")
 
 
-def test_a_peer_says_how_many_shards_there_are(pair):
-    founder, joiner, rows = pair
-    process = begin(joiner)
+def test_joining_node_learns_the_shard_count_from_a_peer(pair):
+    existing, joiner, peers = pair
+    process = spawn(joiner)
     process.wait_line("event=join_waiting")
-    # A row more makes a peer, not a founder.
-    founder.stop()
-    founder.args += ["--set", rows[1]]
-    founder.start()
+    # Adding a [peers] entry later makes node 2 a peer, but not a bootstrap node.
+    existing.stop()
+    existing.args += ["--set", peers[1]]
+    existing.start()
     process.wait_line("event=join_accepted peer=1 shards=16")
     until(lambda: "joined=1 level=0 epoch=0 bootstrap_nodes=0 shards=16" in
-          dumped(joiner.data / "node.meta"), "node.meta")
-    founder.process.wait_line("event=peer_disk_recorded peer=2 joined=yes")
-    assert "node=1" in dumped(joiner.data / "known")
+          dump(joiner.data / "node.meta"), "node.meta")
+    existing.process.wait_line("event=peer_disk_recorded peer=2 joined=yes")
+    assert "node=1" in dump(joiner.data / "known")
 
 
-def test_a_founder_is_none_afterwards(pair):
-    """Without --join, an empty folder with two rows would found a cluster of two."""
-    founder, joiner, rows = pair
-    founder.stop()
-    founder.args += ["--set", rows[1]]
-    founder.start()
+def test_node_cannot_become_a_bootstrap_node_later(pair):
+    """Without --join, an empty node with two [peers] entries tries to bootstrap a new cluster."""
+    existing, joiner, peers = pair
+    existing.stop()
+    existing.args += ["--set", peers[1]]
+    existing.start()
     joiner.args.remove("--join")
-    begin(joiner)
-    why = "has bootstrap node mask"
-    until(lambda: why in founder.process.log or why in joiner.process.log, why)
-    assert founder.admin("status")["ready"]
+    spawn(joiner)
+    error = "has bootstrap node mask"
+    until(lambda: error in existing.process.log or error in joiner.process.log, error)
+    assert existing.admin("status")["ready"]
     assert not any(s["role"] == "leader" for s in joiner.admin("shards")["shards"])

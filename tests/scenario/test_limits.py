@@ -1,4 +1,5 @@
-"""Limits of the gateway: numbers and times that keep one visitor from the others."""
+"""Tests the gateway's limits on connections, file descriptors, request time and memory, and its
+handling of persistent HTTP connections."""
 
 import asyncio
 import json
@@ -8,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from lib.checked import CHECKED, WAIT_S
-from lib.device import Stream, people
+from lib.testenv import SANITIZED, WAIT_S
+from lib.device import Stream, new_accounts
 from lib.server import Node, until
 
 
@@ -26,121 +27,120 @@ def get(s, path=b"/livez"):
     return s.recv(65536)
 
 
-def is_closed(s, timeout):
-    """Seconds until the server closed it."""
+def seconds_until_closed(s, timeout):
+    """Waits until the server closes the socket, and returns the elapsed seconds."""
     s.settimeout(timeout)
-    begun = time.monotonic()
+    start = time.monotonic()
     try:
         while s.recv(65536):
             pass
     except ConnectionResetError:
         pass
-    return time.monotonic() - begun
+    return time.monotonic() - start
 
 
-def test_sockets_have_a_number(folder):
-    node = Node(folder / "data", ["gateway.max_connections=5"]).start()
+def test_connection_count_is_limited(work_dir):
+    node = Node(work_dir / "data", ["gateway.max_connections=5"]).start()
     try:
-        held = [connect(node) for _ in range(5)]
-        for s in held:
+        sockets = [connect(node) for _ in range(5)]
+        for s in sockets:
             assert get(s).startswith(b"HTTP/1.1 200")
-        with connect(node) as over:
-            over.settimeout(20)
+        with connect(node) as excess:
+            excess.settimeout(20)
             try:
-                assert get(over) == b""
+                assert get(excess) == b""
             except (ConnectionResetError, BrokenPipeError):
                 pass
-        held.pop().close()
+        sockets.pop().close()
 
-        def again():
+        def is_served():
             with connect(node) as s:
                 try:
                     return get(s).startswith(b"HTTP/1.1 200")
                 except (ConnectionResetError, BrokenPipeError):
                     return False
-        until(again, "room for one more")
+        until(is_served, "a free connection slot")
 
         async def stream():
-            held.pop().close()
+            sockets.pop().close()
             s = await Stream.open(node.address)
             await s.close()
-        until(lambda: node.admin("status")["http"] == 4, "given back")
+        until(lambda: node.admin("status")["http"] == 4, "the connection to be released")
         run(stream())
-        for s in held:
+        for s in sockets:
             s.close()
         node.stop()
     finally:
         node.kill()
 
 
-def test_clients_leave_descriptors_to_the_log(folder):
-    # Without one a checkpoint cannot end, and the process would have to.
-    node = Node(folder / "data", ["shards.count=1", "checkpoint.age_s=1",
-                                  "store.segment_size=64KiB"],
+def test_clients_cannot_exhaust_the_file_descriptors(work_dir):
+    # A checkpoint that cannot open a file is fatal, so descriptors are reserved for storage.
+    node = Node(work_dir / "data", ["shards.count=1", "checkpoint.age_s=1",
+                                    "store.segment_size=64KiB"],
                 wrap=["sh", "-c", 'ulimit -n 300; exec "$@"', "sh"]).start()
-    held = []
+    sockets = []
 
     def checkpoints():
         return node.admin("stats")["stats"]["checkpoints"]
 
     try:
-        (a,), (b,) = people(node, 2)
+        (a,), (b,) = new_accounts(node, 2)
         files = Path(f"/proc/{node.process.process.pid}/fd")
 
-        async def talk():
+        async def scenario():
             await a.connect(node.address)
             for _ in range(320):
-                held.append(socket.create_connection((node.host, node.port), 30))
+                sockets.append(socket.create_connection((node.host, node.port), 30))
             before = checkpoints()
             for _ in range(100):
                 await a.send(b.account, bytes(3000))
             return before
 
-        before = run(talk())
+        before = run(scenario())
         until(lambda: checkpoints() > before, "a checkpoint")
         assert len(list(files.iterdir())) < 300
-        assert len(list((folder / "data/shards/0000-1/seg").glob("*.seg"))) > 3
+        assert len(list((work_dir / "data/shards/0000-1/seg").glob("*.seg"))) > 3
         # The oldest silent connections are evicted, and the newest were refused.
-        assert get(held[64]).startswith(b"HTTP/1.1 200")
+        assert get(sockets[64]).startswith(b"HTTP/1.1 200")
     finally:
-        for s in held:
+        for s in sockets:
             s.close()
         node.kill()
 
 
-def test_times_of_heads_and_bodies_are_absolute(node):
-    """A byte now and then keeps nothing open: 10 s for a head."""
-    (a,), = people(node, 1)
+def test_request_header_deadline_is_absolute(node):
+    """A client has 10 s for a request header. Sending it byte by byte does not extend that."""
+    (a,), = new_accounts(node, 1)
     slow, silent, idle = connect(node), connect(node), connect(node)
     with slow, silent, idle:
         assert get(idle).startswith(b"HTTP/1.1 200")
-        begun = time.monotonic()
+        start = time.monotonic()
         text = b"GET /livez HTTP/1.1\r\nHost: a\r\nX: " + b"a" * 1000
-        ended = None
+        closed_after = None
         slow.settimeout(0.5)
         for byte in text:
             try:
                 slow.sendall(bytes([byte]))
                 if slow.recv(1) == b"":
-                    ended = time.monotonic() - begun
+                    closed_after = time.monotonic() - start
             except TimeoutError:
                 pass
             except (ConnectionResetError, BrokenPipeError):
-                ended = time.monotonic() - begun
-            if ended or time.monotonic() - begun > 30:
+                closed_after = time.monotonic() - start
+            if closed_after or time.monotonic() - start > 30:
                 break
-        assert ended and 9 < ended < 15
-        assert is_closed(silent, 10) < 5
-        # Between requests there is more time.
+        assert closed_after and 9 < closed_after < 15
+        assert seconds_until_closed(silent, 10) < 5
+        # The idle timeout between requests is longer.
         assert get(idle).startswith(b"HTTP/1.1 200")
 
 
-def test_a_reader_that_does_not_read_is_not_waited_for(folder):
-    """Memory of a stalled socket is bounded, and others are served meanwhile."""
-    node = Node(folder / "data").start()
+def test_stalled_reader_uses_bounded_memory_and_does_not_block_others(work_dir):
+    node = Node(work_dir / "data").start()
 
-    async def talk():
-        (a,), (b,), (c,) = people(node, 3)
+    async def scenario():
+        (a,), (b,), (c,) = new_accounts(node, 3)
         await a.connect(node.address)
         body = bytes(50000)
         stalled = await Stream.open(node.address)
@@ -151,12 +151,12 @@ def test_a_reader_that_does_not_read_is_not_waited_for(folder):
         await c.connect(node.address)
         await a.send(c.account, b"meanwhile")
         await c.wait_inbox(1)
-        # 30 MB wait in the log for b; of them little is in memory.
+        # b has a backlog of 30 MB, which must stay on disk.
         with open(f"/proc/{node.process.process.pid}/status") as f:
             rss = next(int(line.split()[1]) for line in f
                        if line.startswith("VmRSS"))
-        # (A sanitizer keeps what was freed.)
-        assert rss < 150 * 1024 or CHECKED, f"{rss} KiB"
+        # Sanitizer builds retain freed memory.
+        assert rss < 150 * 1024 or SANITIZED, f"{rss} KiB"
         stalled.socket.transport.resume_reading()
         names = set()
         while "deliver" not in names:
@@ -168,7 +168,7 @@ def test_a_reader_that_does_not_read_is_not_waited_for(folder):
         for device in (a, b, c):
             await device.close()
     try:
-        run(talk())
+        run(scenario())
     finally:
         node.kill()
 
@@ -186,18 +186,18 @@ def test_pipelined_requests_are_answered_in_order(node):
                            for p in paths[:-1]) +
                   b"GET " + paths[-1] +
                   b" HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
-        got = b""
+        received = b""
         while True:
             part = s.recv(65536)
             if not part:
                 break
-            got += part
+            received += part
     want = {b"/livez": b"live", b"/nothing": b"No such resource",
             b"/readyz": b"ready", b"/.well-known/jwks.json": b"Ed25519"}
     at = 0
     for path in paths:
-        at = got.index(want[path], at) + 1
-    assert got.count(b"HTTP/1.1 ") == len(paths)
+        at = received.index(want[path], at) + 1
+    assert received.count(b"HTTP/1.1 ") == len(paths)
 
 
 @pytest.mark.parametrize("method", ["HEAD", "GET"])
@@ -205,25 +205,25 @@ def test_head_is_get_without_a_body(node, method):
     with connect(node) as s:
         s.sendall(method.encode() + b" /livez HTTP/1.1\r\nHost: a\r\n"
                   b"Connection: close\r\n\r\n")
-        got = b""
+        received = b""
         while True:
             part = s.recv(65536)
             if not part:
                 break
-            got += part
-        assert b"Content-Length: 5" in got
-        assert got.endswith(b"live\n") == (method == "GET")
+            received += part
+        assert b"Content-Length: 5" in received
+        assert received.endswith(b"live\n") == (method == "GET")
 
 
-def test_a_request_whose_client_left_is_forgotten(node):
-    (a,), = people(node, 1)
+def test_long_poll_is_released_when_its_client_disconnects(node):
+    (a,), = new_accounts(node, 1)
     before = node.admin("status")["http"]
     for _ in range(20):
         with connect(node) as s:
             s.sendall(b"GET /v1/sync?cursor=0&wait=25 HTTP/1.1\r\nHost: a\r\n"
                       b"Authorization: Bearer " + a.token.encode() +
                       b"\r\n\r\n")
-    # Long before the poll would end.
-    until(lambda: node.admin("status")["http"] <= before, "given back", 10)
+    # The timeout is much shorter than the polls' 25 s.
+    until(lambda: node.admin("status")["http"] <= before, "the polls to be released", 10)
     assert json.loads(get(connect(node), b"/.well-known/jwks.json")
                       .split(b"\r\n\r\n")[1])

@@ -1,6 +1,5 @@
-"""The judge of cursors and accounts (tests/torture/linearizability.py) takes what one account
-could have answered and nothing else: golden histories (tests/golden/linear), and drawn
-ones against a judge that tries every order."""
+"""Tests the linearizability checker (tests/torture/linearizability.py) on the recorded histories
+in tests/golden/linear, and compares it with a brute-force checker on random histories."""
 
 import itertools
 import random
@@ -8,7 +7,7 @@ import sys
 
 import pytest
 
-from lib.checked import ROOT
+from lib.testenv import ROOT
 
 sys.path.insert(0, str(ROOT / "tests" / "torture"))
 
@@ -20,71 +19,74 @@ GOLDEN = sorted((ROOT / "tests" / "golden" / "linear").glob("*.history"))
 
 
 def verdict_of(path):
-    calls = linearizability.Calls()
+    calls = linearizability.LinearizabilityChecker()
     for line in path.read_text().splitlines():
-        calls.take(history.Event(*history.json.loads(line)))
-    (verdict,) = calls.judge()
+        calls.observe(history.Event(*history.json.loads(line)))
+    (verdict,) = calls.check()
     return verdict
 
 
 @pytest.mark.parametrize("path", GOLDEN, ids=lambda p: p.stem)
-def test_golden(path):
+def test_golden_history_gets_expected_verdict(path):
     verdict = verdict_of(path)
-    assert verdict.what == (Verdict.GOOD if path.stem.startswith("good-")
-                            else Verdict.BAD), verdict.text()
+    assert verdict.result == (Verdict.LINEARIZABLE if path.stem.startswith("good-")
+                              else Verdict.NOT_LINEARIZABLE), verdict.text()
 
 
-def test_what_is_told_of_a_bad_one():
-    """The answers that contradict each other, and not the rest."""
+def test_violation_report_is_minimal():
+    """The report contains only the calls whose responses contradict each other."""
     verdict = verdict_of(ROOT / "tests/golden/linear/bad-stale-read-after-an-ack.history")
-    assert [str(c).split("] ")[1] for c in verdict.core] == [
+    assert [str(c).split("] ")[1] for c in verdict.conflict] == [
         "cursor 1 3: ok", "read 1: [3, 2, [1]]"]
-    assert "nothing explains the answer of call 8 of 8" in verdict.text()
+    assert "no linearization explains the response of call 8 of 8" in verdict.text()
     report = linearizability.summary([verdict])
     assert report["keys"] == 1 and report["operations"] == 8 and len(report["bad"]) == 1
 
 
-class Drawn:
-    """A history of a sound account: every call takes effect once between its begin and
-    its end, or, where its outcome is unknown, any time later or never."""
+class RandomHistory:
+    """A random linearizable history. Each call takes effect once between its begin and its
+    end. A call with an unknown outcome takes effect at any later time, or never.
+
+    The probability of an unknown outcome is `p_unknown_unretried` for the operations in
+    UNRETRIED_OPS, and `p_unknown` for the others."""
 
     OPS = [("account-add", []), ("device-add", []), ("device-remove", [1]),
            ("device-remove", [2]), ("send", []), ("cursor", [1, 1]), ("cursor", [1, 2]),
            ("cursor", [2, 1]), ("read", [1]), ("read", [2]), ("look", []), ("erase", [])]
-    ODDS = [1, 3, 1, 1, 4, 3, 3, 2, 4, 3, 4, 0.3]
+    WEIGHTS = [1, 3, 1, 1, 4, 3, 3, 2, 4, 3, 4, 0.3]
 
-    ONCE = {"account-add", "device-add", "device-remove", "erase"}
+    UNRETRIED_OPS = {"account-add", "device-add", "device-remove", "erase"}
 
-    def __init__(self, seed, calls, at_once, unknown, once=0.0):
-        dice = random.Random(seed)
-        state, self.calls, open_calls, late = Account.FIRST, [], [], []
+    def __init__(self, seed, calls, concurrency, p_unknown, p_unknown_unretried=0.0):
+        rng = random.Random(seed)
+        state, self.calls, open_calls, late = Account.INITIAL, [], [], []
         clock = itertools.count(1)
-        made = dice.random() < 0.8
+        create_first = rng.random() < 0.8
 
-        def effect(call):
+        def apply(call):
             nonlocal state
-            state, answers = Account.step(state, call.op, call.argument)
-            call.value = answers[0]
+            state, responses = Account.step(state, call.op, call.argument)
+            call.value = responses[0]
 
         while len(self.calls) < calls or open_calls:
-            for call in [c for c in late if dice.random() < 0.2]:
+            for call in [c for c in late if rng.random() < 0.2]:
                 late.remove(call)
-                effect(call)
-            if len(self.calls) < calls and len(open_calls) < at_once and \
-                    dice.random() < 0.5:
-                op, argument = ("account-add", []) if made and not self.calls else \
-                    dice.choices(self.OPS, self.ODDS)[0]
+                apply(call)
+            if len(self.calls) < calls and len(open_calls) < concurrency and \
+                    rng.random() < 0.5:
+                op, argument = ("account-add", []) if create_first and not self.calls else \
+                    rng.choices(self.OPS, self.WEIGHTS)[0]
                 call = Call(len(self.calls), next(clock), op, argument)
                 self.calls.append(call)
                 open_calls.append(call)
             elif open_calls:
-                call = dice.choice(open_calls)
-                odds = once if call.op in self.ONCE else unknown
-                if call.value is None and dice.random() < odds:
+                call = rng.choice(open_calls)
+                probability = p_unknown_unretried if call.op in self.UNRETRIED_OPS else p_unknown
+                if call.value is None and rng.random() < probability:
                     open_calls.remove(call)
                     late.append(call)
                 elif call.value is None:
-                    effect(call)
+                    apply(call)
                 else:
                     open_calls.remove(call)
                     call.end = next(clock)
@@ -93,59 +95,58 @@ class Drawn:
                 call.value = None
 
 
-def every_order(calls):
-    """Slow and simple: some order of all that ended and any of the others."""
-    def go(state, left):
-        must = [c for c in left if not c.unknown]
-        if not must:
+def brute_force_check(calls):
+    """Tries every order of the completed calls, with any subset of the unknown calls."""
+    def search(state, left):
+        completed = [c for c in left if not c.unknown]
+        if not completed:
             return True
-        first_end = min(c.end for c in must)
+        first_end = min(c.end for c in completed)
         for call in left:
             if call.begin > first_end:
                 continue
-            new, answers = Account.step(state, call.op, call.argument)
-            if (call.unknown or call.value in answers) and go(
+            new, responses = Account.step(state, call.op, call.argument)
+            if (call.unknown or call.value in responses) and search(
                     new, [c for c in left if c is not call]):
                 return True
         return False
-    return go(Account.FIRST, calls)
+    return search(Account.INITIAL, calls)
 
 
-def test_drawn_ones_are_taken():
+def test_accepts_random_valid_histories():
     for seed in range(150):
-        calls = Drawn(seed, 120, 4, 0.03, 0.1).calls
+        calls = RandomHistory(seed, 120, 4, 0.03, 0.1).calls
         assert Search(Account, calls).run() is None, f"seed {seed}"
 
 
-def test_many_unknown_calls():
-    """As torture makes them: what can be repeated is known in the end, a third of the
-    rest is not; that does not make the search endless."""
+def test_decides_histories_with_many_unknown_calls():
+    """Models a torture run: retried calls always get a response, and a third of the others
+    do not. The search must stay within its budget."""
     for seed in range(60):
-        calls = Drawn(seed, 220, 3, 0.0, 0.35).calls
-        assert Verdict("a", calls).what == Verdict.GOOD, f"seed {seed}"
+        calls = RandomHistory(seed, 220, 3, 0.0, 0.35).calls
+        assert Verdict("a", calls).result == Verdict.LINEARIZABLE, f"seed {seed}"
 
 
-def test_the_same_as_every_order():
-    """Changed answers: both judges say the same, and both are seen to say each."""
-    said = []
+def test_agrees_with_brute_force():
+    """After random changes to responses, both checkers must agree. Both outcomes must occur."""
+    outcomes = []
     for seed in range(1500):
-        calls = Drawn(seed, 7, 3, 0.15, 0.15).calls
-        dice = random.Random(seed)
+        calls = RandomHistory(seed, 7, 3, 0.15, 0.15).calls
+        rng = random.Random(seed)
         known = [c for c in calls if not c.unknown]
-        for call in dice.sample(known, min(len(known), dice.choice((0, 1, 1, 2)))):
+        for call in rng.sample(known, min(len(known), rng.choice((0, 1, 1, 2)))):
             others = [c.value for c in known if c.op == call.op]
-            call.value = dice.choice(others + ["ok", 2, [1, [1]], [1, 1, [1]]])
+            call.value = rng.choice(others + ["ok", 2, [1, [1]], [1, 1, [1]]])
         good = Search(Account, calls).run() is None
-        assert good == every_order(calls), f"seed {seed}"
-        said.append(good)
-    assert 300 < sum(said) < 1300
+        assert good == brute_force_check(calls), f"seed {seed}"
+        outcomes.append(good)
+    assert 300 < sum(outcomes) < 1300
 
 
-def test_a_read_that_is_moved_past_a_write_is_seen():
-    """In long histories a single stale answer is found."""
+def test_detects_single_stale_read_in_long_history():
     caught = tried = 0
     for seed in range(60):
-        calls = Drawn(seed, 80, 4, 0.05).calls
+        calls = RandomHistory(seed, 80, 4, 0.05).calls
         reads = [c for c in calls if c.op == "look" and isinstance(c.value, list)]
         pairs = [(a, b) for a, b in itertools.combinations(reads, 2)
                  if a.end < b.begin and a.value[0] < b.value[0]]
@@ -153,7 +154,7 @@ def test_a_read_that_is_moved_past_a_write_is_seen():
             continue
         early, late = random.Random(seed).choice(pairs)
         late.value = early.value
-        # The inbox only grows: only what came between them may explain it.
+        # The inbox only grows, so a longer inbox between the two reads proves the violation.
         between = [c for c in reads if early.end < c.begin and c.end < late.begin
                    and c.value[0] > early.value[0]]
         if not between:
@@ -163,8 +164,8 @@ def test_a_read_that_is_moved_past_a_write_is_seen():
     assert tried > 10 and caught == tried
 
 
-def test_too_much_is_said_to_be_undecided():
-    calls = Drawn(1, 60, 6, 0.2).calls
+def test_exceeded_budget_is_reported_as_undecided():
+    calls = RandomHistory(1, 60, 6, 0.2).calls
     verdict = Verdict("a", calls, budget=5)
-    assert verdict.what == Verdict.OPEN
+    assert verdict.result == Verdict.UNDECIDED
     assert linearizability.summary([verdict])["undecided"] == 1

@@ -1,5 +1,5 @@
-"""Malformed heads, frames, messages and tokens: each gets its refusal, and the
-server goes on."""
+"""Sends malformed HTTP headers, bodies, queries and tokens over raw sockets. Each must get the
+right error response, and an autouse fixture checks that the server is still alive."""
 
 import asyncio
 import json
@@ -11,8 +11,8 @@ import time
 import pytest
 
 from lib import wire
-from lib.checked import WAIT_S
-from lib.device import Closed, Device, people
+from lib.testenv import WAIT_S
+from lib.device import Closed, Device, new_accounts
 
 
 def run(coroutine):
@@ -20,17 +20,17 @@ def run(coroutine):
 
 
 @pytest.fixture(autouse=True)
-def still_well(node):
+def server_stays_alive(node):
     yield
     assert node.process.process.poll() is None, node.process.log
     status, _, _ = http(node, b"GET /livez HTTP/1.1\r\nHost: a\r\n\r\n")
     assert status == 200
 
 
-# ---- HTTP heads -----------------------------------------------------------------------
+# ---- HTTP requests -----------------------------------------------------------------------
 
-def raw(node, data, timeout=WAIT_S):
-    """All that comes back until the server closes or a reply is whole."""
+def raw_request(node, data, timeout=WAIT_S):
+    """Sends `data` and reads one response. Returns (bytes, whether the connection closes)."""
     with socket.create_connection((node.host, node.port), timeout) as s:
         s.sendall(data)
         got = b""
@@ -42,120 +42,120 @@ def raw(node, data, timeout=WAIT_S):
             if not part:
                 return got, True
             got += part
-            head, sep, body = got.partition(b"\r\n\r\n")
-            if sep and b" 204 " in head.split(b"\r\n")[0]:
+            header, sep, body = got.partition(b"\r\n\r\n")
+            if sep and b" 204 " in header.split(b"\r\n")[0]:
                 return got, False
             if sep:
-                length = [line for line in head.lower().split(b"\r\n")
+                length = [line for line in header.lower().split(b"\r\n")
                           if line.startswith(b"content-length:")]
                 if length and len(body) >= int(length[0].split(b":")[1]):
-                    closes = b"connection: close" in head.lower()
+                    closes = b"connection: close" in header.lower()
                     return got, closes
 
 
 def http(node, data):
-    """(status, closes, decoded body)"""
-    got, closes = raw(node, data)
+    """Sends a request. Returns (status, whether the connection closes, decoded body)."""
+    got, closes = raw_request(node, data)
     if not got:
         return None, closes, None
-    head, _, body = got.partition(b"\r\n\r\n")
-    status = int(head.split(b" ")[1])
-    if b"json" in head:
+    header, _, body = got.partition(b"\r\n\r\n")
+    status = int(header.split(b" ")[1])
+    if b"json" in header:
         body = json.loads(body)
-    if b"problem+json" in head:
+    if b"problem+json" in header:
         assert body["status"] == status
     return status, closes, body
 
 
-def head(*lines, host=True):
+def header(*lines, host=True):
     return b"\r\n".join([*lines, *([b"Host: a"] if host else []), b"", b""])
 
 
 GET = b"GET /livez HTTP/1.1"
 
-BAD_HEADS = {
-    "no host": head(GET, host=False),
-    "two hosts": head(GET, b"Host: b"),
-    "bad host": head(GET, b"Host: a/b", host=False),
-    "length and coding": head(b"PUT /v1/messages/1 HTTP/1.1",
-                              b"Content-Length: 3",
-                              b"Transfer-Encoding: chunked"),
-    "two equal lengths": head(b"PUT /v1/messages/1 HTTP/1.1",
-                              b"Content-Length: 3", b"Content-Length: 3"),
-    "two lengths": head(b"PUT /v1/messages/1 HTTP/1.1",
-                        b"Content-Length: 3", b"Content-Length: 4"),
-    "signed length": head(b"PUT /v1/messages/1 HTTP/1.1",
-                          b"Content-Length: +3"),
-    "listed length": head(b"PUT /v1/messages/1 HTTP/1.1",
-                          b"Content-Length: 3, 3"),
-    "unknown coding": head(b"PUT /v1/messages/1 HTTP/1.1",
-                           b"Transfer-Encoding: gzip"),
-    "coding twice": head(b"PUT /v1/messages/1 HTTP/1.1",
-                         b"Transfer-Encoding: chunked",
-                         b"Transfer-Encoding: chunked"),
-    "coding in 1.0": head(b"PUT /v1/messages/1 HTTP/1.0",
-                          b"Transfer-Encoding: chunked"),
-    "folded line": head(GET, b"X: a", b" b"),
+BAD_HEADERS = {
+    "no host": header(GET, host=False),
+    "two hosts": header(GET, b"Host: b"),
+    "bad host": header(GET, b"Host: a/b", host=False),
+    "length and coding": header(b"PUT /v1/messages/1 HTTP/1.1",
+                                b"Content-Length: 3",
+                                b"Transfer-Encoding: chunked"),
+    "two equal lengths": header(b"PUT /v1/messages/1 HTTP/1.1",
+                                b"Content-Length: 3", b"Content-Length: 3"),
+    "two lengths": header(b"PUT /v1/messages/1 HTTP/1.1",
+                          b"Content-Length: 3", b"Content-Length: 4"),
+    "signed length": header(b"PUT /v1/messages/1 HTTP/1.1",
+                            b"Content-Length: +3"),
+    "listed length": header(b"PUT /v1/messages/1 HTTP/1.1",
+                            b"Content-Length: 3, 3"),
+    "unknown coding": header(b"PUT /v1/messages/1 HTTP/1.1",
+                             b"Transfer-Encoding: gzip"),
+    "coding twice": header(b"PUT /v1/messages/1 HTTP/1.1",
+                           b"Transfer-Encoding: chunked",
+                           b"Transfer-Encoding: chunked"),
+    "coding in 1.0": header(b"PUT /v1/messages/1 HTTP/1.0",
+                            b"Transfer-Encoding: chunked"),
+    "folded line": header(GET, b"X: a", b" b"),
     "line feeds alone": GET + b"\nHost: a\n\n",
-    "blank before colon": head(GET, b"X : a"),
-    "no colon": head(GET, b"X"),
-    "empty name": head(GET, b": a"),
-    "illegal name": head(GET, b"X(: a"),
-    "control character": head(GET, b"X: a\x01b"),
-    "bare return": head(GET, b"X: a\rb"),
-    "nul in a value": head(GET, b"X: a\x00b"),
-    "8-bit name": head(GET, b"X\xe4: a"),
-    "two tokens": head(b"GET /v1/account HTTP/1.1", b"Authorization: Bearer a",
-                       b"Authorization: Bearer b"),
-    "dot segments": head(b"GET /v1/../livez HTTP/1.1"),
-    "spelt dots": head(b"GET /v1/%2e%2E/livez HTTP/1.1"),
-    "encoded nul": head(b"GET /livez%00x HTTP/1.1"),
-    "encoded slash": head(b"GET /v1%2fstream HTTP/1.1"),
-    "8-bit target": head(b"GET /\xc3\xa4 HTTP/1.1"),
-    "absolute target": head(b"GET http://b/livez HTTP/1.1"),
-    "no path": head(b"GET livez HTTP/1.1"),
-    "long target": head(b"GET /" + b"a" * 3000 + b" HTTP/1.1"),
-    "version 1.2": head(b"GET /livez HTTP/1.2"),
-    "version 2": head(b"GET /livez HTTP/2.0"),
-    "no version": head(b"GET /livez"),
-    "illegal method": head(b"G(T /livez HTTP/1.1"),
-    "long method": head(b"A" * 40 + b" /livez HTTP/1.1"),
-    "many fields": head(GET, *[b"X: 1"] * 70),
-    "huge field": head(GET, b"X: " + b"a" * 40000),
-    "nothing like it": b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n",
+    "blank before colon": header(GET, b"X : a"),
+    "no colon": header(GET, b"X"),
+    "empty name": header(GET, b": a"),
+    "illegal name": header(GET, b"X(: a"),
+    "control character": header(GET, b"X: a\x01b"),
+    "bare return": header(GET, b"X: a\rb"),
+    "nul in a value": header(GET, b"X: a\x00b"),
+    "8-bit name": header(GET, b"X\xe4: a"),
+    "two tokens": header(b"GET /v1/account HTTP/1.1", b"Authorization: Bearer a",
+                         b"Authorization: Bearer b"),
+    "dot segments": header(b"GET /v1/../livez HTTP/1.1"),
+    "encoded dots": header(b"GET /v1/%2e%2E/livez HTTP/1.1"),
+    "encoded nul": header(b"GET /livez%00x HTTP/1.1"),
+    "encoded slash": header(b"GET /v1%2fstream HTTP/1.1"),
+    "8-bit target": header(b"GET /\xc3\xa4 HTTP/1.1"),
+    "absolute target": header(b"GET http://b/livez HTTP/1.1"),
+    "no path": header(b"GET livez HTTP/1.1"),
+    "long target": header(b"GET /" + b"a" * 3000 + b" HTTP/1.1"),
+    "version 1.2": header(b"GET /livez HTTP/1.2"),
+    "version 2": header(b"GET /livez HTTP/2.0"),
+    "no version": header(b"GET /livez"),
+    "illegal method": header(b"G(T /livez HTTP/1.1"),
+    "long method": header(b"A" * 40 + b" /livez HTTP/1.1"),
+    "many fields": header(GET, *[b"X: 1"] * 70),
+    "huge field": header(GET, b"X: " + b"a" * 40000),
+    "TLS handshake": b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n",
 }
 
 
-@pytest.mark.parametrize("name", BAD_HEADS)
-def test_a_bad_head_is_refused_and_the_connection_closed(node, name):
-    # A second request right behind must not be answered as one of its own.
-    second = head(b"GET /.well-known/jwks.json HTTP/1.1", b"Connection: close")
-    got, closed = raw(node, BAD_HEADS[name] + second)
+@pytest.mark.parametrize("name", BAD_HEADERS)
+def test_malformed_header_is_rejected_and_the_connection_closed(node, name):
+    # A request that is pipelined behind the malformed one must not be served.
+    second = header(b"GET /.well-known/jwks.json HTTP/1.1", b"Connection: close")
+    got, closed = raw_request(node, BAD_HEADERS[name] + second)
     assert closed
     assert len(re.findall(rb"HTTP/1\.1 \d", got)) == 1 and b"keys" not in got
-    answer, _, body = got.partition(b"\r\n\r\n")
-    status = int(answer.split(b" ")[1])
+    response_header, _, body = got.partition(b"\r\n\r\n")
+    status = int(response_header.split(b" ")[1])
     assert status == {"huge field": 431, "version 2": 505}.get(name, 400), got
-    assert b"content-type: application/problem+json" in answer.lower()
+    assert b"content-type: application/problem+json" in response_header.lower()
     problem = json.loads(body)
     assert problem["status"] == status and problem["detail"]
-    assert b"X-Request-Id: " + problem["instance"].encode() in answer
+    assert b"X-Request-Id: " + problem["instance"].encode() in response_header
 
 
 @pytest.mark.parametrize("name", ["no host", "signed length", "folded line",
                                   "two hosts", "version 2"])
-def test_a_bad_head_in_pieces_or_later_is_refused_too(node, name):
-    """By the HTTP parser, which has its own page for some."""
-    for first, rest in ((BAD_HEADS[name][:9], BAD_HEADS[name][9:]),
-                        (head(GET), BAD_HEADS[name])):
+def test_malformed_header_is_rejected_when_split_or_in_a_later_request(node, name):
+    """These reach libmicrohttpd's parser, which sends its own error page for some of them."""
+    for first, rest in ((BAD_HEADERS[name][:9], BAD_HEADERS[name][9:]),
+                        (header(GET), BAD_HEADERS[name])):
         with socket.create_connection((node.host, node.port), WAIT_S) as s:
             s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             s.sendall(first)
-            if rest == BAD_HEADS[name]:
-                answer = b""
-                while b"\r\n\r\n" not in answer:
-                    answer += s.recv(65536)
-                assert answer.startswith(b"HTTP/1.1 200 ")
+            if rest == BAD_HEADERS[name]:
+                response_header = b""
+                while b"\r\n\r\n" not in response_header:
+                    response_header += s.recv(65536)
+                assert response_header.startswith(b"HTTP/1.1 200 ")
             s.sendall(rest)
             got = b""
             while b"HTTP/1.1 4" not in got and b"HTTP/1.1 505" not in got:
@@ -164,8 +164,8 @@ def test_a_bad_head_in_pieces_or_later_is_refused_too(node, name):
                 got += part
 
 
-def test_the_refusal_says_why(node):
-    status, closes, problem = http(node, BAD_HEADS["two lengths"])
+def test_problem_response_gives_the_reason(node):
+    status, closes, problem = http(node, BAD_HEADERS["two lengths"])
     assert status == 400 and closes
     assert problem["type"] == "/problems/bad-request"
     assert "twice" in problem["detail"] and len(problem["instance"]) == 16
@@ -179,53 +179,53 @@ def test_the_refusal_says_why(node):
     (b"GET /v1/account HTTP/1.1", 401, "token-missing"),
     (b"GET /v1/stream HTTP/1.1", 426, "upgrade-required"),
 ])
-def test_what_is_not_there(node, line, status, name):
-    got, _, problem = http(node, head(line))
+def test_routing_errors_have_their_own_problem_types(node, line, status, name):
+    got, _, problem = http(node, header(line))
     assert got == status and problem["type"] == f"/problems/{name}"
 
 
-def test_another_method_is_told_which_there_are(node):
-    got, _ = raw(node, head(b"PUT /v1/media/" + 32 * b"0" + b" HTTP/1.1"))
+def test_method_not_allowed_response_has_an_allow_header(node):
+    got, _ = raw_request(node, header(b"PUT /v1/media/" + 32 * b"0" + b" HTTP/1.1"))
     assert b" 405 " in got.split(b"\r\n")[0]
     assert b"\r\nAllow: PATCH, DELETE, GET, HEAD\r\n" in got
-    got, _ = raw(node, head(b"GET /v1/media/" + 32 * b"0" + b" HTTP/1.1"))
+    got, _ = raw_request(node, header(b"GET /v1/media/" + 32 * b"0" + b" HTTP/1.1"))
     assert b" 401 " in got.split(b"\r\n")[0] and b"\r\nAllow:" not in got
 
 
-def test_connections_live_on_after_an_answer(node):
+def test_connection_stays_open_after_error_responses(node):
     with socket.create_connection((node.host, node.port), WAIT_S) as s:
         for target in (b"/livez", b"/nothing", b"/v1/account", b"/readyz"):
-            s.sendall(head(b"GET " + target + b" HTTP/1.1"))
+            s.sendall(header(b"GET " + target + b" HTTP/1.1"))
             got = b""
             while b"\r\n\r\n" not in got:
                 part = s.recv(65536)
                 assert part, got
                 got += part
-            answer, _, body = got.partition(b"\r\n\r\n")
-            length = int([line for line in answer.split(b"\r\n")
+            response_header, _, body = got.partition(b"\r\n\r\n")
+            length = int([line for line in response_header.split(b"\r\n")
                           if line.lower().startswith(b"content-length")][0]
                          .split(b":")[1])
             while len(body) < length:
                 body += s.recv(65536)
-            assert b"connection: close" not in answer.lower()
+            assert b"connection: close" not in response_header.lower()
 
 
-def body_of(size, kind=b"application/json", length=None, token=b"x"):
-    return head(b"POST /v1/sync/ack HTTP/1.1", b"Content-Type: " + kind,
-                b"Authorization: Bearer " + token,
-                b"Content-Length: %d" % (size if length is None else length))
+def ack_request_header(size, kind=b"application/json", length=None, token=b"x"):
+    return header(b"POST /v1/sync/ack HTTP/1.1", b"Content-Type: " + kind,
+                  b"Authorization: Bearer " + token,
+                  b"Content-Length: %d" % (size if length is None else length))
 
 
-def test_bodies_are_json_and_bounded(node):
-    (a,), = people(node, 1)
+def test_bodies_must_be_valid_json_of_bounded_size(node):
+    (a,), = new_accounts(node, 1)
     token = a.token.encode()
-    status, closes, problem = http(node, body_of(10 << 20))
+    status, closes, problem = http(node, ack_request_header(10 << 20))
     assert (status, closes) == (413, True)
     assert problem["type"] == "/problems/too-large"
-    status, _, problem = http(node, body_of(2, b"text/plain") + b"{}")
+    status, _, problem = http(node, ack_request_header(2, b"text/plain") + b"{}")
     assert status == 415 and problem["type"] == "/problems/media-type"
-    status, _, _ = http(node, head(b"GET /livez HTTP/1.1",
-                                   b"Content-Length: 3") + b"abc")
+    status, _, _ = http(node, header(b"GET /livez HTTP/1.1",
+                                     b"Content-Length: 3") + b"abc")
     assert status == 413
     bad = [b"", b"[]", b"{", b"{}x", b"nope", b'{"cursor":"1"}',
            b'{"cursor":-1}', b'{"cursor":1.0}', b'{"cursor":1e3}',
@@ -233,39 +233,39 @@ def test_bodies_are_json_and_bounded(node):
            b'{"t":8,"cursor":0}', b'{"cursor":0,"x":"\xff"}', b"{}",
            b"[" * 1000, b'{"a":' * 100]
     for body in bad:
-        status, _, problem = http(node, body_of(len(body), token=token) + body)
+        status, _, problem = http(node, ack_request_header(len(body), token=token) + body)
         assert status == 400, body
         assert problem["type"] == "/problems/bad-request", body
     body = b' {"cursor":0} '
-    got, _ = raw(node, body_of(len(body), token=token) + body)
+    got, _ = raw_request(node, ack_request_header(len(body), token=token) + body)
     assert got.startswith(b"HTTP/1.1 204")
 
 
 def test_only_get_opens_a_stream(node):
-    want = [b"Connection: Upgrade", b"Upgrade: websocket",
-            b"Sec-WebSocket-Version: 13", b"Sec-WebSocket-Key: " + b"A" * 22 + b"==",
-            b"Sec-WebSocket-Protocol: quipu.v1.json"]
+    fields = [b"Connection: Upgrade", b"Upgrade: websocket",
+              b"Sec-WebSocket-Version: 13", b"Sec-WebSocket-Key: " + b"A" * 22 + b"==",
+              b"Sec-WebSocket-Protocol: quipu.v1.json"]
     for method, status in ((b"HEAD", b"426"), (b"GET", b"101")):
         with socket.create_connection((node.host, node.port), WAIT_S) as s:
-            s.sendall(head(method + b" /v1/stream HTTP/1.1", *want))
+            s.sendall(header(method + b" /v1/stream HTTP/1.1", *fields))
             assert s.recv(12) == b"HTTP/1.1 " + status
 
 
-def test_a_body_is_read_for_a_good_token_only(node):
+def test_token_is_checked_before_the_body_is_read(node):
     for token in (b"x", b""):
-        status, closes, problem = http(node, body_of(100, token=token))
+        status, closes, problem = http(node, ack_request_header(100, token=token))
         assert (status, closes) == (401, True)
         assert problem["type"].startswith("/problems/token-")
 
 
-def test_rest_sends_are_checked(node):
-    (a,), (b,) = people(node, 2)
+def test_invalid_rest_sends_are_rejected(node):
+    (a,), (b,) = new_accounts(node, 2)
     good = {"seq": 1, "after": 0, "mid": wire.b64(os.urandom(16)), "seen": 0,
             "class": 1, "body": "AA"}
 
     def put(send, to=f"{b.account:016x}"):
         text = json.dumps(send).encode()
-        return http(node, head(
+        return http(node, header(
             b"PUT /v1/messages/" + to.encode() + b" HTTP/1.1",
             b"Content-Type: application/json",
             b"Authorization: Bearer " + a.token.encode(),
@@ -280,8 +280,8 @@ def test_rest_sends_are_checked(node):
         status, _, problem = put({**good, **change})
         assert status == 400, change
         assert problem["type"] == "/problems/bad-request", change
-    for gone in ("seq", "mid", "class", "seen", "after"):
-        assert put({k: v for k, v in good.items() if k != gone})[0] == 400
+    for omitted in ("seq", "mid", "class", "seen", "after"):
+        assert put({k: v for k, v in good.items() if k != omitted})[0] == 400
     assert put(good, "0" * 16)[0] == 400
     assert put(good, "XYZ")[0] == 400
     status, _, problem = put(good, "00000000deadbeef")
@@ -294,31 +294,31 @@ def test_rest_sends_are_checked(node):
 @pytest.mark.parametrize("query", [
     "cursor=x", "cursor=-1", "cursor=", "limit=0", "limit=501", "wait=26",
     "cursor=1&before=2", "cursor=99999999999999999999", "limit=1e2"])
-def test_queries_are_checked(node, query):
-    (a,), = people(node, 1)
-    status, _, problem = http(node, head(
+def test_invalid_sync_queries_are_rejected(node, query):
+    (a,), = new_accounts(node, 1)
+    status, _, problem = http(node, header(
         b"GET /v1/sync?" + query.encode() + b" HTTP/1.1",
         b"Authorization: Bearer " + a.token.encode()))
     assert status == 400 and problem["type"] == "/problems/bad-request"
 
 
-# ---- tokens -----------------------------------------------------------------------------
+# ---- Tokens ------------------------------------------------------------------------------
 
-def changed(token):
+def with_bad_signature(token):
     signed, signature = token.rsplit(".", 1)
     first = "A" if signature[0] != "A" else "B"
     return f"{signed}.{first}{signature[1:]}"
 
 
-def with_header(token, **more):
+def with_header(token, **overrides):
     header, rest = token.split(".", 1)
-    claims = {**json.loads(wire.unb64(header)), **more}
+    claims = {**json.loads(wire.unb64(header)), **overrides}
     return wire.b64(json.dumps(claims).encode()) + "." + rest
 
 
 def token_cases(token):
     return {
-        "changed": (changed(token), "token-invalid"),
+        "changed": (with_bad_signature(token), "token-invalid"),
         "none": (with_header(token, alg="none").rsplit(".", 1)[0] + ".",
                  "token-invalid"),
         "hmac": (with_header(token, alg="HS256"), "token-invalid"),
@@ -334,10 +334,10 @@ def token_cases(token):
 
 
 @pytest.mark.parametrize("case", token_cases("e30.e30.AA"))
-def test_a_bad_token_opens_nothing(node, case):
-    (a,), = people(node, 1)
+def test_invalid_token_is_rejected_by_rest_and_websocket(node, case):
+    (a,), = new_accounts(node, 1)
     token, name = token_cases(a.token)[case]
-    status, _, problem = http(node, head(
+    status, _, problem = http(node, header(
         b"GET /v1/account HTTP/1.1", b"Authorization: Bearer " + token.encode()))
     assert status == 401 and problem["type"] == f"/problems/{name}"
     assert token not in json.dumps(problem)
@@ -350,10 +350,10 @@ def test_a_bad_token_opens_nothing(node, case):
     run(hello())
 
 
-def test_an_expired_token_is_called_that(node):
+def test_claims_of_a_correctly_signed_token_are_validated(node):
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-    (a,), = people(node, 1)
+    (a,), = new_accounts(node, 1)
     stored = json.loads((node.data / "token.key").read_text())["keys"][0]
     key = Ed25519PrivateKey.from_private_bytes(wire.unb64(stored["d"]))
 
@@ -364,7 +364,7 @@ def test_an_expired_token_is_called_that(node):
         return text + "." + wire.b64(key.sign(text.encode()))
 
     def status_of(token):
-        status, _, problem = http(node, head(
+        status, _, problem = http(node, header(
             b"GET /v1/account HTTP/1.1",
             b"Authorization: Bearer " + token.encode()))
         return status, problem.get("type")

@@ -1,7 +1,6 @@
-"""The power goes in the middle of uploads: what was told is there, what
-was final is whole, and what was under way goes on without a wrong byte.  A real ext4 that
-drops what was not synced (tests/torture/testbed.py), in a name space of its own; needs
-root."""
+"""Cuts the power during uploads. Acknowledged bytes and finished objects must survive, and an
+interrupted upload must be resumable. The test re-executes this file in a new mount namespace,
+with an ext4 file system that drops unsynced writes (tests/torture/testbed.py). It needs root."""
 
 import os
 import random
@@ -11,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from lib.checked import BUILD, ROOT, WAIT_S
+from lib.testenv import BUILD, ROOT, WAIT_S
 from lib.server import Node
 from lib.tus import Upload
 from lib.waiting import until
@@ -22,51 +21,52 @@ import testbed  # noqa: E402
 CUTS = 5
 
 
-def story(folder):
-    disk = testbed.Disk(folder, "disk", 600)
+def run_power_cuts(work_dir):
+    disk = testbed.Disk(work_dir, "disk", 600)
     node = Node(disk.path / "data", ["journal.file_size=4MiB", "journal.max=32MiB",
                                      "shards.count=2"]).start()
     account, (device,) = node.account()
     token = node.token(account, device)
-    final = []
+    finished = []
     for _ in range(CUTS):
-        final.append(Upload(node.address, token, os.urandom(random.randrange(1 << 20))).whole())
+        data = os.urandom(random.randrange(1 << 20))
+        finished.append(Upload(node.address, token, data).upload_all())
         u = Upload(node.address, token, os.urandom(6 << 20))
         assert u.create().status == 201
-        told = u.patch(0, random.randrange(1 << 20)).offset
-        s = u.cut(told, 3 << 20)
+        acked = u.patch(0, random.randrange(1 << 20)).offset
+        s = u.partial_patch(acked, 3 << 20)
         staged = disk.path / "data/media/staging" / u.url.rsplit("/", 1)[-1]
-        until(lambda: staged.stat().st_size > told + (1 << 20), "bytes that nobody synced")
+        until(lambda: staged.stat().st_size > acked + (1 << 20), "unsynced bytes in the file")
         disk.cut()
         node.kill()
         s.close()
         disk.unmount()
         disk.mount()
         node.start()
-        for upload in [u, *final]:
+        for upload in [u, *finished]:
             upload.address = node.address
-        at = u.offset()
-        print(f"told {told}, there {at}", flush=True)
-        assert told <= at <= told + (3 << 20)
-        assert u.patch(at).status == 204    # with the right digest
-        for upload in final:
+        offset = u.offset()
+        print(f"acknowledged {acked}, recovered {offset}", flush=True)
+        assert acked <= offset <= acked + (3 << 20)
+        assert u.patch(offset).status == 204    # the server verifies the digest
+        for upload in finished:
             assert upload.get().content == upload.data
-        final.append(u)
+        finished.append(u)
     node.stop()
     disk.unmount()
 
 
-def test_power_cuts(tmp_path):
-    lacks = testbed.missing(BUILD / "quipud")
-    if lacks:
-        pytest.skip(f"needs {lacks}")
-    done = subprocess.run(["unshare", "--mount", "--pid", "--fork", "--kill-child",
-                           "--mount-proc", sys.executable, __file__, tmp_path],
-                          capture_output=True, text=True, timeout=6 * WAIT_S)
-    if "unshare failed" in done.stderr:
-        pytest.skip("no name spaces here")
-    assert done.returncode == 0, done.stdout + done.stderr
+def test_uploads_survive_power_cuts(tmp_path):
+    missing = testbed.missing(BUILD / "quipud")
+    if missing:
+        pytest.skip(f"needs {missing}")
+    result = subprocess.run(["unshare", "--mount", "--pid", "--fork", "--kill-child",
+                             "--mount-proc", sys.executable, __file__, tmp_path],
+                            capture_output=True, text=True, timeout=6 * WAIT_S)
+    if "unshare failed" in result.stderr:
+        pytest.skip("namespaces are not available")
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 if __name__ == "__main__":
-    story(Path(sys.argv[1]))
+    run_power_cuts(Path(sys.argv[1]))

@@ -1,5 +1,5 @@
-"""quipuctl shard move and leaders balance: what an operator asks for by name, while
-people write, and what is refused with a reason."""
+"""Tests `quipuctl shard move` and `quipuctl leaders balance` on a four-node cluster: moves under
+load, dry runs, and the errors for invalid requests."""
 
 import asyncio
 import json
@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
-from lib.checked import BUILD, WAIT_S
-from lib.device import people
+from lib.testenv import BUILD, WAIT_S
+from lib.device import new_accounts
 from lib.server import Cluster, until
-from test_cluster import Sender, assert_complete, inbox_of
+from test_cluster import Sender, assert_complete, read_inbox
 
 SHARDS = 8
 SENDERS = 4
@@ -24,12 +24,12 @@ def ctl(node, *args, status=0):
     return p.stdout + p.stderr
 
 
-def as_json(node, *args):
+def ctl_json(node, *args):
     return json.loads(ctl(node, "--json", *args))
 
 
-def places(node):
-    """Who has what, by shard: leader and voters."""
+def get_placement(node):
+    """Returns {shard: (leader, sorted IDs of the nodes with a replica)}."""
     p = subprocess.run([BUILD / "quipuctl", "--socket", node.data / "admin.sock",
                         "--json", "shard", "list"],
                        capture_output=True, text=True, timeout=WAIT_S)
@@ -37,132 +37,133 @@ def places(node):
             for s in json.loads(p.stdout)["shards"]}
 
 
-def at_rest(cluster):
+def wait_stable(cluster):
+    """Waits until no moves are planned and each shard has 3 replicas. Returns the placement."""
     node = cluster.any()
 
-    def so():
-        plan = as_json(node, "node", "cordon", 1, "--dry-run")
-        held = places(node)
+    def is_stable():
+        plan = ctl_json(node, "node", "cordon", 1, "--dry-run")
+        placement = get_placement(node)
         return (not plan["total"] and not plan["unknown"] and
-                all(len(voters) == 3 for _, voters in held.values()))
-    until(so, "a cluster at rest", 4 * WAIT_S)
-    return places(node)
+                all(len(voters) == 3 for _, voters in placement.values()))
+    until(is_stable, "a stable placement", 4 * WAIT_S)
+    return get_placement(node)
 
 
 @pytest.fixture(scope="module")
-def four():
-    """Three founders and one that joined, with as many replicas as the others."""
+def four_nodes():
+    """Three bootstrap nodes and a fourth that has joined and received its share of replicas."""
     with Cluster(3, shards=SHARDS) as cluster:
         cluster.wait_ready()
         one = cluster.nodes[1]
-        until(lambda: len(as_json(one, "node", "list")["nodes"]) == 3, "a table of three")
+        until(lambda: len(ctl_json(one, "node", "list")["nodes"]) == 3, "three known nodes")
         ctl(one, "node", "add", 4, "--addr", cluster.peer_address(4))
-        cluster.joiner(4).start(wait=False)
-        until(lambda: any(4 in voters for _, voters in places(one).values()),
+        cluster.joining_node(4).start(wait=False)
+        until(lambda: any(4 in voters for _, voters in get_placement(one).values()),
               "replicas on node 4", 4 * WAIT_S)
         cluster.wait_ready()
-        at_rest(cluster)
+        wait_stable(cluster)
         yield cluster
 
 
-def a_move(held, led=False):
-    """A shard with a replica on a node, and another node without; `led`: the node
-    leads it."""
-    for shard, (leader, voters) in held.items():
+def pick_move(placement, from_leader=False):
+    """Returns a valid (shard, source node, target node). The source is the shard's leader if
+    `from_leader` is true, and a follower otherwise."""
+    for shard, (leader, voters) in placement.items():
         to = next(iter({1, 2, 3, 4} - set(voters)))
         for node in voters:
-            if (node == leader) == led:
+            if (node == leader) == from_leader:
                 return shard, node, to
-    raise AssertionError(held)
+    raise AssertionError(placement)
 
 
-def test_what_is_refused(four):
-    node = four.any()
-    held = at_rest(four)
-    shard, there, to = a_move(held)
-    other = next(n for n in held[shard][1] if n != there)
-    assert "no node 9" in ctl(node, "shard", "move", shard, there, 9, status=1)
-    assert "\"shard\"" in ctl(node, "shard", "move", SHARDS, there, to, status=1)
-    assert f"node {to} has no replica" in ctl(node, "shard", "move", shard, to, there,
-                                              status=1)
-    assert f"node {other} already has a replica" in ctl(node, "shard", "move", shard, there,
-                                                other, status=1)
-    assert "same node" in ctl(node, "shard", "move", shard, there, there, status=2)
-    assert "TO" in ctl(node, "shard", "move", shard, there, "x", status=2)
+def test_invalid_moves_are_rejected(four_nodes):
+    node = four_nodes.any()
+    placement = wait_stable(four_nodes)
+    shard, source, to = pick_move(placement)
+    other = next(n for n in placement[shard][1] if n != source)
+    assert "no node 9" in ctl(node, "shard", "move", shard, source, 9, status=1)
+    assert "\"shard\"" in ctl(node, "shard", "move", SHARDS, source, to, status=1)
+    assert f"node {to} has no replica" in ctl(node, "shard", "move", shard, to, source, status=1)
+    assert f"node {other} already has a replica" in ctl(
+        node, "shard", "move", shard, source, other, status=1)
+    assert "same node" in ctl(node, "shard", "move", shard, source, source, status=2)
+    assert "TO" in ctl(node, "shard", "move", shard, source, "x", status=2)
     ctl(node, "node", "cordon", to)
-    until(lambda: "does not accept replicas" in ctl(node, "shard", "move", shard, there, to,
-                                             "--dry-run", status=1)
-          if as_json(node, "node", "list")["nodes"][to - 1]["state"] == "cordoned"
-          else False, "a cordoned node to refuse")
+    until(lambda: "does not accept replicas" in ctl(
+              node, "shard", "move", shard, source, to, "--dry-run", status=1)
+          if ctl_json(node, "node", "list")["nodes"][to - 1]["state"] == "cordoned"
+          else False, "the rejection of a move to a cordoned node")
     ctl(node, "node", "uncordon", to)
-    at_rest(four)
-    assert places(node) == places(four.nodes[1])
+    wait_stable(four_nodes)
+    assert get_placement(node) == get_placement(four_nodes.nodes[1])
 
 
-def test_a_dry_run_moves_nothing(four):
-    node = four.any()
-    held = at_rest(four)
-    shard, there, to = a_move(held, led=True)
-    plan = as_json(node, "shard", "move", shard, there, to, "--dry-run")
+def test_a_dry_run_moves_nothing(four_nodes):
+    node = four_nodes.any()
+    placement = wait_stable(four_nodes)
+    shard, source, to = pick_move(placement, from_leader=True)
+    plan = ctl_json(node, "shard", "move", shard, source, to, "--dry-run")
     ops = [(s["op"], s["node"]) for s in plan["steps"] if s["shard"] == shard]
-    assert ("add", to) == ops[0] and ("remove", there) in ops
+    assert ("add", to) == ops[0] and ("remove", source) in ops
     assert "transfer" in [op for op, _ in ops]
-    assert "requested move" in ctl(node, "shard", "move", shard, there, to, "--dry-run")
-    assert {s: v for s, (_, v) in places(node).items()} == \
-           {s: v for s, (_, v) in held.items()}
+    assert "requested move" in ctl(node, "shard", "move", shard, source, to, "--dry-run")
+    assert {s: v for s, (_, v) in get_placement(node).items()} == \
+           {s: v for s, (_, v) in placement.items()}
 
 
-def moved_under_load(four, led, tmp_note):
-    """A move while people write: nothing is lost or doubled."""
+def move_under_load(four_nodes, from_leader, moves):
+    """Moves a replica while clients send, checks delivery, and appends the move to `moves`."""
     async def run():
-        *froms, to = [d for (d,) in people(four.any(), SENDERS + 1)]
-        senders = [Sender(four, d, to) for d in froms]
+        *devices, to = [d for (d,) in new_accounts(four_nodes.any(), SENDERS + 1)]
+        senders = [Sender(four_nodes, d, to) for d in devices]
         for s in senders:
             s.start(1)
         for s in senders:
-            await s.more(10)
-        shard, there, onto = a_move(at_rest(four), led)
-        tmp_note.append((shard, there, onto))
-        # Asked of any node, not only of the one that leads shard 0.
-        text = await asyncio.to_thread(ctl, four.nodes[4], "shard", "move", shard, there,
-                                       onto, "--wait")
-        assert f"moved shard {shard} to node {onto} from node {there}" in text
+            await s.wait_acks(10)
+        shard, source, target = pick_move(wait_stable(four_nodes), from_leader)
+        moves.append((shard, source, target))
+        # Any node accepts the request, not only the leader of the metadata shard.
+        text = await asyncio.to_thread(ctl, four_nodes.nodes[4], "shard", "move", shard, source,
+                                       target, "--wait")
+        assert f"moved shard {shard} to node {target} from node {source}" in text
         for s in senders:
-            await s.more(10)
+            await s.wait_acks(10)
         for s in senders:
             await s.finish()
         total = sum(len(s.acked) for s in senders)
-        assert_complete(senders, await inbox_of(four, to, total))
+        assert_complete(senders, await read_inbox(four_nodes, to, total))
 
     asyncio.run(asyncio.wait_for(run(), 10 * WAIT_S))
 
 
-@pytest.mark.parametrize("led", [False, True])
-def test_a_replica_moves_and_stays(four, led):
-    note = []
-    moved_under_load(four, led, note)
-    shard, there, onto = note[0]
-    voters = at_rest(four)[shard][1]
-    assert onto in voters and there not in voters
-    # The planner evens out with others, and lets it be.
-    held = {n: sum(n in v for _, v in places(four.any()).values()) for n in (1, 2, 3, 4)}
-    assert max(held.values()) - min(held.values()) <= 2
+@pytest.mark.parametrize("from_leader", [False, True])
+def test_replica_moves_under_load_and_is_not_moved_back(four_nodes, from_leader):
+    moves = []
+    move_under_load(four_nodes, from_leader, moves)
+    shard, source, target = moves[0]
+    voters = wait_stable(four_nodes)[shard][1]
+    assert target in voters and source not in voters
+    # The controller restores the balance by moving other replicas.
+    counts = {n: sum(n in v for _, v in get_placement(four_nodes.any()).values())
+              for n in (1, 2, 3, 4)}
+    assert max(counts.values()) - min(counts.values()) <= 2
 
 
-def test_leaders_balance(four):
-    node = four.any()
+def test_leaders_balance_spreads_leaderships_evenly(four_nodes):
+    node = four_nodes.any()
     ctl(node, "leaders", "balance", "--wait")
-    led = {n: 0 for n in (1, 2, 3, 4)}
-    for leader, _ in places(node).values():
-        led[leader] += 1
-    assert max(led.values()) - min(led.values()) <= 2
-    plan = as_json(node, "leaders", "balance", "--dry-run")
+    counts = {n: 0 for n in (1, 2, 3, 4)}
+    for leader, _ in get_placement(node).values():
+        counts[leader] += 1
+    assert max(counts.values()) - min(counts.values()) <= 2
+    plan = ctl_json(node, "leaders", "balance", "--dry-run")
     assert plan["total"] == 0
 
 
-def test_founders_alone_are_where_their_numbers_say(cluster):
+def test_cluster_of_only_bootstrap_nodes_has_a_fixed_placement(cluster):
     cluster.wait_ready()
     node = cluster.nodes[1]
-    until(lambda: len(as_json(node, "node", "list")["nodes"]) == 3, "a table of three")
+    until(lambda: len(ctl_json(node, "node", "list")["nodes"]) == 3, "three known nodes")
     assert "bootstrap nodes" in ctl(node, "leaders", "balance", status=1)
     assert "node 2 already has a replica" in ctl(node, "shard", "move", 0, 1, 2, status=1)

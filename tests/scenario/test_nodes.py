@@ -1,5 +1,5 @@
-"""quipuctl node and shard: the table of nodes of a cluster, who may change what into
-what, and plans that are only shown."""
+"""Tests `quipuctl node` and `quipuctl shard` on a three-node cluster: the node table, state
+transitions, and dry runs. The tests share one cluster."""
 
 import json
 import subprocess
@@ -10,7 +10,7 @@ from lib.server import BUILD, Admin, AdminError, until
 
 
 @pytest.fixture(scope="module")
-def three(cluster):
+def three_nodes(cluster):
     cluster.wait_ready()
     return cluster
 
@@ -26,30 +26,30 @@ def nodes(node):
     return {n["id"]: n for n in json.loads(ctl(node, "--json", "node", "list"))["nodes"]}
 
 
-def entered(cluster):
-    """All three are in the table, with their disks, wherever one asks."""
-    def known():
+def wait_node_table(cluster):
+    """Waits until every node lists all three with their disk IDs, and leaders are balanced."""
+    def is_complete():
         return all(sorted(nodes(n)) == [1, 2, 3] and
                    all(len(m["disk"]) == 32 for m in nodes(n).values())
                    for n in cluster.nodes.values())
-    until(known, "a table of three nodes on all nodes")
+    until(is_complete, "a complete node table on all nodes")
     until(lambda: all(n["leads"] in (2, 3) for n in nodes(cluster.nodes[1]).values()),
-          "leaderships to be where they are without anybody's doing")
+          "balanced leaderships")
 
 
-def test_founders_are_in_the_table(three):
-    entered(three)
-    seen = nodes(three.nodes[2])
-    assert all(n["state"] == "active" and n["up"] for n in seen.values())
-    assert [n["self"] for n in seen.values()] == [False, True, False]
-    assert sum(n["replicas"] for n in seen.values()) == 3 * 8
-    assert sum(n["leads"] for n in seen.values()) == 8
-    assert "active" in ctl(three.nodes[1], "node", "list")
+def test_bootstrap_nodes_are_in_the_node_table(three_nodes):
+    wait_node_table(three_nodes)
+    rows = nodes(three_nodes.nodes[2])
+    assert all(n["state"] == "active" and n["up"] for n in rows.values())
+    assert [n["self"] for n in rows.values()] == [False, True, False]
+    assert sum(n["replicas"] for n in rows.values()) == 3 * 8
+    assert sum(n["leads"] for n in rows.values()) == 8
+    assert "active" in ctl(three_nodes.nodes[1], "node", "list")
 
 
-def test_states_and_back(three):
-    entered(three)
-    one, other = three.nodes[1], three.nodes[3]
+def test_cordon_drain_and_undrain_change_the_node_state(three_nodes):
+    wait_node_table(three_nodes)
+    one, other = three_nodes.nodes[1], three_nodes.nodes[3]
     ctl(one, "node", "cordon", "2")
     until(lambda: nodes(other)[2]["state"] == "cordoned", "the state on another node")
     ctl(other, "node", "drain", "2")
@@ -58,9 +58,9 @@ def test_states_and_back(three):
     until(lambda: nodes(other)[2]["state"] == "active", "active again")
 
 
-def test_what_is_refused(three):
-    entered(three)
-    node = three.nodes[1]
+def test_invalid_node_commands_are_rejected(three_nodes):
+    wait_node_table(three_nodes)
+    node = three_nodes.nodes[1]
     assert "no node 9" in ctl(node, "node", "cordon", "9", status=1)
     assert "already" in ctl(node, "node", "add", "2", "--addr", "h:1", status=1)
     assert "--addr" in ctl(node, "node", "add", "4", status=2)
@@ -69,7 +69,7 @@ def test_what_is_refused(three):
     assert "rack" in ctl(node, "node", "add", "5", "--addr", "h:1", "--rack", "a b",
                          status=1)
     assert "node" in ctl(node, "node", "explode", "2", status=2)
-    # Somebody was faster.
+    # An update with a stale version fails.
     with Admin(node.data) as admin:
         version = nodes(node)[3]["version"]
         assert admin("node-set", id=3, state="cordoned", version=version)["version"]
@@ -79,12 +79,12 @@ def test_what_is_refused(three):
         admin("node-set", id=3, state="active")
 
 
-def test_a_plan_changes_nothing(three):
-    entered(three)
-    node = three.nodes[1]
+def test_dry_run_shows_the_plan_and_changes_nothing(three_nodes):
+    wait_node_table(three_nodes)
+    node = three_nodes.nodes[1]
     assert "0 steps" in ctl(node, "node", "cordon", "2", "--dry-run")
     plan = json.loads(ctl(node, "--json", "node", "decommission", "3", "--dry-run"))
-    # Two nodes are left: every shard loses a voter, some hand over first.
+    # Every shard loses its replica on node 3, after a leadership transfer where necessary.
     ops = [s["op"] for s in plan["steps"]]
     assert ops.count("remove") == 8 and plan["total"] == len(ops)
     assert all(s["node"] == 3 for s in plan["steps"] if s["op"] == "remove")
@@ -97,10 +97,9 @@ def test_a_plan_changes_nothing(three):
     assert all(n["state"] == "active" for n in nodes(node).values())
 
 
-def test_who_is_expected_to_be_up(three):
-    """Whoever is in the table, founder or not, and nobody who has left it."""
-    entered(three)
-    node = three.nodes[1]
+def test_health_checks_cover_exactly_the_nodes_in_the_table(three_nodes):
+    wait_node_table(three_nodes)
+    node = three_nodes.nodes[1]
 
     def up():
         return {n["id"]: n["up"] for n in node.admin("nodes")["nodes"]}
@@ -109,12 +108,12 @@ def test_who_is_expected_to_be_up(three):
     assert "node 4: no node has a connection to it" in ctl(node, "doctor", status=5)
     ctl(node, "node", "decommission", "4")
     ctl(node, "node", "forget", "4")
-    until(lambda: sorted(up()) == [1, 2, 3], "nobody to wait for it")
+    until(lambda: sorted(up()) == [1, 2, 3], "node 4 to be dropped from the list")
 
 
-def test_shards(three):
-    entered(three)
-    node = three.nodes[1]
+def test_shard_list_and_shard_replicas(three_nodes):
+    wait_node_table(three_nodes)
+    node = three_nodes.nodes[1]
     table = ctl(node, "shard", "list")
     assert "1,2,3" in table
     replicas = ctl(node, "shard", "replicas", "3")
@@ -122,10 +121,10 @@ def test_shards(three):
     ctl(node, "shard", "replicas", "8", status=1)
 
 
-def test_a_restart_knows_the_table(three):
-    entered(three)
-    node = three.nodes[2]
-    until((node.data / "members").exists, "the file of members")
+def test_node_table_survives_a_restart(three_nodes):
+    wait_node_table(three_nodes)
+    node = three_nodes.nodes[2]
+    until((node.data / "members").exists, "the members file")
     node.stop()
     out = subprocess.run([BUILD / "quipu-dump", node.data / "members"], text=True,
                          capture_output=True, timeout=30, check=True).stdout
@@ -134,15 +133,15 @@ def test_a_restart_knows_the_table(three):
     assert sorted(nodes(node)) == [1, 2, 3]
 
 
-def test_a_drained_node_leads_nothing(three):
-    entered(three)
-    one, two = three.nodes[1], three.nodes[2]
-    # A plan that was asked for first says as much.
-    until(lambda: nodes(one)[2]["leads"] > 0, "node 2 to lead something")
+def test_drained_node_leads_no_shards(three_nodes):
+    wait_node_table(three_nodes)
+    one, two = three_nodes.nodes[1], three_nodes.nodes[2]
+    # The dry run plans only leadership transfers.
+    until(lambda: nodes(one)[2]["leads"] > 0, "node 2 to lead a shard")
     plan = json.loads(ctl(one, "--json", "node", "drain", "2", "--dry-run"))
     assert {s["op"] for s in plan["steps"]} == {"transfer"}
     assert "moves are complete" in ctl(one, "node", "drain", "2", "--wait")
-    until(lambda: nodes(one)[2]["leads"] == 0, "nothing to be led by node 2")
+    until(lambda: nodes(one)[2]["leads"] == 0, "node 2 to lead no shards")
     assert sum(n["leads"] for n in nodes(two).values()) == 8
     ctl(two, "node", "undrain", "2", "--wait")
     until(lambda: nodes(one)[2]["leads"] > 0, "node 2 to lead again")

@@ -1,5 +1,5 @@
-"""How people deal with each other, as `quipu` shows it: strangers, answers; and a number
-that its owner has locked."""
+"""Tests message requests, blocking, replies and the registration lock through the terminal
+client."""
 
 import json
 import threading
@@ -8,162 +8,164 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from lib.checked import BUILD
-from lib.phones import Phone, call, codes_of, text
+from lib.testenv import BUILD
+from lib.phones import Phone, code_reader, b64
 from lib.server import Node, until
 from lib.terminal import Terminal
-from test_quipu import People, run
+from test_quipu import Users, run
 
 
-def account(people, name):
-    return people.json(name, "whoami")[0]["account"]
+def account(users, name):
+    return users.json(name, "whoami")[0]["account"]
 
 
 @pytest.fixture
-def met(node, folder):
-    """Alice and Bob, who know each other, and Eve, who knows only Alice's number."""
-    us, them = People(node, folder / "us"), People(node, folder / "them", ("eve",))
-    return us, them, account(us, "alice"), account(them, "eve")
+def contacts(node, work_dir):
+    """Alice and Bob are contacts. Eve is a non-contact who has only Alice's account ID.
+
+    Returns the Users of Alice and Bob, the Users of Eve, and the IDs of Alice and Eve."""
+    users, outsiders = Users(node, work_dir / "us"), Users(node, work_dir / "them", ("eve",))
+    return users, outsiders, account(users, "alice"), account(outsiders, "eve")
 
 
-def conversation(people, name, *args):
-    return {c["account"]: c for c in people.json(name, "chats", *args)}
+def conversations(users, name, *args):
+    return {c["account"]: c for c in users.json(name, "chats", *args)}
 
 
-def test_a_stranger_asks_and_is_let_in(met):
-    us, them, alice, eve = met
-    them.run("eve", "send", alice, "it is me")
-    us.run("bob", "send", "alice", "lunch?")
-    shown = us.run("alice", "--sync", "chats")
-    assert f"{eve}" in shown.stdout and "[message request]" in shown.stdout
-    assert "it is me" not in shown.stdout and "quipu accept" in shown.stderr
-    talks = conversation(us, "alice")
-    assert [talks[who]["request"] for who in (eve, account(us, "bob"))] == [True, False]
-    said = us.run("alice", "history").stdout
-    assert f"{eve} (message request): it is me" in said and "bob: lunch?" in said
-    assert "contact needs a name" in us.run("alice", "accept", eve, want=2).stderr
-    assert us.json("alice", "accept", eve, "evelyn") == [
+def test_message_request_from_a_non_contact_can_be_accepted(contacts):
+    users, outsiders, alice, eve = contacts
+    outsiders.run("eve", "send", alice, "it is me")
+    users.run("bob", "send", "alice", "lunch?")
+    output = users.run("alice", "--sync", "chats")
+    assert f"{eve}" in output.stdout and "[message request]" in output.stdout
+    assert "it is me" not in output.stdout and "quipu accept" in output.stderr
+    chats = conversations(users, "alice")
+    assert [chats[peer]["request"] for peer in (eve, account(users, "bob"))] == [True, False]
+    history = users.run("alice", "history").stdout
+    assert f"{eve} (message request): it is me" in history and "bob: lunch?" in history
+    assert "contact needs a name" in users.run("alice", "accept", eve, want=2).stderr
+    assert users.json("alice", "accept", eve, "evelyn") == [
         {"event": "contact", "account": eve, "name": "evelyn", "status": "accepted"}]
-    assert "evelyn: it is me" in us.run("alice", "history").stdout
-    assert not conversation(us, "alice")[eve]["request"]
-    them.run("eve", "send", alice, "thanks")
-    thanks, = [m for m in us.json("alice", "--sync", "history") if m["text"] == "thanks"]
+    assert "evelyn: it is me" in users.run("alice", "history").stdout
+    assert not conversations(users, "alice")[eve]["request"]
+    outsiders.run("eve", "send", alice, "thanks")
+    thanks, = [m for m in users.json("alice", "--sync", "history") if m["text"] == "thanks"]
     assert "request" not in thanks
 
 
-def test_who_is_answered_is_let_in(met):
-    us, them, alice, eve = met
-    them.run("eve", "send", alice, "one")
-    follow = us.run("alice", "--sync", "follow")
+def test_replying_accepts_a_message_request(contacts):
+    users, outsiders, alice, eve = contacts
+    outsiders.run("eve", "send", alice, "one")
+    follow = users.run("alice", "--sync", "follow")
     assert "(message request): one" in follow.stdout and f"accept {eve}" in follow.stderr
-    us.run("alice", "send", eve, "who is this?")
-    assert not any("request" in m for m in us.json("alice", "history"))
+    users.run("alice", "send", eve, "who is this?")
+    assert not any("request" in m for m in users.json("alice", "history"))
 
 
-def test_who_is_blocked_is_not_heard(met):
-    us, them, alice, eve = met
-    assert "No blocked contacts" in us.run("bob", "block").stderr
-    them.run("eve", "send", alice, "one")
-    us.run("alice", "--sync", "chats")
-    us.run("alice", "block", eve)
-    assert [b["account"] for b in us.json("alice", "block")] == [eve]
-    assert "[blocked]" in us.run("alice", "chats").stdout
-    assert "1 sent" in them.run("eve", "send", alice, "two").stdout
-    us.run("alice", "unblock", eve)
-    assert not conversation(us, "alice")[eve]["blocked"]
-    them.run("eve", "send", alice, "three")
-    came = us.json("alice", "--sync", "history", eve)
-    assert [m["text"] for m in came] == ["one", "three"]
-    assert came[-1]["request"]
-    # Another device learns it with --sync: here a profile that has forgotten.
-    us.run("alice", "block", "bob")
-    path = us.home / "alice/profile.json"
+def test_messages_from_a_blocked_account_are_dropped(contacts):
+    users, outsiders, alice, eve = contacts
+    assert "No blocked contacts" in users.run("bob", "block").stderr
+    outsiders.run("eve", "send", alice, "one")
+    users.run("alice", "--sync", "chats")
+    users.run("alice", "block", eve)
+    assert [b["account"] for b in users.json("alice", "block")] == [eve]
+    assert "[blocked]" in users.run("alice", "chats").stdout
+    assert "1 sent" in outsiders.run("eve", "send", alice, "two").stdout
+    users.run("alice", "unblock", eve)
+    assert not conversations(users, "alice")[eve]["blocked"]
+    outsiders.run("eve", "send", alice, "three")
+    received = users.json("alice", "--sync", "history", eve)
+    assert [m["text"] for m in received] == ["one", "three"]
+    assert received[-1]["request"]
+    # --sync fetches the block list. Remove it from the profile to imitate another device.
+    users.run("alice", "block", "bob")
+    path = users.home / "alice/profile.json"
     path.write_text(path.read_text().replace('"blocked"', '"forgotten"'))
-    bob = account(us, "bob")
-    assert not conversation(us, "alice")[bob]["blocked"]
-    assert conversation(us, "alice", "--sync")[bob]["blocked"]
+    bob = account(users, "bob")
+    assert not conversations(users, "alice")[bob]["blocked"]
+    assert conversations(users, "alice", "--sync")[bob]["blocked"]
 
 
-def test_no_group_takes_the_name_of_a_person(met):
-    us, them, alice, eve = met
-    them.run("eve", "group", "create", "carol", alice)
-    us.run("alice", "-q", "--sync", "follow")
-    assert "no contact named" in us.run("alice", "send", "carol", "a secret", want=1).stderr
-    us.run("alice", "send", "carol-group", "who are you?")
-    # What Bob calls so may have the name, until she knows a Carol.
-    us.run("bob", "group", "create", "carol", "alice")
-    us.run("alice", "-q", "--sync", "follow")
-    before = us.json("alice", "contacts")[0]["contacts"]
-    us.run("alice", "contacts", "add", "carol", eve)
-    after = us.json("alice", "contacts")[0]["contacts"]
+def test_group_name_cannot_shadow_a_contact_name(contacts):
+    users, outsiders, alice, eve = contacts
+    outsiders.run("eve", "group", "create", "carol", alice)
+    users.run("alice", "-q", "--sync", "follow")
+    assert "no contact named" in users.run("alice", "send", "carol", "a secret", want=1).stderr
+    users.run("alice", "send", "carol-group", "who are you?")
+    # A group of her contact Bob may use the name until she adds a contact called carol.
+    users.run("bob", "group", "create", "carol", "alice")
+    users.run("alice", "-q", "--sync", "follow")
+    before = users.json("alice", "contacts")[0]["contacts"]
+    users.run("alice", "contacts", "add", "carol", eve)
+    after = users.json("alice", "contacts")[0]["contacts"]
     assert after == before | {"carol": eve, "carol-group-2": before["carol"]}
-    us.run("alice", "contacts", "add", "carol-group", eve)
-    assert us.json("alice", "contacts")[0]["contacts"] == after | {
+    users.run("alice", "contacts", "add", "carol-group", eve)
+    assert users.json("alice", "contacts")[0]["contacts"] == after | {
         "carol-group": eve, "carol-group-3": after["carol-group"]}
 
 
-def test_a_strangers_group_does_not_hear_who_reads(met):
-    us, them, alice, eve = met
-    them.run("eve", "group", "create", "trip", alice)
-    them.run("eve", "send", "trip", "anybody?")
-    us.run("alice", "-q", "--sync", "follow")
+def test_group_of_a_non_contact_gets_no_read_receipts(contacts):
+    users, outsiders, alice, eve = contacts
+    outsiders.run("eve", "group", "create", "trip", alice)
+    outsiders.run("eve", "send", "trip", "anybody?")
+    users.run("alice", "-q", "--sync", "follow")
 
     def readers():
-        first = next(m for m in them.json("eve", "--sync", "history", "trip")
+        first = next(m for m in outsiders.json("eve", "--sync", "history", "trip")
                      if m.get("text") == "anybody?")
         return first.get("read_by", [])
-    chat = us.start("alice", "--json", "chat", "trip-group")
-    chat.has(event="message", text="anybody?")
-    them.run("eve", "send", "trip", "hello?")
-    chat.has(event="message", text="hello?")
+    chat = users.start("alice", "--json", "chat", "trip-group")
+    chat.wait_event(event="message", text="anybody?")
+    outsiders.run("eve", "send", "trip", "hello?")
+    chat.wait_event(event="message", text="hello?")
     chat.type("who is this?")
-    chat.has(event="message", text="who is this?", state="acked")
+    chat.wait_event(event="message", text="who is this?", state="acked")
     chat.end()
     assert not readers()
-    # She has written there.
-    chat = us.start("alice", "--json", "chat", "trip-group")
-    until(lambda: readers() == [alice], "the group is told")
+    # Alice has now written to the group, which accepts it.
+    chat = users.start("alice", "--json", "chat", "trip-group")
+    until(lambda: readers() == [alice], "the read receipt")
     chat.end()
 
 
-def test_a_stranger_sets_no_timer(met):
-    us, them, alice, eve = met
+def test_non_contact_cannot_set_the_disappearing_message_timer(contacts):
+    users, outsiders, alice, eve = contacts
     for accepted, seconds in ((False, 0), (True, 604800)):
         if accepted:
-            us.run("alice", "accept", eve, "evelyn")
-        them.run("eve", "timer", alice, "1w")
-        us.run("alice", "-q", "--sync", "follow")
-        assert us.json("alice", "timer", eve)[0]["timer"] == seconds
+            users.run("alice", "accept", eve, "evelyn")
+        outsiders.run("eve", "timer", alice, "1w")
+        users.run("alice", "-q", "--sync", "follow")
+        assert users.json("alice", "timer", eve)[0]["timer"] == seconds
 
 
-def test_a_chat_with_a_stranger(met):
-    us, them, alice, eve = met
-    them.run("eve", "send", alice, "hello")
-    us.run("alice", "--sync", "chats")
-    chat = Terminal(us.args("alice", "chat", eve))
-    chat.shows("[connected]", chat.shows("/accept NAME"))
+def test_block_and_accept_inside_a_chat(contacts):
+    users, outsiders, alice, eve = contacts
+    outsiders.run("eve", "send", alice, "hello")
+    users.run("alice", "--sync", "chats")
+    chat = Terminal(users.args("alice", "chat", eve))
+    chat.expect("[connected]", chat.expect("/accept NAME"))
     assert f"{eve} (message request): hello" in chat.text()
     chat.type("/block")
-    chat.shows(f"[{eve} is blocked")
-    them.run("eve", "send", alice, "lost")
-    # A name that was given meanwhile, in another window, stays.
-    us.run("alice", "contacts", "add", "someone", "00000000000000aa")
+    chat.expect(f"[{eve} is blocked")
+    outsiders.run("eve", "send", alice, "lost")
+    # The chat must not overwrite a contact that another process adds in the meantime.
+    users.run("alice", "contacts", "add", "someone", "00000000000000aa")
     chat.type("/accept")
     chat.type("/accept evelyn")
-    chat.shows("[evelyn can now message you.]", chat.shows("contact needs a name"))
-    them.run("eve", "send", alice, "heard")
-    chat.shows("evelyn: heard")
+    chat.expect("[evelyn can now message you.]", chat.expect("contact needs a name"))
+    outsiders.run("eve", "send", alice, "delivered")
+    chat.expect("evelyn: delivered")
     chat.type("/quit")
     chat.end()
     assert "lost" not in chat.text()
-    assert us.json("alice", "contacts")[0]["contacts"] == {
-        "bob": account(us, "bob"), "evelyn": eve, "someone": "00000000000000aa"}
+    assert users.json("alice", "contacts")[0]["contacts"] == {
+        "bob": account(users, "bob"), "evelyn": eve, "someone": "00000000000000aa"}
 
 
-def test_what_a_chat_renewed_meanwhile_stays(folder):
-    """The secret for the next token is good once: an older one locks the device out."""
-    path = folder / "profile.json"
-    claims = text(json.dumps({"exp": int(time.time()) + 600}).encode())
+def test_profile_update_keeps_a_concurrently_renewed_refresh_token(work_dir):
+    """A refresh token is valid only once, so writing an old one back would lock the device out."""
+    path = work_dir / "profile.json"
+    claims = b64(json.dumps({"exp": int(time.time()) + 600}).encode())
 
     class Gateway(BaseHTTPRequestHandler):
         def do_PUT(self):
@@ -180,7 +182,7 @@ def test_what_a_chat_renewed_meanwhile_stays(folder):
             "version": 1, "name": "alice", "account": "0000000000000001", "device": 1,
             "token": f"x.{claims}.x", "refresh": "first", "contacts": {},
             "gateways": [f"ws://127.0.0.1:{server.server_port}"]}))
-        run([str(BUILD / "quipu"), "--home", str(folder), "block", "00000000000000aa"])
+        run([str(BUILD / "quipu"), "--home", str(work_dir), "block", "00000000000000aa"])
     finally:
         server.shutdown()
         server.server_close()
@@ -188,68 +190,68 @@ def test_what_a_chat_renewed_meanwhile_stays(folder):
     assert after["blocked"] == ["00000000000000aa"] and after["refresh"] == "second"
 
 
-def test_an_answer_names_what_it_answers(node, folder):
-    us = People(node, folder / "people")
-    us.run("alice", "send", "bob", "Who drives?")
-    us.run("alice", "send", "bob", "And when?")
-    first, second = us.json("bob", "--sync", "history")
-    us.run("bob", "reply", "alice", "At nine")
-    us.run("bob", "--message", first["mid"][:8], "reply", "alice", "I do")
-    came = us.run("alice", "--sync", "follow").stdout
-    assert 'bob, replying to "And when?": At nine' in came
-    assert 'bob, replying to "Who drives?": I do' in came
-    shown = us.run("alice", "history").stdout
-    assert 'bob, replying to "And when?": At nine' in shown
-    assert 'bob, replying to "Who drives?": I do' in shown
-    assert 'me, replying to "Who drives?": I do' in us.run("bob", "history").stdout
-    answers = [m.get("reply_to") for m in us.json("alice", "history")]
-    assert answers == [None, None, second["mid"], first["mid"]]
-    refused = us.run("bob", "--message", "ffff", "reply", "alice", "what?", want=1)
-    assert "no such message" in refused.stderr
+def test_reply_quotes_the_original_message(node, work_dir):
+    users = Users(node, work_dir / "users")
+    users.run("alice", "send", "bob", "Who drives?")
+    users.run("alice", "send", "bob", "And when?")
+    first, second = users.json("bob", "--sync", "history")
+    users.run("bob", "reply", "alice", "At nine")
+    users.run("bob", "--message", first["mid"][:8], "reply", "alice", "I do")
+    received = users.run("alice", "--sync", "follow").stdout
+    assert 'bob, replying to "And when?": At nine' in received
+    assert 'bob, replying to "Who drives?": I do' in received
+    output = users.run("alice", "history").stdout
+    assert 'bob, replying to "And when?": At nine' in output
+    assert 'bob, replying to "Who drives?": I do' in output
+    assert 'me, replying to "Who drives?": I do' in users.run("bob", "history").stdout
+    reply_targets = [m.get("reply_to") for m in users.json("alice", "history")]
+    assert reply_targets == [None, None, second["mid"], first["mid"]]
+    rejected = users.run("bob", "--message", "ffff", "reply", "alice", "what?", want=1)
+    assert "no such message" in rejected.stderr
 
 
-# Argon2id of "2580" as docs/reference/protocol.md has it, by python3-cryptography.
+# Argon2id of the PIN "2580" (docs/reference/protocol.md), computed with python3-cryptography.
 SALT = bytes(range(16))
 LOCK = bytes.fromhex("6cea9575ba69ea9a1f7df6c1989abdcc844c412eb1666473e3a62c7fa14b4e77")
 
 
-def test_a_locked_number_wants_its_pin(folder):
-    node = Node(folder / "data", ["registration.provider=log"]).start()
+def test_registering_a_locked_number_requires_the_pin(work_dir):
+    node = Node(work_dir / "data", ["registration.provider=log"]).start()
     try:
-        code = codes_of(node)
+        code = code_reader(node)
         phone = Phone("+4915112345678", code).register(node.address)
         assert phone.signed(node.address, "PUT", "/v1/accounts/me/lock",
-                            {"salt": text(SALT), "lock": text(LOCK)}).status == 204
+                            {"salt": b64(SALT), "lock": b64(LOCK)}).status == 204
 
         def quipu(home, *args):
             if "register" in args:
                 args += ("--name", "carol", "--gateway", f"ws://{node.address}")
-            return [str(BUILD / "quipu"), "--home", str(folder / home), *args]
-        new = Terminal(quipu("new", "register", phone.number))
-        new.shows("Enter the code sent to ")
-        new.type(code(phone.number))
-        new.shows("PIN: ", new.shows("This number has a registration lock"))
-        new.type("0852")
-        new.shows("PIN: ", new.shows("Incorrect PIN"))
-        new.type("2580")
-        new.shows(f"Registered as carol (account {phone.account}")
-        new.end()
-        assert "2580" not in new.text()    # whoever looks over a shoulder
+            return [str(BUILD / "quipu"), "--home", str(work_dir / home), *args]
+        terminal = Terminal(quipu("new", "register", phone.number))
+        terminal.expect("Enter the code sent to ")
+        terminal.type(code(phone.number))
+        terminal.expect("PIN: ", terminal.expect("This number has a registration lock"))
+        terminal.type("0852")
+        terminal.expect("PIN: ", terminal.expect("Incorrect PIN"))
+        terminal.type("2580")
+        terminal.expect(f"Registered as carol (account {phone.account}")
+        terminal.end()
+        assert "2580" not in terminal.text()    # the PIN is not echoed
 
-        new = Terminal(quipu("new", "lock"))
-        new.shows("New PIN: ")
-        new.type("bridge7")
-        new.shows("Confirm PIN: ")
-        new.type("bridge7")
-        new.shows("Registration lock is on")
-        new.end()
-        (folder / "pin").write_text("bridge7\n")
-        again = Terminal(quipu("again", "--pin-file", str(folder / "pin"), "register",
-                               phone.number))
-        again.shows("Enter the code sent to ")
-        again.type(code(phone.number))
-        again.shows(f"Registered as carol (account {phone.account}")
-        again.end()
+        terminal = Terminal(quipu("new", "lock"))
+        terminal.expect("New PIN: ")
+        terminal.type("bridge7")
+        terminal.expect("Confirm PIN: ")
+        terminal.type("bridge7")
+        terminal.expect("Registration lock is on")
+        terminal.end()
+        (work_dir / "pin").write_text("bridge7\n")
+        second_terminal = Terminal(quipu("again", "--pin-file", str(work_dir / "pin"), "register",
+                                         phone.number))
+        second_terminal.expect("Enter the code sent to ")
+        second_terminal.type(code(phone.number))
+        second_terminal.expect(f"Registered as carol (account {phone.account}")
+        second_terminal.end()
         assert json.loads(run(quipu("again", "--json", "lock", "off")).stdout) == {
             "event": "lock", "on": False}
     finally:

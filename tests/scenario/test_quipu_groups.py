@@ -1,185 +1,186 @@
-"""Groups in the terminal client: three people, one name, and a server that reads nothing.
-Roles, rules, names and invitations, and who may not change them."""
+"""Tests groups through the terminal client: encrypted messages, roles, rules, renaming and
+invitations, and which members may change them."""
 
 import pytest
 
-from test_quipu import People
+from test_quipu import Users
 
 
 @pytest.fixture
-def three(node, folder):
-    return People(node, folder / "people", names=("alice", "bob", "carol"))
+def three_users(node, work_dir):
+    return Users(node, work_dir / "users", names=("alice", "bob", "carol"))
 
 
 @pytest.fixture
-def four(node, folder):
-    """Dave is in no group yet, and knows nobody who is in one."""
-    people = People(node, folder / "people", names=("alice", "bob", "carol"))
-    People(node, folder / "people", names=("dave",))
-    people.json("alice", "group", "create", "friends", "bob", "carol")
+def users(node, work_dir):
+    """Alice owns the group "friends" with Bob and Carol. Dave is not a member or a contact."""
+    users = Users(node, work_dir / "users", names=("alice", "bob", "carol"))
+    Users(node, work_dir / "users", names=("dave",))
+    users.json("alice", "group", "create", "friends", "bob", "carol")
     for name in ("bob", "carol"):
-        people.run(name, "-q", "follow", "--sync")
-    return people
+        users.run(name, "-q", "follow", "--sync")
+    return users
 
 
-def change(people, name, *args):
-    """What `quipu group` shows after it: the group's last state."""
-    return next(e for e in people.json(name, "group", *args) if e["event"] == "group")
+def group_command(users, name, *args):
+    """Runs `quipu group ARGS` and returns the group state that it prints."""
+    return next(e for e in users.json(name, "group", *args) if e["event"] == "group")
 
 
 def roles(state):
     return {m["name"]: m["role"] for m in state["members"]}
 
 
-def refused(people, name, problem, *args):
-    (error,) = [e for e in people.json(name, "group", *args, want=1) if e["event"] == "error"]
+def assert_refused(users, name, problem, *args):
+    (error,) = [e for e in users.json(name, "group", *args, want=1) if e["event"] == "error"]
     assert error["error"] == problem, error
-    assert " " in error["detail"], error    # in words
+    assert " " in error["detail"], error    # a sentence, not only an error code
 
 
-def texts(people, name, group="friends"):
+def texts(users, name, group="friends"):
     return [(m["name"] if "from" in m else "me", m["text"])
-            for m in people.json(name, "history", "--sync", group)
+            for m in users.json(name, "history", "--sync", group)
             if m["event"] == "message"]
 
 
-def test_a_group_reads_what_its_members_write_and_nobody_else(three, node):
-    (made,) = [e for e in three.json("alice", "group", "create", "friends", "bob", "carol")
-               if e["event"] == "group"]
-    assert [m["role"] for m in made["members"]].count("owner") == 1
-    assert {m["name"] for m in made["members"]} == {"me", "bob", "carol"}
-    three.run("alice", "send", "friends", "the first secret")
+def test_only_members_can_read_group_messages(three_users, node):
+    (created,) = [e for e in three_users.json("alice", "group", "create", "friends", "bob", "carol")
+                  if e["event"] == "group"]
+    assert [m["role"] for m in created["members"]].count("owner") == 1
+    assert {m["name"] for m in created["members"]} == {"me", "bob", "carol"}
+    three_users.run("alice", "send", "friends", "the first secret")
     for name in ("bob", "carol"):
-        three.run(name, "-q", "follow", "--sync")
-        assert texts(three, name) == [("alice", "the first secret")]
-    three.run("bob", "send", "friends", "the second secret")
-    assert texts(three, "carol") == [("alice", "the first secret"),
-                                     ("bob", "the second secret")]
-    assert texts(three, "alice") == [("me", "the first secret"),
-                                     ("bob", "the second secret")]
-    (after,) = [e for e in three.json("alice", "group", "remove", "friends", "carol")
+        three_users.run(name, "-q", "follow", "--sync")
+        assert texts(three_users, name) == [("alice", "the first secret")]
+    three_users.run("bob", "send", "friends", "the second secret")
+    assert texts(three_users, "carol") == [("alice", "the first secret"),
+                                           ("bob", "the second secret")]
+    assert texts(three_users, "alice") == [("me", "the first secret"),
+                                           ("bob", "the second secret")]
+    (after,) = [e for e in three_users.json("alice", "group", "remove", "friends", "carol")
                 if e["event"] == "group"]
     assert {m["name"] for m in after["members"]} == {"me", "bob"}
-    # His list of members is old: the server says so, and the message goes out all the same.
-    three.run("bob", "send", "friends", "the third secret")
-    three.run("alice", "send", "friends", "the fourth secret")
-    assert texts(three, "alice")[2:] == [("bob", "the third secret"),
-                                         ("me", "the fourth secret")]
-    assert texts(three, "bob")[2:] == [("me", "the third secret"),
-                                       ("alice", "the fourth secret")]
-    assert len(texts(three, "carol")) == 2
-    refused = three.run("carol", "send", "friends", "let me in", want=1)
-    assert "not-member" in refused.stderr
+    # Bob's member list is stale. The server rejects his first attempt, and his client retries.
+    three_users.run("bob", "send", "friends", "the third secret")
+    three_users.run("alice", "send", "friends", "the fourth secret")
+    assert texts(three_users, "alice")[2:] == [("bob", "the third secret"),
+                                               ("me", "the fourth secret")]
+    assert texts(three_users, "bob")[2:] == [("me", "the third secret"),
+                                             ("alice", "the fourth secret")]
+    assert len(texts(three_users, "carol")) == 2
+    result = three_users.run("carol", "send", "friends", "let me in", want=1)
+    assert "not-member" in result.stderr
     found = [path for path in node.data.rglob("*") if path.is_file() and
              (b"secret" in path.read_bytes() or b"friends" in path.read_bytes())]
     assert not found
 
 
-def test_roles_are_given_and_taken(four):
-    refused(four, "bob", "role", "promote", "friends", "carol")
-    assert roles(change(four, "alice", "promote", "friends", "bob"))["bob"] == "admin"
-    refused(four, "bob", "role", "demote", "friends", "alice")
-    assert roles(change(four, "bob", "promote", "friends", "carol"))["carol"] == "admin"
-    refused(four, "bob", "role", "remove", "friends", "carol")
-    assert roles(change(four, "alice", "demote", "friends", "carol"))["carol"] == "member"
-    assert roles(change(four, "alice", "owner", "friends", "bob")) == {
+def test_promotion_demotion_and_ownership_transfer(users):
+    assert_refused(users, "bob", "role", "promote", "friends", "carol")
+    assert roles(group_command(users, "alice", "promote", "friends", "bob"))["bob"] == "admin"
+    assert_refused(users, "bob", "role", "demote", "friends", "alice")
+    assert roles(group_command(users, "bob", "promote", "friends", "carol"))["carol"] == "admin"
+    assert_refused(users, "bob", "role", "remove", "friends", "carol")
+    assert roles(group_command(users, "alice", "demote", "friends", "carol"))["carol"] == "member"
+    assert roles(group_command(users, "alice", "owner", "friends", "bob")) == {
         "me": "admin", "bob": "owner", "carol": "member"}
-    refused(four, "alice", "no-target", "promote", "friends", "00000000000000aa")
+    assert_refused(users, "alice", "no-target", "promote", "friends", "00000000000000aa")
 
 
-def test_rules_are_for_those_who_are_no_admins(four):
-    refused(four, "bob", "role", "rules", "friends", "write", "admins")
-    assert change(four, "alice", "rules", "friends", "write", "admins")["rules"] == {
+def test_rules_restrict_members_who_are_not_admins(users):
+    assert_refused(users, "bob", "role", "rules", "friends", "write", "admins")
+    assert group_command(users, "alice", "rules", "friends", "write", "admins")["rules"] == {
         "write": "admins", "add": "everyone", "name": "everyone"}
-    assert "only admins can send" in four.run("bob", "send", "friends", "may I?", want=1).stderr
-    four.run("alice", "send", "friends", "no")
-    assert texts(four, "carol") == [("alice", "no")]
-    four.run("alice", "group", "rules", "friends", "add", "admins")
-    state = change(four, "alice", "rules", "friends", "name", "admins")
+    assert "only admins can send" in users.run("bob", "send", "friends", "may I?", want=1).stderr
+    users.run("alice", "send", "friends", "no")
+    assert texts(users, "carol") == [("alice", "no")]
+    users.run("alice", "group", "rules", "friends", "add", "admins")
+    state = group_command(users, "alice", "rules", "friends", "name", "admins")
     assert set(state["rules"].values()) == {"admins"}
-    refused(four, "bob", "role", "add", "friends", "00000000000000aa")
-    refused(four, "bob", "role", "rename", "friends", "bobs")
-    refused(four, "bob", "role", "timer", "friends", "1d")
-    assert change(four, "alice", "rules", "friends", "write", "everyone")["rules"][
+    assert_refused(users, "bob", "role", "add", "friends", "00000000000000aa")
+    assert_refused(users, "bob", "role", "rename", "friends", "bobs")
+    assert_refused(users, "bob", "role", "timer", "friends", "1d")
+    assert group_command(users, "alice", "rules", "friends", "write", "everyone")["rules"][
         "write"] == "everyone"
-    four.run("bob", "send", "friends", "now I may")
+    users.run("bob", "send", "friends", "now I may")
 
 
-def test_a_group_gets_another_name_everywhere(four, node):
-    assert change(four, "bob", "rename", "friends", "enemies")["name"] == "enemies"
-    four.run("alice", "-q", "follow", "--sync")
-    four.run("alice", "send", "enemies", "hello")
-    four.run("carol", "-q", "follow", "--sync")
-    assert [m["text"] for m in four.json("carol", "history", "enemies")
+def test_rename_reaches_all_members_but_is_hidden_from_the_server(users, node):
+    assert group_command(users, "bob", "rename", "friends", "enemies")["name"] == "enemies"
+    users.run("alice", "-q", "follow", "--sync")
+    users.run("alice", "send", "enemies", "hello")
+    users.run("carol", "-q", "follow", "--sync")
+    assert [m["text"] for m in users.json("carol", "history", "enemies")
             if m["event"] == "message"] == ["hello"]
-    assert "no contact named" in four.run("carol", "history", "friends", want=1).stderr
+    assert "no contact named" in users.run("carol", "history", "friends", want=1).stderr
     assert not [path for path in node.data.rglob("*") if path.is_file() and
                 b"enemies" in path.read_bytes()]
 
 
-def test_who_has_the_invitation_joins(four):
-    refused(four, "bob", "role", "invite", "friends")
-    (shown,) = four.json("alice", "group", "invite", "friends")
-    invitation = shown["invitation"]
-    assert f"quipu group join {invitation}" in four.run("alice", "group", "invite",
-                                                        "friends").stdout
-    joined = four.run("dave", "group", "join", invitation)
+def test_joining_with_an_invitation(users):
+    assert_refused(users, "bob", "role", "invite", "friends")
+    (output,) = users.json("alice", "group", "invite", "friends")
+    invitation = output["invitation"]
+    assert f"quipu group join {invitation}" in users.run("alice", "group", "invite",
+                                                         "friends").stdout
+    joined = users.run("dave", "group", "join", invitation)
     assert not joined.stderr and "owner" in joined.stdout
-    # He knows none of them: what they call it may be somebody's name.
+    # A group of non-contacts gets a suffix, so that its name cannot impersonate a user.
     assert "The group is saved as friends-group" in joined.stdout
-    assert len(change(four, "dave", "join", invitation)["members"]) == 4
-    four.run("dave", "send", "friends-group", "here I am")
-    assert [text for _, text in texts(four, "carol")] == ["here I am"]
-    four.run("carol", "send", "friends", "welcome")
-    assert texts(four, "dave", "friends-group")[1][1] == "welcome"
-    # He may hand it on; an admin who does not know it makes no other one by accident.
-    (again,) = four.json("dave", "group", "invite", "friends-group")
-    assert again["invitation"][:80] == invitation[:80]    # the name is at the end
-    four.run("alice", "group", "promote", "friends", "bob")
-    refused(four, "bob", "exists", "invite", "friends")
-    (other,) = four.json("bob", "group", "invite", "friends", "new")
-    four.run("dave", "group", "leave", "friends-group")
-    refused(four, "dave", "link", "join", invitation)
-    assert not change(four, "bob", "invite", "friends", "off")["invitation"]
-    refused(four, "dave", "link", "join", other["invitation"])
-    assert "invalid invitation" in four.run("dave", "group", "join", invitation[:-5] + "*",
-                                          want=1).stderr
+    assert len(group_command(users, "dave", "join", invitation)["members"]) == 4
+    users.run("dave", "send", "friends-group", "here I am")
+    assert [text for _, text in texts(users, "carol")] == ["here I am"]
+    users.run("carol", "send", "friends", "welcome")
+    assert texts(users, "dave", "friends-group")[1][1] == "welcome"
+    # Dave can pass the invitation on. An admin who does not have it cannot replace it without
+    # the argument "new".
+    (forwarded,) = users.json("dave", "group", "invite", "friends-group")
+    assert forwarded["invitation"][:80] == invitation[:80]    # the name is at the end
+    users.run("alice", "group", "promote", "friends", "bob")
+    assert_refused(users, "bob", "exists", "invite", "friends")
+    (other,) = users.json("bob", "group", "invite", "friends", "new")
+    users.run("dave", "group", "leave", "friends-group")
+    assert_refused(users, "dave", "link", "join", invitation)
+    assert not group_command(users, "bob", "invite", "friends", "off")["invitation"]
+    assert_refused(users, "dave", "link", "join", other["invitation"])
+    assert "invalid invitation" in users.run("dave", "group", "join", invitation[:-5] + "*",
+                                             want=1).stderr
 
 
-def test_a_conversation_tells_who_changed_what(four):
-    chat = four.start("carol", "--json", "chat", "friends")
-    four.run("alice", "group", "promote", "friends", "bob")
-    four.run("bob", "group", "rules", "friends", "write", "admins")
-    chat.has(event="change", action="rules")
-    made, *changes = [e["text"] for e in chat.events if e["event"] == "change"]
-    assert set(made.split()) == set("alice created the group with bob and you".split())
+def test_conversation_shows_group_changes_and_their_authors(users):
+    chat = users.start("carol", "--json", "chat", "friends")
+    users.run("alice", "group", "promote", "friends", "bob")
+    users.run("bob", "group", "rules", "friends", "write", "admins")
+    chat.wait_event(event="change", action="rules")
+    created, *changes = [e["text"] for e in chat.events if e["event"] == "change"]
+    assert set(created.split()) == set("alice created the group with bob and you".split())
     assert changes == ["alice made bob an admin",
                        "bob changed the rules: only admins can send messages"]
     chat.end()
-    four.run("alice", "send", "friends", "hello")
-    four.run("alice", "group", "timer", "friends", "1w")
-    four.run("alice", "group", "remove", "friends", "bob")
-    shown = four.run("bob", "--sync", "history", "friends").stdout
-    assert [line.partition("in friends: ")[2] for line in shown.splitlines()][1:] == [
+    users.run("alice", "send", "friends", "hello")
+    users.run("alice", "group", "timer", "friends", "1w")
+    users.run("alice", "group", "remove", "friends", "bob")
+    output = users.run("bob", "--sync", "history", "friends").stdout
+    assert [line.partition("in friends: ")[2] for line in output.splitlines()][1:] == [
         "alice made you an admin", "you changed the rules: only admins can send messages", "hello",
         "alice changed the timer: messages disappear 1 week after they are read",
         "alice removed you"]
 
 
-def test_a_message_says_how_many_have_read_it(four):
-    chat = four.start("alice", "--json", "chat", "friends")
+def test_message_shows_delivery_and_read_counts(users):
+    chat = users.start("alice", "--json", "chat", "friends")
     chat.type("who comes?")
-    chat.has(event="message", text="who comes?", state="acked")
-    follower = four.start("carol", "--json", "--receipts", "follow")
-    chat.has(event="ticks", delivered=True, read=False)
-    follower.process.terminate()
-    follower.end()
-    reader = four.start("bob", "--json", "chat", "friends")
-    chat.has(event="ticks", read=True)
+    chat.wait_event(event="message", text="who comes?", state="acked")
+    receiver = users.start("carol", "--json", "--receipts", "follow")
+    chat.wait_event(event="ticks", delivered=True, read=False)
+    receiver.process.terminate()
+    receiver.end()
+    reader = users.start("bob", "--json", "chat", "friends")
+    chat.wait_event(event="ticks", read=True)
     reader.end()
     chat.end()
-    shown = four.run("alice", "history", "friends").stdout
-    assert shown.splitlines()[-1].endswith("who comes?  ✓✓ delivered to 2, read by 1")
-    (said,) = [m for m in four.json("alice", "history", "friends") if m["event"] == "message"]
-    ids = {name: four.json(name, "whoami")[0]["account"] for name in ("bob", "carol")}
-    assert (set(said["delivered_to"]), said["read_by"]) == (set(ids.values()), [ids["bob"]])
+    output = users.run("alice", "history", "friends").stdout
+    assert output.splitlines()[-1].endswith("who comes?  ✓✓ delivered to 2, read by 1")
+    (message,) = [m for m in users.json("alice", "history", "friends") if m["event"] == "message"]
+    ids = {name: users.json(name, "whoami")[0]["account"] for name in ("bob", "carol")}
+    assert (set(message["delivered_to"]), message["read_by"]) == (set(ids.values()), [ids["bob"]])

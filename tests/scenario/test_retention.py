@@ -1,5 +1,5 @@
-"""What is acknowledged leaves the disk, who comes late is told, what is erased is gone
-from every segment (docs/operations/README.md, "Retention")."""
+"""Tests that acknowledged, expired and erased records are deleted from the segment files
+(docs/operations/retention.md). The node has one shard, small segments and short intervals."""
 
 import asyncio
 import os
@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
-from lib.checked import BUILD, WAIT_S
-from lib.device import Closed, Refused, people
+from lib.testenv import BUILD, WAIT_S
+from lib.device import Closed, RequestError, new_accounts
 from lib.server import AdminError, Node, until
 
 SETTINGS = ["shards.count=1", "store.segment_size=64KiB", "checkpoint.age_s=1",
@@ -19,13 +19,13 @@ SIZE = 3000
 
 
 @pytest.fixture
-def node(folder):
-    made = Node(folder / "data", SETTINGS).start()
+def node(work_dir):
+    started = Node(work_dir / "data", SETTINGS).start()
     try:
-        yield made
-        assert made.stop()
+        yield started
+        assert started.stop()
     finally:
-        made.kill()
+        started.kill()
 
 
 def run(coroutine):
@@ -44,43 +44,43 @@ def on_disk(node, body):
     return any(body in path.read_bytes() for path in segments(node))
 
 
-def test_acknowledged_records_go_and_a_retry_is_still_known(node):
-    (a,), (b,) = people(node, 2)
+def test_acknowledged_records_are_deleted_but_retries_are_still_deduplicated(node):
+    (a,), (b,) = new_accounts(node, 2)
 
-    async def story():
+    async def scenario():
         await a.connect(node.address)
         await b.connect(node.address)
         for _ in range(99):
             await a.send(b.account, os.urandom(SIZE))
-        # Of those that a device may still ask for.
+        # This send is recent enough to stay in the deduplication window.
         first = a.compose(b.account, os.urandom(SIZE))
-        ack = await a.repeat(first)
+        ack = await a.submit(first)
         for _ in range(51):
             await a.send(b.account, os.urandom(SIZE))
         await b.wait_inbox(151)
         until(lambda: shard(node)["oldest"] > ack["offset"], "the trim")
-        until(lambda: len(segments(node)) <= 3, "the files of what was trimmed")
-        again = await a.repeat(first)
-        assert (again["lamport"], again["offset"]) == (ack["lamport"], ack["offset"])
-        assert again.get("dup")
+        until(lambda: len(segments(node)) <= 3, "the trimmed segments to be deleted")
+        retry_ack = await a.submit(first)
+        assert (retry_ack["lamport"], retry_ack["offset"]) == (ack["lamport"], ack["offset"])
+        assert retry_ack.get("dup")
         await a.close()
         await b.close()
 
-    run(story())
+    run(scenario())
     assert node.admin("retention")["enabled"]
-    # Counted when the last of the files is gone.
-    until(lambda: shard(node)["freed"] > 150 * SIZE / 2, "what was given back")
-    shown = subprocess.run(
+    # The counter is updated only after the last file is deleted.
+    until(lambda: shard(node)["freed"] > 150 * SIZE / 2, "the freed bytes to be counted")
+    result = subprocess.run(
         [BUILD / "quipuctl", "--socket", node.data / "admin.sock", "retention",
          "status"], capture_output=True, text=True, timeout=WAIT_S)
-    assert shown.returncode == 0 and "live_%" in shown.stdout
+    assert result.returncode == 0 and "live_%" in result.stdout
 
 
-def test_who_comes_late_is_told(node):
-    (a,), (b,) = people(node, 2)
+def test_device_is_notified_of_messages_that_expired_while_it_was_offline(node):
+    (a,), (b,) = new_accounts(node, 2)
     node.admin("retention-ttl", seconds=2)
 
-    async def story():
+    async def scenario():
         await a.connect(node.address)
         await b.connect(node.address)
         await a.send(b.account, b"seen")
@@ -88,22 +88,22 @@ def test_who_comes_late_is_told(node):
         await b.close()
         for _ in range(60):
             await a.send(b.account, os.urandom(SIZE))
-        until(lambda: shard(node)["oldest"] > 40, "the trim of what is too old")
+        until(lambda: shard(node)["oldest"] > 40, "the expired records to be trimmed")
         welcome = await b.connect(node.address)
         assert welcome["resumed"] and welcome["truncated"] > 2
         await a.close()
         await b.close()
 
-    run(story())
+    run(scenario())
 
 
-def test_an_erased_account(node):
-    (a,), (b,) = people(node, 2)
-    # It packs to nothing and so would not be found: no letter twice.
+def test_erasing_an_account_removes_its_messages_from_disk(node):
+    (a,), (b,) = new_accounts(node, 2)
+    # Random bytes are incompressible, so they appear verbatim in the segment.
     body = os.urandom(SIZE)
     account = "%016x" % b.account
 
-    async def story():
+    async def scenario():
         await a.connect(node.address)
         await a.send(b.account, body)
         assert on_disk(node, body)
@@ -116,13 +116,13 @@ def test_an_erased_account(node):
         with pytest.raises(AdminError) as e:
             node.admin("account-erase", account=account)
         assert e.value.error == "exists"
-        until(lambda: not on_disk(node, body), "the content's end")
-        with pytest.raises(Refused) as e:
+        until(lambda: not on_disk(node, body), "the message to leave the disk")
+        with pytest.raises(RequestError) as e:
             await a.send(b.account, b"too late")
         assert e.value.name == "unknown-recipient"
         await a.close()
 
-    run(story())
+    run(scenario())
     with pytest.raises(Closed) as e:
         run(b.connect(node.address))
     assert (e.value.code, e.value.reason) == (4403, "device-removed")

@@ -1,4 +1,5 @@
-"""One node: people talk, over both subprotocols and without a socket."""
+"""Tests messaging on a single node over WebSocket (CBOR and JSON) and REST, and the node's health
+endpoints, tokens and shutdown. The clients are the Python devices from lib/device.py."""
 
 import asyncio
 import json
@@ -10,10 +11,10 @@ import urllib.request
 import pytest
 
 from lib import wire
-from lib.checked import SLOW, WAIT_S
-from lib.device import Closed, Device, Refused, Stream, device_of, people
+from lib.testenv import SLOW, WAIT_S
+from lib.device import Closed, Device, RequestError, Stream, device_of, new_accounts
 from lib.server import Node
-from lib.waiting import soon
+from lib.waiting import until_async
 
 PROTOCOLS = [wire.CBOR, wire.JSON]
 
@@ -23,7 +24,7 @@ def run(coroutine):
 
 
 def call(node, method, path, token=None, body=None, **headers):
-    """(status, decoded body or text)"""
+    """Sends a REST request. Returns (status, decoded JSON or raw body)."""
     if token:
         headers["Authorization"] = f"Bearer {token}"
     data = None
@@ -33,29 +34,29 @@ def call(node, method, path, token=None, body=None, **headers):
     request = urllib.request.Request(f"http://{node.address}{path}", data,
                                      headers, method=method)
     try:
-        with urllib.request.urlopen(request, timeout=20 + WAIT_S) as answer:
-            status, text, kind = (answer.status, answer.read(),
-                                  answer.headers["Content-Type"])
+        with urllib.request.urlopen(request, timeout=20 + WAIT_S) as response:
+            status, text, kind = (response.status, response.read(),
+                                  response.headers["Content-Type"])
     except urllib.error.HTTPError as e:
         status, text, kind = e.code, e.read(), e.headers["Content-Type"]
     return status, json.loads(text) if kind and "json" in kind else text
 
 
-# ---- the stream ------------------------------------------------------------------
+# ---- WebSocket ---------------------------------------------------------------------------
 
-@pytest.mark.parametrize("theirs", PROTOCOLS)
-@pytest.mark.parametrize("ours", PROTOCOLS)
-def test_a_message_arrives_as_it_was_sent(node, ours, theirs):
-    async def talk():
-        (a,), (b,) = people(node, 2)
-        welcome = await a.connect(node.address, ours)
+@pytest.mark.parametrize("recipient_protocol", PROTOCOLS)
+@pytest.mark.parametrize("sender_protocol", PROTOCOLS)
+def test_message_is_delivered_unchanged(node, sender_protocol, recipient_protocol):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
+        welcome = await a.connect(node.address, sender_protocol)
         assert welcome["reason"] == "new" and not welcome["resumed"]
         assert welcome["n"] == 0 and welcome["heartbeat"] == 60
-        await b.connect(node.address, theirs)
+        await b.connect(node.address, recipient_protocol)
         body = bytes(range(256)) * 3
         key = {"device": b.number, "kind": 2, "bytes": b"for you alone"}
         sent = a.compose(b.account, body, ttl=3600, keys=[key], list=1)
-        ack = await a.repeat(sent)
+        ack = await a.submit(sent)
         assert ack["seq"] == 1 and not ack.get("dup")
         await b.wait_inbox(1)
         got = b.inbox[1]
@@ -68,12 +69,12 @@ def test_a_message_arrives_as_it_was_sent(node, ours, theirs):
         await b.until(lambda: b.caught_up is not None)
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_conversation_is_in_order_for_both(node):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+def test_lamport_timestamps_order_a_conversation(node):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         await b.connect(node.address, wire.JSON)
         for i in range(20):
@@ -87,12 +88,12 @@ def test_a_conversation_is_in_order_for_both(node):
                                                 for i in range(20)]
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_many_in_flight_are_acked_and_delivered_in_order(node):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+def test_pipelined_sends_are_delivered_in_order(node):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         await b.connect(node.address)
         bodies = [os.urandom(i % 700) or b"x" for i in range(960)]
@@ -101,16 +102,16 @@ def test_many_in_flight_are_acked_and_delivered_in_order(node):
                                    for body in bodies[i:i + 32]])
         await b.wait_inbox(len(bodies))
         assert b.bodies() == bodies
-        assert b.twice == 0
+        assert b.duplicates == 0
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
 @pytest.mark.parametrize("size", [0, 1, 125, 126, 65535 - 4096, 61440])
-def test_bodies_of_all_sizes(node, size):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+def test_bodies_of_boundary_sizes_are_delivered(node, size):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         body = os.urandom(size)
         for protocol in PROTOCOLS:
             await a.connect(node.address, protocol)
@@ -124,39 +125,39 @@ def test_bodies_of_all_sizes(node, size):
             await b.until(lambda: len(b.inbox) == 2)
             assert [r.get("body", b"") for r in b.inbox.values()] == [body] * 2
             await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_resume_brings_what_was_missed_and_no_more(node):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+def test_resume_delivers_exactly_the_missed_messages(node):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         await b.connect(node.address)
         for i in range(10):
             await a.send(b.account, b"%d" % i)
         await b.wait_inbox(10)
-        await b.vanish()
+        await b.abort()
         for i in range(10, 300):
             await a.send(b.account, b"%d" % i)
         welcome = await b.connect(node.address)
         assert welcome["resumed"] and welcome["n"] == 300
         await b.until(lambda: b.caught_up == 300)
         assert b.bodies() == [b"%d" % i for i in range(300)]
-        assert b.twice == 0
+        assert b.duplicates == 0
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_device_without_a_cursor_begins_where_it_acknowledged(node):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+def test_device_without_a_cursor_starts_at_its_last_acknowledgment(node):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         await b.connect(node.address)
         for i in range(5):
             await a.send(b.account, b"%d" % i)
         await b.wait_inbox(5)
-        await b.close()  # reports its cursor on the way out
+        await b.close()  # the server stores the cursor when the session ends
         again = Device(b.account, b.number, b.token)
         end = time.monotonic() + WAIT_S
         while True:
@@ -172,71 +173,71 @@ def test_a_device_without_a_cursor_begins_where_it_acknowledged(node):
         assert sorted(again.inbox) == [6]
         await a.close()
         await again.close()
-    run(talk())
+    run(scenario())
 
 
 def test_a_repeated_send_is_acked_again_and_delivered_once(node):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         await b.connect(node.address)
         sent = a.compose(b.account, b"once")
-        first = await a.repeat(sent)
-        again = await a.repeat(sent)
+        first = await a.submit(sent)
+        again = await a.submit(sent)
         assert again["dup"] is True and not first.get("dup")
         for field in ("seq", "lamport", "stamp", "shard", "offset", "time"):
             assert again[field] == first[field]
         await a.send(b.account, b"marker")
         await b.wait_inbox(2)
         assert b.bodies() == [b"once", b"marker"]
-        with pytest.raises(Refused) as e:
-            await a.repeat({**sent, "mid": os.urandom(16)})
+        with pytest.raises(RequestError) as e:
+            await a.submit({**sent, "mid": os.urandom(16)})
         assert e.value.name == "seq-conflict"
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_send_may_not_overtake_the_one_it_names(node):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+def test_send_is_rejected_until_its_predecessor_arrives(node):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         first = a.compose(b.account, b"1")
         second = a.compose(b.account, b"2")
-        with pytest.raises(Refused) as e:
-            await a.repeat(second)
+        with pytest.raises(RequestError) as e:
+            await a.submit(second)
         assert e.value.name == "gap"
-        await a.repeat(first)
-        await a.repeat(second)
+        await a.submit(first)
+        await a.submit(second)
         await b.connect(node.address)
         await b.wait_inbox(2)
         assert b.bodies() == [b"1", b"2"]
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_void_takes_its_number_and_no_place(node):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+def test_void_send_uses_a_sequence_number_but_is_not_delivered(node):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         void = a.compose(b.account, None, cls=0)
         del void["body"]
-        await a.repeat(void)
+        await a.submit(void)
         late = {**void, "class": 1, "body": b"late"}
-        assert (await a.repeat(late))["dup"] is True
+        assert (await a.submit(late))["dup"] is True
         await a.send(b.account, b"next")
         await b.connect(node.address)
         await b.wait_inbox(1)
         assert b.bodies() == [b"next"]
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_other_devices_get_the_own_copy(node):
-    async def talk():
-        (a1, a2), (b,) = people(node, 1, devices=2)[0], people(node, 1)[0]
+def test_other_devices_of_the_sender_get_a_copy(node):
+    async def scenario():
+        (a1, a2), (b,) = new_accounts(node, 1, devices=2)[0], new_accounts(node, 1)[0]
         await a1.connect(node.address)
         await a2.connect(node.address)
         own = [{"device": a2.number, "kind": 2, "bytes": b"own"}]
@@ -248,96 +249,96 @@ def test_other_devices_get_the_own_copy(node):
         assert copy["from"] == a1.account and copy["key"] == own[0]
         await a1.close()
         await a2.close()
-    run(talk())
+    run(scenario())
 
 
-def test_the_newest_socket_of_a_device_wins(node):
-    async def talk():
-        (a,), = people(node, 1)
+def test_new_connection_of_a_device_closes_the_old_one(node):
+    async def scenario():
+        (a,), = new_accounts(node, 1)
         await a.connect(node.address)
         other = Device(a.account, a.number, a.token)
         await other.connect(node.address)
         await a.until(lambda: a.closed)
         assert a.closed.code == 4409
-        await other.ask("ping")
+        await other.request("ping")
         await other.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_removed_device_is_shown_the_door(node):
-    async def talk():
-        (a, _), = people(node, 1, devices=2)
+def test_removed_device_is_disconnected_and_rejected(node):
+    async def scenario():
+        (a, _), = new_accounts(node, 1, devices=2)
         await a.connect(node.address)
         node.admin("device-remove", account=f"{a.account:016x}",
                    device=a.number)
-        # Its next send asks the shard, at the latest after the time for which
-        # an answer is good.
-        async def shown():
+        # The gateway caches a device's validity. It notices the removal during a send, at the
+        # latest when the cache entry expires.
+        async def is_disconnected():
             try:
                 await a.send(a.account, b"x", cls=1)
                 await a.send(a.account ^ 1, b"x")
-            except (Refused, Closed):
+            except (RequestError, Closed):
                 pass
             return a.closed
-        assert (await soon(shown, "the door")).code == 4403
+        assert (await until_async(is_disconnected, "the disconnect")).code == 4403
         again = Device(a.account, a.number, a.token)
         with pytest.raises(Closed) as e:
             await again.connect(node.address)
         assert e.value.code == 4403
         assert e.value.error["problem"]["type"] == "/problems/device-removed"
         assert call(node, "GET", "/v1/account", a.token)[0] == 403
-        await a.vanish()
-    run(talk())
+        await a.abort()
+    run(scenario())
 
 
-def test_pages_forward_and_backward(node):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+def test_sync_pages_forward_and_backward(node):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         for i in range(25):
             await a.send(b.account, b"%d" % i)
         await b.connect(node.address, wire.JSON)
         got, cursor = [], 0
         while True:
-            page = await b.ask("sync", cursor=cursor, limit=10)
+            page = await b.request("sync", cursor=cursor, limit=10)
             got += [item["body"] for item in page["items"]]
             if page["complete"]:
                 break
             cursor = page["next"] - 1
         assert got == [b"%d" % i for i in range(25)]
-        page = await b.ask("sync", before=26, limit=10)
+        page = await b.request("sync", before=26, limit=10)
         assert [i["n"] for i in page["items"]] == list(range(25, 15, -1))
-        page = await b.ask("sync", before=page["next"], limit=500)
+        page = await b.request("sync", before=page["next"], limit=500)
         assert [i["n"] for i in page["items"]] == list(range(15, 0, -1))
         assert page["complete"]
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_the_window_holds_records_back(node):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+def test_flow_control_window_limits_unacknowledged_records(node):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         for i in range(30):
             await a.send(b.account, b"%d" % i)
         await b.connect(node.address, window=10, recv=False)
         await b.until(lambda: len(b.inbox) >= 10)
-        await b.ask("ping")
-        await b.ask("ping")
+        await b.request("ping")
+        await b.request("ping")
         assert len(b.inbox) == 10
         b.auto_recv = True
         await b.stream.put("recv", cursor=b.cursor)
         await b.wait_inbox(30)
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-# ---- without a socket --------------------------------------------------------------
+# ---- REST --------------------------------------------------------------------------------
 
-def test_rest_sends_and_reads(node):
-    (a,), (b,) = people(node, 2)
+def test_send_sync_and_ack_over_rest(node):
+    (a,), (b,) = new_accounts(node, 2)
     to = f"{b.account:016x}"
     send = {"seq": 1, "after": 0, "mid": wire.b64(os.urandom(16)), "seen": 0,
             "class": 1, "body": wire.b64(b"by post")}
@@ -359,11 +360,11 @@ def test_rest_sends_and_reads(node):
 
 
 def test_a_retry_may_change_transport(node):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         sent = a.compose(b.account, b"either way")
-        ack = await a.repeat(sent)
+        ack = await a.submit(sent)
         body = {**sent, "mid": wire.b64(sent["mid"]),
                 "body": wire.b64(sent["body"])}
         to = f"{body.pop('to'):016x}"
@@ -371,15 +372,15 @@ def test_a_retry_may_change_transport(node):
             None, lambda: call(node, "PUT", f"/v1/messages/{to}", a.token, body))
         assert status == 200 and again["dup"] and again["offset"] == ack["offset"]
         await a.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_long_poll_waits_for_company(node):
-    async def talk():
-        (a,), (b,) = people(node, 2)
+def test_long_poll_returns_when_a_message_arrives(node):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         loop = asyncio.get_running_loop()
-        begun = time.monotonic()
+        started = time.monotonic()
         poll = loop.run_in_executor(None, lambda: call(
             node, "GET", "/v1/sync?cursor=0&wait=20", b.token))
         done, _ = await asyncio.wait([poll], timeout=1)
@@ -387,20 +388,20 @@ def test_a_long_poll_waits_for_company(node):
         await a.send(b.account, b"at last")
         status, page = await poll
         assert status == 200 and len(page["items"]) == 1
-        assert time.monotonic() - begun < 10 * SLOW
+        assert time.monotonic() - started < 10 * SLOW
         await a.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_long_poll_ends_empty(node):
-    (b,), = people(node, 1)
-    begun = time.monotonic()
+def test_long_poll_times_out_with_an_empty_page(node):
+    (b,), = new_accounts(node, 1)
+    started = time.monotonic()
     status, page = call(node, "GET", "/v1/sync?cursor=0&wait=1", b.token)
     assert status == 200 and page["items"] == [] and page["complete"]
-    assert 0.9 < time.monotonic() - begun < 10 * SLOW
+    assert 0.9 < time.monotonic() - started < 10 * SLOW
 
 
-# ---- what operators see -----------------------------------------------------------
+# ---- Operations --------------------------------------------------------------------------
 
 def test_health_and_metrics(node):
     assert call(node, "GET", "/livez") == (200, b"live\n")
@@ -412,14 +413,14 @@ def test_health_and_metrics(node):
                         Accept="application/openmetrics-text; version=1.0.0")
     assert status == 200 and text.endswith(b"# EOF\n")
     assert b"# TYPE quipu_sends counter" in text
-    for field in "X-Forwarded-For", "Forwarded":    # a proxy asks for somebody
+    for field in "X-Forwarded-For", "Forwarded":    # a request that a proxy forwarded
         assert call(node, "GET", "/metrics", **{field: "for=10.1.1.1"})[0] == 403
 
 
-def test_the_public_keys_verify_a_token(node):
+def test_jwks_key_verifies_an_access_token(node):
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-    (a,), = people(node, 1)
+    (a,), = new_accounts(node, 1)
     status, jwks = call(node, "GET", "/.well-known/jwks.json")
     assert status == 200 and len(jwks["keys"]) == 1
     key = jwks["keys"][0]
@@ -433,11 +434,11 @@ def test_the_public_keys_verify_a_token(node):
         wire.unb64(signature), signed.encode())
 
 
-def test_everything_survives_kill_and_stop(fresh_node):
+def test_messages_survive_kill_and_graceful_stop(fresh_node):
     node = fresh_node
 
-    async def talk():
-        (a,), (b,) = people(node, 2)
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         bodies = []
         for end in (node.kill, node.stop, node.kill):
             await a.connect(node.address)
@@ -445,21 +446,21 @@ def test_everything_survives_kill_and_stop(fresh_node):
                 body = os.urandom(100)
                 await a.send(b.account, body)
                 bodies.append(body)
-            await a.vanish()
+            await a.abort()
             end()
             node.start()
         await b.connect(node.address)
         await b.wait_inbox(len(bodies))
         assert b.bodies() == bodies
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_drain_says_goodbye_and_ends(folder):
-    node = Node(folder / "data").start()
+def test_drain_sends_goodbye_and_exits(work_dir):
+    node = Node(work_dir / "data").start()
 
-    async def talk():
-        (a,), = people(node, 1)
+    async def scenario():
+        (a,), = new_accounts(node, 1)
         await a.connect(node.address)
         node.admin("drain")
         await a.until(lambda: a.closed)
@@ -467,18 +468,18 @@ def test_a_drain_says_goodbye_and_ends(folder):
         assert a.closed.code == 1012
         await a.close()
     try:
-        run(talk())
+        run(scenario())
         assert node.process.end() == 0
         assert "event=stopped" in node.process.log
     finally:
         node.kill()
 
 
-def test_asked_twice_it_stops_at_once(fresh_node):
+def test_second_sigterm_stops_at_once_without_losing_acked_messages(fresh_node):
     node = fresh_node
 
-    async def talk():
-        (a,), (b,) = people(node, 2)
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
         await a.connect(node.address)
         acked = []
 
@@ -488,10 +489,10 @@ def test_asked_twice_it_stops_at_once(fresh_node):
                     body = os.urandom(30000)
                     await a.send(b.account, body)
                     acked.append(body)
-            except (Closed, Refused):
+            except (Closed, RequestError):
                 pass
         task = asyncio.ensure_future(flood())
-        await soon(lambda: len(acked) >= 20, "some acks")
+        await until_async(lambda: len(acked) >= 20, "some acks")
         process = node.process
         process.process.terminate()
         process.wait_line("event=stopping")
@@ -504,27 +505,27 @@ def test_asked_twice_it_stops_at_once(fresh_node):
         await b.wait_inbox(len(acked))
         assert b.bodies()[:len(acked)] == acked
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_stream_that_says_nothing_is_closed(folder):
-    node = Node(folder / "data", ["gateway.hello_timeout_ms=200"]).start()
+def test_stream_without_hello_times_out(work_dir):
+    node = Node(work_dir / "data", ["gateway.hello_timeout_ms=200"]).start()
 
-    async def talk():
+    async def scenario():
         stream = await Stream.open(node.address)
-        ended = await stream.ended()
-        assert ended.code == 4408
+        closed = await stream.wait_closed()
+        assert closed.code == 4408
     try:
-        run(talk())
+        run(scenario())
     finally:
         node.kill()
 
 
-def test_a_token_of_another_epoch_is_refused(node):
-    async def talk():
-        (a,), = people(node, 1)
+def test_token_of_another_device_epoch_is_rejected(node):
+    async def scenario():
+        (a,), = new_accounts(node, 1)
         other = device_of(node, f"{a.account:016x}", a.number, epoch=7)
         with pytest.raises(Closed) as e:
             await other.connect(node.address)
         assert e.value.code == 4401
-    run(talk())
+    run(scenario())

@@ -1,5 +1,6 @@
-"""TLS for clients: REST and streams over it, and what they cost.  A stream leaves the
-HTTP parser and its socket pair: one descriptor is left of it."""
+"""Tests REST and WebSocket over TLS, including TLS shutdown and descriptor leaks. HTTP requests
+reach the parser through a socket pair. After an upgrade the pair is closed, so a WebSocket uses
+only one descriptor."""
 
 import asyncio
 import json
@@ -14,9 +15,9 @@ import textwrap
 import pytest
 
 from lib import certs, wire
-from lib.checked import WAIT_S
-from lib.device import Closed, Stream, people
-from lib.server import Node, drop_folder, new_folder, until
+from lib.testenv import WAIT_S
+from lib.device import Closed, Stream, new_accounts
+from lib.server import Node, remove_dir, make_temp_dir, until
 
 BODY_MAX = 60 << 10
 
@@ -26,43 +27,43 @@ def run(coroutine):
 
 
 @pytest.fixture(scope="module")
-def secure():
-    """A node with a certificate, and what its clients need."""
-    path = new_folder()
+def tls_node():
+    """A node with TLS. `ca` and `context` are for clients; `idle` is its idle socket count."""
+    path = make_temp_dir()
     certs.ca(path)
     certs.leaf(path, "web", "localhost", addresses=["127.0.0.1"])
-    made = Node(path / "data", [f"gateway.tls_cert={path}/web.crt",
+    node = Node(path / "data", [f"gateway.tls_cert={path}/web.crt",
                                 f"gateway.tls_key={path}/web.key"]).start()
-    made.ca = path / "ca.crt"
-    made.context = ssl.create_default_context(cafile=str(made.ca))
-    made.admin("status")    # on a connection that stays
-    made.idle = descriptors(made)
-    yield made
+    node.ca = path / "ca.crt"
+    node.context = ssl.create_default_context(cafile=str(node.ca))
+    node.admin("status")    # opens the persistent admin connection before counting
+    node.idle = socket_count(node)
+    yield node
     try:
-        made.finish()
+        node.finish()
     finally:
-        drop_folder(path)
+        remove_dir(path)
 
 
-def options(node):
+def tls_options(node):
     return {"scheme": "wss", "ssl": node.context}
 
 
-def descriptors(node):
-    """Sockets; files of the log come and go."""
-    folder = f"/proc/{node.process.process.pid}/fd"
+def socket_count(node):
+    """Counts the node's open sockets. Files are ignored because their number varies."""
+    fd_dir = f"/proc/{node.process.process.pid}/fd"
     n = 0
-    for name in os.listdir(folder):
+    for name in os.listdir(fd_dir):
         try:
-            n += os.readlink(f"{folder}/{name}").startswith("socket:")
+            n += os.readlink(f"{fd_dir}/{name}").startswith("socket:")
         except FileNotFoundError:
             pass
     return n
 
 
-def quiet(node):
-    """How many when nobody is connected: clients of the test before have gone."""
-    until(lambda: descriptors(node) == node.idle, "the last test's sockets closed")
+def wait_idle(node):
+    """Waits until the previous test's connections are closed, and returns the socket count."""
+    until(lambda: socket_count(node) == node.idle, "the last test's sockets closed")
     return node.idle
 
 
@@ -73,7 +74,7 @@ UPGRADE = (b"GET /v1/stream HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\
 
 
 def frame(op, payload, final=True):
-    """A client's frame, its mask being zeros."""
+    """Builds a client WebSocket frame with an all-zero mask."""
     n = len(payload)
     size = (bytes([0x80 | n]) if n < 126 else
             b"\xfe" + n.to_bytes(2, "big") if n < 65536 else
@@ -87,191 +88,191 @@ def connect(node):
                                     suppress_ragged_eofs=False)
 
 
-def read_until(s, mark, got=b""):
-    while mark not in got:
+def read_until(s, marker, received=b""):
+    while marker not in received:
         part = s.recv(65536)
-        assert part, got
-        got += part
-    return got
+        assert part, received
+        received += part
+    return received
 
 
 # ---- REST ---------------------------------------------------------------------------
 
-def test_rest_by_curl(secure):
-    (a,), (b,) = people(secure, 2)
+def test_rest_over_tls_with_curl(tls_node):
+    (a,), (b,) = new_accounts(tls_node, 2)
     body = os.urandom(BODY_MAX)
     send = {"seq": 1, "after": 0, "mid": wire.b64(os.urandom(16)), "seen": 0,
             "class": 1, "body": wire.b64(body)}
 
     def curl(path, *args, data=None):
-        done = subprocess.run(
-            ["curl", "--silent", "--show-error", "--fail", "--cacert", secure.ca,
+        result = subprocess.run(
+            ["curl", "--silent", "--show-error", "--fail", "--cacert", tls_node.ca,
              "--max-time", str(WAIT_S), "--tlsv1.3", *args,
              *(["--data-binary", "@-"] if data else []),
-             f"https://localhost:{secure.port}{path}"],
+             f"https://localhost:{tls_node.port}{path}"],
             input=data, capture_output=True, timeout=2 * WAIT_S)
-        assert done.returncode == 0, done.stderr
-        return done.stdout
+        assert result.returncode == 0, result.stderr
+        return result.stdout
 
     def bearer(device):
         return "--header", f"Authorization: Bearer {device.token}"
 
-    answer = curl(f"/v1/messages/{b.account:016x}", "--request", "PUT",
-                  *bearer(a), "--header", "Content-Type: application/json",
-                  "--header", "Expect:", data=json.dumps(send).encode())
-    assert json.loads(answer)["offset"] >= 0
+    response = curl(f"/v1/messages/{b.account:016x}", "--request", "PUT",
+                    *bearer(a), "--header", "Content-Type: application/json",
+                    "--header", "Expect:", data=json.dumps(send).encode())
+    assert json.loads(response)["offset"] >= 0
     page = json.loads(curl("/v1/sync?cursor=0", *bearer(b)))
     assert [wire.unb64(r["body"]) for r in page["items"]] == [body]
     # Two requests over one connection.
-    each = curl("/livez")
-    assert each and curl("/livez", "--write-out", "%{num_connects}\n",
-                         f"https://localhost:{secure.port}/livez") == (
-        each + b"1\n" + each + b"0\n")
+    body_once = curl("/livez")
+    assert body_once and curl("/livez", "--write-out", "%{num_connects}\n",
+                              f"https://localhost:{tls_node.port}/livez") == (
+             body_once + b"1\n" + body_once + b"0\n")
 
 
-def test_older_tls_is_refused(secure):
+def test_tls_1_2_is_rejected(tls_node):
     old = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    old.load_verify_locations(secure.ca)
+    old.load_verify_locations(tls_node.ca)
     old.maximum_version = ssl.TLSVersion.TLSv1_2
-    with socket.create_connection((secure.host, secure.port), WAIT_S) as plain:
+    with socket.create_connection((tls_node.host, tls_node.port), WAIT_S) as plain:
         with pytest.raises(ssl.SSLError, match="(?i)protocol.version|alert"):
             old.wrap_socket(plain, server_hostname="localhost")
 
 
-def test_bad_heads_are_refused_with_a_problem(secure):
-    before = quiet(secure)
-    for status, head in (
+def test_malformed_headers_get_a_problem_response(tls_node):
+    before = wait_idle(tls_node)
+    for status, header in (
             (400, b"GET /livez HTTP/1.1\r\nHost: a\r\nContent-Length: +3\r\n\r\n"),
             (400, b"GET /livez HTTP/1.1\nHost: a\n\n"),
             (431, b"GET /livez HTTP/1.1\r\nX: " + b"a" * 100000),
             (505, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")):
-        with connect(secure) as s:
-            s.sendall(head + b"GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n")
-            got = b""
+        with connect(tls_node) as s:
+            s.sendall(header + b"GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n")
+            received = b""
             while part := s.recv(65536):    # until close_notify
-                got += part
-        answer, _, body = got.partition(b"\r\n\r\n")
-        assert answer.startswith(b"HTTP/1.1 %d " % status), answer
-        assert b"application/problem+json" in answer
+                received += part
+        response, _, body = received.partition(b"\r\n\r\n")
+        assert response.startswith(b"HTTP/1.1 %d " % status), response
+        assert b"application/problem+json" in response
         assert json.loads(body)["status"] == status
-        assert b"content-length: %d\r\n" % len(body) in answer.lower() + b"\r\n"
-    until(lambda: descriptors(secure) == before, "closed")
+        assert b"content-length: %d\r\n" % len(body) in response.lower() + b"\r\n"
+    until(lambda: socket_count(tls_node) == before, "the sockets to close")
 
 
-# ---- streams -------------------------------------------------------------------------
+# ---- WebSocket ---------------------------------------------------------------------------
 
 @pytest.mark.parametrize("protocol", [wire.CBOR, wire.JSON])
-def test_large_messages_both_ways(secure, protocol):
-    async def talk():
-        (a,), (b,) = people(secure, 2)
+def test_large_messages_both_ways(tls_node, protocol):
+    async def scenario():
+        (a,), (b,) = new_accounts(tls_node, 2)
         for device in (a, b):
-            await device.connect(secure.address, protocol, **options(secure))
+            await device.connect(tls_node.address, protocol, **tls_options(tls_node))
         bodies = [os.urandom(n) for n in (1, 16384, BODY_MAX)] * 20
         for body in bodies:
             await a.send(b.account, body)
         await b.wait_inbox(len(bodies))
-        assert b.bodies() == bodies and b.twice == 0
+        assert b.bodies() == bodies and b.duplicates == 0
         for body in (b"x", bodies[2]):
             await b.send(a.account, body)
         await a.wait_inbox(2)
         assert a.bodies() == [b"x", bodies[2]]
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_slow_reader_gets_all(secure):
-    """Far more than its socket holds, read when everything has been sent."""
-    async def talk():
-        (a,), (b,) = people(secure, 2)
-        await b.connect(secure.address, **options(secure))
+def test_slow_reader_receives_every_message(tls_node):
+    """The recipient starts reading only after far more than a socket buffer has been sent."""
+    async def scenario():
+        (a,), (b,) = new_accounts(tls_node, 2)
+        await b.connect(tls_node.address, **tls_options(tls_node))
         b.stream.socket.transport.pause_reading()
-        await a.connect(secure.address, **options(secure))
+        await a.connect(tls_node.address, **tls_options(tls_node))
         bodies = [os.urandom(BODY_MAX) for _ in range(160)]
         for body in bodies:
             await a.send(b.account, body)
         b.stream.socket.transport.resume_reading()
         await b.wait_inbox(len(bodies))
-        assert b.bodies() == bodies and b.twice == 0
+        assert b.bodies() == bodies and b.duplicates == 0
         await a.close()
         await b.close()
-    run(talk())
+    run(scenario())
 
 
-def test_a_stream_costs_one_descriptor(secure):
+def test_a_stream_costs_one_descriptor(tls_node):
     async def count():
-        devices = [d for (d,) in people(secure, 20)]
-        before = quiet(secure)
+        devices = [d for (d,) in new_accounts(tls_node, 20)]
+        before = wait_idle(tls_node)
         for device in devices:
-            await device.connect(secure.address, **options(secure))
-        assert descriptors(secure) - before == len(devices)
+            await device.connect(tls_node.address, **tls_options(tls_node))
+        assert socket_count(tls_node) - before == len(devices)
         for device in devices[1:]:
             await device.send(devices[0].account, b"still here")
         await devices[0].wait_inbox(len(devices) - 1)
-        assert descriptors(secure) - before == len(devices)
+        assert socket_count(tls_node) - before == len(devices)
         for device in devices:
             await device.close()
-        until(lambda: descriptors(secure) == before, "all closed")
+        until(lambda: socket_count(tls_node) == before, "all sockets to close")
     run(count())
 
 
-def frames(got):
-    """(op, payload) of the server's whole frames in `got`."""
+def frames(received):
+    """Yields (opcode, payload) of each complete server frame in `received`."""
     at = 0
-    while len(got) - at >= 2:
-        n, start = got[at + 1], at + 2
+    while len(received) - at >= 2:
+        n, start = received[at + 1], at + 2
         if n >= 126:
             start += 2 if n == 126 else 8
-            n = int.from_bytes(got[at + 2:start], "big")
-        if len(got) < start + n:
+            n = int.from_bytes(received[at + 2:start], "big")
+        if len(received) < start + n:
             break
-        yield got[at] & 15, got[start:start + n]
+        yield received[at] & 15, received[start:start + n]
         at = start + n
 
 
-def test_frames_behind_the_request(secure):
-    """One write holds the upgrade, a hello in pieces and many pings."""
-    (a,), = people(secure, 1)
+def test_frames_sent_together_with_the_upgrade_request_are_processed(tls_node):
+    """A single write contains the upgrade request, a fragmented hello and many pings."""
+    (a,), = new_accounts(tls_node, 1)
     hello = wire.encode("hello", {"id": 1, "token": a.token, "agent": "t",
                                   "window": 16}, wire.JSON).encode()
     pings = [b"first", b"second", *[b"%05d" % i for i in range(9000)]]
-    with connect(secure) as s:
+    with connect(tls_node) as s:
         s.sendall(UPGRADE + frame(9, b"first") + frame(1, hello[:9], False) +
                   frame(9, b"second") + frame(0, hello[9:]) +
                   b"".join(frame(9, ping) for ping in pings[2:]))
-        got = read_until(s, b"\r\n\r\n")
-        head, _, got = got.partition(b"\r\n\r\n")
-        assert head.startswith(b"HTTP/1.1 101 ")
+        received = read_until(s, b"\r\n\r\n")
+        header, _, received = received.partition(b"\r\n\r\n")
+        assert header.startswith(b"HTTP/1.1 101 ")
         while True:
-            answers = list(frames(got))
-            texts = [wire.decode(p.decode())[0] for op, p in answers if op == 1]
-            pongs = [p for op, p in answers if op == 10]
+            replies = list(frames(received))
+            texts = [wire.decode(p.decode())[0] for op, p in replies if op == 1]
+            pongs = [p for op, p in replies if op == 10]
             if len(pongs) == len(pings) and len(texts) == 2:
                 break
             part = s.recv(65536)
-            assert part, answers[-5:]
-            got += part
+            assert part, replies[-5:]
+            received += part
         assert pongs == pings and texts == ["welcome", "caught_up"]
 
 
-def test_close_frames_and_close_notify(secure):
-    before = quiet(secure)
-    with connect(secure) as s:
+def test_close_frames_and_close_notify(tls_node):
+    before = wait_idle(tls_node)
+    with connect(tls_node) as s:
         s.sendall(UPGRADE)
         read_until(s, b"\r\n\r\n")
         s.sendall(frame(8, b"\x03\xe8"))
         assert read_until(s, b"\x88\x02\x03\xe8")
-        assert s.recv(10) == b""    # a close_notify: else SSLEOFError
-    until(lambda: descriptors(secure) == before, "closed")
+        assert s.recv(10) == b""    # without close_notify, this raises SSLEOFError
+    until(lambda: socket_count(tls_node) == before, "the socket to close")
 
 
-class Half:
-    """A client that can end its direction of TLS and go on reading."""
+class HalfClosingClient:
+    """A TLS client that can send close_notify and keep reading."""
 
     def __init__(self, node):
         self.plain = socket.create_connection((node.host, node.port), WAIT_S)
-        self.out, self.come = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self.tls = node.context.wrap_bio(self.come, self.out,
+        self.outgoing, self.incoming = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self.tls = node.context.wrap_bio(self.incoming, self.outgoing,
                                          server_hostname="localhost")
         self._until_done(self.tls.do_handshake)
 
@@ -280,24 +281,24 @@ class Half:
             try:
                 return call()
             except ssl.SSLWantReadError:
-                self.plain.sendall(self.out.read())
+                self.plain.sendall(self.outgoing.read())
                 part = self.plain.recv(65536)
                 assert part
-                self.come.write(part)
+                self.incoming.write(part)
 
-    def talk(self, data, mark):
+    def exchange(self, data, marker):
         self.tls.write(data)
-        got = b""
-        while mark not in got:
-            got += self._until_done(lambda: self.tls.read(65536))
-        return got
+        received = b""
+        while marker not in received:
+            received += self._until_done(lambda: self.tls.read(65536))
+        return received
 
-    def last(self, data):
-        """data and close_notify in one packet; the sealed bytes that come back."""
+    def send_and_close(self, data):
+        """Sends `data` and close_notify in one packet. Returns the encrypted response."""
         self.tls.write(data)
         with pytest.raises(ssl.SSLWantReadError):
             self.tls.unwrap()
-        self.plain.sendall(self.out.read())
+        self.plain.sendall(self.outgoing.read())
         raw = b""
         while part := self.plain.recv(65536):
             raw += part
@@ -305,8 +306,8 @@ class Half:
         return raw
 
 
-def lengths(raw):
-    """What the records in `raw` hold: without heads, types and tags."""
+def record_lengths(raw):
+    """Returns the plaintext length of each TLS 1.3 record in `raw`."""
     found = []
     while raw:
         n = int.from_bytes(raw[3:5], "big")
@@ -315,35 +316,35 @@ def lengths(raw):
     return found
 
 
-def test_their_close_frame_and_end_at_once(secure):
-    """A client that is gone as far as TLS goes still gets our close frame."""
-    half = Half(secure)
-    half.talk(UPGRADE, b"\r\n\r\n")
-    assert lengths(half.last(frame(8, b"\x03\xe8"))) == [4, 2]
+def test_close_frame_is_echoed_after_the_client_sent_close_notify(tls_node):
+    """The server must send a 4-byte close frame and then the 2-byte close_notify alert."""
+    client = HalfClosingClient(tls_node)
+    client.exchange(UPGRADE, b"\r\n\r\n")
+    assert record_lengths(client.send_and_close(frame(8, b"\x03\xe8"))) == [4, 2]
 
 
-def test_a_request_and_end_at_once(secure):
+def test_request_is_served_after_the_client_sent_close_notify(tls_node):
     request = b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"
-    answer = len(Half(secure).talk(request, b"\r\n\r\n"))
-    sizes = lengths(Half(secure).last(request))
-    # The answer, longer by the header that it is the last, and close_notify.
-    assert sizes[-1] == 2 and sum(sizes[:-1]) >= answer
+    response = len(HalfClosingClient(tls_node).exchange(request, b"\r\n\r\n"))
+    sizes = record_lengths(HalfClosingClient(tls_node).send_and_close(request))
+    # The response, which now also has "Connection: close", is followed by close_notify.
+    assert sizes[-1] == 2 and sum(sizes[:-1]) >= response
 
 
-def test_a_framing_error_is_told(secure):
-    with connect(secure) as s:
+def test_framing_error_gets_a_close_frame(tls_node):
+    with connect(tls_node) as s:
         s.sendall(UPGRADE)
         read_until(s, b"\r\n\r\n")
         s.sendall(b"\x82\x01x")     # no mask
-        got = read_until(s, b"\x03\xea")
-        assert b"\x88" in got
+        received = read_until(s, b"\x03\xea")
+        assert b"\x88" in received
         while s.recv(100):
             pass
 
 
-def test_noise_behind_the_upgrade_ends_it(secure):
-    before = quiet(secure)
-    s = connect(secure)
+def test_invalid_tls_record_closes_the_stream(tls_node):
+    before = wait_idle(tls_node)
+    s = connect(tls_node)
     s.sendall(UPGRADE)
     read_until(s, b"\r\n\r\n")
     with socket.socket(fileno=s.detach()) as plain:
@@ -354,15 +355,15 @@ def test_noise_behind_the_upgrade_ends_it(secure):
                 pass
         except ConnectionResetError:
             pass
-    until(lambda: descriptors(secure) == before, "closed")
+    until(lambda: socket_count(tls_node) == before, "the socket to close")
 
 
-# ---- bad days --------------------------------------------------------------------------
+# ---- Failures and shutdown ---------------------------------------------------------------
 
-def test_no_hello_in_time(secure):
+def test_stream_without_hello_times_out(tls_node):
     async def wait():
-        stream = await Stream.open(secure.address, **options(secure))
-        closed = await stream.ended()
+        stream = await Stream.open(tls_node.address, **tls_options(tls_node))
+        closed = await stream.wait_closed()
         assert closed.code == 4408
     run(wait())
 
@@ -386,48 +387,48 @@ CLIENT = """
 """
 
 
-def test_kill_9_of_a_client_in_mid_send(secure):
-    (a,), (b,) = people(secure, 2)
-    before = quiet(secure)
+def test_socket_is_released_when_a_sending_client_is_killed(tls_node):
+    (a,), (b,) = new_accounts(tls_node, 2)
+    before = wait_idle(tls_node)
     client = subprocess.Popen(
         [sys.executable, "-c", textwrap.dedent(CLIENT), os.path.dirname(__file__),
-         f"localhost:{secure.port}", str(secure.ca), str(a.account), a.token,
+         f"localhost:{tls_node.port}", str(tls_node.ca), str(a.account), a.token,
          str(b.account)], stdout=subprocess.PIPE)
     try:
         assert client.stdout.readline() == b"up\n"
 
         async def receive():
-            await b.connect(secure.address, **options(secure))
+            await b.connect(tls_node.address, **tls_options(tls_node))
             await b.wait_inbox(20)
             client.send_signal(signal.SIGKILL)
             await asyncio.to_thread(client.wait, WAIT_S)
             assert sorted(b.inbox) == list(range(1, len(b.inbox) + 1))
-            assert b.twice == 0
+            assert b.duplicates == 0
             await b.close()
         run(receive())
     finally:
         client.kill()
         client.wait(WAIT_S)
         client.stdout.close()
-    until(lambda: descriptors(secure) == before, "the dead client's socket closed")
-    assert secure.admin("status")["ready"]
+    until(lambda: socket_count(tls_node) == before, "the client's socket to close")
+    assert tls_node.admin("status")["ready"]
 
 
-def test_a_stop_says_goodbye(folder):
-    certs.ca(folder)
-    certs.leaf(folder, "web", "localhost", addresses=["127.0.0.1"])
-    node = Node(folder / "data", [f"gateway.tls_cert={folder}/web.crt",
-                                  f"gateway.tls_key={folder}/web.key"]).start()
-    context = ssl.create_default_context(cafile=str(folder / "ca.crt"))
+def test_graceful_stop_sends_goodbye(work_dir):
+    certs.ca(work_dir)
+    certs.leaf(work_dir, "web", "localhost", addresses=["127.0.0.1"])
+    node = Node(work_dir / "data", [f"gateway.tls_cert={work_dir}/web.crt",
+                                    f"gateway.tls_key={work_dir}/web.key"]).start()
+    context = ssl.create_default_context(cafile=str(work_dir / "ca.crt"))
 
-    async def talk():
-        (a,), = people(node, 1)
+    async def scenario():
+        (a,), = new_accounts(node, 1)
         await a.connect(node.address, scheme="wss", ssl=context)
         stop = asyncio.to_thread(node.stop)
         await asyncio.gather(stop, a.until(lambda: a.closed))
         assert a.goodbye and isinstance(a.closed, Closed)
         assert a.closed.code == 1012
     try:
-        run(talk())
+        run(scenario())
     finally:
         node.finish()

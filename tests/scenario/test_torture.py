@@ -1,5 +1,5 @@
-"""The checker of tests/torture sees what it is there for, and a short torture of real
-nodes holds.  The long one is `make torture`."""
+"""Tests the message checker (tests/torture/checker.py) on hand-written histories, and runs a
+short torture test on real nodes. `make torture` runs the long one."""
 
 import json
 import subprocess
@@ -8,7 +8,7 @@ import zlib
 
 import pytest
 
-from lib.checked import BUILD, CHECKED, ROOT
+from lib.testenv import BUILD, SANITIZED, ROOT
 
 sys.path.insert(0, str(ROOT / "tests" / "torture"))
 
@@ -16,18 +16,18 @@ import checker  # noqa: E402
 from history import Event  # noqa: E402
 
 A, B = "000000000000000a", "000000000000000b"
-BODY = zlib.crc32(b"x")
+BODY_CRC = zlib.crc32(b"x")
 
 
-class Story:
-    """A sound history of A/1, who wrote to B/1 three times; tests break it."""
+class HistoryBuilder:
+    """A valid history in which device A/1 sent three messages to B/1. Tests add faults to it."""
 
     def __init__(self):
         self.events = []
         self.clock = 0
         self.welcome(f"{B}/1", cursor=0, n=0, resumed=False, reason="new")
         for seq in (1, 2, 3):
-            self.said(seq)
+            self.send_and_deliver(seq)
 
     def put(self, kind, *fields):
         self.clock += 1
@@ -37,21 +37,21 @@ class Story:
         self.put("welcome", dev, "gateway", resumed, reason, cursor, n, truncated, 1)
 
     def send(self, seq, dev=f"{A}/1", to=B):
-        self.put("send", dev, seq, seq - 1, f"m{seq}", to, 0, 1, BODY)
+        self.put("send", dev, seq, seq - 1, f"m{seq}", to, 0, 1, BODY_CRC)
 
     def ack(self, seq, dev=f"{A}/1", lamport=None, offset=None, n=None):
         self.put("ack", dev, seq, f"m{seq}", lamport or 100 + seq, lamport or 100 + seq,
                  1, seq if offset is None else offset, n, False)
 
-    def deliver(self, n, seq, dev=f"{B}/1", crc=BODY, lamport=None, flags=0):
+    def deliver(self, n, seq, dev=f"{B}/1", crc=BODY_CRC, lamport=None, flags=0):
         self.put("deliver", dev, n, A, 1, seq, f"m{seq}", lamport or 100 + seq,
                  lamport or 100 + seq, flags, 1, crc)
 
     def page(self, n):
         self.put("page", f"{B}/1", "gateway", n, A, 1, n, f"m{n}", 100 + n, 100 + n, 0, 1,
-                 BODY)
+                 BODY_CRC)
 
-    def said(self, seq):
+    def send_and_deliver(self, seq):
         self.send(seq)
         self.ack(seq)
         self.deliver(seq, seq)
@@ -62,155 +62,156 @@ class Story:
             getattr(e, k) != v for k, v in fields.items())]
         return self
 
-    def found(self):
-        return {k for k, n in checker.judge(self.events).counts.items() if n}
+    def violations(self):
+        return {k for k, n in checker.check_history(self.events).counts.items() if n}
 
 
-def test_a_sound_history_is_sound():
-    assert Story().found() == set()
+def test_valid_history_has_no_violations():
+    assert HistoryBuilder().violations() == set()
 
 
-def test_a_lost_message():
-    story = Story().without("deliver", n=3).without("recv", cursor=3)
-    assert story.found() == {"lost"}
+def test_detects_acked_message_that_is_never_delivered():
+    history = HistoryBuilder().without("deliver", n=3).without("recv", cursor=3)
+    assert history.violations() == {"lost"}
 
 
-def test_a_message_that_was_delivered_and_then_lost():
-    story = Story()
+def test_detects_delivered_message_missing_from_final_scan():
+    history = HistoryBuilder()
     for n in (1, 2):
-        story.page(n)
-    story.put("paged", f"{B}/1", "gateway", 1, 2)
-    counts = checker.judge(story.events, read=True).counts
+        history.page(n)
+    history.put("scanned", f"{B}/1", "gateway", 1, 2)
+    counts = checker.check_history(history.events, expect_scans=True).counts
     assert {k for k, n in counts.items() if n} == {"lost"}
-    story.page(1), story.page(2), story.page(3)
-    story.put("paged", f"{B}/1", "gateway", 1, 3)
-    assert not +checker.judge(story.events, read=True).counts
-    # Nobody can read it at all.
-    assert checker.judge(Story().events, read=True).counts["lost"] == 3
+    history.page(1), history.page(2), history.page(3)
+    history.put("scanned", f"{B}/1", "gateway", 1, 3)
+    assert not +checker.check_history(history.events, expect_scans=True).counts
+    # Without any final scan, all three messages count as lost.
+    assert checker.check_history(HistoryBuilder().events, expect_scans=True).counts["lost"] == 3
 
 
-def test_an_inbox_that_got_shorter():
-    story = Story()
-    story.welcome(f"{B}/1", None, 2)
-    assert story.found() == {"lost"}
+def test_detects_inbox_that_shrinks():
+    history = HistoryBuilder()
+    history.welcome(f"{B}/1", None, 2)
+    assert history.violations() == {"lost"}
 
 
-def test_a_device_that_is_ahead_of_the_server():
-    story = Story()
-    story.welcome(f"{B}/1", None, 3, resumed=False, reason="ahead")
-    assert story.found() == {"stuck"}
+def test_detects_device_ahead_of_server():
+    history = HistoryBuilder()
+    history.welcome(f"{B}/1", None, 3, resumed=False, reason="ahead")
+    assert history.violations() == {"stuck"}
 
 
-def test_a_lost_own_copy():
-    story = Story()
-    story.send(4)
-    story.ack(4, n=1)
-    story.deliver(4, 4)
-    assert story.found() == {"lost"}
-    story.deliver(1, 4, dev=f"{A}/2", flags=1)
-    assert story.found() == set()
+def test_detects_lost_sender_copy():
+    history = HistoryBuilder()
+    history.send(4)
+    history.ack(4, n=1)
+    history.deliver(4, 4)
+    assert history.violations() == {"lost"}
+    history.deliver(1, 4, dev=f"{A}/2", flags=1)
+    assert history.violations() == set()
 
 
-def test_a_doubled_message():
-    story = Story()
-    story.deliver(4, 3)
-    assert "doubled" in story.found()
+def test_detects_duplicated_message():
+    history = HistoryBuilder()
+    history.deliver(4, 3)
+    assert "duplicated" in history.violations()
 
 
-def test_a_reordered_message():
-    story = Story()
+def test_detects_reordered_messages():
+    history = HistoryBuilder()
     for seq in (4, 5):
-        story.send(seq)
-        story.ack(seq)
-    story.deliver(4, 5)
-    story.deliver(5, 4)
-    assert story.found() == {"reordered"}
+        history.send(seq)
+        history.ack(seq)
+    history.deliver(4, 5)
+    history.deliver(5, 4)
+    assert history.violations() == {"reordered"}
 
 
-def test_a_gap():
-    story = Story()
-    story.send(5)
-    story.ack(5)
-    story.deliver(5, 5)
-    assert story.found() == {"gap"}
-    # Told of it, it is none.
-    story.welcome(f"{B}/1", None, 5, truncated=5)
-    assert story.found() == set()
+def test_detects_gap_unless_truncation_is_reported():
+    history = HistoryBuilder()
+    history.send(5)
+    history.ack(5)
+    history.deliver(5, 5)
+    assert history.violations() == {"gap"}
+    # The gap is allowed once the server reports the truncation.
+    history.welcome(f"{B}/1", None, 5, truncated=5)
+    assert history.violations() == set()
 
 
-def test_a_gap_in_a_reading():
-    story = Story()
+def test_detects_gap_in_inbox_scan():
+    history = HistoryBuilder()
     for n in (1, 3):
-        story.page(n)
-    story.put("paged", f"{B}/1", "gateway", 1, 3)
-    assert story.found() == {"gap"}
+        history.page(n)
+    history.put("scanned", f"{B}/1", "gateway", 1, 3)
+    assert history.violations() == {"gap"}
 
 
 @pytest.mark.parametrize("change", [
     {"crc": 1}, {"lamport": 200}, {"seq": 2}])
-def test_another_content_under_a_number(change):
-    story = Story()
-    story.deliver(**({"n": 3, "seq": 3} | change))
-    assert "changed" in story.found()
+def test_detects_changed_record(change):
+    history = HistoryBuilder()
+    history.deliver(**({"n": 3, "seq": 3} | change))
+    assert "changed" in history.violations()
 
 
-def test_a_place_that_is_given_twice():
-    story = Story()
-    story.send(4)
-    story.ack(4, offset=3)
-    story.deliver(4, 4)
-    assert story.found() == {"changed"}
+def test_detects_log_offset_assigned_twice():
+    history = HistoryBuilder()
+    history.send(4)
+    history.ack(4, offset=3)
+    history.deliver(4, 4)
+    assert history.violations() == {"changed"}
 
 
-def test_a_message_that_nobody_sent():
-    assert "unasked" in Story().without("send", seq=3).without("ack", seq=3).found()
+def test_detects_message_that_was_never_sent():
+    history = HistoryBuilder().without("send", seq=3).without("ack", seq=3)
+    assert "unexpected" in history.violations()
 
 
-def test_a_refused_message_that_shows_up():
-    story = Story()
-    story.send(4)
-    story.put("refused", f"{A}/1", 4, "m4", "unknown-recipient")
-    assert story.found() == set()
-    story.deliver(4, 4)
-    assert story.found() == {"unasked"}
+def test_detects_delivery_of_rejected_message():
+    history = HistoryBuilder()
+    history.send(4)
+    history.put("rejected", f"{A}/1", 4, "m4", "unknown-recipient")
+    assert history.violations() == set()
+    history.deliver(4, 4)
+    assert history.violations() == {"unexpected"}
 
 
-def test_a_sound_message_that_is_refused():
-    story = Story()
-    story.send(4)
-    story.put("refused", f"{A}/1", 4, "m4", "settled")
-    assert story.found() == {"refused"}
+def test_detects_rejection_of_valid_message():
+    history = HistoryBuilder()
+    history.send(4)
+    history.put("rejected", f"{A}/1", 4, "m4", "settled")
+    assert history.violations() == {"rejected"}
 
 
-def test_an_ack_below_what_its_writer_had_seen():
-    story = Story()
-    story.send(4)
-    story.ack(4, lamport=103)   # it knows of 103, by the ack of its third
-    story.deliver(4, 4, lamport=103)
-    assert story.found() == {"causality"}
+def test_detects_lamport_timestamp_that_does_not_advance():
+    history = HistoryBuilder()
+    history.send(4)
+    history.ack(4, lamport=103)   # the ack of the third message already had 103
+    history.deliver(4, 4, lamport=103)
+    assert history.violations() == {"causality"}
 
 
 @pytest.mark.parametrize("kept", [[2, 1], [4]])
-def test_a_cursor_that_falls_or_is_ahead(kept):
-    story = Story()
+def test_detects_server_cursor_that_decreases_or_is_ahead(kept):
+    history = HistoryBuilder()
     for cursor in kept:
-        story.welcome(f"{B}/1", cursor, 3)
-    assert story.found() == {"cursor"}
+        history.welcome(f"{B}/1", cursor, 3)
+    assert history.violations() == {"cursor"}
 
 
-@pytest.mark.skipif(CHECKED, reason="sanitizers and a preloaded library do not mix")
-def test_a_minute_of_torture(tmp_path):
-    folder = tmp_path / "torture"
-    made = subprocess.run(
+@pytest.mark.skipif(SANITIZED, reason="sanitizers do not work with a preloaded library")
+def test_short_torture_run_has_no_violations(tmp_path):
+    work_dir = tmp_path / "torture"
+    result = subprocess.run(
         [ROOT / "tools/dev/torture", "--minutes", "0.6", "--rate", "120",
-         "--accounts", "12", "--folder", folder], capture_output=True, text=True,
+         "--accounts", "12", "--directory", work_dir], capture_output=True, text=True,
         timeout=600, env={"B": str(BUILD), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"})
-    if made.returncode == 77:
-        pytest.skip(made.stderr.strip() or made.stdout.strip())
-    assert made.returncode == 0, made.stdout[-6000:] + made.stderr[-2000:]
-    report = json.loads((folder / "report.json").read_text())
+    if result.returncode == 77:
+        pytest.skip(result.stderr.strip() or result.stdout.strip())
+    assert result.returncode == 0, result.stdout[-6000:] + result.stderr[-2000:]
+    report = json.loads((work_dir / "report.json").read_text())
     assert report["acked"] > 200 and report["faults"] >= 2, report
     linear = report["linear"]
     assert linear["operations"] > 40 and linear["keys"] >= 2, linear
     assert not linear["bad"] and not linear["undecided"], linear
-    assert report["files"]["final"] and report["wakes"]["rings"], report
+    assert report["media"]["completed"] and report["push"]["notifications"], report

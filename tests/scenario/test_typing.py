@@ -1,14 +1,14 @@
-"""Two people at their terminals see that the other one is here, and types."""
+"""Tests presence and typing indicators in `quipu chat`, with each client on a pseudo-terminal."""
 
 import os
 
 from lib.terminal import Terminal
-from test_quipu import People
+from test_quipu import Users
 
 
-def chat(two, name, other):
-    terminal = Terminal(two.args(name, "chat", other))
-    terminal.shows("[connected]")
+def chat(users, name, other):
+    terminal = Terminal(users.args(name, "chat", other))
+    terminal.expect("[connected]")
     return terminal
 
 
@@ -17,49 +17,52 @@ def leave(terminal):
     terminal.end()
 
 
-def test_who_is_here_and_who_types(node, folder):
-    two = People(node, folder / "people")
-    # One shows himself to those whom he has written to.
+def test_presence_and_typing_indicators(node, work_dir):
+    users = Users(node, work_dir / "users")
+    # A user's presence is visible only to accounts that the user has written to.
     for name, other in (("alice", "bob"), ("bob", "alice")):
-        two.run(name, "send", other, "hello")
-    bob = chat(two, "bob", "alice")
-    alice = chat(two, "alice", "bob")
-    alice.shows("bob is online > ")
+        users.run(name, "send", other, "hello")
+    bob = chat(users, "bob", "alice")
+    alice = chat(users, "alice", "bob")
+    alice.expect("bob is online > ")
     os.write(bob.fd, "Où êtes-vouz".encode())
-    typing = alice.shows("bob is typing > ")
-    bob.type("\x7fs\x1b[D ?")    # a letter erased, and an arrow that does nothing
-    said = alice.shows("bob: Où êtes-vous ?", typing)
-    alice.shows("bob is online > ", said)
-    bob.shows("me: Où êtes-vous ?  ✓✓ read")
-    # Nothing that arrives tears apart what is being typed.
+    typing = alice.expect("bob is typing > ")
+    bob.type("\x7fs\x1b[D ?")    # backspace, then an arrow key, which is ignored
+    message = alice.expect("bob: Où êtes-vous ?", typing)
+    alice.expect("bob is online > ", message)
+    bob.expect("me: Où êtes-vous ?  ✓✓ read")
+    # An incoming message does not disturb the line that is being typed.
     os.write(alice.fd, b"Almost")
-    bob.shows("alice is typing > ")
+    bob.expect("alice is typing > ")
     bob.type("?")
-    alice.shows("bob is online > Almost", alice.shows("bob: ?"))
+    alice.expect("bob is online > Almost", alice.expect("bob: ?"))
     alice.type(" there")
-    bob.shows("alice: Almost there")
+    bob.expect("alice: Almost there")
     leave(bob)
     leave(alice)
-    alice = chat(two, "alice", "bob")
-    alice.shows("bob last seen ")
+    alice = chat(users, "alice", "bob")
+    alice.expect("bob last seen ")
     leave(alice)
-    # Who does not show that he is here does not show that he types.
-    two.run("bob", "settings", "presence", "off")
-    bob, alice = chat(two, "bob", "alice"), chat(two, "alice", "bob")
+    # Turning presence off also turns typing indicators off.
+    users.run("bob", "settings", "presence", "off")
+    bob, alice = chat(users, "bob", "alice"), chat(users, "alice", "bob")
     os.write(bob.fd, b"psst")
     bob.type("!")
-    alice.shows("bob: psst!")
+    alice.expect("bob: psst!")
     assert "bob is" not in alice.text() and "alice is" not in bob.text()
     leave(bob)
     leave(alice)
 
 
-def test_what_happens_meanwhile_leaves_the_typed_line_whole(fresh_node, folder):
-    alice = chat(People(fresh_node, folder / "people"), "alice", "bob")
+def test_connection_notice_preserves_the_typed_line(fresh_node, work_dir):
+    alice = chat(Users(fresh_node, work_dir / "users"), "alice", "bob")
     os.write(alice.fd, b"Almost")
-    alice.shows("> Almost")
+    alice.expect("> Almost")
     fresh_node.kill()
-    alice.shows("Almost", alice.shows("trying again]"))
-    assert b"\x1b[K[not connected" in alice.seen
+    # If the kill interrupts a key request, a notice about that request is printed first. It
+    # also ends in "trying again]".
+    notice = alice.expect("[not connected")
+    alice.expect("Almost", alice.expect("trying again]", notice))
+    assert b"\x1b[K[not connected" in alice.output
     alice.type("\x15/quit")
     alice.end()

@@ -1,9 +1,9 @@
-"""A cluster of an older build is upgraded node by node to this one, under load (`make
-upgrade FROM=COMMIT` builds that one): nothing is lost or doubled, and replicas are equal
-whichever program applied the log.  Until the feature level is raised a node can go back;
-then the older program refuses the data and changes nothing.
+"""Upgrades a cluster from an older build node by node, under load. No message may be lost or
+duplicated, and the replicas must stay identical. A node can be downgraded until the feature level
+is raised. After that, the older program must reject the data without modifying it.
 
-QUIPU_OLDER is the folder of the older sources, built."""
+Run it with `make upgrade FROM=COMMIT`, which builds the older source tree and passes its path in
+QUIPU_OLDER."""
 
 import asyncio
 import os
@@ -12,20 +12,20 @@ from pathlib import Path
 
 import pytest
 
-from lib.checked import WAIT_S
-from lib.device import people
+from lib.testenv import WAIT_S
+from lib.device import new_accounts
 from lib.server import QUIPUD, AdminError, Cluster, Process, until
-from test_cluster import Sender, assert_complete, inbox_of
+from test_cluster import Sender, assert_complete, read_inbox
 from test_feature import NEWEST, contents, level
 
 OLDER = os.environ.get("QUIPU_OLDER")
 SENDERS = 6
 
-pytestmark = pytest.mark.skipif(not OLDER, reason="make upgrade")
+pytestmark = pytest.mark.skipif(not OLDER, reason="run with `make upgrade`")
 
 
-def known_to(sources, args):
-    """The same without settings that those sources do not have."""
+def supported_args(sources, args):
+    """Returns `args` without the settings that the source tree `sources` does not define."""
     table = (sources / "base/conf.tbl").read_text()
     names = {".".join(m) for m in re.findall(r"^X\((\w+), (\w+)", table, re.M)}
     kept = []
@@ -39,17 +39,17 @@ def known_to(sources, args):
     return kept
 
 
-def all_equal(cluster):
-    """Whoever leads compares all replicas at one index."""
+def assert_replicas_equal(cluster):
+    """Runs a consistency check on every shard until all replicas have the same digest."""
     cluster.wait_ready()
     for node in cluster.running():
-        until(lambda n=node: all(p["up"] for p in n.admin("nodes")["nodes"]), "links")
+        until(lambda n=node: all(p["up"] for p in n.admin("nodes")["nodes"]), "peers to connect")
     node = cluster.any()
     for shard in range(node.admin("status")["shards"]):
         def equal(s=shard):
             try:
                 v = node.admin("verify", shard=s)
-            except AdminError:      # busy, or without a leader just now
+            except AdminError:      # busy, or currently without a leader
                 return False
             diverged = v["diverged"] if "diverged" in v else v["split"]  # the old build's name
             assert not v["differ"] and not diverged, (s, v)
@@ -57,61 +57,61 @@ def all_equal(cluster):
         until(equal, f"equal replicas of shard {shard}")
 
 
-def test_an_older_cluster_is_upgraded():
+def test_rolling_upgrade_from_an_older_build():
     sources = Path(OLDER).resolve()
     older = sources / "build/release/quipud"
     cluster = Cluster(shards=8, settings=["feature.auto_raise=no"])
     nodes = list(cluster.nodes.values())
     args = [node.args for node in nodes]
 
-    def change(i, program):
+    def switch_program(i, program):
         if nodes[i].up:
             nodes[i].stop()
         nodes[i].program = program
-        nodes[i].args = known_to(sources, args[i]) if program == older else args[i]
+        nodes[i].args = supported_args(sources, args[i]) if program == older else args[i]
 
     def upgrade():
         for i, program in [(0, QUIPUD), (1, QUIPUD), (1, older), (1, QUIPUD), (2, QUIPUD)]:
-            change(i, program)
+            switch_program(i, program)
             nodes[i].start(wait=False)
-            all_equal(cluster)
+            assert_replicas_equal(cluster)
 
-    async def talk():
-        *froms, to = [d for (d,) in people(cluster.any(), SENDERS + 1)]
-        senders = [Sender(cluster, d, to) for d in froms]
+    async def scenario():
+        *devices, to = [d for (d,) in new_accounts(cluster.any(), SENDERS + 1)]
+        senders = [Sender(cluster, d, to) for d in devices]
         for s in senders:
             s.start()
         for s in senders:
-            await s.more(50)
+            await s.wait_acks(50)
         await asyncio.to_thread(upgrade)
         for s in senders:
-            await s.more(50)
+            await s.wait_acks(50)
         if level(nodes[0]) < NEWEST:
             await asyncio.to_thread(nodes[0].admin, "feature-raise", level=NEWEST)
         for s in senders:
-            await s.more(50)
+            await s.wait_acks(50)
         for s in senders:
             await s.finish()
         total = sum(len(s.acked) for s in senders)
-        assert_complete(senders, await inbox_of(cluster, to, total))
+        assert_complete(senders, await read_inbox(cluster, to, total))
         return total
 
     for i in range(len(nodes)):
-        change(i, older)
+        switch_program(i, older)
     with cluster:
         before = level(nodes[0])
-        total = asyncio.run(asyncio.wait_for(talk(), 12 * WAIT_S))
+        total = asyncio.run(asyncio.wait_for(scenario(), 12 * WAIT_S))
         for node in nodes:
             until(lambda n=node: level(n) == NEWEST, "the newest level")
-        all_equal(cluster)
+        assert_replicas_equal(cluster)
         print(f"\nupgrade: {total} messages, feature level {before} to {NEWEST}")
         if before == NEWEST:
             return
         nodes[2].stop()
         data = contents(nodes[2])
-        process = Process(known_to(sources, args[2]), program=older)
+        process = Process(supported_args(sources, args[2]), program=older)
         assert process.end() == 1
         assert f"feature level {NEWEST}; this program knows {before}" in process.log
         assert contents(nodes[2]) == data
         nodes[2].start()
-        all_equal(cluster)
+        assert_replicas_equal(cluster)

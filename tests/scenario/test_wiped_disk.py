@@ -1,5 +1,5 @@
-"""A node that lost its disk comes back under its old number: nobody hears it, its vote
-never counts, and it says so; with its own disk it is back."""
+"""Restarts a node with an empty data directory under its old ID. Its peers must reject it by its
+disk ID, so that its votes never count. With its original disk it must be accepted again."""
 
 import asyncio
 import json
@@ -10,8 +10,8 @@ import urllib.request
 
 import pytest
 
-from lib.checked import BUILD, WAIT_S
-from lib.device import people
+from lib.testenv import BUILD, WAIT_S
+from lib.device import new_accounts
 from lib.server import AdminError, Cluster, until
 
 
@@ -20,24 +20,24 @@ def run(coroutine):
 
 
 @pytest.fixture
-def three():
-    with Cluster(settings=["gateway.send_timeout_ms=3s"]) as made:
-        yield made
+def cluster():
+    with Cluster(settings=["gateway.send_timeout_ms=3s"]) as started:
+        yield started
 
 
-def refused_by(node):
+def rejected_by_count(node):
     return node.admin("status")["disk_rejected"]["by"]
 
 
-def refuses(node):
+def rejected_peers(node):
     return node.admin("status")["disk_rejected"].get("peers", [])
 
 
 def readyz(node):
     try:
         with urllib.request.urlopen(f"http://{node.address}/readyz",
-                                    timeout=WAIT_S) as answer:
-            return answer.status, answer.read().decode()
+                                    timeout=WAIT_S) as response:
+            return response.status, response.read().decode()
     except urllib.error.HTTPError as e:
         return e.code, e.read().decode()
 
@@ -46,22 +46,22 @@ def leads(node):
     return any(s["role"] == "leader" for s in node.admin("shards")["shards"])
 
 
-def takes_nothing(node):
-    """What is asked of it waits for a leader until the time for it is over, which is
-    several election timeouts."""
+def cannot_write(node):
+    """Checks that a write times out, which takes several election timeouts. Returns whether the
+    node still leads no shard after that."""
     with pytest.raises(AdminError):
         node.admin("account-add")
     return not leads(node)
 
 
-async def talk(node, a, b, bodies):
+async def send_all(node, a, b, bodies):
     await a.connect(node.address)
     for body in bodies:
         await a.send(b.account, body)
     await a.close()
 
 
-async def look(node, b, bodies):
+async def assert_inbox(node, b, bodies):
     b.cursor = None
     await b.connect(node.address)
     await b.wait_inbox(len(bodies))
@@ -70,80 +70,81 @@ async def look(node, b, bodies):
 
 
 def wipe(cluster, n):
-    """Kills the node and gives it an empty folder; the old one is kept aside."""
+    """Kills the node and moves its data directory to lost-N."""
     node = cluster.nodes[n]
     node.kill()
-    node.data.rename(cluster.folder / f"lost-{n}")
+    node.data.rename(cluster.dir / f"lost-{n}")
     return node
 
 
-def test_a_wiped_disk_is_heard_by_nobody(three):
-    one, two, three_ = three.nodes.values()
-    (a,), (b,) = people(one, 2)
-    said = [b"%d" % i for i in range(20)]
-    run(talk(one, a, b, said))
-    until(lambda: one.admin("node-list")["at_risk"] == 0, "nothing is missing")
+def test_node_with_a_wiped_disk_is_rejected_until_its_disk_returns(cluster):
+    one, two, three = cluster.nodes.values()
+    (a,), (b,) = new_accounts(one, 2)
+    sent = [b"%d" % i for i in range(20)]
+    run(send_all(one, a, b, sent))
+    until(lambda: one.admin("node-list")["at_risk"] == 0, "no shard to be at risk")
 
-    wipe(three, 3).start(wait=False)
-    three_.process.wait_line("event=data_dir_initialized node=3 joins=no")
-    three_.process.wait_line("event=disk_rejected peer=1 .*node 3 has a different disk")
-    until(lambda: refused_by(three_) == 2, "both refuse it")
-    until(lambda: refuses(one) == [3] and refuses(two) == [3], "both say so")
+    wipe(cluster, 3).start(wait=False)
+    three.process.wait_line("event=data_dir_initialized node=3 joins=no")
+    three.process.wait_line("event=disk_rejected peer=1 .*node 3 has a different disk")
+    until(lambda: rejected_by_count(three) == 2, "both peers to reject node 3")
+    until(lambda: rejected_peers(one) == [3] and rejected_peers(two) == [3],
+          "both peers to report it")
     one.process.wait_line("event=peer_disk_rejected peer=3 .*quipuctl node replace 3")
-    status, text = readyz(three_)
+    status, text = readyz(three)
     assert status == 503 and "disk-refused" in text and "node replace 3" in text
-    found = subprocess.run([BUILD / "quipuctl", "-d", one.data, "-d", three_.data, "--json",
-                            "doctor"], capture_output=True, text=True, timeout=2 * WAIT_S)
-    wheres = [f["location"] for f in json.loads(found.stdout)["findings"]
-              if f["id"] == "disk-rejected"]
-    assert wheres == ["node 3"]
+    doctor = subprocess.run([BUILD / "quipuctl", "-d", one.data, "-d", three.data, "--json",
+                             "doctor"], capture_output=True, text=True, timeout=2 * WAIT_S)
+    locations = [f["location"] for f in json.loads(doctor.stdout)["findings"]
+                 if f["id"] == "disk-rejected"]
+    assert locations == ["node 3"]
 
-    # The others go on, also after the wiped one started again.
-    three_.stop()
-    three_.start(wait=False)
-    three_.process.wait_line("event=disk_rejected")
+    # The other two keep serving, also after the wiped node restarts.
+    three.stop()
+    three.start(wait=False)
+    three.process.wait_line("event=disk_rejected")
     more = [b"more %d" % i for i in range(20)]
-    three.nodes = {1: one, 2: two}
-    three.wait_ready()
-    run(talk(two, a, b, more))
-    # Who lists the nodes is told that no other one may go now.
+    cluster.nodes = {1: one, 2: two}
+    cluster.wait_ready()
+    run(send_all(two, a, b, more))
+    # The node list shows that every shard would lose its quorum with one more failure.
     assert one.admin("node-list")["at_risk"] == len(one.admin("shards")["shards"])
 
-    # One of two with a memory is no majority, whatever the wiped one would say.
+    # The wiped node cannot form a majority with one intact node.
     two.kill()
-    until(lambda: not leads(one), "the majority is gone")
-    assert takes_nothing(one) and takes_nothing(three_)
+    until(lambda: not leads(one), "node 1 to step down")
+    assert cannot_write(one) and cannot_write(three)
     two.start(wait=False)
-    three.wait_ready()
-    run(look(one, b, said + more))
+    cluster.wait_ready()
+    run(assert_inbox(one, b, sent + more))
 
-    # It was only not mounted.
-    three_.stop()
-    shutil.rmtree(three_.data)
-    (three.folder / "lost-3").rename(three_.data)
-    three_.start()
-    three.nodes = {1: one, 2: two, 3: three_}
-    three.wait_ready()
-    assert refuses(one) == refuses(two) == [] and refused_by(three_) == 0
-    run(look(three_, b, said + more))
+    # The original disk returns, as if it had only been unmounted.
+    three.stop()
+    shutil.rmtree(three.data)
+    (cluster.dir / "lost-3").rename(three.data)
+    three.start()
+    cluster.nodes = {1: one, 2: two, 3: three}
+    cluster.wait_ready()
+    assert rejected_peers(one) == rejected_peers(two) == [] and rejected_by_count(three) == 0
+    run(assert_inbox(three, b, sent + more))
 
 
-def test_two_wiped_disks_are_no_cluster(three):
-    """They are a majority, and new to each other; who remembers keeps them apart."""
-    one, two, three_ = three.nodes.values()
-    (a,), (b,) = people(one, 2)
-    said = [b"%d" % i for i in range(5)]
-    run(talk(one, a, b, said))
-    for node in wipe(three, 2), wipe(three, 3):
+def test_two_wiped_nodes_cannot_form_a_cluster(cluster):
+    """The two would be a majority, but the rejection by the intact node stops them."""
+    one, two, three = cluster.nodes.values()
+    (a,), (b,) = new_accounts(one, 2)
+    sent = [b"%d" % i for i in range(5)]
+    run(send_all(one, a, b, sent))
+    for node in wipe(cluster, 2), wipe(cluster, 3):
         node.start(wait=False)
-    for node in two, three_:
+    for node in two, three:
         node.process.wait_line("event=disk_rejected")
-    until(lambda: refuses(one) == [2, 3], "both are known")
-    for node in two, three_:
-        assert takes_nothing(node)
+    until(lambda: rejected_peers(one) == [2, 3], "both wiped nodes to be rejected")
+    for node in two, three:
+        assert cannot_write(node)
         node.stop()
         shutil.rmtree(node.data)
-        (three.folder / f"lost-{node.data.name[-1]}").rename(node.data)
+        (cluster.dir / f"lost-{node.data.name[-1]}").rename(node.data)
         node.start(wait=False)
-    three.wait_ready()
-    run(look(two, b, said))
+    cluster.wait_ready()
+    run(assert_inbox(two, b, sent))

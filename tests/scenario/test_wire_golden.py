@@ -1,8 +1,8 @@
-"""The golden frames of tests/golden/wire, judged by another codec.
+"""Checks the golden frames in tests/golden/wire with an independent CBOR codec.
 
-Every NAME.json there has its NAME.cbor: the same frame in both subprotocols.  This
-test turns the JSON into CBOR with Python's cbor2 and the rows of base/proto/wire.tbl, and
-the bytes must be the committed ones; tests/unit/base/test_wire.c does the same in C.
+Each NAME.json has a NAME.cbor with the same frame in the other subprotocol. The test converts the
+JSON with cbor2 and the definitions in base/proto/wire.tbl, and compares the result with the
+committed bytes. tests/unit/base/test_wire.c does the same with the C codec.
 
     python3 tests/scenario/test_wire_golden.py --write    writes the .cbor files
 """
@@ -74,15 +74,15 @@ def from_fields(frame):
 
 
 def to_cbor(text):
-    # cbor2's canonical order is RFC 8949 4.2.3, the shorter key first; for our
-    # keys (integers, and texts) it is the bytewise order of 4.2.1 as well.
+    # cbor2 sorts shorter keys first (RFC 8949, 4.2.3). For integer and text keys, this equals
+    # the bytewise order of 4.2.1.
     return cbor2.dumps(from_fields(json.loads(text)), canonical=True)
 
 
 NAMES = sorted(p.stem for p in GOLDEN.glob("*.json"))
 
 
-def test_the_table_was_read():
+def test_wire_table_is_parsed_completely():
     assert len(FIELDS) == 52
     assert len(FRAMES) == 20
     assert FRAMES[8] == ("recv", "CLIENT", {"CURSOR"})
@@ -104,12 +104,12 @@ def test_every_field_has_an_example():
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_json_is_the_frame_in_cbor(name):
+def test_json_and_cbor_files_encode_the_same_frame(name):
     text = (GOLDEN / f"{name}.json").read_text()
     frame = json.loads(text)
     want = (GOLDEN / f"{name}.cbor").read_bytes()
     assert to_cbor(text).hex() == want.hex()
-    # as the server writes it: in the order of the field numbers, without space
+    # The JSON must match the server's output: ordered by field number, without whitespace.
     order = sorted(frame, key=lambda field: FIELDS[field][0])
     assert list(frame) == order
     for composite in (frame.get("problem", {}), frame.get("limits", {})):

@@ -1,176 +1,183 @@
-"""Judges what porters saw, and what lies in the folder of files in the end.
+"""Checks the history of the upload workload, and the final contents of the media store.
 
-    lost      reported final, and not there when it was read, or never read whole at the end
-    changed   other bytes than were sent
-    spoilt    an upload that nobody finished was not known any more, or sound bytes were
-              refused
-    forgot    an offset that had been told was taken back, by more than a block
-    orphan    in the folder after two collections, and no row names it or should
-    undead    deleted or over, and still there
-    unowned   a row without its object, or with another one
+Violations:
 
-Quipu keeps the last block of an upload for sure only when it is whole (media/upload.c).
+    lost            a completed upload could not be downloaded, or is missing from the store
+    changed         a download returned different bytes than were uploaded
+    failed          the server lost an upload in progress, or rejected valid data
+    offset_rewound  the server's upload offset went back by a block or more
+    orphan          a file without a row survived two garbage collection passes
+    not_deleted     a deleted or expired upload is still in the store
+    dangling        a row's object is missing or corrupt
+
+The offset may go back by less than a block because a partial last block is not durable
+(media/upload.c).
 """
 
 import collections
 import struct
 import time
 
-from node import AdminError, Silent
+from node import AdminError, NoResponse
 
-LISTS = ("lost", "changed", "spoilt", "forgot", "orphan", "undead", "unowned")
+VIOLATION_NAMES = ("lost", "changed", "failed", "offset_rewound", "orphan", "not_deleted",
+                   "dangling")
 BLOCK = 4096
-TAIL = struct.Struct("<8sQ32s")     # docs/reference/disk-format.md: mark, size, digest
-TAIL_LEN = 64
-LATER_MS = 4 * 3600 * 1000          # beyond the end of every upload, whatever clocks did
+TRAILER = struct.Struct("<8sQ32s")     # magic, size, digest (docs/reference/disk-format.md)
+TRAILER_LEN = 64
+# Long enough to expire every upload, even one that was created during a clock step.
+CLOCK_ADVANCE_MS = 4 * 3600 * 1000
 
 
-class Files:
+class MediaChecker:
     def __init__(self):
-        self.found = collections.defaultdict(list)
-        self.offers = {}                # digest -> size
-        self.made = {}                  # name -> event
-        self.told = {}                  # name -> offset
-        self.final = {}                 # name -> when
-        self.dropping, self.dropped = set(), set()
-        self.whole = set()              # read to the last byte after it was final
+        self.violations = collections.defaultdict(list)
+        self.requested = {}                # digest -> size
+        self.created = {}               # name -> event
+        self.offsets = {}               # name -> last offset that the server reported
+        self.completed = {}             # name -> time
+        self.deleting, self.deleted = set(), set()
+        self.fully_read = set()         # names that were downloaded in full
         self.counts = collections.Counter()
 
-    def bad(self, name, text):
-        self.found[name].append(text)
+    def report(self, name, text):
+        self.violations[name].append(text)
 
-    def take(self, e):
-        getattr(self, f"_{e.kind}", lambda e: None)(e)
+    def observe(self, e):
+        getattr(self, f"_on_{e.kind}", lambda e: None)(e)
 
-    def _offer(self, e):
-        self.offers[e.digest] = e.size
+    def _on_create(self, e):
+        self.requested[e.digest] = e.size
 
-    def _made(self, e):
-        self.made[e.name] = e
+    def _on_created(self, e):
+        self.created[e.name] = e
 
-    def _told(self, e):
-        before = self.told.get(e.name, 0)
-        if e.offset <= before - BLOCK or (e.offset < before and e.name in self.final):
-            self.bad("forgot", f"{e.name} was at {before}, then at {e.offset}")
-        self.counts["resumed"] += 0 < e.offset < self.made[e.name].size
-        self.told[e.name] = e.offset
+    def _on_offset(self, e):
+        before = self.offsets.get(e.name, 0)
+        if e.offset <= before - BLOCK or (e.offset < before and e.name in self.completed):
+            self.report("offset_rewound", f"{e.name}: offset went from {before} to {e.offset}")
+        self.counts["resumed"] += 0 < e.offset < self.created[e.name].size
+        self.offsets[e.name] = e.offset
 
-    def _final(self, e):
-        self.final.setdefault(e.name, e.t)
+    def _on_completed(self, e):
+        self.completed.setdefault(e.name, e.t)
 
-    def _spoilt(self, e):
-        self.bad("spoilt", f"{e.name} at {self.told.get(e.name)} of "
-                 f"{self.made[e.name].size}: {e.status} {e.problem}")
+    def _on_failed(self, e):
+        self.report("failed", f"{e.name} at offset {self.offsets.get(e.name)} of "
+                    f"{self.created[e.name].size}: {e.status} {e.problem}")
 
-    def _got(self, e):
+    def _on_download(self, e):
         self.counts["reads"] += 1
         if e.outcome == "good":
-            if e.end - e.first == self.made[e.name].size:
-                self.whole.add(e.name)
+            if e.end - e.first == self.created[e.name].size:
+                self.fully_read.add(e.name)
             return
-        self.bad("changed" if e.outcome == "changed" else "lost",
-                 f"{e.name}, bytes {e.first} to {e.end} of {self.made[e.name].size} by "
-                 f"{e.gateway}: {e.outcome}")
+        self.report("changed" if e.outcome == "changed" else "lost",
+                    f"{e.name}, bytes {e.first} to {e.end} of {self.created[e.name].size} via "
+                    f"{e.gateway}: {e.outcome}")
 
-    def _dropping(self, e):
-        self.dropping.add(e.name)
+    def _on_delete(self, e):
+        self.deleting.add(e.name)
 
-    def _dropped(self, e):
-        self.dropped.add(e.name)
+    def _on_deleted(self, e):
+        self.deleted.add(e.name)
 
-    def close(self, store):
-        """`store`: name -> (size, digest) of what lies there; None: nobody has looked."""
-        for name in self.final.keys() - self.dropping:
-            if name not in self.whole:
-                self.bad("lost", f"{name} was never read whole")
+    def finish(self, store):
+        """Runs the final checks. `store` maps the name of each stored object to its
+        (size, digest), or is None if the store could not be listed."""
+        for name in self.completed.keys() - self.deleting:
+            if name not in self.fully_read:
+                self.report("lost", f"{name} was never downloaded in full")
             if store is not None and name not in store:
-                self.bad("lost", f"{name} is not in the folder")
-        # Who lost the answer to a whole upload has a file that he does not know of.
-        known = {e.digest for e in self.made.values()}
+                self.report("lost", f"{name} is not in the store")
+        # If the response to a single-request upload is lost, the object exists although the
+        # client never learned its name. Such an object is recognized by its digest and size.
+        known = {e.digest for e in self.created.values()}
         for name, (size, digest) in (store or {}).items():
-            if name in self.dropped:
-                self.bad("undead", f"{name} was deleted")
-            elif name in self.made and name not in self.final:
-                self.bad("undead", f"{name} was never finished")
-            elif name not in self.made and (digest in known or
-                                            self.offers.get(digest) != size):
-                self.bad("orphan", f"{name}, {size} bytes: nobody sent it")
+            if name in self.deleted:
+                self.report("not_deleted", f"{name} was deleted")
+            elif name in self.created and name not in self.completed:
+                self.report("not_deleted", f"{name} was never completed")
+            elif name not in self.created and (digest in known or
+                                               self.requested.get(digest) != size):
+                self.report("orphan", f"{name}, {size} bytes: matches no upload")
         return self
 
-    def figures(self):
-        return {"final": len(self.final), "resumed": self.counts["resumed"],
-                "deleted": len(self.dropped), "reads": self.counts["reads"],
-                "bytes": sum(self.made[n].size for n in self.final),
-                **{name: len(self.found[name]) for name in LISTS}}
+    def stats(self):
+        return {"completed": len(self.completed), "resumed": self.counts["resumed"],
+                "deleted": len(self.deleted), "reads": self.counts["reads"],
+                "bytes": sum(self.created[n].size for n in self.completed),
+                **{name: len(self.violations[name]) for name in VIOLATION_NAMES}}
 
 
-# ---- the folder, while the nodes are there -------------------------------------------------
+# ---- Store inspection, while the nodes are still running
 
-def _all(run, verb, **members):
-    """What each node says; None: not all do."""
+def _admin_all(run, command, **params):
+    """Runs an admin command on every node. Returns the responses, or None if any fails."""
     try:
-        return [node.ask(verb, timeout=60, **members) for node in run.nodes]
-    except (Silent, AdminError):
+        return [node.admin(command, timeout=60, **params) for node in run.nodes]
+    except (NoResponse, AdminError):
         return None
 
 
-def _collect(run):
-    """One collection of every node, from beginning to end."""
-    began = _all(run, "media-gc")
-    if not began:
+def _run_gc(run):
+    """Runs one full garbage collection pass on every node."""
+    initial = _admin_all(run, "media-gc")
+    if not initial:
         return False
-    # One that is under way has not seen all, and what is asked for comes behind it.
-    want = [n["gc"]["passes"] + 1 + n["gc"]["running"] for n in began]
+    # A pass that is already running may have missed objects, so wait for the one after it.
+    want = [n["gc"]["passes"] + 1 + n["gc"]["running"] for n in initial]
 
     def done():
-        said = _all(run, "media")
-        return said and all(n["gc"]["passes"] >= passes and not n["gc"]["running"]
-                            for n, passes in zip(said, want))
-    return run.until(done, 60)
+        responses = _admin_all(run, "media")
+        return responses and all(n["gc"]["passes"] >= passes and not n["gc"]["running"]
+                                 for n, passes in zip(responses, want))
+    return run.wait_until(done, 60)
 
 
-def _names(folder):
-    """What lies in the folder: name -> (size, digest) as its end says."""
+def _list_objects(directory):
+    """Returns name -> (size, digest) from the trailer of each stored object."""
     found = {}
-    for path in (folder / "objects").glob("*/*"):
+    for path in (directory / "objects").glob("*/*"):
         with open(path, "rb") as f:
             size = f.seek(0, 2)
-            f.seek(max(0, size - TAIL_LEN))
-            _, said, digest = TAIL.unpack_from(f.read().ljust(TAIL_LEN, b"\0"))
-        found[path.name] = (said if said == size - TAIL_LEN else -1, digest.hex())
+            f.seek(max(0, size - TRAILER_LEN))
+            _, length, digest = TRAILER.unpack_from(f.read().ljust(TRAILER_LEN, b"\0"))
+        found[path.name] = (length if length == size - TRAILER_LEN else -1, digest.hex())
     return found
 
 
-def after(run, folder):
-    """The time of all uploads is over, two collections follow; then folder and rows must
-    name the same.  Returns (what is there, [(kind, text)])."""
+def check_store(run, directory):
+    """Expires all unfinished uploads, runs garbage collection twice, and checks that the
+    stored objects match the rows. Returns (objects, [(violation name, text)])."""
     for node in run.nodes:
-        node.control["clock_ms"] = LATER_MS
+        node.control["clock_ms"] = CLOCK_ADVANCE_MS
 
-    def agreed():
-        clocks = _all(run, "clock")
+    def clocks_agree():
+        clocks = _admin_all(run, "clock")
         return clocks and all(abs(clock["skew_ms"]) < 5000 for clock in clocks)
-    if not run.until(agreed, 60):
+    if not run.wait_until(clocks_agree, 60):
         return None, [("orphan", "the nodes do not agree on the new time")]
-    began, wrong = time.monotonic(), []
+    began, violations = time.monotonic(), []
     for _ in range(2):
-        if not _collect(run):
-            return None, [("orphan", "a collection does not come to its end")]
-    run.say(f"two collections took {time.monotonic() - began:.1f} s")
-    store = _names(folder)
-    staged = [path.name for path in (folder / "staging").iterdir()]
+        if not _run_gc(run):
+            return None, [("orphan", "garbage collection did not finish")]
+    run.log(f"two garbage collection passes took {time.monotonic() - began:.1f} s")
+    store = _list_objects(directory)
+    staged = [path.name for path in (directory / "staging").iterdir()]
     if staged:
-        wrong.append(("orphan", f"{len(staged)} uploads are left: {staged[:5]}"))
-    rows = _all(run, "media-verify", bytes=True)
+        violations.append(("orphan", f"{len(staged)} uploads remain in staging: {staged[:5]}"))
+    rows = _admin_all(run, "media-verify", bytes=True)
     if not rows:
-        return store, [*wrong, ("unowned", "the nodes do not say what they have")]
-    n = {name: sum(said[name] for said in rows)
+        return store, [*violations, ("dangling", "media-verify failed on a node")]
+    n = {name: sum(row[name] for row in rows)
          for name in ("shards", "failed", "objects", "checked", "missing", "corrupt")}
     if n["shards"] != run.args.shards or n["failed"]:
-        wrong.append(("unowned", f"not all shards could be looked at: {n}"))
+        violations.append(("dangling", f"not all shards could be verified: {n}"))
     if n["missing"] or n["corrupt"]:
-        wrong.append(("unowned", f"{n}: {[x for r in rows for x in r['failed_objects']][:5]}"))
+        violations.append(("dangling",
+                           f"{n}: {[x for r in rows for x in r['failed_objects']][:5]}"))
     if not n["objects"] == n["checked"] == len(store):
-        wrong.append(("orphan", f"{n['objects']} rows, {n['checked']} final ones, and "
-                      f"{len(store)} files"))
-    return store, wrong
+        violations.append(("orphan", f"{n['objects']} rows, {n['checked']} of them completed, and "
+                           f"{len(store)} files"))
+    return store, violations

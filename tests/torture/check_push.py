@@ -1,119 +1,120 @@
-"""Judges the sleep of devices: who was written to, who was woken, who came.
+"""Checks the history of the push workload: offline devices must be notified of new messages.
 
-    asleep    a message that wakes was acknowledged to its writer; its device did not fetch
-              it, and was not woken after it had been written
-    anew      a device got another alert although there was nothing new since the last one
-    mixed     one alert's id came to two devices
-    badge     a device was told of fewer messages than it had not fetched
+Violations:
 
-A wake-up names no message: what was written before it arrived is covered by it.  The same
-id again is the same alert: a repeat.
+    missed     a message was acked, but a recipient device neither fetched it nor was notified
+    redundant  a device received a new alert with no new message since the previous alert
+    shared_id  two devices received the same alert ID
+    badge      the badge count was lower than the number of unfetched messages
+
+A notification does not identify a message, so it covers every message sent before it arrives.
+A notification that repeats an ID is a retry of the same alert.
 """
 
 import bisect
 import collections
 
-from summary import spread
+from summary import distribution
 
-LISTS = ("asleep", "anew", "mixed", "badge")
-# From when a node decides that it wakes until the device rings: it may be stopped in
-# between, a request may hang.  On a machine that has no time it takes longer, as all does.
-ON_ITS_WAY_S = 20.0
+VIOLATION_NAMES = ("missed", "redundant", "shared_id", "badge")
+# Allowed delay between a node creating a notification and its arrival, since the node may be
+# paused or the request may hang. finish() extends it by twice the slowest ack's latency.
+MAX_TRANSIT_S = 20.0
 
 
 class Device:
     def __init__(self):
-        self.rings = []         # events
-        self.came = {}          # mid -> when the device had it
+        self.notifications = []     # "notified" events
+        self.fetched = {}      # mid -> time when the device fetched it
 
 
-class Wakes:
+class PushChecker:
     def __init__(self):
-        self.found = collections.defaultdict(list)
-        self.wrote = collections.defaultdict(dict)      # account -> mid -> when
-        self.taken = {}                                 # mid -> when
+        self.violations = collections.defaultdict(list)
+        self.sent = collections.defaultdict(dict)       # account -> mid -> time
+        self.acked = {}                                 # mid -> time
         self.devices = collections.defaultdict(Device)
         self.delays = []
-        self.refused = 0
+        self.dropped = 0
 
-    def bad(self, name, text):
-        self.found[name].append(text)
+    def report(self, name, text):
+        self.violations[name].append(text)
 
-    def take(self, e):
-        getattr(self, f"_{e.kind}", lambda e: None)(e)
+    def observe(self, e):
+        getattr(self, f"_on_{e.kind}", lambda e: None)(e)
 
-    def _slept(self, e):
-        self.devices[e.dev]     # it is there, whatever comes of it
+    def _on_registered(self, e):
+        self.devices[e.dev]     # creates the entry, so that the device is always checked
 
-    def _wrote(self, e):
-        self.wrote[e.account][e.mid] = e.t
+    def _on_sent(self, e):
+        self.sent[e.account][e.mid] = e.t
 
-    def _taken(self, e):
-        self.taken[e.mid] = e.t
+    def _on_acked(self, e):
+        self.acked[e.mid] = e.t
 
-    def _came(self, e):
+    def _on_fetched(self, e):
         for mid in e.mids:
-            self.devices[e.dev].came.setdefault(mid, e.t)
+            self.devices[e.dev].fetched.setdefault(mid, e.t)
 
-    def _rang(self, e):
-        self.devices[e.dev].rings.append(e)
+    def _on_notified(self, e):
+        self.devices[e.dev].notifications.append(e)
 
-    def _unrung(self, e):
-        self.refused += 1
+    def _on_dropped(self, e):
+        self.dropped += 1
 
-    # ---- the end
+    # ---- Final checks
 
-    def close(self):
-        slowest = max((t - wrote[mid] for wrote in self.wrote.values()
-                       for mid, t in self.taken.items() if mid in wrote), default=0.0)
+    def finish(self):
+        slowest = max((t - sent[mid] for sent in self.sent.values()
+                       for mid, t in self.acked.items() if mid in sent), default=0.0)
         owners = {}
         for name, d in self.devices.items():
-            for e in d.rings:
+            for e in d.notifications:
                 if owners.setdefault(e.id, name) != name:
-                    self.bad("mixed", f"{e.id} came to {owners[e.id]} and to {name}")
-            wrote = self.wrote[name.split("/")[0]]
-            self._alerts(name, d, wrote, ON_ITS_WAY_S + 2 * slowest)
-            self._sleep(name, d, wrote)
+                    self.report("shared_id", f"{e.id} was sent to {owners[e.id]} and to {name}")
+            sent = self.sent[name.split("/")[0]]
+            self._check_alerts(name, d, sent, MAX_TRANSIT_S + 2 * slowest)
+            self._check_notified(name, d, sent)
         return self
 
-    def _alerts(self, name, d, wrote, late):
-        """A new id is for a message that the last new one could not know, and a badge for
-        all that waited when it was made."""
+    def _check_alerts(self, name, d, sent, max_delay):
+        """Each new alert ID needs a message that the previous alert may not have covered.
+        Each badge must count every message that was certainly unfetched at the time."""
         ids, last = set(), 0.0
-        for e in d.rings:
+        for e in d.notifications:
             if e.id not in ids:
-                known = [mid for mid, t in wrote.items() if t < e.t]
+                known = [mid for mid, t in sent.items() if t < e.t]
                 if len(ids) >= len(known) or not any(
-                        self.taken.get(mid, e.t) > last - late for mid in known):
-                    self.bad("anew", f"{name} was woken by {e.id}, its {len(ids) + 1}th "
-                             f"alert, at {e.t:.1f}: {len(known)} messages, and none new "
-                             f"since the last alert at {last:.1f}")
+                        self.acked.get(mid, e.t) > last - max_delay for mid in known):
+                    self.report("redundant", f"{name} received alert {len(ids) + 1} ({e.id}) at "
+                                f"{e.t:.1f}, but none of its {len(known)} messages is new "
+                                f"since the previous alert at {last:.1f}")
                 ids.add(e.id)
                 last = e.t
-            sure = sum(1 for mid in wrote if d.came.get(mid, e.t) >= e.t and
-                       self.taken.get(mid, e.t) < e.t - late)
-            if e.badge < sure:
-                self.bad("badge", f"{name} was told of {e.badge} messages at {e.t:.1f}, "
-                         f"and had not fetched {sure}")
+            unfetched = sum(1 for mid in sent if d.fetched.get(mid, e.t) >= e.t and
+                            self.acked.get(mid, e.t) < e.t - max_delay)
+            if e.badge < unfetched:
+                self.report("badge", f"{name} received badge {e.badge} at {e.t:.1f} "
+                            f"with {unfetched} unfetched messages")
 
-    def _sleep(self, name, d, wrote):
-        times = [e.t for e in d.rings]
-        for mid, t in wrote.items():
+    def _check_notified(self, name, d, sent):
+        times = [e.t for e in d.notifications]
+        for mid, t in sent.items():
             i = bisect.bisect_left(times, t)
-            woken, came = times[i] if i < len(times) else None, d.came.get(mid)
-            if mid not in self.taken or (came and (not woken or came < woken)):
+            notified, fetched = times[i] if i < len(times) else None, d.fetched.get(mid)
+            if mid not in self.acked or (fetched and (not notified or fetched < notified)):
                 continue
-            if woken:
-                self.delays.append(max(0.0, woken - self.taken[mid]))
+            if notified:
+                self.delays.append(max(0.0, notified - self.acked[mid]))
             else:
-                self.bad("asleep", f"{name}: {mid}, taken at {self.taken[mid]:.1f}, last "
-                         f"woken at {times[-1] if times else 0:.1f}")
+                self.report("missed", f"{name}: {mid} acked at {self.acked[mid]:.1f}, last "
+                            f"notified at {times[-1] if times else 0:.1f}")
 
-    def figures(self):
-        rings = sum(len(d.rings) for d in self.devices.values())
-        repeats = rings - sum(len({e.id for e in d.rings}) for d in self.devices.values())
-        unheard = sum(e.answer != 201 for d in self.devices.values() for e in d.rings)
-        return {"devices": len(self.devices), "messages": len(self.taken), "rings": rings,
-                "repeats": repeats, "unheard": unheard, "refused": self.refused,
-                "delay_s": spread(self.delays),
-                **{name: len(self.found[name]) for name in LISTS}}
+    def stats(self):
+        total = sum(len(d.notifications) for d in self.devices.values())
+        repeats = total - sum(len({e.id for e in d.notifications}) for d in self.devices.values())
+        unconfirmed = sum(e.status != 201 for d in self.devices.values() for e in d.notifications)
+        return {"devices": len(self.devices), "messages": len(self.acked), "notifications": total,
+                "repeats": repeats, "unconfirmed": unconfirmed, "dropped": self.dropped,
+                "delay_s": distribution(self.delays),
+                **{name: len(self.violations[name]) for name in VIOLATION_NAMES}}

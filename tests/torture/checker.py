@@ -1,92 +1,94 @@
-"""Judges a history: the guarantees that docs/internals/testing.md lists, from nothing but what
-the clients saw.  Every violation is a line of text under one of these names.
+"""Checks the message guarantees of docs/internals/testing.md, using only the events that the
+clients recorded (history.py). `n` is an inbox number and `mid` is a message ID.
 
-    lost        acked, and not in the recipient's inbox (or the sender's own)
-    doubled     one message under two numbers of an inbox
-    reordered   a device's messages to one account, not in the order it sent them
-    changed     a number, a place or a body is not what it was before
-    gap         a device was never given a number, and never told `truncated`
-    unasked     in an inbox, and nobody sent it, or it had been refused
-    causality   an ack's lamport is not above all that its device had seen
-    cursor      the server's cursor of a device fell, or was ahead of the device
-    refused     a sound message was refused for good
-    stuck       the server and a device do not agree on where it is
+Violations:
+
+    lost        an acked message is missing from the recipient's or the sender's inbox
+    duplicated  one message has two numbers in an inbox
+    reordered   a device's messages to one account are not in send order
+    changed     an inbox number, log position or body differs between observations
+    gap         a device never received an inbox number, and no truncation was reported
+    unexpected  an inbox contains a message that was never sent, or was rejected
+    causality   an ack's Lamport timestamp is not above all that its device had seen
+    cursor      the server's cursor for a device decreased, or was ahead of the device
+    rejected    a valid message was permanently rejected
+    stuck       the server refused to resume from the device's cursor
 """
 
 import collections
 
 OWN = 1         # flag of a sender's own copy
 EXPIRED = 16
-LISTS = ("lost", "doubled", "reordered", "changed", "gap", "unasked", "causality",
-         "cursor", "refused", "stuck")
-# A sound message may be refused for good with these.
-FAIR = {"unknown-recipient"}
+VIOLATION_NAMES = ("lost", "duplicated", "reordered", "changed", "gap", "unexpected", "causality",
+                   "cursor", "rejected", "stuck")
+# Problems with which the server may permanently reject a valid message.
+ALLOWED_REJECTIONS = {"unknown-recipient"}
 
 
 class Device:
     def __init__(self):
-        self.seen = 0           # highest lamport or stamp it was told
-        self.cursor = None      # highest it said it stores
-        self.numbers = set()    # delivered or paged
-        self.first = None       # number that its first session began with
-        self.end = 0            # of its inbox, as far as it was told
-        self.reading = set()    # numbers of the reading that goes on
-        self.kept = 0           # highest cursor of its own that the server named
+        self.seen = 0           # highest lamport or stamp value received
+        self.cursor = None      # highest cursor that the device acknowledged
+        self.numbers = set()    # inbox numbers received by delivery or in a page
+        self.first = None       # inbox number at which its first session started
+        self.end = 0            # highest end of the inbox that the server reported
+        self.scanned = set()    # inbox numbers in the current inbox scan
+        self.server_cursor = 0  # highest cursor that the server reported for the device
 
 
 class Checker:
-    def __init__(self, keep=40, read=False):
-        self.must_read = read   # the history ends with readings of all inboxes
-        self.found = {name: [] for name in LISTS}
+    def __init__(self, max_examples=40, expect_scans=False):
+        self.expect_scans = expect_scans   # the history ends with a scan of every inbox
+        self.violations = {name: [] for name in VIOLATION_NAMES}
         self.counts = collections.Counter()
-        self.keep = keep
-        self.sends = {}                 # mid -> [event, seen before]
+        self.max_examples = max_examples
+        self.sends = {}                 # mid -> (event, Device.seen at that time)
         self.acks = {}                  # mid -> event
-        self.refusals = {}              # mid -> event
+        self.rejections = {}              # mid -> event
         self.inbox = collections.defaultdict(dict)      # account -> n -> content
-        self.where = collections.defaultdict(dict)      # account -> (mid, own) -> n
-        self.places = {}                # (shard, offset) -> mid
+        self.number_of = collections.defaultdict(dict)      # account -> (mid, own) -> n
+        self.positions = {}             # (shard, offset) -> mid
         self.devices = collections.defaultdict(Device)
         self.accounts = collections.defaultdict(set)    # account -> devices
         self.oldest = collections.defaultdict(lambda: 1)
-        self.readings = 0
-        self.last_read = collections.defaultdict(set)   # account -> numbers, at the end
+        self.scans = 0
+        self.final_scan = collections.defaultdict(set)   # account -> numbers in final scans
 
-    def bad(self, name, text):
+    def report(self, name, text):
         self.counts[name] += 1
-        if len(self.found[name]) < self.keep:
-            self.found[name].append(text)
+        if len(self.violations[name]) < self.max_examples:
+            self.violations[name].append(text)
 
-    # ---- events, in the order of each device
+    # ---- Event handlers. Each device's events arrive in order.
 
-    def take(self, e):
-        getattr(self, f"_{e.kind}", lambda e: None)(e)
+    def observe(self, e):
+        getattr(self, f"_on_{e.kind}", lambda e: None)(e)
 
-    def _send(self, e):
+    def _on_send(self, e):
         self.sends[e.mid] = (e, self.devices[e.dev].seen)
 
-    def _ack(self, e):
+    def _on_ack(self, e):
         send, seen = self.sends.get(e.mid, (None, 0))
         if not send:
-            self.bad("unasked", f"{e.dev} got an ack of {e.mid} that it never sent")
+            self.report("unexpected", f"{e.dev} received an ack for {e.mid}, which it never sent")
             return
         if e.mid in self.acks:
             return
         self.acks[e.mid] = e
         if e.lamport <= seen:
-            self.bad("causality", f"{e.dev} seq {e.seq}: lamport {e.lamport}, "
-                     f"but it had seen {seen}")
-        place = (e.shard, e.offset)
-        if self.places.setdefault(place, e.mid) != e.mid:
-            self.bad("changed", f"shard {e.shard} offset {e.offset} was given to "
-                     f"{self.places[place]} and to {e.mid}")
+            self.report("causality", f"{e.dev} seq {e.seq}: lamport {e.lamport}, "
+                        f"but it had seen {seen}")
+        position = (e.shard, e.offset)
+        if self.positions.setdefault(position, e.mid) != e.mid:
+            self.report("changed", f"shard {e.shard} offset {e.offset} was assigned to "
+                        f"{self.positions[position]} and to {e.mid}")
         d = self.devices[e.dev]
         d.seen = max(d.seen, e.lamport, e.stamp)
 
-    def _refused(self, e):
-        self.refusals[e.mid] = e
-        if e.problem not in FAIR:
-            self.bad("refused", f"{e.dev} seq {e.seq}: {e.problem}")
+    def _on_rejected(self, e):
+        self.rejections[e.mid] = e
+        if e.problem not in ALLOWED_REJECTIONS:
+            self.report("rejected", f"{e.dev} seq {e.seq}: {e.problem}")
 
     def _record(self, e):
         account = e.dev.split("/")[0]
@@ -99,131 +101,132 @@ class Checker:
                    e.crc)
         before = self.inbox[account].setdefault(e.n, content)
         if before != content:
-            self.bad("changed", f"{e.dev} n {e.n}: {content}, before {before}")
+            self.report("changed", f"{e.dev} n {e.n}: {content}, previously {before}")
             return
         key = (e.mid, e.flags & OWN)
-        first = self.where[account].setdefault(key, e.n)
+        first = self.number_of[account].setdefault(key, e.n)
         if first != e.n:
-            self.bad("doubled", f"{account}: {e.mid} is n {first} and n {e.n}")
+            self.report("duplicated", f"{account}: {e.mid} is n {first} and n {e.n}")
 
-    def _deliver(self, e):
+    def _on_deliver(self, e):
         d = self.devices[e.dev]
         if d.cursor is not None and e.n <= d.cursor and e.n not in d.numbers:
-            self.bad("gap", f"{e.dev} n {e.n} came below its cursor {d.cursor}")
+            self.report("gap", f"{e.dev} n {e.n} was delivered below its cursor {d.cursor}")
         self._record(e)
         d.seen = max(d.seen, e.lamport, e.stamp)
 
-    def _page(self, e):
-        self.devices[e.dev].reading.add(e.n)
+    def _on_page(self, e):
+        self.devices[e.dev].scanned.add(e.n)
         self._record(e)
 
-    def _recv(self, e):
+    def _on_recv(self, e):
         d = self.devices[e.dev]
         d.cursor = max(d.cursor or 0, e.cursor)
 
-    def _welcome(self, e):
+    def _on_welcome(self, e):
         account = e.dev.split("/")[0]
         self.accounts[account].add(e.dev)
         d = self.devices[e.dev]
         if e.reason in ("ahead", "rollback", "epoch"):
-            self.bad("stuck", f"{e.dev} with cursor {d.cursor} was told '{e.reason}', "
-                     f"inbox ends at {e.n}")
+            self.report("stuck", f"{e.dev} could not resume at cursor {d.cursor}: '{e.reason}', "
+                        f"inbox ends at {e.n}")
         if d.cursor is not None and e.n < d.cursor:
-            self.bad("lost", f"{e.dev} has n {d.cursor}, the inbox ends at {e.n}")
+            self.report("lost", f"{e.dev} has n {d.cursor}, the inbox ends at {e.n}")
         if e.truncated:
             self.oldest[account] = max(self.oldest[account], e.truncated)
         if e.cursor is not None:
-            if e.cursor < d.kept:
-                self.bad("cursor", f"{e.dev}: kept {d.kept}, then {e.cursor}")
+            if e.cursor < d.server_cursor:
+                self.report("cursor",
+                            f"{e.dev}: server cursor fell from {d.server_cursor} to {e.cursor}")
             if e.cursor > (d.cursor or 0):
-                self.bad("cursor", f"{e.dev}: the server keeps {e.cursor}, "
-                         f"it said {d.cursor}")
-            d.kept = max(d.kept, e.cursor)
+                self.report("cursor", f"{e.dev}: server cursor is {e.cursor}, "
+                            f"but the device acknowledged {d.cursor}")
+            d.server_cursor = max(d.server_cursor, e.cursor)
         if d.first is None:
             d.first = (e.cursor or 0) + 1
         d.end = max(d.end, e.n)
 
-    def _paged(self, e):
+    def _on_scanned(self, e):
         account = e.dev.split("/")[0]
-        self.readings += 1
-        # What the server let go of is told by the first number of a reading.
+        self.scans += 1
+        # Numbers below the start of a scan were removed by retention.
         self.oldest[account] = max(self.oldest[account], e.first)
         d = self.devices[e.dev]
         for n in range(e.first, e.end + 1):
-            if n not in d.reading:
-                self.bad("gap", f"{e.dev} read all of {e.first} to {e.end} by "
-                         f"{e.gateway}, and not n {n}")
-        self.last_read[account] |= d.reading
-        d.reading.clear()
+            if n not in d.scanned:
+                self.report("gap", f"{e.dev} scanned {e.first} to {e.end} via "
+                            f"{e.gateway}, and n {n} was missing")
+        self.final_scan[account] |= d.scanned
+        d.scanned.clear()
         if d.first is None:
             d.first = e.first
         d.end = max(d.end, e.end)
 
-    # ---- the end
+    # ---- Final checks
 
-    def close(self):
-        self._all_acked()
-        self._all_asked()
-        self._order()
-        self._numbers()
+    def finish(self):
+        self._check_acked_present()
+        self._check_records_match_sends()
+        self._check_order()
+        self._check_gaps()
         return self
 
-    def _present(self, account, mid, own):
-        return self.where[account].get((mid, own))
+    def _inbox_number(self, account, mid, own):
+        return self.number_of[account].get((mid, own))
 
     def _missing(self, account, mid, own):
-        """Where the record of a message ought to be and is not; None: it is there.
-        What retention took (below the oldest that is kept) counts by its delivery."""
-        n = self._present(account, mid, own)
+        """Describes how a message is missing from an inbox, or returns None if it is present.
+        A record that retention has removed counts as present if it was delivered."""
+        n = self._inbox_number(account, mid, own)
         if n is None:
             return "not in the inbox"
-        if self.must_read and n >= self.oldest[account] and \
-                n not in self.last_read[account]:
-            return f"delivered as n {n}, not there at the end"
+        if self.expect_scans and n >= self.oldest[account] and \
+                n not in self.final_scan[account]:
+            return f"delivered as n {n}, but missing from the final scan"
         return None
 
-    def _all_acked(self):
-        """Each acked message is in the recipient's inbox, its own copy in the sender's,
-        and still there when all was read at the end."""
+    def _check_acked_present(self):
+        """Each acked message must be in the recipient's inbox, and the sender's own copy in
+        the sender's inbox."""
         for mid, ack in self.acks.items():
             send = self.sends[mid][0]
             missing = self._missing(send.to, mid, 0)
-            if missing and (self.accounts[send.to] or self.must_read):
-                self.bad("lost", f"{send.dev} seq {send.seq} to {send.to}: acked at "
-                         f"shard {ack.shard} offset {ack.offset}, {missing}")
+            if missing and (self.accounts[send.to] or self.expect_scans):
+                self.report("lost", f"{send.dev} seq {send.seq} to {send.to}: acked at "
+                            f"shard {ack.shard} offset {ack.offset}, {missing}")
             if ack.n is None:
                 continue
             account = send.dev.split("/")[0]
             missing = self._missing(account, mid, OWN)
-            n = self._present(account, mid, OWN)
+            n = self._inbox_number(account, mid, OWN)
             if missing:
-                self.bad("lost", f"{send.dev} seq {send.seq}: own copy {missing}")
+                self.report("lost", f"{send.dev} seq {send.seq}: own copy {missing}")
             elif n != ack.n:
-                self.bad("changed", f"{send.dev} seq {send.seq}: own copy was acked as "
-                         f"n {ack.n} and is n {n}")
+                self.report("changed", f"{send.dev} seq {send.seq}: own copy was acked as "
+                            f"n {ack.n} and is n {n}")
 
-    def _all_asked(self):
+    def _check_records_match_sends(self):
         for account, inbox in self.inbox.items():
             for n, (mid, frm, fdev, seq, lamport, _, own, crc) in inbox.items():
                 send = self.sends.get(mid, (None,))[0]
                 if not send:
-                    self.bad("unasked", f"{account} n {n}: {mid} was never sent")
+                    self.report("unexpected", f"{account} n {n}: {mid} was never sent")
                     continue
-                if mid in self.refusals:
-                    self.bad("unasked", f"{account} n {n}: {mid} had been refused")
+                if mid in self.rejections:
+                    self.report("unexpected", f"{account} n {n}: {mid} was rejected")
                 want = (send.dev, send.seq, send.crc)
                 if (f"{frm}/{fdev}", seq, crc) != want:
-                    self.bad("changed", f"{account} n {n}: {frm}/{fdev} seq {seq} crc "
-                             f"{crc}, sent was {want}")
-                home = frm if own else send.to
-                if account != home:
-                    self.bad("changed", f"{account} n {n}: was sent to {send.to}")
+                    self.report("changed", f"{account} n {n}: {frm}/{fdev} seq {seq} crc "
+                                f"{crc}, expected {want}")
+                owner = frm if own else send.to
+                if account != owner:
+                    self.report("changed", f"{account} n {n}: was sent to {send.to}")
                 ack = self.acks.get(mid)
                 if ack and ack.lamport != lamport:
-                    self.bad("changed", f"{account} n {n}: lamport {lamport}, the ack "
-                             f"said {ack.lamport}")
+                    self.report("changed", f"{account} n {n}: lamport {lamport}, the ack "
+                                f"had {ack.lamport}")
 
-    def _order(self):
+    def _check_order(self):
         for account, inbox in self.inbox.items():
             last = {}
             for n in sorted(inbox):
@@ -232,12 +235,12 @@ class Checker:
                     continue
                 before = last.get((frm, fdev))
                 if before and before[0] >= seq:
-                    self.bad("reordered", f"{account}: {frm}/{fdev} seq {seq} is n {n}, "
-                             f"seq {before[0]} is n {before[1]}")
+                    self.report("reordered", f"{account}: {frm}/{fdev} seq {seq} is n {n}, "
+                                f"seq {before[0]} is n {before[1]}")
                 last[frm, fdev] = (seq, n)
 
-    def _numbers(self):
-        """Every device has every number from its first on, or was told of the hole."""
+    def _check_gaps(self):
+        """Each device must have received every number from its first, unless truncated."""
         for account, names in self.accounts.items():
             oldest = self.oldest[account]
             for name in names:
@@ -245,13 +248,13 @@ class Checker:
                 end = max(d.end, max(d.numbers, default=0))
                 for n in range(max(d.first or 1, oldest), end + 1):
                     if n not in d.numbers:
-                        self.bad("gap", f"{name} was never given n {n} of {end}")
+                        self.report("gap", f"{name} never received n {n} of {end}")
                 if d.cursor is not None and d.cursor > end:
-                    self.bad("gap", f"{name} stored up to {d.cursor} of {end}")
+                    self.report("gap", f"{name} acknowledged {d.cursor}, beyond the end {end}")
 
 
-def judge(events, keep=40, read=False):
-    checker = Checker(keep, read)
+def check_history(events, max_examples=40, expect_scans=False):
+    checker = Checker(max_examples, expect_scans)
     for e in events:
-        checker.take(e)
-    return checker.close()
+        checker.observe(e)
+    return checker.finish()

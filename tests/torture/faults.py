@@ -1,34 +1,34 @@
-"""What a fault is, and the faults of processes and of power.
+"""The base class of all faults, and the process and power faults.
 
-A fault is drawn (its nodes and numbers come from the dice of the run), begins, is held
-for a while, and ends; after that everything must come back by itself.  `kind` is its
-name in the report.  What a machine or the product cannot do is skipped by that name,
-with the reason that lacks() gives.
+The constructor picks a fault's nodes and parameters with the run's seeded RNG. The schedule then
+calls begin(), waits, and calls end(), restore() and verify(). After that, the cluster must
+recover without intervention.
 """
 
 
 class Fault:
-    kind = None
-    weight = 1.0
-    hold = (1.0, 4.0)       # seconds
-    damage = False          # takes something that was promised from one disk: only when
-    #                         the others have everything, and nothing else befalls them
-    alone = False           # is never one of two
-    repaired = None         # seconds until damage was cured, known after verdict()
+    kind = None             # name in reports and for --only
+    weight = 1.0            # relative frequency
+    duration_s = (1.0, 4.0)
+    # True if the fault destroys durable data on one node. Such a fault is injected only when
+    # the other nodes are caught up, and never together with another fault.
+    loses_data = False
+    exclusive = False       # never paired with another fault
+    repair_s = None         # time that the repair took; set by verify()
 
     @classmethod
-    def lacks(cls, run):
-        """Why there is none of this kind here; None: there is."""
+    def skip_reason(cls, run):
+        """Returns the reason why this fault cannot be injected here, or None if it can."""
         return None
 
-    def __init__(self, run, dice):
+    def __init__(self, run, rng):
         self.run = run
-        self.dice = dice
-        self.nodes = self.draw()
+        self.rng = rng
+        self.nodes = self.choose_nodes()
 
-    def draw(self):
-        """The nodes that it takes."""
-        return [self.dice.choice(self.run.nodes)]
+    def choose_nodes(self):
+        """Picks the fault's parameters and returns the affected nodes."""
+        return [self.rng.choice(self.run.nodes)]
 
     @property
     def node(self):
@@ -42,39 +42,39 @@ class Fault:
         raise NotImplementedError
 
     def end(self):
-        """Takes the cause away; a node that is down starts again."""
+        """Removes the fault and restarts any affected node that is down."""
         for node in self.nodes:
             if not node.process:
                 node.start()
 
     def restore(self):
-        """Puts back what takes a majority: when every fault of the pair has ended."""
+        """Undoes changes that need a quorum. Called once all concurrent faults have ended."""
 
-    def verdict(self):
-        """Looked at when it ended: a text where the product did wrong."""
+    def verify(self):
+        """Returns a description of any incorrect behavior during the fault, or None."""
         return None
 
 
-def some(dice, nodes, n):
-    return dice.sample(nodes, n)
+def sample_nodes(rng, nodes, n):
+    return rng.sample(nodes, n)
 
 
-def leader_of_most(run):
-    """The node that leads most shards, as far as is known."""
-    return run.watch.leader_of_most()
+def busiest_leader(run):
+    """Returns the node that led the most shards when the nodes were last polled."""
+    return run.monitor.busiest_leader()
 
 
-# ---- processes
+# ---- Process faults
 
 class Kill(Fault):
     kind = "kill"
     weight = 2.0
 
-    def draw(self):
-        # Half of the time the one that hurts most.
-        if self.dice.random() < 0.5:
-            return [leader_of_most(self.run)]
-        return super().draw()
+    def choose_nodes(self):
+        # Half of the time, pick the node whose loss is most disruptive.
+        if self.rng.random() < 0.5:
+            return [busiest_leader(self.run)]
+        return super().choose_nodes()
 
     def begin(self):
         self.node.kill()
@@ -83,8 +83,8 @@ class Kill(Fault):
 class KillMajority(Fault):
     kind = "kill majority"
 
-    def draw(self):
-        return some(self.dice, self.run.nodes, len(self.run.nodes) // 2 + 1)
+    def choose_nodes(self):
+        return sample_nodes(self.rng, self.run.nodes, len(self.run.nodes) // 2 + 1)
 
     def begin(self):
         for node in self.nodes:
@@ -94,48 +94,48 @@ class KillMajority(Fault):
 class KillAll(KillMajority):
     kind = "kill all"
     weight = 0.5
-    hold = (0.2, 1.5)
-    alone = True
+    duration_s = (0.2, 1.5)
+    exclusive = True
 
-    def draw(self):
+    def choose_nodes(self):
         return list(self.run.nodes)
 
 
 class Pause(Kill):
     kind = "pause"
-    hold = (1.0, 6.0)
+    duration_s = (1.0, 6.0)
 
     def begin(self):
         self.node.pause()
 
     def end(self):
-        self.node.go_on()
+        self.node.resume()
 
 
 class Restart(Fault):
     kind = "clean restart"
-    hold = (0.1, 1.5)
+    duration_s = (0.1, 1.5)
 
     def begin(self):
         self.code = self.node.stop()
 
-    def verdict(self):
+    def verify(self):
         if self.code != 0:
-            return f"node {self.node.n}: SIGTERM ended with status {self.code}"
+            return f"node {self.node.n} exited with status {self.code} on SIGTERM"
         return None
 
 
-# ---- power
+# ---- Power faults
 
 class PowerCut(Fault):
     kind = "power cut"
     weight = 2.0
-    hold = (0.3, 3.0)
+    duration_s = (0.3, 3.0)
 
-    def draw(self):
-        if self.dice.random() < 0.5:
-            return [leader_of_most(self.run)]
-        return super().draw()
+    def choose_nodes(self):
+        if self.rng.random() < 0.5:
+            return [busiest_leader(self.run)]
+        return super().choose_nodes()
 
     def begin(self):
         for node in self.nodes:
@@ -145,7 +145,7 @@ class PowerCut(Fault):
 
     def end(self):
         for node in self.nodes:
-            node.mount_again()
+            node.remount()
         super().end()
 
 
@@ -153,19 +153,19 @@ class PowerCutMajority(PowerCut):
     kind = "power cut majority"
     weight = 1.0
 
-    def draw(self):
-        return some(self.dice, self.run.nodes, len(self.run.nodes) // 2 + 1)
+    def choose_nodes(self):
+        return sample_nodes(self.rng, self.run.nodes, len(self.run.nodes) // 2 + 1)
 
 
 class PowerCutAll(PowerCut):
-    """The house is dark: the file system that the nodes share goes, too."""
+    """Cuts the power of all nodes and of the shared media store."""
 
     kind = "power cut all"
     weight = 1.5
-    hold = (0.2, 1.5)
-    alone = True
+    duration_s = (0.2, 1.5)
+    exclusive = True
 
-    def draw(self):
+    def choose_nodes(self):
         return list(self.run.nodes)
 
     def begin(self):

@@ -1,8 +1,8 @@
-"""Faults of what is on a disk, done while its node is stopped: a write that was torn, a
-promise that a disk forgot, bits that flipped, files that are gone.
+"""Faults that corrupt a stopped node's files (torn writes, lost writes, bit flips and deleted
+files), and certificate rotation.
 
-Where something promised is taken from one node (`damage`), the others have everything
-before it happens and nothing else befalls the cluster until that node has it again.
+A fault that destroys durable data (`loses_data`) waits until the other nodes are caught up. No
+other fault is injected until the node has been repaired.
 """
 
 import os
@@ -12,43 +12,44 @@ import time
 from faults import Fault
 from testbed import address
 from lib import certs
-from node import AdminError, Silent
+from node import AdminError, NoResponse
 
 PAGE = 4096
 JOURNAL_HEADER = 20480
 
 
-def has_verb(run, verb):
-    """Whether this build knows an admin verb."""
+def has_command(run, command):
+    """Returns whether this build supports an admin command."""
     for node in run.nodes:
         try:
-            node.ask(verb)
+            node.admin(command)
             return True
         except AdminError as e:
             return "unknown command" not in str(e)
-        except Silent:
+        except NoResponse:
             continue
     return False
 
 
-def counts(run, name):
-    """Whether this build has a metric of that name."""
+def has_metric(run, name):
+    """Returns whether this build exports a metric."""
     for node in run.nodes:
         try:
-            return name in node.ask("stats")["stats"]
-        except (AdminError, Silent):
+            return name in node.admin("stats")["stats"]
+        except (AdminError, NoResponse):
             continue
     return False
 
 
-def last_group(data):
-    """(path, begin, end) of the journal's newest group; docs/reference/disk-format.md."""
+def last_batch(data):
+    """Returns (path, begin, end) of the journal's newest commit batch.
+    The format is in docs/reference/disk-format.md."""
     best = None
     for path in sorted((data / "journal").glob("*.jnl")):
         raw = path.read_bytes()
-        use = raw[16:24]
+        use_id = raw[16:24]
         for at in range(JOURNAL_HEADER, len(raw) - 40, PAGE):
-            if raw[at:at + 4] != b"QJG1" or raw[at + 8:at + 16] != use:
+            if raw[at:at + 4] != b"QJG1" or raw[at + 8:at + 16] != use_id:
                 continue
             number, length = struct.unpack_from("<QI", raw, at + 16)
             if at + length <= len(raw) and (not best or number > best[0]):
@@ -65,7 +66,7 @@ def overwrite(path, at, data):
 
 
 def row_values(raw):
-    """(begin, end) of the values in the leaf pages that LMDB's newer root leads to."""
+    """Returns (begin, end) of each value in the leaf pages under LMDB's newest root."""
     metas = [at for at in (0, PAGE) if raw[at + 16:at + 20] == b"\xde\xc0\xef\xbe"]
     if not metas:
         return []
@@ -86,257 +87,258 @@ def row_values(raw):
     return found
 
 
-class OnDisk(Fault):
-    """Stops the node as a power cut does, then does `harm` to its files."""
+class FileCorruption(Fault):
+    """Cuts a node's power, then calls corrupt() on its data directory."""
 
-    hold = (0.1, 1.0)
-    alone = True
+    duration_s = (0.1, 1.0)
+    exclusive = True
 
-    def draw(self):
-        self.what = ""
-        return super().draw()
+    def choose_nodes(self):
+        self.description = ""
+        return super().choose_nodes()
 
     @property
     def detail(self):
-        return self.what
+        return self.description
 
     def begin(self):
         node = self.node
         node.cut_power()
-        node.mount_again()
-        if self.damage:
-            self.run.until(lambda: self.run.watch.others_have_all(node.n), 60)
-        self.what = self.harm(node.data) or "nothing was there"
+        node.remount()
+        if self.loses_data:
+            self.run.wait_until(lambda: self.run.monitor.others_caught_up(node.n), 60)
+        self.description = self.corrupt(node.data) or "nothing to corrupt"
 
-    def harm(self, data):
+    def corrupt(self, data):
         raise NotImplementedError
 
     def pick(self, files):
         files = sorted(files)
-        return self.dice.choice(files) if files else None
+        return self.rng.choice(files) if files else None
 
-    def flip(self, path, first=0, end=None):
+    def flip_bit(self, path, first=0, end=None):
         size = path.stat().st_size if end is None else end
         if size <= first:
             return None
-        at = self.dice.randrange(first, size)
+        at = self.rng.randrange(first, size)
         with open(path, "rb") as f:
             f.seek(at)
             byte = f.read(1)[0]
-        bit = 1 << self.dice.randrange(8)
+        bit = 1 << self.rng.randrange(8)
         overwrite(path, at, bytes([byte ^ bit]))
         return f"bit {bit:#x} of byte {at} of {path.relative_to(self.node.data)}"
 
 
-class TornTail(OnDisk):
-    """What a write leaves that the power cut in the middle: nobody was told of it."""
+class TornTail(FileCorruption):
+    """Appends a partial write to the journal. No acknowledged data is affected."""
 
     kind = "torn journal tail"
 
-    def harm(self, data):
-        found = last_group(data)
+    def corrupt(self, data):
+        found = last_batch(data)
         if not found:
             return None
         path, _, end = found
         at = -(-end // PAGE) * PAGE
-        size = min(self.dice.randrange(512, 5 * PAGE, 512), path.stat().st_size - at)
+        size = min(self.rng.randrange(512, 5 * PAGE, 512), path.stat().st_size - at)
         if size <= 0:
             return None
-        junk = self.dice.randbytes(size)
-        if self.dice.random() < 0.5:
+        junk = self.rng.randbytes(size)
+        if self.rng.random() < 0.5:
             junk = (b"QJG1" + junk)[:size]
         overwrite(path, at, junk)
         return f"{size} bytes of {path.name} from {at}"
 
 
-class LostTail(OnDisk):
-    """The last group, which was promised: zeros now."""
+class LostTail(FileCorruption):
+    """Zeroes the end of the last commit batch, which was already durable."""
 
     kind = "lost journal tail"
-    damage = True
+    loses_data = True
 
-    def harm(self, data):
-        found = last_group(data)
+    def corrupt(self, data):
+        found = last_batch(data)
         if not found:
             return None
         path, begin, end = found
-        begin = max(begin, end - self.dice.choice((16, 512, 4096)))
+        begin = max(begin, end - self.rng.choice((16, 512, 4096)))
         overwrite(path, begin, bytes(end - begin))
         return f"{end - begin} bytes of {path.name} from {begin}"
 
 
-class MetaRot(OnDisk):
-    """One of the two copies of node.meta: rotten or gone."""
+class MetaCorruption(FileCorruption):
+    """Corrupts or deletes one of the two copies of node.meta."""
 
-    kind = "node.meta rot"
+    kind = "node.meta corruption"
 
-    def harm(self, data):
-        path = data / self.dice.choice(("node.meta", "node.meta.2"))
-        if self.dice.random() < 0.5:
+    def corrupt(self, data):
+        path = data / self.rng.choice(("node.meta", "node.meta.2"))
+        if self.rng.random() < 0.5:
             path.unlink()
-            return f"{path.name} is gone"
-        return self.flip(path)
+            return f"deleted {path.name}"
+        return self.flip_bit(path)
 
 
-class IndexRot(OnDisk):
-    """An index is made again from its segment."""
+class IndexCorruption(FileCorruption):
+    """Corrupts or deletes an index file, which the node must rebuild from its segment."""
 
-    kind = "index rot"
+    kind = "index corruption"
 
-    def harm(self, data):
+    def corrupt(self, data):
         path = self.pick(data.glob("shards/*/seg/*.idx"))
         if not path:
             return None
-        if self.dice.random() < 0.3:
+        if self.rng.random() < 0.3:
             path.unlink()
-            return f"{path.relative_to(data)} is gone"
-        return self.flip(path)
+            return f"deleted {path.relative_to(data)}"
+        return self.flip_bit(path)
 
 
-class Repaired(OnDisk):
-    """Damage that peers have to cure, within REPAIR_S from the start of the node on."""
+class RepairableCorruption(FileCorruption):
+    """Corruption that must be repaired from peers within REPAIR_S of the node's restart."""
 
-    damage = True
+    loses_data = True
     REPAIR_S = 60.0
-    verb = None             # which looks for damage that nobody reads
+    command = None          # admin command that detects corruption in files that are not read
 
     @classmethod
-    def lacks(cls, run):
-        if not counts(run, "repairs"):
-            return "not yet cured by the product: it finds and names it, and stays without"
-        if cls.verb and not has_verb(run, cls.verb):
-            return f"not yet found by the product: no verb {cls.verb}"
+    def skip_reason(cls, run):
+        if not has_metric(run, "repairs"):
+            return "this build does not repair corruption"
+        if cls.command and not has_command(run, cls.command):
+            return f"this build has no {cls.command} command"
         return None
 
     def begin(self):
-        self.path = self.rotten = None
+        self.path = self.corrupted_bytes = None
         super().begin()
 
-    def harm(self, data):
+    def corrupt(self, data):
         path = self.pick(self.files(data))
         if not path:
             return None
-        self.path, what = path, self.spoil(path)
-        self.rotten = path.read_bytes() if path.exists() else None
-        return what
+        self.path, description = path, self.corrupt_file(path)
+        self.corrupted_bytes = path.read_bytes() if path.exists() else None
+        return description
 
     def files(self, data):
         raise NotImplementedError
 
-    def spoil(self, path):
-        return self.flip(path)
+    def corrupt_file(self, path):
+        return self.flip_bit(path)
 
-    def _cured(self):
-        """The file is another one now, or its folder is not in force any more."""
+    def _is_repaired(self):
+        """Returns whether the file was replaced, or its replica has a newer generation."""
         try:
-            if self.path.read_bytes() != self.rotten:
+            if self.path.read_bytes() != self.corrupted_bytes:
                 return True
         except OSError:
-            if self.rotten is not None:
+            if self.corrupted_bytes is not None:
                 return True
         parts = self.path.relative_to(self.node.data).parts
         if parts[0] != "shards":
             return False
-        shard, incarnation = parts[1].rsplit("-", 1)
-        return any(int(d.name.rsplit("-", 1)[1]) > int(incarnation)
+        shard, generation = parts[1].rsplit("-", 1)
+        return any(int(d.name.rsplit("-", 1)[1]) > int(generation)
                    for d in (self.node.data / "shards").glob(f"{shard}-*")
                    if d.name.rsplit("-", 1)[1].isdigit())
 
-    def verdict(self):
+    def verify(self):
         if not self.path:
             return None
-        began, asked = self.node.started, 0.0
-        # Whole, and not because nobody has looked yet.
-        while not self.run.until(
-                lambda: self._cured() and self.run.watch.whole(began), 3.0):
+        began, last_request = self.node.started, 0.0
+        # Being caught up is not enough: the node may not have detected the corruption yet.
+        while not self.run.wait_until(
+                lambda: self._is_repaired() and self.run.monitor.caught_up_at(began), 3.0):
             now = time.monotonic()
             if now - began > self.REPAIR_S:
-                return (f"node {self.node.n} is not repaired {self.REPAIR_S:.0f} s "
-                        f"after {self.what}: {self.run.watch.lagging() or 'not noticed'}")
-            if self.verb and now - asked > 10.0:
-                asked = now
+                return (f"node {self.node.n} was not repaired within {self.REPAIR_S:.0f} s "
+                        f"({self.description}): "
+                        f"{self.run.monitor.describe_lag() or 'not detected'}")
+            if self.command and now - last_request > 10.0:
+                last_request = now
                 try:
-                    self.node.ask(self.verb)
-                except (AdminError, Silent):
+                    self.node.admin(self.command)
+                except (AdminError, NoResponse):
                     pass    # not ready yet
-        self.repaired = max(0.0, (self.run.watch.whole(began) or time.monotonic()) - began)
+        self.repair_s = max(0.0, (self.run.monitor.caught_up_at(began) or time.monotonic()) - began)
         return None
 
 
-class SegmentRot(Repaired):
-    kind = "segment rot"
-    verb = "scrub"
+class SegmentCorruption(RepairableCorruption):
+    kind = "segment corruption"
+    command = "scrub"
 
     def files(self, data):
         return data.glob("shards/*/seg/*.seg")
 
 
-class StateRot(Repaired):
-    kind = "state rot"
-    verb = "scrub"
+class StateCorruption(RepairableCorruption):
+    kind = "state corruption"
+    command = "scrub"
 
     def files(self, data):
         return data.glob("shards/*/state.mdb")
 
-    def spoil(self, path):
-        # What no row lies in is no damage, and nobody finds it.
-        spots = row_values(path.read_bytes())
-        return self.flip(path, *self.dice.choice(spots)) if spots else self.flip(path)
+    def corrupt_file(self, path):
+        # Flip a bit inside a row. A flip in unused space is harmless and goes undetected.
+        ranges = row_values(path.read_bytes())
+        return self.flip_bit(path, *self.rng.choice(ranges)) if ranges else self.flip_bit(path)
 
 
-class LostFile(Repaired):
+class LostFile(RepairableCorruption):
     kind = "lost directory entry"
 
     def files(self, data):
         return [*data.glob("shards/*/seg/*.seg"),
                 *data.glob("shards/*/state.mdb")]
 
-    def spoil(self, path):
+    def corrupt_file(self, path):
         path.unlink()
-        return f"{path.relative_to(self.node.data)} is gone"
+        return f"deleted {path.relative_to(self.node.data)}"
 
 
-class JournalRot(Repaired):
-    """Promises may be lost: the others replace those replicas, and the new ones vote."""
+class JournalCorruption(RepairableCorruption):
+    """The node may lose durable Raft state, so its replicas must be replaced by new voters."""
 
-    kind = "journal rot"
+    kind = "journal corruption"
 
-    def _cured(self):
-        return self.run.watch.voters_are(self.run.nodes)
+    def _is_repaired(self):
+        return self.run.monitor.voters_are(self.run.nodes)
 
     def files(self, data):
-        found = last_group(data)
+        found = last_batch(data)
         return [found[0]] if found else []
 
-    def spoil(self, path):
-        return self.flip(path, JOURNAL_HEADER, last_group(self.node.data)[1])
+    def corrupt_file(self, path):
+        return self.flip_bit(path, JOURNAL_HEADER, last_batch(self.node.data)[1])
 
 
 class NewCertificate(Fault):
-    """A node and its gateway get new certificates and read them without a stop."""
+    """Issues new peer and gateway certificates, which the node loads without a restart."""
 
     kind = "certificate change"
-    hold = (0.2, 1.0)
+    duration_s = (0.2, 1.0)
 
     @classmethod
-    def lacks(cls, run):
-        return None if has_verb(run, "reload") else "no verb reload"
+    def skip_reason(cls, run):
+        return None if has_command(run, "reload") else "this build has no reload command"
 
     def begin(self):
-        n, where = self.node.n, self.run.ground
-        certs.leaf(where, f"node-{n}", f"node-{n}.torture.quipu")
-        certs.leaf(where, f"gateway-{n}", f"gateway-{n}", addresses=[address(n)])
-        self.refused = None
+        n, cert_dir = self.node.n, self.run.work_dir
+        certs.leaf(cert_dir, f"node-{n}", f"node-{n}.torture.quipu")
+        certs.leaf(cert_dir, f"gateway-{n}", f"gateway-{n}", addresses=[address(n)])
+        self.error = None
         try:
-            self.node.ask("reload")
+            self.node.admin("reload")
         except AdminError as e:
-            self.refused = str(e)
-        except Silent:
-            pass    # its pair has it down: the next start reads them
+            self.error = str(e)
+        except NoResponse:
+            pass    # a concurrent fault stopped the node; it loads them when it restarts
 
-    def verdict(self):
-        return self.refused and f"node {self.node.n}: reload: {self.refused}"
+    def verify(self):
+        return self.error and f"node {self.node.n}: reload: {self.error}"
 
 
-ALL = [TornTail, LostTail, MetaRot, IndexRot, SegmentRot, StateRot, JournalRot,
-       LostFile, NewCertificate]
+ALL = [TornTail, LostTail, MetaCorruption, IndexCorruption, SegmentCorruption, StateCorruption,
+       JournalCorruption, LostFile, NewCertificate]

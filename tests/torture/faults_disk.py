@@ -1,45 +1,45 @@
-"""Faults of disks, of clocks, and of leaders that are moved."""
+"""Disk faults, clock faults and leadership transfers."""
 
 import os
 import time
 
-from faults import Fault, some
-from node import AdminError, Silent
+from faults import Fault, sample_nodes
+from node import AdminError, NoResponse
 
 
 class DiskFull(Fault):
-    """A file of somebody else's takes the disk, in two steps: between two looks of the
-    node at its disk the last of the reserve must not go (docs/operations/README.md)."""
+    """Fills the disk with unrelated files. This takes two steps, because the node must detect
+    the disk pressure before its reserve is used up."""
 
     kind = "disk full"
-    hold = (3.0, 6.0)
-    FIRST, LEFT = 40 << 20, 6 << 20     # bytes that stay free
+    duration_s = (3.0, 6.0)
+    FIRST_FREE, SECOND_FREE = 40 << 20, 6 << 20     # bytes left free after each step
 
     def begin(self):
         for node in self.nodes:
-            self._fill(node, self.FIRST, "first")
-        self.run.until(self._noticed, 10)
+            self._fill(node, self.FIRST_FREE, "first")
+        self.run.wait_until(self._is_readonly, 10)
         for node in self.nodes:
-            self._fill(node, self.LEFT, "second")
+            self._fill(node, self.SECOND_FREE, "second")
 
-    def _noticed(self):
+    def _is_readonly(self):
         for node in self.nodes:
             try:
-                if node.ask("status")["disk"]["level"] != "readonly":
+                if node.admin("status")["disk"]["level"] != "readonly":
                     return False
-            except (Silent, AdminError):
-                return True     # its pair has it down
+            except (NoResponse, AdminError):
+                return True     # a concurrent fault has stopped the node
         return True
 
     def _path(self, node, name):
         return node.disk.path / f"filler-{name}"
 
     def _fill(self, node, left, name):
-        room = node.disk.free() - left
-        if room > 0:
+        size = node.disk.free() - left
+        if size > 0:
             fd = os.open(self._path(node, name), os.O_CREAT | os.O_WRONLY)
             try:
-                os.posix_fallocate(fd, 0, room)
+                os.posix_fallocate(fd, 0, size)
             finally:
                 os.close(fd)
 
@@ -47,7 +47,7 @@ class DiskFull(Fault):
         for node in self.nodes:
             for name in ("first", "second"):
                 self._path(node, name).unlink(missing_ok=True)
-            # Else a power cut brings it back, and nobody takes it away again.
+            # Sync the deletion, or a later power cut could bring the files back.
             fd = os.open(node.disk.path, os.O_RDONLY | os.O_DIRECTORY)
             try:
                 os.fsync(fd)
@@ -59,21 +59,21 @@ class DiskFullMajority(DiskFull):
     kind = "disk full majority"
     weight = 0.5
 
-    def draw(self):
-        return some(self.dice, self.run.nodes, len(self.run.nodes) // 2 + 1)
+    def choose_nodes(self):
+        return sample_nodes(self.rng, self.run.nodes, len(self.run.nodes) // 2 + 1)
 
 
 class SlowDisk(Fault):
     kind = "slow disk"
-    hold = (2.0, 6.0)
+    duration_s = (2.0, 6.0)
 
-    def draw(self):
-        self.ms = self.dice.choice((30, 100, 300, 1000))
-        return super().draw()
+    def choose_nodes(self):
+        self.ms = self.rng.choice((30, 100, 300, 1000))
+        return super().choose_nodes()
 
     @property
     def detail(self):
-        return f"a sync takes {self.ms} ms more"
+        return f"each sync is delayed by {self.ms} ms"
 
     def begin(self):
         self.node.control["sync_delay_ms"] = self.ms
@@ -83,18 +83,17 @@ class SlowDisk(Fault):
 
 
 class Eio(Fault):
-    """A call fails with EIO; that process has to end with a status that says so, and
-    before it tells anybody anything."""
+    """Makes one system call fail with EIO. The node must exit promptly with STATUS."""
 
-    hold = (0.2, 2.0)
+    duration_s = (0.2, 2.0)
     field = None
     STATUS = 3
-    PATIENCE_S = 20.0       # until there is such a call at all
-    GONE_S = 5.0            # the promise is a second, the machine is shared
+    CALL_TIMEOUT_S = 20.0   # for the node to reach the failing call
+    EXIT_TIMEOUT_S = 5.0    # the guarantee is one second; the rest allows for a busy machine
 
-    def draw(self):
-        self.after = self.dice.randint(1, 40)
-        return super().draw()
+    def choose_nodes(self):
+        self.after = self.rng.randint(1, 40)
+        return super().choose_nodes()
 
     @property
     def detail(self):
@@ -102,28 +101,28 @@ class Eio(Fault):
 
     def begin(self):
         node = self.node
-        self.code = self.slow = None
+        self.code = self.kept_running = None
         self.run.expected_dead.add(node.n)
         before = node.control["failed"]
         node.control[self.field] = self.after
-        self.failed = self.run.until(
-            lambda: node.control["failed"] > before or not node.up, self.PATIENCE_S)
+        self.failed = self.run.wait_until(
+            lambda: node.control["failed"] > before or not node.up, self.CALL_TIMEOUT_S)
         if self.failed:
             began = time.monotonic()
-            self.slow = not self.run.until(lambda: not node.up, self.GONE_S)
+            self.kept_running = not self.run.wait_until(lambda: not node.up, self.EXIT_TIMEOUT_S)
             self.took = time.monotonic() - began
         node.control[self.field] = 0
-        if self.failed and not self.slow:
-            self.code = node.gone()
+        if self.failed and not self.kept_running:
+            self.code = node.reap()
         self.run.expected_dead.discard(node.n)
 
-    def verdict(self):
+    def verify(self):
         if not self.failed:
-            return None     # nothing was written: nothing was shown
-        if self.slow:
-            return f"node {self.node.n} goes on after EIO"
+            return None     # the node never reached the failing call
+        if self.kept_running:
+            return f"node {self.node.n} kept running after EIO"
         if self.code != self.STATUS:
-            return f"node {self.node.n} ended with status {self.code} after EIO"
+            return f"node {self.node.n} exited with status {self.code} after EIO"
         return None
 
 
@@ -139,12 +138,12 @@ class EioSync(Eio):
 
 class ClockStep(Fault):
     kind = "clock step"
-    hold = (1.0, 6.0)
+    duration_s = (1.0, 6.0)
 
-    def draw(self):
-        self.ms = self.dice.choice((-1, 1)) * self.dice.choice(
+    def choose_nodes(self):
+        self.ms = self.rng.choice((-1, 1)) * self.rng.choice(
             (700, 5000, 60000, 600000, 3500000))
-        return some(self.dice, self.run.nodes, self.dice.choice((1, 1, 2)))
+        return sample_nodes(self.rng, self.run.nodes, self.rng.choice((1, 1, 2)))
 
     @property
     def detail(self):
@@ -161,17 +160,17 @@ class ClockStep(Fault):
 
 class ClockLeap(ClockStep):
     """One wall clock is wrong by days or years, for longer than a media collection period.
-    A file that is deleted early also fails the final check of the files."""
+    If an object is deleted early, the final media check fails too."""
 
     kind = "clock leap"
-    hold = (4.0, 7.0)
+    duration_s = (4.0, 7.0)
     DAY_MS = 86400 * 1000
 
-    def draw(self):
-        days = self.dice.choice((-1, 1)) * self.dice.choice((3, 40, 400, 7300))
+    def choose_nodes(self):
+        days = self.rng.choice((-1, 1)) * self.rng.choice((3, 40, 400, 7300))
         self.ms = days * self.DAY_MS
         self.error_ms = 0
-        return some(self.dice, self.run.nodes, 1)
+        return sample_nodes(self.rng, self.run.nodes, 1)
 
     @property
     def detail(self):
@@ -179,12 +178,12 @@ class ClockLeap(ClockStep):
 
     def end(self):
         try:
-            self.error_ms = self.node.ask("clock")["expiry_ms"] - time.time() * 1000
-        except (Silent, AdminError):
+            self.error_ms = self.node.admin("clock")["expiry_ms"] - time.time() * 1000
+        except (NoResponse, AdminError):
             pass    # a concurrent fault has stopped the node
         super().end()
 
-    def verdict(self):
+    def verify(self):
         if self.error_ms > self.DAY_MS:
             return f"node {self.node.n} expires data {self.error_ms / 1000:.0f} s early"
         return None
@@ -192,22 +191,22 @@ class ClockLeap(ClockStep):
 
 class Transfers(Fault):
     kind = "leader transfers"
-    hold = (0.5, 2.0)
+    duration_s = (0.5, 2.0)
 
-    def draw(self):
+    def choose_nodes(self):
         return []
 
     def begin(self):
         self.moved = 0
         for shard in range(self.run.args.shards):
-            target = self.dice.choice(self.run.nodes)
+            target = self.rng.choice(self.run.nodes)
             for node in self.run.nodes:
                 try:
-                    node.ask("transfer", shard=shard, to=target.n)
+                    node.admin("transfer", shard=shard, to=target.n)
                     self.moved += 1
                     break
-                except (Silent, AdminError):
-                    continue    # not the leader, or it is the target already
+                except (NoResponse, AdminError):
+                    continue    # this node is not the leader, or is already the target
 
     def end(self):
         pass

@@ -1,209 +1,208 @@
-"""Faults of who is in the cluster: a disk that is another one, a node that leads nothing,
-nodes that come and go."""
+"""Membership faults: a wiped disk, a drained node, and a node that joins and leaves."""
 
 import shutil
 import time
 
 from faults import Fault
 from testbed import address
-from node import PEER, AdminError, Silent
+from node import PEER, AdminError, NoResponse
 
 
-def ask_another(run, node, verb, **members):
-    """The first answer of a node but that one."""
+def admin_via_peer(run, node, command, **params):
+    """Runs an admin command on nodes other than `node`, and returns the first success."""
     for other in run.nodes:
         if other is node:
             continue
         try:
-            return other.ask(verb, timeout=12, **members)
-        except (AdminError, Silent) as e:
+            return other.admin(command, timeout=12, **params)
+        except (AdminError, NoResponse) as e:
             last = e
     raise last
 
 
-def written(run, node, **row):
-    """A row of the table is changed; False: others are down, or the outcome is unknown."""
+def update_row(run, node, **row):
+    """Updates the node's row in the node table. Returns False if the update failed or its
+    outcome is unknown."""
     try:
-        ask_another(run, node, "node-set", id=node.n, **row)
+        admin_via_peer(run, node, "node-set", id=node.n, **row)
     except AdminError as e:
-        # It was made by a call before, whose answer was lost.
+        # An earlier attempt created the row, but its response was lost.
         return e.error == "exists" and "create" in row
-    except Silent:
+    except NoResponse:
         return False
     return True
 
 
-def row_of(run, node):
-    """What the others' table says of a node; None where there is no table."""
+def get_row(run, node):
+    """Returns the node's row in the node table as another node reports it, or None."""
     try:
-        rows = ask_another(run, node, "node-list")["nodes"]
-    except (AdminError, Silent):
+        rows = admin_via_peer(run, node, "node-list")["nodes"]
+    except (AdminError, NoResponse):
         return None
     return next((row for row in rows if row["id"] == node.n), None)
 
 
 class WipedDisk(Fault):
-    """A known node comes back with an empty disk: nobody lets it in before it was
-    replaced, then it gets everything anew (docs/operations/README.md, A lost disk)."""
+    """Restarts a node with an empty disk. Its peers reject it until the operator replaces the
+    disk ID, and then it receives all data again (docs/operations/troubleshooting.md)."""
 
     kind = "wiped disk"
-    damage = True
-    alone = True
-    hold = (0.1, 0.5)
-    ASKS_S, REPAIR_S = 30.0, 60.0
+    loses_data = True
+    exclusive = True
+    duration_s = (0.1, 0.5)
+    ADMIN_TIMEOUT_S, REPAIR_S = 30.0, 60.0
 
     @classmethod
-    def lacks(cls, run):
-        if not row_of(run, run.nodes[0]):
-            return "not yet cured by the product: there is no table of nodes"
+    def skip_reason(cls, run):
+        if not get_row(run, run.nodes[0]):
+            return "this build has no node table"
         return None
 
     def begin(self):
         node, run = self.node, self.run
-        self.wrong = None
+        self.error = None
         node.cut_power()
-        node.mount_again()
-        run.until(lambda: run.watch.others_have_all(node.n), 60)
+        node.remount()
+        run.wait_until(lambda: run.monitor.others_caught_up(node.n), 60)
         shutil.rmtree(node.data)
         node.start("--join")
         new_disk = None
 
         def announced():
             nonlocal new_disk
-            new_disk = (row_of(run, node) or {}).get("pending_disk")
+            new_disk = (get_row(run, node) or {}).get("pending_disk")
             return new_disk
 
-        if not run.until(announced, self.ASKS_S):
-            self.wrong = f"nobody hears of its new disk for {self.ASKS_S:.0f} s"
+        if not run.wait_until(announced, self.ADMIN_TIMEOUT_S):
+            self.error = f"no peer reported the new disk within {self.ADMIN_TIMEOUT_S:.0f} s"
             return
         try:
-            ask_another(run, node, "node-set", id=node.n, op="replace")
-        except (AdminError, Silent) as e:
+            admin_via_peer(run, node, "node-set", id=node.n, op="replace")
+        except (AdminError, NoResponse) as e:
             # After an unknown outcome, the retry is rejected if the first attempt committed.
-            if not run.until(lambda: (row_of(run, node) or {}).get("disk") == new_disk,
-                             self.ASKS_S):
-                self.wrong = f"replace: {e}"
+            if not run.wait_until(lambda: (get_row(run, node) or {}).get("disk") == new_disk,
+                                  self.ADMIN_TIMEOUT_S):
+                self.error = f"replace: {e}"
 
-    def verdict(self):
+    def verify(self):
         began = self.node.started
-        watch = self.run.watch
-        # A standby that has it all is no voter yet: until then one node less may go.
-        if not self.wrong and not self.run.until(
-                lambda: watch.whole(began) and watch.voters_are(self.run.nodes),
+        monitor = self.run.monitor
+        # Fault tolerance is restored only when the caught-up standbys have become voters.
+        if not self.error and not self.run.wait_until(
+                lambda: monitor.caught_up_at(began) and monitor.voters_are(self.run.nodes),
                 self.REPAIR_S):
-            self.wrong = (f"not whole in {self.REPAIR_S:.0f} s: "
-                          f"{watch.lagging() or 'it does not vote everywhere'}")
-        if self.wrong:
-            return f"node {self.node.n} with an empty disk: {self.wrong}"
-        self.repaired = time.monotonic() - began
+            self.error = (f"not repaired within {self.REPAIR_S:.0f} s: "
+                          f"{monitor.describe_lag() or 'not a voter in every shard'}")
+        if self.error:
+            return f"node {self.node.n} with an empty disk: {self.error}"
+        self.repair_s = time.monotonic() - began
         return None
 
 
 class Drained(Fault):
-    """A node gives its leaderships away and may lead again later."""
+    """Drains a node, so that it transfers its leaderships, and later reactivates it."""
 
     kind = "drained node"
-    hold = (2.0, 6.0)
-    ASKS_S = 30.0               # until a row is written
+    duration_s = (2.0, 6.0)
+    ADMIN_TIMEOUT_S = 30.0      # for a node table update
 
     @classmethod
-    def lacks(cls, run):
-        if not row_of(run, run.nodes[0]):
-            return "not in the product yet: there is no table of nodes"
+    def skip_reason(cls, run):
+        if not get_row(run, run.nodes[0]):
+            return "this build has no node table"
         return None
 
     def begin(self):
-        written(self.run, self.node, state="draining")
+        update_row(self.run, self.node, state="draining")
 
     def restore(self):
-        self.back = self.run.until(
-            lambda: written(self.run, self.node, state="active"), self.ASKS_S)
+        self.reactivated = self.run.wait_until(
+            lambda: update_row(self.run, self.node, state="active"), self.ADMIN_TIMEOUT_S)
 
-    def verdict(self):
-        return None if self.back else f"node {self.node.n} cannot be told to lead again"
+    def verify(self):
+        return None if self.reactivated else f"node {self.node.n} could not be reactivated"
 
 
-class Visit(Fault):
-    """A node more comes, has its share of replicas and leaderships after a while, and
-    goes again: groups change their members while people write, and while the other
-    fault of the pair is there, if there is one."""
+class JoinAndLeave(Fault):
+    """Adds a node, waits until it is a voter, and removes it again. The Raft groups change
+    membership under load, and possibly during a concurrent fault."""
 
     kind = "membership change"
-    hold = (6.0, 15.0)
-    ASKS_S = 30.0               # until a row is written
-    IN_S, OUT_S = 60.0, 90.0    # until it votes somewhere; until it has nothing
+    duration_s = (6.0, 15.0)
+    ADMIN_TIMEOUT_S = 30.0          # for a node table update
+    JOIN_S, LEAVE_S = 60.0, 90.0    # to become a voter; to give up all replicas
 
     @classmethod
-    def lacks(cls, run):
-        if not row_of(run, run.nodes[0]):
-            return "not in the product yet: there is no table of nodes"
+    def skip_reason(cls, run):
+        if not get_row(run, run.nodes[0]):
+            return "this build has no node table"
         return None
 
-    def draw(self):
-        return []       # it takes nothing from those that are there
+    def choose_nodes(self):
+        return []       # no existing node is affected
 
     @property
     def detail(self):
-        return f"node {self.guest.n} comes"
+        return f"node {self.new_node.n} joins"
 
     def begin(self):
         run = self.run
-        self.guest = run.node(run.args.nodes + len(run.guests) + 1)
-        run.guests.append(self.guest)
-        self.added = run.until(self._add, self.ASKS_S)
-        self.guest.start("--join")
+        self.new_node = run.node(run.args.nodes + len(run.extra_nodes) + 1)
+        run.extra_nodes.append(self.new_node)
+        self.added = run.wait_until(self._add, self.ADMIN_TIMEOUT_S)
+        self.new_node.start("--join")
 
     def end(self):
-        pass            # it goes when the fault of the pair is over, too
+        pass            # verify() removes the node, after any concurrent fault has ended
 
     def _add(self):
-        return written(self.run, self.guest, create=True, state="active",
-                       address=f"{address(self.guest.n)}:{PEER}")
+        return update_row(self.run, self.new_node, create=True, state="active",
+                          address=f"{address(self.new_node.n)}:{PEER}")
 
-    def _votes(self):
-        """Some leader counts it."""
-        with self.run.watch.lock:
-            said = list(self.run.watch.shards.values())
-        return any(v["id"] == self.guest.n for shards in said
+    def _is_voter(self):
+        """Returns whether any shard's leader lists the new node as a voter."""
+        with self.run.monitor.lock:
+            reports = list(self.run.monitor.shards.values())
+        return any(v["id"] == self.new_node.n for shards in reports
                    for s in (shards or {}).values() if s["role"] == "leader"
                    for v in s["voters"])
 
-    def _row(self, name):
-        return (row_of(self.run, self.guest) or {}).get(name)
+    def _field(self, name):
+        return (get_row(self.run, self.new_node) or {}).get(name)
 
-    def _to(self, state):
-        # Or by a call before, whose answer was lost.
-        return written(self.run, self.guest, state=state) or self._row("state") == state
+    def _set_state(self, state):
+        # An earlier attempt may have succeeded although its response was lost.
+        return update_row(self.run, self.new_node, state=state) or self._field("state") == state
 
-    def _story(self):
-        run, guest = self.run, self.guest
-        # Where the other fault of the pair left no majority, not before that is over.
-        if not self.added and not run.until(lambda: self._row("state") or self._add(),
-                                            self.ASKS_S):
-            return "cannot be added"
-        if not run.until(self._votes, self.IN_S):
-            return f"votes nowhere {self.IN_S:.0f} s after it came"
-        if not run.until(lambda: self._to("leaving"), self.ASKS_S):
-            return "cannot be told to leave"
-        if not run.until(lambda: self._row("replicas") == 0 and
-                         run.watch.voters_are(run.nodes), self.OUT_S):
-            return (f"has {self._row('replicas')} replicas {self.OUT_S:.0f} s after it "
-                    "was told to leave, or not all of the others vote everywhere")
-        code = guest.stop()
+    def _join_and_leave(self):
+        run, new_node = self.run, self.new_node
+        # If a concurrent fault broke the quorum, the node can only be added now.
+        if not self.added and not run.wait_until(lambda: self._field("state") or self._add(),
+                                                 self.ADMIN_TIMEOUT_S):
+            return "could not be added"
+        if not run.wait_until(self._is_voter, self.JOIN_S):
+            return f"not a voter in any shard {self.JOIN_S:.0f} s after joining"
+        if not run.wait_until(lambda: self._set_state("leaving"), self.ADMIN_TIMEOUT_S):
+            return "could not be set to 'leaving'"
+        if not run.wait_until(lambda: self._field("replicas") == 0 and
+                              run.monitor.voters_are(run.nodes), self.LEAVE_S):
+            return (f"has {self._field('replicas')} replicas after {self.LEAVE_S:.0f} s "
+                    "of leaving, or the remaining nodes are not voters in every shard")
+        code = new_node.stop()
         if code != 0:
-            return f"SIGTERM ended with status {code}"
-        if not run.until(lambda: self._to("gone"), self.ASKS_S):
-            return "cannot be forgotten"
+            return f"exited with status {code} on SIGTERM"
+        if not run.wait_until(lambda: self._set_state("gone"), self.ADMIN_TIMEOUT_S):
+            return "could not be set to 'gone'"
         return None
 
-    def verdict(self):
+    def verify(self):
         began = time.monotonic()
-        wrong = self._story()
-        if not wrong:
-            self.repaired = time.monotonic() - began
-            self.guest.disk.unmount()
-            self.guest.disk.image.unlink()
-        return wrong and f"node {self.guest.n}: {wrong}"
+        error = self._join_and_leave()
+        if not error:
+            self.repair_s = time.monotonic() - began
+            self.new_node.disk.unmount()
+            self.new_node.disk.image.unlink()
+        return error and f"node {self.new_node.n}: {error}"
 
 
-ALL = [WipedDisk, Drained, Visit]
+ALL = [WipedDisk, Drained, JoinAndLeave]

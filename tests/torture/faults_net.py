@@ -1,73 +1,73 @@
-"""Faults of the net between nodes, and between clients and nodes: rules of each node's
-packet filter, in its own name space."""
+"""Network faults between nodes, and between clients and nodes. Most are nftables rules in the
+network namespace of a node."""
 
 import shutil
 
-from faults import Fault, leader_of_most, some
-from testbed import OUTSIDE
+from faults import Fault, busiest_leader, sample_nodes
+from testbed import CLIENT_RANGE
 
 
 class NetFault(Fault):
-    """Rules in the name spaces of `nodes`."""
+    """Installs packet filter rules on each affected node."""
 
-    hold = (1.0, 6.0)
+    duration_s = (1.0, 6.0)
 
     @classmethod
-    def lacks(cls, run):
-        return None if shutil.which("nft") else "nft (package nftables)"
+    def skip_reason(cls, run):
+        return None if shutil.which("nft") else "requires nft (package nftables)"
 
     def others(self, node):
         return [n for n in self.run.nodes if n is not node]
 
     def rules(self, node):
-        """(what comes in, what goes out)"""
+        """Returns (input rules, output rules)."""
         raise NotImplementedError
 
     def begin(self):
         for node in self.nodes:
-            node.site.rules(*self.rules(node))
+            node.netns.rules(*self.rules(node))
 
     def end(self):
         for node in self.nodes:
-            node.site.rules([], [])
+            node.netns.rules([], [])
 
 
 def drop_from(nodes):
-    return [f"ip saddr {node.site.address} drop" for node in nodes]
+    return [f"ip saddr {node.netns.address} drop" for node in nodes]
 
 
 def drop_to(nodes):
-    return [f"ip daddr {node.site.address} drop" for node in nodes]
+    return [f"ip daddr {node.netns.address} drop" for node in nodes]
 
 
 class Isolate(NetFault):
     kind = "isolated node"
 
-    def draw(self):
-        if self.dice.random() < 0.5:
-            return [leader_of_most(self.run)]
-        return super().draw()
+    def choose_nodes(self):
+        if self.rng.random() < 0.5:
+            return [busiest_leader(self.run)]
+        return super().choose_nodes()
 
     def rules(self, node):
         return drop_from(self.others(node)), drop_to(self.others(node))
 
 
-class Shatter(NetFault):
+class IsolateAll(NetFault):
     kind = "no majority"
-    hold = (1.0, 4.0)
+    duration_s = (1.0, 4.0)
 
-    def draw(self):
-        # Who is left over is alone by that.
-        return some(self.dice, self.run.nodes, len(self.run.nodes) - 1)
+    def choose_nodes(self):
+        # Isolating all nodes but one also isolates the last one.
+        return sample_nodes(self.rng, self.run.nodes, len(self.run.nodes) - 1)
 
     def rules(self, node):
         return drop_from(self.others(node)), drop_to(self.others(node))
 
 
-class Deaf(NetFault):
-    """It speaks, and hears nobody."""
+class BlockInbound(NetFault):
+    """The node can send to its peers but receives nothing from them."""
 
-    kind = "deaf node"
+    kind = "inbound blocked"
 
     def rules(self, node):
         return drop_from(self.others(node)), []
@@ -76,8 +76,8 @@ class Deaf(NetFault):
 class OneWay(NetFault):
     kind = "one-way cut"
 
-    def draw(self):
-        self.pair = some(self.dice, self.run.nodes, 2)
+    def choose_nodes(self):
+        self.pair = sample_nodes(self.rng, self.run.nodes, 2)
         return [self.pair[0]]
 
     @property
@@ -89,86 +89,87 @@ class OneWay(NetFault):
 
 
 class Bridge(NetFault):
-    """Two nodes that reach a third, and not each other."""
+    """Two nodes cannot reach each other, but both can reach a third."""
 
     kind = "bridge"
 
-    def draw(self):
-        self.pair = some(self.dice, self.run.nodes, 2)
+    def choose_nodes(self):
+        self.pair = sample_nodes(self.rng, self.run.nodes, 2)
         return [self.pair[0]]
 
     @property
     def detail(self):
-        return f"not with node {self.pair[1].n}"
+        return f"partitioned from node {self.pair[1].n}"
 
     def rules(self, node):
         return drop_from([self.pair[1]]), drop_to([self.pair[1]])
 
 
-class Loss(NetFault):
+class PacketLoss(NetFault):
     kind = "packet loss"
 
-    def draw(self):
-        self.percent = self.dice.choice((1, 3, 10, 20, 30))
-        return some(self.dice, self.run.nodes, self.dice.choice((1, len(self.run.nodes))))
+    def choose_nodes(self):
+        self.percent = self.rng.choice((1, 3, 10, 20, 30))
+        return sample_nodes(self.rng, self.run.nodes, self.rng.choice((1, len(self.run.nodes))))
 
     @property
     def detail(self):
         return f"{self.percent} %"
 
     def rules(self, node):
-        return [f"ip saddr {n.site.address} numgen random mod 100 < {self.percent} drop"
+        return [f"ip saddr {n.netns.address} numgen random mod 100 < {self.percent} drop"
                 for n in self.others(node)], []
 
 
-class NoClients(NetFault):
-    kind = "clients cannot reach"
+class BlockClients(NetFault):
+    kind = "clients blocked"
 
     def rules(self, node):
-        return [f"ip saddr {OUTSIDE} drop"], [f"ip daddr {OUTSIDE} drop"]
+        return [f"ip saddr {CLIENT_RANGE} drop"], [f"ip daddr {CLIENT_RANGE} drop"]
 
 
 class SlowLink(Fault):
     kind = "slow link"
-    hold = (2.0, 6.0)
+    duration_s = (2.0, 6.0)
 
     @classmethod
-    def lacks(cls, run):
-        return None if shutil.which("tc") else "tc (package iproute2)"
+    def skip_reason(cls, run):
+        return None if shutil.which("tc") else "requires tc (package iproute2)"
 
-    def draw(self):
-        self.kbit = self.dice.choice((500, 1000, 2000, 5000))
-        return super().draw()
+    def choose_nodes(self):
+        self.kbit = self.rng.choice((500, 1000, 2000, 5000))
+        return super().choose_nodes()
 
     @property
     def detail(self):
         return f"{self.kbit} kbit/s"
 
     def begin(self):
-        self.node.site.rate(self.kbit)
+        self.node.netns.rate(self.kbit)
 
     def end(self):
-        self.node.site.rate(None)
+        self.node.netns.rate(None)
 
 
-class CutClients(Fault):
-    kind = "client connections break"
-    hold = (0.1, 0.5)
+class DisconnectClients(Fault):
+    kind = "client disconnects"
+    duration_s = (0.1, 0.5)
 
-    def draw(self):
-        self.share = self.dice.choice((0.2, 0.5, 1.0))
+    def choose_nodes(self):
+        self.fraction = self.rng.choice((0.2, 0.5, 1.0))
         return []
 
     @property
     def detail(self):
-        return f"{self.share:.0%}"
+        return f"{self.fraction:.0%}"
 
     def begin(self):
-        for crew in self.run.crews:
-            crew.tell(f"cut {self.share}")
+        for workload in self.run.workloads:
+            workload.send_command(f"cut {self.fraction}")
 
     def end(self):
         pass
 
 
-ALL = [Isolate, Shatter, Deaf, OneWay, Bridge, Loss, NoClients, SlowLink, CutClients]
+ALL = [Isolate, IsolateAll, BlockInbound, OneWay, Bridge, PacketLoss, BlockClients, SlowLink,
+       DisconnectClients]

@@ -1,4 +1,4 @@
-"""Faults of the file system that all nodes share for what people send: the log goes on."""
+"""Faults of the media store's file system, which all nodes share. Messaging must continue."""
 
 import os
 
@@ -6,10 +6,10 @@ from faults import Fault
 
 
 class StoreFull(Fault):
-    kind = "files' disk full"
-    hold = (3.0, 6.0)
+    kind = "media store full"
+    duration_s = (3.0, 6.0)
 
-    def draw(self):
+    def choose_nodes(self):
         return []
 
     @property
@@ -28,30 +28,31 @@ class StoreFull(Fault):
 
 
 class StoreEio(Fault):
-    """Now and then a write or a sync fails on one node: an upload is broken off, no more."""
+    """Makes occasional media writes and syncs fail on one node. This may interrupt an upload
+    but must have no other effect."""
 
-    kind = "EIO on files"
-    hold = (3.0, 6.0)
+    kind = "media store EIO"
+    duration_s = (3.0, 6.0)
 
     def begin(self):
         for _ in range(8):
-            self.node.control["fail_store"] = self.dice.randint(1, 12)
-            self.run.hold(0.3)
+            self.node.control["fail_store"] = self.rng.randint(1, 12)
+            self.run.sleep(0.3)
 
     def end(self):
         self.node.control["fail_store"] = 0
 
 
-class StoreLost(Fault):
-    """Its machine loses power: nodes go on without files, and have to be told when it is
-    there again (docs/internals/media.md, What dies when)."""
+class StorePowerCut(Fault):
+    """Cuts the power of the media store only. The nodes keep running without it, and are
+    restarted when it is mounted again (docs/internals/media.md, Failure handling)."""
 
-    kind = "files' power cut"
+    kind = "media store power cut"
     weight = 0.5
-    hold = (2.0, 5.0)
-    alone = True
+    duration_s = (2.0, 5.0)
+    exclusive = True
 
-    def draw(self):
+    def choose_nodes(self):
         return list(self.run.nodes)
 
     def begin(self):
@@ -63,9 +64,9 @@ class StoreLost(Fault):
         self.run.store.mount()
         super().end()
 
-    def verdict(self):
-        wrong = {n: code for n, code in self.codes.items() if code != 0}
-        return f"SIGTERM ended with {wrong}" if wrong else None
+    def verify(self):
+        failures = {n: code for n, code in self.codes.items() if code != 0}
+        return f"exit status on SIGTERM, by node: {failures}" if failures else None
 
 
-ALL = [StoreFull, StoreEio, StoreLost]
+ALL = [StoreFull, StoreEio, StorePowerCut]

@@ -1,38 +1,46 @@
-"""What the clients saw, outside of the system: one append-only file for each process,
-one JSON array a line, [kind, time, ...].  Times are of the machine's monotonic clock.
+"""The history of events that the clients observed, which is the input of the checkers.
 
-    send     dev seq after mid to seen class crc       before it goes out first
-    ack      dev seq mid lamport stamp shard offset n dup
-    refused  dev seq mid problem                       for good
-    deliver  dev n from fdev seq mid lamport stamp flags class crc
-    page     dev gateway n from fdev seq mid lamport stamp flags class crc
-    welcome  dev gateway resumed reason cursor n truncated epoch
-    recv     dev cursor                                before it goes out
-    closed   dev code
-    paged    dev gateway first end                     a whole reading is done
-    asked    call key op argument                      a call of the account or cursor kind
-    answered call outcome value                        outcome: ok, fail, unknown
+Each workload process appends to its own file, one JSON array per line: [kind, time, fields...].
+Times come from the machine's monotonic clock, and KINDS lists the fields. `dev` is
+"account/device" with the account in hex, `mid` is a message ID and `n` is an inbox number.
 
-Files, by porters; `name` is the server's:
+Message workload:
 
-    offer    account digest size                       before it is asked for
-    made     account name digest size
-    told     account name offset                       what the server says it has
-    final    account name                              all of it
-    spoilt   account name status problem               an upload cannot go on
-    got      account name gateway first end outcome    good, changed, or a status
-    dropping, dropped  account name
+    send        a message is about to be sent for the first time
+    ack         the server acknowledged it
+    rejected    the server rejected it permanently
+    deliver     a record was delivered on the WebSocket
+    page        a record was returned in a sync page
+    welcome     a session started
+    recv        the device is about to acknowledge a cursor
+    closed      the connection closed
+    scanned     the device finished reading its entire inbox through one gateway
 
-Devices that sleep, and who writes to them:
+Account workload:
 
-    slept    dev                                       its place is registered
-    wrote    account mid                               before it goes out first
-    taken    account mid                               it was acknowledged
-    came     dev cursor mids                           it has them; before it says so
-    rang     dev id badge answer                       a status, or what became of it
-    unrung   dev id badge answer                       the same, and it sleeps on
+    asked       an operation was invoked
+    answered    it returned; the outcome is "ok", "fail" or "unknown"
 
-`dev` is "account/device" with the account in hex.
+Upload workload (`name` is the ID that the server assigned):
+
+    create      an upload is about to be created
+    created     the server created it
+    offset      the server reported the upload's offset
+    completed   that offset equals the size
+    failed      the upload cannot be continued
+    download    a byte range was read; the outcome is "good", "changed" or an HTTP status
+    delete      an object is about to be deleted
+    deleted     the server confirmed the deletion
+
+Push workload:
+
+    registered  a device registered its push endpoint
+    sent        a message is about to be sent for the first time
+    acked       the server acknowledged it
+    fetched     a device fetched messages and is about to acknowledge them
+    notified    the push service delivered a notification; `status` is the HTTP status that it
+                returned to the node, or its failure mode if it returned none
+    dropped     the same, but the notification was not delivered
 """
 
 import json
@@ -43,29 +51,29 @@ from pathlib import Path
 KINDS = {
     "send": "dev seq after mid to seen cls crc",
     "ack": "dev seq mid lamport stamp shard offset n dup",
-    "refused": "dev seq mid problem",
+    "rejected": "dev seq mid problem",
     "deliver": "dev n frm fdev seq mid lamport stamp flags cls crc",
     "page": "dev gateway n frm fdev seq mid lamport stamp flags cls crc",
     "welcome": "dev gateway resumed reason cursor n truncated epoch",
     "recv": "dev cursor",
     "closed": "dev code",
-    "paged": "dev gateway first end",
+    "scanned": "dev gateway first end",
     "asked": "call key op argument",
     "answered": "call outcome value",
-    "offer": "account digest size",
-    "made": "account name digest size",
-    "told": "account name offset",
-    "final": "account name",
-    "spoilt": "account name status problem",
-    "got": "account name gateway first end outcome",
-    "dropping": "account name",
-    "dropped": "account name",
-    "slept": "dev",
-    "wrote": "account mid",
-    "taken": "account mid",
-    "came": "dev cursor mids",
-    "rang": "dev id badge answer",
-    "unrung": "dev id badge answer",
+    "create": "account digest size",
+    "created": "account name digest size",
+    "offset": "account name offset",
+    "completed": "account name",
+    "failed": "account name status problem",
+    "download": "account name gateway first end outcome",
+    "delete": "account name",
+    "deleted": "account name",
+    "registered": "dev",
+    "sent": "account mid",
+    "acked": "account mid",
+    "fetched": "dev cursor mids",
+    "notified": "dev id badge status",
+    "dropped": "dev id badge status",
 }
 FIELDS = {kind: tuple(names.split()) for kind, names in KINDS.items()}
 
@@ -75,7 +83,7 @@ def crc(body):
 
 
 class History:
-    """The writer of one process."""
+    """Writes the history file of one process."""
 
     def __init__(self, path):
         self.file = open(path, "w", buffering=1 << 16)
@@ -93,7 +101,7 @@ class History:
 
 
 class Event:
-    """One line, with the fields as attributes."""
+    """One line of a history, with its fields as attributes."""
 
     __slots__ = ("kind", "t", "__dict__")
 
@@ -105,9 +113,9 @@ class Event:
         return f"{self.kind}@{self.t} {self.__dict__}"
 
 
-def read(folder):
-    """Events of all files of a folder, in the order of each file."""
-    for path in sorted(Path(folder).glob("*.history")):
+def read(directory):
+    """Yields the events of all history files in a directory, one file after another."""
+    for path in sorted(Path(directory).glob("*.history")):
         with open(path) as f:
             for line in f:
                 yield Event(*json.loads(line))

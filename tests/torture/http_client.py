@@ -1,23 +1,24 @@
-"""Requests of clients: a connection to each gateway, kept until it breaks."""
+"""The workloads' HTTPS client. It keeps one connection per gateway, and distinguishes requests
+that certainly had no effect from requests whose outcome is unknown."""
 
 import http.client
 import json
 
-PATIENCE_S = 4.0
-PIECE = 1 << 16
+TIMEOUT_S = 4.0
+CHUNK_SIZE = 1 << 16
 
 
-class Unknown(Exception):
-    """No answer: what was asked may have happened, or may still."""
+class OutcomeUnknown(Exception):
+    """No response arrived. The request may have taken effect, or may still do so."""
 
 
-class Failed(Exception):
-    """Nothing was done."""
+class NoEffect(Exception):
+    """The request certainly had no effect."""
 
 
-class Answer:
-    def __init__(self, status, fields, content):
-        self.status, self.fields, self.content = status, fields, content
+class Response:
+    def __init__(self, status, headers, content):
+        self.status, self.headers, self.content = status, headers, content
 
     @property
     def json(self):
@@ -25,75 +26,75 @@ class Answer:
 
     @property
     def problem(self):
-        """Its short name; None: it went well."""
+        """The short name of the problem type, or None for a successful response."""
         if self.status < 400:
             return None
         return self.json["type"].rsplit("/", 1)[-1] if self.content else str(self.status)
 
-    def number(self, field):
-        return int(self.fields[field])
+    def int_header(self, header):
+        return int(self.headers[header])
 
     def __repr__(self):
         return f"{self.status} {self.content[:200]}"
 
 
-class Caller:
-    def __init__(self, gateways, context, source, dice):
+class HttpClient:
+    def __init__(self, gateways, context, source, rng):
         self.gateways = gateways
         self.context = context
-        self.source = source    # the address that it calls from
-        self.dice = dice
-        self.links = {}         # gateway -> connection that is kept
-        self.last = None        # the gateway of the last call
+        self.source = source    # local address
+        self.rng = rng
+        self.connections = {}   # gateway -> open connection
+        self.last_gateway = None
 
     def _connection(self, gateway):
-        link = self.links.get(gateway)
-        if not link:
+        conn = self.connections.get(gateway)
+        if not conn:
             host, port = gateway.rsplit(":", 1)
-            link = http.client.HTTPSConnection(
-                host, int(port), timeout=PATIENCE_S, context=self.context,
+            conn = http.client.HTTPSConnection(
+                host, int(port), timeout=TIMEOUT_S, context=self.context,
                 source_address=(self.source, 0))
             try:
-                link.connect()
+                conn.connect()
             except OSError as e:
-                link.close()
-                raise Failed(type(e).__name__) from None
-            self.links[gateway] = link
-        return link
+                conn.close()
+                raise NoEffect(type(e).__name__) from None
+            self.connections[gateway] = conn
+        return conn
 
     def _drop(self, gateway):
-        self.links.pop(gateway).close()
+        self.connections.pop(gateway).close()
 
-    def ask(self, method, path, token, body=None, dies_at=None, **fields):
-        """By any gateway; fields by name with _ for -.  `dies_at`: the client is no more
-        after so many bytes of the body."""
-        gateway = self.last = self.dice.choice(self.gateways)
-        link = self._connection(gateway)
+    def request(self, method, path, token, body=None, abort_at=None, **headers):
+        """Sends a request to a random gateway. Keyword arguments become headers, with "_" for
+        "-". `abort_at` simulates a client crash after that many bytes of the body."""
+        gateway = self.last_gateway = self.rng.choice(self.gateways)
+        conn = self._connection(gateway)
         try:
-            link.putrequest(method, path)
-            link.putheader("Authorization", f"Bearer {token}")
-            for name, value in fields.items():
-                link.putheader(name.replace("_", "-"), str(value))
+            conn.putrequest(method, path)
+            conn.putheader("Authorization", f"Bearer {token}")
+            for name, value in headers.items():
+                conn.putheader(name.replace("_", "-"), str(value))
             if body is not None:
-                link.putheader("Content-Length", str(len(body)))
-            link.endheaders()
-            # Patience is for each piece, not for all of a long body.
-            end = len(body or b"") if dies_at is None else dies_at
-            for at in range(0, end, PIECE):
-                link.send(body[at:min(at + PIECE, end)])
-            if dies_at is not None:
+                conn.putheader("Content-Length", str(len(body)))
+            conn.endheaders()
+            # Send in chunks, so that the timeout applies to each chunk and not to the body.
+            end = len(body or b"") if abort_at is None else abort_at
+            for at in range(0, end, CHUNK_SIZE):
+                conn.send(body[at:min(at + CHUNK_SIZE, end)])
+            if abort_at is not None:
                 raise ConnectionAbortedError
-            answer = link.getresponse()
-            content = answer.read()
+            response = conn.getresponse()
+            content = response.read()
         except (OSError, http.client.HTTPException) as e:
             self._drop(gateway)
-            raise Unknown(type(e).__name__) from None
-        if answer.will_close:
+            raise OutcomeUnknown(type(e).__name__) from None
+        if response.will_close:
             self._drop(gateway)
-        return Answer(answer.status, answer.headers, content)
+        return Response(response.status, response.headers, content)
 
-    def ask_json(self, method, path, token, body=None):
+    def request_json(self, method, path, token, body=None):
         if body is None:
-            return self.ask(method, path, token)
-        return self.ask(method, path, token, json.dumps(body).encode(),
-                        Content_Type="application/json")
+            return self.request(method, path, token)
+        return self.request(method, path, token, json.dumps(body).encode(),
+                            Content_Type="application/json")

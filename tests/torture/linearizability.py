@@ -1,25 +1,26 @@
-"""Are the calls of an account linearizable: is there one order of them, each between its
-begin and its end, in which every answer is the one that a single account would give?
+"""Checks that the operations on each account are linearizable with respect to the Account model.
 
-The search goes along the history by time (Wing and Gong's, in Lowe's form): it holds all
-states that the account may be in, each with the calls that took effect but have not
-ended.  When a call ends, whatever states have no way to its answer are dropped; where
-none is left, that end is the first moment at which nothing explains what was seen.
+The search is Wing and Gong's algorithm in Lowe's just-in-time form. It walks through the history
+in time order and keeps every possible model state, each with the calls that have taken effect
+but not yet returned. When a call returns, states that cannot produce its response are discarded.
+If no state remains, the history is not linearizable.
 
-A call whose outcome is unknown may take effect at any time after its begin, or never.
-What keeps the search small: of two calls that might as well come in the other order,
-with the same answers, one order is looked at, and a call that may wait until after the
-end that is explained waits.  An unknown one that changes nothing need not happen; of
-equal ones the first happens first; and of two states that are alike but for the unknown
-calls that they used, the one that used fewer has all the other's futures.
+A call with an unknown outcome may take effect at any time after its invocation, or never.
+These rules prune the search:
 
-Accounts are independent of one another, so each is judged by itself.
+- If two calls commute, only one order is explored.
+- A pending call is linearized as late as possible.
+- An unknown call that would not change the state is skipped.
+- Identical unknown calls take effect in invocation order.
+- If two states are equal and one used a subset of the other's unknown calls, only it is kept.
+
+Accounts are independent, so each is checked separately.
 """
 
 import collections
 
 FOREVER = float("inf")
-BUDGET = 200_000        # states that are looked at for one account
+BUDGET = 200_000        # maximum number of states explored per account
 
 
 class Call:
@@ -28,66 +29,66 @@ class Call:
     def __init__(self, number, begin, op, argument):
         self.number = number
         self.begin = begin
-        self.end = FOREVER      # unknown until it is answered
+        self.end = FOREVER      # until a response arrives
         self.op = op
         self.argument = argument
         self.value = None
-        self.kind = None        # of an unknown one: equal calls share it
+        self.kind = None        # shared by identical calls with an unknown outcome
 
     @property
     def unknown(self):
         return self.end == FOREVER
 
     def __str__(self):
-        what = "".join(f" {a}" for a in self.argument)
+        arguments = "".join(f" {a}" for a in self.argument)
         if self.unknown:
-            return f"[{self.begin:.4f} ...] {self.op}{what}: nobody knows"
-        return f"[{self.begin:.4f} {self.end:.4f}] {self.op}{what}: {self.value}"
+            return f"[{self.begin:.4f} ...] {self.op}{arguments}: outcome unknown"
+        return f"[{self.begin:.4f} {self.end:.4f}] {self.op}{arguments}: {self.value}"
 
 
 class Account:
-    """What one account is.  A state is a tuple (made, erased, number of the next device,
-    end of the inbox, ((device, cursor), ...) of those that live).
+    """The sequential model of an account. A state is the tuple (created, erased, next device
+    number, end of the inbox, ((device, cursor), ...)). The operations and their responses:
 
         account-add                     ok, exists
         erase                           ok, exists, not-found
-        device-add                      the number, not-found, too-many-devices
+        device-add                      the device number, not-found, too-many-devices
         device-remove DEVICE            ok, not-found
-        send                            ok, unknown-recipient: the inbox grows by one
-        cursor DEVICE N                 ok, ahead, not-found, device-removed: only rises
-        read DEVICE                     [end, cursor, devices], device-removed
-        look                            [end, devices], not-found
+        send                            ok, unknown-recipient; appends to the inbox
+        cursor DEVICE N                 ok, ahead, not-found, device-removed; never decreases
+        read DEVICE                     [end, cursor, devices], device-removed; a REST query
+        look                            [end, devices], not-found; an admin query
     """
 
-    FIRST = (False, False, 1, 0, ())
+    INITIAL = (False, False, 1, 0, ())
     DEVICES_MAX = 6
-    READERS = {"read", "look"}
+    READ_ONLY_OPS = {"read", "look"}
 
     @classmethod
     def step(cls, state, op, argument):
-        """The state after it, and the answers that are right."""
-        made, erased, number, end, devices = state
-        live = made and not erased
+        """Returns the state after an operation, and the valid responses."""
+        created, erased, number, end, devices = state
+        live = created and not erased
         if op == "account-add":
-            return (state, ("exists",)) if made else (
+            return (state, ("exists",)) if created else (
                 (True, False, number, end, devices), ("ok",))
         if op == "erase":
-            if not made:
+            if not created:
                 return state, ("not-found",)
-            # A repeated one that was done already is told as done.
-            return (made, True, number, end, ()), ("ok",) if live else ("exists", "ok")
+            # Repeating an erase may also return ok.
+            return (created, True, number, end, ()), ("ok",) if live else ("exists", "ok")
         if op == "device-add":
             if not live:
                 return state, ("not-found",)
             if len(devices) == cls.DEVICES_MAX:
                 return state, ("too-many-devices",)
-            # The first device gets what waits, others start at the end.
+            # The first device receives the waiting messages. Later ones start at the end.
             new = (number, end if devices else 0)
-            return (made, erased, number + 1, end, devices + (new,)), (number,)
+            return (created, erased, number + 1, end, devices + (new,)), (number,)
         if op == "send":
             if not live:
                 return state, ("unknown-recipient",)
-            return (made, erased, number, end + 1, devices), ("ok",)
+            return (created, erased, number, end + 1, devices), ("ok",)
         if op == "look":
             if not live:
                 return state, ("not-found",)
@@ -98,46 +99,46 @@ class Account:
             if cursor is None:
                 return state, ("not-found",)
             left = tuple(d for d in devices if d[0] != device)
-            return (made, erased, number, end, left), ("ok",)
+            return (created, erased, number, end, left), ("ok",)
         if op == "read":
             if cursor is None:
                 return state, ("device-removed",)
             return state, ([end, cursor, [d for d, _ in devices]],)
         if op == "cursor":
             to = argument[1]
-            if not made:
+            if not created:
                 return state, ("not-found",)
             if to > end:
-                # A gateway that knows of the removal rejects it before the shard does.
+                # A gateway that has seen the removal rejects it before the shard does.
                 removed = cursor is None and device < number
                 return state, ("ahead", "device-removed") if removed else ("ahead",)
             if cursor is None:
                 return state, ("not-found" if device >= number else "device-removed",)
             moved = tuple((d, max(c, to) if d == device else c) for d, c in devices)
-            return (made, erased, number, end, moved), ("ok",)
-        raise ValueError(f"no operation {op}")
+            return (created, erased, number, end, moved), ("ok",)
+        raise ValueError(f"unknown operation {op}")
 
 
-class TooMuch(Exception):
-    """The search looked at more states than its budget."""
+class BudgetExceeded(Exception):
+    """The search explored more states than its budget allows."""
 
 
 class Search:
     def __init__(self, model, calls, budget=BUDGET):
         self.model = model
         self.budget = budget
-        # A reading that nobody knows says nothing.
-        self.calls = [c for c in calls if not c.unknown or c.op not in model.READERS]
+        # A read without a response does not constrain the history.
+        self.calls = [c for c in calls if not c.unknown or c.op not in model.READ_ONLY_OPS]
         self.pending = {}
-        # (state, calls that took effect and have not ended) -> the smallest sets of
-        # unknown calls that it may have taken.
-        self.held = {(model.FIRST, frozenset()): [frozenset()]}
+        # (state, calls that took effect but have not returned) -> the minimal sets of
+        # unknown calls with which that state is reachable.
+        self.states = {(model.INITIAL, frozenset()): [frozenset()]}
         for call in calls:
             call.kind = (call.op, tuple(call.argument)) if call.unknown else None
 
     @staticmethod
     def _put(into, key, used):
-        """False: what is there already is as good."""
+        """Adds `used` to the sets of `key`. Returns False if a subset is already there."""
         sets = into.setdefault(key, [])
         if any(s <= used for s in sets):
             return False
@@ -146,7 +147,7 @@ class Search:
         return True
 
     def _choices(self, done, used):
-        """Calls that may be the next to take effect."""
+        """Yields the calls that may take effect next."""
         first = {}
         for number, call in self.pending.items():
             if number in done or number in used:
@@ -157,9 +158,9 @@ class Search:
                 first[call.kind] = call
         yield from first.values()
 
-    def _swapped(self, last, call, new, ended):
-        """Whether this call and the one before it are the same in the other order, and
-        that is the order which is looked at."""
+    def _is_redundant_order(self, last, call, new, ended):
+        """Returns whether `call` commutes with the previous call, and the search explores
+        them in the opposite order."""
         if last is None:
             return False
         before, other = last
@@ -169,20 +170,20 @@ class Search:
 
         if rank(call) > rank(other):
             return False
-        state, answers = self.model.step(before, call.op, call.argument)
-        if not call.unknown and call.value not in answers:
+        state, responses = self.model.step(before, call.op, call.argument)
+        if not call.unknown and call.value not in responses:
             return False
-        state, answers = self.model.step(state, other.op, other.argument)
-        return state == new and (other.unknown or other.value in answers)
+        state, responses = self.model.step(state, other.op, other.argument)
+        return state == new and (other.unknown or other.value in responses)
 
-    def _end(self, ended):
-        """A call ends: it took effect by now, with the answer that it had."""
+    def _linearize(self, ended):
+        """Returns the states in which `ended` has taken effect with its observed response."""
         seen, after, left = {}, {}, []
-        for (state, done), sets in self.held.items():
+        for (state, done), sets in self.states.items():
             for used in sets:
                 left.append((state, done, used, None))
         while left:
-            # `last`: the call that came last, and the state before it.
+            # `last` is (the state before the previous call, the previous call).
             state, done, used, last = left.pop()
             if ended.number in done:
                 self._put(after, (state, done - {ended.number}), used)
@@ -190,15 +191,15 @@ class Search:
             for call in self._choices(done, used):
                 self.budget -= 1
                 if self.budget < 0:
-                    raise TooMuch
-                new, answers = self.model.step(state, call.op, call.argument)
+                    raise BudgetExceeded
+                new, responses = self.model.step(state, call.op, call.argument)
                 if call.unknown:
                     node = (new, done, used | {call.number})
                     useless = new == state
                 else:
                     node = (new, done | {call.number}, used)
-                    useless = call.value not in answers
-                if useless or self._swapped(last, call, new, ended):
+                    useless = call.value not in responses
+                if useless or self._is_redundant_order(last, call, new, ended):
                     continue
                 last_of = (state, call)
                 if self._put(seen, (*node[:2], last_of), node[2]):
@@ -206,25 +207,25 @@ class Search:
         return after
 
     def run(self):
-        """None: linearizable.  Else the call whose end nothing explains."""
-        # Where one begins at the moment another ends, they count as concurrent.
-        moments = sorted([(c.begin, 0, c.number, c) for c in self.calls]
-                         + [(c.end, 1, c.number, c) for c in self.calls
-                            if not c.unknown])
-        for _, is_end, _, call in moments:
+        """Returns the first call whose response is impossible, or None if linearizable."""
+        # A call that begins at the instant when another ends is concurrent with it.
+        events = sorted([(c.begin, 0, c.number, c) for c in self.calls]
+                        + [(c.end, 1, c.number, c) for c in self.calls
+                           if not c.unknown])
+        for _, is_end, _, call in events:
             if not is_end:
                 self.pending[call.number] = call
                 continue
-            after = self._end(call)
+            after = self._linearize(call)
             if not after:
                 return call
             del self.pending[call.number]
-            self.held = after
+            self.states = after
         return None
 
 
-def until(calls, end):
-    """The calls as they were known at that moment."""
+def history_until(calls, end):
+    """Returns a copy of the history as it was known at time `end`."""
     known = []
     for c in calls:
         if c.begin > end:
@@ -236,24 +237,25 @@ def until(calls, end):
     return known
 
 
-def _still_bad(model, calls, budget):
+def _still_fails(model, calls, budget):
     try:
         return Search(model, calls, budget).run() is not None
-    except TooMuch:
+    except BudgetExceeded:
         return False
 
 
-def core(model, calls, budget=20_000):
-    """The calls whose answers cannot all be right, whatever the others did: each of the
-    others may take effect any time or never, which only allows more."""
-    calls = until(calls, FOREVER)
+def minimal_conflict(model, calls, budget=20_000):
+    """Returns a minimal set of calls whose responses contradict each other. Each call in turn
+    is given an unknown outcome, which only permits more orders, and stays so if the history
+    is still not linearizable."""
+    calls = history_until(calls, FOREVER)
     for call in sorted((c for c in calls if not c.unknown), key=lambda c: c.end):
         end, value = call.end, call.value
         call.end = FOREVER
         without = [c for c in calls if c is not call]
-        # Who only reads does nothing when nobody knows what it read.
-        attempt = without if call.op in model.READERS else calls
-        if _still_bad(model, attempt, budget):
+        # A read with an unknown outcome has no effect, so it can be removed.
+        attempt = without if call.op in model.READ_ONLY_OPS else calls
+        if _still_fails(model, attempt, budget):
             calls = attempt
         else:
             call.end, call.value = end, value
@@ -261,41 +263,42 @@ def core(model, calls, budget=20_000):
 
 
 class Verdict:
-    GOOD, BAD, OPEN = "linearizable", "not linearizable", "undecided"
+    LINEARIZABLE, NOT_LINEARIZABLE, UNDECIDED = "linearizable", "not linearizable", "undecided"
 
     def __init__(self, key, calls, budget=BUDGET, model=Account):
         self.key = key
         self.calls = calls
-        self.last = None
+        self.failed_call = None
         search = Search(model, calls, budget)
         try:
-            self.last = search.run()
-            self.what = self.BAD if self.last else self.GOOD
-        except TooMuch:
-            self.what = self.OPEN
-        self.looked_at = budget - search.budget
-        self.core = core(model, until(calls, self.last.end)) if self.last else []
+            self.failed_call = search.run()
+            self.result = self.NOT_LINEARIZABLE if self.failed_call else self.LINEARIZABLE
+        except BudgetExceeded:
+            self.result = self.UNDECIDED
+        self.explored = budget - search.budget
+        self.conflict = (minimal_conflict(model, history_until(calls, self.failed_call.end))
+                         if self.failed_call else [])
 
-    def text(self, most=30):
-        if self.what != self.BAD:
-            return f"account {self.key}: {len(self.calls)} calls, {self.what}"
-        lines = sorted(self.core, key=lambda c: c.begin)
-        hidden = max(0, len(lines) - most)
+    def text(self, max_lines=30):
+        if self.result != self.NOT_LINEARIZABLE:
+            return f"account {self.key}: {len(self.calls)} calls, {self.result}"
+        lines = sorted(self.conflict, key=lambda c: c.begin)
+        hidden = max(0, len(lines) - max_lines)
         return "\n    ".join([
-            f"account {self.key}: nothing explains the answer of call "
-            f"{self.last.number} of {len(self.calls)}; these cannot all be right"
-            + (f" (and {hidden} before)" if hidden else "") + ":",
+            f"account {self.key}: no linearization explains the response of call "
+            f"{self.failed_call.number} of {len(self.calls)}; these calls conflict"
+            + (f" (with {hidden} earlier ones)" if hidden else "") + ":",
             *(f"{c.number} {c}" for c in lines[hidden:])])
 
 
-class Calls:
-    """Collects the calls of a history by account, and judges each."""
+class LinearizabilityChecker:
+    """Groups the calls of a history by account, and checks each account."""
 
     def __init__(self):
         self.open = {}
         self.keys = collections.defaultdict(list)
 
-    def take(self, e):
+    def observe(self, e):
         if e.kind == "asked":
             call = Call(e.call, e.t, e.op, e.argument)
             self.open[e.call] = call
@@ -305,21 +308,21 @@ class Calls:
             if e.outcome == "ok":
                 call.end, call.value = e.t, e.value
             elif e.outcome == "fail":
-                # It was said that nothing was done.
+                # The call certainly had no effect.
                 call.kind = "void"
 
-    def judge(self, budget=BUDGET):
+    def check(self, budget=BUDGET):
         for key, calls in self.keys.items():
             yield Verdict(key, [c for c in calls if c.kind != "void"], budget)
 
 
 def summary(verdicts):
-    """A report of all of them."""
-    bad = [v for v in verdicts if v.what == Verdict.BAD]
-    # The one that is told best is the one with the least to read.
-    bad.sort(key=lambda v: (len(v.core), len(v.calls)))
+    """Returns the linearizability section of the run's report."""
+    bad = [v for v in verdicts if v.result == Verdict.NOT_LINEARIZABLE]
+    # List the smallest counterexample first.
+    bad.sort(key=lambda v: (len(v.conflict), len(v.calls)))
     return {"keys": len(verdicts), "operations": sum(len(v.calls) for v in verdicts),
             "unknown": sum(c.unknown for v in verdicts for c in v.calls),
-            "undecided": sum(v.what == Verdict.OPEN for v in verdicts),
-            "looked_at": sum(v.looked_at for v in verdicts),
+            "undecided": sum(v.result == Verdict.UNDECIDED for v in verdicts),
+            "explored": sum(v.explored for v in verdicts),
             "bad": [v.text() for v in bad]}

@@ -1,5 +1,5 @@
-"""Push services (RFC 8030, over TLS) with bad days: each has its port and its moods, and
-tells whom it rang, or did not, and what the server heard of it."""
+"""An unreliable Web Push service (RFC 8030, over TLS). It alternates at random between working
+normally and one of several failure modes, and reports every request to a callback."""
 
 import socket
 import ssl
@@ -7,78 +7,80 @@ import threading
 import time
 from http.server import BaseHTTPRequestHandler
 
-# What a service does to a request: its status, whether the device rings, the answer's pause.
-RING, MAYBE, NOT = 1.0, 0.5, 0.0
-MOODS = {
-    "well": (201, RING, 0), "slow": (201, RING, 1.0), "busy": (429, NOT, 0),
-    "down": (503, NOT, 0), "breaks off": (None, MAYBE, 0), "hangs": (None, MAYBE, 9.0),
-    "refuses": (None, NOT, 0),
+# Mode -> (HTTP status or None, probability of delivery, maximum response delay in seconds).
+ALWAYS, MAYBE, NEVER = 1.0, 0.5, 0.0
+MODES = {
+    "healthy": (201, ALWAYS, 0), "slow": (201, ALWAYS, 1.0), "busy": (429, NEVER, 0),
+    "down": (503, NEVER, 0), "disconnects": (None, MAYBE, 0), "hangs": (None, MAYBE, 9.0),
+    "refuses": (None, NEVER, 0),
 }
-LASTS_S = (2.0, 8.0)
-WELL_S = 12.0           # on average
+FAILURE_S = (2.0, 8.0)  # range of a failure's duration
+HEALTHY_S = 12.0        # mean time between failures
 
 
-class Bell(threading.Thread):
-    """`asked(path, body, rings, said)` is called for each request: whether the device
-    rings, and the status that the server is told, or what it gets instead."""
+class MockPushService(threading.Thread):
+    """Calls `on_request(path, body, delivered, status)` for each request. `status` is the
+    HTTP status of the response, or the name of the mode if no response is sent."""
 
-    def __init__(self, host, context, dice, asked):
+    def __init__(self, host, context, rng, on_request):
         super().__init__(daemon=True)
-        self.context, self.dice, self.asked = context, dice, asked
-        self.mood, self.until = "well", 0.0
-        self.calm = self.lies = self.over = False
+        self.context, self.rng, self.on_request = context, rng, on_request
+        self.mode, self.mode_ends = "healthy", 0.0
+        self.faults_disabled = False    # stay healthy from now on
+        self.drop_all = False           # respond as usual, but deliver nothing
+        self.stopped = False
         with socket.create_server((host, 0)) as s:
             self.address = s.getsockname()
         self.url = f"https://{host}:{self.address[1]}"
 
-    def _feel(self):
-        """Moods change with time; the last one stays well."""
+    def _update_mode(self):
+        """Switches to another mode when the current one has expired, and returns the mode."""
         now = time.monotonic()
-        if self.calm:
-            self.mood = "well"
-        elif now > self.until:
-            self.mood = self.dice.choice(list(MOODS)) if self.mood == "well" else "well"
-            self.until = now + (self.dice.expovariate(1 / WELL_S) if self.mood == "well"
-                                else self.dice.uniform(*LASTS_S))
-        return self.mood
+        if self.faults_disabled:
+            self.mode = "healthy"
+        elif now > self.mode_ends:
+            self.mode = self.rng.choice(list(MODES)) if self.mode == "healthy" else "healthy"
+            self.mode_ends = now + (self.rng.expovariate(1 / HEALTHY_S) if self.mode == "healthy"
+                                    else self.rng.uniform(*FAILURE_S))
+        return self.mode
 
     def run(self):
-        while not self.over:
-            if self._feel() == "refuses":
+        while not self.stopped:
+            if self._update_mode() == "refuses":
                 time.sleep(0.1)
                 continue
             with socket.create_server(self.address, backlog=256) as s:
                 s.settimeout(0.2)
-                while self._feel() != "refuses" and not self.over:
+                while self._update_mode() != "refuses" and not self.stopped:
                     try:
                         threading.Thread(target=self._serve, args=s.accept(),
                                          daemon=True).start()
                     except TimeoutError:
                         pass
 
-    def _serve(self, link, address):
+    def _serve(self, conn, address):
         try:
-            link.settimeout(60)
-            with self.context.wrap_socket(link, server_side=True) as link:
-                Request(link, address, self)
+            conn.settimeout(60)
+            with self.context.wrap_socket(conn, server_side=True) as conn:
+                Request(conn, address, self)
         except (OSError, ssl.SSLError):
-            pass    # the node is gone, or its net is
+            pass    # the node crashed or is partitioned
 
-    def answer(self, request, body):
-        mood = self.mood
-        status, rings, pause = MOODS[mood]
-        self.asked(request.path, body, not self.lies and self.dice.random() < rings,
-                   status or mood)
+    def respond(self, request, body):
+        mode = self.mode
+        status, probability, pause = MODES[mode]
+        self.on_request(request.path, body, not self.drop_all and self.rng.random() < probability,
+                        status or mode)
         if pause:
-            end = time.monotonic() + self.dice.uniform(0.1, pause)
-            while time.monotonic() < end and not self.calm:
+            end = time.monotonic() + self.rng.uniform(0.1, pause)
+            while time.monotonic() < end and not self.faults_disabled:
                 time.sleep(0.05)
         if status is None:
             request.close_connection = True
             return
         request.send_response(status)
-        if status == 503 and self.dice.random() < 0.5 or status == 429:
-            request.send_header("Retry-After", str(self.dice.randint(1, 3)))
+        if status == 503 and self.rng.random() < 0.5 or status == 429:
+            request.send_header("Retry-After", str(self.rng.randint(1, 3)))
         request.send_header("Content-Length", "0")
         request.end_headers()
 
@@ -88,13 +90,13 @@ class Request(BaseHTTPRequestHandler):
 
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))
-        self.server.answer(self, body)
+        self.server.respond(self, body)
 
     def log_message(self, *_):
         pass
 
 
-def context(cert, key):
-    made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    made.load_cert_chain(cert, key)
-    return made
+def server_context(cert, key):
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(cert, key)
+    return tls

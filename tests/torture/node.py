@@ -1,4 +1,4 @@
-"""One quipud: its process, its disk, its place on the net, its shim."""
+"""Controls one quipud node: its process, disk, network namespace and fault-injection shim."""
 
 import json
 import mmap
@@ -10,25 +10,25 @@ import subprocess
 import time
 from pathlib import Path
 
-from testbed import Disk, Site
+from testbed import Disk, NetNamespace
 
 GATEWAY, PEER = 8443, 9081
 
 
 class AdminError(Exception):
-    """The server's refusal."""
+    """The node returned an error for an admin command."""
 
-    def __init__(self, answer):
-        self.error = answer["error"]
-        super().__init__(f"{answer['error']}: {answer['detail']}")
+    def __init__(self, response):
+        self.error = response["error"]
+        super().__init__(f"{response['error']}: {response['detail']}")
 
 
-class Silent(Exception):
-    """No answer: the node is down, paused, or too slow.  What was asked may happen."""
+class NoResponse(Exception):
+    """The node is down, paused or too slow. The command may still take effect."""
 
 
 class Control:
-    """struct control of shim.c, in a file that the process shares."""
+    """Accesses `struct control` of shim.c through a file that the node also maps."""
 
     FIELDS = {"no_sync": ("I", 0), "sync_delay_ms": ("I", 4), "fail_sync": ("I", 8),
               "fail_write": ("I", 12), "clock_ms": ("q", 16), "syncs": ("Q", 24),
@@ -41,29 +41,29 @@ class Control:
             self.map = mmap.mmap(f.fileno(), 4096)
 
     def __setitem__(self, name, value):
-        form, at = self.FIELDS[name]
-        struct.pack_into(form, self.map, at, value)
+        fmt, offset = self.FIELDS[name]
+        struct.pack_into(fmt, self.map, offset, value)
 
     def __getitem__(self, name):
-        form, at = self.FIELDS[name]
-        return struct.unpack_from(form, self.map, at)[0]
+        fmt, offset = self.FIELDS[name]
+        return struct.unpack_from(fmt, self.map, offset)[0]
 
 
 class Node:
     def __init__(self, n, run, settings, mib):
         self.n = n
         self.run = run
-        self.site = Site(n)
-        self.disk = Disk(run.ground, f"node-{n}", mib)
+        self.netns = NetNamespace(n)
+        self.disk = Disk(run.work_dir, f"node-{n}", mib)
         self.data = self.disk.path / "data"
-        self.control = Control(run.ground / f"shim-{n}")
-        self.log_path = run.folder / f"node-{n}.log"
-        self.conf = run.ground / f"node-{n}.conf"
+        self.control = Control(run.work_dir / f"shim-{n}")
+        self.log_path = run.directory / f"node-{n}.log"
+        self.conf = run.work_dir / f"node-{n}.conf"
         self.process = None
         self.paused = False
         self.started = 0.0
         self.starts = 0
-        self.ends = 0           # by itself, unexpected
+        self.crashes = 0        # unexpected exits
         self._configure(settings)
 
     def _configure(self, settings):
@@ -77,22 +77,22 @@ class Node:
 
     @property
     def gateway(self):
-        return f"{self.site.address}:{GATEWAY}"
+        return f"{self.netns.address}:{GATEWAY}"
 
-    # ---- the process
+    # ---- Process control
 
     @property
     def up(self):
         return self.process is not None and self.process.poll() is None
 
     def start(self, *options):
-        assert not self.process, f"node {self.n} runs"
+        assert not self.process, f"node {self.n} is already running"
         env = dict(os.environ, LD_PRELOAD=str(self.run.shim),
                    QUIPU_SHIM=str(self.control.path),
                    QUIPU_STORE=str(self.run.store.path))
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
-                [*self.site.wrap, str(self.run.quipud), "--config", str(self.conf),
+                [*self.netns.command_prefix, str(self.run.quipud), "--config", str(self.conf),
                  *options],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=env,
                 start_new_session=True)
@@ -110,24 +110,24 @@ class Node:
         self.process.send_signal(signal.SIGSTOP)
         self.paused = True
 
-    def go_on(self):
+    def resume(self):
         if self.paused and self.up:
             self.process.send_signal(signal.SIGCONT)
         self.paused = False
 
-    def stop(self, patience=60):
-        """SIGTERM; returns the exit status, or None where it had to be killed."""
+    def stop(self, timeout_s=60):
+        """Sends SIGTERM. Returns the exit status, or None if the node had to be killed."""
         self.process.send_signal(signal.SIGTERM)
         try:
-            code = self.process.wait(patience)
+            code = self.process.wait(timeout_s)
         except subprocess.TimeoutExpired:
             self.kill()
             return None
         self.process = None
         return code
 
-    def gone(self):
-        """The exit status of a process that ended by itself."""
+    def reap(self):
+        """Returns the exit status of a process that has exited on its own."""
         code = self.process.wait(60)
         self.process, self.paused = None, False
         return code
@@ -136,32 +136,32 @@ class Node:
         self.disk.cut()
         self.kill()
 
-    def mount_again(self):
+    def remount(self):
         self.disk.unmount()
         self.disk.mount()
 
-    # ---- asking it
+    # ---- Admin socket and log
 
-    def ask(self, verb, timeout=3.0, **members):
+    def admin(self, command, timeout=3.0, **params):
         if not self.up or self.paused:
-            raise Silent(f"node {self.n} is not running")
+            raise NoResponse(f"node {self.n} is not running")
         try:
             with socket.socket(socket.AF_UNIX) as s:
                 s.settimeout(timeout)
                 s.connect(str(self.data / "admin.sock"))
-                s.sendall(json.dumps({"command": verb, **members}).encode() + b"\n")
-                got = b""
-                while not got.endswith(b"\n"):
-                    more = s.recv(1 << 20)
-                    if not more:
-                        raise Silent(f"node {self.n} hung up")
-                    got += more
+                s.sendall(json.dumps({"command": command, **params}).encode() + b"\n")
+                received = b""
+                while not received.endswith(b"\n"):
+                    chunk = s.recv(1 << 20)
+                    if not chunk:
+                        raise NoResponse(f"node {self.n} closed the connection")
+                    received += chunk
         except OSError as e:
-            raise Silent(f"node {self.n}: {e}") from None
-        answer = json.loads(got)
-        if not answer["ok"]:
-            raise AdminError(answer)
-        return answer
+            raise NoResponse(f"node {self.n}: {e}") from None
+        response = json.loads(received)
+        if not response["ok"]:
+            raise AdminError(response)
+        return response
 
     def tail(self, lines=12):
         text = self.log_path.read_text(errors="replace").splitlines()

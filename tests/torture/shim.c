@@ -1,10 +1,9 @@
-/* What a disk and a clock may do to a program, on command: preloaded into quipud by
- * tests/torture.
+/* An LD_PRELOAD library that injects disk and clock faults into quipud.
  *
- * QUIPU_SHIM names a file of one page that the harness and the process share; its
- * fields are struct control, little endian as the machine is.  Without it, or with
- * all fields 0, calls go through as they are.  QUIPU_STORE names a folder on a file
- * system whose errors are counted by themselves.
+ * QUIPU_SHIM names a one-page file that holds struct control in native byte order. The test
+ * harness maps the same file and changes the fields while the node runs. Without the file, or
+ * with all fields 0, calls pass through unchanged. QUIPU_STORE names a directory on the media
+ * store's file system, whose failures are controlled separately by fail_store.
  */
 #include <dlfcn.h>
 #include <errno.h>
@@ -20,21 +19,21 @@
 #include <unistd.h>
 
 struct control {
-	_Atomic uint32_t no_sync;	/* 1: syncs are said to be done, and are not */
-	_Atomic uint32_t sync_delay_ms; /* before each sync */
-	_Atomic uint32_t fail_sync;	/* n: the n-th sync from now is EIO; 0: none */
-	_Atomic uint32_t fail_write;	/* the same for writes to files */
-	_Atomic int64_t clock_ms;	/* the wall clock is this much ahead */
-	_Atomic uint64_t syncs;		/* counted by the process */
-	_Atomic uint64_t failed;	/* calls that were made to fail */
-	_Atomic uint32_t fail_store;	/* writes and syncs of QUIPU_STORE; not the above */
+	_Atomic uint32_t no_sync;	/* 1: syncs return success without syncing */
+	_Atomic uint32_t sync_delay_ms; /* delay before each sync */
+	_Atomic uint32_t fail_sync;	/* n > 0: the nth sync from now fails with EIO */
+	_Atomic uint32_t fail_write;	/* the same for writes to regular files */
+	_Atomic int64_t clock_ms;	/* offset added to the wall clock */
+	_Atomic uint64_t syncs;		/* output: number of sync calls */
+	_Atomic uint64_t failed;	/* output: number of injected failures */
+	_Atomic uint32_t fail_store;	/* countdown for writes and syncs on the media store */
 };
 
-static struct control none;
-static struct control *control = &none;
-static dev_t store;
+static struct control no_faults;
+static struct control *control = &no_faults;
+static dev_t store_dev;
 
-static void *next(const char *name)
+static void *real_function(const char *name)
 {
 	void *f = dlsym(RTLD_NEXT, name);
 
@@ -45,13 +44,13 @@ static void *next(const char *name)
 
 __attribute__((constructor)) static void attach(void)
 {
-	const char *path = getenv("QUIPU_SHIM"), *folder = getenv("QUIPU_STORE");
+	const char *path = getenv("QUIPU_SHIM"), *dir = getenv("QUIPU_STORE");
 	int fd = path ? open(path, O_RDWR | O_CLOEXEC) : -1;
 	struct stat st;
 	void *p;
 
-	if (folder && !stat(folder, &st))
-		store = st.st_dev;
+	if (dir && !stat(dir, &st))
+		store_dev = st.st_dev;
 	if (fd < 0)
 		return;
 	p = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
@@ -60,8 +59,8 @@ __attribute__((constructor)) static void attach(void)
 		control = p;
 }
 
-/* Counts down to the call that fails. */
-static int due(_Atomic uint32_t *n)
+/* Decrements a countdown. Returns 1 and sets errno if the current call must fail. */
+static int countdown_expired(_Atomic uint32_t *n)
 {
 	uint32_t was = atomic_load(n);
 
@@ -75,11 +74,11 @@ static int due(_Atomic uint32_t *n)
 	return 1;
 }
 
-static int is_stored(int fd)
+static int is_on_store(int fd)
 {
 	struct stat st;
 
-	return store && !fstat(fd, &st) && st.st_dev == store;
+	return store_dev && !fstat(fd, &st) && st.st_dev == store_dev;
 }
 
 static int write_fails(int fd)
@@ -90,12 +89,13 @@ static int write_fails(int fd)
 		return 0;
 	if (fstat(fd, &st) || !S_ISREG(st.st_mode))
 		return 0;
-	return due(store && st.st_dev == store ? &control->fail_store : &control->fail_write);
+	return countdown_expired(store_dev && st.st_dev == store_dev ? &control->fail_store :
+								       &control->fail_write);
 }
 
 /* ---- syncs ------------------------------------------------------------------------ */
 
-enum sync { GO, SKIP, FAIL };
+enum sync { PROCEED, SKIP, FAIL };
 
 static enum sync before_sync(int fd)
 {
@@ -105,11 +105,11 @@ static enum sync before_sync(int fd)
 	if (ms) {
 		struct timespec t = { ms / 1000, ms % 1000 * 1000000l };
 
-		nanosleep(&t, NULL); /* style: sleep, it is the slow disk */
+		nanosleep(&t, NULL); /* style: sleep, simulates a slow disk */
 	}
-	if (due(is_stored(fd) ? &control->fail_store : &control->fail_sync))
+	if (countdown_expired(is_on_store(fd) ? &control->fail_store : &control->fail_sync))
 		return FAIL;
-	return atomic_load(&control->no_sync) ? SKIP : GO;
+	return atomic_load(&control->no_sync) ? SKIP : PROCEED;
 }
 
 #define SYNC(fd, call)             \
@@ -124,36 +124,36 @@ static enum sync before_sync(int fd)
 
 int fdatasync(int fd)
 {
-	int (*f)(int) = next("fdatasync");
+	int (*f)(int) = real_function("fdatasync");
 
 	SYNC(fd, f(fd))
 }
 
 int fsync(int fd)
 {
-	int (*f)(int) = next("fsync");
+	int (*f)(int) = real_function("fsync");
 
 	SYNC(fd, f(fd))
 }
 
 int msync(void *p, size_t n, int flags)
 {
-	int (*f)(void *, size_t, int) = next("msync");
+	int (*f)(void *, size_t, int) = real_function("msync");
 
 	SYNC(-1, f(p, n, flags))
 }
 
 int syncfs(int fd)
 {
-	int (*f)(int) = next("syncfs");
+	int (*f)(int) = real_function("syncfs");
 
 	SYNC(fd, f(fd))
 }
 
-/* Without syncs there is no O_DSYNC either: LMDB opens its meta pages with it. */
+/* no_sync also strips O_SYNC and O_DSYNC, because LMDB writes its meta pages with O_DSYNC. */
 int open(const char *path, int flags, ...)
 {
-	int (*f)(const char *, int, ...) = next("open");
+	int (*f)(const char *, int, ...) = real_function("open");
 	mode_t mode = 0;
 
 	if (flags & (O_CREAT | __O_TMPFILE)) {
@@ -177,39 +177,39 @@ int open(const char *path, int flags, ...)
 
 ssize_t pwrite(int fd, const void *p, size_t n, off_t at)
 {
-	ssize_t (*f)(int, const void *, size_t, off_t) = next("pwrite");
+	ssize_t (*f)(int, const void *, size_t, off_t) = real_function("pwrite");
 
 	WRITE(fd, f(fd, p, n, at))
 }
 
 ssize_t pwritev(int fd, const struct iovec *iov, int n, off_t at)
 {
-	ssize_t (*f)(int, const struct iovec *, int, off_t) = next("pwritev");
+	ssize_t (*f)(int, const struct iovec *, int, off_t) = real_function("pwritev");
 
 	WRITE(fd, f(fd, iov, n, at))
 }
 
 ssize_t writev(int fd, const struct iovec *iov, int n)
 {
-	ssize_t (*f)(int, const struct iovec *, int) = next("writev");
+	ssize_t (*f)(int, const struct iovec *, int) = real_function("writev");
 
 	WRITE(fd, f(fd, iov, n))
 }
 
 /* ---- the wall clock --------------------------------------------------------------- */
 
-static int64_t ahead_ms(void)
+static int64_t clock_offset_ms(void)
 {
 	return atomic_load(&control->clock_ms);
 }
 
 int clock_gettime(clockid_t id, struct timespec *t)
 {
-	int (*f)(clockid_t, struct timespec *) = next("clock_gettime");
+	int (*f)(clockid_t, struct timespec *) = real_function("clock_gettime");
 	int rv = f(id, t);
 
 	if (!rv && (id == CLOCK_REALTIME || id == CLOCK_REALTIME_COARSE)) {
-		int64_t ms = ahead_ms();
+		int64_t ms = clock_offset_ms();
 
 		t->tv_sec += ms / 1000;
 		t->tv_nsec += ms % 1000 * 1000000;

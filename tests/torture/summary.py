@@ -1,4 +1,4 @@
-"""Numbers of a run, from the history and the record of faults."""
+"""Computes a run's latency and availability statistics from the history and the fault log."""
 
 import collections
 
@@ -8,23 +8,23 @@ def percentile(values, p):
     return values[min(len(values) - 1, int(p / 100 * len(values)))] if values else 0.0
 
 
-def spread(values):
+def distribution(values):
     return {"n": len(values), "p50": round(percentile(values, 50), 3),
             "p99": round(percentile(values, 99), 3),
             "max": round(max(values, default=0.0), 3)}
 
 
 class Windows:
-    """Times in which a shard acknowledged nothing although a client waited for it."""
+    """Finds the periods in which a shard acknowledged nothing while a send was pending."""
 
-    LEAST_S = 0.5
+    MIN_LENGTH_S = 0.5
 
     def __init__(self):
         self.begun = {}
         self.acks = collections.defaultdict(list)   # shard -> [(acked, begun)]
         self.latencies = []
 
-    def take(self, e):
+    def observe(self, e):
         if e.kind == "send":
             self.begun[e.mid] = e.t
         elif e.kind == "ack" and e.mid in self.begun:
@@ -32,43 +32,43 @@ class Windows:
             self.latencies.append(e.t - self.begun[e.mid])
 
     def all(self):
-        """[(begin, end)]"""
+        """Returns the periods as [(begin, end)]."""
         found = []
         for acks in self.acks.values():
             acks.sort()
-            # The oldest send that was still open at each ack.
+            # Start time of the oldest send that was still pending at each ack.
             oldest, low = [0.0] * len(acks), float("inf")
             for i in range(len(acks) - 1, -1, -1):
                 low = min(low, acks[i][1])
                 oldest[i] = low
             for i in range(1, len(acks)):
                 begin = max(acks[i - 1][0], oldest[i])
-                if acks[i][0] - begin >= self.LEAST_S:
+                if acks[i][0] - begin >= self.MIN_LENGTH_S:
                     found.append((begin, acks[i][0]))
         return found
 
 
 def by_kind(windows, faults, nodes):
-    """kind -> lengths, of faults that came alone.  Where the fault takes a majority its
-    own time is none of the product's: the window counts from its end."""
-    together = collections.Counter(f["episode"] for f in faults)
+    """Returns the distribution of outage lengths for each kind of fault, ignoring paired
+    faults. If a fault affects a majority, an outage is expected and counts from its end."""
+    episode_size = collections.Counter(f["episode"] for f in faults)
     found = collections.defaultdict(list)
     for f in faults:
-        if together[f["episode"]] > 1:
+        if episode_size[f["episode"]] > 1:
             continue
-        over = f.get("end", f["begin"])
-        last = f.get("served", over)
-        since = over if 2 * len(f["nodes"]) > nodes else 0.0
+        fault_end = f.get("end", f["begin"])
+        last = f.get("ready", fault_end)
+        since = fault_end if 2 * len(f["nodes"]) > nodes else 0.0
         for begin, end in windows:
             if f["begin"] - 0.3 <= begin <= last and end > since:
                 found[f["kind"]].append(end - max(begin, since))
-    return {kind: spread(lengths) for kind, lengths in sorted(found.items())}
+    return {kind: distribution(lengths) for kind, lengths in sorted(found.items())}
 
 
 def repair_times(faults):
-    """kind -> seconds from the end of a fault until every node had everything."""
+    """Returns, for each kind of fault, the time from its end until all nodes caught up."""
     found = collections.defaultdict(list)
     for f in faults:
-        if "whole" in f:
-            found[f["kind"]].append(max(0.0, f["whole"] - f["end"]))
-    return {kind: spread(times) for kind, times in sorted(found.items())}
+        if "caught_up" in f:
+            found[f["kind"]].append(max(0.0, f["caught_up"] - f["end"]))
+    return {kind: distribution(times) for kind, times in sorted(found.items())}

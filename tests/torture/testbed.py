@@ -1,9 +1,8 @@
-"""What the nodes stand on: a bridge with a name space and a veth for each of them, and
-an ext4 of its own in a file for each.
+"""Network and disk setup: each node gets a network namespace, connected to a bridge by a veth
+pair, and a loop-mounted ext4 file system.
 
-The whole harness runs inside name spaces of its own (tools/dev/torture: mount, net and
-pid), so nothing here has a name outside, and the kernel takes everything away when the
-harness ends, however it ends.
+tools/dev/torture runs the harness in private mount, network and PID namespaces. Nothing created
+here is visible outside them, and the kernel removes it all when the harness exits.
 """
 
 import fcntl
@@ -14,14 +13,14 @@ import subprocess
 from pathlib import Path
 
 NET = "10.9.0"
-SHUTDOWN, NO_FLUSH = 0x8004587D, 2      # FS_IOC_SHUTDOWN: what is not on the disk is gone
+SHUTDOWN, NO_FLUSH = 0x8004587D, 2      # the FS_IOC_SHUTDOWN ioctl; discards unsynced data
 
 
-def run(*words, **more):
-    done = subprocess.run(words, timeout=120, capture_output=True, text=True, **more)
-    if done.returncode:
-        raise RuntimeError(f"{' '.join(words)}: {done.stderr.strip()}")
-    return done.stdout
+def run(*args, **kwargs):
+    result = subprocess.run(args, timeout=120, capture_output=True, text=True, **kwargs)
+    if result.returncode:
+        raise RuntimeError(f"{' '.join(args)}: {result.stderr.strip()}")
+    return result.stdout
 
 
 def address(n):
@@ -29,30 +28,30 @@ def address(n):
 
 
 HARNESS = address(254)
-CLIENTS = [address(n) for n in range(100, 250)]     # nodes are below
-OUTSIDE = f"{address(100)}-{HARNESS}"
+CLIENTS = [address(n) for n in range(100, 250)]     # nodes use the addresses below 100
+CLIENT_RANGE = f"{address(100)}-{HARNESS}"
 
 
 def client(i):
-    """The address of the i-th client: servers count connects by address, and people do
-    not share one."""
+    """Returns the address of the ith client. Clients use different addresses because the
+    gateways limit connections per address."""
     return CLIENTS[i % len(CLIENTS)]
 
 
 def bridge():
-    """The harness is at HARNESS, its clients at CLIENTS."""
-    # Names of net name spaces are mounts; these must not be those of the machine.
+    """Creates the bridge, with the addresses of the harness and of the clients."""
+    # Named network namespaces are mounts under /run/netns. Keep them apart from the host's.
     Path("/run/netns").mkdir(parents=True, exist_ok=True)
     run("mount", "-t", "tmpfs", "none", "/run/netns")
     run("ip", "link", "set", "lo", "up")
     run("ip", "link", "add", "br0", "type", "bridge")
     run("ip", "link", "set", "br0", "up")
-    for where in (HARNESS, *CLIENTS):
-        run("ip", "addr", "add", f"{where}/24", "dev", "br0")
+    for addr in (HARNESS, *CLIENTS):
+        run("ip", "addr", "add", f"{addr}/24", "dev", "br0")
 
 
-class Site:
-    """A node's place on the net."""
+class NetNamespace:
+    """The network namespace of node n."""
 
     def __init__(self, n):
         self.n = n
@@ -66,26 +65,26 @@ class Site:
         self._ip("link", "set", "v0", "up")
         self._ip("link", "set", "lo", "up")
 
-    def _ip(self, *words):
-        run("ip", "-n", self.name, *words)
+    def _ip(self, *args):
+        run("ip", "-n", self.name, *args)
 
     @property
-    def wrap(self):
-        """In front of a command that runs there."""
+    def command_prefix(self):
+        """The command prefix that runs a program in this namespace."""
         return ["nsenter", f"--net=/run/netns/{self.name}"]
 
     def rules(self, incoming, outgoing):
-        """Replaces what its packet filter does to what comes in and goes out."""
+        """Replaces the nftables rules for incoming and outgoing packets."""
         text = "flush ruleset\n"
         for hook, lines in (("input", incoming), ("output", outgoing)):
             if lines:
                 text += (f"table inet quipu_{hook} {{\nchain quipu {{\n"
                          f"type filter hook {hook} priority 0;\n"
                          + "".join(f"{line}\n" for line in lines) + "}\n}\n")
-        run(*self.wrap, "nft", "-f", "-", input=text)
+        run(*self.command_prefix, "nft", "-f", "-", input=text)
 
     def rate(self, kbit):
-        """Slows what goes out; None: as fast as it goes."""
+        """Limits the outgoing bandwidth, or removes the limit if `kbit` is None."""
         if kbit is None:
             run("tc", "-n", self.name, "qdisc", "del", "dev", "v0", "root")
         else:
@@ -94,11 +93,11 @@ class Site:
 
 
 class Disk:
-    """An ext4 in a file, mounted at a folder."""
+    """An ext4 file system in an image file, mounted at `path`."""
 
-    def __init__(self, folder, name, mib):
-        self.image = Path(folder) / f"{name}.img"
-        self.path = Path(folder) / name
+    def __init__(self, directory, name, mib):
+        self.image = Path(directory) / f"{name}.img"
+        self.path = Path(directory) / name
         self.mib = mib
         self.mounted = False
         self.path.mkdir()
@@ -121,7 +120,7 @@ class Disk:
         self.mounted = False
 
     def cut(self):
-        """The power goes: what is not synced is lost, what is written now fails."""
+        """Simulates a power cut: unsynced data is lost, and further writes fail."""
         fd = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.ioctl(fd, SHUTDOWN, struct.pack("I", NO_FLUSH))
@@ -134,18 +133,18 @@ class Disk:
 
 
 def missing(shim):
-    """What this machine lacks for any of it; None when all is there."""
+    """Returns the first prerequisite that this machine lacks, or None."""
     if os.geteuid() != 0:
         return "root"
     for tool in ("ip", "nsenter", "unshare", "mkfs.ext4", "mount"):
         if not shutil.which(tool):
             return tool
-    if not Path("/sys/fs/ext4").exists() and not _filesystem("ext4"):
+    if not Path("/sys/fs/ext4").exists() and not _has_filesystem("ext4"):
         return "ext4"
     if not Path(shim).exists():
         return f"{shim} (make)"
     return None
 
 
-def _filesystem(name):
+def _has_filesystem(name):
     return name in Path("/proc/filesystems").read_text().split()

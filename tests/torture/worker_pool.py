@@ -1,9 +1,8 @@
-"""A process of clients that work in threads: what they share, how it is told what to do,
-and how it says how far it is.
+"""Base classes for workload processes that run one client per thread.
 
-Commands on stdin, a line each, as workload_messages.py has them: "quiet": nothing new is begun; "read":
-what there is is read once more; "end".  A process may know others of its own.  Twice a
-second it writes a line of JSON.
+The process reads commands from stdin, one per line: "drain" (start no new operations), "read"
+(do the final reads) and "end". A subclass may handle further commands. Twice a second, the
+process prints its status as a line of JSON.
 """
 
 import json
@@ -13,11 +12,11 @@ import sys
 import threading
 import time
 
-from http_client import PATIENCE_S, Caller
+from http_client import TIMEOUT_S, HttpClient
 from history import History
 
 
-class Desk:
+class WorkerPool:
     def __init__(self, spec):
         self.spec = spec
         self.history = History(spec["history"])
@@ -25,7 +24,7 @@ class Desk:
         self.ssl.load_verify_locations(spec["ca"])
         self.lock = threading.Lock()
         self.problems = {}
-        self.quiet = self.reading = self.over = False
+        self.draining = self.reading = self.stopped = False
 
     def put(self, kind, *fields):
         with self.lock:
@@ -36,59 +35,59 @@ class Desk:
             self.problems[name] = self.problems.get(name, 0) + 1
 
     def state(self):
-        """What this process says more of itself."""
+        """Returns the subclass's additional status fields."""
         return {}
 
-    def order(self, words):
-        """A command of its own."""
+    def handle_command(self, words):
+        """Handles a command that is specific to the subclass."""
 
-    def _say(self, read):
+    def _print_status(self, read):
         state = self.state()
         with self.lock:
             self.history.flush()
-            print(json.dumps({"phones": 0, "live": 0, "open": 0, "read": read,
+            print(json.dumps({"phones": 0, "connected": 0, "pending": 0, "read": read,
                               "problems": self.problems, **state}), flush=True)
 
-    def _obey(self):
+    def _read_commands(self):
         for line in sys.stdin:
             words = line.split()
             if words == ["end"]:
                 break
-            self.quiet |= words == ["quiet"]
+            self.draining |= words == ["drain"]
             self.reading |= words == ["read"]
-            self.order(words)
-        self.over = True
+            self.handle_command(words)
+        self.stopped = True
 
     def run(self, workers):
-        """Until it is told to end, or a worker fails; the exit status."""
+        """Runs until the "end" command or a worker's failure. Returns the exit status."""
         for worker in workers:
             worker.start()
-        threading.Thread(target=self._obey, daemon=True).start()
-        while not self.over and not any(w.error for w in workers):
-            self._say(None if any(w.is_alive() for w in workers) else 0)
+        threading.Thread(target=self._read_commands, daemon=True).start()
+        while not self.stopped and not any(w.error for w in workers):
+            self._print_status(None if any(w.is_alive() for w in workers) else 0)
             time.sleep(0.5)
         for worker in workers:
-            worker.join(PATIENCE_S * 2)
-        self._say(0)
+            worker.join(TIMEOUT_S * 2)
+        self._print_status(0)
         with self.lock:
             self.history.close()
         return 1 if any(w.error for w in workers) else 0
 
 
 class Worker(threading.Thread):
-    def __init__(self, desk, number):
+    def __init__(self, pool, number):
         super().__init__(daemon=True)
-        self.desk = desk
+        self.pool = pool
         self.number = number
-        self.dice = random.Random(f"{desk.spec['seed']}/{number}")
-        self.caller = Caller(desk.spec["gateways"], desk.ssl,
-                             desk.spec["sources"][number], self.dice)
+        self.rng = random.Random(f"{pool.spec['seed']}/{number}")
+        self.client = HttpClient(pool.spec["gateways"], pool.ssl,
+                                 pool.spec["sources"][number], self.rng)
         self.error = None
 
     @property
     def idle(self):
-        """Nothing new is begun."""
-        return self.desk.quiet or self.desk.over
+        """Whether the worker must stop starting new operations."""
+        return self.pool.draining or self.pool.stopped
 
     def work(self):
         raise NotImplementedError
@@ -96,6 +95,6 @@ class Worker(threading.Thread):
     def run(self):
         try:
             self.work()
-        except Exception as e:      # the process must end with it
+        except Exception as e:      # makes the pool exit with an error
             self.error = e
             raise

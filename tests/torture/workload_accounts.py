@@ -1,19 +1,18 @@
-"""A process of clerks: they make accounts, devices and cursors, change them, look at
-them, and note each call with its begin, its end and its answer (linearizability.py judges them).
+"""The account workload. Workers create, change and query accounts, devices and cursors, and
+record each call's invocation and response for linearizability.py.
 
 usage: workload_accounts.py SPEC.json
 
-SPEC: {seed, pace, history, ca, gateways: [ADDRESS:PORT], admins: [SOCKET],
-sources: [ADDRESS], postmen: [{account, device, token}]}; a postman for each clerk, who
-sends to the accounts so that their inboxes grow.  Three clerks share an account for some
-hundred calls, then take a new one.  Commands on stdin as workload_messages.py has them: after "quiet"
-nothing new is begun.
+SPEC: {seed, rate, history, ca, gateways: [ADDRESS:PORT], admins: [SOCKET], sources: [ADDRESS],
+senders: [{account, device, token}]}. Each worker has one sender, with which it appends to the
+inboxes. Three workers share an account for up to 220 calls, and then move to a new one.
+worker_pool.py describes the commands on stdin.
 
-What is known of a call: ok, with its answer, a refusal by the account being one; fail,
-when nothing was done for sure (not sent, or the server says so); else unknown.  A send
-and a cursor are repeated until they are known, as a device does.  A send's tries are one
-call, by its number; a cursor's are calls of their own, for one may move the cursor, lose
-its answer, and the next find the device removed.
+A call's outcome is "ok" if the account returned a response, including a rejection; "fail" if it
+certainly had no effect; and otherwise "unknown". Sends and cursor updates are retried until the
+outcome is known, as on a real device. All attempts of a send count as one call, because its seq
+deduplicates them. Each attempt of a cursor update is a separate call: one may move the cursor and
+lose its response, and the next may find the device removed.
 """
 
 import base64
@@ -23,53 +22,53 @@ import socket
 import sys
 import time
 
-from http_client import PATIENCE_S, Failed, Unknown
-from worker_pool import Desk, Worker
+from http_client import TIMEOUT_S, NoEffect, OutcomeUnknown
+from worker_pool import WorkerPool, Worker
 
-SHARE = 3               # clerks on one account
-LIFE = (100, 220)       # calls of one account
-REPEAT_S = 60.0         # then even a repeated call stays unknown
-AS_ONE, EACH = 1, 2     # what tries of a repeated call are
+WORKERS_PER_ACCOUNT = 3
+CALLS_PER_ACCOUNT = (100, 220)
+RETRY_TIMEOUT_S = 60.0              # after this, a retried call stays unknown
+AS_ONE_CALL, AS_NEW_CALLS = 1, 2    # how retries appear in the history
 
-# What an account itself answers.
-ANSWERS = {"exists", "not-found", "too-many-devices", "device-removed", "ahead",
-           "unknown-recipient", "settled", "seq-conflict", "gap", "clock"}
-# Refused before anything was done.
-NOTHING = {"busy", "draining", "mailbox-full", "too-many-open", "token-expired",
-           "token-invalid", "not-enabled"}
+# Errors that result from the account's state, and so count as responses.
+ACCOUNT_ERRORS = {"exists", "not-found", "too-many-devices", "device-removed", "ahead",
+                  "unknown-recipient", "settled", "seq-conflict", "gap", "clock"}
+# Errors that guarantee that the request had no effect.
+NO_EFFECT_ERRORS = {"busy", "draining", "mailbox-full", "too-many-open", "token-expired",
+                    "token-invalid", "not-enabled"}
 
 
-class Record:
-    """An account as its clerks think it is; only for drawing what to do next."""
+class AccountView:
+    """The workers' approximate view of an account, used only to choose the next operation."""
 
-    def __init__(self, dice):
-        self.id = f"{dice.randrange(1, 1 << 63):016x}"
+    def __init__(self, rng):
+        self.id = f"{rng.randrange(1, 1 << 63):016x}"
         self.devices = []
         self.end = 0
-        self.left = dice.randint(*LIFE)
-        self.made = False
+        self.calls_left = rng.randint(*CALLS_PER_ACCOUNT)
+        self.created = False
 
-    def learn(self, end, devices):
+    def update(self, end, devices):
         self.end = max(self.end, end)
         self.devices = list(devices)
 
 
-class Office(Desk):
-    """What the clerks share."""
+class AccountPool(WorkerPool):
+    """State that the account workers share."""
 
     def __init__(self, spec):
         super().__init__(spec)
         self.calls = 0
         self.known = 0
-        self.records = {}
+        self.views = {}
 
-    def record(self, group, dice):
+    def view(self, group, rng):
         with self.lock:
-            record = self.records.get(group)
-            if not record or record.left <= 0:
-                record = self.records[group] = Record(dice)
-            record.left -= 1
-            return record
+            view = self.views.get(group)
+            if not view or view.calls_left <= 0:
+                view = self.views[group] = AccountView(rng)
+            view.calls_left -= 1
+            return view
 
     def begin(self, key, op, argument):
         with self.lock:
@@ -86,169 +85,170 @@ class Office(Desk):
         return {"calls": self.calls, "known": self.known}
 
 
-class Clerk(Worker):
-    def __init__(self, desk, number):
-        super().__init__(desk, number)
-        self.postman = desk.spec["postmen"][number]
+class AccountWorker(Worker):
+    def __init__(self, pool, number):
+        super().__init__(pool, number)
+        self.sender = pool.spec["senders"][number]
         self.seq = 0
         self.tokens = {}
 
-    # ---- asking
+    # ---- Requests
 
-    def _admin(self, verb, **members):
-        path = self.dice.choice(self.desk.spec["admins"])
+    def _admin(self, command, **params):
+        path = self.rng.choice(self.pool.spec["admins"])
         with socket.socket(socket.AF_UNIX) as s:
-            s.settimeout(PATIENCE_S)
+            s.settimeout(TIMEOUT_S)
             try:
                 s.connect(path)
-                s.sendall(json.dumps({"command": verb, **members}).encode() + b"\n")
+                s.sendall(json.dumps({"command": command, **params}).encode() + b"\n")
             except OSError as e:
-                # Half a request is none: the server waits for its line's end.
-                raise Failed(type(e).__name__) from None
+                # The server ignores a request until its final newline has arrived.
+                raise NoEffect(type(e).__name__) from None
             got = b""
             try:
                 while not got.endswith(b"\n"):
-                    more = s.recv(1 << 16)
-                    if not more:
-                        raise Unknown("hung up")
-                    got += more
+                    chunk = s.recv(1 << 16)
+                    if not chunk:
+                        raise OutcomeUnknown("connection closed")
+                    got += chunk
             except OSError as e:
-                raise Unknown(type(e).__name__) from None
-        answer = json.loads(got)
-        if answer["ok"]:
-            return answer
-        name, detail = answer["error"], answer["detail"]
+                raise OutcomeUnknown(type(e).__name__) from None
+        response = json.loads(got)
+        if response["ok"]:
+            return response
+        name, detail = response["error"], response["detail"]
         if name == "bad-request":
-            raise RuntimeError(f"{verb}: {detail}")
-        if name in ANSWERS:
+            raise RuntimeError(f"{command}: {detail}")
+        if name in ACCOUNT_ERRORS:
             return name
-        if name in NOTHING or (name == "unavailable" and "nothing was done" in detail):
-            raise Failed(name)
-        raise Unknown(f"{name}: {detail}" if name == "internal" else name)
+        if name in NO_EFFECT_ERRORS or (name == "unavailable" and "nothing was done" in detail):
+            raise NoEffect(name)
+        raise OutcomeUnknown(f"{name}: {detail}" if name == "internal" else name)
 
     def _rest(self, method, path, token, body=None):
-        answer = self.caller.ask_json(method, path, token, body)
-        if answer.status in (200, 204):
-            return answer.json
-        problem = answer.json
+        response = self.client.request_json(method, path, token, body)
+        if response.status in (200, 204):
+            return response.json
+        problem = response.json
         name = problem["type"].rsplit("/", 1)[-1]
         if name == "bad-request":
             raise RuntimeError(f"{method} {path}: {problem}")
-        if name in ANSWERS:
+        if name in ACCOUNT_ERRORS:
             return name
-        if name in NOTHING or problem.get("outcome") == "none":
-            raise Failed(name)
-        raise Unknown(name)
+        if name in NO_EFFECT_ERRORS or problem.get("outcome") == "none":
+            raise NoEffect(name)
+        raise OutcomeUnknown(name)
 
     def _token(self, key, device):
-        """By a node whose clock may be off; a refused one is asked for again."""
+        """Returns a cached token. The issuing node's clock may be wrong, so _call() discards
+        tokens that are rejected."""
         token = self.tokens.get((key, device))
         if not token:
-            answer = self._admin("token", account=key, device=device, epoch=1,
-                                 ttl=24 * 3600)
-            token = self.tokens[key, device] = answer["token"]
+            response = self._admin("token", account=key, device=device, epoch=1,
+                                   ttl=24 * 3600)
+            token = self.tokens[key, device] = response["token"]
         return token
 
-    # ---- the calls; each returns what linearizability.py takes for its answer
+    # ---- Operations. Each returns its response in the form that linearizability.py expects.
 
     def _account_add(self, key):
-        answer = self._admin("account-add", id=key)
-        return answer if isinstance(answer, str) else "ok"
+        response = self._admin("account-add", id=key)
+        return response if isinstance(response, str) else "ok"
 
     def _erase(self, key):
-        answer = self._admin("account-erase", account=key)
-        return answer if isinstance(answer, str) else "ok"
+        response = self._admin("account-erase", account=key)
+        return response if isinstance(response, str) else "ok"
 
     def _device_add(self, key):
-        answer = self._admin("device-add", account=key)
-        return answer if isinstance(answer, str) else answer["device"]
+        response = self._admin("device-add", account=key)
+        return response if isinstance(response, str) else response["device"]
 
     def _device_remove(self, key, device):
-        answer = self._admin("device-remove", account=key, device=device)
-        return answer if isinstance(answer, str) else "ok"
+        response = self._admin("device-remove", account=key, device=device)
+        return response if isinstance(response, str) else "ok"
 
-    def _look(self, key):
-        answer = self._admin("account", account=key)
-        if isinstance(answer, str):
-            return answer
-        return [answer["end"], sorted(answer["devices"])]
+    def _lookup(self, key):
+        response = self._admin("account", account=key)
+        if isinstance(response, str):
+            return response
+        return [response["end"], sorted(response["devices"])]
 
     def _read(self, key, device):
-        answer = self._rest("GET", "/v1/account", self._token(key, device))
-        if isinstance(answer, str):
-            return answer
-        return [answer["n"], answer["cursor"], sorted(answer["devices"])]
+        response = self._rest("GET", "/v1/account", self._token(key, device))
+        if isinstance(response, str):
+            return response
+        return [response["n"], response["cursor"], sorted(response["devices"])]
 
     def _cursor(self, key, device, to):
-        answer = self._rest("POST", "/v1/sync/ack", self._token(key, device),
-                            {"cursor": to})
-        return answer or "ok"
+        response = self._rest("POST", "/v1/sync/ack", self._token(key, device),
+                              {"cursor": to})
+        return response or "ok"
 
     def _send(self, key, seq, mid):
-        answer = self._rest("PUT", f"/v1/messages/{key}", self.postman["token"], {
+        response = self._rest("PUT", f"/v1/messages/{key}", self.sender["token"], {
             "seq": seq, "after": 0, "mid": mid, "seen": 0, "class": 2,
             "body": base64.urlsafe_b64encode(mid.encode()).rstrip(b"=").decode()})
-        return answer if isinstance(answer, str) else "ok"
+        return response if isinstance(response, str) else "ok"
 
-    # ---- one call, to its end or to the end of what can be known
+    # ---- Recording and retrying calls
 
-    def _call(self, key, op, argument, ask, repeat=None):
-        desk = self.desk
-        number = desk.begin(key, op, argument)
-        end, unknown = time.monotonic() + REPEAT_S, False
+    def _call(self, key, op, argument, attempt, retry=None):
+        pool = self.pool
+        number = pool.begin(key, op, argument)
+        end, unknown = time.monotonic() + RETRY_TIMEOUT_S, False
         while True:
             try:
-                value = ask()
-                desk.end(number, "ok", value)
+                value = attempt()
+                pool.end(number, "ok", value)
                 return value
-            except Failed as e:
-                desk.problem(str(e))
+            except NoEffect as e:
+                pool.problem(str(e))
                 if str(e).startswith("token-"):
                     self.tokens = {k: t for k, t in self.tokens.items() if k[0] != key}
-                outcome = "unknown" if unknown and repeat != EACH else "fail"
-            except Unknown as e:
-                desk.problem(str(e))
+                outcome = "unknown" if unknown and retry != AS_NEW_CALLS else "fail"
+            except OutcomeUnknown as e:
+                pool.problem(str(e))
                 outcome, unknown = "unknown", True
-            if not repeat or not unknown or time.monotonic() > end or desk.over:
-                desk.end(number, outcome, None)
+            if not retry or not unknown or time.monotonic() > end or pool.stopped:
+                pool.end(number, outcome, None)
                 return None
-            if repeat == EACH:
-                desk.end(number, outcome, None)
-                number = desk.begin(key, op, argument)
-            time.sleep(self.dice.uniform(0.05, 0.3))
+            if retry == AS_NEW_CALLS:
+                pool.end(number, outcome, None)
+                number = pool.begin(key, op, argument)
+            time.sleep(self.rng.uniform(0.05, 0.3))
 
-    def _look_at(self, record):
-        got = self._call(record.id, "look", [], lambda: self._look(record.id))
+    def _refresh(self, view):
+        got = self._call(view.id, "look", [], lambda: self._lookup(view.id))
         if isinstance(got, list):
-            record.made = True
-            record.learn(*got)
+            view.created = True
+            view.update(*got)
 
-    def _work(self, record):
-        key, dice = record.id, self.dice
-        if not record.made:
+    def _step(self, view):
+        key, rng = view.id, self.rng
+        if not view.created:
             self._call(key, "account-add", [], lambda: self._account_add(key))
-            self._look_at(record)
+            self._refresh(view)
             return
-        ops = {"look": 12, "send": 24, "device-add": 3 if record.devices else 20,
-               "account-add": 1, "erase": 1 if record.left < 5 else 0}
-        if record.devices:
-            ops |= {"read": 26, "cursor": 30, "device-remove": len(record.devices)}
-        op = dice.choices(list(ops), list(ops.values()))[0]
-        # One that is gone, or was never there, now and then.
-        device = dice.choice([*record.devices, dice.choice(record.devices) + 1]
-                             ) if record.devices and dice.random() < 0.1 else \
-            dice.choice(record.devices or [1])
+        ops = {"look": 12, "send": 24, "device-add": 3 if view.devices else 20,
+               "account-add": 1, "erase": 1 if view.calls_left < 5 else 0}
+        if view.devices:
+            ops |= {"read": 26, "cursor": 30, "device-remove": len(view.devices)}
+        op = rng.choices(list(ops), list(ops.values()))[0]
+        # Occasionally pick a device that was removed or never existed.
+        device = rng.choice([*view.devices, rng.choice(view.devices) + 1]
+                             ) if view.devices and rng.random() < 0.1 else \
+            rng.choice(view.devices or [1])
         if op == "look":
-            self._look_at(record)
+            self._refresh(view)
         elif op == "send":
             self.seq += 1
             mid = base64.urlsafe_b64encode(os.urandom(16)).rstrip(b"=").decode()
             self._call(key, "send", [], lambda: self._send(key, self.seq, mid),
-                       AS_ONE)
+                       AS_ONE_CALL)
         elif op == "device-add":
             if isinstance(self._call(key, op, [], lambda: self._device_add(key)),
                           int):
-                self._look_at(record)
+                self._refresh(view)
         elif op == "account-add":
             self._call(key, op, [], lambda: self._account_add(key))
         elif op == "erase":
@@ -258,22 +258,22 @@ class Clerk(Worker):
         elif op == "read":
             got = self._call(key, op, [device], lambda: self._read(key, device))
             if isinstance(got, list):
-                record.learn(got[0], got[2])
+                view.update(got[0], got[2])
         elif op == "cursor":
-            to = max(0, record.end + dice.choice((-3, -2, -1, 0, 0, 0, 1)))
+            to = max(0, view.end + rng.choice((-3, -2, -1, 0, 0, 0, 1)))
             self._call(key, op, [device, to], lambda: self._cursor(key, device, to),
-                       EACH)
+                       AS_NEW_CALLS)
 
     def work(self):
         while not self.idle:
-            self._work(self.desk.record(self.number // SHARE, self.dice))
-            time.sleep(self.dice.expovariate(self.desk.spec["pace"]))
+            self._step(self.pool.view(self.number // WORKERS_PER_ACCOUNT, self.rng))
+            time.sleep(self.rng.expovariate(self.pool.spec["rate"]))
 
 
 def main():
     with open(sys.argv[1]) as f:
-        office = Office(json.load(f))
-    return office.run([Clerk(office, n) for n in range(len(office.spec["postmen"]))])
+        pool = AccountPool(json.load(f))
+    return pool.run([AccountWorker(pool, n) for n in range(len(pool.spec["senders"]))])
 
 
 if __name__ == "__main__":

@@ -1,16 +1,17 @@
-"""A process full of phones.
+"""The message workload: simulated phones (phone.py) that send messages to each other.
 
 usage: workload_messages.py SPEC.json
 
-SPEC: {name, seed, rate, history, ca, gateways, phones: [{account, device, token,
-source}], talk: {account: [accounts it writes to]}}.  Reads commands on stdin, a line each:
+SPEC: {name, seed, rate, history, ca, gateways, phones: [{account, device, token, source}],
+recipients: {account: [accounts that it sends to]}}. Commands on stdin, one per line:
 
-    cut F       that share of the connections breaks
-    quiet       no new message; what is open goes on
-    read        when quiet: the whole inbox of every phone, by every gateway
-    end
+    cut F       abort the fraction F of all connections
+    drain       send no new messages, but keep retrying pending ones
+    reconnect   reconnect every phone
+    read        after "drain": scan the inbox of every phone through every gateway
+    end         exit
 
-Writes a line of JSON twice a second: what was acked, what is open, who is stuck.
+Twice a second, the process prints its counters as a line of JSON.
 """
 
 import asyncio
@@ -19,59 +20,59 @@ import random
 import sys
 
 from history import History
-from phone import Phone, trust
+from phone import Phone, client_context
 
 
-class Crew:
+class MessageWorkload:
     def __init__(self, spec):
         self.spec = spec
-        self.dice = random.Random(spec["seed"])
+        self.rng = random.Random(spec["seed"])
         self.history = History(spec["history"])
-        self.ssl = trust(spec["ca"])
+        self.ssl = client_context(spec["ca"])
         self.gateways = list(spec["gateways"])
         self.phones = [Phone(p, self) for p in spec["phones"]]
-        self.talk = {a: [int(b, 16) for b in others]
-                     for a, others in spec["talk"].items()}
+        self.recipients = {a: [int(b, 16) for b in others]
+                           for a, others in spec["recipients"].items()}
         self.acked = self.delivered = self.pages = 0
         self.problems = {}
-        self.composing = True
-        self.over = False
+        self.sending = True
+        self.stopped = False
         self.read = None
 
-    async def compose(self):
-        """Poisson arrivals over all phones; who cannot send now lets it be."""
-        pace = self.spec["rate"]
+    async def send_message(self):
+        """Sends messages with Poisson arrivals. A phone that cannot send skips its turn."""
+        rate = self.spec["rate"]
         loop = asyncio.get_running_loop()
         due = loop.time()
-        while not self.over:
-            due = max(due, loop.time() - 1.0) + self.dice.expovariate(pace)
+        while not self.stopped:
+            due = max(due, loop.time() - 1.0) + self.rng.expovariate(rate)
             await asyncio.sleep(max(0, due - loop.time()))
-            if not self.composing:
+            if not self.sending:
                 continue
-            phone = self.dice.choice(self.phones)
-            if phone.may_compose():
+            phone = self.rng.choice(self.phones)
+            if phone.can_send():
                 account = phone.name.split("/")[0]
-                cls = 2 if self.dice.random() < 0.15 else 1
-                size = int(self.dice.expovariate(1 / 120)) % 4000
-                await phone.compose(self.dice.choice(self.talk[account]), cls, size)
+                cls = 2 if self.rng.random() < 0.15 else 1
+                size = int(self.rng.expovariate(1 / 120)) % 4000
+                await phone.send_message(self.rng.choice(self.recipients[account]), cls, size)
 
-    async def tend(self):
-        while not self.over:
+    async def tick(self):
+        while not self.stopped:
             for phone in self.phones:
-                await phone.tend()
+                await phone.tick()
             await asyncio.sleep(0.2)
 
     async def read_all(self):
-        """Every phone by every gateway: what a new device would be told."""
+        """Scans the inbox of every phone through every gateway."""
         done = 0
         for gateway in self.gateways:
             for phone in self.phones:
-                phone.wish = gateway
+                phone.pinned_gateway = gateway
                 phone.cut()
             for phone in self.phones:
                 for _ in range(10):
                     try:
-                        await phone.until_live()
+                        await phone.wait_until_connected()
                         await phone.read_all(gateway)
                         done += 1
                         break
@@ -79,40 +80,40 @@ class Crew:
                         await asyncio.sleep(0.5)
         self.read = done
 
-    def say(self):
+    def print_status(self):
         self.history.flush()
-        stuck = {p.name: p.broken for p in self.phones if p.broken}
+        stuck = {p.name: p.stuck_reason for p in self.phones if p.stuck_reason}
         behind = sum(1 for p in self.phones
                      if p.end is None or (p.cursor or 0) < p.end)
         print(json.dumps({
             "acked": self.acked, "delivered": self.delivered,
-            "open": sum(len(p.open) for p in self.phones),
-            "live": sum(p.live for p in self.phones), "phones": len(self.phones),
+            "pending": sum(len(p.pending) for p in self.phones),
+            "connected": sum(p.connected for p in self.phones), "phones": len(self.phones),
             "behind": behind, "stuck": stuck, "problems": self.problems,
             "pages": self.pages, "read": self.read}), flush=True)
 
     async def report(self):
-        while not self.over:
-            self.say()
+        while not self.stopped:
+            self.print_status()
             await asyncio.sleep(0.5)
 
-    async def obey(self):
+    async def read_commands(self):
         loop = asyncio.get_running_loop()
         reader = asyncio.StreamReader()
         await loop.connect_read_pipe(
             lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
-        while not self.over:
+        while not self.stopped:
             line = (await reader.readline()).decode().split()
             if not line or line[0] == "end":
-                self.over = True
+                self.stopped = True
             elif line[0] == "cut":
                 for phone in self.phones:
-                    if self.dice.random() < float(line[1]):
+                    if self.rng.random() < float(line[1]):
                         phone.cut()
-            elif line[0] == "quiet":
-                self.composing = False
-            elif line[0] == "again":
-                # A welcome says where the inbox ends now.
+            elif line[0] == "drain":
+                self.sending = False
+            elif line[0] == "reconnect":
+                # The new welcome frame reports the current end of the inbox.
                 for phone in self.phones:
                     phone.cut()
             elif line[0] == "read":
@@ -120,19 +121,19 @@ class Crew:
 
     async def run(self):
         runs = [asyncio.ensure_future(p.run()) for p in self.phones]
-        others = [asyncio.ensure_future(f()) for f in (self.compose, self.tend,
+        others = [asyncio.ensure_future(f()) for f in (self.send_message, self.tick,
                                                        self.report)]
-        await self.obey()
+        await self.read_commands()
         for task in runs + others:
             task.cancel()
-        got = await asyncio.gather(*runs, *others, return_exceptions=True)
-        self.say()
+        results = await asyncio.gather(*runs, *others, return_exceptions=True)
+        self.print_status()
         self.history.close()
-        for g in got:
-            if isinstance(g, Exception) and not isinstance(g, asyncio.CancelledError):
-                raise g
+        for result in results:
+            if isinstance(result, Exception) and not isinstance(result, asyncio.CancelledError):
+                raise result
 
 
 if __name__ == "__main__":
     with open(sys.argv[1]) as f:
-        asyncio.run(Crew(json.load(f)).run())
+        asyncio.run(MessageWorkload(json.load(f)).run())

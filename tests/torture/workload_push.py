@@ -1,15 +1,15 @@
-"""A process of devices that sleep until their push service rings, of people who write to
-them, and of those services (check_push.py judges them).
+"""The push workload: offline devices, writers that send them messages, and the mock push
+services that notify them. check_push.py checks the resulting history.
 
 usage: workload_push.py SPEC.json
 
-SPEC: {seed, pace, history, ca, gateways: [ADDRESS:PORT], sources: [ADDRESS], writers:
-[{account, device, token}], accounts: [[{account, device, token}]], bells: {host, cert, key,
-n}}.  Each writer has its share of the accounts.
+SPEC: {seed, rate, history, ca, gateways: [ADDRESS:PORT], sources: [ADDRESS],
+writers: [{account, device, token}], accounts: [[{account, device, token}]],
+services: {host, cert, key, n}}. The accounts are divided among the writers.
 
-Who got something is left alone, most of the time, until it was woken: what is forgotten
-stays forgotten.  After "quiet" nobody writes, nobody comes, and the services are well.
-"lie": from now on they say that they rang, and do not.
+A device with unread messages is usually left alone until it is notified, so that later activity
+does not mask a lost notification. After the "drain" command, sending and fetching stop and the
+services stay healthy. After "drop-pushes", the services accept notifications but deliver none.
 """
 
 import base64
@@ -23,164 +23,165 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "scenario"))
 
 from lib.push_service import Browser  # noqa: E402
-from mock_push import Bell, context  # noqa: E402
-from http_client import Failed, Unknown  # noqa: E402
-from worker_pool import Desk, Worker  # noqa: E402
+from mock_push import MockPushService, server_context  # noqa: E402
+from http_client import NoEffect, OutcomeUnknown  # noqa: E402
+from worker_pool import WorkerPool, Worker  # noqa: E402
 
 
-def text(data):
+def base64url(data):
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
-class Sleeper:
-    """A device as it knows itself."""
+class OfflineDevice:
+    """The client-side state of a device that has no connection."""
 
-    def __init__(self, spec, bell):
+    def __init__(self, spec, service):
         self.account, self.number = spec["account"], spec["device"]
         self.name = f"{self.account}/{self.number}"
         self.token = spec["token"]
-        self.browser = Browser(bell, self.name)
+        self.browser = Browser(service, self.name)
         self.cursor = 0
-        self.owed = {}          # mid -> when it was written: not fetched, and not woken for
+        self.unnotified = {}    # mid -> send time, if neither fetched nor notified yet
         self.unread = set()
-        self.rang = None        # when, since it came last
+        self.notified_at = None     # latest notification since the last fetch
 
 
-class Night(Desk):
+class PushPool(WorkerPool):
     def __init__(self, spec):
         super().__init__(spec)
-        bells = spec["bells"]
-        self.bells = [Bell(bells["host"], context(bells["cert"], bells["key"]),
-                           random.Random(f"{spec['seed']}/bell/{i}"), self.asked)
-                      for i in range(bells["n"])]
-        self.accounts = [[Sleeper(d, self.bells[i % bells["n"]]) for d in devices]
+        config = spec["services"]
+        self.services = [
+            MockPushService(config["host"], server_context(config["cert"], config["key"]),
+                            random.Random(f"{spec['seed']}/bell/{i}"), self.on_push)
+            for i in range(config["n"])]
+        self.accounts = [[OfflineDevice(d, self.services[i % config["n"]]) for d in devices]
                          for i, devices in enumerate(spec["accounts"])]
-        self.sleepers = {f"/{s.name}": s for devices in self.accounts for s in devices}
-        self.rings = self.written = 0
+        self.by_path = {f"/{s.name}": s for devices in self.accounts for s in devices}
+        self.notifications = self.written = 0
 
-    def asked(self, path, body, rings, answer):
-        sleeper = self.sleepers[path]
-        said = sleeper.browser.open(body)
+    def on_push(self, path, body, delivered, status):
+        device = self.by_path[path]
+        payload = device.browser.open(body)
         with self.lock:
             now = time.monotonic()
-            self.history.put("rang" if rings else "unrung", sleeper.name, said["quipu"],
-                             said.get("badge"), answer)
-            if not rings:
+            self.history.put("notified" if delivered else "dropped", device.name, payload["quipu"],
+                             payload.get("badge"), status)
+            if not delivered:
                 return
-            self.rings += 1
-            sleeper.rang = now
-            sleeper.owed = {mid: t for mid, t in sleeper.owed.items() if t > now}
+            self.notifications += 1
+            device.notified_at = now
+            device.unnotified = {mid: t for mid, t in device.unnotified.items() if t > now}
 
-    def wrote(self, devices, mid):
-        """Before it goes out."""
+    def record_sent(self, devices, mid):
+        """Records a message before it is sent."""
         with self.lock:
-            self.history.put("wrote", devices[0].account, mid)
+            self.history.put("sent", devices[0].account, mid)
             self.written += 1
             for s in devices:
-                s.owed[mid] = time.monotonic()
+                s.unnotified[mid] = time.monotonic()
                 s.unread.add(mid)
 
-    def came(self, sleeper, cursor, mids):
-        """It has them; the server is to hear of it."""
+    def record_fetched(self, device, cursor, mids):
+        """Records fetched messages before the device acknowledges them."""
         with self.lock:
-            self.history.put("came", sleeper.name, cursor, mids)
+            self.history.put("fetched", device.name, cursor, mids)
             for mid in mids:
-                sleeper.owed.pop(mid, None)
-                sleeper.unread.discard(mid)
-            sleeper.cursor = cursor
-            sleeper.rang = None
+                device.unnotified.pop(mid, None)
+                device.unread.discard(mid)
+            device.cursor = cursor
+            device.notified_at = None
 
-    def order(self, words):
-        for bell in self.bells:
-            bell.calm |= words == ["quiet"]
-            bell.lies |= words == ["lie"]
+    def handle_command(self, words):
+        for service in self.services:
+            service.faults_disabled |= words == ["drain"]
+            service.drop_all |= words == ["drop-pushes"]
 
     def state(self):
         with self.lock:
-            return {"rings": self.rings, "written": self.written,
-                    "asleep": sum(bool(s.owed) for s in self.sleepers.values())}
+            return {"notifications": self.notifications, "written": self.written,
+                    "awaiting_push": sum(bool(s.unnotified) for s in self.by_path.values())}
 
 
 class Writer(Worker):
-    def __init__(self, desk, number):
-        super().__init__(desk, number)
-        self.token = desk.spec["writers"][number]["token"]
-        self.accounts = desk.accounts[number::len(desk.spec["writers"])]
+    def __init__(self, pool, number):
+        super().__init__(pool, number)
+        self.token = pool.spec["writers"][number]["token"]
+        self.accounts = pool.accounts[number::len(pool.spec["writers"])]
         self.seq = 0
 
-    def _ask(self, method, path, token, body=None):
-        """Until it is known what came of it; None: the run is over."""
-        while not self.desk.over:
+    def _request(self, method, path, token, body=None):
+        """Retries a request until it succeeds. Returns None if the run ends first."""
+        while not self.pool.stopped:
             try:
-                answer = self.caller.ask_json(method, path, token, body)
-            except (Failed, Unknown) as e:
-                self.desk.problem(str(e))
+                response = self.client.request_json(method, path, token, body)
+            except (NoEffect, OutcomeUnknown) as e:
+                self.pool.problem(str(e))
             else:
-                if answer.status in (200, 204):
-                    return answer
-                self.desk.problem(answer.problem)
-                if answer.status < 429:
-                    raise RuntimeError(f"{method} {path}: {answer}")
-            time.sleep(self.dice.uniform(0.05, 0.4))
+                if response.status in (200, 204):
+                    return response
+                self.pool.problem(response.problem)
+                if response.status < 429:
+                    raise RuntimeError(f"{method} {path}: {response}")
+            time.sleep(self.rng.uniform(0.05, 0.4))
         return None
 
     def _write(self, devices):
-        mid = text(os.urandom(16))
+        mid = base64url(os.urandom(16))
         self.seq += 1
-        self.desk.wrote(devices, mid)
-        if self._ask("PUT", f"/v1/messages/{devices[0].account}", self.token, {
+        self.pool.record_sent(devices, mid)
+        if self._request("PUT", f"/v1/messages/{devices[0].account}", self.token, {
                 "seq": self.seq, "after": 0, "mid": mid, "seen": 0, "class": 1,
                 "body": "aGVsbG8"}):
-            self.desk.put("taken", devices[0].account, mid)
+            self.pool.put("acked", devices[0].account, mid)
 
-    def _register(self, sleeper):
-        self._ask("PUT", "/v1/push", sleeper.token, sleeper.browser.place())
+    def _register(self, device):
+        self._request("PUT", "/v1/push", device.token, device.browser.subscription())
 
-    def _come(self, sleeper):
-        """It fetches all that there is, and says so."""
-        cursor, mids, complete = sleeper.cursor, [], False
+    def _fetch(self, device):
+        """Fetches and acknowledges all of a device's messages."""
+        cursor, mids, complete = device.cursor, [], False
         while not complete:
-            answer = self._ask("GET", f"/v1/sync?cursor={cursor}&limit=500", sleeper.token)
-            if not answer:
+            response = self._request("GET", f"/v1/sync?cursor={cursor}&limit=500", device.token)
+            if not response:
                 return
-            page = answer.json
+            page = response.json
             mids += [item["mid"] for item in page["items"] if item.get("mid")]
             cursor, complete = page["next"] - 1, page["complete"]
-        self.desk.came(sleeper, cursor, mids)
-        self._ask("POST", "/v1/sync/ack", sleeper.token, {"cursor": cursor})
-        if self.dice.random() < 0.1:
-            self._register(sleeper)     # as apps do when they start
+        self.pool.record_fetched(device, cursor, mids)
+        self._request("POST", "/v1/sync/ack", device.token, {"cursor": cursor})
+        if self.rng.random() < 0.1:
+            self._register(device)     # apps register again when they start
 
     def _step(self, devices):
         waiting = [s for s in devices if s.unread]
         if not waiting:
-            for _ in range(self.dice.choice((1, 1, 1, 2, 4))):
+            for _ in range(self.rng.choice((1, 1, 1, 2, 4))):
                 self._write(devices)
             return
-        sleeper, chance = self.dice.choice(waiting), self.dice.random()
-        if sleeper.rang and chance < 0.5:
-            self._come(sleeper)
-        elif sleeper.rang and chance < 0.7:
+        device, chance = self.rng.choice(waiting), self.rng.random()
+        if device.notified_at and chance < 0.5:
+            self._fetch(device)
+        elif device.notified_at and chance < 0.7:
             self._write(devices)
         elif chance > 0.99:
-            self._come(sleeper)         # by itself
+            self._fetch(device)         # the user opens the app without a notification
 
     def work(self):
         for devices in self.accounts:
-            for sleeper in devices:
-                self._register(sleeper)
-                self.desk.put("slept", sleeper.name)
+            for device in devices:
+                self._register(device)
+                self.pool.put("registered", device.name)
         while not self.idle:
-            self._step(self.dice.choice(self.accounts))
-            time.sleep(self.dice.expovariate(self.desk.spec["pace"]))
+            self._step(self.rng.choice(self.accounts))
+            time.sleep(self.rng.expovariate(self.pool.spec["rate"]))
 
 
 def main():
     with open(sys.argv[1]) as f:
-        night = Night(json.load(f))
-    for bell in night.bells:
-        bell.start()
-    return night.run([Writer(night, n) for n in range(len(night.spec["writers"]))])
+        pool = PushPool(json.load(f))
+    for service in pool.services:
+        service.start()
+    return pool.run([Writer(pool, n) for n in range(len(pool.spec["writers"]))])
 
 
 if __name__ == "__main__":

@@ -1,13 +1,13 @@
-"""A process of porters: they upload files by tus through whichever gateway is up, die in
-the middle and go on, read what is there, and take some of it away (check_media.py judges them).
+"""The upload workload. Workers upload files with tus through random gateways, abort and resume
+uploads, download files and delete some. check_media.py checks the resulting history.
 
 usage: workload_uploads.py SPEC.json
 
-SPEC: {seed, pace, history, ca, gateways: [ADDRESS:PORT], sources: [ADDRESS], phones:
-[{account, token}]}; a phone for each porter.  After "read" each reads all that it left.
+SPEC: {seed, rate, history, ca, gateways: [ADDRESS:PORT], sources: [ADDRESS],
+phones: [{account, token}]}, with one phone per worker.
 
-The bytes are noise, as what phones encrypt.  A file that was reported final is read in
-parts while the run goes on, and whole at its end.
+The files contain random bytes, like encrypted attachments. Workers download random ranges of
+completed files during the run, and all remaining files in full after the "read" command.
 """
 
 import base64
@@ -17,26 +17,26 @@ import random
 import sys
 import time
 
-from http_client import Failed, Unknown
-from worker_pool import Desk, Worker
+from http_client import NoEffect, OutcomeUnknown
+from worker_pool import WorkerPool, Worker
 
 OCTETS = "application/offset+octet-stream"
-KEPT = 40               # files of a porter; then some have to go
-AGAIN = {423, 429, 500, 503}
-LOOK_S, LAST_S = 20.0, 60.0     # patience with a file: some other time; at the end
+MAX_FILES = 40          # per worker
+RETRYABLE = {423, 429, 500, 503}
+READ_TIMEOUT_S, FINAL_READ_TIMEOUT_S = 20.0, 60.0
 
 
-def text(data):
+def to_base64(data):
     return base64.b64encode(data).decode()
 
 
 class File:
-    def __init__(self, dice):
-        kind = dice.random()
-        self.size = 0 if kind < 0.03 else dice.randint(1, 5000) if kind < 0.3 else \
-            dice.randint(5000, 300000) if kind < 0.85 else \
-            dice.randint(300000, 6 << 20) if kind < 0.95 else dice.randint(8 << 20, 16 << 20)
-        self.seed = dice.randrange(1 << 62)
+    def __init__(self, rng):
+        kind = rng.random()
+        self.size = 0 if kind < 0.03 else rng.randint(1, 5000) if kind < 0.3 else \
+            rng.randint(5000, 300000) if kind < 0.85 else \
+            rng.randint(300000, 6 << 20) if kind < 0.95 else rng.randint(8 << 20, 16 << 20)
+        self.seed = rng.randrange(1 << 62)
         self.digest = hashlib.sha256(self.data()).digest()
         self.url = None
 
@@ -48,160 +48,161 @@ class File:
         return self.url.rsplit("/", 1)[-1]
 
 
-class Depot(Desk):
-    """What the porters share."""
+class UploadPool(WorkerPool):
+    """Counters that the upload workers share."""
 
     def __init__(self, spec):
         super().__init__(spec)
-        self.open = self.final = self.reads = 0
+        self.pending = self.completed = self.reads = 0
 
-    def count(self, **by):
+    def count(self, **deltas):
         with self.lock:
-            for name, n in by.items():
+            for name, n in deltas.items():
                 setattr(self, name, getattr(self, name) + n)
 
     def state(self):
-        return {"open": self.open, "final": self.final, "pages": self.reads}
+        return {"pending": self.pending, "completed": self.completed, "pages": self.reads}
 
 
-class Porter(Worker):
-    def __init__(self, desk, number):
-        super().__init__(desk, number)
-        phone = desk.spec["phones"][number]
-        self.me, self.token = phone["account"], phone["token"]
-        self.kept = []
+class UploadWorker(Worker):
+    def __init__(self, pool, number):
+        super().__init__(pool, number)
+        phone = pool.spec["phones"][number]
+        self.account, self.token = phone["account"], phone["token"]
+        self.files = []
 
-    def _ask(self, method, path, *body, **fields):
-        """An answer that says something; None: it was broken off, or is to come later."""
+    def _request(self, method, path, *body, **headers):
+        """Returns the response, or None after a connection failure or a retryable status."""
         try:
-            answer = self.caller.ask(method, path, self.token, *body, **fields)
-        except (Failed, Unknown) as e:
-            self.desk.problem(str(e))
+            response = self.client.request(method, path, self.token, *body, **headers)
+        except (NoEffect, OutcomeUnknown) as e:
+            self.pool.problem(str(e))
         else:
-            if answer.status not in AGAIN:
-                return answer
-            self.desk.problem(str(answer.status))
-        time.sleep(self.dice.uniform(0.05, 0.5))
+            if response.status not in RETRYABLE:
+                return response
+            self.pool.problem(str(response.status))
+        time.sleep(self.rng.uniform(0.05, 0.5))
         return None
 
-    def _tus(self, method, path, *body, **fields):
+    def _tus(self, method, path, *body, **headers):
         if body:
-            fields["Content_Type"] = OCTETS
-        return self._ask(method, path, *body, Tus_Resumable="1.0.0", **fields)
+            headers["Content_Type"] = OCTETS
+        return self._request(method, path, *body, Tus_Resumable="1.0.0", **headers)
 
-    # ---- up
+    # ---- Uploads
 
-    def _told(self, file, offset):
-        self.desk.put("told", self.me, file.name, offset)
+    def _record_offset(self, file, offset):
+        self.pool.put("offset", self.account, file.name, offset)
         if offset == file.size:
-            self.desk.put("final", self.me, file.name)
+            self.pool.put("completed", self.account, file.name)
         return offset
 
     def _create(self, file, data):
-        """How far it has come, or None: nobody knows its URL."""
-        part = data[:self.dice.randint(0, file.size)] if self.dice.random() < 0.3 else b""
-        self.desk.put("offer", self.me, file.digest.hex(), file.size)
-        answer = self._tus("POST", "/v1/media", *([part] if part else []),
-                           Upload_Length=file.size,
-                           Upload_Metadata=f"digest {text(file.digest)}")
-        if not answer:
+        """Creates an upload. Returns its offset, or None if the request failed."""
+        part = data[:self.rng.randint(0, file.size)] if self.rng.random() < 0.3 else b""
+        self.pool.put("create", self.account, file.digest.hex(), file.size)
+        response = self._tus("POST", "/v1/media", *([part] if part else []),
+                             Upload_Length=file.size,
+                             Upload_Metadata=f"digest {to_base64(file.digest)}")
+        if not response:
             return None
-        if answer.status != 201:
-            raise RuntimeError(f"POST /v1/media: {answer}")
-        file.url = answer.fields["Location"]
-        self.desk.put("made", self.me, file.name, file.digest.hex(), file.size)
-        return self._told(file, answer.number("Upload-Offset"))
+        if response.status != 201:
+            raise RuntimeError(f"POST /v1/media: {response}")
+        file.url = response.headers["Location"]
+        self.pool.put("created", self.account, file.name, file.digest.hex(), file.size)
+        return self._record_offset(file, response.int_header("Upload-Offset"))
 
-    def _patch(self, file, data, at):
-        """Some of what is left; returns as _offset()."""
-        end = file.size if self.dice.random() < 0.6 else self.dice.randint(at, file.size)
-        part, fields = data[at:end], {"Upload_Offset": at}
-        if self.dice.random() < 0.2:
-            fields["Upload_Checksum"] = f"sha256 {text(hashlib.sha256(part).digest())}"
-        if self.dice.random() < 0.15:
-            fields["dies_at"] = self.dice.randint(0, len(part))
-        return self._offset(file, self._tus("PATCH", file.url, part, **fields))
+    def _patch(self, file, data, offset):
+        """Sends some or all of the remaining data. Returns the result of _offset()."""
+        end = file.size if self.rng.random() < 0.6 else self.rng.randint(offset, file.size)
+        part, headers = data[offset:end], {"Upload_Offset": offset}
+        if self.rng.random() < 0.2:
+            headers["Upload_Checksum"] = f"sha256 {to_base64(hashlib.sha256(part).digest())}"
+        if self.rng.random() < 0.15:
+            headers["abort_at"] = self.rng.randint(0, len(part))
+        return self._offset(file, self._tus("PATCH", file.url, part, **headers))
 
-    def _offset(self, file, answer):
-        """Where it goes on; None: ask.  False: there is no such upload any more."""
-        if not answer or answer.status == 409:
+    def _offset(self, file, response):
+        """Returns the offset at which to continue, None if a HEAD request must determine it,
+        or False if the upload has failed."""
+        if not response or response.status == 409:
             return None
-        if answer.status in (200, 204):
-            return self._told(file, answer.number("Upload-Offset"))
-        self.desk.put("spoilt", self.me, file.name, answer.status, answer.problem)
+        if response.status in (200, 204):
+            return self._record_offset(file, response.int_header("Upload-Offset"))
+        self.pool.put("failed", self.account, file.name, response.status, response.problem)
         return False
 
     def _upload(self):
-        file = File(self.dice)
-        data, given_up = file.data(), self.dice.random() < 0.05
-        at = self._create(file, data)
-        # Without its URL nobody can go on with it.
-        while file.url and at is not False and at != file.size and not self.desk.over:
-            if given_up and at:
+        file = File(self.rng)
+        data, abandon = file.data(), self.rng.random() < 0.05
+        offset = self._create(file, data)
+        # An upload cannot be resumed if the response with its URL was lost.
+        while file.url and offset is not False and offset != file.size and not self.pool.stopped:
+            if abandon and offset:
                 return
-            at = self._offset(file, self._tus("HEAD", file.url)) if at is None else \
-                self._patch(file, data, at)
-        if at == file.size:
-            self.kept.append(file)
-            self.desk.count(final=1)
+            offset = self._offset(file, self._tus("HEAD", file.url)) if offset is None else \
+                self._patch(file, data, offset)
+        if offset == file.size:
+            self.files.append(file)
+            self.pool.count(completed=1)
 
-    # ---- down
+    # ---- Downloads and deletions
 
-    def _read(self, file, first, end, patience):
-        """Bytes first to end, that one not included."""
-        fields = {"Range": f"bytes={first}-{end - 1}"} if end - first < file.size else {}
-        until, answer = time.monotonic() + patience, None
-        while not answer and not self.desk.over and time.monotonic() < until:
-            answer = self._ask("GET", file.url, **fields)
-        self.desk.count(reads=1)
-        if not answer:
-            return      # check_media.py misses what was never read in the end
-        good = answer.status in (200, 206) and answer.content == file.data()[first:end]
-        self.desk.put("got", self.me, file.name, self.caller.last, first, end,
-                      "good" if good else "changed" if answer.status < 300
-                      else str(answer.status))
+    def _read(self, file, first, end, timeout_s):
+        """Downloads and compares the byte range [first, end)."""
+        headers = {"Range": f"bytes={first}-{end - 1}"} if end - first < file.size else {}
+        deadline, response = time.monotonic() + timeout_s, None
+        while not response and not self.pool.stopped and time.monotonic() < deadline:
+            response = self._request("GET", file.url, **headers)
+        self.pool.count(reads=1)
+        if not response:
+            return      # check_media.py reports files that were never read in full
+        good = response.status in (200, 206) and response.content == file.data()[first:end]
+        self.pool.put("download", self.account, file.name, self.client.last_gateway, first, end,
+                      "good" if good else "changed" if response.status < 300
+                      else str(response.status))
 
-    def _look_in(self):
-        file = self.dice.choice(self.kept)
-        first = self.dice.randint(0, max(0, file.size - 1))
-        self._read(file, first, min(file.size, first + self.dice.randint(1, 1 << 20)),
-                   LOOK_S)
+    def _read_random_range(self):
+        file = self.rng.choice(self.files)
+        first = self.rng.randint(0, max(0, file.size - 1))
+        self._read(file, first, min(file.size, first + self.rng.randint(1, 1 << 20)),
+                   READ_TIMEOUT_S)
 
-    def _take_away(self):
-        file = self.kept.pop(self.dice.randrange(len(self.kept)))
-        self.desk.put("dropping", self.me, file.name)
-        while not self.desk.over:
-            answer = self._tus("DELETE", file.url)
-            if answer and answer.status in (204, 404):
-                self.desk.put("dropped", self.me, file.name)
+    def _delete_random_file(self):
+        file = self.files.pop(self.rng.randrange(len(self.files)))
+        self.pool.put("delete", self.account, file.name)
+        while not self.pool.stopped:
+            response = self._tus("DELETE", file.url)
+            if response and response.status in (204, 404):
+                self.pool.put("deleted", self.account, file.name)
                 return
-            if answer:
-                raise RuntimeError(f"DELETE {file.url}: {answer}")
+            if response:
+                raise RuntimeError(f"DELETE {file.url}: {response}")
 
-    # ---- all day
+    # ---- Main loop
 
     def work(self):
         while not self.idle:
-            step = self.dice.random()
-            if not self.kept or (step < 0.55 and len(self.kept) < KEPT):
-                self.desk.count(open=1)
+            step = self.rng.random()
+            if not self.files or (step < 0.55 and len(self.files) < MAX_FILES):
+                self.pool.count(pending=1)
                 self._upload()
-                self.desk.count(open=-1)
+                self.pool.count(pending=-1)
             elif step < 0.85:
-                self._look_in()
+                self._read_random_range()
             else:
-                self._take_away()
-            time.sleep(self.dice.expovariate(self.desk.spec["pace"]))
-        while not self.desk.reading and not self.desk.over:
+                self._delete_random_file()
+            time.sleep(self.rng.expovariate(self.pool.spec["rate"]))
+        while not self.pool.reading and not self.pool.stopped:
             time.sleep(0.1)
-        for file in self.kept:
-            self._read(file, 0, file.size, LAST_S)
+        for file in self.files:
+            self._read(file, 0, file.size, FINAL_READ_TIMEOUT_S)
 
 
 def main():
     with open(sys.argv[1]) as f:
-        depot = Depot(json.load(f))
-    return depot.run([Porter(depot, n) for n in range(len(depot.spec["phones"]))])
+        pool = UploadPool(json.load(f))
+    return pool.run([UploadWorker(pool, n) for n in range(len(pool.spec["phones"]))])
 
 
 if __name__ == "__main__":

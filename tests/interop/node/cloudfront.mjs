@@ -1,6 +1,7 @@
-/* What Amazon's own packages make of our CloudFront: node cloudfront.mjs URL KEY_ID KEY_FILE
- * SECONDS POLICY ENDPOINT prints their signed URL, and has their client send the cache policy to
- * ENDPOINT. */
+/* Signs a CloudFront URL with the AWS SDK and prints it. Then sends the cache policy in the file
+ * POLICY to ENDPOINT with the SDK's CloudFront client.
+ *
+ * usage: node cloudfront.mjs URL KEY_ID KEY_FILE SECONDS POLICY ENDPOINT */
 import { readFileSync } from "node:fs";
 import { getSignedUrl } from "@aws-sdk/cloudfront-signer";
 import { CloudFrontClient, CreateCachePolicyCommand } from "@aws-sdk/client-cloudfront";

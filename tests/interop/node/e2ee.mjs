@@ -1,17 +1,17 @@
-// Random talks between the JavaScript suite (client/web) and the C suite (e2ee_peer.c),
-// over a network that loses, doubles, reorders and forges.
+// Runs random conversations between the JavaScript (client/web) and C (e2ee_peer.c) encryption
+// implementations, over a simulated network that loses, duplicates, reorders and forges messages.
 //
-// usage: node e2ee.mjs WEB PEER TALKS SEED
-//        WEB: a client/web with its packages; PEER: the program
+// usage: node e2ee.mjs WEB PEER CONVERSATIONS SEED
+//        WEB is client/web with its packages installed, and PEER is the e2ee_peer executable.
 //
-// What was not lost must be read once, byte for byte; doubles and forgeries must be
-// refused.  Prints the counts as JSON.  A seed decides everything: it stands for one
-// pair of devices and PER_SEED talks between them.
+// Every message that is not lost must decrypt exactly once, to the original bytes. Duplicates and
+// forgeries must be rejected. Each seed determines one pair of devices and PER_SEED conversations
+// between them. The counters are printed as JSON.
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { bytes, Program, u32, u64, u8 } from './program.mjs';
 
-const [web, program, talks, firstSeed] = process.argv.slice(2);
+const [web, program, conversations, firstSeed] = process.argv.slice(2);
 const load = (name) => import(pathToFileURL(join(resolve(web), name)));
 const { decodePrekeys, encodeBundle } = await load('bundle.js');
 const { bigEndian, same, utf8 } = await load('bytes.js');
@@ -23,121 +23,121 @@ const session = await load('session.js');
 
 const NOW = 1800000000000;
 const PER_SEED = 25;
-const CHAINS = 5; // a message may be late by fewer chains than that
-const SESSIONS = 5; // begun in one talk, well within what is archived
+const MAX_CHAIN_LAG = 5; // a message is delayed by fewer ratchet chains than this
+const MAX_SESSIONS = 5; // per conversation; well below the limit on archived sessions
 
 const count = {
-  talks: 0, begunByC: 0, begunByJavaScript: 0, begunByBoth: 0, classic: 0, hybrid: 0,
-  sessions: 0, sent: 0, lost: 0, read: 0, reordered: 0, doublesRefused: 0,
-  forgeriesRefused: 0, heartbeats: 0, undecryptable: 0,
+  conversations: 0, begunByC: 0, begunByJavaScript: 0, begunByBoth: 0, classic: 0, hybrid: 0,
+  sessions: 0, sent: 0, lost: 0, read: 0, reordered: 0, duplicatesRejected: 0,
+  forgeriesRejected: 0, heartbeats: 0, undecryptable: 0,
 };
 
-// ---- dice: bytes for keys, and decisions
+// ---- Seeded random numbers, for keys and for decisions
 
-class Dice {
+class Rng {
   constructor(seed) {
     this.key = utf8(`quipu ${seed}`);
-    this.drawn = 0;
-    this.bytes = (n) => hkdf(this.key, bigEndian(this.drawn++, 8), 'dice', n);
+    this.counter = 0;
+    this.bytes = (n) => hkdf(this.key, bigEndian(this.counter++, 8), 'dice', n);
   }
 
   below(n) {
     return this.bytes(4).reduce((value, byte) => value * 256 + byte, 0) % n;
   }
 
-  /** True once in n times. */
+  /** Returns true with probability 1/n. */
   oneIn(n) {
     return this.below(n) === 0;
   }
 }
 
-// ---- the two devices, with the same methods
+// ---- The two implementations, behind a common interface
 
 const bits = (suites) => suites.reduce((all, suite) => all | 1 << suite, 0);
 
 class CDevice {
-  constructor(c, dice, suites) {
-    Object.assign(this, { c, dice, suites, name: 'C', account: 2n ** 62n, device: 7 });
+  constructor(c, rng, suites) {
+    Object.assign(this, { c, rng, suites, name: 'C', account: 2n ** 62n, device: 7 });
   }
 
   async start() {
     const { c, account, device, suites } = this;
-    const seed = this.dice.below(2 ** 32);
-    const made = await c.ask('I', u64(seed), u64(account), u32(device), u8(bits(suites)));
-    this.ik = made.bytes();
-    this.server = decodePrekeys((await c.ask('K')).bytes());
+    const seed = this.rng.below(2 ** 32);
+    const generated = await c.request('I', u64(seed), u64(account), u32(device), u8(bits(suites)));
+    this.ik = generated.bytes();
+    this.published = decodePrekeys((await c.request('K')).bytes());
   }
 
-  meet({ account, device, suites, ik }) {
-    return this.c.ask('P', u64(account), u32(device), u8(bits(suites)), bytes(ik));
+  setPeer({ account, device, suites, ik }) {
+    return this.c.request('P', u64(account), u32(device), u8(bits(suites)), bytes(ik));
   }
 
   begin(bundle) {
-    return this.c.ask('B', bytes(encodeBundle(bundle)));
+    return this.c.request('B', bytes(encodeBundle(bundle)));
   }
 
-  async seal(content) {
-    const answer = await this.c.ask('S', u8(content ? 0 : 1), bytes(content ?? undefined));
-    return { kind: answer.u8(), bytes: answer.bytes(), body: answer.bytes() };
+  async encrypt(content) {
+    const response = await this.c.request('S', u8(content ? 0 : 1), bytes(content ?? undefined));
+    return { kind: response.u8(), bytes: response.bytes(), body: response.bytes() };
   }
 
-  async open(key, body) {
-    const answer = await this.c.ask('O', u8(key.kind), bytes(key.bytes), bytes(body));
-    const [empty, heartbeat, content] = [answer.u8(), answer.u8(), answer.bytes()];
+  async decrypt(key, body) {
+    const response = await this.c.request('O', u8(key.kind), bytes(key.bytes), bytes(body));
+    const [empty, heartbeat, content] = [response.u8(), response.u8(), response.bytes()];
     return { content: empty ? null : content, heartbeat: heartbeat === 1 };
   }
 
   caughtUp() {
-    return this.c.ask('C');
+    return this.c.request('C');
   }
 }
 
 class JsDevice {
-  constructor(dice, suites) {
-    Object.assign(this, { dice, suites, name: 'JavaScript', account: 5n, device: 1 });
+  constructor(rng, suites) {
+    Object.assign(this, { rng, suites, name: 'JavaScript', account: 5n, device: 1 });
   }
 
   start() {
-    const { account, device, suites, dice } = this;
-    this.own = { account, device, ik: signPair(dice.bytes), suites };
+    const { account, device, suites, rng } = this;
+    this.own = { account, device, ik: signPair(rng.bytes), suites };
     this.ik = this.own.ik.publicKey;
-    const made = prekey.maintain(prekey.NO_PREKEYS, this.own, { oneTime: 0, kem: 0 }, NOW,
-      dice.bytes);
-    this.server = prekey.unpublished(made, this.own);
-    this.prekeys = prekey.markPublished(made, made.next - 1, NOW);
+    const generated = prekey.maintain(prekey.NO_PREKEYS, this.own, { oneTime: 0, kem: 0 }, NOW,
+      rng.bytes);
+    this.published = prekey.unpublished(generated, this.own);
+    this.prekeys = prekey.markPublished(generated, generated.next - 1, NOW);
   }
 
-  meet({ account, device, ik, suites }) {
+  setPeer({ account, device, ik, suites }) {
     this.peer = { account, device, ik, suites };
     this.record = session.NO_SESSIONS;
   }
 
   begin(bundle) {
     this.record = session.begin(this.record, this.own, this.peer, bundle, NOW,
-      this.dice.bytes);
+      this.rng.bytes);
   }
 
-  /** Now and then the program ends and starts again. */
+  /** Occasionally serializes and reloads the state, as if the client had restarted. */
   restart() {
-    if (!this.dice.oneIn(16)) return;
+    if (!this.rng.oneIn(16)) return;
     [this.record, this.prekeys] = cbor.decode(cbor.encode([this.record, this.prekeys]));
   }
 
-  async seal(content) {
+  async encrypt(content) {
     this.restart();
     const { body, keys: [key] } = await envelope.encrypt(this.own,
-      [{ peer: this.peer, record: this.record }], content, NOW, this.dice.bytes);
+      [{ peer: this.peer, record: this.record }], content, NOW, this.rng.bytes);
     this.record = key.record;
     return { kind: key.kind, bytes: key.bytes, body };
   }
 
-  async open(key, body) {
+  async decrypt(key, body) {
     this.restart();
-    const got = await envelope.decrypt(this.own, this.prekeys, this.peer, this.record, key, body,
+    const result = await envelope.decrypt(this.own, this.prekeys, this.peer, this.record, key, body,
       NOW);
-    this.record = got.record;
-    this.prekeys = got.prekeys;
-    return got;
+    this.record = result.record;
+    this.prekeys = result.prekeys;
+    return result;
   }
 
   caughtUp() {
@@ -145,113 +145,113 @@ class JsDevice {
   }
 }
 
-/** What the server hands out; now and then it has no one-time keys left. */
-function take(of, suite, dice) {
-  const none = suite === prekey.HYBRID && dice.oneIn(8);
-  const pick = (kind) => of.server.find((key) => key.kind === kind) ?? null;
-  const pickOnce = (kind) => {
+/** Returns a prekey bundle as the server would. Occasionally it has no one-time prekeys. */
+function claimBundle(source, suite, rng) {
+  const none = suite === prekey.HYBRID && rng.oneIn(8);
+  const pick = (kind) => source.published.find((key) => key.kind === kind) ?? null;
+  const claim = (kind) => {
     const key = none ? null : pick(kind);
-    of.server = of.server.filter((other) => other !== key);
+    source.published = source.published.filter((other) => other !== key);
     return key;
   };
   return {
-    device: of.device, list: 1, ik: of.ik, spk: pick(suite), opk: pickOnce(prekey.ONE_TIME),
+    device: source.device, list: 1, ik: source.ik, spk: pick(suite), opk: claim(prekey.ONE_TIME),
     kem: suite === prekey.HYBRID
-      ? pickOnce(prekey.KEM_ONE_TIME) ?? pick(prekey.KEM_LAST) : null,
+      ? claim(prekey.KEM_ONE_TIME) ?? pick(prekey.KEM_LAST) : null,
   };
 }
 
-// ---- one talk
+// ---- One conversation
 
-class Talk {
-  constructor(sides, dice) {
-    Object.assign(this, { sides, dice, flying: [], sent: 0, sessions: 0 });
-    this.era = [0, 0]; // of each side; it has begun no more chains than that
-    this.heard = [true, true]; // since it last spoke
-    this.canSpeak = [false, false];
-    this.latest = [-1, -1]; // of what each side has read
+class Conversation {
+  constructor(sides, rng) {
+    Object.assign(this, { sides, rng, inFlight: [], sent: 0, sessions: 0 });
+    this.chain = [0, 0]; // per side: an upper bound on the sending chains that it has started
+    this.hasReceived = [true, true]; // per side: whether it has received since it last sent
+    this.canSend = [false, false];
+    this.latest = [-1, -1]; // per sender: the highest message number decrypted
   }
 
-  async begin(at) {
-    const [from, to] = [this.sides[at], this.sides[1 - at]];
-    await from.begin(take(to, session.suiteOf(from, to), this.dice));
-    this.canSpeak[at] = true;
+  async begin(side) {
+    const [from, to] = [this.sides[side], this.sides[1 - side]];
+    await from.begin(claimBundle(to, session.suiteOf(from, to), this.rng));
+    this.canSend[side] = true;
     this.sessions++;
     count.sessions++;
   }
 
-  /** Puts a message on the wire, where the dice say what becomes of it. */
-  async say(at, content) {
-    const { dice, flying } = this;
-    if (this.heard[at]) this.era[at]++;
-    this.heard[at] = false;
-    const { body, ...key } = await this.sides[at].seal(content);
+  /** Encrypts a message and puts it on the network, which may lose, duplicate or forge it. */
+  async send(side, content) {
+    const { rng, inFlight } = this;
+    if (this.hasReceived[side]) this.chain[side]++;
+    this.hasReceived[side] = false;
+    const { body, ...key } = await this.sides[side].encrypt(content);
     const message = {
-      from: at, era: this.era[at], number: this.sent++, content, read: false,
+      from: side, chain: this.chain[side], number: this.sent++, content, read: false,
     };
     count.sent++;
-    if (dice.oneIn(10)) {
+    if (rng.oneIn(10)) {
       count.lost++;
       return;
     }
-    flying.push({ message, key, body });
-    if (dice.oneIn(12)) flying.push({ message, key, body });
-    if (dice.oneIn(20)) flying.push({ message, ...this.forge(key, body), forged: true });
+    inFlight.push({ message, key, body });
+    if (rng.oneIn(12)) inFlight.push({ message, key, body });
+    if (rng.oneIn(20)) inFlight.push({ message, ...this.forge(key, body), forged: true });
   }
 
-  /** One bit is another.  The fields beside the message of a key exchange mean nothing
-   * once its session is there, so there it is the body's. */
+  /** Flips one bit. For a key exchange the bit is in the body, because the handshake fields
+   * are ignored once the session exists. */
   forge(key, body) {
-    const flip = (of) => {
-      const changed = of.slice();
-      changed[this.dice.below(changed.length)] ^= 1 << this.dice.below(8);
+    const flip = (source) => {
+      const changed = source.slice();
+      changed[this.rng.below(changed.length)] ^= 1 << this.rng.below(8);
       return changed;
     };
     return body.length > 0 && key.kind === session.EXCHANGE ? { key, body: flip(body) }
       : { key: { kind: session.MESSAGE, bytes: flip(key.bytes) }, body };
   }
 
-  async deliver(one) {
-    const { message: { from, era }, key, body } = one;
-    // What would be too late after this one comes before it.
-    const older = ({ message }) => message.from === from && message.era <= era - CHAINS;
-    for (let old; (old = this.flying.find(older));) await this.deliver(old);
-    this.flying.splice(this.flying.indexOf(one), 1);
+  async deliver(packet) {
+    const { message: { from, chain }, key, body } = packet;
+    // First deliver any message whose keys would be discarded after this one.
+    const older = ({ message }) => message.from === from && message.chain <= chain - MAX_CHAIN_LAG;
+    for (let old; (old = this.inFlight.find(older));) await this.deliver(old);
+    this.inFlight.splice(this.inFlight.indexOf(packet), 1);
     const to = 1 - from;
-    let got;
+    let result;
     try {
-      got = await this.sides[to].open(key, body);
+      result = await this.sides[to].decrypt(key, body);
     } catch (e) {
-      if (!['E2eeError', 'Refusal'].includes(e.name)) throw e;
-      this.refused(one, e);
+      if (!['E2eeError', 'PeerError'].includes(e.name)) throw e;
+      this.onRejected(packet, e);
       return;
     }
-    this.accepted(one, got.content);
-    this.canSpeak[to] = this.heard[to] = true;
-    if (got.heartbeat) {
+    this.onAccepted(packet, result.content);
+    this.canSend[to] = this.hasReceived[to] = true;
+    if (result.heartbeat) {
       count.heartbeats++;
-      await this.say(to, null);
+      await this.send(to, null);
     }
   }
 
-  refused({ message, forged }, why) {
+  onRejected({ message, forged }, error) {
     if (forged) {
-      count.forgeriesRefused++;
+      count.forgeriesRejected++;
     } else if (message.read) {
-      count.doublesRefused++;
+      count.duplicatesRejected++;
     } else {
       count.undecryptable++;
-      const who = this.sides[1 - message.from].name;
-      console.error(`${who} could not read message ${message.number}: ${why.message}`);
+      const receiver = this.sides[1 - message.from].name;
+      console.error(`${receiver} could not decrypt message ${message.number}: ${error.message}`);
     }
   }
 
-  accepted({ message, forged }, content) {
+  onAccepted({ message, forged }, content) {
     const { from, number, read } = message;
-    if (forged) throw new Error(`message ${number} was forged, and read`);
-    if (read) throw new Error(`message ${number} was read twice`);
+    if (forged) throw new Error(`a forgery of message ${number} was accepted`);
+    if (read) throw new Error(`message ${number} was decrypted twice`);
     if (content && message.content ? !same(content, message.content)
-      : content !== message.content) throw new Error(`message ${number} became another`);
+      : content !== message.content) throw new Error(`message ${number} has the wrong content`);
     message.read = true;
     count.read++;
     if (number < this.latest[from]) count.reordered++;
@@ -259,54 +259,54 @@ class Talk {
   }
 
   deliverAny() {
-    return this.deliver(this.flying[this.dice.below(this.flying.length)]);
+    return this.deliver(this.inFlight[this.rng.below(this.inFlight.length)]);
   }
 
   async run() {
-    const { dice, sides } = this;
-    let at = dice.below(2);
-    await this.begin(at);
-    const both = dice.oneIn(4);
-    if (both) await this.begin(1 - at);
-    count.talks++;
-    count[both ? 'begunByBoth' : `begunBy${sides[at].name}`]++;
+    const { rng, sides } = this;
+    let side = rng.below(2);
+    await this.begin(side);
+    const both = rng.oneIn(4);
+    if (both) await this.begin(1 - side);
+    count.conversations++;
+    count[both ? 'begunByBoth' : `begunBy${sides[side].name}`]++;
     count[session.suiteOf(...sides) === 1 ? 'classic' : 'hybrid']++;
-    // Now and then somebody talks and talks.
-    const long = dice.oneIn(50);
-    for (let n = long ? 60 + dice.below(40) : 4 + dice.below(20); n > 0; n--) {
-      if (!long && dice.oneIn(2) && this.canSpeak[1 - at]) at = 1 - at;
-      if (dice.oneIn(40) && this.sessions < SESSIONS) await this.begin(at);
-      await this.say(at, dice.oneIn(20) ? null : dice.bytes(dice.below(200)));
-      while (this.flying.length > 0 && !dice.oneIn(3)) await this.deliverAny();
-      if (dice.oneIn(10)) await sides[dice.below(2)].caughtUp();
+    // Occasionally one side sends a long run of messages.
+    const long = rng.oneIn(50);
+    for (let n = long ? 60 + rng.below(40) : 4 + rng.below(20); n > 0; n--) {
+      if (!long && rng.oneIn(2) && this.canSend[1 - side]) side = 1 - side;
+      if (rng.oneIn(40) && this.sessions < MAX_SESSIONS) await this.begin(side);
+      await this.send(side, rng.oneIn(20) ? null : rng.bytes(rng.below(200)));
+      while (this.inFlight.length > 0 && !rng.oneIn(3)) await this.deliverAny();
+      if (rng.oneIn(10)) await sides[rng.below(2)].caughtUp();
     }
-    while (this.flying.length > 0) await this.deliverAny();
+    while (this.inFlight.length > 0) await this.deliverAny();
   }
 }
 
-// ---- all of them
+// ---- Main program
 
 const SUITES = [[[1, 2], [1, 2]], [[1], [1]], [[1, 2], [1]], [[1], [1, 2]], [[2], [1, 2]]];
 
-async function pair(c, seed, n) {
-  const dice = new Dice(seed);
-  const [ours, theirs] = SUITES[dice.below(SUITES.length)];
-  const sides = [new JsDevice(dice, ours), new CDevice(c, dice, theirs)];
+async function runSeed(c, seed, n) {
+  const rng = new Rng(seed);
+  const [ours, theirs] = SUITES[rng.below(SUITES.length)];
+  const sides = [new JsDevice(rng, ours), new CDevice(c, rng, theirs)];
   for (const side of sides) await side.start();
   for (; n > 0; n--) {
-    await sides[0].meet(sides[1]);
-    await sides[1].meet(sides[0]);
-    await new Talk(sides, dice).run();
+    await sides[0].setPeer(sides[1]);
+    await sides[1].setPeer(sides[0]);
+    await new Conversation(sides, rng).run();
   }
 }
 
 const c = new Program(program);
 let seed = Number(firstSeed);
-for (let left = Number(talks); left > 0; left -= PER_SEED, seed++) {
+for (let left = Number(conversations); left > 0; left -= PER_SEED, seed++) {
   const before = count.undecryptable;
   try {
-    await pair(c, seed, Math.min(left, PER_SEED));
-    if (count.undecryptable > before) console.error(`seed ${seed} has unread messages`);
+    await runSeed(c, seed, Math.min(left, PER_SEED));
+    if (count.undecryptable > before) console.error(`seed ${seed} has undecryptable messages`);
   } catch (e) {
     e.message = `seed ${seed}: ${e.message}`;
     throw e;

@@ -1,52 +1,53 @@
-// A page in a real Firefox that subscribes to Web Push, and the push service that it is
-// told to use: what Mozilla's says to browsers (autopush), and no more of it.
-// usage: node firefox-push.mjs FIREFOX FOLDER KEY     KEY: of VAPID, base64url
-// Prints {"endpoint", "p256dh", "auth"}, then {"read": what the service worker got}, then
-// {"ack": Firefox's code for the push service; 100: decrypted and delivered}.
+// Starts Firefox on a page that subscribes to Web Push, and acts as the browser's push service
+// with a minimal subset of Mozilla's autopush protocol.
+//
+// usage: node firefox-push.mjs FIREFOX PROFILE_DIR VAPID_KEY     (the key is base64url)
+// Prints {"endpoint", "p256dh", "auth"}, then {"read": the payload that the service worker
+// received} and {"ack": Firefox's status code}. Code 100 means decrypted and delivered.
 import { spawn } from 'node:child_process';
 import crypto from 'node:crypto';
 import fs from 'node:fs';
 import http from 'node:http';
 import { WebSocketServer } from 'ws';
 
-const [firefox, folder, key] = process.argv.slice(2);
-const say = (what) => console.log(JSON.stringify(what));
+const [firefox, profileDir, key] = process.argv.slice(2);
+const print = (value) => console.log(JSON.stringify(value));
 
 // Runs in the page.
 async function subscribe(vapid) {
-  const tell = (what) => fetch('/tell', { method: 'POST', body: JSON.stringify(what) });
+  const report = (value) => fetch('/report', { method: 'POST', body: JSON.stringify(value) });
   try {
     await navigator.serviceWorker.register('/worker.js');
     const worker = await navigator.serviceWorker.ready;
-    await fetch('/hello'); // earlier Firefox forgets that somebody wants to subscribe
+    await fetch('/hello'); // Firefox drops a subscription made before its push handshake
     const bytes = Uint8Array.from(atob(vapid.replace(/-/g, '+').replace(/_/g, '/')),
       (c) => c.charCodeAt(0));
     const s = await worker.pushManager.subscribe(
       { userVisibleOnly: true, applicationServerKey: bytes });
     const { endpoint, keys } = s.toJSON();
-    await tell({ endpoint, ...keys });
+    await report({ endpoint, ...keys });
   } catch (e) {
-    await tell({ error: String(e) });
+    await report({ error: String(e) });
   }
 }
 
 const WORKER = `self.addEventListener('push', (e) => e.waitUntil(Promise.all([
-  fetch('/tell', { method: 'POST', body: JSON.stringify({ read: e.data.json() }) }),
-  self.registration.showNotification('there is something')])));`;
+  fetch('/report', { method: 'POST', body: JSON.stringify({ read: e.data.json() }) }),
+  self.registration.showNotification('New message')])));`;
 const PAGES = {
   '/': ['text/html', `<!doctype html><title>push</title><script>(${subscribe})("${key}")</script>`],
   '/worker.js': ['text/javascript', WORKER],
 };
 
 let browser;
-let greeted;
-const hello = new Promise((resolve) => { greeted = resolve; });
+let onHello;
+const hello = new Promise((resolve) => { onHello = resolve; });
 const server = http.createServer(async (req, res) => {
   const parts = [];
   for await (const part of req) parts.push(part);
   const body = Buffer.concat(parts);
-  if (req.url === '/tell') {
-    say(JSON.parse(body));
+  if (req.url === '/report') {
+    print(JSON.parse(body));
     res.writeHead(204).end();
   } else if (req.url === '/hello') {
     await hello;
@@ -63,7 +64,7 @@ const server = http.createServer(async (req, res) => {
   }
 });
 
-const answers = {
+const handlers = {
   hello: () => ({ messageType: 'hello', status: 200, use_webpush: true,
     uaid: crypto.randomBytes(16).toString('hex') }),
   register: (m) => ({ messageType: 'register', status: 200, channelID: m.channelID,
@@ -75,10 +76,10 @@ new WebSocketServer({ server }).on('connection', (socket) => {
   browser = socket;
   socket.on('message', (data) => {
     const m = JSON.parse(data);
-    if (m.messageType === 'hello') greeted();
-    if (m.messageType === 'ack') for (const u of m.updates) say({ ack: u.code });
-    const answer = answers[m.messageType]?.(m);
-    if (answer) socket.send(JSON.stringify(answer));
+    if (m.messageType === 'hello') onHello();
+    if (m.messageType === 'ack') for (const u of m.updates) print({ ack: u.code });
+    const response = handlers[m.messageType]?.(m);
+    if (response) socket.send(JSON.stringify(response));
   });
 });
 
@@ -94,10 +95,10 @@ server.listen(0, '127.0.0.1', () => {
     'datareporting.policy.dataSubmissionEnabled': false,
     'network.proxy.type': 0,
   };
-  fs.mkdirSync(folder, { recursive: true });
-  fs.writeFileSync(`${folder}/user.js`, Object.entries(prefs).map(
+  fs.mkdirSync(profileDir, { recursive: true });
+  fs.writeFileSync(`${profileDir}/user.js`, Object.entries(prefs).map(
     ([name, value]) => `user_pref(${JSON.stringify(name)}, ${JSON.stringify(value)});\n`).join(''));
-  const child = spawn(firefox, ['--headless', '--no-remote', '--profile', folder,
+  const child = spawn(firefox, ['--headless', '--no-remote', '--profile', profileDir,
     `http://127.0.0.1:${port}/`], { stdio: ['ignore', 'ignore', 'inherit'] });
   process.on('SIGTERM', () => { child.once('exit', () => process.exit(0)); child.kill(); });
 });

@@ -1,7 +1,8 @@
-// ML-KEM-768 of libsodium, in JavaScript and in C, against that of noble, which shares no
-// code with it: keys, secrets both ways, and what a damaged ciphertext becomes.
+// Compares libsodium's ML-KEM-768, called from JavaScript and from C, with the independent
+// implementation in @noble/post-quantum: key generation, encapsulation in both directions, and
+// implicit rejection of a corrupted ciphertext.
 //
-// usage: node kem.mjs WEB PEER COUNT      (beside its node_modules; see e2ee.mjs)
+// usage: node kem.mjs WEB PEER COUNT      (e2ee.mjs describes WEB and PEER)
 import { ml_kem768 as noble } from '@noble/post-quantum/ml-kem.js';
 import assert from 'node:assert/strict';
 import { join, resolve } from 'node:path';
@@ -18,12 +19,12 @@ for (let i = 0; i < Number(count); i++) {
   assert.deepEqual(prim.kemPair(seed).publicKey, publicKey);
 
   const theirs = noble.encapsulate(publicKey);
-  const damaged = theirs.cipherText.slice();
-  damaged[i % damaged.length] ^= 1;
-  for (const ciphertext of [theirs.cipherText, damaged]) {
+  const corrupted = theirs.cipherText.slice();
+  corrupted[i % corrupted.length] ^= 1;
+  for (const ciphertext of [theirs.cipherText, corrupted]) {
     const secret = noble.decapsulate(ciphertext, secretKey);
     assert.deepEqual(prim.kemDecapsulate(seed, ciphertext), secret);
-    assert.deepEqual((await c.ask('D', bytes(seed), bytes(ciphertext))).bytes(), secret);
+    assert.deepEqual((await c.request('D', bytes(seed), bytes(ciphertext))).bytes(), secret);
   }
   const ours = prim.kemEncapsulate(publicKey);
   assert.deepEqual(noble.decapsulate(ours.ciphertext, secretKey), ours.sharedSecret);

@@ -1,4 +1,4 @@
-// A program that answers requests on its pipes: tests/interop/e2ee_peer.c has the frames.
+// A client for tests/interop/e2ee_peer.c, which describes the request and response frames.
 import { spawn } from 'node:child_process';
 
 export const u8 = (value) => Uint8Array.of(value);
@@ -15,7 +15,7 @@ export function u64(value) {
   return out;
 }
 
-/** Their length as a varint, and themselves. */
+/** Encodes a byte string as a varint length followed by the data. */
 export function bytes(value = new Uint8Array(0)) {
   const length = [];
   for (let n = value.length; length.length === 0 || n > 0; n >>>= 7) {
@@ -24,14 +24,14 @@ export function bytes(value = new Uint8Array(0)) {
   return Buffer.concat([Buffer.from(length), value]);
 }
 
-class Answer {
+class ResponseReader {
   constructor(data) {
     this.data = data;
-    this.at = 0;
+    this.offset = 0;
   }
 
   u8() {
-    return this.data[this.at++];
+    return this.data[this.offset++];
   }
 
   bytes() {
@@ -41,40 +41,40 @@ class Answer {
       byte = this.u8();
       length |= (byte & 0x7f) << shift;
     }
-    return Uint8Array.from(this.data.subarray(this.at, this.at += length));
+    return Uint8Array.from(this.data.subarray(this.offset, this.offset += length));
   }
 }
 
 export class Program {
   constructor(path) {
     this.process = spawn(path, [], { stdio: ['pipe', 'pipe', 'inherit'] });
-    this.got = Buffer.alloc(0);
+    this.buffered = Buffer.alloc(0);
     this.waiting = null;
     this.process.stdout.on('data', (data) => {
-      this.got = Buffer.concat([this.got, data]);
-      const length = this.got.length < 4 ? Infinity : 4 + this.got.readUInt32LE(0);
-      if (this.got.length < length) return;
-      const frame = this.got.subarray(4, length);
-      this.got = this.got.subarray(length);
+      this.buffered = Buffer.concat([this.buffered, data]);
+      const length = this.buffered.length < 4 ? Infinity : 4 + this.buffered.readUInt32LE(0);
+      if (this.buffered.length < length) return;
+      const frame = this.buffered.subarray(4, length);
+      this.buffered = this.buffered.subarray(length);
       this.waiting.resolve(frame);
     });
     this.process.on('exit', (code, signal) => {
-      this.waiting?.reject(new Error(`${path} ended: ${code ?? signal}`));
+      this.waiting?.reject(new Error(`${path} exited: ${code ?? signal}`));
     });
   }
 
-  /** The answer; a Refusal when there is a reason for none. */
-  async ask(what, ...fields) {
-    const request = Buffer.concat([Buffer.from(what), ...fields]);
+  /** Sends a request and returns the response. Throws a PeerError if the peer reports one. */
+  async request(opcode, ...fields) {
+    const payload = Buffer.concat([Buffer.from(opcode), ...fields]);
     const frame = await new Promise((res, reject) => {
       this.waiting = { resolve: res, reject };
-      this.process.stdin.write(Buffer.concat([u32(request.length), request]));
+      this.process.stdin.write(Buffer.concat([u32(payload.length), payload]));
     });
     this.waiting = null;
-    const answer = new Answer(frame);
-    if (answer.u8() === 0) return answer;
-    const why = new Error(`${what}: ${Buffer.from(answer.bytes())}`);
-    throw Object.assign(why, { name: 'Refusal' });
+    const response = new ResponseReader(frame);
+    if (response.u8() === 0) return response;
+    const error = new Error(`${opcode}: ${Buffer.from(response.bytes())}`);
+    throw Object.assign(error, { name: 'PeerError' });
   }
 
   end() {

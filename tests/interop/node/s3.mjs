@@ -1,13 +1,15 @@
-/* The AWS SDK reads what quipud stored: node s3.mjs SERVER BUCKET KEY URL, the URL signed by
- * quipud. */
+/* Reads an object that quipud stored, both with the AWS SDK and through a URL that quipud
+ * presigned, and prints the digests and metadata as JSON.
+ *
+ * usage: node s3.mjs SERVER BUCKET KEY URL */
 import { createHash } from "node:crypto";
 
 const [endpoint, Bucket, Key, url] = process.argv.slice(2);
 const sha256 = (bytes) => createHash("sha256").update(bytes).digest("hex");
 
-/* The URL is not good for ever, and the SDK takes its time to load. */
-const answer = await fetch(url);
-const fetched = answer.ok && sha256(Buffer.from(await answer.arrayBuffer()));
+/* Fetch the URL first, because it expires soon and the SDK is slow to load. */
+const response = await fetch(url);
+const fetched = response.ok && sha256(Buffer.from(await response.arrayBuffer()));
 const { GetObjectCommand, ListObjectsV2Command, S3Client } = await import("@aws-sdk/client-s3");
 const s3 = new S3Client({ endpoint, region: "us-east-1", forcePathStyle: true });
 const object = await s3.send(new GetObjectCommand({ Bucket, Key }));

@@ -1,4 +1,5 @@
-// Two devices with npm ws: says and hears, then prints what happened as JSON.
+// Sends messages from one device to another with the npm ws client, and prints the acks,
+// deliveries, pongs and close codes as JSON.
 // usage: node talk.js URL TOKEN_A TOKEN_B ACCOUNT_B COUNT
 'use strict';
 const WebSocket = require('ws');

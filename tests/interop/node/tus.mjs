@@ -1,11 +1,13 @@
-/* npm tus-js-client uploads a file: node tus.mjs ENDPOINT TOKEN DIGEST FILE CHUNK.  After
- * the second part it stops, and another upload object goes on from what it kept. */
+/* Uploads a file with tus-js-client. The upload is aborted after the second chunk and resumed
+ * by a new Upload object. Prints the URL and the offsets that the server acknowledged.
+ *
+ * usage: node tus.mjs ENDPOINT TOKEN DIGEST FILE CHUNK_SIZE */
 import fs from "node:fs";
 import { Upload } from "tus-js-client";
 
 const [endpoint, token, digest, file, chunk] = process.argv.slice(2);
 const data = fs.readFileSync(file);
-const told = [];
+const offsets = [];
 
 function upload(url, stopAfter) {
 	return new Promise((done, fail) => {
@@ -17,8 +19,8 @@ function upload(url, stopAfter) {
 			onError: fail,
 			onSuccess: () => done(u.url),
 			onChunkComplete: (size, accepted) => {
-				told.push(accepted);
-				if (told.length === stopAfter)
+				offsets.push(accepted);
+				if (offsets.length === stopAfter)
 					u.abort().then(() => done(u.url), fail);
 			},
 		});
@@ -27,4 +29,4 @@ function upload(url, stopAfter) {
 }
 
 const url = await upload(null, 2);
-console.log(JSON.stringify({ url: await upload(url, 0), told }));
+console.log(JSON.stringify({ url: await upload(url, 0), offsets }));

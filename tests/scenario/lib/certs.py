@@ -1,4 +1,4 @@
-"""Certificates made at run time: a CA for a folder, and leaves."""
+"""Generates a test CA and leaf certificates at run time."""
 
 import datetime
 from pathlib import Path
@@ -15,24 +15,25 @@ def _name(text):
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
 
 
-def _write(folder, name, key, cert):
-    path = Path(folder) / f"{name}.key"
+def _write(directory, name, key, cert):
+    path = Path(directory) / f"{name}.key"
     path.touch(mode=0o600)
     path.write_bytes(key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8,
         serialization.NoEncryption()))
-    (Path(folder) / f"{name}.crt").write_bytes(
+    (Path(directory) / f"{name}.crt").write_bytes(
         cert.public_bytes(serialization.Encoding.PEM))
 
 
-def _build(subject, issuer, key, first, last):
+def _build(subject, issuer, key, not_before, not_after):
     return (x509.CertificateBuilder().subject_name(_name(subject))
             .issuer_name(issuer).public_key(key.public_key())
             .serial_number(x509.random_serial_number())
-            .not_valid_before(first).not_valid_after(last))
+            .not_valid_before(not_before).not_valid_after(not_after))
 
 
-def ca(folder, name="ca"):
+def ca(directory, name="ca"):
+    """Writes a self-signed CA as NAME.crt and NAME.key."""
     key = ec.generate_private_key(ec.SECP256R1())
     now = datetime.datetime.utcnow()
     usage = x509.KeyUsage(False, False, False, False, False, True, False,
@@ -40,18 +41,18 @@ def ca(folder, name="ca"):
     cert = (_build("test CA", _name("test CA"), key, now - DAY, now + 30 * DAY)
             .add_extension(x509.BasicConstraints(True, None), True)
             .add_extension(usage, True).sign(key, hashes.SHA256()))
-    _write(folder, name, key, cert)
+    _write(directory, name, key, cert)
 
 
-def leaf(folder, name, cn, issuer="ca", days=10, addresses=()):
-    """NAME.crt and NAME.key; days < 0: expired since then."""
+def leaf(directory, name, cn, issuer="ca", days=10, addresses=()):
+    """Writes NAME.crt and NAME.key. A negative `days` gives an expired certificate."""
     import ipaddress
 
-    folder = Path(folder)
+    directory = Path(directory)
     ca_key = serialization.load_pem_private_key(
-        (folder / f"{issuer}.key").read_bytes(), None)
+        (directory / f"{issuer}.key").read_bytes(), None)
     ca_cert = x509.load_pem_x509_certificate(
-        (folder / f"{issuer}.crt").read_bytes())
+        (directory / f"{issuer}.crt").read_bytes())
     key = ec.generate_private_key(ec.SECP256R1())
     now = datetime.datetime.utcnow()
     names = [x509.DNSName(cn)]
@@ -66,4 +67,4 @@ def leaf(folder, name, cn, issuer="ca", days=10, addresses=()):
                  ExtendedKeyUsageOID.CLIENT_AUTH]), False)
             .add_extension(x509.SubjectAlternativeName(names), False)
             .sign(ca_key, hashes.SHA256()))
-    _write(folder, name, key, cert)
+    _write(directory, name, key, cert)

@@ -1,7 +1,7 @@
-"""A device over WebSocket by python3-websockets: no code of ours beneath it.
+"""A WebSocket client built on python3-websockets, independent of Quipu's client library.
 
-It behaves as docs/reference/protocol.md asks a client to: one counter of sends, `after` per
-destination, the cursor moved only over what it has, and retries of the same seq.
+It follows docs/reference/protocol.md: one sequence counter for all sends, `after` per
+destination, a cursor that advances only over received records, and retries with the same seq.
 """
 
 import asyncio
@@ -10,10 +10,12 @@ import os
 import websockets
 
 from . import wire
-from .checked import WAIT_S
+from .testenv import WAIT_S
 
 
 class Closed(Exception):
+    """The WebSocket was closed. `error` is the preceding error frame, if any."""
+
     def __init__(self, code, reason, error=None):
         super().__init__(f"closed: {code} {reason} {error or ''}")
         self.code = code
@@ -21,16 +23,18 @@ class Closed(Exception):
         self.error = error
 
 
-class Refused(Exception):
+class RequestError(Exception):
+    """The server responded with an error frame. `name` is the problem type."""
+
     def __init__(self, frame):
         self.problem = frame["problem"]
         self.name = self.problem["type"].rsplit("/", 1)[-1]
         self.frame = frame
-        super().__init__(f"refused: {self.problem}")
+        super().__init__(f"request failed: {self.problem}")
 
 
 class Stream:
-    """Frames over one socket, no opinion about them."""
+    """Sends and receives frames on one WebSocket without interpreting them."""
 
     def __init__(self, socket, protocol):
         self.socket = socket
@@ -59,14 +63,14 @@ class Stream:
         assert isinstance(message, str) == (self.protocol == wire.JSON)
         return wire.decode(message)
 
-    async def want(self, name, timeout=WAIT_S):
-        """The next frame, which must be of this name."""
+    async def expect(self, name, timeout=WAIT_S):
+        """Returns the next frame and asserts that it has the given name."""
         got, frame = await self.get(timeout)
         assert got == name, (got, frame)
         return frame
 
-    async def ended(self, timeout=WAIT_S):
-        """Close code, and the error frame before it if there was one."""
+    async def wait_closed(self, timeout=WAIT_S):
+        """Reads until the socket closes. Returns a Closed with the last error frame."""
         error = None
         while True:
             try:
@@ -82,7 +86,7 @@ class Stream:
 
 
 class Device:
-    """One device with its state: what a real one keeps in its store."""
+    """One device, with the state that a real client would persist."""
 
     def __init__(self, account, number, token):
         self.account = account if isinstance(account, int) else int(account, 16)
@@ -90,12 +94,12 @@ class Device:
         self.token = token
         self.seq = 0
         self.clock = 0
-        self.cursor = None      # highest number without a hole before it
+        self.cursor = None      # highest inbox number up to which there are no gaps
         self.epoch = None
-        self.after = {}         # destination -> seq of the send before
-        self.inbox = {}         # n -> record
-        self.twice = 0          # records that came again on one connection
-        self.heard = []         # (name, frame) of what is not of the log
+        self.after = {}         # destination -> seq of the previous send
+        self.inbox = {}         # inbox number -> record
+        self.duplicates = 0     # records that were delivered more than once
+        self.events = []        # (name, frame) of signal, presence and notice frames
         self.stream = None
         self.reader = None
 
@@ -109,13 +113,13 @@ class Device:
         await self.stream.put("hello", **hello)
         name, welcome = await self.stream.get()
         if name in ("error", "goodbye"):
-            raise await self._refusal(welcome)
+            raise await self._handshake_error(welcome)
         assert name == "welcome", (name, welcome)
         self.welcome = welcome
         self.epoch = welcome["epoch"]
         if not welcome["resumed"]:
             self.cursor = welcome.get("cursor", 0)
-        self.waiting = {}       # id -> future of an answer
+        self.pending = {}       # request ID -> future for the response
         self.changed = asyncio.Condition()
         self.caught_up = None
         self.goodbye = None
@@ -125,23 +129,23 @@ class Device:
         self.reader = asyncio.ensure_future(self._read())
         return welcome
 
-    async def _refusal(self, error):
-        closed = await self.stream.ended()
+    async def _handshake_error(self, error):
+        closed = await self.stream.wait_closed()
         closed.error = error
         return closed
 
-    def _answer(self, frame, value):
-        future = self.waiting.pop(frame.get("id"), None)
+    def _complete(self, frame, value):
+        future = self.pending.pop(frame.get("id"), None)
         if future and not future.done():
             if isinstance(value, Exception):
                 future.set_exception(value)
             else:
                 future.set_result(value)
 
-    async def _on(self, name, frame):
+    async def _handle_frame(self, name, frame):
         if name == "deliver":
             if frame["n"] in self.inbox:
-                self.twice += 1
+                self.duplicates += 1
             self.inbox[frame["n"]] = frame
             self.clock = max(self.clock, frame.get("lamport", 0),
                              frame.get("stamp", 0))
@@ -151,30 +155,30 @@ class Device:
                 await self.stream.put("recv", cursor=self.cursor)
         elif name == "ack":
             self.clock = max(self.clock, frame["lamport"], frame["stamp"])
-            self._answer(frame, frame)
+            self._complete(frame, frame)
         elif name == "error":
-            self._answer(frame, Refused(frame))
+            self._complete(frame, RequestError(frame))
         elif name in ("page", "pong", "ok"):
-            self._answer(frame, frame)
+            self._complete(frame, frame)
         elif name == "caught_up":
             self.caught_up = frame["n"]
         elif name == "goodbye":
             self.goodbye = frame
         elif name in ("signal", "presence", "notice"):
-            self.heard.append((name, frame))
+            self.events.append((name, frame))
 
     async def _read(self):
         try:
             while True:
                 name, frame = await self.stream.get(timeout=None)
-                await self._on(name, frame)
+                await self._handle_frame(name, frame)
                 async with self.changed:
                     self.changed.notify_all()
         except Closed as e:
-            for future in self.waiting.values():
+            for future in self.pending.values():
                 if not future.done():
                     future.set_exception(e)
-            self.waiting.clear()
+            self.pending.clear()
             async with self.changed:
                 self.closed = e
                 self.changed.notify_all()
@@ -186,38 +190,38 @@ class Device:
         if not condition():
             raise self.closed
 
-    async def ask(self, name, timeout=WAIT_S, **fields):
-        """Sends a frame with an id and waits for what answers it."""
+    async def request(self, name, timeout=WAIT_S, **fields):
+        """Sends a frame with a new request ID and waits for the response."""
         number = self.next_id
         self.next_id += 1
         future = asyncio.get_running_loop().create_future()
-        self.waiting[number] = future
+        self.pending[number] = future
         try:
             await self.stream.put(name, id=number, **fields)
             return await asyncio.wait_for(future, timeout)
         finally:
-            self.waiting.pop(number, None)
+            self.pending.pop(number, None)
             if future.done() and not future.cancelled():
-                future.exception()  # seen, also when put() failed first
+                future.exception()  # mark it as retrieved, even if put() failed first
 
-    def compose(self, to, body, cls=1, **more):
-        """The fields of a new send; the same ones for each of its tries."""
+    def compose(self, to, body, cls=1, **extra):
+        """Returns the fields of a new send. Pass them to submit() for every attempt."""
         to = to if isinstance(to, int) else int(to, 16)
         self.seq += 1
         send = {"seq": self.seq, "after": self.after.get(to, 0),
                 "mid": os.urandom(16), "to": to, "seen": self.clock,
-                "class": cls, "body": body, **more}
+                "class": cls, "body": body, **extra}
         self.after[to] = self.seq
         return send
 
-    async def send(self, to, body, **more):
-        return await self.ask("send", **self.compose(to, body, **more))
+    async def send(self, to, body, **extra):
+        return await self.request("send", **self.compose(to, body, **extra))
 
-    async def repeat(self, fields):
-        return await self.ask("send", **fields)
+    async def submit(self, fields):
+        return await self.request("send", **fields)
 
     async def wait_inbox(self, n, timeout=WAIT_S):
-        """Until everything up to number n is here without a hole."""
+        """Waits until all records up to inbox number n have arrived."""
         await self.until(lambda: self.cursor >= n, timeout)
 
     async def close(self):
@@ -226,8 +230,8 @@ class Device:
             await asyncio.wait_for(self.reader, WAIT_S)
             self.reader = None
 
-    async def vanish(self):
-        """The process dies: no close frame, nothing more is read."""
+    async def abort(self):
+        """Drops the connection without a close frame, as a crashed client would."""
         if self.reader:
             self.stream.socket.transport.abort()
             await asyncio.wait_for(self.reader, WAIT_S)
@@ -237,14 +241,14 @@ class Device:
         return [self.inbox[n].get("body") for n in sorted(self.inbox)]
 
 
-def device_of(node, account, number, **members):
-    return Device(account, number, node.token(account, number, **members))
+def device_of(node, account, number, **fields):
+    return Device(account, number, node.token(account, number, **fields))
 
 
-def people(node, n, devices=1):
-    """n accounts with their devices: [[Device, ...], ...]"""
-    made = []
+def new_accounts(node, n, devices=1):
+    """Creates n accounts and returns one list of Device objects per account."""
+    accounts = []
     for _ in range(n):
         account, numbers = node.account(devices)
-        made.append([device_of(node, account, d, ttl=86400) for d in numbers])
-    return made
+        accounts.append([device_of(node, account, d, ttl=86400) for d in numbers])
+    return accounts

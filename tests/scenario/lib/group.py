@@ -1,12 +1,14 @@
-"""A chat group as one who makes its changes sees it, written from the header of
-base/proto/group_change.h alone."""
+"""Builds and submits signed group changes.
+
+This is an independent implementation of the format in base/proto/group_change.h.
+"""
 
 import hashlib
 import os
 
 import cbor2
 
-from .keyring import Keyring, data, rest, sign, text
+from .keyring import Keyring, unb64, rest, sign, b64
 
 CREATE, ADD, REMOVE, LEAVE, ROLE, TITLE, TIMER, RULES, LINK, JOIN = range(1, 11)
 APPROVE = 14
@@ -14,12 +16,12 @@ MEMBER, ADMIN, OWNER = 1, 2, 3
 ONLY_ADMINS_ADD, ONLY_ADMINS_NAME, ONLY_ADMINS_SEND = 1, 2, 4
 
 
-def listed(node, devices):
-    """A keyring whose list the account's shard has."""
+def publish_devices(node, devices):
+    """Creates a Keyring for one account's devices and publishes its device list."""
     keys = Keyring(devices[0].account, [d.number for d in devices])
-    status, answer = rest(node, devices[0], "PUT", "/v1/devices/list",
-                          {"list": text(keys.list())})
-    assert status == 200, answer
+    status, response = rest(node, devices[0], "PUT", "/v1/devices/list",
+                            {"list": b64(keys.list())})
+    assert status == 200, response
     return keys
 
 
@@ -27,7 +29,7 @@ class Group:
     def __init__(self):
         self.id = int.from_bytes(os.urandom(8), "big") | 1 << 63
         self.gepoch = 0
-        self.last = None        # the change's bytes
+        self.last = None        # encoding of the last accepted change
 
     @property
     def path(self):
@@ -35,8 +37,10 @@ class Group:
 
     def change(self, device, keys, action, targets=(), role=0, data=b"", number=0,
                link=None):
-        """The next one, signed, for a join by the link's key too; it counts when the shard
-        has taken it."""
+        """Returns the next signed change without submitting it or advancing the epoch.
+
+        For a join, `link` is the invite's private key, which adds a second signature.
+        """
         body = {1: self.id, 2: self.gepoch + 1, 3: self.hash, 4: action,
                 5: sorted(d.account for d in targets), 6: role, 7: device.account,
                 8: device.number, 9: data, 10: number}
@@ -47,23 +51,24 @@ class Group:
 
     @property
     def hash(self):
-        """Of the last change."""
+        """The SHA-256 of the last change, or zeros before the first one."""
         return hashlib.sha256(self.last).digest() if self.last else bytes(32)
 
-    def post(self, node, device, made):
+    def post(self, node, device, change):
         return rest(node, device, "POST",
                     self.path + "/changes" if self.gepoch else "/v1/groups",
-                    {"change": text(made), "seen": device.clock})
+                    {"change": b64(change), "seen": device.clock})
 
-    def make(self, node, device, keys, action, targets=(), **more):
-        made = self.change(device, keys, action, targets, **more)
-        status, answer = self.post(node, device, made)
-        assert status == (200 if self.gepoch else 201), answer
+    def apply(self, node, device, keys, action, targets=(), **options):
+        """Submits the next change and asserts that the server accepts it."""
+        change = self.change(device, keys, action, targets, **options)
+        status, response = self.post(node, device, change)
+        assert status == (200 if self.gepoch else 201), response
         self.gepoch += 1
-        self.last = made
-        assert answer == {"group": f"{self.id:016x}", "gepoch": self.gepoch}
+        self.last = change
+        assert response == {"group": f"{self.id:016x}", "gepoch": self.gepoch}
 
     def history(self, node, device):
-        status, answer = rest(node, device, "GET", self.path + "/changes?from=1")
-        assert status == 200 and answer["complete"], answer
-        return [data(change) for change in answer["changes"]]
+        status, response = rest(node, device, "GET", self.path + "/changes?from=1")
+        assert status == 200 and response["complete"], response
+        return [unb64(change) for change in response["changes"]]

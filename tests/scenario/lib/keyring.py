@@ -1,6 +1,8 @@
-"""Signed device lists, prekeys and bundles of an account, written from e2ee.md and the
-headers of base/proto/devlist.h and base/proto/prekey.h alone.  KEM keys are well formed and no more:
-nobody decrypts by them."""
+"""Builds signed device lists and prekeys, and parses prekey bundles.
+
+This is an independent implementation of docs/internals/encryption.md, base/proto/devlist.h
+and base/proto/prekey.h. The KEM keys are only well formed; they cannot be used to decrypt.
+"""
 
 import base64
 import hashlib
@@ -15,19 +17,19 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import (
     Ed25519PrivateKey, Ed25519PublicKey)
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from .checked import WAIT_S
+from .testenv import WAIT_S
 
 
-def text(data):
+def b64(data):
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
-def data(text):
+def unb64(text):
     return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
 
 
 def rest(node, device, method, path, body=None, **headers):
-    """(status, JSON or None)"""
+    """Sends a REST request as `device`. Returns (status, parsed JSON or None)."""
     headers = {name.replace("_", "-"): value for name, value in headers.items()}
     if body is not None:
         headers["Content-Type"] = "application/json"
@@ -36,14 +38,14 @@ def rest(node, device, method, path, body=None, **headers):
         None if body is None else json.dumps(body).encode(),
         {"Authorization": f"Bearer {device.token}", **headers}, method=method)
     try:
-        with urllib.request.urlopen(request, timeout=WAIT_S) as answer:
-            content = answer.read()
-            return answer.status, json.loads(content) if content else None
+        with urllib.request.urlopen(request, timeout=WAIT_S) as response:
+            content = response.read()
+            return response.status, json.loads(content) if content else None
     except urllib.error.HTTPError as e:
         return e.code, json.load(e)
 
 
-def public(key):
+def pubkey(key):
     return key.public_key().public_bytes(Encoding.Raw, PublicFormat.Raw)
 
 
@@ -52,6 +54,8 @@ def sign(key, label, body):
 
 
 class Keyring:
+    """The keys of one account: its identity key (AIK) and two keys per device."""
+
     def __init__(self, account, numbers, suites=(2, 1)):
         self.account = account
         self.aik = Ed25519PrivateKey.generate()
@@ -68,13 +72,13 @@ class Keyring:
                                 Ed25519PrivateKey.generate())
 
     def list(self):
-        """The next one, with its signature."""
-        aik = public(self.aik)
+        """Returns the signed device list of the next epoch."""
+        aik = pubkey(self.aik)
         entries = []
         for number, (identity, auth) in sorted(self.devices.items()):
             proof = sign(identity, "quipu/1 device",
-                         struct.pack(">Q", self.account) + aik + public(auth))
-            entries.append({1: number, 2: public(identity), 3: public(auth),
+                         struct.pack(">Q", self.account) + aik + pubkey(auth))
+            entries.append({1: number, 2: pubkey(identity), 3: pubkey(auth),
                             4: self.suites, 5: int(not entries), 6: proof})
         self.epoch += 1
         body = cbor2.dumps({
@@ -84,48 +88,49 @@ class Keyring:
         self.last = body + sign(self.aik, "quipu/1 device-list", body)
         return self.last
 
-    def _id(self, kind):
+    def _next_id(self, kind):
         self.ids[kind] += 1
         return self.ids[kind]
 
     def prekeys(self, number, onetime=100, kem=20):
         identity = self.devices[number][0]
         signed, kems = [], []
-        id = self._id("signed")
+        id = self._next_id("signed")
         for suite in sorted(self.suites):
             key = os.urandom(31) + b"\1"
-            made = (identity.sign(key) if suite == 1 else
-                    sign(identity, "quipu/1 spk", struct.pack(">BI", suite, id) + key))
-            signed.append(struct.pack("<BI", suite, id) + key + made)
+            signature = (
+                identity.sign(key) if suite == 1 else
+                sign(identity, "quipu/1 spk", struct.pack(">BI", suite, id) + key))
+            signed.append(struct.pack("<BI", suite, id) + key + signature)
         for kind in [1] * kem + [2] * (2 in self.suites):
-            id = self._id("kem")
+            id = self._next_id("kem")
             key = bytes(1152) + os.urandom(32)
             kems.append(struct.pack("<BI", kind, id) + key + sign(
                 identity, "quipu/1 kem-prekey", struct.pack(">BI", kind, id) + key))
-        ones = [struct.pack("<I", self._id("onetime")) + os.urandom(31) + b"\1"
-                for _ in range(onetime)]
+        onetime_keys = [struct.pack("<I", self._next_id("onetime")) + os.urandom(31) + b"\1"
+                        for _ in range(onetime)]
         return b"".join(bytes([len(part)]) + b"".join(part)
-                        for part in (signed, kems, ones))
+                        for part in (signed, kems, onetime_keys))
 
 
 class Bundle:
-    """What was handed out for one device; its signatures hold."""
+    """One device's parsed prekey bundle. The KEM prekey's signature is verified."""
 
     def __init__(self, raw):
         self.raw = raw
         self.device, self.epoch = struct.unpack_from("<II", raw)
         self.identity = raw[8:40]
         self.suite, self.signed_id = struct.unpack_from("<BI", raw, 40)
-        has, at = raw[141], 142
+        flags, pos = raw[141], 142
         self.onetime = self.kem = self.kem_kind = None
-        if has & 1:
-            self.onetime, = struct.unpack_from("<I", raw, at)
-            at += 36
-        if has & 2:
-            self.kem_kind, self.kem = struct.unpack_from("<BI", raw, at)
-            key, made = raw[at + 5:at + 1189], raw[at + 1189:at + 1253]
+        if flags & 1:
+            self.onetime, = struct.unpack_from("<I", raw, pos)
+            pos += 36
+        if flags & 2:
+            self.kem_kind, self.kem = struct.unpack_from("<BI", raw, pos)
+            key, signature = raw[pos + 5:pos + 1189], raw[pos + 1189:pos + 1253]
             Ed25519PublicKey.from_public_bytes(self.identity).verify(
-                made, b"quipu/1 kem-prekey\0" +
+                signature, b"quipu/1 kem-prekey\0" +
                 struct.pack(">BI", self.kem_kind, self.kem) + key)
-            at += 1253
-        assert at == len(raw)
+            pos += 1253
+        assert pos == len(raw)

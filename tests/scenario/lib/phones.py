@@ -1,6 +1,6 @@
-"""People with phone numbers, who register over REST, and who carries messages to them.
+"""A REST client for phone-number registration, and a mock SMS provider.
 
-Keys and signatures are python3-cryptography's: no code of ours beneath it.
+Keys and signatures come from python3-cryptography, independent of Quipu's own code.
 """
 
 import base64
@@ -14,19 +14,19 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from .checked import WAIT_S
-from .keyring import Keyring, data
+from .testenv import WAIT_S
+from .keyring import Keyring, unb64
 
 
-def text(data):
+def b64(data):
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
-def public(key):
+def pubkey(key):
     return key.public_key().public_bytes(Encoding.Raw, PublicFormat.Raw)
 
 
-class Answer:
+class Response:
     def __init__(self, response):
         self.status = response.status
         self.headers = response.headers
@@ -54,7 +54,7 @@ def call(address, method, path, body=None, token=None, **headers):
         body = body if isinstance(body, bytes) else json.dumps(body).encode()
     try:
         c.request(method, path, body, headers)
-        return Answer(c.getresponse())
+        return Response(c.getresponse())
     finally:
         c.close()
 
@@ -68,9 +68,9 @@ class Signer:
     def header(self, challenge, method, path, body=None):
         """The value of Quipu-Signature."""
         content = b"" if body is None else json.dumps(body).encode()
-        return text(data(challenge) + self.key.sign(
+        return b64(unb64(challenge) + self.key.sign(
             b"quipu/1 request\0" + self.account.to_bytes(8, "big") +
-            self.device.to_bytes(4, "big") + data(challenge) +
+            self.device.to_bytes(4, "big") + unb64(challenge) +
             hashlib.sha256(content).digest() + f"{method} {path}".encode()))
 
     def call(self, address, method, path, body, token):
@@ -83,7 +83,7 @@ class Signer:
 
 
 def signer_of(device, keys):
-    """The Signer of a Device that is listed in the Keyring `keys`."""
+    """Returns the Signer for a Device whose keys are in the Keyring `keys`."""
     return Signer(device.account, device.number, keys.devices[device.number][1])
 
 
@@ -94,72 +94,73 @@ def signed_rest(node, device, keys, method, path, body=None):
 
 
 class Phone:
-    """One device; `codes` tells the last code that a number got."""
+    """A device that registers by phone number. `codes(number)` returns the latest SMS code."""
 
     def __init__(self, number, codes):
         self.number = number
         self.codes = codes
         self.identity = Ed25519PrivateKey.generate()
         self.auth = Ed25519PrivateKey.generate()
-        self.present = os.urandom(32)
+        self.refresh_secret = os.urandom(32)
         self.account = self.device = self.token = None
 
-    def begin(self, address):
-        """A verification with a code on its way."""
-        answer = call(address, "POST", "/v1/verification", {"number": self.number})
-        assert answer.status == 201, answer
-        self.verification = answer["id"]
-        return self.ask(address)
+    def start_verification(self, address):
+        """Creates a verification and requests a code for it."""
+        response = call(address, "POST", "/v1/verification", {"number": self.number})
+        assert response.status == 201, response
+        self.verification = response["id"]
+        return self.request_code(address)
 
-    def ask(self, address, **headers):
+    def request_code(self, address, **headers):
         return call(address, "POST", f"/v1/verification/{self.verification}/code",
                     {"locale": "en"}, **headers)
 
-    def say(self, address, code):
+    def submit_code(self, address, code):
         return call(address, "PUT", f"/v1/verification/{self.verification}/code",
                     {"code": code})
 
     def verify(self, address):
-        answer = self.begin(address)
-        assert answer.status == 202, answer
-        answer = self.say(address, self.codes(self.number))
-        assert answer.status == 200, answer
+        response = self.start_verification(address)
+        assert response.status == 202, response
+        response = self.submit_code(address, self.codes(self.number))
+        assert response.status == 200, response
 
-    def form(self, **more):
+    def registration_body(self, **extra):
         return {"verification": self.verification,
-                "identity": text(public(self.identity)),
-                "auth_key": text(public(self.auth)),
-                "refresh": text(hashlib.sha256(self.present).digest()), **more}
+                "identity": b64(pubkey(self.identity)),
+                "auth_key": b64(pubkey(self.auth)),
+                "refresh": b64(hashlib.sha256(self.refresh_secret).digest()), **extra}
 
-    def join(self, address, **more):
-        answer = call(address, "POST", "/v1/accounts", self.form(**more))
-        if answer.status == 201:
-            self.account, self.device = answer["account"], answer["device"]
-            self.token = answer["token"]
-        return answer
+    def create_account(self, address, **extra):
+        response = call(address, "POST", "/v1/accounts", self.registration_body(**extra))
+        if response.status == 201:
+            self.account, self.device = response["account"], response["device"]
+            self.token = response["token"]
+        return response
 
-    def register(self, address, **more):
+    def register(self, address, **extra):
         self.verify(address)
-        answer = self.join(address, **more)
-        assert answer.status == 201, answer
+        response = self.create_account(address, **extra)
+        assert response.status == 201, response
         return self
 
-    def renewal(self, following, present=None, key=None):
-        present = present or self.present
-        following = hashlib.sha256(following).digest()
-        said = (b"quipu/1 refresh\0" + bytes.fromhex(self.account) +
-                self.device.to_bytes(4, "big") + present + following)
+    def refresh_body(self, next_secret, present=None, key=None):
+        """Returns a signed token refresh request that rotates to `next_secret`."""
+        present = present or self.refresh_secret
+        next_hash = hashlib.sha256(next_secret).digest()
+        message = (b"quipu/1 refresh\0" + bytes.fromhex(self.account) +
+                   self.device.to_bytes(4, "big") + present + next_hash)
         return {"account": self.account, "device": self.device,
-                "present": text(present), "next": text(following),
-                "signature": text((key or self.auth).sign(said))}
+                "present": b64(present), "next": b64(next_hash),
+                "signature": b64((key or self.auth).sign(message))}
 
     def refresh(self, address):
-        following = os.urandom(32)
-        answer = call(address, "POST", "/v1/tokens/refresh", self.renewal(following))
-        if answer.status == 200:
-            self.present = following
-            self.token = answer["token"]
-        return answer
+        next_secret = os.urandom(32)
+        response = call(address, "POST", "/v1/tokens/refresh", self.refresh_body(next_secret))
+        if response.status == 200:
+            self.refresh_secret = next_secret
+            self.token = response["token"]
+        return response
 
     def signer(self, key=None):
         return Signer(int(self.account, 16), self.device, key or self.auth)
@@ -168,53 +169,57 @@ class Phone:
         return self.signer(key).call(address, method, path, body, self.token)
 
     def keyring(self, previous=None):
-        """A Keyring with this device's keys, whose lists follow those of `previous`."""
+        """Returns a Keyring with this device's keys that continues the lists of `previous`."""
         keys = Keyring(int(self.account, 16), [])
         keys.devices[self.device] = self.identity, self.auth
         if previous:
             keys.epoch, keys.last = previous.epoch, previous.last
         return keys
 
-    def move(self, address, verification, key=None):
+    def change_number(self, address, verification, key=None):
         return self.signed(address, "PUT", "/v1/accounts/me/number",
                            {"verification": verification}, key)
 
-    def offer(self, address):
-        self.keys = {"xwing": text(os.urandom(1216)),
-                     "identity": text(public(self.identity)),
-                     "auth_key": text(public(self.auth))}
-        answer = call(address, "POST", "/v1/devices/link", {
-            **self.keys, "refresh": text(hashlib.sha256(self.present).digest())})
-        assert answer.status == 201, answer
-        return answer["id"]
+    def request_link(self, address):
+        self.keys = {"xwing": b64(os.urandom(1216)),
+                     "identity": b64(pubkey(self.identity)),
+                     "auth_key": b64(pubkey(self.auth))}
+        response = call(address, "POST", "/v1/devices/link", {
+            **self.keys, "refresh": b64(hashlib.sha256(self.refresh_secret).digest())})
+        assert response.status == 201, response
+        return response["id"]
 
 
-class Carrier:
-    """An HTTP server that takes messages for phones.  `answer` is the status that it
-    gives, a place to redirect to, what is to be solved first, or None: it does not answer
-    until it is closed."""
+class SmsProvider:
+    """A mock SMS provider. `response` selects its behavior:
+
+    an int    respond with that status
+    a str     redirect to that URL
+    a dict    respond with 428 and that challenge as JSON
+    None      do not respond until close()
+    """
 
     def __init__(self):
-        self.answer = 200
-        self.seen = []      # (path, headers, body)
-        self.ended = threading.Event()
-        carrier = self
+        self.response = 200
+        self.requests = []      # (path, headers, body)
+        self.closing = threading.Event()
+        provider = self
 
         class Handler(BaseHTTPRequestHandler):
-            protocol_version = "HTTP/1.1"   # connections stay open
+            protocol_version = "HTTP/1.1"   # keep-alive
 
             def do_POST(self):
                 body = self.rfile.read(int(self.headers["Content-Length"]))
-                carrier.seen.append((self.path, dict(self.headers), body.decode()))
-                answer = carrier.answer
-                if answer is None:
-                    carrier.ended.wait(WAIT_S)
+                provider.requests.append((self.path, dict(self.headers), body.decode()))
+                response = provider.response
+                if response is None:
+                    provider.closing.wait(WAIT_S)
                     return
-                moved, asks = isinstance(answer, str), isinstance(answer, dict)
-                content = json.dumps(answer).encode() if asks else b""
-                self.send_response(302 if moved else 428 if asks else answer)
-                if moved:
-                    self.send_header("Location", answer)
+                redirect, is_challenge = isinstance(response, str), isinstance(response, dict)
+                content = json.dumps(response).encode() if is_challenge else b""
+                self.send_response(302 if redirect else 428 if is_challenge else response)
+                if redirect:
+                    self.send_header("Location", response)
                 self.send_header("Content-Length", str(len(content)))
                 self.end_headers()
                 self.wfile.write(content)
@@ -229,24 +234,24 @@ class Carrier:
         self.thread.start()
 
     def code(self, number):
-        """The last one for a number."""
+        """Returns the latest code sent to the number."""
         number = number.replace(" ", "")
-        return next(said["code"] for said in
-                    (json.loads(body) for _, _, body in reversed(self.seen))
-                    if said["to"] == number)
+        return next(sms["code"] for sms in
+                    (json.loads(body) for _, _, body in reversed(self.requests))
+                    if sms["to"] == number)
 
     def close(self):
-        self.ended.set()
+        self.closing.set()
         self.server.shutdown()
         self.server.server_close()
         self.thread.join(WAIT_S)
 
 
-def codes_of(node):
-    """For registration.provider = log: the file that it writes."""
+def code_reader(node):
+    """Returns a function that reads a number's latest code (registration.provider=log)."""
     def code(number):
         number = number.replace(" ", "")
         lines = (node.data / "sms.log").read_text().splitlines()
-        return next(said["code"] for said in map(json.loads, reversed(lines))
-                    if said["to"] == number)
+        return next(sms["code"] for sms in map(json.loads, reversed(lines))
+                    if sms["to"] == number)
     return code

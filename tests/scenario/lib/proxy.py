@@ -1,15 +1,18 @@
-"""Somebody between a client and its gateway, who may send calls elsewhere or change what is
-answered.  Each connection is judged by its first request; a stream passes through."""
+"""A man-in-the-middle proxy between a client and its gateway, for key transparency tests.
+
+A connection whose first request is GET /v1/transparency/... is intercepted, so that a test can
+reroute the request or forge the response. All other connections are forwarded unchanged.
+"""
 
 import http.client
 import json
 import socket
 import threading
 
-from .checked import WAIT_S
+from .testenv import WAIT_S
 
 
-def _pump(a, b):
+def _forward(a, b):
     try:
         while data := a.recv(65536):
             b.sendall(data)
@@ -23,14 +26,17 @@ def _pump(a, b):
 
 
 class Proxy:
-    """`to` is HOST:PORT.  `route(path)` may name another address for a call, `forge(path,
-    answer)` may change the JSON object of its answer; None: 404."""
+    """Forwards to `to` (HOST:PORT). Tests replace two hooks:
+
+    route(path)            may return another address for an intercepted request
+    forge(path, response)  returns the JSON object to send to the client, or None for a 404
+    """
 
     def __init__(self, to):
         self.to = to
         self.route = lambda path: None
-        self.forge = lambda path, answer: answer
-        self.seen = []
+        self.forge = lambda path, response: response
+        self.paths = []
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
         threading.Thread(target=self._accept, daemon=True).start()
@@ -45,35 +51,35 @@ class Proxy:
 
     def _serve(self, client):
         client.settimeout(WAIT_S)
-        head = b""
-        while b"\r\n\r\n" not in head:
+        header = b""
+        while b"\r\n\r\n" not in header:
             data = client.recv(65536)
             if not data:
                 client.close()
                 return
-            head += data
-        method, path, _ = head.split(b"\r\n", 1)[0].decode().split(" ")
-        self.seen.append(path)
+            header += data
+        method, path, _ = header.split(b"\r\n", 1)[0].decode().split(" ")
+        self.paths.append(path)
         if method == "GET" and path.startswith("/v1/transparency/"):
-            self._judge(client, path, head)
+            self._intercept(client, path, header)
             return
         host, port = self.to.rsplit(":", 1)
         server = socket.create_connection((host, int(port)))
-        server.sendall(head)
+        server.sendall(header)
         client.settimeout(None)
-        threading.Thread(target=_pump, args=(server, client), daemon=True).start()
-        _pump(client, server)
+        threading.Thread(target=_forward, args=(server, client), daemon=True).start()
+        _forward(client, server)
 
-    def _judge(self, client, path, head):
+    def _intercept(self, client, path, header):
         fields = dict(line.split(": ", 1) for line in
-                      head.decode().split("\r\n\r\n")[0].split("\r\n")[1:])
+                      header.decode().split("\r\n\r\n")[0].split("\r\n")[1:])
         c = http.client.HTTPConnection(self.route(path) or self.to, timeout=WAIT_S)
         c.request("GET", path, headers={"Authorization": fields["Authorization"]})
-        got = c.getresponse()
-        body = self.forge(path, json.loads(got.read()))
+        upstream = c.getresponse()
+        body = self.forge(path, json.loads(upstream.read()))
         c.close()
         content = json.dumps(body).encode()
-        status = 404 if body is None else got.status
+        status = 404 if body is None else upstream.status
         client.sendall(f"HTTP/1.1 {status} x\r\nContent-Type: application/json\r\n"
                        f"Content-Length: {len(content)}\r\nConnection: close\r\n\r\n"
                        .encode() + content)

@@ -1,5 +1,7 @@
-"""A push service (RFC 8030) and the browsers behind it, which open what it carries by the
-letter of RFC 8188 and 8291: python3-cryptography, no code of ours."""
+"""A mock Web Push service (RFC 8030) and browsers that decrypt its messages.
+
+Decryption follows RFC 8188 and RFC 8291 and uses python3-cryptography, not Quipu's code.
+"""
 
 import json
 import os
@@ -14,22 +16,22 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import (Encoding, NoEncryption, PrivateFormat,
                                                           PublicFormat)
 
-from .keyring import text
+from .keyring import b64
 
 CURVE = ec.SECP256R1()
 
 
-def vapid_key(folder):
-    """A file for push.web_key."""
-    path = folder / "web.pem"
+def vapid_key(work_dir):
+    """Writes a key file for the push.web_key setting and returns its path."""
+    path = work_dir / "web.pem"
     path.write_bytes(ec.generate_private_key(CURVE).private_bytes(
         Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
     path.chmod(0o600)
     return path
 
 
-def settings(folder):
-    return [f"push.web_key={vapid_key(folder)}", "push.web_contact=mailto:admin@example.org"]
+def settings(work_dir):
+    return [f"push.web_key={vapid_key(work_dir)}", "push.web_contact=mailto:admin@example.org"]
 
 
 def point(key):
@@ -41,34 +43,35 @@ def hkdf(secret, salt, info, length):
 
 
 class Browser:
-    """One subscription."""
+    """One push subscription with its keys."""
 
     def __init__(self, service, name):
         self.endpoint = f"{service.url}/{name}"
         self.key, self.auth = ec.generate_private_key(CURVE), os.urandom(16)
 
-    def place(self):
-        """For PUT /v1/push."""
+    def subscription(self):
+        """Returns the request body for PUT /v1/push."""
         return {"kind": "web", "endpoint": self.endpoint,
-                "keys": {"p256dh": text(point(self.key.public_key())), "auth": text(self.auth)}}
+                "keys": {"p256dh": b64(point(self.key.public_key())), "auth": b64(self.auth)}}
 
     def open(self, body):
+        """Decrypts a push message and returns its JSON payload."""
         salt, length = body[:16], body[20]
-        theirs, sealed = body[21:21 + length], body[21 + length:]
-        mine = point(self.key.public_key())
+        sender_key, ciphertext = body[21:21 + length], body[21 + length:]
+        own_key = point(self.key.public_key())
         shared = self.key.exchange(ec.ECDH(),
-                                   ec.EllipticCurvePublicKey.from_encoded_point(CURVE, theirs))
-        secret = hkdf(shared, self.auth, b"WebPush: info\0" + mine + theirs, 32)
+                                   ec.EllipticCurvePublicKey.from_encoded_point(CURVE, sender_key))
+        secret = hkdf(shared, self.auth, b"WebPush: info\0" + own_key + sender_key, 32)
         key = hkdf(secret, salt, b"Content-Encoding: aes128gcm\0", 16)
         nonce = hkdf(secret, salt, b"Content-Encoding: nonce\0", 12)
-        return json.loads(AESGCM(key).decrypt(nonce, sealed, None).rstrip(b"\0")[:-1])
+        return json.loads(AESGCM(key).decrypt(nonce, ciphertext, None).rstrip(b"\0")[:-1])
 
 
 class Service:
-    """Answers with `status`; `got` has (path, fields, body) of each message."""
+    """Responds with `status` and queues (path, headers, body) of each message in `received`."""
 
     def __init__(self):
-        self.status, self.got = 201, queue.Queue()
+        self.status, self.received = 201, queue.Queue()
         service = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -76,7 +79,7 @@ class Service:
 
             def do_POST(self):
                 body = self.rfile.read(int(self.headers["Content-Length"]))
-                service.got.put((self.path, self.headers, body))
+                service.received.put((self.path, self.headers, body))
                 self.send_response(service.status)
                 self.send_header("Content-Length", "0")
                 self.end_headers()

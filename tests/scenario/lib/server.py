@@ -1,14 +1,12 @@
-"""Processes of quipud, alone or three as a cluster, and their admin sockets.
+"""Starts and controls quipud processes, as single nodes or as a cluster.
 
-Every wait has an end.  Gateways listen on port 0 and say in their log which port they
-got; peers of a cluster cannot, so each pytest process has loopback addresses of its
-own, and nobody else is on them.
+Every wait has a timeout. Gateways bind port 0 and log the port that they were assigned. Peer
+ports must be known in advance, so each pytest process uses its own loopback address for them.
 """
 
 import json
 import os
 import re
-import select
 import shutil
 import signal
 import socket
@@ -18,16 +16,16 @@ import threading
 import time
 from pathlib import Path
 
-from .checked import BUILD, WAIT_S
+from .testenv import BUILD, WAIT_S
 from .waiting import until
 
 QUIPUD = BUILD / "quipud"
 
 
 class AdminError(Exception):
-    def __init__(self, answer):
-        super().__init__(f"{answer['error']}: {answer['detail']}")
-        self.error = answer["error"]
+    def __init__(self, response):
+        super().__init__(f"{response['error']}: {response['detail']}")
+        self.error = response["error"]
 
 
 class Admin:
@@ -36,19 +34,19 @@ class Admin:
     def __init__(self, data, timeout=WAIT_S):
         self.sock = socket.socket(socket.AF_UNIX)
         self.sock.settimeout(timeout)
-        # An address holds 107 bytes; the way through an open folder is short.
-        folder = os.open(data, os.O_PATH | os.O_DIRECTORY)
+        # A socket path is limited to 107 bytes, so connect through a directory descriptor.
+        dir_fd = os.open(data, os.O_PATH | os.O_DIRECTORY)
         try:
-            until(lambda: self._connect(folder), "a place in the queue")
+            until(lambda: self._connect(dir_fd), "space in the listen backlog")
         finally:
-            os.close(folder)
+            os.close(dir_fd)
         self.file = self.sock.makefile("rwb")
 
-    def _connect(self, folder):
+    def _connect(self, dir_fd):
         try:
-            self.sock.connect(f"/proc/self/fd/{folder}/admin.sock")
+            self.sock.connect(f"/proc/self/fd/{dir_fd}/admin.sock")
             return True
-        except BlockingIOError:     # the server is slow to accept
+        except BlockingIOError:     # the listen backlog is full
             return False
 
     def raw(self, line):
@@ -56,18 +54,18 @@ class Admin:
         self.file.flush()
         return json.loads(self.file.readline())
 
-    def __call__(self, verb, **members):
+    def __call__(self, command, /, **fields):
         # The old build that test_upgrade.py starts expects the command name in "verb".
-        answer = self.raw(json.dumps({"command": verb, "verb": verb, **members}).encode())
-        if not answer["ok"]:
-            raise AdminError(answer)
-        return answer
+        response = self.raw(json.dumps({"command": command, "verb": command, **fields}).encode())
+        if not response["ok"]:
+            raise AdminError(response)
+        return response
 
     def close(self):
         try:
             self.file.close()
         except OSError:
-            pass  # the other side was first
+            pass  # the server closed the connection first
         self.sock.close()
 
     def __enter__(self):
@@ -78,7 +76,7 @@ class Admin:
 
 
 class Process:
-    """One quipud.  Its log (stderr) is read by a thread and kept."""
+    """One quipud process. A thread collects its log from stderr."""
 
     def __init__(self, args, wrap=(), program=QUIPUD, **popen):
         self.lines = []
@@ -105,14 +103,14 @@ class Process:
             return "\n".join(line for line in self.lines if line is not None)
 
     def wait_line(self, pattern, timeout=WAIT_S):
-        """The first log line that matches; fails when the process ends before."""
+        """Returns the match for the first matching log line. Fails if the process exits first."""
         end = time.monotonic() + timeout
         seen = 0
         with self.changed:
             while True:
                 for line in self.lines[seen:]:
                     if line is None:
-                        raise AssertionError(f"ended before {pattern!r}:\n" +
+                        raise AssertionError(f"exited before logging {pattern!r}:\n" +
                                              "\n".join(self.lines[:-1]))
                     match = re.search(pattern, line)
                     if match:
@@ -129,7 +127,7 @@ class Process:
         self.reader.join(WAIT_S)
 
     def end(self, timeout=WAIT_S):
-        """Exit code of a process that ends by itself."""
+        """Waits for the process to exit and returns its exit code."""
         code = self.process.wait(timeout)
         self.reader.join(timeout)
         return code
@@ -140,7 +138,7 @@ class Process:
 
 
 class Node:
-    """A node with its data folder, which outlives its processes."""
+    """A node and its data directory, which persists across restarts."""
 
     def __init__(self, data, settings=(), args=(), wrap=()):
         self.data = Path(data)
@@ -151,7 +149,7 @@ class Node:
             self.args += ["--set", setting]
         self.args += args
         self.process = None
-        self.port = None    # while it runs and listens
+        self.port = None    # set only while the node is listening
         self._admin = None
 
     def start(self, wait=True, **popen):
@@ -175,34 +173,34 @@ class Node:
     def up(self):
         return self.port is not None
 
-    def admin(self, verb, **members):
+    def admin(self, command, /, **fields):
         if not self._admin:
             self._admin = Admin(self.data)
-        return self._admin(verb, **members)
+        return self._admin(command, **fields)
 
-    def _gone(self):
+    def _clear_process(self):
         self.port = None
         if self._admin:
             self._admin.close()
         self._admin = self.process = None
 
     def kill(self):
-        """As if the power went."""
+        """Kills the process with SIGKILL."""
         self.port = None
         if self.process:
             self.process.kill()
-            self._gone()
+            self._clear_process()
 
     def stop(self):
         self.port = None
         code = self.process.terminate()
         log = self.process.log
-        self._gone()
+        self._clear_process()
         assert code == 0, log
         return log
 
     def finish(self):
-        """The end of a test: a clean one, so that a sanitizer can complain."""
+        """Stops the node gracefully at the end of a test, so that leak checks run."""
         try:
             if self.process:
                 self.stop()
@@ -210,32 +208,32 @@ class Node:
             self.kill()
 
     def account(self, devices=1):
-        """(id, [device numbers])"""
+        """Creates an account. Returns (account ID, [device numbers])."""
         account = self.admin("account-add")["id"]
         return account, [self.admin("device-add", account=account)["device"]
                          for _ in range(devices)]
 
-    def token(self, account, device, **members):
+    def token(self, account, device, **fields):
         return self.admin("token", account=account, device=device,
-                          **members)["token"]
+                          **fields)["token"]
 
 
-def new_folder():
+def make_temp_dir():
     return Path(tempfile.mkdtemp(prefix="quipu-test-"))
 
 
-def drop_folder(path):
+def remove_dir(path):
     shutil.rmtree(path, ignore_errors=True)
 
 
 def own_address():
-    """A loopback address that no other test process has."""
+    """Returns a loopback address, derived from the PID, that no other test process uses."""
     pid = os.getpid()
     return f"127.{64 + (pid >> 16 & 63)}.{pid >> 8 & 255}.{pid & 255}"
 
 
 class Cluster:
-    """Nodes 1..n with mutual TLS; used as a context manager."""
+    """A cluster of nodes 1..n with mutual TLS. Use it as a context manager."""
 
     clusters = 0
 
@@ -243,43 +241,43 @@ class Cluster:
         from . import certs
 
         Cluster.clusters += 1
-        self.folder = new_folder()
-        certs.ca(self.folder)
+        self.dir = make_temp_dir()
+        certs.ca(self.dir)
         self.host = own_address()
-        # Where nobody listens yet: one range of ports per cluster.
+        # Each cluster gets its own range of peer ports.
         self.base = 20000 + Cluster.clusters * 16
         self.settings = settings
-        self.founders = range(1, n + 1)
+        self.bootstrap_ids = range(1, n + 1)
         self.nodes = {}
-        for i in self.founders:
+        for i in self.bootstrap_ids:
             self.nodes[i] = self._node(i, [f"shards.count={shards}"])
 
     def peer_address(self, i):
-        """Where node i waits for the others."""
+        """Returns the address on which node i accepts peer connections."""
         return f"{self.host}:{self.base + i}"
 
     def _node(self, i, settings, args=()):
         from . import certs
 
-        certs.leaf(self.folder, f"node-{i}", f"node-{i}.quipu.quipu")
-        rows = [f"peers.{k}={self.peer_address(k)}" for k in {*self.founders, i}]
-        return Node(self.folder / f"data-{i}",
-                    [f"node.id={i}", *settings, f"tls.ca={self.folder}/ca.crt",
-                     f"tls.cert={self.folder}/node-{i}.crt",
-                     f"tls.key={self.folder}/node-{i}.key",
-                     f"tokens.key={self.folder}/token.key",
-                     f"transparency.key={self.folder}/log.key",
-                     f"media.path={self.folder}/media", *rows, *self.settings],
+        certs.leaf(self.dir, f"node-{i}", f"node-{i}.quipu.quipu")
+        peers = [f"peers.{k}={self.peer_address(k)}" for k in {*self.bootstrap_ids, i}]
+        return Node(self.dir / f"data-{i}",
+                    [f"node.id={i}", *settings, f"tls.ca={self.dir}/ca.crt",
+                     f"tls.cert={self.dir}/node-{i}.crt",
+                     f"tls.key={self.dir}/node-{i}.key",
+                     f"tokens.key={self.dir}/token.key",
+                     f"transparency.key={self.dir}/log.key",
+                     f"media.path={self.dir}/media", *peers, *self.settings],
                     args)
 
-    def joiner(self, i):
-        """Node i, which was added and is to be started; it knows the founders."""
+    def joining_node(self, i):
+        """Returns a stopped node i that joins through the bootstrap nodes when started."""
         self.nodes[i] = self._node(i, [], ["--join"])
         return self.nodes[i]
 
     def __enter__(self):
         try:
-            # The first makes the key that signs tokens, the others read it.
+            # The first node creates the token signing key, and the others read it.
             for node in self.nodes.values():
                 node.start(wait=False)
             self.wait_ready()
@@ -296,7 +294,7 @@ class Cluster:
         finally:
             for node in self.nodes.values():
                 node.kill()
-            drop_folder(self.folder)
+            remove_dir(self.dir)
 
     def wait_ready(self):
         for node in self.running():
@@ -312,7 +310,7 @@ class Cluster:
         return self.any().admin("account", account=account)["shard"]
 
     def leader_of(self, shard):
-        """Number of the node that leads, as the running ones agree."""
+        """Waits until the running nodes agree on the shard's leader and returns its ID."""
         def agreed():
             seen = {node.admin("shards", shard=shard)["shards"][0]["leader"]
                     for node in self.running()}

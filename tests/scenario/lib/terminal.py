@@ -1,4 +1,4 @@
-"""A program on a pseudo-terminal, as a person has it."""
+"""Runs an interactive program on a pseudo-terminal."""
 
 import fcntl
 import os
@@ -9,12 +9,12 @@ import struct
 import termios
 import time
 
-from .checked import WAIT_S
+from .testenv import WAIT_S
 
 
 class Terminal:
     def __init__(self, args, columns=100, term="xterm"):
-        self.seen = b""
+        self.output = b""
         self.pid, self.fd = pty.fork()
         if self.pid == 0:
             os.environ["TERM"] = term
@@ -22,22 +22,22 @@ class Terminal:
             os.execv(args[0], args)
 
     def read(self, timeout):
-        """Take what there is; False at the end."""
+        """Reads the available output. Returns False at end of file."""
         if not select.select([self.fd], [], [], timeout)[0]:
             return True
         try:
             data = os.read(self.fd, 65536)
-        except OSError:  # EIO: the program has ended
+        except OSError:  # EIO: the program has exited
             return False
-        self.seen += data
+        self.output += data
         return bool(data)
 
     def text(self):
-        """All that was ever printed, without colours and moves of the cursor."""
-        return re.sub(r"\x1b\[[0-9;]*[A-Za-z]|\r", "", self.seen.decode(errors="ignore"))
+        """Returns all output so far, without escape sequences and carriage returns."""
+        return re.sub(r"\x1b\[[0-9;]*[A-Za-z]|\r", "", self.output.decode(errors="ignore"))
 
-    def shows(self, text, after=0):
-        """Wait for it, and return where it begins in text()."""
+    def expect(self, text, after=0):
+        """Waits for `text` to appear at or after index `after` of text(). Returns its index."""
         end = time.monotonic() + WAIT_S
         while text not in self.text()[after:]:
             left = end - time.monotonic()
@@ -49,7 +49,7 @@ class Terminal:
         os.write(self.fd, line.encode() + b"\n")
 
     def end(self, want=0):
-        """Wait until the program ends by itself."""
+        """Waits for the program to exit and asserts that its exit code is `want`."""
         end = time.monotonic() + WAIT_S
         while self.read(0.05):
             assert time.monotonic() < end, self.text()[-800:]
@@ -58,6 +58,6 @@ class Terminal:
         assert os.waitstatus_to_exitcode(status) == want, self.text()[-800:]
 
     def hang_up(self):
-        """The window is closed."""
+        """Closes the terminal, as closing its window would."""
         os.close(self.fd)
         os.waitpid(self.pid, 0)

@@ -1,4 +1,4 @@
-"""Uploads by tus 1.0.0 and downloads, each request on a socket of its own."""
+"""A client for tus 1.0.0 uploads and for downloads. Each request uses a new connection."""
 
 import base64
 import hashlib
@@ -6,16 +6,16 @@ import http.client
 import json
 import socket
 
-from .checked import WAIT_S
+from .testenv import WAIT_S
 
 OCTETS = "application/offset+octet-stream"
 
 
-def text(b):
+def b64(b):
     return base64.b64encode(b).decode()
 
 
-class Answer:
+class Response:
     def __init__(self, status, fields, content):
         self.status = status
         self.fields = fields
@@ -34,21 +34,21 @@ class Answer:
 
 
 def call(address, method, path, token=None, body=None, **fields):
-    """Fields by name with _ for -; None: not sent."""
+    """Keyword arguments become headers, with "_" replaced by "-". None omits the header."""
     headers = {k.replace("_", "-"): str(v) for k, v in fields.items() if v is not None}
     if token:
         headers["Authorization"] = f"Bearer {token}"
     c = http.client.HTTPConnection(address, timeout=WAIT_S)
     try:
         c.request(method, path, body, headers)
-        answer = c.getresponse()
-        return Answer(answer.status, answer.headers, answer.read())
+        response = c.getresponse()
+        return Response(response.status, response.headers, response.read())
     finally:
         c.close()
 
 
 class Upload:
-    """One object on its way, with what a client keeps of it: its URL."""
+    """One upload. create() sets `url`."""
 
     def __init__(self, address, token, data, digest=None):
         self.address = address
@@ -62,29 +62,29 @@ class Upload:
                     Tus_Resumable="1.0.0", **fields)
 
     def metadata(self):
-        return f"digest {text(self.digest)}"
+        return f"digest {b64(self.digest)}"
 
     def create(self, body=None, **fields):
         fields.setdefault("Upload_Length", len(self.data))
         fields.setdefault("Upload_Metadata", self.metadata())
-        answer = self.call("POST", "/v1/media", body,
-                           Content_Type=OCTETS if body is not None else None, **fields)
-        if answer.status == 201:
-            self.url = answer.fields["Location"]
-        return answer
+        response = self.call("POST", "/v1/media", body,
+                             Content_Type=OCTETS if body is not None else None, **fields)
+        if response.status == 201:
+            self.url = response.fields["Location"]
+        return response
 
     def offset(self):
-        answer = self.call("HEAD")
-        assert answer.status == 200, answer
-        assert int(answer.fields["Upload-Length"]) == len(self.data)
-        return answer.offset
+        response = self.call("HEAD")
+        assert response.status == 200, response
+        assert int(response.fields["Upload-Length"]) == len(self.data)
+        return response.offset
 
     def patch(self, start=0, end=None, **fields):
         fields.setdefault("Upload_Offset", start)
         return self.call("PATCH", None, self.data[start:end], Content_Type=OCTETS, **fields)
 
-    def cut(self, start, n):
-        """A client that dies after n bytes of a PATCH with all the rest."""
+    def partial_patch(self, start, n):
+        """Starts a PATCH for data[start:] but sends only n bytes. Returns the open socket."""
         host, port = self.address.rsplit(":", 1)
         s = socket.create_connection((host, int(port)), WAIT_S)
         s.sendall(f"PATCH {self.url} HTTP/1.1\r\nHost: x\r\nTus-Resumable: 1.0.0\r\n"
@@ -94,7 +94,7 @@ class Upload:
         s.sendall(self.data[start:start + n])
         return s
 
-    def whole(self):
+    def upload_all(self):
         assert self.create().status == 201
         assert self.patch().status == 204
         return self

@@ -1,35 +1,35 @@
-"""Where tests look again and again: each wait has a condition, and an end."""
+"""Helpers that poll a condition until it holds or a timeout expires."""
 
 import asyncio
 import inspect
 import time
 
-from .checked import WAIT_S
+from .testenv import WAIT_S
 
-LOOK_S = 0.02
+POLL_INTERVAL_S = 0.02
 
 
 def until(condition, what, timeout=WAIT_S):
-    """Waits until condition() is true and returns it."""
-    end = time.monotonic() + timeout
+    """Polls condition() and returns its first true value. `what` describes it on timeout."""
+    deadline = time.monotonic() + timeout
     while True:
         value = condition()
         if value:
             return value
-        if time.monotonic() > end:
-            raise AssertionError(f"not within {timeout} s: {what}")
-        time.sleep(LOOK_S)
+        if time.monotonic() > deadline:
+            raise AssertionError(f"timed out after {timeout} s waiting for: {what}")
+        time.sleep(POLL_INTERVAL_S)
 
 
-async def soon(condition, what, timeout=WAIT_S):
-    """The same among coroutines, of which the condition may be one."""
-    end = time.monotonic() + timeout
+async def until_async(condition, what, timeout=WAIT_S):
+    """Like until(), for coroutines. condition() may return an awaitable."""
+    deadline = time.monotonic() + timeout
     while True:
         value = condition()
         if inspect.isawaitable(value):
             value = await value
         if value:
             return value
-        if time.monotonic() > end:
-            raise AssertionError(f"not within {timeout} s: {what}")
-        await asyncio.sleep(LOOK_S)
+        if time.monotonic() > deadline:
+            raise AssertionError(f"timed out after {timeout} s waiting for: {what}")
+        await asyncio.sleep(POLL_INTERVAL_S)

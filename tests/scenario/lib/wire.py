@@ -1,7 +1,7 @@
-"""Frames as an outside client writes and reads them, from the rows of base/proto/wire.tbl.
+"""Encodes and decodes stream frames as CBOR or JSON, driven by base/proto/wire.tbl.
 
-A frame is a dict by field name: ids are ints, byte strings bytes, keys and items
-dicts of the same kind.
+A frame is a dict keyed by field name. IDs are ints, byte strings are bytes, and nested keys
+and items are dicts.
 """
 
 import base64
@@ -103,7 +103,7 @@ def encode(name, fields, protocol):
 
 
 def decode(message):
-    """(name of the frame, fields)"""
+    """Returns (frame name, fields)."""
     if isinstance(message, str):
         frame = _from_json(json.loads(message))
     else:

@@ -1,5 +1,7 @@
-"""A file system of a few MiB in name spaces of its own: no root is needed, and it is
-gone with the process that holds it."""
+"""A small tmpfs for disk-full tests, mounted in private user and mount namespaces.
+
+It needs no root privileges and disappears when the process that holds the namespaces exits.
+"""
 
 import os
 import subprocess
@@ -7,18 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from .checked import WAIT_S
-from .server import Process, drop_folder, new_folder
+from .testenv import WAIT_S
+from .server import Process, remove_dir, make_temp_dir
 
 
-class Space:
+class Tmpfs:
     def __init__(self, size):
         self.size = size
 
     def __enter__(self):
-        self.folder = new_folder()
-        self.inside = str(self.folder)
-        script = (f"mount -t tmpfs -o size={self.size} none {self.inside} && "
+        self.dir = make_temp_dir()
+        self.mount_point = str(self.dir)
+        script = (f"mount -t tmpfs -o size={self.size} none {self.mount_point} && "
                   "echo mounted && read end")
         try:
             self.holder = subprocess.Popen(
@@ -26,28 +28,28 @@ class Space:
                  script], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                 stderr=subprocess.DEVNULL)
         except FileNotFoundError:
-            pytest.skip("no unshare here")
+            pytest.skip("unshare is not installed")
         if self.holder.stdout.readline() != b"mounted\n":
             self.__exit__()
-            pytest.skip("no name spaces for tmpfs here")
+            pytest.skip("cannot mount a tmpfs in a user namespace")
         pid = self.holder.pid
         self.wrap = ["nsenter", "--target", str(pid), "--user", "--mount",
                      "--preserve-credentials"]
-        # The way in from outside.
-        self.path = Path(f"/proc/{pid}/root{self.inside}")
+        # The mount as seen from outside the namespace.
+        self.path = Path(f"/proc/{pid}/root{self.mount_point}")
         return self
 
     def __exit__(self, *exc):
         self.holder.stdin.close()
         self.holder.stdout.close()
         self.holder.wait(WAIT_S)
-        drop_folder(self.folder)
+        remove_dir(self.dir)
 
     def process(self, args):
         return Process(args, self.wrap)
 
     def read_only(self):
-        subprocess.run([*self.wrap, "mount", "-o", "remount,ro", self.inside],
+        subprocess.run([*self.wrap, "mount", "-o", "remount,ro", self.mount_point],
                        check=True, timeout=WAIT_S)
 
     def free(self):
