@@ -1,5 +1,6 @@
 """Faults of the media store's file system, which all nodes share. Messaging must continue."""
 
+import errno
 import os
 
 from faults import Fault
@@ -19,7 +20,12 @@ class StoreFull(Fault):
     def begin(self):
         fd = os.open(self.path, os.O_CREAT | os.O_WRONLY)
         try:
-            os.posix_fallocate(fd, 0, max(1, self.run.store.free() - (1 << 20)))
+            # Uploads consume space concurrently, so allocate in steps and measure again.
+            while (excess := self.run.store.free() - (1 << 20)) > 0:
+                os.posix_fallocate(fd, os.fstat(fd).st_size, max(excess // 2, 1 << 16))
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
         finally:
             os.close(fd)
 
