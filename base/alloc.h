@@ -1,8 +1,8 @@
 /* Memory allocation that never returns NULL. Release the results with free().
  *
  * The process aborts when memory is exhausted. All acknowledged data is in the journal, so a
- * restart is safer than unwinding a partial operation (decision 0002). Callers must check
- * untrusted sizes against a limit before allocating. */
+ * restart is safer than unwinding a partial operation (decision 0002 in docs/decisions/). Callers
+ * must check untrusted sizes against a limit before allocating. */
 #ifndef QUIPU_BASE_ALLOC_H
 #define QUIPU_BASE_ALLOC_H
 

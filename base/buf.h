@@ -30,7 +30,7 @@ void buf_release(struct buf *b);
 /* Ensures capacity for n more bytes and returns a pointer to that space. Does not change len. */
 uint8_t *buf_reserve(struct buf *b, size_t n);
 
-/* Appends n uninitialised bytes and returns a pointer to them. */
+/* Appends n uninitialized bytes and returns a pointer to them. */
 uint8_t *buf_extend(struct buf *b, size_t n);
 
 /* Append bytes, a string or formatted text. No terminating NUL is counted in len. */

@@ -18,15 +18,15 @@ extern char **environ;
 #define CONF_FILE_MAX (1u << 20) /* Maximum size of a configuration file, in bytes. */
 
 enum type { T_STR, T_LIST, T_U64, T_BOOL, T_LEVEL };
-enum unit { U_NONE, U_SIZE, U_MS, U_S };
+enum unit { U_NONE, U_SIZE, U_MS, U_S }; /* A plain number, bytes, milliseconds, seconds. */
 
 struct setting {
 	const char *section, *key;
 	enum type type;
 	enum unit unit;
-	const char *def;
-	uint64_t min, max;
-	size_t offset;
+	const char *def;   /* The default, as text. */
+	uint64_t min, max; /* Range of a number, or of the length of a string. */
+	size_t offset;	   /* Of the value in struct conf. */
 	const char *doc;
 };
 
@@ -102,10 +102,11 @@ static const struct setting *find_setting(const char *section, const char *key)
 
 /* ---- Parsing values ---------------------------------------------------------------------- */
 
-static int parse_number(const struct setting *r, const char *text, uint64_t *out, struct err *e)
+static int parse_number(const struct setting *setting, const char *text, uint64_t *out,
+			struct err *e)
 {
-	enum unit unit = r->unit == U_S ? U_MS : r->unit;
-	uint64_t v = 0, factor = r->unit == U_S ? 1000 : 1;
+	enum unit unit = setting->unit == U_S ? U_MS : setting->unit;
+	uint64_t v = 0, factor = setting->unit == U_S ? 1000 : 1;
 	const char *p = text;
 	size_t i;
 
@@ -130,7 +131,7 @@ static int parse_number(const struct setting *r, const char *text, uint64_t *out
 	}
 	if (__builtin_mul_overflow(v, factor, &v))
 		return err_set(e, ERR_CONFIG, "%s is too large", text);
-	if (r->unit == U_S) {
+	if (setting->unit == U_S) {
 		if (v % 1000)
 			return err_set(e, ERR_CONFIG, "%s is not a whole number of seconds", text);
 		v /= 1000;
@@ -140,18 +141,18 @@ static int parse_number(const struct setting *r, const char *text, uint64_t *out
 }
 
 /* Formats `v` using the largest unit that divides it exactly. */
-static const char *format_number(const struct setting *r, uint64_t v, char *out, size_t n)
+static const char *format_number(const struct setting *setting, uint64_t v, char *out, size_t n)
 {
 	const struct unit_name *best = NULL;
 	size_t i;
 
-	if (r->unit == U_S)
+	if (setting->unit == U_S)
 		v *= 1000;
-	for (i = 0; i < N_UNITS && r->unit != U_NONE; i++) {
+	for (i = 0; i < N_UNITS && setting->unit != U_NONE; i++) {
 		const struct unit_name *u = &unit_names[i];
 
-		if (u->unit == (r->unit == U_S ? U_MS : r->unit) && v % u->factor == 0 &&
-		    (v || !best))
+		if (u->unit == (setting->unit == U_S ? U_MS : setting->unit) &&
+		    v % u->factor == 0 && (v || !best))
 			best = u;
 	}
 	snprintf(out, n, "%llu%s", (unsigned long long)(best ? v / best->factor : v),
@@ -172,7 +173,7 @@ static bool is_ini_safe(const char *value)
 	return p == value || (*value != ' ' && p[-1] != ' ');
 }
 
-static int set_text(const struct setting *r, char *field, const char *value, bool append,
+static int set_text(const struct setting *setting, char *field, const char *value, bool append,
 		    struct err *e)
 {
 	size_t used = append ? strlen(field) : 0, n = strlen(value);
@@ -182,39 +183,39 @@ static int set_text(const struct setting *r, char *field, const char *value, boo
 		return err_set(e, ERR_CONFIG,
 			       "the value must not contain a comment (;), a control "
 			       "character, or a leading or trailing space");
-	if (used + comma + n > r->max)
+	if (used + comma + n > setting->max)
 		return err_set(e, ERR_CONFIG, "the value is longer than %llu bytes",
-			       (unsigned long long)r->max);
-	if (used + comma + n < r->min)
+			       (unsigned long long)setting->max);
+	if (used + comma + n < setting->min)
 		return err_set(e, ERR_CONFIG, "the value must not be empty");
-	AN(r->max < CONF_STRING_MAX);
+	AN(setting->max < CONF_STRING_MAX);
 	if (comma)
 		field[used] = ',';
 	memcpy(field + used + comma, value, n + 1);
 	return 0;
 }
 
-static int set_value(struct conf *c, const struct setting *r, const char *value, bool append,
+static int set_value(struct conf *c, const struct setting *setting, const char *value, bool append,
 		     struct err *e)
 {
-	char *field = (char *)c + r->offset, lo[32], hi[32];
+	char *field = (char *)c + setting->offset, lo[32], hi[32];
 	uint64_t v = 0;
 	size_t i;
 	int rv;
 
-	switch (r->type) {
+	switch (setting->type) {
 	case T_STR:
-		return set_text(r, field, value, false, e);
+		return set_text(setting, field, value, false, e);
 	case T_LIST:
-		return set_text(r, field, value, append, e);
+		return set_text(setting, field, value, append, e);
 	case T_U64:
-		rv = parse_number(r, value, &v, e);
+		rv = parse_number(setting, value, &v, e);
 		if (rv)
 			return rv;
-		if (v < r->min || v > r->max)
+		if (v < setting->min || v > setting->max)
 			return err_set(e, ERR_CONFIG, "%s is not between %s and %s", value,
-				       format_number(r, r->min, lo, sizeof lo),
-				       format_number(r, r->max, hi, sizeof hi));
+				       format_number(setting, setting->min, lo, sizeof lo),
+				       format_number(setting, setting->max, hi, sizeof hi));
 		memcpy(field, &v, sizeof v);
 		return 0;
 	case T_BOOL:
@@ -284,13 +285,13 @@ static int set_peer(struct conf *c, uint64_t id, const char *value, struct err *
 static int set_key(struct conf *c, const char *section, const char *key, const char *value,
 		   bool append, struct err *e)
 {
-	const struct setting *r;
+	const struct setting *setting;
 	int rv;
 
 	if (!section_known(section))
 		return err_set(e, ERR_CONFIG, "unknown section [%s]", section);
-	r = find_setting(section, key);
-	if (!r && strcmp(section, "peers") == 0) {
+	setting = find_setting(section, key);
+	if (!setting && strcmp(section, "peers") == 0) {
 		uint64_t id = parse_node_id(key);
 
 		if (!id)
@@ -299,10 +300,10 @@ static int set_key(struct conf *c, const char *section, const char *key, const c
 				       "1 to %d)",
 				       section, key, NODE_ID_MAX);
 		rv = set_peer(c, id, value, e);
-	} else if (!r) {
+	} else if (!setting) {
 		return err_set(e, ERR_CONFIG, "unknown key %s.%s", section, key);
 	} else {
-		rv = set_value(c, r, value, append, e);
+		rv = set_value(c, setting, value, append, e);
 	}
 	return rv ? err_wrap(e, "%s.%s", section, key) : 0;
 }
@@ -377,16 +378,16 @@ static char *read_line(char *str, int num, void *stream)
 static int on_key(void *user, const char *section, const char *key, const char *value)
 {
 	struct ini_reader *rd = user;
-	const struct setting *r = find_setting(section, key);
-	uint64_t id = !r && !strcmp(section, "peers") ? parse_node_id(key) : 0;
-	bool *seen = r ? &rd->seen[r - settings] : id ? &rd->seen_peer[id] : NULL;
-	bool repeated = (r || id) && *seen;
+	const struct setting *setting = find_setting(section, key);
+	uint64_t id = !setting && !strcmp(section, "peers") ? parse_node_id(key) : 0;
+	bool *seen = setting ? &rd->seen[setting - settings] : id ? &rd->seen_peer[id] : NULL;
+	bool repeated = (setting || id) && *seen;
 
 	if (rd->err.code)
 		return 0;
 	if (!*section)
 		err_set(&rd->err, ERR_CONFIG, "key \"%s\" appears before the first [section]", key);
-	else if (repeated && (!r || r->type != T_LIST))
+	else if (repeated && (!setting || setting->type != T_LIST))
 		err_set(&rd->err, ERR_CONFIG, "%s.%s is set more than once", section, key);
 	else
 		set_key(rd->c, section, key, value, repeated, &rd->err);
@@ -630,19 +631,20 @@ int conf_check(const struct conf *c, struct err *e)
 
 /* ---- Printing ---------------------------------------------------------------------------- */
 
-static const char *format_value(const struct conf *c, const struct setting *r, char *out, size_t n)
+static const char *format_value(const struct conf *c, const struct setting *setting, char *out,
+				size_t n)
 {
-	const char *field = (const char *)c + r->offset;
+	const char *field = (const char *)c + setting->offset;
 	enum log_level level;
 	uint64_t v;
 
-	switch (r->type) {
+	switch (setting->type) {
 	case T_STR:
 	case T_LIST:
 		return field;
 	case T_U64:
 		memcpy(&v, field, sizeof v);
-		return format_number(r, v, out, n);
+		return format_number(setting, v, out, n);
 	case T_BOOL:
 		return *(const bool *)field ? "yes" : "no";
 	case T_LEVEL:
@@ -745,19 +747,20 @@ void conf_doc(FILE *f)
 			"|---|---|---|---|---|\n",
 			sections[s].name, sections[s].doc);
 		for (i = 0; i < N_SETTINGS; i++) {
-			const struct setting *r = &settings[i];
-			bool num = r->type == T_U64;
+			const struct setting *setting = &settings[i];
+			bool num = setting->type == T_U64;
 
-			if (strcmp(r->section, sections[s].name))
+			if (strcmp(setting->section, sections[s].name))
 				continue;
-			fprintf(f, "| %s | %s | %s | ", r->key,
-				num ? units[r->unit] : kinds[r->type], r->def);
+			fprintf(f, "| %s | %s | %s | ", setting->key,
+				num ? units[setting->unit] : kinds[setting->type], setting->def);
 			if (num)
-				fprintf(f, "%s to %s", format_number(r, r->min, lo, sizeof lo),
-					format_number(r, r->max, hi, sizeof hi));
-			else if (r->type == T_STR || r->type == T_LIST)
-				fprintf(f, "up to %llu bytes", (unsigned long long)r->max);
-			fprintf(f, " | %s |\n", r->doc);
+				fprintf(f, "%s to %s",
+					format_number(setting, setting->min, lo, sizeof lo),
+					format_number(setting, setting->max, hi, sizeof hi));
+			else if (setting->type == T_STR || setting->type == T_LIST)
+				fprintf(f, "up to %llu bytes", (unsigned long long)setting->max);
+			fprintf(f, " | %s |\n", setting->doc);
 		}
 		if (!strcmp(sections[s].name, "peers"))
 			fprintf(f,

@@ -9,7 +9,7 @@
 #include <stdint.h>
 
 #define HIST_STEP_BITS 5
-#define HIST_STEPS (1u << HIST_STEP_BITS)
+#define HIST_STEPS (1u << HIST_STEP_BITS) /* Buckets per power of two. */
 #define HIST_BUCKETS ((64 - HIST_STEP_BITS + 1) * HIST_STEPS)
 
 struct hist {
@@ -17,7 +17,7 @@ struct hist {
 	uint64_t buckets[HIST_BUCKETS];
 };
 
-void hist_clear(struct hist *h); /* Equivalent to zero-initialising `h`. */
+void hist_clear(struct hist *h); /* Equivalent to zero-initializing `h`. */
 void hist_add(struct hist *h, uint64_t v);
 
 /* Adds all samples of `from` to `h`. */

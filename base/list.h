@@ -37,7 +37,7 @@ static inline void list_prepend(struct list *head, struct list *n)
 {
 	list_append(head->next, n);
 }
-/* Unlinks and reinitialises `n`, so removing it twice is harmless. */
+/* Unlinks and reinitializes `n`, so removing it twice is harmless. */
 static inline void list_remove(struct list *n)
 {
 	n->prev->next = n->next;

@@ -191,16 +191,17 @@ static void put_label(struct buf *out, const char *s)
 	}
 }
 
-/* Appends a histogram with buckets at the powers of two from 64 us to 17 s, which are exact cell
- * boundaries. Durations are truncated to microseconds, so "below 2^b" corresponds to `le`. */
+/* Appends a histogram with buckets at the powers of two from 64 us to 17 s. These coincide with
+ * bucket boundaries of struct hist, so the counts are exact. Durations are truncated to
+ * microseconds, so "below 2^b" corresponds to `le`. */
 static void put_hist(struct buf *out, const char *name, enum metric m)
 {
 	struct hist h;
 	unsigned b;
 
 	metric_hist(m, &h);
-	/* Another thread may be in the middle of an update. Deriving the count from the cells keeps
-	 * it consistent with the buckets. */
+	/* Another thread may be in the middle of an update. Deriving the count from the buckets
+	 * keeps the two consistent. */
 	h.count = hist_below_pow2(&h, 64);
 	for (b = 6; b <= 24; b++)
 		buf_printf(out, "quipu_%s_bucket{le=\"%.6f\"} %" PRIu64 "\n", name,

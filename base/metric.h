@@ -31,7 +31,7 @@ void metric_sub(enum metric m, uint64_t n);
  * gauge that is not additive, such as free disk space, must always be set by the same thread. */
 void metric_set(enum metric m, uint64_t value);
 
-/* Increases a labelled counter by `n`. The label value is copied, and truncated if necessary. */
+/* Increases a labeled counter by `n`. The label value is copied, and truncated if necessary. */
 void metric_add_label(enum metric m, const char *label, uint64_t n);
 
 /* Records a duration, in microseconds, in a histogram. */

@@ -14,7 +14,7 @@ struct rand {
 
 extern struct rand rand_real;
 
-/* Initialises `r` as a deterministic generator. */
+/* Initializes `r` as a deterministic generator. */
 void rand_seeded(struct rand *r, uint64_t seed);
 
 void rand_fill(struct rand *r, void *p, size_t n);

@@ -1,6 +1,8 @@
 /* A timing wheel (Varghese and Lauck, "Hashed and Hierarchical Timing Wheels", 1987), which arms
  * and cancels timers in constant time.
  *
+ * The wheel is a ring of slots, each of which holds the timers of one interval of slot_ms.
+ *
  * A timer never expires early, and expires less than one slot late if the owner advances the wheel
  * at timer_wheel_deadline_ms(). A timer that is more than one revolution away waits in the last
  * slot and is reinserted from there. Times are monotonic milliseconds. Not thread-safe. */

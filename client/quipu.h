@@ -35,6 +35,7 @@
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/proto/message_class.h"
 #include "base/rand.h"
 #include "client/engine/cipher.h"
 #include "client/store/store.h"
@@ -47,14 +48,14 @@
 #define CLIENT_OUTBOX_BYTES_MAX (256u << 20) /* total size of their bodies */
 #define CLIENT_WINDOW 256		     /* default receive window, in records */
 #define CLIENT_GATEWAYS_MAX 8
-#define CLIENT_TOKEN_MAX 2048	 /* length of an access token, in bytes */
-#define CLIENT_FETCHES_MAX 4	 /* outstanding client_fetch() requests */
-#define CLIENT_RECV_DELAY_MS 200 /* delay for batching inbox acknowledgements */
-#define CLIENT_BACKOFF_MIN_MS 500
-#define CLIENT_BACKOFF_MAX_MS 60000
-#define CLIENT_LIVE_RESET_MS 10000 /* time in LIVE that resets the backoff */
-#define CLIENT_DIAL_MS 10000	   /* timeout of each of connect, upgrade and welcome */
-#define CLIENT_PONG_MS 10000
+#define CLIENT_TOKEN_MAX 2048	      /* length of an access token, in bytes */
+#define CLIENT_FETCHES_MAX 4	      /* outstanding client_fetch() requests */
+#define CLIENT_RECV_DELAY_MS 200      /* delay for batching inbox acknowledgements */
+#define CLIENT_BACKOFF_MIN_MS 500     /* first reconnection backoff */
+#define CLIENT_BACKOFF_MAX_MS 60000   /* limit of that backoff */
+#define CLIENT_LIVE_RESET_MS 10000    /* time in LIVE that resets the backoff */
+#define CLIENT_DIAL_MS 10000	      /* timeout of each of connect, upgrade and welcome */
+#define CLIENT_PONG_MS 10000	      /* timeout of a ping */
 #define CLIENT_RESEND_MS 20000	      /* retransmission timeout of a message */
 #define CLIENT_RETRY_MIN_MS 200	      /* first backoff after a temporary rejection */
 #define CLIENT_RETRY_MAX_MS 15000     /* limit of that backoff, which doubles */
@@ -101,16 +102,16 @@ struct client_event {
 	/* The next four fields are set for CLIENT_EV_PAGE. */
 	const struct client_record *records;
 	size_t n_records;
-	uint64_t next;
-	bool complete;
+	uint64_t next; /* continue with cursor = next - 1, or before = next */
+	bool complete; /* no further page follows */
 	const struct client_ephemeral *ephemeral;
 };
 
 struct client_config {
 	uint64_t account;
-	uint32_t device;   /* informational; the token identifies the device */
-	const char *token; /* copied, as are `agent` and `gateways` */
-	const char *agent;
+	uint32_t device;	     /* informational; the token identifies the device */
+	const char *token;	     /* copied, as are `agent` and `gateways` */
+	const char *agent;	     /* client name, like an HTTP User-Agent; at most 64 bytes */
 	const char *const *gateways; /* ws://host:port or wss://host:port */
 	unsigned n_gateways;	     /* 1..CLIENT_GATEWAYS_MAX; 0 in message mode */
 	uint32_t window;	     /* receive window; 0 selects CLIENT_WINDOW */
@@ -136,9 +137,10 @@ void client_free(struct client *c);
 
 /* An outgoing message, as passed to client_send(). */
 struct client_draft {
-	uint64_t to;
-	uint8_t cls; /* record class: 1 message, 2 receipt, and so on */
-	uint32_t ttl, flags;
+	uint64_t to;	/* account or group */
+	uint8_t cls;	/* CLASS_MESSAGE to CLASS_STATE */
+	uint32_t ttl;	/* retention on the server in seconds; 0 selects the default */
+	uint32_t flags; /* record flags (docs/reference/protocol.md) */
 	bool encrypted; /* the cipher produced the body and will build its envelope */
 	const void *body;
 	size_t body_len;    /* at most CLIENT_BODY_MAX, or CLIENT_ENCRYPTED_MAX if encrypted */
@@ -153,10 +155,11 @@ int client_send(struct client *c, const struct client_draft *d, uint64_t *seq, s
 void client_keys_ready(struct client *c, uint64_t to);
 
 /* Retries the decryption of an envelope that the cipher deferred. */
-void client_decrypt_deferred(struct client *c, const struct client_in_envelope *l);
+void client_decrypt_deferred(struct client *c, const struct client_in_envelope *envelope);
 
-/* Requests a page of the inbox without acknowledging anything. If `before` is 0, the page
- * starts at cursor + 1. Returns ERR_UNAVAILABLE outside CATCHUP and LIVE, or ERR_FULL.
+/* Requests up to `limit` (1 to 500) inbox records without acknowledging anything: those below
+ * number `before` or, if that is 0, those from cursor + 1. Returns ERR_UNAVAILABLE outside
+ * CATCHUP and LIVE, ERR_INVALID, or ERR_FULL if CLIENT_FETCHES_MAX requests are pending.
  *
  * The response is a CLIENT_EV_PAGE event, with `reason` set if the gateway rejected the
  * request. No event follows if the connection is lost. */
@@ -190,9 +193,9 @@ void client_close(struct client *c);
 enum client_state client_state(const struct client *c);
 const char *client_reason(const struct client *c); /* cause of the last stop or close */
 size_t client_outbox_len(const struct client *c);
-uint64_t client_cursor(const struct client *c);
+uint64_t client_cursor(const struct client *c); /* number of the last inbox record processed */
 uint64_t client_lamport(const struct client *c);
-uint64_t client_inbox_end(const struct client *c); /* as of the welcome frame */
+uint64_t client_inbox_end(const struct client *c); /* highest inbox number known to exist */
 
 /* ---- transport ------------------------------------------------------------ */
 

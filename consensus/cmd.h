@@ -25,8 +25,9 @@
 #define FEATURE_LEVEL_MAX 65535u   /* limit of the encoding; see also FEATURE_MAX */
 #define U53_MAX ((1ull << 53) - 1) /* largest integer that JSON carries exactly */
 #define LAMPORT_MAX U53_MAX
-/* Growth rate and limit of the Lamport ceiling (consensus/cluster/time_sync.h). The limit
- * leaves 2^50 timestamps that a client cannot skip. */
+/* Growth rate and limit of the Lamport ceiling, the highest Lamport timestamp that a client may
+ * claim to have seen (consensus/cluster/time_sync.h). The limit keeps the last 2^50 timestamps
+ * out of reach, so that a client cannot exhaust a shard's clock. */
 #define LAMPORT_PER_MS 2048
 #define LAMPORT_CEILING_MAX (7ull << 50)
 
@@ -98,7 +99,7 @@ struct cmd_retain {
 	uint32_t gen, block;  /* the segment's next generation; index of the bitmap block */
 	const uint8_t *bytes; /* the bitmap block or the summaries */
 	uint32_t bytes_len;
-	uint64_t ttl_ms;
+	uint64_t ttl_ms;    /* RETAIN_POLICY: the shard's new TTL */
 	const uint8_t *raw; /* set by the decoder: the command without its type byte */
 	uint32_t raw_len;
 };
@@ -107,7 +108,7 @@ struct cmd_retain {
 struct cmd_node {
 	enum node_op op;
 	uint64_t expect;       /* expected version of the row; 0 if it must not exist */
-	uint8_t id, successor; /* node IDs, 1 to 63; successor may be 0 */
+	uint8_t id, successor; /* node IDs; see struct node_row */
 	enum node_state state;
 	const uint8_t *disk_id;	    /* 16 bytes */
 	const char *address, *rack; /* not NUL-terminated */
@@ -116,8 +117,8 @@ struct cmd_node {
 
 struct system_cmd {
 	enum system_cmd_type type;
-	uint32_t shards; /* META_INIT */
-	uint32_t level;	 /* FEATURE and META_INIT, which decodes level 1 as 0 */
+	uint32_t shards; /* META_INIT: the number of shards */
+	uint32_t level;	 /* FEATURE, META_INIT: the feature level; META_INIT decodes 1 as 0 */
 	struct cmd_retain retain;
 	struct cmd_node node;
 };
@@ -137,8 +138,8 @@ enum system_query_type {
 	/* Returns the metadata shard's node table: RESULT_COUNT encoded rows, the table's
 	 * epoch as RESULT_VERSION, and RESULT_BOOTSTRAP_NODES. */
 	SYSTEM_QUERY_NODES = 3,
-	/* Returns a shard's applied index as RESULT_VERSION, its clock as RESULT_LAMPORT and
-	 * the offset of its next record as RESULT_OFFSET. */
+	/* Returns a shard's applied index as RESULT_VERSION, its Lamport clock as RESULT_LAMPORT
+	 * and the offset of its next record as RESULT_OFFSET. */
 	SYSTEM_QUERY_READ_INDEX = 4,
 };
 #define SYSTEM_QUERY_SIZE 14

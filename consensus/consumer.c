@@ -20,7 +20,7 @@ struct consumer_shard {
 	struct shard *shard;
 	struct consumer_task *task; /* NULL while there is no work */
 	uint32_t events;	    /* raised since the last poll */
-	uint64_t read_end;
+	uint64_t read_end;	    /* offset at which the backlog ends */
 
 	enum { COMMIT_NONE, COMMIT_PROPOSED, COMMIT_BACKOFF } commit;
 	struct buf command;

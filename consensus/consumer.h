@@ -54,8 +54,9 @@ struct consumer_ops {
 			 struct consumer_backlog *backlog);
 	/* Allocates a task that resumes at offset `committed`. */
 	struct consumer_task *(*start)(struct consumer *consumer, uint64_t committed);
-	/* Optional. Loads work that is kept in rows. Runs after each of the consumer's events, and
-	 * with all of them set after start(). Returns 0 or a store error. */
+	/* Optional. Loads work that is kept in rows. Runs when the state machine has raised
+	 * `events`, and after start() with all of the consumer's event bits set. Returns 0 or a
+	 * store error. */
 	int (*load)(struct consumer_task *task, uint32_t events, struct err *e);
 	/* Advances the task and commits its progress. Returns true if it did anything. */
 	bool (*poll)(struct consumer_task *task);
@@ -91,7 +92,7 @@ struct consumer {
 	struct consumer_shard *shards;
 	struct list active; /* shards with a task or with unprocessed events */
 	struct timer_wheel wheel;
-	uint64_t wake_ms;
+	uint64_t wake_ms;   /* earliest time passed to consumer_must_wait() */
 	uint64_t iteration; /* the loop iteration that records_read refers to */
 	unsigned records_read;
 };

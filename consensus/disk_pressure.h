@@ -24,11 +24,11 @@ enum disk_pressure { PRESSURE_OK, PRESSURE_WARN, PRESSURE_REFUSE, PRESSURE_READO
 
 struct disk_pressure_config {
 	unsigned warn, refuse, readonly; /* percent used; 0 or 100 disables the threshold */
-	uint64_t reserve;		 /* bytes; 0 for no reserve */
+	uint64_t reserve;		 /* bytes to keep free for essential writes; 0 for none */
 };
 
-const char *disk_pressure_name(
-	enum disk_pressure level); /* Returns a static name, or "?" for an invalid level. */
+/* Returns a static name, or "?" for an invalid level. */
+const char *disk_pressure_name(enum disk_pressure level);
 /* Returns the effective reserve, in bytes, of a disk of `total` bytes. */
 uint64_t disk_pressure_reserve(const struct disk_pressure_config *c, uint64_t total);
 

@@ -27,11 +27,11 @@
 struct node;
 
 struct node_config {
-	uint64_t id;
+	uint64_t id; /* this node's ID, 1 to 63 */
 	uint8_t cluster_id[16];
-	/* The bootstrap nodes, which are the initial voters of every shard. Later membership is
-	 * in the Raft configurations. Any node that the transport connects is a peer, even if
-	 * not listed here. */
+	/* IDs of the bootstrap nodes, with which the cluster was created. They are the initial
+	 * voters of every shard; later membership is in the Raft configurations. Any node that the
+	 * transport connects is a peer, even if not listed here. */
 	uint64_t bootstrap_nodes[RAFT_GROUP_VOTERS_MAX];
 	unsigned n_bootstrap_nodes;
 	/* Peer addresses of the bootstrap nodes, copied by node_open(). If all are NULL, no
@@ -40,10 +40,12 @@ struct node_config {
 	uint8_t disk_id[16]; /* ID of the data directory; zeros skip its registration */
 	bool joined;	     /* joined an existing cluster, initially without replicas */
 	uint32_t shards;     /* 0 selects 16 for a single node and 64 for a cluster */
-	unsigned election_ms, heartbeat_ms;
+	unsigned election_ms, heartbeat_ms; /* Raft timeouts; 0 selects the default */
 	struct journal_config journal;
 	struct store_config store;
+	/* A shard writes a checkpoint after this many applied bytes or this much time. */
 	uint64_t checkpoint_bytes, checkpoint_age_ms;
+	/* Limits on the bytes and commands of a batch, and on a shard's unapplied batches. */
 	uint32_t batch_bytes, batch_records, batch_inflight;
 	struct fsm_settings settings;
 	struct disk_pressure_config disk_pressure;
@@ -65,13 +67,13 @@ struct node_env {
 	const struct fsm_ops *fsm; /* the application's state machine, for every shard */
 	const void *fsm_arg;
 	struct disk *disk;
-	const struct kv_ops *kv;
+	const struct kv_ops *kv; /* the key-value store that holds the rows */
 	void *kv_arg;
 	struct net *net; /* NULL on a single node */
 	struct clock *clock;
 	struct rand *rand;
-	struct peer_disks
-		*peer_disks; /* recorded disk IDs of the peers, for scrubbing; may be NULL */
+	/* The recorded disk IDs of the peers, whose file the node scrubs. May be NULL. */
+	struct peer_disks *peer_disks;
 	/* Called after an unrecoverable error, such as a failed fsync or an unknown committed
 	 * command. The server exits; the simulator returns and then crashes the node. */
 	void (*fatal)(void *arg, const struct err *e);

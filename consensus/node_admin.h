@@ -9,21 +9,24 @@
 #include "consensus/node.h"
 #include "consensus/replica/consistency.h"
 
+/* Status of one shard, as this node sees it. */
 struct node_shard_info {
 	uint32_t shard;
 	struct raft_group_info raft;
 	struct store_stats store;
-	uint64_t records, clock, digest;
-	uint8_t root[32];
-	uint64_t durable_index;
-	uint32_t subs;
+	uint64_t records;	/* records ever appended */
+	uint64_t clock;		/* highest Lamport timestamp assigned */
+	uint64_t digest;	/* sum of the row checksums at the last checkpoint */
+	uint8_t root[32];	/* Merkle root of the records */
+	uint64_t durable_index; /* Raft index of the last checkpoint */
+	uint32_t subs;		/* subscriptions that the replica serves */
 	bool present; /* has a local replica; if false, only raft.leader and raft.term are set */
 	bool faulty;
 	/* The replica's journal is corrupt, so it must be replaced instead of repaired. */
 	bool state_lost;
-	bool diverged; /* stopped because no majority of the replicas agrees */
-	char repair[12];
-	char reason[160];
+	bool diverged;	  /* stopped because no majority of the replicas agrees */
+	char repair[12];  /* phase of the repair; see repair_state() */
+	char reason[160]; /* why the replica is faulty */
 };
 void node_shard_info(struct node *n, uint32_t shard, struct node_shard_info *out);
 struct node_info {
@@ -32,24 +35,27 @@ struct node_info {
 	bool node_up[NODE_ID_LIMIT];
 	enum disk_pressure node_pressure[NODE_ID_LIMIT]; /* as last reported */
 	unsigned n_nodes;
-	uint32_t shards, present, led, faulty;
-	uint64_t calls, subs, dirty_bytes;
+	uint32_t shards;		  /* in the cluster */
+	uint32_t present, led, faulty;	  /* local replicas: all, leaders, and faulty ones */
+	uint64_t calls, subs;		  /* pending requests and subscriptions of local clients */
+	uint64_t dirty_bytes;		  /* changes that no checkpoint has written yet */
 	enum disk_pressure disk_pressure; /* of the local disk */
 	uint64_t disk_free, disk_total;	  /* bytes, at the last poll */
 	struct journal_stats journal;
 };
 void node_info(struct node *n, struct node_info *out);
 
-/* Retention status of a replica. `content`, `live` and `held` are byte counts from the last
- * segment scan, and are 0 on followers. */
+/* Retention status of a replica (shard/retention.h). */
 struct node_retention_info {
 	bool enabled, leader;
-	uint64_t trimmed; /* offset of the first retained record */
-	uint64_t records, segments, bytes;
+	uint64_t trimmed;		   /* offset of the first retained record */
+	uint64_t records, segments, bytes; /* currently retained */
+	/* Bytes of record content that the latest segment scans found: all, still needed, and kept
+	 * regardless of their TTL. All are 0 on followers. */
 	uint64_t content, live, held;
-	uint64_t pending_delete,
-		pending_compaction; /* files that await deletion; segments that await compaction */
-	uint64_t freed;		    /* bytes freed since the replica was opened */
+	uint64_t pending_delete;     /* files that await deletion */
+	uint64_t pending_compaction; /* segments that await compaction */
+	uint64_t freed;		     /* bytes freed since the replica was opened */
 	uint64_t ttl_ms;
 };
 void node_retention_info(struct node *n, uint32_t shard, struct node_retention_info *out);
@@ -73,8 +79,10 @@ int node_trust_replica(struct node *n, uint32_t shard, struct err *e);
  * is no local replica, or ERR_INVALID if it is already faulty. */
 int node_scrub(struct node *n, uint32_t shard, struct err *e);
 struct node_scrub_info {
-	bool requested, running; /* a requested pass is unfinished; a pass is running */
-	uint64_t bytes, ms;	 /* of the running pass; otherwise `bytes` is of the last pass */
+	bool requested; /* a requested pass has not finished yet */
+	bool running;
+	uint64_t bytes;			 /* read by the running pass, or else by the last one */
+	uint64_t ms;			 /* duration of the running pass */
 	uint64_t records, total_records; /* records verified and in total; 0 while unavailable */
 	uint64_t ended_s;		 /* Unix time at which the last pass ended, or 0 */
 	bool corrupt;			 /* the last pass found corruption */
@@ -133,11 +141,11 @@ void node_move(struct node *n, uint32_t shard, uint8_t from, uint8_t to,
 void node_balance(struct node *n, struct node_change_call *c);
 
 struct node_feature_info {
-	uint32_t level;	   /* active level (cluster/feature.h) */
-	uint32_t max;	   /* highest level that this node supports */
-	uint32_t possible; /* highest level that all nodes support */
-	uint32_t epoch;	   /* cluster epoch */
-	bool automatic;
+	uint32_t level;			  /* active level (cluster/feature.h) */
+	uint32_t max;			  /* highest level that this node supports */
+	uint32_t possible;		  /* highest level that all nodes support */
+	uint32_t epoch;			  /* cluster epoch */
+	bool automatic;			  /* the level is raised automatically */
 	uint64_t lacking;		  /* disconnected or older nodes, one bit per node ID */
 	uint32_t peer_max[NODE_ID_LIMIT]; /* 0 if the peer has announced no level */
 };

@@ -116,9 +116,8 @@ void node_stop(struct node *n, void (*done)(void *arg), void *arg)
 
 void node_drain_tick(struct node *n, uint64_t now_ms)
 {
-	if (n->stopping)
-		transfer_leaderships(n, now_ms,
-				     n->n_shards); /* A lagging voter may have caught up. */
+	if (n->stopping) /* Retry, because a lagging voter may have caught up. */
+		transfer_leaderships(n, now_ms, n->n_shards);
 	if (n->drain.done)
 		continue_drain(n, now_ms);
 }

@@ -79,8 +79,8 @@ static bool is_bootstrap_node(const struct node *n, uint64_t id)
 }
 
 /* Returns true if the node table lists `id` as part of the cluster. Registering a bootstrap
- * node takes two table changes. Until that many have happened, a bootstrap node without a row
- * counts as not yet registered rather than as removed. */
+ * node takes two table changes: one for its row and one for its disk ID. Until all of them can
+ * have happened, a bootstrap node without a row counts as unregistered rather than as removed. */
 static bool is_expected(const struct node *n, uint64_t id)
 {
 	const struct node_table *t = node_table_get(n);

@@ -11,8 +11,8 @@
 #define JOURNAL_RELEASE_MS 1000
 #define POLL_ROUNDS_MAX 16
 #define POLL_READ_MAX (512u << 10) /* read cost after which no further round starts */
-#define POLL_APPLY_MAX \
-	(8u << 20) /* applied bytes after which the loop yields to sockets and timers */
+/* After applying this many bytes, the loop yields to sockets and timers. */
+#define POLL_APPLY_MAX (8u << 20)
 
 struct node_loop *node_loop(struct node *n)
 {

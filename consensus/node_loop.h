@@ -22,8 +22,8 @@ struct node_loop {
 
 	/* The current iteration. */
 	uint64_t iteration;
-	uint64_t applied_bytes;
-	uint64_t read_cost; /* of queries and subscriptions; see store_read_cost() */
+	uint64_t applied_bytes; /* size of the Raft entries applied */
+	uint64_t read_cost;	/* of queries and subscriptions; see store_read_cost() */
 	bool poll_requested;
 
 	/* Background work. Times are monotonic. */

@@ -17,7 +17,7 @@
 struct forwarded_call {
 	struct shard_call *call; /* NULL if the slot is free */
 	uint64_t peer;
-	uint32_t generation;
+	uint32_t generation; /* incremented when the slot is freed */
 	uint32_t next_free;
 	uint32_t shard;
 	bool is_query;
@@ -33,7 +33,7 @@ struct shard_client {
 	struct buf request; /* see shard_client_request_buffer() */
 	struct call_table forwarded;
 	struct shard_call *done_head, **done_tail; /* failed calls that await their callback */
-	uint64_t calls;				   /* in flight */
+	uint64_t calls;				   /* number of requests in flight */
 };
 
 /* The client's state of a call, stored in its `priv` field. */

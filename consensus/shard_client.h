@@ -45,7 +45,7 @@ uint32_t shard_client_feature_level(const struct shard_client *client);
 struct shard_call {
 	void (*cb)(struct shard_call *c, int status, const struct fsm_result *r);
 	void *arg;
-	void *priv[8];
+	void *priv[8]; /* used by the client */
 };
 
 /* Returns an empty buffer in which to encode the next request, which saves an allocation. The

@@ -17,10 +17,11 @@ struct node;
 struct subscriber {
 	uint64_t key;
 	uint64_t next_seq; /* sequence number of the next record to send */
-	uint64_t session_ms;
-	uint32_t reader;
-	bool resumed;
-	uint8_t flags; /* set by shard_client_set_flags() */
+	/* Only the policy interprets the remaining fields. */
+	uint64_t session_ms; /* Unix time at which the reader's session began */
+	uint32_t reader;     /* distinguishes the readers of a key */
+	bool resumed;	     /* the same session has subscribed before */
+	uint8_t flags;	     /* set by shard_client_set_flags() */
 };
 
 struct subscription_policy {

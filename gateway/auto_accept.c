@@ -7,65 +7,65 @@
 
 /* An entry with `to` = 0 records that the account has no contact settings and needs no updates.
  * Accounts created by admin tools are an example. */
-static struct auto_accept_entry *find_slot(struct auto_accept *m, uint64_t account, uint64_t to,
+static struct auto_accept_entry *find_slot(struct auto_accept *cache, uint64_t account, uint64_t to,
 					   uint64_t *key)
 {
-	uint64_t pair[3] = { m->seed, account, to };
+	uint64_t pair[3] = { cache->seed, account, to };
 
 	*key = xxh3(pair, sizeof pair);
-	return &m->entries[*key % AUTO_ACCEPT_ENTRIES];
+	return &cache->entries[*key % AUTO_ACCEPT_ENTRIES];
 }
 
-static bool is_cached(struct auto_accept *m, uint64_t account, uint64_t to, uint64_t now_ms)
+static bool is_cached(struct auto_accept *cache, uint64_t account, uint64_t to, uint64_t now_ms)
 {
 	uint64_t key;
-	const struct auto_accept_entry *p = find_slot(m, account, to, &key);
+	const struct auto_accept_entry *p = find_slot(cache, account, to, &key);
 
 	return p->key == key && now_ms < p->expires_ms;
 }
 
-static void cache_pair(struct auto_accept *m, uint64_t account, uint64_t to, uint64_t now_ms)
+static void cache_pair(struct auto_accept *cache, uint64_t account, uint64_t to, uint64_t now_ms)
 {
 	uint64_t key;
-	struct auto_accept_entry *p = find_slot(m, account, to, &key);
+	struct auto_accept_entry *p = find_slot(cache, account, to, &key);
 
 	p->key = key;
 	p->expires_ms = now_ms + AUTO_ACCEPT_TTL_MS;
 }
 
-void auto_accept_invalidate(struct auto_accept *m, uint64_t account, uint64_t to)
+void auto_accept_invalidate(struct auto_accept *cache, uint64_t account, uint64_t to)
 {
 	uint64_t key;
 	struct auto_accept_entry *p;
 
-	p = find_slot(m, account, to, &key);
+	p = find_slot(cache, account, to, &key);
 	if (p->key == key)
 		p->expires_ms = 0;
-	p = find_slot(m, account, 0, &key);
+	p = find_slot(cache, account, 0, &key);
 	if (p->key == key)
 		p->expires_ms = 0;
 }
 
 static void on_applied(struct router_call *c, int status, const struct result *res)
 {
-	struct auto_accept *m = c->arg;
+	struct auto_accept *cache = c->arg;
 
-	/* The shard stored no contact for an account without settings. */
+	/* ST_NOT_FOUND means that the account has no settings, so no contact was stored. */
 	if (status || res->status == ST_NOT_FOUND)
-		auto_accept_invalidate(m, c->cmd.account, c->priv[0]);
+		auto_accept_invalidate(cache, c->cmd.account, c->priv[0]);
 	if (!status && res->status == ST_NOT_FOUND)
-		cache_pair(m, c->cmd.account, 0, clock_ms(c->router->clock));
+		cache_pair(cache, c->cmd.account, 0, clock_ms(c->router->clock));
 	router_free(c->router, c);
 }
 
-void auto_accept_propose(struct auto_accept *m, struct router *r, uint64_t account, uint32_t device,
-			 const struct contact_cmd *update)
+void auto_accept_propose(struct auto_accept *cache, struct router *r, uint64_t account,
+			 uint32_t device, const struct contact_cmd *update)
 {
 	uint64_t now_ms = clock_ms(r->clock);
 	struct buf b = BUF_INIT;
 	struct router_call *c;
 
-	if (is_cached(m, account, 0, now_ms))
+	if (is_cached(cache, account, 0, now_ms))
 		return;
 	c = router_alloc(r);
 	if (!c)
@@ -73,7 +73,7 @@ void auto_accept_propose(struct auto_accept *m, struct router *r, uint64_t accou
 	contact_encode(&b, update);
 	c->id = c->payer = c->cmd.account = account;
 	c->cb = on_applied;
-	c->arg = m;
+	c->arg = cache;
 	c->priv[0] = update->other;
 	c->cmd.type = CMD_CONTACT;
 	c->cmd.device = device;
@@ -83,17 +83,17 @@ void auto_accept_propose(struct auto_accept *m, struct router *r, uint64_t accou
 		c->cmd.bytes = c->body.data;
 		c->cmd.bytes_len = (uint32_t)c->body.len;
 		if (update->other)
-			cache_pair(m, account, update->other, now_ms);
+			cache_pair(cache, account, update->other, now_ms);
 		AZ(router_propose(r, c));
 	}
 	buf_release(&b);
 }
 
-void auto_accept_recipient(struct auto_accept *m, struct router *r, uint64_t account,
+void auto_accept_recipient(struct auto_accept *cache, struct router *r, uint64_t account,
 			   uint32_t device, uint32_t epoch, uint64_t to)
 {
 	struct contact_cmd update = { .op = CONTACT_AUTO_ACCEPT, .epoch = epoch, .other = to };
 
-	if (account != to && !is_cached(m, account, to, clock_ms(r->clock)))
-		auto_accept_propose(m, r, account, device, &update);
+	if (account != to && !is_cached(cache, account, to, clock_ms(r->clock)))
+		auto_accept_propose(cache, r, account, device, &update);
 }

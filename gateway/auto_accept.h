@@ -15,24 +15,25 @@
 struct auto_accept {
 	uint64_t seed;
 	struct auto_accept_entry {
-		uint64_t key, expires_ms;
+		uint64_t key;	     /* seeded hash of the pair */
+		uint64_t expires_ms; /* monotonic */
 	} entries[AUTO_ACCEPT_ENTRIES];
 };
 
 struct contact_cmd;
 
-/* Accepts `to` as a contact of `account`, unless the pair is cached. Call it for each
- * user-visible message. */
-void auto_accept_recipient(struct auto_accept *m, struct router *r, uint64_t account,
+/* Accepts `to` as a contact of `account`, unless the pair is cached. Call it for each send
+ * for which send_accepts_recipient() is true. `epoch` is the sending device's epoch. */
+void auto_accept_recipient(struct auto_accept *cache, struct router *r, uint64_t account,
 			   uint32_t device, uint32_t epoch, uint64_t to);
 
 /* Proposes a contact update (services/account/contact.h) on a best-effort basis. Does nothing
  * if the account is known to have no contact settings. */
-void auto_accept_propose(struct auto_accept *m, struct router *r, uint64_t account, uint32_t device,
-			 const struct contact_cmd *update);
+void auto_accept_propose(struct auto_accept *cache, struct router *r, uint64_t account,
+			 uint32_t device, const struct contact_cmd *update);
 
-/* Invalidates the cache after the account has changed the contact `to`, or its settings (`to` =
- * 0). */
-void auto_accept_invalidate(struct auto_accept *m, uint64_t account, uint64_t to);
+/* Invalidates the cache after the account has changed the contact `to`. Pass 0 as `to` after a
+ * change of the account's settings. */
+void auto_accept_invalidate(struct auto_accept *cache, uint64_t account, uint64_t to);
 
 #endif

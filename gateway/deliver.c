@@ -2,6 +2,7 @@
 #include "gateway/deliver.h"
 #include "base/cursor.h"
 #include "base/logf.h"
+#include "base/proto/message_class.h"
 #include "services/chat/group.h"
 
 #include <inttypes.h>
@@ -28,6 +29,7 @@ size_t deliver_encode_headers(struct buf *out, const struct wire *send, enum wir
 	return out->len - start;
 }
 
+/* Adds the key of `device` from the record's headers, or sets DELIVER_NO_KEY. */
 static void fill_key(struct wire *w, const struct record *r, uint32_t device, struct buf *keys)
 {
 	struct cursor c = cursor_of(r->headers, r->headers_len);
@@ -89,9 +91,9 @@ static void fill_fields(struct wire *w, const struct record *r, uint32_t device,
 	}
 	if (r->payload_len)
 		wire_put(w, W_BODY, r->payload, r->payload_len);
-	if (group && r->cls == CHAT_CLASS_EVENT)
+	if (group && r->cls == CLASS_EVENT)
 		wire_puts(w, W_KIND, "group-changed");
-	else if (r->cls == 7) /* a server event, whose headers hold its kind */
+	else if (r->cls == CLASS_EVENT) /* a server event, whose headers hold its kind */
 		wire_put(w, W_KIND, r->headers, r->headers_len);
 	else if (r->headers_len && !group)
 		fill_key(w, r, device, keys);

@@ -17,15 +17,18 @@
 enum deliver_flag {
 	DELIVER_OWN = 1,     /* a copy of a message that this account sent */
 	DELIVER_REQUEST = 2, /* the sender is not an accepted contact */
-	DELIVER_URGENT = 4,
-	DELIVER_NO_KEY = 8, /* the message has no key for this device */
-	DELIVER_GONE = 16,  /* the payload is gone; `kind` gives the reason */
+	DELIVER_URGENT = 4,  /* the sender requested a high-priority push notification */
+	DELIVER_NO_KEY = 8,  /* the message has no key for this device */
+	DELIVER_GONE = 16,   /* the payload is gone; `kind` gives the reason */
+	/* The inbox was full, so this copy of a group message has no body. The client fetches it
+	 * from the group by `offset`. */
 	DELIVER_POINTER = 32,
 };
 
-/* Appends the record headers for a `send` frame. `keys` is W_KEYS or W_OWN, and `list` is the
- * field with the matching epoch. Returns the number of bytes added, which the caller must check
- * against RECORD_HEADERS_MAX. */
+/* Appends the record headers for a `send` frame. `keys` and `list` name the frame's fields with
+ * the keys and the device list epoch: W_KEYS and W_LIST for the recipient's devices, or W_OWN and
+ * W_OWNLIST for the sender's other devices. Returns the number of bytes added, which the caller
+ * must check against RECORD_HEADERS_MAX. */
 size_t deliver_encode_headers(struct buf *out, const struct wire *send, enum wire_field keys,
 			      enum wire_field list);
 

@@ -14,6 +14,9 @@
 #include <string.h>
 
 #define RECLAIM_INTERVAL_MS 1000
+
+/* A drain sends `goodbye` to a batch of sessions every DRAIN_STEP_MS. It spreads the batches over
+ * DRAIN_PER_SESSION_MS for each session, but over at most DRAIN_SPREAD_MAX_MS. */
 #define DRAIN_STEP_MS 20
 #define DRAIN_PER_SESSION_MS 1
 #define DRAIN_SPREAD_MAX_MS 5000
@@ -31,7 +34,7 @@ struct gateway {
 	const struct conf *conf;
 	struct gateway_credentials credentials;
 	struct registration registration;
-	struct router route;
+	struct router router;
 	struct admit admit;
 	struct rate_limiter limits;
 	struct session_env session_env;
@@ -61,7 +64,7 @@ static int load_credentials(struct gateway_credentials *out, const struct conf *
 	if (!rv)
 		rv = token_keys_set_names(out->keys, c->tokens.issuer, c->tokens.audience, e);
 	if (!rv && files.cert[0] && tls_ctx_new(&out->tls, TLS_SERVER, &files, e))
-		rv = err_wrap(e, "gateway.tls_cert");
+		rv = err_wrap(e, "cannot load gateway.tls_cert or gateway.tls_key");
 	if (rv)
 		gateway_credentials_release(out);
 	return rv;
@@ -99,10 +102,10 @@ static void init_router(struct gateway *g, struct shard_client *shards)
 {
 	const struct conf *c = g->conf;
 
-	router_init(&g->route, shards, g->io.clock, g->io.rand);
-	g->route.sched = &g->io.sched;
-	g->route.timeout_ms = (uint32_t)c->gateway.send_timeout_ms;
-	usage_rate_init(&g->route.writes, c->quota.write_rate, c->quota.write_burst,
+	router_init(&g->router, shards, g->io.clock, g->io.rand);
+	g->router.sched = &g->io.sched;
+	g->router.timeout_ms = (uint32_t)c->gateway.send_timeout_ms;
+	usage_rate_init(&g->router.writes, c->quota.write_rate, c->quota.write_burst,
 			rand_u64(g->io.rand));
 }
 
@@ -110,7 +113,7 @@ static void open_websocket_server(struct gateway *g, struct shard_client *shards
 {
 	g->session_env = (struct session_env){
 		.shards = shards,
-		.router = &g->route,
+		.router = &g->router,
 		.clock = g->io.clock,
 		.rand = g->io.rand,
 		.verify = verify_token,
@@ -132,7 +135,7 @@ static int open_http_server(struct gateway *g, struct err *e)
 	g->http_env = (struct http_env){
 		.io = &g->io,
 		.conf = g->conf,
-		.router = &g->route,
+		.router = &g->router,
 		.admit = &g->admit,
 		.limits = &g->limits,
 		.keys = g->credentials.keys,
@@ -219,7 +222,7 @@ struct http *gateway_http(struct gateway *g)
 
 struct router *gateway_router(struct gateway *g)
 {
-	return &g->route;
+	return &g->router;
 }
 
 const struct token_keys *gateway_token_keys(const struct gateway *g)
@@ -256,7 +259,7 @@ void gateway_resume(struct gateway *g)
 void gateway_flush(struct gateway *g)
 {
 	/* The node may have learned a new cluster epoch from its peers. */
-	g->session_env.cluster_epoch = shard_client_epoch(g->route.shards);
+	g->session_env.cluster_epoch = shard_client_epoch(g->router.shards);
 	http_flush(g->http);
 	ws_server_flush(g->ws);
 }
@@ -277,7 +280,7 @@ uint64_t gateway_deadline_us(const struct gateway *g)
 		ms = min_u64(ms, listener_deadline_ms(g->listener));
 	if (g->drain.active)
 		ms = min_u64(ms, clock_ms(g->io.clock) + DRAIN_STEP_MS);
-	return min_u64(ms * 1000, router_deadline_us(&g->route));
+	return min_u64(ms * 1000, router_deadline_us(&g->router));
 }
 
 static void advance_drain(struct gateway *g, uint64_t now_ms)
@@ -298,7 +301,8 @@ static void advance_drain(struct gateway *g, uint64_t now_ms)
 	d->done(d->arg);
 }
 
-/* Keeps an eighth of the connection slots free if a few clients hold most of them. */
+/* Tries to keep an eighth of gateway.max_connections free, by closing connections of the clients
+ * that have the most. */
 static void reclaim_connections(struct gateway *g)
 {
 	uint32_t max = (uint32_t)g->conf->gateway.max_connections, target = max - max / 8;
@@ -311,7 +315,7 @@ void gateway_tick(struct gateway *g)
 {
 	uint64_t now_ms = clock_ms(g->io.clock);
 
-	router_tick(&g->route);
+	router_tick(&g->router);
 	if (g->listener)
 		listener_tick(g->listener, now_ms);
 	ws_server_tick(g->ws, now_ms);
@@ -354,11 +358,11 @@ void gateway_close(struct gateway *g)
 	if (!g)
 		return;
 	listener_close(g->listener);
-	/* The HTTP server goes first, because its last round may still complete an upgrade. */
+	/* Close HTTP first, because closing it may still complete a WebSocket upgrade. */
 	http_close(g->http);
 	ws_server_free(g->ws);
 	sched_release(&g->io.sched);
-	router_release(&g->route);
+	router_release(&g->router);
 	gateway_credentials_release(&g->credentials);
 	registration_close(&g->registration);
 	admit_release(&g->admit);

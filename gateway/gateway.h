@@ -61,7 +61,7 @@ void gateway_set_credentials(struct gateway *g, struct gateway_credentials c);
 struct gateway_info {
 	const char *address; /* gateway.listen with the bound port; owned by the gateway */
 	uint64_t uptime_s;
-	uint64_t sessions;
+	uint64_t sessions; /* established WebSocket sessions */
 	uint32_t http_connections, media_transfers;
 	uint64_t cert_expires_s; /* Unix time; 0 without a certificate */
 };
@@ -72,7 +72,8 @@ struct gateway_info gateway_info(const struct gateway *g);
 const struct token_keys *gateway_token_keys(const struct gateway *g);
 /* Returns the router through which the gateway calls shards. */
 struct router *gateway_router(struct gateway *g);
-/* Invalidates the auto-accept cache of `account` after an outside change to its settings. */
+/* Invalidates the auto-accept cache (auto_accept.h) of `account`. Call it after changing the
+ * account's privacy settings other than through the REST API. */
 void gateway_invalidate_contacts(struct gateway *g, uint64_t account);
 
 #endif

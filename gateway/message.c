@@ -1,8 +1,10 @@
 /* Builds the shard commands and the response frames of the send and sync operations. */
 #include "gateway/message.h"
 #include "base/cursor.h"
+#include "base/proto/message_class.h"
 #include "services/chat/group.h"
 #include "gateway/deliver.h"
+#include "gateway/send_validation.h"
 
 #include <string.h>
 
@@ -89,7 +91,14 @@ struct send_position send_position_of(const struct result *res)
 
 bool send_needs_own_copy(const struct cmd_send *m)
 {
-	return (m->cls == 1 || m->cls == 3) && m->to != m->from && !chat_is_group(m->to);
+	return (m->cls == CLASS_MESSAGE || m->cls == CLASS_CONTROL) && m->to != m->from &&
+	       !chat_is_group(m->to);
+}
+
+bool send_accepts_recipient(uint64_t cls, uint64_t to)
+{
+	return (cls == CLASS_MESSAGE || cls == CLASS_CONTROL || cls == CLASS_CALL) &&
+	       !chat_is_group(to);
 }
 
 void send_build_own_copy(struct router_call *c, const struct send_position *position)

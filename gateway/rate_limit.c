@@ -30,17 +30,17 @@ static uint64_t hash_key(const struct rate_limiter *l, const struct rate_limit *
 	return name << NAME_SHIFT | (xxh3_parts(parts, 2) ^ name) << 16 >> 16 | 1;
 }
 
-/* A full bucket is evicted first. Other buckets rank by the number of slots in the set that
- * their limit occupies. */
-static unsigned eviction_rank(const struct rate_bucket *set, const struct rate_bucket *k,
+/* The highest rank is evicted. A refilled bucket ranks highest, because dropping it loses nothing.
+ * Any other bucket ranks by the number of buckets that its limit has in the set. */
+static unsigned eviction_rank(const struct rate_bucket *set, const struct rate_bucket *bucket,
 			      uint64_t now_ms)
 {
 	unsigned i, n = 0;
 
-	if (k->full_ms <= now_ms)
+	if (bucket->full_ms <= now_ms)
 		return RATE_LIMITER_WAYS + 1;
 	for (i = 0; i < RATE_LIMITER_WAYS; i++)
-		n += set[i].key >> NAME_SHIFT == k->key >> NAME_SHIFT;
+		n += set[i].key >> NAME_SHIFT == bucket->key >> NAME_SHIFT;
 	return n;
 }
 
@@ -50,7 +50,7 @@ static struct rate_bucket *find_bucket(struct rate_limiter *l, uint64_t key, uin
 	struct rate_bucket *set = l->buckets + key / 2 %
 						       (RATE_LIMITER_BUCKETS / RATE_LIMITER_WAYS) *
 						       RATE_LIMITER_WAYS;
-	struct rate_bucket *k = set;
+	struct rate_bucket *bucket = set;
 	unsigned i, best_rank = 0;
 
 	for (i = 0; i < RATE_LIMITER_WAYS; i++)
@@ -59,12 +59,12 @@ static struct rate_bucket *find_bucket(struct rate_limiter *l, uint64_t key, uin
 	for (i = 0; i < RATE_LIMITER_WAYS; i++) {
 		unsigned n = eviction_rank(set, &set[i], now_ms);
 
-		if (n < best_rank || (n == best_rank && set[i].full_ms >= k->full_ms))
+		if (n < best_rank || (n == best_rank && set[i].full_ms >= bucket->full_ms))
 			continue;
 		best_rank = n;
-		k = &set[i];
+		bucket = &set[i];
 	}
-	return k;
+	return bucket;
 }
 
 static void report_status(const struct rate_limit *limit, uint64_t full_ms, uint64_t now_ms,
@@ -81,16 +81,16 @@ uint64_t rate_limit_take(struct rate_limiter *l, const struct rate_limit *limit,
 			 size_t n, uint64_t now_ms, struct rate_status *status)
 {
 	uint64_t id, wait;
-	struct rate_bucket *k;
+	struct rate_bucket *bucket;
 
 	if (!limit->burst) /* the limit is disabled */
 		return 0;
 	id = hash_key(l, limit, key, n);
-	k = find_bucket(l, id, now_ms);
-	if (k->key != id)
-		*k = (struct rate_bucket){ .key = id };
-	wait = token_bucket_take(&k->full_ms, now_ms, limit->burst, limit->refill_ms);
-	report_status(limit, k->full_ms, now_ms, status);
+	bucket = find_bucket(l, id, now_ms);
+	if (bucket->key != id)
+		*bucket = (struct rate_bucket){ .key = id };
+	wait = token_bucket_take(&bucket->full_ms, now_ms, limit->burst, limit->refill_ms);
+	report_status(limit, bucket->full_ms, now_ms, status);
 	return wait;
 }
 
@@ -98,8 +98,8 @@ bool rate_limit_exhausted(struct rate_limiter *l, const struct rate_limit *limit
 			  size_t n, uint64_t now_ms)
 {
 	uint64_t id = hash_key(l, limit, key, n);
-	const struct rate_bucket *k = find_bucket(l, id, now_ms);
+	const struct rate_bucket *bucket = find_bucket(l, id, now_ms);
 
-	return k->key == id &&
-	       token_bucket_wait(k->full_ms, now_ms, limit->burst, limit->refill_ms);
+	return bucket->key == id &&
+	       token_bucket_wait(bucket->full_ms, now_ms, limit->burst, limit->refill_ms);
 }

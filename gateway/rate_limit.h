@@ -2,8 +2,9 @@
  * buckets are local to this gateway. Limits that must hold across the cluster are stored in the
  * shards.
  *
- * The table has a fixed size. A full set evicts the fullest bucket of the limit that has the
- * most entries in it. Eviction therefore errs in the client's favour, and a limit with very
+ * The buckets live in a set-associative table of fixed size. When a set has no room, the limit
+ * with the most buckets in that set loses the bucket that is closest to being refilled. An evicted
+ * key starts again with a full bucket, so eviction errs in the client's favor. A limit with very
  * many keys cannot displace the others. */
 #ifndef QUIPU_GATEWAY_RATE_LIMIT_H
 #define QUIPU_GATEWAY_RATE_LIMIT_H
@@ -13,7 +14,7 @@
 #include <stdint.h>
 
 #define RATE_LIMITER_BUCKETS 32768 /* capacity of the table */
-#define RATE_LIMITER_WAYS 8
+#define RATE_LIMITER_WAYS 8	   /* buckets per set */
 
 struct rate_limit {
 	const char *name;   /* appears in 429 responses and metrics */
@@ -31,7 +32,7 @@ struct rate_limiter {
 
 /* The state of a bucket, for the RateLimit response header. */
 struct rate_status {
-	uint32_t tokens;
+	uint32_t tokens;  /* remaining */
 	uint64_t full_ms; /* time remaining until the bucket is full */
 };
 

@@ -19,6 +19,7 @@ struct slab {
 	struct router_call calls[SLAB_CALLS];
 };
 
+/* The queries of one client, of which at most ROUTER_CLIENT_QUERIES_MAX are in flight. */
 struct query_window {
 	unsigned in_flight;
 	struct list waiting;
@@ -68,7 +69,7 @@ static void add_slab(struct router *r)
 		list_append(&r->free, &s->calls[i].link);
 }
 
-static void on_response(struct service_call *nc, int status, const struct result *res);
+static void on_response(struct service_call *call, int status, const struct result *res);
 
 struct router_call *router_alloc(struct router *r)
 {
@@ -239,14 +240,16 @@ static void retry_with_backoff(struct router *r, struct router_call *c, uint64_t
 	schedule_retry(r, c, now_ms + ms);
 }
 
-/* A `seen` value above the Lamport ceiling may come from a shard whose leader has a slightly
- * higher ceiling. It is then valid after wait_ms, or at the latest after the next polling
- * round. Returns false if the rejection is final. */
+/* Schedules a retry after ST_CLOCK. A leader rejects a client's Lamport timestamp (`seen`) above
+ * its ceiling, a bound that rises with time (consensus/cluster/time_sync.h). The timestamp may
+ * come from another leader with a slightly higher ceiling. It then becomes valid after wait_ms,
+ * or at the latest when the nodes next exchange their ceilings. Returns false if the rejection is
+ * final. */
 static bool wait_for_ceiling(struct router *r, struct router_call *c, uint64_t wait_ms)
 {
 	if (!wait_ms || c->ceiling_retries == CEILING_RETRIES_MAX)
 		return false;
-	/* The last retry waits in full, because the shard may have a new leader. */
+	/* The last retry waits the maximum time, because the shard may have a new leader. */
 	if (++c->ceiling_retries == CEILING_RETRIES_MAX || wait_ms > CEILING_WAIT_MAX_MS)
 		wait_ms = CEILING_WAIT_MAX_MS;
 	charge_command(r, c, clock_ms(r->clock));
@@ -294,9 +297,9 @@ static void deliver_result(struct router *r, struct router_call *c, int status,
 		sched_charge_quota(r->sched, client, start_us);
 }
 
-static void on_response(struct service_call *nc, int status, const struct result *res)
+static void on_response(struct service_call *call, int status, const struct result *res)
 {
-	struct router_call *c = nc->arg;
+	struct router_call *c = call->arg;
 	struct router *r = c->router;
 	uint64_t now_ms;
 
@@ -320,7 +323,8 @@ static void on_response(struct service_call *nc, int status, const struct result
 		c->cb(c, 0, &(struct result){ .status = ST_DISK_FULL });
 		return;
 	default:
-		if (!status && c->payer && c->cmd.type == CMD_GROUP) /* the members' copies */
+		/* For a group command, res->next is the total size of the members' copies. */
+		if (!status && c->payer && c->cmd.type == CMD_GROUP)
 			usage_rate_charge(&r->writes, c->payer, (uint32_t)res->next,
 					  clock_ms(r->clock));
 		deliver_result(r, c, status, res);

@@ -7,7 +7,8 @@
  * caller frees, retries or reuses the call.
  *
  * After an unknown outcome, the router repeats the identical command, and the shard
- * deduplicates it. Of the shard's own rejections, only ST_CLOCK is retried automatically.
+ * deduplicates it. Of the shard's own rejections, only ST_CLOCK (the client's Lamport timestamp is
+ * too far ahead) is retried automatically.
  *
  * Every command that a client causes passes through the router, which therefore also charges
  * the account's write rate (usage_rate.h). */
@@ -45,20 +46,22 @@ typedef void router_cb(struct router_call *c, int status, const struct result *r
 
 struct router_call {
 	struct service_call call;
-	struct list link;  /* in router.open, ordered by deadline */
-	struct list retry; /* in router.waiting, or in its client's query window */
-	uint64_t deadline_ms, retry_ms;
-	uint64_t id;	 /* routing key, usually an account or group ID */
-	uint64_t payer;	 /* key that is charged in router.writes, or 0 */
-	uint64_t client; /* key of the client (scheduler.h); 0: no limit */
+	struct list link;		/* in router.open, ordered by deadline */
+	struct list retry;		/* in router.waiting, or in its client's queue of queries */
+	uint64_t deadline_ms, retry_ms; /* monotonic times of the timeout and the next retry */
+	uint64_t id;			/* routing key, usually an account or group ID */
+	uint64_t payer;			/* key whose write rate the command counts against, or 0 */
+	uint64_t client; /* scheduler key for ROUTER_CLIENT_QUERIES_MAX; 0 for no limit */
 	struct cmd cmd;
 	struct query query;
 	struct buf body; /* owns the bytes that `cmd` points to */
 	struct router *router;
 	router_cb *cb;
 	void *arg;
-	uint8_t attempts, ceiling_retries;
-	bool is_query, in_flight, outcome_unknown;
+	uint8_t attempts;	 /* retries with backoff so far */
+	uint8_t ceiling_retries; /* retries after ST_CLOCK so far */
+	bool is_query, in_flight;
+	bool outcome_unknown; /* an earlier attempt may have been applied */
 	/* Set for commands that the shard does not deduplicate: an unknown outcome is then
 	 * final. */
 	bool at_most_once;
@@ -69,14 +72,17 @@ struct router {
 	struct shard_client *shards;
 	struct clock *clock;
 	struct rand *rand;
-	struct list open, waiting, free, slabs;
-	struct usage_rate writes; /* no limit unless the owner initializes it */
-	struct scheduler *sched;  /* charged for the callbacks of queries; may be null */
+	struct list open;	  /* started calls */
+	struct list waiting;	  /* calls that wait for a retry */
+	struct list free, slabs;  /* unused calls, and the blocks that hold all calls */
+	struct usage_rate writes; /* bytes per account; no limit unless the owner initializes it */
+	struct scheduler *sched;  /* charged for the callbacks of queries; may be NULL */
 	struct map windows;	  /* client -> its queries in flight */
 	uint64_t next_ms;	  /* no retry is due before this time */
 	uint32_t timeout_ms;	  /* for all calls; set it before the first one */
-	uint32_t n_open;
-	size_t bytes;
+	uint32_t n_open;	  /* allocated calls */
+	size_t bytes;		  /* total size of their bodies */
+	/* Statistics. `full` counts allocations that a ROUTER_*_MAX limit refused. */
 	uint64_t calls, retries, timeouts, full;
 };
 

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 
 #define ADDRESS_BIT (1ull << 63) /* never set in an account ID */
-#define CEILING_US 1000000
+#define CEILING_TTL_US 1000000	 /* how long the memory ceiling applies after shed_memory() */
 
 void sched_init(struct scheduler *s, struct clock *clock, uint64_t bytes_max,
 		unsigned quota_percent, uint64_t seed)
@@ -217,8 +217,8 @@ static void serve_client(struct scheduler *s, struct sched_client *client)
 	sched_end(s);
 }
 
-/* Visits each waiting client at most once. The next iteration continues where the budget
- * ended this one. */
+/* Visits each waiting client at most once, until SCHED_BUDGET_US is spent. The clients that were
+ * not reached come first in the next loop iteration. */
 static void serve_queue(struct scheduler *s)
 {
 	struct list end;
@@ -258,8 +258,9 @@ static void evict_conn(struct scheduler *s, struct sched_conn *c, const char *re
 	c->ops->evict(c);
 }
 
-/* Lowers a per-client ceiling by halves, so the largest holders lose connections first.
- * Stopping well below the budget keeps these scans rare. */
+/* Evicts connections of clients that buffer more bytes than a ceiling, and halves the ceiling
+ * until enough is freed. The largest holders therefore lose connections first. Stopping well below
+ * the budget keeps these scans rare. */
 static void shed_memory(struct scheduler *s)
 {
 	uint64_t target = s->bytes_max - s->bytes_max / 8, ceiling = s->bytes;
@@ -274,7 +275,7 @@ static void shed_memory(struct scheduler *s)
 		}
 	}
 	s->ceiling = ceiling;
-	s->ceiling_until_us = clock_us(s->clock) + CEILING_US;
+	s->ceiling_until_us = clock_us(s->clock) + CEILING_TTL_US;
 }
 
 void sched_shed_connections(struct scheduler *s, uint32_t n)

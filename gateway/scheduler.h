@@ -37,11 +37,11 @@
 #define SCHED_CONNECTIONS_KEPT 64
 
 struct sched_client {
-	uint64_t key;
+	uint64_t key;	      /* account ID, or see sched_address_key() */
 	struct list link;     /* in scheduler.queue while `waiting` is not empty */
 	struct list waiting;  /* its connections that wait for time, oldest first */
 	uint64_t debt_us;     /* time used and not yet covered by quanta */
-	uint64_t iteration;   /* in which it last received a quantum */
+	uint64_t iteration;   /* loop iteration in which it last received a quantum */
 	uint64_t bytes;	      /* buffered by all of its connections */
 	uint32_t references;  /* connections, including evicted ones that are still closing */
 	uint32_t connections; /* not evicted */
@@ -64,24 +64,26 @@ struct sched_conn {
 	struct sched_client *client;
 	struct list link; /* in scheduler.conns */
 	struct list wait; /* in client->waiting */
-	uint32_t bytes;
+	uint32_t bytes;	  /* buffered */
 	bool evicted;
 };
 
 struct scheduler {
 	struct clock *clock;
 	uint64_t seed;
-	struct map clients;
-	struct list conns; /* oldest first */
-	struct list queue; /* clients with waiting connections */
-	uint64_t queue_us; /* none of them can run before this time */
-	struct usage_rate quota;
-	struct sched_client *running;
-	uint64_t started_us; /* of the running client's work */
-	uint64_t spent_us;   /* of the current budget */
-	uint64_t iteration;
-	uint64_t bytes, bytes_max;
-	uint64_t ceiling, ceiling_until_us; /* bytes per client after the last shedding */
+	struct map clients;	      /* key -> struct sched_client */
+	struct list conns;	      /* oldest first */
+	struct list queue;	      /* clients with waiting connections */
+	uint64_t queue_us;	      /* none of them can run before this time */
+	struct usage_rate quota;      /* microseconds of work per account */
+	struct sched_client *running; /* the client that is working now, or NULL */
+	uint64_t started_us;	      /* of the running client's work */
+	uint64_t spent_us;	      /* part of SCHED_BUDGET_US that is used */
+	uint64_t iteration;	      /* counts the calls of sched_run() */
+	uint64_t bytes, bytes_max;    /* buffered by all connections, and the memory budget */
+	/* After evictions for memory, sched_may_buffer() limits each client to `ceiling` bytes
+	 * until ceiling_until_us. */
+	uint64_t ceiling, ceiling_until_us;
 };
 
 /* `clock` is borrowed. `seed` is random and secret; it keys the hash of addresses.
@@ -125,9 +127,9 @@ static inline bool sched_is_waiting(const struct sched_conn *c)
 	return !list_empty(&c->wait);
 }
 
-/* Returns false if memory was shed within the last second, and `bytes` more would make the
- * client one of the largest holders. Admitting it would only displace a similar client, so
- * that neither finishes. */
+/* Returns false if connections were evicted for memory within the last second, and `bytes` more
+ * would make the client one of the largest holders. Admitting it would only displace a similar
+ * client, so that neither finishes. */
 bool sched_may_buffer(const struct scheduler *s, const struct sched_conn *c, size_t bytes);
 /* Records that the connection now buffers `bytes` (below 4 GiB). Never evicts. */
 void sched_set_buffered(struct scheduler *s, struct sched_conn *c, size_t bytes);

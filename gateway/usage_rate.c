@@ -10,7 +10,8 @@
 #define NS_PER_S 1000000000ull
 
 struct usage_bucket {
-	uint64_t key, full_ns;
+	uint64_t key;
+	uint64_t full_ns; /* monotonic time at which the bucket is full again */
 };
 
 void usage_rate_init(struct usage_rate *rate, uint64_t units_per_s, uint64_t burst_units,

@@ -12,12 +12,14 @@
 
 #include <stdint.h>
 
+/* The buckets live in a set-associative table of fixed size. */
 #define USAGE_RATE_SETS 8192
-#define USAGE_RATE_WAYS 4 /* a full set evicts the key that has used least */
+#define USAGE_RATE_WAYS 4 /* buckets per set; a new key evicts the one with most tokens */
 
 struct usage_rate {
 	uint64_t units_per_s; /* 0: no limit. A zeroed struct is valid. */
-	uint64_t burst_ns, seed;
+	uint64_t burst_ns;    /* time to refill an empty bucket */
+	uint64_t seed;
 	struct usage_bucket *buckets;
 };
 

@@ -74,7 +74,9 @@ struct disk_ops {
 	/* Takes an exclusive lock on the file `path` until the disk is closed. Returns
 	 * ERR_LOCKED, with the holder's PID in the message, if it is already locked. */
 	int (*lock)(struct disk *d, const char *path, struct err *e);
+	/* Reports the free and total size of the file system. */
 	int (*space)(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes, struct err *e);
+	/* Submit an asynchronous request; see struct disk_write and struct disk_work. */
 	void (*write_sync)(struct disk *d, struct disk_write *w);
 	void (*work)(struct disk *d, struct disk_work *w);
 };

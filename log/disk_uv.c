@@ -1,7 +1,7 @@
 /* Implements struct disk with real files and a libuv loop.
  *
  * A writer thread executes write_sync() requests and a helper thread runs background jobs. Each
- * starts on first use. Completed jobs are queued under a mutex and signalled through one
+ * starts on first use. Completed jobs are queued under a mutex and signaled through one
  * uv_async handle, so a burst of completions wakes the loop once. */
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -314,7 +314,7 @@ static int uv_lock(struct disk *d, const char *path, struct err *e)
 		n = read(fd, pid, sizeof pid - 1);
 		pid[n > 0 ? strcspn(pid, "\n") : 0] = 0;
 		close(fd);
-		return err_set(e, ERR_LOCKED, "in use by process %s", pid);
+		return err_set(e, ERR_LOCKED, "the directory is in use by process %s", pid);
 	}
 	snprintf(pid, sizeof pid, "%d\n", (int)getpid());
 	if (ftruncate(fd, 0) < 0 || write(fd, pid, strlen(pid)) < 0) {

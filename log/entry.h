@@ -27,7 +27,7 @@ struct entry {
 	uint8_t rec[];
 };
 
-/* Allocates an entry with one reference and an uninitialised payload of `len` bytes. */
+/* Allocates an entry with one reference and an uninitialized payload of `len` bytes. */
 struct entry *entry_new(uint32_t shard, uint32_t len);
 struct entry *entry_ref(struct entry *e);
 void entry_unref(struct entry *e); /* Frees the entry with its last reference. Accepts NULL. */

@@ -4,22 +4,22 @@
 
 #include <string.h>
 
-static int read_copy(struct mirrored_file *t, int i, uint64_t *seq, struct err *e)
+static int read_copy(struct mirrored_file *file, int i, uint64_t *seq, struct err *e)
 {
-	const struct disk_ops *ops = t->disk->ops;
-	const struct mirrored_format *format = t->format;
+	const struct disk_ops *ops = file->disk->ops;
+	const struct mirrored_format *format = file->format;
 	struct disk_file *f;
 	size_t n_read;
-	int rv = ops->open(t->disk, format->names[i], DISK_READ, &f, e);
+	int rv = ops->open(file->disk, format->names[i], DISK_READ, &f, e);
 
 	if (rv)
 		return rv;
 	/* Read one extra byte to detect an oversized file. */
-	rv = ops->pread(f, t->bytes[i], format->size + 1, 0, &n_read, e);
+	rv = ops->pread(f, file->bytes[i], format->size + 1, 0, &n_read, e);
 	ops->close(f);
 	if (rv)
 		return rv;
-	rv = format->validate(t->bytes[i], n_read, seq, e);
+	rv = format->validate(file->bytes[i], n_read, seq, e);
 	return rv ? err_wrap(e, "%s", format->names[i]) : 0;
 }
 
@@ -45,61 +45,61 @@ static int write_copy(const struct mirrored_format *format, struct disk *d, int 
 	return rv ? rv : d->ops->fsync_dir(d, "", e);
 }
 
-int mirrored_read(struct mirrored_file *t, const struct mirrored_format *format, struct disk *d,
+int mirrored_read(struct mirrored_file *file, const struct mirrored_format *format, struct disk *d,
 		  struct err *e)
 {
 	uint64_t seq[2] = { 0, 0 };
 	int i;
 
 	AN(format->size <= MIRRORED_SIZE_MAX);
-	t->format = format;
-	t->disk = d;
+	file->format = format;
+	file->disk = d;
 	for (i = 0; i < 2; i++) {
-		t->status[i] = read_copy(t, i, &seq[i], e);
-		if (t->status[i] == ERR_VERSION || t->status[i] == ERR_IO ||
-		    t->status[i] == ERR_PERM)
-			return t->status[i];
+		file->status[i] = read_copy(file, i, &seq[i], e);
+		if (file->status[i] == ERR_VERSION || file->status[i] == ERR_IO ||
+		    file->status[i] == ERR_PERM)
+			return file->status[i];
 	}
-	if (t->status[0] && t->status[1])
-		t->best = -1;
+	if (file->status[0] && file->status[1])
+		file->best = -1;
 	else
-		t->best = t->status[0] || (!t->status[1] && seq[1] > seq[0]);
+		file->best = file->status[0] || (!file->status[1] && seq[1] > seq[0]);
 	return 0;
 }
 
-const uint8_t *mirrored_contents(const struct mirrored_file *t)
+const uint8_t *mirrored_contents(const struct mirrored_file *file)
 {
-	AN(t->best >= 0);
-	return t->bytes[t->best];
+	AN(file->best >= 0);
+	return file->bytes[file->best];
 }
 
-int mirrored_repair(const struct mirrored_file *t, struct err *e)
+int mirrored_repair(const struct mirrored_file *file, struct err *e)
 {
-	const uint8_t *best = mirrored_contents(t);
-	int other = !t->best;
+	const uint8_t *best = mirrored_contents(file);
+	int other = !file->best;
 
-	if (!t->status[other] && !memcmp(t->bytes[other], best, t->format->size))
+	if (!file->status[other] && !memcmp(file->bytes[other], best, file->format->size))
 		return 0;
-	return write_copy(t->format, t->disk, other, best, e);
+	return write_copy(file->format, file->disk, other, best, e);
 }
 
 bool mirrored_is_intact(const struct mirrored_format *format, struct disk *d, bool required,
 			struct err *e)
 {
-	struct mirrored_file t;
+	struct mirrored_file file;
 	int i;
 
-	if (mirrored_read(&t, format, d, e))
+	if (mirrored_read(&file, format, d, e))
 		return false;
-	if (!required && t.status[0] == ERR_NOT_FOUND && t.status[1] == ERR_NOT_FOUND)
+	if (!required && file.status[0] == ERR_NOT_FOUND && file.status[1] == ERR_NOT_FOUND)
 		return true;
 	for (i = 0; i < 2; i++)
-		if (t.status[i]) {
-			err_set(e, t.status[i], "%s: %s", format->names[i],
-				t.status[i] == ERR_NOT_FOUND ? "missing" : "corrupt");
+		if (file.status[i]) {
+			err_set(e, file.status[i], "%s: %s", format->names[i],
+				file.status[i] == ERR_NOT_FOUND ? "missing" : "corrupt");
 			return false;
 		}
-	if (memcmp(t.bytes[0], t.bytes[1], format->size)) {
+	if (memcmp(file.bytes[0], file.bytes[1], format->size)) {
 		err_set(e, ERR_CORRUPT, "%s and %s differ", format->names[0], format->names[1]);
 		return false;
 	}

@@ -26,24 +26,24 @@ struct mirrored_file {
 	uint8_t bytes[2][MIRRORED_SIZE_MAX + 1];
 };
 
-/* Reads and validates both copies. Missing or corrupt copies are reported in t->status. Fails
+/* Reads and validates both copies. Missing or corrupt copies are reported in file->status. Fails
  * with ERR_VERSION, ERR_IO or ERR_PERM if either copy has a newer format or cannot be read. */
-int mirrored_read(struct mirrored_file *t, const struct mirrored_format *k, struct disk *d,
+int mirrored_read(struct mirrored_file *file, const struct mirrored_format *format, struct disk *d,
 		  struct err *e);
 
-/* Returns the contents of the authoritative copy. Requires t->best >= 0. */
-const uint8_t *mirrored_contents(const struct mirrored_file *t);
+/* Returns the contents of the authoritative copy. Requires file->best >= 0. */
+const uint8_t *mirrored_contents(const struct mirrored_file *file);
 
 /* Durably overwrites the other copy if it is invalid or differs from the authoritative one. */
-int mirrored_repair(const struct mirrored_file *t, struct err *e);
+int mirrored_repair(const struct mirrored_file *file, struct err *e);
 
 /* Returns true if both copies are valid and identical, or if both are missing and `required` is
  * false. Otherwise sets `e`. A concurrent write can cause a transient failure. */
-bool mirrored_is_intact(const struct mirrored_format *k, struct disk *d, bool required,
+bool mirrored_is_intact(const struct mirrored_format *format, struct disk *d, bool required,
 			struct err *e);
 
 /* Durably writes both copies, in order. Returns 0 or a disk error. */
-int mirrored_write(const struct mirrored_format *k, struct disk *d, const uint8_t *bytes,
+int mirrored_write(const struct mirrored_format *format, struct disk *d, const uint8_t *bytes,
 		   struct err *e);
 
 #endif

@@ -1,5 +1,13 @@
-/* A record: one event in a shard's log, produced by applying a command. The struct does not own
- * the memory that it points to. log/segment/frame.c defines the encoding. */
+/* A record: one event in a shard's log, produced by applying a command. Most records are messages
+ * in an account's inbox. The struct does not own the memory that it points to.
+ * log/segment/frame.c defines the encoding.
+ *
+ * A record has four different sequence numbers:
+ *
+ *   offset   its position in the shard's log, which interleaves many inboxes
+ *   n        its position in one inbox, by which a device resumes delivery
+ *   seq      the sending device's counter, by which the shard detects a retry
+ *   lamport  a logical time, which orders it after every message that its sender had seen */
 #ifndef QUIPU_LOG_RECORD_H
 #define QUIPU_LOG_RECORD_H
 
@@ -7,36 +15,40 @@
 
 enum record_kind {
 	RECORD_MESSAGE = 1,
-	RECORD_RECEIPT = 2,
-	RECORD_DIRECTORY = 3,
-	RECORD_ERASE = 4,
-	RECORD_TRIM = 5,
-	RECORD_CHECKPOINT = 6,
-	RECORD_FEATURE = 7,
+	RECORD_RECEIPT = 2,    /* A delivery or read receipt. */
+	RECORD_DIRECTORY = 3,  /* A server event, such as a changed device list or group. */
+	RECORD_ERASE = 4,      /* The account in `key` was erased. */
+	RECORD_TRIM = 5,       /* Retention deleted the oldest records. */
+	RECORD_CHECKPOINT = 6, /* Reserved. */
+	RECORD_FEATURE = 7,    /* Reserved. */
 };
-enum record_flags { RECORD_REDACTED = 1, RECORD_HAS_SOURCE = 2 };
+enum record_flags {
+	RECORD_REDACTED = 1,   /* Compaction has deleted the nonce and payload. */
+	RECORD_HAS_SOURCE = 2, /* A copy of another record, such as a group message. */
+};
 
 struct record {
 	uint8_t kind, flags; /* enum record_kind and enum record_flags. */
-	uint8_t cls;	     /* Message class (docs/reference/protocol.md). */
-	uint32_t msg_flags;  /* Message flags of the client protocol. */
-	uint32_t ttl;	     /* In seconds; 0 selects the default. */
-	uint64_t offset;     /* Position in the shard's log, consecutive from 0. */
-	uint64_t time_ms;    /* Decreases only when a clock step is corrected. */
-	uint64_t lamport;    /* Lamport timestamp assigned by this shard. */
-	uint64_t key;	     /* The account or group whose inbox holds it, or 0. */
-	uint64_t n;	     /* Inbox sequence number from 1, or 0 if not in an inbox. */
-	uint64_t sender;     /* Account ID. */
-	uint32_t device;
-	uint64_t seq, after;
-	uint8_t part;
-	uint8_t mid[16];
+	uint8_t cls; /* Message class, such as receipt or call (docs/reference/protocol.md). */
+	uint32_t msg_flags; /* Message flags of the client protocol. */
+	uint32_t ttl;	    /* In seconds; 0 selects the default. */
+	uint64_t offset;    /* Position in the shard's log, consecutive from 0. */
+	uint64_t time_ms;   /* Unix time. Decreases only when a clock step is corrected. */
+	uint64_t lamport;   /* Lamport timestamp assigned by this shard. */
+	uint64_t key;	    /* The account or group whose inbox holds it, or 0. */
+	uint64_t n;	    /* Inbox sequence number from 1, or 0 if not in an inbox. */
+	uint64_t sender;    /* Account ID. */
+	uint32_t device;    /* The sender's device ID. */
+	uint64_t seq;	    /* That device's send counter, across all destinations. */
+	uint64_t after;	    /* The `seq` of its previous send to the same destination, or 0. */
+	uint8_t part;	    /* 0 for the original, 1 for a copy for the sender or a group member. */
+	uint8_t mid[16];    /* Message ID, chosen at random by the sender. */
 	/* With RECORD_HAS_SOURCE: the record that was copied. */
 	uint64_t source_offset, source_lamport;
 	uint32_t source_shard;
 	const uint8_t *headers; /* Opaque; at most RECORD_HEADERS_MAX bytes. */
 	uint32_t headers_len;
-	uint8_t nonce[16];
+	uint8_t nonce[16]; /* Random, so that a deleted payload cannot be guessed from its hash. */
 	const uint8_t *payload; /* At most RECORD_PAYLOAD_MAX bytes. */
 	uint32_t payload_len;
 	/* With RECORD_REDACTED, the nonce and payload have been deleted and this points to
@@ -46,6 +58,6 @@ struct record {
 
 #define RECORD_HEADERS_MAX (16u << 10)
 #define RECORD_PAYLOAD_MAX (64u << 10)
-#define FRAME_RAW_MAX (1u << 20)
+#define FRAME_RAW_MAX (1u << 20) /* Limit on the encoded records of one Raft entry, in bytes. */
 
 #endif

@@ -13,9 +13,10 @@
  *
  * UPLOADED, STUCK and REQUEUE track the upload to the CDN origin (media/cdn/origin.h).
  *
- * A row lives in its owner's shard. Object IDs are chosen to hash to the owner's slot, so the
- * ID alone locates the row. Commands that the server issues set cmd.account to the routing key
- * of their first ID. CREATE carries the quota so that all replicas apply the same limits. */
+ * A row lives in its owner's shard. Object IDs are chosen to hash to the same slot (routing hash
+ * bucket) as the owner's account ID, so the ID alone locates the row. Commands that the server
+ * issues set cmd.account to the routing key of their first ID. CREATE carries the quota so that
+ * all replicas apply the same limits. */
 #ifndef QUIPU_MEDIA_COMMAND_H
 #define QUIPU_MEDIA_COMMAND_H
 
@@ -26,7 +27,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define MEDIA_ID 16
+#define MEDIA_ID 16		    /* bytes in an object ID */
 #define MEDIA_SIZE_MAX (1ull << 40) /* bytes per object */
 #define MEDIA_IDS_MAX 256	    /* IDs per command or response */
 #define MEDIA_QUERY_IDS_MAX 15	    /* IDs per query */
@@ -41,6 +42,7 @@ enum media_state {
 	MEDIA_ORIGIN_DELETE = 4, /* deleted from the store, not yet from the origin */
 };
 
+/* The comments list the fields of struct media_cmd that each operation uses. */
 enum media_op {
 	MEDIA_CREATE = 1,	 /* id, digest, size, ttl_s, quota, objects, epoch */
 	MEDIA_FINISH = 2,	 /* id, ttl_s (0: slightly longer than the message TTL) */
@@ -56,10 +58,11 @@ enum media_op {
 
 struct media_cmd {
 	enum media_op op;
-	uint32_t epoch;	  /* of the requesting device; ST_DEVICE_REMOVED if stale */
-	uint32_t objects; /* the account's limit of objects */
-	uint32_t n;	  /* number of IDs */
-	uint64_t size, ttl_s;
+	uint32_t epoch;	       /* of the requesting device; ST_DEVICE_REMOVED if stale */
+	uint32_t objects;      /* the account's limit of objects */
+	uint32_t n;	       /* number of IDs */
+	uint64_t size;	       /* of the object, in bytes */
+	uint64_t ttl_s;	       /* time until the upload or the object expires */
 	uint64_t quota;	       /* the account's limit of bytes */
 	const uint8_t *digest; /* SHA-256; all pointers are borrowed */
 	const uint8_t *ids;    /* MEDIA_ID bytes each */
@@ -107,10 +110,10 @@ bool media_id_parse(uint8_t id[MEDIA_ID], const char *name);
 enum media_query_kind {
 	/* Takes an ID. Returns its row, or ST_NOT_FOUND unless the account owns the object. */
 	MEDIA_QUERY_ROW = 'r',
-	MEDIA_QUERY_USAGE =
-		'u', /* Returns the account's usage: bytes u64, objects u32, rows u32. */
-	MEDIA_QUERY_SHARD_USAGE =
-		'a', /* Returns the usage of the whole shard, in the same format. */
+	/* Returns the account's usage: bytes u64, objects u32, rows u32. */
+	MEDIA_QUERY_USAGE = 'u',
+	/* Returns the usage of the whole shard, in the same format. */
+	MEDIA_QUERY_SHARD_USAGE = 'a',
 	/* Takes a Unix time in ms (u64). Returns up to MEDIA_IDS_MAX IDs that are due for
 	 * deletion. */
 	MEDIA_QUERY_EXPIRED = 'd',
@@ -137,9 +140,11 @@ enum origin_action {
 	ORIGIN_DELETE = 2,
 };
 struct origin_counts {
-	uint64_t last; /* the last position that was assigned */
-	uint64_t uploads, deletions, stuck;
+	uint64_t last;		     /* the last position that was assigned */
+	uint64_t uploads, deletions; /* queued entries */
+	uint64_t stuck;		     /* uploads that were abandoned after too many failures */
 };
+/* Field offsets of an entry in the response to MEDIA_QUERY_ORIGIN_QUEUE. */
 enum origin_entry {
 	ORIGIN_ENTRY_POSITION = 0, /* u64 */
 	ORIGIN_ENTRY_QUEUED = 8,   /* u64, ms */
@@ -163,9 +168,9 @@ enum media_row {
 
 /* Whether a final object has been uploaded to the CDN origin. */
 enum media_location {
-	LOCATION_STORE = 0,
-	LOCATION_ORIGIN = 1, /* for a deleted object: the origin may have a copy */
-	LOCATION_STUCK = 2,
+	LOCATION_STORE = 0,  /* only in the main store */
+	LOCATION_ORIGIN = 1, /* uploaded; for a deleted object, the origin may have a copy */
+	LOCATION_STUCK = 2,  /* the upload failed too often, and waits for an operator */
 };
 
 #endif

@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* A suspect is a file without a metadata row. It is deleted if the next scan finds it again. */
 #define SUSPECT_LEN (1 + MEDIA_ID) /* an enum scan_area byte and an object ID */
 #define CLOCK_SKEW_MARGIN_S 3600
 enum scan_area { AREA_STAGING, AREA_STORE, AREA_ORIGIN, AREA_COUNT };
@@ -68,11 +69,11 @@ static bool leads_shard(const struct media_gc *gc, uint32_t shard)
 static void propose_batch(struct media_gc *gc, enum media_op op,
 			  void (*cb)(struct service_call *, int, const struct result *))
 {
-	struct media_cmd x = { .op = op, .ids = gc->ids, .n = gc->n };
+	struct media_cmd args = { .op = op, .ids = gc->ids, .n = gc->n };
 	struct cmd cmd = { .type = CMD_MEDIA, .account = media_routing_key(gc->ids) };
 	struct buf b = BUF_INIT;
 
-	media_encode(&b, &x);
+	media_encode(&b, &args);
 	cmd.bytes = b.data;
 	cmd.bytes_len = (uint32_t)b.len;
 	gc->call = (struct service_call){ .cb = cb, .arg = gc };

@@ -25,7 +25,7 @@ struct media_gc_info {
 	bool running;
 	uint64_t passes;	   /* orphan scans completed since startup */
 	uint64_t ended_ms;	   /* Unix time at which the last scan ended, or 0 */
-	uint64_t names, suspects;  /* files listed and suspects found by that scan */
+	uint64_t names, suspects;  /* files that it listed; those that had no row */
 	uint64_t expired, orphans; /* objects deleted since startup */
 };
 
@@ -44,6 +44,8 @@ uint64_t media_gc_deadline_ms(const struct media_gc *gc);
 
 /* Makes an expiry pass due now, and optionally an orphan scan. */
 void media_gc_trigger(struct media_gc *gc, bool scan_orphans);
+
+/* Reports the collector's state and counters. */
 void media_gc_info(const struct media_gc *gc, struct media_gc_info *out);
 
 #endif

@@ -92,7 +92,7 @@ static void on_child_exit(struct child *c, int status, const struct err *e)
 	buf_release(&out);
 }
 
-int image_job_start(struct child_pool *cs, struct image_job *job)
+int image_job_start(struct child_pool *pool, struct image_job *job)
 {
 	const char **a = job->argv;
 
@@ -125,7 +125,7 @@ int image_job_start(struct child_pool *cs, struct image_job *job)
 				     .timeout_ms = IMAGE_TIMEOUT_MS,
 				     .owner = job->owner,
 				     .out_max = IMAGE_OUTPUT_MAX + IMAGE_THUMBNAIL_MAX + 1024 };
-	return child_pool_run(cs, &job->child);
+	return child_pool_run(pool, &job->child);
 }
 
 void image_job_cancel(struct image_job *job)

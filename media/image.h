@@ -27,7 +27,7 @@ struct image_job {
 	bool thumb;	      /* also create a thumbnail */
 	bool still;	      /* keep only the first frame of an animation */
 	bool require_sandbox; /* fail if the kernel cannot provide the full sandbox */
-	uint64_t owner;	      /* as in struct child */
+	uint64_t owner;	      /* jobs with the same nonzero owner run one at a time */
 	/* The error message is suitable for users. Errors:
 	 *   ERR_INVALID      not a supported image, or not of the declared type
 	 *   ERR_FORMAT       the image is malformed
@@ -56,7 +56,7 @@ bool image_helper_installed(void);
 
 /* Queues a job. Returns 0 and calls done() once, later; or returns ERR_FULL if the queue is
  * full. */
-int image_job_start(struct child_pool *cs, struct image_job *job);
+int image_job_start(struct child_pool *pool, struct image_job *job);
 
 /* Abandons a job without calling done(). */
 void image_job_cancel(struct image_job *job);

@@ -171,6 +171,7 @@ static int open_store(struct media_service *media, void *loop, const uint8_t clu
 	return rv ? err_wrap(e, "media.store") : 0;
 }
 
+/* Opens an origin that is a directory, whose files a web server publishes. */
 static int open_published(struct media_service *media, const char *path, void *loop,
 			  const uint8_t cluster_id[16], struct media_store **out, struct err *e)
 {
@@ -266,6 +267,7 @@ void media_service_tick(struct media_service *media, uint64_t now_ms)
 	if (media->workers && media->next_poll_ms <= now_ms && !media->polling) {
 		media->next_poll_ms = now_ms + DISK_POLL_MS;
 		media->polling = true;
+		/* Any object name will do: it only selects the worker. */
 		io_workers_submit(media->workers, "00", &media->disk_poll);
 	}
 	media_gc_tick(media->gc, now_ms);

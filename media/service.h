@@ -28,9 +28,9 @@ struct media_service {
 	bool private_staging;		   /* each node has its own staging directory */
 	struct io_workers *origin_workers; /* set if the origin is a directory */
 	struct media_store *origin_store;  /* NULL if no origin is configured */
-	bool origin_bucket;
-	struct origin *origin;	       /* the consumer that updates origin_store */
-	struct url_signer *url_signer; /* NULL unless media.origin_url is set */
+	bool origin_bucket;		   /* origin_store is an S3 bucket */
+	struct origin *origin;		   /* the consumer that updates origin_store */
+	struct url_signer *url_signer;	   /* NULL unless media.origin_url is set */
 	struct node *node;
 	struct clock *clock;
 	const struct conf *conf;

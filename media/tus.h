@@ -12,7 +12,7 @@
 #define TUS_VERSION "1.0.0"
 #define TUS_EXTENSIONS "creation,creation-with-upload,checksum,expiration,termination"
 #define TUS_CHECKSUMS "sha256,sha1"
-#define TUS_KEYS_MAX 16
+#define TUS_KEYS_MAX 16 /* keys in Upload-Metadata */
 
 /* Parses an unsigned decimal number of at most `max`. */
 bool tus_parse_number(const char *s, uint64_t max, uint64_t *v);
@@ -26,7 +26,7 @@ bool tus_parse_metadata(const char *s, uint8_t digest[SHA256_LEN], bool *has_dig
 struct tus_checksum {
 	enum digest_kind kind;
 	uint8_t sum[DIGEST_LEN];
-	size_t n;
+	size_t n; /* bytes in `sum` */
 };
 bool tus_parse_checksum(const char *s, struct tus_checksum *c);
 

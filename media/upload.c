@@ -56,7 +56,8 @@ struct upload {
 	bool disconnected;
 	bool has_written;	  /* written to since it was opened or truncated */
 	uint64_t flushed, hashed; /* offsets reached by writeback and by `hash` */
-	struct digest *hash, *sum;
+	struct digest *hash;	  /* SHA-256 of the whole object */
+	struct digest *sum;	  /* of the bytes since upload_start_checksum(), or NULL */
 };
 
 /* ---- Functions that run on the I/O worker ------------------------------------------------ */

@@ -23,7 +23,7 @@ struct upload_callbacks {
 	 * upload; ERR_CHECKSUM if the digest is wrong, in which case the file is deleted;
 	 * ERR_NOSPACE, ERR_IO, or an error of the store. */
 	void (*done)(void *arg, int status, const struct err *e);
-	void (*writable)(void *arg);
+	void (*writable)(void *arg); /* upload_put() accepts data again */
 	void *arg;
 };
 
@@ -47,6 +47,7 @@ bool upload_checksum_matches(struct upload *u, const uint8_t *sum, size_t n);
 /* Buffers up to `n` bytes and returns how many were accepted. After a short count, wait for
  * writable(). The total must not exceed the upload's size. */
 size_t upload_put(struct upload *u, const void *p, size_t n);
+
 #define UPLOAD_PULL_MAX (8u << 20) /* bytes per pull, so that other jobs can use the worker */
 /* Has the worker read up to `n` available bytes directly from the non-blocking socket `fd`, of
  * which it keeps a duplicate. */
@@ -87,7 +88,8 @@ struct upload_list {
 
 /* Deletes a staged file in the background, ignoring errors. */
 void upload_remove(struct io_workers *workers, const char *name);
-/* Lists the staged files into list->names, MEDIA_NAME_SIZE bytes each, then calls done(). */ void
-upload_list(struct io_workers *workers, struct upload_list *list);
+
+/* Lists the staged files into list->names, MEDIA_NAME_SIZE bytes each, then calls done(). */
+void upload_list(struct io_workers *workers, struct upload_list *list);
 
 #endif

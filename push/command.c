@@ -2,11 +2,13 @@
 #include "push/command.h"
 #include "base/assert.h"
 #include "base/cursor.h"
+#include "base/proto/message_class.h"
 #include "services/chat/group.h"
 
 #include <string.h>
 
-_Static_assert(PUSH_PROGRESS_BYTES + 64 + PUSH_REASON_MAX < CMD_BYTES_MAX, "the last report fits");
+_Static_assert(PUSH_PROGRESS_BYTES + 64 + PUSH_REASON_MAX < CMD_BYTES_MAX,
+	       "a PROGRESS command must have room for the report that exceeds its size limit");
 
 static struct cmd make_command(uint64_t account, uint32_t device, const struct buf *b)
 {
@@ -150,7 +152,7 @@ bool push_cmd_decode(struct push_cmd *s, const struct cmd *c)
 }
 
 /* Delivery flags (docs/reference/protocol.md). */
-#define FLAG_REQUEST 2u
+#define FLAG_REQUEST 2u /* from a sender that the recipient has not accepted */
 #define FLAG_URGENT 4u
 
 /* A server event stores its kind in the record's headers. */
@@ -168,17 +170,17 @@ enum push_priority push_priority_of(const struct record *r)
 	if (!r->n || chat_is_group(r->key))
 		return PUSH_PRIORITY_NONE;
 	/* The device must upload prekeys, or new sessions with it become weaker or impossible. */
-	if (r->cls == CHAT_CLASS_EVENT)
+	if (r->cls == CLASS_EVENT)
 		return is_prekey_warning(r) ? PUSH_PRIORITY_LOW : PUSH_PRIORITY_NONE;
 	if (r->sender == r->key)
 		return PUSH_PRIORITY_NONE;
 	switch (r->cls) {
-	case 1: /* message */
+	case CLASS_MESSAGE:
 		return non_contact ? PUSH_PRIORITY_LOW : PUSH_PRIORITY_HIGH;
-	case 3: /* reaction or edit */
+	case CLASS_CONTROL:
 		return r->msg_flags & FLAG_URGENT && !non_contact ? PUSH_PRIORITY_HIGH :
 								    PUSH_PRIORITY_LOW;
-	case 5: /* call */
+	case CLASS_CALL:
 		return non_contact ? PUSH_PRIORITY_LOW : PUSH_PRIORITY_CALL;
 	}
 	return PUSH_PRIORITY_NONE;

@@ -13,7 +13,8 @@
  *               RETRY      attempts, since_ms, newest, unread
  *               ABANDONED  attempts, since_ms, reason lv
  *               GONE       registered_ms
- *   REQUEUE   Retries the dead letters of cmd.account, or of PUSH_ALL_ACCOUNTS. */
+ *   REQUEUE   Retries the dead letters (permanently failed notifications) of cmd.account, or of
+ *             PUSH_ALL_ACCOUNTS. */
 #ifndef QUIPU_PUSH_COMMAND_H
 #define QUIPU_PUSH_COMMAND_H
 
@@ -38,11 +39,12 @@ enum push_report_outcome {
 
 /* The outcome of a notification for one device. */
 struct push_report {
-	uint64_t account, seq;
+	uint64_t account;
+	uint64_t seq;	 /* inbox sequence number of the last record that the notification covers */
 	uint64_t newest; /* RETRY: sequence number of the newest pending record */
 	uint32_t device;
 	enum push_report_outcome outcome;
-	uint32_t unread; /* SENT: the badge; RETRY: messages not yet announced */
+	uint32_t unread; /* SENT: the badge count; RETRY: messages not yet announced */
 	uint32_t attempts;
 	uint64_t since_ms;	/* Unix time of the first failure */
 	uint64_t registered_ms; /* GONE: an endpoint registered after this time is kept */
@@ -63,8 +65,8 @@ void push_progress_end(struct cmd *c, const struct buf *out);
 /* A decoded command. Its reports have been validated, so decoding them cannot fail. */
 struct push_cmd {
 	enum push_op op;
-	uint32_t epoch;
-	uint64_t offset;
+	uint32_t epoch;	      /* REGISTER: the device epoch; an outdated one is rejected */
+	uint64_t offset;      /* PROGRESS: all records before this offset have been handled */
 	const uint8_t *bytes; /* the endpoint or the reports */
 	uint32_t len;
 };
@@ -81,6 +83,7 @@ enum push_priority {
 	PUSH_PRIORITY_HIGH, /* messages, and updates that the sender marked urgent */
 	PUSH_PRIORITY_CALL, /* incoming calls, which skip the grace period */
 };
+/* Returns the priority of the notification that a record calls for. */
 enum push_priority push_priority_of(const struct record *r);
 
 /* ---- Queries ----------------------------------------------------------------------------- */

@@ -1,5 +1,6 @@
-/* The log side of the push consumer (consumer.h): turns records into targets, schedules them,
- * and commits their outcomes together with the offset. delivery.c sends the notifications. */
+/* The log side of the push consumer (consumer.h). It creates a target for each device that may
+ * need a notification, schedules the targets, and commits their outcomes together with the log
+ * offset. delivery.c sends the notifications. */
 #include "push/consumer.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -244,7 +245,7 @@ static void advance_target(struct push_target *target)
 	uint64_t now = clock_ms(pc->consumer.clock), delay_ms;
 
 	list_remove(&target->timer.link);
-	/* recheck: the device may have registered a new endpoint. */
+	/* Check again at once, because the device may have registered a new endpoint. */
 	if (target->report.outcome == PUSH_REPORT_GONE) {
 		reset_attempts(target);
 		push_target_schedule(target, now);

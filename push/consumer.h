@@ -28,10 +28,11 @@
 
 struct push_consumer_config {
 	uint64_t grace_ms, min_interval_ms, low_priority_delay_ms;
-	unsigned max_attempts;
+	unsigned max_attempts; /* before a notification is abandoned */
 	/* For the remaining fields, 0 selects the default. */
-	uint64_t settle_ms, ack_timeout_ms, retry_ms, retry_max_ms;
-	uint64_t max_in_flight; /* default: PUSH_IN_FLIGHT_MAX */
+	uint64_t settle_ms, ack_timeout_ms;
+	uint64_t retry_ms, retry_max_ms; /* first and longest backoff after a failure */
+	uint64_t max_in_flight;		 /* default: PUSH_IN_FLIGHT_MAX */
 };
 #define PUSH_SETTLE_MS 5000
 #define PUSH_ACK_TIMEOUT_MS 60000

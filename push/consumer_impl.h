@@ -52,9 +52,11 @@ struct push_target {
 	uint64_t ack_deadline_ms;     /* notify at this time even if the device is connected */
 	uint64_t expires_ms;	      /* Unix time at which its last record expires */
 	uint64_t newest;	      /* inbox sequence number of its newest record */
-	uint64_t newest_urgent, newest_call; /* of its newest urgent record, and its newest call */
-	uint64_t cursor;		     /* the device's acknowledgement at the last check */
-	uint32_t unread, badge; /* messages since the last push; badge of this attempt */
+	uint64_t newest_urgent;	      /* the same for its newest high-priority record or call */
+	uint64_t newest_call;	      /* the same for its newest call */
+	uint64_t cursor; /* the device's acknowledged sequence number at the last check */
+	uint32_t unread; /* messages since the last notification */
+	uint32_t badge;	 /* badge count of the current attempt */
 	/* The current attempt. */
 	uint64_t seq;	   /* the sequence number that the notification covers */
 	uint64_t since_ms; /* Unix time of the first failure */
@@ -64,8 +66,8 @@ struct push_target {
 	uint64_t span_last_seq;	       /* last sequence number held by `span`, or UINT64_MAX */
 	struct span *span, *next_span; /* `next_span` holds the records after span_last_seq */
 	struct push_attempt *attempt;
-	struct push_report report;
-	char *reason;
+	struct push_report report; /* the outcome to commit */
+	char *reason;		   /* owns the text of report.reason */
 };
 
 /* The push work of one shard. */
@@ -75,8 +77,8 @@ struct push_task {
 	struct map targets; /* account -> chain of struct push_target */
 	unsigned n_targets;
 	struct list spans;
-	struct list finished,
-		committing; /* targets whose outcome awaits a commit; is being committed */
+	struct list finished;	      /* targets whose outcome awaits the next commit */
+	struct list committing;	      /* targets in the commit that is in flight */
 	uint64_t committed, proposed; /* offsets of the last applied and the last proposed commit */
 	uint64_t next_commit_ms;      /* earliest time to commit an offset without outcomes */
 };

@@ -1,5 +1,6 @@
-/* Handles push targets that are due: checks whether the device still needs a notification,
- * sends it, and turns the provider's response into an outcome for consumer.c to commit. */
+/* Handles push targets (devices with unacknowledged records) that are due: checks whether the
+ * device still needs a notification, sends it, and turns the provider's response into an outcome
+ * for consumer.c to commit. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/backoff.h"
@@ -142,11 +143,11 @@ static void retry_target(struct push_target *target, uint32_t retry_ms, const ch
 	push_target_report(target, PUSH_REPORT_RETRY);
 }
 
-static void on_sent(struct push_notification *j, enum push_outcome outcome, uint32_t retry_ms,
-		    uint64_t gone_ms, const char *reason)
+static void on_sent(struct push_notification *notification, enum push_outcome outcome,
+		    uint32_t retry_ms, uint64_t gone_ms, const char *reason)
 {
 	static const char *const names[] = { "sent", "gone", "rejected", "retry" };
-	struct push_attempt *attempt = container_of(j, struct push_attempt, job);
+	struct push_attempt *attempt = container_of(notification, struct push_attempt, job);
 	struct push_target *target = attempt->target;
 	struct push_consumer *pc = target->owner->push;
 	uint64_t registered = attempt->registered_ms;
@@ -232,7 +233,7 @@ static int send_notification(struct push_target *target, const struct push_devic
 	target->badge = target->unread + (state->cursor < state->notified_seq ? state->unread : 0);
 	target->badge = (uint32_t)min_u64(target->badge, target->newest - state->cursor);
 	attempt->job.badge = target->badge;
-	if (wall > target->expires_ms) /* the record has expired only by an untrusted clock */
+	if (wall > target->expires_ms) /* this node's clock is ahead of the trusted expiry time */
 		wall = min_u64(clock_expiry_ms(pc->consumer.clock), target->expires_ms);
 	attempt->job.ttl_s = (uint32_t)min_u64((target->expires_ms - wall) / 1000 + 1,
 					       PUSH_TTL_MAX_S);

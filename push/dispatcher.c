@@ -11,7 +11,7 @@
 #include <string.h>
 
 struct push_dispatcher {
-	struct push_sender out; /* must be the first member */
+	struct push_sender sender; /* must be the first member */
 	struct node *node;
 	struct push *push;
 };
@@ -22,46 +22,47 @@ struct dispatch {
 	struct push_notification *source;
 };
 
-static void on_done(struct push_job *j, enum push_outcome o, uint32_t retry_ms, uint64_t gone_ms,
-		    const char *reason)
+static void on_done(struct push_job *job, enum push_outcome outcome, uint32_t retry_ms,
+		    uint64_t gone_ms, const char *reason)
 {
-	struct dispatch *d = container_of(j, struct dispatch, job);
+	struct dispatch *d = container_of(job, struct dispatch, job);
 	struct push_notification *source = d->source;
 
-	source->done(source, o, retry_ms, gone_ms, reason);
+	source->done(source, outcome, retry_ms, gone_ms, reason);
 	free(d);
 }
 
-static int on_send(struct push_sender *out, struct push_notification *j)
+static int on_send(struct push_sender *sender, struct push_notification *notification)
 {
-	struct push_dispatcher *dispatcher = (struct push_dispatcher *)(void *)out;
+	struct push_dispatcher *dispatcher = (struct push_dispatcher *)(void *)sender;
 	struct dispatch *d = xcalloc(1, sizeof *d);
 	struct err error;
 	int rv;
 
-	d->source = j;
-	d->job.urgent = j->urgent;
-	d->job.badge = j->badge;
-	d->job.ttl_s = j->ttl_s;
+	d->source = notification;
+	d->job.urgent = notification->urgent;
+	d->job.badge = notification->badge;
+	d->job.ttl_s = notification->ttl_s;
 	d->job.done = on_done;
-	memcpy(d->job.id, j->id, sizeof d->job.id);
+	memcpy(d->job.id, notification->id, sizeof d->job.id);
 	/* An endpoint that cannot be decoded may come from a newer version. It is treated like
 	 * a missing provider. */
-	rv = push_endpoint_decode(&d->job.endpoint, j->endpoint, j->endpoint_len, &error) ?
+	rv = push_endpoint_decode(&d->job.endpoint, notification->endpoint,
+				  notification->endpoint_len, &error) ?
 		     ERR_NOT_FOUND :
 		     push_send(dispatcher->push, &d->job);
 	if (rv)
 		free(d);
 	else
-		j->priv = d;
+		notification->priv = d;
 	return rv;
 }
 
-static void on_cancel(struct push_sender *out, struct push_notification *j)
+static void on_cancel(struct push_sender *sender, struct push_notification *notification)
 {
-	struct dispatch *d = j->priv;
+	struct dispatch *d = notification->priv;
 
-	(void)out;
+	(void)sender;
 	push_cancel(&d->job);
 	free(d);
 }
@@ -81,7 +82,7 @@ struct push_dispatcher *push_dispatcher_start(struct node *node, struct push *pu
 		return NULL;
 	d = xmalloc(sizeof *d);
 	*d = (struct push_dispatcher){ { on_send, on_cancel }, node, push };
-	push_consumer_configure(node, &d->out, &cfg);
+	push_consumer_configure(node, &d->sender, &cfg);
 	return d;
 }
 

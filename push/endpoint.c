@@ -19,7 +19,7 @@
 #define AUTH_LEN 16
 
 _Static_assert(2 + 2 + TOPIC_MAX + 2 + TOKEN_MAX + P256DH_LEN + AUTH_LEN <= PUSH_ENDPOINT_MAX,
-	       "every valid endpoint fits");
+	       "the largest valid endpoint must fit into PUSH_ENDPOINT_MAX");
 
 /* ---- Strings ----------------------------------------------------------------------------- */
 

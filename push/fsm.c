@@ -1,5 +1,5 @@
 /* The state machine of the push service. It stores endpoints, the consumer's offset, pending
- * retries and dead letters (see command.h).
+ * retries, and dead letters, which record permanently failed notifications (see command.h).
  *
  * Each account with an endpoint has one short row with the notification state of its devices.
  * The endpoints have separate rows because they are long and are read only for sending. Records
@@ -33,21 +33,21 @@ enum progress_row {
 };
 
 enum retry_row {
-	RETRY_SEQ = 0, /* three u64 fields */
-	RETRY_SINCE = 8,
-	RETRY_NEWEST = 16,
-	RETRY_ATTEMPTS = 24, /* two u32 fields */
-	RETRY_UNREAD = 28,
+	RETRY_SEQ = 0,	     /* u64, inbox sequence number that the failed attempt covered */
+	RETRY_SINCE = 8,     /* u64, Unix ms of the first failure */
+	RETRY_NEWEST = 16,   /* u64, sequence number of the newest pending record */
+	RETRY_ATTEMPTS = 24, /* u32 */
+	RETRY_UNREAD = 28,   /* u32, messages not yet announced */
 	RETRY_ROW = 32,
 };
 
 enum dead_letter_row {
-	DL_ACCOUNT = 0, /* four u64 fields */
-	DL_SEQ = 8,
-	DL_SINCE = 16,	/* time of the first failure */
-	DL_AT = 24,	/* time of abandonment */
-	DL_DEVICE = 32, /* two u32 fields */
-	DL_ATTEMPTS = 36,
+	DL_ACCOUNT = 0,	      /* u64 */
+	DL_SEQ = 8,	      /* u64, inbox sequence number */
+	DL_SINCE = 16,	      /* u64, Unix ms of the first failure */
+	DL_AT = 24,	      /* u64, Unix ms of abandonment */
+	DL_DEVICE = 32,	      /* u32 */
+	DL_ATTEMPTS = 36,     /* u32 */
 	DEAD_LETTER_ROW = 40, /* the reason follows */
 };
 
@@ -398,8 +398,8 @@ static void requeue_dead_letter(struct fsm *m, uint32_t slot, const uint8_t *row
 	if (!entry || get_u32(entry + ENTRY_DEAD_LETTER) != slot + 1)
 		return; /* superseded by a newer outcome */
 	put_u32(entry + ENTRY_DEAD_LETTER, 0);
-	if (get_u64(entry + ENTRY_NOTIFIED_SEQ) ==
-	    report.seq) /* make the record eligible for a notification again */
+	/* Make the record eligible for a notification again. */
+	if (get_u64(entry + ENTRY_NOTIFIED_SEQ) == report.seq)
 		put_u64(entry + ENTRY_NOTIFIED_SEQ, report.seq - 1);
 	mark_devices_dirty(m, report.account);
 	put_retry(m, &report);
@@ -448,7 +448,7 @@ static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce
 /* ---- Listing retries --------------------------------------------------------------------- */
 
 struct retry_walk {
-	void (*cb)(void *arg, const struct push_retry *l);
+	void (*cb)(void *arg, const struct push_retry *retry);
 	void *arg;
 };
 
@@ -456,7 +456,7 @@ static bool on_retry_row(void *arg, const void *key, unsigned klen, const void *
 {
 	const struct retry_walk *w = arg;
 	const uint8_t *k = key, *v = val;
-	struct push_retry l;
+	struct push_retry retry;
 	uint64_t account;
 	uint32_t device;
 
@@ -464,18 +464,18 @@ static bool on_retry_row(void *arg, const void *key, unsigned klen, const void *
 		return true;
 	memcpy(&account, k, 8);
 	memcpy(&device, k + 8, 4);
-	l = (struct push_retry){ .account = __builtin_bswap64(account),
-				 .device = __builtin_bswap32(device),
-				 .seq = get_u64(v + RETRY_SEQ),
-				 .since_ms = get_u64(v + RETRY_SINCE),
-				 .newest = get_u64(v + RETRY_NEWEST),
-				 .attempts = get_u32(v + RETRY_ATTEMPTS),
-				 .unread = get_u32(v + RETRY_UNREAD) };
-	w->cb(w->arg, &l);
+	retry = (struct push_retry){ .account = __builtin_bswap64(account),
+				     .device = __builtin_bswap32(device),
+				     .seq = get_u64(v + RETRY_SEQ),
+				     .since_ms = get_u64(v + RETRY_SINCE),
+				     .newest = get_u64(v + RETRY_NEWEST),
+				     .attempts = get_u32(v + RETRY_ATTEMPTS),
+				     .unread = get_u32(v + RETRY_UNREAD) };
+	w->cb(w->arg, &retry);
 	return true;
 }
 
-int push_fsm_list_retries(struct fsm *m, void (*cb)(void *arg, const struct push_retry *l),
+int push_fsm_list_retries(struct fsm *m, void (*cb)(void *arg, const struct push_retry *retry),
 			  void *arg, struct err *e)
 {
 	struct retry_walk w = { cb, arg };

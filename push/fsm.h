@@ -24,6 +24,8 @@ unsigned push_fsm_devices(struct fsm *m, uint64_t account, struct push_device ou
 /* Returns the device's encoded endpoint, or NULL. The pointer is valid until the next row
  * access. */
 const uint8_t *push_fsm_endpoint(struct fsm *m, uint64_t account, uint32_t device, uint32_t *len);
+
+/* A notification that failed temporarily and awaits another attempt. */
 struct push_retry {
 	uint64_t account, seq, newest, since_ms; /* as in struct push_report */
 	uint32_t device, attempts, unread;

@@ -133,7 +133,7 @@ static void request_free(struct push_request *req)
 	request_clear(req);
 	secret_release(&req->body);
 	req->push->n_jobs--;
-	req->job->priv[0] = NULL;
+	req->job->request = NULL;
 	free(req);
 }
 
@@ -307,8 +307,8 @@ static void send_request(struct push_request *req)
 	req->http.arg = req;
 	req->sent_us = clock_us(p->clock);
 	/* fetch_send() cannot fail, because its queue is larger than the job limit. */
-	_Static_assert(PUSH_JOBS_MAX < FETCH_WAIT_MAX,
-		       "the queue holds all jobs and a token request");
+	_Static_assert(PUSH_JOBS_MAX < FETCH_QUEUED_MAX,
+		       "the fetch queue must hold all jobs and a token request");
 	AZ(fetch_send(req->provider == &push_web ? p->fetch_web : p->fetch, &req->http));
 }
 
@@ -358,14 +358,14 @@ static void schedule_start(struct push *p)
 	uv_timer_start(p->timer, on_start_timer, 0, 0);
 }
 
-void push_unpark(struct push *p, const struct push_provider *c,
+void push_unpark(struct push *p, const struct push_provider *provider,
 		 const struct provider_result *result)
 {
 	struct list batch, *l;
 
 	list_init(&batch);
 	LIST_FOREACH_SAFE(it, &p->parked) {
-		if (container_of(it, struct push_request, link)->provider == c) {
+		if (container_of(it, struct push_request, link)->provider == provider) {
 			list_remove(it);
 			list_append(&batch, it);
 		}
@@ -395,7 +395,7 @@ int push_send(struct push *p, struct push_job *job)
 	req->push = p;
 	req->job = job;
 	req->provider = providers[job->endpoint.kind];
-	job->priv[0] = req;
+	job->request = req;
 	list_append(&p->queued, &req->link);
 	p->n_jobs++;
 	schedule_start(p);
@@ -404,7 +404,7 @@ int push_send(struct push *p, struct push_job *job)
 
 void push_cancel(struct push_job *job)
 {
-	struct push_request *req = job->priv[0];
+	struct push_request *req = job->request;
 
 	if (!req)
 		return;

@@ -74,9 +74,7 @@ struct push_job {
 	void (*done)(struct push_job *job, enum push_outcome outcome, uint32_t retry_ms,
 		     uint64_t gone_ms, const char *reason);
 	void *arg;
-	/* Private to push.c. */
-	struct list link;
-	void *priv[4];
+	struct push_request *request; /* private to push.c */
 };
 
 struct clock;

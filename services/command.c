@@ -15,6 +15,7 @@
 #include "services/command.h"
 #include "base/assert.h"
 #include "base/cursor.h"
+#include "base/proto/message_class.h"
 #include "consensus/cluster/feature.h"
 #include "services/service.h"
 
@@ -223,7 +224,7 @@ static int send_decode(struct cmd_send *s, struct cursor *c, struct err *e)
 	if (c->bad)
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode send: truncated, or a field exceeds its limit");
-	if (!s->to || !s->from || !s->device || !s->seq || s->part > 1 || s->cls > 7 ||
+	if (!s->to || !s->from || !s->device || !s->seq || s->part > 1 || s->cls > CLASS_EVENT ||
 	    s->after >= s->seq || (s->part == 1 && s->to != s->from))
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode send: invalid to, from, device, seq, after, "

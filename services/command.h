@@ -11,14 +11,16 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define BODY_MAX (60u << 10)	    /* bytes of a message body */
-#define CMD_BYTES_MAX (96u << 10)   /* limit of cmd.bytes_len */
-#define DEVICES_MAX 6		    /* per account */
-#define MAILBOX_RECORDS_MAX 100000  /* unacknowledged records of an account */
-#define SEND_SPAN_MAX 32	    /* a client's window of unacknowledged sends */
-#define DEDUPE_SET_MAX 64	    /* recent sends remembered per device */
-#define CLOCK_SKEW_MAX (1ull << 32) /* largest Lamport step below FEATURE_ISOLATION */
-#define DISK_FULL_RETRY_MS 2000	    /* retry delay for clients after ST_DISK_FULL */
+#define BODY_MAX (60u << 10)	   /* bytes of a message body */
+#define CMD_BYTES_MAX (96u << 10)  /* limit of cmd.bytes_len */
+#define DEVICES_MAX 6		   /* per account */
+#define MAILBOX_RECORDS_MAX 100000 /* unacknowledged records of an account */
+#define SEND_SPAN_MAX 32	   /* a client's window of unacknowledged sends */
+#define DEDUPE_SET_MAX 64	   /* recent sends remembered per device */
+#define DISK_FULL_RETRY_MS 2000	   /* retry delay for clients after ST_DISK_FULL */
+/* How far a send may advance the shard's Lamport clock while the cluster's feature level is
+ * lower than FEATURE_ISOLATION. */
+#define CLOCK_SKEW_MAX (1ull << 32)
 
 enum status {
 #define X(name, num, http, problem, title) name = num,
@@ -47,20 +49,23 @@ enum cmd_type {
 #undef X
 };
 
+/* A message to append to one inbox. It can be stored twice: part 0 in the recipient's inbox,
+ * and part 1 in the sender's own inbox, for the sender's other devices. */
 struct cmd_send {
-	uint64_t to; /* the inbox: the recipient's, or the sender's for part 1 */
-	uint64_t from;
-	uint32_t device;
-	uint8_t part;	     /* 0: the message; 1: the copy for the sender's other devices */
-	uint8_t cls;	     /* message class; 0 cancels the send and only consumes its seq */
-	uint32_t flags, ttl; /* ttl is in seconds; 0 selects the shard's TTL */
-	uint64_t seq;	     /* the device's sequence number, for deduplication */
-	uint64_t after;	     /* seq of the send that must precede this one, or 0 */
-	uint64_t seen;	     /* the sender's Lamport clock */
-	uint8_t mid[16];
+	uint64_t to;	 /* the inbox: the recipient's, or the sender's for part 1 */
+	uint64_t from;	 /* the sending account */
+	uint32_t device; /* the sending device */
+	uint8_t part;	 /* 0 or 1 */
+	uint8_t cls;	 /* CLASS_* */
+	uint32_t flags;	 /* message flags, copied to record.msg_flags */
+	uint32_t ttl;	 /* seconds; 0 selects the shard's TTL */
+	uint64_t seq;	 /* the device's sequence number, for deduplication */
+	uint64_t after;	 /* seq of the send that must precede this one, or 0 */
+	uint64_t seen;	 /* the sender's Lamport clock */
+	uint8_t mid[16]; /* message ID, chosen by the client */
 	uint64_t origin_offset, origin_lamport; /* for part 1: the record that part 0 produced */
-	uint32_t origin_shard;
-	const uint8_t *headers, *body;
+	uint32_t origin_shard;			/* and that record's shard */
+	const uint8_t *headers, *body;		/* per-device encrypted keys; the ciphertext */
 	uint32_t headers_len, body_len;
 };
 
@@ -72,21 +77,24 @@ enum {
 
 /* The acknowledgement of a send, saved so that a retry succeeds after its record is trimmed. */
 struct dedupe_result {
-	uint64_t from, id, offset, lamport, stamp, time_ms, n; /* id: seq << 1 | part */
-	uint32_t device;
-	uint8_t mid[16];
+	uint64_t from;				     /* the sending account */
+	uint64_t id;				     /* cmd_send.seq << 1 | cmd_send.part */
+	uint64_t offset, lamport, stamp, time_ms, n; /* as in struct result */
+	uint32_t device;			     /* the sending device */
+	uint8_t mid[16];			     /* message ID */
 };
 
 /* These two write and read one dedupe result. Reading returns 0 or ERR_FORMAT. */
 void dedupe_result_put(struct buf *out, const struct dedupe_result *r);
 int dedupe_result_get(struct dedupe_result *r, struct cursor *c);
 
+/* A decoded command. `type` determines which of the other fields are used. */
 struct cmd {
 	enum cmd_type type;
 	uint64_t account;
 	uint32_t device;
-	bool hold; /* RETAIN_HOLD */
-	uint64_t cursor;
+	bool hold;	 /* RETAIN_HOLD: true sets the hold, false releases it */
+	uint64_t cursor; /* CMD_CURSOR: the inbox sequence number to acknowledge */
 	uint32_t shards; /* META_INIT */
 	uint32_t level;	 /* FEATURE and META_INIT */
 	struct cmd_send send;
@@ -107,15 +115,18 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e);
 struct result {
 	int status; /* enum status */
 	bool dup;   /* the command was a retry and had no further effect */
-	/* A send's acknowledgement: the Lamport timestamps of the message and of this record,
-	 * and the record's offset, Unix time and inbox sequence number. */
-	uint64_t lamport, stamp, offset, time_ms, n;
+	/* The acknowledgement of a send. Other commands reuse these fields, especially `n`. */
+	uint64_t lamport; /* Lamport timestamp of the message; the same for both parts */
+	uint64_t stamp;	  /* Lamport timestamp of this record */
+	uint64_t offset;  /* the record's position in the shard's log */
+	uint64_t time_ms; /* Unix time at which it was appended */
+	uint64_t n;	  /* its inbox sequence number */
 	uint32_t shard;
 	uint32_t device; /* the new device, or the enum send_limit of ST_RATE */
 	/* Set by QUERY_ACCOUNT and at the start of a subscription: */
 	uint64_t inbox_end, inbox_oldest; /* latest and oldest retained sequence numbers */
 	uint64_t cursor;		  /* highest sequence number that the device acknowledged */
-	uint32_t epoch;			  /* device epoch */
+	uint32_t epoch;			  /* device epoch; changes when its tokens are revoked */
 	uint32_t devices[DEVICES_MAX];	  /* ascending, padded with zeros */
 	uint32_t n_devices;
 	/* For QUERY_PAGE, the number of records in `records` (see record_put_wire()). Other
@@ -125,7 +136,7 @@ struct result {
 	/* Where the next page starts. CMD_GROUP instead returns the total size of the members'
 	 * copies, and KEYS_LIST the number of groups to notify. */
 	uint64_t next;
-	const uint8_t *records;
+	const uint8_t *records; /* the result's data: records, or a service's response */
 	size_t records_len;
 };
 
@@ -138,8 +149,8 @@ void result_encode(struct buf *out, const struct result *r);
 int result_decode(struct result *r, const uint8_t *p, size_t n, struct err *e);
 
 enum query_type {
-	QUERY_ACCOUNT = 1,
-	QUERY_PAGE = 2,
+	QUERY_ACCOUNT = 1, /* returns an account's devices and the bounds of its inbox */
+	QUERY_PAGE = 2,	   /* returns a page of inbox records */
 	/* Returns the node table, with its epoch in n and the bootstrap nodes in stamp. */
 	QUERY_NODES = SYSTEM_QUERY_NODES,
 	/* Returns the shard's applied index in n, its clock in lamport, and its next offset. */

@@ -1,5 +1,6 @@
-/* Unaligned big-endian loads and stores. Big-endian integers are used in signed data, and in
- * database keys so that byte order equals numeric order. See base/bytes.h for little-endian. */
+/* Unaligned big-endian loads and stores. Big-endian integers appear in the messages that
+ * signatures cover, and in database keys, so that byte order equals numeric order. See
+ * base/bytes.h for little-endian. */
 #ifndef QUIPU_BASE_CODEC_BIG_ENDIAN_H
 #define QUIPU_BASE_CODEC_BIG_ENDIAN_H
 

@@ -81,8 +81,8 @@ uint64_t cbor_expect(struct cursor *c, enum cbor_major major);
  * on error. */
 const uint8_t *cbor_string(struct cursor *c, enum cbor_major major, size_t max, size_t *n);
 
-/* Write and read the entries of a map with integer keys in a fixed order. A read fails unless
- * the next key is `key`. */
+/* These functions write or read one entry of a map whose keys are integers in a fixed order. A
+ * read sets c->bad unless the next key is `key`, or if an integer exceeds `max`. */
 void cbor_put_uint_at(struct buf *b, unsigned key, uint64_t v);
 void cbor_put_bytes_at(struct buf *b, unsigned key, const void *p, size_t n);
 void cbor_expect_key(struct cursor *c, unsigned key);

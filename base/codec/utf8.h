@@ -10,7 +10,7 @@ struct utf8 {
 	/* Continuation bytes still needed, and the valid range of the next one. */
 	uint8_t need, lo, hi;
 };
-/* Validates the next n bytes and returns false if they are invalid. Zero-initialise `u` first.
+/* Validates the next n bytes and returns false if they are invalid. Zero-initialize `u` first.
  * The text is complete only if u->need is 0 after the last call. */
 bool utf8_feed(struct utf8 *u, const void *p, size_t n);
 bool utf8_valid(const void *p, size_t n);

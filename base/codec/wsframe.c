@@ -17,8 +17,8 @@
 struct header {
 	enum ws_op op;
 	bool fin;
-	unsigned size; /* Header size in bytes; n is the payload size. */
-	uint64_t n;
+	unsigned size; /* Header size in bytes. */
+	uint64_t n;    /* Payload size in bytes. */
 	uint8_t mask[4];
 };
 
@@ -106,7 +106,7 @@ static int parse_header(struct ws_reader *r, const uint8_t *p, size_t n, struct 
 	return 1;
 }
 
-/* Applies the mask eight bytes at a time, which the compiler can vectorise. */
+/* Applies the mask eight bytes at a time, which the compiler can vectorize. */
 static void mask_copy(uint8_t *to, const uint8_t *from, size_t n, const uint8_t mask[4])
 {
 	uint64_t m = get_u32(mask) * 0x100000001ull;

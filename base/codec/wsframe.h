@@ -19,10 +19,10 @@ enum ws_op { WS_CONT = 0, WS_TEXT = 1, WS_BINARY = 2, WS_CLOSE = 8, WS_PING = 9,
 #define WS_CONTROL_MAX 125
 
 struct ws_reader {
-	bool masked; /* True on the server, where incoming frames must be masked. */
-	uint32_t message_max;
-	struct buf part;    /* A partially received frame. */
-	struct buf message; /* The fragments received so far. */
+	bool masked;	      /* True on the server, where incoming frames must be masked. */
+	uint32_t message_max; /* Maximum size of a reassembled message, in bytes. */
+	struct buf part;      /* A partially received frame. */
+	struct buf message;   /* The fragments received so far. */
 	struct utf8 utf8;
 	uint8_t op;  /* Opcode of the fragmented message in progress, or 0. */
 	bool closed; /* A close frame or an error was seen; input is discarded. */

@@ -25,7 +25,7 @@ static void hash_length(crypto_hash_sha512_state *st, size_t n)
 	hash_update(st, encoded, 2);
 }
 
-/* RFC 9380, section 5.3.1, specialised to 64 bytes of output, which is one SHA-512 digest. */
+/* RFC 9380, section 5.3.1, specialized to 64 bytes of output, which is one SHA-512 digest. */
 static void expand_message_xmd(uint8_t out[64], const void *msg, size_t n, const char *dst,
 			       size_t dst_len)
 {

@@ -18,8 +18,8 @@
 #include <stdint.h>
 
 enum {
-	OPRF_KEY = 32,	   /* Size of a non-zero scalar. */
-	OPRF_ELEMENT = 32, /* Size of a ristretto255 element. */
+	OPRF_KEY = 32,	   /* Bytes in a key or blind, which is a non-zero scalar. */
+	OPRF_ELEMENT = 32, /* Bytes in a ristretto255 element. */
 	OPRF_OUTPUT = 64,
 	OPRF_INPUT_MAX = 65535
 };

@@ -28,7 +28,7 @@ static int write_secret(const char *path, const void *p, size_t n, bool replace,
 	free(dir);
 	if (lock < 0)
 		return err_errno(e, errno, "cannot open the directory of %s", path);
-	/* Serialise concurrent writers. Without directory locks, one of them may fail. */
+	/* Serialize concurrent writers. Without directory locks, one of them may fail. */
 	flock(lock, LOCK_EX);
 	/* Keep the owner, so that the server can read a file that root has replaced. */
 	rv = file_write_atomic(path, ".tmp", p, n, 0600,

@@ -90,7 +90,7 @@ void sign_text(uint8_t sig[SIGN_LEN], const void *text, size_t n, const struct s
 	AZ(crypto_sign_detached(sig, NULL, text, n, k->secret));
 }
 
-/* Every labelled message contains a NUL, so a text without one cannot be confused with it. */
+/* Every labeled message contains a NUL, so a text without one cannot be confused with it. */
 bool sign_verify_text(const uint8_t sig[SIGN_LEN], const void *text, size_t n,
 		      const uint8_t public[SIGN_PUBLIC_LEN])
 {

@@ -1,7 +1,7 @@
 /* Ed25519 signatures (RFC 8032) with domain separation.
  *
  * A signature normally covers a label, a NUL byte and the body, so it is valid for only one
- * purpose. External specifications require two unlabelled forms: a bare 32-byte key, and text.
+ * purpose. External specifications require two unlabeled forms: a bare 32-byte key, and text.
  * The three forms cannot collide, because only a bare key is 32 bytes long and text contains no
  * NUL.
  *
@@ -19,6 +19,7 @@
 #define SIGN_SEED_LEN 32
 #define SIGN_LEN 64
 
+/* The labels, one for each purpose. SPK stands for signed prekey. */
 #define SIGN_DEVICE_LIST "quipu/1 device-list"
 #define SIGN_DEVICE "quipu/1 device"
 #define SIGN_SUCCESSION "quipu/1 succession"
@@ -49,7 +50,7 @@ void sign_message(uint8_t sig[SIGN_LEN], const char *label, const void *body, si
 bool sign_verify(const uint8_t sig[SIGN_LEN], const char *label, const void *body, size_t n,
 		 const uint8_t public[SIGN_PUBLIC_LEN]);
 
-/* Sign or verify a bare 32-byte key: the signed prekey of suite 1 (OMEMO, XEP-0384). */
+/* Sign or verify a bare 32-byte key: the signed prekey of cipher suite 1 (OMEMO, XEP-0384). */
 void sign_key32(uint8_t sig[SIGN_LEN], const uint8_t key[32], const struct sign_key *k);
 bool sign_verify_key32(const uint8_t sig[SIGN_LEN], const uint8_t key[32],
 		       const uint8_t public[SIGN_PUBLIC_LEN]);

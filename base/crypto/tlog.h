@@ -24,6 +24,7 @@ void tlog_node(const tlog_hash left, const tlog_hash right, tlog_hash out);
 /* Reads the hash of the perfect subtree over the leaves [i << level, (i + 1) << level). */
 typedef void tlog_read(void *arg, unsigned level, uint64_t i, tlog_hash out);
 
+/* Computes the root hash of the tree of the first `size` leaves. */
 void tlog_root(uint64_t size, tlog_read *read, void *arg, tlog_hash out);
 
 /* Write a proof of at most TLOG_PROOF_MAX hashes and return its length. They require index <

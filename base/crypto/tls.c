@@ -1,3 +1,6 @@
+/* Sans-I/O TLS on top of OpenSSL. A process may hold many thousands of connections, so this
+ * layer has no buffers of its own: a custom BIO reads and writes the caller's buffers for the
+ * duration of each call. */
 #include "base/crypto/tls.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -14,9 +17,6 @@
 #include <string.h>
 #include <time.h>
 
-/* Sans-I/O TLS on top of OpenSSL. A process may hold many thousands of connections, so this
- * layer has no buffers of its own: a custom BIO reads and writes the caller's buffers for the
- * duration of each call. */
 struct tls {
 	SSL *ssl;
 	const uint8_t *in; /* Borrowed during tls_feed(). */
@@ -442,7 +442,7 @@ static int translate_error(struct tls *t, int ret, struct err *e)
 		return err_set(e, ERR_TLS, "cannot verify the peer's certificate: %s",
 			       X509_verify_cert_error_string(verify));
 	}
-	return err_set(e, ERR_TLS, "%s", openssl_error());
+	return err_set(e, ERR_TLS, "TLS protocol error: %s", openssl_error());
 }
 
 static int advance_handshake(struct tls *t, struct err *e)

@@ -37,10 +37,11 @@ struct child_process {
 	unsigned handles;      /* libuv handles that are still open. */
 	unsigned open_outputs; /* Output pipes that have not reached EOF. */
 	size_t stderr_len;
-	int64_t code;
-	int signal;
-	bool exited, ended;
-	char chunk[65536];
+	int64_t code; /* Exit code. */
+	int signal;   /* The signal that killed the process, or 0. */
+	bool exited;
+	bool ended;	   /* The job has completed and the handles are closing. */
+	char chunk[65536]; /* Read buffer for both output pipes. */
 };
 
 static void start_next(struct child_pool *pool);
@@ -66,116 +67,116 @@ static void free_pool_if_closed(struct child_pool *pool)
 
 static void on_handle_closed(uv_handle_t *h)
 {
-	struct child_process *r = h->data;
-	struct child_pool *pool = r->pool;
+	struct child_process *proc = h->data;
+	struct child_pool *pool = proc->pool;
 
-	if (--r->handles)
+	if (--proc->handles)
 		return;
-	list_remove(&r->link);
-	free(r);
+	list_remove(&proc->link);
+	free(proc);
 	pool->n_running--;
 	schedule_start(pool);
 	free_pool_if_closed(pool);
 }
 
-static void record_exit_status(struct child_process *r)
+static void record_exit_status(struct child_process *proc)
 {
-	struct child *c = r->child;
+	struct child *c = proc->child;
 
-	if (!r->error.code && r->signal == SIGXCPU)
-		err_set(&r->error, ERR_TIMEOUT, "the child process exceeded its CPU time limit");
-	else if (!r->error.code && r->signal)
-		err_set(&r->error, ERR_CORRUPT, "the child process crashed: %s",
-			strsignal(r->signal));
-	c->code = (int)r->code;
-	while (r->stderr_len && c->stderr_text[r->stderr_len - 1] == '\n')
-		r->stderr_len--;
-	c->stderr_text[r->stderr_len] = 0;
+	if (!proc->error.code && proc->signal == SIGXCPU)
+		err_set(&proc->error, ERR_TIMEOUT, "the child process exceeded its CPU time limit");
+	else if (!proc->error.code && proc->signal)
+		err_set(&proc->error, ERR_CORRUPT, "the child process crashed: %s",
+			strsignal(proc->signal));
+	c->code = (int)proc->code;
+	while (proc->stderr_len && c->stderr_text[proc->stderr_len - 1] == '\n')
+		proc->stderr_len--;
+	c->stderr_text[proc->stderr_len] = 0;
 }
 
-static void complete_if_finished(struct child_process *r)
+static void complete_if_finished(struct child_process *proc)
 {
-	struct child *c = r->child;
-	uv_handle_t *all[] = { (uv_handle_t *)&r->process, (uv_handle_t *)&r->in,
-			       (uv_handle_t *)&r->out, (uv_handle_t *)&r->err,
-			       (uv_handle_t *)&r->deadline };
+	struct child *c = proc->child;
+	uv_handle_t *all[] = { (uv_handle_t *)&proc->process, (uv_handle_t *)&proc->in,
+			       (uv_handle_t *)&proc->out, (uv_handle_t *)&proc->err,
+			       (uv_handle_t *)&proc->deadline };
 	unsigned i;
 
-	if (r->ended || !r->exited || (r->open_outputs && !r->error.code && c))
+	if (proc->ended || !proc->exited || (proc->open_outputs && !proc->error.code && c))
 		return;
-	r->ended = true;
+	proc->ended = true;
 	for (i = 0; i < sizeof all / sizeof all[0]; i++)
 		if (!uv_is_closing(all[i]))
 			uv_close(all[i], on_handle_closed);
 	if (!c)
 		return;
-	record_exit_status(r);
-	r->child = NULL;
+	record_exit_status(proc);
+	proc->child = NULL;
 	c->process = NULL;
 	c->pool = NULL;
-	if (r->error.code)
+	if (proc->error.code)
 		buf_release(&c->out);
-	c->done(c, r->error.code, &r->error);
+	c->done(c, proc->error.code, &proc->error);
 }
 
-static void kill_process(struct child_process *r)
+static void kill_process(struct child_process *proc)
 {
 	/* Cancel the pending write, because the caller may now free the input buffer. */
-	if (!uv_is_closing((uv_handle_t *)&r->in))
-		uv_close((uv_handle_t *)&r->in, on_handle_closed);
-	if (!r->exited)
-		uv_process_kill(&r->process, SIGKILL);
-	complete_if_finished(r);
+	if (!uv_is_closing((uv_handle_t *)&proc->in))
+		uv_close((uv_handle_t *)&proc->in, on_handle_closed);
+	if (!proc->exited)
+		uv_process_kill(&proc->process, SIGKILL);
+	complete_if_finished(proc);
 }
 
 static void on_process_exit(uv_process_t *p, int64_t code, int sig)
 {
-	struct child_process *r = p->data;
+	struct child_process *proc = p->data;
 
-	r->exited = true;
-	r->code = code;
-	r->signal = sig;
-	complete_if_finished(r);
+	proc->exited = true;
+	proc->code = code;
+	proc->signal = sig;
+	complete_if_finished(proc);
 }
 
 static void on_deadline(uv_timer_t *t)
 {
-	struct child_process *r = t->data;
+	struct child_process *proc = t->data;
 
-	if (!r->error.code)
-		err_set(&r->error, ERR_TIMEOUT, "the child process timed out");
-	kill_process(r);
+	if (!proc->error.code)
+		err_set(&proc->error, ERR_TIMEOUT, "the child process timed out");
+	kill_process(proc);
 }
 
 /* ---- Input and output -------------------------------------------------------------------- */
 
 static void on_alloc(uv_handle_t *h, size_t size, uv_buf_t *b)
 {
-	struct child_process *r = h->data;
+	struct child_process *proc = h->data;
 
 	(void)size;
-	*b = uv_buf_init(r->chunk, sizeof r->chunk);
+	*b = uv_buf_init(proc->chunk, sizeof proc->chunk);
 }
 
-static void handle_eof(struct child_process *r, uv_stream_t *s)
+static void handle_eof(struct child_process *proc, uv_stream_t *s)
 {
 	uv_read_stop(s);
-	r->open_outputs--;
-	complete_if_finished(r);
+	proc->open_outputs--;
+	complete_if_finished(proc);
 }
 
 static void on_stdout(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 {
-	struct child_process *r = s->data;
-	struct child *c = r->child;
+	struct child_process *proc = s->data;
+	struct child *c = proc->child;
 
 	if (n < 0) {
-		handle_eof(r, s);
-	} else if (c && !r->error.code && c->out.len + (size_t)n > c->out_max) {
-		err_set(&r->error, ERR_TOO_LARGE, "the child process wrote more than %zu bytes",
+		handle_eof(proc, s);
+	} else if (c && !proc->error.code && c->out.len + (size_t)n > c->out_max) {
+		err_set(&proc->error, ERR_TOO_LARGE, "the child process wrote more than %zu bytes",
 			c->out_max);
-		kill_process(r);
-	} else if (c && !r->error.code) {
+		kill_process(proc);
+	} else if (c && !proc->error.code) {
 		buf_put(&c->out, b->base, (size_t)n);
 	}
 }
@@ -184,15 +185,15 @@ static void on_stdout(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
  * failure. */
 static void on_stderr(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 {
-	struct child_process *r = s->data;
-	size_t space = CHILD_STDERR_MAX - r->stderr_len;
+	struct child_process *proc = s->data;
+	size_t space = CHILD_STDERR_MAX - proc->stderr_len;
 
 	if (n < 0) {
-		handle_eof(r, s);
-	} else if (r->child) {
+		handle_eof(proc, s);
+	} else if (proc->child) {
 		space = space < (size_t)n ? space : (size_t)n;
-		memcpy(r->child->stderr_text + r->stderr_len, b->base, space);
-		r->stderr_len += space;
+		memcpy(proc->child->stderr_text + proc->stderr_len, b->base, space);
+		proc->stderr_len += space;
 	}
 }
 
@@ -206,23 +207,23 @@ static void on_written(uv_write_t *w, int status)
 
 /* ---- Starting jobs ----------------------------------------------------------------------- */
 
-static void track_handle(struct child_process *r, void *handle)
+static void track_handle(struct child_process *proc, void *handle)
 {
-	((uv_handle_t *)handle)->data = r;
-	r->handles++;
+	((uv_handle_t *)handle)->data = proc;
+	proc->handles++;
 }
 
-static int spawn_process(struct child_process *r)
+static int spawn_process(struct child_process *proc)
 {
-	const struct child *c = r->child;
+	const struct child *c = proc->child;
 	char *env[] = { NULL };
 	uv_stdio_container_t io[3] = {
 		{ .flags = UV_CREATE_PIPE | UV_READABLE_PIPE,
-		  .data.stream = (uv_stream_t *)&r->in },
+		  .data.stream = (uv_stream_t *)&proc->in },
 		{ .flags = UV_CREATE_PIPE | UV_WRITABLE_PIPE,
-		  .data.stream = (uv_stream_t *)&r->out },
+		  .data.stream = (uv_stream_t *)&proc->out },
 		{ .flags = UV_CREATE_PIPE | UV_WRITABLE_PIPE,
-		  .data.stream = (uv_stream_t *)&r->err },
+		  .data.stream = (uv_stream_t *)&proc->err },
 	};
 	uv_process_options_t o = { .exit_cb = on_process_exit,
 				   .file = c->argv[0],
@@ -236,55 +237,55 @@ static int spawn_process(struct child_process *r)
 		io[0] = (uv_stdio_container_t){ .flags = UV_INHERIT_FD, .data.fd = c->fd };
 	if (c->out_fd)
 		io[1] = (uv_stdio_container_t){ .flags = UV_INHERIT_FD, .data.fd = c->out_fd };
-	return uv_spawn(r->pool->loop, &r->process, &o);
+	return uv_spawn(proc->pool->loop, &proc->process, &o);
 }
 
-static void write_input(struct child_process *r)
+static void write_input(struct child_process *proc)
 {
-	const struct child *c = r->child;
+	const struct child *c = proc->child;
 	uv_buf_t b = uv_buf_init((char *)c->in, (unsigned)c->in_len);
 
 	if (c->fd >= 0)
 		return;
-	r->write.data = r;
-	if (uv_write(&r->write, (uv_stream_t *)&r->in, &b, 1, on_written))
-		uv_close((uv_handle_t *)&r->in, on_handle_closed);
+	proc->write.data = proc;
+	if (uv_write(&proc->write, (uv_stream_t *)&proc->in, &b, 1, on_written))
+		uv_close((uv_handle_t *)&proc->in, on_handle_closed);
 }
 
 static void start_job(struct child_pool *pool, struct child *c)
 {
-	struct child_process *r = xcalloc(1, sizeof *r);
+	struct child_process *proc = xcalloc(1, sizeof *proc);
 	int rv;
 
-	r->pool = pool;
-	r->child = c;
-	r->owner = c->owner;
-	c->process = r;
+	proc->pool = pool;
+	proc->child = c;
+	proc->owner = c->owner;
+	c->process = proc;
 	pool->n_running++;
-	list_append(&pool->running, &r->link);
-	AZ(uv_pipe_init(pool->loop, &r->in, 0));
-	AZ(uv_pipe_init(pool->loop, &r->out, 0));
-	AZ(uv_pipe_init(pool->loop, &r->err, 0));
-	AZ(uv_timer_init(pool->loop, &r->deadline));
-	rv = spawn_process(r);
-	track_handle(r, &r->process);
-	track_handle(r, &r->in);
-	track_handle(r, &r->out);
-	track_handle(r, &r->err);
-	track_handle(r, &r->deadline);
+	list_append(&pool->running, &proc->link);
+	AZ(uv_pipe_init(pool->loop, &proc->in, 0));
+	AZ(uv_pipe_init(pool->loop, &proc->out, 0));
+	AZ(uv_pipe_init(pool->loop, &proc->err, 0));
+	AZ(uv_timer_init(pool->loop, &proc->deadline));
+	rv = spawn_process(proc);
+	track_handle(proc, &proc->process);
+	track_handle(proc, &proc->in);
+	track_handle(proc, &proc->out);
+	track_handle(proc, &proc->err);
+	track_handle(proc, &proc->deadline);
 	if (rv) {
-		r->exited = true;
-		err_errno(&r->error, -rv, "%s", c->argv[0]);
-		complete_if_finished(r);
+		proc->exited = true;
+		err_errno(&proc->error, -rv, "cannot run %s", c->argv[0]);
+		complete_if_finished(proc);
 		return;
 	}
-	r->open_outputs = c->out_fd ? 1 : 2;
+	proc->open_outputs = c->out_fd ? 1 : 2;
 	if (!c->out_fd)
-		AZ(uv_read_start((uv_stream_t *)&r->out, on_alloc, on_stdout));
-	AZ(uv_read_start((uv_stream_t *)&r->err, on_alloc, on_stderr));
-	AZ(uv_timer_start(&r->deadline, on_deadline,
+		AZ(uv_read_start((uv_stream_t *)&proc->out, on_alloc, on_stdout));
+	AZ(uv_read_start((uv_stream_t *)&proc->err, on_alloc, on_stderr));
+	AZ(uv_timer_start(&proc->deadline, on_deadline,
 			  c->timeout_ms ? c->timeout_ms : CHILD_TIMEOUT_MS, 0));
-	write_input(r);
+	write_input(proc);
 }
 
 static bool owner_is_running(struct child_pool *pool, uint64_t owner)
@@ -347,13 +348,13 @@ int child_pool_run(struct child_pool *pool, struct child *c)
 
 void child_cancel(struct child *c)
 {
-	struct child_process *r = c->process;
+	struct child_process *proc = c->process;
 
 	if (!c->pool)
 		return;
-	if (r) {
-		r->child = NULL;
-		kill_process(r);
+	if (proc) {
+		proc->child = NULL;
+		kill_process(proc);
 	} else {
 		list_remove(&c->link);
 		c->pool->n_waiting--;
@@ -379,10 +380,10 @@ void child_pool_close(struct child_pool *pool)
 	while (!list_empty(&pool->waiting))
 		child_cancel(container_of(pool->waiting.next, struct child, link));
 	LIST_FOREACH_SAFE(at, &pool->running) {
-		struct child_process *r = container_of(at, struct child_process, link);
+		struct child_process *proc = container_of(at, struct child_process, link);
 
-		if (r->child)
-			child_cancel(r->child);
+		if (proc->child)
+			child_cancel(proc->child);
 	}
 	uv_close((uv_handle_t *)&pool->timer, on_closed);
 }

@@ -2,8 +2,9 @@
  * that a crash, hang or exploit affects only one job.
  *
  * A child has an empty environment, "/" as its working directory, and limits on its run time
- * and output size. Jobs start in FIFO order, except that each owner runs one job at a time. The
- * calling program must ignore SIGPIPE, and use a pool only from its event loop. */
+ * and output size. Jobs start in FIFO order, except that jobs with the same `owner`, such as
+ * one account, run one at a time. The calling program must ignore SIGPIPE, and use a pool only
+ * from its event loop. */
 #ifndef QUIPU_BASE_OS_CHILD_H
 #define QUIPU_BASE_OS_CHILD_H
 
@@ -13,7 +14,7 @@
 
 #include <stdint.h>
 
-#define CHILD_WAIT_MAX 256
+#define CHILD_WAIT_MAX 256   /* Maximum number of queued jobs. */
 #define CHILD_STDERR_MAX 400 /* Bytes of standard error that are kept. */
 #define CHILD_TIMEOUT_MS 30000
 

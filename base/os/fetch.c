@@ -34,8 +34,8 @@ struct pool {
 struct fetch {
 	uv_loop_t *loop;
 	struct pool *public_pool, *private_pool;
-	struct list waiting, open;
-	struct list resuming; /* Requests to unpause after fetch_resume(). */
+	struct list waiting, open; /* Requests that are queued, and those in flight. */
+	struct list resuming;	   /* Requests to unpause after fetch_resume(). */
 	unsigned n_waiting, n_open;
 };
 
@@ -376,7 +376,7 @@ static void collect_completed(struct pool *p)
 
 int fetch_send(struct fetch *f, struct fetch_req *r)
 {
-	if (f->n_waiting == FETCH_WAIT_MAX)
+	if (f->n_waiting == FETCH_QUEUED_MAX)
 		return ERR_FULL;
 	r->fetch = f;
 	r->address_rejected = r->connection_lost = r->too_large = r->held = r->paused = false;
@@ -535,7 +535,7 @@ int fetch_open(struct fetch **out, void *loop, struct err *e)
 	    !(f->private_pool = pool_open(f))) {
 		pool_close(f->public_pool);
 		free(f);
-		return err_set(e, ERR_IO, "cannot initialise libcurl");
+		return err_set(e, ERR_IO, "cannot initialize libcurl");
 	}
 	*out = f;
 	return 0;

@@ -7,6 +7,9 @@
  * HTTPS and a public address. The address is validated when connecting, which defeats DNS
  * rebinding.
  *
+ * A client has two connection pools, one for requests with allow_private and one for all others,
+ * so that a connection to an unvalidated address is never reused for an untrusted URL.
+ *
  * Large bodies are streamed through the read_body() and on_data() callbacks, either of which
  * can pause the transfer until fetch_resume(). Streaming uses HTTP/1.1, because libcurl buffers
  * the data of a paused HTTP/2 stream. */
@@ -21,9 +24,9 @@
 #include <stdint.h>
 #include <sys/socket.h>
 
-#define FETCH_OPEN_MAX 1000 /* Maximum requests in flight. */
-#define FETCH_WAIT_MAX 8192
-#define FETCH_RESPONSE_MAX (64u << 10)
+#define FETCH_OPEN_MAX 1000	       /* Maximum requests in flight. */
+#define FETCH_QUEUED_MAX 8192	       /* Maximum requests that are waiting to start. */
+#define FETCH_RESPONSE_MAX (64u << 10) /* Default limit on a buffered response body, in bytes. */
 #define FETCH_HEADERS_MAX 12
 
 struct fetch;
@@ -52,7 +55,7 @@ struct fetch_req {
 	size_t response_max; /* In bytes; 0 means FETCH_RESPONSE_MAX. */
 	/* Total timeout, or inactivity timeout when streaming. 0 means 10 seconds. */
 	uint32_t timeout_ms;
-	bool allow_private;
+	bool allow_private; /* Allow plain HTTP and private addresses. */
 	/* `status` is the HTTP status, or 0 if the transfer failed, in which case `reason`
 	 * describes the failure. `response` is valid only during the call. */
 	void (*done)(struct fetch_req *r, unsigned status, const struct buf *response,
@@ -74,14 +77,14 @@ struct fetch_req {
 };
 
 /* Creates a client on `loop` (a uv_loop_t). Returns 0, or ERR_IO if libcurl cannot be
- * initialised. */
+ * initialized. */
 int fetch_open(struct fetch **out, void *loop, struct err *e);
 
 /* Cancels all requests and frees the client. Its handles close during later loop iterations. */
 void fetch_close(struct fetch *f);
 
 /* Queues a request. r->done() is called once, never from inside this call. Returns 0, or
- * ERR_FULL without a callback if FETCH_WAIT_MAX requests are queued. */
+ * ERR_FULL without a callback if FETCH_QUEUED_MAX requests are queued. */
 int fetch_send(struct fetch *f, struct fetch_req *r);
 
 /* Aborts a request without calling done(). Does nothing if the request has completed. */
@@ -90,7 +93,8 @@ void fetch_cancel(struct fetch_req *r);
 /* Resumes a paused transfer in a later loop iteration. Harmless if the request is not paused or
  * has completed. */
 void fetch_resume(struct fetch_req *r);
-/* Returns the default connection limit of a pool: 256, or less if the process may open fewer
+
+/* Returns the default size of each connection pool: 256, or less if the process may open fewer
  * than 4,096 files. Further requests wait for a connection. */
 unsigned fetch_pool_size(void);
 

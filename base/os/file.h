@@ -43,7 +43,7 @@ int file_install(int fd, const char *temp, const char *path, unsigned flags, str
 /* Writes a file so that a crash leaves either its previous or its complete new contents.
  *
  * The temporary file is named `path` followed by temp_suffix. A stale file of that name is removed
- * first, so the caller must serialise writers of the same path. Accepts all file_flags. */
+ * first, so the caller must serialize writers of the same path. Accepts all file_flags. */
 int file_write_atomic(const char *path, const char *temp_suffix, const void *p, size_t n,
 		      mode_t mode, unsigned flags, struct err *e);
 

@@ -10,11 +10,11 @@
 
 enum helper_status {
 	HELPER_DONE,
-	HELPER_MALFORMED,
-	HELPER_USAGE,
-	HELPER_REJECTED,
+	HELPER_MALFORMED, /* The input cannot be parsed. */
+	HELPER_USAGE,	  /* The arguments are invalid. */
+	HELPER_REJECTED,  /* The helper does not accept this input. */
 	HELPER_TOO_LARGE,
-	HELPER_NO_SANDBOX
+	HELPER_NO_SANDBOX /* The sandbox is unavailable, or another internal error. */
 };
 
 /* Returns the exit code with which a helper reports the error `e`. */

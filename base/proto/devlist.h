@@ -2,7 +2,7 @@
  *
  * The account identity key (AIK) signs the list, and each device signs an ownership proof with
  * its own identity key (IK). Each list includes the hash of its predecessor. The server stores
- * and serves lists but cannot forge them.
+ * and serves lists but cannot forge them. A list's epoch is its version number.
  *
  * The encoding is deterministic CBOR followed by a 64-byte signature:
  *
@@ -17,7 +17,7 @@
  *
  * The hash of a list is the SHA-256 of its encoding, including the signature.
  *
- * The succession signature authorises a change of AIK. A list may also change the AIK without
+ * The succession signature authorizes a change of AIK. A list may also change the AIK without
  * one, because the old key may be lost. The server decides whether to accept such a list, and
  * clients must warn about the change. */
 #ifndef QUIPU_BASE_PROTO_DEVLIST_H
@@ -31,24 +31,26 @@
 #define DEVLIST_SUITES_MAX 4
 #define DEVLIST_BYTES_MAX 1186
 
-enum { DEVLIST_PRIMARY = 1 }; /* Device flags. Unknown bits are preserved and ignored. */
+/* Device flags. A primary device may link further devices to the account. Unknown bits are
+ * preserved and ignored. */
+enum { DEVLIST_PRIMARY = 1 };
 
 struct devlist_device {
 	uint32_t device; /* Non-zero ID, assigned by the server and never reused. */
 	uint32_t flags;
-	uint8_t identity[SIGN_PUBLIC_LEN]; /* IK */
-	uint8_t auth[SIGN_PUBLIC_LEN];
-	uint8_t proof[SIGN_LEN];
-	uint8_t suites[DEVLIST_SUITES_MAX]; /* In order of preference, zero-padded. */
+	uint8_t identity[SIGN_PUBLIC_LEN]; /* The identity key (IK). */
+	uint8_t auth[SIGN_PUBLIC_LEN];	   /* The key with which it signs requests to the server. */
+	uint8_t proof[SIGN_LEN];	   /* Ownership proof; see devlist_prove(). */
+	uint8_t suites[DEVLIST_SUITES_MAX]; /* Cipher suites, preferred first; zero-padded. */
 };
 
 struct devlist {
-	uint64_t account; /* Non-zero, with the top bit clear. */
-	uint32_t epoch;
-	uint32_t day;
-	uint32_t n;	     /* Number of devices; at least 1. */
-	bool has_succession; /* Whether `succession` is present. */
-	uint8_t previous[SHA256_LEN];
+	uint64_t account;	      /* Non-zero, with the top bit clear. */
+	uint32_t epoch;		      /* 1 for the first list, then one more for each. */
+	uint32_t day;		      /* Date of the list, in days since 1970. */
+	uint32_t n;		      /* Number of devices; at least 1. */
+	bool has_succession;	      /* Whether `succession` is present. */
+	uint8_t previous[SHA256_LEN]; /* Hash of the previous list; zeros in the first. */
 	uint8_t aik[SIGN_PUBLIC_LEN];
 	uint8_t succession[SIGN_LEN];
 	struct devlist_device devices[DEVLIST_DEVICES_MAX]; /* Sorted by ID. */
@@ -67,7 +69,7 @@ void devlist_encode(struct buf *out, const struct devlist *l);
 void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account, const uint8_t aik[SIGN_PUBLIC_LEN],
 		   const uint8_t auth[SIGN_PUBLIC_LEN], const struct sign_key *identity);
 
-/* Authorises a new AIK with the old one. Set l->account, l->aik and l->previous first. */
+/* Authorizes a new AIK with the old one. Set l->account, l->aik and l->previous first. */
 void devlist_sign_succession(struct devlist *l, const struct sign_key *old_aik);
 
 /* Sets the signature and hash. Call it after all other fields are final. */

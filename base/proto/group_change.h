@@ -71,29 +71,30 @@ enum groupchange_action {
 	GROUPCHANGE_APPROVE
 };
 
-enum group_member_role { /* In increasing order of privilege. */
-			 GROUP_ROLE_NONE = 0,
-			 GROUP_ROLE_MEMBER = 1,
-			 GROUP_ROLE_ADMIN = 2,
-			 GROUP_ROLE_OWNER = 3
+/* In increasing order of privilege. */
+enum group_member_role {
+	GROUP_ROLE_NONE = 0,
+	GROUP_ROLE_MEMBER = 1,
+	GROUP_ROLE_ADMIN = 2,
+	GROUP_ROLE_OWNER = 3
 };
 
 struct groupchange {
 	uint64_t group; /* Has the top bit set. */
-	uint32_t epoch;
-	uint8_t action;
-	uint8_t role; /* An enum group_member_role. */
+	uint32_t epoch; /* Position in the group's sequence of changes, from 1. */
+	uint8_t action; /* An enum groupchange_action. */
+	uint8_t role;	/* An enum group_member_role. */
 	uint16_t data_len;
-	uint32_t number;
-	uint32_t n;	 /* Number of targets. */
-	uint32_t device; /* 0 if the server issued the change. */
-	uint64_t actor;
-	uint8_t previous[SHA256_LEN];
+	uint32_t number;	      /* Depends on the action; see the table above. */
+	uint32_t n;		      /* Number of targets. */
+	uint32_t device;	      /* 0 if the server issued the change. */
+	uint64_t actor;		      /* The account that makes the change. */
+	uint8_t previous[SHA256_LEN]; /* Hash of the previous change; zeros for create. */
 	uint8_t signature[SIGN_LEN];
 	uint8_t invite_signature[SIGN_LEN];
 	uint8_t hash[SHA256_LEN]; /* Set by groupchange_sign() and groupchange_decode(). */
 	uint8_t data[GROUPCHANGE_DATA_MAX];
-	uint64_t targets[GROUPCHANGE_TARGETS_MAX];
+	uint64_t targets[GROUPCHANGE_TARGETS_MAX]; /* Affected accounts, ascending. */
 };
 
 /* Decodes a change without verifying its signatures. Returns 0, or ERR_FORMAT if the encoding

@@ -1,4 +1,4 @@
-/* Authorises group changes and applies them to the group state. The rules are in group_rules.h. */
+/* Authorizes group changes and applies them to the group state. The rules are in group_rules.h. */
 #include "base/proto/group_rules.h"
 #include "base/assert.h"
 #include "base/cursor.h"
@@ -109,7 +109,7 @@ static void replace_holder(struct groupstate *s, uint64_t account)
 	s->unapproved[member_index(s, account)] = s->n > 1 && s->rules & GROUPRULES_APPROVAL;
 }
 
-/* ---- Authorisation ----------------------------------------------------------------------- */
+/* ---- Authorization ----------------------------------------------------------------------- */
 
 static enum group_verdict check_new_members(const struct groupstate *s, const uint64_t *accounts,
 					    uint32_t n)

@@ -17,9 +17,10 @@
  *   reregistered   Member. The actor becomes an ordinary member, and ownership passes on as for
  *                  leave. The only member of a group remains its owner.
  *
- * Under GROUPRULES_APPROVAL a re-registered member is unapproved: it receives no sender keys,
- * can make no change except leave, and is last in line for ownership. This ends when an admin
- * approves it, when it receives a higher role, or when the rule is switched off.
+ * A member is re-registered when its phone number was registered again without the PIN, possibly
+ * by another person. Under GROUPRULES_APPROVAL such a member is unapproved: it receives no sender
+ * keys, can make no change except leave, and is last in line for ownership. This ends when an
+ * admin approves it, when it receives a higher role, or when the rule is switched off.
  *
  * The state is encoded with little-endian integers:
  *
@@ -35,18 +36,18 @@
 
 /* Bits of groupstate.rules. Each restricts an operation to admins. */
 enum {
-	GROUPRULES_ADD = 1,
-	GROUPRULES_INFO = 2,
-	GROUPRULES_SEND = 4,
+	GROUPRULES_ADD = 1,	 /* Adding members. */
+	GROUPRULES_INFO = 2,	 /* Changing the title or the timer. */
+	GROUPRULES_SEND = 4,	 /* Sending chat messages. */
 	GROUPRULES_APPROVAL = 8, /* Readmitting a re-registered member. */
 	GROUPRULES_ALL = 15
 };
 
 struct groupstate {
 	uint64_t group; /* 0 until the group is created. */
-	uint32_t epoch;
-	uint32_t n; /* Number of members; may be 0. */
-	uint32_t rules;
+	uint32_t epoch; /* Number of changes applied. */
+	uint32_t n;	/* Number of members; may be 0. */
+	uint32_t rules; /* GROUPRULES_* bits. */
 	uint32_t timer; /* Disappearing-message timer in seconds; 0 disables it. */
 	uint16_t title_len;
 	uint8_t title[GROUPCHANGE_DATA_MAX];	  /* Encrypted. */
@@ -85,7 +86,7 @@ const char *group_verdict_name(enum group_verdict v);
  * from the group's shard. This function verifies the invite signature of a join. */
 enum group_verdict groupstate_apply(struct groupstate *s, const struct groupchange *c);
 
-/* Initialises `c` as the next change of the group. The caller fills in the action's own fields. */
+/* Initializes `c` as the next change of the group. The caller fills in the action's own fields. */
 void groupstate_init_change(const struct groupstate *s, struct groupchange *c,
 			    enum groupchange_action action, uint64_t actor, uint32_t device);
 

@@ -34,8 +34,9 @@ void keylog_entry_get(struct keylog_entry *e, const uint8_t in[KEYLOG_ENTRY_LEN]
 	memcpy(e->map, in + 84, 32);
 }
 
-/* Clients enforce this mapping, which ignores the slot table. Key logs must therefore be decoupled
- * from shards before slots can migrate. */
+/* Clients enforce this mapping, which uses the initial assignment of hash slots to shards
+ * (base/slot.h). Moving a slot to another shard would therefore require separating the key logs
+ * from the shards. */
 uint32_t keylog_shard(uint64_t account, uint32_t shards)
 {
 	return slot_initial_shard(slot_of_key(account), shards);
@@ -163,26 +164,12 @@ static bool parse_origin(struct keylog_head *h, const char *s, const char *end)
 /* Decodes padded base64 that must contain exactly n bytes. */
 static bool decode_base64(const char *s, size_t len, void *out, size_t n)
 {
-	struct buf b = BUF_INIT, translated = BUF_INIT;
-	size_t unpadded_len = len, i;
-	bool valid;
-	char *url;
+	struct buf b = BUF_INIT;
+	bool valid = base64_get(&b, s, len) && b.len == n;
 
-	if (len != (n + 2) / 3 * 4)
-		return false;
-	while (unpadded_len && s[unpadded_len - 1] == '=')
-		unpadded_len--;
-	url = (char *)buf_extend(&translated, unpadded_len);
-	for (i = 0; i < unpadded_len; i++)
-		url[i] = s[i] == '+'		    ? '-' :
-			 s[i] == '/'		    ? '_' :
-			 s[i] == '-' || s[i] == '_' ? '=' :
-						      s[i];
-	valid = base64url_get(&b, url, unpadded_len) && b.len == n;
 	if (valid)
 		memcpy(out, b.data, n);
 	buf_release(&b);
-	buf_release(&translated);
 	return valid;
 }
 

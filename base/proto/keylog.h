@@ -42,6 +42,7 @@ struct keylog_entry {
 void keylog_entry_put(uint8_t out[KEYLOG_ENTRY_LEN], const struct keylog_entry *e);
 void keylog_entry_get(struct keylog_entry *e, const uint8_t in[KEYLOG_ENTRY_LEN]);
 
+/* Returns the shard whose key log holds `account`, in a cluster of `shards` shards. */
 uint32_t keylog_shard(uint64_t account, uint32_t shards);
 
 /* ---- Signed tree heads ------------------------------------------------------------------- */
@@ -50,10 +51,10 @@ uint32_t keylog_shard(uint64_t account, uint32_t shards);
 
 struct keylog_head {
 	uint8_t cluster[16];
-	uint32_t shard, shards;
-	uint64_t size;
-	tlog_hash root;	 /* For an empty tree, the SHA-256 of the empty string. */
-	uint64_t time_s; /* Unix time of the signature. */
+	uint32_t shard, shards; /* This log's shard, and the cluster's shard count. */
+	uint64_t size;		/* Number of entries. */
+	tlog_hash root;		/* For an empty tree, the SHA-256 of the empty string. */
+	uint64_t time_s;	/* Unix time of the signature. */
 };
 
 /* Appends `h` as a signed checkpoint. */
@@ -65,14 +66,15 @@ int keylog_head_verify(struct keylog_head *h, const void *p, size_t n,
 		       const uint8_t key[SIGN_PUBLIC_LEN], struct err *e);
 void keylog_empty_root(tlog_hash out);
 
+/* Proves an account's current device list, and that the log extends the one last verified. */
 struct keylog_proof {
-	uint64_t size;
+	uint64_t size; /* Size and root of the current tree. */
 	const uint8_t *root;
-	uint64_t from;
+	uint64_t from; /* The size that the client last verified, or 0. */
 	unsigned n_consistency, n_inclusion;
 	const tlog_hash *consistency, *inclusion;
-	const uint8_t *entry;
-	struct keymap_proof map;
+	const uint8_t *entry;	 /* The newest log entry, encoded; `inclusion` proves it. */
+	struct keymap_proof map; /* Proves the account's leaf against that entry's map root. */
 };
 
 /* Appends the proof of an account's current device list. Each hash list is a u8 count followed

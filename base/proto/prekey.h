@@ -27,8 +27,8 @@
 
 #define PREKEY_DH_LEN 32
 #define PREKEY_KEM_LEN 1184
-#define PREKEY_SUITE_CLASSIC 1
-#define PREKEY_SUITE_HYBRID 2
+#define PREKEY_SUITE_CLASSIC 1 /* Cipher suite 1: X3DH, as in OMEMO. */
+#define PREKEY_SUITE_HYBRID 2  /* Cipher suite 2: PQXDH, which adds ML-KEM-768. */
 
 /* Maximum number of keys of each type in one upload. */
 #define PREKEYS_SIGNED_MAX 2
@@ -60,7 +60,7 @@ struct prekey_one_time {
 
 struct prekey_kem {
 	uint32_t id;
-	uint8_t kind;
+	uint8_t kind; /* An enum prekey_kind. */
 	uint8_t key[PREKEY_KEM_LEN];
 	uint8_t signature[SIGN_LEN];
 };

@@ -164,6 +164,7 @@ void wire_encode(const struct wire *w, enum wire_format f, struct buf *out)
 
 /* ---- Decoding ---------------------------------------------------------------------------- */
 
+/* Validates a struct wire_key: a map with the required keys 0 (device), 1 (kind) and 2 (bytes). */
 static void validate_key(struct cursor *c, unsigned depth)
 {
 	uint64_t n = cbor_expect(c, CBOR_MAP), k, last = 0, has = 0, v;

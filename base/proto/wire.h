@@ -17,7 +17,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define WIRE_U_MAX ((1ull << 53) - 1)
+#define WIRE_U_MAX ((1ull << 53) - 1) /* The largest integer that is exact in JavaScript. */
 #define WIRE_DEPTH_MAX 8
 #define WIRE_KEY_BYTES_MAX 2048
 #define WIRE_SUBPROTOCOL_CBOR "quipu.v1.cbor"
@@ -50,7 +50,7 @@ struct wire {
 	struct wire_bytes b[WIRE_FIELDS]; /* Text, bytes and composite values. */
 };
 
-/* Initialises an empty frame of type `t`. */
+/* Initializes an empty frame of type `t`. */
 static inline void wire_start(struct wire *w, enum wire_frame t)
 {
 	w->has = 1;
@@ -79,11 +79,11 @@ static inline void wire_put(struct wire *w, enum wire_field k, const void *p, si
 }
 void wire_puts(struct wire *w, enum wire_field k, const char *s);
 
-/* Whether `w` has exactly the fields that base/proto/wire.tbl allows for its type, each within
- * its range.  The contents of composite values are not examined. */
+/* Returns whether `w` has exactly the fields that base/proto/wire.tbl allows for its type, each
+ * within its range. The contents of composite values are not examined. */
 bool wire_is_valid(const struct wire *w);
-/* Appends one message to `out`.  Returns 0, or ERR_FORMAT with `out` unchanged if the
- * frame is invalid.  The server must use this function, because the values in its
+/* Appends one frame to `out`. Returns 0, or ERR_FORMAT with `out` unchanged if the
+ * frame is invalid. The server must use this function, because the values in its
  * responses derive from requests, peers and stored records. */
 int wire_try_encode(const struct wire *w, enum wire_format f, struct buf *out);
 /* Like wire_try_encode(), for a frame whose validity is an invariant of the caller. */
@@ -108,6 +108,7 @@ size_t wire_deliver_max(size_t body, size_t keys);
 
 /* ---- Composite values -------------------------------------------------------------------- */
 
+/* A message's key, encrypted for one recipient device. */
 struct wire_key {
 	uint32_t device;
 	uint8_t kind;		 /* 1 for a key exchange, 2 for a ratchet message. */
@@ -115,7 +116,7 @@ struct wire_key {
 };
 struct wire_iter {
 	const uint8_t *p, *end;
-	uint32_t left;
+	uint32_t left; /* Number of elements that remain. */
 };
 /* Starts iterating over a field of type KEYS, KEY, IDS, ITEMS or WORDS. The functions below
  * read the next element, and return false at the end or on a malformed element. */

@@ -37,7 +37,7 @@ extern const struct wire_frame_def wire_frames[WIRE_FRAMES];
 
 #define BIT(k) (1ull << (k))
 #define WIRE_FLAG_GONE 16u /* In W_FLAGS: the record's contents were deleted. */
-#define WORD_MAX 64u
+#define WORD_MAX 64u	   /* Maximum bytes in a WORDS element or a LIMITS name. */
 
 /* Returns the mask of required fields. The deliver frame of a deleted record needs only its
  * inbox sequence number and flags. */

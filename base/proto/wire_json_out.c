@@ -137,7 +137,7 @@ static void key_put(struct buf *out, const struct wire_key *key)
 
 static bool fields_put(const struct wire *w, struct buf *out, uint64_t has);
 
-/* Appends the next element of a list.  Returns false if the element is malformed. */
+/* Appends the next element of a list. Returns false if the element is malformed. */
 static bool element_put(struct buf *out, enum wire_type type, struct wire_iter *it)
 {
 	struct wire_bytes text;

@@ -1,4 +1,5 @@
 /* Encodes and decodes the chunks of message history sent to a newly linked device. */
+#include "base/proto/message_class.h"
 #include "client/content/archive.h"
 
 void archive_encode_header(const struct archive_header *h, struct buf *out)
@@ -59,12 +60,12 @@ bool archive_next(struct cursor *c, struct archive_message *m)
 	m->time_ms = require_uint(&f, 6, UINT64_MAX);
 	fields_require(&f, 7);
 	fields_exact(&f, m->mid, sizeof m->mid);
-	m->cls = (uint8_t)require_uint(&f, 8, 3);
+	m->cls = (uint8_t)require_uint(&f, 8, CLASS_CONTROL);
 	m->flags = (uint8_t)require_uint(&f, 9, UINT8_MAX);
 	fields_require(&f, 10);
 	m->content = fields_bytes(&f, ARCHIVE_CONTENT_MAX);
 	fields_end(&f);
-	if (m->cls != 1 && m->cls != 3)
+	if (m->cls != CLASS_MESSAGE && m->cls != CLASS_CONTROL)
 		c->bad = true;
 	return !c->bad;
 }

@@ -6,12 +6,13 @@
  *
  *   header   {1 target device u, 2 chunk index u, 3 chunk count u}
  *   message  {1 conversation u, 2 author u, 3 device u, 4 seq u, 5 lamport u,
- *             6 time in ms u, 7 message ID b16, 8 class u (1 or 3), 9 flags u, 10 content b}
+ *             6 time in ms u, 7 message ID b16, 8 record class u, 9 flags u, 10 content b}
  *
  * The content is encoded as in content.h, or is the raw text of an unencrypted message. */
 #ifndef QUIPU_CLIENT_CONTENT_ARCHIVE_H
 #define QUIPU_CLIENT_CONTENT_ARCHIVE_H
 
+#include "base/proto/message_class.h"
 #include "client/content/content.h"
 
 enum {
@@ -19,17 +20,22 @@ enum {
 	ARCHIVE_CHUNKS_MAX = 2048, /* 117 MiB; older messages are omitted */
 	ARCHIVE_CONTENT_MAX = ARCHIVE_CHUNK_MAX - 256 /* longer messages are omitted */
 };
+/* Flags of a message. ARCHIVE_PLAIN means that it was sent without end-to-end encryption. */
 enum { ARCHIVE_PLAIN = 1, ARCHIVE_DELIVERED = 2, ARCHIVE_READ = 4 };
 
 struct archive_header {
-	uint32_t device, index, n_chunks;
+	uint32_t device;	  /* the newly linked device */
+	uint32_t index, n_chunks; /* position of this chunk, from 0, and the total */
 };
 struct archive_message {
-	uint64_t conversation, author, seq, lamport, time_ms;
-	uint32_t device;
-	uint8_t mid[CONTENT_MID_LEN];
-	uint8_t cls, flags;
-	struct span content; /* points into the input */
+	uint64_t conversation;	      /* the other account, or the group */
+	uint64_t author, seq;	      /* sending account, and its device's sequence number */
+	uint64_t lamport, time_ms;    /* Lamport timestamp and Unix time */
+	uint32_t device;	      /* sending device */
+	uint8_t mid[CONTENT_MID_LEN]; /* message ID */
+	uint8_t cls;		      /* CLASS_MESSAGE or CLASS_CONTROL */
+	uint8_t flags;		      /* ARCHIVE_PLAIN and so on */
+	struct span content;	      /* points into the input */
 };
 
 /* Append a chunk header and a message, respectively. */

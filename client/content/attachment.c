@@ -207,85 +207,85 @@ int attachment_decrypt_chunk(const struct attachment_keys *k, uint32_t chunk, bo
 /* Streaming encryption. A full chunk stays buffered until more input arrives, because only then
  * is it known not to be the last. */
 
-void attachment_encrypt_init(struct attachment_encryptor *s, struct attachment *a, struct rand *r)
+void attachment_encrypt_init(struct attachment_encryptor *enc, struct attachment *a, struct rand *r)
 {
-	memset(s, 0, offsetof(struct attachment_encryptor, plaintext));
-	s->a = a;
+	memset(enc, 0, offsetof(struct attachment_encryptor, plaintext));
+	enc->a = a;
 	a->len = 0;
 	rand_fill(r, a->object, sizeof a->object);
 	rand_fill(r, a->key, sizeof a->key);
-	attachment_derive_keys(&s->keys, a->key);
-	prim_sha256_init(&s->digest);
+	attachment_derive_keys(&enc->keys, a->key);
+	prim_sha256_init(&enc->digest);
 }
 
-static size_t flush_chunk(struct attachment_encryptor *s, bool last, uint8_t *out)
+static size_t flush_chunk(struct attachment_encryptor *enc, bool last, uint8_t *out)
 {
-	size_t n = s->buffered;
+	size_t n = enc->buffered;
 
-	attachment_encrypt_chunk(&s->keys, s->chunk++, last, out, s->plaintext, n);
-	prim_sha256_update(&s->digest, out, n + PRIM_AEAD_TAG);
-	s->done += n;
-	s->buffered = 0;
+	attachment_encrypt_chunk(&enc->keys, enc->chunk++, last, out, enc->plaintext, n);
+	prim_sha256_update(&enc->digest, out, n + PRIM_AEAD_TAG);
+	enc->done += n;
+	enc->buffered = 0;
 	return n + PRIM_AEAD_TAG;
 }
 
-size_t attachment_encrypt_update(struct attachment_encryptor *s, const void *in, size_t n,
+size_t attachment_encrypt_update(struct attachment_encryptor *enc, const void *in, size_t n,
 				 size_t *consumed, uint8_t out[ATTACHMENT_ENCRYPTED_CHUNK])
 {
 	size_t written = 0, space;
 
-	AN(s->padded == 0 && !s->ended);
+	AN(enc->padded == 0 && !enc->ended);
 	*consumed = 0;
-	if (n > ATTACHMENT_LEN_MAX - s->a->len)
-		n = (size_t)(ATTACHMENT_LEN_MAX - s->a->len);
+	if (n > ATTACHMENT_LEN_MAX - enc->a->len)
+		n = (size_t)(ATTACHMENT_LEN_MAX - enc->a->len);
 	if (n == 0)
 		return 0;
-	if (s->buffered == ATTACHMENT_CHUNK)
-		written = flush_chunk(s, false, out);
-	space = ATTACHMENT_CHUNK - s->buffered;
+	if (enc->buffered == ATTACHMENT_CHUNK)
+		written = flush_chunk(enc, false, out);
+	space = ATTACHMENT_CHUNK - enc->buffered;
 	*consumed = n < space ? n : space;
-	memcpy(s->plaintext + s->buffered, in, *consumed);
-	s->buffered += *consumed;
-	s->a->len += *consumed;
+	memcpy(enc->plaintext + enc->buffered, in, *consumed);
+	enc->buffered += *consumed;
+	enc->a->len += *consumed;
 	return written;
 }
 
-size_t attachment_encrypt_final(struct attachment_encryptor *s,
+size_t attachment_encrypt_final(struct attachment_encryptor *enc,
 				uint8_t out[ATTACHMENT_ENCRYPTED_CHUNK])
 {
 	uint64_t left;
 	size_t needed, written;
 
-	if (s->ended)
+	if (enc->ended)
 		return 0;
-	s->padded = attachment_padded_len(s->a->len);
-	left = s->padded - s->done;
+	enc->padded = attachment_padded_len(enc->a->len);
+	left = enc->padded - enc->done;
 	needed = left < ATTACHMENT_CHUNK ? (size_t)left : ATTACHMENT_CHUNK;
-	memset(s->plaintext + s->buffered, 0, needed - s->buffered);
-	s->buffered = needed;
-	s->ended = needed == left;
-	written = flush_chunk(s, s->ended, out);
-	if (s->ended) {
-		prim_sha256_final(&s->digest, s->a->digest);
-		prim_wipe(&s->keys, sizeof s->keys);
-		prim_wipe(s->plaintext, sizeof s->plaintext);
+	memset(enc->plaintext + enc->buffered, 0, needed - enc->buffered);
+	enc->buffered = needed;
+	enc->ended = needed == left;
+	written = flush_chunk(enc, enc->ended, out);
+	if (enc->ended) {
+		prim_sha256_final(&enc->digest, enc->a->digest);
+		prim_wipe(&enc->keys, sizeof enc->keys);
+		prim_wipe(enc->plaintext, sizeof enc->plaintext);
 	}
 	return written;
 }
 
 /* ---- streaming decryption ---------------------------------------------------------------- */
 
-void attachment_decrypt_init(struct attachment_decryptor *o, const struct attachment *a)
+void attachment_decrypt_init(struct attachment_decryptor *dec, const struct attachment *a)
 {
-	memset(o, 0, offsetof(struct attachment_decryptor, ciphertext));
+	memset(dec, 0, offsetof(struct attachment_decryptor, ciphertext));
 	AN(a->len <= ATTACHMENT_LEN_MAX);
-	attachment_derive_keys(&o->keys, a->key);
-	memcpy(o->expected_digest, a->digest, sizeof o->expected_digest);
-	o->len = a->len;
-	prim_sha256_init(&o->digest);
+	attachment_derive_keys(&dec->keys, a->key);
+	memcpy(dec->expected_digest, a->digest, sizeof dec->expected_digest);
+	dec->len = a->len;
+	prim_sha256_init(&dec->digest);
 }
 
-int attachment_decrypt_update(struct attachment_decryptor *o, const void *in, size_t n,
+int attachment_decrypt_update(struct attachment_decryptor *dec, const void *in, size_t n,
 			      size_t *consumed, uint8_t out[ATTACHMENT_CHUNK], size_t *out_len)
 {
 	struct attachment_range range;
@@ -294,49 +294,50 @@ int attachment_decrypt_update(struct attachment_decryptor *o, const void *in, si
 	*consumed = *out_len = 0;
 	if (n == 0)
 		return 0;
-	if (o->ended)
+	if (dec->ended)
 		return ERR_FORMAT;
-	AZ(attachment_chunk_range(o->len, o->chunk, &range));
-	needed = range.n - o->buffered;
+	AZ(attachment_chunk_range(dec->len, dec->chunk, &range));
+	needed = range.n - dec->buffered;
 	*consumed = n < needed ? n : needed;
-	memcpy(o->ciphertext + o->buffered, in, *consumed);
-	o->buffered += *consumed;
-	if (o->buffered < range.n)
+	memcpy(dec->ciphertext + dec->buffered, in, *consumed);
+	dec->buffered += *consumed;
+	if (dec->buffered < range.n)
 		return 0;
-	prim_sha256_update(&o->digest, o->ciphertext, range.n);
-	if (attachment_decrypt_chunk(&o->keys, o->chunk, range.last, out, o->ciphertext, range.n))
+	prim_sha256_update(&dec->digest, dec->ciphertext, range.n);
+	if (attachment_decrypt_chunk(&dec->keys, dec->chunk, range.last, out, dec->ciphertext,
+				     range.n))
 		return ERR_CHECKSUM;
 	if (!prim_is_zero(out + range.plaintext_len, range.n - PRIM_AEAD_TAG - range.plaintext_len))
 		return ERR_FORMAT;
 	*out_len = range.plaintext_len;
-	o->buffered = 0;
-	o->chunk++;
-	o->ended = range.last;
+	dec->buffered = 0;
+	dec->chunk++;
+	dec->ended = range.last;
 	return 0;
 }
 
 /* Encryption is deterministic, so re-encrypting the plaintext reproduces the bytes that the
  * digest covers. This also detects changes to the partial file. */
-void attachment_decrypt_skip(struct attachment_decryptor *o,
+void attachment_decrypt_skip(struct attachment_decryptor *dec,
 			     const uint8_t plaintext[ATTACHMENT_CHUNK])
 {
 	struct attachment_range range;
 
-	AZ(o->buffered);
-	AZ(attachment_chunk_range(o->len, o->chunk, &range));
+	AZ(dec->buffered);
+	AZ(attachment_chunk_range(dec->len, dec->chunk, &range));
 	AN(range.plaintext_len == ATTACHMENT_CHUNK && !range.last);
-	attachment_encrypt_chunk(&o->keys, o->chunk++, false, o->ciphertext, plaintext,
+	attachment_encrypt_chunk(&dec->keys, dec->chunk++, false, dec->ciphertext, plaintext,
 				 ATTACHMENT_CHUNK);
-	prim_sha256_update(&o->digest, o->ciphertext, ATTACHMENT_ENCRYPTED_CHUNK);
+	prim_sha256_update(&dec->digest, dec->ciphertext, ATTACHMENT_ENCRYPTED_CHUNK);
 }
 
-int attachment_decrypt_final(struct attachment_decryptor *o)
+int attachment_decrypt_final(struct attachment_decryptor *dec)
 {
 	uint8_t digest[SHA256_LEN];
 
-	prim_wipe(&o->keys, sizeof o->keys);
-	if (!o->ended)
+	prim_wipe(&dec->keys, sizeof dec->keys);
+	if (!dec->ended)
 		return ERR_AGAIN;
-	prim_sha256_final(&o->digest, digest);
-	return prim_equal(digest, o->expected_digest, sizeof digest) ? 0 : ERR_CHECKSUM;
+	prim_sha256_final(&dec->digest, digest);
+	return prim_equal(digest, dec->expected_digest, sizeof digest) ? 0 : ERR_CHECKSUM;
 }

@@ -100,16 +100,17 @@ struct attachment_encryptor {
 	size_t buffered;
 	uint8_t plaintext[ATTACHMENT_CHUNK];
 };
-void attachment_encrypt_init(struct attachment_encryptor *s, struct attachment *a, struct rand *r);
+void attachment_encrypt_init(struct attachment_encryptor *enc, struct attachment *a,
+			     struct rand *r);
 
 /* Consumes up to n bytes of the file and sets *consumed. Returns the number of bytes written to
  * `out`, which is 0 or one full chunk. Repeat the call until the input is consumed. Once the
  * file reaches ATTACHMENT_LEN_MAX, both results are 0. */
-size_t attachment_encrypt_update(struct attachment_encryptor *s, const void *in, size_t n,
+size_t attachment_encrypt_update(struct attachment_encryptor *enc, const void *in, size_t n,
 				 size_t *consumed, uint8_t out[ATTACHMENT_ENCRYPTED_CHUNK]);
 
 /* Writes the next of the remaining chunks and returns its size, or 0 after the last. */
-size_t attachment_encrypt_final(struct attachment_encryptor *s,
+size_t attachment_encrypt_final(struct attachment_encryptor *enc,
 				uint8_t out[ATTACHMENT_ENCRYPTED_CHUNK]);
 
 /* Decrypts an object in constant memory. */
@@ -123,21 +124,21 @@ struct attachment_decryptor {
 	size_t buffered;
 	uint8_t ciphertext[ATTACHMENT_ENCRYPTED_CHUNK];
 };
-void attachment_decrypt_init(struct attachment_decryptor *o, const struct attachment *a);
+void attachment_decrypt_init(struct attachment_decryptor *dec, const struct attachment *a);
 
 /* Consumes up to n bytes of the object and writes *out_len bytes of plaintext, possibly none.
  * The file is authentic only if attachment_decrypt_final() succeeds. Returns ERR_CHECKSUM if a
  * chunk fails authentication, or ERR_FORMAT for nonzero padding or trailing bytes. */
-int attachment_decrypt_update(struct attachment_decryptor *o, const void *in, size_t n,
+int attachment_decrypt_update(struct attachment_decryptor *dec, const void *in, size_t n,
 			      size_t *consumed, uint8_t out[ATTACHMENT_CHUNK], size_t *out_len);
 
 /* Skips the next chunk when resuming a download, given its previously decrypted plaintext. The
  * chunk must be full and must not be the last. */
-void attachment_decrypt_skip(struct attachment_decryptor *o,
+void attachment_decrypt_skip(struct attachment_decryptor *dec,
 			     const uint8_t plaintext[ATTACHMENT_CHUNK]);
 
 /* Verifies the digest and wipes the keys. Returns ERR_AGAIN if the object is incomplete, or
  * ERR_CHECKSUM if its digest differs from that in the pointer. */
-int attachment_decrypt_final(struct attachment_decryptor *o);
+int attachment_decrypt_final(struct attachment_decryptor *dec);
 
 #endif

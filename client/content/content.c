@@ -1,6 +1,7 @@
 /* Encodes, decodes and validates message content. content.h describes the format. */
 #include "client/content/content.h"
 #include "base/assert.h"
+#include "base/proto/message_class.h"
 
 #define F(name) (1u << CONTENT_F_##name)
 #define ALWAYS_REQUIRED (F(KIND) | F(CONVERSATION) | F(MID) | F(SENT))
@@ -66,7 +67,7 @@ static const char *validation_error(const struct content *c)
 		return "a field is not allowed in this kind of message";
 	if (r->required & ~may_be_empty & ~present)
 		return "a required field is missing";
-	if (r->class == 1 && !(present & (F(TEXT) | F(ATTACHMENTS))))
+	if (r->class == CLASS_MESSAGE && !(present & (F(TEXT) | F(ATTACHMENTS))))
 		return "there is neither text nor an attachment";
 	if (c->text.n > text_max(c->kind))
 		return "the text is too long";

@@ -2,7 +2,7 @@
  *
  * Message content is a deterministic CBOR map (notation in fields.h), which payload.h or
  * sender_key.h pads and encrypts. The server does not see the kind of a message, only the
- * record class derived from it.
+ * record class (base/proto/message_class.h) derived from it.
  *
  *    1 kind u          see content.tbl
  *    2 conversation u  recipient account or group, also in copies to the sender's devices
@@ -69,16 +69,17 @@ enum content_kind {
 
 enum { CONTENT_VIEW_ONCE = 1 };
 
-enum content_reason { /* why a CONTENT_RETRY was sent */
-		      CONTENT_NO_SESSION = 1,
-		      CONTENT_BAD_MAC,
-		      CONTENT_NO_PREKEY,
-		      CONTENT_NO_SENDER_KEY,
-		      CONTENT_CORRUPT
+/* The decryption failure that caused a CONTENT_RETRY request. */
+enum content_reason {
+	CONTENT_NO_SESSION = 1,
+	CONTENT_BAD_MAC,
+	CONTENT_NO_PREKEY,
+	CONTENT_NO_SENDER_KEY,
+	CONTENT_CORRUPT
 };
 
-/* Decoded content. Absent fields are zero or empty. The struct does not own its spans; after
- * decoding they point into the input. */
+/* Decoded content, with the fields listed at the top of this file. Absent fields are zero or
+ * empty. The struct does not own its spans; after decoding they point into the input. */
 struct content {
 	enum content_kind kind;
 	uint64_t conversation;
@@ -96,7 +97,7 @@ struct content {
 	struct span messages; /* read with content_message() */
 	struct span data;
 	uint32_t reason, flags, forwarded;
-	bool resent;
+	bool resent; /* `resend` is set */
 	uint8_t resend[CONTENT_MID_LEN];
 	uint64_t head_size; /* 0 if there is no tree head */
 	uint8_t head_root[SHA256_LEN];

@@ -267,7 +267,6 @@ void crdt_remove(struct crdt *d, enum crdt_table table, struct span key,
 
 /* Returns the end of the run of entries that share a table, and optionally a key, with entry
  * `from`. The encoder needs it because each CBOR map starts with its size. */
-
 static size_t run_end(const struct crdt *d, size_t from, bool same_key)
 {
 	const struct crdt_entry *first = d->entries[from];
@@ -334,7 +333,7 @@ void crdt_encode(const struct crdt *d, struct buf *out)
 struct reader {
 	struct crdt *d;
 	struct cursor c;
-	bool is_delta;
+	bool is_delta; /* if set, the next three fields come from the message with the delta */
 	uint64_t lamport;
 	uint32_t device;
 	const uint8_t *mid;

@@ -98,7 +98,9 @@ uint64_t crdt_max_lamport(const struct crdt *d);
 
 /* ---- building a delta in `d`, which starts empty ----------------------------------------- */
 
+/* Raises a MAX value to at least `number`. */
 void crdt_raise(struct crdt *d, enum crdt_table table, struct span key, uint64_t number);
+/* Sets an LWW register to a value of at most CRDT_VALUE_MAX bytes. */
 void crdt_write(struct crdt *d, enum crdt_table table, struct span key, struct span value);
 void crdt_add(struct crdt *d, enum crdt_table table, struct span key); /* ORSET or GSET */
 /* Removes an ORSET element by marking the tags that it has in `observed`, the current document. */

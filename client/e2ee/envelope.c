@@ -73,23 +73,23 @@ int envelope_decrypt(const struct device_identity *self, struct keyring *keyring
 		     struct err *e)
 {
 	uint8_t payload_key[RATCHET_PLAINTEXT_MAX + PRIM_AES_BLOCK];
-	struct session_set_update step;
+	struct session_set_update update;
 	size_t len;
 	int rv;
 
 	memset(result, 0, sizeof *result);
 	rv = session_set_try_decrypt(sessions, self, keyring, from, kind, key, key_len, now_ms,
-				     payload_key, &len, &step, e);
+				     payload_key, &len, &update, e);
 	if (rv)
 		return rv;
 	rv = decrypt_payload(payload_key, len, body, body_len, result, e);
 	prim_wipe(payload_key, sizeof payload_key);
 	if (rv) {
 		prim_wipe_buf(&result->content);
-		session_set_abort(&step);
+		session_set_abort(&update);
 		return rv;
 	}
-	result->heartbeat = step.heartbeat;
-	result->keyring_changed = session_set_commit(sessions, keyring, &step);
+	result->heartbeat = update.heartbeat;
+	result->keyring_changed = session_set_commit(sessions, keyring, &update);
 	return 0;
 }

@@ -9,7 +9,7 @@
  * An unknown, duplicate or misordered key remains unread, which fields_end() treats as an
  * error. All errors set the cursor's `bad` flag.
  *
- * Headers in this directory describe a map as {key name type, ...}. The types are u (unsigned
+ * Headers under client/ describe a map as {key name type, ...}. The types are u (unsigned
  * integer), s (text), b (bytes) and bN (exactly N bytes). */
 #ifndef QUIPU_CLIENT_E2EE_FIELDS_H
 #define QUIPU_CLIENT_E2EE_FIELDS_H

@@ -36,7 +36,7 @@ static inline size_t handshake_ad_len(enum suite suite)
 
 /* The responder's public prekeys. An absent key is NULL. */
 struct handshake_public {
-	const uint8_t *spk, *opk, *kem;
+	const uint8_t *spk, *opk, *kem; /* signed, one-time and KEM prekey */
 };
 /* The responder's private prekeys, and the values that the initiator sent. */
 struct handshake_secret {

@@ -33,8 +33,8 @@ struct device_identity {
 struct remote_device {
 	uint64_t account;
 	uint32_t device;
-	unsigned suites;
-	uint8_t ik[PRIM_KEY];
+	unsigned suites;      /* bit n is set if suite n is supported */
+	uint8_t ik[PRIM_KEY]; /* public identity key */
 };
 
 void remote_device_from_list(struct remote_device *p, uint64_t account,

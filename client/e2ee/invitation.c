@@ -3,6 +3,7 @@
 #include "base/codec/base64.h"
 #include "base/cursor.h"
 #include "base/codec/utf8.h"
+#include "base/proto/group_change.h"
 #include "client/e2ee/primitives.h"
 
 #include <string.h>
@@ -26,7 +27,7 @@ int invitation_decode(struct invitation *i, const void *p, size_t n)
 	size_t title_len = cursor_left(&c);
 
 	memset(i, 0, sizeof *i);
-	if (!fixed || !(get_be64(fixed) >> 63) || title_len > INVITATION_TITLE_MAX ||
+	if (!fixed || !is_group_id(get_be64(fixed)) || title_len > INVITATION_TITLE_MAX ||
 	    !utf8_valid(c.p, title_len) || memchr(c.p, 0, title_len))
 		return ERR_FORMAT;
 	i->group = get_be64(fixed);

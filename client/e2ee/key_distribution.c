@@ -5,6 +5,8 @@
 
 #include <stdlib.h>
 
+#define RECIPIENT_LEN (8 + 4 + 1) /* stored size of a recipient */
+
 void key_dist_generate(struct key_dist *dist, uint64_t now_ms, struct rand *r)
 {
 	memset(dist, 0, sizeof *dist);
@@ -108,7 +110,8 @@ void key_dist_encode(const struct key_dist *dist, struct buf *out)
 	size_t i;
 
 	sender_key_encode(&dist->key, &key);
-	buf_reserve(out, key.len + 16 + dist->n_checkpoints * (4 + PRIM_KEY) + 13 * dist->n);
+	buf_reserve(out,
+		    key.len + 16 + dist->n_checkpoints * (4 + PRIM_KEY) + RECIPIENT_LEN * dist->n);
 	buf_lv(out, key.data, key.len);
 	prim_wipe_buf(&key);
 	buf_u8(out, (uint8_t)dist->n_checkpoints);
@@ -157,7 +160,7 @@ int key_dist_decode(struct key_dist *dist, const void *p, size_t n)
 		goto bad;
 	decode_checkpoints(dist, &c);
 	count = cursor_varint(&c);
-	if (c.bad || count > KEY_DIST_RECIPIENTS_MAX || cursor_left(&c) != 13 * count)
+	if (c.bad || count > KEY_DIST_RECIPIENTS_MAX || cursor_left(&c) != RECIPIENT_LEN * count)
 		goto bad;
 	dist->n = dist->cap = (size_t)count;
 	dist->recipients = dist->n ? xcalloc(dist->n, sizeof *dist->recipients) : NULL;

@@ -26,12 +26,12 @@ struct key_dist {
 		uint32_t iteration;
 		uint8_t chain[PRIM_KEY];
 	} checkpoint[KEY_DIST_CHECKPOINTS_MAX];
-	size_t n, cap;
+	size_t n, cap; /* length and capacity of `recipients` */
 	struct key_dist_recipient {
 		uint64_t account;
 		uint32_t list_epoch; /* epoch of the device list used for sending */
-		uint8_t checkpoint;
-	} *recipients; /* sorted by account */
+		uint8_t checkpoint;  /* index of the checkpoint that it received */
+	} *recipients;		     /* sorted by account */
 };
 
 void key_dist_generate(struct key_dist *dist, uint64_t now_ms, struct rand *r);
@@ -53,7 +53,7 @@ void key_dist_remove_recipient(struct key_dist *dist, uint64_t account);
 
 void key_dist_encode(const struct key_dist *dist, struct buf *out);
 
-/* Decodes the stored format. On ERR_FORMAT, `h` is left empty. */
+/* Decodes the stored format. On ERR_FORMAT, `dist` is left empty. */
 int key_dist_decode(struct key_dist *dist, const void *p, size_t n);
 
 #endif

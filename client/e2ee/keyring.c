@@ -86,13 +86,15 @@ static void prune_handshakes(struct keyring *keyring)
 	unsigned i, remaining = 0;
 
 	for (i = 0; i < keyring->n_seen; i++) {
-		const struct keyring_handshake *s = &keyring->seen[i];
+		const struct keyring_handshake *handshake = &keyring->seen[i];
 
-		if (keyring_find(keyring, s->suite, s->spk_id) &&
-		    (!s->opk_id || keyring_find(keyring, KEYRING_ONE_TIME, s->opk_id)) &&
-		    (!s->kem_id || keyring_find(keyring, KEYRING_KEM_ONE_TIME, s->kem_id) ||
-		     keyring_find(keyring, KEYRING_KEM_LAST_RESORT, s->kem_id)))
-			keyring->seen[remaining++] = *s;
+		if (keyring_find(keyring, handshake->suite, handshake->spk_id) &&
+		    (!handshake->opk_id ||
+		     keyring_find(keyring, KEYRING_ONE_TIME, handshake->opk_id)) &&
+		    (!handshake->kem_id ||
+		     keyring_find(keyring, KEYRING_KEM_ONE_TIME, handshake->kem_id) ||
+		     keyring_find(keyring, KEYRING_KEM_LAST_RESORT, handshake->kem_id)))
+			keyring->seen[remaining++] = *handshake;
 	}
 	keyring->n_seen = remaining;
 }
@@ -134,15 +136,16 @@ struct expiry_limits {
 
 static bool is_expired(const struct keyring_key *k, void *arg)
 {
-	const struct expiry_limits *a = arg;
+	const struct expiry_limits *limits = arg;
 
 	if (!is_one_time(k->kind))
-		return k->retired_ms && a->now_ms > k->retired_ms &&
-		       a->now_ms - k->retired_ms > KEYRING_RETIRED_DAYS * KEYRING_DAY_MS;
-	if (k->id < a->first_kept[k->kind])
+		return k->retired_ms && limits->now_ms > k->retired_ms &&
+		       limits->now_ms - k->retired_ms > KEYRING_RETIRED_DAYS * KEYRING_DAY_MS;
+	if (k->id < limits->first_kept[k->kind])
 		return true;
-	return k->published && k->id < a->first_unclaimed[k->kind] && a->now_ms > k->created_ms &&
-	       a->now_ms - k->created_ms > KEYRING_CLAIMED_DAYS * KEYRING_DAY_MS;
+	return k->published && k->id < limits->first_unclaimed[k->kind] &&
+	       limits->now_ms > k->created_ms &&
+	       limits->now_ms - k->created_ms > KEYRING_CLAIMED_DAYS * KEYRING_DAY_MS;
 }
 
 /* Returns the ID of the n-th newest key of a kind. Unless `all` is set, only published keys
@@ -370,13 +373,13 @@ void keyring_encode(const struct keyring *keyring, struct buf *out)
 	}
 	buf_varint(out, keyring->n_seen);
 	for (i = 0; i < keyring->n_seen; i++) {
-		const struct keyring_handshake *s = &keyring->seen[i];
+		const struct keyring_handshake *handshake = &keyring->seen[i];
 
-		buf_put(out, s->ek, PRIM_KEY);
-		buf_u8(out, s->suite);
-		buf_varint(out, s->spk_id);
-		buf_varint(out, s->opk_id);
-		buf_varint(out, s->kem_id);
+		buf_put(out, handshake->ek, PRIM_KEY);
+		buf_u8(out, handshake->suite);
+		buf_varint(out, handshake->spk_id);
+		buf_varint(out, handshake->opk_id);
+		buf_varint(out, handshake->kem_id);
 	}
 }
 
@@ -414,17 +417,17 @@ static void decode_key(struct keyring *keyring, struct cursor *c)
 
 static void decode_handshake(struct keyring *keyring, struct cursor *c)
 {
-	struct keyring_handshake *s = add_handshake(keyring);
+	struct keyring_handshake *handshake = add_handshake(keyring);
 	const uint8_t *ek = cursor_bytes(c, PRIM_KEY);
 
-	memset(s, 0, sizeof *s);
+	memset(handshake, 0, sizeof *handshake);
 	if (ek)
-		memcpy(s->ek, ek, PRIM_KEY);
-	s->suite = cursor_u8(c);
-	s->spk_id = decode_id(c);
-	s->opk_id = decode_id(c);
-	s->kem_id = decode_id(c);
-	if (s->suite != SUITE_CLASSIC && s->suite != SUITE_HYBRID)
+		memcpy(handshake->ek, ek, PRIM_KEY);
+	handshake->suite = cursor_u8(c);
+	handshake->spk_id = decode_id(c);
+	handshake->opk_id = decode_id(c);
+	handshake->kem_id = decode_id(c);
+	if (handshake->suite != SUITE_CLASSIC && handshake->suite != SUITE_HYBRID)
 		c->bad = true;
 }
 

@@ -27,16 +27,18 @@
 
 #define KEYRING_DAY_MS 86400000ull
 
+/* One-time prekeys, X25519 and KEM, are refilled to FULL when the server has LOW or fewer. The
+ * device stores at most MAX private keys, and evicts the oldest. */
 enum {
 	KEYRING_ONE_TIME_FULL = 100,
-	KEYRING_ONE_TIME_LOW = 25, /* refill to FULL when the server has this few */
+	KEYRING_ONE_TIME_LOW = 25,
 	KEYRING_KEM_FULL = 20,
 	KEYRING_KEM_LOW = 6,
 	KEYRING_ROTATION_DAYS = 7, /* rotation interval of signed prekeys */
-	KEYRING_RETIRED_DAYS = 30, /* equals the default inbox retention */
-	KEYRING_CLAIMED_DAYS = 90,
+	KEYRING_RETIRED_DAYS = 30, /* lifetime of a replaced key; the default inbox retention */
+	KEYRING_CLAIMED_DAYS = 90, /* age at which a claimed one-time prekey is deleted */
 	KEYRING_ONE_TIME_MAX = 1000,
-	KEYRING_KEM_MAX = 250,	/* private keys stored; the oldest are evicted */
+	KEYRING_KEM_MAX = 250,
 	KEYRING_SEEN_MAX = 2000 /* handshakes stored; the oldest are evicted */
 };
 
@@ -49,7 +51,7 @@ enum keyring_kind {
 };
 
 struct keyring_key {
-	uint8_t kind;
+	uint8_t kind; /* enum keyring_kind */
 	bool published, used;
 	uint32_t id; /* from one counter shared by all kinds */
 	uint64_t created_ms;
@@ -59,16 +61,16 @@ struct keyring_key {
 
 /* An accepted handshake. It is remembered to detect replays for as long as its prekeys exist. */
 struct keyring_handshake {
-	uint8_t ek[PRIM_KEY];
+	uint8_t ek[PRIM_KEY]; /* the initiator's ephemeral public key */
 	uint8_t suite;
-	uint32_t spk_id, opk_id, kem_id; /* 0 if not used */
+	uint32_t spk_id, opk_id, kem_id; /* signed, one-time and KEM prekey; 0 if not used */
 };
 
 struct keyring {
 	uint32_t next_id;
-	unsigned n, cap, n_seen, cap_seen;
-	struct keyring_key *keys;	/* sorted by ID */
-	struct keyring_handshake *seen; /* oldest first */
+	unsigned n, cap, n_seen, cap_seen; /* length and capacity of `keys`, then of `seen` */
+	struct keyring_key *keys;	   /* sorted by ID */
+	struct keyring_handshake *seen;	   /* oldest first */
 };
 
 void keyring_init(struct keyring *keyring);

@@ -28,11 +28,10 @@ enum {
 	LINKING_KEM_SEED = 32, /* the private key */
 	LINKING_QR = 86,       /* characters in the QR code */
 	LINKING_DIGITS = 6,
-	LINKING_LIST_MAX = 8192 /* keeps a grant within the server's 16 KiB limit */
+	LINKING_LIST_MAX = 8192 /* device list bytes; keeps a grant within the server's 16 KiB */
 };
 
-/* ---- A link request: CBOR {1 ID b16, 2 KEM key b1216, 3 identity key b32, 4 auth key b32}.  */
-
+/* A link request: CBOR {1 ID b16, 2 KEM key b1216, 3 identity key b32, 4 auth key b32}. */
 struct linking_request {
 	uint8_t id[LINKING_ID]; /* assigned by the server */
 	uint8_t kem[LINKING_KEM_PK];
@@ -56,7 +55,6 @@ int linking_qr_parse(struct linking_code *c, const char *text, size_t n);
 
 /* A grant: CBOR {1 account u, 2 public account identity key b32, 3 signed device list b, 4
  * state key b32, 5 optional history archive (attachment.h)}. */
-
 struct linking_grant {
 	uint64_t account;
 	uint8_t aik[PRIM_KEY];

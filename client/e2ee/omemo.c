@@ -68,18 +68,18 @@ int omemo_decode_message(struct omemo_message *m, const void *in, size_t len)
 	return 0;
 }
 
-void omemo_encode_authenticated(struct buf *out, const struct omemo_authenticated *s)
+void omemo_encode_authenticated(struct buf *out, const struct omemo_authenticated *auth)
 {
-	put_bytes(out, 1, s->mac, PRIM_MAC);
-	put_bytes(out, 2, s->message, s->message_len);
+	put_bytes(out, 1, auth->mac, PRIM_MAC);
+	put_bytes(out, 2, auth->message, auth->message_len);
 }
 
-int omemo_decode_authenticated(struct omemo_authenticated *s, const void *in, size_t len)
+int omemo_decode_authenticated(struct omemo_authenticated *auth, const void *in, size_t len)
 {
 	struct cursor c = cursor_of(in, len);
 
-	s->mac = get_fixed_bytes(&c, 1, PRIM_MAC);
-	s->message = get_bytes(&c, 2, len, &s->message_len);
+	auth->mac = get_fixed_bytes(&c, 1, PRIM_MAC);
+	auth->message = get_bytes(&c, 2, len, &auth->message_len);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 

@@ -46,7 +46,7 @@ struct omemo_key_exchange {
 };
 
 void omemo_encode_message(struct buf *out, const struct omemo_message *m);
-void omemo_encode_authenticated(struct buf *out, const struct omemo_authenticated *s);
+void omemo_encode_authenticated(struct buf *out, const struct omemo_authenticated *auth);
 
 /* Fields 6 and 7 are encoded only if kem_ct is set. */
 void omemo_encode_key_exchange(struct buf *out, const struct omemo_key_exchange *x);
@@ -54,7 +54,7 @@ void omemo_encode_key_exchange(struct buf *out, const struct omemo_key_exchange 
 /* The decoders return 0 or ERR_FORMAT. Fields 6 and 7 are required if `kem` is set, and
  * rejected otherwise. */
 int omemo_decode_message(struct omemo_message *m, const void *in, size_t len);
-int omemo_decode_authenticated(struct omemo_authenticated *s, const void *in, size_t len);
+int omemo_decode_authenticated(struct omemo_authenticated *auth, const void *in, size_t len);
 int omemo_decode_key_exchange(struct omemo_key_exchange *x, const void *in, size_t len, bool kem);
 
 #endif

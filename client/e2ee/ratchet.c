@@ -202,7 +202,7 @@ static int key_from_new_chain(const struct ratchet *r, const struct omemo_messag
 }
 
 static int verify_and_decrypt(const uint8_t key[PRIM_KEY], const void *ad, size_t ad_len,
-			      const struct omemo_authenticated *s, const struct omemo_message *m,
+			      const struct omemo_authenticated *auth, const struct omemo_message *m,
 			      uint8_t *out, size_t *out_len)
 {
 	uint8_t mac[PRIM_MAC];
@@ -211,8 +211,8 @@ static int verify_and_decrypt(const uint8_t key[PRIM_KEY], const void *ad, size_
 
 	expand_message_key(&keys, key);
 	prim_mac(mac, keys.mac,
-		 (struct hash_part[]){ { ad, ad_len }, { s->message, s->message_len } }, 2);
-	if (prim_equal(mac, s->mac, PRIM_MAC))
+		 (struct hash_part[]){ { ad, ad_len }, { auth->message, auth->message_len } }, 2);
+	if (prim_equal(mac, auth->mac, PRIM_MAC))
 		rv = prim_cbc_decrypt(out, out_len, keys.cipher, keys.iv, m->ciphertext,
 				      m->ciphertext_len);
 	prim_wipe(&keys, sizeof keys);
@@ -223,15 +223,15 @@ int ratchet_try_decrypt(const struct ratchet *r, const void *ad, size_t ad_len, 
 			size_t len, uint8_t *out, size_t *out_len, struct ratchet_update *update)
 {
 	uint8_t key[PRIM_KEY];
-	struct omemo_authenticated s;
+	struct omemo_authenticated auth;
 	struct omemo_message m;
 	int rv;
 
 	*out_len = 0;
 	memset(update, 0, sizeof *update);
 	update->skipped = -1;
-	if (omemo_decode_authenticated(&s, in, len) ||
-	    omemo_decode_message(&m, s.message, s.message_len) ||
+	if (omemo_decode_authenticated(&auth, in, len) ||
+	    omemo_decode_message(&m, auth.message, auth.message_len) ||
 	    m.ciphertext_len > RATCHET_PLAINTEXT_MAX + PRIM_AES_BLOCK)
 		return ERR_FORMAT;
 	memcpy(update->pk, m.dh_pub, PRIM_KEY);
@@ -241,7 +241,7 @@ int ratchet_try_decrypt(const struct ratchet *r, const void *ad, size_t ad_len, 
 	rv = update->chain < 0 ? key_from_new_chain(r, &m, update, key) :
 				 key_from_existing_chain(r, &m, update, key);
 	if (rv == 0)
-		rv = verify_and_decrypt(key, ad, ad_len, &s, &m, out, out_len);
+		rv = verify_and_decrypt(key, ad, ad_len, &auth, &m, out, out_len);
 	prim_wipe(key, sizeof key);
 	if (rv)
 		prim_wipe(update, sizeof *update);

@@ -43,7 +43,7 @@ struct ratchet {
 	uint8_t remote_pk[PRIM_KEY];	    /* DHr: initially the responder's signed prekey */
 	uint8_t pk[PRIM_KEY], sk[PRIM_KEY]; /* DHs: zero while dh_step_pending */
 	uint8_t send_chain_key[PRIM_KEY];   /* CKs: zero while dh_step_pending */
-	uint32_t send_n, pn;
+	uint32_t send_n, pn;  /* Ns and PN: lengths of this and the previous sending chain */
 	bool dh_step_pending; /* the next send must first perform a DH ratchet step */
 	unsigned n_chains;
 	struct ratchet_chain chains[RATCHET_CHAINS]; /* newest first */
@@ -56,9 +56,9 @@ struct ratchet_update {
 	uint8_t pk[PRIM_KEY];	     /* identifies the message's chain */
 	uint8_t root_key[PRIM_KEY];  /* for a new chain: the next root key */
 	uint8_t chain_key[PRIM_KEY]; /* for a new chain: its first chain key */
-	uint32_t n, pn;
-	int chain;   /* index in chains[], or -1 for a new chain */
-	int skipped; /* index in skipped[], or -1 */
+	uint32_t n, pn;		     /* N and PN from the message header */
+	int chain;		     /* index in chains[], or -1 for a new chain */
+	int skipped;		     /* index in skipped[], or -1 */
 };
 
 /* Initialize the ratchet from the handshake's shared secret and the responder's signed prekey. */

@@ -211,35 +211,35 @@ int sender_key_decode(struct sender_key *k, const void *p, size_t n, struct err 
 
 /* ---- sender keys of a remote device ------------------------------------------------------ */
 
-int sender_key_decode_distribution(struct sender_key_distribution *o, const void *p, size_t n,
-				   struct err *e)
+int sender_key_decode_distribution(struct sender_key_distribution *distribution, const void *p,
+				   size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 	struct fields f = fields_begin(&c);
 
-	memset(o, 0, sizeof *o);
+	memset(distribution, 0, sizeof *distribution);
 	fields_require(&f, 1);
-	o->group = fields_uint(&f, UINT64_MAX);
+	distribution->group = fields_uint(&f, UINT64_MAX);
 	fields_require(&f, 2);
-	o->id = get_id(&f);
+	distribution->id = get_id(&f);
 	fields_require(&f, 3);
-	o->iteration = (uint32_t)fields_uint(&f, ITERATION_MAX);
+	distribution->iteration = (uint32_t)fields_uint(&f, ITERATION_MAX);
 	fields_require(&f, 4);
-	fields_exact(&f, o->chain, PRIM_KEY);
+	fields_exact(&f, distribution->chain, PRIM_KEY);
 	fields_require(&f, 5);
-	fields_exact(&f, o->sign_pk, PRIM_KEY);
+	fields_exact(&f, distribution->sign_pk, PRIM_KEY);
 	fields_end(&f);
 	if (cursor_done(&c))
 		return 0;
-	prim_wipe(o, sizeof *o);
+	prim_wipe(distribution, sizeof *distribution);
 	return err_set(
 		e, ERR_FORMAT,
 		"cannot decode sender key distribution message: invalid CBOR or missing field");
 }
 
-void sender_key_record_init(struct sender_key_record *s)
+void sender_key_record_init(struct sender_key_record *record)
 {
-	memset(s, 0, sizeof *s);
+	memset(record, 0, sizeof *record);
 }
 
 static void chain_release(struct sender_key_chain *c)
@@ -248,37 +248,38 @@ static void chain_release(struct sender_key_chain *c)
 	prim_wipe(c, sizeof *c);
 }
 
-void sender_key_record_release(struct sender_key_record *s)
+void sender_key_record_release(struct sender_key_record *record)
 {
-	while (s->n)
-		chain_release(&s->chains[--s->n]);
+	while (record->n)
+		chain_release(&record->chains[--record->n]);
 }
 
-static struct sender_key_chain *chain_find(struct sender_key_record *s, uint32_t id)
+static struct sender_key_chain *chain_find(struct sender_key_record *record, uint32_t id)
 {
 	unsigned i;
 
-	for (i = 0; i < s->n; i++)
-		if (s->chains[i].id == id)
-			return &s->chains[i];
+	for (i = 0; i < record->n; i++)
+		if (record->chains[i].id == id)
+			return &record->chains[i];
 	return NULL;
 }
 
-int sender_key_record_add(struct sender_key_record *s, const struct sender_key_distribution *o)
+int sender_key_record_add(struct sender_key_record *record,
+			  const struct sender_key_distribution *distribution)
 {
-	struct sender_key_chain *c = chain_find(s, o->id);
+	struct sender_key_chain *c = chain_find(record, distribution->id);
 
 	if (c)
-		return memcmp(c->sign_pk, o->sign_pk, PRIM_KEY) ? ERR_EXISTS : 0;
-	if (s->n == SENDER_KEY_CHAINS_MAX) {
-		chain_release(&s->chains[0]);
-		memmove(s->chains, s->chains + 1, --s->n * sizeof *s->chains);
+		return memcmp(c->sign_pk, distribution->sign_pk, PRIM_KEY) ? ERR_EXISTS : 0;
+	if (record->n == SENDER_KEY_CHAINS_MAX) {
+		chain_release(&record->chains[0]);
+		memmove(record->chains, record->chains + 1, --record->n * sizeof *record->chains);
 	}
-	c = &s->chains[s->n++];
-	c->id = o->id;
-	c->iteration = o->iteration;
-	memcpy(c->chain, o->chain, PRIM_KEY);
-	memcpy(c->sign_pk, o->sign_pk, PRIM_KEY);
+	c = &record->chains[record->n++];
+	c->id = distribution->id;
+	c->iteration = distribution->iteration;
+	memcpy(c->chain, distribution->chain, PRIM_KEY);
+	memcpy(c->sign_pk, distribution->sign_pk, PRIM_KEY);
 	buf_init(&c->skipped);
 	return 0;
 }
@@ -330,7 +331,7 @@ static void append_skipped(struct buf *skipped, uint32_t iteration, const uint8_
 }
 
 /* Takes the seed of an out-of-order message from the skipped list. */
-static int take_skipped_seed(struct chain_update *a, const struct sender_key_chain *c,
+static int take_skipped_seed(struct chain_update *update, const struct sender_key_chain *c,
 			     uint32_t target)
 {
 	size_t offset;
@@ -340,23 +341,24 @@ static int take_skipped_seed(struct chain_update *a, const struct sender_key_cha
 			break;
 	if (offset == c->skipped.len)
 		return ERR_REPEATED;
-	memcpy(a->seed, c->skipped.data + offset + 4, PRIM_KEY);
-	buf_reserve(&a->skipped, c->skipped.len);
-	buf_put(&a->skipped, c->skipped.data, offset);
-	buf_put(&a->skipped, c->skipped.data + offset + SKIPPED_ENTRY_LEN,
+	memcpy(update->seed, c->skipped.data + offset + 4, PRIM_KEY);
+	buf_reserve(&update->skipped, c->skipped.len);
+	buf_put(&update->skipped, c->skipped.data, offset);
+	buf_put(&update->skipped, c->skipped.data + offset + SKIPPED_ENTRY_LEN,
 		c->skipped.len - offset - SKIPPED_ENTRY_LEN);
 	return 0;
 }
 
-static int advance_to(struct chain_update *a, const struct sender_key_chain *c, uint32_t target)
+static int advance_to(struct chain_update *update, const struct sender_key_chain *c,
+		      uint32_t target)
 {
 	size_t missing, old = c->skipped.len / SKIPPED_ENTRY_LEN, space;
 
-	memcpy(a->chain, c->chain, PRIM_KEY);
-	a->iteration = c->iteration;
-	buf_init(&a->skipped);
+	memcpy(update->chain, c->chain, PRIM_KEY);
+	update->iteration = c->iteration;
+	buf_init(&update->skipped);
 	if (target < c->iteration)
-		return take_skipped_seed(a, c, target);
+		return take_skipped_seed(update, c, target);
 	missing = target - c->iteration;
 	if (missing > SENDER_KEY_MAX_SKIP)
 		return ERR_TOO_LARGE;
@@ -364,15 +366,16 @@ static int advance_to(struct chain_update *a, const struct sender_key_chain *c, 
 	space = SENDER_KEY_SKIPPED_MAX - missing;
 	if (old > space)
 		old = space;
-	buf_reserve(&a->skipped, (old + missing) * SKIPPED_ENTRY_LEN + 1);
+	buf_reserve(&update->skipped, (old + missing) * SKIPPED_ENTRY_LEN + 1);
 	if (old)
-		buf_put(&a->skipped, c->skipped.data + c->skipped.len - old * SKIPPED_ENTRY_LEN,
+		buf_put(&update->skipped,
+			c->skipped.data + c->skipped.len - old * SKIPPED_ENTRY_LEN,
 			old * SKIPPED_ENTRY_LEN);
 	for (;;) {
-		advance_chain_key(a->seed, a->chain);
-		if (a->iteration++ == target)
+		advance_chain_key(update->seed, update->chain);
+		if (update->iteration++ == target)
 			return 0;
-		append_skipped(&a->skipped, a->iteration - 1, a->seed);
+		append_skipped(&update->skipped, update->iteration - 1, update->seed);
 	}
 }
 
@@ -402,21 +405,21 @@ end:
 	return rv;
 }
 
-int sender_key_decrypt(struct sender_key_record *s, const struct sender_key_context *from,
+int sender_key_decrypt(struct sender_key_record *record, const struct sender_key_context *from,
 		       const void *msg, size_t n, struct buf *out)
 {
 	struct sender_key_chain *c;
 	struct buf signed_data = BUF_INIT;
 	const uint8_t *m = msg;
 	uint8_t ad[AD_LEN];
-	struct chain_update a;
+	struct chain_update update;
 	struct header h;
 	bool signature_valid;
 	int rv;
 
 	if (decode_header(&h, m, n))
 		return ERR_FORMAT;
-	c = chain_find(s, h.id);
+	c = chain_find(record, h.id);
 	if (!c)
 		return ERR_NO_SESSION;
 	build_ad(ad, from);
@@ -427,36 +430,36 @@ int sender_key_decrypt(struct sender_key_record *s, const struct sender_key_cont
 	if (!signature_valid || h.gepoch != from->gepoch)
 		return ERR_SIGNATURE;
 
-	rv = advance_to(&a, c, h.iteration);
+	rv = advance_to(&update, c, h.iteration);
 	if (rv == 0)
-		rv = verify_and_decrypt(a.seed, ad, m, n, h.len, out);
+		rv = verify_and_decrypt(update.seed, ad, m, n, h.len, out);
 	if (rv == 0) {
 		struct buf old = c->skipped;
 
-		memcpy(c->chain, a.chain, PRIM_KEY);
-		c->iteration = a.iteration;
-		c->skipped = a.skipped;
-		a.skipped = old;
+		memcpy(c->chain, update.chain, PRIM_KEY);
+		c->iteration = update.iteration;
+		c->skipped = update.skipped;
+		update.skipped = old;
 	}
-	prim_wipe_buf(&a.skipped);
-	prim_wipe(&a, sizeof a);
+	prim_wipe_buf(&update.skipped);
+	prim_wipe(&update, sizeof update);
 	return rv;
 }
 
-void sender_key_record_encode(const struct sender_key_record *s, struct buf *out)
+void sender_key_record_encode(const struct sender_key_record *record, struct buf *out)
 {
 	size_t size = 32;
 	unsigned i;
 
-	for (i = 0; i < s->n; i++)
-		size += 128 + s->chains[i].skipped.len;
+	for (i = 0; i < record->n; i++)
+		size += 128 + record->chains[i].skipped.len;
 	buf_reserve(out, size);
 	cbor_put_head(out, CBOR_MAP, 2);
 	fields_put_uint(out, 1, VERSION);
 	cbor_put_head(out, CBOR_UINT, 2);
-	cbor_put_head(out, CBOR_ARRAY, s->n);
-	for (i = 0; i < s->n; i++) {
-		const struct sender_key_chain *c = &s->chains[i];
+	cbor_put_head(out, CBOR_ARRAY, record->n);
+	for (i = 0; i < record->n; i++) {
+		const struct sender_key_chain *c = &record->chains[i];
 
 		cbor_put_head(out, CBOR_MAP, 5);
 		fields_put_uint(out, 1, c->id);
@@ -498,31 +501,32 @@ static void decode_chain(struct cursor *cur, struct sender_key_chain *c)
 		buf_put(&c->skipped, skipped.p, skipped.n);
 }
 
-int sender_key_record_decode(struct sender_key_record *s, const void *p, size_t n, struct err *e)
+int sender_key_record_decode(struct sender_key_record *record, const void *p, size_t n,
+			     struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 	struct fields f = fields_begin(&c);
 	uint64_t chains;
 
-	AZ(s->n);
+	AZ(record->n);
 	if (get_version(&f, e))
 		return ERR_VERSION;
 	fields_require(&f, 2);
 	chains = cbor_expect(&c, CBOR_ARRAY);
 	if (chains > SENDER_KEY_CHAINS_MAX)
 		c.bad = true;
-	while (!c.bad && s->n < chains) {
-		struct sender_key_chain *chain = &s->chains[s->n];
+	while (!c.bad && record->n < chains) {
+		struct sender_key_chain *chain = &record->chains[record->n];
 
 		decode_chain(&c, chain);
-		if (!c.bad && chain_find(s, chain->id))
+		if (!c.bad && chain_find(record, chain->id))
 			c.bad = true;
-		s->n++;
+		record->n++;
 	}
 	fields_end(&f);
 	if (cursor_done(&c))
 		return 0;
-	sender_key_record_release(s);
+	sender_key_record_release(record);
 	return err_set(e, ERR_FORMAT,
 		       "cannot load a group member's sender keys: the data is corrupt");
 }

@@ -50,7 +50,7 @@ struct sender_key {
 	uint8_t chain[PRIM_KEY];
 	struct sign_key sign;
 	uint64_t created_ms;
-	bool retired;
+	bool retired; /* see sender_key_retire() */
 };
 
 void sender_key_generate(struct sender_key *k, uint64_t now_ms, struct rand *r);
@@ -99,14 +99,15 @@ struct sender_key_distribution {
 	uint32_t id, iteration;
 	uint8_t chain[PRIM_KEY], sign_pk[SIGN_PUBLIC_LEN];
 };
-int sender_key_decode_distribution(struct sender_key_distribution *o, const void *p, size_t n,
-				   struct err *e);
+int sender_key_decode_distribution(struct sender_key_distribution *distribution, const void *p,
+				   size_t n, struct err *e);
 
-void sender_key_record_init(struct sender_key_record *s);
-void sender_key_record_release(struct sender_key_record *s); /* wipes the keys */
+void sender_key_record_init(struct sender_key_record *record);
+void sender_key_record_release(struct sender_key_record *record); /* wipes the keys */
 /* Adds a chain. An existing chain is left unchanged, because it may have advanced. Returns
  * ERR_EXISTS if the key ID is in use with a different signing key. */
-int sender_key_record_add(struct sender_key_record *s, const struct sender_key_distribution *o);
+int sender_key_record_add(struct sender_key_record *record,
+			  const struct sender_key_distribution *distribution);
 
 /* Appends the plaintext to `out`, which the caller must wipe. On failure no state changes:
  *   ERR_FORMAT      the message is malformed
@@ -115,7 +116,7 @@ int sender_key_record_add(struct sender_key_record *s, const struct sender_key_d
  *   ERR_CHECKSUM    the signature is valid but the MAC is not
  *   ERR_REPEATED    the message key was already used or evicted
  *   ERR_TOO_LARGE   the message skips too many iterations */
-int sender_key_decrypt(struct sender_key_record *s, const struct sender_key_context *from,
+int sender_key_decrypt(struct sender_key_record *record, const struct sender_key_context *from,
 		       const void *msg, size_t n, struct buf *out);
 
 /* Returns the unauthenticated group epoch in a message's header, or 0 if it is malformed. */
@@ -123,9 +124,10 @@ uint32_t sender_key_message_epoch(const void *msg, size_t n);
 
 /* The stored format is CBOR {1 version u = 1, 2 [{1 key ID u, 2 iteration u, 3 chain key b32, 4
  * public key b32, 5 skipped b}]}. */
-void sender_key_record_encode(const struct sender_key_record *s, struct buf *out);
+void sender_key_record_encode(const struct sender_key_record *record, struct buf *out);
 
 /* Decodes into an initialized, empty record. It stays empty on ERR_FORMAT or ERR_VERSION. */
-int sender_key_record_decode(struct sender_key_record *s, const void *p, size_t n, struct err *e);
+int sender_key_record_decode(struct sender_key_record *record, const void *p, size_t n,
+			     struct err *e);
 
 #endif

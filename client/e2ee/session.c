@@ -42,10 +42,10 @@ struct e2ee_session *e2ee_session_initiate(const struct device_identity *self,
 }
 
 /* Returns the private prekey with this ID, or NULL. */
-static const uint8_t *find_private_prekey(const struct keyring *p, enum keyring_kind kind,
+static const uint8_t *find_private_prekey(const struct keyring *keyring, enum keyring_kind kind,
 					  uint32_t id)
 {
-	const struct keyring_key *k = id ? keyring_find(p, kind, id) : NULL;
+	const struct keyring_key *k = id ? keyring_find(keyring, kind, id) : NULL;
 
 	return k ? k->secret : NULL;
 }

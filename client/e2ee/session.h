@@ -21,11 +21,11 @@ struct e2ee_session {
 	enum suite suite;
 	bool initiator, confirmed;
 	uint64_t created_ms;
-	uint32_t sent;	      /* number of messages encrypted */
-	uint8_t ek[PRIM_KEY]; /* ephemeral public key; identifies the handshake */
-	uint8_t ad[HANDSHAKE_AD_MAX];
-	uint32_t spk_id, opk_id, kem_id;
-	uint8_t kem_ct[PRIM_KEM_CT]; /* held by a suite 2 initiator until confirmed */
+	uint32_t sent;			 /* number of messages encrypted */
+	uint8_t ek[PRIM_KEY];		 /* ephemeral public key; identifies the handshake */
+	uint8_t ad[HANDSHAKE_AD_MAX];	 /* associated data (handshake.h) */
+	uint32_t spk_id, opk_id, kem_id; /* the responder's signed, one-time and KEM prekeys */
+	uint8_t kem_ct[PRIM_KEM_CT];	 /* held by a suite 2 initiator until confirmed */
 	struct ratchet ratchet;
 };
 

@@ -31,14 +31,14 @@ struct client_in_envelope {
 
 enum client_encrypt_result {
 	CLIENT_ENCRYPT_OK,	 /* *out is valid until the next call */
-	CLIENT_ENCRYPT_DEFERRED, /* keys are missing; client_keys_ready() follows */
+	CLIENT_ENCRYPT_DEFERRED, /* the message waits for keys until client_keys_ready() */
 	CLIENT_ENCRYPT_REJECTED, /* *problem is set to a static problem name */
 };
 
 enum client_decrypt_result {
 	CLIENT_DECRYPT_OK,	 /* `content` and `stored` are filled */
 	CLIENT_DECRYPT_DEFERRED, /* saved for client_decrypt_deferred() */
-	CLIENT_DECRYPT_SILENT,	 /* a control message, duplicate or invalid message */
+	CLIENT_DECRYPT_SILENT,	 /* internal, duplicate or invalid; not delivered */
 	CLIENT_DECRYPT_FAILED,	 /* reported to the application as unreadable */
 };
 
@@ -61,7 +61,7 @@ struct client_cipher_ops {
 	enum client_decrypt_result (*decrypt)(struct client_cipher *cipher,
 					      const struct client_in_envelope *envelope,
 					      struct buf *content, struct buf *stored);
-	/* Optional. Called in the transaction that settles an encrypted message. */
+	/* Optional. Called in the transaction that stores an encrypted message's outcome. */
 	void (*on_settled)(struct client_cipher *cipher, const struct client_settled *d);
 };
 

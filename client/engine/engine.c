@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/backoff.h"
 #include "base/proto/group_change.h"
+#include "base/proto/message_class.h"
 #include "client/engine/engine_impl.h"
 
 #include <inttypes.h>
@@ -11,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define MS 1000ull
+#define US_PER_MS 1000ull
 #define HEARTBEAT_S 60 /* default; the welcome frame may override it */
 
 const char *client_state_name(enum client_state st)
@@ -68,7 +69,7 @@ void client_disconnect(struct client *c, unsigned code, const char *reason)
 	if (c->want_close)
 		return;
 	c->want_close = true;
-	c->drop_code = code;
+	c->send_close_code = code;
 	snprintf(c->reason, sizeof c->reason, "%s", reason);
 }
 
@@ -110,14 +111,14 @@ static void load_entry(void *arg, const struct client_entry *e)
 	outbox_load(arg, e);
 }
 
-static bool entry_is_encodable(const struct client_entry *en)
+static bool entry_is_encodable(const struct client_entry *entry)
 {
-	const struct client_out_envelope *p = &en->envelope;
+	const struct client_out_envelope *p = &entry->envelope;
 
-	if (p->body && !p->keys_len && !is_group_id(en->to))
+	if (p->body && !p->keys_len && !is_group_id(entry->to))
 		return false;
-	return en->seq <= WIRE_U_MAX && en->after <= WIRE_U_MAX && en->seen <= WIRE_U_MAX &&
-	       en->cls <= 6;
+	return entry->seq <= WIRE_U_MAX && entry->after <= WIRE_U_MAX &&
+	       entry->seen <= WIRE_U_MAX && entry->cls <= CLASS_STATE;
 }
 
 /* Stored values go into frames unchanged, and the encoder asserts their ranges. */
@@ -128,13 +129,13 @@ static int check_loaded_state(const struct client *c, const struct client_meta *
 			       "cannot load the device store: its inbox cursor "
 			       "or Lamport clock is out of range");
 	LIST_FOREACH(l, &c->outbox.all) {
-		const struct client_entry *en = &container_of(l, struct outbox_item, link)->e;
+		const struct client_entry *entry = &container_of(l, struct outbox_item, link)->e;
 
-		if (!entry_is_encodable(en))
+		if (!entry_is_encodable(entry))
 			return err_set(e, ERR_CORRUPT,
 				       "cannot load the device store: outbox entry "
 				       "%" PRIu64 " has a field that is out of range",
-				       en->seq);
+				       entry->seq);
 	}
 	return 0;
 }
@@ -283,9 +284,9 @@ const char *client_wants_dial(struct client *c)
 	c->ping_due = c->pong_due = false;
 	c->ping_us = 0;
 	c->code = 0;
-	c->drop_code = 1000;
+	c->send_close_code = 1000;
 	c->first_id = c->id;
-	c->heartbeat_us = HEARTBEAT_S * 1000 * MS;
+	c->heartbeat_us = HEARTBEAT_S * 1000 * US_PER_MS;
 	client_set_state(c, CLIENT_DIAL, NULL);
 	return c->cfg.n_gateways ? c->gateways[c->gateway] : "";
 }
@@ -327,13 +328,13 @@ void client_on_close_code(struct client *c, unsigned code)
 	c->code = code;
 	if (c->state == CLIENT_STOPPED)
 		return;
-	if (code == 4401)
+	if (code == 4401) /* the access token was rejected */
 		client_stop(c, "token");
 	else if (code == 4403)
 		client_stop(c, "device-removed");
-	else if (code == 4409)
+	else if (code == 4409) /* the device opened another session */
 		client_stop(c, "elsewhere");
-	else if (code == 1008 || code == 1011)
+	else if (code == 1008 || code == 1011) /* policy violation, internal error */
 		c->error_backoff = true;
 }
 
@@ -359,7 +360,7 @@ void client_on_closed(struct client *c, unsigned code)
 	char reason[sizeof c->reason];
 
 	AN(c->has_connection);
-	if (c->state == CLIENT_LIVE && now - c->since_us >= CLIENT_LIVE_RESET_MS * MS)
+	if (c->state == CLIENT_LIVE && now - c->since_us >= CLIENT_LIVE_RESET_MS * US_PER_MS)
 		c->attempt = 0;
 	if (code && !c->code)
 		client_on_close_code(c, code);
@@ -379,7 +380,7 @@ void client_on_closed(struct client *c, unsigned code)
 		snprintf(reason, sizeof reason, "close %u", c->code);
 	else
 		snprintf(reason, sizeof reason, "connection lost");
-	c->dial_us = now + backoff_ms(c) * MS;
+	c->dial_us = now + backoff_ms(c) * US_PER_MS;
 	if (c->cfg.n_gateways)
 		c->gateway = (c->gateway + 1) % c->cfg.n_gateways;
 	client_set_state(c, CLIENT_IDLE, reason);
@@ -394,7 +395,7 @@ static void on_welcome(struct client *c, const struct wire *w)
 		return;
 	}
 	if (wire_u(w, W_HEARTBEAT))
-		c->heartbeat_us = w->u[W_HEARTBEAT] * 1000 * MS;
+		c->heartbeat_us = w->u[W_HEARTBEAT] * 1000 * US_PER_MS;
 	inbox_on_welcome(c, w);
 	ephemeral_on_welcome(c);
 	if (c->state == CLIENT_HELLO)
@@ -404,7 +405,7 @@ static void on_welcome(struct client *c, const struct wire *w)
 static void on_goodbye(struct client *c, const struct wire *w)
 {
 	c->draining = true;
-	c->drain_us = client_now(c) + CLIENT_DRAIN_MS * MS;
+	c->drain_us = client_now(c) + CLIENT_DRAIN_MS * US_PER_MS;
 	c->has_retry = wire_has(w, W_RETRY_MS);
 	c->retry_ms = wire_u(w, W_RETRY_MS);
 	snprintf(c->reason, sizeof c->reason, "goodbye %u", (unsigned)wire_u(w, W_CODE));
@@ -593,8 +594,8 @@ uint64_t client_deadline_us(const struct client *c)
 	if (c->want_close)
 		return UINT64_MAX;
 	if (c->state < CLIENT_CATCHUP)
-		return c->since_us + CLIENT_DIAL_MS * MS;
-	deadline = c->ping_us ? c->ping_us + CLIENT_PONG_MS * MS : next_ping_us(c);
+		return c->since_us + CLIENT_DIAL_MS * US_PER_MS;
+	deadline = c->ping_us ? c->ping_us + CLIENT_PONG_MS * US_PER_MS : next_ping_us(c);
 	if (c->draining)
 		deadline = earliest(deadline, c->drain_us);
 	if (c->inbox.ack_due_us)
@@ -609,7 +610,7 @@ void client_tick(struct client *c)
 	if (c->state == CLIENT_STOPPED || c->state == CLIENT_IDLE || c->want_close)
 		return;
 	if (c->state < CLIENT_CATCHUP) {
-		if (now >= c->since_us + CLIENT_DIAL_MS * MS)
+		if (now >= c->since_us + CLIENT_DIAL_MS * US_PER_MS)
 			client_disconnect(c, 1000,
 					  c->state == CLIENT_HELLO ? "welcome timed out" :
 					  c->connected		   ? "upgrade timed out" :
@@ -618,7 +619,7 @@ void client_tick(struct client *c)
 	}
 	if (c->draining && now >= c->drain_us)
 		client_disconnect(c, 1000, "goodbye");
-	if (c->ping_us && now >= c->ping_us + CLIENT_PONG_MS * MS) {
+	if (c->ping_us && now >= c->ping_us + CLIENT_PONG_MS * US_PER_MS) {
 		client_disconnect(c, 1000, "ping timed out");
 	} else if (!c->ping_us && now >= next_ping_us(c)) {
 		c->ping_us = now;

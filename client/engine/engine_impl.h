@@ -27,11 +27,12 @@ _Static_assert(CLIENT_IN_FLIGHT_BYTES > 2 * CLIENT_BODY_MAX, "two messages must 
 enum send_state {
 	SEND_QUEUED,	    /* ready to send */
 	SEND_IN_FLIGHT,	    /* sent on this connection; awaiting a response */
-	SEND_BACKOFF,	    /* temporarily rejected; retried at at_us */
-	SEND_BLOCKED,	    /* rejected with `gap`; awaiting its predecessor */
+	SEND_BACKOFF,	    /* temporarily rejected; awaiting a retry */
+	SEND_BLOCKED,	    /* the server lacks the previous message to this destination */
 	SEND_AWAITING_KEYS, /* awaiting encryption keys */
 };
 
+/* An outgoing message that is unsettled: neither acknowledged nor permanently rejected. */
 struct outbox_item {
 	struct list link;		 /* in outbox.all, ordered by seq */
 	struct outbox_item *prev, *next; /* unsettled messages to the same destination */
@@ -40,10 +41,11 @@ struct outbox_item {
 	enum send_state state;
 	uint64_t at_us;	   /* time of sending if in flight, or of the retry in backoff */
 	uint64_t id;	   /* request ID of the latest attempt */
-	uint64_t sync_gen; /* c->sync_gen at its last write; durable once lower than that */
-	unsigned tries, void_tries, reencryptions;
+	uint64_t sync_gen; /* client.sync_gen when last written; durable once that is higher */
+	unsigned tries, void_tries; /* transmissions in total, and as a void (see outbox.c) */
+	unsigned reencryptions;
 	bool loaded;	  /* loaded from the store, so earlier attempts are unknown */
-	char problem[32]; /* the rejection that voided it */
+	char problem[32]; /* for a void: the server's reason for rejecting the message */
 };
 
 struct client_outbox {
@@ -55,18 +57,21 @@ struct client_outbox {
 	uint64_t low_synced; /* lowest unsettled sequence number at the last sync */
 };
 
+/* A pending client_fetch() call, with its arguments. */
 struct inbox_fetch {
-	uint64_t id, cursor, before;
+	uint64_t id; /* request ID, once sent */
+	uint64_t cursor, before;
 	uint32_t limit;
 	bool sent;
 };
 
 struct client_inbox {
-	uint64_t cursor; /* last record passed to the store and the application */
-	uint64_t acked;	 /* last cursor sent on this connection */
-	uint64_t end;
+	uint64_t cursor;     /* last record passed to the store and the application */
+	uint64_t acked;	     /* last cursor sent on this connection */
+	uint64_t end;	     /* highest inbox number known to exist */
 	uint64_t ack_due_us; /* when the next acknowledgement is due, or 0 */
-	uint32_t epoch, window;
+	uint32_t epoch;	     /* cluster epoch within which the cursor is valid */
+	uint32_t window;     /* records that the gateway may deliver without an acknowledgement */
 	/* has_cursor is false until the inbox position is known. If start_pending is set, the
 	 * first record delivered determines that position. */
 	bool has_cursor, start_pending;
@@ -75,39 +80,47 @@ struct client_inbox {
 };
 
 struct ephemeral_state {
-	uint64_t watch[CLIENT_WATCH_MAX];
+	uint64_t watch[CLIENT_WATCH_MAX]; /* accounts whose presence is subscribed to */
 	unsigned n_watch;
 	bool watch_due, foreground, presence_due;
-	uint64_t to; /* recipient of the pending signal, or 0 */
-	char kind[33];
+	uint64_t to;   /* recipient of the pending signal, or 0 */
+	char kind[33]; /* name of that signal */
 	uint32_t ttl_s;
 	struct buf list; /* encoded account list of the current watch frame */
 };
 
+/* Times are monotonic. A flag named X_due means that a frame of type X must be sent. */
 struct client {
 	struct client_config cfg;
 	char *token, *agent, *gateways[CLIENT_GATEWAYS_MAX];
 	enum client_state state;
-	char reason[64];
-	struct err err;
+	char reason[64]; /* see client_reason() */
+	struct err err;	 /* the store error that stopped the engine */
 
 	/* connection */
-	bool has_connection;	  /* from client_wants_dial() to client_on_closed() */
-	bool connected, upgraded; /* the socket is open; the WebSocket is open */
-	bool want_close, close_sent, closing, resuming;
-	unsigned gateway, attempt;
-	unsigned code, drop_code; /* close codes received and to be sent */
-	uint64_t dial_us;	  /* time of the next connection attempt */
-	uint64_t since_us;	  /* time of the last state change */
-	uint64_t retry_ms;	  /* delay requested by the gateway; overrides the backoff */
-	bool has_retry, error_backoff;
+	bool has_connection;	   /* from client_wants_dial() to client_on_closed() */
+	bool connected, upgraded;  /* the socket is open; the WebSocket is open */
+	bool want_close;	   /* the application should close the socket */
+	bool close_sent;	   /* the WebSocket close frame is queued */
+	bool closing;		   /* client_close() was called; send the last acknowledgement */
+	bool resuming;		   /* leave STOPPED once the old connection has closed */
+	unsigned gateway, attempt; /* index in gateways[]; exponent of the backoff */
+	unsigned code, send_close_code; /* close codes received and to be sent */
+	uint64_t dial_us;		/* time of the next connection attempt */
+	uint64_t since_us;		/* time of the last state change */
+	uint64_t retry_ms;		/* delay requested by the gateway; overrides the backoff */
+	bool has_retry;			/* retry_ms is set */
+	bool error_backoff;		/* add CLIENT_ERROR_BACKOFF_MS to the next backoff */
 
 	/* session */
 	uint64_t id, first_id; /* latest request ID, and its value when connecting */
-	uint64_t pong_id;
-	bool hello_due, auth_due, ping_due, pong_due, draining;
+	uint64_t pong_id;      /* ID of the gateway's latest ping */
+	bool hello_due, auth_due, ping_due, pong_due;
+	bool draining;		       /* the gateway sent goodbye; await outstanding acks */
 	uint64_t received_us, sent_us; /* times of the last message in each direction */
-	uint64_t ping_us, heartbeat_us, drain_us;
+	uint64_t ping_us;	       /* time of the unanswered ping, or 0 */
+	uint64_t heartbeat_us;	       /* idle interval before a ping */
+	uint64_t drain_us;	       /* deadline for draining */
 
 	struct client_outbox outbox;
 	struct client_inbox inbox;
@@ -119,8 +132,8 @@ struct client {
 	/* transport */
 	struct client_upgrade upgrade;
 	struct ws_reader ws;
-	struct buf out, msg;
-	struct wire w; /* the frame being decoded or built */
+	struct buf out, msg; /* bytes for the socket; the message being framed */
+	struct wire w;	     /* the frame being decoded or built */
 };
 
 static inline uint64_t client_now(const struct client *c)
@@ -141,6 +154,7 @@ void client_disconnect(struct client *c, unsigned code, const char *reason);
 
 /* Makes all store writes durable. On failure, stops the engine and returns false. */
 bool client_sync(struct client *c);
+/* Advances the Lamport clock past both timestamps of a record or an ack. */
 void client_observe_timestamps(struct client *c, uint64_t lamport, uint64_t stamp);
 
 /* Decodes and dispatches one message from the gateway. */
@@ -153,6 +167,7 @@ void client_on_close_code(struct client *c, unsigned code);
 void outbox_init(struct client_outbox *o);
 void outbox_release(struct client_outbox *o);
 void outbox_load(struct client *c, const struct client_entry *e);
+/* Called after each store sync, to update low_synced. */
 void outbox_synced(struct client *c);
 
 /* Builds the next send frame in c->w. Returns false if no message can be sent now. */

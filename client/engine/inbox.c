@@ -6,14 +6,18 @@
  * cursor is acknowledged with a recv frame. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/proto/message_class.h"
 #include "client/engine/engine_impl.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define FLAG_OWN 1u /* sent by another device of this account */
-#define FLAG_GONE 16u
-#define FLAG_POINTER 32u
+/* Record flags (docs/reference/protocol.md). */
+#define FLAG_OWN 1u	 /* sent by another device of this account */
+#define FLAG_GONE 16u	 /* the server no longer has the content */
+#define FLAG_POINTER 32u /* a group message whose body must be fetched separately */
+
+#define PAGE_RECORDS_MAX 500
 
 static void emit_event(struct client *c, struct client_event *ev)
 {
@@ -45,11 +49,11 @@ static void decode_record(const struct client *c, const struct wire *w, struct c
 	}
 }
 
-/* A record is encrypted if it has per-device keys or is a group message. Server notices (class
- * 7) are not encrypted. */
+/* A record is encrypted if it has per-device keys or is a group message. Server events
+ * are not encrypted. */
 static bool is_encrypted(const struct wire *w)
 {
-	return wire_has(w, W_LIST) || (wire_has(w, W_GROUP) && wire_u(w, W_CLASS) != 7);
+	return wire_has(w, W_LIST) || (wire_has(w, W_GROUP) && wire_u(w, W_CLASS) != CLASS_EVENT);
 }
 
 /* ---- the inbox cursor -------------------------------------------------------------------- */
@@ -308,7 +312,7 @@ int client_fetch(struct client *c, uint64_t cursor, uint64_t before, uint32_t li
 
 	if (c->state != CLIENT_CATCHUP && c->state != CLIENT_LIVE)
 		return err_set(e, ERR_UNAVAILABLE, "cannot fetch inbox page: not connected");
-	if (limit < 1 || limit > 500 || cursor > WIRE_U_MAX || before > WIRE_U_MAX)
+	if (limit < 1 || limit > PAGE_RECORDS_MAX || cursor > WIRE_U_MAX || before > WIRE_U_MAX)
 		return err_set(e, ERR_INVALID,
 			       "cannot fetch inbox page: the cursor or the limit (1 to 500) is out "
 			       "of range");
@@ -350,10 +354,10 @@ void inbox_on_page(struct client *c, const struct wire *w)
 
 	if (!remove_fetch(c, wire_u(w, W_ID)))
 		return;
-	recs = xmalloc(500 * sizeof *recs);
+	recs = xmalloc(PAGE_RECORDS_MAX * sizeof *recs);
 	item = xmalloc(sizeof *item);
 	wire_iter_init(&it, w, W_ITEMS);
-	while (n < 500 && wire_iter_item(&it, item)) {
+	while (n < PAGE_RECORDS_MAX && wire_iter_item(&it, item)) {
 		decode_record(c, item, &recs[n]);
 		/* The message key was consumed on first delivery, so the record cannot be
 		 * decrypted again. */

@@ -64,6 +64,7 @@ static void on_ws_message(struct client *c, const struct ws_message *m)
 		break;
 	case WS_CLOSE:
 		client_on_close_code(c, m->code);
+		/* Echo the code. 1005 stands for "no code" and must not be sent. */
 		queue_close_frame(c, m->code == 1005 ? 1000 : m->code);
 		c->want_close = true;
 		break;
@@ -137,7 +138,7 @@ void client_output(struct client *c, struct buf *out)
 		ws_frame(&c->out, WS_BINARY, c->msg.data, c->msg.len, m);
 	}
 	if (c->want_close)
-		queue_close_frame(c, c->drop_code);
+		queue_close_frame(c, c->send_close_code);
 	buf_put(out, c->out.data, c->out.len);
 	buf_clear(&c->out);
 	/* Free large buffers so that an idle client uses little memory. */

@@ -163,7 +163,7 @@ static int stream_body(struct client_response *response, struct err *e)
 	response->streamed += n;
 	if (n && !response->on_body(response->arg, response,
 				    response->in.data + response->header_len, n))
-		return err_set(e, ERR_CLOSED, "the transfer was cancelled");
+		return err_set(e, ERR_CLOSED, "the transfer was canceled");
 	return response->streamed == response->length;
 }
 

@@ -45,8 +45,8 @@ struct client_request {
 void client_request_encode(struct buf *out, const struct client_request *r, const char *authority);
 
 void client_response_init(struct client_response *response);
-void client_response_release(
-	struct client_response *response); /* wipes the buffer, which may hold secrets */
+/* Wipes the buffer, which may hold secrets, and frees it. */
+void client_response_release(struct client_response *response);
 /* Consumes response bytes. Returns 1 when the response is complete, 0 if more bytes are needed,
  * ERR_PROTOCOL, or ERR_CLOSED if on_body aborted. */
 int client_response_feed(struct client_response *response, const void *p, size_t n, struct err *e);

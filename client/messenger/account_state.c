@@ -268,7 +268,8 @@ int account_state_update(struct messenger *m, const struct crdt *delta, struct e
 
 /* ---- the snapshot ---------------------------------------------------------------------- */
 
-/* Half the slope of the Lamport ceiling, so the device's clock may be decades fast. */
+/* The server rejects Lamport timestamps above a ceiling of about 2,048 per millisecond since
+ * 1970. Half that rate stays below the ceiling even if this device's clock is decades fast. */
 #define SNAPSHOT_LAMPORT_PER_MS 1024
 
 static void derive_snapshot_key(struct messenger *m, uint8_t key[PRIM_KEY])

@@ -3,6 +3,7 @@
 #include "client/messenger/groups.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/proto/message_class.h"
 #include "base/proto/wire.h"
 #include "client/content/archive.h"
 #include "client/store/store_state.h"
@@ -57,17 +58,15 @@ static bool add_targets(struct messenger *m, struct targets *t, struct messenger
 	return complete;
 }
 
-/* The sender's other devices receive copies of messages (class 1) and of edits, reactions and
- * similar updates (class 3). */
 static bool is_copied_to_own_devices(uint8_t cls)
 {
-	return cls == 1 || cls == 3;
+	return cls == CLASS_MESSAGE || cls == CLASS_CONTROL;
 }
 
-/* An account may send itself retry requests (class 3), sender keys (4) and account state (6). */
+/* An account may send itself retry requests, sender keys and account state. */
 static bool may_send_to_self(uint8_t cls)
 {
-	return cls == 3 || cls == 4 || cls == 6;
+	return cls == CLASS_CONTROL || cls == CLASS_GROUP_KEY || cls == CLASS_STATE;
 }
 
 static void encode_keys(struct buf *b, const struct envelope_recipient *to, unsigned n)
@@ -280,20 +279,21 @@ static enum client_decrypt_result handle_decrypt_failure(struct messenger *m,
 				    .reason = retry_reason(rv) };
 
 	m->counts.unreadable++;
-	if (envelope->record.cls != 1 && envelope->record.cls != 3 && envelope->record.cls != 4)
+	if (envelope->record.cls != CLASS_MESSAGE && envelope->record.cls != CLASS_CONTROL &&
+	    envelope->record.cls != CLASS_GROUP_KEY)
 		return CLIENT_DECRYPT_SILENT;
-	if (envelope->record.cls == 4)
+	if (envelope->record.cls == CLASS_GROUP_KEY)
 		t.type = TASK_REQUEST_KEY; /* the sender resends all its sender keys */
 	else
 		memcpy(t.mid, envelope->record.mid, 16);
 	if (contact->has_list &&
-	    (envelope->record.from != m->cfg.account || envelope->record.cls == 4) &&
+	    (envelope->record.from != m->cfg.account || envelope->record.cls == CLASS_GROUP_KEY) &&
 	    contacts_allow_reset(m, contact)) {
 		/* Start a new session, because the current one may have caused the failure. */
 		renew_session(contact, envelope->record.device);
 		messenger_queue_task(m, &t);
 	}
-	if (envelope->record.cls == 4)
+	if (envelope->record.cls == CLASS_GROUP_KEY)
 		return CLIENT_DECRYPT_SILENT;
 	messenger_emit(m, MESSENGER_EV_UNREADABLE, envelope->record.from, err_text(rv));
 	return CLIENT_DECRYPT_FAILED;
@@ -369,7 +369,7 @@ static enum client_decrypt_result validate_content(struct messenger *m,
 		return CLIENT_DECRYPT_OK;
 	if (rv || !matches_envelope(m, envelope, &c) ||
 	    content_class(c.kind) != envelope->record.cls ||
-	    (envelope->record.cls == 6 && envelope->record.from != m->cfg.account)) {
+	    (envelope->record.cls == CLASS_STATE && envelope->record.from != m->cfg.account)) {
 		m->counts.invalid++;
 		return CLIENT_DECRYPT_SILENT;
 	}
@@ -450,7 +450,8 @@ static enum client_decrypt_result decrypt_envelope(struct messenger *m,
 	if (envelope->kind == 0) {
 		/* The message was sent before this device was linked. */
 		m->counts.unreadable++;
-		return envelope->record.cls == 1 ? CLIENT_DECRYPT_FAILED : CLIENT_DECRYPT_SILENT;
+		return envelope->record.cls == CLASS_MESSAGE ? CLIENT_DECRYPT_FAILED :
+							       CLIENT_DECRYPT_SILENT;
 	}
 	if (!d && !m->retrying_deferred) {
 		messenger_defer_envelope(m, envelope);
@@ -479,21 +480,21 @@ static enum client_decrypt_result on_decrypt(struct client_cipher *c,
 /* ---- deferred envelopes ------------------------------------------------------------------ */
 
 struct deferred_list {
-	uint64_t *n;
+	uint64_t *n; /* inbox numbers */
 	size_t count, cap;
 };
 
 static void collect_deferred(void *arg, const struct client_row *r)
 {
-	struct deferred_list *w = arg;
+	struct deferred_list *deferred = arg;
 
 	if (r->table != KEYSTORE_DEFERRED)
 		return;
-	if (w->count == w->cap) {
-		w->cap = w->cap ? 2 * w->cap : 16;
-		w->n = xrealloc(w->n, w->cap * sizeof *w->n);
+	if (deferred->count == deferred->cap) {
+		deferred->cap = deferred->cap ? 2 * deferred->cap : 16;
+		deferred->n = xrealloc(deferred->n, deferred->cap * sizeof *deferred->n);
 	}
-	w->n[w->count++] = r->id;
+	deferred->n[deferred->count++] = r->id;
 }
 
 static int compare_u64(const void *a, const void *b)
@@ -552,20 +553,20 @@ void messenger_decrypt_fetched(struct messenger *m, uint64_t n, const struct buf
 /* Group envelopes are excluded from n_deferred, because their keys may never arrive. */
 void messenger_retry_deferred(struct messenger *m, uint64_t source)
 {
-	struct deferred_list w = { 0 };
+	struct deferred_list deferred = { 0 };
 	size_t i, before = m->n_deferred;
 
-	key_rows_each(&m->rows, collect_deferred, &w);
-	m->n_deferred = w.count;
-	if (w.count)
-		qsort(w.n, w.count, sizeof *w.n, compare_u64);
-	for (i = 0; i < w.count; i++) {
+	key_rows_each(&m->rows, collect_deferred, &deferred);
+	m->n_deferred = deferred.count;
+	if (deferred.count)
+		qsort(deferred.n, deferred.count, sizeof *deferred.n, compare_u64);
+	for (i = 0; i < deferred.count; i++) {
 		struct buf b = BUF_INIT;
 		struct client_in_envelope envelope;
 
-		if (messenger_row_get(m, KEYSTORE_DEFERRED, w.n[i], 0, &b) ||
+		if (messenger_row_get(m, KEYSTORE_DEFERRED, deferred.n[i], 0, &b) ||
 		    !decode_deferred(&b, &envelope)) {
-			messenger_row_put(m, KEYSTORE_DEFERRED, w.n[i], 0, NULL, 0);
+			messenger_row_put(m, KEYSTORE_DEFERRED, deferred.n[i], 0, NULL, 0);
 			m->n_deferred--;
 		} else if (envelope.record.group) {
 			m->n_deferred--;
@@ -581,7 +582,7 @@ void messenger_retry_deferred(struct messenger *m, uint64_t source)
 		}
 		buf_release(&b);
 	}
-	free(w.n);
+	free(deferred.n);
 	if (before && !m->n_deferred)
 		messenger_emit(m, MESSENGER_EV_CAUGHT_UP, source, NULL);
 }

@@ -54,8 +54,8 @@ int contacts_load_entry(struct messenger *m, uint64_t account)
 		rv = devlist_decode(&contact->list, b.data + 7, b.len - 7, NULL);
 	}
 	contact->has_list = rv == 0;
-	contact->recheck_proof =
-		true; /* if unproven, query the key log again before rejecting a send */
+	/* If the last key transparency check failed, repeat it before rejecting a send. */
+	contact->recheck_proof = true;
 	buf_release(&b);
 	return rv;
 }

@@ -22,7 +22,8 @@ void directory_encode_keys(struct buf *body, const struct buf *prekeys);
 /* Encodes the body of POST /v1/keys/{account}/take, which claims prekeys. */
 void directory_encode_claim(struct buf *body, const uint32_t *devices, unsigned n);
 
-/* Encode and parse the body of POST /v1/groups or /v1/groups/{group}/changes. */
+/* Encode and parse the body of POST /v1/groups or /v1/groups/{group}/changes. `seen` is the
+ * device's Lamport clock. */
 void directory_encode_change(struct buf *body, const struct buf *change, uint64_t seen);
 int directory_parse_change(const void *json, size_t n,
 			   void (*item)(void *arg, const void *p, size_t n), void *arg);
@@ -45,8 +46,9 @@ int directory_parse_lists(const char *json, size_t n,
 
 /* The response to GET /v1/transparency/search. Release it even if parsing fails. */
 struct directory_search {
-	struct buf head, proof, list; /* `list` is the latest device list, or empty */
-	uint8_t key[32];
+	struct buf head, proof; /* signed tree head, and the proof for the account's entry */
+	struct buf list;	/* the latest device list, or empty */
+	uint8_t key[32];	/* the log's public key */
 };
 int directory_parse_search(const char *json, size_t n, struct directory_search *s);
 void directory_search_release(struct directory_search *s);

@@ -1,5 +1,6 @@
 /* Tracks the timers of disappearing messages and erases expired messages. See expiry.h. */
 #include "client/messenger/groups.h"
+#include "base/proto/message_class.h"
 #include "client/messenger/expiry.h"
 #include "base/alloc.h"
 
@@ -203,14 +204,15 @@ static const struct expiry_entry *find_referenced(const struct messenger *m,
  * target. Returns false if the message does not expire. */
 static bool init_entry(struct messenger *m, const struct content *c, struct expiry_entry *entry)
 {
-	const struct expiry_entry *target = content_class(c->kind) == 1 ? NULL :
-									  find_referenced(m, c);
+	const struct expiry_entry *target = content_class(c->kind) == CLASS_MESSAGE ?
+						    NULL :
+						    find_referenced(m, c);
 
 	memset(entry, 0, sizeof *entry);
 	if (target)
 		*entry = *target;
 	else
-		entry->timer_s = content_class(c->kind) == 1 ? c->timer_s : 0;
+		entry->timer_s = content_class(c->kind) == CLASS_MESSAGE ? c->timer_s : 0;
 	memcpy(entry->mid, c->mid, sizeof entry->mid);
 	return entry->timer_s;
 }
@@ -221,7 +223,7 @@ void expiry_on_sent(struct messenger *m, uint64_t to, uint64_t seq, const struct
 
 	if (!init_entry(m, c, &entry))
 		return;
-	if (content_class(c->kind) == 1) {
+	if (content_class(c->kind) == CLASS_MESSAGE) {
 		entry.conversation = to;
 		entry.author = m->cfg.account;
 	}
@@ -259,7 +261,7 @@ static void track_received(struct messenger *m, const struct client_record *r,
 
 	if (!init_entry(m, c, &entry))
 		return;
-	if (content_class(c->kind) == 1) {
+	if (content_class(c->kind) == CLASS_MESSAGE) {
 		entry.conversation = r->group ? r->group : own ? c->conversation : r->from;
 		entry.author = r->from;
 		entry.lamport = r->lamport;
@@ -284,7 +286,7 @@ void expiry_on_received(struct messenger *m, const struct client_record *r,
 {
 	struct content *c;
 
-	if (r->cls != 1 && r->cls != 3)
+	if (r->cls != CLASS_MESSAGE && r->cls != CLASS_CONTROL)
 		return;
 	c = xmalloc(sizeof *c);
 	if (content_decode(c, content->data, content->len, NULL) == 0) {

@@ -131,15 +131,17 @@ static bool change_already_applied(const struct messenger *m, const struct messe
 	}
 }
 
-/* Returns whether the user has verified an identity that is at least as new as the latest
- * statement about the member. The new holder may not have published a device list yet. */
+/* Returns true if the user has verified the identity of a re-registered account's new holder.
+ * The verified device list must be at least as new as the one that the server announced to the
+ * group. An older list may belong to the previous holder. */
 static bool holder_is_verified(const struct messenger *m, const struct messenger_group *g,
 			       uint64_t account)
 {
-	struct messenger_contact_info p;
+	struct messenger_contact_info info;
 
-	messenger_get_contact(m, account, &p);
-	return p.verified && !p.changed && p.epoch >= (uintptr_t)map_get(&g->list_epochs, account);
+	messenger_get_contact(m, account, &info);
+	return info.verified && !info.changed &&
+	       info.epoch >= (uintptr_t)map_get(&g->list_epochs, account);
 }
 
 /* Signs the pending change as the successor of the latest one and builds the request body.
@@ -224,15 +226,9 @@ enum messenger_call groups_prepare_change_request(struct messenger *m, struct me
 static const char *parse_problem(const char *body, size_t n)
 {
 	static const char *const known[] = {
-		"not-member",
-		"role",
-		"no-target",
-		"member",
-		"group-full",
-		/* The account does not exist or has blocked this one. */
-		"exists",
-		"link",
-		"unknown-recipient",
+		"not-member",	     "role",   "no-target", "member",
+		"group-full",	     "exists", "link", /* the invite is invalid */
+		"unknown-recipient", /* the account does not exist or has blocked this one */
 	};
 	char type[40];
 	size_t i;

@@ -2,9 +2,10 @@
  * must contain the hash of its predecessor, be signed by a device of its actor, and satisfy the
  * group's rules.
  *
- * The server appends a statement to the group when a member's device list changes
- * (base/proto/group_change.h). A signing device is valid if it is on the member's current list,
- * or on a list at least as new as the latest such statement before the change.
+ * When a member's device list changes, the server appends an unsigned change, called a
+ * statement, with the new list's epoch (base/proto/group_change.h). A signing device is valid if
+ * it is on the member's current list, or on a list at least as new as the latest such statement
+ * before the change.
  *
  * A deleted account has no device lists. Its changes are accepted only if a later, verifiable
  * change covers them through the hash chain. */

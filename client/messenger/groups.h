@@ -17,7 +17,7 @@
 struct group_pointers {
 	size_t n, cap, next; /* `next` is the index of the record being fetched */
 	struct {
-		uint64_t n, offset;
+		uint64_t n, offset; /* inbox number, and log offset in the group's shard */
 	} *entries;
 };
 
@@ -30,7 +30,7 @@ struct pending_group_change {
 	/* For a join: the epoch and hash of the latest change, as reported by the server. */
 	uint32_t last_epoch;
 	uint8_t hash[SHA256_LEN];
-	bool committed;
+	bool committed;	      /* the server has accepted the change */
 	bool invite_mismatch; /* for a join: the invitation has the wrong change hash */
 };
 
@@ -48,17 +48,19 @@ struct messenger_group {
 	uint32_t readable_from;
 	/* The remaining fields are not persisted. */
 	struct pending_group_change *pending; /* may be NULL */
-	bool want_changes, want_distribution, want_decrypt;
-	bool not_found;		 /* the server returned 404 for the group */
-	bool invalid_history;	 /* the server returned an invalid change */
+	bool want_changes;		      /* newer changes must be fetched */
+	bool want_distribution;		      /* the sender key must be sent to members */
+	bool want_decrypt;		      /* deferred messages must be retried */
+	bool not_found;			      /* the server returned 404 for the group */
+	bool invalid_history;		      /* the server returned an invalid change */
 	uint64_t lookup_account; /* account whose device list the next change requires */
 	bool unverified;	 /* the latest changes have no verifiable signature */
 	struct group_pointers pointers;
-	unsigned tries;
-	uint64_t retry_us;
+	unsigned tries;		 /* failed HTTP requests */
+	uint64_t retry_us;	 /* end of the backoff after a failed request */
 	uint64_t key_request_us; /* when to request missing sender keys, or 0 */
-	unsigned key_requests;
-	bool requesting_keys;
+	unsigned key_requests;	 /* rounds of such requests so far */
+	bool requesting_keys;	 /* a round is in progress */
 };
 
 /* groups.c */
@@ -121,8 +123,9 @@ void groups_on_sender_key(struct messenger *m, uint64_t account, uint32_t device
 /* Resends the current and recent sender keys to a member that requested them. */
 void groups_resend_keys(struct messenger *m, struct messenger_group *g,
 			const struct messenger_contact *contact);
-/* The account has a new holder, who must not obtain the sender keys that the previous holder
- * received. Rotates the current key if the account has it. */
+/* Removes an account from the recipients of all sender keys, and rotates the current key if the
+ * account has it. Called when the account's identity key was replaced, because the new owner
+ * must not be able to request the keys that the previous owner received. */
 void groups_revoke_keys(struct messenger *m, struct messenger_group *g, uint64_t account);
 
 /* Retries deferred messages and distributes keys. Returns true if it made progress. Must not be

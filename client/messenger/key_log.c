@@ -7,10 +7,11 @@
  * recipient's shard, which exposes a split view.
  *
  * If verification fails, the application receives an alarm and sending to that account is
- * blocked until a valid proof arrives. A server that has never presented a log may operate
- * without one, until a contact gossips a tree head. */
+ * blocked until a valid proof arrives. Such an account is called unproven. A server that has
+ * never presented a log may operate without one, until a contact gossips a tree head. */
 #include "client/messenger/groups.h"
 #include "base/alloc.h"
+#include "base/proto/message_class.h"
 #include "client/messenger/directory.h"
 
 #include <inttypes.h>
@@ -248,7 +249,7 @@ void transparency_attach_head(const struct messenger *m, uint64_t to, struct con
 {
 	const struct keylog_head *h = is_group_id(to) ? NULL : pinned_head(m, to);
 
-	if (!h || !h->size || content_class(c->kind) != 1)
+	if (!h || !h->size || content_class(c->kind) != CLASS_MESSAGE)
 		return;
 	c->head_size = h->size;
 	memcpy(c->head_root, h->root, sizeof c->head_root);
@@ -301,9 +302,9 @@ bool transparency_consistency_due(struct messenger *m, struct messenger_contact 
 		finish_comparison(m, contact,
 				  memcmp(h->root, contact->gossip_root, sizeof h->root) == 0);
 	else if (!own_account || !own_account->want_list)
-		finish_comparison(
-			m, contact,
-			!m->log.unsupported); /* a failed proof has already raised an alarm */
+		/* The lookup pinned no head. If its proof failed, it has already raised an alarm,
+		 * so report only a server that claims to have no log. */
+		finish_comparison(m, contact, !m->log.unsupported);
 	return false;
 }
 

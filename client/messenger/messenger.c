@@ -1,12 +1,15 @@
 /* The core of the messenger: encrypted key store rows, startup, sending, and deferred tasks.
  * messenger.h documents the interface. */
 #include "client/messenger/groups.h"
+#include "base/proto/message_class.h"
 #include "client/messenger/expiry.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 
 #include <stdlib.h>
 #include <string.h>
+
+#define HEARTBEAT_TTL_S (7 * 86400) /* the maximum TTL of a receipt */
 
 /* ---- rows ----------------------------------------------------------------- */
 
@@ -271,7 +274,7 @@ int messenger_send_in_transaction(struct messenger *m, uint64_t to, struct conte
 	c->sent_ms = messenger_now_ms(m);
 	if (prim_is_zero(c->mid, sizeof c->mid))
 		rand_fill(m->cfg.rand, c->mid, sizeof c->mid);
-	if (content_class(c->kind) == 1 && !c->timer_s)
+	if (content_class(c->kind) == CLASS_MESSAGE && !c->timer_s)
 		c->timer_s = expiry_get_timer(m, to);
 	transparency_attach_head(m, to, c);
 	rv = content_encode(c, &b, e);
@@ -321,7 +324,7 @@ static void send_heartbeat(struct messenger *m, const struct messenger_task *t)
 	uint64_t seq;
 
 	rand_fill(m->cfg.rand, mid, sizeof mid);
-	put_in_outbox(m, t->account, 2, 7 * 86400, mid, "", 0, &seq, NULL);
+	put_in_outbox(m, t->account, CLASS_RECEIPT, HEARTBEAT_TTL_S, mid, "", 0, &seq, NULL);
 }
 
 static void send_retry_request(struct messenger *m, const struct messenger_task *t)

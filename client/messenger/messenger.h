@@ -82,8 +82,13 @@ struct messenger_config {
 	void *arg;
 };
 
+/* Message counters since messenger_open(). */
 struct messenger_counts {
-	uint64_t decrypted, unreadable, duplicates, invalid, retries, resets, resent, reencrypted;
+	uint64_t decrypted, unreadable, duplicates, invalid; /* received messages, by result */
+	uint64_t retries;				     /* retry requests sent */
+	uint64_t resets;      /* retry and session reset requests accepted from other devices */
+	uint64_t resent;      /* messages sent again after a retry request */
+	uint64_t reencrypted; /* messages encrypted again after a device mismatch */
 };
 
 /* Loads the messenger from the store. The vault, store, clock and generator must outlive it.
@@ -116,7 +121,7 @@ int messenger_import_identity(const struct messenger_config *cfg, const struct d
  * refresh secret, and `next` the SHA-256 of its successor. */
 void messenger_sign_refresh(const struct messenger *m, const uint8_t current[32],
 			    const uint8_t next[32], uint8_t signature[64]);
-/* Returns this device's keys, for request.signer. Valid until messenger_free(). */
+/* Returns this device's keys, for client_request.signer. Valid until messenger_free(). */
 const struct device_identity *messenger_identity(const struct messenger *m);
 /* Decodes the same keys from a row of a store that is only being read. The caller wipes *id.
  * Returns 0, ERR_NOT_FOUND if the row holds something else, or a decryption or format error. */
@@ -178,7 +183,7 @@ struct messenger_group_request {
 	const uint64_t *accounts; /* in any order */
 	unsigned n;
 	enum group_member_role role;
-	uint32_t number;
+	uint32_t number;	 /* the timer in seconds, or the GROUPRULES_* bits */
 	uint32_t preserve_rules; /* for rules: bits to preserve, which must be clear in `number` */
 	struct span data;	 /* the encrypted title (client/e2ee/title.h) */
 	/* To create an invite: an invitation with a new random seed, or NULL to revoke the
@@ -192,8 +197,8 @@ struct messenger_group_request {
  * by MESSENGER_EV_GROUP_DONE or MESSENGER_EV_GROUP_REJECTED, and messages to the group wait
  * until then. Returns ERR_INVALID, or ERR_FULL if another change is pending.
  *
- * An approval is rejected with "unverified" unless the user has verified the member's new
- * identity. */
+ * The approval of a re-registered member is rejected with "unverified" unless the user has
+ * verified that member's new identity. */
 int messenger_group_change(struct messenger *m, uint64_t group,
 			   const struct messenger_group_request *request, struct err *e);
 
@@ -201,7 +206,7 @@ int messenger_group_change(struct messenger *m, uint64_t group,
  * none or if this device does not know its seed. */
 bool messenger_group_invite(const struct messenger *m, uint64_t group, struct invitation *out);
 
-/* Handles a server notice (class 7) of a group change. n is 0 if the change was not included. */
+/* Handles the server's "group-changed" event. n is 0 if the change was not included. */
 void messenger_on_group_notice(struct messenger *m, uint64_t group, const void *change, size_t n);
 
 /* Returns the group's state, which is valid until the group changes, or NULL if it is unknown. */
@@ -214,22 +219,22 @@ int messenger_read_group(const struct vault *v, const struct client_row *row, st
 /* ---- contacts ---------------------------------------------------------------------------- */
 
 struct messenger_contact_info {
-	bool known;    /* a device list is pinned */
-	bool verified; /* the user has compared safety numbers */
-	bool changed;  /* the identity key changed and has not been accepted */
-	bool unproven; /* the latest key transparency check failed */
-	uint8_t aik[32];
-	uint32_t epoch;
-	unsigned devices;
+	bool known;	  /* a device list is pinned */
+	bool verified;	  /* the user has compared safety numbers */
+	bool changed;	  /* the identity key changed and has not been accepted */
+	bool unproven;	  /* the latest key transparency check failed */
+	uint8_t aik[32];  /* public account identity key */
+	uint32_t epoch;	  /* version number of the device list */
+	unsigned devices; /* number of entries in device[] */
 	struct {
 		uint32_t device;
-		uint8_t ik[32];
+		uint8_t ik[32]; /* public identity key of the device */
 		bool primary;
 	} device[6];
 };
 /* Describes an account, which may be the device's own. */
 void messenger_get_contact(const struct messenger *m, uint64_t account,
-			   struct messenger_contact_info *p);
+			   struct messenger_contact_info *out);
 
 /* Returns the latest verified tree head of the account's key log, or NULL, and sets *key to the
  * log's public key. Both are valid until the next call into the messenger. */
@@ -254,7 +259,7 @@ int messenger_has_keys(const struct messenger *m, uint64_t account);
  * has caught up. */
 size_t messenger_pending_count(const struct messenger *m);
 
-/* Refetches this account's device list and prekey count, after a server notice (class 7). */
+/* Refetches this account's device list and prekey count, after a server event about them. */
 void messenger_refresh(struct messenger *m);
 bool messenger_ready(const struct messenger *m);    /* this device's keys are published */
 bool messenger_unlisted(const struct messenger *m); /* see MESSENGER_EV_UNLISTED */

@@ -57,14 +57,14 @@ struct messenger_contact {
 	uint64_t account;
 	bool has_list;
 	struct devlist list;
-	uint8_t flags;
-	uint32_t reset_day;
-	uint8_t resets;
+	uint8_t flags;	    /* CONTACT_FLAG_* */
+	uint32_t reset_day; /* Unix day to which `resets` applies */
+	uint8_t resets;	    /* session resets; see MESSENGER_RESETS_MAX */
 	/* The remaining fields are not persisted. */
 	bool want_list, want_keys; /* a device list or prekeys must be fetched */
 	bool not_found;		   /* the account has no device list */
 	bool no_prekeys;	   /* a listed device has published no prekeys */
-	bool recheck_proof;	   /* if unproven, the next send repeats the lookup */
+	bool recheck_proof;	   /* the next send repeats a failed key transparency check */
 	/* A tree head gossiped by this contact, to be checked for consistency with the pinned
 	 * one. */
 	bool want_consistency;
@@ -74,7 +74,7 @@ struct messenger_contact {
 	/* Bit i: the server reports that list.devices[i] was removed. This needs no signature,
 	 * because the server can withhold messages from a device in any case. */
 	unsigned removed_mask;
-	uint64_t retry_us;
+	uint64_t retry_us; /* end of the backoff after a failed request */
 	unsigned tries;
 	uint8_t claim_key[8];		/* idempotency key of the current prekey claim */
 	struct device_history *history; /* earlier device lists; NULL until requested */
@@ -84,18 +84,19 @@ struct messenger_contact {
 /* A send that is deferred to messenger_poll(), because callbacks cannot re-enter the engine. */
 struct messenger_task {
 	enum {
-		TASK_HEARTBEAT,
-		TASK_REQUEST_RESEND,
-		TASK_RESEND,
-		TASK_REQUEST_KEY,
-		TASK_RESEND_KEYS
+		TASK_HEARTBEAT,	     /* send an empty message to advance the ratchet */
+		TASK_REQUEST_RESEND, /* ask the account to resend message `mid` */
+		TASK_RESEND,	     /* resend message `mid` */
+		TASK_REQUEST_KEY,    /* ask the account for its sender keys */
+		TASK_RESEND_KEYS     /* resend this device's sender keys */
 	} type;
-	uint64_t account;
-	uint8_t mid[16];
-	uint32_t reason;
+	uint64_t account; /* the recipient */
+	uint8_t mid[16];  /* message ID */
+	uint32_t reason;  /* enum content_reason, for a request */
 };
 #define MESSENGER_TASKS_MAX 256 /* further tasks are dropped */
 
+/* The HTTP requests that the messenger makes. requests.c lists their paths. */
 enum messenger_call {
 	CALL_NONE,
 	CALL_GET_LIST,
@@ -118,6 +119,7 @@ struct pinned_key_logs {
 	uint64_t monitored_day;	      /* Unix day of the last check of this account */
 };
 
+/* The timer of one disappearing message. */
 struct expiry_entry {
 	uint64_t id;	      /* sequence number if `sent`, or else inbox number */
 	bool sent, unsettled; /* sent by this device; still in the outbox */
@@ -150,22 +152,23 @@ struct messenger {
 	bool view_stale;
 	struct expiry_list expiry;
 	uint32_t published_epoch; /* epoch of this account's list on the server */
-	bool prekeys_counted, ready;
-	bool reregistering;	 /* the device list must succeed a previous registration's */
-	bool unlisted;		 /* this device is not on the account's list */
-	bool publish_due;	 /* some prekeys may be unpublished */
-	bool retrying_deferred;	 /* a deferred envelope is being decrypted */
-	uint64_t maintenance_us; /* time of the next prekey maintenance */
+	bool prekeys_counted;	  /* server_prekeys has been fetched */
+	bool ready;		  /* this device's list and prekeys are published */
+	bool reregistering;	  /* the account has device lists from an earlier registration */
+	bool unlisted;		  /* this device is not on the account's list */
+	bool publish_due;	  /* some prekeys may be unpublished */
+	bool retrying_deferred;	  /* a deferred envelope is being decrypted */
+	uint64_t maintenance_us;  /* time of the next prekey maintenance */
 	struct keyring_counts server_prekeys;
 
 	/* The HTTP request in flight. */
 	enum messenger_call call;
-	uint64_t call_account;
-	uint32_t call_last;    /* last prekey ID, or list epoch, being published */
-	unsigned call_devices; /* bit mask of the devices in a prekey claim */
-	char path[96], key[40];
+	uint64_t call_account;	/* the account or group that it concerns */
+	uint32_t call_last;	/* last prekey ID, or list epoch, being published */
+	unsigned call_devices;	/* bit mask of the devices in a prekey claim */
+	char path[96], key[40]; /* `key` is the idempotency key */
 	struct buf body;
-	uint64_t own_retry_us;
+	uint64_t own_retry_us; /* backoff of the requests that publish this device's keys */
 	unsigned own_tries;
 
 	struct buf ciphertext, keys, own_keys; /* storage for the last envelope built */
@@ -176,6 +179,8 @@ struct messenger {
 };
 
 /* messenger.c */
+
+/* Encrypts and writes a row of the key store, without syncing. n = 0 deletes the row. */
 int messenger_row_put(struct messenger *m, enum messenger_table t, uint64_t id, uint32_t sub,
 		      const void *p, size_t n);
 
@@ -195,6 +200,8 @@ void messenger_emit(struct messenger *m, enum messenger_event_type type, uint64_
 void messenger_encrypt_stored(struct messenger *m, const uint8_t mid[16], const void *p, size_t n,
 			      struct buf *out);
 void messenger_queue_task(struct messenger *m, const struct messenger_task *t);
+/* own_keys.c */
+int messenger_load_own_keys(struct messenger *m, struct err *e);
 void messenger_store_keyring(struct messenger *m);
 
 /* Creates and signs a list of only this device. `before` is its predecessor, or NULL. */
@@ -205,9 +212,6 @@ void messenger_resign_primary(struct messenger *m);
 
 /* Signs a new device list without the devices that the server reports as removed. */
 void messenger_prune_own_list(struct messenger *m);
-
-/* own_keys.c */
-int messenger_load_own_keys(struct messenger *m, struct err *e);
 
 /* contacts.c */
 struct messenger_contact *contacts_find(const struct messenger *m, uint64_t account);
@@ -238,8 +242,8 @@ bool contacts_allow_reset(struct messenger *m, struct messenger_contact *contact
 /* removed_devices.c. The history is fetched on request, and cleared when a new list is pinned. */
 void device_history_request(struct messenger_contact *contact);
 void device_history_clear(struct messenger_contact *contact);
-bool device_history_fetched(
-	const struct messenger_contact *contact); /* the fetch has ended, successfully or not */
+/* Returns true if the fetch has ended, successfully or not. */
+bool device_history_fetched(const struct messenger_contact *contact);
 uint32_t device_history_next_epoch(const struct messenger_contact *contact);
 
 /* Adds the next device list. Returns false if it breaks the hash chain to the pinned list. */

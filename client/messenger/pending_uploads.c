@@ -15,22 +15,22 @@ struct upload_visitor {
 
 static void on_row(void *arg, const struct client_row *r)
 {
-	struct upload_visitor *e = arg;
+	struct upload_visitor *visitor = arg;
 	struct buf b = BUF_INIT;
 
 	if (r->table != KEYSTORE_UPLOAD)
 		return;
-	if (messenger_row_get(e->messenger, KEYSTORE_UPLOAD, r->id, 0, &b) == 0)
-		e->each(e->arg, r->id, &b);
+	if (messenger_row_get(visitor->messenger, KEYSTORE_UPLOAD, r->id, 0, &b) == 0)
+		visitor->each(visitor->arg, r->id, &b);
 	prim_wipe_buf(&b);
 }
 
 void pending_upload_each(const struct messenger *m,
 			 void (*each)(void *arg, uint64_t id, struct buf *bytes), void *arg)
 {
-	struct upload_visitor e = { m, each, arg };
+	struct upload_visitor visitor = { m, each, arg };
 
-	key_rows_each(&m->rows, on_row, &e);
+	key_rows_each(&m->rows, on_row, &visitor);
 }
 
 /* Validates the message before its attachments are uploaded, so that it fails early. */

@@ -18,8 +18,8 @@ struct device_history {
 	uint8_t hash[SHA256_LEN]; /* hash of the previous list */
 	unsigned n;
 	struct {
-		uint32_t device,
-			last_epoch; /* last_epoch is that of the last list with the device */
+		uint32_t device;
+		uint32_t last_epoch; /* of the last list that contains the device */
 		uint8_t identity[SIGN_PUBLIC_LEN];
 	} devices[HISTORY_DEVICES_MAX];
 };

@@ -167,6 +167,7 @@ static enum messenger_call next_own_call(struct messenger *m)
 
 bool messenger_next_request(struct messenger *m, struct client_request *r)
 {
+	/* Indexed by enum messenger_call. */
 	static const char *const method[] = { "",    "GET",  "POST", "PUT", "PUT", "GET",
 					      "GET", "POST", "GET",  "GET", "GET" };
 

@@ -4,6 +4,7 @@
  * key. It rotates the key whenever a member leaves or a recipient's device list changes. */
 #include "client/messenger/groups.h"
 #include "base/alloc.h"
+#include "base/proto/message_class.h"
 
 #include <string.h>
 
@@ -12,6 +13,7 @@
 
 /* ---- storage ----------------------------------------------------------------------------- */
 
+/* Slot 0 holds the current key, and slots 1 to OLD_KEYS the previous ones, newest first. */
 static void store_own_key(struct messenger *m, uint64_t group, uint32_t slot,
 			  const struct key_dist *dist)
 {
@@ -97,7 +99,8 @@ static void store_remote_keys(struct messenger *m, uint64_t group, uint64_t acco
 
 /* ---- distribution ------------------------------------------------------------------------ */
 
-/* Unapproved members receive no keys. This account's other devices always do. */
+/* A re-registered member that awaits an admin's approval receives no keys. This account's other
+ * devices always do. */
 static bool keys_withheld(const struct messenger *m, const struct messenger_group *g,
 			  uint64_t account)
 {
@@ -250,7 +253,8 @@ static enum client_encrypt_result check_may_send(struct messenger *m, struct mes
 	else if (g->not_found ||
 		 (g->state.epoch && groupstate_role(&g->state, m->cfg.account) == GROUP_ROLE_NONE))
 		*problem = "not-member";
-	else if (cls == 1 && g->state.epoch && !groupstate_may_send(&g->state, m->cfg.account))
+	else if (cls == CLASS_MESSAGE && g->state.epoch &&
+		 !groupstate_may_send(&g->state, m->cfg.account))
 		*problem = "role";
 	if (*problem)
 		return CLIENT_ENCRYPT_REJECTED;
@@ -337,10 +341,10 @@ void groups_on_sender_key(struct messenger *m, uint64_t account, uint32_t device
 	groups_find_or_add(m, received.group)->want_decrypt = true;
 }
 
-/* Sender keys (class 4), and account state and history (class 6), are never sent to a group. */
+/* Sender keys, account state and history are never sent to a group. */
 static bool is_pairwise_only(uint8_t cls)
 {
-	return cls == 4 || cls == 6;
+	return cls == CLASS_GROUP_KEY || cls == CLASS_STATE;
 }
 
 static enum client_decrypt_result validate_content(struct messenger *m,
@@ -369,7 +373,7 @@ static enum client_decrypt_result handle_decrypt_failure(struct messenger *m,
 							 int rv)
 {
 	m->counts.unreadable++;
-	if (envelope->record.cls != 1)
+	if (envelope->record.cls != CLASS_MESSAGE)
 		return CLIENT_DECRYPT_SILENT;
 	messenger_emit(m, MESSENGER_EV_UNREADABLE, envelope->record.from, err_text(rv));
 	return CLIENT_DECRYPT_FAILED;
@@ -427,7 +431,7 @@ enum client_decrypt_result groups_decrypt(struct messenger *m,
 	/* The key was withheld on purpose, so do not wait for it or request it. */
 	if (rec->from != m->cfg.account &&
 	    (from.gepoch < g->readable_from || groupstate_unapproved(&g->state, m->cfg.account)))
-		return rec->cls == 1 ? CLIENT_DECRYPT_FAILED : CLIENT_DECRYPT_SILENT;
+		return rec->cls == CLASS_MESSAGE ? CLIENT_DECRYPT_FAILED : CLIENT_DECRYPT_SILENT;
 	if (rv == ERR_NO_SESSION && !retention_expired(m, envelope)) {
 		const struct messenger_task t = { .type = TASK_REQUEST_KEY, .account = rec->from };
 

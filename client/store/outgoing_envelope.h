@@ -12,8 +12,8 @@ struct client_out_envelope {
 	 * list_epoch is the group epoch and there are no keys. */
 	uint32_t list_epoch, own_list_epoch;
 	const uint8_t *body; /* NULL if there is no envelope */
-	const uint8_t *keys,
-		*own_keys; /* CBOR arrays for the recipient's and the sender's devices */
+	/* CBOR arrays of the keys for the recipient's and the sender's devices. */
+	const uint8_t *keys, *own_keys;
 	uint32_t body_len, keys_len, own_keys_len;
 };
 

@@ -9,6 +9,7 @@
 #define QUIPU_CLIENT_STORE_STORE_H
 
 #include "base/err.h"
+#include "base/proto/message_class.h"
 #include "client/store/outgoing_envelope.h"
 
 #include <stdbool.h>
@@ -16,16 +17,19 @@
 
 #define CLIENT_BODY_MAX (60u << 10)
 #define CLIENT_ENCRYPTED_MAX (CLIENT_BODY_MAX + 256) /* a body encrypted for the store */
-#define CLIENT_ROW_MAX (512u << 10)		     /* nine sessions of 1,000 skipped keys */
+#define CLIENT_ROW_MAX (512u << 10)		     /* fits the largest session set */
 
 /* An outgoing message that is not yet settled (acknowledged or permanently rejected). */
 struct client_entry {
-	uint64_t seq, after, to, seen;
+	uint64_t seq;	      /* this device's sequence number, counted across all destinations */
+	uint64_t after;	      /* seq of the previous message to the same destination, or 0 */
+	uint64_t to;	      /* account or group */
+	uint64_t seen;	      /* the device's Lamport clock when the message was composed */
 	uint64_t composed_ms; /* Unix time, for display */
-	uint8_t mid[16];
-	uint8_t cls;	      /* record class; 0 once the message is voided */
-	uint8_t original_cls; /* the class before it was voided */
-	uint32_t ttl, flags;
+	uint8_t mid[16];      /* message ID */
+	uint8_t cls;	      /* enum message_class; becomes CLASS_VOID after a rejection */
+	uint8_t original_cls; /* the class before that rejection */
+	uint32_t ttl, flags;  /* retention on the server in seconds, and record flags */
 	/* If set, `body` is encrypted with the device's vault key. It serves as local history
 	 * and as the source of `envelope`, which is transmitted instead. */
 	bool encrypted;
@@ -41,14 +45,15 @@ enum client_outcome {
 
 /* The final outcome of an outgoing message. */
 struct client_settled {
-	uint64_t seq, to;
+	uint64_t seq, to; /* these and `mid` are copied from the entry */
 	uint8_t mid[16];
 	enum client_outcome outcome;
-	bool dup;
-	uint64_t lamport, stamp, offset, time_ms;
-	uint32_t shard;
-	const char *problem;  /* problem name if rejected; borrowed */
-	uint64_t composed_ms; /* copied from the entry; not stored */
+	bool dup;		  /* the server had accepted an earlier transmission */
+	uint64_t lamport, stamp;  /* as in struct client_record */
+	uint64_t offset, time_ms; /* the record's log offset, and the server's Unix time */
+	uint32_t shard;		  /* the shard whose log holds the record */
+	const char *problem;	  /* problem name if rejected; borrowed */
+	uint64_t composed_ms;	  /* copied from the entry; not stored */
 };
 
 /* The encryption status of a received record. */
@@ -62,10 +67,16 @@ enum client_form {
 
 /* A record of the inbox. */
 struct client_record {
-	uint64_t n, from, seq, lamport, stamp, time_ms, group;
-	uint32_t device, flags, ttl;
-	uint8_t mid[16];
-	uint8_t cls;
+	uint64_t n;	     /* number in the inbox, from 1 */
+	uint64_t from, seq;  /* sending account, and its device's sequence number */
+	uint64_t lamport;    /* Lamport timestamp of the message, equal in all its copies */
+	uint64_t stamp;	     /* Lamport timestamp of this copy, in the shard that stores it */
+	uint64_t time_ms;    /* the server's Unix time */
+	uint64_t group;	     /* 0 unless the record belongs to a group */
+	uint32_t device;     /* sending device */
+	uint32_t flags, ttl; /* see docs/reference/protocol.md; ttl is in seconds */
+	uint8_t mid[16];     /* message ID */
+	uint8_t cls;	     /* enum message_class */
 	enum client_form form;
 	const uint8_t *body;
 	uint32_t body_len;
@@ -84,7 +95,7 @@ struct client_meta {
 	uint64_t cursor;  /* all records <= cursor are stored */
 	uint64_t lamport; /* the device's Lamport clock */
 	uint64_t seq;	  /* highest sequence number assigned */
-	uint32_t epoch;	  /* the server's epoch, within which the cursor is valid */
+	uint32_t epoch;	  /* the cluster epoch, within which the cursor is valid */
 	bool has_cursor;  /* false before the first session */
 };
 

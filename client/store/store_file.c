@@ -256,7 +256,7 @@ static int read_file(int fd, const char *path, uint8_t **p, size_t *n, struct er
 	*p = NULL;
 	*n = 0;
 	if (fstat(fd, &st))
-		return err_errno(e, errno, "%s", path);
+		return err_errno(e, errno, "cannot read %s", path);
 	if (!S_ISREG(st.st_mode))
 		return err_set(e, ERR_INVALID, "cannot read %s: not a regular file", path);
 	*p = xmalloc((size_t)st.st_size + 1);

@@ -41,7 +41,7 @@ static int mem_commit(struct client_store *s, struct err *e)
 	(void)e;
 	AN(m->batch);
 	m->batch = false;
-	if (m->pending.len > m->batch_offset + 5)
+	if (m->pending.len > m->batch_offset + 5) /* more than the length and the kind byte */
 		return end_op(m, m->batch_offset);
 	m->pending.len = m->batch_offset;
 	return 0;

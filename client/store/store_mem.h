@@ -11,10 +11,10 @@ struct store_mem {
 	struct store_state state;  /* state as of the last sync */
 	struct buf pending;	   /* unsynced operations, each after its u32 length */
 	size_t n_pending;	   /* a transaction counts as one */
-	bool batch;
-	size_t batch_offset;
-	uint64_t syncs;
-	int fail_sync; /* if nonzero, sync() fails with this error code */
+	bool batch;		   /* a transaction is open */
+	size_t batch_offset;	   /* its start in `pending` */
+	uint64_t syncs;		   /* number of successful sync() calls */
+	int fail_sync;		   /* if nonzero, sync() fails with this error code */
 	/* Called for each op when it becomes durable; may be NULL. */
 	void (*durable)(void *arg, const struct store_op *op);
 	void *arg;

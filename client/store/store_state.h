@@ -2,7 +2,7 @@
  * Both store implementations use it.
  *
  * An operation is a kind byte followed by its fields. Fields are LEB128 varints unless marked;
- * "lv" is a varint length followed by bytes.
+ * "lv" is a varint length followed by bytes. The structs in store.h explain the fields.
  *
  *    1 PUT       seq, after, to, seen, composed_ms, mid (16), cls u8, original_cls u8, ttl,
  *                flags, body lv
@@ -25,6 +25,7 @@
 #include "base/buf.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/proto/message_class.h"
 #include "client/store/key_rows.h"
 #include "client/store/store.h"
 
@@ -101,10 +102,10 @@ static inline bool store_state_has_erased(const struct store_state *s)
 {
 	return s->erased_n.len || s->erased_seq.len;
 }
-/* Messages between the account's devices (class 6) are not kept once they are settled. */
+/* Messages between the account's devices are not kept once they are settled. */
 static inline bool store_entry_is_transient(const struct client_entry *e)
 {
-	return e->cls == 6;
+	return e->cls == CLASS_STATE;
 }
 void store_state_init(struct store_state *s);
 void store_state_release(struct store_state *s);

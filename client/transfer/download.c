@@ -18,8 +18,9 @@ struct download_file {
 	int dir_fd, fd;
 	char *dir_path, part_name[64];
 	char name[DOWNLOAD_NAME_MAX + 1];
-	uint64_t len, object_offset,
-		file_offset; /* file size; encrypted bytes consumed; plaintext bytes written */
+	uint64_t len;		/* size of the decrypted file */
+	uint64_t object_offset; /* encrypted bytes consumed */
+	uint64_t file_offset;	/* plaintext bytes written */
 	struct attachment_decryptor decryptor;
 	uint8_t plaintext[ATTACHMENT_CHUNK];
 };
@@ -142,11 +143,11 @@ static int open_part(struct download_file *file, const uint8_t object[16], struc
 		 hex_encode(id, object, 16));
 	file->dir_fd = open(file->dir_path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (file->dir_fd < 0)
-		return err_errno(e, errno, "%s", file->dir_path);
+		return err_errno(e, errno, "cannot open directory %s", file->dir_path);
 	file->fd = openat(file->dir_fd, file->part_name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW,
 			  0600);
 	if (file->fd < 0)
-		return err_errno(e, errno, "%s/%s", file->dir_path, file->part_name);
+		return err_errno(e, errno, "cannot open %s/%s", file->dir_path, file->part_name);
 	if (flock(file->fd, LOCK_EX | LOCK_NB))
 		return errno == EWOULDBLOCK ? err_set(e, ERR_LOCKED,
 						      "cannot lock %s/%s: "
@@ -172,7 +173,8 @@ int download_file_open(struct download_file **out, const char *dir, const struct
 		attachment_decrypt_init(&file->decryptor, a);
 		resume_partial_file(file);
 		if (ftruncate(file->fd, (off_t)file->file_offset))
-			rv = err_errno(e, errno, "%s/%s", file->dir_path, file->part_name);
+			rv = err_errno(e, errno, "cannot truncate %s/%s", file->dir_path,
+				       file->part_name);
 	}
 	if (rv) {
 		download_file_close(file, false);
@@ -233,7 +235,8 @@ static int rename_to_free_name(struct download_file *file, char **path, struct e
 	snprintf(name, sizeof name, "%s", file->name);
 	for (i = 2; rename_no_replace(file, name); i++) {
 		if (errno != EEXIST || i == COPIES_MAX)
-			return err_errno(e, errno, "%s/%s", file->dir_path, name);
+			return err_errno(e, errno, "cannot save the download as %s/%s",
+					 file->dir_path, name);
 		snprintf(name, sizeof name, "%.*s (%u)%s", (int)(n - ext_len), file->name, i,
 			 file->name + n - ext_len);
 	}

@@ -36,7 +36,7 @@ struct tus {
 	char problem[48];	    /* problem name of the last error response */
 	struct rand *rand;
 	unsigned tries, restarts;
-	char path[64], headers[320], key[24];
+	char path[64], headers[320], key[24]; /* storage for the current request */
 };
 
 /* Starts a new upload if `object` is NULL, and otherwise resumes that upload. */
@@ -47,7 +47,8 @@ void tus_init(struct tus *t, uint64_t len, const uint8_t digest[SHA256_LEN], con
  * caller streams body_len bytes starting at t->offset. Do not call this in DONE or REJECTED. */
 void tus_next_request(struct tus *t, struct client_request *request);
 
-/* Advances the state machine. `response` is NULL if none was received. */
+/* Advances the state machine. `response` is NULL if none was received. The caller must wait
+ * t->wait_ms before the next request. */
 void tus_on_response(struct tus *t, const struct client_response *response);
 
 /* Formats "/v1/media/" followed by the object ID in hex. */

@@ -11,18 +11,18 @@
 
 /* ---- serialization ----------------------------------------------------------------------- */
 
-void pending_upload_encode(struct buf *out, const struct pending_upload *s)
+void pending_upload_encode(struct buf *out, const struct pending_upload *upload)
 {
 	unsigned i;
 
 	cbor_put_head(out, CBOR_MAP, 4);
-	fields_put_uint(out, 1, s->to);
-	fields_put_bytes(out, 2, s->mid, sizeof s->mid);
-	fields_put_text(out, 3, s->text);
+	fields_put_uint(out, 1, upload->to);
+	fields_put_bytes(out, 2, upload->mid, sizeof upload->mid);
+	fields_put_text(out, 3, upload->text);
 	cbor_put_head(out, CBOR_UINT, 4);
-	cbor_put_head(out, CBOR_ARRAY, s->n);
-	for (i = 0; i < s->n; i++) {
-		const struct pending_upload_file *f = &s->file[i];
+	cbor_put_head(out, CBOR_ARRAY, upload->n);
+	for (i = 0; i < upload->n; i++) {
+		const struct pending_upload_file *f = &upload->file[i];
 
 		cbor_put_head(out, CBOR_MAP, 5);
 		cbor_put_head(out, CBOR_UINT, 1);
@@ -51,42 +51,42 @@ static void decode_file(struct cursor *c, struct pending_upload_file *f)
 	fields_end(&m);
 }
 
-int pending_upload_decode(struct pending_upload *s, uint64_t id, const void *p, size_t n)
+int pending_upload_decode(struct pending_upload *upload, uint64_t id, const void *p, size_t n)
 {
 	struct cursor c = cursor_of(p, n);
 	struct fields m = fields_begin(&c);
 	uint64_t files;
 
-	memset(s, 0, sizeof *s);
-	s->id = id;
+	memset(upload, 0, sizeof *upload);
+	upload->id = id;
 	fields_require(&m, 1);
-	s->to = fields_uint(&m, UINT64_MAX);
+	upload->to = fields_uint(&m, UINT64_MAX);
 	fields_require(&m, 2);
-	fields_exact(&m, s->mid, sizeof s->mid);
+	fields_exact(&m, upload->mid, sizeof upload->mid);
 	fields_require(&m, 3);
-	s->text = fields_text(&m, CONTENT_TEXT_MAX);
+	upload->text = fields_text(&m, CONTENT_TEXT_MAX);
 	fields_require(&m, 4);
 	files = cbor_expect(&c, CBOR_ARRAY);
 	if (files == 0 || files > CONTENT_ATTACHMENTS_MAX)
 		c.bad = true;
-	for (; s->n < files && !c.bad; s->n++)
-		decode_file(&c, &s->file[s->n]);
+	for (; upload->n < files && !c.bad; upload->n++)
+		decode_file(&c, &upload->file[upload->n]);
 	fields_end(&m);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
-void pending_upload_content(struct content *c, const struct pending_upload *s)
+void pending_upload_content(struct content *c, const struct pending_upload *upload)
 {
 	unsigned i;
 
 	memset(c, 0, sizeof *c);
 	c->kind = CONTENT_TEXT;
-	c->conversation = s->to;
-	memcpy(c->mid, s->mid, sizeof c->mid);
-	c->text = s->text;
-	c->attachments_n = s->n;
-	for (i = 0; i < s->n; i++)
-		c->attachments[i] = s->file[i].attachment;
+	c->conversation = upload->to;
+	memcpy(c->mid, upload->mid, sizeof c->mid);
+	c->text = upload->text;
+	c->attachments_n = upload->n;
+	for (i = 0; i < upload->n; i++)
+		c->attachments[i] = upload->file[i].attachment;
 }
 
 /* ---- staging files ----------------------------------------------------------------------- */
@@ -102,10 +102,10 @@ struct staging_buffers {
 };
 
 /* Reads and encrypts one block. Sets *eof at the end of the input. */
-static int encrypt_block(struct staging_job *s, struct staging_buffers *w, int out_fd, bool *eof,
-			 struct err *e)
+static int encrypt_block(struct staging_job *job, struct staging_buffers *buffers, int out_fd,
+			 bool *eof, struct err *e)
 {
-	ssize_t n_read = read(s->fd, w->in, sizeof w->in);
+	ssize_t n_read = read(job->fd, buffers->in, sizeof buffers->in);
 	size_t offset = 0, consumed, n;
 	int rv = 0;
 
@@ -115,53 +115,54 @@ static int encrypt_block(struct staging_job *s, struct staging_buffers *w, int o
 		return err_errno(e, errno, "cannot read attachment");
 	*eof = n_read == 0;
 	while (!rv && offset < (size_t)n_read) {
-		n = attachment_encrypt_update(&w->encryptor, w->in + offset,
-					      (size_t)n_read - offset, &consumed, w->out);
+		n = attachment_encrypt_update(&buffers->encryptor, buffers->in + offset,
+					      (size_t)n_read - offset, &consumed, buffers->out);
 		if (consumed == 0 && n == 0)
 			return err_set(e, ERR_TOO_LARGE,
 				       "cannot attach file: it exceeds %llu bytes",
 				       ATTACHMENT_LEN_MAX);
 		offset += consumed;
-		rv = file_write_all(out_fd, w->out, n, s->path, e);
+		rv = file_write_all(out_fd, buffers->out, n, job->path, e);
 	}
-	__atomic_fetch_add(&s->done, (uint64_t)n_read, __ATOMIC_RELAXED);
+	__atomic_fetch_add(&job->done, (uint64_t)n_read, __ATOMIC_RELAXED);
 	return rv;
 }
 
-static int encrypt_file(struct staging_job *s, struct staging_buffers *w, int out_fd, struct err *e)
+static int encrypt_file(struct staging_job *job, struct staging_buffers *buffers, int out_fd,
+			struct err *e)
 {
 	bool eof = false;
 	size_t n;
 	int rv = 0;
 
-	attachment_encrypt_init(&w->encryptor, s->attachment, s->rand);
+	attachment_encrypt_init(&buffers->encryptor, job->attachment, job->rand);
 	while (!rv && !eof) {
-		if (__atomic_load_n(&s->stop, __ATOMIC_RELAXED))
-			return err_set(e, ERR_CLOSED, "the upload was cancelled");
-		rv = encrypt_block(s, w, out_fd, &eof, e);
+		if (__atomic_load_n(&job->stop, __ATOMIC_RELAXED))
+			return err_set(e, ERR_CLOSED, "the upload was canceled");
+		rv = encrypt_block(job, buffers, out_fd, &eof, e);
 	}
-	while (!rv && (n = attachment_encrypt_final(&w->encryptor, w->out)) > 0)
-		rv = file_write_all(out_fd, w->out, n, s->path, e);
+	while (!rv && (n = attachment_encrypt_final(&buffers->encryptor, buffers->out)) > 0)
+		rv = file_write_all(out_fd, buffers->out, n, job->path, e);
 	if (!rv && fsync(out_fd))
-		rv = err_errno(e, errno, "cannot sync %s", s->path);
+		rv = err_errno(e, errno, "cannot sync %s", job->path);
 	return rv;
 }
 
-int staging_job_run(struct staging_job *s, struct err *e)
+int staging_job_run(struct staging_job *job, struct err *e)
 {
-	struct staging_buffers *w;
+	struct staging_buffers *buffers;
 	int rv, out_fd;
 
-	unlink(s->path); /* a crashed process may have left the file */
-	out_fd = open(s->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
+	unlink(job->path); /* a crashed process may have left the file */
+	out_fd = open(job->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (out_fd < 0)
-		return err_errno(e, errno, "%s", s->path);
-	w = xmalloc(sizeof *w);
-	rv = encrypt_file(s, w, out_fd, e);
+		return err_errno(e, errno, "cannot create %s", job->path);
+	buffers = xmalloc(sizeof *buffers);
+	rv = encrypt_file(job, buffers, out_fd, e);
 	close(out_fd);
 	if (rv)
-		unlink(s->path);
-	prim_wipe(w, sizeof *w);
-	free(w);
+		unlink(job->path);
+	prim_wipe(buffers, sizeof *buffers);
+	free(buffers);
 	return rv;
 }

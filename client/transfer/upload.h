@@ -26,21 +26,21 @@ struct pending_upload_file {
 };
 
 struct pending_upload {
-	uint64_t id; /* row ID, increasing from 1 */
-	uint64_t to;
-	uint8_t mid[CONTENT_MID_LEN];
+	uint64_t id;		      /* row ID, increasing from 1 */
+	uint64_t to;		      /* account or group */
+	uint8_t mid[CONTENT_MID_LEN]; /* message ID */
 	struct span text;
 	unsigned n; /* number of files, 1 to CONTENT_ATTACHMENTS_MAX */
 	struct pending_upload_file file[CONTENT_ATTACHMENTS_MAX];
 };
 
-void pending_upload_encode(struct buf *out, const struct pending_upload *s);
+void pending_upload_encode(struct buf *out, const struct pending_upload *upload);
 
 /* Decodes a row. The spans point into the input. Returns 0 or ERR_FORMAT. */
-int pending_upload_decode(struct pending_upload *s, uint64_t id, const void *p, size_t n);
+int pending_upload_decode(struct pending_upload *upload, uint64_t id, const void *p, size_t n);
 
 /* Builds the message content, which borrows from the upload. */
-void pending_upload_content(struct content *c, const struct pending_upload *s);
+void pending_upload_content(struct content *c, const struct pending_upload *upload);
 
 /* Returns the path of a staging file, which the caller frees. */
 char *pending_upload_path(const char *dir, uint64_t id, unsigned index);
@@ -56,8 +56,8 @@ struct staging_job {
 };
 
 /* Encrypts the rest of `fd` into a new, synced file at `path`, and sets the attachment's object
- * ID, key, length and digest. Returns ERR_CLOSED if cancelled, ERR_TOO_LARGE or an I/O error. */
-int staging_job_run(struct staging_job *s, struct err *e);
+ * ID, key, length and digest. Returns ERR_CLOSED if canceled, ERR_TOO_LARGE or an I/O error. */
+int staging_job_run(struct staging_job *job, struct err *e);
 
 /* ---- persistence (client/messenger/pending_uploads.c) ------------------------------------ */
 
@@ -67,12 +67,12 @@ void pending_upload_each(const struct messenger *m,
 			 void (*each)(void *arg, uint64_t id, struct buf *bytes), void *arg);
 
 /* Inserts or replaces the row and syncs. Returns ERR_INVALID or ERR_TOO_LARGE, storing nothing,
- * if the message could not be sent. */
-int pending_upload_store(struct messenger *m, const struct pending_upload *s, struct err *e);
+ * if the message is malformed or too large to send. */
+int pending_upload_store(struct messenger *m, const struct pending_upload *upload, struct err *e);
 int pending_upload_delete(struct messenger *m, uint64_t id, struct err *e);
 
 /* Atomically moves the message to the outbox and syncs. On ERR_FULL, retry later. */
-int pending_upload_send(struct messenger *m, const struct pending_upload *s, uint64_t *seq,
+int pending_upload_send(struct messenger *m, const struct pending_upload *upload, uint64_t *seq,
 			struct err *e);
 
 #endif

@@ -313,7 +313,7 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *res)
 	}
 	c->handles--;
 	if (status < 0)
-		client_conn_fail(c, "", uv_strerror(status));
+		client_conn_fail(c, "DNS lookup", uv_strerror(status));
 	else
 		connect_next(c);
 }
@@ -345,6 +345,6 @@ void client_conn_open(struct client_conn *c, uv_loop_t *loop, struct tls_ctx *ct
 	c->resolving = rv == 0;
 	if (rv) {
 		c->handles = 1;
-		client_conn_fail(c, "", uv_strerror(rv));
+		client_conn_fail(c, "DNS lookup", uv_strerror(rv));
 	}
 }

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define FULL_WAIT_MS 50
+#define FULL_WAIT_MS 50 /* shortest timer delay while the write buffer is full */
 
 struct client_uv {
 	uv_loop_t *loop;

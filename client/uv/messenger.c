@@ -14,7 +14,7 @@ struct messenger_uv {
 	uv_prepare_t prepare; /* polls the messenger before the loop blocks */
 	uv_timer_t timer;
 	bool ready;
-	bool list_conflicted;  /* the server has returned list-epoch before */
+	bool list_conflicted;  /* a "list-epoch" conflict was already ignored */
 	bool is_group_request; /* the current request concerns a group */
 	unsigned refs;	       /* held by `rest`, `prepare` and `timer` */
 	void (*closed)(void *arg);

@@ -15,7 +15,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A lost response or a concurrent signed request costs one more challenge. */
+/* Challenges signed per request (base/proto/signed_request.h). The server may issue another
+ * one after a lost response or a concurrent signed request. */
 #define CHALLENGES_MAX 4
 
 struct client_rest {
@@ -37,9 +38,9 @@ struct client_rest_call {
 	bool streaming;
 	struct client_stream stream;
 	uint64_t body_remaining; /* bytes of the streamed request body still to send */
-	unsigned tried;
-	unsigned challenges;  /* signed so far */
-	struct buf signature; /* storage for request.signature */
+	unsigned tried;		 /* gateways that have failed */
+	unsigned challenges;	 /* signed so far */
+	struct buf signature;	 /* storage for request.signature */
 	bool complete;
 	char *redirect_origin, *redirect_path; /* NULL unless following a redirect */
 	bool redirect_disabled;		       /* the redirect target failed */
@@ -345,7 +346,7 @@ bool client_rest_call(struct client_rest *r, const struct client_request *q,
 }
 
 bool client_rest_stream(struct client_rest *r, const struct client_request *q,
-			const struct client_stream *f,
+			const struct client_stream *stream,
 			void (*done)(void *arg, const struct client_response *response,
 				     const char *error),
 			void *arg)
@@ -355,7 +356,7 @@ bool client_rest_stream(struct client_rest *r, const struct client_request *q,
 	if (!c)
 		return false;
 	c->streaming = true;
-	c->stream = *f;
+	c->stream = *stream;
 	start_attempt(c);
 	return true;
 }

@@ -49,7 +49,7 @@ bool client_rest_stream(struct client_rest *r, const struct client_request *requ
 			void *arg);
 bool client_rest_busy(const struct client_rest *r);
 
-/* Frees the client. A request in progress is cancelled without calling its `done`. `closed`
+/* Frees the client. A request in progress is canceled without calling its `done`. `closed`
  * runs after the memory is freed, possibly before this function returns. */
 void client_rest_close(struct client_rest *r, void (*closed)(void *arg), void *arg);
 

@@ -89,11 +89,11 @@ static void copy_borrowed_data(struct upload_job *job)
 	job->bytes = b;
 }
 
-static void free_job(struct upload_job *job)
+static void free_job(struct uploader *u, struct upload_job *job)
 {
 	list_remove(&job->link);
-	AN(job->uploader->jobs.next != &job->link);
-	job->uploader->n--;
+	AN(u->jobs.next != &job->link);
+	u->n--;
 	prim_wipe_buf(&job->bytes);
 	prim_wipe(&job->upload, sizeof job->upload);
 	free(job);
@@ -145,7 +145,7 @@ static void fail_job(struct uploader *u, struct upload_job *job, const char *rea
 	pending_upload_delete(u->cfg.messenger, job->upload.id, &e);
 	remove_files(u, job);
 	emit_event(u, UPLOADER_EV_FAILED, job, 0, 0, reason);
-	free_job(job);
+	free_job(u, job);
 }
 
 /* ---- encryption; the worker thread owns job->upload until it finishes -------------------- */
@@ -184,7 +184,7 @@ static void on_encrypted(uv_work_t *work, int status)
 		close(job->fd[i]);
 	job->encrypting = false;
 	if (status)
-		job->rv = err_set(&job->e, ERR_CLOSED, "the upload was cancelled");
+		job->rv = err_set(&job->e, ERR_CLOSED, "the upload was canceled");
 	if (!job->rv) {
 		copy_borrowed_data(job);
 		job->rv = pending_upload_store(u->cfg.messenger, &job->upload, &job->e);
@@ -192,7 +192,7 @@ static void on_encrypted(uv_work_t *work, int status)
 	if (job->rv) {
 		remove_files(u, job);
 		emit_event(u, UPLOADER_EV_FAILED, job, 0, 0, job->e.msg);
-		free_job(job);
+		free_job(u, job);
 	} else {
 		job->staged = true;
 		emit_event(u, UPLOADER_EV_STAGED, job, 0, 0, NULL);
@@ -349,8 +349,8 @@ static void on_response(void *arg, const struct client_response *response, const
 	if (t->state == TUS_REJECTED) {
 		fail_job(u, job, t->problem);
 	} else if (t->state != TUS_CREATE && store_object_id(u, job, &e)) {
-		emit_event(u, UPLOADER_EV_RETRYING, job, 0, 0,
-			   e.msg); /* the store failed, so do not retry */
+		/* The store failed, so report the delay but schedule no retry. */
+		emit_event(u, UPLOADER_EV_RETRYING, job, 0, 0, e.msg);
 		return;
 	} else if (t->state == TUS_DONE) {
 		emit_event(u, UPLOADER_EV_PROGRESS, job, t->len, t->len, NULL);
@@ -398,7 +398,7 @@ static bool send_message(struct uploader *u, struct upload_job *job)
 	remove_files(u, job);
 	if (u->cfg.event)
 		u->cfg.event(u->cfg.arg, &ev);
-	free_job(job);
+	free_job(u, job);
 	return true;
 }
 
@@ -438,7 +438,7 @@ static void on_row(void *arg, uint64_t id, struct buf *bytes)
 	job->bytes = *bytes;
 	buf_init(bytes);
 	if (pending_upload_decode(&job->upload, id, job->bytes.data, job->bytes.len))
-		free_job(job); /* probably a newer format; keep the row */
+		free_job(u, job); /* probably a newer format; keep the row */
 	else
 		job->staged = true;
 }
@@ -464,11 +464,11 @@ static int prepare_staging_dir(struct uploader *u, struct err *e)
 		if (file_sync_parent(u->staging_dir, e))
 			return e->code;
 	} else if (errno != EEXIST) {
-		return err_errno(e, errno, "%s", u->staging_dir);
+		return err_errno(e, errno, "cannot create directory %s", u->staging_dir);
 	}
 	dir = opendir(u->staging_dir);
 	if (!dir)
-		return err_errno(e, errno, "%s", u->staging_dir);
+		return err_errno(e, errno, "cannot open directory %s", u->staging_dir);
 	while ((d = readdir(dir)))
 		if (d->d_name[0] != '.' && !file_has_job(u, d->d_name))
 			unlinkat(dirfd(dir), d->d_name, 0);
@@ -570,7 +570,7 @@ static void release_ref(void *arg)
 		return;
 	AN(u->closing);
 	LIST_FOREACH_SAFE(node, &u->jobs)
-		free_job(container_of(node, struct upload_job, link));
+		free_job(u, container_of(node, struct upload_job, link));
 	stop_upload(u);
 	explicit_bzero(u->token, strlen(u->token));
 	free(u->token);

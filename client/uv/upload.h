@@ -39,6 +39,8 @@ struct uploader_config {
 	void (*event)(void *arg, const struct uploader_event *ev);
 	void *arg;
 };
+/* Loads the stored uploads and resumes them in the next loop iteration. Returns 0, ERR_TLS, or
+ * an I/O error if the staging directory cannot be created or read. */
 int uploader_open(struct uploader **out, const struct uploader_config *cfg, struct err *e);
 
 struct uploader_source {

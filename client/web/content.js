@@ -11,9 +11,10 @@ import { bigEndian, concat, isBytes, same } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
 import { fail } from './error.js';
 
-const MAX = 511 * 128 - 1;
+const MAX = 511 * 128 - 1; // the largest content that fits a 64 KiB body once encrypted
 
 // KINDS maps a name to [number, record class, required fields, optional fields].
+// base/proto/message_class.h names the classes.
 const BODY = ['attachments', 'timer', 'mentions', 'flags'];
 const KINDS = {
   TEXT: [1, 1, [], ['text', ...BODY, 'forwarded']],

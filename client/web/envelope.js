@@ -4,7 +4,8 @@
 // before transmitting. A retransmission must reuse those bytes. To receive, call decrypt() and
 // store the content, session record and prekeys in one transaction before acknowledging.
 //
-// A call that throws changes no state. See docs/internals/encryption.md.
+// A call that throws changes no state. session.js describes `peer` and `record`, and prekey.js
+// describes `device` and `prekeys`. See also docs/internals/encryption.md.
 
 import { fail } from './error.js';
 import * as payload from './payload.js';

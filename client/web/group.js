@@ -9,6 +9,8 @@
 //            actor: BigInt, device, data, number}
 //   state   {group, epoch, hash, rules, timer, title, link,
 //            members: [{account, role, unapproved}]}
+//
+// `link` is the public key of the group's invite link, or null.
 
 import { concat, isBytes, same } from './bytes.js';
 import { decodeFirst, encode, isUint } from './cbor.js';
@@ -121,7 +123,7 @@ export const NO_GROUP = {
 
 export const roleOf = ({ members }, account) =>
   members.find((member) => member.account === account)?.role ?? NON_MEMBER;
-/** An unapproved member must not be given sender keys. */
+/** A re-registered member that awaits an admin's approval must not be given sender keys. */
 export const isUnapproved = ({ members }, account) =>
   members.some((member) => member.account === account && member.unapproved);
 export const maySend = (state, account) =>
@@ -206,7 +208,8 @@ function leaveGroup(state, account) {
   return { members: setRole(members, successor.account, OWNER) };
 }
 
-/** The previous holder of the account leaves, and the new holder enters. */
+/** Handles an account whose phone number was registered again, possibly by another person. The
+ * account loses its role and becomes a plain member. */
 function replaceHolder(state, account) {
   const left = leaveGroup(state, account);
   if (left.members.length === 0) return { ...left, members: addMembers([], [account], OWNER) };

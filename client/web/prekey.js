@@ -18,9 +18,9 @@ import { dhPublic, kemPair, randomBytes, sign, signBare, verify, verifyBare }
 export const CLASSIC = 1; // suites
 export const HYBRID = 2;
 
-export const ONE_TIME = 3; // kinds; that of a signed prekey is its suite number
+export const ONE_TIME = 3; // prekey kinds; a signed prekey's kind is its suite number
 export const KEM_ONE_TIME = 4;
-export const KEM_LAST = 5;
+export const KEM_LAST = 5; // last-resort KEM prekey
 
 export const DAY = 86400000;
 const ROTATION_INTERVAL = 7 * DAY;
@@ -30,7 +30,7 @@ const REFILL = { // refill the server from `low` to `full`; store at most `max` 
   [ONE_TIME]: { low: 25, full: 100, max: 1000 },
   [KEM_ONE_TIME]: { low: 6, full: 20, max: 250 },
 };
-const SEEN_MAX = 2000;
+const SEEN_MAX = 2000; // handshakes remembered to detect replays
 
 const isKem = (kind) => kind >= KEM_ONE_TIME;
 const isOneTime = (kind) => kind in REFILL;

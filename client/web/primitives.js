@@ -96,12 +96,12 @@ export const isValidPoint = (publicKey) =>
   sodium.crypto_core_ed25519_is_valid_point(publicKey);
 
 /** Prefixes the signed data with a label and a zero byte, for domain separation. */
-const labelled = (label, body) => concat(utf8(label), Uint8Array.of(0), ...body);
+const labeled = (label, body) => concat(utf8(label), Uint8Array.of(0), ...body);
 
 export const sign = (secretKey, label, ...body) =>
-  signBare(secretKey, labelled(label, body));
+  signBare(secretKey, labeled(label, body));
 export const verify = (publicKey, signature, label, ...body) =>
-  verifyBare(publicKey, labelled(label, body), signature);
+  verifyBare(publicKey, labeled(label, body), signature);
 
 /** This and the next function convert Ed25519 keys to X25519. */
 export const dhSecretOf = (secretKey) =>

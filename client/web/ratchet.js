@@ -20,7 +20,7 @@ import { AUTHENTICATED, MESSAGE, read, write } from './protobuf.js';
 export const MAX_SKIP = 1000; // message keys that one message may skip
 export const SKIPPED_MAX = 1000;
 export const CHAINS_MAX = 5;
-export const HEARTBEAT_AT = 53;
+export const HEARTBEAT_AT = 53; // messages without a reply before an empty one is due (OMEMO 2)
 
 const MESSAGE_KEY = Uint8Array.of(1);
 const NEXT_CHAIN = Uint8Array.of(2);

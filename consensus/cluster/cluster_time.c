@@ -1,3 +1,4 @@
+/* Derives cluster time from the system clock and the clocks of the peers. See cluster_time.h. */
 #include "consensus/cluster/cluster_time.h"
 
 #include <stdlib.h>

@@ -25,18 +25,19 @@
 
 #define TIME_AGREEMENT_MS 5000 /* clocks agree if they differ by at most this much */
 
-/* Offsets are Unix time minus this node's monotonic time. */
+/* A time is stored as an offset: Unix time minus this node's monotonic time, in milliseconds. */
 struct cluster_time {
 	struct clock clock; /* the derived times; must be the first member */
 	struct clock *system;
-	int64_t reference; /* an offset */
-	/* Votes for an offset well below the floor are rejected, because backdated records
-	 * would expire early. The floor follows a forward step only after a day, so that the
-	 * step can be undone. 0: no floor yet. */
+	int64_t reference; /* offset of the reference time */
+	/* The floor is a previously confirmed offset, or 0 if there is none. A majority for an
+	 * offset well below it is ignored, because backdated records would expire early. If the
+	 * clocks jump forward, the floor keeps its old value for a day, so that the jump can still
+	 * be corrected. */
 	int64_t floor;
 	uint64_t floor_ms;	  /* monotonic time at which the floor was set */
 	uint64_t max_downtime_ms; /* 0 once the downtime has been accounted for */
-	uint64_t slewed_ms;	  /* monotonic time of the last slew */
+	uint64_t slewed_ms;	  /* monotonic time of the last drift correction */
 	bool needs_majority;	  /* set by the owner: the node has peers to poll */
 	bool confirmed;		  /* a majority or the operator has set the reference */
 	bool has_majority;	  /* the latest vote succeeded */

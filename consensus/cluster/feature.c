@@ -96,6 +96,7 @@ void feature_load(struct node *n)
 {
 	uint32_t level = read_meta_u32(n, "feature", 7);
 
+	/* The row "history" holds the cluster epoch. */
 	adopt_level(n, level, read_meta_u32(n, "history", 7));
 }
 

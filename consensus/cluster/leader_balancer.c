@@ -9,6 +9,8 @@
 
 #define MIN_UPTIME_MS 3000 /* a peer must be connected this long before it leads */
 #define TRANSFER_RETRY_MS 5000
+#define PASS_INTERVAL_MS 200
+#define PASS_TRANSFERS_MAX 4
 
 struct leader_balancer {
 	uint64_t next_pass_ms;
@@ -72,8 +74,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 
 	if (!node_env(n)->net || now_ms < state_of(n)->next_pass_ms || node_is_draining(n))
 		return;
-	state_of(n)->next_pass_ms = now_ms + 200;
-	for (i = 0; i < node_shard_count(n) && moved < 4; i++) {
+	state_of(n)->next_pass_ms = now_ms + PASS_INTERVAL_MS;
+	for (i = 0; i < node_shard_count(n) && moved < PASS_TRANSFERS_MAX; i++) {
 		struct shard *s = node_shard(n, i);
 		uint64_t to;
 

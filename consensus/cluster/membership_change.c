@@ -25,9 +25,11 @@ struct change {
 	struct node_change_call *call; /* NULL if the request came from a peer */
 	uint64_t peer, id;	       /* the other node, and the request ID */
 	uint32_t connection;	       /* the requester's connection counter */
-	bool sent, done, in_raft;
+	bool sent;		       /* forwarded to `peer`, which has not responded yet */
+	bool in_raft;		       /* running in the local Raft group */
+	bool done;		       /* the local callback is due */
 	struct raft_group_change raft;
-	uint8_t op;
+	uint8_t op; /* enum raft_group_change_op, or one of OP_* */
 	int status;
 	char reason[REASON_MAX];
 };

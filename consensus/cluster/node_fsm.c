@@ -4,13 +4,14 @@
  * which every change increments, so versions are never reused. Row 0 holds that epoch. */
 #include "consensus/shard/fsm_impl.h"
 
+/* Byte offsets of the fields in a node's row. NODE_ROW is the size of the row. */
 enum node_row_layout {
 	N_VERSION = 0,	      /* u64 */
 	N_SINCE = 8,	      /* u64, Unix ms of the last state change */
 	N_DISK = 16,	      /* 16 bytes, disk ID; zeros if not yet known */
 	N_PREVIOUS_DISK = 32, /* 16 bytes, ID of the replaced disk */
 	N_STATE = 48,	      /* u8, enum node_state */
-	N_SUCCESSOR = 49,     /* u8 */
+	N_SUCCESSOR = 49,     /* u8, node that should take over the replicas, or 0 */
 	N_REPLACED = 50,      /* u8, 1 if the disk was ever replaced */
 	N_RACK = 56,	      /* 32 bytes, zero-padded */
 	N_ADDRESS = 88,	      /* 304 bytes, zero-padded */
@@ -21,6 +22,7 @@ _Static_assert(N_ADDRESS - N_RACK >= PLACEMENT_RACK_MAX,
 _Static_assert(NODE_ROW - N_ADDRESS >= NODE_ADDRESS_MAX,
 	       "the longest address must fit into its field");
 
+/* Byte offsets of the fields in row 0. NODES_ROW is the size of the row. */
 enum nodes_row {
 	NS_EPOCH = 0,		/* u64 */
 	NS_BOOTSTRAP_NODES = 8, /* u64, one bit per node ID */

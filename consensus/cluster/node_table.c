@@ -32,18 +32,18 @@ struct save_job {
 struct node_table_cache {
 	struct node *n;
 	struct node_table table;
-	uint64_t saved_epoch;	  /* epoch of the table on disk */
-	uint64_t announced_epoch; /* highest epoch that a peer has announced */
-	uint64_t due_ms, changed_ms;
-	char *address
-		[RAFT_GROUP_VOTERS_MAX]; /* of the bootstrap nodes; NULL disables registration */
-	struct shard_call query;	 /* reads the table */
-	struct shard_call registration;	 /* registers a bootstrap node or the local disk */
+	uint64_t saved_epoch;	     /* epoch of the table on disk */
+	uint64_t announced_epoch;    /* highest epoch that a peer has announced */
+	uint64_t due_ms, changed_ms; /* monotonic times of the next refresh and last change */
+	/* Addresses of the bootstrap nodes. NULL disables their registration. */
+	char *address[RAFT_GROUP_VOTERS_MAX];
+	struct shard_call query;	/* reads the table */
+	struct shard_call registration; /* registers a bootstrap node or the local disk */
 	bool querying, registering;
 	struct save_job save;
 	uint8_t rejected_disk[NODE_ID_LIMIT][16];
-	uint64_t rejected; /* nodes with an entry in rejected_disk, one bit per ID */
-	void (*cb)(void *arg);
+	uint64_t rejected;     /* nodes with an entry in rejected_disk, one bit per ID */
+	void (*cb)(void *arg); /* see node_table_watch() */
 	void *arg;
 };
 

@@ -107,5 +107,5 @@ int node_table_load(struct node_table *table, struct disk *disk, const uint8_t c
 		log_event(LOG_WARN, "node_table_corrupt", "reason=%s", log_quote(e->msg));
 		return 0;
 	}
-	return rv ? err_wrap(e, "members") : 0;
+	return rv ? err_wrap(e, "cannot load the node table from the file `members`") : 0;
 }

@@ -1,5 +1,5 @@
 /* Connects the peer transport to the cluster's node table (consensus/cluster/node_table.h) and
- * to the recorded disk IDs. Together they determine which peers are dialled and admitted. */
+ * to the recorded disk IDs. Together they determine which peers are dialed and admitted. */
 #ifndef QUIPU_CONSENSUS_CLUSTER_PEERS_H
 #define QUIPU_CONSENSUS_CLUSTER_PEERS_H
 
@@ -11,7 +11,8 @@ struct peers {
 	struct peer_disks *disks;
 	struct net *net;   /* NULL on a node without peers */
 	struct node *node; /* NULL until the node is open */
-	/* Bit set of the node IDs in [peers], which are dialled even without a table row. */
+	/* Bit set of the node IDs in the [peers] section of the configuration. These nodes are
+	 * dialed even without a row in the node table. */
 	uint64_t configured;
 };
 

@@ -318,6 +318,8 @@ static void compute_loads(struct planner *p)
 
 /* ---- Leadership -------------------------------------------------------------------------- */
 
+/* Returns the caught-up follower that leads the fewest shards, or 0. It is chosen among the
+ * draining nodes if `draining` is true, and otherwise among the nodes that may lead. */
 static uint8_t least_loaded_voter(const struct planner *p, const struct placement_shard *s,
 				  bool draining)
 {
@@ -607,8 +609,8 @@ static void restore_replication(struct planner *p)
 						     departing,
 						     node_state_name(node_of(p, departing)->state));
 				else
-					report_stuck(p, i, "only %u voters; no node can take more",
-						     n);
+					report_stuck(p, i,
+						     "only %u voters; no node can take another", n);
 				continue;
 			}
 			if (p->moves >= p->limits->moves_max)

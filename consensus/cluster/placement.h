@@ -6,9 +6,12 @@
  * really happen. The caller (reconcile.h) executes any subset of the steps in any order,
  * refreshes the state and plans again until no steps remain.
  *
+ * To move a replica, the planner adds a standby (a non-voting replica, or Raft learner) on the
+ * target node, promotes it once it has caught up, and then removes the old replica.
+ *
  * A plan never:
  *   - puts two replicas of a shard on one node;
- *   - removes a voter if fewer than `factor`, or no reachable majority, would remain;
+ *   - removes a voter if fewer than the replication factor, or no reachable majority, would remain;
  *   - gives a replica or leadership to an ineligible node;
  *   - has two steps for one shard, or gives more than moves_max shards a standby.
  *
@@ -61,10 +64,11 @@ struct placement_replica {
 
 struct placement_shard {
 	struct placement_replica replica[PLACEMENT_REPLICAS_MAX];
-	unsigned n;
+	unsigned n;	/* number of replicas */
 	uint8_t leader; /* 0 if unknown; the planner then skips the shard */
 	bool busy;	/* a membership change or leadership transfer is running */
-	/* A move that an operator requested, or zeros. It has no effect once it is complete. */
+	/* Source and target node of a move that an operator requested, or zeros. They have no
+	 * effect once the move is complete. */
 	uint8_t from, to;
 	bool held; /* exempt from rack and replica balancing */
 };
@@ -96,7 +100,7 @@ const char *placement_op_name(enum placement_op op);
 struct placement_step {
 	enum placement_op op;
 	uint32_t shard;
-	uint8_t node, from;
+	uint8_t node, from; /* node IDs; see enum placement_op */
 	char reason[PLACEMENT_REASON_MAX];
 };
 

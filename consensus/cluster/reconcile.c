@@ -9,6 +9,7 @@
 #include <string.h>
 
 #define DRY_RUN_ROUNDS_MAX 2000
+#define SLACK_UNLIMITED 1000000 /* no imbalance is this large, so balancing is disabled */
 
 /* ---- Planner input ----------------------------------------------------------------------- */
 
@@ -114,9 +115,9 @@ struct placement_limits reconcile_limits(struct placement_cluster *cluster,
 
 	if (mode == RECONCILE_ALL)
 		return limits;
-	limits.replica_slack = 1000000;
+	limits.replica_slack = SLACK_UNLIMITED;
 	if (mode == RECONCILE_REQUIRED)
-		limits.leader_slack = 1000000;
+		limits.leader_slack = SLACK_UNLIMITED;
 	for (id = 1; id < NODE_ID_LIMIT; id++)
 		cluster->node[id].rack[0] = 0;
 	return limits;
@@ -261,7 +262,7 @@ int reconcile_validate_move(struct placement_cluster *cluster, enum reconcile_mo
 	if (last.n)
 		return err_set(e, ERR_INVALID,
 			       "automatic placement would undo the move: %s "
-			       "(placement.automatic)",
+			       "(see the setting placement.automatic)",
 			       last.step[0].reason);
 	return 0;
 }

@@ -5,10 +5,14 @@
  *   POLL  Collect the membership of every shard from its leader.
  *   ACT   Compute a plan (placement.h) and execute its steps.
  *
+ * A replica moves by way of a standby: a non-voting replica (Raft learner) that is promoted once
+ * it has caught up.
+ *
  * The loop has no durable state. A new controller loses the stall timers and the operator
- * requests; it finishes the moves that have started and drops the others (decision 0020). While
- * the cluster consists of its bootstrap nodes, all active and on their original disks, the loop
- * moves nothing and only replaces voters that were lost to corruption (decision 0018).
+ * requests; it finishes the moves that have started and drops the others (docs/decisions/0020).
+ * While the cluster consists of the nodes with which it was created (the bootstrap nodes), all
+ * active and on their original disks, the loop moves nothing and only replaces voters that were
+ * lost to corruption (docs/decisions/0018).
  *
  * This module does no I/O. Its owner calls reconcile_tick() and implements reconcile_ops. */
 #ifndef QUIPU_CONSENSUS_CLUSTER_RECONCILE_H
@@ -20,23 +24,24 @@
 #define RECONCILE_IDLE_MS 5000	     /* pause between rounds otherwise */
 #define RECONCILE_POLL_MS 5000	     /* timeout for shard reports */
 #define RECONCILE_STEPS_MS 30000     /* timeout for the steps of a plan */
-#define RECONCILE_DOWN_MS 10000	     /* an unreachable node then counts as down */
-#define RECONCILE_STALL_MS 600000    /* a standby without progress is then removed */
-#define RECONCILE_REQUEST_MS 3600000 /* a move that has not started is then dropped */
+#define RECONCILE_DOWN_MS 10000	     /* a node that is unreachable this long counts as down */
+#define RECONCILE_STALL_MS 600000    /* a standby without progress this long is removed */
+#define RECONCILE_REQUEST_MS 3600000 /* a requested move is dropped if it waits this long */
 #define RECONCILE_HOLD_MS 600000     /* longest exemption of a moved shard from balancing */
 #define RECONCILE_BALANCE_MS 60000   /* longest duration of requested leader balancing */
-#define RECONCILE_BALANCE_AT_ONCE 16 /* transfers per plan during that time */
+#define RECONCILE_BALANCE_AT_ONCE 16 /* transfers per plan during requested leader balancing */
 
 /* The membership of a shard, as reported by its leader. */
 struct shard_report {
 	bool known; /* false if no leader responded */
 	uint8_t leader;
-	bool busy; /* a membership change or leadership transfer is running */
-	unsigned n;
+	bool busy;  /* a membership change or leadership transfer is running */
+	unsigned n; /* number of members */
 	struct {
-		uint8_t id;
-		bool voter, ready;
-		uint64_t match;
+		uint8_t id; /* node ID */
+		bool voter;
+		bool ready;	/* connected and caught up */
+		uint64_t match; /* Raft match index */
 	} member[PLACEMENT_REPLICAS_MAX];
 };
 
@@ -58,9 +63,10 @@ struct reconcile_config {
 	bool automatic; /* balance replicas and leaders automatically */
 };
 
+/* The progress of a shard's standby, tracked to detect a stall. */
 struct reconcile_standby {
-	uint8_t id; /* node ID, or 0 if the shard has no standby */
-	uint64_t match, since_ms;
+	uint8_t id;		  /* node ID, or 0 if the shard has no standby */
+	uint64_t match, since_ms; /* its match index, and the time of its last progress */
 };
 
 /* An operator's request to move a shard's replica between two nodes. */
@@ -78,7 +84,8 @@ struct reconcile {
 	struct reconcile_config cfg;
 	uint32_t n_shards;
 	enum reconcile_state state;
-	uint64_t due_ms, epoch;
+	uint64_t due_ms;	       /* monotonic time at which the current state ends */
+	uint64_t epoch;		       /* of the node table; a change starts a round at once */
 	unsigned waiting;	       /* outstanding reports or steps */
 	uint32_t round;		       /* responses from earlier rounds are ignored */
 	uint64_t up_ms[NODE_ID_LIMIT]; /* when each node was last reachable */
@@ -90,7 +97,7 @@ struct reconcile {
 	struct placement_shard placements[SHARDS_MAX];
 	struct placement_cluster cluster;
 	struct placement_plan plan; /* the most recent plan */
-	uint64_t steps, failed;
+	uint64_t steps, failed;	    /* number of steps started, and of those that failed */
 };
 
 /* Initializes the loop in the idle state. `cfg` is copied; `ops` must outlive `r`. */
@@ -137,7 +144,7 @@ bool reconcile_shard(struct placement_shard *out, const struct shard_report *rep
 enum reconcile_mode {
 	RECONCILE_REQUIRED, /* only what node states require; racks are ignored */
 	RECONCILE_LEADERS,  /* also balance leaders */
-	RECONCILE_ALL,
+	RECONCILE_ALL,	    /* also balance replicas and spread them across racks */
 };
 
 /* Returns the planner limits for `mode`. Except for RECONCILE_ALL, it clears the rack labels. */

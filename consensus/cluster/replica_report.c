@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define READY_LAG_MAX 64 /* entries; the same limit as for a promotion (decision 0010) */
+#define READY_LAG_MAX 64 /* entries; the same limit as for a promotion (docs/decisions/0010) */
 
 enum { SHARD_BUSY = 1 };
 enum { MEMBER_VOTER = 1, MEMBER_READY = 2 };
@@ -20,7 +20,8 @@ struct replica_poller {
 	struct list queued;  /* callers that wait for the next poll */
 	uint32_t round;
 	bool polling;
-	uint64_t pending, deadline_ms;
+	uint64_t pending; /* peers that have not responded yet, one bit per node ID */
+	uint64_t deadline_ms;
 	uint64_t unresponsive; /* peers that timed out, one bit per node ID */
 	struct cluster_view view;
 };
@@ -201,8 +202,8 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 	struct node *n = arg;
 	struct replica_poller *poller = state_of(n);
 
-	poller->unresponsive &= ~(1ull
-				  << peer); /* Even a late response shows that the peer is alive. */
+	/* Even a late response shows that the peer is alive. */
+	poller->unresponsive &= ~(1ull << peer);
 	if (cursor_u32(c) != poller->round || !poller->polling || !(poller->pending >> peer & 1))
 		return;
 	poller->pending &= ~(1ull << peer);

@@ -42,13 +42,13 @@ uint64_t node_reachable_set(const struct node *n);
 /* The cluster view and its decoder are exposed for fuzzing. */
 struct cluster_view_node {
 	bool responded;
-	uint8_t replicas[SHARDS_MAX / 8];
+	uint8_t replicas[SHARDS_MAX / 8]; /* the node's replicas, one bit per shard */
 };
 
 struct cluster_view {
 	struct cluster_view_node peer[NODE_ID_LIMIT];
 	struct shard_report shard[SHARDS_MAX];
-	uint64_t term[SHARDS_MAX];
+	uint64_t term[SHARDS_MAX]; /* Raft term of the leader that sent each report */
 };
 
 /* Merges the report of node `from`, whose node table entry is `row`. The cursor starts after

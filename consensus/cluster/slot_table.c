@@ -38,6 +38,7 @@ int slot_table_load(struct node *n, struct err *e)
 
 	if (!row)
 		return 0;
+	/* The row has the same layout as the body of a SLOT_TABLE_RESPONSE. */
 	if (get_u32(row + 4) != node_shard_count(n))
 		return err_set(e, ERR_CONFIG,
 			       "the cluster was created with %u shards, but shards.count is "

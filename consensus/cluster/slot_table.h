@@ -1,4 +1,5 @@
-/* The slot table, which maps each hash slot (base/slot.h) to a shard.
+/* The slot table. Each key hashes to one of 16,384 slots (base/slot.h), and the table maps each
+ * slot to a shard.
  *
  * The metadata shard stores the table. A node without a replica of that shard fetches it from a
  * peer. Peer messages, little-endian, after the type byte:

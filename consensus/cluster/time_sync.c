@@ -1,3 +1,5 @@
+/* Polls the clocks and Lamport ceilings of the peers, saves the result, and reports clock skew. See
+ * time_sync.h. */
 #include "consensus/cluster/time_sync.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -73,7 +75,8 @@ static void update_ceiling(struct node *n)
 	uint64_t ms = cluster_time_reference_ms(&s->time), minimum = 0;
 	uint32_t i;
 
-	/* The date covers timestamps that clients still hold after a restore from backup. */
+	/* Deriving a minimum from the date keeps the ceiling above the timestamps that clients
+	 * still hold after a restore from backup. */
 	if (s->time.confirmed || !s->peers)
 		minimum = (ms < CEILING_TIME_MAX_MS ? ms : CEILING_TIME_MAX_MS) * LAMPORT_PER_MS;
 	for (i = 0; i < node_shard_count(n); i++)
@@ -91,7 +94,7 @@ static void update_membership(struct node *n)
 	bool unknown = node_config(n)->joined && !node_table_get(n)->epoch;
 
 	s->peers = unknown ? ~(1ull << node_id(n)) : feature_other_nodes(n);
-	/* Below this level, some members may be unable to respond. */
+	/* At a lower feature level, some members may not support TIME_REQUEST. */
 	s->time.needs_majority = s->peers && feature_level(n) >= FEATURE_ISOLATION;
 	if (!s->peers)
 		s->time.confirmed = s->time.has_majority = false;

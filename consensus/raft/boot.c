@@ -66,7 +66,8 @@ static int conf_newest(struct raft_group *g, const struct raft_group_boot *boot,
 	if (boot->applied_index && boot->conf_len) {
 		rv = raft_group_conf_decode(&g->conf, boot->conf_index, boot->conf, boot->conf_len);
 		if (rv)
-			return err_set(e, ERR_CORRUPT, "the applied configuration is malformed");
+			return err_set(e, ERR_CORRUPT,
+				       "the Raft configuration in the shard's store is malformed");
 	} else if (boot->n_voters) {
 		conf_build(&c, boot);
 		conf_view(&g->conf, boot->applied_index ? 1 : 0, &c);
@@ -111,9 +112,9 @@ static bool is_only_voter(const struct raft_group_conf *c, uint64_t id)
 }
 
 struct boot_log {
-	uint64_t first, last; /* index range passed to libraft */
-	struct raft_entry *re;
-	struct entry **held; /* configuration entries, kept while libraft reads them */
+	uint64_t first, last;  /* index range passed to libraft */
+	struct raft_entry *re; /* the entries in that range */
+	struct entry **held;   /* configuration entries, kept while libraft reads them */
 	unsigned n_held;
 };
 
@@ -268,7 +269,8 @@ static int boot_start(struct raft_group *g, const struct raft_group_boot *boot, 
 		ev.start.n_entries = (unsigned)(b.last - b.first + 1);
 		if (!applied && b.re[0].type != RAFT_CHANGE) {
 			boot_log_release(&b);
-			return err_set(e, ERR_FAULTY, "Raft entry 1 is not a configuration");
+			return err_set(e, ERR_FAULTY,
+				       "cannot load the Raft log: entry 1 is not a configuration");
 		}
 		g->durable = b.last;
 	} else if (applied) {

@@ -145,7 +145,8 @@ int raft_group_conf_decode(struct raft_group_conf *out, uint64_t index, const vo
 		if (c.bad || k == sizeof addr || !parse_replica_id(addr, m->id, &m->replica_id))
 			return ERR_FORMAT;
 		role = cursor_u8(&c);
-		/* Reject RAFT_SPARE, which makes the leader's timer spin (libraft bug B6). */
+		/* Reject RAFT_SPARE, which makes the leader's timer spin (libraft bug B6 in
+		 * docs/decisions/0003). */
 		if (c.bad || (role != RAFT_VOTER && role != RAFT_STANDBY))
 			return ERR_FORMAT;
 		m->voter = role == RAFT_VOTER;

@@ -91,7 +91,7 @@ int on_timeout_now(struct raft_group *g, uint64_t from, struct cursor *c, struct
 	m.timeout_now.last_log_index = cursor_u64(c);
 	m.timeout_now.last_log_term = cursor_u64(c);
 	if (!cursor_done(c) || !m.timeout_now.term)
-		return msg_reject(e, from, "malformed timeout-now");
+		return msg_reject(e, from, "malformed TimeoutNow message");
 	/* A sole voter has no other leader (B5), and a non-member must not campaign. */
 	if (is_sole_voter(g) || !self_is_member(g))
 		return 0;

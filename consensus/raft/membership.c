@@ -127,13 +127,15 @@ static int change_plan(const struct raft_group *g, const struct raft_group_chang
 		;
 	if (c->op == RAFT_GROUP_ADD) {
 		if (at < next->n)
-			return err_set(e, ERR_EXISTS, "node %" PRIu64 " is already a member",
+			return err_set(e, ERR_EXISTS,
+				       "node %" PRIu64 " is already a member of the Raft group",
 				       c->id);
 		rv = check_add(g, c, next, e);
 		return rv ? rv : check_quorum(g, next, e);
 	}
 	if (at == next->n)
-		return err_set(e, ERR_NOT_FOUND, "node %" PRIu64 " is not a member", c->id);
+		return err_set(e, ERR_NOT_FOUND,
+			       "node %" PRIu64 " is not a member of the Raft group", c->id);
 	voter = next->members[at].voter;
 	if (c->op == RAFT_GROUP_PROMOTE ? voter : c->op == RAFT_GROUP_DEMOTE && !voter)
 		return err_set(e, ERR_EXISTS, "node %" PRIu64 " is already a %s", c->id,

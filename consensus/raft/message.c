@@ -383,9 +383,9 @@ static const char *append_decode(struct cursor *c, struct append *a)
 		if (!p)
 			return "truncated AppendEntries";
 		if (p[0] < RAFT_GROUP_COMMAND || p[0] > RAFT_GROUP_CHANGE)
-			return "entry of unknown type";
+			return "AppendEntries with an entry of unknown type";
 		if (p[0] == RAFT_GROUP_CHANGE && !conf_valid(p + 1, len - 1))
-			return "invalid configuration";
+			return "AppendEntries with an invalid configuration";
 	}
 	return cursor_done(c) ? NULL : "AppendEntries with trailing bytes";
 }
@@ -637,7 +637,7 @@ static int on_probe(struct raft_group *g, uint64_t from, struct cursor *c, struc
 	uint64_t seq = cursor_u64(c);
 
 	if (!cursor_done(c))
-		return msg_reject(e, from, "malformed probe");
+		return msg_reject(e, from, "malformed ReadIndex probe");
 	msg_begin(g, GM_PROBE_RESULT);
 	buf_u64(&g->out, raft_current_term(&g->raft));
 	buf_u64(&g->out, seq);
@@ -669,7 +669,7 @@ static int on_needed(struct raft_group *g, uint64_t from, struct cursor *c, stru
 
 	/* The index is 0 until every follower has responded to the leader. */
 	if (!cursor_done(c) || !term)
-		return msg_reject(e, from, "malformed needed index");
+		return msg_reject(e, from, "malformed message about the oldest needed Raft entry");
 	if (term == raft_current_term(&g->raft) && !group_is_leader(g))
 		g->needed = index;
 	return 0;
@@ -680,7 +680,7 @@ static int on_probe_result(struct raft_group *g, uint64_t from, struct cursor *c
 	uint64_t term = cursor_u64(c), seq = cursor_u64(c), replica_id = msg_get_replica_id(c);
 
 	if (!cursor_done(c))
-		return msg_reject(e, from, "malformed probe result");
+		return msg_reject(e, from, "malformed response to a ReadIndex probe");
 	if (peer_is_member(g, from, replica_id))
 		reads_on_probe_result(g, from, term, seq);
 	else
@@ -744,6 +744,6 @@ int raft_group_receive(struct raft_group *g, uint64_t from, const uint8_t *p, si
 	case GM_REMOVED:
 		return on_removed(g, from, &c, e);
 	default:
-		return msg_reject(e, from, "unknown message kind");
+		return msg_reject(e, from, "Raft message of unknown kind");
 	}
 }

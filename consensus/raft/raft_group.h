@@ -16,7 +16,7 @@
 #include <stdbool.h>
 
 #define RAFT_GROUP_VOTERS_MAX 9
-#define RAFT_GROUP_MEMBERS_MAX 18   /* voters and standbys */
+#define RAFT_GROUP_MEMBERS_MAX 18   /* voters and non-voting standbys */
 #define RAFT_GROUP_INFLIGHT_MAX 256 /* unacknowledged entries per follower */
 
 enum raft_group_role { RAFT_GROUP_FOLLOWER, RAFT_GROUP_CANDIDATE, RAFT_GROUP_LEADER };
@@ -31,8 +31,8 @@ enum raft_group_entry_type {
 struct raft_group;
 
 /* A member of the group. `id` is its node. replica_id distinguishes it from earlier and later
- * replicas of the shard on that node: it is 0 for a bootstrap replica, and random for a replica
- * that joined (docs/decisions/0010). */
+ * replicas of the shard on that node: it is 0 for the group's initial (bootstrap) replicas, and
+ * random for a replica that joined (docs/decisions/0010). */
 struct raft_group_member {
 	uint64_t id, replica_id;
 	bool voter; /* false for a standby (a learner), which only receives the log */
@@ -45,8 +45,9 @@ struct raft_group_conf {
 
 struct raft_group_config {
 	uint32_t shard;
-	uint64_t self;
-	/* 0 for a bootstrap replica. Any other replica starts empty and asks to be added. */
+	uint64_t self; /* this node's ID */
+	/* 0 for one of the group's initial replicas. Any other replica starts empty and asks to be
+	 * added. */
 	uint64_t replica_id;
 	unsigned election_ms;  /* default 1000, the same on every node */
 	unsigned heartbeat_ms; /* default 100 */
@@ -156,7 +157,7 @@ enum raft_group_change_op {
  *   ERR_UNAVAILABLE      the group stopped */
 struct raft_group_change {
 	enum raft_group_change_op op;
-	uint64_t id;
+	uint64_t id;		 /* the node whose replica is affected */
 	bool allow_single_voter; /* permit a demotion or removal that leaves one voter */
 	void (*cb)(struct raft_group_change *c, int status);
 	void *arg;
@@ -232,16 +233,21 @@ void raft_group_stop(struct raft_group *g);
 struct raft_group_info {
 	enum raft_group_role role;
 	uint64_t term, leader, last_index, commit_index, applied_index;
+	/* The match index and the node ID of each voter in `conf`. */
 	uint64_t match[RAFT_GROUP_VOTERS_MAX], voters[RAFT_GROUP_VOTERS_MAX];
-	unsigned n_voters;			       /* of `conf` */
+	unsigned n_voters;
 	struct raft_group_conf conf;		       /* the latest, which may be uncommitted */
-	uint64_t member_match[RAFT_GROUP_MEMBERS_MAX]; /* as known to the leader */
+	uint64_t member_match[RAFT_GROUP_MEMBERS_MAX]; /* match indexes of conf.members */
 	bool conf_committed;
-	uint64_t joiners; /* bitmask of nodes whose empty replicas ask to be added */
-	bool changing;	  /* a membership change is in progress */
-	bool removed;
-	bool transferring;
-	uint64_t elections, terms_led, dropped_stale, dropped_rejections, resent;
+	uint64_t joiners;  /* bitmask of nodes whose empty replicas ask to be added */
+	bool changing;	   /* a membership change is in progress */
+	bool removed;	   /* see raft_group_is_removed() */
+	bool transferring; /* a leadership transfer is in progress */
+	/* Counters since the group was opened. */
+	uint64_t elections, terms_led;
+	uint64_t dropped_stale;	     /* AppendEntries of an earlier term */
+	uint64_t dropped_rejections; /* rejections below the follower's match index */
+	uint64_t resent;	     /* duplicate entries that were omitted from AppendEntries */
 };
 void raft_group_info(const struct raft_group *g, struct raft_group_info *out);
 

@@ -29,22 +29,24 @@
 #define GROUP_HELD_MAX 1024	      /* messages waiting for a vote's fsync */
 #define GROUP_SUBMIT_MAX 64	      /* entries of one raft_group_submit() */
 #define GROUP_RUN_APPLY_MAX 16	      /* entries applied per raft_group_run(); 2 MiB */
+/* Minimum number of entries before a snapshot whose terms libraft keeps. */
 #define GROUP_TRAILING_MIN (2 * RAFT_GROUP_INFLIGHT_MAX)
 #define GROUP_DISK_RETRY_MS 10	/* retry delay when the journal is full */
 #define GROUP_CHANGE_LAG_MAX 64 /* maximum lag, in entries, for a promotion */
 
-/* The message kind, which follows the message header. message.c has the layouts. */
+/* The kind of a group message (GM), which follows the message header. message.c has the
+ * layouts. */
 enum group_msg {
 	GM_APPEND = 1,
 	GM_APPEND_RESULT = 2,
 	GM_VOTE = 3,
 	GM_VOTE_RESULT = 4,
 	GM_TIMEOUT_NOW = 5,
-	GM_PROBE = 6,
+	GM_PROBE = 6, /* confirms the leadership for a linearizable read */
 	GM_PROBE_RESULT = 7,
-	GM_NEEDED = 8,
-	GM_JOINING = 9,
-	GM_REMOVED = 10,
+	GM_NEEDED = 8,	 /* the lowest log index that any member still needs */
+	GM_JOINING = 9,	 /* asks to be added, or whether the sender was removed */
+	GM_REMOVED = 10, /* the recipient is no longer a member */
 };
 
 /* Recent entries: a ring of references over [first, last]. */
@@ -60,13 +62,14 @@ struct disk_req {
 	struct list link; /* group->reqs, oldest first */
 	struct journal_req jr;
 	struct raft_group *g;
-	bool submitted;
+	bool submitted; /* false while it waits for space in the journal */
 	uint64_t first; /* index of entries[0] */
-	unsigned count; /* entries that have not been truncated since */
-	unsigned n;
+	unsigned count; /* entries that no later truncation has removed */
+	unsigned n;	/* length of `entries` */
 	struct entry *entries[];
 };
 
+/* An outgoing message that waits until the term and vote are durable. */
 struct held_msg {
 	struct list link;
 	uint64_t peer;
@@ -76,12 +79,12 @@ struct held_msg {
 };
 
 struct group_peer {
-	/* The last AppendEntries sent, used to suppress duplicates (B15, B22). Entries up to
-	 * sent_upto were sent in sent_term on the current connection. */
+	/* Entries up to sent_upto were sent in sent_term on the current connection (B22). */
 	uint64_t sent_term, sent_upto, sent_ms;
+	/* The last AppendEntries (AE) sent, used to suppress duplicates (B15). */
 	uint64_t ae_ms, ae_term, ae_prev, ae_commit;
-	bool ae_any;
-	bool lag_reported;
+	bool ae_any;		/* the ae_* fields are valid */
+	bool lag_reported;	/* its need for a snapshot has been logged */
 	uint64_t offered;	/* index of the snapshot that it was offered */
 	uint64_t probe_seq;	/* latest read probe confirmed in this term */
 	uint64_t response_ms;	/* time of the last AppendEntries response, or 0 */
@@ -102,22 +105,22 @@ struct raft_group {
 	struct rand *rand;
 	const struct raft_group_ops *ops;
 	void *arg;
-	char addr[24];	   /* sender of the message that libraft is handling */
-	uint64_t lagging;  /* bitmask of peers that need a snapshot */
-	bool report_match; /* report the match index on the next AppendEntries */
-	bool frozen, discarded;
-	bool stopped;	 /* the group has stopped permanently */
-	uint64_t now_ms; /* never decreases */
-	uint64_t hold_until_ms;
+	char addr[24];		/* sender of the message that libraft is handling */
+	uint64_t lagging;	/* bitmask of peers that need a snapshot */
+	bool report_match;	/* report the match index on the next AppendEntries */
+	bool frozen, discarded; /* see raft_group_freeze() and raft_group_discard() */
+	bool stopped;		/* the group has stopped permanently */
+	uint64_t now_ms;	/* never decreases */
+	uint64_t hold_until_ms; /* after a restart, vote requests are ignored until then */
 	uint64_t last_timeout_ms;
-	bool early_election; /* shortened because the leader disconnected */
+	bool early_election; /* the election timeout is short: the leader disconnected */
 	uint64_t leader_contact_ms;
 
 	/* Entries */
 	struct raft_cache cache;
 	uint64_t trail_first; /* lowest index whose term libraft knows */
 	uint64_t snap_index, snap_term;
-	uint64_t *changes; /* indexes of changes above the commit index */
+	uint64_t *changes; /* indexes of the uncommitted configuration entries */
 	unsigned n_changes, cap_changes;
 	/* The entries of the current event. libraft's update points into in_raft. */
 	const struct raft_entry *in_raft;
@@ -127,11 +130,12 @@ struct raft_group {
 	bool in_batch;
 
 	/* Disk */
-	struct list reqs;
-	unsigned votes_pending, n_waiting;
-	uint64_t retry_ms; /* when to resubmit the waiting requests */
-	uint64_t durable;  /* highest index that is durable in the local journal */
-	struct list held;
+	struct list reqs;	/* unfinished struct disk_req */
+	unsigned votes_pending; /* requests that contain a vote */
+	unsigned n_waiting;	/* requests that wait for space in the journal */
+	uint64_t retry_ms;	/* when to resubmit the waiting requests */
+	uint64_t durable;	/* highest index that is durable in the local journal */
+	struct list held;	/* struct held_msg */
 	unsigned n_held;
 
 	/* Messages */
@@ -148,34 +152,41 @@ struct raft_group {
 
 	/* Reads */
 	struct group_reads reads_new, reads_probing, reads_ok, reads_failed;
+	/* The current probe round: its number, its read index, and when it was last sent. */
 	uint64_t probe_seq, probe_index, probe_ms;
 
 	uint64_t needed; /* the needed index that the leader last sent, or 0 */
 
-	/* Transfer */
-	uint64_t xfer_to, xfer_deadline_ms;
-	bool xfer_sent;
+	/* Leadership transfer */
+	uint64_t xfer_to, xfer_deadline_ms; /* xfer_to is the target node, or 0 */
+	bool xfer_sent;			    /* the transfer has been passed to libraft */
 
 	/* Membership */
 	struct raft_group_conf conf; /* the last applied one */
 	bool was_member;	     /* an applied configuration contained this replica */
 	/* The applied position of a peer that reported this replica as removed. */
 	uint64_t removed_at, removed_term;
+	/* The running membership change, and a promotion that it has superseded. */
 	struct raft_group_change *chg, *chg_superseded;
 	uint64_t chg_index, chg_term; /* chg_index is 0 until the change is submitted */
-	bool chg_applied, chg_ended;
+	bool chg_applied; /* a promotion is applied, but the new voter lacks the entry */
+	bool chg_ended;	  /* the change has failed with chg_status */
 	int chg_status;
 
+	/* Counters; see struct raft_group_info. */
 	uint64_t elections, terms_led, dropped_stale, dropped_rejections, resent;
 	uint64_t dropped_non_member; /* responses from replicas that are not members */
 };
 
 /* core.c */
+/* Passes an event to libraft and acts on its output. Returns 0 or a libraft error code. */
 int core_step(struct raft_group *g, struct raft_event *ev);
-void update_role(struct raft_group *g); /* after a step that changed the state */
-void changes_add(struct raft_group *g, uint64_t index);
+void update_role(struct raft_group *g);			/* after a step that changed the state */
+void changes_add(struct raft_group *g, uint64_t index); /* appends to g->changes */
 void expire_leader(struct raft_group *g);
+/* Logs `reason` and stops the group permanently. */
 void group_fail(struct raft_group *g, const char *reason);
+/* Updates and returns g->now_ms. */
 uint64_t group_now(struct raft_group *g);
 static inline bool group_is_leader(const struct raft_group *g)
 {
@@ -183,6 +194,7 @@ static inline bool group_is_leader(const struct raft_group *g)
 }
 
 /* configuration.c */
+/* Format a member's identity as a libraft address, without and with its replica ID. */
 const char *raft_addr(char out[24], uint64_t id);
 const char *conf_addr(char out[24], uint64_t id, uint64_t replica_id);
 unsigned conf_voters(const struct raft_configuration *c);
@@ -191,6 +203,7 @@ bool conf_has(const struct raft_configuration *c, uint64_t id, uint64_t replica_
 
 /* Returns true if this replica is the only voter in the latest configuration. */
 bool is_sole_voter(const struct raft_group *g);
+/* Converts libraft's configuration, which is at log index `index`, to a raft_group_conf. */
 void conf_view(struct raft_group_conf *out, uint64_t index, const struct raft_configuration *c);
 bool conf_view_has(const struct raft_group_conf *c, uint64_t id, uint64_t replica_id);
 
@@ -216,6 +229,8 @@ void handle_removal_notice(struct raft_group *g, uint64_t replica_id, uint64_t i
 			   uint64_t term);
 
 /* disk.c */
+/* Persists the term and vote if `vote` is true, truncates the log from truncate_from unless that is
+ * 0, and appends the entries. */
 void disk_write(struct raft_group *g, bool vote, uint64_t truncate_from,
 		struct entry *const *entries, unsigned n);
 void disk_retry(struct raft_group *g);
@@ -230,6 +245,7 @@ void msg_begin(struct raft_group *g, enum group_msg kind);
 bool msg_post(struct raft_group *g, uint64_t peer, struct entry *const *es, unsigned n);
 void msg_put_replica_id(struct raft_group *g);
 uint64_t msg_get_replica_id(struct cursor *c);
+/* Describes an invalid message in `e` and returns ERR_PROTOCOL. */
 int msg_reject(struct err *e, uint64_t from, const char *problem);
 int msg_receive(struct raft_group *g, uint64_t from, struct raft_message *m);
 void msg_send_joining(struct raft_group *g, uint64_t peer, const struct membership_start *since,

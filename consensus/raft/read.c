@@ -3,7 +3,7 @@
  * A read (Raft dissertation, section 6.4) records the commit index and probes every voter for
  * its term. If a majority is still in the leader's term, no other leader existed when the read
  * began, and the read completes once that index is applied. Reads that arrive during a probe
- * round share the next round.
+ * round share the next round. A read's priv[0] holds its read index, or its error status.
  *
  * A transfer is passed to libraft only when the target has the whole log, because libraft sends
  * TimeoutNow just once, at the first acknowledgement (bug B19 in docs/decisions/0003). */

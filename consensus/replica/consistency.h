@@ -22,7 +22,8 @@
 #define CONSISTENCY_ATTEMPTS 4	     /* attempts if a replica has already passed the index */
 #define CONSISTENCY_REQUESTERS_MAX 8 /* requests that can share one check */
 
-/* Peer messages, little-endian, after the type byte:
+/* Peer messages, little-endian, after the type byte. `run` is the ID of the check, and the hashes
+ * are the fields of struct store_roots (log/store/store.h).
  *   HASH_REQUEST     shard u32, run u64, index u64
  *   HASH_RESPONSE    shard u32, run u64, index_passed u8; index, leaves, digest and
  *                    layout as u64; Merkle root and chain hash, 32 bytes each
@@ -36,9 +37,9 @@ enum consistency_verdict {
 };
 
 struct consistency_result {
-	uint64_t index;
+	uint64_t index;			     /* Raft index at which the replicas were compared */
 	uint64_t same, differ, unresponsive; /* one bit per node ID */
-	bool diverged;
+	bool diverged;			     /* no majority agrees */
 };
 
 /* The responses collected during one check. */
@@ -58,8 +59,8 @@ void consistency_evaluate(const struct consistency_poll *p, struct consistency_r
 /* The body of a HASH_RESPONSE. */
 struct consistency_hashes {
 	uint32_t shard;
-	uint64_t run;
-	bool index_passed;
+	uint64_t run;	   /* ID of the check */
+	bool index_passed; /* the replica had already applied a later index */
 	struct store_roots roots;
 };
 

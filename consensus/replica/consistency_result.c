@@ -122,19 +122,19 @@ void consistency_hashes_encode(struct buf *b, const struct consistency_hashes *r
 bool consistency_hashes_decode(struct consistency_hashes *r, struct cursor *c)
 {
 	const uint8_t *p;
-	uint8_t past;
+	uint8_t index_passed;
 
 	memset(r, 0, sizeof *r);
 	r->shard = cursor_u32(c);
 	r->run = cursor_u64(c);
-	past = cursor_u8(c);
-	r->index_passed = past;
+	index_passed = cursor_u8(c);
+	r->index_passed = index_passed;
 	r->roots.index = cursor_u64(c);
 	r->roots.leaves = cursor_u64(c);
 	r->roots.digest = cursor_u64(c);
 	r->roots.layout = cursor_u64(c);
 	p = cursor_bytes(c, 64);
-	if (!cursor_done(c) || past > 1)
+	if (!cursor_done(c) || index_passed > 1)
 		return false;
 	memcpy(r->roots.root, p, 32);
 	memcpy(r->roots.chain, p + 32, 32);
@@ -152,14 +152,14 @@ void consistency_result_encode(struct buf *b, const struct consistency_result *r
 
 bool consistency_result_decode(struct consistency_result *r, struct cursor *c)
 {
-	uint8_t split;
+	uint8_t diverged;
 
 	memset(r, 0, sizeof *r);
 	r->index = cursor_u64(c);
 	r->same = cursor_u64(c);
 	r->differ = cursor_u64(c);
 	r->unresponsive = cursor_u64(c);
-	split = cursor_u8(c);
-	r->diverged = split;
-	return cursor_done(c) && split <= 1;
+	diverged = cursor_u8(c);
+	r->diverged = diverged;
+	return cursor_done(c) && diverged <= 1;
 }

@@ -196,7 +196,7 @@ static void submit_install_record(struct install *in)
 	AN(in->repair || !in->req.install_keeps_log);
 	if (journal_submit(node_journal(n), &in->req)) {
 		err_set(&e, ERR_IO,
-			"cannot activate the snapshot: the journal rejected the install "
+			"cannot activate the snapshot: the journal is too full for the activation "
 			"record");
 		node_fatal(n, &e);
 	}

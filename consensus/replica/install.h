@@ -2,14 +2,14 @@
  * holds. log/store/snapshot.h defines the snapshot format.
  *
  *   1. The leader exports a snapshot and offers its manifest.
- *   2. The follower creates the shard directory of the next generation and requests the
- *      files in chunks. The leader sends them at a limited rate.
+ *   2. The follower creates a new shard directory, with the next generation number in its name,
+ *      and requests the files in chunks. The leader sends them at a limited rate.
  *   3. The follower verifies and syncs the files, quiesces its Raft group, and writes an
- *      INSTALL record to the journal.
+ *      INSTALL record to the journal, which atomically switches the shard to the new directory.
  *   4. The follower reopens the replica on the new directory and reports its match index.
  *
  * The follower keeps voting during the download. libraft never sees an InstallSnapshot message:
- * to it, an installation is a restart (decision 0003). A download resumes after a lost
+ * to it, an installation is a restart (docs/decisions/0003). A download resumes after a lost
  * connection, and downloaded segments are reused after a crash or for a newer snapshot. */
 #ifndef QUIPU_CONSENSUS_REPLICA_INSTALL_H
 #define QUIPU_CONSENSUS_REPLICA_INSTALL_H

@@ -16,6 +16,7 @@
 
 /* ---- Downloading ------------------------------------------------------------------------- */
 
+/* Returns the number of the file at `position` in the download order: 1, 2, ..., and finally 0. */
 static uint32_t file_at(const struct install *in, uint32_t position)
 {
 	return position + 1 < snap_files(&in->manifest) ? position + 1 : 0;
@@ -255,6 +256,7 @@ static void prepare_directory(struct disk_work *w)
 	/* Sealed segments come first in the manifest. */
 	for (; in->step <= in->manifest.n_segments && copied < COPY_BYTES_PER_JOB && !in->status;
 	     in->step++) {
+		/* Each segment has two files. */
 		for (f = 1; f <= 2 && !in->status; f++) {
 			uint32_t file = 2 * (in->step - 1) + f;
 			uint64_t size = snap_file_bytes(&in->manifest, file);

@@ -5,36 +5,39 @@
 #include "consensus/node_core.h"
 #include "log/store/snapshot.h"
 
+/* The states are described in install.c. */
 enum install_state { PREPARE, FETCH, CHECK, FREEZE, RECORD, SWAP, QUARANTINE };
 
 struct install {
 	struct shard *shard;
 	struct node *node;
 	enum install_state state;
-	bool repair;
-	uint64_t peer;
+	bool repair;   /* the snapshot replaces a corrupt replica */
+	uint64_t peer; /* the sender */
 	struct snap_manifest manifest;
-	uint32_t generation;
+	uint32_t generation; /* of the new shard directory */
 	/* Download progress. Files are fetched in the order 1, 2, ..., and finally 0 (the
 	 * rows). */
 	uint32_t write_file, request_file; /* positions in that order */
-	struct disk_file *out;
-	uint64_t size, written;
+	struct disk_file *out;		   /* the file being written */
+	uint64_t size, written;		   /* bytes of that file */
 	uint64_t request_file_size, request_offset;
 	uint64_t bytes_in_flight;
 	unsigned requests_in_flight;
-	uint64_t started_ms, progress_ms, fetched;
+	uint64_t started_ms, progress_ms; /* monotonic times of the start and last progress */
+	uint64_t fetched;		  /* bytes downloaded */
 	/* The helper thread job. */
 	struct disk_work work;
 	bool running, cancelled, done;
-	uint32_t step;
+	uint32_t step; /* PREPARE: 0 to create the directory, then the next segment + 1 */
 	int status;
 	struct err err;
 	struct snap_check *check;
-	struct journal_req req;
+	struct journal_req req; /* activates the new directory */
 	unsigned quarantine_id; /* 0 if nothing was quarantined */
 };
 
+/* The installer's state for one shard. */
 struct install_slot {
 	struct install *active;	      /* NULL if no installation is running */
 	struct snap_removal *removal; /* NULL if no cleanup is running */

@@ -1,5 +1,7 @@
-/* Follow-up to an unsafe recovery (decision 0019). The node reports the recovery until an operator
- * acknowledges it, and marks the lost nodes as gone in the node table. */
+/* Follow-up to an unsafe recovery, in which an operator has restarted Raft groups that had lost
+ * their majority (unsafe_recovery.h). The recovery leaves a marker file. The node reports the
+ * recovery until an operator acknowledges it, and marks the lost nodes as gone in its cluster's
+ * node table. */
 #ifndef QUIPU_CONSENSUS_REPLICA_RECOVERY_STATE_H
 #define QUIPU_CONSENSUS_REPLICA_RECOVERY_STATE_H
 

@@ -65,10 +65,10 @@ static bool try_close_replica(struct shard *s)
 
 static uint64_t next_peer(const struct node *n, uint64_t after)
 {
-	uint64_t k, peer;
+	uint64_t i, peer;
 
-	for (k = 1; k <= NODE_ID_LIMIT; k++) {
-		peer = (after + k) % NODE_ID_LIMIT;
+	for (i = 1; i <= NODE_ID_LIMIT; i++) {
+		peer = (after + i) % NODE_ID_LIMIT;
 		if (peer && peer != node_id(n) &&
 		    node_env(n)->net->ops->is_up(node_env(n)->net, peer))
 			return peer;
@@ -227,70 +227,70 @@ static bool parse_quarantine_id(const char *name, unsigned *number)
 
 static void collect_quarantine_id(void *arg, const char *name, bool is_dir)
 {
-	struct quarantine_job *k = arg;
+	struct quarantine_job *job = arg;
 	unsigned number;
 
-	if (is_dir || !parse_quarantine_id(name, &number) || number == k->last)
+	if (is_dir || !parse_quarantine_id(name, &number) || number == job->last)
 		return;
 	/* The listing is sorted by name, and therefore by ID. */
-	k->last = number;
-	if (k->n == 2 * REPAIR_QUARANTINE_MAX)
-		memmove(k->numbers, k->numbers + 1, --k->n * sizeof k->numbers[0]);
-	k->numbers[k->n++] = number;
+	job->last = number;
+	if (job->n == 2 * REPAIR_QUARANTINE_MAX)
+		memmove(job->numbers, job->numbers + 1, --job->n * sizeof job->numbers[0]);
+	job->numbers[job->n++] = number;
 }
 
 static void delete_if_expired(void *arg, const char *name, bool is_dir)
 {
-	struct quarantine_job *k = arg;
+	struct quarantine_job *job = arg;
 	char path[300];
 	unsigned number;
 
-	if (is_dir || !parse_quarantine_id(name, &number) || number > k->delete_through)
+	if (is_dir || !parse_quarantine_id(name, &number) || number > job->delete_through)
 		return;
 	snprintf(path, sizeof path, QUARANTINE_DIR "/%s", name);
-	if (!k->rv)
-		k->rv = k->disk->ops->unlink(k->disk, path, k->e);
+	if (!job->rv)
+		job->rv = job->disk->ops->unlink(job->disk, path, job->e);
 }
 
 static void quarantine_file(void *arg, const char *name, bool is_dir)
 {
-	struct quarantine_job *k = arg;
+	struct quarantine_job *job = arg;
 	char from[300], to[300];
 
-	if (is_dir || k->rv)
+	if (is_dir || job->rv)
 		return;
-	snprintf(from, sizeof from, "%s/%s", k->dir, name);
-	snprintf(to, sizeof to, QUARANTINE_DIR "/%06u-%04u-%u-%s", k->last, k->shard, k->generation,
-		 name);
-	k->rv = k->disk->ops->rename(k->disk, from, to, k->e);
+	snprintf(from, sizeof from, "%s/%s", job->dir, name);
+	snprintf(to, sizeof to, QUARANTINE_DIR "/%06u-%04u-%u-%s", job->last, job->shard,
+		 job->generation, name);
+	job->rv = job->disk->ops->rename(job->disk, from, to, job->e);
 }
 
 int repair_quarantine(struct disk *d, uint32_t shard, uint32_t generation, unsigned *n,
 		      struct err *e)
 {
 	static const char *const dirs[] = { "", "/seg" };
-	struct quarantine_job k = { .disk = d, .shard = shard, .generation = generation, .e = e };
+	struct quarantine_job job = { .disk = d, .shard = shard, .generation = generation, .e = e };
 	char dir[64];
 	unsigned i;
 
-	k.rv = d->ops->mkdir(d, QUARANTINE_DIR, e);
-	if (!k.rv)
-		k.rv = d->ops->list(d, QUARANTINE_DIR, collect_quarantine_id, &k, e);
-	if (!k.rv && k.n >= REPAIR_QUARANTINE_MAX) {
-		k.delete_through = k.numbers[k.n - REPAIR_QUARANTINE_MAX];
-		k.rv = d->ops->list(d, QUARANTINE_DIR, delete_if_expired, &k, e);
+	job.rv = d->ops->mkdir(d, QUARANTINE_DIR, e);
+	if (!job.rv)
+		job.rv = d->ops->list(d, QUARANTINE_DIR, collect_quarantine_id, &job, e);
+	if (!job.rv && job.n >= REPAIR_QUARANTINE_MAX) {
+		job.delete_through = job.numbers[job.n - REPAIR_QUARANTINE_MAX];
+		job.rv = d->ops->list(d, QUARANTINE_DIR, delete_if_expired, &job, e);
 	}
-	*n = ++k.last;
-	for (i = 0; i < 2 && !k.rv; i++) {
+	*n = ++job.last;
+	for (i = 0; i < 2 && !job.rv; i++) {
 		snprintf(dir, sizeof dir, "shards/%04u-%u%s", shard, generation, dirs[i]);
-		k.dir = dir;
-		d->ops->list(d, dir, quarantine_file, &k, NULL);
-		if (!k.rv)
-			k.rv = d->ops->fsync_dir(d, dir, e);
+		job.dir = dir;
+		d->ops->list(d, dir, quarantine_file, &job, NULL);
+		if (!job.rv)
+			job.rv = d->ops->fsync_dir(d, dir, e);
 	}
-	if (!k.rv)
-		k.rv = d->ops->fsync_dir(d, QUARANTINE_DIR, e);
-	return k.rv;
+	if (!job.rv)
+		job.rv = d->ops->fsync_dir(d, QUARANTINE_DIR, e);
+	return job.rv;
 }
 
 /* ---- The healthy replica ----------------------------------------------------------------- */

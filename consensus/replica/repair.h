@@ -13,7 +13,7 @@
  * remainder can never commit.
  *
  * A replica with a corrupt journal may have lost votes or entries. It is replaced instead of
- * repaired (decision 0018). */
+ * repaired (docs/decisions/0018). */
 #ifndef QUIPU_CONSENSUS_REPLICA_REPAIR_H
 #define QUIPU_CONSENSUS_REPLICA_REPAIR_H
 

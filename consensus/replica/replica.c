@@ -1,4 +1,4 @@
-/* Lifecycle of local replicas (decision 0012).
+/* Lifecycle of local replicas (docs/decisions/0012).
  *
  * To create a replica, the node picks a random replica ID, saves it in replicas.meta, and opens
  * an empty Raft group and store. The replica then asks the leader to add it. A replica that has
@@ -51,7 +51,7 @@ struct replica_manager {
 	uint64_t retry_ms;
 	struct disk_work work;
 	struct disk *disk;
-	struct replicameta write_copy;
+	struct replicameta write_copy; /* the contents that the helper thread is writing */
 	int status;
 	struct err err;
 	struct replica_lifecycle shards[];
@@ -136,9 +136,10 @@ static void on_log_discarded(struct journal_req *req)
 	node_request_tick(s->node);
 }
 
-/* Discards the log by recording a new, empty generation. One number is skipped, because an
- * interrupted installation may have created its directory. A corrupt journal may not know the
- * latest generation, so the directories found at startup count too. */
+/* Discards the log by switching the shard to a new, empty directory. Directories are numbered by
+ * generation. One number is skipped, because an interrupted snapshot installation may have used
+ * it. A corrupt journal may not know the latest generation, so the directories found at startup
+ * count too. */
 static void discard_log(struct shard *s)
 {
 	struct node *n = s->node;
@@ -156,7 +157,9 @@ static void discard_log(struct shard *s)
 				      .arg = s };
 	if (journal_submit(node_journal(n), &shard_state(s)->discard)) {
 		err_set(&e, ERR_IO,
-			"cannot retire the replica: the journal rejected the install record");
+			"cannot delete the replica of shard %u: the journal is too full to record "
+			"the deletion",
+			s->id);
 		node_fatal(n, &e);
 	}
 }
@@ -249,7 +252,7 @@ static void finish_creation(struct shard *s)
 	shard_create_replica(s);
 }
 
-/* ---- Lost Raft state and corruption (decision 0018) -------------------------------------- */
+/* ---- Lost Raft state and corruption (docs/decisions/0018) -------------------------------- */
 
 static bool has_other_replicas(const struct shard *s)
 {

@@ -1,4 +1,5 @@
-/* Creates and retires this node's replicas, and records their state in the file replicas.meta.
+/* Creates this node's replicas, and retires (closes and deletes) those that have been removed from
+ * their Raft group. The file replicas.meta records which replicas exist.
  *
  * The REPLICA_CREATE message contains a shard number (u32, little-endian). */
 #ifndef QUIPU_CONSENSUS_REPLICA_REPLICA_H

@@ -1,8 +1,9 @@
 /* Scrubs the mirrored metadata files and then the journal. Corruption in them stops no replica.
  *
- * The helper thread reads the mirrored files. It may observe a write in progress, so the event
- * loop checks a suspect file again before it repairs the file. The journal is read in slices. A
- * corrupt journal file is recycled once all shards with entries in it have written checkpoints. */
+ * A mirrored file is stored in two copies. The helper thread reads them and may observe a write in
+ * progress, so the event loop checks a suspect file again before it repairs the file. The journal
+ * is read in slices. A corrupt journal file is recycled once all shards with entries in it have
+ * written checkpoints. */
 #include "consensus/replica/scrub_node.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -78,7 +79,7 @@ static int save_replicas(struct node *n, struct err *e)
 static const struct {
 	const struct mirrored_format *kind;
 	int (*save)(struct node *n, struct err *e);
-	bool async_writer;
+	bool async_writer; /* the file is written on the helper thread */
 	/* Returns true if the file must exist. NULL for an optional file. */
 	bool (*required)(const struct node *n);
 } mirrors[MIRRORED_FILES] = {

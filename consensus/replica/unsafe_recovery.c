@@ -51,7 +51,8 @@ static int read_applied_state(const struct recover_env *env, uint32_t shard,
 	r->last_term = m->applied_term;
 	if (m->conf_len) {
 		if (raft_group_conf_decode(&r->conf, m->conf_index, m->conf, m->conf_len))
-			rv = err_set(e, ERR_CORRUPT, "the applied configuration is malformed");
+			rv = err_set(e, ERR_CORRUPT,
+				     "the Raft configuration in the shard's store is malformed");
 	} else if (!r->replica_id && bootstrap_conf(env->meta, &r->conf)) {
 		mark_unusable(r, "the replica has no Raft configuration");
 	}
@@ -71,14 +72,15 @@ static int read_newest_conf(const struct recover_env *env, uint32_t shard,
 		int rv = journal_read(env->journal, shard, i, &en, e);
 
 		if (rv)
-			return err_wrap(e, "entry %" PRIu64, i);
+			return err_wrap(e, "cannot read Raft entry %" PRIu64, i);
 		if (entry_payload(en)[0] == RAFT_GROUP_CHANGE)
 			rv = raft_group_conf_decode(&r->conf, i, entry_payload(en) + 1,
 						    en->len - 1);
 		entry_unref(en);
 		if (rv)
 			return err_set(e, ERR_CORRUPT,
-				       "entry %" PRIu64 " contains a malformed configuration", i);
+				       "Raft entry %" PRIu64 " contains a malformed configuration",
+				       i);
 	}
 	return 0;
 }
@@ -115,7 +117,7 @@ int recover_inspect(const struct recover_env *env, uint32_t shard, struct recove
 	r->log_unknown = true;
 	if (recorded == REPLICA_STATE_LOST) {
 		mark_unusable(r, "the replica awaits replacement: its journal was corrupt, or an "
-				 "earlier recovery chose a longer log");
+				 "earlier recovery chose a longer log on another node");
 		return 0;
 	}
 	if (js->faulty) {
@@ -151,7 +153,7 @@ int recover_inspect(const struct recover_env *env, uint32_t shard, struct recove
 		r->log_unknown = false;
 		validate_membership(r, env->meta->node_id);
 	}
-	return rv ? err_wrap(e, "shard %u", shard) : 0;
+	return rv ? err_wrap(e, "cannot inspect the replica of shard %u", shard) : 0;
 }
 
 bool recover_is_sole_voter(const struct recover_replica *r, uint64_t self)

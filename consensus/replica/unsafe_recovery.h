@@ -1,10 +1,10 @@
 /* Offline recovery of a Raft group that has permanently lost its majority. `quipuctl
- * unsafe-recover` runs these functions on the data directory of a stopped server (decision
- * 0019).
+ * unsafe-recover` runs these functions on the data directory of a stopped server
+ * (docs/decisions/0019).
  *
  * The entire log of the chosen replica is treated as committed. Recovery appends a
  * configuration entry that makes this replica the only voter, in a new term in which it has
- * voted for itself. At the next start, the replica becomes the leader (decision 0010).
+ * voted for itself. At the next start, the replica becomes the leader (docs/decisions/0010).
  *
  * A new cluster epoch fences off the former members (consensus/cluster/feature.h). The caller
  * must make that epoch durable before it writes the first such entry. */
@@ -18,14 +18,16 @@
 #include "log/meta/replica_meta.h"
 #include "log/store/store.h"
 
+/* The state of one replica, as recover_inspect() found it. */
 struct recover_replica {
 	bool present;	  /* this node has a replica of the shard */
 	char reason[160]; /* why the replica cannot be used; empty if it can */
 	bool log_unknown; /* the length of its log could not be determined */
 	uint64_t replica_id;
-	uint64_t term; /* current Raft term */
-	uint64_t last_index, last_term, applied;
-	struct raft_group_conf conf; /* newest configuration in the log, committed or not */
+	uint64_t term;			/* current Raft term */
+	uint64_t last_index, last_term; /* of the last entry in the log */
+	uint64_t applied;		/* index of the last applied entry */
+	struct raft_group_conf conf;	/* newest configuration in the log, committed or not */
 };
 
 struct recover_env {

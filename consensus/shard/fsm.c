@@ -43,6 +43,7 @@ static int apply_meta_init(struct fsm *m, const struct system_cmd *c)
 		return FSM_BAD_REQUEST;
 	if (row_get(m->store, SYSTEM_TABLE_META, "slots", 5, &len))
 		return FSM_EXISTS;
+	/* The slot table: epoch u32, shard count u32, then a u16 shard for each slot. */
 	row = row_put(m->store, SYSTEM_TABLE_META, "slots", 5, 8 + 2 * SLOT_COUNT);
 	put_u32(row, 1);
 	put_u32(row + 4, c->shards);
@@ -59,7 +60,8 @@ static int decode_system_cmd(const struct fsm_ops *ops, struct system_cmd *c, co
 	int rv = system_cmd_decode(c, cmd, len, e);
 
 	if (!rv && c->type == SYSTEM_CMD_RETAIN && !retention_fsm_validate(ops, &c->retain))
-		return err_set(e, ERR_FORMAT, "cannot decode retention command: invalid summary");
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode retention command: a record summary is malformed");
 	return rv;
 }
 
@@ -165,7 +167,7 @@ struct record *fsm_add_record(struct fsm *m, uint8_t kind, const uint8_t nonce[1
 	return rec;
 }
 
-/* The data pointers are set after the batch, because m->reply may move while it grows. */
+/* The data pointers are set after the batch, because m->result_data may move while it grows. */
 static void attach_result_data(struct fsm *m, unsigned n)
 {
 	size_t at = 0;

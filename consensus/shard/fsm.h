@@ -10,9 +10,9 @@
  * its settings and random bytes into each entry. An entry holds a batch of commands:
  *
  *   entry type u8, time u56 (Unix ms), feature level u8
- *   from level 5: time minus expiry time varint, Lamport ceiling varint
+ *   from feature level 5: time minus expiry time varint, Lamport ceiling varint
  *   number of commands varint
- *   from level 5: FSM_SETTINGS varints
+ *   from feature level 5: FSM_SETTINGS varints
  *   per command: nonce 16, length varint, command
  *
  * The level selects the rules by which the batch is applied. Replaying an old journal, or
@@ -34,7 +34,7 @@
 #define FSM_RECORDS_MAX (COMMAND_RECORDS_MAX * BATCH_COMMANDS_MAX) /* records per batch */
 #define BATCH_EXTRA_BYTES_MAX (384u << 10) /* sum of command_cost.extra_bytes */
 #define FSM_RECORD_OVERHEAD 160		   /* bytes of a record besides its headers and payload */
-#define FSM_SETTINGS 5
+#define FSM_SETTINGS 5			   /* number of values in struct fsm_settings */
 
 /* Store tables that the consensus layer reserves. */
 enum system_table {
@@ -68,7 +68,8 @@ struct fsm {
 	struct buf *result_data;    /* the data of all results, concatenated */
 	bool roll;		    /* seal the open segment after the batch */
 
-	/* The application increments this when it erases a key, to trigger a segment scan. */
+	/* The application increments this when it erases the records of a key. Retention then
+	 * scans the segments for their content. */
 	uint64_t erased;
 	/* Flags that applying sets. The code that reacts to a flag clears it. */
 	bool nodes_changed, feature_raised;
@@ -118,8 +119,8 @@ struct fsm_ops {
 			 struct command_cost *cost);
 	/* Applies a committed command. `nonce` is random, and the same on every replica. Fills
 	 * in the status and values of `r`, which start as zero, and appends the result's data
-	 * to m->reply. Returns 0 even if it rejects the command: ERR_CORRUPT stops the replica
-	 * for repair, and any other error stops the node. */
+	 * to m->result_data. Returns 0 even if it rejects the command: ERR_CORRUPT stops the
+	 * replica for repair, and any other error stops the node. */
 	int (*apply)(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
 		     struct fsm_result *r, struct err *e);
 	/* Executes a read-only query. Fills in `r` as apply() does, and appends the result's
@@ -148,9 +149,9 @@ uint64_t fsm_lamport(const struct fsm *m);
 /* Adds a record with the next offset and Lamport timestamp to the current batch. The caller
  * fills in the other fields; the payload must stay valid until the batch has been applied. */
 struct record *fsm_add_record(struct fsm *m, uint8_t kind, const uint8_t nonce[16]);
-/* Validates a stored Unix time that was at most horizon_ms ahead when it was written, such
- * as an expiry time or the state of a rate limit. Returns stored_ms, or 0 (long past) if it is
- * so far ahead that it must predate the correction of a clock. */
+/* Guards against a deadline that was stored while the clock was wrong. stored_ms is a Unix time,
+ * such as an expiry time, that was at most horizon_ms in the future when it was written. Returns
+ * stored_ms, or 0 (long past) if it is now well beyond that horizon. */
 uint64_t fsm_checked_deadline(const struct fsm *m, uint64_t stored_ms, uint64_t horizon_ms);
 /* Returns the shard's TTL: the longest lifetime of a record. */
 uint64_t fsm_ttl_ms(struct fsm *m);
@@ -169,8 +170,8 @@ struct batch_header {
 	uint64_t time_ms;	      /* the leader's clock_wall_ms() */
 	uint64_t expiry_ms;	      /* its clock_expiry_ms(), for irreversible decisions */
 	uint64_t lamport_ceiling;     /* highest Lamport timestamp that a client may claim */
-	struct fsm_settings settings; /* decoded as zeros below FEATURE_ISOLATION */
-	uint32_t level;		      /* decoded as 0 below FEATURE_ISOLATION */
+	struct fsm_settings settings; /* zeros if the batch predates FEATURE_ISOLATION */
+	uint32_t level;		      /* feature level; 0 if it predates FEATURE_ISOLATION */
 	unsigned count;		      /* number of commands */
 };
 

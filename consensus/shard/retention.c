@@ -32,10 +32,11 @@ struct scan_schedule {
 struct retention_scan {
 	struct node *node;
 	struct shard *shard;
-	/* A slice is on the worker thread; the scan must end when that slice returns. */
-	bool running, cancelled;
+	bool running;	/* the helper thread is reading a slice */
+	bool cancelled; /* the scan must end when that slice returns */
 	struct store_segment seg;
 	bool first; /* the oldest segment, the only one that can be trimmed */
+	/* The policy epoch, TTL, Raft term and clock_expiry_ms() when the scan started. */
 	uint64_t epoch, ttl_ms, term, expiry_ms;
 	struct segment_scanner *reader;
 	const struct record_summary *records;
@@ -299,7 +300,6 @@ static void count_trim_record(struct shard *s)
 
 static void handle_result(struct retention_scan *scan, uint64_t now_ms)
 {
-	struct node *n = scan->node;
 	enum retain_op op = scan->cmd.retain.op;
 
 	scan->proposed = false;
@@ -310,7 +310,6 @@ static void handle_result(struct retention_scan *scan, uint64_t now_ms)
 	}
 	switch (op) {
 	case RETAIN_TRIM:
-		retention_of(n)->trims++;
 		metric_add(M_RETENTION_TRIMS, 1);
 		count_trim_record(scan->shard);
 		log_event(LOG_INFO, "segment_trimmed", "shard=%u base=%" PRIu64 " end=%" PRIu64,
@@ -500,7 +499,6 @@ static void start_scan(struct node *n, struct shard *s, uint32_t i)
 	scan->first = i == 0;
 	scan->bits = xcalloc(1, (size_t)((seg.end - seg.base + 7) / 8));
 	rv = segment_scanner_open(&scan->reader, node_env(n)->disk, path, seg.bytes, &e);
-	retention_of(n)->scans++;
 	if (!rv)
 		return;
 	log_event(LOG_WARN, "retention_scan_failed", "shard=%u base=%" PRIu64 " reason=%s", s->id,

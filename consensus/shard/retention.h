@@ -8,7 +8,7 @@
  *
  * Every replica compacts the segments that RETAIN_COMPACT names, one at a time per node.
  *
- * Both parts share one I/O rate limit. They run in short slices on the disk's worker thread, so
+ * Both parts share one I/O rate limit. They run in short slices on the disk's helper thread, so
  * that they do not delay checkpoints. */
 #ifndef QUIPU_CONSENSUS_SHARD_RETENTION_H
 #define QUIPU_CONSENSUS_SHARD_RETENTION_H

@@ -14,10 +14,10 @@ struct retention_shard {
 	uint32_t n_schedules;
 	uint64_t next_ms;	     /* earliest time of the next scan */
 	uint64_t open_base, open_ms; /* the open segment, and when it was first seen */
-	uint64_t trim_records_base,
-		n_trim_records; /* a segment, and the number of trim records in it */
-	uint64_t erased;	/* fsm.erased at the last roll */
-	uint64_t term;		/* the term in which this state was collected */
+	/* The base offset of a segment, and the number of records in it that document a trim. */
+	uint64_t trim_records_base, n_trim_records;
+	uint64_t erased; /* fsm.erased when the open segment was last sealed */
+	uint64_t term;	 /* the term in which this state was collected */
 	/* Content bytes found by the latest scans: total, live, and under an audit hold. */
 	uint64_t content, live, held;
 };
@@ -30,7 +30,6 @@ struct retention {
 	uint64_t due_ms;
 	uint64_t tokens, tokens_ms; /* I/O budget in bytes, and its last refill */
 	uint64_t compaction_retry_ms;
-	uint64_t scans, trims, compactions, compactions_failed;
 	struct retention_shard shards[];
 };
 
@@ -39,7 +38,7 @@ static inline struct retention *retention_of(const struct node *n)
 	return node_modules(n)->retention;
 }
 
-#define RETAIN_SLICE (512u << 10) /* bytes per job of the worker thread */
+#define RETAIN_SLICE (512u << 10) /* bytes per job of the helper thread */
 /* Takes `bytes` from the I/O budget. Returns false if not enough is available. */
 bool retention_take_budget(struct retention *rn, uint64_t bytes);
 

@@ -57,7 +57,8 @@ static bool batch_has_room(const struct shard *s, size_t len, const struct comma
 	const struct node_config *c = node_config(s->node);
 	const struct batch *b = &s->open_batch;
 
-	/* An empty batch accepts any command, even one above the size limit. */
+	/* An empty batch accepts any command, even one above the size limit. The 24 bytes
+	 * allow for the command's nonce and length. */
 	return b->n == 0 || (b->n < c->batch_records && b->bytes.len + len + 24 <= c->batch_bytes &&
 			     b->records + cost->records <= FSM_RECORDS_MAX &&
 			     b->extra_bytes + cost->extra_bytes <= BATCH_EXTRA_BYTES_MAX);

@@ -16,8 +16,8 @@
 #include "consensus/shard/subscription_impl.h"
 
 #define SHARD_INFLIGHT_MAX 32 /* batches submitted but not yet applied */
-/* Read cost (store_read_cost) that a shard spends per round on queries, and again on
- * subscriptions. The rest waits, so that readers cannot starve Raft. */
+/* Bytes that a shard may read (store_read_cost()) per poll for queries, and as many again for
+ * subscriptions. Further reads wait, so that readers cannot starve Raft. */
 #define SHARD_ROUND_READ_MAX (256u << 10)
 /* Delivery to a peer's subscribers pauses while its send queue exceeds this many bytes. */
 #define SUB_NET_BACKLOG_MAX (4u << 20)
@@ -25,14 +25,15 @@
 /* The recipient of a command's or query's result: a local call, or a call ID on a peer. */
 struct waiter {
 	struct shard_call *call; /* NULL if the caller is remote or has cancelled */
-	uint64_t peer, id;
-	uint32_t connection; /* the peer's connection number when the request arrived */
+	uint64_t peer, id;	 /* the remote caller's node and request ID */
+	uint32_t connection;	 /* the peer's connection number when the request arrived */
 };
 
+/* The commands that form one Raft entry. */
 struct batch {
-	struct buf bytes; /* nonce + command, repeated */
-	struct waiter *waiters;
-	unsigned n, cap;
+	struct buf bytes;	/* nonce + command, repeated */
+	struct waiter *waiters; /* one per command */
+	unsigned n, cap;	/* length and capacity of `waiters` */
 	/* Upper bounds on the output of the commands; see struct command_cost. */
 	unsigned records;
 	uint32_t extra_bytes;
@@ -67,7 +68,7 @@ struct shard {
 	struct store *store;
 	struct fsm fsm;
 	enum raft_group_role role;
-	uint64_t leader, term;
+	uint64_t leader, term; /* leader is a node ID, or 0 if unknown */
 	bool faulty;
 	bool absent;	     /* this node has no replica; group and store are NULL */
 	uint64_t replica_id; /* see consensus/raft/raft_group.h */
@@ -83,9 +84,10 @@ struct shard {
 	struct list reads;   /* all open read_waits */
 	struct list queries; /* those that Raft has confirmed, waiting to be executed */
 
-	uint64_t deadline_ms; /* cached deadline of the Raft group */
-	uint64_t durable_index, durable_term;
-	uint64_t bytes_since_ckpt, ckpt_ms;
+	uint64_t deadline_ms;		      /* cached deadline of the Raft group */
+	uint64_t durable_index, durable_term; /* of the last checkpoint */
+	uint64_t bytes_since_ckpt;	      /* size of the entries applied since then */
+	uint64_t ckpt_ms;		      /* monotonic time of the last checkpoint */
 	uint64_t ckpt_retry_ms;	    /* earliest retry after a checkpoint found the disk full */
 	uint64_t delete_backoff_ms; /* extra delay before retrying failed file deletions */
 	uint64_t stop_index;	    /* applied index when shutdown began */

@@ -59,8 +59,8 @@ static void net_release(struct peer_transport *t)
 		peer_queue_release(&t->peers[i].queue);
 	tls_ctx_free(t->server);
 	tls_ctx_free(t->client);
-	free(t->in);
-	free(t->stage);
+	free(t->read_buffer);
+	free(t->record_buffer);
 	free(t);
 }
 
@@ -506,12 +506,12 @@ static int open_socket(const char *text, bool plain, uint16_t *port, int *out, s
 		return err_set(e, ERR_CONFIG, "cannot resolve %s: %s", a.host, gai_strerror(rv));
 	fd = socket(ai->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (fd < 0) {
-		rv = err_errno(e, errno, "socket");
+		rv = err_errno(e, errno, "cannot create a socket to listen for peers");
 	} else if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one) ||
 		   bind(fd, ai->ai_addr, ai->ai_addrlen) || listen(fd, BACKLOG)) {
 		rv = err_errno(e, errno, "cannot listen for peers at %s", text);
 	} else if (getsockname(fd, &bound.sa, &len)) {
-		rv = err_errno(e, errno, "getsockname");
+		rv = err_errno(e, errno, "cannot determine the port of the peer listener");
 	}
 	freeaddrinfo(ai);
 	if (rv) {
@@ -579,13 +579,11 @@ int transport_open(struct net **out, void *loop, const struct transport_config *
 		net_release(t);
 		return rv;
 	}
-	t->in = xmalloc(PEER_READ_BYTES);
-	t->stage = xmalloc(TLS_RECORD_MAX);
+	t->read_buffer = xmalloc(PEER_READ_BYTES);
+	t->record_buffer = xmalloc(TLS_RECORD_MAX);
 	open_handles(t, fd);
-	log_event(LOG_INFO, "peer_listening",
-		  "node=%" PRIu64 " listen=%s port=%u "
-		  "tls=%s",
-		  t->self, cfg->listen, t->port, t->server ? "yes" : "no");
+	log_event(LOG_INFO, "peer_listening", "node=%" PRIu64 " listen=%s port=%u tls=%s", t->self,
+		  cfg->listen, t->port, t->server ? "yes" : "no");
 	*out = &t->net;
 	return 0;
 }

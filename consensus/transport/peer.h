@@ -25,6 +25,8 @@
 #define PEER_RETRY_MIN_MS 50
 #define PEER_RETRY_MAX_MS 2000
 
+struct tls_files;
+
 struct peer_address {
 	uint64_t id;
 	const char *addr; /* host:port */
@@ -41,10 +43,10 @@ struct peer_admission {
 };
 
 struct transport_config {
-	uint64_t self;
-	uint8_t disk_id[16];
-	bool joined;		     /* this node is not a bootstrap node */
-	uint64_t bootstrap_nodes;    /* bitmask that peers must agree on; 0 if unknown */
+	uint64_t self;		     /* this node's ID */
+	uint8_t disk_id[16];	     /* random ID of this node's data directory */
+	bool joined;		     /* this node joined after the cluster was created */
+	uint64_t bootstrap_nodes;    /* the original nodes, one bit per ID; 0 if unknown */
 	uint32_t shards;	     /* the cluster's shard count; 0 if unknown */
 	struct peer_admission admit; /* optional */
 	uint8_t cluster_id[16];
@@ -79,7 +81,6 @@ void transport_close(struct net *n, void (*closed)(void *arg), void *arg);
 
 /* Reloads the certificates for future handshakes. On error the old ones stay in use. Does
  * nothing if TLS is disabled. */
-struct tls_files;
 int transport_reload(struct net *n, const struct tls_files *files, struct err *e);
 
 /* Returns the Unix time at which this node's certificate expires, or 0 without TLS. */

@@ -19,7 +19,7 @@
  *       64  2048  per node ID: disk ID (16 bytes), flags u32, zero u32, approval serial u64
  *     4088     8  XXH3-64 of all preceding bytes; unlisted bytes are zero */
 
-enum { SEEN = 1, JOINED = 2, ANY = 4, ALL_FLAGS = 7 };
+enum { SEEN = 1, JOINED = 2, REPLACEABLE = 4, ALL_FLAGS = 7 };
 
 static const struct checked_format file_format = { "QUIPUKN1", "peer disk file",
 						   PEER_DISKS_VERSION };
@@ -39,7 +39,7 @@ void peer_disks_encode(const struct peer_disks *disks, uint8_t out[PEER_DISKS_SI
 
 		memcpy(row, p->disk_id, 16);
 		put_u32(row + 16, (p->seen ? SEEN : 0) | (p->joined ? JOINED : 0) |
-					  (p->replaceable ? ANY : 0));
+					  (p->replaceable ? REPLACEABLE : 0));
 		put_u64(row + 24, p->serial);
 	}
 	checked_header_finish(out, PEER_DISKS_SIZE);
@@ -56,7 +56,8 @@ int peer_disks_decode(struct peer_disks *disks, const uint8_t *p, size_t n, stru
 		if (get_u32(p + PEER_DISKS_ROWS_OFFSET + i * PEER_DISKS_ROW_SIZE + 16) &
 		    ~(uint32_t)ALL_FLAGS)
 			return err_set(e, ERR_FORMAT,
-				       "the peer disk file has unknown flags for node %u", i);
+				       "the file of peer disk IDs has unknown flags for node %u",
+				       i);
 	disks->seq = get_u64(p + 16);
 	disks->self = get_u64(p + 24);
 	memcpy(disks->cluster_id, p + 32, 16);
@@ -68,7 +69,7 @@ int peer_disks_decode(struct peer_disks *disks, const uint8_t *p, size_t n, stru
 		memcpy(disks->peers[i].disk_id, row, 16);
 		disks->peers[i].seen = flags & SEEN;
 		disks->peers[i].joined = flags & JOINED;
-		disks->peers[i].replaceable = flags & ANY;
+		disks->peers[i].replaceable = flags & REPLACEABLE;
 		disks->peers[i].serial = get_u64(row + 24);
 	}
 	return 0;
@@ -151,9 +152,11 @@ int peer_disks_open(struct peer_disks *disks, struct disk *disk, const struct no
 	loaded = *disks;
 	AZ(peer_disks_decode(&loaded, mirrored_contents(&t), PEER_DISKS_SIZE, e));
 	if (loaded.self != disks->self || memcmp(loaded.cluster_id, disks->cluster_id, 16))
-		return err_set(e, ERR_CONFIG,
-			       "file %s belongs to another node or cluster than node.meta",
-			       peer_disks_file.names[t.best]);
+		return err_set(
+			e, ERR_CONFIG,
+			"file %s belongs to another node or cluster: its IDs differ from those "
+			"in node.meta",
+			peer_disks_file.names[t.best]);
 	*disks = loaded;
 	return mirrored_repair(&t, e);
 }

@@ -1,10 +1,10 @@
-/* Pins the disk ID of each peer. A node that lost its disk has also lost its Raft votes and
- * entries, so it must not return under its old identity.
+/* Pins the disk ID of each peer, which is the random ID of its data directory. A node that lost its
+ * disk has also lost its Raft votes and entries, so it must not return under its old identity.
  *
  * A peer's disk ID is recorded before its first connection is accepted. Any other disk is
- * rejected until an operator approves a replacement, which must join with empty replicas. A
- * bootstrap node whose disk is rejected permanently rejects all peers, so that two wiped nodes
- * cannot form a quorum.
+ * rejected until an operator approves a replacement, which must join with empty replicas. If a
+ * peer rejects the disk of a bootstrap node (one of the cluster's original nodes), that node
+ * rejects all peers from then on, so that two wiped nodes cannot form a quorum.
  *
  * The state is mirrored in the files `known` and `known.2`. Writes are rare and synchronous.
  * The functions are not thread-safe. */
@@ -22,16 +22,16 @@
 
 struct peer_disk {
 	uint8_t disk_id[16];
-	bool seen; /* disk_id and joined are valid */
-	bool joined;
+	bool seen;	  /* disk_id and joined are valid */
+	bool joined;	  /* the disk joined after the cluster was created */
 	bool replaceable; /* the next disk that joins replaces this one */
-	uint64_t serial;  /* of the last approval */
+	uint64_t serial;  /* of the last call to peer_disks_approve() */
 };
 
 struct peer_disks {
 	struct disk *disk;
-	uint64_t self,
-		bootstrap_nodes; /* bootstrap_nodes is a bitmask, or 0 on a node that joined */
+	uint64_t self;		  /* this node's ID */
+	uint64_t bootstrap_nodes; /* one bit per node ID, or 0 on a node that joined */
 	uint8_t cluster_id[16];
 	uint64_t seq;	      /* incremented by each save */
 	uint64_t rejected_by; /* a peer that rejected this node's disk, or 0 */

@@ -10,9 +10,9 @@
 #define PEER_FRAME_HEADER 4
 /* Each side's first frame is a hello or a rejection. From version 2, the dialer then sends a
  * welcome or a rejection. */
-#define PEER_HELLO_MAX 256
-#define PEER_HELLO_LEN_1 48
-#define PEER_HELLO_LEN 80
+#define PEER_HELLO_MAX 256     /* bytes of any handshake frame */
+#define PEER_HELLO_LEN_1 48    /* bytes of a hello in version 1 */
+#define PEER_HELLO_LEN 80      /* bytes of a hello in version 2 */
 #define PEER_REJECTION_MAX 200 /* bytes of text */
 
 /* A hello is: magic "QPLK", version u16, flags u16 (1: joined), cluster ID (16 bytes), sender
@@ -24,7 +24,8 @@
 struct peer_hello {
 	uint16_t version;
 	uint8_t cluster_id[16];
-	uint64_t from, to, boot;
+	uint64_t from, to;   /* node IDs */
+	uint64_t boot;	     /* random; changes when the sender restarts */
 	uint8_t disk_id[16]; /* this and later fields are zero in version 1 */
 	bool joined;
 	uint64_t bootstrap_nodes;

@@ -155,7 +155,7 @@ static int fill_output(struct peer_conn *c, struct err *e)
 {
 	struct peer_queue *q = &c->peer->queue;
 	size_t start = c->out.len, staged = 0, n, k;
-	uint8_t *stage = c->net->stage;
+	uint8_t *stage = c->net->record_buffer;
 	const uint8_t *p;
 	int rv = 0;
 
@@ -278,10 +278,8 @@ static int check_name(const struct peer_conn *c, uint64_t id, struct err *e)
 		return 0;
 	transport_node_name(c->net, id, expected);
 	if (strcmp(c->name, expected) != 0)
-		return err_set(e, ERR_TLS,
-			       "the peer's certificate is for %s, "
-			       "not for %s",
-			       c->name, expected);
+		return err_set(e, ERR_TLS, "the peer's certificate is for %s, not for %s", c->name,
+			       expected);
 	return 0;
 }
 
@@ -392,9 +390,8 @@ static int check_hello(struct peer_conn *c, const struct peer_hello *h,
 			       h->from, h->to, t->self);
 	if (!p)
 		return err_set(e, ERR_PERM,
-			       "node %" PRIu64 " is not one of "
-			       "the peers of node %" PRIu64,
-			       h->from, t->self);
+			       "node %" PRIu64 " is not one of the peers of node %" PRIu64, h->from,
+			       t->self);
 	if (c->dialed && p != c->peer)
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64 " responded at the address of node %" PRIu64,
@@ -406,7 +403,7 @@ static int check_hello(struct peer_conn *c, const struct peer_hello *h,
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64 " has bootstrap node mask %" PRIx64
 			       ", but this node has %" PRIx64
-			       "; [peers] differed at their first start",
+			       "; the [peers] settings differed when the nodes first started",
 			       h->from, h->bootstrap_nodes, t->bootstrap_nodes);
 	*peer = p;
 	return check_name(c, h->from, e);
@@ -529,7 +526,7 @@ static void on_alloc(uv_handle_t *h, size_t hint, uv_buf_t *b)
 
 	(void)hint;
 	if (c->tls)
-		*b = uv_buf_init((char *)c->net->in, PEER_READ_BYTES);
+		*b = uv_buf_init((char *)c->net->read_buffer, PEER_READ_BYTES);
 	else
 		*b = uv_buf_init((char *)buf_reserve(&c->plain, PEER_READ_BYTES), PEER_READ_BYTES);
 }
@@ -600,8 +597,11 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 	if (c->state == CLOSED || n == 0)
 		return;
 	if (n < 0) {
-		err_set(&e, ERR_CLOSED, "%s",
-			n == UV_EOF ? "closed by the peer" : uv_strerror((int)n));
+		if (n == UV_EOF)
+			err_set(&e, ERR_CLOSED, "closed by the peer");
+		else
+			err_set(&e, ERR_CLOSED, "cannot read from the peer: %s",
+				uv_strerror((int)n));
 		peer_conn_fail(c, &e);
 		return;
 	}

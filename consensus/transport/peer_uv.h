@@ -22,9 +22,11 @@ struct peer_conn {
 	struct transport_peer *from_peer;
 	enum { DISK_OK, REJECTED_LOCALLY, REJECTED_BY_PEER } disk; /* which side rejected a disk */
 	unsigned version;					   /* protocol version */
-	uint64_t boot;
+	uint64_t boot; /* from the peer's hello; changes when the peer restarts */
 	enum state state;
-	bool dialed, writing, tcp_open, resolving, broken;
+	bool dialed;			   /* this node initiated the connection */
+	bool writing, tcp_open, resolving; /* libuv holds a write, the socket, or a lookup */
+	bool broken; /* it has failed with `error`, and the event loop will close it */
 	uv_tcp_t tcp;
 	uv_getaddrinfo_t gai;
 	uv_connect_t creq;
@@ -36,8 +38,9 @@ struct peer_conn {
 	struct buf out;		    /* to be written; TLS may add to it at any time */
 	struct buf inflight;	    /* owned by libuv while `writing` */
 	size_t out_at, inflight_at; /* bytes already written from each buffer */
-	uint64_t deadline_ms, rx_ms, tx_ms;
-	struct err error; /* reason for a deferred failure */
+	uint64_t deadline_ms;	    /* of the handshake */
+	uint64_t rx_ms, tx_ms;	    /* times of the last read and write */
+	struct err error;	    /* reason for a deferred failure */
 };
 
 struct transport_peer {
@@ -47,9 +50,10 @@ struct transport_peer {
 	struct peer_conn *conn; /* the established connection, or NULL */
 	struct peer_conn *dial; /* the outgoing connection, or NULL */
 	struct peer_queue queue;
-	uint64_t retry_ms, dial_at_ms, boot;
-	unsigned attempts;
-	unsigned version; /* protocol version for the next dial; 0 for the latest */
+	uint64_t retry_ms, dial_at_ms; /* current backoff, and time of the next attempt */
+	uint64_t boot;		       /* of the last established connection */
+	unsigned attempts;	       /* since the last success; selects the resolved address */
+	unsigned version;	       /* protocol version for the next dial; 0 for the latest */
 	struct peer_stats stats;
 };
 
@@ -57,27 +61,33 @@ struct peer_transport {
 	struct net net;
 	uv_loop_t *loop;
 	struct rand *rand;
-	uint64_t self, boot, bootstrap_nodes;
+	uint64_t boot; /* random; lets peers detect a restart of this node */
+	/* Copied from struct transport_config. */
+	uint64_t self, bootstrap_nodes;
 	uint8_t cluster_id[16], disk_id[16];
 	uint32_t shards;
 	bool joined;
 	struct peer_admission admit;
 	char cluster[PEER_CLUSTER_NAME_MAX + 1];
 	unsigned keepalive_ms, timeout_ms, tick_ms;
-	struct tls_ctx *server, *client;
+	struct tls_ctx *server, *client; /* NULL without TLS */
 	struct transport_peer peers[NODE_ID_LIMIT];
 	struct list conns;
-	unsigned n_accepting;
+	unsigned n_accepting; /* incoming handshakes in progress */
 	uint16_t port;
 	uv_tcp_t listener;
 	uv_timer_t timer;
 	uv_async_t async;
-	uint64_t ticked_ms, rejection_log_ms, rejections;
+	uint64_t ticked_ms; /* when the timer last ran */
+	/* Failed connections of unidentified peers: when one was last logged, and their number. */
+	uint64_t rejection_log_ms, rejections;
 	unsigned open; /* reference count: open libuv handles and lookups */
 	bool closing;
 	void (*closed)(void *arg);
 	void *closed_arg;
-	uint8_t *in, *stage;
+	/* Scratch space that all connections share. */
+	uint8_t *read_buffer;	/* PEER_READ_BYTES of ciphertext from a socket */
+	uint8_t *record_buffer; /* collects small messages into one TLS record */
 };
 
 /* Drops a reference to the transport. The last one frees it. */

@@ -27,10 +27,10 @@ struct admin {
 
 struct admin_conn {
 	struct list link;
-	struct admin *a;
+	struct admin *admin;
 	uv_pipe_t pipe;
-	struct buf in;
-	struct list reqs;
+	struct buf in;	  /* input that has not been parsed yet */
+	struct list reqs; /* in request order */
 	unsigned n_reqs, n_writes;
 	bool reading, input_ended, closing;
 	char chunk[ADMIN_LINE_MAX];
@@ -50,7 +50,7 @@ static void read_more(struct admin_conn *c);
 static void req_free(struct admin_req *r)
 {
 	if (r->call)
-		router_cancel(r->env->route, r->call);
+		router_cancel(r->env->router, r->call);
 	if (r->cleanup)
 		r->cleanup(r);
 	list_remove(&r->link);
@@ -162,7 +162,7 @@ static struct admin_req *req_new(struct admin_conn *c)
 	struct admin_req *r = xcalloc(1, sizeof *r);
 
 	r->conn = c;
-	r->env = c->a->env;
+	r->env = c->admin->env;
 	list_append(&c->reqs, &r->link);
 	c->n_reqs++;
 	return r;
@@ -279,7 +279,7 @@ static void close_connection(struct admin_conn *c)
 	while ((l = list_pop(&c->reqs)))
 		req_free(container_of(l, struct admin_req, link));
 	list_remove(&c->link);
-	c->a->n_conns--;
+	c->admin->n_conns--;
 	uv_close((uv_handle_t *)&c->pipe, on_conn_closed);
 }
 
@@ -291,7 +291,7 @@ static void on_connection(uv_stream_t *s, int status)
 	if (status < 0)
 		return;
 	c = xcalloc(1, sizeof *c);
-	c->a = a;
+	c->admin = a;
 	list_init(&c->reqs);
 	AZ(uv_pipe_init(a->env->loop, &c->pipe, 0));
 	c->pipe.data = c;

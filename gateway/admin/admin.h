@@ -15,7 +15,7 @@
 
 #include <stdbool.h>
 
-#define ADMIN_LINE_MAX 4096
+#define ADMIN_LINE_MAX 4096 /* bytes per request */
 #define ADMIN_CONNS_MAX 16
 /* The server stops reading from a connection that has this many unsent responses. */
 #define ADMIN_PIPELINE_MAX 64
@@ -29,10 +29,10 @@ struct admin_env {
 	struct clock *clock;
 	struct rand *rand;
 	struct node *node;
-	struct net *links; /* NULL on a node without peers */
+	struct net *net; /* the peer transport; NULL on a node without peers */
 	struct gateway *gateway;
-	struct router *route;
-	struct media_service *depot; /* NULL if media is disabled */
+	struct router *router;
+	struct media_service *media; /* NULL if media is disabled */
 	struct push *push;
 
 	/* Control of the process. Each callback receives `arg`. */

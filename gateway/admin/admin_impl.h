@@ -27,12 +27,12 @@ struct admin_req {
 	char *out;  /* the encoded response, or NULL until the request is complete */
 	size_t out_len;
 	struct router_call *call; /* the shard request in flight, if any */
-	uint64_t account;
-	uint32_t device;
-	bool generated_id; /* the account ID was generated here */
-	void *state;	   /* private to an asynchronous handler */
-	void (*cleanup)(
-		struct admin_req *r); /* if set, releases `state` when the request is freed */
+	uint64_t account;	  /* the account that the command acts on, or 0 */
+	uint32_t device;	  /* its device, or 0 */
+	bool generated_id;	  /* account-add chose `account` at random */
+	void *state;		  /* private to an asynchronous handler */
+	/* If set, releases `state` when the request is freed. */
+	void (*cleanup)(struct admin_req *r);
 };
 
 /* Completes the request successfully. Takes ownership of `fields`, which may be NULL. */
@@ -42,7 +42,7 @@ void admin_ok(struct admin_req *r, json_t *fields);
 void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
 
-/* Like admin_fail(), but also tells the client when to retry. */
+/* Like admin_fail(), but also returns the delay after which the client may retry. */
 void admin_fail_retryable(struct admin_req *r, const char *error, unsigned retry_ms,
 			  const char *detail);
 
@@ -82,7 +82,7 @@ void admin_account_protect(struct admin_req *r);
 
 /* origin.c */
 struct media_service;
-json_t *admin_origin_json(const struct media_service *d);
+json_t *admin_origin_json(const struct media_service *media);
 void admin_media_stuck(struct admin_req *r);
 void admin_media_retry(struct admin_req *r);
 
@@ -104,8 +104,10 @@ void admin_placement(struct admin_req *r);
 void admin_plan(struct admin_req *r);
 
 /* Polls all nodes for their replica state and then calls `then`, unless the request has been
- * cancelled in the meantime. */
+ * canceled in the meantime. */
 void admin_poll_replicas(struct admin_req *r, void (*then)(struct admin_req *r));
+
+/* Returns the [placement] settings, in static storage. */
 const struct reconcile_config *admin_placement_config(const struct admin_env *env);
 
 /* Collects the steps of a placement plan. admin_collect_step() is the planner's callback: it
@@ -113,14 +115,14 @@ const struct reconcile_config *admin_placement_config(const struct admin_env *en
 struct admin_steps {
 	json_t *list;
 	uint64_t max, total;
-	bool transfers_only;
+	bool transfers_only; /* ignore all steps except leadership transfers */
 };
 void admin_collect_step(void *arg, const struct placement_step *s);
 
 /* Builds the planner's input from the last poll. `up` is a bit mask of reachable node IDs.
- * Returns the number of shards whose state is unknown. The caller frees w->shard. */
+ * Returns the number of shards whose state is unknown. The caller frees cluster->shard. */
 uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, uint64_t up,
-			     struct placement_cluster *w);
+			     struct placement_cluster *cluster);
 
 /* move.c */
 void admin_shard_move(struct admin_req *r);

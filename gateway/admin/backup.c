@@ -1,6 +1,11 @@
-/* Admin commands for online backups. The node pins a snapshot of a shard and returns its
- * manifest. The client (tools/quipuctl/backup.c) copies the files directly from the data
- * directory. */
+/* Admin commands for online backups. The client (tools/quipuctl/backup.c) copies the files
+ * directly from the data directory.
+ *
+ *   backup        Describes the cluster.
+ *   backup-index  Returns the log index that a shard's leader has applied.
+ *   backup-shard  Pins a local snapshot that includes this index, and returns its manifest. The
+ *                 client repeats the command until the response has "ready": true.
+ *   backup-end    Unpins the snapshot. */
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/metric.h"
@@ -85,7 +90,7 @@ void admin_backup_index(struct admin_req *r)
 	c->id = id;
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_READ_INDEX;
-	router_query(r->env->route, c);
+	router_query(r->env->router, c);
 }
 
 void admin_backup_shard(struct admin_req *r)

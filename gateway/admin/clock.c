@@ -1,4 +1,6 @@
-/* Admin commands that show the cluster time and resume expiry (consensus/cluster/time_sync.h). */
+/* Admin commands for the cluster time (consensus/cluster/time_sync.h). A node that distrusts its
+ * clock suspends the expiry of records. "clock" shows this state, and "clock-accept" confirms
+ * the time, so that expiry resumes. */
 #include "consensus/cluster/time_sync.h"
 #include "gateway/admin/admin_impl.h"
 

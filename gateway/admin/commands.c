@@ -87,14 +87,14 @@ static void add_disk_rejections(const struct admin_env *env, json_t *o)
 	json_t *list = json_array();
 	struct peer_stats st;
 	char reason[160] = "";
-	unsigned by, i;
+	unsigned rejected_by, i;
 
-	by = env->links ? transport_disk_rejections(env->links, reason) : 0;
-	admin_set_uint(o, "by", by);
-	if (by)
+	rejected_by = env->net ? transport_disk_rejections(env->net, reason) : 0;
+	admin_set_uint(o, "by", rejected_by);
+	if (rejected_by)
 		json_object_set_new(o, "reason", json_string(reason));
-	for (i = 1; env->links && i < NODE_ID_LIMIT; i++)
-		if (transport_stats(env->links, i, &st) == 0 && st.rejected_locally)
+	for (i = 1; env->net && i < NODE_ID_LIMIT; i++)
+		if (transport_stats(env->net, i, &st) == 0 && st.rejected_locally)
 			json_array_append_new(list, json_integer(i));
 	if (json_array_size(list))
 		json_object_set(o, "peers", list);
@@ -140,7 +140,7 @@ static void handle_status(struct admin_req *r)
 {
 	const struct admin_env *env = r->env;
 	struct node_info ni;
-	json_t *o = json_object(), *j = json_object(), *d = json_object();
+	json_t *o = json_object(), *journal = json_object(), *disk = json_object();
 	json_t *rejected = json_object();
 	struct gateway_info gi = gateway_info(env->gateway);
 
@@ -161,26 +161,26 @@ static void handle_status(struct admin_req *r)
 	admin_set_uint(o, "subs", ni.subs);
 	admin_set_uint(o, "sessions", gi.sessions);
 	admin_set_uint(o, "http", gi.http_connections);
-	admin_set_uint(o, "sends_open", env->route->n_open);
+	admin_set_uint(o, "sends_open", env->router->n_open);
 	json_object_set_new(o, "listen", json_string(gi.address));
-	json_object_set_new(d, "level", json_string(disk_pressure_name(ni.disk_pressure)));
-	admin_set_uint(d, "free_bytes", ni.disk_free);
-	admin_set_uint(d, "size_bytes", ni.disk_total);
-	json_object_set_new(o, "disk", d);
+	json_object_set_new(disk, "level", json_string(disk_pressure_name(ni.disk_pressure)));
+	admin_set_uint(disk, "free_bytes", ni.disk_free);
+	admin_set_uint(disk, "size_bytes", ni.disk_total);
+	json_object_set_new(o, "disk", disk);
 	add_disk_rejections(env, rejected);
 	json_object_set_new(o, "disk_rejected", rejected);
 	add_recovery_status(env, o);
-	admin_set_uint(j, "batches", ni.journal.batches);
-	admin_set_uint(j, "requests", ni.journal.requests);
-	admin_set_uint(j, "entries", ni.journal.entries);
-	admin_set_uint(j, "bytes", ni.journal.bytes);
-	admin_set_uint(j, "syncs", ni.journal.syncs);
-	admin_set_uint(j, "sync_us_last", ni.journal.sync_us_last);
-	admin_set_uint(j, "files", ni.journal.files);
-	admin_set_uint(j, "files_used", ni.journal.files_used);
-	admin_set_uint(j, "queued_bytes", ni.journal.queued_bytes);
-	admin_set_uint(j, "torn_tails", ni.journal.torn_tails);
-	json_object_set_new(o, "journal", j);
+	admin_set_uint(journal, "batches", ni.journal.batches);
+	admin_set_uint(journal, "requests", ni.journal.requests);
+	admin_set_uint(journal, "entries", ni.journal.entries);
+	admin_set_uint(journal, "bytes", ni.journal.bytes);
+	admin_set_uint(journal, "syncs", ni.journal.syncs);
+	admin_set_uint(journal, "sync_us_last", ni.journal.sync_us_last);
+	admin_set_uint(journal, "files", ni.journal.files);
+	admin_set_uint(journal, "files_used", ni.journal.files_used);
+	admin_set_uint(journal, "queued_bytes", ni.journal.queued_bytes);
+	admin_set_uint(journal, "torn_tails", ni.journal.torn_tails);
+	json_object_set_new(o, "journal", journal);
 	admin_ok(r, o);
 }
 
@@ -316,7 +316,7 @@ static void handle_transfer(struct admin_req *r)
 			   shard);
 		break;
 	default:
-		admin_fail(r, "internal", "%s", err_text(rv));
+		admin_fail(r, "internal", "cannot transfer leadership: %s", err_text(rv));
 	}
 }
 
@@ -365,6 +365,7 @@ static void handle_config(struct admin_req *r)
 	admin_ok(r, json_pack("{s:o}", "config", o));
 }
 
+/* handle_stats() selects one of these functions by pasting the kind from base/metric.tbl. */
 static void stat_COUNTER(json_t *o, const char *name, enum metric m, const char *label)
 {
 	if (!label[0])
@@ -385,7 +386,7 @@ static void stat_HISTOGRAM(json_t *o, const char *name, enum metric m, const cha
 }
 #define stat_GAUGE stat_COUNTER
 
-/* Omits labelled metrics, which only /metrics reports. */
+/* Omits labeled metrics, which only /metrics reports. */
 static void handle_stats(struct admin_req *r)
 {
 	json_t *o = json_object();
@@ -394,9 +395,9 @@ static void handle_stats(struct admin_req *r)
 #define X(kind, id, name, help, label) stat_##kind(o, name, id, label);
 #include "base/metric.tbl"
 #undef X
-	admin_set_uint(o, "route_retries", r->env->route->retries);
-	admin_set_uint(o, "route_timeouts", r->env->route->timeouts);
-	admin_set_uint(o, "route_full", r->env->route->full);
+	admin_set_uint(o, "route_retries", r->env->router->retries);
+	admin_set_uint(o, "route_timeouts", r->env->router->timeouts);
+	admin_set_uint(o, "route_full", r->env->router->full);
 	admin_ok(r, json_pack("{s:o}", "stats", o));
 }
 
@@ -448,7 +449,7 @@ void admin_fail_status(struct admin_req *r, int status)
 
 bool admin_finish_call(struct admin_req *r, int err, const struct result *res)
 {
-	router_free(r->env->route, r->call);
+	router_free(r->env->router, r->call);
 	r->call = NULL;
 	if (err)
 		fail_unavailable(r, err);
@@ -457,7 +458,7 @@ bool admin_finish_call(struct admin_req *r, int err, const struct result *res)
 
 struct router_call *admin_new_call(struct admin_req *r, router_cb *cb)
 {
-	struct router_call *c = router_alloc(r->env->route);
+	struct router_call *c = router_alloc(r->env->router);
 
 	if (!c) {
 		admin_fail(r, "busy", "too many shard requests are in flight");
@@ -481,7 +482,7 @@ static void propose_command(struct admin_req *r, enum cmd_type type, router_cb *
 	c->cmd.device = r->device;
 	/* Only the creation of an account with a generated ID is safe to retry. */
 	c->at_most_once = !r->generated_id;
-	AZ(router_propose(r->env->route, c));
+	AZ(router_propose(r->env->router, c));
 }
 
 static void query_account(struct admin_req *r, router_cb *cb)
@@ -494,7 +495,7 @@ static void query_account(struct admin_req *r, router_cb *cb)
 	c->query.type = QUERY_ACCOUNT;
 	c->query.account = r->account;
 	c->query.device = r->device;
-	router_query(r->env->route, c);
+	router_query(r->env->router, c);
 }
 
 static void on_account_added(struct router_call *c, int err, const struct result *res)

@@ -1,5 +1,6 @@
-/* The admin command account-protect gives an account the default settings, unless it already
- * has some. From then on its shard distinguishes contacts from non-contacts. */
+/* The admin command account-protect gives an account the default privacy settings, unless it
+ * already has settings. An account that account-add created has none, and accepts messages from
+ * all senders alike. With settings, messages from non-contacts arrive as message requests. */
 #include "base/assert.h"
 #include "services/account/contact.h"
 #include "gateway/admin/admin_impl.h"

@@ -1,4 +1,5 @@
-/* Admin commands that show and raise the cluster's feature level (consensus/cluster/feature.h). */
+/* Admin commands that show and raise the feature level: the cluster-wide version that enables
+ * new formats once all nodes support them (consensus/cluster/feature.h). */
 #include "base/assert.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
@@ -87,5 +88,5 @@ void admin_feature_raise(struct admin_req *r)
 	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_FEATURE;
 	c->cmd.level = (uint32_t)target;
-	AZ(router_propose(r->env->route, c));
+	AZ(router_propose(r->env->router, c));
 }

@@ -9,28 +9,28 @@
 
 #include <stdlib.h>
 
-static json_t *gc_json(const struct media_service *d)
+static json_t *gc_json(const struct media_service *media)
 {
-	struct media_gc_info ci;
+	struct media_gc_info info;
 	json_t *o = json_object();
 
-	media_gc_info(d->gc, &ci);
-	json_object_set_new(o, "running", json_boolean(ci.running));
-	admin_set_uint(o, "passes", ci.passes);
-	admin_set_uint(o, "ended_s", ci.ended_ms / 1000);
-	admin_set_uint(o, "scanned", ci.names);
-	admin_set_uint(o, "orphan_candidates", ci.suspects);
-	admin_set_uint(o, "expired", ci.expired);
-	admin_set_uint(o, "orphans", ci.orphans);
+	media_gc_info(media->gc, &info);
+	json_object_set_new(o, "running", json_boolean(info.running));
+	admin_set_uint(o, "passes", info.passes);
+	admin_set_uint(o, "ended_s", info.ended_ms / 1000);
+	admin_set_uint(o, "scanned", info.names);
+	admin_set_uint(o, "orphan_candidates", info.suspects);
+	admin_set_uint(o, "expired", info.expired);
+	admin_set_uint(o, "orphans", info.orphans);
 	return o;
 }
 
-static json_t *bucket_json(const struct media_service *d)
+static json_t *bucket_json(const struct media_service *media)
 {
 	struct s3_info si;
 	json_t *o = json_object();
 
-	s3_info(d->store, &si);
+	s3_info(media->store, &si);
 	json_object_set_new(o, "name", json_string(si.config->bucket));
 	json_object_set_new(o, "prefix", json_string(si.config->prefix));
 	json_object_set_new(o, "server", json_string(si.config->server));
@@ -46,7 +46,7 @@ static json_t *bucket_json(const struct media_service *d)
 static void on_check_done(struct media_check *c)
 {
 	struct admin_req *r = c->arg;
-	const struct media_service *d = r->env->depot;
+	const struct media_service *media = r->env->media;
 	json_t *o = json_object(), *names = json_array();
 	size_t i;
 
@@ -55,17 +55,18 @@ static void on_check_done(struct media_check *c)
 	admin_set_uint(o, "objects", c->objects);
 	admin_set_uint(o, "bytes", c->bytes);
 	if (c->depth == CHECK_COUNT) {
-		json_object_set_new(o, "level", json_string(disk_pressure_name(d->disk_pressure)));
-		admin_set_uint(o, "free_bytes", d->free_bytes);
-		admin_set_uint(o, "size_bytes", d->total_bytes);
+		json_object_set_new(o, "level",
+				    json_string(disk_pressure_name(media->disk_pressure)));
+		admin_set_uint(o, "free_bytes", media->free_bytes);
+		admin_set_uint(o, "size_bytes", media->total_bytes);
 		admin_set_uint(o, "open", gateway_info(r->env->gateway).media_transfers);
-		admin_set_uint(o, "directory_id", d->directory_id);
-		json_object_set_new(o, "readonly", json_boolean(d->readonly));
-		json_object_set_new(o, "gc", gc_json(d));
-		if (d->bucket)
-			json_object_set_new(o, "bucket", bucket_json(d));
-		if (d->origin_store)
-			json_object_set_new(o, "origin", admin_origin_json(d));
+		admin_set_uint(o, "directory_id", media->directory_id);
+		json_object_set_new(o, "readonly", json_boolean(media->readonly));
+		json_object_set_new(o, "gc", gc_json(media));
+		if (media->bucket)
+			json_object_set_new(o, "bucket", bucket_json(media));
+		if (media->origin_store)
+			json_object_set_new(o, "origin", admin_origin_json(media));
 	} else {
 		admin_set_uint(o, "checked", c->seen);
 		admin_set_uint(o, "missing", c->missing);
@@ -90,11 +91,11 @@ static void cancel_check(struct admin_req *r)
 
 static bool require_media(struct admin_req *r)
 {
-	if (!r->env->depot)
+	if (!r->env->media)
 		admin_fail(r, "not-enabled",
 			   "media storage is disabled: set media.path or media.store on "
 			   "all nodes");
-	return r->env->depot != NULL;
+	return r->env->media != NULL;
 }
 
 static void start_check(struct admin_req *r, enum check_depth depth)
@@ -106,7 +107,7 @@ static void start_check(struct admin_req *r, enum check_depth depth)
 	c->arg = r;
 	r->state = c;
 	r->cleanup = cancel_check;
-	media_check_start(c, r->env->depot);
+	media_check_start(c, r->env->media);
 }
 
 void admin_media(struct admin_req *r)
@@ -131,6 +132,6 @@ void admin_media_gc(struct admin_req *r)
 {
 	if (!require_media(r))
 		return;
-	media_gc_trigger(r->env->depot->gc, true);
-	admin_ok(r, json_pack("{s:o}", "gc", gc_json(r->env->depot)));
+	media_gc_trigger(r->env->media->gc, true);
+	admin_ok(r, json_pack("{s:o}", "gc", gc_json(r->env->media)));
 }

@@ -17,14 +17,14 @@
 
 struct controller_call {
 	struct node_change_call call;
-	struct admin_req *r; /* NULL if the admin request was cancelled */
+	struct admin_req *r; /* NULL if the admin request was canceled */
 };
 
 static void detach_call(struct admin_req *r)
 {
-	struct controller_call *o = r->state;
+	struct controller_call *pending = r->state;
 
-	o->r = NULL; /* the call cannot be cancelled, so its callback frees `o` */
+	pending->r = NULL; /* the call cannot be canceled, so its callback frees it */
 	r->state = NULL;
 	r->cleanup = NULL;
 }
@@ -47,10 +47,10 @@ static const char *error_name(int status)
 
 static void on_controller_response(struct node_change_call *c, int status, const char *reason)
 {
-	struct controller_call *o = c->arg;
-	struct admin_req *r = o->r;
+	struct controller_call *pending = c->arg;
+	struct admin_req *r = pending->r;
 
-	free(o);
+	free(pending);
 	if (!r)
 		return;
 	r->state = NULL;
@@ -63,13 +63,13 @@ static void on_controller_response(struct node_change_call *c, int status, const
 
 static struct node_change_call *new_controller_call(struct admin_req *r)
 {
-	struct controller_call *o = xcalloc(1, sizeof *o);
+	struct controller_call *pending = xcalloc(1, sizeof *pending);
 
-	o->r = r;
-	o->call = (struct node_change_call){ .cb = on_controller_response, .arg = o };
-	r->state = o;
+	pending->r = r;
+	pending->call = (struct node_change_call){ .cb = on_controller_response, .arg = pending };
+	r->state = pending;
 	r->cleanup = detach_call;
-	return &o->call;
+	return &pending->call;
 }
 
 /* ---- Validation and dry runs ------------------------------------------------------------- */
@@ -112,20 +112,22 @@ static void respond_with_plan(struct admin_req *r, struct admin_steps *plan, uin
 
 /* ---- Moving a replica -------------------------------------------------------------------- */
 
-static bool has_replica(const struct shard_report *p, uint64_t id, bool voter)
+/* True if node `id` has a replica of the shard. With `voter`, only a voting replica counts. */
+static bool has_replica(const struct shard_report *report, uint64_t id, bool voter)
 {
 	unsigned i;
 
-	for (i = 0; i < p->n; i++)
-		if (p->member[i].id == id)
-			return !voter || p->member[i].voter;
+	for (i = 0; i < report->n; i++)
+		if (report->member[i].id == id)
+			return !voter || report->member[i].voter;
 	return false;
 }
 
 struct move {
 	uint32_t shard;
-	uint8_t from, to;
-	bool dry_run, resume;
+	uint8_t from, to; /* node IDs */
+	bool dry_run;
+	bool resume; /* the client is repeating an earlier request */
 };
 
 static uint64_t get_uint(const struct admin_req *r, const char *name)
@@ -134,10 +136,11 @@ static uint64_t get_uint(const struct admin_req *r, const char *name)
 }
 
 /* Handles a repeated request for a move that is partly or fully done. A waiting client repeats
- * its request because the controller loses it when the metadata shard changes its leader. */
-static void resume_move(struct admin_req *r, const struct move *m, const struct shard_report *p)
+ * its request because the controller forgets it when the metadata shard's leader changes. */
+static void resume_move(struct admin_req *r, const struct move *m,
+			const struct shard_report *report)
 {
-	if (has_replica(p, m->to, true) && !has_replica(p, m->from, false))
+	if (has_replica(report, m->to, true) && !has_replica(report, m->from, false))
 		admin_ok(r, json_pack("{s:b}", "complete", 1));
 	else if (require_managed_placement(r))
 		node_move(r->env->node, m->shard, m->from, m->to, new_controller_call(r));
@@ -149,23 +152,23 @@ static void start_move(struct admin_req *r)
 	const struct move m = { (uint32_t)get_uint(r, "shard"), (uint8_t)get_uint(r, "from"),
 				(uint8_t)get_uint(r, "to"), get_flag(r, "dry_run"),
 				get_flag(r, "resume") };
-	const struct shard_report *p = replica_report_get(n, m.shard);
+	const struct shard_report *report = replica_report_get(n, m.shard);
 	struct admin_steps plan = { .max = STEPS_SHOWN };
-	struct placement_cluster w;
+	struct placement_cluster cluster;
 	struct err e = { 0 };
 	uint64_t unknown;
 	unsigned steps;
 	int rv;
 
-	if (m.resume && has_replica(p, m.to, false)) {
-		resume_move(r, &m, p);
+	if (m.resume && has_replica(report, m.to, false)) {
+		resume_move(r, &m, report);
 		return;
 	}
 	plan.list = json_array();
-	unknown = admin_planner_input(r, node_table_get(n), node_reachable_set(n), &w);
-	rv = reconcile_validate_move(&w, placement_mode(r), m.shard, m.from, m.to,
+	unknown = admin_planner_input(r, node_table_get(n), node_reachable_set(n), &cluster);
+	rv = reconcile_validate_move(&cluster, placement_mode(r), m.shard, m.from, m.to,
 				     admin_collect_step, &plan, &steps, &e);
-	free(w.shard);
+	free(cluster.shard);
 	if (!rv && m.dry_run && reconcile_needed(node_table_get(n))) {
 		respond_with_plan(r, &plan, unknown);
 		return;
@@ -198,7 +201,7 @@ static void start_balance(struct admin_req *r)
 	struct node *n = r->env->node;
 	struct admin_steps plan = { .max = STEPS_SHOWN, .transfers_only = true };
 	struct placement_plan last;
-	struct placement_cluster w;
+	struct placement_cluster cluster;
 	uint64_t unknown;
 
 	if (!require_managed_placement(r))
@@ -208,11 +211,11 @@ static void start_balance(struct admin_req *r)
 		return;
 	}
 	plan.list = json_array();
-	unknown = admin_planner_input(r, node_table_get(n), node_reachable_set(n), &w);
-	reconcile_dry_run(&w,
+	unknown = admin_planner_input(r, node_table_get(n), node_reachable_set(n), &cluster);
+	reconcile_dry_run(&cluster,
 			  placement_mode(r) == RECONCILE_ALL ? RECONCILE_ALL : RECONCILE_LEADERS,
 			  admin_collect_step, &plan, &last);
-	free(w.shard);
+	free(cluster.shard);
 	respond_with_plan(r, &plan, unknown);
 }
 

@@ -8,7 +8,7 @@
 
 static json_t *cert_expiry_json(const struct admin_env *env)
 {
-	int64_t peer_s = env->links ? transport_cert_expires(env->links) : 0;
+	int64_t peer_s = env->net ? transport_cert_expires(env->net) : 0;
 
 	return json_pack("{s:I,s:I}", "peer_expires", (json_int_t)(peer_s > 0 ? peer_s : 0),
 			 "gateway_expires", (json_int_t)gateway_info(env->gateway).cert_expires_s);
@@ -45,6 +45,7 @@ static json_t *buckets_json(const struct hist *h)
 	return list;
 }
 
+/* admin_histograms() selects one of these functions by pasting the kind from base/metric.tbl. */
 static void hist_COUNTER(json_t *o, const char *name, enum metric m)
 {
 	(void)o;

@@ -19,12 +19,12 @@ static json_t *uint_json(uint64_t n)
 	return json_integer((json_int_t)n);
 }
 
-json_t *admin_origin_json(const struct media_service *d)
+json_t *admin_origin_json(const struct media_service *media)
 {
 	struct origin_info oi;
 	json_t *o = json_object(), *reason;
 
-	origin_info(d->origin, &oi);
+	origin_info(media->origin, &oi);
 	reason = json_string(oi.last_error);
 	json_object_set_new(o, "to_upload", uint_json(oi.uploads));
 	json_object_set_new(o, "to_delete", uint_json(oi.deletions));
@@ -41,7 +41,7 @@ json_t *admin_origin_json(const struct media_service *d)
 
 static bool require_origin(struct admin_req *r)
 {
-	bool configured = r->env->depot && r->env->depot->origin_store;
+	bool configured = r->env->media && r->env->media->origin_store;
 
 	if (!configured)
 		admin_fail(r, "not-enabled", "no CDN origin is configured (media.origin)");
@@ -52,13 +52,13 @@ static bool require_origin(struct admin_req *r)
 
 struct shard_scan {
 	uint32_t shard;
-	uint64_t id;		/* an account ID that routes to `shard` */
-	uint8_t last[MEDIA_ID]; /* the next page starts after this object */
-	uint8_t ids[MEDIA_IDS_MAX * MEDIA_ID];
-	uint32_t n;
-	bool all; /* retry all objects, not only the stuck ones */
-	json_t *list;
-	uint64_t retried;
+	uint64_t id;			       /* an account ID that routes to `shard` */
+	uint8_t last[MEDIA_ID];		       /* the next page starts after this object */
+	uint8_t ids[MEDIA_IDS_MAX * MEDIA_ID]; /* the next batch of objects to retry */
+	uint32_t n;			       /* number of IDs in `ids` */
+	bool all;			       /* retry all objects, not only the stuck ones */
+	json_t *list;			       /* the stuck objects found so far */
+	uint64_t retried;		       /* objects queued for upload again so far */
 };
 
 static void free_scan(struct admin_req *r)
@@ -97,7 +97,7 @@ static void query_shard(struct admin_req *r, enum media_query_kind kind, router_
 	c->query.key_len = 1 + MEDIA_ID;
 	c->query.key[0] = (uint8_t)kind;
 	memcpy(c->query.key + 1, scan->last, MEDIA_ID);
-	router_query(r->env->route, c);
+	router_query(r->env->router, c);
 }
 
 /* Moves to the next shard unless the current one has `more` pages. Returns false after the last
@@ -227,7 +227,7 @@ static void propose_retry(struct admin_req *r, router_cb *cb)
 	if (!c)
 		return;
 	media_encode(&b, &x);
-	rv = router_append_body(r->env->route, c, b.data, b.len);
+	rv = router_append_body(r->env->router, c, b.data, b.len);
 	buf_release(&b);
 	if (rv) { /* client requests have used up the router's buffer space */
 		admin_finish_call(r, ERR_UNAVAILABLE, NULL);
@@ -239,7 +239,7 @@ static void propose_retry(struct admin_req *r, router_cb *cb)
 	c->cmd.account = c->id;
 	c->cmd.bytes = c->body.data;
 	c->cmd.bytes_len = (uint32_t)c->body.len;
-	AZ(router_propose(r->env->route, c));
+	AZ(router_propose(r->env->router, c));
 }
 
 static void on_retry_page(struct router_call *c, int err, const struct result *res)

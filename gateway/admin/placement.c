@@ -1,6 +1,7 @@
 /* Admin commands for cluster membership and replica placement. They edit the node table and
- * preview placement plans. The controller on the metadata shard's leader performs the resulting
- * moves (consensus/cluster/reconcile.h). */
+ * preview placement plans. The node table lists the cluster's nodes and is stored in shard 0,
+ * the metadata shard. The controller on that shard's leader performs the resulting replica moves
+ * (consensus/cluster/reconcile.h). */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"
@@ -62,19 +63,19 @@ struct replica_poll {
 
 static void cancel_poll(struct admin_req *r)
 {
-	struct replica_poll *s = r->state;
+	struct replica_poll *pending = r->state;
 
-	replica_poll_cancel(r->env->node, &s->poll);
-	free(s);
+	replica_poll_cancel(r->env->node, &pending->poll);
+	free(pending);
 	r->state = NULL;
 	r->cleanup = NULL;
 }
 
-static void on_poll_done(struct replica_poll_request *l)
+static void on_poll_done(struct replica_poll_request *poll)
 {
-	struct replica_poll *s = l->arg;
-	struct admin_req *r = s->r;
-	void (*then)(struct admin_req *) = s->then;
+	struct replica_poll *pending = poll->arg;
+	struct admin_req *r = pending->r;
+	void (*then)(struct admin_req *) = pending->then;
 
 	cancel_poll(r);
 	then(r);
@@ -82,14 +83,14 @@ static void on_poll_done(struct replica_poll_request *l)
 
 void admin_poll_replicas(struct admin_req *r, void (*then)(struct admin_req *r))
 {
-	struct replica_poll *s = xcalloc(1, sizeof *s);
+	struct replica_poll *pending = xcalloc(1, sizeof *pending);
 
-	s->r = r;
-	s->then = then;
-	s->poll = (struct replica_poll_request){ .cb = on_poll_done, .arg = s };
-	r->state = s;
+	pending->r = r;
+	pending->then = then;
+	pending->poll = (struct replica_poll_request){ .cb = on_poll_done, .arg = pending };
+	r->state = pending;
 	r->cleanup = cancel_poll;
-	replica_poll_start(r->env->node, &s->poll);
+	replica_poll_start(r->env->node, &pending->poll);
 }
 
 /* ---- node-list --------------------------------------------------------------------------- */
@@ -101,33 +102,33 @@ static unsigned count_replicas(struct node *n, unsigned id, unsigned *leads)
 
 	*leads = 0;
 	for (i = 0; i < node_shard_count(n); i++) {
-		const struct shard_report *p = replica_report_get(n, i);
+		const struct shard_report *report = replica_report_get(n, i);
 
-		*leads += p->known && p->leader == id;
-		for (k = 0; k < p->n; k++)
-			replicas += p->member[k].id == id;
+		*leads += report->known && report->leader == id;
+		for (k = 0; k < report->n; k++)
+			replicas += report->member[k].id == id;
 	}
 	return replicas;
 }
 
-static json_t *node_json(struct node *n, const struct node_row *m, uint64_t self)
+static json_t *node_json(struct node *n, const struct node_row *row, uint64_t self)
 {
-	unsigned leads, replicas = count_replicas(n, m->id, &leads);
+	unsigned leads, replicas = count_replicas(n, row->id, &leads);
 	json_t *o = json_object();
 
-	admin_set_uint(o, "id", m->id);
-	json_object_set_new(o, "state", json_string(node_state_name(m->state)));
-	json_object_set_new(o, "address", json_string(m->address));
-	json_object_set_new(o, "rack", json_string(m->rack));
-	set_hex(o, "disk", node_row_has_disk(m) ? m->disk_id : NULL, 16);
-	set_bool(o, "up", node_reachable_set(n) >> m->id & 1);
-	set_bool(o, "self", m->id == self);
-	admin_set_uint(o, "successor", m->successor);
-	admin_set_uint(o, "version", m->version);
-	admin_set_uint(o, "since_ms", m->since_ms);
+	admin_set_uint(o, "id", row->id);
+	json_object_set_new(o, "state", json_string(node_state_name(row->state)));
+	json_object_set_new(o, "address", json_string(row->address));
+	json_object_set_new(o, "rack", json_string(row->rack));
+	set_hex(o, "disk", node_row_has_disk(row) ? row->disk_id : NULL, 16);
+	set_bool(o, "up", node_reachable_set(n) >> row->id & 1);
+	set_bool(o, "self", row->id == self);
+	admin_set_uint(o, "successor", row->successor);
+	admin_set_uint(o, "version", row->version);
+	admin_set_uint(o, "since_ms", row->since_ms);
 	admin_set_uint(o, "replicas", replicas);
 	admin_set_uint(o, "leads", leads);
-	set_hex(o, "pending_disk", node_rejected_disk(n, m->id), 16);
+	set_hex(o, "pending_disk", node_rejected_disk(n, row->id), 16);
 	return o;
 }
 
@@ -138,14 +139,14 @@ static unsigned count_shards_at_risk(const struct node *n, unsigned factor)
 	uint32_t i;
 
 	for (i = 0; i < node_shard_count(n); i++) {
-		const struct shard_report *p = replica_report_get(n, i);
+		const struct shard_report *report = replica_report_get(n, i);
 		unsigned voters = 0, ready = 0;
 
-		for (k = 0; k < p->n; k++) {
-			voters += p->member[k].voter;
-			ready += p->member[k].voter && p->member[k].ready;
+		for (k = 0; k < report->n; k++) {
+			voters += report->member[k].voter;
+			ready += report->member[k].voter && report->member[k].ready;
 		}
-		at_risk += p->known && (voters < factor || ready < voters) &&
+		at_risk += report->known && (voters < factor || ready < voters) &&
 			   ready < voters / 2 + 2;
 	}
 	return at_risk;
@@ -200,15 +201,15 @@ static bool read_text_field(struct admin_req *r, const char *name, char *out, si
 	return true;
 }
 
-/* Takes the disk ID from the request. For a replacement, it defaults to the rejected ID with
- * which the node last tried to connect. */
-static bool read_disk_id(struct admin_req *r, struct node_row *m, bool replace)
+/* Takes the disk ID from the request. When a node's disk is replaced, the default is the new ID,
+ * which this node rejected when that node last tried to connect. */
+static bool read_disk_id(struct admin_req *r, struct node_row *row, bool replace)
 {
 	const char *hex = json_string_value(json_object_get(r->in, "disk"));
-	const uint8_t *pending = node_rejected_disk(r->env->node, m->id);
+	const uint8_t *pending = node_rejected_disk(r->env->node, row->id);
 
 	if (hex) {
-		if (hex_decode(m->disk_id, 16, hex))
+		if (hex_decode(row->disk_id, 16, hex))
 			return true;
 		admin_fail(r, "bad-request", "\"disk\" must be 32 hex digits");
 		return false;
@@ -216,17 +217,17 @@ static bool read_disk_id(struct admin_req *r, struct node_row *m, bool replace)
 	if (!replace)
 		return true;
 	if (pending) {
-		memcpy(m->disk_id, pending, 16);
+		memcpy(row->disk_id, pending, 16);
 		return true;
 	}
 	admin_fail(r, "not-found",
 		   "node %u has not tried to connect with a new disk: start it on the "
 		   "empty disk first",
-		   m->id);
+		   row->id);
 	return false;
 }
 
-static bool apply_request_to_row(struct admin_req *r, struct node_row *m, enum node_op *op)
+static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum node_op *op)
 {
 	const char *op_name = json_string_value(json_object_get(r->in, "op"));
 	const char *state = json_string_value(json_object_get(r->in, "state"));
@@ -238,40 +239,42 @@ static bool apply_request_to_row(struct admin_req *r, struct node_row *m, enum n
 		admin_fail(r, "bad-request", "\"op\" must be \"set\" or \"replace\"");
 		return false;
 	}
-	if (json_is_true(json_object_get(r->in, "create")) && m->version) {
-		admin_fail(r, "exists", "node %u is already in the cluster", m->id);
+	if (json_is_true(json_object_get(r->in, "create")) && row->version) {
+		admin_fail(r, "exists", "node %u is already in the cluster", row->id);
 		return false;
 	}
-	if (!json_is_true(json_object_get(r->in, "create")) && !m->version) {
-		admin_fail(r, "not-found", "there is no node %u", m->id);
+	if (!json_is_true(json_object_get(r->in, "create")) && !row->version) {
+		admin_fail(r, "not-found", "there is no node %u", row->id);
 		return false;
 	}
 	if (json_object_get(r->in, "version")) {
 		if (!admin_require_uint(r, "version", 0, UINT32_MAX, &n))
 			return false;
-		if (n != m->version) {
+		if (n != row->version) {
 			admin_fail(r, "version-conflict",
-				   "cannot update node %u: it was modified concurrently", m->id);
+				   "cannot update node %u: it was modified concurrently", row->id);
 			return false;
 		}
 	}
-	if (!m->version)
-		m->state = NODE_STATE_ACTIVE;
-	if (state && !parse_state(state, &m->state)) {
+	if (!row->version)
+		row->state = NODE_STATE_ACTIVE;
+	if (state && !parse_state(state, &row->state)) {
 		admin_fail(r, "bad-request", "unknown node state \"%s\"", state);
 		return false;
 	}
-	n = m->successor;
+	n = row->successor;
 	if (json_object_get(r->in, "successor") &&
 	    !admin_require_uint(r, "successor", 0, NODE_ID_MAX, &n))
 		return false;
-	m->successor = m->state == NODE_STATE_LEAVING || m->state == NODE_STATE_GONE ? (uint8_t)n :
-										       0;
+	row->successor = row->state == NODE_STATE_LEAVING || row->state == NODE_STATE_GONE ?
+				 (uint8_t)n :
+				 0;
 	if (replace)
-		m->state = NODE_STATE_ACTIVE;
-	return read_text_field(r, "address", m->address, sizeof m->address, node_address_valid) &&
-	       read_text_field(r, "rack", m->rack, sizeof m->rack, node_rack_valid) &&
-	       read_disk_id(r, m, replace);
+		row->state = NODE_STATE_ACTIVE;
+	return read_text_field(r, "address", row->address, sizeof row->address,
+			       node_address_valid) &&
+	       read_text_field(r, "rack", row->rack, sizeof row->rack, node_rack_valid) &&
+	       read_disk_id(r, row, replace);
 }
 
 static void on_row_written(struct router_call *c, int err, const struct result *res)
@@ -313,7 +316,7 @@ static void free_row(struct admin_req *r)
 static void on_table_read(struct router_call *c, int err, const struct result *res)
 {
 	struct admin_req *r = c->arg;
-	struct node_row *m = r->state, row;
+	struct node_row *row = r->state, stored;
 	enum node_op op;
 	struct cursor in;
 	uint32_t i;
@@ -331,36 +334,36 @@ static void on_table_read(struct router_call *c, int err, const struct result *r
 		return;
 	}
 	in = cursor_of(res->records, res->records_len);
-	for (i = 0; i < res->n_records && !node_row_decode(&row, &in); i++)
-		if (row.id == m->id)
-			*m = row;
-	if (!apply_request_to_row(r, m, &op))
+	for (i = 0; i < res->n_records && !node_row_decode(&stored, &in); i++)
+		if (stored.id == row->id)
+			*row = stored;
+	if (!apply_request_to_row(r, row, &op))
 		return;
 	c = admin_new_call(r, on_row_written);
 	if (!c)
 		return;
 	c->id = metadata_shard_key(r->env->node);
 	c->at_most_once = true; /* a retry would fail the version check */
-	c->cmd = cmd_set_node(op, m);
-	AZ(router_propose(r->env->route, c));
+	c->cmd = cmd_set_node(op, row);
+	AZ(router_propose(r->env->router, c));
 }
 
 static void update_node(struct admin_req *r, uint64_t id)
 {
 	struct router_call *c;
-	struct node_row *m;
+	struct node_row *row;
 
 	c = admin_new_call(r, on_table_read);
 	if (!c)
 		return;
-	m = xcalloc(1, sizeof *m);
-	m->id = (uint8_t)id;
-	r->state = m;
+	row = xcalloc(1, sizeof *row);
+	row->id = (uint8_t)id;
+	r->state = row;
 	r->cleanup = free_row;
 	c->id = metadata_shard_key(r->env->node);
 	memset(&c->query, 0, sizeof c->query);
 	c->query.type = QUERY_NODES;
-	router_query(r->env->route, c);
+	router_query(r->env->router, c);
 }
 
 /* Removes a node from the table only if every shard is known to have no replica on it. */
@@ -402,23 +405,23 @@ void admin_node_set(struct admin_req *r)
 
 /* ---- placement --------------------------------------------------------------------------- */
 
-static json_t *shard_placement_json(uint32_t shard, const struct shard_report *p)
+static json_t *shard_placement_json(uint32_t shard, const struct shard_report *report)
 {
 	json_t *o = json_object(), *list = json_array();
 	unsigned k;
 
-	for (k = 0; k < p->n; k++) {
+	for (k = 0; k < report->n; k++) {
 		json_t *m = json_object();
 
-		admin_set_uint(m, "id", p->member[k].id);
-		set_bool(m, "voter", p->member[k].voter);
-		set_bool(m, "ready", p->member[k].ready);
-		admin_set_uint(m, "match", p->member[k].match);
+		admin_set_uint(m, "id", report->member[k].id);
+		set_bool(m, "voter", report->member[k].voter);
+		set_bool(m, "ready", report->member[k].ready);
+		admin_set_uint(m, "match", report->member[k].match);
 		json_array_append_new(list, m);
 	}
 	admin_set_uint(o, "shard", shard);
-	admin_set_uint(o, "leader", p->known ? p->leader : 0);
-	set_bool(o, "busy", p->busy);
+	admin_set_uint(o, "leader", report->known ? report->leader : 0);
+	set_bool(o, "busy", report->busy);
 	json_object_set_new(o, "members", list);
 	return o;
 }
@@ -469,18 +472,18 @@ void admin_collect_step(void *arg, const struct placement_step *s)
 }
 
 uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, uint64_t up,
-			     struct placement_cluster *w)
+			     struct placement_cluster *cluster)
 {
 	struct node *n = r->env->node;
 	uint64_t unknown = 0;
 	uint32_t i;
 
-	memset(w, 0, sizeof *w);
-	w->n_shards = node_shard_count(n);
-	w->shard = xcalloc(w->n_shards, sizeof *w->shard);
-	for (i = 0; i < w->n_shards; i++)
-		unknown += !reconcile_shard(&w->shard[i], replica_report_get(n, i));
-	reconcile_nodes(w, t, up, controller_ineligible_nodes(n),
+	memset(cluster, 0, sizeof *cluster);
+	cluster->n_shards = node_shard_count(n);
+	cluster->shard = xcalloc(cluster->n_shards, sizeof *cluster->shard);
+	for (i = 0; i < cluster->n_shards; i++)
+		unknown += !reconcile_shard(&cluster->shard[i], replica_report_get(n, i));
+	reconcile_nodes(cluster, t, up, controller_ineligible_nodes(n),
 			admin_placement_config(r->env)->replicas);
 	return unknown;
 }
@@ -491,25 +494,25 @@ static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
 {
 	const char *state = json_string_value(json_object_get(r->in, "state"));
 	uint64_t id, successor = 0;
-	struct node_row *m;
+	struct node_row *row;
 
 	if (!json_object_get(r->in, "id"))
 		return true;
 	if (!admin_require_uint(r, "id", 1, NODE_ID_MAX, &id))
 		return false;
-	m = &t->rows[id];
-	m->id = (uint8_t)id;
-	if (m->state == NODE_STATE_NONE)
+	row = &t->rows[id];
+	row->id = (uint8_t)id;
+	if (row->state == NODE_STATE_NONE)
 		*up |= 1ull << id;
-	if (!parse_state(state, &m->state)) {
+	if (!parse_state(state, &row->state)) {
 		admin_fail(r, "bad-request", "\"state\" must be a node state, such as \"active\"");
 		return false;
 	}
 	if (json_object_get(r->in, "successor") &&
 	    !admin_require_uint(r, "successor", 0, NODE_ID_MAX, &successor))
 		return false;
-	m->successor = (uint8_t)successor;
-	return read_text_field(r, "rack", m->rack, sizeof m->rack, node_rack_valid);
+	row->successor = (uint8_t)successor;
+	return read_text_field(r, "rack", row->rack, sizeof row->rack, node_rack_valid);
 }
 
 static json_t *stuck_json(const struct placement_plan *p)
@@ -529,7 +532,7 @@ static void respond_with_plan(struct admin_req *r)
 {
 	struct node *n = r->env->node;
 	struct node_table *t = xmalloc(sizeof *t);
-	struct placement_cluster w;
+	struct placement_cluster cluster;
 	struct admin_steps steps = { .max = STEPS_SHOWN };
 	struct placement_plan last = { 0 };
 	uint64_t up = node_reachable_set(n), total = 0, unknown;
@@ -543,9 +546,9 @@ static void respond_with_plan(struct admin_req *r)
 		return;
 	}
 	steps.list = json_array();
-	unknown = admin_planner_input(r, t, up, &w);
+	unknown = admin_planner_input(r, t, up, &cluster);
 	if (t->epoch && reconcile_needed(t))
-		total = reconcile_dry_run(&w,
+		total = reconcile_dry_run(&cluster,
 					  admin_placement_config(r->env)->automatic ?
 						  RECONCILE_ALL :
 						  RECONCILE_REQUIRED,
@@ -556,7 +559,7 @@ static void respond_with_plan(struct admin_req *r)
 	admin_set_uint(o, "unknown", unknown);
 	json_object_set_new(o, "steps", steps.list);
 	json_object_set_new(o, "blocked", stuck_json(&last));
-	free(w.shard);
+	free(cluster.shard);
 	free(t);
 	admin_ok(r, o);
 }

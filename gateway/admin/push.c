@@ -1,5 +1,7 @@
 /* Admin commands for push notifications: report the backlog, list and retry abandoned
- * notifications, and send a test notification. Cluster-wide commands query every shard in turn. */
+ * notifications, and send a test notification. A notification is abandoned when its attempts
+ * have run out; push/command.h calls it a dead letter. Cluster-wide commands query every shard in
+ * turn. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
@@ -19,8 +21,9 @@
 
 /* The state of a request that visits every shard. */
 struct shard_scan {
-	uint32_t shard, slot;
-	uint64_t id; /* an account ID that routes to `shard` */
+	uint32_t shard;
+	uint32_t slot; /* where the shard's next page of abandoned notifications starts */
+	uint64_t id;   /* an account ID that routes to `shard` */
 	json_t *list;
 	uint64_t retried;
 };
@@ -68,7 +71,7 @@ static void query_shard(struct admin_req *r, const void *key, uint8_t len, route
 	c->query.account = scan->id;
 	c->query.key_len = len;
 	memcpy(c->query.key, key, len);
-	router_query(r->env->route, c);
+	router_query(r->env->router, c);
 }
 
 static json_t *uint_json(uint64_t n)
@@ -115,7 +118,7 @@ static void respond_with_status(struct admin_req *r)
 	} all[] = { { PUSH_APNS, "apns" }, { PUSH_FCM, "fcm" }, { PUSH_WEB, "web" } };
 	struct shard_scan *scan = r->state;
 	json_t *o = json_object(), *providers = json_array(), *open_circuits = json_array();
-	struct push_consumer_info wi;
+	struct push_consumer_info consumer;
 	unsigned i;
 
 	for (i = 0; i < 3; i++) {
@@ -124,13 +127,13 @@ static void respond_with_status(struct admin_req *r)
 		if (push_is_backing_off(r->env->push, all[i].kind))
 			json_array_append_new(open_circuits, json_string(all[i].name));
 	}
-	push_consumer_get_info(r->env->node, &wi);
+	push_consumer_get_info(r->env->node, &consumer);
 	json_object_set_new(o, "providers", providers);
 	json_object_set_new(o, "open_circuits", open_circuits);
 	json_object_set_new(o, "settings", settings_fingerprint(r->env));
-	json_object_set_new(o, "waiting", uint_json(wi.targets));
-	json_object_set_new(o, "in_flight", uint_json(wi.in_flight));
-	json_object_set_new(o, "lag_ms", uint_json(wi.lag_ms));
+	json_object_set_new(o, "waiting", uint_json(consumer.targets));
+	json_object_set_new(o, "in_flight", uint_json(consumer.in_flight));
+	json_object_set_new(o, "lag_ms", uint_json(consumer.lag_ms));
 	json_object_set(o, "shards", scan->list);
 	free_scan(r);
 	admin_ok(r, o);
@@ -161,8 +164,10 @@ static void on_shard_status(struct router_call *c, int err, const struct result 
 
 static void query_next_status(struct admin_req *r)
 {
+	static const uint8_t query = PUSH_QUERY_STATUS;
+
 	if (select_shard(r, r->state))
-		query_shard(r, "s", 1, on_shard_status);
+		query_shard(r, &query, 1, on_shard_status);
 	else
 		respond_with_status(r);
 }
@@ -215,7 +220,7 @@ static void on_abandoned_page(struct router_call *c, int err, const struct resul
 	scan->slot = cursor_u32(&in);
 	while (cursor_left(&in) && !in.bad && json_array_size(scan->list) < RESULTS_MAX)
 		append_abandoned(scan, &in);
-	scan->shard += !scan->slot;
+	scan->shard += !scan->slot; /* slot 0 follows the last page */
 	query_next_abandoned(r);
 }
 
@@ -258,6 +263,7 @@ static void on_shard_retried(struct router_call *c, int err, const struct result
 		return;
 	}
 	scan->retried += res->n;
+	/* A retry for one account ends after that account's shard. */
 	scan->shard = r->account ? UINT32_MAX : scan->shard + 1;
 	retry_next_shard(r);
 }
@@ -285,7 +291,7 @@ static void retry_next_shard(struct admin_req *r)
 	c->cmd.account = r->account ? r->account : PUSH_ALL_ACCOUNTS;
 	c->cmd.bytes = &bytes;
 	c->cmd.bytes_len = 1;
-	AZ(router_propose(r->env->route, c));
+	AZ(router_propose(r->env->router, c));
 }
 
 void admin_push_retry(struct admin_req *r)
@@ -398,5 +404,5 @@ void admin_push_test(struct admin_req *r)
 	c->query.device = (uint32_t)device;
 	c->query.key_len = 1;
 	c->query.key[0] = PUSH_QUERY_ENDPOINT;
-	router_query(r->env->route, c);
+	router_query(r->env->router, c);
 }

@@ -1,4 +1,5 @@
-/* Admin commands for retention: status, the default TTL, audit holds and account erasure. */
+/* Admin commands for retention: status, the default TTL, audit holds and account erasure.
+ * An audit hold suspends the deletion of an account's records. */
 #include "base/assert.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
@@ -7,7 +8,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#define TTL_MAX_ADMIN_S 2592000
+#define TTL_MAX_ADMIN_S 2592000 /* 30 days */
 
 /* Fails the request if retention is disabled, because the change would have no effect, or if
  * the feature level is too low, because older nodes could not apply the command. */
@@ -59,7 +60,7 @@ void admin_retention(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-static void propose_retention(struct admin_req *r, unsigned op, bool on, uint64_t ttl_s,
+static void propose_retention(struct admin_req *r, unsigned op, bool hold, uint64_t ttl_s,
 			      uint64_t id, router_cb *cb)
 {
 	struct router_call *c = admin_new_call(r, cb);
@@ -71,9 +72,9 @@ static void propose_retention(struct admin_req *r, unsigned op, bool on, uint64_
 	c->cmd.type = CMD_RETAIN;
 	c->cmd.account = op == RETAIN_POLICY ? 0 : r->account;
 	c->cmd.retain.op = op;
-	c->cmd.hold = on;
+	c->cmd.hold = hold;
 	c->cmd.retain.ttl_ms = ttl_s * 1000;
-	AZ(router_propose(r->env->route, c));
+	AZ(router_propose(r->env->router, c));
 }
 
 /* After a retried erasure, ST_EXISTS means that an earlier attempt succeeded. */

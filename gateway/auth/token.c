@@ -28,7 +28,7 @@ struct token_key {
 };
 
 struct token_keys {
-	struct token_key key[TOKEN_KEYS_MAX];
+	struct token_key key[TOKEN_KEYS_MAX]; /* key[0] signs */
 	unsigned n;
 	char issuer[TOKEN_NAME_MAX + 1], audience[TOKEN_NAME_MAX + 1];
 };

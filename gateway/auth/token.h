@@ -4,6 +4,9 @@
  *   payload  {"aud":AUDIENCE,"dep":DEVICE_EPOCH,"did":DEVICE,"exp":S,"iat":S,
  *             "iss":ISSUER,"jti":RANDOM,"scope":"device","sub":ACCOUNT_HEX}
  *
+ * The device epoch is a counter in the account's shard. Incrementing it revokes the device's
+ * tokens. token_verify() does not check it; the caller compares it with the shard's value.
+ *
  * Verification follows RFC 8725. The algorithm is fixed, and keys come only from the key file.
  * A token is rejected if it has a header parameter such as jwk, jku or crit, duplicate JSON
  * keys, non-canonical base64url, or more than TOKEN_MAX bytes.
@@ -21,10 +24,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define TOKEN_MAX 2048
+#define TOKEN_MAX 2048 /* bytes */
 #define TOKEN_KEYS_MAX 8
 #define TOKEN_SKEW_S 60
-#define TOKEN_TTL_S 600
+#define TOKEN_TTL_S 600 /* default lifetime */
 #define TOKEN_TTL_MAX_S (366 * 86400)
 #define TOKEN_ISSUER "quipu"
 #define TOKEN_AUDIENCE "quipu"
@@ -33,8 +36,8 @@
 struct token_claims {
 	uint64_t account;
 	uint32_t device;
-	uint32_t epoch; /* device epoch (the `dep` claim) */
-	uint64_t issued_s, expires_s;
+	uint32_t epoch;		      /* device epoch (the `dep` claim) */
+	uint64_t issued_s, expires_s; /* Unix time */
 };
 
 enum token_status {

@@ -20,7 +20,10 @@ _Static_assert((RAW_LEN * 4 + 2) / 3 == VERIFICATION_TOKEN_LEN,
 	       "the text length must match the base64url encoding");
 
 struct verification_key {
-	uint8_t aead[32], number[OPRF_KEY], id[32], code[32];
+	uint8_t aead[32];	  /* encrypts tokens */
+	uint8_t number[OPRF_KEY]; /* derives the tags of phone numbers */
+	uint8_t id[32];		  /* derives verification IDs */
+	uint8_t code[32];	  /* hashes verification codes */
 };
 
 static void derive_key(uint8_t out[32], const uint8_t key[32], const char *label)
@@ -36,7 +39,7 @@ int verification_key_open(struct verification_key **out, const char *path, bool 
 
 	AN(sodium_init() >= 0);
 	if (secret_load_key(path, key, create, rand, e))
-		return err_wrap(e, "registration.key");
+		return err_wrap(e, "cannot load registration.key");
 	k = xcalloc(1, sizeof *k);
 	derive_key(k->aead, key, "quipu/1 verification");
 	oprf_derive_key(k->number, key, "quipu/1 number");

@@ -16,17 +16,18 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define VERIFICATION_TOKEN_LEN \
-	54 /* base64url of a 12-byte nonce, 12 bytes of ciphertext and a 16-byte MAC */
+/* Characters in the base64url of a 12-byte nonce, 12 bytes of ciphertext and a 16-byte MAC. */
+#define VERIFICATION_TOKEN_LEN 54
 #define VERIFICATION_TTL_S 3600 /* lifetime of a token */
 #define VERIFICATION_CODE_LEN 6
 
 struct verification_key;
 
+/* The contents of a decrypted token, and the values derived from them. */
 struct verification_token {
 	uint64_t digits; /* the phone number */
-	uint8_t tag[16]; /* first part of the number's OPRF output */
-	uint8_t mask[8]; /* next part, which masks the account ID in the discovery directory */
+	uint8_t tag[16]; /* stands for the number in shards; the start of its OPRF output */
+	uint8_t mask[8]; /* the next bytes, which hide the account ID in contact discovery */
 	uint8_t id[16];	 /* identifies the verification at the shard */
 };
 

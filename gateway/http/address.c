@@ -57,8 +57,8 @@ bool http_client_is_private(struct http_req *r)
 {
 	struct forwarded_chain chain = resolve_client(r);
 
-	/* Forwarding information that was not evaluated indicates an untrusted proxy,
-	 * whose private address reveals nothing about its client. */
+	/* A forwarding header or entry that resolve_client() ignored indicates an untrusted
+	 * proxy, whose private address reveals nothing about its client. */
 	if (chain.relayed || (!chain.entries && http_header(r, FORWARDED_FOR)) ||
 	    http_header(r, "Forwarded"))
 		return false;
@@ -68,21 +68,22 @@ bool http_client_is_private(struct http_req *r)
 bool http_admit_proxied(struct http_req *r, const char *path)
 {
 	struct admit *admit = r->env->admit;
-	struct http_conn *p = http_conn_of(r);
+	struct http_conn *conn = http_conn_of(r);
 	struct in6_addr a = connection_address(r);
 
-	if (!p || !admit_hides_client(admit, &a))
-		return true; /* the listener has charged the client */
-	/* An upgrade takes the connection out of the proxy's pool, so it always counts. */
-	if (p->charged && !http_header(r, "Upgrade"))
+	if (!conn || !admit_is_shared_address(admit, &a))
+		return true; /* a direct connection, to which the listener has applied the limit */
+	/* A proxy reuses its connections, so only the first request on each is counted. An upgrade
+	 * is counted even on a reused connection, because the client then keeps it for itself. */
+	if (conn->charged && !http_header(r, "Upgrade"))
 		return true;
 	a = resolve_client(r).client;
 	/* A rate-limited health check would take this node out of service. */
-	if (admit_hides_client(admit, &a) &&
+	if (admit_is_shared_address(admit, &a) &&
 	    (strcmp(path, "/readyz") == 0 || strcmp(path, "/livez") == 0))
 		return true;
-	p->charged = admit_connect(admit, &a, http_now_ms(r));
-	if (p->charged)
+	conn->charged = admit_connect(admit, &a, http_now_ms(r));
+	if (conn->charged)
 		return true;
 	metric_add(M_CONNECTIONS_REJECTED, 1);
 	r->close = true;

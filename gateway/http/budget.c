@@ -3,8 +3,8 @@
  *
  * The limits apply per device, not per account: the token of a removed device verifies
  * until it expires, and must not be able to lock the remaining devices out. The account as
- * a whole is bounded by the scheduler (scheduler.h). Media transfers and rejections need no
- * token, so they are counted per account or address. */
+ * a whole is bounded by the scheduler (scheduler.h). Media transfers and rejected requests may
+ * have no token, so they are counted per account if there is one, and otherwise per address. */
 #include "gateway/http/http_impl.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
@@ -12,18 +12,20 @@
 
 #include <stdlib.h>
 
-#define DEVICE_REQUESTS_MAX 64
-#define DEVICE_BODY_BYTES_MAX (4u << 20)
+#define DEVICE_REQUESTS_MAX 64		 /* open requests */
+#define DEVICE_BODY_BYTES_MAX (4u << 20) /* total size of their bodies */
 #define TRANSFER_SHARE 4   /* a client may hold a quarter as many transfers as are free */
 #define TRANSFERS_MAX 1024 /* concurrent uploads and downloads */
 #define TRANSFER_FDS 3	   /* descriptors of a transfer, besides its connection */
 #define RETRY_MS 1000
 #define DELAY_STEP_MS 20
 
-/* Two expiring sets of devices, kept in the rate limiter's bounded table. */
+/* Two expiring sets of devices, kept in the rate limiter's bounded table. Taking the only token
+ * adds a device to the set, and the refill removes it. */
 static const struct rate_limit checked_devices = { "checked-devices", 1, 2000 };
 static const struct rate_limit removed_devices = { "removed-devices", 1, 86400000 };
 
+/* Rejections that a client receives without delay. */
 static const struct rate_limit prompt_rejections = { "prompt-rejections", 100, 100 };
 
 struct http_usage {
@@ -78,7 +80,8 @@ static void on_device_checked(struct router_call *c, int err, const struct resul
 }
 
 /* Handlers charge the account's rate limits before the shard rejects a removed device. To
- * stop such a device from draining them, active devices are looked up in the background. */
+ * stop such a device from using them up, each device that sends requests is looked up in the
+ * background. */
 static bool device_is_known_removed(struct http *h, const struct token_claims *claims)
 {
 	const uint64_t device[] = { claims->account, claims->device };
@@ -125,7 +128,8 @@ bool http_admit_device(struct http_req *r)
 bool http_reserve_body(struct http_req *r)
 {
 	if (r->usage) {
-		/* The last body may overshoot, so that one of any permitted size fits. */
+		/* Only the bytes already reserved are compared with the limit, so that a single
+		 * body of any permitted size fits. */
 		if (r->length > HTTP_BODY_SMALL &&
 		    (r->usage->body_bytes >= DEVICE_BODY_BYTES_MAX ||
 		     !sched_may_buffer(&r->env->io->sched, &http_conn_of(r)->sched, r->length))) {

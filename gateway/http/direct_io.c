@@ -90,14 +90,14 @@ void http_direct_free(struct http_req *r)
 static void on_ready(uv_poll_t *poll, int status, int events)
 {
 	struct http_req *r = poll->data;
-	struct http_conn *p = http_conn_of(r);
+	struct http_conn *conn = http_conn_of(r);
 	uint64_t now_ms = http_now_ms(r);
 
 	(void)status; /* the next read or write reports the error */
 	(void)events;
 	uv_poll_stop(poll);
-	r->timeout_ms = p->deadline_ms > now_ms ? p->deadline_ms - now_ms : 1;
-	p->deadline_ms = UINT64_MAX;
+	r->timeout_ms = conn->deadline_ms > now_ms ? conn->deadline_ms - now_ms : 1;
+	conn->deadline_ms = UINT64_MAX;
 	r->transfer(r);
 }
 
@@ -105,18 +105,18 @@ static void on_ready(uv_poll_t *poll, int status, int events)
 static void wait_for_socket(struct http_req *r)
 {
 	int low = r->remaining < READ_LOW_WATER ? (int)r->remaining : (int)READ_LOW_WATER;
-	struct http_conn *p = http_conn_of(r);
+	struct http_conn *conn = http_conn_of(r);
 	uv_poll_t *poll = r->poll;
 
 	/* Best effort: the option has no effect on the TLS proxy's socket pair. */
-	setsockopt(p->fd, SOL_SOCKET, SO_RCVLOWAT, &low, sizeof low);
+	setsockopt(conn->fd, SOL_SOCKET, SO_RCVLOWAT, &low, sizeof low);
 	if (!poll) {
 		poll = xcalloc(1, sizeof *poll);
-		AZ(uv_poll_init(r->env->io->loop, poll, p->fd));
+		AZ(uv_poll_init(r->env->io->loop, poll, conn->fd));
 		poll->data = r;
 		r->poll = poll;
 	}
-	p->deadline_ms = http_now_ms(r) + r->timeout_ms;
+	conn->deadline_ms = http_now_ms(r) + r->timeout_ms;
 	uv_poll_start(poll, r->status ? UV_WRITABLE : UV_READABLE, on_ready);
 }
 
@@ -140,17 +140,17 @@ void http_transferred(struct http_req *r, uint64_t n, bool disconnected)
 /* The socket buffer is empty at this point, so a single write suffices for the response. */
 void http_direct_end(struct http_req *r)
 {
-	struct http_conn *p = http_conn_of(r);
+	struct http_conn *conn = http_conn_of(r);
 	struct buf b = BUF_INIT;
 
 	http_direct_free(r);
 	if (r->status && !r->queued) {
 		http_serialize_response(r, &b);
-		while (send(p->fd, b.data, b.len, MSG_NOSIGNAL | MSG_DONTWAIT) < 0 &&
+		while (send(conn->fd, b.data, b.len, MSG_NOSIGNAL | MSG_DONTWAIT) < 0 &&
 		       errno == EINTR)
 			;
 		buf_release(&b);
 	}
 	r->queued = true;
-	shutdown(p->fd, SHUT_RDWR); /* the library sees EOF and closes the socket */
+	shutdown(conn->fd, SHUT_RDWR); /* the library sees EOF and closes the socket */
 }

@@ -141,6 +141,7 @@ size_t http_body_max(const struct http_route *t)
 {
 	if (t->body == HTTP_STREAM)
 		return SIZE_MAX; /* the handler enforces its own limit */
+	/* The values false and true stand for 0 and HTTP_BODY_SMALL bytes. */
 	return t->body > 1 ? t->body : t->body * HTTP_BODY_SMALL;
 }
 

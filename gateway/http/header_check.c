@@ -101,6 +101,7 @@ void header_check_begin(struct header_check *h, const char *method, const char *
 		h->error = check_target(target, target_len);
 }
 
+/* The header fields that may appear only once. */
 enum unique_field {
 	HOST,
 	LENGTH,

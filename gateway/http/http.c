@@ -35,10 +35,10 @@
 #endif
 
 #define MHD_IDLE_S 60
-#define KEEPALIVE_MS 75000 /* between requests */
-#define HEAP_BODY_MAX (32u << 10)
+#define KEEPALIVE_MS 75000	  /* between requests */
+#define HEAP_BODY_MAX (32u << 10) /* see allocate_body() */
 #define SCAN_INTERVAL_MS 1000
-#define RUN_MAX_US 500	/* after this, no further round of the library starts */
+#define RUN_MAX_US 500	/* run_daemon() stops calling MHD_run() after this time */
 #define STEP_COST_US 20 /* estimated time in the library per step of a request */
 
 static void on_resume(struct sched_conn *sc);
@@ -68,29 +68,30 @@ static void on_connection(void *cls, struct MHD_Connection *mc, void **ctx,
 			  enum MHD_ConnectionNotificationCode event)
 {
 	struct http *h = cls;
-	struct http_conn *p = *ctx;
+	struct http_conn *conn = *ctx;
 
 	if (event == MHD_CONNECTION_NOTIFY_STARTED) {
 		const union MHD_ConnectionInfo *from =
 			MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
 
-		p = xcalloc(1, sizeof *p);
-		p->address = sched_sockaddr_key(&h->env->io->sched, from->client_addr);
-		sched_add(&h->env->io->sched, &p->sched, &http_sched_ops, p->address);
-		p->h = h;
-		p->fd = MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-		p->deadline_ms = clock_ms(h->env->io->clock) + IO_HEADER_TIMEOUT_MS;
-		list_append(&h->conns, &p->link);
+		conn = xcalloc(1, sizeof *conn);
+		conn->address = sched_sockaddr_key(&h->env->io->sched, from->client_addr);
+		sched_add(&h->env->io->sched, &conn->sched, &http_sched_ops, conn->address);
+		conn->server = h;
+		conn->fd =
+			MHD_get_connection_info(mc, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+		conn->deadline_ms = clock_ms(h->env->io->clock) + IO_HEADER_TIMEOUT_MS;
+		list_append(&h->conns, &conn->link);
 		h->n_conns++;
 		io_socket_opened(h->env->io);
-		*ctx = p;
-	} else if (p) {
-		list_remove(&p->link);
-		sched_remove(&h->env->io->sched, &p->sched);
+		*ctx = conn;
+	} else if (conn) {
+		list_remove(&conn->link);
+		sched_remove(&h->env->io->sched, &conn->sched);
 		h->n_conns--;
 		io_socket_closed(h->env->io);
-		tls_proxy_backend_closed(h->tls_proxy, p->fd);
-		free(p);
+		tls_proxy_backend_closed(h->tls_proxy, conn->fd);
+		free(conn);
 		*ctx = NULL;
 	}
 }
@@ -99,10 +100,10 @@ static void *on_target(void *cls, const char *uri, struct MHD_Connection *mc)
 {
 	struct http *h = cls;
 	struct http_req *r = xcalloc(1, sizeof *r);
-	struct http_conn *p = conn_of(mc);
+	struct http_conn *conn = conn_of(mc);
 
-	if (p)
-		p->req = r;
+	if (conn)
+		conn->req = r;
 	r->magic = HTTP_REQ_MAGIC;
 	r->server = h;
 	r->env = h->env;
@@ -115,8 +116,8 @@ static void *on_target(void *cls, const char *uri, struct MHD_Connection *mc)
 	return r;
 }
 
-/* Allocates exactly what the buffer budget counts. Large bodies get their own mapping: on the
- * heap, connections split the holes that they leave, and the process outgrows the budget. */
+/* Allocates exactly what the buffer budget counts. Large bodies get their own mapping, because
+ * they would fragment the heap, and the process would outgrow the budget. */
 static bool allocate_body(struct http_req *r)
 {
 	size_t size = r->reserved + 1;
@@ -144,13 +145,13 @@ static void on_completed(void *cls, struct MHD_Connection *mc, void **con_cls,
 {
 	struct http *h = cls;
 	struct http_req *r = *con_cls;
-	struct http_conn *p = conn_of(mc);
+	struct http_conn *conn = conn_of(mc);
 
 	(void)reason;
-	if (p) {
-		p->req = NULL;
-		sched_set_buffered(&h->env->io->sched, &p->sched, 0);
-		p->deadline_ms = clock_ms(h->env->io->clock) + KEEPALIVE_MS;
+	if (conn) {
+		conn->req = NULL;
+		sched_set_buffered(&h->env->io->sched, &conn->sched, 0);
+		conn->deadline_ms = clock_ms(h->env->io->clock) + KEEPALIVE_MS;
 	}
 	if (!r)
 		return;
@@ -187,15 +188,15 @@ static void on_log(void *cls, const char *fmt, va_list ap)
 
 enum MHD_Result http_suspend(struct http_req *r)
 {
-	struct http_conn *p = http_conn_of(r);
+	struct http_conn *conn = http_conn_of(r);
 	uint64_t now_ms = http_now_ms(r);
 
 	/* The client's timeout is paused while the request is suspended. */
 	r->timeout_ms = IO_BODY_TIMEOUT_MS;
-	if (p) {
-		if (r->stream && p->deadline_ms < now_ms + IO_BODY_TIMEOUT_MS)
-			r->timeout_ms = p->deadline_ms > now_ms ? p->deadline_ms - now_ms : 1;
-		p->deadline_ms = UINT64_MAX;
+	if (conn) {
+		if (r->stream && conn->deadline_ms < now_ms + IO_BODY_TIMEOUT_MS)
+			r->timeout_ms = conn->deadline_ms > now_ms ? conn->deadline_ms - now_ms : 1;
+		conn->deadline_ms = UINT64_MAX;
 	}
 	r->suspended = true;
 	MHD_suspend_connection(r->mc);
@@ -204,16 +205,16 @@ enum MHD_Result http_suspend(struct http_req *r)
 
 void http_resume(struct http_req *r)
 {
-	struct http_conn *p;
+	struct http_conn *conn;
 
 	if (!r->suspended)
 		return;
 	r->suspended = false;
 	if (r->direct)
 		http_direct_end(r);
-	p = http_conn_of(r);
-	if (p)
-		p->deadline_ms = http_now_ms(r) + r->timeout_ms;
+	conn = http_conn_of(r);
+	if (conn)
+		conn->deadline_ms = http_now_ms(r) + r->timeout_ms;
 	MHD_resume_connection(r->mc);
 	r->server->run_again = true;
 }
@@ -222,20 +223,20 @@ void http_resume(struct http_req *r)
 
 /* Until its token is verified, a request is charged to the same client as the previous one
  * on its connection, unless a proxy forwards it for a different address. */
-static void identify_address(struct http_req *r, struct http_conn *p)
+static void identify_address(struct http_req *r, struct http_conn *conn)
 {
 	uint8_t address[8] = { 0 };
 	uint64_t key;
 
 	http_address(r, address);
 	key = sched_address_key(&r->env->io->sched, address);
-	if (key != p->address)
-		sched_assign(&r->env->io->sched, &p->sched, key);
-	p->address = key;
+	if (key != conn->address)
+		sched_assign(&r->env->io->sched, &conn->sched, key);
+	conn->address = key;
 }
 
 /* Runs the next step of the request: first the check of its header, then its handler. */
-static void run_step(struct http_req *r, struct http_conn *p)
+static void run_step(struct http_req *r, struct http_conn *conn)
 {
 	sched_charge(&r->env->io->sched, STEP_COST_US);
 	if (r->checked) {
@@ -246,10 +247,10 @@ static void run_step(struct http_req *r, struct http_conn *p)
 		return;
 	}
 	r->checked = true;
-	p->deadline_ms = http_now_ms(r) + IO_BODY_TIMEOUT_MS;
+	conn->deadline_ms = http_now_ms(r) + IO_BODY_TIMEOUT_MS;
 	http_process_header(r, r->url, r->method, r->version);
 	if (!r->usage)
-		sched_assign(&r->env->io->sched, &p->sched, p->address);
+		sched_assign(&r->env->io->sched, &conn->sched, conn->address);
 	if (!r->status && r->route->body == HTTP_STREAM)
 		http_stream_begin(r);
 	http_resume(r);
@@ -257,20 +258,20 @@ static void run_step(struct http_req *r, struct http_conn *p)
 
 static void on_resume(struct sched_conn *sc)
 {
-	struct http_conn *p = container_of(sc, struct http_conn, sched);
+	struct http_conn *conn = container_of(sc, struct http_conn, sched);
 
 	if (sc->evicted)
-		http_resume(p->req);
+		http_resume(conn->req);
 	else
-		run_step(p->req, p);
+		run_step(conn->req, conn);
 }
 
 /* Returns false if the step was deferred; the caller then suspends the connection. */
-static bool schedule_step(struct http_req *r, struct http_conn *p)
+static bool schedule_step(struct http_req *r, struct http_conn *conn)
 {
-	if (!sched_begin(&r->env->io->sched, &p->sched))
+	if (!sched_begin(&r->env->io->sched, &conn->sched))
 		return false;
-	run_step(r, p);
+	run_step(r, conn);
 	sched_end(&r->env->io->sched);
 	return true;
 }
@@ -280,11 +281,11 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const ch
 				  size_t *size, void **con_cls)
 {
 	struct http_req *r = *con_cls;
-	struct http_conn *p = conn_of(mc);
+	struct http_conn *conn = conn_of(mc);
 
 	(void)cls;
-	AN(p && r && r->magic == HTTP_REQ_MAGIC);
-	if (p->sched.evicted || (p->h->closing && !r->status))
+	AN(conn && r && r->magic == HTTP_REQ_MAGIC);
+	if (conn->sched.evicted || (conn->server->closing && !r->status))
 		return MHD_NO;
 	if (r->queued) {
 		if (r->direct && !r->stream) /* http_reply_direct() has sent the response */
@@ -297,8 +298,8 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const ch
 		r->url = url;
 		r->method = method;
 		r->version = version;
-		identify_address(r, p);
-		if (!schedule_step(r, p))
+		identify_address(r, conn);
+		if (!schedule_step(r, conn))
 			return http_suspend(r);
 	}
 	if (r->stream)
@@ -325,7 +326,7 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *mc, const ch
 	if (!r->status && r->upgraded)
 		r->route->handle(r);
 	else if (!r->status)
-		schedule_step(r, p);
+		schedule_step(r, conn);
 	if (r->upgrade)
 		return MHD_YES;
 	return r->status ? http_queue_response(r) : http_suspend(r);
@@ -496,13 +497,13 @@ void http_set_timer(struct http_req *r, uint64_t ms, void (*on_timer)(struct htt
 
 bool http_client_disconnected(const struct http_req *r)
 {
-	const struct http_conn *p = conn_of(r->mc);
+	const struct http_conn *conn = conn_of(r->mc);
 	char byte;
 	ssize_t n;
 
-	if (!p)
+	if (!conn)
 		return true;
-	n = recv(p->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT);
+	n = recv(conn->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT);
 	return n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR);
 }
 
@@ -531,12 +532,12 @@ void http_tick(struct http *h, uint64_t now_ms)
 	if (h->next_scan_ms <= now_ms || h->env->io->draining) {
 		h->next_scan_ms = now_ms + SCAN_INTERVAL_MS;
 		LIST_FOREACH(l, &h->conns) {
-			struct http_conn *p = container_of(l, struct http_conn, link);
+			struct http_conn *conn = container_of(l, struct http_conn, link);
 
-			if (p->deadline_ms > now_ms && (p->req || !h->env->io->draining))
+			if (conn->deadline_ms > now_ms && (conn->req || !h->env->io->draining))
 				continue;
-			p->deadline_ms = UINT64_MAX;
-			shutdown(p->fd, SHUT_RDWR);
+			conn->deadline_ms = UINT64_MAX;
+			shutdown(conn->fd, SHUT_RDWR);
 		}
 		LIST_FOREACH(l, &h->reqs)
 			http_stream_check_eof(container_of(l, struct http_req, link));
@@ -576,7 +577,7 @@ void http_close(struct http *h)
 		}
 		http_problem(r, 503, "draining", "The server is shutting down", NULL);
 	}
-	h->closing = true; /* this last round must not suspend a connection again */
+	h->closing = true; /* this last run must not suspend a connection again */
 	MHD_run(h->daemon);
 	uv_poll_stop(&h->poll);
 	MHD_stop_daemon(h->daemon);

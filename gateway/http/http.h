@@ -13,7 +13,8 @@
 #define HTTP_BODY_SMALL (8u << 10)     /* the default */
 #define HTTP_BODY_KEYS (96u << 10)     /* batches of keys, and small encrypted objects */
 #define HTTP_BODY_MESSAGE (192u << 10) /* a message and its keys in base64url */
-#define HTTP_PARAM_MAX 64
+
+#define HTTP_PARAM_MAX 64	   /* buffer size for a path parameter */
 #define HTTP_RATE_MIN 2048	   /* bytes per second that a streamed body must sustain */
 #define HTTP_HEADER_VALUE_MAX 512  /* bytes of a formatted response header value */
 #define HTTP_STREAM UINT32_MAX	   /* for http_route.body: see http_stream_body() */
@@ -51,46 +52,54 @@ struct http_req {
 	const struct http_route *route;
 	char *target; /* before percent-decoding */
 	size_t target_len;
-	struct buf body, reply;
-	struct buf saved;   /* data that the handler keeps between callbacks */
-	struct buf headers; /* response headers from http_set_header() */
-	uint64_t length;    /* Content-Length of the request */
-	unsigned status;    /* 0 until the handler responds */
-	const char *type;   /* Content-Type of the response */
-	unsigned retry_s;   /* Retry-After, or 0 */
-	char etag[24];	    /* ETag, or empty */
+	struct buf body, reply; /* the bodies of the request and the response */
+	struct buf saved;	/* data that the handler keeps between callbacks */
+	struct buf headers;	/* response headers from http_set_header() */
+	uint64_t length;	/* Content-Length of the request */
+	unsigned status;	/* 0 until the handler responds */
+	const char *type;	/* Content-Type of the response */
+	unsigned retry_s;	/* Retry-After, or 0 */
+	char etag[24];		/* ETag, or empty */
 	/* The limit reported in the RateLimit headers. Its name is NULL if no limit was
 	 * checked. */
 	struct rate_limit rate_limit;
 	struct rate_status rate_status;
-	bool checked, delayed, body_started, close, suspended, queued, upgrade, http_1_0;
+	bool checked;	   /* the header has been processed */
+	bool delayed;	   /* http_delay_rejection() has held the response back */
+	bool body_started; /* the header phase has ended */
+	bool close;	   /* close the connection after the response */
+	bool suspended;	   /* libmicrohttpd ignores the connection until http_resume() */
+	bool queued;	   /* the response has been handed over for sending */
+	bool upgrade;	   /* the response is 101 Switching Protocols */
+	bool http_1_0;
 	bool is_head;			    /* the method is HEAD */
-	const char *url, *method, *version; /* borrowed from the library */
+	const char *url, *method, *version; /* borrowed from libmicrohttpd */
 	/* Resource accounting (budget.c). */
 	struct http_usage *usage;     /* of the authenticated device, or NULL */
 	struct http_usage *transfers; /* of the client, if this is a media transfer */
 	uint64_t reserved;	      /* bytes reserved for the body */
 	/* Streaming (stream.c). */
-	uint8_t stream;
+	uint8_t stream;	     /* STREAM_* state, or 0 */
 	bool aborted;	     /* the response must be cut off */
 	uint64_t timeout_ms; /* remaining timeout while the request is suspended */
 	uint64_t received;   /* body bytes that on_data() has consumed */
 	size_t (*on_data)(struct http_req *r, const void *p, size_t n);
 	void (*on_end)(struct http_req *r);
 	ssize_t (*fill)(struct http_req *r, uint64_t offset, void *to, size_t n);
-	uint64_t fill_len;
+	uint64_t fill_len; /* length of a streamed or direct response body */
 	/* Direct I/O (direct_io.c). */
 	void (*transfer)(struct http_req *r);
 	uint64_t remaining; /* bytes still to be transferred */
 	void *poll;	    /* uv_poll_t */
-	bool direct;
-	char param[HTTP_PARAM_MAX];
-	char id[17]; /* request ID, also the `instance` of problem details */
-	struct token_claims claims;
+	bool direct;	    /* direct I/O has begun */
+
+	char param[HTTP_PARAM_MAX]; /* the path segment that matched "{}" */
+	char id[17];		    /* request ID, also the `instance` of problem details */
+	struct token_claims claims; /* of the access token; zero without one */
 	uint64_t start_us;
-	/* The shard call in flight. It is cancelled if the request ends. */
+	/* The shard call in flight. It is canceled if the request ends. */
 	struct router_call *call;
-	bool write_admitted; /* passed the byte rate check in rest_submit() */
+	bool write_admitted; /* rest_submit() need not check the write rate again */
 	void *data;	     /* the handler's own data; cleanup() frees it when the request ends */
 	void (*cleanup)(struct http_req *r);
 	/* Variables that handlers may use freely between callbacks. */
@@ -167,7 +176,8 @@ const char *http_header(struct http_req *r, const char *name);
 bool http_authenticate(struct http_req *r);
 /* Responds to invalid credentials: 401, or 429 if the address has failed too often. */
 void http_auth_failed(struct http_req *r, const char *detail);
-/* Returns the scheduler's key of the account or address that is charged for the request. */
+/* Returns the client's key in the scheduler (gateway/scheduler.h), which identifies its account
+ * or, without authentication, its address. */
 uint64_t http_client(const struct http_req *r);
 
 /* Reserves r->length bytes for a body that is kept in memory. Call at most once, and only for
@@ -236,8 +246,8 @@ bool http_client_is_private(struct http_req *r);
  * timer. */
 void http_set_timer(struct http_req *r, uint64_t ms, void (*on_timer)(struct http_req *r));
 
-/* True if the client has closed its side. The library does not detect this for a suspended
- * request. */
+/* True if the client has closed its side. libmicrohttpd does not detect this for a
+ * suspended request. */
 bool http_client_disconnected(const struct http_req *r);
 
 /* Responds with 101 and the given Sec-WebSocket-Accept and Sec-WebSocket-Protocol values. The

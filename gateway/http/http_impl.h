@@ -27,21 +27,23 @@ struct http {
 	struct MHD_Daemon *daemon;
 	uv_poll_t poll;
 	struct list conns, reqs;
-	struct map usage; /* hash of a device -> struct http_usage */
+	struct map usage; /* key of a device or client -> struct http_usage (budget.c) */
 	uint32_t n_conns, n_transfers;
 	uint64_t deadline_ms;	/* when MHD must run next */
 	uint64_t next_timer_ms; /* earliest request timer */
 	uint64_t next_scan_ms;	/* next scan of the connection deadlines */
-	bool tls, run_again, closing;
+	bool tls;		/* clients connect through tls_proxy */
+	bool run_again;		/* MHD has work that no socket event will announce */
+	bool closing;
 };
 
 /* A connection that MHD owns. */
 struct http_conn {
 	struct list link;
-	struct http *h;
+	struct http *server;
 	int fd;
-	bool charged; /* by http_admit_proxied() */
-	uint64_t deadline_ms;
+	bool charged;	      /* http_admit_proxied() has counted it against a client's limit */
+	uint64_t deadline_ms; /* when the connection times out, or UINT64_MAX */
 	struct http_req *req; /* the open request, or NULL */
 	struct sched_conn sched;
 	uint64_t address; /* scheduler key of the latest request's client address */
@@ -60,16 +62,18 @@ void http_process_header(struct http_req *r, const char *url, const char *method
 /* Returns the route's body size limit in bytes. */
 size_t http_body_max(const struct http_route *t);
 
-/* Charges a proxy's connection to the client of its first request (gateway.connect_burst).
- * Returns false after responding with 429. */
+/* Applies the per-address connection limit (gateway.connect_burst) to a client behind a proxy,
+ * whose address is unknown until its request arrives. Returns false after responding with 429. */
 bool http_admit_proxied(struct http_req *r, const char *path);
 
-/* Charges the request to the device in r->claims. Returns false after responding with an error. */
+/* Counts the request against the limits of the device in r->claims. Returns false after responding
+ * with an error. */
 bool http_admit_device(struct http_req *r);
+/* Releases all that budget.c has reserved for the request. May be called again. */
 void http_release_budget(struct http_req *r);
-/* Called before a rejection that closes the connection. If the client has had many, schedules
- * http_resume() and returns true, once per request; the caller then suspends the connection.
- * This slows down clients that reconnect at once. */
+/* Called before a rejection that closes the connection. If the client has had many recent
+ * rejections, schedules http_resume() and returns true, once per request; the caller then
+ * suspends the connection. This slows down clients that reconnect at once. */
 bool http_delay_rejection(struct http_req *r);
 
 /* Passes the request's response to MHD. */
@@ -93,8 +97,8 @@ void http_stream_check_eof(struct http_req *r); /* call once per second */
 /* True if the rest of the request body should use direct I/O, which http_direct_begin() starts. */
 bool http_direct_applies(struct http_req *r);
 enum MHD_Result http_direct_begin(struct http_req *r);
-void http_direct_end(
-	struct http_req *r); /* Sends any pending response and shuts the socket down. */
+/* Sends any pending response and shuts the socket down. */
+void http_direct_end(struct http_req *r);
 void http_direct_free(struct http_req *r);
 
 #endif

@@ -91,74 +91,74 @@ static void on_closed(uv_handle_t *h)
 	free(h->data);
 }
 
-/* Also closes the socket, unless the caller has taken it and set k->fd to -1. */
-static void close_peek(struct peek *k)
+/* Also closes the socket, unless the caller has taken it and set peek->fd to -1. */
+static void close_peek(struct peek *peek)
 {
-	list_remove(&k->link);
-	sched_remove(&k->queue->io->sched, &k->sched);
-	uv_poll_stop(&k->poll);
-	uv_close((uv_handle_t *)&k->poll, on_closed);
-	io_socket_closed(k->queue->io);
-	if (k->fd >= 0)
-		close(k->fd);
-	k->fd = -1;
+	list_remove(&peek->link);
+	sched_remove(&peek->queue->io->sched, &peek->sched);
+	uv_poll_stop(&peek->poll);
+	uv_close((uv_handle_t *)&peek->poll, on_closed);
+	io_socket_closed(peek->queue->io);
+	if (peek->fd >= 0)
+		close(peek->fd);
+	peek->fd = -1;
 }
 
-static void forward_socket(struct peek *k)
+static void forward_socket(struct peek *peek)
 {
-	int fd = k->fd;
+	int fd = peek->fd;
 
-	k->fd = -1;
-	close_peek(k);
-	k->queue->next(k->queue->arg, fd, &k->addr);
+	peek->fd = -1;
+	close_peek(peek);
+	peek->queue->next(peek->queue->arg, fd, &peek->addr);
 }
 
 /* Sends the response and half-closes. close() with unread input would send a reset and could
  * discard the response. */
-static void reject_socket(struct peek *k, const struct buf *response)
+static void reject_socket(struct peek *peek, const struct buf *response)
 {
-	k->rejected = true;
-	k->deadline_ms = clock_ms(k->queue->io->clock) + PEEK_LINGER_MS;
+	peek->rejected = true;
+	peek->deadline_ms = clock_ms(peek->queue->io->clock) + PEEK_LINGER_MS;
 	/* The response is small enough for a single write. */
-	if (send(k->fd, response->data, response->len, MSG_NOSIGNAL) < 0 ||
-	    shutdown(k->fd, SHUT_WR))
-		close_peek(k);
+	if (send(peek->fd, response->data, response->len, MSG_NOSIGNAL) < 0 ||
+	    shutdown(peek->fd, SHUT_WR))
+		close_peek(peek);
 }
 
-static void on_first_bytes(struct peek *k)
+static void on_first_bytes(struct peek *peek)
 {
-	struct peek_queue *queue = k->queue;
+	struct peek_queue *queue = peek->queue;
 	struct buf response = BUF_INIT;
-	ssize_t n = recv(k->fd, queue->io->read_buf, IO_READ_MAX, MSG_PEEK);
+	ssize_t n = recv(peek->fd, queue->io->read_buf, IO_READ_MAX, MSG_PEEK);
 
 	if (n < 0 && (errno == EAGAIN || errno == EINTR))
 		return;
 	if (n <= 0)
-		close_peek(k);
+		close_peek(peek);
 	else if (peek_reject(queue->io, false, queue->io->read_buf, (size_t)n, &response))
-		reject_socket(k, &response);
+		reject_socket(peek, &response);
 	else
-		forward_socket(k);
+		forward_socket(peek);
 	buf_release(&response);
 }
 
 static void on_poll(uv_poll_t *p, int status, int events)
 {
-	struct peek *k = p->data;
+	struct peek *peek = p->data;
 	ssize_t n;
 
 	(void)events;
 	if (status < 0) {
-		close_peek(k);
+		close_peek(peek);
 		return;
 	}
-	if (!k->rejected) {
-		on_first_bytes(k);
+	if (!peek->rejected) {
+		on_first_bytes(peek);
 		return;
 	}
-	n = recv(k->fd, k->queue->io->read_buf, IO_READ_MAX, 0);
+	n = recv(peek->fd, peek->queue->io->read_buf, IO_READ_MAX, 0);
 	if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR))
-		close_peek(k);
+		close_peek(peek);
 }
 
 static void on_evict(struct sched_conn *sc)
@@ -179,28 +179,28 @@ struct peek_queue *peek_queue_new(struct io_context *io, io_accept_cb *next, voi
 
 void peek_accept(struct peek_queue *queue, int fd, const struct sockaddr_in6 *client)
 {
-	struct peek *k = xcalloc(1, sizeof *k);
+	struct peek *peek = xcalloc(1, sizeof *peek);
 
-	k->addr = *client;
-	k->queue = queue;
-	k->fd = fd;
-	k->deadline_ms = clock_ms(queue->io->clock) + IO_HEADER_TIMEOUT_MS;
-	list_append(&queue->peeks, &k->link);
-	sched_add(&queue->io->sched, &k->sched, &peek_sched_ops,
+	peek->addr = *client;
+	peek->queue = queue;
+	peek->fd = fd;
+	peek->deadline_ms = clock_ms(queue->io->clock) + IO_HEADER_TIMEOUT_MS;
+	list_append(&queue->peeks, &peek->link);
+	sched_add(&queue->io->sched, &peek->sched, &peek_sched_ops,
 		  sched_sockaddr_key(&queue->io->sched, (const struct sockaddr *)client));
 	io_socket_opened(queue->io);
-	AZ(uv_poll_init(queue->io->loop, &k->poll, fd));
-	k->poll.data = k;
-	uv_poll_start(&k->poll, UV_READABLE, on_poll);
+	AZ(uv_poll_init(queue->io->loop, &peek->poll, fd));
+	peek->poll.data = peek;
+	uv_poll_start(&peek->poll, UV_READABLE, on_poll);
 }
 
 void peek_tick(struct peek_queue *queue, uint64_t now_ms)
 {
 	LIST_FOREACH_SAFE(l, &queue->peeks) {
-		struct peek *k = container_of(l, struct peek, link);
+		struct peek *peek = container_of(l, struct peek, link);
 
-		if (k->deadline_ms <= now_ms || (queue->io->draining && !k->rejected))
-			close_peek(k);
+		if (peek->deadline_ms <= now_ms || (queue->io->draining && !peek->rejected))
+			close_peek(peek);
 	}
 }
 

@@ -20,7 +20,7 @@ struct http_env {
 	struct io_context *io;
 	const struct conf *conf;
 	struct router *router;
-	struct admit *admit;
+	struct admit *admit; /* trusted proxies and the connection rate limit */
 	struct rate_limiter *limits;
 	const struct token_keys *keys; /* the owner may replace them between callbacks */
 	/* Runs in place of the handler of an HTTP_SIGNED route. Calls that handler if the

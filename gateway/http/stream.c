@@ -17,14 +17,14 @@ enum { STREAM_HEADER = 1, STREAM_BODY, STREAM_COMPLETE };
 
 static void extend_deadline(struct http_req *r, size_t n)
 {
-	struct http_conn *p = http_conn_of(r);
+	struct http_conn *conn = http_conn_of(r);
 	uint64_t max_ms = http_now_ms(r) + IO_BODY_TIMEOUT_MS;
 
-	if (!p)
+	if (!conn)
 		return;
-	p->deadline_ms += (uint64_t)n * 1000 / HTTP_RATE_MIN;
-	if (p->deadline_ms > max_ms)
-		p->deadline_ms = max_ms;
+	conn->deadline_ms += (uint64_t)n * 1000 / HTTP_RATE_MIN;
+	if (conn->deadline_ms > max_ms)
+		conn->deadline_ms = max_ms;
 }
 
 /* ---- request bodies ---------------------------------------------------------------------- */
@@ -99,10 +99,10 @@ enum MHD_Result http_stream_continue(struct http_req *r, const char *data, size_
  * the disconnected one still held. */
 void http_stream_check_eof(struct http_req *r)
 {
-	struct http_conn *p = http_conn_of(r);
+	struct http_conn *conn = http_conn_of(r);
 
-	if (r->stream == STREAM_BODY && !r->suspended && p && http_client_disconnected(r))
-		shutdown(p->fd, SHUT_RDWR);
+	if (r->stream == STREAM_BODY && !r->suspended && conn && http_client_disconnected(r))
+		shutdown(conn->fd, SHUT_RDWR);
 }
 
 /* ---- response bodies --------------------------------------------------------------------- */

@@ -33,7 +33,7 @@ bool admit_connect(struct admit *a, const struct in6_addr *client, uint64_t now_
 	return !rate_limit_take(&a->buckets, &limit, key, sizeof key, now_ms * a->burst, NULL);
 }
 
-bool admit_hides_client(const struct admit *a, const struct in6_addr *address)
+bool admit_is_shared_address(const struct admit *a, const struct in6_addr *address)
 {
 	return IN6_IS_ADDR_UNSPECIFIED(address) || cidr_list_contains(&a->trusted, address);
 }

@@ -20,12 +20,13 @@ struct admit {
 void admit_init(struct admit *a, uint32_t burst, uint64_t seed);
 void admit_release(struct admit *a);
 
-/* Charges one connection to `client`. now_ms is monotonic.
- * Returns false if the client's bucket is empty. */
+/* Takes one token from the bucket of `client`, for a new connection. now_ms is monotonic.
+ * Returns false if the bucket is empty. */
 bool admit_connect(struct admit *a, const struct in6_addr *client, uint64_t now_ms);
 
-/* True if `address` stands for many clients: it is a trusted proxy, or the unspecified address. */
-bool admit_hides_client(const struct admit *a, const struct in6_addr *address);
+/* True if `address` does not identify one client: it is a trusted proxy, or the unspecified
+ * address "::", which stands for all clients that a proxy failed to identify. */
+bool admit_is_shared_address(const struct admit *a, const struct in6_addr *address);
 
 /* True if per-address limits apply to `address`. Only loopback is exempt, and only on a gateway
  * that is not behind a proxy. */

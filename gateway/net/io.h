@@ -33,7 +33,7 @@ void io_socket_opened(struct io_context *io);
 void io_socket_closed(struct io_context *io);
 
 /* Returns how much of gateway.max_connections is in use. Reserved descriptors count too,
- * because that limit also keeps descriptors free for the log. */
+ * because that limit also keeps descriptors free for storage. */
 uint32_t io_slots_used(const struct io_context *io);
 
 #endif

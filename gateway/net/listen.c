@@ -47,7 +47,7 @@ static void admit_socket(void *arg, int fd, const struct sockaddr_in6 *sa)
 
 	/* For a client behind a proxy, http_admit_proxied() applies the limit once a request
 	 * identifies the client. */
-	if (!admit_hides_client(l->admit, client) && admit_limits_apply(l->admit, client) &&
+	if (!admit_is_shared_address(l->admit, client) && admit_limits_apply(l->admit, client) &&
 	    !admit_connect(l->admit, client, clock_ms(l->io->clock))) {
 		reject_socket(fd);
 		return;
@@ -139,7 +139,7 @@ static int open_socket(struct listener *l, struct err *e)
 	int rv = addr_parse(&a, text, e);
 
 	if (rv)
-		return err_wrap(e, "gateway.listen");
+		return err_wrap(e, "invalid gateway.listen");
 	if (!l->conf->gateway.tls_cert[0] && !l->conf->gateway.insecure && !addr_is_loopback(&a))
 		return err_set(e, ERR_CONFIG,
 			       "cannot use gateway.listen %s: plain HTTP is allowed only on "

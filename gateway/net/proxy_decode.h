@@ -13,8 +13,8 @@
  * and the other members zero. */
 struct forwarded_chain {
 	struct in6_addr client;
-	unsigned entries;
-	bool relayed; /* entries precede `client`, which may be an untrusted proxy */
+	unsigned entries; /* number of addresses read so far */
+	bool relayed;	  /* other entries precede `client`, so it may be an untrusted proxy */
 };
 
 /* Adds one header line of `len` bytes. Call it for every line, in the order received.

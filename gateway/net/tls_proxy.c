@@ -33,13 +33,14 @@ struct tls_proxy {
 	struct map by_backend_fd;
 };
 
+/* One of the two sockets of a connection. */
 struct side {
 	uv_poll_t poll;
 	struct proxy_conn *conn;
 	int fd;		/* -1 if not open */
 	struct buf out; /* bytes queued for this socket */
 	bool eof;	/* end of input */
-	int events;
+	int events;	/* current poll events */
 };
 
 struct proxy_conn {
@@ -51,8 +52,11 @@ struct proxy_conn {
 	int backend_fd; /* the backend's end of the pair, or -1 */
 	struct sockaddr_in6 addr;
 	uint64_t deadline_ms; /* UINT64_MAX if there is no deadline */
-	unsigned handles;
-	bool counted, failed, shutdown_sent, closing;
+	unsigned handles;     /* libuv handles that must close before the struct is freed */
+	bool counted;	      /* the proxy, not the backend, counts it in io->n_sockets */
+	bool failed;	      /* a fatal TLS error has occurred */
+	bool shutdown_sent;   /* close_notify has been queued */
+	bool closing;
 	bool rejected; /* the first request was rejected; further input is discarded */
 };
 

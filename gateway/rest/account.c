@@ -150,7 +150,7 @@ static void propose_auth(struct http_req *r, uint64_t account, const struct auth
 
 /* Stored in r->saved. */
 struct number_change {
-	uint8_t old_tag[16]; /* tag of the old number, or zeros if there is none */
+	uint8_t old_tag[16]; /* see verification_token.tag; zeros if the account had no number */
 	struct verification_token token;
 };
 
@@ -171,13 +171,13 @@ static void release_old_number(struct http_req *r)
 static void on_number_changed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct number_change *m = (const struct number_change *)(void *)r->saved.data;
+	const struct number_change *change = (const struct number_change *)(void *)r->saved.data;
 
 	if (!rest_end_call(r, err))
 		return;
 	if (res->status)
 		http_problem_status(r, res->status);
-	else if (memcmp(m->old_tag, m->token.tag, 16) == 0)
+	else if (memcmp(change->old_tag, change->token.tag, 16) == 0)
 		http_reply(r, 204, NULL);
 	else
 		release_old_number(r);
@@ -186,7 +186,7 @@ static void on_number_changed(struct router_call *c, int err, const struct resul
 static void on_number_claimed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct number_change *m = (const struct number_change *)(void *)r->saved.data;
+	const struct number_change *change = (const struct number_change *)(void *)r->saved.data;
 	struct auth_cmd a = { .op = AUTH_CHANGE_NUMBER, .n = r->claims.epoch };
 
 	if (!rest_end_call(r, err))
@@ -196,8 +196,8 @@ static void on_number_claimed(struct router_call *c, int err, const struct resul
 		http_problem_status(r, res->status ? res->status : ST_EXISTS);
 		return;
 	}
-	memcpy(a.tag, m->token.tag, 16);
-	a.m = res->stamp;
+	memcpy(a.tag, change->token.tag, 16);
+	a.m = res->stamp; /* the generation of the claim */
 	propose_auth(r, r->claims.account, &a, on_number_changed);
 }
 
@@ -205,15 +205,16 @@ static void on_number_claimed(struct router_call *c, int err, const struct resul
 static void on_settings_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct number_change *m = (const struct number_change *)(void *)r->saved.data;
+	const struct number_change *change = (const struct number_change *)(void *)r->saved.data;
 	struct auth_cmd a = { .op = AUTH_CLAIM, .n = r->claims.account };
 
 	if (!rest_call_succeeded(r, err, res))
 		return;
+	/* The settings are a u64 version and u32 flags. a.m = 1 disables discovery. */
 	a.m = res->records_len < 12 || get_u32(res->records + 8) & SETTING_UNDISCOVERABLE;
-	memcpy(a.tag, m->token.tag, 16);
-	memcpy(a.id, m->token.id, 16);
-	memcpy(a.mask, m->token.mask, 8);
+	memcpy(a.tag, change->token.tag, 16);
+	memcpy(a.id, change->token.id, 16);
+	memcpy(a.mask, change->token.mask, 8);
 	propose_auth(r, auth_number_shard_key(a.tag), &a, on_number_claimed);
 }
 
@@ -221,11 +222,11 @@ static void on_account_for_number_change(struct router_call *c, int err, const s
 {
 	static const uint8_t query = CONTACT_QUERY_SETTINGS;
 	struct http_req *r = c->arg;
-	struct number_change *m = (struct number_change *)(void *)r->saved.data;
+	struct number_change *change = (struct number_change *)(void *)r->saved.data;
 
 	if (!rest_end_call(r, err) || !require_primary_device(r, res))
 		return;
-	memcpy(m->old_tag, res->records + AA_TAG, 16);
+	memcpy(change->old_tag, res->records + AA_TAG, 16);
 	rest_query(r, QUERY_CONTACT, r->claims.account, r->claims.device, &query, 1,
 		   on_settings_loaded);
 }
@@ -233,16 +234,16 @@ static void on_account_for_number_change(struct router_call *c, int err, const s
 static void put_number(struct http_req *r)
 {
 	const struct registration *reg = r->state;
-	struct number_change *m;
+	struct number_change *change;
 	const char *text;
 	json_t *o = rest_parse_body(r);
 
 	text = o ? rest_get_string(r, o, "verification", VERIFICATION_TOKEN_LEN, true) : NULL;
 	buf_clear(&r->saved);
-	m = (struct number_change *)(void *)buf_extend(&r->saved, sizeof *m);
-	memset(m, 0, sizeof *m);
+	change = (struct number_change *)(void *)buf_extend(&r->saved, sizeof *change);
+	memset(change, 0, sizeof *change);
 	if (text && reg->key &&
-	    verification_token_decrypt(reg->key, text, http_wall_ms(r) / 1000, &m->token))
+	    verification_token_decrypt(reg->key, text, http_wall_ms(r) / 1000, &change->token))
 		query_account(r, on_account_for_number_change);
 	else if (text)
 		http_problem_status(r, ST_NOT_FOUND);

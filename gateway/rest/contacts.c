@@ -10,8 +10,8 @@
  *   GET, PUT    /v1/state                {state}
  *
  * All resources except invitations have an ETag and support conditional requests (RFC 9110
- * section 13). The profile and the state are ciphertext in base64url; writing an empty string
- * deletes them.
+ * section 13). The profile is read by other accounts, and the state by the account's own new
+ * devices. Both are ciphertext in base64url; writing an empty string deletes them.
  *
  * The state can exceed the size limit of a command. It is therefore written in parts, committed
  * atomically, and read back in parts. */
@@ -86,12 +86,12 @@ static bool reply_if_unchanged(struct http_req *r)
 
 /* ---- helpers ----------------------------------------------------------------------------- */
 
-static void propose_contact(struct http_req *r, struct contact_cmd *x, router_cb *cb)
+static void propose_contact(struct http_req *r, struct contact_cmd *cmd, router_cb *cb)
 {
 	struct buf b = BUF_INIT;
 
-	x->epoch = r->claims.epoch;
-	contact_encode(&b, x);
+	cmd->epoch = r->claims.epoch;
+	contact_encode(&b, cmd);
 	rest_propose(r, CMD_CONTACT, r->claims.account, r->claims.device, &b, cb);
 	buf_release(&b);
 }
@@ -152,6 +152,7 @@ static bool parse_flag(struct http_req *r, json_t *o, const char *name, bool *va
 
 /* ---- contacts --------------------------------------------------------------------------- */
 
+/* The result is a u64 version, followed by a u64 account and u32 flags for each contact. */
 static void on_contacts_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
@@ -184,17 +185,17 @@ static void get_contacts(struct http_req *r)
 static void set_contact(struct http_req *r, uint32_t flags)
 {
 	struct auto_accept *auto_accept = r->state;
-	struct contact_cmd x = { .op = CONTACT_SET, .flags = flags };
+	struct contact_cmd cmd = { .op = CONTACT_SET, .flags = flags };
 
-	if (!rest_parse_id(r->param, &x.other) || x.other == r->claims.account) {
+	if (!rest_parse_id(r->param, &cmd.other) || cmd.other == r->claims.account) {
 		rest_bad_request(
 			r, "the account ID must be 16 hex digits and differ from the caller's");
 		return;
 	}
-	if (!parse_precondition(r, &x.expect))
+	if (!parse_precondition(r, &cmd.expect))
 		return;
-	auto_accept_invalidate(auto_accept, r->claims.account, x.other);
-	propose_contact(r, &x, on_changed);
+	auto_accept_invalidate(auto_accept, r->claims.account, cmd.other);
+	propose_contact(r, &cmd, on_changed);
 }
 
 static void put_contact(struct http_req *r)
@@ -255,12 +256,12 @@ static void on_invitation_resolved(struct router_call *c, int err, const struct 
 
 static void resolve_invitation(struct http_req *r, uint32_t flags)
 {
-	struct contact_cmd x = { .op = CONTACT_INVITATION, .flags = flags };
+	struct contact_cmd cmd = { .op = CONTACT_INVITATION, .flags = flags };
 
-	if (rest_parse_id(r->param, &x.other))
-		propose_contact(r, &x, on_invitation_resolved);
+	if (rest_parse_id(r->param, &cmd.other))
+		propose_contact(r, &cmd, on_invitation_resolved);
 	else
-		rest_bad_request(r, "the group id must be 16 hex digits");
+		rest_bad_request(r, "the group ID must be 16 hex digits");
 }
 
 static void accept_invitation(struct http_req *r)
@@ -275,6 +276,7 @@ static void decline_invitation(struct http_req *r)
 
 /* ---- settings ----------------------------------------------------------------------------- */
 
+/* The result is a u64 version and u32 flags. */
 static void on_settings_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
@@ -318,7 +320,7 @@ static void on_settings_changed(struct router_call *c, int err, const struct res
 static void put_settings(struct http_req *r)
 {
 	struct auto_accept *auto_accept = r->state;
-	struct contact_cmd x = { .op = CONTACT_SETTINGS };
+	struct contact_cmd cmd = { .op = CONTACT_SETTINGS };
 	bool receipts = true, presence = true, requests = true, discovery = true;
 	json_t *o = rest_parse_body(r);
 
@@ -326,13 +328,14 @@ static void put_settings(struct http_req *r)
 		return;
 	if (parse_flag(r, o, "receipts", &receipts) && parse_flag(r, o, "presence", &presence) &&
 	    parse_flag(r, o, "requests", &requests) && parse_flag(r, o, "discovery", &discovery) &&
-	    parse_precondition(r, &x.expect)) {
-		x.flags = (receipts ? 0u : SETTING_NO_RECEIPTS) |
-			  (presence ? 0u : SETTING_HIDE_PRESENCE) | (requests ? 0u : SETTING_OPEN) |
-			  (discovery ? 0u : SETTING_UNDISCOVERABLE);
+	    parse_precondition(r, &cmd.expect)) {
+		cmd.flags = (receipts ? 0u : SETTING_NO_RECEIPTS) |
+			    (presence ? 0u : SETTING_HIDE_PRESENCE) |
+			    (requests ? 0u : SETTING_OPEN) |
+			    (discovery ? 0u : SETTING_UNDISCOVERABLE);
 		auto_accept_invalidate(auto_accept, r->claims.account, 0);
-		r->settings = x.flags;
-		propose_contact(r, &x, on_settings_changed);
+		r->settings = cmd.flags;
+		propose_contact(r, &cmd, on_settings_changed);
 	}
 	json_decref(o);
 }
@@ -413,25 +416,27 @@ static bool parse_ciphertext(struct http_req *r, const char *name, size_t max)
 
 static void put_profile(struct http_req *r)
 {
-	struct contact_cmd x = { .op = CONTACT_PROFILE };
+	struct contact_cmd cmd = { .op = CONTACT_PROFILE };
 
 	buf_clear(&r->saved);
 	if (!parse_ciphertext(r, "profile", CONTACT_PROFILE_MAX) ||
-	    !parse_precondition(r, &x.expect))
+	    !parse_precondition(r, &cmd.expect))
 		return;
-	x.bytes = r->saved.data;
-	x.bytes_len = (uint32_t)r->saved.len;
-	propose_contact(r, &x, on_changed);
+	cmd.bytes = r->saved.data;
+	cmd.bytes_len = (uint32_t)r->saved.len;
+	propose_contact(r, &cmd, on_changed);
 }
 
 /* ---- state -------------------------------------------------------------------------------- */
 
 /* Stored at the start of r->saved. During an upload, the ciphertext follows it. */
 struct state_transfer {
-	uint64_t upload, expect, version;
-	uint64_t offset; /* bytes transferred so far */
-	uint64_t size;	 /* total size of the state being read */
-	unsigned reads;
+	uint64_t upload;  /* random ID that ties the parts of a write together */
+	uint64_t expect;  /* see parse_precondition() */
+	uint64_t version; /* of the state being read */
+	uint64_t offset;  /* bytes transferred so far */
+	uint64_t size;	  /* total size of the state being read */
+	unsigned reads;	  /* attempts that a concurrent write has invalidated */
 };
 
 static struct state_transfer *transfer_of(struct http_req *r)
@@ -446,21 +451,21 @@ static void write_next_part(struct http_req *r)
 	struct state_transfer *s = transfer_of(r);
 	const uint8_t *bytes = r->saved.data + sizeof *s;
 	size_t n = r->saved.len - sizeof *s;
-	struct contact_cmd x = {
+	struct contact_cmd cmd = {
 		.op = CONTACT_STATE, .upload = s->upload, .n = n, .expect = s->expect
 	};
 
 	if (s->offset == n) {
-		propose_contact(r, &x, on_changed);
+		propose_contact(r, &cmd, on_changed);
 		return;
 	}
-	x.op = CONTACT_PART;
-	x.n = s->offset / CONTACT_PART_MAX;
-	x.bytes = bytes + s->offset;
-	x.bytes_len = n - s->offset < CONTACT_PART_MAX ? (uint32_t)(n - s->offset) :
-							 CONTACT_PART_MAX;
-	s->offset += x.bytes_len;
-	propose_contact(r, &x, on_part_written);
+	cmd.op = CONTACT_PART;
+	cmd.n = s->offset / CONTACT_PART_MAX;
+	cmd.bytes = bytes + s->offset;
+	cmd.bytes_len = n - s->offset < CONTACT_PART_MAX ? (uint32_t)(n - s->offset) :
+							   CONTACT_PART_MAX;
+	s->offset += cmd.bytes_len;
+	propose_contact(r, &cmd, on_part_written);
 }
 
 static void on_part_written(struct router_call *c, int err, const struct result *res)
@@ -493,6 +498,7 @@ static void put_state(struct http_req *r)
 
 static void read_next_part(struct http_req *r);
 
+/* The result is the state's u64 version and u32 size, followed by the bytes of the part. */
 static void on_part_read(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;

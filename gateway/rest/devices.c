@@ -21,7 +21,8 @@
 #include <string.h>
 #include <time.h>
 
-/* A new device list adds a statement to each group of the account, with a copy for each member. */
+/* A new device list appends a record, called a statement, to each group of the account, and each
+ * member receives a copy. These constants limit the rate of statements per account. */
 #define STATEMENTS_PER_S 10
 #define STATEMENTS_BURST 300
 
@@ -186,6 +187,7 @@ static void put_list(struct http_req *r)
 	json_decref(o);
 	if (!valid)
 		return;
+	/* r->saved now holds the command: the operation byte, followed by the list. */
 	if (devlist_decode(&l, r->saved.data + 1, r->saved.len - 1, &e))
 		rest_bad_request(r, e.msg);
 	else if (l.account != r->claims.account)

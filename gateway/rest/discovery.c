@@ -4,8 +4,9 @@
  *   POST /v1/discovery/evaluate   Evaluates the OPRF on blinded numbers.
  *   GET  /v1/discovery/{prefix}   Returns one bucket of the directory (services/account/auth.h).
  *
- * The client unblinds the results to obtain a tag for each number, downloads the bucket for the
- * first bits of each tag, and searches it locally. The server learns only the number of
+ * The client unblinds the results to obtain a pseudorandom tag for each number. The directory
+ * maps tags to accounts, and a bucket is the part of it whose tags share a prefix. The client
+ * downloads the bucket of each tag and searches it locally. The server learns only the number of
  * contacts and those prefixes.
  *
  * A bucket is useless without tags. The account's shard therefore prevents enumeration by
@@ -26,7 +27,7 @@
 
 #define ELEMENTS_MAX 200
 
-static const struct rate_limit bucket_limit = { "discovery-buckets", 1000, 5000 };
+static const struct rate_limit download_limit = { "discovery-buckets", 1000, 5000 };
 
 static bool require_registration(struct http_req *r)
 {
@@ -54,39 +55,39 @@ struct evaluation {
 
 static void evaluate_elements(uv_work_t *work)
 {
-	struct evaluation *v = work->data;
+	struct evaluation *eval = work->data;
 	unsigned i;
 
-	v->valid = true;
-	for (i = 0; i < v->n && v->valid; i++)
-		v->valid = oprf_evaluate(v->key, v->element[i], v->element[i]);
+	eval->valid = true;
+	for (i = 0; i < eval->n && eval->valid; i++)
+		eval->valid = oprf_evaluate(eval->key, eval->element[i], eval->element[i]);
 }
 
 static void on_evaluated(uv_work_t *work, int status)
 {
-	struct evaluation *v = work->data;
-	struct http_req *r = v->r;
+	struct evaluation *eval = work->data;
+	struct http_req *r = eval->r;
 	unsigned i;
 
-	AZ(status); /* the work is never cancelled */
+	AZ(status); /* the work is never canceled */
 	if (r) {
 		r->data = NULL;
 		r->cleanup = NULL;
 	}
-	if (r && !v->valid) {
+	if (r && !eval->valid) {
 		rest_bad_request(
 			r, "each element must be a ristretto255 point other than the identity");
 	} else if (r) {
 		buf_puts(&r->reply, "{\"elements\":[");
-		for (i = 0; i < v->n; i++) {
+		for (i = 0; i < eval->n; i++) {
 			buf_puts(&r->reply, i ? "," : "");
-			rest_put_bytes(r, v->element[i], OPRF_ELEMENT);
+			rest_put_bytes(r, eval->element[i], OPRF_ELEMENT);
 		}
 		buf_puts(&r->reply, "]}");
 		http_reply(r, 200, "application/json");
 	}
-	explicit_bzero(v->key, sizeof v->key);
-	free(v);
+	explicit_bzero(eval->key, sizeof eval->key);
+	free(eval);
 }
 
 static void detach_evaluation(struct http_req *r)
@@ -98,7 +99,7 @@ static void on_quota_charged(struct router_call *c, int err, const struct result
 {
 	struct http_req *r = c->arg;
 	const struct registration *reg = r->state;
-	struct evaluation *v;
+	struct evaluation *eval;
 
 	if (!rest_end_call(r, err))
 		return;
@@ -110,15 +111,15 @@ static void on_quota_charged(struct router_call *c, int err, const struct result
 		http_problem_status(r, res->status);
 		return;
 	}
-	v = xcalloc(1, sizeof *v);
-	v->work.data = v;
-	v->r = r;
-	v->n = (unsigned)(r->saved.len / OPRF_ELEMENT);
-	memcpy(v->element, r->saved.data, r->saved.len);
-	verification_oprf_key(reg->key, v->key);
-	r->data = v;
+	eval = xcalloc(1, sizeof *eval);
+	eval->work.data = eval;
+	eval->r = r;
+	eval->n = (unsigned)(r->saved.len / OPRF_ELEMENT);
+	memcpy(eval->element, r->saved.data, r->saved.len);
+	verification_oprf_key(reg->key, eval->key);
+	r->data = eval;
 	r->cleanup = detach_evaluation;
-	AZ(uv_queue_work(r->env->io->loop, &v->work, evaluate_elements, on_evaluated));
+	AZ(uv_queue_work(r->env->io->loop, &eval->work, evaluate_elements, on_evaluated));
 }
 
 static void post_evaluate(struct http_req *r)
@@ -167,6 +168,7 @@ static void on_bucket_loaded(struct router_call *c, int err, const struct result
 	}
 	bits = get_u32(res->records);
 	buf_printf(&r->reply, "{\"bits\":%u", bits);
+	/* Without entries, the response asks the client to retry with a prefix of `bits` bits. */
 	if (bits <= r->prefix_bits) {
 		buf_puts(&r->reply, ",\"entries\":");
 		rest_put_bytes(r, res->records + 4, res->records_len - 4);
@@ -199,7 +201,7 @@ static void get_bucket(struct http_req *r)
 		rest_bad_request(r, "the bucket prefix must be 4 to 32 binary digits");
 		return;
 	}
-	if (!rest_limit(r, &bucket_limit, &r->claims.account, sizeof r->claims.account))
+	if (!rest_limit(r, &download_limit, &r->claims.account, sizeof r->claims.account))
 		return;
 	r->prefix_bits = key[1] = (uint8_t)n;
 	for (i = 0; i < n; i++)

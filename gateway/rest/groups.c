@@ -6,6 +6,9 @@
  *   GET  /v1/groups/{id}/changes?from,limit  Returns the signed changes, for verification.
  *   GET  /v1/groups/{id}/messages?offset     Returns the message that a pointer record refers to.
  *
+ * A member whose inbox is full receives a pointer record in place of a group message. The group
+ * epoch counts the changes, and `seen` is the highest Lamport timestamp that the client has seen.
+ *
  * `change` is a signed change (base/proto/group_change.h). The group's shard does not store the
  * keys of members, so the gateway looks up the device's key in the account's device list and
  * adds it to the command. Clients verify signatures independently. To non-members, a group
@@ -162,8 +165,8 @@ static void submit_change(struct http_req *r, uint64_t group)
 	} else if (!base64url_get(&r->saved, text, strlen(text)) ||
 		   groupchange_decode(&gc, r->saved.data, r->saved.len, &e) ||
 		   r->from > WIRE_U_MAX) {
-		rest_bad_request(r, "change must be a signed group change in base64url, and seen a "
-				    "non-negative integer");
+		rest_bad_request(r, "change must be a signed group change in base64url, and seen "
+				    "must be a non-negative integer");
 	} else if (gc.actor != r->claims.account || gc.device != r->claims.device) {
 		http_problem_status(r, ST_FORBIDDEN);
 	} else if (group ? gc.group != group : gc.action != GROUPCHANGE_CREATE) {

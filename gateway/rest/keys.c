@@ -21,7 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define CHECK_MAX 1000
+#define CHECK_MAX 1000 /* contacts per request to /v1/keys/check */
 #define SUITES (1u << PREKEY_SUITE_CLASSIC | 1u << PREKEY_SUITE_HYBRID)
 
 static void query_keys(struct http_req *r, uint64_t account, uint8_t kind, uint32_t arg,
@@ -153,7 +153,7 @@ static void get_count(struct http_req *r)
 /* r->saved holds an array of these, sorted by shard so that queries can be batched. */
 struct list_check {
 	uint32_t shard;
-	uint8_t known[KEYS_KNOWN_LEN];
+	uint8_t known[KEYS_KNOWN_LEN]; /* account ID, then a prefix of the client's list hash */
 };
 
 static int compare_shards(const void *a, const void *b)
@@ -399,7 +399,7 @@ static void on_claim_authorized(struct router_call *c, int err, const struct res
 
 /* Parses {"devices": [1, 3], "suites": [2]}, where a missing field means all. Returns NULL, or
  * an error message. */
-static const char *parse_claim(struct keys_claim *t, json_t *o)
+static const char *parse_claim(struct keys_claim *claim, json_t *o)
 {
 	json_t *devices = json_object_get(o, "devices"), *suites = json_object_get(o, "suites"), *v;
 	size_t i;
@@ -409,44 +409,44 @@ static const char *parse_claim(struct keys_claim *t, json_t *o)
 	json_array_foreach(devices, i, v) {
 		json_int_t d = json_integer_value(v);
 
-		if (d <= (i ? t->devices[i - 1] : 0) || d > UINT32_MAX)
+		if (d <= (i ? claim->devices[i - 1] : 0) || d > UINT32_MAX)
 			return "devices must be positive integers in ascending order";
-		t->devices[t->n++] = (uint32_t)d;
+		claim->devices[claim->n++] = (uint32_t)d;
 	}
-	t->suites = suites ? 0 : SUITES;
+	claim->suites = suites ? 0 : SUITES;
 	json_array_foreach(suites, i, v) {
 		json_int_t s = json_integer_value(v);
 
 		if (s > 0 && s < 8) /* ignore future suites that do not fit the mask */
-			t->suites |= (uint8_t)(1u << s);
+			claim->suites |= (uint8_t)(1u << s);
 	}
-	return t->suites ? NULL :
-			   "suites must list the cipher suites that the device supports (1, 2)";
+	return claim->suites ? NULL :
+			       "suites must list the cipher suites that the device supports (1, 2)";
 }
 
 /* Sets the token by which the shard recognizes a repeated claim. Without an Idempotency-Key, it
  * covers only the gateway's own retries. */
-static void set_claim_token(struct http_req *r, struct keys_claim *t, const char *key)
+static void set_claim_token(struct http_req *r, struct keys_claim *claim, const char *key)
 {
 	uint8_t hash[SHA256_LEN], device_key[12];
 	struct hash_part parts[] = { { device_key, sizeof device_key },
 				     { key, key ? strlen(key) : 0 } };
 
 	if (!key) {
-		rand_fill(r->env->io->rand, t->token, KEYS_TOKEN_LEN);
+		rand_fill(r->env->io->rand, claim->token, KEYS_TOKEN_LEN);
 		return;
 	}
-	put_u64(device_key, t->from);
-	put_u32(device_key + 8, t->from_device);
+	put_u64(device_key, claim->from);
+	put_u32(device_key + 8, claim->from_device);
 	sha256_parts(parts, 2, hash);
-	memcpy(t->token, hash, KEYS_TOKEN_LEN);
+	memcpy(claim->token, hash, KEYS_TOKEN_LEN);
 }
 
 static void post_claim(struct http_req *r)
 {
 	const char *key, *error;
 	const struct conf *conf = r->env->conf;
-	struct keys_claim t = {
+	struct keys_claim claim = {
 		.from = r->claims.account,
 		.from_device = r->claims.device,
 		.per_requester = { (uint32_t)conf->prekeys.requester_burst,
@@ -465,14 +465,14 @@ static void post_claim(struct http_req *r)
 	o = rest_parse_body(r);
 	if (!o)
 		return;
-	error = parse_claim(&t, o);
+	error = parse_claim(&claim, o);
 	json_decref(o);
 	if (error) {
 		rest_bad_request(r, error);
 		return;
 	}
-	set_claim_token(r, &t, key);
-	keys_claim_put(&r->saved, &t);
+	set_claim_token(r, &claim, key);
+	keys_claim_put(&r->saved, &claim);
 	rest_check_device(r, on_claim_authorized);
 }
 

@@ -7,8 +7,9 @@
  *                                device's ID.
  *
  * The request ID is secret. It passes between the devices in a QR code, together with a hash of
- * the keys. `sealed` is encrypted end to end. The new device then obtains an access token with
- * the refresh token whose hash it posted (tokens.c).
+ * the keys. `sealed` is the existing device's response, encrypted to the new device's X-Wing KEM
+ * key (`xwing`). The new device then obtains an access token with the refresh token whose hash it
+ * posted (tokens.c).
  *
  * A PUT without `sealed` only allocates the device ID, so that a second PUT can include the ID
  * in the encrypted data. */
@@ -24,7 +25,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define XWING_LEN 1216
+#define XWING_LEN 1216 /* bytes of an X-Wing public key */
 #define WAIT_MAX_S 25
 #define POLL_INTERVAL_MS 500
 
@@ -93,21 +94,21 @@ static void on_request_stored(struct router_call *c, int err, const struct resul
 static void post_link(struct http_req *r)
 {
 	struct auth_cmd a = { .op = AUTH_LINK_REQUEST, .bytes_len = REQ_LEN };
-	uint8_t o[REQ_LEN];
+	uint8_t keys[REQ_LEN];
 	json_t *in;
 
 	if (!rest_limit_address(r, &request_limit))
 		return;
 	in = rest_parse_body(r);
-	if (in && rest_get_fixed(r, in, "xwing", o + REQ_XWING, XWING_LEN) &&
-	    rest_get_fixed(r, in, "identity", o + REQ_IDENTITY, 32) &&
-	    rest_get_fixed(r, in, "auth_key", o + REQ_AUTH, 32) &&
-	    rest_get_fixed(r, in, "refresh", o + REQ_REFRESH, 32)) {
-		if (sign_public_key_valid(o + REQ_IDENTITY) &&
-		    sign_public_key_valid(o + REQ_AUTH)) {
+	if (in && rest_get_fixed(r, in, "xwing", keys + REQ_XWING, XWING_LEN) &&
+	    rest_get_fixed(r, in, "identity", keys + REQ_IDENTITY, 32) &&
+	    rest_get_fixed(r, in, "auth_key", keys + REQ_AUTH, 32) &&
+	    rest_get_fixed(r, in, "refresh", keys + REQ_REFRESH, 32)) {
+		if (sign_public_key_valid(keys + REQ_IDENTITY) &&
+		    sign_public_key_valid(keys + REQ_AUTH)) {
 			rand_fill(r->env->io->rand, a.id, 16);
 			buf_put(&r->saved, a.id, 16);
-			a.bytes = o;
+			a.bytes = keys;
 			propose_auth(r, auth_link_shard_key(a.id), &a, on_request_stored);
 		} else {
 			rest_bad_request(r,
@@ -123,7 +124,7 @@ static void on_request_loaded(struct router_call *c, int err, const struct resul
 {
 	struct http_req *r = c->arg;
 	uint64_t wall_ms = http_wall_ms(r);
-	const uint8_t *p, *o;
+	const uint8_t *header, *keys;
 	size_t sealed_len;
 
 	if (!rest_end_call(r, err))
@@ -133,8 +134,8 @@ static void on_request_loaded(struct router_call *c, int err, const struct resul
 		http_problem_status(r, ST_NOT_FOUND);
 		return;
 	}
-	p = res->records;
-	o = p + AUTH_LINK_HEADER_SIZE;
+	header = res->records;
+	keys = header + AUTH_LINK_HEADER_SIZE;
 	sealed_len = res->records_len - AUTH_LINK_HEADER_SIZE - REQ_LEN;
 	if (!sealed_len && http_now_ms(r) < r->poll_deadline_ms && !r->env->io->draining &&
 	    !http_client_disconnected(r)) {
@@ -142,17 +143,17 @@ static void on_request_loaded(struct router_call *c, int err, const struct resul
 		return;
 	}
 	buf_u8(&r->reply, '{');
-	put_bytes_field(&r->reply, "xwing", o + REQ_XWING, XWING_LEN);
+	put_bytes_field(&r->reply, "xwing", keys + REQ_XWING, XWING_LEN);
 	buf_u8(&r->reply, ',');
-	put_bytes_field(&r->reply, "identity", o + REQ_IDENTITY, 32);
+	put_bytes_field(&r->reply, "identity", keys + REQ_IDENTITY, 32);
 	buf_u8(&r->reply, ',');
-	put_bytes_field(&r->reply, "auth_key", o + REQ_AUTH, 32);
+	put_bytes_field(&r->reply, "auth_key", keys + REQ_AUTH, 32);
 	buf_printf(&r->reply, ",\"expires_in\":%" PRIu64,
-		   (get_u64(p + AL_EXPIRES) - wall_ms) / 1000);
+		   (get_u64(header + AL_EXPIRES) - wall_ms) / 1000);
 	if (sealed_len) {
 		buf_printf(&r->reply, ",\"account\":\"%016" PRIx64 "\",\"device\":%u,",
-			   get_u64(p + AL_ACCOUNT), get_u32(p + AL_DEVICE));
-		put_bytes_field(&r->reply, "sealed", o + REQ_LEN, sealed_len);
+			   get_u64(header + AL_ACCOUNT), get_u32(header + AL_DEVICE));
+		put_bytes_field(&r->reply, "sealed", keys + REQ_LEN, sealed_len);
 	}
 	buf_u8(&r->reply, '}');
 	http_reply(r, 200, "application/json");
@@ -186,23 +187,23 @@ static void get_link(struct http_req *r)
 /* ---- the approving device ---------------------------------------------------------------- */
 
 struct approval {
-	uint8_t id[16];
-	uint32_t device;
+	uint8_t id[16];	 /* of the link request */
+	uint32_t device; /* the new device */
 	struct buf sealed;
 };
 
 static void free_approval(struct http_req *r)
 {
-	struct approval *p = r->data;
+	struct approval *approval = r->data;
 
-	buf_release(&p->sealed);
-	free(p);
+	buf_release(&approval->sealed);
+	free(approval);
 }
 
 static void on_approval_stored(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct approval *p = r->data;
+	const struct approval *approval = r->data;
 
 	if (!rest_end_call(r, err))
 		return;
@@ -210,14 +211,14 @@ static void on_approval_stored(struct router_call *c, int err, const struct resu
 		http_problem_status(r, res->status);
 		return;
 	}
-	buf_printf(&r->reply, "{\"device\":%u}", p->device);
+	buf_printf(&r->reply, "{\"device\":%u}", approval->device);
 	http_reply(r, 200, "application/json");
 }
 
 static void on_device_added(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	struct approval *p = r->data;
+	struct approval *approval = r->data;
 	struct auth_cmd a = { .op = AUTH_LINK_RESPOND, .n = r->claims.account };
 
 	if (!rest_end_call(r, err))
@@ -226,18 +227,18 @@ static void on_device_added(struct router_call *c, int err, const struct result 
 		http_problem_status(r, res->status);
 		return;
 	}
-	p->device = res->device;
-	memcpy(a.id, p->id, 16);
-	a.m = p->device;
-	a.bytes = p->sealed.data;
-	a.bytes_len = (uint32_t)p->sealed.len;
-	propose_auth(r, auth_link_shard_key(p->id), &a, on_approval_stored);
+	approval->device = res->device;
+	memcpy(a.id, approval->id, 16);
+	a.m = approval->device;
+	a.bytes = approval->sealed.data;
+	a.bytes_len = (uint32_t)approval->sealed.len;
+	propose_auth(r, auth_link_shard_key(approval->id), &a, on_approval_stored);
 }
 
 static void on_request_claimed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct approval *p = r->data;
+	const struct approval *approval = r->data;
 	struct auth_cmd a = { .op = AUTH_LINK, .n = r->claims.epoch };
 
 	if (!rest_end_call(r, err))
@@ -246,7 +247,7 @@ static void on_request_claimed(struct router_call *c, int err, const struct resu
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);
 		return;
 	}
-	memcpy(a.id, p->id, 16);
+	memcpy(a.id, approval->id, 16);
 	memcpy(a.key, res->records + REQ_AUTH, 32);
 	memcpy(a.refresh, res->records + REQ_REFRESH, 32);
 	propose_auth(r, r->claims.account, &a, on_device_added);
@@ -255,23 +256,24 @@ static void on_request_claimed(struct router_call *c, int err, const struct resu
 static void put_link(struct http_req *r)
 {
 	struct auth_cmd a = { .op = AUTH_LINK_CLAIM, .n = r->claims.account };
-	struct approval *p = xcalloc(1, sizeof *p);
+	struct approval *approval = xcalloc(1, sizeof *approval);
 	const char *text;
 	json_t *o;
 
-	r->data = p;
+	r->data = approval;
 	r->cleanup = free_approval;
-	if (!parse_link_id(r, p->id) || !rest_limit(r, &approval_limit, &r->claims.account, 8))
+	if (!parse_link_id(r, approval->id) ||
+	    !rest_limit(r, &approval_limit, &r->claims.account, 8))
 		return;
 	o = rest_parse_body(r);
 	text = o ? rest_get_string(r, o, "sealed", AUTH_LINK_RESPONSE_MAX / 3 * 4, false) : NULL;
-	if (text && (!*text || !base64url_get(&p->sealed, text, strlen(text))))
+	if (text && (!*text || !base64url_get(&approval->sealed, text, strlen(text))))
 		rest_bad_request(r, "sealed must be a non-empty base64url string");
 	json_decref(o);
 	if (r->status)
 		return;
-	memcpy(a.id, p->id, 16);
-	propose_auth(r, auth_link_shard_key(p->id), &a, on_request_claimed);
+	memcpy(a.id, approval->id, 16);
+	propose_auth(r, auth_link_shard_key(approval->id), &a, on_request_claimed);
 }
 
 static const struct http_route routes[] = {

@@ -38,8 +38,9 @@ static const struct rate_limit create_limit = { "attachments", 50, 1200 };
 struct tus_request {
 	uint8_t id[MEDIA_ID], digest[SHA256_LEN];
 	char name[MEDIA_NAME_SIZE];
-	uint64_t size, expires_ms;
-	uint64_t offset; /* Upload-Offset of the request */
+	uint64_t size;	     /* Upload-Length */
+	uint64_t expires_ms; /* Unix time at which an unfinished upload expires */
+	uint64_t offset;     /* Upload-Offset of the request */
 	struct tus_checksum checksum;
 	bool has_checksum;
 	unsigned success_status; /* HTTP status on success */
@@ -322,14 +323,14 @@ static void open_file(struct http_req *r)
 {
 	struct media_api *api = r->state;
 	struct tus_request *tus = tus_of(r);
-	const struct upload_callbacks user = { .done = on_step_done,
-					       .writable = on_writable,
-					       .arg = r };
+	const struct upload_callbacks callbacks = { .done = on_step_done,
+						    .writable = on_writable,
+						    .arg = r };
 
 	if (!http_admit_transfer(r))
 		return;
 	tus->file = upload_new(api->service->workers, api->service->store, tus->name, tus->size,
-			       tus->digest, &user);
+			       tus->digest, &callbacks);
 	tus->step = OPENING;
 	upload_open(tus->file);
 }
@@ -418,7 +419,7 @@ static bool authenticate_uploader(struct http_req *r)
 	if (!rest_verify_url(r, purpose))
 		return false;
 	if (sscanf(by, "%" SCNx64 ".%" SCNu32 ".%" SCNu32, &c->account, &c->device, &c->epoch) != 3)
-		rest_bad_request(r, "by must have the form ACCOUNT.DEVICE.EPOCH");
+		rest_bad_request(r, "the parameter by must have the form ACCOUNT.DEVICE.EPOCH");
 	return !r->status;
 }
 

@@ -23,8 +23,8 @@
 
 #define SYNC_WAIT_MAX_S 25
 #define SYNC_POLL_MS 250 /* interval between the queries of a long poll */
-#define SYNC_LIMIT 100
-#define PRIV_GAPS 0 /* index in router_call.priv: ST_GAP results of a send */
+#define SYNC_LIMIT 100	 /* default number of records per page */
+#define PRIV_GAPS 0	 /* index in router_call.priv of the number of ST_GAP results so far */
 
 /* ---- helpers ----------------------------------------------------------------------------- */
 
@@ -74,7 +74,8 @@ static bool decode_body(struct http_req *r, const char *prefix, struct wire *w, 
 
 /* ---- send ------------------------------------------------------------------- */
 
-/* Called before and after the sender's lookup, so that the body is held only once. */
+/* Runs twice, before and after the query for the sender's account, so that no decoded copy of
+ * the body is held during that query. */
 static bool decode_send(struct http_req *r, struct wire *w, struct buf *scratch)
 {
 	char prefix[64];
@@ -112,8 +113,7 @@ static void propose_send(struct http_req *r)
 	} else {
 		cls = c->cmd.send.cls;
 		c->priv[PRIV_GAPS] = 0;
-		if (rest_submit(r) && !chat_is_group(r->account) &&
-		    (cls == 1 || cls == 3 || cls == 5))
+		if (rest_submit(r) && send_accepts_recipient(cls, r->account))
 			auto_accept_recipient(auto_accept, r->env->router, r->claims.account,
 					      r->claims.device, r->claims.epoch, r->account);
 	}
@@ -295,7 +295,7 @@ static void get_sync(struct http_req *r)
 		if (http_query_u64(r, wire_field_name(args[i]), UINT64_MAX, &value, &invalid))
 			wire_set(&w, args[i], value);
 	http_query_u64(r, "wait", SYNC_WAIT_MAX_S, &wait_s, &invalid);
-	error = invalid ? "parameters must be integers of up to 16 digits, wait at most 25" :
+	error = invalid ? "parameters must have 1 to 16 digits, and wait must not exceed 25" :
 			  sync_build_query(&q, &w, r->claims.account, r->claims.device);
 	if (error) {
 		rest_bad_request(r, error);

@@ -310,7 +310,7 @@ static void put_code(struct http_req *r)
 		memcpy(a.tag, t.tag, 16);
 		memcpy(a.id, t.id, 16);
 		verification_hash_code(reg->key, &t, code, a.proof);
-		a.n = rand_u64(r->env->io->rand) | 1;
+		a.n = rand_u64(r->env->io->rand) | 1; /* identifies this attempt across retries */
 		propose_auth(r, auth_number_shard_key(t.tag), &a, on_code_checked);
 	} else if (code) {
 		rest_bad_request(r, "code must have six digits");
@@ -325,8 +325,8 @@ static void put_code(struct http_req *r)
  * over once. Every step is idempotent, also across requests with the same verification. */
 struct signup {
 	struct verification_token token;
-	struct auth_cmd cmd;
-	uint64_t account;
+	struct auth_cmd cmd; /* the AUTH_REGISTER command */
+	uint64_t account;    /* the result of the claim */
 	bool restarted;
 };
 
@@ -394,7 +394,7 @@ static void on_number_claimed(struct router_call *c, int err, const struct resul
 		return;
 	}
 	s->account = res->n;
-	s->cmd.n = res->stamp;
+	s->cmd.n = res->stamp; /* the generation of the claim */
 	propose_auth(r, s->account, &s->cmd, on_registered);
 }
 

@@ -179,7 +179,8 @@ bool rest_device_is_active(struct http_req *r, int err, const struct result *res
 	return rest_call_succeeded(r, err, res);
 }
 
-/* Commands that free space or secure the account have a bucket per device. Otherwise a stolen
+/* Returns the key of the write rate bucket that a command is charged to, normally the account.
+ * Commands that free space or secure the account have a bucket per device. Otherwise a stolen
  * device could prevent its own removal by keeping the account's bucket empty. */
 static uint64_t payer_of(const struct token_claims *claims, enum cmd_type type)
 {
@@ -193,20 +194,20 @@ static uint64_t payer_of(const struct token_claims *claims, enum cmd_type type)
 
 bool rest_submit(struct http_req *r)
 {
-	struct router *route = r->env->router;
+	struct router *router = r->env->router;
 	struct router_call *c = r->call;
 	uint64_t wait_ms = 0;
 
 	c->payer = payer_of(&r->claims, c->cmd.type);
 	if (c->payer && !r->write_admitted)
-		wait_ms = usage_rate_wait_ms(&route->writes, c->payer, http_now_ms(r));
+		wait_ms = usage_rate_wait_ms(&router->writes, c->payer, http_now_ms(r));
 	if (wait_ms) {
 		rest_end_call(r, 0);
 		http_rate_limited(r, WRITE_RATE_BUCKET, wait_ms);
 		return false;
 	}
 	r->write_admitted = true;
-	if (!router_propose(route, c))
+	if (!router_propose(router, c))
 		return true;
 	rest_end_call(r, 0);
 	r->retry_s = 1;
@@ -254,31 +255,31 @@ void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint
 /* ---- rate limits and tokens -------------------------------------------------------------- */
 
 /* The RateLimit headers report the limit that has the fewest tokens left. */
-static void record_limit_status(struct http_req *r, const struct rate_limit *b,
+static void record_limit_status(struct http_req *r, const struct rate_limit *limit,
 				const struct rate_status *status)
 {
-	if (b->burst && (!r->rate_limit.name || status->tokens < r->rate_status.tokens)) {
-		r->rate_limit = *b;
+	if (limit->burst && (!r->rate_limit.name || status->tokens < r->rate_status.tokens)) {
+		r->rate_limit = *limit;
 		r->rate_status = *status;
 	}
 }
 
-bool rest_limit(struct http_req *r, const struct rate_limit *b, const void *key, size_t n)
+bool rest_limit(struct http_req *r, const struct rate_limit *limit, const void *key, size_t n)
 {
 	struct rate_status status = { 0, 0 };
-	uint64_t ms = rate_limit_take(r->env->limits, b, key, n, http_now_ms(r), &status);
+	uint64_t ms = rate_limit_take(r->env->limits, limit, key, n, http_now_ms(r), &status);
 
-	record_limit_status(r, b, &status);
+	record_limit_status(r, limit, &status);
 	if (ms)
-		http_rate_limited(r, b->name, ms);
+		http_rate_limited(r, limit->name, ms);
 	return !ms;
 }
 
-bool rest_limit_address(struct http_req *r, const struct rate_limit *b)
+bool rest_limit_address(struct http_req *r, const struct rate_limit *limit)
 {
 	uint8_t address[8];
 
-	return !http_address(r, address) || rest_limit(r, b, address, 8);
+	return !http_address(r, address) || rest_limit(r, limit, address, 8);
 }
 
 void rest_put_token(struct http_req *r, uint64_t account, uint32_t device, uint32_t epoch)

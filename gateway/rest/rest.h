@@ -51,7 +51,8 @@ void rest_check_device(struct http_req *r, router_cb *cb);
 
 /* Like rest_end_call(), but also fails if the device was removed or its epoch has changed. */
 bool rest_device_is_active(struct http_req *r, int err, const struct result *res);
-/* Proposes the command in r->call and charges it to the caller's byte rate. Handlers use this
+
+/* Proposes the command in r->call and charges it to the caller's write rate. Handlers use this
  * instead of router_propose(). Returns false after responding with 429 `rate` (only for the
  * first command of a request) or 503 `busy`; the call is released in that case. */
 bool rest_submit(struct http_req *r);
@@ -67,14 +68,14 @@ void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint
 
 /* Takes a token from the bucket of the n-byte `key`. If the bucket is empty, responds with 429
  * and Retry-After and returns false. */
-bool rest_limit(struct http_req *r, const struct rate_limit *b, const void *key, size_t n);
+bool rest_limit(struct http_req *r, const struct rate_limit *limit, const void *key, size_t n);
 
 /* Sets *key to the Idempotency-Key header, or to NULL if it is absent. Returns false if it is
  * invalid. */
 bool rest_idempotency_key(struct http_req *r, const char **key);
 
 /* Like rest_limit(), keyed by http_address(). Exempt clients always pass. */
-bool rest_limit_address(struct http_req *r, const struct rate_limit *b);
+bool rest_limit_address(struct http_req *r, const struct rate_limit *limit);
 
 /* Applies the discovery flag in `settings` to the account's phone number, then responds with
  * 204. */

@@ -1,5 +1,8 @@
 /* Verifies the device signature of a request to an HTTP_SIGNED route.
  *
+ * An unsigned request receives 403 with a challenge. The client repeats the request with a
+ * signature that covers the challenge, the method, the target and the body.
+ *
  * A challenge consists of the device's request counter and the gateway's wall clock (u64
  * each, little endian), so any gateway can check it without state of its own. The counter
  * lives in the account's shard and is incremented before the handler runs, which makes a
@@ -69,7 +72,7 @@ static void advance_counter(struct http_req *r, uint64_t counter)
 	put_u32(device + 8, r->claims.device);
 	if (!rest_limit(r, &signed_requests, device, sizeof device))
 		return;
-	/* The limit above replaces the write rate, which a stolen token can exhaust. */
+	/* Skip the write rate limit, because a stolen token can exhaust it. */
 	r->write_admitted = true;
 	/* Older replicas cannot apply AUTH_SIGNED. Until the upgrade is complete, only the
 	 * expiry of the challenge limits replay. */

@@ -28,13 +28,16 @@ static const struct rate_limit address_limit = { "refreshes-address", 600, 100 }
 struct refresh_request {
 	uint64_t account;
 	uint32_t device;
-	uint8_t present[32], next[32], signature[SIGN_LEN];
+	uint8_t present[32]; /* the current refresh token */
+	uint8_t next[32];    /* SHA-256 of the next one */
+	uint8_t signature[SIGN_LEN];
 };
 
 static void on_refreshed(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct refresh_request *f = (const struct refresh_request *)(void *)r->saved.data;
+	const struct refresh_request *refresh =
+		(const struct refresh_request *)(void *)r->saved.data;
 
 	if (!rest_end_call(r, err))
 		return;
@@ -43,21 +46,21 @@ static void on_refreshed(struct router_call *c, int err, const struct result *re
 		return;
 	}
 	buf_u8(&r->reply, '{');
-	rest_put_token(r, f->account, f->device, res->epoch);
+	rest_put_token(r, refresh->account, refresh->device, res->epoch);
 	buf_u8(&r->reply, '}');
 	http_reply(r, 200, "application/json");
 }
 
-static bool signature_is_valid(const struct refresh_request *f, const uint8_t key[32])
+static bool signature_is_valid(const struct refresh_request *refresh, const uint8_t key[32])
 {
 	struct buf b = BUF_INIT;
 	bool valid;
 
-	sign_u64(&b, f->account);
-	sign_u32(&b, f->device);
-	buf_put(&b, f->present, 32);
-	buf_put(&b, f->next, 32);
-	valid = sign_verify(f->signature, SIGN_REFRESH, b.data, b.len, key);
+	sign_u64(&b, refresh->account);
+	sign_u32(&b, refresh->device);
+	buf_put(&b, refresh->present, 32);
+	buf_put(&b, refresh->next, 32);
+	valid = sign_verify(refresh->signature, SIGN_REFRESH, b.data, b.len, key);
 	buf_release(&b);
 	return valid;
 }
@@ -65,7 +68,8 @@ static bool signature_is_valid(const struct refresh_request *f, const uint8_t ke
 static void on_auth_key_loaded(struct router_call *c, int err, const struct result *res)
 {
 	struct http_req *r = c->arg;
-	const struct refresh_request *f = (const struct refresh_request *)(void *)r->saved.data;
+	const struct refresh_request *refresh =
+		(const struct refresh_request *)(void *)r->saved.data;
 	struct auth_cmd a = { .op = AUTH_REFRESH };
 	struct buf b = BUF_INIT;
 
@@ -73,24 +77,25 @@ static void on_auth_key_loaded(struct router_call *c, int err, const struct resu
 		return;
 	/* Both failures get the same response, so that devices cannot be enumerated. */
 	if (res->status || res->records_len != AUTH_DEVICE_RESPONSE_SIZE ||
-	    !signature_is_valid(f, res->records + AD_KEY)) {
+	    !signature_is_valid(refresh, res->records + AD_KEY)) {
 		http_auth_failed(r, "unknown device or invalid signature");
 		return;
 	}
-	/* The limit applies after authentication, so that an attacker cannot exhaust it. */
-	if (!rest_limit(r, &device_limit, f, 12))
+	/* The limit applies after authentication, so that an attacker cannot exhaust it. Its key
+	 * is the first 12 bytes of the struct: the account and the device. */
+	if (!rest_limit(r, &device_limit, refresh, 12))
 		return;
-	sha256(f->present, 32, a.refresh);
-	memcpy(a.proof, f->next, 32);
+	sha256(refresh->present, 32, a.refresh);
+	memcpy(a.proof, refresh->next, 32);
 	auth_encode(&b, &a);
-	rest_propose(r, CMD_AUTH, f->account, f->device, &b, on_refreshed);
+	rest_propose(r, CMD_AUTH, refresh->account, refresh->device, &b, on_refreshed);
 	buf_release(&b);
 }
 
 static void post_refresh(struct http_req *r)
 {
 	static const uint8_t query = AUTH_QUERY_DEVICE;
-	struct refresh_request *f;
+	struct refresh_request *refresh;
 	const char *account;
 	json_t *o, *device;
 
@@ -101,17 +106,18 @@ static void post_refresh(struct http_req *r)
 	if (!o)
 		return;
 	buf_clear(&r->saved);
-	f = (struct refresh_request *)(void *)buf_extend(&r->saved, sizeof *f);
+	refresh = (struct refresh_request *)(void *)buf_extend(&r->saved, sizeof *refresh);
 	account = rest_get_string(r, o, "account", 16, true);
 	if (account &&
-	    (!rest_parse_id(account, &f->account) || !json_is_integer(device) ||
+	    (!rest_parse_id(account, &refresh->account) || !json_is_integer(device) ||
 	     json_integer_value(device) < 1 || json_integer_value(device) > UINT32_MAX)) {
 		rest_bad_request(r, "account must be 16 hex digits, and device a positive integer");
-	} else if (account && rest_get_fixed(r, o, "present", f->present, 32) &&
-		   rest_get_fixed(r, o, "next", f->next, 32) &&
-		   rest_get_fixed(r, o, "signature", f->signature, SIGN_LEN)) {
-		f->device = (uint32_t)json_integer_value(device);
-		rest_query(r, QUERY_AUTH, f->account, f->device, &query, 1, on_auth_key_loaded);
+	} else if (account && rest_get_fixed(r, o, "present", refresh->present, 32) &&
+		   rest_get_fixed(r, o, "next", refresh->next, 32) &&
+		   rest_get_fixed(r, o, "signature", refresh->signature, SIGN_LEN)) {
+		refresh->device = (uint32_t)json_integer_value(device);
+		rest_query(r, QUERY_AUTH, refresh->account, refresh->device, &query, 1,
+			   on_auth_key_loaded);
 	}
 	json_decref(o);
 }

@@ -1,5 +1,6 @@
 /* Key transparency routes, with which clients and auditors verify that all users see the same
- * device lists. base/proto/keylog.h defines the log, its tree heads and its proofs.
+ * device lists. Each shard has a key log, which is a Merkle tree of the lists that its accounts
+ * have published. base/proto/keylog.h defines the log, its tree heads and its proofs.
  *
  *   GET /v1/transparency/search?account,from         The newest list, with proofs of inclusion
  *                                                    and of consistency with tree size `from`.
@@ -38,6 +39,7 @@ static bool require_log_key(struct http_req *r)
 	return log_key != NULL;
 }
 
+/* The meaning of the arguments `a` and `b` depends on `kind` (services/keys/keys.h). */
 static void query_log(struct http_req *r, uint64_t account, uint8_t kind, uint64_t a, uint64_t b,
 		      router_cb *cb)
 {
@@ -354,7 +356,7 @@ int rest_add_transparency(struct http *h, const struct conf *c, struct rand *ran
 	rv = secret_load_key(path, seed, true, rand, e);
 	free(path);
 	if (rv)
-		return err_wrap(e, "transparency.key");
+		return err_wrap(e, "cannot load transparency.key");
 	key = xmalloc(sizeof *key);
 	sign_key_from_seed(key, seed);
 	explicit_bzero(seed, sizeof seed);

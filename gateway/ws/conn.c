@@ -57,8 +57,12 @@ struct ws_conn {
 	struct out_buffer *out; /* NULL if no plaintext is queued */
 	uint32_t sent;		/* bytes of `out` already written */
 	uint32_t frame_start;	/* offset of the frame being built */
-	uint64_t linger_ms;
-	bool text, closing, close_received, broken, paused;
+	uint64_t linger_ms;	/* deadline for the client's close frame */
+	bool text;		/* the subprotocol uses text messages (JSON) */
+	bool closing;		/* our close frame has been queued */
+	bool close_received;
+	bool broken;	     /* the socket is unusable, and the connection will be freed */
+	bool paused;	     /* too much output is unsent */
 	bool framing_failed; /* a framing error has occurred; further input is ignored */
 	uint8_t events;	     /* current poll events */
 	struct buf pending;  /* plaintext that was read but not processed */
@@ -215,8 +219,9 @@ static void update_poll(struct ws_conn *c)
 	set_poll_events(c, unsent_bytes(c) && !c->broken ? events | UV_WRITABLE : events);
 }
 
-/* The account pays only between the welcome and the close. Otherwise a removed device, whose
- * token still verifies, could use up the account's time quota. */
+/* Charges the connection's work to its account only between `welcome` and the close, and to its
+ * address at other times. Otherwise a removed device, whose token still verifies, could use up the
+ * account's time quota. */
 static void update_client(struct ws_conn *c)
 {
 	bool accepted = c->session.account && c->session.state != SESSION_OPEN && !c->closing;
@@ -501,7 +506,8 @@ static void on_poll(uv_poll_t *p, int status, int events)
 		c->broken = true;
 	if (!c->broken && (events & UV_WRITABLE))
 		write_out(c);
-	/* Most waits end within this iteration, so polling stops only at a second event. */
+	/* A connection that the scheduler defers is usually resumed within this loop iteration.
+	 * Polling is therefore stopped only if another event arrives while it still waits. */
 	if (!c->broken && (events & UV_READABLE) && !sched_is_waiting(&c->sched))
 		schedule_input(c);
 	else

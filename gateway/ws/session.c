@@ -346,7 +346,7 @@ static void on_hello(struct ws_session *s, const struct wire *w)
 	s->has_epoch = wire_has(w, W_EPOCH);
 	s->hello_cursor = wire_u(w, W_CURSOR);
 	s->hello_epoch = (uint32_t)wire_u(w, W_EPOCH);
-	s->state_ms = now_ms + s->env->router->timeout_ms; /* to send `welcome` */
+	s->state_ms = now_ms + s->env->router->timeout_ms; /* deadline for `welcome` */
 	set_token_deadline(s, &claims);
 	session_subscribe(s);
 }
@@ -481,6 +481,7 @@ void session_pause(struct ws_session *s, bool paused)
 
 /* ---- timers ------------------------------------------------------------------------------ */
 
+/* A client may be silent for 2.5 heartbeat intervals. */
 static uint64_t heartbeat_deadline_ms(const struct ws_session *s)
 {
 	return s->activity_ms + s->env->heartbeat_s * 2500ull;

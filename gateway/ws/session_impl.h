@@ -18,6 +18,7 @@
 #define SESSION_NO_ID UINT64_MAX
 #define SESSION_PAGE_BYTES (240u << 10) /* maximum page size; clients accept 256 KiB */
 
+/* WebSocket close codes. */
 enum session_close {
 	CLOSE_GOING_AWAY = 1001,
 	CLOSE_INTERNAL = 1011,
@@ -59,8 +60,9 @@ void session_arm_timer(struct ws_session *s, uint64_t deadline_ms);
  * session at its next tick, so the caller's state remains valid. */
 void session_send_frame(struct ws_session *s, const struct wire *w);
 
-/* Sends an error frame. `id` and `seq` may be SESSION_NO_ID, and `detail` and `outcome` may be
- * NULL. Overwrites env->scratch, which invalidates a decoded JSON frame. */
+/* Sends an error frame. `id` and `seq` repeat the fields of the failed request, or are
+ * SESSION_NO_ID. `outcome` is "none" if the request was not applied, or "unknown". `detail` and
+ * `outcome` may be NULL. Overwrites env->scratch, which invalidates a decoded JSON frame. */
 void session_error(struct ws_session *s, enum session_problem p, uint64_t id, uint64_t seq,
 		   const char *detail, const char *outcome);
 

@@ -1,4 +1,5 @@
-/* Delivers a device's inbox and tracks its cursor.
+/* Delivers a device's inbox and tracks its cursor, the highest record number that the device has
+ * acknowledged.
  *
  * After `hello`, the session subscribes at the shard's leader, and sends `welcome` when the
  * subscription starts. Records then arrive in order, as long as the unacknowledged ones fit
@@ -53,6 +54,8 @@ static void subscribe(struct ws_session *s, uint64_t from, uint32_t window)
 			       &s->sub);
 }
 
+/* True if the cursor in `hello` is usable. A restore that rewinds the log changes the cluster
+ * epoch, and invalidates the cursors of earlier epochs. */
 static bool same_epoch(const struct ws_session *s)
 {
 	return s->has_cursor && s->has_epoch && s->hello_epoch == s->env->cluster_epoch;
@@ -170,6 +173,7 @@ static void send_welcome(struct ws_session *s, const struct result *r)
 	s->credited = s->acked;
 	s->proposed = r->cursor;
 	s->welcome_n = s->end = r->inbox_end;
+	/* The reasons "rollback" and "ahead" reject the cursor. */
 	s->cursor_rejected = reason && (reason[0] == 'r' || reason[0] == 'a');
 	rand_fill(s->env->rand, session_id, sizeof session_id);
 	wire_start(&w, WIRE_WELCOME);
@@ -239,7 +243,7 @@ static void on_start(struct shard_subscription *sub, const struct fsm_result *re
 			session_close(s, CLOSE_GOING_AWAY, "inbox truncated");
 			return;
 		}
-		grant_credit(s); /* covers acknowledgements received while resubscribing */
+		grant_credit(s); /* covers acknowledgments received while resubscribing */
 		check_caught_up(s);
 	}
 	if (s->subscribed)

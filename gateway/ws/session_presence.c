@@ -27,7 +27,7 @@ struct watched {
 	uint64_t account;
 	uint32_t last_seen;    /* last-seen time that was sent to the client */
 	bool reported, online; /* whether a state was sent to the client, and which */
-	uint8_t misses;
+	uint8_t misses;	       /* consecutive polls without a response */
 };
 
 struct watch {

@@ -22,12 +22,15 @@
 /* Stored in router_call.priv. */
 struct pending_send {
 	struct list link; /* session->sends */
-	uint64_t id, start_us;
+	uint64_t id;	  /* request ID of the frame */
+	uint64_t start_us;
 	struct send_position position; /* result of part 0 */
 	uint32_t bytes;		       /* counted in session->send_bytes */
-	uint8_t part, gaps;
-	bool needs_copy, awaits_info; /* awaits_info: waiting for on_account_loaded() */
-	bool parked;		      /* waiting for its predecessor */
+	uint8_t part;		       /* 0 or 1 */
+	uint8_t gaps;		       /* retries after ST_GAP */
+	bool needs_copy;	       /* has a part 1 if the sender has other devices */
+	bool awaits_info;	       /* waiting for the device count (on_account_loaded) */
+	bool parked;		       /* waiting for its predecessor */
 };
 _Static_assert(sizeof(struct pending_send) <= sizeof(((struct router_call *)0)->priv),
 	       "the send state must fit into the call's private storage");
@@ -286,7 +289,7 @@ static int start_send(struct ws_session *s, const struct wire *w)
 	s->n_sends++;
 	s->send_bytes += send->bytes;
 	AZ(router_propose(s->env->router, c));
-	if (s->env->auto_accept && (cls == 1 || cls == 3 || cls == 5) && !chat_is_group(w->u[W_TO]))
+	if (s->env->auto_accept && send_accepts_recipient(cls, w->u[W_TO]))
 		auto_accept_recipient(s->env->auto_accept, s->env->router, s->account, s->device,
 				      s->epoch, w->u[W_TO]);
 	if (send->needs_copy && info_is_stale(s, send->start_us))

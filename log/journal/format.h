@@ -1,6 +1,7 @@
 /* The on-disk format of the journal (docs/reference/disk-format.md). The prefixes jf_, jb_ and
- * jr_ stand for journal file, batch and record. Each field below is given as offset, size and
- * name.
+ * jr_ stand for journal file, batch and record. A batch starts with one summary row per shard,
+ * from which recovery can tell which shards a corrupt batch affects. Each field below is given as
+ * offset, size and name.
  *
  * File header, JF_HEADER bytes:
  *    0   8  magic QUIPUJN1        8   4  version       12  4  header length
@@ -33,10 +34,10 @@
 #define JF_VERSION 1
 #define JF_HEADER 20480u
 #define JF_BLOCK 4096u
-#define JF_SHARD 64u
-#define JF_SHARDS_AT 64u
+#define JF_SHARD 64u	 /* Size of one shard's state in the file header. */
+#define JF_SHARDS_AT 64u /* Offset of the first of them. */
 #define JB_HEADER 40u
-#define JB_ROW 24u
+#define JB_ROW 24u /* Size of a summary row. */
 #define JB_RECORDS_MAX 16384u
 
 _Static_assert(JF_SHARDS_AT + SHARDS_MAX * JF_SHARD + 8 <= JF_HEADER,
@@ -54,6 +55,7 @@ struct jb_header {
 	uint16_t records, rows;
 };
 
+/* Rounds n up to a multiple of JF_BLOCK. */
 static inline uint64_t jf_round(uint64_t n)
 {
 	return (n + JF_BLOCK - 1) & ~(uint64_t)(JF_BLOCK - 1);

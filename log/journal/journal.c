@@ -16,7 +16,7 @@
 #include <string.h>
 
 #define NONE JOURNAL_NO_FILE
-#define IDLE_US 100000
+#define IDLE_US 100000	  /* Idle time before an empty batch is written; see journal_tick(). */
 #define STALLED_US 100000 /* Retry interval while the ring is full. */
 
 static const uint8_t zeros[JF_BLOCK];

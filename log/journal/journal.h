@@ -4,9 +4,14 @@
  * Queued requests are written together as a commit batch with one fdatasync (group commit). A
  * batch is written only after the previous one is durable.
  *
- * The files form a ring, and a file gets a new sequence number each time it is recycled. A
+ * The files form a ring: the oldest is overwritten (recycled) and gets a new sequence number. A
  * shard "pins" a file, preventing its reuse, while the file holds entries above the shard's
- * checkpoint index (its durable applied index).
+ * checkpoint index (its durable applied index). Part of the last file is reserved for the small
+ * records that unpin a file, so that a full ring can recover.
+ *
+ * A shard's files are in a directory whose name includes a generation number. An "install" record
+ * atomically switches the shard to a new generation: a received snapshot, a repaired copy, or
+ * nothing if the replica was removed.
  *
  * During recovery, an invalid batch with no valid batch after it is a torn write and is
  * discarded. Any other invalid batch is corruption, and the shards that it may affect are
@@ -107,9 +112,9 @@ uint64_t journal_term(const struct journal *j, uint32_t shard, uint64_t index);
 
 /* Queues a request. Returns 0, or ERR_FULL without a callback if the queue or the ring is full.
  *
- * Requests that may be needed to free space are exempt: those without entries, and Raft
- * barriers, are always accepted. Entries of a shard that pins the oldest file may use part of
- * the space that is reserved for these requests. */
+ * Requests that may be needed to free space are exempt: those without entries, and barriers (a
+ * new leader's no-op entry), are always accepted. Entries of a shard that pins the oldest file
+ * may use part of the space that is reserved for these requests. */
 int journal_submit(struct journal *j, struct journal_req *r);
 
 /* Returns the recommended limit on entry bytes per request, which keeps one request from
@@ -148,13 +153,15 @@ void journal_hold(struct journal *j, uint32_t shard, uint64_t index);
  * accept_entries is set, journal_submit() rejects entries other than barriers. Initially there
  * are no limits. */
 void journal_set_disk_limits(struct journal *j, uint64_t grow_bytes, bool accept_entries);
-uint64_t journal_grown_bytes(
-	const struct journal *j); /* Bytes added since journal_set_disk_limits(). */
+
+/* Returns the bytes by which the ring has grown since journal_set_disk_limits(). */
+uint64_t journal_grown_bytes(const struct journal *j);
 
 struct journal_stats {
 	uint64_t batches, requests, entries, bytes, syncs;
 	uint64_t files, files_used, queued_bytes;
-	uint64_t torn_tails, sync_us_last;
+	uint64_t torn_tails;	   /* Incomplete final writes that recovery discarded. */
+	uint64_t sync_us_last;	   /* Write plus sync latency of the latest batch. */
 	uint64_t sync_us_hist[32]; /* Write plus sync latency, in log2 microsecond buckets. */
 };
 void journal_stats(const struct journal *j, struct journal_stats *out);
@@ -165,9 +172,9 @@ void journal_stats(const struct journal *j, struct journal_stats *out);
  * the helper thread, and journal_check_result() on the loop. */
 struct journal_check {
 	struct disk_file *file;
-	uint32_t number; /* The number in the file's name. */
-	uint64_t file_seq, offset,
-		end;		/* The file's sequence number, read position and durable length. */
+	uint32_t number;	/* The number in the file's name. */
+	uint64_t file_seq;	/* The file's sequence number. */
+	uint64_t offset, end;	/* Read position and durable length, in bytes. */
 	uint64_t next_batch;	/* The expected number of the next batch. */
 	uint64_t last_file_seq; /* The last file of this pass. */
 	uint64_t bytes;		/* Total bytes verified. */
@@ -218,8 +225,8 @@ enum journal_record_type {
 	JR_TRUNCATE = 3,
 	JR_CHECKPOINT = 4,
 	JR_INSTALL = 5,
-	JR_SIGNED = 6,
-	JR_REPAIR = 7,
+	JR_SIGNED = 6, /* Reserved. */
+	JR_REPAIR = 7, /* An install that keeps the entries. */
 };
 
 #endif

@@ -12,7 +12,7 @@
 /* The location of an entry. */
 struct jlocation {
 	uint64_t term, off; /* `off` is the file offset of the record header. */
-	uint32_t file, len;
+	uint32_t file, len; /* Index into journal.files; payload size. */
 };
 
 /* The index of one shard. locations[head + i] describes entry s.first_index + i, for i < n. */
@@ -43,11 +43,11 @@ struct journal {
 
 	struct jfile files[JOURNAL_FILES_MAX];
 	uint32_t n_files;
-	uint32_t n_free; /* Files that can be recycled now. */
-	uint32_t next_number;
+	uint32_t n_free;      /* Files that can be recycled now. */
+	uint32_t next_number; /* For the name of the next new file. */
 	uint64_t next_file_seq, next_batch;
-	uint32_t cur; /* The file being written, or JOURNAL_NO_FILE. */
-	uint64_t cur_off;
+	uint32_t cur;	  /* The file being written, or JOURNAL_NO_FILE. */
+	uint64_t cur_off; /* The write position in that file. */
 
 	/* The queued requests (q_) and those in the batch being written (w_). */
 	struct journal_req *q_head, **q_tail;
@@ -66,10 +66,11 @@ struct journal {
 	uint64_t rejected_us;  /* When entries were last rejected for lack of space. */
 	uint64_t excess_bytes; /* Bytes by which the ring may exceed max_bytes. */
 
+	/* The background job that adds a file. */
 	struct disk_work grow;
 	bool growing;
 	uint64_t grow_left, grown_bytes; /* See journal_set_disk_limits(). */
-	bool no_entries;
+	bool no_entries;		 /* Reject new entries because of disk pressure. */
 	int grow_status;
 	struct err grow_err;
 	struct disk_file *new_file;
@@ -78,6 +79,7 @@ struct journal {
 	/* Recycle files up to this sequence number because of corruption; 0 for none. */
 	uint64_t recycle_through;
 
+	/* The background job that removes a file. */
 	struct disk_work shrink;
 	bool shrinking, checkpointed; /* `checkpointed` is cleared by each attempt to shrink. */
 	struct jfile removed_file;
@@ -136,8 +138,9 @@ uint32_t jring_next(const struct journal *j);
 
 /* Recomputes n_free. Call it after any change that can pin or unpin a file. */
 void jring_count_free(struct journal *j);
-void jring_switch_file(struct journal *j,
-		       uint32_t file); /* Recycles `file` and makes it current. */
+
+/* Recycles `file` and makes it current. */
+void jring_switch_file(struct journal *j, uint32_t file);
 bool jring_may_grow(const struct journal *j);
 void jring_grow(struct journal *j); /* Adds a file in the background, if the limits allow. */
 /* Removes the oldest file if the ring is oversized and at least half free. No write may be in
@@ -161,7 +164,7 @@ uint64_t jqueue_bytes(struct journal_req *r);
  * install may need the space that they are waiting for. */
 void jqueue_discard_entries(struct journal *j, uint32_t shard);
 
-/* Returns true for a lone Raft barrier: one entry that has only its type byte. */
+/* Returns true for a lone barrier: a leader's no-op entry, which has only its type byte. */
 bool jqueue_is_barrier(struct entry *const *entries, unsigned n);
 
 /* Returns an upper bound on the record bytes of the next batch. The queue must not be empty. */

@@ -1,8 +1,9 @@
 /* Manages the journal's ring of files: recycling, growing and shrinking.
  *
  * Files are recycled oldest first, so the live sequence numbers are consecutive. A file can be
- * recycled once every shard has checkpointed past its entries and no follower hold covers them.
- * The helper thread preallocates new files by filling them with zeros.
+ * recycled once every shard has checkpointed past its entries and they are not retained for a
+ * lagging follower (journal_hold()). The helper thread preallocates new files by filling them
+ * with zeros.
  *
  * An oversized ring shrinks by removing its oldest file. No file is recycled until the removal
  * is durable: if the removed file reappeared after a crash, recovery would find a gap after it. */

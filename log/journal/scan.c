@@ -189,7 +189,7 @@ static int file_read(struct scan *sc, struct jfile *f, uint64_t *size)
 	buf_reserve(&sc->file, *size + JF_HEADER);
 	rv = d->ops->pread(f->file, sc->file.data, *size, 0, &n_read, sc->e);
 	if (!rv && n_read != *size)
-		rv = err_set(sc->e, ERR_IO, "unexpected end of journal file");
+		rv = err_set(sc->e, ERR_IO, "unexpected end of file");
 	/* Pad with zeros, so that the header of a truncated file can be parsed safely. */
 	if (!rv)
 		memset(sc->file.data + *size, 0, JF_HEADER);
@@ -371,7 +371,8 @@ static int read_batch(struct journal *j, const struct scanned_batch *f, struct b
 	rv = j->disk->ops->pread(j->files[f->file].file, buf_extend(b, f->length), f->length,
 				 f->off, &n_read, e);
 	if (!rv && n_read != f->length)
-		rv = err_set(e, ERR_IO, "unexpected end of journal file");
+		rv = err_set(e, ERR_IO, "cannot read journal file %08u: unexpected end of file",
+			     j->files[f->file].number);
 	return rv;
 }
 

@@ -1,4 +1,4 @@
-/* Encodes and decodes the file `clock`, which stores a node's time state. */
+/* Encodes and decodes the file `clock`, which is described in clock_file.h. */
 #include "log/meta/clock_file.h"
 #include "base/bytes.h"
 #include "base/clock.h"

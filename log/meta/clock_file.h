@@ -1,4 +1,5 @@
-/* The format of the file `clock`, which stores a node's time state. */
+/* The format of the file `clock`, in which a node keeps what it knows about the time across a
+ * restart, so that it can detect a wrong system clock (consensus/cluster/time_sync.h). */
 #ifndef QUIPU_LOG_META_CLOCK_FILE_H
 #define QUIPU_LOG_META_CLOCK_FILE_H
 
@@ -7,9 +8,11 @@
 #define CLOCK_FILE_SIZE 48
 
 struct clock_file {
-	uint64_t reference_ms; /* Unix time; 0 if unknown */
-	uint64_t ceiling;      /* the Lamport ceiling */
-	uint64_t floor_ms;     /* earliest Unix time that a majority may vote for; 0 if unknown */
+	uint64_t reference_ms; /* The node's estimate of Unix time when it saved; 0 if unknown. */
+	uint64_t ceiling;      /* The highest Lamport timestamp that a client may send. */
+	/* A Unix time. The node does not adopt a time well before it, even if the clocks of a
+	 * majority of the nodes agree on that time. 0 if unknown. */
+	uint64_t floor_ms;
 };
 
 void clock_file_encode(const struct clock_file *c, uint8_t out[CLOCK_FILE_SIZE]);

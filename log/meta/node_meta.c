@@ -1,12 +1,3 @@
-#include "log/meta/node_meta.h"
-#include "base/assert.h"
-#include "base/bytes.h"
-#include "log/checked_header.h"
-#include "log/mirrored_file.h"
-
-#include <inttypes.h>
-#include <string.h>
-
 /* Reads and writes node.meta. Layout, as offset, size and field:
  *
  *     0  8 magic QUIPUNM1       8  4 version         12  4 file size (512)
@@ -16,6 +7,14 @@
  *   504  8 XXH3-64 of bytes 0..503
  *
  * Bytes 56 to 83 are zero in version 1. */
+#include "log/meta/node_meta.h"
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "log/checked_header.h"
+#include "log/mirrored_file.h"
+
+#include <inttypes.h>
+#include <string.h>
 
 #define JOINED 1u
 
@@ -99,16 +98,16 @@ int nodemeta_save(struct disk *disk, struct nodemeta *m, struct err *e)
 
 int nodemeta_read(struct disk *disk, struct nodemeta *m, struct err *e)
 {
-	struct mirrored_file t;
-	int rv = mirrored_read(&t, &nodemeta_format, disk, e);
+	struct mirrored_file file;
+	int rv = mirrored_read(&file, &nodemeta_format, disk, e);
 
 	if (rv)
 		return rv;
-	if (t.best < 0)
-		return t.status[0] == ERR_NOT_FOUND && t.status[1] == ERR_NOT_FOUND ?
+	if (file.best < 0)
+		return file.status[0] == ERR_NOT_FOUND && file.status[1] == ERR_NOT_FOUND ?
 			       err_set(e, ERR_NOT_FOUND, "node.meta does not exist") :
 			       err_set(e, ERR_CORRUPT, "no valid copy of node.meta exists");
-	AZ(nodemeta_decode(m, mirrored_contents(&t), NODEMETA_SIZE, e));
+	AZ(nodemeta_decode(m, mirrored_contents(&file), NODEMETA_SIZE, e));
 	return 0;
 }
 
@@ -116,31 +115,31 @@ int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand, bool
 		  struct err *e)
 {
 	struct nodemeta stored;
-	struct mirrored_file t;
+	struct mirrored_file file;
 	bool has_data;
 	int rv;
 
 	*created = false;
-	rv = mirrored_read(&t, &nodemeta_format, disk, e);
+	rv = mirrored_read(&file, &nodemeta_format, disk, e);
 	if (rv)
 		return rv;
-	if (t.best < 0) {
+	if (file.best < 0) {
 		rv = nodemeta_has_data(disk, &has_data, e);
 		if (rv)
 			return rv;
 		/* The second copy is written after the first is durable. If there is neither a
-		 * second copy nor data, the directory is new or its initialisation was
+		 * second copy nor data, the directory is new or its initialization was
 		 * interrupted. */
-		if (has_data || t.status[1] != ERR_NOT_FOUND)
+		if (has_data || file.status[1] != ERR_NOT_FOUND)
 			return err_set(e, ERR_CORRUPT,
 				       "node.meta is %s, but the data directory has been used "
 				       "before; nothing was changed",
-				       t.status[0] == ERR_NOT_FOUND ? "missing" : "corrupt");
+				       file.status[0] == ERR_NOT_FOUND ? "missing" : "corrupt");
 		rand_fill(rand, m->disk_id, sizeof m->disk_id);
 		*created = true;
 		return nodemeta_save(disk, m, e);
 	}
-	AZ(nodemeta_decode(&stored, mirrored_contents(&t), NODEMETA_SIZE, e));
+	AZ(nodemeta_decode(&stored, mirrored_contents(&file), NODEMETA_SIZE, e));
 	if (stored.node_id != m->node_id)
 		return err_set(e, ERR_CONFIG,
 			       "the data directory belongs to node %" PRIu64
@@ -155,5 +154,5 @@ int nodemeta_open(struct disk *disk, struct nodemeta *m, struct rand *rand, bool
 		stored.shards = m->shards;
 	}
 	*m = stored;
-	return mirrored_repair(&t, e);
+	return mirrored_repair(&file, e);
 }

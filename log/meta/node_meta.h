@@ -13,12 +13,12 @@ struct nodemeta {
 	uint32_t version; /* Format version; 0 encodes as the current one. */
 	uint64_t node_id;
 	uint8_t cluster_id[16];
-	uint8_t disk_id[16]; /* Random; generated when the directory is initialised. */
+	uint8_t disk_id[16]; /* Random; generated when the directory is initialized. */
 	/* The remaining fields were added in version 2. A version 1 file is not upgraded until
 	 * nodemeta_save(), so that a downgrade remains possible. */
-	bool joined; /* The node joined an existing cluster. */
-	uint32_t feature_level;
-	uint64_t cluster_epoch;
+	bool joined;		  /* The node joined an existing cluster. */
+	uint32_t feature_level;	  /* The cluster-wide version that enables new formats. */
+	uint64_t cluster_epoch;	  /* Changes after a restore or an unsafe recovery. */
 	uint64_t bootstrap_nodes; /* Bitmap of the initial node IDs; 0 if `joined`. */
 	uint32_t shards;	  /* Number of shards in the cluster; 0 if unknown. */
 };

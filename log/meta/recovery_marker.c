@@ -1,3 +1,11 @@
+/* Reads and writes the unsafe-recovery marker. Layout, as offset, size and field:
+ *
+ *     0  8 magic QUIPURC1       8  4 version         12  4 file size (512)
+ *    16  8 sequence number     24 16 cluster ID      40  8 node ID
+ *    48  4 phase               52  4 cluster epoch   56  8 dead nodes
+ *    64  8 surviving nodes     72  8 marked nodes    80  8 time
+ *    96 32 kept shards        128 32 discarded shards
+ *   504  8 XXH3-64 of bytes 0..503 */
 #include "log/meta/recovery_marker.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -7,14 +15,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-/* Reads and writes the unsafe-recovery marker. Layout, as offset, size and field:
- *
- *     0  8 magic QUIPURC1       8  4 version         12  4 file size (512)
- *    16  8 sequence number     24 16 cluster ID      40  8 node ID
- *    48  4 phase               52  4 cluster epoch   56  8 dead nodes
- *    64  8 surviving nodes     72  8 marked nodes    80  8 time
- *    96 32 kept shards        128 32 discarded shards
- *   504  8 XXH3-64 of bytes 0..503 */
 #define KEPT_AT 96
 #define DISCARDED_AT 128
 
@@ -104,15 +104,15 @@ int recovery_marker_save(struct disk *disk, struct recovery_marker *r, struct er
 int recovery_marker_open(struct disk *disk, struct recovery_marker *r, struct err *e)
 {
 	struct recovery_marker stored;
-	struct mirrored_file t;
-	int rv = mirrored_read(&t, &recovery_marker_format, disk, e);
+	struct mirrored_file file;
+	int rv = mirrored_read(&file, &recovery_marker_format, disk, e);
 
 	if (rv)
 		return rv;
-	if (t.best < 0) {
+	if (file.best < 0) {
 		/* The second copy is written after the first is durable. If it is missing, no
 		 * recovery has modified this directory. */
-		if (t.status[1] != ERR_NOT_FOUND)
+		if (file.status[1] != ERR_NOT_FOUND)
 			return err_set(e, ERR_CORRUPT,
 				       "cannot determine whether an unsafe recovery completed: "
 				       "no valid copy of the file `recovered` exists; nothing "
@@ -121,12 +121,12 @@ int recovery_marker_open(struct disk *disk, struct recovery_marker *r, struct er
 		r->phase = RECOVERY_NONE;
 		return 0;
 	}
-	AZ(recovery_marker_decode(&stored, mirrored_contents(&t), RECOVERY_MARKER_SIZE, e));
+	AZ(recovery_marker_decode(&stored, mirrored_contents(&file), RECOVERY_MARKER_SIZE, e));
 	if (stored.node_id != r->node_id || memcmp(stored.cluster_id, r->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
 			       "the file `recovered` belongs to another cluster or node "
 			       "(its node ID is %" PRIu64 ")",
 			       stored.node_id);
 	*r = stored;
-	return mirrored_repair(&t, e);
+	return mirrored_repair(&file, e);
 }

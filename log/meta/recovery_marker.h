@@ -25,14 +25,14 @@ enum recovery_phase {
 };
 
 struct recovery_marker {
-	uint64_t seq;
+	uint64_t seq; /* Incremented by each save; the newer copy wins. */
 	uint64_t node_id;
 	uint8_t cluster_id[16];
 	enum recovery_phase phase;
 	uint32_t epoch;	    /* The new cluster epoch. */
 	uint64_t dead;	    /* Bitmap of the lost node IDs. */
 	uint64_t survivors; /* Bitmap of the nodes that took part. */
-	uint64_t marked;    /* Lost nodes already marked in the cluster's node table. */
+	uint64_t marked;    /* Lost nodes already marked as gone in the node table. */
 	uint64_t time_ms;   /* Unix time of the recovery. */
 	/* Shard bitmaps. kept: this node's replica becomes the only member of the Raft group.
 	 * discarded: another survivor has a longer log. */

@@ -1,3 +1,9 @@
+/* Reads and writes replicas.meta. Layout, as offset, size and field:
+ *
+ *      0  8 magic QUIPURP1       8  4 version         12  4 file size (4608)
+ *     16  8 sequence number     24 16 cluster ID      40  8 node ID
+ *     64 16 for each of 256 shards: state u8, 3 zeros, corrupt generation u32, replica ID u64
+ *   4600  8 XXH3-64 of bytes 0..4599 */
 #include "log/meta/replica_meta.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -7,12 +13,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-/* Reads and writes replicas.meta. Layout, as offset, size and field:
- *
- *      0  8 magic QUIPURP1       8  4 version         12  4 file size (4608)
- *     16  8 sequence number     24 16 cluster ID      40  8 node ID
- *     64 16 for each of 256 shards: state u8, 3 zeros, corrupt generation u32, replica ID u64
- *   4600  8 XXH3-64 of bytes 0..4599 */
 #define SHARDS_AT 64u
 #define ROW_SIZE 16u
 #define CHECKSUM_AT (REPLICAMETA_SIZE - 8)
@@ -99,15 +99,15 @@ int replicameta_save(struct disk *disk, const struct replicameta *m, struct err 
 int replicameta_open(struct disk *disk, struct replicameta *m, struct err *e)
 {
 	struct replicameta stored;
-	struct mirrored_file t;
-	int rv = mirrored_read(&t, &replicameta_format, disk, e);
+	struct mirrored_file file;
+	int rv = mirrored_read(&file, &replicameta_format, disk, e);
 
 	if (rv)
 		return rv;
-	if (t.best < 0) {
+	if (file.best < 0) {
 		/* The second copy is written after the first is durable. If it is missing, no
 		 * save has ever completed and the initial state applies. */
-		if (t.status[1] != ERR_NOT_FOUND)
+		if (file.status[1] != ERR_NOT_FOUND)
 			return err_set(e, ERR_CORRUPT,
 				       "no valid copy of replicas.meta exists; nothing was "
 				       "changed");
@@ -115,12 +115,12 @@ int replicameta_open(struct disk *disk, struct replicameta *m, struct err *e)
 		memset(m->shard, 0, sizeof m->shard);
 		return 0;
 	}
-	AZ(replicameta_decode(&stored, mirrored_contents(&t), REPLICAMETA_SIZE, e));
+	AZ(replicameta_decode(&stored, mirrored_contents(&file), REPLICAMETA_SIZE, e));
 	if (stored.node_id != m->node_id || memcmp(stored.cluster_id, m->cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
 			       "replicas.meta belongs to another cluster or node (its node "
 			       "ID is %" PRIu64 ")",
 			       stored.node_id);
 	*m = stored;
-	return mirrored_repair(&t, e);
+	return mirrored_repair(&file, e);
 }

@@ -1,6 +1,7 @@
 /* The file replicas.meta, which records the shards that have a replica in this data directory,
  * and their replica IDs (decision 0012). It is mirrored in replicas.meta.2, and does not exist
- * until a shard leaves its initial state. */
+ * until a shard leaves its initial state. A replica ID is a random number that distinguishes a
+ * replica from earlier ones of the same shard on this node. */
 #ifndef QUIPU_LOG_META_REPLICA_META_H
 #define QUIPU_LOG_META_REPLICA_META_H
 
@@ -11,7 +12,7 @@
 #define REPLICAMETA_VERSION 2 /* Version 1 is written unless a replica has lost state. */
 
 enum replica_state {
-	REPLICA_INITIAL = 0, /* A bootstrap replica, or none on a node that joined. */
+	REPLICA_INITIAL = 0, /* As created with the cluster; no replica on a node that joined. */
 	REPLICA_PRESENT = 1, /* Created at run time, with a replica ID. */
 	REPLICA_ABSENT = 2,  /* Removed; any remaining files must be deleted. */
 	/* Durable Raft state may be lost. The replica must not take part in Raft under this ID,

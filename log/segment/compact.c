@@ -94,8 +94,7 @@ struct compaction {
 	struct segment_header header;
 	struct segment_footer footer; /* Read from the old file, then updated for the new one. */
 	uint8_t chain[SHA256_LEN];
-	uint64_t next; /* Offset of the next record. */
-	uint32_t frames;
+	uint64_t next;			  /* Offset of the next record. */
 	struct frame_location *locations; /* Frame locations in the new file. */
 	uint32_t n_locations, cap_locations;
 	struct buf out;
@@ -104,179 +103,179 @@ struct compaction {
 
 struct compaction *compaction_new(struct disk *disk, const struct compaction_plan *p)
 {
-	struct compaction *r = xcalloc(1, sizeof *r);
+	struct compaction *c = xcalloc(1, sizeof *c);
 	size_t n = (size_t)((p->end - p->base + 7) / 8);
 
 	AN(p->to > p->from);
-	r->disk = disk;
-	r->plan = *p;
-	r->dead = xmalloc(n + 1);
-	memcpy(r->dead, p->dead, n);
-	r->plan.dead = r->dead;
-	return r;
+	c->disk = disk;
+	c->plan = *p;
+	c->dead = xmalloc(n + 1);
+	memcpy(c->dead, p->dead, n);
+	c->plan.dead = c->dead;
+	return c;
 }
 
-static void files_close(struct compaction *r)
+static void files_close(struct compaction *c)
 {
-	frame_reader_release(&r->reader);
-	memset(&r->reader, 0, sizeof r->reader);
-	if (r->old)
-		r->disk->ops->close(r->old);
-	if (r->file)
-		r->disk->ops->close(r->file);
-	r->old = r->file = NULL;
+	frame_reader_release(&c->reader);
+	memset(&c->reader, 0, sizeof c->reader);
+	if (c->old)
+		c->disk->ops->close(c->old);
+	if (c->file)
+		c->disk->ops->close(c->file);
+	c->old = c->file = NULL;
 }
 
-void compaction_free(struct compaction *r)
+void compaction_free(struct compaction *c)
 {
-	if (!r)
+	if (!c)
 		return;
-	files_close(r);
-	frame_compactor_release(&r->fr);
-	buf_release(&r->out);
-	free(r->locations);
-	free(r->dead);
-	free(r);
+	files_close(c);
+	frame_compactor_release(&c->fr);
+	buf_release(&c->out);
+	free(c->locations);
+	free(c->dead);
+	free(c);
 }
 
-const struct compaction_plan *compaction_plan(const struct compaction *r)
+const struct compaction_plan *compaction_plan(const struct compaction *c)
 {
-	return &r->plan;
+	return &c->plan;
 }
 
-void compaction_result(const struct compaction *r, struct compaction_result *out)
+void compaction_result(const struct compaction *c, struct compaction_result *out)
 {
-	AN(r->phase == DONE);
-	*out = r->res;
+	AN(c->phase == DONE);
+	*out = c->res;
 }
 
-static void format_path(const struct compaction *r, uint32_t generation, const char *ext,
+static void format_path(const struct compaction *c, uint32_t generation, const char *ext,
 			char path[96])
 {
-	snprintf(path, 96, "%s/seg/%016" PRIx64 ".%u.%s", r->plan.dir, r->plan.base, generation,
+	snprintf(path, 96, "%s/seg/%016" PRIx64 ".%u.%s", c->plan.dir, c->plan.base, generation,
 		 ext);
 }
 
-void compaction_discard(struct compaction *r)
+void compaction_discard(struct compaction *c)
 {
 	char path[96];
 
-	files_close(r);
-	format_path(r, r->plan.to, "seg", path);
-	r->disk->ops->unlink(r->disk, path, NULL);
-	format_path(r, r->plan.to, "idx", path);
-	r->disk->ops->unlink(r->disk, path, NULL);
+	files_close(c);
+	format_path(c, c->plan.to, "seg", path);
+	c->disk->ops->unlink(c->disk, path, NULL);
+	format_path(c, c->plan.to, "idx", path);
+	c->disk->ops->unlink(c->disk, path, NULL);
 }
 
-static int corruption_error(const struct compaction *r, uint32_t generation, uint64_t at,
+static int corruption_error(const struct compaction *c, uint32_t generation, uint64_t at,
 			    struct err *e)
 {
 	return err_set(e, ERR_CORRUPT,
 		       "shard %u: segment %016" PRIx64 ".%u is corrupt at byte %" PRIu64,
-		       r->plan.shard, r->plan.base, generation, at);
+		       c->plan.shard, c->plan.base, generation, at);
 }
 
-static int write_output(struct compaction *r, const void *p, size_t n, uint64_t off, struct err *e)
+static int write_output(struct compaction *c, const void *p, size_t n, uint64_t off, struct err *e)
 {
 	struct iovec iov = { (void *)(uintptr_t)p, n };
 
-	return r->disk->ops->pwritev(r->file, &iov, 1, off, e);
+	return c->disk->ops->pwritev(c->file, &iov, 1, off, e);
 }
 
-static int read_page(struct compaction *r, struct disk_file *f, uint64_t off, uint8_t page[4096],
+static int read_page(struct compaction *c, struct disk_file *f, uint64_t off, uint8_t page[4096],
 		     struct err *e)
 {
 	size_t n_read;
-	int rv = r->disk->ops->pread(f, page, 4096, off, &n_read, e);
+	int rv = c->disk->ops->pread(f, page, 4096, off, &n_read, e);
 
 	return rv ? rv : n_read == 4096 ? 0 : ERR_CORRUPT;
 }
 
 /* Reads the header and footer of a segment file and checks them against the plan. */
-static int read_header_and_footer(struct compaction *r, struct disk_file *f, uint32_t generation,
+static int read_header_and_footer(struct compaction *c, struct disk_file *f, uint32_t generation,
 				  uint64_t bytes, struct segment_header *h,
 				  struct segment_footer *footer, struct err *e)
 {
 	uint8_t page[4096];
-	int rv = read_page(r, f, 0, page, e);
+	int rv = read_page(c, f, 0, page, e);
 
 	if (!rv && segment_header_decode(h, page, NULL))
 		rv = ERR_CORRUPT;
 	if (!rv)
-		rv = read_page(r, f, bytes, page, e);
+		rv = read_page(c, f, bytes, page, e);
 	if (!rv && segment_footer_decode(footer, page, NULL))
 		rv = ERR_CORRUPT;
 	if (!rv && (h->generation != generation || footer->generation != generation ||
-		    h->shard != r->plan.shard || footer->shard != r->plan.shard ||
-		    h->base != r->plan.base || footer->base != r->plan.base ||
-		    footer->end != r->plan.end || footer->bytes != bytes ||
-		    memcmp(h->cluster_id, r->plan.cluster_id, 16)))
+		    h->shard != c->plan.shard || footer->shard != c->plan.shard ||
+		    h->base != c->plan.base || footer->base != c->plan.base ||
+		    footer->end != c->plan.end || footer->bytes != bytes ||
+		    memcmp(h->cluster_id, c->plan.cluster_id, 16)))
 		rv = ERR_CORRUPT;
-	return rv == ERR_CORRUPT ? corruption_error(r, generation, 0, e) : rv;
+	return rv == ERR_CORRUPT ? corruption_error(c, generation, 0, e) : rv;
 }
 
-static int open_files(struct compaction *r, struct err *e)
+static int open_files(struct compaction *c, struct err *e)
 {
-	const struct disk_ops *ops = r->disk->ops;
+	const struct disk_ops *ops = c->disk->ops;
 	uint8_t page[SEGMENT_HEADER];
 	struct segment_header h;
 	char path[96];
 	int rv;
 
-	format_path(r, r->plan.from, "seg", path);
-	rv = ops->open(r->disk, path, DISK_READ, &r->old, e);
+	format_path(c, c->plan.from, "seg", path);
+	rv = ops->open(c->disk, path, DISK_READ, &c->old, e);
 	if (rv == ERR_NOT_FOUND)
-		return corruption_error(r, r->plan.from, 0, e);
+		return corruption_error(c, c->plan.from, 0, e);
 	if (!rv)
-		rv = read_header_and_footer(r, r->old, r->plan.from, r->plan.bytes, &r->header,
-					    &r->footer, e);
+		rv = read_header_and_footer(c, c->old, c->plan.from, c->plan.bytes, &c->header,
+					    &c->footer, e);
 	if (rv)
 		return rv;
-	format_path(r, r->plan.to, "seg", path);
-	rv = ops->open(r->disk, path, DISK_WRITE | DISK_CREATE, &r->file, e);
+	format_path(c, c->plan.to, "seg", path);
+	rv = ops->open(c->disk, path, DISK_WRITE | DISK_CREATE, &c->file, e);
 	if (!rv)
-		rv = ops->truncate(r->file, 0, e);
+		rv = ops->truncate(c->file, 0, e);
 	if (rv)
 		return rv;
-	h = r->header;
-	h.generation = r->plan.to;
+	h = c->header;
+	h.generation = c->plan.to;
 	segment_header_encode(&h, page);
-	rv = write_output(r, page, sizeof page, 0, e);
-	r->res.bytes = SEGMENT_HEADER;
-	memcpy(r->chain, r->header.chain, 32);
-	r->next = r->plan.base;
-	frame_reader_init(&r->reader, r->disk, r->old, r->plan.bytes);
-	r->phase = COPY;
+	rv = write_output(c, page, sizeof page, 0, e);
+	c->res.bytes = SEGMENT_HEADER;
+	memcpy(c->chain, c->header.chain, 32);
+	c->next = c->plan.base;
+	frame_reader_init(&c->reader, c->disk, c->old, c->plan.bytes);
+	c->phase = COPY;
 	return rv;
 }
 
-static void add_location(struct compaction *r, const struct frame *f)
+static void add_location(struct compaction *c, const struct frame *f)
 {
-	if (r->n_locations == r->cap_locations) {
-		r->cap_locations = r->cap_locations ? 2 * r->cap_locations : 256;
-		r->locations = xrealloc(r->locations, r->cap_locations * sizeof *r->locations);
+	if (c->n_locations == c->cap_locations) {
+		c->cap_locations = c->cap_locations ? 2 * c->cap_locations : 256;
+		c->locations = xrealloc(c->locations, c->cap_locations * sizeof *c->locations);
 	}
-	r->locations[r->n_locations++] = (struct frame_location){ f->base, (uint32_t)r->res.bytes,
+	c->locations[c->n_locations++] = (struct frame_location){ f->base, (uint32_t)c->res.bytes,
 								  f->count };
 }
 
-static int copy_frames(struct compaction *r, uint64_t budget, struct err *e)
+static int copy_frames(struct compaction *c, uint64_t budget, struct err *e)
 {
-	uint64_t until = r->reader.off + budget, start = r->res.bytes;
+	uint64_t until = c->reader.off + budget, start = c->res.bytes;
 	int rv;
 
-	buf_clear(&r->out);
+	buf_clear(&c->out);
 	for (;;) {
-		uint64_t at = r->reader.off;
+		uint64_t at = c->reader.off;
 		struct frame f, new_frame;
 		const uint8_t *header;
 
-		rv = frame_reader_next(&r->reader, &f, &header, e);
-		if (rv == 1 && (f.base != r->next || f.count > r->plan.end - f.base))
+		rv = frame_reader_next(&c->reader, &f, &header, e);
+		if (rv == 1 && (f.base != c->next || f.count > c->plan.end - f.base))
 			rv = ERR_CORRUPT;
 		if (rv == 1) {
-			rv = frame_compact(&r->fr, &r->out, &f, header, &r->reader.raw, r->chain,
-					   r->dead, f.base - r->plan.base, &new_frame);
+			rv = frame_compact(&c->fr, &c->out, &f, header, &c->reader.raw, c->chain,
+					   c->dead, f.base - c->plan.base, &new_frame);
 			if (rv == ERR_FULL)
 				return err_set(e, ERR_FULL,
 					       "cannot compact the frame at byte %" PRIu64
@@ -285,34 +284,34 @@ static int copy_frames(struct compaction *r, uint64_t budget, struct err *e)
 			rv = rv ? rv : 1;
 		}
 		if (rv == ERR_CORRUPT)
-			return corruption_error(r, r->plan.from, at, e);
+			return corruption_error(c, c->plan.from, at, e);
 		if (rv != 1)
 			break;
-		add_location(r, &new_frame);
-		memcpy(r->chain, new_frame.chain, 32);
-		r->next += new_frame.count;
-		r->res.bytes += new_frame.length;
-		r->res.raw_bytes += FRAME_HEADER + new_frame.raw_len;
-		if (r->reader.off >= until) {
+		add_location(c, &new_frame);
+		memcpy(c->chain, new_frame.chain, 32);
+		c->next += new_frame.count;
+		c->res.bytes += new_frame.length;
+		c->res.raw_bytes += FRAME_HEADER + new_frame.raw_len;
+		if (c->reader.off >= until) {
 			rv = 0;
 			break;
 		}
 	}
-	if (!rv && r->out.len)
-		rv = write_output(r, r->out.data, r->out.len, start, e);
-	if (rv || r->reader.off < r->plan.bytes)
+	if (!rv && c->out.len)
+		rv = write_output(c, c->out.data, c->out.len, start, e);
+	if (rv || c->reader.off < c->plan.bytes)
 		return rv;
-	if (r->next != r->plan.end || memcmp(r->chain, r->footer.chain, 32))
-		return corruption_error(r, r->plan.from, r->reader.off, e);
-	r->phase = INDEX;
+	if (c->next != c->plan.end || memcmp(c->chain, c->footer.chain, 32))
+		return corruption_error(c, c->plan.from, c->reader.off, e);
+	c->phase = INDEX;
 	return 0;
 }
 
 /* Copies the old index with updated frame locations. If the old index is missing or invalid,
  * none is written; readers rebuild it on demand. */
-static int write_index(struct compaction *r, struct err *e)
+static int write_index(struct compaction *c, struct err *e)
 {
-	const struct disk_ops *ops = r->disk->ops;
+	const struct disk_ops *ops = c->disk->ops;
 	struct disk_file *f;
 	struct index_reader ir;
 	struct buf in = BUF_INIT, out = BUF_INIT;
@@ -322,26 +321,26 @@ static int write_index(struct compaction *r, struct err *e)
 	uint32_t i;
 	int rv;
 
-	r->footer.index_checksum = 0;
-	format_path(r, r->plan.from, "idx", path);
-	if (ops->open(r->disk, path, DISK_READ, &f, NULL))
+	c->footer.index_checksum = 0;
+	format_path(c, c->plan.from, "idx", path);
+	if (ops->open(c->disk, path, DISK_READ, &f, NULL))
 		return 0;
 	rv = ops->size(f, &size, e);
 	if (!rv && size <= 1u << 30)
 		rv = ops->pread(f, buf_extend(&in, (size_t)size), (size_t)size, 0, &n_read, e);
 	ops->close(f);
 	if (rv || n_read != size || index_open(&ir, in.data, n_read, NULL) ||
-	    ir.base != r->plan.base || ir.end != r->plan.end || ir.shard != r->plan.shard ||
-	    ir.n_locations != r->n_locations)
+	    ir.base != c->plan.base || ir.end != c->plan.end || ir.shard != c->plan.shard ||
+	    ir.n_locations != c->n_locations)
 		goto out;
 	index_header_put(&out, ir.shard, ir.base, ir.end, ir.n_locations, ir.n_keys);
-	for (i = 0; i < r->n_locations; i++)
-		index_location_put(&out, &r->locations[i]);
+	for (i = 0; i < c->n_locations; i++)
+		index_location_put(&out, &c->locations[i]);
 	/* The key entries refer to frames by number, so they are copied unchanged. */
 	buf_put(&out, ir.p, (size_t)(ir.limit - ir.p));
-	r->footer.index_checksum = index_checksum_put(&out);
-	format_path(r, r->plan.to, "idx", path);
-	rv = ops->open(r->disk, path, DISK_WRITE | DISK_CREATE, &f, e);
+	c->footer.index_checksum = index_checksum_put(&out);
+	format_path(c, c->plan.to, "idx", path);
+	rv = ops->open(c->disk, path, DISK_WRITE | DISK_CREATE, &f, e);
 	if (!rv) {
 		struct iovec iov = { out.data, out.len };
 
@@ -359,115 +358,115 @@ out:
 }
 
 /* Writes the index and footer, syncs the new files, and starts the verification phase. */
-static int seal_output(struct compaction *r, struct err *e)
+static int seal_output(struct compaction *c, struct err *e)
 {
 	uint8_t page[SEGMENT_FOOTER];
 	char dir[48];
-	int rv = write_index(r, e);
+	int rv = write_index(c, e);
 
 	if (rv)
 		return rv;
-	r->footer.generation = r->plan.to;
-	r->footer.bytes = r->res.bytes;
-	r->footer.raw_bytes = r->res.raw_bytes;
-	segment_footer_encode(&r->footer, page);
-	rv = write_output(r, page, sizeof page, r->res.bytes, e);
+	c->footer.generation = c->plan.to;
+	c->footer.bytes = c->res.bytes;
+	c->footer.raw_bytes = c->res.raw_bytes;
+	segment_footer_encode(&c->footer, page);
+	rv = write_output(c, page, sizeof page, c->res.bytes, e);
 	if (!rv)
-		rv = r->disk->ops->fdatasync(r->file, e);
-	snprintf(dir, sizeof dir, "%s/seg", r->plan.dir);
+		rv = c->disk->ops->fdatasync(c->file, e);
+	snprintf(dir, sizeof dir, "%s/seg", c->plan.dir);
 	if (!rv)
-		rv = r->disk->ops->fsync_dir(r->disk, dir, e);
+		rv = c->disk->ops->fsync_dir(c->disk, dir, e);
 	if (rv)
 		return rv;
-	r->res.n_redacted = r->fr.n_redacted;
-	frame_reader_release(&r->reader);
-	frame_reader_init(&r->reader, r->disk, r->file, r->res.bytes);
-	memcpy(r->chain, r->header.chain, 32);
-	r->next = r->plan.base;
-	r->phase = VERIFY;
+	c->res.n_redacted = c->fr.n_redacted;
+	frame_reader_release(&c->reader);
+	frame_reader_init(&c->reader, c->disk, c->file, c->res.bytes);
+	memcpy(c->chain, c->header.chain, 32);
+	c->next = c->plan.base;
+	c->phase = VERIFY;
 	return 0;
 }
 
 /* Checks the redactions, Merkle root and chain hash of a frame that was read back from the new
  * file. */
-static int verify_frame(struct compaction *r, const struct frame *f, const uint8_t *header)
+static int verify_frame(struct compaction *c, const struct frame *f, const uint8_t *header)
 {
 	struct frame_iter it;
 	uint8_t root[32];
 	uint32_t i;
 
-	if (f->base != r->next || !f->count || f->count > r->fr.cap ||
-	    f->count > r->plan.end - f->base || !frame_verify_chain(header, r->chain))
+	if (f->base != c->next || !f->count || f->count > c->fr.cap ||
+	    f->count > c->plan.end - f->base || !frame_verify_chain(header, c->chain))
 		return ERR_CORRUPT;
-	frame_iter_init(&it, f, &r->reader.raw);
+	frame_iter_init(&it, f, &c->reader.raw);
 	for (i = 0; i < f->count; i++)
-		if (frame_next(&it, &r->fr.recs[i]) != 1 ||
-		    (is_dead(r->dead, f->base - r->plan.base + i) &&
-		     !(r->fr.recs[i].flags & RECORD_REDACTED)))
+		if (frame_next(&it, &c->fr.recs[i]) != 1 ||
+		    (is_dead(c->dead, f->base - c->plan.base + i) &&
+		     !(c->fr.recs[i].flags & RECORD_REDACTED)))
 			return ERR_CORRUPT;
-	frame_encode_body(&r->fr.raw, r->fr.recs, f->count, r->fr.leaves);
-	merkle_root(r->fr.leaves, f->count, root);
+	frame_encode_body(&c->fr.raw, c->fr.recs, f->count, c->fr.leaves);
+	merkle_root(c->fr.leaves, f->count, root);
 	if (memcmp(root, f->root, 32))
 		return ERR_CORRUPT;
-	memcpy(r->chain, f->chain, 32);
-	r->next += f->count;
+	memcpy(c->chain, f->chain, 32);
+	c->next += f->count;
 	return 0;
 }
 
-static int verify_frames(struct compaction *r, uint64_t budget, struct err *e)
+static int verify_frames(struct compaction *c, uint64_t budget, struct err *e)
 {
-	uint64_t until = r->reader.off + budget;
+	uint64_t until = c->reader.off + budget;
 	struct segment_header h;
 	struct segment_footer f;
 	int rv;
 
 	do {
-		uint64_t at = r->reader.off;
+		uint64_t at = c->reader.off;
 		const uint8_t *header;
 		struct frame fr;
 
-		rv = frame_reader_next(&r->reader, &fr, &header, e);
-		if (rv == 1 && verify_frame(r, &fr, header))
+		rv = frame_reader_next(&c->reader, &fr, &header, e);
+		if (rv == 1 && verify_frame(c, &fr, header))
 			rv = ERR_CORRUPT;
 		if (rv == ERR_CORRUPT)
-			return corruption_error(r, r->plan.to, at, e);
+			return corruption_error(c, c->plan.to, at, e);
 		if (rv < 0)
 			return rv;
-	} while (rv == 1 && r->reader.off < until);
-	if (r->reader.off < r->res.bytes)
+	} while (rv == 1 && c->reader.off < until);
+	if (c->reader.off < c->res.bytes)
 		return 0;
-	rv = read_header_and_footer(r, r->file, r->plan.to, r->res.bytes, &h, &f, e);
+	rv = read_header_and_footer(c, c->file, c->plan.to, c->res.bytes, &h, &f, e);
 	if (rv)
 		return rv;
-	if (r->next != r->plan.end || memcmp(r->chain, r->footer.chain, 32) ||
-	    memcmp(f.chain, r->footer.chain, 32) || memcmp(f.root, r->footer.root, 32) ||
-	    memcmp(h.chain, r->header.chain, 32) || h.clock != r->header.clock)
-		return corruption_error(r, r->plan.to, r->reader.off, e);
-	files_close(r);
-	r->phase = DONE;
+	if (c->next != c->plan.end || memcmp(c->chain, c->footer.chain, 32) ||
+	    memcmp(f.chain, c->footer.chain, 32) || memcmp(f.root, c->footer.root, 32) ||
+	    memcmp(h.chain, c->header.chain, 32) || h.clock != c->header.clock)
+		return corruption_error(c, c->plan.to, c->reader.off, e);
+	files_close(c);
+	c->phase = DONE;
 	return 0;
 }
 
-int compaction_step(struct compaction *r, uint64_t budget, bool *done, struct err *e)
+int compaction_step(struct compaction *c, uint64_t budget, bool *done, struct err *e)
 {
 	int rv = 0;
 
-	switch (r->phase) {
+	switch (c->phase) {
 	case OPEN:
-		rv = open_files(r, e);
+		rv = open_files(c, e);
 		break;
 	case COPY:
-		rv = copy_frames(r, budget, e);
+		rv = copy_frames(c, budget, e);
 		break;
 	case INDEX:
-		rv = seal_output(r, e);
+		rv = seal_output(c, e);
 		break;
 	case VERIFY:
-		rv = verify_frames(r, budget, e);
+		rv = verify_frames(c, budget, e);
 		break;
 	case DONE:
 		break;
 	}
-	*done = !rv && r->phase == DONE;
+	*done = !rv && c->phase == DONE;
 	return rv;
 }

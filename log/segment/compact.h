@@ -1,6 +1,6 @@
-/* Segment compaction: copies a sealed segment while redacting its dead records. Redaction
- * replaces a record's nonce and payload with their hash, so Merkle roots and the hash chain do
- * not change.
+/* Segment compaction: copies a sealed segment while redacting its dead records, which are those
+ * that no longer need to be retained. Redaction replaces a record's nonce and payload with their
+ * hash, so Merkle roots and the hash chain do not change.
  *
  * A compaction touches only files, and runs in steps on the helper thread while readers keep
  * using the old file. The new file has a higher generation, is verified by reading it back, and
@@ -30,10 +30,10 @@ struct compaction_result {
 	uint64_t n_redacted; /* Redacted records in the new file. */
 };
 
-/* Reusable buffers for frame_compact(). Zero-initialise before use. */
+/* Reusable buffers for frame_compact(). Zero-initialize before use. */
 struct frame_compactor {
 	struct record *recs;
-	uint8_t *leaves, *content;
+	uint8_t *leaves, *content; /* Per record: its Merkle leaf hash and its content hash. */
 	uint32_t cap;
 	struct buf raw;
 	uint64_t n_redacted; /* Running total. */
@@ -54,18 +54,18 @@ void frame_compactor_release(struct frame_compactor *fr);
 struct compaction;
 /* Creates a compaction. The plan and its bitmap are copied. */
 struct compaction *compaction_new(struct disk *disk, const struct compaction_plan *p);
-void compaction_free(struct compaction *r);
-const struct compaction_plan *compaction_plan(const struct compaction *r);
+void compaction_free(struct compaction *c);
+const struct compaction_plan *compaction_plan(const struct compaction *c);
 
 /* Processes about `budget` bytes. Sets *done once the new files are complete, verified and
  * durable.
  *
  * Returns 0, ERR_CORRUPT (either file is corrupt), ERR_FULL (see frame_compact()), ERR_NOSPACE
  * (retry later), or a fatal disk error. */
-int compaction_step(struct compaction *r, uint64_t budget, bool *done, struct err *e);
-void compaction_result(const struct compaction *r, struct compaction_result *out);
+int compaction_step(struct compaction *c, uint64_t budget, bool *done, struct err *e);
+void compaction_result(const struct compaction *c, struct compaction_result *out);
 
 /* Deletes the output files of a compaction that will not be committed. */
-void compaction_discard(struct compaction *r);
+void compaction_discard(struct compaction *c);
 
 #endif

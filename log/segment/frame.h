@@ -17,12 +17,14 @@
 
 struct frame {
 	uint32_t length; /* Size on disk: header, body and padding to a multiple of 8. */
-	uint32_t raw_len, stored_len, count;
+	uint32_t raw_len, stored_len; /* Body size before and after compression. */
+	uint32_t count;		      /* Number of records. */
 	uint16_t flags;
-	uint64_t term, index, base; /* Raft term and index; offset of the first record. */
-	uint64_t lamport_first, lamport_last, time_ms;
-	uint8_t root[SHA256_LEN];  /* Merkle root of this frame's records. */
-	uint8_t chain[SHA256_LEN]; /* Chain hash including this frame. */
+	uint64_t term, index, base;	      /* Raft term and index; offset of the first record. */
+	uint64_t lamport_first, lamport_last; /* Of the first and the last record. */
+	uint64_t time_ms;		      /* Unix time of the first record. */
+	uint8_t root[SHA256_LEN];	      /* Merkle root of this frame's records. */
+	uint8_t chain[SHA256_LEN];	      /* Chain hash including this frame. */
 };
 
 /* Computes SHA-256(nonce | payload), or copies the stored hash of a redacted record. */
@@ -70,8 +72,8 @@ void merkle_root(const uint8_t *leaves, uint64_t n, uint8_t out[32]);
 /* The right edge of an append-only Merkle tree: the roots of its perfect subtrees, largest
  * first. That suffices to append leaves and compute the root. All zeros is the empty tree. */
 struct frontier {
-	uint64_t size;
-	unsigned n;
+	uint64_t size; /* Number of leaves. */
+	unsigned n;    /* Number of subtree roots in `peak`. */
 	uint8_t peak[64][SHA256_LEN];
 };
 void frontier_add(struct frontier *t, const uint8_t leaf[32]);

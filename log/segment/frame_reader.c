@@ -4,62 +4,62 @@
 
 #define READ_CHUNK (1u << 20)
 
-void frame_reader_init(struct frame_reader *w, struct disk *disk, struct disk_file *file,
+void frame_reader_init(struct frame_reader *r, struct disk *disk, struct disk_file *file,
 		       uint64_t end)
 {
-	*w = (struct frame_reader){ .disk = disk,
+	*r = (struct frame_reader){ .disk = disk,
 				    .file = file,
 				    .off = SEGMENT_HEADER,
 				    .buffer_off = SEGMENT_HEADER,
 				    .end = end };
 }
 
-void frame_reader_release(struct frame_reader *w)
+void frame_reader_release(struct frame_reader *r)
 {
-	buf_release(&w->in);
-	buf_release(&w->raw);
+	buf_release(&r->in);
+	buf_release(&r->raw);
 }
 
 /* Discards the consumed input and reads the next chunk. */
-static int refill_buffer(struct frame_reader *w, struct err *e)
+static int refill_buffer(struct frame_reader *r, struct err *e)
 {
 	uint64_t left;
 	size_t to_read = READ_CHUNK, n_read = 0;
 	int rv;
 
-	buf_consume(&w->in, (size_t)(w->off - w->buffer_off));
-	w->buffer_off = w->off;
-	left = w->end - w->buffer_off - w->in.len;
+	buf_consume(&r->in, (size_t)(r->off - r->buffer_off));
+	r->buffer_off = r->off;
+	left = r->end - r->buffer_off - r->in.len;
 	if (to_read > left)
 		to_read = (size_t)left;
-	rv = w->disk->ops->pread(w->file, buf_reserve(&w->in, to_read), to_read,
-				 w->buffer_off + w->in.len, &n_read, e);
-	w->in.len += n_read;
+	rv = r->disk->ops->pread(r->file, buf_reserve(&r->in, to_read), to_read,
+				 r->buffer_off + r->in.len, &n_read, e);
+	r->in.len += n_read;
 	return rv ? rv : n_read ? 0 : ERR_CORRUPT;
 }
 
-int frame_reader_next(struct frame_reader *w, struct frame *f, const uint8_t **header,
+int frame_reader_next(struct frame_reader *r, struct frame *f, const uint8_t **header,
 		      struct err *e)
 {
-	if (w->off >= w->end)
-		return w->off == w->end ? 0 : ERR_CORRUPT;
+	if (r->off >= r->end)
+		return r->off == r->end ? 0 : ERR_CORRUPT;
 	for (;;) {
-		size_t buffered = w->in.len - (size_t)(w->off - w->buffer_off);
-		const uint8_t *p = buffered ? w->in.data + (w->off - w->buffer_off) : NULL;
+		size_t buffered = r->in.len - (size_t)(r->off - r->buffer_off);
+		const uint8_t *p = buffered ? r->in.data + (r->off - r->buffer_off) : NULL;
 		int rv = buffered < FRAME_HEADER ? ERR_AGAIN : frame_decode_header(f, p, buffered);
 
 		if (!rv && f->length > buffered)
 			rv = ERR_AGAIN;
-		if (rv == ERR_AGAIN && w->buffer_off + w->in.len < w->end) {
-			rv = refill_buffer(w, e);
+		if (rv == ERR_AGAIN && r->buffer_off + r->in.len < r->end) {
+			rv = refill_buffer(r, e);
 			if (rv)
 				return rv;
 			continue;
 		}
-		if (rv || frame_unpack(f, p, &w->raw))
+		if (rv || frame_unpack(f, p, &r->raw))
 			return ERR_CORRUPT;
 		*header = p;
-		w->off += f->length;
+		r->off += f->length;
 		return 1;
 	}
 }

@@ -1,4 +1,4 @@
-/* Scans a sealed segment and summarises each record for the retention policy. */
+/* Scans a sealed segment and summarizes each record for the retention policy. */
 #include "log/segment/scan.h"
 #include "base/alloc.h"
 #include "log/segment/frame_reader.h"

@@ -6,10 +6,11 @@
 #include "log/disk.h"
 #include "log/record.h"
 
+/* A record without its contents. Fields without a comment are as in struct record. */
 struct record_summary {
 	uint64_t offset, key, n, time_ms, sender, seq;
-	/* Lamport timestamps: as acknowledged to the sender, and in this shard. */
-	uint64_t lamport, stamp;
+	uint64_t lamport;	/* Lamport timestamp of the original, if this record is a copy. */
+	uint64_t stamp;		/* Lamport timestamp of this record. */
 	uint32_t device, ttl;	/* The TTL is in seconds; 0 selects the default. */
 	uint32_t content_bytes; /* Size of the nonce and payload; 0 if redacted. */
 	uint8_t kind, part, mid[16];

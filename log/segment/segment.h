@@ -1,8 +1,9 @@
 /* The formats of a segment's header, footer and index file (docs/reference/disk-format.md).
  *
- * A segment is stored as seg/BASE.GENERATION.seg, where BASE is the offset of its first record
- * in 16 hex digits. Sealing it adds the footer and an .idx file. The header and footer each end
- * in an XXH3-64 checksum. */
+ * A segment is one file of a shard's log: a header followed by frames of records (frame.h). It is
+ * stored as seg/BASE.GENERATION.seg, where BASE is the offset of its first record in 16 hex digits
+ * and GENERATION increases with each compaction. A full segment is sealed, which adds the footer
+ * and an .idx file. The header and footer each end in an XXH3-64 checksum. */
 #ifndef QUIPU_LOG_SEGMENT_SEGMENT_H
 #define QUIPU_LOG_SEGMENT_SEGMENT_H
 
@@ -38,8 +39,8 @@ struct segment_footer {
 	uint32_t shard, generation;
 	uint64_t number, base, end; /* Record offsets [base, end). */
 	uint64_t bytes;		    /* File size without the footer. */
-	uint64_t raw_bytes, frames;
-	uint64_t lamport, time_ms; /* The shard's clocks when the segment was sealed. */
+	uint64_t raw_bytes, frames; /* Uncompressed size and number of the frames. */
+	uint64_t lamport, time_ms;  /* The shard's Lamport and Unix time at sealing. */
 	uint8_t chain[SHA256_LEN], root[SHA256_LEN]; /* After the last record. */
 	uint64_t index_checksum;		     /* Checksum of the .idx file. */
 };
@@ -53,8 +54,8 @@ struct frame_location {
 	uint64_t base;	     /* Offset of its first record. */
 	uint32_t off, count; /* Byte position in the file; number of records. */
 };
-/* The frames of one segment that hold the records of a key, with inbox sequence numbers first_n
- * to last_n. */
+/* The frames of one segment that hold the records of a key (an account or group), with inbox
+ * sequence numbers first_n to last_n. */
 struct key_index {
 	uint64_t key, first_n, last_n;
 	uint64_t prev;	  /* Base of the previous segment with this key, or KEY_INDEX_NO_PREV. */
@@ -80,10 +81,11 @@ uint64_t index_checksum_put(struct buf *b); /* Returns the checksum. */
 struct index_reader {
 	uint32_t shard, n_locations, n_keys;
 	uint64_t base, end, checksum;
-	const uint8_t *locations, *p, *limit;
-	uint32_t left;
+	const uint8_t *locations; /* The encoded frame locations. */
+	const uint8_t *p, *limit; /* The encoded keys that have not been read. */
+	uint32_t left;		  /* Their number. */
 };
-/* Validates an index file in memory and initialises `r` to point into it. Returns 0,
+/* Validates an index file in memory and initializes `r` to point into it. Returns 0,
  * ERR_FORMAT, ERR_VERSION, ERR_CHECKSUM or ERR_CORRUPT. */
 int index_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *e);
 void index_read_location(const struct index_reader *r, uint32_t i, struct frame_location *out);

@@ -1,4 +1,5 @@
-/* The per-key index of a shard's records.
+/* The per-key index of a shard's records. A record's key is the account or group whose inbox
+ * holds it.
  *
  * Each segment's index maps a key to the frames that contain it, and links to the previous
  * segment with that key. A state row per key points to the newest such segment. A read by key
@@ -76,7 +77,7 @@ static void add_key_frame(struct key_index *k, uint32_t frame, uint64_t first)
 }
 
 /* Records `r` as the latest record of its key. Returns the base of the key's previous segment. */
-static uint64_t update_key_row(struct store *s, uint64_t seg, const struct record *r)
+static uint64_t update_key_row(struct store *s, uint64_t base, const struct record *r)
 {
 	uint8_t key[8], *row;
 	uint32_t len;
@@ -85,13 +86,13 @@ static uint64_t update_key_row(struct store *s, uint64_t seg, const struct recor
 	row = row_get(s, T_STORE_KEY, key, 8, &len);
 	if (!row) {
 		row = row_put(s, T_STORE_KEY, key, 8, KEY_ROW);
-		put_u64(row + 16, seg);
+		put_u64(row + 16, base);
 		put_u64(row + 24, KEY_INDEX_NO_PREV);
 	} else {
 		AN(len == KEY_ROW);
-		if (get_u64(row + 16) != seg) {
+		if (get_u64(row + 16) != base) {
 			put_u64(row + 24, get_u64(row + 16));
-			put_u64(row + 16, seg);
+			put_u64(row + 16, base);
 		}
 		row_dirty(s, row);
 	}
@@ -102,7 +103,7 @@ static uint64_t update_key_row(struct store *s, uint64_t seg, const struct recor
 
 /* Reads the link to the previous segment from the key's row. After a restart, the rows and the
  * open segment reflect the same checkpoint. */
-static uint64_t lookup_prev_segment(struct store *s, uint64_t seg, uint64_t key)
+static uint64_t lookup_prev_segment(struct store *s, uint64_t base, uint64_t key)
 {
 	uint8_t k[8];
 	const uint8_t *row;
@@ -110,12 +111,12 @@ static uint64_t lookup_prev_segment(struct store *s, uint64_t seg, uint64_t key)
 
 	put_be64(k, key);
 	row = row_get(s, T_STORE_KEY, k, 8, &len);
-	if (!row || len != KEY_ROW || get_u64(row + 16) != seg)
+	if (!row || len != KEY_ROW || get_u64(row + 16) != base)
 		return KEY_INDEX_NO_PREV;
 	return get_u64(row + 24);
 }
 
-void sindex_add(struct store *s, struct sindex *x, uint64_t seg, const struct frame *f,
+void sindex_add(struct store *s, struct sindex *x, uint64_t base, const struct frame *f,
 		uint32_t off, const struct record *recs, unsigned n, bool rebuild)
 {
 	uint32_t frame = add_location(x, f->base, off, f->count);
@@ -129,11 +130,11 @@ void sindex_add(struct store *s, struct sindex *x, uint64_t seg, const struct fr
 		if (!r->n)
 			continue; /* The record is not in an inbox. */
 		if (!rebuild)
-			prev = update_key_row(s, seg, r);
+			prev = update_key_row(s, base, r);
 		k = map_get(&x->keys, r->key);
 		if (!k)
 			k = add_key(x, r->key, r->n,
-				    rebuild ? lookup_prev_segment(s, seg, r->key) : prev);
+				    rebuild ? lookup_prev_segment(s, base, r->key) : prev);
 		k->last_n = r->n;
 		if (!k->n || k->frames[k->n - 1] != frame)
 			add_key_frame(k, frame, r->n);
@@ -150,9 +151,9 @@ static int compare_keys(const void *a, const void *b)
 	return x->key < y->key ? -1 : x->key > y->key;
 }
 
-int sindex_write(struct store *s, struct segment *g, uint64_t *checksum, struct err *e)
+int sindex_write(struct store *s, struct segment *seg, uint64_t *checksum, struct err *e)
 {
-	struct sindex *x = g->index;
+	struct sindex *x = seg->index;
 	struct key_index **keys = xmalloc((x->keys.len + 1) * sizeof(void *));
 	struct buf b = BUF_INIT;
 	struct disk_file *file;
@@ -164,14 +165,14 @@ int sindex_write(struct store *s, struct segment *g, uint64_t *checksum, struct 
 	MAP_FOREACH(slot, &x->keys)
 		keys[n++] = slot->val;
 	qsort(keys, n, sizeof *keys, compare_keys);
-	index_header_put(&b, s->cfg.shard, g->base, g->end, x->n_locations, n);
+	index_header_put(&b, s->cfg.shard, seg->base, seg->end, x->n_locations, n);
 	for (i = 0; i < x->n_locations; i++)
 		index_location_put(&b, &x->locations[i]);
 	for (i = 0; i < n; i++)
 		index_key_put(&b, keys[i]);
 	free(keys);
 	*checksum = index_checksum_put(&b);
-	segment_path(s, g, "idx", path, sizeof path);
+	segment_path(s, seg, "idx", path, sizeof path);
 	rv = s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &file, e);
 	if (!rv) {
 		iov = (struct iovec){ b.data, b.len };
@@ -209,7 +210,7 @@ static int index_fill(struct sindex *x, struct index_reader *r)
 }
 
 /* Loads a segment's .idx file. If that fails, the caller rebuilds the index. */
-static int index_load(struct store *s, const struct segment *g, struct sindex **out)
+static int index_load(struct store *s, const struct segment *seg, struct sindex **out)
 {
 	struct index_reader r;
 	struct sindex *x;
@@ -220,7 +221,7 @@ static int index_load(struct store *s, const struct segment *g, struct sindex **
 	char path[96];
 	int rv;
 
-	segment_path(s, g, "idx", path, sizeof path);
+	segment_path(s, seg, "idx", path, sizeof path);
 	rv = s->disk->ops->open(s->disk, path, DISK_READ, &file, NULL);
 	if (rv)
 		return rv;
@@ -233,7 +234,7 @@ static int index_load(struct store *s, const struct segment *g, struct sindex **
 	s->disk->ops->close(file);
 	if (!rv)
 		rv = index_open(&r, p, n_read, NULL);
-	if (!rv && (r.base != g->base || r.end != g->end || r.shard != s->cfg.shard))
+	if (!rv && (r.base != seg->base || r.end != seg->end || r.shard != s->cfg.shard))
 		rv = ERR_CORRUPT;
 	if (!rv) {
 		x = sindex_new();
@@ -249,11 +250,10 @@ static int index_load(struct store *s, const struct segment *g, struct sindex **
 
 struct rebuild {
 	struct store *s;
-	struct segment *g;
+	struct segment *seg;
 	struct sindex *x;
 	struct record *recs;
 	uint32_t cap;
-	uint64_t clock;
 	bool open; /* This is the open segment, to which the key rows refer. */
 };
 
@@ -274,48 +274,48 @@ static int rebuild_frame(void *arg, const struct frame *f, uint32_t off, const s
 	for (i = 0; i < f->count; i++)
 		if (frame_next(&it, &b->recs[i]) != 1)
 			goto corrupt;
-	sindex_add(b->s, b->x, b->open ? b->g->base : UINT64_MAX - 1, f, off, b->recs, f->count,
+	sindex_add(b->s, b->x, b->open ? b->seg->base : UINT64_MAX - 1, f, off, b->recs, f->count,
 		   true);
 	return 0;
 corrupt:
 	return err_set(e, ERR_CORRUPT,
 		       "shard %u: segment %016" PRIx64 " has a corrupt record at byte %u",
-		       b->s->cfg.shard, b->g->base, off);
+		       b->s->cfg.shard, b->seg->base, off);
 }
 
-int sindex_recover(struct store *s, struct segment *g, struct err *e)
+int sindex_recover(struct store *s, struct segment *seg, struct err *e)
 {
-	struct rebuild b = { .s = s, .g = g, .x = sindex_new(), .open = true };
+	struct rebuild b = { .s = s, .seg = seg, .x = sindex_new(), .open = true };
 	uint8_t bytes[SEGMENT_HEADER];
 	struct segment_header h;
 	size_t n_read;
-	int rv = s->disk->ops->pread(g->file, bytes, sizeof bytes, 0, &n_read, e);
+	int rv = s->disk->ops->pread(seg->file, bytes, sizeof bytes, 0, &n_read, e);
 
 	if (!rv)
 		rv = segment_header_decode(&h, bytes, e);
 	if (!rv)
-		rv = segment_scan(s, g, g->bytes, h.chain, rebuild_frame, &b, e);
+		rv = segment_scan(s, seg, seg->bytes, h.chain, rebuild_frame, &b, e);
 	free(b.recs);
 	if (!rv && memcmp(h.chain, s->meta.chain, 32))
 		rv = err_set(e, ERR_CORRUPT,
 			     "shard %u: the hash chain of segment %016" PRIx64
 			     " does not match the checkpoint",
-			     s->cfg.shard, g->base);
+			     s->cfg.shard, seg->base);
 	if (rv) {
 		sindex_free(b.x);
 		return rv;
 	}
-	g->index = b.x;
+	seg->index = b.x;
 	return 0;
 }
 
 /* Rebuilds a sealed segment's index from its frames. The links to previous segments cannot be
  * recovered, so every key links to the immediately preceding segment. */
-static int index_rebuild(struct store *s, struct segment *g, struct sindex **out, struct err *e)
+static int index_rebuild(struct store *s, struct segment *seg, struct sindex **out, struct err *e)
 {
-	struct rebuild b = { .s = s, .g = g, .x = sindex_new() };
-	uint64_t prev = g > s->segs ? g[-1].base : KEY_INDEX_NO_PREV;
-	int rv = segment_scan(s, g, g->bytes, NULL, rebuild_frame, &b, e);
+	struct rebuild b = { .s = s, .seg = seg, .x = sindex_new() };
+	uint64_t prev = seg > s->segs ? seg[-1].base : KEY_INDEX_NO_PREV;
+	int rv = segment_scan(s, seg, seg->bytes, NULL, rebuild_frame, &b, e);
 
 	free(b.recs);
 	if (rv) {
@@ -328,27 +328,27 @@ static int index_rebuild(struct store *s, struct segment *g, struct sindex **out
 	return 0;
 }
 
-int segment_load_index(struct store *s, struct segment *g, struct sindex **out, struct err *e)
+int segment_load_index(struct store *s, struct segment *seg, struct sindex **out, struct err *e)
 {
 	struct segment *lru = NULL;
 	unsigned loaded = 0;
 	uint32_t i;
 	int rv;
 
-	g->last_used = ++s->use_clock;
-	if (g->index) {
-		*out = g->index;
+	seg->last_used = ++s->use_clock;
+	if (seg->index) {
+		*out = seg->index;
 		return 0;
 	}
-	rv = index_load(s, g, &g->index);
+	rv = index_load(s, seg, &seg->index);
 	if (rv)
-		rv = index_rebuild(s, g, &g->index, e);
+		rv = index_rebuild(s, seg, &seg->index, e);
 	if (rv)
 		return rv;
 	for (i = 0; i < s->n_segs; i++) {
 		struct segment *x = &s->segs[i];
 
-		if (!x->sealed || !x->index || x == g)
+		if (!x->sealed || !x->index || x == seg)
 			continue;
 		loaded++;
 		if (!lru || x->last_used < lru->last_used)
@@ -358,6 +358,6 @@ int segment_load_index(struct store *s, struct segment *g, struct sindex **out, 
 		sindex_free(lru->index);
 		lru->index = NULL;
 	}
-	*out = g->index;
+	*out = seg->index;
 	return 0;
 }

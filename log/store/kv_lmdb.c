@@ -98,6 +98,7 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 		       struct err *e)
 {
 	struct kv *kv = xcalloc(1, sizeof *kv);
+	/* QUIPU_SMALL_MAPS is for environments with little address space. */
 	size_t map = getenv("QUIPU_SMALL_MAPS") ? 256u << 20 : MAP_BYTES;
 	MDB_txn *txn = NULL;
 	struct stat st;

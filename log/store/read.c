@@ -15,9 +15,9 @@ uint64_t store_read_cost(const struct store *s)
 	return s->stats.read_cost;
 }
 
-static uint64_t frame_end(const struct segment *g, const struct sindex *x, uint32_t i)
+static uint64_t frame_end(const struct segment *seg, const struct sindex *x, uint32_t i)
 {
-	return i + 1 < x->n_locations ? x->locations[i + 1].off : g->bytes;
+	return i + 1 < x->n_locations ? x->locations[i + 1].off : seg->bytes;
 }
 
 /* Decodes record i of a cached frame. */
@@ -41,16 +41,16 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 	struct record r;
 
 	while (limit && from_offset < s->meta.next_offset) {
-		struct segment *g = from_offset < s->trim ? NULL :
-							    segment_by_offset(s, from_offset);
+		struct segment *seg = from_offset < s->trim ? NULL :
+							      segment_by_offset(s, from_offset);
 		uint32_t lo = 0, hi, i;
 		int rv;
 
-		if (!g)
+		if (!seg)
 			return err_set(e, ERR_TRUNCATED,
 				       "record %" PRIu64 " has been deleted by retention",
 				       from_offset);
-		rv = segment_load_index(s, g, &x, e);
+		rv = segment_load_index(s, seg, &x, e);
 		if (rv)
 			return rv;
 		for (hi = x->n_locations; hi - lo > 1;) {
@@ -64,14 +64,14 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 		for (; lo < x->n_locations && limit; lo++) {
 			const struct frame_location *p = &x->locations[lo];
 
-			rv = segment_read_frame(s, g, p, frame_end(g, x, lo), &c, e);
+			rv = segment_read_frame(s, seg, p, frame_end(seg, x, lo), &c, e);
 			if (rv)
 				return rv;
 			if (from_offset < p->base || from_offset >= p->base + p->count)
 				return err_set(e, ERR_CORRUPT,
 					       "shard %u: the index of segment "
 					       "%016" PRIx64 " has a gap",
-					       s->cfg.shard, g->base);
+					       s->cfg.shard, seg->base);
 			for (i = (uint32_t)(from_offset - p->base); i < p->count && limit;
 			     i++, limit--) {
 				decode_cached_record(c, i, &r);
@@ -102,7 +102,9 @@ uint64_t store_key_last(struct store *s, uint64_t key)
 }
 
 struct key_read {
-	uint64_t key, from, before;
+	uint64_t key;
+	uint64_t from;	      /* Reading forward: the next inbox sequence number. */
+	uint64_t before;      /* Reading backward: the next inbox sequence number + 1. */
 	uint64_t cost_before; /* store_read_cost() at the start */
 	unsigned limit;
 	size_t bytes_left;
@@ -126,16 +128,16 @@ static void emit_record(struct store *s, struct key_read *k, const struct record
 		  s->stats.read_cost - k->cost_before >= STORE_READ_COST_MAX;
 }
 
-static int index_mismatch_error(struct store *s, struct segment *g, uint64_t n, struct err *e)
+static int index_mismatch_error(struct store *s, struct segment *seg, uint64_t n, struct err *e)
 {
 	return err_set(e, ERR_CORRUPT,
 		       "shard %u: inbox sequence number %" PRIu64
 		       " is not at its indexed location in segment %016" PRIx64,
-		       s->cfg.shard, n, g->base);
+		       s->cfg.shard, n, seg->base);
 }
 
 /* Emits the key's records in one segment, starting at sequence number k->from. */
-static int read_segment(struct store *s, struct segment *g, const struct sindex *x,
+static int read_segment(struct store *s, struct segment *seg, const struct sindex *x,
 			const struct key_index *ki, struct key_read *k, struct err *e)
 {
 	const struct cached_frame *c;
@@ -152,7 +154,8 @@ static int read_segment(struct store *s, struct segment *g, const struct sindex 
 	}
 	for (; lo < ki->n && !k->stop; lo++) {
 		uint32_t at = ki->frames[lo];
-		int rv = segment_read_frame(s, g, &x->locations[at], frame_end(g, x, at), &c, e);
+		int rv = segment_read_frame(s, seg, &x->locations[at], frame_end(seg, x, at), &c,
+					    e);
 
 		if (rv)
 			return rv;
@@ -163,7 +166,7 @@ static int read_segment(struct store *s, struct segment *g, const struct sindex 
 			if (!r.n || r.n < k->from)
 				continue;
 			if (r.n != k->from)
-				return index_mismatch_error(s, g, k->from, e);
+				return index_mismatch_error(s, seg, k->from, e);
 			k->from++;
 			emit_record(s, k, &r);
 		}
@@ -173,12 +176,12 @@ static int read_segment(struct store *s, struct segment *g, const struct sindex 
 
 /* Returns the key's first untrimmed sequence number in a segment, or 0 if there is none. The
  * trim offset always lies on a frame boundary. */
-static uint64_t first_retained_seq(const struct store *s, const struct segment *g,
+static uint64_t first_retained_seq(const struct store *s, const struct segment *seg,
 				   const struct sindex *x, const struct key_index *ki)
 {
 	uint32_t i;
 
-	if (g->base >= s->trim)
+	if (seg->base >= s->trim)
 		return ki->first_n;
 	for (i = 0; i < ki->n; i++)
 		if (x->locations[ki->frames[i]].base >= s->trim)
@@ -195,28 +198,28 @@ static int find_segment(struct store *s, uint64_t key, uint64_t n, struct segmen
 	uint64_t base = row ? get_u64(row + 16) : KEY_INDEX_NO_PREV;
 
 	for (;;) {
-		struct segment *g = segment_by_base(s, base);
+		struct segment *seg = segment_by_base(s, base);
 		uint64_t first;
 		int rv;
 
-		if (!g)
+		if (!seg)
 			return ERR_TRUNCATED;
-		rv = segment_load_index(s, g, x, e);
+		rv = segment_load_index(s, seg, x, e);
 		if (rv)
 			return rv;
 		*ki = map_get(&(*x)->keys, key);
-		first = *ki ? first_retained_seq(s, g, *x, *ki) : 0;
+		first = *ki ? first_retained_seq(s, seg, *x, *ki) : 0;
 		if (first && first <= n) {
-			*out = g;
+			*out = seg;
 			return 0;
 		}
-		if (g->base < s->trim)
+		if (seg->base < s->trim)
 			return ERR_TRUNCATED;
 		/* A rebuilt index may link to a segment that does not contain the key. */
 		if (*ki)
 			base = (*ki)->prev;
 		else
-			base = g > s->segs ? g[-1].base : KEY_INDEX_NO_PREV;
+			base = seg > s->segs ? seg[-1].base : KEY_INDEX_NO_PREV;
 	}
 }
 
@@ -231,27 +234,27 @@ int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *old
 	*oldest = get_u64(row) + 1;
 	base = get_u64(row + 8) < s->trim ? KEY_INDEX_NO_PREV : get_u64(row + 16);
 	while (*oldest > from) {
-		struct segment *g = segment_by_base(s, base);
+		struct segment *seg = segment_by_base(s, base);
 		struct sindex *x;
 		struct key_index *ki;
 		uint64_t first;
 		int rv;
 
-		if (!g)
+		if (!seg)
 			break;
-		rv = segment_load_index(s, g, &x, e);
+		rv = segment_load_index(s, seg, &x, e);
 		if (rv)
 			return rv;
 		ki = map_get(&x->keys, key);
-		first = ki ? first_retained_seq(s, g, x, ki) : 0;
+		first = ki ? first_retained_seq(s, seg, x, ki) : 0;
 		if (first)
 			*oldest = first;
-		if (g->base < s->trim)
+		if (seg->base < s->trim)
 			break;
 		if (ki)
 			base = ki->prev;
 		else
-			base = g > s->segs ? g[-1].base : KEY_INDEX_NO_PREV;
+			base = seg > s->segs ? seg[-1].base : KEY_INDEX_NO_PREV;
 	}
 	return 0;
 }
@@ -287,32 +290,32 @@ int store_read_key(struct store *s, uint64_t key, uint64_t from, unsigned limit,
 
 	*oldest = 1;
 	while (limit && !k.stop && k.from <= last) {
-		struct segment *g;
+		struct segment *seg;
 		struct sindex *x;
 		struct key_index *ki;
 		uint64_t before = k.from;
-		int rv = find_segment(s, key, k.from, &g, &x, &ki, e);
+		int rv = find_segment(s, key, k.from, &seg, &x, &ki, e);
 
 		if (rv == ERR_TRUNCATED)
 			return missing_record_error(s, key, k.from, oldest, e);
 		if (!rv)
-			rv = read_segment(s, g, x, ki, &k, e);
+			rv = read_segment(s, seg, x, ki, &k, e);
 		if (rv)
 			return rv;
 		if (k.from == before && !k.stop)
-			return index_mismatch_error(s, g, k.from, e);
+			return index_mismatch_error(s, seg, k.from, e);
 	}
 	return 0;
 }
 
 /* Emits the key's records in one frame, newest first. */
-static int read_frame_backwards(struct store *s, struct segment *g, const struct sindex *x,
+static int read_frame_backwards(struct store *s, struct segment *seg, const struct sindex *x,
 				uint32_t at, struct key_read *k, struct err *e)
 {
 	const struct cached_frame *c;
 	struct record r;
 	uint32_t i;
-	int rv = segment_read_frame(s, g, &x->locations[at], frame_end(g, x, at), &c, e);
+	int rv = segment_read_frame(s, seg, &x->locations[at], frame_end(seg, x, at), &c, e);
 
 	if (rv)
 		return rv;
@@ -323,7 +326,7 @@ static int read_frame_backwards(struct store *s, struct segment *g, const struct
 		if (!r.n || r.n >= k->before)
 			continue;
 		if (r.n != k->before - 1)
-			return index_mismatch_error(s, g, k->before - 1, e);
+			return index_mismatch_error(s, seg, k->before - 1, e);
 		k->before--;
 		emit_record(s, k, &r);
 	}
@@ -345,12 +348,12 @@ int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned
 	*oldest = 1;
 	k.before = before && before <= last ? before : last + 1;
 	while (limit && !k.stop && k.before > 1) {
-		struct segment *g;
+		struct segment *seg;
 		struct sindex *x;
 		struct key_index *ki;
 		uint64_t start = k.before;
 		uint32_t i;
-		int rv = find_segment(s, key, k.before - 1, &g, &x, &ki, e);
+		int rv = find_segment(s, key, k.before - 1, &seg, &x, &ki, e);
 
 		if (rv == ERR_TRUNCATED)
 			return missing_record_error(s, key, k.before - 1, oldest, e);
@@ -358,11 +361,11 @@ int store_read_key_back(struct store *s, uint64_t key, uint64_t before, unsigned
 			if (x->locations[ki->frames[i]].base < s->trim)
 				break;
 			else if (ki->first_seqs[i] < k.before)
-				rv = read_frame_backwards(s, g, x, ki->frames[i], &k, e);
+				rv = read_frame_backwards(s, seg, x, ki->frames[i], &k, e);
 		if (rv)
 			return rv;
 		if (k.before == start && !k.stop)
-			return index_mismatch_error(s, g, start - 1, e);
+			return index_mismatch_error(s, seg, start - 1, e);
 	}
 	return 0;
 }

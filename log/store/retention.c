@@ -1,9 +1,12 @@
 /* Deletes data from a store, by trimming the start of the log and by compacting segments.
  *
- * The trim offset and the bitmaps of dead records are replicated rows, but each replica manages
- * its own files. An obsolete file is first recorded as a pending delete. It is unlinked only
- * after a checkpoint has made that durable, because the previous checkpoint still refers to it,
- * and never during a store_hold().
+ * The trim offset is the offset of the first retained record. A later record is dead if it no
+ * longer needs to be retained, and compaction deletes its payload. The trim offset and the bitmaps
+ * of dead records are replicated rows, but each replica manages its own files.
+ *
+ * An obsolete file is first recorded as a pending delete. It is unlinked only after a checkpoint
+ * has made that durable, because the previous checkpoint still refers to it, and never during a
+ * store_hold().
  *
  * The rows, with big-endian integers in their keys:
  *
@@ -84,15 +87,15 @@ void pending_delete_complete(struct store *s, uint64_t base, uint32_t gen)
 }
 
 /* Defers the close while a checkpoint is running, because it may be syncing the file. */
-static void file_close(struct store *s, struct segment *g)
+static void file_close(struct store *s, struct segment *seg)
 {
-	if (g->file && s->ckpt) {
+	if (seg->file && s->ckpt) {
 		s->closing = xrealloc(s->closing, (s->n_closing + 1) * sizeof *s->closing);
-		s->closing[s->n_closing++] = g->file;
-	} else if (g->file) {
-		s->disk->ops->close(g->file);
+		s->closing[s->n_closing++] = seg->file;
+	} else if (seg->file) {
+		s->disk->ops->close(seg->file);
 	}
-	g->file = NULL;
+	seg->file = NULL;
 }
 
 void close_deferred_files(struct store *s)
@@ -104,17 +107,17 @@ void close_deferred_files(struct store *s)
 }
 
 /* Releases a segment's file, index and cached frames. */
-static void unload_segment(struct store *s, struct segment *g)
+static void unload_segment(struct store *s, struct segment *seg)
 {
-	file_close(s, g);
-	sindex_free(g->index);
-	g->index = NULL;
-	frame_cache_evict_segment(s, g->base);
+	file_close(s, seg);
+	sindex_free(seg->index);
+	seg->index = NULL;
+	frame_cache_evict_segment(s, seg->base);
 }
 
-static uint64_t file_bytes(const struct segment *g)
+static uint64_t file_bytes(const struct segment *seg)
 {
-	return g->bytes + SEGMENT_FOOTER;
+	return seg->bytes + SEGMENT_FOOTER;
 }
 
 uint32_t store_pending_deletes(const struct store *s)
@@ -152,19 +155,20 @@ static void delete_dead_bitmap(struct store *s, uint64_t base, uint64_t end, uin
 
 static void drop_first_segment(struct store *s)
 {
-	struct segment *g = &s->segs[0];
+	struct segment *seg = &s->segs[0];
 	uint8_t key[16], *row;
 
-	schedule_delete(s, g->base, g->generation, file_bytes(g));
-	if (g->target_generation > g->generation) /* A compaction may have left a partial file. */
-		schedule_delete(s, g->base, g->target_generation, 0);
-	row_del(s, T_STORE_SEGMENT, key, segment_key(key, g->base));
+	schedule_delete(s, seg->base, seg->generation, file_bytes(seg));
+	if (seg->target_generation >
+	    seg->generation) /* A compaction may have left a partial file. */
+		schedule_delete(s, seg->base, seg->target_generation, 0);
+	row_del(s, T_STORE_SEGMENT, key, segment_key(key, seg->base));
 	if (s->n_segs == 1) {
 		row = row_put(s, T_STORE_PENDING_DELETE, "number", 6, 8);
-		put_u64(row, g->number + 1);
-		s->next_number = g->number + 1;
+		put_u64(row, seg->number + 1);
+		s->next_number = seg->number + 1;
 	}
-	unload_segment(s, g);
+	unload_segment(s, seg);
 	memmove(s->segs, s->segs + 1, --s->n_segs * sizeof *s->segs);
 	s->stats.trimmed_segments++;
 }
@@ -190,11 +194,11 @@ void store_trim(struct store *s, uint64_t base, uint64_t end, uint64_t offset)
 
 int store_roll(struct store *s, struct err *e)
 {
-	struct segment *g = s->n_segs ? &s->segs[s->n_segs - 1] : NULL;
+	struct segment *seg = s->n_segs ? &s->segs[s->n_segs - 1] : NULL;
 
-	if (!g || g->sealed || g->end == g->base)
+	if (!seg || seg->sealed || seg->end == seg->base)
 		return 0;
-	return segment_seal(s, g, e);
+	return segment_seal(s, seg, e);
 }
 
 /* ---- Marking dead records ---------------------------------------------------------------- */
@@ -222,7 +226,7 @@ void store_request_compaction(struct store *s, uint64_t base, uint64_t end, uint
 {
 	uint32_t previous = store_target_generation(s, base);
 	uint8_t key[16], *row;
-	struct segment *g;
+	struct segment *seg;
 
 	AN(gen > previous && base < end);
 	if (previous)
@@ -230,9 +234,9 @@ void store_request_compaction(struct store *s, uint64_t base, uint64_t end, uint
 	row = row_put(s, T_STORE_DEAD, key, segment_key(key, base), TARGET_ROW_SIZE);
 	put_u32(row, gen);
 	put_u64(row + 8, end);
-	g = segment_by_base(s, base);
-	if (g && g->sealed && g->end == end)
-		g->target_generation = gen;
+	seg = segment_by_base(s, base);
+	if (seg && seg->sealed && seg->end == end)
+		seg->target_generation = gen;
 }
 
 /* ---- Compaction -------------------------------------------------------------------------- */
@@ -242,33 +246,33 @@ static struct segment *next_segment_to_compact(struct store *s)
 	uint32_t i;
 
 	for (i = 0; i < s->n_segs; i++) {
-		struct segment *g = &s->segs[i];
+		struct segment *seg = &s->segs[i];
 
-		if (g->sealed && g->synced && g->target_generation > g->generation &&
-		    !g->skip_compaction)
-			return g;
+		if (seg->sealed && seg->synced && seg->target_generation > seg->generation &&
+		    !seg->skip_compaction)
+			return seg;
 	}
 	return NULL;
 }
 
 struct compaction *store_compaction_begin(struct store *s)
 {
-	struct segment *g = s->ckpt || s->corruption.code ? NULL : next_segment_to_compact(s);
+	struct segment *seg = s->ckpt || s->corruption.code ? NULL : next_segment_to_compact(s);
 	struct compaction_plan p = { .shard = s->cfg.shard };
-	struct compaction *r;
+	struct compaction *c;
 	uint64_t n, i;
 	uint8_t *dead;
 
-	if (!g)
+	if (!seg)
 		return NULL;
 	memcpy(p.dir, s->dir, sizeof p.dir);
 	memcpy(p.cluster_id, s->cfg.cluster_id, 16);
-	p.from = g->generation;
-	p.to = g->target_generation;
-	p.base = g->base;
-	p.end = g->end;
-	p.bytes = g->bytes;
-	n = g->end - g->base;
+	p.from = seg->generation;
+	p.to = seg->target_generation;
+	p.base = seg->base;
+	p.end = seg->end;
+	p.bytes = seg->bytes;
+	n = seg->end - seg->base;
 	dead = xcalloc(1, n / 8 + 1);
 	for (i = 0; i < n; i += DEAD_BLOCK) {
 		uint8_t key[16];
@@ -282,50 +286,52 @@ struct compaction *store_compaction_begin(struct store *s)
 			memcpy(dead + i / 8, row, len < block_bytes ? len : block_bytes);
 	}
 	p.dead = dead;
-	r = compaction_new(s->disk, &p);
+	c = compaction_new(s->disk, &p);
 	free(dead);
-	return r;
+	return c;
 }
 
-static struct segment *find_compacted_segment(struct store *s, const struct compaction *r)
+static struct segment *find_compacted_segment(struct store *s, const struct compaction *c)
 {
-	const struct compaction_plan *p = compaction_plan(r);
-	struct segment *g = segment_by_base(s, p->base);
+	const struct compaction_plan *p = compaction_plan(c);
+	struct segment *seg = segment_by_base(s, p->base);
 
-	return g && g->generation == p->from && g->target_generation == p->to && g->end == p->end ?
-		       g :
+	return seg && seg->generation == p->from && seg->target_generation == p->to &&
+			       seg->end == p->end ?
+		       seg :
 		       NULL;
 }
 
-bool store_compaction_commit(struct store *s, struct compaction *r)
+bool store_compaction_commit(struct store *s, struct compaction *c)
 {
-	struct segment *g = find_compacted_segment(s, r);
+	struct segment *seg = find_compacted_segment(s, c);
 	struct compaction_result res;
 
-	if (!g) { /* The segment was trimmed, or the compaction was superseded. */
-		if (!segment_by_base(s, compaction_plan(r)->base) ||
-		    segment_by_base(s, compaction_plan(r)->base)->generation !=
-			    compaction_plan(r)->to)
-			compaction_discard(r);
+	if (!seg) { /* The segment was trimmed, or the compaction was superseded. */
+		if (!segment_by_base(s, compaction_plan(c)->base) ||
+		    segment_by_base(s, compaction_plan(c)->base)->generation !=
+			    compaction_plan(c)->to)
+			compaction_discard(c);
 		return false;
 	}
-	compaction_result(r, &res);
-	schedule_delete(s, g->base, g->generation, g->bytes > res.bytes ? g->bytes - res.bytes : 0);
+	compaction_result(c, &res);
+	schedule_delete(s, seg->base, seg->generation,
+			seg->bytes > res.bytes ? seg->bytes - res.bytes : 0);
 	s->stats.compacted_segments++;
-	unload_segment(s, g);
-	g->generation = compaction_plan(r)->to;
-	g->bytes = res.bytes;
-	g->raw_bytes = res.raw_bytes;
-	segment_save_row(s, g);
+	unload_segment(s, seg);
+	seg->generation = compaction_plan(c)->to;
+	seg->bytes = res.bytes;
+	seg->raw_bytes = res.raw_bytes;
+	segment_save_row(s, seg);
 	return true;
 }
 
-void store_compaction_skip(struct store *s, const struct compaction *r)
+void store_compaction_skip(struct store *s, const struct compaction *c)
 {
-	struct segment *g = find_compacted_segment(s, r);
+	struct segment *seg = find_compacted_segment(s, c);
 
-	if (g)
-		g->skip_compaction = true;
+	if (seg)
+		seg->skip_compaction = true;
 }
 
 /* ---- Listing segments -------------------------------------------------------------------- */
@@ -337,16 +343,16 @@ uint32_t store_segments(const struct store *s)
 
 void store_segment_info(const struct store *s, uint32_t i, struct store_segment *out)
 {
-	const struct segment *g = &s->segs[i];
+	const struct segment *seg = &s->segs[i];
 
 	AN(i < s->n_segs);
-	*out = (struct store_segment){ .base = g->base,
-				       .end = g->end,
-				       .bytes = g->bytes,
-				       .generation = g->generation,
-				       .target_generation = g->target_generation,
-				       .sealed = g->sealed,
-				       .durable = g->sealed && g->synced && !s->ckpt };
+	*out = (struct store_segment){ .base = seg->base,
+				       .end = seg->end,
+				       .bytes = seg->bytes,
+				       .generation = seg->generation,
+				       .target_generation = seg->target_generation,
+				       .sealed = seg->sealed,
+				       .durable = seg->sealed && seg->synced && !s->ckpt };
 }
 
 void store_segment_path(const struct store *s, uint32_t i, char *path, size_t size)
@@ -366,15 +372,15 @@ static bool load_compaction_target(void *arg, const void *key, unsigned klen, co
 				   uint32_t len)
 {
 	struct load *l = arg;
-	struct segment *g;
+	struct segment *seg;
 
 	if (klen != 8)
 		return true;
 	if (len != TARGET_ROW_SIZE)
 		return !(l->bad = true);
-	g = segment_by_base(l->s, get_be64(key));
-	if (g && g->sealed && g->end == get_u64((const uint8_t *)val + 8))
-		g->target_generation = get_u32(val);
+	seg = segment_by_base(l->s, get_be64(key));
+	if (seg && seg->sealed && seg->end == get_u64((const uint8_t *)val + 8))
+		seg->target_generation = get_u32(val);
 	return true;
 }
 

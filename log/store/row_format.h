@@ -1,4 +1,8 @@
-/* The on-disk format of rows in a shard's state store, shared by the store and quipu-dump. */
+/* The on-disk format of rows in a shard's state store, shared by the store and quipu-dump.
+ *
+ * A row is a key-value pair in a numbered table. It is stored under its table number (one byte)
+ * followed by its key, and its value is followed by a checksum. The digest, by which replicas are
+ * compared, is the sum of these checksums. */
 #ifndef QUIPU_LOG_STORE_ROW_FORMAT_H
 #define QUIPU_LOG_STORE_ROW_FORMAT_H
 
@@ -9,12 +13,12 @@
 
 /* The tables reserved by the store. All other numbers belong to the state machine. */
 enum {
-	T_STORE_META = 0,
-	T_STORE_PENDING_DELETE = 27, /* Replica-local, like T_STORE_SEGMENT. */
-	T_STORE_DEAD = 28,
-	T_STORE_TRIM = 29,
-	T_STORE_SEGMENT = 30,
-	T_STORE_KEY = 31,
+	T_STORE_META = 0,	     /* The metadata row: struct store_meta. */
+	T_STORE_PENDING_DELETE = 27, /* Segment files that this replica has yet to delete. */
+	T_STORE_DEAD = 28,	     /* Requested compactions, and the records to redact. */
+	T_STORE_TRIM = 29,	     /* The offset of the first retained record. */
+	T_STORE_SEGMENT = 30,	     /* This replica's segment files. */
+	T_STORE_KEY = 31,	     /* The newest record of each inbox. */
 };
 
 /* Returns the checksum that is stored after the value of a row. */

@@ -13,7 +13,7 @@
 #include <stdlib.h>
 
 #define VALUE_MAX (60u << 10)
-#define ROW_OVERHEAD 128u
+#define ROW_OVERHEAD 128u /* Bytes counted for each dirty row in addition to its value. */
 #define EVICT_SCAN_MAX 64
 
 uint64_t row_checksum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len)
@@ -49,13 +49,13 @@ static struct row *row_find(const struct store *s, uint64_t hash, unsigned table
 
 static void row_unlink(struct store *s, struct row *r)
 {
-	struct row *full_key = map_get(&s->rows, r->hash), **pp = &full_key;
+	struct row *head = map_get(&s->rows, r->hash), **pp = &head;
 
 	while (*pp != r)
 		pp = &(*pp)->next;
 	*pp = r->next;
-	if (full_key)
-		map_put(&s->rows, r->hash, full_key);
+	if (head)
+		map_put(&s->rows, r->hash, head);
 	else
 		map_del(&s->rows, r->hash);
 	list_remove(&r->all);

@@ -15,18 +15,18 @@ struct scrub;
 struct scrub *scrub_new(struct store *s);
 
 /* Selects the data for the next step. Returns false when the pass is complete. */
-bool scrub_next(struct scrub *x);
+bool scrub_next(struct scrub *sc);
 
 /* Verifies about `budget` bytes of a segment; the first step verifies all rows instead. Returns
  * ERR_CORRUPT, with the file and position in `e`, for corrupt or unreadable data. */
-int scrub_step(struct scrub *x, uint64_t budget, struct err *e);
-void scrub_free(struct scrub *x);
+int scrub_step(struct scrub *sc, uint64_t budget, struct err *e);
+void scrub_free(struct scrub *sc);
 
 struct scrub_progress {
 	uint64_t bytes;			 /* Bytes read so far. */
 	uint64_t records, total_records; /* Records verified, and their total (0 until known). */
 	unsigned deleted_indexes;	 /* Invalid index files that were deleted. */
 };
-void scrub_progress(const struct scrub *x, struct scrub_progress *out);
+void scrub_progress(const struct scrub *sc, struct scrub_progress *out);
 
 #endif

@@ -13,10 +13,11 @@
 
 #define SEGMENT_ROW 48u /* Size of a T_STORE_SEGMENT row; see segment_save_row(). */
 
-void segment_path(const struct store *s, const struct segment *g, const char *ext, char *path,
+void segment_path(const struct store *s, const struct segment *seg, const char *ext, char *path,
 		  size_t size)
 {
-	snprintf(path, size, "%s/seg/%016" PRIx64 ".%u.%s", s->dir, g->base, g->generation, ext);
+	snprintf(path, size, "%s/seg/%016" PRIx64 ".%u.%s", s->dir, seg->base, seg->generation,
+		 ext);
 }
 
 /* ---- The segment list -------------------------------------------------------------------- */
@@ -53,29 +54,29 @@ struct segment *segment_by_base(struct store *s, uint64_t base)
 
 static struct segment *append_segment(struct store *s)
 {
-	struct segment *g;
+	struct segment *seg;
 
 	if (s->n_segs == s->cap_segs) {
 		s->cap_segs = s->cap_segs ? 2 * s->cap_segs : 8;
 		s->segs = xrealloc(s->segs, s->cap_segs * sizeof *s->segs);
 	}
-	g = &s->segs[s->n_segs++];
-	memset(g, 0, sizeof *g);
-	return g;
+	seg = &s->segs[s->n_segs++];
+	memset(seg, 0, sizeof *seg);
+	return seg;
 }
 
-void segment_save_row(struct store *s, const struct segment *g)
+void segment_save_row(struct store *s, const struct segment *seg)
 {
 	uint8_t key[8], *row;
 
-	put_be64(key, g->base);
+	put_be64(key, seg->base);
 	row = row_put(s, T_STORE_SEGMENT, key, 8, SEGMENT_ROW);
-	put_u64(row, g->number);
-	put_u64(row + 8, g->end);
-	put_u64(row + 16, g->bytes);
-	put_u64(row + 24, g->raw_bytes);
-	put_u32(row + 32, g->generation);
-	put_u32(row + 36, g->sealed);
+	put_u64(row, seg->number);
+	put_u64(row + 8, seg->end);
+	put_u64(row + 16, seg->bytes);
+	put_u64(row + 24, seg->raw_bytes);
+	put_u32(row + 32, seg->generation);
+	put_u32(row + 36, seg->sealed);
 	row_dirty(s, row);
 }
 
@@ -91,13 +92,13 @@ static void close_idle_file(struct store *s)
 	if (s->ckpt)
 		return; /* The checkpoint may be syncing one of the files. */
 	for (i = 0; i < s->n_segs; i++) {
-		struct segment *g = &s->segs[i];
+		struct segment *seg = &s->segs[i];
 
-		if (!g->file || !g->sealed || !g->synced)
+		if (!seg->file || !seg->sealed || !seg->synced)
 			continue;
 		open++;
-		if (!victim || g->last_used < victim->last_used)
-			victim = g;
+		if (!victim || seg->last_used < victim->last_used)
+			victim = seg;
 	}
 	if (open > SEALED_FILES_MAX) {
 		s->disk->ops->close(victim->file);
@@ -105,17 +106,17 @@ static void close_idle_file(struct store *s)
 	}
 }
 
-int segment_open_file(struct store *s, struct segment *g, struct err *e)
+int segment_open_file(struct store *s, struct segment *seg, struct err *e)
 {
 	char path[96];
 	int rv;
 
-	g->last_used = ++s->use_clock;
-	if (g->file)
+	seg->last_used = ++s->use_clock;
+	if (seg->file)
 		return 0;
 	close_idle_file(s);
-	segment_path(s, g, "seg", path, sizeof path);
-	rv = s->disk->ops->open(s->disk, path, DISK_WRITE, &g->file, e);
+	segment_path(s, seg, "seg", path, sizeof path);
+	rv = s->disk->ops->open(s->disk, path, DISK_WRITE, &seg->file, e);
 	if (rv == ERR_NOT_FOUND)
 		return err_set(e, ERR_CORRUPT, "%s is missing", path);
 	return rv;
@@ -125,14 +126,14 @@ struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint
 			    struct err *e)
 {
 	struct segment_header h = { .shard = s->cfg.shard };
-	struct segment *g = append_segment(s);
+	struct segment *seg = append_segment(s);
 	uint8_t bytes[SEGMENT_HEADER];
 	struct iovec iov = { bytes, sizeof bytes };
 	char path[96];
 
 	memcpy(h.cluster_id, s->cfg.cluster_id, 16);
-	h.number = g->number = s->n_segs > 1 ? g[-1].number + 1 : s->next_number;
-	h.base = g->base = g->end = s->meta.next_offset;
+	h.number = seg->number = s->n_segs > 1 ? seg[-1].number + 1 : s->next_number;
+	h.base = seg->base = seg->end = s->meta.next_offset;
 	h.clock = s->meta.clock;
 	h.time_ms = time_ms;
 	h.term = term;
@@ -140,50 +141,50 @@ struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint
 	memcpy(h.chain, s->meta.chain, 32);
 	h.tree = s->tree;
 	segment_header_encode(&h, bytes);
-	g->bytes = SEGMENT_HEADER;
-	g->index = sindex_new();
+	seg->bytes = SEGMENT_HEADER;
+	seg->index = sindex_new();
 	s->new_files = true;
-	segment_path(s, g, "seg", path, sizeof path);
-	if (s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &g->file, e) ||
-	    s->disk->ops->pwritev(g->file, &iov, 1, 0, e))
+	segment_path(s, seg, "seg", path, sizeof path);
+	if (s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &seg->file, e) ||
+	    s->disk->ops->pwritev(seg->file, &iov, 1, 0, e))
 		return NULL;
-	segment_save_row(s, g);
+	segment_save_row(s, seg);
 	s->stats.segments++;
-	return g;
+	return seg;
 }
 
-int segment_seal(struct store *s, struct segment *g, struct err *e)
+int segment_seal(struct store *s, struct segment *seg, struct err *e)
 {
 	struct segment_footer f = {
 		.shard = s->cfg.shard,
-		.generation = g->generation,
-		.number = g->number,
-		.base = g->base,
-		.end = g->end,
-		.bytes = g->bytes,
-		.raw_bytes = g->raw_bytes,
-		.frames = g->index->n_locations,
+		.generation = seg->generation,
+		.number = seg->number,
+		.base = seg->base,
+		.end = seg->end,
+		.bytes = seg->bytes,
+		.raw_bytes = seg->raw_bytes,
+		.frames = seg->index->n_locations,
 		.lamport = s->meta.clock,
 		.time_ms = s->meta.last_time_ms,
 	};
 	uint8_t bytes[SEGMENT_FOOTER];
 	struct iovec iov = { bytes, sizeof bytes };
-	int rv = sindex_write(s, g, &f.index_checksum, e);
+	int rv = sindex_write(s, seg, &f.index_checksum, e);
 
 	if (rv)
 		return rv;
 	memcpy(f.chain, s->meta.chain, 32);
 	frontier_root(&s->tree, f.root);
 	segment_footer_encode(&f, bytes);
-	rv = s->disk->ops->pwritev(g->file, &iov, 1, g->bytes, e);
+	rv = s->disk->ops->pwritev(seg->file, &iov, 1, seg->bytes, e);
 	/* Remove any stale data that was written before a crash. */
 	if (!rv)
-		rv = s->disk->ops->truncate(g->file, g->bytes + SEGMENT_FOOTER, e);
+		rv = s->disk->ops->truncate(seg->file, seg->bytes + SEGMENT_FOOTER, e);
 	if (rv)
 		return rv;
-	g->sealed = true;
-	g->last_used = ++s->use_clock;
-	segment_save_row(s, g);
+	seg->sealed = true;
+	seg->last_used = ++s->use_clock;
+	segment_save_row(s, seg);
 	return 0;
 }
 
@@ -197,48 +198,48 @@ static bool load_segment_row(void *arg, const void *key, unsigned klen, const vo
 {
 	struct list_arg *a = arg;
 	const uint8_t *p = val;
-	struct segment *g;
+	struct segment *seg;
 
 	if (klen != 8 || len != SEGMENT_ROW) {
 		a->bad = true;
 		return false;
 	}
-	g = append_segment(a->s);
-	g->base = get_be64(key);
-	g->number = get_u64(p);
-	g->end = get_u64(p + 8);
-	g->bytes = get_u64(p + 16);
-	g->raw_bytes = get_u64(p + 24);
-	g->generation = get_u32(p + 32);
-	g->sealed = g->synced = get_u32(p + 36) & 1;
+	seg = append_segment(a->s);
+	seg->base = get_be64(key);
+	seg->number = get_u64(p);
+	seg->end = get_u64(p + 8);
+	seg->bytes = get_u64(p + 16);
+	seg->raw_bytes = get_u64(p + 24);
+	seg->generation = get_u32(p + 32);
+	seg->sealed = seg->synced = get_u32(p + 36) & 1;
 	return true;
 }
 
 /* Verifies the footer of a sealed segment, or the header of the open one. */
-static int verify_segment_identity(struct store *s, struct segment *g, struct err *e)
+static int verify_segment_identity(struct store *s, struct segment *seg, struct err *e)
 {
 	uint8_t bytes[SEGMENT_HEADER];
 	struct segment_header h;
 	struct segment_footer f;
 	char path[96];
 	size_t n_read;
-	int rv = segment_open_file(s, g, e);
+	int rv = segment_open_file(s, seg, e);
 
 	if (rv)
 		return rv;
-	segment_path(s, g, "seg", path, sizeof path);
-	rv = s->disk->ops->pread(g->file, bytes, sizeof bytes, g->sealed ? g->bytes : 0, &n_read,
-				 e);
+	segment_path(s, seg, "seg", path, sizeof path);
+	rv = s->disk->ops->pread(seg->file, bytes, sizeof bytes, seg->sealed ? seg->bytes : 0,
+				 &n_read, e);
 	if (!rv && n_read != sizeof bytes)
 		rv = err_set(e, ERR_CORRUPT, "the file is too short");
-	if (!rv && g->sealed) {
+	if (!rv && seg->sealed) {
 		rv = segment_footer_decode(&f, bytes, e);
-		if (!rv && (f.shard != s->cfg.shard || f.base != g->base || f.end != g->end ||
-			    f.bytes != g->bytes))
+		if (!rv && (f.shard != s->cfg.shard || f.base != seg->base || f.end != seg->end ||
+			    f.bytes != seg->bytes))
 			rv = err_set(e, ERR_CORRUPT, "the footer belongs to another segment");
 	} else if (!rv) {
 		rv = segment_header_decode(&h, bytes, e);
-		if (!rv && (h.shard != s->cfg.shard || h.base != g->base ||
+		if (!rv && (h.shard != s->cfg.shard || h.base != seg->base ||
 			    memcmp(h.cluster_id, s->cfg.cluster_id, 16)))
 			rv = err_set(e, ERR_CORRUPT, "the header belongs to another segment");
 	}
@@ -255,7 +256,7 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 		  struct err *e)
 {
 	struct list_arg a = { .s = s };
-	struct segment *g;
+	struct segment *seg;
 	uint64_t next;
 	uint32_t i;
 	int rv = row_walk(s, T_STORE_SEGMENT, load_segment_row, &a, e);
@@ -268,16 +269,16 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 	/* The segments must be contiguous, starting at or before the trim offset. */
 	next = s->n_segs && s->segs[0].base <= s->trim ? s->segs[0].base : s->trim;
 	for (i = 0; i < s->n_segs && !a.bad; i++) {
-		g = &s->segs[i];
-		if (g->base != next || (!g->sealed && i + 1 < s->n_segs))
+		seg = &s->segs[i];
+		if (seg->base != next || (!seg->sealed && i + 1 < s->n_segs))
 			a.bad = true;
-		if (!g->sealed) {
-			a.bad |= g->base != open_base;
-			g->bytes = open_bytes;
-			g->raw_bytes = open_raw_bytes;
-			g->end = s->meta.next_offset;
+		if (!seg->sealed) {
+			a.bad |= seg->base != open_base;
+			seg->bytes = open_bytes;
+			seg->raw_bytes = open_raw_bytes;
+			seg->end = s->meta.next_offset;
 		}
-		next = g->end;
+		next = seg->end;
 	}
 	if (a.bad || next != s->meta.next_offset)
 		return err_set(e, ERR_CORRUPT,
@@ -319,9 +320,9 @@ void segments_close(struct store *s)
 
 /* ---- The frame cache --------------------------------------------------------------------- */
 
-static struct cached_frame *cache_slot(struct store *s, uint64_t seg, uint32_t off)
+static struct cached_frame *cache_slot(struct store *s, uint64_t base, uint32_t off)
 {
-	uint64_t h = (seg + 1) * 0x9e3779b97f4a7c15u + off / 8;
+	uint64_t h = (base + 1) * 0x9e3779b97f4a7c15u + off / 8;
 
 	h ^= h >> 29;
 	h *= 0xbf58476d1ce4e5b9u;
@@ -363,10 +364,10 @@ static bool fill_slots(struct cached_frame *c)
 	return frame_next(&it, &r) == 0;
 }
 
-static struct cached_frame *cache_fill(struct store *s, uint64_t seg, uint32_t off,
+static struct cached_frame *cache_fill(struct store *s, uint64_t base, uint32_t off,
 				       const struct frame *f, struct buf *raw)
 {
-	struct cached_frame *c = cache_slot(s, seg, off);
+	struct cached_frame *c = cache_slot(s, base, off);
 	struct buf victim = c->raw;
 
 	/* Swap buffers, so that the caller reuses the evicted frame's memory. */
@@ -381,7 +382,7 @@ static struct cached_frame *cache_fill(struct store *s, uint64_t seg, uint32_t o
 		s->cache_bytes += c->raw.cap + c->cap_slots * sizeof *c->slots;
 		return NULL;
 	}
-	c->seg = seg + 1;
+	c->seg = base + 1;
 	s->cache_bytes += c->raw.cap + c->cap_slots * sizeof *c->slots;
 	while (s->cache_bytes > s->cfg.tail_cache_bytes) {
 		struct cached_frame *v = &s->cache[s->cache_hand++ % FRAME_CACHE_SLOTS];
@@ -394,47 +395,47 @@ static struct cached_frame *cache_fill(struct store *s, uint64_t seg, uint32_t o
 	return c;
 }
 
-void frame_cache_evict_segment(struct store *s, uint64_t seg)
+void frame_cache_evict_segment(struct store *s, uint64_t base)
 {
 	unsigned i;
 
 	for (i = 0; i < FRAME_CACHE_SLOTS; i++)
-		if (s->cache[i].seg == seg + 1)
+		if (s->cache[i].seg == base + 1)
 			cache_drop(s, &s->cache[i]);
 }
 
-void frame_cache_put(struct store *s, uint64_t seg, uint32_t off, const struct frame *f,
+void frame_cache_put(struct store *s, uint64_t base, uint32_t off, const struct frame *f,
 		     struct buf *raw)
 {
-	AN(cache_fill(s, seg, off, f, raw));
+	AN(cache_fill(s, base, off, f, raw));
 }
 
-int segment_read_frame(struct store *s, struct segment *g, const struct frame_location *location,
+int segment_read_frame(struct store *s, struct segment *seg, const struct frame_location *location,
 		       uint64_t next, const struct cached_frame **out, struct err *e)
 {
-	struct cached_frame *c = cache_slot(s, g->base, location->off);
+	struct cached_frame *c = cache_slot(s, seg->base, location->off);
 	struct frame f;
 	size_t n, n_read;
 	uint8_t *p;
 	int rv;
 
-	if (c->seg == g->base + 1 && c->off == location->off) {
+	if (c->seg == seg->base + 1 && c->off == location->off) {
 		s->stats.tail_hits++;
 		*out = c;
 		return 0;
 	}
 	s->stats.tail_misses++;
-	rv = segment_open_file(s, g, e);
+	rv = segment_open_file(s, seg, e);
 	if (rv)
 		return rv;
-	if (next <= location->off || next > g->bytes || next - location->off > 2u << 20)
+	if (next <= location->off || next > seg->bytes || next - location->off > 2u << 20)
 		return err_set(e, ERR_CORRUPT,
 			       "shard %u: the index of segment %016" PRIx64 " is corrupt",
-			       s->cfg.shard, g->base);
+			       s->cfg.shard, seg->base);
 	n = next - location->off;
 	buf_clear(&s->io);
 	p = buf_extend(&s->io, n);
-	rv = s->disk->ops->pread(g->file, p, n, location->off, &n_read, e);
+	rv = s->disk->ops->pread(seg->file, p, n, location->off, &n_read, e);
 	if (rv)
 		return rv;
 	rv = n_read == n ? frame_decode_header(&f, p, n) : ERR_CHECKSUM;
@@ -442,18 +443,18 @@ int segment_read_frame(struct store *s, struct segment *g, const struct frame_lo
 		rv = ERR_CHECKSUM;
 	if (!rv)
 		rv = frame_unpack(&f, p, &s->raw);
-	c = rv ? NULL : cache_fill(s, g->base, location->off, &f, &s->raw);
+	c = rv ? NULL : cache_fill(s, seg->base, location->off, &f, &s->raw);
 	if (!c)
 		return err_set(e, ERR_CORRUPT,
 			       "shard %u: segment %016" PRIx64
 			       " is corrupt at byte %u (record offset %" PRIu64 ")",
-			       s->cfg.shard, g->base, location->off, location->base);
+			       s->cfg.shard, seg->base, location->off, location->base);
 	s->stats.read_cost += c->raw.len;
 	*out = c;
 	return 0;
 }
 
-int segment_scan(struct store *s, struct segment *g, uint64_t end, uint8_t *chain,
+int segment_scan(struct store *s, struct segment *seg, uint64_t end, uint8_t *chain,
 		 int (*cb)(void *arg, const struct frame *f, uint32_t off, const struct buf *raw,
 			   struct err *e),
 		 void *arg, struct err *e)
@@ -462,11 +463,11 @@ int segment_scan(struct store *s, struct segment *g, uint64_t end, uint8_t *chai
 	const uint8_t *header;
 	struct frame f;
 	uint64_t off;
-	int rv = segment_open_file(s, g, e);
+	int rv = segment_open_file(s, seg, e);
 
 	if (rv)
 		return rv;
-	frame_reader_init(&w, s->disk, g->file, end);
+	frame_reader_init(&w, s->disk, seg->file, end);
 	for (;;) {
 		off = w.off;
 		rv = frame_reader_next(&w, &f, &header, e);
@@ -475,7 +476,7 @@ int segment_scan(struct store *s, struct segment *g, uint64_t end, uint8_t *chai
 		if (rv == ERR_CORRUPT)
 			err_set(e, ERR_CORRUPT,
 				"shard %u: segment %016" PRIx64 " is corrupt at byte %" PRIu64,
-				s->cfg.shard, g->base, off);
+				s->cfg.shard, seg->base, off);
 		if (rv != 1)
 			break;
 		if (chain)

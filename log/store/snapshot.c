@@ -185,8 +185,7 @@ void snap_file_path(const struct snap_manifest *m, uint32_t file, uint32_t gener
 
 /* ---- Export ------------------------------------------------------------------------------ */
 
-struct export
-{
+struct export_state {
 	struct store *s;
 	struct snap_manifest *m;
 	struct store *meta; /* Holds the decoded metadata row. */
@@ -198,7 +197,7 @@ struct export
 	struct err *e;
 };
 
-static int export_flush(struct export *x)
+static int export_flush(struct export_state *x)
 {
 	struct iovec iov = { x->out.data, x->out.len };
 
@@ -208,7 +207,7 @@ static int export_flush(struct export *x)
 	return x->rv;
 }
 
-static void export_segment(struct export *x, const uint8_t *key, const uint8_t *val)
+static void export_segment(struct export_state *x, const uint8_t *key, const uint8_t *val)
 {
 	struct snap_manifest *m = x->m;
 	struct snap_segment *g;
@@ -227,7 +226,7 @@ static void export_segment(struct export *x, const uint8_t *key, const uint8_t *
 
 static bool export_row(void *arg, const void *key, size_t klen, const void *val, size_t vlen)
 {
-	struct export *x = arg;
+	struct export_state *x = arg;
 	const uint8_t *k = key, *v = val;
 
 	if (klen < 1 || klen > 1 + ROW_KEY_MAX || vlen < 8 ||
@@ -257,7 +256,7 @@ static bool export_row(void *arg, const void *key, size_t klen, const void *val,
 
 /* Completes the segment entries with chain hashes and index sizes. Sealed segments supply them
  * from their files, and the open segment from the metadata row. */
-static int export_chains(struct export *x, uint32_t generation)
+static int export_chains(struct export_state *x, uint32_t generation)
 {
 	const struct disk_ops *ops = x->s->disk->ops;
 	struct snap_manifest *m = x->m;
@@ -303,7 +302,7 @@ static int export_chains(struct export *x, uint32_t generation)
 
 int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 {
-	struct export x = { .s = s, .m = m, .e = e };
+	struct export_state x = { .s = s, .m = m, .e = e };
 	uint32_t generation = s->cfg.generation ? s->cfg.generation : 1;
 	char path[96];
 	int rv;

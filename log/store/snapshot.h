@@ -27,14 +27,14 @@ struct snap_manifest {
 	uint8_t cluster_id[16];
 	uint32_t shard;
 	uint64_t index, term; /* The last applied Raft entry. */
-	uint64_t conf_index;
+	uint64_t conf_index;  /* Raft index of `conf`. */
 	uint32_t conf_len;
-	uint8_t conf[4096];
-	uint64_t leaves; /* Number of records, including trimmed ones. */
-	uint64_t base;	 /* Offset of the first record of the first segment. */
-	uint8_t chain[32], root[32];
-	uint64_t digest;
-	uint64_t rows, rows_bytes; /* Row count and size of the row stream. */
+	uint8_t conf[4096];	     /* The encoded Raft configuration. */
+	uint64_t leaves;	     /* Number of records, including trimmed ones. */
+	uint64_t base;		     /* Offset of the first record of the first segment. */
+	uint8_t chain[32], root[32]; /* Chain hash and Merkle root of all records. */
+	uint64_t digest;	     /* Sum of the row checksums. */
+	uint64_t rows, rows_bytes;   /* Row count and size of the row stream. */
 	uint32_t n_segments;
 	struct snap_segment *segments;
 };
@@ -47,8 +47,8 @@ void snap_encode(struct snap_manifest *m, struct buf *out);
 int snap_decode(struct snap_manifest *m, const void *p, size_t n, struct err *e);
 void snap_release(struct snap_manifest *m);
 
-/* Returns the number of files. File 0 is the row stream, file 1 + 2k is segment k, and file 2 +
- * 2k is its index. A file of size 0 does not exist. */
+/* Returns the number of files. File 0 is the row stream, file 1 + 2k is segment k, and
+ * file 2 + 2k is its index. A file of size 0 does not exist. */
 static inline uint32_t snap_files(const struct snap_manifest *m)
 {
 	return 1 + 2 * m->n_segments;
@@ -92,6 +92,7 @@ struct snap_put {
 struct snap_edit {
 	const void *conf;  /* The replacement Raft configuration. */
 	uint32_t conf_len; /* Must fit in snap_manifest.conf. */
+	/* Optional. Returns true for a row to delete. */
 	bool (*drop)(unsigned table, const void *key, unsigned klen);
 	const struct snap_put *puts; /* Rows to insert or replace. */
 	unsigned n_puts;

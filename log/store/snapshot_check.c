@@ -169,8 +169,8 @@ static int check_segment(struct snap_check *c, uint32_t k, struct err *e)
 	size_t n_read;
 	int rv;
 
-	if (c->first_error.code &&
-	    k) { /* After a corrupt segment, resume from the manifest's values. */
+	/* After a corrupt segment, resume from the manifest's values. */
+	if (c->first_error.code && k) {
 		c->next = g->base;
 		memcpy(c->chain, g[-1].chain, 32);
 	}

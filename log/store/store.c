@@ -21,9 +21,9 @@
 void meta_encode(const struct store *s, struct buf *b)
 {
 	const struct store_meta *m = &s->meta;
-	const struct segment *g = s->n_segs && !s->segs[s->n_segs - 1].sealed ?
-					  &s->segs[s->n_segs - 1] :
-					  NULL;
+	const struct segment *seg = s->n_segs && !s->segs[s->n_segs - 1].sealed ?
+					    &s->segs[s->n_segs - 1] :
+					    NULL;
 	uint8_t root[32];
 	unsigned i;
 
@@ -36,9 +36,9 @@ void meta_encode(const struct store *s, struct buf *b)
 	buf_u64(b, m->last_time_ms);
 	buf_u64(b, m->digest);
 	buf_u64(b, m->conf_index);
-	buf_u64(b, g ? g->base : UINT64_MAX);
-	buf_u64(b, g ? g->bytes : 0);
-	buf_u64(b, g ? g->raw_bytes : 0);
+	buf_u64(b, seg ? seg->base : UINT64_MAX);
+	buf_u64(b, seg ? seg->bytes : 0);
+	buf_u64(b, seg ? seg->raw_bytes : 0);
 	buf_put(b, m->chain, 32);
 	frontier_root(&s->tree, root);
 	buf_put(b, root, 32);
@@ -224,7 +224,7 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 {
 	struct store_meta *m = &s->meta;
 	struct frame f = { .term = term, .index = index, .base = m->next_offset };
-	struct segment *g = s->n_segs ? &s->segs[s->n_segs - 1] : NULL;
+	struct segment *seg = s->n_segs ? &s->segs[s->n_segs - 1] : NULL;
 	struct iovec iov;
 	uint32_t off;
 	unsigned i;
@@ -238,9 +238,9 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 	m->applied_term = term;
 	if (!n)
 		return 0;
-	if (!g || g->sealed) {
-		g = segment_new(s, term, index, recs[0].time_ms, e);
-		if (!g)
+	if (!seg || seg->sealed) {
+		seg = segment_new(s, term, index, recs[0].time_ms, e);
+		if (!seg)
 			return e->code;
 	}
 	if (n > s->cap_leaves) {
@@ -252,16 +252,16 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 	frame_encode_body(&s->raw, recs, n, s->leaves);
 	buf_clear(&s->out);
 	frame_encode(&s->out, &f, &s->raw, recs, n, s->leaves, m->chain);
-	off = (uint32_t)g->bytes;
+	off = (uint32_t)seg->bytes;
 	iov = (struct iovec){ s->out.data, s->out.len };
-	rv = s->disk->ops->pwritev(g->file, &iov, 1, off, e);
+	rv = s->disk->ops->pwritev(seg->file, &iov, 1, off, e);
 	if (rv)
 		return rv;
 	for (i = 0; i < n; i++)
 		frontier_add(&s->tree, s->leaves + 32 * (size_t)i);
-	g->bytes += s->out.len;
-	g->raw_bytes += FRAME_HEADER + s->raw.len;
-	g->end += n;
+	seg->bytes += s->out.len;
+	seg->raw_bytes += FRAME_HEADER + s->raw.len;
+	seg->end += n;
 	memcpy(m->chain, f.chain, 32);
 	m->next_offset += n;
 	m->last_time_ms = recs[n - 1].time_ms;
@@ -270,9 +270,9 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 	s->stats.frames++;
 	s->stats.raw_bytes += s->raw.len;
 	s->stats.stored_bytes += s->out.len;
-	sindex_add(s, g->index, g->base, &f, off, recs, n, false);
-	frame_cache_put(s, g->base, off, &f, &s->raw);
-	if (g->raw_bytes >= s->cfg.segment_bytes)
-		return segment_seal(s, g, e);
+	sindex_add(s, seg->index, seg->base, &f, off, recs, n, false);
+	frame_cache_put(s, seg->base, off, &f, &s->raw);
+	if (seg->raw_bytes >= s->cfg.segment_bytes)
+		return segment_seal(s, seg, e);
 	return 0;
 }

@@ -2,6 +2,10 @@
  * index, and the key-value rows of its state machine. The files are state.mdb and seg/ in
  * shards/SHARD-GENERATION/.
  *
+ * A record's key is the account or group whose inbox holds it. A segment is identified by its
+ * base, the offset of its first record. Records are appended to the last (open) segment, and all
+ * earlier ones are sealed.
+ *
  * The store is modified by applying Raft entries. Those are already durable in the journal, so
  * appends are not synced and modified rows stay in memory. A checkpoint, on the disk's helper
  * thread, syncs the segments and then commits the rows and the applied index in one
@@ -37,14 +41,14 @@ struct store_config {
 /* The store's position and hashes. Every checkpoint saves them in the metadata row. */
 struct store_meta {
 	uint64_t applied_index, applied_term;
-	uint64_t clock;	      /* The highest Lamport timestamp assigned. */
-	uint64_t next_offset; /* Also the size of the Merkle tree. */
-	uint64_t last_time_ms;
-	uint8_t chain[32];
-	uint8_t root[32];    /* Merkle root when opened; store_root() is current. */
-	uint64_t digest;     /* Sum of the row checksums at the last checkpoint. */
-	uint64_t conf_index; /* Index of the last applied Raft configuration. */
-	uint8_t conf[4096];  /* That configuration, opaque to the store. */
+	uint64_t clock;	       /* The highest Lamport timestamp assigned. */
+	uint64_t next_offset;  /* Of the next record; also the size of the Merkle tree. */
+	uint64_t last_time_ms; /* Unix time of the newest record. */
+	uint8_t chain[32];     /* Hash chain over all frames (log/segment/frame.h). */
+	uint8_t root[32];      /* Merkle root when opened; store_root() is current. */
+	uint64_t digest;       /* Sum of the row checksums at the last checkpoint. */
+	uint64_t conf_index;   /* Index of the last applied Raft configuration. */
+	uint8_t conf[4096];    /* That configuration, opaque to the store. */
 	uint32_t conf_len;
 };
 
@@ -63,8 +67,8 @@ void store_root(const struct store *s, uint8_t out[32]);
 
 /* ---- Applying entries -------------------------------------------------------------------- */
 
-/* Appends the n records of one Raft entry as a frame, and advances the applied index. n may be
- * 0.
+/* Appends the n records of one Raft entry as a frame, and advances the applied index.
+ * n may be 0.
  *
  * The store sets each record's offset. The records must have increasing Lamport timestamps and
  * equal times, and must encode to at most FRAME_RAW_MAX bytes. Returns 0, ERR_CORRUPT (see
@@ -74,6 +78,7 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 
 /* Raises the shard's Lamport clock to at least `lamport`. */
 void store_raise_clock(struct store *s, uint64_t lamport);
+/* Sets the Raft configuration that the entry at `index` established. `conf` is copied. */
 void store_set_conf(struct store *s, uint64_t index, const void *conf, uint32_t len);
 
 /* Returns ERR_CORRUPT once a corrupt row has been encountered. Results of row_get() since then
@@ -106,8 +111,9 @@ void store_mark_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t bloc
 /* Requests compaction of segment [base, end) to generation `gen`, once its bitmap is complete.
  * Each replica compacts in the background. */
 void store_request_compaction(struct store *s, uint64_t base, uint64_t end, uint32_t gen);
-uint32_t store_target_generation(struct store *s,
-				 uint64_t base); /* 0 if no compaction was requested. */
+
+/* Returns the generation that was last requested for the segment at `base`, or 0 if none. */
+uint32_t store_target_generation(struct store *s, uint64_t base);
 
 /* ---- Retention: this replica's files ----------------------------------------------------- */
 
@@ -118,11 +124,11 @@ struct compaction *store_compaction_begin(struct store *s);
 
 /* Switches to the compacted file; the next checkpoint makes that durable. Returns false,
  * discarding the output, if the compaction has become obsolete. */
-bool store_compaction_commit(struct store *s, struct compaction *r);
+bool store_compaction_commit(struct store *s, struct compaction *c);
 
 /* Excludes the segment of a failed compaction from further attempts until the store is
  * reopened. */
-void store_compaction_skip(struct store *s, const struct compaction *r);
+void store_compaction_skip(struct store *s, const struct compaction *c);
 
 /* Returns the number of segment files that the next checkpoint will delete; 0 during a hold. */
 uint32_t store_pending_deletes(const struct store *s);
@@ -135,13 +141,18 @@ uint32_t store_failed_deletes(const struct store *s);
 void store_hold(struct store *s, bool on);
 
 struct store_segment {
-	uint64_t base, end, bytes;
+	uint64_t base, end;			/* Record offsets [base, end). */
+	uint64_t bytes;				/* File size without the footer. */
 	uint32_t generation, target_generation; /* Compaction is due if the target is higher. */
-	bool sealed, durable;
+	bool sealed;
+	bool durable; /* Sealed, and synced by a completed checkpoint. */
 };
+/* Return the number of segments, and the description or path of the i-th oldest. */
 uint32_t store_segments(const struct store *s);
 void store_segment_info(const struct store *s, uint32_t i, struct store_segment *out);
 void store_segment_path(const struct store *s, uint32_t i, char *path, size_t size);
+
+/* ---- State rows -------------------------------------------------------------------------- */
 
 /* Returns the value of a state row, or NULL if it does not exist. `table` is below ROW_TABLES,
  * keys are at most 64 bytes, and values at most 60 KiB.
@@ -190,7 +201,8 @@ int store_checkpoint(struct store *s,
 
 #define STORE_READ_COST_MAX (1u << 20)
 /* Returns the total cost of all reads since the store was opened, in bytes: frames loaded
- * from disk and records returned by key. Callers budget their work by its difference. */
+ * from disk and records returned by key. A caller limits its work by comparing the value before
+ * and after its reads. */
 uint64_t store_read_cost(const struct store *s);
 
 /* Passes the records of `key` to `cb` in order, starting at inbox sequence number `from`. A
@@ -226,7 +238,8 @@ int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *old
 struct store_stats {
 	uint64_t segments, frames, records, raw_bytes, stored_bytes;
 	uint64_t dirty_bytes, cached_rows, checkpoints;
-	uint64_t tail_hits, tail_misses, read_cost;
+	uint64_t tail_hits, tail_misses; /* Of the cache of decoded frames. */
+	uint64_t read_cost;		 /* See store_read_cost(). */
 	/* Since the store was opened: */
 	uint64_t trimmed_segments, compacted_segments, freed_bytes;
 };
@@ -236,10 +249,10 @@ void store_stats(const struct store *s, struct store_stats *out);
  * segments, so digests are comparable only if `layout` is equal; it differs between nodes that
  * have used different segment sizes. store_roots() hashes all dirty rows. */
 struct store_roots {
-	uint64_t index, leaves;
-	uint8_t root[32], chain[32];
-	uint64_t digest; /* Sum of the row checksums. */
-	uint64_t layout; /* Hash of the trim offset and segment boundaries. */
+	uint64_t index, leaves;	     /* The applied Raft index; the number of records. */
+	uint8_t root[32], chain[32]; /* Merkle root and chain hash of the records. */
+	uint64_t digest;	     /* Sum of the row checksums. */
+	uint64_t layout;	     /* Hash of the trim offset and segment boundaries. */
 };
 void store_roots(const struct store *s, struct store_roots *out);
 

@@ -14,14 +14,17 @@
 #define STATE_VERSION 3 /* Versions 1 and 2 were never released. */
 #define FRAME_CACHE_SLOTS 256
 
+/* A state row in the cache. */
 struct row {
-	struct row *next; /* The next row with the same hash. */
-	struct list all, dirty;
+	struct row *next;	 /* The next row with the same hash. */
+	struct list all, dirty;	 /* Links in the store's lists of the same names. */
 	uint64_t hash, checksum; /* `checksum` is the row's contribution to the digest, or 0. */
-	uint64_t pinned;	 /* The running checkpoint that contains the row, or 0. */
+	uint64_t pinned;	 /* `gen` of the running checkpoint if it has the row, or 0. */
 	uint32_t len, cap;
 	uint8_t table, klen, key[ROW_KEY_MAX];
-	bool is_dirty, absent, referenced;
+	bool is_dirty;
+	bool absent;	 /* Deleted, but possibly still in the key-value store. */
+	bool referenced; /* Used since the last eviction scan. */
 	uint8_t val[] __attribute__((aligned(8)));
 };
 
@@ -36,7 +39,7 @@ struct segment {
 	uint64_t number;    /* Ordinal within the shard. */
 	uint64_t base, end; /* Record offsets [base, end). */
 	uint64_t bytes;	    /* File size without the footer. */
-	uint64_t raw_bytes;
+	uint64_t raw_bytes; /* Uncompressed size of its frames. */
 	uint32_t generation;
 	uint32_t target_generation; /* Compaction is due if this exceeds `generation`. */
 	bool sealed, synced;
@@ -45,8 +48,8 @@ struct segment {
 	struct sindex *index; /* Loaded on demand for a sealed segment. */
 	uint64_t last_used;   /* Value of use_clock at the last access, for LRU eviction. */
 };
-#define SEALED_INDEXES_MAX 8
-#define SEALED_FILES_MAX 16 /* Sealed segment files that are kept open. */
+#define SEALED_INDEXES_MAX 8 /* Indexes of sealed segments that are kept in memory. */
+#define SEALED_FILES_MAX 16  /* Sealed segment files that are kept open. */
 
 /* Locates a record in a cached frame, so that it can be decoded without its predecessors. */
 struct rec_slot {
@@ -64,19 +67,21 @@ struct cached_frame {
 
 struct pending_delete {
 	uint64_t base, bytes; /* The segment's base, and the bytes that deletion frees. */
-	uint32_t gen;
+	uint32_t gen;	      /* The generation of the file. */
 };
 
 struct checkpoint {
 	struct disk_work work;
-	struct buf rows;
-	struct disk_file **sync;
+	struct buf rows;	 /* Copies of the dirty rows. */
+	struct disk_file **sync; /* Segment files to sync. */
 	unsigned n_sync;
-	bool new_files;
-	struct pending_delete
-		*deletes; /* Files to delete after the commit; then those actually deleted. */
+	bool new_files; /* The segment directory must be synced too. */
+
+	/* Files to delete after the commit; then those actually deleted. */
+	struct pending_delete *deletes;
 	uint32_t n_deletes, n_failed_deletes;
-	uint64_t gen, index, term;
+	uint64_t gen;	      /* Number of this checkpoint since the store was opened. */
+	uint64_t index, term; /* The last applied Raft entry that it covers. */
 	int status;
 	struct err err;
 	void (*done)(void *arg, int status, uint64_t index, uint64_t term, const struct err *e);
@@ -94,14 +99,16 @@ struct store {
 
 	struct segment *segs; /* Sorted by base. Only the last may be unsealed. */
 	uint32_t n_segs, cap_segs;
-	bool new_files;
+	bool new_files; /* A segment file was created since the last checkpoint. */
 
 	struct map rows; /* Maps a hash to a chain of struct row. */
 	struct list all, dirty;
-	uint64_t n_rows, dirty_bytes, pinned_bytes, gen;
-	struct row *last_row; /* The row returned most recently, which must not be evicted. */
-	struct checkpoint *ckpt;
-	struct err corruption; /* Set when a corrupt row is first encountered. */
+	uint64_t n_rows, dirty_bytes;
+	uint64_t pinned_bytes;	 /* Size of the rows in the running checkpoint. */
+	uint64_t gen;		 /* Number of checkpoints started. */
+	struct row *last_row;	 /* The row returned most recently, which must not be evicted. */
+	struct checkpoint *ckpt; /* The running checkpoint, or NULL. */
+	struct err corruption;	 /* Set when a corrupt row is first encountered. */
 
 	uint64_t trim;	      /* Offset of the first retained record. */
 	uint64_t next_number; /* Number of the next segment if the list is empty. */
@@ -112,13 +119,13 @@ struct store {
 	struct disk_file **closing; /* Files to close when the running checkpoint ends. */
 	unsigned n_closing;
 
-	struct buf raw, out, io;
+	struct buf raw, out, io; /* Scratch buffers for encoding and reading frames. */
 	uint8_t *leaves;
 	unsigned cap_leaves;
 	struct cached_frame cache[FRAME_CACHE_SLOTS];
 	size_t cache_bytes;
-	unsigned cache_hand;
-	uint64_t use_clock;
+	unsigned cache_hand; /* The next slot to evict. */
+	uint64_t use_clock;  /* Counts segment accesses, for LRU eviction. */
 	struct store_stats stats;
 };
 
@@ -161,50 +168,50 @@ struct sindex *sindex_new(void);
 void sindex_free(struct sindex *x);
 
 /* Adds a frame and its records to an index. Also updates the key rows, unless `rebuild` is set. */
-void sindex_add(struct store *s, struct sindex *x, uint64_t seg, const struct frame *f,
+void sindex_add(struct store *s, struct sindex *x, uint64_t base, const struct frame *f,
 		uint32_t off, const struct record *recs, unsigned n, bool rebuild);
 
 /* Writes the .idx file of a segment that is being sealed, without syncing it. */
-int sindex_write(struct store *s, struct segment *g, uint64_t *checksum, struct err *e);
+int sindex_write(struct store *s, struct segment *seg, uint64_t *checksum, struct err *e);
 
 /* Returns a segment's index, loading or rebuilding it if necessary. May evict another segment's
  * index. */
-int segment_load_index(struct store *s, struct segment *g, struct sindex **out, struct err *e);
+int segment_load_index(struct store *s, struct segment *seg, struct sindex **out, struct err *e);
 
 /* Rebuilds the open segment's index up to the checkpoint, verifying its frames and hash chain. */
-int sindex_recover(struct store *s, struct segment *g, struct err *e);
+int sindex_recover(struct store *s, struct segment *seg, struct err *e);
 
 /* segments.c */
 /* Find the segment that contains an offset, or that starts at `base`. Return NULL if there is
  * none. */
 struct segment *segment_by_offset(struct store *s, uint64_t offset);
 struct segment *segment_by_base(struct store *s, uint64_t base);
-void segment_path(const struct store *s, const struct segment *g, const char *ext, char *path,
+void segment_path(const struct store *s, const struct segment *seg, const char *ext, char *path,
 		  size_t size);
-int segment_open_file(struct store *s, struct segment *g, struct err *e);
+int segment_open_file(struct store *s, struct segment *seg, struct err *e);
 struct segment *segment_new(struct store *s, uint64_t term, uint64_t index, uint64_t time_ms,
 			    struct err *e);
-int segment_seal(struct store *s, struct segment *g, struct err *e);
+int segment_seal(struct store *s, struct segment *seg, struct err *e);
 
 /* Updates the segment's row in T_STORE_SEGMENT. */
-void segment_save_row(struct store *s, const struct segment *g);
+void segment_save_row(struct store *s, const struct segment *seg);
 int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint64_t open_raw_bytes,
 		  struct err *e);
 void segments_close(struct store *s);
 
 /* Returns a decoded frame, valid until the cache is next used. `next` is the file offset at
  * which the frame ends. */
-int segment_read_frame(struct store *s, struct segment *g, const struct frame_location *location,
+int segment_read_frame(struct store *s, struct segment *seg, const struct frame_location *location,
 		       uint64_t next, const struct cached_frame **out, struct err *e);
-void frame_cache_evict_segment(struct store *s, uint64_t seg);
+void frame_cache_evict_segment(struct store *s, uint64_t base);
 
 /* Caches a frame. Takes over the memory of `raw` and leaves an empty buffer in its place. */
-void frame_cache_put(struct store *s, uint64_t seg, uint32_t off, const struct frame *f,
+void frame_cache_put(struct store *s, uint64_t base, uint32_t off, const struct frame *f,
 		     struct buf *raw);
 
 /* Calls `cb` for each frame before file offset `end`. Unless `chain` is NULL, it holds the
  * chain hash before the first frame, and is verified and advanced with each frame. */
-int segment_scan(struct store *s, struct segment *g, uint64_t end, uint8_t *chain,
+int segment_scan(struct store *s, struct segment *seg, uint64_t end, uint8_t *chain,
 		 int (*cb)(void *arg, const struct frame *f, uint32_t off, const struct buf *raw,
 			   struct err *e),
 		 void *arg, struct err *e);

@@ -33,9 +33,10 @@ struct origin_job {
 	struct wheel_timer timer; /* scheduled, or in `in_flight`, `finished` or `committing` */
 	struct origin_queue *queue;
 	enum origin_action kind;
-	bool rollback; /* deletes an unwanted upload, and has no entry in the durable queue */
-	bool delayed;  /* waiting for a retry */
-	uint64_t position, size;
+	bool rollback;	    /* deletes an unwanted upload, and has no entry in the durable queue */
+	bool delayed;	    /* waiting for a retry */
+	uint64_t position;  /* in the durable queue */
+	uint64_t size;	    /* of the object, in bytes */
 	uint64_t queued_ms; /* Unix time */
 	uint64_t first_failure_ms;
 	uint32_t attempts;
@@ -172,7 +173,7 @@ static void on_page(struct service_call *call, int status, const struct result *
 	count = (r->records_len - 8) / ORIGIN_ENTRY_SIZE;
 	for (i = 0; i < count; i++)
 		add_job(queue, o->reading_kind, entries + i * ORIGIN_ENTRY_SIZE);
-	/* A partial page reaches the end of the queue, whose position precedes the entries. */
+	/* A partial page reaches the end of the queue, whose last position starts the response. */
 	queue->read_position[o->reading_kind] =
 		get_u64(count < MEDIA_IDS_MAX ?
 				r->records :

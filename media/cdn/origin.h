@@ -28,7 +28,7 @@ struct origin;
 struct origin_config {
 	struct node *node;
 	struct clock *clock;
-	struct media_store *from;
+	struct media_store *from;   /* the main store */
 	struct io_workers *workers; /* for staging; see object_copy.h */
 	/* The origin. If it is NULL, uploads stay queued and queued deletions are discarded. */
 	struct media_store *to;
@@ -39,11 +39,11 @@ struct origin_config {
 struct origin_info {
 	uint64_t uploads, deletions, stuck; /* totals of the shards that this node leads */
 	uint64_t lag_ms;		    /* age of the oldest pending upload in memory */
-	unsigned jobs, retrying,
-		in_flight;	    /* jobs in memory; those awaiting a retry; those running */
-	bool backing_off;	    /* the origin is considered down */
-	uint64_t uploaded, removed; /* since startup */
-	char last_error[160];	    /* the latest failure, while any retry is pending */
+	unsigned jobs;			    /* in memory */
+	unsigned retrying, in_flight;	    /* of those: awaiting a retry, and running */
+	bool backing_off;		    /* the origin is considered down */
+	uint64_t uploaded, removed;	    /* since startup */
+	char last_error[160];		    /* the latest failure, while any retry is pending */
 };
 
 /* Starts the consumer. `cfg` is copied; the objects that it points to are borrowed. */
@@ -51,6 +51,8 @@ struct origin *origin_new(const struct origin_config *cfg);
 
 /* Cancels all transfers and frees the consumer. The node may already be closed. */
 void origin_free(struct origin *o);
+
+/* Reports the consumer's backlog and health. */
 void origin_info(struct origin *o, struct origin_info *out);
 
 #endif

@@ -12,8 +12,8 @@ enum queue_row { QUEUE_ID = 0, QUEUE_SINCE = 16, QUEUE_ROW = 24 };
 /* The u64 counters of the queue. Their key is a single zero byte. */
 enum counters_row {
 	COUNTER_LAST = 0,   /* the last position that was assigned */
-	COUNTER_QUEUED = 0, /* plus 8 * enum origin_action */
-	COUNTER_STUCK = 24,
+	COUNTER_QUEUED = 0, /* base offset: an action's queue length is at 8 * enum origin_action */
+	COUNTER_STUCK = 24, /* uploads that were abandoned after too many failures */
 	COUNTERS_ROW = 32,
 };
 enum stuck_row { STUCK_AT = 0 /* u64 */, STUCK_ATTEMPTS = 8 /* u32 */, STUCK_REASON = 12 };
@@ -25,6 +25,7 @@ static uint8_t *get_counters(struct fsm *m)
 	return row_get(m->store, T_ORIGIN_QUEUE, "", 1, &len);
 }
 
+/* Returns the counter's new value. The sum wraps around, so adding UINT64_MAX subtracts 1. */
 static uint64_t add_to_counter(struct fsm *m, unsigned field, uint64_t n)
 {
 	uint8_t *row = get_counters(m);

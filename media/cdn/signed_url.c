@@ -22,7 +22,7 @@ struct url_signer {
 	char *key_id;	  /* CloudFront key ID, or empty */
 	struct buf secret;
 	struct jws_key *rsa; /* CloudFront private key */
-	bool flat;
+	bool flat;	     /* objects are at URL/NAME instead of URL/ab/NAME */
 };
 
 /* Returns true if `s` needs no quoting in a URL or an nginx configuration file. */

@@ -4,8 +4,9 @@
  *
  *   URL/ab/NAME?expires=SECONDS&md5=base64url(MD5(SECONDS + PATH + " " + SECRET))
  *
- * That module supports only MD5. A forged URL would reveal only ciphertext or a public image.
- * With a key ID, the format is a CloudFront canned policy, signed with RSA and SHA-256:
+ * `ab` is the first two digits of NAME. The nginx module supports only MD5, which is acceptable
+ * because a forged URL would reveal only ciphertext or a public image. With a key ID, the format
+ * is a CloudFront canned policy, signed with RSA and SHA-256:
  *
  *   URL/ab/NAME?Expires=SECONDS&Key-Pair-Id=ID&Signature=...&Hash-Algorithm=SHA256 */
 #ifndef QUIPU_MEDIA_CDN_SIGNED_URL_H

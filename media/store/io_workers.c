@@ -87,20 +87,19 @@ static int check_id_file(struct io_workers *workers, const uint8_t cluster_id[16
 
 		close(fd);
 		if (n < 0)
-			return err_errno(e, errno, "cannot read " ID_FILE ID_FILE);
+			return err_errno(e, errno, "cannot read " ID_FILE);
 		return strcmp(actual, expected) == 0 ?
 			       0 :
 			       err_set(e, ERR_CONFIG, "the directory belongs to another cluster");
 	}
 	if (errno != ENOENT)
-		return err_errno(e, errno, "cannot open " ID_FILE ID_FILE);
+		return err_errno(e, errno, "cannot open " ID_FILE);
 	rv = workers->disk[0]->ops->list(workers->disk[0], ".", on_dir_entry, &entries, e);
 	if (rv)
 		return rv;
 	/* Check again, because another node may have initialized the directory meanwhile. */
 	if (entries.n && faccessat(workers->root, ID_FILE, F_OK, 0))
-		return err_set(e, ERR_CONFIG,
-			       "the directory is not empty and has no " ID_FILE ID_FILE);
+		return err_set(e, ERR_CONFIG, "the directory is not empty and has no " ID_FILE);
 	return create_id_file(workers->root, expected, e);
 }
 

@@ -13,7 +13,7 @@
 struct io_workers {
 	struct disk *disk[IO_WORKER_COUNT];
 	int root, staging, objects; /* descriptors of the directory and its subdirectories */
-	unsigned next;
+	unsigned next;		    /* round-robin counter of io_workers_submit_any() */
 	bool closing;
 };
 

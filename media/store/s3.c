@@ -100,10 +100,10 @@ static void on_marker_read(struct s3_job *job, unsigned status, const struct buf
 {
 	const char *cluster = job->s3->cluster;
 	uint8_t digest[32];
-	struct s3_error f;
+	struct s3_error error;
 	struct s3_request *request;
 
-	s3_parse_error(body->data, body->len, &f);
+	s3_parse_error(body->data, body->len, &error);
 	if (status == 200 && body->len == 32 && !memcmp(body->data, cluster, 32)) {
 		job->s3->owner_verified = true;
 		job->start(job);
@@ -113,7 +113,7 @@ static void on_marker_read(struct s3_job *job, unsigned status, const struct buf
 				  "%s%s in bucket %s belongs to another cluster: choose a "
 				  "different prefix",
 				  job->s3->config.prefix, OWNER_MARKER, job->s3->config.bucket));
-	} else if (status == 404 && !strcmp(f.code, "NoSuchKey")) {
+	} else if (status == 404 && !strcmp(error.code, "NoSuchKey")) {
 		sha256(cluster, 32, digest);
 		hex_encode(job->digest_hex, digest, 32);
 		request = s3_begin_request(job, "PUT", OWNER_MARKER, on_marker_written);
@@ -190,11 +190,11 @@ bool s3_parse_object_headers(struct s3_job *job, uint64_t *size, uint8_t digest[
 
 static int set_lookup_error(struct s3_job *job, unsigned status, const struct buf *body)
 {
-	struct s3_error f;
+	struct s3_error error;
 
-	s3_parse_error(body->data, body->len, &f);
+	s3_parse_error(body->data, body->len, &error);
 	/* A response to HEAD has no body and therefore no error code. */
-	if (status == 404 && (!*f.code || !strcmp(f.code, "NoSuchKey")))
+	if (status == 404 && (!*error.code || !strcmp(error.code, "NoSuchKey")))
 		return err_set(&job->err, ERR_NOT_FOUND, "object %s is not in the bucket",
 			       job->name);
 	return s3_set_response_error(job, status, body, job->name);
@@ -384,8 +384,8 @@ static void abort_next_upload(struct s3_job *job)
 
 static void on_uploads(struct s3_job *job, unsigned status, const struct buf *body)
 {
-	/* Some services do not support this listing, and some keys may not use it. A lifecycle
-	 * rule of the bucket must then abort old uploads (docs/internals/media.md). */
+	/* Some services do not support this listing, and some access keys lack the permission. A
+	 * lifecycle rule of the bucket must then abort old uploads (docs/internals/media.md). */
 	if (!status) {
 		s3_finish(job, job->err.code);
 		return;

@@ -45,49 +45,50 @@ static bool parse_choice(bool *to, const char *s, size_t n, const char *yes, con
 	return *to || (n == strlen(no) && !memcmp(s, no, n));
 }
 
-static bool parse_parameter(struct s3_config *p, const char *name, size_t name_len, const char *s,
-			    size_t n)
+static bool parse_parameter(struct s3_config *config, const char *name, size_t name_len,
+			    const char *s, size_t n)
 {
 	uint64_t v = 0;
 	bool valid;
 
 #define IS(text) (name_len == strlen(text) && !memcmp(name, text, name_len))
 	if (IS("key"))
-		return copy_string(p->key, sizeof p->key, s, n, NULL);
+		return copy_string(config->key, sizeof config->key, s, n, NULL);
 	if (IS("ca"))
-		return copy_string(p->ca, sizeof p->ca, s, n, NULL);
+		return copy_string(config->ca, sizeof config->ca, s, n, NULL);
 	if (IS("region"))
-		return n && copy_string(p->region, sizeof p->region, s, n, SAFE_CHARS);
+		return n && copy_string(config->region, sizeof config->region, s, n, SAFE_CHARS);
 	if (IS("server"))
-		return n && copy_string(p->server, sizeof p->server, s, n, SAFE_CHARS ":/[]");
+		return n &&
+		       copy_string(config->server, sizeof config->server, s, n, SAFE_CHARS ":/[]");
 	if (IS("allow_private"))
-		return parse_choice(&p->allow_private, s, n, "yes", "no");
+		return parse_choice(&config->allow_private, s, n, "yes", "no");
 	if (IS("direct"))
-		return parse_choice(&p->direct, s, n, "yes", "no");
+		return parse_choice(&config->direct, s, n, "yes", "no");
 	if (IS("names"))
-		return parse_choice(&p->virtual_hosted, s, n, "host", "path");
+		return parse_choice(&config->virtual_hosted, s, n, "host", "path");
 	if (IS("part_mib")) {
 		valid = parse_number(&v, s, n, S3_PART_MIN_MIB, S3_PART_MAX_MIB);
-		p->part_size = v << 20;
+		config->part_size = v << 20;
 		return valid;
 	}
 	if (IS("timeout_s")) {
 		valid = parse_number(&v, s, n, 1, 3600);
-		p->timeout_ms = (uint32_t)v * 1000;
+		config->timeout_ms = (uint32_t)v * 1000;
 		return valid;
 	}
 #undef IS
 	return false;
 }
 
-static int parse_query(struct s3_config *p, const char *s, struct err *e)
+static int parse_query(struct s3_config *config, const char *s, struct err *e)
 {
 	size_t n, name;
 
 	for (; *s; s += n + (s[n] == '&')) {
 		n = strcspn(s, "&");
 		name = strcspn(s, "=&");
-		if (name == n || !parse_parameter(p, s, name, s + name + 1, n - name - 1))
+		if (name == n || !parse_parameter(config, s, name, s + name + 1, n - name - 1))
 			return err_set(e, ERR_CONFIG, "%.*s: unknown S3 parameter or invalid value",
 				       (int)(n < 100 ? n : 100), s);
 	}
@@ -95,19 +96,20 @@ static int parse_query(struct s3_config *p, const char *s, struct err *e)
 }
 
 /* Validates and normalizes the server URL, which must have no path. */
-static int normalize_server(struct s3_config *p, struct err *e)
+static int normalize_server(struct s3_config *config, struct err *e)
 {
-	char given[sizeof p->server], *host, *end;
+	char given[sizeof config->server], *host, *end;
 	bool is_http;
 	size_t n;
 
-	if (!*p->server)
-		snprintf(p->server, sizeof p->server, "https://s3.%s.amazonaws.com", p->region);
-	memcpy(given, p->server, sizeof given);
+	if (!*config->server)
+		snprintf(config->server, sizeof config->server, "https://s3.%s.amazonaws.com",
+			 config->region);
+	memcpy(given, config->server, sizeof given);
 	is_http = !strncmp(given, "http://", 7);
 	if (!is_http && strncmp(given, "https://", 8))
 		return err_set(e, ERR_CONFIG, "server=%s: expected https://HOST", given);
-	if (is_http && !p->allow_private)
+	if (is_http && !config->allow_private)
 		return err_set(e, ERR_CONFIG, "server=%s: plain http requires allow_private=yes",
 			       given);
 	host = given + (is_http ? 7 : 8);
@@ -122,26 +124,26 @@ static int normalize_server(struct s3_config *p, struct err *e)
 	if (!*host || strchr(host, '/'))
 		return err_set(e, ERR_CONFIG, "server=%s: expected a host name without a path",
 			       given);
-	if (snprintf(p->server, sizeof p->server, "%s%s%s%s", is_http ? "http://" : "https://",
-		     p->virtual_hosted ? p->bucket : "", p->virtual_hosted ? "." : "",
-		     host) >= (int)sizeof p->server)
+	if (snprintf(config->server, sizeof config->server, "%s%s%s%s",
+		     is_http ? "http://" : "https://", config->virtual_hosted ? config->bucket : "",
+		     config->virtual_hosted ? "." : "", host) >= (int)sizeof config->server)
 		return err_set(e, ERR_CONFIG, "server=%s: the URL is too long", given);
-	p->host = p->server + (is_http ? 7 : 8);
+	config->host = config->server + (is_http ? 7 : 8);
 	return 0;
 }
 
-int s3_config_parse(struct s3_config *p, const char *text, struct err *e)
+int s3_config_parse(struct s3_config *config, const char *text, struct err *e)
 {
 	const char *s = text + strlen(SCHEME);
 	size_t n = strcspn(s, "/?"), add_slash;
 	int rv;
 
 	AN(s3_is_url(text));
-	memset(p, 0, sizeof *p);
-	memcpy(p->region, "us-east-1", 10);
-	p->part_size = 16u << 20;
-	p->timeout_ms = 10000;
-	if (n < 3 || !copy_string(p->bucket, sizeof p->bucket, s, n, SAFE_CHARS))
+	memset(config, 0, sizeof *config);
+	memcpy(config->region, "us-east-1", 10);
+	config->part_size = 16u << 20;
+	config->timeout_ms = 10000;
+	if (n < 3 || !copy_string(config->bucket, sizeof config->bucket, s, n, SAFE_CHARS))
 		return err_set(e, ERR_CONFIG,
 			       "%.100s: expected s3://BUCKET/PREFIX?key=FILE, where BUCKET "
 			       "has 3 to 63 letters, digits, dots and dashes",
@@ -150,19 +152,19 @@ int s3_config_parse(struct s3_config *p, const char *text, struct err *e)
 	s += *s == '/';
 	n = strcspn(s, "?");
 	add_slash = n && s[n - 1] != '/';
-	if (n + add_slash >= sizeof p->prefix || strspn(s, SAFE_CHARS "/") < n || *s == '/')
+	if (n + add_slash >= sizeof config->prefix || strspn(s, SAFE_CHARS "/") < n || *s == '/')
 		return err_set(e, ERR_CONFIG,
 			       "%.100s: the prefix must consist of up to 254 letters, "
 			       "digits, dots, dashes and slashes",
 			       text);
-	memcpy(p->prefix, s, n);
+	memcpy(config->prefix, s, n);
 	if (add_slash)
-		p->prefix[n] = '/';
+		config->prefix[n] = '/';
 	s += n;
-	rv = parse_query(p, s + (*s == '?'), e);
-	if (!rv && !*p->key)
+	rv = parse_query(config, s + (*s == '?'), e);
+	if (!rv && !*config->key)
 		rv = err_set(e, ERR_CONFIG, "%.100s: key=FILE is missing", text);
-	return rv ? rv : normalize_server(p, e);
+	return rv ? rv : normalize_server(config, e);
 }
 
 /* ---- Credentials file -------------------------------------------------------------------- */

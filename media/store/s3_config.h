@@ -28,8 +28,8 @@
 struct s3_config {
 	char bucket[64], prefix[256], region[40]; /* a non-empty prefix ends with a slash */
 	char server[256];			  /* base URL; includes the bucket if names=host */
-	const char *host; /* value of the Host header; points into `server` */
-	char key[S3_PATH_MAX], ca[S3_PATH_MAX];
+	const char *host;			/* value of the Host header; points into `server` */
+	char key[S3_PATH_MAX], ca[S3_PATH_MAX]; /* file paths */
 	bool allow_private, virtual_hosted, direct;
 	uint64_t part_size; /* bytes */
 	uint32_t timeout_ms;
@@ -38,9 +38,9 @@ struct s3_config {
 /* Returns true if `text` starts with s3://. */
 bool s3_is_url(const char *text);
 
-/* Parses an s3:// URL without opening any file. *p points into itself and must not be moved
+/* Parses an s3:// URL without opening any file. *config points into itself and must not be moved
  * afterwards. Returns 0 or ERR_CONFIG. */
-int s3_config_parse(struct s3_config *p, const char *text, struct err *e);
+int s3_config_parse(struct s3_config *config, const char *text, struct err *e);
 
 struct s3_key {
 	char id[256], secret[256], token[2560]; /* the session token may be empty */

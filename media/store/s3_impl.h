@@ -10,7 +10,7 @@
 #include "media/store/s3_xml.h"
 #include "media/store/sigv4.h"
 
-#define S3_HEX (2 * SHA256_LEN + 1)
+#define S3_HEX (2 * SHA256_LEN + 1) /* size of a SHA-256 in hex, with its NUL */
 #define S3_EMPTY_SHA256 "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 #define S3_DIGEST_HEADER "x-amz-meta-sha256"
 #define S3_LIST_BYTES (2u << 20) /* limit of a listing response: 1,000 URL-encoded keys */
@@ -48,9 +48,10 @@ struct s3_request {
 	const char *payload_hash; /* SHA-256 of the body in hex, or NULL for an empty body */
 	const void *body;
 	uint64_t len;
-	size_t (*read_body)(struct fetch_req *r, void *to, size_t n);
+	size_t (*read_body)(struct fetch_req *r, void *to, size_t n); /* streams the request body */
+	/* Receives the response body in pieces. May be NULL. */
 	enum fetch_action (*part)(struct fetch_req *r, const void *p, size_t n);
-	size_t response_max;
+	size_t response_max; /* as in struct fetch_req */
 	/* 0 selects the configured timeout. Any other value marks a slow operation, for which
 	 * S3 may send status 200 at once and an error in the body later. */
 	uint32_t timeout_ms;
@@ -77,21 +78,25 @@ struct s3_job {
 	bool progressed; /* this attempt has received object data */
 	bool fatal;	 /* part() set `err`, and a retry would not help */
 	/* GET. */
-	uint64_t offset, end; /* next offset to receive; end of the range, exclusive */
-	struct buf read_ahead;
-	bool caller_ready, in_callback, received_all;
-	char range[64];
+	uint64_t offset, end;  /* next offset to receive; end of the range, exclusive */
+	struct buf read_ahead; /* data received while the caller is paused */
+	bool caller_ready;     /* the caller accepts more data */
+	bool in_callback;      /* the caller's part() is running */
+	bool received_all;     /* only `read_ahead` remains to be delivered */
+	char range[64];	       /* value of the Range header */
 	/* LIST, and the listing of abandoned multipart uploads. */
 	struct s3_page page;
-	char after[S3_TEXT_MAX];
+	char after[S3_TEXT_MAX]; /* the listing's start-after key, or its prefix */
 	char max_keys[8];
-	size_t page_at, id_at;
+	size_t page_at, id_at; /* read offsets in page.keys and page.ids */
 	void (*on_uploads_aborted)(struct s3_job *job);
 	/* PUT. */
 	struct disk_work work;
 	bool working, finished; /* an I/O worker is using the job; free it afterwards */
 	int fd;
-	uint64_t size, part_offset, part_len, read_offset;
+	uint64_t size;			/* of the file */
+	uint64_t part_offset, part_len; /* the range of the file that the current part covers */
+	uint64_t read_offset;		/* next offset to read from the file */
 	uint64_t io_offset; /* the worker's read offset, unaffected by a concurrent retry */
 	size_t io_len;
 	uint8_t digest[32];
@@ -103,11 +108,12 @@ struct s3_job {
 	bool aborting; /* aborting the multipart upload; the call then fails with `status` */
 	int status;
 	struct err abort_cause;
-	struct digest *hash, *part_hash; /* of the whole object; of the current part */
-	char digest_hex[S3_HEX], part_hex[S3_HEX], number[8];
+	struct digest *hash, *part_hash;	   /* of the whole object; of the current part */
+	char digest_hex[S3_HEX], part_hex[S3_HEX]; /* the results of these two hashes */
+	char number[8];				   /* `part` in decimal */
 	/* Upload ID; ETags of the parts; CompleteMultipartUpload body. */
 	struct buf upload_id, etags, complete_body;
-	unsigned part;
+	unsigned part; /* number of the current part, from 1 */
 };
 
 /* Sends job->request, retrying transient failures. Its done() runs after this call returns. */

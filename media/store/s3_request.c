@@ -77,7 +77,7 @@ static void sign_request(struct s3_job *job)
 
 static void send_now(struct s3_job *job)
 {
-	const struct s3_config *p = &job->s3->config;
+	const struct s3_config *config = &job->s3->config;
 	const struct s3_request *request = &job->request;
 	const char *header;
 	unsigned i;
@@ -94,9 +94,9 @@ static void send_now(struct s3_job *job)
 		.read_body = request->read_body,
 		.on_data = request->part,
 		.response_max = request->response_max,
-		.allow_private = p->allow_private,
-		.ca = *p->ca ? p->ca : NULL,
-		.timeout_ms = request->timeout_ms ? request->timeout_ms : p->timeout_ms,
+		.allow_private = config->allow_private,
+		.ca = *config->ca ? config->ca : NULL,
+		.timeout_ms = request->timeout_ms ? request->timeout_ms : config->timeout_ms,
 		.done = on_done,
 		.arg = job,
 	};
@@ -277,18 +277,18 @@ int s3_set_response_error(struct s3_job *job, unsigned status, const struct buf 
 			  const char *context)
 {
 	const char *region;
-	struct s3_error f;
+	struct s3_error error;
 
 	if (!status) /* job->err is already set */
 		return job->err.code;
-	s3_parse_error(body->data, body->len, &f);
+	s3_parse_error(body->data, body->len, &error);
 	region = fetch_response_header(&job->http, "x-amz-bucket-region");
 	if (status / 100 == 3)
 		return err_set(&job->err, ERR_UNAVAILABLE,
 			       "%s: HTTP %u, the bucket is at a different endpoint%s%.40s", context,
 			       status, region ? ": region=" : "", region ? region : "");
-	err_set(&job->err, ERR_UNAVAILABLE, "%s: %u %s%s%s", context, status, f.code,
-		*f.message ? ": " : "", f.message);
+	err_set(&job->err, ERR_UNAVAILABLE, "%s: %u %s%s%s", context, status, error.code,
+		*error.message ? ": " : "", error.message);
 	snprintf(job->s3->last_error, sizeof job->s3->last_error, "%s", job->err.msg);
 	return ERR_UNAVAILABLE;
 }
@@ -297,11 +297,11 @@ static void on_done(struct fetch_req *r, unsigned status, const struct buf *body
 		    const char *reason)
 {
 	struct s3_job *job = r->arg;
-	struct s3_error f = { "", "" };
+	struct s3_error error = { "", "" };
 
 	if (status && (status / 100 != 2 || job->request.timeout_ms))
-		s3_parse_error(body->data, body->len, &f);
-	if (status / 100 == 2 && *f.code)
+		s3_parse_error(body->data, body->len, &error);
+	if (status / 100 == 2 && *error.code)
 		status = 500;
 	if (job->fatal) {
 		job->request.done(job, 0, body);
@@ -309,7 +309,7 @@ static void on_done(struct fetch_req *r, unsigned status, const struct buf *body
 	}
 	if (!status)
 		err_set(&job->err, ERR_UNAVAILABLE, "%s: %s", job->s3->config.server, reason);
-	if (!is_transient(status, f.code)) {
+	if (!is_transient(status, error.code)) {
 		record_success(job->s3);
 		job->request.done(job, status, body);
 		return;

@@ -14,13 +14,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define MEDIA_NAME_SIZE 33 /* size of a name, including the NUL */
-#define MEDIA_LIST_MAX 1000
+#define MEDIA_NAME_SIZE 33	    /* size of a name, including the NUL */
+#define MEDIA_LIST_MAX 1000	    /* names per page of a listing */
 #define MEDIA_PART_MAX (128u << 10) /* maximum bytes per part() callback */
 
 struct media_store_call {
-	char name
-		[MEDIA_NAME_SIZE]; /* the object; LIST starts after this name, which may be empty */
+	/* The object. LIST starts after this name, which may be empty. */
+	char name[MEDIA_NAME_SIZE];
 	/* PUT: the source file, with `len` bytes and SHA-256 `digest`. `file` is its name in
 	 * the staging directory. A store on the same file system may trust the digest, append a
 	 * trailer to the file and hard-link it. The object is durable when done() reports

@@ -1,6 +1,6 @@
 /* The file system media store. Each call is a job that runs on the object's I/O worker. A GET
- * runs once per part and reads one part ahead of the caller. A PUT into a published store
- * copies the file in several steps. */
+ * runs once per part and reads one part ahead of the caller. A PUT into a published store (one
+ * that a web server serves; see store_fs.h) copies the file in several steps. */
 #include "media/store/store_fs.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -29,6 +29,7 @@ struct store_fs {
 	bool published;
 };
 
+/* UNDO deletes the temporary copy of a cancelled PUT. */
 enum job_op { PUT, UNDO, GET, HEAD, DEL, LIST };
 
 struct job {

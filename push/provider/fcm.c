@@ -289,8 +289,8 @@ static const struct {
 	{ "UNREGISTERED", PROVIDER_GONE },	     /* 404 */
 	{ "SENDER_ID_MISMATCH", PROVIDER_REJECTED }, /* 403: registered with another project */
 	{ "INVALID_ARGUMENT", PROVIDER_REJECTED },   /* 400 */
-	{ "THIRD_PARTY_AUTH_ERROR",
-	  PROVIDER_THROTTLED }, /* 401: the project lacks a key for this platform */
+	/* 401: the project lacks a key for this platform */
+	{ "THIRD_PARTY_AUTH_ERROR", PROVIDER_THROTTLED },
 	{ "QUOTA_EXCEEDED", PROVIDER_UNAVAILABLE }, /* 429 */
 	{ "UNAVAILABLE", PROVIDER_UNAVAILABLE },    /* 503 */
 	{ "INTERNAL", PROVIDER_UNAVAILABLE },	    /* 500 */

@@ -46,15 +46,15 @@ struct push {
 	/* Web Push has a separate pool because its servers are chosen by clients, who could
 	 * exhaust the pool. */
 	struct fetch *fetch_web;
-	void *timer;		/* uv_timer_t, freed by its close callback */
-	void *keys[PUSH_KINDS]; /* per provider; NULL if it is not configured */
-	struct list queued, parked, sent;
+	void *timer;			  /* uv_timer_t, freed by its close callback */
+	void *keys[PUSH_KINDS];		  /* per provider; NULL if it is not configured */
+	struct list queued, parked, sent; /* requests: new; awaiting a credential; in flight */
 	unsigned n_jobs;
 	struct push_server apple[2], google; /* apple: production, sandbox */
 	struct map web;			     /* hash of the origin -> struct push_server */
 	/* Requests in flight to Web Push servers that have never responded. */
 	unsigned n_unproven;
-	unsigned last_credential;
+	unsigned last_credential; /* the last credential.serial that was assigned */
 };
 
 struct push_request {
@@ -75,8 +75,8 @@ struct push_request {
 struct provider_result {
 	enum {
 		PROVIDER_SENT,
-		PROVIDER_GONE,
-		PROVIDER_REJECTED,
+		PROVIDER_GONE,		 /* the endpoint is no longer valid */
+		PROVIDER_REJECTED,	 /* permanent failure of this notification */
 		PROVIDER_THROTTLED,	 /* this device is throttled, but the server is healthy */
 		PROVIDER_UNAVAILABLE,	 /* counts against the circuit breaker */
 		PROVIDER_RECONNECT,	 /* retry immediately on another connection */
@@ -85,8 +85,8 @@ struct provider_result {
 	} kind;
 	uint32_t retry_ms;	 /* minimum delay before the job is retried */
 	uint32_t retry_after_ms; /* the Retry-After header, or 0 */
-	uint64_t gone_ms;
-	char reason[64]; /* short description; never contains the device token */
+	uint64_t gone_ms; /* PROVIDER_GONE: Unix time since which the endpoint is invalid, or 0 */
+	char reason[64];  /* short description; never contains the device token */
 };
 
 struct push_provider {
@@ -134,7 +134,7 @@ void credential_set(struct push *p, struct credential *c, char *header, uint64_t
 void credential_clear(struct credential *c);
 
 /* Resumes the provider's parked requests if `result` is NULL, and otherwise fails them with it. */
-void push_unpark(struct push *p, const struct push_provider *c,
+void push_unpark(struct push *p, const struct push_provider *provider,
 		 const struct provider_result *result);
 
 /* Sets the kind of a result and formats its reason. */

@@ -11,7 +11,7 @@ enum account_row {
 	A_NEXT_DEVICE = 0, /* u32, number of the next new device */
 	A_N_DEVICES = 4,   /* u32 */
 	A_LAST_N = 8,	   /* u64, sequence number of the latest inbox record */
-	A_FLOOR = 16,	   /* u64, records up to here are acknowledged or deleted */
+	A_FLOOR = 16,	   /* u64, inbox records up to this number are acknowledged or deleted */
 	A_CREATED = 24,	   /* u64, Unix ms */
 	A_LIST_EPOCH = 32, /* u32, device list epoch */
 	A_FLAGS = 36,	   /* u32, ACCOUNT_* bits */
@@ -23,7 +23,8 @@ enum account_row {
 #define ACCOUNT_HAS_DEVICE_LIST 4u /* has a signed device list */
 #define ACCOUNT_HAS_CONTACTS 8u	   /* has a row in T_CONTACTS */
 #define ACCOUNT_PUSH 16u	   /* has a device with a push endpoint */
-/* The remaining bits hold the shard's trim count when the floor was last adjusted for trims. */
+/* The remaining bits hold the number of log segments that the shard had trimmed when
+ * account_skip_trimmed() last ran for the account. */
 #define ACCOUNT_TRIMS_SHIFT 8
 
 enum device_row {
@@ -60,7 +61,7 @@ int account_remove_device(struct fsm *m, uint64_t account, uint32_t device);
  * the cursor is past the end of the inbox. */
 int account_advance_cursor(struct fsm *m, const struct cmd *c);
 
-/* Raises the floor of an existing account to the lowest cursor of its devices, if it has any. */
+/* Raises A_FLOOR of an existing account to the lowest cursor of its devices, if it has any. */
 void account_update_floor(struct fsm *m, uint64_t account);
 
 /* Returns the sequence number of the account's latest inbox record, or 0. */

@@ -1,12 +1,13 @@
 /* Encodes and decodes the commands of the authentication service.
  *
- * A command is an operation byte followed by the fields that the operation uses, in this order:
- * tag 16, id 16, identity 32, key 32, refresh 32, proof 32, mask 8, n varint, m varint, and
- * length-prefixed bytes. */
+ * A command is an operation byte followed by the fields of struct auth_cmd that the operation
+ * uses, in this order (numbers are sizes in bytes): tag 16, id 16, identity 32, key 32,
+ * refresh 32, proof 32, mask 8, n varint, m varint, and length-prefixed bytes. */
 #include "services/account/auth.h"
 #include "base/assert.h"
 #include "base/cursor.h"
 
+/* One bit per field of struct auth_cmd. */
 enum {
 	TAG = 1,
 	ID = 2,

@@ -8,7 +8,10 @@
  * its tag, then registers the device in the shard of the account. Each step can be retried: the
  * claim is stored with the verification, and it yields a generation number that lets the
  * account's shard reject an outdated registration. Linking a device likewise spans the shard of
- * the link request and that of the account. */
+ * the link request and that of the account.
+ *
+ * A registration lock is a PIN that a later registration of the same number must present. A
+ * device epoch is the counter in a device's access token; a command with an outdated one fails. */
 #ifndef QUIPU_SERVICES_ACCOUNT_AUTH_H
 #define QUIPU_SERVICES_ACCOUNT_AUTH_H
 
@@ -28,6 +31,7 @@
 #define AUTH_LINK_REQUEST_MAX 4096   /* bytes in a link request */
 #define AUTH_LINK_RESPONSE_MAX 16384 /* bytes in its encrypted response */
 
+/* The operations. Their comments refer to the fields of struct auth_cmd. */
 enum auth_op {
 	/* Starts verification `id` of number `tag`. `proof` is the hash of the code. n and m
 	 * are the burst size and refill interval (ms) of the number's rate limit. */
@@ -78,9 +82,9 @@ struct auth_cmd {
 	uint8_t identity[32]; /* the account's Ed25519 key */
 	uint8_t key[32];      /* the device's key for signing refresh requests */
 	uint8_t refresh[32];  /* SHA-256 of a refresh token */
-	uint8_t proof[32];
-	uint8_t mask[8]; /* hides the account ID in the discovery directory */
-	uint64_t n, m;
+	uint8_t proof[32];    /* hash of a code, PIN or refresh token, depending on `op` */
+	uint8_t mask[8];      /* hides the account ID in the discovery directory */
+	uint64_t n, m;	      /* two numeric arguments; see enum auth_op */
 	const uint8_t *bytes; /* not owned */
 	uint32_t bytes_len;
 };

@@ -166,6 +166,8 @@ static void remove_all_devices(struct fsm *m, uint64_t account)
 _Static_assert(DEVICES_MAX + 1 <= COMMAND_RECORDS_MAX,
 	       "a registration appends one record per removed device, and the demotion");
 
+/* A registration without the PIN may come from a new owner of the phone number. Notifies the
+ * account's groups, which then take away the account's privileges. */
 static void demote_in_groups(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
@@ -392,7 +394,8 @@ static uint64_t signing_field(struct fsm *m, uint64_t account, uint32_t device,
 	return row && len >= SIGNING_DEVICE_ROW ? get_u64(row + field) : 0;
 }
 
-/* Compare and increment. The id distinguishes a gateway's retry from a replayed request. */
+/* Increments the device's signed-request counter if it equals a->n. The ID in a->m
+ * distinguishes a gateway's retry from a replayed request. */
 static int count_signed_request(struct fsm *m, const struct cmd *c, const struct auth_cmd *a,
 				struct result *r)
 {

@@ -28,6 +28,7 @@
 #define CONTACT_PART_MAX (54u << 10) /* bytes of each part but the last */
 #define CONTACT_PARTS ((CONTACT_STATE_MAX + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX)
 
+/* The flags of an entry in a contact list. */
 #define CONTACT_ACCEPTED 1u
 #define CONTACT_BLOCKED 2u
 
@@ -57,12 +58,12 @@ enum contact_op {
 
 struct contact_cmd {
 	enum contact_op op;
-	uint32_t epoch; /* the requesting device's epoch */
-	uint32_t flags;
-	uint64_t other;
-	uint64_t expect; /* expected version + 1; 0 matches any version */
-	uint64_t upload; /* random nonzero ID of a state upload */
-	uint64_t n;
+	uint32_t epoch;	      /* the requesting device's epoch */
+	uint32_t flags;	      /* CONTACT_ACCEPTED and CONTACT_BLOCKED, or enum contact_setting */
+	uint64_t other;	      /* the account or group that the command concerns */
+	uint64_t expect;      /* expected version + 1; 0 matches any version */
+	uint64_t upload;      /* random nonzero ID of a state upload */
+	uint64_t n;	      /* CONTACT_PART: index of the part; CONTACT_STATE: total bytes */
 	const uint8_t *bytes; /* not owned */
 	uint32_t bytes_len;
 };
@@ -89,8 +90,8 @@ enum contact_query_kind {
 	CONTACT_QUERY_STATE = 't',	 /* part u8 -> version u64, total size u32, part */
 	CONTACT_QUERY_INVITATIONS = 'i', /* n x (group u64, inviter u64), oldest first */
 };
-#define CONTACT_SIZE 12 /* bytes per contact, in responses and rows */
-#define INVITATION_SIZE 16
+#define CONTACT_SIZE 12	    /* bytes per contact, in responses and rows */
+#define INVITATION_SIZE 16  /* bytes per invitation */
 #define INVITATIONS_MAX 256 /* pending for one account */
 
 #endif

@@ -1,5 +1,8 @@
 /* Stores an account's encrypted profile and the encrypted snapshot of its devices' shared state
- * (contact.h). The server cannot decrypt either. */
+ * (contact.h). The server cannot decrypt either.
+ *
+ * The state is stored in parts, in one of two slots. An upload fills the unused slot, and its
+ * commit makes that slot the current one. */
 #include "services/account/contact_impl.h"
 #include "base/assert.h"
 #include "base/codec/big_endian.h"

@@ -13,13 +13,14 @@
 #define QUOTA_BURST_MAX 1000000u
 #define QUOTA_INTERVAL_MAX_MS 86400000u
 #define QUOTA_STORAGE_MAX (1ull << 40)
-#define QUOTA_RECORD_OVERHEAD 256 /* bytes charged per record, besides its keys and body */
+#define QUOTA_RECORD_OVERHEAD 256 /* bytes charged per record, besides its headers and body */
 
-/* Limits on the unacknowledged records from all non-contacts together, per mailbox. */
-#define MAILBOX_REQUESTS_MAX 10000	   /* messages, controls and calls */
+/* Limits on the unacknowledged records that an account holds from all non-contacts together. */
+#define MAILBOX_REQUESTS_MAX 10000	   /* messages, edits, reactions and calls */
 #define MAILBOX_QUIET_MAX 50000		   /* receipts, group keys and group events */
-#define MAILBOX_POOL_BYTES_MAX (64u << 20) /* for each of these two */
-/* Above this many unacknowledged bytes from groups, a mailbox receives pointers. */
+#define MAILBOX_POOL_BYTES_MAX (64u << 20) /* bytes, for each of these two kinds */
+/* Above this many unacknowledged bytes from groups, an account receives only references to
+ * further group messages, instead of copies. */
 #define MAILBOX_GROUP_BYTES_MAX (256u << 20)
 
 /* A token bucket of messages. Either field being 0 means no limit. */
@@ -31,17 +32,19 @@ struct quota_rate {
 struct quota_config {
 	struct quota_rate sends;       /* from one account to a contact or a group */
 	struct quota_rate non_contact; /* from one account to any other recipient */
-	uint64_t storage_bytes;	       /* per account and shard; <= QUOTA_STORAGE_MAX; 0: none */
+	uint64_t storage_bytes; /* per account and shard; <= QUOTA_STORAGE_MAX; 0: no limit */
 };
 
 /* The limit that rejected a send with ST_RATE. It is returned in result.device, and the
- * milliseconds to wait in result.n. The numbers are part of row keys. */
+ * milliseconds to wait in result.n. The numbers are stored on disk. */
 enum send_limit {
-	SEND_LIMIT_CONTACT = 1,
-	SEND_LIMIT_REQUEST = 2,
-	SEND_LIMIT_QUIET = 3,
-	SEND_LIMIT_POOL = 4,	   /* all non-contacts together */
-	SEND_LIMIT_INVITATION = 5, /* these two drop group copies instead of rejecting */
+	SEND_LIMIT_CONTACT = 1, /* sends to a contact or a group */
+	SEND_LIMIT_REQUEST = 2, /* a non-contact's messages, edits, reactions and calls */
+	SEND_LIMIT_QUIET = 3,	/* a non-contact's receipts and keys, which the user never sees */
+	SEND_LIMIT_POOL = 4,	/* all non-contacts together: see MAILBOX_REQUESTS_MAX */
+	/* Like REQUEST and QUIET, for the records of a group whose invitation is still pending.
+	 * They are counted per inviter, and excess records are dropped instead of rejected. */
+	SEND_LIMIT_INVITATION = 5,
 	SEND_LIMIT_INVITATION_QUIET = 6,
 };
 

@@ -13,15 +13,16 @@
 
 #define DRAIN_STEP_MS 3600000ull
 #define DRAIN_STEPS (TTL_MAX_S * 1000ull / DRAIN_STEP_MS)
-#define PERMANENT_WEIGHT 16
+#define PERMANENT_WEIGHT 16 /* data that never expires is charged this many times its size */
 
-#define SENDERS_MAX 256 /* buckets per row; beyond that the least used one is evicted */
-/* Members of a group exchange keys and receipts without being contacts, so these classes get
- * a larger and faster bucket. They are small; a large one costs several tokens. */
+#define SENDERS_MAX 256 /* buckets per row; beyond that, the one with the most tokens is evicted */
+/* Members of a group exchange keys and receipts ("quiet" records) without being contacts, so
+ * these get a larger bucket that refills faster. A large record costs several tokens. */
 #define QUIET_BURST_FACTOR 50
 #define QUIET_RATE_FACTOR 120
 #define QUIET_TOKEN_BYTES 2048
 
+/* Byte offsets of u64 fields, followed by the size of the row or entry. */
 enum storage_row { STORAGE_USED = 0, STORAGE_DRAINED_MS = 8, STORAGE_ROW = 16 };
 enum bucket_entry { BUCKET_SENDER = 0, BUCKET_FULL_MS = 8, BUCKET_SIZE = 16 };
 

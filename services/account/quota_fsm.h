@@ -1,21 +1,23 @@
-/* Admission control in the state machine: the sender's storage quota and send limits
- * (quota_fsm.c), the partition of a mailbox (services/chat/mailbox.c), and group invitations
- * (services/chat/invitation.c).
+/* Admission control in the state machine: the sender's storage quota and rate limits
+ * (quota_fsm.c), the limits on a recipient's unacknowledged records (services/chat/mailbox.c),
+ * and group invitations (services/chat/invitation.c).
  *
- * All of it runs during apply, and changes no row below FEATURE_ISOLATION. Every function may
- * invalidate row pointers. `bytes` is the size of a record's keys and body. A function that
- * takes a struct err returns 0 or an error of the store. */
+ * These functions run while a command is applied, and may invalidate row pointers. They store
+ * no quota, pool or invitation rows until the cluster's feature level reaches FEATURE_ISOLATION.
+ * `bytes` is the size of a record's headers and body. A function that takes a struct err returns
+ * 0 or an error of the store. */
 #ifndef QUIPU_SERVICES_ACCOUNT_QUOTA_FSM_H
 #define QUIPU_SERVICES_ACCOUNT_QUOTA_FSM_H
 
 #include "base/codec/big_endian.h"
+#include "base/proto/message_class.h"
 #include "services/account/quota.h"
 #include "services/chat/chat_impl.h"
 
-/* True for the classes that a person sees: messages, controls and calls. */
+/* Returns true for the message classes that the user sees, as opposed to receipts and keys. */
 static inline bool class_is_visible(unsigned cls)
 {
-	return cls == 1 || cls == 3 || cls == 5;
+	return cls == CLASS_MESSAGE || cls == CLASS_CONTROL || cls == CLASS_CALL;
 }
 
 /* ---- storage quota and send limits ---- */
@@ -41,11 +43,13 @@ void quota_erase_account(struct fsm *m, uint64_t account);
 
 /* ---- mailbox pools ---- */
 
-/* Each unacknowledged record belongs to one pool. The numbers are part of row keys. */
+/* An account's mailbox is the unacknowledged part of its inbox. Each of its records counts toward
+ * one pool, which has its own limits, so non-contacts cannot crowd out contacts. The numbers are
+ * stored on disk. */
 enum mailbox_pool {
 	POOL_CONTACTS = 0, /* from contacts, the account itself and the server */
-	POOL_REQUESTS = 1, /* from non-contacts and invitations: visible classes */
-	POOL_QUIET = 2,	   /* from non-contacts and invitations: other classes */
+	POOL_REQUESTS = 1, /* from non-contacts and unaccepted groups, if class_is_visible() */
+	POOL_QUIET = 2,	   /* from the same senders: receipts, keys and group events */
 	POOL_GROUPS = 3,   /* from accepted groups */
 	MAILBOX_POOLS = 4,
 };
@@ -58,7 +62,7 @@ static inline enum mailbox_pool non_contact_pool(unsigned cls)
 /* Sets *full if the pool has reached its limit of records or bytes. The account must exist. */
 int mailbox_check(struct fsm *m, uint64_t account, enum mailbox_pool pool, bool *full,
 		  struct err *e);
-/* Counts the batch's next record in the pool, and returns the record's inbox number. */
+/* Counts the record that the caller is about to append, and returns its inbox sequence number. */
 uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool, uint32_t bytes);
 
 /* Builds the 9-byte key of T_MAILBOX_POOL and T_SEND_LIMIT. */
@@ -75,15 +79,15 @@ struct groupchange;
 
 /* A group's record on its way into one member's mailbox. */
 struct group_delivery {
-	uint64_t group, account;
+	uint64_t group, account; /* the group, and the member that receives the record */
 	const struct chat_copy *copy;
 	const struct groupchange *change; /* NULL unless the record is a group change */
-	bool leaves;			  /* it is the member's last record */
+	bool leaves;			  /* the member leaves the group with this record */
 };
 
 /* Updates the member's groups and invitations, and decides whether the record is delivered.
- * Returns false to drop it. Otherwise *inviter is the account whose budget pays for the
- * record, or 0 if the member has accepted the group. */
+ * Returns false to drop it. Otherwise *inviter is 0 if the member has accepted the group, or
+ * else the inviting account, against whose rate limit the record counts. */
 bool invitation_filter(struct fsm *m, const struct group_delivery *d, uint64_t *inviter);
 /* Accepts or declines an invitation. Has no effect on an accepted group.
  * Returns ST_OK, or ST_NOT_FOUND if the group is neither pending nor accepted. */

@@ -1,5 +1,6 @@
 /* Phone number verification: stores and checks the hashes of codes, and maps each verified
- * number to its account. These commands run in the shard of the number's tag (auth.h). */
+ * number to its account. These commands run in the shard of the number's tag, the pseudonym that
+ * is stored in its place (auth.h). A number's row has one slot per concurrent verification. */
 #include "services/account/auth_impl.h"
 
 /* Upper bound on the burst size that a gateway may pass in AUTH_CODE. */

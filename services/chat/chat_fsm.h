@@ -21,7 +21,8 @@ unsigned chat_account_groups(struct fsm *m, uint64_t account, uint64_t *groups);
 uint32_t contact_lookup(struct fsm *m, uint64_t account, uint64_t other, uint32_t *settings,
 			uint64_t *seen_ms);
 
-/* Returns true if the device's dedupe set still maps `id` (seq << 1 | part) to `offset`. */
+/* Returns true if the send `id` (cmd_send.seq << 1 | part) is still among the device's recent
+ * sends that are kept for deduplication, and its record is at `offset`. */
 bool dedupe_contains(struct fsm *m, uint64_t account, uint32_t device, uint64_t id,
 		     uint64_t offset);
 

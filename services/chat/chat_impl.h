@@ -8,14 +8,21 @@
 #include "services/account/account_fsm.h"
 #include "services/chat/chat_fsm.h"
 
-enum dedupe_row { DEDUPE_FLOOR = 0, DEDUPE_COUNT = 8, DEDUPE_SLOTS = 16, DEDUPE_SLOT_SIZE = 16 };
+/* T_DEDUPE: a device's recent sends. Each is identified by (cmd_send.seq << 1 | cmd_send.part). */
+enum dedupe_row {
+	DEDUPE_FLOOR = 0,  /* u64, highest evicted seq; sends up to it can no longer be retried */
+	DEDUPE_COUNT = 8,  /* u32, slots in use */
+	DEDUPE_SLOTS = 16, /* ascending slots: send ID u64, offset of its record u64 */
+	DEDUPE_SLOT_SIZE = 16,
+};
 
+/* T_DEDUPE_RESULT: a stored struct dedupe_result. */
 enum dedupe_result_row {
 	R_MID = 0,	/* 16 bytes, message ID */
-	R_LAMPORT = 16, /* u64, like the remaining fields */
-	R_STAMP = 24,
-	R_TIME = 32,
-	R_N = 40,
+	R_LAMPORT = 16, /* u64, Lamport timestamp of the message */
+	R_STAMP = 24,	/* u64, Lamport timestamp of the record */
+	R_TIME = 32,	/* u64, Unix ms */
+	R_N = 40,	/* u64, inbox sequence number */
 	DEDUPE_RESULT_ROW = 48,
 };
 
@@ -42,9 +49,10 @@ enum fanout_row {
 	FANOUT_ROW = 16,
 };
 
+/* T_FANIN: the last group copy that was applied from one source shard, to detect duplicates. */
 enum fanin_row {
-	FI_OFFSET = 0, /* u64 */
-	FI_MEMBER = 8, /* u64 */
+	FI_OFFSET = 0, /* u64, offset of the source record */
+	FI_MEMBER = 8, /* u64, its last recipient so far */
 	FI_EPOCH = 16, /* u64, the cluster epoch to which the offset belongs */
 	FANIN_ROW = 24,
 };
@@ -57,8 +65,8 @@ uint64_t auth_previous_owner_records(struct fsm *m, uint64_t account, uint64_t *
 bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset);
 /* Computes the Lamport timestamp of the next record. `seen` comes from the client; `origin`
  * is the timestamp that another shard gave the same message, or 0.
- * Returns ST_OK, or ST_CLOCK with r->n set to the milliseconds until the Lamport ceiling
- * reaches `seen` (0 if it never will). */
+ * Returns ST_OK, or ST_CLOCK if `seen` is too high. The limit rises with time, and r->n is then
+ * the milliseconds until it reaches `seen` (0 if it never will). */
 int chat_next_timestamp(struct fsm *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
 			struct result *r);
 
@@ -117,7 +125,7 @@ int chat_apply_retention(struct fsm *m, const struct cmd *c, const uint8_t nonce
 const uint8_t *dedupe_result_find(struct fsm *m, uint64_t account, uint32_t device, uint64_t id);
 void dedupe_result_delete(struct fsm *m, uint64_t account, uint32_t device, uint64_t id);
 
-/* Raises the account's floor past trimmed records, so that they no longer fill its mailbox. */
+/* Raises A_FLOOR past trimmed records, so that they no longer count as unacknowledged. */
 int account_skip_trimmed(struct fsm *m, uint64_t account, struct err *e);
 
 /* Appends a server event about `device` (or 0) to the inbox of an existing account. `kind`

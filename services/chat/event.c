@@ -1,6 +1,7 @@
-/* Appends unencrypted server events (message class 7), such as "prekeys-low", to an inbox. */
+/* Appends unencrypted server events, such as "prekeys-low", to an inbox. */
 #include "base/assert.h"
 #include "base/crypto/hash.h"
+#include "base/proto/message_class.h"
 #include "services/chat/chat_impl.h"
 
 void chat_append_event(struct fsm *m, uint64_t account, uint32_t device, const char *kind,
@@ -12,7 +13,7 @@ void chat_append_event(struct fsm *m, uint64_t account, uint32_t device, const c
 	AN(row);
 	put_u64(row + A_LAST_N, get_u64(row + A_LAST_N) + 1);
 	row_dirty(m->store, row);
-	rec->cls = 7;
+	rec->cls = CLASS_EVENT;
 	rec->key = rec->sender = account;
 	rec->n = get_u64(row + A_LAST_N);
 	rec->device = device;

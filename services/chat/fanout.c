@@ -46,7 +46,7 @@ struct fanout_job {
 /* The ordered queue of jobs for one target shard. */
 struct fanout_target {
 	struct list jobs;
-	struct list ready; /* in the task's `ready` list if a job may be sendable */
+	struct list ready; /* in the task's `ready` list if a job may be ready to send */
 	uint32_t shard;
 	uint32_t in_flight, in_flight_bytes;
 	bool failed;		  /* a job failed; wait for all responses, then resend */

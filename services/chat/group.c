@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/cursor.h"
+#include "base/proto/message_class.h"
 
 #include <string.h>
 
@@ -144,7 +145,7 @@ bool chat_send_get(struct cmd_send *s, uint32_t *group_epoch, const struct cmd *
 	s->body = cursor_lv(&in, BODY_MAX, &n);
 	s->body_len = (uint32_t)n;
 	return cursor_done(&in) && chat_is_group(s->to) && s->from && !chat_is_group(s->from) &&
-	       s->device && s->seq && s->after < s->seq && s->cls < 6;
+	       s->device && s->seq && s->after < s->seq && s->cls <= CLASS_CALL;
 }
 
 bool chat_change_get(struct chat_change *ch, const struct cmd *c)
@@ -240,7 +241,7 @@ void chat_copy_cost(const struct cmd *c, unsigned *records, uint32_t *bytes)
 	}
 }
 
-#define NO_KEYS 255
+#define NO_KEYS 255 /* takes the place of the number of per-device keys */
 
 void chat_headers(uint8_t out[CHAT_HEADERS], uint64_t group)
 {

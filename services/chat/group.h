@@ -27,15 +27,14 @@
 #include "consensus/shard/fsm.h"
 
 #define CHAT_GROUP_BIT (1ull << 63) /* set in group IDs, clear in account IDs */
-#define CHAT_LEAVES (1ull << 63)    /* flags a member's last record in a COPY */
+#define CHAT_LEAVES (1ull << 63)    /* set in a recipient's ID if it leaves with this record */
 #define CHAT_MEMBERS_MAX 1024
 #define CHAT_GROUPS_MAX 4096		    /* groups tracked per account */
 #define CHAT_IGNORED_MAX 256		    /* of those, groups whose records the account drops */
 #define CHAT_RECIPIENTS_MAX CHAT_GROUPS_MAX /* fan-out recipients of one record */
-#define CHAT_CLASS_EVENT 7		    /* message class of server events */
 /* Message flags that the state machine sets on copies (gateway/deliver.h). */
-#define CHAT_FLAG_OWN 1u
-#define CHAT_FLAG_POINTER 32u
+#define CHAT_FLAG_OWN 1u      /* the recipient is the sender */
+#define CHAT_FLAG_POINTER 32u /* the body was left out; fetch it with CHAT_RECORD */
 /* Marks a record that is in no inbox, and that fan-out turns into CHAT_ACCOUNT_NOTICE commands.
  * Its `after` field holds the device list epoch. */
 #define CHAT_FLAG_NOTICE (1u << 16)
@@ -69,14 +68,19 @@ static inline bool chat_position_before(struct chat_position a, struct chat_posi
 	return a.offset < b.offset || (a.offset == b.offset && a.member < b.member);
 }
 
+/* The arguments of a COPY or an ACCOUNT_NOTICE. */
 struct chat_copy {
 	uint32_t source, epoch;	   /* source shard and cluster epoch */
 	uint64_t offset, lamport;  /* of the source record */
 	struct chat_position prev; /* must be applied first; zeros if nothing is in flight */
-	uint64_t sender, seq, after;
-	uint32_t device, flags, ttl;
-	uint8_t cls, kind, mid[16];
-	uint32_t list_epoch; /* notices: the new device list epoch, or 0 if erased */
+	/* The following fields repeat those of the source record (log/record.h). */
+	uint64_t sender;
+	uint64_t seq, after; /* the sending device's sequence number, and that of its predecessor */
+	uint32_t device, flags; /* the sending device; message flags */
+	uint32_t ttl;		/* seconds */
+	uint8_t cls, kind;	/* CLASS_*; the record kind */
+	uint8_t mid[16];	/* message ID */
+	uint32_t list_epoch;	/* notices: the new device list epoch, or 0 if erased */
 	/* Recipient IDs, u64 each, ascending when CHAT_LEAVES is ignored. For a notice, group
 	 * IDs. */
 	const uint8_t *members;
@@ -89,9 +93,9 @@ struct chat_copy {
  * command points into `out`. */
 void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t group_epoch, struct buf *out);
 struct chat_change {
-	uint64_t seen;
-	const uint8_t *key; /* the signing device's 32-byte public key */
-	const uint8_t *bytes;
+	uint64_t seen;	      /* the sender's Lamport clock */
+	const uint8_t *key;   /* the signing device's 32-byte public key */
+	const uint8_t *bytes; /* the signed change (base/proto/group_change.h) */
 	size_t len;
 };
 void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device, const struct chat_change *ch,
@@ -115,6 +119,7 @@ enum chat_query_kind {
 /* Initializes a query about `group` on behalf of `account`. */
 void chat_query(struct query *q, enum chat_query_kind kind, uint64_t group, uint64_t account);
 
+/* Returns the operation of a CMD_GROUP command without validating it, or 0 if it is empty. */
 enum chat_op chat_op(const struct cmd *c);
 
 /* The chat_*_get() functions decode a command, and return false if it is malformed. Their

@@ -3,6 +3,7 @@
  * discards duplicates. */
 #include "base/assert.h"
 #include "base/proto/group_change.h"
+#include "base/proto/message_class.h"
 #include "services/chat/group.h"
 #include "services/account/quota_fsm.h"
 #include "services/events.h"
@@ -61,7 +62,7 @@ struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list
 		return NULL;
 	*rec = (struct record){
 		.kind = RECORD_DIRECTORY,
-		.cls = CHAT_CLASS_EVENT,
+		.cls = CLASS_EVENT,
 		.msg_flags = CHAT_FLAG_NOTICE,
 		.offset = store_meta(m->store)->next_offset + m->n_recs,
 		.time_ms = m->time_ms,
@@ -86,8 +87,9 @@ unsigned chat_account_groups(struct fsm *m, uint64_t account, uint64_t *groups)
 	return i;
 }
 
-/* Appends one member's copy. A full mailbox never blocks the group: the copy becomes a pointer
- * to the source record, or is dropped if the member has not accepted the group. */
+/* Appends one member's copy. A member with too many unacknowledged records never blocks the
+ * group: its copy becomes a pointer to the source record, or is dropped if the member has not
+ * accepted the group. */
 static int append_copy(struct fsm *m, const struct group_delivery *d, const uint8_t nonce[16],
 		       struct err *e)
 {
@@ -147,7 +149,7 @@ static int append_copy(struct fsm *m, const struct group_delivery *d, const uint
 /* Reads the position of the last copy from the same source shard. Returns false if `copy`
  * belongs to an older cluster epoch.
  *
- * After a restore or an unsafe recovery (decisions 0016 and 0019), the source reuses offsets
+ * After a restore or an unsafe recovery (docs/decisions, 0016 and 0019), the source reuses offsets
  * for different records. The position therefore restarts in each epoch, which can duplicate
  * copies but never drops one. */
 static bool get_high_water_mark(struct fsm *m, const struct chat_copy *copy,
@@ -197,8 +199,7 @@ int chat_apply_copy(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 		return err_set(e, ERR_FORMAT,
 			       "cannot apply copies for %u members: the batch has too many records",
 			       copy.n_members);
-	if (copy.cls == CHAT_CLASS_EVENT &&
-	    !groupchange_decode(&change, copy.body, copy.body_len, NULL))
+	if (copy.cls == CLASS_EVENT && !groupchange_decode(&change, copy.body, copy.body_len, NULL))
 		d.change = &change;
 	position.offset = copy.offset;
 	for (i = 0; i < copy.n_members && !rv; i++) {

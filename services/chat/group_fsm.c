@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "base/proto/group_rules.h"
+#include "base/proto/message_class.h"
 #include "services/chat/group.h"
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
@@ -76,7 +77,8 @@ int chat_group_check_send(struct fsm *m, const struct cmd_send *s, uint32_t grou
 		store_report_missing_row(m->store, T_GROUP);
 		return ST_NOT_MEMBER; /* the batch fails, and the replica is repaired */
 	}
-	if (s->cls == 1 && role < GROUP_ROLE_ADMIN && get_u32(row + G_RULES) & GROUPRULES_SEND)
+	if (s->cls == CLASS_MESSAGE && role < GROUP_ROLE_ADMIN &&
+	    get_u32(row + G_RULES) & GROUPRULES_SEND)
 		return ST_ROLE;
 	if (group_epoch != get_u32(row + G_EPOCH)) {
 		r->epoch = get_u32(row + G_EPOCH);
@@ -208,7 +210,7 @@ static void append_change_record(struct fsm *m, const struct groupchange *c, uin
 
 	*rec = (struct record){
 		.kind = RECORD_DIRECTORY,
-		.cls = CHAT_CLASS_EVENT,
+		.cls = CLASS_EVENT,
 		.offset = store_meta(m->store)->next_offset + m->n_recs,
 		.time_ms = m->time_ms,
 		.lamport = stamp,
@@ -355,7 +357,7 @@ static int apply_change(struct fsm *m, const struct cmd *c, const uint8_t nonce[
 		r->epoch = gs.epoch;
 		service_reply(m, r, gs.hash, sizeof gs.hash);
 	}
-	/* Members can always leave and be removed; earlier adds bound how often. */
+	/* Leaving and removal are exempt from the quota: each needs an earlier, charged add. */
 	if (!r->status && gc.action != GROUPCHANGE_LEAVE && gc.action != GROUPCHANGE_REMOVE &&
 	    storage_quota_exhausted(m, gc.actor, false))
 		r->status = ST_STORAGE_QUOTA;

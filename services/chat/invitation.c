@@ -4,12 +4,13 @@
  * member's shard, where a group is in one of three states:
  *
  *   accepted   in T_GROUPS_OF only: its records are delivered
- *   pending    in T_INVITATIONS too: its records are charged to the inviter's budget
- *   ignored    in T_GROUPS_OF without the CHAT_GROUP_BIT bit: its records are dropped
+ *   pending    in T_INVITATIONS too: its records count against the inviter's rate limit
+ *   ignored    in T_GROUPS_OF with CHAT_GROUP_BIT cleared: its records are dropped
  *
  * In all three states the group is notified of a re-registration, a new device list or an
  * erasure. If there is no room to record an ignored group, the account is removed from it. */
 #include "base/proto/group_change.h"
+#include "base/proto/message_class.h"
 #include "services/chat/group.h"
 #include "services/account/contact.h"
 #include "consensus/cluster/feature.h"
@@ -64,7 +65,8 @@ static void remove_entry(struct fsm *m, unsigned table, uint32_t size, uint64_t 
 	row_put(m->store, table, &key, 8, len - size);
 }
 
-/* `group` lacks the CHAT_GROUP_BIT bit if it is ignored. The bit does not affect the order. */
+/* Adds a group to T_GROUPS_OF. CHAT_GROUP_BIT is clear in an ignored group's ID, and does not
+ * affect the sort order. */
 static void list_group(struct fsm *m, uint64_t account, uint64_t group)
 {
 	uint64_t key = __builtin_bswap64(account);
@@ -90,7 +92,7 @@ static bool is_listed(struct fsm *m, uint64_t account, uint64_t group, bool *ful
 	return find_entry(row, len, 8, group) != NULL;
 }
 
-/* Returns 0 unless the group is pending. */
+/* Returns the account that sent the pending invitation to `group`, or 0 if there is none. */
 static uint64_t inviter_of(struct fsm *m, uint64_t account, uint64_t group)
 {
 	uint32_t len;
@@ -198,14 +200,14 @@ static bool adds_member(const struct group_delivery *d)
 	return false;
 }
 
-/* Receipts are automatic, and the server writes statements in the member's name (device 0).
- * Neither implies consent. */
+/* Returns true if the member itself wrote the record, which implies consent. Receipts do not
+ * count, and neither do changes that the server writes in the member's name (device 0). */
 static bool is_own_action(const struct group_delivery *d)
 {
-	const struct chat_copy *k = d->copy;
+	const struct chat_copy *copy = d->copy;
 
-	return k->sender == d->account && k->device &&
-	       (k->cls == CHAT_CLASS_EVENT || class_is_visible(k->cls));
+	return copy->sender == d->account && copy->device &&
+	       (copy->cls == CLASS_EVENT || class_is_visible(copy->cls));
 }
 
 static bool filter_by_consent(struct fsm *m, const struct group_delivery *d, uint64_t *inviter)
@@ -224,10 +226,10 @@ static bool filter_by_consent(struct fsm *m, const struct group_delivery *d, uin
 			accept_or_ignore_group(m, d->account, d->group, sender == TRUST_CONTACT);
 	}
 	/* Changes by a blocked member are delivered: they decide who receives keys. */
-	if (sender == TRUST_BLOCKED && d->copy->cls != CHAT_CLASS_EVENT)
+	if (sender == TRUST_BLOCKED && d->copy->cls != CLASS_EVENT)
 		return false;
 	*inviter = inviter_of(m, d->account, d->group);
-	if (!*inviter) /* with a full list, consent is unknown and the sender decides */
+	if (!*inviter) /* if T_GROUPS_OF is full, the records of contacts are delivered */
 		return is_listed(m, d->account, d->group, &full) ||
 		       (full && sender == TRUST_CONTACT);
 	invited_by = trust_in(m, d->account, *inviter);
@@ -242,7 +244,7 @@ bool invitation_filter(struct fsm *m, const struct group_delivery *d, uint64_t *
 {
 	const uint8_t *row = account_get_row(m, d->account);
 	bool deliver = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
-	bool is_event = d->copy->cls == CHAT_CLASS_EVENT;
+	bool is_event = d->copy->cls == CLASS_EVENT;
 	size_t n_recs = m->n_recs;
 
 	*inviter = 0;

@@ -1,5 +1,7 @@
-/* Partitions a mailbox into pools with separate limits, so that records from non-contacts and
- * groups never take the space of contacts.
+/* Limits an account's mailbox: the records of its inbox that are not yet acknowledged. They are
+ * counted in pools (enum mailbox_pool) with separate limits, so that records from non-contacts
+ * and groups never take the space of contacts. `floor` is the inbox number up to which all of
+ * the account's devices have acknowledged.
  *
  * An acknowledgement names only an inbox number, and not the pools or sizes of the records
  * that it covers. Each pool therefore keeps a short list of runs: the totals of some
@@ -7,15 +9,16 @@
  * acknowledged, which overestimates the pool by at most one run.
  *
  * The contacts' pool has no row. It is whatever remains of the mailbox, so an ordinary send
- * does no extra work and the estimate errs in favour of contacts. */
+ * does no extra work and the estimate errs in favor of contacts. */
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
 
 #define RUNS_PER_LIMIT 16 /* a run ends at this fraction of a limit */
-/* Only POOL_GROUPS, which accepts pointers when full, can reach this. Its last run then keeps
- * growing. */
+/* Runs per pool. Only POOL_GROUPS can reach this limit, because it still accepts records without
+ * their bodies when it is full. Its last run then keeps growing. */
 #define RUNS_MAX 64
 
+/* Byte offsets of a run's u64 fields, followed by its size. */
 enum run_entry { RUN_LAST_N = 0, RUN_RECORDS = 8, RUN_BYTES = 16, RUN_SIZE = 24 };
 
 struct usage {

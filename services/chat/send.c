@@ -4,17 +4,20 @@
  * Each sending device has a dedupe set, which maps its recent sequence numbers to record
  * offsets. A retry therefore receives the original acknowledgement. */
 #include "base/assert.h"
+#include "base/proto/message_class.h"
 #include "services/account/contact.h"
+#include "services/chat/group.h"
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
 
-/* The recipient may accept the sender at any moment, which ends the wait. */
+/* Limits the retry delay for a rate-limited send, because the recipient may accept the sender at
+ * any moment, which lifts the limit. */
 #define RETRY_AFTER_MAX_MS 60000
 
 struct dup_search {
 	struct result *r;
 	const struct cmd_send *s;
-	bool found, same;
+	bool found, same; /* the original record exists; it has the same message ID */
 };
 
 static void copy_acknowledgement(struct dup_search *d, const struct record *rec)
@@ -145,9 +148,9 @@ static struct record *append_message(struct fsm *m, const struct cmd_send *s,
 	struct record *rec = &m->recs[m->n_recs];
 
 	memset(rec, 0, sizeof *rec);
-	rec->kind = s->cls == 2 ? RECORD_RECEIPT : RECORD_MESSAGE;
+	rec->kind = s->cls == CLASS_RECEIPT ? RECORD_RECEIPT : RECORD_MESSAGE;
 	rec->cls = s->cls;
-	rec->msg_flags = s->flags | (s->part ? 1u : 0u);
+	rec->msg_flags = s->flags | (s->part ? CHAT_FLAG_OWN : 0u);
 	rec->ttl = s->ttl;
 	rec->offset = store_meta(m->store)->next_offset + m->n_recs;
 	rec->time_ms = m->time_ms;
@@ -175,7 +178,8 @@ static struct record *append_message(struct fsm *m, const struct cmd_send *s,
 	return rec;
 }
 
-/* The highest `seen` value below FEATURE_ISOLATION. */
+/* Returns the highest Lamport clock that a client may claim while the cluster's feature level is
+ * lower than FEATURE_ISOLATION. */
 static uint64_t legacy_lamport_limit(const struct fsm *m, uint64_t clock)
 {
 	uint64_t by_time = m->time_ms < LAMPORT_MAX / LAMPORT_PER_MS ? m->time_ms * LAMPORT_PER_MS :
@@ -212,15 +216,16 @@ struct treatment {
 	bool dropped; /* acknowledged, but never delivered */
 };
 
-/* A block sets only `dropped`. The sender meets the same limits as without the block, and so
- * cannot detect it from the responses. */
+/* Blocking a sender sets only `dropped`. The sender is subject to the same limits as before, and
+ * so cannot detect from the responses that it is blocked. */
 static struct treatment treatment_of(struct fsm *m, const struct cmd_send *s)
 {
 	struct treatment t = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
 	uint64_t seen_ms;
 	uint32_t settings, flags = contact_lookup(m, s->to, s->from, &settings, &seen_ms);
 
-	t.dropped = flags & CONTACT_BLOCKED || (s->cls == 2 && settings & SETTING_NO_RECEIPTS);
+	t.dropped = flags & CONTACT_BLOCKED ||
+		    (s->cls == CLASS_RECEIPT && settings & SETTING_NO_RECEIPTS);
 	if (flags & CONTACT_ACCEPTED)
 		return t;
 	t.pool = non_contact_pool(s->cls);
@@ -269,8 +274,10 @@ static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, const uint3
 	int rv;
 
 	*n = *flags = 0;
-	*st = storage_quota_exhausted(m, s->from, !s->cls || s->part) ? ST_STORAGE_QUOTA : ST_OK;
-	if (*st || !s->cls)
+	*st = storage_quota_exhausted(m, s->from, s->cls == CLASS_VOID || s->part) ?
+		      ST_STORAGE_QUOTA :
+		      ST_OK;
+	if (*st || s->cls == CLASS_VOID)
 		return 0;
 	if (group_epoch) {
 		*st = admit_to_group(m, s, *group_epoch, n, r);

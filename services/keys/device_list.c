@@ -172,8 +172,8 @@ static bool list_is_essential(struct fsm *m, const struct devlist *l)
 	return !row || l->n < get_u32(row + L_N);
 }
 
-/* A list also appends a permanent statement to each of the account's groups. Returns their
- * number. */
+/* Charges a new list to the storage quota, including the permanent change that it causes in each
+ * of the account's groups. Returns the number of groups. */
 static unsigned charge_list(struct fsm *m, uint64_t account, uint32_t bytes)
 {
 	uint64_t groups[CHAT_GROUPS_MAX];

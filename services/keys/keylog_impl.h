@@ -1,5 +1,5 @@
-/* Storage of the key transparency log and its map. Neither is ever trimmed, so each device list
- * change takes about 600 bytes permanently.
+/* Storage of the key transparency log and of its map, which holds each account's latest entry.
+ * Neither is ever trimmed, so each device list change takes about 600 bytes permanently.
  *
  * A log row has 16 slots. At level 0 they hold entries; at level n they hold the hashes of full
  * rows of level n - 1. Intermediate hashes are computed on demand.

@@ -60,52 +60,52 @@ int keys_publish_get(struct keys_publish *p, const uint8_t *in, size_t n, struct
 	return 0;
 }
 
-void keys_claim_put(struct buf *out, const struct keys_claim *t)
+void keys_claim_put(struct buf *out, const struct keys_claim *claim)
 {
 	uint32_t i;
 
 	buf_u8(out, KEYS_CLAIM);
-	buf_u64(out, t->from);
-	buf_varint(out, t->from_device);
-	buf_put(out, t->token, KEYS_TOKEN_LEN);
-	buf_u8(out, t->suites);
-	buf_u8(out, (uint8_t)t->n);
-	for (i = 0; i < t->n; i++)
-		buf_varint(out, t->devices[i]);
-	buf_varint(out, t->per_requester.burst);
-	buf_varint(out, t->per_requester.refill_ms);
-	buf_varint(out, t->total.burst);
-	buf_varint(out, t->total.refill_ms);
+	buf_u64(out, claim->from);
+	buf_varint(out, claim->from_device);
+	buf_put(out, claim->token, KEYS_TOKEN_LEN);
+	buf_u8(out, claim->suites);
+	buf_u8(out, (uint8_t)claim->n);
+	for (i = 0; i < claim->n; i++)
+		buf_varint(out, claim->devices[i]);
+	buf_varint(out, claim->per_requester.burst);
+	buf_varint(out, claim->per_requester.refill_ms);
+	buf_varint(out, claim->total.burst);
+	buf_varint(out, claim->total.refill_ms);
 }
 
-int keys_claim_get(struct keys_claim *t, const uint8_t *in, size_t n, struct err *e)
+int keys_claim_get(struct keys_claim *claim, const uint8_t *in, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(in, n);
 	const uint8_t *token;
 	uint32_t i;
 
-	memset(t, 0, sizeof *t);
+	memset(claim, 0, sizeof *claim);
 	if (cursor_u8(&c) != KEYS_CLAIM)
 		c.bad = true;
-	t->from = cursor_u64(&c);
-	t->from_device = read_varint32(&c);
+	claim->from = cursor_u64(&c);
+	claim->from_device = read_varint32(&c);
 	token = cursor_bytes(&c, KEYS_TOKEN_LEN);
 	if (token)
-		memcpy(t->token, token, KEYS_TOKEN_LEN);
-	t->suites = cursor_u8(&c);
-	t->n = cursor_u8(&c);
-	if (t->n > DEVICES_MAX)
+		memcpy(claim->token, token, KEYS_TOKEN_LEN);
+	claim->suites = cursor_u8(&c);
+	claim->n = cursor_u8(&c);
+	if (claim->n > DEVICES_MAX)
 		c.bad = true;
-	for (i = 0; i < t->n && !c.bad; i++) {
-		t->devices[i] = read_varint32(&c);
-		if (t->devices[i] <= (i ? t->devices[i - 1] : 0))
+	for (i = 0; i < claim->n && !c.bad; i++) {
+		claim->devices[i] = read_varint32(&c);
+		if (claim->devices[i] <= (i ? claim->devices[i - 1] : 0))
 			c.bad = true;
 	}
-	t->per_requester.burst = read_varint32(&c);
-	t->per_requester.refill_ms = read_varint32(&c);
-	t->total.burst = read_varint32(&c);
-	t->total.refill_ms = read_varint32(&c);
-	if (!cursor_done(&c) || !t->from || !t->from_device || !t->suites)
+	claim->per_requester.burst = read_varint32(&c);
+	claim->per_requester.refill_ms = read_varint32(&c);
+	claim->total.burst = read_varint32(&c);
+	claim->total.refill_ms = read_varint32(&c);
+	if (!cursor_done(&c) || !claim->from || !claim->from_device || !claim->suites)
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode prekey claim: wrong length or invalid field");
 	return 0;
@@ -168,28 +168,28 @@ int keys_mismatch_get(struct keys_mismatch *m, const uint8_t *in, size_t n)
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
-void keys_counts_put(struct buf *out, const struct keys_counts *k)
+void keys_counts_put(struct buf *out, const struct keys_counts *counts)
 {
-	buf_varint(out, k->one_time);
-	buf_varint(out, k->kem);
-	buf_varint(out, k->one_time_id);
-	buf_varint(out, k->kem_id);
-	buf_varint(out, k->classic);
-	buf_varint(out, k->hybrid);
-	buf_varint(out, k->last_resort);
+	buf_varint(out, counts->one_time);
+	buf_varint(out, counts->kem);
+	buf_varint(out, counts->one_time_id);
+	buf_varint(out, counts->kem_id);
+	buf_varint(out, counts->classic);
+	buf_varint(out, counts->hybrid);
+	buf_varint(out, counts->last_resort);
 }
 
-int keys_counts_get(struct keys_counts *k, const uint8_t *in, size_t n)
+int keys_counts_get(struct keys_counts *counts, const uint8_t *in, size_t n)
 {
 	struct cursor c = cursor_of(in, n);
 
-	k->one_time = read_varint32(&c);
-	k->kem = read_varint32(&c);
-	k->one_time_id = read_varint32(&c);
-	k->kem_id = read_varint32(&c);
-	k->classic = read_varint32(&c);
-	k->hybrid = read_varint32(&c);
-	k->last_resort = read_varint32(&c);
+	counts->one_time = read_varint32(&c);
+	counts->kem = read_varint32(&c);
+	counts->one_time_id = read_varint32(&c);
+	counts->kem_id = read_varint32(&c);
+	counts->classic = read_varint32(&c);
+	counts->hybrid = read_varint32(&c);
+	counts->last_resort = read_varint32(&c);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 

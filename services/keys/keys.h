@@ -17,9 +17,9 @@
 
 #define KEYS_TOKEN_LEN 16
 #define KEYS_ONE_TIME_MAX 200 /* one-time prekeys stored per device */
-#define KEYS_KEM_MAX 40
-#define KEYS_ONE_TIME_LOW 25 /* below this number the device is notified, once */
-#define KEYS_KEM_LOW 6
+#define KEYS_KEM_MAX 40	      /* one-time post-quantum (KEM) prekeys stored per device */
+#define KEYS_ONE_TIME_LOW 25  /* below this number the device is notified, once */
+#define KEYS_KEM_LOW 6	      /* the same for KEM prekeys */
 #define KEYS_CLAIMS_KEPT 16   /* recent claims per device that can be retried */
 #define KEYS_ADDRESSED_MAX 16 /* devices that one send may address */
 #define KEYS_CHECK_MAX 15     /* accounts in one KEYS_Q_CHECK */
@@ -48,6 +48,8 @@ struct keys_limit {
 	uint32_t burst; /* 0 disables the limit */
 	uint32_t refill_ms;
 };
+
+/* A KEYS_CLAIM command: a request for prekey bundles of cmd.account's devices. */
 struct keys_claim {
 	uint64_t from; /* the requesting account */
 	uint32_t from_device;
@@ -58,8 +60,8 @@ struct keys_claim {
 	struct keys_limit per_requester; /* limits this requester's claims on the account */
 	struct keys_limit total;	 /* limits all claims on the account */
 };
-void keys_claim_put(struct buf *out, const struct keys_claim *t);
-int keys_claim_get(struct keys_claim *t, const uint8_t *in, size_t n, struct err *e);
+void keys_claim_put(struct buf *out, const struct keys_claim *claim);
+int keys_claim_get(struct keys_claim *claim, const uint8_t *in, size_t n, struct err *e);
 
 /* The response to KEYS_CLAIM and KEYS_Q_BUNDLES. */
 struct keys_bundles {
@@ -79,7 +81,7 @@ struct keys_mismatch {
 	uint32_t list_epoch; /* epoch of the current device list */
 	bool own;	     /* the mismatch concerns the sender's own devices */
 	uint32_t n_missing, n_extra;
-	uint32_t missing[DEVICES_MAX];
+	uint32_t missing[DEVICES_MAX];	    /* listed devices for which the send has no key */
 	uint32_t extra[KEYS_ADDRESSED_MAX]; /* unknown or removed devices */
 };
 void keys_mismatch_put(struct buf *out, const struct keys_mismatch *m);
@@ -127,7 +129,7 @@ enum keys_query {
 void keys_log_query(uint8_t key[KEYS_LOG_QUERY_LEN], uint8_t kind, uint64_t a, uint64_t b);
 
 struct keys_counts {
-	uint32_t one_time, kem;	      /* available one-time prekeys */
+	uint32_t one_time, kem;	      /* available one-time prekeys: elliptic-curve and KEM */
 	uint32_t one_time_id, kem_id; /* highest IDs ever published */
 	/* IDs of the signed prekeys of both suites and of the last-resort KEM key; 0 if absent. */
 	uint32_t classic, hybrid, last_resort;
@@ -135,15 +137,16 @@ struct keys_counts {
 void keys_counts_put(struct buf *out, const struct keys_counts *c);
 int keys_counts_get(struct keys_counts *c, const uint8_t *in, size_t n);
 
-#define KEYS_KNOWN_LEN 16 /* account u64, first 8 bytes of the list's hash */
-#define KEYS_CHANGED_LEN 44
+#define KEYS_KNOWN_LEN 16   /* account u64, first 8 bytes of the list's hash */
+#define KEYS_CHANGED_LEN 44 /* bytes per account in the response to KEYS_Q_CHECK */
 _Static_assert(1 + KEYS_CHECK_MAX * KEYS_KNOWN_LEN <= QUERY_KEY_MAX,
 	       "the largest KEYS_Q_CHECK must fit into a query key");
 
 struct keys_device {
 	uint32_t device;
-	bool listed; /* is on the latest signed device list */
-	uint64_t created_ms, cursor;
+	bool listed;	     /* is on the latest signed device list */
+	uint64_t created_ms; /* Unix time */
+	uint64_t cursor;     /* highest inbox sequence number that it has acknowledged */
 };
 void keys_device_put(struct buf *out, const struct keys_device *d);
 

@@ -23,6 +23,7 @@ enum list_summary_row {
 	LIST_SUMMARY_ROW = L_DEVICES + DEVICES_MAX * LISTED_DEVICE_SIZE,
 };
 
+/* The last-resort KEM key is stored like a third pool, but has no positions in the prekey row. */
 enum pool { POOL_CURVE = 0, POOL_KEM = 1, POOLS = 2, POOL_LAST_RESORT = 2 };
 
 enum prekey_row {
@@ -34,7 +35,7 @@ enum prekey_row {
 	K_CLAIM_COUNT = 64, /* u64, number of claims that received a one-time key */
 	K_SIGNED = 72,	    /* the signed prekeys of both suites; zeros if absent */
 	K_CLAIMS = 280,	    /* ring of recent claims, with the KT_* fields */
-	KT_TOKEN = 0,	    /* 16 bytes */
+	KT_TOKEN = 0,	    /* 16 bytes, the claim's idempotency key */
 	KT_POSITION = 16,   /* POOLS x u64, position of the key or POSITION_NONE */
 	CLAIM_SIZE = 32,
 	PREKEY_ROW = K_CLAIMS + KEYS_CLAIMS_KEPT * CLAIM_SIZE,

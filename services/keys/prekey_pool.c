@@ -1,7 +1,8 @@
 /* Stores the prekeys that a device publishes, and hands them out to senders.
  *
- * A claim consumes the oldest one-time prekeys of each device. The last KEYS_CLAIMS_KEPT claims
- * are recorded, so a retry receives the same keys.
+ * A device has two queues ("pools") of one-time prekeys: elliptic-curve keys, and post-quantum
+ * KEM keys, which only the hybrid cipher suite uses. A claim consumes the oldest keys of each
+ * device. The last KEYS_CLAIMS_KEPT claims are recorded, so a retry receives the same keys.
  *
  * Two token buckets, one per requester and one for all requesters, keep an attacker from
  * draining the pools. Their limits come from the gateway, inside the command. Without a token
@@ -79,7 +80,7 @@ static uint32_t pool_available(const struct device_prekeys *c, unsigned pool)
 	return (uint32_t)(get_position(c, K_END, pool) - get_position(c, K_FIRST, pool));
 }
 
-#define POOL_KEY 21
+#define POOL_KEY 21 /* length of a T_ONETIME row key */
 
 static void pool_key(uint8_t key[POOL_KEY], const struct device_prekeys *c, unsigned pool,
 		     uint64_t row)
@@ -435,7 +436,7 @@ static void encode_bundle(struct fsm *m, uint64_t account, uint32_t epoch,
 	buf_u8(out, 0);
 	one_time = pool_at(&c, POOL_CURVE, position[POOL_CURVE]);
 	if (one_time) {
-		out->data[flags_offset] |= 1;
+		out->data[flags_offset] |= 1; /* the bundle has a one-time prekey */
 		buf_put(out, one_time, PREKEY_ONE_TIME_BYTES);
 	}
 	if (suite == PREKEY_SUITE_CLASSIC)
@@ -443,7 +444,7 @@ static void encode_bundle(struct fsm *m, uint64_t account, uint32_t epoch,
 	kem = position[POOL_KEM] == POSITION_NONE ? pool_at(&c, POOL_LAST_RESORT, 0) :
 						    pool_at(&c, POOL_KEM, position[POOL_KEM]);
 	if (kem) {
-		out->data[flags_offset] |= 2;
+		out->data[flags_offset] |= 2; /* the bundle has a KEM prekey */
 		buf_put(out, kem, PREKEY_KEM_BYTES);
 	}
 }

@@ -354,7 +354,7 @@ class Model:
     def upgrade(self, account, device, request):
         request["header"] = {
             "Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": 13,
-            "Sec-WebSocket-Key": tus.text(bytes(16)), "Sec-WebSocket-Protocol": wire.JSON}
+            "Sec-WebSocket-Key": tus.b64(bytes(16)), "Sec-WebSocket-Protocol": wire.JSON}
 
     @builds("frame hello", "frame auth")
     def authenticate(self, account, device, frame):
@@ -391,7 +391,7 @@ class Model:
         content = rng.randbytes(DIRECT_IO_BYTES if rng.random() < 0.02 else size)
         request["header"].update({
             "Upload-Length": len(content),
-            "Upload-Metadata": f"digest {tus.text(hashlib.sha256(content).digest())}"})
+            "Upload-Metadata": f"digest {tus.b64(hashlib.sha256(content).digest())}"})
         if rng.random() < 0.5:
             request["body"] = content[:rng.choice((1, None, None))].decode("latin-1")
             request["header"]["Content-Type"] = tus.OCTETS
@@ -419,7 +419,7 @@ class Model:
             request["body"] = part.decode("latin-1")
             request["header"]["Upload-Offset"] = upload.offset
             if self.rng.random() < 0.5:
-                digest = tus.text(hashlib.sha1(part).digest())
+                digest = tus.b64(hashlib.sha1(part).digest())
                 request["header"]["Upload-Checksum"] = f"sha1 {digest}"
         return lambda response: setattr(upload, "offset",
                                         int(response.headers.get("Upload-Offset", 0)))

@@ -1,4 +1,4 @@
-"""Tests backup, verification and restore with quipuctl (docs/operations/README.md, "Backups").
+"""Tests backup, verification and restore with quipuctl (docs/operations/backup.md).
 
 The tests share one backup, taken from a three-node cluster while clients were writing.
 """

@@ -123,7 +123,7 @@ def test_existing_files_are_overwritten_only_with_force(work_dir):
     (("issue", "node", "1", "--days", "3651"), "rotate"),
     (("rotate", "switch"), "begin"),
     (("rotate", "finish"), "begin and switch steps first"),
-    (("rotate",), "begin, switch and finish"),
+    (("rotate",), '"begin", "switch" and "finish"'),
 ])
 def test_invalid_arguments_are_rejected(work_dir, args, reason):
     ca(work_dir / "ca", "init", "prod")

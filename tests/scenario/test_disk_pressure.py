@@ -1,4 +1,4 @@
-"""Tests a node whose disk fills up (docs/operations/README.md, "Full disks").
+"""Tests a node whose disk fills up (docs/operations/troubleshooting.md, "Full disk").
 
 The node runs on a small tmpfs. It must report the disk pressure, reject writes, stay up, and
 recover by itself when space is freed.

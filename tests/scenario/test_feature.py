@@ -1,4 +1,4 @@
-"""Tests the cluster feature level (docs/operations/README.md, "Feature level").
+"""Tests the cluster feature level (docs/operations/maintenance.md, "Feature level").
 
 A new feature stays disabled until every node supports it, and an older version refuses to open
 newer data. The `feature.max` setting makes a node behave like an older version.

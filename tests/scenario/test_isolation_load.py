@@ -324,7 +324,7 @@ def test_discarded_upload_parts_count_against_the_upload_rate(start):
     [eve], [alice] = new_accounts(node, 2)
     upload = tus.Upload(node.address, eve.token, bytes(2048))
     upload.create()
-    assert upload.patch(Upload_Checksum="sha256 " + tus.text(bytes(32))).status == 460
+    assert upload.patch(Upload_Checksum="sha256 " + tus.b64(bytes(32))).status == 460
     assert json.loads(upload.patch(end=0).content)["bucket"] == "upload-bytes"
     tus.Upload(node.address, alice.token, bytes(2048)).upload_all()
 

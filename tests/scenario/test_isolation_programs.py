@@ -49,7 +49,7 @@ def workdir(node):
     ("quipu-bench keys -g @ -a ,", 2, "--admin names no socket"),
     ("quipu-bench corpus -g @ long.tsv", 1, "long.tsv: the text on line 2 is longer"),
     ("quipu-bench sync -g @ --only page --inbox-file huge.users", 1,
-     "huge.users: not written by"),
+     "huge.users: invalid inbox file"),
     ("quipud --check-config -s gateway.trusted_proxies=10.0.0.0/33", 1, "proxies.*CIDR range"),
     ("quipud --check-config -s gateway.trusted_proxies=10.0.0.0/8", 1, "proxies requires"),
 ])

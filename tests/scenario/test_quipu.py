@@ -403,7 +403,7 @@ def test_invalid_token_is_reported_and_login_replaces_it(users, node):
     profile["token"] = good[:-8] + "AAAAAAAA"
     path.write_text(json.dumps(profile))
     result = users.run("alice", "send", "bob", "kept", want=1)
-    assert "token" in result.stderr and "1 not acknowledged yet" in result.stderr
+    assert "token" in result.stderr and "1 message(s) not acknowledged yet" in result.stderr
     new_token = ctl(node, "token", profile["account"], profile["device"]).stdout.strip()
     # A leftover temporary file or symlink must not affect the profile's mode or location.
     profile = users.home / "alice" / "profile.json"

@@ -349,7 +349,8 @@ def test_video_that_cannot_be_sanitized_is_not_sent(users, work_dir):
     intact = make_video(work_dir / "intact.mp4", *FORMATS["h264.mp4"]).read_bytes()
     (work_dir / "truncated.mp4").write_bytes(intact[:len(intact) // 2])
     result = users.run("alice", "--file", work_dir / "truncated.mp4", "send", "bob", want=1)
-    assert "truncated.mp4: cannot parse the video" in result.stderr and "--original to send it" in result.stderr
+    assert "truncated.mp4: cannot parse the video" in result.stderr
+    assert "--original to send it" in result.stderr
     users.run("alice", "--original", "--file", work_dir / "truncated.mp4", "send", "bob")
     assert len(users.json("bob", "--sync", "get")) == 1
     # A video with an unsupported codec is sanitized and sent, but has no poster.

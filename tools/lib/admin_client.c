@@ -32,7 +32,7 @@ int admin_client_open(struct admin_client **out, const char *path, struct err *e
 	memcpy(sa.sun_path, path, strlen(path));
 	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (fd < 0)
-		return err_errno(e, errno, "socket");
+		return err_errno(e, errno, "cannot create a socket");
 	if (connect(fd, (struct sockaddr *)&sa, sizeof sa)) {
 		int saved_errno = errno;
 
@@ -40,7 +40,7 @@ int admin_client_open(struct admin_client **out, const char *path, struct err *e
 		if (saved_errno == ENOENT || saved_errno == ECONNREFUSED)
 			return err_set(e, ERR_UNAVAILABLE, "%s: no server is listening: %s", path,
 				       strerror(saved_errno));
-		return err_errno(e, saved_errno, "%s", path);
+		return err_errno(e, saved_errno, "%s: cannot connect", path);
 	}
 	a = xcalloc(1, sizeof *a);
 	a->fd = fd;
@@ -73,7 +73,7 @@ static int send_all(struct admin_client *a, const char *p, size_t n, struct err 
 		if (w < 0 && errno == EINTR)
 			continue;
 		if (w < 0)
-			return err_errno(e, errno, "%s", a->path);
+			return err_errno(e, errno, "%s: cannot send the request", a->path);
 		p += w;
 		n -= (size_t)w;
 	}
@@ -91,7 +91,7 @@ static int read_line(struct admin_client *a, struct err *e)
 		ssize_t r;
 
 		if (n < 0 && errno != EINTR)
-			return err_errno(e, errno, "%s: poll", a->path);
+			return err_errno(e, errno, "%s: cannot wait for the response", a->path);
 		if (n == 0)
 			return err_set(e, ERR_TIMEOUT, "%s: no response within %u s", a->path,
 				       a->timeout_ms / 1000);
@@ -100,7 +100,7 @@ static int read_line(struct admin_client *a, struct err *e)
 		if (r < 0 && errno == EINTR)
 			continue;
 		if (r < 0)
-			return err_errno(e, errno, "%s", a->path);
+			return err_errno(e, errno, "%s: cannot read the response", a->path);
 		if (r == 0)
 			return err_set(e, ERR_CLOSED,
 				       "%s: the server closed the connection before responding",

@@ -6,9 +6,9 @@
 
 #include <jansson.h>
 
-#define ADMIN_RESPONSE_MAX (16u << 20)
-#define ADMIN_TIMEOUT_MS 30000 /* default limit on the wait for more response bytes */
-#define ADMIN_NAME_MAX 32
+#define ADMIN_RESPONSE_MAX (16u << 20) /* bytes */
+#define ADMIN_TIMEOUT_MS 30000	       /* default limit on the wait for more response bytes */
+#define ADMIN_NAME_MAX 32	       /* buffer size for an error name, such as "no-leader" */
 
 struct admin_client;
 

@@ -51,7 +51,7 @@ int backup_mkdirs(const char *dir, const char *name, struct err *e)
 			continue;
 		*p = 0;
 		if (mkdir(path, 0700) && errno != EEXIST)
-			rv = err_errno(e, errno, "%s", path);
+			rv = err_errno(e, errno, "cannot create directory %s", path);
 		else if (strlen(path) >= strlen(dir))
 			rv = file_sync_parent(path, e);
 		*p = '/';
@@ -80,13 +80,14 @@ static int process_stream(struct hash_stream *stream, uint64_t bytes, struct err
 		if (got < 0 && errno == EINTR)
 			continue;
 		if (got < 0) {
-			rv = err_errno(e, errno, "%s", stream->from);
+			rv = err_errno(e, errno, "cannot read %s", stream->from);
 		} else if (!got) {
 			rv = err_set(e, ERR_CORRUPT,
 				     "cannot read %s: the file is shorter than expected",
 				     stream->from);
 		} else if (!EVP_DigestUpdate(stream->md, buf, (size_t)got)) {
-			rv = err_set(e, ERR_INVALID, "SHA-256 failed");
+			rv = err_set(e, ERR_INVALID,
+				     "cannot compute a SHA-256 checksum: OpenSSL failed");
 		} else {
 			if (stream->out >= 0)
 				rv = file_write_all(stream->out, buf, (size_t)got, stream->to, e);
@@ -107,11 +108,11 @@ static int compute_digest(struct hash_stream *stream, uint64_t bytes, char sha[B
 
 	stream->md = EVP_MD_CTX_new();
 	if (!stream->md || !EVP_DigestInit_ex(stream->md, EVP_sha256(), NULL))
-		rv = err_set(e, ERR_INVALID, "SHA-256 failed");
+		rv = err_set(e, ERR_INVALID, "cannot compute a SHA-256 checksum: OpenSSL failed");
 	else
 		rv = process_stream(stream, bytes, e);
 	if (!rv && !EVP_DigestFinal_ex(stream->md, sum, NULL))
-		rv = err_set(e, ERR_INVALID, "SHA-256 failed");
+		rv = err_set(e, ERR_INVALID, "cannot compute a SHA-256 checksum: OpenSSL failed");
 	if (!rv)
 		hex_encode(sha, sum, 32);
 	EVP_MD_CTX_free(stream->md);
@@ -127,10 +128,10 @@ int backup_copy(const char *from, const char *to, uint64_t bytes, char sha[BACKU
 
 	stream.in = open(from, O_RDONLY | O_CLOEXEC);
 	if (stream.in < 0) {
-		rv = err_errno(e, errno, "%s", from);
+		rv = err_errno(e, errno, "cannot open %s", from);
 	} else {
 		stream.out = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-		rv = stream.out < 0 ? err_errno(e, errno, "%s", part) :
+		rv = stream.out < 0 ? err_errno(e, errno, "cannot create %s", part) :
 				      compute_digest(&stream, bytes, sha, e);
 	}
 	if (stream.in >= 0)
@@ -151,7 +152,7 @@ int backup_put(const char *to, const void *p, size_t n, char sha[BACKUP_SHA], st
 	if (rv || !sha)
 		return rv;
 	if (!EVP_Digest(p, n, sum, NULL, EVP_sha256(), NULL))
-		return err_set(e, ERR_INVALID, "SHA-256 failed");
+		return err_set(e, ERR_INVALID, "cannot compute a SHA-256 checksum: OpenSSL failed");
 	hex_encode(sha, sum, 32);
 	return 0;
 }
@@ -166,9 +167,9 @@ int backup_sha(const char *path, uint64_t bytes, char sha[BACKUP_SHA], struct pr
 	stream.in = open(path, O_RDONLY | O_CLOEXEC);
 	if (stream.in < 0)
 		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s is missing", path) :
-					 err_errno(e, errno, "%s", path);
+					 err_errno(e, errno, "cannot read %s", path);
 	if (fstat(stream.in, &st))
-		rv = err_errno(e, errno, "%s", path);
+		rv = err_errno(e, errno, "cannot read %s", path);
 	else if ((uint64_t)st.st_size != bytes)
 		rv = err_set(e, ERR_CORRUPT, "%s has %" PRIu64 " bytes, expected %" PRIu64, path,
 			     (uint64_t)st.st_size, bytes);
@@ -287,9 +288,9 @@ static int read_file(const char *path, uint8_t **p, size_t *n, struct err *e)
 	*n = 0;
 	if (fd < 0)
 		return errno == ENOENT ? err_set(e, ERR_NOT_FOUND, "%s is missing", path) :
-					 err_errno(e, errno, "%s", path);
+					 err_errno(e, errno, "cannot read %s", path);
 	if (fstat(fd, &st))
-		rv = err_errno(e, errno, "%s", path);
+		rv = err_errno(e, errno, "cannot read %s", path);
 	else if (!S_ISREG(st.st_mode) || st.st_size > FILE_MAX)
 		rv = err_set(e, ERR_FORMAT,
 			     "cannot read %s: expected a regular file of at most %u MiB", path,
@@ -299,7 +300,7 @@ static int read_file(const char *path, uint8_t **p, size_t *n, struct err *e)
 	while (!rv && got && *n < (size_t)st.st_size) {
 		got = read(fd, *p + *n, (size_t)st.st_size - *n);
 		if (got < 0 && errno != EINTR)
-			rv = err_errno(e, errno, "%s", path);
+			rv = err_errno(e, errno, "cannot read %s", path);
 		else if (got > 0)
 			*n += (size_t)got;
 	}

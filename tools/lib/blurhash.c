@@ -4,7 +4,7 @@
 
 #include <math.h>
 
-struct colour {
+struct color {
 	double c[3];
 };
 
@@ -23,7 +23,7 @@ static unsigned linear_to_srgb(double x)
 }
 
 /* Maps an AC coefficient from [-max, max] to [0, 18] on a square-root scale. */
-static unsigned quantise_ac(double v, double max)
+static unsigned quantize_ac(double v, double max)
 {
 	double root = copysign(sqrt(fabs(v / max)), v);
 
@@ -42,11 +42,11 @@ static char *put_base83(char *out, unsigned v, unsigned n)
 }
 
 /* Computes the coefficient of the basis function cos(pi i x / width) * cos(pi j y / height). */
-static struct colour compute_component(const uint8_t *rgb, unsigned width, unsigned height,
-				       const double linear[256], unsigned i, unsigned j)
+static struct color compute_component(const uint8_t *rgb, unsigned width, unsigned height,
+				      const double linear[256], unsigned i, unsigned j)
 {
 	double norm = (i || j ? 2.0 : 1.0) / ((double)width * height), row, f;
-	struct colour sum = { { 0 } };
+	struct color sum = { { 0 } };
 	unsigned x, y, k;
 
 	for (y = 0; y < height; y++) {
@@ -63,8 +63,8 @@ static struct colour compute_component(const uint8_t *rgb, unsigned width, unsig
 void blurhash(char out[BLURHASH_MAX], const uint8_t *rgb, unsigned width, unsigned height,
 	      unsigned nx, unsigned ny)
 {
-	struct colour components[BLURHASH_SIDE_MAX * BLURHASH_SIDE_MAX];
-	unsigned n = 0, i, j, k, quantised_max = 0;
+	struct color components[BLURHASH_SIDE_MAX * BLURHASH_SIDE_MAX];
+	unsigned n = 0, i, j, k, quantized_max = 0;
 	double linear[256], max = 0;
 
 	AN(width && height && nx && ny && nx <= BLURHASH_SIDE_MAX && ny <= BLURHASH_SIDE_MAX);
@@ -77,11 +77,11 @@ void blurhash(char out[BLURHASH_MAX], const uint8_t *rgb, unsigned width, unsign
 		for (k = 0; k < 3; k++)
 			max = fmax(max, fabs(components[i].c[k]));
 	if (n > 1)
-		quantised_max = (unsigned)fmin(fmax(floor(max * 166 - 0.5), 0), 82);
-	max = n > 1 ? (quantised_max + 1) / 166.0 : 1;
+		quantized_max = (unsigned)fmin(fmax(floor(max * 166 - 0.5), 0), 82);
+	max = n > 1 ? (quantized_max + 1) / 166.0 : 1;
 
 	out = put_base83(out, nx - 1 + (ny - 1) * 9, 1);
-	out = put_base83(out, quantised_max, 1);
+	out = put_base83(out, quantized_max, 1);
 	out = put_base83(out,
 			 linear_to_srgb(components[0].c[0]) << 16 |
 				 linear_to_srgb(components[0].c[1]) << 8 |
@@ -89,9 +89,9 @@ void blurhash(char out[BLURHASH_MAX], const uint8_t *rgb, unsigned width, unsign
 			 4);
 	for (i = 1; i < n; i++)
 		out = put_base83(out,
-				 quantise_ac(components[i].c[0], max) * 361 +
-					 quantise_ac(components[i].c[1], max) * 19 +
-					 quantise_ac(components[i].c[2], max),
+				 quantize_ac(components[i].c[0], max) * 361 +
+					 quantize_ac(components[i].c[1], max) * 19 +
+					 quantize_ac(components[i].c[2], max),
 				 2);
 	*out = 0;
 }

@@ -11,8 +11,8 @@
 #define BLURHASH_MAX (6 + 2 * (BLURHASH_SIDE_MAX * BLURHASH_SIDE_MAX - 1) + 1)
 
 /* Encodes `rgb`, which holds width * height sRGB pixels of 3 bytes each. `nx` and `ny` are the
- * numbers of horizontal and vertical components, from 1 to BLURHASH_SIDE_MAX. Writes 4 + 2 * nx
- * * ny characters and a NUL.
+ * numbers of horizontal and vertical components, from 1 to BLURHASH_SIDE_MAX. Writes
+ * 4 + 2 * nx * ny characters and a NUL.
  *
  * The cost is proportional to the pixel count, so scale the image down first. A width of 32
  * pixels gives almost the same result as the original. */

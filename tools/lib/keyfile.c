@@ -33,9 +33,9 @@ static int read_key(struct vault **out, const char *path, struct err *e)
 		return errno == ENOENT ?
 			       err_set(e, ERR_NOT_FOUND,
 				       "cannot read the master key: %s does not exist", path) :
-			       err_errno(e, errno, "%s", path);
+			       err_errno(e, errno, "cannot read %s", path);
 	n = read(fd, p, sizeof p);
-	rv = n < 0 ? err_errno(e, errno, "%s", path) :
+	rv = n < 0 ? err_errno(e, errno, "cannot read %s", path) :
 		     vault_import_key(out, p, (size_t)n, get_passphrase(&phrase), e);
 	close(fd);
 	explicit_bzero(p, sizeof p);

@@ -1,6 +1,6 @@
 /* HOME/master.key (mode 0600) holds the key that encrypts a client's key store and message
  * history (client/e2ee/vault.h). If QUIPU_PASSPHRASE is set when the file is created, the key
- * is itself encrypted with that passphrase. */
+ * is itself encrypted with that passphrase. HOME is the profile directory (quipu --home). */
 #ifndef QUIPU_TOOLS_LIB_KEYFILE_H
 #define QUIPU_TOOLS_LIB_KEYFILE_H
 

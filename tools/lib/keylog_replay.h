@@ -1,7 +1,8 @@
-/* Verifies a key transparency log (base/proto/keylog.h) by replaying its entries. It recomputes
- * the map root of every entry and checks that each account's epochs are consecutive. The trees
- * are implemented independently of the server's, and need about 200 bytes of memory per
- * account. */
+/* Verifies a key transparency log (base/proto/keylog.h) by replaying its entries. Each entry
+ * publishes one version (epoch) of an account's device list, along with the root hash of a map from
+ * every account to its latest list. The replay recomputes that root and checks that each account's
+ * epochs are consecutive. The trees are implemented independently of the server's, and need about
+ * 200 bytes of memory per account. */
 #ifndef QUIPU_TOOLS_LIB_KEYLOG_REPLAY_H
 #define QUIPU_TOOLS_LIB_KEYLOG_REPLAY_H
 
@@ -10,10 +11,12 @@
 struct replay_node;
 
 struct replay {
-	uint64_t size, accounts, time_ms;
+	uint64_t size;	   /* entries added so far */
+	uint64_t accounts; /* distinct accounts among them */
+	uint64_t time_ms;  /* Unix time of the last entry */
 	/* peak[i] is the root of a subtree of 2^i leaves, valid if bit i of `size` is set. */
 	tlog_hash peak[64];
-	struct replay_node *map;
+	struct replay_node *map; /* root of the prefix tree that implements the map */
 };
 
 void replay_init(struct replay *r);

@@ -7,6 +7,7 @@
 #define QUIPU_TOOLS_LIB_PLAIN_H
 
 #include "base/buf.h"
+#include "base/proto/message_class.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -15,10 +16,9 @@
 #define PLAIN_RECEIPT_MAX 256
 #define PLAIN_RECEIPT_TTL_S (7 * 86400)
 
-enum message_class { CLASS_VOID = 0, CLASS_MESSAGE = 1, CLASS_RECEIPT = 2, CLASS_EVENT = 7 };
 enum receipt_kind { RECEIPT_DELIVERED = 1, RECEIPT_READ = 2 };
 
-/* Appends a receipt for `n` message IDs to `b`. */
+/* Appends a receipt to `b`. `mids` holds `n` message IDs of 16 bytes each. */
 void plain_receipt(struct buf *b, enum receipt_kind kind, const uint8_t *mids, unsigned n);
 
 /* Decodes a receipt. *mids points to *count IDs inside `p`. Returns false if it is malformed. */

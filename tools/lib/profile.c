@@ -159,7 +159,7 @@ int profile_load(struct profile *p, const char *home, struct err *e)
 				     "no profile at %s: create one with `quipu register` or "
 				     "`quipuctl invite`, or import one with `quipu login`",
 				     path) :
-			     err_errno(e, errno, "%s", path);
+			     err_errno(e, errno, "cannot read profile %s", path);
 	else if (!S_ISREG(st.st_mode) || st.st_size > FILE_MAX)
 		rv = err_set(e, ERR_FORMAT,
 			     "cannot read profile %s: expected a regular file of at most 1 MiB",
@@ -193,7 +193,7 @@ int profile_make_home(const char *home, struct err *e)
 
 			*p = 0;
 			if (*path && mkdir(path, 0700) && errno != EEXIST)
-				rv = err_errno(e, errno, "%s", path);
+				rv = err_errno(e, errno, "cannot create directory %s", path);
 			*p = saved;
 		}
 	}

@@ -5,7 +5,8 @@
  *    "token":"eyJ...", "gateways":["ws://127.0.0.1:8080"], "ca":"ca.pem",
  *    "contacts":{"bob":"8d11..."}, "blocked":["77ab..."]}
  *
- * "ca" is needed only for wss:// gateways with a private CA. A relative path starts at HOME. */
+ * "ca" is needed only for wss:// gateways with a private CA. A relative path starts at HOME,
+ * the profile directory (quipu --home). */
 #ifndef QUIPU_TOOLS_LIB_PROFILE_H
 #define QUIPU_TOOLS_LIB_PROFILE_H
 

@@ -16,69 +16,70 @@ struct call_state {
 	bool done;
 };
 
-static void on_response(void *arg, const struct client_response *a, const char *error)
+static void on_response(void *arg, const struct client_response *response, const char *error)
 {
-	struct call_state *w = arg;
+	struct call_state *call = arg;
 	const char *etag;
 	size_t n;
 
-	w->done = true;
-	if (a) {
-		etag = client_response_header(a, "ETag", &n);
-		if (etag && n < sizeof w->etag)
-			memcpy(w->etag, etag, n);
-		w->status = a->status;
-		w->retry_s = a->retry_s;
-		w->json = json_loadb(client_response_body(a), a->length, JSON_REJECT_DUPLICATES,
-				     NULL);
+	call->done = true;
+	if (response) {
+		etag = client_response_header(response, "ETag", &n);
+		if (etag && n < sizeof call->etag)
+			memcpy(call->etag, etag, n);
+		call->status = response->status;
+		call->retry_s = response->retry_s;
+		call->json = json_loadb(client_response_body(response), response->length,
+					JSON_REJECT_DUPLICATES, NULL);
 	} else {
-		snprintf(w->error, sizeof w->error, "%s", error);
+		snprintf(call->error, sizeof call->error, "%s", error);
 	}
 }
 
-static int problem_to_error(const struct call_state *w, struct err *e)
+static int problem_to_error(const struct call_state *call, struct err *e)
 {
-	const char *type = json_string_value(json_object_get(w->json, "type"));
-	const char *title = json_string_value(json_object_get(w->json, "title"));
-	const char *detail = json_string_value(json_object_get(w->json, "detail"));
+	const char *type = json_string_value(json_object_get(call->json, "type"));
+	const char *title = json_string_value(json_object_get(call->json, "title"));
+	const char *detail = json_string_value(json_object_get(call->json, "detail"));
 	const char *name = type ? strrchr(type, '/') : NULL;
 
 	return err_set(e, ERR_INVALID, "%s: %s%s%s", name ? name + 1 : "rejected",
 		       title ? title : "no reason given", detail ? ": " : "", detail ? detail : "");
 }
 
-/* The account's byte rate refills within seconds, unlike the other rate limits. */
-static bool should_retry(const struct call_state *w)
+/* Retries only after the "writes" rate limit, which limits the bytes that an account writes. It
+ * refills within seconds, unlike the other rate limits. */
+static bool should_retry(const struct call_state *call)
 {
-	const char *bucket = json_string_value(json_object_get(w->json, "bucket"));
+	const char *bucket = json_string_value(json_object_get(call->json, "bucket"));
 
-	return w->status == 429 && w->retry_s <= RATE_WAIT_MAX_S && bucket &&
+	return call->status == 429 && call->retry_s <= RATE_WAIT_MAX_S && bucket &&
 	       strcmp(bucket, "writes") == 0;
 }
 
 static void call_with_retries(uv_loop_t *loop, struct client_rest *rest,
-			      const struct client_request *r, struct call_state *w)
+			      const struct client_request *r, struct call_state *call)
 {
 	unsigned retries;
 
 	for (retries = 0;; retries++) {
-		AN(client_rest_call(rest, r, on_response, w));
-		while (!w->done)
+		AN(client_rest_call(rest, r, on_response, call));
+		while (!call->done)
 			uv_run(loop, UV_RUN_ONCE);
-		if (retries == RATE_RETRIES_MAX || !should_retry(w))
+		if (retries == RATE_RETRIES_MAX || !should_retry(call))
 			return;
-		uv_sleep((unsigned)w->retry_s * 1000);
+		uv_sleep((unsigned)call->retry_s * 1000);
 		uv_update_time(loop);
-		json_decref(w->json);
-		*w = (struct call_state){ 0 };
+		json_decref(call->json);
+		*call = (struct call_state){ 0 };
 	}
 }
 
 /* Sets *response even if the HTTP status is an error. */
-static int perform_call(const struct rest_sync *o, const struct client_request *r, unsigned *status,
-			json_t **response, char etag[24], struct err *e)
+static int perform_call(const struct rest_sync *server, const struct client_request *r,
+			unsigned *status, json_t **response, char etag[24], struct err *e)
 {
-	struct call_state w = { 0 };
+	struct call_state call = { 0 };
 	struct client_rest *rest;
 	uv_loop_t loop;
 	int rv;
@@ -87,27 +88,27 @@ static int perform_call(const struct rest_sync *o, const struct client_request *
 	*status = 0;
 	*etag = 0;
 	AZ(uv_loop_init(&loop));
-	rv = client_rest_open(&rest, &loop, o->gateways, o->n_gateways, o->ca, e);
+	rv = client_rest_open(&rest, &loop, server->gateways, server->n_gateways, server->ca, e);
 	if (!rv) {
-		call_with_retries(&loop, rest, r, &w);
+		call_with_retries(&loop, rest, r, &call);
 		client_rest_close(rest, NULL, NULL);
-		*status = w.status;
-		memcpy(etag, w.etag, sizeof w.etag);
-		if (!w.status)
-			rv = err_set(e, ERR_UNAVAILABLE, "%s", w.error);
-		else if (w.status > 299)
-			rv = problem_to_error(&w, e);
+		*status = call.status;
+		memcpy(etag, call.etag, sizeof call.etag);
+		if (!call.status)
+			rv = err_set(e, ERR_UNAVAILABLE, "%s", call.error);
+		else if (call.status > 299)
+			rv = problem_to_error(&call, e);
 	}
 	uv_run(&loop, UV_RUN_DEFAULT);
 	AZ(uv_loop_close(&loop));
-	*response = w.json;
+	*response = call.json;
 	return rv;
 }
 
-int rest_sync_call_etag(const struct rest_sync *o, const struct client_request *r, unsigned *status,
-			json_t **response, char etag[24], struct err *e)
+int rest_sync_call_etag(const struct rest_sync *server, const struct client_request *r,
+			unsigned *status, json_t **response, char etag[24], struct err *e)
 {
-	int rv = perform_call(o, r, status, response, etag, e);
+	int rv = perform_call(server, r, status, response, etag, e);
 
 	if (rv) {
 		json_decref(*response);
@@ -116,18 +117,18 @@ int rest_sync_call_etag(const struct rest_sync *o, const struct client_request *
 	return rv;
 }
 
-int rest_sync_call(const struct rest_sync *o, const struct client_request *r, unsigned *status,
+int rest_sync_call(const struct rest_sync *server, const struct client_request *r, unsigned *status,
 		   json_t **response, struct err *e)
 {
 	char etag[24];
 
-	return rest_sync_call_etag(o, r, status, response, etag, e);
+	return rest_sync_call_etag(server, r, status, response, etag, e);
 }
 
-int rest_sync_call_raw(const struct rest_sync *o, const struct client_request *r, unsigned *status,
-		       json_t **response, struct err *e)
+int rest_sync_call_raw(const struct rest_sync *server, const struct client_request *r,
+		       unsigned *status, json_t **response, struct err *e)
 {
 	char etag[24];
 
-	return perform_call(o, r, status, response, etag, e);
+	return perform_call(server, r, status, response, etag, e);
 }

@@ -7,10 +7,11 @@
 
 #include <jansson.h>
 
+/* The server to call. All strings are borrowed. */
 struct rest_sync {
-	const char *const *gateways;
+	const char *const *gateways; /* ws:// or wss:// URLs */
 	unsigned n_gateways;
-	const char *ca;
+	const char *ca; /* path of a private CA certificate, or NULL */
 };
 
 /* Sends a request to one of the gateways and waits for the response. *status is the HTTP
@@ -19,15 +20,15 @@ struct rest_sync {
  * Returns 0 for a 2xx status; the caller owns *response, which is NULL unless the body is JSON.
  * Returns ERR_UNAVAILABLE if no gateway responded, or ERR_INVALID for any other status, with a
  * message that starts with the problem type (RFC 9457). */
-int rest_sync_call(const struct rest_sync *o, const struct client_request *r, unsigned *status,
+int rest_sync_call(const struct rest_sync *server, const struct client_request *r, unsigned *status,
 		   json_t **response, struct err *e);
 
 /* Like rest_sync_call(), but also returns the ETag header, or "" if there is none. */
-int rest_sync_call_etag(const struct rest_sync *o, const struct client_request *r, unsigned *status,
-			json_t **response, char etag[24], struct err *e);
+int rest_sync_call_etag(const struct rest_sync *server, const struct client_request *r,
+			unsigned *status, json_t **response, char etag[24], struct err *e);
 
 /* Like rest_sync_call(), but also returns the body of an error response, which the caller owns. */
-int rest_sync_call_raw(const struct rest_sync *o, const struct client_request *r, unsigned *status,
-		       json_t **response, struct err *e);
+int rest_sync_call_raw(const struct rest_sync *server, const struct client_request *r,
+		       unsigned *status, json_t **response, struct err *e);
 
 #endif

@@ -4,7 +4,8 @@
 
 #include "services/service.h"
 
-/* The fsm_arg for services_fsm. */
+/* The NULL-terminated list of services that make up a shard's state machine. Pass it as the
+ * argument (fsm_arg) of services_fsm. */
 extern const struct service_ops *const quipu_services[];
 
 struct node;

@@ -9,8 +9,8 @@
 
 struct table {
 	unsigned columns;
-	char **cell; /* owned */
-	size_t n, cap;
+	char **cell;   /* row by row, starting with the headings; owned */
+	size_t n, cap; /* cells in use and allocated */
 };
 
 /* Starts a table with at most TABLE_COLUMNS_MAX space-separated column headings. */

@@ -37,73 +37,73 @@ static bool read_printable(char *out, size_t size, const json_t *v)
 }
 
 /* The output is untrusted, because a malicious video may have compromised the child. */
-bool video_parse_output(struct video_job *c, const uint8_t *output, size_t n)
+bool video_parse_output(struct video_job *job, const uint8_t *output, size_t n)
 {
 	const uint8_t *nl = n ? memchr(output, '\n', n) : NULL;
 	json_t *o = nl ? json_loadb((const char *)output, (size_t)(nl - output),
 				    JSON_REJECT_DUPLICATES, NULL) :
 			 NULL;
 	uint32_t len;
-	bool valid = o && read_number(&c->width, json_object_get(o, "width"), INT32_MAX) &&
-		     read_number(&c->height, json_object_get(o, "height"), INT32_MAX) &&
-		     read_number(&c->duration_ms, json_object_get(o, "duration"), UINT32_MAX) &&
+	bool valid = o && read_number(&job->width, json_object_get(o, "width"), INT32_MAX) &&
+		     read_number(&job->height, json_object_get(o, "height"), INT32_MAX) &&
+		     read_number(&job->duration_ms, json_object_get(o, "duration"), UINT32_MAX) &&
 		     read_number(&len, json_object_get(o, "length"), VIDEO_FRAME_MAX) &&
-		     read_printable(c->reason, sizeof c->reason, json_object_get(o, "why")) &&
+		     read_printable(job->reason, sizeof job->reason, json_object_get(o, "why")) &&
 		     n - (size_t)(nl + 1 - output) == len;
 
 	json_decref(o);
 	if (!valid)
 		return false;
-	c->frame = nl + 1;
-	c->frame_len = len;
+	job->frame = nl + 1;
+	job->frame_len = len;
 	return true;
 }
 
 static void on_child_exit(struct child *child, int status, const struct err *e)
 {
-	struct video_job *c = child->arg;
-	struct buf out = child->out; /* done() may free `c` */
+	struct video_job *job = child->arg;
+	struct buf out = child->out; /* done() may free `job` */
 	struct err error;
 
-	free(c->path);
-	c->path = NULL;
-	if (!helper_check_result(child, status, e, PROGRAM, "this video", &error) && !c->clean_fd &&
-	    !video_parse_output(c, out.data, out.len))
+	free(job->path);
+	job->path = NULL;
+	if (!helper_check_result(child, status, e, PROGRAM, "this video", &error) &&
+	    !job->clean_fd && !video_parse_output(job, out.data, out.len))
 		err_set(&error, ERR_CORRUPT, PROGRAM " produced malformed output");
-	c->done(c, error.code, &error);
+	job->done(job, error.code, &error);
 	buf_release(&out);
 }
 
-int video_job_start(struct child_pool *cs, struct video_job *c)
+int video_job_start(struct child_pool *pool, struct video_job *job)
 {
 	struct stat st;
 	uint64_t ms = VIDEO_PREVIEW_TIMEOUT_MS;
 	int rv;
 
-	if (c->clean_fd && !fstat(c->fd, &st))
+	if (job->clean_fd && !fstat(job->fd, &st))
 		ms = COPY_TIMEOUT_MS + (uint64_t)st.st_size / COPY_BYTES_PER_MS;
-	c->path = c->program ? NULL : helper_path(PROGRAM);
-	c->argv[0] = c->program ? c->program : c->path;
-	c->argv[1] = c->clean_fd ? "--clean" : NULL;
-	c->argv[2] = NULL;
-	c->child = (struct child){ .argv = c->argv,
-				   .fd = c->fd,
-				   .out_fd = c->clean_fd,
-				   .done = on_child_exit,
-				   .arg = c,
-				   .out_max = VIDEO_FRAME_MAX + 1024,
-				   .timeout_ms = ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX };
-	rv = child_pool_run(cs, &c->child);
+	job->path = job->program ? NULL : helper_path(PROGRAM);
+	job->argv[0] = job->program ? job->program : job->path;
+	job->argv[1] = job->clean_fd ? "--clean" : NULL;
+	job->argv[2] = NULL;
+	job->child = (struct child){ .argv = job->argv,
+				     .fd = job->fd,
+				     .out_fd = job->clean_fd,
+				     .done = on_child_exit,
+				     .arg = job,
+				     .out_max = VIDEO_FRAME_MAX + 1024,
+				     .timeout_ms = ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX };
+	rv = child_pool_run(pool, &job->child);
 	if (rv) {
-		free(c->path);
-		c->path = NULL;
+		free(job->path);
+		job->path = NULL;
 	}
 	return rv;
 }
 
-void video_job_cancel(struct video_job *c)
+void video_job_cancel(struct video_job *job)
 {
-	child_cancel(&c->child);
-	free(c->path);
-	c->path = NULL;
+	child_cancel(&job->child);
+	free(job->path);
+	job->path = NULL;
 }

@@ -12,7 +12,7 @@
 #define VIDEO_PREVIEW_TIMEOUT_MS 60000 /* the child also limits itself to 20 s of CPU time */
 
 struct video_job {
-	/* Input, borrowed until done() is called or the job is cancelled. */
+	/* Input, borrowed until done() is called or the job is canceled. */
 	const char *program; /* path of quipu-video, or NULL if it is next to this executable */
 	int fd;		     /* the video file, which is read from its start */
 	int clean_fd; /* an empty file for the copy without metadata, or 0 to extract a preview */
@@ -20,7 +20,7 @@ struct video_job {
 	 * for a corrupt video, ERR_NOT_FOUND if the program is missing, ERR_UNAVAILABLE if the
 	 * sandbox is unavailable, ERR_TOO_LARGE or ERR_TIMEOUT. Any other error means that the
 	 * child crashed or misbehaved. */
-	void (*done)(struct video_job *c, int status, const struct err *e);
+	void (*done)(struct video_job *job, int status, const struct err *e);
 	void *arg;
 	/* The preview, valid only during done(). */
 	uint32_t width, height; /* display size, after rotation and aspect correction */
@@ -39,13 +39,13 @@ bool video_available(void);
 
 /* Queues the job. Returns 0 and calls done() later, never from within this call. Returns
  * ERR_FULL, without a callback, if the queue is full. */
-int video_job_start(struct child_pool *cs, struct video_job *c);
+int video_job_start(struct child_pool *pool, struct video_job *job);
 
 /* Cancels a job. done() is not called. */
-void video_job_cancel(struct video_job *c);
+void video_job_cancel(struct video_job *job);
 
-/* Parses the child's output: one line of JSON followed by the frame. c->frame points into
+/* Parses the child's output: one line of JSON followed by the frame. job->frame points into
  * `output`. Returns false if the output is malformed. */
-bool video_parse_output(struct video_job *c, const uint8_t *output, size_t n);
+bool video_parse_output(struct video_job *job, const uint8_t *output, size_t n);
 
 #endif

@@ -16,19 +16,19 @@
 #include <unistd.h>
 
 enum { AUDIT_OK = 0, AUDIT_FAILED = 1, AUDIT_USAGE = 2, AUDIT_UNREACHABLE = 3 };
-#define RATE_PAUSE_S 15
+#define RATE_PAUSE_S 15 /* wait before retrying a rate-limited request */
 
 struct audit {
 	struct rest_sync rest;
-	const char *state;
+	const char *state; /* path of the state file, or NULL */
 	bool json;
 	/* The state file's old and new contents: {"key": signing key, SHARD: [size, root],
 	 * ...}. */
 	json_t *previous, *current;
-	uint8_t key[SIGN_PUBLIC_LEN];
+	uint8_t key[SIGN_PUBLIC_LEN]; /* the logs' signing key, if `has_key` */
 	bool has_key;
-	uint32_t shards;
-	uint64_t entries;
+	uint32_t shards;  /* number of logs, one per shard; 0 until the first tree head arrives */
+	uint64_t entries; /* entries verified so far */
 };
 
 static int report_failure(const struct audit *a, uint32_t shard, int status, const char *error)
@@ -91,7 +91,8 @@ static int check_signing_key(struct audit *a, const json_t *o, struct err *e)
 	json_object_set_new(a->current, "key", encode_base64(a->key, sizeof a->key));
 	return memcmp(a->key, key, sizeof key) ?
 		       err_set(e, ERR_SIGNATURE,
-			       "the log is signed by another key, not the pinned one") :
+			       "the log is signed by another key than the other shards or the "
+			       "previous audit") :
 		       0;
 }
 
@@ -268,8 +269,8 @@ static int audit_cluster(struct audit *a)
 
 static const struct cli_option options[] = {
 	{ "state", 0, "FILE",
-	  "Verify that the logs extend the tree heads saved in FILE, then save "
-	  "the current tree heads there.",
+	  "Verify that the logs have only been appended to since the audit that wrote FILE, "
+	  "then save their current sizes and root hashes there.",
 	  CLI_STRING(struct audit, state) },
 	{ "ca", 0, "FILE", "CA certificate for verifying wss:// gateways.",
 	  CLI_STRING(struct audit, rest.ca) },

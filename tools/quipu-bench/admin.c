@@ -28,7 +28,7 @@ static int admin_connect(const char *path, struct err *e)
 	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
 	if (fd < 0)
-		return err_errno(e, errno, "socket");
+		return err_errno(e, errno, "cannot create a socket");
 	if (strlen(path) >= sizeof sa.sun_path) {
 		close(fd);
 		return err_set(e, ERR_CONFIG,
@@ -99,8 +99,9 @@ struct admin_conn {
 	int fd;
 	const char *path;
 	struct buf in;
-	size_t pending
-		[PIPELINE_DEPTH]; /* ring of requests: 2 * user index, plus 1 for device-add */
+	/* Ring of `n` unanswered requests, starting at `first`. Each is encoded as 2 * the user's
+	 * index, plus 1 if it is device-add rather than account-add. */
+	size_t pending[PIPELINE_DEPTH];
 	unsigned first, n;
 };
 

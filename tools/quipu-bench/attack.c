@@ -20,13 +20,13 @@
 #define SLOW_CONNECTIONS 1000 /* per gateway */
 #define RECONNECT_US 100000
 #define EVENTS_MAX 256
-#define PIPELINE 100
+#define PIPELINE 100 /* requests without a body that are sent back to back */
 #define GROUPS 101
 #define GROUPS_PER_GATEWAY 50 /* within the burst of its limit on group changes */
 #define PREPARE_US 20000000
 #define MESSAGE_BYTES 61440
-#define STATE_BYTES 1398000
-#define REFRESH_BYTES 195000
+#define STATE_BYTES 1398000  /* body size for PUT /v1/state: 1 MiB in base64url */
+#define REFRESH_BYTES 195000 /* body size for POST /v1/tokens/refresh */
 
 /* ---- HTTP --------------------------------------------------------------------- */
 
@@ -78,7 +78,8 @@ static int store_request(struct attacker *a, const struct flood *f, size_t i, st
 	c->start = lseek(f->file, 0, SEEK_END);
 	c->end = c->start + (off_t)request.len;
 	if (write(f->file, request.data, request.len) != (ssize_t)request.len)
-		rv = err_errno(&a->err, errno, "cannot store the requests");
+		rv = err_errno(&a->err, errno,
+			       "cannot write the attack's HTTP requests to a memory file");
 	buf_release(&request);
 	return rv;
 }
@@ -231,14 +232,16 @@ struct sends {
 	unsigned n_targets;
 	uint32_t gepoch; /* group epoch, if the targets are groups */
 	uint32_t bytes;	 /* body size */
-	unsigned voids;	 /* sends in every four that are void records with 16 KB of keys */
+	unsigned voids;	 /* how many of every four sends make_void() converts */
 	uint64_t count;	 /* messages to send as preparation; 0 sends until stopped */
 	struct buf keys;
 };
 
-static void make_void(struct fleet_device *p, struct wire *w)
+/* Turns a send into a void (class 0) with 16 KB of keys. A void uses up a sequence number, but
+ * is never delivered. */
+static void make_void(struct fleet_device *dev, struct wire *w)
 {
-	const struct sends *s = p->arg;
+	const struct sends *s = dev->arg;
 
 	if (w->u[W_SEQ] % 4 >= s->voids)
 		return;
@@ -252,31 +255,31 @@ static int run_sends(struct attacker *a, struct sends *s)
 	uint8_t *pool = bench_pool(MESSAGE_BYTES, 1); /* incompressible, like ciphertext */
 	uint64_t until_us = bench_now_us() + PREPARE_US, i;
 	const struct user *u = a->accounts;
-	struct fleet_device p;
+	struct fleet_device dev;
 	int rv = 0;
 
 	wire_make_array(&s->keys, 8);
 	for (i = 1; i <= 8; i++)
 		wire_make_key(&s->keys,
 			      &(struct wire_key){ (uint32_t)i, 2, { bench_body(pool, i), 2000 } });
-	device_init(&p, &a->fleet, u->account, u->device, xstrdup(u->token), 0);
-	p.arg = s;
-	p.gepoch = s->gepoch;
-	p.no_recv = true;
+	device_init(&dev, &a->fleet, u->account, u->device, xstrdup(u->token), 0);
+	dev.arg = s;
+	dev.gepoch = s->gepoch;
+	dev.no_recv = true;
 	a->fleet.edit_send = make_void;
-	device_connect(&p);
+	device_connect(&dev);
 	if (!fleet_wait_live(&a->fleet, 1, PREPARE_US / 1000))
 		rv = err_set(&a->err, ERR_TIMEOUT, "cannot connect the attacker: %s",
 			     a->fleet.stats.last_error);
 	atomic_store(&a->started, !s->count);
 	for (i = 0; !rv && !atomic_load(&a->stop); fleet_poll(&a->fleet, 10)) {
-		for (; device_can_send(&p) && (!s->count || i < s->count); i++)
-			device_send(&p, s->targets[i % s->n_targets], 0, bench_body(pool, i),
+		for (; device_can_send(&dev) && (!s->count || i < s->count); i++)
+			device_send(&dev, s->targets[i % s->n_targets], 0, bench_body(pool, i),
 				    s->bytes, i);
-		if (s->count && (!p.in_flight || bench_now_us() > until_us))
+		if (s->count && (!dev.in_flight || bench_now_us() > until_us))
 			break;
 	}
-	device_release(&p);
+	device_release(&dev);
 	buf_release(&s->keys);
 	free(pool);
 	return rv;
@@ -292,11 +295,13 @@ static int fill_inbox_and_sync(struct attacker *a, uint32_t bytes, unsigned void
 	return rv ? rv : run_flood(a, &f);
 }
 
+/* Reads an inbox whose one-byte messages lie between large voids in the log. */
 static int sync_sparse(struct attacker *a)
 {
 	return fill_inbox_and_sync(a, 1, 3, 2000);
 }
 
+/* Reads an inbox in pages of the maximum size. */
 static int sync_large(struct attacker *a)
 {
 	return fill_inbox_and_sync(a, 400, 0, 500);
@@ -307,6 +312,7 @@ static int block_attacker(struct attacker *a)
 	return setup_contact(a->fleet.names[0], a->victim, a->accounts->account, true, &a->err);
 }
 
+/* Adds the victim to many groups, gets blocked by the victim, and writes to all of them. */
 static int group_flood(struct attacker *a)
 {
 	uint64_t groups[GROUPS];

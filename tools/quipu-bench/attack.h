@@ -1,4 +1,5 @@
-/* The attacks of `quipu-bench abuse`. Each runs in a thread of its own. */
+/* The denial-of-service attacks of `quipu-bench abuse`. An attack runs in its own thread, while
+ * the main thread measures the effect on ordinary accounts, the bystanders. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_ATTACK_H
 #define QUIPU_TOOLS_QUIPU_BENCH_ATTACK_H
 
@@ -7,7 +8,7 @@
 #define ATTACK_ACCOUNTS 100
 
 struct attacker {
-	struct fleet fleet;
+	struct fleet fleet;	     /* the attacker's WebSocket client (fleet.h) */
 	const struct user *accounts; /* ATTACK_ACCOUNTS; most attacks use only the first */
 	const struct user *victim;   /* offline; a bystander also sends to this account */
 	atomic_bool started;	     /* set by the attack when its preparation is complete */

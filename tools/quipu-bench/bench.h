@@ -17,16 +17,16 @@
 #define BENCH_MESSAGES_MAX 100000000
 
 #define SERVERS_MAX 16
-#define DISK_SAMPLES 100
+#define DISK_SAMPLES 100 /* syncs per measurement of the disk's latency */
 #define TOKEN_TTL_BENCH_S (7 * 86400)
 
 /* Parsed command-line options, documented in main.c. For most numbers, 0 selects the command's
  * default. Lists are comma-separated. */
 struct options {
-	const char *gateways; /* list of host:port */
-	const char *admins;   /* list of admin socket paths */
-	const char *pids;     /* list of server PIDs; if NULL, found through `admins` */
-	const char *token_key;
+	const char *gateways;	 /* list of host:port */
+	const char *admins;	 /* list of admin socket paths */
+	const char *pids;	 /* list of server PIDs; if NULL, found through `admins` */
+	const char *token_key;	 /* file with the cluster's token signing key */
 	const char *data;	 /* directory in which disk latency is measured */
 	const char *file;	 /* the argument: a corpus, or a configuration file */
 	const char *inbox_file;	 /* sync: file that describes a filled inbox */
@@ -39,11 +39,17 @@ struct options {
 	const char *plot, *csv;	 /* soak: output files */
 	unsigned minutes, ttl_s; /* soak: duration and retention time */
 	unsigned port, grace_ms; /* push: mock provider's port; servers' grace period */
-	unsigned seconds, inflight, bytes, connections, messages, window, seed;
-	unsigned stall_s; /* fail after this long without progress */
-	unsigned rate;	  /* messages per second */
-	unsigned procs;
-	unsigned rounds, size_mib, devices;
+	unsigned seconds;	 /* duration of each measurement */
+	unsigned inflight;	 /* unacknowledged messages, across all senders */
+	unsigned bytes;		 /* size of a message body */
+	unsigned window;	 /* each device's receive window, in messages */
+	unsigned connections, messages, seed;
+	unsigned stall_s;  /* fail after this long without progress */
+	unsigned rate;	   /* messages per second */
+	unsigned procs;	   /* idle: minimum number of client processes */
+	unsigned rounds;   /* failover: number of node restarts */
+	unsigned size_mib; /* media and catchup: amount of data to write */
+	unsigned devices;  /* push: number of devices with a pending notification */
 	bool json, quiet;
 	bool encrypted;	 /* corpus: use end-to-end encryption */
 	unsigned groups; /* corpus --encrypted: number of groups */
@@ -54,8 +60,8 @@ struct options {
 
 struct user {
 	uint64_t account;
-	uint32_t device, epoch;
-	char *token; /* owned; set to NULL when passed to device_init() */
+	uint32_t device, epoch; /* device number, and the device epoch that its token must carry */
+	char *token;		/* owned; set to NULL when passed to device_init() */
 };
 /* Creates `n` accounts through the admin sockets, each with a device and an access token. */
 int users_create(const struct options *o, struct user *u, size_t n, struct err *e);
@@ -147,6 +153,8 @@ int report_end(struct report *r);
 void log_progress(const struct options *o, const char *fmt, ...)
 	__attribute__((format(printf, 2, 3)));
 
+/* Message bodies are slices of one large block of random bytes, the pool. A message's tag, a
+ * number chosen by its sender, determines its slice, so recipients need no copy of it. */
 #define POOL_BITS 24
 #define POOL_BYTES (1u << POOL_BITS)
 /* Returns reproducible random bytes from which message bodies of up to `max_body` bytes are

@@ -132,7 +132,7 @@ static void on_messenger_event(void *arg, const struct messenger_event *ev)
 
 /* ---- Key directory requests -------------------------------------------------------------- */
 
-static void on_response(void *arg, const struct client_response *a, const char *error)
+static void on_response(void *arg, const struct client_response *response, const char *error)
 {
 	struct rest_slot *slot = arg;
 	struct e2ee_device *dev = slot->device;
@@ -141,15 +141,16 @@ static void on_response(void *arg, const struct client_response *a, const char *
 	slot->device = NULL;
 	dev->request_pending = false;
 	dev->next_poll_us = 0;
-	if (!a)
+	if (!response)
 		snprintf(pool->last_error, sizeof pool->last_error,
 			 "key directory request failed: %s", error);
-	else if (a->status >= 400)
+	else if (response->status >= 400)
 		snprintf(pool->last_error, sizeof pool->last_error,
-			 "key directory request failed: HTTP status %u", a->status);
-	if (a)
-		messenger_on_response(dev->messenger, a->status, client_response_body(a), a->length,
-				      a->retry_s);
+			 "key directory request failed: HTTP status %u", response->status);
+	if (response)
+		messenger_on_response(dev->messenger, response->status,
+				      client_response_body(response), response->length,
+				      response->retry_s);
 	else
 		messenger_on_response(dev->messenger, 0, "", 0, 0);
 	client_uv_poll(dev->os);
@@ -274,31 +275,31 @@ int e2ee_pool_send(struct e2ee_pool *pool, size_t i, uint64_t to, const uint8_t 
 	return rv;
 }
 
-void e2ee_pool_get_stats(const struct e2ee_pool *pool, struct e2ee_pool_stats *c)
+void e2ee_pool_get_stats(const struct e2ee_pool *pool, struct e2ee_pool_stats *stats)
 {
 	size_t i;
 
-	memset(c, 0, sizeof *c);
+	memset(stats, 0, sizeof *stats);
 	for (i = 0; i < pool->cfg.n; i++) {
 		const struct messenger_counts *x;
 
 		if (!pool->devices[i].os)
 			continue;
 		x = messenger_counts(pool->devices[i].messenger);
-		c->ready += messenger_ready(pool->devices[i].messenger);
-		c->waiting += messenger_pending_count(pool->devices[i].messenger);
-		c->decrypted += x->decrypted;
-		c->unreadable += x->unreadable;
-		c->retries += x->retries;
-		c->resets += x->resets;
-		c->device_mismatches += x->invalid;
+		stats->ready += messenger_ready(pool->devices[i].messenger);
+		stats->waiting += messenger_pending_count(pool->devices[i].messenger);
+		stats->decrypted += x->decrypted;
+		stats->unreadable += x->unreadable;
+		stats->retries += x->retries;
+		stats->resets += x->resets;
+		stats->invalid += x->invalid;
 	}
-	c->live = pool->live;
-	c->plain = pool->plain;
-	c->lost = pool->lost;
-	c->reconnects = pool->reconnects;
-	c->key_requests = pool->key_requests;
-	memcpy(c->last_error, pool->last_error, sizeof c->last_error);
+	stats->live = pool->live;
+	stats->plain = pool->plain;
+	stats->lost = pool->lost;
+	stats->reconnects = pool->reconnects;
+	stats->key_requests = pool->key_requests;
+	memcpy(stats->last_error, pool->last_error, sizeof stats->last_error);
 }
 
 /* ---- Event loop -------------------------------------------------------------------------- */

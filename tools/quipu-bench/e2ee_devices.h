@@ -17,9 +17,9 @@ struct vault;
 struct received_text {
 	uint64_t from, group; /* sender's account; group ID, or 0 */
 	uint64_t n, lamport;  /* inbox sequence number; Lamport timestamp */
-	uint32_t device;
-	const uint8_t *mid;  /* 16 bytes */
-	const uint8_t *text; /* valid only during the callback */
+	uint32_t device;      /* the sender's device number */
+	const uint8_t *mid;   /* message ID, 16 bytes */
+	const uint8_t *text;  /* valid only during the callback */
 	size_t len;
 };
 
@@ -37,12 +37,13 @@ struct e2ee_pool_config {
 };
 
 struct e2ee_pool_stats {
-	size_t live, ready; /* devices that are caught up; that have published keys */
-	uint64_t decrypted, unreadable, retries, resets,
-		device_mismatches; /* sums of the devices' counters */
-	uint64_t plain;		   /* unencrypted records, excluding server events */
-	uint64_t lost;		   /* records delivered as undecryptable */
-	size_t waiting;		   /* envelopes waiting for keys */
+	size_t live;  /* devices that are connected and have read their whole inbox */
+	size_t ready; /* devices that have published their keys */
+	/* Sums of the devices' struct messenger_counts. */
+	uint64_t decrypted, unreadable, retries, resets, invalid;
+	uint64_t plain; /* unencrypted records, excluding server events */
+	uint64_t lost;	/* records delivered as undecryptable */
+	size_t waiting; /* envelopes waiting for keys */
 	uint64_t reconnects, key_requests;
 	char last_error[160];
 };
@@ -65,8 +66,8 @@ int e2ee_pool_send(struct e2ee_pool *pool, size_t i, uint64_t to, const uint8_t 
 /* Runs one iteration of the event loop, waiting at most `ms` milliseconds. */
 void e2ee_pool_poll(struct e2ee_pool *pool, unsigned ms);
 
-/* Sums the statistics of all devices into *c. */
-void e2ee_pool_get_stats(const struct e2ee_pool *pool, struct e2ee_pool_stats *c);
+/* Sums the statistics of all devices into *stats. */
+void e2ee_pool_get_stats(const struct e2ee_pool *pool, struct e2ee_pool_stats *stats);
 
 /* Disconnects all devices and frees the pool, which may be NULL. */
 void e2ee_pool_close(struct e2ee_pool *pool);

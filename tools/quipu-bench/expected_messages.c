@@ -50,21 +50,22 @@ static int compare_activity(const void *a, const void *b)
 static struct sender_activity *rank_senders(const struct message_plan *plan,
 					    const uint32_t *account_of)
 {
-	struct sender_activity *b = xcalloc(plan->n_accounts, sizeof *b);
+	struct sender_activity *ranking = xcalloc(plan->n_accounts, sizeof *ranking);
 	uint32_t i;
 
 	for (i = 0; i < plan->n_accounts; i++)
-		b[i].account = i;
+		ranking[i].account = i;
 	for (i = 0; i < plan->traffic->n; i++) {
-		struct sender_activity *s = &b[account_of[plan->traffic->messages[i].from] - 1];
+		struct sender_activity *s =
+			&ranking[account_of[plan->traffic->messages[i].from] - 1];
 
 		if ((s->n & (s->n - 1)) == 0)
 			s->texts = xrealloc(s->texts,
 					    (s->n ? 2 * (size_t)s->n : 1) * sizeof *s->texts);
 		s->texts[s->n++] = i;
 	}
-	qsort(b, plan->n_accounts, sizeof *b, compare_activity);
-	return b;
+	qsort(ranking, plan->n_accounts, sizeof *ranking, compare_activity);
+	return ranking;
 }
 
 /* ---- Planning ---------------------------------------------------------------------------- */
@@ -81,10 +82,10 @@ static void add_message(struct message_plan *plan, const struct planned_message 
 						   (void *)(uintptr_t)plan->n);
 	added->n_slots = plan->devices[msg->to] + plan->devices[msg->from];
 	if (msg->to_group) {
-		const struct planned_group *c = &plan->groups[msg->to];
+		const struct planned_group *group = &plan->groups[msg->to];
 
-		for (i = 0, added->n_slots = 0; i < c->n; i++)
-			added->n_slots += plan->devices[c->member[i]];
+		for (i = 0, added->n_slots = 0; i < group->n; i++)
+			added->n_slots += plan->devices[group->member[i]];
 	}
 	added->expected = added->n_slots - 1; /* every device except the sending one */
 	plan->expected += added->expected;
@@ -102,11 +103,11 @@ static void add_group_message(struct message_plan *plan, uint32_t i,
 			      const struct sender_activity *senders, uint32_t n_senders,
 			      struct rand *r, struct map *chains)
 {
-	const struct planned_group *c = &plan->groups[i % plan->n_groups];
+	const struct planned_group *group = &plan->groups[i % plan->n_groups];
 	struct planned_message msg = { .to_group = true, .to = i % plan->n_groups };
 	uint32_t k;
 
-	msg.from = c->member[rand_below(r, c->n)];
+	msg.from = group->member[rand_below(r, group->n)];
 	for (k = 0; senders[k].account != msg.from; k++)
 		AN(k < n_senders);
 	msg.text = senders[k].texts[rand_below(r, senders[k].n)];
@@ -120,17 +121,17 @@ static void plan_groups(struct message_plan *plan, const struct sender_activity 
 	uint32_t i, k, m;
 
 	for (i = 0; i < plan->n_groups; i++) {
-		struct planned_group *c = &plan->groups[i];
+		struct planned_group *group = &plan->groups[i];
 		uint32_t n = 3 + (uint32_t)rand_below(r, PLAN_GROUP_MEMBERS_MAX - 2);
 
-		c->id = rand_u64(&rand_real) | 1ull << 63;
-		c->member[c->n++] = senders[i % n_senders].account;
-		while (c->n < n && c->n < n_senders) {
+		group->id = rand_u64(&rand_real) | 1ull << 63;
+		group->member[group->n++] = senders[i % n_senders].account;
+		while (group->n < n && group->n < n_senders) {
 			m = senders[rand_below(r, n_senders)].account;
-			for (k = 0; k < c->n && c->member[k] != m; k++)
+			for (k = 0; k < group->n && group->member[k] != m; k++)
 				;
-			if (k == c->n)
-				c->member[c->n++] = m;
+			if (k == group->n)
+				group->member[group->n++] = m;
 		}
 	}
 }
@@ -205,7 +206,7 @@ static uint64_t *find_slot(const struct message_plan *plan, const struct planned
 {
 	uint32_t owner = plan->owner[device], ordinal = device - plan->first_device[owner],
 		 at = msg->first_slot, i;
-	const struct planned_group *c = &plan->groups[msg->to];
+	const struct planned_group *group = &plan->groups[msg->to];
 
 	if (device == plan_sending_device(plan, msg))
 		return NULL;
@@ -213,9 +214,9 @@ static uint64_t *find_slot(const struct message_plan *plan, const struct planned
 		return NULL;
 	if (!msg->to_group)
 		return &plan->slots[at + ordinal + (owner == msg->to ? 0 : plan->devices[msg->to])];
-	for (i = 0; i < c->n && c->member[i] != owner; i++)
-		at += plan->devices[c->member[i]];
-	return i < c->n ? &plan->slots[at + ordinal] : NULL;
+	for (i = 0; i < group->n && group->member[i] != owner; i++)
+		at += plan->devices[group->member[i]];
+	return i < group->n ? &plan->slots[at + ordinal] : NULL;
 }
 
 const char *plan_record_delivery(struct message_plan *plan, uint32_t i, uint32_t device,

@@ -1,5 +1,5 @@
-/* The plan of an encrypted corpus run: which device sends each message, and which devices must
- * receive it.
+/* The plan of `quipu-bench corpus --encrypted`: which device sends each message, and which
+ * devices must receive it.
  *
  * A message must reach every device of its recipients and the sender's other devices. Each
  * (message, device) pair has a slot that records the delivery. Accounts and devices are
@@ -27,9 +27,9 @@ struct planned_message {
 	bool to_group;
 	uint32_t prev;		      /* index + 1 of the sender's previous message to `to`, or 0 */
 	uint32_t first_slot, n_slots; /* one slot per device of the participants */
-	uint32_t expected, received;
-	bool settled;
-	uint64_t start_us;
+	uint32_t expected, received;  /* numbers of deliveries */
+	bool settled;		      /* the send was acknowledged or rejected */
+	uint64_t start_us;	      /* monotonic time of the send */
 };
 
 struct message_plan {
@@ -43,7 +43,7 @@ struct message_plan {
 	struct planned_message *messages;
 	uint32_t n;
 	uint64_t *slots; /* Lamport timestamp of each delivery; 0 until it happens */
-	uint64_t expected, received, duplicated, corrupted, misdelivered;
+	uint64_t expected, received, duplicated, corrupted, misdelivered; /* delivery counts */
 };
 
 /* Builds the plan, which is reproducible from `seed`. `t` must outlive it. */

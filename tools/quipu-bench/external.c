@@ -20,18 +20,18 @@
 
 #define READY_MS 10000
 
-static int spawn(struct external_server *b, char *const argv[], int capture, struct err *e)
+static int spawn(struct external_server *server, char *const argv[], int capture, struct err *e)
 {
 	int fds[2] = { -1, -1 };
 	pid_t parent = getpid();
 
 	if (capture && pipe2(fds, O_CLOEXEC))
-		return err_errno(e, errno, "pipe");
-	b->out = fds[0];
-	b->pid = fork();
-	if (b->pid < 0)
-		return err_errno(e, errno, "fork");
-	if (b->pid == 0) {
+		return err_errno(e, errno, "cannot create a pipe for %s", argv[0]);
+	server->out = fds[0];
+	server->pid = fork();
+	if (server->pid < 0)
+		return err_errno(e, errno, "cannot start %s", argv[0]);
+	if (server->pid == 0) {
 		int null = open("/dev/null", O_RDWR);
 
 		prctl(PR_SET_PDEATHSIG, SIGKILL);
@@ -47,15 +47,15 @@ static int spawn(struct external_server *b, char *const argv[], int capture, str
 	return 0;
 }
 
-static int wait_until_listening(struct external_server *b, const char *name, struct err *e)
+static int wait_until_listening(struct external_server *server, const char *name, struct err *e)
 {
 	uint64_t end = bench_now_us() + READY_MS * 1000ull;
-	struct http_client a;
+	struct http_client http;
 	int status;
 
-	while (http_client_open(&a, b->address, e)) {
-		if (waitpid(b->pid, &status, WNOHANG) == b->pid) {
-			b->pid = 0;
+	while (http_client_open(&http, server->address, e)) {
+		if (waitpid(server->pid, &status, WNOHANG) == server->pid) {
+			server->pid = 0;
 			return err_set(e, ERR_UNAVAILABLE, "cannot start %s%s", name,
 				       WIFEXITED(status) && WEXITSTATUS(status) == 127 ?
 					       ": it is not installed" :
@@ -65,7 +65,7 @@ static int wait_until_listening(struct external_server *b, const char *name, str
 			return err_set(e, ERR_TIMEOUT, "timed out waiting for %s to listen", name);
 		usleep(20000);
 	}
-	http_client_close(&a);
+	http_client_close(&http);
 	return 0;
 }
 
@@ -84,7 +84,7 @@ static unsigned find_free_port(void)
 }
 
 /* Builds a configuration tuned for file transfers: large buffers and no access log. */
-static void build_nginx_conf(struct buf *b, const struct external_server *n)
+static void build_nginx_conf(struct buf *b, const struct external_server *server)
 {
 	static const char *const temps[] = { "proxy", "fastcgi", "uwsgi", "scgi" };
 	size_t i;
@@ -94,35 +94,35 @@ static void build_nginx_conf(struct buf *b, const struct external_server *n)
 		   "events { }\nhttp {\naccess_log off; sendfile on; tcp_nopush on;\n"
 		   "client_max_body_size 0; client_body_buffer_size 128k;\n"
 		   "client_body_temp_path %s/body;\n",
-		   n->dir, n->dir, n->dir);
+		   server->dir, server->dir, server->dir);
 	for (i = 0; i < sizeof temps / sizeof *temps; i++)
-		buf_printf(b, "%s_temp_path %s/%s;\n", temps[i], n->dir, temps[i]);
+		buf_printf(b, "%s_temp_path %s/%s;\n", temps[i], server->dir, temps[i]);
 	buf_printf(b, "server { listen %s; root %s/files; dav_methods PUT DELETE; }\n}\n",
-		   n->address, n->dir);
+		   server->address, server->dir);
 }
 
-int nginx_start(struct external_server *b, const char *parent_dir, struct err *e)
+int nginx_start(struct external_server *server, const char *parent_dir, struct err *e)
 {
-	char conf[500], *argv[] = { "nginx", "-c", conf, "-p", b->dir, NULL };
+	char conf[500], *argv[] = { "nginx", "-c", conf, "-p", server->dir, NULL };
 	struct buf text = BUF_INIT;
 	char *full = realpath(parent_dir, NULL);
 	FILE *f;
 
-	*b = (struct external_server){ .out = -1 };
+	*server = (struct external_server){ .out = -1 };
 	if (!full)
-		return err_errno(e, errno, "%s", parent_dir);
-	snprintf(b->dir, sizeof b->dir, "%.380s/nginx.XXXXXX", full);
+		return err_errno(e, errno, "cannot resolve directory %s", parent_dir);
+	snprintf(server->dir, sizeof server->dir, "%.380s/nginx.XXXXXX", full);
 	free(full);
-	if (!mkdtemp(b->dir)) {
-		b->dir[0] = 0;
+	if (!mkdtemp(server->dir)) {
+		server->dir[0] = 0;
 		return err_errno(e, errno, "cannot create a directory in %s", parent_dir);
 	}
-	snprintf(conf, sizeof conf, "%s/files", b->dir);
+	snprintf(conf, sizeof conf, "%s/files", server->dir);
 	if (mkdir(conf, 0700))
 		return err_errno(e, errno, "cannot create %s", conf);
-	snprintf(b->address, sizeof b->address, "127.0.0.1:%u", find_free_port());
-	snprintf(conf, sizeof conf, "%s/conf", b->dir);
-	build_nginx_conf(&text, b);
+	snprintf(server->address, sizeof server->address, "127.0.0.1:%u", find_free_port());
+	snprintf(conf, sizeof conf, "%s/conf", server->dir);
+	build_nginx_conf(&text, server);
 	f = fopen(conf, "we");
 	if (!f || fwrite(text.data, 1, text.len, f) != text.len || fclose(f)) {
 		buf_release(&text);
@@ -132,10 +132,10 @@ int nginx_start(struct external_server *b, const char *parent_dir, struct err *e
 	/* Debian installs nginx in /usr/sbin, which is usually not in a user's PATH. */
 	if (access("/usr/sbin/nginx", X_OK) == 0)
 		argv[0] = "/usr/sbin/nginx";
-	return spawn(b, argv, 0, e) ? e->code : wait_until_listening(b, "nginx", e);
+	return spawn(server, argv, 0, e) ? e->code : wait_until_listening(server, "nginx", e);
 }
 
-int nghttpd_start(struct external_server *b, unsigned port, const char *key, const char *cert,
+int nghttpd_start(struct external_server *server, unsigned port, const char *key, const char *cert,
 		  int capture, struct err *e)
 {
 	char number[12],
@@ -143,10 +143,11 @@ int nghttpd_start(struct external_server *b, unsigned port, const char *key, con
 			    number,    (char *)key,	(char *)cert, capture ? "-v" : NULL,
 			    NULL };
 
-	*b = (struct external_server){ .out = -1 };
+	*server = (struct external_server){ .out = -1 };
 	snprintf(number, sizeof number, "%u", port);
-	snprintf(b->address, sizeof b->address, "127.0.0.1:%u", port);
-	return spawn(b, argv, capture, e) ? e->code : wait_until_listening(b, "nghttpd", e);
+	snprintf(server->address, sizeof server->address, "127.0.0.1:%u", port);
+	return spawn(server, argv, capture, e) ? e->code :
+						 wait_until_listening(server, "nghttpd", e);
 }
 
 static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *at)
@@ -157,15 +158,15 @@ static int remove_entry(const char *path, const struct stat *st, int type, struc
 	return remove(path);
 }
 
-void external_server_stop(struct external_server *b)
+void external_server_stop(struct external_server *server)
 {
-	if (b->pid > 0) {
-		kill(b->pid, SIGTERM);
-		waitpid(b->pid, NULL, 0);
+	if (server->pid > 0) {
+		kill(server->pid, SIGTERM);
+		waitpid(server->pid, NULL, 0);
 	}
-	if (b->out >= 0)
-		close(b->out);
-	if (b->dir[0])
-		nftw(b->dir, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
-	*b = (struct external_server){ .out = -1 };
+	if (server->out >= 0)
+		close(server->out);
+	if (server->dir[0])
+		nftw(server->dir, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
+	*server = (struct external_server){ .out = -1 };
 }

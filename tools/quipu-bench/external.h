@@ -15,16 +15,16 @@ struct external_server {
 	char dir[400]; /* temporary directory, removed when the server stops */
 };
 
-/* Starts a single-process nginx that serves PUT, GET and DELETE from b->dir/files. b->dir is
- * created in `parent_dir`, which should be on the disk that Quipu uses. */
-int nginx_start(struct external_server *b, const char *parent_dir, struct err *e);
+/* Starts a single-process nginx that serves PUT, GET and DELETE from server->dir/files.
+ * server->dir is created in `parent_dir`, which should be on the disk that Quipu uses. */
+int nginx_start(struct external_server *server, const char *parent_dir, struct err *e);
 
 /* Starts nghttpd (HTTP/2 over TLS) on 127.0.0.1. It responds to every POST with status 200.
- * With `capture`, b->out carries one line per request header. */
-int nghttpd_start(struct external_server *b, unsigned port, const char *key, const char *cert,
+ * With `capture`, server->out carries one line per request header. */
+int nghttpd_start(struct external_server *server, unsigned port, const char *key, const char *cert,
 		  int capture, struct err *e);
 
 /* Stops the server and removes its directory. */
-void external_server_stop(struct external_server *b);
+void external_server_stop(struct external_server *server);
 
 #endif

@@ -23,7 +23,7 @@
 #define HANDSHAKE_TIMEOUT_US 10000000ull
 #define HTTP_HEADER_MAX 4096
 #define EVENTS 256
-#define OUT_KEEP (64u << 10)
+#define OUT_KEEP (64u << 10) /* a larger output buffer is freed once it is empty */
 
 uint64_t bench_now_us(void)
 {
@@ -81,7 +81,7 @@ int fleet_init(struct fleet *f, const char *gateways, unsigned window, struct er
 		return rv;
 	f->epoll = epoll_create1(EPOLL_CLOEXEC);
 	if (f->epoll < 0)
-		return err_errno(e, errno, "epoll_create1");
+		return err_errno(e, errno, "cannot create an epoll instance");
 	f->in = xmalloc(FLEET_READ_BYTES);
 	rand_seeded(&f->rand, rand_u64(&rand_real));
 	rand_fill(&rand_real, f->nonce, sizeof f->nonce);

@@ -1,4 +1,4 @@
-/* The load generator's client: many simulated devices on one epoll loop.
+/* The load generator's client: a fleet of simulated devices on one epoll loop.
  *
  * It competes for CPU with the servers that it measures, so it avoids the client library. It
  * has no store, shares one read buffer and batches writes. It still follows
@@ -44,7 +44,10 @@ enum fleet_device_state {
 
 /* A send that is waiting for its ack. */
 struct pending_send {
-	uint64_t seq, after, to, seen;
+	uint64_t seq;	   /* the device's send counter */
+	uint64_t after;	   /* seq of the previous send to the same recipient, or 0 */
+	uint64_t to;	   /* recipient account or group */
+	uint64_t seen;	   /* the device's Lamport clock when the send started */
 	uint64_t start_us; /* time of the first attempt */
 	uint64_t retry_us; /* time of the next retry; 0 while awaiting a response */
 	uint64_t sent_us;  /* time of the latest attempt */
@@ -56,12 +59,13 @@ struct pending_send {
 
 struct fleet_device {
 	struct fleet *fleet;
-	struct list all;
+	struct list all;   /* link in fleet.all */
 	struct list dirty; /* linked while there is output to flush */
 	struct list wait;  /* linked while a connect, retry or recv frame is scheduled */
 	int fd;
 	enum fleet_device_state state;
-	unsigned gateway, attempts;
+	unsigned gateway;  /* index into fleet.gateways */
+	unsigned attempts; /* connection failures since the device was last live */
 	uint64_t account;
 	uint32_t device;
 	char *token;
@@ -73,8 +77,8 @@ struct fleet_device {
 	/* Sending. */
 	struct pending_send ring[DEVICE_SEND_WINDOW]; /* indexed by seq % DEVICE_SEND_WINDOW */
 	uint64_t next_seq, low_seq; /* low_seq is the oldest pending send, or next_seq */
-	uint64_t clock;		    /* highest Lamport or inbox timestamp seen */
-	uint64_t last_to_seq;	    /* for the caller to track `after` */
+	uint64_t clock;		    /* highest Lamport timestamp received */
+	uint64_t last_to_seq;	    /* for the caller: seq of its last send, to pass as `after` */
 	uint32_t gepoch;	    /* group epoch when sending to a group, otherwise 0 */
 	unsigned in_flight;
 	/* Receiving. */
@@ -82,9 +86,9 @@ struct fleet_device {
 	bool no_recv;		       /* do not acknowledge deliveries */
 	struct ws_reader ws;
 	struct buf out;
-	size_t out_at;
+	size_t out_at;	   /* bytes of `out` already written to the socket */
 	struct buf header; /* partial HTTP response header */
-	char accept[29];
+	char accept[29];   /* expected value of Sec-WebSocket-Accept */
 	void *arg;
 };
 
@@ -98,17 +102,18 @@ struct fleet_stats {
 
 struct fleet {
 	int epoll;
-	unsigned window;
+	unsigned window; /* each device's receive window, in messages */
 	struct sockaddr_in gateways[FLEET_GATEWAYS_MAX];
-	char names[FLEET_GATEWAYS_MAX][64];
+	char names[FLEET_GATEWAYS_MAX][64]; /* host:port of each gateway */
 	unsigned n_gateways;
-	struct list all, dirty, wait;
+	struct list all, dirty, wait; /* lists of devices; see struct fleet_device */
 	unsigned connecting, live, n_devices;
-	uint64_t now_us, tick_us, second_us;
-	uint8_t *in;
-	struct buf scratch;
-	struct rand rand; /* for WebSocket masks and backoff jitter */
-	uint8_t nonce[8]; /* first half of every message ID in this run */
+	uint64_t now_us;	     /* monotonic time of the current loop iteration */
+	uint64_t tick_us, second_us; /* last run of the timers; last check for timeouts */
+	uint8_t *in;		     /* shared read buffer of FLEET_READ_BYTES */
+	struct buf scratch;	     /* for encoding one frame */
+	struct rand rand;	     /* for WebSocket masks and backoff jitter */
+	uint8_t nonce[8];	     /* first half of every message ID in this run */
 	struct fleet_stats stats;
 	/* Optional callbacks. on_ack() receives a NULL frame if the send was rejected. */
 	void (*edit_send)(struct fleet_device *dev, struct wire *w); /* called before encoding */

@@ -83,7 +83,7 @@ static void queue_send(struct fleet_device *dev, struct pending_send *s)
 	wire_set(&w, W_TO, s->to);
 	wire_put(&w, W_MID, mid, sizeof mid);
 	wire_set(&w, W_SEEN, s->seen);
-	wire_set(&w, W_CLASS, 1);
+	wire_set(&w, W_CLASS, 1); /* an ordinary message */
 	wire_put(&w, W_BODY, s->body, s->len);
 	if (dev->gepoch)
 		wire_set(&w, W_GEPOCH, dev->gepoch);

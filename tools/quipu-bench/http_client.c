@@ -108,7 +108,7 @@ void http_client_get_header(const struct http_client *client, const char *name, 
 int http_client_read_header(struct http_client *client, struct err *e)
 {
 	char length[24];
-	char *end;
+	char *end = NULL;
 
 	client->header_len = client->in_len = 0;
 	do {
@@ -165,7 +165,7 @@ int http_client_request(struct http_client *client, const char *method, const ch
 	if (!rv)
 		rv = http_client_read_header(client, e);
 	if (!rv && client->status / 100 != 2)
-		rv = err_set(e, ERR_UNAVAILABLE, "%s %s: %.300s", method, path, client->in);
+		rv = err_set(e, ERR_UNAVAILABLE, "%s %s failed: %.300s", method, path, client->in);
 	/* A 204 response has no body, regardless of Content-Length (RFC 9112, section 6.3). */
 	if (!rv && client->status != 204)
 		rv = http_client_discard_body(client, e);

@@ -41,18 +41,22 @@ static const struct cli_option options[] = {
 	{ "window", 'w', "N", "Receive window of each device, in messages. Default: 1024.",
 	  NUMBER(window, 1, 1024) },
 
-	{ "seconds", 't', "N", "Duration of each measurement. Default: 10, or 15 for abuse.",
+	{ "seconds", 't', "N",
+	  "Duration of each measurement, in seconds. Default: 10 (15 for `quipu-bench abuse`).",
 	  NUMBER(seconds, 1, 86400) },
 	{ "connections", 'c', "N", "Number of client connections.",
 	  NUMBER(connections, 1, CONNECTIONS_MAX) },
 	{ "connections", 'c', "N", "Number of accounts, each with one device.",
 	  NUMBER(connections, 2, CONNECTIONS_MAX), .id = "accounts" },
 	{ "inflight", 'n', "N", "Total number of messages in flight.", NUMBER(inflight, 1, 65536) },
-	{ "bytes", 'b', "N", "Size of each message body. Default: 256, or 512 for soak.",
+	{ "bytes", 'b', "N",
+	  "Size of each message body, in bytes. Default: 256 (512 for `quipu-bench soak`).",
 	  NUMBER(bytes, 1, 61440) },
 	{ "messages", 'm', "N", "Number of messages.", NUMBER(messages, 1, BENCH_MESSAGES_MAX) },
 	{ "rate", 0, "N", "Messages to send per second.", NUMBER(rate, 0, 10000000) },
-	{ "only", 0, "PART", "Run only this part of the benchmark.", STRING(only) },
+	{ "only", 0, "PART",
+	  "Run only one part of the benchmark. The command's description names the parts.",
+	  STRING(only) },
 	{ "seed", 0, "N", "Seed for generated data. Default: 1.", NUMBER(seed, 0, UINT32_MAX) },
 	{ "stall", 0, "SECONDS", "Fail after this long without progress. Default: 60.",
 	  NUMBER(stall_s, 0, 86400) },
@@ -75,12 +79,14 @@ static const struct cli_option options[] = {
 	  NUMBER(ttl_s, 1, 30 * 86400) },
 	{ "csv", 0, "FILE", "Write the samples to FILE as CSV.", STRING(csv) },
 	{ "plot", 0, "FILE", "Plot the samples in FILE as SVG.", STRING(plot) },
-	{ "devices", 0, "N", "Number of devices in the backlog. Default: 100000.",
+	{ "devices", 0, "N",
+	  "Number of offline devices with a pending notification. Default: 100000.",
 	  NUMBER(devices, 1, BENCH_MESSAGES_MAX) },
 	{ "tls-dir", 0, "DIR", "Directory with the mock provider's tls.key and ca.pem. Required.",
 	  STRING(tls_dir) },
 	{ "port", 0, "PORT", "Port of the mock provider. Required.", NUMBER(port, 1, 65535) },
-	{ "grace", 0, "MS", "The node's push grace period, which is subtracted from the latency.",
+	{ "grace", 0, "MS",
+	  "The node's push.grace_ms setting. This intended delay is subtracted from the latency.",
 	  NUMBER(grace_ms, 0, 600000) },
 	{ "encrypted", 0, NULL, "Use end-to-end encryption, with up to three devices per account.",
 	  FLAG(encrypted) },
@@ -118,13 +124,15 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-bench chat --connections 5000" },
 	{ "groups", "", "Measure fan-out in a large group", RUN(bench_groups),
 	  .options = "seconds inflight bytes connections only window" CLUSTER,
-	  .description = "The default is 1,024 members. With --only append, only the senders are "
-			 "online.",
+	  .description = "--connections sets the number of members, 1,024 by default. With "
+			 "`--only append`, only the senders are online, which measures just the "
+			 "writes to the members' inboxes.",
 	  .example = "quipu-bench groups --connections 256" },
 	{ "sync", "", "Measure how fast a device reads a full inbox", RUN(bench_sync),
 	  .options = "messages bytes only inbox-file stall window" CLUSTER,
-	  .description = "The parts are fill, stream and page. The default inbox has 100,000 "
-			 "messages.",
+	  .description = "Runs three parts, which --only can select: `fill` sends the messages "
+			 "(100,000 by default), `stream` receives them as live deliveries, and "
+			 "`page` fetches them with sync requests.",
 	  .example = "quipu-bench sync --messages 20000" },
 	{ "idle", "", "Measure the memory and CPU cost of idle connections", RUN(bench_idle),
 	  .options = "seconds connections procs window" CLUSTER,
@@ -132,14 +140,18 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-bench idle --connections 5000" },
 	{ "media", "", "Compare file transfer throughput with nginx", RUN(bench_media),
 	  .options = "only size connections seed" CLUSTER,
-	  .description = "The parts are large (one file of --size), parallel (eight files) and "
-			 "memory (200 uploads by default). Requires nginx.",
+	  .description = "Runs three parts, which --only can select: `large` transfers one file "
+			 "of --size MiB, `parallel` transfers eight files at once, and `memory` "
+			 "measures the server's memory per upload in progress (200 uploads, or "
+			 "--connections). Requires nginx.",
 	  .example = "quipu-bench media --only large --size 256" },
 	{ "push", "CONFIG", "Measure push notifications against a mock APNs", RUN(bench_push),
 	  .options = "only devices tls-dir port grace restart stall" CLUSTER,
-	  .description = "CONFIG is the configuration file of a single node. The parts are "
-			 "latency and backlog, and --only populate just creates the backlog. "
-			 "Requires nghttpd.",
+	  .description = "CONFIG is the configuration file of a single node. Runs two parts, "
+			 "which --only can select: `latency` measures the delay from a message to "
+			 "its notification, and `backlog` the throughput when the node starts "
+			 "with many pending notifications. `--only populate` creates those "
+			 "without measuring. Requires nghttpd.",
 	  .example = "quipu-bench push --tls-dir tls --port 8443 --restart ./start quipud.conf" },
 	{ "keys", "", "Measure registration and prekey claims", RUN(bench_keys),
 	  .options = "accounts" CLUSTER,
@@ -152,9 +164,10 @@ static const struct cli_command commands[] = {
 
 	{ "failover", "", "Measure recovery after a node is killed or stopped", RUN(bench_failover),
 	  .section = "Resilience", .options = "restart only rounds rate connections window" CLUSTER,
-	  .description = "The parts are kill (SIGKILL) and stop (SIGTERM). By default, 96 "
-			 "devices send a total of 1,000 messages per second. Requires at least "
-			 "three nodes.",
+	  .description = "Runs two parts, which --only can select: `kill` sends SIGKILL to one "
+			 "node after another, and `stop` sends SIGTERM. By default, 96 devices "
+			 "send a total of 1,000 messages per second. Requires at least three "
+			 "nodes.",
 	  .example = "quipu-bench failover -g $GATEWAYS -a $SOCKETS --restart ./start" },
 	{ "catchup", "", "Measure how fast a lagging node catches up", RUN(bench_catchup),
 	  .options = "restart size rate connections stall window" CLUSTER,
@@ -167,10 +180,13 @@ static const struct cli_command commands[] = {
 	  .description = "By default, 32 devices send a total of 200 messages per second.",
 	  .example = "quipu-bench soak --minutes 60 --ttl 60 --plot soak.svg" },
 	{ "abuse", "", "Check that attacks do not affect other accounts", RUN(bench_abuse),
-	  .options = "seconds only window" CLUSTER, .description = "Each attack is one part.",
+	  .options = "seconds only window" CLUSTER,
+	  .description = "Runs a series of denial-of-service attacks while other accounts send "
+			 "messages, and fails if those see errors or high latency. --only selects "
+			 "one attack; docs/internals/threat-model.md lists them.",
 	  .example = "quipu-bench abuse --only forged-tokens" },
 
-	{ "corpus", "[CORPUS]", "Verify exactly-once, ordered delivery of a corpus",
+	{ "corpus", "[CORPUS]", "Verify exactly-once, ordered delivery of a set of messages",
 	  RUN(bench_corpus), .section = "Correctness",
 	  .options = "encrypted groups rate inflight ready-file stall window" CORPUS CLUSTER,
 	  .description = "CORPUS is a tab-separated file, optionally gzipped, with the columns "
@@ -178,13 +194,16 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-bench corpus --encrypted sms.tsv.gz" },
 	{ "search", "[CORPUS]", "Search server files and memory for plaintext", RUN(bench_search),
 	  .options = "paths search-pids" CORPUS,
-	  .description = "Fails if it finds a fragment of any message. Select the same messages "
-			 "as for `quipu-bench corpus`.",
+	  .description = "Run it after `quipu-bench corpus --encrypted`, with the same CORPUS "
+			 "file, --messages, --every and --seed. Fails if it finds a fragment of "
+			 "any of those messages.",
 	  .example = "quipu-bench search --paths data sms.tsv.gz" },
 	{ "tap", "[CORPUS]", "Search loopback traffic for plaintext", RUN(bench_tap),
 	  .options = "gateway ready-file" CORPUS,
-	  .description = "Captures traffic on the --gateway ports until it is interrupted, and "
-			 "fails if it finds a fragment of any message. Requires root.",
+	  .description = "Run it during `quipu-bench corpus --encrypted`, with the same CORPUS "
+			 "file. Captures traffic on the --gateway ports until it is interrupted, "
+			 "and fails if it finds a fragment of any of those messages. Requires "
+			 "root.",
 	  .example = "quipu-bench tap --gateway 127.0.0.1:8080 sms.tsv.gz" },
 	{ 0 },
 };
@@ -222,6 +241,26 @@ static int validate_addresses(const struct options *o, struct err *e)
 	return rv ? err_wrap(e, "--gateway") : 0;
 }
 
+/* Checks --only against the parts of the benchmark. `abuse` checks its own list of attacks. */
+static bool has_part(command_fn run, const char *name)
+{
+	static const struct {
+		command_fn run;
+		const char *name;
+	} parts[] = {
+		{ bench_groups, "append" }, { bench_sync, "fill" },	{ bench_sync, "stream" },
+		{ bench_sync, "page" },	    { bench_media, "large" },	{ bench_media, "parallel" },
+		{ bench_media, "memory" },  { bench_push, "latency" },	{ bench_push, "backlog" },
+		{ bench_push, "populate" }, { bench_failover, "kill" }, { bench_failover, "stop" },
+	};
+	size_t i;
+
+	for (i = 0; i < sizeof parts / sizeof parts[0]; i++)
+		if (parts[i].run == run && !strcmp(parts[i].name, name))
+			return true;
+	return run == bench_abuse;
+}
+
 int main(int argc, char **argv)
 {
 	struct options o = { .gateways = "127.0.0.1:8080",
@@ -242,6 +281,8 @@ int main(int argc, char **argv)
 	o.file = call.argv[0];
 	if (!o.seconds)
 		o.seconds = run == bench_abuse ? SECONDS_PER_ATTACK : SECONDS_DEFAULT;
+	if (o.only && !has_part(run, o.only))
+		return cli_usage_error("--only: this benchmark has no part \"%s\"", o.only);
 	if (validate_addresses(&o, &e))
 		return cli_usage_error("%s", e.msg);
 	signal(SIGPIPE, SIG_IGN);

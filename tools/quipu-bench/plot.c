@@ -13,7 +13,7 @@
 #define GAP 62 /* between panels, for the title and axis labels */
 #define TICKS 5
 
-static const char *const colours[PLOT_LINES_MAX] = {
+static const char *const colors[PLOT_LINES_MAX] = {
 	"#1f77b4", "#d62728", "#2ca02c", "#ff7f0e", "#9467bd",
 	"#8c564b", "#e377c2", "#7f7f7f", "#17becf",
 };
@@ -91,7 +91,7 @@ static void put_panel(FILE *f, const struct plot_panel *p, const double *minutes
 		fprintf(f,
 			"<polyline fill=\"none\" stroke=\"%s\" stroke-width=\"1.5\" "
 			"points=\"",
-			colours[k]);
+			colors[k]);
 		for (i = 0; i < n; i++)
 			fprintf(f, "%.1f,%.1f ", LEFT + width * minutes[i] / duration,
 				top + PANEL_HEIGHT * (1 - p->values[k][i] / y_max));
@@ -99,7 +99,7 @@ static void put_panel(FILE *f, const struct plot_panel *p, const double *minutes
 		fprintf(f,
 			"<rect x=\"%.1f\" y=\"%.1f\" width=\"14\" height=\"4\" "
 			"fill=\"%s\"/>\n",
-			LEFT + width + 12, y - 6, colours[k]);
+			LEFT + width + 12, y - 6, colors[k]);
 		put_text(f, LEFT + width + 32, y, "start", p->names[k]);
 	}
 }
@@ -116,7 +116,7 @@ int plot_write(const char *path, const char *title, const double *minutes, size_
 			       path);
 	f = fopen(path, "we");
 	if (!f)
-		return err_errno(e, errno, "%s", path);
+		return err_errno(e, errno, "cannot create %s", path);
 	fprintf(f,
 		"<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 %d %.0f\" "
 		"font-family=\"sans-serif\" font-size=\"12\">\n"
@@ -127,6 +127,6 @@ int plot_write(const char *path, const char *title, const double *minutes, size_
 		put_panel(f, &panels[i], minutes, n, TOP + 30 + i * (PANEL_HEIGHT + GAP));
 	fputs("</svg>\n", f);
 	if (fclose(f))
-		return err_errno(e, errno, "%s", path);
+		return err_errno(e, errno, "cannot write %s", path);
 	return 0;
 }

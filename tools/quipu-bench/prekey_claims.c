@@ -16,8 +16,8 @@
 struct claim_run {
 	const struct registered_device *devices;
 	size_t n;
-	struct device_identity
-		self[WORKER_POOL_SIZE]; /* an arbitrary initiator identity per worker */
+	/* An arbitrary initiator identity per worker. */
+	struct device_identity self[WORKER_POOL_SIZE];
 	atomic_uint_fast64_t session_ns, without_one_time_key;
 };
 

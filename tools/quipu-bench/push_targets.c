@@ -1,10 +1,12 @@
-/* Creates push targets through an in-process node. Each target takes four commands, which add
- * an account, a device, a push endpoint and an undelivered message. */
+/* Creates push targets, which are offline devices with a pending notification, through an
+ * in-process node. Each target takes four commands, which add an account, a device, a push
+ * endpoint and an undelivered message. */
 #include "tools/quipu-bench/push_targets.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/conf.h"
 #include "base/logf.h"
+#include "base/proto/message_class.h"
 #include "consensus/node.h"
 #include "consensus/node_admin.h"
 #include "push/command.h"
@@ -64,11 +66,11 @@ static void propose_step(struct target_job *job);
 
 static void start_next_target(struct target_job *job)
 {
-	struct populator *m = job->owner;
+	struct populator *pop = job->owner;
 
-	if (m->next == m->n)
+	if (pop->next == pop->n)
 		return;
-	job->index = m->next++;
+	job->index = pop->next++;
 	job->account = (job->index + 1) * 0x9e3779b97f4a7c15u >> 1 | 1;
 	job->step = ACCOUNT;
 	propose_step(job);
@@ -78,14 +80,14 @@ static void start_next_target(struct target_job *job)
 static void on_done(struct service_call *c, int status, const struct result *r)
 {
 	struct target_job *job = c->arg;
-	struct populator *m = job->owner;
+	struct populator *pop = job->owner;
 
 	if (status || (r->status && r->status != ST_EXISTS)) {
 		job->retry = true;
-		m->n_retries++;
+		pop->n_retries++;
 		return;
 	}
-	m->progress_us = bench_now_us();
+	pop->progress_us = bench_now_us();
 	if (job->step == DEVICE) {
 		job->device = r->device;
 		job->epoch = r->epoch;
@@ -94,7 +96,7 @@ static void on_done(struct service_call *c, int status, const struct result *r)
 		propose_step(job);
 		return;
 	}
-	m->created++;
+	pop->created++;
 	start_next_target(job);
 }
 
@@ -115,7 +117,7 @@ static void build_endpoint_command(struct target_job *job, struct cmd *c, struct
 
 static void propose_step(struct target_job *job)
 {
-	struct populator *m = job->owner;
+	struct populator *pop = job->owner;
 	struct buf b = BUF_INIT, out = BUF_INIT;
 	struct cmd c = { .account = job->account };
 
@@ -134,7 +136,7 @@ static void propose_step(struct target_job *job)
 		c.send = (struct cmd_send){ .to = job->account,
 					    .from = job->account ^ 2,
 					    .device = 1,
-					    .cls = 1,
+					    .cls = CLASS_MESSAGE,
 					    .seq = 1,
 					    .body = (const uint8_t *)"hello",
 					    .body_len = 5 };
@@ -142,7 +144,8 @@ static void propose_step(struct target_job *job)
 		break;
 	}
 	job->call = (struct service_call){ .cb = on_done, .arg = job };
-	service_propose(node_client(m->node), node_shard_of(m->node, job->account), &c, &job->call);
+	service_propose(node_client(pop->node), node_shard_of(pop->node, job->account), &c,
+			&job->call);
 	buf_release(&b);
 	buf_release(&out);
 }
@@ -158,38 +161,38 @@ static void on_fatal(void *arg, const struct err *e)
 
 static void on_timer(uv_timer_t *t)
 {
-	struct populator *m = t->data;
+	struct populator *pop = t->data;
 	unsigned i;
 
-	node_tick(m->node);
-	for (i = 0; i < IN_FLIGHT_MAX && m->n_retries; i++) {
-		if (!m->jobs[i].retry)
+	node_tick(pop->node);
+	for (i = 0; i < IN_FLIGHT_MAX && pop->n_retries; i++) {
+		if (!pop->jobs[i].retry)
 			continue;
-		m->jobs[i].retry = false;
-		m->n_retries--;
-		propose_step(&m->jobs[i]);
+		pop->jobs[i].retry = false;
+		pop->n_retries--;
+		propose_step(&pop->jobs[i]);
 	}
-	if (m->progress && m->created >= m->reported + 50000) {
-		m->reported = m->created;
-		m->progress(m->arg, m->created);
+	if (pop->progress && pop->created >= pop->reported + 50000) {
+		pop->reported = pop->created;
+		pop->progress(pop->arg, pop->created);
 	}
 }
 
 static void on_prepare(uv_prepare_t *p)
 {
-	struct populator *m = p->data;
+	struct populator *pop = p->data;
 	uint64_t due, now;
 
-	node_poll(m->node);
-	due = node_deadline_us(m->node);
+	node_poll(pop->node);
+	due = node_deadline_us(pop->node);
 	now = clock_us(&clock_real);
-	uv_update_time(&m->loop);
-	uv_timer_start(&m->timer, on_timer, due <= now ? 0 : (due - now + 999) / 1000, 0);
+	uv_update_time(&pop->loop);
+	uv_timer_start(&pop->timer, on_timer, due <= now ? 0 : (due - now + 999) / 1000, 0);
 }
 
-static int open_node(struct populator *m, struct err *e)
+static int open_node(struct populator *pop, struct err *e)
 {
-	const struct conf *c = &m->conf;
+	const struct conf *c = &pop->conf;
 	struct node_config nc = {
 		.id = c->node.id,
 		.bootstrap_nodes = { c->node.id },
@@ -212,7 +215,7 @@ static int open_node(struct populator *m, struct err *e)
 		.batch_inflight = (uint32_t)c->batch.inflight,
 		.feature_auto = true,
 	};
-	const struct node_env env = { .disk = m->disk,
+	const struct node_env env = { .disk = pop->disk,
 				      .fsm = &services_fsm,
 				      .fsm_arg = quipu_services,
 				      .kv = &kv_lmdb,
@@ -227,7 +230,7 @@ static int open_node(struct populator *m, struct err *e)
 	memcpy(nc.store.cluster_id, nc.cluster_id, 16);
 	nc.meta.node_id = c->node.id;
 	memcpy(nc.meta.cluster_id, nc.cluster_id, 16);
-	rv = nodemeta_open(m->disk, &nc.meta, &rand_real, &created, e);
+	rv = nodemeta_open(pop->disk, &nc.meta, &rand_real, &created, e);
 	if (rv)
 		return rv;
 	if (created || !nc.meta.shards)
@@ -237,64 +240,64 @@ static int open_node(struct populator *m, struct err *e)
 			       c->node.data);
 	nc.shards = nc.meta.shards;
 	memcpy(nc.disk_id, nc.meta.disk_id, 16);
-	return node_open(&m->node, &nc, &env, e);
+	return node_open(&pop->node, &nc, &env, e);
 }
 
 static void on_stopped(void *arg)
 {
-	struct populator *m = arg;
+	struct populator *pop = arg;
 
-	uv_stop(&m->loop);
+	uv_stop(&pop->loop);
 }
 
-static int run(struct populator *m, struct err *e)
+static int run(struct populator *pop, struct err *e)
 {
 	unsigned i;
 
-	uv_prepare_init(&m->loop, &m->prepare);
-	uv_timer_init(&m->loop, &m->timer);
-	m->prepare.data = m->timer.data = m;
-	uv_prepare_start(&m->prepare, on_prepare);
-	m->progress_us = bench_now_us();
+	uv_prepare_init(&pop->loop, &pop->prepare);
+	uv_timer_init(&pop->loop, &pop->timer);
+	pop->prepare.data = pop->timer.data = pop;
+	uv_prepare_start(&pop->prepare, on_prepare);
+	pop->progress_us = bench_now_us();
 	for (i = 0; i < IN_FLIGHT_MAX; i++) {
-		m->jobs[i].owner = m;
-		start_next_target(&m->jobs[i]);
+		pop->jobs[i].owner = pop;
+		start_next_target(&pop->jobs[i]);
 	}
-	while (m->created < m->n && bench_now_us() < m->progress_us + STALL_US)
-		uv_run(&m->loop, UV_RUN_ONCE);
-	if (m->created < m->n)
+	while (pop->created < pop->n && bench_now_us() < pop->progress_us + STALL_US)
+		uv_run(&pop->loop, UV_RUN_ONCE);
+	if (pop->created < pop->n)
 		return err_set(e, ERR_TIMEOUT, "cannot create push targets: the node has stalled");
-	node_stop(m->node, on_stopped, m);
-	uv_run(&m->loop, UV_RUN_DEFAULT);
-	uv_prepare_stop(&m->prepare);
-	uv_timer_stop(&m->timer);
+	node_stop(pop->node, on_stopped, pop);
+	uv_run(&pop->loop, UV_RUN_DEFAULT);
+	uv_prepare_stop(&pop->prepare);
+	uv_timer_stop(&pop->timer);
 	return 0;
 }
 
 int push_targets_create(const char *conf, size_t n, void (*on_progress)(void *arg, size_t created),
 			void *arg, struct err *e)
 {
-	struct populator *m = xcalloc(1, sizeof *m);
+	struct populator *pop = xcalloc(1, sizeof *pop);
 	int rv;
 
-	m->n = n;
-	m->progress = on_progress;
-	m->arg = arg;
+	pop->n = n;
+	pop->progress = on_progress;
+	pop->arg = arg;
 	log_set_level(LOG_WARN);
-	AZ(uv_loop_init(&m->loop));
-	rv = conf_load(&m->conf, conf, e);
+	AZ(uv_loop_init(&pop->loop));
+	rv = conf_load(&pop->conf, conf, e);
 	if (!rv)
-		rv = disk_uv_open(&m->disk, &m->loop, m->conf.node.data, e);
+		rv = disk_uv_open(&pop->disk, &pop->loop, pop->conf.node.data, e);
 	if (!rv)
-		rv = m->disk->ops->lock(m->disk, "lock", e);
+		rv = pop->disk->ops->lock(pop->disk, "lock", e);
 	if (!rv)
-		rv = open_node(m, e);
+		rv = open_node(pop, e);
 	if (!rv)
-		rv = run(m, e);
-	if (m->node)
-		node_close(m->node);
-	if (m->disk)
-		disk_uv_close(m->disk);
-	free(m);
+		rv = run(pop, e);
+	if (pop->node)
+		node_close(pop->node);
+	if (pop->disk)
+		disk_uv_close(pop->disk);
+	free(pop);
 	return rv;
 }

@@ -34,36 +34,36 @@ struct sms_logs {
 	struct map codes; /* phone number -> code + 1 */
 };
 
-static void read_sms_log(struct sms_logs *c, unsigned i)
+static void read_sms_log(struct sms_logs *logs, unsigned i)
 {
-	FILE *f = fopen(c->path[i], "re");
+	FILE *f = fopen(logs->path[i], "re");
 	uint64_t number;
 	char line[512];
 	unsigned code;
 
 	if (!f)
 		return; /* this node has not sent a code yet */
-	fseek(f, c->offset[i], SEEK_SET);
+	fseek(f, logs->offset[i], SEEK_SET);
 	while (fgets(line, sizeof line, f) && strchr(line, '\n')) {
 		if (sscanf(line, "{\"to\":\"+%" SCNu64 "\",\"code\":\"%u\"", &number, &code) == 2)
-			map_put(&c->codes, number, (void *)(uintptr_t)(code + 1));
-		c->offset[i] = ftell(f);
+			map_put(&logs->codes, number, (void *)(uintptr_t)(code + 1));
+		logs->offset[i] = ftell(f);
 	}
 	fclose(f);
 }
 
-static int wait_for_code(struct sms_logs *c, uint64_t number, char code[7], struct err *e)
+static int wait_for_code(struct sms_logs *logs, uint64_t number, char code[7], struct err *e)
 {
 	unsigned i, ms;
 
 	for (ms = 0; ms < TIMEOUT_MS; ms += 2) {
 		void *v;
 
-		pthread_mutex_lock(&c->lock);
-		for (i = 0; i < c->n && !map_get(&c->codes, number); i++)
-			read_sms_log(c, i);
-		v = map_get(&c->codes, number);
-		pthread_mutex_unlock(&c->lock);
+		pthread_mutex_lock(&logs->lock);
+		for (i = 0; i < logs->n && !map_get(&logs->codes, number); i++)
+			read_sms_log(logs, i);
+		v = map_get(&logs->codes, number);
+		pthread_mutex_unlock(&logs->lock);
 		if (v) {
 			snprintf(code, 7, "%06u", (unsigned)(uintptr_t)v - 1);
 			return 0;
@@ -98,18 +98,18 @@ struct registration_run {
 static int issue_token(struct rest_worker *w, struct registered_device *dev)
 {
 	struct registration_run *run = w->arg;
-	struct admin_conn *d = &run->admins[w->index % run->n_admins];
+	struct admin_conn *conn = &run->admins[w->index % run->n_admins];
 	char id[17], name[ADMIN_NAME_MAX];
 	json_t *o;
 	int rv;
 
 	snprintf(id, sizeof id, "%016" PRIx64, dev->account);
-	pthread_mutex_lock(&d->lock);
-	rv = admin_client_call(d->admin,
+	pthread_mutex_lock(&conn->lock);
+	rv = admin_client_call(conn->admin,
 			       json_pack("{s:s,s:s,s:i,s:i}", "command", "token", "account", id,
 					 "device", (int)dev->device, "ttl", TOKEN_LIFETIME_S),
 			       &o, name, &w->err);
-	pthread_mutex_unlock(&d->lock);
+	pthread_mutex_unlock(&conn->lock);
 	if (!rv) {
 		dev->token = xstrdup(json_text(o, "token"));
 		json_decref(o);
@@ -211,7 +211,7 @@ struct new_device {
 	char path[64];
 };
 
-static int post_link_request(struct rest_worker *w, struct new_device *n)
+static int post_link_request(struct rest_worker *w, struct new_device *new_dev)
 {
 	uint8_t refresh[32], hash[SHA256_LEN];
 	struct buf id = BUF_INIT;
@@ -219,24 +219,25 @@ static int post_link_request(struct rest_worker *w, struct new_device *n)
 	json_t *o;
 	bool ok;
 
-	identity_generate(&n->id, SUITES_ALL, &rand_real);
-	linking_start(&n->request, n->seed, &rand_real);
-	memcpy(n->request.ik, n->id.ik.public, PRIM_KEY);
-	memcpy(n->request.auth, n->id.auth.public, PRIM_KEY);
+	identity_generate(&new_dev->id, SUITES_ALL, &rand_real);
+	linking_start(&new_dev->request, new_dev->seed, &rand_real);
+	memcpy(new_dev->request.ik, new_dev->id.ik.public, PRIM_KEY);
+	memcpy(new_dev->request.auth, new_dev->id.auth.public, PRIM_KEY);
 	rand_fill(&rand_real, refresh, sizeof refresh);
 	sha256(refresh, sizeof refresh, hash);
-	o = worker_request_json(w, "POST", "/v1/devices/link", NULL,
-				json_pack("{s:o,s:o,s:o,s:o}", "xwing",
-					  json_bytes(n->request.kem, sizeof n->request.kem),
-					  "identity", json_bytes(n->request.ik, PRIM_KEY),
-					  "auth_key", json_bytes(n->request.auth, PRIM_KEY),
-					  "refresh", json_bytes(hash, sizeof hash)));
+	o = worker_request_json(
+		w, "POST", "/v1/devices/link", NULL,
+		json_pack("{s:o,s:o,s:o,s:o}", "xwing",
+			  json_bytes(new_dev->request.kem, sizeof new_dev->request.kem), "identity",
+			  json_bytes(new_dev->request.ik, PRIM_KEY), "auth_key",
+			  json_bytes(new_dev->request.auth, PRIM_KEY), "refresh",
+			  json_bytes(hash, sizeof hash)));
 	s = json_text(o, "id");
 	ok = o && base64url_get(&id, s, strlen(s)) && id.len == LINKING_ID;
 	if (ok) {
-		memcpy(n->request.id, id.data, LINKING_ID);
-		snprintf(n->path, sizeof n->path, "/v1/devices/link/%s", s);
-		linking_code_from_request(&n->code, &n->request);
+		memcpy(new_dev->request.id, id.data, LINKING_ID);
+		snprintf(new_dev->path, sizeof new_dev->path, "/v1/devices/link/%s", s);
+		linking_code_from_request(&new_dev->code, &new_dev->request);
 	}
 	buf_release(&id);
 	json_decref(o);
@@ -257,7 +258,7 @@ static json_t *put_signed(struct rest_worker *w, const struct messenger *messeng
 /* On the primary device: approves the link request, publishes the extended device list and
  * uploads the encrypted grant. */
 static int approve_device(struct rest_worker *w, struct messenger *messenger,
-			  const struct registered_device *primary, const struct new_device *n,
+			  const struct registered_device *primary, const struct new_device *new_dev,
 			  uint32_t *device)
 {
 	struct linking_grant g = { .account = primary->account };
@@ -265,7 +266,7 @@ static int approve_device(struct rest_worker *w, struct messenger *messenger,
 	char digits[LINKING_DIGITS + 1];
 	uint8_t proof[SIGN_LEN];
 	struct messenger_contact_info me;
-	json_t *o = put_signed(w, messenger, n->path, primary->token, json_object());
+	json_t *o = put_signed(w, messenger, new_dev->path, primary->token, json_object());
 	int rv;
 
 	if (!o)
@@ -273,9 +274,9 @@ static int approve_device(struct rest_worker *w, struct messenger *messenger,
 	*device = (uint32_t)json_integer_value(json_object_get(o, "device"));
 	json_decref(o);
 	messenger_get_contact(messenger, primary->account, &me);
-	devlist_prove(proof, primary->account, me.aik, n->request.auth, &n->id.ik);
-	rv = messenger_add_device(messenger, *device, n->request.ik, n->request.auth, proof,
-				  &w->err);
+	devlist_prove(proof, primary->account, me.aik, new_dev->request.auth, &new_dev->id.ik);
+	rv = messenger_add_device(messenger, *device, new_dev->request.ik, new_dev->request.auth,
+				  proof, &w->err);
 	if (!rv)
 		rv = publish_keys(w, messenger, primary);
 	messenger_encode_own_list(messenger, &list);
@@ -283,10 +284,10 @@ static int approve_device(struct rest_worker *w, struct messenger *messenger,
 	g.list = span_of(list.data, list.len);
 	messenger_state_key(messenger, g.state_key);
 	if (!rv)
-		rv = linking_encrypt_grant(&n->request, &n->code, &g, &rand_real, &sealed, digits,
-					   &w->err);
+		rv = linking_encrypt_grant(&new_dev->request, &new_dev->code, &g, &rand_real,
+					   &sealed, digits, &w->err);
 	if (!rv) {
-		o = put_signed(w, messenger, n->path, primary->token,
+		o = put_signed(w, messenger, new_dev->path, primary->token,
 			       json_pack("{s:o}", "sealed", json_bytes(sealed.data, sealed.len)));
 		rv = o ? 0 : -1;
 		json_decref(o);
@@ -297,28 +298,29 @@ static int approve_device(struct rest_worker *w, struct messenger *messenger,
 }
 
 /* On the new device: fetches and decrypts the grant, and initializes the store from it. */
-static int accept_grant(struct rest_worker *w, struct new_device *n, struct registered_device *dev)
+static int accept_grant(struct rest_worker *w, struct new_device *new_dev,
+			struct registered_device *dev)
 {
 	struct buf sealed = BUF_INIT, plaintext = BUF_INIT;
 	char digits[LINKING_DIGITS + 1];
 	struct linking_grant g;
 	struct messenger_config cfg;
-	json_t *o = worker_request_json(w, "GET", n->path, NULL, NULL);
+	json_t *o = worker_request_json(w, "GET", new_dev->path, NULL, NULL);
 	const char *s = json_text(o, "sealed");
 	int rv = o ? 0 : -1;
 
 	if (!rv && !base64url_get(&sealed, s, strlen(s)))
 		rv = err_set(&w->err, ERR_FORMAT, "cannot link device: the grant is not base64url");
 	if (!rv)
-		rv = linking_decrypt_grant(&n->request, n->seed, sealed.data, sealed.len,
-					   &plaintext, &g, digits, &w->err);
+		rv = linking_decrypt_grant(&new_dev->request, new_dev->seed, sealed.data,
+					   sealed.len, &plaintext, &g, digits, &w->err);
 	if (!rv) {
 		const struct messenger_grant grant = { .list = g.list.p,
 						       .list_len = g.list.n,
 						       .state_key = g.state_key };
 
 		cfg = make_config(w->arg, dev);
-		rv = messenger_import_identity(&cfg, &n->id, &grant, &w->err);
+		rv = messenger_import_identity(&cfg, &new_dev->id, &grant, &w->err);
 	}
 	json_decref(o);
 	buf_release(&sealed);
@@ -329,16 +331,16 @@ static int accept_grant(struct rest_worker *w, struct new_device *n, struct regi
 static int link_device(struct rest_worker *w, struct messenger *messenger,
 		       const struct registered_device *primary, struct registered_device *dev)
 {
-	struct new_device *n = xcalloc(1, sizeof *n);
+	struct new_device *new_dev = xcalloc(1, sizeof *new_dev);
 	struct messenger_config cfg;
 	struct messenger *linked = NULL;
-	int rv = post_link_request(w, n);
+	int rv = post_link_request(w, new_dev);
 
 	if (!rv)
-		rv = approve_device(w, messenger, primary, n, &dev->device);
+		rv = approve_device(w, messenger, primary, new_dev, &dev->device);
 	dev->account = primary->account;
 	if (!rv)
-		rv = accept_grant(w, n, dev);
+		rv = accept_grant(w, new_dev, dev);
 	if (!rv)
 		rv = issue_token(w, dev);
 	if (!rv) {
@@ -348,9 +350,9 @@ static int link_device(struct rest_worker *w, struct messenger *messenger,
 	if (!rv)
 		rv = publish_keys(w, linked, dev);
 	messenger_free(linked);
-	identity_release(&n->id);
-	prim_wipe(n, sizeof *n);
-	free(n);
+	identity_release(&new_dev->id);
+	prim_wipe(new_dev, sizeof *new_dev);
+	free(new_dev);
 	return rv;
 }
 
@@ -396,12 +398,12 @@ static int open_servers(struct registration_run *run, struct err *e)
 	for (t = strtok_r(copy, ",", &save); t && !rv && run->n_admins < SERVERS;
 	     t = strtok_r(NULL, ",", &save)) {
 		const char *slash = strrchr(t, '/');
-		struct admin_conn *d = &run->admins[run->n_admins++];
+		struct admin_conn *conn = &run->admins[run->n_admins++];
 
 		run->sms.path[run->sms.n++] = xasprintf("%.*ssms.log",
 							slash ? (int)(slash + 1 - t) : 0, t);
-		pthread_mutex_init(&d->lock, NULL);
-		rv = admin_client_open(&d->admin, t, e);
+		pthread_mutex_init(&conn->lock, NULL);
+		rv = admin_client_open(&conn->admin, t, e);
 	}
 	free(copy);
 	return rv;

@@ -24,19 +24,19 @@ struct registered_device {
 };
 
 struct registration_config {
-	const char *gateways; /* comma-separated list of host:port */
-	const char *admins;   /* comma-separated admin sockets, each in its data directory */
-	const struct vault *vault;
-	const uint8_t *devices; /* per account, 1 to REGISTRATION_DEVICES_MAX */
+	const char *gateways;	   /* comma-separated list of host:port */
+	const char *admins;	   /* comma-separated admin sockets, each in its data directory */
+	const struct vault *vault; /* encrypts the stores of all devices */
+	const uint8_t *devices;	   /* per account, 1 to REGISTRATION_DEVICES_MAX */
 	size_t accounts;
 	void (*progress)(void *arg, size_t accounts, size_t devices); /* may be NULL */
 	void *arg;
 };
 
 struct registration_stats {
-	double register_s; /* time to create all accounts */
-	double devices_s;  /* time to link all devices and publish their keys */
-	size_t accounts, linked;
+	double register_s;	 /* time to create all accounts */
+	double devices_s;	 /* time to link all devices and publish their keys */
+	size_t accounts, linked; /* accounts created; devices linked besides the primary ones */
 };
 
 /* Registers the accounts and blocks until done. `registered` has one zeroed element per device,

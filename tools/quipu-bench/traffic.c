@@ -37,26 +37,26 @@ static void link_messages(struct traffic *t)
 	t->first = xcalloc(t->n_users, sizeof *t->first);
 	t->expected = xcalloc(t->n_users, sizeof *t->expected);
 	for (i = 0; i < t->n; i++) {
-		struct corpus_message *x = &t->messages[i], *prev;
-		uint64_t pair = ((uint64_t)x->from << 32 | x->to) + 1;
+		struct corpus_message *text = &t->messages[i], *prev;
+		uint64_t pair = ((uint64_t)text->from << 32 | text->to) + 1;
 
-		x->seq = 1;
-		if (last[x->from]) {
-			prev = &t->messages[last[x->from] - 1];
+		text->seq = 1;
+		if (last[text->from]) {
+			prev = &t->messages[last[text->from] - 1];
 			prev->next = i + 1;
-			x->seq = prev->seq + 1;
+			text->seq = prev->seq + 1;
 		} else {
-			t->first[x->from] = i + 1;
+			t->first[text->from] = i + 1;
 			t->n_senders++;
 		}
-		last[x->from] = i + 1;
-		prev = map_put(&pairs, pair, x);
+		last[text->from] = i + 1;
+		prev = map_put(&pairs, pair, text);
 		if (prev) {
 			/* the array is no longer reallocated */
-			x->after = prev->seq;
-			x->prev = (uint32_t)(prev - t->messages) + 1;
+			text->after = prev->seq;
+			text->prev = (uint32_t)(prev - t->messages) + 1;
 		}
-		t->n_recipients += !t->expected[x->to]++;
+		t->n_recipients += !t->expected[text->to]++;
 	}
 	map_release(&pairs);
 	free(last);
@@ -141,7 +141,7 @@ int traffic_load(struct traffic *t, const char *path, uint32_t max, uint32_t eve
 	memset(t, 0, sizeof *t);
 	if (!f) {
 		free(line);
-		return err_errno(e, errno, "%s", path);
+		return err_errno(e, errno, "cannot open %s", path);
 	}
 	map_init(&names);
 	while (!rv && gzgets(f, line, LINE_BYTES_MAX)) {
@@ -167,7 +167,7 @@ int traffic_load(struct traffic *t, const char *path, uint32_t max, uint32_t eve
 				     path, number, CLIENT_BODY_MAX);
 	}
 	if (!rv && gzerror(f, &z) && z != Z_OK && z != Z_STREAM_END)
-		rv = err_set(e, ERR_FORMAT, "%s: %s", path, gzerror(f, &z));
+		rv = err_set(e, ERR_FORMAT, "cannot load %s: %s", path, gzerror(f, &z));
 	if (!rv && !t->n)
 		rv = err_set(e, ERR_FORMAT, "cannot load %s: the file contains no messages", path);
 	gzclose(f);

@@ -1,4 +1,5 @@
-/* The messages of a corpus run, either loaded from a file or generated. */
+/* The corpus: the text messages that `quipu-bench corpus` sends, with their senders and
+ * recipients. It is either loaded from a file or generated. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_TRAFFIC_H
 #define QUIPU_TOOLS_QUIPU_BENCH_TRAFFIC_H
 
@@ -19,7 +20,7 @@ struct traffic {
 	uint32_t n, n_users, n_senders, n_recipients;
 	uint32_t *first;    /* per user: index + 1 of the first message sent, or 0 */
 	uint32_t *expected; /* per user: number of messages received */
-	struct buf bytes;
+	struct buf bytes;   /* the texts of all messages, concatenated */
 };
 
 /* Loads a tab-separated file, optionally gzipped. After a header line, each line has the fields

@@ -40,16 +40,16 @@ struct worker_pool {
 
 /* ---- Requests ---------------------------------------------------------------------------- */
 
-static void on_response(void *arg, const struct client_response *a, const char *error)
+static void on_response(void *arg, const struct client_response *response, const char *error)
 {
 	struct worker_thread *w = arg;
 
 	w->responded = true;
-	w->worker.status = a ? a->status : 0;
-	w->worker.retry_s = a ? a->retry_s : 0;
+	w->worker.status = response ? response->status : 0;
+	w->worker.retry_s = response ? response->retry_s : 0;
 	buf_clear(&w->worker.body);
-	if (a)
-		buf_put(&w->worker.body, client_response_body(a), a->length);
+	if (response)
+		buf_put(&w->worker.body, client_response_body(response), response->length);
 	else
 		buf_puts(&w->worker.body, error);
 }
@@ -88,8 +88,9 @@ json_t *worker_request_json(struct rest_worker *worker, const char *method, cons
 			    json_loadb((const char *)worker->body.data, worker->body.len, 0, NULL) :
 			    json_object();
 	if (!o)
-		err_set(&worker->err, ERR_INVALID, "%s %s: status %u: %.*s", method, path,
-			worker->status, (int)(worker->body.len < 200 ? worker->body.len : 200),
+		err_set(&worker->err, ERR_INVALID, "%s %s failed with status %u: %.*s", method,
+			path, worker->status,
+			(int)(worker->body.len < 200 ? worker->body.len : 200),
 			worker->body.data ? (const char *)worker->body.data : "");
 	json_decref(body);
 	free(text);

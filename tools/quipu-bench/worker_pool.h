@@ -18,7 +18,7 @@ struct rest_worker {
 	/* The last response. After a transport error, `status` is 0 and `body` describes the
 	 * error. */
 	unsigned status;
-	uint64_t retry_s;
+	uint64_t retry_s; /* from Retry-After */
 	struct buf body;
 };
 

@@ -36,6 +36,8 @@ int dump_peer_disks(struct dump *d, const char *path, struct err *e);
 
 /* Dumps the journal in `dir`, restricted to the file named `only` unless that is NULL. */
 int dump_journal(struct dump *d, const char *dir, const char *only, struct err *e);
+
+/* Like the first group of functions, these dump one file each. */
 int dump_segment(struct dump *d, const char *path, struct err *e);
 int dump_index(struct dump *d, const char *path, struct err *e);
 int dump_state(struct dump *d, const char *path, struct err *e);

@@ -172,7 +172,7 @@ int dump_node_table(struct dump *d, const char *path, struct err *e)
 
 int dump_peer_disks(struct dump *d, const char *path, struct err *e)
 {
-	struct peer_disks k = { 0 };
+	struct peer_disks disks = { 0 };
 	uint8_t *p;
 	size_t n;
 	unsigned i;
@@ -180,7 +180,7 @@ int dump_peer_disks(struct dump *d, const char *path, struct err *e)
 
 	if (rv)
 		return rv;
-	rv = peer_disks_decode(&k, p, n, e);
+	rv = peer_disks_decode(&disks, p, n, e);
 	free(p);
 	if (rv) {
 		out_corruption(d, path, 0, e->msg);
@@ -189,14 +189,14 @@ int dump_peer_disks(struct dump *d, const char *path, struct err *e)
 	if (d->quiet)
 		return 0;
 	out_begin(d, "peer_disks", path, 0);
-	out_uint(d, "seq", k.seq);
-	out_uint(d, "node", k.self);
-	out_hex(d, "cluster", k.cluster_id, 16);
-	if (k.rejected_by)
-		out_uint(d, "rejected_by", k.rejected_by);
+	out_uint(d, "seq", disks.seq);
+	out_uint(d, "node", disks.self);
+	out_hex(d, "cluster", disks.cluster_id, 16);
+	if (disks.rejected_by)
+		out_uint(d, "rejected_by", disks.rejected_by);
 	out_end(d);
 	for (i = 0; i < NODE_ID_LIMIT; i++) {
-		const struct peer_disk *peer = &k.peers[i];
+		const struct peer_disk *peer = &disks.peers[i];
 
 		if (!peer->seen && !peer->serial)
 			continue;

@@ -49,16 +49,16 @@ static bool has_suffix(const char *s, const char *suffix)
 }
 
 struct listing {
-	char **names;
+	char **names; /* each prefixed with 'd' for a directory or 'f' for a file */
 	size_t n;
 };
 
 static void on_name(void *arg, const char *name, bool is_dir)
 {
-	struct listing *f = arg;
+	struct listing *listing = arg;
 
-	f->names = xrealloc(f->names, (f->n + 1) * sizeof *f->names);
-	f->names[f->n++] = xasprintf("%c%s", is_dir ? 'd' : 'f', name);
+	listing->names = xrealloc(listing->names, (listing->n + 1) * sizeof *listing->names);
+	listing->names[listing->n++] = xasprintf("%c%s", is_dir ? 'd' : 'f', name);
 }
 
 static int dump_file(struct dump *d, const char *path, const char *name, struct err *e)
@@ -105,16 +105,16 @@ static bool is_supported_file(const char *name)
 
 static int dump_directory(struct dump *d, const char *dir, struct err *e)
 {
-	struct listing f = { NULL, 0 };
+	struct listing listing = { NULL, 0 };
 	bool journal_dumped = false;
 	size_t i;
-	int rv = d->disk->ops->list(d->disk, dir, on_name, &f, e), last_error = 0;
+	int rv = d->disk->ops->list(d->disk, dir, on_name, &listing, e), last_error = 0;
 
-	for (i = 0; i < f.n; i++) {
-		const char *name = f.names[i] + 1;
+	for (i = 0; i < listing.n; i++) {
+		const char *name = listing.names[i] + 1;
 		char *path = *dir ? xasprintf("%s/%s", dir, name) : xstrdup(name);
 
-		if (rv == 0 && f.names[i][0] == 'd') {
+		if (rv == 0 && listing.names[i][0] == 'd') {
 			rv = dump_directory(d, path, e);
 		} else if (rv == 0 && has_suffix(name, ".jnl")) {
 			if (!journal_dumped)
@@ -129,9 +129,9 @@ static int dump_directory(struct dump *d, const char *dir, struct err *e)
 			rv = 0;
 		}
 		free(path);
-		free(f.names[i]);
+		free(listing.names[i]);
 	}
-	free(f.names);
+	free(listing.names);
 	if (last_error)
 		err_set(e, last_error, "some files could not be read");
 	return rv ? rv : last_error;
@@ -144,7 +144,7 @@ static int dump_path(struct dump *d, const char *arg, uv_loop_t *loop, struct er
 	int rv;
 
 	if (!realpath(arg, path) || stat(path, &st))
-		return err_errno(e, errno, "%s", arg);
+		return err_errno(e, errno, "cannot open %s", arg);
 	slash = strrchr(path, '/');
 	if (!S_ISDIR(st.st_mode))
 		*slash = 0;

@@ -57,10 +57,11 @@ static void out_record(struct dump *d, const char *file, uint64_t at, const stru
 struct walk {
 	struct dump *d;
 	const char *path;
-	uint8_t chain[32];
-	bool chained; /* false if corruption has made `chain` unknown */
-	uint64_t next, frames, records;
-	struct buf raw;
+	uint8_t chain[32]; /* hash chain value after the previous frame */
+	bool chained;	   /* false if corruption has made `chain` unknown */
+	uint64_t next;	   /* expected offset of the next record */
+	uint64_t frames, records;
+	struct buf raw; /* the current frame's decompressed body */
 };
 
 /* Prints and verifies one frame and its records. `p` points to the complete frame. */
@@ -90,9 +91,7 @@ static void dump_frame(struct walk *w, uint64_t at, const uint8_t *p, const stru
 	if (w->chained && !frame_verify_chain(p, w->chain))
 		out_corruption(d, w->path, at, "the hash chain is broken at this frame");
 	if (f->base != w->next)
-		out_corruption(d, w->path, at,
-			       "records are missing before this "
-			       "frame");
+		out_corruption(d, w->path, at, "records are missing before this frame");
 	memcpy(w->chain, f->chain, 32);
 	w->chained = true;
 	w->next = f->base + f->count;
@@ -251,13 +250,13 @@ int dump_index(struct dump *d, const char *path, struct err *e)
 	out_uint(d, "keys", r.n_keys);
 	out_end(d);
 	for (i = 0; i < r.n_locations && !d->quiet; i++) {
-		struct frame_location pl;
+		struct frame_location location;
 
-		index_read_location(&r, i, &pl);
+		index_read_location(&r, i, &location);
 		out_begin(d, "position", path, i);
-		out_uint(d, "base", pl.base);
-		out_uint(d, "off", pl.off);
-		out_uint(d, "records", pl.count);
+		out_uint(d, "base", location.base);
+		out_uint(d, "off", location.off);
+		out_uint(d, "records", location.count);
 		out_end(d);
 	}
 	while ((rv = index_next_key(&r, &k, &f)) == 1) {
@@ -273,7 +272,8 @@ int dump_index(struct dump *d, const char *path, struct err *e)
 		out_end(d);
 	}
 	if (rv)
-		out_corruption(d, path, (uint64_t)(r.p - p), "malformed key");
+		out_corruption(d, path, (uint64_t)(r.p - p),
+			       "the index contains a malformed key entry");
 	free(p);
 	return 0;
 }

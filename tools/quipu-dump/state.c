@@ -58,6 +58,7 @@ static bool dump_row(struct dump *d, const char *path, const uint8_t *k, size_t 
 	out_string(d, "table", table_name(k[0]));
 	out_hex(d, "key", k + 1, klen - 1);
 	out_uint(d, "len", len);
+	/* See docs/reference/disk-format.md for the layout of these values. */
 	if (k[0] == T_STORE_META && len >= 88) {
 		out_uint(d, "version", get_u32(v));
 		out_uint(d, "applied_index", get_u64(v + 8));
@@ -129,7 +130,7 @@ int dump_state(struct dump *d, const char *path, struct err *e)
 	fflush(stdout);
 	pid = fork();
 	if (pid < 0)
-		return err_errno(e, errno, "fork");
+		return err_errno(e, errno, "cannot start a process to read %s", path);
 	if (!pid) {
 		d->corruptions = 0;
 		status = read_rows(d, path);
@@ -138,7 +139,8 @@ int dump_state(struct dump *d, const char *path, struct err *e)
 	}
 	while (waitpid(pid, &status, 0) < 0)
 		if (errno != EINTR)
-			return err_errno(e, errno, "waitpid");
+			return err_errno(e, errno, "cannot wait for the process that reads %s",
+					 path);
 	if (WIFSIGNALED(status))
 		out_corruption(d, path, 0, "the process that read the rows crashed");
 	else if (WEXITSTATUS(status))

@@ -2,6 +2,7 @@
  * turns engine and encryption events into notices for the user. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/proto/message_class.h"
 #include "client/uv/upload.h"
 #include "client/messenger/account_state.h"
 #include "tools/lib/keyfile.h"
@@ -154,7 +155,7 @@ static void on_event(void *arg, const struct client_event *ev)
 	/* Report each outage only once. */
 	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_IDLE && !a->stopping &&
 	    !a->offline_reported && !a->opt->quiet) {
-		const char *error = client_uv_error(a->os);
+		const char *error = client_uv_error(a->client_io);
 
 		a->offline_reported = true;
 		show_notice(a, "not connected (%s); trying again",
@@ -179,7 +180,7 @@ static void on_event(void *arg, const struct client_event *ev)
 	if (ev->type == CLIENT_EV_RECORD && ev->record->group &&
 	    ev->record->form == CLIENT_ENCRYPTED)
 		groups_learn_name(a, ev->record);
-	if (ev->type == CLIENT_EV_RECORD && ev->record->cls == 6)
+	if (ev->type == CLIENT_EV_RECORD && ev->record->cls == CLASS_STATE)
 		history_transfer_learn_names(a, ev->record);
 	if (a->event)
 		a->event(a, ev);
@@ -259,7 +260,7 @@ static void on_messenger_event(void *arg, const struct messenger_event *ev)
 struct sent_search {
 	const uint8_t *mid;
 	uint64_t to;
-	struct buf *sealed;
+	struct buf *ciphertext;
 	uint8_t *cls;
 	bool found;
 };
@@ -268,10 +269,10 @@ static bool match_sent_message(void *arg, const struct store_op *op)
 {
 	struct sent_search *s = arg;
 
-	if (op->kind != STORE_PUT || !op->put.encrypted || op->put.cls == 0 ||
+	if (op->kind != STORE_PUT || !op->put.encrypted || op->put.cls == CLASS_VOID ||
 	    op->put.to != s->to || memcmp(op->put.mid, s->mid, 16) != 0)
 		return true;
-	buf_put(s->sealed, op->put.body, op->put.body_len);
+	buf_put(s->ciphertext, op->put.body, op->put.body_len);
 	*s->cls = op->put.cls;
 	s->found = true;
 	return false;
@@ -279,10 +280,10 @@ static bool match_sent_message(void *arg, const struct store_op *op)
 
 /* Finds a sent message in the store, so that it can be resent to a device that failed to
  * decrypt it. */
-static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf *sealed,
+static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf *ciphertext,
 		      uint8_t *cls)
 {
-	struct sent_search s = { mid, to, sealed, cls, false };
+	struct sent_search s = { mid, to, ciphertext, cls, false };
 	struct app *a = arg;
 	char *path = app_store_path(&a->profile);
 
@@ -470,7 +471,7 @@ static int open_client(struct app *a)
 	struct err e;
 
 	if (client_open(&a->client, &cfg, &e))
-		return app_fail(a->opt, "client", "%s", e.msg);
+		return app_fail(a->opt, "client", "cannot start the client: %s", e.msg);
 	messenger_attach(a->messenger, a->client);
 	return APP_OK;
 }
@@ -505,14 +506,14 @@ static int open_loop(struct app *a)
 	struct err e;
 
 	AZ(uv_loop_init(&a->loop));
-	if (client_uv_open(&a->os, &a->loop, a->client, a->profile.ca, &e) == 0) {
+	if (client_uv_open(&a->client_io, &a->loop, a->client, a->profile.ca, &e) == 0) {
 		a->open_components++;
-		keys.engine = a->os;
-		if (messenger_uv_open(&a->keys, &keys, &e) == 0) {
+		keys.engine = a->client_io;
+		if (messenger_uv_open(&a->messenger_io, &keys, &e) == 0) {
 			a->open_components++;
 			return APP_OK;
 		}
-		client_uv_close(a->os, app_on_component_closed, a);
+		client_uv_close(a->client_io, app_on_component_closed, a);
 		uv_run(&a->loop, UV_RUN_DEFAULT);
 	}
 	uv_loop_close(&a->loop);
@@ -585,7 +586,7 @@ static void on_renew(uv_timer_t *t)
 
 	if (app_renew_token(a, &e) == 0) {
 		client_set_token(a->client, a->profile.token);
-		messenger_uv_set_token(a->keys, a->profile.token);
+		messenger_uv_set_token(a->messenger_io, a->profile.token);
 		if (a->uploader)
 			uploader_set_token(a->uploader, a->profile.token);
 		app_kick(a);
@@ -600,7 +601,7 @@ int app_run(struct app *a)
 {
 	bool timed_out = false;
 
-	/* Time spent loading certificates and history does not count towards --timeout. */
+	/* Time spent loading certificates and history does not count toward --timeout. */
 	uv_update_time(&a->loop);
 	uv_timer_init(&a->loop, &a->deadline);
 	uv_timer_init(&a->loop, &a->disconnect_timer);
@@ -626,7 +627,8 @@ int app_run(struct app *a)
 	uv_timer_start(&a->disconnect_timer, on_disconnect_timeout, APP_DISCONNECT_MS, 0);
 	while (client_has_connection(a->client) && !timed_out)
 		uv_run(&a->loop, UV_RUN_ONCE);
-	/* The snapshot is due once a day. After a failure, the next run tries again. */
+	/* Synchronize the server's snapshot of the account state once a day. After a failure,
+	 * the next run tries again. */
 	if (a->was_live && a->status != APP_TIMEOUT && account_state_snapshot_due(a->messenger))
 		snapshot_sync(a, NULL);
 	return a->status;
@@ -641,19 +643,19 @@ static void close_handle(uv_handle_t *h, void *arg)
 
 void app_kick(struct app *a)
 {
-	if (a->os)
-		client_uv_poll(a->os);
+	if (a->client_io)
+		client_uv_poll(a->client_io);
 }
 
 void app_close(struct app *a)
 {
-	struct client_uv *os = a->os;
+	struct client_uv *io = a->client_io;
 	struct err e;
 
 	a->stopping = true;
-	a->os = NULL; /* closing it also frees it */
-	messenger_uv_close(a->keys, app_on_component_closed, a);
-	client_uv_close(os, app_on_component_closed, a);
+	a->client_io = NULL; /* closing it also frees it */
+	messenger_uv_close(a->messenger_io, app_on_component_closed, a);
+	client_uv_close(io, app_on_component_closed, a);
 	while (a->open_components)
 		uv_run(&a->loop, UV_RUN_ONCE);
 	uv_walk(&a->loop, close_handle, NULL);

@@ -1,6 +1,10 @@
 /* State shared by all commands of the terminal client: the profile, the device store, the
  * client engine and the event loop. Each command is implemented in tools/quipu/commands/.
  *
+ * The engine (client/quipu.h) speaks the messaging protocol, and the messenger adds end-to-end
+ * encryption on top of it. The device store is a local file with the keys, the received messages
+ * and the outbox, which holds sent messages until the server acknowledges or rejects them.
+ *
  * Unless noted otherwise, a function that takes a `struct err` returns 0 or an ERR_* code.
  * Other functions that return int print their own errors and return an APP_* exit status. The
  * program is single-threaded. */
@@ -25,8 +29,8 @@ enum {
 	APP_TIMEOUT = 3, /* timed out; unsent messages stay in the outbox */
 };
 
-#define APP_PURGE_INTERVAL_MS 600000
-#define APP_DISCONNECT_MS 2000 /* time allowed for a graceful disconnect */
+#define APP_PURGE_INTERVAL_MS 600000 /* between removals of expired messages from the store */
+#define APP_DISCONNECT_MS 2000	     /* time allowed for a graceful disconnect */
 
 #define OPTIONS_FILES_MAX 100
 
@@ -41,7 +45,7 @@ struct options {
 	unsigned n_gateways;
 	const char *ca;
 	/* Options of send and chat. */
-	const char *id;
+	const char *id; /* idempotency key */
 	bool multiline, plain;
 	uint32_t ttl_s;			     /* message lifetime; 0 uses the conversation's timer */
 	const char *file[OPTIONS_FILES_MAX]; /* attachments */
@@ -62,16 +66,20 @@ struct app {
 	struct store_file *store;
 	struct messenger *messenger;
 	struct client *client;
-	struct client_uv *os;
-	struct messenger_uv *keys;
-	struct uploader *uploader; /* NULL until files_open() is called */
+	struct client_uv *client_io;	   /* performs the engine's network I/O */
+	struct messenger_uv *messenger_io; /* performs the messenger's REST requests for keys */
+	struct uploader *uploader;	   /* NULL until files_open() is called */
 	uv_loop_t loop;
-	uv_timer_t deadline, disconnect_timer, renew_timer, purge_timer;
+	uv_timer_t deadline;	     /* implements --timeout */
+	uv_timer_t disconnect_timer; /* limits the wait for a graceful disconnect */
+	uv_timer_t renew_timer;	     /* renews the access token */
+	uv_timer_t purge_timer;	     /* removes expired messages from the store */
 	uv_signal_t sigint, sigterm;
 	bool stopping;
 	unsigned open_components; /* number of components that app_close() must wait for */
-	int status;
-	bool offline_reported, key_error_reported, was_live;
+	int status;		  /* APP_* exit status */
+	bool offline_reported, key_error_reported; /* these notices are not repeated */
+	bool was_live;	     /* the engine has connected and caught up at least once */
 	bool token_rejected; /* since the last successful connection */
 	/* Callbacks that the command may set. All of them are optional. */
 	void (*event)(struct app *a, const struct client_event *ev);
@@ -139,8 +147,8 @@ int app_save_identity(const struct profile *p, const struct device_identity *id,
 /* Returns the milliseconds until the access token should be renewed, or UINT64_MAX if the
  * profile has no refresh secret. */
 uint64_t app_renew_delay_ms(const struct app *a);
-/* Returns true if a command should renew the token before it starts: the token is due, or was
- * issued by a server whose clock was ahead. */
+/* Returns true if a command should renew the token before it starts: the token is about to
+ * expire, or expires implausibly late because the clock of the issuing server was ahead. */
 bool app_token_is_stale(const struct app *a);
 
 /* Requests a new access token and saves it in the profile. Blocks. The store must be open. */

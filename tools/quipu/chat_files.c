@@ -7,29 +7,29 @@
 
 #define PROGRESS_INTERVAL_MS 200
 
-static void show_notice(struct chat_files *x, const char *prefix, const char *subject,
+static void show_notice(struct chat_files *cf, const char *prefix, const char *subject,
 			const char *suffix)
 {
 	char text[800];
 
 	snprintf(text, sizeof text, "%s%s%s", prefix, subject, suffix);
-	x->notice(x->arg, text);
+	cf->notice(cf->arg, text);
 }
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
 /* Redraws the status line, at most once per PROGRESS_INTERVAL_MS. */
-static void show_progress(struct chat_files *x, const char *action, const char *subject,
+static void show_progress(struct chat_files *cf, const char *action, const char *subject,
 			  unsigned percent)
 {
-	uint64_t now = uv_now(&x->files.app->loop);
+	uint64_t now = uv_now(&cf->files.app->loop);
 	char text[96];
 
-	if (now < x->shown_ms + PROGRESS_INTERVAL_MS && percent < 100)
+	if (now < cf->shown_ms + PROGRESS_INTERVAL_MS && percent < 100)
 		return;
-	x->shown_ms = now;
+	cf->shown_ms = now;
 	snprintf(text, sizeof text, "%u %% %s%.70s", percent, action, subject);
-	x->status(x->arg, text);
+	cf->status(cf->arg, text);
 }
 
 static void on_upload_progress(void *arg, const char *subject, unsigned percent)
@@ -39,46 +39,46 @@ static void on_upload_progress(void *arg, const char *subject, unsigned percent)
 
 static void on_sent(void *arg, const struct pending_upload *s, uint64_t seq)
 {
-	struct chat_files *x = arg;
+	struct chat_files *cf = arg;
 
-	x->status(x->arg, "");
-	x->sent(x->arg, s, seq);
+	cf->status(cf->arg, "");
+	cf->sent(cf->arg, s, seq);
 }
 
 static void on_notice(void *arg, const char *text)
 {
-	struct chat_files *x = arg;
+	struct chat_files *cf = arg;
 
-	x->notice(x->arg, text);
+	cf->notice(cf->arg, text);
 }
 
 static void on_idle_timer(uv_timer_t *t)
 {
-	struct chat_files *x = t->data;
+	struct chat_files *cf = t->data;
 
-	x->idle(x->arg);
+	cf->idle(cf->arg);
 }
 
 /* Defers the idle callback, because a transfer counts as pending until its own callback has
  * returned. */
 static void schedule_idle_callback(void *arg)
 {
-	struct chat_files *x = arg;
+	struct chat_files *cf = arg;
 
-	x->status(x->arg, "");
-	uv_timer_start(&x->idle_timer, on_idle_timer, 0, 0);
+	cf->status(cf->arg, "");
+	uv_timer_start(&cf->idle_timer, on_idle_timer, 0, 0);
 }
 
 /* Sends the file at `path`, expanding a leading "~/" as a shell would. */
-static void send_file(struct chat_files *x, const char *path, bool original)
+static void send_file(struct chat_files *cf, const char *path, bool original)
 {
 	const char *home = getenv("HOME");
 	char *full = path[0] == '~' && path[1] == '/' && home ? xasprintf("%s%s", home, path + 1) :
 								xstrdup(path);
 	const char *file = full;
 
-	files_send(&x->files, x->peer, NULL, span_of(NULL, 0), &file, 1,
-		   original || x->files.app->opt->original);
+	files_send(&cf->files, cf->peer, NULL, span_of(NULL, 0), &file, 1,
+		   original || cf->files.app->opt->original);
 	free(full);
 }
 
@@ -86,62 +86,63 @@ static void send_file(struct chat_files *x, const char *path, bool original)
 
 static void on_download_progress(void *arg, uint64_t done, uint64_t total)
 {
-	struct chat_files *x = arg;
+	struct chat_files *cf = arg;
 
-	x->retry_reported = false;
-	show_progress(x, "downloading ", x->name, (unsigned)(done * 100 / total));
+	cf->retry_reported = false;
+	show_progress(cf, "downloading ", cf->name, (unsigned)(done * 100 / total));
 }
 
 static void on_download_retry(void *arg, const char *reason)
 {
-	struct chat_files *x = arg;
+	struct chat_files *cf = arg;
 
-	if (!x->retry_reported)
-		show_notice(x, "download interrupted (", reason, "); trying again");
-	x->retry_reported = true;
-	downloader_set_token(x->download, x->files.app->profile.token);
+	if (!cf->retry_reported)
+		show_notice(cf, "download interrupted (", reason, "); trying again");
+	cf->retry_reported = true;
+	downloader_set_token(cf->download, cf->files.app->profile.token);
 }
 
 static void on_download_done(void *arg, const char *path, const struct err *e)
 {
-	struct chat_files *x = arg;
+	struct chat_files *cf = arg;
 	struct buf b = BUF_INIT;
-	struct downloader *download = x->download;
+	struct downloader *download = cf->download;
 
-	x->status(x->arg, "");
+	cf->status(cf->arg, "");
 	plain_printable(&b, path ? path : e->msg, strlen(path ? path : e->msg), false);
-	show_notice(x, path ? "Saved as " : "cannot download the file: ", (const char *)b.data, "");
+	show_notice(cf, path ? "Saved as " : "cannot download the file: ", (const char *)b.data,
+		    "");
 	buf_release(&b);
-	x->download = NULL;
-	downloader_close(download, app_on_component_closed, x->files.app);
-	schedule_idle_callback(x);
+	cf->download = NULL;
+	downloader_close(download, app_on_component_closed, cf->files.app);
+	schedule_idle_callback(cf);
 }
 
-static const struct attachment *select_attachment(struct chat_files *x, const char *selector)
+static const struct attachment *select_attachment(struct chat_files *cf, const char *selector)
 {
 	const struct msg *m = NULL;
 	const struct attachment *a;
 	unsigned i;
 
 	if (*selector) {
-		x->number = (unsigned)strtoul(selector, NULL, 10);
-		return history_find_file(x->history, x->number, &m);
+		cf->number = (unsigned)strtoul(selector, NULL, 10);
+		return history_find_file(cf->history, cf->number, &m);
 	}
-	for (i = x->history->n_files; i > 0; i--) {
-		a = history_find_file(x->history, i, &m);
-		if (a && m->peer == x->peer && !m->outgoing) {
-			x->number = i;
+	for (i = cf->history->n_files; i > 0; i--) {
+		a = history_find_file(cf->history, i, &m);
+		if (a && m->peer == cf->peer && !m->outgoing) {
+			cf->number = i;
 			return a;
 		}
 	}
 	return NULL;
 }
 
-static void get_file(struct chat_files *x, const char *selector)
+static void get_file(struct chat_files *cf, const char *selector)
 {
-	struct app *a = x->files.app;
+	struct app *a = cf->files.app;
 	const struct profile *p = &a->profile;
-	const struct attachment *file = select_attachment(x, selector);
+	const struct attachment *file = select_attachment(cf, selector);
 	struct downloader_config cfg = {
 		.loop = &a->loop,
 		.gateways = p->gateways,
@@ -153,24 +154,24 @@ static void get_file(struct chat_files *x, const char *selector)
 		.progress = on_download_progress,
 		.retrying = on_download_retry,
 		.done = on_download_done,
-		.arg = x,
+		.arg = cf,
 	};
 	struct buf name = BUF_INIT;
 	struct err e;
 
-	if (x->download) {
-		show_notice(x, "", x->name, " is still downloading");
+	if (cf->download) {
+		show_notice(cf, "", cf->name, " is still downloading");
 		return;
 	}
 	if (!file) {
-		show_notice(x, "no such attachment ", selector, "");
+		show_notice(cf, "no such attachment ", selector, "");
 		return;
 	}
 	view_file_name(&name, file);
-	snprintf(x->name, sizeof x->name, "%s", (const char *)name.data);
+	snprintf(cf->name, sizeof cf->name, "%s", (const char *)name.data);
 	buf_release(&name);
-	if (downloader_open(&x->download, &cfg, &e))
-		show_notice(x, "cannot download the file: ", e.msg, "");
+	if (downloader_open(&cf->download, &cfg, &e))
+		show_notice(cf, "cannot download the file: ", e.msg, "");
 	else
 		a->open_components++;
 }
@@ -187,45 +188,45 @@ static const char *skip_word(const char *line, const char *word)
 	return line + n + strspn(line + n, " ");
 }
 
-bool chat_files_command(struct chat_files *x, const char *line)
+bool chat_files_command(struct chat_files *cf, const char *line)
 {
 	const char *rest = skip_word(line, "/file"),
 		   *path = rest ? skip_word(rest, "--original") : NULL;
 
 	if (path && *path)
-		send_file(x, path, true);
+		send_file(cf, path, true);
 	else if (rest && *rest)
-		send_file(x, rest, false);
+		send_file(cf, rest, false);
 	else if (rest)
-		show_notice(x, "usage: /file [--original] PATH", "", "");
+		show_notice(cf, "usage: /file [--original] PATH", "", "");
 	else if ((rest = skip_word(line, "/get")))
-		get_file(x, rest);
+		get_file(cf, rest);
 	else
 		return false;
 	return true;
 }
 
-int chat_files_open(struct chat_files *x, struct app *a)
+int chat_files_open(struct chat_files *cf, struct app *a)
 {
-	x->files.sent = on_sent;
-	x->files.failed = schedule_idle_callback;
-	x->files.progress = on_upload_progress;
-	x->files.notice = on_notice;
-	x->files.arg = x;
-	uv_timer_init(&a->loop, &x->idle_timer);
-	x->idle_timer.data = x;
-	return files_open(&x->files, a);
+	cf->files.sent = on_sent;
+	cf->files.failed = schedule_idle_callback;
+	cf->files.progress = on_upload_progress;
+	cf->files.notice = on_notice;
+	cf->files.arg = cf;
+	uv_timer_init(&a->loop, &cf->idle_timer);
+	cf->idle_timer.data = cf;
+	return files_open(&cf->files, a);
 }
 
-unsigned chat_files_pending(const struct chat_files *x)
+unsigned chat_files_pending(const struct chat_files *cf)
 {
-	return files_pending(&x->files) + (x->download != NULL);
+	return files_pending(&cf->files) + (cf->download != NULL);
 }
 
-void chat_files_close(struct chat_files *x)
+void chat_files_close(struct chat_files *cf)
 {
-	if (x->download)
-		downloader_close(x->download, app_on_component_closed, x->files.app);
-	x->download = NULL;
-	files_close(&x->files);
+	if (cf->download)
+		downloader_close(cf->download, app_on_component_closed, cf->files.app);
+	cf->download = NULL;
+	files_close(&cf->files);
 }

@@ -8,7 +8,7 @@
 #include "tools/quipu/view.h"
 
 struct chat_files {
-	uint64_t peer;
+	uint64_t peer; /* the conversation: an account or a group */
 	const struct history *history;
 	void (*notice)(void *arg, const char *text);
 	/* Displays progress on the status line. An empty string clears it. */
@@ -23,22 +23,22 @@ struct chat_files {
 	struct files files;
 	struct downloader *download;
 	uv_timer_t idle_timer;
-	char name[300];
-	unsigned number;
-	bool retry_reported;
-	uint64_t shown_ms;
+	char name[300];	     /* name of the file being downloaded */
+	unsigned number;     /* its number in `quipu get` */
+	bool retry_reported; /* the current interruption has been displayed */
+	uint64_t shown_ms;   /* loop time of the last progress update */
 };
 
-/* Initializes `x`, whose public fields the caller has set. Returns an APP_* exit status. */
-int chat_files_open(struct chat_files *x, struct app *a);
+/* Initializes `cf`, whose public fields the caller has set. Returns an APP_* exit status. */
+int chat_files_open(struct chat_files *cf, struct app *a);
 
 /* Runs `line` if it is a /file or /get command. Returns false otherwise. */
-bool chat_files_command(struct chat_files *x, const char *line);
+bool chat_files_command(struct chat_files *cf, const char *line);
 
 /* Returns the number of downloads in progress plus messages that are waiting for uploads. */
-unsigned chat_files_pending(const struct chat_files *x);
+unsigned chat_files_pending(const struct chat_files *cf);
 
 /* Stops all transfers. Call before app_close(). */
-void chat_files_close(struct chat_files *x);
+void chat_files_close(struct chat_files *cf);
 
 #endif

@@ -175,9 +175,9 @@ static void free_batch(struct batch *b)
 	free(b);
 }
 
-static void on_notice(struct sanitizer *c, const char *text)
+static void on_notice(struct sanitizer *s, const char *text)
 {
-	const struct batch *b = c->arg;
+	const struct batch *b = s->arg;
 
 	show_notice(b->files, text);
 }
@@ -193,9 +193,9 @@ static int wrap_sanitize_error(const struct batch *b, struct err *e)
 		       b->storage[b->current].name, cause);
 }
 
-static void on_sanitized(struct sanitizer *c, int status, const struct err *e)
+static void on_sanitized(struct sanitizer *s, int status, const struct err *e)
 {
-	struct batch *b = c->arg;
+	struct batch *b = s->arg;
 	struct files *f = b->files;
 	struct err cause = *e;
 
@@ -242,9 +242,9 @@ static int open_source(struct uploader_source *src, struct source_storage *stora
 
 	src->fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (src->fd < 0 || fstat(src->fd, &st))
-		return err_errno(e, errno, "%s", path);
+		return err_errno(e, errno, "cannot attach %s", path);
 	if (!S_ISREG(st.st_mode) && !S_ISFIFO(st.st_mode))
-		return err_set(e, ERR_INVALID, "%s: not a regular file", path);
+		return err_set(e, ERR_INVALID, "cannot attach %s: not a regular file", path);
 	storage->path = realpath(path, NULL);
 	if (!storage->path)
 		storage->path = xstrdup(path);

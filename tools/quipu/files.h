@@ -22,13 +22,13 @@ struct files {
 	void (*notice)(void *arg, const char *text);
 	void *arg;
 	/* Private to files.c. */
-	struct child_pool *children;
-	struct batch *batches; /* messages whose files are being sanitized */
-	char *spool_dir;       /* holds encrypted files until they are uploaded */
+	struct child_pool *children; /* runs the processes that sanitize files */
+	struct batch *batches;	     /* messages whose files are being sanitized */
+	char *spool_dir;	     /* holds encrypted files until they are uploaded */
 	struct progress bar;
-	char label[300];
+	char label[300];     /* text of the progress display */
 	bool retry_reported; /* the reason for the current retry has been displayed */
-	uint64_t shown_us;
+	uint64_t shown_us;   /* monotonic time of the last JSON progress event */
 };
 
 /* Starts the uploader on an open app and resumes the uploads of earlier runs. The caller sets

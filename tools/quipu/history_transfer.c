@@ -2,6 +2,7 @@
 #include "tools/quipu/history_transfer.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/proto/message_class.h"
 #include "tools/quipu/view.h"
 
 #include <inttypes.h>
@@ -12,64 +13,69 @@
 
 struct item {
 	struct archive_message m; /* its content pointer is set by build_chunks() */
-	size_t body_offset;
-	bool sealed, acked; /* stored encrypted; acknowledged by the server */
+	size_t body_offset;	  /* in collector.bodies */
+	bool encrypted, acked;	  /* stored encrypted; acknowledged by the server */
 };
 
+/* Gathers the transferable messages while the device store is scanned. */
 struct collector {
 	const struct history *history;
-	uint64_t self;
+	uint64_t self; /* our account */
 	struct item *item;
 	size_t n, cap;
 	struct map by_seq; /* sequence number of a sent message -> item index + 1 */
 	struct buf bodies;
 };
 
-static struct item *add_item(struct collector *g, const uint8_t mid[16], uint8_t cls, bool sealed,
-			     const void *body, size_t n)
+static struct item *add_item(struct collector *collector, const uint8_t mid[16], uint8_t cls,
+			     bool encrypted, const void *body, size_t n)
 {
 	struct item *i;
 
-	if (g->n == g->cap) {
-		g->cap = g->cap ? 2 * g->cap : 1024;
-		g->item = xrealloc(g->item, g->cap * sizeof *g->item);
+	if (collector->n == collector->cap) {
+		collector->cap = collector->cap ? 2 * collector->cap : 1024;
+		collector->item = xrealloc(collector->item,
+					   collector->cap * sizeof *collector->item);
 	}
-	i = &g->item[g->n++];
+	i = &collector->item[collector->n++];
 	memset(i, 0, sizeof *i);
 	memcpy(i->m.mid, mid, 16);
 	i->m.cls = cls;
-	i->m.flags = sealed ? 0 : ARCHIVE_PLAIN;
+	i->m.flags = encrypted ? 0 : ARCHIVE_PLAIN;
 	i->m.content.n = n;
-	i->sealed = sealed;
-	i->body_offset = g->bodies.len;
-	buf_put(&g->bodies, body, n);
+	i->encrypted = encrypted;
+	i->body_offset = collector->bodies.len;
+	buf_put(&collector->bodies, body, n);
 	return i;
 }
 
-static void on_put(struct collector *g, const struct client_entry *e)
+/* Adds a message that this device appended to its outbox. */
+static void on_put(struct collector *collector, const struct client_entry *e)
 {
-	struct item *i = add_item(g, e->mid, e->cls, e->encrypted, e->body, e->body_len);
+	struct item *i = add_item(collector, e->mid, e->cls, e->encrypted, e->body, e->body_len);
 
 	i->m.conversation = e->to;
-	i->m.author = g->self;
+	i->m.author = collector->self;
 	i->m.seq = e->seq;
-	map_put(&g->by_seq, e->seq, (void *)(uintptr_t)g->n);
+	map_put(&collector->by_seq, e->seq, (void *)(uintptr_t)collector->n);
 }
 
-static void on_settle(struct collector *g, const struct client_settled *d)
+/* Records the server's acknowledgment of a message that on_put() added. */
+static void on_settle(struct collector *collector, const struct client_settled *d)
 {
-	uintptr_t position = (uintptr_t)map_get(&g->by_seq, d->seq);
+	uintptr_t position = (uintptr_t)map_get(&collector->by_seq, d->seq);
 
 	if (!position || d->outcome != CLIENT_ACKED)
 		return;
-	g->item[position - 1].acked = true;
-	g->item[position - 1].m.lamport = d->lamport;
-	g->item[position - 1].m.time_ms = d->time_ms;
+	collector->item[position - 1].acked = true;
+	collector->item[position - 1].m.lamport = d->lamport;
+	collector->item[position - 1].m.time_ms = d->time_ms;
 }
 
-static void on_record(struct collector *g, const struct client_record *r)
+/* Adds a message that this device received. */
+static void on_record(struct collector *collector, const struct client_record *r)
 {
-	struct item *i = add_item(g, r->mid, r->cls, r->form == CLIENT_ENCRYPTED, r->body,
+	struct item *i = add_item(collector, r->mid, r->cls, r->form == CLIENT_ENCRYPTED, r->body,
 				  r->body_len);
 
 	/* For a message sent by another of our devices, the recipient is inside the content. */
@@ -84,29 +90,30 @@ static void on_record(struct collector *g, const struct client_record *r)
 
 /* Disappearing messages are not transferred, because they could not be deleted from a chunk
  * when they expire. */
-static bool is_disappearing(const struct collector *g, const struct store_op *op)
+static bool is_disappearing(const struct collector *collector, const struct store_op *op)
 {
 	uint64_t end_ms;
 
 	return op->kind == STORE_PUT ?
-		       history_find_expiry(g->history, 0, op->put.seq, &end_ms) :
+		       history_find_expiry(collector->history, 0, op->put.seq, &end_ms) :
 		       op->kind == STORE_RECORD &&
-			       history_find_expiry(g->history, op->record.n, 0, &end_ms);
+			       history_find_expiry(collector->history, op->record.n, 0, &end_ms);
 }
 
 static bool on_op(void *arg, const struct store_op *op)
 {
-	struct collector *g = arg;
+	struct collector *collector = arg;
 
-	if (is_disappearing(g, op))
+	if (is_disappearing(collector, op))
 		return true;
-	if (op->kind == STORE_PUT && (op->put.cls == 1 || op->put.cls == 3))
-		on_put(g, &op->put);
+	if (op->kind == STORE_PUT && (op->put.cls == CLASS_MESSAGE || op->put.cls == CLASS_CONTROL))
+		on_put(collector, &op->put);
 	else if (op->kind == STORE_SETTLE)
-		on_settle(g, &op->settle);
-	else if (op->kind == STORE_RECORD && (op->record.cls == 1 || op->record.cls == 3) &&
+		on_settle(collector, &op->settle);
+	else if (op->kind == STORE_RECORD &&
+		 (op->record.cls == CLASS_MESSAGE || op->record.cls == CLASS_CONTROL) &&
 		 op->record.form != CLIENT_UNREADABLE)
-		on_record(g, &op->record);
+		on_record(collector, &op->record);
 	return true;
 }
 
@@ -128,95 +135,95 @@ struct chunks {
 /* Returns false for session control messages, which are not part of the history. */
 static bool is_user_content(const struct item *i, struct content *c)
 {
-	if (!i->sealed)
+	if (!i->encrypted)
 		return i->m.cls == CLASS_MESSAGE;
 	return content_decode(c, i->m.content.p, i->m.content.n, NULL) == 0 &&
 	       c->kind != CONTENT_RETRY && c->kind != CONTENT_RESET;
 }
 
 /* Appends a message, or skips an oversized one. Returns false when all chunks are full. */
-static bool append_message(struct chunks *p, const struct archive_message *m)
+static bool append_message(struct chunks *chunks, const struct archive_message *m)
 {
-	struct buf encoded = BUF_INIT, *last = p->n ? &p->chunk[p->n - 1] : NULL;
+	struct buf encoded = BUF_INIT, *last = chunks->n ? &chunks->chunk[chunks->n - 1] : NULL;
 
 	if (m->content.n > ARCHIVE_CONTENT_MAX)
 		return true;
 	archive_encode_message(m, &encoded);
 	if (!last || last->len + encoded.len > ARCHIVE_CHUNK_MAX) {
-		if (p->n == ARCHIVE_CHUNKS_MAX) {
+		if (chunks->n == ARCHIVE_CHUNKS_MAX) {
 			prim_wipe_buf(&encoded);
 			return false;
 		}
-		p->chunk = xrealloc(p->chunk, (p->n + 1) * sizeof *p->chunk);
-		last = &p->chunk[p->n++];
+		chunks->chunk = xrealloc(chunks->chunk, (chunks->n + 1) * sizeof *chunks->chunk);
+		last = &chunks->chunk[chunks->n++];
 		buf_init(last);
 		buf_reserve(last, ARCHIVE_CHUNK_MAX);
 	}
 	buf_put(last, encoded.data, encoded.len);
 	prim_wipe_buf(&encoded);
-	p->messages++;
+	chunks->messages++;
 	return true;
 }
 
-static void build_chunks(struct app *a, struct collector *g, const struct history *b,
-			 struct chunks *p)
+static void build_chunks(struct app *a, struct collector *collector, const struct history *history,
+			 struct chunks *chunks)
 {
 	struct content *c = xmalloc(sizeof *c);
 	struct buf plaintext = BUF_INIT;
 	bool has_space = true;
 	size_t k;
 
-	if (g->n)
-		qsort(g->item, g->n, sizeof *g->item, compare_newest_first);
-	for (k = 0; k < g->n && has_space; k++) {
-		struct item *i = &g->item[k];
-		const uint8_t *body = g->bodies.data + i->body_offset;
-		const struct msg *sent = history_find_outgoing(b, i->m.mid);
+	if (collector->n)
+		qsort(collector->item, collector->n, sizeof *collector->item, compare_newest_first);
+	for (k = 0; k < collector->n && has_space; k++) {
+		struct item *i = &collector->item[k];
+		const uint8_t *body = collector->bodies.data + i->body_offset;
+		const struct msg *sent = history_find_outgoing(history, i->m.mid);
 
 		buf_clear(&plaintext);
 		if (!i->acked ||
-		    (i->sealed && messenger_decrypt_stored(a->vault, i->m.mid, body, i->m.content.n,
-							   &plaintext)))
+		    (i->encrypted && messenger_decrypt_stored(a->vault, i->m.mid, body,
+							      i->m.content.n, &plaintext)))
 			continue;
-		i->m.content = i->sealed ? span_of(plaintext.data, plaintext.len) :
-					   span_of(body, i->m.content.n);
+		i->m.content = i->encrypted ? span_of(plaintext.data, plaintext.len) :
+					      span_of(body, i->m.content.n);
 		if (!is_user_content(i, c))
 			continue;
 		if (!i->m.conversation)
-			i->m.conversation = i->sealed ? c->conversation : 0;
-		if (i->m.author == g->self && sent)
+			i->m.conversation = i->encrypted ? c->conversation : 0;
+		if (i->m.author == collector->self && sent)
 			i->m.flags |= (sent->delivered ? ARCHIVE_DELIVERED : 0) |
 				      (sent->read ? ARCHIVE_READ : 0);
-		if (i->m.author == g->self && !i->m.device)
+		if (i->m.author == collector->self && !i->m.device)
 			i->m.device = a->profile.device;
-		has_space = append_message(p, &i->m);
+		has_space = append_message(chunks, &i->m);
 	}
 	prim_wipe_buf(&plaintext);
 	free(c);
 }
 
-static int collect_history(struct app *a, struct chunks *p, struct err *e)
+static int collect_history(struct app *a, struct chunks *chunks, struct err *e)
 {
-	struct history b;
-	struct collector g = { .self = a->profile.account, .history = &b };
+	struct history history;
+	struct collector collector = { .self = a->profile.account, .history = &history };
 	char *path = app_store_path(&a->profile);
 	int rv;
 
-	map_init(&g.by_seq);
-	history_init(&b, a->vault);
-	rv = history_load(&b, &a->profile, e); /* provides receipts and expiry times */
+	map_init(&collector.by_seq);
+	history_init(&history, a->vault);
+	rv = history_load(&history, &a->profile, e); /* provides receipts and expiry times */
 	if (!rv)
-		rv = store_file_scan(path, on_op, &g, e);
+		rv = store_file_scan(path, on_op, &collector, e);
 	if (!rv)
-		build_chunks(a, &g, &b, p);
-	if (!rv && p->n == 0) { /* an empty chunk signals an empty history */
-		p->chunk = xcalloc(1, sizeof *p->chunk);
-		p->n = 1;
+		build_chunks(a, &collector, &history, chunks);
+	if (!rv && chunks->n == 0) { /* an empty chunk signals an empty history */
+		chunks->chunk = xcalloc(1, sizeof *chunks->chunk);
+		chunks->n = 1;
 	}
-	history_release(&b);
-	map_release(&g.by_seq);
-	buf_release(&g.bodies);
-	free(g.item);
+	history_release(&history);
+	map_release(&collector.by_seq);
+	buf_release(&collector.bodies);
+	free(collector.item);
 	free(path);
 	return rv;
 }
@@ -244,28 +251,28 @@ static void on_sent(struct app *a, const struct client_event *ev)
 		app_stop(a, APP_OK);
 }
 
-static int send_chunks(struct app *a, struct chunks *p, uint32_t device, struct err *e)
+static int send_chunks(struct app *a, struct chunks *chunks, uint32_t device, struct err *e)
 {
 	uint32_t i;
 	int rv = 0;
 
-	for (i = 0; i < p->n; i++) {
-		const struct archive_header h = { device, i, p->n };
+	for (i = 0; i < chunks->n; i++) {
+		const struct archive_header h = { device, i, chunks->n };
 		struct content c = { .kind = CONTENT_HISTORY };
 		struct buf b = BUF_INIT;
 		uint64_t seq;
 
-		buf_reserve(&b, p->chunk[i].len + 32);
+		buf_reserve(&b, chunks->chunk[i].len + 32);
 		archive_encode_header(&h, &b);
-		buf_put(&b, p->chunk[i].data, p->chunk[i].len);
+		buf_put(&b, chunks->chunk[i].data, chunks->chunk[i].len);
 		c.data = span_of(b.data, b.len);
 		if (!rv)
 			rv = messenger_send(a->messenger, a->profile.account, &c,
 					    HISTORY_TRANSFER_TTL_S, &seq, e);
 		prim_wipe_buf(&b);
-		prim_wipe_buf(&p->chunk[i]);
+		prim_wipe_buf(&chunks->chunk[i]);
 	}
-	free(p->chunk);
+	free(chunks->chunk);
 	return rv;
 }
 
@@ -274,24 +281,24 @@ static void on_start_timer(uv_timer_t *t)
 	struct app *a = t->data;
 	struct client_store *store = store_file_store(a->store);
 	struct transfer_sender *s = a->arg;
-	struct chunks p = { 0 };
+	struct chunks chunks = { 0 };
 	struct err e;
 
 	s->started = true;
-	if (store->ops->sync(store, &e) || collect_history(a, &p, &e) ||
-	    send_chunks(a, &p, s->device, &e)) {
-		app_stop(a, app_fail(a->opt, "history", "%s", e.msg));
+	if (store->ops->sync(store, &e) || collect_history(a, &chunks, &e) ||
+	    send_chunks(a, &chunks, s->device, &e)) {
+		app_stop(a, app_fail(a->opt, "history", "cannot transfer the history: %s", e.msg));
 		return;
 	}
 	if (a->opt->json)
-		view_print_json(stdout,
-				json_pack("{s:s,s:I,s:I}", "event", "history", "messages",
-					  (json_int_t)p.messages, "pieces", (json_int_t)p.n));
-	else if (p.messages && !a->opt->quiet)
+		view_print_json(stdout, json_pack("{s:s,s:I,s:I}", "event", "history", "messages",
+						  (json_int_t)chunks.messages, "pieces",
+						  (json_int_t)chunks.n));
+	else if (chunks.messages && !a->opt->quiet)
 		printf("Transferring %" PRIu64
 		       " messages. If interrupted, the transfer resumes on the next "
 		       "connection.\n",
-		       p.messages);
+		       chunks.messages);
 	fflush(stdout);
 	app_kick(a);
 }
@@ -344,7 +351,7 @@ static void on_idle(uv_timer_t *t)
 static bool decode_chunk(const struct client_record *r, struct content *c, struct cursor *at,
 			 struct archive_header *h)
 {
-	return r->cls == 6 && r->form == CLIENT_ENCRYPTED &&
+	return r->cls == CLASS_STATE && r->form == CLIENT_ENCRYPTED &&
 	       content_decode(c, r->body, r->body_len, NULL) == 0 && c->kind == CONTENT_HISTORY &&
 	       archive_open(at, h, c->data.p, c->data.n) == 0;
 }

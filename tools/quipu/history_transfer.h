@@ -12,7 +12,7 @@
 #define HISTORY_TRANSFER_TTL_S (7 * 86400)
 #define HISTORY_TRANSFER_IDLE_MS 30000 /* how long the new device waits for a chunk */
 
-/* Sends the history to `device` and waits for the acknowledgements. `a` must be open and must
+/* Sends the history to `device` and waits for the acknowledgments. `a` must be open and must
  * not have run yet. An interrupted transfer resumes from the outbox on the next connection.
  * Returns an APP_* exit status. */
 int history_transfer_send(struct app *a, uint32_t device);

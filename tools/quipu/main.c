@@ -89,29 +89,33 @@ static const struct cli_option options[] = {
 	{ "id", 'i', "KEY",
 	  "Idempotency key. Repeating the command with the same KEY sends no duplicates.",
 	  STRING(id) },
-	{ "ttl", 0, "DURATION", "Make the messages disappear after DURATION, at most 30d.",
+	{ "ttl", 0, "DURATION",
+	  "Make the messages disappear after DURATION, such as 5m or 8h (at most 30d).",
 	  CLI_CUSTOM(parse_ttl) },
 	{ "plain", 'p', NULL,
 	  "Send without end-to-end encryption. The server can read the messages.", FLAG(plain) },
 	{ "message", 'm', "ID",
-	  "Select the message by a prefix of its ID: \"mid\" in `quipu history --json`.",
+	  "Select the message by its ID or a prefix of it. The ID is the \"mid\" field in "
+	  "the output of \"quipu history --json\".",
 	  STRING(message) },
 	{ "output", 'o', "DIR", "Save files in DIR. Default: the current directory.",
 	  STRING(output) },
 
 	{ "count", 'n', "N", "Show only the last N messages.", NUMBER(count) },
 	{ "count", 'n', "N", "Exit after N messages.", NUMBER(count), .id = "follow-count" },
-	{ "from", 'f', "N", "First print the stored messages, starting at inbox number N.",
+	{ "from", 'f', "N",
+	  "First print the messages stored on this device, starting at inbox number N "
+	  "(the \"n\" field of the --json output).",
 	  CLI_CUSTOM(parse_from) },
-	{ "sync", 's', NULL, "Receive new messages first.", FLAG(sync) },
+	{ "sync", 's', NULL, "Fetch new messages from the server first.", FLAG(sync) },
 	{ "sync", 's', NULL, "Exit once all waiting messages have been received.", FLAG(sync),
 	  .id = "follow-sync" },
 	{ "remote", 'r', NULL,
-	  "Show incoming messages that the server still stores, by default the last 100.",
+	  "List the incoming messages that the server still stores (default: the last 100).",
 	  FLAG(remote) },
 	{ "all", 'a', NULL, "Include control messages, such as edits and reactions.", FLAG(all) },
 	{ "all", 'a', NULL, "Include archived chats.", FLAG(all), .id = "all-chats" },
-	{ "receipts", 0, NULL, "Send delivery receipts.", FLAG(receipts) },
+	{ "receipts", 0, NULL, "Send a delivery receipt for each message.", FLAG(receipts) },
 	{ "no-receipts", 0, NULL, "Do not send receipts, typing indicators or your online status.",
 	  FLAG(no_receipts) },
 
@@ -127,44 +131,68 @@ static const struct cli_option options[] = {
 	{ 0 },
 };
 
+/* Definitions of the common arguments, which the help of each command repeats. */
+#define ABOUT_CHAT "CHAT is the name or the 16-digit hex ID of a contact or a group."
+#define ABOUT_GROUP "GROUP is a group's name or ID, as shown by \"quipu group list\"."
+#define ABOUT_CONTACT "CONTACT is a contact's name or an account ID of 16 hex digits."
+#define ABOUT_DURATION "DURATION is a value such as 30s, 5m, 8h, 1d or 2w."
+
 static const struct cli_command commands[] = {
 	{ "chat", "CHAT", "Chat interactively", RUN(cmd_chat), .section = "Messages",
 	  .options = "count ttl plain original no-receipts",
 	  .description = "Shows the last 20 messages, then sends each line that you type. Type "
-			 "/help for commands and /quit to exit.",
+			 "/help for commands and /quit to exit.\n" ABOUT_CHAT,
 	  .example = "quipu chat bob" },
 	{ "send", "CHAT [TEXT...]", "Send a message or files", RUN(cmd_send),
 	  .options = "file original multiline id ttl plain",
 	  .description = "Without TEXT or --file, sends each line of standard input as a "
 			 "message. Exits when the server has acknowledged all messages. Put -- "
-			 "before a TEXT that may contain words starting with a dash.",
+			 "before a TEXT that may contain words starting with a dash.\n" ABOUT_CHAT,
 	  .example = "quipu send bob 'See you at 8'\n"
 		     "quipu send bob --file beach.jpg 'Our view'" },
 	{ "reply", "CHAT TEXT...", "Reply to the last message received", RUN(cmd_reply),
-	  .options = "message", .example = "quipu reply bob 'Sounds good'" },
+	  .options = "message",
+	  .description = "Use --message to reply to another message.\n" ABOUT_CHAT,
+	  .example = "quipu reply bob 'Sounds good'" },
 	{ "react", "CHAT [EMOJI]", "React to the last message received", RUN(cmd_react),
-	  .options = "message", .description = "Without EMOJI, removes your reaction.",
+	  .options = "message",
+	  .description = "Without EMOJI, removes your reaction. Use --message to react to "
+			 "another message.\n" ABOUT_CHAT,
 	  .example = "quipu react bob 👍" },
 	{ "edit", "CHAT TEXT...", "Edit your last message", RUN(cmd_edit), .options = "message",
-	  .description = "A message can be edited for 24 hours.",
+	  .description = "A message can be edited for 24 hours after it was sent. Use "
+			 "--message to edit an earlier one.\n" ABOUT_CHAT,
 	  .example = "quipu edit bob 'See you at 9'" },
 	{ "delete", "CHAT", "Delete your last message for everyone", RUN(cmd_delete),
-	  .options = "message", .example = "quipu delete bob" },
+	  .options = "message",
+	  .description = "Use --message to delete an earlier message that you sent.\n" ABOUT_CHAT,
+	  .example = "quipu delete bob" },
 	{ "history", "[CHAT]", "Show past messages", RUN(cmd_history),
-	  .options = "count sync remote all", .example = "quipu history bob --sync --count 10" },
+	  .options = "count sync remote all",
+	  .description = "Prints the messages stored on this device, oldest first. Without "
+			 "CHAT, prints those of all chats. Works offline unless --sync or "
+			 "--remote is given.\n" ABOUT_CHAT,
+	  .example = "quipu history bob --sync --count 10" },
 	{ "search", "TEXT", "Search the messages on this device", RUN(cmd_search),
+	  .description = "Prints the messages of all chats that contain TEXT, ignoring the "
+			 "case of ASCII letters. Works offline.",
 	  .example = "quipu search dinner" },
 	{ "follow", "", "Print messages as they arrive", RUN(cmd_follow),
 	  .options = "follow-count from follow-sync all receipts",
+	  .description = "Prints the new messages of all chats until it is interrupted. After "
+			 "a crash, a message may be printed again.",
 	  .example = "quipu follow --json" },
 	{ "get", "[CHAT|NUMBER...]", "List or download attachments", RUN(cmd_get),
 	  .options = "output sync",
-	  .description = "Lists all attachments, or those of CHAT. With numbers from that list, "
-			 "downloads the files. Repeat the command to resume an interrupted "
-			 "download.",
+	  .description = "Lists all attachments, or those of CHAT. With numbers from that "
+			 "list, downloads the files. Repeat the command to resume an "
+			 "interrupted download.\n" ABOUT_CHAT,
 	  .example = "quipu get bob\n"
 		     "quipu get 3 --output ~/Downloads" },
 	{ "flush", "", "Send the messages that are waiting in the outbox", RUN(cmd_flush),
+	  .description = "The outbox is a queue on this device. It holds the messages that the "
+			 "server has not acknowledged yet, for example because you were "
+			 "offline.",
 	  .example = "quipu flush --timeout 30" },
 
 	{ "chats", "", "List your chats", RUN(cmd_chats), .section = "Chats",
@@ -172,141 +200,207 @@ static const struct cli_command commands[] = {
 	  .description = "Pinned chats come first, then the most recent ones.",
 	  .example = "quipu chats --sync" },
 	{ "read", "CHAT", "Mark a chat as read on all your devices", RUN(cmd_read),
-	  .example = "quipu read bob" },
+	  .description = ABOUT_CHAT, .example = "quipu read bob" },
 	{ "mute", "CHAT [DURATION|off]", "Mute or unmute a chat", RUN(cmd_mute),
-	  .description = "Without DURATION, the chat stays muted until you unmute it.",
+	  .description = "\"quipu chat\" shows no notices about new messages in a muted chat. "
+			 "Without DURATION, the chat stays muted until you unmute it with "
+			 "\"off\".\n" ABOUT_CHAT " " ABOUT_DURATION,
 	  .example = "quipu mute trip 8h" },
-	{ "pin", "CHAT [off]", "Pin a chat to the top of the list", RUN(cmd_pin),
+	{ "pin", "CHAT [off]", "Pin a chat to the top of the chat list", RUN(cmd_pin),
+	  .description = "\"quipu chats\" lists pinned chats first. Add \"off\" to unpin the "
+			 "chat.\n" ABOUT_CHAT,
 	  .example = "quipu pin bob" },
-	{ "archive", "CHAT [off]", "Hide a chat from the list", RUN(cmd_archive),
+	{ "archive", "CHAT [off]", "Hide a chat from the chat list", RUN(cmd_archive),
+	  .description = "\"quipu chats\" lists archived chats only with --all. Add \"off\" to "
+			 "unarchive the chat.\n" ABOUT_CHAT,
 	  .example = "quipu archive trip" },
 	{ "label", "CHAT [LABEL] [off]", "Show, add or remove the labels of a chat", RUN(cmd_label),
+	  .description = "A label is a tag of your choice that \"quipu chats\" shows on all "
+			 "your devices. Without LABEL, shows the labels. Add \"off\" to remove "
+			 "LABEL.\n" ABOUT_CHAT,
 	  .example = "quipu label bob work\n"
 		     "quipu label bob work off" },
 	{ "timer", "CHAT [DURATION|off]", "Show or set the disappearing-message timer",
-	  RUN(cmd_timer), .description = "New messages disappear DURATION after they are read.",
+	  RUN(cmd_timer),
+	  .description = "New messages disappear DURATION after they are read, and \"off\" "
+			 "keeps them. Without either, shows the current timer.\n" ABOUT_CHAT
+			 " " ABOUT_DURATION,
 	  .example = "quipu timer bob 1w" },
 	{ "group", "", "Create and manage groups",
 	  .description = "Use a group's name as the CHAT of any other command.",
 	  .example = "quipu group create trip bob carol\n"
 		     "quipu send trip 'Who is driving?'" },
 	{ "group create", "NAME CONTACT...", "Create a group", RUN(cmd_group),
+	  .description = "Creates a group of you and the given contacts. Other commands refer "
+			 "to the group by NAME.\n" ABOUT_CONTACT,
 	  .example = "quipu group create trip bob carol" },
 	{ "group list", "", "List your groups", RUN(cmd_group), .example = "quipu group list" },
 	{ "group members", "GROUP", "Show the members and rules of a group", RUN(cmd_group),
-	  .example = "quipu group members trip" },
+	  .description = ABOUT_GROUP, .example = "quipu group members trip" },
 	{ "group add", "GROUP CONTACT...", "Add members", RUN(cmd_group),
-	  .example = "quipu group add trip dave" },
+	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group add trip dave" },
 	{ "group remove", "GROUP CONTACT...", "Remove members", RUN(cmd_group),
-	  .example = "quipu group remove trip dave" },
-	{ "group leave", "GROUP", "Leave a group", RUN(cmd_group),
+	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group remove trip dave" },
+	{ "group leave", "GROUP", "Leave a group", RUN(cmd_group), .description = ABOUT_GROUP,
 	  .example = "quipu group leave trip" },
 	{ "group rename", "GROUP NAME", "Rename a group for all members", RUN(cmd_group),
-	  .example = "quipu group rename trip rome" },
+	  .description = ABOUT_GROUP, .example = "quipu group rename trip rome" },
 	{ "group timer", "GROUP DURATION|off", "Set the disappearing-message timer", RUN(cmd_group),
+	  .description = "New messages in the group disappear DURATION after they are read, "
+			 "and \"off\" keeps them.\n" ABOUT_GROUP " " ABOUT_DURATION,
 	  .example = "quipu group timer trip 1d" },
 	{ "group promote", "GROUP CONTACT", "Make a member an admin", RUN(cmd_group),
-	  .example = "quipu group promote trip bob" },
+	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group promote trip bob" },
 	{ "group demote", "GROUP CONTACT", "Make an admin a regular member", RUN(cmd_group),
-	  .example = "quipu group demote trip bob" },
+	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group demote trip bob" },
 	{ "group owner", "GROUP CONTACT", "Transfer ownership to a member", RUN(cmd_group),
-	  .example = "quipu group owner trip bob" },
+	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group owner trip bob" },
 	{ "group rules", "GROUP ACTION everyone|admins",
 	  "Choose which members may perform an action", RUN(cmd_group),
-	  .description = "ACTION is write (send messages), add (add members) or name (change the "
-			 "name and timer).",
+	  .description = "Allows ACTION to all members (\"everyone\") or only to the admins "
+			 "(\"admins\"). ACTION is \"write\" (send messages), \"add\" (add "
+			 "members) or \"name\" (change the group's name and "
+			 "disappearing-message timer).\n" ABOUT_GROUP,
 	  .example = "quipu group rules trip write admins" },
 	{ "group invite", "GROUP [new|off]", "Show, replace or revoke the invitation code",
 	  RUN(cmd_group), .options = "qr",
-	  .description = "Creates an invitation if the group has none. Anyone who has it can "
-			 "join.",
+	  .description = "Anyone who has the code can join with \"quipu group join\". Creates "
+			 "a code if the group has none. \"new\" replaces the code, and \"off\" "
+			 "revokes it.\n" ABOUT_GROUP,
 	  .example = "quipu group invite trip" },
 	{ "group join", "INVITATION", "Join a group with an invitation code", RUN(cmd_group),
+	  .description = "INVITATION is the code that a member gets from \"quipu group "
+			 "invite\".",
 	  .example = "quipu group join \"$INVITATION\"" },
 	{ "group invitations", "", "List the groups that non-contacts added you to", RUN(cmd_group),
 	  .description = "You receive only the first few messages of such a group until you "
-			 "accept it.",
+			 "run \"quipu group accept\". To leave it instead, run \"quipu group "
+			 "decline\".",
 	  .example = "quipu group invitations" },
 	{ "group accept", "GROUP", "Accept a group that a non-contact added you to", RUN(cmd_group),
+	  .description = "Until you accept such a group, you receive only its first few "
+			 "messages. \"quipu group invitations\" lists these groups.\n" ABOUT_GROUP,
 	  .example = "quipu group accept trip-group" },
 	{ "group decline", "GROUP", "Decline a group that a non-contact added you to",
-	  RUN(cmd_group), .example = "quipu group decline trip-group" },
+	  RUN(cmd_group),
+	  .description = "Stops the delivery of the group's messages and leaves the group. "
+			 "\"quipu group invitations\" lists the pending groups.\n" ABOUT_GROUP,
+	  .example = "quipu group decline trip-group" },
 	{ "group approval", "GROUP on|off", "Require approval of re-registered members",
 	  RUN(cmd_group),
-	  .description = "A member who re-registers without the PIN cannot read new messages "
-			 "until an admin runs `quipu group approve`.",
+	  .description = "With \"on\", a member whose phone number is registered again without "
+			 "the registration lock PIN (see \"quipu lock\") cannot read new "
+			 "messages until an admin runs \"quipu group approve\". This protects "
+			 "the group if someone takes over a member's number.\n" ABOUT_GROUP,
 	  .example = "quipu group approval trip on" },
 	{ "group approve", "GROUP CONTACT", "Approve a re-registered member", RUN(cmd_group),
-	  .description = "Verify the member's new safety number first.",
+	  .description = "Lets a member read new messages again after the member's phone "
+			 "number was re-registered. This is needed only if \"quipu group "
+			 "approval\" is on. Verify the member's new safety number with \"quipu "
+			 "safety\" first.\n" ABOUT_GROUP " " ABOUT_CONTACT,
 	  .example = "quipu safety bob verified\n"
 		     "quipu group approve trip bob" },
 
 	{ "contacts", "", "List, add or remove contacts", RUN(cmd_contacts), .section = "Contacts",
 	  .example = "quipu contacts" },
 	{ "contacts add", "NAME ACCOUNT|+NUMBER", "Add a contact by account ID or phone number",
-	  RUN(cmd_contacts), .example = "quipu contacts add bob +4915112345678" },
+	  RUN(cmd_contacts),
+	  .description = "NAME is the name by which other commands refer to the contact. "
+			 "ACCOUNT is an ID of 16 hex digits, which the contact can see with "
+			 "\"quipu whoami\". +NUMBER is a phone number in international format.",
+	  .example = "quipu contacts add bob +4915112345678" },
 	{ "contacts remove", "NAME", "Remove a contact's name from this device", RUN(cmd_contacts),
+	  .description = "The account can still send you messages. To prevent that, use "
+			 "\"quipu block\".",
 	  .example = "quipu contacts remove bob" },
 	{ "find", "+NUMBER...", "Find accounts by phone number", RUN(cmd_find),
-	  .description = "The numbers are not revealed to the server.",
+	  .description = "Prints the account ID for each phone number that is registered and "
+			 "discoverable. Write the numbers in international format. They are "
+			 "not revealed to the server.",
 	  .example = "quipu find +4915112345678" },
 	{ "accept", "CONTACT [NAME]", "Accept a message request", RUN(cmd_accept),
-	  .description = "NAME is required if the sender is not yet in your contacts.",
+	  .description = "Messages from a sender whom you have neither accepted nor written to "
+			 "arrive as message requests, and the server limits their number. This "
+			 "command makes the sender a contact and saves it as NAME, which is "
+			 "required unless the sender already has a name.\n" ABOUT_CONTACT,
 	  .example = "quipu accept 3f2a9c0d51b7e846 carol" },
 	{ "block", "[CONTACT]", "Block a contact, or list blocked contacts", RUN(cmd_block),
-	  .description = "The contact is not notified.", .example = "quipu block mallory" },
-	{ "unblock", "CONTACT", "Unblock a contact", RUN(cmd_unblock),
+	  .description = "You no longer receive the contact's messages, and the contact is not "
+			 "notified. Without CONTACT, lists the blocked contacts.\n" ABOUT_CONTACT,
+	  .example = "quipu block mallory" },
+	{ "unblock", "CONTACT", "Unblock a contact", RUN(cmd_unblock), .description = ABOUT_CONTACT,
 	  .example = "quipu unblock mallory" },
 	{ "safety", "CONTACT [verified|CODE]", "Show or verify a safety number", RUN(cmd_safety),
 	  .options = "qr",
-	  .description = "If you and your contact see the same number, your messages are not "
-			 "being intercepted. Add \"verified\" after comparing the digits, or pass "
-			 "the CODE scanned from your contact's screen.",
+	  .description = "The safety number is a fingerprint of your identity key and your "
+			 "contact's. If you both see the same number, your messages are not "
+			 "being intercepted. To record that, add \"verified\" after comparing "
+			 "the digits, or pass as CODE the text of the QR code on your "
+			 "contact's screen.\n" ABOUT_CONTACT,
 	  .example = "quipu safety bob\n"
 		     "quipu safety bob verified" },
 
 	{ "register", "+NUMBER", "Create an account with your phone number", RUN(cmd_register),
 	  .section = "Account and devices", .options = "name gateway ca pin-file",
-	  .description = "Requires --name and --gateway, and prompts for the code sent by SMS.",
+	  .description = "Requires --name and --gateway, and prompts for the code sent by SMS. "
+			 "Write the number in international format. This device becomes the "
+			 "account's primary device.",
 	  .example = "quipu register +4915112345678 -N alice -g wss://chat.example.org:443" },
 	{ "login", "[FILE]", "Log in with a profile file or an access token", RUN(cmd_login),
 	  .options = "token name gateway ca",
-	  .description = "Imports FILE, or standard input if FILE is -. With --token, replaces "
-			 "the token of an existing profile, or creates a profile from --name and "
-			 "--gateway.",
+	  .description = "Imports the profile in FILE, or from standard input if FILE is "
+			 "\"-\". The server's operator creates such a file with \"quipuctl "
+			 "invite\". With --token, replaces the token of an existing profile, "
+			 "or creates a profile from --name and --gateway.",
 	  .example = "quipu login alice.json\n"
 		     "quipu login --token \"$TOKEN\"" },
 	{ "whoami", "", "Show your name, account and device", RUN(cmd_whoami),
 	  .example = "quipu whoami" },
 	{ "link", "[INVITATION]", "Link a new device to your account", RUN(cmd_link),
 	  .options = "name gateway ca qr",
-	  .description = "Run this without arguments on your primary device. It prints the "
-			 "command to run on the new device, and then transfers your message "
-			 "history.",
+	  .description = "Run this without arguments on your primary device, the one that "
+			 "created the account. It prints the command to run on the new device, "
+			 "including the INVITATION. Enter the code that the new device then "
+			 "shows. Your message history is transferred afterwards.",
 	  .example = "quipu link" },
 	{ "link history", "DEVICE", "Send your message history to a linked device again",
-	  RUN(cmd_link_history), .example = "quipu link history 2" },
+	  RUN(cmd_link_history),
+	  .description = "Use this if the transfer failed while the device was being linked. "
+			 "DEVICE is a number listed by \"quipu devices\".",
+	  .example = "quipu link history 2" },
 	{ "devices", "", "List or remove your devices", RUN(cmd_devices),
 	  .example = "quipu devices" },
 	{ "devices remove", "DEVICE", "Log out and remove a device", RUN(cmd_devices_remove),
+	  .description = "The device loses access to your account and receives no more "
+			 "messages. DEVICE is a number listed by \"quipu devices\".",
 	  .example = "quipu devices remove 2" },
 	{ "lock", "[off]", "Set or remove the registration lock PIN", RUN(cmd_lock),
 	  .options = "pin-file",
-	  .description = "With the lock on, registering your phone number again requires the "
-			 "PIN.",
+	  .description = "Prompts for a PIN, which is then required to register your phone "
+			 "number again. This keeps someone who can read your SMS from taking "
+			 "over the account. \"off\" removes the lock. Works only on the "
+			 "primary device.",
 	  .example = "quipu lock" },
 	{ "settings", "[NAME on|off]", "Show or change your privacy settings", RUN(cmd_settings),
-	  .description = "NAME is receipts (read receipts), presence (online status and typing), "
-			 "requests (message requests from non-contacts) or discovery (being "
-			 "found by phone number).",
+	  .description = "Without arguments, shows the settings, which apply to all your "
+			 "devices. NAME is \"receipts\" (read receipts), \"presence\" (online "
+			 "status and typing), \"requests\" (message requests from "
+			 "non-contacts) or \"discovery\" (being found by phone number).",
 	  .example = "quipu settings presence off" },
 	{ "monitor", "", "Audit your account in the key transparency log", RUN(cmd_monitor),
-	  .description = "Lists and verifies every device list that was ever published for your "
-			 "account.",
+	  .description = "The server records each change to an account's devices and keys in a "
+			 "public, append-only log. This command lists and verifies every "
+			 "device list that was ever published for your account. If you do not "
+			 "recognize a change, someone else has your identity key.",
 	  .example = "quipu monitor" },
-	{ "monitor reset", "", "Trust the next key log that the server presents",
+	{ "monitor reset", "", "Reset key transparency checks after a server restore",
 	  RUN(cmd_monitor_reset),
-	  .description = "Use this only after the operator has announced a restore from backup.",
+	  .description = "This device remembers the state of the server's key transparency "
+			 "log, and refuses to send messages if the log has been rewound. "
+			 "Restoring the server from a backup rewinds the log, but so could an "
+			 "attack. This command discards the remembered state, so that the "
+			 "server's current log is accepted.\n"
+			 "Use it only after the server's operator has announced a restore.",
 	  .example = "quipu monitor reset" },
 	{ 0 },
 };

@@ -2,6 +2,7 @@
  * result. */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "base/proto/message_class.h"
 #include "client/content/archive.h"
 #include "client/messenger/expiry.h"
 #include "client/messenger/account_state.h"
@@ -237,14 +238,17 @@ static struct msg *add_outgoing(struct history *history, const uint8_t mid[16],
 	return m;
 }
 
+/* Adds a message that was appended to the outbox. */
 static void on_put(struct history *history, const struct client_entry *e)
 {
 	struct buf body = BUF_INIT;
 	struct msg_content content = { 0 };
 	struct msg *m;
 
-	/* A second put with the same ID voids a rejected message. Keep the original text. */
-	if (history_find_outgoing(history, e->mid) || e->cls == 0 || store_entry_is_transient(e))
+	/* The engine replaces a rejected message with an empty one (CLASS_VOID) that has the
+	 * same ID. Keep the original text. */
+	if (history_find_outgoing(history, e->mid) || e->cls == CLASS_VOID ||
+	    store_entry_is_transient(e))
 		return;
 	if (!e->encrypted)
 		msg_content_decode(&content, e->cls, true, e->body, e->body_len);
@@ -274,6 +278,7 @@ void history_add_outgoing(struct history *history, const uint8_t mid[16], uint64
 	m->time_ms = clock_wall_ms(&clock_real);
 }
 
+/* Records the server's acknowledgment or rejection of an outgoing message. */
 static void on_settle(struct history *history, const struct client_settled *d)
 {
 	struct msg *m = history_find_outgoing(history, d->mid);
@@ -402,6 +407,7 @@ static void on_record(struct history *history, const struct client_record *r)
 
 /* ---- Group changes ----------------------------------------------------------------------- */
 
+/* If the row holds a group's verified state, saves the hash of the group's latest change. */
 static void on_row(struct history *history, const struct client_row *r)
 {
 	struct groupstate *s = xmalloc(sizeof *s);

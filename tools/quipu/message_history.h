@@ -17,19 +17,22 @@ struct msg_content {
 	struct span data;      /* in a group rename, the key of the encrypted title */
 	struct span mids;      /* in a receipt, the 16-byte message IDs */
 	uint64_t conversation; /* 0 in unencrypted messages */
+	/* Author and ID of the message that a reply, edit, reaction or deletion refers to. */
 	uint64_t ref_sender;
-	uint8_t ref[16]; /* target of a reply, edit, reaction or deletion */
-	bool resent;
-	uint8_t resend[16];
+	uint8_t ref[16];
+	bool resent;	    /* this message replaces one that failed to decrypt */
+	uint8_t resend[16]; /* ID of the replaced message */
 	unsigned n_files;
 	struct attachment files[CONTENT_ATTACHMENTS_MAX];
 };
-/* Decodes a decrypted or unencrypted body of record class `cls`. *out points into `body`. */
+/* Decodes a decrypted or unencrypted body. `cls` is its enum message_class. *out points into
+ * `body`. */
 void msg_content_decode(struct msg_content *out, uint8_t cls, bool plain, const void *body,
 			size_t n);
 
-#define RECORD_OWN_COPY 1u /* record flag: sent by another device of this account */
-#define RECORD_REQUEST 2u  /* record flag: a message request from a non-contact */
+#define RECORD_OWN_COPY 1u	/* record flag: sent by another device of this account */
+#define RECORD_REQUEST 2u	/* record flag: a message request from a non-contact */
+#define RECORD_CONTENT_GONE 16u /* record flag: the server has deleted the content */
 
 enum msg_state { MSG_PENDING, MSG_ACKED, MSG_REJECTED };
 
@@ -38,20 +41,25 @@ struct reader { /* a group member who sent a receipt */
 	bool read; /* false if only delivered */
 };
 
+/* One sent or received message. */
 struct msg {
-	uint64_t peer; /* the conversation: an account or a group */
-	uint64_t from; /* the author of an incoming message */
-	uint64_t lamport, seq, n, time_ms;
-	uint64_t resend_n;   /* inbox number of the resend that replaced it, or 0 */
-	uint64_t expires_ms; /* Unix time of expiry; 0 if no timer is running */
-	uint32_t device;
-	uint8_t mid[16];
-	uint8_t cls;
-	enum content_kind kind;		/* 0 if unknown or undecryptable */
+	uint64_t peer;		/* the conversation: an account or a group */
+	uint64_t from;		/* the author of an incoming message */
+	uint64_t lamport;	/* Lamport timestamp, the display order; 0 until acknowledged */
+	uint64_t seq;		/* sequence number assigned by the sending device */
+	uint64_t n;		/* position in this account's inbox; 0 if it did not arrive there */
+	uint64_t time_ms;	/* Unix time; from the local clock until acknowledged */
+	uint64_t resend_n;	/* inbox number of the resend that replaced it, or 0 */
+	uint64_t expires_ms;	/* Unix time of expiry; 0 if no timer is running */
+	uint32_t device;	/* the sending device; 0 if it is this one */
+	uint8_t mid[16];	/* message ID, chosen by the sender */
+	uint8_t cls;		/* enum message_class */
+	enum content_kind kind; /* 0 if unknown or undecryptable */
 	bool outgoing, delivered, read; /* one receipt suffices in a group */
 	unsigned n_readers;
 	struct reader *readers;
-	bool plain, unreadable;
+	bool plain;	      /* sent without end-to-end encryption */
+	bool unreadable;      /* could not be decrypted */
 	bool is_group_change; /* the body is a verified group change to display */
 	bool request;	      /* a pending message request */
 	bool invited;	      /* arrived while its group was a pending invitation */
@@ -64,10 +72,10 @@ struct msg {
 	char own_reaction[CONTENT_REACTION_MAX + 1], peer_reaction[CONTENT_REACTION_MAX + 1];
 	enum msg_state state;
 	uint32_t len;
-	uint8_t *body;		   /* `len` bytes, NUL-terminated */
-	unsigned n_files, file_no; /* file_no is the first file's number in `quipu get` */
-	struct attachment *files;  /* without thumbnails */
-	char problem[STORE_PROBLEM_MAX];
+	uint8_t *body;			 /* `len` bytes, NUL-terminated */
+	unsigned n_files, file_no;	 /* file_no is the first file's number in `quipu get` */
+	struct attachment *files;	 /* without thumbnails */
+	char problem[STORE_PROBLEM_MAX]; /* the error type if `state` is MSG_REJECTED */
 };
 
 struct history {
@@ -75,10 +83,12 @@ struct history {
 	struct msg **msg;	   /* owned; in store order until history_sort() */
 	size_t n, cap;
 	unsigned n_files;
-	struct map by_mid;	   /* first 8 bytes of an outgoing ID -> struct msg_link */
-	struct map read_receipts;  /* first 8 bytes of each ID that we sent a read receipt for */
-	struct map groups;	   /* group -> hash of its last verified change (owned) */
-	struct map purged;	   /* deleted entries: 2 * n if received, 2 * seq + 1 if sent */
+	struct map by_mid;	  /* first 8 bytes of an outgoing ID -> struct msg_link */
+	struct map read_receipts; /* first 8 bytes of each ID that we sent a read receipt for */
+	struct map groups;	  /* group -> hash of its last verified change (owned) */
+	/* The set of messages erased from the store. The key is 2 * n for a received message and
+	 * 2 * seq + 1 for a sent one. */
+	struct map purged;
 	bool has_expired;	   /* the store still contains expired messages */
 	struct key_rows rows;	   /* store rows for the account state and expiry times */
 	struct crdt account_state; /* state shared by the user's devices, as of loading */

@@ -3,7 +3,7 @@
  *
  * Many scanners need a dark code on a light background with a quiet zone of four modules.
  * Terminals usually draw light on dark, so the blocks represent the light modules. On a
- * terminal the colours are set explicitly, in case it has a light theme. */
+ * terminal the colors are set explicitly, in case it has a light theme. */
 #include "tools/quipu/qr.h"
 
 #include <qrencode.h>
@@ -22,16 +22,16 @@ static bool is_light(const QRcode *q, int x, int y)
 	return !(q->data[y * q->width + x] & 1);
 }
 
-static void draw_code(const QRcode *q, bool colours)
+static void draw_code(const QRcode *q, bool colors)
 {
 	static const char *const halves[] = { " ", "▄", "▀", "█" };
 	int x, y;
 
 	for (y = -QUIET_ZONE; y < q->width + QUIET_ZONE; y += 2) {
-		fputs(colours ? "\033[1;37;40m" : "", stdout);
+		fputs(colors ? "\033[1;37;40m" : "", stdout);
 		for (x = -QUIET_ZONE; x < q->width + QUIET_ZONE; x++)
 			fputs(halves[2 * is_light(q, x, y) + is_light(q, x, y + 1)], stdout);
-		puts(colours ? "\033[0m" : "");
+		puts(colors ? "\033[0m" : "");
 	}
 }
 

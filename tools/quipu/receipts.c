@@ -1,6 +1,7 @@
 /* Decides which messages get delivery and read receipts, and sends the receipts in batches. */
 #include "tools/quipu/receipts.h"
 #include "base/alloc.h"
+#include "base/proto/message_class.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -15,10 +16,11 @@ static void send_batch(struct receipts *r)
 	unsigned i, n = 0, kept = 0;
 
 	for (i = 0; i < r->n; i++) {
-		const struct receipt *o = &r->queue[i];
+		const struct receipt *receipt = &r->queue[i];
 
-		if (o->to == to && o->kind == kind && o->plain == plain && n < PLAIN_RECEIPT_MAX)
-			memcpy(mids + 16 * n++, o->mid, 16);
+		if (receipt->to == to && receipt->kind == kind && receipt->plain == plain &&
+		    n < PLAIN_RECEIPT_MAX)
+			memcpy(mids + 16 * n++, receipt->mid, 16);
 		else
 			r->queue[kept++] = r->queue[i];
 	}
@@ -57,10 +59,10 @@ static void on_timer(uv_timer_t *t)
 	app_kick(r->app);
 }
 
-void receipts_open(struct receipts *r, struct app *a, const struct history *b)
+void receipts_open(struct receipts *r, struct app *a, const struct history *history)
 {
 	r->app = a;
-	r->history = b;
+	r->history = history;
 	r->scanned = 0;
 	map_init(&r->trusted_groups);
 	r->n = 0;
@@ -122,16 +124,16 @@ static bool may_send_receipt(struct receipts *r, const struct msg *m)
 void receipts_enqueue(struct receipts *r, enum receipt_kind kind, const struct msg *m)
 {
 	uint64_t to = m->from;
-	struct receipt *o;
+	struct receipt *receipt;
 
 	if (r->n == RECEIPTS_QUEUE_MAX || m->outgoing || m->unreadable ||
 	    to == r->app->profile.account || !may_send_receipt(r, m))
 		return;
-	o = &r->queue[r->n++];
-	o->to = to;
-	o->kind = kind;
-	o->plain = m->plain;
-	memcpy(o->mid, m->mid, 16);
+	receipt = &r->queue[r->n++];
+	receipt->to = to;
+	receipt->kind = kind;
+	receipt->plain = m->plain;
+	memcpy(receipt->mid, m->mid, 16);
 	if (r->timer_active)
 		return;
 	r->timer_active = true;

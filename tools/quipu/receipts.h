@@ -28,8 +28,8 @@ struct receipts {
 	struct map trusted_groups; /* groups that we created, posted in, or a contact added us to */
 };
 
-/* Initializes the queue. `b` is the sorted history, which may grow afterwards, or NULL. */
-void receipts_open(struct receipts *r, struct app *a, const struct history *b);
+/* Initializes the queue. `history` is the sorted history, which may grow afterwards, or NULL. */
+void receipts_open(struct receipts *r, struct app *a, const struct history *history);
 void receipts_release(struct receipts *r);
 
 /* Queues a receipt for `m`. Safe to call from an engine callback.

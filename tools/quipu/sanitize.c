@@ -78,12 +78,12 @@ static bool has_prefix(struct span s, const char *prefix)
 
 /* Detects camera formats by content, because a file with an unknown extension can contain a
  * location too. */
-static void detect_type(struct sanitizer *c)
+static void detect_type(struct sanitizer *s)
 {
 	static const char *const camera_types[] = { "image/jpeg", "image/heic", "image/avif",
 						    "image/tiff", "image/png",	"image/webp",
 						    "video/mp4",  "video/webm" };
-	struct attachment *a = &c->src->metadata;
+	struct attachment *a = &s->src->metadata;
 	char header[256];
 	const char *detected;
 	ssize_t n;
@@ -91,7 +91,7 @@ static void detect_type(struct sanitizer *c)
 
 	if (!has_prefix(a->type, "application/octet-stream"))
 		return;
-	n = pread(c->src->fd, header, sizeof header, 0);
+	n = pread(s->src->fd, header, sizeof header, 0);
 	detected = sniff(header, n > 0 ? (size_t)n : 0);
 	for (i = 0; i < sizeof camera_types / sizeof camera_types[0]; i++)
 		if (!strcmp(detected, camera_types[i]))
@@ -100,44 +100,44 @@ static void detect_type(struct sanitizer *c)
 
 /* ---- Results ----------------------------------------------------------------------------- */
 
-static void replace_fd(struct sanitizer *c, int fd)
+static void replace_fd(struct sanitizer *s, int fd)
 {
-	close(c->src->fd);
-	c->src->fd = fd;
+	close(s->src->fd);
+	s->src->fd = fd;
 }
 
 /* Rewinds the file, whose offset the helpers have moved, and calls done(). */
-static void finish(struct sanitizer *c, int status, const struct err *e)
+static void finish(struct sanitizer *s, int status, const struct err *e)
 {
-	lseek(c->src->fd, 0, SEEK_SET);
-	c->done(c, status, e);
+	lseek(s->src->fd, 0, SEEK_SET);
+	s->done(s, status, e);
 }
 
-static void show_notice(struct sanitizer *c, const char *outcome, const char *cause)
+static void show_notice(struct sanitizer *s, const char *outcome, const char *cause)
 {
 	char text[ATTACHMENT_NAME_MAX + ERR_MSG_MAX + 100];
 
-	snprintf(text, sizeof text, "%s %s (%s)", c->storage->name, outcome, cause);
-	c->notice(c, text);
+	snprintf(text, sizeof text, "%s %s (%s)", s->storage->name, outcome, cause);
+	s->notice(s, text);
 }
 
-static void set_thumbnail(struct sanitizer *c, const struct image_job *p)
+static void set_thumbnail(struct sanitizer *s, const struct image_job *job)
 {
-	struct source_storage *storage = c->storage;
-	struct attachment *a = &c->src->metadata;
+	struct source_storage *storage = s->storage;
+	struct attachment *a = &s->src->metadata;
 
-	snprintf(storage->blurhash, sizeof storage->blurhash, "%s", p->blurhash);
+	snprintf(storage->blurhash, sizeof storage->blurhash, "%s", job->blurhash);
 	a->blurhash = span_text(storage->blurhash);
-	if (p->thumbnail_len && p->thumbnail_len <= sizeof storage->thumb) {
-		memcpy(storage->thumb, p->thumbnail, p->thumbnail_len);
-		a->thumb = span_of(storage->thumb, p->thumbnail_len);
+	if (job->thumbnail_len && job->thumbnail_len <= sizeof storage->thumb) {
+		memcpy(storage->thumb, job->thumbnail, job->thumbnail_len);
+		a->thumb = span_of(storage->thumb, job->thumbnail_len);
 	}
 }
 
 /* ---- Images ------------------------------------------------------------------------------ */
 
 /* Replaces the source with an anonymous in-memory file that contains the `n` bytes at `p`. */
-static int replace_with_bytes(struct sanitizer *c, const uint8_t *p, size_t n, struct err *e)
+static int replace_with_bytes(struct sanitizer *s, const uint8_t *p, size_t n, struct err *e)
 {
 	int fd = memfd_create("quipu-image", MFD_CLOEXEC);
 
@@ -147,128 +147,128 @@ static int replace_with_bytes(struct sanitizer *c, const uint8_t *p, size_t n, s
 		close(fd);
 		return e->code;
 	}
-	replace_fd(c, fd);
+	replace_fd(s, fd);
 	return 0;
 }
 
-static void on_image_done(struct image_job *p, int status, const struct err *e)
+static void on_image_done(struct image_job *job, int status, const struct err *e)
 {
-	struct sanitizer *c = p->arg;
-	struct source_storage *storage = c->storage;
+	struct sanitizer *s = job->arg;
+	struct source_storage *storage = s->storage;
 	struct err cause = *e;
 
-	c->stage = SANITIZER_IDLE;
+	s->stage = SANITIZER_IDLE;
 	if (!status)
-		status = replace_with_bytes(c, p->bytes, p->len, &cause);
+		status = replace_with_bytes(s, job->bytes, job->len, &cause);
 	if (!status) {
-		snprintf(storage->type, sizeof storage->type, "%s", p->output_type);
-		c->src->metadata.type = span_text(storage->type);
-		c->src->metadata.width = p->width;
-		c->src->metadata.height = p->height;
-		set_thumbnail(c, p);
-		fix_extension(storage, &c->src->metadata);
+		snprintf(storage->type, sizeof storage->type, "%s", job->output_type);
+		s->src->metadata.type = span_text(storage->type);
+		s->src->metadata.width = job->width;
+		s->src->metadata.height = job->height;
+		set_thumbnail(s, job);
+		fix_extension(storage, &s->src->metadata);
 	}
-	finish(c, status, &cause);
+	finish(s, status, &cause);
 }
 
-static int start_image(struct sanitizer *c, struct err *e)
+static int start_image(struct sanitizer *s, struct err *e)
 {
-	c->image = (struct image_job){ .fd = c->src->fd,
+	s->image = (struct image_job){ .fd = s->src->fd,
 				       .edge = SENT_IMAGE_EDGE,
 				       .thumb = true,
 				       .done = on_image_done,
-				       .arg = c };
-	if (image_job_start(c->children, &c->image))
+				       .arg = s };
+	if (image_job_start(s->children, &s->image))
 		return err_set(e, ERR_FULL, "too many files are being processed");
-	c->stage = SANITIZER_IMAGE;
+	s->stage = SANITIZER_IMAGE;
 	return SANITIZER_PENDING;
 }
 
 /* ---- Videos ------------------------------------------------------------------------------ */
 
-static void finish_without_thumbnail(struct sanitizer *c, const char *cause)
+static void finish_without_thumbnail(struct sanitizer *s, const char *cause)
 {
 	const struct err none = { 0 };
 
-	show_notice(c, "will be sent without a thumbnail", cause);
-	finish(c, 0, &none);
+	show_notice(s, "will be sent without a thumbnail", cause);
+	finish(s, 0, &none);
 }
 
-static void on_thumbnail_done(struct image_job *p, int status, const struct err *e)
+static void on_thumbnail_done(struct image_job *job, int status, const struct err *e)
 {
-	struct sanitizer *c = p->arg;
+	struct sanitizer *s = job->arg;
 
-	c->stage = SANITIZER_IDLE;
-	buf_release(&c->frame);
+	s->stage = SANITIZER_IDLE;
+	buf_release(&s->frame);
 	if (status) {
-		finish_without_thumbnail(c, e->msg);
+		finish_without_thumbnail(s, e->msg);
 		return;
 	}
-	set_thumbnail(c, p);
-	finish(c, 0, e);
+	set_thumbnail(s, job);
+	finish(s, 0, e);
 }
 
 static void on_video_probed(struct video_job *video, int status, const struct err *e)
 {
-	struct sanitizer *c = video->arg;
-	struct attachment *a = &c->src->metadata;
+	struct sanitizer *s = video->arg;
+	struct attachment *a = &s->src->metadata;
 
-	c->stage = SANITIZER_IDLE;
+	s->stage = SANITIZER_IDLE;
 	if (status) {
-		finish_without_thumbnail(c, e->msg);
+		finish_without_thumbnail(s, e->msg);
 		return;
 	}
 	a->width = video->width;
 	a->height = video->height;
 	a->duration_ms = video->duration_ms;
 	if (!video->frame_len || !image_helper_installed()) {
-		finish_without_thumbnail(c, video->frame_len ? "quipu-image is not installed" :
+		finish_without_thumbnail(s, video->frame_len ? "quipu-image is not installed" :
 							       video->reason);
 		return;
 	}
-	buf_put(&c->frame, video->frame, video->frame_len);
-	c->image = (struct image_job){ .fd = -1,
-				       .in = c->frame.data,
-				       .in_len = c->frame.len,
+	buf_put(&s->frame, video->frame, video->frame_len);
+	s->image = (struct image_job){ .fd = -1,
+				       .in = s->frame.data,
+				       .in_len = s->frame.len,
 				       .thumb = true,
 				       .done = on_thumbnail_done,
-				       .arg = c };
-	c->stage = SANITIZER_IMAGE;
-	if (image_job_start(c->children, &c->image)) {
-		c->stage = SANITIZER_IDLE;
-		buf_release(&c->frame);
-		finish_without_thumbnail(c, "too many files are being processed");
+				       .arg = s };
+	s->stage = SANITIZER_IMAGE;
+	if (image_job_start(s->children, &s->image)) {
+		s->stage = SANITIZER_IDLE;
+		buf_release(&s->frame);
+		finish_without_thumbnail(s, "too many files are being processed");
 	}
 }
 
-static int run_video_helper(struct sanitizer *c, int copy_fd,
-			    void (*done)(struct video_job *c, int status, const struct err *e))
+static int run_video_helper(struct sanitizer *s, int copy_fd,
+			    void (*done)(struct video_job *s, int status, const struct err *e))
 {
-	c->video =
-		(struct video_job){ .fd = c->src->fd, .clean_fd = copy_fd, .done = done, .arg = c };
-	c->stage = video_job_start(c->children, &c->video) ? SANITIZER_IDLE : SANITIZER_VIDEO;
-	return c->stage ? 0 : ERR_FULL;
+	s->video =
+		(struct video_job){ .fd = s->src->fd, .clean_fd = copy_fd, .done = done, .arg = s };
+	s->stage = video_job_start(s->children, &s->video) ? SANITIZER_IDLE : SANITIZER_VIDEO;
+	return s->stage ? 0 : ERR_FULL;
 }
 
 static void on_video_copied(struct video_job *video, int status, const struct err *e)
 {
-	struct sanitizer *c = video->arg;
+	struct sanitizer *s = video->arg;
 
-	c->stage = SANITIZER_IDLE;
+	s->stage = SANITIZER_IDLE;
 	if (status) {
-		close(c->copy_fd);
-		finish(c, status, e);
+		close(s->copy_fd);
+		finish(s, status, e);
 		return;
 	}
-	replace_fd(c, c->copy_fd);
-	if (has_prefix(c->src->metadata.type,
+	replace_fd(s, s->copy_fd);
+	if (has_prefix(s->src->metadata.type,
 		       "video/ogg")) { /* the helper converts Ogg to Matroska */
-		snprintf(c->storage->type, sizeof c->storage->type, "video/x-matroska");
-		c->src->metadata.type = span_text(c->storage->type);
-		fix_extension(c->storage, &c->src->metadata);
+		snprintf(s->storage->type, sizeof s->storage->type, "video/x-matroska");
+		s->src->metadata.type = span_text(s->storage->type);
+		fix_extension(s->storage, &s->src->metadata);
 	}
-	if (run_video_helper(c, 0, on_video_probed))
-		finish_without_thumbnail(c, "too many files are being processed");
+	if (run_video_helper(s, 0, on_video_probed))
+		finish_without_thumbnail(s, "too many files are being processed");
 }
 
 /* Creates a temporary file for a video, which may not fit in memory. The file is unlinked at
@@ -279,20 +279,20 @@ static int create_temp_file(const char *dir, struct err *e)
 	int fd = mkostemp(path, O_CLOEXEC);
 
 	if (fd < 0)
-		err_errno(e, errno, "%s", path);
+		err_errno(e, errno, "cannot create temporary file %s", path);
 	else
 		unlink(path);
 	free(path);
 	return fd;
 }
 
-static int start_video(struct sanitizer *c, struct err *e)
+static int start_video(struct sanitizer *s, struct err *e)
 {
-	c->copy_fd = create_temp_file(c->temp_dir, e);
-	if (c->copy_fd < 0)
+	s->copy_fd = create_temp_file(s->temp_dir, e);
+	if (s->copy_fd < 0)
 		return e->code;
-	if (run_video_helper(c, c->copy_fd, on_video_copied)) {
-		close(c->copy_fd);
+	if (run_video_helper(s, s->copy_fd, on_video_copied)) {
+		close(s->copy_fd);
 		return err_set(e, ERR_FULL, "too many files are being processed");
 	}
 	return SANITIZER_PENDING;
@@ -300,35 +300,35 @@ static int start_video(struct sanitizer *c, struct err *e)
 
 /* ---- Entry points ------------------------------------------------------------------------ */
 
-int sanitizer_start(struct sanitizer *c, struct err *e)
+int sanitizer_start(struct sanitizer *s, struct err *e)
 {
 	bool is_video;
 
-	buf_init(&c->frame);
-	c->stage = SANITIZER_IDLE;
-	detect_type(c);
-	is_video = has_prefix(c->src->metadata.type, "video/");
-	if (!is_video && !has_prefix(c->src->metadata.type, "image/"))
+	buf_init(&s->frame);
+	s->stage = SANITIZER_IDLE;
+	detect_type(s);
+	is_video = has_prefix(s->src->metadata.type, "video/");
+	if (!is_video && !has_prefix(s->src->metadata.type, "image/"))
 		return 0;
 	if (is_video ? !video_available() : !image_helper_installed()) {
-		show_notice(c, "will be sent unchanged, including any location and time metadata",
+		show_notice(s, "will be sent unchanged, including any location and time metadata",
 			    is_video ? "quipu-video is not installed" :
 				       "quipu-image is not installed");
 		return 0;
 	}
-	if (lseek(c->src->fd, 0, SEEK_CUR) < 0)
+	if (lseek(s->src->fd, 0, SEEK_CUR) < 0)
 		return err_set(e, ERR_INVALID, "cannot remove metadata from a pipe");
-	return is_video ? start_video(c, e) : start_image(c, e);
+	return is_video ? start_video(s, e) : start_image(s, e);
 }
 
-void sanitizer_cancel(struct sanitizer *c)
+void sanitizer_cancel(struct sanitizer *s)
 {
-	if (c->stage == SANITIZER_VIDEO && c->video.clean_fd)
-		close(c->copy_fd);
-	if (c->stage == SANITIZER_VIDEO)
-		video_job_cancel(&c->video);
-	else if (c->stage == SANITIZER_IMAGE)
-		image_job_cancel(&c->image);
-	buf_release(&c->frame);
-	c->stage = SANITIZER_IDLE;
+	if (s->stage == SANITIZER_VIDEO && s->video.clean_fd)
+		close(s->copy_fd);
+	if (s->stage == SANITIZER_VIDEO)
+		video_job_cancel(&s->video);
+	else if (s->stage == SANITIZER_IMAGE)
+		image_job_cancel(&s->image);
+	buf_release(&s->frame);
+	s->stage = SANITIZER_IDLE;
 }

@@ -29,9 +29,9 @@ struct sanitizer {
 	struct uploader_source *src; /* updated to describe the sanitized file */
 	struct source_storage *storage;
 	/* Called with status 0 if the file may be sent, and otherwise with an ERR_* code. */
-	void (*done)(struct sanitizer *c, int status, const struct err *e);
+	void (*done)(struct sanitizer *s, int status, const struct err *e);
 	/* Displays a notice to the user. */
-	void (*notice)(struct sanitizer *c, const char *text);
+	void (*notice)(struct sanitizer *s, const char *text);
 	void *arg;
 	/* Private to sanitize.c. */
 	struct image_job image;
@@ -42,12 +42,12 @@ struct sanitizer {
 };
 
 #define SANITIZER_PENDING 1
-/* Starts sanitizing c->src. Returns SANITIZER_PENDING if done() will be called later, exactly
+/* Starts sanitizing s->src. Returns SANITIZER_PENDING if done() will be called later, exactly
  * once. Otherwise there is no callback: 0 means that the file can be sent unchanged, and an
  * ERR_* code that it must not be sent. */
-int sanitizer_start(struct sanitizer *c, struct err *e);
+int sanitizer_start(struct sanitizer *s, struct err *e);
 
 /* Cancels a pending operation. done() is not called. */
-void sanitizer_cancel(struct sanitizer *c);
+void sanitizer_cancel(struct sanitizer *s);
 
 #endif

@@ -48,7 +48,7 @@ static int merge_snapshot(struct app *a, const json_t *o, bool *needs_upload, st
 static int upload_snapshot(struct app *a, char etag[24], unsigned *status, struct err *e)
 {
 	static const char type[] = "Content-Type: application/json\r\n";
-	struct buf sealed = BUF_INIT, body = BUF_INIT;
+	struct buf encrypted = BUF_INIT, body = BUF_INIT;
 	char headers[128];
 	json_t *o;
 	int rv;
@@ -57,14 +57,14 @@ static int upload_snapshot(struct app *a, char etag[24], unsigned *status, struc
 		snprintf(headers, sizeof headers, "%sIf-Match: %s\r\n", type, etag);
 	else
 		snprintf(headers, sizeof headers, "%sIf-None-Match: *\r\n", type);
-	account_state_export_snapshot(a->messenger, &sealed);
+	account_state_export_snapshot(a->messenger, &encrypted);
 	buf_puts(&body, "{\"state\":\"");
-	base64url_put(&body, sealed.data, sealed.len);
+	base64url_put(&body, encrypted.data, encrypted.len);
 	buf_puts(&body, "\"}");
 	buf_u8(&body, 0);
 	rv = send_request(a, "PUT", headers, (const char *)body.data, status, &o, etag, e);
 	json_decref(o);
-	buf_release(&sealed);
+	buf_release(&encrypted);
 	buf_release(&body);
 	return rv;
 }

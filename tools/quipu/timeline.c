@@ -2,6 +2,7 @@
  * reactions and deletions, links replies and numbers the attachments. */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "base/proto/message_class.h"
 #include "tools/quipu/message_history.h"
 
 #include <stdlib.h>
@@ -15,9 +16,9 @@ static uint64_t author_of(const struct msg *m)
 	return m->outgoing ? sort_self : m->from;
 }
 
-static int compare_messages(const void *a, const void *history)
+static int compare_messages(const void *a, const void *b)
 {
-	const struct msg *x = *(struct msg *const *)a, *y = *(struct msg *const *)history;
+	const struct msg *x = *(struct msg *const *)a, *y = *(struct msg *const *)b;
 	uint64_t lx = x->lamport ? x->lamport : UINT64_MAX;
 	uint64_t ly = y->lamport ? y->lamport : UINT64_MAX;
 

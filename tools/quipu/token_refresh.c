@@ -125,7 +125,7 @@ int app_load_authenticated(struct app *a, const struct options *o)
 	int rv = app_load_profile(a, o);
 
 	if (!rv && app_ensure_fresh_token(a, &e)) {
-		rv = app_fail(o, "token", "%s", e.msg);
+		rv = app_fail(o, "token", "cannot renew the access token: %s", e.msg);
 		app_release(a);
 	}
 	return rv;

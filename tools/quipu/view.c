@@ -3,6 +3,7 @@
 #include "base/codec/base64.h"
 #include "base/clock.h"
 #include "base/codec/hex.h"
+#include "base/proto/message_class.h"
 #include "tools/quipu/groups.h"
 #include "tools/quipu/view.h"
 

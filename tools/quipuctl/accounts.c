@@ -288,7 +288,8 @@ static int call_with_retries(struct ctl *c, json_t *request, json_t **response)
 	return rv ? ctl_fail(c, rv, name, &e) : CTL_OK;
 }
 
-/* Uses the admin socket, so that the account is protected even if no gateway is reachable. */
+/* Enables the limits on messages from non-contacts for the account. Uses the admin socket, so that
+ * this works even if no gateway is reachable. */
 static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
 {
 	json_t *response;
@@ -369,7 +370,7 @@ int ctl_invite(struct ctl *c)
 	if (c->ca && !(ca = realpath(c->ca, NULL))) {
 		struct err e;
 
-		err_errno(&e, errno, "%s", c->ca);
+		err_errno(&e, errno, "cannot use the CA certificate %s", c->ca);
 		rv = ctl_fail(c, ERR_CONFIG, "ca", &e);
 	}
 	if (rv == CTL_OK && access(path, F_OK) == 0) {

@@ -36,29 +36,33 @@ struct backup_job {
 	struct ctl *c;
 	struct admin_client *nodes[NODE_ID_MAX];
 	char *data_dirs[NODE_ID_MAX];
-	/* previous_files maps paths to their entries in the previous backup.json. */
-	json_t *cluster, *shards, *previous_files;
-	json_t *current_files; /* the set of paths in this backup */
+	json_t *cluster; /* response to the admin command "backup", which describes the cluster */
+	json_t *shards;	 /* backup.json entries of the shards copied so far */
+	json_t *previous_files; /* path -> its entry in the previous backup.json */
+	json_t *current_files;	/* the set of paths in this backup */
 	struct progress progress;
-	uint64_t min_lamport, bytes, copied, reused;
-	unsigned node; /* index of the node currently in use */
+	/* The lowest Lamport clock of any shard when its backup began. The backup is complete up
+	 * to this time, which backup.json calls "cut". */
+	uint64_t min_lamport;
+	uint64_t bytes, copied, reused; /* bytes in total, newly copied and already present */
+	unsigned node;			/* index of the node currently in use */
 };
 
 /* ---- Admin requests ---------------------------------------------------------------------- */
 
-static int call_node(struct backup_job *r, unsigned node, json_t *request, json_t **response,
+static int call_node(struct backup_job *job, unsigned node, json_t *request, json_t **response,
 		     char name[ADMIN_NAME_MAX], struct err *e)
 {
 	name[0] = 0;
-	if (!r->nodes[node]) {
-		int rv = admin_client_open(&r->nodes[node], r->c->sockets[node], e);
+	if (!job->nodes[node]) {
+		int rv = admin_client_open(&job->nodes[node], job->c->sockets[node], e);
 
 		if (rv) {
 			json_decref(request);
 			return rv;
 		}
 	}
-	return admin_client_call(r->nodes[node], request, response, name, e);
+	return admin_client_call(job->nodes[node], request, response, name, e);
 }
 
 static json_t *shard_request(const char *command, uint32_t shard)
@@ -74,7 +78,7 @@ static void sleep_between_polls(void)
 }
 
 /* Waits for a snapshot of the shard that includes `index`, trying each node in turn. */
-static int wait_for_snapshot(struct backup_job *r, uint32_t shard, uint64_t index,
+static int wait_for_snapshot(struct backup_job *job, uint32_t shard, uint64_t index,
 			     json_t **response, char name[ADMIN_NAME_MAX], struct err *e)
 {
 	uint64_t end = clock_us(&clock_real) + SNAPSHOT_TIMEOUT_US;
@@ -85,10 +89,10 @@ static int wait_for_snapshot(struct backup_job *r, uint32_t shard, uint64_t inde
 		int rv;
 
 		json_object_set_new(q, "index", json_integer((json_int_t)index));
-		rv = call_node(r, r->node, q, response, name, e);
+		rv = call_node(job, job->node, q, response, name, e);
 		if (rv) {
-			r->node = (r->node + 1) % r->c->n_sockets;
-			if (++tried >= r->c->n_sockets)
+			job->node = (job->node + 1) % job->c->n_sockets;
+			if (++tried >= job->c->n_sockets)
 				return rv;
 			continue;
 		}
@@ -107,7 +111,7 @@ static int wait_for_snapshot(struct backup_job *r, uint32_t shard, uint64_t inde
 /* ---- Copying one shard ------------------------------------------------------------------- */
 
 struct shard_copy {
-	struct backup_job *r;
+	struct backup_job *job;
 	uint32_t shard, generation;
 	uint64_t index, renewed_us;
 	struct snap_manifest m;
@@ -123,7 +127,7 @@ static int renew_snapshot(struct shard_copy *s, char name[ADMIN_NAME_MAX], struc
 		return 0;
 	q = shard_request("backup-shard", s->shard);
 	json_object_set_new(q, "index", json_integer((json_int_t)s->index));
-	rv = call_node(s->r, s->r->node, q, &response, name, e);
+	rv = call_node(s->job, s->job->node, q, &response, name, e);
 	if (!rv)
 		json_decref(response);
 	s->renewed_us = clock_us(&clock_real);
@@ -132,7 +136,7 @@ static int renew_snapshot(struct shard_copy *s, char name[ADMIN_NAME_MAX], struc
 
 static int copy_file(struct shard_copy *s, uint32_t file, json_t *files, struct err *e)
 {
-	struct backup_job *r = s->r;
+	struct backup_job *job = s->job;
 	uint64_t bytes = snap_file_bytes(&s->m, file);
 	char name[BACKUP_PATH_MAX], from[BACKUP_PATH_MAX], sha[BACKUP_SHA];
 	char *to, *source;
@@ -143,26 +147,26 @@ static int copy_file(struct shard_copy *s, uint32_t file, json_t *files, struct 
 		return 0;
 	backup_name(&s->m, file, name);
 	snap_file_path(&s->m, file, s->generation, from, sizeof from);
-	to = xasprintf("%s/%s", r->c->to, name);
-	source = xasprintf("%s/%s", r->data_dirs[r->node], from);
-	old = json_object_get(r->previous_files, name);
+	to = xasprintf("%s/%s", job->c->to, name);
+	source = xasprintf("%s/%s", job->data_dirs[job->node], from);
+	old = json_object_get(job->previous_files, name);
 	/* The name identifies the contents. An existing file is reused unless it is incomplete
 	 * or its hash differs from the one in the previous backup. */
-	if (backup_sha(to, bytes, sha, &r->progress, e) ||
+	if (backup_sha(to, bytes, sha, &job->progress, e) ||
 	    (old && strcmp(sha, ctl_string(old, "sha256")))) {
-		rv = backup_mkdirs(r->c->to, name, e);
+		rv = backup_mkdirs(job->c->to, name, e);
 		if (!rv)
-			rv = backup_copy(source, to, bytes, sha, &r->progress, e);
-		r->copied += bytes;
+			rv = backup_copy(source, to, bytes, sha, &job->progress, e);
+		job->copied += bytes;
 	} else {
-		r->reused += bytes;
+		job->reused += bytes;
 	}
 	if (!rv) {
-		r->bytes += bytes;
+		job->bytes += bytes;
 		json_array_append_new(files, json_pack("{s:I,s:s,s:I,s:s}", "file",
 						       (json_int_t)file, "path", name, "bytes",
 						       (json_int_t)bytes, "sha256", sha));
-		json_object_set_new(r->current_files, name, json_true());
+		json_object_set_new(job->current_files, name, json_true());
 	}
 	free(to);
 	free(source);
@@ -176,15 +180,15 @@ static int copy_manifest(struct shard_copy *s, const struct buf *bytes, json_t *
 	int rv;
 
 	backup_manifest_name(&s->m, name);
-	to = xasprintf("%s/%s", s->r->c->to, name);
-	rv = backup_mkdirs(s->r->c->to, name, e);
+	to = xasprintf("%s/%s", s->job->c->to, name);
+	rv = backup_mkdirs(s->job->c->to, name, e);
 	if (!rv)
 		rv = backup_put(to, bytes->data, bytes->len, sha, e);
 	if (!rv) {
 		json_array_append_new(files, json_pack("{s:I,s:s,s:I,s:s}", "file", (json_int_t)-1,
 						       "path", name, "bytes",
 						       (json_int_t)bytes->len, "sha256", sha));
-		json_object_set_new(s->r->current_files, name, json_true());
+		json_object_set_new(s->job->current_files, name, json_true());
 	}
 	free(to);
 	return rv;
@@ -219,14 +223,14 @@ static int copy_shard(struct shard_copy *s, const json_t *read_index, const json
 	if (!rv) {
 		hex_encode(root, s->m.root, 32);
 		json_array_append_new(
-			s->r->shards,
+			s->job->shards,
 			json_pack("{s:I,s:I,s:I,s:I,s:I,s:s,s:O}", "shard", (json_int_t)s->shard,
 				  "index", (json_int_t)s->m.index, "term", (json_int_t)s->m.term,
 				  "records", (json_int_t)s->m.leaves, "clock",
 				  (json_int_t)ctl_uint(read_index, "clock"), "root", root, "files",
 				  files));
-		if (ctl_uint(read_index, "clock") < s->r->min_lamport)
-			s->r->min_lamport = ctl_uint(read_index, "clock");
+		if (ctl_uint(read_index, "clock") < s->job->min_lamport)
+			s->job->min_lamport = ctl_uint(read_index, "clock");
 	}
 	json_decref(files);
 	buf_release(&bytes);
@@ -234,17 +238,18 @@ static int copy_shard(struct shard_copy *s, const json_t *read_index, const json
 	return rv;
 }
 
-static int attempt_shard(struct backup_job *r, uint32_t shard, char name[ADMIN_NAME_MAX],
+static int attempt_shard(struct backup_job *job, uint32_t shard, char name[ADMIN_NAME_MAX],
 			 struct err *e)
 {
-	struct shard_copy s = { .r = r, .shard = shard };
+	struct shard_copy s = { .job = job, .shard = shard };
 	json_t *read_index, *response;
-	int rv = call_node(r, r->node, shard_request("backup-index", shard), &read_index, name, e);
+	int rv = call_node(job, job->node, shard_request("backup-index", shard), &read_index, name,
+			   e);
 
 	if (rv)
 		return rv;
 	s.index = ctl_uint(read_index, "index");
-	rv = wait_for_snapshot(r, shard, s.index, &response, name, e);
+	rv = wait_for_snapshot(job, shard, s.index, &response, name, e);
 	if (!rv) {
 		json_t *end;
 		char other[ADMIN_NAME_MAX];
@@ -252,7 +257,7 @@ static int attempt_shard(struct backup_job *r, uint32_t shard, char name[ADMIN_N
 
 		rv = copy_shard(&s, read_index, response, name, e);
 		json_decref(response);
-		if (!call_node(r, r->node, shard_request("backup-end", shard), &end, other,
+		if (!call_node(job, job->node, shard_request("backup-end", shard), &end, other,
 			       &ignored))
 			json_decref(end);
 	}
@@ -260,7 +265,7 @@ static int attempt_shard(struct backup_job *r, uint32_t shard, char name[ADMIN_N
 	return rv;
 }
 
-static int back_up_shard(struct backup_job *r, uint32_t i)
+static int back_up_shard(struct backup_job *job, uint32_t i)
 {
 	char name[ADMIN_NAME_MAX] = "";
 	unsigned attempts = 0;
@@ -269,14 +274,14 @@ static int back_up_shard(struct backup_job *r, uint32_t i)
 
 	do {
 		if (attempts) {
-			admin_client_free(r->nodes[r->node]);
-			r->nodes[r->node] = NULL;
-			r->node = (r->node + 1) % r->c->n_sockets;
+			admin_client_free(job->nodes[job->node]);
+			job->nodes[job->node] = NULL;
+			job->node = (job->node + 1) % job->c->n_sockets;
 		}
-		rv = attempt_shard(r, i, name, &e);
+		rv = attempt_shard(job, i, name, &e);
 	} while (rv && rv != ERR_NOSPACE && strcmp(name, "feature-level") &&
 		 ++attempts < ATTEMPTS_MAX);
-	return rv ? ctl_fail(r->c, rv, name, &e) : CTL_OK;
+	return rv ? ctl_fail(job->c, rv, name, &e) : CTL_OK;
 }
 
 /* ---- The backup directory ---------------------------------------------------------------- */
@@ -302,22 +307,22 @@ static bool is_backup_entry(const char *name, bool is_dir, unsigned depth)
 }
 
 /* Deletes leftovers of earlier and interrupted backups. Unrelated files are kept. */
-static void delete_stale_files(struct backup_job *r, const char *subdir, unsigned depth)
+static void delete_stale_files(struct backup_job *job, const char *subdir, unsigned depth)
 {
-	char *path = *subdir ? xasprintf("%s/%s", r->c->to, subdir) : xstrdup(r->c->to);
+	char *path = *subdir ? xasprintf("%s/%s", job->c->to, subdir) : xstrdup(job->c->to);
 	DIR *d = opendir(path);
 	struct dirent *de;
 
 	while (d && (de = readdir(d))) {
 		char *name = *subdir ? xasprintf("%s/%s", subdir, de->d_name) : xstrdup(de->d_name);
-		char *full = xasprintf("%s/%s", r->c->to, name);
+		char *full = xasprintf("%s/%s", job->c->to, name);
 		struct stat st;
 
 		if (!lstat(full, &st) && is_backup_entry(de->d_name, S_ISDIR(st.st_mode), depth)) {
 			if (S_ISDIR(st.st_mode))
-				delete_stale_files(r, name, depth + 1);
+				delete_stale_files(job, name, depth + 1);
 			else if (S_ISREG(st.st_mode) && depth &&
-				 !json_object_get(r->current_files, name))
+				 !json_object_get(job->current_files, name))
 				unlink(full);
 		}
 		free(full);
@@ -337,7 +342,7 @@ static int check_destination_unused(const char *to, struct err *e)
 	int rv = 0;
 
 	if (!d)
-		return err_errno(e, errno, "%s", to);
+		return err_errno(e, errno, "cannot read directory %s", to);
 	while (!rv && (de = readdir(d))) {
 		char *full = xasprintf("%s/%s", to, de->d_name);
 		struct stat st;
@@ -366,15 +371,15 @@ static void index_files_by_path(const json_t *backup, json_t *names)
 
 /* Creates and locks the destination, and loads the file list of a previous backup, which must
  * belong to the same cluster. */
-static int open_destination(struct backup_job *r, int *lock, struct err *e)
+static int open_destination(struct backup_job *job, int *lock, struct err *e)
 {
-	const char *to = r->c->to;
+	const char *to = job->c->to;
 	json_t *old = NULL;
 	char *path;
 	int rv;
 
 	if (mkdir(to, 0700) && errno != EEXIST)
-		return err_errno(e, errno, "%s", to);
+		return err_errno(e, errno, "cannot create directory %s", to);
 	path = xasprintf("%s/" BACKUP_JSON, to);
 	rv = access(path, F_OK) ? check_destination_unused(to, e) : 0;
 	free(path);
@@ -382,7 +387,7 @@ static int open_destination(struct backup_job *r, int *lock, struct err *e)
 		return rv;
 	path = xasprintf("%s/lock", to);
 	*lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-	rv = *lock < 0 ? err_errno(e, errno, "%s", path) : 0;
+	rv = *lock < 0 ? err_errno(e, errno, "cannot open %s", path) : 0;
 	if (!rv && flock(*lock, LOCK_EX | LOCK_NB))
 		rv = err_set(e, ERR_INVALID, "cannot lock %s: another backup is writing to it", to);
 	free(path);
@@ -391,18 +396,18 @@ static int open_destination(struct backup_job *r, int *lock, struct err *e)
 	rv = backup_load(to, &old, e);
 	if (rv == ERR_NOT_FOUND)
 		return 0;
-	if (!rv && strcmp(ctl_string(old, "cluster_id"), ctl_string(r->cluster, "cluster_id")))
+	if (!rv && strcmp(ctl_string(old, "cluster_id"), ctl_string(job->cluster, "cluster_id")))
 		rv = err_set(e, ERR_INVALID,
 			     "cannot back up to %s: it contains a backup of another cluster (%s)",
 			     to, ctl_string(old, "cluster"));
 	if (!rv)
-		index_files_by_path(old, r->previous_files);
+		index_files_by_path(old, job->previous_files);
 	json_decref(old);
 	return rv;
 }
 
 /* Estimates the size of the backup for the progress display. Returns 0 if it is unknown. */
-static uint64_t estimate_size(struct backup_job *r)
+static uint64_t estimate_size(struct backup_job *job)
 {
 	char name[ADMIN_NAME_MAX];
 	uint64_t sum = 0;
@@ -410,7 +415,7 @@ static uint64_t estimate_size(struct backup_job *r)
 	struct err e;
 	size_t i;
 
-	if (call_node(r, 0, ctl_request("retention"), &o, name, &e))
+	if (call_node(job, 0, ctl_request("retention"), &o, name, &e))
 		return 0;
 	json_array_foreach(json_object_get(o, "shards"), i, s)
 		sum += ctl_uint(s, "bytes");
@@ -418,40 +423,41 @@ static uint64_t estimate_size(struct backup_job *r)
 	return sum;
 }
 
-static int save_catalog(struct backup_job *r, uint64_t started_ms, struct err *e)
+static int save_catalog(struct backup_job *job, uint64_t started_ms, struct err *e)
 {
 	json_t *o = json_pack(
 		"{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:I,s:I,s:O}", "format",
-		(json_int_t)BACKUP_FORMAT, "cluster", ctl_string(r->cluster, "cluster"),
-		"cluster_id", ctl_string(r->cluster, "cluster_id"), "shards",
-		(json_int_t)ctl_uint(r->cluster, "shards"), "level",
-		(json_int_t)ctl_uint(r->cluster, "level"), "epoch",
-		(json_int_t)ctl_uint(r->cluster, "epoch"), "begun_ms", (json_int_t)started_ms,
+		(json_int_t)BACKUP_FORMAT, "cluster", ctl_string(job->cluster, "cluster"),
+		"cluster_id", ctl_string(job->cluster, "cluster_id"), "shards",
+		(json_int_t)ctl_uint(job->cluster, "shards"), "level",
+		(json_int_t)ctl_uint(job->cluster, "level"), "epoch",
+		(json_int_t)ctl_uint(job->cluster, "epoch"), "begun_ms", (json_int_t)started_ms,
 		"ended_ms", (json_int_t)clock_wall_ms(&clock_real), "cut",
-		(json_int_t)r->min_lamport, "bytes", (json_int_t)r->bytes, "shard", r->shards);
-	int rv = backup_save(r->c->to, o, e);
+		(json_int_t)job->min_lamport, "bytes", (json_int_t)job->bytes, "shard",
+		job->shards);
+	int rv = backup_save(job->c->to, o, e);
 
 	json_decref(o);
 	return rv;
 }
 
-static int print_summary(struct backup_job *r)
+static int print_summary(struct backup_job *job)
 {
-	progress_end(&r->progress);
-	if (r->c->json)
-		return ctl_print_json(
-			json_pack("{s:b,s:s,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "to", r->c->to,
-				  "shards", (json_int_t)json_array_size(r->shards), "bytes",
-				  (json_int_t)r->bytes, "copied", (json_int_t)r->copied, "reused",
-				  (json_int_t)r->reused, "cut", (json_int_t)r->min_lamport));
+	progress_end(&job->progress);
+	if (job->c->json)
+		return ctl_print_json(json_pack(
+			"{s:b,s:s,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "to", job->c->to, "shards",
+			(json_int_t)json_array_size(job->shards), "bytes", (json_int_t)job->bytes,
+			"copied", (json_int_t)job->copied, "reused", (json_int_t)job->reused, "cut",
+			(json_int_t)job->min_lamport));
 	printf("backed up %zu shards, %.1f MiB (%.1f MiB new); complete up to Lamport time %" PRIu64
 	       "\n",
-	       json_array_size(r->shards), (double)r->bytes / (1 << 20),
-	       (double)r->copied / (1 << 20), r->min_lamport);
+	       json_array_size(job->shards), (double)job->bytes / (1 << 20),
+	       (double)job->copied / (1 << 20), job->min_lamport);
 	return CTL_OK;
 }
 
-static int back_up_cluster(struct backup_job *r)
+static int back_up_cluster(struct backup_job *job)
 {
 	uint64_t started_ms = clock_wall_ms(&clock_real);
 	char name[ADMIN_NAME_MAX];
@@ -459,27 +465,27 @@ static int back_up_cluster(struct backup_job *r)
 	int rv, lock = -1;
 	uint32_t i;
 
-	rv = call_node(r, 0, ctl_request("backup"), &r->cluster, name, &e);
+	rv = call_node(job, 0, ctl_request("backup"), &job->cluster, name, &e);
 	if (rv)
-		return ctl_fail(r->c, rv, name, &e);
-	rv = open_destination(r, &lock, &e);
+		return ctl_fail(job->c, rv, name, &e);
+	rv = open_destination(job, &lock, &e);
 	if (rv) {
-		rv = ctl_fail(r->c, ERR_INVALID, "", &e);
+		rv = ctl_fail(job->c, ERR_INVALID, "", &e);
 		goto out;
 	}
-	progress_begin(&r->progress, "backup", estimate_size(r), r->c->json);
-	r->min_lamport = UINT64_MAX;
-	for (i = 0; i < ctl_uint(r->cluster, "shards") && !rv; i++)
-		rv = back_up_shard(r, i);
+	progress_begin(&job->progress, "backup", estimate_size(job), job->c->json);
+	job->min_lamport = UINT64_MAX;
+	for (i = 0; i < ctl_uint(job->cluster, "shards") && !rv; i++)
+		rv = back_up_shard(job, i);
 	if (rv)
 		goto out;
-	rv = save_catalog(r, started_ms, &e);
+	rv = save_catalog(job, started_ms, &e);
 	if (rv) {
-		rv = ctl_fail(r->c, ERR_INVALID, "", &e);
+		rv = ctl_fail(job->c, ERR_INVALID, "", &e);
 		goto out;
 	}
-	delete_stale_files(r, "", 0);
-	rv = print_summary(r);
+	delete_stale_files(job, "", 0);
+	rv = print_summary(job);
 out:
 	if (lock >= 0)
 		close(lock);
@@ -519,7 +525,7 @@ int ctl_backup_verify(struct ctl *c)
 
 int ctl_backup(struct ctl *c)
 {
-	struct backup_job r = { .c = c, .progress = { .rate = c->rate_mib << 20 } };
+	struct backup_job job = { .c = c, .progress = { .rate = c->rate_mib << 20 } };
 	unsigned i;
 	int rv;
 
@@ -528,21 +534,21 @@ int ctl_backup(struct ctl *c)
 	for (i = 0; i < c->n_sockets; i++) {
 		const char *slash = strrchr(c->sockets[i], '/');
 
-		r.data_dirs[i] = slash ? xasprintf("%.*s", (int)(slash - c->sockets[i]),
-						   c->sockets[i]) :
-					 xstrdup(".");
+		job.data_dirs[i] = slash ? xasprintf("%.*s", (int)(slash - c->sockets[i]),
+						     c->sockets[i]) :
+					   xstrdup(".");
 	}
-	r.shards = json_array();
-	r.previous_files = json_object();
-	r.current_files = json_object();
-	rv = back_up_cluster(&r);
+	job.shards = json_array();
+	job.previous_files = json_object();
+	job.current_files = json_object();
+	rv = back_up_cluster(&job);
 	for (i = 0; i < c->n_sockets; i++) {
-		free(r.data_dirs[i]);
-		admin_client_free(r.nodes[i]);
+		free(job.data_dirs[i]);
+		admin_client_free(job.nodes[i]);
 	}
-	json_decref(r.cluster);
-	json_decref(r.shards);
-	json_decref(r.previous_files);
-	json_decref(r.current_files);
+	json_decref(job.cluster);
+	json_decref(job.shards);
+	json_decref(job.previous_files);
+	json_decref(job.current_files);
 	return rv;
 }

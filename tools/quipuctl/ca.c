@@ -134,7 +134,7 @@ int ctl_ca_init(struct ctl *c)
 			"invalid CLUSTER: expected at most %d letters, digits and dashes",
 			PKI_CLUSTER_MAX);
 	if (mkdir(c->dir, 0700) && errno != EEXIST) {
-		err_errno(&e, errno, "%s", c->dir);
+		err_errno(&e, errno, "cannot create directory %s", c->dir);
 		return report_error(c, &e);
 	}
 	if (ca_file_exists(c, "next.crt") || ca_file_exists(c, "old.crt")) {
@@ -308,7 +308,7 @@ static int promote_next_file(const struct ctl *c, const char *suffix, struct err
 	if (access(next, F_OK))
 		return 0;
 	if ((access(old, F_OK) && rename(ca, old)) || rename(next, ca))
-		return err_errno(e, errno, "%s", ca);
+		return err_errno(e, errno, "cannot replace %s with the new CA's file", ca);
 	return 0;
 }
 
@@ -350,23 +350,24 @@ static int compare_by_name(const void *a, const void *b)
 	return strcmp(((const struct cert_file *)a)->name, ((const struct cert_file *)b)->name);
 }
 
-static void check_key(const struct ctl *c, struct cert_file *s)
+static void check_key(const struct ctl *c, struct cert_file *entry)
 {
 	char path[PKI_PATH_MAX], file[64];
 	EVP_PKEY *key = NULL;
 	struct stat st;
 	struct err e;
 
-	snprintf(file, sizeof file, "%.*s.key", (int)strlen(s->name) - 4, s->name);
+	snprintf(file, sizeof file, "%.*s.key", (int)strlen(entry->name) - 4, entry->name);
 	if (stat(build_path(c, path, file), &st))
-		snprintf(s->key_status, sizeof s->key_status, "none");
+		snprintf(entry->key_status, sizeof entry->key_status, "none");
 	else if (st.st_mode & 077)
-		snprintf(s->key_status, sizeof s->key_status, "mode %04o!", st.st_mode & 07777);
+		snprintf(entry->key_status, sizeof entry->key_status, "mode %04o!",
+			 st.st_mode & 07777);
 	else if (pki_read_key(path, &key, &e))
-		snprintf(s->key_status, sizeof s->key_status, "unreadable");
+		snprintf(entry->key_status, sizeof entry->key_status, "unreadable");
 	else
-		snprintf(s->key_status, sizeof s->key_status, "%s",
-			 X509_check_private_key(s->cert, key) == 1 ? "ok" : "mismatch!");
+		snprintf(entry->key_status, sizeof entry->key_status, "%s",
+			 X509_check_private_key(entry->cert, key) == 1 ? "ok" : "mismatch!");
 	EVP_PKEY_free(key);
 }
 
@@ -379,20 +380,20 @@ static int list_certificates(const struct ctl *c, struct cert_file *list, unsign
 
 	*n = 0;
 	if (!d)
-		return err_errno(e, errno, "%s", c->dir);
+		return err_errno(e, errno, "cannot read directory %s", c->dir);
 	while (*n < CERTS_MAX && (de = readdir(d))) {
 		size_t k = strlen(de->d_name);
 		char path[PKI_PATH_MAX];
-		struct cert_file *s = &list[*n];
+		struct cert_file *entry = &list[*n];
 		struct err ignored;
 
-		if (k < 5 || k >= sizeof s->name || strcmp(de->d_name + k - 4, ".crt") != 0 ||
+		if (k < 5 || k >= sizeof entry->name || strcmp(de->d_name + k - 4, ".crt") != 0 ||
 		    strcmp(de->d_name, "bundle.crt") == 0)
 			continue;
-		snprintf(s->name, sizeof s->name, "%.63s", de->d_name);
-		if (pki_read_cert(build_path(c, path, s->name), &s->cert, &ignored))
+		snprintf(entry->name, sizeof entry->name, "%.63s", de->d_name);
+		if (pki_read_cert(build_path(c, path, entry->name), &entry->cert, &ignored))
 			continue;
-		check_key(c, s);
+		check_key(c, entry);
 		++*n;
 	}
 	closedir(d);
@@ -430,9 +431,9 @@ int ctl_ca_rotate_finish(struct ctl *c)
 	if (!rv)
 		rv = write_bundle(c, NULL, &e);
 	if (!rv && unlink(build_path(c, path, "old.key")) && errno != ENOENT)
-		rv = err_errno(&e, errno, "%s", path);
+		rv = err_errno(&e, errno, "cannot delete %s", path);
 	if (!rv && unlink(build_path(c, path, "old.crt")))
-		rv = err_errno(&e, errno, "%s", path);
+		rv = err_errno(&e, errno, "cannot delete %s", path);
 	if (rv)
 		return report_failure(c, rv, &e);
 	return print_step_result(
@@ -473,30 +474,31 @@ int ctl_ca_show(struct ctl *c)
 	if (!c->json)
 		table_init(&t, "file name kind signed_by expires days key");
 	for (i = 0; i < n; i++) {
-		struct cert_file *s = &list[i];
-		int64_t expires = pki_expiry(s->cert);
+		struct cert_file *entry = &list[i];
+		int64_t expires = pki_expiry(entry->cert);
 		int64_t days = (expires - (int64_t)time(NULL)) / 86400;
-		const char *kind = kinds[pki_kind_of(s->cert)];
-		const char *issuer = find_issuer(list, n, s->cert);
+		const char *kind = kinds[pki_kind_of(entry->cert)];
+		const char *issuer = find_issuer(list, n, entry->cert);
 		time_t at = (time_t)expires;
 		char cn[128], date[16];
 		struct tm tm;
 
-		pki_name(s->cert, NID_commonName, cn, sizeof cn);
+		pki_name(entry->cert, NID_commonName, cn, sizeof cn);
 		strftime(date, sizeof date, "%F", gmtime_r(&at, &tm));
-		json_array_append_new(all, json_pack("{s:s,s:s,s:s,s:s,s:I,s:I,s:s}", "file",
-						     s->name, "name", cn, "kind", kind, "signed_by",
-						     issuer, "expires", (json_int_t)expires, "days",
-						     (json_int_t)days, "key", s->key_status));
+		json_array_append_new(all,
+				      json_pack("{s:s,s:s,s:s,s:s,s:I,s:I,s:s}", "file",
+						entry->name, "name", cn, "kind", kind, "signed_by",
+						issuer, "expires", (json_int_t)expires, "days",
+						(json_int_t)days, "key", entry->key_status));
 		if (c->json)
 			continue;
-		table_cell(&t, "%s", s->name);
+		table_cell(&t, "%s", entry->name);
 		table_cell(&t, "%s", cn);
 		table_cell(&t, "%s", kind);
 		table_cell(&t, "%s", issuer);
 		table_cell(&t, "%s", date);
 		table_cell(&t, "%" PRId64, days);
-		table_cell(&t, "%s", s->key_status);
+		table_cell(&t, "%s", entry->key_status);
 	}
 	for (i = 0; i < n; i++)
 		X509_free(list[i].cert);

@@ -54,7 +54,8 @@ static int set_ca_dir(void *settings, const char *dir, struct err *e)
 
 static const struct cli_option options[] = {
 	{ "data", 'd', "DIR",
-	  "Connect to DIR/admin.sock (default DIR: $QUIPU_NODE_DATA or ./data).",
+	  "Data directory of the node, which contains its admin socket (default: "
+	  "$QUIPU_NODE_DATA or ./data).",
 	  CLI_CUSTOM(add_data_dir), .global = true },
 	{ "socket", 's', "PATH", "Connect to the admin socket at PATH.", CLI_CUSTOM(add_socket),
 	  .global = true },
@@ -78,8 +79,8 @@ static const struct cli_option options[] = {
 	{ "force", 0, NULL, "Overwrite an existing key and certificate.",
 	  CLI_FLAG(struct ctl, force), .id = "overwrite" },
 	{ "force", 0, NULL,
-	  "Keep this node's replica and declare it correct. Use this on one node only, when no "
-	  "majority of the replicas agrees.",
+	  "Keep this node's replica and declare it correct instead of rebuilding it. Use this "
+	  "on one node only, when the replicas differ and no majority of them agrees.",
 	  CLI_FLAG(struct ctl, force), .id = "trust-replica" },
 	{ "to", 0, "DIR", "Directory to write the backup to (required).",
 	  CLI_STRING(struct ctl, to) },
@@ -95,8 +96,9 @@ static const struct cli_option options[] = {
 	  "Node configuration from which to read the cluster name and journal size.",
 	  CLI_STRING(struct ctl, config), .id = "recover-config" },
 	{ "epoch", 0, "N",
-	  "Epoch of the restored cluster, which must be equal on all nodes (default: derived "
-	  "from the backup). Set a new one when restoring the same backup a second time.",
+	  "Cluster epoch, a number by which clients and nodes detect the restore (default: "
+	  "derived from the backup). It must be equal on all nodes. Set a higher one when you "
+	  "restore the same backup a second time.",
 	  CLI_NUMBER(struct ctl, epoch, 2, UINT32_MAX) },
 	{ "dead", 0, "NODES", "Comma-separated IDs of the permanently lost nodes (required).",
 	  CLI_STRING(struct ctl, dead) },
@@ -107,14 +109,18 @@ static const struct cli_option options[] = {
 	  CLI_STRING(struct ctl, addr) },
 	{ "rack", 0, "NAME", "The node's rack. A shard's replicas are spread across racks.",
 	  CLI_STRING(struct ctl, rack) },
-	{ "with", 0, "NODE", "Move the replicas to this other node.",
+	{ "with", 0, "NODE",
+	  "Replace the entire node by moving its replicas to the node with this ID.",
 	  CLI_STRING(struct ctl, with) },
 	{ "disk", 0, "HEX",
-	  "ID of the new disk (default: the ID with which the node last tried to connect).",
+	  "ID of the new disk, as shown by \"quipuctl node list\" (default: the ID with which "
+	  "the node last tried to connect).",
 	  CLI_STRING(struct ctl, disk) },
 	{ "dry-run", 0, NULL, "Print the planned steps without changing anything.",
 	  CLI_FLAG(struct ctl, dry_run) },
-	{ "wait", 0, NULL, "Show progress and wait until all moves have finished.",
+	{ "wait", 0, NULL,
+	  "Show progress and wait until all replica moves and leadership transfers have "
+	  "finished.",
 	  CLI_FLAG(struct ctl, wait) },
 	{ "wait", 0, NULL,
 	  "Wait until the scrub has finished. Exit with status 5 if it found corruption.",
@@ -132,26 +138,47 @@ static const struct cli_option options[] = {
 
 #define RUN(fn) CLI_HANDLER(ctl_handler *, fn)
 
+/* Definitions of the common arguments, which the help of each command repeats. */
+#define ABOUT_NODE "NODE is a node ID: the node.id setting of that node."
+#define ABOUT_ACCOUNT "ACCOUNT is an account ID of 16 hexadecimal digits."
+#define ABOUT_DEVICE "DEVICE is a device number listed by \"quipuctl account show\"."
+#define ABOUT_KEY_FILE                                                                      \
+	"FILE is the key file in the tokens.key setting, by default token.key in the data " \
+	"directory. Afterwards, copy it to all nodes and run \"quipuctl reload\" on each."
+
 static const struct cli_command commands[] = {
 	{ "status", "", "Show the state of a node", RUN(ctl_status), .section = "Monitoring",
 	  .description = "Includes readiness, shard and session counts, disk usage and journal "
 			 "statistics.",
 	  .example = "quipuctl status" },
 	{ "doctor", "", "Diagnose problems and suggest remedies", RUN(ctl_doctor),
-	  .description = "Repeat --data or --socket to check several nodes. Exits with status 4 "
-			 "if there are warnings, or 5 if there are errors.",
+	  .description = "Checks connectivity, quorum, replicas, disks, clocks, certificates "
+			 "and settings, and changes nothing. Repeat --data or --socket to "
+			 "check several nodes. Exits with status 4 if there are warnings, or 5 "
+			 "if there are errors.",
 	  .example = "quipuctl doctor --data node1 --data node2 --data node3" },
 	{ "top", "", "Show throughput and latency every two seconds", RUN(ctl_top),
-	  .options = "once", .description = "Repeat --data or --socket to watch several nodes.",
+	  .options = "once",
+	  .description = "Prints one row per node. Repeat --data or --socket to watch several "
+			 "nodes.\n"
+			 "\"deliv/s\" counts deliveries to clients, \"led\" the shards that "
+			 "the node leads, and \"faulty\" its corrupt replicas. \"behind\" is "
+			 "its largest replication lag, in Raft entries.",
 	  .example = "quipuctl top --data node1 --data node2" },
 	{ "stats", "", "Show a node's metrics", RUN(ctl_stats),
 	  .description = "Metrics with labels are available only from the /metrics endpoint.",
 	  .example = "quipuctl stats --json" },
 	{ "nodes", "", "Show which nodes are reachable from this node", RUN(ctl_nodes),
+	  .description = "Also shows how full each node's disk is. For membership states and "
+			 "replica counts, use \"quipuctl node list\".",
 	  .example = "quipuctl nodes" },
 	{ "shards", "[SHARD]", "Show the Raft state of this node's replicas", RUN(ctl_shards),
-	  .description = "With SHARD, also shows that shard's Merkle root and each voter's "
-			 "match index.",
+	  .description = "\"applied\", \"commit\" and \"last\" are Raft log indexes, and "
+			 "\"durable\" is the index of the last checkpoint. \"subs\" counts "
+			 "subscriptions.\n"
+			 "With SHARD, shows only that shard, along with its Merkle root and "
+			 "the match index of each voter. For the replicas on all nodes, use "
+			 "\"quipuctl shard list\".",
 	  .example = "quipuctl shards 3" },
 
 	{ "node", "", "Add, drain, replace and remove nodes", .section = "Cluster management" },
@@ -159,39 +186,63 @@ static const struct cli_command commands[] = {
 	  .example = "quipuctl node list" },
 	{ "node add", "NODE", "Allow a new node to join the cluster", RUN(ctl_node_add),
 	  .options = "addr rack dry-run wait",
-	  .description = "NODE is an ID from 1 to 63. Afterwards, start the node with \"quipud "
-			 "--join\".",
+	  .description = "NODE is the ID of the new node, from 1 to 63. Afterwards, start the "
+			 "node with \"quipud --join\".",
 	  .example = "quipuctl node add 4 --addr 10.0.0.4:7400 --rack b" },
 	{ "node cordon", "NODE", "Stop placing new replicas on a node", RUN(ctl_node_cordon),
-	  .options = "dry-run wait", .example = "quipuctl node cordon 2" },
+	  .options = "dry-run wait",
+	  .description = "The node keeps running and keeps its replicas. Undo this with "
+			 "\"quipuctl node uncordon\".\n" ABOUT_NODE,
+	  .example = "quipuctl node cordon 2" },
 	{ "node uncordon", "NODE", "Allow new replicas on a cordoned node", RUN(ctl_node_uncordon),
-	  .options = "dry-run wait", .example = "quipuctl node uncordon 2" },
+	  .options = "dry-run wait",
+	  .description = "Undoes \"quipuctl node cordon\", which stops the placement of new "
+			 "replicas on a node.\n" ABOUT_NODE,
+	  .example = "quipuctl node uncordon 2" },
 	{ "node drain", "NODE", "Move shard leadership off a node before a restart",
 	  RUN(ctl_node_drain), .options = "dry-run wait",
-	  .description = "The node keeps its replicas but receives no new ones.",
+	  .description = "The node keeps running and keeps its replicas, but receives no new "
+			 "ones. Undo this with \"quipuctl node undrain\". To shut a node down, "
+			 "use \"quipuctl drain\" instead.\n" ABOUT_NODE,
 	  .example = "quipuctl node drain 2 --wait" },
 	{ "node undrain", "NODE", "Allow a drained node to lead shards again",
-	  RUN(ctl_node_undrain), .options = "dry-run wait", .example = "quipuctl node undrain 2" },
+	  RUN(ctl_node_undrain), .options = "dry-run wait",
+	  .description = "Undoes \"quipuctl node drain\", which moves shard leadership off a "
+			 "node.\n" ABOUT_NODE,
+	  .example = "quipuctl node undrain 2" },
 	{ "node decommission", "NODE", "Move all replicas off a node", RUN(ctl_node_decommission),
 	  .options = "dry-run wait",
 	  .description = "When the node has no replicas left, stop it and run \"quipuctl node "
-			 "forget\".",
+			 "forget\".\n" ABOUT_NODE,
 	  .example = "quipuctl node decommission 4 --wait" },
 	{ "node replace", "NODE", "Replace a node's disk or the entire node", RUN(ctl_node_replace),
 	  .options = "with disk dry-run wait",
 	  .description = "To replace a disk, first start the node on the empty disk. This "
 			 "command then makes the cluster accept that disk and rebuild the "
 			 "node's replicas. To replace the node, add another node and name it "
-			 "with --with.",
+			 "with --with.\n" ABOUT_NODE,
 	  .example = "quipuctl node replace 2 --wait\n"
 		     "quipuctl node replace 2 --with 4" },
 	{ "node forget", "NODE", "Remove a node without replicas from the cluster",
-	  RUN(ctl_node_forget), .example = "quipuctl node forget 4" },
-	{ "shard", "", "Inspect and move shard replicas", .handler = NULL },
+	  RUN(ctl_node_forget),
+	  .description = "First move the node's replicas away with \"quipuctl node "
+			 "decommission\" or \"quipuctl node replace --with\", and stop the "
+			 "node.\n" ABOUT_NODE,
+	  .example = "quipuctl node forget 4" },
+	{ "shard", "", "Inspect and move shard replicas",
+	  .description = "A shard is a partition of the accounts and groups. Its replicas are "
+			 "on different nodes and form a Raft group." },
 	{ "shard list", "", "List every shard's leader and replicas", RUN(ctl_shard_list),
+	  .description = "A \"+\" after a node ID marks a standby, which receives the log but "
+			 "does not vote. \"busy\" means that a membership change or a "
+			 "leadership transfer is running.",
 	  .example = "quipuctl shard list" },
 	{ "shard replicas", "SHARD", "Show the role and progress of a shard's replicas",
-	  RUN(ctl_shard_replicas), .example = "quipuctl shard replicas 3" },
+	  RUN(ctl_shard_replicas),
+	  .description = "A replica is the leader, a voter or a standby, which receives the "
+			 "log but does not vote. \"match\" is the last Raft index that the "
+			 "replica is known to have.",
+	  .example = "quipuctl shard replicas 3" },
 	{ "shard move", "SHARD FROM TO", "Move a replica from one node to another",
 	  RUN(ctl_shard_move), .options = "dry-run wait",
 	  .description = "FROM and TO are node IDs. The new replica catches up before the old "
@@ -203,19 +254,26 @@ static const struct cli_command commands[] = {
 	  RUN(ctl_leaders_balance), .options = "dry-run wait",
 	  .example = "quipuctl leaders balance --wait" },
 	{ "transfer", "SHARD NODE", "Transfer a shard's leadership to another node",
-	  RUN(ctl_transfer), .description = "Run this command on the shard's current leader.",
+	  RUN(ctl_transfer),
+	  .description = "NODE is the ID of the new leader. Run this command on the node that "
+			 "currently leads the shard, which \"quipuctl leaders\" shows.",
 	  .example = "quipuctl transfer 3 2" },
 	{ "feature", "", "Show or raise the cluster's feature level",
 	  .description = "The feature level determines which data formats and operations the "
 			 "cluster may use. It lets different versions run together during a "
 			 "rolling upgrade." },
 	{ "feature status", "", "Show the active and the supported feature levels",
-	  RUN(ctl_feature_status), .example = "quipuctl feature status" },
+	  RUN(ctl_feature_status),
+	  .description = "The feature level is a cluster-wide version number that enables new "
+			 "data formats. It can be raised only as far as all nodes support. "
+			 "\"blocking\" marks the nodes that prevent a higher level.",
+	  .example = "quipuctl feature status" },
 	{ "feature raise", "[LEVEL]", "Enable new data formats after an upgrade",
 	  RUN(ctl_feature_raise),
-	  .description = "LEVEL defaults to the highest feature level that all nodes support. "
-			 "The level cannot be lowered, and versions that do not support it can "
-			 "no longer run in the cluster.",
+	  .description = "Raises the feature level, a cluster-wide version number that enables "
+			 "new data formats. LEVEL defaults to the highest level that all nodes "
+			 "support. The level cannot be lowered, and versions of quipud that do "
+			 "not support it can no longer run in the cluster.",
 	  .example = "quipuctl feature raise" },
 
 	{ "config", "", "Show the settings of a running node", RUN(ctl_config),
@@ -228,12 +286,19 @@ static const struct cli_command commands[] = {
 	  .example = "quipuctl reload" },
 	{ "drain", "", "Shut a node down gracefully", RUN(ctl_drain),
 	  .description = "The node transfers leadership of its shards, disconnects its clients "
-			 "and exits. Equivalent to sending SIGTERM.",
+			 "and exits. Equivalent to sending SIGTERM. To move leadership off a "
+			 "node that keeps running, use \"quipuctl node drain\" instead.",
 	  .example = "quipuctl drain" },
-	{ "clock", "", "Inspect clock skew and resume suspended expiry", .handler = NULL },
+	{ "clock", "", "Inspect clock skew and resume the expiry of data",
+	  .description = "A node suspends the deletion of expired data when it cannot verify "
+			 "the time, so that a wrong clock does not delete data early." },
 	{ "clock status", "", "Show the system clock, the cluster time and their skew",
-	  RUN(ctl_clock_status), .example = "quipuctl clock status" },
-	{ "clock accept", "", "Trust this node's system clock and resume expiry",
+	  RUN(ctl_clock_status),
+	  .description = "The cluster time is the time on which a majority of the nodes' "
+			 "clocks agrees. The expiry time is the time by which this node "
+			 "decides whether stored data has expired.",
+	  .example = "quipuctl clock status" },
+	{ "clock accept", "", "Trust this node's clock and resume the expiry of data",
 	  RUN(ctl_clock_accept),
 	  .description = "A node suspends the expiry of stored data when it cannot verify the "
 			 "time, for example after a long downtime. Check that the system clock "
@@ -243,40 +308,63 @@ static const struct cli_command commands[] = {
 	{ "invite", "NAME", "Create a user and a client profile", RUN(ctl_invite),
 	  .section = "Users", .options = "home gateway ca invite-ttl",
 	  .description = "Creates an account, a device and an access token, and writes "
-			 "NAME/profile.json under the --home directory.",
+			 "NAME/profile.json under the --home directory. Give that directory to "
+			 "the user, who passes it to \"quipu --home\".",
 	  .example = "quipuctl invite alice --gateway wss://chat.example.org:443" },
 	{ "introduce", "NAME NAME", "Add two invited users to each other's contacts",
-	  RUN(ctl_introduce), .options = "home", .example = "quipuctl introduce alice bob" },
+	  RUN(ctl_introduce), .options = "home",
+	  .description = "Both users must have been created with \"quipuctl invite\", and "
+			 "their profiles must be under the --home directory.",
+	  .example = "quipuctl introduce alice bob" },
 	{ "account", "", "Create, inspect and erase accounts",
 	  .description = "An account ID consists of 16 hexadecimal digits." },
 	{ "account add", "[ID]", "Create an account and print its ID", RUN(ctl_account_add),
 	  .description = "ID consists of 16 hexadecimal digits and is random by default.",
 	  .example = "quipuctl account add" },
 	{ "account show", "ACCOUNT", "Show an account's shard, inbox range and devices",
-	  RUN(ctl_account_show), .example = "quipuctl account show 1f0c6a52d93be470" },
+	  RUN(ctl_account_show),
+	  .description = "The records in an inbox are numbered from 1. \"oldest\" and \"end\" "
+			 "delimit those that are still stored.\n" ABOUT_ACCOUNT,
+	  .example = "quipuctl account show 1f0c6a52d93be470" },
 	{ "account hold", "ACCOUNT on|off", "Place or release an audit hold on an account",
 	  RUN(ctl_account_hold),
 	  .description = "While the hold is in place, none of the account's records are "
-			 "deleted.",
+			 "deleted, even after they expire. \"on\" places the hold, and \"off\" "
+			 "releases it.\n" ABOUT_ACCOUNT,
 	  .example = "quipuctl account hold 1f0c6a52d93be470 on" },
 	{ "account erase", "ACCOUNT", "Permanently delete an account's devices and inbox",
 	  RUN(ctl_account_erase), .options = "permanent",
+	  .description = "Requires --permanent. The account's stored messages are deleted in "
+			 "the background.\n" ABOUT_ACCOUNT,
 	  .example = "quipuctl account erase 1f0c6a52d93be470 --permanent" },
 	{ "device", "", "Add and remove an account's devices", .handler = NULL },
 	{ "device add", "ACCOUNT", "Add a device to an account and print its number",
-	  RUN(ctl_device_add), .example = "quipuctl device add 1f0c6a52d93be470" },
+	  RUN(ctl_device_add), .description = ABOUT_ACCOUNT,
+	  .example = "quipuctl device add 1f0c6a52d93be470" },
 	{ "device remove", "ACCOUNT DEVICE", "Remove a device and close its connections",
-	  RUN(ctl_device_remove), .example = "quipuctl device remove 1f0c6a52d93be470 2" },
+	  RUN(ctl_device_remove), .description = ABOUT_ACCOUNT " " ABOUT_DEVICE,
+	  .example = "quipuctl device remove 1f0c6a52d93be470 2" },
 	{ "token", "ACCOUNT DEVICE", "Issue an access token for a device", RUN(ctl_token),
-	  .options = "ttl", .example = "quipuctl token 1f0c6a52d93be470 1 --ttl 3600" },
+	  .options = "ttl",
+	  .description =
+		  "Prints a token with which the device can connect to a gateway.\n" ABOUT_ACCOUNT
+		  " " ABOUT_DEVICE,
+	  .example = "quipuctl token 1f0c6a52d93be470 1 --ttl 3600" },
 
 	{ "retention", "", "Inspect and configure message retention", .section = "Services" },
 	{ "retention status", "", "Show the retained and freed data of each shard",
-	  RUN(ctl_retention_status), .example = "quipuctl retention status" },
-	{ "retention ttl", "SECONDS", "Set the default time to live of records",
+	  RUN(ctl_retention_status),
+	  .description = "\"oldest\" is the offset of the first record that is still stored. "
+			 "\"live_%\" is the share of the content that must still be kept, and "
+			 "\"held_MiB\" is content under an audit hold. \"waiting\" counts the "
+			 "segment files that await compaction, and \"pending_delete\" the "
+			 "files that await deletion.",
+	  .example = "quipuctl retention status" },
+	{ "retention ttl", "SECONDS", "Set the default time to live (TTL) of stored messages",
 	  RUN(ctl_retention_ttl),
-	  .description = "Applies to records that have no TTL of their own. The maximum is "
-			 "2592000 seconds (30 days).",
+	  .description = "Applies to all shards, and to the messages and other records that "
+			 "have no TTL of their own. A record becomes eligible for deletion "
+			 "when its TTL expires. The maximum is 2592000 seconds (30 days).",
 	  .example = "quipuctl retention ttl 604800" },
 	{ "media", "", "Manage stored attachments and CDN uploads", .handler = NULL },
 	{ "media status", "", "Show media storage usage and the CDN upload backlog",
@@ -284,8 +372,9 @@ static const struct cli_command commands[] = {
 	  .description = "Object counts cover the shards that this node leads.",
 	  .example = "quipuctl media status" },
 	{ "media gc", "", "Start garbage collection of media objects", RUN(ctl_media_gc),
-	  .description = "Deletes expired objects. An orphan (an object without a metadata "
-			 "record) is deleted when two consecutive scans find it.",
+	  .description = "Deletes expired attachments in the background. A stored object that "
+			 "has no metadata record (an orphan) is deleted when two consecutive "
+			 "scans find it.",
 	  .example = "quipuctl media gc" },
 	{ "media verify", "", "Check that all media objects exist in storage",
 	  RUN(ctl_media_verify), .options = "checksums",
@@ -293,49 +382,79 @@ static const struct cli_command commands[] = {
 			 "shard did not respond, or 5 if an object is missing or corrupt.",
 	  .example = "quipuctl media verify --checksums" },
 	{ "media stuck", "", "List objects whose upload to the CDN origin has failed",
-	  RUN(ctl_media_stuck), .example = "quipuctl media stuck" },
+	  RUN(ctl_media_stuck),
+	  .description = "The origin is the directory or bucket from which the CDN fetches "
+			 "attachments. The listed objects are not uploaded again until you run "
+			 "\"quipuctl media retry\".",
+	  .example = "quipuctl media stuck" },
 	{ "media retry", "[OBJECT]", "Retry failed uploads to the CDN origin", RUN(ctl_media_retry),
-	  .options = "all", .description = "With OBJECT, retries only that object.",
+	  .options = "all",
+	  .description = "The origin is the directory or bucket from which the CDN fetches "
+			 "attachments. With OBJECT, an ID listed by \"quipuctl media stuck\", "
+			 "retries only that object.",
 	  .example = "quipuctl media retry" },
 	{ "push", "", "Inspect, retry and test push notifications", .handler = NULL },
 	{ "push status", "", "Show the push providers and the notification backlog",
-	  RUN(ctl_push_status), .example = "quipuctl push status" },
+	  RUN(ctl_push_status),
+	  .description = "A provider is an external service that delivers push notifications. "
+			 "For each shard, \"backlog\" counts the log records that have not "
+			 "been processed yet. \"retrying\" and \"abandoned\" count the devices "
+			 "whose notification failed and will or will not be retried.",
+	  .example = "quipuctl push status" },
 	{ "push abandoned", "", "List notifications that failed and are no longer retried",
-	  RUN(ctl_push_abandoned), .example = "quipuctl push abandoned" },
+	  RUN(ctl_push_abandoned),
+	  .description = "After you have fixed the cause, send them again with \"quipuctl push "
+			 "retry\".",
+	  .example = "quipuctl push abandoned" },
 	{ "push retry", "[ACCOUNT]", "Retry abandoned push notifications", RUN(ctl_push_retry),
-	  .description = "With ACCOUNT, retries only the notifications for that account.",
+	  .description =
+		  "A notification is abandoned when it has failed and is no longer "
+		  "retried automatically. \"quipuctl push abandoned\" lists them. With "
+		  "ACCOUNT, retries only the notifications for that account.\n" ABOUT_ACCOUNT,
 	  .example = "quipuctl push retry" },
 	{ "push test", "ACCOUNT DEVICE", "Send a test push notification to a device",
-	  RUN(ctl_push_test), .example = "quipuctl push test 1f0c6a52d93be470 1" },
+	  RUN(ctl_push_test), .description = ABOUT_ACCOUNT " " ABOUT_DEVICE,
+	  .example = "quipuctl push test 1f0c6a52d93be470 1" },
 
 	{ "backup", "", "Back up a running cluster", RUN(ctl_backup),
 	  .section = "Backup and repair", .options = "to rate",
-	  .description = "Copies a snapshot of every shard from local data directories. Repeat "
-			 "--data so that the given nodes cover all shards. If the destination "
-			 "contains an earlier backup, only new files are copied.",
+	  .description = "Copies a snapshot of every shard from data directories on this "
+			 "machine. Repeat --data until the given nodes together have a replica "
+			 "of every shard. If the destination contains an earlier backup, only "
+			 "new files are copied.",
 	  .example = "quipuctl backup --data node1 --data node2 --to /backup/quipu" },
 	{ "backup verify", "DIR", "Verify the size and checksum of every file in a backup",
 	  RUN(ctl_backup_verify), .description = "Does not need a running node.",
 	  .example = "quipuctl backup verify /backup/quipu" },
 	{ "restore", "", "Create a node's data directory from a backup", RUN(ctl_restore),
 	  .options = "from restore-config epoch rate",
-	  .description = "The data directory must be empty. Restore all nodes from the same "
-			 "backup before you start any of them.",
+	  .description = "Run this while the node is stopped. Its data directory must be "
+			 "empty. Restore all nodes from the same backup before you start any "
+			 "of them.",
 	  .example = "quipuctl restore --from /backup/quipu --config node1.conf" },
 	{ "scrub", "SHARD|node|all", "Check a node's files for corruption", RUN(ctl_scrub),
 	  .options = "scrub-wait",
-	  .description = "Reads the files and verifies their checksums. SHARD selects one "
-			 "replica, \"node\" selects the journal and the metadata files, and "
-			 "\"all\" selects everything.",
+	  .description = "Reads the files and verifies their checksums. A shard number selects "
+			 "this node's replica of that shard, \"node\" selects the journal (the "
+			 "write-ahead log) and the metadata files, and \"all\" selects "
+			 "everything.",
 	  .example = "quipuctl scrub all --wait" },
 	{ "scrub status", "", "Show the progress and results of corruption checks",
-	  RUN(ctl_scrub_status), .options = "scrub-wait", .example = "quipuctl scrub status" },
+	  RUN(ctl_scrub_status), .options = "scrub-wait",
+	  .description = "Prints one row per replica on this node, and a row \"node\" for the "
+			 "journal and the metadata files. \"quipuctl scrub\" starts a check.",
+	  .example = "quipuctl scrub status" },
 	{ "verify", "SHARD|all", "Check that a shard's replicas are identical", RUN(ctl_verify),
-	  .description = "Exits with status 4 if a replica did not respond, or 5 if the "
-			 "replicas differ.",
+	  .description = "Compares the digests of the replicas at the same Raft index, for one "
+			 "shard or for \"all\" shards. Exits with status 4 if a replica did "
+			 "not respond, or 5 if the replicas differ.",
 	  .example = "quipuctl verify all" },
 	{ "repair", "SHARD", "Rebuild this node's replica from another node", RUN(ctl_repair),
-	  .options = "trust-replica", .example = "quipuctl repair 3" },
+	  .options = "trust-replica",
+	  .description = "Replaces this node's copy of the shard with that of a healthy "
+			 "replica, even if no corruption was found. \"quipuctl shards\" shows "
+			 "the progress.",
+	  .example = "quipuctl repair 3" },
 	{ "unsafe-recover", "", "Recover from permanent quorum loss; may lose data",
 	  RUN(ctl_unsafe_recover), .options = "dead confirm recover-config dry-run",
 	  .description = "Stop all surviving nodes and pass each one's directory with --data. "
@@ -345,8 +464,9 @@ static const struct cli_command commands[] = {
 	  .example = "quipuctl unsafe-recover --data node1 --dead 2,3 --dry-run" },
 	{ "unsafe-recover acknowledge", "", "Clear the warning that an unsafe recovery leaves",
 	  RUN(ctl_unsafe_recover_acknowledge),
-	  .description = "Run this command on each recovered node after you have reported the "
-			 "possible data loss.",
+	  .description = "After \"quipuctl unsafe-recover\", \"quipuctl doctor\" warns that "
+			 "acknowledged writes may have been lost. Run this command on each "
+			 "recovered node after you have informed the affected users.",
 	  .example = "quipuctl unsafe-recover acknowledge" },
 
 	{ "ca", "", "Manage the cluster's private certificate authority",
@@ -354,38 +474,66 @@ static const struct cli_command commands[] = {
 	  .description = "These commands work on local files and do not need a running node." },
 	{ "ca init", "CLUSTER", "Create a certificate authority", RUN(ctl_ca_init),
 	  .options = "dir days overwrite",
-	  .description = "CLUSTER must match the node.cluster setting of the nodes.",
+	  .description = "Writes the CA's certificate and key (ca.crt, ca.key) and the trust "
+			 "bundle for the nodes (bundle.crt) to the --dir directory. CLUSTER "
+			 "must match the node.cluster setting of the nodes.",
 	  .example = "quipuctl ca init production" },
 	{ "ca issue", "", "Issue a certificate and its private key", .handler = NULL },
 	{ "ca issue node", "NODE", "Issue a certificate for connections between nodes",
 	  RUN(ctl_ca_issue_node), .options = "dir days overwrite",
+	  .description = "Writes node-NODE.crt and node-NODE.key to the --dir directory, "
+			 "signed by the CA that \"quipuctl ca init\" created there.\n" ABOUT_NODE,
 	  .example = "quipuctl ca issue node 1" },
 	{ "ca issue gateway", "HOST...", "Issue the server certificate that clients verify",
 	  RUN(ctl_ca_issue_gateway), .options = "dir days overwrite",
+	  .description = "Each HOST is a host name or an IP address to which clients connect. "
+			 "Writes gateway.crt and gateway.key to the --dir directory.",
 	  .example = "quipuctl ca issue gateway chat.example.org 192.0.2.10" },
 	{ "ca rotate", "", "Replace the CA without downtime",
-	  .description = "Run begin, switch and finish in that order. Each step prints which "
-			 "files to distribute before the next one." },
+	  .description = "Run \"begin\", \"switch\" and \"finish\" in that order. Each step "
+			 "prints which files to distribute before the next one." },
 	{ "ca rotate begin", "", "Create a new CA and add it to the trust bundle",
-	  RUN(ctl_ca_rotate_begin), .options = "dir days", .example = "quipuctl ca rotate begin" },
+	  RUN(ctl_ca_rotate_begin), .options = "dir days",
+	  .description = "This is step 1 of 3 in replacing the CA. Afterwards, copy bundle.crt "
+			 "to every node, run \"quipuctl reload\" on each, and continue with "
+			 "\"quipuctl ca rotate switch\".",
+	  .example = "quipuctl ca rotate begin" },
 	{ "ca rotate switch", "", "Start signing certificates with the new CA",
-	  RUN(ctl_ca_rotate_switch), .options = "dir", .example = "quipuctl ca rotate switch" },
+	  RUN(ctl_ca_rotate_switch), .options = "dir",
+	  .description = "This is step 2 of 3 in replacing the CA, after \"quipuctl ca rotate "
+			 "begin\". Afterwards, reissue and install every certificate, run "
+			 "\"quipuctl reload\" on each node, and continue with \"quipuctl ca "
+			 "rotate finish\".",
+	  .example = "quipuctl ca rotate switch" },
 	{ "ca rotate finish", "", "Remove the old CA from the trust bundle",
-	  RUN(ctl_ca_rotate_finish), .options = "dir", .example = "quipuctl ca rotate finish" },
+	  RUN(ctl_ca_rotate_finish), .options = "dir",
+	  .description = "This is the last step in replacing the CA. It fails if a certificate "
+			 "in the --dir directory is still signed by the old CA. Afterwards, "
+			 "copy bundle.crt to every node and run \"quipuctl reload\" on each.",
+	  .example = "quipuctl ca rotate finish" },
 	{ "ca show", "", "List the certificates and their expiry dates", RUN(ctl_ca_show),
 	  .options = "dir", .example = "quipuctl ca show" },
 	{ "token-keys", "", "Rotate the key that signs access tokens",
-	  .description = "Run add, switch and retire in that order. After each step, copy the "
-			 "key file to all nodes and run \"quipuctl reload\" on each. Users stay "
-			 "logged in." },
+	  .description = "Run \"add\", \"switch\" and \"retire\" in that order. After each "
+			 "step, copy the key file to all nodes and run \"quipuctl reload\" on "
+			 "each. Users stay logged in." },
 	{ "token-keys add", "FILE", "Add a token key that verifies but does not sign yet",
-	  RUN(ctl_token_keys_add), .example = "quipuctl token-keys add data/token.key" },
+	  RUN(ctl_token_keys_add),
+	  .description = "This is step 1 of 3 in rotating the key that signs access tokens. "
+			 "The next step is \"quipuctl token-keys switch\".\n" ABOUT_KEY_FILE,
+	  .example = "quipuctl token-keys add data/token.key" },
 	{ "token-keys switch", "FILE", "Start signing tokens with the newest key",
-	  RUN(ctl_token_keys_switch), .example = "quipuctl token-keys switch data/token.key" },
+	  RUN(ctl_token_keys_switch),
+	  .description = "This is step 2 of 3 in rotating the key that signs access tokens, "
+			 "after \"quipuctl token-keys add\". Tokens signed with older keys "
+			 "remain valid until you run \"quipuctl token-keys "
+			 "retire\".\n" ABOUT_KEY_FILE,
+	  .example = "quipuctl token-keys switch data/token.key" },
 	{ "token-keys retire", "FILE", "Remove all token keys except the signing key",
 	  RUN(ctl_token_keys_retire),
-	  .description = "Tokens signed with the removed keys become invalid, so wait until "
-			 "they have expired.",
+	  .description = "This is the last step in rotating the key that signs access tokens. "
+			 "Tokens signed with the removed keys become invalid, so wait until "
+			 "they have expired.\n" ABOUT_KEY_FILE,
 	  .example = "quipuctl token-keys retire data/token.key" },
 	{ 0 },
 };

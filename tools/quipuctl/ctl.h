@@ -84,7 +84,8 @@ json_t *ctl_account_json(uint64_t account);
 uint64_t ctl_uint(const json_t *o, const char *name);
 const char *ctl_string(const json_t *o, const char *name);
 
-/* Prints the response to the admin command "plan". */
+/* Prints the response to the admin command "plan": the replica moves and leadership transfers that
+ * the cluster would perform. */
 void ctl_print_plan(const json_t *o);
 
 /* Sends a request that returns a placement plan and prints the plan. Returns the exit status. */
@@ -98,7 +99,7 @@ void ctl_progress_end(void);
 /* Sleeps for the interval between two progress polls. */
 void ctl_poll_delay(void);
 
-/* Appends two cells to a table: the number of the shard `s` and its leader. */
+/* Appends two cells to a table: the "shard" and "leader" fields of the JSON object `s`. */
 void ctl_add_leader_cells(struct table *t, const json_t *s);
 
 /* Generates the encryption keys of a new user's device in the profile directory and publishes the

@@ -18,9 +18,9 @@
 #define CLOCK_WARN_MS 500
 #define CLOCK_ERROR_MS 30000 /* significant compared with the lifetime of a token */
 #define LAG_WARN 2000	     /* entries; at most 256 are normally in flight */
-#define ORIGIN_WARN_S 600
+#define ORIGIN_WARN_S 600    /* delay of uploads to the CDN origin */
 #define LIMIT_WARN_PERCENT 80
-#define PINNED_PERCENT 75
+#define PINNED_PERCENT 75    /* of journal.max */
 #define REBALANCE_GRACE_S 90 /* time that leadership needs to rebalance after a start */
 #define FSYNC_MIN_COUNT 50   /* samples needed for a meaningful percentile */
 
@@ -70,9 +70,9 @@ struct membership {
 	unsigned n_members, n_up;
 };
 
-static void merge_membership(struct doctor *d, struct membership *p)
+static void merge_membership(struct doctor *d, struct membership *members)
 {
-	memset(p, 0, sizeof *p);
+	memset(members, 0, sizeof *members);
 	FOR_EACH_REACHABLE(d, nd) {
 		json_t *n;
 		size_t i;
@@ -82,17 +82,17 @@ static void merge_membership(struct doctor *d, struct membership *p)
 
 			if (id == 0 || id >= NODE_ID_LIMIT)
 				continue;
-			p->n_members += !p->member[id];
-			p->member[id] = true;
-			if (!json_is_true(json_object_get(n, "up")) || p->up[id])
+			members->n_members += !members->member[id];
+			members->member[id] = true;
+			if (!json_is_true(json_object_get(n, "up")) || members->up[id])
 				continue;
-			p->up[id] = true;
-			p->n_up++;
+			members->up[id] = true;
+			members->n_up++;
 		}
 	}
 }
 
-static void check_nodes(struct doctor *d, const struct membership *p)
+static void check_nodes(struct doctor *d, const struct membership *members)
 {
 	char name[24];
 	unsigned i;
@@ -102,7 +102,7 @@ static void check_nodes(struct doctor *d, const struct membership *p)
 			doctor_report(d, DOCTOR_UNREACHABLE, DOCTOR_ERROR, d->node[i].socket, "%s",
 				      d->node[i].error);
 	for (i = 1; i < NODE_ID_LIMIT; i++)
-		if (p->member[i] && !p->up[i])
+		if (members->member[i] && !members->up[i])
 			doctor_report(d, DOCTOR_NODE_DOWN, DOCTOR_ERROR, id_name(i, name),
 				      "no node has a connection to it");
 	FOR_EACH_REACHABLE(d, nd) {
@@ -112,7 +112,7 @@ static void check_nodes(struct doctor *d, const struct membership *p)
 		json_array_foreach(json_object_get(nd->nodes, "nodes"), k, n) {
 			uint64_t id = ctl_uint(n, "id");
 
-			if (id < NODE_ID_LIMIT && p->up[id] &&
+			if (id < NODE_ID_LIMIT && members->up[id] &&
 			    !json_is_true(json_object_get(n, "up")))
 				doctor_report(d, DOCTOR_NODE_DOWN, DOCTOR_WARN, node_name(nd, name),
 					      "not connected to node %" PRIu64
@@ -120,9 +120,9 @@ static void check_nodes(struct doctor *d, const struct membership *p)
 					      id);
 		}
 	}
-	if (p->n_members && p->n_up <= p->n_members / 2)
+	if (members->n_members && members->n_up <= members->n_members / 2)
 		doctor_report(d, DOCTOR_NO_QUORUM, DOCTOR_ERROR, "cluster", "%u of %u nodes are up",
-			      p->n_up, p->n_members);
+			      members->n_up, members->n_members);
 }
 
 /* Reports each node with a rejected disk once, preferring its own report to that of a peer. */
@@ -214,7 +214,7 @@ static void check_leaders(struct doctor *d)
 			      leaderless > 8 ? " ..." : "");
 }
 
-static void check_corruption(struct doctor *d, const struct membership *p)
+static void check_corruption(struct doctor *d, const struct membership *members)
 {
 	char name[24];
 
@@ -234,7 +234,7 @@ static void check_corruption(struct doctor *d, const struct membership *p)
 		json_array_foreach(json_object_get(nd->scrub, "shards"), i, s)
 			if (json_is_true(json_object_get(s, "corrupt")))
 				doctor_report(d, DOCTOR_SCRUB,
-					      p->n_members > 1 ? DOCTOR_WARN : DOCTOR_ERROR,
+					      members->n_members > 1 ? DOCTOR_WARN : DOCTOR_ERROR,
 					      node_name(nd, name),
 					      "shard %" PRIu64 ": the last scrub found corruption",
 					      ctl_uint(s, "shard"));
@@ -248,7 +248,7 @@ static void check_corruption(struct doctor *d, const struct membership *p)
 	}
 }
 
-static void check_replica_lag(struct doctor *d, const struct membership *p)
+static void check_replica_lag(struct doctor *d, const struct membership *members)
 {
 	char name[24];
 
@@ -264,7 +264,7 @@ static void check_replica_lag(struct doctor *d, const struct membership *p)
 				uint64_t id = ctl_uint(v, "id");
 				uint64_t last = ctl_uint(s, "last"), at = ctl_uint(v, "match");
 
-				if (id < NODE_ID_LIMIT && p->up[id] && last > at + LAG_WARN &&
+				if (id < NODE_ID_LIMIT && members->up[id] && last > at + LAG_WARN &&
 				    last - at > behind[id])
 					behind[id] = last - at;
 			}
@@ -277,7 +277,7 @@ static void check_replica_lag(struct doctor *d, const struct membership *p)
 	}
 }
 
-static void check_leader_balance(struct doctor *d, const struct membership *p)
+static void check_leader_balance(struct doctor *d, const struct membership *members)
 {
 	uint64_t led, shards, fair_share, max_led = 0, min_led = UINT64_MAX;
 	const struct doctor_node *busiest = NULL;
@@ -296,7 +296,8 @@ static void check_leader_balance(struct doctor *d, const struct membership *p)
 		if (led < min_led)
 			min_led = led;
 	}
-	if (!busiest || queried != p->n_members || queried < 2 || p->n_up != p->n_members)
+	if (!busiest || queried != members->n_members || queried < 2 ||
+	    members->n_up != members->n_members)
 		return;
 	shards = ctl_uint(busiest->status, "shards");
 	fair_share = (shards + queried - 1) / queried;
@@ -440,7 +441,9 @@ static void check_config(struct doctor *d, struct doctor_node *nd, const char *n
 	check_key_permissions(d, nd, name, "gateway.tls_key");
 	if (members > 1 && members % 2 == 0)
 		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
-			      "%zu nodes survive no more failures than %zu", members, members - 1);
+			      "an even number of nodes adds no fault tolerance: %zu nodes "
+			      "survive no more failures than %zu",
+			      members, members - 1);
 	if (members > 1 && !*text_setting(nd, "tls.ca"))
 		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
 			      "peer connections are not encrypted because tls.ca is not set");
@@ -540,16 +543,16 @@ static void check_nodes_agree(struct doctor *d)
 
 void doctor_run_checks(struct doctor *d)
 {
-	struct membership p;
+	struct membership members;
 	char name[24];
 
-	merge_membership(d, &p);
-	check_nodes(d, &p);
+	merge_membership(d, &members);
+	check_nodes(d, &members);
 	check_rejected_disks(d);
 	check_recovered(d);
 	check_leaders(d);
-	check_corruption(d, &p);
-	check_replica_lag(d, &p);
+	check_corruption(d, &members);
+	check_replica_lag(d, &members);
 	check_disks(d);
 	FOR_EACH_REACHABLE(d, nd) {
 		node_name(nd, name);
@@ -562,7 +565,7 @@ void doctor_run_checks(struct doctor *d)
 		check_origin(d, nd, name);
 	}
 	check_nodes_agree(d);
-	check_leader_balance(d, &p);
+	check_leader_balance(d, &members);
 	doctor_check_push(d);
 	doctor_check_media(d);
 }

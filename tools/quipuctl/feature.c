@@ -26,7 +26,8 @@ int ctl_feature_status(struct ctl *c)
 	       "; cluster epoch %" PRIu64 "\n",
 	       level, supported, ctl_uint(o, "epoch"));
 	if (level < ctl_uint(o, "max") && level >= supported)
-		puts("Some nodes block a higher level. Start, upgrade or remove them.");
+		puts("Some nodes block a higher level because they are down or run an older "
+		     "version. Start, upgrade or remove them.");
 	else if (level < supported && !json_is_true(json_object_get(o, "auto")))
 		puts("feature.auto_raise is off. Run `quipuctl feature raise` to enable "
 		     "the higher level.");

@@ -5,21 +5,21 @@
 
 static void on_written(struct journal_req *q)
 {
-	struct journal_sync *p = q->arg;
+	struct journal_sync *writer = q->arg;
 
-	p->waiting--;
+	writer->waiting--;
 }
 
-int journal_sync_submit(struct journal_sync *p, struct journal_req *q)
+int journal_sync_submit(struct journal_sync *writer, struct journal_req *q)
 {
 	int rv;
 
 	q->cb = on_written;
-	q->arg = p;
-	p->waiting++;
-	rv = journal_submit(p->journal, q);
+	q->arg = writer;
+	writer->waiting++;
+	rv = journal_submit(writer->journal, q);
 	if (rv)
-		p->waiting--;
+		writer->waiting--;
 	return rv;
 }
 
@@ -29,21 +29,21 @@ static void on_timer(uv_timer_t *t)
 	(void)t;
 }
 
-void journal_sync_wait(struct journal_sync *p)
+void journal_sync_wait(struct journal_sync *writer)
 {
 	uv_timer_t timer;
 	uint64_t due;
 
-	uv_timer_init(p->loop, &timer);
-	while (!*p->failed) {
-		journal_flush(p->journal);
-		due = journal_tick(p->journal, clock_us(&clock_real));
-		journal_flush(p->journal);
-		if (!p->waiting && due == UINT64_MAX && journal_idle(p->journal))
+	uv_timer_init(writer->loop, &timer);
+	while (!*writer->failed) {
+		journal_flush(writer->journal);
+		due = journal_tick(writer->journal, clock_us(&clock_real));
+		journal_flush(writer->journal);
+		if (!writer->waiting && due == UINT64_MAX && journal_idle(writer->journal))
 			break;
 		uv_timer_start(&timer, on_timer, TICK_MS, 0);
-		uv_run(p->loop, UV_RUN_ONCE);
+		uv_run(writer->loop, UV_RUN_ONCE);
 	}
 	uv_close((uv_handle_t *)&timer, NULL);
-	uv_run(p->loop, UV_RUN_NOWAIT);
+	uv_run(writer->loop, UV_RUN_NOWAIT);
 }

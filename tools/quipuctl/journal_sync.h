@@ -15,10 +15,10 @@ struct journal_sync {
 
 /* Queues a request, overwriting its `cb` and `arg`. The request must stay valid until
  * journal_sync_wait() returns. Returns the result of journal_submit(). */
-int journal_sync_submit(struct journal_sync *p, struct journal_req *q);
+int journal_sync_submit(struct journal_sync *writer, struct journal_req *q);
 
-/* Runs the event loop until all requests and the journal's trailing empty batch are durable, or
- * until *failed is nonzero. */
-void journal_sync_wait(struct journal_sync *p);
+/* Runs the event loop until all requests are durable and the journal is idle, which includes
+ * writing the empty batch that follows its last write. Returns early if *failed becomes nonzero. */
+void journal_sync_wait(struct journal_sync *writer);
 
 #endif

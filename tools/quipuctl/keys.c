@@ -54,14 +54,14 @@ static int publish_keys(const struct profile *user, struct messenger *messenger,
 		.on_error = on_error,
 		.arg = &p,
 	};
-	struct messenger_uv *os;
+	struct messenger_uv *io;
 	uv_timer_t timer;
 	uv_loop_t loop;
 	int rv;
 
 	AZ(uv_loop_init(&loop));
 	cfg.loop = &loop;
-	rv = messenger_uv_open(&os, &cfg, e);
+	rv = messenger_uv_open(&io, &cfg, e);
 	if (!rv) {
 		AZ(uv_timer_init(&loop, &timer));
 		timer.data = &p;
@@ -69,7 +69,7 @@ static int publish_keys(const struct profile *user, struct messenger *messenger,
 		while (!messenger_ready(messenger) && !p.timed_out)
 			uv_run(&loop, UV_RUN_ONCE);
 		p.open_handles = 2;
-		messenger_uv_close(os, on_closed, &p);
+		messenger_uv_close(io, on_closed, &p);
 		uv_close((uv_handle_t *)&timer, on_timer_closed);
 		while (p.open_handles)
 			uv_run(&loop, UV_RUN_ONCE);

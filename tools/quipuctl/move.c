@@ -8,7 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
-/* The controller loses requests when the metadata shard changes its leader. */
+/* The controller runs on the leader of the metadata shard, and loses pending requests when that
+ * leader changes. Requests are therefore repeated while waiting. */
 #define RESUBMIT_INTERVAL_MS 5000
 
 /* ---- Moving a replica -------------------------------------------------------------------- */

@@ -125,7 +125,7 @@ static FILE *open_pem(const char *path, struct err *e)
 	FILE *f = fopen(path, "re");
 
 	if (!f)
-		err_set(e, errno == ENOENT ? ERR_NOT_FOUND : ERR_CONFIG, "%s: %s", path,
+		err_set(e, errno == ENOENT ? ERR_NOT_FOUND : ERR_CONFIG, "cannot open %s: %s", path,
 			strerror(errno));
 	return f;
 }

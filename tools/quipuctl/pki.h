@@ -45,9 +45,9 @@ int pki_write_key(const char *path, EVP_PKEY *key, bool force, struct err *e);
 
 /* Copies a subject attribute, such as NID_commonName, to `out`. A missing one yields "". */
 void pki_name(const X509 *x, int nid, char *out, size_t n);
-int64_t pki_expiry(const X509 *x); /* notAfter in Unix seconds, or 0 if malformed */
-bool pki_signed_by(X509 *x, X509 *ca);
-enum pki_kind pki_kind_of(X509 *x);
+int64_t pki_expiry(const X509 *x);     /* notAfter in Unix seconds, or 0 if malformed */
+bool pki_signed_by(X509 *x, X509 *ca); /* checks the issuer and the signature */
+enum pki_kind pki_kind_of(X509 *x);    /* derived from the CA flag and the key usage */
 
 /* Returns true if `s` consists of 1 to PKI_CLUSTER_MAX letters, digits and inner dashes. */
 bool pki_cluster_name_valid(const char *s);

@@ -26,7 +26,7 @@
 struct restore_job {
 	struct ctl *c;
 	struct conf conf;
-	json_t *backup;
+	json_t *backup; /* contents of backup.json */
 	uv_loop_t loop;
 	struct disk *disk;
 	struct journal *journal;
@@ -38,8 +38,8 @@ struct restore_job {
 	uint32_t shards;
 	struct journal_req *reqs; /* two per shard */
 	struct progress progress;
-	int failed;
-	struct err err;
+	int failed;	/* code of the journal's fatal error, or 0 */
+	struct err err; /* its message */
 };
 
 /* ---- Validation -------------------------------------------------------------------------- */
@@ -130,7 +130,7 @@ static int check_directory_empty(const char *path, struct err *e)
 	int rv = 0;
 
 	if (!d)
-		return errno == ENOENT ? 0 : err_errno(e, errno, "%s", path);
+		return errno == ENOENT ? 0 : err_errno(e, errno, "cannot read directory %s", path);
 	while (!rv && (de = readdir(d)))
 		if (strcmp(de->d_name, ".") && strcmp(de->d_name, ".."))
 			rv = err_set(e, ERR_EXISTS,
@@ -160,7 +160,7 @@ static int copy_file(struct restore_job *r, const json_t *shard, const struct sn
 			       "size",
 			       name);
 	snap_file_path(m, file, RESTORE_GENERATION, to, sizeof to);
-	if (!file)
+	if (!file) /* file 0 of a snapshot holds the rows */
 		snprintf(strrchr(to, '/'), 32, "/" RESTORE_ROWS);
 	from = xasprintf("%s/%s", r->c->from, name);
 	path = xasprintf("%s/%s", r->conf.node.data, to);
@@ -222,7 +222,7 @@ static int create_journal(struct restore_job *r, struct err *e)
 				     .file_size = r->conf.journal.file_size,
 				     .max_bytes = r->conf.journal.max,
 				     .queue_bytes = r->conf.journal.queue };
-	struct journal_sync p = { .loop = &r->loop, .failed = &r->failed };
+	struct journal_sync writer = { .loop = &r->loop, .failed = &r->failed };
 	uint32_t i;
 	int rv;
 
@@ -230,19 +230,20 @@ static int create_journal(struct restore_job *r, struct err *e)
 	rv = journal_open(&r->journal, r->disk, &clock_real, &jc, on_fatal, r, e);
 	if (rv)
 		return rv;
-	p.journal = r->journal;
+	writer.journal = r->journal;
 	r->reqs = xcalloc(2 * r->shards, sizeof *r->reqs);
 	for (i = 0; i < r->shards && !rv; i++) {
 		struct journal_req *q = &r->reqs[2 * i];
 
 		restore_requests(&r->manifests[i], q, q + 1);
-		rv = journal_sync_submit(&p, q);
+		rv = journal_sync_submit(&writer, q);
 		if (!rv)
-			rv = journal_sync_submit(&p, q + 1);
+			rv = journal_sync_submit(&writer, q + 1);
 	}
 	if (rv)
-		return err_set(e, rv, "the journal is too small for %u shards", r->shards);
-	journal_sync_wait(&p);
+		return err_set(e, rv, "cannot restore: the journal is too small for %u shards",
+			       r->shards);
+	journal_sync_wait(&writer);
 	*e = r->err;
 	return r->failed;
 }

@@ -16,7 +16,7 @@
 #define REFRESH_MS 2000
 #define ONCE_MS 1000
 #define RESPONSE_TIMEOUT_MS 3000 /* a slower node is shown as "down" */
-#define IDS_MAX 64
+#define IDS_MAX 64		 /* node IDs are lower than this */
 
 /* One node's responses at one point in time. */
 struct sample {

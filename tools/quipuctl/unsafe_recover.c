@@ -28,13 +28,14 @@
 
 #define TEXT_MAX 1024
 
+/* The data directory of a surviving node. */
 struct survivor {
 	char *path;
 	struct disk *disk;
 	struct journal *journal;
 	struct nodemeta meta;
 	struct replicameta replicas;
-	struct recovery_marker rec;
+	struct recovery_marker marker;
 	struct node_table table;
 	struct recover_replica *shard; /* one per shard */
 };
@@ -45,15 +46,16 @@ struct recovery {
 	uv_loop_t loop;
 	struct survivor nodes[NODE_ID_MAX];
 	unsigned n;
-	uint64_t alive, dead;
-	bool resuming;
-	uint32_t epoch, shards, lost;
+	uint64_t alive, dead;  /* bit masks of node IDs */
+	bool resuming;	       /* continuing the plan of an interrupted run */
+	uint32_t epoch;	       /* the new cluster epoch */
+	uint32_t shards, lost; /* number of shards, and of those that have lost their quorum */
 	/* Per shard: index of the survivor whose replica is kept, or -1 if the quorum is
 	 * intact. */
 	int *selected;
 	uint64_t *term; /* per shard: the highest term on any survivor */
-	int failed;
-	struct err err;
+	int failed;	/* code of a journal's fatal error, or 0 */
+	struct err err; /* its message */
 };
 
 /* ---- Helpers ----------------------------------------------------------------------------- */
@@ -168,12 +170,12 @@ static int open_survivor(struct recovery *r, struct survivor *node, struct err *
 	}
 	if (rv)
 		return rv;
-	node->replicas.node_id = node->rec.node_id = node->meta.node_id;
+	node->replicas.node_id = node->marker.node_id = node->meta.node_id;
 	memcpy(node->replicas.cluster_id, node->meta.cluster_id, 16);
-	memcpy(node->rec.cluster_id, node->meta.cluster_id, 16);
+	memcpy(node->marker.cluster_id, node->meta.cluster_id, 16);
 	rv = replicameta_open(node->disk, &node->replicas, e);
 	if (!rv)
-		rv = recovery_marker_open(node->disk, &node->rec, e);
+		rv = recovery_marker_open(node->disk, &node->marker, e);
 	if (!rv)
 		rv = node_table_load(&node->table, node->disk, node->meta.cluster_id, e);
 	return rv ? rv : open_journal(r, node, e);
@@ -216,8 +218,8 @@ static int detect_interrupted_run(struct recovery *r, struct err *e)
 	unsigned i, same = 0;
 
 	for (i = 0; i < r->n; i++)
-		if (r->nodes[i].rec.phase == RECOVERY_STARTED)
-			first = &r->nodes[i].rec;
+		if (r->nodes[i].marker.phase == RECOVERY_STARTED)
+			first = &r->nodes[i].marker;
 	if (!first)
 		return 0;
 	if (first->survivors != r->alive)
@@ -226,8 +228,8 @@ static int detect_interrupted_run(struct recovery *r, struct err *e)
 			       "directories of nodes %s, but those of nodes %s were given",
 			       format_ids(first->survivors, a), format_ids(r->alive, b));
 	for (i = 0; i < r->n; i++)
-		same += r->nodes[i].rec.phase != RECOVERY_NONE &&
-			r->nodes[i].rec.epoch == first->epoch;
+		same += r->nodes[i].marker.phase != RECOVERY_NONE &&
+			r->nodes[i].marker.epoch == first->epoch;
 	if (same < r->n)
 		return 0; /* step 1 was incomplete, so start over */
 	if (first->dead != r->dead)
@@ -366,34 +368,34 @@ static void choose_epoch(struct recovery *r)
 	for (i = 0; i < r->n; i++) {
 		if (r->nodes[i].meta.cluster_epoch > old)
 			old = r->nodes[i].meta.cluster_epoch;
-		if (r->nodes[i].rec.epoch > old)
-			old = r->nodes[i].rec.epoch;
+		if (r->nodes[i].marker.epoch > old)
+			old = r->nodes[i].marker.epoch;
 	}
 	rand_fill(&rand_real, salt, sizeof salt);
 	r->epoch = restore_epoch((uint32_t)old, salt, sizeof salt);
 }
 
-static void fill_recovery_record(struct recovery *r, struct survivor *node)
+static void fill_recovery_marker(struct recovery *r, struct survivor *node)
 {
-	struct recovery_marker *rec = &node->rec;
+	struct recovery_marker *marker = &node->marker;
 	unsigned self = (unsigned)(node - r->nodes);
 	uint32_t s;
 
-	rec->phase = RECOVERY_STARTED;
-	rec->epoch = r->epoch;
-	rec->dead = r->dead;
-	rec->survivors = r->alive;
-	rec->marked = 0;
-	rec->time_ms = clock_wall_ms(&clock_real);
-	memset(rec->kept, 0, sizeof rec->kept);
-	memset(rec->discarded, 0, sizeof rec->discarded);
+	marker->phase = RECOVERY_STARTED;
+	marker->epoch = r->epoch;
+	marker->dead = r->dead;
+	marker->survivors = r->alive;
+	marker->marked = 0;
+	marker->time_ms = clock_wall_ms(&clock_real);
+	memset(marker->kept, 0, sizeof marker->kept);
+	memset(marker->discarded, 0, sizeof marker->discarded);
 	for (s = 0; s < r->shards; s++) {
 		if (r->selected[s] < 0)
 			continue;
 		if (r->selected[s] == (int)self)
-			shard_bitmap_set(rec->kept, s);
+			shard_bitmap_set(marker->kept, s);
 		else if (node->shard[s].present)
-			shard_bitmap_set(rec->discarded, s);
+			shard_bitmap_set(marker->discarded, s);
 	}
 }
 
@@ -406,12 +408,12 @@ static int update_replica_states(struct recovery *r, struct survivor *node, stru
 
 	for (s = 0; s < r->shards; s++) {
 		/* No other replica remains from which this one could be repaired. */
-		if (shard_bitmap_test(node->rec.kept, s) &&
+		if (shard_bitmap_test(node->marker.kept, s) &&
 		    node->replicas.shard[s].corrupt_generation) {
 			node->replicas.shard[s].corrupt_generation = 0;
 			changed = true;
 		}
-		if (!shard_bitmap_test(node->rec.discarded, s) ||
+		if (!shard_bitmap_test(node->marker.discarded, s) ||
 		    node->replicas.shard[s].state == REPLICA_STATE_LOST)
 			continue;
 		node->replicas.shard[s].state = REPLICA_STATE_LOST;
@@ -427,30 +429,31 @@ static int force_single_voter(struct recovery *r, struct survivor *node, struct 
 {
 	struct journal_req *reqs = xcalloc(r->shards, sizeof *reqs);
 	struct entry **entries = xcalloc(r->shards, sizeof *entries);
-	struct journal_sync p = { .loop = &r->loop,
-				  .journal = node->journal,
-				  .failed = &r->failed };
+	struct journal_sync writer = { .loop = &r->loop,
+				       .journal = node->journal,
+				       .failed = &r->failed };
 	uint32_t s;
 	int rv = 0;
 
 	for (s = 0; s < r->shards && !rv; s++) {
 		/* An interrupted run may already have made this replica the only voter. */
-		if (!shard_bitmap_test(node->rec.kept, s) ||
+		if (!shard_bitmap_test(node->marker.kept, s) ||
 		    recover_is_sole_voter(&node->shard[s], node->meta.node_id))
 			continue;
 		if (node->shard[s].reason[0] || !node->shard[s].present) {
-			rv = err_set(e, ERR_FAULTY, "shard %u: %s", s, node->shard[s].reason);
+			rv = err_set(e, ERR_FAULTY, "cannot recover shard %u: %s", s,
+				     node->shard[s].reason);
 			break;
 		}
 		recover_request(&node->shard[s], s, node->meta.node_id, r->term[s], &reqs[s],
 				&entries[s]);
-		rv = journal_sync_submit(&p, &reqs[s]);
+		rv = journal_sync_submit(&writer, &reqs[s]);
 		if (rv)
 			err_set(e, rv,
 				"cannot append to the journal: it is full; increase "
 				"journal.max in the --config file");
 	}
-	journal_sync_wait(&p);
+	journal_sync_wait(&writer);
 	if (r->failed)
 		*e = r->err;
 	for (s = 0; s < r->shards; s++)
@@ -466,28 +469,28 @@ static int execute_plan(struct recovery *r, struct err *e)
 	int rv = 0;
 
 	for (i = 0; i < r->n && !rv && !r->resuming; i++) {
-		fill_recovery_record(r, &r->nodes[i]);
-		rv = recovery_marker_save(r->nodes[i].disk, &r->nodes[i].rec, e);
+		fill_recovery_marker(r, &r->nodes[i]);
+		rv = recovery_marker_save(r->nodes[i].disk, &r->nodes[i].marker, e);
 	}
 	for (i = 0; i < r->n && !rv; i++) {
 		r->nodes[i].meta.cluster_epoch = r->epoch;
-		if (r->nodes[i].rec.phase == RECOVERY_STARTED)
+		if (r->nodes[i].marker.phase == RECOVERY_STARTED)
 			rv = nodemeta_save(r->nodes[i].disk, &r->nodes[i].meta, e);
 	}
 	for (i = 0; i < r->n && !rv; i++) {
 		struct survivor *node = &r->nodes[i];
 
-		if (node->rec.phase != RECOVERY_STARTED)
+		if (node->marker.phase != RECOVERY_STARTED)
 			continue;
 		rv = update_replica_states(r, node, e);
 		if (!rv)
 			rv = force_single_voter(r, node, e);
 	}
 	for (i = 0; i < r->n && !rv; i++) {
-		if (r->nodes[i].rec.phase != RECOVERY_STARTED)
+		if (r->nodes[i].marker.phase != RECOVERY_STARTED)
 			continue;
-		r->nodes[i].rec.phase = RECOVERY_DONE;
-		rv = recovery_marker_save(r->nodes[i].disk, &r->nodes[i].rec, e);
+		r->nodes[i].marker.phase = RECOVERY_DONE;
+		rv = recovery_marker_save(r->nodes[i].disk, &r->nodes[i].marker, e);
 	}
 	return rv;
 }

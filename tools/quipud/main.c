@@ -1,5 +1,5 @@
 /* quipud, the Quipu server. It opens the data directory, the peer transport, the node and the
- * roles on top of it (roles.h), and runs them on one event loop.
+ * subsystems on top of it (roles.h), and runs them on one event loop.
  *
  * Each loop iteration handles socket and disk events, runs the node, flushes client output, and
  * blocks until the next event or deadline.
@@ -42,15 +42,15 @@ struct quipud {
 	uv_timer_t timer;
 	uv_signal_t sigint, sigterm, sighup;
 	struct conf conf;
-	struct nodemeta meta;	      /* identity stored in the data directory */
-	struct peer_disks peer_disks; /* recorded disk IDs of the peers */
-	struct recovery_marker recovered;
+	struct nodemeta meta;		  /* identity stored in the data directory */
+	struct peer_disks peer_disks;	  /* recorded disk IDs of the peers */
+	struct recovery_marker recovered; /* describes an earlier unsafe recovery, if any */
 	struct peers peers;
 	struct disk *disk;
 	struct net *net;
 	struct node *node;
 	struct roles *roles;
-	uint64_t armed_us;
+	uint64_t armed_us; /* monotonic time for which `timer` is set */
 	bool ready, stopping;
 };
 
@@ -270,7 +270,7 @@ static int open_transport(struct quipud *q, struct err *e)
 {
 	const struct conf *c = &q->conf;
 	struct peer_address peers[CONF_PEERS_MAX];
-	struct transport_config lc = {
+	struct transport_config config = {
 		.self = c->node.id,
 		.cluster_name = c->node.cluster,
 		.listen = conf_peer_listen(c),
@@ -291,14 +291,14 @@ static int open_transport(struct quipud *q, struct err *e)
 	/* A node that lists only itself in [peers] still listens, so that others can join. */
 	if (c->n_peers == 0)
 		return 0;
-	conf_cluster_id(c, lc.cluster_id);
-	memcpy(lc.disk_id, q->meta.disk_id, sizeof lc.disk_id);
+	conf_cluster_id(c, config.cluster_id);
+	memcpy(config.disk_id, q->meta.disk_id, sizeof config.disk_id);
 	q->peers.disks = &q->peer_disks;
 	for (i = 0; i < c->n_peers; i++) {
 		peers[i] = (struct peer_address){ c->peer[i].id, c->peer[i].addr };
 		q->peers.configured |= 1ull << c->peer[i].id;
 	}
-	return transport_open(&q->net, &q->loop, &lc, &rand_real, e);
+	return transport_open(&q->net, &q->loop, &config, &rand_real, e);
 }
 
 static void on_join_peer_up(void *arg, uint64_t peer)
@@ -481,7 +481,7 @@ static void preallocate_descriptors(uint64_t n)
 }
 
 /* Raises RLIMIT_NOFILE, and lowers gateway.max_connections if necessary to reserve descriptors
- * for the log. A checkpoint that fails for lack of a descriptor is fatal. */
+ * for storage. A checkpoint that fails for lack of a descriptor is fatal. */
 static void budget_descriptors(struct conf *c)
 {
 	uint64_t shards = c->shards.count ? c->shards.count : default_shard_count(c->n_peers);
@@ -502,7 +502,8 @@ static void budget_descriptors(struct conf *c)
 	clients = rl.rlim_cur > reserved ? rl.rlim_cur - reserved : 0;
 	if (clients < rl.rlim_cur / 4)
 		clients = rl.rlim_cur / 4; /* shards rarely use their full reservation */
-	/* Outgoing requests: clients choose Web Push servers, which may never respond. */
+	/* Reserve descriptors for outgoing requests. Clients choose their Web Push servers, which
+	 * may never respond. */
 	clients -= clients / 4 < FETCH_OPEN_MAX ? clients / 4 : FETCH_OPEN_MAX;
 	if (c->gateway.tls_cert[0])
 		clients /= FDS_PER_TLS_CLIENT;

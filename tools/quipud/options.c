@@ -29,7 +29,8 @@ static int add_override(struct options *o, const char *name, const char *value, 
 	struct override *next;
 
 	if (o->n_overrides == OVERRIDES_MAX)
-		return err_set(e, ERR_INVALID, "at most %d settings can be given", OVERRIDES_MAX);
+		return err_set(e, ERR_INVALID, "cannot override more than %d settings",
+			       OVERRIDES_MAX);
 	next = &o->overrides[o->n_overrides++];
 	snprintf(next->name, sizeof next->name, "%.*s", (int)strcspn(name, "="), name);
 	next->value = value;

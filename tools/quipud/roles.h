@@ -1,5 +1,5 @@
-/* The subsystems that quipud runs on top of an open node: the gateway, the media service, push
- * notifications and the admin socket. */
+/* The roles are the subsystems that quipud runs on top of an open node: the gateway, the media
+ * service, push notifications and the admin socket. */
 #ifndef QUIPU_TOOLS_QUIPUD_ROLES_H
 #define QUIPU_TOOLS_QUIPUD_ROLES_H
 

@@ -9,7 +9,7 @@ const gradient = (x, y) => [x * 4, y * 4, 128];
 const halves = (x) => (x < 10 ? [255, 0, 0] : [0, 0, 255]);
 
 test('a rendered blurhash approximates its image', () => {
-  for (const [hash, width, height, colour, tolerance] of [
+  for (const [hash, width, height, color, tolerance] of [
     ['L#HKCj2Y$5Sgmsazjtf7g0fQfQfQ', 64, 48, gradient, 25],
     ['T#C[5QFvsUhpazfQgcfjfQi~a|fQ', 48, 64, gradient, 25],
     ['L~LjfL|TwtJr,e$1n~WsfQfQfQfQ', 20, 5, halves, 60],
@@ -21,7 +21,7 @@ test('a rendered blurhash approximates its image', () => {
     for (let y = 0; y < height; y++) {
       for (let x = 0; x < width; x++) {
         const offset = 4 * (x + y * width);
-        colour(x, y).forEach((expected, k) => {
+        color(x, y).forEach((expected, k) => {
           error += Math.abs(pixels[offset + k] - expected);
         });
         assert.equal(pixels[offset + 3], 255);

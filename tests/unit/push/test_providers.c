@@ -330,7 +330,7 @@ static struct job_result send_one(enum push_kind kind)
 	assert_false(t.done);
 	while (!t.done)
 		uv_run(&loop, UV_RUN_ONCE);
-	assert_null(j.priv[0]);
+	assert_null(j.request);
 	return t;
 }
 

@@ -2,6 +2,7 @@
  * (docs/decisions/0031-quotas-and-invitations.md). BOB is the recipient, ALICE is his contact, and
  * EVE and the accounts from STRANGERS upward are non-contacts. */
 #include "base/proto/group_change.h"
+#include "base/proto/message_class.h"
 #include "services/account/account_fsm.h"
 #include "services/account/quota.h"
 #include "services/chat/chat_fsm.h"
@@ -91,7 +92,7 @@ static bool group_add(uint64_t group, uint64_t actor)
 	struct buf b = BUF_INIT;
 
 	groupchange_encode(&b, &c);
-	queue_copy(group, actor, CHAT_CLASS_EVENT, b.data, b.len);
+	queue_copy(group, actor, CLASS_EVENT, b.data, b.len);
 	apply_batch();
 	buf_release(&b);
 	return fx->m.n_recs;
@@ -223,10 +224,10 @@ static void test_a_blocked_account_delivers_nothing_through_groups(void **state)
 	set_contact(EVE, CONTACT_BLOCKED);
 	assert_false(group_send(GROUP(1), STRANGERS, 1));
 	assert_false(group_add(GROUP(2), EVE));
-	assert_false(group_send(GROUP(2), STRANGERS, CHAT_CLASS_EVENT));
+	assert_false(group_send(GROUP(2), STRANGERS, CLASS_EVENT));
 	assert_true(group_add(GROUP(3), ALICE));
 	assert_false(group_send(GROUP(3), EVE, 1));
-	assert_true(group_send(GROUP(3), EVE, CHAT_CLASS_EVENT));
+	assert_true(group_send(GROUP(3), EVE, CLASS_EVENT));
 }
 
 static void test_invitations_cannot_fill_the_list_of_groups(void **state)

@@ -1,6 +1,6 @@
 /* `quipu-bench abuse`: runs each attack in tools/quipu-bench/attack.c against a cluster while
- * bystanders send messages through all of its gateways, and checks that the bystanders are
- * unaffected.
+ * ordinary accounts, the bystanders, send messages through all of its gateways. It checks that
+ * the bystanders are unaffected.
  *
  * Bystanders send on a fixed schedule, whether or not earlier sends were acknowledged, so a
  * stall is not hidden by a pause in the load. Any error response or lost connection counts as a
@@ -36,7 +36,8 @@ struct abuse {
 	struct fleet_device senders[BYSTANDERS];
 	struct attacker attacker;
 	struct hist ack;
-	uint64_t sends, growth;
+	uint64_t sends;
+	uint64_t growth; /* largest increase of one server's resident memory, in bytes */
 };
 
 static uint64_t resident_bytes(pid_t pid)
@@ -94,130 +95,134 @@ static int wait_for_stable_leaders(const struct servers *servers, struct err *e)
 		if (stable == SETTLE_S || servers->n == 1)
 			return 0;
 	}
-	return err_set(e, ERR_TIMEOUT, "cannot start: elections continue without any attack");
+	return err_set(e, ERR_TIMEOUT,
+		       "cannot start the attacks: the idle cluster keeps holding elections");
 }
 
-static void on_ack(struct fleet_device *p, struct pending_send *s, const struct wire *w)
+static void on_ack(struct fleet_device *dev, struct pending_send *s, const struct wire *w)
 {
-	struct abuse *b = p->fleet->arg;
+	struct abuse *abuse = dev->fleet->arg;
 
 	if (w)
-		hist_add(&b->ack, bench_now_us() - s->start_us);
+		hist_add(&abuse->ack, bench_now_us() - s->start_us);
 }
 
-static int connect_bystanders(struct abuse *b, struct err *e)
+static int connect_bystanders(struct abuse *abuse, struct err *e)
 {
-	int rv = users_create(b->o, b->users, USERS, e);
+	int rv = users_create(abuse->o, abuse->users, USERS, e);
 	unsigned i;
 
-	b->fleet.on_ack = on_ack;
-	b->fleet.arg = b;
+	abuse->fleet.on_ack = on_ack;
+	abuse->fleet.arg = abuse;
 	for (i = 0; i < BYSTANDERS && !rv; i++) {
-		const struct user *u = &b->users[i];
+		const struct user *u = &abuse->users[i];
 
-		device_init(&b->senders[i], &b->fleet, u->account, u->device, xstrdup(u->token), i);
-		device_connect(&b->senders[i]);
-		rv = setup_contact(b->fleet.names[0], u + BYSTANDERS, u->account, false, e);
+		device_init(&abuse->senders[i], &abuse->fleet, u->account, u->device,
+			    xstrdup(u->token), i);
+		device_connect(&abuse->senders[i]);
+		rv = setup_contact(abuse->fleet.names[0], u + BYSTANDERS, u->account, false, e);
 	}
-	if (!rv && !fleet_wait_live(&b->fleet, BYSTANDERS, WAIT_MS))
+	if (!rv && !fleet_wait_live(&abuse->fleet, BYSTANDERS, WAIT_MS))
 		rv = err_set(e, ERR_TIMEOUT, "cannot connect the bystanders: %s",
-			     b->fleet.stats.last_error);
+			     abuse->fleet.stats.last_error);
 	return rv;
 }
 
-static void sample_memory(struct abuse *b)
+static void sample_memory(struct abuse *abuse)
 {
 	unsigned i;
 
-	for (i = 0; i < b->servers->n; i++) {
-		uint64_t rss = resident_bytes(b->servers->node[i].pid);
+	for (i = 0; i < abuse->servers->n; i++) {
+		uint64_t rss = resident_bytes(abuse->servers->node[i].pid);
 
-		if (rss > b->rss_before[i] + b->growth)
-			b->growth = rss - b->rss_before[i];
+		if (rss > abuse->rss_before[i] + abuse->growth)
+			abuse->growth = rss - abuse->rss_before[i];
 	}
 }
 
-static void run_bystanders(struct abuse *b)
+static void run_bystanders(struct abuse *abuse)
 {
 	static const uint8_t body[256];
-	uint64_t start_us = bench_now_us(), total = b->o->seconds * 1000000ull / SEND_EVERY_US;
+	uint64_t start_us = bench_now_us(), total = abuse->o->seconds * 1000000ull / SEND_EVERY_US;
 
-	for (; b->sends < total; b->sends++) {
-		size_t i = b->sends % BYSTANDERS;
-		struct fleet_device *p = &b->senders[i];
+	for (; abuse->sends < total; abuse->sends++) {
+		size_t i = abuse->sends % BYSTANDERS;
+		struct fleet_device *dev = &abuse->senders[i];
 
-		while (bench_now_us() < start_us + b->sends * SEND_EVERY_US)
-			fleet_poll(&b->fleet, 1);
-		if (device_can_send(p))
-			p->last_to_seq = device_send(p, b->users[BYSTANDERS + i].account,
-						     p->last_to_seq, body, sizeof body, b->sends);
-		if (b->sends % SAMPLE_EVERY == 0)
-			sample_memory(b);
+		while (bench_now_us() < start_us + abuse->sends * SEND_EVERY_US)
+			fleet_poll(&abuse->fleet, 1);
+		if (device_can_send(dev))
+			dev->last_to_seq = device_send(dev, abuse->users[BYSTANDERS + i].account,
+						       dev->last_to_seq, body, sizeof body,
+						       abuse->sends);
+		if (abuse->sends % SAMPLE_EVERY == 0)
+			sample_memory(abuse);
 	}
 	start_us = bench_now_us();
-	while (b->ack.count < b->sends && bench_now_us() < start_us + WAIT_MS * 1000ull)
-		fleet_poll(&b->fleet, 1);
+	while (abuse->ack.count < abuse->sends && bench_now_us() < start_us + WAIT_MS * 1000ull)
+		fleet_poll(&abuse->fleet, 1);
 }
 
 static void *attack_thread(void *arg)
 {
-	struct abuse *b = arg;
-	int rv = b->attack->run(&b->attacker);
+	struct abuse *abuse = arg;
+	int rv = abuse->attack->run(&abuse->attacker);
 
-	atomic_store(&b->attacker.started, true);
-	return rv ? &b->attacker.err : NULL;
+	atomic_store(&abuse->attacker.started, true);
+	return rv ? &abuse->attacker.err : NULL;
 }
 
-static void report_results(const struct abuse *b, struct report *r, uint64_t elections)
+static void report_results(const struct abuse *abuse, struct report *r, uint64_t elections)
 {
-	const struct fleet_stats *own = &b->fleet.stats, *hostile = &b->attacker.fleet.stats;
-	uint64_t failures = b->sends - b->ack.count + own->retries + own->reconnects;
+	const struct fleet_stats *own = &abuse->fleet.stats,
+				 *hostile = &abuse->attacker.fleet.stats;
+	uint64_t failures = abuse->sends - abuse->ack.count + own->retries + own->reconnects;
 
-	report_u64(r, "attacker_bytes", b->attacker.http_bytes + hostile->bytes_out);
+	report_u64(r, "attacker_bytes", abuse->attacker.http_bytes + hostile->bytes_out);
 	report_u64(r, "attacker_sends_acked", hostile->acks);
 	report_u64(r, "elections", elections);
-	report_u64(r, "bystander_sends", b->sends);
+	report_u64(r, "bystander_sends", abuse->sends);
 	report_u64(r, "bystander_failures", failures);
-	report_hist(r, "bystander_ack", &b->ack);
-	report_u64(r, "memory_growth_mib", b->growth >> 20);
-	report_real(r, "server_cpu_s", (double)servers_cpu_us(b->servers) / 1e6);
+	report_hist(r, "bystander_ack", &abuse->ack);
+	report_u64(r, "memory_growth_mib", abuse->growth >> 20);
+	report_real(r, "server_cpu_s", (double)servers_cpu_us(abuse->servers) / 1e6);
 	if (elections)
 		report_fail(r, "the attack caused elections");
 	if (failures)
 		report_fail(r, "sends of bystanders failed: %s", own->last_error);
-	if (hist_percentile(&b->ack, 0.99) >= ACK_P99_MAX_US)
+	if (hist_percentile(&abuse->ack, 0.99) >= ACK_P99_MAX_US)
 		report_fail(r, "ack p99 is not under %d ms", ACK_P99_MAX_US / 1000);
-	if (b->growth >= GROWTH_MAX)
+	if (abuse->growth >= GROWTH_MAX)
 		report_fail(r, "memory growth is not under %u MiB per node", GROWTH_MAX >> 20);
-	if (b->servers->exits)
+	if (abuse->servers->exits)
 		report_fail(r, "a server exited");
 }
 
-static int measure_attack(struct abuse *b, struct report *r, struct err *e)
+static int measure_attack(struct abuse *abuse, struct report *r, struct err *e)
 {
 	uint64_t terms_before, terms;
 	pthread_t thread;
 	void *failed;
 
-	if (fleet_init(&b->fleet, b->o->gateways, b->o->window, e) ||
-	    fleet_init(&b->attacker.fleet, b->o->gateways, b->o->window, e) ||
-	    connect_bystanders(b, e) || sum_terms(b->servers, &terms_before, e))
+	if (fleet_init(&abuse->fleet, abuse->o->gateways, abuse->o->window, e) ||
+	    fleet_init(&abuse->attacker.fleet, abuse->o->gateways, abuse->o->window, e) ||
+	    connect_bystanders(abuse, e) || sum_terms(abuse->servers, &terms_before, e))
 		return e->code;
-	b->attacker.victim = &b->users[BYSTANDERS];
-	b->attacker.accounts = &b->users[USERS - ATTACK_ACCOUNTS];
-	AZ(pthread_create(&thread, NULL, attack_thread, b));
-	servers_reset_counters(b->servers);
-	while (!atomic_load(&b->attacker.started))
-		fleet_poll(&b->fleet, 1);
-	run_bystanders(b);
-	atomic_store(&b->attacker.stop, true);
+	abuse->attacker.victim = &abuse->users[BYSTANDERS];
+	abuse->attacker.accounts = &abuse->users[USERS - ATTACK_ACCOUNTS];
+	AZ(pthread_create(&thread, NULL, attack_thread, abuse));
+	servers_reset_counters(abuse->servers);
+	while (!atomic_load(&abuse->attacker.started))
+		fleet_poll(&abuse->fleet, 1);
+	run_bystanders(abuse);
+	atomic_store(&abuse->attacker.stop, true);
 	pthread_join(thread, &failed);
 	if (failed)
-		report_fail(r, "cannot run the attack: %s", b->attacker.err.msg);
-	servers_sample(b->servers);
-	if (sum_terms(b->servers, &terms, e))
+		report_fail(r, "cannot run the attack: %s", abuse->attacker.err.msg);
+	servers_sample(abuse->servers);
+	if (sum_terms(abuse->servers, &terms, e))
 		return e->code;
-	report_results(b, r, terms - terms_before);
+	report_results(abuse, r, terms - terms_before);
 	return 0;
 }
 
@@ -225,28 +230,28 @@ static int measure_attack(struct abuse *b, struct report *r, struct err *e)
 static int run_attack(const struct options *o, const struct attack *attack, struct servers *servers,
 		      const uint64_t *rss_before)
 {
-	struct abuse *b = xcalloc(1, sizeof *b);
+	struct abuse *abuse = xcalloc(1, sizeof *abuse);
 	struct err e = { 0 };
 	struct report r;
 	unsigned i;
 
-	b->o = o;
-	b->attack = attack;
-	b->servers = servers;
-	b->rss_before = rss_before;
-	b->users = xcalloc(USERS, sizeof *b->users);
+	abuse->o = o;
+	abuse->attack = attack;
+	abuse->servers = servers;
+	abuse->rss_before = rss_before;
+	abuse->users = xcalloc(USERS, sizeof *abuse->users);
 	report_init(&r, o, "abuse");
 	report_text(&r, "attack", attack->name);
 	report_u64(&r, "seconds", o->seconds);
-	if (measure_attack(b, &r, &e))
+	if (measure_attack(abuse, &r, &e))
 		report_fail(&r, "%s", e.msg);
-	for (i = 0; i < BYSTANDERS && b->senders[i].fleet; i++)
-		device_release(&b->senders[i]);
-	fleet_release(&b->fleet);
-	if (b->attacker.fleet.in)
-		fleet_release(&b->attacker.fleet);
-	users_free(b->users, USERS);
-	free(b);
+	for (i = 0; i < BYSTANDERS && abuse->senders[i].fleet; i++)
+		device_release(&abuse->senders[i]);
+	fleet_release(&abuse->fleet);
+	if (abuse->attacker.fleet.in)
+		fleet_release(&abuse->attacker.fleet);
+	users_free(abuse->users, USERS);
+	free(abuse);
 	return report_end(&r);
 }
 

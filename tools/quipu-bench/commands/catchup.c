@@ -42,74 +42,77 @@ struct catchup {
 	uint64_t *last_seq, *target_index; /* per sender; per shard */
 	size_t n, next_sender, shards;
 	uint8_t *pool;
-	uint64_t sent, acked, paced_us;
+	uint64_t sent, acked;
+	uint64_t paced_us;    /* when the next foreground message is due */
 	struct hist *latency; /* receives ack latencies, unless NULL */
 };
 
-static void on_ack(struct fleet_device *p, struct pending_send *x, const struct wire *w)
+static void on_ack(struct fleet_device *dev, struct pending_send *pending, const struct wire *w)
 {
-	struct catchup *b = p->fleet->arg;
+	struct catchup *catchup = dev->fleet->arg;
 
-	b->acked++;
-	if (w && b->latency)
-		hist_add(b->latency, p->fleet->now_us - x->start_us);
+	catchup->acked++;
+	if (w && catchup->latency)
+		hist_add(catchup->latency, dev->fleet->now_us - pending->start_us);
 }
 
-static void send_one(struct catchup *b, size_t i, uint32_t bytes)
+static void send_one(struct catchup *catchup, size_t i, uint32_t bytes)
 {
-	b->last_seq[i] = device_send(&b->devices[i], b->users[b->n + i].account, b->last_seq[i],
-				     bench_body(b->pool, b->sent), bytes, b->sent);
-	b->sent++;
+	catchup->last_seq[i] = device_send(
+		&catchup->devices[i], catchup->users[catchup->n + i].account, catchup->last_seq[i],
+		bench_body(catchup->pool, catchup->sent), bytes, catchup->sent);
+	catchup->sent++;
 }
 
 /* Sends the foreground messages that are due, then polls the connections once. */
-static void drive_load(struct catchup *b)
+static void drive_load(struct catchup *catchup)
 {
-	uint64_t rate = b->o->rate ? b->o->rate : RATE, tries = 0, now = bench_now_us();
+	uint64_t rate = catchup->o->rate ? catchup->o->rate : RATE, tries = 0, now = bench_now_us();
 
-	while (b->paced_us < now && tries++ < b->n) {
-		size_t i = b->next_sender++ % b->n;
+	while (catchup->paced_us < now && tries++ < catchup->n) {
+		size_t i = catchup->next_sender++ % catchup->n;
 
-		b->paced_us += 1000000 / rate;
-		if (device_can_send(&b->devices[i]))
-			send_one(b, i, BODY);
+		catchup->paced_us += 1000000 / rate;
+		if (device_can_send(&catchup->devices[i]))
+			send_one(catchup, i, BODY);
 	}
-	if (b->paced_us + 1000000 < now) /* skip the backlog instead of sending a burst */
-		b->paced_us = now;
-	fleet_poll(&b->fleet, 1);
+	if (catchup->paced_us + 1000000 < now) /* skip the backlog instead of sending a burst */
+		catchup->paced_us = now;
+	fleet_poll(&catchup->fleet, 1);
 }
 
-static int write_backlog(struct catchup *b, uint64_t bytes, struct err *e)
+static int write_backlog(struct catchup *catchup, uint64_t bytes, struct err *e)
 {
-	uint64_t end = b->sent + bytes / FILL_BODY, stall = b->o->stall_s * 1000000ull,
-		 progress_us = bench_now_us(), acked = b->acked;
+	uint64_t end = catchup->sent + bytes / FILL_BODY, stall = catchup->o->stall_s * 1000000ull,
+		 progress_us = bench_now_us(), acked = catchup->acked;
 
-	while (b->acked < end) {
+	while (catchup->acked < end) {
 		size_t i;
 
-		for (i = 0; i < b->n && b->sent < end; i++)
-			while (b->sent < end && b->devices[i].in_flight < 4 &&
-			       device_can_send(&b->devices[i]))
-				send_one(b, i, FILL_BODY);
-		fleet_poll(&b->fleet, 1);
-		if (b->acked != acked) {
-			acked = b->acked;
+		for (i = 0; i < catchup->n && catchup->sent < end; i++)
+			while (catchup->sent < end && catchup->devices[i].in_flight < 4 &&
+			       device_can_send(&catchup->devices[i]))
+				send_one(catchup, i, FILL_BODY);
+		fleet_poll(&catchup->fleet, 1);
+		if (catchup->acked != acked) {
+			acked = catchup->acked;
 			progress_us = bench_now_us();
 		} else if (bench_now_us() - progress_us > stall) {
-			return err_set(e, ERR_TIMEOUT, "no ack for %u s: %s", b->o->stall_s,
-				       b->fleet.stats.last_error);
+			return err_set(e, ERR_TIMEOUT,
+				       "cannot write the backlog: no ack for %u s: %s",
+				       catchup->o->stall_s, catchup->fleet.stats.last_error);
 		}
 	}
 	return 0;
 }
 
-static void drive_load_for(struct catchup *b, uint64_t ms)
+static void drive_load_for(struct catchup *catchup, uint64_t ms)
 {
 	uint64_t end = bench_now_us() + ms * 1000;
 
-	b->paced_us = bench_now_us();
+	catchup->paced_us = bench_now_us();
 	while (bench_now_us() < end)
-		drive_load(b);
+		drive_load(catchup);
 }
 
 /* ---- Hardware baselines ------------------------------------------------------------------ */
@@ -119,19 +122,19 @@ static double mib_per_s(uint64_t bytes, uint64_t us)
 	return (double)bytes / 1048576.0 / ((double)(us ? us : 1) / 1e6);
 }
 
-static int probe_disk(const struct catchup *b, double *out, struct err *e)
+static int probe_disk(const struct catchup *catchup, double *out, struct err *e)
 {
-	char *path = xasprintf("%s/bench-%d.tmp", b->o->data, (int)getpid());
+	char *path = xasprintf("%s/bench-%d.tmp", catchup->o->data, (int)getpid());
 	int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	uint64_t t0 = bench_now_us(), done;
 	bool ok = fd >= 0;
 
 	for (done = 0; ok && done < PROBE_BYTES; done += CHUNK_BYTES)
-		ok = write(fd, b->pool + done % POOL_BYTES, CHUNK_BYTES) == CHUNK_BYTES;
+		ok = write(fd, catchup->pool + done % POOL_BYTES, CHUNK_BYTES) == CHUNK_BYTES;
 	ok = ok && fdatasync(fd) == 0;
 	*out = mib_per_s(PROBE_BYTES, bench_now_us() - t0);
 	if (!ok)
-		err_errno(e, errno, "%s", path);
+		err_errno(e, errno, "cannot measure disk throughput with %s", path);
 	if (fd >= 0) {
 		unlink(path);
 		close(fd);
@@ -151,7 +154,7 @@ static void *discard_input(void *arg)
 	return NULL;
 }
 
-static int probe_loopback(const struct catchup *b, double *out, struct err *e)
+static int probe_loopback(const struct catchup *catchup, double *out, struct err *e)
 {
 	struct sockaddr_in sa = { .sin_family = AF_INET, .sin_addr = { htonl(INADDR_LOOPBACK) } };
 	socklen_t len = sizeof sa;
@@ -168,7 +171,7 @@ static int probe_loopback(const struct catchup *b, double *out, struct err *e)
 
 	t0 = bench_now_us();
 	while (ok && done < 2ull * PROBE_BYTES) {
-		ssize_t n = write(client_fd, b->pool + done % POOL_BYTES, CHUNK_BYTES);
+		ssize_t n = write(client_fd, catchup->pool + done % POOL_BYTES, CHUNK_BYTES);
 
 		if (n <= 0)
 			break;
@@ -196,29 +199,29 @@ static uint64_t get_number(const json_t *o, const char *name)
 }
 
 /* Records each shard's current commit index as the catch-up target. */
-static int record_targets(struct catchup *b, struct err *e)
+static int record_targets(struct catchup *catchup, struct err *e)
 {
-	json_t *j = admin_call(b->servers.node[0].path, "{\"command\":\"shards\"}", e), *s;
+	json_t *j = admin_call(catchup->servers.node[0].path, "{\"command\":\"shards\"}", e), *s;
 	size_t i;
 
 	if (!j)
 		return e->code;
-	b->shards = json_array_size(json_object_get(j, "shards"));
-	free(b->target_index);
-	b->target_index = xcalloc(b->shards + 1, sizeof *b->target_index);
+	catchup->shards = json_array_size(json_object_get(j, "shards"));
+	free(catchup->target_index);
+	catchup->target_index = xcalloc(catchup->shards + 1, sizeof *catchup->target_index);
 	json_array_foreach(json_object_get(j, "shards"), i, s)
-		b->target_index[i] = get_number(s, "commit");
+		catchup->target_index[i] = get_number(s, "commit");
 	json_decref(j);
 	return 0;
 }
 
 /* Returns the number of shards that have reached their target, or -1 if the node does not
  * respond. */
-static int count_caught_up(const struct catchup *b)
+static int count_caught_up(const struct catchup *catchup)
 {
 	struct err e;
-	json_t *j = admin_call(b->servers.node[b->servers.n - 1].path, "{\"command\":\"shards\"}",
-			       &e),
+	json_t *j = admin_call(catchup->servers.node[catchup->servers.n - 1].path,
+			       "{\"command\":\"shards\"}", &e),
 	       *s;
 	int caught_up = 0;
 	size_t i;
@@ -226,7 +229,8 @@ static int count_caught_up(const struct catchup *b)
 	if (!j)
 		return -1;
 	json_array_foreach(json_object_get(j, "shards"), i, s)
-		caught_up += i < b->shards && get_number(s, "applied") >= b->target_index[i];
+		caught_up += i < catchup->shards &&
+			     get_number(s, "applied") >= catchup->target_index[i];
 	json_decref(j);
 	return caught_up;
 }
@@ -243,9 +247,10 @@ static int add_file(const char *path, const struct stat *st, int type, struct FT
 }
 
 /* Returns the disk space used by the recovering node's shards. */
-static uint64_t shard_bytes(const struct catchup *b)
+static uint64_t shard_bytes(const struct catchup *catchup)
 {
-	const char *socket = b->servers.node[b->servers.n - 1].path, *slash = strrchr(socket, '/');
+	const char *socket = catchup->servers.node[catchup->servers.n - 1].path,
+		   *slash = strrchr(socket, '/');
 	char *dir = xasprintf("%.*s/shards", slash ? (int)(slash - socket) : 1,
 			      slash ? socket : ".");
 
@@ -255,9 +260,9 @@ static uint64_t shard_bytes(const struct catchup *b)
 	return disk_bytes;
 }
 
-static pid_t restart_last_node(const struct catchup *b)
+static pid_t restart_last_node(const struct catchup *catchup)
 {
-	char *command = xasprintf("%s %u >/dev/null 2>&1", b->o->restart, b->servers.n);
+	char *command = xasprintf("%s %u >/dev/null 2>&1", catchup->o->restart, catchup->servers.n);
 	pid_t pid = fork();
 
 	if (pid == 0) {
@@ -268,109 +273,111 @@ static pid_t restart_last_node(const struct catchup *b)
 	return pid;
 }
 
-static int catch_up(struct catchup *b, uint64_t *us, struct err *e)
+static int catch_up(struct catchup *catchup, uint64_t *us, struct err *e)
 {
 	uint64_t begin = 0, end = bench_now_us() + START_MS * 1000ull, next_poll = 0;
 	int caught_up = -1, status = 0;
 	pid_t pid;
 
-	if (record_targets(b, e))
+	if (record_targets(catchup, e))
 		return e->code;
-	pid = restart_last_node(b);
+	pid = restart_last_node(catchup);
 	if (pid < 0)
-		return err_errno(e, errno, "fork");
-	b->paced_us = bench_now_us();
-	while (caught_up < (int)b->shards) {
+		return err_errno(e, errno, "cannot run the --restart command");
+	catchup->paced_us = bench_now_us();
+	while (caught_up < (int)catchup->shards) {
 		uint64_t now = bench_now_us();
 
-		drive_load(b);
+		drive_load(catchup);
 		if (now < next_poll)
 			continue;
 		next_poll = now + POLL_US;
-		caught_up = count_caught_up(b);
+		caught_up = count_caught_up(catchup);
 		if (caught_up >= 0 && !begin)
 			begin = now;
 		if (now > end) {
 			err_set(e, ERR_TIMEOUT, "only %d of %zu shards caught up within %u s",
-				caught_up, b->shards, START_MS / 1000);
+				caught_up, catchup->shards, START_MS / 1000);
 			break;
 		}
 	}
 	*us = bench_now_us() - begin;
 	waitpid(pid, &status, 0);
-	return caught_up < (int)b->shards ? e->code : 0;
+	return caught_up < (int)catchup->shards ? e->code : 0;
 }
 
 /* ---- Running the benchmark --------------------------------------------------------------- */
 
-static int prepare(struct catchup *b, struct err *e)
+static int prepare(struct catchup *catchup, struct err *e)
 {
 	size_t i;
-	int rv = fleet_init(&b->fleet, b->o->gateways, b->o->window, e);
+	int rv = fleet_init(&catchup->fleet, catchup->o->gateways, catchup->o->window, e);
 
 	if (!rv)
-		rv = servers_open(&b->servers, b->o, e);
+		rv = servers_open(&catchup->servers, catchup->o, e);
 	if (rv)
 		return rv;
-	if (!b->o->restart || b->servers.n < 3 || !b->servers.node[0].path[0])
+	if (!catchup->o->restart || catchup->servers.n < 3 || !catchup->servers.node[0].path[0])
 		return err_set(e, ERR_CONFIG,
 			       "catchup requires --restart, and --admin with at least three "
 			       "sockets in node ID order");
-	b->fleet.on_ack = on_ack;
-	b->fleet.arg = b;
-	b->users = xcalloc(2 * b->n, sizeof *b->users);
-	rv = users_create(b->o, b->users, 2 * b->n, e);
+	catchup->fleet.on_ack = on_ack;
+	catchup->fleet.arg = catchup;
+	catchup->users = xcalloc(2 * catchup->n, sizeof *catchup->users);
+	rv = users_create(catchup->o, catchup->users, 2 * catchup->n, e);
 	if (rv)
 		return rv;
-	b->pool = bench_pool(FILL_BODY > CHUNK_BYTES ? FILL_BODY : CHUNK_BYTES,
-			     rand_u64(&b->fleet.rand));
-	b->last_seq = xcalloc(b->n, sizeof *b->last_seq);
-	b->devices = xcalloc(b->n, sizeof *b->devices);
+	catchup->pool = bench_pool(FILL_BODY > CHUNK_BYTES ? FILL_BODY : CHUNK_BYTES,
+				   rand_u64(&catchup->fleet.rand));
+	catchup->last_seq = xcalloc(catchup->n, sizeof *catchup->last_seq);
+	catchup->devices = xcalloc(catchup->n, sizeof *catchup->devices);
 	/* Kill the node before any device connects to it. */
-	servers_sample(&b->servers);
-	if (!b->servers.node[b->servers.n - 1].pid ||
-	    kill(b->servers.node[b->servers.n - 1].pid, SIGKILL))
-		return err_set(e, ERR_CLOSED, "node %u is not running", b->servers.n);
-	for (i = 0; i < b->n; i++) {
-		device_init(&b->devices[i], &b->fleet, b->users[i].account, b->users[i].device,
-			    b->users[i].token, (unsigned)(i % (b->servers.n - 1)));
-		b->users[i].token = NULL;
-		device_connect(&b->devices[i]);
+	servers_sample(&catchup->servers);
+	if (!catchup->servers.node[catchup->servers.n - 1].pid ||
+	    kill(catchup->servers.node[catchup->servers.n - 1].pid, SIGKILL))
+		return err_set(e, ERR_CLOSED, "cannot kill node %u: it is not running",
+			       catchup->servers.n);
+	for (i = 0; i < catchup->n; i++) {
+		device_init(&catchup->devices[i], &catchup->fleet, catchup->users[i].account,
+			    catchup->users[i].device, catchup->users[i].token,
+			    (unsigned)(i % (catchup->servers.n - 1)));
+		catchup->users[i].token = NULL;
+		device_connect(&catchup->devices[i]);
 	}
-	if (!fleet_wait_live(&b->fleet, (unsigned)b->n, LIVE_MS))
+	if (!fleet_wait_live(&catchup->fleet, (unsigned)catchup->n, LIVE_MS))
 		return err_set(e, ERR_TIMEOUT, "only %u of %zu devices connected: %s",
-			       b->fleet.live, b->n, b->fleet.stats.last_error);
+			       catchup->fleet.live, catchup->n, catchup->fleet.stats.last_error);
 	return 0;
 }
 
-static int run(struct catchup *b, struct report *r, struct err *e)
+static int run(struct catchup *catchup, struct report *r, struct err *e)
 {
-	uint64_t mib = b->o->size_mib ? b->o->size_mib : FILL_MIB, bytes, us = 0;
+	uint64_t mib = catchup->o->size_mib ? catchup->o->size_mib : FILL_MIB, bytes, us = 0;
 	struct hist *before = xcalloc(1, sizeof *before), *during = xcalloc(1, sizeof *during);
 	double disk = 0, loopback = 0, rate, bottleneck;
-	int rv = prepare(b, e);
+	int rv = prepare(catchup, e);
 
-	log_progress(b->o, "catchup: writing %" PRIu64 " MiB", mib);
+	log_progress(catchup->o, "catchup: writing %" PRIu64 " MiB", mib);
 	if (!rv)
-		rv = write_backlog(b, mib << 20, e);
+		rv = write_backlog(catchup, mib << 20, e);
 	if (!rv)
-		rv = probe_disk(b, &disk, e);
+		rv = probe_disk(catchup, &disk, e);
 	if (!rv)
-		rv = probe_loopback(b, &loopback, e);
+		rv = probe_loopback(catchup, &loopback, e);
 	if (rv)
 		goto out;
-	bytes = shard_bytes(b);
-	drive_load_for(b, 2000);
-	b->latency = before;
-	drive_load_for(b, BASELINE_MS);
-	b->latency = during;
-	log_progress(b->o, "catchup: restarting node %u", b->servers.n);
-	rv = catch_up(b, &us, e);
-	b->latency = NULL;
-	servers_sample(&b->servers);
+	bytes = shard_bytes(catchup);
+	drive_load_for(catchup, 2000);
+	catchup->latency = before;
+	drive_load_for(catchup, BASELINE_MS);
+	catchup->latency = during;
+	log_progress(catchup->o, "catchup: restarting node %u", catchup->servers.n);
+	rv = catch_up(catchup, &us, e);
+	catchup->latency = NULL;
+	servers_sample(&catchup->servers);
 	if (rv)
 		goto out;
-	bytes = shard_bytes(b) - bytes;
+	bytes = shard_bytes(catchup) - bytes;
 	rate = mib_per_s(bytes, us);
 	bottleneck = disk < loopback ? disk : loopback;
 	report_real(r, "caught_up_mib", (double)bytes / 1048576.0);
@@ -379,7 +386,7 @@ static int run(struct catchup *b, struct report *r, struct err *e)
 	report_real(r, "disk_write_mib_per_s", disk);
 	report_real(r, "loopback_mib_per_s", loopback);
 	report_real(r, "percent_of_bottleneck", 100 * rate / bottleneck);
-	report_u64(r, "sends_per_s", b->o->rate ? b->o->rate : RATE);
+	report_u64(r, "sends_per_s", catchup->o->rate ? catchup->o->rate : RATE);
 	report_hist(r, "ack_before", before);
 	report_hist(r, "ack_during", during);
 	report_real(r, "ack_p99_ratio",
@@ -392,31 +399,31 @@ out:
 
 int bench_catchup(const struct options *o)
 {
-	struct catchup *b = xcalloc(1, sizeof *b);
+	struct catchup *catchup = xcalloc(1, sizeof *catchup);
 	struct err e = { 0 };
 	struct report r;
 	size_t i;
 
-	b->o = o;
-	b->n = o->connections ? o->connections : SENDERS;
+	catchup->o = o;
+	catchup->n = o->connections ? o->connections : SENDERS;
 	report_init(&r, o, "catchup");
-	if (run(b, &r, &e))
+	if (run(catchup, &r, &e))
 		report_fail(&r, "%s", e.msg);
 	else
-		report_environment(&r, &b->servers, b->acked);
-	if (b->fleet.stats.rejected)
-		report_fail(&r, "%" PRIu64 " sends were rejected: %s", b->fleet.stats.rejected,
-			    b->fleet.stats.last_error);
-	for (i = 0; b->devices && i < b->n; i++)
-		device_release(&b->devices[i]);
-	if (b->users)
-		users_free(b->users, 2 * b->n);
-	free(b->devices);
-	free(b->last_seq);
-	free(b->target_index);
-	free(b->pool);
-	fleet_release(&b->fleet);
-	servers_close(&b->servers);
-	free(b);
+		report_environment(&r, &catchup->servers, catchup->acked);
+	if (catchup->fleet.stats.rejected)
+		report_fail(&r, "%" PRIu64 " sends were rejected: %s",
+			    catchup->fleet.stats.rejected, catchup->fleet.stats.last_error);
+	for (i = 0; catchup->devices && i < catchup->n; i++)
+		device_release(&catchup->devices[i]);
+	if (catchup->users)
+		users_free(catchup->users, 2 * catchup->n);
+	free(catchup->devices);
+	free(catchup->last_seq);
+	free(catchup->target_index);
+	free(catchup->pool);
+	fleet_release(&catchup->fleet);
+	servers_close(&catchup->servers);
+	free(catchup);
 	return report_end(&r);
 }

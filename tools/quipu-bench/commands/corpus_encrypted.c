@@ -37,88 +37,89 @@ struct encrypted_run {
 	struct hist ack, delivery;
 };
 
-static bool parse_message_id(const struct encrypted_run *c, const uint8_t *mid, uint32_t *i)
+static bool parse_message_id(const struct encrypted_run *run, const uint8_t *mid, uint32_t *i)
 {
 	uint64_t n = get_u64(mid + 8);
 
 	*i = (uint32_t)n;
-	return get_u64(mid) == c->run_id && n < c->sent;
+	return get_u64(mid) == run->run_id && n < run->sent;
 }
 
-static void count_if_complete(struct encrypted_run *c, const struct planned_message *msg)
+static void count_if_complete(struct encrypted_run *run, const struct planned_message *msg)
 {
-	c->done += msg->settled && msg->received == msg->expected;
+	run->done += msg->settled && msg->received == msg->expected;
 }
 
 static void on_settled(void *arg, size_t device, const uint8_t mid[16], const char *problem)
 {
-	struct encrypted_run *c = arg;
+	struct encrypted_run *run = arg;
 	struct planned_message *msg;
 	uint32_t i;
 
 	/* Ignore control messages, such as key distribution. */
-	if (!parse_message_id(c, mid, &i))
+	if (!parse_message_id(run, mid, &i))
 		return;
-	msg = &c->plan.messages[i];
+	msg = &run->plan.messages[i];
 	if (problem)
-		report_fail(&c->report, "message %u of device %zu was rejected: %s", i, device,
+		report_fail(&run->report, "message %u of device %zu was rejected: %s", i, device,
 			    problem);
 	msg->settled = true;
-	c->settled++;
-	hist_add(&c->ack, bench_now_us() - msg->start_us);
-	count_if_complete(c, msg);
+	run->settled++;
+	hist_add(&run->ack, bench_now_us() - msg->start_us);
+	count_if_complete(run, msg);
 }
 
-static void on_text(void *arg, size_t device, const struct received_text *p)
+static void on_text(void *arg, size_t device, const struct received_text *received)
 {
-	struct encrypted_run *c = arg;
+	struct encrypted_run *run = arg;
 	const char *problem;
 	struct registered_device *from;
 	struct planned_message *msg;
 	uint32_t i;
 
-	if (!parse_message_id(c, p->mid, &i)) {
-		report_fail(&c->report, "device %zu: record %" PRIu64 " was not sent by this run",
-			    device, p->n);
+	if (!parse_message_id(run, received->mid, &i)) {
+		report_fail(&run->report, "device %zu: record %" PRIu64 " was not sent by this run",
+			    device, received->n);
 		return;
 	}
-	msg = &c->plan.messages[i];
-	from = &c->registered[plan_sending_device(&c->plan, msg)];
-	if (p->from != from->account || p->device != from->device ||
-	    p->group != (msg->to_group ? c->plan.groups[msg->to].id : 0))
-		report_fail(&c->report,
+	msg = &run->plan.messages[i];
+	from = &run->registered[plan_sending_device(&run->plan, msg)];
+	if (received->from != from->account || received->device != from->device ||
+	    received->group != (msg->to_group ? run->plan.groups[msg->to].id : 0))
+		report_fail(&run->report,
 			    "device %zu: message %u has the wrong sender or conversation", device,
 			    i);
-	problem = plan_record_delivery(&c->plan, i, (uint32_t)device, p->lamport, p->text, p->len);
+	problem = plan_record_delivery(&run->plan, i, (uint32_t)device, received->lamport,
+				       received->text, received->len);
 	if (problem) {
-		report_fail(&c->report, "device %zu: message %u %s", device, i, problem);
+		report_fail(&run->report, "device %zu: message %u %s", device, i, problem);
 		return;
 	}
-	hist_add(&c->delivery, bench_now_us() - msg->start_us);
-	count_if_complete(c, msg);
+	hist_add(&run->delivery, bench_now_us() - msg->start_us);
+	count_if_complete(run, msg);
 }
 
 static void on_group(void *arg, size_t device, uint64_t group, const char *problem)
 {
-	struct encrypted_run *c = arg;
+	struct encrypted_run *run = arg;
 
 	if (problem)
-		report_fail(&c->report, "device %zu cannot create group %016" PRIx64 ": %s", device,
-			    group, problem);
-	c->groups_created++;
+		report_fail(&run->report, "device %zu cannot create group %016" PRIx64 ": %s",
+			    device, group, problem);
+	run->groups_created++;
 }
 
 /* ---- Running the benchmark --------------------------------------------------------------- */
 
 static void on_registration_progress(void *arg, size_t accounts, size_t devices)
 {
-	struct encrypted_run *c = arg;
+	struct encrypted_run *run = arg;
 
-	if (bench_now_us() - c->logged_us < 1000000)
+	if (bench_now_us() - run->logged_us < 1000000)
 		return;
-	c->logged_us = bench_now_us();
-	log_progress(c->o, "registered %zu of %u accounts, %zu of %u devices", accounts,
-		     c->plan.n_accounts, devices, c->plan.n_devices);
+	run->logged_us = bench_now_us();
+	log_progress(run->o, "registered %zu of %u accounts, %zu of %u devices", accounts,
+		     run->plan.n_accounts, devices, run->plan.n_devices);
 }
 
 struct stall_detector {
@@ -126,113 +127,114 @@ struct stall_detector {
 };
 
 /* Returns false once `counter` has not changed for --stall seconds. */
-static bool is_progressing(const struct encrypted_run *c, struct stall_detector *p,
+static bool is_progressing(const struct encrypted_run *run, struct stall_detector *stall,
 			   uint64_t counter)
 {
-	if (p->last != counter || !p->progress_us)
-		p->progress_us = bench_now_us();
-	p->last = counter;
-	return bench_now_us() - p->progress_us < c->o->stall_s * 1000000ull;
+	if (stall->last != counter || !stall->progress_us)
+		stall->progress_us = bench_now_us();
+	stall->last = counter;
+	return bench_now_us() - stall->progress_us < run->o->stall_s * 1000000ull;
 }
 
 /* Connects all devices, then creates the groups. */
-static int connect_and_create_groups(struct encrypted_run *c, struct err *e)
+static int connect_and_create_groups(struct encrypted_run *run, struct err *e)
 {
-	struct stall_detector p = { 0 };
-	struct e2ee_pool_stats n;
+	struct stall_detector stall = { 0 };
+	struct e2ee_pool_stats stats;
 	uint32_t i = 0, k;
 	int rv = 0;
 
 	do {
-		e2ee_pool_get_stats(c->pool, &n);
-		while (!rv && i < c->plan.n_devices && i < n.ready + CONNECTING_MAX) {
-			rv = e2ee_pool_add(c->pool, i, &c->registered[i], e);
+		e2ee_pool_get_stats(run->pool, &stats);
+		while (!rv && i < run->plan.n_devices && i < stats.ready + CONNECTING_MAX) {
+			rv = e2ee_pool_add(run->pool, i, &run->registered[i], e);
 			i++;
 		}
-		e2ee_pool_poll(c->pool, 10);
-		if (!rv && !is_progressing(c, &p, n.live + n.ready))
-			rv = err_set(e, ERR_TIMEOUT, "only %zu of %u devices connected: %s", n.live,
-				     c->plan.n_devices, n.last_error);
-	} while (!rv && (n.live < c->plan.n_devices || n.ready < c->plan.n_devices));
-	log_progress(c->o, "%zu devices connected", n.live);
-	for (i = 0; !rv && i < c->plan.n_groups; i++) {
-		const struct planned_group *g = &c->plan.groups[i];
+		e2ee_pool_poll(run->pool, 10);
+		if (!rv && !is_progressing(run, &stall, stats.live + stats.ready))
+			rv = err_set(e, ERR_TIMEOUT, "only %zu of %u devices connected: %s",
+				     stats.live, run->plan.n_devices, stats.last_error);
+	} while (!rv && (stats.live < run->plan.n_devices || stats.ready < run->plan.n_devices));
+	log_progress(run->o, "%zu devices connected", stats.live);
+	for (i = 0; !rv && i < run->plan.n_groups; i++) {
+		const struct planned_group *g = &run->plan.groups[i];
 		uint64_t accounts[PLAN_GROUP_MEMBERS_MAX];
 
 		for (k = 0; k < g->n; k++)
-			accounts[k] = c->registered[c->plan.first_device[g->member[k]]].account;
-		rv = e2ee_pool_create_group(c->pool, c->plan.first_device[g->member[0]], g->id,
+			accounts[k] = run->registered[run->plan.first_device[g->member[k]]].account;
+		rv = e2ee_pool_create_group(run->pool, run->plan.first_device[g->member[0]], g->id,
 					    accounts + 1, g->n - 1, e);
 	}
-	while (!rv && c->groups_created < c->plan.n_groups) {
-		e2ee_pool_poll(c->pool, 10);
-		if (!is_progressing(c, &p, c->groups_created))
+	while (!rv && run->groups_created < run->plan.n_groups) {
+		e2ee_pool_poll(run->pool, 10);
+		if (!is_progressing(run, &stall, run->groups_created))
 			rv = err_set(e, ERR_TIMEOUT, "only %u of %u groups were created",
-				     c->groups_created, c->plan.n_groups);
+				     run->groups_created, run->plan.n_groups);
 	}
 	return rv;
 }
 
-static bool may_send(const struct encrypted_run *c)
+static bool may_send(const struct encrypted_run *run)
 {
-	uint64_t us = bench_now_us() - c->begin_us;
+	uint64_t us = bench_now_us() - run->begin_us;
 
-	return c->sent < c->plan.n &&
-	       c->sent - c->done < (c->o->inflight ? c->o->inflight : IN_FLIGHT_DEFAULT) &&
-	       (!c->o->rate || c->sent < us * c->o->rate / 1000000);
+	return run->sent < run->plan.n &&
+	       run->sent - run->done < (run->o->inflight ? run->o->inflight : IN_FLIGHT_DEFAULT) &&
+	       (!run->o->rate || run->sent < us * run->o->rate / 1000000);
 }
 
-static void send_next(struct encrypted_run *c)
+static void send_next(struct encrypted_run *run)
 {
-	uint32_t i = c->sent++;
-	struct planned_message *msg = &c->plan.messages[i];
-	const struct corpus_message *t = &c->plan.traffic->messages[msg->text];
-	uint64_t to = msg->to_group ? c->plan.groups[msg->to].id :
-				      c->registered[c->plan.first_device[msg->to]].account;
+	uint32_t i = run->sent++;
+	struct planned_message *msg = &run->plan.messages[i];
+	const struct corpus_message *text = &run->plan.traffic->messages[msg->text];
+	uint64_t to = msg->to_group ? run->plan.groups[msg->to].id :
+				      run->registered[run->plan.first_device[msg->to]].account;
 	uint8_t mid[16];
 	struct err e;
 
-	put_u64(mid, c->run_id);
+	put_u64(mid, run->run_id);
 	put_u64(mid + 8, i);
 	msg->start_us = bench_now_us();
-	if (e2ee_pool_send(c->pool, plan_sending_device(&c->plan, msg), to, mid,
-			   c->plan.traffic->bytes.data + t->offset, t->len, &e))
-		report_fail(&c->report, "cannot send message %u: %s", i, e.msg);
+	if (e2ee_pool_send(run->pool, plan_sending_device(&run->plan, msg), to, mid,
+			   run->plan.traffic->bytes.data + text->offset, text->len, &e))
+		report_fail(&run->report, "cannot send message %u: %s", i, e.msg);
 }
 
 /* Runs until every message is acknowledged and decrypted everywhere, or progress stalls. */
-static void send_all(struct encrypted_run *c)
+static void send_all(struct encrypted_run *run)
 {
-	struct stall_detector p = { 0 };
+	struct stall_detector stall = { 0 };
 	uint64_t next;
 
-	servers_reset_counters(&c->servers);
-	if (c->o->ready_file) {
-		FILE *f = fopen(c->o->ready_file, "we");
+	servers_reset_counters(&run->servers);
+	if (run->o->ready_file) {
+		FILE *f = fopen(run->o->ready_file, "we");
 
 		if (f)
 			fclose(f);
 	}
-	c->begin_us = bench_now_us();
-	next = c->begin_us + 1000000;
-	while (c->done < c->plan.n && is_progressing(c, &p, c->settled + c->plan.received)) {
+	run->begin_us = bench_now_us();
+	next = run->begin_us + 1000000;
+	while (run->done < run->plan.n &&
+	       is_progressing(run, &stall, run->settled + run->plan.received)) {
 		uint64_t now;
 
-		while (may_send(c))
-			send_next(c);
-		e2ee_pool_poll(c->pool, c->o->rate ? 1 : 10);
+		while (may_send(run))
+			send_next(run);
+		e2ee_pool_poll(run->pool, run->o->rate ? 1 : 10);
 		now = bench_now_us();
 		if (now < next)
 			continue;
 		next = now + 1000000;
-		servers_sample(&c->servers);
-		log_progress(c->o,
+		servers_sample(&run->servers);
+		log_progress(run->o,
 			     "%3.0f s: %u sent, %u acked, %u complete; %" PRIu64 " of %" PRIu64
 			     " envelopes decrypted",
-			     (double)(now - c->begin_us) / 1e6, c->sent, c->settled, c->done,
-			     c->plan.received, c->plan.expected);
+			     (double)(now - run->begin_us) / 1e6, run->sent, run->settled,
+			     run->done, run->plan.received, run->plan.expected);
 	}
-	servers_sample(&c->servers);
+	servers_sample(&run->servers);
 }
 
 static double cpu_s(void)
@@ -244,151 +246,152 @@ static double cpu_s(void)
 	       (double)(u.ru_utime.tv_usec + u.ru_stime.tv_usec) / 1e6;
 }
 
-static void report_population(struct encrypted_run *c)
+static void report_population(struct encrypted_run *run)
 {
-	const struct message_plan *p = &c->plan;
+	const struct message_plan *p = &run->plan;
 	uint32_t i, n = 0;
 
 	for (i = 0; i < p->n_groups; i++)
 		n += p->groups[i].n;
-	report_u64(&c->report, "accounts", p->n_accounts);
-	report_u64(&c->report, "devices", p->n_devices);
-	report_u64(&c->report, "groups", p->n_groups);
-	report_u64(&c->report, "group_members", n);
-	report_real(&c->report, "registered_per_s",
-		    (double)c->registration.accounts / c->registration.register_s);
-	report_real(&c->report, "devices_with_keys_per_s",
-		    p->n_devices / c->registration.devices_s);
+	report_u64(&run->report, "accounts", p->n_accounts);
+	report_u64(&run->report, "devices", p->n_devices);
+	report_u64(&run->report, "groups", p->n_groups);
+	report_u64(&run->report, "group_members", n);
+	report_real(&run->report, "registered_per_s",
+		    (double)run->registration.accounts / run->registration.register_s);
+	report_real(&run->report, "devices_with_keys_per_s",
+		    p->n_devices / run->registration.devices_s);
 }
 
-static void report_missing(struct encrypted_run *c)
+static void report_missing(struct encrypted_run *run)
 {
 	uint32_t i = 0, device = 0, reported;
 
 	for (reported = 0;
-	     reported < MISSING_REPORTED_MAX && plan_next_missing(&c->plan, &i, &device);
+	     reported < MISSING_REPORTED_MAX && plan_next_missing(&run->plan, &i, &device);
 	     reported++, device++) {
-		const struct planned_message *msg = &c->plan.messages[i];
+		const struct planned_message *msg = &run->plan.messages[i];
 
-		report_fail(&c->report,
+		report_fail(&run->report,
 			    "message %u from device %u of %016" PRIx64
 			    " to %s did not reach device %u of %016" PRIx64,
 			    i, msg->device + 1,
-			    c->registered[plan_sending_device(&c->plan, msg)].account,
-			    msg->to_group ? "a group" : "an account", c->registered[device].device,
-			    c->registered[device].account);
+			    run->registered[plan_sending_device(&run->plan, msg)].account,
+			    msg->to_group ? "a group" : "an account",
+			    run->registered[device].device, run->registered[device].account);
 	}
 }
 
-static void report_results(struct encrypted_run *c, double cpu)
+static void report_results(struct encrypted_run *run, double cpu)
 {
-	double s = (double)(bench_now_us() - c->begin_us) / 1e6;
-	const struct message_plan *p = &c->plan;
+	double s = (double)(bench_now_us() - run->begin_us) / 1e6;
+	const struct message_plan *p = &run->plan;
 	uint64_t lost, reordered;
-	struct e2ee_pool_stats n;
+	struct e2ee_pool_stats stats;
 
-	e2ee_pool_get_stats(c->pool, &n);
+	e2ee_pool_get_stats(run->pool, &stats);
 	plan_verify(p, &lost, &reordered);
-	report_u64(&c->report, "messages", p->traffic->n);
-	report_u64(&c->report, "messages_to_groups", p->n - p->traffic->n);
-	report_u64(&c->report, "envelopes", p->expected);
-	report_u64(&c->report, "decrypted", p->received);
-	report_u64(&c->report, "undecryptable", n.unreadable + n.lost);
-	report_u64(&c->report, "resend_requests", n.retries);
-	report_u64(&c->report, "lost", lost);
-	report_u64(&c->report, "duplicated", p->duplicated);
-	report_u64(&c->report, "reordered", reordered);
-	report_u64(&c->report, "corrupted", p->corrupted + p->misdelivered);
-	report_u64(&c->report, "servers_killed", c->servers.exits);
-	report_real(&c->report, "seconds", s);
-	report_real(&c->report, "messages_per_s", c->done / s);
-	report_real(&c->report, "envelopes_per_s", (double)p->received / s);
-	report_real(&c->report, "device_cpu_us_per_envelope",
+	report_u64(&run->report, "messages", p->traffic->n);
+	report_u64(&run->report, "messages_to_groups", p->n - p->traffic->n);
+	report_u64(&run->report, "envelopes", p->expected);
+	report_u64(&run->report, "decrypted", p->received);
+	report_u64(&run->report, "undecryptable", stats.unreadable + stats.lost);
+	report_u64(&run->report, "resend_requests", stats.retries);
+	report_u64(&run->report, "lost", lost);
+	report_u64(&run->report, "duplicated", p->duplicated);
+	report_u64(&run->report, "reordered", reordered);
+	report_u64(&run->report, "corrupted", p->corrupted + p->misdelivered);
+	report_u64(&run->report, "servers_killed", run->servers.exits);
+	report_real(&run->report, "seconds", s);
+	report_real(&run->report, "messages_per_s", run->done / s);
+	report_real(&run->report, "envelopes_per_s", (double)p->received / s);
+	report_real(&run->report, "device_cpu_us_per_envelope",
 		    cpu * 1e6 / (double)(p->received ? p->received : 1));
-	report_hist(&c->report, "ack", &c->ack);
-	report_hist(&c->report, "delivery", &c->delivery);
-	report_u64(&c->report, "reconnects", n.reconnects);
-	report_u64(&c->report, "key_directory_requests", n.key_requests);
-	report_environment(&c->report, &c->servers, c->settled);
-	if (c->done < p->n || lost)
-		report_fail(&c->report,
+	report_hist(&run->report, "ack", &run->ack);
+	report_hist(&run->report, "delivery", &run->delivery);
+	report_u64(&run->report, "reconnects", stats.reconnects);
+	report_u64(&run->report, "key_directory_requests", stats.key_requests);
+	report_environment(&run->report, &run->servers, run->settled);
+	if (run->done < p->n || lost)
+		report_fail(&run->report,
 			    "of %u messages, %u were acked and %u fully delivered; %" PRIu64
 			    " envelopes are missing and %zu are waiting for keys: %s",
-			    p->n, c->settled, c->done, lost, n.waiting, n.last_error);
-	report_missing(c);
+			    p->n, run->settled, run->done, lost, stats.waiting, stats.last_error);
+	report_missing(run);
 	if (reordered)
-		report_fail(&c->report, "%" PRIu64 " envelopes are out of order", reordered);
+		report_fail(&run->report, "%" PRIu64 " envelopes are out of order", reordered);
 	/* Resend requests are not failures: they are the normal recovery from a late key. */
-	if (n.unreadable || n.lost || n.device_mismatches || n.plain)
-		report_fail(&c->report,
-			    "%" PRIu64 " undecryptable, %" PRIu64 " device mismatches, %" PRIu64
+	if (stats.unreadable || stats.lost || stats.invalid || stats.plain)
+		report_fail(&run->report,
+			    "%" PRIu64 " undecryptable, %" PRIu64 " with invalid content, %" PRIu64
 			    " not encrypted: %s",
-			    n.unreadable + n.lost, n.device_mismatches, n.plain, n.last_error);
+			    stats.unreadable + stats.lost, stats.invalid, stats.plain,
+			    stats.last_error);
 }
 
-static int prepare(struct encrypted_run *c, const struct traffic *t, struct err *e)
+static int prepare(struct encrypted_run *run, const struct traffic *t, struct err *e)
 {
 	struct registration_config registration = {
-		.gateways = c->o->gateways,
-		.admins = c->o->admins,
+		.gateways = run->o->gateways,
+		.admins = run->o->admins,
 		.progress = on_registration_progress,
-		.arg = c,
+		.arg = run,
 	};
 	struct e2ee_pool_config cfg = {
-		.gateways = c->o->gateways,
+		.gateways = run->o->gateways,
 		.text = on_text,
 		.settled = on_settled,
 		.group = on_group,
-		.arg = c,
+		.arg = run,
 	};
-	int rv = servers_open(&c->servers, c->o, e);
+	int rv = servers_open(&run->servers, run->o, e);
 
 	if (rv)
 		return rv;
 	/* The run does not use TLS. Loading the system's CA certificates for each of thousands
 	 * of devices would take minutes and gigabytes. */
 	setenv("SSL_CERT_FILE", "/dev/null", 1);
-	c->run_id = rand_u64(&rand_real);
-	plan_build(&c->plan, t, c->o->groups, c->o->seed);
-	c->registered = xcalloc(c->plan.n_devices, sizeof *c->registered);
-	cfg.vault = registration.vault = c->vault = vault_new(&rand_real);
-	cfg.n = c->plan.n_devices;
-	registration.accounts = c->plan.n_accounts;
-	registration.devices = c->plan.devices;
-	rv = register_accounts(&registration, c->registered, &c->registration, e);
+	run->run_id = rand_u64(&rand_real);
+	plan_build(&run->plan, t, run->o->groups, run->o->seed);
+	run->registered = xcalloc(run->plan.n_devices, sizeof *run->registered);
+	cfg.vault = registration.vault = run->vault = vault_new(&rand_real);
+	cfg.n = run->plan.n_devices;
+	registration.accounts = run->plan.n_accounts;
+	registration.devices = run->plan.devices;
+	rv = register_accounts(&registration, run->registered, &run->registration, e);
 	if (!rv)
-		rv = e2ee_pool_open(&c->pool, &cfg, e);
-	return rv ? rv : connect_and_create_groups(c, e);
+		rv = e2ee_pool_open(&run->pool, &cfg, e);
+	return rv ? rv : connect_and_create_groups(run, e);
 }
 
 int bench_corpus_encrypted(const struct options *o, struct traffic *t)
 {
-	struct encrypted_run *c = xcalloc(1, sizeof *c);
+	struct encrypted_run *run = xcalloc(1, sizeof *run);
 	struct err e = { 0 };
 	uint32_t i;
 	int rv;
 
-	c->o = o;
-	report_init(&c->report, o, "corpus --encrypted");
-	report_text(&c->report, "traffic",
-		    o->file ? o->file : "synthetic, modelled on the NUS SMS corpus");
-	if (prepare(c, t, &e)) {
-		report_fail(&c->report, "%s", e.msg);
+	run->o = o;
+	report_init(&run->report, o, "corpus --encrypted");
+	report_text(&run->report, "traffic",
+		    o->file ? o->file : "synthetic, modeled on the NUS SMS corpus");
+	if (prepare(run, t, &e)) {
+		report_fail(&run->report, "%s", e.msg);
 	} else {
 		double cpu = cpu_s();
 
-		report_population(c);
-		send_all(c);
-		report_results(c, cpu_s() - cpu);
+		report_population(run);
+		send_all(run);
+		report_results(run, cpu_s() - cpu);
 	}
-	e2ee_pool_close(c->pool);
-	for (i = 0; c->registered && i < c->plan.n_devices; i++)
-		registered_device_release(&c->registered[i]);
-	free(c->registered);
-	vault_free(c->vault);
-	plan_release(&c->plan);
-	servers_close(&c->servers);
-	rv = report_end(&c->report);
-	free(c);
+	e2ee_pool_close(run->pool);
+	for (i = 0; run->registered && i < run->plan.n_devices; i++)
+		registered_device_release(&run->registered[i]);
+	free(run->registered);
+	vault_free(run->vault);
+	plan_release(&run->plan);
+	servers_close(&run->servers);
+	rv = report_end(&run->report);
+	free(run);
 	return rv;
 }

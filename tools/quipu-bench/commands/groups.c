@@ -39,8 +39,8 @@ struct group_load {
 	struct groupstate state;
 	struct group_message *messages; /* indexed by tag % IN_FLIGHT_MAX */
 	uint8_t *pool;
-	bool stop, measure, catching_up; /* catching_up: offline members have connected */
-	uint64_t window_copies, window_done;
+	bool stop, measure, catching_up;     /* catching_up: offline members have connected */
+	uint64_t window_copies, window_done; /* counted only while `measure` is set */
 	struct hist ack, appended, last_member;
 };
 
@@ -59,16 +59,16 @@ static int create_group(struct group_load *l, struct err *e)
 
 /* ---- Sending and receiving --------------------------------------------------------------- */
 
-static void send_message(struct group_load *l, struct fleet_device *p)
+static void send_message(struct group_load *l, struct fleet_device *dev)
 {
-	struct group_message *t = &l->messages[l->next_tag % IN_FLIGHT_MAX];
+	struct group_message *msg = &l->messages[l->next_tag % IN_FLIGHT_MAX];
 
-	*t = (struct group_message){ .start_us = bench_now_us() };
+	*msg = (struct group_message){ .start_us = bench_now_us() };
 	l->in_flight++;
 	l->sent++;
-	p->gepoch = l->state.epoch;
-	p->last_to_seq = device_send(p, l->state.group, p->last_to_seq,
-				     bench_body(l->pool, l->next_tag), l->bytes, l->next_tag);
+	dev->gepoch = l->state.epoch;
+	dev->last_to_seq = device_send(dev, l->state.group, dev->last_to_seq,
+				       bench_body(l->pool, l->next_tag), l->bytes, l->next_tag);
 	l->next_tag++;
 }
 
@@ -77,60 +77,60 @@ static void send_more(struct group_load *l)
 	unsigned i;
 
 	for (i = 0; i < SENDERS && i < l->n && l->in_flight < l->in_flight_limit && !l->stop; i++) {
-		struct fleet_device *p =
+		struct fleet_device *dev =
 			&l->devices[(l->next_tag + i) % (l->n < SENDERS ? l->n : SENDERS)];
 
-		if (device_can_send(p) && l->next_tag < l->done + IN_FLIGHT_MAX)
-			send_message(l, p);
+		if (device_can_send(dev) && l->next_tag < l->done + IN_FLIGHT_MAX)
+			send_message(l, dev);
 	}
 }
 
-static void complete_if_delivered(struct group_load *l, struct group_message *t)
+static void complete_if_delivered(struct group_load *l, struct group_message *msg)
 {
-	if (!t->time_ms || t->copies < l->connected)
+	if (!msg->time_ms || msg->copies < l->connected)
 		return;
 	if (l->measure) {
 		l->window_done++;
-		hist_add(&l->last_member, l->fleet.now_us - t->start_us);
+		hist_add(&l->last_member, l->fleet.now_us - msg->start_us);
 		hist_add(&l->appended,
-			 t->last_ms > t->time_ms ? (t->last_ms - t->time_ms) * 1000 : 0);
+			 msg->last_ms > msg->time_ms ? (msg->last_ms - msg->time_ms) * 1000 : 0);
 	}
 	l->in_flight--;
 	l->done++;
 	send_more(l);
 }
 
-static void on_ack(struct fleet_device *p, struct pending_send *s, const struct wire *w)
+static void on_ack(struct fleet_device *dev, struct pending_send *s, const struct wire *w)
 {
-	struct group_load *l = p->fleet->arg;
-	struct group_message *t = &l->messages[s->tag % IN_FLIGHT_MAX];
+	struct group_load *l = dev->fleet->arg;
+	struct group_message *msg = &l->messages[s->tag % IN_FLIGHT_MAX];
 
 	l->acked++;
 	if (!w)
 		return;
 	if (l->measure)
-		hist_add(&l->ack, p->fleet->now_us - s->start_us);
-	t->time_ms = w->u[W_TIME];
-	complete_if_delivered(l, t);
+		hist_add(&l->ack, dev->fleet->now_us - s->start_us);
+	msg->time_ms = w->u[W_TIME];
+	complete_if_delivered(l, msg);
 }
 
-static void on_deliver(struct fleet_device *p, const struct wire *w)
+static void on_deliver(struct fleet_device *dev, const struct wire *w)
 {
-	struct group_load *l = p->fleet->arg;
-	struct group_message *t;
+	struct group_load *l = dev->fleet->arg;
+	struct group_message *msg;
 	uint64_t tag;
 
 	if (!fleet_parse_tag(&l->fleet, w->b[W_MID], &tag))
 		return; /* a group change, not a benchmark message */
-	t = &l->messages[tag % IN_FLIGHT_MAX];
+	msg = &l->messages[tag % IN_FLIGHT_MAX];
 	l->copies++;
 	if (l->catching_up)
 		return;
 	l->window_copies += l->measure;
-	t->copies++;
-	if (w->u[W_TIME] > t->last_ms)
-		t->last_ms = w->u[W_TIME];
-	complete_if_delivered(l, t);
+	msg->copies++;
+	if (w->u[W_TIME] > msg->last_ms)
+		msg->last_ms = w->u[W_TIME];
+	complete_if_delivered(l, msg);
 }
 
 /* ---- Running the benchmark --------------------------------------------------------------- */
@@ -234,8 +234,8 @@ static int run(struct group_load *l, unsigned inflight)
 	report_environment(&r, &l->servers, l->window_copies);
 	if (l->done != l->sent || l->copies != l->sent * l->n || l->fleet.stats.rejected)
 		report_fail(&r,
-			    "%" PRIu64 " sent, %" PRIu64 " fully delivered, %" PRIu64
-			    " copies, %" PRIu64 " rejected: %s",
+			    "fan-out is incomplete: %" PRIu64 " messages sent, %" PRIu64
+			    " fully delivered, %" PRIu64 " copies, %" PRIu64 " rejected: %s",
 			    l->sent, l->done, l->copies, l->fleet.stats.rejected,
 			    l->fleet.stats.last_error);
 	if (l->fleet.stats.gaps)

@@ -68,10 +68,10 @@ static int start_child(const struct options *o, struct client_process *children,
 	int fds[2];
 
 	if (pipe2(fds, O_CLOEXEC | O_NONBLOCK))
-		return err_errno(e, errno, "pipe");
+		return err_errno(e, errno, "cannot create a pipe for a client process");
 	children->pid = fork();
 	if (children->pid < 0)
-		return err_errno(e, errno, "fork");
+		return err_errno(e, errno, "cannot start a client process");
 	if (children->pid == 0) {
 		close(fds[0]);
 		hold_connections(o, u, n, first, fds[1]);
@@ -85,11 +85,11 @@ static int start_child(const struct options *o, struct client_process *children,
 /* Returns the sum of the children's latest connection counts. */
 static unsigned count_live(struct client_process *children, unsigned n)
 {
-	unsigned i, sum = 0, servers;
+	unsigned i, sum = 0, live;
 
 	for (i = 0; i < n; i++) {
-		while (read(children[i].pipe, &servers, sizeof servers) == sizeof servers)
-			children[i].live = servers;
+		while (read(children[i].pipe, &live, sizeof live) == sizeof live)
+			children[i].live = live;
 		sum += children[i].live;
 	}
 	return sum;

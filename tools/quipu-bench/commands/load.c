@@ -19,7 +19,7 @@
 struct sender {
 	struct fleet_device *device;
 	uint64_t to, last_seq;
-	unsigned backlog;
+	unsigned backlog; /* sends that wait for room in the send window */
 };
 
 struct load {
@@ -38,8 +38,8 @@ struct load {
 	uint8_t *pool; /* source of message bodies */
 	uint32_t bytes;
 	uint64_t next_tag, sent, acked, delivered, mismatches;
-	uint64_t *starts;
-	uint64_t window_acks, window_delivered, load_us, cpu_us;
+	uint64_t *starts; /* time of each send, indexed by tag % STARTS */
+	uint64_t window_acks, window_delivered, load_us, cpu_us; /* while `measure` was set */
 	struct hist ack, deliver;
 };
 
@@ -71,21 +71,21 @@ static void send_more(struct load *l, struct sender *sender, unsigned more)
 	}
 }
 
-static void on_ack(struct fleet_device *p, struct pending_send *s, const struct wire *w)
+static void on_ack(struct fleet_device *dev, struct pending_send *s, const struct wire *w)
 {
-	struct load *l = p->fleet->arg;
+	struct load *l = dev->fleet->arg;
 
 	l->acked++;
 	if (l->measure && w) {
 		l->window_acks++;
-		hist_add(&l->ack, p->fleet->now_us - s->start_us);
+		hist_add(&l->ack, dev->fleet->now_us - s->start_us);
 	}
-	send_more(l, p->arg, !l->await_delivery);
+	send_more(l, dev->arg, !l->await_delivery);
 }
 
-static void on_deliver(struct fleet_device *p, const struct wire *w)
+static void on_deliver(struct fleet_device *dev, const struct wire *w)
 {
-	struct load *l = p->fleet->arg;
+	struct load *l = dev->fleet->arg;
 	uint64_t tag;
 
 	if (!fleet_parse_tag(&l->fleet, w->b[W_MID], &tag) || w->b[W_BODY].n != l->bytes ||
@@ -99,7 +99,7 @@ static void on_deliver(struct fleet_device *p, const struct wire *w)
 		hist_add(&l->deliver, l->fleet.now_us - l->starts[tag % STARTS]);
 	}
 	if (l->await_delivery)
-		send_more(l, p->arg, 1);
+		send_more(l, dev->arg, 1);
 }
 
 /* ---- Running a benchmark ----------------------------------------------------------------- */
@@ -250,10 +250,12 @@ static int run_and_report(struct load *l, const char *name)
 	report_u64(&r, "reconnects", l->fleet.stats.reconnects);
 	if (l->fleet.stats.rejected || l->acked < l->sent)
 		report_fail(&r,
-			    "%" PRIu64 " sends, %" PRIu64 " responses, %" PRIu64 " rejected: %s",
+			    "not all sends succeeded: %" PRIu64 " sends, %" PRIu64
+			    " responses, %" PRIu64 " rejected: %s",
 			    l->sent, l->acked, l->fleet.stats.rejected, l->fleet.stats.last_error);
 	if ((l->chat || l->await_delivery) && l->delivered != l->sent)
-		report_fail(&r, "%" PRIu64 " sent, %" PRIu64 " delivered", l->sent, l->delivered);
+		report_fail(&r, "%" PRIu64 " messages were sent, but %" PRIu64 " were delivered",
+			    l->sent, l->delivered);
 	if (l->mismatches)
 		report_fail(&r, "%" PRIu64 " deliveries do not match the message sent",
 			    l->mismatches);

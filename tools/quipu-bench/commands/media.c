@@ -26,9 +26,9 @@
 #define PARALLEL_MIB 64
 #define LARGE_MIB 1024
 #define ROUNDS 3
-#define CHUNK_BYTES (256u << 10) /* size of one write */
-#define ACTIVE 200
-#define ACTIVE_MS 5000
+#define CHUNK_BYTES (256u << 10)  /* size of one write */
+#define ACTIVE 200		  /* default number of uploads in the memory test */
+#define ACTIVE_MS 5000		  /* duration of the memory test */
 #define TRICKLE_BYTES (16u << 10) /* size of one write in the memory test */
 
 enum transfer_kind { UP_NGINX, UP, DOWN_NGINX, DOWN, KINDS };
@@ -77,22 +77,22 @@ static void prepare_content(struct media *m, uint64_t size)
 	buf_release(&text);
 }
 
-static int send_body(const struct media *m, struct http_client *a, struct err *e)
+static int send_body(const struct media *m, struct http_client *http, struct err *e)
 {
 	uint64_t at;
 	int rv = 0;
 
 	for (at = 0; at < m->size && !rv; at += CHUNK_BYTES)
-		rv = http_client_write(a, m->pool + at % POOL_BYTES, chunk_size(m, at), e);
-	return rv ? rv : http_client_read_header(a, e);
+		rv = http_client_write(http, m->pool + at % POOL_BYTES, chunk_size(m, at), e);
+	return rv ? rv : http_client_read_header(http, e);
 }
 
-static int expect_status(const struct http_client *a, int status, struct err *e)
+static int expect_status(const struct http_client *http, int status, struct err *e)
 {
-	return a->status == status ?
+	return http->status == status ?
 		       0 :
 		       err_set(e, ERR_UNAVAILABLE, "%s: expected status %d, received %.300s",
-			       a->host, status, a->in);
+			       http->host, status, http->in);
 }
 
 static void format_headers(char *out, size_t size, const struct user *u, const char *extra)
@@ -102,7 +102,7 @@ static void format_headers(char *out, size_t size, const struct user *u, const c
 }
 
 /* Creates a tus upload and stores its location in `path`. */
-static int create_upload(const struct media *m, struct http_client *a, const struct user *u,
+static int create_upload(const struct media *m, struct http_client *http, const struct user *u,
 			 char *path, size_t path_size, struct err *e)
 {
 	char upload_headers[200], headers[1000];
@@ -113,13 +113,13 @@ static int create_upload(const struct media *m, struct http_client *a, const str
 		 "Upload-Metadata: digest %s\r\n",
 		 m->size, m->digest);
 	format_headers(headers, sizeof headers, u, upload_headers);
-	rv = http_client_request(a, "POST", "/v1/media", headers, NULL, 0, e);
+	rv = http_client_request(http, "POST", "/v1/media", headers, NULL, 0, e);
 	if (!rv)
-		http_client_get_header(a, "Location", path, path_size);
+		http_client_get_header(http, "Location", path, path_size);
 	return rv;
 }
 
-static int begin_patch(const struct media *m, struct http_client *a, const struct user *u,
+static int begin_patch(const struct media *m, struct http_client *http, const struct user *u,
 		       const char *path, struct err *e)
 {
 	char headers[1000];
@@ -127,31 +127,31 @@ static int begin_patch(const struct media *m, struct http_client *a, const struc
 	format_headers(headers, sizeof headers, u,
 		       "Upload-Offset: 0\r\n"
 		       "Content-Type: application/offset+octet-stream\r\n");
-	return http_client_send_header(a, "PATCH", path, headers, m->size, e);
+	return http_client_send_header(http, "PATCH", path, headers, m->size, e);
 }
 
-static int run_transfer(struct transfer *c, struct http_client *a)
+static int run_transfer(struct transfer *xfer, struct http_client *http)
 {
-	const struct media *m = c->m;
-	const struct user *u = &m->users[c->index];
-	struct err *e = &c->err;
+	const struct media *m = xfer->m;
+	const struct user *u = &m->users[xfer->index];
+	struct err *e = &xfer->err;
 	char headers[1000] = "";
 	int rv;
 
-	switch (c->kind) {
+	switch (xfer->kind) {
 	case UP_NGINX:
-		snprintf(c->path, sizeof c->path, "/%u", c->index);
-		rv = http_client_send_header(a, "PUT", c->path, "", m->size, e);
+		snprintf(xfer->path, sizeof xfer->path, "/%u", xfer->index);
+		rv = http_client_send_header(http, "PUT", xfer->path, "", m->size, e);
 		if (!rv)
-			rv = send_body(m, a, e);
-		return rv ? rv : expect_status(a, 201, e);
+			rv = send_body(m, http, e);
+		return rv ? rv : expect_status(http, 201, e);
 	case UP:
-		rv = create_upload(m, a, u, c->path, sizeof c->path, e);
+		rv = create_upload(m, http, u, xfer->path, sizeof xfer->path, e);
 		if (!rv)
-			rv = begin_patch(m, a, u, c->path, e);
+			rv = begin_patch(m, http, u, xfer->path, e);
 		if (!rv)
-			rv = send_body(m, a, e);
-		return rv ? rv : expect_status(a, 204, e);
+			rv = send_body(m, http, e);
+		return rv ? rv : expect_status(http, 204, e);
 	case DOWN:
 		format_headers(headers, sizeof headers, u, "");
 		/* fall through */
@@ -159,23 +159,24 @@ static int run_transfer(struct transfer *c, struct http_client *a)
 	case KINDS:
 		break;
 	}
-	rv = http_client_request(a, "GET", c->path, headers, NULL, 0, e);
-	return rv || a->length == m->size ?
+	rv = http_client_request(http, "GET", xfer->path, headers, NULL, 0, e);
+	return rv || http->length == m->size ?
 		       rv :
 		       err_set(e, ERR_CORRUPT, "%s returned the wrong size: %" PRIu64 " bytes",
-			       a->host, a->length);
+			       http->host, http->length);
 }
 
 static void *transfer_thread(void *arg)
 {
-	struct transfer *c = arg;
-	const struct media *m = c->m;
-	struct http_client a;
+	struct transfer *xfer = arg;
+	const struct media *m = xfer->m;
+	struct http_client http;
 
-	if (http_client_open(&a, c->kind == UP || c->kind == DOWN ? m->gateway : m->nginx.address,
-			     &c->err) == 0)
-		run_transfer(c, &a);
-	http_client_close(&a);
+	if (http_client_open(&http,
+			     xfer->kind == UP || xfer->kind == DOWN ? m->gateway : m->nginx.address,
+			     &xfer->err) == 0)
+		run_transfer(xfer, &http);
+	http_client_close(&http);
 	return NULL;
 }
 
@@ -185,12 +186,12 @@ struct round {
 	double mib_s[KINDS], synced_mib_s, cpu_ms[KINDS]; /* cpu_ms is server CPU per MiB */
 };
 
-static int sync_file(const struct media *m, const struct transfer *c, struct err *e)
+static int sync_file(const struct media *m, const struct transfer *xfer, struct err *e)
 {
 	char path[600];
 	int fd, rv;
 
-	snprintf(path, sizeof path, "%s/files%s", m->nginx.dir, c->path);
+	snprintf(path, sizeof path, "%s/files%s", m->nginx.dir, xfer->path);
 	fd = open(path, O_RDWR | O_CLOEXEC);
 	rv = fd < 0 || fdatasync(fd) ? err_errno(e, errno, "cannot sync %s", path) : 0;
 	if (fd >= 0)
@@ -198,36 +199,36 @@ static int sync_file(const struct media *m, const struct transfer *c, struct err
 	return rv;
 }
 
-static int measure_transfers(struct media *m, enum transfer_kind kind, struct transfer *c,
+static int measure_transfers(struct media *m, enum transfer_kind kind, struct transfer *xfer,
 			     unsigned n, struct round *r, struct err *e)
 {
-	struct servers *v = kind == UP || kind == DOWN ? &m->servers : &m->nginx_monitor;
+	struct servers *servers = kind == UP || kind == DOWN ? &m->servers : &m->nginx_monitor;
 	double mib = (double)m->size * n / (1 << 20);
 	uint64_t t0;
 	unsigned i;
 	int rv = 0;
 
-	servers_reset_counters(v);
+	servers_reset_counters(servers);
 	t0 = bench_now_us();
 	for (i = 0; i < n; i++) {
-		c[i].m = m;
-		c[i].index = i;
-		c[i].kind = kind;
-		c[i].err = (struct err){ 0 };
-		AZ(pthread_create(&c[i].thread, NULL, transfer_thread, &c[i]));
+		xfer[i].m = m;
+		xfer[i].index = i;
+		xfer[i].kind = kind;
+		xfer[i].err = (struct err){ 0 };
+		AZ(pthread_create(&xfer[i].thread, NULL, transfer_thread, &xfer[i]));
 	}
 	for (i = 0; i < n; i++) {
-		pthread_join(c[i].thread, NULL);
-		if (c[i].err.code && !rv) {
-			*e = c[i].err;
+		pthread_join(xfer[i].thread, NULL);
+		if (xfer[i].err.code && !rv) {
+			*e = xfer[i].err;
 			rv = e->code;
 		}
 	}
 	r->mib_s[kind] = mib * 1e6 / (double)(bench_now_us() - t0);
-	servers_sample(v);
-	r->cpu_ms[kind] = (double)servers_cpu_us(v) / 1e3 / mib;
+	servers_sample(servers);
+	r->cpu_ms[kind] = (double)servers_cpu_us(servers) / 1e3 / mib;
 	for (i = 0; i < n && kind == UP_NGINX && !rv; i++)
-		rv = sync_file(m, &c[i], e);
+		rv = sync_file(m, &xfer[i], e);
 	if (kind == UP_NGINX)
 		r->synced_mib_s = mib * 1e6 / (double)(bench_now_us() - t0);
 	return rv;
@@ -237,20 +238,20 @@ static int delete_files(struct media *m, const struct transfer *quipu_files,
 			const struct transfer *nginx_files, unsigned n, struct err *e)
 {
 	char headers[1000];
-	struct http_client a;
+	struct http_client http;
 	unsigned i;
-	int rv = http_client_open(&a, m->nginx.address, e);
+	int rv = http_client_open(&http, m->nginx.address, e);
 
 	for (i = 0; i < n && !rv; i++)
-		rv = http_client_request(&a, "DELETE", nginx_files[i].path, "", NULL, 0, e);
-	http_client_close(&a);
+		rv = http_client_request(&http, "DELETE", nginx_files[i].path, "", NULL, 0, e);
+	http_client_close(&http);
 	if (!rv)
-		rv = http_client_open(&a, m->gateway, e);
+		rv = http_client_open(&http, m->gateway, e);
 	for (i = 0; i < n && !rv; i++) {
 		format_headers(headers, sizeof headers, &m->users[i], "");
-		rv = http_client_request(&a, "DELETE", quipu_files[i].path, headers, NULL, 0, e);
+		rv = http_client_request(&http, "DELETE", quipu_files[i].path, headers, NULL, 0, e);
 	}
-	http_client_close(&a);
+	http_client_close(&http);
 	return rv;
 }
 
@@ -331,14 +332,15 @@ static int measure_throughput(struct media *m, const char *name, unsigned n, uns
 /* ---- Memory per upload ------------------------------------------------------------------- */
 
 /* Keeps all uploads sending, so that each holds its buffers, and records the peak memory. */
-static void trickle_uploads(struct media *m, struct http_client *a, unsigned n, uint64_t *peak)
+static void trickle_uploads(struct media *m, struct http_client *http, unsigned n, uint64_t *peak)
 {
 	uint64_t end = bench_now_us() + ACTIVE_MS * 1000ull, next = 0, rss, anon;
 	unsigned i;
 
 	while (bench_now_us() < end) {
 		for (i = 0; i < n; i++)
-			if (send(a[i].fd, m->pool, TRICKLE_BYTES, MSG_NOSIGNAL | MSG_DONTWAIT) < 0)
+			if (send(http[i].fd, m->pool, TRICKLE_BYTES, MSG_NOSIGNAL | MSG_DONTWAIT) <
+			    0)
 				usleep(100);
 		if (bench_now_us() < next)
 			continue;

@@ -25,7 +25,7 @@
 #define LATENCY_MESSAGES 500
 #define BACKLOG_DEVICES 100000
 #define SETTLE_MS 6000 /* a new leader sends no notifications for this long */
-#define QUIET_MS 12000
+#define QUIET_MS 12000 /* time to watch for repeats after the last restart */
 #define APNS_ID_LEN 36
 
 struct notification {
@@ -54,26 +54,26 @@ static const char *text_after(const char *line, const char *marker)
 	return at ? at + strlen(marker) : NULL;
 }
 
-static void record_notification(struct push_run *b, uint64_t index, const char *id)
+static void record_notification(struct push_run *run, uint64_t index, const char *id)
 {
-	struct notification *h = &b->received[index];
+	struct notification *entry = &run->received[index];
 
-	if (!h->at_us) {
-		h->at_us = bench_now_us();
-		memcpy(h->id, id, APNS_ID_LEN);
-		b->devices++;
-	} else if (memcmp(h->id, id, APNS_ID_LEN)) {
-		b->changed++;
+	if (!entry->at_us) {
+		entry->at_us = bench_now_us();
+		memcpy(entry->id, id, APNS_ID_LEN);
+		run->devices++;
+	} else if (memcmp(entry->id, id, APNS_ID_LEN)) {
+		run->changed++;
 	}
-	b->requests++;
+	run->requests++;
 }
 
 /* Parses nghttpd's output. Each request has a line such as "[id=1] [  0.598] recv (stream_id=1)
  * :path: /3/device/0000...", followed later by one with "apns-id: 0123...". */
 static void *listener_thread(void *arg)
 {
-	struct push_run *b = arg;
-	FILE *f = fdopen(b->provider.out, "r");
+	struct push_run *run = arg;
+	FILE *f = fdopen(run->provider.out, "r");
 	uint64_t index = UINT64_MAX;
 	char *line = NULL;
 	const char *at;
@@ -83,9 +83,9 @@ static void *listener_thread(void *arg)
 		line[strcspn(line, "\r\n")] = 0;
 		if ((at = text_after(line, ":path: /3/device/"))) {
 			index = push_target_index(at);
-		} else if (index < b->n && (at = text_after(line, " apns-id: ")) &&
+		} else if (index < run->n && (at = text_after(line, " apns-id: ")) &&
 			   strlen(at) == APNS_ID_LEN) {
-			record_notification(b, index, at);
+			record_notification(run, index, at);
 			index = UINT64_MAX;
 		}
 	}
@@ -95,49 +95,49 @@ static void *listener_thread(void *arg)
 	return NULL;
 }
 
-static int start_provider(struct push_run *b, size_t n, struct err *e)
+static int start_provider(struct push_run *run, size_t n, struct err *e)
 {
 	char key[400], cert[400];
 	int rv;
 
-	snprintf(key, sizeof key, "%s/tls.key", b->o->tls_dir);
-	snprintf(cert, sizeof cert, "%s/ca.pem", b->o->tls_dir);
-	b->n = n;
-	b->received = xcalloc(n, sizeof *b->received);
-	b->devices = b->requests = b->changed = 0;
-	rv = nghttpd_start(&b->provider, b->o->port, key, cert, 1, e);
+	snprintf(key, sizeof key, "%s/tls.key", run->o->tls_dir);
+	snprintf(cert, sizeof cert, "%s/ca.pem", run->o->tls_dir);
+	run->n = n;
+	run->received = xcalloc(n, sizeof *run->received);
+	run->devices = run->requests = run->changed = 0;
+	rv = nghttpd_start(&run->provider, run->o->port, key, cert, 1, e);
 	if (rv)
 		return rv;
-	b->listening = !pthread_create(&b->thread, NULL, listener_thread, b);
-	AN(b->listening);
+	run->listening = !pthread_create(&run->thread, NULL, listener_thread, run);
+	AN(run->listening);
 	return 0;
 }
 
-static void stop_provider(struct push_run *b)
+static void stop_provider(struct push_run *run)
 {
-	int out = b->provider.out;
+	int out = run->provider.out;
 
-	b->provider.out = -1; /* the listener thread closes it */
-	external_server_stop(&b->provider);
-	if (b->listening)
-		pthread_join(b->thread, NULL);
+	run->provider.out = -1; /* the listener thread closes it */
+	external_server_stop(&run->provider);
+	if (run->listening)
+		pthread_join(run->thread, NULL);
 	else if (out >= 0)
 		close(out);
-	b->listening = false;
-	free(b->received);
-	b->received = NULL;
+	run->listening = false;
+	free(run->received);
+	run->received = NULL;
 }
 
-static bool wait_for_notifications(struct push_run *b, uint64_t devices)
+static bool wait_for_notifications(struct push_run *run, uint64_t devices)
 {
 	uint64_t last = 0, progress_us = bench_now_us();
 
-	while (b->devices < devices) {
-		if (b->devices != last) {
-			last = b->devices;
+	while (run->devices < devices) {
+		if (run->devices != last) {
+			last = run->devices;
 			progress_us = bench_now_us();
 		}
-		if (bench_now_us() > progress_us + b->o->stall_s * 1000000ull)
+		if (bench_now_us() > progress_us + run->o->stall_s * 1000000ull)
 			return false;
 		usleep(1000);
 	}
@@ -146,7 +146,7 @@ static bool wait_for_notifications(struct push_run *b, uint64_t devices)
 
 /* ---- Latency ----------------------------------------------------------------------------- */
 
-static int register_endpoint(struct http_client *a, const struct user *u, uint64_t index,
+static int register_endpoint(struct http_client *http, const struct user *u, uint64_t index,
 			     struct err *e)
 {
 	char token[PUSH_TARGET_TOKEN_SIZE], body[200], headers[700];
@@ -161,11 +161,11 @@ static int register_endpoint(struct http_client *a, const struct user *u, uint64
 		 "Authorization: Bearer %s\r\n"
 		 "Content-Type: application/json\r\n",
 		 u->token);
-	return http_client_request(a, "PUT", "/v1/push", headers, body, (size_t)n, e);
+	return http_client_request(http, "PUT", "/v1/push", headers, body, (size_t)n, e);
 }
 
 /* Sends the first and only message of `u` through the REST API. */
-static int send_message(struct http_client *a, const struct user *u, const struct user *to,
+static int send_message(struct http_client *http, const struct user *u, const struct user *to,
 			struct err *e)
 {
 	char path[60], body[200], headers[700];
@@ -179,46 +179,46 @@ static int send_message(struct http_client *a, const struct user *u, const struc
 		 "Authorization: Bearer %s\r\n"
 		 "Content-Type: application/json\r\n",
 		 u->token);
-	return http_client_request(a, "PUT", path, headers, body, (size_t)n, e);
+	return http_client_request(http, "PUT", path, headers, body, (size_t)n, e);
 }
 
-static int run_latency(struct push_run *b, struct user *u, size_t n, uint64_t *acked_us,
+static int run_latency(struct push_run *run, struct user *u, size_t n, uint64_t *acked_us,
 		       struct err *e)
 {
-	const char *gateway = b->o->gateways;
+	const char *gateway = run->o->gateways;
 	char address[64];
-	struct http_client a;
+	struct http_client http;
 	size_t i;
 	int rv;
 
 	snprintf(address, sizeof address, "%.*s", (int)strcspn(gateway, ","), gateway);
-	rv = users_create(b->o, u, n, e);
+	rv = users_create(run->o, u, n, e);
 	if (!rv)
-		rv = http_client_open(&a, address, e);
+		rv = http_client_open(&http, address, e);
 	if (rv)
 		return rv;
 	for (i = 0; i < n && !rv; i++)
-		rv = register_endpoint(&a, &u[i], i, e);
+		rv = register_endpoint(&http, &u[i], i, e);
 	usleep(SETTLE_MS * 1000);
-	servers_reset_counters(&b->servers);
-	disk_sampling_start(&b->servers);
+	servers_reset_counters(&run->servers);
+	disk_sampling_start(&run->servers);
 	for (i = 0; i < n && !rv; i++) {
-		rv = send_message(&a, &u[(i + 1) % n], &u[i], e);
+		rv = send_message(&http, &u[(i + 1) % n], &u[i], e);
 		acked_us[i] = bench_now_us();
 	}
-	http_client_close(&a);
-	if (!rv && !wait_for_notifications(b, n))
+	http_client_close(&http);
+	if (!rv && !wait_for_notifications(run, n))
 		rv = err_set(e, ERR_TIMEOUT, "only %" PRIu64 " of %zu devices were notified",
-			     (uint64_t)b->devices, n);
-	disk_sampling_stop(&b->servers);
-	servers_sample(&b->servers);
+			     (uint64_t)run->devices, n);
+	disk_sampling_stop(&run->servers);
+	servers_sample(&run->servers);
 	return rv;
 }
 
-static int measure_latency(struct push_run *b)
+static int measure_latency(struct push_run *run)
 {
 	size_t n = LATENCY_MESSAGES, i;
-	uint64_t *acked_us = xcalloc(n, sizeof *acked_us), grace_us = b->o->grace_ms * 1000ull;
+	uint64_t *acked_us = xcalloc(n, sizeof *acked_us), grace_us = run->o->grace_ms * 1000ull;
 	struct user *u = xcalloc(n, sizeof *u);
 	struct err e = { 0 };
 	struct hist h;
@@ -226,15 +226,15 @@ static int measure_latency(struct push_run *b)
 	int rv;
 
 	hist_clear(&h);
-	report_init(&r, b->o, "push");
+	report_init(&r, run->o, "push");
 	report_text(&r, "part", "latency");
 	report_u64(&r, "messages", n);
-	report_u64(&r, "grace_ms", b->o->grace_ms);
-	rv = start_provider(b, n, &e);
+	report_u64(&r, "grace_ms", run->o->grace_ms);
+	rv = start_provider(run, n, &e);
 	if (!rv)
-		rv = run_latency(b, u, n, acked_us, &e);
+		rv = run_latency(run, u, n, acked_us, &e);
 	for (i = 0; i < n && !rv; i++) {
-		uint64_t due = acked_us[i] + grace_us, at = b->received[i].at_us;
+		uint64_t due = acked_us[i] + grace_us, at = run->received[i].at_us;
 
 		hist_add(&h, at > due ? at - due : 0);
 	}
@@ -242,8 +242,8 @@ static int measure_latency(struct push_run *b)
 		report_fail(&r, "%s", e.msg);
 	else
 		report_hist(&r, "commit_to_request", &h);
-	report_environment(&r, &b->servers, 0);
-	stop_provider(b);
+	report_environment(&r, &run->servers, 0);
+	stop_provider(run);
 	users_free(u, n);
 	free(acked_us);
 	return report_end(&r);
@@ -256,9 +256,9 @@ static void on_populate_progress(void *arg, size_t created)
 	log_progress(arg, "push: created %zu offline devices", created);
 }
 
-static void stop_node(struct push_run *b, int signal)
+static void stop_node(struct push_run *run, int signal)
 {
-	pid_t pid = b->servers.node[0].pid;
+	pid_t pid = run->servers.node[0].pid;
 
 	if (pid && !kill(pid, signal))
 		while (!kill(pid, 0))
@@ -266,9 +266,9 @@ static void stop_node(struct push_run *b, int signal)
 }
 
 /* Starts the node, and reports its startup time and memory under the prefix `phase`. */
-static int start_node(struct push_run *b, const char *phase, struct report *r, struct err *e)
+static int start_node(struct push_run *run, const char *phase, struct report *r, struct err *e)
 {
-	char *command = xasprintf("%s 1 >/dev/null 2>&1", b->o->restart), key[60];
+	char *command = xasprintf("%s 1 >/dev/null 2>&1", run->o->restart), key[60];
 	uint64_t t0 = bench_now_us(), rss, anon;
 	int rv = system(command);
 
@@ -278,92 +278,92 @@ static int start_node(struct push_run *b, const char *phase, struct report *r, s
 			       "cannot start the node: the --restart command failed");
 	snprintf(key, sizeof key, "%s_ready_ms", phase);
 	report_u64(r, key, (bench_now_us() - t0) / 1000);
-	servers_reset_counters(&b->servers);
-	servers_memory(&b->servers, &rss, &anon);
+	servers_reset_counters(&run->servers);
+	servers_memory(&run->servers, &rss, &anon);
 	snprintf(key, sizeof key, "%s_rss_mib", phase);
 	report_u64(r, key, rss >> 20);
 	return 0;
 }
 
-static int run_backlog(struct push_run *b, size_t n, struct report *r, struct err *e)
+static int run_backlog(struct push_run *run, size_t n, struct report *r, struct err *e)
 {
 	uint64_t t0, cpu, notified, rss, anon, before;
 	int rv;
 
-	stop_node(b, SIGTERM);
-	rv = push_targets_create(b->o->file, n, on_populate_progress, (void *)b->o, e);
-	if (b->o->only && !strcmp(b->o->only, "populate"))
+	stop_node(run, SIGTERM);
+	rv = push_targets_create(run->o->file, n, on_populate_progress, (void *)run->o, e);
+	if (run->o->only && !strcmp(run->o->only, "populate"))
 		return rv;
 	if (!rv)
-		rv = start_node(b, "pending", r, e);
+		rv = start_node(run, "pending", r, e);
 	if (rv)
 		return rv;
-	if (!wait_for_notifications(b, n / 100))
+	if (!wait_for_notifications(run, n / 100))
 		return err_set(e, ERR_TIMEOUT, "timed out waiting for the first notifications");
-	servers_reset_counters(&b->servers);
-	notified = b->devices;
+	servers_reset_counters(&run->servers);
+	notified = run->devices;
 	t0 = bench_now_us();
-	if (!wait_for_notifications(b, n / 2))
+	if (!wait_for_notifications(run, n / 2))
 		return err_set(e, ERR_TIMEOUT, "notifications stalled after %" PRIu64 " devices",
-			       (uint64_t)b->devices);
-	servers_sample(&b->servers);
-	cpu = servers_cpu_us(&b->servers);
-	notified = b->devices - notified;
+			       (uint64_t)run->devices);
+	servers_sample(&run->servers);
+	cpu = servers_cpu_us(&run->servers);
+	notified = run->devices - notified;
 	report_real(r, "pushes_per_s", (double)notified * 1e6 / (double)(bench_now_us() - t0));
 	report_real(r, "server_cpu_us_per_push", (double)cpu / (double)notified);
 	report_real(r, "pushes_per_cpu_s", (double)notified * 1e6 / (double)cpu);
-	servers_memory(&b->servers, &rss, &anon);
+	servers_memory(&run->servers, &rss, &anon);
 	report_u64(r, "pushing_rss_mib", rss >> 20);
-	stop_node(b, SIGKILL);
-	rv = start_node(b, "half", r, e);
+	stop_node(run, SIGKILL);
+	rv = start_node(run, "half", r, e);
 	if (rv)
 		return rv;
-	if (!wait_for_notifications(b, n))
+	if (!wait_for_notifications(run, n))
 		return err_set(e, ERR_TIMEOUT,
 			       "notifications stalled after %" PRIu64 " of %zu devices",
-			       (uint64_t)b->devices, n);
-	report_u64(r, "repeated_with_same_id", b->requests - b->devices);
+			       (uint64_t)run->devices, n);
+	report_u64(r, "repeated_with_same_id", run->requests - run->devices);
 	usleep(2000000); /* let the node commit the last results */
-	before = b->requests;
-	stop_node(b, SIGKILL);
-	rv = start_node(b, "complete", r, e);
+	before = run->requests;
+	stop_node(run, SIGKILL);
+	rv = start_node(run, "complete", r, e);
 	usleep(QUIET_MS * 1000);
-	if (b->requests != before)
+	if (run->requests != before)
 		report_fail(r, "%" PRIu64 " notifications were repeated after all had completed",
-			    b->requests - before);
-	if (b->changed)
+			    run->requests - before);
+	if (run->changed)
 		report_fail(r, "%" PRIu64 " notifications were repeated with a different ID",
-			    (uint64_t)b->changed);
+			    (uint64_t)run->changed);
 	return rv;
 }
 
-static int measure_backlog(struct push_run *b)
+static int measure_backlog(struct push_run *run)
 {
-	size_t n = b->o->devices ? b->o->devices : BACKLOG_DEVICES;
+	size_t n = run->o->devices ? run->o->devices : BACKLOG_DEVICES;
 	struct err e = { 0 };
 	struct report r;
 
-	report_init(&r, b->o, "push");
+	report_init(&r, run->o, "push");
 	report_text(&r, "part", "backlog");
 	report_u64(&r, "devices", n);
-	if (start_provider(b, n, &e) || run_backlog(b, n, &r, &e))
+	if (start_provider(run, n, &e) || run_backlog(run, n, &r, &e))
 		report_fail(&r, "%s", e.msg);
-	report_environment(&r, &b->servers, 0);
-	stop_provider(b);
+	report_environment(&r, &run->servers, 0);
+	stop_provider(run);
 	return report_end(&r);
 }
 
 int bench_push(const struct options *o)
 {
-	struct push_run *b = xcalloc(1, sizeof *b);
+	struct push_run *run = xcalloc(1, sizeof *run);
 	struct err e = { 0 };
 	struct report r;
 	int rv = 0;
 
-	b->o = o;
-	b->provider.out = -1;
+	run->o = o;
+	run->provider.out = -1;
 	if (!o->tls_dir || !o->port || !o->file || !o->restart ||
-	    servers_open(&b->servers, o, &e)) {
+	    servers_open(&run->servers, o, &e)) {
 		report_init(&r, o, "push");
 		report_fail(&r, "%s",
 			    e.code ? e.msg :
@@ -372,11 +372,11 @@ int bench_push(const struct options *o)
 		rv = report_end(&r);
 	} else {
 		if (!o->only || !strcmp(o->only, "latency"))
-			rv |= measure_latency(b);
+			rv |= measure_latency(run);
 		if (!o->only || strcmp(o->only, "latency"))
-			rv |= measure_backlog(b);
+			rv |= measure_backlog(run);
 	}
-	servers_close(&b->servers);
-	free(b);
+	servers_close(&run->servers);
+	free(run);
 	return rv;
 }

@@ -47,16 +47,16 @@ int search_end(struct search *s)
 	return report_end(&s->report);
 }
 
-static bool on_found(void *arg, const struct phrase_match *x)
+static bool on_found(void *arg, const struct phrase_match *match)
 {
 	struct search *s = arg;
-	const struct corpus_message *t = &s->traffic.messages[x->text];
+	const struct corpus_message *text = &s->traffic.messages[match->text];
 
 	if (s->source_matches < 3)
 		report_fail(&s->report, "%s, offset %zu: found message %u %s: %.*s", s->source,
-			    s->offset + x->offset, x->text, phrase_forms[x->form],
-			    (int)(t->len < 40 ? t->len : 40),
-			    (const char *)s->traffic.bytes.data + t->offset);
+			    s->offset + match->offset, match->text, phrase_forms[match->form],
+			    (int)(text->len < 40 ? text->len : 40),
+			    (const char *)s->traffic.bytes.data + text->offset);
 	s->source_matches++;
 	return ++s->found < FOUND_MAX;
 }
@@ -140,7 +140,7 @@ static void search_file(struct file_scan *scan, const char *path)
 
 	/* The servers are running and may delete files during the scan. */
 	if (fd < 0 && errno != ENOENT)
-		report_fail(&scan->s->report, "%s: %s", path, strerror(errno));
+		report_fail(&scan->s->report, "cannot open %s: %s", path, strerror(errno));
 	if (fd < 0 || fstat(fd, &st)) {
 		if (fd >= 0)
 			close(fd);
@@ -167,7 +167,8 @@ static void search_tree(struct file_scan *scan, const char *path)
 
 	if (lstat(path, &st)) {
 		if (errno != ENOENT)
-			report_fail(&scan->s->report, "%s: %s", path, strerror(errno));
+			report_fail(&scan->s->report, "cannot search %s: %s", path,
+				    strerror(errno));
 		return;
 	}
 	if (S_ISREG(st.st_mode))
@@ -193,7 +194,7 @@ static void search_files(struct search *s)
 
 	for (t = strtok_r(copy, ",", &save); t; t = strtok_r(NULL, ",", &save)) {
 		if (access(t, F_OK))
-			report_fail(&s->report, "%s: %s", t, strerror(errno));
+			report_fail(&s->report, "cannot search %s: %s", t, strerror(errno));
 		search_tree(&scan, t);
 	}
 	free(copy);

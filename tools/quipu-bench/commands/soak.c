@@ -195,14 +195,14 @@ static double second_half_mean(const struct soak *s, const double *v)
 
 /* ---- Load generation --------------------------------------------------------------------- */
 
-static void on_ack(struct fleet_device *p, struct pending_send *x, const struct wire *w)
+static void on_ack(struct fleet_device *dev, struct pending_send *pending, const struct wire *w)
 {
-	struct soak *s = p->fleet->arg;
+	struct soak *s = dev->fleet->arg;
 
 	s->acked++;
 	if (w) {
-		hist_add(&s->ack, p->fleet->now_us - x->start_us);
-		hist_add(&s->ack_total, p->fleet->now_us - x->start_us);
+		hist_add(&s->ack, dev->fleet->now_us - pending->start_us);
+		hist_add(&s->ack_total, dev->fleet->now_us - pending->start_us);
 	}
 }
 
@@ -213,12 +213,12 @@ static void send_due(struct soak *s, uint64_t rate)
 
 	while (s->sent < due && tries++ < s->pairs) {
 		size_t i = s->next_sender++ % s->pairs;
-		struct fleet_device *p = &s->devices[i];
+		struct fleet_device *dev = &s->devices[i];
 
-		if (!device_can_send(p))
+		if (!device_can_send(dev))
 			continue;
 		tries = 0;
-		s->last_seq[i] = device_send(p, s->users[s->pairs + i].account, s->last_seq[i],
+		s->last_seq[i] = device_send(dev, s->users[s->pairs + i].account, s->last_seq[i],
 					     bench_body(s->pool, s->sent), s->bytes, s->sent);
 		s->sent++;
 	}
@@ -247,7 +247,7 @@ static int prepare(struct soak *s, struct err *e)
 	if (s->o->csv) {
 		s->csv = fopen(s->o->csv, "we");
 		if (!s->csv)
-			return err_errno(e, errno, "%s", s->o->csv);
+			return err_errno(e, errno, "cannot create %s", s->o->csv);
 		write_csv_header(s);
 	}
 	if (s->o->ttl_s) {
@@ -441,7 +441,8 @@ int bench_soak(const struct options *o)
 	report_u64(&r, "reconnects", s->fleet.stats.reconnects);
 	if (s->fleet.stats.rejected || s->acked < s->sent)
 		report_fail(&r,
-			    "%" PRIu64 " sends, %" PRIu64 " responses, %" PRIu64 " rejected: %s",
+			    "not all sends succeeded: %" PRIu64 " sends, %" PRIu64
+			    " responses, %" PRIu64 " rejected: %s",
 			    s->sent, s->acked, s->fleet.stats.rejected, s->fleet.stats.last_error);
 	if (s->fleet.stats.gaps)
 		report_fail(&r, "%" PRIu64 " gaps in inbox sequence numbers", s->fleet.stats.gaps);

@@ -18,7 +18,7 @@
 #include <string.h>
 
 #define SENDERS 64
-#define DEPTH 16
+#define DEPTH 16 /* sends in flight per sender */
 #define DEVICES 6
 #define PAGE_ITEMS 500
 #define PAGES_IN_FLIGHT 4
@@ -45,88 +45,95 @@ struct sync_run {
 
 /* ---- The inbox file ---------------------------------------------------------------------- */
 
-static int inbox_save(const struct inbox *b, const char *path, struct err *e)
+static int inbox_save(const struct inbox *inbox, const char *path, struct err *e)
 {
 	FILE *f = fopen(path, "we");
 	unsigned i;
 
 	if (!f)
-		return err_errno(e, errno, "%s", path);
+		return err_errno(e, errno, "cannot create %s", path);
 	fprintf(f, "%" PRIx64 " %" PRIu64 " %" PRIu64 " %" PRIx64 " %" PRIx64 " %u %u\n",
-		b->account, b->messages, b->bytes, b->nonce, b->seed, b->n, b->used);
-	for (i = 0; i < b->n; i++)
-		fprintf(f, "%u %u\n", b->devices[i], b->epochs[i]);
-	return fclose(f) ? err_errno(e, errno, "%s", path) : 0;
+		inbox->account, inbox->messages, inbox->bytes, inbox->nonce, inbox->seed, inbox->n,
+		inbox->used);
+	for (i = 0; i < inbox->n; i++)
+		fprintf(f, "%u %u\n", inbox->devices[i], inbox->epochs[i]);
+	return fclose(f) ? err_errno(e, errno, "cannot write %s", path) : 0;
 }
 
-static int inbox_load(struct inbox *b, const char *path, struct err *e)
+static int inbox_load(struct inbox *inbox, const char *path, struct err *e)
 {
 	FILE *f = fopen(path, "re");
 	unsigned i;
 	int n;
 
 	if (!f)
-		return err_errno(e, errno, "%s", path);
+		return err_errno(e, errno, "cannot open %s", path);
 	n = fscanf(f, "%" SCNx64 " %" SCNu64 " %" SCNu64 " %" SCNx64 " %" SCNx64 " %u %u",
-		   &b->account, &b->messages, &b->bytes, &b->nonce, &b->seed, &b->n, &b->used);
-	if (n != 7 || !b->n || b->messages > BENCH_MESSAGES_MAX || b->bytes > CLIENT_BODY_MAX)
+		   &inbox->account, &inbox->messages, &inbox->bytes, &inbox->nonce, &inbox->seed,
+		   &inbox->n, &inbox->used);
+	if (n != 7 || !inbox->n || inbox->messages > BENCH_MESSAGES_MAX ||
+	    inbox->bytes > CLIENT_BODY_MAX)
 		n = 0;
-	if (n && b->n <= DEVICES)
-		for (i = 0; i < b->n && n > 0; i++)
-			n = fscanf(f, "%u %u", &b->devices[i], &b->epochs[i]) - 1;
+	if (n && inbox->n <= DEVICES)
+		for (i = 0; i < inbox->n && n > 0; i++)
+			n = fscanf(f, "%u %u", &inbox->devices[i], &inbox->epochs[i]) - 1;
 	fclose(f);
-	return n > 0 && b->n <= DEVICES ?
+	return n > 0 && inbox->n <= DEVICES ?
 		       0 :
-		       err_set(e, ERR_FORMAT, "%s: not written by sync --only fill", path);
+		       err_set(e, ERR_FORMAT,
+			       "cannot load %s: invalid inbox file; create one with "
+			       "`quipu-bench sync --only fill`",
+			       path);
 }
 
-static char *issue_token(const struct options *o, const struct inbox *b, unsigned i, struct err *e)
+static char *issue_token(const struct options *o, const struct inbox *inbox, unsigned i,
+			 struct err *e)
 {
-	return token_issue(o->token_key, b->account, b->devices[i], b->epochs[i], TOKEN_TTL_BENCH_S,
-			   e);
+	return token_issue(o->token_key, inbox->account, inbox->devices[i], inbox->epochs[i],
+			   TOKEN_TTL_BENCH_S, e);
 }
 
 /* ---- Filling the inbox ------------------------------------------------------------------- */
 
-static void send_more(struct fleet_device *p)
+static void send_more(struct fleet_device *dev)
 {
-	struct sync_run *s = p->fleet->arg;
-	size_t i = (size_t)p->arg;
+	struct sync_run *s = dev->fleet->arg;
+	size_t i = (size_t)dev->arg;
 
-	while (p->in_flight < DEPTH && device_can_send(p) && s->next_tag < s->inbox.messages) {
-		s->last_seq[i] = device_send(p, s->inbox.account, s->last_seq[i],
+	while (dev->in_flight < DEPTH && device_can_send(dev) && s->next_tag < s->inbox.messages) {
+		s->last_seq[i] = device_send(dev, s->inbox.account, s->last_seq[i],
 					     bench_body(s->pool, s->next_tag),
 					     (uint32_t)s->inbox.bytes, s->next_tag);
 		s->next_tag++;
 	}
 }
 
-static void on_fill_ack(struct fleet_device *p, struct pending_send *snd, const struct wire *w)
+static void on_fill_ack(struct fleet_device *dev, struct pending_send *snd, const struct wire *w)
 {
-	struct sync_run *s = p->fleet->arg;
+	struct sync_run *s = dev->fleet->arg;
 
 	(void)snd;
 	if (!w)
 		s->failed = true;
 	s->acked++;
-	send_more(p);
+	send_more(dev);
 }
 
-static int add_devices(const struct options *o, struct inbox *b, struct err *e)
+static int add_devices(const struct options *o, struct inbox *inbox, struct err *e)
 {
 	char *first = xstrdup(o->admins), line[128];
 	int rv = 0;
 
 	first[strcspn(first, ",")] = 0;
 	snprintf(line, sizeof line, "{\"command\":\"device-add\",\"account\":\"%016" PRIx64 "\"}",
-		 b->account);
-	while (!rv && b->n < DEVICES) {
+		 inbox->account);
+	while (!rv && inbox->n < DEVICES) {
 		json_t *j = admin_call(first, line, e);
 
 		if (j && json_is_true(json_object_get(j, "ok"))) {
-			b->devices[b->n] =
+			inbox->devices[inbox->n] =
 				(uint32_t)json_integer_value(json_object_get(j, "device"));
-			b->epochs[b->n++] =
+			inbox->epochs[inbox->n++] =
 				(uint32_t)json_integer_value(json_object_get(j, "epoch"));
 		} else {
 			rv = j ? err_set(e, ERR_UNAVAILABLE, "cannot add a device: %s",
@@ -214,34 +221,34 @@ static void verify_record(struct sync_run *s, const struct wire *w, uint64_t n)
 		s->mismatches++;
 }
 
-static void on_deliver(struct fleet_device *p, const struct wire *w)
+static void on_deliver(struct fleet_device *dev, const struct wire *w)
 {
-	struct sync_run *s = p->fleet->arg;
+	struct sync_run *s = dev->fleet->arg;
 
 	verify_record(s, w, ++s->received);
 }
 
-static void request_next_page(struct fleet_device *p)
+static void request_next_page(struct fleet_device *dev)
 {
-	struct sync_run *s = p->fleet->arg;
+	struct sync_run *s = dev->fleet->arg;
 
 	if (s->requested >= s->inbox.messages)
 		return;
-	device_request_page(p, s->requested, s->requested, PAGE_ITEMS);
+	device_request_page(dev, s->requested, s->requested, PAGE_ITEMS);
 	s->requested += PAGE_ITEMS;
 }
 
-static void on_reader_live(struct fleet_device *p)
+static void on_reader_live(struct fleet_device *dev)
 {
 	unsigned i;
 
 	for (i = 0; i < PAGES_IN_FLIGHT; i++)
-		request_next_page(p);
+		request_next_page(dev);
 }
 
-static void on_page(struct fleet_device *p, const struct wire *w)
+static void on_page(struct fleet_device *dev, const struct wire *w)
 {
-	struct sync_run *s = p->fleet->arg;
+	struct sync_run *s = dev->fleet->arg;
 	uint64_t at = w->u[W_ID], end = (at / PAGE_ITEMS + 1) * PAGE_ITEMS;
 	struct wire_iter it;
 	struct wire item;
@@ -256,15 +263,15 @@ static void on_page(struct fleet_device *p, const struct wire *w)
 	if (at == w->u[W_ID] && at < end)
 		s->mismatches++; /* unexpected empty page */
 	else if (at < end)
-		device_request_page(p, at, at, (unsigned)(end - at)); /* hit the size limit */
+		device_request_page(dev, at, at, (unsigned)(end - at)); /* hit the size limit */
 	else
-		request_next_page(p);
+		request_next_page(dev);
 }
 
 static int read_inbox(struct sync_run *s, bool pages, struct err *e)
 {
 	uint64_t t0, t1, last = 0, progress_us;
-	struct fleet_device *p = xcalloc(1, sizeof *p);
+	struct fleet_device *dev = xcalloc(1, sizeof *dev);
 	struct report r;
 	unsigned device = pages ? s->inbox.n - 1 : s->inbox.used;
 	char *token;
@@ -274,7 +281,7 @@ static int read_inbox(struct sync_run *s, bool pages, struct err *e)
 			       "every device has already streamed this inbox; fill a new one");
 	token = issue_token(s->o, &s->inbox, device, e);
 	if (!token) {
-		free(p);
+		free(dev);
 		return e->code;
 	}
 	s->received = s->requested = s->mismatches = 0;
@@ -283,18 +290,18 @@ static int read_inbox(struct sync_run *s, bool pages, struct err *e)
 	put_u64(s->fleet.nonce, s->inbox.nonce);
 	if (!s->pool)
 		s->pool = bench_pool(s->inbox.bytes, s->inbox.seed);
-	device_init(p, &s->fleet, s->inbox.account, s->inbox.devices[device], token, 0);
+	device_init(dev, &s->fleet, s->inbox.account, s->inbox.devices[device], token, 0);
 	s->fleet.on_deliver = pages ? NULL : on_deliver;
 	s->fleet.on_page = on_page;
 	s->fleet.on_live = pages ? on_reader_live : NULL;
 	if (pages) {
 		/* Start the stream at the end of the inbox, so that only pages are transferred. */
-		p->cursor = s->inbox.messages;
-		p->no_recv = true;
+		dev->cursor = s->inbox.messages;
+		dev->no_recv = true;
 	}
 	servers_reset_counters(&s->servers);
 	t0 = progress_us = bench_now_us();
-	device_connect(p);
+	device_connect(dev);
 	while (s->received < s->inbox.messages && !s->mismatches) {
 		fleet_poll(&s->fleet, 10);
 		if (s->received != last) {
@@ -320,8 +327,8 @@ static int read_inbox(struct sync_run *s, bool pages, struct err *e)
 			    " of them incorrect: %s",
 			    s->received, s->inbox.messages, s->mismatches,
 			    s->fleet.stats.last_error);
-	device_release(p);
-	free(p);
+	device_release(dev);
+	free(dev);
 	s->failed |= report_end(&r);
 	return 0;
 }

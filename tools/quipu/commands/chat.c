@@ -5,6 +5,7 @@
  * is only appended. */
 #include "base/alloc.h"
 #include "base/proto/group_rules.h"
+#include "base/proto/message_class.h"
 #include "client/uv/rest.h"
 #include "client/messenger/expiry.h"
 #include "client/messenger/account_state.h"
@@ -127,25 +128,26 @@ static void on_typing_expired(uv_timer_t *t)
 	update_status(c);
 }
 
-static void on_ephemeral_signal(struct chat *c, const struct client_ephemeral *h)
+static void on_ephemeral_signal(struct chat *c, const struct client_ephemeral *event)
 {
-	bool typing = strcmp(h->kind, "typing") == 0 && !h->group;
+	bool typing = strcmp(event->kind, "typing") == 0 && !event->group;
 
-	if (c->opt->json && (typing || !*h->kind))
-		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:b,s:I}", "event",
-						  typing ? "typing" : "presence", "account",
-						  view_id(h->account), "name",
-						  profile_display_name(&c->app.profile, h->account),
-						  "here", typing || h->online, "last",
-						  (json_int_t)h->last_seen_ms));
-	if (h->account != c->peer || (!typing && *h->kind))
+	if (c->opt->json && (typing || !*event->kind))
+		view_print_json(stdout,
+				json_pack("{s:s,s:o,s:s,s:b,s:I}", "event",
+					  typing ? "typing" : "presence", "account",
+					  view_id(event->account), "name",
+					  profile_display_name(&c->app.profile, event->account),
+					  "here", typing || event->online, "last",
+					  (json_int_t)event->last_seen_ms));
+	if (event->account != c->peer || (!typing && *event->kind))
 		return;
 	if (typing) {
 		c->typing = true;
-		uv_timer_start(&c->typing_timer, on_typing_expired, h->ttl_s * 1000, 0);
+		uv_timer_start(&c->typing_timer, on_typing_expired, event->ttl_s * 1000, 0);
 	} else {
-		c->online = h->online;
-		c->last_seen_ms = h->last_seen_ms;
+		c->online = event->online;
+		c->last_seen_ms = event->last_seen_ms;
 	}
 	update_status(c);
 }
@@ -165,11 +167,11 @@ static void on_typing(void *arg)
 }
 
 /* Typing indicators are sent only if the account shares its presence. */
-static void on_settings(void *arg, const struct client_response *a, const char *error)
+static void on_settings(void *arg, const struct client_response *response, const char *error)
 {
 	struct chat *c = arg;
-	json_t *o = a && a->status == 200 ?
-			    json_loadb(client_response_body(a), a->length, 0, NULL) :
+	json_t *o = response && response->status == 200 ?
+			    json_loadb(client_response_body(response), response->length, 0, NULL) :
 			    NULL;
 
 	(void)error;
@@ -274,11 +276,11 @@ static void on_group_change(struct app *a, const struct groupchange *g)
 
 static bool is_muted(struct chat *c, uint64_t peer)
 {
-	struct conversation_state m;
+	struct conversation_state state;
 
-	conversation_state_get(&m, account_state_get(c->app.messenger), peer);
-	buf_release(&m.labels);
-	return m.muted_until_ms;
+	conversation_state_get(&state, account_state_get(c->app.messenger), peer);
+	buf_release(&state.labels);
+	return state.muted_until_ms;
 }
 
 /* Explains once how to respond to a message request from the peer. */
@@ -429,19 +431,19 @@ static void on_contact_updated(void *arg)
 
 static int open_slash_commands(struct chat *c)
 {
-	struct chat_files *x = &c->transfers;
+	struct chat_files *cf = &c->transfers;
 
-	x->peer = c->peer;
-	x->history = &c->history;
-	x->notice = on_file_notice;
-	x->status = on_file_status;
-	x->sent = on_file_sent;
-	x->idle = on_file_idle;
-	x->arg = c;
+	cf->peer = c->peer;
+	cf->history = &c->history;
+	cf->notice = on_file_notice;
+	cf->status = on_file_status;
+	cf->sent = on_file_sent;
+	cf->idle = on_file_idle;
+	cf->arg = c;
 	c->contacts = (struct chat_contacts){
 		.app = &c->app, .notice = on_file_notice, .done = on_contact_updated, .arg = c
 	};
-	return chat_files_open(x, &c->app);
+	return chat_files_open(cf, &c->app);
 }
 
 /* ---- User input -------------------------------------------------------------------------- */
@@ -577,8 +579,8 @@ int cmd_chat(const struct options *o, int argc, char **argv)
 		  files_unsaved(&c.transfers.files);
 	if (waiting && !o->quiet)
 		fprintf(stderr,
-			"quipu: %zu not acknowledged yet; kept in the outbox (retry with "
-			"`quipu flush`)\n",
+			"quipu: %zu message(s) not acknowledged yet; kept in the outbox "
+			"(retry with `quipu flush`)\n",
 			waiting);
 	if (c.read_marker.app)
 		read_marker_flush(&c.read_marker); /* the next run sends it from the outbox */

@@ -100,7 +100,7 @@ int contacts_fetch_blocked(struct app *a)
 
 	if (rest_sync_call(&server, &r, &status, &o, &e)) {
 		json_decref(list);
-		return app_fail(a->opt, "contacts", "%s", e.msg);
+		return app_fail(a->opt, "contacts", "cannot fetch the block list: %s", e.msg);
 	}
 	json_array_foreach(json_object_get(o, "contacts"), i, v)
 		if (json_is_true(json_object_get(v, "blocked")))
@@ -173,7 +173,7 @@ static int update_server(struct app *a, uint64_t account, enum contact_status ne
 	json_t *response;
 
 	if (rest_sync_call(&server, &r, &status, &response, &e))
-		return app_fail(a->opt, "contacts", "%s", e.msg);
+		return app_fail(a->opt, "contacts", "cannot update the contact: %s", e.msg);
 	json_decref(response);
 	return APP_OK;
 }
@@ -297,82 +297,87 @@ int cmd_unblock(const struct options *o, int argc, char **argv)
 
 /* ---- Commands inside a chat -------------------------------------------------------------- */
 
-static void on_response(void *arg, const struct client_response *a, const char *error)
+static void on_response(void *arg, const struct client_response *response, const char *error)
 {
-	struct chat_contacts *p = arg;
+	struct chat_contacts *contacts = arg;
 	struct err e;
 
-	p->busy = false;
-	if (!a || a->status > 299)
-		app_report_error(p->app, "contacts", "cannot update the contact: %s",
-				 a ? "the server rejected the request" : error);
-	else if (save_status(&p->app->profile, p->account, p->new_status, NULL, &e))
-		app_report_error(p->app, "profile", "%s", e.msg);
+	contacts->busy = false;
+	if (!response || response->status > 299)
+		app_report_error(contacts->app, "contacts", "cannot update the contact: %s",
+				 response ? "the server rejected the request" : error);
+	else if (save_status(&contacts->app->profile, contacts->account, contacts->new_status, NULL,
+			     &e))
+		app_report_error(contacts->app, "profile", "%s", e.msg);
 	else
-		show_status(p->app, p->account, p->new_status, p);
-	p->done(p->arg);
+		show_status(contacts->app, contacts->account, contacts->new_status, contacts);
+	contacts->done(contacts->arg);
 }
 
-static void start_update(struct chat_contacts *p, uint64_t account, enum contact_status new_status)
+static void start_update(struct chat_contacts *contacts, uint64_t account,
+			 enum contact_status new_status)
 {
-	const struct profile *profile = &p->app->profile;
+	const struct profile *profile = &contacts->app->profile;
 	struct err e;
 
-	if (!p->rest && client_rest_open(&p->rest, &p->app->loop, profile->gateways,
-					 profile->n_gateways, profile->ca, &e)) {
-		p->rest = NULL;
-		app_report_error(p->app, "contacts", "cannot update the contact: %s", e.msg);
+	if (!contacts->rest &&
+	    client_rest_open(&contacts->rest, &contacts->app->loop, profile->gateways,
+			     profile->n_gateways, profile->ca, &e)) {
+		contacts->rest = NULL;
+		app_report_error(contacts->app, "contacts", "cannot update the contact: %s", e.msg);
 		return;
 	}
-	p->request = build_request(p->path, profile, account, new_status);
-	if (!client_rest_call(p->rest, &p->request, on_response, p)) {
-		p->notice(p->arg, "The previous command is still waiting for the server");
+	contacts->request = build_request(contacts->path, profile, account, new_status);
+	if (!client_rest_call(contacts->rest, &contacts->request, on_response, contacts)) {
+		contacts->notice(contacts->arg,
+				 "The previous command is still waiting for the server");
 		return;
 	}
-	p->account = account;
-	p->new_status = new_status;
-	p->busy = true;
+	contacts->account = account;
+	contacts->new_status = new_status;
+	contacts->busy = true;
 }
 
-static void accept_as(struct chat_contacts *p, uint64_t peer, const char *name)
+static void accept_as(struct chat_contacts *contacts, uint64_t peer, const char *name)
 {
-	struct profile *profile = &p->app->profile;
+	struct profile *profile = &contacts->app->profile;
 	struct err e;
 
 	if (!*name && !profile_has_contact(profile, peer)) {
-		p->notice(p->arg, "A new contact needs a name: /accept NAME");
+		contacts->notice(contacts->arg, "A new contact needs a name: /accept NAME");
 		return;
 	}
 	profile_reload_contacts(profile);
 	if (*name &&
 	    (groups_claim_contact_name(profile, name, peer, &e) || profile_save(profile, &e)))
-		app_report_error(p->app, "name", "%s", e.msg);
+		app_report_error(contacts->app, "name", "%s", e.msg);
 	else
-		start_update(p, peer, CONTACT_STATUS_ACCEPTED);
+		start_update(contacts, peer, CONTACT_STATUS_ACCEPTED);
 }
 
-bool chat_contacts_command(struct chat_contacts *p, uint64_t peer, const char *line)
+bool chat_contacts_command(struct chat_contacts *contacts, uint64_t peer, const char *line)
 {
 	bool accept = strcmp(line, "/accept") == 0 || strncmp(line, "/accept ", 8) == 0;
 
 	if (!accept && strcmp(line, "/block") && strcmp(line, "/unblock"))
 		return false;
-	if (is_group_id(peer) || peer == p->app->profile.account)
-		p->notice(p->arg,
-			  "This command applies only to contacts. To leave a group, run `quipu "
-			  "group leave`");
+	if (is_group_id(peer) || peer == contacts->app->profile.account)
+		contacts->notice(
+			contacts->arg,
+			"This command applies only to contacts. To leave a group, run `quipu "
+			"group leave`");
 	else if (accept)
-		accept_as(p, peer, line + 7 + strspn(line + 7, " "));
+		accept_as(contacts, peer, line + 7 + strspn(line + 7, " "));
 	else
-		start_update(p, peer,
+		start_update(contacts, peer,
 			     line[1] == 'b' ? CONTACT_STATUS_BLOCKED :
-					      status_after_unblock(&p->app->profile, peer));
+					      status_after_unblock(&contacts->app->profile, peer));
 	return true;
 }
 
-void chat_contacts_close(struct chat_contacts *p)
+void chat_contacts_close(struct chat_contacts *contacts)
 {
-	if (p->rest)
-		client_rest_close(p->rest, NULL, NULL);
-	p->rest = NULL;
+	if (contacts->rest)
+		client_rest_close(contacts->rest, NULL, NULL);
+	contacts->rest = NULL;
 }

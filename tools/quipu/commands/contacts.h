@@ -23,20 +23,20 @@ struct chat_contacts {
 	struct app *app;
 	struct client_rest *rest; /* opened on first use */
 	struct client_request request;
-	char path[40];
-	uint64_t account;
+	char path[40];	  /* URL path of `request` */
+	uint64_t account; /* the account whose status the request changes */
 	enum contact_status new_status;
-	bool busy;
+	bool busy; /* a request is in flight */
 	void (*notice)(void *arg, const char *text);
 	void (*done)(void *arg); /* called when the request succeeds or fails */
 	void *arg;
 };
 
 /* Runs `line` if it is one of those commands. Returns false otherwise. */
-bool chat_contacts_command(struct chat_contacts *p, uint64_t peer, const char *line);
+bool chat_contacts_command(struct chat_contacts *contacts, uint64_t peer, const char *line);
 
 /* Closes the REST client, if one was opened. */
-void chat_contacts_close(struct chat_contacts *p);
+void chat_contacts_close(struct chat_contacts *contacts);
 
 /* Makes `account` a contact on the server, so that the limits on non-contacts stop applying
  * to it. A block stays in force. Prints any error, and returns an exit status. */

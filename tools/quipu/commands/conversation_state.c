@@ -3,6 +3,7 @@
 #include "tools/quipu/commands/conversation_state.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/proto/message_class.h"
 #include "client/messenger/account_state.h"
 #include "tools/quipu/duration.h"
 #include "tools/quipu/view.h"
@@ -14,9 +15,9 @@
 
 /* ---- Reading the state ------------------------------------------------------------------- */
 
-static bool is_set(const struct crdt *account_state, enum crdt_table state, struct span key)
+static bool is_set(const struct crdt *account_state, enum crdt_table table, struct span key)
 {
-	const struct crdt_entry *entry = crdt_find(account_state, state, key);
+	const struct crdt_entry *entry = crdt_find(account_state, table, key);
 
 	return entry && entry->value.n;
 }
@@ -46,7 +47,7 @@ static bool next_label(const struct crdt *account_state, uint64_t peer, size_t *
 	return false;
 }
 
-void conversation_state_get(struct conversation_state *m, const struct crdt *account_state,
+void conversation_state_get(struct conversation_state *state, const struct crdt *account_state,
 			    uint64_t peer)
 {
 	const struct crdt_entry *entry;
@@ -54,25 +55,25 @@ void conversation_state_get(struct conversation_state *m, const struct crdt *acc
 	struct span conversation = crdt_conversation_key(key, peer), label;
 	size_t i = 0;
 
-	memset(m, 0, sizeof *m);
-	m->pinned = is_set(account_state, CRDT_PIN, conversation);
-	m->archived = is_set(account_state, CRDT_ARCHIVE, conversation);
+	memset(state, 0, sizeof *state);
+	state->pinned = is_set(account_state, CRDT_PIN, conversation);
+	state->archived = is_set(account_state, CRDT_ARCHIVE, conversation);
 	entry = crdt_find(account_state, CRDT_MUTE, conversation);
 	if (entry && entry->value.n == 8 && get_be64(entry->value.p) > clock_wall_ms(&clock_real))
-		m->muted_until_ms = get_be64(entry->value.p);
+		state->muted_until_ms = get_be64(entry->value.p);
 	entry = crdt_find(account_state, CRDT_READ, conversation);
-	m->read_lamport = entry ? entry->number : 0;
+	state->read_lamport = entry ? entry->number : 0;
 	entry = crdt_find(account_state, CRDT_TIMER, conversation);
-	m->timer_s = entry && entry->value.n == 4 ? get_be32(entry->value.p) : 0;
+	state->timer_s = entry && entry->value.n == 4 ? get_be32(entry->value.p) : 0;
 	while (next_label(account_state, peer, &i, &label)) {
-		buf_puts(&m->labels, m->labels.len ? " #" : "#");
-		plain_printable(&m->labels, label.p, label.n, false);
+		buf_puts(&state->labels, state->labels.len ? " #" : "#");
+		plain_printable(&state->labels, label.p, label.n, false);
 	}
-	buf_u8(&m->labels, 0);
-	m->labels.len--;
+	buf_u8(&state->labels, 0);
+	state->labels.len--;
 }
 
-void conversation_state_to_json(json_t *o, const struct conversation_state *m,
+void conversation_state_to_json(json_t *o, const struct conversation_state *state,
 				const struct crdt *account_state, uint64_t peer)
 {
 	json_t *labels = json_array();
@@ -81,13 +82,14 @@ void conversation_state_to_json(json_t *o, const struct conversation_state *m,
 
 	while (next_label(account_state, peer, &i, &label))
 		json_array_append_new(labels, json_stringn((const char *)label.p, label.n));
-	json_object_set_new(o, "pinned", json_boolean(m->pinned));
-	json_object_set_new(o, "archived", json_boolean(m->archived));
-	json_object_set_new(o, "muted", json_boolean(m->muted_until_ms));
-	if (m->muted_until_ms && m->muted_until_ms != MUTED_FOREVER)
-		json_object_set_new(o, "muted_until", json_integer((json_int_t)m->muted_until_ms));
+	json_object_set_new(o, "pinned", json_boolean(state->pinned));
+	json_object_set_new(o, "archived", json_boolean(state->archived));
+	json_object_set_new(o, "muted", json_boolean(state->muted_until_ms));
+	if (state->muted_until_ms && state->muted_until_ms != MUTED_FOREVER)
+		json_object_set_new(o, "muted_until",
+				    json_integer((json_int_t)state->muted_until_ms));
 	json_object_set_new(o, "labels", labels);
-	json_object_set_new(o, "timer", json_integer(m->timer_s));
+	json_object_set_new(o, "timer", json_integer(state->timer_s));
 }
 
 static void append_item(struct buf *b, const char *text)
@@ -95,36 +97,36 @@ static void append_item(struct buf *b, const char *text)
 	buf_printf(b, "%s%s", b->len ? ", " : "", text);
 }
 
-void conversation_state_format(struct buf *b, const struct conversation_state *m)
+void conversation_state_format(struct buf *b, const struct conversation_state *state)
 {
 	char at[24], time[32];
 
-	if (m->pinned)
+	if (state->pinned)
 		append_item(b, "pinned");
-	if (m->archived)
+	if (state->archived)
 		append_item(b, "archived");
-	if (m->muted_until_ms)
+	if (state->muted_until_ms)
 		append_item(b, "muted");
-	if (m->muted_until_ms && m->muted_until_ms != MUTED_FOREVER) {
-		view_time(at, m->muted_until_ms);
+	if (state->muted_until_ms && state->muted_until_ms != MUTED_FOREVER) {
+		view_time(at, state->muted_until_ms);
 		buf_printf(b, " until %s", at);
 	}
-	if (m->timer_s) {
-		duration_format(time, m->timer_s);
+	if (state->timer_s) {
+		duration_format(time, state->timer_s);
 		append_item(b, "messages disappear after ");
 		buf_puts(b, time);
 	}
-	if (m->labels.len)
-		buf_printf(b, "%s%s", b->len ? " " : "", (const char *)m->labels.data);
+	if (state->labels.len)
+		buf_printf(b, "%s%s", b->len ? " " : "", (const char *)state->labels.data);
 	buf_u8(b, 0);
 	b->len--;
 }
 
-bool conversation_state_is_unread(const struct conversation_state *m, const struct history *b,
-				  const struct msg *msg)
+bool conversation_state_is_unread(const struct conversation_state *state,
+				  const struct history *history, const struct msg *msg)
 {
 	return !msg->outgoing && msg->cls == CLASS_MESSAGE && !msg->deleted &&
-	       msg->lamport > m->read_lamport && !history_read_receipt_sent(b, msg->mid);
+	       msg->lamport > state->read_lamport && !history_read_receipt_sent(history, msg->mid);
 }
 
 /* ---- Read position ----------------------------------------------------------------------- */
@@ -154,13 +156,13 @@ static void on_timer(uv_timer_t *t)
 
 void read_marker_open(struct read_marker *r, struct app *a, uint64_t peer)
 {
-	struct conversation_state m;
+	struct conversation_state state;
 
-	conversation_state_get(&m, account_state_get(a->messenger), peer);
-	buf_release(&m.labels);
+	conversation_state_get(&state, account_state_get(a->messenger), peer);
+	buf_release(&state.labels);
 	r->app = a;
 	r->peer = peer;
-	r->seen = r->sent = m.read_lamport;
+	r->seen = r->sent = state.read_lamport;
 	AZ(uv_timer_init(&a->loop, &r->timer));
 	r->timer.data = r;
 }
@@ -192,72 +194,72 @@ static void on_event(struct app *a, const struct client_event *ev)
 		app_stop(a, APP_OK);
 }
 
-static int open_command(struct state_command *m, const struct options *o, const char *chat)
+static int open_command(struct state_command *cmd, const struct options *o, const char *chat)
 {
 	struct err e;
-	int rv = app_open(&m->app, o, on_event, m);
+	int rv = app_open(&cmd->app, o, on_event, cmd);
 
 	if (rv)
 		return rv;
-	crdt_init(&m->change);
-	m->confirmation = NULL;
-	if (profile_resolve_contact(&m->app.profile, chat, &m->peer, &e))
-		m->app.status = app_fail(o, "not-found", "%s", e.msg);
+	crdt_init(&cmd->change);
+	cmd->confirmation = NULL;
+	if (profile_resolve_contact(&cmd->app.profile, chat, &cmd->peer, &e))
+		cmd->app.status = app_fail(o, "not-found", "%s", e.msg);
 	return APP_OK;
 }
 
-static void show_state(struct state_command *m)
+static void show_state(struct state_command *cmd)
 {
-	const struct crdt *account_state = account_state_get(m->app.messenger);
-	const char *name = profile_display_name(&m->app.profile, m->peer);
+	const struct crdt *account_state = account_state_get(cmd->app.messenger);
+	const char *name = profile_display_name(&cmd->app.profile, cmd->peer);
 	struct buf b = BUF_INIT;
 	struct conversation_state state;
 	json_t *o;
 
-	conversation_state_get(&state, account_state, m->peer);
-	if (m->app.opt->json) {
+	conversation_state_get(&state, account_state, cmd->peer);
+	if (cmd->app.opt->json) {
 		o = json_pack("{s:s,s:o,s:s}", "event", "conversation-state", "account",
-			      view_id(m->peer), "name", name);
-		conversation_state_to_json(o, &state, account_state, m->peer);
+			      view_id(cmd->peer), "name", name);
+		conversation_state_to_json(o, &state, account_state, cmd->peer);
 		view_print_json(stdout, o);
-	} else if (!m->app.opt->quiet) {
+	} else if (!cmd->app.opt->quiet) {
 		conversation_state_format(&b, &state);
 		printf("%s: %s\n", name,
-		       m->confirmation ? m->confirmation :
-		       b.len	       ? (const char *)b.data :
-					 "not pinned, muted, archived or labeled");
+		       cmd->confirmation ? cmd->confirmation :
+		       b.len		 ? (const char *)b.data :
+					   "not pinned, muted, archived or labeled");
 		fflush(stdout);
 	}
 	buf_release(&b);
 	buf_release(&state.labels);
 }
 
-static int apply_and_close(struct state_command *m)
+static int apply_and_close(struct state_command *cmd)
 {
-	struct app *a = &m->app;
+	struct app *a = &cmd->app;
 	struct err e;
 
-	if (a->status == APP_OK && account_state_update(a->messenger, &m->change, &e))
+	if (a->status == APP_OK && account_state_update(a->messenger, &cmd->change, &e))
 		a->status = app_fail(a->opt, "share", "%s", e.msg);
 	if (a->status == APP_OK)
-		show_state(m);
+		show_state(cmd);
 	if (a->status == APP_OK && client_outbox_len(a->client))
 		app_run(a);
-	crdt_release(&m->change);
+	crdt_release(&cmd->change);
 	app_close(a);
 	return a->status;
 }
 
-static int write_state(const struct options *o, const char *chat, enum crdt_table state,
+static int write_state(const struct options *o, const char *chat, enum crdt_table table,
 		       struct span value)
 {
-	struct state_command m;
-	int rv = open_command(&m, o, chat);
+	struct state_command cmd;
+	int rv = open_command(&cmd, o, chat);
 
 	if (rv)
 		return rv;
-	crdt_write(&m.change, state, crdt_conversation_key(m.key, m.peer), value);
-	return apply_and_close(&m);
+	crdt_write(&cmd.change, table, crdt_conversation_key(cmd.key, cmd.peer), value);
+	return apply_and_close(&cmd);
 }
 
 int cmd_mute(const struct options *o, int argc, char **argv)
@@ -278,13 +280,13 @@ int cmd_mute(const struct options *o, int argc, char **argv)
 	return write_state(o, argv[1], CRDT_MUTE, span_of(value, off ? 0 : sizeof value));
 }
 
-static int set_flag(const struct options *o, int argc, char **argv, enum crdt_table state)
+static int set_flag(const struct options *o, int argc, char **argv, enum crdt_table table)
 {
 	bool off = argc == 3 && strcmp(argv[2], "off") == 0;
 
 	if (argc != 2 && !off)
 		return cli_usage_error("usage: quipu %s CHAT [off]", argv[0]);
-	return write_state(o, argv[1], state, span_of("\1", off ? 0 : 1));
+	return write_state(o, argv[1], table, span_of("\1", off ? 0 : 1));
 }
 
 int cmd_pin(const struct options *o, int argc, char **argv)
@@ -300,7 +302,7 @@ int cmd_archive(const struct options *o, int argc, char **argv)
 int cmd_label(const struct options *o, int argc, char **argv)
 {
 	bool off = argc == 4 && strcmp(argv[3], "off") == 0;
-	struct state_command m;
+	struct state_command cmd;
 	struct span key;
 	int rv;
 
@@ -308,52 +310,54 @@ int cmd_label(const struct options *o, int argc, char **argv)
 		return cli_usage_error("usage: quipu label CHAT [LABEL [off]]");
 	if (argc > 2 && (!*argv[2] || strlen(argv[2]) > LABEL_MAX))
 		return cli_usage_error("a label must be 1 to %d bytes long", LABEL_MAX);
-	rv = open_command(&m, o, argv[1]);
+	rv = open_command(&cmd, o, argv[1]);
 	if (rv)
 		return rv;
 	if (argc > 2) {
-		crdt_conversation_key(m.key, m.peer);
-		memcpy(m.key + 8, argv[2], strlen(argv[2]));
-		key = span_of(m.key, 8 + strlen(argv[2]));
+		crdt_conversation_key(cmd.key, cmd.peer);
+		memcpy(cmd.key + 8, argv[2], strlen(argv[2]));
+		key = span_of(cmd.key, 8 + strlen(argv[2]));
 		if (off)
-			crdt_remove(&m.change, CRDT_LABEL, key, account_state_get(m.app.messenger));
-		else if (!crdt_has(account_state_get(m.app.messenger), CRDT_LABEL, key))
-			crdt_add(&m.change, CRDT_LABEL, key);
+			crdt_remove(&cmd.change, CRDT_LABEL, key,
+				    account_state_get(cmd.app.messenger));
+		else if (!crdt_has(account_state_get(cmd.app.messenger), CRDT_LABEL, key))
+			crdt_add(&cmd.change, CRDT_LABEL, key);
 	}
-	return apply_and_close(&m);
+	return apply_and_close(&cmd);
 }
 
 /* Stores the Lamport timestamp of the conversation's newest message, or 0, in *lamport. */
-static int find_newest_lamport(struct state_command *m, uint64_t *lamport)
+static int find_newest_lamport(struct state_command *cmd, uint64_t *lamport)
 {
-	struct history b;
+	struct history history;
 	struct err e;
 	size_t i;
 	int rv;
 
-	history_init(&b, m->app.vault);
-	rv = history_load(&b, &m->app.profile, &e);
-	for (*lamport = i = 0; i < b.n; i++)
-		if (b.msg[i]->peer == m->peer && b.msg[i]->lamport > *lamport)
-			*lamport = b.msg[i]->lamport;
-	history_release(&b);
-	return rv ? app_fail(m->app.opt, "store", "%s", e.msg) : APP_OK;
+	history_init(&history, cmd->app.vault);
+	rv = history_load(&history, &cmd->app.profile, &e);
+	for (*lamport = i = 0; i < history.n; i++)
+		if (history.msg[i]->peer == cmd->peer && history.msg[i]->lamport > *lamport)
+			*lamport = history.msg[i]->lamport;
+	history_release(&history);
+	return rv ? app_fail(cmd->app.opt, "store", "%s", e.msg) : APP_OK;
 }
 
 int cmd_read(const struct options *o, int argc, char **argv)
 {
-	struct state_command m;
+	struct state_command cmd;
 	uint64_t lamport;
 	int rv;
 
 	(void)argc;
-	rv = open_command(&m, o, argv[1]);
+	rv = open_command(&cmd, o, argv[1]);
 	if (rv)
 		return rv;
-	m.confirmation = "marked as read";
-	if (!m.app.status)
-		m.app.status = find_newest_lamport(&m, &lamport);
-	if (!m.app.status && lamport)
-		crdt_raise(&m.change, CRDT_READ, crdt_conversation_key(m.key, m.peer), lamport);
-	return apply_and_close(&m);
+	cmd.confirmation = "marked as read";
+	if (!cmd.app.status)
+		cmd.app.status = find_newest_lamport(&cmd, &lamport);
+	if (!cmd.app.status && lamport)
+		crdt_raise(&cmd.change, CRDT_READ, crdt_conversation_key(cmd.key, cmd.peer),
+			   lamport);
+	return apply_and_close(&cmd);
 }

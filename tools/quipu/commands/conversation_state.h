@@ -17,27 +17,30 @@ struct conversation_state {
 	uint64_t read_lamport;	 /* Lamport timestamp of the last message read */
 	struct buf labels;	 /* NUL-terminated display text, such as "#work #bike" */
 };
-/* Reads the state of the conversation with `peer` into *m. The caller releases m->labels. */
-void conversation_state_get(struct conversation_state *m, const struct crdt *account_state,
+
+/* Reads the state of the conversation with `peer`. The caller releases state->labels. */
+void conversation_state_get(struct conversation_state *state, const struct crdt *account_state,
 			    uint64_t peer);
 
 /* Adds the state's fields to the JSON object `o`. */
-void conversation_state_to_json(json_t *o, const struct conversation_state *m,
+void conversation_state_to_json(json_t *o, const struct conversation_state *state,
 				const struct crdt *account_state, uint64_t peer);
 
 /* Appends a summary such as "pinned, muted until 18:00 #work" to `b` and NUL-terminates it. */
-void conversation_state_format(struct buf *b, const struct conversation_state *m);
+void conversation_state_format(struct buf *b, const struct conversation_state *state);
 
 /* Returns true if `msg` is an incoming message that none of the user's devices has read. */
-bool conversation_state_is_unread(const struct conversation_state *m, const struct history *b,
-				  const struct msg *msg);
+bool conversation_state_is_unread(const struct conversation_state *state,
+				  const struct history *history, const struct msg *msg);
 
 /* Tracks the read position in one conversation and sends it to the user's other devices, at
  * most once per second. */
 struct read_marker {
 	struct app *app;
 	uv_timer_t timer;
-	uint64_t peer, seen, sent;
+	uint64_t peer; /* the conversation: an account or a group */
+	uint64_t seen; /* Lamport timestamp of the newest message displayed */
+	uint64_t sent; /* the last value of `seen` that was appended to the outbox */
 };
 
 /* Starts tracking the conversation with `peer`. app_close() closes the timer. */

@@ -4,6 +4,7 @@
  * Without --message, edit and delete apply to the user's newest message in the conversation,
  * while reply and react apply to the newest incoming one. */
 #include "base/alloc.h"
+#include "base/proto/message_class.h"
 #include "tools/quipu/view.h"
 
 #include <inttypes.h>
@@ -17,26 +18,26 @@ struct edit_command {
 
 static void on_event(struct app *a, const struct client_event *ev)
 {
-	struct edit_command *s = a->arg;
+	struct edit_command *cmd = a->arg;
 
 	if (ev->type != CLIENT_EV_SETTLED)
 		return;
 	if (ev->settled->outcome == CLIENT_REJECTED) {
-		s->rejected = true;
+		cmd->rejected = true;
 		app_fail(a->opt, ev->settled->problem, "cannot send: %s",
 			 app_explain_problem(ev->settled->problem));
 	}
 	if (client_outbox_len(a->client) == 0)
-		app_stop(a, s->rejected ? APP_FAILED : APP_OK);
+		app_stop(a, cmd->rejected ? APP_FAILED : APP_OK);
 }
 
-static const struct msg *find_target(const struct history *b, uint64_t peer, const char *mid,
+static const struct msg *find_target(const struct history *history, uint64_t peer, const char *mid,
 				     bool outgoing)
 {
 	size_t i;
 
-	for (i = b->n; i--;) {
-		const struct msg *m = b->msg[i];
+	for (i = history->n; i--;) {
+		const struct msg *m = history->msg[i];
 		char hex[33];
 
 		if (m->peer != peer || m->cls != CLASS_MESSAGE || m->deleted || m->plain ||
@@ -49,22 +50,22 @@ static const struct msg *find_target(const struct history *b, uint64_t peer, con
 	return NULL;
 }
 
-static int send_for_target(struct edit_command *s, uint64_t peer, enum content_kind kind,
+static int send_for_target(struct edit_command *cmd, uint64_t peer, enum content_kind kind,
 			   const char *text)
 {
 	bool own = kind == CONTENT_EDIT || kind == CONTENT_DELETE;
-	const struct options *o = s->app.opt;
+	const struct options *o = cmd->app.opt;
 	struct content *c = xcalloc(1, sizeof *c);
 	const struct msg *m;
-	struct history b;
+	struct history history;
 	uint64_t seq;
 	struct err e;
 	int rv;
 
-	history_init(&b, s->app.vault);
-	rv = history_load(&b, &s->app.profile, &e);
-	history_sort(&b, s->app.profile.account);
-	m = find_target(&b, peer, o->message, own);
+	history_init(&history, cmd->app.vault);
+	rv = history_load(&history, &cmd->app.profile, &e);
+	history_sort(&history, cmd->app.profile.account);
+	m = find_target(&history, peer, o->message, own);
 	if (rv) {
 		rv = app_fail(o, "store", "%s", e.msg);
 	} else if (!m || (own && !m->outgoing)) {
@@ -73,12 +74,12 @@ static int send_for_target(struct edit_command *s, uint64_t peer, enum content_k
 	} else {
 		c->kind = kind;
 		c->text = span_text(text);
-		c->ref.sender = m->outgoing ? s->app.profile.account : m->from;
+		c->ref.sender = m->outgoing ? cmd->app.profile.account : m->from;
 		memcpy(c->ref.mid, m->mid, sizeof c->ref.mid);
-		if (messenger_send(s->app.messenger, peer, c, 0, &seq, &e))
+		if (messenger_send(cmd->app.messenger, peer, c, 0, &seq, &e))
 			rv = app_fail(o, "send", "%s", e.msg);
 	}
-	history_release(&b);
+	history_release(&history);
 	free(c);
 	return rv;
 }
@@ -86,21 +87,21 @@ static int send_for_target(struct edit_command *s, uint64_t peer, enum content_k
 static int run_command(const struct options *o, const char *chat, enum content_kind kind,
 		       const char *text)
 {
-	struct edit_command s = { .rejected = false };
+	struct edit_command cmd = { .rejected = false };
 	uint64_t peer;
 	struct err e;
-	int rv = app_open(&s.app, o, on_event, &s);
+	int rv = app_open(&cmd.app, o, on_event, &cmd);
 
 	if (rv)
 		return rv;
-	if (profile_resolve_contact(&s.app.profile, chat, &peer, &e))
-		s.app.status = app_fail(o, "not-found", "%s", e.msg);
+	if (profile_resolve_contact(&cmd.app.profile, chat, &peer, &e))
+		cmd.app.status = app_fail(o, "not-found", "%s", e.msg);
 	else
-		s.app.status = send_for_target(&s, peer, kind, text);
-	if (s.app.status == APP_OK)
-		app_run(&s.app);
-	app_close(&s.app);
-	return s.app.status;
+		cmd.app.status = send_for_target(&cmd, peer, kind, text);
+	if (cmd.app.status == APP_OK)
+		app_run(&cmd.app);
+	app_close(&cmd.app);
+	return cmd.app.status;
 }
 
 static int run_with_text(const struct options *o, int argc, char **argv, enum content_kind kind)
@@ -140,7 +141,7 @@ int cmd_delete(const struct options *o, int argc, char **argv)
 /* Searches the local history. Matching is case-insensitive for ASCII letters only. */
 int cmd_search(const struct options *o, int argc, char **argv)
 {
-	struct history b;
+	struct history history;
 	struct app a;
 	struct err e;
 	size_t i;
@@ -152,12 +153,12 @@ int cmd_search(const struct options *o, int argc, char **argv)
 	rv = app_load_profile(&a, o);
 	if (rv)
 		return rv;
-	history_init(&b, a.vault);
-	if (history_load(&b, &a.profile, &e))
+	history_init(&history, a.vault);
+	if (history_load(&history, &a.profile, &e))
 		rv = app_fail(o, "store", "%s", e.msg);
-	history_sort(&b, a.profile.account);
-	for (i = 0; i < b.n && !rv; i++) {
-		const struct msg *m = b.msg[i];
+	history_sort(&history, a.profile.account);
+	for (i = 0; i < history.n && !rv; i++) {
+		const struct msg *m = history.msg[i];
 
 		if (m->cls != CLASS_MESSAGE || m->deleted ||
 		    !strcasestr((const char *)m->body, argv[1]))
@@ -167,7 +168,7 @@ int cmd_search(const struct options *o, int argc, char **argv)
 		else
 			view_line(stdout, &a.profile, m);
 	}
-	history_release(&b);
+	history_release(&history);
 	app_release(&a);
 	return rv;
 }

@@ -1,5 +1,6 @@
-/* `quipu find`: private contact discovery. The server evaluates an OPRF on blinded phone
- * numbers and serves buckets of its directory. The client searches those buckets locally. */
+/* `quipu find`: private contact discovery. The server evaluates an oblivious pseudorandom
+ * function (OPRF) on blinded phone numbers, from which the client derives a lookup tag for each.
+ * The client then downloads the directory bucket for each number and searches it locally. */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/list.h"
@@ -24,7 +25,9 @@ static int send_request(struct app *a, const char *method, const char *path, con
 					  .body_len = body ? strlen(body) : 0 };
 	unsigned status;
 
-	return rest_sync_call(&server, &r, &status, o, e);
+	if (rest_sync_call(&server, &r, &status, o, e))
+		return err_wrap(e, "cannot look up phone numbers");
+	return 0;
 }
 
 static int malformed_response(struct err *e)
@@ -33,7 +36,7 @@ static int malformed_response(struct err *e)
 }
 
 /* Has the server evaluate the OPRF for all numbers, and derives their lookup tags. */
-static int compute_tags(struct app *a, struct number_lookup *f, unsigned n, struct err *e)
+static int compute_tags(struct app *a, struct number_lookup *lookup, unsigned n, struct err *e)
 {
 	json_t *list = json_array(), *body = json_pack("{s:o}", "elements", list), *o = NULL;
 	struct buf b = BUF_INIT;
@@ -43,7 +46,7 @@ static int compute_tags(struct app *a, struct number_lookup *f, unsigned n, stru
 
 	for (i = 0; i < n; i++) {
 		buf_clear(&b);
-		base64url_put(&b, f[i].d.element, OPRF_ELEMENT);
+		base64url_put(&b, lookup[i].d.element, OPRF_ELEMENT);
 		json_array_append_new(list, json_stringn((const char *)b.data, b.len));
 	}
 	text = json_dumps(body, JSON_COMPACT);
@@ -58,7 +61,7 @@ static int compute_tags(struct app *a, struct number_lookup *f, unsigned n, stru
 		    b.len != OPRF_ELEMENT)
 			rv = malformed_response(e);
 		else
-			rv = discovery_finalize(&f[i].d, b.data, e);
+			rv = discovery_finalize(&lookup[i].d, b.data, e);
 	}
 	json_decref(o);
 	json_decref(body);
@@ -125,24 +128,24 @@ static struct bucket *find_cached_bucket(struct list *buckets, const struct disc
 	return NULL;
 }
 
-int find_numbers(struct app *a, struct number_lookup *f, unsigned n, struct err *e)
+int find_numbers(struct app *a, struct number_lookup *lookup, unsigned n, struct err *e)
 {
 	unsigned i, bits = DISCOVERY_BITS_MIN;
 	struct list buckets;
-	int rv = compute_tags(a, f, n, e);
+	int rv = compute_tags(a, lookup, n, e);
 
 	list_init(&buckets);
 	for (i = 0; i < n && !rv; i++) {
-		struct bucket *b = find_cached_bucket(&buckets, &f[i].d);
+		struct bucket *b = find_cached_bucket(&buckets, &lookup[i].d);
 
 		if (!b) {
 			b = xcalloc(1, sizeof *b);
 			list_append(&buckets, &b->link);
-			rv = fetch_bucket(a, &f[i].d, &bits, b, e);
+			rv = fetch_bucket(a, &lookup[i].d, &bits, b, e);
 		}
-		f[i].account = 0;
-		if (!rv && discovery_lookup(&f[i].d, b->entries.data, b->entries.len,
-					    &f[i].account) == ERR_FORMAT)
+		lookup[i].account = 0;
+		if (!rv && discovery_lookup(&lookup[i].d, b->entries.data, b->entries.len,
+					    &lookup[i].account) == ERR_FORMAT)
 			rv = malformed_response(e);
 	}
 	while (!list_empty(&buckets)) {
@@ -157,12 +160,12 @@ int find_numbers(struct app *a, struct number_lookup *f, unsigned n, struct err 
 
 /* ---- Command ----------------------------------------------------------------------------- */
 
-static int begin_lookup(struct number_lookup *f, const char *number)
+static int begin_lookup(struct number_lookup *lookup, const char *number)
 {
 	struct err e;
 
-	return discovery_begin(&f->d, number, &rand_real, &e) ?
-		       cli_usage_error("\"%s\": %s", number, e.msg) :
+	return discovery_begin(&lookup->d, number, &rand_real, &e) ?
+		       cli_usage_error("cannot look up \"%s\": %s", number, e.msg) :
 		       APP_OK;
 }
 
@@ -174,33 +177,33 @@ static const char *contact_name(const struct app *a, uint64_t account)
 		       "";
 }
 
-static void show_results(const struct app *a, const struct number_lookup *f, unsigned n)
+static void show_results(const struct app *a, const struct number_lookup *lookup, unsigned n)
 {
 	struct table t;
 	unsigned i;
 
 	for (i = 0; i < n && a->opt->json; i++)
-		view_print_json(stdout,
-				json_pack("{s:s,s:s,s:o,s:s}", "event", "number", "number",
-					  f[i].d.number, "account",
-					  f[i].account ? view_id(f[i].account) : json_null(),
-					  "name", contact_name(a, f[i].account)));
+		view_print_json(stdout, json_pack("{s:s,s:s,s:o,s:s}", "event", "number", "number",
+						  lookup[i].d.number, "account",
+						  lookup[i].account ? view_id(lookup[i].account) :
+								      json_null(),
+						  "name", contact_name(a, lookup[i].account)));
 	if (a->opt->json)
 		return;
 	table_init(&t, "number account name");
 	for (i = 0; i < n; i++) {
-		if (!f[i].account)
+		if (!lookup[i].account)
 			continue;
-		table_cell(&t, "%s", f[i].d.number);
-		table_cell(&t, "%016" PRIx64, f[i].account);
-		table_cell(&t, "%s", contact_name(a, f[i].account));
+		table_cell(&t, "%s", lookup[i].d.number);
+		table_cell(&t, "%016" PRIx64, lookup[i].account);
+		table_cell(&t, "%s", contact_name(a, lookup[i].account));
 	}
 	table_print(&t, stdout);
 }
 
 int cmd_find(const struct options *o, int argc, char **argv)
 {
-	struct number_lookup *f = xcalloc(DISCOVERY_MAX, sizeof *f);
+	struct number_lookup *lookup = xcalloc(DISCOVERY_MAX, sizeof *lookup);
 	unsigned n = (unsigned)argc - 1, i, matches = 0;
 	struct app a;
 	struct err e;
@@ -209,27 +212,27 @@ int cmd_find(const struct options *o, int argc, char **argv)
 	if (n < 1 || n > DISCOVERY_MAX)
 		rv = cli_usage_error("find requires 1 to %d phone numbers", DISCOVERY_MAX);
 	for (i = 0; i < n && !rv; i++)
-		rv = begin_lookup(&f[i], argv[1 + i]);
+		rv = begin_lookup(&lookup[i], argv[1 + i]);
 	if (!rv)
 		rv = app_open(&a, o, NULL, NULL);
 	if (rv) {
-		free(f);
+		free(lookup);
 		return rv;
 	}
-	if (find_numbers(&a, f, n, &e)) {
+	if (find_numbers(&a, lookup, n, &e)) {
 		rv = app_fail(o, "find", "%s", e.msg);
 	} else {
 		for (i = 0; i < n; i++)
-			matches += f[i].account != 0;
+			matches += lookup[i].account != 0;
 		if (matches || o->json)
-			show_results(&a, f, n);
+			show_results(&a, lookup, n);
 		else
 			fputs("quipu: no accounts found: the numbers are not registered or "
 			      "not discoverable\n",
 			      stderr);
 		rv = matches ? APP_OK : APP_FAILED;
 	}
-	free(f);
+	free(lookup);
 	a.status = rv;
 	app_close(&a);
 	return a.status;
@@ -237,23 +240,23 @@ int cmd_find(const struct options *o, int argc, char **argv)
 
 int find_one(const struct options *o, const char *number, uint64_t *account)
 {
-	struct number_lookup f;
+	struct number_lookup lookup;
 	struct app a;
 	struct err e;
-	int rv = begin_lookup(&f, number);
+	int rv = begin_lookup(&lookup, number);
 
 	if (!rv)
 		rv = app_open(&a, o, NULL, NULL);
 	if (rv)
 		return rv;
-	if (find_numbers(&a, &f, 1, &e))
+	if (find_numbers(&a, &lookup, 1, &e))
 		rv = app_fail(o, "find", "%s", e.msg);
-	else if (!f.account)
+	else if (!lookup.account)
 		rv = app_fail(o, "not-found",
 			      "no account found for %s: the number is not registered or not "
 			      "discoverable",
 			      number);
-	*account = f.account;
+	*account = lookup.account;
 	a.status = rv;
 	app_close(&a);
 	return a.status;

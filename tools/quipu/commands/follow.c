@@ -2,6 +2,7 @@
  *
  * Each record is printed before it is acknowledged, so output is at least once even if the
  * process is killed. Scripts can detect duplicates by the inbox sequence number `n`. */
+#include "base/proto/message_class.h"
 #include "tools/quipu/receipts.h"
 #include "tools/quipu/view.h"
 
@@ -34,14 +35,14 @@ static void explain_message_request(struct follow_command *f, const struct msg *
 static void print_text(struct follow_command *f, struct msg *m)
 {
 	const struct profile *p = &f->app.profile;
-	struct history b;
+	struct history history;
 
-	history_init(&b, f->app.vault);
-	b.only_mid = m->ref;
-	if (m->kind == CONTENT_REPLY && history_load(&b, p, NULL) == 0)
-		history_link_reply(&b, m, p->account);
+	history_init(&history, f->app.vault);
+	history.only_mid = m->ref;
+	if (m->kind == CONTENT_REPLY && history_load(&history, p, NULL) == 0)
+		history_link_reply(&history, m, p->account);
 	view_line(stdout, p, m);
-	history_release(&b);
+	history_release(&history);
 }
 
 static void print_message(struct follow_command *f, struct msg *m)
@@ -62,7 +63,7 @@ static void print_message(struct follow_command *f, struct msg *m)
 
 static bool should_print(const struct follow_command *f, uint8_t cls)
 {
-	return cls == CLASS_MESSAGE || (f->opt->all && cls != 6);
+	return cls == CLASS_MESSAGE || (f->opt->all && cls != CLASS_STATE);
 }
 
 static void on_event(struct app *a, const struct client_event *ev)

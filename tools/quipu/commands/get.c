@@ -24,7 +24,7 @@ struct get_command {
 	int status;
 };
 
-static void list_attachments(const struct app *a, const struct history *b, uint64_t peer)
+static void list_attachments(const struct app *a, const struct history *history, uint64_t peer)
 {
 	struct buf name = BUF_INIT;
 	const struct msg *m;
@@ -33,8 +33,8 @@ static void list_attachments(const struct app *a, const struct history *b, uint6
 
 	if (!a->opt->json)
 		table_init(&t, "number when from name size type");
-	for (i = 1; i <= b->n_files; i++) {
-		const struct attachment *f = history_find_file(b, i, &m);
+	for (i = 1; i <= history->n_files; i++) {
+		const struct attachment *f = history_find_file(history, i, &m);
 		char at[24], size[16];
 
 		if (!f || (peer && m->peer != peer))
@@ -176,7 +176,8 @@ static bool is_object_id(const char *s)
 	return strlen(s) == 32 && strspn(s, "0123456789abcdef") == 32;
 }
 
-static const struct attachment *select_attachment(struct get_command *g, const struct history *b,
+static const struct attachment *select_attachment(struct get_command *g,
+						  const struct history *history,
 						  const char *selector)
 {
 	const struct attachment *f;
@@ -186,10 +187,10 @@ static const struct attachment *select_attachment(struct get_command *g, const s
 
 	if (is_number(selector)) {
 		g->number = (unsigned)strtoul(selector, NULL, 10);
-		return history_find_file(b, g->number, &m);
+		return history_find_file(history, g->number, &m);
 	}
-	for (i = 1; i <= b->n_files; i++) {
-		f = history_find_file(b, i, &m);
+	for (i = 1; i <= history->n_files; i++) {
+		f = history_find_file(history, i, &m);
 		if (!f)
 			continue;
 		view_mid(object, f->object);
@@ -200,7 +201,7 @@ static const struct attachment *select_attachment(struct get_command *g, const s
 	return NULL;
 }
 
-static int download_all(struct get_command *g, const struct history *b, int argc, char **argv)
+static int download_all(struct get_command *g, const struct history *history, int argc, char **argv)
 {
 	const struct options *o = g->app.opt;
 	struct err e;
@@ -216,14 +217,14 @@ static int download_all(struct get_command *g, const struct history *b, int argc
 	if (o->timeout_s >= 0)
 		uv_timer_start(&g->deadline, on_deadline, (uint64_t)(o->timeout_s * 1000), 0);
 	for (i = 1; i < argc && !g->stopped; i++) {
-		g->file = select_attachment(g, b, argv[i]);
+		g->file = select_attachment(g, history, argv[i]);
 		if (!g->file)
 			rv = app_fail(o, "not-found",
 				      "no such attachment %s; run `quipu get` to list "
 				      "attachments",
 				      argv[i]);
 		else if (app_ensure_fresh_token(&g->app, &e))
-			rv = app_fail(o, "token", "%s", e.msg);
+			rv = app_fail(o, "token", "cannot renew the access token: %s", e.msg);
 		else
 			rv = download_file(g);
 		g->status = g->status ? g->status : rv;
@@ -238,25 +239,25 @@ int cmd_get(const struct options *o, int argc, char **argv)
 {
 	struct get_command g = { 0 };
 	uint64_t peer = 0;
-	struct history b;
+	struct history history;
 	struct err e;
 	int rv, i;
 
 	for (i = 1; i < argc; i++)
 		if (!is_number(argv[i]) && !is_object_id(argv[i]) && argc > 2)
 			return cli_usage_error("usage: quipu get [CHAT | NUMBER...]");
-	rv = history_open(&g.app, o, &b);
+	rv = history_open(&g.app, o, &history);
 	if (rv)
 		return rv;
 	if (argc == 2 && !is_number(argv[1]) && !is_object_id(argv[1]) &&
 	    profile_resolve_contact(&g.app.profile, argv[1], &peer, &e))
 		rv = app_fail(o, "not-found", "%s", e.msg);
 	else if (argc == 1 || peer)
-		list_attachments(&g.app, &b, peer);
+		list_attachments(&g.app, &history, peer);
 	else
-		rv = download_all(&g, &b, argc, argv);
+		rv = download_all(&g, &history, argc, argv);
 	buf_release(&g.name);
-	history_release(&b);
+	history_release(&history);
 	app_release(&g.app);
 	return rv;
 }

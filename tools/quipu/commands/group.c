@@ -142,7 +142,7 @@ static int resolve_targets(struct group_command *g, int n, char **names)
 
 static int create_group(struct group_command *g, int n, char **argv)
 {
-	const char *name = argv[-1];
+	const char *name = argv[-1]; /* NAME takes the place of the GROUP argument */
 	struct profile *p = &g->app.profile;
 	uint64_t existing;
 	struct err e;
@@ -154,7 +154,7 @@ static int create_group(struct group_command *g, int n, char **argv)
 		return app_fail(g->app.opt, "exists",
 				"cannot create the group: the name %s is already in use", name);
 	rand_fill(&rand_real, &g->group, sizeof g->group);
-	g->group |= 1ull << 63;
+	g->group |= 1ull << 63; /* the top bit distinguishes group IDs from account IDs */
 	if (profile_add_contact(p, name, g->group, &e) || profile_save(p, &e))
 		return app_fail(g->app.opt, "name", "%s", e.msg);
 	rv = submit_change(g, name);
@@ -365,20 +365,20 @@ static const struct subcommand {
 };
 #define N_SUBCOMMANDS (sizeof subcommands / sizeof subcommands[0])
 
-static int run_subcommand(struct group_command *g, const struct subcommand *v, int argc,
+static int run_subcommand(struct group_command *g, const struct subcommand *sub, int argc,
 			  char **argv)
 {
 	struct err e;
 
-	g->change.action = v->action;
-	g->change.role = v->role;
-	if (v->run == create_group || v->run == join_group)
-		return v->run(g, argc - 2, argv + 2);
+	g->change.action = sub->action;
+	g->change.role = sub->role;
+	if (sub->run == create_group || sub->run == join_group)
+		return sub->run(g, argc - 2, argv + 2);
 	if (profile_resolve_contact(&g->app.profile, argv[1], &g->group, &e))
 		return app_fail(g->app.opt, "not-found", "%s", e.msg);
 	if (!is_group_id(g->group))
 		return app_fail(g->app.opt, "not-found", "%s is not a group", argv[1]);
-	return v->run(g, argc - 2, argv + 2);
+	return sub->run(g, argc - 2, argv + 2);
 }
 
 int cmd_group(const struct options *o, int argc, char **argv)

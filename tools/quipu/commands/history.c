@@ -1,6 +1,7 @@
 /* `quipu chats` and `quipu history`. Both read the local store, and connect to the server only
  * with --sync or --remote. */
 #include "base/alloc.h"
+#include "base/proto/message_class.h"
 #include "tools/lib/table.h"
 #include "tools/quipu/commands/conversation_state.h"
 #include "tools/quipu/commands/contacts.h"
@@ -31,7 +32,7 @@ static int sync_inbox(const struct options *o)
 	return a.status;
 }
 
-int history_open(struct app *a, const struct options *o, struct history *b)
+int history_open(struct app *a, const struct options *o, struct history *history)
 {
 	struct err e;
 	int rv = o->sync ? sync_inbox(o) : APP_OK;
@@ -40,19 +41,19 @@ int history_open(struct app *a, const struct options *o, struct history *b)
 		rv = app_load_profile(a, o);
 	if (rv)
 		return rv;
-	history_init(b, a->vault);
-	if (history_load(b, &a->profile, &e)) {
-		history_release(b);
+	history_init(history, a->vault);
+	if (history_load(history, &a->profile, &e)) {
+		history_release(history);
 		app_release(a);
 		return app_fail(o, "store", "%s", e.msg);
 	}
-	if (b->has_expired)
+	if (history->has_expired)
 		app_purge_expired(a);
-	history_sort(b, a->profile.account);
+	history_sort(history, a->profile.account);
 	return APP_OK;
 }
 
-/* ---- remote: paging through the server's inbox, newest first ----------------------------- */
+/* ---- --remote: paging through the server's inbox, newest first --------------------------- */
 
 #define REMOTE_COUNT 100 /* default for --count */
 #define REMOTE_PAGE 200
@@ -63,8 +64,9 @@ struct remote_fetch {
 	/* A ciphertext can be decrypted only once, so the plaintext comes from the local
 	 * history. */
 	struct history local;
-	struct map by_n;
-	uint64_t peer, limit, count;
+	struct map by_n;       /* inbox number -> message in `local` */
+	uint64_t peer;	       /* the conversation to show, or 0 for all */
+	uint64_t limit, count; /* messages wanted, and fetched so far */
 	bool all, requested;
 };
 
@@ -110,7 +112,7 @@ static void on_page(struct app *a, struct remote_fetch *r, const struct client_e
 		if (rec->n < lowest)
 			lowest = rec->n;
 		if ((r->peer && (rec->group ? rec->group : rec->from) != r->peer) ||
-		    rec->flags & 16u || (rec->cls != CLASS_MESSAGE && !r->all) ||
+		    rec->flags & RECORD_CONTENT_GONE || (rec->cls != CLASS_MESSAGE && !r->all) ||
 		    r->count == r->limit)
 			continue;
 		r->count++;
@@ -197,19 +199,19 @@ struct chat_summary {
 	bool is_request, blocked;
 };
 
-static struct chat_summary *find_or_add_chat(struct chat_summary **t, size_t *n,
+static struct chat_summary *find_or_add_chat(struct chat_summary **chats, size_t *n,
 					     const struct crdt *account_state, uint64_t peer)
 {
 	size_t i;
 
 	for (i = 0; i < *n; i++)
-		if ((*t)[i].peer == peer)
-			return &(*t)[i];
-	*t = xrealloc(*t, (*n + 1) * sizeof **t);
-	memset(&(*t)[*n], 0, sizeof **t);
-	(*t)[*n].peer = peer;
-	conversation_state_get(&(*t)[*n].state, account_state, peer);
-	return &(*t)[(*n)++];
+		if ((*chats)[i].peer == peer)
+			return &(*chats)[i];
+	*chats = xrealloc(*chats, (*n + 1) * sizeof **chats);
+	memset(&(*chats)[*n], 0, sizeof **chats);
+	(*chats)[*n].peer = peer;
+	conversation_state_get(&(*chats)[*n].state, account_state, peer);
+	return &(*chats)[(*n)++];
 }
 
 /* Orders pinned conversations first, then by the time of the last message, newest first. */
@@ -223,50 +225,51 @@ static int compare_chats(const void *a, const void *b)
 	return tx < ty ? 1 : tx > ty ? -1 : 0;
 }
 
-static json_t *chat_to_json(const struct app *a, const struct chat_summary *t,
+static json_t *chat_to_json(const struct app *a, const struct chat_summary *chat,
 			    const struct crdt *account_state)
 {
 	json_t *o = json_pack("{s:s,s:o,s:s,s:I,s:I,s:I,s:I,s:I,s:b,s:b}", "event", "conversation",
-			      "account", view_id(t->peer), "name",
-			      profile_display_name(&a->profile, t->peer), "received",
-			      (json_int_t)t->received, "sent", (json_int_t)t->sent, "waiting",
-			      (json_int_t)t->waiting, "unread", (json_int_t)t->unread, "time",
-			      (json_int_t)(t->last ? t->last->time_ms : 0), "request",
-			      t->is_request, "blocked", t->blocked);
+			      "account", view_id(chat->peer), "name",
+			      profile_display_name(&a->profile, chat->peer), "received",
+			      (json_int_t)chat->received, "sent", (json_int_t)chat->sent, "waiting",
+			      (json_int_t)chat->waiting, "unread", (json_int_t)chat->unread, "time",
+			      (json_int_t)(chat->last ? chat->last->time_ms : 0), "request",
+			      chat->is_request, "blocked", chat->blocked);
 
-	conversation_state_to_json(o, &t->state, account_state, t->peer);
+	conversation_state_to_json(o, &chat->state, account_state, chat->peer);
 	return o;
 }
 
-static void add_chat_row(struct table *table, const struct app *a, const struct chat_summary *t)
+static void add_chat_row(struct table *table, const struct app *a, const struct chat_summary *chat)
 {
 	struct buf text = BUF_INIT, state = BUF_INIT;
 	char at[24] = "-";
 
 	buf_puts(&text, "");
-	if (t->last) {
-		view_time(at, t->last->time_ms);
-		view_excerpt(&text, t->last);
+	if (chat->last) {
+		view_time(at, chat->last->time_ms);
+		view_excerpt(&text, chat->last);
 	}
 	/* Do not preview message requests or messages from blocked accounts. */
-	if (t->is_request || t->blocked) {
+	if (chat->is_request || chat->blocked) {
 		buf_clear(&text);
-		buf_puts(&text, t->blocked ? "[blocked]" : "[message request]");
+		buf_puts(&text, chat->blocked ? "[blocked]" : "[message request]");
 		buf_u8(&text, 0);
 	}
-	conversation_state_format(&state, &t->state);
-	table_cell(table, "%s", profile_display_name(&a->profile, t->peer));
-	table_cell(table, "%" PRIu64, t->unread);
-	table_cell(table, "%" PRIu64, t->waiting);
+	conversation_state_format(&state, &chat->state);
+	table_cell(table, "%s", profile_display_name(&a->profile, chat->peer));
+	table_cell(table, "%" PRIu64, chat->unread);
+	table_cell(table, "%" PRIu64, chat->waiting);
 	table_cell(table, "%s", at);
-	table_cell(table, "%s%s%s%s%s", t->last && t->last->outgoing && !t->blocked ? "me: " : "",
+	table_cell(table, "%s%s%s%s%s",
+		   chat->last && chat->last->outgoing && !chat->blocked ? "me: " : "",
 		   text.len ? (const char *)text.data : "", state.len ? "  (" : "",
 		   (const char *)state.data, state.len ? ")" : "");
 	buf_release(&text);
 	buf_release(&state);
 }
 
-static void print_chats(const struct app *a, const struct chat_summary *t, size_t n,
+static void print_chats(const struct app *a, const struct chat_summary *chats, size_t n,
 			const struct crdt *account_state)
 {
 	size_t i, hidden = 0, requests = 0;
@@ -275,13 +278,13 @@ static void print_chats(const struct app *a, const struct chat_summary *t, size_
 	if (!a->opt->json)
 		table_init(&table, "chat unread pending when last");
 	for (i = 0; i < n; i++) {
-		if (t[i].state.archived && !a->opt->all)
+		if (chats[i].state.archived && !a->opt->all)
 			hidden++;
 		else if (a->opt->json)
-			view_print_json(stdout, chat_to_json(a, &t[i], account_state));
+			view_print_json(stdout, chat_to_json(a, &chats[i], account_state));
 		else
-			add_chat_row(&table, a, &t[i]);
-		requests += t[i].is_request && !t[i].blocked;
+			add_chat_row(&table, a, &chats[i]);
+		requests += chats[i].is_request && !chats[i].blocked;
 	}
 	if (a->opt->json)
 		return;
@@ -296,8 +299,8 @@ static void print_chats(const struct app *a, const struct chat_summary *t, size_
 
 int cmd_chats(const struct options *o, int argc, char **argv)
 {
-	struct chat_summary *t = NULL;
-	struct history b;
+	struct chat_summary *chats = NULL;
+	struct history history;
 	struct app a;
 	size_t i, n = 0;
 	const char *name;
@@ -306,39 +309,41 @@ int cmd_chats(const struct options *o, int argc, char **argv)
 
 	(void)argc;
 	(void)argv;
-	rv = history_open(&a, o, &b);
+	rv = history_open(&a, o, &history);
 	if (rv)
 		return rv;
 	if (o->sync)
 		rv = contacts_fetch_blocked(&a);
-	for (i = 0; i < b.n; i++) {
-		struct chat_summary *k;
+	for (i = 0; i < history.n; i++) {
+		struct chat_summary *summary;
 
-		if (b.msg[i]->cls != CLASS_MESSAGE)
+		if (history.msg[i]->cls != CLASS_MESSAGE)
 			continue;
-		k = find_or_add_chat(&t, &n, &b.account_state, b.msg[i]->peer);
-		k->received += !b.msg[i]->outgoing;
-		k->sent += b.msg[i]->outgoing && b.msg[i]->state == MSG_ACKED;
-		k->waiting += b.msg[i]->state == MSG_PENDING;
-		k->unread += conversation_state_is_unread(&k->state, &b, b.msg[i]);
-		k->last = b.msg[i];
-		k->is_request = view_is_request(&a.profile, b.msg[i]);
+		summary = find_or_add_chat(&chats, &n, &history.account_state,
+					   history.msg[i]->peer);
+		summary->received += !history.msg[i]->outgoing;
+		summary->sent += history.msg[i]->outgoing && history.msg[i]->state == MSG_ACKED;
+		summary->waiting += history.msg[i]->state == MSG_PENDING;
+		summary->unread += conversation_state_is_unread(&summary->state, &history,
+								history.msg[i]);
+		summary->last = history.msg[i];
+		summary->is_request = view_is_request(&a.profile, history.msg[i]);
 	}
 	json_object_foreach(json_object_get(a.profile.json, "contacts"), name, v) {
 		uint64_t id;
 
 		if (account_parse(json_string_value(v), &id))
-			find_or_add_chat(&t, &n, &b.account_state, id);
+			find_or_add_chat(&chats, &n, &history.account_state, id);
 	}
 	for (i = 0; i < n; i++)
-		t[i].blocked = contacts_is_blocked(&a.profile, t[i].peer);
+		chats[i].blocked = contacts_is_blocked(&a.profile, chats[i].peer);
 	if (n)
-		qsort(t, n, sizeof *t, compare_chats);
-	print_chats(&a, t, n, &b.account_state);
+		qsort(chats, n, sizeof *chats, compare_chats);
+	print_chats(&a, chats, n, &history.account_state);
 	for (i = 0; i < n; i++)
-		buf_release(&t[i].state.labels);
-	free(t);
-	history_release(&b);
+		buf_release(&chats[i].state.labels);
+	free(chats);
+	history_release(&history);
 	app_release(&a);
 	return rv;
 }
@@ -354,7 +359,7 @@ static bool is_shown(const struct options *o, uint64_t peer, const struct msg *m
 int cmd_history(const struct options *o, int argc, char **argv)
 {
 	uint64_t peer = 0, skip, shown = 0;
-	struct history b;
+	struct history history;
 	struct app a;
 	struct err e;
 	size_t i;
@@ -362,17 +367,17 @@ int cmd_history(const struct options *o, int argc, char **argv)
 
 	if (o->remote)
 		return show_remote_history(o, argc == 2 ? argv[1] : NULL);
-	rv = history_open(&a, o, &b);
+	rv = history_open(&a, o, &history);
 	if (rv)
 		return rv;
 	if (argc == 2 && profile_resolve_contact(&a.profile, argv[1], &peer, &e))
 		rv = app_fail(o, "not-found", "%s", e.msg);
 	/* With --count, skip all but the newest messages. */
-	for (i = 0; i < b.n; i++)
-		shown += is_shown(o, peer, b.msg[i]);
+	for (i = 0; i < history.n; i++)
+		shown += is_shown(o, peer, history.msg[i]);
 	skip = o->count && o->count < shown ? shown - o->count : 0;
-	for (i = 0; i < b.n && rv == APP_OK; i++) {
-		const struct msg *m = b.msg[i];
+	for (i = 0; i < history.n && rv == APP_OK; i++) {
+		const struct msg *m = history.msg[i];
 
 		if (!is_shown(o, peer, m) || (skip && skip--))
 			continue;
@@ -381,7 +386,7 @@ int cmd_history(const struct options *o, int argc, char **argv)
 		else
 			view_line(stdout, &a.profile, m);
 	}
-	history_release(&b);
+	history_release(&history);
 	app_release(&a);
 	return rv;
 }

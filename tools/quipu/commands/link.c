@@ -6,7 +6,9 @@
  *  2. The new device generates keys and posts them to the server as a link request. It
  *     prints a code: a hash of the keys, and a proof that binds them to this one account.
  *  3. The primary device checks the keys against the code, signs a device list that
- *     includes them, and uploads a grant encrypted to them.
+ *     includes them, and uploads a grant encrypted to them. The grant holds the
+ *     account's public identity key, the new device list and the key of the account
+ *     state. The REST API calls the encrypted grant "sealed".
  *  4. The new device decrypts the grant and saves its profile.
  *  5. Both devices display the same six digits, and the primary device sends the message
  *     history (tools/quipu/history_transfer.h). */
@@ -163,7 +165,7 @@ static int approve_device(struct app *a, const struct linking_code *code,
 {
 	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
 					  a->profile.ca };
-	struct buf list = BUF_INIT, sealed = BUF_INIT;
+	struct buf list = BUF_INIT, ciphertext = BUF_INIT;
 	struct linking_grant g = { .account = a->profile.account };
 	struct linking_request link_request;
 	struct messenger_contact_info me;
@@ -212,18 +214,19 @@ static int approve_device(struct app *a, const struct linking_code *code,
 		memcpy(g.aik, me.aik, sizeof g.aik);
 		g.list = span_of(list.data, list.len);
 		messenger_state_key(a->messenger, g.state_key);
-		rv = linking_encrypt_grant(&link_request, code, &g, &rand_real, &sealed, digits, e);
+		rv = linking_encrypt_grant(&link_request, code, &g, &rand_real, &ciphertext, digits,
+					   e);
 	}
 	if (!rv) {
-		rv = send_json(
-			&server, "PUT", path, a,
-			json_pack("{s:o}", "sealed", encode_base64url(sealed.data, sealed.len)), &o,
-			e);
+		rv = send_json(&server, "PUT", path, a,
+			       json_pack("{s:o}", "sealed",
+					 encode_base64url(ciphertext.data, ciphertext.len)),
+			       &o, e);
 		json_decref(o);
 	}
 	prim_wipe(g.state_key, sizeof g.state_key);
 	buf_release(&list);
-	buf_release(&sealed);
+	buf_release(&ciphertext);
 	return rv;
 }
 
@@ -317,7 +320,7 @@ int link_remove_device(const struct options *o, uint32_t device)
 	if (!rv)
 		rv = publish_device_list(&a, &server, &e);
 	if (rv)
-		rv = app_fail(o, "devices", "%s", e.msg);
+		rv = app_fail(o, "devices", "cannot remove device %u: %s", device, e.msg);
 	else if (o->json)
 		view_print_json(stdout, json_pack("{s:s,s:I}", "event", "removed", "device",
 						  (json_int_t)device));
@@ -337,54 +340,57 @@ struct new_device {
 	struct rest_sync server;
 	struct device_identity id;
 	struct linking_request link_request;
-	uint8_t seed[LINKING_KEM_SEED], refresh[32];
+	uint8_t seed[LINKING_KEM_SEED]; /* private key that decrypts the grant */
+	uint8_t refresh[32];		/* secret with which the device obtains access tokens */
 	uint64_t account;
 };
 
-static int post_link_request(struct new_device *j, struct err *e)
+static int post_link_request(struct new_device *dev, struct err *e)
 {
 	uint8_t hash[SHA256_LEN];
 	json_t *o = NULL;
 	int rv;
 
-	linking_start(&j->link_request, j->seed, &rand_real);
-	memcpy(j->link_request.ik, j->id.ik.public, PRIM_KEY);
-	memcpy(j->link_request.auth, j->id.auth.public, PRIM_KEY);
-	rand_fill(&rand_real, j->refresh, sizeof j->refresh);
-	sha256(j->refresh, sizeof j->refresh, hash);
-	rv = send_json(&j->server, "POST", "/v1/devices/link", NULL,
-		       json_pack("{s:o,s:o,s:o,s:o}", "xwing",
-				 encode_base64url(j->link_request.kem, sizeof j->link_request.kem),
-				 "identity", encode_base64url(j->link_request.ik, PRIM_KEY),
-				 "auth_key", encode_base64url(j->link_request.auth, PRIM_KEY),
-				 "refresh", encode_base64url(hash, sizeof hash)),
-		       &o, e);
-	if (!rv && !decode_field(o, "id", j->link_request.id, sizeof j->link_request.id))
+	linking_start(&dev->link_request, dev->seed, &rand_real);
+	memcpy(dev->link_request.ik, dev->id.ik.public, PRIM_KEY);
+	memcpy(dev->link_request.auth, dev->id.auth.public, PRIM_KEY);
+	rand_fill(&rand_real, dev->refresh, sizeof dev->refresh);
+	sha256(dev->refresh, sizeof dev->refresh, hash);
+	rv = send_json(
+		&dev->server, "POST", "/v1/devices/link", NULL,
+		json_pack("{s:o,s:o,s:o,s:o}", "xwing",
+			  encode_base64url(dev->link_request.kem, sizeof dev->link_request.kem),
+			  "identity", encode_base64url(dev->link_request.ik, PRIM_KEY), "auth_key",
+			  encode_base64url(dev->link_request.auth, PRIM_KEY), "refresh",
+			  encode_base64url(hash, sizeof hash)),
+		&o, e);
+	if (!rv && !decode_field(o, "id", dev->link_request.id, sizeof dev->link_request.id))
 		rv = err_set(e, ERR_FORMAT,
 			     "cannot link device: response field \"id\" is missing or malformed");
 	json_decref(o);
 	return rv;
 }
 
-static void show_code(const struct new_device *j, const uint8_t aik[PRIM_KEY])
+/* Prints the link code. `aik` is the account's public identity key, from the invitation. */
+static void show_code(const struct new_device *dev, const uint8_t aik[PRIM_KEY])
 {
 	char qr[LINKING_QR + 1];
 	uint8_t proof[SIGN_LEN];
 	struct linking_code code;
 	struct buf b = BUF_INIT;
 
-	linking_code_from_request(&code, &j->link_request);
+	linking_code_from_request(&code, &dev->link_request);
 	linking_qr_format(qr, &code);
-	devlist_prove(proof, j->account, aik, j->link_request.auth, &j->id.ik);
+	devlist_prove(proof, dev->account, aik, dev->link_request.auth, &dev->id.ik);
 	buf_printf(&b, "%s" PROOF_SEPARATOR, qr);
 	base64url_put(&b, proof, sizeof proof);
 	buf_u8(&b, 0);
-	if (j->opt->json)
+	if (dev->opt->json)
 		view_print_json(stdout, json_pack("{s:s,s:s}", "event", "code", "code",
 						  (const char *)b.data));
 	else {
 		puts("Scan or enter this code on your primary device within 5 minutes:\n");
-		qr_show(j->opt, (const char *)b.data);
+		qr_show(dev->opt, (const char *)b.data);
 		printf("%s\n\n", (const char *)b.data);
 	}
 	fflush(stdout);
@@ -392,16 +398,16 @@ static void show_code(const struct new_device *j, const uint8_t aik[PRIM_KEY])
 }
 
 /* Long-polls the link request until the response, stored in *o, contains the grant. */
-static int await_grant(struct new_device *j, json_t **o, struct err *e)
+static int await_grant(struct new_device *dev, json_t **o, struct err *e)
 {
 	char path[64], wait[80];
 	int i, rv = 0;
 
-	format_link_path(path, j->link_request.id);
+	format_link_path(path, dev->link_request.id);
 	/* Stay below the REST client's timeout of 10 s. */
 	snprintf(wait, sizeof wait, "%s?wait=8", path);
 	for (i = 0; !rv && i < POLLS_MAX; i++) {
-		rv = send_request(&j->server, "GET", wait, NULL, NULL, 0, o, e);
+		rv = send_request(&dev->server, "GET", wait, NULL, NULL, 0, o, e);
 		if (rv || json_object_get(*o, "sealed"))
 			return rv;
 		json_decref(*o);
@@ -413,13 +419,13 @@ static int await_grant(struct new_device *j, json_t **o, struct err *e)
 			    "from the primary device");
 }
 
-static int save_profile(struct new_device *j, uint32_t device, const struct linking_grant *g,
+static int save_profile(struct new_device *dev, uint32_t device, const struct linking_grant *g,
 			struct err *e)
 {
 	const struct messenger_grant grant = { .list = g->list.p,
 					       .list_len = g->list.n,
 					       .state_key = g->state_key };
-	const struct options *o = j->opt;
+	const struct options *o = dev->opt;
 	json_t *gateways = json_array(), *json;
 	struct profile p;
 	unsigned i;
@@ -429,8 +435,8 @@ static int save_profile(struct new_device *j, uint32_t device, const struct link
 		json_array_append_new(gateways, json_string(o->gateway[i]));
 	/* The token is a dummy value until the first renewal. */
 	json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:o,s:o,s:{}}", "version", 1, "name", o->name,
-			 "account", view_id(j->account), "device", (json_int_t)device, "token", "-",
-			 "refresh", encode_base64url(j->refresh, 32), "gateways", gateways,
+			 "account", view_id(dev->account), "device", (json_int_t)device, "token",
+			 "-", "refresh", encode_base64url(dev->refresh, 32), "gateways", gateways,
 			 "contacts");
 	if (o->ca) {
 		char *ca = realpath(o->ca, NULL);
@@ -441,58 +447,58 @@ static int save_profile(struct new_device *j, uint32_t device, const struct link
 	rv = profile_from_json(&p, o->home, json, e);
 	if (rv)
 		return rv;
-	rv = app_save_identity(&p, &j->id, &grant, e);
+	rv = app_save_identity(&p, &dev->id, &grant, e);
 	if (!rv)
 		rv = profile_save(&p, e);
 	profile_release(&p);
 	return rv;
 }
 
-static int join_account(struct new_device *j, const uint8_t aik[PRIM_KEY], char *digits,
+static int join_account(struct new_device *dev, const uint8_t aik[PRIM_KEY], char *digits,
 			struct err *e)
 {
-	struct buf sealed = BUF_INIT, plaintext = BUF_INIT;
+	struct buf ciphertext = BUF_INIT, plaintext = BUF_INIT;
 	struct linking_grant g;
 	json_t *o = NULL;
 	const char *s;
-	int rv = post_link_request(j, e);
+	int rv = post_link_request(dev, e);
 
 	if (rv)
 		return rv;
-	show_code(j, aik);
-	rv = await_grant(j, &o, e);
+	show_code(dev, aik);
+	rv = await_grant(dev, &o, e);
 	s = json_string_value(json_object_get(o, "sealed"));
-	if (!rv && (!s || !base64url_get(&sealed, s, strlen(s))))
+	if (!rv && (!s || !base64url_get(&ciphertext, s, strlen(s))))
 		rv = err_set(e, ERR_FORMAT,
 			     "cannot link device: response field \"sealed\" is missing or not "
 			     "base64url");
 	if (!rv)
-		rv = linking_decrypt_grant(&j->link_request, j->seed, sealed.data, sealed.len,
-					   &plaintext, &g, digits, e);
+		rv = linking_decrypt_grant(&dev->link_request, dev->seed, ciphertext.data,
+					   ciphertext.len, &plaintext, &g, digits, e);
 	/* The invitation came from the user, not the server, so the grant must match it. */
-	if (!rv && (g.account != j->account || memcmp(g.aik, aik, PRIM_KEY) != 0))
+	if (!rv && (g.account != dev->account || memcmp(g.aik, aik, PRIM_KEY) != 0))
 		rv = err_set(e, ERR_IDENTITY,
 			     "cannot link device: the approval is for a different account");
 	if (!rv)
-		rv = save_profile(j, (uint32_t)json_integer_value(json_object_get(o, "device")), &g,
-				  e);
+		rv = save_profile(dev, (uint32_t)json_integer_value(json_object_get(o, "device")),
+				  &g, e);
 	json_decref(o);
-	buf_release(&sealed);
+	buf_release(&ciphertext);
 	prim_wipe_buf(&plaintext);
 	return rv;
 }
 
 static int accept_invitation(const struct options *o, const char *text)
 {
-	struct new_device *j = xcalloc(1, sizeof *j);
+	struct new_device *dev = xcalloc(1, sizeof *dev);
 	char digits[LINKING_DIGITS + 1], *path = xasprintf("%s/profile.json", o->home);
 	uint8_t invitation[8 + PRIM_KEY];
 	bool linked = false;
 	struct err e;
 	int rv;
 
-	j->opt = o;
-	j->server = (struct rest_sync){ o->gateway, o->n_gateways, o->ca };
+	dev->opt = o;
+	dev->server = (struct rest_sync){ o->gateway, o->n_gateways, o->ca };
 	if (access(path, F_OK) == 0) {
 		rv = app_fail(o, "exists",
 			      "cannot link device: %s already exists; choose another directory "
@@ -503,17 +509,17 @@ static int accept_invitation(const struct options *o, const char *text)
 			"invalid invitation: run `quipu link` on your primary device to get "
 			"one");
 	} else {
-		j->account = get_be64(invitation);
-		identity_generate(&j->id, SUITES_ALL, &rand_real);
-		rv = join_account(j, invitation + 8, digits, &e) ?
+		dev->account = get_be64(invitation);
+		identity_generate(&dev->id, SUITES_ALL, &rand_real);
+		rv = join_account(dev, invitation + 8, digits, &e) ?
 			     app_fail(o, "link", "%s", e.msg) :
 			     APP_OK;
 		if (!rv)
 			show_linked(o, digits, "This device is linked.");
 		linked = !rv;
 	}
-	prim_wipe(j, sizeof *j);
-	free(j);
+	prim_wipe(dev, sizeof *dev);
+	free(dev);
 	free(path);
 	fflush(stdout);
 	return linked ? history_transfer_receive(o) : rv;

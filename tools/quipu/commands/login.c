@@ -105,7 +105,7 @@ static int login_with_token(const struct options *o)
 
 		if (!ca) {
 			json_decref(json);
-			return app_fail(o, "ca", "%s: %m", o->ca);
+			return app_fail(o, "ca", "cannot use the CA certificate %s: %m", o->ca);
 		}
 		json_object_set_new(json, "ca", json_string(ca));
 		free(ca);
@@ -138,7 +138,8 @@ int cmd_login(const struct options *o, int argc, char **argv)
 	json = strcmp(argv[1], "-") == 0 ? json_loadf(stdin, JSON_REJECT_DUPLICATES, &je) :
 					   json_load_file(argv[1], JSON_REJECT_DUPLICATES, &je);
 	if (!json)
-		return app_fail(o, "profile", "%s:%d: %s", argv[1], je.line, je.text);
+		return app_fail(o, "profile", "cannot import the profile: %s:%d: %s", argv[1],
+				je.line, je.text);
 	return save_profile(o, json);
 }
 

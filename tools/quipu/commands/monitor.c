@@ -17,10 +17,11 @@
 
 struct monitor {
 	struct key_lookup lookup;
-	const struct keylog_head *head;
-	const uint8_t *key;
-	uint8_t path[SHA256_LEN], newest[SHA256_LEN]; /* `newest` hashes our current list */
-	uint32_t epoch; /* epoch of the last verified entry; 0 before the first */
+	const struct keylog_head *head; /* the log's latest verified tree head */
+	const uint8_t *key;		/* the public key that signed it */
+	uint8_t path[SHA256_LEN];	/* the hash that identifies this account in the log */
+	uint8_t newest[SHA256_LEN];	/* hash of our current device list */
+	uint32_t epoch; /* device list version in the last verified entry; 0 before the first */
 	uint64_t next;	/* log index of the next expected entry, plus 1 */
 	struct table table;
 };
@@ -125,7 +126,8 @@ static int verify_all_entries(struct monitor *m)
 
 	do {
 		if (fetch_page(m, &page, &e))
-			return app_fail(o, "monitor", "%s", e.msg);
+			return app_fail(o, "monitor", "cannot fetch the key log entries: %s",
+					e.msg);
 		if (!json_array_size(json_object_get(page, "entries")))
 			failure = "the server returned an empty page of entries";
 		json_array_foreach(json_object_get(page, "entries"), i, v)
@@ -175,7 +177,7 @@ int cmd_monitor_reset(const struct options *o, int argc, char **argv)
 	if (messenger_key_log_reset(a.messenger, &e))
 		rv = app_fail(o, "store", "%s", e.msg);
 	else if (!o->quiet && !o->json)
-		puts("Key log reset. The next log that the server presents will be "
+		puts("Key log reset. The server's current key transparency log will be "
 		     "trusted.");
 	a.status = rv;
 	app_close(&a);
@@ -186,19 +188,19 @@ int cmd_monitor(const struct options *o, int argc, char **argv)
 {
 	struct monitor m = { 0 };
 	struct buf list = BUF_INIT;
-	struct messenger_contact_info p;
+	struct messenger_contact_info info;
 	int rv;
 
 	(void)argc;
 	(void)argv;
-	rv = key_lookup_open(&m.lookup, o, NULL, &p);
+	rv = key_lookup_open(&m.lookup, o, NULL, &info);
 	if (rv)
 		return rv;
 	m.head = messenger_key_log_head(m.lookup.app.messenger, m.lookup.account, &m.key);
 	messenger_encode_own_list(m.lookup.app.messenger, &list);
 	sha256(list.data, list.len, m.newest);
 	keymap_path(m.lookup.account, m.path);
-	if (p.unproven) {
+	if (info.unproven) {
 		rv = app_fail(o, "unproven",
 			      "this account's device list failed key transparency "
 			      "verification");

@@ -38,7 +38,7 @@ int pin_read(const struct options *o, const char *prompt, char pin[PIN_MAX + 1])
 		FILE *f = fopen(o->pin_file, "re");
 
 		if (!f)
-			return app_fail(o, "pin", "%s: %m", o->pin_file);
+			return app_fail(o, "pin", "cannot read the PIN from %s: %m", o->pin_file);
 		ok = fgets(line, sizeof line, f);
 		fclose(f);
 	} else if (isatty(0)) {
@@ -142,7 +142,8 @@ static int put_lock(struct app *a, json_t *body)
 	if (rv && status == 403)
 		return app_fail(a->opt, "forbidden",
 				"only the primary device can change the registration lock");
-	return rv ? app_fail(a->opt, "lock", "%s", e.msg) : APP_OK;
+	return rv ? app_fail(a->opt, "lock", "cannot change the registration lock: %s", e.msg) :
+		    APP_OK;
 }
 
 static int enable_lock(struct app *a)

@@ -22,7 +22,7 @@
 struct registration {
 	const struct options *opt;
 	struct rest_sync server;
-	char path[700];
+	char path[700]; /* URL path at which the SMS code is requested and submitted */
 };
 
 static int send_request(struct registration *reg, const char *method, const char *path,
@@ -49,7 +49,7 @@ static int send_or_report(struct registration *reg, const char *method, const ch
 		return APP_OK;
 	json_decref(*response);
 	*response = NULL;
-	return app_fail(reg->opt, "register", "%s", e.msg);
+	return app_fail(reg->opt, "register", "cannot register: %s", e.msg);
 }
 
 /* Requests the SMS. Status 428 carries a challenge that the user must solve first. */
@@ -63,7 +63,7 @@ static int request_code(struct registration *reg)
 	while (send_request(reg, "POST", reg->path, body, &status, &o, &e)) {
 		json_decref(o);
 		if (status != 428 || reg->opt->json)
-			return app_fail(reg->opt, "register", "%s", e.msg);
+			return app_fail(reg->opt, "register", "cannot register: %s", e.msg);
 		printf("%s\nAnswer: ", e.msg);
 		fflush(stdout);
 		if (!fgets(line, sizeof line, stdin))
@@ -156,7 +156,7 @@ static int create_account(struct registration *reg, json_t *form, json_t **respo
 			    &e)) {
 		lock = status == 423 ? prompt_for_lock(reg, *response, retry) : NULL;
 		if (status != 423)
-			app_fail(reg->opt, "register", "%s", e.msg);
+			app_fail(reg->opt, "register", "cannot register: %s", e.msg);
 		json_decref(*response);
 		if (!lock) {
 			json_decref(form);

@@ -20,7 +20,7 @@ static void on_lookup_done(struct app *a, uint64_t account)
 }
 
 int key_lookup_open(struct key_lookup *l, const struct options *o, const char *contact,
-		    struct messenger_contact_info *p)
+		    struct messenger_contact_info *info)
 {
 	struct err e;
 	int rv = app_open(&l->app, o, NULL, l);
@@ -34,11 +34,11 @@ int key_lookup_open(struct key_lookup *l, const struct options *o, const char *c
 	} else {
 		messenger_lookup(l->app.messenger, l->account);
 		rv = app_run(&l->app);
-		messenger_get_contact(l->app.messenger, l->account, p);
+		messenger_get_contact(l->app.messenger, l->account, info);
 		/* After a timeout, use the cached device list. */
-		if (p->known && rv == APP_TIMEOUT)
+		if (info->known && rv == APP_TIMEOUT)
 			rv = APP_OK;
-		else if (!p->known && rv == APP_OK)
+		else if (!info->known && rv == APP_OK)
 			rv = app_fail(o, "no-keys", "%s has not published any encryption keys",
 				      profile_display_name(&l->app.profile, l->account));
 	}
@@ -51,17 +51,17 @@ struct fingerprints {
 	uint8_t local[SAFETY_HASH], remote[SAFETY_HASH];
 };
 
-static void compute_fingerprints(const struct key_lookup *l, const struct messenger_contact_info *p,
-				 struct fingerprints *s)
+static void compute_fingerprints(const struct key_lookup *l,
+				 const struct messenger_contact_info *info, struct fingerprints *s)
 {
 	struct messenger_contact_info me;
 
 	messenger_get_contact(l->app.messenger, l->app.profile.account, &me);
 	safety_fingerprint(s->local, me.aik, l->app.profile.account);
-	safety_fingerprint(s->remote, p->aik, l->account);
+	safety_fingerprint(s->remote, info->aik, l->account);
 }
 
-static void print_safety(const struct key_lookup *l, const struct messenger_contact_info *p,
+static void print_safety(const struct key_lookup *l, const struct messenger_contact_info *info,
 			 const struct fingerprints *s)
 {
 	const char *contact = profile_display_name(&l->app.profile, l->account);
@@ -71,18 +71,19 @@ static void print_safety(const struct key_lookup *l, const struct messenger_cont
 	safety_digits(digits, s->local, s->remote);
 	safety_text(code, s->local, s->remote);
 	if (l->app.opt->json) {
-		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:s,s:s,s:b,s:b}", "event",
-						  "safety", "account", view_id(l->account), "name",
-						  contact, "digits", digits, "code", code,
-						  "verified", p->verified, "changed", p->changed));
+		view_print_json(stdout,
+				json_pack("{s:s,s:o,s:s,s:s,s:s,s:b,s:b}", "event", "safety",
+					  "account", view_id(l->account), "name", contact, "digits",
+					  digits, "code", code, "verified", info->verified,
+					  "changed", info->changed));
 		return;
 	}
 	qr_show(l->app.opt, code);
 	for (i = 0; i < SAFETY_DIGITS; i += 5)
 		printf("%.5s%s", digits + i, i % 20 == 15 ? "\n" : " ");
-	if (p->changed)
+	if (info->changed)
 		printf("Your safety number with %s has changed. Verify it again.\n", contact);
-	else if (p->verified)
+	else if (info->verified)
 		printf("You have verified %s.\n", contact);
 	else
 		printf("Compare this number with the one on %s's device. If they match, "
@@ -116,19 +117,19 @@ static int mark_verified(struct key_lookup *l, const struct fingerprints *s, con
 int cmd_safety(const struct options *o, int argc, char **argv)
 {
 	struct key_lookup l;
-	struct messenger_contact_info p;
+	struct messenger_contact_info info;
 	struct fingerprints s;
 	int rv;
 
-	rv = key_lookup_open(&l, o, argv[1], &p);
+	rv = key_lookup_open(&l, o, argv[1], &info);
 	if (rv)
 		return rv;
-	compute_fingerprints(&l, &p, &s);
+	compute_fingerprints(&l, &info, &s);
 	if (argc == 3)
 		rv = mark_verified(&l, &s, argv[2]);
-	messenger_get_contact(l.app.messenger, l.account, &p);
+	messenger_get_contact(l.app.messenger, l.account, &info);
 	if (!rv)
-		print_safety(&l, &p, &s);
+		print_safety(&l, &info, &s);
 	l.app.status = rv;
 	app_close(&l.app);
 	return l.app.status;
@@ -147,7 +148,7 @@ int cmd_devices_remove(const struct options *o, int argc, char **argv)
 
 int cmd_devices(const struct options *o, int argc, char **argv)
 {
-	struct messenger_contact_info p;
+	struct messenger_contact_info info;
 	struct key_lookup l;
 	struct table t;
 	unsigned i;
@@ -155,25 +156,25 @@ int cmd_devices(const struct options *o, int argc, char **argv)
 
 	(void)argc;
 	(void)argv;
-	rv = key_lookup_open(&l, o, NULL, &p);
+	rv = key_lookup_open(&l, o, NULL, &info);
 	if (rv)
 		return rv;
 	table_init(&t, "device primary current key");
-	for (i = 0; i < p.devices; i++) {
-		bool current = p.device[i].device == l.app.profile.device;
+	for (i = 0; i < info.devices; i++) {
+		bool current = info.device[i].device == l.app.profile.device;
 		char key[17];
 
-		hex_encode(key, p.device[i].ik, 8);
+		hex_encode(key, info.device[i].ik, 8);
 		if (o->json) {
 			view_print_json(stdout,
 					json_pack("{s:s,s:I,s:b,s:b,s:s}", "event", "device",
-						  "device", (json_int_t)p.device[i].device,
-						  "primary", p.device[i].primary, "current",
+						  "device", (json_int_t)info.device[i].device,
+						  "primary", info.device[i].primary, "current",
 						  current, "key", key));
 			continue;
 		}
-		table_cell(&t, "%u", p.device[i].device);
-		table_cell(&t, "%s", p.device[i].primary ? "yes" : "no");
+		table_cell(&t, "%u", info.device[i].device);
+		table_cell(&t, "%s", info.device[i].primary ? "yes" : "no");
 		table_cell(&t, "%s", current ? "yes" : "no");
 		table_cell(&t, "%s", key);
 	}

@@ -22,7 +22,8 @@ struct send_command {
 	struct files files;
 	struct history history; /* loaded with --id, to detect duplicates */
 	uv_timer_t done_timer;
-	uint64_t to, line;
+	uint64_t to;
+	uint64_t line; /* counts input lines and messages with attachments, for --id */
 	uint64_t acked, rejected, duplicates;
 	bool reading, failed;
 };
@@ -197,7 +198,7 @@ static int report_and_close(struct send_command *s)
 
 	if (pending && !s->opt->quiet)
 		fprintf(stderr,
-			"quipu: %zu not acknowledged yet; kept in the outbox (retry "
+			"quipu: %zu message(s) not acknowledged yet; kept in the outbox (retry "
 			"with `quipu flush`)\n",
 			pending);
 	if (unsaved)

@@ -22,7 +22,9 @@ static int send_request(struct app *a, const char *method, json_t *body, json_t 
 	int rv = rest_sync_call(&server, &r, &status, o, &e);
 
 	free(text);
-	return rv ? app_fail(a->opt, "settings", "%s", e.msg) : APP_OK;
+	return rv ? app_fail(a->opt, "settings", "cannot %s the settings: %s",
+			     body ? "save" : "fetch", e.msg) :
+		    APP_OK;
 }
 
 static void show_settings(const struct app *a, json_t *o)

@@ -76,7 +76,7 @@ int cmd_timer(const struct options *o, int argc, char **argv)
 		return cmd_group(o, argc, argv);
 	} else if (argc == 3) {
 		a.status = expiry_set_timer(a.messenger, peer, (uint32_t)seconds, &e) ?
-				   app_fail(o, "timer", "%s", e.msg) :
+				   app_fail(o, "timer", "cannot set the timer: %s", e.msg) :
 				   app_run(&a);
 	}
 	if (!a.status)
