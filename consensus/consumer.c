@@ -1,5 +1,7 @@
-/* Runs a consumer as a subsystem of the node: starts and stops its tasks, feeds them records and
- * retries their commits. See consumer.h. */
+/* Runs consumers. A consumer is a task on a shard's leader that performs the side effects of the
+ * log, such as push notifications, and commits its progress to the same shard. A new leader resumes
+ * from there, so work is done at least once. This file starts and stops the tasks, feeds them
+ * records and retries their commits. */
 #include "consensus/consumer.h"
 #include "base/alloc.h"
 #include "base/backoff.h"

@@ -1,5 +1,7 @@
-/* Polls the free disk space once per second, or sooner after heavy writing, and derives the
- * pressure levels of the node and its shards. */
+/* Polls the free disk space once per second, or sooner after heavy writing, and exchanges the
+ * resulting pressure level with the peers. The level (ok, warn, refuse or readonly) determines
+ * which writes are still accepted. A shard uses the median level of its voters, so that one full
+ * disk does not block writes while a majority has space. */
 #include "consensus/disk_monitor.h"
 #include "base/alloc.h"
 #include "base/logf.h"

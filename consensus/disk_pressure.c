@@ -1,4 +1,6 @@
-/* Computes the disk pressure level from the free space. */
+/* Computes the disk pressure level, which restricts writes as the disk fills up. At `ok` and
+ * `warn`, all writes are accepted. At `refuse`, commands that add data are rejected, and at
+ * `readonly`, no new commands are written to the log. */
 #include "consensus/disk_pressure.h"
 #include "base/assert.h"
 

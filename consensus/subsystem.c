@@ -1,4 +1,7 @@
-/* Handler registration and the other node facilities that subsystems use. */
+/* The interface between a node and its subsystems. A subsystem is a module, such as the disk
+ * monitor, that keeps its own state and runs on the node's event loop. This file registers their
+ * event and message handlers, and gives them access to the node's shards, peers and helper
+ * thread. */
 #include "consensus/subsystem.h"
 #include "base/assert.h"
 #include "consensus/node_impl.h"

@@ -1,4 +1,6 @@
-/* Merging and encoding of the account state CRDT. crdt.h describes the types and the format. */
+/* Merges and encodes the account state: the read markers, drafts, labels and similar data that an
+ * account's devices share. The state is a conflict-free replicated data type (CRDT), so devices
+ * converge regardless of the order of updates. crdt.h describes the types and the format. */
 #include "client/content/crdt.h"
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -1,4 +1,7 @@
-/* The link request, QR code and encrypted grant that add a device to an account. See linking.h. */
+/* The cryptography for linking a new device to an account. The new device posts a link request with
+ * its public keys, and shows their hash in a QR code. The primary device scans the code and
+ * responds with a grant: the account's secrets, encrypted to the new device. linking.h describes
+ * the formats. */
 #include "client/e2ee/linking.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"

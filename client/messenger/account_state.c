@@ -1,4 +1,6 @@
-/* Stores, sends and merges the state shared by an account's devices. See account_state.h. */
+/* Stores, sends and merges the state that an account's devices share, such as read markers, labels
+ * and muted conversations. Updates travel as messages to the other devices, and a new device starts
+ * from an encrypted snapshot on the server. See account_state.h. */
 #include "client/messenger/messenger_impl.h"
 #include "base/alloc.h"
 

@@ -1,4 +1,6 @@
-/* The core of the messenger: encrypted key store rows, startup, sending, and deferred tasks.
+/* The messenger is the end-to-end encryption layer above the client's protocol engine. It holds one
+ * device's keys, contacts and groups, and performs no I/O itself. This file handles startup,
+ * sending, deferred tasks, and the encryption of the rows in which that state is stored.
  * messenger.h documents the interface. */
 #include "client/messenger/groups.h"
 #include "base/proto/message_class.h"

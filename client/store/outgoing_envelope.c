@@ -1,4 +1,6 @@
-/* Copies and frees the encrypted envelopes of outgoing messages. */
+/* Copies and frees the envelopes of outgoing messages. An envelope is one ciphertext together with
+ * its encrypted key for each recipient device. It is stored so that retransmissions do not advance
+ * the ratchets. */
 #include "client/store/outgoing_envelope.h"
 #include "base/alloc.h"
 

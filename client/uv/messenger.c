@@ -1,4 +1,6 @@
-/* Polls the messenger in each libuv loop iteration and performs its HTTP requests. */
+/* Drives the messenger, the client's end-to-end encryption layer, from a libuv loop. The messenger
+ * performs no I/O itself, so this file polls it in each loop iteration and performs its HTTP
+ * requests. */
 #include "client/uv/messenger.h"
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -1,4 +1,5 @@
-/* Proposes the first command of a new cluster. */
+/* Initializes a new cluster. The first leader of the metadata shard (shard 0) proposes the table
+ * that maps hash slots to shards, and the initial feature level. */
 #include "consensus/cluster/bootstrap.h"
 #include "base/alloc.h"
 #include "consensus/cluster/feature.h"

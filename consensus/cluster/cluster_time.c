@@ -1,4 +1,10 @@
-/* Derives cluster time from the system clock and the clocks of the peers. See cluster_time.h. */
+/* Derives cluster time, an estimate of Unix time that one wrong system clock cannot move.
+ *
+ * The node keeps a reference time that advances on the monotonic clock, and resets it when the
+ * system clocks of a majority of the nodes agree. Each such comparison is called a vote, and is
+ * unrelated to Raft elections. Times are stored as offsets from monotonic time. The floor is a
+ * previously confirmed offset that keeps a majority from moving the time far backward.
+ * cluster_time.h lists the times that result in each situation. */
 #include "consensus/cluster/cluster_time.h"
 
 #include <stdlib.h>

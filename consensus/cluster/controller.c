@@ -1,4 +1,6 @@
-/* Connects the reconciliation loop to the node's replica reports and membership changes. */
+/* The controller places replicas and leaders on nodes. It runs on the leader of the metadata shard
+ * (shard 0). This file performs the I/O for its reconciliation loop (reconcile.c): it collects each
+ * node's report of its replicas, and sends the planned membership changes to the shard leaders. */
 #include "consensus/cluster/controller.h"
 #include "base/alloc.h"
 #include "consensus/cluster/node_table.h"

@@ -1,4 +1,9 @@
-/* Tracks, announces and raises the feature level and tracks the cluster epoch. */
+/* Tracks two cluster-wide numbers and announces them to the peers:
+ *
+ * - The feature level is the format version that all nodes support. It is raised after a rolling
+ *   upgrade, and never lowered.
+ * - The cluster epoch grows when a restore or an unsafe recovery rewinds the log. Nodes with
+ *   different epochs drop each other's messages. */
 #include "consensus/cluster/feature.h"
 #include "base/alloc.h"
 #include "base/cursor.h"

@@ -1,4 +1,5 @@
-/* Transfers the leadership of each shard to its preferred voter. */
+/* Spreads leadership evenly by transferring each shard to a voter chosen by shard number. This runs
+ * only while the cluster has its initial nodes; afterwards, the controller places the leaders. */
 #include "consensus/cluster/leader_balancer.h"
 #include "base/alloc.h"
 #include "consensus/cluster/controller.h"

@@ -1,4 +1,6 @@
-/* Validation and encoding of node table rows. */
+/* Validates and encodes the rows of the node table, which is the replicated list of the cluster's
+ * nodes. A row holds one node's ID, peer address, rack, lifecycle state and disk ID (the random
+ * identifier of its data directory). */
 #include "consensus/cluster/node_row.h"
 
 #include <string.h>

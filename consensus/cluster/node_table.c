@@ -1,4 +1,7 @@
-/* Keeps the cached node table up to date, saves it, and uses it to admit peers. */
+/* Maintains this node's copy of the node table, which lists the cluster's nodes with their
+ * addresses, states and disk IDs. The authoritative table is in the metadata shard (shard 0), and
+ * its epoch grows with each change. The copy is saved to disk, so that the node can find and admit
+ * its peers after a restart. */
 #include "consensus/cluster/node_table.h"
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -1,4 +1,6 @@
-/* Admits peers by disk ID, and applies changes of the node table to the transport. */
+/* Decides which peers the transport dials and admits. A peer must be in the node table and present
+ * its recorded disk ID, the random identifier of its data directory. A different ID means that the
+ * peer may have lost its Raft votes and entries. */
 #include "consensus/cluster/peers.h"
 #include "base/logf.h"
 #include "consensus/cluster/node_table.h"

@@ -1,4 +1,7 @@
-/* The reconciliation loop, operator requests, and dry runs of the placement planner. */
+/* The controller's reconciliation loop: it polls the current placement of replicas, plans the next
+ * steps toward the desired placement, and executes them. This file also handles an operator's move
+ * requests and dry runs. A replica moves by way of a standby (a Raft learner), which is promoted to
+ * voter once it has caught up. */
 #include "consensus/cluster/reconcile.h"
 #include "base/assert.h"
 #include "base/logf.h"

@@ -1,4 +1,6 @@
-/* Builds this node's replica report, and polls the peers for theirs. */
+/* A replica report lists the shards that a node stores and, for those that it leads, the members
+ * and their replication progress. This file builds the local report, polls the peers for theirs,
+ * and merges them into the view of the cluster from which replica placement is planned. */
 #include "consensus/cluster/replica_report.h"
 #include "base/alloc.h"
 #include "base/logf.h"

@@ -1,5 +1,13 @@
-/* Polls the clocks and Lamport ceilings of the peers, saves the result, and reports clock skew. See
- * time_sync.h. */
+/* Polls the peers once per second to keep two values consistent across the cluster, and saves
+ * both in the file `clock`:
+ *
+ * - The reference time: the wall-clock time on which a majority of the nodes agrees. When the node
+ *   cannot trust its time, it suspends the expiry of data, so that a wrong clock deletes nothing.
+ * - The Lamport ceiling: the highest Lamport timestamp that a client may claim to have seen. It
+ *   stops a client from overflowing a shard's logical clock. It grows at a fixed rate, so that
+ *   legitimate timestamps stay below it.
+ *
+ * time_sync.h describes the peer messages. */
 #include "consensus/cluster/time_sync.h"
 #include "base/alloc.h"
 #include "base/logf.h"
@@ -15,8 +23,9 @@
 #include <stdlib.h>
 
 #define SAVE_INTERVAL_MS 60000
-#define STARTUP_GRACE_MS 10000 /* time to reach a majority before a suspension is logged */
-/* Later dates (after 2074) do not raise the ceiling, so a wrong date cannot exhaust it. */
+#define STARTUP_GRACE_MS 10000 /* no clock warnings this soon after startup, while peers connect */
+/* The ceiling is at least the date times LAMPORT_PER_MS. The date is capped (at the year 2074), so
+ * that a clock far in the future cannot use up the range of timestamps. */
 #define CEILING_TIME_MAX_MS (LAMPORT_MAX / 4 * 3 / LAMPORT_PER_MS)
 
 struct time_sync {
@@ -25,8 +34,8 @@ struct time_sync {
 	uint64_t peers;		       /* the other members, one bit per node ID */
 	uint64_t opened_ms, skewed_ms; /* monotonic; skewed_ms is 0 if never skewed */
 	bool logged_skew, logged_suspension;
-	/* A vote uses samples of one round only. Otherwise two clocks that were wrong one
-	 * after the other could form a majority. */
+	/* The current polling round. Only clock samples of the same round are compared. Otherwise
+	 * two clocks that were wrong one after the other could form a majority. */
 	struct {
 		uint64_t started_ms, pending; /* pending: one bit per node ID */
 		int64_t offsets[NODE_ID_LIMIT];
@@ -37,7 +46,9 @@ struct time_sync {
 		struct disk *disk;
 		uint8_t bytes[CLOCK_FILE_SIZE];
 		uint64_t due_ms;
-		int64_t reference, floor; /* as last written */
+		/* The last saved reference time, and the earliest time that the node accepts from a
+		 * majority. Both are offsets from monotonic time; see struct cluster_time. */
+		int64_t reference, floor;
 		bool running;
 		int status;
 		struct err err;
@@ -100,7 +111,7 @@ static void update_membership(struct node *n)
 		s->time.confirmed = s->time.has_majority = false;
 }
 
-static void count_votes(struct node *n)
+static void evaluate_round(struct node *n)
 {
 	struct time_sync *s = state_of(n);
 	unsigned members = (unsigned)__builtin_popcountll(s->peers) + 1;
@@ -117,7 +128,7 @@ static void start_round(struct node *n)
 	struct buf *msg;
 
 	if (s->round.pending)
-		count_votes(n);
+		evaluate_round(n);
 	update_membership(n);
 	s->round.started_ms = clock_ms(s->time.system);
 	s->round.offsets[0] = cluster_time_system_offset(&s->time);
@@ -132,7 +143,7 @@ static void start_round(struct node *n)
 			s->round.pending |= 1ull << peer;
 	}
 	if (!s->round.pending)
-		count_votes(n);
+		evaluate_round(n);
 }
 
 void time_sync_peer_ready(struct node *n)
@@ -179,7 +190,7 @@ static void handle_response(void *arg, uint64_t peer, struct cursor *c)
 	if (cluster_ms && !s->time.confirmed)
 		cluster_time_confirm(&s->time, (int64_t)(cluster_ms - sampled_ms));
 	if (!s->round.pending || !s->time.has_majority)
-		count_votes(n);
+		evaluate_round(n);
 }
 
 /* ---- the clock file ----------------------------------------------------------------- */

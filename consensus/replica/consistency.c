@@ -1,4 +1,7 @@
-/* Runs consistency checks: the replica's side, the leader's side, and requests from operators. */
+/* Runs consistency checks, which detect replicas of a shard whose data differs. Periodically or at
+ * an operator's request, the leader collects each replica's hashes at the same applied index. A
+ * replica that differs from a majority of the voters is repaired. If no majority can agree, the
+ * replicas stop until an operator chooses the authoritative one. */
 #include "consensus/replica/consistency.h"
 #include "base/alloc.h"
 #include "base/assert.h"

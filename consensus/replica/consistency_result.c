@@ -1,4 +1,6 @@
-/* Evaluates the responses of a consistency check, and encodes its peer messages. */
+/* Evaluates a consistency check, in which the replicas of a shard report hashes of their records
+ * and key-value rows at the same applied index. This file finds the replicas that differ from a
+ * majority of the voters, and encodes the check's peer messages. */
 #include "consensus/replica/consistency.h"
 
 #include <string.h>

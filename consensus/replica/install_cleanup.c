@@ -1,4 +1,6 @@
-/* Deletes the files in a shard's directories of earlier generations, on the helper thread. */
+/* Deletes the files that a replica leaves behind when it installs a snapshot. Each installation
+ * creates a directory shards/SHARD-GENERATION with a higher generation number. This file clears the
+ * directories of earlier generations, on the disk's helper thread. */
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "consensus/node_core.h"

@@ -16,8 +16,8 @@ struct install {
 	uint64_t peer; /* the sender */
 	struct snap_manifest manifest;
 	uint32_t generation; /* of the new shard directory */
-	/* Download progress. Files are fetched in the order 1, 2, ..., and finally 0 (the
-	 * rows). */
+	/* Download progress. The segment and index files, numbered from 1, are fetched first.
+	 * File 0, which holds the shard's key-value rows, is fetched last. */
 	uint32_t write_file, request_file; /* positions in that order */
 	struct disk_file *out;		   /* the file being written */
 	uint64_t size, written;		   /* bytes of that file */
@@ -29,7 +29,9 @@ struct install {
 	/* The helper thread job. */
 	struct disk_work work;
 	bool running, cancelled, done;
-	uint32_t step; /* PREPARE: 0 to create the directory, then the next segment + 1 */
+	/* Progress of the PREPARE state. Step 0 creates the directory, and step n reuses local
+	 * files for segment n - 1. */
+	uint32_t step;
 	int status;
 	struct err err;
 	struct snap_check *check;
@@ -46,7 +48,7 @@ struct install_slot {
 };
 
 struct installer {
-	unsigned installs;  /* running */
+	unsigned installs;  /* number of snapshot installations in progress */
 	uint64_t installed; /* completed */
 	uint64_t due_ms;
 	struct install_slot shards[];

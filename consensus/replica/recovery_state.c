@@ -1,5 +1,7 @@
-/* Reports an unsafe recovery, and marks the nodes that it declared dead as gone in the node
- * table. */
+/* Follows up on an unsafe recovery, in which an operator has forced Raft groups to continue after
+ * the permanent loss of their majority. The node reports the recovery until an operator
+ * acknowledges it. The node that took over the metadata shard (shard 0) also marks the lost nodes
+ * as gone in the node table, the cluster's list of nodes. */
 #include "consensus/replica/recovery_state.h"
 #include "base/alloc.h"
 #include "base/logf.h"

@@ -1,5 +1,7 @@
-/* Requests and serves the snapshots that repair corrupt replicas, and quarantines corrupt
- * files. */
+/* Repairs a replica whose stored data is corrupt but whose Raft log and vote are intact. The
+ * replica closes, asks its peers in turn for a snapshot, and moves its corrupt files to
+ * quarantine/. This file also handles such requests from peers. repair.h explains why this is safe
+ * for Raft. */
 #include "consensus/replica/repair.h"
 #include "base/alloc.h"
 #include "base/cursor.h"

@@ -1,4 +1,6 @@
-/* Schedules and runs the scrub passes over the local replicas. */
+/* Schedules and runs scrubs, which re-read a replica's files in the background to find corruption
+ * in rarely read data. One replica is verified at a time, at a limited rate. A corrupt replica is
+ * repaired from a peer, unless it is the shard's only replica. */
 #include "consensus/replica/scrub.h"
 #include "base/alloc.h"
 #include "base/assert.h"

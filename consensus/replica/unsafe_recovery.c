@@ -1,5 +1,7 @@
-/* Inspects the replicas of a stopped node and builds the log entry that makes one the only
- * voter. */
+/* Implements unsafe recovery, which forces a Raft group to continue after the permanent loss of its
+ * majority. Committed entries that the surviving replica lacks are lost. This file inspects the
+ * replicas of a stopped node, and builds the configuration entry that makes the chosen replica the
+ * only voter. */
 #include "consensus/replica/unsafe_recovery.h"
 #include "base/assert.h"
 

@@ -1,5 +1,6 @@
-/* Decides when a shard writes a checkpoint, and records each completed checkpoint in the
- * journal so that older journal files can be reused. */
+/* Decides when a shard writes a checkpoint, which makes its applied state durable so that earlier
+ * Raft entries need not be replayed. Each completed checkpoint is recorded in the journal (the
+ * write-ahead log that all shards of the node share), so that older journal files can be reused. */
 #include "base/crypto/hash.h"
 #include "base/logf.h"
 #include "base/metric.h"

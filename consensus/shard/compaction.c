@@ -1,5 +1,7 @@
-/* Schedules segment compaction. A node compacts one segment at a time, in slices that run on
- * the disk's helper thread. See retention.h. */
+/* Schedules compaction, which rewrites a segment (a file of log records) without the payloads of
+ * the records that no longer need to be retained. The shard's leader selects the segments
+ * (retention.c), and every replica rewrites its own copy. A node compacts one segment at a time, in
+ * slices that run on the disk's helper thread. */
 #include "base/alloc.h"
 #include "base/logf.h"
 #include "base/metric.h"

@@ -1,5 +1,7 @@
-/* Retention scans. A shard's leader classifies the records of one sealed segment, then proposes
- * to trim or compact that segment. See retention.h. */
+/* Finds the records that a shard no longer needs to retain. The leader scans one sealed segment (a
+ * log file that receives no more records) at a time, and the state machine classifies each record
+ * as live or dead. The leader then proposes to delete the oldest segment if it has no live records
+ * (a trim), or to compact a segment that has few. See retention.h. */
 #include "consensus/shard/retention.h"
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -1,5 +1,7 @@
-/* The client's end of subscriptions and datagrams (consensus/shard_client.h). Each operation goes
- * to the local stream if this node leads the shard, and otherwise to the leader as a message. */
+/* The client's end of subscriptions and datagrams (consensus/shard_client.h). A subscription
+ * streams the records of one key, such as an account's inbox, from the shard's leader. A datagram
+ * is a small best-effort message that bypasses the log. Each operation runs locally if this node
+ * leads the shard, and is otherwise sent to the leader. */
 #include "base/alloc.h"
 #include "consensus/leader_cache.h"
 #include "consensus/node_core.h"

@@ -1,3 +1,6 @@
+/* Records and checks the disk ID of each peer, the random identifier of its data directory. A peer
+ * with a different ID may have lost its Raft votes and entries, so it is rejected until an operator
+ * approves the replacement. See peer_disks.h. */
 #include "consensus/transport/peer_disks.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -8,7 +11,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-/* Stores and checks the disk IDs of peers; see peer_disks.h. The file has this layout:
+/* The file `known` has this layout:
  *
  *   offset  size
  *        0    16  magic "QUIPUKN1", version u32, length u32 (4096)

@@ -1,4 +1,6 @@
-/* Loads the registration key and opens the configured SMS provider. */
+/* Sets up registration by phone number. Opens the configured SMS provider and loads the
+ * registration key, the cluster-wide secret that protects phone numbers and verification codes
+ * (verification_token.h). */
 #include "gateway/auth/registration.h"
 #include "base/alloc.h"
 #include "base/conf.h"

@@ -1,5 +1,7 @@
-/* Verification tokens use ChaCha20-Poly1305 (RFC 8439) with a random nonce. IDs and code hashes
- * use keyed BLAKE2b (RFC 7693). Each purpose has its own key, derived from registration.key. */
+/* A verification token identifies one attempt to verify a phone number by SMS. The token contains
+ * the encrypted number, so any gateway can continue the attempt. Tokens use ChaCha20-Poly1305 (RFC
+ * 8439) with a random nonce. IDs and code hashes use keyed BLAKE2b (RFC 7693). Each purpose has its
+ * own key, derived from registration.key. */
 #include "gateway/auth/verification_token.h"
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -23,6 +23,7 @@ uint64_t jqueue_bytes(struct journal_req *r)
 	return n;
 }
 
+/* A barrier is the no-op entry of a new leader. It consists of only its type byte. */
 bool jqueue_is_barrier(struct entry *const *entries, unsigned n)
 {
 	return n == 1 && entries[0]->len == 1;

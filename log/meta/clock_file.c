@@ -1,4 +1,6 @@
-/* Encodes and decodes the file `clock`, which is described in clock_file.h. */
+/* Encodes and decodes the file `clock`. In it, a node saves its estimate of Unix time, so that it
+ * can detect a wrong system clock after a restart. The file also holds the highest Lamport
+ * timestamp that a client may send. clock_file.h describes the fields. */
 #include "log/meta/clock_file.h"
 #include "base/bytes.h"
 #include "base/clock.h"

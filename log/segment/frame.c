@@ -1,4 +1,6 @@
-/* Encodes and decodes records and frames, and computes their Merkle hashes. */
+/* Encodes and decodes frames, the units in which a shard's log records are stored in segment files.
+ * A frame holds the records that one Raft entry produced. This file also computes the Merkle tree
+ * over the records (RFC 6962) and the hash chain across frames, which detect tampering. */
 #include "log/segment/frame.h"
 #include "base/assert.h"
 #include "base/cursor.h"

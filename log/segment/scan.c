@@ -1,4 +1,5 @@
-/* Scans a sealed segment and summarizes each record for the retention policy. */
+/* Reads a sealed segment (a log file that receives no more records) and lists the metadata of each
+ * record. The retention policy uses these summaries to decide which records to delete. */
 #include "log/segment/scan.h"
 #include "base/alloc.h"
 #include "log/segment/frame_reader.h"

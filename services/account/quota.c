@@ -1,4 +1,6 @@
-/* Names the send limits, and converts the quota configuration to the settings of a batch. */
+/* Names the rate and mailbox limits that can reject a send, and converts the quota configuration to
+ * batch settings. These are values that the leader copies into each Raft entry that holds a batch
+ * of commands, so that all replicas enforce the same limits even if their configurations differ. */
 #include "services/account/quota.h"
 
 const char *send_limit_name(uint32_t limit)

@@ -1,4 +1,6 @@
-/* Encodes and sends ephemeral signals. The leader routes them in inbox.c. */
+/* Encodes and sends ephemeral signals: typing indicators, call signaling and presence. A signal
+ * bypasses the log and is never stored or retried. It goes to the leader of the recipient's shard,
+ * which forwards it to the subscribed devices (inbox.c). */
 #include "services/chat/ephemeral.h"
 #include "base/assert.h"
 #include "base/bytes.h"

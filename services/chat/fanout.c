@@ -1,5 +1,6 @@
-/* Implements the group fan-out (fanout.h). Each record that is read becomes an item, which is
- * split into jobs. A job is one command to one target shard. */
+/* Group fan-out copies each record of a group to the inboxes of its members, which may be in other
+ * shards. It runs on the leader of the group's shard (see fanout.h). Each record that is read
+ * becomes an item, which is split into jobs. A job is one command to one target shard. */
 #include "services/chat/fanout.h"
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -1,6 +1,7 @@
-/* Stores the key transparency map (base/proto/keymap.h), a sparse Merkle tree, in rows of 16
- * subtrees. An update descends to the account's leaf and rehashes the rows up to the root, so
- * it touches about log16(accounts) rows. */
+/* Stores the key transparency map (base/proto/keymap.h), a sparse Merkle tree that maps each
+ * account to its latest device list, so that a client can verify that a list is current. Each row
+ * holds 16 subtrees. An update descends to the account's leaf and rehashes the rows up to the root,
+ * so it touches about log16(accounts) rows. */
 #include "base/assert.h"
 #include "services/keys/keylog_impl.h"
 

@@ -171,7 +171,7 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-bench failover -g $GATEWAYS -a $SOCKETS --restart ./start" },
 	{ "catchup", "", "Measure how fast a lagging node catches up", RUN(bench_catchup),
 	  .options = "restart size rate connections stall window" CLUSTER,
-	  .description = "Kills the last node, writes data to the others and restarts it. By "
+	  .description = "Kills the last node, writes data, and then restarts that node. By "
 			 "default, 64 devices send a total of 400 messages per second meanwhile. "
 			 "Requires at least three nodes.",
 	  .example = "quipu-bench catchup -g $GATEWAYS -a $SOCKETS --restart ./start" },
@@ -227,9 +227,9 @@ static int validate_addresses(const struct options *o, struct err *e)
 	int rv = 0;
 
 	if (!o->admins[strspn(o->admins, ",")])
-		return err_set(e, ERR_CONFIG, "--admin names no socket");
+		return err_set(e, ERR_CONFIG, "--admin requires at least one socket");
 	if (!o->gateways[strspn(o->gateways, ",")])
-		return err_set(e, ERR_CONFIG, "--gateway names no address");
+		return err_set(e, ERR_CONFIG, "--gateway requires at least one address");
 	list = xstrdup(o->gateways);
 	for (item = strtok_r(list, ",", &save); item && !rv; item = strtok_r(NULL, ",", &save)) {
 		char *url = xasprintf("%s%s", strncmp(item, "ws://", 5) ? "ws://" : "", item);

@@ -231,7 +231,7 @@ static const struct cli_command commands[] = {
 	  .example = "quipu group create trip bob carol\n"
 		     "quipu send trip 'Who is driving?'" },
 	{ "group create", "NAME CONTACT...", "Create a group", RUN(cmd_group),
-	  .description = "Creates a group of you and the given contacts. Other commands refer "
+	  .description = "Creates a group with the given contacts. Other commands refer "
 			 "to the group by NAME.\n" ABOUT_CONTACT,
 	  .example = "quipu group create trip bob carol" },
 	{ "group list", "", "List your groups", RUN(cmd_group), .example = "quipu group list" },
