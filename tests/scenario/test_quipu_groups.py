@@ -87,6 +87,13 @@ def test_promotion_demotion_and_ownership_transfer(users):
     assert_refused(users, "alice", "no-target", "promote", "friends", "00000000000000aa")
 
 
+@pytest.mark.parametrize("command", ["create many", "add friends", "remove friends"])
+def test_more_than_256_members_in_one_command_are_rejected(users, command):
+    accounts = [f"{n:016x}" for n in range(1, 258)]
+    result = users.run("alice", "group", *command.split(), *accounts, want=2)
+    assert "257 members in one command: the limit is 256" in result.stderr
+
+
 def test_rules_restrict_members_who_are_not_admins(users):
     assert_refused(users, "bob", "role", "rules", "friends", "write", "admins")
     assert group_command(users, "alice", "rules", "friends", "write", "admins")["rules"] == {

@@ -5,6 +5,7 @@
  * group. */
 #include "base/alloc.h"
 #include "client/e2ee/title.h"
+#include "tools/lib/cli.h"
 #include "tools/quipu/commands/invitations.h"
 #include "tools/quipu/qr.h"
 #include "tools/quipu/groups.h"
@@ -128,6 +129,9 @@ static int resolve_targets(struct group_command *g, int n, char **names)
 	struct err e;
 	int i;
 
+	if (n > GROUPCHANGE_TARGETS_MAX)
+		return cli_usage_error("cannot change %d members in one command: the limit is %d",
+				       n, GROUPCHANGE_TARGETS_MAX);
 	for (i = 0; i < n; i++) {
 		if (profile_resolve_contact(&g->app.profile, names[i], &g->accounts[i], &e))
 			return app_fail(g->app.opt, "not-found", "%s", e.msg);
