@@ -141,6 +141,8 @@ def test_option_of_another_command_is_rejected(program):
     ("help statsu", 'did you mean "status"?'),
     ("status --data", "--data requires a value"),
     ("status --json=yes", "--json does not take a value"),
+    ("status --version", "--version does not apply to this command"),
+    ("status --d x", "--d is ambiguous; did you mean --data?"),
     ("status -Zj", "unknown option -Z"),
     ("--days 0 ca init test", 'from 1 to 36500 (see "quipuctl ca init --help")'),
     ("backup --rate -1", 'invalid value "-1" for --rate'),

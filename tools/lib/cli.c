@@ -146,9 +146,15 @@ static int reject_option(const struct scan *scan)
 	name[strcspn(name, "=")] = 0;
 	if (scan->error_code)
 		return cli_usage_error("option --%s does not take a value", name);
-	for (const struct cli_option *o = program->options; o->name; o++)
-		if (!command || cli_accepts_option(program, command, o))
-			consider_candidate(&s, o->name);
+	for (const struct cli_option *o = program->options; o->name; o++) {
+		if (command && !cli_accepts_option(program, command, o))
+			continue;
+		/* getopt_long() accepts unique prefixes, so this one matches several options. */
+		if (*name && strncmp(o->name, name, strlen(name)) == 0)
+			return cli_usage_error("option --%s is ambiguous; did you mean --%s?", name,
+					       o->name);
+		consider_candidate(&s, o->name);
+	}
 	consider_candidate(&s, "help");
 	consider_candidate(&s, "version");
 	if (s.best)
@@ -185,6 +191,7 @@ static void record_option(struct scan *scan, int code)
 
 	while (code != o->letter && code != OPT_TABLE + (o - program->options))
 		o++;
+	AN(o->name);
 	scan->options = xrealloc(scan->options, (scan->n_options + 1) * sizeof *scan->options);
 	scan->options[scan->n_options++] = (struct occurrence){ o->name, optarg };
 }
@@ -347,6 +354,9 @@ static int process_call(const struct cli_call *call, const struct scan *scan, vo
 		return reject_option(scan);
 	if (needs_command && call->argc > 0)
 		return reject_command(call->argv[0]);
+	/* Otherwise, a stray --version among the arguments would skip the command silently. */
+	if (scan->version && command)
+		return cli_usage_error("option --version does not apply to this command");
 	if (scan->help || scan->version)
 		return print_information(scan);
 	if (needs_command) {

@@ -223,7 +223,7 @@ static void print_command_options(const struct page *page, const struct cli_comm
 			print_option(page, o);
 }
 
-static void print_global_options(const struct page *page)
+static void print_global_options(const struct page *page, const struct cli_command *command)
 {
 	print_heading(page, 1, page->program->commands ? "Global options" : "Options");
 	for (const struct cli_option *o = page->program->options; o->name; o++)
@@ -233,7 +233,8 @@ static void print_global_options(const struct page *page)
 	if (page->format != TERMINAL)
 		print_item(page, "--help=FORMAT",
 			   "Print this page (man, markdown) or a completion script (bash).", 0);
-	print_item(page, "    --version", "Show the version and exit.", OPTION_COLUMN);
+	if (!command)
+		print_item(page, "    --version", "Show the version and exit.", OPTION_COLUMN);
 }
 
 static void print_examples(const struct page *page, const struct cli_command *command)
@@ -270,7 +271,7 @@ void cli_print_help(FILE *out, const struct cli_program *program, const struct c
 	print_subcommands(&page, command);
 	if (command)
 		print_command_options(&page, command);
-	print_global_options(&page);
+	print_global_options(&page, command);
 	print_examples(&page, command);
 	if (!program->commands)
 		print_exit_status(&page);
@@ -290,7 +291,7 @@ static void print_reference(const struct page *page)
 		print_heading(page, 1, "Description");
 	print_description(page, NULL);
 	print_subcommands(page, NULL);
-	print_global_options(page);
+	print_global_options(page, NULL);
 	print_examples(page, NULL);
 	print_exit_status(page);
 	for (const struct cli_command *c = page->program->commands; c && c->name; c++) {
@@ -366,7 +367,7 @@ static void print_candidates(FILE *out, const struct cli_program *program,
 		if (name)
 			fprintf(out, " %s", name);
 	}
-	fprintf(out, "'\n\toptions['%s']='--help --version", path);
+	fprintf(out, "'\n\toptions['%s']='--help%s", path, command ? "" : " --version");
 	for (const struct cli_option *o = program->options; o->name; o++)
 		if (cli_accepts_option(program, command, o))
 			fprintf(out, " --%s", o->name);
