@@ -20,22 +20,24 @@ from test_feature import NEWEST, contents, level
 
 OLDER = os.environ.get("QUIPU_OLDER")
 SENDERS = 6
+FORMER_NAMES = {"sends.non_contact_burst": "sends.stranger"}
 
 pytestmark = pytest.mark.skipif(not OLDER, reason="run with `make upgrade`")
 
 
 def supported_args(sources, args):
-    """Returns `args` without the settings that the source tree `sources` does not define."""
+    """Adapts `args` to the source tree `sources`: renames settings, and drops unknown ones."""
     table = (sources / "base/conf.tbl").read_text()
     names = {".".join(m) for m in re.findall(r"^X\((\w+), (\w+)", table, re.M)}
     kept = []
     for arg in map(str, args):
-        name = arg.split("=")[0]
-        if kept and kept[-1] == "--set" and not re.match(r"peers\.\d", name) \
-                and name not in names:
-            kept.pop()
-        else:
+        name, _, value = arg.partition("=")
+        if kept[-1:] != ["--set"] or name in names or re.match(r"peers\.\d", name):
             kept.append(arg)
+        elif FORMER_NAMES.get(name) in names:
+            kept.append(f"{FORMER_NAMES[name]}={value}")
+        else:
+            kept.pop()
     return kept
 
 
@@ -57,10 +59,16 @@ def assert_replicas_equal(cluster):
         until(equal, f"equal replicas of shard {shard}")
 
 
-def test_rolling_upgrade_from_an_older_build():
+def test_rolling_upgrade_from_an_older_build(monkeypatch):
     sources = Path(OLDER).resolve()
     older = sources / "build/release/quipud"
-    cluster = Cluster(shards=8, settings=["feature.auto_raise=no"])
+    # conftest.py disables limits through the environment, but the older build needs other names.
+    settings = ["feature.auto_raise=no"]
+    for variable in [v for v in os.environ if v.startswith(("QUIPU_SENDS_", "QUIPU_QUOTA_"))]:
+        _, section, key = variable.lower().split("_", 2)
+        settings.append(f"{section}.{key}={os.environ[variable]}")
+        monkeypatch.delenv(variable)
+    cluster = Cluster(shards=8, settings=settings)
     nodes = list(cluster.nodes.values())
     args = [node.args for node in nodes]
 
