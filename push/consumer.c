@@ -29,11 +29,9 @@ static struct push_task *to_push_task(struct consumer_task *task)
 /* Prevents the committed offset from passing `offset`. Offsets must not decrease between calls. */
 static struct span *span_hold(struct push_task *pt, uint64_t offset)
 {
-	struct span *span = list_empty(&pt->spans) ?
-				    NULL :
-				    container_of(pt->spans.prev, struct span, link);
+	struct span *span = container_of(pt->spans.prev, struct span, link);
 
-	if (!span || offset - span->first_offset >= SPAN_RECORDS) {
+	if (pt->spans.prev == &pt->spans || offset - span->first_offset >= SPAN_RECORDS) {
 		span = xcalloc(1, sizeof *span);
 		span->first_offset = offset;
 		list_append(&pt->spans, &span->link);

@@ -402,16 +402,18 @@ int push_send(struct push *p, struct push_job *job)
 	return 0;
 }
 
-void push_cancel(struct push_job *job)
+static void cancel_request(struct push_request *req)
 {
-	struct push_request *req = job->request;
-
-	if (!req)
-		return;
 	fetch_cancel(&req->http);
 	if (req->server)
 		breaker_record_cancel(&req->server->breaker);
 	request_free(req);
+}
+
+void push_cancel(struct push_job *job)
+{
+	if (job->request)
+		cancel_request(job->request);
 }
 
 /* ---- Credentials ------------------------------------------------------------------------- */
@@ -426,7 +428,7 @@ static void unload_keys(struct push *p, void *keys[PUSH_KINDS])
 	unsigned i;
 
 	for (i = 0; i < PUSH_KINDS; i++)
-		if (keys[i])
+		if (providers[i] && keys[i])
 			providers[i]->unload(p, keys[i]);
 }
 
@@ -547,8 +549,10 @@ static void on_closed(uv_handle_t *h)
 
 static void cancel_all(struct list *requests)
 {
-	while (!list_empty(requests))
-		push_cancel(container_of(requests->next, struct push_request, link)->job);
+	struct list *l;
+
+	while ((l = list_pop(requests)))
+		cancel_request(container_of(l, struct push_request, link));
 }
 
 static void server_free(struct push_server *s)

@@ -57,7 +57,10 @@ static void try_mismatch(const uint8_t *p, size_t n, struct buf *out)
 	AN(m.n_missing <= DEVICES_MAX && m.n_extra <= KEYS_ADDRESSED_MAX);
 	keys_mismatch_put(out, &m);
 	AZ(keys_mismatch_get(&decoded, out->data, out->len));
-	AZ(memcmp(&m, &decoded, sizeof m));
+	AN(m.list_epoch == decoded.list_epoch && m.own == decoded.own);
+	AN(m.n_missing == decoded.n_missing && m.n_extra == decoded.n_extra);
+	AZ(memcmp(m.missing, decoded.missing, sizeof m.missing));
+	AZ(memcmp(m.extra, decoded.extra, sizeof m.extra));
 }
 
 static void try_counts(const uint8_t *p, size_t n, struct buf *out)

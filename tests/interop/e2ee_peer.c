@@ -204,7 +204,7 @@ static int do_decapsulate(struct device *d, struct cursor *c, struct buf *out)
 }
 
 static const struct {
-	char opcode;
+	uint8_t opcode;
 	int (*handler)(struct device *d, struct cursor *c, struct buf *out);
 } requests[] = { { 'I', do_identity },	{ 'K', do_keys },	{ 'P', do_peer },
 		 { 'B', do_begin },	{ 'S', do_encrypt },	{ 'O', do_decrypt },

@@ -310,7 +310,7 @@ void preview_extract(struct input *in, struct preview *out)
 	if (!rv)
 		rv = open_decoder(&search, &out->error);
 	if (!rv)
-		rv = select_frame(&search, &out->error);
-	if (!rv)
+		select_frame(&search, &out->error);
+	if (search.best)
 		encode_png(rotate(search.best, search.quarter_turns), out, &out->error);
 }

@@ -131,7 +131,7 @@ static struct bucket *find_cached_bucket(struct list *buckets, const struct disc
 int find_numbers(struct app *a, struct number_lookup *lookup, unsigned n, struct err *e)
 {
 	unsigned i, bits = DISCOVERY_BITS_MIN;
-	struct list buckets;
+	struct list buckets, *l;
 	int rv = compute_tags(a, lookup, n, e);
 
 	list_init(&buckets);
@@ -148,10 +148,9 @@ int find_numbers(struct app *a, struct number_lookup *lookup, unsigned n, struct
 					    &lookup[i].account) == ERR_FORMAT)
 			rv = malformed_response(e);
 	}
-	while (!list_empty(&buckets)) {
-		struct bucket *b = container_of(buckets.next, struct bucket, link);
+	while ((l = list_pop(&buckets))) {
+		struct bucket *b = container_of(l, struct bucket, link);
 
-		list_remove(&b->link);
 		buf_release(&b->entries);
 		free(b);
 	}
