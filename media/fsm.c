@@ -21,7 +21,7 @@ static uint8_t *get_usage_row(struct fsm *m, uint64_t account)
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
 
-	return row_get(m->store, T_MEDIA_USE, &key, 8, &len);
+	return row_get(m->store, T_MEDIA_USAGE, &key, 8, &len);
 }
 
 /* Updates the usage of the account and the shard's total, which is stored as account 0. */
@@ -31,13 +31,13 @@ static void update_usage(struct fsm *m, uint64_t account, int64_t bytes, int obj
 	uint8_t *row = get_usage_row(m, account);
 
 	if (!row)
-		row = row_put(m->store, T_MEDIA_USE, &key, 8, USAGE_ROW);
+		row = row_put(m->store, T_MEDIA_USAGE, &key, 8, USAGE_ROW);
 	put_u64(row + USAGE_BYTES, get_u64(row + USAGE_BYTES) + (uint64_t)bytes);
 	put_u32(row + USAGE_OBJECTS, get_u32(row + USAGE_OBJECTS) + (uint32_t)objects);
 	put_u32(row + USAGE_ROWS, get_u32(row + USAGE_ROWS) + (uint32_t)rows);
 	row_dirty(m->store, row);
 	if (!get_u32(row + USAGE_ROWS))
-		row_del(m->store, T_MEDIA_USE, &key, 8);
+		row_del(m->store, T_MEDIA_USAGE, &key, 8);
 	if (account)
 		update_usage(m, 0, bytes, objects, rows);
 }
@@ -60,7 +60,7 @@ static void insert_expiry(struct fsm *m, const uint8_t *id, uint64_t due_ms)
 	put_u64(row + MR_EXPIRES, due_ms);
 	row_dirty(m->store, row);
 	make_expiry_key(key, due_ms, id);
-	put_u64(row_put(m->store, T_MEDIA_DUE, key, sizeof key, 8), account);
+	put_u64(row_put(m->store, T_MEDIA_BY_EXPIRY, key, sizeof key, 8), account);
 }
 
 static void remove_expiry(struct fsm *m, const uint8_t *id)
@@ -68,7 +68,7 @@ static void remove_expiry(struct fsm *m, const uint8_t *id)
 	uint8_t key[8 + MEDIA_ID];
 
 	make_expiry_key(key, get_u64(media_get_row(m, id) + MR_EXPIRES), id);
-	row_del(m->store, T_MEDIA_DUE, key, sizeof key);
+	row_del(m->store, T_MEDIA_BY_EXPIRY, key, sizeof key);
 }
 
 static void update_expiry(struct fsm *m, const uint8_t *id, uint64_t due_ms)
@@ -119,7 +119,7 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 	if (!get_usage_row(m, account))
 		return;
 	make_erasure_key(key, account);
-	put_u64(row_put(m->store, T_MEDIA_DUE, key, 16, 8), account);
+	put_u64(row_put(m->store, T_MEDIA_BY_EXPIRY, key, 16, 8), account);
 }
 
 /* ---- Commands ---------------------------------------------------------------------------- */
@@ -167,7 +167,7 @@ static int apply_create(struct fsm *m, const struct cmd *c, const struct media_c
 	r->time_ms = m->time_ms + args->ttl_s * 1000;
 	insert_expiry(m, args->ids, r->time_ms);
 	make_owner_key(key, c->account, args->ids);
-	put_u64(row_put(m->store, T_MEDIA_OF, key, sizeof key, 8), args->size);
+	put_u64(row_put(m->store, T_MEDIA_BY_OWNER, key, sizeof key, 8), args->size);
 	update_usage(m, c->account, (int64_t)args->size, 1, 1);
 	return ST_OK;
 }
@@ -252,11 +252,11 @@ static void unindex_object(struct fsm *m, const uint8_t *id)
 
 	remove_expiry(m, id);
 	make_owner_key(key, account, id);
-	row_del(m->store, T_MEDIA_OF, key, sizeof key);
+	row_del(m->store, T_MEDIA_BY_OWNER, key, sizeof key);
 	update_usage(m, account, 0, 0, -1);
 	if (!get_usage_row(m, account) && account_flags(m, account) & ACCOUNT_ERASED) {
 		make_erasure_key(key, account);
-		row_del(m->store, T_MEDIA_DUE, key, 16);
+		row_del(m->store, T_MEDIA_BY_EXPIRY, key, 16);
 	}
 }
 
@@ -402,14 +402,14 @@ static int query_expired(struct fsm *m, const struct query *q, struct buf *out, 
 
 	if (!get_usage_row(m, 0)) /* the shard has no objects */
 		return 0;
-	rv = row_walk(m->store, T_MEDIA_DUE, on_expiry_row, &l, e);
+	rv = row_walk(m->store, T_MEDIA_BY_EXPIRY, on_expiry_row, &l, e);
 	if (rv || !l.erased)
 		return rv;
 	l.account = l.erased;
 	from = __builtin_bswap64(l.account);
 	return l.n == MEDIA_IDS_MAX ?
 		       0 :
-		       row_walk_from(m->store, T_MEDIA_OF, &from, 8, on_owner_row, &l, e);
+		       row_walk_from(m->store, T_MEDIA_BY_OWNER, &from, 8, on_owner_row, &l, e);
 }
 
 static int query_objects(struct fsm *m, const struct query *q, struct buf *out)

@@ -93,7 +93,7 @@ static uint8_t *get_devices_row(struct fsm *m, uint64_t account, uint32_t *len)
 	uint64_t key = __builtin_bswap64(account);
 
 	*len = 0;
-	return row_get(m->store, T_PUSH_TARGET, &key, 8, len);
+	return row_get(m->store, T_PUSH_DEVICE_STATE, &key, 8, len);
 }
 
 static uint8_t *find_device_entry(struct fsm *m, uint64_t account, uint32_t device)
@@ -278,12 +278,12 @@ static void remove_endpoint(struct fsm *m, uint64_t account, uint32_t device)
 	row = get_devices_row(m, account, &len);
 	entry = find_device_entry(m, account, device);
 	if (len == DEVICE_ENTRY_SIZE) {
-		row_del(m->store, T_PUSH_TARGET, &key, 8);
+		row_del(m->store, T_PUSH_DEVICE_STATE, &key, 8);
 		set_push_flag(m, account, false);
 		return;
 	}
 	memmove(entry, entry + DEVICE_ENTRY_SIZE, (size_t)(row + len - entry) - DEVICE_ENTRY_SIZE);
-	row_put(m->store, T_PUSH_TARGET, &key, 8, len - DEVICE_ENTRY_SIZE);
+	row_put(m->store, T_PUSH_DEVICE_STATE, &key, 8, len - DEVICE_ENTRY_SIZE);
 }
 
 /* Registering the same endpoint again updates its timestamp, so that a GONE report about the
@@ -308,7 +308,7 @@ static int apply_register(struct fsm *m, const struct cmd *c, const struct push_
 	entry = find_device_entry(m, c->account, c->device);
 	if (!entry) {
 		get_devices_row(m, c->account, &len);
-		entry = row_put(m->store, T_PUSH_TARGET, &key, 8, len + DEVICE_ENTRY_SIZE);
+		entry = row_put(m->store, T_PUSH_DEVICE_STATE, &key, 8, len + DEVICE_ENTRY_SIZE);
 		entry += len;
 		put_u32(entry + ENTRY_DEVICE, c->device);
 		memcpy(entry + ENTRY_SALT, nonce, 16);

@@ -13,10 +13,8 @@
 
 /* The tables of a shard's store. */
 enum shard_table {
-#define X(NAME, number, name, key, value) T_##NAME = number,
-#define ALSO(key, value)
+#define X(NAME, number, name, purpose) T_##NAME = number,
 #include "services/table.tbl"
-#undef ALSO
 #undef X
 };
 

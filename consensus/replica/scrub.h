@@ -27,7 +27,7 @@ bool scrub_busy(const struct shard *s);
 /* Abandons the shard's pass before its store closes. scrub_busy() must be false. */
 void scrub_cancel(struct shard *s);
 
-/* Frees the running pass. node_close() calls this before it closes the stores. */
+/* Cancels the scrub in progress. node_close() calls this before it closes the stores. */
 void scrub_close(struct node *n);
 
 /* Requests a scrub because a peer received a corrupt snapshot from this replica. */

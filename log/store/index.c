@@ -15,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A T_STORE_KEY row holds four u64 values: the key's last sequence number, that record's
+/* A T_STORE_INBOX_INDEX row holds four u64 values: the key's last sequence number, that record's
  * offset, the base of its segment, and the base of the previous segment with the key (or
  * KEY_INDEX_NO_PREV). */
 #define KEY_ROW 32u
@@ -83,9 +83,9 @@ static uint64_t update_key_row(struct store *s, uint64_t base, const struct reco
 	uint32_t len;
 
 	put_be64(key, r->key);
-	row = row_get(s, T_STORE_KEY, key, 8, &len);
+	row = row_get(s, T_STORE_INBOX_INDEX, key, 8, &len);
 	if (!row) {
-		row = row_put(s, T_STORE_KEY, key, 8, KEY_ROW);
+		row = row_put(s, T_STORE_INBOX_INDEX, key, 8, KEY_ROW);
 		put_u64(row + 16, base);
 		put_u64(row + 24, KEY_INDEX_NO_PREV);
 	} else {
@@ -110,7 +110,7 @@ static uint64_t lookup_prev_segment(struct store *s, uint64_t base, uint64_t key
 	uint32_t len;
 
 	put_be64(k, key);
-	row = row_get(s, T_STORE_KEY, k, 8, &len);
+	row = row_get(s, T_STORE_INBOX_INDEX, k, 8, &len);
 	if (!row || len != KEY_ROW || get_u64(row + 16) != base)
 		return KEY_INDEX_NO_PREV;
 	return get_u64(row + 24);

@@ -91,7 +91,7 @@ static const uint8_t *key_row(struct store *s, uint64_t key)
 	uint64_t be = __builtin_bswap64(key);
 	uint32_t len;
 
-	return row_get(s, T_STORE_KEY, &be, 8, &len);
+	return row_get(s, T_STORE_INBOX_INDEX, &be, 8, &len);
 }
 
 uint64_t store_key_last(struct store *s, uint64_t key)

@@ -11,8 +11,8 @@
  * The rows, with big-endian integers in their keys:
  *
  *   table                   key                                  value
- *   T_STORE_TRIM            "trim"                               offset u64
- *   T_STORE_DEAD            base u64                             target generation u32, 0, end u64
+ *   T_STORE_LOG_START       "trim"                               offset u64
+ *   T_STORE_COMPACTION      base u64                             target generation u32, 0, end u64
  *                           base u64, generation u32, block u32  bitmap of DEAD_BLOCK records
  *   T_STORE_PENDING_DELETE  base u64, generation u32             bytes to be freed u64
  *                           "number"                             next segment number u64 */
@@ -150,7 +150,7 @@ static void delete_dead_bitmap(struct store *s, uint64_t base, uint64_t end, uin
 	uint8_t key[16];
 
 	for (i = 0; i < blocks; i++)
-		row_del(s, T_STORE_DEAD, key, bitmap_key(key, base, gen, (uint32_t)i));
+		row_del(s, T_STORE_COMPACTION, key, bitmap_key(key, base, gen, (uint32_t)i));
 }
 
 static void drop_first_segment(struct store *s)
@@ -182,11 +182,11 @@ void store_trim(struct store *s, uint64_t base, uint64_t end, uint64_t offset)
 	gen = store_target_generation(s, base);
 	delete_dead_bitmap(s, base, end, gen);
 	delete_dead_bitmap(s, base, end, gen + 1);
-	row_del(s, T_STORE_DEAD, key, segment_key(key, base));
+	row_del(s, T_STORE_COMPACTION, key, segment_key(key, base));
 	if (offset <= s->trim)
 		return;
 	s->trim = offset;
-	row = row_put(s, T_STORE_TRIM, "trim", 4, 8);
+	row = row_put(s, T_STORE_LOG_START, "trim", 4, 8);
 	put_u64(row, offset);
 	while (s->n_segs && s->segs[0].sealed && s->segs[0].end <= offset)
 		drop_first_segment(s);
@@ -207,7 +207,7 @@ uint32_t store_target_generation(struct store *s, uint64_t base)
 {
 	uint8_t key[16];
 	uint32_t len;
-	const uint8_t *row = row_get(s, T_STORE_DEAD, key, segment_key(key, base), &len);
+	const uint8_t *row = row_get(s, T_STORE_COMPACTION, key, segment_key(key, base), &len);
 
 	return row && len == TARGET_ROW_SIZE ? get_u32(row) : 0;
 }
@@ -218,7 +218,7 @@ void store_mark_dead(struct store *s, uint64_t base, uint32_t gen, uint32_t bloc
 	uint8_t key[16], *row;
 
 	AN(len && len <= DEAD_BLOCK / 8);
-	row = row_put(s, T_STORE_DEAD, key, bitmap_key(key, base, gen, block), len);
+	row = row_put(s, T_STORE_COMPACTION, key, bitmap_key(key, base, gen, block), len);
 	memcpy(row, bits, len);
 }
 
@@ -231,7 +231,7 @@ void store_request_compaction(struct store *s, uint64_t base, uint64_t end, uint
 	AN(gen > previous && base < end);
 	if (previous)
 		delete_dead_bitmap(s, base, end, previous);
-	row = row_put(s, T_STORE_DEAD, key, segment_key(key, base), TARGET_ROW_SIZE);
+	row = row_put(s, T_STORE_COMPACTION, key, segment_key(key, base), TARGET_ROW_SIZE);
 	put_u32(row, gen);
 	put_u64(row + 8, end);
 	seg = segment_by_base(s, base);
@@ -279,7 +279,7 @@ struct compaction *store_compaction_begin(struct store *s)
 		uint32_t len,
 			block_bytes = (uint32_t)((n - i < DEAD_BLOCK ? n - i : DEAD_BLOCK) + 7) / 8;
 		const uint8_t *row =
-			row_get(s, T_STORE_DEAD, key,
+			row_get(s, T_STORE_COMPACTION, key,
 				bitmap_key(key, p.base, p.to, (uint32_t)(i / DEAD_BLOCK)), &len);
 
 		if (row)
@@ -402,7 +402,7 @@ static bool load_pending_delete(void *arg, const void *key, unsigned klen, const
 int trim_load(struct store *s)
 {
 	uint32_t len;
-	const uint8_t *row = row_get(s, T_STORE_TRIM, "trim", 4, &len);
+	const uint8_t *row = row_get(s, T_STORE_LOG_START, "trim", 4, &len);
 
 	if (!row)
 		return s->corruption.code;
@@ -415,7 +415,7 @@ int trim_load(struct store *s)
 int retention_state_load(struct store *s, struct err *e)
 {
 	struct load l = { .s = s };
-	int rv = row_walk(s, T_STORE_DEAD, load_compaction_target, &l, e);
+	int rv = row_walk(s, T_STORE_COMPACTION, load_compaction_target, &l, e);
 
 	if (!rv)
 		rv = row_walk(s, T_STORE_PENDING_DELETE, load_pending_delete, &l, e);

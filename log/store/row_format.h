@@ -15,10 +15,10 @@
 enum {
 	T_STORE_META = 0,	     /* The metadata row: struct store_meta. */
 	T_STORE_PENDING_DELETE = 27, /* Segment files that this replica has yet to delete. */
-	T_STORE_DEAD = 28,	     /* Requested compactions, and the records to redact. */
-	T_STORE_TRIM = 29,	     /* The offset of the first retained record. */
+	T_STORE_COMPACTION = 28,     /* Requested compactions, and the records to redact. */
+	T_STORE_LOG_START = 29,	     /* The offset of the first retained record. */
 	T_STORE_SEGMENT = 30,	     /* This replica's segment files. */
-	T_STORE_KEY = 31,	     /* The newest record of each inbox. */
+	T_STORE_INBOX_INDEX = 31,    /* The newest record of each inbox. */
 };
 
 /* Returns the checksum that is stored after the value of a row. */

@@ -81,7 +81,7 @@ void origin_fsm_dequeue(struct fsm *m, const uint8_t *id, enum media_location lo
 		add_to_counter(m, COUNTER_QUEUED + 8 * action, UINT64_MAX);
 	}
 	if (was_stuck) {
-		row_del(m->store, T_MEDIA_STUCK, id, MEDIA_ID);
+		row_del(m->store, T_ORIGIN_FAILED_UPLOAD, id, MEDIA_ID);
 		add_to_counter(m, COUNTER_STUCK, UINT64_MAX);
 	}
 }
@@ -124,7 +124,7 @@ static void mark_stuck(struct fsm *m, const struct media_cmd *args)
 	if (!is_final(m, args->ids) || !get_u64(media_get_row(m, args->ids) + MR_QUEUE_POSITION))
 		return;
 	origin_fsm_dequeue(m, args->ids, LOCATION_STUCK);
-	row = row_put(m->store, T_MEDIA_STUCK, args->ids, MEDIA_ID,
+	row = row_put(m->store, T_ORIGIN_FAILED_UPLOAD, args->ids, MEDIA_ID,
 		      STUCK_REASON + args->reason_len);
 	put_u64(row + STUCK_AT, m->time_ms);
 	put_u32(row + STUCK_ATTEMPTS, args->objects);
@@ -259,8 +259,8 @@ int origin_fsm_query(struct fsm *m, const struct query *q, struct result *r, str
 	if (q->key[0] == MEDIA_QUERY_ORIGIN_QUEUE && q->key_len == 10)
 		return query_queue(m, q, out, e);
 	if (q->key[0] == MEDIA_QUERY_STUCK && q->key_len == 1 + MEDIA_ID)
-		return row_walk_from(m->store, T_MEDIA_STUCK, q->key + 1, MEDIA_ID, on_stuck_row,
-				     &l, e);
+		return row_walk_from(m->store, T_ORIGIN_FAILED_UPLOAD, q->key + 1, MEDIA_ID,
+				     on_stuck_row, &l, e);
 	r->status = ST_BAD_REQUEST;
 	return 0;
 }

@@ -2,7 +2,11 @@
  *
  * Device numbers are never reused, and a removed device keeps its row. The lowest cursor among
  * an account's devices is its "floor": records up to it no longer count toward mailbox limits
- * and may be deleted. */
+ * and may be deleted.
+ *
+ * A cursor is the highest inbox sequence number that a device has acknowledged, and A_LAST_N is the
+ * number of the latest inbox record. A device's epoch (D_EPOCH) is incremented to revoke its access
+ * tokens. A_LIST_EPOCH counts the changes to the account's set of devices. */
 #include "services/chat/chat_impl.h"
 #include "base/assert.h"
 #include "services/events.h"
@@ -24,6 +28,7 @@ uint8_t *account_get_row(struct fsm *m, uint64_t account)
 	return row_get(m->store, T_ACCOUNT, &key, 8, &len);
 }
 
+/* Returns the device's row, or NULL. A device without an account row marks the store as corrupt. */
 uint8_t *account_get_device_row(struct fsm *m, uint64_t account, uint32_t device)
 {
 	bool has_account = account_get_row(m, account) != NULL;
@@ -52,6 +57,7 @@ int account_create(struct fsm *m, uint64_t account)
 	return ST_OK;
 }
 
+/* Raises the floor to the lowest cursor of the account's devices. The floor never falls. */
 void account_update_floor(struct fsm *m, uint64_t account)
 {
 	uint8_t *row = account_get_row(m, account);
@@ -85,7 +91,7 @@ int account_add_device(struct fsm *m, uint64_t account, struct result *r)
 {
 	uint8_t *row = account_get_row(m, account), key[12];
 	uint32_t number;
-	uint64_t start;
+	uint64_t first_cursor;
 	unsigned i;
 
 	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
@@ -98,7 +104,7 @@ int account_add_device(struct fsm *m, uint64_t account, struct result *r)
 	number = get_u32(row + A_NEXT_DEVICE);
 	/* The first device receives all pending messages. A linked device starts at the end of
 	 * the inbox and gets the history from another device. */
-	start = get_u32(row + A_N_DEVICES) ? get_u64(row + A_LAST_N) : 0;
+	first_cursor = get_u32(row + A_N_DEVICES) ? get_u64(row + A_LAST_N) : 0;
 	put_u32(row + A_DEVICES + 4 * i, number);
 	put_u32(row + A_NEXT_DEVICE, number + 1);
 	put_u32(row + A_N_DEVICES, get_u32(row + A_N_DEVICES) + 1);
@@ -106,7 +112,7 @@ int account_add_device(struct fsm *m, uint64_t account, struct result *r)
 	row_dirty(m->store, row);
 	row = row_put(m->store, T_DEVICE, key, account_device_key(key, account, number),
 		      DEVICE_ROW);
-	put_u64(row + D_CURSOR, start);
+	put_u64(row + D_CURSOR, first_cursor);
 	put_u64(row + D_CREATED, m->time_ms);
 	put_u32(row + D_EPOCH, 1);
 	r->device = number;
@@ -116,7 +122,7 @@ int account_add_device(struct fsm *m, uint64_t account, struct result *r)
 
 int account_remove_device(struct fsm *m, uint64_t account, uint32_t device)
 {
-	uint8_t *row = account_get_row(m, account), *d;
+	uint8_t *row = account_get_row(m, account), *device_row;
 	unsigned i;
 
 	if (!row)
@@ -130,14 +136,14 @@ int account_remove_device(struct fsm *m, uint64_t account, uint32_t device)
 	put_u32(row + A_N_DEVICES, get_u32(row + A_N_DEVICES) - 1);
 	put_u32(row + A_LIST_EPOCH, get_u32(row + A_LIST_EPOCH) + 1);
 	row_dirty(m->store, row);
-	d = account_get_device_row(m, account, device);
-	if (!d) {
+	device_row = account_get_device_row(m, account, device);
+	if (!device_row) {
 		store_report_missing_row(m->store, T_DEVICE);
 		return ST_OK; /* the batch fails, and the replica is repaired */
 	}
-	put_u32(d + D_EPOCH, get_u32(d + D_EPOCH) + 1);
-	put_u32(d + D_FLAGS, get_u32(d + D_FLAGS) | DEVICE_REMOVED);
-	row_dirty(m->store, d);
+	put_u32(device_row + D_EPOCH, get_u32(device_row + D_EPOCH) + 1);
+	put_u32(device_row + D_FLAGS, get_u32(device_row + D_FLAGS) | DEVICE_REMOVED);
+	row_dirty(m->store, device_row);
 	account_update_floor(m, account);
 	services_device_removed(m, account, device);
 	m->events |= EVENT_DEVICE_REMOVED;

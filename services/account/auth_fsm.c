@@ -1,6 +1,16 @@
 /* The authentication service (auth.h). This file dispatches its commands, and applies those
  * that run in an account's shard: registration, the registration lock, token refresh and device
- * linking. */
+ * linking.
+ *
+ * A tag is the pseudonym under which a phone number is stored. Each claim of a verified number has
+ * a higher generation (AR_GEN), which orders registrations. The registration lock is a PIN that a
+ * later registration must present. The primary device is the one that was not added by linking. A
+ * device epoch is the counter in a device's access token, and changes on revocation.
+ *
+ * The meaning of the arguments a->n and a->m depends on the operation; see each handler. Rate
+ * limits are token buckets, stored as the time at which they are full again (full_ms).
+ * fsm_checked_deadline() returns a stored time, or 0 (long past) if it lies so far in the future
+ * that the clock must have been wrong when it was written. */
 #include "services/account/auth_impl.h"
 #include "base/assert.h"
 #include "services/chat/group.h"
@@ -14,7 +24,7 @@ static uint8_t *auth_row(struct fsm *m, uint64_t account)
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
 
-	return row_get(m->store, T_AUTH, &key, 8, &len);
+	return row_get(m->store, T_REGISTRATION, &key, 8, &len);
 }
 
 /* Creates the row if needed. An existing row keeps its optional fields. */
@@ -23,7 +33,7 @@ static uint8_t *ensure_auth_row(struct fsm *m, uint64_t account)
 	uint64_t key = __builtin_bswap64(account);
 	uint8_t *row = auth_row(m, account);
 
-	return row ? row : row_put(m->store, T_AUTH, &key, 8, AUTH_ROW);
+	return row ? row : row_put(m->store, T_REGISTRATION, &key, 8, AUTH_ROW);
 }
 
 static uint8_t *credentials_row(struct fsm *m, uint64_t account, uint32_t device)
@@ -32,7 +42,7 @@ static uint8_t *credentials_row(struct fsm *m, uint64_t account, uint32_t device
 	uint32_t len;
 
 	account_device_key(key, account, device);
-	return row_get(m->store, T_AUTH_DEVICE, key, 12, &len);
+	return row_get(m->store, T_DEVICE_CREDENTIALS, key, 12, &len);
 }
 
 static void store_credentials(struct fsm *m, uint64_t account, uint32_t device,
@@ -41,7 +51,7 @@ static void store_credentials(struct fsm *m, uint64_t account, uint32_t device,
 	uint8_t key[12], *row;
 
 	account_device_key(key, account, device);
-	row = row_put(m->store, T_AUTH_DEVICE, key, 12, AUTH_DEVICE_ROW);
+	row = row_put(m->store, T_DEVICE_CREDENTIALS, key, 12, AUTH_DEVICE_ROW);
 	memcpy(row + DR_KEY, a->key, 32);
 	memcpy(row + DR_REFRESH, a->refresh, 32);
 	memcpy(row + DR_LINK_ID, link_id, 16);
@@ -52,19 +62,22 @@ static void on_device_removed(struct fsm *m, uint64_t account, uint32_t device)
 	uint8_t key[12];
 
 	account_device_key(key, account, device);
-	row_del(m->store, T_AUTH_DEVICE, key, 12);
+	row_del(m->store, T_DEVICE_CREDENTIALS, key, 12);
 }
 
 static void on_account_erased(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
 
-	row_del(m->store, T_AUTH, &key, 8);
+	row_del(m->store, T_REGISTRATION, &key, 8);
 	row_del(m->store, T_DISCOVERY_LIMIT, &key, 8);
 	if (m->level >= FEATURE_ISOLATION)
 		row_del(m->store, T_INBOX_START, &key, 8);
 }
 
+/* Identifies the inbox records that precede the latest registration, and so may belong to a
+ * previous owner of the phone number. They are numbered up to *last_n and are older than the
+ * returned Unix time in ms. */
 uint64_t auth_previous_owner_records(struct fsm *m, uint64_t account, uint64_t *last_n)
 {
 	uint64_t key = __builtin_bswap64(account);
@@ -76,7 +89,8 @@ uint64_t auth_previous_owner_records(struct fsm *m, uint64_t account, uint64_t *
 		return UINT64_MAX;
 	}
 	/* Older registrations recorded only a time, which may be wrong. It must never hide
-	 * an unacknowledged record. */
+	 * an unacknowledged record, so stop at A_FLOOR, up to which all records are acknowledged
+	 * or deleted. */
 	row = account_get_row(m, account);
 	*last_n = row ? get_u64(row + A_FLOOR) : 0;
 	row = auth_row(m, account);
@@ -84,6 +98,7 @@ uint64_t auth_previous_owner_records(struct fsm *m, uint64_t account, uint64_t *
 	return row ? get_u64(row + D_CREATED) : 0;
 }
 
+/* Returns the device's epoch, or 0 if the device is unknown or removed. */
 static uint32_t active_device_epoch(struct fsm *m, uint64_t account, uint32_t device)
 {
 	struct result r = { 0 };
@@ -106,22 +121,23 @@ static uint64_t account_idle_ms(struct fsm *m, uint8_t *row)
 	return m->expiry_ms > seen_ms ? m->expiry_ms - seen_ms : 0;
 }
 
-/* Checks the registration lock, limiting the rate of PIN attempts. Returns ST_OK, ST_RATE or
- * ST_LOCKED. */
+/* Checks the PIN proof against the registration lock, which expires when the account is idle.
+ * Returns ST_OK, ST_RATE (r->n is the wait in ms) or ST_LOCKED (r->n is the ms until the lock
+ * expires, and the result's data is the PIN's salt). */
 static int check_registration_lock(struct fsm *m, uint8_t *row, const struct auth_cmd *a,
 				   struct result *r)
 {
-	uint64_t full_ms, idle = account_idle_ms(m, row);
+	uint64_t full_ms, wait_ms, idle_ms = account_idle_ms(m, row);
 
-	if (auth_is_zero(row + AR_LOCK, 32) || idle >= AUTH_LOCK_IDLE_MS)
+	if (auth_is_zero(row + AR_LOCK, 32) || idle_ms >= AUTH_LOCK_IDLE_MS)
 		return ST_OK;
-	r->n = AUTH_LOCK_IDLE_MS - idle;
+	r->n = AUTH_LOCK_IDLE_MS - idle_ms;
 	if (!auth_is_zero(a->proof, 32)) {
 		full_ms = fsm_checked_deadline(m, get_u64(row + AR_LOCK_FULL_MS), DAY_MS);
-		idle = auth_bucket_take_one(&full_ms, m->time_ms, AUTH_LOCK_TRIES,
-					    DAY_MS / AUTH_LOCK_TRIES);
-		if (idle) {
-			r->n = idle;
+		wait_ms = auth_bucket_take_one(&full_ms, m->time_ms, AUTH_LOCK_TRIES,
+					       DAY_MS / AUTH_LOCK_TRIES);
+		if (wait_ms) {
+			r->n = wait_ms;
 			return ST_RATE;
 		}
 		if (auth_equal(row + AR_LOCK, a->proof, 32)) {
@@ -140,10 +156,10 @@ static int repeat_registration(struct fsm *m, uint64_t account, const uint8_t *r
 			       const struct auth_cmd *a, struct result *r)
 {
 	uint32_t device = get_u32(row + AR_DEVICE);
-	bool same = auth_equal(row + AR_IDENTITY, a->identity, 32);
-	const uint8_t *d = credentials_row(m, account, device);
+	bool same_identity = auth_equal(row + AR_IDENTITY, a->identity, 32);
+	const uint8_t *credentials = credentials_row(m, account, device);
 
-	if (!d || !same || !auth_equal(d + DR_KEY, a->key, 32))
+	if (!credentials || !same_identity || !auth_equal(credentials + DR_KEY, a->key, 32))
 		return ST_EXISTS;
 	r->dup = true;
 	r->device = device;
@@ -156,10 +172,10 @@ static void remove_all_devices(struct fsm *m, uint64_t account)
 	unsigned i;
 
 	for (i = 0; i < DEVICES_MAX; i++) {
-		uint32_t d = get_u32(account_get_row(m, account) + A_DEVICES + 4 * i);
+		uint32_t device = get_u32(account_get_row(m, account) + A_DEVICES + 4 * i);
 
-		if (d)
-			AZ(account_remove_device(m, account, d));
+		if (device)
+			AZ(account_remove_device(m, account, device));
 	}
 }
 
@@ -177,10 +193,11 @@ static void demote_in_groups(struct fsm *m, uint64_t account)
 	if (!rec)
 		return;
 	rec->msg_flags |= CHAT_FLAG_REREGISTERED;
-	row = row_put(m->store, T_AUTH, &key, 8, AUTH_ROW_DEMOTED);
+	row = row_put(m->store, T_REGISTRATION, &key, 8, AUTH_ROW_DEMOTED);
 	put_u64(row + AR_DEMOTION, rec->offset);
 }
 
+/* Returns true while the notice from demote_in_groups() may not have reached all groups. */
 bool auth_demotion_pending(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account), delivered, end;
@@ -189,15 +206,17 @@ bool auth_demotion_pending(struct fsm *m, uint64_t account)
 
 	if (!chat_fanout_pending(m, &delivered, &end))
 		return false;
-	row = row_get(m->store, T_AUTH, &key, 8, &len);
+	row = row_get(m->store, T_REGISTRATION, &key, 8, &len);
 	return row && len >= AUTH_ROW_DEMOTED && get_u64(row + AR_DEMOTION) >= delivered;
 }
 
+/* Replaces all of the account's devices with a new one, which starts at the end of the inbox. a->n
+ * is the generation of the number's claim. */
 static int apply_register(struct fsm *m, uint64_t account, const struct auth_cmd *a,
 			  struct result *r)
 {
 	static const uint8_t no_link_id[16];
-	uint64_t key = __builtin_bswap64(account), end;
+	uint64_t key = __builtin_bswap64(account), inbox_end;
 	bool lock_expired = false, without_pin = false;
 	uint8_t *row, *d;
 	int st;
@@ -227,11 +246,11 @@ static int apply_register(struct fsm *m, uint64_t account, const struct auth_cmd
 		AZ(account_create(m, account));
 	remove_all_devices(m, account);
 	AZ(account_add_device(m, account, r));
-	end = account_inbox_end(m, account);
+	inbox_end = account_inbox_end(m, account);
 	if (m->level >= FEATURE_ISOLATION)
-		put_u64(row_put(m->store, T_INBOX_START, &key, 8, 8), end);
+		put_u64(row_put(m->store, T_INBOX_START, &key, 8, 8), inbox_end);
 	d = account_get_device_row(m, account, r->device);
-	put_u64(d + D_CURSOR, end);
+	put_u64(d + D_CURSOR, inbox_end);
 	row_dirty(m->store, d);
 	account_update_floor(m, account);
 	store_credentials(m, account, r->device, a, no_link_id);
@@ -250,17 +269,18 @@ static int apply_register(struct fsm *m, uint64_t account, const struct auth_cmd
 	return ST_OK;
 }
 
-/* Returns ST_OK if the command comes from the primary device, with its current epoch. */
+/* Returns ST_OK if the command comes from the primary device and a->n is its current epoch. */
 static int check_primary_device(struct fsm *m, const struct cmd *c, const struct auth_cmd *a)
 {
-	const uint8_t *d;
+	const uint8_t *credentials;
 
 	if (!a->n || active_device_epoch(m, c->account, c->device) != a->n)
 		return ST_DEVICE_REMOVED;
-	d = credentials_row(m, c->account, c->device);
-	return d && !auth_is_zero(d + DR_LINK_ID, 16) ? ST_FORBIDDEN : ST_OK;
+	credentials = credentials_row(m, c->account, c->device);
+	return credentials && !auth_is_zero(credentials + DR_LINK_ID, 16) ? ST_FORBIDDEN : ST_OK;
 }
 
+/* Sets the registration lock to a->proof, with the salt a->id. Zeros clear the lock. */
 static int apply_lock(struct fsm *m, const struct cmd *c, const struct auth_cmd *a)
 {
 	int st = check_primary_device(m, c, a);
@@ -278,7 +298,8 @@ static int apply_lock(struct fsm *m, const struct cmd *c, const struct auth_cmd 
 	return ST_OK;
 }
 
-/* Also assigns the first number of an account that an operator created. */
+/* Changes the account's phone number to a->tag, which was claimed with generation a->m. Also
+ * assigns the first number of an account that an operator created. */
 static int apply_change_number(struct fsm *m, const struct cmd *c, const struct auth_cmd *a)
 {
 	int st = check_primary_device(m, c, a);
@@ -294,7 +315,8 @@ static int apply_change_number(struct fsm *m, const struct cmd *c, const struct 
 	return ST_OK;
 }
 
-/* The daily limit prevents an account from enumerating all registered phone numbers. */
+/* Charges a->m contact discovery lookups; a->n is the device epoch. The daily limit prevents an
+ * account from enumerating all registered phone numbers. */
 static int apply_charge_lookups(struct fsm *m, const struct cmd *c, const struct auth_cmd *a,
 				struct result *r)
 {
@@ -330,22 +352,23 @@ static void record_activity(struct fsm *m, uint64_t account)
 }
 
 /* Rotates the refresh token. Reuse of an old token means that two parties hold it. The server
- * cannot determine which is legitimate, so it removes the device (RFC 9700, section 4.14). */
+ * cannot determine which is legitimate, so it removes the device (RFC 9700, section 4.14).
+ * a->refresh is the hash of the presented token, and a->proof is that of its successor. */
 static int apply_refresh(struct fsm *m, const struct cmd *c, const struct auth_cmd *a,
 			 struct result *r)
 {
-	uint8_t *d;
+	uint8_t *credentials;
 
 	r->epoch = active_device_epoch(m, c->account, c->device);
 	/* Fetched last, because other lookups invalidate it. */
-	d = credentials_row(m, c->account, c->device);
-	if (!d || !r->epoch)
+	credentials = credentials_row(m, c->account, c->device);
+	if (!credentials || !r->epoch)
 		return ST_DEVICE_REMOVED;
-	if (auth_equal(d + DR_REFRESH, a->proof, 32)) {
+	if (auth_equal(credentials + DR_REFRESH, a->proof, 32)) {
 		r->dup = true; /* a retry after a lost response */
-	} else if (auth_equal(d + DR_REFRESH, a->refresh, 32)) {
-		memcpy(d + DR_REFRESH, a->proof, 32);
-		row_dirty(m->store, d);
+	} else if (auth_equal(credentials + DR_REFRESH, a->refresh, 32)) {
+		memcpy(credentials + DR_REFRESH, a->proof, 32);
+		row_dirty(m->store, credentials);
 	} else {
 		AZ(account_remove_device(m, c->account, c->device));
 		return ST_DEVICE_REMOVED;
@@ -354,6 +377,7 @@ static int apply_refresh(struct fsm *m, const struct cmd *c, const struct auth_c
 	return ST_OK;
 }
 
+/* Adds the device of link request a->id. A retry returns the device that was already added. */
 static int apply_link(struct fsm *m, const struct cmd *c, const struct auth_cmd *a,
 		      struct result *r)
 {
@@ -419,7 +443,7 @@ static int count_signed_request(struct fsm *m, const struct cmd *c, const struct
 	return ST_OK;
 }
 
-/* A device that an operator created has no T_AUTH_DEVICE row. Its auth key is the one in the
+/* A device that an operator created has no T_DEVICE_CREDENTIALS row. Its auth key is the one in the
  * account's signed device list. */
 static void query_signer(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
 {
@@ -446,6 +470,9 @@ static void query_signer(struct fsm *m, const struct query *q, struct result *r,
 		buf_put(out, listed->auth, SIGN_PUBLIC_LEN);
 }
 
+/* Returns true if a signed device list is consistent with the latest registration: the registered
+ * identity key must be the list's account key (`aik`) or the key that it lists for the registered
+ * device. Any list passes if there is no such device, or if it has been removed. */
 bool auth_endorses_list(struct fsm *m, const struct devlist *list)
 {
 	const uint8_t *row = auth_row(m, list->account);
@@ -531,38 +558,38 @@ static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce
 
 static void query_device(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
 {
-	const uint8_t *d = credentials_row(m, q->account, q->device);
+	const uint8_t *credentials = credentials_row(m, q->account, q->device);
 	uint32_t linked;
 
-	if (!d) {
+	if (!credentials) {
 		r->status = ST_NOT_FOUND;
 		return;
 	}
-	linked = !auth_is_zero(d + DR_LINK_ID, 16);
-	buf_put(out, d + DR_KEY, 32);
+	linked = !auth_is_zero(credentials + DR_LINK_ID, 16);
+	buf_put(out, credentials + DR_KEY, 32);
 	buf_u32(out, active_device_epoch(m, q->account, q->device));
 	buf_u32(out, linked);
 }
 
 static void query_account(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
 {
-	uint8_t *p = buf_extend(out, AUTH_ACCOUNT_RESPONSE_SIZE);
+	uint8_t *response = buf_extend(out, AUTH_ACCOUNT_RESPONSE_SIZE);
 	const uint8_t *row = account_get_row(m, q->account);
 
-	memset(p, 0, AUTH_ACCOUNT_RESPONSE_SIZE);
+	memset(response, 0, AUTH_ACCOUNT_RESPONSE_SIZE);
 	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED) {
 		buf_clear(out);
 		r->status = ST_NOT_FOUND;
 		return;
 	}
-	put_u32(p + AA_EPOCH, active_device_epoch(m, q->account, q->device));
+	put_u32(response + AA_EPOCH, active_device_epoch(m, q->account, q->device));
 	row = credentials_row(m, q->account, q->device);
-	put_u32(p + AA_LINKED, row && !auth_is_zero(row + DR_LINK_ID, 16));
+	put_u32(response + AA_LINKED, row && !auth_is_zero(row + DR_LINK_ID, 16));
 	row = auth_row(m, q->account);
 	if (row) {
-		memcpy(p + AA_TAG, row + AR_TAG, 16);
-		memcpy(p + AA_IDENTITY, row + AR_IDENTITY, 32);
-		put_u32(p + AA_LOCK, !auth_is_zero(row + AR_LOCK, 32));
+		memcpy(response + AA_TAG, row + AR_TAG, 16);
+		memcpy(response + AA_IDENTITY, row + AR_IDENTITY, 32);
+		put_u32(response + AA_LOCK, !auth_is_zero(row + AR_LOCK, 32));
 	}
 }
 

@@ -6,7 +6,7 @@
 #include "services/account/auth.h"
 #include "services/chat/chat_impl.h"
 
-/* T_NUMBER: the account to which a phone number belongs. */
+/* T_PHONE_NUMBER: the account to which a phone number belongs. */
 enum number_row {
 	NR_ACCOUNT = 0, /* u64 */
 	NR_GEN = 8,	/* u64, incremented by each claim */
@@ -14,7 +14,7 @@ enum number_row {
 	NUMBER_ROW = 24,
 };
 
-/* T_VERIFY: the verifications of a phone number that are in progress, one per slot. */
+/* T_VERIFICATION: the verifications of a phone number that are in progress, one per slot. */
 enum verify_row {
 	V_FULL_MS = 0, /* u64, time at which the token bucket for codes is full */
 	V_SLOTS = 8,   /* AUTH_SESSIONS slots */
@@ -31,7 +31,7 @@ enum verify_row {
 	VERIFY_ROW = V_SLOTS + AUTH_SESSIONS * VERIFY_SLOT,
 };
 
-/* T_AUTH: the latest registration of an account. */
+/* T_REGISTRATION: the latest registration of an account. */
 enum auth_row {
 	AR_TAG = 0,	       /* 16 bytes, identifies the phone number */
 	AR_IDENTITY = 16,      /* 32 bytes, the account's public identity key */
@@ -47,7 +47,7 @@ enum auth_row {
 	AUTH_ROW_DEMOTED = 136,
 };
 
-/* T_AUTH_DEVICE: the credentials of a device. */
+/* T_DEVICE_CREDENTIALS: the credentials of a device. */
 enum auth_device_row {
 	DR_KEY = 0,	 /* 32 bytes, auth key */
 	DR_REFRESH = 32, /* 32 bytes, hash of the current refresh token */
@@ -62,7 +62,7 @@ enum signing_device_row {
 	SIGNING_DEVICE_ROW = DEVICE_ROW + 16,
 };
 
-/* T_EXPIRY: an entry of the queue of auth_schedule_expiry(). */
+/* T_AUTH_EXPIRY: an entry of the queue of auth_schedule_expiry(). */
 enum expiry_row {
 	EXPIRY_TIME = 0,  /* u64, time of the expiry check */
 	EXPIRY_TABLE = 8, /* u32, table of the row to check */

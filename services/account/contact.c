@@ -1,4 +1,7 @@
-/* Encodes and decodes the commands of the contact service. */
+/* Encodes and decodes the commands of the contact service.
+ *
+ * contact.h describes the fields. `expect` is the expected version plus 1, or 0 for any version.
+ * `n` is the index of an uploaded part, or the total size of the upload that is being committed. */
 #include "services/account/contact.h"
 #include "base/cursor.h"
 
@@ -14,9 +17,9 @@ void contact_encode(struct buf *out, const struct contact_cmd *c)
 	buf_lv(out, c->bytes, c->bytes_len);
 }
 
-bool contact_decode(struct contact_cmd *c, const uint8_t *p, size_t n)
+bool contact_decode(struct contact_cmd *c, const uint8_t *data, size_t data_len)
 {
-	struct cursor in = cursor_of(p, n);
+	struct cursor in = cursor_of(data, data_len);
 	uint64_t epoch, flags;
 	size_t len;
 
@@ -36,7 +39,9 @@ bool contact_decode(struct contact_cmd *c, const uint8_t *p, size_t n)
 	       epoch <= UINT32_MAX && flags <= SETTINGS_ALL;
 }
 
-bool contact_needs_space(const uint8_t *p, size_t n)
+/* Returns true if the encoded command uploads data, and must be rejected when disks are nearly
+ * full. The first byte is the operation. */
+bool contact_needs_space(const uint8_t *data, size_t len)
 {
-	return n && (p[0] == CONTACT_PROFILE || p[0] == CONTACT_PART);
+	return len && (data[0] == CONTACT_PROFILE || data[0] == CONTACT_PART);
 }

@@ -1,7 +1,11 @@
 /* The contact service (contact.h): contact lists, blocking and privacy settings.
  *
  * Every send checks the recipient's contacts, so they are kept sorted in a single row. The
- * profile and the account state are handled in encrypted_state.c. */
+ * profile and the account state are handled in encrypted_state.c.
+ *
+ * The row is a header of CONTACTS_ROW bytes, followed by entries of (account u64, flags u32). The
+ * list and the settings each have a version, which a change can require (as with If-Match) and
+ * which r->n returns. An account without the row accepts every sender (SETTING_OPEN). */
 #include "services/account/contact_impl.h"
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
@@ -22,13 +26,13 @@ static uint32_t search_contacts(const uint8_t *row, uint64_t other, bool *found)
 
 	while (low < high) {
 		uint32_t mid = (low + high) / 2;
-		uint64_t at = get_u64(row + CONTACTS_ROW + mid * CONTACT_SIZE);
+		uint64_t account = get_u64(row + CONTACTS_ROW + mid * CONTACT_SIZE);
 
-		if (at == other) {
+		if (account == other) {
 			*found = true;
 			return mid;
 		}
-		if (at < other)
+		if (account < other)
 			low = mid + 1;
 		else
 			high = mid;
@@ -53,6 +57,8 @@ bool contact_is_blocked(struct fsm *m, uint64_t account, uint64_t other)
 	return row && contact_flags(row, other) & CONTACT_BLOCKED;
 }
 
+/* Returns the CONTACT_* flags that `account` has set for `other`. Also returns the settings of
+ * `account` and its last-seen time, in Unix milliseconds or 0. */
 uint32_t contact_lookup(struct fsm *m, uint64_t account, uint64_t other, uint32_t *settings,
 			uint64_t *seen_ms)
 {
@@ -86,14 +92,14 @@ static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, ui
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len, count, accepted, i;
-	uint8_t *row = ensure_contacts_row(m, account, &len), *at;
+	uint8_t *row = ensure_contacts_row(m, account, &len), *entry;
 	bool found;
 
 	count = get_u32(row + CR_COUNT);
 	accepted = get_u32(row + CR_ACCEPTED);
 	i = search_contacts(row, other, &found);
-	at = row + CONTACTS_ROW + i * CONTACT_SIZE;
-	if (found && get_u32(at + 8) & CONTACT_ACCEPTED)
+	entry = row + CONTACTS_ROW + i * CONTACT_SIZE;
+	if (found && get_u32(entry + 8) & CONTACT_ACCEPTED)
 		accepted--;
 	if (flags & CONTACT_ACCEPTED)
 		accepted++;
@@ -105,17 +111,17 @@ static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, ui
 			len = count * 2 < CONTACTS_MAX ? count * 2 : CONTACTS_MAX;
 			row = row_put(m->store, T_CONTACTS, &key, 8,
 				      CONTACTS_ROW + len * CONTACT_SIZE);
-			at = row + CONTACTS_ROW + i * CONTACT_SIZE;
+			entry = row + CONTACTS_ROW + i * CONTACT_SIZE;
 		}
-		memmove(at + CONTACT_SIZE, at, (count - i) * CONTACT_SIZE);
-		put_u64(at, other);
+		memmove(entry + CONTACT_SIZE, entry, (count - i) * CONTACT_SIZE);
+		put_u64(entry, other);
 		count++;
 	} else if (found && !flags) {
 		count--;
-		memmove(at, at + CONTACT_SIZE, (count - i) * CONTACT_SIZE);
+		memmove(entry, entry + CONTACT_SIZE, (count - i) * CONTACT_SIZE);
 	}
 	if (flags)
-		put_u32(at + 8, flags);
+		put_u32(entry + 8, flags);
 	put_u32(row + CR_COUNT, count);
 	put_u32(row + CR_ACCEPTED, accepted);
 	put_u64(row + CR_VERSION, get_u64(row + CR_VERSION) + 1);
@@ -123,8 +129,9 @@ static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, ui
 	return ST_OK;
 }
 
-/* The number may have a new owner, so accepted contacts are dropped. Blocks are kept, because
- * usually the same person has registered a new phone. */
+/* Runs after a registration. The phone number may have a new owner, so accepted contacts, the
+ * profile and the state are dropped. Blocks are kept, because usually the same person has
+ * registered a new phone. */
 void contact_reset_account(struct fsm *m, uint64_t account)
 {
 	uint32_t len, i, kept = 0, count;
@@ -132,10 +139,10 @@ void contact_reset_account(struct fsm *m, uint64_t account)
 
 	count = get_u32(row + CR_COUNT);
 	for (i = 0; i < count; i++) {
-		uint8_t *at = row + CONTACTS_ROW + i * CONTACT_SIZE;
+		uint8_t *entry = row + CONTACTS_ROW + i * CONTACT_SIZE;
 
-		if (get_u32(at + 8) & CONTACT_BLOCKED) {
-			memmove(row + CONTACTS_ROW + kept * CONTACT_SIZE, at, CONTACT_SIZE);
+		if (get_u32(entry + 8) & CONTACT_BLOCKED) {
+			memmove(row + CONTACTS_ROW + kept * CONTACT_SIZE, entry, CONTACT_SIZE);
 			put_u32(row + CONTACTS_ROW + kept++ * CONTACT_SIZE + 8, CONTACT_BLOCKED);
 		}
 	}
@@ -157,9 +164,10 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 	encrypted_state_clear(m, account);
 	row_del(m->store, T_CONTACTS, &key, 8);
 	row_del(m->store, T_PROFILE, &key, 8);
-	row_del(m->store, T_STATE, &key, 8);
+	row_del(m->store, T_ACCOUNT_STATE, &key, 8);
 }
 
+/* Accepts request->other as a contact because the account sends a message to it. */
 static int apply_auto_accept(struct fsm *m, const struct cmd *c, const struct contact_cmd *request,
 			     struct result *r)
 {
@@ -230,6 +238,8 @@ static int apply_seen(struct fsm *m, const struct cmd *c)
 	return ST_OK;
 }
 
+/* Returns true if the device is active and its access token, which carries `epoch`, is not
+ * revoked. */
 static int device_has_epoch(struct fsm *m, uint64_t account, uint32_t device, uint32_t epoch)
 {
 	struct result r = { 0 };

@@ -29,7 +29,11 @@ enum state_row {
 	STATE_ROW = 32,
 };
 
-/* Returns true if the request's version precondition holds. Version 0 means "does not exist". */
+/* Returns true if the request's precondition holds for an object with the given version.
+ *
+ * request->expect is the expected version plus 1, which leaves 0 to mean "no precondition". An
+ * `expect` of 1 (version 0) requires that the object does not exist. That is tested with `exists`,
+ * because a deleted object keeps a nonzero version. */
 static inline bool contact_version_matches(const struct contact_cmd *request, uint64_t version,
 					   bool exists)
 {

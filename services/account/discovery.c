@@ -6,7 +6,10 @@
  * reveals only a prefix that many numbers share.
  *
  * Each row is a trie node. A leaf holds its entries in ascending order, and an inner node is a
- * single byte. An empty leaf has no row. */
+ * single byte. An empty leaf has no row.
+ *
+ * An entry is a 16-byte tag, the pseudonym of a phone number, followed by the account ID XOR a
+ * mask. Only a client that knows the number can obtain the tag and the mask. */
 #include "services/account/auth_impl.h"
 
 #define ENTRY AUTH_BUCKET_ENTRY_SIZE
@@ -28,49 +31,50 @@ static void make_node_key(uint8_t key[5], const uint8_t *prefix, unsigned bits)
 		key[1 + i / 8] &= (uint8_t)~(0x80 >> i % 8);
 }
 
-static bool is_split(const struct trie_node *t)
+static bool is_split(const struct trie_node *node)
 {
-	return t->row && t->len == 1;
+	return node->row && node->len == 1;
 }
 
 /* Finds the bucket for `prefix`, or the inner node at depth max_bits. */
 static void find_bucket(struct fsm *m, const uint8_t *prefix, unsigned max_bits,
-			struct trie_node *t)
+			struct trie_node *node)
 {
 	unsigned bits = AUTH_PREFIX_BITS_MIN;
 
 	for (;; bits++) {
-		make_node_key(t->key, prefix, bits);
-		t->row = row_get(m->store, T_DISCOVERY, t->key, sizeof t->key, &t->len);
-		if (!is_split(t) || bits >= max_bits)
+		make_node_key(node->key, prefix, bits);
+		node->row = row_get(m->store, T_DISCOVERY, node->key, sizeof node->key, &node->len);
+		if (!is_split(node) || bits >= max_bits)
 			break;
 	}
-	if (!t->row)
-		t->len = 0;
+	if (!node->row)
+		node->len = 0;
 }
 
 /* Returns the byte offset at which the tag is stored or would be inserted. */
-static uint32_t search_bucket(const struct trie_node *t, const uint8_t tag[16], bool *found)
+static uint32_t search_bucket(const struct trie_node *node, const uint8_t tag[16], bool *found)
 {
 	uint32_t at = 0;
-	int c = 1;
+	int order = 1;
 
-	while (at < t->len && (c = memcmp(t->row + at, tag, 16)) < 0)
+	while (at < node->len && (order = memcmp(node->row + at, tag, 16)) < 0)
 		at += ENTRY;
-	*found = at < t->len && c == 0;
+	*found = at < node->len && order == 0;
 	return at;
 }
 
-static void split_bucket(struct fsm *m, const struct trie_node *t)
+/* Turns a leaf into an inner node, and divides its entries by the next bit of their tags. */
+static void split_bucket(struct fsm *m, const struct trie_node *node)
 {
 	uint8_t entries[(AUTH_BUCKET_MAX + 1) * ENTRY], key[5], *row;
-	unsigned bits = t->key[0], half;
-	uint32_t n = t->len, at = 0, from;
+	unsigned bits = node->key[0], half;
+	uint32_t len = node->len, at = 0, from;
 
-	memcpy(entries, t->row, n);
-	row_put(m->store, T_DISCOVERY, t->key, sizeof t->key, 1);
+	memcpy(entries, node->row, len);
+	row_put(m->store, T_DISCOVERY, node->key, sizeof node->key, 1);
 	for (half = 0; half < 2; half++) {
-		for (from = at; at < n; at += ENTRY)
+		for (from = at; at < len; at += ENTRY)
 			if ((entries[at + bits / 8] >> (7 - bits % 8) & 1) != half)
 				break;
 		if (at == from)
@@ -84,64 +88,67 @@ static void split_bucket(struct fsm *m, const struct trie_node *t)
 
 void auth_directory_add(struct fsm *m, const uint8_t tag[16], const uint8_t masked_id[8])
 {
-	struct trie_node t;
+	struct trie_node node;
 	uint32_t at;
 	bool found;
 
-	find_bucket(m, tag, TREE_BITS_MAX, &t);
-	at = search_bucket(&t, tag, &found);
+	find_bucket(m, tag, TREE_BITS_MAX, &node);
+	at = search_bucket(&node, tag, &found);
 	if (!found) {
 		/* Tags are pseudorandom, so only forged tags can overfill a bucket. */
-		if (t.len / ENTRY > AUTH_BUCKET_MAX)
+		if (node.len / ENTRY > AUTH_BUCKET_MAX)
 			return;
-		t.row = row_put(m->store, T_DISCOVERY, t.key, sizeof t.key, t.len + ENTRY);
-		memmove(t.row + at + ENTRY, t.row + at, t.len - at);
-		t.len += ENTRY;
-		memcpy(t.row + at, tag, 16);
+		node.row = row_put(m->store, T_DISCOVERY, node.key, sizeof node.key,
+				   node.len + ENTRY);
+		memmove(node.row + at + ENTRY, node.row + at, node.len - at);
+		node.len += ENTRY;
+		memcpy(node.row + at, tag, 16);
 	}
-	memcpy(t.row + at + 16, masked_id, 8);
-	row_dirty(m->store, t.row);
-	while (t.len / ENTRY > AUTH_BUCKET_MAX && t.key[0] < TREE_BITS_MAX) {
-		split_bucket(m, &t);
-		find_bucket(m, tag, TREE_BITS_MAX, &t);
+	memcpy(node.row + at + 16, masked_id, 8);
+	row_dirty(m->store, node.row);
+	while (node.len / ENTRY > AUTH_BUCKET_MAX && node.key[0] < TREE_BITS_MAX) {
+		split_bucket(m, &node);
+		find_bucket(m, tag, TREE_BITS_MAX, &node);
 	}
 }
 
 void auth_directory_remove(struct fsm *m, const uint8_t tag[16])
 {
-	struct trie_node t;
+	struct trie_node node;
 	uint32_t at;
 	bool found;
 
-	find_bucket(m, tag, TREE_BITS_MAX, &t);
-	at = search_bucket(&t, tag, &found);
+	find_bucket(m, tag, TREE_BITS_MAX, &node);
+	at = search_bucket(&node, tag, &found);
 	if (!found)
 		return;
-	if (t.len == ENTRY) {
-		row_del(m->store, T_DISCOVERY, t.key, sizeof t.key);
+	if (node.len == ENTRY) {
+		row_del(m->store, T_DISCOVERY, node.key, sizeof node.key);
 		return;
 	}
-	memmove(t.row + at, t.row + at + ENTRY, t.len - at - ENTRY);
-	row_put(m->store, T_DISCOVERY, t.key, sizeof t.key, t.len - ENTRY);
+	memmove(node.row + at, node.row + at + ENTRY, node.len - at - ENTRY);
+	row_put(m->store, T_DISCOVERY, node.key, sizeof node.key, node.len - ENTRY);
 }
 
+/* Appends a bucket's prefix length in bits (u32) and its entries to `out`. q->key holds the query
+ * kind (u8), the prefix length in bits (u8) and the prefix (4 bytes). Returns the status. */
 int auth_directory_query(struct fsm *m, const struct query *q, struct buf *out)
 {
-	struct trie_node t;
+	struct trie_node node;
 	unsigned bits = q->key_len == 6 ? q->key[1] : 0;
 
 	if (bits < AUTH_PREFIX_BITS_MIN || bits > TREE_BITS_MAX)
 		return ST_BAD_REQUEST;
-	find_bucket(m, q->key + 2, bits, &t);
-	if (is_split(&t)) {
+	find_bucket(m, q->key + 2, bits, &node);
+	if (is_split(&node)) {
 		/* The prefix is too short. Return the depth of the leftmost bucket below it. */
 		uint8_t prefix[4];
 
-		memcpy(prefix, t.key + 1, 4);
-		find_bucket(m, prefix, TREE_BITS_MAX, &t);
-		t.len = 0;
+		memcpy(prefix, node.key + 1, 4);
+		find_bucket(m, prefix, TREE_BITS_MAX, &node);
+		node.len = 0;
 	}
-	buf_u32(out, t.key[0]);
-	buf_put(out, t.row, t.len);
+	buf_u32(out, node.key[0]);
+	buf_put(out, node.row, node.len);
 	return ST_OK;
 }

@@ -2,7 +2,11 @@
  * (contact.h). The server cannot decrypt either.
  *
  * The state is stored in parts, in one of two slots. An upload fills the unused slot, and its
- * commit makes that slot the current one. */
+ * commit makes that slot the current one.
+ *
+ * A part is a chunk of at most CONTACT_PART_MAX bytes, which fits into one command. The client
+ * identifies each upload by a random ID: SR_UPLOAD is the committed one, and SR_NEXT is the one in
+ * progress. Both objects have a version, which a change can require and which r->n returns. */
 #include "services/account/contact_impl.h"
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
@@ -68,9 +72,10 @@ static uint8_t *part_row(struct fsm *m, uint64_t account, uint32_t slot, uint64_
 	uint8_t key[10];
 
 	part_key(key, account, slot, part);
-	return row_get(m->store, T_STATE_PART, key, 10, len);
+	return row_get(m->store, T_ACCOUNT_STATE_PART, key, 10, len);
 }
 
+/* Deletes the slot's parts from index `from` on. */
 static void delete_parts(struct fsm *m, uint64_t account, uint32_t slot, uint64_t from)
 {
 	uint8_t key[10];
@@ -80,33 +85,35 @@ static void delete_parts(struct fsm *m, uint64_t account, uint32_t slot, uint64_
 		if (!part_row(m, account, slot, from, &len))
 			continue;
 		part_key(key, account, slot, from);
-		row_del(m->store, T_STATE_PART, key, 10);
+		row_del(m->store, T_ACCOUNT_STATE_PART, key, 10);
 	}
 }
 
+/* Stores part number request->n in the unused slot. Part 0 of a new upload replaces any upload in
+ * progress. */
 static int store_part(struct fsm *m, uint64_t account, const struct contact_cmd *request)
 {
-	uint64_t id = __builtin_bswap64(account);
+	uint64_t account_key = __builtin_bswap64(account);
 	uint8_t *row, key[10];
-	uint32_t len, slot;
+	uint32_t len, unused_slot;
 
 	if (!request->upload || !request->bytes_len || request->n >= CONTACT_PARTS)
 		return ST_BAD_REQUEST;
-	row = get_account_keyed_row(m, T_STATE, account, &len);
+	row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
 	if (!row)
-		row = row_put(m->store, T_STATE, &id, 8, STATE_ROW);
+		row = row_put(m->store, T_ACCOUNT_STATE, &account_key, 8, STATE_ROW);
 	if (get_u64(row + SR_UPLOAD) == request->upload)
 		return ST_OK; /* a late retry of a committed upload */
-	slot = !get_u32(row + SR_SLOT);
+	unused_slot = !get_u32(row + SR_SLOT);
 	if (get_u64(row + SR_NEXT) != request->upload) {
 		if (request->n)
 			return ST_CHANGED; /* another upload has started since */
 		put_u64(row + SR_NEXT, request->upload);
 		row_dirty(m->store, row);
-		delete_parts(m, account, slot, 0);
+		delete_parts(m, account, unused_slot, 0);
 	}
-	part_key(key, account, slot, request->n);
-	row = row_put(m->store, T_STATE_PART, key, 10, request->bytes_len);
+	part_key(key, account, unused_slot, request->n);
+	row = row_put(m->store, T_ACCOUNT_STATE_PART, key, 10, request->bytes_len);
 	memcpy(row, request->bytes, request->bytes_len);
 	row_dirty(m->store, row);
 	return ST_OK;
@@ -129,19 +136,20 @@ static bool parts_complete(struct fsm *m, uint64_t account, uint32_t slot, uint6
 	return true;
 }
 
+/* Makes the upload, of request->n bytes, the current state. A size of 0 deletes the state. */
 static int commit_state(struct fsm *m, uint64_t account, const struct contact_cmd *request,
 			struct result *r)
 {
-	uint64_t id = __builtin_bswap64(account);
-	uint32_t len, slot;
-	uint8_t *row = get_account_keyed_row(m, T_STATE, account, &len);
+	uint64_t account_key = __builtin_bswap64(account);
+	uint32_t len, old_slot;
+	uint8_t *row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
 
 	if (!request->upload)
 		return ST_BAD_REQUEST;
 	if (request->n > CONTACT_STATE_MAX)
 		return ST_TOO_LARGE;
 	if (!row)
-		row = row_put(m->store, T_STATE, &id, 8, STATE_ROW);
+		row = row_put(m->store, T_ACCOUNT_STATE, &account_key, 8, STATE_ROW);
 	r->n = get_u64(row + SR_VERSION);
 	if (get_u64(row + SR_UPLOAD) == request->upload) {
 		r->dup = true;
@@ -149,27 +157,28 @@ static int commit_state(struct fsm *m, uint64_t account, const struct contact_cm
 	}
 	if (!contact_version_matches(request, r->n, get_u32(row + SR_BYTES)))
 		return ST_IF_MATCH;
-	slot = get_u32(row + SR_SLOT);
+	old_slot = get_u32(row + SR_SLOT);
 	if (request->n && get_u64(row + SR_NEXT) != request->upload)
 		return ST_CHANGED;
-	if (!parts_complete(m, account, !slot, request->n))
+	if (!parts_complete(m, account, !old_slot, request->n))
 		return ST_BAD_REQUEST;
-	delete_parts(m, account, slot, 0);
-	delete_parts(m, account, !slot, (request->n + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX);
-	row = get_account_keyed_row(m, T_STATE, account, &len);
+	delete_parts(m, account, old_slot, 0);
+	delete_parts(m, account, !old_slot, (request->n + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX);
+	row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
 	put_u64(row + SR_VERSION, ++r->n);
 	put_u64(row + SR_UPLOAD, request->upload);
 	put_u64(row + SR_NEXT, 0);
 	put_u32(row + SR_BYTES, (uint32_t)request->n);
-	put_u32(row + SR_SLOT, !slot);
+	put_u32(row + SR_SLOT, !old_slot);
 	row_dirty(m->store, row);
 	return ST_OK;
 }
 
+/* Appends the state's version (u64), its total size (u32) and one part to `out`. */
 int encrypted_state_read_part(struct fsm *m, uint64_t account, uint8_t part, struct buf *out)
 {
 	uint32_t len, bytes, slot;
-	const uint8_t *row = get_account_keyed_row(m, T_STATE, account, &len);
+	const uint8_t *row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
 
 	bytes = row ? get_u32(row + SR_BYTES) : 0;
 	if (!bytes || part >= (bytes + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX)
@@ -196,8 +205,8 @@ int encrypted_state_apply(struct fsm *m, uint64_t account, const struct contact_
 	return commit_state(m, account, request, r);
 }
 
-/* The versions are incremented rather than reset, so that a delayed update fails its version
- * check. */
+/* Deletes the profile and the state. Their versions are incremented rather than reset, so that a
+ * delayed update fails its version check. */
 void encrypted_state_clear(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account);
@@ -211,7 +220,7 @@ void encrypted_state_clear(struct fsm *m, uint64_t account)
 		put_u64(row, version);
 		row_dirty(m->store, row);
 	}
-	row = get_account_keyed_row(m, T_STATE, account, &len);
+	row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
 	if (!row)
 		return;
 	put_u64(row + SR_VERSION, get_u64(row + SR_VERSION) + 1);

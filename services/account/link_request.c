@@ -2,7 +2,10 @@
  *
  * The new device posts its public keys under a random ID. The account's primary device claims
  * the request and stores an encrypted response. This file treats both as opaque bytes. It also
- * holds the queue that expires link requests and phone number verifications. */
+ * holds the queue that expires link requests and phone number verifications.
+ *
+ * fsm_checked_deadline() returns a stored time, or 0 (long past) if it lies so far in the future
+ * that the clock must have been wrong when it was written. */
 #include "services/account/auth_impl.h"
 
 static bool request_expired(const struct fsm *m, const uint8_t *row)
@@ -10,6 +13,8 @@ static bool request_expired(const struct fsm *m, const uint8_t *row)
 	return fsm_checked_deadline(m, get_u64(row + AL_EXPIRES), AUTH_LINK_MS) <= m->time_ms;
 }
 
+/* Returns true if a link request or verification row can be deleted. A verification row must stay
+ * until its rate limit has refilled (V_FULL_MS) and all of its codes have expired. */
 static bool row_expired(struct fsm *m, uint32_t table, const uint8_t key[16])
 {
 	uint32_t len;
@@ -29,44 +34,48 @@ static bool row_expired(struct fsm *m, uint32_t table, const uint8_t key[16])
 static void put_expiry_entry(struct fsm *m, uint64_t position, uint32_t table,
 			     const uint8_t key[16], uint64_t time_ms)
 {
-	uint64_t k = __builtin_bswap64(position);
-	uint8_t *row = row_put(m->store, T_EXPIRY, &k, 8, EXPIRY_ROW);
+	uint64_t entry_key = __builtin_bswap64(position);
+	uint8_t *row = row_put(m->store, T_AUTH_EXPIRY, &entry_key, 8, EXPIRY_ROW);
 
 	put_u64(row + EXPIRY_TIME, time_ms);
 	put_u32(row + EXPIRY_TABLE, table);
 	memcpy(row + EXPIRY_KEY, key, 16);
 }
 
-/* A FIFO is sufficient: lifetimes are similar, so an entry is delayed by at most AUTH_CODE_MS. */
+/* Queues a row for an expiry check at time_ms, and processes up to two due entries, so that expired
+ * rows are deleted without a timer. A row that is still in use is queued again.
+ *
+ * The queue's entries are keyed by position, from 1. Key 0 holds the first and the end position. A
+ * FIFO is sufficient: lifetimes are similar, so an entry is delayed by at most AUTH_CODE_MS. */
 void auth_schedule_expiry(struct fsm *m, uint32_t table, const uint8_t key[16], uint64_t time_ms)
 {
-	uint64_t zero = 0, first, end;
-	uint8_t *bounds, old[16];
-	uint32_t len, t;
+	uint64_t bounds_key = 0, first, end;
+	uint8_t *bounds, due_key[16];
+	uint32_t len, due_table;
 	unsigned i;
 
-	bounds = row_get(m->store, T_EXPIRY, &zero, 8, &len);
+	bounds = row_get(m->store, T_AUTH_EXPIRY, &bounds_key, 8, &len);
 	first = bounds ? get_u64(bounds) : 1;
 	end = bounds ? get_u64(bounds + 8) : 1;
 	put_expiry_entry(m, end++, table, key, time_ms);
 	for (i = 0; i < 2; i++) {
-		uint64_t k = __builtin_bswap64(first);
-		uint8_t *row = row_get(m->store, T_EXPIRY, &k, 8, &len);
+		uint64_t entry_key = __builtin_bswap64(first);
+		uint8_t *row = row_get(m->store, T_AUTH_EXPIRY, &entry_key, 8, &len);
 
 		/* The row can be missing only if the store is corrupt. */
 		if (!row ||
 		    fsm_checked_deadline(m, get_u64(row + EXPIRY_TIME), AUTH_CODE_MS) > m->time_ms)
 			break;
-		t = get_u32(row + EXPIRY_TABLE);
-		memcpy(old, row + EXPIRY_KEY, 16);
-		row_del(m->store, T_EXPIRY, &k, 8);
+		due_table = get_u32(row + EXPIRY_TABLE);
+		memcpy(due_key, row + EXPIRY_KEY, 16);
+		row_del(m->store, T_AUTH_EXPIRY, &entry_key, 8);
 		first++;
-		if (row_expired(m, t, old))
-			row_del(m->store, t, old, 16);
+		if (row_expired(m, due_table, due_key))
+			row_del(m->store, due_table, due_key, 16);
 		else
-			put_expiry_entry(m, end++, t, old, m->time_ms + AUTH_CODE_MS);
+			put_expiry_entry(m, end++, due_table, due_key, m->time_ms + AUTH_CODE_MS);
 	}
-	bounds = row_put(m->store, T_EXPIRY, &zero, 8, 16);
+	bounds = row_put(m->store, T_AUTH_EXPIRY, &bounds_key, 8, 16);
 	put_u64(bounds, first);
 	put_u64(bounds + 8, end);
 	row_dirty(m->store, bounds);
@@ -79,6 +88,7 @@ static uint8_t *get_live_request(struct fsm *m, const struct auth_cmd *a, uint32
 	return row && !request_expired(m, row) ? row : NULL;
 }
 
+/* Creates request a->id, with the new device's public keys in a->bytes. */
 void auth_apply_link_request(struct fsm *m, const struct auth_cmd *a, struct result *r)
 {
 	uint32_t len;
@@ -102,6 +112,7 @@ void auth_apply_link_request(struct fsm *m, const struct auth_cmd *a, struct res
 	}
 }
 
+/* Reserves the request for account a->n, and returns the new device's public keys. */
 void auth_apply_link_claim(struct fsm *m, const struct auth_cmd *a, struct result *r)
 {
 	uint32_t len;
@@ -117,6 +128,8 @@ void auth_apply_link_claim(struct fsm *m, const struct auth_cmd *a, struct resul
 	service_reply(m, r, row + AUTH_LINK_HEADER_SIZE, get_u32(row + AL_REQUEST_LEN));
 }
 
+/* Records that the request became device a->m of account a->n. a->bytes is the encrypted response,
+ * or empty if that follows later. A stored response cannot be replaced. */
 void auth_apply_link_respond(struct fsm *m, const struct auth_cmd *a, struct result *r)
 {
 	uint32_t len, response_offset;

@@ -3,15 +3,17 @@
  * of commands, so that all replicas enforce the same limits even if their configurations differ. */
 #include "services/account/quota.h"
 
+/* Returns the name of an enum send_limit for a 429 response. "Strangers" are senders that the
+ * recipient has not accepted as contacts. */
 const char *send_limit_name(uint32_t limit)
 {
 	switch (limit) {
 	case SEND_LIMIT_REQUEST:
 		return "strangers";
 	case SEND_LIMIT_QUIET:
-		return "strangers-quiet";
+		return "strangers-quiet"; /* their receipts and keys, which the user never sees */
 	case SEND_LIMIT_POOL:
-		return "strangers-mailbox";
+		return "strangers-mailbox"; /* the unacknowledged records of all strangers */
 	default:
 		return "sends";
 	}

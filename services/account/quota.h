@@ -1,8 +1,9 @@
 /* Limits that a shard enforces while it applies writes, from feature level 5 on
  * (docs/decisions/0031-quotas-and-invitations.md).
  *
- * Apply cannot read local configuration, so the leader copies its settings into the header of
- * each batch. Nodes with different settings therefore still compute the same state. */
+ * The state machine must compute the same state on every replica, so it cannot read the node's
+ * own configuration. Instead, the leader copies its settings into the header of each batch of
+ * commands, and all replicas enforce those. */
 #ifndef QUIPU_SERVICES_ACCOUNT_QUOTA_H
 #define QUIPU_SERVICES_ACCOUNT_QUOTA_H
 

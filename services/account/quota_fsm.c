@@ -8,7 +8,8 @@
  * I.371). One row holds the buckets of all recent senders to a recipient, so the number of
  * rows does not depend on the number of senders.
  *
- * Neither mechanism stays locked when the batch time moves backwards. */
+ * The time (m->time_ms) and the limits come from the leader, in the batch of commands that is
+ * being applied. Neither mechanism stays locked when that time moves backward. */
 #include "services/account/quota_fsm.h"
 
 #define DRAIN_STEP_MS 3600000ull
@@ -31,7 +32,7 @@ static uint8_t *drained_storage_row(struct fsm *m, uint64_t account)
 {
 	uint64_t key = __builtin_bswap64(account), since_ms, steps, used, drained;
 	uint32_t len;
-	uint8_t *row = row_get(m->store, T_STORAGE, &key, 8, &len);
+	uint8_t *row = row_get(m->store, T_STORAGE_QUOTA, &key, 8, &len);
 
 	if (!row)
 		return NULL;
@@ -50,6 +51,8 @@ static uint8_t *drained_storage_row(struct fsm *m, uint64_t account)
 	return row;
 }
 
+/* Returns true if the account has used up its quota. A write that only completes an earlier send
+ * sets `reserve`, and may exceed the quota by a sixteenth. */
 bool storage_quota_exhausted(struct fsm *m, uint64_t account, bool reserve)
 {
 	uint64_t limit = quota_of_batch(m).storage_bytes;
@@ -67,7 +70,7 @@ void storage_quota_charge(struct fsm *m, uint64_t account, uint32_t bytes)
 		return;
 	row = drained_storage_row(m, account);
 	if (!row) {
-		row = row_put(m->store, T_STORAGE, &key, 8, STORAGE_ROW);
+		row = row_put(m->store, T_STORAGE_QUOTA, &key, 8, STORAGE_ROW);
 		put_u64(row + STORAGE_DRAINED_MS, m->time_ms);
 	}
 	put_u64(row + STORAGE_USED, get_u64(row + STORAGE_USED) + bytes + QUOTA_RECORD_OVERHEAD);
@@ -101,6 +104,8 @@ static uint8_t *find_bucket(struct fsm *m, const uint8_t key[9], uint64_t sender
 	return slot;
 }
 
+/* Takes the tokens for one record of `bytes` bytes from the sender's bucket at `recipient`. Returns
+ * 0, or the milliseconds until enough tokens exist. */
 uint64_t send_limit_take(struct fsm *m, enum send_limit limit, uint64_t recipient, uint64_t sender,
 			 uint32_t bytes)
 {
@@ -118,6 +123,8 @@ uint64_t send_limit_take(struct fsm *m, enum send_limit limit, uint64_t recipien
 	}
 	quota_row_key(key, recipient, limit);
 	bucket = find_bucket(m, key, sender);
+	/* The fewer tokens a bucket has, the later it is full. That time is full_ms now, would be
+	 * next_ms after this send, and is empty_ms for a bucket without any tokens. */
 	empty_ms = m->time_ms + (uint64_t)rate.burst * rate.interval_ms;
 	full_ms = fsm_checked_deadline(m, get_u64(bucket + BUCKET_FULL_MS), empty_ms - m->time_ms);
 	if (full_ms < m->time_ms)
@@ -129,12 +136,12 @@ uint64_t send_limit_take(struct fsm *m, enum send_limit limit, uint64_t recipien
 	return next_ms <= empty_ms ? 0 : next_ms - empty_ms;
 }
 
-static void delete_if_present(struct fsm *m, unsigned table, const void *key, unsigned n)
+static void delete_if_present(struct fsm *m, unsigned table, const void *key, unsigned key_len)
 {
 	uint32_t len;
 
-	if (row_get(m->store, table, key, n, &len))
-		row_del(m->store, table, key, n);
+	if (row_get(m->store, table, key, key_len, &len))
+		row_del(m->store, table, key, key_len);
 }
 
 void quota_erase_account(struct fsm *m, uint64_t account)
@@ -142,11 +149,13 @@ void quota_erase_account(struct fsm *m, uint64_t account)
 	uint8_t key[9];
 	unsigned kind;
 
+	/* The key is the account and a byte for the send limit or mailbox pool. This range covers
+	 * both. The last two tables are keyed by the account alone. */
 	for (kind = 1; kind <= SEND_LIMIT_INVITATION_QUIET; kind++) {
 		quota_row_key(key, account, kind);
 		delete_if_present(m, T_SEND_LIMIT, key, 9);
 		delete_if_present(m, T_MAILBOX_POOL, key, 9);
 	}
-	delete_if_present(m, T_STORAGE, key, 8);
+	delete_if_present(m, T_STORAGE_QUOTA, key, 8);
 	delete_if_present(m, T_INVITATIONS, key, 8);
 }

@@ -49,7 +49,7 @@ enum fanout_row {
 	FANOUT_ROW = 16,
 };
 
-/* T_FANIN: the last group copy that was applied from one source shard, to detect duplicates. */
+/* T_FANIN_POSITION: the last group copy applied from one source shard, to detect duplicates. */
 enum fanin_row {
 	FI_OFFSET = 0, /* u64, offset of the source record */
 	FI_MEMBER = 8, /* u64, its last recipient so far */

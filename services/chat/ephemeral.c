@@ -43,6 +43,7 @@ void ephemeral_send(struct shard_client *client, const struct ephemeral *signal)
 	shard_client_send_datagram(client, shard_client_shard_of(client, signal->to), data, len);
 }
 
+/* Reports whether the subscribed device's app is in the foreground, for presence requests. */
 void ephemeral_set_online(struct shard_client *client, struct shard_subscription *sub, bool online)
 {
 	shard_client_set_flags(client, sub, online ? SUBSCRIBER_ONLINE : 0);

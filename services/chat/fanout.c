@@ -1,6 +1,9 @@
 /* Group fan-out copies each record of a group to the inboxes of its members, which may be in other
  * shards. It runs on the leader of the group's shard (see fanout.h). Each record that is read
- * becomes an item, which is split into jobs. A job is one command to one target shard. */
+ * becomes an item, which is split into jobs. A job is one command to one target shard.
+ *
+ * Fan-out also carries notices in the opposite direction. A notice informs an account's groups that
+ * its devices changed or that it was erased. The "members" of its jobs are then group IDs. */
 #include "services/chat/fanout.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -39,7 +42,8 @@ struct fanout_job {
 	struct fanout_item *item;
 	struct fanout_target *target;
 	struct service_call call;
-	uint32_t n_members, copy_bytes;
+	uint32_t n_members;
+	uint32_t copy_bytes; /* total size of the records that the command will append */
 	bool sent;
 	uint8_t members[]; /* n_members IDs, u64 each */
 };
@@ -65,7 +69,7 @@ struct fanout_task {
 	uint64_t delivered;	       /* all records before this offset have been delivered */
 	uint64_t proposed, committed;  /* the offsets of the last commit sent and applied */
 	unsigned n_jobs;
-	uint64_t copy_bytes;
+	uint64_t copy_bytes; /* sum over all unfinished jobs */
 };
 
 struct fanout {
@@ -142,17 +146,17 @@ static void stop_task(struct consumer_task *task)
 /* ---- Turning records into jobs ----------------------------------------------------------- */
 
 static void job_new(struct fanout_task *source, struct fanout_item *item,
-		    struct fanout_target *target, const uint64_t *members, uint32_t n)
+		    struct fanout_target *target, const uint64_t *members, uint32_t n_members)
 {
-	struct fanout_job *job = xcalloc(1, sizeof *job + 8 * (size_t)n);
+	struct fanout_job *job = xcalloc(1, sizeof *job + 8 * (size_t)n_members);
 	uint32_t i;
 
 	job->source = source;
 	job->item = item;
 	job->target = target;
-	job->n_members = n;
-	job->copy_bytes = n * (item->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
-	for (i = 0; i < n; i++)
+	job->n_members = n_members;
+	job->copy_bytes = n_members * (item->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
+	for (i = 0; i < n_members; i++)
 		put_u64(job->members + 8 * i, members[i]);
 	item->pending_jobs++;
 	source->n_jobs++;
@@ -165,26 +169,27 @@ static void job_new(struct fanout_task *source, struct fanout_item *item,
 /* Groups the recipients by shard and creates the jobs. The counting sort is stable, which keeps
  * each shard's recipients in the ascending order that the commands require. */
 static void item_split(struct fanout_task *source, struct fanout_item *item,
-		       const uint64_t *members, unsigned n)
+		       const uint64_t *members, unsigned n_members)
 {
 	const struct fanout *fanout = source->fanout;
 	uint32_t per_job = CHAT_COPY_BYTES_MAX /
 			   (item->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
-	uint64_t sorted[CHAT_RECIPIENTS_MAX], mask = item->is_notice ? UINT64_MAX : ~CHAT_LEAVES;
+	/* The top bit is a flag in a member's ID (CHAT_LEAVES), but part of a group's ID. */
+	uint64_t sorted[CHAT_RECIPIENTS_MAX], id_mask = item->is_notice ? UINT64_MAX : ~CHAT_LEAVES;
 	uint16_t shard[CHAT_RECIPIENTS_MAX];
 	uint32_t first[SHARDS_MAX + 1] = { 0 }, next[SHARDS_MAX], i, k;
 
 	if (per_job > CHAT_MEMBERS_MAX)
 		per_job = CHAT_MEMBERS_MAX;
-	for (i = 0; i < n; i++) {
-		shard[i] = (uint16_t)shard_client_shard_of(fanout->client, members[i] & mask);
+	for (i = 0; i < n_members; i++) {
+		shard[i] = (uint16_t)shard_client_shard_of(fanout->client, members[i] & id_mask);
 		first[shard[i] + 1]++;
 	}
 	for (i = 0; i < fanout->n_shards; i++) {
 		first[i + 1] += first[i];
 		next[i] = first[i];
 	}
-	for (i = 0; i < n; i++)
+	for (i = 0; i < n_members; i++)
 		sorted[next[shard[i]]++] = members[i];
 	for (i = 0; i < fanout->n_shards; i++)
 		for (k = first[i]; k < first[i + 1]; k += per_job)
@@ -192,43 +197,45 @@ static void item_split(struct fanout_task *source, struct fanout_item *item,
 				first[i + 1] - k < per_job ? first[i + 1] - k : per_job);
 }
 
-static void item_new(struct fanout_task *source, const struct record *r)
+/* Queues a record for its recipients. A notice reuses two record fields: `after` is the account's
+ * device list epoch, and with CHAT_FLAG_ONE_GROUP, `mid` begins with the only group to notify. */
+static void item_new(struct fanout_task *source, const struct record *rec)
 {
 	uint64_t members[CHAT_RECIPIENTS_MAX];
 	struct fanout_item *item = xcalloc(1, sizeof *item);
 	struct chat_copy *copy = &item->copy;
-	unsigned n = 0;
+	unsigned n_members = 0;
 
-	item->is_notice = !chat_is_group(r->key);
-	item->key = r->key;
-	chat_headers(item->headers, r->key);
-	if (!(r->flags & RECORD_REDACTED))
-		buf_put(&item->body, r->payload, r->payload_len);
+	item->is_notice = !chat_is_group(rec->key);
+	item->key = rec->key;
+	chat_headers(item->headers, rec->key);
+	if (!(rec->flags & RECORD_REDACTED))
+		buf_put(&item->body, rec->payload, rec->payload_len);
 	*copy = (struct chat_copy){ .source = source->task.shard,
-				    .offset = r->offset,
-				    .lamport = r->lamport,
-				    .sender = r->sender,
-				    .seq = r->seq,
-				    .after = r->after,
-				    .device = r->device,
-				    .flags = r->msg_flags,
-				    .ttl = r->ttl,
-				    .cls = r->cls,
-				    .kind = r->kind,
-				    .list_epoch = (uint32_t)r->after,
+				    .offset = rec->offset,
+				    .lamport = rec->lamport,
+				    .sender = rec->sender,
+				    .seq = rec->seq,
+				    .after = rec->after,
+				    .device = rec->device,
+				    .flags = rec->msg_flags,
+				    .ttl = rec->ttl,
+				    .cls = rec->cls,
+				    .kind = rec->kind,
+				    .list_epoch = (uint32_t)rec->after,
 				    .headers = item->headers,
 				    .headers_len = CHAT_HEADERS,
 				    .body = item->body.data,
 				    .body_len = (uint32_t)item->body.len };
-	memcpy(copy->mid, r->mid, 16);
+	memcpy(copy->mid, rec->mid, 16);
 	list_append(&source->items, &item->link);
 	if (!item->is_notice)
-		n = chat_group_recipients(source->task.fsm, r->key, r->offset, members);
-	else if (r->msg_flags & CHAT_FLAG_ONE_GROUP)
-		members[n++] = get_u64(r->mid);
+		n_members = chat_group_recipients(source->task.fsm, rec->key, rec->offset, members);
+	else if (rec->msg_flags & CHAT_FLAG_ONE_GROUP)
+		members[n_members++] = get_u64(rec->mid);
 	else
-		n = chat_account_groups(source->task.fsm, r->key, members);
-	item_split(source, item, members, n);
+		n_members = chat_account_groups(source->task.fsm, rec->key, members);
+	item_split(source, item, members, n_members);
 }
 
 static bool has_room(struct consumer_task *task)
@@ -238,11 +245,14 @@ static bool has_room(struct consumer_task *task)
 	return source->copy_bytes < FANOUT_BYTES_MAX && source->n_jobs < FANOUT_JOBS_MAX;
 }
 
-static void on_record(struct consumer_task *task, const struct record *r)
+/* Selects notices and group records. A group record without a sequence number (`n`) is a cancelled
+ * send, which is not delivered. */
+static void on_record(struct consumer_task *task, const struct record *rec)
 {
-	if (chat_is_group(r->key) ? r->n != 0 :
-				    r->kind == RECORD_DIRECTORY && r->msg_flags & CHAT_FLAG_NOTICE)
-		item_new(to_fanout_task(task), r);
+	if (chat_is_group(rec->key) ?
+		    rec->n != 0 :
+		    rec->kind == RECORD_DIRECTORY && rec->msg_flags & CHAT_FLAG_NOTICE)
+		item_new(to_fanout_task(task), rec);
 }
 
 /* Frees the leading items that are fully delivered, and advances the delivered offset. */
@@ -348,6 +358,8 @@ static void on_job_result(struct service_call *c, int status, const struct resul
 	mark_target_ready(source, target);
 }
 
+/* Returns the job's place in the stream to its target shard: the record's offset and the last
+ * recipient. The target uses it to detect duplicates and gaps. */
 static struct chat_position job_position(const struct fanout_job *job)
 {
 	return (struct chat_position){ job->item->copy.offset,
@@ -376,6 +388,8 @@ static void job_send(struct fanout_task *source, struct fanout_job *job,
 	service_propose(source->fanout->client, job->target->shard, &cmd, &job->call);
 }
 
+/* Sends the target's unsent jobs in order, up to the in-flight limits. Returns true if it sent
+ * any. */
 static bool target_send(struct fanout_task *source, struct fanout_target *target)
 {
 	struct fanout_job *previous = NULL;

@@ -1,4 +1,9 @@
-/* Encodes and decodes the commands and queries of the group service. group.h gives the formats. */
+/* Encodes and decodes the commands and queries of the group service. group.h gives the formats.
+ *
+ * In a send, `seq` is the device's send counter, `after` is the seq that must precede it, `seen` is
+ * the sender's Lamport clock, and `mid` is the message ID. A copy delivers a group's record to the
+ * inboxes of members. A notice informs groups that a member's devices changed or that it was
+ * erased. The chat_*_get() decoders return false for a malformed command. */
 #include "services/chat/group.h"
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -33,17 +38,19 @@ void chat_send_cmd(struct cmd *c, const struct cmd_send *s, uint32_t group_epoch
 	*c = make_command(s->to, s->device, out);
 }
 
-void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device, const struct chat_change *ch,
-		     struct buf *out)
+void chat_change_cmd(struct cmd *c, uint64_t group, uint32_t device,
+		     const struct chat_change *change, struct buf *out)
 {
 	buf_clear(out);
 	buf_u8(out, CHAT_CHANGE);
-	buf_varint(out, ch->seen);
-	buf_put(out, ch->key, 32);
-	buf_lv(out, ch->bytes, ch->len);
+	buf_varint(out, change->seen);
+	buf_put(out, change->key, 32);
+	buf_lv(out, change->bytes, change->len);
 	*c = make_command(group, device, out);
 }
 
+/* Writes the identity of the original record, and the position of the preceding command from the
+ * same shard, by which the receiver detects a gap. */
 static void write_source(struct buf *out, const struct chat_copy *copy)
 {
 	buf_varint(out, copy->source);
@@ -128,7 +135,7 @@ static void read_message_id(uint8_t mid[16], struct cursor *in)
 bool chat_send_get(struct cmd_send *s, uint32_t *group_epoch, const struct cmd *c)
 {
 	struct cursor in = skip_op(c);
-	size_t n;
+	size_t len;
 
 	memset(s, 0, sizeof *s);
 	s->to = c->account;
@@ -142,30 +149,30 @@ bool chat_send_get(struct cmd_send *s, uint32_t *group_epoch, const struct cmd *
 	s->after = cursor_varint_max(&in, LAMPORT_MAX);
 	s->seen = cursor_varint_max(&in, LAMPORT_MAX);
 	read_message_id(s->mid, &in);
-	s->body = cursor_lv(&in, BODY_MAX, &n);
-	s->body_len = (uint32_t)n;
+	s->body = cursor_lv(&in, BODY_MAX, &len);
+	s->body_len = (uint32_t)len;
 	return cursor_done(&in) && chat_is_group(s->to) && s->from && !chat_is_group(s->from) &&
 	       s->device && s->seq && s->after < s->seq && s->cls <= CLASS_CALL;
 }
 
-bool chat_change_get(struct chat_change *ch, const struct cmd *c)
+bool chat_change_get(struct chat_change *change, const struct cmd *c)
 {
 	struct cursor in = skip_op(c);
 
-	ch->seen = cursor_varint_max(&in, LAMPORT_MAX);
-	ch->key = cursor_bytes(&in, 32);
-	ch->bytes = cursor_lv(&in, CMD_BYTES_MAX, &ch->len);
-	return cursor_done(&in) && chat_is_group(c->account) && c->device && ch->len;
+	change->seen = cursor_varint_max(&in, LAMPORT_MAX);
+	change->key = cursor_bytes(&in, 32);
+	change->bytes = cursor_lv(&in, CMD_BYTES_MAX, &change->len);
+	return cursor_done(&in) && chat_is_group(c->account) && c->device && change->len;
 }
 
 /* Strictly ascending IDs guarantee that no recipient appears twice. */
-static bool members_ascending(const struct chat_copy *copy, uint64_t mask)
+static bool members_ascending(const struct chat_copy *copy, uint64_t id_mask)
 {
 	uint64_t last = 0;
 	uint32_t i;
 
 	for (i = 0; i < copy->n_members; i++) {
-		uint64_t id = get_u64(copy->members + 8 * i) & mask;
+		uint64_t id = get_u64(copy->members + 8 * i) & id_mask;
 
 		if (id <= last)
 			return false;
@@ -178,7 +185,7 @@ bool chat_copy_get(struct chat_copy *copy, const struct cmd *c)
 {
 	struct cursor in = skip_op(c);
 	bool is_notice = chat_op(c) == CHAT_ACCOUNT_NOTICE;
-	size_t n;
+	size_t len;
 
 	memset(copy, 0, sizeof *copy);
 	copy->source = (uint32_t)cursor_varint_max(&in, SHARDS_MAX - 1);
@@ -200,14 +207,14 @@ bool chat_copy_get(struct chat_copy *copy, const struct cmd *c)
 		copy->kind = cursor_u8(&in);
 		read_message_id(copy->mid, &in);
 	}
-	copy->members = cursor_lv(&in, CMD_BYTES_MAX, &n);
-	in.bad |= n % 8 != 0;
-	copy->n_members = (uint32_t)(n / 8);
+	copy->members = cursor_lv(&in, CMD_BYTES_MAX, &len);
+	in.bad |= len % 8 != 0;
+	copy->n_members = (uint32_t)(len / 8);
 	if (!is_notice) {
-		copy->headers = cursor_lv(&in, RECORD_HEADERS_MAX, &n);
-		copy->headers_len = (uint32_t)n;
-		copy->body = cursor_lv(&in, RECORD_PAYLOAD_MAX, &n);
-		copy->body_len = (uint32_t)n;
+		copy->headers = cursor_lv(&in, RECORD_HEADERS_MAX, &len);
+		copy->headers_len = (uint32_t)len;
+		copy->body = cursor_lv(&in, RECORD_PAYLOAD_MAX, &len);
+		copy->body_len = (uint32_t)len;
 	} else if (cursor_left(&in)) {
 		if (cursor_u8(&in) != 1)
 			return false;
@@ -226,6 +233,8 @@ bool chat_fanout_offset_get(uint64_t *offset, const struct cmd *c)
 	return cursor_done(&in);
 }
 
+/* Computes the number and total size of the records that a copy or notice appends. Both are 0 for
+ * other commands. */
 void chat_copy_cost(const struct cmd *c, unsigned *records, uint32_t *bytes)
 {
 	struct chat_copy copy;
@@ -243,6 +252,7 @@ void chat_copy_cost(const struct cmd *c, unsigned *records, uint32_t *bytes)
 
 #define NO_KEYS 255 /* takes the place of the number of per-device keys */
 
+/* A direct message's headers list per-device keys. A copy has none, and names its group instead. */
 void chat_headers(uint8_t out[CHAT_HEADERS], uint64_t group)
 {
 	out[0] = 0;
@@ -250,7 +260,10 @@ void chat_headers(uint8_t out[CHAT_HEADERS], uint64_t group)
 	put_u64(out + 2, group);
 }
 
-uint64_t chat_headers_group(const uint8_t *p, size_t n)
+/* Returns the group ID, or 0 if these are not the headers of a copy. */
+uint64_t chat_headers_group(const uint8_t *headers, size_t len)
 {
-	return n == CHAT_HEADERS && p[0] == 0 && p[1] == NO_KEYS ? get_u64(p + 2) : 0;
+	return len == CHAT_HEADERS && headers[0] == 0 && headers[1] == NO_KEYS ?
+		       get_u64(headers + 2) :
+		       0;
 }

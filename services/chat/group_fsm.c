@@ -1,5 +1,15 @@
 /* The group chat service (group.h) in a group's own shard: membership, permission checks on
- * sends, and the chain of signed changes. */
+ * sends, and the chain of signed changes.
+ *
+ * Each change increments the group epoch. A send must name the current epoch, which shows that its
+ * sender knew the current members.
+ *
+ * The members row is sorted by account and has one entry per membership, which is a range of log
+ * offsets. GM_SINCE is the first offset << 8 | role. GM_UNTIL is the exclusive end, or 0 for a
+ * current member. Fan-out, which copies the group's records to the members' inboxes, therefore
+ * finds the members as of each record, however late it runs.
+ *
+ * A `stamp` is the Lamport timestamp of a new record. */
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "base/proto/group_rules.h"
@@ -16,20 +26,20 @@ static uint8_t *group_row(struct fsm *m, uint64_t group)
 	return row_get(m->store, T_GROUP, &key, 8, &len);
 }
 
-static uint8_t *members_row(struct fsm *m, uint64_t group, uint32_t *n)
+static uint8_t *members_row(struct fsm *m, uint64_t group, uint32_t *n_entries)
 {
 	uint64_t key = __builtin_bswap64(group);
 	uint32_t len = 0;
 	uint8_t *row = row_get(m->store, T_GROUP_MEMBERS, &key, 8, &len);
 
-	*n = len / MEMBER_SIZE;
+	*n_entries = len / MEMBER_SIZE;
 	return row;
 }
 
 /* Returns the index of the account's first entry, or the index at which it would be inserted. */
-static uint32_t search_members(const uint8_t *row, uint32_t n, uint64_t account)
+static uint32_t search_members(const uint8_t *row, uint32_t n_entries, uint64_t account)
 {
-	uint32_t lo = 0, hi = n;
+	uint32_t lo = 0, hi = n_entries;
 
 	while (lo < hi) {
 		uint32_t mid = (lo + hi) / 2;
@@ -45,16 +55,16 @@ static uint32_t search_members(const uint8_t *row, uint32_t n, uint64_t account)
 /* Returns the account's role, or 0 if it is not a member. */
 static unsigned member_role(struct fsm *m, uint64_t group, uint64_t account)
 {
-	uint32_t n, i;
-	const uint8_t *row = members_row(m, group, &n);
+	uint32_t n_entries, i;
+	const uint8_t *row = members_row(m, group, &n_entries);
 
-	for (i = search_members(row, n, account); i < n; i++) {
-		const uint8_t *p = row + i * MEMBER_SIZE;
+	for (i = search_members(row, n_entries, account); i < n_entries; i++) {
+		const uint8_t *entry = row + i * MEMBER_SIZE;
 
-		if (get_u64(p + GM_ACCOUNT) != account)
+		if (get_u64(entry + GM_ACCOUNT) != account)
 			break;
-		if (!get_u64(p + GM_UNTIL))
-			return (unsigned)(get_u64(p + GM_SINCE) & 0xff);
+		if (!get_u64(entry + GM_UNTIL))
+			return (unsigned)(get_u64(entry + GM_SINCE) & 0xff);
 	}
 	return 0;
 }
@@ -97,32 +107,36 @@ uint64_t chat_group_next_sequence(struct fsm *m, uint64_t group)
 	return n;
 }
 
+/* Estimates the total size of the members' copies of one record. */
 uint64_t chat_group_copy_bytes(struct fsm *m, uint64_t group, size_t body_len)
 {
-	uint32_t n;
+	uint32_t n_entries;
 
-	members_row(m, group, &n);
-	return n * (body_len + CHAT_RECORD_OVERHEAD);
+	members_row(m, group, &n_entries);
+	return n_entries * (body_len + CHAT_RECORD_OVERHEAD);
 }
 
+/* Lists the members as of the record at `offset` in ascending order, and returns their number.
+ * CHAT_LEAVES is set in the ID of a member for which this record is the last. */
 unsigned chat_group_recipients(struct fsm *m, uint64_t group, uint64_t offset, uint64_t *members)
 {
-	uint32_t n, i;
-	const uint8_t *row = members_row(m, group, &n);
-	unsigned k = 0;
+	uint32_t n_entries, i;
+	const uint8_t *row = members_row(m, group, &n_entries);
+	unsigned n_recipients = 0;
 
 	if (!row && group_row(m, group)) /* even an empty group has the row */
 		store_report_missing_row(m->store, T_GROUP_MEMBERS);
-	for (i = 0; i < n; i++) {
-		const uint8_t *p = row + i * MEMBER_SIZE;
-		uint64_t until = get_u64(p + GM_UNTIL);
+	for (i = 0; row && i < n_entries; i++) {
+		const uint8_t *entry = row + i * MEMBER_SIZE;
+		uint64_t until = get_u64(entry + GM_UNTIL);
 
-		if (get_u64(p + GM_SINCE) >> 8 > offset || (until && until <= offset))
+		if (get_u64(entry + GM_SINCE) >> 8 > offset || (until && until <= offset))
 			continue;
-		AN(k < 2 * CHAT_MEMBERS_MAX);
-		members[k++] = get_u64(p + GM_ACCOUNT) | (until == offset + 1 ? CHAT_LEAVES : 0);
+		AN(n_recipients < 2 * CHAT_MEMBERS_MAX);
+		members[n_recipients++] = get_u64(entry + GM_ACCOUNT) |
+					  (until == offset + 1 ? CHAT_LEAVES : 0);
 	}
-	return k;
+	return n_recipients;
 }
 
 /* Returns the offset before which all records have been copied to their recipients. */
@@ -140,37 +154,39 @@ static void write_member(struct buf *b, uint64_t account, uint64_t since, uint64
 	buf_u64(b, until);
 }
 
-/* Makes the members of `s` effective from the record at `offset`, which is the last one that
+/* Makes the members of `state` effective from the record at `offset`, which is the last one that
  * departing members receive. Their entries stay until fan-out has passed it. Returns false if
  * there are too many such entries. */
-static bool update_members(struct fsm *m, const struct groupstate *s, uint64_t offset)
+static bool update_members(struct fsm *m, const struct groupstate *state, uint64_t offset)
 {
-	uint64_t key = __builtin_bswap64(s->group), done = fanout_completed_offset(m);
+	uint64_t key = __builtin_bswap64(state->group), fanout_done = fanout_completed_offset(m);
 	struct buf b = BUF_INIT;
-	uint32_t old_n, i = 0;
-	const uint8_t *old = members_row(m, s->group, &old_n);
-	unsigned k = 0;
+	uint32_t old_n, old_i = 0;
+	const uint8_t *old = members_row(m, state->group, &old_n);
+	unsigned new_i = 0;
 	bool fits;
 
-	while (i < old_n || k < s->n) {
-		const uint8_t *p = i < old_n ? old + i * MEMBER_SIZE : NULL;
-		uint64_t account = p ? get_u64(p + GM_ACCOUNT) : UINT64_MAX;
+	while (old_i < old_n || new_i < state->n) {
+		const uint8_t *entry = old_i < old_n ? old + old_i * MEMBER_SIZE : NULL;
+		uint64_t account = entry ? get_u64(entry + GM_ACCOUNT) : UINT64_MAX;
 		uint64_t since, until;
 
-		if (!p || (k < s->n && s->members[k] < account)) { /* a new member */
-			write_member(&b, s->members[k], offset << 8 | s->roles[k], 0);
-			k++;
+		if (!entry ||
+		    (new_i < state->n && state->members[new_i] < account)) { /* a new member */
+			write_member(&b, state->members[new_i], offset << 8 | state->roles[new_i],
+				     0);
+			new_i++;
 			continue;
 		}
-		since = get_u64(p + GM_SINCE);
-		until = get_u64(p + GM_UNTIL);
-		i++;
+		since = get_u64(entry + GM_SINCE);
+		until = get_u64(entry + GM_UNTIL);
+		old_i++;
 		if (until) { /* a former membership */
-			if (until > done)
+			if (until > fanout_done)
 				write_member(&b, account, since, until);
-		} else if (k < s->n && s->members[k] == account) {
-			write_member(&b, account, (since & ~0xffull) | s->roles[k], 0);
-			k++;
+		} else if (new_i < state->n && state->members[new_i] == account) {
+			write_member(&b, account, (since & ~0xffull) | state->roles[new_i], 0);
+			new_i++;
 		} else {
 			write_member(&b, account, since, offset + 1);
 		}
@@ -302,16 +318,18 @@ static int commit_change(struct fsm *m, const struct groupstate *s, const struct
 
 /* Detects a retry after a lost response. */
 static bool change_already_applied(struct fsm *m, const struct groupstate *s,
-				   const struct groupchange *c, const struct chat_change *ch)
+				   const struct groupchange *c, const struct chat_change *request)
 {
 	uint32_t len = 0;
 	const uint8_t *stored = s->group && c->epoch <= s->epoch ?
 					change_row(m, s->group, c->epoch, &len) :
 					NULL;
 
-	return stored && len == ch->len && !memcmp(stored, ch->bytes, len);
+	return stored && len == request->len && !memcmp(stored, request->bytes, len);
 }
 
+/* Returns true for changes that involve join approval, which requires the cluster's feature level
+ * to be at least FEATURE_ISOLATION. */
 static bool needs_isolation_level(const struct groupchange *c)
 {
 	return c->action == GROUPCHANGE_APPROVE ||
@@ -321,77 +339,81 @@ static bool needs_isolation_level(const struct groupchange *c)
 static int apply_change(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
 			struct result *r, struct err *e)
 {
-	struct chat_change ch;
-	struct groupchange gc;
-	struct groupstate gs;
-	enum group_verdict v;
+	struct chat_change request;
+	struct groupchange change;
+	struct groupstate state;
+	enum group_verdict verdict;
 	uint64_t stamp;
 	struct err ignored;
 
 	r->status = ST_BAD_REQUEST;
-	if (!chat_change_get(&ch, c) || groupchange_decode(&gc, ch.bytes, ch.len, &ignored) ||
-	    gc.group != c->account || gc.device != c->device)
+	if (!chat_change_get(&request, c) ||
+	    groupchange_decode(&change, request.bytes, request.len, &ignored) ||
+	    change.group != c->account || change.device != c->device)
 		return 0;
-	if (m->level < FEATURE_ISOLATION && needs_isolation_level(&gc))
+	if (m->level < FEATURE_ISOLATION && needs_isolation_level(&change))
 		return 0;
 	r->status = ST_SIGNATURE;
-	if (groupchange_verify(&gc, ch.key, &ignored))
+	if (groupchange_verify(&change, request.key, &ignored))
 		return 0;
-	if (load_state(m, c->account, &gs, e))
+	if (load_state(m, c->account, &state, e))
 		return e->code;
-	if (change_already_applied(m, &gs, &gc, &ch)) {
+	if (change_already_applied(m, &state, &change, &request)) {
 		r->status = ST_OK;
 		r->dup = true;
-		r->epoch = gc.epoch;
+		r->epoch = change.epoch;
 		return 0;
 	}
-	v = groupstate_apply(&gs, &gc);
-	r->status = statuses[v];
-	if (v == GROUP_STALE || v == GROUP_FORKED) {
+	verdict = groupstate_apply(&state, &change);
+	r->status = statuses[verdict];
+	if (verdict == GROUP_STALE || verdict == GROUP_FORKED) {
 		/* Only members and holders of the invite link may learn the current epoch. */
-		if (groupstate_role(&gs, gc.actor) == GROUP_ROLE_NONE &&
-		    !groupchange_verify_invite(&gc, gs.invite_key)) {
+		if (groupstate_role(&state, change.actor) == GROUP_ROLE_NONE &&
+		    !groupchange_verify_invite(&change, state.invite_key)) {
 			r->status = ST_NOT_FOUND;
 			return 0;
 		}
-		r->epoch = gs.epoch;
-		service_reply(m, r, gs.hash, sizeof gs.hash);
+		r->epoch = state.epoch;
+		service_reply(m, r, state.hash, sizeof state.hash);
 	}
 	/* Leaving and removal are exempt from the quota: each needs an earlier, charged add. */
-	if (!r->status && gc.action != GROUPCHANGE_LEAVE && gc.action != GROUPCHANGE_REMOVE &&
-	    storage_quota_exhausted(m, gc.actor, false))
+	if (!r->status && change.action != GROUPCHANGE_LEAVE &&
+	    change.action != GROUPCHANGE_REMOVE && storage_quota_exhausted(m, change.actor, false))
 		r->status = ST_STORAGE_QUOTA;
 	if (!r->status)
-		r->status = chat_next_timestamp(m, ch.seen, 0, &stamp, r);
+		r->status = chat_next_timestamp(m, request.seen, 0, &stamp, r);
 	if (!r->status)
-		r->status = commit_change(m, &gs, &gc, ch.bytes, ch.len, stamp, nonce, r);
+		r->status = commit_change(m, &state, &change, request.bytes, request.len, stamp,
+					  nonce, r);
 	return 0;
 }
 
+/* Records in the group's chain that a member's devices changed, or that it was re-registered or
+ * erased (list_epoch is 0). The server writes this change in the member's name, as device 0. */
 int chat_group_apply_notice(struct fsm *m, uint64_t group, uint64_t account,
 			    const struct chat_copy *notice, const uint8_t nonce[16], struct err *e)
 {
 	enum groupchange_action action = notice->list_epoch ? GROUPCHANGE_DEVICE :
 							      GROUPCHANGE_ERASED;
 	struct result unused = { 0 };
-	struct groupchange gc;
-	struct groupstate gs;
+	struct groupchange change;
+	struct groupstate state;
 	struct buf b = BUF_INIT;
 	uint64_t stamp;
 
-	if (load_state(m, group, &gs, e))
+	if (load_state(m, group, &state, e))
 		return e->code;
-	if (groupstate_role(&gs, account) == GROUP_ROLE_NONE)
+	if (groupstate_role(&state, account) == GROUP_ROLE_NONE)
 		return 0;
 	if (notice->flags & CHAT_FLAG_REREGISTERED)
 		action = GROUPCHANGE_REREGISTERED;
-	groupstate_init_change(&gs, &gc, action, account, 0);
-	gc.number = notice->list_epoch;
-	groupchange_sign(&gc, NULL, NULL);
-	groupchange_encode(&b, &gc);
-	if (groupstate_apply(&gs, &gc) == GROUP_ACCEPTED &&
+	groupstate_init_change(&state, &change, action, account, 0);
+	change.number = notice->list_epoch;
+	groupchange_sign(&change, NULL, NULL);
+	groupchange_encode(&b, &change);
+	if (groupstate_apply(&state, &change) == GROUP_ACCEPTED &&
 	    !chat_next_timestamp(m, 0, 0, &stamp, &unused))
-		commit_change(m, &gs, &gc, b.data, b.len, stamp, nonce, &unused);
+		commit_change(m, &state, &change, b.data, b.len, stamp, nonce, &unused);
 	buf_release(&b);
 	return 0;
 }
@@ -437,20 +459,20 @@ static void query_state(struct fsm *m, uint64_t group, struct result *r, struct 
 static void query_changes(struct fsm *m, uint64_t group, const struct query *q, struct result *r,
 			  struct buf *out)
 {
-	uint64_t at = q->from ? q->from : 1, end = get_u32(group_row(m, group) + G_EPOCH);
+	uint64_t epoch = q->from ? q->from : 1, last_epoch = get_u32(group_row(m, group) + G_EPOCH);
 	uint32_t limit = q->limit ? q->limit : 100;
 	uint32_t max_bytes = q->max_bytes ? q->max_bytes : QUERY_BYTES_MAX;
 
-	r->epoch = (uint32_t)end;
-	for (; at <= end && limit && out->len < max_bytes; at++, limit--) {
+	r->epoch = (uint32_t)last_epoch;
+	for (; epoch <= last_epoch && limit && out->len < max_bytes; epoch++, limit--) {
 		uint32_t len = 0;
-		const uint8_t *change = change_row(m, group, (uint32_t)at, &len);
+		const uint8_t *change = change_row(m, group, (uint32_t)epoch, &len);
 
 		buf_lv(out, change, len);
 		r->n_records = 1;
 	}
-	r->next = at;
-	r->complete = at > end;
+	r->next = epoch;
+	r->complete = epoch > last_epoch;
 }
 
 struct record_lookup {
@@ -475,21 +497,21 @@ static int query_record(struct fsm *m, uint64_t group, uint64_t account, const s
 			struct result *r, struct buf *out, struct err *e)
 {
 	struct record_lookup lookup = { group, r, out };
-	uint32_t n, i;
-	const uint8_t *row = members_row(m, group, &n);
+	uint32_t n_entries, i;
+	const uint8_t *row = members_row(m, group, &n_entries);
 	int rv = 0;
 
 	r->status = ST_NOT_FOUND;
-	for (i = search_members(row, n, account); i < n; i++) {
-		const uint8_t *p = row + i * MEMBER_SIZE;
-		uint64_t until = get_u64(p + GM_UNTIL);
+	for (i = search_members(row, n_entries, account); i < n_entries; i++) {
+		const uint8_t *entry = row + i * MEMBER_SIZE;
+		uint64_t until = get_u64(entry + GM_UNTIL);
 
-		if (get_u64(p + GM_ACCOUNT) != account)
+		if (get_u64(entry + GM_ACCOUNT) != account)
 			return 0;
-		if (get_u64(p + GM_SINCE) >> 8 <= q->from && (!until || q->from < until))
+		if (get_u64(entry + GM_SINCE) >> 8 <= q->from && (!until || q->from < until))
 			break;
 	}
-	if (i < n && q->from >= store_trim_offset(m->store))
+	if (i < n_entries && q->from >= store_trim_offset(m->store))
 		rv = store_read(m->store, q->from, 1, on_record, &lookup, e);
 	if (r->n_records)
 		r->status = ST_OK;

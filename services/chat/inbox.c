@@ -1,5 +1,9 @@
 /* The subscription policy of the chat service. It runs on the leader of an account's shard, where
- * it admits the account's devices and routes ephemeral signals to them. */
+ * it admits the account's devices and routes ephemeral signals to them.
+ *
+ * In a struct subscriber, `key` is the account, `reader` is the device, and `next_seq` is the inbox
+ * sequence number to deliver next. A device's cursor is the highest number that it has
+ * acknowledged. */
 #include "services/chat/inbox.h"
 #include "consensus/node.h"
 #include "consensus/subscription.h"
@@ -41,6 +45,8 @@ static int replace_previous_session(struct node *node, uint32_t shard, const str
 	return 0;
 }
 
+/* Checks that the device is active, and chooses where delivery starts: after its cursor, unless it
+ * requested a position. `start` and `data` receive the result of QUERY_ACCOUNT. */
 static int admit_device(struct node *node, struct fsm *fsm, struct subscriber *sub,
 			struct fsm_result *start, struct buf *data)
 {
@@ -63,7 +69,7 @@ static int admit_device(struct node *node, struct fsm *fsm, struct subscriber *s
 									      ERR_PERM;
 	if (!sub->next_seq)
 		sub->next_seq = account.cursor + 1;
-	/* The client detects this gap from inbox_oldest in the start result. */
+	/* Skip trimmed records. The client detects the gap from inbox_oldest in `start`. */
 	if (sub->next_seq < account.inbox_oldest)
 		sub->next_seq = account.inbox_oldest;
 	return replace_previous_session(node, fsm->shard, sub);
@@ -90,6 +96,7 @@ static void forward_signal(struct node *node, uint32_t shard, const struct ephem
 	}
 }
 
+/* Responds with an online flag (u8) and, if offline, the last-seen Unix time in minutes (u32). */
 static void send_presence(struct node *node, uint32_t shard, const struct ephemeral *request,
 			  uint64_t last_seen_ms)
 {

@@ -3,12 +3,15 @@
  * Membership is decided by signed changes in the group's shard. Consent is private to the
  * member's shard, where a group is in one of three states:
  *
- *   accepted   in T_GROUPS_OF only: its records are delivered
+ *   accepted   in T_ACCOUNT_GROUPS only: its records are delivered
  *   pending    in T_INVITATIONS too: its records count against the inviter's rate limit
- *   ignored    in T_GROUPS_OF with CHAT_GROUP_BIT cleared: its records are dropped
+ *   ignored    in T_ACCOUNT_GROUPS with CHAT_GROUP_BIT cleared: its records are dropped
  *
  * In all three states the group is notified of a re-registration, a new device list or an
- * erasure. If there is no room to record an ignored group, the account is removed from it. */
+ * erasure. If there is no room to record an ignored group, the account is removed from it.
+ *
+ * A T_ACCOUNT_GROUPS row is a sorted array of group IDs. A T_INVITATIONS row is an array of
+ * (group u64, inviter u64). */
 #include "base/proto/group_change.h"
 #include "base/proto/message_class.h"
 #include "services/chat/group.h"
@@ -18,6 +21,8 @@
 
 enum trust { TRUST_BLOCKED, TRUST_NONE, TRUST_CONTACT };
 
+/* Returns how `account` treats `other`. With SETTING_OPEN, any account that is not blocked counts
+ * as a contact. */
 static enum trust trust_in(struct fsm *m, uint64_t account, uint64_t other)
 {
 	uint64_t seen_ms;
@@ -65,28 +70,28 @@ static void remove_entry(struct fsm *m, unsigned table, uint32_t size, uint64_t 
 	row_put(m->store, table, &key, 8, len - size);
 }
 
-/* Adds a group to T_GROUPS_OF. CHAT_GROUP_BIT is clear in an ignored group's ID, and does not
+/* Adds a group to T_ACCOUNT_GROUPS. CHAT_GROUP_BIT is clear in an ignored group's ID, and does not
  * affect the sort order. */
 static void list_group(struct fsm *m, uint64_t account, uint64_t group)
 {
 	uint64_t key = __builtin_bswap64(account);
 	uint32_t len, at = 0;
-	uint8_t *row = account_row(m, T_GROUPS_OF, account, &len);
+	uint8_t *row = account_row(m, T_ACCOUNT_GROUPS, account, &len);
 
 	while (at < len && (get_u64(row + at) | CHAT_GROUP_BIT) < (group | CHAT_GROUP_BIT))
 		at += 8;
 	if ((at < len && get_u64(row + at) == group) || len / 8 >= CHAT_GROUPS_MAX)
 		return;
-	row = row_put(m->store, T_GROUPS_OF, &key, 8, len + 8);
+	row = row_put(m->store, T_ACCOUNT_GROUPS, &key, 8, len + 8);
 	memmove(row + at + 8, row + at, len - at);
 	put_u64(row + at, group);
 }
 
-/* *full is set if T_GROUPS_OF has no room for another group. */
+/* *full is set if T_ACCOUNT_GROUPS has no room for another group. */
 static bool is_listed(struct fsm *m, uint64_t account, uint64_t group, bool *full)
 {
 	uint32_t len;
-	uint8_t *row = account_row(m, T_GROUPS_OF, account, &len);
+	uint8_t *row = account_row(m, T_ACCOUNT_GROUPS, account, &len);
 
 	*full = len / 8 >= CHAT_GROUPS_MAX;
 	return find_entry(row, len, 8, group) != NULL;
@@ -105,14 +110,14 @@ static uint64_t inviter_of(struct fsm *m, uint64_t account, uint64_t group)
 static void forget_group(struct fsm *m, uint64_t account, uint64_t group)
 {
 	remove_entry(m, T_INVITATIONS, INVITATION_SIZE, account, group);
-	remove_entry(m, T_GROUPS_OF, 8, account, group);
-	remove_entry(m, T_GROUPS_OF, 8, account, group & ~CHAT_GROUP_BIT);
+	remove_entry(m, T_ACCOUNT_GROUPS, 8, account, group);
+	remove_entry(m, T_ACCOUNT_GROUPS, 8, account, group & ~CHAT_GROUP_BIT);
 }
 
 static void accept_group(struct fsm *m, uint64_t account, uint64_t group)
 {
 	remove_entry(m, T_INVITATIONS, INVITATION_SIZE, account, group);
-	remove_entry(m, T_GROUPS_OF, 8, account, group & ~CHAT_GROUP_BIT);
+	remove_entry(m, T_ACCOUNT_GROUPS, 8, account, group & ~CHAT_GROUP_BIT);
 	list_group(m, account, group);
 }
 
@@ -123,13 +128,15 @@ static void ignore_group(struct fsm *m, uint64_t account, uint64_t group)
 	struct record *removal;
 
 	forget_group(m, account, group);
-	row = account_row(m, T_GROUPS_OF, account, &len);
+	row = account_row(m, T_ACCOUNT_GROUPS, account, &len);
 	for (at = 0; at < len; at += 8)
 		ignored += !chat_is_group(get_u64(row + at));
 	if (ignored < CHAT_IGNORED_MAX && len / 8 < CHAT_GROUPS_MAX) {
 		list_group(m, account, group & ~CHAT_GROUP_BIT);
 		return;
 	}
+	/* Leave the group by sending an erasure notice (device list epoch 0) to it alone. The
+	 * notice carries the group's ID in place of a message ID. */
 	removal = chat_notify_groups(m, account, 0); /* not NULL, because the row exists */
 	removal->msg_flags |= CHAT_FLAG_ONE_GROUP;
 	put_u64(removal->mid, group);
@@ -187,78 +194,88 @@ static bool add_invitation(struct fsm *m, uint64_t account, uint64_t group, uint
 	return true;
 }
 
-static bool adds_member(const struct group_delivery *d)
+static bool adds_member(const struct group_delivery *delivery)
 {
-	const struct groupchange *c = d->change;
+	const struct groupchange *c = delivery->change;
 	uint32_t i;
 
 	if (!c || (c->action != GROUPCHANGE_CREATE && c->action != GROUPCHANGE_ADD))
 		return false;
 	for (i = 0; i < c->n; i++)
-		if (c->targets[i] == d->account)
+		if (c->targets[i] == delivery->account)
 			return true;
 	return false;
 }
 
 /* Returns true if the member itself wrote the record, which implies consent. Receipts do not
  * count, and neither do changes that the server writes in the member's name (device 0). */
-static bool is_own_action(const struct group_delivery *d)
+static bool is_own_action(const struct group_delivery *delivery)
 {
-	const struct chat_copy *copy = d->copy;
+	const struct chat_copy *copy = delivery->copy;
 
-	return copy->sender == d->account && copy->device &&
+	return copy->sender == delivery->account && copy->device &&
 	       (copy->cls == CLASS_EVENT || class_is_visible(copy->cls));
 }
 
-static bool filter_by_consent(struct fsm *m, const struct group_delivery *d, uint64_t *inviter)
+/* Implements invitation_filter() for an account that has a contact list. */
+static bool filter_by_consent(struct fsm *m, const struct group_delivery *delivery,
+			      uint64_t *inviter)
 {
-	enum trust sender = trust_in(m, d->account, d->copy->sender), invited_by;
+	enum trust sender_trust = trust_in(m, delivery->account, delivery->copy->sender),
+		   inviter_trust;
 	bool full;
 
-	if (is_own_action(d)) {
-		accept_group(m, d->account, d->group);
+	if (is_own_action(delivery)) {
+		accept_group(m, delivery->account, delivery->group);
 		return true;
 	}
-	if (adds_member(d)) {
-		forget_group(m, d->account, d->group);
-		if (sender != TRUST_NONE ||
-		    !add_invitation(m, d->account, d->group, d->copy->sender))
-			accept_or_ignore_group(m, d->account, d->group, sender == TRUST_CONTACT);
+	if (adds_member(delivery)) {
+		forget_group(m, delivery->account, delivery->group);
+		if (sender_trust != TRUST_NONE ||
+		    !add_invitation(m, delivery->account, delivery->group, delivery->copy->sender))
+			accept_or_ignore_group(m, delivery->account, delivery->group,
+					       sender_trust == TRUST_CONTACT);
 	}
 	/* Changes by a blocked member are delivered: they decide who receives keys. */
-	if (sender == TRUST_BLOCKED && d->copy->cls != CLASS_EVENT)
+	if (sender_trust == TRUST_BLOCKED && delivery->copy->cls != CLASS_EVENT)
 		return false;
-	*inviter = inviter_of(m, d->account, d->group);
-	if (!*inviter) /* if T_GROUPS_OF is full, the records of contacts are delivered */
-		return is_listed(m, d->account, d->group, &full) ||
-		       (full && sender == TRUST_CONTACT);
-	invited_by = trust_in(m, d->account, *inviter);
-	if (invited_by == TRUST_CONTACT) {
-		accept_group(m, d->account, d->group);
+	*inviter = inviter_of(m, delivery->account, delivery->group);
+	if (!*inviter) /* if T_ACCOUNT_GROUPS is full, the records of contacts are delivered */
+		return is_listed(m, delivery->account, delivery->group, &full) ||
+		       (full && sender_trust == TRUST_CONTACT);
+	inviter_trust = trust_in(m, delivery->account, *inviter);
+	if (inviter_trust == TRUST_CONTACT) {
+		accept_group(m, delivery->account, delivery->group);
 		*inviter = 0;
 	}
-	return invited_by != TRUST_BLOCKED;
+	return inviter_trust != TRUST_BLOCKED;
 }
 
-bool invitation_filter(struct fsm *m, const struct group_delivery *d, uint64_t *inviter)
+/* Updates the member's groups and invitations for one group record, and returns true if the record
+ * is to be delivered. *inviter is then the inviting account if the group is pending, or else 0. An
+ * account without a contact list accepts every group, as do all accounts until the cluster's
+ * feature level reaches FEATURE_ISOLATION. */
+bool invitation_filter(struct fsm *m, const struct group_delivery *delivery, uint64_t *inviter)
 {
-	const uint8_t *row = account_get_row(m, d->account);
+	const uint8_t *row = account_get_row(m, delivery->account);
 	bool deliver = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
-	bool is_event = d->copy->cls == CLASS_EVENT;
-	size_t n_recs = m->n_recs;
+	bool is_event = delivery->copy->cls == CLASS_EVENT;
+	size_t n_recs_before = m->n_recs;
 
 	*inviter = 0;
 	if (deliver && get_u32(row + A_FLAGS) & ACCOUNT_HAS_CONTACTS &&
 	    m->level >= FEATURE_ISOLATION)
-		deliver = filter_by_consent(m, d, inviter);
-	else if (is_event && !d->leaves)
-		accept_group(m, d->account, d->group);
-	if (is_event && d->leaves)
-		forget_group(m, d->account, d->group);
+		deliver = filter_by_consent(m, delivery, inviter);
+	else if (is_event && !delivery->leaves)
+		accept_group(m, delivery->account, delivery->group);
+	if (is_event && delivery->leaves)
+		forget_group(m, delivery->account, delivery->group);
 	/* The batch has room for one record per member, and a removal takes precedence. */
-	return deliver && m->n_recs == n_recs;
+	return deliver && m->n_recs == n_recs_before;
 }
 
+/* Accepts or declines a pending group. Returns ST_NOT_FOUND if it is neither pending nor
+ * accepted. */
 int invitation_resolve(struct fsm *m, uint64_t account, uint64_t group, bool accept)
 {
 	bool full;
@@ -270,6 +287,7 @@ int invitation_resolve(struct fsm *m, uint64_t account, uint64_t group, bool acc
 	return is_listed(m, account, group, &full) ? ST_OK : ST_NOT_FOUND;
 }
 
+/* Appends the pending invitations, except those whose inviter is now trusted or blocked. */
 void invitation_list(struct fsm *m, uint64_t account, struct buf *out)
 {
 	uint8_t entries[INVITATIONS_MAX * INVITATION_SIZE];

@@ -9,7 +9,11 @@
  * acknowledged, which overestimates the pool by at most one run.
  *
  * The contacts' pool has no row. It is whatever remains of the mailbox, so an ordinary send
- * does no extra work and the estimate errs in favor of contacts. */
+ * does no extra work and the estimate errs in favor of contacts.
+ *
+ * Records are pooled by origin: POOL_CONTACTS, POOL_GROUPS (accepted groups), POOL_REQUESTS (what
+ * non-contacts send for the user to see) and POOL_QUIET (their receipts, keys and group events).
+ * Until the cluster's feature level reaches FEATURE_ISOLATION, all share one limit. */
 #include "consensus/cluster/feature.h"
 #include "services/account/quota_fsm.h"
 
@@ -31,6 +35,7 @@ static const struct usage pool_limits[MAILBOX_POOLS] = {
 	[POOL_GROUPS] = { MAILBOX_RECORDS_MAX, MAILBOX_GROUP_BYTES_MAX },
 };
 
+/* Sums the pool's runs that are not yet fully acknowledged. */
 static struct usage pool_usage(struct fsm *m, uint64_t account, unsigned pool, uint64_t floor)
 {
 	struct usage sum = { 0, 0 };
@@ -61,11 +66,13 @@ static bool pool_is_full(struct fsm *m, uint64_t account, enum mailbox_pool pool
 		return used.records >= pool_limits[pool].records ||
 		       used.bytes >= pool_limits[pool].bytes;
 	}
+	/* Records in the other pools do not count against contacts, so they raise the limit. */
 	for (other = POOL_REQUESTS; other < MAILBOX_POOLS && total >= limit; other++)
 		limit += pool_usage(m, account, other, floor).records;
 	return total >= limit;
 }
 
+/* Sets *full if the pool has reached a limit. Returns 0 or a store error. */
 int mailbox_check(struct fsm *m, uint64_t account, enum mailbox_pool pool, bool *full,
 		  struct err *e)
 {
@@ -89,22 +96,23 @@ static bool run_has_room(const uint8_t *run, enum mailbox_pool pool)
 /* Discards acknowledged runs, and returns the run for the next record, in a dirty row. */
 static uint8_t *current_run(struct fsm *m, uint64_t account, enum mailbox_pool pool, uint64_t floor)
 {
-	uint32_t len = 0, acked = 0;
+	uint32_t len = 0, acked_len = 0;
 	uint8_t key[9], *row;
 
 	quota_row_key(key, account, pool);
 	row = row_get(m->store, T_MAILBOX_POOL, key, 9, &len);
-	while (acked < len && get_u64(row + acked + RUN_LAST_N) <= floor)
-		acked += RUN_SIZE;
-	len -= acked;
-	if (acked)
-		memmove(row, row + acked, len);
+	while (acked_len < len && get_u64(row + acked_len + RUN_LAST_N) <= floor)
+		acked_len += RUN_SIZE;
+	len -= acked_len;
+	if (acked_len)
+		memmove(row, row + acked_len, len);
 	if (len && (len == RUNS_MAX * RUN_SIZE || run_has_room(row + len - RUN_SIZE, pool)))
 		return (uint8_t *)row_put(m->store, T_MAILBOX_POOL, key, 9, len) + len - RUN_SIZE;
 	row = row_put(m->store, T_MAILBOX_POOL, key, 9, len + RUN_SIZE);
 	return memset(row + len, 0, RUN_SIZE);
 }
 
+/* Counts the record that the caller is about to append, and returns its inbox number. */
 uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool, uint32_t bytes)
 {
 	uint8_t *row = account_get_row(m, account), *run;

@@ -1,6 +1,10 @@
-/* Read-only queries for an account's devices and for pages of its inbox. */
+/* Read-only queries for an account's devices and for pages of its inbox.
+ *
+ * An inbox numbers its records from 1 (the field `n`). A device's cursor is the highest number that
+ * it has acknowledged, and its epoch is a counter that changes when its tokens are revoked. */
 #include "services/chat/chat_impl.h"
 
+/* Returns the number of the account's latest inbox record, or 0. */
 uint64_t account_inbox_end(struct fsm *m, uint64_t account)
 {
 	uint8_t *row = account_get_row(m, account);
@@ -8,21 +12,23 @@ uint64_t account_inbox_end(struct fsm *m, uint64_t account)
 	return row ? get_u64(row + A_LAST_N) : 0;
 }
 
+/* Returns false if the device is unknown or removed. Unless it is unknown, sets r->cursor and
+ * r->epoch, which is never 0. */
 bool account_device_active(struct fsm *m, uint64_t account, uint32_t device, struct result *r)
 {
-	uint8_t *d = account_get_device_row(m, account, device);
+	uint8_t *device_row = account_get_device_row(m, account, device);
 
-	if (!d)
+	if (!device_row)
 		return false;
-	r->cursor = get_u64(d + D_CURSOR);
-	r->epoch = get_u32(d + D_EPOCH);
-	return !(get_u32(d + D_FLAGS) & DEVICE_REMOVED);
+	r->cursor = get_u64(device_row + D_CURSOR);
+	r->epoch = get_u32(device_row + D_EPOCH);
+	return !(get_u32(device_row + D_FLAGS) & DEVICE_REMOVED);
 }
 
 static void query_account(struct fsm *m, const struct query *q, struct result *r)
 {
 	uint8_t *row = account_get_row(m, q->account);
-	unsigned i, at, n = 0;
+	unsigned i, at, count = 0;
 
 	if (!row || (get_u32(row + A_FLAGS) & ACCOUNT_ERASED && !q->device)) {
 		r->status = ST_NOT_FOUND;
@@ -32,14 +38,14 @@ static void query_account(struct fsm *m, const struct query *q, struct result *r
 	r->inbox_oldest = 1;
 	r->n_devices = get_u32(row + A_N_DEVICES);
 	for (i = 0; i < DEVICES_MAX; i++) {
-		uint32_t d = get_u32(row + A_DEVICES + 4 * i);
+		uint32_t device = get_u32(row + A_DEVICES + 4 * i);
 
 		/* Slots are reused, so the numbers need an insertion sort. */
-		for (at = n; d && at && r->devices[at - 1] > d; at--)
+		for (at = count; device && at && r->devices[at - 1] > device; at--)
 			r->devices[at] = r->devices[at - 1];
-		if (d) {
-			r->devices[at] = d;
-			n++;
+		if (device) {
+			r->devices[at] = device;
+			count++;
 		}
 	}
 	if (q->device && !account_device_active(m, q->account, q->device, r))
@@ -49,20 +55,22 @@ static void query_account(struct fsm *m, const struct query *q, struct result *r
 struct page {
 	struct result *r;
 	struct buf *out;
-	uint64_t since_ms, last_hidden; /* identify the records of the number's previous owner */
+	/* A record belongs to a previous owner of the account's phone number if it is older than
+	 * since_ms and its number is at most last_hidden. */
+	uint64_t since_ms, last_hidden;
 };
 
 static bool add_to_page(void *arg, const struct record *rec)
 {
-	struct page *pg = arg;
+	struct page *page = arg;
 	const struct record redacted = { .flags = RECORD_REDACTED, .n = rec->n };
-	bool hidden = rec->n <= pg->last_hidden && rec->time_ms < pg->since_ms;
+	bool hidden = rec->n <= page->last_hidden && rec->time_ms < page->since_ms;
 
 	/* The new owner of a phone number must not learn the previous owner's senders. */
-	record_put_wire(pg->out, hidden ? &redacted : rec);
-	pg->r->n_records++;
-	pg->r->next = rec->n;
-	return pg->out->len < RESULT_DATA_MAX - 2 * RECORD_PAYLOAD_MAX;
+	record_put_wire(page->out, hidden ? &redacted : rec);
+	page->r->n_records++;
+	page->r->next = rec->n;
+	return page->out->len < RESULT_DATA_MAX - 2 * RECORD_PAYLOAD_MAX;
 }
 
 /* Finds the oldest retained sequence number. The value is exact only if it is past the reader's
@@ -74,12 +82,15 @@ static int query_oldest(struct fsm *m, const struct query *q, struct result *r, 
 	return r->status ? 0 : store_key_oldest(m->store, q->account, from, &r->inbox_oldest, e);
 }
 
+/* Executes QUERY_ACCOUNT, or QUERY_PAGE, which appends a page of the inbox to `records` (newest
+ * first if q->back is set). r->next is the q->from of the following page. Returns 0 or a store
+ * error; a rejection is reported in r->status. */
 int inbox_query(struct fsm *m, const struct query *q, struct result *r, struct buf *records,
 		struct err *e)
 {
-	struct page pg = { .r = r, .out = records };
+	struct page page = { .r = r, .out = records };
 	uint32_t limit = q->limit ? q->limit : 100;
-	size_t bytes = q->max_bytes ? q->max_bytes : QUERY_BYTES_MAX;
+	size_t max_bytes = q->max_bytes ? q->max_bytes : QUERY_BYTES_MAX;
 	uint64_t oldest = 1;
 	int rv;
 
@@ -90,19 +101,19 @@ int inbox_query(struct fsm *m, const struct query *q, struct result *r, struct b
 	if (rv || q->type == QUERY_ACCOUNT || r->status)
 		return rv;
 	if (q->device) /* operators query without a device and see all records */
-		pg.since_ms = auth_previous_owner_records(m, q->account, &pg.last_hidden);
+		page.since_ms = auth_previous_owner_records(m, q->account, &page.last_hidden);
 	if (!q->back) {
 		uint64_t from = q->from ? q->from : 1;
 
 		/* If the start was trimmed, report that and begin at the oldest record. */
 		if (from <= r->inbox_end)
-			rv = store_read_key(m->store, q->account, from, limit, bytes, add_to_page,
-					    &pg, &oldest, e);
+			rv = store_read_key(m->store, q->account, from, limit, max_bytes,
+					    add_to_page, &page, &oldest, e);
 		if (rv == ERR_TRUNCATED) {
 			r->inbox_oldest = from = oldest;
 			rv = from <= r->inbox_end ?
-				     store_read_key(m->store, q->account, from, limit, bytes,
-						    add_to_page, &pg, &oldest, e) :
+				     store_read_key(m->store, q->account, from, limit, max_bytes,
+						    add_to_page, &page, &oldest, e) :
 				     0;
 		}
 		if (!r->n_records)
@@ -110,8 +121,8 @@ int inbox_query(struct fsm *m, const struct query *q, struct result *r, struct b
 		r->next++;
 		r->complete = r->next > r->inbox_end;
 	} else {
-		rv = store_read_key_back(m->store, q->account, q->from, limit, bytes, add_to_page,
-					 &pg, &oldest, e);
+		rv = store_read_key_back(m->store, q->account, q->from, limit, max_bytes,
+					 add_to_page, &page, &oldest, e);
 		if (rv == ERR_TRUNCATED) {
 			r->inbox_oldest = oldest;
 			rv = 0;

@@ -2,93 +2,117 @@
  *
  * The consensus layer scans, trims and compacts segments (consensus/shard/retention.h). It
  * calls chat_retention to classify each record, and to save the acknowledgements that retried
- * sends may still need. */
+ * sends may still need.
+ *
+ * An account's inbox numbers its records from 1 (the field `n`). The inbox floor (A_FLOOR) is the
+ * number up to which every record has been acknowledged by all of the account's devices, or
+ * trimmed. Records up to the floor may be deleted before their TTL expires.
+ *
+ * An audit hold is a flag that an operator sets on an account. While it is set, the account's
+ * records are kept even after their TTL, and the account cannot be erased.
+ *
+ * Sends are deduplicated by device and send ID, which is seq << 1 | part. `seq` is the device's
+ * send counter. `part` is 0 for the original message, and 1 for a copy, such as the one in the
+ * sender's own inbox. T_DEDUPE maps a device's recent send IDs to record offsets. Before such a
+ * record is trimmed, its acknowledgement is saved in T_DEDUPE_RESULT. */
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "base/cursor.h"
 #include "services/account/quota_fsm.h"
 #include "services/events.h"
 
-static void dedupe_result_key(uint8_t key[20], uint64_t account, uint32_t device, uint64_t id)
+static void dedupe_result_key(uint8_t key[20], uint64_t account, uint32_t device, uint64_t send_id)
 {
 	put_be64(key, account);
 	put_be32(key + 8, device);
-	put_be64(key + 12, id);
+	put_be64(key + 12, send_id);
 }
 
-const uint8_t *dedupe_result_find(struct fsm *m, uint64_t account, uint32_t device, uint64_t id)
+/* Returns the saved acknowledgement of a send (enum dedupe_result_row), or NULL. */
+const uint8_t *dedupe_result_find(struct fsm *m, uint64_t account, uint32_t device,
+				  uint64_t send_id)
 {
 	uint8_t key[20];
 	uint32_t len;
 
-	dedupe_result_key(key, account, device, id);
+	dedupe_result_key(key, account, device, send_id);
 	return row_get(m->store, T_DEDUPE_RESULT, key, 20, &len);
 }
 
-void dedupe_result_delete(struct fsm *m, uint64_t account, uint32_t device, uint64_t id)
+void dedupe_result_delete(struct fsm *m, uint64_t account, uint32_t device, uint64_t send_id)
 {
 	uint8_t key[20];
 
-	dedupe_result_key(key, account, device, id);
+	dedupe_result_key(key, account, device, send_id);
 	row_del(m->store, T_DEDUPE_RESULT, key, 20);
 }
 
-bool dedupe_contains(struct fsm *m, uint64_t account, uint32_t device, uint64_t id, uint64_t offset)
+/* Returns true if the send is among the device's recent sends and its record is at `offset`. */
+bool dedupe_contains(struct fsm *m, uint64_t account, uint32_t device, uint64_t send_id,
+		     uint64_t offset)
 {
 	uint8_t key[12];
-	uint64_t at, a = __builtin_bswap64(account);
-	uint32_t len, d = __builtin_bswap32(device);
+	uint64_t stored_offset, account_be = __builtin_bswap64(account);
+	uint32_t len, device_be = __builtin_bswap32(device);
 	const uint8_t *row;
 
-	memcpy(key, &a, 8);
-	memcpy(key + 8, &d, 4);
+	memcpy(key, &account_be, 8);
+	memcpy(key + 8, &device_be, 4);
 	row = row_get(m->store, T_DEDUPE, key, 12, &len);
-	return row && dedupe_row_find(row, id, &at) && at == offset;
+	return row && dedupe_row_find(row, send_id, &stored_offset) && stored_offset == offset;
 }
 
-/* A retried send must get its original acknowledgement even after its record is trimmed. */
-static void summarize_record(struct fsm *m, const struct record_summary *f, struct buf *out)
+/* Appends the acknowledgement of the record's send to `out` if the send can still be retried. A
+ * retry must get the original acknowledgement even after the record is trimmed.
+ *
+ * An acknowledgement has three times. `stamp` is the Lamport timestamp that this shard gave the
+ * record. `lamport` is that of the original message, and differs from `stamp` only for a copy.
+ * `time_ms` is the Unix time at which the record was appended. */
+static void summarize_record(struct fsm *m, const struct record_summary *record, struct buf *out)
 {
-	struct dedupe_result r = { .from = f->sender,
-				   .id = f->seq << 1 | f->part,
-				   .offset = f->offset,
-				   .lamport = f->lamport,
-				   .stamp = f->stamp,
-				   .time_ms = f->time_ms,
-				   .n = f->n,
-				   .device = f->device };
+	struct dedupe_result ack = { .from = record->sender,
+				     .id = record->seq << 1 | record->part,
+				     .offset = record->offset,
+				     .lamport = record->lamport,
+				     .stamp = record->stamp,
+				     .time_ms = record->time_ms,
+				     .n = record->n,
+				     .device = record->device };
 
-	if (!f->seq || !dedupe_contains(m, r.from, r.device, r.id, r.offset))
+	if (!record->seq || !dedupe_contains(m, ack.from, ack.device, ack.id, ack.offset))
 		return;
-	memcpy(r.mid, f->mid, 16);
-	dedupe_result_put(out, &r);
+	memcpy(ack.mid, record->mid, 16);
+	dedupe_result_put(out, &ack);
 }
 
+/* Reads past one output of summarize_record(), and sets in->bad if it is malformed. */
 static void skip_summary(struct cursor *in)
 {
-	struct dedupe_result r;
+	struct dedupe_result ack;
 
-	dedupe_result_get(&r, in);
+	dedupe_result_get(&ack, in);
 }
 
+/* Stores one output of summarize_record(). Runs on every replica before the trim. */
 static void save_summary(struct fsm *m, struct cursor *in)
 {
-	struct dedupe_result r;
+	struct dedupe_result ack;
 	uint8_t key[20], *row;
 
-	AZ(dedupe_result_get(&r, in));
-	if (!dedupe_contains(m, r.from, r.device, r.id, r.offset))
+	AZ(dedupe_result_get(&ack, in));
+	if (!dedupe_contains(m, ack.from, ack.device, ack.id, ack.offset))
 		return;
-	dedupe_result_key(key, r.from, r.device, r.id);
+	dedupe_result_key(key, ack.from, ack.device, ack.id);
 	row = row_put(m->store, T_DEDUPE_RESULT, key, 20, DEDUPE_RESULT_ROW);
-	memcpy(row + R_MID, r.mid, 16);
-	put_u64(row + R_LAMPORT, r.lamport);
-	put_u64(row + R_STAMP, r.stamp);
-	put_u64(row + R_TIME, r.time_ms);
-	put_u64(row + R_N, r.n);
+	memcpy(row + R_MID, ack.mid, 16);
+	put_u64(row + R_LAMPORT, ack.lamport);
+	put_u64(row + R_STAMP, ack.stamp);
+	put_u64(row + R_TIME, ack.time_ms);
+	put_u64(row + R_N, ack.n);
 }
 
-static int apply_hold(struct fsm *m, uint64_t account, bool on)
+/* Sets or releases the account's audit hold. */
+static int apply_hold(struct fsm *m, uint64_t account, bool held)
 {
 	uint8_t *row = account_get_row(m, account);
 	uint32_t flags;
@@ -96,12 +120,16 @@ static int apply_hold(struct fsm *m, uint64_t account, bool on)
 	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
 		return ST_NOT_FOUND;
 	flags = get_u32(row + A_FLAGS) & ~ACCOUNT_HELD;
-	put_u32(row + A_FLAGS, on ? flags | ACCOUNT_HELD : flags);
+	put_u32(row + A_FLAGS, held ? flags | ACCOUNT_HELD : flags);
 	row_dirty(m->store, row);
+	/* A scan that began before this change may have classified held records as dead. */
 	fsm_invalidate_scans(m);
 	return ST_OK;
 }
 
+/* Erases an account permanently: removes its devices, deletes its data in all services and notifies
+ * its groups. The account row remains, marked ACCOUNT_ERASED, so that compaction deletes the
+ * content of the account's records. */
 static int apply_erase(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 {
 	uint8_t *row = account_get_row(m, account);
@@ -123,13 +151,14 @@ static int apply_erase(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_ERASED);
 	row_dirty(m->store, row);
 	for (i = 0; i < DEVICES_MAX; i++) {
-		uint8_t *d = devices[i] ? account_get_device_row(m, account, devices[i]) : NULL;
+		uint8_t *device_row = devices[i] ? account_get_device_row(m, account, devices[i]) :
+						   NULL;
 
-		if (!d)
+		if (!device_row)
 			continue;
-		put_u32(d + D_EPOCH, get_u32(d + D_EPOCH) + 1);
-		put_u32(d + D_FLAGS, get_u32(d + D_FLAGS) | DEVICE_REMOVED);
-		row_dirty(m->store, d);
+		put_u32(device_row + D_EPOCH, get_u32(device_row + D_EPOCH) + 1);
+		put_u32(device_row + D_FLAGS, get_u32(device_row + D_FLAGS) | DEVICE_REMOVED);
+		row_dirty(m->store, device_row);
 		services_device_removed(m, account, devices[i]);
 	}
 	services_account_erased(m, account);
@@ -137,7 +166,7 @@ static int apply_erase(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 	m->events |= EVENT_DEVICE_REMOVED;
 	m->erased++;
 	fsm_add_record(m, RECORD_ERASE, nonce)->key = account;
-	chat_notify_groups(m, account, 0);
+	chat_notify_groups(m, account, 0); /* device list epoch 0 announces an erasure */
 	return ST_OK;
 }
 
@@ -148,62 +177,77 @@ int chat_apply_retention(struct fsm *m, const struct cmd *c, const uint8_t nonce
 	return apply_erase(m, c->account, nonce);
 }
 
+/* Raises the inbox floor of an existing account past its trimmed records. No device can acknowledge
+ * them any more, so they would otherwise count toward the mailbox limits. Returns 0 or a store
+ * error.
+ *
+ * Finding the oldest retained record may read from disk, so it is done at most once per trim. For
+ * this, the bits of A_FLAGS from ACCOUNT_TRIMS_SHIFT upward hold the shard's trim count at the
+ * previous call. The bits below are the ACCOUNT_* flags. */
 int account_skip_trimmed(struct fsm *m, uint64_t account, struct err *e)
 {
-	uint32_t trims = (uint32_t)fsm_trim_count(m) << ACCOUNT_TRIMS_SHIFT, flags;
-	uint64_t oldest, floor;
+	uint32_t shifted_trims = (uint32_t)fsm_trim_count(m) << ACCOUNT_TRIMS_SHIFT, flags;
+	uint64_t oldest_retained, inbox_floor;
 	uint8_t *row;
 	int rv;
 
 	row = account_get_row(m, account);
 	flags = get_u32(row + A_FLAGS);
-	floor = get_u64(row + A_FLOOR);
-	if (flags >> ACCOUNT_TRIMS_SHIFT == trims >> ACCOUNT_TRIMS_SHIFT)
-		return 0;
-	rv = store_key_oldest(m->store, account, floor + 1, &oldest, e);
+	inbox_floor = get_u64(row + A_FLOOR);
+	if (flags >> ACCOUNT_TRIMS_SHIFT == shifted_trims >> ACCOUNT_TRIMS_SHIFT)
+		return 0; /* no trim since the previous call */
+	rv = store_key_oldest(m->store, account, inbox_floor + 1, &oldest_retained, e);
 	if (rv)
 		return rv;
 	row = account_get_row(m, account);
-	put_u32(row + A_FLAGS, (flags & ((1u << ACCOUNT_TRIMS_SHIFT) - 1)) | trims);
-	if (oldest - 1 > floor)
-		put_u64(row + A_FLOOR, oldest - 1);
+	put_u32(row + A_FLAGS, (flags & ((1u << ACCOUNT_TRIMS_SHIFT) - 1)) | shifted_trims);
+	if (oldest_retained - 1 > inbox_floor)
+		put_u64(row + A_FLOOR, oldest_retained - 1);
 	row_dirty(m->store, row);
 	return 0;
 }
 
-enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summary *f,
+/* Decides whether a record is still needed. record->key is the account or group that it belongs to,
+ * now_ms is Unix time, and ttl_ms is the shard's limit on a record's lifetime. */
+enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summary *record,
 					 uint64_t now_ms, uint64_t ttl_ms)
 {
-	uint64_t committed, end;
+	uint64_t fanout_start, fanout_end;
 	const uint8_t *row;
 	bool expired;
 
-	if (chat_fanout_pending(m, &committed, &end) && f->offset >= committed && f->offset < end)
+	/* Fan-out has yet to copy the records in this range to the inboxes of group members. */
+	if (chat_fanout_pending(m, &fanout_start, &fanout_end) && record->offset >= fanout_start &&
+	    record->offset < fanout_end)
 		return VERDICT_LIVE;
 	/* A record that belongs to no inbox or group does not keep a segment alive. */
-	if (!f->n)
+	if (!record->n)
 		return VERDICT_DEAD;
-	expired = now_ms > f->time_ms && now_ms - f->time_ms >= fsm_record_ttl_ms(f, ttl_ms);
-	row = account_get_row(m, f->key);
+	expired = now_ms > record->time_ms &&
+		  now_ms - record->time_ms >= fsm_record_ttl_ms(record, ttl_ms);
+	row = account_get_row(m, record->key);
 	if (!row) {
-		/* The key is normally a group. If it has a device, the account row was lost and
-		 * may have carried a hold; the lookup then reports corruption. */
-		account_get_device_row(m, f->key, 1);
+		/* A key without an account row is normally a group, whose records live until they
+		 * expire. It could also be an account whose row was lost to corruption, along with
+		 * any audit hold. To detect that, look up device 1, the first device of any
+		 * account. If it exists, the lookup marks the store as corrupt, store_check()
+		 * fails, and the record is kept. */
+		account_get_device_row(m, record->key, 1);
 		return expired && !store_check(m->store, NULL) ? VERDICT_DEAD : VERDICT_LIVE;
 	}
 	if (get_u32(row + A_FLAGS) & ACCOUNT_HELD)
 		return VERDICT_HELD;
 	if (get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
 		return VERDICT_ERASED;
-	return expired || f->n <= get_u64(row + A_FLOOR) ? VERDICT_DEAD : VERDICT_LIVE;
+	return expired || record->n <= get_u64(row + A_FLOOR) ? VERDICT_DEAD : VERDICT_LIVE;
 }
 
 /* Records that still await fan-out must stay in the log. */
 static bool may_trim(struct fsm *m, uint64_t trim_end)
 {
-	uint64_t offset, end;
+	uint64_t fanout_start, fanout_end;
 
-	return !chat_fanout_pending(m, &offset, &end) || trim_end <= offset;
+	return !chat_fanout_pending(m, &fanout_start, &fanout_end) || trim_end <= fanout_start;
 }
 
 const struct fsm_retention_ops chat_retention = {

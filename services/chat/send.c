@@ -2,7 +2,18 @@
  * record. Clients depend on the order of the checks (docs/reference/protocol.md).
  *
  * Each sending device has a dedupe set, which maps its recent sequence numbers to record
- * offsets. A retry therefore receives the original acknowledgement. */
+ * offsets. A retry therefore receives the original acknowledgement.
+ *
+ * The set is keyed by send ID, which is seq << 1 | part. `seq` is the device's send counter. `part`
+ * is 0 for the message to the recipient, and 1 for the copy in the sender's own inbox, which its
+ * other devices read. `after` is the seq of the send that must be stored first, or 0.
+ *
+ * An acknowledgement has two Lamport timestamps. `stamp` is the one that this shard gave the
+ * record. `lamport` is that of part 0, so it is the same for both parts. `time_ms` is Unix time,
+ * and `n` is the record's sequence number in its inbox or group.
+ *
+ * FEATURE_ISOLATION is the cluster feature level (m->level) that enables quotas, mailbox pools and
+ * the Lamport ceiling. */
 #include "base/assert.h"
 #include "base/proto/message_class.h"
 #include "services/account/contact.h"
@@ -17,19 +28,20 @@
 struct dup_search {
 	struct result *r;
 	const struct cmd_send *s;
-	bool found, same; /* the original record exists; it has the same message ID */
+	bool found; /* the original record exists */
+	bool same;  /* it has the same message ID as the retry */
 };
 
-static void copy_acknowledgement(struct dup_search *d, const struct record *rec)
+static void copy_acknowledgement(struct dup_search *search, const struct record *rec)
 {
-	d->found = true;
-	d->same = memcmp(rec->mid, d->s->mid, 16) == 0;
-	d->r->lamport = rec->flags & RECORD_HAS_SOURCE ? rec->source_lamport : rec->lamport;
-	d->r->stamp = rec->lamport;
-	d->r->offset = rec->offset;
-	d->r->time_ms = rec->time_ms;
-	d->r->n = rec->n;
-	d->r->dup = true;
+	search->found = true;
+	search->same = memcmp(rec->mid, search->s->mid, 16) == 0;
+	search->r->lamport = rec->flags & RECORD_HAS_SOURCE ? rec->source_lamport : rec->lamport;
+	search->r->stamp = rec->lamport;
+	search->r->offset = rec->offset;
+	search->r->time_ms = rec->time_ms;
+	search->r->n = rec->n;
+	search->r->dup = true;
 }
 
 static bool on_original_record(void *arg, const struct record *rec)
@@ -43,8 +55,8 @@ static bool on_original_record(void *arg, const struct record *rec)
 static int acknowledge_duplicate(struct fsm *m, const struct cmd_send *s, uint64_t offset,
 				 struct result *r, struct err *e, int *st)
 {
-	struct dup_search d = { r, s, false, false };
-	uint64_t base = store_meta(m->store)->next_offset;
+	struct dup_search search = { r, s, false, false };
+	uint64_t batch_offset = store_meta(m->store)->next_offset;
 	int rv;
 
 	if (offset < store_trim_offset(m->store)) {
@@ -52,30 +64,30 @@ static int acknowledge_duplicate(struct fsm *m, const struct cmd_send *s, uint64
 							  s->seq << 1 | s->part);
 
 		if (!saved) {
-			*st = ST_SETTLED;
+			*st = ST_SETTLED; /* too old to retry */
 			return 0;
 		}
-		d.same = memcmp(saved + R_MID, s->mid, 16) == 0;
+		search.same = memcmp(saved + R_MID, s->mid, 16) == 0;
 		r->lamport = get_u64(saved + R_LAMPORT);
 		r->stamp = get_u64(saved + R_STAMP);
 		r->offset = offset;
 		r->time_ms = get_u64(saved + R_TIME);
 		r->n = get_u64(saved + R_N);
 		r->dup = true;
-	} else if (offset >= base) {
-		AN(offset - base < m->n_recs);
-		copy_acknowledgement(&d, &m->recs[offset - base]);
+	} else if (offset >= batch_offset) {
+		AN(offset - batch_offset < m->n_recs);
+		copy_acknowledgement(&search, &m->recs[offset - batch_offset]);
 	} else {
-		rv = store_read(m->store, offset, 1, on_original_record, &d, e);
+		rv = store_read(m->store, offset, 1, on_original_record, &search, e);
 		if (rv)
 			return rv;
-		if (!d.found)
+		if (!search.found)
 			return err_set(e, ERR_CORRUPT,
 				       "cannot deduplicate send: the record at offset %llu is "
 				       "missing",
 				       (unsigned long long)offset);
 	}
-	*st = d.same ? ST_OK : ST_SEQ_CONFLICT;
+	*st = search.same ? ST_OK : ST_SEQ_CONFLICT;
 	return 0;
 }
 
@@ -102,20 +114,22 @@ bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset)
 	return true;
 }
 
-/* Inserts (id, offset). The row doubles up to DEDUPE_SET_MAX slots. After that the smallest ID
- * is evicted and becomes the floor, at or below which sends are rejected. */
+/* Inserts (id, offset). The row doubles up to DEDUPE_SET_MAX slots. After that the smallest ID is
+ * evicted, and its seq becomes the dedupe floor. A send at or below that floor might be a forgotten
+ * duplicate, so it is rejected with ST_SETTLED. */
 static void dedupe_insert(struct fsm *m, const struct cmd_send *s, uint8_t *row, uint32_t len,
 			  const uint8_t key[12], uint64_t id, uint64_t offset)
 {
 	uint32_t count = get_u32(row + DEDUPE_COUNT), i;
-	uint64_t evicted = 0;
+	uint64_t evicted_id = 0;
 	uint8_t *set;
 
 	if (count == DEDUPE_SET_MAX) {
 		uint64_t seq = get_u64(row + DEDUPE_SLOTS) >> 1;
 
+		/* Retention may have saved the evicted send's acknowledgement. */
 		if (get_u64(row + DEDUPE_SLOTS + 8) < m->summarized_end)
-			evicted = get_u64(row + DEDUPE_SLOTS);
+			evicted_id = get_u64(row + DEDUPE_SLOTS);
 		if (seq > get_u64(row + DEDUPE_FLOOR))
 			put_u64(row + DEDUPE_FLOOR, seq);
 		memmove(row + DEDUPE_SLOTS, row + DEDUPE_SLOTS + DEDUPE_SLOT_SIZE,
@@ -133,8 +147,8 @@ static void dedupe_insert(struct fsm *m, const struct cmd_send *s, uint8_t *row,
 	put_u64(set + i * DEDUPE_SLOT_SIZE + 8, offset);
 	put_u32(row + DEDUPE_COUNT, count + 1);
 	row_dirty(m->store, row);
-	if (evicted)
-		dedupe_result_delete(m, s->from, s->device, evicted);
+	if (evicted_id)
+		dedupe_result_delete(m, s->from, s->device, evicted_id);
 }
 
 static uint64_t max_u64(uint64_t a, uint64_t b)
@@ -143,7 +157,7 @@ static uint64_t max_u64(uint64_t a, uint64_t b)
 }
 
 static struct record *append_message(struct fsm *m, const struct cmd_send *s,
-				     const uint8_t nonce[16], uint64_t n, uint64_t stamp)
+				     const uint8_t nonce[16], uint64_t inbox_seq, uint64_t stamp)
 {
 	struct record *rec = &m->recs[m->n_recs];
 
@@ -156,7 +170,7 @@ static struct record *append_message(struct fsm *m, const struct cmd_send *s,
 	rec->time_ms = m->time_ms;
 	rec->lamport = stamp;
 	rec->key = s->to;
-	rec->n = n;
+	rec->n = inbox_seq;
 	rec->sender = s->from;
 	rec->device = s->device;
 	rec->seq = s->seq;
@@ -191,6 +205,12 @@ static uint64_t legacy_lamport_limit(const struct fsm *m, uint64_t clock)
 	return max_u64(limit, clock);
 }
 
+/* Sets *stamp to the Lamport timestamp of the next record. It exceeds the shard's clock, the
+ * client's clock `seen`, and `origin`, the timestamp that another shard gave the message (or 0).
+ *
+ * Returns ST_OK, or ST_CLOCK if `seen` is too high. The limit, m->lamport_ceiling, rises with time
+ * and keeps a client from exhausting the timestamps. r->n is then the milliseconds until the
+ * ceiling reaches `seen`, or 0 if it never will. */
 int chat_next_timestamp(struct fsm *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
 			struct result *r)
 {
@@ -211,29 +231,30 @@ int chat_next_timestamp(struct fsm *m, uint64_t seen, uint64_t origin, uint64_t 
 
 /* How the recipient's contacts and settings treat a direct message. */
 struct treatment {
-	enum mailbox_pool pool;
-	enum send_limit limit;
-	bool dropped; /* acknowledged, but never delivered */
+	enum mailbox_pool pool; /* the share of the recipient's mailbox that it counts toward */
+	enum send_limit limit;	/* the rate limit that applies to the sender */
+	bool dropped;		/* acknowledged, but never delivered */
 };
 
 /* Blocking a sender sets only `dropped`. The sender is subject to the same limits as before, and
  * so cannot detect from the responses that it is blocked. */
 static struct treatment treatment_of(struct fsm *m, const struct cmd_send *s)
 {
-	struct treatment t = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
+	struct treatment treatment = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
 	uint64_t seen_ms;
 	uint32_t settings, flags = contact_lookup(m, s->to, s->from, &settings, &seen_ms);
 
-	t.dropped = flags & CONTACT_BLOCKED ||
-		    (s->cls == CLASS_RECEIPT && settings & SETTING_NO_RECEIPTS);
+	treatment.dropped = flags & CONTACT_BLOCKED ||
+			    (s->cls == CLASS_RECEIPT && settings & SETTING_NO_RECEIPTS);
 	if (flags & CONTACT_ACCEPTED)
-		return t;
-	t.pool = non_contact_pool(s->cls);
+		return treatment;
+	treatment.pool = non_contact_pool(s->cls);
 	if (!(settings & SETTING_OPEN))
-		t.limit = class_is_visible(s->cls) ? SEND_LIMIT_REQUEST : SEND_LIMIT_QUIET;
-	return t;
+		treatment.limit = class_is_visible(s->cls) ? SEND_LIMIT_REQUEST : SEND_LIMIT_QUIET;
+	return treatment;
 }
 
+/* ST_RATE reuses two result fields: `device` names the limit, and `n` is the wait in ms. */
 static int reject_rate_limited(struct result *r, enum send_limit limit, uint64_t wait_ms)
 {
 	r->device = limit;
@@ -249,8 +270,10 @@ static int check_send_limit(struct fsm *m, const struct cmd_send *s, enum send_l
 	return wait_ms ? reject_rate_limited(r, limit, wait_ms) : ST_OK;
 }
 
+/* Checks the sender's permission and rate limit, and allocates the group's next sequence number.
+ * r->next returns the estimated bytes of all members' copies. */
 static int admit_to_group(struct fsm *m, const struct cmd_send *s, uint32_t group_epoch,
-			  uint64_t *n, struct result *r)
+			  uint64_t *group_seq, struct result *r)
 {
 	int st = chat_group_check_send(m, s, group_epoch, r);
 
@@ -258,29 +281,31 @@ static int admit_to_group(struct fsm *m, const struct cmd_send *s, uint32_t grou
 		st = check_send_limit(m, s, SEND_LIMIT_CONTACT, r);
 	if (st)
 		return st;
-	*n = chat_group_next_sequence(m, s->to);
+	*group_seq = chat_group_next_sequence(m, s->to);
 	r->next = chat_group_copy_bytes(m, s->to, s->body_len);
 	return ST_OK;
 }
 
-/* Checks the quota, device list, mailbox capacity and rate limit. Sets *n to the inbox sequence
- * number, or 0 for a cancelled or dropped message, and *flags to additional message flags. */
+/* Checks the quota, device list, mailbox capacity and rate limit. Sets *inbox_seq to the record's
+ * sequence number, or 0 for a dropped message or a cancellation (CLASS_VOID, which only uses up
+ * its seq). Sets *flags to additional message flags. */
 static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, const uint32_t *group_epoch,
-			    uint64_t *n, uint32_t *flags, struct result *r, struct err *e, int *st)
+			    uint64_t *inbox_seq, uint32_t *flags, struct result *r, struct err *e,
+			    int *st)
 {
-	struct treatment t = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
+	struct treatment treatment = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
 	uint32_t account_flags;
 	bool full = false;
 	int rv;
 
-	*n = *flags = 0;
+	*inbox_seq = *flags = 0;
 	*st = storage_quota_exhausted(m, s->from, s->cls == CLASS_VOID || s->part) ?
 		      ST_STORAGE_QUOTA :
 		      ST_OK;
 	if (*st || s->cls == CLASS_VOID)
 		return 0;
 	if (group_epoch) {
-		*st = admit_to_group(m, s, *group_epoch, n, r);
+		*st = admit_to_group(m, s, *group_epoch, inbox_seq, r);
 		return 0;
 	}
 	account_flags = get_u32(account_get_row(m, s->to) + A_FLAGS);
@@ -289,23 +314,25 @@ static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, const uint3
 	if (*st)
 		return 0;
 	if (account_flags & ACCOUNT_HAS_CONTACTS && s->from != s->to)
-		t = treatment_of(m, s);
-	rv = s->part ? 0 : mailbox_check(m, s->to, t.pool, &full, e);
+		treatment = treatment_of(m, s);
+	rv = s->part ? 0 : mailbox_check(m, s->to, treatment.pool, &full, e);
 	if (rv)
 		return rv;
-	if (full && (t.pool == POOL_CONTACTS || m->level < FEATURE_ISOLATION))
+	if (full && (treatment.pool == POOL_CONTACTS || m->level < FEATURE_ISOLATION))
 		*st = ST_MAILBOX_FULL;
 	else if (full)
 		*st = reject_rate_limited(r, SEND_LIMIT_POOL, RETRY_AFTER_MAX_MS);
 	else if (s->from != s->to)
-		*st = check_send_limit(m, s, t.limit, r);
-	if (*st || t.dropped)
+		*st = check_send_limit(m, s, treatment.limit, r);
+	if (*st || treatment.dropped)
 		return 0;
-	*flags = t.limit == SEND_LIMIT_REQUEST ? CONTACT_REQUEST : 0;
-	*n = mailbox_append(m, s->to, t.pool, s->headers_len + s->body_len);
+	*flags = treatment.limit == SEND_LIMIT_REQUEST ? CONTACT_REQUEST : 0;
+	*inbox_seq = mailbox_append(m, s->to, treatment.pool, s->headers_len + s->body_len);
 	return 0;
 }
 
+/* Applies a send and stores its status in *st. group_epoch is NULL for a direct message. Returns 0,
+ * even for a rejected send, or a store error. */
 int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *group_epoch,
 		    const uint8_t nonce[16], struct result *r, struct err *e, int *st)
 {

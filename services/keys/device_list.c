@@ -27,7 +27,7 @@ static uint8_t *summary_row(struct fsm *m, uint64_t account)
 
 	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_HAS_DEVICE_LIST))
 		return NULL;
-	return row_get(m->store, T_LIST_SUMMARY, &key, 8, &len);
+	return row_get(m->store, T_DEVICE_LIST_SUMMARY, &key, 8, &len);
 }
 
 const uint8_t *device_list_summary(struct fsm *m, uint64_t account)
@@ -139,7 +139,7 @@ static void store_list(struct fsm *m, const struct devlist *l, const uint8_t *p,
 
 	row = row_put(m->store, T_DEVICE_LIST, key, list_key(key, l->account, l->epoch), n);
 	memcpy(row, p, n);
-	row = row_put(m->store, T_LIST_SUMMARY, &account, 8, LIST_SUMMARY_ROW);
+	row = row_put(m->store, T_DEVICE_LIST_SUMMARY, &account, 8, LIST_SUMMARY_ROW);
 	memset(row, 0, LIST_SUMMARY_ROW);
 	put_u32(row + L_EPOCH, l->epoch);
 	put_u32(row + L_N, l->n);
@@ -250,8 +250,8 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 		keylog_store_add(m, account, epoch + 1, NULL);
 	for (; epoch; epoch--)
 		row_del(m->store, T_DEVICE_LIST, key, list_key(key, account, epoch));
-	row_del(m->store, T_LIST_SUMMARY, &id, 8);
-	row_del(m->store, T_CLAIM_LIMIT, &id, 8);
+	row_del(m->store, T_DEVICE_LIST_SUMMARY, &id, 8);
+	row_del(m->store, T_PREKEY_CLAIM_LIMIT, &id, 8);
 	row = account_get_row(m, account);
 	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) & ~ACCOUNT_HAS_DEVICE_LIST);
 	row_dirty(m->store, row);

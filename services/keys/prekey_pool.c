@@ -80,7 +80,7 @@ static uint32_t pool_available(const struct device_prekeys *c, unsigned pool)
 	return (uint32_t)(get_position(c, K_END, pool) - get_position(c, K_FIRST, pool));
 }
 
-#define POOL_KEY 21 /* length of a T_ONETIME row key */
+#define POOL_KEY 21 /* length of a T_ONE_TIME_PREKEY row key */
 
 static void pool_key(uint8_t key[POOL_KEY], const struct device_prekeys *c, unsigned pool,
 		     uint64_t row)
@@ -101,7 +101,7 @@ static const uint8_t *pool_at(const struct device_prekeys *c, unsigned pool, uin
 	if (position == POSITION_NONE)
 		return NULL;
 	pool_key(key, c, pool, position / per_row);
-	row = row_get(c->m->store, T_ONETIME, key, POOL_KEY, &len);
+	row = row_get(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY, &len);
 	return row && at + pools[pool].len <= len ? row + at : NULL;
 }
 
@@ -116,7 +116,7 @@ static void pool_add(struct device_prekeys *c, unsigned pool, const struct buf *
 
 	pool_key(key, c, pool, position / per_row);
 	more = at + more < per_row ? at + more : per_row - 1;
-	memcpy((uint8_t *)row_put(c->m->store, T_ONETIME, key, POOL_KEY, (more + 1) * len) +
+	memcpy((uint8_t *)row_put(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY, (more + 1) * len) +
 		       at * len,
 	       bytes->data, len);
 	set_position(c, K_END, pool, position + 1);
@@ -130,7 +130,7 @@ static void pool_trim(struct device_prekeys *c, unsigned pool, uint64_t position
 
 	for (; row < position / pools[pool].per_row; row++) {
 		pool_key(key, c, pool, row);
-		row_del(c->m->store, T_ONETIME, key, POOL_KEY);
+		row_del(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY);
 	}
 	set_position(c, K_KEPT, pool, position);
 }
@@ -149,7 +149,7 @@ void prekey_pool_delete(struct fsm *m, uint64_t account, uint32_t device)
 		pool_trim(&c, pool, get_position(&c, K_END, pool) + pools[pool].per_row - 1);
 	}
 	pool_key(key, &c, POOL_LAST_RESORT, 0);
-	row_del(m->store, T_ONETIME, key, POOL_KEY);
+	row_del(m->store, T_ONE_TIME_PREKEY, key, POOL_KEY);
 	row_del(m->store, T_PREKEY, key, prekey_row_key(key, &c));
 }
 
@@ -201,8 +201,8 @@ static void store_last_resort_key(struct device_prekeys *c, uint32_t id, const s
 	if (old && id < get_u32(old + 1))
 		return;
 	pool_key(key, c, POOL_LAST_RESORT, 0);
-	memcpy(row_put(c->m->store, T_ONETIME, key, POOL_KEY, PREKEY_KEM_BYTES), bytes->data,
-	       PREKEY_KEM_BYTES);
+	memcpy(row_put(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY, PREKEY_KEM_BYTES),
+	       bytes->data, PREKEY_KEM_BYTES);
 }
 
 static void store_keys(struct device_prekeys *c, const struct prekeys *k, uint32_t n_curve,
@@ -305,7 +305,7 @@ static bool take_claim_token(struct fsm *m, uint64_t account, const struct keys_
 
 	if (!claim->per_requester.burst && !claim->total.burst)
 		return true;
-	old = row_get(m->store, T_CLAIM_LIMIT, &key, 8, &len);
+	old = row_get(m->store, T_PREKEY_CLAIM_LIMIT, &key, 8, &len);
 	total_ms = old ? bucket_load(m, old, &claim->total) : 0;
 	for (i = 8; old && i < len; i += REQUESTER_SIZE) {
 		if (get_u64(old + i) == claim->from) {
@@ -324,7 +324,7 @@ static bool take_claim_token(struct fsm *m, uint64_t account, const struct keys_
 		put_u64(row + n + 8, bucket_spend(requester_ms, &claim->per_requester, m->time_ms));
 		n += REQUESTER_SIZE;
 	}
-	memcpy(row_put(m->store, T_CLAIM_LIMIT, &key, 8, n), row, n);
+	memcpy(row_put(m->store, T_PREKEY_CLAIM_LIMIT, &key, 8, n), row, n);
 	return true;
 }
 

@@ -61,7 +61,7 @@ def test_forged_device_list_is_rejected_at_first_contact(fresh_node, proxy, work
     assert any(path.startswith("/v1/transparency/search") for path in proxy.paths)
 
 
-def test_monitor_detects_hidden_entries_of_the_own_account(fresh_node, proxy, work_dir):
+def test_monitor_detects_hidden_entries_of_its_own_account(fresh_node, proxy, work_dir):
     users = Users(fresh_node, work_dir / "users", gateways=[f"ws://{proxy.address}"])
     *lists, log = users.json("alice", "monitor")
     assert [(each["event"], each["epoch"]) for each in lists] == [("list", 1)]

@@ -409,8 +409,9 @@ static bool add_row(void *arg, const void *key, unsigned klen, const void *val, 
 void replicas_check_end(struct run *r)
 {
 	/* Tables 28 and 29 hold the store's compaction and trim requests. */
-	static const unsigned tables[] = { T_ACCOUNT, T_DEVICE,	       T_DEDUPE, T_META, T_NODE,
-					   T_RETAIN,  T_DEDUPE_RESULT, 28,	 29 };
+	static const unsigned tables[] = { T_ACCOUNT,	    T_DEVICE, T_DEDUPE,
+					   T_CLUSTER_META,  T_NODE,   T_RETENTION_POLICY,
+					   T_DEDUPE_RESULT, 28,	      29 };
 	struct node_shard_info first, info;
 	uint64_t rows[9] = { 0 };
 	unsigned node, t;

@@ -22,20 +22,18 @@ static const char *table_name(unsigned t)
 		return "meta";
 	case T_STORE_SEGMENT:
 		return "segment";
-	case T_STORE_KEY:
-		return "key";
-	case T_STORE_TRIM:
-		return "trim";
-	case T_STORE_DEAD:
-		return "dead";
+	case T_STORE_INBOX_INDEX:
+		return "inbox-index";
+	case T_STORE_LOG_START:
+		return "log-start";
+	case T_STORE_COMPACTION:
+		return "compaction";
 	case T_STORE_PENDING_DELETE:
-		return "pending_delete";
-#define X(NAME, number, name, key, value) \
-	case T_##NAME:                    \
+		return "pending-delete";
+#define X(NAME, number, name, purpose) \
+	case T_##NAME:                 \
 		return name;
-#define ALSO(key, value)
 #include "services/table.tbl"
-#undef ALSO
 #undef X
 	default:
 		return "?";
@@ -66,7 +64,7 @@ static bool dump_row(struct dump *d, const char *path, const uint8_t *k, size_t 
 		out_uint(d, "clock", get_u64(v + 24));
 		out_uint(d, "next_offset", get_u64(v + 32));
 		out_id(d, "digest", get_u64(v + 48));
-	} else if (k[0] == T_STORE_KEY && len == 32) {
+	} else if (k[0] == T_STORE_INBOX_INDEX && len == 32) {
 		out_uint(d, "last_n", get_u64(v));
 		out_uint(d, "offset", get_u64(v + 8));
 		out_id(d, "segment", get_u64(v + 16));

@@ -18,8 +18,7 @@ static int run_command(struct ctl *c, const struct cli_call *call)
 	const char *data = getenv("QUIPU_NODE_DATA");
 
 	if (c->n_sockets > 1 && !accepts_several_nodes(handler))
-		return cli_usage_error(
-			"this command works on one node: give --data or --socket once");
+		return cli_usage_error("this command needs exactly one --data or --socket option");
 	if (!c->n_sockets)
 		c->sockets[c->n_sockets++] = xasprintf("%s/admin.sock",
 						       data && *data ? data : "./data");

@@ -127,11 +127,11 @@ static unsigned n_rows(unsigned table)
 static void assert_tables_empty(void)
 {
 	assert_int_equal(n_rows(T_MEDIA), 0);
-	assert_int_equal(n_rows(T_MEDIA_OF), 0);
-	assert_int_equal(n_rows(T_MEDIA_DUE), 0);
-	assert_int_equal(n_rows(T_MEDIA_USE), 0);
+	assert_int_equal(n_rows(T_MEDIA_BY_OWNER), 0);
+	assert_int_equal(n_rows(T_MEDIA_BY_EXPIRY), 0);
+	assert_int_equal(n_rows(T_MEDIA_USAGE), 0);
 	assert_true(n_rows(T_ORIGIN_QUEUE) <= 1); /* the queue's position counter may remain */
-	assert_int_equal(n_rows(T_MEDIA_STUCK), 0);
+	assert_int_equal(n_rows(T_ORIGIN_FAILED_UPLOAD), 0);
 }
 
 static void apply_retention_op(unsigned op, uint64_t account, bool on)

@@ -202,7 +202,7 @@ static void test_cursor_only_advances_within_the_inbox(void **state)
 static uint32_t feature_row(void)
 {
 	uint32_t len;
-	const uint8_t *row = row_get(fx->m.store, T_META, "feature", 7, &len);
+	const uint8_t *row = row_get(fx->m.store, T_CLUSTER_META, "feature", 7, &len);
 
 	return row ? get_u32(row) : 0;
 }
@@ -240,14 +240,14 @@ static void test_meta_init_creates_the_slot_table_once(void **state)
 
 	(void)state;
 	assert_int_equal(apply_one(c).status, ST_BAD_REQUEST); /* not the metadata shard */
-	assert_null(row_get(fx->m.store, T_META, "slots", 5, &len));
+	assert_null(row_get(fx->m.store, T_CLUSTER_META, "slots", 5, &len));
 	fsm_fixture_new(0);
 	assert_int_equal(apply_one(c).status, ST_OK);
 	c.shards = 3;
 	assert_int_equal(apply_one(c).status, ST_EXISTS);
 	checkpoint();
 	restart(true);
-	row = row_get(fx->m.store, T_META, "slots", 5, &len);
+	row = row_get(fx->m.store, T_CLUSTER_META, "slots", 5, &len);
 	assert_non_null(row);
 	assert_int_equal(len, 8 + 2 * 16384);
 	assert_int_equal(get_u32(row), 1);

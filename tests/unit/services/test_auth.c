@@ -192,12 +192,12 @@ static void test_expired_verifications_are_deleted(void **state)
 	(void)state;
 	for (i = 1; i <= 40; i++)
 		assert_int_equal(issue_code((uint8_t)i, 1, 5).status, ST_OK);
-	assert_int_equal(n_rows(T_VERIFY), 40);
+	assert_int_equal(n_rows(T_VERIFICATION), 40);
 	fx->time_ms += 1800000;
 	for (i = 41; i <= 80; i++)
 		assert_int_equal(issue_code((uint8_t)i, 1, 5).status, ST_OK);
-	assert_int_equal(n_rows(T_VERIFY), 40);
-	assert_int_equal(n_rows(T_EXPIRY), 41);
+	assert_int_equal(n_rows(T_VERIFICATION), 40);
+	assert_int_equal(n_rows(T_AUTH_EXPIRY), 41);
 }
 
 static void test_reregistration_replaces_all_devices(void **state)
@@ -285,7 +285,7 @@ static void test_missing_expiry_row_does_not_crash(void **state)
 
 	(void)state;
 	assert_int_equal(issue_code(1, 1, 5).status, ST_OK);
-	row_del(fx->m.store, T_EXPIRY, &first, 8); /* simulates an unreadable row */
+	row_del(fx->m.store, T_AUTH_EXPIRY, &first, 8); /* simulates an unreadable row */
 	assert_int_equal(issue_code(2, 1, 5).status, ST_OK);
 	assert_int_equal(issue_code(3, 1, 5).status, ST_OK);
 }
@@ -311,7 +311,7 @@ static void test_refresh_rotates_token_and_detects_reuse(void **state)
 	assert_true(fx->m.events & EVENT_DEVICE_REMOVED);
 	assert_int_equal(query_account(ALICE, 1).epoch, 2);
 	assert_int_equal(refresh(ALICE, 1, 14, 15).status, ST_DEVICE_REMOVED);
-	assert_int_equal(n_rows(T_AUTH_DEVICE), 0);
+	assert_int_equal(n_rows(T_DEVICE_CREDENTIALS), 0);
 }
 
 static struct auth_cmd link_cmd(enum auth_op op, uint8_t id, uint64_t account)
@@ -415,8 +415,8 @@ static void test_erased_account_releases_its_number(void **state)
 	assert_int_equal(claim_number(1, 1, ALICE).n, ALICE);
 	assert_int_equal(register_account(ALICE, 10, 1).status, ST_OK);
 	assert_int_equal(apply_one(erase).status, ST_OK);
-	assert_int_equal(n_rows(T_AUTH), 0);
-	assert_int_equal(n_rows(T_AUTH_DEVICE), 0);
+	assert_int_equal(n_rows(T_REGISTRATION), 0);
+	assert_int_equal(n_rows(T_DEVICE_CREDENTIALS), 0);
 	assert_int_equal(refresh(ALICE, 1, 12, 13).status, ST_DEVICE_REMOVED);
 	/* The erased account's ID is never reused. The number must be released first. */
 	assert_int_equal(claim_number(1, 1, BOB).n, ALICE);
@@ -499,7 +499,7 @@ static void test_malformed_commands_are_rejected(void **state)
 	assert_int_equal(apply_one(c).status, ST_BAD_REQUEST);
 	b.data[0] = 0;
 	assert_int_equal(apply_one(c).status, ST_BAD_REQUEST);
-	assert_int_equal(n_rows(T_VERIFY), 0);
+	assert_int_equal(n_rows(T_VERIFICATION), 0);
 	b.data[0] = AUTH_CODE;
 	assert_int_equal(apply_one(c).status, ST_OK);
 	buf_release(&b);

@@ -382,7 +382,7 @@ static void test_state_is_uploaded_in_parts_and_committed(void **state)
 	assert_int_equal(query_as_bob("t\0", 2).status, ST_NOT_FOUND);
 	assert_int_equal(upload_state(5, CONTACT_STATE_MAX, 1).n, 1);
 	assert_state(1, CONTACT_STATE_MAX);
-	assert_int_equal(n_rows(T_STATE_PART), CONTACT_PARTS);
+	assert_int_equal(n_rows(T_ACCOUNT_STATE_PART), CONTACT_PARTS);
 	/* Retry the commit, as after a lost response. */
 	r = apply_as_bob((struct contact_cmd){
 		.op = CONTACT_STATE, .upload = 5, .expect = 1, .n = CONTACT_STATE_MAX });
@@ -390,12 +390,12 @@ static void test_state_is_uploaded_in_parts_and_committed(void **state)
 	assert_int_equal(r.n, 1);
 	assert_int_equal(upload_state(6, 100, 1).status, ST_IF_MATCH);
 	assert_int_equal(upload_state(7, 60000, 2).n, 2);
-	assert_int_equal(n_rows(T_STATE_PART), 2);
+	assert_int_equal(n_rows(T_ACCOUNT_STATE_PART), 2);
 	checkpoint();
 	restart(true);
 	assert_state(2, 60000);
 	assert_int_equal(upload_state(8, 0, 0).n, 3);
-	assert_int_equal(n_rows(T_STATE_PART), 0);
+	assert_int_equal(n_rows(T_ACCOUNT_STATE_PART), 0);
 	assert_int_equal(query_as_bob("t\0", 2).status, ST_NOT_FOUND);
 	assert_int_equal(apply_as_bob((struct contact_cmd){ .op = CONTACT_STATE,
 							    .upload = 9,
@@ -451,8 +451,8 @@ static void test_erasure_deletes_all_contact_rows(void **state)
 	assert_int_equal(apply_one(c).status, ST_OK);
 	assert_int_equal(n_rows(T_CONTACTS), 0);
 	assert_int_equal(n_rows(T_PROFILE), 0);
-	assert_int_equal(n_rows(T_STATE), 0);
-	assert_int_equal(n_rows(T_STATE_PART), 0);
+	assert_int_equal(n_rows(T_ACCOUNT_STATE), 0);
+	assert_int_equal(n_rows(T_ACCOUNT_STATE_PART), 0);
 	assert_int_equal(get_profile_as(CAROL).status, ST_NOT_FOUND);
 	assert_int_equal(set_contact(CAROL, 0).status, ST_DEVICE_REMOVED);
 }

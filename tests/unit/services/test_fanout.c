@@ -277,7 +277,7 @@ static void test_fanout_continues_in_new_cluster_epoch(void **state)
 
 	for (i = 1; i <= 3; i++) {
 		struct node *n = cluster->nodes[i].node;
-		uint8_t *row = row_get(node_shard(n, 0)->store, T_FANIN, &source, 4, &len);
+		uint8_t *row = row_get(node_shard(n, 0)->store, T_FANIN_POSITION, &source, 4, &len);
 
 		assert_non_null(row);
 		put_u64(row, 1000000);

@@ -560,7 +560,7 @@ static unsigned count_key_rows(void)
 	unsigned n = 0, t;
 	struct err e;
 
-	for (t = T_DEVICE_LIST; t <= T_CLAIM_LIMIT; t++)
+	for (t = T_DEVICE_LIST; t <= T_PREKEY_CLAIM_LIMIT; t++)
 		assert_int_equal(row_walk(fx->m.store, t, count_row, &n, &e), 0);
 	return n;
 }
