@@ -56,7 +56,7 @@ void sign_message(uint8_t sig[SIGN_LEN], const char *label, const void *body, si
 	struct buf m;
 
 	build_message(&m, label, body, n);
-	AN(m.len != 32);
+	AN(m.len != 32); /* that length is reserved for signed keys; see sign_key32() */
 	AZ(crypto_sign_detached(sig, NULL, m.data, m.len, k->secret));
 	wipe_message(&m);
 }

@@ -46,8 +46,8 @@ struct shard_report {
 };
 
 struct reconcile_ops {
-	/* Requests a shard's report. The owner calls reconcile_on_report() once, after
-	 * returning. */
+	/* Requests a shard's report. The implementation must call reconcile_on_report() exactly
+	 * once, but not from within this callback. */
 	void (*request_report)(void *arg, uint32_t shard);
 	/* Executes a step. The owner calls reconcile_on_step_done() once. `allow_single_voter`
 	 * permits a removal that leaves only one voter. */

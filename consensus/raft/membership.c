@@ -4,8 +4,8 @@
  * The leader processes one change at a time:
  * - It validates the change, and waits until an entry of its own term is committed. Otherwise
  *   the changes of two leaders could produce disjoint quorums (B20).
- * - It submits the new configuration by itself (B14). The order of the members is preserved,
- *   because libraft tracks their progress by position.
+ * - It submits the new configuration in a batch of its own (B14). The order of the members is
+ *   preserved, because libraft tracks their progress by position.
  * - It reports success once the entry is applied. A promotion also waits until the new voter
  *   has the entry, because a voter that is unaware of its role can stall elections (B17).
  *

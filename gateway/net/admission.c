@@ -1,4 +1,5 @@
-/* Limits the rate of new connections per client address. */
+/* Admission control for client connections: a token bucket per client address limits the rate at
+ * which that client may open new ones. */
 #include "gateway/net/admission.h"
 
 #include <string.h>
@@ -14,12 +15,14 @@ void admit_release(struct admit *a)
 	rate_limiter_release(&a->buckets);
 }
 
+/* An IPv6 client is identified by the upper 64 bits of its address, because one subscriber usually
+ * controls a whole /64. Those bits are zero in IPv4-mapped addresses, "::1" and "::", so the lower
+ * 64 bits are used instead. The two kinds of key cannot collide: the second kind starts with a zero
+ * byte, and no IPv6 network is allocated from ::/8. */
 void admit_key(const struct in6_addr *client, uint8_t out[8])
 {
 	static const uint8_t zeros[8];
 
-	/* ::/64 holds mapped IPv4, "::1" and "::", which differ only in their low half.
-	 * As a prefix, that half lies in the reserved ::/8, so it collides with no network. */
 	memcpy(out, client->s6_addr + (memcmp(client->s6_addr, zeros, 8) ? 0 : 8), 8);
 }
 
@@ -33,6 +36,7 @@ bool admit_connect(struct admit *a, const struct in6_addr *client, uint64_t now_
 	return !rate_limit_take(&a->buckets, &limit, key, sizeof key, now_ms * a->burst, NULL);
 }
 
+/* Returns true if `address` stands for many clients: a trusted proxy, or "::" (unknown client). */
 bool admit_is_shared_address(const struct admit *a, const struct in6_addr *address)
 {
 	return IN6_IS_ADDR_UNSPECIFIED(address) || cidr_list_contains(&a->trusted, address);

@@ -17,7 +17,7 @@ static void add_entry(struct forwarded_chain *chain, const struct cidr_list *tru
 	while (p < end && (end[-1] == ' ' || end[-1] == '\t'))
 		end--;
 	valid = ipaddr_parse(&a, p, (size_t)(end - p));
-	/* Keeping the latest untrusted entry equals a search from the right. */
+	/* The client is the rightmost address that is not a trusted proxy. */
 	if (!chain->entries || !valid || !cidr_list_contains(trusted, &a)) {
 		chain->client = valid ? a : in6addr_any;
 		chain->relayed = chain->entries > 0;

@@ -1,5 +1,5 @@
-/* The format of the file `clock`, in which a node keeps what it knows about the time across a
- * restart, so that it can detect a wrong system clock (consensus/cluster/time_sync.h). */
+/* The format of the file `clock`. A node saves its estimate of the time there, so that it can
+ * detect a wrong system clock after a restart (consensus/cluster/time_sync.h). */
 #ifndef QUIPU_LOG_META_CLOCK_FILE_H
 #define QUIPU_LOG_META_CLOCK_FILE_H
 
@@ -8,10 +8,10 @@
 #define CLOCK_FILE_SIZE 48
 
 struct clock_file {
-	uint64_t reference_ms; /* The node's estimate of Unix time when it saved; 0 if unknown. */
+	uint64_t reference_ms; /* Estimated Unix time when the file was written; 0 if unknown. */
 	uint64_t ceiling;      /* The highest Lamport timestamp that a client may send. */
-	/* A Unix time. The node does not adopt a time well before it, even if the clocks of a
-	 * majority of the nodes agree on that time. 0 if unknown. */
+	/* A lower bound on Unix time, unrelated to `ceiling`. The node ignores a majority of clocks
+	 * that agree on a much earlier time. 0 if unknown. */
 	uint64_t floor_ms;
 };
 

@@ -3,7 +3,7 @@
  * (docs/reference/disk-format.md).
  *
  * The receiver must verify all files against the manifest with snap_check_step() before using
- * them. The manifest itself is trusted, because it comes from a peer. */
+ * them. This detects corruption; it does not protect against a malicious peer. */
 #ifndef QUIPU_LOG_STORE_SNAPSHOT_H
 #define QUIPU_LOG_STORE_SNAPSHOT_H
 

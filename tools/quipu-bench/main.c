@@ -42,15 +42,14 @@ static const struct cli_option options[] = {
 	  NUMBER(window, 1, 1024) },
 
 	{ "seconds", 't', "N",
-	  "Duration of each measurement, in seconds. Default: 10 (15 for `quipu-bench abuse`).",
+	  "Duration of each measurement, in seconds. Most benchmarks default to 10.",
 	  NUMBER(seconds, 1, 86400) },
 	{ "connections", 'c', "N", "Number of client connections.",
 	  NUMBER(connections, 1, CONNECTIONS_MAX) },
 	{ "connections", 'c', "N", "Number of accounts, each with one device.",
 	  NUMBER(connections, 2, CONNECTIONS_MAX), .id = "accounts" },
 	{ "inflight", 'n', "N", "Total number of messages in flight.", NUMBER(inflight, 1, 65536) },
-	{ "bytes", 'b', "N",
-	  "Size of each message body, in bytes. Default: 256 (512 for `quipu-bench soak`).",
+	{ "bytes", 'b', "N", "Size of each message body, in bytes. Most benchmarks default to 256.",
 	  NUMBER(bytes, 1, 61440) },
 	{ "messages", 'm', "N", "Number of messages.", NUMBER(messages, 1, BENCH_MESSAGES_MAX) },
 	{ "rate", 0, "N", "Messages to send per second.", NUMBER(rate, 0, 10000000) },
@@ -177,13 +176,15 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-bench catchup -g $GATEWAYS -a $SOCKETS --restart ./start" },
 	{ "soak", "", "Track disk and memory use under a steady load", RUN(bench_soak),
 	  .options = "seconds minutes rate bytes connections ttl csv plot window" CLUSTER,
-	  .description = "By default, 32 devices send a total of 200 messages per second.",
+	  .description = "By default, 32 devices send a total of 200 messages of 512 bytes per "
+			 "second.",
 	  .example = "quipu-bench soak --minutes 60 --ttl 60 --plot soak.svg" },
 	{ "abuse", "", "Check that attacks do not affect other accounts", RUN(bench_abuse),
 	  .options = "seconds only window" CLUSTER,
 	  .description = "Runs a series of denial-of-service attacks while other accounts send "
 			 "messages, and fails if those see errors or high latency. --only selects "
-			 "one attack; docs/internals/threat-model.md lists them.",
+			 "one attack; docs/internals/threat-model.md lists them. Each lasts 15 "
+			 "seconds by default.",
 	  .example = "quipu-bench abuse --only forged-tokens" },
 
 	{ "corpus", "[CORPUS]", "Verify exactly-once, ordered delivery of a set of messages",

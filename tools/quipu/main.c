@@ -349,9 +349,10 @@ static const struct cli_command commands[] = {
 	{ "login", "[FILE]", "Log in with a profile file or an access token", RUN(cmd_login),
 	  .options = "token name gateway ca",
 	  .description = "Imports the profile in FILE, or from standard input if FILE is "
-			 "\"-\". The server's operator creates such a file with \"quipuctl "
-			 "invite\". With --token, replaces the token of an existing profile, "
-			 "or creates a profile from --name and --gateway.",
+			 "\"-\". With --token, replaces the token of an existing profile, "
+			 "or creates a profile from --name and --gateway.\n"
+			 "Encryption keys are not imported. To use a directory from \"quipuctl "
+			 "invite\", pass the whole directory to --home instead.",
 	  .example = "quipu login alice.json\n"
 		     "quipu login --token \"$TOKEN\"" },
 	{ "whoami", "", "Show your name, account and device", RUN(cmd_whoami),

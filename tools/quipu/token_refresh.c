@@ -103,7 +103,8 @@ int app_renew_token(struct app *a, struct err *e)
 	json_decref(body);
 	if (!rv && (!json_is_string(json_object_get(o, "token")) ||
 		    json_string_length(json_object_get(o, "token")) > CLIENT_TOKEN_MAX))
-		rv = err_set(e, ERR_FORMAT, "the refresh response has no token of at most %d bytes",
+		rv = err_set(e, ERR_FORMAT,
+			     "the token in the refresh response is missing or longer than %d bytes",
 			     CLIENT_TOKEN_MAX);
 	if (!rv) {
 		json_object_set(profile, "token", json_object_get(o, "token"));
