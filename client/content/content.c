@@ -68,7 +68,7 @@ static const char *validation_error(const struct content *c)
 	if (r->required & ~may_be_empty & ~present)
 		return "a required field is missing";
 	if (r->class == CLASS_MESSAGE && !(present & (F(TEXT) | F(ATTACHMENTS))))
-		return "there is neither text nor an attachment";
+		return "the message has neither text nor an attachment";
 	if (c->text.n > text_max(c->kind))
 		return "the text is too long";
 	if (c->attachments_n > CONTENT_ATTACHMENTS_MAX)

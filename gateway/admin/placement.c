@@ -244,7 +244,7 @@ static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum
 		return false;
 	}
 	if (!json_is_true(json_object_get(r->in, "create")) && !row->version) {
-		admin_fail(r, "not-found", "there is no node %u", row->id);
+		admin_fail(r, "not-found", "the cluster has no node %u", row->id);
 		return false;
 	}
 	if (json_object_get(r->in, "version")) {

@@ -212,6 +212,6 @@ def test_short_torture_run_has_no_violations(tmp_path):
     report = json.loads((work_dir / "report.json").read_text())
     assert report["acked"] > 200 and report["faults"] >= 2, report
     linear = report["linear"]
-    assert linear["operations"] > 40 and linear["keys"] >= 2, linear
+    assert linear["operations"] > 40 and linear["accounts"] >= 2, linear
     assert not linear["bad"] and not linear["undecided"], linear
     assert report["media"]["completed"] and report["push"]["notifications"], report

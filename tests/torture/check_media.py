@@ -10,6 +10,8 @@ Violations:
     not_deleted     a deleted or expired upload is still in the store
     dangling        a row's object is missing or corrupt
 
+A row is the record of an object in its shard's replicated state.
+
 The offset may go back by less than a block because a partial last block is not durable
 (media/upload.c).
 """
@@ -126,25 +128,25 @@ def _run_gc(run):
     if not initial:
         return False
     # A pass that is already running may have missed objects, so wait for the one after it.
-    want = [n["gc"]["passes"] + 1 + n["gc"]["running"] for n in initial]
+    target_passes = [n["gc"]["passes"] + 1 + n["gc"]["running"] for n in initial]
 
     def done():
         responses = _admin_all(run, "media")
         return responses and all(n["gc"]["passes"] >= passes and not n["gc"]["running"]
-                                 for n, passes in zip(responses, want))
+                                 for n, passes in zip(responses, target_passes))
     return run.wait_until(done, 60)
 
 
 def _list_objects(directory):
     """Returns name -> (size, digest) from the trailer of each stored object."""
-    found = {}
+    objects = {}
     for path in (directory / "objects").glob("*/*"):
         with open(path, "rb") as f:
             size = f.seek(0, 2)
             f.seek(max(0, size - TRAILER_LEN))
             _, length, digest = TRAILER.unpack_from(f.read().ljust(TRAILER_LEN, b"\0"))
-        found[path.name] = (length if length == size - TRAILER_LEN else -1, digest.hex())
-    return found
+        objects[path.name] = (length if length == size - TRAILER_LEN else -1, digest.hex())
+    return objects
 
 
 def check_store(run, directory):
@@ -167,17 +169,17 @@ def check_store(run, directory):
     staged = [path.name for path in (directory / "staging").iterdir()]
     if staged:
         violations.append(("orphan", f"{len(staged)} uploads remain in staging: {staged[:5]}"))
-    rows = _admin_all(run, "media-verify", bytes=True)
-    if not rows:
+    responses = _admin_all(run, "media-verify", bytes=True)
+    if not responses:
         return store, [*violations, ("dangling", "media-verify failed on a node")]
-    n = {name: sum(row[name] for row in rows)
-         for name in ("shards", "failed", "objects", "checked", "missing", "corrupt")}
-    if n["shards"] != run.args.shards or n["failed"]:
-        violations.append(("dangling", f"not all shards could be verified: {n}"))
-    if n["missing"] or n["corrupt"]:
+    totals = {name: sum(r[name] for r in responses)
+              for name in ("shards", "failed", "objects", "checked", "missing", "corrupt")}
+    if totals["shards"] != run.args.shards or totals["failed"]:
+        violations.append(("dangling", f"not all shards could be verified: {totals}"))
+    if totals["missing"] or totals["corrupt"]:
         violations.append(("dangling",
-                           f"{n}: {[x for r in rows for x in r['failed_objects']][:5]}"))
-    if not n["objects"] == n["checked"] == len(store):
-        violations.append(("orphan", f"{n['objects']} rows, {n['checked']} of them completed, and "
-                           f"{len(store)} files"))
+                           f"{totals}: {[x for r in responses for x in r['failed_objects']][:5]}"))
+    if not totals["objects"] == totals["checked"] == len(store):
+        violations.append(("orphan", f"{totals['objects']} rows, {totals['checked']} of them "
+                           f"completed, and {len(store)} files"))
     return store, violations

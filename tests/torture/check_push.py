@@ -8,7 +8,7 @@ Violations:
     badge      the badge count was lower than the number of unfetched messages
 
 A notification does not identify a message, so it covers every message sent before it arrives.
-A notification that repeats an ID is a retry of the same alert.
+An alert is a notification with a new ID. One that repeats an ID is a retry of the same alert.
 """
 
 import bisect

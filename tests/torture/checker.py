@@ -50,7 +50,7 @@ class Checker:
         self.positions = {}             # (shard, offset) -> mid
         self.devices = collections.defaultdict(Device)
         self.accounts = collections.defaultdict(set)    # account -> devices
-        self.oldest = collections.defaultdict(lambda: 1)
+        self.oldest = collections.defaultdict(lambda: 1)    # account -> oldest retained n
         self.scans = 0
         self.final_scan = collections.defaultdict(set)   # account -> numbers in final scans
 

@@ -13,7 +13,7 @@ class Fault:
     # True if the fault destroys durable data on one node. Such a fault is injected only when
     # the other nodes are caught up, and never together with another fault.
     loses_data = False
-    exclusive = False       # never paired with another fault
+    exclusive = False       # never overlaps with another fault
     repair_s = None         # time that the repair took; set by verify()
 
     @classmethod

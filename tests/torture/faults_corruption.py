@@ -71,7 +71,7 @@ def row_values(raw):
     if not metas:
         return []
     newest = max(metas, key=lambda at: struct.unpack_from("<Q", raw, at + 144)[0])
-    pages, found = [struct.unpack_from("<Q", raw, newest + 128)[0]], []
+    pages, ranges = [struct.unpack_from("<Q", raw, newest + 128)[0]], []
     while pages:
         page = pages.pop() * PAGE
         if page + PAGE > len(raw):
@@ -83,8 +83,8 @@ def row_values(raw):
             if kind & 1:
                 pages.append(lo | hi << 16 | flags << 32)
             elif kind & 2 and not flags:
-                found.append((node + 8 + klen, node + 8 + klen + (lo | hi << 16)))
-    return found
+                ranges.append((node + 8 + klen, node + 8 + klen + (lo | hi << 16)))
+    return ranges
 
 
 class FileCorruption(Fault):
@@ -135,10 +135,10 @@ class TornTail(FileCorruption):
     kind = "torn journal tail"
 
     def corrupt(self, data):
-        found = last_batch(data)
-        if not found:
+        batch = last_batch(data)
+        if not batch:
             return None
-        path, _, end = found
+        path, _, end = batch
         at = -(-end // PAGE) * PAGE
         size = min(self.rng.randrange(512, 5 * PAGE, 512), path.stat().st_size - at)
         if size <= 0:
@@ -157,10 +157,10 @@ class LostTail(FileCorruption):
     loses_data = True
 
     def corrupt(self, data):
-        found = last_batch(data)
-        if not found:
+        batch = last_batch(data)
+        if not batch:
             return None
-        path, begin, end = found
+        path, begin, end = batch
         begin = max(begin, end - self.rng.choice((16, 512, 4096)))
         overwrite(path, begin, bytes(end - begin))
         return f"{end - begin} bytes of {path.name} from {begin}"
@@ -307,8 +307,8 @@ class JournalCorruption(RepairableCorruption):
         return self.run.monitor.voters_are(self.run.nodes)
 
     def files(self, data):
-        found = last_batch(data)
-        return [found[0]] if found else []
+        batch = last_batch(data)
+        return [batch[0]] if batch else []
 
     def corrupt_file(self, path):
         return self.flip_bit(path, JOURNAL_HEADER, last_batch(self.node.data)[1])

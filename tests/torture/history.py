@@ -3,6 +3,9 @@
 Each workload process appends to its own file, one JSON array per line: [kind, time, fields...].
 Times come from the machine's monotonic clock, and KINDS lists the fields. `dev` is
 "account/device" with the account in hex, `mid` is a message ID and `n` is an inbox number.
+`frm` and `fdev` are the sending account and device, `cls` is the message class, `crc` is the
+body's checksum, and `key` is the account under test. Other message fields are named as in
+docs/reference/protocol.md.
 
 Message workload:
 

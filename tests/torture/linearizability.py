@@ -124,6 +124,8 @@ class BudgetExceeded(Exception):
 
 
 class Search:
+    """Searches for a linearization of one account's calls."""
+
     def __init__(self, model, calls, budget=BUDGET):
         self.model = model
         self.budget = budget
@@ -178,13 +180,13 @@ class Search:
 
     def _linearize(self, ended):
         """Returns the states in which `ended` has taken effect with its observed response."""
-        seen, after, left = {}, {}, []
+        seen, after, stack = {}, {}, []
         for (state, done), sets in self.states.items():
             for used in sets:
-                left.append((state, done, used, None))
-        while left:
+                stack.append((state, done, used, None))
+        while stack:
             # `last` is (the state before the previous call, the previous call).
-            state, done, used, last = left.pop()
+            state, done, used, last = stack.pop()
             if ended.number in done:
                 self._put(after, (state, done - {ended.number}), used)
                 continue
@@ -203,7 +205,7 @@ class Search:
                     continue
                 last_of = (state, call)
                 if self._put(seen, (*node[:2], last_of), node[2]):
-                    left.append((*node, last_of))
+                    stack.append((*node, last_of))
         return after
 
     def run(self):
@@ -263,6 +265,8 @@ def minimal_conflict(model, calls, budget=20_000):
 
 
 class Verdict:
+    """The result of checking the calls of one account, whose ID is `key`."""
+
     LINEARIZABLE, NOT_LINEARIZABLE, UNDECIDED = "linearizable", "not linearizable", "undecided"
 
     def __init__(self, key, calls, budget=BUDGET, model=Account):
@@ -295,16 +299,16 @@ class LinearizabilityChecker:
     """Groups the calls of a history by account, and checks each account."""
 
     def __init__(self):
-        self.open = {}
-        self.keys = collections.defaultdict(list)
+        self.unanswered = {}
+        self.calls_by_account = collections.defaultdict(list)
 
     def observe(self, e):
         if e.kind == "asked":
             call = Call(e.call, e.t, e.op, e.argument)
-            self.open[e.call] = call
-            self.keys[e.key].append(call)
+            self.unanswered[e.call] = call
+            self.calls_by_account[e.key].append(call)
         elif e.kind == "answered":
-            call = self.open.pop(e.call)
+            call = self.unanswered.pop(e.call)
             if e.outcome == "ok":
                 call.end, call.value = e.t, e.value
             elif e.outcome == "fail":
@@ -312,7 +316,7 @@ class LinearizabilityChecker:
                 call.kind = "void"
 
     def check(self, budget=BUDGET):
-        for key, calls in self.keys.items():
+        for key, calls in self.calls_by_account.items():
             yield Verdict(key, [c for c in calls if c.kind != "void"], budget)
 
 
@@ -321,7 +325,7 @@ def summary(verdicts):
     bad = [v for v in verdicts if v.result == Verdict.NOT_LINEARIZABLE]
     # List the smallest counterexample first.
     bad.sort(key=lambda v: (len(v.conflict), len(v.calls)))
-    return {"keys": len(verdicts), "operations": sum(len(v.calls) for v in verdicts),
+    return {"accounts": len(verdicts), "operations": sum(len(v.calls) for v in verdicts),
             "unknown": sum(c.unknown for v in verdicts for c in v.calls),
             "undecided": sum(v.result == Verdict.UNDECIDED for v in verdicts),
             "explored": sum(v.explored for v in verdicts),

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from testbed import Disk, NetNamespace
 
-GATEWAY, PEER = 8443, 9081
+GATEWAY, PEER = 8443, 9081      # TCP ports
 
 
 class AdminError(Exception):
@@ -50,11 +50,11 @@ class Control:
 
 
 class Node:
-    def __init__(self, n, run, settings, mib):
+    def __init__(self, n, run, settings, disk_mib):
         self.n = n
         self.run = run
         self.netns = NetNamespace(n)
-        self.disk = Disk(run.work_dir, f"node-{n}", mib)
+        self.disk = Disk(run.work_dir, f"node-{n}", disk_mib)
         self.data = self.disk.path / "data"
         self.control = Control(run.work_dir / f"shim-{n}")
         self.log_path = run.directory / f"node-{n}.log"

@@ -1,10 +1,11 @@
 """Injects faults into a real cluster under client load, then checks the clients' histories.
 
 usage: run.py [--minutes M] [--seed N] [--nodes N] [--rate N] [--only KIND,KIND]
-              [--self-test] [--directory DIR] [--keep] [--list]
+              [--self-test] [--directory DIR] [--keep] [--list] [SIZE OPTIONS]
 
     --minutes    how long to inject faults (default 30)
     --seed       seed for all random choices; it is printed so that a run can be repeated
+    --nodes      number of nodes, 3 to 7 (default 3)
     --rate       messages per second (default 200)
     --only       inject only these kinds of fault
     --self-test  disable fsync, drop push notifications and cut the power of all nodes;
@@ -12,6 +13,14 @@ usage: run.py [--minutes M] [--seed N] [--nodes N] [--rate N] [--only KIND,KIND]
     --directory  where to write histories, logs and the report
     --keep       keep the disk images after a successful run
     --list       list the kinds of fault, and the reason for any that are skipped
+
+Size options, each followed by a number:
+
+    --shards, --disk         number of shards, and the size of each node's disk in MiB
+    --accounts, --processes  accounts and client processes of the message workload
+    --offline-accounts       accounts that receive notifications in the push workload
+    --account-workers, --upload-workers, --push-workers
+                             client threads of the account, upload and push workloads
 
 tools/dev/torture runs this script in private namespaces. Exit status: 0 if all guarantees held,
 1 on a violation, 2 on a usage error, 77 if the machine lacks a prerequisite.
@@ -52,7 +61,7 @@ import check_push  # noqa: E402
 from lib import certs, push_service  # noqa: E402
 from node import GATEWAY, PEER, AdminError, Node  # noqa: E402
 from schedule import Schedule  # noqa: E402
-from watch import ClusterMonitor  # noqa: E402
+from cluster_monitor import ClusterMonitor  # noqa: E402
 
 KINDS = [*faults.ALL, *faults_net.ALL, *faults_disk.ALL, *faults_corruption.ALL,
          *faults_member.ALL, *faults_store.ALL]
@@ -178,7 +187,8 @@ class Run:
         self.store = testbed.Disk(self.work_dir, "store", 2048)
         certs.ca(self.work_dir)
         certs.leaf(self.work_dir, "push-service", "push-service", addresses=[testbed.HARNESS])
-        self.push = dict(line.split("=", 1) for line in push_service.settings(self.work_dir))
+        self.push_settings = dict(line.split("=", 1)
+                                  for line in push_service.settings(self.work_dir))
         self.peers = {f"peers.{n}": f"{testbed.address(n)}:{PEER}" for n in numbers}
         for n in numbers:
             self.nodes.append(self.node(n))
@@ -219,7 +229,7 @@ class Run:
             "media.gc_interval_s": 3, "media.orphan_scan_interval_s": 5,
             "push.allow_private_hosts": "yes", "push.ca": self.work_dir / "ca.crt",
             "push.timeout_ms": 5000,
-            "push.grace_ms": 1000, "push.min_interval_s": 2, **self.push,
+            "push.grace_ms": 1000, "push.min_interval_s": 2, **self.push_settings,
             **self.peers, f"peers.{n}": f"{testbed.address(n)}:{PEER}"})
         return node
 
@@ -248,65 +258,68 @@ class Run:
         node = self.nodes[0]
         accounts, sources = {}, itertools.count()
 
-        def phone(account):
+        def new_device(account):
             number = node.admin("device-add", timeout=20, account=account)["device"]
             token = node.admin("token", timeout=20, account=account, device=number,
                                ttl=24 * 3600)["token"]
             return {"account": account, "device": number, "token": token,
                     "source": testbed.client(next(sources))}
 
-        def new_account(devices, attempts=5):
+        def new_account(device_count, attempts=5):
             """Returns its devices. Initial leader balancing can leave an outcome unknown.
             Adding a device is not idempotent, so the account is then abandoned."""
             try:
                 account = node.admin("account-add", timeout=20)["id"]
-                return [phone(account) for _ in range(devices)]
+                return [new_device(account) for _ in range(device_count)]
             except AdminError as e:
                 if e.error != "unavailable" or attempts == 1:
                     raise
-                return new_account(devices, attempts - 1)
+                return new_account(device_count, attempts - 1)
 
         for _ in range(self.args.accounts):
             devices = new_account(self.rng.choice((1, 1, 2, 2, 3)))
             accounts[devices[0]["account"]] = devices
-        senders = [new_account(1)[0] for _ in range(self.args.account_workers)]
-        uploaders = [new_account(1)[0] for _ in range(self.args.upload_workers)]
-        writers = [new_account(1)[0] for _ in range(self.args.writers)]
+        # Each worker thread of the other three workloads has a device of its own.
+        account_workers = [new_account(1)[0] for _ in range(self.args.account_workers)]
+        upload_workers = [new_account(1)[0] for _ in range(self.args.upload_workers)]
+        push_workers = [new_account(1)[0] for _ in range(self.args.push_workers)]
         offline = [new_account(self.rng.choice((1, 1, 2)))
                    for _ in range(self.args.offline_accounts)]
-        names = list(accounts)
-        recipients = {a: self.rng.sample([b for b in names if b != a], 4) for a in names}
+        account_ids = list(accounts)
+        recipients = {a: self.rng.sample([b for b in account_ids if b != a], 4)
+                      for a in account_ids}
         for i in range(self.args.processes):
-            phones = [p for a in names[i::self.args.processes] for p in accounts[a]]
+            devices = [d for a in account_ids[i::self.args.processes] for d in accounts[a]]
             self.workloads.append(WorkloadProcess(self, {
                 "name": f"messages-{i}", "seed": self.seed + i,
                 "rate": self.args.rate / self.args.processes,
                 "history": str(self.directory / f"messages-{i}.history"),
                 "ca": str(self.work_dir / "ca.crt"),
                 "gateways": [n.gateway for n in self.nodes],
-                "phones": phones,
-                "recipients": {a: recipients[a] for a in names[i::self.args.processes]}}))
-        self.start_worker_pool("workload_accounts", senders, rate=6, senders=senders,
+                "devices": devices,
+                "recipients": {a: recipients[a] for a in account_ids[i::self.args.processes]}}))
+        self.start_worker_pool("workload_accounts", account_workers, rate=6,
                                admins=[str(n.data / "admin.sock") for n in self.nodes])
-        self.start_worker_pool("workload_uploads", uploaders, rate=2, phones=uploaders)
+        self.start_worker_pool("workload_uploads", upload_workers, rate=2)
         self.start_worker_pool(
-            "workload_push", writers, rate=6, writers=writers, accounts=offline,
+            "workload_push", push_workers, rate=6, offline_accounts=offline,
             services={"host": testbed.HARNESS, "cert": str(self.work_dir / "push-service.crt"),
                       "key": str(self.work_dir / "push-service.key"), "n": 3})
-        if not self.wait_until(lambda: all(w.status.get("connected") == w.status.get("phones", -1)
+        if not self.wait_until(lambda: all(w.status.get("connected") == w.status.get("devices", -1)
                                            for w in self.workloads), 60):
             raise RuntimeError("the clients did not connect")
 
-    def start_worker_pool(self, name, workers, **extra):
+    def start_worker_pool(self, name, worker_devices, **extra):
         """Starts a workload that is based on worker_pool.py."""
         self.workloads.append(WorkloadProcess(self, {
             "name": name, "seed": self.seed,
             "history": str(self.directory / f"{name}.history"),
             "ca": str(self.work_dir / "ca.crt"),
             "gateways": [n.gateway for n in self.nodes],
-            "sources": [w["source"] for w in workers], **extra}, f"{name}.py"))
+            "worker_devices": worker_devices, **extra}, f"{name}.py"))
 
     def sum(self, name):
+        """Adds up one counter from the latest status line of every workload process."""
         return sum(w.status.get(name) or 0 for w in self.workloads)
 
     # ---- Test phases
@@ -354,7 +367,7 @@ class Run:
             workload.send_command("reconnect")
         stuck = {k: v for w in self.workloads for k, v in w.status.get("stuck", {}).items()}
         if not self.wait_until(lambda: self.sum("behind") <= len(stuck) and
-                               self.sum("connected") + len(stuck) == self.sum("phones"), 120):
+                               self.sum("connected") + len(stuck) == self.sum("devices"), 120):
             self.report_violation("behind", f"{self.sum('behind')} devices did not reach "
                                   "the end of their inbox")
         for workload in self.workloads:
@@ -367,13 +380,13 @@ class Run:
                 self.report_violation("read", "the inbox scans stalled")
                 break
             pages = self.sum("pages")
-        want = (self.sum("phones") - len(stuck)) * len(self.nodes)
+        want = (self.sum("devices") - len(stuck)) * len(self.nodes)
         if self.sum("read") < want:
             self.report_violation("read", f"only {self.sum('read')} of {want} scans finished")
         for workload in self.workloads:
             if workload.end():
                 raise RuntimeError(f"a workload failed; see {workload.errors.name}")
-        self.totals = {name: self.sum(name) for name in ("acked", "delivered", "phones")}
+        self.totals = {name: self.sum(name) for name in ("acked", "delivered", "devices")}
         self.problems = collections.Counter()
         for workload in self.workloads:
             self.problems.update(workload.status.get("problems", {}))
@@ -390,10 +403,10 @@ class Run:
             if code != 0:
                 self.report_violation("shutdown", f"node {node.n} exited with status {code}")
 
-    def check_disks(self, mids):
+    def check_disks(self, message_ids):
         """Checks with quipu-dump that every acked message is on every node's disk."""
         for node in self.nodes:
-            left = set(mids)
+            missing = set(message_ids)
             dump = subprocess.Popen(
                 [str(self.dump), "--json", str(node.data / "shards")], text=True,
                 stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
@@ -401,7 +414,7 @@ class Run:
             for line in dump.stdout:
                 at = line.find('"mid":"')
                 if at > 0:
-                    left.discard(line[at + 7:at + 39])
+                    missing.discard(line[at + 7:at + 39])
                 elif '"type":"CORRUPTION"' in line:
                     corruptions.append(json.loads(line))
             dump.wait(60)
@@ -410,104 +423,116 @@ class Run:
                 if not d["file"].endswith(".idx"):
                     self.report_violation("corruption", f"node {node.n} {d['file']} at "
                                           f"{d['at']}: {d['reason']}")
-            if left:
+            if missing:
                 self.report_violation(
-                    "lost", f"{len(left)} acked messages are not on the disk of node "
-                    f"{node.n}: {sorted(left)[:5]}")
+                    "lost", f"{len(missing)} acked messages are not on the disk of node "
+                    f"{node.n}: {sorted(missing)[:5]}")
 
     def check_histories(self):
-        check, windows = checker.Checker(expect_scans=True), summary.Windows()
-        calls, self.media_checker, self.push_checker = (
+        """Runs all checkers over the histories. Returns the message checker, the outage
+        tracker and the linearizability summary."""
+        message_checker = checker.Checker(expect_scans=True)
+        outage_tracker = summary.OutageTracker()
+        linear_checker, self.media_checker, self.push_checker = (
             linearizability.LinearizabilityChecker(), check_media.MediaChecker(),
             check_push.PushChecker())
-        observers = (check, windows, calls, self.media_checker, self.push_checker)
+        observers = (message_checker, outage_tracker, linear_checker, self.media_checker,
+                     self.push_checker)
         for e in history.read(self.directory):
             for observer in observers:
                 observer.observe(e)
-        check.finish()
+        message_checker.finish()
         for area, result in (("media", self.media_checker.finish(self.stored)),
                              ("push", self.push_checker.finish())):
             for name, texts in result.violations.items():
                 self.report_violation(f"{area}: {name}", f"{len(texts)}:\n    "
                                       + "\n    ".join(texts[:5]))
-        self.check_disks(check.acks)
-        verdicts = list(calls.check())
-        found = linearizability.summary(verdicts)
-        for text in found["bad"]:
+        self.check_disks(message_checker.acks)
+        verdicts = list(linear_checker.check())
+        linear_summary = linearizability.summary(verdicts)
+        for text in linear_summary["bad"]:
             self.report_violation("not linearizable", text)
-        return check, windows, found
+        return message_checker, outage_tracker, linear_summary
 
-    def report(self, check, windows, calls, skipped):
+    def report(self, message_checker, outage_tracker, linear_summary, skipped):
+        """Writes report.json and returns its contents."""
         rows = self.schedule.fault_log.faults
         kinds = collections.Counter(f["kind"] for f in rows)
-        found = windows.all()
+        outages = outage_tracker.outages()
         report = {
             "seed": self.seed, "minutes": self.args.minutes, "nodes": len(self.nodes),
             "faults": len(rows), "kinds": dict(sorted(kinds.items())),
-            "pairs": sum(1 for e in collections.Counter(
-                f["episode"] for f in rows).values() if e > 1),
-            "sent": len(check.sends), "acked": len(check.acks),
-            "delivered": self.totals["delivered"], "scans": check.scans,
-            "unavailable": summary.distribution([b - a for a, b in found]),
-            "unavailable_by_kind": summary.by_kind(found, rows, len(self.nodes)),
-            "ack_s": summary.distribution(windows.latencies),
-            "catch_up_s": summary.repair_times(rows),
+            "overlapping_fault_pairs": sum(1 for size in collections.Counter(
+                f["episode"] for f in rows).values() if size > 1),
+            "sent": len(message_checker.sends), "acked": len(message_checker.acks),
+            "delivered": self.totals["delivered"], "scans": message_checker.scans,
+            "outage_s": summary.distribution([end - begin for begin, end in outages]),
+            "outage_s_by_kind": summary.outages_by_kind(outages, rows, len(self.nodes)),
+            "ack_s": summary.distribution(outage_tracker.ack_latencies),
+            "catch_up_s": summary.catch_up_times(rows),
             "repaired_s": summary.distribution([f["repaired"] for f in rows
                                                 if "repaired" in f]),
-            "starts": sum(n.starts for n in self.nodes),
-            "problems": dict(self.problems), "linear": calls,
+            "node_starts": sum(n.starts for n in self.nodes),
+            "problems": dict(self.problems), "linear": linear_summary,
             "media": self.media_checker.stats(), "push": self.push_checker.stats(),
             "skipped": skipped,
-            "violations": {name: check.counts[name] for name in checker.VIOLATION_NAMES},
-            "others": [f"{name}: {text}" for name, text in self.violations],
-            "examples": {n: t for n, t in check.violations.items() if t}}
+            "violations": {name: message_checker.counts[name]
+                           for name in checker.VIOLATION_NAMES},
+            "other_violations": [f"{name}: {text}" for name, text in self.violations],
+            "examples": {n: t for n, t in message_checker.violations.items() if t}}
         (self.directory / "report.json").write_text(json.dumps(report, indent=1) + "\n")
         return report
 
 
 def print_report(report, directory):
+    """Prints the result of Run.report(). Returns whether the run had no violations."""
     print(f"\nseed {report['seed']}: {report['faults']} faults of "
-          f"{len(report['kinds'])} kinds in {report['minutes']} min, {report['pairs']} "
-          f"pairs, {report['starts']} node starts")
-    for kind, n in report["kinds"].items():
-        w = report["unavailable_by_kind"].get(kind)
-        r = report["catch_up_s"].get(kind)
-        print(f"  {n:4} {kind:24}"
-              + (f" windows {w['n']:3} p50 {w['p50']:6.2f} max {w['max']:6.2f} s" if w
-                 else " " * 40)
-              + (f"  catch-up p50 {r['p50']:5.1f} max {r['max']:5.1f} s" if r else ""))
+          f"{len(report['kinds'])} kinds in {report['minutes']} min, "
+          f"{report['overlapping_fault_pairs']} pairs of overlapping faults, "
+          f"{report['node_starts']} node starts")
+    for kind, count in report["kinds"].items():
+        outage = report["outage_s_by_kind"].get(kind)
+        catch_up = report["catch_up_s"].get(kind)
+        print(f"  {count:4} {kind:24}"
+              + (f" outages {outage['n']:3} p50 {outage['p50']:6.2f} max {outage['max']:6.2f} s"
+                 if outage else " " * 40)
+              + (f"  catch-up p50 {catch_up['p50']:5.1f} max {catch_up['max']:5.1f} s"
+                 if catch_up else ""))
     for kind, reason in report["skipped"].items():
         print(f"  skipped {kind}: {reason}")
-    r = report["repaired_s"]
-    if r["n"]:
-        print(f"repaired: {r['n']} times, p50 {r['p50']} max {r['max']} s")
-    u, a = report["unavailable"], report["ack_s"]
-    print(f"unavailable: {u['n']} windows, p50 {u['p50']} p99 {u['p99']} max {u['max']} s"
-          f"\nsend to ack: p50 {a['p50']} p99 {a['p99']} max {a['max']} s")
-    c = report["linear"]
-    print(f"linearizable: {c['keys'] - c['undecided'] - len(c['bad'])} of {c['keys']} keys, "
-          f"{c['operations']} operations"
-          + (f", {c['undecided']} undecided" if c["undecided"] else ""))
-    f, w = report["media"], report["push"]
-    print(f"media: {f['completed']} completed, {f['bytes'] >> 20} MiB, {f['resumed']} resumed, "
-          f"{f['deleted']} deleted, {f['reads']} downloads; {f['lost']} lost, "
-          f"{f['changed']} changed, {f['orphan']} orphans")
-    d = w["delay_s"]
-    print(f"push: {w['notifications']} notifications to {w['devices']} devices, "
-          f"{100 * w['repeats'] / max(1, w['notifications']):.1f} % repeated; delay after ack: "
-          f"p50 {d['p50']} p99 {d['p99']} max {d['max']} s; {w['missed']} missed")
+    repair = report["repaired_s"]
+    if repair["n"]:
+        print(f"repairs: {repair['n']}, lasting p50 {repair['p50']} max {repair['max']} s")
+    outage, ack = report["outage_s"], report["ack_s"]
+    print(f"shard outages (sends pending, none acked): {outage['n']}, lasting "
+          f"p50 {outage['p50']} p99 {outage['p99']} max {outage['max']} s"
+          f"\nsend to ack: p50 {ack['p50']} p99 {ack['p99']} max {ack['max']} s")
+    linear = report["linear"]
+    print(f"linearizable: {linear['accounts'] - linear['undecided'] - len(linear['bad'])} of "
+          f"{linear['accounts']} accounts, {linear['operations']} operations"
+          + (f", {linear['undecided']} accounts undecided" if linear["undecided"] else ""))
+    media, push = report["media"], report["push"]
+    print(f"media: {media['completed']} uploads completed, {media['bytes'] >> 20} MiB, "
+          f"{media['resumed']} resumed, {media['deleted']} deleted, {media['reads']} downloads; "
+          f"{media['lost']} lost, {media['changed']} changed, {media['orphan']} orphans")
+    delay = push["delay_s"]
+    print(f"push: {push['notifications']} notifications to {push['devices']} devices, "
+          f"{100 * push['repeats'] / max(1, push['notifications']):.1f} % repeated; "
+          f"delay after ack: p50 {delay['p50']} p99 {delay['p99']} max {delay['max']} s; "
+          f"{push['missed']} missed")
     for name, texts in report["examples"].items():
         for text in texts[:5]:
             print(f"  {name}: {text}")
-    for text in report["others"]:
+    for text in report["other_violations"]:
         print(f"  {text}")
-    v = report["violations"]
-    rest = sum(n for name, n in v.items()
-               if name not in ("lost", "duplicated", "reordered")) + len(report["others"])
-    print(f"seed {report['seed']}: {report['acked']} acked, {v['lost']} lost, "
-          f"{v['duplicated']} duplicated, {v['reordered']} reordered, {rest} other violations"
+    counts = report["violations"]
+    other_count = len(report["other_violations"]) + sum(
+        n for name, n in counts.items() if name not in ("lost", "duplicated", "reordered"))
+    print(f"seed {report['seed']}: {report['acked']} messages acked, {counts['lost']} lost, "
+          f"{counts['duplicated']} duplicated, {counts['reordered']} reordered, "
+          f"{other_count} other violations"
           f"\nhistories, logs and the report are in {directory}")
-    return not rest and not v["lost"] and not v["duplicated"] and not v["reordered"]
+    return not (other_count or counts["lost"] or counts["duplicated"] or counts["reordered"])
 
 
 def parse_args():
@@ -519,11 +544,11 @@ def parse_args():
     p.add_argument("--rate", type=float, default=200)
     p.add_argument("--shards", type=int, default=8)
     p.add_argument("--accounts", type=int, default=24)
-    p.add_argument("--processes", type=int, default=2)     # of the message workload
+    p.add_argument("--processes", type=int, default=2)
     p.add_argument("--account-workers", type=int, default=6)
     p.add_argument("--upload-workers", type=int, default=4)
     p.add_argument("--offline-accounts", type=int, default=24)
-    p.add_argument("--writers", type=int, default=3)
+    p.add_argument("--push-workers", type=int, default=3)
     p.add_argument("--disk", type=int, default=768)
     p.add_argument("--only")
     p.add_argument("--self-test", action="store_true")
@@ -569,10 +594,11 @@ def main():
         run.start_workloads()
         run.inject_faults(kinds)
         run.settle()
-        check, windows, calls = run.check_histories()
-        good = print_report(run.report(check, windows, calls, skipped), run.directory)
+        message_checker, outage_tracker, linear_summary = run.check_histories()
+        report = run.report(message_checker, outage_tracker, linear_summary, skipped)
+        no_violations = print_report(report, run.directory)
         if args.self_test:
-            seen = {"messages": check.counts["lost"],
+            seen = {"messages": message_checker.counts["lost"],
                     "files": len(run.media_checker.violations["lost"]),
                     "notifications": len(run.push_checker.violations["missed"])}
             print("torture: with syncs disabled and pushes dropped, the checkers reported losing "
@@ -580,7 +606,7 @@ def main():
             ok = all(seen.values())
             print("self-test passed" if ok else "SELF-TEST FAILED: some losses went undetected")
         else:
-            ok = good
+            ok = no_violations
             if not ok:
                 print(f"to reproduce: make torture MINUTES={args.minutes:g} SEED={run.seed}")
         return 0 if ok else 1

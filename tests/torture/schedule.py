@@ -37,7 +37,7 @@ class Schedule:
         self.kinds = kinds
         self.fault_log = FaultLog(run.directory / "faults.jsonl")
         self.episode = 0
-        self.bag = []
+        self.bag = []   # shuffled kinds of fault that have not been drawn yet
 
     def _next_kind(self, is_eligible):
         """Draws without replacement, so that every kind occurs in proportion to its weight."""

@@ -14,26 +14,26 @@ def distribution(values):
             "max": round(max(values, default=0.0), 3)}
 
 
-class Windows:
-    """Finds the periods in which a shard acknowledged nothing while a send was pending."""
+class OutageTracker:
+    """Finds outages: periods in which a shard acknowledged nothing while a send was pending."""
 
     MIN_LENGTH_S = 0.5
 
     def __init__(self):
-        self.begun = {}
-        self.acks = collections.defaultdict(list)   # shard -> [(acked, begun)]
-        self.latencies = []
+        self.sent_at = {}     # message ID -> time of the first send
+        self.acks = collections.defaultdict(list)   # shard -> [(ack time, send time)]
+        self.ack_latencies = []
 
     def observe(self, e):
         if e.kind == "send":
-            self.begun[e.mid] = e.t
-        elif e.kind == "ack" and e.mid in self.begun:
-            self.acks[e.shard].append((e.t, self.begun[e.mid]))
-            self.latencies.append(e.t - self.begun[e.mid])
+            self.sent_at[e.mid] = e.t
+        elif e.kind == "ack" and e.mid in self.sent_at:
+            self.acks[e.shard].append((e.t, self.sent_at[e.mid]))
+            self.ack_latencies.append(e.t - self.sent_at[e.mid])
 
-    def all(self):
-        """Returns the periods as [(begin, end)]."""
-        found = []
+    def outages(self):
+        """Returns the outages as [(begin, end)]."""
+        outages = []
         for acks in self.acks.values():
             acks.sort()
             # Start time of the oldest send that was still pending at each ack.
@@ -44,31 +44,31 @@ class Windows:
             for i in range(1, len(acks)):
                 begin = max(acks[i - 1][0], oldest[i])
                 if acks[i][0] - begin >= self.MIN_LENGTH_S:
-                    found.append((begin, acks[i][0]))
-        return found
+                    outages.append((begin, acks[i][0]))
+        return outages
 
 
-def by_kind(windows, faults, nodes):
-    """Returns the distribution of outage lengths for each kind of fault, ignoring paired
+def outages_by_kind(outages, faults, node_count):
+    """Returns the distribution of outage lengths for each kind of fault, ignoring overlapping
     faults. If a fault affects a majority, an outage is expected and counts from its end."""
     episode_size = collections.Counter(f["episode"] for f in faults)
-    found = collections.defaultdict(list)
+    lengths = collections.defaultdict(list)
     for f in faults:
         if episode_size[f["episode"]] > 1:
             continue
         fault_end = f.get("end", f["begin"])
         last = f.get("ready", fault_end)
-        since = fault_end if 2 * len(f["nodes"]) > nodes else 0.0
-        for begin, end in windows:
+        since = fault_end if 2 * len(f["nodes"]) > node_count else 0.0
+        for begin, end in outages:
             if f["begin"] - 0.3 <= begin <= last and end > since:
-                found[f["kind"]].append(end - max(begin, since))
-    return {kind: distribution(lengths) for kind, lengths in sorted(found.items())}
+                lengths[f["kind"]].append(end - max(begin, since))
+    return {kind: distribution(values) for kind, values in sorted(lengths.items())}
 
 
-def repair_times(faults):
+def catch_up_times(faults):
     """Returns, for each kind of fault, the time from its end until all nodes caught up."""
-    found = collections.defaultdict(list)
+    times = collections.defaultdict(list)
     for f in faults:
         if "caught_up" in f:
-            found[f["kind"]].append(max(0.0, f["caught_up"] - f["end"]))
-    return {kind: distribution(times) for kind, times in sorted(found.items())}
+            times[f["kind"]].append(max(0.0, f["caught_up"] - f["end"]))
+    return {kind: distribution(values) for kind, values in sorted(times.items())}

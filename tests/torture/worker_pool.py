@@ -1,5 +1,8 @@
 """Base classes for workload processes that run one client per thread.
 
+Each thread (a worker) has a device of its own, from the list `worker_devices` in the process's
+JSON spec. A device's `source` is the local IP address from which it connects.
+
 The process reads commands from stdin, one per line: "drain" (start no new operations), "read"
 (do the final reads) and "end". A subclass may handle further commands. Twice a second, the
 process prints its status as a line of JSON.
@@ -31,6 +34,7 @@ class WorkerPool:
             self.history.put(kind, *fields)
 
     def problem(self, name):
+        """Counts a failed request under its problem type or error name."""
         with self.lock:
             self.problems[name] = self.problems.get(name, 0) + 1
 
@@ -42,10 +46,12 @@ class WorkerPool:
         """Handles a command that is specific to the subclass."""
 
     def _print_status(self, read):
+        """`read` is None until the workers finish. It is then 0, because run.py sums it as a
+        count of inbox scans, which only the message workload does."""
         state = self.state()
         with self.lock:
             self.history.flush()
-            print(json.dumps({"phones": 0, "connected": 0, "pending": 0, "read": read,
+            print(json.dumps({"devices": 0, "connected": 0, "pending": 0, "read": read,
                               "problems": self.problems, **state}), flush=True)
 
     def _read_commands(self):
@@ -79,9 +85,10 @@ class Worker(threading.Thread):
         super().__init__(daemon=True)
         self.pool = pool
         self.number = number
+        self.device = pool.spec["worker_devices"][number]
         self.rng = random.Random(f"{pool.spec['seed']}/{number}")
         self.client = HttpClient(pool.spec["gateways"], pool.ssl,
-                                 pool.spec["sources"][number], self.rng)
+                                 self.device["source"], self.rng)
         self.error = None
 
     @property

@@ -3,9 +3,10 @@ record each call's invocation and response for linearizability.py.
 
 usage: workload_accounts.py SPEC.json
 
-SPEC: {seed, rate, history, ca, gateways: [ADDRESS:PORT], admins: [SOCKET], sources: [ADDRESS],
-senders: [{account, device, token}]}. Each worker has one sender, with which it appends to the
-inboxes. Three workers share an account for up to 220 calls, and then move to a new one.
+SPEC: {seed, rate, history, ca, gateways: [ADDRESS:PORT], admins: [SOCKET],
+worker_devices: [{account, device, token, source}]}. Each worker uses its own device to send
+messages to the account under test. Three workers share that account for up to 220 calls, and then
+move to a new one. `key` is the account's ID in hex.
 worker_pool.py describes the commands on stdin.
 
 A call's outcome is "ok" if the account returned a response, including a rejection; "fail" if it
@@ -44,7 +45,7 @@ class AccountView:
     def __init__(self, rng):
         self.id = f"{rng.randrange(1, 1 << 63):016x}"
         self.devices = []
-        self.end = 0
+        self.end = 0        # highest inbox number
         self.calls_left = rng.randint(*CALLS_PER_ACCOUNT)
         self.created = False
 
@@ -58,9 +59,9 @@ class AccountPool(WorkerPool):
 
     def __init__(self, spec):
         super().__init__(spec)
-        self.calls = 0
-        self.known = 0
-        self.views = {}
+        self.call_count = 0
+        self.known = 0      # calls with the outcome "ok"
+        self.views = {}     # group of workers -> its current AccountView
 
     def view(self, group, rng):
         with self.lock:
@@ -72,9 +73,9 @@ class AccountPool(WorkerPool):
 
     def begin(self, key, op, argument):
         with self.lock:
-            self.calls += 1
-            self.history.put("asked", self.calls, key, op, argument)
-            return self.calls
+            self.call_count += 1
+            self.history.put("asked", self.call_count, key, op, argument)
+            return self.call_count
 
     def end(self, call, outcome, value):
         with self.lock:
@@ -82,13 +83,12 @@ class AccountPool(WorkerPool):
             self.history.put("answered", call, outcome, value)
 
     def state(self):
-        return {"calls": self.calls, "known": self.known}
+        return {"calls": self.call_count, "known": self.known}
 
 
 class AccountWorker(Worker):
     def __init__(self, pool, number):
         super().__init__(pool, number)
-        self.sender = pool.spec["senders"][number]
         self.seq = 0
         self.tokens = {}
 
@@ -185,7 +185,7 @@ class AccountWorker(Worker):
         return response or "ok"
 
     def _send(self, key, seq, mid):
-        response = self._rest("PUT", f"/v1/messages/{key}", self.sender["token"], {
+        response = self._rest("PUT", f"/v1/messages/{key}", self.device["token"], {
             "seq": seq, "after": 0, "mid": mid, "seen": 0, "class": 2,
             "body": base64.urlsafe_b64encode(mid.encode()).rstrip(b"=").decode()})
         return response if isinstance(response, str) else "ok"
@@ -273,7 +273,7 @@ class AccountWorker(Worker):
 def main():
     with open(sys.argv[1]) as f:
         pool = AccountPool(json.load(f))
-    return pool.run([AccountWorker(pool, n) for n in range(len(pool.spec["senders"]))])
+    return pool.run([AccountWorker(pool, n) for n in range(len(pool.spec["worker_devices"]))])
 
 
 if __name__ == "__main__":

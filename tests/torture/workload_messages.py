@@ -1,14 +1,14 @@
-"""The message workload: simulated phones (phone.py) that send messages to each other.
+"""The message workload: simulated devices (websocket_device.py) that send messages to each other.
 
 usage: workload_messages.py SPEC.json
 
-SPEC: {name, seed, rate, history, ca, gateways, phones: [{account, device, token, source}],
+SPEC: {name, seed, rate, history, ca, gateways, devices: [{account, device, token, source}],
 recipients: {account: [accounts that it sends to]}}. Commands on stdin, one per line:
 
     cut F       abort the fraction F of all connections
     drain       send no new messages, but keep retrying pending ones
-    reconnect   reconnect every phone
-    read        after "drain": scan the inbox of every phone through every gateway
+    reconnect   reconnect every device
+    read        after "drain": scan the inbox of every device through every gateway
     end         exit
 
 Twice a second, the process prints its counters as a line of JSON.
@@ -20,7 +20,7 @@ import random
 import sys
 
 from history import History
-from phone import Phone, client_context
+from websocket_device import WebSocketDevice, client_context
 
 
 class MessageWorkload:
@@ -30,17 +30,17 @@ class MessageWorkload:
         self.history = History(spec["history"])
         self.ssl = client_context(spec["ca"])
         self.gateways = list(spec["gateways"])
-        self.phones = [Phone(p, self) for p in spec["phones"]]
+        self.devices = [WebSocketDevice(d, self) for d in spec["devices"]]
         self.recipients = {a: [int(b, 16) for b in others]
                            for a, others in spec["recipients"].items()}
         self.acked = self.delivered = self.pages = 0
-        self.problems = {}
+        self.problems = {}      # problem type -> number of error responses
         self.sending = True
         self.stopped = False
-        self.read = None
+        self.read = None        # number of finished inbox scans, once all were attempted
 
-    async def send_message(self):
-        """Sends messages with Poisson arrivals. A phone that cannot send skips its turn."""
+    async def send_messages(self):
+        """Sends messages with Poisson arrivals. A device that cannot send skips its turn."""
         rate = self.spec["rate"]
         loop = asyncio.get_running_loop()
         due = loop.time()
@@ -49,31 +49,31 @@ class MessageWorkload:
             await asyncio.sleep(max(0, due - loop.time()))
             if not self.sending:
                 continue
-            phone = self.rng.choice(self.phones)
-            if phone.can_send():
-                account = phone.name.split("/")[0]
-                cls = 2 if self.rng.random() < 0.15 else 1
+            device = self.rng.choice(self.devices)
+            if device.can_send():
+                account = device.name.split("/")[0]
+                cls = 2 if self.rng.random() < 0.15 else 1      # message class
                 size = int(self.rng.expovariate(1 / 120)) % 4000
-                await phone.send_message(self.rng.choice(self.recipients[account]), cls, size)
+                await device.send_message(self.rng.choice(self.recipients[account]), cls, size)
 
     async def tick(self):
         while not self.stopped:
-            for phone in self.phones:
-                await phone.tick()
+            for device in self.devices:
+                await device.tick()
             await asyncio.sleep(0.2)
 
     async def read_all(self):
-        """Scans the inbox of every phone through every gateway."""
+        """Scans the inbox of every device through every gateway."""
         done = 0
         for gateway in self.gateways:
-            for phone in self.phones:
-                phone.pinned_gateway = gateway
-                phone.cut()
-            for phone in self.phones:
+            for device in self.devices:
+                device.pinned_gateway = gateway
+                device.abort_connection()
+            for device in self.devices:
                 for _ in range(10):
                     try:
-                        await phone.wait_until_connected()
-                        await phone.read_all(gateway)
+                        await device.wait_until_connected()
+                        await device.read_all(gateway)
                         done += 1
                         break
                     except (ConnectionError, asyncio.TimeoutError):
@@ -82,13 +82,13 @@ class MessageWorkload:
 
     def print_status(self):
         self.history.flush()
-        stuck = {p.name: p.stuck_reason for p in self.phones if p.stuck_reason}
-        behind = sum(1 for p in self.phones
-                     if p.end is None or (p.cursor or 0) < p.end)
+        stuck = {d.name: d.stuck_reason for d in self.devices if d.stuck_reason}
+        behind = sum(1 for d in self.devices
+                     if d.end is None or (d.cursor or 0) < d.end)
         print(json.dumps({
             "acked": self.acked, "delivered": self.delivered,
-            "pending": sum(len(p.pending) for p in self.phones),
-            "connected": sum(p.connected for p in self.phones), "phones": len(self.phones),
+            "pending": sum(len(d.pending) for d in self.devices),
+            "connected": sum(d.connected for d in self.devices), "devices": len(self.devices),
             "behind": behind, "stuck": stuck, "problems": self.problems,
             "pages": self.pages, "read": self.read}), flush=True)
 
@@ -107,26 +107,26 @@ class MessageWorkload:
             if not line or line[0] == "end":
                 self.stopped = True
             elif line[0] == "cut":
-                for phone in self.phones:
+                for device in self.devices:
                     if self.rng.random() < float(line[1]):
-                        phone.cut()
+                        device.abort_connection()
             elif line[0] == "drain":
                 self.sending = False
             elif line[0] == "reconnect":
                 # The new welcome frame reports the current end of the inbox.
-                for phone in self.phones:
-                    phone.cut()
+                for device in self.devices:
+                    device.abort_connection()
             elif line[0] == "read":
                 self.reading = asyncio.ensure_future(self.read_all())
 
     async def run(self):
-        runs = [asyncio.ensure_future(p.run()) for p in self.phones]
-        others = [asyncio.ensure_future(f()) for f in (self.send_message, self.tick,
+        device_tasks = [asyncio.ensure_future(d.run()) for d in self.devices]
+        others = [asyncio.ensure_future(f()) for f in (self.send_messages, self.tick,
                                                        self.report)]
         await self.read_commands()
-        for task in runs + others:
+        for task in device_tasks + others:
             task.cancel()
-        results = await asyncio.gather(*runs, *others, return_exceptions=True)
+        results = await asyncio.gather(*device_tasks, *others, return_exceptions=True)
         self.print_status()
         self.history.close()
         for result in results:

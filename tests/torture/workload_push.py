@@ -1,11 +1,12 @@
-"""The push workload: offline devices, writers that send them messages, and the mock push
+"""The push workload: offline devices, workers that send them messages, and the mock push
 services that notify them. check_push.py checks the resulting history.
 
 usage: workload_push.py SPEC.json
 
-SPEC: {seed, rate, history, ca, gateways: [ADDRESS:PORT], sources: [ADDRESS],
-writers: [{account, device, token}], accounts: [[{account, device, token}]],
-services: {host, cert, key, n}}. The accounts are divided among the writers.
+SPEC: {seed, rate, history, ca, gateways: [ADDRESS:PORT],
+worker_devices: [{account, device, token, source}], offline_accounts: [[{account, device, token}]],
+services: {host, cert, key, n}}. `n` is the number of push services. The offline accounts are
+divided among the workers, which also register and fetch on behalf of their devices.
 
 A device with unread messages is usually left alone until it is notified, so that later activity
 does not mask a lost notification. After the "drain" command, sending and fetching stop and the
@@ -41,7 +42,7 @@ class OfflineDevice:
         self.token = spec["token"]
         self.browser = Browser(service, self.name)
         self.cursor = 0
-        self.unnotified = {}    # mid -> send time, if neither fetched nor notified yet
+        self.unnotified = {}    # message ID -> send time, if neither fetched nor notified yet
         self.unread = set()
         self.notified_at = None     # latest notification since the last fetch
 
@@ -55,9 +56,9 @@ class PushPool(WorkerPool):
                             random.Random(f"{spec['seed']}/bell/{i}"), self.on_push)
             for i in range(config["n"])]
         self.accounts = [[OfflineDevice(d, self.services[i % config["n"]]) for d in devices]
-                         for i, devices in enumerate(spec["accounts"])]
-        self.by_path = {f"/{s.name}": s for devices in self.accounts for s in devices}
-        self.notifications = self.written = 0
+                         for i, devices in enumerate(spec["offline_accounts"])]
+        self.by_path = {f"/{d.name}": d for devices in self.accounts for d in devices}
+        self.notifications = self.sent = 0
 
     def on_push(self, path, body, delivered, status):
         device = self.by_path[path]
@@ -76,10 +77,10 @@ class PushPool(WorkerPool):
         """Records a message before it is sent."""
         with self.lock:
             self.history.put("sent", devices[0].account, mid)
-            self.written += 1
-            for s in devices:
-                s.unnotified[mid] = time.monotonic()
-                s.unread.add(mid)
+            self.sent += 1
+            for device in devices:
+                device.unnotified[mid] = time.monotonic()
+                device.unread.add(mid)
 
     def record_fetched(self, device, cursor, mids):
         """Records fetched messages before the device acknowledges them."""
@@ -98,15 +99,15 @@ class PushPool(WorkerPool):
 
     def state(self):
         with self.lock:
-            return {"notifications": self.notifications, "written": self.written,
-                    "awaiting_push": sum(bool(s.unnotified) for s in self.by_path.values())}
+            return {"notifications": self.notifications, "sent": self.sent,
+                    "awaiting_push": sum(bool(d.unnotified) for d in self.by_path.values())}
 
 
-class Writer(Worker):
+class PushWorker(Worker):
     def __init__(self, pool, number):
         super().__init__(pool, number)
-        self.token = pool.spec["writers"][number]["token"]
-        self.accounts = pool.accounts[number::len(pool.spec["writers"])]
+        self.token = self.device["token"]
+        self.accounts = pool.accounts[number::len(pool.spec["worker_devices"])]
         self.seq = 0
 
     def _request(self, method, path, token, body=None):
@@ -125,7 +126,7 @@ class Writer(Worker):
             time.sleep(self.rng.uniform(0.05, 0.4))
         return None
 
-    def _write(self, devices):
+    def _send_message(self, devices):
         mid = base64url(os.urandom(16))
         self.seq += 1
         self.pool.record_sent(devices, mid)
@@ -153,16 +154,16 @@ class Writer(Worker):
             self._register(device)     # apps register again when they start
 
     def _step(self, devices):
-        waiting = [s for s in devices if s.unread]
+        waiting = [d for d in devices if d.unread]
         if not waiting:
             for _ in range(self.rng.choice((1, 1, 1, 2, 4))):
-                self._write(devices)
+                self._send_message(devices)
             return
         device, chance = self.rng.choice(waiting), self.rng.random()
         if device.notified_at and chance < 0.5:
             self._fetch(device)
         elif device.notified_at and chance < 0.7:
-            self._write(devices)
+            self._send_message(devices)
         elif chance > 0.99:
             self._fetch(device)         # the user opens the app without a notification
 
@@ -181,7 +182,7 @@ def main():
         pool = PushPool(json.load(f))
     for service in pool.services:
         service.start()
-    return pool.run([Writer(pool, n) for n in range(len(pool.spec["writers"]))])
+    return pool.run([PushWorker(pool, n) for n in range(len(pool.spec["worker_devices"]))])
 
 
 if __name__ == "__main__":

@@ -3,8 +3,8 @@ uploads, download files and delete some. check_media.py checks the resulting his
 
 usage: workload_uploads.py SPEC.json
 
-SPEC: {seed, rate, history, ca, gateways: [ADDRESS:PORT], sources: [ADDRESS],
-phones: [{account, token}]}, with one phone per worker.
+SPEC: {seed, rate, history, ca, gateways: [ADDRESS:PORT],
+worker_devices: [{account, token, source}]}, with one device per worker.
 
 The files contain random bytes, like encrypted attachments. Workers download random ranges of
 completed files during the run, and all remaining files in full after the "read" command.
@@ -32,10 +32,10 @@ def to_base64(data):
 
 class File:
     def __init__(self, rng):
-        kind = rng.random()
-        self.size = 0 if kind < 0.03 else rng.randint(1, 5000) if kind < 0.3 else \
-            rng.randint(5000, 300000) if kind < 0.85 else \
-            rng.randint(300000, 6 << 20) if kind < 0.95 else rng.randint(8 << 20, 16 << 20)
+        draw = rng.random()
+        self.size = 0 if draw < 0.03 else rng.randint(1, 5000) if draw < 0.3 else \
+            rng.randint(5000, 300000) if draw < 0.85 else \
+            rng.randint(300000, 6 << 20) if draw < 0.95 else rng.randint(8 << 20, 16 << 20)
         self.seed = rng.randrange(1 << 62)
         self.digest = hashlib.sha256(self.data()).digest()
         self.url = None
@@ -53,7 +53,7 @@ class UploadPool(WorkerPool):
 
     def __init__(self, spec):
         super().__init__(spec)
-        self.pending = self.completed = self.reads = 0
+        self.pending = self.completed = self.downloads = 0
 
     def count(self, **deltas):
         with self.lock:
@@ -61,14 +61,14 @@ class UploadPool(WorkerPool):
                 setattr(self, name, getattr(self, name) + n)
 
     def state(self):
-        return {"pending": self.pending, "completed": self.completed, "pages": self.reads}
+        # run.py watches "pages" to see whether the final reads make progress.
+        return {"pending": self.pending, "completed": self.completed, "pages": self.downloads}
 
 
 class UploadWorker(Worker):
     def __init__(self, pool, number):
         super().__init__(pool, number)
-        phone = pool.spec["phones"][number]
-        self.account, self.token = phone["account"], phone["token"]
+        self.account, self.token = self.device["account"], self.device["token"]
         self.files = []
 
     def _request(self, method, path, *body, **headers):
@@ -148,13 +148,13 @@ class UploadWorker(Worker):
 
     # ---- Downloads and deletions
 
-    def _read(self, file, first, end, timeout_s):
+    def _download(self, file, first, end, timeout_s):
         """Downloads and compares the byte range [first, end)."""
         headers = {"Range": f"bytes={first}-{end - 1}"} if end - first < file.size else {}
         deadline, response = time.monotonic() + timeout_s, None
         while not response and not self.pool.stopped and time.monotonic() < deadline:
             response = self._request("GET", file.url, **headers)
-        self.pool.count(reads=1)
+        self.pool.count(downloads=1)
         if not response:
             return      # check_media.py reports files that were never read in full
         good = response.status in (200, 206) and response.content == file.data()[first:end]
@@ -162,11 +162,11 @@ class UploadWorker(Worker):
                       "good" if good else "changed" if response.status < 300
                       else str(response.status))
 
-    def _read_random_range(self):
+    def _download_random_range(self):
         file = self.rng.choice(self.files)
         first = self.rng.randint(0, max(0, file.size - 1))
-        self._read(file, first, min(file.size, first + self.rng.randint(1, 1 << 20)),
-                   READ_TIMEOUT_S)
+        self._download(file, first, min(file.size, first + self.rng.randint(1, 1 << 20)),
+                       READ_TIMEOUT_S)
 
     def _delete_random_file(self):
         file = self.files.pop(self.rng.randrange(len(self.files)))
@@ -189,20 +189,20 @@ class UploadWorker(Worker):
                 self._upload()
                 self.pool.count(pending=-1)
             elif step < 0.85:
-                self._read_random_range()
+                self._download_random_range()
             else:
                 self._delete_random_file()
             time.sleep(self.rng.expovariate(self.pool.spec["rate"]))
         while not self.pool.reading and not self.pool.stopped:
             time.sleep(0.1)
         for file in self.files:
-            self._read(file, 0, file.size, FINAL_READ_TIMEOUT_S)
+            self._download(file, 0, file.size, FINAL_READ_TIMEOUT_S)
 
 
 def main():
     with open(sys.argv[1]) as f:
         pool = UploadPool(json.load(f))
-    return pool.run([UploadWorker(pool, n) for n in range(len(pool.spec["phones"]))])
+    return pool.run([UploadWorker(pool, n) for n in range(len(pool.spec["worker_devices"]))])
 
 
 if __name__ == "__main__":

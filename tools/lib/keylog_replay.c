@@ -124,11 +124,11 @@ int replay_add(struct replay *r, const uint8_t entry[KEYLOG_ENTRY_LEN], struct e
 	keylog_entry_get(&x, entry);
 	previous = find_leaf(r->map, x.path);
 	if (x.epoch != (previous ? previous->epoch : 0) + 1)
-		violation = "its epoch does not follow the account's previous epoch";
+		violation = "the entry's epoch does not follow the account's previous epoch";
 	else if (x.previous != (previous ? previous->index + 1 : 0))
-		violation = "it does not refer to the account's previous entry";
+		violation = "the entry does not refer to the account's previous entry";
 	else if (x.time_ms < r->time_ms)
-		violation = "its timestamp is older than that of the preceding entry";
+		violation = "the entry's timestamp is older than that of the preceding entry";
 	if (!violation) {
 		memcpy(l.path, x.path, sizeof l.path);
 		memcpy(l.list, x.list, sizeof l.list);
@@ -136,7 +136,7 @@ int replay_add(struct replay *r, const uint8_t entry[KEYLOG_ENTRY_LEN], struct e
 		r->accounts += !previous;
 		insert_leaf(&r->map, &l, 0);
 		if (memcmp(subtree_hash(r->map), x.map, sizeof x.map))
-			violation = "its map root does not match the recomputed root";
+			violation = "the entry's map root does not match the recomputed root";
 	}
 	if (violation)
 		return err_set(e, ERR_CORRUPT, "entry %" PRIu64 ": %s", r->size, violation);

@@ -94,11 +94,13 @@ int pki_check_issuer(const struct pki_pair *ca, struct err *e)
 
 	pki_name(ca->cert, NID_organizationName, cluster, sizeof cluster);
 	if (!*cluster)
-		return err_set(e, ERR_CONFIG, "its subject has no organization (the cluster name)");
+		return err_set(
+			e, ERR_CONFIG,
+			"the CA certificate's subject has no organization (the cluster name)");
 	if (!key_id || !ASN1_STRING_length(key_id))
-		return err_set(e, ERR_CONFIG, "it has no subject key identifier");
+		return err_set(e, ERR_CONFIG, "the CA certificate has no subject key identifier");
 	if (!EVP_PKEY_is_a(ca->key, "EC") && !EVP_PKEY_is_a(ca->key, "RSA"))
-		return err_set(e, ERR_CONFIG, "its key is neither ECDSA nor RSA");
+		return err_set(e, ERR_CONFIG, "the CA's key is neither ECDSA nor RSA");
 	return 0;
 }
 

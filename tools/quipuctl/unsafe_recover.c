@@ -126,20 +126,22 @@ static int check_identity(struct recovery *r, struct survivor *node, struct err 
 	conf_cluster_id(&r->conf, cluster);
 	if (memcmp(cluster, node->meta.cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
-			       "it belongs to a cluster other than \"%s\"; pass the node's "
-			       "configuration with --config",
+			       "the directory belongs to a cluster other than \"%s\"; pass "
+			       "the node's configuration with --config",
 			       r->conf.node.cluster);
 	if (id < 1 || id >= NODE_ID_LIMIT || r->alive >> id & 1)
 		return err_set(e, ERR_INVALID, "node %" PRIu64 " is given twice", id);
 	if (r->dead >> id & 1)
-		return err_set(e, ERR_INVALID,
-			       "it belongs to node %" PRIu64 ", which is listed in --dead", id);
+		return err_set(
+			e, ERR_INVALID,
+			"the directory belongs to node %" PRIu64 ", which is listed in --dead", id);
 	if (!node->meta.shards || node->meta.shards > SHARDS_MAX)
 		return err_set(e, ERR_INVALID,
 			       "node.meta has no valid shard count; this version of quipud "
-			       "has never run on it");
+			       "has never run on the directory");
 	if (r->shards && r->shards != node->meta.shards)
-		return err_set(e, ERR_INVALID, "it has %u shards, but another directory has %u",
+		return err_set(e, ERR_INVALID,
+			       "the directory has %u shards, but another directory has %u",
 			       node->meta.shards, r->shards);
 	r->shards = node->meta.shards;
 	r->alive |= 1ull << id;
@@ -158,7 +160,7 @@ static int open_survivor(struct recovery *r, struct survivor *node, struct err *
 	if (!rv)
 		rv = nodemeta_has_data(node->disk, &has_data, e);
 	if (!rv && !has_data)
-		return err_set(e, ERR_INVALID, "it contains no node data");
+		return err_set(e, ERR_INVALID, "the directory contains no node data");
 	if (!rv)
 		/* Check this before locking, so that a duplicate is not reported as a running
 		 * server. */

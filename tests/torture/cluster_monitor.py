@@ -111,6 +111,7 @@ class ClusterMonitor(threading.Thread):
         return bool(seen) and all(seen.values())
 
     def busiest_leader(self):
+        """Returns the node that leads the most shards."""
         with self.lock:
             led = {node.n: 0 for node in self.nodes}
             for n, report in self.shards.items():

@@ -1,4 +1,4 @@
-"""A simulated WebSocket client. It sends messages, follows its inbox, reconnects to a random
+"""A device with a WebSocket session. It sends messages, follows its inbox, reconnects to a random
 gateway after any failure, and retries each send with the same seq until it gets a response.
 
 It is written from docs/reference/protocol.md and shares no code with the product. It records
@@ -44,21 +44,21 @@ class Send:
         self.retry_at = 0.0     # earliest retry that the server allows
 
 
-class Phone:
+class WebSocketDevice:
     def __init__(self, spec, workload):
         self.account = int(spec["account"], 16)
         self.number = spec["device"]
         self.name = f"{spec['account']}/{self.number}"
         self.token = spec["token"]
-        self.source = spec["source"]
+        self.source = spec["source"]    # local IP address
         self.workload = workload
         self.rng = workload.rng
         self.seq = 0
-        self.clock = 0
+        self.clock = 0          # Lamport clock
         self.cursor = None      # highest inbox number with no gap below it
         self.received = set()   # inbox numbers above the cursor
         self.epoch = None
-        self.after = {}
+        self.after = {}         # recipient -> seq of the previous send to it
         self.pending = {}       # seq -> Send
         self.socket = None
         self.connected = False
@@ -67,7 +67,7 @@ class Phone:
         self.stuck_reason = None      # reason why the session cannot be resumed
         self.end = None         # end of the inbox in the last welcome frame
         self.last_frame_at = 0.0
-        self.waiting = {}       # request ID -> future of a sync page
+        self.page_requests = {}       # request ID -> future of a sync page
         self.next_id = 1 << 40  # above any seq, because a send uses its seq as request ID
 
     # ---- Sending
@@ -118,7 +118,7 @@ class Phone:
 
     def _on_error(self, f):
         problem = f["problem"]["type"].rsplit("/", 1)[-1]
-        future = self.waiting.pop(f.get("id"), None)
+        future = self.page_requests.pop(f.get("id"), None)
         if future and not future.done():
             future.set_exception(ConnectionError(problem))
             return
@@ -159,7 +159,7 @@ class Phone:
         elif name == "error":
             self._on_error(f)
         elif name == "page":
-            future = self.waiting.pop(f["id"], None)
+            future = self.page_requests.pop(f["id"], None)
             if future and not future.done():
                 future.set_result(f)
 
@@ -223,12 +223,12 @@ class Phone:
         self.socket = None
         for send in self.pending.values():
             send.sent_at = None
-        for future in self.waiting.values():
+        for future in self.page_requests.values():
             if not future.done():
                 future.set_exception(ConnectionError("closed"))
-        self.waiting.clear()
+        self.page_requests.clear()
 
-    def cut(self):
+    def abort_connection(self):
         """Aborts the connection without a close frame."""
         if self.socket and self.socket.transport:
             self.socket.transport.abort()
@@ -239,7 +239,7 @@ class Phone:
         if not self.connected:
             return
         if now - self.last_frame_at > IDLE_TIMEOUT_S:
-            self.cut()
+            self.abort_connection()
             return
         if now - self.last_frame_at > IDLE_TIMEOUT_S / 3:
             self.next_id += 1
@@ -249,13 +249,13 @@ class Phone:
             if send.sent_at is None and now >= send.retry_at:
                 await self._transmit(send)
             elif send.sent_at is not None and now - send.sent_at > SEND_TIMEOUT_S:
-                self.cut()
+                self.abort_connection()
                 return
 
     # ---- Final inbox scan
 
     async def wait_until_connected(self, timeout_s=30.0):
-        """Waits until the phone is connected to its pinned gateway."""
+        """Waits until the device is connected to its pinned gateway."""
         end = time.monotonic() + timeout_s
         while not self.connected or self.gateway != self.pinned_gateway:
             if time.monotonic() > end or self.stuck_reason:
@@ -265,7 +265,7 @@ class Phone:
     async def _request_page(self, cursor):
         self.next_id += 1
         future = asyncio.get_running_loop().create_future()
-        self.waiting[self.next_id] = future
+        self.page_requests[self.next_id] = future
         await self._send_frame("sync", id=self.next_id, cursor=cursor, limit=500)
         return await asyncio.wait_for(future, 20.0)
 
