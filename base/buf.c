@@ -14,16 +14,21 @@ void buf_release(struct buf *b)
 	buf_init(b);
 }
 
+/* Kept out of line, so that the common case is small enough to be inlined into the appenders. */
+__attribute__((noinline)) static void grow(struct buf *b, size_t n)
+{
+	size_t cap = b->cap ? b->cap : 64;
+
+	while (cap - b->len < n)
+		cap *= 2;
+	b->data = xrealloc(b->data, cap);
+	b->cap = cap;
+}
+
 uint8_t *buf_reserve(struct buf *b, size_t n)
 {
-	if (b->cap - b->len < n) {
-		size_t cap = b->cap ? b->cap : 64;
-
-		while (cap - b->len < n)
-			cap *= 2;
-		b->data = xrealloc(b->data, cap);
-		b->cap = cap;
-	}
+	if (b->cap - b->len < n)
+		grow(b, n);
 	return b->len ? b->data + b->len : b->data; /* Avoids NULL + 0, which is undefined. */
 }
 

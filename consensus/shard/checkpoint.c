@@ -25,13 +25,11 @@ static uint64_t checkpoint_interval_ms(const struct shard *s)
 	return max_ms - xxh3(replica, sizeof replica) % (max_ms / 2 + 1);
 }
 
-bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
+static bool needs_checkpoint(const struct shard *s, uint64_t now_ms)
 {
 	const struct node *n = s->node;
+	const struct node_config *config = node_config(n);
 
-	/* Check health first, because a faulty replica may have no store. */
-	if (!shard_is_healthy(s) || s->recording_ckpt || install_blocks_checkpoint(s))
-		return false;
 	if (s->ckpt_retry_ms && now_ms < s->ckpt_retry_ms)
 		return false;
 	/* Obsolete segment files are deleted only after a checkpoint. */
@@ -42,12 +40,20 @@ bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
 		return false;
 	if (s->ckpt_retry_ms || repair_needs_checkpoint(s))
 		return true;
-	return s->bytes_since_ckpt >= node_config(n)->checkpoint_bytes ||
+	return s->bytes_since_ckpt >= config->checkpoint_bytes ||
 	       now_ms - s->ckpt_ms >= checkpoint_interval_ms(s) ||
-	       store_dirty_bytes(s->store) > node_config(n)->store.dirty_max_bytes / 4 * 3 ||
+	       store_dirty_bytes(s->store) > config->store.dirty_max_bytes / 4 * 3 ||
 	       journal_pinned_by(node_journal(n)) == s->id || s->stop_index > s->durable_index ||
 	       (s->backup_index > s->durable_index &&
 		store_meta(s->store)->applied_index >= s->backup_index);
+}
+
+/* This runs for every shard in every loop iteration, so the rarely decisive test comes last. Health
+ * comes first, because a faulty replica may have no store. */
+bool shard_checkpoint_due(const struct shard *s, uint64_t now_ms)
+{
+	return shard_is_healthy(s) && !s->recording_ckpt && needs_checkpoint(s, now_ms) &&
+	       !install_blocks_checkpoint(s);
 }
 
 static void on_recorded(struct journal_req *r)

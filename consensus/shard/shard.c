@@ -425,7 +425,6 @@ void shard_refresh_deadline(struct shard *s)
 
 bool shard_poll(struct shard *s)
 {
-	struct err err;
 	bool progressed = false;
 
 	if (!shard_is_healthy(s))
@@ -440,10 +439,14 @@ bool shard_poll(struct shard *s)
 		progressed |= serve_queries(s);
 	if (!node_is_halted(s->node))
 		progressed |= shard_streams_serve(s);
-	if (!s->faulty && store_check(s->store, &err))
+	if (!s->faulty && store_check(s->store, NULL)) {
+		struct err err; /* declared here because the compiler zeroes it on every entry */
+
+		store_check(s->store, &err);
 		shard_fail(s, FAULT_STATE, &err);
-	else if (progressed)
+	} else if (progressed) {
 		shard_refresh_deadline(s);
+	}
 	return progressed;
 }
 
