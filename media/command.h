@@ -70,8 +70,10 @@ struct media_cmd {
 	uint32_t reason_len;
 };
 
-/* Appends a command: op u8; epoch, objects, size, ttl_s and quota as varints; then the digest,
- * the IDs and, for STUCK, the reason, each with a length prefix. */
+/* Appends the encoding of `cmd`. A varint is an unsigned LEB128 integer, and a string is a length
+ * in bytes (varint) followed by that many bytes. The fields are: op (u8), epoch (varint),
+ * objects (varint), size (varint), ttl_s (varint), quota (varint), digest (string of 0 or 32
+ * bytes), ids (string of 16 bytes per ID) and, only for MEDIA_STUCK, reason (string). */
 void media_encode(struct buf *out, const struct media_cmd *cmd);
 
 /* Decodes and validates a command without copying. Returns false if it is malformed. */
@@ -110,7 +112,7 @@ bool media_id_parse(uint8_t id[MEDIA_ID], const char *name);
 enum media_query_kind {
 	/* Takes an ID. Returns its row, or ST_NOT_FOUND unless the account owns the object. */
 	MEDIA_QUERY_ROW = 'r',
-	/* Returns the account's usage: bytes u64, objects u32, rows u32. */
+	/* Returns the account's usage: bytes (u64), objects (u32), rows (u32). */
 	MEDIA_QUERY_USAGE = 'u',
 	/* Returns the usage of the whole shard, in the same format. */
 	MEDIA_QUERY_SHARD_USAGE = 'a',
@@ -126,11 +128,11 @@ enum media_query_kind {
 	/* Takes an enum origin_action (u8) and a queue position (u64). Returns the queue's last
 	 * position (u64), then up to MEDIA_IDS_MAX later entries. */
 	MEDIA_QUERY_ORIGIN_QUEUE = 't',
-	/* Takes an ID. Returns a page of the stuck objects that follow it: ID, time u64,
-	 * attempts u32, length-prefixed reason. */
+	/* Takes an ID. Returns a page of the stuck objects that follow it. Each has: ID (16 bytes),
+	 * time (u64), attempts (u32), reason length (varint), reason (that many bytes). */
 	MEDIA_QUERY_STUCK = 's',
-	/* Returns the numbers of queued uploads, queued deletions and stuck objects, and the
-	 * time at which the oldest upload was queued, or 0 (u64 each). */
+	/* Returns: queued uploads (u64), queued deletions (u64), stuck objects (u64), time at which
+	 * the oldest upload was queued (u64, 0 if there is none). */
 	MEDIA_QUERY_ORIGIN_STATUS = 'o',
 };
 

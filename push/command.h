@@ -1,19 +1,26 @@
 /* Commands and queries of the push service (CMD_PUSH and QUERY_PUSH).
  *
- * A command starts with its enum push_op as one byte. Integers are varints unless noted, and
- * "lv" is a length-prefixed string.
+ * A command is its enum push_op (u8) followed by the fields below. Fixed-size integers are
+ * little-endian, and a varint is an unsigned LEB128 integer. Two types are composite:
  *
- *   REGISTER  device epoch, endpoint lv
+ *   string    length in bytes (varint), followed by that many bytes
+ *   report    account (u64), device (varint), outcome (u8), seq (varint), and then the fields of
+ *             that outcome. struct push_report describes them.
+ *               SENT       unread (varint)
+ *               RETRY      attempts (varint), since_ms (varint), newest (varint), unread (varint)
+ *               ABANDONED  attempts (varint), since_ms (varint), reason (string)
+ *               GONE       registered_ms (varint)
+ *               CANCELLED  no further fields
+ *
+ * The commands are:
+ *
+ *   REGISTER  device epoch (varint), endpoint (string)
  *             Sets the endpoint of cmd.account and cmd.device; an empty one removes it.
  *             result.n is the end of the inbox. Only later records cause notifications.
- *   PROGRESS  offset, then any number of reports
- *             Commits the consumer's progress. A report is account u64, device,
- *             outcome u8 and sequence number, followed by:
- *               SENT       unread
- *               RETRY      attempts, since_ms, newest, unread
- *               ABANDONED  attempts, since_ms, reason lv
- *               GONE       registered_ms
- *   REQUEUE   Retries the dead letters (permanently failed notifications) of cmd.account, or of
+ *   PROGRESS  offset (varint), outcomes (zero or more reports, up to the end of the command)
+ *             Commits the consumer's progress.
+ *   REQUEUE   no fields
+ *             Retries the dead letters (permanently failed notifications) of cmd.account, or of
  *             PUSH_ALL_ACCOUNTS. */
 #ifndef QUIPU_PUSH_COMMAND_H
 #define QUIPU_PUSH_COMMAND_H
@@ -90,15 +97,16 @@ enum push_priority push_priority_of(const struct record *r);
 
 /* The first byte of a QUERY_PUSH key. Responses are little endian. */
 enum push_query_kind {
-	/* Returns the device's registered_ms, notified_ms and notified_seq (u64 each) and its
-	 * endpoint, or ST_NOT_FOUND. */
+	/* Returns the device's registered_ms (u64), notified_ms (u64), notified_seq (u64) and
+	 * endpoint (the remaining bytes), or ST_NOT_FOUND. */
 	PUSH_QUERY_ENDPOINT = 'p',
-	/* Returns the shard's committed offset, end offset, retry count and dead letter count
-	 * (u64 each). */
+	/* Returns the shard's committed offset (u64), end offset (u64), retry count (u64) and dead
+	 * letter count (u64). */
 	PUSH_QUERY_STATUS = 's',
-	/* Takes a starting slot (big-endian u32). Returns the next slot (u32, 0 at the end),
-	 * then for each dead letter: account, sequence number, first failure and abandonment
-	 * time (u64 each), device and attempts (u32 each), reason lv. */
+	/* Takes a starting slot (big-endian u32). Returns the next slot (u32, 0 at the end), then
+	 * for each dead letter: account (u64), sequence number (u64), time of the first
+	 * failure (u64), time of abandonment (u64), device (u32), attempts (u32), reason
+	 * length (varint), reason (that many bytes). */
 	PUSH_QUERY_DEAD_LETTERS = 'd',
 };
 #define PUSH_ENDPOINT_HEADER_LEN 24

@@ -116,7 +116,7 @@ static inline bool auth_is_number_op(enum auth_op op)
  * leading bits are in the same shard. */
 #define AUTH_PREFIX_BITS_MIN 4
 #define AUTH_BUCKET_MAX 128	  /* a bucket with more entries is split */
-#define AUTH_BUCKET_ENTRY_SIZE 24 /* tag 16, masked account ID u64 */
+#define AUTH_BUCKET_ENTRY_SIZE 24 /* tag (16 bytes), masked account ID (u64) */
 
 /* Fields of struct result that the commands set. With ST_RATE, n is always the wait in
  * milliseconds.
@@ -137,9 +137,9 @@ enum auth_query_kind {
 	/* Returns the device's epoch, its signed-request counter in n, and its 32-byte auth key
 	 * if it has one. */
 	AUTH_QUERY_SIGNER = 's',
-	/* Takes a tag prefix: its length in bits (u8) and its value (BE32). Returns the
-	 * bucket's prefix length (u32) and entries. If that length is greater than requested,
-	 * there are no entries, and the client must retry with the longer prefix. */
+	/* Takes a tag prefix: its length in bits (u8) and its value (big-endian u32). Returns the
+	 * bucket's prefix length (u32) and entries. If that length is greater than requested, there
+	 * are no entries, and the client must retry with the longer prefix. */
 	AUTH_QUERY_BUCKET = 'b',
 };
 /* Byte offsets of the little-endian fields in query responses. */

@@ -68,8 +68,9 @@ struct contact_cmd {
 	uint32_t bytes_len;
 };
 
-/* Appends the encoding of `c`, for use as cmd.bytes: op u8, epoch varint, flags varint, other
- * u64, expect varint, upload u64, n varint, length-prefixed bytes. */
+/* Appends the encoding of `c`, for use as cmd.bytes: op (u8), epoch (varint), flags (varint),
+ * other (u64), expect (varint), upload (u64), n (varint), bytes_len (varint), bytes (bytes_len
+ * bytes). A varint is an unsigned LEB128 integer, and a u64 is little-endian. */
 void contact_encode(struct buf *out, const struct contact_cmd *c);
 
 /* Decodes a command; `c` points into the input. Returns false if it is malformed. */
@@ -79,16 +80,24 @@ bool contact_decode(struct contact_cmd *c, const uint8_t *p, size_t n);
  * nearly full. */
 bool contact_needs_space(const uint8_t *p, size_t n);
 
-/* Kinds of QUERY_CONTACT. The kind is the first byte of query.key, and arguments follow it. The
- * comments give "arguments -> response"; responses are little-endian. */
+/* Kinds of QUERY_CONTACT. The kind is the first byte of query.key, and arguments follow it.
+ * Responses are little-endian. */
 enum contact_query_kind {
-	CONTACT_QUERY_ALL = 'c',      /* version u64, n x (account u64, flags u32) */
-	CONTACT_QUERY_SETTINGS = 's', /* version u64, flags u32 */
-	CONTACT_QUERY_PROFILE = 'p',  /* requester BE64 -> version u64, profile */
-	/* Requester BE64 -> ST_NOT_FOUND if the requester may not add this account to a group. */
+	/* Returns version (u64), then for each contact: account (u64), flags (u32). */
+	CONTACT_QUERY_ALL = 'c',
+	/* Returns version (u64), flags (u32). */
+	CONTACT_QUERY_SETTINGS = 's',
+	/* Takes requester (big-endian u64). Returns version (u64), profile (the remaining
+	 * bytes). */
+	CONTACT_QUERY_PROFILE = 'p',
+	/* Takes requester (big-endian u64). Returns ST_NOT_FOUND if the requester may not add this
+	 * account to a group. */
 	CONTACT_QUERY_ADD = 'g',
-	CONTACT_QUERY_STATE = 't',	 /* part u8 -> version u64, total size u32, part */
-	CONTACT_QUERY_INVITATIONS = 'i', /* n x (group u64, inviter u64), oldest first */
+	/* Takes part index (u8). Returns version (u64), total size in bytes (u32), part (the
+	 * remaining bytes). */
+	CONTACT_QUERY_STATE = 't',
+	/* Returns for each invitation, oldest first: group (u64), inviter (u64). */
+	CONTACT_QUERY_INVITATIONS = 'i',
 };
 #define CONTACT_SIZE 12	    /* bytes per contact, in responses and rows */
 #define INVITATION_SIZE 16  /* bytes per invitation */

@@ -12,7 +12,7 @@
 enum dedupe_row {
 	DEDUPE_FLOOR = 0,  /* u64, highest evicted seq; sends up to it can no longer be retried */
 	DEDUPE_COUNT = 8,  /* u32, slots in use */
-	DEDUPE_SLOTS = 16, /* ascending slots: send ID u64, offset of its record u64 */
+	DEDUPE_SLOTS = 16, /* ascending slots: send ID (u64), record offset (u64) */
 	DEDUPE_SLOT_SIZE = 16,
 };
 
@@ -52,7 +52,7 @@ enum fanout_row {
 /* T_FANIN_POSITION: the last group copy applied from one source shard, to detect duplicates. */
 enum fanin_row {
 	FI_OFFSET = 0, /* u64, offset of the source record */
-	FI_MEMBER = 8, /* u64, its last recipient so far */
+	FI_MEMBER = 8, /* u64, ID of the last recipient processed for that record */
 	FI_EPOCH = 16, /* u64, the cluster epoch to which the offset belongs */
 	FANIN_ROW = 24,
 };

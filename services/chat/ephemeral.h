@@ -4,7 +4,8 @@
  * shard, which checks the recipient's privacy settings (inbox.c) and forwards it to the subscribed
  * devices. Signals are not stored, acknowledged or retried, and are dropped under backpressure.
  *
- * Encoding, little endian: kind u8, to u64, from u64, to_device u32, from_device u32, payload. */
+ * Encoding, little endian: kind (u8), to (u64), from (u64), to_device (u32), from_device (u32),
+ * payload (the remaining bytes). */
 #ifndef QUIPU_SERVICES_CHAT_EPHEMERAL_H
 #define QUIPU_SERVICES_CHAT_EPHEMERAL_H
 
@@ -20,7 +21,7 @@ enum ephemeral_kind {
 	EPHEMERAL_SIGNAL = 1,
 	/* Requests the presence of `to`. There is no response if `from` may not see it. */
 	EPHEMERAL_PRESENCE_REQUEST = 2,
-	/* The response: online u8, last seen u32 (Unix time in minutes, or 0 if unknown). */
+	/* The response: online (u8), last seen (u32; Unix time in minutes, or 0 if unknown). */
 	EPHEMERAL_PRESENCE = 3,
 };
 

@@ -6,20 +6,28 @@
  * FANOUT_OFFSET. ACCOUNT_NOTICE travels the opposite way, and informs an account's groups that
  * its devices changed or that it was erased.
  *
- * cmd.account is the group, except in ACCOUNT_NOTICE. cmd.bytes is the operation byte followed
- * by these little-endian fields ("lv" is a varint length and that many bytes):
+ * cmd.account is the group, except in ACCOUNT_NOTICE. cmd.bytes is the operation (u8)
+ * followed by the fields below. Fixed-size integers are little-endian, and a varint is an unsigned
+ * LEB128 integer. Three types are composite:
  *
- *   SEND            group epoch varint, sender u64, class u8; flags, ttl, seq, after, seen
- *                   varints; message ID 16, body lv
- *   CHANGE          seen varint, key of the signing device 32, signed change lv
- *   COPY            source, sender u64; device, seq, after, flags, ttl varints; class u8, kind u8,
- *                   message ID 16, members lv (u64 each), headers lv, body lv
- *   FANOUT_OFFSET   offset varint
- *   ACCOUNT_NOTICE  source, device list epoch varint, groups lv (u64 each), and the byte 1 if
- *                   the account was re-registered
+ *   string   length in bytes (varint), followed by that many bytes
+ *   ID list  a string that contains consecutive IDs (u64 each)
+ *   source   the original record's shard (varint), cluster epoch (varint), offset (varint) and
+ *            Lamport timestamp (varint), then prev.offset (varint) and prev.member (u64)
  *
- * "source" is the shard, cluster epoch, offset and Lamport timestamp of the original record
- * (varints), followed by chat_copy.prev (offset varint, member u64). */
+ * The fields are described at struct chat_copy and struct chat_change.
+ *
+ *   SEND            group epoch (varint), sender (u64), class (u8), flags (varint), ttl (varint),
+ *                   seq (varint), after (varint), seen (varint), message ID (16 bytes),
+ *                   body (string)
+ *   CHANGE          seen (varint), public key of the signing device (32 bytes),
+ *                   signed change (string)
+ *   COPY            original record (source), sender (u64), device (varint), seq (varint),
+ *                   after (varint), flags (varint), ttl (varint), class (u8), kind (u8),
+ *                   message ID (16 bytes), members (ID list), headers (string), body (string)
+ *   FANOUT_OFFSET   offset (varint)
+ *   ACCOUNT_NOTICE  original record (source), device list epoch (varint), groups (ID list),
+ *                   re-registered (u8 with the value 1; present only after a re-registration) */
 #ifndef QUIPU_SERVICES_CHAT_GROUP_H
 #define QUIPU_SERVICES_CHAT_GROUP_H
 
@@ -27,7 +35,9 @@
 #include "consensus/shard/fsm.h"
 
 #define CHAT_GROUP_BIT (1ull << 63) /* set in group IDs, clear in account IDs */
-#define CHAT_LEAVES (1ull << 63)    /* set in a recipient's ID if it leaves with this record */
+/* Fan-out sets this bit in a recipient's account ID if the record being copied is the last one that
+ * the recipient receives as a member, because the record ends its membership. */
+#define CHAT_LEAVES (1ull << 63)
 #define CHAT_MEMBERS_MAX 1024
 #define CHAT_GROUPS_MAX 4096		    /* groups tracked per account */
 #define CHAT_IGNORED_MAX 256		    /* of those, groups whose records the account drops */
@@ -61,7 +71,10 @@ static inline bool chat_is_group(uint64_t id)
 
 /* A position in the ordered stream of copies from one shard to another. */
 struct chat_position {
-	uint64_t offset, member; /* the source record, and its last recipient so far */
+	/* `offset` locates a record in the source shard's log. A record's recipients are processed
+	 * in ascending order of ID, and `member` is the ID of the last one processed at this
+	 * position. For a notice, the recipients are groups. */
+	uint64_t offset, member;
 };
 static inline bool chat_position_before(struct chat_position a, struct chat_position b)
 {
@@ -70,9 +83,12 @@ static inline bool chat_position_before(struct chat_position a, struct chat_posi
 
 /* The arguments of a COPY or an ACCOUNT_NOTICE. */
 struct chat_copy {
-	uint32_t source, epoch;	   /* source shard and cluster epoch */
-	uint64_t offset, lamport;  /* of the source record */
-	struct chat_position prev; /* must be applied first; zeros if nothing is in flight */
+	uint32_t source, epoch;	  /* source shard and cluster epoch */
+	uint64_t offset, lamport; /* of the source record */
+	/* `prev` is the position at which the preceding command from the source shard to the same
+	 * destination shard ends. The destination returns ST_COPY_GAP if it has not reached that
+	 * position yet. Both fields are 0 if no earlier command is outstanding. */
+	struct chat_position prev;
 	/* The following fields repeat those of the source record (log/record.h). */
 	uint64_t sender;
 	uint64_t seq, after; /* the sending device's sequence number, and that of its predecessor */
@@ -81,8 +97,8 @@ struct chat_copy {
 	uint8_t cls, kind;	/* CLASS_*; the record kind */
 	uint8_t mid[16];	/* message ID */
 	uint32_t list_epoch;	/* notices: the new device list epoch, or 0 if erased */
-	/* Recipient IDs, u64 each, ascending when CHAT_LEAVES is ignored. For a notice, group
-	 * IDs. */
+	/* The recipients' IDs (u64 each), in ascending order when CHAT_LEAVES is ignored. For a
+	 * notice, these are group IDs. */
 	const uint8_t *members;
 	uint32_t n_members;
 	const uint8_t *headers, *body;
@@ -133,8 +149,8 @@ bool chat_fanout_offset_get(uint64_t *offset, const struct cmd *c);
  * for other commands. */
 void chat_copy_cost(const struct cmd *c, unsigned *records, uint32_t *bytes);
 
-/* The headers of a copy carry the group ID instead of per-device keys (gateway/deliver.h): the
- * bytes 0 and 255, then the group as u64. */
+/* The headers of a copy carry the group ID instead of per-device keys (gateway/deliver.h):
+ * marker (2 bytes, 0 and 255), group ID (u64). */
 #define CHAT_HEADERS 10
 void chat_headers(uint8_t out[CHAT_HEADERS], uint64_t group);
 /* Returns the group ID, or 0 if these are not the headers of a copy. */

@@ -100,9 +100,9 @@ enum keys_query {
 	KEYS_Q_BUNDLES = 2,
 	/* Returns the keys_counts of q->device. */
 	KEYS_Q_COUNT = 3,
-	/* Takes entries of KEYS_KNOWN_LEN bytes instead of `arg`. Returns account u64, epoch
-	 * u32 and hash 32 for each account whose list differs. Epoch 0 means that there is no
-	 * list. */
+	/* Takes entries of KEYS_KNOWN_LEN bytes instead of `arg`. Returns account (u64),
+	 * epoch (u32) and hash (32 bytes) for each account whose list differs. Epoch 0 means that
+	 * there is no list. */
 	KEYS_Q_CHECK = 4,
 	/* Returns the latest list (length-prefixed, possibly empty) followed by a keys_device
 	 * per device. Sets r->epoch. */
@@ -119,9 +119,10 @@ enum keys_query {
 	/* Returns as many entries as fit, from index `a`. r->next is the next index, and r->n
 	 * the log's size. */
 	KEYS_Q_LOG_ENTRIES = 18,
-	/* Returns the entries of q->account, newest first, with inclusion proofs for size `b`
-	 * (0 for the current size). Each is index u64, entry, count u8 and that many hashes.
-	 * `a` is 0 or the r->next of the previous page; r->next is 0 after the last page. */
+	/* Returns the entries of q->account, newest first, with inclusion proofs for size `b` (0
+	 * for the current size). Each has: index (u64), entry (encoded as in base/proto/keylog.h),
+	 * count (u8), proof (`count` hashes of 32 bytes). `a` is 0 or the r->next of the previous
+	 * page; r->next is 0 after the last page. */
 	KEYS_Q_LOG_HISTORY = 19,
 };
 #define KEYS_LOG_QUERY_LEN 17
@@ -137,7 +138,7 @@ struct keys_counts {
 void keys_counts_put(struct buf *out, const struct keys_counts *c);
 int keys_counts_get(struct keys_counts *c, const uint8_t *in, size_t n);
 
-#define KEYS_KNOWN_LEN 16   /* account u64, first 8 bytes of the list's hash */
+#define KEYS_KNOWN_LEN 16   /* account (u64), start of the list's hash (8 bytes) */
 #define KEYS_CHANGED_LEN 44 /* bytes per account in the response to KEYS_Q_CHECK */
 _Static_assert(1 + KEYS_CHECK_MAX * KEYS_KNOWN_LEN <= QUERY_KEY_MAX,
 	       "the largest KEYS_Q_CHECK must fit into a query key");

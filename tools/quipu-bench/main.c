@@ -124,14 +124,14 @@ static const struct cli_command commands[] = {
 	{ "groups", "", "Measure fan-out in a large group", RUN(bench_groups),
 	  .options = "seconds inflight bytes connections only window" CLUSTER,
 	  .description = "--connections sets the number of members, 1,024 by default. With "
-			 "`--only append`, only the senders are online, which measures just the "
+			 "\"--only append\", only the senders are online, which measures just the "
 			 "writes to the members' inboxes.",
 	  .example = "quipu-bench groups --connections 256" },
 	{ "sync", "", "Measure how fast a device reads a full inbox", RUN(bench_sync),
 	  .options = "messages bytes only inbox-file stall window" CLUSTER,
-	  .description = "Runs three parts, which --only can select: `fill` sends the messages "
-			 "(100,000 by default), `stream` receives them as live deliveries, and "
-			 "`page` fetches them with sync requests.",
+	  .description = "Runs three parts, which --only can select: \"fill\" sends the messages "
+			 "(100,000 by default), \"stream\" receives them as live deliveries, and "
+			 "\"page\" fetches them with sync requests.",
 	  .example = "quipu-bench sync --messages 20000" },
 	{ "idle", "", "Measure the memory and CPU cost of idle connections", RUN(bench_idle),
 	  .options = "seconds connections procs window" CLUSTER,
@@ -139,18 +139,20 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-bench idle --connections 5000" },
 	{ "media", "", "Compare file transfer throughput with nginx", RUN(bench_media),
 	  .options = "only size connections seed" CLUSTER,
-	  .description = "Runs three parts, which --only can select: `large` transfers one file "
-			 "of --size MiB, `parallel` transfers eight files at once, and `memory` "
-			 "measures the server's memory per upload in progress (200 uploads, or "
-			 "--connections). Requires nginx.",
+	  .description =
+		  "Runs three parts, which --only can select: \"large\" transfers one file "
+		  "of --size MiB, \"parallel\" transfers eight files at once, and \"memory\" "
+		  "measures the server's memory per upload in progress (200 uploads, or "
+		  "--connections). Requires nginx.",
 	  .example = "quipu-bench media --only large --size 256" },
 	{ "push", "CONFIG", "Measure push notifications against a mock APNs", RUN(bench_push),
 	  .options = "only devices tls-dir port grace restart stall" CLUSTER,
-	  .description = "CONFIG is the configuration file of a single node. Runs two parts, "
-			 "which --only can select: `latency` measures the delay from a message to "
-			 "its notification, and `backlog` the throughput when the node starts "
-			 "with many pending notifications. `--only populate` creates those "
-			 "without measuring. Requires nghttpd.",
+	  .description =
+		  "CONFIG is the configuration file of a single node. Runs two parts, "
+		  "which --only can select: \"latency\" measures the delay from a message to "
+		  "its notification, and \"backlog\" the throughput when the node starts "
+		  "with many pending notifications. \"--only populate\" creates those "
+		  "without measuring. Requires nghttpd.",
 	  .example = "quipu-bench push --tls-dir tls --port 8443 --restart ./start quipud.conf" },
 	{ "keys", "", "Measure registration and prekey claims", RUN(bench_keys),
 	  .options = "accounts" CLUSTER,
@@ -163,8 +165,8 @@ static const struct cli_command commands[] = {
 
 	{ "failover", "", "Measure recovery after a node is killed or stopped", RUN(bench_failover),
 	  .section = "Resilience", .options = "restart only rounds rate connections window" CLUSTER,
-	  .description = "Runs two parts, which --only can select: `kill` sends SIGKILL to one "
-			 "node after another, and `stop` sends SIGTERM. By default, 96 devices "
+	  .description = "Runs two parts, which --only can select: \"kill\" sends SIGKILL to one "
+			 "node after another, and \"stop\" sends SIGTERM. By default, 96 devices "
 			 "send a total of 1,000 messages per second. Requires at least three "
 			 "nodes.",
 	  .example = "quipu-bench failover -g $GATEWAYS -a $SOCKETS --restart ./start" },
@@ -195,13 +197,13 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-bench corpus --encrypted sms.tsv.gz" },
 	{ "search", "[CORPUS]", "Search server files and memory for plaintext", RUN(bench_search),
 	  .options = "paths search-pids" CORPUS,
-	  .description = "Run it after `quipu-bench corpus --encrypted`, with the same CORPUS "
+	  .description = "Run it after \"quipu-bench corpus --encrypted\", with the same CORPUS "
 			 "file, --messages, --every and --seed. Fails if it finds a fragment of "
 			 "any of those messages.",
 	  .example = "quipu-bench search --paths data sms.tsv.gz" },
 	{ "tap", "[CORPUS]", "Search loopback traffic for plaintext", RUN(bench_tap),
 	  .options = "gateway ready-file" CORPUS,
-	  .description = "Run it during `quipu-bench corpus --encrypted`, with the same CORPUS "
+	  .description = "Run it during \"quipu-bench corpus --encrypted\", with the same CORPUS "
 			 "file. Captures traffic on the --gateway ports until it is interrupted, "
 			 "and fails if it finds a fragment of any of those messages. Requires "
 			 "root.",
@@ -213,7 +215,7 @@ static const struct cli_program program = {
 	.name = "quipu-bench",
 	.summary = "Benchmark and stress-test a running Quipu cluster",
 	.description = "The commands create accounts, and some of them kill nodes, so use a "
-		       "disposable cluster. `make bench` starts one and supplies the options.",
+		       "disposable cluster. \"make bench\" starts one and supplies the options.",
 	.exit_status = "0 The run succeeded.\n"
 		       "1 The run failed, or one of its checks did.\n"
 		       "2 The command line is invalid.",
