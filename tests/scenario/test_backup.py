@@ -321,7 +321,8 @@ def test_restore_of_a_corrupt_backup_leaves_no_usable_node(backed_up, tmp_path):
     copy = tmp_path / "copy"
     shutil.copytree(dest, copy)
     victim = max(copy.glob("*/seg/*.seg"), key=lambda p: p.stat().st_size)
-    victim.write_bytes(victim.read_bytes()[:-1] + b"x")
+    data = victim.read_bytes()
+    victim.write_bytes(data[:-1] + bytes([data[-1] ^ 0xff]))
     result = quipuctl("--from", copy, "--data", tmp_path / "data", "restore")
     assert result.returncode == 1 and victim.name in result.stderr
     process = Process(["--data", tmp_path / "data", "--listen", "127.0.0.1:0"])

@@ -158,4 +158,4 @@ def test_an_oversized_token_is_not_stored(work_dir, hostile_url):
         "refresh": "A" * 43, "gateways": [hostile_url]}))
     _, output = run("quipu -H . flush", work_dir)
     assert json.loads((work_dir / "profile.json").read_text())["token"] == "expired"
-    assert "no token of at most 2048 bytes" in output
+    assert "missing or longer than 2048 bytes" in output

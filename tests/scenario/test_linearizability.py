@@ -40,7 +40,7 @@ def test_violation_report_is_minimal():
         "cursor 1 3: ok", "read 1: [3, 2, [1]]"]
     assert "no linearization explains the response of call 8 of 8" in verdict.text()
     report = linearizability.summary([verdict])
-    assert report["keys"] == 1 and report["operations"] == 8 and len(report["bad"]) == 1
+    assert report["accounts"] == 1 and report["operations"] == 8 and len(report["bad"]) == 1
 
 
 class RandomHistory:

@@ -257,7 +257,7 @@ def test_existing_data_directory_determines_the_bootstrap_nodes(used_node):
 def test_one_corrupt_copy_of_node_meta_is_repaired(used_node):
     path = used_node.data / "node.meta"
     good = path.read_bytes()
-    path.write_bytes(good[:100] + b"\xff" + good[101:])
+    path.write_bytes(good[:100] + bytes([good[100] ^ 0xff]) + good[101:])
     used_node.check()
     assert path.read_bytes() == good
 
@@ -266,7 +266,7 @@ def test_two_corrupt_copies_of_node_meta_prevent_startup(used_node):
     for name in ("node.meta", "node.meta.2"):
         path = used_node.data / name
         good = path.read_bytes()
-        path.write_bytes(good[:100] + b"\xff" + good[101:])
+        path.write_bytes(good[:100] + bytes([good[100] ^ 0xff]) + good[101:])
     before = digest(used_node.data)
     text = start_error(used_node.args)
     assert "node.meta" in text
