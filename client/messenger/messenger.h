@@ -44,7 +44,8 @@ enum messenger_event_type {
 	MESSENGER_EV_IDENTITY,
 	MESSENGER_EV_ALARM, /* data from the server failed verification; see `reason` */
 	MESSENGER_EV_READY, /* this device's list and prekeys are published */
-	/* This device is not on the account's device list and must be linked. */
+	/* This device is not on the account's device list. The user must now link it from the
+	 * primary device. */
 	MESSENGER_EV_UNLISTED,
 	/* A device list lookup completed, whether or not it found a list. */
 	MESSENGER_EV_LOOKED_UP,
@@ -109,7 +110,8 @@ int messenger_send(struct messenger *m, uint64_t to, struct content *c, uint32_t
 struct messenger_grant {
 	const void *list; /* signed device list that includes this device */
 	size_t list_len;
-	const uint8_t *state_key; /* 32 bytes */
+	/* 32 bytes; see messenger_state_key() */
+	const uint8_t *state_key;
 };
 /* Initializes an empty store with the keys used for registration (g is NULL) or linking. Call
  * it before messenger_open(). Returns ERR_SIGNATURE if the granted list is not correctly signed
@@ -171,7 +173,8 @@ int messenger_remove_device(struct messenger *m, uint32_t device, struct err *e)
 void messenger_set_registered_devices(struct messenger *m, const uint32_t *devices, unsigned n);
 void messenger_encode_own_list(const struct messenger *m, struct buf *out);
 
-/* Returns the key that encrypts the account's state snapshot, generating it if necessary. */
+/* Returns the state key, generating it if necessary. The account's devices share this secret, and
+ * derive from it the key that encrypts the account state snapshot (account_state.h). */
 void messenger_state_key(struct messenger *m, uint8_t key[32]);
 
 /* ---- groups --------------------------------------------------------------- */

@@ -32,22 +32,31 @@ enum messenger_table {
 	KEYSTORE_SESSIONS,     /* (account, device): session set */
 	/* (account, 0): version u8 = 1, flags u8, reset_day u32, resets u8, device list */
 	KEYSTORE_CONTACT,
-	KEYSTORE_DEFERRED,     /* (inbox number, 0): envelope awaiting decryption */
-	KEYSTORE_PUBLISHED,    /* (0, 0): u32 epoch of the published device list */
-	KEYSTORE_STATE_KEY,    /* (0, 0): the account's state key */
-	KEYSTORE_GROUP,	       /* (group, 0): group state */
-	KEYSTORE_SENDER_KEY,   /* (group, 0): own sender key; sub 1 to 3: older ones */
-	KEYSTORE_SENDER_KEYS,  /* (hash of group and account, device): sender keys */
-	KEYSTORE_GROUP_EPOCHS, /* (group, 0): list_epochs; (group, 1): readable_from */
-	KEYSTORE_KEY_LOG,      /* (shard, 0): pinned tree head */
-	KEYSTORE_UPLOAD,       /* (upload ID, 0): message awaiting its attachments */
-	KEYSTORE_INVITATION,   /* (group, 0): invitation */
+	KEYSTORE_DEFERRED,  /* (inbox number, 0): envelope awaiting decryption */
+	KEYSTORE_PUBLISHED, /* (0, 0): u32 epoch of the published device list */
+	/* (0, 0): the state key, a 32-byte secret that the account's devices share. The key that
+	 * encrypts the account state snapshot (account_state.h) is derived from it. */
+	KEYSTORE_STATE_KEY,
+	KEYSTORE_GROUP,	      /* (group, 0): group state */
+	KEYSTORE_SENDER_KEY,  /* (group, 0): own sender key; sub 1 to 3: older ones */
+	KEYSTORE_SENDER_KEYS, /* (hash of group and account, device): sender keys */
+	/* Two fields of struct messenger_group (groups.h). (group, 0) holds list_epochs, as pairs
+	 * of account ID (u64) and the latest device list epoch that the group recorded for it
+	 * (u32). (group, 1) holds readable_from, the first group epoch whose messages were
+	 * encrypted for this account (u32). */
+	KEYSTORE_GROUP_EPOCHS,
+	KEYSTORE_KEY_LOG,    /* (shard, 0): pinned tree head */
+	KEYSTORE_UPLOAD,     /* (upload ID, 0): message awaiting its attachments */
+	KEYSTORE_INVITATION, /* (group, 0): invitation */
 	/* (0, 0 to 3): chunks of the account state; (1, 0): u64 day of the last snapshot check */
 	KEYSTORE_ACCOUNT_STATE,
 	KEYSTORE_PENDING_DELTA, /* (seq, 0): message ID (16) and account state delta */
-	/* (inbox number, 0) or (seq, 1): timer of a disappearing message */
+	/* Timer of a disappearing message. The key is (inbox number, 0) for a received message, and
+	 * (seq, 1) for a sent one, where seq is this device's send counter. */
 	KEYSTORE_EXPIRY,
-	KEYSTORE_CONTENT = 64, /* no rows; the vault context of message bodies */
+	/* Not a table. The number is part of the context (struct vault_context) with which stored
+	 * message bodies are encrypted, so that a body cannot be decrypted as a key store row. */
+	KEYSTORE_CONTENT = 64,
 };
 
 /* Contact flags. struct messenger_contact_info explains them. */
@@ -121,8 +130,10 @@ struct pinned_key_logs {
 
 /* The timer of one disappearing message. */
 struct expiry_entry {
-	uint64_t id;	      /* sequence number if `sent`, or else inbox number */
-	bool sent, unsettled; /* sent by this device; still in the outbox */
+	uint64_t id; /* sequence number if `sent`, or else inbox number */
+	/* `sent`: this device sent the message. `unsettled`: the message is still in the outbox,
+	 * because the server has neither acknowledged nor rejected it. */
+	bool sent, unsettled;
 	/* An edit or reaction copies the next five fields from its target. */
 	uint64_t conversation, author, lamport;
 	uint64_t expires_ms; /* 0 until the timer starts */
@@ -207,7 +218,10 @@ void messenger_store_keyring(struct messenger *m);
 /* Creates and signs a list of only this device. `before` is its predecessor, or NULL. */
 void messenger_create_own_list(struct messenger *m, const struct devlist *before);
 
-/* Gives up the primary role because the account has active devices. This device must be linked. */
+/* Gives up the primary role: deletes the account identity key and the local device list, and
+ * schedules a lookup of the server's list. Called when the server has rejected this device's list
+ * both as a first list and as a re-registration. Afterwards, the user must link this device from
+ * the account's primary device. */
 void messenger_resign_primary(struct messenger *m);
 
 /* Signs a new device list without the devices that the server reports as removed. */
@@ -283,6 +297,8 @@ void account_state_free(struct messenger *m);
 /* Merges a received delta, in the transaction that consumes its record. */
 void account_state_on_received(struct messenger *m, const struct client_record *r,
 			       const struct content *c);
+
+/* Called when an outgoing message is settled, that is, finally acknowledged or rejected. */
 void account_state_on_settled(struct messenger *m, const struct client_settled *d);
 
 /* Sends a message and stores its pending delta in one transaction. */
@@ -295,7 +311,8 @@ void account_state_merge_delta(struct messenger *m, struct span delta,
 void expiry_load(struct messenger *m);
 void expiry_free(struct messenger *m);
 
-/* Called in the transaction that sends, settles or receives a message. */
+/* Called in the store transaction that sends, settles or receives a message. An outgoing message is
+ * settled when its outcome is final: acknowledged or rejected (struct client_settled). */
 void expiry_on_sent(struct messenger *m, uint64_t to, uint64_t seq, const struct content *c);
 void expiry_on_settled(struct messenger *m, const struct client_settled *d);
 void expiry_on_received(struct messenger *m, const struct client_record *r,

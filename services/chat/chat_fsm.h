@@ -7,8 +7,9 @@
 /* Returns true if records await fan-out. Their offsets are in [*committed, *end). */
 bool chat_fanout_pending(struct fsm *m, uint64_t *committed, uint64_t *end);
 
-/* Lists the recipients of the group's record at `offset` in ascending order, and returns their
- * number. CHAT_LEAVES flags those for which it is the last record. `members` must hold 2 *
+/* Writes the account IDs of the recipients of the group's record at `offset` to `members`, in
+ * ascending order, and returns their number. If the record ends a recipient's membership, the bit
+ * CHAT_LEAVES (group.h) is set in that recipient's ID. `members` must have room for 2 *
  * CHAT_MEMBERS_MAX entries. The list is complete only until fan-out passes `offset`. */
 unsigned chat_group_recipients(struct fsm *m, uint64_t group, uint64_t offset, uint64_t *members);
 
@@ -21,8 +22,10 @@ unsigned chat_account_groups(struct fsm *m, uint64_t account, uint64_t *groups);
 uint32_t contact_lookup(struct fsm *m, uint64_t account, uint64_t other, uint32_t *settings,
 			uint64_t *seen_ms);
 
-/* Returns true if the send `id` (cmd_send.seq << 1 | part) is still among the device's recent
- * sends that are kept for deduplication, and its record is at `offset`. */
+/* Returns true if the send `id` is still among the device's recent sends that are kept for
+ * deduplication, and its record is at `offset`. `id` is seq << 1 | part, from struct cmd_send:
+ * `seq` is the device's send counter, and `part` is 0 for the message to the recipient, or 1 for
+ * the copy in the sender's own inbox. */
 bool dedupe_contains(struct fsm *m, uint64_t account, uint32_t device, uint64_t id,
 		     uint64_t offset);
 

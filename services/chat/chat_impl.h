@@ -8,7 +8,9 @@
 #include "services/account/account_fsm.h"
 #include "services/chat/chat_fsm.h"
 
-/* T_DEDUPE: a device's recent sends. Each is identified by (cmd_send.seq << 1 | cmd_send.part). */
+/* T_DEDUPE: a device's recent sends. Each has a send ID, seq << 1 | part. `seq` is the device's
+ * send counter. `part` is 0 for the message to the recipient, and 1 for the copy in the sender's
+ * own inbox. */
 enum dedupe_row {
 	DEDUPE_FLOOR = 0,  /* u64, highest evicted seq; sends up to it can no longer be retried */
 	DEDUPE_COUNT = 8,  /* u32, slots in use */
@@ -61,7 +63,8 @@ enum fanin_row {
  * numbered up to *last_n and older than the returned Unix time, which is 0 if none exist. */
 uint64_t auth_previous_owner_records(struct fsm *m, uint64_t account, uint64_t *last_n);
 
-/* Looks up `id` (seq << 1 | part) in a dedupe row, and returns the offset of its record. */
+/* Looks up the send ID `id` (see enum dedupe_row) in a T_DEDUPE row. If it is present, returns true
+ * and sets *offset to the offset of its record. */
 bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset);
 /* Computes the Lamport timestamp of the next record. `seen` comes from the client; `origin`
  * is the timestamp that another shard gave the same message, or 0.
