@@ -279,6 +279,8 @@ void messenger_lookup(struct messenger *m, uint64_t account)
 
 	contact->want_list = true;
 	contact->tries = 0;
+	if (m->call == CALL_GET_LIST && m->call_account == account)
+		m->call_outdated = true;
 }
 
 bool messenger_unlisted(const struct messenger *m)

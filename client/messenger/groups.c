@@ -338,6 +338,9 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 {
 	struct change_batch batch = { .messenger = m, .group = g, .result = CHANGE_OK };
 
+	/* After a notice, neither a 404 nor an empty page shows that the state is current. */
+	if (status == 404 && m->call_outdated)
+		return;
 	if (status == 404) {
 		g->want_changes = false;
 		g->not_found = true;
@@ -349,6 +352,8 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 	}
 	if (directory_parse_changes(body, n, on_change, &batch))
 		batch.result = CHANGE_INVALID;
+	if (batch.result == CHANGE_OK && m->call_outdated)
+		return;
 	if (batch.result == CHANGE_INVALID ||
 	    (batch.result == CHANGE_OK && batch.n == 0 && g->unverified)) {
 		reject_history(m, g);
@@ -393,10 +398,13 @@ void messenger_on_group_notice(struct messenger *m, uint64_t group, const void *
 	struct messenger_group *g = groups_find_or_add(m, group);
 
 	/* Use the change in the notice if possible, because a removed member cannot fetch it. */
-	if (!n || apply_change(m, g, change, n) != CHANGE_OK || g->state.epoch == 0)
-		groups_request_changes(g);
-	else
+	if (n && apply_change(m, g, change, n) == CHANGE_OK && g->state.epoch) {
 		g->want_decrypt = true;
+		return;
+	}
+	groups_request_changes(g);
+	if (m->call == CALL_GET_GROUP_CHANGES && m->call_account == group)
+		m->call_outdated = true;
 }
 
 const struct groupstate *messenger_group_state(const struct messenger *m, uint64_t group)

@@ -138,7 +138,7 @@ void transparency_lookup_path(const struct messenger *m, uint64_t account, char 
 {
 	const struct keylog_head *h = pinned_head(m, account);
 
-	if (m->log.unsupported)
+	if (!m->call_with_proof)
 		snprintf(path, size, "/v1/keys/%016" PRIx64, account);
 	else
 		snprintf(path, size, "/v1/transparency/search?account=%016" PRIx64 "&from=%" PRIu64,

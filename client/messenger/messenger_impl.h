@@ -71,6 +71,7 @@ struct messenger_contact {
 	uint8_t resets;	    /* session resets; see MESSENGER_RESETS_MAX */
 	/* The remaining fields are not persisted. */
 	bool want_list, want_keys; /* a device list or prekeys must be fetched */
+	bool repeating_lookup;	   /* the last lookup's response was discarded as outdated */
 	bool not_found;		   /* the account has no device list */
 	bool no_prekeys;	   /* a listed device has published no prekeys */
 	bool recheck_proof;	   /* the next send repeats a failed key transparency check */
@@ -174,9 +175,13 @@ struct messenger {
 
 	/* The HTTP request in flight. */
 	enum messenger_call call;
-	uint64_t call_account;	/* the account or group that it concerns */
-	uint32_t call_last;	/* last prekey ID, or list epoch, being published */
-	unsigned call_devices;	/* bit mask of the devices in a prekey claim */
+	uint64_t call_account; /* the account or group that it concerns */
+	uint32_t call_last;    /* last prekey ID, or list epoch, being published */
+	unsigned call_devices; /* bit mask of the devices in a prekey claim */
+	bool call_with_proof;  /* a device list lookup asked for a key log proof */
+	/* The same device list or group changes were requested again after the request was sent.
+	 * The response may predate the event that caused the second request. */
+	bool call_outdated;
 	char path[96], key[40]; /* `key` is the idempotency key */
 	struct buf body;
 	uint64_t own_retry_us; /* backoff of the requests that publish this device's keys */

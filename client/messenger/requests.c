@@ -11,7 +11,10 @@
  *   GET, POST /v1/groups/...          fetch and submit group changes
  *
  * Failed requests are retried with exponential backoff. All are safe to repeat; a prekey claim
- * carries an idempotency key. */
+ * carries an idempotency key.
+ *
+ * Messages and notices keep arriving while a request is in flight. A response must therefore be
+ * interpreted by what was requested (the call_* fields), not by the messenger's current state. */
 #include "base/alloc.h"
 #include "client/messenger/groups.h"
 #include "client/messenger/directory.h"
@@ -205,6 +208,7 @@ bool messenger_next_request(struct messenger *m, struct client_request *r)
 	memset(r, 0, sizeof *r);
 	r->method = method[m->call];
 	r->path = m->path;
+	m->call_outdated = false;
 	switch (m->call) {
 	case CALL_PUT_LIST:
 		snprintf(m->path, sizeof m->path, "/v1/devices/list");
@@ -239,6 +243,7 @@ bool messenger_next_request(struct messenger *m, struct client_request *r)
 		break;
 	}
 	default:
+		m->call_with_proof = !m->log.unsupported;
 		transparency_lookup_path(m, m->call_account, m->path, sizeof m->path);
 		break;
 	}
@@ -323,6 +328,7 @@ static void retry_or_fail(struct messenger *m, struct messenger_contact *contact
 	contact->not_found = !contact->has_list;
 	contact->no_prekeys = contact->has_list;
 	contact->want_list = contact->want_keys = contact->want_history = false;
+	contact->repeating_lookup = false;
 	resume_messages(m, contact);
 }
 
@@ -331,12 +337,21 @@ static void on_list_response(struct messenger *m, struct messenger_contact *cont
 {
 	struct response_context ctx = { .messenger = m, .contact = contact };
 
-	if (!m->log.unsupported && !transparency_on_lookup(m, contact, status, body, n))
-		return; /* want_list stays set, so the lookup repeats without a proof */
-	contact->want_list = false;
-	if (m->log.unsupported)
+	/* Each early return leaves want_list set, so that the lookup is repeated. */
+	if (!m->call_with_proof && !m->log.unsupported)
+		return; /* a contact has meanwhile gossiped a tree head, so a proof is required */
+	/* Discard only one response in a row. Otherwise a sender whose messages trigger lookups
+	 * could keep this one from ever completing. */
+	if (m->call_outdated && !contact->repeating_lookup) {
+		contact->repeating_lookup = true;
+		return;
+	}
+	if (m->call_with_proof && !transparency_on_lookup(m, contact, status, body, n))
+		return; /* the server has no key log */
+	contact->want_list = contact->repeating_lookup = false;
+	if (!m->call_with_proof)
 		contact->recheck_proof = false; /* an unproven contact stays unproven */
-	if (!m->log.unsupported) {
+	if (m->call_with_proof) {
 		/* transparency_on_lookup() has handled the response. */
 	} else if (status == 200 && directory_parse_lists(body, n, on_list, &ctx) == 0 && ctx.n) {
 		contact->not_found = false;

@@ -63,6 +63,8 @@ static void on_messenger_event(void *arg, const struct messenger_event *ev)
 	p->identity_events += ev->type == MESSENGER_EV_IDENTITY;
 	p->device_list_events += ev->type == MESSENGER_EV_DEVICES;
 	p->alarms += ev->type == MESSENGER_EV_ALARM;
+	if (ev->type == MESSENGER_EV_ALARM)
+		snprintf(p->alarm, sizeof p->alarm, "%s", ev->reason);
 	p->unreadable += ev->type == MESSENGER_EV_UNREADABLE;
 	p->group_changes_done += ev->type == MESSENGER_EV_GROUP_DONE;
 	if (ev->type == MESSENGER_EV_GROUP_REJECTED)
@@ -144,7 +146,7 @@ void fixture_open_device(struct messenger_fixture *f, unsigned i)
 	c.cipher = messenger_cipher(p->messenger);
 	AZ(client_open(&p->client, &c, &e));
 	messenger_attach(p->messenger, p->client);
-	p->connected = false;
+	p->connected = p->response.in_transit = false;
 }
 
 void fixture_crash_device(struct messenger_fixture *f, unsigned i, size_t survive)
@@ -194,6 +196,7 @@ void messenger_fixture_release(struct messenger_fixture *f)
 		store_mem_release(&p->mem);
 		buf_release(&p->received);
 		buf_release(&p->sent);
+		buf_release(&p->response.body);
 		buf_release(&f->lists[i]);
 		buf_release(&f->list_history[i]);
 	}
@@ -289,27 +292,39 @@ void fixture_send_group_text(struct messenger_fixture *f, unsigned from, uint64_
 
 /* ---- REST requests -------------------------------------------------------- */
 
-static bool serve_rest_request(struct messenger_fixture *f, struct test_device *p)
+static bool handle_next_request(struct messenger_fixture *f, struct test_device *p)
 {
-	struct buf body = BUF_INIT, out = BUF_INIT;
+	struct buf body = BUF_INIT;
 	struct client_request r;
-	unsigned status;
 
 	if (p->offline || !messenger_next_request(p->messenger, &r))
 		return false;
 	buf_put(&body, r.body, r.body_len);
 	buf_u8(&body, 0);
 	buf_put(&f->traffic, body.data, body.len);
-	status = mock_server_handle_request(f, p, &r, (const char *)body.data, &out);
+	buf_clear(&p->response.body);
+	p->response.status = mock_server_handle_request(f, p, &r, (const char *)body.data,
+							&p->response.body);
+	p->response.in_transit = true;
 	if (f->drop_change_responses && strcmp(r.method, "POST") == 0 &&
 	    strncmp(r.path, "/v1/groups", 10) == 0) {
 		f->drop_change_responses--;
-		status = 0;
-		buf_clear(&out);
+		p->response.status = 0;
+		buf_clear(&p->response.body);
 	}
-	messenger_on_response(p->messenger, status, (const char *)out.data, out.len, 0);
 	buf_release(&body);
-	buf_release(&out);
+	return true;
+}
+
+static bool serve_rest_request(struct messenger_fixture *f, struct test_device *p)
+{
+	bool handled = handle_next_request(f, p);
+
+	if (!p->response.in_transit || p->delay_responses)
+		return handled;
+	p->response.in_transit = false;
+	messenger_on_response(p->messenger, p->response.status, (const char *)p->response.body.data,
+			      p->response.body.len, 0);
 	return true;
 }
 

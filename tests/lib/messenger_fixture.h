@@ -30,9 +30,18 @@ struct test_device {
 	struct buf received;  /* see received_text() */
 	unsigned settled, rejected; /* sends that were settled, and those among them rejected */
 	unsigned identity_events, device_list_events, alarms, unreadable; /* messenger events */
+	char alarm[128];	      /* reason of the last alarm */
 	char problem[32];	      /* problem type of the last rejected send */
 	unsigned group_changes_done;  /* completed group changes that this device requested */
 	char group_reject_reason[32]; /* reason why its last group change was rejected */
+	/* While delay_responses is set, the server handles this device's next REST request but
+	 * the response stays in transit. WebSocket traffic continues and can overtake it. */
+	bool delay_responses;
+	struct {
+		bool in_transit;
+		unsigned status;
+		struct buf body;
+	} response;
 	struct buf sent; /* for each sent message: ID, class and length-prefixed ciphertext */
 };
 
