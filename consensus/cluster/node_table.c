@@ -100,7 +100,7 @@ int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct er
 		cache->rejected |= 1ull << id;
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64
-			       " has a different disk ID than the node table records; use "
+			       " has a different disk ID from the one in the node table; use "
 			       "quipuctl node replace",
 			       id);
 	}

@@ -58,8 +58,8 @@ void changes_add(struct raft_group *g, uint64_t index)
 	g->changes[g->n_changes++] = index;
 }
 
-/* Creates the no-op entry of a new leader. libraft's own copy is overwritten at the next
- * election. */
+/* Copies the no-op entry that a new leader appends. The copy is needed because libraft reuses
+ * the entry's memory at the next election. */
 static struct entry *barrier_new(struct raft_group *g, const struct raft_entry *re)
 {
 	struct entry *e = entry_new(g->cfg.shard, 1);
@@ -101,9 +101,12 @@ static void update_entries(struct raft_group *g, const struct raft_update *u, bo
 		if (re[i].type == RAFT_CHANGE)
 			changes_add(g, index + i);
 	}
-	/* A leader must persist its configuration change before it sends it. If only the
-	 * demoted voter had the entry after a crash, no replica could win an election. Adding
-	 * the vote to the request holds back all messages until the write is durable. */
+	/* A leader normally sends entries while it writes them, but it must persist a
+	 * configuration change first. Suppose that the change demotes the other of two voters, and
+	 * the leader crashes and loses the entry. The demoted replica does not campaign, and its
+	 * longer log prevents it from voting for the former leader, so no election can succeed.
+	 * Outgoing messages are held back while a write of the term and vote is in progress, so
+	 * including them in this journal write delays the send until the entry is durable. */
 	if (n && re[0].type == RAFT_CHANGE && !g->in_batch && !barrier &&
 	    g->raft.state == RAFT_LEADER)
 		vote = true;
@@ -293,7 +296,8 @@ void expire_leader(struct raft_group *g)
 static void follower_timeout(struct raft_group *g)
 {
 	expire_leader(g);
-	/* A removed replica must not campaign, nor one that only shares a member's node ID. */
+	/* Only a member of the group may campaign. A replica that was recreated on a member's
+	 * node is not a member until it has joined, because it has a new replica ID. */
 	if (raft_group_is_removed(g) || !self_is_member(g)) {
 		g->raft.election_timer_start = g->now_ms;
 		return;
@@ -411,7 +415,7 @@ static void run_state(struct raft_group *g)
 
 	if (!state_changed(g))
 		return;
-	/* Leadership was lost and regained between two runs. Report the loss, because the
+	/* Leadership was lost and regained since the last call. Report the loss, because the
 	 * outcome of the old term's entries is unknown. */
 	if (g->reported_role == RAFT_GROUP_LEADER && role == RAFT_GROUP_LEADER)
 		g->ops->state(g->arg, RAFT_GROUP_FOLLOWER, term, 0);

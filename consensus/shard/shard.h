@@ -71,7 +71,7 @@ struct shard {
 	uint64_t leader, term; /* leader is a node ID, or 0 if unknown */
 	bool faulty;
 	bool absent;	     /* this node has no replica; group and store are NULL */
-	uint64_t replica_id; /* see consensus/raft/raft_group.h */
+	uint64_t replica_id; /* distinguishes successive replicas on this node */
 	enum shard_fault fault;
 	char fault_reason[160];
 	uint64_t fault_ms; /* monotonic time at which the fault was found */
@@ -115,7 +115,9 @@ void shard_fail(struct shard *s, enum shard_fault fault, const struct err *cause
 /* Closes the Raft group and the store. The replica must not be leader or have I/O in progress. */
 void shard_close_replica(struct shard *s);
 
-/* Clears any fault and reopens the replica at the generation that the journal records. */
+/* Clears any fault and reopens the replica from its current directory. Each snapshot install or
+ * repair creates a directory with a new generation number, and the journal stores which
+ * generation is current (log/journal/journal.h). */
 void shard_reopen(struct shard *s);
 
 /* Closes a replica that was removed from its Raft group, and marks the shard absent. */

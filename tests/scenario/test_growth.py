@@ -164,7 +164,7 @@ def commands():
     for line in block.splitlines():
         if not line or line.startswith("#"):
             continue
-        match = re.fullmatch(r"(?:node-(\d+))?\$ (.*?)(?: +# until (.*))?", line)
+        match = re.fullmatch(r"(?:node-(\d+))?\$ (.*?)(?: +# repeat until (.*))?", line)
         assert match, f"not a command: {line}"
         node_id, command, awaited = match.groups()
         yield node_id and int(node_id), command, awaited
@@ -206,10 +206,10 @@ class Operator:
                 if (m := re.fullmatch(r"10\.0\.0\.(\d+):9081", a)) else a for a in args]
         self.ctl(node_id, *args)
         if awaited and args == ["node", "list"]:
-            self.wait_settled(list(map(int, awaited.split())))
+            self.wait_settled(list(map(int, re.findall(r"\d+", awaited))))
         elif awaited:
-            name, value = awaited.split()
-            until(lambda: self.cluster.nodes[node_id].admin(args[0])[name] == int(value),
+            assert (args, awaited) == (["status"], "the node leads no shards")
+            until(lambda: self.cluster.nodes[node_id].admin("status")["led"] == 0,
                   f"node {node_id}: {awaited}")
 
     def quipud(self, node_id, args):

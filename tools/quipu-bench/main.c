@@ -151,8 +151,8 @@ static const struct cli_command commands[] = {
 		  "CONFIG is the configuration file of a single node. Runs two parts, "
 		  "which --only can select: \"latency\" measures the delay from a message to "
 		  "its notification, and \"backlog\" the throughput when the node starts "
-		  "with many pending notifications. \"--only populate\" creates those "
-		  "without measuring. Requires nghttpd.",
+		  "with many pending notifications. \"--only populate\" only creates the "
+		  "pending notifications and measures nothing. Requires nghttpd.",
 	  .example = "quipu-bench push --tls-dir tls --port 8443 --restart ./start quipud.conf" },
 	{ "keys", "", "Measure registration and prekey claims", RUN(bench_keys),
 	  .options = "accounts" CLUSTER,
