@@ -388,6 +388,7 @@ static void test_unreachable_replica_is_not_compared(void **state)
 
 	(void)state;
 	start_cluster(0);
+	run_for(10 * SECOND); /* let the leader balancer finish its transfers */
 	lead = leader();
 	other = lead % 3 + 1;
 	diverge_rows(other, 1);
@@ -395,10 +396,10 @@ static void test_unreachable_replica_is_not_compared(void **state)
 	net_sim_cut(fx->cluster.net, other, lead, true);
 	run_for(5 * SECOND);
 	verify(lead);
-	if (leader() == lead && !fx->status) {
-		assert_int_equal(fx->result.unresponsive, 1u << other);
-		assert_int_equal(fx->result.differ, 0);
-	}
+	assert_int_equal(leader(), lead);
+	assert_int_equal(fx->status, 0);
+	assert_int_equal(fx->result.unresponsive, 1u << other);
+	assert_int_equal(fx->result.differ, 0);
 	net_sim_heal_all(fx->cluster.net);
 	stop_cluster();
 }

@@ -281,8 +281,10 @@ static void test_updates_survive_power_loss(void **state)
 			bool crashed = false;
 
 			fixture_init(&fx);
-			if (round)
+			if (round) {
 				open_or_fail(&fx, &disks);
+				assert_int_equal(admit(&fx, &disks, 3, disk_c, false), 0);
+			}
 			disk_sim_crash_at(fx.d.ds, n, on_power_loss, &crashed);
 			if (!round)
 				open_or_fail(&fx, &disks);
@@ -293,8 +295,13 @@ static void test_updates_survive_power_loss(void **state)
 			disk_sim_crash_at(fx.d.ds, 0, NULL, NULL);
 			disk_fixture_restart(&fx.d);
 			open_or_fail(&fx, &disks);
-			if (!crashed && round)
+			/* An interrupted update may be lost, but the earlier entry must remain. */
+			if (round)
+				assert_int_equal(admit(&fx, &disks, 3, disk_b, false), ERR_PERM);
+			if (round && !crashed)
 				assert_int_equal(admit(&fx, &disks, 2, disk_b, false), ERR_PERM);
+			if (round)
+				assert_int_equal(admit(&fx, &disks, 2, disk_a, false), 0);
 			disk_fixture_free(&fx.d);
 			if (!crashed)
 				break;
