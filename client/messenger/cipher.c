@@ -251,6 +251,8 @@ void messenger_defer_envelope(struct messenger *m, const struct client_in_envelo
 	store_encode_record(&b, &r);
 	messenger_row_put(m, KEYSTORE_DEFERRED, r.n, 0, b.data, b.len);
 	m->n_deferred += r.group == 0;
+	if (r.n > m->last_deferred)
+		m->last_deferred = r.n;
 	buf_release(&b);
 }
 
@@ -456,6 +458,11 @@ static enum client_decrypt_result decrypt_envelope(struct messenger *m,
 	if (!d && !m->retrying_deferred) {
 		messenger_defer_envelope(m, envelope);
 		messenger_lookup(m, envelope->record.from);
+		return CLIENT_DECRYPT_DEFERRED;
+	}
+	/* The envelope arrived during the lookup, so its device may be newer than the list. */
+	if (!d && contact->list_outdated && envelope->record.n > m->call_last_deferred) {
+		messenger_defer_envelope(m, envelope);
 		return CLIENT_DECRYPT_DEFERRED;
 	}
 	if (m->retrying_deferred)

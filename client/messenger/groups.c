@@ -7,8 +7,10 @@
  * it is on the member's current list, or on a list at least as new as the latest such statement
  * before the change.
  *
- * A deleted account has no device lists. Its changes are accepted only if a later, verifiable
- * change covers them through the hash chain. */
+ * A deleted account has no device lists, and the server can claim this of any account. Its changes
+ * are therefore provisional ("unverified") until a later change, signed by an earlier member,
+ * confirms them through the hash chain. Until then the state is not stored, nothing is encrypted
+ * for it, and the fetch continues. If the fetch ends first, the changes are rejected. */
 #include "client/messenger/groups.h"
 #include "base/alloc.h"
 #include "client/messenger/directory.h"
@@ -93,13 +95,13 @@ void groups_store(struct messenger *m, const struct messenger_group *g)
 	buf_release(&b);
 }
 
-static int load_state(struct messenger *m, struct messenger_group *g)
+static int load_state(struct messenger *m, uint64_t group, struct groupstate *state)
 {
 	struct buf b = BUF_INIT;
-	int rv = messenger_row_get(m, KEYSTORE_GROUP, g->group, 0, &b);
+	int rv = messenger_row_get(m, KEYSTORE_GROUP, group, 0, &b);
 
 	if (!rv)
-		rv = groupstate_decode(&g->state, b.data, b.len, NULL);
+		rv = groupstate_decode(state, b.data, b.len, NULL);
 	buf_release(&b);
 	return rv;
 }
@@ -107,7 +109,7 @@ static int load_state(struct messenger *m, struct messenger_group *g)
 int groups_load(struct messenger *m, uint64_t group)
 {
 	struct messenger_group *g = groups_find_or_add(m, group);
-	int rv = load_state(m, g);
+	int rv = load_state(m, group, &g->state);
 
 	if (!rv) {
 		load_list_epochs(m, g);
@@ -145,14 +147,42 @@ static const uint8_t *find_signing_key(const struct messenger_group *g,
 	return d ? d->identity : device_history_find_key(contact, device, from);
 }
 
+static bool lookup_pending(const struct messenger_contact *contact)
+{
+	return contact->want_list || contact->list_outdated;
+}
+
+/* Returns true if a change signed by `actor` confirms the unverified changes before it. A member
+ * that those changes added cannot confirm them, because the server may have forged them to add an
+ * account of its own. The store holds the last verified state. If this account is not a member in
+ * that state, the group is new to it, and any signer is as trustworthy as another. */
+static bool may_confirm_changes(struct messenger *m, const struct messenger_group *g,
+				uint64_t actor)
+{
+	struct groupstate *verified = xcalloc(1, sizeof *verified);
+	bool result;
+
+	load_state(m, g->group, verified);
+	result = groupstate_role(verified, m->cfg.account) == GROUP_ROLE_NONE ||
+		 (groupstate_role(verified, actor) != GROUP_ROLE_NONE &&
+		  !groupstate_unapproved(verified, actor) &&
+		  !groupstate_unapproved(&g->state, actor));
+	free(verified);
+	return result;
+}
+
 /* Verifies the signature of a change. Returns CHANGE_DEFERRED while the actor's current device
- * list, and then its earlier lists, are being fetched. */
+ * list, and then its earlier lists, are being fetched. Updates *unverified to the value that
+ * g->unverified must take if the change is applied. */
 static enum change_result verify_signature(struct messenger *m, struct messenger_group *g,
-					   const struct groupchange *c)
+					   const struct groupchange *c, bool *unverified)
 {
 	struct messenger_contact *contact = contacts_find_or_add(m, c->actor);
 	const uint8_t *key = find_signing_key(g, contact, c->device);
 
+	/* This account evidently exists. Removing it would make the group appear new to it. */
+	if (c->action == GROUPCHANGE_ERASED && c->actor == m->cfg.account)
+		return CHANGE_INVALID;
 	/* Server statements need no signature, because they only revoke access. */
 	if (groupchange_is_server_issued(c)) {
 		if (c->actor != m->cfg.account)
@@ -162,18 +192,20 @@ static enum change_result verify_signature(struct messenger *m, struct messenger
 	if (key && groupchange_verify(c, key, NULL))
 		return CHANGE_INVALID;
 	if (key) {
-		g->unverified = false;
+		*unverified = g->unverified && !may_confirm_changes(m, g, c->actor);
 		return CHANGE_OK;
 	}
 	if (g->lookup_account != c->actor) {
 		messenger_lookup(m, c->actor);
 		g->lookup_account = c->actor;
-	} else if (!contact->want_list && !contact->has_list) {
-		g->unverified = true;
+	} else if (lookup_pending(contact)) {
+		return CHANGE_DEFERRED;
+	} else if (!contact->has_list) {
+		*unverified = true;
 		return CHANGE_OK;
-	} else if (!contact->want_list && device_history_fetched(contact)) {
+	} else if (device_history_fetched(contact)) {
 		return CHANGE_INVALID;
-	} else if (!contact->want_list && !contact->want_history) {
+	} else if (!contact->want_history) {
 		device_history_request(contact);
 	}
 	return CHANGE_DEFERRED;
@@ -224,6 +256,7 @@ static enum change_result apply_change(struct messenger *m, struct messenger_gro
 {
 	bool member = groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE;
 	bool was_unapproved = groupstate_unapproved(&g->state, m->cfg.account);
+	bool unverified = g->unverified;
 	struct groupchange c;
 	enum change_result result;
 
@@ -231,12 +264,15 @@ static enum change_result apply_change(struct messenger *m, struct messenger_gro
 		return CHANGE_INVALID;
 	if (c.epoch <= g->state.epoch)
 		return CHANGE_OK;
-	result = verify_signature(m, g, &c);
+	result = verify_signature(m, g, &c, &unverified);
 	if (result != CHANGE_OK)
 		return result;
 	if (groups_invite_hash_mismatch(g, &c) || groupstate_apply(&g->state, &c) != GROUP_ACCEPTED)
 		return CHANGE_INVALID;
+	g->unverified = unverified;
 	g->lookup_account = 0;
+	if (groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE)
+		g->not_found = false;
 	/* If the response was lost, this device first sees its own change here. */
 	if (g->pending && memcmp(g->pending->change.hash, c.hash, sizeof c.hash) == 0)
 		g->pending->committed = true;
@@ -281,7 +317,7 @@ static void reject_history(struct messenger *m, struct messenger_group *g)
 	if (g->unverified) {
 		/* Revert to the last verified state. */
 		memset(&g->state, 0, sizeof g->state);
-		load_state(m, g);
+		load_state(m, g->group, &g->state);
 		g->unverified = false;
 	}
 	messenger_emit(m, MESSENGER_EV_ALARM, g->group,
@@ -301,7 +337,7 @@ enum messenger_call groups_next_request(struct messenger *m, struct messenger_gr
 							  NULL;
 
 	if (clock_us(m->cfg.clock) < g->retry_us ||
-	    (contact && (contact->want_list || contact->want_history)))
+	    (contact && (lookup_pending(contact) || contact->want_history)))
 		return CALL_NONE;
 	if (g->want_changes) {
 		snprintf(m->path, sizeof m->path, "/v1/groups/%016" PRIx64 "/changes?from=%u",
@@ -341,6 +377,10 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 	/* After a notice, neither a 404 nor an empty page shows that the state is current. */
 	if (status == 404 && m->call_outdated)
 		return;
+	if (status == 404 && g->unverified) {
+		reject_history(m, g);
+		return;
+	}
 	if (status == 404) {
 		g->want_changes = false;
 		g->not_found = true;
@@ -398,11 +438,10 @@ void messenger_on_group_notice(struct messenger *m, uint64_t group, const void *
 	struct messenger_group *g = groups_find_or_add(m, group);
 
 	/* Use the change in the notice if possible, because a removed member cannot fetch it. */
-	if (n && apply_change(m, g, change, n) == CHANGE_OK && g->state.epoch) {
+	if (n && apply_change(m, g, change, n) == CHANGE_OK && g->state.epoch && !g->unverified)
 		g->want_decrypt = true;
-		return;
-	}
-	groups_request_changes(g);
+	else
+		groups_request_changes(g);
 	if (m->call == CALL_GET_GROUP_CHANGES && m->call_account == group)
 		m->call_outdated = true;
 }

@@ -71,10 +71,12 @@ struct messenger_contact {
 	uint8_t resets;	    /* session resets; see MESSENGER_RESETS_MAX */
 	/* The remaining fields are not persisted. */
 	bool want_list, want_keys; /* a device list or prekeys must be fetched */
-	bool repeating_lookup;	   /* the last lookup's response was discarded as outdated */
 	bool not_found;		   /* the account has no device list */
 	bool no_prekeys;	   /* a listed device has published no prekeys */
 	bool recheck_proof;	   /* the next send repeats a failed key transparency check */
+	/* Another lookup was requested while the last one was in flight. The list may be used for
+	 * sending, but until it is fetched again, a device that it lacks may still be valid. */
+	bool list_outdated;
 	/* A tree head gossiped by this contact, to be checked for consistency with the pinned
 	 * one. */
 	bool want_consistency;
@@ -179,10 +181,11 @@ struct messenger {
 	uint32_t call_last;    /* last prekey ID, or list epoch, being published */
 	unsigned call_devices; /* bit mask of the devices in a prekey claim */
 	bool call_with_proof;  /* a device list lookup asked for a key log proof */
-	/* The same device list or group changes were requested again after the request was sent.
-	 * The response may predate the event that caused the second request. */
+	/* The same data was requested again after the request was sent. The response may predate
+	 * the event that caused the second request. */
 	bool call_outdated;
-	char path[96], key[40]; /* `key` is the idempotency key */
+	uint64_t call_last_deferred; /* last_deferred when the request was sent */
+	char path[96], key[40];	     /* `key` is the idempotency key */
 	struct buf body;
 	uint64_t own_retry_us; /* backoff of the requests that publish this device's keys */
 	unsigned own_tries;
@@ -190,7 +193,8 @@ struct messenger {
 	struct buf ciphertext, keys, own_keys; /* storage for the last envelope built */
 	struct messenger_task tasks[MESSENGER_TASKS_MAX];
 	unsigned n_tasks;
-	size_t n_deferred; /* deferred one-to-one envelopes */
+	size_t n_deferred;	/* deferred one-to-one envelopes */
+	uint64_t last_deferred; /* highest inbox number that has been deferred */
 	struct messenger_counts counts;
 };
 

@@ -168,6 +168,21 @@ static enum messenger_call next_own_call(struct messenger *m)
 	return prepare_prekey_upload(m) ? CALL_PUT_KEYS : CALL_NONE;
 }
 
+/* Outdated lists are fetched last. Otherwise a sender whose messages keep triggering lookups
+ * would block all other requests. */
+static enum messenger_call next_repeated_lookup(struct messenger *m)
+{
+	MAP_FOREACH(slot, &m->contacts) {
+		const struct messenger_contact *contact = slot->val;
+
+		if (contact->list_outdated && now_us(m) >= contact->retry_us) {
+			m->call_account = contact->account;
+			return CALL_GET_LIST;
+		}
+	}
+	return CALL_NONE;
+}
+
 bool messenger_next_request(struct messenger *m, struct client_request *r)
 {
 	/* Indexed by enum messenger_call. */
@@ -199,6 +214,8 @@ bool messenger_next_request(struct messenger *m, struct client_request *r)
 		}
 	}
 	if (m->call == CALL_NONE)
+		m->call = next_repeated_lookup(m);
+	if (m->call == CALL_NONE)
 		return false;
 	/* Private keys must be durable before their public keys are published. */
 	if (m->cfg.store->ops->sync(m->cfg.store, NULL)) {
@@ -209,6 +226,7 @@ bool messenger_next_request(struct messenger *m, struct client_request *r)
 	r->method = method[m->call];
 	r->path = m->path;
 	m->call_outdated = false;
+	m->call_last_deferred = m->last_deferred;
 	switch (m->call) {
 	case CALL_PUT_LIST:
 		snprintf(m->path, sizeof m->path, "/v1/devices/list");
@@ -328,7 +346,7 @@ static void retry_or_fail(struct messenger *m, struct messenger_contact *contact
 	contact->not_found = !contact->has_list;
 	contact->no_prekeys = contact->has_list;
 	contact->want_list = contact->want_keys = contact->want_history = false;
-	contact->repeating_lookup = false;
+	contact->list_outdated = false;
 	resume_messages(m, contact);
 }
 
@@ -337,18 +355,13 @@ static void on_list_response(struct messenger *m, struct messenger_contact *cont
 {
 	struct response_context ctx = { .messenger = m, .contact = contact };
 
-	/* Each early return leaves want_list set, so that the lookup is repeated. */
+	/* Both early returns leave the lookup pending, so that it is repeated. */
 	if (!m->call_with_proof && !m->log.unsupported)
 		return; /* a contact has meanwhile gossiped a tree head, so a proof is required */
-	/* Discard only one response in a row. Otherwise a sender whose messages trigger lookups
-	 * could keep this one from ever completing. */
-	if (m->call_outdated && !contact->repeating_lookup) {
-		contact->repeating_lookup = true;
-		return;
-	}
 	if (m->call_with_proof && !transparency_on_lookup(m, contact, status, body, n))
 		return; /* the server has no key log */
-	contact->want_list = contact->repeating_lookup = false;
+	contact->want_list = false;
+	contact->list_outdated = m->call_outdated;
 	if (!m->call_with_proof)
 		contact->recheck_proof = false; /* an unproven contact stays unproven */
 	if (m->call_with_proof) {
@@ -418,7 +431,8 @@ static void on_claim_response(struct messenger *m, struct messenger_contact *con
 
 	memset(contact->claim_key, 0, sizeof contact->claim_key);
 	directory_parse_bundles(body, n, on_bundle, &ctx);
-	contact->want_keys = false;
+	/* The renewal of another device's session may have been requested meanwhile. */
+	contact->want_keys = contact->renew_mask & ~m->call_devices;
 	if (mark_removed_devices(&ctx, body, n) || ctx.n) {
 		contact->no_prekeys = false;
 		resume_messages(m, contact);
@@ -462,6 +476,8 @@ static void on_own_response(struct messenger *m, enum messenger_call call, unsig
 		messenger_row_put(m, KEYSTORE_PUBLISHED, 0, 0, epoch, sizeof epoch);
 		resume_messages(m, own_account);
 	} else if (call == CALL_COUNT_PREKEYS) {
+		if (m->call_outdated)
+			return;
 		m->prekeys_counted = directory_parse_count(body, n, &m->server_prekeys.one_time,
 							   &m->server_prekeys.kem) == 0;
 		if (!m->prekeys_counted)
@@ -523,7 +539,8 @@ uint64_t messenger_deadline_us(const struct messenger *m)
 	MAP_FOREACH(slot, &m->contacts) {
 		const struct messenger_contact *contact = slot->val;
 
-		if ((contact->want_list || contact->want_keys || contact->want_history) &&
+		if ((contact->want_list || contact->list_outdated || contact->want_keys ||
+		     contact->want_history) &&
 		    contact->retry_us < deadline)
 			deadline = contact->retry_us;
 		/* Without a backoff, the check either runs now or waits for this account's
@@ -560,6 +577,8 @@ void messenger_refresh(struct messenger *m)
 {
 	messenger_lookup(m, m->cfg.account);
 	m->prekeys_counted = false;
+	if (m->call == CALL_COUNT_PREKEYS)
+		m->call_outdated = true;
 	m->maintenance_us = 0;
 }
 

@@ -200,7 +200,7 @@ static bool distribute_key(struct messenger *m, struct messenger_group *g)
 {
 	uint32_t i;
 
-	if (g->want_changes || !ensure_device_lists(m, g))
+	if (g->want_changes || g->unverified || !ensure_device_lists(m, g))
 		return false;
 	if (needs_rotation(m, g))
 		rotate_key(m, g);
@@ -245,7 +245,7 @@ void groups_resend_keys(struct messenger *m, struct messenger_group *g,
 static enum client_encrypt_result check_may_send(struct messenger *m, struct messenger_group *g,
 						 uint8_t cls, const char **problem)
 {
-	if (g->want_changes || g->pending)
+	if (g->want_changes || g->unverified || g->pending)
 		return CLIENT_ENCRYPT_DEFERRED;
 	*problem = NULL;
 	if (g->invalid_history)

@@ -316,15 +316,27 @@ static bool handle_next_request(struct messenger_fixture *f, struct test_device 
 	return true;
 }
 
+static void deliver_response(struct test_device *p)
+{
+	p->response.in_transit = false;
+	messenger_on_response(p->messenger, p->response.status, (const char *)p->response.body.data,
+			      p->response.body.len, 0);
+}
+
+void fixture_deliver_response(struct messenger_fixture *f, unsigned i)
+{
+	if (f->devices[i].response.in_transit)
+		deliver_response(&f->devices[i]);
+	fixture_run(f);
+}
+
 static bool serve_rest_request(struct messenger_fixture *f, struct test_device *p)
 {
 	bool handled = handle_next_request(f, p);
 
 	if (!p->response.in_transit || p->delay_responses)
 		return handled;
-	p->response.in_transit = false;
-	messenger_on_response(p->messenger, p->response.status, (const char *)p->response.body.data,
-			      p->response.body.len, 0);
+	deliver_response(p);
 	return true;
 }
 

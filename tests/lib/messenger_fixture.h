@@ -92,6 +92,8 @@ void fixture_open_device(struct messenger_fixture *f, unsigned i);
 void fixture_crash_device(struct messenger_fixture *f, unsigned i, size_t survive);
 /* Runs the devices and the server until all are idle, without advancing the clock. */
 void fixture_run(struct messenger_fixture *f);
+/* Delivers the response that is in transit to device i, if any, then calls fixture_run(). */
+void fixture_deliver_response(struct messenger_fixture *f, unsigned i);
 /* Advances the clock, then calls fixture_run(). */
 void fixture_advance_ms(struct messenger_fixture *f, uint64_t ms);
 /* Queues a text from device `from` to the account of device `to`. */

@@ -1,25 +1,27 @@
 /* Tests the messenger when WebSocket traffic overtakes an HTTP response. The response then
  * describes an earlier state of the server, and answers a request that the messenger chose in an
  * earlier state of its own. */
+#include "client/messenger/groups.h"
 #include "tests/lib/messenger_fixture.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-enum { ALICE, BOB, CAROL, DAVE };
+enum { ALICE, BOB, CAROL, DAVE, ERIN, FRANK };
 #define GROUP (1ull << 63 | 77)
 
 static int setup(void **state)
 {
 	struct messenger_fixture *f = calloc(1, sizeof *f);
 
-	messenger_fixture_init(f, 4, 1);
+	messenger_fixture_init(f, FIXTURE_DEVICES_MAX, 1);
 	fixture_advance_ms(f, 1000);
 	*state = f;
 	return 0;
@@ -40,7 +42,7 @@ static void delay_response(struct messenger_fixture *f, unsigned device)
 	assert_true(f->devices[device].response.in_transit);
 }
 
-static void deliver_response(struct messenger_fixture *f, unsigned device)
+static void end_delay(struct messenger_fixture *f, unsigned device)
 {
 	f->devices[device].delay_responses = false;
 	fixture_run(f);
@@ -62,7 +64,7 @@ static void check_gossip_during_lookup(struct messenger_fixture *f, unsigned loo
 	assert_int_equal(
 		messenger_send(f->devices[BOB].messenger, alice->account, &c, 0, &seq, NULL), 0);
 	fixture_run(f);
-	deliver_response(f, ALICE);
+	end_delay(f, ALICE);
 	assert_int_equal(alice->alarms, 1);
 	assert_non_null(strstr(alice->alarm, "this contact sees a key log"));
 	messenger_get_contact(alice->messenger, f->devices[looked_up].account, &info);
@@ -90,7 +92,7 @@ static void device_linked_during_a_lookup_is_readable(void **state)
 	fixture_link_device(f, CAROL, BOB);
 	fixture_send_text(f, CAROL, ALICE, "from the new device");
 	fixture_run(f);
-	deliver_response(f, ALICE);
+	end_delay(f, ALICE);
 	assert_string_equal(received_text(&f->devices[ALICE]), "from the new device\n");
 }
 
@@ -106,30 +108,117 @@ static void group_change_by_a_device_linked_during_a_lookup_is_valid(void **stat
 	fixture_link_device(f, CAROL, BOB);
 	fixture_change_group(f, CAROL, GROUP, GROUPCHANGE_ADD, 1 << DAVE);
 	fixture_run(f);
-	deliver_response(f, ALICE);
+	end_delay(f, ALICE);
 	assert_int_equal(alice->alarms, 0);
 	assert_int_equal(messenger_group_state(alice->messenger, GROUP)->n, 3);
 }
 
-/* Otherwise a sender could block the account's messages by triggering lookups continuously. */
-static void lookup_completes_although_it_is_requested_continuously(void **state)
+/* Bob's message makes the first lookup outdated, and his new device the second. */
+static void device_linked_during_a_repeated_lookup_is_valid(void **state)
 {
 	struct messenger_fixture *f = *state;
-	struct messenger *alice = f->devices[ALICE].messenger;
-	uint64_t bob = f->devices[BOB].account;
+	struct test_device *alice = &f->devices[ALICE];
+
+	messenger_lookup(alice->messenger, f->devices[BOB].account);
+	delay_response(f, ALICE);
+	fixture_send_text(f, BOB, ALICE, "one");
+	fixture_run(f);
+	fixture_deliver_response(f, ALICE);
+	fixture_link_device(f, CAROL, BOB);
+	fixture_send_text(f, CAROL, ALICE, "two");
+	fixture_change_group(f, CAROL, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
+	fixture_run(f);
+	end_delay(f, ALICE);
+	assert_string_equal(received_text(alice), "one\ntwo\n");
+	assert_int_equal(alice->alarms, 0);
+	assert_non_null(messenger_group_state(alice->messenger, GROUP));
+}
+
+/* A sender can trigger lookups continuously, with messages from an unlisted device. */
+static void continuous_lookups_do_not_block_sending(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct test_device *alice = &f->devices[ALICE];
 	unsigned i;
 
-	messenger_lookup(alice, bob);
-	for (i = 0; i < 2; i++) {
-		struct test_device *p = &f->devices[ALICE];
-
-		delay_response(f, ALICE);
-		messenger_lookup(alice, bob);
-		p->response.in_transit = false;
-		messenger_on_response(alice, p->response.status,
-				      (const char *)p->response.body.data, p->response.body.len, 0);
+	fixture_send_text(f, ALICE, BOB, "to Bob");
+	fixture_send_text(f, ALICE, CAROL, "to Carol");
+	delay_response(f, ALICE);
+	for (i = 0; i < 20; i++) {
+		messenger_lookup(alice->messenger, f->devices[BOB].account);
+		fixture_deliver_response(f, ALICE);
 	}
-	assert_int_equal(messenger_has_keys(alice, bob), 1);
+	assert_string_equal(received_text(&f->devices[BOB]), "to Bob\n");
+	assert_string_equal(received_text(&f->devices[CAROL]), "to Carol\n");
+}
+
+static void prekeys_used_up_during_a_count_are_replaced(void **state)
+{
+	struct messenger_fixture *f = *state;
+	struct prekey_pool *pool = &f->prekey_pools[ALICE];
+
+	messenger_refresh(f->devices[ALICE].messenger);
+	delay_response(f, ALICE);
+	pool->next_one_time = pool->keys.n_one_time;
+	messenger_refresh(f->devices[ALICE].messenger);
+	end_delay(f, ALICE);
+	assert_true(pool->keys.n_one_time > pool->next_one_time);
+}
+
+static void request_session_reset(struct messenger_fixture *f, unsigned from)
+{
+	struct content c = { .kind = CONTENT_RESET };
+	uint64_t seq;
+
+	assert_int_equal(messenger_send(f->devices[from].messenger, f->devices[ALICE].account, &c,
+					0, &seq, NULL),
+			 0);
+}
+
+static void session_reset_during_a_prekey_claim_is_performed(void **state)
+{
+	struct messenger_fixture *f = *state;
+	unsigned claims;
+
+	fixture_link_device(f, CAROL, BOB);
+	fixture_send_text(f, ALICE, BOB, "hello");
+	fixture_run(f);
+	claims = f->prekey_claims;
+	request_session_reset(f, BOB);
+	delay_response(f, ALICE);
+	request_session_reset(f, CAROL);
+	fixture_run(f);
+	end_delay(f, ALICE);
+	assert_true(f->prekey_claims >= claims + 2);
+	assert_int_equal(
+		contacts_find(f->devices[ALICE].messenger, f->devices[BOB].account)->renew_mask, 0);
+}
+
+static void check_readded_member_can_send(struct messenger_fixture *f, bool delay)
+{
+	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE | 1 << CAROL);
+	fixture_run(f);
+	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_REMOVE, 1 << ALICE);
+	fixture_run(f);
+	messenger_on_group_notice(f->devices[ALICE].messenger, GROUP, NULL, 0);
+	f->devices[ALICE].delay_responses = delay;
+	fixture_run(f);
+	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_ADD, 1 << ALICE);
+	fixture_run(f);
+	end_delay(f, ALICE);
+	fixture_send_group_text(f, ALICE, GROUP, "hello");
+	fixture_run(f);
+	assert_string_equal(received_text(&f->devices[BOB]), "hello\n");
+}
+
+static void member_added_again_before_a_404_arrives_can_send(void **state)
+{
+	check_readded_member_can_send(*state, true);
+}
+
+static void member_added_again_after_a_404_can_send(void **state)
+{
+	check_readded_member_can_send(*state, false);
 }
 
 /* The response in transit is a 404, because Alice was not a member yet. */
@@ -143,7 +232,7 @@ static void member_added_during_a_fetch_loads_the_group(void **state)
 	delay_response(f, ALICE);
 	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_ADD, 1 << ALICE);
 	fixture_run(f);
-	deliver_response(f, ALICE);
+	end_delay(f, ALICE);
 	assert_non_null(messenger_group_state(f->devices[ALICE].messenger, GROUP));
 	assert_string_equal(received_text(&f->devices[BOB]), "hello\n");
 }
@@ -162,8 +251,126 @@ static void change_announced_during_a_fetch_is_fetched(void **state)
 	fixture_change_group(f, CAROL, GROUP, GROUPCHANGE_LEAVE, 0);
 	fixture_run(f);
 	assert_int_equal(f->group_state.n, 2);
-	deliver_response(f, ALICE);
+	end_delay(f, ALICE);
 	assert_int_equal(messenger_group_state(alice, GROUP)->n, 2);
+}
+
+/* ---- random schedules -------------------------------------------------------------------- */
+
+#define SEEDS 30
+#define STEPS 60
+
+/* Alice, Bob and Carol are in a group, which Dave enters and leaves. The last two devices are
+ * linked to Alice's or Bob's account at some point. */
+struct schedule {
+	struct messenger_fixture *f;
+	struct rand rand;
+	unsigned next_link;
+	unsigned n_sent;
+	unsigned recipients
+		[STEPS]; /* for each message, a bit mask of the devices that must get it */
+};
+
+static void send_next_text(struct schedule *s, unsigned from, unsigned to, bool to_group)
+{
+	char text[16];
+
+	snprintf(text, sizeof text, "<%u>", s->n_sent);
+	if (to_group)
+		fixture_send_group_text(s->f, from, GROUP, text);
+	else
+		fixture_send_text(s->f, from, to, text);
+	s->recipients[s->n_sent++] = (to_group ? 1u << ALICE | 1u << BOB | 1u << CAROL : 1u << to) &
+				     ~(1u << from);
+}
+
+static void link_next_device(struct schedule *s, unsigned primary)
+{
+	struct messenger_fixture *f = s->f;
+	unsigned i;
+
+	end_delay(f, primary);
+	fixture_link_device(f, s->next_link++, primary);
+	/* The real server announces the new device list to the account's devices. */
+	for (i = 0; i < s->next_link; i++)
+		if (f->devices[i].account == f->devices[primary].account)
+			messenger_refresh(f->devices[i].messenger);
+}
+
+static void run_random_step(struct schedule *s)
+{
+	struct messenger_fixture *f = s->f;
+	unsigned action = (unsigned)rand_below(&s->rand, 12);
+	unsigned other = (unsigned)rand_below(&s->rand, 3);
+	unsigned i = (unsigned)rand_below(&s->rand, s->next_link - 1);
+	struct test_device *p;
+
+	i += i >= DAVE;
+	p = &f->devices[i];
+	if (action < 2)
+		p->delay_responses = other != 0;
+	else if (action < 5)
+		fixture_deliver_response(f, i);
+	else if (action < 9)
+		send_next_text(s, i, other, action >= 7 || p->account == f->devices[other].account);
+	else if (action == 9 && s->next_link < f->n)
+		link_next_device(s, other & 1);
+	else if (action == 10 && p->account == f->devices[ALICE].account &&
+		 !groups_find_or_add(p->messenger, GROUP)->pending)
+		fixture_change_group(f, i, GROUP,
+				     groupstate_role(&f->group_state, f->devices[DAVE].account) ?
+					     GROUPCHANGE_REMOVE :
+					     GROUPCHANGE_ADD,
+				     1 << DAVE);
+	else
+		messenger_lookup(p->messenger, f->devices[other].account);
+	fixture_advance_ms(f, 20);
+}
+
+static void check_device(const struct schedule *s, unsigned i, unsigned seed)
+{
+	struct test_device *p = &s->f->devices[i];
+	unsigned k;
+
+	if (p->alarms || p->unreadable || p->rejected || messenger_pending_count(p->messenger))
+		fail_msg("seed %u, device %u: %u alarms, %u unreadable, %u rejected, %zu pending",
+			 seed, i, p->alarms, p->unreadable, p->rejected,
+			 messenger_pending_count(p->messenger));
+	for (k = 0; k < s->n_sent; k++) {
+		const char *found;
+		char text[16];
+
+		snprintf(text, sizeof text, "<%u>", k);
+		found = strstr(received_text(p), text);
+		if (s->recipients[k] >> i & 1 && (!found || strstr(found + 1, text)))
+			fail_msg("seed %u, device %u: message %u is missing or duplicated", seed, i,
+				 k);
+	}
+}
+
+static void random_delays_cause_no_loss_and_no_alarms(void **state)
+{
+	struct messenger_fixture *f = *state;
+	unsigned seed, i;
+
+	for (seed = 1; seed <= SEEDS; seed++) {
+		struct schedule s = { .f = f, .next_link = ERIN };
+
+		messenger_fixture_release(f);
+		messenger_fixture_init(f, FIXTURE_DEVICES_MAX, seed);
+		rand_seeded(&s.rand, seed);
+		fixture_advance_ms(f, 1000);
+		fixture_change_group(f, ALICE, GROUP, GROUPCHANGE_CREATE, 1 << BOB | 1 << CAROL);
+		fixture_run(f);
+		for (i = 0; i < STEPS; i++)
+			run_random_step(&s);
+		for (i = 0; i < f->n; i++)
+			end_delay(f, i);
+		for (i = 0; i < 30; i++)
+			fixture_advance_ms(f, 5000);
+		for (i = 0; i < f->n; i++)
+			check_device(&s, i, seed);
+	}
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -175,9 +382,15 @@ int main(void)
 		T(gossip_during_other_lookup_does_not_blame_that_account),
 		T(device_linked_during_a_lookup_is_readable),
 		T(group_change_by_a_device_linked_during_a_lookup_is_valid),
-		T(lookup_completes_although_it_is_requested_continuously),
+		T(device_linked_during_a_repeated_lookup_is_valid),
+		T(continuous_lookups_do_not_block_sending),
+		T(prekeys_used_up_during_a_count_are_replaced),
+		T(session_reset_during_a_prekey_claim_is_performed),
+		T(member_added_again_before_a_404_arrives_can_send),
+		T(member_added_again_after_a_404_can_send),
 		T(member_added_during_a_fetch_loads_the_group),
 		T(change_announced_during_a_fetch_is_fetched),
+		T(random_delays_cause_no_loss_and_no_alarms),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,235 @@
+/* Tests a malicious server that claims an admin's account was erased, and forges a change in which
+ * that admin adds the server's own account. Alice has never fetched the admin's device list, so she
+ * cannot verify the signature. She must not send her sender key to the intruder. */
+#include "client/messenger/groups.h"
+#include "tests/lib/messenger_fixture.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+/* cmocka needs the headers above. */
+#include <cmocka.h>
+
+enum { ALICE, OWNER, ADMIN, INTRUDER };
+#define GROUP (1ull << 63 | 77)
+
+struct attack {
+	struct messenger_fixture f;
+	struct buf last;    /* the change that was appended last */
+	struct buf genuine; /* an earlier change, signed by the owner */
+};
+
+/* Appends a change to the server's history of the group, without notifying the members. `signer`
+ * is NULL for a server statement. */
+static void append_change(struct attack *a, enum groupchange_action action, unsigned actor,
+			  const struct sign_key *signer, unsigned targets)
+{
+	struct groupchange c;
+	unsigned i;
+
+	groupstate_init_change(&a->f.group_state, &c, action, a->f.devices[actor].account,
+			       signer ? 1 : 0);
+	c.number = action == GROUPCHANGE_DEVICE;
+	for (i = 0; i < a->f.n; i++)
+		if (targets >> i & 1)
+			c.targets[c.n++] = a->f.devices[i].account;
+	groupchange_sign(&c, signer, NULL);
+	assert_int_equal(groupstate_apply(&a->f.group_state, &c), GROUP_ACCEPTED);
+	buf_clear(&a->last);
+	groupchange_encode(&a->last, &c);
+	buf_lv(&a->f.changes, a->last.data, a->last.len);
+}
+
+static const struct sign_key *key_of(const struct attack *a, unsigned device)
+{
+	return &a->f.devices[device].messenger->self.ik;
+}
+
+static void forge_addition(struct attack *a, unsigned targets)
+{
+	append_change(a, GROUPCHANGE_ADD, ADMIN, key_of(a, INTRUDER), targets);
+}
+
+static void notify_alice(struct attack *a, const struct buf *change)
+{
+	messenger_on_group_notice(a->f.devices[ALICE].messenger, GROUP, change->data, change->len);
+}
+
+static const struct messenger_group *alices_group(const struct attack *a)
+{
+	return groups_find(a->f.devices[ALICE].messenger, GROUP);
+}
+
+static int setup(void **state)
+{
+	struct attack *a = calloc(1, sizeof *a);
+	struct messenger_fixture *f = &a->f;
+	struct messenger_group_request promotion = { .action = GROUPCHANGE_ROLE,
+						     .accounts = &f->devices[ADMIN].account,
+						     .n = 1,
+						     .role = GROUP_ROLE_ADMIN };
+
+	messenger_fixture_init(f, 4, 1);
+	fixture_advance_ms(f, 1000);
+	fixture_change_group(f, OWNER, GROUP, GROUPCHANGE_CREATE, 1 << ALICE | 1 << ADMIN);
+	fixture_run(f);
+	assert_int_equal(
+		messenger_group_change(f->devices[OWNER].messenger, GROUP, &promotion, NULL), 0);
+	fixture_run(f);
+	f->devices[OWNER].offline = f->devices[ADMIN].offline = true;
+	f->devices[INTRUDER].offline = true;
+	buf_clear(&f->lists[ADMIN]);
+	*state = a;
+	return 0;
+}
+
+static int teardown(void **state)
+{
+	struct attack *a = *state;
+
+	messenger_fixture_release(&a->f);
+	buf_release(&a->last);
+	buf_release(&a->genuine);
+	free(a);
+	return 0;
+}
+
+/* Lets Alice apply the forged change. The response to her next fetch stays in transit. */
+static void run_until_unverified(struct attack *a)
+{
+	unsigned i;
+
+	notify_alice(a, &a->last);
+	a->f.devices[ALICE].delay_responses = true;
+	fixture_run(&a->f);
+	for (i = 0; i < 10 && !alices_group(a)->unverified; i++)
+		fixture_deliver_response(&a->f, ALICE);
+	assert_true(alices_group(a)->unverified && a->f.devices[ALICE].response.in_transit);
+}
+
+static void alice_sends(struct attack *a)
+{
+	a->f.devices[ALICE].delay_responses = false;
+	fixture_run(&a->f);
+	fixture_send_group_text(&a->f, ALICE, GROUP, "secret");
+	fixture_advance_ms(&a->f, 60000);
+}
+
+static void assert_attack_fails(struct attack *a)
+{
+	alice_sends(a);
+	assert_null(key_dist_find(&alices_group(a)->sender_key, a->f.devices[INTRUDER].account));
+	assert_true(a->f.devices[ALICE].alarms > 0);
+	assert_string_equal(a->f.devices[ALICE].problem, "group-history");
+}
+
+static void unconfirmed_change_is_rejected(void **state)
+{
+	struct attack *a = *state;
+
+	forge_addition(a, 1 << INTRUDER);
+	notify_alice(a, &a->last);
+	assert_attack_fails(a);
+}
+
+/* The first notice makes Alice look up the admin. The second arrives when no fetch is pending. */
+static void change_sent_only_in_notices_is_rejected(void **state)
+{
+	struct attack *a = *state;
+	size_t genuine_len = a->f.changes.len;
+
+	forge_addition(a, 1 << INTRUDER);
+	a->f.changes.len = genuine_len;
+	notify_alice(a, &a->last);
+	fixture_run(&a->f);
+	notify_alice(a, &a->last);
+	assert_attack_fails(a);
+}
+
+static void signed_change_from_another_history_confirms_nothing(void **state)
+{
+	struct attack *a = *state;
+	struct groupstate *before = malloc(sizeof *before);
+	size_t genuine_len = a->f.changes.len;
+
+	*before = a->f.group_state;
+	append_change(a, GROUPCHANGE_TIMER, OWNER, key_of(a, OWNER), 0);
+	append_change(a, GROUPCHANGE_TIMER, OWNER, key_of(a, OWNER), 0);
+	buf_put(&a->genuine, a->last.data, a->last.len);
+	a->f.group_state = *before;
+	a->f.changes.len = genuine_len;
+	free(before);
+	forge_addition(a, 1 << INTRUDER);
+	run_until_unverified(a);
+	notify_alice(a, &a->genuine);
+	assert_attack_fails(a);
+}
+
+static void fetch_that_ends_with_404_confirms_nothing(void **state)
+{
+	struct attack *a = *state;
+
+	forge_addition(a, 1 << INTRUDER);
+	run_until_unverified(a);
+	a->f.devices[ALICE].response.status = 404;
+	fixture_deliver_response(&a->f, ALICE);
+	append_change(a, GROUPCHANGE_DEVICE, ALICE, NULL, 0);
+	notify_alice(a, &a->last);
+	assert_attack_fails(a);
+}
+
+static void intruder_cannot_confirm_its_own_addition(void **state)
+{
+	struct attack *a = *state;
+
+	forge_addition(a, 1 << INTRUDER);
+	append_change(a, GROUPCHANGE_TIMER, INTRUDER, key_of(a, INTRUDER), 0);
+	notify_alice(a, &a->last);
+	assert_attack_fails(a);
+}
+
+/* Any signer can confirm the history of a group that is new to Alice. */
+static void server_cannot_make_the_group_appear_new(void **state)
+{
+	struct attack *a = *state;
+
+	append_change(a, GROUPCHANGE_ERASED, ALICE, NULL, 0);
+	forge_addition(a, 1 << ALICE | 1 << INTRUDER);
+	append_change(a, GROUPCHANGE_TIMER, INTRUDER, key_of(a, INTRUDER), 0);
+	notify_alice(a, &a->last);
+	assert_attack_fails(a);
+}
+
+/* To Alice, this is the same as a genuine change by an account that has since been erased. */
+static void change_confirmed_by_an_earlier_member_is_accepted(void **state)
+{
+	struct attack *a = *state;
+
+	forge_addition(a, 1 << INTRUDER);
+	append_change(a, GROUPCHANGE_TIMER, OWNER, key_of(a, OWNER), 0);
+	notify_alice(a, &a->last);
+	alice_sends(a);
+	assert_int_equal(a->f.devices[ALICE].alarms + a->f.devices[ALICE].rejected, 0);
+	assert_non_null(
+		key_dist_find(&alices_group(a)->sender_key, a->f.devices[INTRUDER].account));
+}
+
+#define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		T(unconfirmed_change_is_rejected),
+		T(change_sent_only_in_notices_is_rejected),
+		T(signed_change_from_another_history_confirms_nothing),
+		T(fetch_that_ends_with_404_confirms_nothing),
+		T(intruder_cannot_confirm_its_own_addition),
+		T(server_cannot_make_the_group_appear_new),
+		T(change_confirmed_by_an_earlier_member_is_accepted),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
