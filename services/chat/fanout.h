@@ -11,6 +11,8 @@
 #ifndef QUIPU_SERVICES_CHAT_FANOUT_H
 #define QUIPU_SERVICES_CHAT_FANOUT_H
 
+#include <stdint.h>
+
 /* Limits of the work that one source shard holds in memory. Bytes count all resulting copies. */
 #define FANOUT_BYTES_MAX (8u << 20)
 #define FANOUT_JOBS_MAX 4096
@@ -22,5 +24,9 @@ struct node;
 
 /* Starts the fan-out for the shards that `node` leads. It runs until node_close(). */
 void fanout_start(struct node *node);
+
+/* Returns the number of records from the committed offset to the last record that needs copies,
+ * summed over the shards that `node` leads. Call it from the node's event loop. */
+uint64_t fanout_backlog(const struct node *node);
 
 #endif

@@ -12,6 +12,7 @@
 #include "media/service.h"
 #include "push/dispatcher.h"
 #include "push/push.h"
+#include "services/chat/fanout.h"
 #include "tools/quipud/certs.h"
 #include "consensus/node_admin.h"
 
@@ -109,6 +110,7 @@ static void update_gauges(void *arg)
 	metric_set(M_SHARDS_LED, ni.led);
 	metric_set(M_SHARDS_FAULTY, ni.faulty);
 	metric_set(M_DIRTY_BYTES, ni.dirty_bytes);
+	metric_set(M_FANOUT_BACKLOG, fanout_backlog(r->env.node));
 	metric_set(M_SESSIONS, gi.sessions);
 	metric_set(M_PEER_CERT_SECONDS, seconds_until_expiry(peer_cert_expiry(r), now_s));
 	metric_set(M_GATEWAY_CERT_SECONDS, seconds_until_expiry(gi.cert_expires_s, now_s));
