@@ -87,4 +87,5 @@ def node():
 def cluster():
     """A running three-node cluster shared by the tests of a module."""
     with Cluster(settings=["gateway.send_timeout_ms=3s"]) as instance:
+        instance.wait_balanced()
         yield instance

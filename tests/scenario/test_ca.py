@@ -28,6 +28,9 @@ from test_cluster import Sender, assert_complete, read_inbox
 
 QUIPUCTL = BUILD / "quipuctl"
 
+# Must stay below PEER_HANDSHAKE_MS, after which a node also closes an accepted connection.
+REJECTION_WAIT_S = 3
+
 
 def ca(work_dir, *args, fails=None):
     """Runs `quipuctl ca`. With `fails`, expects a failure whose message contains that text."""
@@ -162,11 +165,12 @@ class Pki:
                 host, port = arg.split("=")[1].rsplit(":", 1)
                 return host, int(port)
 
-    def handshake(self, n, cert, trust):
+    def handshake(self, n, cert, trust, wait_s=0.3):
         """Connects to node n's peer port with the client certificate `cert`.
 
         Returns the serial number of the node's certificate, or None if the node rejects the
-        client. In TLS 1.3, a client sees the rejection only on its first read.
+        client. In TLS 1.3, a client sees the rejection only on its first read, which waits
+        for wait_s seconds.
         """
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
@@ -177,7 +181,7 @@ class Pki:
                 with context.wrap_socket(plain) as s:
                     serial = x509.load_der_x509_certificate(
                         s.getpeercert(True)).serial_number
-                    s.settimeout(0.3)   # an accepted client gets no data before its hello
+                    s.settimeout(wait_s)    # an accepted client gets no data before its hello
                     try:
                         s.recv(1)
                     except TimeoutError:
@@ -245,7 +249,7 @@ def test_ca_rotation_under_load(work_dir):
         # The old CA is trusted until the "finish" phase, and not afterwards.
         assert pki.handshake(1, first, trust)
         await asyncio.to_thread(step, "finish")
-        assert pki.handshake(1, first, trust) is None
+        assert pki.handshake(1, first, trust, REJECTION_WAIT_S) is None
         for s in senders:
             await s.wait_acks(20)
         for s in senders:
@@ -322,7 +326,7 @@ def test_untrusted_peers_are_rejected():
 
         def refused(cert, reason):
             """Also checks the log. It is limited to one rejection per second, so callers poll."""
-            assert pki.handshake(1, cert, trust) is None
+            assert pki.handshake(1, cert, trust, REJECTION_WAIT_S) is None
             return re.search(f"event=peer_rejected .*{reason}", cluster.nodes[1].process.log)
         until(lambda: refused(other / "node-2", "issuer"), "rejection of the other CA")
         until(lambda: refused(pki.dir / "gateway", "purpose"), "rejection of the gateway cert")

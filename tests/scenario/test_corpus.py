@@ -20,7 +20,7 @@ MESSAGES = 3000 if SANITIZED else 55835
 # The rate limit stretches a run to several seconds, during which nodes are killed. Sanitizer
 # builds need a longer run, because they restart slowly.
 RATE = 1500 // SLOW
-RATE_LIMITED_MESSAGES = RATE * (30 if SANITIZED else 6)
+RATE_LIMITED_MESSAGES = RATE * (30 if SANITIZED else 10)
 
 
 @pytest.fixture(scope="module")

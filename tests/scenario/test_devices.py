@@ -5,7 +5,7 @@ Every linked device receives all messages, and a removed device receives no furt
 
 import json
 
-from test_quipu import Users, ctl
+from test_quipu import GroupUsers, Users, ctl
 
 
 def link(users, node, name, new):
@@ -27,7 +27,7 @@ def texts(users, name, group="friends"):
 
 
 def test_group_messages_reach_all_linked_devices(node, work_dir):
-    users = Users(node, work_dir / "users", names=("alice", "bob", "carol", "dave"))
+    users = GroupUsers(node, work_dir / "users", names=("alice", "bob", "carol", "dave"))
     users.run("alice", "group", "create", "friends", "bob")
     users.run("alice", "send", "friends", "1 alice")
     users.run("bob", "--sync", "-q", "follow")

@@ -4,12 +4,12 @@ import pytest
 
 from lib.server import until
 from test_devices import link
-from test_quipu import Users
+from test_quipu import GroupUsers
 
 
 @pytest.fixture
 def users(node, work_dir):
-    return Users(node, work_dir / "users")
+    return GroupUsers(node, work_dir / "users")
 
 
 def texts(users, name, *args):

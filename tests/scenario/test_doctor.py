@@ -321,6 +321,10 @@ def test_each_fault_triggers_exactly_its_check(fake, check, severity, change, de
     else:
         change(fake.responses)
     status, found = doctor(*fake.node_args)
+    if isinstance(change, int) and not found:
+        # The doctor discards a clock measurement whose round trip was slow.
+        status, found = until(lambda: (result := doctor(*fake.node_args))[1] and result,
+                              "a measured skew")
     assert status == severity and ids(found) == {check}, found
     assert detail in found[0]["detail"] and found[0]["action"] and found[0]["meaning"]
 

@@ -7,6 +7,7 @@ captured traffic for the plaintext. A control test shows that unencrypted messag
 
 import json
 import os
+import signal
 import subprocess
 
 import pytest
@@ -100,11 +101,14 @@ def test_plaintext_never_reaches_the_servers(cluster, tap, corpus_notice):
               "all devices", 4 * WAIT_S)
         run.wait_sending()
         wait_acks(cluster, run, 100)
+        # Pause the benchmark, which could otherwise finish during the memory search.
+        run.process.send_signal(signal.SIGSTOP)
         node = cluster.nodes[cluster.leader_of(0)]
         before = node.process
         if not SANITIZED:
             assert search(*memory_options([node]), *MESSAGES)["ok"]
         node.kill()
+        run.process.send_signal(signal.SIGCONT)
         save_log(cluster, before, "killed")
         node.start()
         result = run.result()

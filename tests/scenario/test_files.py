@@ -17,7 +17,8 @@ import pytest
 from lib import certs
 from lib.testenv import BUILD, SANITIZED, WAIT_S
 from lib.server import Node, own_address, until
-from test_quipu import QUIPU, Users, ctl, run
+from lib.waiting import retry_if_file_vanishes
+from test_quipu import QUIPU, GroupUsers, Users, ctl, run
 
 CHUNK = 65536
 # For a long run, set QUIPU_FILE_MIB=1024 and QUIPU_FILE_KILLS=50.
@@ -101,7 +102,8 @@ def test_files_of_all_sizes_arrive_unchanged(users, node, work_dir):
     assert not list((users.home / "alice" / "sending").iterdir())
 
 
-def test_a_group_gets_a_file(users, work_dir):
+def test_a_group_gets_a_file(node, work_dir):
+    users = GroupUsers(node, work_dir / "users")
     path = make_file(work_dir / "plan.txt", 1000)
     users.run("alice", "group", "create", "trip", "bob")
     users.run("alice", "--file", path, "send", "trip")
@@ -235,6 +237,7 @@ def test_killed_download_resumes(users, work_dir):
         bob = users.start("bob", "--output", out_dir, "get", number)
         want = downloaded + rng.randrange(path.stat().st_size // 6)
 
+        @retry_if_file_vanishes
         def partial_size():
             return sum(p.stat().st_size for p in out_dir.glob("quipu-*.part"))
         until(lambda w=want, b=bob: partial_size() > w or b.process.poll() is not None, "a part")

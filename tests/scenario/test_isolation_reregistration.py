@@ -14,7 +14,7 @@ from lib.phones import Phone, code_reader
 from lib.server import Node
 from lib.terminal import Terminal
 from lib.waiting import until
-from test_quipu import Users
+from test_quipu import GroupUsers
 from test_quipu_groups import group_command, assert_refused, roles, texts
 
 NUMBERS = (f"+4670556{i:04}" for i in itertools.count())
@@ -28,12 +28,12 @@ def node(tmp_path_factory):
     node.finish()
 
 
-class Friends(Users):
+class Friends(GroupUsers):
     """Bob has a phone number and owns the group. Alice is an admin, Carol a member."""
 
     def __init__(self, node, home):
         super().__init__(node, home, names=("alice", "carol"))
-        self.node, self.number = node, next(NUMBERS)
+        self.number = next(NUMBERS)
         self.register_bob()
         for name in "alice", "carol":
             self.run(name, "accept", self.account("bob"), "bob")
@@ -140,7 +140,7 @@ def test_keys_are_withheld_until_an_admin_approves(friends):
 
 
 def test_a_group_that_was_declined_but_not_left_demotes_the_new_holder(friends, node):
-    Users(node, friends.home, names=("dave",))
+    GroupUsers(node, friends.home, names=("dave",))
     friends.add_name("dave", "bob")
     friends.group = group = group_command(friends, "dave", "create", "club", "bob")["group"]
     group_command(friends, "dave", "promote", group, "bob")

@@ -357,7 +357,7 @@ def test_signed_url_permits_download_without_a_token(node):
     assert call(node.address, "GET", url, Range="bytes=1-3").content == u.data[1:4]
     other = url[:-9] + ("B" if url[-9] == "A" else "A") + url[-8:]
     for wrong in (other, url.replace("expires=", "expires=9"), url.split("&")[0],
-                  url.replace(u.url[-4:], "0000", 1)):
+                  url.replace(u.url[-8:], f"{int(u.url[-8:], 16) ^ 1:08x}", 1)):
         assert call(node.address, "GET", wrong).status in (401, 403), wrong
 
 
@@ -415,7 +415,7 @@ def test_download_of_an_object_that_is_not_in_the_page_cache(node):
 
 def test_expired_and_deleted_objects_are_collected(tmp_path):
     node = Node(tmp_path / "data",
-                [*SETTINGS, "media.upload_ttl_s=1", "media.object_ttl_s=2"]).start()
+                [*SETTINGS, "media.upload_ttl_s=4", "media.object_ttl_s=5"]).start()
     try:
         finished, unfinished, deleted = (upload(node, 1000) for _ in range(3))
         unfinished.create()

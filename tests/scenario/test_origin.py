@@ -12,7 +12,7 @@ import pytest
 from lib.testenv import BUILD, WAIT_S
 from lib.server import Cluster, Node
 from lib.tus import Upload, call
-from lib.waiting import until
+from lib.waiting import retry_if_file_vanishes, until
 
 SETTINGS = ["media.gc_interval_s=1", "media.orphan_scan_interval_s=1"]
 SECRET = "0123456789abcdefSECRET"
@@ -27,6 +27,7 @@ def name_of(u):
     return u.url.rsplit("/", 1)[-1]
 
 
+@retry_if_file_vanishes
 def origin_objects(origin):
     return {f.name: f.read_bytes() for f in (origin / "objects").glob("*/*")}
 

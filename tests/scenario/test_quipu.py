@@ -91,6 +91,22 @@ class Users:
         path.write_text(json.dumps(profile))
 
 
+class GroupUsers(Users):
+    """Users whose commands see all earlier group messages and changes.
+
+    The server acknowledges those before it copies them to the members' inboxes, so a command
+    that starts immediately after the sender has exited could otherwise miss them.
+    """
+
+    def __init__(self, node, *args, **kwargs):
+        super().__init__(node, *args, **kwargs)
+        self.node = node
+
+    def run(self, name, *args, **kwargs):
+        until(lambda: self.node.admin("stats")["stats"]["fanout_backlog"] == 0, "group fan-out")
+        return super().run(name, *args, **kwargs)
+
+
 class Program:
     """A running quipu process with --json. Its output lines are collected in `events`."""
 

@@ -12,7 +12,7 @@ from lib.testenv import BUILD
 from lib.phones import Phone, code_reader, b64
 from lib.server import Node, until
 from lib.terminal import Terminal
-from test_quipu import Users, run
+from test_quipu import GroupUsers, Users, run
 
 
 def account(users, name):
@@ -24,7 +24,8 @@ def contacts(node, work_dir):
     """Alice and Bob are contacts. Eve is a non-contact who has only Alice's account ID.
 
     Returns the Users of Alice and Bob, the Users of Eve, and the IDs of Alice and Eve."""
-    users, outsiders = Users(node, work_dir / "us"), Users(node, work_dir / "them", ("eve",))
+    users = GroupUsers(node, work_dir / "us")
+    outsiders = GroupUsers(node, work_dir / "them", ("eve",))
     return users, outsiders, account(users, "alice"), account(outsiders, "eve")
 
 
@@ -206,7 +207,9 @@ def test_reply_quotes_the_original_message(node, work_dir):
     assert 'me, replying to "Who drives?": I do' in users.run("bob", "history").stdout
     reply_targets = [m.get("reply_to") for m in users.json("alice", "history")]
     assert reply_targets == [None, None, second["mid"], first["mid"]]
-    rejected = users.run("bob", "--message", "ffff", "reply", "alice", "what?", want=1)
+    used = {m["mid"][:4] for m in users.json("bob", "history")}
+    unused = min({f"fff{digit}" for digit in range(10)} - used)
+    rejected = users.run("bob", "--message", unused, "reply", "alice", "what?", want=1)
     assert "no such message" in rejected.stderr
 
 

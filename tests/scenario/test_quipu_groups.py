@@ -3,19 +3,19 @@ invitations, and which members may change them."""
 
 import pytest
 
-from test_quipu import Users
+from test_quipu import GroupUsers
 
 
 @pytest.fixture
 def three_users(node, work_dir):
-    return Users(node, work_dir / "users", names=("alice", "bob", "carol"))
+    return GroupUsers(node, work_dir / "users", names=("alice", "bob", "carol"))
 
 
 @pytest.fixture
 def users(node, work_dir):
     """Alice owns the group "friends" with Bob and Carol. Dave is not a member or a contact."""
-    users = Users(node, work_dir / "users", names=("alice", "bob", "carol"))
-    Users(node, work_dir / "users", names=("dave",))
+    users = GroupUsers(node, work_dir / "users", names=("alice", "bob", "carol"))
+    GroupUsers(node, work_dir / "users", names=("dave",))
     users.json("alice", "group", "create", "friends", "bob", "carol")
     for name in ("bob", "carol"):
         users.run(name, "-q", "follow", "--sync")

@@ -10,6 +10,7 @@ import pytest
 from lib.testenv import BUILD, WAIT_S
 from lib.device import Closed, RequestError, new_accounts
 from lib.server import AdminError, Node, until
+from lib.waiting import retry_if_file_vanishes
 
 SETTINGS = ["shards.count=1", "store.segment_size=64KiB", "checkpoint.age_s=1",
             "journal.file_size=1MiB", "journal.max=8MiB", "journal.queue=2MiB",
@@ -40,6 +41,7 @@ def segments(node):
     return sorted((node.data / "shards").glob("*/seg/*.seg"))
 
 
+@retry_if_file_vanishes
 def on_disk(node, body):
     return any(body in path.read_bytes() for path in segments(node))
 

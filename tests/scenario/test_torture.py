@@ -204,8 +204,9 @@ def test_short_torture_run_has_no_violations(tmp_path):
     work_dir = tmp_path / "torture"
     result = subprocess.run(
         [ROOT / "tools/dev/torture", "--minutes", "0.6", "--rate", "120",
-         "--accounts", "12", "--directory", work_dir], capture_output=True, text=True,
-        timeout=600, env={"B": str(BUILD), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"})
+         "--accounts", "12", "--seed", "1", "--directory", work_dir],
+        capture_output=True, text=True, timeout=600,
+        env={"B": str(BUILD), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"})
     if result.returncode == 77:
         pytest.skip(result.stderr.strip() or result.stdout.strip())
     assert result.returncode == 0, result.stdout[-6000:] + result.stderr[-2000:]

@@ -125,7 +125,9 @@ def test_node_with_a_wiped_disk_is_rejected_until_its_disk_returns(cluster):
     three.start()
     cluster.nodes = {1: one, 2: two, 3: three}
     cluster.wait_ready()
-    assert rejected_peers(one) == rejected_peers(two) == [] and rejected_by_count(three) == 0
+    # A peer updates its state only at its next connection attempt.
+    until(lambda: rejected_peers(one) == rejected_peers(two) == [] and
+          rejected_by_count(three) == 0, "both peers to accept node 3")
     run(assert_inbox(three, b, sent + more))
 
 

@@ -300,6 +300,17 @@ class Cluster:
         for node in self.running():
             until(lambda n=node: n.admin("status")["ready"], "ready")
 
+    def wait_balanced(self):
+        """Waits until the leader balancer of a new cluster has made its last transfer.
+
+        The transfers start about three seconds after the cluster has formed. During each one, a
+        shard has no leader and drops ephemeral signals.
+        """
+        ids = sorted(self.nodes)
+        until(lambda: all(s["leader"] == ids[s["shard"] % len(ids)] for node in self.running()
+                          for s in node.admin("shards")["shards"]), "balanced leaders")
+        self.wait_ready()
+
     def running(self):
         return [node for node in self.nodes.values() if node.up]
 

@@ -1,6 +1,7 @@
 """Helpers that poll a condition until it holds or a timeout expires."""
 
 import asyncio
+import functools
 import inspect
 import time
 
@@ -19,6 +20,20 @@ def until(condition, what, timeout=WAIT_S):
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out after {timeout} s waiting for: {what}")
         time.sleep(POLL_INTERVAL_S)
+
+
+def retry_if_file_vanishes(scan):
+    """Decorates a function that lists files and then reads them, while another process renames
+    or deletes them. The whole scan is repeated, because the data may have moved to a new file."""
+    @functools.wraps(scan)
+    def retrying(*args):
+        def attempt():
+            try:
+                return [scan(*args)]
+            except FileNotFoundError:
+                return None
+        return until(attempt, f"an uninterrupted run of {scan.__name__}()")[0]
+    return retrying
 
 
 async def until_async(condition, what, timeout=WAIT_S):
