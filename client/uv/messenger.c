@@ -16,7 +16,7 @@ struct messenger_uv {
 	uv_prepare_t prepare; /* polls the messenger before the loop blocks */
 	uv_timer_t timer;
 	bool ready;
-	bool list_conflicted;  /* a "list-epoch" conflict was already ignored */
+	bool list_conflicted;  /* report_error() has ignored one "list-epoch" error */
 	bool is_group_request; /* the current request concerns a group */
 	unsigned refs;	       /* held by `rest`, `prepare` and `timer` */
 	void (*closed)(void *arg);
@@ -48,7 +48,9 @@ static void report_error(struct messenger_uv *driver, unsigned status, const cha
 		while (p + len < body + n && p[len] != '"' && len < 40)
 			len++;
 	}
-	/* One conflict is normal after a re-registration: it reveals the earlier device lists. */
+	/* After a re-registration, this device tries to publish the account's first device list.
+	 * The server rejects it with "list-epoch", because the account already has lists. The
+	 * messenger then publishes a successor to the latest one, so this error is expected once. */
 	if (!driver->list_conflicted && len == strlen("list-epoch") &&
 	    !memcmp(p, "list-epoch", len)) {
 		driver->list_conflicted = true;
