@@ -34,6 +34,7 @@ struct messenger_group *groups_find_or_add(struct messenger *m, uint64_t group)
 	g = xcalloc(1, sizeof *g);
 	g->group = group;
 	map_init(&g->list_epochs);
+	map_init(&g->confirmers);
 	groups_load_invite(m, g);
 	map_put(&m->groups, group, g);
 	return g;
@@ -51,6 +52,7 @@ static void free_pending_change(struct messenger_group *g)
 void groups_free(struct messenger_group *g)
 {
 	map_release(&g->list_epochs);
+	map_release(&g->confirmers);
 	key_dist_release(&g->sender_key);
 	group_pointers_release(&g->pointers);
 	free_pending_change(g);
@@ -95,13 +97,13 @@ void groups_store(struct messenger *m, const struct messenger_group *g)
 	buf_release(&b);
 }
 
-static int load_state(struct messenger *m, uint64_t group, struct groupstate *state)
+static int load_state(struct messenger *m, struct messenger_group *g)
 {
 	struct buf b = BUF_INIT;
-	int rv = messenger_row_get(m, KEYSTORE_GROUP, group, 0, &b);
+	int rv = messenger_row_get(m, KEYSTORE_GROUP, g->group, 0, &b);
 
 	if (!rv)
-		rv = groupstate_decode(state, b.data, b.len, NULL);
+		rv = groupstate_decode(&g->state, b.data, b.len, NULL);
 	buf_release(&b);
 	return rv;
 }
@@ -109,9 +111,10 @@ static int load_state(struct messenger *m, uint64_t group, struct groupstate *st
 int groups_load(struct messenger *m, uint64_t group)
 {
 	struct messenger_group *g = groups_find_or_add(m, group);
-	int rv = load_state(m, group, &g->state);
+	int rv = load_state(m, g);
 
 	if (!rv) {
+		g->established = true;
 		load_list_epochs(m, g);
 		groups_load_sender_key(m, g);
 	}
@@ -152,23 +155,27 @@ static bool lookup_pending(const struct messenger_contact *contact)
 	return contact->want_list || contact->list_outdated;
 }
 
-/* Returns true if a change signed by `actor` confirms the unverified changes before it. A member
- * that those changes added cannot confirm them, because the server may have forged them to add an
- * account of its own. The store holds the last verified state. If this account is not a member in
- * that state, the group is new to it, and any signer is as trustworthy as another. */
-static bool may_confirm_changes(struct messenger *m, const struct messenger_group *g,
-				uint64_t actor)
+/* Records the approved members of the current state, before the first unverified change. */
+static void record_confirmers(struct messenger_group *g)
 {
-	struct groupstate *verified = xcalloc(1, sizeof *verified);
-	bool result;
+	uint32_t i;
 
-	load_state(m, g->group, verified);
-	result = groupstate_role(verified, m->cfg.account) == GROUP_ROLE_NONE ||
-		 (groupstate_role(verified, actor) != GROUP_ROLE_NONE &&
-		  !groupstate_unapproved(verified, actor) &&
-		  !groupstate_unapproved(&g->state, actor));
-	free(verified);
-	return result;
+	map_release(&g->confirmers);
+	map_init(&g->confirmers);
+	for (i = 0; i < g->state.n; i++)
+		if (!groupstate_unapproved(&g->state, g->state.members[i]))
+			map_put(&g->confirmers, g->state.members[i], g);
+}
+
+/* Returns true if a signed change confirms the unverified changes before it. A member that those
+ * changes added cannot confirm them, because the server may have forged them to add an account of
+ * its own. A join confirms nothing, because it is signed over a hash that the server supplies. A
+ * device that reads the group's history for the first time accepts any signer, because the earlier
+ * members of an old group may all have left. */
+static bool confirms_changes(const struct messenger_group *g, const struct groupchange *c)
+{
+	return !g->established ||
+	       (c->action != GROUPCHANGE_JOIN && map_get(&g->confirmers, c->actor));
 }
 
 /* Verifies the signature of a change. Returns CHANGE_DEFERRED while the actor's current device
@@ -180,9 +187,6 @@ static enum change_result verify_signature(struct messenger *m, struct messenger
 	struct messenger_contact *contact = contacts_find_or_add(m, c->actor);
 	const uint8_t *key = find_signing_key(g, contact, c->device);
 
-	/* This account evidently exists. Removing it would make the group appear new to it. */
-	if (c->action == GROUPCHANGE_ERASED && c->actor == m->cfg.account)
-		return CHANGE_INVALID;
 	/* Server statements need no signature, because they only revoke access. */
 	if (groupchange_is_server_issued(c)) {
 		if (c->actor != m->cfg.account)
@@ -192,7 +196,7 @@ static enum change_result verify_signature(struct messenger *m, struct messenger
 	if (key && groupchange_verify(c, key, NULL))
 		return CHANGE_INVALID;
 	if (key) {
-		*unverified = g->unverified && !may_confirm_changes(m, g, c->actor);
+		*unverified = g->unverified && !confirms_changes(g, c);
 		return CHANGE_OK;
 	}
 	if (g->lookup_account != c->actor) {
@@ -267,9 +271,14 @@ static enum change_result apply_change(struct messenger *m, struct messenger_gro
 	result = verify_signature(m, g, &c, &unverified);
 	if (result != CHANGE_OK)
 		return result;
+	if (unverified && !g->unverified)
+		record_confirmers(g);
 	if (groups_invite_hash_mismatch(g, &c) || groupstate_apply(&g->state, &c) != GROUP_ACCEPTED)
 		return CHANGE_INVALID;
 	g->unverified = unverified;
+	/* Any later signature of this account may come from the server. */
+	if (c.action == GROUPCHANGE_REREGISTERED || c.action == GROUPCHANGE_ERASED)
+		map_del(&g->confirmers, c.actor);
 	g->lookup_account = 0;
 	if (groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE)
 		g->not_found = false;
@@ -288,6 +297,8 @@ static enum change_result apply_change(struct messenger *m, struct messenger_gro
 		groups_on_invite_created(m, g, &c);
 	if (!g->unverified)
 		groups_store(m, g);
+	if (!g->unverified && !g->want_changes)
+		g->established = true; /* a notice, or this device's own change */
 	if (member || groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE)
 		emit_change(m, &c);
 	return CHANGE_OK;
@@ -317,7 +328,7 @@ static void reject_history(struct messenger *m, struct messenger_group *g)
 	if (g->unverified) {
 		/* Revert to the last verified state. */
 		memset(&g->state, 0, sizeof g->state);
-		load_state(m, g->group, &g->state);
+		load_state(m, g);
 		g->unverified = false;
 	}
 	messenger_emit(m, MESSENGER_EV_ALARM, g->group,
@@ -400,6 +411,7 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 	} else if (batch.result == CHANGE_OK && batch.n == 0) {
 		/* An empty page means that the state is current. */
 		g->want_changes = false;
+		g->established = g->state.epoch != 0;
 		resume_messages(m, g);
 	}
 }

@@ -55,6 +55,8 @@ struct messenger_group {
 	bool invalid_history;		      /* the server returned an invalid change */
 	uint64_t lookup_account; /* account whose device list the next change requires */
 	bool unverified;	 /* the latest changes have no verifiable signature */
+	struct map confirmers;	 /* while unverified: the accounts that may confirm them */
+	bool established;	 /* this device has finished its first read of the history */
 	struct group_pointers pointers;
 	unsigned tries;		 /* failed HTTP requests */
 	uint64_t retry_us;	 /* end of the backoff after a failed request */

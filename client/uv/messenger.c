@@ -50,7 +50,7 @@ static void report_error(struct messenger_uv *driver, unsigned status, const cha
 	}
 	/* After a re-registration, this device tries to publish the account's first device list.
 	 * The server rejects it with "list-epoch", because the account already has lists. The
-	 * messenger then publishes a successor to the latest one, so this error is expected once. */
+	 * messenger then publishes a successor to the latest, so this error is expected once. */
 	if (!driver->list_conflicted && len == strlen("list-epoch") &&
 	    !memcmp(p, "list-epoch", len)) {
 		driver->list_conflicted = true;

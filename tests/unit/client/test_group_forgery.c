@@ -13,7 +13,7 @@
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-enum { ALICE, OWNER, ADMIN, INTRUDER };
+enum { ALICE, OWNER, ADMIN, INTRUDER, MEMBER, NEWCOMER };
 #define GROUP (1ull << 63 | 77)
 
 struct attack {
@@ -21,6 +21,16 @@ struct attack {
 	struct buf last;    /* the change that was appended last */
 	struct buf genuine; /* an earlier change, signed by the owner */
 };
+
+static void sign_and_append(struct attack *a, struct groupchange *c, const struct sign_key *signer,
+			    const struct sign_key *invite)
+{
+	groupchange_sign(c, signer, invite);
+	assert_int_equal(groupstate_apply(&a->f.group_state, c), GROUP_ACCEPTED);
+	buf_clear(&a->last);
+	groupchange_encode(&a->last, c);
+	buf_lv(&a->f.changes, a->last.data, a->last.len);
+}
 
 /* Appends a change to the server's history of the group, without notifying the members. `signer`
  * is NULL for a server statement. */
@@ -32,15 +42,11 @@ static void append_change(struct attack *a, enum groupchange_action action, unsi
 
 	groupstate_init_change(&a->f.group_state, &c, action, a->f.devices[actor].account,
 			       signer ? 1 : 0);
-	c.number = action == GROUPCHANGE_DEVICE;
+	c.number = action == GROUPCHANGE_DEVICE || action == GROUPCHANGE_REREGISTERED;
 	for (i = 0; i < a->f.n; i++)
 		if (targets >> i & 1)
 			c.targets[c.n++] = a->f.devices[i].account;
-	groupchange_sign(&c, signer, NULL);
-	assert_int_equal(groupstate_apply(&a->f.group_state, &c), GROUP_ACCEPTED);
-	buf_clear(&a->last);
-	groupchange_encode(&a->last, &c);
-	buf_lv(&a->f.changes, a->last.data, a->last.len);
+	sign_and_append(a, &c, signer, NULL);
 }
 
 static const struct sign_key *key_of(const struct attack *a, unsigned device)
@@ -72,7 +78,7 @@ static int setup(void **state)
 						     .n = 1,
 						     .role = GROUP_ROLE_ADMIN };
 
-	messenger_fixture_init(f, 4, 1);
+	messenger_fixture_init(f, FIXTURE_DEVICES_MAX, 1);
 	fixture_advance_ms(f, 1000);
 	fixture_change_group(f, OWNER, GROUP, GROUPCHANGE_CREATE, 1 << ALICE | 1 << ADMIN);
 	fixture_run(f);
@@ -191,7 +197,7 @@ static void intruder_cannot_confirm_its_own_addition(void **state)
 	assert_attack_fails(a);
 }
 
-/* Any signer can confirm the history of a group that is new to Alice. */
+/* Removing Alice must not make her forget who the earlier members were. */
 static void server_cannot_make_the_group_appear_new(void **state)
 {
 	struct attack *a = *state;
@@ -201,6 +207,69 @@ static void server_cannot_make_the_group_appear_new(void **state)
 	append_change(a, GROUPCHANGE_TIMER, INTRUDER, key_of(a, INTRUDER), 0);
 	notify_alice(a, &a->last);
 	assert_attack_fails(a);
+}
+
+/* A join is signed over whichever hash the server names as the latest. */
+static void join_of_an_earlier_member_confirms_nothing(void **state)
+{
+	struct attack *a = *state;
+	struct sign_key invite;
+	struct groupchange c;
+
+	sign_key_from_seed(&invite, (const uint8_t[SIGN_SEED_LEN]){ 1 });
+	append_change(a, GROUPCHANGE_ADD, OWNER, key_of(a, OWNER), 1 << MEMBER);
+	forge_addition(a, 1 << INTRUDER);
+	append_change(a, GROUPCHANGE_REMOVE, ADMIN, key_of(a, INTRUDER), 1 << MEMBER);
+	groupstate_init_change(&a->f.group_state, &c, GROUPCHANGE_INVITE,
+			       a->f.devices[ADMIN].account, 1);
+	c.data_len = SIGN_PUBLIC_LEN;
+	memcpy(c.data, invite.public, SIGN_PUBLIC_LEN);
+	sign_and_append(a, &c, key_of(a, INTRUDER), NULL);
+	groupstate_init_change(&a->f.group_state, &c, GROUPCHANGE_JOIN,
+			       a->f.devices[MEMBER].account, 1);
+	sign_and_append(a, &c, key_of(a, MEMBER), &invite);
+	notify_alice(a, &a->last);
+	assert_attack_fails(a);
+}
+
+/* After the statement, the member's key may be one that the server generated. */
+static void reregistered_member_confirms_nothing(void **state)
+{
+	struct attack *a = *state;
+
+	append_change(a, GROUPCHANGE_ADD, OWNER, key_of(a, OWNER), 1 << MEMBER);
+	forge_addition(a, 1 << INTRUDER);
+	append_change(a, GROUPCHANGE_REREGISTERED, MEMBER, NULL, 0);
+	append_change(a, GROUPCHANGE_LEAVE, MEMBER, key_of(a, MEMBER), 0);
+	notify_alice(a, &a->last);
+	assert_attack_fails(a);
+}
+
+/* An honest server issues this statement for an account that ignores too many invitations. */
+static void member_removed_by_the_server_can_be_added_again(void **state)
+{
+	struct attack *a = *state;
+
+	append_change(a, GROUPCHANGE_ERASED, ALICE, NULL, 0);
+	append_change(a, GROUPCHANGE_ADD, OWNER, key_of(a, OWNER), 1 << ALICE);
+	notify_alice(a, &a->last);
+	alice_sends(a);
+	assert_int_equal(a->f.devices[ALICE].alarms + a->f.devices[ALICE].rejected, 0);
+}
+
+/* The admin was really erased, and only the members that the admin added are still active. */
+static void new_member_accepts_a_history_continued_by_later_members(void **state)
+{
+	struct attack *a = *state;
+	struct test_device *newcomer = &a->f.devices[NEWCOMER];
+
+	append_change(a, GROUPCHANGE_ADD, ADMIN, key_of(a, ADMIN), 1 << MEMBER);
+	append_change(a, GROUPCHANGE_ADD, MEMBER, key_of(a, MEMBER), 1 << NEWCOMER);
+	messenger_on_group_notice(newcomer->messenger, GROUP, a->last.data, a->last.len);
+	fixture_run(&a->f);
+	assert_int_equal(newcomer->alarms, 0);
+	assert_int_equal(messenger_group_state(newcomer->messenger, GROUP)->epoch,
+			 a->f.group_state.epoch);
 }
 
 /* To Alice, this is the same as a genuine change by an account that has since been erased. */
@@ -228,6 +297,10 @@ int main(void)
 		T(fetch_that_ends_with_404_confirms_nothing),
 		T(intruder_cannot_confirm_its_own_addition),
 		T(server_cannot_make_the_group_appear_new),
+		T(join_of_an_earlier_member_confirms_nothing),
+		T(reregistered_member_confirms_nothing),
+		T(member_removed_by_the_server_can_be_added_again),
+		T(new_member_accepts_a_history_continued_by_later_members),
 		T(change_confirmed_by_an_earlier_member_is_accepted),
 	};
 
