@@ -286,6 +286,21 @@ static void change_confirmed_by_an_earlier_member_is_accepted(void **state)
 		key_dist_find(&alices_group(a)->sender_key, a->f.devices[INTRUDER].account));
 }
 
+/* The admin's change is genuine, but the admin was erased before Alice saw it. */
+static void rejected_history_is_accepted_after_a_confirmation_and_a_restart(void **state)
+{
+	struct attack *a = *state;
+
+	append_change(a, GROUPCHANGE_ADD, ADMIN, key_of(a, ADMIN), 1 << MEMBER);
+	notify_alice(a, &a->last);
+	alice_sends(a);
+	assert_int_equal(a->f.devices[ALICE].rejected, 1);
+	append_change(a, GROUPCHANGE_TIMER, OWNER, key_of(a, OWNER), 0);
+	fixture_crash_device(&a->f, ALICE, SIZE_MAX);
+	alice_sends(a);
+	assert_string_equal(received_text(&a->f.devices[MEMBER]), "secret\n");
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -302,6 +317,7 @@ int main(void)
 		T(member_removed_by_the_server_can_be_added_again),
 		T(new_member_accepts_a_history_continued_by_later_members),
 		T(change_confirmed_by_an_earlier_member_is_accepted),
+		T(rejected_history_is_accepted_after_a_confirmation_and_a_restart),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -6,6 +6,7 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/node_admin.h"
 #include "services/chat/chat_fsm.h"
+#include "services/chat/fanout.h"
 #include "services/chat/group.h"
 #include "consensus/node_core.h"
 #include "tests/unit/consensus/three_nodes.h"
@@ -258,6 +259,43 @@ static void test_a_leader_that_lost_the_member_list_skips_no_message(void **stat
 	assert_inbox(member, 2, 1);
 }
 
+static uint64_t cluster_backlog(void)
+{
+	return fanout_backlog(cluster->nodes[1].node) + fanout_backlog(cluster->nodes[2].node) +
+	       fanout_backlog(cluster->nodes[3].node);
+}
+
+static bool backlog_is_empty(void)
+{
+	return cluster_backlog() == 0;
+}
+
+static void test_backlog_counts_messages_until_they_are_copied(void **state)
+{
+	static const uint8_t seed[32] = { 9 };
+	const uint64_t member = FIRST_ACCOUNT + 1;
+	struct node *n;
+	uint32_t epoch;
+
+	(void)state;
+	start_three_nodes(8, 1, false);
+	memset(&group_state, 0, sizeof group_state);
+	sign_key_from_seed(&identity_key, seed);
+	create_accounts();
+	change_group(GROUPCHANGE_CREATE, &member, 1);
+	assert_true(run_until(backlog_is_empty, 5 * S));
+
+	n = cluster->nodes[leader(GROUP)].node;
+	epoch = feature_epoch(n);
+	feature_override_epoch(n, 0); /* pauses the fan-out */
+	send_to_group(1);
+	send_to_group(2);
+	assert_int_equal(cluster_backlog(), 2);
+	feature_override_epoch(n, epoch);
+	assert_true(run_until(backlog_is_empty, 5 * S));
+	assert_int_equal(inbox_end(member), 3);
+}
+
 /* Simulates `quipuctl unsafe-recover`, which rewinds the group's shard and starts a new cluster
  * epoch. The members' high-water mark is then ahead of the log, but new messages must arrive. */
 static void test_fanout_continues_in_new_cluster_epoch(void **state)
@@ -295,6 +333,8 @@ int main(void)
 		cmocka_unit_test_teardown(test_fanout_is_exactly_once_across_leader_crash,
 					  teardown),
 		cmocka_unit_test_teardown(test_rejected_copy_does_not_block_fanout, teardown),
+		cmocka_unit_test_teardown(test_backlog_counts_messages_until_they_are_copied,
+					  teardown),
 		cmocka_unit_test_teardown(test_a_leader_that_lost_the_member_list_skips_no_message,
 					  teardown),
 		cmocka_unit_test_teardown(test_fanout_continues_in_new_cluster_epoch, teardown),
