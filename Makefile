@@ -105,7 +105,7 @@ FUZZ_CFLAGS := $(LANGUAGE) -g -O1 -fsanitize=fuzzer-no-link,$(FUZZ_SAN) $(SANE)
 
 DEPS_LIBS := $(patsubst %,build/deps/lib/lib%.a,raft microhttpd sodium)
 LIBS := $(DEPS_LIBS) -luv -llmdb -llz4 -lxxhash -lssl -lcrypto -ljansson \
-	-linih -lz -lcurl -lqrencode -lexpat -lpthread -lm
+	-linih -lz -lcurl -lqrencode -lexpat -lsqlite3 -lutf8proc -lpthread -lm
 
 # ---- Libraries, programs and tests -------------------------------------------------------
 

@@ -1,5 +1,5 @@
 /* The connection state machine of the client engine, its timers, and the dispatch of frames.
- * client/quipu.h documents the interface. */
+ * client/engine/engine.h documents the interface. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/backoff.h"

@@ -15,7 +15,7 @@
 #include "base/map.h"
 #include "base/proto/wire.h"
 #include "base/codec/wsframe.h"
-#include "client/quipu.h"
+#include "client/engine/engine.h"
 #include "client/engine/upgrade.h"
 
 #define CLIENT_IN_FLIGHT_BYTES (960u << 10) /* the gateway allows 1 MiB */

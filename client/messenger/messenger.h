@@ -27,7 +27,7 @@
 #include "client/e2ee/identity.h"
 #include "client/e2ee/invitation.h"
 #include "client/e2ee/vault.h"
-#include "client/quipu.h"
+#include "client/engine/engine.h"
 
 #define MESSENGER_RESETS_MAX 10	     /* session resets that one account can cause per day */
 #define MESSENGER_RETRY_MIN_MS 500   /* first backoff after a failed request */

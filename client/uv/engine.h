@@ -1,4 +1,4 @@
-/* Runs the client engine (client/quipu.h) on a libuv loop, providing its connection and timer.
+/* Runs the client engine (client/engine/engine.h) on a libuv loop, providing its connection and timer.
  *
  * After calling an engine function such as client_send() or client_close(), call
  * client_uv_poll(). Engine events are delivered from uv_run() and from client_uv_poll(). The
@@ -6,7 +6,7 @@
 #ifndef QUIPU_CLIENT_UV_ENGINE_H
 #define QUIPU_CLIENT_UV_ENGINE_H
 
-#include "client/quipu.h"
+#include "client/engine/engine.h"
 
 #include <uv.h>
 

@@ -5,7 +5,7 @@
 #define QUIPU_TESTS_LIB_ENGINE_FIXTURE_H
 
 #include "base/proto/wire.h"
-#include "client/quipu.h"
+#include "client/engine/engine.h"
 #include "client/store/store_mem.h"
 
 enum { DEVICE_ACCOUNT = 7 };

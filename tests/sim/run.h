@@ -23,7 +23,7 @@
 #define QUIPU_TESTS_SIM_RUN_H
 
 #include "base/map.h"
-#include "client/quipu.h"
+#include "client/engine/engine.h"
 #include "client/store/store_mem.h"
 #include "tests/lib/sim_cluster.h"
 #include "tests/sim/chaos.h"

@@ -1,7 +1,7 @@
 /* State shared by all commands of the terminal client: the profile, the device store, the
  * client engine and the event loop. Each command is implemented in tools/quipu/commands/.
  *
- * The engine (client/quipu.h) speaks the messaging protocol, and the messenger adds end-to-end
+ * The engine (client/engine/engine.h) speaks the messaging protocol, and the messenger adds end-to-end
  * encryption on top of it. The device store is a local file with the keys, the received messages
  * and the outbox, which holds sent messages until the server acknowledges or rejects them.
  *
@@ -13,7 +13,7 @@
 
 #include "base/err.h"
 #include "client/uv/messenger.h"
-#include "client/quipu.h"
+#include "client/engine/engine.h"
 #include "client/store/store_file.h"
 #include "tools/lib/cli.h"
 #include "tools/lib/profile.h"

@@ -2,7 +2,7 @@
 #include "base/codec/base64.h"
 #include "base/proto/wire.h"
 #include "client/messenger/directory.h"
-#include "client/quipu.h"
+#include "client/engine/engine.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -29,8 +29,8 @@
  * - Inbox records are delivered to the application once and in order. They are acknowledged
  *   only after the store has synced them.
  * - The Lamport clock exceeds every timestamp received. It is sent in the `seen` field. */
-#ifndef QUIPU_CLIENT_QUIPU_H
-#define QUIPU_CLIENT_QUIPU_H
+#ifndef QUIPU_CLIENT_ENGINE_ENGINE_H
+#define QUIPU_CLIENT_ENGINE_ENGINE_H
 
 #include "base/buf.h"
 #include "base/clock.h"
