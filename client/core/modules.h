@@ -1,0 +1,59 @@
+/* The modules of libquipu, and the functions that they provide to the core and to each other.
+ * Unless noted, these work in any process and need no device lock. */
+#ifndef QUIPU_CLIENT_CORE_MODULES_H
+#define QUIPU_CLIENT_CORE_MODULES_H
+
+#include "client/core/core.h"
+
+extern const struct core_module account_module, contacts_module, profiles_module, groups_module,
+	timeline_module, conversations_module, history_transfer_module;
+
+/* ---- client/account/ --------------------------------------------------------------------- */
+
+/* Returns true if the privacy settings are known to allow sharing presence. If they are unknown
+ * or old, the holder fetches them in the background. */
+bool account_shares_presence(struct quipu *q);
+
+/* ---- client/contacts/ -------------------------------------------------------------------- */
+
+/* Returns true if the user has named this account. Safe to call from inside the messenger. */
+bool contacts_is_named(struct quipu *q, uint64_t account);
+bool contacts_is_blocked(struct quipu *q, uint64_t account);
+
+/* Sets this account's profile name unless it has one, and publishes it in the background. */
+void profiles_set_initial_name(struct quipu *q, const char *name);
+
+/* Append and merge the group titles and the profiles that this device knows, for a backup or a
+ * linked device. Each record passed to `put` is at most 32 KiB, and is merged on its own. */
+void contacts_export(struct quipu *q, void (*put)(void *arg, struct span record), void *arg);
+void contacts_import(struct quipu *q, struct span record);
+
+/* ---- client/timeline/ -------------------------------------------------------------------- */
+
+/* Implements messenger_config.find_sent. */
+bool timeline_find_sent(struct quipu *q, const uint8_t mid[16], uint64_t to, struct buf *stored,
+			uint8_t *cls);
+
+/* Returns the pending messages to the queue after the engine's outbox was reset, and forgets the
+ * old device's sequence and inbox numbers where they would collide with those of the new one. */
+void timeline_on_new_device(struct quipu *q);
+
+/* Validates a draft and builds its content, without attachments, borrowing from the draft. The
+ * message ID is derived from any idempotency key, and is otherwise random. If that message exists,
+ * sets sent->duplicate and sent->id. Returns QUIPU_OK or an error of quipu_send(). */
+int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *draft, bool has_files,
+		     struct content *c, struct buf *storage, struct quipu_sent *sent,
+		     struct quipu_error *error);
+/* Queues composed content in the open transaction. Returns QUIPU_OK or QUIPU_ERR_INVALID. */
+int timeline_queue(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s, uint64_t *id,
+		   struct quipu_error *error);
+
+/* Decodes an attachment's pointer, whose spans then point into `storage`, which the caller wipes.
+ * Returns false if there is no such attachment. */
+bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,
+			     struct buf *storage);
+
+/* Starts sending the history to a newly linked device. Only in the holder. */
+void history_transfer_start(struct quipu *q, uint32_t device);
+
+#endif

@@ -1,0 +1,824 @@
+/* libquipu: the client library of the Quipu messenger. docs/writing-a-client.md is the tutorial.
+ *
+ * A struct quipu is one device of one account. It keeps the keys and the message history in an
+ * encrypted database, and does the following without help from the application: reconnecting,
+ * renewing its access token, retransmitting, managing encryption sessions, expiring messages,
+ * and fetching state that it has missed.
+ *
+ *   struct quipu *q;
+ *   quipu_open(&q, &(struct quipu_options){ .directory = dir, .on_event = on_event }, &error);
+ *   quipu_connect(q);
+ *   quipu_send(q, bob, &(struct quipu_draft){ .text = "Hello" }, NULL, &error);
+ *   while (running)
+ *           quipu_poll(q, -1);
+ *   quipu_close(q);
+ *
+ * Conventions
+ *
+ * Local calls end with a struct quipu_error argument, which may be NULL. They need no network,
+ * and return QUIPU_OK or a negative enum quipu_status. Their changes are durable on return,
+ * except within a batch (quipu_batch_begin()), and reach the server when it is available.
+ *
+ * Operations end with a struct quipu_op argument. They need the server, and complete later.
+ * Input arguments are copied. Output arguments must stay valid until completion.
+ *
+ * Any call that uses the database can fail with QUIPU_ERR_STORAGE or QUIPU_ERR_BUSY, and any
+ * that needs an account with QUIPU_ERR_NO_ACCOUNT. Any operation can also fail with
+ * QUIPU_ERR_NETWORK, QUIPU_ERR_SERVER or QUIPU_ERR_STOPPED. Comments list only other errors.
+ *
+ * A result that is returned through a pointer to a pointer belongs to the caller, who releases
+ * it, with everything that it points to, by one call of quipu_free(). Strings are
+ * NUL-terminated UTF-8, and are never NULL in results. Text from other users may contain
+ * control characters. Times are Unix times in milliseconds. Account IDs and group IDs share one
+ * 64-bit space; a conversation has the ID of the other account or of the group.
+ *
+ * A struct quipu must be used by one thread at a time. The library aborts if memory runs out.
+ *
+ * Several processes may open the same directory. All of them can read, send messages and
+ * receive message events. One at a time holds the keys and the connection, and hands them over
+ * when another needs them; that call then blocks for up to QUIPU_BUSY_MS. */
+#ifndef QUIPU_CLIENT_QUIPU_H
+#define QUIPU_CLIENT_QUIPU_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+#define QUIPU_TEXT_MAX 32768	 /* bytes in a message */
+#define QUIPU_REACTION_MAX 64	 /* bytes in a reaction */
+#define QUIPU_NAME_MAX 128	 /* bytes in the name of a contact, profile or group */
+#define QUIPU_LABEL_MAX 120	 /* bytes in a label */
+#define QUIPU_PICTURE_MAX 12288	 /* bytes in the picture of a profile or group */
+#define QUIPU_ATTACHMENTS_MAX 10 /* files in a message */
+#define QUIPU_MENTIONS_MAX 64	 /* accounts mentioned in a message */
+#define QUIPU_PAGE_MAX 1000	 /* messages in a page */
+#define QUIPU_FIND_MAX 200	 /* phone numbers in one quipu_find() */
+#define QUIPU_GATEWAYS_MAX 8
+#define QUIPU_NUMBER_SIZE 17 /* buffer for a phone number in E.164 format */
+#define QUIPU_BUSY_MS 30000  /* longest wait for another process */
+
+struct quipu;
+
+/* Returns the version of the library, such as "0.1.0". */
+const char *quipu_version(void);
+
+/* Wipes and frees a result. Accepts NULL. */
+void quipu_free(void *result);
+
+/* Returns true if `id` identifies a group rather than an account. */
+bool quipu_is_group(uint64_t id);
+
+/* ---- Errors and operations --------------------------------------------------------------- */
+
+enum quipu_status {
+	QUIPU_OK = 0,
+	QUIPU_ERR_INVALID = -1,	   /* an argument is malformed or exceeds a limit */
+	QUIPU_ERR_NOT_FOUND = -2,  /* no such contact, group, message, device or file */
+	QUIPU_ERR_EXISTS = -3,	   /* the name, account or file already exists */
+	QUIPU_ERR_DENIED = -4,	   /* this account or device is not allowed to do that */
+	QUIPU_ERR_BUSY = -5,	   /* another process or operation is in the way; retry later */
+	QUIPU_ERR_STORAGE = -6,	   /* a local file cannot be read or written, or the disk is full */
+	QUIPU_ERR_VERSION = -7,	   /* a file or code has an unsupported format */
+	QUIPU_ERR_PASSPHRASE = -8, /* the passphrase is missing or wrong */
+	QUIPU_ERR_NO_ACCOUNT = -9, /* register or link this device first */
+	QUIPU_ERR_STOPPED = -10,   /* the device is in QUIPU_STATE_STOPPED */
+	QUIPU_ERR_NETWORK = -11,   /* no gateway responded; the outcome is unknown */
+	QUIPU_ERR_TIMEOUT = -12,
+	QUIPU_ERR_SERVER = -13,	   /* the server rejected the request; see `name` */
+	QUIPU_ERR_VERIFY = -14,	   /* a cryptographic check failed */
+	QUIPU_ERR_CHALLENGE = -15, /* see quipu_register_start() */
+	QUIPU_ERR_PIN = -16,	   /* see quipu_register_finish() */
+};
+
+struct quipu_error {
+	int code;	   /* enum quipu_status */
+	char name[40];	   /* stable identifier of the cause, such as "not-member" */
+	char message[400]; /* English text with the operation, the object and the cause */
+};
+
+/* Returns an English explanation of an error name or of quipu_message.problem, or the argument
+ * itself if there is none. */
+const char *quipu_explain(const char *name);
+
+/* An operation in progress. The caller allocates it and sets the first two fields, and keeps it
+ * valid until `finished` is true or quipu_close() is called.
+ *
+ * A function that starts an operation returns QUIPU_OK if it did. Otherwise it sets `finished`
+ * and `error` and returns the error code, and `done` is not called. */
+struct quipu_op {
+	void (*done)(struct quipu_op *op); /* optional; called like an event callback */
+	void *arg;
+	bool finished;
+	struct quipu_error error; /* its code is QUIPU_OK on success */
+};
+
+/* Abandons an operation without calling `done`. The server may still carry it out. */
+void quipu_cancel(struct quipu *q, struct quipu_op *op);
+
+/* ---- Opening and running ----------------------------------------------------------------- */
+
+struct quipu_event;
+
+struct quipu_options {
+	/* Directory of the device's files (docs/reference/disk-format.md). NULL keeps everything
+	 * in memory, which is useful in tests. */
+	const char *directory;
+	/* Create the directory if it holds no device. This requires `gateways`. */
+	bool create;
+	/* Protects the key of the database. It is fixed when the directory is created. */
+	const char *passphrase;
+	/* URLs of the server, such as "wss://chat.example.org/quipu". They replace the stored
+	 * ones, permanently if `create` is set. The usual proxy environment variables apply. */
+	const char *const *gateways;
+	unsigned n_gateways;
+	const char *ca_file; /* PEM file of a private CA, or NULL; stored like `gateways` */
+	const char *agent;   /* name of the application, like an HTTP User-Agent; optional */
+	/* Name of a durable position in the history, such as "bot". QUIPU_EVENT_MESSAGE is then
+	 * delivered at least once for each message, even for those stored while this application
+	 * was not running. A new name starts at the end of the history, as does NULL. */
+	const char *consumer;
+	bool send_receipts; /* confirm the delivery of messages from contacts */
+	/* Called from quipu_poll(), quipu_wait() or `uv_loop`. The event is valid only during the
+	 * call. It may call any function except those two and quipu_close(). */
+	void (*on_event)(struct quipu *q, const struct quipu_event *event, void *arg);
+	void *arg;
+	/* A uv_loop_t that the application runs, or NULL for a private loop. */
+	void *uv_loop;
+};
+
+/* Opens a device without connecting. The time and memory needed do not depend on the size of the
+ * history. Errors: QUIPU_ERR_NO_ACCOUNT if the directory holds no device and `create` is false,
+ * QUIPU_ERR_PASSPHRASE, QUIPU_ERR_VERSION, and QUIPU_ERR_INVALID for a bad URL or CA file. */
+int quipu_open(struct quipu **out, const struct quipu_options *options, struct quipu_error *error);
+
+/* Commits, cancels all operations and frees the device. Unsent messages stay queued for the next
+ * run. With `uv_loop`, run the loop afterwards to let handles close. Accepts NULL. */
+void quipu_close(struct quipu *q);
+
+/* Connects, and stays connected. If already called, skips the reconnection backoff: call it
+ * again when the network returns. */
+void quipu_connect(struct quipu *q);
+
+/* Acknowledges the received messages and closes the connection. Completes within 2 seconds. */
+int quipu_disconnect(struct quipu *q, struct quipu_op *op);
+
+/* Connects, and completes once all waiting messages are received and decrypted, and the server
+ * has accepted or rejected all queued ones. It waits through network outages. */
+int quipu_sync(struct quipu *q, struct quipu_op *op);
+
+/* Waits up to timeout_ms (-1 for no limit) for network activity, processes it and delivers
+ * events. It may return earlier without any event. */
+void quipu_poll(struct quipu *q, int timeout_ms);
+
+/* Calls quipu_poll() until the operation has finished, and returns its error code. After
+ * timeout_ms (-1 for no limit) it cancels the operation with QUIPU_ERR_TIMEOUT. */
+int quipu_wait(struct quipu *q, struct quipu_op *op, int timeout_ms);
+
+/* Defers the disk flush of the local calls in between, which makes bulk sending much faster. If
+ * quipu_batch_end() fails, assume that none of the calls took effect. Batches nest. Do not poll
+ * or wait within one. The calls made in event callbacks are batched automatically. */
+void quipu_batch_begin(struct quipu *q);
+int quipu_batch_end(struct quipu *q, struct quipu_error *error);
+
+enum quipu_state {
+	QUIPU_STATE_NO_ACCOUNT, /* neither registered nor linked */
+	QUIPU_STATE_OFFLINE,	/* not connected; after quipu_connect(), waiting to retry */
+	QUIPU_STATE_CONNECTING,
+	QUIPU_STATE_SYNCING, /* receiving the messages that arrived while offline */
+	QUIPU_STATE_ONLINE,
+	QUIPU_STATE_STANDBY, /* another process holds the connection on behalf of this one */
+	/* The user must act, and sending fails. The error name gives the cause:
+	 *   "rollback"        the directory was restored from an older copy (permanent)
+	 *   "device-removed"  the device was removed from its account (permanent)
+	 *   "token"           the server rejects the device's credentials
+	 *   "ahead"           the server has lost messages that this device has received
+	 *   "elsewhere"       a copy of this device has connected
+	 * quipu_connect() retries unless the cause is permanent. Registering or linking again
+	 * recovers from any of them, and keeps the history. */
+	QUIPU_STATE_STOPPED,
+};
+
+/* Returns the state. `reason`, which may be NULL, receives the cause of QUIPU_STATE_STOPPED or of
+ * QUIPU_STATE_OFFLINE, and otherwise QUIPU_OK. */
+enum quipu_state quipu_state(struct quipu *q, struct quipu_error *reason);
+const char *quipu_state_name(enum quipu_state state);
+
+/* ---- Account ----------------------------------------------------------------------------- */
+
+struct quipu_account {
+	uint64_t id; /* 0 in QUIPU_STATE_NO_ACCOUNT */
+	uint32_t device;
+	const char *name;    /* as given when this device was set up */
+	const char *gateway; /* the first gateway URL */
+};
+/* Describes this device. The result is borrowed until the next call into the library. */
+const struct quipu_account *quipu_account(struct quipu *q);
+
+/* Converts a phone number in international format, however punctuated, to E.164. The server
+ * applies the same rules. Error: QUIPU_ERR_INVALID. */
+int quipu_normalize_number(const char *number, char e164[QUIPU_NUMBER_SIZE],
+			   struct quipu_error *error);
+
+/* Asks the server to send a verification code to `number` by SMS. Errors: QUIPU_ERR_INVALID;
+ * QUIPU_ERR_EXISTS if the device has an account and is not stopped; QUIPU_ERR_CHALLENGE, in which
+ * case show the error message and repeat the call with the user's `answer` (otherwise NULL). */
+int quipu_register_start(struct quipu *q, const char *number, const char *answer,
+			 struct quipu_op *op);
+
+/* Creates the account, or takes it over from the number's earlier devices, and publishes this
+ * device's keys. `name` becomes the profile name. Errors: QUIPU_ERR_INVALID for a wrong code;
+ * QUIPU_ERR_PIN if the number has a registration lock and `pin` is NULL or wrong. After either,
+ * the call may be repeated. */
+int quipu_register_finish(struct quipu *q, const char *code, const char *pin, const char *name,
+			  struct quipu_op *op);
+
+/* Uses an access token that the server's operator issued, instead of registering, or replaces
+ * such a token, in which case `name` may be NULL. Errors: QUIPU_ERR_INVALID for a malformed token,
+ * QUIPU_ERR_EXISTS if it is for a different device than this one. */
+int quipu_login(struct quipu *q, const char *token, const char *name, struct quipu_error *error);
+
+/* Obtains an access token for the application's own requests to the REST API. */
+int quipu_access_token(struct quipu *q, char **token, struct quipu_op *op);
+
+/* Sets the registration lock PIN, 4 to 64 printable ASCII characters, or removes it if `pin` is
+ * NULL. Errors: QUIPU_ERR_INVALID; QUIPU_ERR_DENIED unless this is the primary device. */
+int quipu_set_registration_lock(struct quipu *q, const char *pin, struct quipu_op *op);
+
+/* Privacy settings. The server enforces them for all devices of the account. */
+struct quipu_settings {
+	bool receipts;	/* send and receive receipts */
+	bool presence;	/* share and see online status and typing */
+	bool requests;	/* treat messages from non-contacts as requests */
+	bool discovery; /* be found by phone number */
+};
+int quipu_get_settings(struct quipu *q, struct quipu_settings *settings, struct quipu_op *op);
+int quipu_set_settings(struct quipu *q, const struct quipu_settings *settings, struct quipu_op *op);
+
+/* A small image, usually WebP. See quipu_make_picture(). */
+struct quipu_picture {
+	const uint8_t *data;
+	size_t size; /* 0 if there is no picture; at most QUIPU_PICTURE_MAX */
+};
+
+/* How an account presents itself. Only those who receive its messages can decrypt this. */
+struct quipu_profile {
+	const char *name; /* chosen by the account itself, so it proves nothing */
+	struct quipu_picture picture;
+};
+/* Returns the latest profile received for an account, which may be this one. Error:
+ * QUIPU_ERR_NOT_FOUND. */
+int quipu_get_profile(struct quipu *q, uint64_t account, struct quipu_profile **profile,
+		      struct quipu_error *error);
+/* Fetches an account's profile now. That otherwise happens when a message announces a change. */
+int quipu_refresh_profile(struct quipu *q, uint64_t account, struct quipu_op *op);
+/* Publishes this account's profile. A NULL argument keeps that part. Error: QUIPU_ERR_INVALID. */
+int quipu_set_profile(struct quipu *q, const char *name, const struct quipu_picture *picture,
+		      struct quipu_op *op);
+
+/* ---- Devices ----------------------------------------------------------------------------- */
+
+struct quipu_device {
+	uint32_t id;
+	bool primary, current;
+	uint8_t key[32]; /* public identity key */
+};
+struct quipu_devices {
+	size_t n;
+	const struct quipu_device *items;
+};
+/* Lists this account's devices as of the last quipu_refresh_keys() or server notice. */
+int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct quipu_error *error);
+
+/* Logs a device out for good. Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_DENIED unless this is the
+ * primary device and `device` is another one. */
+int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *op);
+
+/* Linking adds a device to an account. The user carries two strings between the devices:
+ *
+ *   primary device                            new device
+ *   quipu_link_invitation()  -- invitation -> quipu_link_request()
+ *   quipu_link_approve()     <---- code ----  quipu_link_await()
+ *
+ * Both then show the same six digits. The history follows in the background, newest messages
+ * first, while the primary device is connected; see QUIPU_EVENT_HISTORY. */
+struct quipu_link {
+	uint32_t device; /* the new device */
+	char digits[7];
+};
+/* Error: QUIPU_ERR_DENIED unless this is the primary device. */
+int quipu_link_invitation(struct quipu *q, char **invitation, struct quipu_error *error);
+/* The code is valid for 5 minutes. Errors: QUIPU_ERR_INVALID; QUIPU_ERR_EXISTS if the device has
+ * an account and is not stopped. */
+int quipu_link_request(struct quipu *q, const char *invitation, const char *name, char **code,
+		       struct quipu_op *op);
+/* Completes when this device is linked and can send. Errors: QUIPU_ERR_TIMEOUT, QUIPU_ERR_VERIFY. */
+int quipu_link_await(struct quipu *q, struct quipu_link *link, struct quipu_op *op);
+/* Errors: QUIPU_ERR_INVALID, QUIPU_ERR_VERIFY, QUIPU_ERR_DENIED. */
+int quipu_link_approve(struct quipu *q, const char *code, struct quipu_link *link,
+		       struct quipu_op *op);
+/* Starts sending the history again to one of this account's other devices. quipu_sync() waits
+ * for it. Error: QUIPU_ERR_NOT_FOUND. */
+int quipu_send_history(struct quipu *q, uint32_t device, struct quipu_error *error);
+
+/* ---- Contacts ---------------------------------------------------------------------------- */
+
+struct quipu_contact {
+	uint64_t account;
+	const char *name; /* chosen by this user and shared by the user's devices; may be empty */
+	bool blocked;
+};
+struct quipu_contacts {
+	size_t n;
+	const struct quipu_contact *items;
+};
+/* Lists the accounts that have a name or are blocked, sorted by name. */
+int quipu_get_contacts(struct quipu *q, struct quipu_contacts **contacts,
+		       struct quipu_error *error);
+/* Fetches the block list, which another device may have changed. */
+int quipu_refresh_contacts(struct quipu *q, struct quipu_op *op);
+
+/* Names an account, or removes its name if `name` is NULL. A named account is a contact: the
+ * server is told to accept its messages unless it is blocked. The name moves from any other
+ * account that has it. Error: QUIPU_ERR_INVALID. */
+int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
+		      struct quipu_error *error);
+
+/* Blocks an account, or unblocks it. Error: QUIPU_ERR_INVALID for a group or this account. */
+int quipu_block(struct quipu *q, uint64_t account, bool blocked, struct quipu_op *op);
+
+/* Returns the name of a contact or group, "me" for this account, or else the ID as 16 hex digits.
+ * Names are unique: a group whose title is taken, or was chosen by a non-contact, gets a suffix.
+ * The result stays valid during the next seven calls of this function. */
+const char *quipu_name(struct quipu *q, uint64_t id);
+/* The inverse of quipu_name(). Error: QUIPU_ERR_NOT_FOUND. */
+int quipu_resolve(struct quipu *q, const char *name, uint64_t *id, struct quipu_error *error);
+
+/* Looks up 1 to QUIPU_FIND_MAX phone numbers without revealing them to the server. accounts[i]
+ * becomes 0 if numbers[i] is not registered or not discoverable. Error: QUIPU_ERR_INVALID. */
+int quipu_find(struct quipu *q, const char *const *numbers, size_t n, uint64_t *accounts,
+	       struct quipu_op *op);
+
+/* Fetches and verifies the device list of an account, which may be this one. It waits through
+ * network outages. Error: QUIPU_ERR_NOT_FOUND if the account has published no keys. */
+int quipu_refresh_keys(struct quipu *q, uint64_t account, struct quipu_op *op);
+
+struct quipu_safety_number {
+	char digits[61]; /* the same on both sides unless messages are being intercepted */
+	char code[128];	 /* the same information as text for a QR code */
+	bool verified;
+	bool changed; /* the identity key has changed; if `verified`, sending is blocked */
+};
+/* Error: QUIPU_ERR_NOT_FOUND if the account's keys are not known yet. */
+int quipu_get_safety_number(struct quipu *q, uint64_t account, struct quipu_safety_number *number,
+			    struct quipu_error *error);
+/* Marks a contact as verified. `code` is scanned from the contact's screen, or is NULL if the user
+ * has compared the digits. Errors: QUIPU_ERR_NOT_FOUND, QUIPU_ERR_INVALID, QUIPU_ERR_VERIFY. */
+int quipu_verify(struct quipu *q, uint64_t account, const char *code, struct quipu_error *error);
+
+/* One version of this account's device list in the server's key transparency log. */
+struct quipu_key_log_entry {
+	uint32_t epoch;
+	uint64_t index, time_ms;
+	uint8_t list_hash[32];
+};
+struct quipu_key_log {
+	uint32_t shard;
+	uint64_t size, time_ms; /* of the signed tree head */
+	uint8_t key[32];	/* the public key that signed it */
+	size_t n;
+	const struct quipu_key_log_entry *items; /* newest first */
+};
+/* Fetches and verifies every device list ever published for this account. Errors:
+ * QUIPU_ERR_VERIFY; QUIPU_ERR_NOT_FOUND if the server has no key log. */
+int quipu_audit_keys(struct quipu *q, struct quipu_key_log **log, struct quipu_op *op);
+/* Trusts the server's key log anew. Call it only after the operator has announced a restore. */
+int quipu_reset_key_log(struct quipu *q, struct quipu_error *error);
+
+/* ---- Groups ------------------------------------------------------------------------------ */
+
+enum quipu_role { QUIPU_ROLE_NONE, QUIPU_ROLE_MEMBER, QUIPU_ROLE_ADMIN, QUIPU_ROLE_OWNER };
+
+/* The actions that a group reserves for its admins. */
+enum quipu_rule {
+	QUIPU_RULE_ADD = 1,	 /* adding members */
+	QUIPU_RULE_INFO = 2,	 /* changing the title, picture or timer */
+	QUIPU_RULE_SEND = 4,	 /* sending messages */
+	QUIPU_RULE_APPROVAL = 8, /* readmitting a member whose number was registered again */
+};
+
+struct quipu_member {
+	uint64_t account;
+	enum quipu_role role;
+	bool unapproved; /* see QUIPU_RULE_APPROVAL */
+};
+struct quipu_group {
+	uint64_t id;
+	const char *title; /* empty until another member has supplied it */
+	struct quipu_picture picture;
+	uint32_t epoch;	      /* number of changes so far */
+	uint32_t rules;	      /* enum quipu_rule bits */
+	uint32_t timer_s;     /* see quipu_set_timer() */
+	enum quipu_role role; /* of this account */
+	bool has_invitation;
+	size_t n_members;
+	const struct quipu_member *members;
+};
+struct quipu_groups {
+	size_t n;
+	const struct quipu_group *items;
+};
+/* Lists the groups that this account belongs to. */
+int quipu_get_groups(struct quipu *q, struct quipu_groups **groups, struct quipu_error *error);
+/* Error: QUIPU_ERR_NOT_FOUND. */
+int quipu_get_group(struct quipu *q, uint64_t id, struct quipu_group **group,
+		    struct quipu_error *error);
+
+/* The following operations complete when the change is in effect and any new title has been sent
+ * to the members. They wait through network outages. Errors: QUIPU_ERR_INVALID; QUIPU_ERR_DENIED
+ * if this account's role does not allow the change; QUIPU_ERR_BUSY if another change to the group
+ * is in progress. */
+int quipu_group_create(struct quipu *q, const char *title, const uint64_t *members, size_t n,
+		       uint64_t *group, struct quipu_op *op);
+int quipu_group_add(struct quipu *q, uint64_t group, const uint64_t *accounts, size_t n,
+		    struct quipu_op *op);
+int quipu_group_remove(struct quipu *q, uint64_t group, const uint64_t *accounts, size_t n,
+		       struct quipu_op *op);
+int quipu_group_leave(struct quipu *q, uint64_t group, struct quipu_op *op);
+int quipu_group_set_role(struct quipu *q, uint64_t group, uint64_t account, enum quipu_role role,
+			 struct quipu_op *op);
+int quipu_group_set_rule(struct quipu *q, uint64_t group, enum quipu_rule rule, bool admins_only,
+			 struct quipu_op *op);
+int quipu_group_set_timer(struct quipu *q, uint64_t group, uint32_t seconds, struct quipu_op *op);
+/* A NULL argument keeps that part. */
+int quipu_group_set_info(struct quipu *q, uint64_t group, const char *title,
+			 const struct quipu_picture *picture, struct quipu_op *op);
+/* Readmits a re-registered member. Verify the member's new safety number first. */
+int quipu_group_approve(struct quipu *q, uint64_t group, uint64_t account, struct quipu_op *op);
+/* Returns a code with which anyone can join, creating one if there is none or `replace` is set.
+ * Error: QUIPU_ERR_EXISTS if another member created the current code. */
+int quipu_group_invite(struct quipu *q, uint64_t group, bool replace, char **code,
+		       struct quipu_op *op);
+int quipu_group_revoke_invite(struct quipu *q, uint64_t group, struct quipu_op *op);
+int quipu_group_join(struct quipu *q, const char *code, uint64_t *group, struct quipu_op *op);
+
+/* A group that a non-contact added this account to. Only its first few messages are delivered
+ * until the invitation is accepted. */
+struct quipu_invitation {
+	uint64_t group, inviter;
+};
+struct quipu_invitations {
+	size_t n;
+	const struct quipu_invitation *items;
+};
+int quipu_get_invitations(struct quipu *q, struct quipu_invitations **list, struct quipu_op *op);
+/* Declining also leaves the group. */
+int quipu_answer_invitation(struct quipu *q, uint64_t group, bool accept, struct quipu_op *op);
+
+/* ---- Messages ---------------------------------------------------------------------------- */
+
+enum quipu_message_kind {
+	QUIPU_MESSAGE_TEXT,	    /* text, attachments or both */
+	QUIPU_MESSAGE_GROUP_CHANGE, /* see `change` */
+	QUIPU_MESSAGE_TIMER,	    /* the author set the conversation's timer to `timer_s` */
+	/* Decryption failed. The sender was asked to resend it, which updates this message. */
+	QUIPU_MESSAGE_UNDECRYPTABLE,
+	QUIPU_MESSAGE_UNSUPPORTED, /* it was decrypted, but is malformed or needs a newer client */
+	QUIPU_MESSAGE_CORRUPT,	   /* its copy in the local database is damaged */
+	/* The server deleted inbox records `inbox_number` to `gap_end` before this device fetched
+	 * them. Their senders are unknown, so the conversation is 0. */
+	QUIPU_MESSAGE_GAP,
+	/* Control messages, which are applied to their `target`. See QUIPU_QUERY_CONTROL. */
+	QUIPU_MESSAGE_EDIT,
+	QUIPU_MESSAGE_REACTION,
+	QUIPU_MESSAGE_DELETE,
+};
+
+enum quipu_delivery {
+	QUIPU_DELIVERY_INCOMING, /* sent by another account */
+	QUIPU_DELIVERY_PENDING,	 /* queued on this device */
+	QUIPU_DELIVERY_REJECTED, /* it will not be delivered; see `problem` */
+	QUIPU_DELIVERY_SENT,	 /* stored durably by the server */
+	QUIPU_DELIVERY_DELIVERED,
+	QUIPU_DELIVERY_READ, /* in a group, by at least one member; see `receipts` */
+};
+
+/* The values of `action` are those of the group change format (docs/reference/protocol.md). */
+enum quipu_group_action {
+	QUIPU_GROUP_CREATE = 1,
+	QUIPU_GROUP_ADD,
+	QUIPU_GROUP_REMOVE,
+	QUIPU_GROUP_LEAVE,
+	QUIPU_GROUP_ROLE,   /* `value` is the enum quipu_role of the targets */
+	QUIPU_GROUP_INFO,   /* the title or the picture */
+	QUIPU_GROUP_TIMER,  /* `value` is in seconds */
+	QUIPU_GROUP_RULES,  /* `value` has the enum quipu_rule bits */
+	QUIPU_GROUP_INVITE, /* `value` is 1 if a code was created and 0 if it was revoked */
+	QUIPU_GROUP_JOIN,
+	QUIPU_GROUP_ERASED = 12, /* the author's account was deleted */
+	QUIPU_GROUP_REREGISTERED,
+	QUIPU_GROUP_APPROVE,
+};
+/* A verified change to a group, made by the message's author. */
+struct quipu_group_change {
+	enum quipu_group_action action;
+	uint32_t epoch, value;
+	size_t n_targets;
+	const uint64_t *targets;
+};
+
+struct quipu_attachment {
+	uint64_t id; /* local and stable, from 1; see quipu_download() */
+	const char *name, *media_type;
+	uint64_t size;			     /* bytes */
+	uint32_t width, height, duration_ms; /* 0 if not applicable */
+	const char *blurhash;
+	struct quipu_picture thumbnail;
+	uint8_t object[16]; /* ID of the encrypted object on the server */
+};
+
+struct quipu_reaction {
+	uint64_t account;
+	const char *emoji;
+};
+struct quipu_receipt {
+	uint64_t account;
+	bool read; /* false if only delivered */
+};
+
+/* A message in its current form, with all edits, reactions and deletions applied. */
+struct quipu_message {
+	uint64_t id; /* local and stable; increases in the order of storing */
+	uint64_t conversation, author;
+	uint32_t device; /* of the author */
+	uint8_t mid[16]; /* identifies the message on all devices, together with the author */
+	enum quipu_message_kind kind;
+	enum quipu_delivery delivery;
+	const char *problem; /* error name if rejected; see quipu_explain() */
+	uint64_t lamport;    /* Lamport timestamp, which orders the timeline; 0 while pending */
+	uint64_t time_ms;    /* by the server's clock, or the local one while pending */
+	uint64_t expires_ms; /* when it disappears; 0 if no timer is running */
+	uint32_t timer_s;
+	/* Each mention appears in the text as "@" and the account ID in 16 hex digits. */
+	const char *text;
+	size_t text_size; /* an unencrypted message can hold any bytes, even NUL */
+	bool encrypted, edited;
+	bool forwarded;
+	bool request;	     /* from a non-contact, and not yet accepted by naming or answering it */
+	bool invitation;     /* arrived while its group was a pending invitation */
+	bool mentions_me;    /* this account is among `mentions` */
+	uint64_t deleted_by; /* the author or a group admin; 0 unless deleted for everyone */
+	struct {
+		uint64_t author; /* 0 if there is no target */
+		uint8_t mid[16];
+		uint64_t id;	     /* 0 if the target is not on this device */
+		const char *excerpt; /* the start of its text, or its first file name */
+	} target;		     /* of a reply or a control message */
+	size_t n_mentions, n_attachments, n_reactions, n_receipts;
+	const uint64_t *mentions;
+	const struct quipu_attachment *attachments;
+	const struct quipu_reaction *reactions; /* at most one per account */
+	const struct quipu_receipt *receipts;	/* of an outgoing group message */
+	const struct quipu_group_change *change;
+	/* Positions in the server's logs, for auditing; 0 if unknown. */
+	uint64_t inbox_number, gap_end; /* in this account's inbox */
+	uint64_t seq;			/* among the messages of the author's device */
+	uint64_t offset;		/* of a sent message, in the log of `shard` */
+	uint32_t shard;
+};
+
+enum quipu_send_flags {
+	QUIPU_SEND_UNENCRYPTED = 1, /* for testing; text only, and not to groups */
+	QUIPU_SEND_ORIGINAL = 2,    /* see quipu_send_files() */
+};
+
+struct quipu_draft {
+	const char *text;
+	size_t text_size;  /* 0 means strlen(text) */
+	uint64_t reply_to; /* ID of a message in the same conversation, or 0 */
+	const uint64_t *mentions;
+	size_t n_mentions;
+	/* Makes the message disappear this long after it is sent, at most 30 days. With 0 the
+	 * conversation's timer applies. */
+	uint32_t ttl_s;
+	/* If a message to this conversation was sent with the same key, nothing is sent again. */
+	const char *idempotency_key;
+	unsigned flags; /* enum quipu_send_flags */
+};
+
+struct quipu_sent {
+	uint64_t id;	/* of the message */
+	bool duplicate; /* it was created earlier, with the same idempotency key */
+};
+
+/* Queues a message. It is delivered exactly once and in order, across crashes and outages, and
+ * QUIPU_EVENT_SETTLED reports the outcome. `sent` may be NULL. Errors: QUIPU_ERR_INVALID if the
+ * text is empty, too long or not UTF-8; QUIPU_ERR_NOT_FOUND for `reply_to`; QUIPU_ERR_STOPPED. */
+int quipu_send(struct quipu *q, uint64_t conversation, const struct quipu_draft *draft,
+	       struct quipu_sent *sent, struct quipu_error *error);
+
+/* The next four calls queue a message like quipu_send(). They return QUIPU_ERR_NOT_FOUND if
+ * `message` does not exist or was deleted, and QUIPU_ERR_DENIED if it does not allow the action. */
+
+/* Sends a copy of a message, with its attachments, marked as forwarded. */
+int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, struct quipu_sent *sent,
+		  struct quipu_error *error);
+/* Replaces the text and mentions of this account's message, within 24 hours of sending it. */
+int quipu_edit(struct quipu *q, uint64_t message, const struct quipu_draft *draft,
+	       struct quipu_sent *sent, struct quipu_error *error);
+/* Sets this account's reaction to a message, or removes it if `emoji` is NULL or empty. */
+int quipu_react(struct quipu *q, uint64_t message, const char *emoji, struct quipu_sent *sent,
+		struct quipu_error *error);
+/* Deletes a message for everyone. Its author may do so, and so may the admins of its group. */
+int quipu_delete(struct quipu *q, uint64_t message, struct quipu_sent *sent,
+		 struct quipu_error *error);
+
+/* Returns the number of queued messages whose outcome is not known yet, including those whose
+ * attachments are still being uploaded. */
+uint64_t quipu_pending_count(struct quipu *q);
+
+enum quipu_query_flags {
+	QUIPU_QUERY_CONTROL = 1,     /* include control messages */
+	QUIPU_QUERY_ATTACHMENTS = 2, /* only messages with attachments */
+	QUIPU_QUERY_INCOMING = 4,    /* only messages of other accounts */
+	QUIPU_QUERY_OUTGOING = 8,
+	QUIPU_QUERY_OLDEST = 16, /* without `before` and `after`, start at the oldest message */
+};
+
+/* Selects one page of the timeline. By default that is its newest messages. */
+struct quipu_query {
+	uint64_t conversation; /* 0 for all */
+	uint64_t before;       /* a page's `older`: continue with the messages before that page */
+	uint64_t after;	       /* a page's `newer` */
+	/* Only messages whose text or file names contain this, ignoring case and Unicode
+	 * normalization. NULL for all. */
+	const char *search;
+	unsigned limit; /* at most QUIPU_PAGE_MAX; 0 means 50 */
+	unsigned flags; /* enum quipu_query_flags */
+};
+struct quipu_page {
+	size_t n;
+	const struct quipu_message *items; /* oldest first; pending messages come last */
+	uint64_t older, newer;		   /* cursors for quipu_query; 0 if the page is empty */
+};
+/* Reads a page. A page with fewer than `limit` messages is the last in its direction. All devices
+ * show the same order. Error: QUIPU_ERR_INVALID. */
+int quipu_get_messages(struct quipu *q, const struct quipu_query *query, struct quipu_page **page,
+		       struct quipu_error *error);
+/* Error: QUIPU_ERR_NOT_FOUND. */
+int quipu_get_message(struct quipu *q, uint64_t id, struct quipu_message **message,
+		      struct quipu_error *error);
+
+/* Lists the newest incoming messages that the server still stores, up to 100,000, to check
+ * retention. Those that this device has not stored have ID 0. Only `conversation`, `limit` and
+ * QUIPU_QUERY_CONTROL apply. */
+int quipu_get_server_messages(struct quipu *q, const struct quipu_query *query,
+			      struct quipu_page **page, struct quipu_op *op);
+
+/* ---- Conversations ----------------------------------------------------------------------- */
+
+#define QUIPU_FOREVER UINT64_MAX
+
+struct quipu_conversation {
+	uint64_t id;
+	const char *name; /* as from quipu_name() */
+	uint64_t n_received, n_sent, n_pending, n_unread;
+	const struct quipu_message *last; /* NULL if there are no messages */
+	bool request, invitation;	  /* as in struct quipu_message */
+	bool blocked, pinned, archived;
+	uint64_t muted_until_ms; /* 0 if not muted; may be QUIPU_FOREVER */
+	uint32_t timer_s;
+	size_t n_labels;
+	const char *const *labels;
+};
+struct quipu_conversations {
+	size_t n;
+	const struct quipu_conversation *items;
+};
+/* Lists all contacts, groups and other conversations: pinned ones first, then the most recent. */
+int quipu_get_conversations(struct quipu *q, struct quipu_conversations **list,
+			    struct quipu_error *error);
+int quipu_get_conversation(struct quipu *q, uint64_t id, struct quipu_conversation **conversation,
+			   struct quipu_error *error);
+
+/* The following settings reach all devices of this account. */
+
+/* Marks the conversation as read up to its newest message, which starts the timers of
+ * disappearing messages. With `send_receipts`, contacts and trusted groups are informed. */
+int quipu_mark_read(struct quipu *q, uint64_t conversation, bool send_receipts,
+		    struct quipu_error *error);
+int quipu_set_muted(struct quipu *q, uint64_t conversation, uint64_t until_ms,
+		    struct quipu_error *error);
+int quipu_set_pinned(struct quipu *q, uint64_t conversation, bool on, struct quipu_error *error);
+int quipu_set_archived(struct quipu *q, uint64_t conversation, bool on, struct quipu_error *error);
+/* Error: QUIPU_ERR_INVALID. */
+int quipu_set_label(struct quipu *q, uint64_t conversation, const char *label, bool on,
+		    struct quipu_error *error);
+
+/* Makes the future messages of both parties disappear `seconds` after they are read; 0 keeps them.
+ * Error: QUIPU_ERR_INVALID for a group, which uses quipu_group_set_timer(). */
+int quipu_set_timer(struct quipu *q, uint64_t account, uint32_t seconds, struct quipu_sent *sent,
+		    struct quipu_error *error);
+
+/* Presence and typing are best effort, and work only in the process that holds the connection. */
+
+/* Subscribes to the presence of up to 200 accounts, replacing the previous list. */
+void quipu_watch_presence(struct quipu *q, const uint64_t *accounts, size_t n);
+/* Sets whether contacts see this account as online. */
+void quipu_set_foreground(struct quipu *q, bool foreground);
+/* Call it on each keystroke. It is rate-limited, and respects the privacy settings. */
+void quipu_typing(struct quipu *q, uint64_t account);
+
+/* ---- Attachments ------------------------------------------------------------------------- */
+
+/* Sends a message with 1 to QUIPU_ATTACHMENTS_MAX files. Completes when the files are uploaded and
+ * the message is queued. After QUIPU_EVENT_STAGED the upload survives a restart, and repeating
+ * the call then joins it.
+ *
+ * Location, time and camera metadata is removed from photos and videos first, by the programs
+ * quipu-image and quipu-video. If that is impossible, the operation fails with QUIPU_ERR_DENIED,
+ * unless the draft has QUIPU_SEND_ORIGINAL. Other errors: those of quipu_send(). */
+int quipu_send_files(struct quipu *q, uint64_t conversation, const struct quipu_draft *draft,
+		     const char *const *paths, size_t n, struct quipu_sent *sent,
+		     struct quipu_op *op);
+
+/* Downloads, decrypts and verifies an attachment, and saves it in `directory` under a safe, unused
+ * name. An interrupted download resumes when the call is repeated. Errors: QUIPU_ERR_NOT_FOUND,
+ * with the name "gone" if the server has deleted the file; QUIPU_ERR_VERIFY. */
+int quipu_download(struct quipu *q, uint64_t attachment, const char *directory, char **path,
+		   struct quipu_op *op);
+/* Returns the message that contains an attachment. Error: QUIPU_ERR_NOT_FOUND. */
+int quipu_get_attachment_message(struct quipu *q, uint64_t attachment,
+				 struct quipu_message **message, struct quipu_error *error);
+
+/* Scales an image file down to a picture for a profile or group, without its metadata. Needs no
+ * network. Errors: QUIPU_ERR_INVALID; QUIPU_ERR_DENIED if quipu-image is not installed. */
+int quipu_make_picture(struct quipu *q, const char *path, struct quipu_picture **picture,
+		       struct quipu_op *op);
+
+/* ---- Backup ------------------------------------------------------------------------------ */
+
+/* Writes the history, contact names and conversation settings to a new file, encrypted with a key
+ * derived from `passphrase`. Encryption keys and disappearing messages are not included.
+ * `messages` may be NULL. Errors: QUIPU_ERR_EXISTS; QUIPU_ERR_PASSPHRASE if it is empty. */
+int quipu_backup(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
+		 struct quipu_error *error);
+/* Merges a backup of the same account into this device, and counts the messages that were new.
+ * Errors: QUIPU_ERR_PASSPHRASE; QUIPU_ERR_VERIFY for a damaged file; QUIPU_ERR_VERSION;
+ * QUIPU_ERR_DENIED for another account's backup. */
+int quipu_restore(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
+		  struct quipu_error *error);
+
+/* ---- Events ------------------------------------------------------------------------------ */
+
+/* Each comment names the fields of struct quipu_event that are set. Ignore unknown types. */
+enum quipu_event_type {
+	QUIPU_EVENT_STATE, /* `state` changed; `error` as from quipu_state() */
+	/* `message` is new: received, sent by any process or device of this account, or a control
+	 * message. Transferred and restored history causes no such events. */
+	QUIPU_EVENT_MESSAGE,
+	QUIPU_EVENT_SETTLED, /* `message`, queued on this device, is now sent or rejected */
+	/* `message` was edited, deleted, resent or reacted to, or has a new receipt. */
+	QUIPU_EVENT_UPDATED,
+	QUIPU_EVENT_EXPIRED,  /* messages of conversation `id` have disappeared */
+	QUIPU_EVENT_PROFILE,  /* the profile of account `id`, or the info of group `id`, changed */
+	QUIPU_EVENT_PRESENCE, /* account `id` is `online`, or was last seen at `time_ms` (or 0) */
+	QUIPU_EVENT_TYPING,   /* account `id` is typing, until `time_ms` unless repeated */
+	/* The user should know about account or group `id`. `error` has the text, and one of the
+	 * names "identity-changed", "devices-changed", "alarm", "not-linked", "unreadable" and
+	 * "approval". */
+	QUIPU_EVENT_SECURITY,
+	/* Background work failed with `error`. It is retried unless the name is "upload-failed". */
+	QUIPU_EVENT_WARNING,
+	/* File `name` of `op` (NULL if an earlier run began it) has `done` of `total` bytes through
+	 * `phase`. */
+	QUIPU_EVENT_PROGRESS,
+	QUIPU_EVENT_STAGED, /* the `total` files of `op` are saved; the sources may be deleted */
+	/* `done` messages of a history transfer were sent to, or received by, device `id`. It has
+	 * ended if `complete` is set. */
+	QUIPU_EVENT_HISTORY,
+};
+
+enum quipu_phase { QUIPU_PHASE_ENCRYPT, QUIPU_PHASE_UPLOAD, QUIPU_PHASE_DOWNLOAD };
+
+struct quipu_event {
+	enum quipu_event_type type;
+	enum quipu_state state;
+	const struct quipu_error *error;
+	const struct quipu_message *message;
+	uint64_t id, time_ms;
+	bool online, complete;
+	const struct quipu_op *op;
+	const char *name;
+	enum quipu_phase phase;
+	uint64_t done, total;
+};
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
