@@ -8,6 +8,7 @@
 
 #include "base/buf.h"
 #include "base/proto/message_class.h"
+#include "tools/lib/display.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -24,11 +25,6 @@ void plain_receipt(struct buf *b, enum receipt_kind kind, const uint8_t *mids, u
 /* Decodes a receipt. *mids points to *count IDs inside `p`. Returns false if it is malformed. */
 bool plain_receipt_parse(const uint8_t *p, size_t n, enum receipt_kind *kind, const uint8_t **mids,
 			 unsigned *count);
-
-/* Appends untrusted text to `b`, escaping invalid UTF-8 and control characters as \xNN. With
- * `multiline`, newlines are kept and the next line is indented, so that one message cannot
- * imitate several. The result is NUL-terminated, but b->len excludes the NUL. */
-void plain_printable(struct buf *b, const void *p, size_t n, bool multiline);
 
 /* Derives a message ID from a user-chosen idempotency key `name` and a line number, so that a
  * repeated send is deduplicated. */

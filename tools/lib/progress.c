@@ -1,15 +1,18 @@
 /* A terminal progress bar and a rate limiter for blocking file copies. */
 #include "tools/lib/progress.h"
 #include "base/clock.h"
+#include "tools/lib/display.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <time.h>
 #include <unistd.h>
 
 #define REDRAW_INTERVAL_US 200000
 #define BAR_WIDTH 30
+#define BAR_WIDTH_MIN 10
 
 void progress_begin(struct progress *p, const char *label, uint64_t total, bool quiet)
 {
@@ -23,24 +26,36 @@ void progress_begin(struct progress *p, const char *label, uint64_t total, bool 
 	p->started_us = clock_us(&clock_real);
 }
 
+static size_t terminal_columns(void)
+{
+	struct winsize size;
+
+	return ioctl(STDERR_FILENO, TIOCGWINSZ, &size) || !size.ws_col ? 80 : size.ws_col;
+}
+
+/* A line that wraps cannot be redrawn. To fit, the bar shrinks first, and then the label. */
 static void draw_bar(struct progress *p, uint64_t now)
 {
-	double s = (double)(now - p->started_us) / 1e6 + 1e-6;
-	double rate = (double)p->done / s, fraction;
-	uint64_t total = p->total > p->done ? p->total : p->done, left;
-	char bar[BAR_WIDTH + 1];
-	unsigned i;
+	double s = (double)(now - p->started_us) / 1e6 + 1e-6, rate = (double)p->done / s;
+	uint64_t total = p->total > p->done ? p->total : p->done;
+	uint64_t left = rate > 1 ? (uint64_t)((double)(total - p->done) / rate) : 0;
+	double fraction = total ? (double)p->done / (double)total : 1;
+	size_t label_len = strlen(p->label), columns = terminal_columns(), used, room, width, i;
+	char bar[BAR_WIDTH + 1], figures[128];
 
-	fraction = total ? (double)p->done / (double)total : 1;
-	for (i = 0; i < BAR_WIDTH; i++)
-		bar[i] = i < (unsigned)(fraction * BAR_WIDTH) ? '#' : '.';
-	bar[BAR_WIDTH] = 0;
-	left = rate > 1 ? (uint64_t)((double)(total - p->done) / rate) : 0;
-	fprintf(stderr,
-		"\r%s [%s] %3.0f %%  %.1f of %.1f MiB  %.1f MiB/s  %" PRIu64 ":%02" PRIu64
-		" left \033[K",
-		p->label, bar, fraction * 100, (double)p->done / (1 << 20),
-		(double)total / (1 << 20), rate / (1 << 20), left / 60, left % 60);
+	snprintf(figures, sizeof figures,
+		 "%3.0f %%  %.1f of %.1f MiB  %.1f MiB/s  %" PRIu64 ":%02" PRIu64 " left",
+		 fraction * 100, (double)p->done / (1 << 20), (double)total / (1 << 20),
+		 rate / (1 << 20), left / 60, left % 60);
+	used = strlen(figures) + strlen(" []  ") + BAR_WIDTH_MIN;
+	room = columns > used ? columns - used : 0;
+	label_len = display_prefix(p->label, label_len, room);
+	width = BAR_WIDTH_MIN + room - display_width(p->label, label_len);
+	for (i = 0; i < width && i < BAR_WIDTH; i++)
+		bar[i] = '.';
+	bar[i] = 0;
+	memset(bar, '#', (size_t)(fraction * (double)i));
+	fprintf(stderr, "\r%.*s [%s] %s\033[K", (int)label_len, p->label, bar, figures);
 	fflush(stderr);
 	p->shown = true;
 	p->shown_us = now;

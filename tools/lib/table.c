@@ -1,6 +1,7 @@
 /* Buffers the cells of a text table and prints them in aligned columns. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "tools/lib/display.h"
 #include "tools/lib/table.h"
 
 #include <stdarg.h>
@@ -42,14 +43,9 @@ void table_cell(struct table *t, const char *fmt, ...)
 	append_cell(t, text);
 }
 
-/* Approximates the display width by the number of UTF-8 code points. */
-static unsigned display_width(const char *s)
+static unsigned cell_width(const char *s)
 {
-	unsigned n = 0;
-
-	for (; *s; s++)
-		n += (*s & 0xc0) != 0x80;
-	return n;
+	return (unsigned)display_width(s, strlen(s));
 }
 
 static bool is_number(const char *s)
@@ -75,7 +71,7 @@ void table_print(struct table *t, FILE *f)
 
 	AZ(t->n % t->columns);
 	for (i = 0; i < t->n; i++) {
-		unsigned c = (unsigned)(i % t->columns), w = display_width(t->cell[i]);
+		unsigned c = (unsigned)(i % t->columns), w = cell_width(t->cell[i]);
 
 		if (w > widths[c])
 			widths[c] = w;
@@ -86,7 +82,7 @@ void table_print(struct table *t, FILE *f)
 	}
 	for (i = 0; i < t->n; i++) {
 		unsigned c = (unsigned)(i % t->columns);
-		int pad = (int)(widths[c] - display_width(t->cell[i]));
+		int pad = (int)(widths[c] - cell_width(t->cell[i]));
 		bool last = c + 1 == t->columns;
 
 		fprintf(f, "%*s%s%*s%s", right[c] ? pad : 0, "", t->cell[i],
