@@ -23,7 +23,8 @@ struct db;
 /* Opens or creates the database (mode 0600); a NULL path keeps it in memory. The vault and the
  * generator must outlive it. Returns ERR_VERSION for a newer or foreign format, ERR_CHECKSUM if
  * the vault's key is not this database's, ERR_CORRUPT or an I/O error. Opening an existing
- * database takes no write lock. */
+ * database takes no write lock. With a NULL vault, for inspection, the database must exist and
+ * its encrypted values must not be used. */
 int db_open(struct db **out, const char *path, const struct vault *vault, struct rand *rand,
 	    struct err *e);
 /* Rolls back any open transaction, scrubs if due, and frees the database. Accepts NULL. */
@@ -63,7 +64,8 @@ void db_scrub(struct db *db);
  *   u  unsigned
  *   b  const void *, size_t: a blob, borrowed until db_done(); NULL if the pointer is NULL
  *
- * Returns NULL after an error, which db_step() and db_done() accept. */
+ * A statement that writes calls db_write(). The same `sql` may be issued again while it is being
+ * stepped. Returns NULL after an error, which db_step() and db_done() accept. */
 sqlite3_stmt *db_query(struct db *db, const char *sql, const char *types, ...);
 /* Advances to the next row. Returns false, having reset the statement, at the end or on error. */
 bool db_step(struct db *db, sqlite3_stmt *s);
@@ -91,6 +93,7 @@ static inline struct span db_blob(sqlite3_stmt *s, int column)
 
 /* Small records, keyed by kind and ID. The numbers are stored, so they must not change. */
 enum db_value_kind {
+	DB_VALUE_KEY_CHECK = 0,	  /* private to the database */
 	DB_VALUE_CREDENTIALS = 1, /* ID 0: see client/core/credentials.c */
 	DB_VALUE_BLOCKED = 10,
 	DB_VALUE_PROFILE = 11,
@@ -98,8 +101,8 @@ enum db_value_kind {
 	DB_VALUE_SETTINGS = 20,
 	DB_VALUE_HISTORY_TRANSFER = 30,
 };
-/* Appends the plaintext to `out`, which the caller wipes. Returns 0, ERR_NOT_FOUND, or
- * ERR_CHECKSUM for a corrupt row. */
+/* Appends the plaintext to `out`, which the caller wipes. Returns 0, ERR_NOT_FOUND,
+ * ERR_CHECKSUM for a corrupt row, or the sticky error. */
 int db_value_get(struct db *db, enum db_value_kind kind, uint64_t id, struct buf *out);
 /* n = 0 deletes the value. */
 void db_value_put(struct db *db, enum db_value_kind kind, uint64_t id, const void *p, size_t n);
@@ -120,6 +123,10 @@ struct client_store *db_store(struct db *db);
 #define DB_ANY_ID UINT64_MAX
 void db_store_rows(struct db *db, uint8_t table, uint64_t id,
 		   void (*row)(void *arg, const struct client_row *r), void *arg);
+
+/* Reads the counters and the outbox like the store's load(), but has no side effects. */
+void db_store_outbox(struct db *db, struct client_meta *m,
+		     void (*entry)(void *arg, const struct client_entry *e), void *arg);
 
 /* Deletes the outbox and the counters, and the key store rows of all tables whose bit is not set
  * in `keep_tables`, so that the database can serve a newly registered or linked device. */

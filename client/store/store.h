@@ -33,6 +33,7 @@ struct client_entry {
 	/* If set, `body` is encrypted with the device's vault key. It serves as local history
 	 * and as the source of `envelope`, which is transmitted instead. */
 	bool encrypted;
+	bool corrupt; /* set by load() if the stored entry is unreadable; only `seq` is valid */
 	const uint8_t *body;
 	uint32_t body_len;
 	struct client_out_envelope envelope; /* its body is NULL until it is built */

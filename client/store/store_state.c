@@ -230,8 +230,9 @@ static void decode_row(struct cursor *c, struct client_row *r)
 	read_bytes(c, CLIENT_ROW_MAX, &r->value, &r->len);
 }
 
-static int decode_op(struct store_op *op, struct cursor c, struct err *e)
+int store_decode(struct store_op *op, const void *p, size_t n, struct err *e)
 {
+	struct cursor c = cursor_of(p, n);
 	unsigned kind = cursor_u8(&c);
 
 	memset(op, 0, sizeof *op);
@@ -298,7 +299,7 @@ static int each_in_batch(struct cursor c, bool (*op)(void *arg, const struct sto
 			return err_set(
 				e, ERR_FORMAT,
 				"cannot decode store transaction: an operation is truncated");
-		rv = decode_op(&o, cursor_of(p, len), e);
+		rv = store_decode(&o, p, len, e);
 		o.offset = offset;
 		if (rv == 0 && !op(arg, &o))
 			rv = 1;
@@ -314,9 +315,39 @@ int store_each(const void *p, size_t n, bool (*op)(void *arg, const struct store
 
 	if (n && *(const uint8_t *)p == STORE_BATCH)
 		return each_in_batch(cursor_of(p, n), op, arg, offset, e);
-	rv = decode_op(&o, cursor_of(p, n), e);
+	rv = store_decode(&o, p, n, e);
 	o.offset = offset;
 	return rv ? rv : !op(arg, &o);
+}
+
+/* ---- counters ---------------------------------------------------------------------------- */
+
+static void advance_clock(struct client_meta *m, uint64_t lamport, uint64_t stamp)
+{
+	uint64_t observed = lamport > stamp ? lamport : stamp;
+
+	/* As in the engine, ignore values that would exceed the range of the wire format. */
+	if (observed && observed >= m->lamport && observed < WIRE_U_MAX)
+		m->lamport = observed + 1;
+}
+
+void store_meta_on_put(struct client_meta *m, const struct client_entry *e)
+{
+	if (e->seq > m->seq)
+		m->seq = e->seq;
+}
+
+void store_meta_on_settle(struct client_meta *m, const struct client_settled *d)
+{
+	advance_clock(m, d->lamport, d->stamp);
+}
+
+void store_meta_on_record(struct client_meta *m, const struct client_record *r)
+{
+	advance_clock(m, r->lamport, r->stamp);
+	/* A record whose decryption was deferred may be behind the cursor. */
+	if (r->n > m->cursor)
+		m->cursor = r->n;
 }
 
 /* ---- replay ------------------------------------------------------------------------------ */
@@ -377,17 +408,7 @@ static void apply_put(struct store_state *s, const struct client_entry *e)
 		list_remove(&old->link);
 		entry_free(old);
 	}
-	if (e->seq > s->meta.seq)
-		s->meta.seq = e->seq;
-}
-
-static void advance_clock(struct store_state *s, uint64_t lamport, uint64_t stamp)
-{
-	uint64_t observed = lamport > stamp ? lamport : stamp;
-
-	/* As in the engine, ignore values that would exceed the range of the wire format. */
-	if (observed && observed >= s->meta.lamport && observed < WIRE_U_MAX)
-		s->meta.lamport = observed + 1;
+	store_meta_on_put(&s->meta, e);
 }
 
 void store_state_apply(struct store_state *s, const struct store_op *op)
@@ -399,7 +420,7 @@ void store_state_apply(struct store_state *s, const struct store_op *op)
 		apply_put(s, &op->put);
 		break;
 	case STORE_SETTLE:
-		advance_clock(s, op->settle.lamport, op->settle.stamp);
+		store_meta_on_settle(&s->meta, &op->settle);
 		old = map_del(&s->entries, op->settle.seq);
 		if (old) {
 			s->dead_bytes += client_out_envelope_size(&old->e.envelope);
@@ -410,10 +431,7 @@ void store_state_apply(struct store_state *s, const struct store_op *op)
 		}
 		break;
 	case STORE_RECORD:
-		advance_clock(s, op->record.lamport, op->record.stamp);
-		/* A record whose decryption was deferred may be behind the cursor. */
-		if (op->record.n > s->meta.cursor)
-			s->meta.cursor = op->record.n;
+		store_meta_on_record(&s->meta, &op->record);
 		break;
 	case STORE_META:
 		s->meta = op->meta;

@@ -83,10 +83,19 @@ void store_batch_open(struct buf *b);
 size_t store_batch_op(struct buf *b);			/* reserves the length prefix */
 void store_batch_op_done(struct buf *b, size_t offset); /* fills it in */
 
+/* Decodes one operation other than a batch. Bodies point into the input. Returns 0 or
+ * ERR_FORMAT. */
+int store_decode(struct store_op *op, const void *p, size_t n, struct err *e);
+
 /* Decodes one operation or batch and calls `op` for each operation. Bodies point into the
  * input. Returns 0, 1 if `op` returned false, or ERR_FORMAT. */
 int store_each(const void *p, size_t n, bool (*op)(void *arg, const struct store_op *op), void *arg,
 	       uint64_t offset, struct err *e);
+
+/* Apply the effect of an operation on the counters, as store.h specifies it. */
+void store_meta_on_put(struct client_meta *m, const struct client_entry *e);
+void store_meta_on_settle(struct client_meta *m, const struct client_settled *d);
+void store_meta_on_record(struct client_meta *m, const struct client_record *r);
 
 /* The state that results from applying operations in order. */
 struct store_state {

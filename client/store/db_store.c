@@ -1,0 +1,308 @@
+/* The engine's store (store.h) in the device database.
+ *
+ * Outbox entries, envelopes and the counters are stored as encoded operations (store_state.h),
+ * each followed by its XXH3-64, because SQLite does not detect corrupt values. The counters are
+ * stored twice, since the device cannot work without them. */
+#include "base/bytes.h"
+#include "base/crypto/hash.h"
+#include "client/store/db_impl.h"
+#include "client/store/store_state.h"
+
+#define CHECKSUM_LEN 8
+
+static struct db *as_db(struct client_store *s)
+{
+	return (struct db *)s;
+}
+
+static void append_checksum(struct buf *b)
+{
+	buf_u64(b, xxh3(b->data, b->len));
+}
+
+static bool decode_column(struct span column, enum store_op_kind kind, struct store_op *op)
+{
+	const uint8_t *p = column.p;
+	size_t n = column.n - CHECKSUM_LEN;
+
+	return column.n > CHECKSUM_LEN && get_u64(p + n) == xxh3(p, n) &&
+	       store_decode(op, p, n, NULL) == 0 && op->kind == kind;
+}
+
+/* ---- Buffered writes --------------------------------------------------------------------- */
+
+static void read_meta(struct db *db, struct client_meta *m)
+{
+	sqlite3_stmt *s = db_query(db, "SELECT data FROM counters", "");
+	struct store_op op;
+	bool corrupt = false;
+
+	*m = (struct client_meta){ 0 };
+	while (db_step(db, s)) {
+		corrupt = !decode_column(db_blob(s, 0), STORE_META, &op);
+		if (!corrupt) {
+			*m = op.meta;
+			break;
+		}
+	}
+	db_done(s);
+	if (corrupt && !db->err.code)
+		err_set(&db->err, ERR_CORRUPT,
+			"cannot read %s: both copies of its counters are corrupt", db->name);
+}
+
+/* Returns the counters that the open transaction will write. */
+static struct client_meta *edit_meta(struct db *db)
+{
+	if (db_write(db) && !db->buffered.has_meta) {
+		read_meta(db, &db->buffered.meta);
+		db->buffered.has_meta = true;
+	}
+	return &db->buffered.meta;
+}
+
+static void write_meta(struct db *db)
+{
+	struct buf b = BUF_INIT;
+
+	store_encode_meta(&b, &db->buffered.meta);
+	append_checksum(&b);
+	db_exec(db, "REPLACE INTO counters (copy, data) VALUES (0, ?1), (1, ?1)", "b", b.data,
+		b.len);
+	buf_release(&b);
+}
+
+static void write_row(void *arg, const struct client_row *r)
+{
+	struct db *db = arg;
+
+	if (db_exec(db, "UPDATE key_store SET data = ? WHERE tbl = ? AND id = ? AND sub = ?",
+		    "buiu", r->value, (size_t)r->len, r->table, r->id, r->sub))
+		db_mark_scrub(db);
+	else
+		db_exec(db, "INSERT INTO key_store (tbl, id, sub, data) VALUES (?, ?, ?, ?)",
+			"uiub", r->table, r->id, r->sub, r->value, (size_t)r->len);
+}
+
+void db_store_discard(struct db *db)
+{
+	key_rows_release(&db->buffered.rows);
+	db->buffered.has_meta = false;
+}
+
+void db_store_flush(struct db *db)
+{
+	key_rows_each(&db->buffered.rows, write_row, db);
+	if (db->buffered.has_meta)
+		write_meta(db);
+	db_store_discard(db);
+}
+
+/* ---- Reading ----------------------------------------------------------------------------- */
+
+/* Decodes a row of the outbox. The engine rebuilds a corrupt envelope from the entry's body. */
+static struct client_entry decode_entry(sqlite3_stmt *s)
+{
+	struct client_entry entry = { .seq = db_u64(s, 0), .corrupt = true };
+	struct store_op op;
+
+	if (!decode_column(db_blob(s, 1), STORE_PUT, &op) || op.put.seq != entry.seq)
+		return entry;
+	entry = op.put;
+	if (decode_column(db_blob(s, 2), STORE_ENVELOPE, &op) && op.envelope.seq == entry.seq)
+		entry.envelope = op.envelope.p;
+	return entry;
+}
+
+void db_store_outbox(struct db *db, struct client_meta *m,
+		     void (*entry)(void *arg, const struct client_entry *e), void *arg)
+{
+	sqlite3_stmt *s;
+
+	db_store_flush(db);
+	read_meta(db, m);
+	s = db_query(db,
+		     "SELECT seq, entry, envelope FROM outbox WHERE seq BETWEEN 1 AND ? "
+		     "ORDER BY seq",
+		     "i", m->seq);
+	while (db_step(db, s)) {
+		const struct client_entry decoded = decode_entry(s);
+
+		entry(arg, &decoded);
+	}
+}
+
+static int store_load(struct client_store *s, struct client_meta *m,
+		      void (*entry)(void *arg, const struct client_entry *e), void *arg,
+		      struct err *e)
+{
+	struct db *db = as_db(s);
+
+	db_store_outbox(db, m, entry, arg);
+	/* The engine treats the loaded state as durable, but the process that wrote it may have
+	 * crashed before it synced or scrubbed. */
+	db_sync_log(db);
+	db_mark_scrub(db);
+	return db_status(db, e);
+}
+
+static void pass_rows(struct db *db, sqlite3_stmt *s,
+		      void (*row)(void *arg, const struct client_row *r), void *arg)
+{
+	while (db_step(db, s)) {
+		struct span value = db_blob(s, 3);
+		struct client_row r = { .table = (uint8_t)db_u64(s, 0),
+					.id = db_u64(s, 1),
+					.sub = (uint32_t)db_u64(s, 2),
+					.value = value.p,
+					.len = (uint32_t)value.n };
+
+		/* A value of impossible size must fail to decrypt, rather than seem absent. */
+		if (value.n == 0 || value.n > CLIENT_ROW_MAX) {
+			r.value = (const uint8_t *)"";
+			r.len = 1;
+		}
+		row(arg, &r);
+	}
+}
+
+static void store_rows(struct client_store *s, void (*row)(void *arg, const struct client_row *r),
+		       void *arg)
+{
+	struct db *db = as_db(s);
+
+	db_store_flush(db);
+	pass_rows(db, db_query(db, "SELECT tbl, id, sub, data FROM key_store", ""), row, arg);
+}
+
+void db_store_rows(struct db *db, uint8_t table, uint64_t id,
+		   void (*row)(void *arg, const struct client_row *r), void *arg)
+{
+	sqlite3_stmt *s;
+
+	db_store_flush(db);
+	if (id == DB_ANY_ID)
+		s = db_query(db, "SELECT tbl, id, sub, data FROM key_store WHERE tbl = ?", "u",
+			     table);
+	else
+		s = db_query(db,
+			     "SELECT tbl, id, sub, data FROM key_store WHERE tbl = ? AND id = ?",
+			     "ui", table, id);
+	pass_rows(db, s, row, arg);
+}
+
+/* ---- Writing ----------------------------------------------------------------------------- */
+
+static int store_put(struct client_store *s, const struct client_entry *entry, struct err *e)
+{
+	struct db *db = as_db(s);
+	struct buf b = BUF_INIT;
+
+	store_meta_on_put(edit_meta(db), entry);
+	store_encode_put(&b, entry);
+	append_checksum(&b);
+	db_exec(db, "REPLACE INTO outbox (seq, entry) VALUES (?, ?)", "ib", entry->seq, b.data,
+		b.len);
+	buf_release(&b);
+	return db_status(db, e);
+}
+
+static int store_envelope(struct client_store *s, uint64_t seq, const struct client_out_envelope *p,
+			  struct err *e)
+{
+	struct db *db = as_db(s);
+	struct buf b = BUF_INIT;
+
+	store_encode_envelope(&b, seq, p);
+	append_checksum(&b);
+	db_exec(db, "UPDATE outbox SET envelope = ? WHERE seq = ?", "bi", b.data, b.len, seq);
+	buf_release(&b);
+	return db_status(db, e);
+}
+
+static int store_settle(struct client_store *s, const struct client_settled *d, struct err *e)
+{
+	struct db *db = as_db(s);
+
+	store_meta_on_settle(edit_meta(db), d);
+	db_exec(db, "DELETE FROM outbox WHERE seq = ?", "i", d->seq);
+	db_mark_scrub(db);
+	return db_status(db, e);
+}
+
+static int store_record(struct client_store *s, const struct client_record *r, struct err *e)
+{
+	store_meta_on_record(edit_meta(as_db(s)), r);
+	return db_status(as_db(s), e);
+}
+
+static int store_meta(struct client_store *s, const struct client_meta *m, struct err *e)
+{
+	*edit_meta(as_db(s)) = *m;
+	return db_status(as_db(s), e);
+}
+
+static int store_row(struct client_store *s, const struct client_row *r, struct err *e)
+{
+	struct db *db = as_db(s);
+
+	if (db_write(db))
+		key_rows_put(&db->buffered.rows, r);
+	if (r->len == 0 && db_exec(db, "DELETE FROM key_store WHERE tbl = ? AND id = ? AND sub = ?",
+				   "uiu", r->table, r->id, r->sub))
+		db_mark_scrub(db);
+	return db_status(db, e);
+}
+
+static int store_erase(struct client_store *s, uint64_t n, uint64_t seq, struct err *e)
+{
+	(void)n;
+	(void)seq;
+	return db_status(as_db(s), e);
+}
+
+/* The first write begins the transaction, and db_commit() ends it. */
+static void store_begin(struct client_store *s)
+{
+	(void)s;
+}
+
+static int store_commit(struct client_store *s, struct err *e)
+{
+	return db_status(as_db(s), e);
+}
+
+static int store_sync(struct client_store *s, struct err *e)
+{
+	return db_commit(as_db(s), true, e);
+}
+
+const struct client_store_ops db_store_ops = {
+	.load = store_load,
+	.put = store_put,
+	.settle = store_settle,
+	.record = store_record,
+	.meta = store_meta,
+	.envelope = store_envelope,
+	.row = store_row,
+	.erase = store_erase,
+	.rows = store_rows,
+	.begin = store_begin,
+	.commit = store_commit,
+	.sync = store_sync,
+};
+
+struct client_store *db_store(struct db *db)
+{
+	return &db->store;
+}
+
+void db_store_reset(struct db *db, uint64_t keep_tables)
+{
+	db_store_flush(db);
+	db_exec(db, "DELETE FROM outbox", "");
+	db_exec(db, "DELETE FROM counters", "");
+	db_exec(db, "DELETE FROM key_store WHERE tbl NOT BETWEEN 0 AND 63 OR (? >> tbl) & 1 = 0",
+		"i", keep_tables);
+	db_mark_scrub(db);
+}
