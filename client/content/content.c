@@ -44,14 +44,16 @@ static uint32_t nonempty_fields(const struct content *c)
 	       (c->mentions.n ? F(MENTIONS) : 0) | (c->messages.n ? F(MESSAGES) : 0) |
 	       (c->data.n ? F(DATA) : 0) | (c->reason ? F(REASON) : 0) | (c->flags ? F(FLAGS) : 0) |
 	       (c->forwarded ? F(FORWARDED) : 0) | (c->resent ? F(RESEND) : 0) |
-	       (c->head_size ? F(HEAD) : 0);
+	       (c->head_size ? F(HEAD) : 0) | (c->profile_version ? F(PROFILE) : 0) |
+	       (c->group ? F(GROUP) : 0) | (c->picture.n ? F(PICTURE) : 0) |
+	       (c->version ? F(VERSION) : 0) | (c->hash.n ? F(HASH) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
 {
-	return kind == CONTENT_REACTION ? CONTENT_REACTION_MAX :
-	       kind == CONTENT_GROUP	? CONTENT_TITLE_MAX :
-					  CONTENT_TEXT_MAX;
+	if (kind == CONTENT_GROUP || kind == CONTENT_GROUP_ANSWER)
+		return CONTENT_TITLE_MAX;
+	return kind == CONTENT_REACTION ? CONTENT_REACTION_MAX : CONTENT_TEXT_MAX;
 }
 
 /* Returns a description of the first violated rule, or NULL. The callers validate individual
@@ -73,8 +75,10 @@ static const char *validation_error(const struct content *c)
 		return "the text is too long";
 	if (c->attachments_n > CONTENT_ATTACHMENTS_MAX)
 		return "too many attachments";
-	if (c->kind == CONTENT_GROUP && c->attachments_n > 1)
-		return "a group can have only one image";
+	if (c->picture.n > CONTENT_PICTURE_MAX)
+		return "the picture is too large";
+	if (c->hash.n && c->hash.n != SHA256_LEN)
+		return "the hash has the wrong length";
 	if (c->mentions.n % 8 || content_mention_count(c) > CONTENT_MENTIONS_MAX)
 		return "too many mentions";
 	if (c->messages.n % CONTENT_MID_LEN || content_message_count(c) > CONTENT_MESSAGES_MAX)
@@ -86,6 +90,15 @@ static const char *validation_error(const struct content *c)
 
 /* ---- encoding ---------------------------------------------------------------------------- */
 
+/* Appends a key and the array [unsigned integer, n bytes]. */
+static void encode_pair(struct buf *b, unsigned key, uint64_t v, const void *p, size_t n)
+{
+	cbor_put_head(b, CBOR_UINT, key);
+	cbor_put_head(b, CBOR_ARRAY, 2);
+	cbor_put_head(b, CBOR_UINT, v);
+	cbor_put_bytes(b, CBOR_BYTES, p, n);
+}
+
 static void encode_fields(struct buf *b, const struct content *c, uint32_t present)
 {
 	unsigned i;
@@ -96,12 +109,8 @@ static void encode_fields(struct buf *b, const struct content *c, uint32_t prese
 	fields_put_uint(b, CONTENT_F_SENT, c->sent_ms);
 	if (present & F(TEXT))
 		fields_put_text(b, CONTENT_F_TEXT, c->text);
-	if (present & F(REF)) {
-		cbor_put_head(b, CBOR_UINT, CONTENT_F_REF);
-		cbor_put_head(b, CBOR_ARRAY, 2);
-		cbor_put_head(b, CBOR_UINT, c->ref.sender);
-		cbor_put_bytes(b, CBOR_BYTES, c->ref.mid, CONTENT_MID_LEN);
-	}
+	if (present & F(REF))
+		encode_pair(b, CONTENT_F_REF, c->ref.sender, c->ref.mid, CONTENT_MID_LEN);
 	if (present & F(ATTACHMENTS)) {
 		cbor_put_head(b, CBOR_UINT, CONTENT_F_ATTACHMENTS);
 		cbor_put_head(b, CBOR_ARRAY, c->attachments_n);
@@ -124,12 +133,19 @@ static void encode_fields(struct buf *b, const struct content *c, uint32_t prese
 		fields_put_uint(b, CONTENT_F_FORWARDED, c->forwarded);
 	if (present & F(RESEND))
 		fields_put_bytes(b, CONTENT_F_RESEND, c->resend, CONTENT_MID_LEN);
-	if (present & F(HEAD)) {
-		cbor_put_head(b, CBOR_UINT, CONTENT_F_HEAD);
-		cbor_put_head(b, CBOR_ARRAY, 2);
-		cbor_put_head(b, CBOR_UINT, c->head_size);
-		cbor_put_bytes(b, CBOR_BYTES, c->head_root, SHA256_LEN);
-	}
+	if (present & F(HEAD))
+		encode_pair(b, CONTENT_F_HEAD, c->head_size, c->head_root, SHA256_LEN);
+	if (present & F(PROFILE))
+		encode_pair(b, CONTENT_F_PROFILE, c->profile_version, c->profile_key,
+			    CONTENT_PROFILE_KEY_LEN);
+	if (present & F(GROUP))
+		fields_put_uint(b, CONTENT_F_GROUP, c->group);
+	if (present & F(PICTURE))
+		fields_put_bytes(b, CONTENT_F_PICTURE, c->picture.p, c->picture.n);
+	if (present & F(VERSION))
+		fields_put_uint(b, CONTENT_F_VERSION, c->version);
+	if (present & F(HASH))
+		fields_put_bytes(b, CONTENT_F_HASH, c->hash.p, c->hash.n);
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
@@ -219,6 +235,16 @@ static uint32_t decode_fields(struct fields *f, struct content *c)
 	}
 	if (TAKE(HEAD))
 		c->head_size = decode_pair(f, c->head_root, SHA256_LEN);
+	if (TAKE(PROFILE))
+		c->profile_version = decode_pair(f, c->profile_key, CONTENT_PROFILE_KEY_LEN);
+	if (TAKE(GROUP))
+		c->group = fields_uint(f, UINT64_MAX);
+	if (TAKE(PICTURE))
+		c->picture = fields_bytes(f, CONTENT_PICTURE_MAX);
+	if (TAKE(VERSION))
+		c->version = fields_uint(f, UINT64_MAX);
+	if (TAKE(HASH))
+		c->hash = fields_bytes(f, SHA256_LEN);
 #undef TAKE
 	return present;
 }

@@ -10,18 +10,24 @@
  *    4 sent u          Unix time in ms by the sender's clock, for display only
  *    5 text s          message, edited text, reaction (empty removes it) or group title
  *    6 reference       [sender u, mid b16]: the message replied to, changed or requested
- *    7 attachments     array of attachment pointers (attachment.h), or the group image
+ *    7 attachments     array of attachment pointers (attachment.h)
  *    8 timer u         seconds from reading until the message disappears; 0 disables it
  *    9 mentions b      account IDs, 8 bytes each, big-endian; each appears in the text as
  *                      "@" and 16 hex digits
  *   10 messages b      message IDs, 16 bytes each
- *   11 data b          sender key (sender_key.h), state delta (crdt.h) or history (archive.h)
+ *   11 data b          sender key (sender_key.h), state delta (crdt.h), history (archive.h)
+ *                      or the key of a group title (title.h)
  *   12 reason u        reason for a retry request
  *   13 flags u         1: view once
  *   14 forwarded u     number of times that the message was forwarded
  *   15 resend b16      any kind: ID of the undecryptable message that this one replaces
  *   16 tree head       any kind: [size u, root b32] of the latest key transparency checkpoint
  *                      that the sender verified, which lets contacts detect a split view
+ *   17 profile         [version u, key b16] of the sender's profile (profile.h)
+ *   18 group u         the group that a one-to-one message is about
+ *   19 picture b       the group's picture
+ *   20 version u       the sender's epoch of that group, or the Lamport timestamp of its timer
+ *   21 hash b32        hash of the group change with that epoch
  *
  * The recipient drops a message whose conversation or message ID differs from the envelope's. */
 #ifndef QUIPU_CLIENT_CONTENT_CONTENT_H
@@ -36,6 +42,8 @@ enum {
 	CONTENT_TEXT_MAX = 32768,
 	CONTENT_REACTION_MAX = 64, /* enough for one emoji sequence */
 	CONTENT_TITLE_MAX = 256,
+	CONTENT_PICTURE_MAX = 12288,
+	CONTENT_PROFILE_KEY_LEN = 16,
 	CONTENT_ATTACHMENTS_MAX = 10,
 	CONTENT_MENTIONS_MAX = 64,
 	CONTENT_MESSAGES_MAX = 256
@@ -57,7 +65,12 @@ enum content_field {
 	CONTENT_F_FLAGS,
 	CONTENT_F_FORWARDED,
 	CONTENT_F_RESEND,
-	CONTENT_F_HEAD
+	CONTENT_F_HEAD,
+	CONTENT_F_PROFILE,
+	CONTENT_F_GROUP,
+	CONTENT_F_PICTURE,
+	CONTENT_F_VERSION,
+	CONTENT_F_HASH
 };
 
 /* CONTENT_TEXT and the other kinds are generated from content.tbl. */
@@ -101,6 +114,10 @@ struct content {
 	uint8_t resend[CONTENT_MID_LEN];
 	uint64_t head_size; /* 0 if there is no tree head */
 	uint8_t head_root[SHA256_LEN];
+	uint64_t profile_version; /* 0 if there is no profile */
+	uint8_t profile_key[CONTENT_PROFILE_KEY_LEN];
+	uint64_t group, version;
+	struct span picture, hash;
 };
 
 /* Appends the encoding to `out`. If the content is invalid for its kind or exceeds a limit,

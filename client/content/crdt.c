@@ -4,6 +4,7 @@
 #include "client/content/crdt.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/crypto/hash.h"
 
 #include <stdlib.h>
 
@@ -148,12 +149,28 @@ static bool supersedes(const struct crdt_entry *a, const struct crdt_entry *b)
 	return compare_bytes(a->value, b->value) > 0;
 }
 
+/* Adds an entry to its table's checksum, or removes it if it was added before. */
+static void toggle_checksum(struct crdt *d, const struct crdt_entry *entry)
+{
+	const struct hash_part parts[] = {
+		{ entry->key.p, entry->key.n },
+		{ entry->value.p, entry->value.n },
+		{ &entry->number, sizeof entry->number },
+		{ entry->tag, CRDT_TAG },
+		{ &entry->removed, sizeof entry->removed },
+	};
+
+	d->checksums[entry->table] ^= xxh3_parts(parts, sizeof parts / sizeof *parts);
+}
+
 static void remove_key(struct crdt *d, unsigned table, struct span key)
 {
 	size_t from = find_index(d, table, key), to = from;
 
-	while (entry_has_key(d, to, table, key))
+	while (entry_has_key(d, to, table, key)) {
+		toggle_checksum(d, d->entries[to]);
 		entry_free(d->entries[to++]);
+	}
 	if (to == from)
 		return;
 	memmove(d->entries + from, d->entries + to, (d->n - to) * sizeof *d->entries);
@@ -191,6 +208,8 @@ static void merge_entry(struct crdt *d, const struct crdt_entry *entry)
 			struct crdt_entry *old = d->entries[at];
 
 			d->entries[at] = entry_copy(entry);
+			toggle_checksum(d, d->entries[at]);
+			toggle_checksum(d, old);
 			entry_free(old);
 		}
 		return;
@@ -201,6 +220,7 @@ static void merge_entry(struct crdt *d, const struct crdt_entry *entry)
 	}
 	memmove(d->entries + at + 1, d->entries + at, (d->n - at) * sizeof *d->entries);
 	d->entries[at] = entry_copy(entry);
+	toggle_checksum(d, d->entries[at]);
 	d->n++;
 }
 

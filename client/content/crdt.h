@@ -61,6 +61,8 @@ struct crdt_entry {
 struct crdt {
 	struct crdt_entry **entries;
 	size_t n, cap;
+	/* A checksum of each table's entries, with which a cache can detect a change. */
+	uint64_t checksums[CRDT_TABLES_MAX];
 };
 
 void crdt_init(struct crdt *d);

@@ -27,12 +27,13 @@ const typeOf = (value) => (value === true ? GSET : value instanceof Map ? ORSET
   : Array.isArray(value) ? LWW : MAX_INT);
 
 export const [
-  READ, MUTE, PIN, ARCHIVE, DRAFT, LABEL, SAVED, REACTION, EDIT, HIDDEN, ERASED, TIMER,
-] = Array.from({ length: 12 }, (_, i) => i + 1);
+  READ, MUTE, PIN, ARCHIVE, DRAFT, LABEL, SAVED, REACTION, EDIT, HIDDEN, ERASED, TIMER, NAME,
+  PROFILE,
+] = Array.from({ length: 14 }, (_, i) => i + 1);
 const TYPES = {
   [READ]: MAX_INT, [MUTE]: LWW, [PIN]: LWW, [ARCHIVE]: LWW, [DRAFT]: LWW, [LABEL]: ORSET,
   [SAVED]: ORSET, [REACTION]: LWW, [EDIT]: LWW, [HIDDEN]: GSET, [ERASED]: GSET,
-  [TIMER]: LWW,
+  [TIMER]: LWW, [NAME]: LWW, [PROFILE]: MAX_INT,
 };
 const KEYED_BY_MESSAGE = [SAVED, REACTION, EDIT, HIDDEN, ERASED]; // others: by conversation
 const CASCADE = [SAVED, REACTION, EDIT]; // deleted when their message is hidden or erased

@@ -5,7 +5,8 @@
 //
 //   {kind: 'TEXT', conversation: BigInt, mid, sent, text, reference: {sender, mid},
 //    attachments: [pointer], timer, mentions: [BigInt], messages: [mid], data,
-//    reason, flags, forwarded, resend: mid, head: {size, root}}
+//    reason, flags, forwarded, resend: mid, head: {size, root}, profile: {version, key},
+//    group: BigInt, picture, version: BigInt, hash}
 
 import { bigEndian, concat, isBytes, same } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
@@ -15,7 +16,7 @@ const MAX = 511 * 128 - 1; // the largest content that fits a 64 KiB body once e
 
 // KINDS maps a name to [number, record class, required fields, optional fields].
 // base/proto/message_class.h names the classes.
-const BODY = ['attachments', 'timer', 'mentions', 'flags'];
+const BODY = ['attachments', 'timer', 'mentions', 'flags', 'profile'];
 const KINDS = {
   TEXT: [1, 1, [], ['text', ...BODY, 'forwarded']],
   REPLY: [2, 1, ['reference'], ['text', ...BODY]],
@@ -30,9 +31,12 @@ const KINDS = {
   RETRY: [11, 3, ['reference', 'reason'], []],
   RESET: [12, 3, [], []],
   SENDER_KEY: [13, 4, ['data'], []],
-  GROUP: [14, 3, ['text'], ['attachments', 'data']],
+  GROUP: [14, 3, ['text'], ['data', 'picture']],
   STATE: [15, 6, ['data'], []],
   HISTORY: [16, 6, ['data'], []],
+  GROUP_QUERY: [17, 4, ['group', 'version'], []],
+  GROUP_ANSWER: [18, 4, ['group', 'version', 'hash'], ['text', 'data', 'picture']],
+  TIMER_QUERY: [19, 4, ['timer'], ['version']],
 };
 const ALWAYS_REQUIRED = ['kind', 'conversation', 'mid', 'sent'];
 const ALWAYS_ALLOWED = ['resend', 'head'];
@@ -48,6 +52,7 @@ const text = (max, min = 1) => plain((v) => typeof v === 'string' &&
   v.length >= min && new TextEncoder().encode(v).length <= max);
 const bytes = (length) => plain((v) => isBytes(v, length));
 const id = { isValid: isUint, put: (v) => v, get: BigInt };
+const positive = { ...id, isValid: (v) => isUint(v) && v > 0 };
 /** A CBOR array [integer, bytes], represented as an object with two named properties. */
 const pair = (first, second, length, get = (v) => v) => ({
   isValid: (v) => Array.isArray(v) && v.length === 2 && id.isValid(v[0]) && v[0] > 0 &&
@@ -113,6 +118,9 @@ const FIELDS = {
   10: ['messages', packedList(16, 256, (v) => v, (v) => v)], 11: ['data', bytes()],
   12: ['reason', number(1)], 13: ['flags', number(1, 1)], 14: ['forwarded', number(1)],
   15: ['resend', bytes(16)], 16: ['head', pair('size', 'root', 32)],
+  17: ['profile', pair('version', 'key', 16)], 18: ['group', positive],
+  19: ['picture', plain((v) => isBytes(v) && v.length > 0 && v.length <= 12288)],
+  20: ['version', positive], 21: ['hash', bytes(32)],
 };
 
 // ---- validation
@@ -121,7 +129,7 @@ function validationError(content) {
   const { kind, text: body, attachments = [], data } = content;
   const [, recordClass, required, optional] = KINDS[kind];
   const known = [...ALWAYS_REQUIRED, ...required, ...optional, ...ALWAYS_ALLOWED];
-  const max = { REACTION: 64, GROUP: 256 }[kind] ?? 32768;
+  const max = { REACTION: 64, GROUP: 256, GROUP_ANSWER: 256 }[kind] ?? 32768;
   const stray = Object.keys(content).find((name) => !known.includes(name));
   if (stray) return `the field ${stray} is not allowed in this kind of message`;
   const missing = [...ALWAYS_REQUIRED, ...required].find((name) => !(name in content));
@@ -131,7 +139,7 @@ function validationError(content) {
   if (data && data.length === 0) return 'the data is empty';
   if (recordClass === 1 && !body && attachments.length === 0) return 'no text or attachment';
   if (body && new TextEncoder().encode(body).length > max) return 'the text is too long';
-  return kind === 'GROUP' && attachments.length > 1 ? 'a group can have only one image' : null;
+  return null;
 }
 
 export function encodeContent(content) {

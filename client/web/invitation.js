@@ -5,7 +5,7 @@
 
 import { bigEndian, concat, same, utf8 } from './bytes.js';
 import { fail } from './error.js';
-import { aeadEncrypt, fromBase64url, signPair, toBase64url } from './primitives.js';
+import { aeadEncrypt, fromBase64url, sha256, signPair, toBase64url } from './primitives.js';
 
 const PREFIX = 'quipu:group/';
 const VERSION = '1';
@@ -48,16 +48,17 @@ export const hashMismatch = (invitation, { action, data, hash }) =>
   action === 'link' && same(data, inviteKeyPair(invitation).publicKey) &&
   !same(hash.subarray(0, TITLE - HASH), invitation.changeHash);
 
-/** Returns the `data` of a title change. Members receive the key and title in a GROUP message. */
-export function encryptTitle(key, group, title) {
+/** Returns the `data` of a title change. Members receive the key, the title and the optional
+ * picture in a GROUP message. */
+export function encryptTitle(key, group, title, picture) {
   const text = utf8(title);
   const padded = new Uint8Array(Math.floor(text.length / PAD_BLOCK) * PAD_BLOCK + PAD_BLOCK);
   padded.set(text);
   padded[text.length] = 0x80;
   return aeadEncrypt(key, NONCE, padded,
-    concat(utf8('quipu/1 group-title'), [0], bigEndian(group, 8)));
+    concat(utf8('quipu/1 group-title'), [0], bigEndian(group, 8), picture ? sha256(picture) : []));
 }
 
-/** Returns true if `encrypted` is the encryption of `title`. */
-export const titleMatches = (encrypted, key, group, title) =>
-  same(encrypted, encryptTitle(key, group, title));
+/** Returns true if `encrypted` is the encryption of `title` and `picture`. */
+export const titleMatches = (encrypted, key, group, title, picture) =>
+  same(encrypted, encryptTitle(key, group, title, picture));

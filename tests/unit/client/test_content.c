@@ -49,6 +49,13 @@ static struct content minimal_content(enum content_kind kind)
 	case CONTENT_HISTORY:
 		c.data = span_of("\x01\x02", 2);
 		break;
+	case CONTENT_GROUP_ANSWER:
+		c.hash = span_of(three_ids, SHA256_LEN);
+		/* fall through */
+	case CONTENT_GROUP_QUERY:
+		c.group = 1ull << 63;
+		c.version = 3;
+		break;
 	default:
 		break;
 	}
@@ -140,6 +147,8 @@ static void test_optional_fields_round_trip(void **state)
 	c.timer_s = 86400;
 	c.flags = CONTENT_VIEW_ONCE;
 	c.forwarded = 3;
+	c.profile_version = 1765000000;
+	c.profile_key[15] = 1;
 	assert_round_trip(&c);
 	assert_int_equal(content_mention_count(&c), 2);
 	assert_true(content_mention(&c, 0) == 0x4f0c000000000000);
@@ -264,8 +273,8 @@ static void test_decoder_rejects_invalid_content(void **state)
 				    "0101" COMMON_FIELDS "0801"),
 			 ERR_FORMAT); /* no text */
 	assert_int_equal(decode_hex("a6"
-				    "0101" COMMON_FIELDS "05614111ff"),
-			 ERR_FORMAT); /* unknown key 17 */
+				    "0101" COMMON_FIELDS "05614117ff"),
+			 ERR_FORMAT); /* unknown key 23 */
 	assert_int_equal(decode_hex("a6"
 				    "0101" COMMON_FIELDS "056141056141"),
 			 ERR_FORMAT); /* duplicate key */

@@ -58,6 +58,10 @@ static struct span key_of(uint8_t key_buf[24], unsigned table, unsigned key)
 	return crdt_message_key(key_buf, 77, mid);
 }
 
+static bool is_maximum(unsigned table)
+{
+	return table == CRDT_READ || table == CRDT_PROFILE;
+}
 static bool is_or_set(unsigned table)
 {
 	return table == CRDT_LABEL || table == CRDT_SAVED;
@@ -83,8 +87,8 @@ static void random_operation(struct crdt *change, const struct crdt *own, unsign
 	d->send = send;
 	d->number = rand_below(r, 1000);
 	key = key_of(key_buf, d->table, d->key);
-	if (d->table == CRDT_READ) {
-		crdt_raise(change, CRDT_READ, key, d->number);
+	if (is_maximum(d->table)) {
+		crdt_raise(change, d->table, key, d->number);
 	} else if (is_grow_only_set(d->table)) {
 		crdt_add(change, d->table, key);
 	} else if (!is_or_set(d->table)) {
@@ -153,7 +157,7 @@ static void check_against_model(const struct crdt *doc, const struct sent *sent)
 			} else {
 				entry = crdt_find(doc, table, at);
 				assert_int_equal(entry != NULL, last && !deleted);
-				if (entry && table == CRDT_READ)
+				if (entry && is_maximum(table))
 					assert_int_equal(entry->number, max_number);
 				else if (entry)
 					assert_int_equal(get_u64(entry->value.p), last->number);

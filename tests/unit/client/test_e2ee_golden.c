@@ -199,7 +199,7 @@ static void test_content_matches_golden(void **state)
 	int kind;
 
 	(void)state;
-	for (kind = 1; kind < CONTENT_KINDS; kind++) {
+	for (kind = 1; kind <= CONTENT_HISTORY; kind++) {
 		struct content c = base;
 
 		c.kind = (enum content_kind)kind;
@@ -434,7 +434,7 @@ static void test_invitation_matches_golden(void **state)
 	SET(o, "invitation", text(span_of(b.data, b.len)));
 	buf_clear(&b);
 	SET(o, "titleKey", hex(key, sizeof key));
-	title_encrypt(key, group, title, &b);
+	title_encrypt(key, group, title, NULL, &b);
 	SET(o, "sealedTitle", hex_and_release(&b));
 	check_golden("invitation", o);
 }

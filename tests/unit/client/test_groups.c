@@ -126,15 +126,16 @@ static void title_is_encrypted_and_verifiable(void **state)
 	struct buf b = BUF_INIT;
 	struct messenger_group_request request = { .action = GROUPCHANGE_TITLE };
 
-	title_encrypt(key, group, text, &b);
+	title_encrypt(key, group, text, NULL, &b);
 	request.data = span_of(b.data, b.len);
 	assert_string_equal(request_change(f, 1, &request), "");
 	buf_release(&b);
 	s = group_state_on(f, 2);
-	assert_true(title_matches(s->title, s->title_len, &k, group, text));
-	assert_false(title_matches(s->title, s->title_len, &k, group + 1, text));
-	assert_false(
-		title_matches(s->title, s->title_len, &k, group, span_text("the secret plac")));
+	assert_true(title_matches(s->title, s->title_len, &k, group, text, NULL));
+	assert_false(title_matches(s->title, s->title_len, &k, group + 1, text, NULL));
+	assert_false(title_matches(s->title, s->title_len, &k, group, text, key));
+	assert_false(title_matches(s->title, s->title_len, &k, group, span_text("the secret plac"),
+				   NULL));
 	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
 	request = (struct messenger_group_request){ .action = GROUPCHANGE_TIMER, .number = 3600 };
 	assert_string_equal(request_change(f, 2, &request), "");
