@@ -1,0 +1,40 @@
+/* Export and import of the message history, for history transfer and backups. The rest of the
+ * timeline's interface is in client/quipu.h and client/core/modules.h.
+ *
+ * A record holds one message with its delivery state, its attachment pointers and the fact of its
+ * deletion; or one edit, reaction, timer change or verified group change. Records can be imported
+ * in any order and any number of times. Pending, rejected, unreadable and disappearing messages
+ * are not exported. export.c describes the encoding.
+ *
+ * Both functions work in any process, inside a local call or a hook of a module. */
+#ifndef QUIPU_CLIENT_TIMELINE_TIMELINE_H
+#define QUIPU_CLIENT_TIMELINE_TIMELINE_H
+
+#include "client/core/core.h"
+
+#define TIMELINE_RECORD_MAX (CONTENT_MAX + 1024) /* bytes */
+
+/* A place in the order of the timeline. All zeros means after the newest message. It can be
+ * stored, and stays valid whatever is added or erased. */
+struct timeline_cursor {
+	uint64_t position, author, id;
+};
+
+enum timeline_record {
+	TIMELINE_RECORD_NONE,	 /* export: no record is left; import: nothing was new */
+	TIMELINE_RECORD_MESSAGE, /* a chat message */
+	TIMELINE_RECORD_OTHER,	 /* a record that users do not count as a message */
+	TIMELINE_RECORD_INVALID, /* import: the record is malformed, and was ignored */
+};
+
+/* Replaces the content of `record`, which the caller wipes, with the newest record before the
+ * cursor, and moves the cursor to it. After a storage error the result is TIMELINE_RECORD_NONE,
+ * so check db_error(). */
+enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cursor,
+				     struct buf *record);
+
+/* Validates a record and merges it in the open transaction, without causing events. It replaces
+ * an undecryptable or corrupt copy of the message, and never restores a deleted one. */
+enum timeline_record timeline_import(struct quipu *q, struct span record);
+
+#endif
