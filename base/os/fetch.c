@@ -1,20 +1,18 @@
-/* Drives libcurl's multi interface from a libuv loop; see
- * https://curl.se/libcurl/c/curl_multi_socket_action.html.
+/* Performs the server's outgoing HTTP requests with libcurl (base/os/curl_loop.h).
  *
- * fetch_send() queues a request and a timer callback starts it. libcurl resolves the host name
- * on its own thread and calls on_socket_open(), which validates the address. Socket and timer
- * events then advance the transfer, and collect_completed() runs the callbacks. */
+ * fetch_send() queues a request and on_woken() starts it. libcurl resolves the host name on its
+ * own thread and calls on_socket_open(), which validates the address. Socket and timer events
+ * then advance the transfer, and on_completed() runs the callback. */
 #include "base/os/fetch.h"
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/os/curl_loop.h"
 
-#include <curl/curl.h>
 #include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include <uv.h>
 
 #define TIMEOUT_MS 10000
 #define CONNECTIONS_MAX 256 /* Per pool. */
@@ -22,28 +20,13 @@
 #define HOST_CONNECTIONS_MAX 16
 #define STREAMS_MAX 100 /* Per connection; libcurl wakes all of its streams at once. */
 
-/* A connection pool. Requests with allow_private use a separate pool, so that other requests
- * cannot reuse a connection whose address was never validated. */
-struct pool {
-	struct fetch *fetch;
-	uv_timer_t timer;
-	CURLM *multi;
-	bool closing;
-};
-
 struct fetch {
-	uv_loop_t *loop;
-	struct pool *public_pool, *private_pool;
+	/* Requests with allow_private use a separate connection pool, so that other requests
+	 * cannot reuse a connection whose address was never validated. */
+	struct curl_loop *public_pool, *private_pool;
 	struct list waiting, open; /* Requests that are queued, and those in flight. */
 	struct list resuming;	   /* Requests to unpause after fetch_resume(). */
 	unsigned n_waiting, n_open;
-};
-
-/* A socket that is polled on behalf of libcurl. */
-struct socket_watcher {
-	uv_poll_t poll;
-	struct pool *pool;
-	curl_socket_t fd;
 };
 
 /* ---- Address validation ------------------------------------------------------------------ */
@@ -108,8 +91,6 @@ static curl_socket_t on_socket_open(void *arg, curlsocktype purpose, struct curl
 }
 
 /* ---- Requests ---------------------------------------------------------------------------- */
-
-static void on_timer(uv_timer_t *t);
 
 static size_t deliver_chunk(struct fetch_req *r, const void *p, size_t n)
 {
@@ -232,7 +213,7 @@ static CURL *create_handle(struct fetch_req *r)
 	return c;
 }
 
-static struct pool *pool_of(const struct fetch_req *r)
+static struct curl_loop *pool_of(const struct fetch_req *r)
 {
 	return r->allow_private ? r->fetch->private_pool : r->fetch->public_pool;
 }
@@ -248,10 +229,12 @@ static CURL *detach_request(struct fetch_req *r)
 	list_remove(&r->resume);
 	if (c) {
 		/* This fails inside a streaming callback, where the handle is in use. */
-		AZ(curl_multi_remove_handle(pool_of(r)->multi, c));
+		AZ(curl_multi_remove_handle(curl_loop_multi(pool_of(r)), c));
 		curl_slist_free_all(r->header_list);
 		r->header_list = NULL;
 		f->n_open--;
+		if (f->n_waiting)
+			curl_loop_wake(pool_of(r));
 	} else {
 		f->n_waiting--;
 	}
@@ -277,7 +260,7 @@ void fetch_resume(struct fetch_req *r)
 		return;
 	r->paused = false;
 	list_append(&r->fetch->resuming, &r->resume);
-	uv_timer_start(&pool_of(r)->timer, on_timer, 0, 0);
+	curl_loop_wake(pool_of(r));
 }
 
 const char *fetch_response_header(const struct fetch_req *r, const char *name)
@@ -297,7 +280,7 @@ static void start_queued(struct fetch *f)
 		f->n_open++;
 		r->curl = create_handle(r);
 		list_append(&f->open, &r->link);
-		AZ(curl_multi_add_handle(pool_of(r)->multi, r->curl));
+		AZ(curl_multi_add_handle(curl_loop_multi(pool_of(r)), r->curl));
 	}
 }
 
@@ -358,20 +341,19 @@ static void resume_all(struct fetch *f)
 	}
 }
 
-static void collect_completed(struct pool *p)
+static void on_completed(void *arg, CURL *easy, CURLcode result)
 {
-	CURLMsg *m;
-	int left;
+	struct fetch_req *r;
 
-	while ((m = curl_multi_info_read(p->multi, &left)) != NULL) {
-		struct fetch_req *r;
+	(void)arg;
+	AZ(curl_easy_getinfo(easy, CURLINFO_PRIVATE, &r));
+	complete_request(r, result);
+}
 
-		if (m->msg != CURLMSG_DONE)
-			continue;
-		AZ(curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &r));
-		complete_request(r, m->data.result);
-	}
-	start_queued(p->fetch);
+static void on_woken(void *arg)
+{
+	start_queued(arg);
+	resume_all(arg);
 }
 
 int fetch_send(struct fetch *f, struct fetch_req *r)
@@ -388,88 +370,11 @@ int fetch_send(struct fetch *f, struct fetch_req *r)
 	list_append(&f->waiting, &r->link);
 	f->n_waiting++;
 	if (f->n_open < FETCH_OPEN_MAX)
-		uv_timer_start(&pool_of(r)->timer, on_timer, 0, 0);
+		curl_loop_wake(pool_of(r));
 	return 0;
 }
 
-/* ---- Event loop integration -------------------------------------------------------------- */
-
-static void on_timer(uv_timer_t *t)
-{
-	struct pool *p = t->data;
-	int running;
-
-	start_queued(p->fetch);
-	resume_all(p->fetch);
-	curl_multi_socket_action(p->multi, CURL_SOCKET_TIMEOUT, 0, &running);
-	collect_completed(p);
-}
-
-static int on_timeout(CURLM *multi, long ms, void *arg)
-{
-	struct pool *p = arg;
-
-	(void)multi;
-	if (p->closing)
-		return 0;
-	if (ms < 0)
-		uv_timer_stop(&p->timer);
-	else
-		uv_timer_start(&p->timer, on_timer, (uint64_t)ms, 0);
-	return 0;
-}
-
-static void on_ready(uv_poll_t *poll, int status, int events)
-{
-	struct socket_watcher *w = poll->data;
-	struct pool *p = w->pool;
-	int running, flags = 0;
-
-	if (status < 0)
-		flags = CURL_CSELECT_ERR;
-	if (events & UV_READABLE)
-		flags |= CURL_CSELECT_IN;
-	if (events & UV_WRITABLE)
-		flags |= CURL_CSELECT_OUT;
-	curl_multi_socket_action(p->multi, w->fd, flags, &running);
-	collect_completed(p);
-}
-
-static void on_watch_closed(uv_handle_t *h)
-{
-	free(h->data);
-}
-
-static int on_socket(CURL *c, curl_socket_t fd, int action, void *arg, void *socket_data)
-{
-	struct pool *p = arg;
-	struct socket_watcher *w = socket_data;
-	int events = (action & CURL_POLL_IN ? UV_READABLE : 0) |
-		     (action & CURL_POLL_OUT ? UV_WRITABLE : 0);
-
-	(void)c;
-	if (action == CURL_POLL_REMOVE) {
-		if (w) {
-			uv_poll_stop(&w->poll);
-			uv_close((uv_handle_t *)&w->poll, on_watch_closed);
-			curl_multi_assign(p->multi, fd, NULL);
-		}
-		return 0;
-	}
-	if (!w) {
-		w = xcalloc(1, sizeof *w);
-		w->pool = p;
-		w->fd = fd;
-		if (uv_poll_init_socket(p->fetch->loop, &w->poll, fd)) {
-			free(w);
-			return -1;
-		}
-		w->poll.data = w;
-		curl_multi_assign(p->multi, fd, w);
-	}
-	uv_poll_start(&w->poll, events, on_ready);
-	return 0;
-}
+/* ---- Connection pools -------------------------------------------------------------------- */
 
 static void multi_set(CURLM *m, CURLMoption option, long n)
 {
@@ -483,57 +388,34 @@ unsigned fetch_pool_size(void)
 	return share > 0 && share < CONNECTIONS_MAX ? (unsigned)share : CONNECTIONS_MAX;
 }
 
-static struct pool *pool_open(struct fetch *f)
+static struct curl_loop *pool_open(struct fetch *f, uv_loop_t *loop)
 {
+	static const struct curl_loop_events events = { on_woken, on_completed };
+	struct curl_loop *pool = curl_loop_open(loop, &events, f);
 	long connections = fetch_pool_size();
-	CURLM *m = curl_multi_init();
-	struct pool *p;
+	CURLM *m;
 
-	if (!m)
+	if (!pool)
 		return NULL;
-	p = xcalloc(1, sizeof *p);
-	p->fetch = f;
-	p->multi = m;
-	AZ(uv_timer_init(f->loop, &p->timer));
-	p->timer.data = p;
+	m = curl_loop_multi(pool);
 	multi_set(m, CURLMOPT_PIPELINING, CURLPIPE_MULTIPLEX);
 	multi_set(m, CURLMOPT_MAX_CONCURRENT_STREAMS, STREAMS_MAX);
 	multi_set(m, CURLMOPT_MAX_HOST_CONNECTIONS, HOST_CONNECTIONS_MAX);
 	multi_set(m, CURLMOPT_MAX_TOTAL_CONNECTIONS, connections);
 	multi_set(m, CURLMOPT_MAXCONNECTS, connections);
-	AZ(curl_multi_setopt(m, CURLMOPT_SOCKETFUNCTION, on_socket));
-	AZ(curl_multi_setopt(m, CURLMOPT_SOCKETDATA, p));
-	AZ(curl_multi_setopt(m, CURLMOPT_TIMERFUNCTION, on_timeout));
-	AZ(curl_multi_setopt(m, CURLMOPT_TIMERDATA, p));
-	return p;
-}
-
-static void on_closed(uv_handle_t *h)
-{
-	free(h->data);
-}
-
-static void pool_close(struct pool *p)
-{
-	if (!p)
-		return;
-	p->closing = true;
-	/* Calls on_socket() for the cached connections. */
-	curl_multi_cleanup(p->multi);
-	uv_close((uv_handle_t *)&p->timer, on_closed);
+	return pool;
 }
 
 int fetch_open(struct fetch **out, void *loop, struct err *e)
 {
 	struct fetch *f = xcalloc(1, sizeof *f);
 
-	f->loop = loop;
 	list_init(&f->waiting);
 	list_init(&f->open);
 	list_init(&f->resuming);
-	if (curl_global_init(CURL_GLOBAL_DEFAULT) || !(f->public_pool = pool_open(f)) ||
-	    !(f->private_pool = pool_open(f))) {
-		pool_close(f->public_pool);
+	if (curl_global_init(CURL_GLOBAL_DEFAULT) || !(f->public_pool = pool_open(f, loop)) ||
+	    !(f->private_pool = pool_open(f, loop))) {
+		curl_loop_close(f->public_pool);
 		free(f);
 		return err_set(e, ERR_IO, "cannot initialize libcurl");
 	}
@@ -543,12 +425,12 @@ int fetch_open(struct fetch **out, void *loop, struct err *e)
 
 void fetch_set_connection_limit(struct fetch *f, unsigned n)
 {
-	struct pool *pools[] = { f->public_pool, f->private_pool };
+	struct curl_loop *pools[] = { f->public_pool, f->private_pool };
 	unsigned i;
 
 	for (i = 0; i < 2; i++) {
-		multi_set(pools[i]->multi, CURLMOPT_MAX_HOST_CONNECTIONS, n);
-		multi_set(pools[i]->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, n);
+		multi_set(curl_loop_multi(pools[i]), CURLMOPT_MAX_HOST_CONNECTIONS, n);
+		multi_set(curl_loop_multi(pools[i]), CURLMOPT_MAX_TOTAL_CONNECTIONS, n);
 	}
 }
 
@@ -560,8 +442,8 @@ void fetch_close(struct fetch *f)
 		fetch_cancel(container_of(f->open.next, struct fetch_req, link));
 	while (!list_empty(&f->waiting))
 		fetch_cancel(container_of(f->waiting.next, struct fetch_req, link));
-	pool_close(f->public_pool);
-	pool_close(f->private_pool);
+	curl_loop_close(f->public_pool);
+	curl_loop_close(f->private_pool);
 	free(f);
 	curl_global_cleanup();
 }

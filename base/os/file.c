@@ -11,6 +11,41 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+static int read_fully(int fd, size_t n, const char *path, struct buf *out, struct err *e)
+{
+	buf_reserve(out, n);
+	while (n) {
+		ssize_t got = read(fd, out->data + out->len, n);
+
+		if (got < 0 && errno == EINTR)
+			continue;
+		if (got <= 0)
+			return got ? err_errno(e, errno, "cannot read %s", path) : 0;
+		out->len += (size_t)got;
+		n -= (size_t)got;
+	}
+	return 0;
+}
+
+int file_read_all(const char *path, size_t max, struct buf *out, struct err *e)
+{
+	int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK), rv; /* a FIFO must not block */
+	struct stat st;
+
+	if (fd < 0)
+		return err_errno(e, errno, "cannot read %s", path);
+	if (fstat(fd, &st))
+		rv = err_errno(e, errno, "cannot read %s", path);
+	else if (!S_ISREG(st.st_mode))
+		rv = err_set(e, ERR_FORMAT, "cannot read %s: it is not a regular file", path);
+	else if ((uint64_t)st.st_size > max)
+		rv = err_set(e, ERR_TOO_LARGE, "cannot read %s: it exceeds %zu bytes", path, max);
+	else
+		rv = read_fully(fd, (size_t)st.st_size, path, out, e);
+	close(fd);
+	return rv;
+}
+
 /* Writes at *offset, or at the file position if `offset` is NULL. */
 static int write_fully(int fd, const uint8_t *p, size_t n, uint64_t *offset, const char *name,
 		       struct err *e)

@@ -5,10 +5,15 @@
 #ifndef QUIPU_BASE_OS_FILE_H
 #define QUIPU_BASE_OS_FILE_H
 
+#include "base/buf.h"
 #include "base/err.h"
 
 #include <stdint.h>
 #include <sys/types.h>
+
+/* Appends the contents of a regular file to `out`, in one allocation. Returns ERR_FORMAT for any
+ * other kind of file, and ERR_TOO_LARGE if it has more than `max` bytes. */
+int file_read_all(const char *path, size_t max, struct buf *out, struct err *e);
 
 /* Writes all n bytes, retrying after short writes and EINTR. `name` is for the error message. */
 int file_write_all(int fd, const void *p, size_t n, const char *name, struct err *e);

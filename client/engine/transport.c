@@ -14,7 +14,7 @@ void client_transport_start(struct client *c)
 	AZ(gateway_url_parse(&u, c->gateways[c->gateway], NULL));
 	upgrade_init(&c->upgrade);
 	ws_reader_init(&c->ws, false, CLIENT_MESSAGE_MAX);
-	upgrade_request(&c->upgrade, u.authority, WIRE_SUBPROTOCOL_CBOR, c->cfg.rand, &c->out);
+	upgrade_request(&c->upgrade, &u, WIRE_SUBPROTOCOL_CBOR, c->cfg.rand, &c->out);
 }
 
 /* Safe to call even if the transport was never started. */

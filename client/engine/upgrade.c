@@ -20,7 +20,7 @@ void upgrade_release(struct client_upgrade *u)
 	buf_release(&u->header);
 }
 
-void upgrade_request(struct client_upgrade *u, const char *host, const char *protocol,
+void upgrade_request(struct client_upgrade *u, const struct gateway_url *url, const char *protocol,
 		     struct rand *rand, struct buf *out)
 {
 	struct buf key = BUF_INIT;
@@ -32,15 +32,16 @@ void upgrade_request(struct client_upgrade *u, const char *host, const char *pro
 	u->key[24] = 0;
 	buf_release(&key);
 	buf_printf(out,
-		   "GET " UPGRADE_PATH " HTTP/1.1\r\n"
+		   "GET %s" UPGRADE_PATH " HTTP/1.1\r\n"
 		   "Host: %s\r\n"
+		   "User-Agent: quipu\r\n"
 		   "Upgrade: websocket\r\n"
 		   "Connection: Upgrade\r\n"
 		   "Sec-WebSocket-Key: %s\r\n"
 		   "Sec-WebSocket-Version: 13\r\n"
 		   "Sec-WebSocket-Protocol: %s\r\n"
 		   "\r\n",
-		   host, u->key, protocol);
+		   url->prefix, url->authority, u->key, protocol);
 }
 
 /* ---- response parsing -------------------------------------------------------------------- */
@@ -120,15 +121,19 @@ static bool parse_status_line(struct client_upgrade *u, struct line l)
 	return true;
 }
 
+/* Returns like upgrade_feed(), with 0 for an interim response (RFC 9110, 15.2). */
 static int parse_header(struct client_upgrade *u, size_t size, const char *protocol, struct err *e)
 {
-	const char *p = (const char *)u->header.data, *end = p + size;
+	const char *p = (const char *)u->header.data + u->start;
+	const char *end = (const char *)u->header.data + size;
 	bool upgrade = false, connection = false, accept = false, proto = false;
 	char expected[29];
 	struct line l;
 
 	if (!next_line(&p, end, &l) || !parse_status_line(u, l))
 		return err_set(e, ERR_PROTOCOL, "upgrade failed: the response is not HTTP/1.1");
+	if (u->status < 200 && u->status != 101)
+		return 0;
 	ws_accept(u->key, 24, expected);
 	while (next_line(&p, end, &l) && l.n) {
 		const char *colon = memchr(l.p, ':', l.n);
@@ -168,26 +173,29 @@ static int parse_header(struct client_upgrade *u, size_t size, const char *proto
 int upgrade_feed(struct client_upgrade *u, const void *p, size_t n, size_t *used,
 		 const char *protocol, struct err *e)
 {
-	size_t buffered = u->header.len, copy_len = n, size;
+	size_t buffered = u->header.len, room = UPGRADE_HEADER_MAX - buffered;
+	size_t from = buffered > u->start + 3 ? buffered - 3 : u->start;
 	const uint8_t *end;
-	int rv;
 
-	if (copy_len > UPGRADE_HEADER_MAX - buffered)
-		copy_len = UPGRADE_HEADER_MAX - buffered;
-	buf_put(&u->header, p, copy_len);
-	end = u->header.len ? memmem(u->header.data, u->header.len, "\r\n\r\n", 4) : NULL;
-	if (!end) {
-		if (u->header.len == UPGRADE_HEADER_MAX)
-			return err_set(e, ERR_PROTOCOL,
-				       "upgrade failed: the response header exceeds %u bytes",
-				       UPGRADE_HEADER_MAX);
-		return 0;
+	buf_put(&u->header, p, n < room ? n : room);
+	while (from < u->header.len &&
+	       (end = memmem(u->header.data + from, u->header.len - from, "\r\n\r\n", 4))) {
+		size_t size = (size_t)(end - u->header.data) + 4;
+		int rv = parse_header(u, size, protocol, e);
+
+		if (rv) {
+			*used = size - buffered;
+			buf_release(&u->header);
+			u->start = 0;
+			return rv;
+		}
+		from = u->start = size;
 	}
-	size = (size_t)(end - u->header.data) + 4;
-	*used = size - buffered;
-	rv = parse_header(u, size, protocol, e);
-	buf_release(&u->header);
-	return rv;
+	if (u->header.len == UPGRADE_HEADER_MAX)
+		return err_set(e, ERR_PROTOCOL,
+			       "upgrade failed: the response header exceeds %u bytes",
+			       UPGRADE_HEADER_MAX);
+	return 0;
 }
 
 /* ---- gateway URLs ------------------------------------------------------------------------ */
@@ -217,6 +225,20 @@ static bool host_is_valid(const char *p, size_t n)
 	return n > 0;
 }
 
+/* Accepts the characters of a path (RFC 3986, 3.3), and so no query or fragment. */
+static bool parse_prefix(struct gateway_url *u, const char *path)
+{
+	size_t n = strspn(path, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+				"-._~%!$&'()*+,;=:@/");
+
+	if (path[n] || n >= sizeof u->prefix)
+		return false;
+	while (n && path[n - 1] == '/')
+		n--;
+	memcpy(u->prefix, path, n);
+	return true;
+}
+
 int gateway_url_parse(struct gateway_url *u, const char *text, struct err *e)
 {
 	const char *p = text, *host, *end, *port = NULL;
@@ -232,9 +254,11 @@ int gateway_url_parse(struct gateway_url *u, const char *text, struct err *e)
 			       "wss://HOST:PORT",
 			       text);
 	end = p + strcspn(p, "/?#");
-	if (strcmp(end, "") != 0 && strcmp(end, "/") != 0)
+	if (!parse_prefix(u, end))
 		return err_set(e, ERR_CONFIG,
-			       "invalid gateway URL \"%.200s\": a path is not allowed", text);
+			       "invalid gateway URL \"%.200s\": the path must have at most 255 "
+			       "URL characters, and no query or fragment",
+			       text);
 	host = p;
 	if (*p == '[') {
 		const char *close = memchr(p, ']', (size_t)(end - p));

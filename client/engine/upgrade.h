@@ -10,12 +10,21 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define UPGRADE_HEADER_MAX 8192
+#define UPGRADE_HEADER_MAX (64u << 10) /* including any interim responses */
 #define UPGRADE_PATH "/v1/stream"
+
+struct gateway_url {
+	char host[256];	     /* without IPv6 brackets */
+	char authority[272]; /* as written in the URL */
+	char prefix[256];    /* the path without trailing slashes; may be empty */
+	uint16_t port;
+	bool tls;
+};
 
 struct client_upgrade {
 	char key[25];	   /* base64 of 16 random bytes */
 	struct buf header; /* response header received so far */
+	size_t start;	   /* offset in `header` that follows the interim responses */
 	unsigned status;   /* HTTP status, or 0 before it is parsed */
 	uint64_t retry_s;  /* Retry-After in seconds, or 0 */
 };
@@ -23,8 +32,8 @@ struct client_upgrade {
 void upgrade_init(struct client_upgrade *u);
 void upgrade_release(struct client_upgrade *u);
 
-/* Appends the upgrade request. `host` is the authority of the URL. */
-void upgrade_request(struct client_upgrade *u, const char *host, const char *protocol,
+/* Appends the upgrade request. */
+void upgrade_request(struct client_upgrade *u, const struct gateway_url *url, const char *protocol,
 		     struct rand *rand, struct buf *out);
 
 /* Consumes response bytes. Returns 0 if more are needed, or 1 when the upgrade is complete,
@@ -33,14 +42,9 @@ void upgrade_request(struct client_upgrade *u, const char *host, const char *pro
 int upgrade_feed(struct client_upgrade *u, const void *p, size_t n, size_t *used,
 		 const char *protocol, struct err *e);
 
-struct gateway_url {
-	char host[256];	     /* without IPv6 brackets */
-	char authority[272]; /* as written in the URL */
-	uint16_t port;
-	bool tls;
-};
-/* Parses "ws://host:port" or "wss://host:port"; http and https are accepted as synonyms. The
- * port defaults to 80 or 443, and the path must be empty or "/". Returns 0 or ERR_CONFIG. */
+/* Parses "ws://host:port/prefix" or "wss://host:port/prefix"; http and https are accepted as
+ * synonyms. The port defaults to 80 or 443. The optional prefix precedes the path of every
+ * request, and a reverse proxy must strip it. Returns 0 or ERR_CONFIG. */
 int gateway_url_parse(struct gateway_url *u, const char *text, struct err *e);
 /* Returns 0 if gateway_url_parse() accepts all `n` URLs, or else its first error. */
 int gateway_urls_check(const char *const *urls, unsigned n, struct err *e);

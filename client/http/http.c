@@ -1,30 +1,11 @@
-/* Encodes HTTP/1.1 requests and incrementally parses responses (RFC 9112). */
+/* Collects an HTTP response from the host's HTTP client, and signs requests. */
 #include "client/http/http.h"
+#include "base/codec/base64.h"
 #include "base/proto/signed_request.h"
+#include "client/e2ee/identity.h"
 
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-
-void client_request_encode(struct buf *out, const struct client_request *r, const char *authority)
-{
-	buf_printf(out, "%s %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n%s", r->method, r->path,
-		   authority, r->headers ? r->headers : "Accept: application/json\r\n");
-	if (r->token)
-		buf_printf(out, "Authorization: Bearer %s\r\n", r->token);
-	if (r->signature)
-		buf_printf(out, SIGNATURE_HEADER ": %s\r\n", r->signature);
-	if (r->idempotency_key)
-		buf_printf(out, "Idempotency-Key: %s\r\n", r->idempotency_key);
-	if (r->body && !r->headers)
-		buf_puts(out, "Content-Type: application/json\r\n");
-	if (r->body || r->body_len)
-		buf_printf(out, "Content-Length: %zu\r\n", r->body_len);
-	buf_puts(out, "\r\n");
-	if (r->body)
-		buf_put(out, r->body, r->body_len);
-}
 
 void client_response_init(struct client_response *response)
 {
@@ -67,72 +48,15 @@ static bool has_header_name(const char *line, size_t n, const char *name)
 	return n > len && line[len] == ':' && strncasecmp(line, name, len) == 0;
 }
 
-static bool is_streamed(const struct client_response *response)
-{
-	return response->on_body && (response->status == 200 || response->status == 206);
-}
-
-static int parse_header_line(struct client_response *response, const char *p, size_t n,
-			     bool *has_length, struct err *e)
-{
-	if (has_header_name(p, n, "Transfer-Encoding"))
-		return err_set(e, ERR_PROTOCOL,
-			       "cannot parse HTTP response: Transfer-Encoding is not supported");
-	if (has_header_name(p, n, "Content-Length")) {
-		uint64_t v;
-
-		if (!parse_number(p + 15, n - 15, &v) || (*has_length && v != response->length))
-			return err_set(e, ERR_PROTOCOL,
-				       "cannot parse HTTP response: malformed Content-Length");
-		if (v > CLIENT_RESPONSE_BODY_MAX && !response->bodyless && !is_streamed(response))
-			return err_set(e, ERR_PROTOCOL,
-				       "cannot read HTTP response: the body is %llu bytes, the "
-				       "limit is %u",
-				       (unsigned long long)v, CLIENT_RESPONSE_BODY_MAX);
-		response->length = v;
-		*has_length = true;
-	} else if (has_header_name(p, n, "Retry-After") &&
-		   !parse_number(p + 12, n - 12, &response->retry_s)) {
-		response->retry_s = 0; /* ignore the date form; the caller's backoff applies */
-	}
-	return 0;
-}
-
-static int parse_header(struct client_response *response, struct err *e)
-{
-	const char *p = (const char *)response->in.data, *end = p + response->header_len, *nl;
-	bool has_length = false;
-	uint64_t status;
-	int rv = 0;
-
-	if (response->header_len < 14 || memcmp(p, "HTTP/1.", 7) != 0 || p[8] != ' ' ||
-	    !parse_number(p + 9, 3, &status) || status < 200 || status > 599)
-		return err_set(e, ERR_PROTOCOL, "cannot parse HTTP response: invalid status line");
-	response->status = (unsigned)status;
-	p = (const char *)memchr(p, '\n', response->header_len) + 1;
-	while (!rv && p < end && (nl = memchr(p, '\n', (size_t)(end - p)))) {
-		size_t n = (size_t)(nl - p);
-
-		if (n && p[n - 1] == '\r')
-			n--;
-		if (n)
-			rv = parse_header_line(response, p, n, &has_length, e);
-		p = nl + 1;
-	}
-	if (response->bodyless)
-		response->length = 0;
-	else if (!rv && !has_length && status != 204 && status != 304)
-		return err_set(e, ERR_PROTOCOL,
-			       "cannot parse HTTP response: Content-Length is missing");
-	return rv;
-}
-
 const char *client_response_header(const struct client_response *response, const char *name,
 				   size_t *n)
 {
-	const char *p = (const char *)response->in.data, *end = p + response->header_len, *nl;
+	const char *p = (const char *)response->in.data, *end, *nl;
 
-	for (; response->header_len && (nl = memchr(p, '\n', (size_t)(end - p))); p = nl + 1) {
+	if (!response->header_len)
+		return NULL;
+	for (end = p + response->header_len; (nl = memchr(p, '\n', (size_t)(end - p)));
+	     p = nl + 1) {
 		if (!has_header_name(p, (size_t)(nl - p), name))
 			continue;
 		p += strlen(name) + 1;
@@ -151,49 +75,91 @@ bool client_response_header_u64(const struct client_response *response, const ch
 	return p && parse_number(p, n, v);
 }
 
-/* Passes the buffered part of the body to the streaming callback. */
-static int stream_body(struct client_response *response, struct err *e)
+static bool parse_status_line(struct client_response *response, const char *line, size_t n)
 {
-	uint64_t left = response->length - response->streamed;
-	size_t n = response->in.len - response->header_len;
+	const char *space = memchr(line, ' ', n);
+	uint64_t status;
 
-	if (n > left)
-		n = (size_t)left;
-	response->in.len = response->header_len;
-	response->streamed += n;
-	if (n && !response->on_body(response->arg, response,
-				    response->in.data + response->header_len, n))
-		return err_set(e, ERR_CLOSED, "the transfer was canceled");
-	return response->streamed == response->length;
+	if (!space || line + n - space < 4 || strncmp(line, "HTTP/", 5) != 0 ||
+	    !parse_number(space + 1, 3, &status) || status < 100 || status > 599)
+		return false;
+	response->status = (unsigned)status;
+	return true;
 }
 
-int client_response_feed(struct client_response *response, const void *p, size_t n, struct err *e)
+int client_response_add_header(struct client_response *response, const char *line, size_t n,
+			       struct err *e)
 {
-	size_t from = response->in.len > 3 ? response->in.len - 3 : 0;
-	const uint8_t *end;
-	int rv;
-
-	if (n > CLIENT_RESPONSE_HEADER_MAX + CLIENT_RESPONSE_BODY_MAX - response->in.len)
+	if (response->header_len || n == 0)
+		return 0;
+	if (n > CLIENT_RESPONSE_HEADER_MAX - response->in.len)
 		return err_set(e, ERR_PROTOCOL,
-			       "cannot read HTTP response: the size limit is exceeded");
-	buf_put(&response->in, p, n);
-	if (!response->header_len) {
-		end = response->in.len ? memmem(response->in.data + from, response->in.len - from,
-						"\r\n\r\n", 4) :
-					 NULL;
-		if (!end)
-			return response->in.len <= CLIENT_RESPONSE_HEADER_MAX ?
-				       0 :
-				       err_set(e, ERR_PROTOCOL,
-					       "cannot read HTTP response: "
-					       "the header exceeds %u bytes",
-					       CLIENT_RESPONSE_HEADER_MAX);
-		response->header_len = (size_t)(end - response->in.data) + 4;
-		rv = parse_header(response, e);
-		if (rv)
-			return rv;
+			       "cannot read HTTP response: the header exceeds %u bytes",
+			       CLIENT_RESPONSE_HEADER_MAX);
+	if (!response->in.len && !parse_status_line(response, line, n))
+		return err_set(e, ERR_PROTOCOL, "cannot parse HTTP response: invalid status line");
+	buf_put(&response->in, line, n);
+	if (*line != '\r' && *line != '\n')
+		return 0;
+	if (response->status < 200)
+		buf_clear(&response->in);
+	response->header_len = response->in.len;
+	/* Ignore the date form; the caller's backoff applies. */
+	if (!client_response_header_u64(response, "Retry-After", &response->retry_s))
+		response->retry_s = 0;
+	return 0;
+}
+
+int client_response_add_body(struct client_response *response, const void *p, size_t n,
+			     struct err *e)
+{
+	if (!response->header_len)
+		return err_set(e, ERR_PROTOCOL, "cannot parse HTTP response: incomplete header");
+	if (response->on_body && (response->status == 200 || response->status == 206)) {
+		response->length = response->streamed += n;
+		if (n && !response->on_body(response->arg, response, p, n))
+			return err_set(e, ERR_CLOSED, "the transfer was canceled");
+		return 0;
 	}
-	if (is_streamed(response))
-		return stream_body(response, e);
-	return response->in.len - response->header_len >= response->length;
+	if (n > CLIENT_RESPONSE_BODY_MAX - response->length)
+		return err_set(e, ERR_PROTOCOL,
+			       "cannot read HTTP response: the body exceeds the limit of %u bytes",
+			       CLIENT_RESPONSE_BODY_MAX);
+	buf_put(&response->in, p, n);
+	response->length += n;
+	return 0;
+}
+
+bool client_request_sign(const struct client_request *r, const struct client_response *response,
+			 struct buf *signature)
+{
+	struct buf raw = BUF_INIT;
+	const char *text;
+	bool valid;
+	size_t n;
+
+	if (!r->signer || response->status != 403)
+		return false;
+	text = client_response_header(response, CHALLENGE_HEADER, &n);
+	valid = text && base64url_get(&raw, text, n) && raw.len == CHALLENGE_LEN;
+	if (valid) {
+		uint8_t *out = buf_extend(&raw, SIGN_LEN);
+		/* A reverse proxy strips the prefix, so the gateway sees exactly r->path. */
+		const struct signed_request request = {
+			.account = r->signer->account,
+			.device = r->signer->device,
+			.challenge = raw.data,
+			.method = r->method,
+			.target = r->path,
+			.body = r->body,
+			.body_len = r->body_len,
+		};
+
+		signed_request_sign(out, &request, &r->signer->auth);
+		buf_clear(signature);
+		base64url_put(signature, raw.data, raw.len);
+		buf_u8(signature, 0);
+	}
+	buf_release(&raw);
+	return valid;
 }

@@ -1,6 +1,5 @@
-/* A minimal HTTP/1.1 request encoder and response parser (RFC 9112). The caller performs all
- * I/O. Each connection carries one request. A response body must have a Content-Length, because
- * chunked encoding is not supported. */
+/* HTTP requests and responses as the client's core sees them, and the signing of requests. The
+ * host performs the transfer: client/uv/rest.c with libcurl, or a browser with fetch(). */
 #ifndef QUIPU_CLIENT_HTTP_HTTP_H
 #define QUIPU_CLIENT_HTTP_HTTP_H
 
@@ -9,17 +8,18 @@
 
 #include <stdbool.h>
 
-#define CLIENT_RESPONSE_HEADER_MAX 8192
+#define CLIENT_RESPONSE_HEADER_MAX (256u << 10)
 #define CLIENT_RESPONSE_BODY_MAX (3u << 19) /* fits the 1 MiB state snapshot in base64url */
+/* The server may issue another challenge after a lost response or a concurrent signed request. */
+#define CLIENT_CHALLENGES_MAX 4
 
 struct client_response {
 	struct buf in;	   /* header, then body */
 	size_t header_len; /* header size, or 0 while it is incomplete */
-	uint64_t length;   /* body size */
+	uint64_t length;   /* body bytes received, after decompression */
 	unsigned status;
 	uint64_t retry_s; /* Retry-After in seconds, or 0 */
-	/* The caller may set the next three fields after client_response_init(). */
-	bool bodyless; /* the request was HEAD, so ignore Content-Length */
+	/* The caller may set the next two fields after client_response_init(). */
 	/* If set, the body of a 200 or 206 response is streamed to this callback, without a
 	 * size limit. Returning false aborts the response. */
 	bool (*on_body)(void *arg, const struct client_response *response, const void *p, size_t n);
@@ -31,7 +31,7 @@ struct device_identity;
 
 /* An HTTP request. The strings are borrowed and must not contain control characters. */
 struct client_request {
-	const char *method, *path;
+	const char *method, *path;   /* the path excludes any prefix in the gateway's URL */
 	const char *token;	     /* optional bearer token */
 	const char *idempotency_key; /* optional */
 	const void *body;	     /* JSON, unless `headers` is set */
@@ -42,14 +42,25 @@ struct client_request {
 	const struct device_identity *signer;
 	const char *signature; /* optional value of SIGNATURE_HEADER */
 };
-void client_request_encode(struct buf *out, const struct client_request *r, const char *authority);
+
+/* If `response` is a challenge (base/proto/signed_request.h) and the request has a signer, stores
+ * the NUL-terminated value of SIGNATURE_HEADER in `signature` and returns true. The caller then
+ * repeats the request with that header, at most CLIENT_CHALLENGES_MAX times. */
+bool client_request_sign(const struct client_request *r, const struct client_response *response,
+			 struct buf *signature);
 
 void client_response_init(struct client_response *response);
 /* Wipes the buffer, which may hold secrets, and frees it. */
 void client_response_release(struct client_response *response);
-/* Consumes response bytes. Returns 1 when the response is complete, 0 if more bytes are needed,
- * ERR_PROTOCOL, or ERR_CLOSED if on_body aborted. */
-int client_response_feed(struct client_response *response, const void *p, size_t n, struct err *e);
+/* Adds one line of the header, with its line ending: first the status line, such as "HTTP/2 200",
+ * and last an empty line. Interim (1xx) responses and trailers are skipped. Returns 0 or
+ * ERR_PROTOCOL. */
+int client_response_add_header(struct client_response *response, const char *line, size_t n,
+			       struct err *e);
+/* Adds a part of the decoded body. Returns 0, ERR_PROTOCOL if it is too large or the header is
+ * incomplete, or ERR_CLOSED if on_body aborted. */
+int client_response_add_body(struct client_response *response, const void *p, size_t n,
+			     struct err *e);
 
 /* Returns the trimmed value of the first header with this name, and its length in *n. Returns
  * NULL if there is none or the header is incomplete. The value points into the response. */

@@ -1,39 +1,53 @@
-/* A TCP or TLS client connection on libuv: name resolution, buffered writes and shutdown. */
+/* Obtains a connection with CURLOPT_CONNECT_ONLY, then polls its socket and transfers data with
+ * curl_easy_send() and curl_easy_recv(). */
 #include "client/uv/conn.h"
 #include "base/alloc.h"
-#include "base/assert.h"
-#include "base/crypto/tls.h"
+#include "client/uv/http_pool.h"
 
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
+#include <sys/socket.h>
 
-#define READ_SIZE 65536
+#define CHUNK_SIZE 65536
+#define READS_MAX 64   /* per loop iteration, so that other connections get their turn */
 #define LINGER_MS 2000 /* time allowed for a graceful close */
-/* Limit of unsent TLS protocol replies, such as key updates, to a server that does not read. */
-#define TLS_REPLY_BYTES_MAX (256u << 10)
 
-static void connect_next(struct client_conn *c);
+struct client_conn {
+	struct http_pool *pool;
+	struct http_transfer transfer;
+	/* A private connection cache. In the pool's, libcurl would search all connections for
+	 * each read and write, and could evict this one. */
+	CURLSH *cache;
+	curl_socket_t fd;
+	uv_poll_t poll;	  /* initialized if `up` */
+	uv_timer_t timer; /* resumes reading, or limits a graceful close */
+	int polled_events;
+	/* TLS requires that a blocked write be repeated with the same address and size. New output
+	 * therefore waits in `queued` until all of `sending` is sent. */
+	struct buf sending, queued;
+	size_t sent;	  /* bytes of `sending` */
+	unsigned handles; /* open libuv handles */
+	bool up, shutting_down, closing;
+	const struct client_conn_events *on;
+	void *arg;
+};
 
-/* ---- closing ----------------------------------------------------------------------------- */
+static void on_ready(uv_poll_t *poll, int status, int events);
 
-static void release_handle(struct client_conn *c)
+/* ---- Closing ----------------------------------------------------------------------------- */
+
+static void on_handle_closed(uv_handle_t *h)
 {
+	struct client_conn *c = h->data;
+
 	if (--c->handles)
 		return;
-	if (c->addresses)
-		uv_freeaddrinfo(c->addresses);
-	tls_free(c->tls);
-	buf_release(&c->out);
-	buf_release(&c->in_flight);
-	buf_release(&c->plaintext);
-	free(c->read_buf);
-	c->on->closed(c);
-}
-
-static void on_closed(uv_handle_t *h)
-{
-	release_handle(h->data);
+	http_transfer_end(&c->transfer);
+	curl_share_cleanup(c->cache);
+	c->on->closed(c->arg, c->transfer.error);
+	http_pool_release(c->pool);
+	buf_release(&c->sending);
+	buf_release(&c->queued);
+	free(c);
 }
 
 void client_conn_close(struct client_conn *c)
@@ -41,102 +55,67 @@ void client_conn_close(struct client_conn *c)
 	if (c->closing)
 		return;
 	c->closing = true;
-	if (c->resolving)
-		uv_cancel((uv_req_t *)&c->lookup);
-	/* A socket that failed to connect may already be closing. */
-	if (c->tcp_open && !uv_is_closing((uv_handle_t *)&c->tcp))
-		uv_close((uv_handle_t *)&c->tcp, on_closed);
-	uv_close((uv_handle_t *)&c->timeout, on_closed);
+	if (c->up) {
+		uv_close((uv_handle_t *)&c->poll, on_handle_closed);
+		shutdown(c->fd, SHUT_RDWR); /* the loop may not run again soon */
+	}
+	uv_close((uv_handle_t *)&c->timer, on_handle_closed);
 }
 
-void client_conn_fail(struct client_conn *c, const char *operation, const char *reason)
+static void fail(struct client_conn *c, CURLcode result)
 {
-	if (c->closing)
-		return;
-	snprintf(c->error, sizeof c->error, "%.80s: %s%s%.100s", c->url.authority, operation,
-		 *operation ? ": " : "", reason);
+	/* Without a close_notify alert, TLS reports the server's EOF as an error. */
+	if (!c->shutting_down)
+		http_transfer_set_result(&c->transfer, result);
 	client_conn_close(c);
 }
 
-static void on_timeout(uv_timer_t *t)
-{
-	struct client_conn *c = t->data;
+/* ---- Writing ----------------------------------------------------------------------------- */
 
-	if (c->shutting_down)
-		client_conn_close(c);
-	else
-		client_conn_fail(c, "", "timed out");
+size_t client_conn_unsent(const struct client_conn *c)
+{
+	return c->sending.len - c->sent + c->queued.len;
 }
 
-void client_conn_set_timeout(struct client_conn *c, uint64_t ms)
+static CURLcode send_chunk(struct client_conn *c)
 {
-	if (!c->closing)
-		uv_timer_start(&c->timeout, on_timeout, ms, 0);
-}
+	size_t n, sent = 0;
+	CURLcode result;
 
-/* ---- writing -------------------------------------------------------------- */
-
-static void flush(struct client_conn *c);
-
-static void on_shutdown(uv_shutdown_t *req, int status)
-{
-	if (status < 0)
-		client_conn_close(req->data);
-}
-
-/* Half-closes once all output is written, then waits for the server's EOF. Closing with unread
- * input would reset the connection and could lose that output (RFC 9293, 3.6.1). */
-static void shut_down(struct client_conn *c)
-{
-	if (c->closing || c->writing || c->out.len)
-		return;
-	if (uv_shutdown(&c->shutdown, (uv_stream_t *)&c->tcp, on_shutdown))
-		client_conn_close(c);
-}
-
-static void on_written(uv_write_t *req, int status)
-{
-	struct client_conn *c = req->data;
-
-	c->writing = false;
-	buf_clear(&c->in_flight);
-	if (c->out.len == 0)
-		c->tls_reply_bytes = 0;
-	if (c->closing)
-		return;
-	if (status < 0 && c->ignore_write_errors && !c->shutting_down) {
-		c->write_failed = true;
-		return;
+	if (!c->sending.len) {
+		c->sending = c->queued;
+		buf_init(&c->queued);
 	}
-	if (status < 0) {
-		client_conn_fail(c, "write", uv_strerror(status));
-		return;
+	n = c->sending.len - c->sent;
+	result = curl_easy_send(c->transfer.easy, c->sending.data + c->sent,
+				n < CHUNK_SIZE ? n : CHUNK_SIZE, &sent);
+	c->sent += sent;
+	if (c->sent == c->sending.len) {
+		buf_release(&c->sending);
+		c->sent = 0;
 	}
-	flush(c);
-	if (c->shutting_down)
-		shut_down(c);
-	else if (c->on->written)
-		c->on->written(c);
+	return result;
 }
 
-/* Writes all queued bytes, unless a write is in progress. */
 static void flush(struct client_conn *c)
 {
-	struct buf empty = c->in_flight;
-	uv_buf_t b;
-	int rv;
+	CURLcode result = CURLE_OK;
+	int events;
 
-	if (c->write_failed)
-		buf_clear(&c->out);
-	if (c->writing || c->out.len == 0 || c->closing)
+	while (!result && client_conn_unsent(c))
+		result = send_chunk(c);
+	if (result && result != CURLE_AGAIN) {
+		fail(c, result);
 		return;
-	c->in_flight = c->out;
-	c->out = empty;
-	b = uv_buf_init((char *)c->in_flight.data, (unsigned)c->in_flight.len);
-	rv = uv_write(&c->write, (uv_stream_t *)&c->tcp, &b, 1, on_written);
-	c->writing = rv == 0;
-	if (rv)
-		client_conn_fail(c, "write", uv_strerror(rv));
+	}
+	/* Half-close, then wait for the server's EOF. Closing with unread input would reset the
+	 * connection and could lose the output (RFC 9293, 3.6.1). */
+	if (!result && c->shutting_down)
+		shutdown(c->fd, SHUT_WR);
+	events = UV_READABLE | (result ? UV_WRITABLE : 0);
+	if (events != c->polled_events)
+		uv_poll_start(&c->poll, events, on_ready);
+	c->polled_events = events;
 }
 
 bool client_conn_is_up(const struct client_conn *c)
@@ -146,21 +125,15 @@ bool client_conn_is_up(const struct client_conn *c)
 
 void client_conn_write(struct client_conn *c, const void *p, size_t n)
 {
-	struct err e;
-
-	AN(c->up);
-	if (c->closing || c->shutting_down)
+	if (!client_conn_is_up(c))
 		return;
-	if (!c->tls)
-		buf_put(&c->out, p, n);
-	else if (tls_write(c->tls, p, n, &c->out, &e))
-		client_conn_fail(c, "TLS", e.msg);
+	buf_put(&c->queued, p, n);
 	flush(c);
 }
 
-size_t client_conn_unsent(const struct client_conn *c)
+static void on_linger_expired(uv_timer_t *t)
 {
-	return c->out.len + c->in_flight.len;
+	client_conn_close(t->data);
 }
 
 void client_conn_shutdown(struct client_conn *c)
@@ -168,183 +141,113 @@ void client_conn_shutdown(struct client_conn *c)
 	if (c->closing || c->shutting_down)
 		return;
 	if (!c->up) {
+		http_transfer_set_error(&c->transfer, "timed out");
 		client_conn_close(c);
 		return;
 	}
 	c->shutting_down = true;
-	if (c->tls)
-		tls_close(c->tls, &c->out);
-	client_conn_set_timeout(c, LINGER_MS);
+	uv_timer_start(&c->timer, on_linger_expired, LINGER_MS, 0);
 	flush(c);
-	shut_down(c);
 }
 
-/* ---- reading -------------------------------------------------------------- */
+/* ---- Reading ----------------------------------------------------------------------------- */
 
-static void set_established(struct client_conn *c)
+static void on_resume(uv_timer_t *t)
 {
-	c->up = true;
-	c->on->connected(c);
+	struct client_conn *c = t->data;
+
+	on_ready(&c->poll, 0, UV_READABLE);
 }
 
-static void handle_tls_input(struct client_conn *c, const char *p, size_t n)
+static void read_input(struct client_conn *c)
 {
-	size_t before = c->out.len;
-	struct err e = { 0 };
-	int rv;
+	char chunk[CHUNK_SIZE];
+	unsigned i;
 
-	buf_clear(&c->plaintext);
-	rv = tls_feed(c->tls, p, n, &c->plaintext, &c->out, &e);
-	c->tls_reply_bytes += c->out.len - before;
-	if (c->tls_reply_bytes > TLS_REPLY_BYTES_MAX) {
-		client_conn_fail(c, "",
-				 "the server is not reading the replies to its TLS messages");
-		return;
+	for (i = 0; i < READS_MAX && !c->closing; i++) {
+		size_t n = 0;
+		CURLcode result = curl_easy_recv(c->transfer.easy, chunk, sizeof chunk, &n);
+
+		if (result == CURLE_AGAIN)
+			return;
+		if (result)
+			fail(c, result);
+		else if (!n)
+			client_conn_close(c);
+		else if (!c->shutting_down)
+			c->on->received(c->arg, chunk, n);
 	}
-	if (!c->up && rv == 0 && tls_is_established(c->tls))
-		set_established(c);
-	if (c->plaintext.len && client_conn_is_up(c))
-		c->on->received(c, c->plaintext.data, c->plaintext.len);
-	if (c->plaintext.cap > READ_SIZE)
-		buf_release(&c->plaintext);
-	flush(c);
-	if (rv == ERR_CLOSED)
-		client_conn_close(c);
-	else if (rv)
-		client_conn_fail(c, "", e.msg);
+	/* TLS may have buffered input, which polling the socket would not report. */
+	if (client_conn_is_up(c))
+		uv_timer_start(&c->timer, on_resume, 1, 0);
 }
 
-static void on_alloc(uv_handle_t *h, size_t hint, uv_buf_t *b)
+static void on_ready(uv_poll_t *poll, int status, int events)
 {
-	struct client_conn *c = h->data;
+	struct client_conn *c = poll->data;
 
-	(void)hint;
-	*b = uv_buf_init(c->read_buf, READ_SIZE);
+	if (status < 0 || (events & UV_READABLE))
+		read_input(c);
+	if (status < 0 && !c->closing) /* libuv has stopped polling */
+		fail(c, CURLE_RECV_ERROR);
+	if ((events & UV_WRITABLE) && !c->closing)
+		flush(c);
+	c->on->idle(c->arg);
 }
 
-static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
+/* ---- Connecting -------------------------------------------------------------------------- */
+
+static void on_completed(struct http_transfer *t, bool ok)
 {
-	struct client_conn *c = s->data;
-
-	if (n == 0 || c->closing)
-		return;
-	if (n == UV_EOF)
-		client_conn_close(c);
-	else if (n < 0)
-		client_conn_fail(c, "read", uv_strerror((int)n));
-	else if (c->shutting_down)
-		return;
-	else if (c->tls)
-		handle_tls_input(c, b->base, (size_t)n);
-	else
-		c->on->received(c, b->base, (size_t)n);
-}
-
-/* ---- connecting ----------------------------------------------------------- */
-
-static void on_connected(uv_connect_t *req, int status)
-{
-	struct client_conn *c = req->data;
-	struct err e;
+	struct client_conn *c = container_of(t, struct client_conn, transfer);
 
 	if (c->closing)
 		return;
-	if (status < 0) {
-		if (c->next)
-			connect_next(c);
-		else
-			client_conn_fail(c, "connect", uv_strerror(status));
+	if (!ok || curl_easy_getinfo(t->easy, CURLINFO_ACTIVESOCKET, &c->fd) ||
+	    c->fd == CURL_SOCKET_BAD || uv_poll_init_socket(c->timer.loop, &c->poll, c->fd)) {
+		fail(c, CURLE_COULDNT_CONNECT);
 		return;
 	}
-	uv_tcp_nodelay(&c->tcp, 1);
-	uv_read_start((uv_stream_t *)&c->tcp, on_alloc, on_read);
-	if (!c->url.tls)
-		set_established(c);
-	else if (tls_new(&c->tls, c->ctx, c->url.host, &e) || tls_start(c->tls, &c->out, &e))
-		client_conn_fail(c, "TLS", e.msg);
-	else
-		flush(c);
-}
-
-static void on_retry_closed(uv_handle_t *h)
-{
-	struct client_conn *c = h->data;
-
-	c->tcp_open = false;
-	if (c->closing) {
-		release_handle(c);
-		return;
-	}
-	c->handles--;
-	connect_next(c);
-}
-
-/* A socket that failed to connect is closed before the next address is tried. */
-static void connect_next(struct client_conn *c)
-{
-	struct addrinfo *a = c->next;
-	int rv;
-
-	if (c->tcp_open) {
-		uv_close((uv_handle_t *)&c->tcp, on_retry_closed);
-		return;
-	}
-	c->next = a->ai_next;
-	AZ(uv_tcp_init(c->loop, &c->tcp));
-	c->tcp.data = c;
-	c->tcp_open = true;
+	t->curl_error[0] = 0; /* an earlier address may have failed */
+	c->poll.data = c;
 	c->handles++;
-	rv = uv_tcp_connect(&c->connect, &c->tcp, a->ai_addr, on_connected);
-	if (rv && c->next)
-		connect_next(c);
-	else if (rv)
-		client_conn_fail(c, "connect", uv_strerror(rv));
+	c->up = true;
+	flush(c);
+	c->on->connected(c->arg);
+	c->on->idle(c->arg);
 }
 
-static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *res)
+static void on_scheduled(struct http_transfer *t)
 {
-	struct client_conn *c = req->data;
-
-	c->resolving = false;
-	c->addresses = c->next = res;
-	if (c->closing) {
-		release_handle(c);
-		return;
-	}
-	c->handles--;
-	if (status < 0)
-		client_conn_fail(c, "DNS lookup", uv_strerror(status));
-	else
-		connect_next(c);
+	if (!container_of(t, struct client_conn, transfer)->closing)
+		http_transfer_start(t);
 }
 
-void client_conn_open(struct client_conn *c, uv_loop_t *loop, struct tls_ctx *ctx,
-		      const char *gateway, const struct client_conn_events *on)
+struct client_conn *client_conn_open(uv_loop_t *loop, const char *gateway, const char *ca,
+				     const struct client_conn_events *on, void *arg)
 {
-	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
-	char port[8];
-	struct err e;
-	int rv;
+	static const struct http_transfer_events events = { on_scheduled, on_completed };
+	struct client_conn *c = xcalloc(1, sizeof *c);
+	struct gateway_url url;
+	CURL *easy;
 
-	memset(c, 0, sizeof *c);
+	AZ(gateway_url_parse(&url, gateway, NULL));
 	c->on = on;
-	c->loop = loop;
-	c->ctx = ctx;
-	c->read_buf = xmalloc(READ_SIZE);
-	AZ(uv_timer_init(loop, &c->timeout));
-	c->timeout.data = c->lookup.data = c->connect.data = c->write.data = c;
-	c->shutdown.data = c;
-	if (gateway_url_parse(&c->url, gateway, &e)) {
-		c->handles = 1;
-		client_conn_fail(c, "invalid URL", e.msg);
-		return;
-	}
-	snprintf(port, sizeof port, "%u", c->url.port);
-	c->handles = 2; /* the timer and the lookup */
-	rv = uv_getaddrinfo(loop, &c->lookup, on_resolved, c->url.host, port, &hints);
-	c->resolving = rv == 0;
-	if (rv) {
-		c->handles = 1;
-		client_conn_fail(c, "DNS lookup", uv_strerror(rv));
-	}
+	c->arg = arg;
+	AZ(uv_timer_init(loop, &c->timer));
+	c->timer.data = c;
+	c->handles = 1;
+	c->pool = http_pool_acquire(loop);
+	c->cache = curl_share_init();
+	AN(c->cache);
+	AZ(curl_share_setopt(c->cache, CURLSHOPT_SHARE, CURL_LOCK_DATA_CONNECT));
+	http_transfer_init(&c->transfer, c->pool, &events);
+	http_transfer_prepare(&c->transfer, &url, UPGRADE_PATH, ca, false);
+	easy = c->transfer.easy;
+	curl_easy_setopt(easy, CURLOPT_SHARE, c->cache);
+	curl_easy_setopt(easy, CURLOPT_CONNECT_ONLY, 1L);
+	curl_easy_setopt(easy, CURLOPT_HTTPPROXYTUNNEL, 1L);
+	curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+	http_transfer_schedule(&c->transfer);
+	return c;
 }

@@ -1,8 +1,5 @@
-/* Runs the client engine (client/engine/engine.h) on a libuv loop, providing its connection and timer.
- *
- * After calling an engine function such as client_send() or client_close(), call
- * client_uv_poll(). Engine events are delivered from uv_run() and from client_uv_poll(). The
- * program must ignore SIGPIPE. */
+/* Runs the client engine (client/engine/engine.h) on a libuv loop, providing its connection and
+ * its timer. The owner decides when output is written, so that it can process input first. */
 #ifndef QUIPU_CLIENT_UV_ENGINE_H
 #define QUIPU_CLIENT_UV_ENGINE_H
 
@@ -14,18 +11,21 @@
 
 struct client_uv;
 
-/* Starts connecting in the next loop iteration. The engine is borrowed until the close
- * callback. `ca` is a PEM file for wss://, or NULL for the system's trust store. Returns 0 or
- * ERR_TLS. */
-int client_uv_open(struct client_uv **out, uv_loop_t *loop, struct client *c, const char *ca,
-		   struct err *e);
+/* Creates a driver, which does nothing until client_uv_pump(). `ca` is a PEM file for wss://, or
+ * NULL for the system's trust store. It and the engine are borrowed until client_uv_close().
+ *
+ * `changed` is called from the loop after the engine has received input or a tick, or when there
+ * is room for more output. It should lead to client_uv_pump(), and may close the driver. */
+struct client_uv *client_uv_open(uv_loop_t *loop, struct client *c, const char *ca,
+				 void (*changed)(void *arg), void *arg);
 
-/* Writes the engine's pending output, connects or disconnects as needed, and resets the timer. */
-void client_uv_poll(struct client_uv *driver);
+/* Writes the engine's pending output, connects or disconnects as needed, and resets the timer.
+ * Must not be called from an event of the engine. */
+void client_uv_pump(struct client_uv *driver);
 
-/* Closes the socket immediately and frees the driver. The engine may be freed once `closed`
- * runs, in a later loop iteration. For a graceful close, call client_close() first. */
-void client_uv_close(struct client_uv *driver, void (*closed)(void *arg), void *arg);
+/* Closes the connection immediately, without calling the engine. The driver is freed in a
+ * later loop iteration. For a graceful close, call client_close() first. */
+void client_uv_close(struct client_uv *driver);
 
 /* Returns the error message of the last failed connection, or "". */
 const char *client_uv_error(const struct client_uv *driver);

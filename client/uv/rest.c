@@ -1,75 +1,104 @@
-/* Performs REST requests on libuv. Each attempt uses its own connection. When that connection
- * closes, on_closed() follows a redirect, signs a challenge, fails over, or completes the
- * request. */
+/* Performs REST requests with libcurl. When an attempt completes, on_completed() follows a
+ * redirect, signs a challenge, fails over, or completes the request.
+ *
+ * The callbacks of a stream run inside libcurl, where transfers cannot be added or removed. They
+ * may nevertheless start and cancel requests, because both take effect in on_scheduled(). */
 #include "client/uv/rest.h"
 #include "base/alloc.h"
-#include "base/assert.h"
-#include "base/codec/base64.h"
-#include "base/list.h"
 #include "base/proto/signed_request.h"
-#include "base/crypto/tls.h"
-#include "client/e2ee/identity.h"
-#include "client/uv/conn.h"
+#include "client/uv/http_pool.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-/* Challenges signed per request (base/proto/signed_request.h). The server may issue another
- * one after a lost response or a concurrent signed request. */
-#define CHALLENGES_MAX 4
+/* The state that client_rest_share() shares. */
+struct server {
+	uv_loop_t *loop;
+	struct http_pool *pool; /* NULL until the first request */
+	char **gateways, *ca;
+	unsigned n_gateways, preferred; /* `preferred` is the index to try first */
+	bool failed; /* the last attempt failed, so idle connections may be dead */
+	unsigned refs;
+};
 
 struct client_rest {
-	uv_loop_t *loop;
-	struct tls_ctx *ctx, *redirect_ctx; /* redirect_ctx also trusts the system's CAs */
-	const char *const *gateways;
-	unsigned n_gateways, gateway; /* `gateway` is the index to try first */
-	struct client_rest_call *call;
+	struct server *server;
+	struct call *call;
 	bool closing;
 	void (*closed)(void *arg);
 	void *arg;
 };
 
-struct client_rest_call {
+struct call {
 	struct client_rest *r;
-	struct client_conn conn;
+	struct http_transfer transfer;
+	struct curl_slist *headers;
 	struct client_request request; /* owns its strings and body */
 	struct client_response response;
 	bool streaming;
 	struct client_stream stream;
 	uint64_t body_remaining; /* bytes of the streamed request body still to send */
-	unsigned tried;		 /* gateways that have failed */
+	unsigned gateway, tried; /* the current index, and the number that have failed */
 	unsigned challenges;	 /* signed so far */
 	struct buf signature;	 /* storage for request.signature */
-	bool complete;
-	char *redirect_origin, *redirect_path; /* NULL unless following a redirect */
-	bool redirect_disabled;		       /* the redirect target failed */
+	struct gateway_url url;	 /* of the gateway or of the redirect target */
+	char *redirect_path;	 /* NULL unless following a redirect */
+	bool redirect_disabled;	 /* the redirect target failed */
 	void (*done)(void *arg, const struct client_response *response, const char *error);
 	void *arg;
 };
 
-/* ---- cleanup ----------------------------------------------------------------------------- */
+/* ---- Cleanup ----------------------------------------------------------------------------- */
 
-static void free_secret_string(const char *s)
+static void free_secret(const void *p, size_t n)
 {
-	if (s)
-		explicit_bzero((char *)(uintptr_t)s, strlen(s));
-	free((char *)(uintptr_t)s);
+	if (p)
+		explicit_bzero((void *)(uintptr_t)p, n);
+	free((void *)(uintptr_t)p);
 }
 
-static void call_free(struct client_rest_call *c)
+static void free_string(const char *s)
+{
+	free_secret(s, s ? strlen(s) : 0);
+}
+
+static void end_attempt(struct call *c)
+{
+	struct curl_slist *h;
+
+	http_transfer_end(&c->transfer);
+	for (h = c->headers; h; h = h->next)
+		explicit_bzero(h->data, strlen(h->data));
+	curl_slist_free_all(c->headers);
+	c->headers = NULL;
+}
+
+static void free_call(struct call *c)
 {
 	client_response_release(&c->response);
-	free((char *)(uintptr_t)c->request.method);
-	free((char *)(uintptr_t)c->request.path);
-	free_secret_string(c->request.token);
-	free((char *)(uintptr_t)c->request.idempotency_key);
-	free((char *)(uintptr_t)c->request.headers);
-	free((void *)(uintptr_t)c->request.body);
-	free(c->redirect_origin);
+	free_string(c->request.method);
+	free_string(c->request.path);
+	free_string(c->request.token);
+	free_string(c->request.idempotency_key);
+	free_string(c->request.headers);
+	free_secret(c->request.body, c->request.body_len);
 	free(c->redirect_path);
 	buf_release(&c->signature);
 	free(c);
+}
+
+static void release_server(struct server *s)
+{
+	unsigned i;
+
+	if (--s->refs)
+		return;
+	http_pool_release(s->pool);
+	for (i = 0; i < s->n_gateways; i++)
+		free(s->gateways[i]);
+	free(s->gateways);
+	free(s->ca);
+	free(s);
 }
 
 static void free_client(struct client_rest *r)
@@ -77,224 +106,252 @@ static void free_client(struct client_rest *r)
 	void (*closed)(void *) = r->closed;
 	void *arg = r->arg;
 
-	tls_ctx_free(r->ctx);
-	tls_ctx_free(r->redirect_ctx);
+	release_server(r->server);
 	free(r);
 	if (closed)
 		closed(arg);
 }
 
-/* ---- the connection ------------------------------------------------------- */
+/* ---- One attempt ------------------------------------------------------------------------- */
 
-static struct client_rest_call *call_of(struct client_conn *conn)
+static size_t on_header(char *p, size_t size, size_t n, void *arg)
 {
-	return container_of(conn, struct client_rest_call, conn);
-}
-
-/* Sends the next chunk of a streamed body, once the previous chunk has been written. */
-static void send_next_chunk(struct client_rest_call *c)
-{
-	size_t n = c->body_remaining < REST_STREAM_CHUNK ? (size_t)c->body_remaining :
-							   REST_STREAM_CHUNK;
-	struct buf b = BUF_INIT;
-
-	if (n == 0 || !client_conn_is_up(&c->conn) || client_conn_unsent(&c->conn))
-		return;
-	if (c->stream.read_body(c->stream.arg, buf_reserve(&b, n), n)) {
-		c->body_remaining -= n;
-		client_conn_write(&c->conn, b.data, n);
-	} else {
-		client_conn_fail(&c->conn, "", "cannot read the request body");
-	}
-	buf_release(&b);
-}
-
-static void reset_idle_timeout(struct client_rest_call *c)
-{
-	if (c->streaming)
-		client_conn_set_timeout(&c->conn, REST_IDLE_MS);
-}
-
-static void on_connected(struct client_conn *conn)
-{
-	struct client_rest_call *c = call_of(conn);
-	struct client_request q = c->request;
-	struct buf b = BUF_INIT;
-
-	if (c->redirect_origin) {
-		q.path = c->redirect_path;
-		q.token = NULL;
-	}
-	client_request_encode(&b, &q, conn->url.authority);
-	client_conn_write(conn, b.data, b.len);
-	explicit_bzero(b.data, b.len); /* contains the access token */
-	buf_release(&b);
-	send_next_chunk(c);
-}
-
-static void on_written(struct client_conn *conn)
-{
-	struct client_rest_call *c = call_of(conn);
-
-	reset_idle_timeout(c);
-	send_next_chunk(c);
-}
-
-static void on_received(struct client_conn *conn, const void *p, size_t n)
-{
-	struct client_rest_call *c = call_of(conn);
+	struct call *c = arg;
 	struct err e;
-	int rv;
 
-	reset_idle_timeout(c);
-	rv = client_response_feed(&c->response, p, n, &e);
-	c->complete = rv > 0;
-	if (rv < 0)
-		client_conn_fail(conn, "", e.msg);
-	else if (rv)
-		client_conn_close(conn);
+	if (!client_response_add_header(&c->response, p, size * n, &e))
+		return size * n;
+	http_transfer_set_error(&c->transfer, e.msg);
+	return CURL_WRITEFUNC_ERROR;
 }
 
-static void start_attempt(struct client_rest_call *c);
+static size_t on_body(char *p, size_t size, size_t n, void *arg)
+{
+	struct call *c = arg;
+	struct err e;
 
-/* ---- redirects --------------------------------------------------------------------------- */
+	if (c->r->closing)
+		return CURL_WRITEFUNC_ERROR;
+	if (!client_response_add_body(&c->response, p, size * n, &e))
+		return size * n;
+	http_transfer_set_error(&c->transfer, e.msg);
+	return CURL_WRITEFUNC_ERROR;
+}
+
+static size_t read_body(char *p, size_t size, size_t n, void *arg)
+{
+	struct call *c = arg;
+
+	n = size * n < c->body_remaining ? size * n : (size_t)c->body_remaining;
+	if (c->r->closing || (n && !c->stream.read_body(c->stream.arg, p, n))) {
+		http_transfer_set_error(&c->transfer, "cannot read the request body");
+		return CURL_READFUNC_ABORT;
+	}
+	c->body_remaining -= n;
+	return n;
+}
+
+/* Takes over `line`. */
+static void add_header(struct call *c, char *line)
+{
+	c->headers = curl_slist_append(c->headers, line);
+	AN(c->headers);
+	free_string(line);
+}
+
+static void set_headers(struct call *c)
+{
+	const struct client_request *q = &c->request;
+	const char *p = q->headers ? q->headers : "Accept: application/json";
+
+	while (*p) {
+		size_t n = strcspn(p, "\r\n");
+
+		add_header(c, xasprintf("%.*s", (int)n, p));
+		p += n + strspn(p + n, "\r\n");
+	}
+	if (q->token && !c->redirect_path)
+		add_header(c, xasprintf("Authorization: Bearer %s", q->token));
+	if (q->signature && !c->redirect_path)
+		add_header(c, xasprintf(SIGNATURE_HEADER ": %s", q->signature));
+	if (q->idempotency_key)
+		add_header(c, xasprintf("Idempotency-Key: %s", q->idempotency_key));
+	/* A header without a value only removes libcurl's default. */
+	add_header(c,
+		   xasprintf("Content-Type:%s", q->body && !q->headers ? " application/json" : ""));
+	add_header(c, xstrdup("Expect:"));
+	curl_easy_setopt(c->transfer.easy, CURLOPT_HTTPHEADER, c->headers);
+}
+
+static void set_method_and_body(struct call *c)
+{
+	const struct client_request *q = &c->request;
+	CURL *easy = c->transfer.easy;
+
+	if (c->stream.read_body) {
+		c->body_remaining = q->body_len;
+		curl_easy_setopt(easy, CURLOPT_UPLOAD, 1L);
+		curl_easy_setopt(easy, CURLOPT_INFILESIZE_LARGE, (curl_off_t)q->body_len);
+		curl_easy_setopt(easy, CURLOPT_UPLOAD_BUFFERSIZE, (long)REST_STREAM_CHUNK);
+		curl_easy_setopt(easy, CURLOPT_READFUNCTION, read_body);
+		curl_easy_setopt(easy, CURLOPT_READDATA, c);
+	} else if (q->body || q->method[0] == 'P') {
+		/* Some proxies require a Content-Length in every POST, PUT and PATCH. */
+		curl_easy_setopt(easy, CURLOPT_POSTFIELDSIZE, q->body ? (long)q->body_len : 0L);
+		curl_easy_setopt(easy, CURLOPT_POSTFIELDS, q->body ? q->body : "");
+	}
+	if (strcmp(q->method, "HEAD") == 0)
+		curl_easy_setopt(easy, CURLOPT_NOBODY, 1L);
+	else
+		curl_easy_setopt(easy, CURLOPT_CUSTOMREQUEST, q->method);
+}
+
+static void start_attempt(struct call *c)
+{
+	struct server *s = c->r->server;
+	CURL *easy;
+
+	client_response_release(&c->response);
+	client_response_init(&c->response);
+	c->response.on_body = c->stream.on_body;
+	c->response.arg = c->stream.arg;
+	if (!c->redirect_path)
+		AZ(gateway_url_parse(&c->url, s->gateways[c->gateway], NULL));
+	http_transfer_prepare(&c->transfer, &c->url,
+			      c->redirect_path ? c->redirect_path : c->request.path, s->ca,
+			      c->redirect_path);
+	easy = c->transfer.easy;
+	set_headers(c);
+	set_method_and_body(c);
+	curl_easy_setopt(easy, CURLOPT_HEADERFUNCTION, on_header);
+	curl_easy_setopt(easy, CURLOPT_HEADERDATA, c);
+	curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_body);
+	curl_easy_setopt(easy, CURLOPT_WRITEDATA, c);
+	curl_easy_setopt(easy, CURLOPT_FRESH_CONNECT, (long)s->failed);
+	if (c->streaming) {
+		/* A separate connection keeps a large transfer from delaying other requests. */
+		curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+		curl_easy_setopt(easy, CURLOPT_BUFFERSIZE, (long)REST_STREAM_CHUNK);
+		curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)REST_IDLE_MS);
+		curl_easy_setopt(easy, CURLOPT_LOW_SPEED_LIMIT, 1L);
+		curl_easy_setopt(easy, CURLOPT_LOW_SPEED_TIME, (long)REST_IDLE_MS / 1000);
+	} else {
+		curl_easy_setopt(easy, CURLOPT_ACCEPT_ENCODING, "");
+		curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)REST_CALL_MS);
+	}
+	http_transfer_start(&c->transfer);
+}
+
+/* ---- Further attempts -------------------------------------------------------------------- */
 
 /* If the response is an acceptable redirect, records its target and returns true. A redirect
  * from HTTPS to HTTP is not acceptable. */
-static bool follow_redirect(struct client_rest_call *c)
+static bool follow_redirect(struct call *c)
 {
-	const char *to, *p;
+	const char *to, *path;
 	size_t n, i, host;
+	char *origin;
+	bool valid;
 
-	if (!c->complete || c->redirect_origin || c->redirect_disabled ||
-	    strcmp(c->request.method, "GET") || c->response.status < 301 ||
-	    c->response.status > 308)
+	if (c->redirect_path || c->redirect_disabled || strcmp(c->request.method, "GET") ||
+	    c->response.status < 301 || c->response.status > 308)
 		return false;
 	to = client_response_header(&c->response, "Location", &n);
-	host = to && n > 8 && !strncmp(to, "https://", 8)		     ? 8 :
-	       to && n > 7 && !strncmp(to, "http://", 7) && !c->conn.url.tls ? 7 :
-									       0;
-	for (i = 0; i < n && host; i++)
+	host = to && n > 8 && !strncmp(to, "https://", 8)		? 8 :
+	       to && n > 7 && !strncmp(to, "http://", 7) && !c->url.tls ? 7 :
+									  0;
+	for (i = 0; host && i < n; i++)
 		if (to[i] <= ' ' || to[i] > '~' || to[i] == '#')
 			return false;
-	p = host ? memchr(to + host, '/', n - host) : NULL;
-	if (!p)
+	path = host ? memchr(to + host, '/', n - host) : NULL;
+	if (!path)
 		return false;
-	c->redirect_origin = xasprintf("%.*s", (int)(p - to), to);
-	c->redirect_path = xasprintf("%.*s", (int)(to + n - p), p);
-	return true;
+	origin = xasprintf("%.*s", (int)(path - to), to);
+	valid = gateway_url_parse(&c->url, origin, NULL) == 0;
+	free(origin);
+	if (valid)
+		c->redirect_path = xasprintf("%.*s", (int)(to + n - path), path);
+	return valid;
 }
 
 /* If the redirect target failed before sending any data, prepares a retry at the gateway. */
-static bool fall_back_to_gateway(struct client_rest_call *c)
+static bool fall_back_to_gateway(struct call *c, bool ok)
 {
 	char *path;
 
-	if (!c->redirect_origin || c->response.streamed ||
-	    (c->complete && c->response.status / 100 == 2))
+	if (!c->redirect_path || c->response.streamed || (ok && c->response.status / 100 == 2))
 		return false;
 	path = xasprintf("%s%shere=1", c->request.path, strchr(c->request.path, '?') ? "&" : "?");
-	free((char *)(uintptr_t)c->request.path);
+	free_string(c->request.path);
 	c->request.path = path;
-	free(c->redirect_origin);
 	free(c->redirect_path);
-	c->redirect_origin = c->redirect_path = NULL;
+	c->redirect_path = NULL;
 	c->redirect_disabled = true;
 	return true;
 }
 
-/* If the response is a challenge, signs the request and returns true. */
-static bool sign_challenge(struct client_rest_call *c)
+static bool sign_challenge(struct call *c)
 {
-	const struct device_identity *signer = c->request.signer;
-	struct buf raw = BUF_INIT;
-	const char *text;
-	bool valid;
-	size_t n;
-
-	if (!signer || !c->complete || c->response.status != 403 || c->challenges == CHALLENGES_MAX)
+	if (c->challenges == CLIENT_CHALLENGES_MAX ||
+	    !client_request_sign(&c->request, &c->response, &c->signature))
 		return false;
-	text = client_response_header(&c->response, CHALLENGE_HEADER, &n);
-	valid = text && base64url_get(&raw, text, n) && raw.len == CHALLENGE_LEN;
-	if (valid) {
-		uint8_t *signature = buf_extend(&raw, SIGN_LEN);
-		const struct signed_request request = {
-			.account = signer->account,
-			.device = signer->device,
-			.challenge = raw.data,
-			.method = c->request.method,
-			.target = c->request.path,
-			.body = c->request.body,
-			.body_len = c->request.body_len,
-		};
-
-		signed_request_sign(signature, &request, &signer->auth);
-		buf_clear(&c->signature);
-		base64url_put(&c->signature, raw.data, raw.len);
-		buf_u8(&c->signature, 0);
-		c->request.signature = (const char *)c->signature.data;
-		c->challenges++;
-	}
-	buf_release(&raw);
-	return valid;
+	c->request.signature = (const char *)c->signature.data;
+	c->challenges++;
+	return true;
 }
 
-static void on_closed(struct client_conn *conn)
+static bool fail_over(struct call *c)
 {
-	struct client_rest_call *c = call_of(conn);
+	struct server *s = c->r->server;
+
+	if (c->redirect_path)
+		return false;
+	s->preferred = c->gateway = (c->gateway + 1) % s->n_gateways;
+	return !c->streaming && ++c->tried < s->n_gateways;
+}
+
+static void on_completed(struct http_transfer *t, bool ok)
+{
+	struct call *c = container_of(t, struct call, transfer);
 	struct client_rest *r = c->r;
 
-	if (r->closing) {
-		call_free(c);
-		free_client(r);
-		return;
+	if (r->closing)
+		return; /* on_scheduled() follows */
+	/* A server may reject an upload and close the connection before it has read the body. */
+	if (c->stream.read_body && c->response.header_len && c->response.status >= 400)
+		ok = true;
+	if (ok && !c->response.header_len) {
+		http_transfer_set_error(t,
+					"the connection closed before the response was complete");
+		ok = false;
 	}
-	if (follow_redirect(c) || fall_back_to_gateway(c) || sign_challenge(c)) {
+	end_attempt(c);
+	r->server->failed = !ok;
+	if (fall_back_to_gateway(c, ok) ||
+	    (ok ? follow_redirect(c) || sign_challenge(c) : fail_over(c))) {
 		start_attempt(c);
 		return;
 	}
-	if (!c->complete && !c->redirect_origin) {
-		r->gateway = (r->gateway + 1) % r->n_gateways;
-		if (!c->streaming && ++c->tried < r->n_gateways) {
-			start_attempt(c);
-			return;
-		}
-	}
-	if (!c->complete && !*conn->error)
-		snprintf(conn->error, sizeof conn->error,
-			 "%.80s: the connection closed before the response was complete",
-			 conn->url.authority);
 	r->call = NULL;
-	c->done(c->arg, c->complete ? &c->response : NULL, conn->error);
-	call_free(c);
+	c->done(c->arg, ok ? &c->response : NULL, ok ? "" : t->error);
+	free_call(c);
 }
 
-static const struct client_conn_events events = {
-	.connected = on_connected,
-	.received = on_received,
-	.written = on_written,
-	.closed = on_closed,
-};
-
-static void start_attempt(struct client_rest_call *c)
+static void on_scheduled(struct http_transfer *t)
 {
+	struct call *c = container_of(t, struct call, transfer);
 	struct client_rest *r = c->r;
 
-	c->complete = false;
-	client_response_release(&c->response);
-	client_response_init(&c->response);
-	c->response.bodyless = strcmp(c->request.method, "HEAD") == 0;
-	c->response.on_body = c->stream.on_body;
-	c->response.arg = c->stream.arg;
-	c->body_remaining = c->stream.read_body ? c->request.body_len : 0;
-	client_conn_open(&c->conn, r->loop, c->redirect_origin ? r->redirect_ctx : r->ctx,
-			 c->redirect_origin ? c->redirect_origin : r->gateways[r->gateway],
-			 &events);
-	c->conn.ignore_write_errors = c->streaming;
-	client_conn_set_timeout(&c->conn, c->streaming ? REST_IDLE_MS : REST_CALL_MS);
+	if (!r->closing) {
+		start_attempt(c);
+		return;
+	}
+	end_attempt(c);
+	free_call(c);
+	free_client(r);
 }
 
-/* ---- requests ---------------------------------------------------------------------------- */
+/* ---- Requests ---------------------------------------------------------------------------- */
 
 static void copy_request(struct client_request *to, const struct client_request *q)
 {
@@ -305,32 +362,8 @@ static void copy_request(struct client_request *to, const struct client_request 
 	to->headers = q->headers ? xstrdup(q->headers) : NULL;
 	to->signer = q->signer;
 	to->body_len = q->body_len;
-	if (q->body) {
-		void *body = xmalloc(q->body_len + 1);
-
-		memcpy(body, q->body, q->body_len);
-		to->body = body;
-	}
-}
-
-static struct client_rest_call *create_call(struct client_rest *r, const struct client_request *q,
-					    void (*done)(void *arg,
-							 const struct client_response *response,
-							 const char *error),
-					    void *arg)
-{
-	struct client_rest_call *c;
-
-	AZ(r->closing);
-	if (r->call)
-		return NULL;
-	c = xcalloc(1, sizeof *c);
-	c->r = r;
-	copy_request(&c->request, q);
-	c->done = done;
-	c->arg = arg;
-	r->call = c;
-	return c;
+	if (q->body)
+		to->body = memcpy(xmalloc(q->body_len + 1), q->body, q->body_len);
 }
 
 bool client_rest_call(struct client_rest *r, const struct client_request *q,
@@ -338,11 +371,24 @@ bool client_rest_call(struct client_rest *r, const struct client_request *q,
 				   const char *error),
 		      void *arg)
 {
-	struct client_rest_call *c = create_call(r, q, done, arg);
+	static const struct http_transfer_events events = { on_scheduled, on_completed };
+	struct server *s = r->server;
+	struct call *c;
 
-	if (c)
-		start_attempt(c);
-	return c;
+	AZ(r->closing);
+	if (r->call)
+		return false;
+	if (!s->pool)
+		s->pool = http_pool_acquire(s->loop);
+	r->call = c = xcalloc(1, sizeof *c);
+	c->r = r;
+	copy_request(&c->request, q);
+	c->gateway = s->preferred;
+	c->done = done;
+	c->arg = arg;
+	http_transfer_init(&c->transfer, s->pool, &events);
+	http_transfer_schedule(&c->transfer);
+	return true;
 }
 
 bool client_rest_stream(struct client_rest *r, const struct client_request *q,
@@ -351,13 +397,10 @@ bool client_rest_stream(struct client_rest *r, const struct client_request *q,
 				     const char *error),
 			void *arg)
 {
-	struct client_rest_call *c = create_call(r, q, done, arg);
-
-	if (!c)
+	if (!client_rest_call(r, q, done, arg))
 		return false;
-	c->streaming = true;
-	c->stream = *stream;
-	start_attempt(c);
+	r->call->streaming = true;
+	r->call->stream = *stream;
 	return true;
 }
 
@@ -366,25 +409,39 @@ bool client_rest_busy(const struct client_rest *r)
 	return r->call;
 }
 
+static struct client_rest *create_client(struct server *s)
+{
+	struct client_rest *r = xcalloc(1, sizeof *r);
+
+	r->server = s;
+	s->refs++;
+	return r;
+}
+
 int client_rest_open(struct client_rest **out, uv_loop_t *loop, const char *const *gateways,
 		     unsigned n_gateways, const char *ca, struct err *e)
 {
-	const struct tls_files files = { .ca = ca }, redirect_files = { .ca = ca, .system = true };
-	struct client_rest *r = xcalloc(1, sizeof *r);
-	int rv = tls_ctx_new(&r->ctx, TLS_CLIENT, &files, e);
+	struct server *s;
+	unsigned i;
+	int rv = n_gateways ? gateway_urls_check(gateways, n_gateways, e) :
+			      err_set(e, ERR_CONFIG, "no gateway URL is configured");
 
-	if (!rv)
-		rv = tls_ctx_new(&r->redirect_ctx, TLS_CLIENT, &redirect_files, e);
-	if (rv) {
-		tls_ctx_free(r->ctx);
-		free(r);
+	if (rv)
 		return rv;
-	}
-	r->loop = loop;
-	r->gateways = gateways;
-	r->n_gateways = n_gateways;
-	*out = r;
+	s = xcalloc(1, sizeof *s);
+	s->loop = loop;
+	s->gateways = xcalloc(n_gateways, sizeof *s->gateways);
+	for (i = 0; i < n_gateways; i++)
+		s->gateways[i] = xstrdup(gateways[i]);
+	s->n_gateways = n_gateways;
+	s->ca = ca ? xstrdup(ca) : NULL;
+	*out = create_client(s);
 	return 0;
+}
+
+struct client_rest *client_rest_share(const struct client_rest *r)
+{
+	return create_client(r->server);
 }
 
 void client_rest_close(struct client_rest *r, void (*closed)(void *arg), void *arg)
@@ -393,7 +450,7 @@ void client_rest_close(struct client_rest *r, void (*closed)(void *arg), void *a
 	r->closed = closed;
 	r->arg = arg;
 	if (r->call)
-		client_conn_close(&r->call->conn);
+		http_transfer_schedule(&r->call->transfer);
 	else
 		free_client(r);
 }

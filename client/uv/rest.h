@@ -1,6 +1,6 @@
-/* A REST client on a libuv loop. It runs one request at a time, each on a new connection, and
- * fails over to the next gateway if there is no response. The caller interprets status codes
- * and retries.
+/* A REST client on a libuv loop. It runs one request at a time, and fails over to the next gateway
+ * if there is no response. The caller interprets status codes and retries. All clients on a loop
+ * share their connections and proxy settings (client/uv/http_pool.h).
  *
  * A GET follows one redirect, typically to a CDN (docs/internals/media.md), without the access
  * token. If that fails, it is repeated at the gateway with ?here=1, which disables the
@@ -18,10 +18,13 @@
 
 struct client_rest;
 
-/* Creates a client. The gateway URLs are borrowed. `ca` is a PEM file, or NULL for the system's
- * trust store. Returns 0 or ERR_TLS. */
+/* Creates a client. The arguments are copied. `ca` is a PEM file, or NULL for the system's trust
+ * store. Returns 0, or ERR_CONFIG for a malformed URL. */
 int client_rest_open(struct client_rest **out, uv_loop_t *loop, const char *const *gateways,
 		     unsigned n_gateways, const char *ca, struct err *e);
+
+/* Creates another client for the same gateways. Both learn which gateway responds. */
+struct client_rest *client_rest_share(const struct client_rest *r);
 
 /* Copies and starts a request, or returns false if one is in progress. `done` runs once, in a
  * later loop iteration. If no gateway responded, `response` is NULL and `error` gives the
@@ -50,7 +53,8 @@ bool client_rest_stream(struct client_rest *r, const struct client_request *requ
 bool client_rest_busy(const struct client_rest *r);
 
 /* Frees the client. A request in progress is canceled without calling its `done`. `closed`
- * runs after the memory is freed, possibly before this function returns. */
+ * runs after the memory is freed, possibly before this function returns. Run the loop afterwards
+ * to let handles close. */
 void client_rest_close(struct client_rest *r, void (*closed)(void *arg), void *arg);
 
 #endif
