@@ -217,17 +217,24 @@ void devlist_sign(struct devlist *l, const struct sign_key *aik)
 
 /* ---- Verification ------------------------------------------------------------------------ */
 
-static bool verify_device(const struct devlist *l, const struct devlist_device *d)
+bool devlist_proof_valid(const uint8_t proof[SIGN_LEN], uint64_t account,
+			 const uint8_t aik[SIGN_PUBLIC_LEN], const uint8_t auth[SIGN_PUBLIC_LEN],
+			 const uint8_t identity[SIGN_PUBLIC_LEN])
 {
 	struct buf b;
 	bool ok;
 
-	if (!sign_public_key_valid(d->identity) || !sign_public_key_valid(d->auth))
+	if (!sign_public_key_valid(identity) || !sign_public_key_valid(auth))
 		return false;
-	build_proof_body(&b, l->account, l->aik, d->auth);
-	ok = sign_verify(d->proof, SIGN_DEVICE, b.data, b.len, d->identity);
+	build_proof_body(&b, account, aik, auth);
+	ok = sign_verify(proof, SIGN_DEVICE, b.data, b.len, identity);
 	buf_release(&b);
 	return ok;
+}
+
+static bool verify_device(const struct devlist *l, const struct devlist_device *d)
+{
+	return devlist_proof_valid(d->proof, l->account, l->aik, d->auth, d->identity);
 }
 
 int devlist_verify(const struct devlist *l, struct err *e)

@@ -77,6 +77,11 @@ void devlist_sign(struct devlist *l, const struct sign_key *aik);
 
 /* ---- Verification ------------------------------------------------------------------------ */
 
+/* Verifies a device's public keys and its proof from devlist_prove(). */
+bool devlist_proof_valid(const uint8_t proof[SIGN_LEN], uint64_t account,
+			 const uint8_t aik[SIGN_PUBLIC_LEN], const uint8_t auth[SIGN_PUBLIC_LEN],
+			 const uint8_t identity[SIGN_PUBLIC_LEN]);
+
 /* Verifies the signature, the public keys and the ownership proofs. Returns 0 or ERR_SIGNATURE.
  * Use devlist_compare() to check that the AIK is the one known for the account. */
 int devlist_verify(const struct devlist *l, struct err *e);

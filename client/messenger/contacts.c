@@ -39,21 +39,28 @@ void contacts_store_entry(struct messenger *m, const struct messenger_contact *c
 	buf_release(&b);
 }
 
+static int decode_entry(struct messenger_contact *contact, const struct buf *b)
+{
+	int rv;
+
+	if (b->len < 7 || b->data[0] != ROW_VERSION)
+		return ERR_VERSION;
+	contact->flags = b->data[1];
+	contact->reset_day = get_u32(b->data + 2);
+	contact->resets = b->data[6];
+	rv = devlist_decode(&contact->list, b->data + 7, b->len - 7, NULL);
+	contact->has_list = rv == 0;
+	return rv;
+}
+
 int contacts_load_entry(struct messenger *m, uint64_t account)
 {
 	struct messenger_contact *contact = contacts_find_or_add(m, account);
 	struct buf b = BUF_INIT;
 	int rv = messenger_row_get(m, KEYSTORE_CONTACT, account, 0, &b);
 
-	if (!rv && (b.len < 7 || b.data[0] != ROW_VERSION))
-		rv = ERR_VERSION;
-	if (!rv) {
-		contact->flags = b.data[1];
-		contact->reset_day = get_u32(b.data + 2);
-		contact->resets = b.data[6];
-		rv = devlist_decode(&contact->list, b.data + 7, b.len - 7, NULL);
-	}
-	contact->has_list = rv == 0;
+	if (!rv)
+		rv = decode_entry(contact, &b);
 	/* If the last key transparency check failed, repeat it before rejecting a send. */
 	contact->recheck_proof = true;
 	buf_release(&b);
@@ -236,10 +243,9 @@ bool contacts_allow_reset(struct messenger *m, struct messenger_contact *contact
 
 /* ---- application interface --------------------------------------------------------------- */
 
-void messenger_get_contact(const struct messenger *m, uint64_t account,
-			   struct messenger_contact_info *out)
+static void describe_contact(const struct messenger_contact *contact,
+			     struct messenger_contact_info *out)
 {
-	const struct messenger_contact *contact = contacts_find(m, account);
 	unsigned i;
 
 	memset(out, 0, sizeof *out);
@@ -257,6 +263,29 @@ void messenger_get_contact(const struct messenger *m, uint64_t account,
 		memcpy(out->device[i].ik, contact->list.devices[i].identity, 32);
 		out->device[i].primary = contact->list.devices[i].flags & DEVLIST_PRIMARY;
 	}
+}
+
+void messenger_get_contact(const struct messenger *m, uint64_t account,
+			   struct messenger_contact_info *out)
+{
+	describe_contact(contacts_find(m, account), out);
+}
+
+uint8_t messenger_contact_table(void)
+{
+	return KEYSTORE_CONTACT;
+}
+
+void messenger_read_contact(const struct vault *v, const struct client_row *row,
+			    struct messenger_contact_info *out)
+{
+	struct messenger_contact contact = { 0 };
+	struct buf b = BUF_INIT;
+
+	if (messenger_decrypt_row(v, row, KEYSTORE_CONTACT, &b) == 0 &&
+	    decode_entry(&contact, &b) == 0)
+		describe_contact(&contact, out);
+	buf_release(&b);
 }
 
 int messenger_accept_identity(struct messenger *m, uint64_t account, bool verified, struct err *e)
@@ -281,6 +310,13 @@ void messenger_lookup(struct messenger *m, uint64_t account)
 	contact->tries = 0;
 	if (m->call == CALL_GET_LIST && m->call_account == account)
 		m->call_outdated = true;
+}
+
+bool messenger_lookup_pending(const struct messenger *m, uint64_t account)
+{
+	const struct messenger_contact *contact = contacts_find(m, account);
+
+	return contact && (contact->want_list || contact->list_outdated);
 }
 
 bool messenger_unlisted(const struct messenger *m)

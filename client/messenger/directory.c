@@ -196,18 +196,34 @@ static bool parse_positive_u32(const json_t *v, uint32_t *out)
 	return i > 0 && i <= UINT32_MAX;
 }
 
-int directory_parse_empty_devices(const char *json, size_t n, uint32_t *epoch, uint32_t *devices,
-				  unsigned *count)
+static bool parse_devices(const json_t *list, uint32_t *devices, unsigned *count)
 {
-	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL), *v;
-	const json_t *list = json_object_get(o, "empty");
-	bool valid = parse_positive_u32(json_object_get(o, "epoch"), epoch) &&
-		     json_is_array(list) && json_array_size(list) <= DEVLIST_DEVICES_MAX;
+	bool valid = json_is_array(list) && json_array_size(list) <= DEVLIST_DEVICES_MAX;
+	const json_t *v;
 	size_t i;
 
 	*count = 0;
 	json_array_foreach(list, i, v)
 		valid = valid && parse_positive_u32(v, &devices[(*count)++]);
+	return valid;
+}
+
+int directory_parse_empty_devices(const char *json, size_t n, uint32_t *epoch, uint32_t *devices,
+				  unsigned *count)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	bool valid = parse_devices(json_object_get(o, "empty"), devices, count) &&
+		     parse_positive_u32(json_object_get(o, "epoch"), epoch);
+
+	json_decref(o);
+	return valid ? 0 : ERR_FORMAT;
+}
+
+int directory_parse_extra_devices(const char *json, size_t n, uint32_t *devices, unsigned *count)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	bool valid = parse_devices(json_object_get(o, "extra"), devices, count) && *count;
+
 	json_decref(o);
 	return valid ? 0 : ERR_FORMAT;
 }

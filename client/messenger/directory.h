@@ -66,6 +66,10 @@ int directory_parse_bundles(const char *json, size_t n,
 int directory_parse_empty_devices(const char *json, size_t n, uint32_t *epoch, uint32_t *devices,
 				  unsigned *count);
 
+/* Parses up to DEVLIST_DEVICES_MAX removed devices from the "device-mismatch" response to PUT
+ * /v1/devices/list. */
+int directory_parse_extra_devices(const char *json, size_t n, uint32_t *devices, unsigned *count);
+
 /* Parses the response to GET /v1/keys/count. */
 int directory_parse_count(const char *json, size_t n, unsigned *one_time, unsigned *kem);
 

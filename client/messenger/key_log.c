@@ -20,6 +20,7 @@
 #include <string.h>
 
 #define DAY_MS 86400000ull
+#define CONSISTENCY_FAILURES_MAX 8 /* error responses before an alarm; about a minute */
 #define ROW_VERSION 1
 #define ROW_LEN (1 + SIGN_PUBLIC_LEN + 16 + 4 + 8 + SHA256_LEN + 8)
 
@@ -201,6 +202,31 @@ static void mark_unproven(struct messenger *m, struct messenger_contact *contact
 	messenger_emit(m, MESSENGER_EV_ALARM, contact->account, reason);
 }
 
+/* Returns true if the proven list is at least as new as one that the server has accepted. Lookups
+ * are linearizable, so a lagging replica cannot explain an older one. */
+static bool log_has_own_list(const struct messenger *m, const struct messenger_contact *own_account,
+			     const struct buf *proven)
+{
+	uint32_t accepted = m->primary		  ? m->published_epoch :
+			    own_account->has_list ? own_account->list.epoch :
+						    0;
+	struct devlist l;
+
+	return !accepted ||
+	       (devlist_decode(&l, proven->data, proven->len, NULL) == 0 && l.epoch >= accepted);
+}
+
+/* Sending is not blocked: the contacts' proofs are valid, and only the operator can repair this. */
+static void check_own_entry(struct messenger *m, const struct messenger_contact *own_account,
+			    const struct buf *proven)
+{
+	if (log_has_own_list(m, own_account, proven))
+		record_monitor_day(m);
+	else
+		messenger_emit(m, MESSENGER_EV_ALARM, own_account->account,
+			       "this account's latest device list is missing from the key log");
+}
+
 bool transparency_on_lookup(struct messenger *m, struct messenger_contact *contact, unsigned status,
 			    const char *body, size_t n)
 {
@@ -230,7 +256,7 @@ bool transparency_on_lookup(struct messenger *m, struct messenger_contact *conta
 		if (was_unproven && contact->has_list)
 			contacts_store_entry(m, contact);
 		if (contact->account == m->cfg.account)
-			record_monitor_day(m);
+			check_own_entry(m, contact, &s.list);
 	}
 	directory_search_release(&s);
 	return true;
@@ -239,7 +265,8 @@ bool transparency_on_lookup(struct messenger *m, struct messenger_contact *conta
 /* An account takeover appears in the log as a device list that this account did not create. */
 void transparency_monitor_self(struct messenger *m)
 {
-	if (m->published_epoch && m->log.monitored_day != messenger_now_ms(m) / DAY_MS)
+	if ((m->published_epoch || !m->primary) &&
+	    m->log.monitored_day != messenger_now_ms(m) / DAY_MS)
 		messenger_lookup(m, m->cfg.account);
 }
 
@@ -287,6 +314,8 @@ void transparency_on_gossip(struct messenger *m, struct messenger_contact *conta
 	contact->gossip_size = c->head_size;
 	memcpy(contact->gossip_root, c->head_root, sizeof contact->gossip_root);
 	contact->want_consistency = true;
+	contact->consistency_failures = 0;
+	contact->consistency_retry_us = 0;
 }
 
 bool transparency_consistency_due(struct messenger *m, struct messenger_contact *contact)
@@ -294,7 +323,7 @@ bool transparency_consistency_due(struct messenger *m, struct messenger_contact 
 	const struct keylog_head *h = pinned_head(m, m->cfg.account);
 	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
 
-	if (!contact->want_consistency)
+	if (!contact->want_consistency || clock_us(m->cfg.clock) < contact->consistency_retry_us)
 		return false;
 	if (h && h->size != contact->gossip_size)
 		return true;
@@ -319,7 +348,23 @@ void transparency_consistency_path(const struct messenger *m,
 		 newer ? contact->gossip_size : h->size);
 }
 
-void transparency_on_consistency(struct messenger *m, struct messenger_contact *contact,
+/* An error proves nothing, so the check is repeated. A server that keeps failing it could be hiding
+ * a fork. Returns false if another attempt is due. */
+static bool give_up_consistency(struct messenger *m, struct messenger_contact *contact,
+				unsigned status)
+{
+	if (status == 0 || ++contact->consistency_failures < CONSISTENCY_FAILURES_MAX)
+		return false;
+	contact->want_consistency = false;
+	contact->gossip_day = 0; /* check again on the next message */
+	mark_unproven(
+		m, contact,
+		"the server does not prove that this contact and this device see the same key "
+		"log");
+	return true;
+}
+
+bool transparency_on_consistency(struct messenger *m, struct messenger_contact *contact,
 				 unsigned status, const char *body, size_t n)
 {
 	const struct keylog_head *h = pinned_head(m, m->cfg.account);
@@ -327,9 +372,10 @@ void transparency_on_consistency(struct messenger *m, struct messenger_contact *
 	unsigned count = 0;
 	bool consistent;
 
-	if (!h || (status != 200 && status != 404)) {
-		contact->gossip_day = 0; /* check again on the next message */
-		consistent = true;
+	if (h && status != 200 && status != 404)
+		return give_up_consistency(m, contact, status);
+	if (!h) {
+		consistent = true; /* the user has reset the pinned logs meanwhile */
 	} else if (status == 404 || directory_parse_consistency(body, n, hashes, &count)) {
 		consistent = false;
 	} else if (contact->gossip_size > h->size) {
@@ -340,4 +386,5 @@ void transparency_on_consistency(struct messenger *m, struct messenger_contact *
 						     h->size, h->root, hashes, count);
 	}
 	finish_comparison(m, contact, consistent);
+	return true;
 }

@@ -45,8 +45,8 @@ int messenger_row_put(struct messenger *m, enum messenger_table t, uint64_t id, 
 	return rv;
 }
 
-static int decrypt_row(const struct vault *v, const struct client_row *row,
-		       enum messenger_table table, struct buf *out)
+int messenger_decrypt_row(const struct vault *v, const struct client_row *row,
+			  enum messenger_table table, struct buf *out)
 {
 	struct vault_context context;
 	uint8_t key[12];
@@ -63,7 +63,7 @@ int messenger_row_decrypt(const struct key_rows *rows, const struct vault *v,
 {
 	const struct client_row *row = key_rows_get(rows, (uint8_t)t, id, sub);
 
-	return row ? decrypt_row(v, row, t, out) : ERR_NOT_FOUND;
+	return row ? messenger_decrypt_row(v, row, t, out) : ERR_NOT_FOUND;
 }
 
 int messenger_row_get(const struct messenger *m, enum messenger_table t, uint64_t id, uint32_t sub,
@@ -75,7 +75,7 @@ int messenger_row_get(const struct messenger *m, enum messenger_table t, uint64_
 int messenger_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s)
 {
 	struct buf b = BUF_INIT;
-	int rv = decrypt_row(v, row, KEYSTORE_GROUP, &b);
+	int rv = messenger_decrypt_row(v, row, KEYSTORE_GROUP, &b);
 
 	if (!rv)
 		rv = groupstate_decode(s, b.data, b.len, NULL);
@@ -87,7 +87,7 @@ int messenger_read_identity(const struct vault *v, const struct client_row *row,
 			    struct device_identity *id)
 {
 	struct buf b = BUF_INIT;
-	int rv = decrypt_row(v, row, KEYSTORE_IDENTITY, &b);
+	int rv = messenger_decrypt_row(v, row, KEYSTORE_IDENTITY, &b);
 
 	if (!rv)
 		rv = identity_decode(id, b.data, b.len, NULL);

@@ -145,6 +145,10 @@ bool messenger_next_request(struct messenger *m, struct client_request *r);
 void messenger_on_response(struct messenger *m, unsigned status, const char *body, size_t n,
 			   uint64_t retry_s);
 
+/* Returns true if `status` is a normal response to the request in flight, although it is an error
+ * status. Such a response should not be reported to the user. */
+bool messenger_failure_expected(const struct messenger *m, unsigned status);
+
 /* Performs deferred work, such as resending messages and distributing keys. Call it once per
  * loop iteration, outside engine callbacks. Returns true if the engine may have new output. */
 bool messenger_poll(struct messenger *m);
@@ -172,6 +176,17 @@ int messenger_remove_device(struct messenger *m, uint32_t device, struct err *e)
  * device list, which the server would otherwise reject. */
 void messenger_set_registered_devices(struct messenger *m, const uint32_t *devices, unsigned n);
 void messenger_encode_own_list(const struct messenger *m, struct buf *out);
+
+/* Returns true if this device holds the account identity key. */
+bool messenger_is_primary(const struct messenger *m);
+
+/* Returns true if the server has this device's prekeys and the latest device list. */
+bool messenger_published(const struct messenger *m);
+
+/* Returns how many attempts to publish them have failed in a row, and sets *status to the HTTP
+ * status of the last one, or 0. messenger_retry_publication() resets the count and the backoff. */
+unsigned messenger_publish_failures(const struct messenger *m, unsigned *status);
+void messenger_retry_publication(struct messenger *m);
 
 /* Returns the state key, generating it if necessary. The account's devices share this secret, and
  * derive from it the key that encrypts the account state snapshot (account_state.h). */
@@ -239,6 +254,12 @@ struct messenger_contact_info {
 void messenger_get_contact(const struct messenger *m, uint64_t account,
 			   struct messenger_contact_info *out);
 
+/* Decodes the same description from a row of messenger_contact_table(), for read-only users of the
+ * store. Leaves *out unchanged if the row is not valid. */
+void messenger_read_contact(const struct vault *v, const struct client_row *row,
+			    struct messenger_contact_info *out);
+uint8_t messenger_contact_table(void);
+
 /* Returns the latest verified tree head of the account's key log, or NULL, and sets *key to the
  * log's public key. Both are valid until the next call into the messenger. */
 const struct keylog_head *messenger_key_log_head(const struct messenger *m, uint64_t account,
@@ -254,6 +275,8 @@ int messenger_accept_identity(struct messenger *m, uint64_t account, bool verifi
 
 /* Schedules a lookup of the account's latest device list. */
 void messenger_lookup(struct messenger *m, uint64_t account);
+/* Returns true until that lookup has completed or was given up. */
+bool messenger_lookup_pending(const struct messenger *m, uint64_t account);
 
 /* Returns 1 if the account has published keys, 0 if it has not, or -1 if that is not yet known. */
 int messenger_has_keys(const struct messenger *m, uint64_t account);

@@ -32,8 +32,10 @@ enum messenger_table {
 	KEYSTORE_SESSIONS,     /* (account, device): session set */
 	/* (account, 0): version u8 = 1, flags u8, reset_day u32, resets u8, device list */
 	KEYSTORE_CONTACT,
-	KEYSTORE_DEFERRED,  /* (inbox number, 0): envelope awaiting decryption */
-	KEYSTORE_PUBLISHED, /* (0, 0): u32 epoch of the published device list */
+	KEYSTORE_DEFERRED, /* (inbox number, 0): envelope awaiting decryption */
+	/* (0, 0): u32 epoch of the published device list. (1, 0): the unpublished lists that
+	 * precede the current one, oldest first, each with a varint length. */
+	KEYSTORE_PUBLISHED,
 	/* (0, 0): the state key, a 32-byte secret that the account's devices share. The key that
 	 * encrypts the account state snapshot (account_state.h) is derived from it. */
 	KEYSTORE_STATE_KEY,
@@ -82,13 +84,16 @@ struct messenger_contact {
 	bool want_consistency;
 	uint64_t gossip_day, gossip_size;
 	tlog_hash gossip_root;
-	unsigned renew_mask; /* bit i: list.devices[i] needs a new session */
+	unsigned consistency_failures; /* error responses to that check */
+	uint64_t consistency_retry_us; /* end of its backoff; 0 before the first failure */
+	unsigned renew_mask;	       /* bit i: list.devices[i] needs a new session */
 	/* Bit i: the server reports that list.devices[i] was removed. This needs no signature,
 	 * because the server can withhold messages from a device in any case. */
 	unsigned removed_mask;
 	uint64_t retry_us; /* end of the backoff after a failed request */
 	unsigned tries;
 	uint8_t claim_key[8];		/* idempotency key of the current prekey claim */
+	uint8_t claim_hash[SHA256_LEN]; /* hash of that claim's body; zero if there is none */
 	struct device_history *history; /* earlier device lists; NULL until requested */
 	bool want_history;
 };
@@ -188,7 +193,7 @@ struct messenger {
 	char path[96], key[40];	     /* `key` is the idempotency key */
 	struct buf body;
 	uint64_t own_retry_us; /* backoff of the requests that publish this device's keys */
-	unsigned own_tries;
+	unsigned own_tries, own_status; /* their consecutive failures, and the last HTTP status */
 
 	struct buf ciphertext, keys, own_keys; /* storage for the last envelope built */
 	struct messenger_task tasks[MESSENGER_TASKS_MAX];
@@ -211,6 +216,10 @@ int messenger_send_in_transaction(struct messenger *m, uint64_t to, struct conte
 /* Decrypts a row and appends it to `out`. Returns 0, ERR_NOT_FOUND or ERR_CHECKSUM. */
 int messenger_row_get(const struct messenger *m, enum messenger_table t, uint64_t id, uint32_t sub,
 		      struct buf *out);
+
+/* Decrypts a row that was read from the store. Returns ERR_NOT_FOUND unless it is in `table`. */
+int messenger_decrypt_row(const struct vault *v, const struct client_row *row,
+			  enum messenger_table table, struct buf *out);
 
 /* Like messenger_row_get(), but without a messenger. */
 int messenger_row_decrypt(const struct key_rows *rows, const struct vault *v,
@@ -235,6 +244,14 @@ void messenger_resign_primary(struct messenger *m);
 
 /* Signs a new device list without the devices that the server reports as removed. */
 void messenger_prune_own_list(struct messenger *m);
+
+/* Decodes the oldest unpublished device list. The server accepts lists only in order. */
+void messenger_next_own_list(struct messenger *m, struct devlist *l);
+void messenger_on_list_published(struct messenger *m, uint32_t epoch);
+
+/* Handles the rejection of that list because it names devices that were removed: replaces all
+ * unpublished lists with one that lacks them. Returns false if that would change nothing. */
+bool messenger_replace_unpublished(struct messenger *m, const uint32_t *removed, unsigned n);
 
 /* contacts.c */
 struct messenger_contact *contacts_find(const struct messenger *m, uint64_t account);
@@ -296,7 +313,8 @@ bool transparency_consistency_due(struct messenger *m, struct messenger_contact 
 void transparency_consistency_path(const struct messenger *m,
 				   const struct messenger_contact *contact, char *path,
 				   size_t size);
-void transparency_on_consistency(struct messenger *m, struct messenger_contact *contact,
+/* Returns false if the check must be repeated after a backoff. */
+bool transparency_on_consistency(struct messenger *m, struct messenger_contact *contact,
 				 unsigned status, const char *body, size_t n);
 
 /* account_state.c */

@@ -5,6 +5,8 @@
 #include <string.h>
 
 #define DAY_MS 86400000ull
+#define BACKLOG_ROW 1 /* ID in KEYSTORE_PUBLISHED */
+#define BACKLOG_BYTES_MAX (64 * DEVLIST_BYTES_MAX)
 
 void messenger_store_keyring(struct messenger *m)
 {
@@ -47,6 +49,8 @@ void messenger_create_own_list(struct messenger *m, const struct devlist *before
 	devlist_sign(l, &m->aik);
 	contact->has_list = true;
 	contacts_store_entry(m, contact);
+	if (before)
+		messenger_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
 }
 
 void messenger_resign_primary(struct messenger *m)
@@ -168,22 +172,84 @@ int messenger_load_own_keys(struct messenger *m, struct err *e)
 
 /* ---- adding and removing devices --------------------------------------------------------- */
 
-/* Signs and stores `l` as the successor of the current device list. */
-static int sign_next_list(struct messenger *m, struct messenger_contact *own_account,
-			  struct devlist *l, struct err *e)
+static int sign_list(struct messenger *m, struct devlist *l, struct err *e)
 {
-	l->epoch++;
 	l->has_succession = false;
-	memcpy(l->previous, own_account->list.hash, sizeof l->previous);
 	l->day = (uint32_t)(messenger_now_ms(m) / DAY_MS);
 	devlist_sign(l, &m->aik);
-	if (devlist_verify(l, e))
-		return ERR_SIGNATURE;
+	return devlist_verify(l, e);
+}
+
+/* Stores the current list together with its unpublished predecessors. */
+static int store_lists(struct messenger *m, struct messenger_contact *own_account,
+		       const struct devlist *l, const struct buf *backlog, struct err *e)
+{
+	struct client_store *store = m->cfg.store;
+	int rv;
+
 	own_account->list = *l;
 	own_account->renew_mask = own_account->removed_mask = 0;
 	device_history_clear(own_account);
+	store->ops->begin(store);
+	messenger_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, backlog->data, backlog->len);
 	contacts_store_entry(m, own_account);
-	return m->cfg.store->ops->sync(m->cfg.store, e);
+	rv = store->ops->commit(store, e);
+	return rv ? rv : store->ops->sync(store, e);
+}
+
+/* Signs and stores `l` as the successor of the current device list. An unpublished list is kept,
+ * because the server may have it already and otherwise needs it first. */
+static int sign_next_list(struct messenger *m, struct messenger_contact *own_account,
+			  struct devlist *l, struct err *e)
+{
+	struct buf backlog = BUF_INIT, current = BUF_INIT;
+	int rv;
+
+	l->epoch++;
+	memcpy(l->previous, own_account->list.hash, sizeof l->previous);
+	if (m->published_epoch < own_account->list.epoch) {
+		messenger_row_get(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, &backlog);
+		devlist_encode(&current, &own_account->list);
+		buf_lv(&backlog, current.data, current.len);
+	}
+	if (backlog.len > BACKLOG_BYTES_MAX)
+		rv = err_set(e, ERR_FULL,
+			     "cannot change the device list: too many changes are unpublished");
+	else
+		rv = sign_list(m, l, e);
+	if (!rv)
+		rv = store_lists(m, own_account, l, &backlog, e);
+	buf_release(&backlog);
+	buf_release(&current);
+	return rv;
+}
+
+void messenger_next_own_list(struct messenger *m, struct devlist *l)
+{
+	struct buf backlog = BUF_INIT;
+	bool found = false;
+	const uint8_t *p;
+	struct cursor c;
+	size_t n;
+
+	messenger_row_get(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, &backlog);
+	c = cursor_of(backlog.data, backlog.len);
+	while (!found && cursor_left(&c) && (p = cursor_lv(&c, DEVLIST_BYTES_MAX, &n)))
+		found = devlist_decode(l, p, n, NULL) == 0 && l->epoch > m->published_epoch;
+	if (!found)
+		*l = contacts_find_or_add(m, m->cfg.account)->list;
+	buf_release(&backlog);
+}
+
+void messenger_on_list_published(struct messenger *m, uint32_t epoch)
+{
+	uint8_t value[4];
+
+	m->published_epoch = epoch;
+	put_u32(value, epoch);
+	messenger_row_put(m, KEYSTORE_PUBLISHED, 0, 0, value, sizeof value);
+	if (epoch + 1 >= contacts_find_or_add(m, m->cfg.account)->list.epoch)
+		messenger_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
 }
 
 /* Removes the devices in the bit mask, except this device. */
@@ -208,6 +274,29 @@ void messenger_prune_own_list(struct messenger *m)
 		own_account->removed_mask = 0;
 	else if (sign_next_list(m, own_account, &l, NULL) == 0)
 		messenger_emit(m, MESSENGER_EV_DEVICES, own_account->account, NULL);
+}
+
+bool messenger_replace_unpublished(struct messenger *m, const uint32_t *removed, unsigned n)
+{
+	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	struct devlist l = own_account->list, rejected;
+	unsigned i, mask = own_account->removed_mask;
+	const struct buf no_backlog = BUF_INIT;
+
+	messenger_next_own_list(m, &rejected);
+	for (i = 0; i < n; i++)
+		mask |= contacts_device_bit(own_account, removed[i]);
+	remove_devices(m, &l, mask);
+	if (l.n == own_account->list.n && l.epoch == rejected.epoch)
+		return false;
+	l.epoch = rejected.epoch;
+	memcpy(l.previous, rejected.previous, sizeof l.previous);
+	return !sign_list(m, &l, NULL) && !store_lists(m, own_account, &l, &no_backlog, NULL);
+}
+
+bool messenger_is_primary(const struct messenger *m)
+{
+	return m->primary;
 }
 
 void messenger_set_registered_devices(struct messenger *m, const uint32_t *devices, unsigned n)

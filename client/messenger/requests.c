@@ -108,6 +108,7 @@ static bool prepare_list_upload(struct messenger *m)
 {
 	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
 	struct buf list = BUF_INIT;
+	struct devlist next;
 
 	if (!m->primary || !own_account || !own_account->has_list)
 		return false;
@@ -115,10 +116,11 @@ static bool prepare_list_upload(struct messenger *m)
 		messenger_prune_own_list(m);
 	if (m->published_epoch >= own_account->list.epoch)
 		return false;
-	devlist_encode(&list, &own_account->list);
+	messenger_next_own_list(m, &next);
+	devlist_encode(&list, &next);
 	buf_clear(&m->body);
 	directory_encode_list(&m->body, &list);
-	m->call_last = own_account->list.epoch;
+	m->call_last = next.epoch;
 	buf_release(&list);
 	return true;
 }
@@ -181,6 +183,20 @@ static enum messenger_call next_repeated_lookup(struct messenger *m)
 		}
 	}
 	return CALL_NONE;
+}
+
+/* The server replays its response for a known idempotency key, so only an identical claim may
+ * reuse the key. */
+static void choose_claim_key(struct messenger *m, struct messenger_contact *contact)
+{
+	uint8_t hash[SHA256_LEN];
+
+	sha256(m->body.data, m->body.len, hash);
+	if (memcmp(hash, contact->claim_hash, sizeof hash) != 0) {
+		memcpy(contact->claim_hash, hash, sizeof hash);
+		rand_fill(m->cfg.rand, contact->claim_key, sizeof contact->claim_key);
+	}
+	snprintf(m->key, sizeof m->key, "%016" PRIx64, get_be64(contact->claim_key));
 }
 
 bool messenger_next_request(struct messenger *m, struct client_request *r)
@@ -250,16 +266,11 @@ bool messenger_next_request(struct messenger *m, struct client_request *r)
 		transparency_consistency_path(m, contacts_find(m, m->call_account), m->path,
 					      sizeof m->path);
 		break;
-	case CALL_CLAIM_PREKEYS: {
-		struct messenger_contact *contact = contacts_find(m, m->call_account);
-
-		if (prim_is_zero(contact->claim_key, sizeof contact->claim_key))
-			rand_fill(m->cfg.rand, contact->claim_key, sizeof contact->claim_key);
-		snprintf(m->key, sizeof m->key, "%016" PRIx64, get_be64(contact->claim_key));
+	case CALL_CLAIM_PREKEYS:
+		choose_claim_key(m, contacts_find(m, m->call_account));
 		r->idempotency_key = m->key;
 		snprintf(m->path, sizeof m->path, "/v1/keys/%016" PRIx64 "/take", m->call_account);
 		break;
-	}
 	default:
 		m->call_with_proof = !m->log.unsupported;
 		transparency_lookup_path(m, m->call_account, m->path, sizeof m->path);
@@ -429,7 +440,7 @@ static void on_claim_response(struct messenger *m, struct messenger_contact *con
 {
 	struct response_context ctx = { .messenger = m, .contact = contact };
 
-	memset(contact->claim_key, 0, sizeof contact->claim_key);
+	memset(contact->claim_hash, 0, sizeof contact->claim_hash);
 	directory_parse_bundles(body, n, on_bundle, &ctx);
 	/* The renewal of another device's session may have been requested meanwhile. */
 	contact->want_keys = contact->renew_mask & ~m->call_devices;
@@ -447,7 +458,10 @@ static void on_own_response(struct messenger *m, enum messenger_call call, unsig
 			    const char *body, size_t n, uint64_t retry_s)
 {
 	struct messenger_contact *own_account = contacts_find_or_add(m, m->cfg.account);
+	uint32_t removed[DEVLIST_DEVICES_MAX];
+	unsigned n_removed;
 
+	m->own_status = status;
 	/* The account already has a device list. First assume a re-registration and try to
 	 * publish its successor. If that fails too, this device must be linked. */
 	if (call == CALL_PUT_LIST && (status == 409 || status == 403) && !m->published_epoch) {
@@ -461,19 +475,19 @@ static void on_own_response(struct messenger *m, enum messenger_call call, unsig
 		}
 		return;
 	}
+	if (call == CALL_PUT_LIST && status == 409 &&
+	    directory_parse_extra_devices(body, n, removed, &n_removed) == 0 &&
+	    messenger_replace_unpublished(m, removed, n_removed))
+		return;
 	if (status < 200 || status > 299) {
 		m->own_retry_us = backoff_deadline(m, m->own_tries++, retry_s);
 		return;
 	}
 	m->own_tries = 0;
 	if (call == CALL_PUT_LIST) {
-		uint8_t epoch[4];
-
 		m->reregistering = false;
 		/* Use the epoch that was sent, because the local list may have changed since. */
-		m->published_epoch = m->call_last;
-		put_u32(epoch, m->published_epoch);
-		messenger_row_put(m, KEYSTORE_PUBLISHED, 0, 0, epoch, sizeof epoch);
+		messenger_on_list_published(m, m->call_last);
 		resume_messages(m, own_account);
 	} else if (call == CALL_COUNT_PREKEYS) {
 		if (m->call_outdated)
@@ -501,6 +515,34 @@ static void on_group_response(struct messenger *m, enum messenger_call call, uns
 	}
 }
 
+/* This check has its own backoff, so that its failure does not delay messages to the contact. */
+static void on_consistency_response(struct messenger *m, struct messenger_contact *contact,
+				    unsigned status, const char *body, size_t n, uint64_t retry_s)
+{
+	if (transparency_on_consistency(m, contact, status, body, n))
+		return;
+	contact->consistency_retry_us =
+		backoff_deadline(m, status ? contact->consistency_failures : 8, retry_s);
+	/* The check no longer counts towards messenger_pending_count(). */
+	messenger_emit(m, MESSENGER_EV_CAUGHT_UP, contact->account, NULL);
+}
+
+bool messenger_failure_expected(const struct messenger *m, unsigned status)
+{
+	switch (m->call) {
+	case CALL_PUT_LIST: /* the number was registered before; see on_own_response() */
+		return status == 409 && !m->published_epoch;
+	case CALL_CLAIM_PREKEYS: /* a new device is still publishing its prekeys */
+		return status == 409 || status == 404;
+	case CALL_GET_GROUP_CHANGES:
+	case CALL_POST_GROUP_CHANGE:
+	case CALL_GET_GROUP_BODY: /* the group code handles or reports rejections */
+		return status >= 400 && status < 429;
+	default:
+		return status == 404;
+	}
+}
+
 void messenger_on_response(struct messenger *m, unsigned status, const char *body, size_t n,
 			   uint64_t retry_s)
 {
@@ -514,7 +556,7 @@ void messenger_on_response(struct messenger *m, unsigned status, const char *bod
 	else if (call == CALL_GET_LIST_HISTORY && status == 200)
 		on_history_response(m, contact, body, n);
 	else if (call == CALL_GET_CONSISTENCY)
-		transparency_on_consistency(m, contact, status, body, n);
+		on_consistency_response(m, contact, status, body, n, retry_s);
 	else if (call == CALL_GET_LIST_HISTORY)
 		retry_or_fail(m, contact, status, retry_s);
 	else if (call >= CALL_PUT_LIST)
@@ -538,6 +580,9 @@ uint64_t messenger_deadline_us(const struct messenger *m)
 		deadline = UINT64_MAX;
 	MAP_FOREACH(slot, &m->contacts) {
 		const struct messenger_contact *contact = slot->val;
+		uint64_t check_us = contact->consistency_retry_us > contact->retry_us ?
+					    contact->consistency_retry_us :
+					    contact->retry_us;
 
 		if ((contact->want_list || contact->list_outdated || contact->want_keys ||
 		     contact->want_history) &&
@@ -545,9 +590,8 @@ uint64_t messenger_deadline_us(const struct messenger *m)
 			deadline = contact->retry_us;
 		/* Without a backoff, the check either runs now or waits for this account's
 		 * list. */
-		if (contact->want_consistency && contact->retry_us > now_us(m) &&
-		    contact->retry_us < deadline)
-			deadline = contact->retry_us;
+		if (contact->want_consistency && check_us > now_us(m) && check_us < deadline)
+			deadline = check_us;
 	}
 	MAP_FOREACH(slot, &m->groups) {
 		const struct messenger_group *g = slot->val;
@@ -589,7 +633,7 @@ size_t messenger_pending_count(const struct messenger *m)
 	MAP_FOREACH(slot, &m->contacts) {
 		const struct messenger_contact *contact = slot->val;
 
-		n += contact->want_consistency;
+		n += contact->want_consistency && !contact->consistency_retry_us;
 	}
 	MAP_FOREACH(slot, &m->groups) {
 		const struct messenger_group *g = slot->val;
@@ -602,4 +646,24 @@ size_t messenger_pending_count(const struct messenger *m)
 bool messenger_ready(const struct messenger *m)
 {
 	return m->ready;
+}
+
+bool messenger_published(const struct messenger *m)
+{
+	const struct messenger_contact *own_account = contacts_find(m, m->cfg.account);
+
+	return m->ready && own_account && own_account->has_list &&
+	       (!m->primary || m->published_epoch >= own_account->list.epoch);
+}
+
+unsigned messenger_publish_failures(const struct messenger *m, unsigned *status)
+{
+	*status = m->own_status;
+	return m->own_tries;
+}
+
+void messenger_retry_publication(struct messenger *m)
+{
+	m->own_tries = 0;
+	m->own_retry_us = 0;
 }

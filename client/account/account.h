@@ -1,0 +1,65 @@
+/* The functions that the files of client/account/ share. The module implements registration,
+ * settings, devices, discovery and key verification for client/quipu.h. */
+#ifndef QUIPU_CLIENT_ACCOUNT_ACCOUNT_H
+#define QUIPU_CLIENT_ACCOUNT_ACCOUNT_H
+
+#include "client/core/core.h"
+
+struct account {
+	struct registration *registration; /* between quipu_register_start() and its completion */
+	struct pending_link *pending_link; /* between quipu_link_request() and the approval */
+	bool changing_devices;		   /* a device is being added or removed */
+	struct {
+		bool running;
+		uint64_t check_us; /* monotonic time of the next check whether it is due */
+	} snapshot;
+	struct {
+		bool checked;	   /* this process has inspected the cache */
+		bool wanted;	   /* the cache is empty or old */
+		uint64_t retry_us; /* no background request starts before this time */
+	} settings;
+};
+
+/* The first member of the operations that use the two steps below. They need CORE_DEVICE, and
+ * their poll hook is account_op_poll(). A step calls `next` when it is complete. */
+struct account_op {
+	struct core_op core;
+	void (*next)(struct account_op *op);
+	const char *publish_error; /* not NULL while waiting for the messenger */
+	unsigned snapshot_attempts;
+};
+
+/* account.c */
+
+/* Waits until the messenger has published the device list and the prekeys. If several attempts
+ * fail, the operation fails with a message that starts with `error`. */
+void account_await_publication(struct account_op *op, const char *error,
+			       void (*next)(struct account_op *op));
+void account_op_poll(struct core_op *op);
+
+/* Like messenger_get_contact(), but works in any process. */
+void account_read_keys(struct quipu *q, uint64_t account, struct messenger_contact_info *info);
+
+/* Fails an operation with a copy of `error`. */
+void account_op_fail(struct core_op *op, const struct quipu_error *error);
+
+/* Copies the user's name for a new device. NULL keeps the name of a stopped device. Returns false
+ * if the name is empty, too long or not UTF-8. */
+bool account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char *name);
+
+/* snapshot.c */
+
+/* Merges the server's snapshot of the account state, and replaces it if it lacks local changes. A
+ * failure causes a warning at most. */
+void snapshot_sync(struct account_op *op, void (*next)(struct account_op *op));
+void snapshot_poll(struct quipu *q);
+uint64_t snapshot_deadline_us(struct quipu *q);
+
+/* settings.c */
+void settings_poll(struct quipu *q);
+
+/* registration.c and link.c: wipe and free the state of an unfinished setup. */
+void registration_discard(struct account *a);
+void link_discard(struct account *a);
+
+#endif

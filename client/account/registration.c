@@ -1,0 +1,390 @@
+/* Registration by phone number, and the registration lock (docs/reference/protocol.md).
+ *
+ * The server sends a verification code by SMS. Once it has accepted the code, this device posts its
+ * public keys, which creates the account or takes it over. A number with a registration lock also
+ * requires the PIN. Nothing is stored until the account exists; after a crash before that, the user
+ * simply registers again. */
+#include "base/alloc.h"
+#include "client/account/account.h"
+#include "client/core/modules.h"
+#include "client/e2ee/key_wrap.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define VERIFICATION_MAX 600 /* characters in a verification ID */
+#define ANSWER_MAX 2048
+#define CODE_DIGITS 6
+#define PIN_MIN 4
+#define PIN_MAX 64
+#define SALT_SIZE 16
+
+#define PIN_RULE "a PIN must be %d to %d ASCII characters, without spaces"
+
+struct registration {
+	char number[QUIPU_NUMBER_SIZE];
+	char verification[VERIFICATION_MAX + 1]; /* empty until the server has assigned it */
+	bool running;				 /* an operation is using this struct */
+	bool verified;				 /* the server has accepted the code */
+	bool locked; /* the number has a registration lock with `salt` */
+	uint8_t salt[SALT_SIZE];
+	/* Repeated attempts send the same keys, and so obtain the same device. */
+	struct device_identity identity;
+	uint8_t refresh[32];
+};
+
+struct register_op {
+	struct account_op base;
+	char answer[ANSWER_MAX + 1], pin[PIN_MAX + 1], name[QUIPU_NAME_MAX + 1];
+	bool sent_pin;
+};
+
+void registration_discard(struct account *a)
+{
+	if (!a->registration)
+		return;
+	prim_wipe(a->registration, sizeof *a->registration);
+	free(a->registration);
+	a->registration = NULL;
+}
+
+static struct registration *registration_of(const struct core_op *op)
+{
+	return op->q->account_module->registration;
+}
+
+static void release_op(struct core_op *op)
+{
+	if (registration_of(op))
+		registration_of(op)->running = false;
+}
+
+/* Only printable ASCII is allowed, because every keyboard encodes it identically. */
+static bool is_ascii_word(const char *s, size_t min, size_t max)
+{
+	size_t n;
+
+	for (n = 0; s[n]; n++)
+		if (s[n] <= ' ' || s[n] > '~')
+			return false;
+	return n >= min && n <= max;
+}
+
+static int check_can_register(struct quipu *q, struct quipu_op *user)
+{
+	const struct registration *reg = q->account_module->registration;
+	struct quipu_error error;
+
+	if (core_check_replaceable(q, &error))
+		return core_op_reject(user, error.code, error.name, "%s", error.message);
+	if (reg && reg->running)
+		return core_op_reject(user, QUIPU_ERR_BUSY, "busy",
+				      "cannot register: a registration is in progress");
+	return QUIPU_OK;
+}
+
+/* Requests the code (POST) or submits it (PUT). */
+static void send_code_request(struct core_op *op, const char *method, json_t *body,
+			      void (*done)(struct core_op *op, const struct core_response *r))
+{
+	char path[VERIFICATION_MAX + 32];
+	const struct core_request request = {
+		.method = method, .path = path, .json = body, .anonymous = true
+	};
+
+	snprintf(path, sizeof path, "/v1/verification/%s/code", registration_of(op)->verification);
+	core_op_request(op, &request, done);
+}
+
+/* ---- Requesting the code ----------------------------------------------------------------- */
+
+static void on_code_requested(struct core_op *op, const struct core_response *r)
+{
+	if (r->ok)
+		core_op_succeed(op);
+	else if (r->status == 428)
+		core_op_fail(op, QUIPU_ERR_CHALLENGE, "challenge-required",
+			     "challenge-required: %s", r->detail);
+	else
+		core_op_fail_response(op, r, "cannot register");
+}
+
+static void request_code(struct register_op *op)
+{
+	json_t *body = json_pack("{s:s}", "locale", "en");
+
+	if (*op->answer)
+		json_object_set_new(body, "answer", json_string(op->answer));
+	send_code_request(&op->base.core, "POST", body, on_code_requested);
+}
+
+static void on_verification_created(struct core_op *op, const struct core_response *r)
+{
+	const char *id = json_string_value(json_object_get(r->json, "id"));
+
+	if (r->status == 400) {
+		core_op_fail(op, QUIPU_ERR_INVALID, "number", "cannot register %s: %s",
+			     registration_of(op)->number, r->detail);
+	} else if (!r->ok) {
+		core_op_fail_response(op, r, "cannot register");
+	} else if (!id || !is_ascii_word(id, 1, VERIFICATION_MAX) || strpbrk(id, "/?#")) {
+		core_op_fail(op, QUIPU_ERR_SERVER, "register",
+			     "cannot register: response field \"id\" is missing or malformed");
+	} else {
+		memcpy(registration_of(op)->verification, id, strlen(id) + 1);
+		request_code((struct register_op *)op);
+	}
+}
+
+static void begin_registration(struct register_op *op, const char number[QUIPU_NUMBER_SIZE])
+{
+	struct quipu *q = op->base.core.q;
+	struct registration *reg = xcalloc(1, sizeof *reg);
+	const struct core_request request = { .method = "POST",
+					      .path = "/v1/verification",
+					      .json = json_pack("{s:s}", "number", number),
+					      .anonymous = true };
+
+	registration_discard(q->account_module);
+	q->account_module->registration = reg;
+	memcpy(reg->number, number, sizeof reg->number);
+	identity_generate(&reg->identity, SUITES_ALL, q->rand);
+	rand_fill(q->rand, reg->refresh, sizeof reg->refresh);
+	core_op_request(&op->base.core, &request, on_verification_created);
+}
+
+int quipu_register_start(struct quipu *q, const char *number, const char *answer,
+			 struct quipu_op *user)
+{
+	static const struct core_op_type type = { .size = sizeof(struct register_op),
+						  .release = release_op };
+	const struct registration *reg = q->account_module->registration;
+	char e164[QUIPU_NUMBER_SIZE] = "";
+	struct quipu_error error;
+	struct register_op *op;
+
+	if (check_can_register(q, user))
+		return user->error.code;
+	if (quipu_normalize_number(number, e164, &error))
+		return core_op_reject(user, error.code, error.name, "%s", error.message);
+	if (answer && !is_ascii_word(answer, 0, ANSWER_MAX))
+		return core_op_reject(
+			user, QUIPU_ERR_INVALID, "answer",
+			"cannot register: the answer to the challenge must be at most "
+			"%d ASCII characters, without spaces",
+			ANSWER_MAX);
+	op = core_op_start(q, &type, user);
+	if (!op)
+		return user->error.code;
+	snprintf(op->answer, sizeof op->answer, "%s", answer ? answer : "");
+	/* A challenge belongs to the verification for which it was issued. */
+	if (answer && reg && *reg->verification && strcmp(reg->number, e164) == 0)
+		request_code(op);
+	else
+		begin_registration(op, e164);
+	q->account_module->registration->running = true;
+	return QUIPU_OK;
+}
+
+/* ---- Creating the account ---------------------------------------------------------------- */
+
+/* Adds the hash of the PIN to `body`. Returns false after failing the operation. */
+static bool add_lock(struct core_op *op, json_t *body, const char *pin,
+		     const uint8_t salt[SALT_SIZE])
+{
+	uint8_t lock[PRIM_KEY];
+	struct err e;
+
+	if (key_wrap_hash_pin(lock, span_text(pin), salt, &e)) {
+		core_op_fail_err(op, &e);
+		return false;
+	}
+	json_object_set_new(body, "lock", json_bytes(lock, sizeof lock));
+	prim_wipe(lock, sizeof lock);
+	return true;
+}
+
+static void finish_registration(struct account_op *op)
+{
+	core_op_succeed(&op->core);
+}
+
+static void install_account(struct register_op *op, const json_t *response)
+{
+	struct core_op *core = &op->base.core;
+	const struct registration *reg = registration_of(core);
+	const char *account = json_string_value(json_object_get(response, "account"));
+	json_int_t device = json_integer_value(json_object_get(response, "device"));
+	struct core_new_device d = { .device = (uint32_t)device,
+				     .name = op->name,
+				     .token = json_string_value(json_object_get(response, "token")),
+				     .refresh = reg->refresh,
+				     .identity = &reg->identity };
+	struct quipu_error error;
+
+	if (!account || !core_parse_id(account, &d.account) || quipu_is_group(d.account) ||
+	    device <= 0 || device > UINT32_MAX || !d.token ||
+	    !is_ascii_word(d.token, 1, CLIENT_TOKEN_MAX)) {
+		core_op_fail(core, QUIPU_ERR_SERVER, "register",
+			     "cannot register: the response has no valid account, device or token");
+		return;
+	}
+	if (core_install_device(core->q, &d, &error)) {
+		account_op_fail(core, &error);
+		return;
+	}
+	registration_discard(core->q->account_module);
+	profiles_set_initial_name(core->q, op->name);
+	account_await_publication(&op->base,
+				  "the account is registered, but its keys are not published yet",
+				  finish_registration);
+}
+
+static void create_account(struct register_op *op);
+
+static void on_locked(struct register_op *op, const json_t *problem)
+{
+	struct core_op *core = &op->base.core;
+	struct registration *reg = registration_of(core);
+	uint32_t wait_s = (uint32_t)json_integer_value(json_object_get(problem, "wait"));
+
+	reg->locked = json_get_bytes(json_object_get(problem, "salt"), reg->salt, sizeof reg->salt);
+	if (!reg->locked)
+		core_op_fail(core, QUIPU_ERR_SERVER, "register",
+			     "cannot register: response field \"salt\" is missing or malformed");
+	else if (op->sent_pin)
+		core_op_fail(core, QUIPU_ERR_PIN, "registration-lock",
+			     "cannot register: incorrect PIN");
+	else if (*op->pin)
+		create_account(op);
+	else
+		core_op_fail(core, QUIPU_ERR_PIN, "registration-lock",
+			     "This number has a registration lock. Enter its PIN to continue. If "
+			     "you forgot it, the lock expires in %u days, provided the account "
+			     "stays inactive.",
+			     wait_s / 86400 + (wait_s % 86400 != 0));
+}
+
+static void on_account_created(struct core_op *op, const struct core_response *r)
+{
+	if (r->ok)
+		install_account((struct register_op *)op, r->json);
+	else if (r->status == 423)
+		on_locked((struct register_op *)op, r->json);
+	else
+		core_op_fail_response(op, r, "cannot register");
+}
+
+static void create_account(struct register_op *op)
+{
+	struct core_op *core = &op->base.core;
+	const struct registration *reg = registration_of(core);
+	struct core_request request = { .method = "POST",
+					.path = "/v1/accounts",
+					.anonymous = true };
+	uint8_t hash[SHA256_LEN];
+
+	sha256(reg->refresh, sizeof reg->refresh, hash);
+	request.json = json_pack("{s:s,s:o,s:o,s:o}", "verification", reg->verification, "identity",
+				 json_bytes(reg->identity.ik.public, PRIM_KEY), "auth_key",
+				 json_bytes(reg->identity.auth.public, PRIM_KEY), "refresh",
+				 json_bytes(hash, sizeof hash));
+	op->sent_pin = reg->locked && *op->pin;
+	if (op->sent_pin && !add_lock(core, request.json, op->pin, reg->salt))
+		json_decref(request.json);
+	else
+		core_op_request(core, &request, on_account_created);
+}
+
+static void on_code_checked(struct core_op *op, const struct core_response *r)
+{
+	if (r->ok) {
+		registration_of(op)->verified = true;
+		create_account((struct register_op *)op);
+	} else if (r->status == 422) {
+		core_op_fail(op, QUIPU_ERR_INVALID, "wrong-code",
+			     "cannot register: wrong-code: the verification code is incorrect");
+	} else {
+		core_op_fail_response(op, r, "cannot register");
+	}
+}
+
+int quipu_register_finish(struct quipu *q, const char *code, const char *pin, const char *name,
+			  struct quipu_op *user)
+{
+	static const struct core_op_type type = { .size = sizeof(struct register_op),
+						  .needs = CORE_DEVICE,
+						  .poll = account_op_poll,
+						  .release = release_op };
+	struct registration *reg = q->account_module->registration;
+	char checked_name[QUIPU_NAME_MAX + 1];
+	struct register_op *op;
+
+	if (check_can_register(q, user))
+		return user->error.code;
+	if (!reg || !*reg->verification)
+		return core_op_reject(user, QUIPU_ERR_INVALID, "code",
+				      "cannot register: no verification code has been requested");
+	if (strlen(code) != CODE_DIGITS || strspn(code, "0123456789") != CODE_DIGITS)
+		return core_op_reject(user, QUIPU_ERR_INVALID, "code",
+				      "the verification code must have six digits");
+	if (pin && !is_ascii_word(pin, PIN_MIN, PIN_MAX))
+		return core_op_reject(user, QUIPU_ERR_PIN, "pin", PIN_RULE, PIN_MIN, PIN_MAX);
+	if (!account_copy_name(q, checked_name, name))
+		return core_op_reject(user, QUIPU_ERR_INVALID, "name",
+				      "cannot register: the name must be 1 to %d bytes of UTF-8",
+				      QUIPU_NAME_MAX);
+	op = core_op_start(q, &type, user);
+	if (!op)
+		return user->error.code;
+	reg->running = true;
+	memcpy(op->name, checked_name, sizeof op->name);
+	snprintf(op->pin, sizeof op->pin, "%s", pin ? pin : "");
+	if (reg->verified)
+		create_account(op);
+	else
+		send_code_request(&op->base.core, "PUT", json_pack("{s:s}", "code", code),
+				  on_code_checked);
+	return QUIPU_OK;
+}
+
+/* ---- The registration lock --------------------------------------------------------------- */
+
+static void on_lock_changed(struct core_op *op, const struct core_response *r)
+{
+	if (r->ok)
+		core_op_succeed(op);
+	else if (strcmp(r->problem, "forbidden") == 0)
+		core_op_fail(op, QUIPU_ERR_DENIED, "forbidden",
+			     "only the primary device can change the registration lock");
+	else
+		core_op_fail_response(op, r, "cannot change the registration lock");
+}
+
+int quipu_set_registration_lock(struct quipu *q, const char *pin, struct quipu_op *user)
+{
+	static const struct core_op_type type = { .size = sizeof(struct core_op),
+						  .needs = CORE_ACTIVE | CORE_DEVICE };
+	struct core_request request = { .method = "PUT",
+					.path = "/v1/accounts/me/lock",
+					.sign = true };
+	uint8_t salt[SALT_SIZE];
+	struct core_op *op;
+
+	if (pin && !is_ascii_word(pin, PIN_MIN, PIN_MAX))
+		return core_op_reject(user, QUIPU_ERR_INVALID, "pin", PIN_RULE, PIN_MIN, PIN_MAX);
+	op = core_op_start(q, &type, user);
+	if (!op)
+		return user->error.code;
+	request.json = json_object();
+	if (pin) {
+		rand_fill(q->rand, salt, sizeof salt);
+		json_object_set_new(request.json, "salt", json_bytes(salt, sizeof salt));
+	}
+	if (pin && !add_lock(op, request.json, pin, salt))
+		json_decref(request.json);
+	else
+		core_op_request(op, &request, on_lock_changed);
+	return QUIPU_OK;
+}

@@ -1,0 +1,182 @@
+/* Synchronizes the snapshot of the account state (client/messenger/account_state.h) with the
+ * server, using ETags for optimistic concurrency control. This happens once a day and during
+ * linking. */
+#include "base/codec/base64.h"
+#include "client/account/account.h"
+#include "client/messenger/account_state.h"
+
+#include <stdio.h>
+
+#define ATTEMPTS_MAX 4 /* another device may upload concurrently */
+#define ETAG_MAX 64
+#define CHECK_INTERVAL_US (3600ull * 1000000)
+
+static void fetch_snapshot(struct account_op *op);
+
+static void finish_sync(struct account_op *op)
+{
+	account_state_snapshot_checked(op->core.q->messenger);
+	op->next(op);
+}
+
+static void abandon_sync(struct account_op *op, int code, const char *cause)
+{
+	/* An outage is reported by the connection state. */
+	if (code != QUIPU_ERR_NETWORK)
+		core_warn(op->core.q, code, "account-state", "cannot sync the account state: %s",
+			  cause);
+	op->next(op);
+}
+
+static void abandon_after_response(struct account_op *op, const struct core_response *r)
+{
+	char cause[80];
+
+	snprintf(cause, sizeof cause, "HTTP status %u %.40s", r->status, r->problem);
+	abandon_sync(op, r->status ? QUIPU_ERR_SERVER : QUIPU_ERR_NETWORK, cause);
+}
+
+static void on_uploaded(struct core_op *core, const struct core_response *r)
+{
+	struct account_op *op = (struct account_op *)core;
+
+	if (r->ok)
+		finish_sync(op);
+	else if (r->status == 412 && ++op->snapshot_attempts < ATTEMPTS_MAX)
+		fetch_snapshot(op);
+	else
+		abandon_after_response(op, r);
+}
+
+/* Builds the request headers that replace exactly the snapshot in `fetched`. */
+static bool format_headers(char *out, size_t size, const struct core_response *fetched)
+{
+	static const char type[] = "Content-Type: application/json\r\n";
+	size_t i, n;
+	const char *etag = client_response_header(fetched->http, "etag", &n);
+
+	if (!fetched->ok) {
+		snprintf(out, size, "%sIf-None-Match: *\r\n", type);
+		return true;
+	}
+	if (!etag || n == 0 || n > ETAG_MAX)
+		return false;
+	for (i = 0; i < n; i++)
+		if (etag[i] <= ' ' || etag[i] > '~')
+			return false;
+	snprintf(out, size, "%sIf-Match: %.*s\r\n", type, (int)n, etag);
+	return true;
+}
+
+static void upload_snapshot(struct account_op *op, const struct core_response *fetched)
+{
+	char headers[64 + ETAG_MAX];
+	struct core_request request = { .method = "PUT", .path = "/v1/state", .headers = headers };
+	struct buf encrypted = BUF_INIT;
+
+	if (!format_headers(headers, sizeof headers, fetched)) {
+		abandon_sync(op, QUIPU_ERR_SERVER, "the response has no valid ETag");
+		return;
+	}
+	account_state_export_snapshot(op->core.q->messenger, &encrypted);
+	request.json = json_pack("{s:o}", "state", json_bytes(encrypted.data, encrypted.len));
+	buf_release(&encrypted);
+	core_op_request(&op->core, &request, on_uploaded);
+}
+
+static int merge_snapshot(struct messenger *m, const json_t *response, bool *needs_upload,
+			  struct err *e)
+{
+	struct buf b = BUF_INIT;
+	int rv;
+
+	if (json_get_buf(json_object_get(response, "state"), &b))
+		rv = account_state_merge_snapshot(m, b.data, b.len, needs_upload, e);
+	else
+		rv = err_set(e, ERR_FORMAT, "response field \"state\" is missing or not base64url");
+	buf_release(&b);
+	/* A new registration has a new state key, so the earlier devices' snapshot is lost. */
+	if (rv == ERR_CHECKSUM && messenger_is_primary(m)) {
+		*needs_upload = true;
+		return 0;
+	}
+	return rv;
+}
+
+static void on_fetched(struct core_op *core, const struct core_response *r)
+{
+	struct account_op *op = (struct account_op *)core;
+	bool needs_upload = true;
+	struct err e;
+
+	if (!r->ok && r->status != 404)
+		abandon_after_response(op, r);
+	else if (r->ok && merge_snapshot(core->q->messenger, r->json, &needs_upload, &e))
+		abandon_sync(op, QUIPU_ERR_VERIFY, e.msg);
+	else if (needs_upload)
+		upload_snapshot(op, r);
+	else
+		finish_sync(op);
+}
+
+static void fetch_snapshot(struct account_op *op)
+{
+	core_op_request(&op->core, &(struct core_request){ .method = "GET", .path = "/v1/state" },
+			on_fetched);
+}
+
+void snapshot_sync(struct account_op *op, void (*next)(struct account_op *op))
+{
+	op->next = next;
+	op->snapshot_attempts = 0;
+	fetch_snapshot(op);
+}
+
+/* ---- The daily synchronization ----------------------------------------------------------- */
+
+static void finish_daily(struct account_op *op)
+{
+	core_op_succeed(&op->core);
+}
+
+static void start_daily(struct core_op *op)
+{
+	snapshot_sync((struct account_op *)op, finish_daily);
+}
+
+static void release_daily(struct core_op *op)
+{
+	op->q->account_module->snapshot.running = false;
+}
+
+static const struct core_op_type daily_type = {
+	.size = sizeof(struct account_op),
+	.needs = CORE_ACTIVE | CORE_DEVICE,
+	.resume = start_daily,
+	.release = release_daily,
+};
+
+void snapshot_poll(struct quipu *q)
+{
+	struct account *a = q->account_module;
+	uint64_t now_us = clock_us(q->clock);
+	struct core_op *op;
+
+	if (now_us < a->snapshot.check_us)
+		return;
+	a->snapshot.check_us = now_us + CHECK_INTERVAL_US;
+	if (a->snapshot.running || !account_state_snapshot_due(q->messenger))
+		return;
+	op = core_op_start(q, &daily_type, NULL);
+	if (!op)
+		return;
+	a->snapshot.running = true;
+	start_daily(op);
+}
+
+uint64_t snapshot_deadline_us(struct quipu *q)
+{
+	return core_wants_connection(q) && core_caught_up(q) ?
+		       q->account_module->snapshot.check_us :
+		       UINT64_MAX;
+}
