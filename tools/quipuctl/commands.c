@@ -307,9 +307,14 @@ static const struct cli_command commands[] = {
 
 	{ "invite", "NAME", "Create a user and a client profile", RUN(ctl_invite),
 	  .section = "Users", .options = "home gateway ca invite-ttl",
-	  .description = "Creates an account, a device and an access token, and writes "
-			 "NAME/profile.json under the --home directory. Give that directory to "
-			 "the user, who passes it to \"quipu --home\".",
+	  .description = "Creates an account, a device and an access token, and writes the "
+			 "directory NAME under the --home directory. It holds the user's "
+			 "encryption keys, so give the user the whole directory, to pass to "
+			 "\"quipu --home\".\n"
+			 "If the directory exists and its device has stopped, for example because "
+			 "it was restored from an older copy, this command recovers it and keeps "
+			 "its history. Unless only the token has expired, that replaces all "
+			 "devices of the account.",
 	  .example = "quipuctl invite alice --gateway wss://chat.example.org:443" },
 	{ "introduce", "NAME NAME", "Add two invited users to each other's contacts",
 	  RUN(ctl_introduce), .options = "home",
@@ -344,6 +349,12 @@ static const struct cli_command commands[] = {
 	{ "device remove", "ACCOUNT DEVICE", "Remove a device and close its connections",
 	  RUN(ctl_device_remove), .description = ABOUT_ACCOUNT " " ABOUT_DEVICE,
 	  .example = "quipuctl device remove 1f0c6a52d93be470 2" },
+	{ "device replace", "ACCOUNT", "Replace all devices of an account and print a new token",
+	  RUN(ctl_device_replace), .options = "invite-ttl",
+	  .description = "Recovers an invited user whose device is lost or has stopped. The user "
+			 "passes the token to \"quipu login --token\", which keeps the history. "
+			 "The account's safety numbers change.\n" ABOUT_ACCOUNT,
+	  .example = "quipuctl device replace 1f0c6a52d93be470" },
 	{ "token", "ACCOUNT DEVICE", "Issue an access token for a device", RUN(ctl_token),
 	  .options = "ttl",
 	  .description =

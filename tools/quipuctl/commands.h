@@ -54,6 +54,7 @@ int ctl_account_hold(struct ctl *c);
 int ctl_account_erase(struct ctl *c);
 int ctl_device_add(struct ctl *c);
 int ctl_device_remove(struct ctl *c);
+int ctl_device_replace(struct ctl *c);
 int ctl_token(struct ctl *c);
 
 /* Services */

@@ -23,7 +23,6 @@ enum {
 
 #define CTL_GATEWAYS_MAX 8
 
-struct profile;
 struct table;
 
 /* The parsed command line and the connection to the node. */
@@ -102,8 +101,7 @@ void ctl_poll_delay(void);
 /* Appends two cells to a table: the "shard" and "leader" fields of the JSON object `s`. */
 void ctl_add_leader_cells(struct table *t, const json_t *s);
 
-/* Generates the encryption keys of a new user's device in the profile directory and publishes the
- * public keys through a gateway. Returns 0, ERR_TIMEOUT, or an error from the local key store. */
-int ctl_publish_keys(const struct profile *user, struct err *e);
+/* Returns a request for an access token. A ttl_s of 0 selects the server's default. */
+json_t *ctl_token_request(uint64_t account, uint64_t device, uint64_t ttl_s);
 
 #endif
