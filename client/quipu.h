@@ -214,6 +214,9 @@ struct quipu_account {
 	uint32_t device;
 	const char *name;    /* as given when this device was set up */
 	const char *gateway; /* the first gateway URL */
+	const char *const *gateways;
+	unsigned n_gateways;
+	const char *ca_file; /* empty if there is none */
 };
 /* Describes this device. The result is borrowed until the next call into the library. */
 const struct quipu_account *quipu_account(struct quipu *q);

@@ -42,7 +42,7 @@ struct quipu {
 
 /* ---- Modules ----------------------------------------------------------------------------- */
 
-/* The hooks of a module, all optional. Modules are called in the order of modules.c. */
+/* The hooks of a module, all optional. Modules are called in the order of core.c. */
 struct core_module {
 	/* open() must take constant time and must not write, unless an option requires it. */
 	void (*open)(struct quipu *q);
@@ -98,7 +98,8 @@ char *result_string(const char *s);
 enum core_needs {
 	CORE_ACCOUNT = 1, /* an account */
 	CORE_ACTIVE = 2,  /* an account, and a device that is not stopped */
-	CORE_DEVICE = 4,  /* the device lock, and so q->messenger and q->engine if there is an account */
+	CORE_DEVICE =
+		4, /* the device lock, and so q->messenger and q->engine if there is an account */
 	CORE_CONNECT = 8, /* the above three and a connection, as by quipu_connect() */
 };
 
@@ -161,11 +162,11 @@ struct core_op_type {
 };
 
 struct core_response {
-	unsigned status; /* 0 if no gateway responded */
-	bool ok;	 /* the status is 2xx */
-	const json_t *json; /* the parsed body, or NULL */
-	const char *problem; /* name of the RFC 9457 problem type, or "" */
-	const char *detail;  /* text of the problem or of the network error, or "" */
+	unsigned status;		    /* 0 if no gateway responded */
+	bool ok;			    /* the status is 2xx */
+	const json_t *json;		    /* the parsed body, or NULL */
+	const char *problem;		    /* name of the RFC 9457 problem type, or "" */
+	const char *detail;		    /* text of the problem or of the network error, or "" */
 	const struct client_response *http; /* NULL if the status is 0 */
 };
 
@@ -176,7 +177,8 @@ struct core_op {
 	const struct core_op_type *type;
 	struct list link;
 	struct core_call *call;
-	bool finished, suspended;
+	bool finished, suspended, committed;
+	struct quipu_error error;
 };
 
 /* Starts an operation and returns its zeroed state. Returns NULL, having set user->error, if its
@@ -205,8 +207,9 @@ struct core_request {
 	const void *body; /* alternatively, JSON text */
 	size_t body_len;
 	const char *headers; /* "Name: value\r\n" lines, including any Content-Type; or NULL */
-	bool anonymous;	     /* send no access token */
-	bool sign;	     /* sign with the device's key; requires CORE_DEVICE */
+	const char *idempotency_key; /* or NULL */
+	bool anonymous;		     /* send no access token */
+	bool sign;		     /* sign with the device's key; requires CORE_DEVICE */
 };
 /* Copies and sends the operation's one current request, after a durable commit. The access token
  * is renewed first if necessary, or if the server rejects it. `done` runs later, unless the

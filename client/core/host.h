@@ -68,7 +68,8 @@ struct core_config {
 	struct rand *rand;
 	const char *const *gateways;
 	unsigned n_gateways;
-	bool message_mode; /* see struct client_config */
+	const char *ca_file; /* only for quipu_account(); may be NULL */
+	bool message_mode;   /* see struct client_config */
 	/* An operator-issued token and the user's name, from the host's own storage, or NULL. The
 	 * core passes them to quipu_login() if they differ from the stored ones. */
 	const char *token, *name;
