@@ -2,7 +2,7 @@
 #   make                install dependencies and build everything into build/release
 #   make run            start a single node on 127.0.0.1:8080, with two users
 #   make cluster        start three nodes with mutual TLS (make cluster-stop stops them)
-#   make install        install programs, man pages and completions (PREFIX, DESTDIR)
+#   make install        install programs, libquipu and man pages (PREFIX, LIBDIR, DESTDIR)
 #
 # Testing:
 #   make check          fast: static checks, unit tests, simulator, one end-to-end test
@@ -42,6 +42,7 @@ endif
 CLANG ?= clang
 PYTHON ?= /usr/bin/python3
 PREFIX ?= /usr/local
+LIBDIR ?= $(PREFIX)/lib
 
 SEEDS ?= 60
 FUZZ_SECONDS ?= 120
@@ -98,8 +99,11 @@ $(error MODE is one of release, debug, asan, tsan)
 endif
 LANGUAGE := -std=gnu11 -D_GNU_SOURCE -I. -isystem build/deps/include -MMD -MP
 ALL_CFLAGS = $(LANGUAGE) $(WARN) -g -fPIE $(CFLAGS_$(MODE)) $(CFLAGS)
-ALL_LDFLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack,-z,separate-code \
+ALL_LDFLAGS = -Wl,-z,relro,-z,now,-z,noexecstack,-z,separate-code \
 	-Wl,--as-needed $(filter -fsanitize=%,$(CFLAGS_$(MODE))) $(LDFLAGS)
+# The same objects go into the programs and into libquipu.so.
+PIC := -fPIC -fno-semantic-interposition
+$(B)/obj/base/%.o $(B)/obj/client/%.o: ALL_CFLAGS += $(PIC)
 FUZZ_SAN    := address,undefined
 FUZZ_CFLAGS := $(LANGUAGE) -g -O1 -fsanitize=fuzzer-no-link,$(FUZZ_SAN) $(SANE)
 
@@ -112,9 +116,13 @@ LIBS := $(DEPS_LIBS) -luv -llmdb -llz4 -lxxhash -lssl -lcrypto -ljansson \
 # In link order: each library precedes its dependencies.
 MODULE_LIBS := $(foreach m,client gateway push media services consensus log base,$(B)/lib$(m).a)
 
+VERSION := $(shell sed -n 's/^.define QUIPU_VERSION "\(.*\)"/\1/p' base/version.h)
+# Increase the number with each incompatible change to client/quipu.h.
+SONAME := libquipu.so.0
+
 .PHONY: all programs tests setup deps
 all: setup deps $(MODULE_LIBS) programs
-programs: $(PROGRAMS:%=$(B)/%)
+programs: $(PROGRAMS:%=$(B)/%) $(B)/$(SONAME)
 tests: $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim)
 
 define library # name, source directory, build directory
@@ -125,7 +133,7 @@ $(foreach m,$(MODULES),$(eval $(call library,$(m),$(m),$(B))))
 $(eval $(call library,tools,tools/lib,$(B)))
 $(eval $(call library,test,tests/lib,$(B)))
 
-LINK = $(Q)mkdir -p $(@D) && $(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ \
+LINK = $(Q)mkdir -p $(@D) && $(CC) $(ALL_CFLAGS) -pie $(ALL_LDFLAGS) -o $@ \
 	$(filter %.o,$^) -Wl,--start-group $(filter-out build/deps/%,$(filter %.a,$^)) \
 	-Wl,--end-group $(LIBS) $(LIBS_$(@F))
 
@@ -136,6 +144,12 @@ $(B)/$(1): $(call objects,$(call sources,tools/$(1)),$(B)) \
 	$$(LINK)
 endef
 $(foreach t,$(PROGRAMS),$(eval $(call tool,$(t))))
+
+$(B)/$(SONAME): client/libquipu.map $(B)/libclient.a $(B)/libbase.a $(DEPS_LIBS)
+	@echo "  LINK    $@"
+	$(Q)$(CC) -shared $(ALL_LDFLAGS) -o $@ -Wl,-soname,$(SONAME),--version-script=$< \
+		-Wl,--no-undefined,--gc-sections,-z,nodelete -Wl,--whole-archive $(B)/libclient.a \
+		-Wl,--no-whole-archive $(B)/libbase.a $(LIBS)
 
 $(B)/tests/unit/%: $(B)/obj/tests/unit/%.o $(B)/libtest.a $(B)/libtools.a $(MODULE_LIBS) $(DEPS_LIBS)
 	@echo "  LINK    $@"
@@ -207,7 +221,7 @@ $(B)/torture-shim.so: tests/torture/shim.c
 # ---- Compilation; changing the flags rebuilds everything ---------------------------------
 
 $(shell mkdir -p $(B)/obj)
-FLAGS_NOW := $(CC) $(filter-out -Werror,$(ALL_CFLAGS))
+FLAGS_NOW := $(CC) $(filter-out -Werror,$(ALL_CFLAGS)) $(PIC)
 ifneq ($(FLAGS_NOW),$(shell cat $(B)/obj/flags 2>/dev/null))
 $(shell printf '%s\n' '$(FLAGS_NOW)' > $(B)/obj/flags)
 endif
@@ -315,7 +329,7 @@ fresh: setup-fresh
 
 # ---- Maintenance -------------------------------------------------------------------------
 
-.PHONY: tidy fmt docs install clean help
+.PHONY: tidy fmt docs install install-library clean help
 tidy: programs setup-format setup-tidy setup-media-tools | build/.setup build/deps/.done
 	$(Q)tools/dev/tidy
 fmt: setup-format
@@ -323,11 +337,18 @@ fmt: setup-format
 docs: programs
 	$(Q)B=$(B) tools/dev/gen-docs
 INSTALL_ROOT = $(DESTDIR)$(PREFIX)
-install: programs $(PROGRAMS:%=$(B)/man/%.1) $(PROGRAMS:%=$(B)/completions/%)
+install: programs install-library $(PROGRAMS:%=$(B)/man/%.1) $(PROGRAMS:%=$(B)/completions/%)
 	$(Q)install -D -t $(INSTALL_ROOT)/bin $(PROGRAMS:%=$(B)/%)
 	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/share/man/man1 $(PROGRAMS:%=$(B)/man/%.1)
 	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/share/bash-completion/completions \
 		$(PROGRAMS:%=$(B)/completions/%)
+install-library: $(B)/$(SONAME)
+	$(Q)install -D $< $(DESTDIR)$(LIBDIR)/libquipu.so.$(VERSION)
+	$(Q)ln -sf libquipu.so.$(VERSION) $(DESTDIR)$(LIBDIR)/$(SONAME)
+	$(Q)ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libquipu.so
+	$(Q)install -D -m 644 -t $(INSTALL_ROOT)/include client/quipu.h
+	$(Q)sed 's|@PREFIX@|$(PREFIX)|; s|@LIBDIR@|$(LIBDIR)|; s|@VERSION@|$(VERSION)|' \
+		client/quipu.pc.in | install -D -m 644 /dev/stdin $(DESTDIR)$(LIBDIR)/pkgconfig/quipu.pc
 # Each program generates its own man page and completion script (tools/lib/cli.h).
 $(B)/man/%.1: $(B)/%
 	$(Q)mkdir -p $(@D) && $< --help=man > $@

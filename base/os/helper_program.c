@@ -1,8 +1,11 @@
 /* Locates the helper programs and converts between their exit codes and error codes. */
 #include "base/os/helper_program.h"
 #include "base/alloc.h"
+#include "base/os/file.h"
 
+#include <dlfcn.h>
 #include <limits.h>
+#include <link.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,12 +31,41 @@ enum helper_status helper_status(const struct err *e)
 	return HELPER_NO_SANDBOX;
 }
 
+/* Returns the path of the shared library that contains this code, or NULL in a program. */
+static const char *library_path(void)
+{
+	struct link_map *map = NULL;
+	Dl_info info;
+
+	if (!dladdr1(exit_errors, &info, (void **)&map, RTLD_DL_LINKMAP) || !map || !*map->l_name)
+		return NULL;
+	return map->l_name;
+}
+
+/* The library is in the build directory, in PREFIX/lib or in PREFIX/lib/ARCHITECTURE. */
+static char *find_near_library(const char *library, const char *name)
+{
+	static const char *const places[] = { ".", "../bin", "../../bin" };
+	char *dir = file_parent_dir(library), *path = NULL;
+	size_t i;
+
+	for (i = 0; i < sizeof places / sizeof places[0] && (!path || access(path, X_OK)); i++) {
+		free(path);
+		path = xasprintf("%s/%s/%s", dir, places[i], name);
+	}
+	free(dir);
+	return path;
+}
+
 char *helper_path(const char *name)
 {
-	char self[PATH_MAX];
-	ssize_t n = readlink("/proc/self/exe", self, sizeof self - 1);
-	char *slash;
+	const char *library = library_path();
+	char self[PATH_MAX], *slash;
+	ssize_t n;
 
+	if (library)
+		return find_near_library(library, name);
+	n = readlink("/proc/self/exe", self, sizeof self - 1);
 	self[n > 0 ? n : 0] = 0;
 	slash = strrchr(self, '/');
 	return xasprintf("%.*s/%s", slash ? (int)(slash - self) : 0, self, name);

@@ -1,5 +1,7 @@
 /* Conventions for the sandboxed helper programs quipu-image and quipu-video, which are run
- * through base/os/child.h. A helper is installed in the same directory as the calling program.
+ * through base/os/child.h. A helper is installed in the same directory as the calling program,
+ * or under the same prefix as libquipu.so.
+ *
  * It exits with an enum helper_status and explains a failure in one line on standard error. */
 #ifndef QUIPU_BASE_OS_HELPER_PROGRAM_H
 #define QUIPU_BASE_OS_HELPER_PROGRAM_H
