@@ -2,18 +2,17 @@
  * writes the responses in request order. commands.c executes the requests. */
 #include "gateway/admin/admin.h"
 #include "base/alloc.h"
+#include "base/os/unix_socket.h"
 #include "base/assert.h"
 #include "base/logf.h"
 #include "gateway/admin/admin_impl.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/un.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -306,42 +305,15 @@ static void on_connection(uv_stream_t *s, int status)
 
 /* ---- Listener ---------------------------------------------------------------------------- */
 
-/* Builds the socket address. A path longer than sun_path (107 bytes) is reached through
- * /proc/self/fd. In that case *dir is a directory descriptor that the caller must close. */
-static int build_address(struct sockaddr_un *sa, const char *path, int *dir, struct err *e)
-{
-	const char *slash = strrchr(path, '/');
-	char *parent;
-
-	*dir = -1;
-	memset(sa, 0, sizeof *sa);
-	sa->sun_family = AF_UNIX;
-	if (strlen(path) < sizeof sa->sun_path) {
-		memcpy(sa->sun_path, path, strlen(path) + 1);
-		return 0;
-	}
-	parent = xstrdup(path);
-	parent[slash - path] = 0;
-	*dir = open(parent, O_PATH | O_DIRECTORY | O_CLOEXEC);
-	free(parent);
-	if (*dir < 0)
-		return err_errno(e, errno, "cannot open the directory of admin socket %s", path);
-	snprintf(sa->sun_path, sizeof sa->sun_path, "/proc/self/fd/%d/%.60s", *dir, slash + 1);
-	return 0;
-}
-
 static int bind_socket(int fd, const char *path, struct err *e)
 {
-	struct sockaddr_un sa;
 	struct stat st;
 	mode_t mask;
-	int dir, rv = build_address(&sa, path, &dir, e);
+	int rv = 0;
 
-	if (rv)
-		return rv;
 	if (lstat(path, &st) == 0 && S_ISSOCK(st.st_mode)) {
 		int probe = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-		bool in_use = probe >= 0 && connect(probe, (struct sockaddr *)&sa, sizeof sa) == 0;
+		bool in_use = probe >= 0 && unix_socket_connect(probe, path) == 0;
 
 		if (probe >= 0)
 			close(probe);
@@ -354,11 +326,9 @@ static int bind_socket(int fd, const char *path, struct err *e)
 			unlink(path);
 	}
 	mask = umask(0177);
-	if (!rv && (bind(fd, (struct sockaddr *)&sa, sizeof sa) || listen(fd, ADMIN_CONNS_MAX)))
+	if (!rv && (unix_socket_bind(fd, path) || listen(fd, ADMIN_CONNS_MAX)))
 		rv = err_errno(e, errno, "cannot listen on admin socket %s", path);
 	umask(mask);
-	if (dir >= 0)
-		close(dir);
 	return rv;
 }
 

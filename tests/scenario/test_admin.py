@@ -4,11 +4,13 @@ import json
 import os
 import socket
 import stat
+import subprocess
 import threading
 
 import pytest
 
 from lib.server import Admin, AdminError, Node, until
+from lib.testenv import BUILD, WAIT_S
 
 
 @pytest.fixture
@@ -232,6 +234,10 @@ def test_socket_works_in_a_data_directory_with_a_long_path(work_dir):
     node = Node(deep / "data").start()
     try:
         assert node.admin("status")["ready"]
+        doctor = subprocess.run([BUILD / "quipuctl", "--data", node.data, "doctor"],
+                                capture_output=True, text=True, timeout=WAIT_S)
+        assert doctor.returncode in (0, 4), doctor  # 4: only warnings
+        assert "cannot connect" not in doctor.stdout + doctor.stderr
         node.stop()
     finally:
         node.kill()

@@ -1,5 +1,6 @@
 /* A blocking client for the line-based JSON protocol of the admin socket. */
 #include "base/alloc.h"
+#include "base/os/unix_socket.h"
 #include "base/buf.h"
 #include "tools/lib/admin_client.h"
 
@@ -9,7 +10,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <sys/un.h>
 #include <unistd.h>
 
 struct admin_client {
@@ -21,19 +21,13 @@ struct admin_client {
 
 int admin_client_open(struct admin_client **out, const char *path, struct err *e)
 {
-	struct sockaddr_un sa = { .sun_family = AF_UNIX };
 	struct admin_client *a;
 	int fd;
 
-	if (strlen(path) >= sizeof sa.sun_path)
-		return err_set(e, ERR_CONFIG,
-			       "%s: cannot connect: a socket path is limited to %zu bytes", path,
-			       sizeof sa.sun_path - 1);
-	memcpy(sa.sun_path, path, strlen(path));
 	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (fd < 0)
 		return err_errno(e, errno, "cannot create a socket");
-	if (connect(fd, (struct sockaddr *)&sa, sizeof sa)) {
+	if (unix_socket_connect(fd, path)) {
 		int saved_errno = errno;
 
 		close(fd);

@@ -1,6 +1,7 @@
 /* Admin socket client of the benchmark: single requests, and pipelined creation of thousands of
  * accounts. */
 #include "base/alloc.h"
+#include "base/os/unix_socket.h"
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/os/file.h"
@@ -15,7 +16,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <sys/un.h>
 #include <unistd.h>
 
 #define PIPELINE_DEPTH (ADMIN_PIPELINE_MAX / 2)
@@ -24,18 +24,11 @@
 
 static int admin_connect(const char *path, struct err *e)
 {
-	struct sockaddr_un sa = { .sun_family = AF_UNIX };
 	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
 	if (fd < 0)
 		return err_errno(e, errno, "cannot create a socket");
-	if (strlen(path) >= sizeof sa.sun_path) {
-		close(fd);
-		return err_set(e, ERR_CONFIG,
-			       "cannot connect to admin socket %s: the path is too long", path);
-	}
-	snprintf(sa.sun_path, sizeof sa.sun_path, "%s", path);
-	if (connect(fd, (struct sockaddr *)&sa, sizeof sa)) {
+	if (unix_socket_connect(fd, path)) {
 		int rv = err_errno(e, errno, "cannot connect to admin socket %s", path);
 
 		close(fd);
