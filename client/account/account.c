@@ -1,7 +1,7 @@
 /* The hooks of the account module, and the helpers that its operations share. */
 #include "client/account/account.h"
 #include "base/alloc.h"
-#include "base/codec/utf8.h"
+#include "client/content/text.h"
 #include "client/core/modules.h"
 
 #include <stdlib.h>
@@ -14,17 +14,21 @@ void account_op_fail(struct core_op *op, const struct quipu_error *error)
 	core_op_fail(op, error->code, error->name, "%s", error->message);
 }
 
-bool account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char *name)
+int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char *name,
+		      struct quipu_op *user)
 {
-	size_t n;
+	struct buf b = BUF_INIT;
+	struct err e;
+	int rv = text_normalize_name(&b, span_text(name ? name : quipu_account(q)->name),
+				     QUIPU_NAME_MAX, &e);
 
-	if (!name)
-		name = q->account ? quipu_account(q)->name : "";
-	n = strlen(name);
-	if (n == 0 || n > QUIPU_NAME_MAX || !utf8_valid(name, n))
-		return false;
-	memcpy(out, name, n + 1);
-	return true;
+	if (rv)
+		rv = core_op_reject(user, QUIPU_ERR_INVALID, "name", "cannot set up the device: %s",
+				    e.msg);
+	else
+		memcpy(out, b.data, b.len + 1);
+	buf_release(&b);
+	return rv;
 }
 
 struct key_search {

@@ -43,9 +43,10 @@ void account_read_keys(struct quipu *q, uint64_t account, struct messenger_conta
 /* Fails an operation with a copy of `error`. */
 void account_op_fail(struct core_op *op, const struct quipu_error *error);
 
-/* Copies the user's name for a new device. NULL keeps the name of a stopped device. Returns false
- * if the name is empty, too long or not UTF-8. */
-bool account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char *name);
+/* Copies the user's name for a new device. NULL keeps the name of a stopped device. If the name is
+ * invalid, rejects the operation and returns its error code. */
+int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char *name,
+		      struct quipu_op *user);
 
 /* snapshot.c */
 

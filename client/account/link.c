@@ -121,10 +121,8 @@ int quipu_link_request(struct quipu *q, const char *invitation, const char *name
 		return core_op_reject(user, QUIPU_ERR_EXISTS, "exists",
 				      "cannot link device: it holds the history of a different "
 				      "account than the invitation's");
-	if (!account_copy_name(q, checked_name, name))
-		return core_op_reject(user, QUIPU_ERR_INVALID, "name",
-				      "cannot link device: the name must be 1 to %d bytes of UTF-8",
-				      QUIPU_NAME_MAX);
+	if (account_copy_name(q, checked_name, name, user))
+		return user->error.code;
 	op = core_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;

@@ -331,10 +331,8 @@ int quipu_register_finish(struct quipu *q, const char *code, const char *pin, co
 				      "the verification code must have six digits");
 	if (pin && !is_ascii_word(pin, PIN_MIN, PIN_MAX))
 		return core_op_reject(user, QUIPU_ERR_PIN, "pin", PIN_RULE, PIN_MIN, PIN_MAX);
-	if (!account_copy_name(q, checked_name, name))
-		return core_op_reject(user, QUIPU_ERR_INVALID, "name",
-				      "cannot register: the name must be 1 to %d bytes of UTF-8",
-				      QUIPU_NAME_MAX);
+	if (account_copy_name(q, checked_name, name, user))
+		return user->error.code;
 	op = core_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;

@@ -66,7 +66,7 @@ struct core {
 	unsigned storage_failures;
 	uint64_t storage_failed_us;
 	struct core_op *key_request; /* the messenger's request in flight */
-	bool key_error_reported, list_conflict_seen;
+	bool key_error_reported;
 
 	/* connection.c */
 	bool want_connection, attached;

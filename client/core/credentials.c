@@ -428,7 +428,6 @@ static int replace_device(struct quipu *q, const struct core_new_device *d,
 	store(q);
 	on_new_token(q);
 	credentials_token_accepted(q);
-	c->list_conflict_seen = false;
 	return QUIPU_OK;
 }
 

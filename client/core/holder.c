@@ -101,25 +101,7 @@ static bool is_contact(void *arg, uint64_t account)
 
 /* ---- The messenger's requests ------------------------------------------------------------ */
 
-struct key_request {
-	struct core_op op;
-	bool for_group;
-};
-
-static const struct core_op_type key_request_type = { .size = sizeof(struct key_request) };
-
-/* Returns true for the error responses that the user need not know about. */
-static bool is_expected_error(struct core *c, const struct key_request *k,
-			      const struct core_response *r)
-{
-	/* After a re-registration, the messenger first tries to publish the account's first
-	 * device list. The server rejects that once, and the messenger publishes a successor. */
-	if (strcmp(r->problem, "list-epoch") == 0 && !c->list_conflict_seen)
-		return c->list_conflict_seen = true;
-	/* A newly linked device has no prekeys yet. Rejected group changes have their own event. */
-	return r->status == 404 || strcmp(r->problem, "prekeys-empty") == 0 ||
-	       (k->for_group && r->status >= 400 && r->status < 429);
-}
+static const struct core_op_type key_request_type = { .size = sizeof(struct core_op) };
 
 static void on_key_response(struct core_op *op, const struct core_response *r)
 {
@@ -127,7 +109,7 @@ static void on_key_response(struct core_op *op, const struct core_response *r)
 	struct core *c = q->core;
 
 	/* During an outage the state event has already given the cause. */
-	if (!r->ok && !is_expected_error(c, (struct key_request *)op, r) && !c->offline.code &&
+	if (!r->ok && !messenger_failure_expected(q->messenger, r->status) && !c->offline.code &&
 	    !c->key_error_reported && (r->status || !c->want_connection || core_caught_up(q))) {
 		c->key_error_reported = true;
 		if (r->status)
@@ -156,15 +138,12 @@ static bool may_use_network(const struct quipu *q)
 static void start_key_request(struct quipu *q)
 {
 	struct client_request r;
-	struct key_request *k;
 
 	if (q->core->key_request || !may_use_network(q) ||
 	    !messenger_next_request(q->messenger, &r))
 		return;
-	k = core_op_start(q, &key_request_type, NULL);
-	k->for_group = strncmp(r.path, "/v1/groups", 10) == 0;
-	q->core->key_request = &k->op;
-	core_op_request(&k->op,
+	q->core->key_request = core_op_start(q, &key_request_type, NULL);
+	core_op_request(q->core->key_request,
 			&(struct core_request){ .method = r.method,
 						.path = r.path,
 						.body = r.body,

@@ -1,6 +1,7 @@
 /* Fuzzes the decoders of device linking QR codes, group invitation links and link requests.
  * Accepted input must re-encode to the same bytes. The input must never decrypt as a grant. */
 #include "base/assert.h"
+#include "client/account/link_text.h"
 #include "client/e2ee/invitation.h"
 #include "client/e2ee/linking.h"
 
@@ -26,6 +27,24 @@ static void check_grant_rejected(const uint8_t *data, size_t size)
 	buf_release(&plaintext);
 }
 
+/* The parsers ignore everything after the first line, so the formatted text is a prefix. */
+static void check_link_text(const uint8_t *data, size_t size)
+{
+	struct buf text = BUF_INIT, out = BUF_INIT;
+	struct link_invitation invitation;
+	struct link_code code;
+
+	buf_put(&text, data, size);
+	buf_u8(&text, 0);
+	if (link_invitation_parse(&invitation, (const char *)text.data))
+		link_invitation_format(&out, &invitation);
+	else if (link_code_parse(&code, (const char *)text.data))
+		link_code_format(&out, &code);
+	AN(!out.len || (out.len <= text.len && memcmp(out.data, text.data, out.len - 1) == 0));
+	buf_release(&text);
+	buf_release(&out);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf out = BUF_INIT;
@@ -49,6 +68,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		AN(out.len == size && memcmp(out.data, data, size) == 0);
 	}
 	check_grant_rejected(data, size);
+	check_link_text(data, size);
 	buf_release(&out);
 	return 0;
 }

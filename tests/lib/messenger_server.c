@@ -75,8 +75,23 @@ static void record_device_list_change(struct messenger_fixture *f, uint64_t acco
 	buf_release(&b);
 }
 
+/* Writes a device-mismatch problem and returns true if the list names a removed device. */
+static bool names_removed_device(const struct messenger_fixture *f, const struct devlist *l,
+				 struct buf *out)
+{
+	unsigned i;
+
+	for (i = 0; i < l->n; i++)
+		if (mock_server_device_removed(f, l->account, l->devices[i].device))
+			buf_printf(out, "%s%u", out->len ? "," : "{\"extra\":[",
+				   l->devices[i].device);
+	if (out->len)
+		buf_puts(out, "]}");
+	return out->len;
+}
+
 /* Stores a device list. Returns 409 unless it is a valid successor of the newest stored list. */
-static unsigned put_list(struct messenger_fixture *f, const char *body)
+static unsigned put_list(struct messenger_fixture *f, const char *body, struct buf *out)
 {
 	struct buf b = BUF_INIT;
 	struct devlist l, old;
@@ -90,7 +105,8 @@ static unsigned put_list(struct messenger_fixture *f, const char *body)
 			break;
 	if (f->lists[i].len) {
 		AZ(devlist_decode(&old, f->lists[i].data, f->lists[i].len, NULL));
-		if (devlist_compare(&old, &l) > DEVLIST_REPLACED) {
+		if (devlist_compare(&old, &l) > DEVLIST_REPLACED ||
+		    (l.epoch != old.epoch && names_removed_device(f, &l, out))) {
 			buf_release(&b);
 			return 409;
 		}
@@ -307,7 +323,7 @@ unsigned mock_server_handle_request(struct messenger_fixture *f, struct test_dev
 		return get_changes(f, p, from, out);
 	}
 	if (strcmp(r->path, "/v1/devices/list") == 0) {
-		return put_list(f, body);
+		return put_list(f, body, out);
 	}
 	if (strcmp(r->path, "/v1/keys") == 0) {
 		put_keys(f, p, body);

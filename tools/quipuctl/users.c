@@ -304,9 +304,15 @@ static bool is_linked_device(struct quipu *q)
 /* Selects the device with which an existing directory continues. */
 static int recover_account(struct ctl *c, struct quipu *q, const char *home, uint64_t *device)
 {
+	struct quipu_settings settings;
+	struct quipu_op probe = { 0 };
 	struct quipu_error reason;
 	struct err e;
 
+	/* Any request reveals a rejected token or a removed device. A connection would reveal more,
+	 * but would displace the user's own. */
+	if (quipu_get_settings(q, &settings, &probe) == QUIPU_OK)
+		quipu_wait(q, &probe, GATEWAY_TIMEOUT_MS);
 	if (quipu_state(q, &reason) != QUIPU_STATE_STOPPED)
 		err_set(&e, ERR_EXISTS, "cannot create profile: %s/profile.json already exists",
 			home);
@@ -315,7 +321,7 @@ static int recover_account(struct ctl *c, struct quipu *q, const char *home, uin
 			"cannot recover %s: it is a linked device; link it again from the primary "
 			"device",
 			home);
-	else if (strcmp(reason.name, "token") == 0 || strcmp(reason.name, "elsewhere") == 0)
+	else if (strcmp(reason.name, "token") == 0)
 		return CTL_OK; /* the device needs only a new token */
 	else
 		return replace_devices(c, quipu_account(q)->id, device);

@@ -224,6 +224,7 @@ static void removed_device_does_not_block_delivery(void **state)
 
 	fixture_link_device(f, 2, 0);
 	fixture_send_text(f, 0, 1, "hello");
+	fixture_run(f);
 	fixture_send_text(f, 1, 0, "one");
 	fixture_run(f);
 	fixture_remove_device(f, 2);
