@@ -194,6 +194,7 @@ enum quipu_state {
 	/* The user must act, and sending fails. The error name gives the cause:
 	 *   "rollback"        the directory was restored from an older copy (permanent)
 	 *   "device-removed"  the device was removed from its account (permanent)
+	 *   "device-unknown"  the same, noticed only after its access token had expired
 	 *   "token"           the server rejects the device's credentials
 	 *   "ahead"           the server has lost messages that this device has received
 	 *   "elsewhere"       a copy of this device has connected

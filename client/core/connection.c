@@ -110,7 +110,10 @@ void connection_on_credentials_loaded(struct quipu *q)
 {
 	struct core *c = q->core;
 
-	if (!c->stop.code && connection_stop_is_permanent(c->credentials.stop))
+	/* An unknown device is almost certainly a removed one, so only quipu_connect() retries. */
+	if (!c->stop.code &&
+	    (connection_stop_is_permanent(c->credentials.stop) ||
+	     (!c->want_connection && strcmp(c->credentials.stop, "device-unknown") == 0)))
 		enter_stopped(q, c->credentials.stop);
 }
 
