@@ -1,8 +1,8 @@
 /* The command-line parser.
  *
- * Options may precede the command that gives them their meaning, so parsing has three steps:
- * collect the options with getopt_long(3), look up the command in the remaining words, and then
- * validate and store each option. */
+ * Options may precede the command that gives them their meaning, so parsing has two steps:
+ * collect the options with getopt_long(3) while looking up the command in the other words, and
+ * then validate and store each option. */
 #include "tools/lib/cli.h"
 
 #include "base/alloc.h"
@@ -21,8 +21,8 @@
 #define OPTIONS_MAX 128 /* rows in a program's option table */
 #define WORD_MAX 40	/* longest word that is compared for a suggestion */
 
-/* Return values of getopt_long() for long options. Row i of the table yields OPT_TABLE + i. */
-enum { OPT_HELP = 256, OPT_VERSION, OPT_TABLE };
+/* Return values of getopt_long(). The long option in row i of the table yields OPT_TABLE + i. */
+enum { OPT_WORD = 1, OPT_HELP = 256, OPT_VERSION, OPT_TABLE };
 
 /* One occurrence of an option on the command line. */
 struct occurrence {
@@ -32,6 +32,9 @@ struct occurrence {
 struct scan {
 	struct occurrence *options;
 	size_t n_options;
+	char **words; /* the command's name and its arguments, moved to the start of argv */
+	int n_words, n_args;
+	const char *misplaced; /* a word of the free text that spells an option */
 	bool help, version;
 	const char *help_format;
 	/* The first option that getopt_long() rejected, reported once the command is known. */
@@ -196,33 +199,6 @@ static void record_option(struct scan *scan, int code)
 	scan->options[scan->n_options++] = (struct occurrence){ o->name, optarg };
 }
 
-/* Collects all options. Afterwards, the other words start at argv[optind]. */
-static void scan_options(struct scan *scan, int argc, char **argv)
-{
-	struct option longs[OPTIONS_MAX + 3] = {
-		{ "help", optional_argument, NULL, OPT_HELP },
-		{ "version", no_argument, NULL, OPT_VERSION },
-	};
-	char letters[2 * OPTIONS_MAX + 3] = ":h";
-	int code;
-
-	fill_getopt_tables(longs, letters + strlen(letters));
-	while ((code = getopt_long(argc, argv, letters, longs, NULL)) != -1) {
-		if (code == 'h' || code == OPT_HELP) {
-			scan->help = true;
-			scan->help_format = optarg;
-		} else if (code == OPT_VERSION) {
-			scan->version = true;
-		} else if (code != '?' && code != ':') {
-			record_option(scan, code);
-		} else if (!scan->error) {
-			scan->error = code;
-			scan->error_code = optopt;
-			scan->error_word = argv[optind - 1];
-		}
-	}
-}
-
 static int store_value(const struct cli_option *o, const char *value, void *settings, struct err *e)
 {
 	void *field = (char *)settings + o->offset;
@@ -283,20 +259,101 @@ static const struct cli_command *find_subcommand(const char *word)
 	return NULL;
 }
 
-/* Consumes a leading "help" and then the longest sequence of words that names a command. */
-static void resolve_command(struct cli_call *call, struct scan *scan)
+/* Records a word that is not an option. A leading "help" and the longest sequence of words that
+ * names a command are not arguments. */
+static void record_word(struct scan *scan, char *word)
 {
-	for (; program->commands && call->argc > 0; call->argc--, call->argv++) {
-		const struct cli_command *next = find_subcommand(call->argv[0]);
+	const struct cli_command *next = scan->n_args ? NULL : find_subcommand(word);
 
-		if (next)
-			command = next;
-		else if (!command && strcmp(call->argv[0], "help") == 0)
-			scan->help = true;
-		else
-			break;
+	scan->words[scan->n_words++] = word;
+	if (next)
+		command = next;
+	else if (program->commands && !command && !scan->n_args && strcmp(word, "help") == 0)
+		scan->help = true;
+	else
+		scan->n_args++;
+}
+
+/* Returns true if `word` is "-x", "--name" or "--name=value" for an option of the command. */
+static bool spells_option(const char *word)
+{
+	size_t len = strcspn(word, "=");
+
+	if (word[0] != '-')
+		return false;
+	for (const struct cli_option *o = program->options; o->name; o++) {
+		if (!cli_accepts_option(program, command, o))
+			continue;
+		if (o->letter && word[1] == o->letter && !word[2])
+			return true;
+		if (word[1] == '-' && len - 2 == strlen(o->name) &&
+		    strncmp(word + 2, o->name, len - 2) == 0)
+			return true;
 	}
-	call->command = command;
+	return strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0;
+}
+
+/* Records the free text. A "--" that nothing follows is the text itself. */
+static void scan_text(struct scan *scan, char **text)
+{
+	bool forced = text[0] && text[1] && strcmp(text[0], "--") == 0;
+
+	if (!scan->n_args && text[0] && !text[1] &&
+	    (strcmp(text[0], "--help") == 0 || strcmp(text[0], "-h") == 0)) {
+		scan->help = true;
+		return;
+	}
+	for (text += forced; *text; text++) {
+		if (!forced && !scan->misplaced && spells_option(*text))
+			scan->misplaced = *text;
+		record_word(scan, *text);
+	}
+}
+
+/* Separates the options from the other words, and finds the command. */
+static void scan_arguments(struct scan *scan, int argc, char **argv)
+{
+	struct option longs[OPTIONS_MAX + 3] = {
+		{ "help", optional_argument, NULL, OPT_HELP },
+		{ "version", no_argument, NULL, OPT_VERSION },
+	};
+	char letters[2 * OPTIONS_MAX + 4] = "-:h"; /* "-" yields OPT_WORD for other words */
+	int code;
+
+	fill_getopt_tables(longs, letters + strlen(letters));
+	while ((code = getopt_long(argc, argv, letters, longs, NULL)) != -1) {
+		if (code == OPT_WORD) {
+			record_word(scan, optarg);
+			if (command && command->text_from == scan->n_args + 1) {
+				scan_text(scan, argv + optind);
+				return;
+			}
+		} else if (code == 'h' || code == OPT_HELP) {
+			scan->help = true;
+			scan->help_format = optarg;
+		} else if (code == OPT_VERSION) {
+			scan->version = true;
+		} else if (code != '?' && code != ':') {
+			record_option(scan, code);
+		} else if (!scan->error) {
+			scan->error = code;
+			scan->error_code = optopt;
+			scan->error_word = argv[optind - 1];
+		}
+	}
+	while (optind < argc) /* the words after "--" */
+		record_word(scan, argv[optind++]);
+}
+
+static int reject_misplaced_option(const char *word)
+{
+	bool after_command = command->text_from > 1;
+	const char *before = after_command ? command->args : command->name;
+
+	return cli_usage_error("\"%.*s\" is ambiguous here: put options before %s%.*s, or put -- "
+			       "before the text to use it as written",
+			       (int)strcspn(word, "="), word, after_command ? "" : "the word ",
+			       (int)strcspn(before, " "), before);
 }
 
 static int check_argument_count(const struct cli_call *call, const char *synopsis)
@@ -352,6 +409,8 @@ static int process_call(const struct cli_call *call, const struct scan *scan, vo
 
 	if (scan->error)
 		return reject_option(scan);
+	if (scan->misplaced)
+		return reject_misplaced_option(scan->misplaced);
 	if (needs_command && call->argc > 0)
 		return reject_command(call->argv[0]);
 	/* Otherwise, a stray --version among the arguments would skip the command silently. */
@@ -372,14 +431,14 @@ static int process_call(const struct cli_call *call, const struct scan *scan, vo
 struct cli_call cli_parse(const struct cli_program *definition, int argc, char **argv,
 			  void *settings)
 {
-	struct scan scan = { 0 };
+	struct scan scan = { .words = argv + 1 };
 	struct cli_call call;
 	int status;
 
 	program = definition;
-	scan_options(&scan, argc, argv);
-	call = (struct cli_call){ .argc = argc - optind, .argv = argv + optind };
-	resolve_command(&call, &scan);
+	scan_arguments(&scan, argc, argv);
+	scan.words[scan.n_words] = NULL;
+	call = (struct cli_call){ command, scan.n_args, scan.words + scan.n_words - scan.n_args };
 	status = process_call(&call, &scan, settings);
 	free(scan.options);
 	if (status || scan.help || scan.version)

@@ -72,6 +72,9 @@ struct cli_command {
 	const char *description; /* optional details that follow the summary */
 	const char *example;	 /* complete shell commands, one per line */
 	const char *section;	 /* if set, this row starts a new section of the overview */
+	/* If not 0, the position, from 1, of the first argument that is free text, such as a
+	 * message. From there on nothing is parsed as an option. See cli_parse(). */
+	int text_from;
 };
 
 /* Stores `fn` after checking that it has the function pointer type T. Each program chooses its
@@ -99,6 +102,9 @@ struct cli_call {
 
 /* Parses the arguments of main() and stores option values in `settings`, which the caller has
  * filled with defaults. Options may appear anywhere before "--"; argv is reordered.
+ *
+ * Options must also precede any free text. A word of the text that spells one of the command's
+ * options is probably a misplaced option, so it is a usage error unless "--" precedes the text.
  *
  * Returns only if the program should run. Exits with status 0 after printing help or the version,
  * and with CLI_EXIT_USAGE after reporting an error. Call once; `definition` must be static. */

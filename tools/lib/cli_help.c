@@ -170,8 +170,10 @@ static void print_synopsis(const struct page *page, const struct cli_command *co
 
 	if (page->program->commands && !(command && command->handler))
 		args = "COMMAND [ARGUMENTS]";
-	snprintf(line, sizeof line, "%s%s%s [OPTIONS]%s%s", page->program->name, command ? " " : "",
-		 command ? command->name : "", args && *args ? " " : "", args ? args : "");
+	snprintf(line, sizeof line, "%s%s%s%s%s%s", page->program->name, command ? " " : "",
+		 command ? command->name : "",
+		 command && command->text_from == 1 ? "" : " [OPTIONS]", args && *args ? " " : "",
+		 args ? args : "");
 	if (page->format == TERMINAL)
 		fprintf(page->out, "usage: %s\n", line);
 	else
@@ -186,6 +188,12 @@ static void print_description(const struct page *page, const struct cli_command 
 		 command ? command->summary : page->program->summary);
 	print_paragraphs(page, summary);
 	print_paragraphs(page, command ? command->description : page->program->description);
+	if (command && command->text_from == 1)
+		print_paragraphs(page, "Options must precede the command's name. Put -- before "
+				       "arguments that could be mistaken for options.");
+	else if (command && command->text_from)
+		print_paragraphs(page, "Options must precede the arguments. Put -- before text "
+				       "that could be mistaken for options.");
 }
 
 static void print_subcommands(const struct page *page, const struct cli_command *parent)
