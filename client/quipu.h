@@ -821,6 +821,10 @@ struct quipu_event {
 	uint64_t done, total;
 };
 
+/* Call it while handling QUIPU_EVENT_MESSAGE to leave that message and all later ones for the
+ * consumer's next run. No further events of that type are delivered until then. */
+void quipu_defer_messages(struct quipu *q);
+
 #ifdef __cplusplus
 }
 #endif

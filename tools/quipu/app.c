@@ -1,669 +1,477 @@
-/* Lifecycle of the terminal client: opens the store and the engine, runs the event loop, and
- * turns engine and encryption events into notices for the user. */
-#include "base/alloc.h"
+/* Opens the device, runs the event loop, and turns errors and events into notices. */
+#include "tools/quipu/app.h"
 #include "base/assert.h"
-#include "base/proto/message_class.h"
-#include "client/uv/upload.h"
-#include "client/messenger/account_state.h"
-#include "tools/lib/keyfile.h"
-#include "tools/lib/plain.h"
-#include "tools/quipu/history_transfer.h"
-#include "tools/quipu/snapshot.h"
+#include "tools/quipu/view.h"
 
-#include <jansson.h>
-#include <signal.h>
+#include <inttypes.h>
 #include <stdarg.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-static void print_json_error(const struct options *o, const char *name, const char *text)
-{
-	json_t *j;
+#define NOTICE_MAX 1000		 /* bytes, before escaping */
+#define PROGRESS_INTERVAL_MS 200 /* between progress reports */
 
-	if (!o->json)
-		return;
-	j = json_pack("{s:s,s:s,s:s}", "event", "error", "error", name, "detail", text);
-	json_dumpf(j, stdout, JSON_COMPACT);
-	puts("");
-	json_decref(j);
+/* ---- Errors and notices ------------------------------------------------------------------ */
+
+/* Returns what the user can do about an error, starting with a separator, or "". */
+static const char *find_hint(const char *name)
+{
+	static const struct {
+		const char *name, *hint;
+	} hints[] = {
+		{ "approval", "; `quipu group members` shows whether it is still pending" },
+		{ "identity-changed", "; verify it with `quipu safety`" },
+		{ "metadata", "; use --original to send it unchanged, including any location and "
+			      "time metadata" },
+		{ "no-keys", "; --plain sends without encryption" },
+		{ "role", "; `quipu group members` lists the admins" },
+		{ "unverified", "; compare `quipu safety CONTACT` with the member, then confirm it "
+				"with `quipu safety CONTACT verified`" },
+	};
+
+	for (size_t i = 0; i < sizeof hints / sizeof hints[0]; i++)
+		if (strcmp(hints[i].name, name) == 0)
+			return hints[i].hint;
+	return "";
 }
 
-int app_fail(const struct options *o, const char *name, const char *fmt, ...)
+const char *app_explain(const char *problem)
 {
-	char text[600];
-	va_list ap;
+	static char text[NOTICE_MAX];
+	const char *explanation = quipu_explain(problem);
+	bool has_name = strncmp(explanation, problem, strlen(problem)) == 0;
 
-	va_start(ap, fmt);
-	vsnprintf(text, sizeof text, fmt, ap);
-	va_end(ap);
-	print_json_error(o, name, text);
-	fprintf(stderr, "quipu: %s\n", text);
-	return APP_FAILED;
+	snprintf(text, sizeof text, "%s%s%s%s", has_name ? "" : problem, has_name ? "" : ": ",
+		 explanation, find_hint(problem));
+	return text;
 }
 
-__attribute__((format(printf, 2, 3))) static void show_notice(struct app *a, const char *fmt, ...)
+/* Displays a notice, and with --json an error event if `error_name` is not NULL. The text is
+ * escaped, because it can quote the server or other users. */
+__attribute__((format(printf, 3, 0))) static void show(struct app *a, const char *error_name,
+						       const char *fmt, va_list ap)
 {
-	char text[600];
-	va_list ap;
+	char raw[NOTICE_MAX];
+	struct buf b = BUF_INIT;
+	const char *text;
 
-	va_start(ap, fmt);
-	vsnprintf(text, sizeof text, fmt, ap);
-	va_end(ap);
-	if (a->notice)
-		a->notice(a, text);
+	vsnprintf(raw, sizeof raw, fmt, ap);
+	text = view_escape(&b, raw, strlen(raw), false);
+	app_end_progress(a);
+	if (error_name && a->opt.json)
+		view_event("error", "{s:s,s:s}", "error", view_safe(error_name), "detail", text);
+	if (a->on_notice)
+		a->on_notice(a, text);
 	else
 		fprintf(stderr, "quipu: %s\n", text);
+	buf_release(&b);
 }
 
-int app_report_error(struct app *a, const char *name, const char *fmt, ...)
+int app_fail(struct app *a, const char *name, const char *fmt, ...)
 {
-	char text[600];
 	va_list ap;
 
 	va_start(ap, fmt);
-	vsnprintf(text, sizeof text, fmt, ap);
+	show(a, name, fmt, ap);
 	va_end(ap);
-	print_json_error(a->opt, name, text);
-	show_notice(a, "%s", text);
 	return APP_FAILED;
 }
 
-int app_load_profile(struct app *a, const struct options *o)
+void app_notice(struct app *a, const char *fmt, ...)
 {
-	struct err e;
-	int rv;
+	va_list ap;
 
-	memset(a, 0, sizeof *a);
-	a->opt = o;
-	if (profile_load(&a->profile, o->home, &e))
-		return app_fail(o, "profile", "%s", e.msg);
-	rv = keyfile_open(&a->vault, o->home, false, &e);
-	if (rv && rv != ERR_NOT_FOUND) {
-		profile_release(&a->profile);
-		return app_fail(o, "key", "%s", e.msg);
-	}
-	return APP_OK;
+	va_start(ap, fmt);
+	if (!a->opt.quiet)
+		show(a, NULL, fmt, ap);
+	va_end(ap);
 }
 
-void app_release(struct app *a)
+static bool is_stopped(struct app *a, struct quipu_error *reason)
 {
-	vault_free(a->vault);
-	a->vault = NULL;
-	profile_release(&a->profile);
+	return a->q && quipu_state(a->q, reason) == QUIPU_STATE_STOPPED;
 }
 
-char *app_store_path(const struct profile *p)
+/* Explains, once, why the device has stopped and how to recover. It is an error event only if
+ * the command has failed because of it. */
+static void report_stop(struct app *a, const struct quipu_error *reason, bool failed)
 {
-	return xasprintf("%s/device.log", p->home);
-}
+	const char *alternative = "";
 
-/* ---- Engine events ----------------------------------------------------------------------- */
-
-static int report_stop_reason(struct app *a, const char *reason)
-{
-	static const struct {
-		const char *reason, *text;
-	} messages[] = {
-		{ "token", "the server rejected the access token, which may have expired; ask "
-			   "the operator for a new one and run `quipu login --token TOKEN`" },
-		{ "device-removed", "this device was removed from its account" },
-		{ "elsewhere", "disconnected: this device has connected from another location" },
-		{ "rollback", "cannot use this device: its data was restored from an older copy or "
-			      "backup; link a new device instead" },
-		{ "ahead", "cannot sync: this device has received messages that the server does "
-			   "not have; the server has lost data, or it is a different server" },
-	};
-	size_t i;
-
-	if (strcmp(reason, "store") == 0)
-		return app_report_error(a, reason, "%s", client_error(a->client)->msg);
-	for (i = 0; i < sizeof messages / sizeof messages[0]; i++)
-		if (strcmp(messages[i].reason, reason) == 0)
-			return app_report_error(a, reason, "%s", messages[i].text);
-	return app_report_error(a, "stopped", "%s", reason);
-}
-
-static void notify_if_caught_up(struct app *a)
-{
-	if (a->caught_up && !a->stopping && client_state(a->client) == CLIENT_LIVE &&
-	    messenger_pending_count(a->messenger) == 0)
-		a->caught_up(a);
-}
-
-static void on_renew(uv_timer_t *t);
-
-/* The gateway's clock decides whether a token is valid, so a rejected token is renewed even
- * if it has not expired by the local clock. Returns false if renewal cannot help. */
-static bool renew_rejected_token(struct app *a, const char *reason)
-{
-	if (!reason || strcmp(reason, "token") != 0 || a->token_rejected ||
-	    app_renew_delay_ms(a) == UINT64_MAX)
-		return false;
-	a->token_rejected = true;
-	uv_timer_start(&a->renew_timer, on_renew, 0, 0);
-	return true;
-}
-
-static void on_event(void *arg, const struct client_event *ev)
-{
-	struct app *a = arg;
-
-	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_STOPPED && !a->stopping &&
-	    !renew_rejected_token(a, ev->reason))
-		app_stop(a, report_stop_reason(a, ev->reason ? ev->reason : "?"));
-	/* Report each outage only once. */
-	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_IDLE && !a->stopping &&
-	    !a->offline_reported && !a->opt->quiet) {
-		const char *error = client_uv_error(a->client_io);
-
-		a->offline_reported = true;
-		show_notice(a, "not connected (%s); trying again",
-			    *error     ? error :
-			    ev->reason ? ev->reason :
-					 "?");
-	}
-	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE) {
-		a->offline_reported = a->token_rejected = false;
-		a->was_live = true;
-		messenger_caught_up(a->messenger);
-	}
-	/* A server event means that a group or our device list has changed, or that our prekeys
-	 * are running low. */
-	if (ev->type == CLIENT_EV_RECORD && ev->record->cls == CLASS_EVENT) {
-		if (ev->record->group)
-			messenger_on_group_notice(a->messenger, ev->record->group, ev->record->body,
-						  ev->record->body_len);
-		else
-			messenger_refresh(a->messenger);
-	}
-	if (ev->type == CLIENT_EV_RECORD && ev->record->group &&
-	    ev->record->form == CLIENT_ENCRYPTED)
-		groups_learn_name(a, ev->record);
-	if (ev->type == CLIENT_EV_RECORD && ev->record->cls == CLASS_STATE)
-		history_transfer_learn_names(a, ev->record);
-	if (a->event)
-		a->event(a, ev);
-	if (ev->type == CLIENT_EV_STATE || ev->type == CLIENT_EV_SETTLED)
-		notify_if_caught_up(a);
-}
-
-/* ---- Encryption -------------------------------------------------------------------------- */
-
-static void report_pending_approval(struct app *a, const struct groupchange *c)
-{
-	const struct groupstate *s = messenger_group_state(a->messenger, c->group);
-
-	if (a->opt->quiet || !s || !groupstate_unapproved(s, c->actor))
+	if (a->stop_reported)
 		return;
-	show_notice(a,
-		    "%s: %s re-registered, and reading new messages requires an admin's approval; "
-		    "`quipu group members` shows whether it is still pending",
-		    profile_display_name(&a->profile, c->group),
-		    c->actor == a->profile.account ? "you" : "a member");
+	a->stop_reported = true;
+	if (strcmp(reason->name, "token") == 0)
+		alternative =
+			". If you logged in with a token, run `quipu login --token` with a new one";
+	else if (strcmp(reason->name, "elsewhere") == 0)
+		alternative = ". If the other copy is no longer in use, just repeat the command";
+	app_fail(a, failed ? reason->name : NULL, "%s", reason->message);
+	app_fail(a, NULL,
+		 "to recover, run `quipu register` or `quipu link` again in the same directory "
+		 "(%s), "
+		 "which keeps your messages%s",
+		 a->opt.home, alternative);
 }
 
-static void on_messenger_event(void *arg, const struct messenger_event *ev)
+int app_report(struct app *a, const struct quipu_error *error)
 {
-	static const struct {
-		const char *name, *text;
-	} messages[] = {
-		[MESSENGER_EV_DEVICES] = { "devices-changed", "linked devices have changed" },
-		[MESSENGER_EV_IDENTITY] = { "identity-changed",
-					    "safety number has changed. The account was "
-					    "re-registered, or someone is intercepting your "
-					    "messages. Verify it with `quipu safety`" },
-		[MESSENGER_EV_ALARM] = { "alarm", "security alert: the server returned keys "
-						  "that failed verification" },
-		[MESSENGER_EV_UNLISTED] = { "not-linked",
-					    "this device is not linked to its account, so it "
-					    "cannot send or read encrypted messages" },
-		[MESSENGER_EV_UNREADABLE] = { "unreadable", "cannot decrypt a message; asked the "
-							    "sender to resend it" },
-	};
-	struct app *a = arg;
-	const char *name = profile_display_name(&a->profile, ev->account);
+	struct quipu_error reason;
 
-	if (ev->type == MESSENGER_EV_CAUGHT_UP)
-		notify_if_caught_up(a);
-	if (ev->type == MESSENGER_EV_READY && a->ready && !a->stopping)
-		a->ready(a);
-	if (ev->type == MESSENGER_EV_LOOKED_UP && a->lookup_done && !a->stopping)
-		a->lookup_done(a, ev->account);
-	if ((ev->type == MESSENGER_EV_GROUP_DONE || ev->type == MESSENGER_EV_GROUP_REJECTED) &&
-	    a->group_change_done && !a->stopping)
-		a->group_change_done(a, ev->account, ev->reason);
-	if (ev->type == MESSENGER_EV_GROUP_CHANGE && ev->change->action == GROUPCHANGE_REREGISTERED)
-		report_pending_approval(a, ev->change);
-	if (ev->type == MESSENGER_EV_GROUP_CHANGE && a->group_changed && !a->stopping)
-		a->group_changed(a, ev->change);
-	/* Routine events are not displayed. */
-	if (ev->type >= sizeof messages / sizeof messages[0] || !messages[ev->type].name)
+	if (error->code != QUIPU_ERR_STOPPED)
+		return app_fail(a, error->name, "%s%s", error->message, find_hint(error->name));
+	report_stop(a, is_stopped(a, &reason) ? &reason : error, true);
+	return APP_FAILED;
+}
+
+void app_report_pending(struct app *a, uint64_t n)
+{
+	if (n)
+		app_notice(a, "%" PRIu64 " message(s) not acknowledged yet; kept in the outbox%s",
+			   n, a->stop_reported ? "" : " (retry with `quipu flush`)");
+}
+
+/* ---- Events ------------------------------------------------------------------------------ */
+
+void app_end_progress(struct app *a)
+{
+	progress_end(&a->bar);
+	a->bar.shown = false;
+	a->bar_label[0] = 0;
+}
+
+static void show_progress(struct app *a, const struct quipu_event *ev)
+{
+	static const char *const action[] = { [QUIPU_PHASE_ENCRYPT] = "encrypting",
+					      [QUIPU_PHASE_UPLOAD] = "sending",
+					      [QUIPU_PHASE_DOWNLOAD] = "downloading" };
+	char label[sizeof a->bar_label];
+	uint64_t now = uv_now(&a->loop);
+
+	a->last_warning[0] = 0;
+	if (ev->done < ev->total && now < a->progress_ms + PROGRESS_INTERVAL_MS)
 		return;
-	if (a->opt->json) {
-		char id[17];
-		json_t *j;
-
-		snprintf(id, sizeof id, "%016llx", (unsigned long long)ev->account);
-		j = json_pack("{s:s,s:s,s:s,s:s}", "event", messages[ev->type].name, "account", id,
-			      "name", name, "detail", ev->reason ? ev->reason : "");
-		json_dumpf(j, stdout, JSON_COMPACT);
-		puts("");
-		json_decref(j);
-	}
-	if (!a->opt->quiet || ev->type == MESSENGER_EV_ALARM || ev->type == MESSENGER_EV_IDENTITY)
-		show_notice(a, "%s: %s%s%s%s", name, messages[ev->type].text,
-			    ev->reason ? " (" : "", ev->reason ? ev->reason : "",
-			    ev->reason ? ")" : "");
-}
-
-struct sent_search {
-	const uint8_t *mid;
-	uint64_t to;
-	struct buf *ciphertext;
-	uint8_t *cls;
-	bool found;
-};
-
-static bool match_sent_message(void *arg, const struct store_op *op)
-{
-	struct sent_search *s = arg;
-
-	if (op->kind != STORE_PUT || !op->put.encrypted || op->put.cls == CLASS_VOID ||
-	    op->put.to != s->to || memcmp(op->put.mid, s->mid, 16) != 0)
-		return true;
-	buf_put(s->ciphertext, op->put.body, op->put.body_len);
-	*s->cls = op->put.cls;
-	s->found = true;
-	return false;
-}
-
-/* Finds a sent message in the store, so that it can be resent to a device that failed to
- * decrypt it. */
-static bool find_sent(void *arg, const uint8_t mid[16], uint64_t to, struct buf *ciphertext,
-		      uint8_t *cls)
-{
-	struct sent_search s = { mid, to, ciphertext, cls, false };
-	struct app *a = arg;
-	char *path = app_store_path(&a->profile);
-
-	store_file_scan(path, match_sent_message, &s, NULL);
-	free(path);
-	return s.found;
-}
-
-int app_send_text(struct app *a, uint64_t to, const char *text, size_t n, const uint8_t *mid,
-		  uint64_t *seq, struct err *e)
-{
-	struct client_draft d = {
-		.to = to, .cls = CLASS_MESSAGE, .body = text, .body_len = n, .mid = mid
-	};
-	struct content *c;
-	int rv;
-
-	if (a->opt->plain && is_group_id(to))
-		return err_set(e, ERR_INVALID,
-			       "cannot use --plain: group messages are always encrypted");
-	if (a->opt->plain)
-		return client_send(a->client, &d, seq, e);
-	c = xcalloc(1, sizeof *c);
-	c->kind = CONTENT_TEXT;
-	c->text = span_of(text, n);
-	if (mid)
-		memcpy(c->mid, mid, sizeof c->mid);
-	c->timer_s = a->opt->ttl_s;
-	rv = messenger_send(a->messenger, to, c, a->opt->ttl_s, seq, e);
-	free(c);
-	return rv;
-}
-
-const char *app_explain_problem(const char *problem)
-{
-	static const struct {
-		const char *name, *text;
-	} messages[] = {
-		{ "no-keys", "no-keys: the account does not exist or has no encryption keys; "
-			     "--plain sends without encryption" },
-		{ "identity-changed",
-		  "identity-changed: the safety number has changed since you verified "
-		  "it; verify it again with `quipu safety`" },
-		{ "unproven", "unproven: the recipient's device list failed key transparency "
-			      "verification; sending is blocked until it passes" },
-		{ "no-prekeys", "no-prekeys: one of the recipient's devices has not published its "
-				"keys; try again after it has been online" },
-		{ "device-mismatch",
-		  "device-mismatch: the recipient uses end-to-end encryption, so the "
-		  "server accepts only what is encrypted for all of the recipient's "
-		  "devices" },
-		{ "not-member", "not-member: you are not a member of this group" },
-		{ "role", "role: only admins can send messages to this group" },
-		{ "unanswered", "unanswered: you cannot send more messages until the recipient "
-				"replies or accepts your message request" },
-		{ "group-history", "group-history: the server returned a group change that failed "
-				   "verification" },
-		{ "not-linked", "not-linked: this device is not linked to the account" },
-		{ "storage-quota",
-		  "storage-quota: this account has used up its storage quota on the "
-		  "server; the quota is partly replenished every hour" },
-		{ "media-quota",
-		  "media-quota: this account has used up its file storage on the server" },
-		{ "too-large", "too-large: the file exceeds the server's size limit" },
-		{ "no-media", "no-media: this server does not support attachments" },
-	};
-	size_t i;
-
-	for (i = 0; problem && i < sizeof messages / sizeof messages[0]; i++)
-		if (strcmp(messages[i].name, problem) == 0)
-			return messages[i].text;
-	return problem ? problem : "?";
-}
-
-/* ---- Startup and shutdown ---------------------------------------------------------------- */
-
-static bool is_contact(void *arg, uint64_t account)
-{
-	const struct app *a = arg;
-
-	return profile_has_contact(&a->profile, account);
-}
-
-static int open_store(struct app *a, struct err *e)
-{
-	struct messenger_config cfg = {
-		.account = a->profile.account,
-		.device = a->profile.device,
-		.clock = &clock_real,
-		.rand = &rand_real,
-		.event = on_messenger_event,
-		.find_sent = find_sent,
-		.is_contact = is_contact,
-		.arg = a,
-	};
-	char *path = app_store_path(&a->profile);
-	int rv = store_file_open(&a->store, path, cfg.account, cfg.device, e);
-
-	free(path);
-	/* The store's lock is held, so only one process creates the key. */
-	if (!rv && !a->vault)
-		rv = keyfile_open(&a->vault, a->profile.home, true, e);
-	if (!rv) {
-		cfg.vault = a->vault;
-		cfg.store = store_file_store(a->store);
-		rv = messenger_open(&a->messenger, &cfg, e);
-	}
-	return rv;
-}
-
-static void close_store(struct app *a)
-{
-	messenger_free(a->messenger);
-	store_file_close(a->store, NULL);
-	a->messenger = NULL;
-	a->store = NULL;
-}
-
-void app_purge_expired(struct app *a)
-{
-	/* Opening and closing the store purges it. If it is locked, the lock holder purges it. */
-	open_store(a, NULL);
-	close_store(a);
-}
-
-int app_ensure_fresh_token(struct app *a, struct err *e)
-{
-	const struct options *o = a->opt;
-	int rv;
-
-	if (!app_token_is_stale(a))
-		return 0;
-	rv = open_store(a, e);
-	if (!rv)
-		rv = app_renew_token(a, e);
-	close_store(a);
-	if (rv != ERR_LOCKED)
-		return rv;
-	profile_release(&a->profile);
-	return profile_load(&a->profile, o->home, e);
-}
-
-int app_save_identity(const struct profile *p, const struct device_identity *id,
-		      const struct messenger_grant *g, struct err *e)
-{
-	struct messenger_config cfg = {
-		.account = p->account, .device = p->device, .clock = &clock_real, .rand = &rand_real
-	};
-	struct store_file *store = NULL;
-	struct vault *vault = NULL;
-	char *path = app_store_path(p);
-	int rv = profile_make_home(p->home, e);
-
-	if (!rv)
-		rv = store_file_open(&store, path, p->account, p->device, e);
-	if (!rv)
-		rv = keyfile_open(&vault, p->home, true, e);
-	if (!rv) {
-		cfg.vault = vault;
-		cfg.store = store_file_store(store);
-		rv = messenger_import_identity(&cfg, id, g, e);
-	}
-	store_file_close(store, NULL);
-	vault_free(vault);
-	free(path);
-	return rv;
-}
-
-static int open_client(struct app *a)
-{
-	struct client_config cfg = {
-		.account = a->profile.account,
-		.device = a->profile.device,
-		.token = a->profile.token,
-		.agent = "quipu-terminal/1",
-		.gateways = a->profile.gateways,
-		.n_gateways = a->profile.n_gateways,
-		.clock = &clock_real,
-		.rand = &rand_real,
-		.store = store_file_store(a->store),
-		.cipher = messenger_cipher(a->messenger),
-		.event = on_event,
-		.arg = a,
-	};
-	struct err e;
-
-	if (client_open(&a->client, &cfg, &e))
-		return app_fail(a->opt, "client", "cannot start the client: %s", e.msg);
-	messenger_attach(a->messenger, a->client);
-	return APP_OK;
-}
-
-static void on_key_request_error(void *arg, const char *error)
-{
-	struct app *a = arg;
-
-	/* on_event() has already reported the outage if we are offline. */
-	if (!a->opt->quiet && !a->offline_reported && !a->key_error_reported)
-		show_notice(a, "%s; trying again", error);
-	a->key_error_reported = true;
-}
-
-void app_on_component_closed(void *app)
-{
-	((struct app *)app)->open_components--;
-}
-
-static int open_loop(struct app *a)
-{
-	struct messenger_uv_config keys = {
-		.loop = &a->loop,
-		.messenger = a->messenger,
-		.gateways = a->profile.gateways,
-		.n_gateways = a->profile.n_gateways,
-		.ca = a->profile.ca,
-		.token = a->profile.token,
-		.on_error = on_key_request_error,
-		.arg = a,
-	};
-	struct err e;
-
-	AZ(uv_loop_init(&a->loop));
-	if (client_uv_open(&a->client_io, &a->loop, a->client, a->profile.ca, &e) == 0) {
-		a->open_components++;
-		keys.engine = a->client_io;
-		if (messenger_uv_open(&a->messenger_io, &keys, &e) == 0) {
-			a->open_components++;
-			return APP_OK;
+	a->progress_ms = now;
+	snprintf(label, sizeof label, "%s %s", action[ev->phase], view_safe(ev->name));
+	if (a->on_progress) {
+		a->on_progress(a, label, (unsigned)(ev->total ? ev->done * 100 / ev->total : 100));
+	} else if (a->opt.json && ev->phase != QUIPU_PHASE_DOWNLOAD) {
+		view_event("progress", "{s:s,s:I,s:I}", "what", view_safe(label), "done",
+			   (json_int_t)ev->done, "total", (json_int_t)ev->total);
+	} else if (!a->opt.json) {
+		if (strcmp(label, a->bar_label) != 0) {
+			app_end_progress(a);
+			memcpy(a->bar_label, label, sizeof label);
+			progress_begin(&a->bar, a->bar_label, ev->total, a->opt.quiet);
 		}
-		client_uv_close(a->client_io, app_on_component_closed, a);
-		uv_run(&a->loop, UV_RUN_DEFAULT);
+		a->bar.done = ev->done; /* it can move backwards after a lost connection */
+		progress_add(&a->bar, 0, false);
 	}
-	uv_loop_close(&a->loop);
-	return app_fail(a->opt, "tls", "%s", e.msg);
 }
 
-int app_open(struct app *a, const struct options *o,
-	     void (*event)(struct app *a, const struct client_event *ev), void *arg)
+static void show_state(struct app *a, const struct quipu_event *ev)
 {
-	struct err e;
-	int rv = app_load_profile(a, o);
-
-	if (rv)
-		return rv;
-	a->event = event;
-	a->arg = arg;
-	if (open_store(a, &e))
-		rv = app_fail(o, "store", "%s", e.msg);
-	/* A failed renewal is not fatal, because the gateway may still accept the old token. */
-	if (!rv && app_token_is_stale(a) && app_renew_token(a, &e) && !o->quiet)
-		fprintf(stderr, "quipu: cannot renew the access token: %s\n", e.msg);
-	if (!rv)
-		rv = open_client(a);
-	if (!rv)
-		rv = open_loop(a);
-	if (!rv)
-		return APP_OK;
-	client_free(a->client);
-	close_store(a);
-	app_release(a);
-	return rv;
+	if (ev->state == QUIPU_STATE_STOPPED && a->connected) {
+		report_stop(a, ev->error, true);
+		a->status = APP_FAILED;
+	} else if (ev->state == QUIPU_STATE_OFFLINE && ev->error && ev->error->code) {
+		if (!a->offline && a->connected)
+			app_notice(a, "not connected (%s); trying again", ev->error->message);
+		a->offline = true;
+	} else if (ev->state == QUIPU_STATE_ONLINE || ev->state == QUIPU_STATE_STANDBY) {
+		a->offline = false;
+	}
 }
 
-void app_stop(struct app *a, int status)
+static void show_security_event(struct app *a, const struct quipu_event *ev)
 {
-	if (a->stopping)
-		return;
-	a->stopping = true;
-	a->status = status;
-	/* The loop may be about to block in this iteration. */
-	uv_stop(&a->loop);
+	const struct quipu_error *e = ev->error;
+	const char *name = quipu_name(a->q, ev->id);
+
+	if (a->opt.json)
+		view_event(e->name, "{s:o,s:s,s:s}", "account", view_id(ev->id), "name", name,
+			   "detail", view_safe(e->message));
+	/* --quiet does not hide signs of an attack. */
+	if (!a->opt.quiet || !strcmp(e->name, "alarm") || !strcmp(e->name, "identity-changed"))
+		app_fail(a, NULL, "%s: %s%s", name, e->message, find_hint(e->name));
 }
 
-static void on_deadline(uv_timer_t *t)
+/* Repeats no warning, and omits those that a reported outage explains. */
+static void show_warning(struct app *a, const struct quipu_error *e)
 {
-	app_stop(t->data, APP_TIMEOUT);
+	if (strcmp(e->name, "upload-failed") == 0) {
+		app_report(a, e);
+	} else if (strcmp(e->name, a->last_warning) != 0 &&
+		   !(a->offline && e->code == QUIPU_ERR_NETWORK)) {
+		app_notice(a, "%s", e->message);
+		memcpy(a->last_warning, e->name, sizeof a->last_warning);
+	}
 }
 
-static void on_disconnect_timeout(uv_timer_t *t)
+static void on_event(struct quipu *q, const struct quipu_event *ev, void *arg)
 {
-	*(bool *)t->data = true;
+	struct app *a = arg;
+
+	(void)q;
+	if (ev->type == QUIPU_EVENT_STATE)
+		show_state(a, ev);
+	else if (ev->type == QUIPU_EVENT_SECURITY)
+		show_security_event(a, ev);
+	else if (ev->type == QUIPU_EVENT_WARNING)
+		show_warning(a, ev->error);
+	else if (ev->type == QUIPU_EVENT_PROGRESS)
+		show_progress(a, ev);
+	else if (ev->type == QUIPU_EVENT_STAGED && a->opt.json)
+		view_event("kept", "{s:I}", "files", (json_int_t)ev->total);
+	if (a->on_event)
+		a->on_event(a, ev);
+	app_wake(a);
 }
 
-static void on_signal(uv_signal_t *s, int number)
+/* ---- Waiting ----------------------------------------------------------------------------- */
+
+void app_wake(struct app *a)
 {
+	uv_stop(&a->loop); /* the loop may be about to block in this iteration */
+}
+
+static void on_deadline(uv_timer_t *timer)
+{
+	struct app *a = timer->data;
+
+	a->status = a->status ? a->status : APP_TIMEOUT;
+	app_wake(a);
+}
+
+static void on_signal(uv_signal_t *signal, int number)
+{
+	struct app *a = signal->data;
+
 	(void)number;
-	app_stop(s->data, APP_OK);
+	a->interrupted = true;
+	on_deadline(&a->deadline);
 }
 
-/* Purges periodically, so that expired messages do not stay on disk during a long chat. */
-static void on_purge_timer(uv_timer_t *t)
+int app_step(struct app *a)
 {
-	store_file_purge_erased(((struct app *)t->data)->store, NULL);
-}
-
-static void on_renew(uv_timer_t *t)
-{
-	struct app *a = t->data;
-	struct err e;
-
-	if (app_renew_token(a, &e) == 0) {
-		client_set_token(a->client, a->profile.token);
-		messenger_uv_set_token(a->messenger_io, a->profile.token);
-		if (a->uploader)
-			uploader_set_token(a->uploader, a->profile.token);
-		app_kick(a);
-	} else if (client_state(a->client) == CLIENT_STOPPED && !a->stopping) {
-		app_stop(a,
-			 app_report_error(a, "token", "cannot renew the access token: %s", e.msg));
+	/* Time spent before the first wait does not count toward --timeout. */
+	if (!a->deadline_set && a->opt.timeout_s >= 0) {
+		uv_update_time(&a->loop);
+		uv_timer_start(&a->deadline, on_deadline, (uint64_t)(a->opt.timeout_s * 1000), 0);
 	}
-	uv_timer_start(t, on_renew, app_renew_delay_ms(a) + 5000, 0);
-}
-
-int app_run(struct app *a)
-{
-	bool timed_out = false;
-
-	/* Time spent loading certificates and history does not count toward --timeout. */
-	uv_update_time(&a->loop);
-	uv_timer_init(&a->loop, &a->deadline);
-	uv_timer_init(&a->loop, &a->disconnect_timer);
-	uv_timer_init(&a->loop, &a->renew_timer);
-	uv_timer_init(&a->loop, &a->purge_timer);
-	a->renew_timer.data = a->purge_timer.data = a;
-	uv_timer_start(&a->purge_timer, on_purge_timer, APP_PURGE_INTERVAL_MS,
-		       APP_PURGE_INTERVAL_MS);
-	if (app_renew_delay_ms(a) != UINT64_MAX)
-		uv_timer_start(&a->renew_timer, on_renew, app_renew_delay_ms(a), 0);
-	uv_signal_init(&a->loop, &a->sigint);
-	uv_signal_init(&a->loop, &a->sigterm);
-	a->deadline.data = a->sigint.data = a->sigterm.data = a;
+	a->deadline_set = true;
 	uv_signal_start(&a->sigint, on_signal, SIGINT);
 	uv_signal_start(&a->sigterm, on_signal, SIGTERM);
-	if (a->opt->timeout_s >= 0)
-		uv_timer_start(&a->deadline, on_deadline, (uint64_t)(a->opt->timeout_s * 1000), 0);
-	while (!a->stopping)
+	if (!a->status)
 		uv_run(&a->loop, UV_RUN_ONCE);
-	client_close(a->client);
-	app_kick(a);
-	a->disconnect_timer.data = &timed_out;
-	uv_timer_start(&a->disconnect_timer, on_disconnect_timeout, APP_DISCONNECT_MS, 0);
-	while (client_has_connection(a->client) && !timed_out)
-		uv_run(&a->loop, UV_RUN_ONCE);
-	/* Synchronize the server's snapshot of the account state once a day. After a failure,
-	 * the next run tries again. */
-	if (a->was_live && a->status != APP_TIMEOUT && account_state_snapshot_due(a->messenger))
-		snapshot_sync(a, NULL);
 	return a->status;
 }
 
-static void close_handle(uv_handle_t *h, void *arg)
+static void on_op_done(struct quipu_op *op)
 {
-	(void)arg;
-	if (!uv_is_closing(h))
-		uv_close(h, NULL);
+	app_wake(op->arg);
 }
 
-void app_kick(struct app *a)
+struct quipu_op app_op(struct app *a)
 {
-	if (a->client_io)
-		client_uv_poll(a->client_io);
+	return (struct quipu_op){ .done = on_op_done, .arg = a };
 }
 
-void app_close(struct app *a)
+int app_await(struct app *a, struct quipu_op *op)
 {
-	struct client_uv *io = a->client_io;
-	struct err e;
+	while (!op->finished && !app_step(a))
+		;
+	app_end_progress(a);
+	if (op->finished)
+		return APP_OK;
+	quipu_cancel(a->q, op);
+	return a->status;
+}
 
-	a->stopping = true;
-	a->client_io = NULL; /* closing it also frees it */
-	messenger_uv_close(a->messenger_io, app_on_component_closed, a);
-	client_uv_close(io, app_on_component_closed, a);
-	while (a->open_components)
-		uv_run(&a->loop, UV_RUN_ONCE);
-	uv_walk(&a->loop, close_handle, NULL);
-	uv_run(&a->loop, UV_RUN_DEFAULT);
-	AZ(uv_loop_close(&a->loop));
-	client_free(a->client);
-	messenger_free(a->messenger);
-	if (store_file_close(a->store, &e) && a->status == APP_OK)
-		a->status = app_fail(a->opt, "store", "%s", e.msg);
-	app_release(a);
+int app_wait(struct app *a, struct quipu_op *op)
+{
+	int rv;
+
+	a->connected = true; /* an operation connects if it needs to */
+	rv = app_await(a, op);
+	return rv ? rv : op->error.code ? app_report(a, &op->error) : APP_OK;
+}
+
+void app_connect(struct app *a)
+{
+	struct quipu_error reason;
+
+	a->connected = true;
+	quipu_connect(a->q);
+	if (is_stopped(a, &reason)) {
+		report_stop(a, &reason, true);
+		a->status = APP_FAILED;
+	}
+}
+
+void app_disconnect(struct app *a)
+{
+	struct quipu_op op = app_op(a);
+
+	if (a->connected) {
+		a->connected = false;
+		quipu_disconnect(a->q, &op);
+		while (!op.finished)
+			uv_run(&a->loop, UV_RUN_ONCE);
+	}
+	/* Until the next wait, signals end the process again. */
+	uv_signal_stop(&a->sigint);
+	uv_signal_stop(&a->sigterm);
+}
+
+int app_sync(struct app *a)
+{
+	struct quipu_op op = app_op(a);
+
+	quipu_sync(a->q, &op);
+	return app_wait(a, &op);
+}
+
+static void sync_unless_offline(struct app *a, struct quipu_op *op)
+{
+	quipu_sync(a->q, op);
+	while (!op->finished && !a->offline && !app_step(a))
+		;
+	if (!op->finished)
+		quipu_cancel(a->q, op);
+}
+
+int app_try_sync(struct app *a)
+{
+	struct quipu_op op = app_op(a);
+
+	a->connected = true;
+	sync_unless_offline(a, &op);
+	return op.error.code ? app_report(a, &op.error) : a->status;
+}
+
+bool app_probe_stopped(struct app *a)
+{
+	struct quipu_op op = app_op(a);
+
+	if (!is_stopped(a, NULL))
+		sync_unless_offline(a, &op);
+	return is_stopped(a, NULL);
+}
+
+/* ---- Lifecycle --------------------------------------------------------------------------- */
+
+void app_init(struct app *a)
+{
+	AZ(uv_loop_init(&a->loop));
+	AZ(uv_timer_init(&a->loop, &a->deadline));
+	AZ(uv_signal_init(&a->loop, &a->sigint));
+	AZ(uv_signal_init(&a->loop, &a->sigterm));
+	a->deadline.data = a->sigint.data = a->sigterm.data = a;
+}
+
+static void close_device(struct app *a)
+{
+	app_disconnect(a);
+	quipu_close(a->q);
+	a->q = NULL;
+}
+
+static int open_device(struct app *a, bool create)
+{
+	const char *passphrase = getenv("QUIPU_PASSPHRASE");
+	const struct quipu_options options = {
+		.directory = a->opt.home,
+		.create = create,
+		.passphrase = passphrase && *passphrase ? passphrase : NULL,
+		.gateways = a->opt.gateway,
+		.n_gateways = create ? a->opt.n_gateways : 0,
+		.ca_file = create ? a->opt.ca : NULL,
+		.agent = "quipu-terminal/1",
+		.consumer = a->consumer,
+		.send_receipts = a->send_receipts,
+		.on_event = on_event,
+		.arg = a,
+		.uv_loop = &a->loop,
+	};
+	struct quipu_error e;
+	int rv;
+
+	close_device(a);
+	rv = quipu_open(&a->q, &options, &e);
+	if (!rv || (rv == QUIPU_ERR_NO_ACCOUNT && !create))
+		return APP_OK;
+	if (rv == QUIPU_ERR_INVALID && create)
+		return cli_usage_error("invalid --gateway or --ca: %s", view_safe(e.message));
+	if (rv == QUIPU_ERR_PASSPHRASE)
+		return app_fail(a, e.name, "%s; set QUIPU_PASSPHRASE", e.message);
+	return app_report(a, &e);
+}
+
+int app_open_if_exists(struct app *a)
+{
+	return open_device(a, false);
+}
+
+int app_create(struct app *a)
+{
+	return open_device(a, true);
+}
+
+int app_open(struct app *a)
+{
+	int rv = open_device(a, false);
+
+	if (!rv && (!a->q || !quipu_account(a->q)->id))
+		return app_fail(
+			a, "profile",
+			"no profile in %s: create one with `quipu register`, `quipu link` or "
+			"`quipu login`",
+			a->opt.home);
+	return rv;
+}
+
+int app_resolve(struct app *a, const char *name, uint64_t *id)
+{
+	struct quipu_error e;
+	int rv = quipu_resolve(a->q, name, id, &e);
+
+	if (rv == QUIPU_ERR_NOT_FOUND)
+		return app_fail(
+			a, "not-found",
+			"%s has no contact named \"%s\": add it with `quipu contacts add`, or "
+			"use a name from `quipu chats` or a 16-digit account ID",
+			quipu_account(a->q)->name, name);
+	return rv ? app_report(a, &e) : APP_OK;
+}
+
+int app_open_chat(struct app *a, const char *name, uint64_t *id)
+{
+	int rv = app_open(a);
+
+	*id = 0;
+	if (!rv && a->opt.sync) {
+		rv = app_sync(a);
+		app_disconnect(a);
+	}
+	return rv || !name ? rv : app_resolve(a, name, id);
+}
+
+int app_exit(struct app *a, int status)
+{
+	struct quipu_error reason;
+
+	a->on_event = NULL; /* the command's state is gone */
+	a->on_notice = NULL;
+	a->on_progress = NULL;
+	if (status != APP_USAGE && is_stopped(a, &reason))
+		report_stop(a, &reason, false);
+	close_device(a);
+	uv_close((uv_handle_t *)&a->deadline, NULL);
+	uv_close((uv_handle_t *)&a->sigint, NULL);
+	uv_close((uv_handle_t *)&a->sigterm, NULL);
+	while (uv_run(&a->loop, UV_RUN_DEFAULT))
+		;
+	uv_loop_close(&a->loop);
+	return status;
 }

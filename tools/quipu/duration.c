@@ -1,5 +1,6 @@
 /* Parses and formats durations. */
 #include "tools/quipu/duration.h"
+#include "tools/lib/cli.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -31,12 +32,39 @@ bool duration_parse(const char *text, uint64_t *seconds)
 	return true;
 }
 
-void duration_format(char out[32], uint64_t seconds)
+int duration_parse_argument(const char *text, uint32_t *seconds)
 {
+	uint64_t n = 0;
+
+	if (strcmp(text, "off") != 0 && !duration_parse(text, &n))
+		return cli_usage_error(
+			"invalid duration \"%s\": expected a value such as 5m, 8h, 1d "
+			"or 1w, or off",
+			text);
+	*seconds = (uint32_t)n;
+	return 0;
+}
+
+const char *duration_format(uint64_t seconds)
+{
+	static char text[32];
 	size_t i = 0;
 
 	while (seconds % units[i].seconds)
 		i++;
 	seconds /= units[i].seconds;
-	snprintf(out, 32, "%" PRIu64 " %s%s", seconds, units[i].name, seconds == 1 ? "" : "s");
+	snprintf(text, sizeof text, "%" PRIu64 " %s%s", seconds, units[i].name,
+		 seconds == 1 ? "" : "s");
+	return text;
+}
+
+const char *duration_describe_timer(uint32_t seconds)
+{
+	static char text[80];
+
+	if (!seconds)
+		return "disappearing messages are off";
+	snprintf(text, sizeof text, "messages disappear %s after they are read",
+		 duration_format(seconds));
+	return text;
 }

@@ -11,7 +11,15 @@
  * range. */
 bool duration_parse(const char *text, uint64_t *seconds);
 
-/* Formats a duration in the largest unit that divides it exactly: "1 week", "90 minutes". */
-void duration_format(char out[32], uint64_t seconds);
+/* Like duration_parse(), but also accepts "off" as 0. Returns 0, or reports a usage error and
+ * returns its exit status. */
+int duration_parse_argument(const char *text, uint32_t *seconds);
+
+/* Formats a nonzero duration in the largest unit that divides it exactly: "1 week", "90 minutes".
+ * The result of this function and the next is valid until it is called again. */
+const char *duration_format(uint64_t seconds);
+
+/* Describes the effect of a disappearing-message timer, which is off if `seconds` is 0. */
+const char *duration_describe_timer(uint32_t seconds);
 
 #endif

@@ -1,35 +1,42 @@
-/* Reads lines from stdin on an event loop. stdin may be a terminal, a pipe or a file. */
+/* Reads standard input, which may be a terminal, a pipe or a file, while the event loop runs. */
 #ifndef QUIPU_TOOLS_QUIPU_INPUT_H
 #define QUIPU_TOOLS_QUIPU_INPUT_H
 
-#include "base/buf.h"
+#include "tools/quipu/app.h"
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <uv.h>
+/* Of a longer line, only this much is kept. The rest is counted, so that it can be rejected. */
+#define INPUT_LINE_MAX (1u << 20)
+#define INPUT_ANSWER_SIZE 4096
 
-#define INPUT_LINE_MAX (1u << 20) /* longer lines are truncated */
-
-struct input {
-	uv_loop_t *loop;
-	uv_poll_t poll; /* used for terminals and pipes */
-	uv_idle_t idle; /* used for regular files, which cannot be polled */
-	bool is_file, multiline, paused, ended;
-	struct buf line;
-	/* Receives each line, NUL-terminated and without its newline, then NULL at end of
-	 * input. */
-	void (*cb)(void *arg, char *line, size_t n);
-	void *arg;
+enum input_unit {
+	INPUT_LINE, /* a line, without its newline */
+	INPUT_ALL,  /* everything up to the end of the input */
+	INPUT_BYTE, /* one byte, which is not NUL-terminated */
 };
 
-/* Starts reading. With `multiline`, the entire input is delivered in one call. */
-void input_open(struct input *in, uv_loop_t *loop, bool multiline,
-		void (*cb)(void *arg, char *line, size_t n), void *arg);
+struct input_item {
+	char *text;	  /* NUL-terminated, and valid until the next call of input_*() */
+	size_t size;	  /* of `text` */
+	uint64_t dropped; /* bytes beyond INPUT_LINE_MAX */
+};
 
-/* Pauses or resumes delivery. Resuming delivers buffered lines before it returns. */
-void input_pause(struct input *in, bool paused);
+/* Takes the next item from the input that has been read. Returns false if it is incomplete, in
+ * which case the following app_step() also waits for more input. Never blocks. */
+bool input_next(struct app *a, enum input_unit unit, struct input_item *item);
 
-/* Frees the buffer. The owner of the loop closes the libuv handles. */
-void input_release(struct input *in);
+/* Returns true if all input has been taken. */
+bool input_ended(void);
+
+/* Waits for one line, without its line end. Fails if the input ends or the line does not fit;
+ * `what` names the answer in that error. */
+int input_ask(struct app *a, const char *what, char answer[INPUT_ANSWER_SIZE]);
+
+/* Reads a secret from the first line of --pin-file or --passphrase-file, or else like input_ask(),
+ * with a prompt and without echo on a terminal. There, `confirm` asks for it twice. The caller
+ * wipes the secret. */
+int input_ask_secret(struct app *a, const char *what, bool confirm, char secret[INPUT_ANSWER_SIZE]);
+
+/* Wipes the buffer and closes the libuv handle. Call it before app_exit(). */
+void input_close(void);
 
 #endif

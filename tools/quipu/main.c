@@ -2,18 +2,15 @@
  * line. The commands are implemented in tools/quipu/commands/. */
 #include "base/alloc.h"
 #include "base/os/stdfd.h"
-#include "client/engine/upgrade.h"
-#include "tools/lib/cli.h"
-#include "tools/quipu/app.h"
+#include "tools/quipu/commands/commands.h"
 #include "tools/quipu/duration.h"
+#include "tools/quipu/input.h"
 
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #define TTL_MAX_S (30 * 86400) /* the server's maximum retention time */
-
-typedef int (*command_fn)(const struct options *o, int argc, char **argv);
 
 static int parse_timeout(void *settings, const char *value, struct err *e)
 {
@@ -60,14 +57,14 @@ static int add_gateway(void *settings, const char *value, struct err *e)
 {
 	struct options *o = settings;
 
-	if (o->n_gateways == PROFILE_GATEWAYS_MAX)
+	if (o->n_gateways == QUIPU_GATEWAYS_MAX)
 		return err_set(e, ERR_INVALID, "at most %d gateways are allowed",
-			       PROFILE_GATEWAYS_MAX);
+			       QUIPU_GATEWAYS_MAX);
 	o->gateway[o->n_gateways++] = value;
 	return 0;
 }
 
-#define RUN(fn) CLI_HANDLER(command_fn, fn)
+#define RUN(fn) CLI_HANDLER(command_fn *, fn)
 #define FLAG(field) CLI_FLAG(struct options, field)
 #define STRING(field) CLI_STRING(struct options, field)
 #define NUMBER(field) CLI_NUMBER(struct options, field, 0, UINT64_MAX)
@@ -100,6 +97,8 @@ static const struct cli_option options[] = {
 	  STRING(message) },
 	{ "output", 'o', "DIR", "Save files in DIR. Default: the current directory.",
 	  STRING(output) },
+	{ "save", 0, "FILE", "Write the picture, usually WebP, to the new file FILE.",
+	  STRING(save) },
 
 	{ "count", 'n', "N", "Show only the last N messages.", NUMBER(count) },
 	{ "count", 'n', "N", "Exit after N messages.", NUMBER(count), .id = "follow-count" },
@@ -107,6 +106,10 @@ static const struct cli_option options[] = {
 	  "First print the messages stored on this device, starting at inbox number N "
 	  "(the \"n\" field of the --json output).",
 	  CLI_CUSTOM(parse_from) },
+	{ "consumer", 0, "NAME",
+	  "Remember the position under NAME, so that several scripts each get every message. "
+	  "Default: follow.",
+	  STRING(consumer) },
 	{ "sync", 's', NULL, "Fetch new messages from the server first.", FLAG(sync) },
 	{ "sync", 's', NULL, "Exit once all waiting messages have been received.", FLAG(sync),
 	  .id = "follow-sync" },
@@ -120,13 +123,15 @@ static const struct cli_option options[] = {
 	  FLAG(no_receipts) },
 
 	{ "name", 'N', "NAME", "Your name in the new profile.", STRING(name) },
-	{ "gateway", 'g', "URL",
-	  "Server address: ws://HOST:PORT or wss://HOST:PORT. May be repeated.",
+	{ "gateway", 'g', "URL", "Server address, such as wss://chat.example.org. May be repeated.",
 	  CLI_CUSTOM(add_gateway) },
 	{ "ca", 0, "FILE", "CA certificate with which to verify wss:// gateways.", STRING(ca) },
 	{ "token", 't', "TOKEN", "Access token issued by the server's operator.", STRING(token) },
 	{ "pin-file", 0, "FILE", "Read the PIN from the first line of FILE instead of prompting.",
-	  STRING(pin_file) },
+	  STRING(secret_file) },
+	{ "passphrase-file", 0, "FILE",
+	  "Read the backup's passphrase from the first line of FILE instead of prompting.",
+	  STRING(secret_file) },
 	{ "qr", 0, NULL, "Print the QR code even if the output is not a terminal.", FLAG(qr) },
 	{ 0 },
 };
@@ -136,6 +141,9 @@ static const struct cli_option options[] = {
 #define ABOUT_GROUP "GROUP is a group's name or ID, as shown by \"quipu group list\"."
 #define ABOUT_CONTACT "CONTACT is a contact's name or an account ID of 16 hex digits."
 #define ABOUT_DURATION "DURATION is a value such as 30s, 5m, 8h, 1d or 2w."
+#define ABOUT_RECOVERY                                                                      \
+	"This also recovers a device that has stopped, and keeps its messages. --name and " \
+	"--gateway are then optional."
 
 static const struct cli_command commands[] = {
 	{ "chat", "CHAT", "Chat interactively", RUN(cmd_chat), .section = "Messages",
@@ -143,44 +151,54 @@ static const struct cli_command commands[] = {
 	  .description = "Shows the last 20 messages, then sends each line that you type. Type "
 			 "/help for commands and /quit to exit.\n" ABOUT_CHAT,
 	  .example = "quipu chat bob" },
-	{ "send", "CHAT [TEXT...]", "Send a message or files", RUN(cmd_send),
+	{ "send", "CHAT [TEXT...]", "Send a message or files", RUN(cmd_send), .text_from = 2,
 	  .options = "file original multiline id ttl plain",
 	  .description = "Without TEXT or --file, sends each line of standard input as a "
-			 "message. Exits when the server has acknowledged all messages. Put -- "
-			 "before a TEXT that may contain words starting with a dash.\n" ABOUT_CHAT,
+			 "message. Exits when the server has acknowledged all messages. In a "
+			 "group, @NAME mentions a member.\n" ABOUT_CHAT,
 	  .example = "quipu send bob 'See you at 8'\n"
-		     "quipu send bob --file beach.jpg 'Our view'" },
+		     "quipu send --file beach.jpg bob 'Our view'\n"
+		     "quipu send -- \"$CHAT\" \"$TEXT\"" },
 	{ "reply", "CHAT TEXT...", "Reply to the last message received", RUN(cmd_reply),
-	  .options = "message",
+	  .text_from = 2, .options = "message",
 	  .description = "Use --message to reply to another message.\n" ABOUT_CHAT,
 	  .example = "quipu reply bob 'Sounds good'" },
 	{ "react", "CHAT [EMOJI]", "React to the last message received", RUN(cmd_react),
-	  .options = "message",
+	  .text_from = 2, .options = "message",
 	  .description = "Without EMOJI, removes your reaction. Use --message to react to "
 			 "another message.\n" ABOUT_CHAT,
 	  .example = "quipu react bob 👍" },
-	{ "edit", "CHAT TEXT...", "Edit your last message", RUN(cmd_edit), .options = "message",
+	{ "edit", "CHAT TEXT...", "Edit your last message", RUN(cmd_edit), .text_from = 2,
+	  .options = "message",
 	  .description = "A message can be edited for 24 hours after it was sent. Use "
 			 "--message to edit an earlier one.\n" ABOUT_CHAT,
 	  .example = "quipu edit bob 'See you at 9'" },
 	{ "delete", "CHAT", "Delete your last message for everyone", RUN(cmd_delete),
 	  .options = "message",
-	  .description = "Use --message to delete an earlier message that you sent.\n" ABOUT_CHAT,
+	  .description = "Use --message to delete an earlier message that you sent. The admins "
+			 "of a group can delete any of its messages that way.\n" ABOUT_CHAT,
 	  .example = "quipu delete bob" },
+	{ "forward", "CHAT TO", "Forward the last message of a chat", RUN(cmd_forward),
+	  .options = "message",
+	  .description = "Sends a copy of the message, with its attachments, to the chat TO. Use "
+			 "--message to forward an earlier one.\n" ABOUT_CHAT,
+	  .example = "quipu forward bob trip" },
 	{ "history", "[CHAT]", "Show past messages", RUN(cmd_history),
 	  .options = "count sync remote all",
 	  .description = "Prints the messages stored on this device, oldest first. Without "
 			 "CHAT, prints those of all chats. Works offline unless --sync or "
 			 "--remote is given.\n" ABOUT_CHAT,
 	  .example = "quipu history bob --sync --count 10" },
-	{ "search", "TEXT", "Search the messages on this device", RUN(cmd_search),
-	  .description = "Prints the messages of all chats that contain TEXT, ignoring the "
-			 "case of ASCII letters. Works offline.",
+	{ "search", "TEXT...", "Search the messages on this device", RUN(cmd_search),
+	  .text_from = 1, .options = "count",
+	  .description = "Prints the messages of all chats whose text or file names contain "
+			 "TEXT, ignoring case. Works offline.",
 	  .example = "quipu search dinner" },
 	{ "follow", "", "Print messages as they arrive", RUN(cmd_follow),
-	  .options = "follow-count from follow-sync all receipts",
-	  .description = "Prints the new messages of all chats until it is interrupted. After "
-			 "a crash, a message may be printed again.",
+	  .options = "follow-count from consumer follow-sync all receipts",
+	  .description = "Prints the new messages of all chats until it is interrupted. The "
+			 "next run continues after the last message printed. After a crash, "
+			 "a message may be printed again.",
 	  .example = "quipu follow --json" },
 	{ "get", "[CHAT|NUMBER...]", "List or download attachments", RUN(cmd_get),
 	  .options = "output sync",
@@ -215,6 +233,7 @@ static const struct cli_command commands[] = {
 			 "unarchive the chat.\n" ABOUT_CHAT,
 	  .example = "quipu archive trip" },
 	{ "label", "CHAT [LABEL] [off]", "Show, add or remove the labels of a chat", RUN(cmd_label),
+	  .text_from = 2,
 	  .description = "A label is a tag of your choice that \"quipu chats\" shows on all "
 			 "your devices. Without LABEL, shows the labels. Add \"off\" to remove "
 			 "LABEL.\n" ABOUT_CHAT,
@@ -230,70 +249,82 @@ static const struct cli_command commands[] = {
 	  .description = "Use a group's name as the CHAT of any other command.",
 	  .example = "quipu group create trip bob carol\n"
 		     "quipu send trip 'Who is driving?'" },
-	{ "group create", "NAME CONTACT...", "Create a group", RUN(cmd_group),
+	{ "group create", "NAME CONTACT...", "Create a group", RUN(cmd_group_create),
+	  .text_from = 1,
 	  .description = "Creates a group with the given contacts. Other commands refer "
 			 "to the group by NAME.\n" ABOUT_CONTACT,
-	  .example = "quipu group create trip bob carol" },
-	{ "group list", "", "List your groups", RUN(cmd_group), .example = "quipu group list" },
-	{ "group members", "GROUP", "Show the members and rules of a group", RUN(cmd_group),
+	  .example = "quipu group create 'Trip to Rome' bob carol" },
+	{ "group list", "", "List your groups", RUN(cmd_group_list),
+	  .example = "quipu group list" },
+	{ "group members", "GROUP", "Show the members and rules of a group", RUN(cmd_group_members),
 	  .description = ABOUT_GROUP, .example = "quipu group members trip" },
-	{ "group add", "GROUP CONTACT...", "Add members", RUN(cmd_group),
+	{ "group add", "GROUP CONTACT...", "Add members", RUN(cmd_group_add),
 	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group add trip dave" },
-	{ "group remove", "GROUP CONTACT...", "Remove members", RUN(cmd_group),
+	{ "group remove", "GROUP CONTACT...", "Remove members", RUN(cmd_group_remove),
 	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group remove trip dave" },
-	{ "group leave", "GROUP", "Leave a group", RUN(cmd_group), .description = ABOUT_GROUP,
+	{ "group leave", "GROUP", "Leave a group", RUN(cmd_group_leave), .description = ABOUT_GROUP,
 	  .example = "quipu group leave trip" },
-	{ "group rename", "GROUP NAME", "Rename a group for all members", RUN(cmd_group),
-	  .description = ABOUT_GROUP, .example = "quipu group rename trip rome" },
-	{ "group timer", "GROUP DURATION|off", "Set the disappearing-message timer", RUN(cmd_group),
+	{ "group rename", "GROUP NAME...", "Rename a group for all members", RUN(cmd_group_rename),
+	  .text_from = 2, .description = ABOUT_GROUP, .example = "quipu group rename trip rome" },
+	{ "group picture", "GROUP [FILE|off]", "Show, set or remove the group's picture",
+	  RUN(cmd_group_picture), .options = "save",
+	  .description =
+		  "The image in FILE is scaled down, and its metadata is removed.\n" ABOUT_GROUP,
+	  .example = "quipu group picture trip rome.jpg" },
+	{ "group timer", "GROUP DURATION|off", "Set the disappearing-message timer",
+	  RUN(cmd_group_timer),
 	  .description = "New messages in the group disappear DURATION after they are read, "
 			 "and \"off\" keeps them.\n" ABOUT_GROUP " " ABOUT_DURATION,
 	  .example = "quipu group timer trip 1d" },
-	{ "group promote", "GROUP CONTACT", "Make a member an admin", RUN(cmd_group),
+	{ "group promote", "GROUP CONTACT", "Make a member an admin", RUN(cmd_group_promote),
 	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group promote trip bob" },
-	{ "group demote", "GROUP CONTACT", "Make an admin a regular member", RUN(cmd_group),
+	{ "group demote", "GROUP CONTACT", "Make an admin a regular member", RUN(cmd_group_demote),
 	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group demote trip bob" },
-	{ "group owner", "GROUP CONTACT", "Transfer ownership to a member", RUN(cmd_group),
+	{ "group owner", "GROUP CONTACT", "Transfer ownership to a member", RUN(cmd_group_owner),
 	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group owner trip bob" },
 	{ "group rules", "GROUP ACTION everyone|admins",
-	  "Choose which members may perform an action", RUN(cmd_group),
+	  "Choose which members may perform an action", RUN(cmd_group_rules),
 	  .description = "Allows ACTION to all members (\"everyone\") or only to the admins "
 			 "(\"admins\"). ACTION is \"write\" (send messages), \"add\" (add "
 			 "members) or \"name\" (change the group's name and "
 			 "disappearing-message timer).\n" ABOUT_GROUP,
 	  .example = "quipu group rules trip write admins" },
 	{ "group invite", "GROUP [new|off]", "Show, replace or revoke the invitation code",
-	  RUN(cmd_group), .options = "qr",
+	  RUN(cmd_group_invite), .options = "qr",
 	  .description = "Anyone who has the code can join with \"quipu group join\". Creates "
 			 "a code if the group has none. \"new\" replaces the code, and \"off\" "
 			 "revokes it.\n" ABOUT_GROUP,
 	  .example = "quipu group invite trip" },
-	{ "group join", "INVITATION", "Join a group with an invitation code", RUN(cmd_group),
+	{ "group join", "INVITATION", "Join a group with an invitation code", RUN(cmd_group_join),
+	  .text_from = 1,
 	  .description = "INVITATION is the code that a member gets from \"quipu group "
 			 "invite\".",
 	  .example = "quipu group join \"$INVITATION\"" },
-	{ "group invitations", "", "List the groups that non-contacts added you to", RUN(cmd_group),
+	{ "group invitations", "", "List the groups that non-contacts added you to",
+	  RUN(cmd_group_invitations),
 	  .description = "You receive only the first few messages of such a group until you "
 			 "run \"quipu group accept\". To leave it instead, run \"quipu group "
 			 "decline\".",
 	  .example = "quipu group invitations" },
-	{ "group accept", "GROUP", "Accept a group that a non-contact added you to", RUN(cmd_group),
+	{ "group accept", "GROUP", "Accept a group that a non-contact added you to",
+	  RUN(cmd_group_accept),
 	  .description = "Until you accept such a group, you receive only its first few "
 			 "messages. \"quipu group invitations\" lists these groups.\n" ABOUT_GROUP,
 	  .example = "quipu group accept trip-group" },
 	{ "group decline", "GROUP", "Decline a group that a non-contact added you to",
-	  RUN(cmd_group),
+	  RUN(cmd_group_decline),
 	  .description = "Stops the delivery of the group's messages and leaves the group. "
 			 "\"quipu group invitations\" lists the pending groups.\n" ABOUT_GROUP,
 	  .example = "quipu group decline trip-group" },
 	{ "group approval", "GROUP on|off", "Require approval of re-registered members",
-	  RUN(cmd_group),
+	  RUN(cmd_group_approval),
 	  .description = "With \"on\", a member whose phone number is registered again without "
 			 "the registration lock PIN (see \"quipu lock\") cannot read new "
 			 "messages until an admin runs \"quipu group approve\". This protects "
 			 "the group if someone takes over a member's number.\n" ABOUT_GROUP,
 	  .example = "quipu group approval trip on" },
-	{ "group approve", "GROUP CONTACT", "Approve a re-registered member", RUN(cmd_group),
+	{ "group approve", "GROUP CONTACT", "Approve a re-registered member",
+	  RUN(cmd_group_approve),
 	  .description = "Lets a member read new messages again after the member's phone "
 			 "number was re-registered. This is needed only if \"quipu group "
 			 "approval\" is on. Verify the member's new safety number with \"quipu "
@@ -304,21 +335,34 @@ static const struct cli_command commands[] = {
 	{ "contacts", "", "List, add or remove contacts", RUN(cmd_contacts), .section = "Contacts",
 	  .example = "quipu contacts" },
 	{ "contacts add", "NAME ACCOUNT|+NUMBER", "Add a contact by account ID or phone number",
-	  RUN(cmd_contacts),
+	  RUN(cmd_contacts_add), .text_from = 1,
 	  .description = "NAME is the name by which other commands refer to the contact. "
 			 "ACCOUNT is an ID of 16 hex digits, which the contact can see with "
 			 "\"quipu whoami\". +NUMBER is a phone number in international format.",
 	  .example = "quipu contacts add bob +4915112345678" },
-	{ "contacts remove", "NAME", "Remove a contact's name from this device", RUN(cmd_contacts),
+	{ "contacts remove", "NAME", "Remove a contact's name", RUN(cmd_contacts_remove),
+	  .text_from = 1,
 	  .description = "The account can still send you messages. To prevent that, use "
 			 "\"quipu block\".",
 	  .example = "quipu contacts remove bob" },
+	{ "profile", "[CONTACT]", "Show or change your profile, or show a contact's",
+	  RUN(cmd_profile), .options = "sync save",
+	  .description = "A profile is the name and picture that an account has chosen for itself. "
+			 "Only those who receive its messages can decrypt it.\n" ABOUT_CONTACT,
+	  .example = "quipu profile\n"
+		     "quipu profile --sync --save bob.webp bob" },
+	{ "profile name", "NAME...", "Set the name in your profile", RUN(cmd_profile_name),
+	  .text_from = 1, .example = "quipu profile name 'Alice Liddell'" },
+	{ "profile picture", "FILE|off", "Set or remove the picture in your profile",
+	  RUN(cmd_profile_picture),
+	  .description = "The image in FILE is scaled down, and its metadata is removed.",
+	  .example = "quipu profile picture me.jpg" },
 	{ "find", "+NUMBER...", "Find accounts by phone number", RUN(cmd_find),
 	  .description = "Prints the account ID for each phone number that is registered and "
 			 "discoverable. Write the numbers in international format. They are "
 			 "not revealed to the server.",
 	  .example = "quipu find +4915112345678" },
-	{ "accept", "CONTACT [NAME]", "Accept a message request", RUN(cmd_accept),
+	{ "accept", "CONTACT [NAME]", "Accept a message request", RUN(cmd_accept), .text_from = 2,
 	  .description = "Messages from a sender whom you have neither accepted nor written to "
 			 "arrive as message requests, and the server limits their number. This "
 			 "command makes the sender a contact and saves it as NAME, which is "
@@ -331,7 +375,7 @@ static const struct cli_command commands[] = {
 	{ "unblock", "CONTACT", "Unblock a contact", RUN(cmd_unblock), .description = ABOUT_CONTACT,
 	  .example = "quipu unblock mallory" },
 	{ "safety", "CONTACT [verified|CODE]", "Show or verify a safety number", RUN(cmd_safety),
-	  .options = "qr",
+	  .text_from = 2, .options = "qr",
 	  .description = "The safety number is a fingerprint of your identity key and your "
 			 "contact's. If you both see the same number, your messages are not "
 			 "being intercepted. To record that, add \"verified\" after comparing "
@@ -344,7 +388,7 @@ static const struct cli_command commands[] = {
 	  .section = "Account and devices", .options = "name gateway ca pin-file",
 	  .description = "Requires --name and --gateway, and prompts for the code sent by SMS. "
 			 "Write the number in international format. This device becomes the "
-			 "account's primary device.",
+			 "account's primary device.\n" ABOUT_RECOVERY,
 	  .example = "quipu register +4915112345678 -N alice -g wss://chat.example.org:443" },
 	{ "login", "[FILE]", "Log in with a profile file or an access token", RUN(cmd_login),
 	  .options = "token name gateway ca",
@@ -357,12 +401,15 @@ static const struct cli_command commands[] = {
 		     "quipu login --token \"$TOKEN\"" },
 	{ "whoami", "", "Show your name, account and device", RUN(cmd_whoami),
 	  .example = "quipu whoami" },
+	{ "token", "", "Print an access token for the REST API", RUN(cmd_token),
+	  .description = "The token is renewed first if it is about to expire. Keep it secret.",
+	  .example = "quipu token" },
 	{ "link", "[INVITATION]", "Link a new device to your account", RUN(cmd_link),
 	  .options = "name gateway ca qr",
 	  .description = "Run this without arguments on your primary device, the one that "
 			 "created the account. It prints the command to run on the new device, "
 			 "including the INVITATION. Enter the code that the new device then "
-			 "shows. Your message history is transferred afterwards.",
+			 "shows. Your message history is transferred afterwards.\n" ABOUT_RECOVERY,
 	  .example = "quipu link" },
 	{ "link history", "DEVICE", "Send your message history to a linked device again",
 	  RUN(cmd_link_history),
@@ -388,6 +435,16 @@ static const struct cli_command commands[] = {
 			 "status and typing), \"requests\" (message requests from "
 			 "non-contacts) or \"discovery\" (being found by phone number).",
 	  .example = "quipu settings presence off" },
+	{ "backup", "FILE", "Save your message history in an encrypted file", RUN(cmd_backup),
+	  .options = "passphrase-file",
+	  .description = "Prompts for a passphrase. The backup also holds contact names and chat "
+			 "settings, but no encryption keys or disappearing messages.",
+	  .example = "quipu backup history.qbk" },
+	{ "restore", "FILE", "Add the messages of a backup to this device", RUN(cmd_restore),
+	  .options = "passphrase-file",
+	  .description = "Prompts for the backup's passphrase. Register or link this device first, "
+			 "with the account that made the backup.",
+	  .example = "quipu restore history.qbk" },
 	{ "monitor", "", "Audit your account in the key transparency log", RUN(cmd_monitor),
 	  .description = "The server records each change to an account's devices and keys in a "
 			 "public, append-only log. This command lists and verifies every "
@@ -410,7 +467,7 @@ static const struct cli_program program = {
 	.name = "quipu",
 	.summary = "Send and receive end-to-end encrypted messages",
 	.description = "CONTACT is a contact's name or an account ID of 16 hex digits. CHAT is a "
-		       "contact or a group. DURATION is a value such as 30s, 5m, 8h, 1d or 2w.",
+		       "contact or a group. If QUIPU_PASSPHRASE is set, it protects the profile.",
 	.exit_status = "0 The command succeeded.\n"
 		       "1 The command failed.\n"
 		       "2 The command line is invalid.\n"
@@ -421,25 +478,24 @@ static const struct cli_program program = {
 
 int main(int argc, char **argv)
 {
-	struct options o = { .timeout_s = -1, .home = getenv("QUIPU_HOME") };
+	struct app app = { .opt = { .timeout_s = -1, .home = getenv("QUIPU_HOME") } };
 	const char *user_home = getenv("HOME");
 	char *default_home = NULL;
 	struct cli_call call;
-	struct err e;
 	int rv;
 
 	stdfd_reserve();
-	call = cli_parse(&program, argc, argv, &o);
-	if (gateway_urls_check(o.gateway, o.n_gateways, &e))
-		return cli_usage_error("cannot use --gateway %s", e.msg);
-	if (!o.home || !*o.home)
-		o.home = default_home = xasprintf("%s/.quipu", user_home ? user_home : ".");
+	call = cli_parse(&program, argc, argv, &app.opt);
+	if (!app.opt.home || !*app.opt.home)
+		app.opt.home = default_home = xasprintf("%s/.quipu", user_home ? user_home : ".");
 	signal(SIGPIPE, SIG_IGN);
-	/* Include the word before the arguments, so that argv[0] is the (sub)command's name. */
-	rv = ((command_fn)call.command->handler)(&o, call.argc + 1, call.argv - 1);
+	app_init(&app);
+	rv = ((command_fn *)call.command->handler)(&app, call.argv);
+	input_close();
+	rv = app_exit(&app, rv);
 	free(default_home);
 	if (fflush(stdout) || ferror(stdout)) {
-		perror("quipu: cannot write to standard output");
+		fputs("quipu: cannot write to standard output\n", stderr);
 		return rv ? rv : APP_FAILED;
 	}
 	return rv;

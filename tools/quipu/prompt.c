@@ -1,42 +1,23 @@
-/* A minimal line editor for the chat prompt.
+/* A minimal line editor for the chat prompt. It erases and measures by grapheme cluster.
  *
  * The prompt never wraps: if the input is too long, only its end is shown. A carriage return
- * and an erase therefore suffice to redraw it. Character widths come from wcwidth(). */
+ * and an erase therefore suffice to redraw it. */
 #include "tools/quipu/prompt.h"
+#include "tools/lib/display.h"
 #include "tools/quipu/input.h"
 
-#include <errno.h>
-#include <locale.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
-#include <wchar.h>
 
 enum { ESC = 27, CTRL_D = 4, CTRL_U = 21, CTRL_W = 23, BACKSPACE = 8, DELETE = 127 };
 
-static bool is_utf8_start(uint8_t byte)
-{
-	return (byte & 0xc0) != 0x80;
-}
-
-static unsigned char_width(const uint8_t *p, size_t n)
-{
-	wchar_t wc = 0;
-	mbstate_t st = { 0 };
-	int w;
-
-	if (mbrtowc(&wc, (const char *)p, n, &st) > n)
-		return 1;
-	w = wcwidth(wc);
-	return w < 0 ? 0 : (unsigned)w;
-}
-
-static unsigned terminal_columns(void)
+size_t prompt_columns(void)
 {
 	struct winsize w = { 0 };
 
-	return ioctl(1, TIOCGWINSZ, &w) == 0 && w.ws_col > 8 ? w.ws_col : 80;
+	return ioctl(STDOUT_FILENO, TIOCGWINSZ, &w) == 0 && w.ws_col > 8 ? w.ws_col : 80;
 }
 
 void prompt_hide(struct prompt *p)
@@ -48,30 +29,23 @@ void prompt_hide(struct prompt *p)
 
 void prompt_show(struct prompt *p)
 {
-	size_t at = p->line.len, next = at;
-	unsigned available = terminal_columns(), used;
+	const char *text = p->line.len ? (const char *)p->line.data : "";
+	size_t n = p->line.len, columns = prompt_columns(), status, used, width;
 
 	if (!p->open)
 		return;
 	prompt_hide(p);
-	used = (unsigned)strlen(p->status) + 3; /* assumes one column per byte */
-	if (used < available / 2)
-		printf("%s%s> ", p->status, *p->status ? " " : "");
-	else
-		used = 1;
-	/* Find the longest suffix of the input that fits. */
-	while (next) {
-		size_t char_end = next;
+	status = display_prefix(p->status, strlen(p->status), columns / 2);
+	printf("%.*s%s> ", (int)status, p->status, status ? " " : "");
+	used = display_width(p->status, status) + strlen(" > ") + display_width(text, n);
+	while (n && used >= columns) {
+		size_t len = display_next(text, n, &width);
 
-		do
-			next--;
-		while (next && !is_utf8_start(p->line.data[next]));
-		used += char_width(p->line.data + next, char_end - next);
-		if (used >= available)
-			break;
-		at = next;
+		text += len;
+		n -= len;
+		used -= width;
 	}
-	fwrite(p->line.data ? p->line.data + at : (const uint8_t *)"", 1, p->line.len - at, stdout);
+	fwrite(text, 1, n, stdout);
 	fflush(stdout);
 	p->shown = true;
 }
@@ -84,25 +58,16 @@ void prompt_set_status(struct prompt *p, const char *text)
 
 /* ---- Key handling ------------------------------------------------------------------------ */
 
-static void submit_line(struct prompt *p)
+/* Cluster boundaries can only be found from the start of the text. */
+static void erase_cluster(struct prompt *p)
 {
-	struct buf line = p->line;
-	size_t n = line.len;
+	size_t last = 0, width;
 
-	buf_init(&p->line);
-	buf_u8(&line, 0);
-	prompt_hide(p);
-	/* Echo the line. The chat replaces it once the message is acknowledged. */
-	if (n)
-		printf("%s\n", (const char *)line.data);
-	p->cb(p->arg, (char *)line.data, n);
-	buf_release(&line);
-}
-
-static void erase_char(struct prompt *p)
-{
-	while (p->line.len && !is_utf8_start(p->line.data[--p->line.len]))
-		;
+	for (size_t at = 0; at < p->line.len;) {
+		last = at;
+		at += display_next((const char *)p->line.data + at, p->line.len - at, &width);
+	}
+	p->line.len = last;
 }
 
 static void erase_word(struct prompt *p)
@@ -129,76 +94,44 @@ static bool in_escape(struct prompt *p, uint8_t key)
 	return true;
 }
 
-static void handle_eof(struct prompt *p)
-{
-	uv_poll_stop(&p->poll);
-	prompt_hide(p);
-	p->cb(p->arg, NULL, 0);
-}
-
-static void on_key(struct prompt *p, uint8_t key)
+enum prompt_result prompt_feed(struct prompt *p, uint8_t key)
 {
 	if (in_escape(p, key))
-		return;
-	if (key == '\n' || key == '\r')
-		submit_line(p);
-	else if (key == BACKSPACE || key == DELETE)
-		erase_char(p);
+		return PROMPT_EDITING;
+	if (key == '\n' || key == '\r') {
+		*buf_reserve(&p->line, 1) = 0;
+		prompt_hide(p);
+		if (p->line.len)
+			puts((const char *)p->line.data);
+		return PROMPT_LINE;
+	}
+	if (key == CTRL_D && !p->line.len)
+		return PROMPT_END;
+	if (key == BACKSPACE || key == DELETE)
+		erase_cluster(p);
 	else if (key == CTRL_U)
 		p->line.len = 0;
 	else if (key == CTRL_W)
 		erase_word(p);
-	else if (key == CTRL_D && !p->line.len)
-		handle_eof(p);
-	else if (key >= ' ' && p->line.len < INPUT_LINE_MAX)
-		buf_u8(&p->line, key);
-}
-
-static void on_poll(uv_poll_t *poll, int status, int events)
-{
-	struct prompt *p = poll->data;
-	uint8_t keys[4096];
-	ssize_t n = status < 0 ? 0 : read(0, keys, sizeof keys), i;
-
-	(void)events;
-	if (n < 0 && (errno == EAGAIN || errno == EINTR))
-		return;
-	if (n <= 0) {
-		handle_eof(p);
-		return;
-	}
-	for (i = 0; i < n; i++)
-		on_key(p, keys[i]);
-	if (p->line.len && p->line.data[0] != '/')
-		p->typing(p->arg);
-	prompt_show(p);
+	else if ((key >= ' ' || key == '\t') && p->line.len < INPUT_LINE_MAX)
+		buf_u8(&p->line, key == '\t' ? ' ' : key);
+	return PROMPT_EDITING;
 }
 
 /* ---- Terminal setup ---------------------------------------------------------------------- */
 
-bool prompt_open(struct prompt *p, uv_loop_t *loop, void (*cb)(void *arg, char *line, size_t n),
-		 void (*typing)(void *arg), void *arg)
+void prompt_open(struct prompt *p)
 {
 	struct termios raw;
 
-	memset(p, 0, sizeof *p);
-	p->cb = cb;
-	p->typing = typing;
-	p->arg = arg;
-	if (tcgetattr(0, &p->saved_termios))
-		return false;
+	if (tcgetattr(STDIN_FILENO, &p->saved_termios))
+		return;
 	raw = p->saved_termios;
 	raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO); /* Ctrl-C still raises SIGINT */
 	raw.c_cc[VMIN] = 1;
 	raw.c_cc[VTIME] = 0;
-	if (uv_poll_init(loop, &p->poll, 0) || tcsetattr(0, TCSADRAIN, &raw))
-		return false;
-	setlocale(LC_CTYPE, "C.UTF-8");
-	p->poll.data = p;
-	p->open = true;
-	uv_poll_start(&p->poll, UV_READABLE | UV_DISCONNECT, on_poll);
+	p->open = tcsetattr(STDIN_FILENO, TCSADRAIN, &raw) == 0;
 	prompt_show(p);
-	return true;
 }
 
 void prompt_close(struct prompt *p)
@@ -207,7 +140,7 @@ void prompt_close(struct prompt *p)
 		return;
 	prompt_hide(p);
 	fflush(stdout);
-	tcsetattr(0, TCSADRAIN, &p->saved_termios);
+	tcsetattr(STDIN_FILENO, TCSADRAIN, &p->saved_termios);
 	p->open = false;
 	buf_release(&p->line);
 }

@@ -10,35 +10,35 @@
 
 #include <stdbool.h>
 #include <termios.h>
-#include <uv.h>
 
 struct prompt {
-	uv_poll_t poll;
 	struct termios saved_termios;
 	struct buf line; /* the input so far, in UTF-8 */
-	char status[96];
+	char status[400];
 	bool open, shown;
 	unsigned escape; /* parser state within an escape sequence; 0 outside */
-	/* Receives each line, NUL-terminated and without its newline, then NULL at end of
-	 * input. */
-	void (*cb)(void *arg, char *line, size_t n);
-	void (*typing)(void *arg);
-	void *arg;
 };
 
-/* Displays the prompt and starts reading. stdin and stdout must be a terminal. `typing` is
- * called while the user types a message. Returns false if the terminal cannot be configured. */
-bool prompt_open(struct prompt *p, uv_loop_t *loop, void (*cb)(void *arg, char *line, size_t n),
-		 void (*typing)(void *arg), void *arg);
+enum prompt_result { PROMPT_EDITING, PROMPT_LINE, PROMPT_END };
+
+/* Displays the prompt, if the terminal can be configured. stdin and stdout must be a terminal. */
+void prompt_open(struct prompt *p);
+
+/* Processes one byte of input. After PROMPT_LINE, p->line has been echoed and is NUL-terminated,
+ * and the caller must clear it. */
+enum prompt_result prompt_feed(struct prompt *p, uint8_t key);
 
 /* Erase and redraw the prompt. Both do nothing if it is not open. */
 void prompt_hide(struct prompt *p);
 void prompt_show(struct prompt *p);
 
-/* Replaces the status text and redraws the prompt. */
+/* Replaces the status, which must be escaped, and redraws the prompt. */
 void prompt_set_status(struct prompt *p, const char *text);
 
-/* Restores the terminal, if the prompt is open. The owner of the loop closes the libuv handle. */
+/* Returns the width of the terminal. */
+size_t prompt_columns(void);
+
+/* Restores the terminal, if the prompt is open. */
 void prompt_close(struct prompt *p);
 
 #endif

@@ -5,13 +5,11 @@
  * Terminals usually draw light on dark, so the blocks represent the light modules. On a
  * terminal the colors are set explicitly, in case it has a light theme. */
 #include "tools/quipu/qr.h"
+#include "tools/quipu/view.h"
 
 #include <qrencode.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <sys/ioctl.h>
-#include <unistd.h>
 
 enum { QUIET_ZONE = 4 };
 
@@ -37,8 +35,7 @@ static void draw_code(const QRcode *q, bool colors)
 
 void qr_show(const struct options *o, const char *text)
 {
-	const char *term = getenv("TERM");
-	bool tty = isatty(1) && term && strcmp(term, "dumb") != 0;
+	bool tty = view_is_terminal();
 	struct winsize w = { 0 };
 	QRcode *q;
 

@@ -1,398 +1,394 @@
-/* Text and JSON output of messages, attachments and group changes. */
-#include "base/alloc.h"
-#include "base/codec/base64.h"
-#include "base/clock.h"
-#include "base/codec/hex.h"
-#include "base/proto/message_class.h"
-#include "tools/quipu/groups.h"
+/* Text output of messages, attachments and group changes. */
 #include "tools/quipu/view.h"
+#include "base/clock.h"
+#include "tools/lib/display.h"
+#include "tools/quipu/duration.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
-void view_time(char out[24], uint64_t ms)
+#define EXCERPT_MAX 40 /* bytes */
+#define MENTION_LEN 17 /* "@" and an account ID in hex */
+
+static const char *as_string(struct buf *b)
+{
+	*buf_reserve(b, 1) = 0;
+	return (const char *)b->data;
+}
+
+/* Returns an empty buffer for a short-lived result. */
+static struct buf *next_scratch(void)
+{
+	static struct buf ring[8];
+	static unsigned next;
+	struct buf *b = &ring[next++ % 8];
+
+	buf_clear(b);
+	return b;
+}
+
+/* ---- Escaping ---------------------------------------------------------------------------- */
+
+const char *view_escape(struct buf *b, const char *text, size_t n, bool multiline)
+{
+	plain_printable(b, text, n, multiline);
+	return (const char *)b->data;
+}
+
+const char *view_safe(const char *text)
+{
+	return view_escape(next_scratch(), text, strlen(text), false);
+}
+
+const char *view_name(struct app *a, uint64_t id)
+{
+	return view_safe(quipu_name(a->q, id));
+}
+
+const char *view_quote(const char *word)
+{
+	static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+				    "+,-./:=@_";
+	struct buf *b;
+
+	if (*word && !word[strspn(word, plain)])
+		return word;
+	b = next_scratch();
+	buf_u8(b, '\'');
+	for (; *word; word++)
+		buf_put(b, *word == '\'' ? "'\\''" : word, *word == '\'' ? 4 : 1);
+	buf_u8(b, '\'');
+	return as_string(b);
+}
+
+/* ---- Values ------------------------------------------------------------------------------ */
+
+const char *view_time(uint64_t ms)
 {
 	time_t t = (time_t)(ms / 1000), now = (time_t)(clock_wall_ms(&clock_real) / 1000);
+	char *out = (char *)buf_reserve(next_scratch(), 32);
 	struct tm at, today;
 
-	localtime_r(&t, &at);
-	localtime_r(&now, &today);
+	if (!localtime_r(&t, &at) || !localtime_r(&now, &today))
+		return "?";
 	if (at.tm_year == today.tm_year && at.tm_yday == today.tm_yday)
-		strftime(out, 24, "%H:%M", &at);
+		strftime(out, 32, "%H:%M", &at);
 	else if (t < now && now - t < 6 * 86400)
-		strftime(out, 24, "%a %H:%M", &at);
+		strftime(out, 32, "%a %H:%M", &at);
 	else
-		strftime(out, 24, "%Y-%m-%d %H:%M", &at);
+		strftime(out, 32, "%Y-%m-%d %H:%M", &at);
+	return out;
 }
 
-static void print_reaction(FILE *f, const char *text)
-{
-	struct buf b = BUF_INIT;
-
-	if (!*text)
-		return;
-	plain_printable(&b, text, strlen(text), false);
-	fprintf(f, " [%s]", (const char *)b.data);
-	buf_release(&b);
-}
-
-void view_size(char out[16], uint64_t bytes)
+const char *view_size(uint64_t bytes)
 {
 	static const char *const unit[] = { "bytes", "KiB", "MiB", "GiB", "TiB" };
+	struct buf *b = next_scratch();
 	double v = (double)bytes;
 	unsigned i = 0;
 
 	for (; v >= 1024 && i < 4; i++)
 		v /= 1024;
-	snprintf(out, 16, i && v < 100 ? "%.1f %s" : "%.0f %s", v, unit[i]);
+	buf_printf(b, i && v < 100 ? "%.1f %s" : "%.0f %s", v, unit[i]);
+	return as_string(b);
 }
 
-void view_file_name(struct buf *b, const struct attachment *a)
+bool view_is_terminal(void)
 {
-	if (a->name.n)
-		plain_printable(b, a->name.p, a->name.n, false);
-	else
-		buf_puts(b, "file");
-	buf_u8(b, 0);
-	b->len--;
+	const char *term = getenv("TERM");
+
+	return term && strcmp(term, "dumb") != 0 && isatty(STDOUT_FILENO);
 }
 
-void view_excerpt(struct buf *b, const struct msg *m)
-{
-	size_t n = m->len < 40 ? m->len : 40;
+/* ---- Group changes ----------------------------------------------------------------------- */
 
-	while (n < m->len && n && (m->body[n] & 0xc0) == 0x80)
+const struct view_rule view_rules[VIEW_RULES] = {
+	{ QUIPU_RULE_SEND, "write", "only admins can send messages" },
+	{ QUIPU_RULE_ADD, "add", "only admins can add members" },
+	{ QUIPU_RULE_INFO, "name", "only admins can change the name and timer" },
+	{ QUIPU_RULE_APPROVAL, NULL, "re-registered members need an admin's approval" },
+};
+
+static const char *name_or_you(struct app *a, uint64_t account)
+{
+	return account == quipu_account(a->q)->id ? "you" : view_name(a, account);
+}
+
+/* Appends `verb` and the affected members, as in "added bob, carol and dave". */
+static void put_targets(struct app *a, struct buf *b, const char *verb,
+			const struct quipu_group_change *c)
+{
+	buf_puts(b, verb);
+	for (size_t i = 0; i < c->n_targets; i++) {
+		buf_puts(b, i == 0 ? " " : i + 1 < c->n_targets ? ", " : " and ");
+		buf_puts(b, name_or_you(a, c->targets[i]));
+	}
+}
+
+static void put_rules(struct buf *b, uint32_t bits)
+{
+	const char *separator = "";
+
+	buf_puts(b, "changed the rules: ");
+	for (size_t i = 0; i < VIEW_RULES; i++) {
+		if (bits & view_rules[i].bit) {
+			buf_printf(b, "%s%s", separator, view_rules[i].text);
+			separator = ", ";
+		}
+	}
+	if (!bits)
+		buf_puts(b, "all members can send messages, add members, and change the name and "
+			    "timer");
+}
+
+const char *view_change(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	static const char *const role[] = { "", "a regular member", "an admin", "the owner" };
+	const struct quipu_group_change *c = m->change;
+
+	buf_printf(b, "%s ", name_or_you(a, m->author));
+	switch (c->action) {
+	case QUIPU_GROUP_CREATE:
+		put_targets(a, b, c->n_targets ? "created the group with" : "created the group", c);
+		break;
+	case QUIPU_GROUP_ADD:
+		put_targets(a, b, "added", c);
+		break;
+	case QUIPU_GROUP_REMOVE:
+		put_targets(a, b, "removed", c);
+		break;
+	case QUIPU_GROUP_APPROVE:
+		put_targets(a, b, "approved", c);
+		break;
+	case QUIPU_GROUP_ROLE:
+		put_targets(a, b, "made", c);
+		buf_printf(b, " %s", role[c->value & 3]);
+		break;
+	case QUIPU_GROUP_INFO:
+		buf_puts(b, "changed the group's name or picture");
+		break;
+	case QUIPU_GROUP_TIMER:
+		buf_printf(b, "changed the timer: %s", duration_describe_timer(c->value));
+		break;
+	case QUIPU_GROUP_RULES:
+		put_rules(b, c->value);
+		break;
+	case QUIPU_GROUP_INVITE:
+		buf_puts(b, c->value ? "created an invitation" : "revoked the invitation");
+		break;
+	case QUIPU_GROUP_JOIN:
+		buf_puts(b, "joined by invitation");
+		break;
+	case QUIPU_GROUP_LEAVE:
+		buf_puts(b, "left");
+		break;
+	case QUIPU_GROUP_ERASED:
+		buf_puts(b, "left (account deleted)");
+		break;
+	case QUIPU_GROUP_REREGISTERED:
+		buf_puts(b, "re-registered without a PIN and lost any admin role");
+		break;
+	default:
+		buf_puts(b, "changed the group");
+		break;
+	}
+	return as_string(b);
+}
+
+/* ---- Messages ---------------------------------------------------------------------------- */
+
+bool view_is_local(struct app *a, const struct quipu_message *m)
+{
+	const struct quipu_account *me = quipu_account(a->q);
+
+	return m->kind != QUIPU_MESSAGE_GROUP_CHANGE && m->author == me->id &&
+	       m->device == me->device;
+}
+
+/* Returns the account that the mention at `text` refers to, or 0. If `m` is not NULL, the
+ * account must be among its mentions. */
+static uint64_t parse_mention(const char *text, const struct quipu_message *m)
+{
+	char hex[MENTION_LEN] = "";
+	uint64_t id;
+
+	if (text[0] != '@' || strspn(text + 1, "0123456789abcdef") < MENTION_LEN - 1)
+		return 0;
+	memcpy(hex, text + 1, MENTION_LEN - 1);
+	id = strtoull(hex, NULL, 16);
+	for (size_t i = 0; m && i < m->n_mentions; i++)
+		if (m->mentions[i] == id)
+			return id;
+	return m ? 0 : id;
+}
+
+/* Appends escaped text with its mentions replaced by names. `m` is NULL for an excerpt. */
+static void put_text(struct app *a, struct buf *b, const char *text, size_t n,
+		     const struct quipu_message *m)
+{
+	size_t start = 0;
+
+	for (size_t i = 0; i + MENTION_LEN <= n; i++) {
+		uint64_t id = parse_mention(text + i, m);
+		bool is_me = id && id == quipu_account(a->q)->id;
+		bool highlight = is_me && m && view_is_terminal();
+
+		if (!id)
+			continue;
+		view_escape(b, text + start, i - start, m);
+		buf_printf(b, highlight ? "\033[1;7m@%s\033[0m" : "@%s",
+			   is_me ? view_safe(quipu_account(a->q)->name) : view_name(a, id));
+		start = i + MENTION_LEN;
+	}
+	view_escape(b, text + start, n - start, m);
+}
+
+static void put_excerpt(struct app *a, struct buf *b, const char *text, size_t size)
+{
+	size_t n = size < EXCERPT_MAX ? size : EXCERPT_MAX;
+
+	while (n < size && n && (text[n] & 0xc0) == 0x80)
 		n--;
-	buf_clear(b);
-	if (m->len == 0 && m->n_files && !m->deleted) {
-		view_file_name(b, &m->files[0]);
-		return;
-	}
-	plain_printable(b, m->body, n, false);
-	if (n < m->len) {
-		buf_put(b, "\xe2\x80\xa6", 4);
-		b->len--;
+	put_text(a, b, text, n, NULL);
+	if (n < size)
+		buf_puts(b, "…");
+}
+
+/* Appends each attachment as "[file 3: trip.jpg, 2.3 MiB, image/jpeg]". */
+static void put_attachments(struct buf *b, const struct quipu_message *m)
+{
+	for (size_t i = 0; i < m->n_attachments; i++) {
+		const struct quipu_attachment *f = &m->attachments[i];
+
+		buf_printf(b, "%s[file %" PRIu64 ": %s, %s, %s", m->text_size || i ? " " : "",
+			   f->id, *f->name ? view_safe(f->name) : "file", view_size(f->size),
+			   view_safe(f->media_type));
+		if (f->duration_ms)
+			buf_printf(b, ", %u:%02u", f->duration_ms / 60000,
+				   f->duration_ms / 1000 % 60);
+		buf_u8(b, ']');
 	}
 }
 
-/* Prints the quotation in a line such as: bob, replying to "Who drives?": I do */
-static void print_reply_target(FILE *f, const struct msg *m)
+static void put_content(struct app *a, struct buf *b, const struct quipu_message *m)
 {
-	struct buf b = BUF_INIT;
+	if (m->deleted_by == m->author && m->deleted_by) {
+		buf_puts(b, "[deleted]");
+	} else if (m->deleted_by) {
+		buf_printf(b, "[deleted by %s]", name_or_you(a, m->deleted_by));
+	} else if (m->kind == QUIPU_MESSAGE_TEXT) {
+		put_text(a, b, m->text, m->text_size, m);
+		put_attachments(b, m);
+	} else if (m->kind == QUIPU_MESSAGE_TIMER) {
+		buf_printf(b, "[%s]", duration_describe_timer(m->timer_s));
+	} else if (m->kind == QUIPU_MESSAGE_UNDECRYPTABLE) {
+		buf_puts(b, "[could not be decrypted]");
+	} else if (m->kind == QUIPU_MESSAGE_CORRUPT) {
+		buf_puts(b, "[the stored copy of this message is corrupt]");
+	} else if (m->kind == QUIPU_MESSAGE_EDIT) {
+		buf_printf(b, "[edit: %s]", view_safe(m->text));
+	} else if (m->kind == QUIPU_MESSAGE_REACTION) {
+		buf_printf(b, "[reaction: %s]", m->text_size ? view_safe(m->text) : "none");
+	} else if (m->kind == QUIPU_MESSAGE_DELETE) {
+		buf_puts(b, "[deletion]");
+	} else {
+		buf_puts(b, "[cannot be displayed: malformed, or sent by a newer client]");
+	}
+}
 
-	if (m->reply_to)
-		view_excerpt(&b, m->reply_to);
-	if (b.len)
-		fprintf(f, ", replying to \"%s\"", (const char *)b.data);
+const char *view_excerpt(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	if (m->change)
+		return view_change(a, b, m);
+	if (m->kind != QUIPU_MESSAGE_TEXT || m->deleted_by)
+		put_content(a, b, m);
+	else if (m->text_size || !m->n_attachments)
+		put_excerpt(a, b, m->text, m->text_size);
 	else
-		fputs(", replying to an earlier message", f);
-	buf_release(&b);
+		buf_puts(b, *m->attachments[0].name ? view_safe(m->attachments[0].name) : "file");
+	return as_string(b);
 }
 
-/* Prints each attachment as "[file 3: trip.jpg, 2.3 MiB, image/jpeg]". */
-static void print_files(FILE *f, const struct msg *m)
+static void put_delivery(struct buf *b, const struct quipu_message *m)
 {
-	struct buf b = BUF_INIT;
-	char size[16];
-	unsigned i;
-
-	for (i = 0; i < m->n_files; i++) {
-		const struct attachment *a = &m->files[i];
-
-		buf_clear(&b);
-		buf_puts(&b, m->len || i ? " [file" : "[file");
-		if (m->file_no)
-			buf_printf(&b, " %u", m->file_no + i);
-		buf_puts(&b, ": ");
-		view_file_name(&b, a);
-		view_size(size, a->len);
-		buf_printf(&b, ", %s, ", size);
-		plain_printable(&b, a->type.p, a->type.n, false);
-		if (a->duration_ms)
-			buf_printf(&b, ", %u:%02u", a->duration_ms / 60000,
-				   a->duration_ms / 1000 % 60);
-		fprintf(f, "%s]", (const char *)b.data);
-	}
-	buf_release(&b);
-}
-
-void view_change(FILE *f, const struct profile *p, const struct groupchange *c, uint64_t time_ms)
-{
-	struct buf text = BUF_INIT;
-	char at[24];
-
-	view_time(at, time_ms);
-	groups_describe_change(&text, p, c);
-	fprintf(f, "%s in %s: %s\n", at, profile_display_name(p, c->group),
-		(const char *)text.data);
-	buf_release(&text);
-}
-
-void view_change_json(FILE *f, const struct profile *p, const struct groupchange *c,
-		      uint64_t time_ms)
-{
-	static const char *const action[] = {
-		"",	 "create", "add",  "remove", "leave", "role",	      "title",	"timer",
-		"rules", "link",   "join", "device", "gone",  "reregistered", "approve"
+	static const char *const mark[] = {
+		[QUIPU_DELIVERY_INCOMING] = "",	     [QUIPU_DELIVERY_PENDING] = "  …",
+		[QUIPU_DELIVERY_REJECTED] = "  ✗",   [QUIPU_DELIVERY_SENT] = "  ✓",
+		[QUIPU_DELIVERY_DELIVERED] = "  ✓✓", [QUIPU_DELIVERY_READ] = "  ✓✓ read",
 	};
-	struct buf text = BUF_INIT;
-	json_t *targets = json_array();
-	uint32_t i;
+	size_t read = 0;
 
-	for (i = 0; i < c->n; i++)
-		json_array_append_new(targets, view_id(c->targets[i]));
-	groups_describe_change(&text, p, c);
-	view_print_json(f, json_pack("{s:s,s:o,s:s,s:s,s:o,s:o,s:I,s:I,s:s}", "event", "change",
-				     "group", view_id(c->group), "group_name",
-				     profile_display_name(p, c->group), "action", action[c->action],
-				     "by", view_id(c->actor), "targets", targets, "gepoch",
-				     (json_int_t)c->epoch, "time", (json_int_t)time_ms, "text",
-				     (const char *)text.data));
-	buf_release(&text);
-}
-
-/* Prints `m` with `view` and returns true if it is a verified group change. */
-static bool print_if_group_change(FILE *f, const struct profile *p, const struct msg *m,
-				  void (*view)(FILE *f, const struct profile *p,
-					       const struct groupchange *c, uint64_t time_ms))
-{
-	struct groupchange c;
-
-	if (!m->is_group_change || groupchange_decode(&c, m->body, m->len, NULL))
-		return false;
-	view(f, p, &c, m->time_ms);
-	return true;
-}
-
-bool view_is_request(const struct profile *p, const struct msg *m)
-{
-	return m->request && !profile_has_contact(p, m->from);
-}
-
-void view_line(FILE *f, const struct profile *p, const struct msg *m)
-{
-	static const char *const cls[] = { "void",	"message", "receipt", "control",
-					   "group key", "call",	   "state",   "event" };
-	struct buf text = BUF_INIT;
-	char at[24];
-
-	if (print_if_group_change(f, p, m, view_change))
-		return;
-	view_time(at, m->time_ms);
-	plain_printable(&text, m->body, m->len, true);
-	fprintf(f, "%s %s", at, m->outgoing ? "me" : profile_display_name(p, m->from));
-	if (is_group_id(m->peer))
-		fprintf(f, " in %s", profile_display_name(p, m->peer));
-	if (m->kind == CONTENT_REPLY && !m->deleted)
-		print_reply_target(f, m);
-	fputs(view_is_request(p, m) ? " (message request): " : ": ", f);
-	if (m->unreadable)
-		fputs("[could not be decrypted]", f);
-	else if (m->deleted)
-		fputs("[deleted]", f);
-	else if (m->kind == CONTENT_TEXT || m->kind == CONTENT_REPLY) {
-		fputs((const char *)text.data, f);
-		print_files(f, m);
-	} else if (m->kind == 0)
-		fprintf(f, "[%s of %u bytes]", cls[m->cls & 7], m->len);
+	for (size_t i = 0; i < m->n_receipts; i++)
+		read += m->receipts[i].read;
+	if (m->n_receipts)
+		buf_printf(b, "  ✓✓ delivered to %zu", m->n_receipts);
 	else
-		fprintf(f, "[%s %s]", cls[m->cls & 7], (const char *)text.data);
-	if (m->edited && !m->deleted)
-		fputs(" (edited)", f);
-	if (m->invited)
-		fputs(" (invitation; see `quipu group invitations`)", f);
-	print_reaction(f, m->peer_reaction);
-	print_reaction(f, m->own_reaction);
-	if (m->plain && m->cls == CLASS_MESSAGE)
-		fputs("  [not encrypted]", f);
-	if (m->outgoing)
-		fprintf(f, "  %s", msg_delivery_status(m));
-	if (m->state == MSG_REJECTED)
-		fprintf(f, " not sent: %s",
-			m->problem[0] ? app_explain_problem(m->problem) : "rejected");
-	fputc('\n', f);
-	buf_release(&text);
+		buf_puts(b, mark[m->delivery]);
+	if (read)
+		buf_printf(b, ", read by %zu", read);
+	if (m->delivery == QUIPU_DELIVERY_REJECTED)
+		buf_printf(b, " not sent: %s", view_safe(app_explain(m->problem)));
 }
 
-json_t *view_id(uint64_t account)
+/* Appends the part before the colon in a line such as: bob, replying to "Who drives?": I do */
+static void put_heading(struct app *a, struct buf *b, const struct quipu_message *m)
 {
-	char text[17];
+	bool is_reply = m->kind == QUIPU_MESSAGE_TEXT && m->target.author && !m->deleted_by;
 
-	snprintf(text, sizeof text, "%016" PRIx64, account);
-	return json_string(text);
+	buf_puts(b, view_name(a, m->author));
+	if (quipu_is_group(m->conversation))
+		buf_printf(b, " in %s", view_name(a, m->conversation));
+	if (is_reply && *m->target.excerpt) {
+		buf_puts(b, ", replying to \"");
+		put_excerpt(a, b, m->target.excerpt, strlen(m->target.excerpt));
+		buf_u8(b, '"');
+	} else if (is_reply) {
+		buf_puts(b, ", replying to an earlier message");
+	}
+	buf_puts(b, m->forwarded ? " (forwarded)" : "");
+	buf_puts(b, m->mentions_me ? " (mentions you)" : "");
+	buf_puts(b, m->request ? " (message request): " : ": ");
 }
 
-void view_mid(char out[33], const uint8_t mid[16])
+static void put_message(struct app *a, struct buf *b, const struct quipu_message *m)
 {
-	hex_encode(out, mid, 16);
+	put_heading(a, b, m);
+	put_content(a, b, m);
+	if (m->edited && !m->deleted_by)
+		buf_puts(b, " (edited)");
+	if (m->invitation)
+		buf_puts(b, " (invitation; see `quipu group invitations`)");
+	for (size_t i = 0; i < m->n_reactions; i++)
+		buf_printf(b, " [%s]", view_safe(m->reactions[i].emoji));
+	if (!m->encrypted && m->kind == QUIPU_MESSAGE_TEXT)
+		buf_puts(b, "  [not encrypted]");
+	put_delivery(b, m);
 }
 
-void view_body(json_t *o, const void *p, size_t n)
+void view_message(struct app *a, const char *event, const struct quipu_message *m)
 {
-	json_t *text = json_stringn(n ? p : "", n);
 	struct buf b = BUF_INIT;
 
-	if (text) {
-		json_object_set_new(o, "text", text);
+	if (a->opt.json) {
+		view_message_json(a, event, m);
 		return;
 	}
-	base64url_put(&b, p, n);
-	json_object_set_new(o, "body64", json_stringn((const char *)b.data, b.len));
+	buf_printf(&b, "%s ", view_time(m->time_ms));
+	if (m->kind == QUIPU_MESSAGE_GAP) {
+		/* The range also counts receipts and notices, so it is only an upper bound. */
+		buf_printf(&b,
+			   "[up to %" PRIu64 " message(s) from any chat are missing here: they "
+			   "expired on the server before this device fetched them]",
+			   m->gap_end - m->inbox_number + 1);
+	} else if (m->change) {
+		buf_printf(&b, "in %s: ", view_name(a, m->conversation));
+		view_change(a, &b, m);
+	} else {
+		put_message(a, &b, m);
+	}
+	puts(as_string(&b));
 	buf_release(&b);
-}
-
-void msg_from_record(struct msg *m, const struct client_record *r)
-{
-	static struct msg_content content;
-
-	msg_content_decode(&content, r->cls, r->form == CLIENT_PLAIN, r->body, r->body_len);
-	memset(m, 0, sizeof *m);
-	m->outgoing = r->flags & RECORD_OWN_COPY;
-	m->peer = m->outgoing ? content.conversation : r->group ? r->group : r->from;
-	m->from = m->outgoing ? 0 : r->from;
-	m->device = r->device;
-	m->n = r->n;
-	m->seq = r->seq;
-	m->lamport = r->lamport;
-	m->time_ms = r->time_ms;
-	m->cls = r->cls;
-	m->kind = content.kind;
-	m->ref_sender = content.ref_sender;
-	memcpy(m->ref, content.ref, 16);
-	m->plain = content.plain;
-	m->unreadable = r->form == CLIENT_UNREADABLE;
-	m->request = r->flags & RECORD_REQUEST && !r->group;
-	m->invited = r->flags & RECORD_REQUEST && r->group;
-	m->state = MSG_ACKED;
-	m->len = (uint32_t)content.text.n;
-	m->body = (uint8_t *)(uintptr_t)content.text.p;
-	m->n_files = content.n_files;
-	m->files = content.files;
-	memcpy(m->mid, r->mid, 16);
-}
-
-void view_print_json(FILE *f, json_t *o)
-{
-	json_dumpf(o, f, JSON_COMPACT);
-	fputc('\n', f);
-	fflush(f);
-	json_decref(o);
-}
-
-static json_t *files_json(const struct msg *m)
-{
-	json_t *all = json_array();
-	struct buf thumb = BUF_INIT;
-	char object[33];
-	unsigned i;
-
-	for (i = 0; i < m->n_files; i++) {
-		const struct attachment *a = &m->files[i];
-		json_t *o = json_pack("{s:s%,s:s%,s:I}", "name",
-				      a->name.n ? (const char *)a->name.p : "", a->name.n, "type",
-				      (const char *)a->type.p, a->type.n, "size",
-				      (json_int_t)a->len);
-
-		view_mid(object, a->object);
-		json_object_set_new(o, "object", json_string(object));
-		if (m->file_no)
-			json_object_set_new(o, "number", json_integer(m->file_no + i));
-		if (a->width && a->height) {
-			json_object_set_new(o, "width", json_integer(a->width));
-			json_object_set_new(o, "height", json_integer(a->height));
-		}
-		if (a->duration_ms)
-			json_object_set_new(o, "duration", json_integer(a->duration_ms));
-		if (a->blurhash.n)
-			json_object_set_new(
-				o, "blurhash",
-				json_stringn((const char *)a->blurhash.p, a->blurhash.n));
-		if (a->thumb.n) { /* WebP, as produced by quipu-image */
-			buf_clear(&thumb);
-			base64url_put(&thumb, a->thumb.p, a->thumb.n);
-			json_object_set_new(o, "thumbnail",
-					    json_stringn((const char *)thumb.data, thumb.len));
-		}
-		json_array_append_new(all, o);
-	}
-	buf_release(&thumb);
-	return all;
-}
-
-static void set_readers(json_t *o, const struct msg *m)
-{
-	json_t *delivered = json_array(), *read = json_array();
-	unsigned i;
-
-	for (i = 0; i < m->n_readers; i++) {
-		json_array_append_new(delivered, view_id(m->readers[i].account));
-		if (m->readers[i].read)
-			json_array_append_new(read, view_id(m->readers[i].account));
-	}
-	json_object_set_new(o, "delivered_to", delivered);
-	json_object_set_new(o, "read_by", read);
-}
-
-void view_json(FILE *f, const struct profile *p, const char *event, const struct msg *m)
-{
-	static const char *const state[] = { "open", "acked", "refused" };
-	json_t *o;
-	char mid[33];
-
-	if (print_if_group_change(f, p, m, view_change_json))
-		return;
-	o = json_object();
-	view_mid(mid, m->mid);
-	json_object_set_new(o, "event", json_string(event));
-	json_object_set_new(o, m->outgoing ? "to" : "from",
-			    view_id(m->outgoing ? m->peer : m->from));
-	json_object_set_new(o, "name",
-			    json_string(profile_display_name(p, m->outgoing ? m->peer : m->from)));
-	if (is_group_id(m->peer)) {
-		json_object_set_new(o, "group", view_id(m->peer));
-		json_object_set_new(o, "group_name", json_string(profile_display_name(p, m->peer)));
-	}
-	if (!m->outgoing)
-		json_object_set_new(o, "n", json_integer((json_int_t)m->n));
-	json_object_set_new(o, "seq", json_integer((json_int_t)m->seq));
-	json_object_set_new(o, "mid", json_string(mid));
-	json_object_set_new(o, "lamport", json_integer((json_int_t)m->lamport));
-	json_object_set_new(o, "time", json_integer((json_int_t)m->time_ms));
-	json_object_set_new(o, "class", json_integer(m->cls));
-	json_object_set_new(o, "encrypted", json_boolean(!m->plain));
-	if (m->unreadable)
-		json_object_set_new(o, "unreadable", json_true());
-	if (m->kind == CONTENT_REPLY) {
-		view_mid(mid, m->ref);
-		json_object_set_new(o, "reply_to", json_string(mid));
-	}
-	if (view_is_request(p, m))
-		json_object_set_new(o, "request", json_true());
-	if (m->invited)
-		json_object_set_new(o, "invited", json_true());
-	if (m->edited)
-		json_object_set_new(o, "edited", json_true());
-	if (m->deleted)
-		json_object_set_new(o, "deleted", json_true());
-	if (m->peer_reaction[0])
-		json_object_set_new(o, "reaction", json_string(m->peer_reaction));
-	if (m->own_reaction[0])
-		json_object_set_new(o, "own_reaction", json_string(m->own_reaction));
-	if (m->outgoing) {
-		json_object_set_new(o, "state", json_string(state[m->state]));
-		json_object_set_new(o, "delivered", json_boolean(m->delivered));
-		json_object_set_new(o, "read", json_boolean(m->read));
-		if (is_group_id(m->peer))
-			set_readers(o, m);
-	}
-	if (m->expires_ms)
-		json_object_set_new(o, "expires", json_integer((json_int_t)m->expires_ms));
-	if (m->problem[0])
-		json_object_set_new(o, "problem", json_string(m->problem));
-	if (m->n_files && !m->deleted)
-		json_object_set_new(o, "files", files_json(m));
-	view_body(o, m->body, m->len);
-	view_print_json(f, o);
 }

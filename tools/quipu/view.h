@@ -3,52 +3,67 @@
 #ifndef QUIPU_TOOLS_QUIPU_VIEW_H
 #define QUIPU_TOOLS_QUIPU_VIEW_H
 
-#include "tools/quipu/message_history.h"
+#include "base/buf.h"
+#include "tools/quipu/app.h"
 
 #include <jansson.h>
 #include <stdio.h>
 
+/* ---- Text ---- */
+
+/* Appends untrusted text to `b` with plain_printable(), and returns the content of `b`. */
+const char *view_escape(struct buf *b, const char *text, size_t n, bool multiline);
+
+/* The results of the next five functions are valid during the next seven calls of any of them. */
+
+/* Escapes one line of untrusted text. */
+const char *view_safe(const char *text);
+/* Returns the escaped name of a contact or group. */
+const char *view_name(struct app *a, uint64_t id);
+/* Quotes a word of a suggested command for the shell, if that is necessary. */
+const char *view_quote(const char *word);
 /* Formats a Unix time in the local time zone: "14:03" for today, "Mon 14:03" for the last six
  * days, and otherwise with the full date. */
-void view_time(char out[24], uint64_t ms);
-
-/* Returns true if `m` is a pending message request from an account that is not a contact. */
-bool view_is_request(const struct profile *p, const struct msg *m);
-
-/* Prints a message as "14:03 bob: hello". */
-void view_line(FILE *f, const struct profile *p, const struct msg *m);
-
-/* Print a group change as "14:03 in trip: ann made bob an admin", or as JSON. */
-void view_change(FILE *f, const struct profile *p, const struct groupchange *c, uint64_t time_ms);
-void view_change_json(FILE *f, const struct profile *p, const struct groupchange *c,
-		      uint64_t time_ms);
-
+const char *view_time(uint64_t ms);
 /* Formats a size, for example "2.3 MiB". */
-void view_size(char out[16], uint64_t bytes);
+const char *view_size(uint64_t bytes);
 
-/* Appends the escaped name of an attachment to `b` and NUL-terminates it. */
-void view_file_name(struct buf *b, const struct attachment *a);
+/* Returns true if stdout is a terminal that understands control sequences. */
+bool view_is_terminal(void);
 
-/* Replaces the content of `b` with a NUL-terminated, one-line preview of the message. */
-void view_excerpt(struct buf *b, const struct msg *m);
+/* Appends a one-line preview of a message to `b`, and returns the content of `b` as a string. */
+const char *view_excerpt(struct app *a, struct buf *b, const struct quipu_message *m);
 
-/* Prints a message as one line of JSON. */
-void view_json(FILE *f, const struct profile *p, const char *event, const struct msg *m);
+/* Prints a message as "14:03 bob: hello", or with --json as an event of the given name. */
+void view_message(struct app *a, const char *event, const struct quipu_message *m);
 
-/* Adds a body to `o`: as "text" if it is valid UTF-8, and otherwise as "body64" in base64url. */
-void view_body(json_t *o, const void *p, size_t n);
+/* Returns true if this device queued the message. */
+bool view_is_local(struct app *a, const struct quipu_message *m);
 
-/* Returns a new JSON string with an account or group ID in hex. */
-json_t *view_id(uint64_t account);
+/* The rules of a group. `name` is the action in `quipu group rules`; the last rule has none. */
+#define VIEW_RULES 4
+extern const struct view_rule {
+	enum quipu_rule bit;
+	const char *name, *text;
+} view_rules[VIEW_RULES];
 
-/* Formats a message ID in hex. */
-void view_mid(char out[33], const uint8_t mid[16]);
+/* Appends a sentence such as "ann made bob an admin", and returns the content of `b`. */
+const char *view_change(struct app *a, struct buf *b, const struct quipu_message *m);
 
-/* Converts a record to a message. m->body points into the record and is not NUL-terminated.
- * m->files is valid until the next call. */
-void msg_from_record(struct msg *m, const struct client_record *r);
+/* ---- JSON (view_json.c) ---- */
 
-/* Prints `o` on one line and flushes the stream. Takes ownership of `o`. */
-void view_print_json(FILE *f, json_t *o);
+/* Returns a new string, which is escaped if `text` is not UTF-8. */
+json_t *view_string(const char *text);
+/* Returns a new string with an account or group ID in hex. */
+json_t *view_id(uint64_t id);
+/* Returns a new string with n bytes, at most 32, in hex. */
+json_t *view_hex(const uint8_t *bytes, size_t n);
+
+/* Prints an object on one line, after a field "event", and flushes stdout. view_print_event()
+ * takes ownership of `fields`. view_event() takes the arguments of json_pack(). */
+void view_print_event(const char *event, json_t *fields);
+#define view_event(event, ...) view_print_event(event, json_pack(__VA_ARGS__))
+
+void view_message_json(struct app *a, const char *event, const struct quipu_message *m);
 
 #endif

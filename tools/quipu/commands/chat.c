@@ -4,68 +4,54 @@
  * acknowledged it, and the prompt shows whether the peer is online or typing. Otherwise output
  * is only appended. */
 #include "base/alloc.h"
-#include "base/proto/group_rules.h"
-#include "base/proto/message_class.h"
-#include "client/uv/rest.h"
-#include "client/messenger/expiry.h"
-#include "client/messenger/account_state.h"
-#include "tools/quipu/chat_files.h"
-#include "tools/quipu/input.h"
-#include "tools/quipu/commands/conversation_state.h"
-#include "tools/quipu/commands/contacts.h"
+#include "base/clock.h"
+#include "base/map.h"
+#include "tools/lib/display.h"
+#include "tools/quipu/commands/commands.h"
+#include "tools/quipu/compose.h"
+#include "tools/quipu/duration.h"
+#include "tools/quipu/messages.h"
 #include "tools/quipu/prompt.h"
-#include "tools/quipu/receipts.h"
-#include "tools/quipu/commands/timer.h"
 #include "tools/quipu/view.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#define BACKLOG 20		/* messages shown at startup without --count */
-#define SLOW_SEND_MS 1500	/* wait for an ack before showing a notice */
-#define TYPING_TTL_S 8		/* lifetime of a typing indicator */
-#define TYPING_INTERVAL_MS 5000 /* interval at which the indicator is refreshed */
+#define BACKLOG 20	  /* messages shown at startup without --count */
+#define SLOW_SEND_MS 1500 /* wait for an ack before showing a notice */
+#define JOBS_MAX 16	  /* slash commands in progress */
+#define PENDING_MAX 4096  /* input pauses at this many unacknowledged messages */
 
-struct chat {
-	struct app app;
-	const struct options *opt;
-	struct input in;
-	struct prompt prompt;
-	struct client_rest *rest; /* fetches the account's settings */
-	struct client_request settings_request;
-	uv_timer_t typing_timer; /* expires the peer's typing indicator */
-	uint64_t typing_sent_ms; /* when we last sent a typing indicator */
-	uint64_t last_seen_ms;	 /* when the peer was last online */
-	bool online, typing, share_typing;
-	struct chat_files transfers;
-	struct chat_contacts contacts;
-	struct receipts receipts;
-	struct read_marker read_marker;
-	struct history history;
-	uv_timer_t slow_timer;
-	uint64_t peer;
-	bool request_pending; /* the peer's message request has not been accepted */
-	bool interactive;     /* the terminal supports cursor movement */
-	bool can_erase_input; /* the last typed line is directly above the prompt */
-	bool input_active, was_connected, rejected;
+/* A slash command that needs the server. */
+struct job {
+	enum { JOB_FREE, JOB_UPLOAD, JOB_DOWNLOAD, JOB_BLOCK, JOB_UNBLOCK } kind;
+	struct quipu_op op;
+	struct quipu_sent sent;
+	char *path;
 };
 
-static const char *peer_name(const struct chat *c)
-{
-	return profile_display_name(&c->app.profile, c->peer);
-}
+struct chat {
+	struct app *app;
+	uint64_t peer;
+	struct prompt prompt;
+	struct composition composition;
+	struct map pending; /* the set of IDs of messages from this chat without an outcome */
+	struct job jobs[JOBS_MAX];
+	unsigned n_jobs;
+	uv_timer_t typing_timer; /* active while the peer is typing */
+	uv_timer_t slow_timer;
+	uint64_t last_seen_ms; /* when the peer was last online */
+	uint64_t receipt_id;   /* the newest message whose new receipt is not displayed yet */
+	uint64_t typed_id;     /* the message whose typed line is directly above the prompt */
+	bool online, unread, request_explained, was_connected, lost_connection, failed, ended, quit;
+};
 
-/* Records that other output follows the last typed line, so that line must not be erased. */
-static void keep_typed_line(struct chat *c)
-{
-	c->can_erase_input = false;
-}
+/* ---- Output ------------------------------------------------------------------------------ */
 
 static void print_notice(struct chat *c, const char *text)
 {
-	keep_typed_line(c);
+	c->typed_id = 0;
 	prompt_hide(&c->prompt);
 	printf("[%s]\n", text);
 	fflush(stdout);
@@ -74,12 +60,12 @@ static void print_notice(struct chat *c, const char *text)
 
 static void show_notice(struct chat *c, const char *text)
 {
-	if (!c->opt->json && !c->opt->quiet)
+	if (!c->app->opt.json && !c->app->opt.quiet)
 		print_notice(c, text);
 }
 
 /* Prints above the prompt if there is one, because stderr output would garble the input line. */
-static void on_app_notice(struct app *a, const char *text)
+static void on_notice(struct app *a, const char *text)
 {
 	struct chat *c = a->arg;
 
@@ -89,393 +75,325 @@ static void on_app_notice(struct app *a, const char *text)
 		fprintf(stderr, "quipu: %s\n", text);
 }
 
-static void show_message(struct chat *c, const struct msg *m)
+static void on_progress(struct app *a, const char *label, unsigned percent)
+{
+	struct chat *c = a->arg;
+	char text[sizeof c->prompt.status];
+
+	snprintf(text, sizeof text, "%u %% %s", percent, label);
+	prompt_set_status(&c->prompt, text);
+}
+
+static void show_message(struct chat *c, const char *event, const struct quipu_message *m)
 {
 	prompt_hide(&c->prompt);
-	if (c->opt->json)
-		view_json(stdout, &c->app.profile, "message", m);
-	else
-		view_line(stdout, &c->app.profile, m);
+	if (c->typed_id == m->id)
+		fputs("\033[A\033[2K", stdout); /* move up and erase the typed line */
+	c->typed_id = 0;
+	view_message(c->app, event, m);
 	fflush(stdout);
 	prompt_show(&c->prompt);
 }
-
-/* ---- Presence and typing indicators ------------------------------------------------------ */
 
 static void update_status(struct chat *c)
 {
-	char text[96] = "", at[24];
+	const char *name = view_name(c->app, c->peer);
+	bool typing = uv_is_active((uv_handle_t *)&c->typing_timer);
+	char text[sizeof c->prompt.status] = "";
 
-	if (c->typing) {
-		snprintf(text, sizeof text, "%s is typing", peer_name(c));
-	} else if (c->online) {
-		snprintf(text, sizeof text, "%s is online", peer_name(c));
-	} else if (c->last_seen_ms) {
-		view_time(at, c->last_seen_ms);
-		snprintf(text, sizeof text, "%s last seen %s", peer_name(c), at);
-	}
-	if (c->prompt.open)
-		prompt_set_status(&c->prompt, text);
-	else if (*text && !c->typing && !c->opt->json && isatty(1))
-		show_notice(c, text);
-}
-
-static void on_typing_expired(uv_timer_t *t)
-{
-	struct chat *c = t->data;
-
-	c->typing = false;
-	update_status(c);
-}
-
-static void on_ephemeral_signal(struct chat *c, const struct client_ephemeral *event)
-{
-	bool typing = strcmp(event->kind, "typing") == 0 && !event->group;
-
-	if (c->opt->json && (typing || !*event->kind))
-		view_print_json(stdout,
-				json_pack("{s:s,s:o,s:s,s:b,s:I}", "event",
-					  typing ? "typing" : "presence", "account",
-					  view_id(event->account), "name",
-					  profile_display_name(&c->app.profile, event->account),
-					  "here", typing || event->online, "last",
-					  (json_int_t)event->last_seen_ms));
-	if (event->account != c->peer || (!typing && *event->kind))
-		return;
-	if (typing) {
-		c->typing = true;
-		uv_timer_start(&c->typing_timer, on_typing_expired, event->ttl_s * 1000, 0);
-	} else {
-		c->online = event->online;
-		c->last_seen_ms = event->last_seen_ms;
-	}
-	update_status(c);
-}
-
-static void on_typing(void *arg)
-{
-	struct chat *c = arg;
-	uint64_t now = uv_now(&c->app.loop);
-
-	/* The sender of a pending message request must not learn that it was seen. */
-	if (!c->share_typing || c->request_pending ||
-	    (c->typing_sent_ms && now < c->typing_sent_ms + TYPING_INTERVAL_MS))
-		return;
-	c->typing_sent_ms = now;
-	client_signal(c->app.client, c->peer, "typing", TYPING_TTL_S);
-	app_kick(&c->app);
-}
-
-/* Typing indicators are sent only if the account shares its presence. */
-static void on_settings(void *arg, const struct client_response *response, const char *error)
-{
-	struct chat *c = arg;
-	json_t *o = response && response->status == 200 ?
-			    json_loadb(client_response_body(response), response->length, 0, NULL) :
-			    NULL;
-
-	(void)error;
-	c->share_typing = json_is_true(json_object_get(o, "presence"));
-	json_decref(o);
-	if (c->prompt.line.len)
-		on_typing(c);
-}
-
-/* Subscribes to the peer's presence and, on an interactive terminal, publishes our own. */
-static void start_presence(struct chat *c)
-{
-	const struct profile *p = &c->app.profile;
-	struct err e;
-
-	if (is_group_id(c->peer))
-		return;
-	client_watch(c->app.client, &c->peer, 1);
-	if (!c->prompt.open || c->opt->no_receipts)
-		return;
-	client_set_foreground(c->app.client, true);
-	c->settings_request = (struct client_request){ .method = "GET",
-						       .path = "/v1/settings",
-						       .token = p->token };
-	if (client_rest_open(&c->rest, &c->app.loop, p->gateways, p->n_gateways, p->ca, &e))
-		c->rest = NULL;
-	else
-		client_rest_call(c->rest, &c->settings_request, on_settings, c);
-}
-
-/* ---- Engine events ----------------------------------------------------------------------- */
-
-static void stop_if_done(struct chat *c)
-{
-	if (!c->input_active)
-		read_marker_flush(&c->read_marker);
-	if (!c->input_active && client_outbox_len(c->app.client) == 0 && !c->contacts.busy &&
-	    chat_files_pending(&c->transfers) == 0)
-		app_stop(&c->app, c->rejected ? APP_FAILED : APP_OK);
-}
-
-static void on_settled(struct chat *c, const struct client_settled *d)
-{
-	struct store_op op = { .kind = STORE_SETTLE, .settle = *d };
-	struct msg *m = history_find_outgoing(&c->history, d->mid);
-
-	history_add(&c->history, &op);
-	if (!m || m->cls != CLASS_MESSAGE)
-		return;
-	c->rejected |= m->state == MSG_REJECTED;
-	prompt_hide(&c->prompt);
-	if (c->interactive && c->can_erase_input)
-		fputs("\033[A\033[2K", stdout); /* move up and erase the typed line */
-	keep_typed_line(c);
-	show_message(c, m);
-}
-
-/* A group message is redisplayed only when all other members have read it. */
-static bool read_by_all(const struct chat *c, const struct msg *m)
-{
-	const struct groupstate *s = messenger_group_state(c->app.messenger, m->peer);
-
-	return m->peer == c->peer && s && msg_read_count(m) + 1 >= s->n;
-}
-
-/* Redisplays the newest message that the receipt covers, with its new delivery status. */
-static void on_receipt(struct chat *c, const struct client_record *r)
-{
-	struct msg_content content;
-	struct msg *m;
-
-	msg_content_decode(&content, r->cls, r->form == CLIENT_PLAIN, r->body, r->body_len);
-	if (content.mids.n < 16)
-		return;
-	m = history_find_outgoing(&c->history, content.mids.p + content.mids.n - 16);
-	if (!m || (is_group_id(m->peer) ? !c->opt->json && !read_by_all(c, m) : m->peer != r->from))
-		return;
-	keep_typed_line(c);
-	prompt_hide(&c->prompt);
-	if (c->opt->json)
-		view_json(stdout, &c->app.profile, "ticks", m);
-	else
-		view_line(stdout, &c->app.profile, m);
-	fflush(stdout);
-	prompt_show(&c->prompt);
-}
-
-/* Displays a verified group change. The server's unverified event records are not displayed. */
-static void on_group_change(struct app *a, const struct groupchange *g)
-{
-	struct chat *c = a->arg;
-
-	if (g->group != c->peer || g->action == GROUPCHANGE_DEVICE)
-		return;
-	keep_typed_line(c);
-	prompt_hide(&c->prompt);
-	(c->opt->json ? view_change_json : view_change)(stdout, &a->profile, g,
-							clock_wall_ms(&clock_real));
-	fflush(stdout);
-	prompt_show(&c->prompt);
-}
-
-static bool is_muted(struct chat *c, uint64_t peer)
-{
-	struct conversation_state state;
-
-	conversation_state_get(&state, account_state_get(c->app.messenger), peer);
-	buf_release(&state.labels);
-	return state.muted_until_ms;
+	if (typing || c->online)
+		snprintf(text, sizeof text, "%s is %s", name, typing ? "typing" : "online");
+	else if (c->last_seen_ms)
+		snprintf(text, sizeof text, "%s last seen %s", name, view_time(c->last_seen_ms));
+	prompt_set_status(&c->prompt, text);
 }
 
 /* Explains once how to respond to a message request from the peer. */
-static void explain_message_request(struct chat *c, const struct msg *m)
+static void explain_request(struct chat *c)
 {
-	if (c->request_pending || m->peer != c->peer || !view_is_request(&c->app.profile, m))
-		return;
-	c->request_pending = true;
-	show_notice(c, "Message request: reply or type /accept NAME to accept it, or /block to "
-		       "block the sender");
+	if (!c->request_explained)
+		show_notice(c,
+			    "Message request: reply or type /accept NAME to accept it, or /block "
+			    "to block the sender");
+	c->request_explained = true;
 }
 
-static void show_expiry_timer(struct chat *c)
-{
-	char text[160];
+/* ---- Events ------------------------------------------------------------------------------ */
 
-	timer_format(text, sizeof text, expiry_get_timer(c->app.messenger, c->peer));
-	show_notice(c, text);
+static void on_typing_expired(uv_timer_t *timer)
+{
+	update_status(timer->data);
 }
 
-static void on_record(struct chat *c, const struct client_record *r)
+static void on_presence(struct chat *c, const struct quipu_event *ev)
 {
-	const struct msg *last;
-	struct msg m;
+	bool typing = ev->type == QUIPU_EVENT_TYPING;
+	uint64_t now = clock_wall_ms(&clock_real);
 
-	history_add_record(&c->history, r);
-	if (r->cls == CLASS_RECEIPT) {
-		on_receipt(c, r);
+	if (c->app->opt.json)
+		view_event(typing ? "typing" : "presence", "{s:o,s:s,s:b,s:I}", "account",
+			   view_id(ev->id), "name", quipu_name(c->app->q, ev->id), "here",
+			   typing || ev->online, "last", (json_int_t)(typing ? 0 : ev->time_ms));
+	if (ev->id != c->peer)
 		return;
+	if (typing) {
+		uv_timer_start(&c->typing_timer, on_typing_expired,
+			       ev->time_ms > now ? ev->time_ms - now : 0, 0);
+	} else {
+		c->online = ev->online;
+		c->last_seen_ms = ev->time_ms;
 	}
-	msg_from_record(&m, r);
-	if (m.kind == CONTENT_TIMER && m.peer == c->peer)
-		show_expiry_timer(c);
-	if (r->cls != CLASS_MESSAGE)
-		return;
-	m.request = m.request && !history_has_sent_to(&c->history, m.peer);
-	history_link_reply(&c->history, &m, c->app.profile.account);
-	last = c->history.msg[c->history.n - 1];
-	if (memcmp(last->mid, m.mid, sizeof m.mid) == 0)
-		m.file_no = last->file_no;
-	if (!c->opt->no_receipts)
-		receipts_enqueue(&c->receipts, m.peer == c->peer ? RECEIPT_READ : RECEIPT_DELIVERED,
-				 &m);
-	read_marker_advance(&c->read_marker, &m);
-	keep_typed_line(c);
-	if (m.peer == c->peer && c->typing) {
-		uv_timer_stop(&c->typing_timer);
-		on_typing_expired(&c->typing_timer);
-	}
-	if (m.peer == c->peer || c->opt->json) {
-		show_message(c, &m);
-		explain_message_request(c, &m);
-	} else if (!c->opt->quiet && !is_muted(c, m.peer)) {
-		char text[PROFILE_NAME_MAX + 64];
+	update_status(c);
+}
 
-		snprintf(text, sizeof text, "%s %s; see `quipu history`",
-			 profile_display_name(&c->app.profile, r->from),
-			 view_is_request(&c->app.profile, &m) ? "sent a message request" :
-								"sent a message");
+static void announce_other_chat(struct chat *c, const struct quipu_message *m)
+{
+	struct quipu_conversation *other = NULL;
+	char *text;
+
+	if (m->delivery != QUIPU_DELIVERY_INCOMING || m->change ||
+	    quipu_get_conversation(c->app->q, m->conversation, &other, NULL))
+		return;
+	text = xasprintf("%s %s; see `quipu history`", view_name(c->app, m->author),
+			 m->mentions_me ? "mentioned you" :
+			 m->request	? "sent a message request" :
+					  "sent a message");
+	if (!other->muted_until_ms)
 		show_notice(c, text);
-	}
+	free(text);
+	quipu_free(other);
 }
 
-static void on_event(struct app *a, const struct client_event *ev)
+static void on_message(struct chat *c, const struct quipu_message *m)
 {
+	bool here = m->conversation == c->peer;
+
+	/* A local message is displayed once it is settled, and a control message as an update. */
+	if (view_is_local(c->app, m) || m->kind >= QUIPU_MESSAGE_EDIT)
+		return;
+	if (here && m->author == c->peer) {
+		uv_timer_stop(&c->typing_timer);
+		update_status(c);
+	}
+	if (here || m->kind == QUIPU_MESSAGE_GAP || (c->app->opt.json && !m->change))
+		show_message(c, "message", m);
+	else
+		announce_other_chat(c, m);
+	if (here && m->request)
+		explain_request(c);
+	c->unread |= here && m->delivery == QUIPU_DELIVERY_INCOMING;
+}
+
+static bool is_read_by_all(struct chat *c, const struct quipu_message *m)
+{
+	struct quipu_group *group;
+	size_t read = 1; /* the author */
+	bool all;
+
+	if (quipu_get_group(c->app->q, m->conversation, &group, NULL))
+		return false;
+	for (size_t i = 0; i < m->n_receipts; i++)
+		read += m->receipts[i].read;
+	all = read >= group->n_members;
+	quipu_free(group);
+	return all;
+}
+
+/* Redisplays a changed message. Of those that one receipt covers only the newest is displayed,
+ * and in a group only when all members have read it. */
+static void on_updated(struct chat *c, const struct quipu_message *m)
+{
+	bool has_receipt = m->delivery >= QUIPU_DELIVERY_DELIVERED;
+
+	if (c->app->opt.json)
+		show_message(c, has_receipt ? "ticks" : "updated", m);
+	else if (m->conversation != c->peer)
+		return;
+	else if (!has_receipt || m->edited || m->deleted_by || m->n_reactions)
+		show_message(c, "updated", m);
+	else if (m->id > c->receipt_id && (!quipu_is_group(c->peer) || is_read_by_all(c, m)))
+		c->receipt_id = m->id;
+}
+
+static void show_receipt(struct chat *c)
+{
+	struct quipu_message *m = NULL;
+
+	if (c->receipt_id && !quipu_get_message(c->app->q, c->receipt_id, &m, NULL))
+		show_message(c, "ticks", m);
+	quipu_free(m);
+	c->receipt_id = 0;
+}
+
+static void on_event(struct app *a, const struct quipu_event *ev)
+{
+	const struct quipu_message *m = ev->message;
 	struct chat *c = a->arg;
 
-	switch (ev->type) {
-	case CLIENT_EV_RECORD:
-		on_record(c, ev->record);
-		break;
-	case CLIENT_EV_SETTLED:
-		on_settled(c, ev->settled);
-		stop_if_done(c);
-		break;
-	case CLIENT_EV_GAP:
-		show_notice(c, "Some messages are no longer available on the server");
-		break;
-	case CLIENT_EV_STATE:
-		if (ev->state == CLIENT_LIVE)
+	if (ev->type == QUIPU_EVENT_MESSAGE) {
+		on_message(c, m);
+	} else if (ev->type == QUIPU_EVENT_SETTLED) {
+		if (map_del(&c->pending, m->id) && m->delivery == QUIPU_DELIVERY_REJECTED)
+			c->failed = true;
+		if (m->kind < QUIPU_MESSAGE_EDIT && (m->conversation == c->peer || a->opt.json))
+			show_message(c, "message", m);
+	} else if (ev->type == QUIPU_EVENT_UPDATED) {
+		on_updated(c, m);
+	} else if (ev->type == QUIPU_EVENT_PRESENCE || ev->type == QUIPU_EVENT_TYPING) {
+		on_presence(c, ev);
+	} else if (ev->type == QUIPU_EVENT_STATE &&
+		   (ev->state == QUIPU_STATE_ONLINE || ev->state == QUIPU_STATE_STANDBY)) {
+		/* Handing the device to another process and back is not worth a notice. */
+		if (!c->was_connected || c->lost_connection)
 			show_notice(c, c->was_connected ? "reconnected" : "connected");
-		c->was_connected |= ev->state == CLIENT_LIVE;
-		break;
-	case CLIENT_EV_EPHEMERAL:
-		on_ephemeral_signal(c, ev->ephemeral);
-		break;
-	default:
-		break;
+		c->was_connected = true;
+		c->lost_connection = false;
 	}
+	c->lost_connection |= a->offline;
 }
 
-/* ---- Slow sends -------------------------------------------------------------------------- */
-
-static void on_slow_send(uv_timer_t *t)
+static void on_slow_send(uv_timer_t *timer)
 {
-	struct chat *c = t->data;
+	struct chat *c = timer->data;
 
-	if (client_outbox_len(c->app.client) && !c->opt->json)
-		show_notice(c, client_state(c->app.client) < CLIENT_CATCHUP ?
+	if (c->pending.len)
+		show_notice(c, c->app->offline ?
 				       "not connected; messages will be sent after reconnecting" :
 				       "waiting for the server");
 }
 
-/* ---- File and contact commands ----------------------------------------------------------- */
+/* ---- Slash commands ---------------------------------------------------------------------- */
 
-static void on_file_notice(void *arg, const char *text)
+static void on_job_done(struct quipu_op *op)
 {
-	show_notice(arg, text);
+	struct job *job = (struct job *)((char *)op - offsetof(struct job, op));
+	struct chat *c = op->arg;
+	struct quipu_message *m = NULL;
+	char *text;
+
+	if (op->error.code) {
+		app_report(c->app, &op->error);
+	} else if (job->kind == JOB_UPLOAD) {
+		if (!quipu_get_message(c->app->q, job->sent.id, &m, NULL) &&
+		    m->delivery == QUIPU_DELIVERY_PENDING)
+			map_put(&c->pending, m->id, c);
+	} else if (job->kind == JOB_DOWNLOAD) {
+		text = xasprintf("Saved as %s", view_safe(job->path));
+		show_notice(c, text);
+		free(text);
+	} else {
+		contacts_show_status(c->app, c->peer, job->kind == JOB_BLOCK);
+	}
+	quipu_free(m);
+	quipu_free(job->path);
+	job->kind = JOB_FREE;
+	c->n_jobs--;
+	update_status(c);
+	app_wake(c->app);
 }
 
-static void on_file_status(void *arg, const char *text)
+/* Input pauses while all jobs are in use, so there is always a free one. */
+static struct job *new_job(struct chat *c, int kind)
 {
-	struct chat *c = arg;
+	struct job *job = c->jobs;
 
-	if (!*text)
-		update_status(c);
-	else if (c->prompt.open)
-		prompt_set_status(&c->prompt, text);
+	while (job->kind != JOB_FREE)
+		job++;
+	*job = (struct job){ .kind = kind, .op = { .done = on_job_done, .arg = c } };
+	c->n_jobs++;
+	return job;
 }
 
-static void on_file_sent(void *arg, const struct pending_upload *s, uint64_t seq)
+/* Returns the text after `word` if `line` starts with that word, and otherwise NULL. */
+static const char *skip_word(const char *line, const char *word)
 {
-	static struct msg_content content;
-	struct chat *c = arg;
-	unsigned i;
+	size_t n = strlen(word);
 
-	content.kind = CONTENT_TEXT;
-	content.text = s->text;
-	content.n_files = s->n;
-	for (i = 0; i < s->n; i++)
-		content.files[i] = s->file[i].attachment;
-	history_add_outgoing(&c->history, s->mid, s->to, seq, &content);
+	if (strncmp(line, word, n) != 0 || (line[n] && line[n] != ' '))
+		return NULL;
+	return line + n + strspn(line + n, " ");
 }
 
-static void on_file_idle(void *arg)
+/* Expands a leading "~/" in the path, as a shell would. */
+static void send_file(struct chat *c, const char *args)
 {
-	stop_if_done(arg);
-}
+	const char *original = skip_word(args, "--original"), *home = getenv("HOME");
+	const char *path = original ? original : args;
+	bool expand = home && strncmp(path, "~/", 2) == 0;
+	struct job *job;
+	char *full;
 
-static void on_contact_updated(void *arg)
-{
-	struct chat *c = arg;
-
-	c->request_pending = c->request_pending &&
-			     c->contacts.new_status != CONTACT_STATUS_ACCEPTED;
-	stop_if_done(c);
-}
-
-static int open_slash_commands(struct chat *c)
-{
-	struct chat_files *cf = &c->transfers;
-
-	cf->peer = c->peer;
-	cf->history = &c->history;
-	cf->notice = on_file_notice;
-	cf->status = on_file_status;
-	cf->sent = on_file_sent;
-	cf->idle = on_file_idle;
-	cf->arg = c;
-	c->contacts = (struct chat_contacts){
-		.app = &c->app, .notice = on_file_notice, .done = on_contact_updated, .arg = c
-	};
-	return chat_files_open(cf, &c->app);
-}
-
-/* ---- User input -------------------------------------------------------------------------- */
-
-static void send_text(struct chat *c, const char *text, size_t n)
-{
-	struct msg_content content = { 0 };
-	uint8_t mid[16];
-	uint64_t seq;
-	struct err e;
-
-	rand_fill(&rand_real, mid, sizeof mid);
-	if (app_send_text(&c->app, c->peer, text, n, mid, &seq, &e)) {
-		app_report_error(&c->app, "send", "%s", e.msg);
+	if (!*path) {
+		show_notice(c, "usage: /file [--original] PATH");
 		return;
 	}
-	c->request_pending = false;
-	content.kind = CONTENT_TEXT;
-	content.plain = c->opt->plain;
-	content.text = span_of(text, n);
-	history_add_outgoing(&c->history, mid, c->peer, seq, &content);
-	uv_timer_start(&c->slow_timer, on_slow_send, SLOW_SEND_MS, 0);
+	full = xasprintf("%s%s", expand ? home : "", path + expand);
+	compose_draft(c->app, &c->composition, c->peer, "", 0);
+	c->composition.draft.flags |= original ? QUIPU_SEND_ORIGINAL : 0;
+	job = new_job(c, JOB_UPLOAD);
+	if (quipu_send_files(c->app->q, c->peer, &c->composition.draft, (const char *[]){ full }, 1,
+			     &job->sent, &job->op))
+		on_job_done(&job->op);
+	free(full);
+}
+
+/* Without a number, downloads the last file received in this chat. */
+static void get_file(struct chat *c, const char *number)
+{
+	struct messages it = { .query = { .conversation = c->peer,
+					  .flags = QUIPU_QUERY_ATTACHMENTS |
+						   QUIPU_QUERY_INCOMING } };
+	const struct quipu_message *m = *number ? NULL : messages_next(c->app, &it);
+	uint64_t id = m && m->n_attachments ? m->attachments[m->n_attachments - 1].id : 0;
+	struct job *job;
+
+	messages_end(&it);
+	if (!id && cli_parse_number(number, 1, UINT64_MAX, &id, NULL)) {
+		show_notice(c, "no such attachment");
+		return;
+	}
+	job = new_job(c, JOB_DOWNLOAD);
+	if (quipu_download(c->app->q, id, ".", &job->path, &job->op))
+		on_job_done(&job->op);
+}
+
+static void set_blocked(struct chat *c, bool blocked)
+{
+	struct job *job = new_job(c, blocked ? JOB_BLOCK : JOB_UNBLOCK);
+
+	if (quipu_block(c->app->q, c->peer, blocked, &job->op))
+		on_job_done(&job->op);
+}
+
+static void accept_request(struct chat *c, const char *name)
+{
+	struct quipu_error e;
+
+	if (!*name && !*contacts_name(c->app, c->peer))
+		show_notice(c, "A new contact needs a name: /accept NAME");
+	else if (*name && quipu_set_contact(c->app->q, c->peer, name, &e))
+		app_report(c->app, &e);
+	else
+		set_blocked(c, false);
 }
 
 static void run_slash_command(struct chat *c, const char *line)
 {
+	const char *args;
+
 	if (strcmp(line, "/quit") == 0 || strcmp(line, "/q") == 0)
-		app_stop(&c->app, APP_OK);
+		c->quit = true;
 	else if (strcmp(line, "/status") == 0)
-		show_notice(c, client_state_name(client_state(c->app.client)));
-	else if (!chat_files_command(&c->transfers, line) &&
-		 !chat_contacts_command(&c->contacts, c->peer, line))
+		show_notice(c, quipu_state_name(quipu_state(c->app->q, NULL)));
+	else if ((args = skip_word(line, "/file")))
+		send_file(c, args);
+	else if ((args = skip_word(line, "/get")))
+		get_file(c, args);
+	else if ((args = skip_word(line, "/accept")))
+		accept_request(c, args);
+	else if (strcmp(line, "/block") == 0 || strcmp(line, "/unblock") == 0)
+		set_blocked(c, line[1] == 'b');
+	else
 		show_notice(c,
 			    "Commands: /file [--original] PATH sends a file, /get [NUMBER] "
 			    "downloads one, /accept NAME accepts a message request, /block and "
@@ -483,111 +401,151 @@ static void run_slash_command(struct chat *c, const char *line)
 			    "/quit exits. Type // to start a message with a slash");
 }
 
-static void on_line(void *arg, char *line, size_t n)
-{
-	struct chat *c = arg;
+/* ---- Input ------------------------------------------------------------------------------- */
 
-	if (!line) {
-		c->input_active = false;
-	} else if (line[0] == '/' && line[1] != '/') {
-		run_slash_command(c, line);
-	} else if (n) {
-		c->can_erase_input = true;
-		c->typing_sent_ms = 0; /* the next keystroke sends a new indicator */
-		send_text(c, line[0] == '/' ? line + 1 : line, line[0] == '/' ? n - 1 : n);
+static void handle_line(struct chat *c, const struct input_item *line)
+{
+	bool slash = line->text[0] == '/';
+	struct quipu_sent sent;
+	struct quipu_error e;
+
+	c->typed_id = 0;
+	if (slash && line->text[1] != '/') {
+		run_slash_command(c, line->text);
+		return;
 	}
-	app_kick(&c->app);
-	stop_if_done(c);
+	if (!line->size)
+		return;
+	compose_draft(c->app, &c->composition, c->peer, line->text + slash, line->size - slash);
+	if (compose_check_input(line, &e) ||
+	    quipu_send(c->app->q, c->peer, &c->composition.draft, &sent, &e)) {
+		app_report(c->app, &e);
+		c->failed = true;
+		return;
+	}
+	map_put(&c->pending, sent.id, c);
+	/* A typed line that has wrapped stays, because erasing would remove only its last row. */
+	if (c->prompt.open && display_width(line->text, line->size) < prompt_columns())
+		c->typed_id = sent.id;
+	uv_timer_start(&c->slow_timer, on_slow_send, SLOW_SEND_MS, 0);
 }
 
-/* ---- Startup ----------------------------------------------------------------------------- */
-
-/* Prints the conversation's latest messages and queues the read receipts not yet sent. */
-static void show_backlog(struct chat *c)
+static void handle_key(struct chat *c, uint8_t key)
 {
-	uint64_t max = c->opt->count ? c->opt->count : BACKLOG, n = 0;
-	size_t i, from = 0;
+	struct buf *line = &c->prompt.line;
+	enum prompt_result result = prompt_feed(&c->prompt, key);
 
-	history_sort(&c->history, c->app.profile.account);
-	for (i = c->history.n; i && n < max; i--) {
-		const struct msg *m = c->history.msg[i - 1];
-
-		n += m->peer == c->peer && (m->cls == CLASS_MESSAGE || m->is_group_change);
-		from = i - 1;
-	}
-	for (i = from; i < c->history.n; i++) {
-		const struct msg *m = c->history.msg[i];
-
-		if (m->peer != c->peer || (m->cls != CLASS_MESSAGE && !m->is_group_change))
-			continue;
-		show_message(c, m);
-		read_marker_advance(&c->read_marker, m);
-		if (!m->outgoing && !m->is_group_change && !c->opt->no_receipts &&
-		    !history_read_receipt_sent(&c->history, m->mid))
-			receipts_enqueue(&c->receipts, RECEIPT_READ, m);
-	}
-	for (i = from; i < c->history.n; i++)
-		explain_message_request(c, c->history.msg[i]);
+	c->ended = result == PROMPT_END;
+	if (result != PROMPT_LINE)
+		return;
+	handle_line(c, &(struct input_item){ .text = (char *)line->data, .size = line->len });
+	buf_clear(line);
 }
 
-int cmd_chat(const struct options *o, int argc, char **argv)
+static void handle_input(struct chat *c)
 {
-	static struct chat c;
-	const char *term = getenv("TERM");
-	struct err e;
-	size_t waiting;
+	enum input_unit unit = c->prompt.open ? INPUT_BYTE : INPUT_LINE;
+	struct input_item item;
+	bool edited = false;
+
+	while (!c->quit && !c->ended && c->n_jobs < JOBS_MAX && c->pending.len < PENDING_MAX &&
+	       input_next(c->app, unit, &item)) {
+		edited = c->prompt.open;
+		if (c->prompt.open)
+			handle_key(c, (uint8_t)item.text[0]);
+		else
+			handle_line(c, &item);
+	}
+	c->ended |= input_ended();
+	if (!edited)
+		return;
+	prompt_show(&c->prompt);
+	if (c->prompt.line.len && c->prompt.line.data[0] != '/' && !c->app->opt.no_receipts &&
+	    !quipu_is_group(c->peer))
+		quipu_typing(c->app->q, c->peer);
+}
+
+/* ---- Main loop --------------------------------------------------------------------------- */
+
+static int show_backlog(struct chat *c)
+{
+	struct app *a = c->app;
+	struct quipu_conversation *state;
+	struct quipu_error e;
 	int rv;
 
-	(void)argc;
-	c.opt = o;
-	rv = app_open(&c.app, o, on_event, &c);
+	if (quipu_get_conversation(a->q, c->peer, &state, &e))
+		return app_report(a, &e);
+	if (state->timer_s)
+		show_notice(c, duration_describe_timer(state->timer_s));
+	rv = messages_print(a, (struct quipu_query){ .conversation = c->peer },
+			    a->opt.count ? a->opt.count : BACKLOG);
+	if (state->request)
+		explain_request(c);
+	quipu_free(state);
+	if (!a->opt.json && !a->opt.quiet && isatty(STDOUT_FILENO))
+		printf("[%s, chatting with %s. Press Enter to send, /help for commands, /quit to "
+		       "exit]\n",
+		       view_safe(quipu_account(a->q)->name), view_name(a, c->peer));
+	fflush(stdout);
+	return rv;
+}
+
+static void run_chat(struct chat *c)
+{
+	struct app *a = c->app;
+	struct quipu_error e;
+
+	if (!a->opt.json && isatty(STDIN_FILENO) && view_is_terminal())
+		prompt_open(&c->prompt);
+	app_connect(a);
+	if (!quipu_is_group(c->peer))
+		quipu_watch_presence(a->q, &c->peer, 1);
+	quipu_set_foreground(a->q, c->prompt.open && !a->opt.no_receipts);
+	while (!a->status) {
+		if (c->unread && quipu_mark_read(a->q, c->peer, !a->opt.no_receipts, &e))
+			app_report(a, &e);
+		c->unread = false;
+		show_receipt(c);
+		handle_input(c);
+		if (c->quit || (c->ended && !c->pending.len && !c->n_jobs))
+			break;
+		app_step(a);
+	}
+	prompt_close(&c->prompt);
+}
+
+int cmd_chat(struct app *a, char **argv)
+{
+	static struct chat c; /* static because closing the timers completes in app_exit() */
+	int rv;
+
+	c = (struct chat){ .app = a, .unread = true };
+	a->send_receipts = !a->opt.no_receipts;
+	rv = app_open_chat(a, argv[0], &c.peer);
+	if (!rv)
+		rv = show_backlog(&c);
 	if (rv)
 		return rv;
-	c.app.notice = on_app_notice;
-	c.app.group_changed = on_group_change;
-	history_init(&c.history, c.app.vault);
-	c.interactive = !o->json && isatty(0) && isatty(1) && term && strcmp(term, "dumb");
-	if (profile_resolve_contact(&c.app.profile, argv[1], &c.peer, &e) ||
-	    history_load(&c.history, &c.app.profile, &e)) {
-		c.app.status = app_fail(o, "not-found", "%s", e.msg);
-	} else if (!(c.app.status = open_slash_commands(&c))) {
-		receipts_open(&c.receipts, &c.app, &c.history);
-		read_marker_open(&c.read_marker, &c.app, c.peer);
-		if (expiry_get_timer(c.app.messenger, c.peer))
-			show_expiry_timer(&c);
-		uv_timer_init(&c.app.loop, &c.slow_timer);
-		c.slow_timer.data = &c;
-		uv_timer_init(&c.app.loop, &c.typing_timer);
-		c.typing_timer.data = &c;
-		show_backlog(&c);
-		if (!o->json && !o->quiet && isatty(1))
-			printf("[%s, chatting with %s. Press Enter to send, /help for "
-			       "commands, /quit to exit]\n",
-			       c.app.profile.name, peer_name(&c));
-		fflush(stdout);
-		c.input_active = true;
-		if (!c.interactive || !prompt_open(&c.prompt, &c.app.loop, on_line, on_typing, &c))
-			input_open(&c.in, &c.app.loop, false, on_line, &c);
-		start_presence(&c);
-		app_run(&c.app);
-		prompt_close(&c.prompt);
-		if (c.rest)
-			client_rest_close(c.rest, NULL, NULL);
-		chat_contacts_close(&c.contacts);
-	}
-	waiting = client_outbox_len(c.app.client) + files_pending(&c.transfers.files) -
-		  files_unsaved(&c.transfers.files);
-	if (waiting && !o->quiet)
-		fprintf(stderr,
-			"quipu: %zu message(s) not acknowledged yet; kept in the outbox "
-			"(retry with `quipu flush`)\n",
-			waiting);
-	if (c.read_marker.app)
-		read_marker_flush(&c.read_marker); /* the next run sends it from the outbox */
-	chat_files_close(&c.transfers);
-	receipts_release(&c.receipts);
-	history_release(&c.history);
-	app_close(&c.app);
-	input_release(&c.in);
-	return c.app.status;
+	map_init(&c.pending);
+	uv_timer_init(&a->loop, &c.typing_timer);
+	uv_timer_init(&a->loop, &c.slow_timer);
+	c.typing_timer.data = c.slow_timer.data = a->arg = &c;
+	a->on_event = on_event;
+	a->on_notice = on_notice;
+	a->on_progress = on_progress;
+	run_chat(&c);
+	for (size_t i = 0; i < JOBS_MAX; i++)
+		if (c.jobs[i].kind != JOB_FREE)
+			quipu_cancel(a->q, &c.jobs[i].op);
+	/* Send the receipts and the read position. /quit does not wait for a slow server. */
+	if (!a->status && !c.n_jobs && (!c.quit || quipu_state(a->q, NULL) == QUIPU_STATE_ONLINE))
+		app_try_sync(a);
+	app_report_pending(a, c.pending.len);
+	uv_close((uv_handle_t *)&c.typing_timer, NULL);
+	uv_close((uv_handle_t *)&c.slow_timer, NULL);
+	map_release(&c.pending);
+	buf_release(&c.composition.text);
+	rv = a->interrupted ? APP_OK : a->status;
+	return rv ? rv : c.failed && !c.quit ? APP_FAILED : APP_OK;
 }

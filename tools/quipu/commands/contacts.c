@@ -1,383 +1,242 @@
-/* `quipu accept`, `block` and `unblock`, and the equivalent commands inside a chat. They work
- * while another process has the device store locked. */
-#include "tools/quipu/commands/contacts.h"
-#include "tools/lib/rest_sync.h"
+/* `quipu contacts`, `find`, `accept`, `block` and `unblock`. */
+#include "base/codec/hex.h"
 #include "tools/lib/table.h"
-#include "tools/quipu/groups.h"
+#include "tools/quipu/commands/commands.h"
 #include "tools/quipu/view.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-/* Builds the request that sets a contact's status. `path` must outlive the request. */
-static struct client_request build_request(char path[40], const struct profile *p, uint64_t account,
-					   enum contact_status new_status)
+const char *contacts_name(struct app *a, uint64_t account)
 {
-	static const char *const body[] = { NULL, "{\"accepted\":true}", "{\"blocked\":true}" };
+	const char *name = account ? quipu_name(a->q, account) : "";
+	char hex[17];
 
-	snprintf(path, 40, "/v1/contacts/%016" PRIx64, account);
-	return (struct client_request){ .method = new_status ? "PUT" : "DELETE",
-					.path = path,
-					.token = p->token,
-					.body = body[new_status],
-					.body_len = new_status ? strlen(body[new_status]) : 0 };
+	snprintf(hex, sizeof hex, "%016" PRIx64, account);
+	return strcmp(name, hex) ? name : "";
 }
 
-/* An unblocked account returns to being accepted if the profile has a name for it. */
-static enum contact_status status_after_unblock(const struct profile *p, uint64_t account)
+static int list_contacts(struct app *a, bool blocked)
 {
-	return profile_has_contact(p, account) ? CONTACT_STATUS_ACCEPTED : CONTACT_STATUS_NONE;
-}
+	struct quipu_contacts *list;
+	json_t *names;
+	struct quipu_error e;
+	struct table t;
 
-/* ---- Cached block list ------------------------------------------------------------------- */
-
-static size_t find_blocked_index(const struct profile *p, uint64_t account)
-{
-	const json_t *list = json_object_get(p->json, "blocked");
-	size_t i, n = json_array_size(list);
-	uint64_t id;
-
-	for (i = 0; i < n; i++) {
-		const char *s = json_string_value(json_array_get(list, i));
-
-		if (s && account_parse(s, &id) && id == account)
-			return i;
+	if (quipu_get_contacts(a->q, &list, &e))
+		return app_report(a, &e);
+	names = json_object();
+	table_init(&t, "name account");
+	for (const struct quipu_contact *c = list->items; c < list->items + list->n; c++) {
+		if (blocked ? !c->blocked : !*c->name)
+			continue;
+		if (blocked && a->opt.json)
+			contacts_show_status(a, c->account, true);
+		json_object_set_new(names, c->name, view_id(c->account));
+		table_cell(&t, "%s", view_name(a, c->account));
+		table_cell(&t, "%016" PRIx64, c->account);
 	}
-	return SIZE_MAX;
+	if (a->opt.json && !blocked)
+		view_event("contacts", "{s:O}", "contacts", names);
+	else if (!a->opt.json && (!blocked || t.n > t.columns))
+		table_print(&t, stdout);
+	else if (!a->opt.json && !a->opt.quiet)
+		fputs("No blocked contacts.\n", stderr);
+	table_drop(&t);
+	json_decref(names);
+	quipu_free(list);
+	return APP_OK;
 }
 
-bool contacts_is_blocked(const struct profile *p, uint64_t account)
+int cmd_contacts(struct app *a, char **argv)
 {
-	return find_blocked_index(p, account) != SIZE_MAX;
+	int rv = app_open(a);
+
+	(void)argv;
+	return rv ? rv : list_contacts(a, false);
 }
 
-/* Saves the account's status in the profile, and its name unless `name` is NULL. */
-static int save_status(struct profile *p, uint64_t account, enum contact_status status,
-		       const char *name, struct err *e)
-{
-	size_t at;
-	int rv = 0;
+/* ---- Finding phone numbers --------------------------------------------------------------- */
 
-	profile_reload_contacts(p);
-	at = find_blocked_index(p, account);
-	if (!json_is_array(json_object_get(p->json, "blocked")))
-		json_object_set_new(p->json, "blocked", json_array());
-	if (at != SIZE_MAX && status != CONTACT_STATUS_BLOCKED)
-		json_array_remove(json_object_get(p->json, "blocked"), at);
-	if (at == SIZE_MAX && status == CONTACT_STATUS_BLOCKED)
-		json_array_append_new(json_object_get(p->json, "blocked"), view_id(account));
-	if (name)
-		rv = groups_claim_contact_name(p, name, account, e);
-	return rv ? rv : profile_save(p, e);
+/* Opens the device and looks up n numbers. */
+static int find_numbers(struct app *a, char **numbers, size_t n, char (*e164)[QUIPU_NUMBER_SIZE],
+			uint64_t *accounts)
+{
+	struct quipu_op op = app_op(a);
+	struct quipu_error e;
+	int rv;
+
+	for (size_t i = 0; i < n; i++)
+		if (quipu_normalize_number(numbers[i], e164[i], &e))
+			return cli_usage_error("cannot look up \"%s\": %s", numbers[i], e.message);
+	rv = app_open(a);
+	if (rv)
+		return rv;
+	quipu_find(a->q, (const char *const *)numbers, n, accounts, &op);
+	return app_wait(a, &op);
 }
 
-/* Reloads the profile before it is modified. A concurrent `quipu chat` may have renewed the
- * token, and saving our copy would restore a refresh secret that is no longer valid. */
-static int reload_profile(struct app *a, struct err *e)
+int cmd_find(struct app *a, char **argv)
 {
-	struct profile current;
-	int rv = profile_load(&current, a->opt->home, e);
+	char e164[QUIPU_FIND_MAX][QUIPU_NUMBER_SIZE];
+	uint64_t accounts[QUIPU_FIND_MAX];
+	size_t n = 0, matches = 0;
+	struct table t;
+	int rv;
 
-	if (!rv) {
-		profile_release(&a->profile);
-		a->profile = current;
+	while (argv[n])
+		n++;
+	if (n > QUIPU_FIND_MAX)
+		return cli_usage_error("find requires 1 to %d phone numbers", QUIPU_FIND_MAX);
+	rv = find_numbers(a, argv, n, e164, accounts);
+	if (rv)
+		return rv;
+	table_init(&t, "number account name");
+	for (size_t i = 0; i < n; i++) {
+		if (a->opt.json)
+			view_event("number", "{s:s,s:o,s:s}", "number", e164[i], "account",
+				   accounts[i] ? view_id(accounts[i]) : json_null(), "name",
+				   contacts_name(a, accounts[i]));
+		if (!accounts[i])
+			continue;
+		matches++;
+		table_cell(&t, "%s", e164[i]);
+		table_cell(&t, "%016" PRIx64, accounts[i]);
+		table_cell(&t, "%s", view_safe(contacts_name(a, accounts[i])));
 	}
+	if (!a->opt.json && matches)
+		table_print(&t, stdout);
+	else if (!a->opt.json)
+		app_fail(a, NULL,
+			 "no accounts found: the numbers are not registered or not discoverable");
+	table_drop(&t);
+	return matches ? APP_OK : APP_FAILED;
+}
+
+/* ---- Naming ------------------------------------------------------------------------------ */
+
+/* Sets or removes a name, and informs the server and the other devices if they are reachable. */
+static int set_name(struct app *a, uint64_t account, const char *name)
+{
+	struct quipu_error e;
+
+	return quipu_set_contact(a->q, account, name, &e) ? app_report(a, &e) : app_try_sync(a);
+}
+
+int cmd_contacts_add(struct app *a, char **argv)
+{
+	char e164[QUIPU_NUMBER_SIZE];
+	uint64_t account = 0;
+	uint8_t bytes[8];
+	int rv;
+
+	if (argv[1][0] == '+') {
+		rv = find_numbers(a, argv + 1, 1, &e164, &account);
+		if (!rv && !account)
+			return app_fail(a, "not-found",
+					"no account found for %s: the number is not registered or "
+					"not discoverable",
+					e164);
+	} else if (hex_decode(bytes, sizeof bytes, argv[1])) {
+		rv = app_open_chat(a, argv[1], &account);
+	} else {
+		rv = cli_usage_error(
+			"invalid account \"%s\": expected 16 hex digits or a phone number",
+			argv[1]);
+	}
+	return rv ? rv : set_name(a, account, argv[0]);
+}
+
+/* Opens the device and resolves the name of another account. */
+static int open_contact(struct app *a, const char *name, uint64_t *account)
+{
+	int rv = app_open_chat(a, name, account);
+
+	if (!rv && quipu_is_group(*account))
+		return cli_usage_error(
+			"%s is a group; use `quipu group leave` to stop receiving its messages",
+			name);
+	if (!rv && *account == quipu_account(a->q)->id)
+		return cli_usage_error("this command does not apply to your own account");
 	return rv;
 }
 
-int contacts_fetch_blocked(struct app *a)
+int cmd_contacts_remove(struct app *a, char **argv)
 {
-	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
-					  a->profile.ca };
-	const struct client_request r = { .method = "GET",
-					  .path = "/v1/contacts",
-					  .token = a->profile.token };
-	json_t *o, *v, *list = json_array();
-	unsigned status;
-	struct err e;
-	size_t i;
+	uint64_t account;
+	int rv = open_contact(a, argv[0], &account);
 
-	if (rest_sync_call(&server, &r, &status, &o, &e)) {
-		json_decref(list);
-		return app_fail(a->opt, "contacts", "cannot fetch the block list: %s", e.msg);
-	}
-	json_array_foreach(json_object_get(o, "contacts"), i, v)
-		if (json_is_true(json_object_get(v, "blocked")))
-			json_array_append(list, json_object_get(v, "account"));
-	json_decref(o);
-	if (reload_profile(a, &e)) {
-		json_decref(list);
-		return app_fail(a->opt, "profile", "%s", e.msg);
-	}
-	if (json_equal(list, json_object_get(a->profile.json, "blocked"))) {
-		json_decref(list);
-		return APP_OK;
-	}
-	json_object_set_new(a->profile.json, "blocked", list);
-	return profile_save(&a->profile, &e) ? app_fail(a->opt, "profile", "%s", e.msg) : APP_OK;
+	return rv ? rv : set_name(a, account, NULL);
 }
 
-/* ---- Commands ---------------------------------------------------------------------------- */
+/* ---- Accepting and blocking -------------------------------------------------------------- */
 
-static const char *const status_names[] = { "none", "accepted", "blocked" };
-
-/* Displays an account's status in `chat`, or on stdout if `chat` is NULL. */
-static void show_status(const struct app *a, uint64_t account, enum contact_status status,
-			struct chat_contacts *chat)
+void contacts_show_status(struct app *a, uint64_t account, bool blocked)
 {
-	static const char *const text[] = {
-		"is unblocked. New messages will arrive as message requests.",
-		"can now message you.",
-		"is blocked. You will not receive their messages, and they will not "
-		"be notified.",
-	};
-	const char *name = profile_display_name(&a->profile, account);
-	char line[200];
+	bool named = *contacts_name(a, account);
+	char line[1000];
 
-	snprintf(line, sizeof line, "%s %s", name, text[status]);
-	if (a->opt->json)
-		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:s}", "event", "contact",
-						  "account", view_id(account), "name", name,
-						  "status", status_names[status]));
-	else if (chat)
-		chat->notice(chat->arg, line);
+	snprintf(line, sizeof line, "%s %s", view_name(a, account),
+		 blocked ? "is blocked. You will not receive their messages, and they will not be "
+			   "notified." :
+		 named	 ? "can now message you." :
+			   "is unblocked. New messages will arrive as message requests.");
+	if (a->opt.json)
+		view_event("contact", "{s:o,s:s,s:s}", "account", view_id(account), "name",
+			   quipu_name(a->q, account), "status",
+			   blocked ? "blocked" :
+			   named   ? "accepted" :
+				     "none");
+	else if (a->on_notice)
+		a->on_notice(a, line);
 	else
 		puts(line);
 }
 
-static int resolve_contact(const struct app *a, const char *name, uint64_t *id)
+static int set_blocked(struct app *a, uint64_t account, bool blocked)
 {
-	struct err e;
-
-	if (profile_resolve_contact(&a->profile, name, id, &e))
-		return app_fail(a->opt, "not-found", "%s", e.msg);
-	if (is_group_id(*id))
-		return cli_usage_error(
-			"%s is a group; use `quipu group leave` to stop receiving its "
-			"messages",
-			name);
-	return *id == a->profile.account ?
-		       cli_usage_error("cannot accept or block your own account") :
-		       APP_OK;
-}
-
-static int update_server(struct app *a, uint64_t account, enum contact_status new_status)
-{
-	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
-					  a->profile.ca };
-	char path[40];
-	const struct client_request r = build_request(path, &a->profile, account, new_status);
-	unsigned status;
-	struct err e;
-	json_t *response;
-
-	if (rest_sync_call(&server, &r, &status, &response, &e))
-		return app_fail(a->opt, "contacts", "cannot update the contact: %s", e.msg);
-	json_decref(response);
-	return APP_OK;
-}
-
-int contacts_accept_unless_blocked(const struct options *o, uint64_t account)
-{
-	struct app a;
-	int rv = app_load_authenticated(&a, o);
-
-	if (rv)
-		return rv;
-	rv = contacts_fetch_blocked(&a);
-	if (!rv && account != a.profile.account && !contacts_is_blocked(&a.profile, account))
-		rv = update_server(&a, account, CONTACT_STATUS_ACCEPTED);
-	app_release(&a);
-	return rv;
-}
-
-static int set_status(struct app *a, uint64_t account, enum contact_status new_status,
-		      const char *name)
-{
-	struct err e;
-	int rv = update_server(a, account, new_status);
-
-	if (rv)
-		return rv;
-	if (reload_profile(a, &e) || save_status(&a->profile, account, new_status, name, &e))
-		return app_fail(a->opt, "profile", "%s", e.msg);
-	show_status(a, account, new_status, NULL);
-	return APP_OK;
-}
-
-int cmd_accept(const struct options *o, int argc, char **argv)
-{
-	const char *name = argc == 3 ? argv[2] : NULL;
-	uint64_t account;
-	struct app a;
+	struct quipu_op op = app_op(a);
 	int rv;
 
-	if (name && !user_name_valid(name))
-		return cli_usage_error("invalid name \"%s\": use letters, digits, dashes and dots",
-				       name);
-	rv = app_load_authenticated(&a, o);
-	if (rv)
-		return rv;
-	rv = resolve_contact(&a, argv[1], &account);
-	if (!rv && !name && !profile_has_contact(&a.profile, account))
-		rv = cli_usage_error("a new contact needs a name: quipu accept %s NAME", argv[1]);
+	quipu_block(a->q, account, blocked, &op);
+	rv = app_wait(a, &op);
 	if (!rv)
-		rv = set_status(&a, account, CONTACT_STATUS_ACCEPTED, name);
-	app_release(&a);
+		contacts_show_status(a, account, blocked);
 	return rv;
 }
 
-static int show_blocked(struct app *a)
-{
-	const json_t *list;
-	struct table t;
-	size_t i, n;
-	int rv = contacts_fetch_blocked(a);
-
-	if (rv)
-		return rv;
-	list = json_object_get(a->profile.json, "blocked");
-	n = json_array_size(list);
-	table_init(&t, "name account");
-	for (i = 0; i < n; i++) {
-		const char *id = json_string_value(json_array_get(list, i));
-		uint64_t account;
-
-		if (!id || !account_parse(id, &account))
-			continue;
-		if (a->opt->json) {
-			show_status(a, account, CONTACT_STATUS_BLOCKED, NULL);
-			continue;
-		}
-		table_cell(&t, "%s", profile_display_name(&a->profile, account));
-		table_cell(&t, "%s", id);
-	}
-	if (!a->opt->json && n)
-		table_print(&t, stdout);
-	else if (!a->opt->json && !a->opt->quiet)
-		fputs("No blocked contacts.\n", stderr);
-	table_drop(&t);
-	return APP_OK;
-}
-
-int cmd_block(const struct options *o, int argc, char **argv)
+int cmd_accept(struct app *a, char **argv)
 {
 	uint64_t account;
-	struct app a;
-	int rv;
+	int rv = open_contact(a, argv[0], &account);
 
-	rv = app_load_authenticated(&a, o);
-	if (rv)
-		return rv;
-	if (argc == 1)
-		rv = show_blocked(&a);
-	else if (!(rv = resolve_contact(&a, argv[1], &account)))
-		rv = set_status(&a, account, CONTACT_STATUS_BLOCKED, NULL);
-	app_release(&a);
-	return rv;
+	if (!rv && argv[1])
+		rv = set_name(a, account, argv[1]);
+	else if (!rv && !*contacts_name(a, account))
+		rv = cli_usage_error("a new contact needs a name: quipu accept %s NAME", argv[0]);
+	return rv ? rv : set_blocked(a, account, false);
 }
 
-int cmd_unblock(const struct options *o, int argc, char **argv)
+int cmd_block(struct app *a, char **argv)
+{
+	struct quipu_op op = app_op(a);
+	uint64_t account = 0;
+	int rv = argv[0] ? open_contact(a, argv[0], &account) : app_open(a);
+
+	if (rv)
+		return rv;
+	if (argv[0])
+		return set_blocked(a, account, true);
+	quipu_refresh_contacts(a->q, &op);
+	rv = app_wait(a, &op);
+	return rv ? rv : list_contacts(a, true);
+}
+
+int cmd_unblock(struct app *a, char **argv)
 {
 	uint64_t account;
-	struct app a;
-	int rv;
+	int rv = open_contact(a, argv[0], &account);
 
-	(void)argc;
-	rv = app_load_authenticated(&a, o);
-	if (rv)
-		return rv;
-	rv = resolve_contact(&a, argv[1], &account);
-	if (!rv)
-		rv = set_status(&a, account, status_after_unblock(&a.profile, account), NULL);
-	app_release(&a);
-	return rv;
-}
-
-/* ---- Commands inside a chat -------------------------------------------------------------- */
-
-static void on_response(void *arg, const struct client_response *response, const char *error)
-{
-	struct chat_contacts *contacts = arg;
-	struct err e;
-
-	contacts->busy = false;
-	if (!response || response->status > 299)
-		app_report_error(contacts->app, "contacts", "cannot update the contact: %s",
-				 response ? "the server rejected the request" : error);
-	else if (save_status(&contacts->app->profile, contacts->account, contacts->new_status, NULL,
-			     &e))
-		app_report_error(contacts->app, "profile", "%s", e.msg);
-	else
-		show_status(contacts->app, contacts->account, contacts->new_status, contacts);
-	contacts->done(contacts->arg);
-}
-
-static void start_update(struct chat_contacts *contacts, uint64_t account,
-			 enum contact_status new_status)
-{
-	const struct profile *profile = &contacts->app->profile;
-	struct err e;
-
-	if (!contacts->rest &&
-	    client_rest_open(&contacts->rest, &contacts->app->loop, profile->gateways,
-			     profile->n_gateways, profile->ca, &e)) {
-		contacts->rest = NULL;
-		app_report_error(contacts->app, "contacts", "cannot update the contact: %s", e.msg);
-		return;
-	}
-	contacts->request = build_request(contacts->path, profile, account, new_status);
-	if (!client_rest_call(contacts->rest, &contacts->request, on_response, contacts)) {
-		contacts->notice(contacts->arg,
-				 "The previous command is still waiting for the server");
-		return;
-	}
-	contacts->account = account;
-	contacts->new_status = new_status;
-	contacts->busy = true;
-}
-
-static void accept_as(struct chat_contacts *contacts, uint64_t peer, const char *name)
-{
-	struct profile *profile = &contacts->app->profile;
-	struct err e;
-
-	if (!*name && !profile_has_contact(profile, peer)) {
-		contacts->notice(contacts->arg, "A new contact needs a name: /accept NAME");
-		return;
-	}
-	profile_reload_contacts(profile);
-	if (*name &&
-	    (groups_claim_contact_name(profile, name, peer, &e) || profile_save(profile, &e)))
-		app_report_error(contacts->app, "name", "%s", e.msg);
-	else
-		start_update(contacts, peer, CONTACT_STATUS_ACCEPTED);
-}
-
-bool chat_contacts_command(struct chat_contacts *contacts, uint64_t peer, const char *line)
-{
-	bool accept = strcmp(line, "/accept") == 0 || strncmp(line, "/accept ", 8) == 0;
-
-	if (!accept && strcmp(line, "/block") && strcmp(line, "/unblock"))
-		return false;
-	if (is_group_id(peer) || peer == contacts->app->profile.account)
-		contacts->notice(
-			contacts->arg,
-			"This command applies only to contacts. To leave a group, run `quipu "
-			"group leave`");
-	else if (accept)
-		accept_as(contacts, peer, line + 7 + strspn(line + 7, " "));
-	else
-		start_update(contacts, peer,
-			     line[1] == 'b' ? CONTACT_STATUS_BLOCKED :
-					      status_after_unblock(&contacts->app->profile, peer));
-	return true;
-}
-
-void chat_contacts_close(struct chat_contacts *contacts)
-{
-	if (contacts->rest)
-		client_rest_close(contacts->rest, NULL, NULL);
-	contacts->rest = NULL;
+	return rv ? rv : set_blocked(a, account, false);
 }

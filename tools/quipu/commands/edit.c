@@ -1,174 +1,145 @@
-/* `quipu reply`, `edit`, `react` and `delete`, which refer to an earlier message, and `quipu
- * search`.
- *
- * Without --message, edit and delete apply to the user's newest message in the conversation,
- * while reply and react apply to the newest incoming one. */
-#include "base/alloc.h"
-#include "base/proto/message_class.h"
-#include "tools/quipu/view.h"
+/* `quipu reply`, `react`, `edit`, `delete` and `forward`, which refer to an earlier message. */
+#include "base/codec/hex.h"
+#include "tools/quipu/commands/commands.h"
+#include "tools/quipu/compose.h"
+#include "tools/quipu/messages.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-struct edit_command {
-	struct app app;
-	bool rejected;
-};
-
-static void on_event(struct app *a, const struct client_event *ev)
+static bool is_target(const struct quipu_message *m, const char *prefix)
 {
-	struct edit_command *cmd = a->arg;
+	char mid[2 * sizeof m->mid + 1];
 
-	if (ev->type != CLIENT_EV_SETTLED)
+	if (m->kind != QUIPU_MESSAGE_TEXT || m->deleted_by || !m->encrypted ||
+	    m->delivery == QUIPU_DELIVERY_REJECTED)
+		return false;
+	return !prefix ||
+	       strncmp(hex_encode(mid, m->mid, sizeof m->mid), prefix, strlen(prefix)) == 0;
+}
+
+/* Opens the device and finds the message that --message selects, or else the newest one. The
+ * search is limited by the query flags `always`, and without --message also by `by_default`. */
+static int open_target(struct app *a, const char *chat, unsigned always, unsigned by_default,
+		       uint64_t *conversation, uint64_t *id)
+{
+	struct messages it = { .query.flags = always | (a->opt.message ? 0 : by_default) };
+	const struct quipu_message *m;
+	int rv;
+
+	if (a->opt.message && !*a->opt.message)
+		return cli_usage_error("the value of --message is empty");
+	rv = app_open_chat(a, chat, conversation);
+	if (rv)
+		return rv;
+	it.query.conversation = *conversation;
+	while ((m = messages_next(a, &it)) && !is_target(m, a->opt.message))
+		;
+	*id = m ? m->id : 0;
+	rv = messages_end(&it);
+	if (!rv && !*id)
+		return app_fail(a, "not-found", "no such message%s",
+				it.query.flags & QUIPU_QUERY_OUTGOING ? " among those you sent" :
+									"");
+	return rv;
+}
+
+static void on_event(struct app *a, const struct quipu_event *ev)
+{
+	uint64_t *awaited = a->arg;
+
+	if (ev->type != QUIPU_EVENT_SETTLED || ev->message->id != *awaited)
 		return;
-	if (ev->settled->outcome == CLIENT_REJECTED) {
-		cmd->rejected = true;
-		app_fail(a->opt, ev->settled->problem, "cannot send: %s",
-			 app_explain_problem(ev->settled->problem));
-	}
-	if (client_outbox_len(a->client) == 0)
-		app_stop(a, cmd->rejected ? APP_FAILED : APP_OK);
+	*awaited = 0;
+	if (ev->message->delivery == QUIPU_DELIVERY_REJECTED)
+		a->status = app_fail(a, ev->message->problem, "cannot send: %s",
+				     app_explain(ev->message->problem));
 }
 
-static const struct msg *find_target(const struct history *history, uint64_t peer, const char *mid,
-				     bool outgoing)
+/* Waits for the outcome of a message that has just been queued. */
+static int await_outcome(struct app *a, uint64_t id)
 {
-	size_t i;
-
-	for (i = history->n; i--;) {
-		const struct msg *m = history->msg[i];
-		char hex[33];
-
-		if (m->peer != peer || m->cls != CLASS_MESSAGE || m->deleted || m->plain ||
-		    m->unreadable || m->state == MSG_REJECTED)
-			continue;
-		view_mid(hex, m->mid);
-		if (mid ? strncmp(hex, mid, strlen(mid)) == 0 : m->outgoing == outgoing)
-			return m;
-	}
-	return NULL;
+	a->arg = &id;
+	a->on_event = on_event;
+	app_connect(a);
+	while (id && !app_step(a))
+		;
+	app_report_pending(a, id != 0);
+	return a->status;
 }
 
-static int send_for_target(struct edit_command *cmd, uint64_t peer, enum content_kind kind,
-			   const char *text)
+static int send_text(struct app *a, char **argv, bool is_edit)
 {
-	bool own = kind == CONTENT_EDIT || kind == CONTENT_DELETE;
-	const struct options *o = cmd->app.opt;
-	struct content *c = xcalloc(1, sizeof *c);
-	const struct msg *m;
-	struct history history;
-	uint64_t seq;
-	struct err e;
-	int rv;
-
-	history_init(&history, cmd->app.vault);
-	rv = history_load(&history, &cmd->app.profile, &e);
-	history_sort(&history, cmd->app.profile.account);
-	m = find_target(&history, peer, o->message, own);
-	if (rv) {
-		rv = app_fail(o, "store", "%s", e.msg);
-	} else if (!m || (own && !m->outgoing)) {
-		rv = app_fail(o, "not-found", "no such message%s",
-			      own ? " among those you sent" : "");
-	} else {
-		c->kind = kind;
-		c->text = span_text(text);
-		c->ref.sender = m->outgoing ? cmd->app.profile.account : m->from;
-		memcpy(c->ref.mid, m->mid, sizeof c->ref.mid);
-		if (messenger_send(cmd->app.messenger, peer, c, 0, &seq, &e))
-			rv = app_fail(o, "send", "%s", e.msg);
-	}
-	history_release(&history);
-	free(c);
-	return rv;
-}
-
-static int run_command(const struct options *o, const char *chat, enum content_kind kind,
-		       const char *text)
-{
-	struct edit_command cmd = { .rejected = false };
-	uint64_t peer;
-	struct err e;
-	int rv = app_open(&cmd.app, o, on_event, &cmd);
+	struct composition c = { 0 };
+	uint64_t conversation, target;
+	struct quipu_sent sent;
+	struct quipu_error e;
+	char *text;
+	int rv = open_target(a, argv[0], is_edit ? QUIPU_QUERY_OUTGOING : 0,
+			     is_edit ? 0 : QUIPU_QUERY_INCOMING, &conversation, &target);
 
 	if (rv)
 		return rv;
-	if (profile_resolve_contact(&cmd.app.profile, chat, &peer, &e))
-		cmd.app.status = app_fail(o, "not-found", "%s", e.msg);
-	else
-		cmd.app.status = send_for_target(&cmd, peer, kind, text);
-	if (cmd.app.status == APP_OK)
-		app_run(&cmd.app);
-	app_close(&cmd.app);
-	return cmd.app.status;
+	text = compose_join(argv + 1);
+	compose_draft(a, &c, conversation, text, strlen(text));
+	c.draft.reply_to = is_edit ? 0 : target;
+	rv = is_edit ? quipu_edit(a->q, target, &c.draft, &sent, &e) :
+		       quipu_send(a->q, conversation, &c.draft, &sent, &e);
+	buf_release(&c.text);
+	free(text);
+	return rv ? app_report(a, &e) : await_outcome(a, sent.id);
 }
 
-static int run_with_text(const struct options *o, int argc, char **argv, enum content_kind kind)
+int cmd_reply(struct app *a, char **argv)
 {
-	struct buf text = BUF_INIT;
-	int i, rv;
-
-	for (i = 2; i < argc; i++)
-		buf_printf(&text, "%s%s", i > 2 ? " " : "", argv[i]);
-	buf_u8(&text, 0);
-	rv = run_command(o, argv[1], kind, (const char *)text.data);
-	buf_release(&text);
-	return rv;
+	return send_text(a, argv, false);
 }
 
-int cmd_reply(const struct options *o, int argc, char **argv)
+int cmd_edit(struct app *a, char **argv)
 {
-	return run_with_text(o, argc, argv, CONTENT_REPLY);
+	return send_text(a, argv, true);
 }
 
-int cmd_edit(const struct options *o, int argc, char **argv)
+int cmd_react(struct app *a, char **argv)
 {
-	return run_with_text(o, argc, argv, CONTENT_EDIT);
-}
+	uint64_t conversation, target;
+	struct quipu_sent sent;
+	struct quipu_error e;
+	int rv = open_target(a, argv[0], 0, QUIPU_QUERY_INCOMING, &conversation, &target);
 
-int cmd_react(const struct options *o, int argc, char **argv)
-{
-	return run_with_text(o, argc, argv, CONTENT_REACTION);
-}
-
-int cmd_delete(const struct options *o, int argc, char **argv)
-{
-	(void)argc;
-	return run_command(o, argv[1], CONTENT_DELETE, "");
-}
-
-/* Searches the local history. Matching is case-insensitive for ASCII letters only. */
-int cmd_search(const struct options *o, int argc, char **argv)
-{
-	struct history history;
-	struct app a;
-	struct err e;
-	size_t i;
-	int rv;
-
-	(void)argc;
-	if (!*argv[1])
-		return cli_usage_error("the search text is empty");
-	rv = app_load_profile(&a, o);
 	if (rv)
 		return rv;
-	history_init(&history, a.vault);
-	if (history_load(&history, &a.profile, &e))
-		rv = app_fail(o, "store", "%s", e.msg);
-	history_sort(&history, a.profile.account);
-	for (i = 0; i < history.n && !rv; i++) {
-		const struct msg *m = history.msg[i];
+	if (quipu_react(a->q, target, argv[1], &sent, &e))
+		return app_report(a, &e);
+	return await_outcome(a, sent.id);
+}
 
-		if (m->cls != CLASS_MESSAGE || m->deleted ||
-		    !strcasestr((const char *)m->body, argv[1]))
-			continue;
-		if (o->json)
-			view_json(stdout, &a.profile, "message", m);
-		else
-			view_line(stdout, &a.profile, m);
-	}
-	history_release(&history);
-	app_release(&a);
-	return rv;
+int cmd_delete(struct app *a, char **argv)
+{
+	uint64_t conversation, target;
+	struct quipu_sent sent;
+	struct quipu_error e;
+	int rv = open_target(a, argv[0], 0, QUIPU_QUERY_OUTGOING, &conversation, &target);
+
+	if (rv)
+		return rv;
+	if (quipu_delete(a->q, target, &sent, &e))
+		return app_report(a, &e);
+	return await_outcome(a, sent.id);
+}
+
+int cmd_forward(struct app *a, char **argv)
+{
+	uint64_t from, to, target;
+	struct quipu_sent sent;
+	struct quipu_error e;
+	int rv = open_target(a, argv[0], 0, 0, &from, &target);
+
+	if (!rv)
+		rv = app_resolve(a, argv[1], &to);
+	if (rv)
+		return rv;
+	if (quipu_forward(a->q, target, to, &sent, &e))
+		return app_report(a, &e);
+	return await_outcome(a, sent.id);
 }

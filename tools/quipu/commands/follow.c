@@ -1,161 +1,119 @@
 /* `quipu follow`: prints messages as they arrive.
  *
- * Each record is printed before it is acknowledged, so output is at least once even if the
- * process is killed. Scripts can detect duplicates by the inbox sequence number `n`. */
-#include "base/proto/message_class.h"
-#include "tools/quipu/receipts.h"
+ * The library advances the consumer's position only after a message has been printed, so output
+ * is at least once even if the process is killed. Scripts can detect duplicates by `n` or `mid`. */
+#include "tools/quipu/commands/commands.h"
+#include "tools/quipu/messages.h"
 #include "tools/quipu/view.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
-#include <string.h>
 
-struct follow_command {
-	struct app app;
-	const struct options *opt;
-	struct receipts receipts;
+struct follower {
 	uint64_t printed;
-	bool request_explained; /* the hint about message requests has been printed */
+	uint64_t replayed_id; /* the highest message ID that --from has covered */
+	bool done;	      /* --count is reached, or stdout has failed */
+	bool request_explained;
 };
 
-static void explain_message_request(struct follow_command *f, const struct msg *m)
+/* The messages that this device has sent are omitted, or a bot would answer its own. */
+static bool should_print(struct app *a, const struct quipu_message *m)
 {
-	if (f->request_explained || f->opt->json || f->opt->quiet ||
-	    !view_is_request(&f->app.profile, m))
-		return;
-	f->request_explained = true;
-	fprintf(stderr,
-		"quipu: message request: reply or run `quipu accept %016" PRIx64
-		" NAME` to accept it, or `quipu block` to block the sender\n",
-		m->from);
+	bool is_control = m->kind == QUIPU_MESSAGE_GROUP_CHANGE || m->kind == QUIPU_MESSAGE_TIMER ||
+			  m->kind >= QUIPU_MESSAGE_EDIT;
+
+	return !view_is_local(a, m) && (a->opt.all || !is_control);
 }
 
-/* Prints a message as text. A reply quotes its target if that has already been written to the
- * store. */
-static void print_text(struct follow_command *f, struct msg *m)
+/* Returns false if the message could not be written. */
+static bool print_message(struct app *a, const struct quipu_message *m)
 {
-	const struct profile *p = &f->app.profile;
-	struct history history;
+	struct follower *f = a->arg;
 
-	history_init(&history, f->app.vault);
-	history.only_mid = m->ref;
-	if (m->kind == CONTENT_REPLY && history_load(&history, p, NULL) == 0)
-		history_link_reply(&history, m, p->account);
-	view_line(stdout, p, m);
-	history_release(&history);
+	view_message(a, "message", m);
+	if (fflush(stdout) || ferror(stdout)) {
+		f->done = true;
+		return false;
+	}
+	if (m->request && !f->request_explained && !a->opt.json)
+		app_notice(a,
+			   "message request: reply or run `quipu accept %016" PRIx64
+			   " NAME` to accept it, or `quipu block` to block the sender",
+			   m->author);
+	f->request_explained |= m->request;
+	f->printed += m->kind != QUIPU_MESSAGE_GAP;
+	f->done = a->opt.count && f->printed == a->opt.count;
+	return true;
 }
 
-static void print_message(struct follow_command *f, struct msg *m)
+static void on_event(struct app *a, const struct quipu_event *ev)
 {
-	if (f->opt->count && f->printed >= f->opt->count)
-		return;
-	f->printed++;
-	if (f->opt->json)
-		view_json(stdout, &f->app.profile, "message", m);
-	else
-		print_text(f, m);
-	explain_message_request(f, m);
-	if (fflush(stdout))
-		app_stop(&f->app, APP_FAILED); /* stdout was closed */
-	if (f->opt->count && f->printed == f->opt->count)
-		app_stop(&f->app, APP_OK);
-}
+	static const char *const state[] = {
+		[QUIPU_STATE_NO_ACCOUNT] = "idle", [QUIPU_STATE_OFFLINE] = "idle",
+		[QUIPU_STATE_CONNECTING] = "dial", [QUIPU_STATE_SYNCING] = "catchup",
+		[QUIPU_STATE_ONLINE] = "live",	   [QUIPU_STATE_STANDBY] = "standby",
+		[QUIPU_STATE_STOPPED] = "stopped",
+	};
+	struct follower *f = a->arg;
+	const struct quipu_message *m = ev->message;
 
-static bool should_print(const struct follow_command *f, uint8_t cls)
-{
-	return cls == CLASS_MESSAGE || (f->opt->all && cls != CLASS_STATE);
-}
-
-static void on_event(struct app *a, const struct client_event *ev)
-{
-	struct follow_command *f = a->arg;
-	struct msg m;
-
-	switch (ev->type) {
-	case CLIENT_EV_RECORD:
-		msg_from_record(&m, ev->record);
-		if (!should_print(f, m.cls))
-			break;
-		print_message(f, &m);
-		if (f->opt->receipts && m.cls == CLASS_MESSAGE)
-			receipts_enqueue(&f->receipts, RECEIPT_DELIVERED, &m);
-		break;
-	case CLIENT_EV_GAP:
-		if (f->opt->json)
-			view_print_json(stdout,
-					json_pack("{s:s,s:I,s:I}", "event", "hole", "from",
-						  (json_int_t)ev->from, "to", (json_int_t)ev->to));
-		else
-			printf("[messages %" PRIu64 " to %" PRIu64
-			       " are no longer available on the server]\n",
-			       ev->from, ev->to);
-		break;
-	case CLIENT_EV_STATE:
-		if (f->opt->json)
-			view_print_json(stdout,
-					json_pack("{s:s,s:s,s:I}", "event", "state", "state",
-						  client_state_name(ev->state), "cursor",
-						  (json_int_t)client_cursor(a->client)));
-		break;
-	default:
-		break;
+	if (ev->type == QUIPU_EVENT_MESSAGE) {
+		if (f->done ||
+		    (m->id > f->replayed_id && should_print(a, m) && !print_message(a, m)))
+			quipu_defer_messages(a->q);
+	} else if (ev->type == QUIPU_EVENT_UPDATED && a->opt.all && !f->done) {
+		view_message(a, "updated", m);
+		fflush(stdout);
+	} else if (ev->type == QUIPU_EVENT_STATE && a->opt.json && !f->done) {
+		view_event("state", "{s:s}", "state", state[ev->state]);
 	}
 }
 
-/* With --sync, exits once the inbox is fully received. */
-static void on_caught_up(struct app *a)
+static int replay(struct app *a)
 {
-	app_stop(a, APP_OK);
-}
+	struct messages it = { .query.flags = QUIPU_QUERY_OLDEST |
+					      (a->opt.all ? QUIPU_QUERY_CONTROL : 0) };
+	struct follower *f = a->arg;
+	const struct quipu_message *m;
 
-/* With --from, replays the records in the local store. */
-static bool on_stored(void *arg, const struct store_op *op)
-{
-	struct follow_command *f = arg;
-	struct client_record r = op->record;
-	struct buf body = BUF_INIT;
-	struct msg m;
-
-	if (op->kind != STORE_RECORD || r.n < f->opt->from || !should_print(f, r.cls))
-		return true;
-	if (r.form == CLIENT_ENCRYPTED) {
-		if (messenger_decrypt_stored(f->app.vault, r.mid, r.body, r.body_len, &body))
-			r.form = CLIENT_UNREADABLE;
-		r.body = body.data;
-		r.body_len = (uint32_t)body.len;
+	while (!f->done && (m = messages_next(a, &it))) {
+		if (m->inbox_number >= a->opt.from && should_print(a, m))
+			print_message(a, m);
+		if (m->id > f->replayed_id)
+			f->replayed_id = m->id;
 	}
-	msg_from_record(&m, &r);
-	print_message(f, &m);
-	prim_wipe_buf(&body);
-	return !f->app.stopping;
+	return messages_end(&it);
 }
 
-int cmd_follow(const struct options *o, int argc, char **argv)
+int cmd_follow(struct app *a, char **argv)
 {
-	static struct follow_command f;
-	struct err e;
+	struct quipu_op sync = app_op(a);
+	struct follower f = { 0 };
 	int rv;
 
-	(void)argc;
 	(void)argv;
-	f.opt = o;
-	rv = app_open(&f.app, o, on_event, &f);
-	if (rv)
+	if (a->opt.has_from && a->opt.consumer)
+		return cli_usage_error("cannot combine --from with --consumer");
+	/* With --from, the caller keeps the position. */
+	a->consumer = a->opt.has_from ? NULL : a->opt.consumer ? a->opt.consumer : "follow";
+	a->send_receipts = a->opt.receipts;
+	a->on_event = on_event;
+	a->arg = &f;
+	rv = app_open(a);
+	if (!rv && a->opt.has_from)
+		rv = replay(a);
+	if (rv || f.done)
 		return rv;
-	if (o->sync)
-		f.app.caught_up = on_caught_up;
-	receipts_open(&f.receipts, &f.app, NULL); /* explicit --receipts covers all groups */
-	if (o->has_from) {
-		char *path = app_store_path(&f.app.profile);
-
-		rv = store_file_scan(path, on_stored, &f, &e);
-		free(path);
-		if (rv)
-			app_stop(&f.app, app_fail(o, "store", "%s", e.msg));
-	}
-	if (!f.app.stopping)
-		app_run(&f.app);
-	receipts_release(&f.receipts);
-	app_close(&f.app);
-	return f.app.status;
+	app_connect(a);
+	if (a->opt.sync)
+		quipu_sync(a->q, &sync);
+	while (!f.done && !sync.finished && !app_step(a))
+		;
+	if (a->opt.sync && !sync.finished)
+		quipu_cancel(a->q, &sync);
+	else if (sync.error.code)
+		a->status = app_report(a, &sync.error);
+	rv = a->interrupted ? APP_OK : a->status;
+	f.done = true;
+	app_disconnect(a); /* while on_event() can still defer late messages */
+	return rv;
 }

@@ -1,263 +1,149 @@
-/* `quipu get`: lists and downloads attachments.
- *
- * Listing works offline. An attachment is selected by its number in the list, or by the object
- * ID that --json prints. The command works while another process has the device store locked. */
-#include "base/alloc.h"
-#include "client/uv/download.h"
-#include "tools/lib/progress.h"
+/* `quipu get`: lists and downloads attachments. An attachment is selected by its number in the
+ * list, or by the object ID that --json prints. Listing works offline. */
+#include "base/codec/hex.h"
 #include "tools/lib/table.h"
+#include "tools/quipu/commands/commands.h"
+#include "tools/quipu/messages.h"
 #include "tools/quipu/view.h"
 
-#include <stdlib.h>
+#include <inttypes.h>
 #include <string.h>
 #include <sys/stat.h>
 
-struct get_command {
-	struct app app;
-	struct progress bar;
-	struct buf name;
-	uv_timer_t deadline;
-	uv_signal_t sigint, sigterm;
-	unsigned number;
-	const struct attachment *file;
-	bool done, retry_reported, stopped;
-	int status;
-};
+#define HEADINGS "number when from name size type"
+#define TABLE_CELLS_MAX 6000 /* a longer list is printed as several tables */
 
-static void list_attachments(const struct app *a, const struct history *history, uint64_t peer)
+static void add_rows(struct app *a, struct table *t, const struct quipu_message *m)
 {
-	struct buf name = BUF_INIT;
-	const struct msg *m;
-	struct table t;
-	unsigned i;
-
-	if (!a->opt->json)
-		table_init(&t, "number when from name size type");
-	for (i = 1; i <= history->n_files; i++) {
-		const struct attachment *f = history_find_file(history, i, &m);
-		char at[24], size[16];
-
-		if (!f || (peer && m->peer != peer))
-			continue;
-		if (a->opt->json) {
-			if (i == m->file_no)
-				view_json(stdout, &a->profile, "message", m);
-			continue;
-		}
-		view_time(at, m->time_ms);
-		view_size(size, f->len);
-		buf_clear(&name);
-		view_file_name(&name, f);
-		table_cell(&t, "%u", i);
-		table_cell(&t, "%s", at);
-		table_cell(&t, "%s",
-			   m->outgoing ? "me" : profile_display_name(&a->profile, m->from));
-		table_cell(&t, "%s", (const char *)name.data);
-		table_cell(&t, "%s", size);
-		buf_clear(&name);
-		plain_printable(&name, f->type.p, f->type.n, false);
-		table_cell(&t, "%s", (const char *)name.data);
+	if (t->n > TABLE_CELLS_MAX) {
+		table_print(t, stdout);
+		table_init(t, HEADINGS);
 	}
-	if (!a->opt->json)
-		table_print(&t, stdout);
-	buf_release(&name);
+	for (size_t i = 0; i < m->n_attachments; i++) {
+		const struct quipu_attachment *f = &m->attachments[i];
+
+		table_cell(t, "%" PRIu64, f->id);
+		table_cell(t, "%s", view_time(m->time_ms));
+		table_cell(t, "%s", view_name(a, m->author));
+		table_cell(t, "%s", *f->name ? view_safe(f->name) : "file");
+		table_cell(t, "%s", view_size(f->size));
+		table_cell(t, "%s", view_safe(f->media_type));
+	}
 }
 
-/* ---- Downloading ------------------------------------------------------------------------- */
-
-static void on_progress(void *arg, uint64_t done, uint64_t total)
+static int list_attachments(struct app *a, uint64_t conversation)
 {
-	struct get_command *g = arg;
+	struct messages it = { .query = { .conversation = conversation,
+					  .flags = QUIPU_QUERY_ATTACHMENTS | QUIPU_QUERY_OLDEST } };
+	const struct quipu_message *m;
+	struct table t;
 
-	g->retry_reported = false;
-	g->bar.total = total;
-	if (g->bar.done > done)
-		g->bar.done = done; /* the download has restarted */
-	progress_add(&g->bar, done - g->bar.done, false);
+	if (a->opt.json)
+		return messages_print(a, it.query, 0);
+	table_init(&t, HEADINGS);
+	while ((m = messages_next(a, &it)))
+		add_rows(a, &t, m);
+	table_print(&t, stdout);
+	return messages_end(&it);
 }
 
-static void on_retry(void *arg, const char *reason)
+/* Fifteen digits at most, because sixteen are an account ID. */
+static bool parse_number(const char *text, uint64_t *number)
 {
-	struct get_command *g = arg;
-
-	if (!g->retry_reported && !g->app.opt->quiet)
-		fprintf(stderr, "quipu: download interrupted (%s); trying again\n", reason);
-	g->retry_reported = true;
+	return strlen(text) < 16 && cli_parse_number(text, 0, UINT64_MAX, number, NULL) == 0;
 }
 
-static void on_done(void *arg, const char *path, const struct err *e)
+static bool is_selector(const char *text)
 {
-	struct get_command *g = arg;
-	const struct options *o = g->app.opt;
+	uint8_t object[16];
+	uint64_t number;
 
-	progress_end(&g->bar);
-	g->done = true;
-	if (!path)
-		g->status = app_fail(o, e->code == ERR_NOT_FOUND ? "gone" : "file",
-				     "cannot download file %u (%s): %s", g->number,
-				     (const char *)g->name.data, e->msg);
-	else if (o->json)
-		view_print_json(stdout, json_pack("{s:s,s:I,s:s,s:I}", "event", "file", "number",
-						  (json_int_t)g->number, "path", path, "size",
-						  (json_int_t)g->file->len));
-	else if (!o->quiet)
-		printf("%s\n", path);
+	return parse_number(text, &number) || hex_decode(object, sizeof object, text);
 }
 
-static void on_deadline(uv_timer_t *t)
+/* Sets *number to the attachment with this object ID, or to 0. */
+static int find_object(struct app *a, const char *hex, uint64_t *number)
 {
-	struct get_command *g = t->data;
+	struct messages it = { .query.flags = QUIPU_QUERY_ATTACHMENTS | QUIPU_QUERY_OLDEST };
+	const struct quipu_message *m;
+	uint8_t object[16];
 
-	g->stopped = true;
-	g->status = APP_TIMEOUT;
+	*number = 0;
+	hex_decode(object, sizeof object, hex);
+	while (!*number && (m = messages_next(a, &it)))
+		for (size_t i = 0; i < m->n_attachments; i++)
+			if (memcmp(m->attachments[i].object, object, sizeof object) == 0)
+				*number = m->attachments[i].id;
+	return messages_end(&it);
 }
 
-static void on_signal(uv_signal_t *s, int number)
+static int download(struct app *a, const struct quipu_attachment *f)
 {
-	struct get_command *g = s->data;
-
-	(void)number;
-	g->stopped = true;
-	g->status = APP_TIMEOUT;
-}
-
-static int download_file(struct get_command *g)
-{
-	const struct options *o = g->app.opt;
-	const struct profile *p = &g->app.profile;
-	struct downloader_config cfg = {
-		.loop = &g->app.loop,
-		.gateways = p->gateways,
-		.n_gateways = p->n_gateways,
-		.ca = p->ca,
-		.token = p->token,
-		.dir = o->output ? o->output : ".",
-		.file = g->file,
-		.progress = on_progress,
-		.retrying = on_retry,
-		.done = on_done,
-		.arg = g,
-	};
-	struct downloader *download;
-	struct err e;
+	const char *directory = a->opt.output ? a->opt.output : ".";
+	struct quipu_op op = app_op(a);
+	char *path = NULL;
+	int rv;
 
 	/* Create the last path component only. The download reports an unusable directory. */
-	mkdir(cfg.dir, 0777);
-	buf_clear(&g->name);
-	view_file_name(&g->name, g->file);
-	progress_begin(&g->bar, (const char *)g->name.data, g->file->len, o->quiet || o->json);
-	g->done = false;
-	if (downloader_open(&download, &cfg, &e))
-		return app_fail(o, "tls", "%s", e.msg);
-	while (!g->done && !g->stopped)
-		uv_run(&g->app.loop, UV_RUN_ONCE);
-	downloader_close(download, NULL, NULL);
-	if (g->stopped && !g->done && !o->quiet) {
-		progress_end(&g->bar);
-		fprintf(stderr, "quipu: download incomplete; run the same command to resume\n");
-	}
-	return g->status;
+	mkdir(directory, 0777);
+	quipu_download(a->q, f->id, directory, &path, &op);
+	rv = app_await(a, &op);
+	if (rv)
+		app_notice(a, "download incomplete; run the same command to resume");
+	else if (op.error.code == QUIPU_ERR_STOPPED)
+		rv = app_report(a, &op.error);
+	else if (op.error.code)
+		rv = app_fail(a, op.error.name, "file %" PRIu64 ": %s", f->id, op.error.message);
+	else if (a->opt.json)
+		view_event("file", "{s:I,s:o,s:I}", "number", (json_int_t)f->id, "path",
+			   view_string(path), "size", (json_int_t)f->size);
+	else if (!a->opt.quiet)
+		puts(view_safe(path));
+	quipu_free(path);
+	return rv;
 }
 
-static void close_handle(uv_handle_t *h, void *arg)
+static int select_and_download(struct app *a, const char *selector)
 {
-	(void)arg;
-	if (!uv_is_closing(h))
-		uv_close(h, NULL);
-}
+	struct quipu_message *m = NULL;
+	struct quipu_error e;
+	uint64_t number;
+	int rv = parse_number(selector, &number) ? APP_OK : find_object(a, selector, &number);
 
-static bool is_number(const char *s)
-{
-	return *s && strspn(s, "0123456789") == strlen(s) && strlen(s) < 9;
-}
-
-static bool is_object_id(const char *s)
-{
-	return strlen(s) == 32 && strspn(s, "0123456789abcdef") == 32;
-}
-
-static const struct attachment *select_attachment(struct get_command *g,
-						  const struct history *history,
-						  const char *selector)
-{
-	const struct attachment *f;
-	const struct msg *m;
-	char object[33];
-	unsigned i;
-
-	if (is_number(selector)) {
-		g->number = (unsigned)strtoul(selector, NULL, 10);
-		return history_find_file(history, g->number, &m);
-	}
-	for (i = 1; i <= history->n_files; i++) {
-		f = history_find_file(history, i, &m);
-		if (!f)
-			continue;
-		view_mid(object, f->object);
-		g->number = i;
-		if (strcmp(object, selector) == 0)
-			return f;
-	}
-	return NULL;
-}
-
-static int download_all(struct get_command *g, const struct history *history, int argc, char **argv)
-{
-	const struct options *o = g->app.opt;
-	struct err e;
-	int i, rv;
-
-	uv_loop_init(&g->app.loop);
-	uv_timer_init(&g->app.loop, &g->deadline);
-	uv_signal_init(&g->app.loop, &g->sigint);
-	uv_signal_init(&g->app.loop, &g->sigterm);
-	g->deadline.data = g->sigint.data = g->sigterm.data = g;
-	uv_signal_start(&g->sigint, on_signal, SIGINT);
-	uv_signal_start(&g->sigterm, on_signal, SIGTERM);
-	if (o->timeout_s >= 0)
-		uv_timer_start(&g->deadline, on_deadline, (uint64_t)(o->timeout_s * 1000), 0);
-	for (i = 1; i < argc && !g->stopped; i++) {
-		g->file = select_attachment(g, history, argv[i]);
-		if (!g->file)
-			rv = app_fail(o, "not-found",
-				      "no such attachment %s; run `quipu get` to list "
-				      "attachments",
-				      argv[i]);
-		else if (app_ensure_fresh_token(&g->app, &e))
-			rv = app_fail(o, "token", "cannot renew the access token: %s", e.msg);
-		else
-			rv = download_file(g);
-		g->status = g->status ? g->status : rv;
-	}
-	uv_walk(&g->app.loop, close_handle, NULL);
-	uv_run(&g->app.loop, UV_RUN_DEFAULT);
-	uv_loop_close(&g->app.loop);
-	return g->status;
-}
-
-int cmd_get(const struct options *o, int argc, char **argv)
-{
-	struct get_command g = { 0 };
-	uint64_t peer = 0;
-	struct history history;
-	struct err e;
-	int rv, i;
-
-	for (i = 1; i < argc; i++)
-		if (!is_number(argv[i]) && !is_object_id(argv[i]) && argc > 2)
-			return cli_usage_error("usage: quipu get [CHAT | NUMBER...]");
-	rv = history_open(&g.app, o, &history);
 	if (rv)
 		return rv;
-	if (argc == 2 && !is_number(argv[1]) && !is_object_id(argv[1]) &&
-	    profile_resolve_contact(&g.app.profile, argv[1], &peer, &e))
-		rv = app_fail(o, "not-found", "%s", e.msg);
-	else if (argc == 1 || peer)
-		list_attachments(&g.app, &history, peer);
-	else
-		rv = download_all(&g, &history, argc, argv);
-	buf_release(&g.name);
-	history_release(&history);
-	app_release(&g.app);
+	rv = quipu_get_attachment_message(a->q, number, &m, &e);
+	if (rv == QUIPU_ERR_NOT_FOUND)
+		return app_fail(a, "not-found",
+				"no such attachment %s; run `quipu get` to list attachments",
+				selector);
+	if (rv)
+		return app_report(a, &e);
+	for (size_t i = 0; i < m->n_attachments; i++)
+		if (m->attachments[i].id == number)
+			rv = download(a, &m->attachments[i]);
+	quipu_free(m);
 	return rv;
+}
+
+int cmd_get(struct app *a, char **argv)
+{
+	bool listing = !argv[0] || (!argv[1] && !is_selector(argv[0]));
+	uint64_t conversation;
+	int rv;
+
+	for (char **word = argv; !listing && *word; word++)
+		if (!is_selector(*word))
+			return cli_usage_error("expected one CHAT, or attachment numbers");
+	rv = app_open_chat(a, listing ? argv[0] : NULL, &conversation);
+	if (rv)
+		return rv;
+	if (listing)
+		return list_attachments(a, conversation);
+	for (; *argv && !a->status; argv++) {
+		int status = select_and_download(a, *argv);
+
+		rv = status ? status : rv;
+	}
+	return rv ? rv : *argv ? a->status : APP_OK;
 }

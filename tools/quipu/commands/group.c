@@ -1,412 +1,405 @@
-/* `quipu group`: creates groups and changes their members, roles and rules.
- *
- * The profile stores a group as a contact, so send, chat and history accept its name. Members
- * learn the name from an encrypted message, sent by the member who adds them or renames the
- * group. */
-#include "base/alloc.h"
-#include "client/e2ee/title.h"
-#include "tools/lib/cli.h"
-#include "tools/quipu/commands/invitations.h"
+/* `quipu group`: creates groups and changes their members, roles and rules. */
+#include "tools/lib/table.h"
+#include "tools/quipu/commands/commands.h"
+#include "tools/quipu/compose.h"
+#include "tools/quipu/duration.h"
 #include "tools/quipu/qr.h"
-#include "tools/quipu/groups.h"
-#include "tools/quipu/commands/timer.h"
 #include "tools/quipu/view.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-struct group_command {
-	struct app app;
-	uint64_t group;
-	bool applied, rejected;
-	struct messenger_group_request change; /* points into the fields below */
-	uint64_t accounts[GROUPCHANGE_TARGETS_MAX];
-	struct invitation invite;
-	uint8_t key[PRIM_KEY]; /* encrypts `title` when the group is renamed */
-	struct buf title;
+#define MEMBERS_MAX 256 /* in one command */
+
+/* The arguments GROUP and CONTACT..., and the operation that applies them. */
+struct change {
+	uint64_t group, accounts[MEMBERS_MAX];
+	size_t n;
+	struct quipu_op op;
 };
 
-/* ---- Submitting a change ----------------------------------------------------------------- */
+/* ---- Display ----------------------------------------------------------------------------- */
 
-static void stop_if_done(struct group_command *g)
+static const char *const role_names[] = { "", "member", "admin", "owner" };
+
+static void print_group_json(struct app *a, const struct quipu_group *g)
 {
-	if (g->rejected)
-		app_stop(&g->app, APP_FAILED);
-	else if (g->applied && client_outbox_len(g->app.client) == 0)
-		app_stop(&g->app, APP_OK);
+	json_t *members = json_array(), *rules = json_object();
+
+	for (const struct quipu_member *m = g->members; m < g->members + g->n_members; m++)
+		json_array_append_new(members,
+				      json_pack("{s:o,s:s,s:s,s:b}", "account", view_id(m->account),
+						"name", quipu_name(a->q, m->account), "role",
+						role_names[m->role], "unapproved", m->unapproved));
+	for (const struct view_rule *r = view_rules; r->name; r++)
+		json_object_set_new(rules, r->name,
+				    json_string(g->rules & r->bit ? "admins" : "everyone"));
+	view_event("group", "{s:o,s:s,s:s,s:I,s:o,s:o,s:b,s:b}", "group", view_id(g->id), "name",
+		   quipu_name(a->q, g->id), "title", g->title, "gepoch", (json_int_t)g->epoch,
+		   "members", members, "rules", rules, "invitation", g->has_invitation, "approval",
+		   (g->rules & QUIPU_RULE_APPROVAL) != 0);
 }
 
-static void on_event(struct app *a, const struct client_event *ev)
+static void print_group_text(struct app *a, const struct quipu_group *g)
 {
-	struct group_command *g = a->arg;
+	struct table t;
 
-	if (ev->type == CLIENT_EV_SETTLED)
-		stop_if_done(g);
+	table_init(&t, "member role");
+	for (const struct quipu_member *m = g->members; m < g->members + g->n_members; m++) {
+		table_cell(&t, "%s", view_name(a, m->account));
+		table_cell(&t, "%s%s", role_names[m->role],
+			   m->unapproved ? " (awaiting approval)" : "");
+	}
+	table_print(&t, stdout);
+	for (size_t i = 0; i < VIEW_RULES; i++)
+		if (g->rules & view_rules[i].bit)
+			puts(view_rules[i].text);
+	if (g->has_invitation)
+		puts("anyone with the invitation can join");
 }
 
-static const char *explain_problem(const char *problem)
+static int show_group(struct app *a, uint64_t id)
 {
-	static const struct {
-		const char *name, *text;
-	} messages[] = {
-		{ "not-member", "you are not a member of this group" },
-		{ "role", "your role in the group does not allow this; `quipu group members` "
-			  "lists the admins" },
-		{ "no-target", "that account is not a member of the group" },
-		{ "member", "that account is already a member of the group" },
-		{ "group-full", "the group has reached its member limit" },
-		{ "link", "this invitation is no longer valid; ask for a new one" },
-		{ "exists", "another member has already created an invitation; ask them for it, "
-			    "or replace it with `quipu group invite GROUP new`" },
-		{ "unknown-recipient",
-		  "cannot add a member: the account does not exist or does not allow "
-		  "you to add it" },
-		{ "unverified",
-		  "cannot approve the member: the account has a new identity; compare "
-		  "`quipu safety CONTACT` with the member, then confirm it with `quipu "
-		  "safety CONTACT verified`" },
-		{ "group-history", "the server returned a group change that failed verification" },
-	};
-	size_t i;
+	struct quipu_group *g;
+	struct quipu_error e;
 
-	for (i = 0; i < sizeof messages / sizeof messages[0]; i++)
-		if (strcmp(messages[i].name, problem) == 0)
-			return messages[i].text;
-	return problem;
+	if (quipu_get_group(a->q, id, &g, &e))
+		return app_report(a, &e);
+	(a->opt.json ? print_group_json : print_group_text)(a, g);
+	quipu_free(g);
+	return APP_OK;
 }
 
-static void on_change_done(struct app *a, uint64_t group, const char *problem)
+int group_open(struct app *a, const char *name, uint64_t *group)
 {
-	struct group_command *g = a->arg;
+	int rv = app_open_chat(a, name, group);
 
-	if (group != g->group)
-		return;
-	g->applied = !problem;
-	g->rejected = problem;
-	if (problem)
-		app_fail(a->opt, problem, "%s", explain_problem(problem));
-	stop_if_done(g);
-}
-
-/* Sends the group's name to its members. The message waits in the outbox until the change has
- * been applied. */
-static int announce_name(struct group_command *g, const char *name, struct err *e)
-{
-	struct content *c = xcalloc(1, sizeof *c);
-	uint64_t seq;
-	int rv;
-
-	c->kind = CONTENT_GROUP;
-	c->text = span_text(name);
-	if (g->title.len)
-		c->data = span_of(g->key, sizeof g->key);
-	rv = messenger_send(g->app.messenger, g->group, c, 0, &seq, e);
-	free(c);
+	if (!rv && !quipu_is_group(*group))
+		return app_fail(a, "not-found", "%s is not a group", name);
 	return rv;
 }
 
-/* Submits g->change and waits for the result. Also announces `name` unless it is NULL. */
-static int submit_change(struct group_command *g, const char *name)
+int cmd_group_members(struct app *a, char **argv)
 {
-	struct err e;
+	uint64_t group;
+	int rv = group_open(a, argv[0], &group);
 
-	if (messenger_group_change(g->app.messenger, g->group, &g->change, &e) ||
-	    (name && announce_name(g, name, &e)))
-		return app_fail(g->app.opt, "group", "%s", e.msg);
-	g->app.group_change_done = on_change_done;
-	return app_run(&g->app);
+	return rv ? rv : show_group(a, group);
 }
 
-/* ---- Subcommands; argv starts after the GROUP argument ----------------------------------- */
-
-static int show_group(struct group_command *g)
+int cmd_group_list(struct app *a, char **argv)
 {
-	return g->app.opt->quiet ? APP_OK : groups_show(&g->app, g->group);
-}
+	struct quipu_groups *list;
+	struct quipu_error e;
+	struct table t;
+	int rv = app_open(a);
 
-static int resolve_targets(struct group_command *g, int n, char **names)
-{
-	struct err e;
-	int i;
-
-	if (n > GROUPCHANGE_TARGETS_MAX)
-		return cli_usage_error("cannot change %d members in one command: the limit is %d",
-				       n, GROUPCHANGE_TARGETS_MAX);
-	for (i = 0; i < n; i++) {
-		if (profile_resolve_contact(&g->app.profile, names[i], &g->accounts[i], &e))
-			return app_fail(g->app.opt, "not-found", "%s", e.msg);
-		if (is_group_id(g->accounts[i]))
-			return app_fail(g->app.opt, "not-found", "%s is a group, not a contact",
-					names[i]);
+	(void)argv;
+	if (rv)
+		return rv;
+	if (quipu_get_groups(a->q, &list, &e))
+		return app_report(a, &e);
+	table_init(&t, "group members account");
+	for (const struct quipu_group *g = list->items; g < list->items + list->n; g++) {
+		if (a->opt.json)
+			print_group_json(a, g);
+		table_cell(&t, "%s", view_name(a, g->id));
+		table_cell(&t, g->n_members ? "%zu" : "?", g->n_members);
+		table_cell(&t, "%016" PRIx64, g->id);
 	}
-	g->change.accounts = g->accounts;
-	g->change.n = (unsigned)n;
+	if (!a->opt.json)
+		table_print(&t, stdout);
+	table_drop(&t);
+	quipu_free(list);
 	return APP_OK;
 }
 
-static int create_group(struct group_command *g, int n, char **argv)
-{
-	const char *name = argv[-1]; /* NAME takes the place of the GROUP argument */
-	struct profile *p = &g->app.profile;
-	uint64_t existing;
-	struct err e;
-	int rv = resolve_targets(g, n, argv);
+/* ---- Changes ----------------------------------------------------------------------------- */
 
-	if (rv)
-		return rv;
-	if (profile_resolve_contact(p, name, &existing, NULL) == 0)
-		return app_fail(g->app.opt, "exists",
-				"cannot create the group: the name %s is already in use", name);
-	rand_fill(&rand_real, &g->group, sizeof g->group);
-	g->group |= 1ull << 63; /* the top bit distinguishes group IDs from account IDs */
-	if (profile_add_contact(p, name, g->group, &e) || profile_save(p, &e))
-		return app_fail(g->app.opt, "name", "%s", e.msg);
-	rv = submit_change(g, name);
-	/* Release the name if the group was not created. */
-	if (g->rejected) {
-		json_object_del(json_object_get(p->json, "contacts"), name);
-		profile_save(p, NULL);
+/* Opens the device and resolves the arguments. `group` and `contacts` may each be NULL. */
+static int prepare(struct app *a, struct change *c, const char *group, char **contacts)
+{
+	int rv;
+
+	*c = (struct change){ .op = app_op(a) };
+	while (contacts && contacts[c->n])
+		c->n++;
+	if (c->n > MEMBERS_MAX)
+		return cli_usage_error("cannot change %zu members in one command: the limit is %d",
+				       c->n, MEMBERS_MAX);
+	rv = group ? group_open(a, group, &c->group) : app_open(a);
+	for (size_t i = 0; !rv && i < c->n; i++) {
+		rv = app_resolve(a, contacts[i], &c->accounts[i]);
+		if (!rv && quipu_is_group(c->accounts[i]))
+			rv = app_fail(a, "not-found", "%s is a group, not a contact", contacts[i]);
 	}
-	return rv ? rv : show_group(g);
+	return rv;
 }
 
-/* Implements add, remove, promote, demote, owner and approve. */
-static int change_members(struct group_command *g, int n, char **argv)
+/* Waits for the change, and shows the group as it is afterwards. */
+static int complete(struct app *a, struct change *c)
 {
-	int rv = resolve_targets(g, n, argv);
+	int rv = app_wait(a, &c->op);
+
+	return rv || a->opt.quiet ? rv : show_group(a, c->group);
+}
+
+static int check_unused(struct app *a, const char *name, uint64_t group)
+{
+	uint64_t existing;
+
+	if (quipu_resolve(a->q, name, &existing, NULL) == QUIPU_OK && existing != group)
+		return app_fail(a, "exists", "cannot name the group: the name %s is already in use",
+				name);
+	return APP_OK;
+}
+
+int cmd_group_create(struct app *a, char **argv)
+{
+	struct change c;
+	int rv = prepare(a, &c, NULL, argv + 1);
 
 	if (!rv)
-		rv = submit_change(g, g->change.action == GROUPCHANGE_ADD ||
-						      g->change.action == GROUPCHANGE_APPROVE ?
-					      profile_display_name(&g->app.profile, g->group) :
-					      NULL);
-	return rv ? rv : show_group(g);
+		rv = check_unused(a, argv[0], 0);
+	if (rv)
+		return rv;
+	quipu_group_create(a->q, argv[0], c.accounts, c.n, &c.group, &c.op);
+	return complete(a, &c);
 }
 
-static int leave_group(struct group_command *g, int n, char **argv)
+int cmd_group_rename(struct app *a, char **argv)
 {
-	(void)n;
-	(void)argv;
-	return submit_change(g, NULL);
+	char *title = compose_join(argv + 1);
+	struct change c;
+	int rv = prepare(a, &c, argv[0], NULL);
+
+	if (!rv)
+		rv = check_unused(a, title, c.group);
+	if (!rv)
+		quipu_group_set_info(a->q, c.group, title, NULL, &c.op);
+	free(title);
+	return rv ? rv : complete(a, &c);
 }
 
-static int accept_invitation(struct group_command *g, int n, char **argv)
+int cmd_group_add(struct app *a, char **argv)
 {
-	(void)n;
-	(void)argv;
-	return invitations_respond(&g->app, g->group, true);
+	struct change c;
+	int rv = prepare(a, &c, argv[0], argv + 1);
+
+	if (rv)
+		return rv;
+	quipu_group_add(a->q, c.group, c.accounts, c.n, &c.op);
+	return complete(a, &c);
 }
 
-static int decline_invitation(struct group_command *g, int n, char **argv)
+int cmd_group_remove(struct app *a, char **argv)
 {
-	int rv = invitations_respond(&g->app, g->group, false);
+	struct change c;
+	int rv = prepare(a, &c, argv[0], argv + 1);
 
-	return rv ? rv : leave_group(g, n, argv);
+	if (rv)
+		return rv;
+	quipu_group_remove(a->q, c.group, c.accounts, c.n, &c.op);
+	return complete(a, &c);
 }
 
-static int rename_group(struct group_command *g, int n, char **argv)
+int cmd_group_approve(struct app *a, char **argv)
 {
-	uint64_t existing;
+	struct change c;
+	int rv = prepare(a, &c, argv[0], argv + 1);
+
+	if (rv)
+		return rv;
+	quipu_group_approve(a->q, c.group, c.accounts[0], &c.op);
+	return complete(a, &c);
+}
+
+int cmd_group_leave(struct app *a, char **argv)
+{
+	struct change c;
+	int rv = prepare(a, &c, argv[0], NULL);
+
+	if (rv)
+		return rv;
+	quipu_group_leave(a->q, c.group, &c.op);
+	return app_wait(a, &c.op);
+}
+
+static int set_role(struct app *a, char **argv, enum quipu_role role)
+{
+	struct change c;
+	int rv = prepare(a, &c, argv[0], argv + 1);
+
+	if (rv)
+		return rv;
+	quipu_group_set_role(a->q, c.group, c.accounts[0], role, &c.op);
+	return complete(a, &c);
+}
+
+int cmd_group_promote(struct app *a, char **argv)
+{
+	return set_role(a, argv, QUIPU_ROLE_ADMIN);
+}
+
+int cmd_group_demote(struct app *a, char **argv)
+{
+	return set_role(a, argv, QUIPU_ROLE_MEMBER);
+}
+
+int cmd_group_owner(struct app *a, char **argv)
+{
+	return set_role(a, argv, QUIPU_ROLE_OWNER);
+}
+
+/* `value` must be one of the words `on` and `off`. */
+static int set_rule(struct app *a, const char *group, enum quipu_rule rule, const char *value,
+		    const char *on, const char *off)
+{
+	struct change c;
 	int rv;
 
-	(void)n;
-	if (!user_name_valid(argv[0]) ||
-	    profile_resolve_contact(&g->app.profile, argv[0], &existing, NULL) == 0)
-		return app_fail(g->app.opt, "name",
-				"cannot rename the group to \"%s\": the name must be "
-				"unused and consist of letters, digits, dashes and dots",
-				argv[0]);
-	rand_fill(&rand_real, g->key, sizeof g->key);
-	title_encrypt(g->key, g->group, span_text(argv[0]), &g->title);
-	g->change.data = span_of(g->title.data, g->title.len);
-	rv = submit_change(g, argv[0]);
-	if (g->applied)
-		groups_set_name(&g->app.profile, g->group, argv[0], strlen(argv[0]), true);
-	return rv ? rv : show_group(g);
+	if (strcmp(value, on) != 0 && strcmp(value, off) != 0)
+		return cli_usage_error("invalid value \"%s\": expected %s or %s", value, on, off);
+	rv = prepare(a, &c, group, NULL);
+	if (rv)
+		return rv;
+	quipu_group_set_rule(a->q, c.group, rule, strcmp(value, on) == 0, &c.op);
+	return complete(a, &c);
 }
 
-static int set_rule(struct group_command *g, int n, char **argv)
+int cmd_group_rules(struct app *a, char **argv)
 {
-	bool admins = n == 2 && strcmp(argv[1], "admins") == 0;
-	unsigned i;
-	int rv;
-
-	for (i = 0; i < N_GROUP_PERMISSIONS && strcmp(argv[0], group_permissions[i].name) != 0; i++)
-		;
-	if (i == N_GROUP_PERMISSIONS || (!admins && strcmp(argv[1], "everyone") != 0))
-		return cli_usage_error(
-			"usage: quipu group rules GROUP write|add|name everyone|admins");
-	g->change.number = admins ? group_permissions[i].bit : 0;
-	g->change.preserve_rules = GROUPRULES_ALL & ~group_permissions[i].bit;
-	rv = submit_change(g, NULL);
-	return rv ? rv : show_group(g);
+	for (const struct view_rule *r = view_rules; r->name; r++)
+		if (strcmp(argv[1], r->name) == 0)
+			return set_rule(a, argv[0], r->bit, argv[2], "admins", "everyone");
+	return cli_usage_error("invalid action \"%s\": expected write, add or name", argv[1]);
 }
 
-static int set_approval(struct group_command *g, int n, char **argv)
+int cmd_group_approval(struct app *a, char **argv)
 {
-	bool on = strcmp(argv[0], "on") == 0;
-	int rv;
-
-	(void)n;
-	if (!on && strcmp(argv[0], "off") != 0)
-		return cli_usage_error("usage: quipu group approval GROUP on|off");
-	g->change.number = on ? GROUPRULES_APPROVAL : 0;
-	g->change.preserve_rules = GROUPRULES_ALL & ~GROUPRULES_APPROVAL;
-	rv = submit_change(g, NULL);
-	return rv ? rv : show_group(g);
+	return set_rule(a, argv[0], QUIPU_RULE_APPROVAL, argv[1], "on", "off");
 }
 
-static int manage_invitation(struct group_command *g, int n, char **argv)
+int cmd_group_timer(struct app *a, char **argv)
 {
-	const char *mode = n ? argv[0] : "", *name;
-	struct buf text = BUF_INIT;
-	int rv;
+	struct change c;
+	uint32_t seconds;
+	int rv = duration_parse_argument(argv[1], &seconds);
 
-	if (*mode && strcmp(mode, "new") != 0 && strcmp(mode, "off") != 0)
-		return cli_usage_error("usage: quipu group invite GROUP [new|off]");
-	rand_fill(&rand_real, g->invite.seed, sizeof g->invite.seed);
-	g->change.invite = strcmp(mode, "off") ? &g->invite : NULL;
-	g->change.only_if_absent = !*mode;
-	rv = submit_change(g, NULL);
-	if (rv || !g->change.invite)
-		return rv ? rv : show_group(g);
-	if (!messenger_group_invite(g->app.messenger, g->group, &g->invite))
-		return app_fail(g->app.opt, "link",
-				"another member has already revoked the invitation");
-	/* The group may have been renamed while the change was in flight. */
-	name = profile_display_name(&g->app.profile, g->group);
-	snprintf(g->invite.title, sizeof g->invite.title, "%s", name);
-	invitation_format_link(&g->invite, &text);
-	buf_u8(&text, 0);
-	if (g->app.opt->json) {
-		view_print_json(stdout, json_pack("{s:s,s:o,s:s,s:s}", "event", "invitation",
-						  "group", view_id(g->group), "name", name,
-						  "invitation", (const char *)text.data));
-	} else {
-		qr_show(g->app.opt, (const char *)text.data);
-		printf("Anyone with this invitation can join %s until you run `quipu group "
-		       "invite %s off`:\n"
-		       "\n"
-		       "  quipu group join %s\n",
-		       name, name, (const char *)text.data);
+	if (!rv)
+		rv = prepare(a, &c, argv[0], NULL);
+	if (rv)
+		return rv;
+	quipu_group_set_timer(a->q, c.group, seconds, &c.op);
+	rv = app_wait(a, &c.op);
+	return rv ? rv : conversation_show_timer(a, c.group);
+}
+
+/* ---- Invitations ------------------------------------------------------------------------- */
+
+static void print_code(struct app *a, uint64_t group, const char *code)
+{
+	const char *name = view_name(a, group);
+
+	if (a->opt.json) {
+		view_event("invitation", "{s:o,s:s,s:s}", "group", view_id(group), "name",
+			   quipu_name(a->q, group), "invitation", code);
+		return;
 	}
-	prim_wipe_buf(&text);
+	qr_show(&a->opt, code);
+	printf("Anyone with this invitation can join %s until you run `quipu group invite "
+	       "%s%s off`:\n\n  quipu group join %s\n",
+	       name, name[0] == '-' ? "-- " : "", view_quote(name), view_quote(code));
+}
+
+int cmd_group_invite(struct app *a, char **argv)
+{
+	bool revoke = argv[1] && strcmp(argv[1], "off") == 0;
+	char *code = NULL;
+	struct change c;
+	int rv;
+
+	if (argv[1] && !revoke && strcmp(argv[1], "new") != 0)
+		return cli_usage_error("invalid value \"%s\": expected new or off", argv[1]);
+	rv = prepare(a, &c, argv[0], NULL);
+	if (rv)
+		return rv;
+	if (revoke) {
+		quipu_group_revoke_invite(a->q, c.group, &c.op);
+		return complete(a, &c);
+	}
+	quipu_group_invite(a->q, c.group, argv[1] != NULL, &code, &c.op);
+	rv = app_wait(a, &c.op);
+	if (!rv)
+		print_code(a, c.group, code);
+	else if (c.op.error.code == QUIPU_ERR_EXISTS)
+		app_notice(a, "to replace the invitation, run `quipu group invite GROUP new`");
+	quipu_free(code);
+	return rv;
+}
+
+int cmd_group_join(struct app *a, char **argv)
+{
+	struct change c;
+	int rv = prepare(a, &c, NULL, NULL);
+
+	if (rv)
+		return rv;
+	quipu_group_join(a->q, argv[0], &c.group, &c.op);
+	rv = app_wait(a, &c.op);
+	/* The local name can differ from the title. */
+	if (!rv && !a->opt.quiet && !a->opt.json)
+		printf("Joined. The group is saved as %s\n", view_name(a, c.group));
+	return rv ? rv : complete(a, &c);
+}
+
+int cmd_group_invitations(struct app *a, char **argv)
+{
+	struct quipu_invitations *list;
+	struct quipu_op op = app_op(a);
+	struct table t;
+	int rv = app_open(a);
+
+	(void)argv;
+	if (rv)
+		return rv;
+	quipu_get_invitations(a->q, &list, &op);
+	rv = app_wait(a, &op);
+	if (rv)
+		return rv;
+	table_init(&t, "group inviter");
+	for (const struct quipu_invitation *i = list->items; i < list->items + list->n; i++) {
+		if (a->opt.json)
+			view_event("invited", "{s:o,s:s,s:o}", "group", view_id(i->group), "name",
+				   quipu_name(a->q, i->group), "by", view_id(i->inviter));
+		table_cell(&t, "%s", view_name(a, i->group));
+		table_cell(&t, "%s", view_name(a, i->inviter));
+	}
+	if (!a->opt.json)
+		table_print(&t, stdout);
+	table_drop(&t);
+	quipu_free(list);
 	return APP_OK;
 }
 
-/* The invitation takes the place of the GROUP argument. */
-static int join_group(struct group_command *g, int n, char **argv)
+static int answer_invitation(struct app *a, const char *group, bool accept)
 {
-	const char *text = argv[-1];
-	int rv = invitation_parse_link(&g->invite, text, strlen(text));
+	struct change c;
+	int rv = prepare(a, &c, group, NULL);
 
-	(void)n;
-	if (rv)
-		return app_fail(g->app.opt, "invitation",
-				rv == ERR_VERSION ?
-					"cannot join: the invitation requires a newer version of "
-					"quipu" :
-					"cannot join: invalid invitation; ask a member to run "
-					"`quipu group invite`");
-	g->group = g->invite.group;
-	g->change.invite = &g->invite;
-	rv = submit_change(g, NULL);
-	if (g->applied && !profile_has_contact(&g->app.profile, g->group))
-		groups_set_name(&g->app.profile, g->group, g->invite.title, strlen(g->invite.title),
-				false);
-	/* The local name can differ from the title in the invitation. */
-	if (!rv && !g->app.opt->quiet && !g->app.opt->json)
-		printf("Joined. The group is saved as %s\n",
-		       profile_display_name(&g->app.profile, g->group));
-	return rv ? rv : show_group(g);
-}
-
-static int set_timer(struct group_command *g, int n, char **argv)
-{
-	uint64_t seconds = 0;
-	int rv;
-
-	(void)n;
-	if (!timer_parse(argv[0], &seconds))
-		return APP_USAGE;
-	g->change.number = (uint32_t)seconds;
-	rv = submit_change(g, NULL);
-	return rv ? rv : timer_show(&g->app, g->group);
-}
-
-static int list_members(struct group_command *g, int n, char **argv)
-{
-	(void)n;
-	(void)argv;
-	return groups_show(&g->app, g->group);
-}
-
-/* ---- Dispatch ---------------------------------------------------------------------------- */
-
-static const struct subcommand {
-	const char *name;
-	int (*run)(struct group_command *g, int n, char **argv);
-	enum groupchange_action action;
-	enum group_member_role role;
-} subcommands[] = {
-	{ "create", create_group, GROUPCHANGE_CREATE, 0 },
-	{ "add", change_members, GROUPCHANGE_ADD, 0 },
-	{ "remove", change_members, GROUPCHANGE_REMOVE, 0 },
-	{ "promote", change_members, GROUPCHANGE_ROLE, GROUP_ROLE_ADMIN },
-	{ "demote", change_members, GROUPCHANGE_ROLE, GROUP_ROLE_MEMBER },
-	{ "owner", change_members, GROUPCHANGE_ROLE, GROUP_ROLE_OWNER },
-	{ "rules", set_rule, GROUPCHANGE_RULES, 0 },
-	{ "approval", set_approval, GROUPCHANGE_RULES, 0 },
-	{ "approve", change_members, GROUPCHANGE_APPROVE, 0 },
-	{ "rename", rename_group, GROUPCHANGE_TITLE, 0 },
-	{ "invite", manage_invitation, GROUPCHANGE_INVITE, 0 },
-	{ "join", join_group, GROUPCHANGE_JOIN, 0 },
-	{ "timer", set_timer, GROUPCHANGE_TIMER, 0 },
-	{ "leave", leave_group, GROUPCHANGE_LEAVE, 0 },
-	{ "accept", accept_invitation, 0, 0 },
-	{ "decline", decline_invitation, GROUPCHANGE_LEAVE, 0 },
-	{ "members", list_members, 0, 0 },
-};
-#define N_SUBCOMMANDS (sizeof subcommands / sizeof subcommands[0])
-
-static int run_subcommand(struct group_command *g, const struct subcommand *sub, int argc,
-			  char **argv)
-{
-	struct err e;
-
-	g->change.action = sub->action;
-	g->change.role = sub->role;
-	if (sub->run == create_group || sub->run == join_group)
-		return sub->run(g, argc - 2, argv + 2);
-	if (profile_resolve_contact(&g->app.profile, argv[1], &g->group, &e))
-		return app_fail(g->app.opt, "not-found", "%s", e.msg);
-	if (!is_group_id(g->group))
-		return app_fail(g->app.opt, "not-found", "%s is not a group", argv[1]);
-	return sub->run(g, argc - 2, argv + 2);
-}
-
-int cmd_group(const struct options *o, int argc, char **argv)
-{
-	bool all = strcmp(argv[0], "list") == 0;
-	bool invitations = strcmp(argv[0], "invitations") == 0;
-	struct group_command g = { .group = 0 };
-	size_t i;
-	int rv;
-
-	for (i = 0; !all && !invitations && i < N_SUBCOMMANDS; i++)
-		if (strcmp(argv[0], subcommands[i].name) == 0)
-			break;
-	AN(i < N_SUBCOMMANDS); /* main.c lists the same subcommands */
-	rv = app_open(&g.app, o, on_event, &g);
 	if (rv)
 		return rv;
-	if (invitations)
-		g.app.status = invitations_list(&g.app);
-	else
-		g.app.status = all ? groups_list(&g.app) :
-				     run_subcommand(&g, &subcommands[i], argc, argv);
-	app_close(&g.app);
-	buf_release(&g.title);
-	prim_wipe(&g.invite, sizeof g.invite);
-	return g.app.status;
+	quipu_answer_invitation(a->q, c.group, accept, &c.op);
+	return app_wait(a, &c.op);
+}
+
+int cmd_group_accept(struct app *a, char **argv)
+{
+	return answer_invitation(a, argv[0], true);
+}
+
+int cmd_group_decline(struct app *a, char **argv)
+{
+	return answer_invitation(a, argv[0], false);
 }

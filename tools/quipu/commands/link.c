@@ -1,558 +1,272 @@
-/* `quipu link`, which adds a device to an account, and `quipu devices remove`.
- *
- * The user copies two strings between the devices:
- *
- *  1. The primary device prints an invitation: the account ID and its public identity key.
- *  2. The new device generates keys and posts them to the server as a link request. It
- *     prints a code: a hash of the keys, and a proof that binds them to this one account.
- *  3. The primary device checks the keys against the code, signs a device list that
- *     includes them, and uploads a grant encrypted to them. The grant holds the
- *     account's public identity key, the new device list and the key of the account
- *     state. The REST API calls the encrypted grant "sealed".
- *  4. The new device decrypts the grant and saves its profile.
- *  5. Both devices display the same six digits, and the primary device sends the message
- *     history (tools/quipu/history_transfer.h). */
-#include "base/alloc.h"
-#include "base/codec/base64.h"
-#include "base/proto/devlist.h"
-#include "base/crypto/hash.h"
-#include "client/messenger/directory.h"
-#include "client/e2ee/linking.h"
-#include "tools/lib/rest_sync.h"
+/* `quipu link` and `quipu devices`. To link a device, the user carries an invitation from the
+ * primary device to the new one, and a code back (see client/quipu.h). */
+#include "base/codec/hex.h"
+#include "tools/lib/table.h"
+#include "tools/quipu/commands/commands.h"
+#include "tools/quipu/input.h"
 #include "tools/quipu/qr.h"
-#include "tools/quipu/history_transfer.h"
-#include "tools/quipu/snapshot.h"
 #include "tools/quipu/view.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
 
-#define PROOF_SEPARATOR "&p=" /* separates the link code from the proof */
-#define POLLS_MAX 40	      /* 8 s each, which covers the lifetime of a link request */
+#define HISTORY_IDLE_MS 30000 /* how long the new device waits for more of the history */
 
-static json_t *encode_base64url(const void *p, size_t n)
+struct transfer {
+	uint64_t messages;
+	bool complete;
+	uv_timer_t *idle; /* restarted by each piece of history; may be NULL */
+};
+
+static void on_event(struct app *a, const struct quipu_event *ev)
 {
-	struct buf b = BUF_INIT;
-	json_t *o;
+	struct transfer *t = a->arg;
 
-	base64url_put(&b, p, n);
-	o = json_stringn((const char *)b.data, b.len);
-	buf_release(&b);
-	return o;
+	if (ev->type != QUIPU_EVENT_HISTORY)
+		return;
+	t->messages = ev->done;
+	t->complete = ev->complete;
+	if (t->idle)
+		uv_timer_again(t->idle);
 }
 
-static bool decode_exact(const char *s, size_t len, void *out, size_t n)
+static void show_linked(struct app *a, const struct quipu_link *link, const char *headline)
 {
-	struct buf b = BUF_INIT;
-	bool ok = s && base64url_get(&b, s, len) && b.len == n;
-
-	if (ok)
-		memcpy(out, b.data, n);
-	buf_release(&b);
-	return ok;
-}
-
-static bool decode_field(const json_t *o, const char *name, void *out, size_t n)
-{
-	const json_t *v = json_object_get(o, name);
-
-	return decode_exact(json_string_value(v), json_string_length(v), out, n);
-}
-
-static int send_request(const struct rest_sync *server, const char *method, const char *path,
-			const char *token, const void *body, size_t n, json_t **response,
-			struct err *e)
-{
-	const struct client_request r = {
-		.method = method, .path = path, .token = token, .body = body, .body_len = n
-	};
-	unsigned status;
-
-	return rest_sync_call(server, &r, &status, response, e);
-}
-
-/* Takes ownership of `body`. If `a` is not NULL, its device authenticates and signs. */
-static int send_json(const struct rest_sync *server, const char *method, const char *path,
-		     const struct app *a, json_t *body, json_t **response, struct err *e)
-{
-	char *text = json_dumps(body, JSON_COMPACT);
-	const struct client_request r = { .method = method,
-					  .path = path,
-					  .token = a ? a->profile.token : NULL,
-					  .signer = a ? messenger_identity(a->messenger) : NULL,
-					  .body = text,
-					  .body_len = strlen(text) };
-	unsigned status;
-	int rv = rest_sync_call(server, &r, &status, response, e);
-
-	json_decref(body);
-	free(text);
-	return rv;
-}
-
-static void format_link_path(char out[64], const uint8_t id[LINKING_ID])
-{
-	struct buf b = BUF_INIT;
-
-	base64url_put(&b, id, LINKING_ID);
-	snprintf(out, 64, "/v1/devices/link/%.*s", (int)b.len, (const char *)b.data);
-	buf_release(&b);
-}
-
-static void show_linked(const struct options *o, const char *digits, const char *headline)
-{
-	if (o->json)
-		view_print_json(stdout,
-				json_pack("{s:s,s:s}", "event", "linked", "digits", digits));
+	if (a->opt.json)
+		view_event("linked", "{s:s}", "digits", link->digits);
 	else
 		printf("%s Check that the other device shows the same digits: %.3s %.3s\n",
-		       headline, digits, digits + 3);
+		       headline, link->digits, link->digits + 3);
+	fflush(stdout);
+}
+
+static void show_transfer(struct app *a, const struct transfer *t, const char *verb)
+{
+	if (a->opt.json)
+		view_event("history", "{s:I,s:b}", "messages", (json_int_t)t->messages, "complete",
+			   t->complete);
+	else if (!a->opt.quiet && (t->messages || !t->complete))
+		printf("%s %" PRIu64 " earlier messages.%s\n", verb, t->messages,
+		       t->complete ? "" :
+				     " The rest will follow when both devices have been online.");
 }
 
 /* ---- Primary device ---------------------------------------------------------------------- */
 
-static bool parse_code(const char *line, struct linking_code *code, uint8_t proof[SIGN_LEN])
+static int send_history(struct app *a)
 {
-	const char *p = strstr(line, PROOF_SEPARATOR);
-	size_t n = strcspn(line, "\r\n");
+	int rv = app_sync(a);
 
-	return p && linking_qr_parse(code, line, (size_t)(p - line)) == 0 &&
-	       decode_exact(p + 3, n - (size_t)(p + 3 - line), proof, SIGN_LEN);
+	show_transfer(a, a->arg, "Sent");
+	return rv;
 }
 
-static int publish_device_list(struct app *a, const struct rest_sync *server, struct err *e)
+static void print_link_command(struct app *a, const char *invitation)
 {
-	struct buf list = BUF_INIT, body = BUF_INIT;
-	json_t *o = NULL;
+	const struct quipu_account *me = quipu_account(a->q);
+
+	if (*me->ca_file)
+		printf("Copy %s to the new device as ca.crt, and run this there:", me->ca_file);
+	else
+		fputs("Run this on the new device:", stdout);
+	printf("\n\n  quipu link --name %s", view_quote(view_safe(me->name)));
+	for (unsigned i = 0; i < me->n_gateways; i++)
+		printf(" --gateway %s", view_quote(me->gateways[i]));
+	printf("%s%s %s\n\nEnter the code that it shows: ", *me->ca_file ? " --ca ca.crt" : "",
+	       invitation[0] == '-' ? " --" : "", view_quote(invitation));
+}
+
+static int approve_device(struct app *a)
+{
+	struct quipu_op op = app_op(a);
+	char code[INPUT_ANSWER_SIZE], *invitation;
+	struct quipu_link link;
+	struct quipu_error e;
 	int rv;
 
-	messenger_encode_own_list(a->messenger, &list);
-	directory_encode_list(&body, &list);
-	rv = send_request(server, "PUT", "/v1/devices/list", a->profile.token, body.data, body.len,
-			  &o, e);
-	json_decref(o);
-	buf_release(&list);
-	buf_release(&body);
-	return rv;
+	if (a->opt.name || a->opt.n_gateways || a->opt.ca)
+		return cli_usage_error("missing argument: a new device needs an INVITATION");
+	rv = app_open(a);
+	if (rv)
+		return rv;
+	if (quipu_link_invitation(a->q, &invitation, &e))
+		return app_report(a, &e);
+	if (a->opt.json)
+		view_event("invitation", "{s:s}", "invitation", invitation);
+	else
+		print_link_command(a, invitation);
+	quipu_free(invitation);
+	rv = input_ask(a, "link code", code);
+	if (rv)
+		return rv;
+	quipu_link_approve(a->q, code, &link, &op);
+	rv = app_wait(a, &op);
+	if (rv)
+		return rv;
+	show_linked(a, &link, "Linked.");
+	return send_history(a);
 }
 
-/* Fetches the active devices, so that the next device list omits any that were removed
- * elsewhere. */
-static int refresh_devices(struct app *a, const struct rest_sync *server, struct err *e)
+static int parse_device(const char *text, uint32_t *device)
 {
-	uint32_t active[DEVLIST_DEVICES_MAX];
-	json_t *o = NULL, *v;
-	unsigned n = 0;
-	size_t i;
-	int rv = send_request(server, "GET", "/v1/devices", a->profile.token, NULL, 0, &o, e);
+	uint64_t n;
 
-	json_array_foreach(json_object_get(o, "devices"), i, v)
-		if (n < DEVLIST_DEVICES_MAX)
-			active[n++] = (uint32_t)json_integer_value(json_object_get(v, "device"));
-	if (!rv)
-		messenger_set_registered_devices(a->messenger, active, n);
-	json_decref(o);
-	return rv;
+	if (cli_parse_number(text, 1, UINT32_MAX, &n, NULL))
+		return cli_usage_error(
+			"invalid device: expected a number listed by `quipu devices`");
+	*device = (uint32_t)n;
+	return APP_OK;
 }
 
-/* Approves the link request, publishes the new device list and uploads the grant. Each step is
- * idempotent. */
-static int approve_device(struct app *a, const struct linking_code *code,
-			  const uint8_t proof[SIGN_LEN], char digits[LINKING_DIGITS + 1],
-			  uint32_t *device, struct err *e)
+int cmd_link_history(struct app *a, char **argv)
 {
-	const struct rest_sync server = { a->profile.gateways, a->profile.n_gateways,
-					  a->profile.ca };
-	struct buf list = BUF_INIT, ciphertext = BUF_INIT;
-	struct linking_grant g = { .account = a->profile.account };
-	struct linking_request link_request;
-	struct messenger_contact_info me;
-	json_t *o = NULL;
-	char path[64];
-	int rv;
-
-	format_link_path(path, code->id);
-	rv = send_request(&server, "GET", path, NULL, NULL, 0, &o, e);
-	memcpy(link_request.id, code->id, sizeof link_request.id);
-	if (!rv && (!decode_field(o, "xwing", link_request.kem, sizeof link_request.kem) ||
-		    !decode_field(o, "identity", link_request.ik, sizeof link_request.ik) ||
-		    !decode_field(o, "auth_key", link_request.auth, sizeof link_request.auth)))
-		rv = err_set(e, ERR_FORMAT,
-			     "cannot link device: the link request has missing or malformed keys");
-	json_decref(o);
-	/* Verify the server's copy of the keys against the code before using them. */
-	if (!rv) {
-		struct linking_code actual;
-
-		linking_code_from_request(&actual, &link_request);
-		if (!prim_equal(actual.h, code->h, sizeof actual.h))
-			rv = err_set(e, ERR_CHECKSUM,
-				     "cannot link device: the keys that the server returned "
-				     "do not match the link code");
-	}
-	/* A new account may not have published its first list yet, which the next one must
-	 * extend. */
-	if (!rv)
-		rv = publish_device_list(a, &server, e);
-	if (!rv) {
-		rv = send_json(&server, "PUT", path, a, json_object(), &o, e);
-		*device = (uint32_t)json_integer_value(json_object_get(o, "device"));
-		json_decref(o);
-	}
-	if (!rv)
-		rv = refresh_devices(a, &server, e);
-	if (!rv)
-		rv = messenger_add_device(a->messenger, *device, link_request.ik, link_request.auth,
-					  proof, e);
-	if (!rv)
-		rv = publish_device_list(a, &server, e);
-	if (!rv) {
-		messenger_encode_own_list(a->messenger, &list);
-		messenger_get_contact(a->messenger, a->profile.account, &me);
-		memcpy(g.aik, me.aik, sizeof g.aik);
-		g.list = span_of(list.data, list.len);
-		messenger_state_key(a->messenger, g.state_key);
-		rv = linking_encrypt_grant(&link_request, code, &g, &rand_real, &ciphertext, digits,
-					   e);
-	}
-	if (!rv) {
-		rv = send_json(&server, "PUT", path, a,
-			       json_pack("{s:o}", "sealed",
-					 encode_base64url(ciphertext.data, ciphertext.len)),
-			       &o, e);
-		json_decref(o);
-	}
-	prim_wipe(g.state_key, sizeof g.state_key);
-	buf_release(&list);
-	buf_release(&ciphertext);
-	return rv;
-}
-
-static int invite_device(const struct options *o)
-{
-	char digits[LINKING_DIGITS + 1], line[512];
-	uint8_t proof[SIGN_LEN], invitation[8 + PRIM_KEY];
-	struct linking_code code;
-	struct messenger_contact_info me;
-	struct buf b = BUF_INIT;
+	struct transfer t = { 0 };
+	struct quipu_error e;
 	uint32_t device = 0;
-	struct app a;
-	struct err e;
-	int rv = app_open(&a, o, NULL, NULL);
+	int rv = parse_device(argv[0], &device);
 
+	a->arg = &t;
+	a->on_event = on_event;
+	if (!rv)
+		rv = app_open(a);
 	if (rv)
 		return rv;
-	messenger_get_contact(a.messenger, a.profile.account, &me);
-	put_be64(invitation, a.profile.account);
-	memcpy(invitation + 8, me.aik, PRIM_KEY);
-	base64url_put(&b, invitation, sizeof invitation);
-	buf_u8(&b, 0);
-	if (o->json)
-		view_print_json(stdout, json_pack("{s:s,s:s}", "event", "invitation", "invitation",
-						  (const char *)b.data));
-	else
-		printf("Run this on the new device:\n"
-		       "\n"
-		       "  quipu link --name %s --gateway %s %s\n"
-		       "\n"
-		       "Enter the code that it shows: ",
-		       a.profile.name, a.profile.gateways[0], (const char *)b.data);
-	fflush(stdout);
-	buf_release(&b);
-	if (!fgets(line, sizeof line, stdin) || !parse_code(line, &code, proof))
-		rv = app_fail(o, "code", "cannot link device: invalid link code");
-	else if (approve_device(&a, &code, proof, digits, &device, &e))
-		rv = app_fail(o, "link", "%s", e.msg);
-	else
-		show_linked(o, digits, "Linked.");
-	fflush(stdout);
-	/* Upload the account state for the new device. Later changes reach it as messages. */
-	if (!rv)
-		snapshot_sync(&a, NULL);
-	a.status = rv ? rv : history_transfer_send(&a, device);
-	app_close(&a);
-	return a.status;
-}
-
-/* ---- Removing a device ------------------------------------------------------------------- */
-
-static bool is_listed(const struct app *a, uint32_t device)
-{
-	struct messenger_contact_info me;
-	unsigned i;
-
-	messenger_get_contact(a->messenger, a->profile.account, &me);
-	for (i = 0; i < me.devices && me.device[i].device != device; i++)
-		;
-	return i < me.devices;
-}
-
-/* Revokes the device's access, then publishes a device list without it so that senders stop
- * encrypting for it. Both steps are idempotent. */
-int link_remove_device(const struct options *o, uint32_t device)
-{
-	struct app a;
-	struct rest_sync server;
-	struct client_request r = { .method = "DELETE" };
-	struct err e;
-	unsigned status = 0;
-	json_t *response = NULL;
-	char path[64];
-	int rv = app_open(&a, o, NULL, NULL);
-
-	if (rv)
-		return rv;
-	server = (struct rest_sync){ a.profile.gateways, a.profile.n_gateways, a.profile.ca };
-	snprintf(path, sizeof path, "/v1/devices/%u", device);
-	r.path = path;
-	r.token = a.profile.token;
-	r.signer = messenger_identity(a.messenger);
-	rv = rest_sync_call(&server, &r, &status, &response, &e);
-	json_decref(response);
-	if (rv && status == 404 && is_listed(&a, device))
-		rv = 0; /* an earlier attempt stopped after the first step */
-	if (!rv)
-		rv = refresh_devices(&a, &server, &e);
-	if (!rv)
-		rv = messenger_remove_device(a.messenger, device, &e);
-	if (!rv)
-		rv = publish_device_list(&a, &server, &e);
-	if (rv)
-		rv = app_fail(o, "devices", "cannot remove device %u: %s", device, e.msg);
-	else if (o->json)
-		view_print_json(stdout, json_pack("{s:s,s:I}", "event", "removed", "device",
-						  (json_int_t)device));
-	else
-		printf("Removed device %u. It is logged out and will receive no more "
-		       "messages.\n",
-		       device);
-	a.status = rv;
-	app_close(&a);
-	return a.status;
+	return quipu_send_history(a->q, device, &e) ? app_report(a, &e) : send_history(a);
 }
 
 /* ---- New device -------------------------------------------------------------------------- */
 
-struct new_device {
-	const struct options *opt;
-	struct rest_sync server;
-	struct device_identity id;
-	struct linking_request link_request;
-	uint8_t seed[LINKING_KEM_SEED]; /* private key that decrypts the grant */
-	uint8_t refresh[32];		/* secret with which the device obtains access tokens */
-	uint64_t account;
-};
-
-static int post_link_request(struct new_device *dev, struct err *e)
+static int request_link(struct app *a, const char *invitation)
 {
-	uint8_t hash[SHA256_LEN];
-	json_t *o = NULL;
-	int rv;
-
-	linking_start(&dev->link_request, dev->seed, &rand_real);
-	memcpy(dev->link_request.ik, dev->id.ik.public, PRIM_KEY);
-	memcpy(dev->link_request.auth, dev->id.auth.public, PRIM_KEY);
-	rand_fill(&rand_real, dev->refresh, sizeof dev->refresh);
-	sha256(dev->refresh, sizeof dev->refresh, hash);
-	rv = send_json(
-		&dev->server, "POST", "/v1/devices/link", NULL,
-		json_pack("{s:o,s:o,s:o,s:o}", "xwing",
-			  encode_base64url(dev->link_request.kem, sizeof dev->link_request.kem),
-			  "identity", encode_base64url(dev->link_request.ik, PRIM_KEY), "auth_key",
-			  encode_base64url(dev->link_request.auth, PRIM_KEY), "refresh",
-			  encode_base64url(hash, sizeof hash)),
-		&o, e);
-	if (!rv && !decode_field(o, "id", dev->link_request.id, sizeof dev->link_request.id))
-		rv = err_set(e, ERR_FORMAT,
-			     "cannot link device: response field \"id\" is missing or malformed");
-	json_decref(o);
-	return rv;
-}
-
-/* Prints the link code. `aik` is the account's public identity key, from the invitation. */
-static void show_code(const struct new_device *dev, const uint8_t aik[PRIM_KEY])
-{
-	char qr[LINKING_QR + 1];
-	uint8_t proof[SIGN_LEN];
-	struct linking_code code;
-	struct buf b = BUF_INIT;
-
-	linking_code_from_request(&code, &dev->link_request);
-	linking_qr_format(qr, &code);
-	devlist_prove(proof, dev->account, aik, dev->link_request.auth, &dev->id.ik);
-	buf_printf(&b, "%s" PROOF_SEPARATOR, qr);
-	base64url_put(&b, proof, sizeof proof);
-	buf_u8(&b, 0);
-	if (dev->opt->json)
-		view_print_json(stdout, json_pack("{s:s,s:s}", "event", "code", "code",
-						  (const char *)b.data));
-	else {
-		puts("Scan or enter this code on your primary device within 5 minutes:\n");
-		qr_show(dev->opt, (const char *)b.data);
-		printf("%s\n\n", (const char *)b.data);
-	}
-	fflush(stdout);
-	buf_release(&b);
-}
-
-/* Long-polls the link request until the response, stored in *o, contains the grant. */
-static int await_grant(struct new_device *dev, json_t **o, struct err *e)
-{
-	char path[64], wait[80];
-	int i, rv = 0;
-
-	format_link_path(path, dev->link_request.id);
-	/* Stay below the REST client's timeout of 10 s. */
-	snprintf(wait, sizeof wait, "%s?wait=8", path);
-	for (i = 0; !rv && i < POLLS_MAX; i++) {
-		rv = send_request(&dev->server, "GET", wait, NULL, NULL, 0, o, e);
-		if (rv || json_object_get(*o, "sealed"))
-			return rv;
-		json_decref(*o);
-		*o = NULL;
-	}
-	return rv ? rv :
-		    err_set(e, ERR_TIMEOUT,
-			    "cannot link device: timed out waiting for approval "
-			    "from the primary device");
-}
-
-static int save_profile(struct new_device *dev, uint32_t device, const struct linking_grant *g,
-			struct err *e)
-{
-	const struct messenger_grant grant = { .list = g->list.p,
-					       .list_len = g->list.n,
-					       .state_key = g->state_key };
-	const struct options *o = dev->opt;
-	json_t *gateways = json_array(), *json;
-	struct profile p;
-	unsigned i;
-	int rv;
-
-	for (i = 0; i < o->n_gateways; i++)
-		json_array_append_new(gateways, json_string(o->gateway[i]));
-	/* The token is a dummy value until the first renewal. */
-	json = json_pack("{s:i,s:s,s:o,s:I,s:s,s:o,s:o,s:{}}", "version", 1, "name", o->name,
-			 "account", view_id(dev->account), "device", (json_int_t)device, "token",
-			 "-", "refresh", encode_base64url(dev->refresh, 32), "gateways", gateways,
-			 "contacts");
-	if (o->ca) {
-		char *ca = realpath(o->ca, NULL);
-
-		json_object_set_new(json, "ca", json_string(ca ? ca : o->ca));
-		free(ca);
-	}
-	rv = profile_from_json(&p, o->home, json, e);
-	if (rv)
-		return rv;
-	rv = app_save_identity(&p, &dev->id, &grant, e);
-	if (!rv)
-		rv = profile_save(&p, e);
-	profile_release(&p);
-	return rv;
-}
-
-static int join_account(struct new_device *dev, const uint8_t aik[PRIM_KEY], char *digits,
-			struct err *e)
-{
-	struct buf ciphertext = BUF_INIT, plaintext = BUF_INIT;
-	struct linking_grant g;
-	json_t *o = NULL;
-	const char *s;
-	int rv = post_link_request(dev, e);
+	struct quipu_op op = app_op(a);
+	char *name, *code = NULL;
+	int rv = account_prepare(a, "link", &name);
 
 	if (rv)
 		return rv;
-	show_code(dev, aik);
-	rv = await_grant(dev, &o, e);
-	s = json_string_value(json_object_get(o, "sealed"));
-	if (!rv && (!s || !base64url_get(&ciphertext, s, strlen(s))))
-		rv = err_set(e, ERR_FORMAT,
-			     "cannot link device: response field \"sealed\" is missing or not "
-			     "base64url");
-	if (!rv)
-		rv = linking_decrypt_grant(&dev->link_request, dev->seed, ciphertext.data,
-					   ciphertext.len, &plaintext, &g, digits, e);
-	/* The invitation came from the user, not the server, so the grant must match it. */
-	if (!rv && (g.account != dev->account || memcmp(g.aik, aik, PRIM_KEY) != 0))
-		rv = err_set(e, ERR_IDENTITY,
-			     "cannot link device: the approval is for a different account");
-	if (!rv)
-		rv = save_profile(dev, (uint32_t)json_integer_value(json_object_get(o, "device")),
-				  &g, e);
-	json_decref(o);
-	buf_release(&ciphertext);
-	prim_wipe_buf(&plaintext);
-	return rv;
-}
-
-static int accept_invitation(const struct options *o, const char *text)
-{
-	struct new_device *dev = xcalloc(1, sizeof *dev);
-	char digits[LINKING_DIGITS + 1], *path = xasprintf("%s/profile.json", o->home);
-	uint8_t invitation[8 + PRIM_KEY];
-	bool linked = false;
-	struct err e;
-	int rv;
-
-	dev->opt = o;
-	dev->server = (struct rest_sync){ o->gateway, o->n_gateways, o->ca };
-	if (access(path, F_OK) == 0) {
-		rv = app_fail(o, "exists",
-			      "cannot link device: %s already exists; choose another directory "
-			      "with --home",
-			      path);
-	} else if (!decode_exact(text, strlen(text), invitation, sizeof invitation)) {
-		rv = cli_usage_error(
-			"invalid invitation: run `quipu link` on your primary device to get "
-			"one");
+	quipu_link_request(a->q, invitation, name, &code, &op);
+	free(name);
+	if (app_await(a, &op))
+		return a->status;
+	if (op.error.code == QUIPU_ERR_INVALID)
+		return cli_usage_error("%s; `quipu link` on your primary device prints the command",
+				       view_safe(op.error.message));
+	if (op.error.code)
+		return app_report(a, &op.error);
+	if (a->opt.json) {
+		view_event("code", "{s:s}", "code", code);
 	} else {
-		dev->account = get_be64(invitation);
-		identity_generate(&dev->id, SUITES_ALL, &rand_real);
-		rv = join_account(dev, invitation + 8, digits, &e) ?
-			     app_fail(o, "link", "%s", e.msg) :
-			     APP_OK;
-		if (!rv)
-			show_linked(o, digits, "This device is linked.");
-		linked = !rv;
+		puts("Scan or enter this code on your primary device within 5 minutes:\n");
+		qr_show(&a->opt, code);
+		printf("%s\n\n", code);
 	}
-	prim_wipe(dev, sizeof *dev);
-	free(dev);
-	free(path);
 	fflush(stdout);
-	return linked ? history_transfer_receive(o) : rv;
+	quipu_free(code);
+	return APP_OK;
 }
 
-/* Sends the message history again to a device that is already linked. */
-int cmd_link_history(const struct options *o, int argc, char **argv)
+static void on_idle(uv_timer_t *timer)
 {
-	const char *device = argv[1];
-	uint32_t n = (uint32_t)strtoul(device, NULL, 10);
-	struct app a;
-	int rv = app_open(&a, o, NULL, NULL);
+	uv_timer_stop(timer);
+	app_wake(timer->data);
+}
 
-	(void)argc;
+static int receive_history(struct app *a)
+{
+	static uv_timer_t idle; /* static because closing it completes in app_exit() */
+	struct transfer *t = a->arg;
+
+	uv_timer_init(&a->loop, &idle);
+	idle.data = a;
+	t->idle = &idle;
+	uv_timer_start(&idle, on_idle, HISTORY_IDLE_MS, HISTORY_IDLE_MS);
+	app_connect(a);
+	while (!t->complete && uv_is_active((uv_handle_t *)&idle) && !app_step(a))
+		;
+	t->idle = NULL;
+	uv_close((uv_handle_t *)&idle, NULL);
+	if (t->complete && !a->status)
+		app_try_sync(a);
+	show_transfer(a, t, "Received");
+	/* Linking has succeeded even if the transfer was cut short. */
+	return a->status == APP_TIMEOUT ? APP_OK : a->status;
+}
+
+int cmd_link(struct app *a, char **argv)
+{
+	struct quipu_op op = app_op(a);
+	struct transfer t = { 0 };
+	struct quipu_link link;
+	int rv;
+
+	a->arg = &t;
+	a->on_event = on_event;
+	if (!argv[0])
+		return approve_device(a);
+	rv = request_link(a, argv[0]);
 	if (rv)
 		return rv;
-	if (n == a.profile.device || !is_listed(&a, n))
-		a.status = app_fail(o, "not-found",
-				    "cannot send history: %s is not one of your other devices; see "
-				    "`quipu devices`",
-				    device);
-	else
-		a.status = history_transfer_send(&a, n);
-	app_close(&a);
-	return a.status;
+	quipu_link_await(a->q, &link, &op);
+	if (app_await(a, &op))
+		return a->status;
+	if (op.error.code)
+		return app_report(a, &op.error);
+	show_linked(a, &link, "This device is linked.");
+	return receive_history(a);
 }
 
-int cmd_link(const struct options *o, int argc, char **argv)
+/* ---- Devices ----------------------------------------------------------------------------- */
+
+int cmd_devices(struct app *a, char **argv)
 {
-	if (argc == 1)
-		return invite_device(o);
-	if (o->n_gateways == 0 || !o->name || !user_name_valid(o->name))
-		return cli_usage_error(
-			"linking a new device requires --gateway and a valid --name");
-	return accept_invitation(o, argv[1]);
+	struct quipu_devices *list;
+	struct quipu_error e;
+	struct table t;
+	int rv = app_open(a);
+
+	(void)argv;
+	if (!rv)
+		rv = keys_refresh(a, quipu_account(a->q)->id);
+	if (rv)
+		return rv;
+	if (quipu_get_devices(a->q, &list, &e))
+		return app_report(a, &e);
+	table_init(&t, "device primary current key");
+	for (const struct quipu_device *d = list->items; d < list->items + list->n; d++) {
+		char key[17];
+
+		hex_encode(key, d->key, 8);
+		if (a->opt.json)
+			view_event("device", "{s:I,s:b,s:b,s:s}", "device", (json_int_t)d->id,
+				   "primary", d->primary, "current", d->current, "key", key);
+		table_cell(&t, "%u", d->id);
+		table_cell(&t, "%s", d->primary ? "yes" : "no");
+		table_cell(&t, "%s", d->current ? "yes" : "no");
+		table_cell(&t, "%s", key);
+	}
+	if (!a->opt.json)
+		table_print(&t, stdout);
+	table_drop(&t);
+	quipu_free(list);
+	return APP_OK;
+}
+
+int cmd_devices_remove(struct app *a, char **argv)
+{
+	struct quipu_op op = app_op(a);
+	uint32_t device = 0;
+	int rv = parse_device(argv[0], &device);
+
+	if (!rv)
+		rv = app_open(a);
+	if (rv)
+		return rv;
+	quipu_remove_device(a->q, device, &op);
+	rv = app_wait(a, &op);
+	if (!rv && a->opt.json)
+		view_event("removed", "{s:I}", "device", (json_int_t)device);
+	else if (!rv)
+		printf("Removed device %u. It is logged out and will receive no more messages.\n",
+		       device);
+	return rv;
 }

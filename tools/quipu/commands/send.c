@@ -1,289 +1,316 @@
-/* `quipu send` and `quipu flush`: append messages to the durable outbox and wait until the
- * server has acknowledged them. Attachments are uploaded before their message is sent.
+/* `quipu send` and `quipu flush`: queue messages and wait for their outcome.
  *
- * With --id, each message ID is derived from the key and the line number. An interrupted
- * command can therefore be repeated without sending duplicates. */
+ * `send` waits only for its own messages, which another process of this device may transmit. With
+ * --id, each message's idempotency key is derived from the key and the line number, so that an
+ * interrupted command can be repeated without sending duplicates. */
 #include "base/alloc.h"
-#include "tools/quipu/files.h"
-#include "tools/quipu/input.h"
+#include "base/map.h"
+#include "tools/quipu/commands/commands.h"
+#include "tools/quipu/compose.h"
 #include "tools/quipu/view.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
-#define OUTBOX_HIGH_WATER 4096 /* stop reading stdin above this many queued messages */
-#define OUTBOX_LOW_WATER 1024
+#define PENDING_HIGH_WATER 4096 /* stop reading stdin at this many pending messages */
+#define PENDING_LOW_WATER 1024	/* and resume below this many */
+#define CAUSES_MAX 16		/* distinct causes of failure that are counted separately */
+#define UPLOADS_MAX (OPTIONS_FILES_MAX / QUIPU_ATTACHMENTS_MAX)
 
-struct send_command {
-	struct app app;
-	const struct options *opt;
-	struct input in;
-	struct files files;
-	struct history history; /* loaded with --id, to detect duplicates */
-	uv_timer_t done_timer;
-	uint64_t to;
-	uint64_t line; /* counts input lines and messages with attachments, for --id */
-	uint64_t acked, rejected, duplicates;
-	bool reading, failed;
+struct upload {
+	struct quipu_op op;
+	struct quipu_sent sent;
+	bool staged;
 };
 
-static struct send_command *command_state(struct app *a)
-{
-	return a->arg;
-}
+struct sender {
+	uint64_t to;
+	struct composition composition;
+	char *key;	    /* idempotency key of the current message */
+	uint64_t line;	    /* counts input lines and messages with attachments */
+	struct map pending; /* the set of message IDs whose outcome is awaited */
+	bool flushing;	    /* report all messages of this device */
+	uint64_t acked, duplicates;
+	struct {
+		char name[40];
+		uint64_t count;
+	} causes[CAUSES_MAX];
+	struct upload uploads[UPLOADS_MAX];
+	size_t n_uploads;
+};
 
-static void stop_if_done(struct send_command *s)
-{
-	if (!s->reading && client_outbox_len(s->app.client) == 0 && files_pending(&s->files) == 0)
-		app_stop(&s->app, s->rejected || s->failed ? APP_FAILED : APP_OK);
-}
+/* ---- Outcomes ---------------------------------------------------------------------------- */
 
-static void on_done_timer(uv_timer_t *t)
+/* Counts a failure. Returns true if it is the first with this cause, and should be displayed. */
+static bool count_failure(struct sender *s, const char *cause)
 {
-	stop_if_done(t->data);
-}
-
-static void report_result(struct send_command *s, const struct client_settled *d)
-{
-	json_t *o;
-	char mid[33];
-
-	if (!s->opt->json) {
-		if (d->outcome == CLIENT_REJECTED)
-			fprintf(stderr, "quipu: message %" PRIu64 " to %s was rejected: %s\n",
-				d->seq, profile_display_name(&s->app.profile, d->to),
-				app_explain_problem(d->problem));
-		return;
+	for (size_t i = 0; i < CAUSES_MAX; i++) {
+		if (!s->causes[i].count)
+			snprintf(s->causes[i].name, sizeof s->causes[i].name, "%s", cause);
+		if (strcmp(s->causes[i].name, cause) == 0)
+			return s->causes[i].count++ == 0;
 	}
-	view_mid(mid, d->mid);
-	o = json_pack("{s:s,s:o,s:s,s:I,s:s,s:s,s:b,s:I,s:I,s:I,s:I}", "event", "settled", "to",
-		      view_id(d->to), "name", profile_display_name(&s->app.profile, d->to), "seq",
-		      (json_int_t)d->seq, "mid", mid, "outcome",
-		      d->outcome == CLIENT_ACKED ? "acked" : "refused", "dup", d->dup, "lamport",
-		      (json_int_t)d->lamport, "time", (json_int_t)d->time_ms, "shard",
-		      (json_int_t)d->shard, "offset", (json_int_t)d->offset);
-	if (d->problem)
-		json_object_set_new(o, "problem", json_string(d->problem));
-	view_print_json(stdout, o);
-}
-
-static void on_event(struct app *a, const struct client_event *ev)
-{
-	struct send_command *s = command_state(a);
-
-	if (ev->type != CLIENT_EV_SETTLED)
-		return;
-	if (ev->settled->outcome == CLIENT_ACKED)
-		s->acked++;
-	else
-		s->rejected++;
-	report_result(s, ev->settled);
-	if (s->reading && client_outbox_len(a->client) < OUTBOX_LOW_WATER)
-		input_pause(&s->in, false);
-	stop_if_done(s);
-}
-
-/* Returns true if an earlier run submitted this message, and reports its result if known. */
-static bool already_submitted(struct send_command *s, const uint8_t mid[16])
-{
-	const struct msg *m = history_find_outgoing(&s->history, mid);
-	struct client_settled d = { .outcome = CLIENT_ACKED, .dup = true };
-
-	if (!m)
-		return false;
-	if (m->state == MSG_PENDING)
-		return true; /* still in the outbox; on_event() will report it */
-	d.seq = m->seq;
-	d.to = m->peer;
-	memcpy(d.mid, m->mid, 16);
-	d.lamport = m->lamport;
-	d.time_ms = m->time_ms;
-	if (m->state == MSG_REJECTED) {
-		d.outcome = CLIENT_REJECTED;
-		d.problem = m->problem;
-		s->rejected++;
-	} else {
-		s->duplicates++;
-	}
-	report_result(s, &d);
 	return true;
 }
 
-static void submit_text(struct send_command *s, const char *text, size_t n)
+static void report_outcome(struct app *a, const struct quipu_message *m, bool duplicate)
 {
-	uint8_t mid[16];
-	struct err e;
-	uint64_t seq;
+	struct sender *s = a->arg;
+	bool rejected = m->delivery == QUIPU_DELIVERY_REJECTED;
 
-	s->line++;
-	if (n == 0)
-		return;
-	if (s->opt->id) {
-		plain_mid(mid, s->app.profile.account, s->to, s->opt->id, s->line);
-		if (already_submitted(s, mid))
-			return;
-	}
-	if (app_send_text(&s->app, s->to, text, n, s->opt->id ? mid : NULL, &seq, &e)) {
-		s->failed = true;
-		app_fail(s->opt, "send", "line %" PRIu64 ": %s", s->line, e.msg);
-	}
+	if (!rejected)
+		*(duplicate ? &s->duplicates : &s->acked) += 1;
+	else if (count_failure(s, m->problem) && !a->opt.json)
+		app_fail(a, NULL, "message to %s was rejected: %s",
+			 quipu_name(a->q, m->conversation), app_explain(m->problem));
+	if (a->opt.json)
+		view_event("settled", "{s:o,s:s,s:I,s:o,s:s,s:b,s:I,s:I,s:I,s:I,s:s*}", "to",
+			   view_id(m->conversation), "name", quipu_name(a->q, m->conversation),
+			   "seq", (json_int_t)m->seq, "mid", view_hex(m->mid, sizeof m->mid),
+			   "outcome", rejected ? "refused" : "acked", "dup", duplicate, "lamport",
+			   (json_int_t)m->lamport, "time", (json_int_t)m->time_ms, "shard",
+			   (json_int_t)m->shard, "offset", (json_int_t)m->offset, "problem",
+			   rejected ? m->problem : NULL);
 }
 
-static void on_line(void *arg, char *line, size_t n)
+static void on_event(struct app *a, const struct quipu_event *ev)
 {
-	struct send_command *s = arg;
+	struct sender *s = a->arg;
 
-	if (!line)
-		s->reading = false;
+	if (ev->type == QUIPU_EVENT_SETTLED &&
+	    (map_del(&s->pending, ev->message->id) || s->flushing))
+		report_outcome(a, ev->message, false);
+	if (ev->type == QUIPU_EVENT_WARNING && s->flushing &&
+	    strcmp(ev->error->name, "upload-failed") == 0)
+		count_failure(s, ev->error->name);
+	for (size_t i = 0; ev->type == QUIPU_EVENT_STAGED && i < s->n_uploads; i++)
+		s->uploads[i].staged |= ev->op == &s->uploads[i].op;
+}
+
+/* Awaits the outcome of a message that may have it already. */
+static void track_message(struct app *a, const struct quipu_sent *sent)
+{
+	struct sender *s = a->arg;
+	struct quipu_message *m = NULL;
+
+	if (quipu_get_message(a->q, sent->id, &m, NULL))
+		s->duplicates++; /* it has disappeared since */
+	else if (m->delivery == QUIPU_DELIVERY_PENDING)
+		map_put(&s->pending, sent->id, s);
 	else
-		submit_text(s, line, n);
-	if (s->reading && client_outbox_len(s->app.client) > OUTBOX_HIGH_WATER)
-		input_pause(&s->in, true);
-	app_kick(&s->app);
-	stop_if_done(s);
+		report_outcome(a, m, sent->duplicate);
+	quipu_free(m);
 }
 
-/* ---- Attachments ------------------------------------------------------------------------- */
-
-static void on_file_failed(void *arg)
+/* Prints the totals and returns the exit status. */
+static int finish(struct app *a, int status, uint64_t pending)
 {
-	struct send_command *s = arg;
+	struct sender *s = a->arg;
 
-	s->failed = true;
-	/* Check later, because the message counts as pending until this callback returns. */
-	uv_timer_start(&s->done_timer, on_done_timer, 0, 0);
-}
-
-static int open_files(struct send_command *s)
-{
-	s->files.failed = on_file_failed;
-	s->files.arg = s;
-	uv_timer_init(&s->app.loop, &s->done_timer);
-	s->done_timer.data = s;
-	return files_open(&s->files, &s->app);
-}
-
-/* Splits the attachments over as many messages as needed. The first one carries the text. */
-static void submit_files(struct send_command *s, struct span text)
-{
-	const struct options *o = s->opt;
-	unsigned at, n;
-	uint8_t mid[16];
-
-	for (at = 0; at < o->n_files; at += n) {
-		n = o->n_files - at;
-		if (n > CONTENT_ATTACHMENTS_MAX)
-			n = CONTENT_ATTACHMENTS_MAX;
-		s->line++;
-		if (o->id) {
-			plain_mid(mid, s->app.profile.account, s->to, o->id, s->line);
-			if (already_submitted(s, mid))
-				continue;
-		}
-		if (files_send(&s->files, s->to, o->id ? mid : NULL, text, o->file + at, n,
-			       o->original))
-			s->failed = true;
-		text = span_of(NULL, 0);
-	}
-}
-
-/* ---- Commands ---------------------------------------------------------------------------- */
-
-static int report_and_close(struct send_command *s)
-{
-	unsigned unsaved = files_unsaved(&s->files);
-	size_t pending = client_outbox_len(s->app.client) + files_pending(&s->files) - unsaved;
-	int status = s->app.status;
-
-	if (pending && !s->opt->quiet)
-		fprintf(stderr,
-			"quipu: %zu message(s) not acknowledged yet; kept in the outbox (retry "
-			"with `quipu flush`)\n",
-			pending);
-	if (unsaved)
-		fprintf(stderr,
-			"quipu: interrupted before the files were saved to the outbox; send "
-			"them again\n");
-	if ((pending || unsaved) && status == APP_OK)
-		status = APP_TIMEOUT; /* interrupted */
-	if (!s->opt->json && !s->opt->quiet && s->acked + s->duplicates) {
-		printf("%" PRIu64 " sent \xe2\x9c\x93", s->acked);
+	for (size_t i = 0; i < CAUSES_MAX; i++)
+		if (s->causes[i].count > 1)
+			app_fail(a, NULL, "%" PRIu64 " messages were not sent for this reason: %s",
+				 s->causes[i].count, s->causes[i].name);
+	app_report_pending(a, pending);
+	if (!a->opt.json && !a->opt.quiet && s->acked + s->duplicates) {
+		printf("%" PRIu64 " sent ✓", s->acked);
 		if (s->duplicates)
 			printf(", %" PRIu64 " already sent", s->duplicates);
 		puts("");
 	}
-	s->app.status = status;
-	history_release(&s->history);
-	files_close(&s->files);
-	app_close(&s->app);
-	input_release(&s->in);
-	return s->app.status;
+	map_release(&s->pending);
+	buf_release(&s->composition.text);
+	free(s->key);
+	return status ? status : s->causes[0].count ? APP_FAILED : APP_OK;
 }
 
-int cmd_flush(const struct options *o, int argc, char **argv)
+/* ---- Queueing ---------------------------------------------------------------------------- */
+
+static const struct quipu_draft *next_draft(struct app *a, const char *text, size_t n)
 {
-	struct send_command s = { .opt = o };
+	struct sender *s = a->arg;
+
+	compose_draft(a, &s->composition, s->to, text, n);
+	free(s->key);
+	s->key = a->opt.id ? xasprintf("%" PRIu64 ":%s", MAX(s->line, 1), a->opt.id) : NULL;
+	s->composition.draft.idempotency_key = s->key;
+	return &s->composition.draft;
+}
+
+static int queue_text(struct app *a, const char *text, size_t n, struct quipu_error *e)
+{
+	struct sender *s = a->arg;
+	struct quipu_sent sent;
+	int rv = quipu_send(a->q, s->to, next_draft(a, text, n), &sent, e);
+
+	if (!rv && sent.duplicate)
+		track_message(a, &sent);
+	else if (!rv)
+		map_put(&s->pending, sent.id, s);
+	return rv;
+}
+
+/* Queues one line. An invalid line is skipped, and any other error is fatal. */
+static int queue_line(struct app *a, const struct input_item *line)
+{
+	struct sender *s = a->arg;
+	struct quipu_error e;
+
+	s->line++;
+	if (!line->size)
+		return APP_OK;
+	if (!compose_check_input(line, &e) && !queue_text(a, line->text, line->size, &e))
+		return APP_OK;
+	if (e.code != QUIPU_ERR_INVALID)
+		return app_report(a, &e);
+	if (count_failure(s, e.name) || a->opt.json)
+		app_fail(a, "send", "line %" PRIu64 ": %s", s->line, e.message);
+	return APP_OK;
+}
+
+/* Queues the lines that have already been read, in one batch. */
+static int queue_available_lines(struct app *a)
+{
+	struct sender *s = a->arg;
+	struct input_item line;
+	struct quipu_error e;
+	int rv = APP_OK;
+
+	if (!input_next(a, INPUT_LINE, &line))
+		return APP_OK;
+	quipu_batch_begin(a->q);
+	do
+		rv = queue_line(a, &line);
+	while (!rv && s->pending.len < PENDING_HIGH_WATER && input_next(a, INPUT_LINE, &line));
+	if (quipu_batch_end(a->q, &e)) {
+		map_release(&s->pending); /* some of these messages no longer exist */
+		map_init(&s->pending);
+		return rv ? rv : app_report(a, &e);
+	}
+	return rv;
+}
+
+static int queue_lines(struct app *a)
+{
+	struct sender *s = a->arg;
+	int rv = APP_OK;
+
+	while (!rv && !input_ended()) {
+		if (s->pending.len < PENDING_LOW_WATER)
+			rv = queue_available_lines(a);
+		if (!rv && !input_ended())
+			rv = app_step(a);
+	}
+	return rv;
+}
+
+static int queue_whole_input(struct app *a)
+{
+	struct input_item all = { .text = NULL };
+	struct quipu_error e;
+
+	while (!input_next(a, INPUT_ALL, &all) && !input_ended())
+		if (app_step(a))
+			return a->status;
+	if (compose_check_input(&all, &e) || queue_text(a, all.text ? all.text : "", all.size, &e))
+		return app_report(a, &e);
+	return APP_OK;
+}
+
+/* Splits the files over as many messages as needed, and waits until those are queued. The first
+ * one carries the text. */
+static int queue_files(struct app *a, const char *text)
+{
+	struct sender *s = a->arg;
+	int rv = APP_OK;
+
+	for (size_t at = 0; at < a->opt.n_files; at += QUIPU_ATTACHMENTS_MAX, text = "") {
+		struct upload *u = &s->uploads[s->n_uploads++];
+
+		s->line++;
+		u->op = app_op(a);
+		quipu_send_files(a->q, s->to, next_draft(a, text, strlen(text)), a->opt.file + at,
+				 MIN(a->opt.n_files - at, QUIPU_ATTACHMENTS_MAX), &u->sent, &u->op);
+	}
+	for (struct upload *u = s->uploads; u < s->uploads + s->n_uploads; u++) {
+		if (app_await(a, &u->op)) {
+			rv = a->status;
+			if (!u->staged)
+				app_fail(a, NULL,
+					 "interrupted before the files were saved to the outbox; "
+					 "send them again");
+			continue;
+		}
+		u->staged = false;
+		if (u->op.error.code) {
+			app_report(a, &u->op.error);
+			count_failure(s, u->op.error.name);
+		} else {
+			track_message(a, &u->sent);
+		}
+	}
+	return rv;
+}
+
+/* ---- Commands ---------------------------------------------------------------------------- */
+
+static int queue_messages(struct app *a, char **words)
+{
+	char *text = compose_join(words);
+	struct quipu_error e;
 	int rv;
 
-	(void)argc;
-	(void)argv;
-	rv = app_open(&s.app, o, on_event, &s);
-	if (rv)
-		return rv;
-	history_init(&s.history, s.app.vault);
-	s.app.status = open_files(&s);
-	if (!s.app.status && (client_outbox_len(s.app.client) || files_pending(&s.files)))
-		app_run(&s.app);
-	return report_and_close(&s);
+	if (a->opt.n_files)
+		rv = queue_files(a, text);
+	else if (words[0])
+		rv = queue_text(a, text, strlen(text), &e) ? app_report(a, &e) : APP_OK;
+	else
+		rv = a->opt.multiline ? queue_whole_input(a) : queue_lines(a);
+	free(text);
+	return rv;
 }
 
-int cmd_send(const struct options *o, int argc, char **argv)
+int cmd_send(struct app *a, char **argv)
 {
-	struct send_command s = { .opt = o };
-	struct buf text = BUF_INIT;
-	struct err e;
-	int rv, i;
+	struct sender s = { 0 };
+	uint64_t pending;
+	int rv;
 
-	if (o->plain && o->n_files)
+	if (a->opt.plain && a->opt.n_files)
 		return cli_usage_error(
 			"cannot combine --file with --plain: files are always encrypted");
-	if (o->plain && o->ttl_s)
+	if (a->opt.plain && a->opt.ttl_s)
 		return cli_usage_error(
-			"cannot combine --ttl with --plain: only encrypted messages can "
-			"disappear");
-	if (o->n_files && o->ttl_s)
-		return cli_usage_error(
-			"cannot combine --ttl with --file; use `quipu timer %s 1d` to make "
-			"files disappear",
-			argv[1]);
-	rv = app_open(&s.app, o, on_event, &s);
+			"cannot combine --ttl with --plain: only encrypted messages can disappear");
+	rv = app_open_chat(a, argv[0], &s.to);
 	if (rv)
 		return rv;
-	history_init(&s.history, s.app.vault);
-	if (profile_resolve_contact(&s.app.profile, argv[1], &s.to, &e)) {
-		s.app.status = app_fail(o, "not-found", "%s", e.msg);
-		return report_and_close(&s);
-	}
-	if (o->id && history_load(&s.history, &s.app.profile, &e)) {
-		s.app.status = app_fail(o, "store", "%s", e.msg);
-		return report_and_close(&s);
-	}
-	s.app.status = open_files(&s);
-	if (s.app.status)
-		return report_and_close(&s);
-	for (i = 2; i < argc; i++)
-		buf_printf(&text, "%s%s", i > 2 ? " " : "", argv[i]);
-	if (o->n_files) {
-		submit_files(&s, span_of(text.data, text.len));
-	} else if (argc > 2) {
-		submit_text(&s, (const char *)text.data, text.len);
-	} else {
-		s.reading = true;
-		input_open(&s.in, &s.app.loop, o->multiline, on_line, &s);
-	}
-	buf_release(&text);
-	stop_if_done(&s);
-	app_run(&s.app);
-	return report_and_close(&s);
+	map_init(&s.pending);
+	a->arg = &s;
+	a->on_event = on_event;
+	app_connect(a);
+	rv = a->status ? a->status : queue_messages(a, argv + 1);
+	while (!rv && s.pending.len)
+		rv = app_step(a);
+	pending = s.pending.len;
+	for (size_t i = 0; i < s.n_uploads; i++)
+		pending += s.uploads[i].staged;
+	return finish(a, rv, pending);
+}
+
+int cmd_flush(struct app *a, char **argv)
+{
+	struct sender s = { .flushing = true };
+	int rv = app_open(a);
+
+	(void)argv;
+	if (rv)
+		return rv;
+	map_init(&s.pending);
+	a->arg = &s;
+	a->on_event = on_event;
+	rv = app_sync(a);
+	return finish(a, rv, quipu_pending_count(a->q));
 }

@@ -1,0 +1,351 @@
+/* `quipu register`, `login`, `whoami`, `token`, `lock`, `settings`, `backup` and `restore`. */
+#include "base/alloc.h"
+#include "tools/lib/table.h"
+#include "tools/quipu/commands/commands.h"
+#include "tools/quipu/input.h"
+#include "tools/quipu/view.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+static bool has_account(struct app *a)
+{
+	return a->q && quipu_account(a->q)->id;
+}
+
+/* Prints the account as an event, or as a sentence that starts with `verb`. */
+static void show_account(struct app *a, const char *event, const char *verb)
+{
+	const struct quipu_account *me = quipu_account(a->q);
+
+	if (a->opt.json)
+		view_event(event, "{s:s,s:o,s:I}", "name", me->name, "account", view_id(me->id),
+			   "device", (json_int_t)me->device);
+	else if (verb)
+		printf("%s as %s (account %016" PRIx64 ", device %u). Profile saved in %s\n", verb,
+		       view_safe(me->name), me->id, me->device, a->opt.home);
+	else
+		printf("%s, account %016" PRIx64 ", device %u, %s\n", view_safe(me->name), me->id,
+		       me->device, me->gateway);
+}
+
+int cmd_whoami(struct app *a, char **argv)
+{
+	int rv = app_open(a);
+
+	(void)argv;
+	if (!rv)
+		show_account(a, "whoami", NULL);
+	return rv;
+}
+
+/* ---- Registration ------------------------------------------------------------------------ */
+
+/* Fails if the directory holds a working device. Only the server can tell that the device has
+ * been removed or replaced since its last connection. */
+static int check_replaceable(struct app *a, const char *command)
+{
+	if (!has_account(a) || app_probe_stopped(a))
+		return APP_OK;
+	if (a->status)
+		return a->status;
+	return app_fail(a, "exists",
+			"cannot %s: %s already contains a profile; choose another directory with "
+			"--home",
+			command, a->opt.home);
+}
+
+int account_prepare(struct app *a, const char *command, char **name)
+{
+	int rv = app_open_if_exists(a);
+
+	if (!rv)
+		rv = check_replaceable(a, command);
+	if (rv)
+		return rv;
+	if (!has_account(a) && (!a->opt.n_gateways || !a->opt.name))
+		return cli_usage_error("%s requires --gateway and --name", command);
+	if (a->opt.n_gateways) {
+		rv = app_create(a);
+		if (!rv)
+			rv = check_replaceable(a, command);
+	}
+	if (!rv)
+		*name = xstrdup(a->opt.name ? a->opt.name : quipu_account(a->q)->name);
+	return rv;
+}
+
+/* Requests the SMS. The server may first ask the user to solve a challenge. */
+static int request_code(struct app *a, const char *number)
+{
+	char answer[INPUT_ANSWER_SIZE];
+
+	for (bool answered = false;; answered = true) {
+		struct quipu_op op = app_op(a);
+		int rv;
+
+		quipu_register_start(a->q, number, answered ? answer : NULL, &op);
+		if (app_await(a, &op))
+			return a->status;
+		if (op.error.code != QUIPU_ERR_CHALLENGE || a->opt.json)
+			return op.error.code ? app_report(a, &op.error) : APP_OK;
+		printf("%s\nAnswer: ", view_safe(op.error.message));
+		rv = input_ask(a, "answer", answer);
+		if (rv)
+			return rv;
+	}
+}
+
+/* Submits the code, and asks for the PIN if the number has a registration lock. */
+static int create_account(struct app *a, const char *code, const char *name,
+			  char pin[INPUT_ANSWER_SIZE])
+{
+	bool can_retry = !a->opt.secret_file && isatty(STDIN_FILENO);
+
+	for (bool has_pin = false;; has_pin = true) {
+		struct quipu_op op = app_op(a);
+		int rv;
+
+		quipu_register_finish(a->q, code, has_pin ? pin : NULL, name, &op);
+		if (app_await(a, &op))
+			return a->status;
+		if (op.error.code != QUIPU_ERR_PIN || (has_pin && !can_retry))
+			return op.error.code ? app_report(a, &op.error) : APP_OK;
+		if (has_pin)
+			fputs("Incorrect PIN. Try again.\n", stderr);
+		else if (!a->opt.json && !a->opt.secret_file)
+			fprintf(stderr, "%s\n", view_safe(op.error.message));
+		rv = input_ask_secret(a, "PIN", false, pin);
+		if (rv)
+			return rv;
+	}
+}
+
+int cmd_register(struct app *a, char **argv)
+{
+	char number[QUIPU_NUMBER_SIZE], code[INPUT_ANSWER_SIZE], pin[INPUT_ANSWER_SIZE];
+	struct quipu_error e;
+	char *name = NULL;
+	int rv;
+
+	if (quipu_normalize_number(argv[0], number, &e))
+		return cli_usage_error("cannot register \"%s\": %s", argv[0], e.message);
+	rv = account_prepare(a, "register", &name);
+	if (!rv)
+		rv = request_code(a, number);
+	if (!rv && !a->opt.json && isatty(STDIN_FILENO))
+		printf("Enter the code sent to %s: ", number);
+	if (!rv)
+		rv = input_ask(a, "verification code", code);
+	if (!rv)
+		rv = create_account(a, code, name, pin);
+	explicit_bzero(pin, sizeof pin);
+	free(name);
+	if (rv)
+		return rv;
+	show_account(a, "registered", "Registered");
+	fflush(stdout);
+	return app_sync(a);
+}
+
+/* ---- Access tokens ----------------------------------------------------------------------- */
+
+static int login(struct app *a)
+{
+	struct quipu_error e;
+	int rv = APP_OK;
+
+	if (!has_account(a) && (!a->opt.n_gateways || !a->opt.name))
+		return cli_usage_error("creating a profile requires a name and a gateway");
+	if (!has_account(a))
+		rv = app_create(a);
+	if (rv)
+		return rv;
+	if (quipu_login(a->q, a->opt.token, a->opt.name, &e))
+		return app_report(a, &e);
+	show_account(a, "login", "Logged in");
+	return APP_OK;
+}
+
+/* Logs in with the values in a copy of profile.json. */
+static int login_from_file(struct app *a, const char *path)
+{
+	json_t *profile, *gateways = NULL, *url;
+	json_error_t e;
+	size_t i;
+	int rv;
+
+	if (has_account(a))
+		return app_fail(a, "exists",
+				"cannot log in: %s already contains a profile; choose another "
+				"directory with --home",
+				a->opt.home);
+	profile = strcmp(path, "-") == 0 ? json_loadf(stdin, JSON_REJECT_DUPLICATES, &e) :
+					   json_load_file(path, JSON_REJECT_DUPLICATES, &e);
+	if (!profile ||
+	    json_unpack_ex(profile, &e, 0, "{s:s,s:s,s:o,s?s}", "token", &a->opt.token, "name",
+			   &a->opt.name, "gateways", &gateways, "ca", &a->opt.ca)) {
+		json_decref(profile);
+		return app_fail(a, "profile", "cannot import the profile %s: %s", path, e.text);
+	}
+	json_array_foreach(gateways, i, url)
+		if (json_is_string(url) && a->opt.n_gateways < QUIPU_GATEWAYS_MAX)
+			a->opt.gateway[a->opt.n_gateways++] = json_string_value(url);
+	rv = login(a);
+	json_decref(profile);
+	return rv;
+}
+
+int cmd_login(struct app *a, char **argv)
+{
+	int rv;
+
+	if (!a->opt.token == !argv[0])
+		return cli_usage_error(
+			"login requires either a profile FILE (- for stdin) or --token");
+	rv = app_open_if_exists(a);
+	return rv ? rv : argv[0] ? login_from_file(a, argv[0]) : login(a);
+}
+
+int cmd_token(struct app *a, char **argv)
+{
+	struct quipu_op op = app_op(a);
+	char *token = NULL;
+	int rv = app_open(a);
+
+	(void)argv;
+	if (rv)
+		return rv;
+	quipu_access_token(a->q, &token, &op);
+	rv = app_wait(a, &op);
+	if (!rv && a->opt.json)
+		view_event("token", "{s:o}", "token", view_string(token));
+	else if (!rv)
+		puts(view_safe(token));
+	quipu_free(token);
+	return rv;
+}
+
+/* ---- Settings ---------------------------------------------------------------------------- */
+
+int cmd_lock(struct app *a, char **argv)
+{
+	struct quipu_op op = app_op(a);
+	char pin[INPUT_ANSWER_SIZE];
+	bool on = !argv[0];
+	int rv;
+
+	if (!on && strcmp(argv[0], "off") != 0)
+		return cli_usage_error("unexpected argument \"%s\": expected off or nothing",
+				       argv[0]);
+	rv = app_open(a);
+	if (!rv && on)
+		rv = input_ask_secret(a, "PIN", true, pin);
+	if (!rv) {
+		quipu_set_registration_lock(a->q, on ? pin : NULL, &op);
+		rv = app_wait(a, &op);
+	}
+	explicit_bzero(pin, sizeof pin);
+	if (!rv && a->opt.json)
+		view_event("lock", "{s:b}", "on", on);
+	else if (!rv)
+		puts(on ? "Registration lock is on. You will need this PIN to register your number "
+			  "again.\nIf you forget it, you must wait until all your devices have "
+			  "been inactive for 7 days." :
+			  "Registration lock is off.");
+	return rv;
+}
+
+struct setting {
+	const char *name;
+	bool *value;
+};
+
+static void show_settings(struct app *a, const struct setting *all)
+{
+	json_t *o = json_object();
+	struct table t;
+
+	table_init(&t, "setting value");
+	for (const struct setting *s = all; s->name; s++) {
+		json_object_set_new(o, s->name, json_boolean(*s->value));
+		table_cell(&t, "%s", s->name);
+		table_cell(&t, "%s", *s->value ? "on" : "off");
+	}
+	if (a->opt.json)
+		view_print_event("settings", json_incref(o));
+	else
+		table_print(&t, stdout);
+	table_drop(&t);
+	json_decref(o);
+}
+
+int cmd_settings(struct app *a, char **argv)
+{
+	struct quipu_settings values;
+	const struct setting all[] = { { "receipts", &values.receipts },
+				       { "presence", &values.presence },
+				       { "requests", &values.requests },
+				       { "discovery", &values.discovery },
+				       { 0 } },
+			     *changed = all;
+	struct quipu_op get = app_op(a), set = app_op(a);
+	int rv;
+
+	if (argv[0] && (!argv[1] || (strcmp(argv[1], "on") && strcmp(argv[1], "off"))))
+		return cli_usage_error("expected on or off after the name of the setting");
+	while (argv[0] && changed->name && strcmp(changed->name, argv[0]) != 0)
+		changed++;
+	if (!changed->name)
+		return cli_usage_error("unknown setting \"%s\"", argv[0]);
+	rv = app_open(a);
+	if (rv)
+		return rv;
+	quipu_get_settings(a->q, &values, &get);
+	rv = app_wait(a, &get);
+	if (!rv && argv[0]) {
+		*changed->value = strcmp(argv[1], "on") == 0;
+		quipu_set_settings(a->q, &values, &set);
+		rv = app_wait(a, &set);
+	}
+	if (!rv)
+		show_settings(a, all);
+	return rv;
+}
+
+/* ---- Backup ------------------------------------------------------------------------------ */
+
+static int copy_history(struct app *a, const char *path, bool backup)
+{
+	char passphrase[INPUT_ANSWER_SIZE];
+	struct quipu_error e;
+	uint64_t n = 0;
+	int rv = app_open(a);
+
+	if (!rv)
+		rv = input_ask_secret(a, "passphrase", backup, passphrase);
+	app_disconnect(a); /* lets a signal end the long call that follows */
+	if (!rv && (backup ? quipu_backup : quipu_restore)(a->q, path, passphrase, &n, &e))
+		rv = app_report(a, &e);
+	explicit_bzero(passphrase, sizeof passphrase);
+	if (!rv && a->opt.json)
+		view_event(backup ? "backup" : "restore", "{s:o,s:I}", "path", view_string(path),
+			   "messages", (json_int_t)n);
+	else if (!rv && !a->opt.quiet)
+		printf(backup ? "Saved %" PRIu64 " message(s) in %s\n" :
+				"Restored %" PRIu64 " message(s) from %s\n",
+		       n, path);
+	return rv;
+}
+
+int cmd_backup(struct app *a, char **argv)
+{
+	return copy_history(a, argv[0], true);
+}
+
+int cmd_restore(struct app *a, char **argv)
+{
+	return copy_history(a, argv[0], false);
+}

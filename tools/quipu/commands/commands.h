@@ -1,0 +1,49 @@
+/* The entry points of the commands. `argv` holds the arguments after the command's name, and ends
+ * with NULL. The parser has checked their number against the table in tools/quipu/main.c. Each
+ * function returns an APP_* exit status. */
+#ifndef QUIPU_TOOLS_QUIPU_COMMANDS_COMMANDS_H
+#define QUIPU_TOOLS_QUIPU_COMMANDS_COMMANDS_H
+
+#include "tools/quipu/app.h"
+
+typedef int command_fn(struct app *a, char **argv);
+
+command_fn cmd_chat;
+command_fn cmd_send, cmd_flush;
+command_fn cmd_reply, cmd_react, cmd_edit, cmd_delete, cmd_forward;
+command_fn cmd_history, cmd_search, cmd_follow, cmd_get;
+command_fn cmd_chats, cmd_read, cmd_mute, cmd_pin, cmd_archive, cmd_label, cmd_timer;
+command_fn cmd_group_create, cmd_group_list, cmd_group_members, cmd_group_add, cmd_group_remove,
+	cmd_group_leave, cmd_group_rename, cmd_group_timer, cmd_group_promote, cmd_group_demote,
+	cmd_group_owner, cmd_group_rules, cmd_group_invite, cmd_group_join, cmd_group_invitations,
+	cmd_group_accept, cmd_group_decline, cmd_group_approval, cmd_group_approve;
+command_fn cmd_contacts, cmd_contacts_add, cmd_contacts_remove, cmd_find, cmd_accept, cmd_block,
+	cmd_unblock;
+command_fn cmd_profile, cmd_profile_name, cmd_profile_picture, cmd_group_picture;
+command_fn cmd_register, cmd_login, cmd_whoami, cmd_token, cmd_lock, cmd_settings, cmd_backup,
+	cmd_restore;
+command_fn cmd_link, cmd_link_history, cmd_devices, cmd_devices_remove;
+command_fn cmd_safety, cmd_monitor, cmd_monitor_reset;
+
+/* ---- Shared by several commands ---- */
+
+/* Opens the device for `command`, which is "register" or "link". The directory must be new, or
+ * hold a stopped device, whose name and gateways are then the defaults. The caller frees *name. */
+int account_prepare(struct app *a, const char *command, char **name);
+
+/* Returns the name of a contact, like quipu_name(), or "" if the account has none. */
+const char *contacts_name(struct app *a, uint64_t account);
+
+/* Displays whether an account is accepted or blocked, after a change. */
+void contacts_show_status(struct app *a, uint64_t account, bool blocked);
+
+/* Opens the device and resolves the name of a group. */
+int group_open(struct app *a, const char *name, uint64_t *group);
+
+/* Fetches the keys of an account. After --timeout it succeeds, so that stored keys are used. */
+int keys_refresh(struct app *a, uint64_t account);
+
+/* Prints the disappearing-message timer of a conversation. */
+int conversation_show_timer(struct app *a, uint64_t conversation);
+
+#endif

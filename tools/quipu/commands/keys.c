@@ -1,0 +1,127 @@
+/* `quipu safety` and `quipu monitor`: let users verify the keys that messages are encrypted for. */
+#include "base/codec/hex.h"
+#include "tools/lib/table.h"
+#include "tools/quipu/commands/commands.h"
+#include "tools/quipu/qr.h"
+#include "tools/quipu/view.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#define SHOWN_BYTES 8 /* of a hash or a key */
+
+int keys_refresh(struct app *a, uint64_t account)
+{
+	struct quipu_op op = app_op(a);
+	int rv;
+
+	quipu_refresh_keys(a->q, account, &op);
+	rv = app_wait(a, &op);
+	return rv == APP_TIMEOUT && !a->interrupted ? APP_OK : rv;
+}
+
+static void print_safety(struct app *a, uint64_t account, const struct quipu_safety_number *n)
+{
+	const char *name = view_name(a, account);
+
+	if (a->opt.json) {
+		view_event("safety", "{s:o,s:s,s:s,s:s,s:b,s:b}", "account", view_id(account),
+			   "name", quipu_name(a->q, account), "digits", n->digits, "code", n->code,
+			   "verified", n->verified, "changed", n->changed);
+		return;
+	}
+	qr_show(&a->opt, n->code);
+	for (size_t i = 0; i < sizeof n->digits - 1; i += 5)
+		printf("%.5s%s", n->digits + i, i % 20 == 15 ? "\n" : " ");
+	if (n->changed)
+		printf("Your safety number with %s has changed. Verify it again.\n", name);
+	else if (n->verified)
+		printf("You have verified %s.\n", name);
+	else
+		printf("Compare this number with the one on %s's device. If they match, run: quipu "
+		       "safety %s%s verified\n",
+		       name, name[0] == '-' ? "-- " : "", view_quote(name));
+}
+
+int cmd_safety(struct app *a, char **argv)
+{
+	struct quipu_safety_number number;
+	struct quipu_error e;
+	uint64_t account;
+	int rv = app_open_chat(a, argv[0], &account);
+
+	if (!rv)
+		rv = keys_refresh(a, account);
+	if (rv)
+		return rv;
+	if (argv[1] &&
+	    quipu_verify(a->q, account, strcmp(argv[1], "verified") ? argv[1] : NULL, &e))
+		return app_report(a, &e);
+	if (quipu_get_safety_number(a->q, account, &number, &e))
+		return a->status ? a->status : app_report(a, &e);
+	print_safety(a, account, &number);
+	return APP_OK;
+}
+
+static void print_log_json(const struct quipu_key_log *log)
+{
+	for (const struct quipu_key_log_entry *e = log->items; e < log->items + log->n; e++)
+		view_event("list", "{s:I,s:I,s:I,s:o}", "epoch", (json_int_t)e->epoch, "time",
+			   (json_int_t)e->time_ms, "index", (json_int_t)e->index, "list",
+			   view_hex(e->list_hash, SHOWN_BYTES));
+	view_event("log", "{s:I,s:I,s:I,s:o}", "shard", (json_int_t)log->shard, "size",
+		   (json_int_t)log->size, "time", (json_int_t)(log->time_ms / 1000), "key",
+		   view_hex(log->key, SHOWN_BYTES));
+}
+
+static void print_log_text(const struct quipu_key_log *log)
+{
+	char hex[2 * SHOWN_BYTES + 1];
+	struct table t;
+
+	table_init(&t, "epoch published entry list");
+	for (const struct quipu_key_log_entry *e = log->items; e < log->items + log->n; e++) {
+		table_cell(&t, "%u", e->epoch);
+		table_cell(&t, "%s", view_time(e->time_ms));
+		table_cell(&t, "%" PRIu64, e->index);
+		table_cell(&t, "%s", hex_encode(hex, e->list_hash, SHOWN_BYTES));
+	}
+	table_print(&t, stdout);
+	printf("Verified against the key log of shard %u: %" PRIu64 " entries, signed %s by %s.\n"
+	       "If you do not recognize one of these changes, someone else has your "
+	       "identity key.\n",
+	       log->shard, log->size, view_time(log->time_ms),
+	       hex_encode(hex, log->key, SHOWN_BYTES));
+}
+
+int cmd_monitor(struct app *a, char **argv)
+{
+	struct quipu_op op = app_op(a);
+	struct quipu_key_log *log = NULL;
+	int rv = app_open(a);
+
+	(void)argv;
+	if (rv)
+		return rv;
+	quipu_audit_keys(a->q, &log, &op);
+	rv = app_wait(a, &op);
+	if (!rv)
+		(a->opt.json ? print_log_json : print_log_text)(log);
+	quipu_free(log);
+	return rv;
+}
+
+int cmd_monitor_reset(struct app *a, char **argv)
+{
+	struct quipu_error e;
+	int rv = app_open(a);
+
+	(void)argv;
+	if (rv)
+		return rv;
+	if (quipu_reset_key_log(a->q, &e))
+		return app_report(a, &e);
+	if (!a->opt.quiet && !a->opt.json)
+		puts("Key log reset. The server's current key transparency log will be trusted.");
+	return APP_OK;
+}
