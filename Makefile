@@ -319,7 +319,7 @@ cluster: programs
 cluster-stop:
 	$(Q)B=$(B) tools/dev/cluster stop
 bench: programs
-	$(Q)B=$(B) tools/dev/bench $(ARGS)
+	$(Q)B=$(B) CORPUS='$(CORPUS)' tools/dev/bench $(ARGS)
 corpus: programs
 	$(Q)B=$(B) CORPUS='$(CORPUS)' tools/dev/corpus $(ARGS)
 upgrade: programs

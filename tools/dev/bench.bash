@@ -22,7 +22,7 @@ lock() {
 		"QUIPU_BENCH_PORT"
 	# Run copies of the programs, so that a concurrent build cannot affect node restarts.
 	mkdir -p "$DIR.bin"
-	cp "$B/quipud" "$B/quipuctl" "$B/quipu-bench" "$B/quipu" "$DIR.bin/" || die "cannot copy the programs from $B; run make first"
+	cp "$B/quipud" "$B/quipuctl" "$B/quipu-bench" "$DIR.bin/" || die "cannot copy the programs from $B; run make first"
 	B=$DIR.bin
 }
 

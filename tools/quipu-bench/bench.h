@@ -28,7 +28,7 @@ struct options {
 	const char *pids;	 /* list of server PIDs; if NULL, found through `admins` */
 	const char *token_key;	 /* file with the cluster's token signing key */
 	const char *data;	 /* directory in which disk latency is measured */
-	const char *file;	 /* the argument: a corpus, or a configuration file */
+	const char *file;	 /* the argument: a corpus, configuration file or directory */
 	const char *inbox_file;	 /* sync: file that describes a filled inbox */
 	const char *only;	 /* run only this part of the command */
 	const char *label;	 /* printed with the result */
@@ -53,6 +53,7 @@ struct options {
 	bool json, quiet;
 	bool encrypted;	 /* corpus: use end-to-end encryption */
 	unsigned groups; /* corpus --encrypted: number of groups */
+	unsigned stored; /* client: size of the large history */
 	unsigned every;	 /* corpus: use every Nth message */
 };
 
@@ -153,6 +154,16 @@ int report_end(struct report *r);
 void log_progress(const struct options *o, const char *fmt, ...)
 	__attribute__((format(printf, 2, 3)));
 
+/* Returns the time since a value of bench_now_us(), and the CPU time of this process. */
+double seconds_since(uint64_t begin_us);
+uint64_t own_cpu_us(void);
+
+struct stall_detector {
+	uint64_t last, progress_us;
+};
+/* Returns false once `counter` has not changed for --stall seconds. `stall` starts zeroed. */
+bool is_progressing(const struct options *o, struct stall_detector *stall, uint64_t counter);
+
 /* Message bodies are slices of one large block of random bytes, the pool. A message's tag, a
  * number chosen by its sender, determines its slice, so recipients need no copy of it. */
 #define POOL_BITS 24
@@ -188,6 +199,8 @@ int bench_abuse(const struct options *o);
 int bench_soak(const struct options *o);
 int bench_failover(const struct options *o);
 int bench_catchup(const struct options *o);
+int bench_client(const struct options *o);
+int bench_open(const struct options *o);
 int bench_e2ee(const struct options *o);
 int bench_keys(const struct options *o);
 int bench_media(const struct options *o);

@@ -124,7 +124,6 @@ static void plan_groups(struct message_plan *plan, const struct sender_activity 
 		struct planned_group *group = &plan->groups[i];
 		uint32_t n = 3 + (uint32_t)rand_below(r, PLAN_GROUP_MEMBERS_MAX - 2);
 
-		group->id = rand_u64(&rand_real) | 1ull << 63;
 		group->member[group->n++] = senders[i % n_senders].account;
 		while (group->n < n && group->n < n_senders) {
 			m = senders[rand_below(r, n_senders)].account;

@@ -16,7 +16,7 @@
 #define PLAN_TOP_SENDERS 100   /* groups are drawn from the most active senders */
 
 struct planned_group {
-	uint64_t id;
+	uint64_t id; /* set by the caller when it has created the group */
 	uint32_t n, member[PLAN_GROUP_MEMBERS_MAX]; /* the first member creates the group */
 };
 

@@ -158,6 +158,11 @@ static int remove_entry(const char *path, const struct stat *st, int type, struc
 	return remove(path);
 }
 
+void remove_tree(const char *path)
+{
+	nftw(path, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
+}
+
 void external_server_stop(struct external_server *server)
 {
 	if (server->pid > 0) {
@@ -167,6 +172,6 @@ void external_server_stop(struct external_server *server)
 	if (server->out >= 0)
 		close(server->out);
 	if (server->dir[0])
-		nftw(server->dir, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
+		remove_tree(server->dir);
 	*server = (struct external_server){ .out = -1 };
 }

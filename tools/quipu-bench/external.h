@@ -27,4 +27,7 @@ int nghttpd_start(struct external_server *server, unsigned port, const char *key
 /* Stops the server and removes its directory. */
 void external_server_stop(struct external_server *server);
 
+/* Removes a temporary directory with everything in it. */
+void remove_tree(const char *path);
+
 #endif

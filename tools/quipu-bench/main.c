@@ -52,6 +52,8 @@ static const struct cli_option options[] = {
 	{ "bytes", 'b', "N", "Size of each message body, in bytes. Most benchmarks default to 256.",
 	  NUMBER(bytes, 1, 61440) },
 	{ "messages", 'm', "N", "Number of messages.", NUMBER(messages, 1, BENCH_MESSAGES_MAX) },
+	{ "stored", 0, "N", "Number of messages in the large history. Default: 1000000.",
+	  NUMBER(stored, 1, BENCH_MESSAGES_MAX) },
 	{ "rate", 0, "N", "Messages to send per second.", NUMBER(rate, 0, 10000000) },
 	{ "only", 0, "PART",
 	  "Run only one part of the benchmark. The command's description names the parts.",
@@ -154,13 +156,30 @@ static const struct cli_command commands[] = {
 		  "with many pending notifications. \"--only populate\" only creates the "
 		  "pending notifications and measures nothing. Requires nghttpd.",
 	  .example = "quipu-bench push --tls-dir tls --port 8443 --restart ./start quipud.conf" },
-	{ "keys", "", "Measure registration and prekey claims", RUN(bench_keys),
-	  .options = "accounts" CLUSTER,
+
+	{ "client", "[CORPUS]", "Measure the client library against its targets", RUN(bench_client),
+	  .section = "Client library", .options = "messages stored seconds stall seed" CLUSTER,
+	  .description = "Uses devices on disk, in a temporary directory under --data, and texts "
+			 "from CORPUS (see the corpus command). --messages sets the size of the "
+			 "backlog that is sent, received, searched and transferred to a linked "
+			 "device, 100,000 by default. An idle device is observed throughout the "
+			 "run, and for at least --seconds. A missed target is reported, but does "
+			 "not change the exit status. The servers need registration.provider = log.",
+	  .example = "quipu-bench client --messages 10000 --stored 50000 sms.tsv.gz" },
+	{ "open", "DIRECTORY", "Measure opening a device and reading its last messages",
+	  RUN(bench_open),
+	  .description = "Lists the conversations and reads the last 50 messages of the first one. "
+			 "Needs no server.",
+	  .example = "quipu-bench open data/users/alice" },
+	{ "keys", "", "Measure registration and session setup", RUN(bench_keys),
+	  .options = "accounts stall" CLUSTER,
 	  .description = "The servers need registration.provider = log. The default is 200 "
 			 "accounts.",
 	  .example = "quipu-bench keys --connections 500" },
-	{ "e2ee", "", "Measure the CPU cost of end-to-end encryption", RUN(bench_e2ee),
-	  .options = "seconds bytes seed", .description = "Needs no server.",
+	{ "e2ee", "", "Measure a device's CPU time per encrypted message", RUN(bench_e2ee),
+	  .options = "seconds bytes stall" CLUSTER,
+	  .description = "Distinguishes the first message of a session, the first after a change "
+			 "of direction, and later ones. The servers need registration.provider = log.",
 	  .example = "quipu-bench e2ee --bytes 1024" },
 
 	{ "failover", "", "Measure recovery after a node is killed or stopped", RUN(bench_failover),

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 void report_init(struct report *r, const struct options *o, const char *benchmark)
@@ -114,4 +115,25 @@ void log_progress(const struct options *o, const char *fmt, ...)
 	vfprintf(stderr, fmt, ap);
 	va_end(ap);
 	fputc('\n', stderr);
+}
+
+double seconds_since(uint64_t begin_us)
+{
+	return (double)(bench_now_us() - begin_us) / 1e6;
+}
+
+uint64_t own_cpu_us(void)
+{
+	struct timespec t;
+
+	clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &t);
+	return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
+}
+
+bool is_progressing(const struct options *o, struct stall_detector *stall, uint64_t counter)
+{
+	if (stall->last != counter || !stall->progress_us)
+		stall->progress_us = bench_now_us();
+	stall->last = counter;
+	return bench_now_us() - stall->progress_us < o->stall_s * 1000000ull;
 }

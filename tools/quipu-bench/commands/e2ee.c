@@ -1,44 +1,96 @@
-/* `quipu-bench e2ee`: reports the CPU cost of handshakes, encryption and decryption for each
- * cipher suite. e2ee_run.c takes the measurements. */
-#include "tools/quipu-bench/commands/e2ee.h"
-#include "tools/quipu-bench/bench.h"
+/* `quipu-bench e2ee`: measures the CPU time that a device spends on one encrypted message,
+ * including its in-memory database and its system calls.
+ *
+ * There are two sides, each a pool of devices with its own event loop. Only one side runs at a
+ * time, which separates the cost of sending from that of receiving. In each round, every device
+ * of one side sends a message to every device of the other. */
+#include "base/alloc.h"
+#include "tools/quipu-bench/device_pool.h"
 
-#include <sodium.h>
 #include <stdlib.h>
+#include <string.h>
 
-static void report_cost(struct report *r, int suite, const char *kind, const struct e2ee_cost *c)
+#define SIDE_DEVICES 8
+
+struct e2ee_run {
+	struct device_pool side[2];
+	char *text;
+	size_t size;
+};
+
+struct cost {
+	uint64_t send_us, receive_us, n;
+};
+
+static int run_round(struct e2ee_run *run, unsigned sending_side, struct cost *cost, struct err *e)
+{
+	struct device_pool *from = &run->side[sending_side], *to = &run->side[!sending_side];
+	uint64_t n = from->n * to->n, goal = from->sent + n, begin_us = own_cpu_us(), sent_us;
+	size_t i;
+
+	for (i = 0; i < n; i++)
+		if (pool_send(from, i / to->n, to->devices[i % to->n].account, run->text, run->size,
+			      NULL, e))
+			return e->code;
+	if (pool_wait(from, &from->sent, goal, "acknowledgements", e))
+		return e->code;
+	sent_us = own_cpu_us();
+	if (pool_wait(to, &to->received, goal, "deliveries", e))
+		return e->code;
+	cost->send_us += sent_us - begin_us;
+	cost->receive_us += own_cpu_us() - sent_us;
+	cost->n += n;
+	return 0;
+}
+
+static void report_cost(struct report *r, const char *kind, const struct cost *c)
 {
 	char name[80];
 
-	snprintf(name, sizeof name, "suite%d_%s_encrypt_us", suite, kind);
-	report_real(r, name, (double)c->encrypt_ns / 1000 / (double)c->n);
-	snprintf(name, sizeof name, "suite%d_%s_decrypt_us", suite, kind);
-	report_real(r, name, (double)c->decrypt_ns / 1000 / (double)c->n);
+	snprintf(name, sizeof name, "%s_send_cpu_us", kind);
+	report_real(r, name, (double)c->send_us / (double)c->n);
+	snprintf(name, sizeof name, "%s_receive_cpu_us", kind);
+	report_real(r, name, (double)c->receive_us / (double)c->n);
+}
+
+static int measure(struct e2ee_run *run, const struct options *o, struct report *r, struct err *e)
+{
+	struct cost first = { 0 }, new_chain = { 0 }, same_chain = { 0 };
+	unsigned side = 1;
+	uint64_t begin_us;
+
+	if (pool_register(&run->side[0], NULL, SIDE_DEVICES, e) ||
+	    pool_register(&run->side[1], NULL, SIDE_DEVICES, e) || run_round(run, 0, &first, e))
+		return e->code;
+	/* A change of direction starts a new ratchet chain, which the next round continues. */
+	for (begin_us = bench_now_us(); !same_chain.n || seconds_since(begin_us) < o->seconds;
+	     side = !side)
+		if (run_round(run, side, &new_chain, e) || run_round(run, side, &same_chain, e))
+			return e->code;
+	report_cost(r, "first", &first);
+	report_cost(r, "new_chain", &new_chain);
+	report_cost(r, "same_chain", &same_chain);
+	return 0;
 }
 
 int bench_e2ee(const struct options *o)
 {
-	size_t len = o->bytes ? o->bytes : 256;
-	uint8_t *pool = bench_pool(len, o->seed);
-	struct e2ee_results results;
+	struct e2ee_run run = { .size = o->bytes ? o->bytes : 256 };
+	struct err e = { 0 };
 	struct report r;
-	char name[80];
-	int suite;
+	unsigned i;
 
-	if (sodium_init() < 0)
-		return 1;
-	report_init(&r, o, "e2ee");
-	report_u64(&r, "bytes", len);
-	for (suite = 2; suite > 0; suite--) {
-		e2ee_measure(&results, suite, pool, len, o->seconds * 500000000ull);
-		snprintf(name, sizeof name, "suite%d_handshakes_per_s", suite);
-		report_real(&r, name,
-			    1e9 * (double)results.first.n /
-				    (double)(results.first.encrypt_ns + results.first.decrypt_ns));
-		report_cost(&r, suite, "first", &results.first);
-		report_cost(&r, suite, "same_chain", &results.same_chain);
-		report_cost(&r, suite, "new_chain", &results.new_chain);
+	run.text = memset(xmalloc(run.size), 'x', run.size);
+	for (i = 0; i < 2; i++) {
+		run.side[i] = (struct device_pool){ .o = o, .n = SIDE_DEVICES };
+		pool_open(&run.side[i]);
 	}
-	free(pool);
+	report_init(&r, o, "e2ee");
+	report_u64(&r, "bytes", run.size);
+	if (measure(&run, o, &r, &e))
+		report_fail(&r, "%s", e.msg);
+	for (i = 0; i < 2; i++)
+		pool_close(&run.side[i]);
+	free(run.text);
 	return report_end(&r);
 }
