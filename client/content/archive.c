@@ -1,71 +1,163 @@
-/* Encodes and decodes the chunks of message history sent to a newly linked device. */
-#include "base/proto/message_class.h"
+/* Compresses records into blocks of a limited size with zlib, and encodes the header of a history
+ * chunk. See archive.h. */
 #include "client/content/archive.h"
+#include "base/alloc.h"
+#include "base/assert.h"
+#include "client/e2ee/primitives.h"
+
+#include <stdlib.h>
+#define ZLIB_CONST
+#include <zlib.h>
+
+enum {
+	RECORD_HEAD_MAX = 11,
+	/* zlib's memory holds plaintext. Each allocation starts with its size, for wiping. */
+	ALLOCATION_HEAD = 16,
+};
+
+static void *allocate(void *opaque, unsigned items, unsigned size)
+{
+	size_t n = ALLOCATION_HEAD + (size_t)items * size;
+	uint8_t *p = xmalloc(n);
+
+	(void)opaque;
+	memcpy(p, &n, sizeof n);
+	return p + ALLOCATION_HEAD;
+}
+
+static void wipe_and_free(void *opaque, void *address)
+{
+	uint8_t *p = (uint8_t *)address - ALLOCATION_HEAD;
+	size_t n;
+
+	(void)opaque;
+	memcpy(&n, p, sizeof n);
+	prim_wipe(p, n);
+	free(p);
+}
+
+/* ---- Writing ----------------------------------------------------------------------------- */
+
+struct archive_writer {
+	z_stream z;
+	struct buf block, head;
+	size_t limit;
+	size_t flushed_in, flushed_out; /* the stream's totals at the last flush */
+};
+
+struct archive_writer *archive_begin(size_t limit)
+{
+	struct archive_writer *w = xcalloc(1, sizeof *w);
+
+	w->limit = limit;
+	w->z.zalloc = allocate;
+	w->z.zfree = wipe_and_free;
+	AZ(deflateInit2(&w->z, Z_DEFAULT_COMPRESSION, Z_DEFLATED, -MAX_WBITS, 8,
+			Z_DEFAULT_STRATEGY));
+	w->z.next_out = buf_reserve(&w->block, limit);
+	w->z.avail_out = (unsigned)limit;
+	return w;
+}
+
+static void compress_bytes(struct archive_writer *w, const uint8_t *p, size_t n, int flush)
+{
+	w->z.next_in = p;
+	w->z.avail_in = (unsigned)n;
+	deflate(&w->z, flush);
+	AN(w->z.avail_in == 0 && w->z.avail_out > 0);
+}
+
+/* The compressed size is known only up to the last flush. For the input since then, this assumes
+ * the worst case, zlib's conservative bound of 9 bits per byte, and room for the block's end. */
+static bool has_room(const struct archive_writer *w, size_t n)
+{
+	size_t unflushed = w->z.total_in - w->flushed_in + n;
+
+	return w->flushed_out + unflushed + unflushed / 7 + 64 <= w->limit;
+}
+
+bool archive_add(struct archive_writer *w, enum archive_kind kind, struct span data)
+{
+	size_t n = RECORD_HEAD_MAX + data.n;
+
+	if (w->z.total_in + n > ARCHIVE_RAW_MAX)
+		return false;
+	if (!has_room(w, n) && w->z.total_in > w->flushed_in) {
+		compress_bytes(w, NULL, 0, Z_SYNC_FLUSH);
+		w->flushed_in = w->z.total_in;
+		w->flushed_out = w->z.total_out;
+	}
+	if (!has_room(w, n))
+		return false;
+	buf_clear(&w->head);
+	buf_u8(&w->head, (uint8_t)kind);
+	buf_varint(&w->head, data.n);
+	compress_bytes(w, w->head.data, w->head.len, Z_NO_FLUSH);
+	compress_bytes(w, data.p, data.n, Z_NO_FLUSH);
+	return true;
+}
+
+void archive_finish(struct archive_writer *w, struct buf *out)
+{
+	compress_bytes(w, NULL, 0, Z_FINISH);
+	buf_put(out, w->block.data, w->z.total_out);
+	AZ(deflateEnd(&w->z));
+	prim_wipe_buf(&w->block);
+	buf_release(&w->head);
+	free(w);
+}
+
+/* ---- Reading ----------------------------------------------------------------------------- */
+
+int archive_unpack(struct span block, struct buf *records)
+{
+	z_stream z = { .zalloc = allocate, .zfree = wipe_and_free };
+	struct archive_record r;
+	struct cursor c;
+	bool complete;
+
+	buf_clear(records);
+	AZ(inflateInit2(&z, -MAX_WBITS));
+	z.next_in = block.p;
+	z.avail_in = (unsigned)block.n;
+	z.next_out = buf_reserve(records, ARCHIVE_RAW_MAX);
+	z.avail_out = ARCHIVE_RAW_MAX;
+	complete = inflate(&z, Z_FINISH) == Z_STREAM_END && z.avail_in == 0;
+	records->len = z.total_out;
+	inflateEnd(&z);
+	for (c = cursor_of(records->data, records->len); archive_next(&c, &r);)
+		;
+	return complete && cursor_done(&c) ? 0 : ERR_FORMAT;
+}
+
+bool archive_next(struct cursor *c, struct archive_record *r)
+{
+	if (c->bad || cursor_left(c) == 0)
+		return false;
+	r->kind = cursor_u8(c);
+	r->data.p = cursor_lv(c, ARCHIVE_RAW_MAX, &r->data.n);
+	return !c->bad;
+}
+
+/* ---- Chunks ------------------------------------------------------------------------------ */
 
 void archive_encode_header(const struct archive_header *h, struct buf *out)
 {
-	cbor_put_head(out, CBOR_MAP, 3);
+	cbor_put_head(out, CBOR_MAP, 4);
 	fields_put_uint(out, 1, h->device);
-	fields_put_uint(out, 2, h->index);
-	fields_put_uint(out, 3, h->n_chunks);
-}
-
-void archive_encode_message(const struct archive_message *m, struct buf *out)
-{
-	cbor_put_head(out, CBOR_MAP, 10);
-	fields_put_uint(out, 1, m->conversation);
-	fields_put_uint(out, 2, m->author);
-	fields_put_uint(out, 3, m->device);
-	fields_put_uint(out, 4, m->seq);
-	fields_put_uint(out, 5, m->lamport);
-	fields_put_uint(out, 6, m->time_ms);
-	fields_put_bytes(out, 7, m->mid, sizeof m->mid);
-	fields_put_uint(out, 8, m->cls);
-	fields_put_uint(out, 9, m->flags);
-	fields_put_bytes(out, 10, m->content.p, m->content.n);
-}
-
-static uint64_t require_uint(struct fields *f, unsigned key, uint64_t max)
-{
-	fields_require(f, key);
-	return fields_uint(f, max);
+	fields_put_uint(out, 2, h->transfer);
+	fields_put_uint(out, 3, h->index);
+	fields_put_uint(out, 4, h->last);
 }
 
 int archive_open(struct cursor *c, struct archive_header *h, const void *p, size_t n)
 {
-	struct fields f;
-
 	*c = cursor_of(p, n);
-	f = fields_begin(c);
-	h->device = (uint32_t)require_uint(&f, 1, UINT32_MAX);
-	h->index = (uint32_t)require_uint(&f, 2, ARCHIVE_CHUNKS_MAX - 1);
-	h->n_chunks = (uint32_t)require_uint(&f, 3, ARCHIVE_CHUNKS_MAX);
-	fields_end(&f);
-	return c->bad || h->index >= h->n_chunks ? ERR_FORMAT : 0;
-}
-
-bool archive_next(struct cursor *c, struct archive_message *m)
-{
-	struct fields f;
-
-	memset(m, 0, sizeof *m);
-	if (c->bad || cursor_left(c) == 0)
-		return false;
-	f = fields_begin(c);
-	m->conversation = require_uint(&f, 1, UINT64_MAX);
-	m->author = require_uint(&f, 2, UINT64_MAX >> 1);
-	m->device = (uint32_t)require_uint(&f, 3, UINT32_MAX);
-	m->seq = require_uint(&f, 4, UINT64_MAX);
-	m->lamport = require_uint(&f, 5, UINT64_MAX);
-	m->time_ms = require_uint(&f, 6, UINT64_MAX);
-	fields_require(&f, 7);
-	fields_exact(&f, m->mid, sizeof m->mid);
-	m->cls = (uint8_t)require_uint(&f, 8, CLASS_CONTROL);
-	m->flags = (uint8_t)require_uint(&f, 9, UINT8_MAX);
-	fields_require(&f, 10);
-	m->content = fields_bytes(&f, ARCHIVE_CONTENT_MAX);
-	fields_end(&f);
-	if (m->cls != CLASS_MESSAGE && m->cls != CLASS_CONTROL)
+	if (cbor_expect(c, CBOR_MAP) != 4)
 		c->bad = true;
-	return !c->bad;
+	h->device = (uint32_t)cbor_uint_at(c, 1, UINT32_MAX);
+	h->transfer = cbor_uint_at(c, 2, UINT64_MAX);
+	h->index = (uint32_t)cbor_uint_at(c, 3, UINT32_MAX);
+	h->last = cbor_uint_at(c, 4, 1);
+	return c->bad ? ERR_FORMAT : 0;
 }

@@ -1,51 +1,68 @@
-/* Format of the message history that an account transfers to a newly linked device. The history
- * is sent in chunks, newest first, so that recent messages appear early.
+/* The compressed container in which a device's history reaches a linked device or a backup.
  *
- * A chunk is the data of a CONTENT_HISTORY message. It is a sequence of CBOR maps (notation in
- * fields.h): one header, then one map per message.
+ * A block is a raw DEFLATE stream (RFC 1951) of records. A record is its kind (1 byte), the length
+ * of its data (unsigned LEB128) and the data. Readers skip records of unknown kinds.
  *
- *   header   {1 target device u, 2 chunk index u, 3 chunk count u}
- *   message  {1 conversation u, 2 author u, 3 device u, 4 seq u, 5 lamport u,
- *             6 time in ms u, 7 message ID b16, 8 record class u, 9 flags u, 10 content b}
+ * A chunk is the data of a CONTENT_HISTORY message: a CBOR map (notation in fields.h), followed
+ * by a block.
  *
- * The content is encoded as in content.h, or is the raw text of an unencrypted message. */
+ *   {1 target device u, 2 transfer ID u, 3 chunk index u, 4 last chunk u (0 or 1)}
+ *
+ * Compression makes the size of a block depend on its text. A block is written once and holds
+ * hundreds of messages, so an attacker who can insert messages cannot probe it adaptively. */
 #ifndef QUIPU_CLIENT_CONTENT_ARCHIVE_H
 #define QUIPU_CLIENT_CONTENT_ARCHIVE_H
 
-#include "base/proto/message_class.h"
-#include "client/content/content.h"
+#include "base/err.h"
+#include "client/e2ee/fields.h"
 
 enum {
-	ARCHIVE_CHUNK_MAX = 60000, /* bytes; fits a message body once encrypted */
-	ARCHIVE_CHUNKS_MAX = 2048, /* 117 MiB; older messages are omitted */
-	ARCHIVE_CONTENT_MAX = ARCHIVE_CHUNK_MAX - 256 /* longer messages are omitted */
+	ARCHIVE_RAW_MAX = 2 << 20,	 /* bytes in a block before compression */
+	ARCHIVE_CHUNK_BLOCK_MAX = 60000, /* bytes in the block of a chunk; fits a message body */
 };
-/* Flags of a message. ARCHIVE_PLAIN means that it was sent without end-to-end encryption. */
-enum { ARCHIVE_PLAIN = 1, ARCHIVE_DELIVERED = 2, ARCHIVE_READ = 4 };
+
+enum archive_kind {
+	ARCHIVE_MESSAGE = 1,   /* a chat message (client/timeline/timeline.h) */
+	ARCHIVE_TIMELINE = 2,  /* another record of the timeline, such as an edit */
+	ARCHIVE_CONTACT = 3,   /* a profile or a group's title; see contacts_export() */
+	ARCHIVE_STATE = 4,     /* the account state (crdt.h); only in backups */
+	ARCHIVE_CONTINUED = 5, /* the start of the next chunk's first record; only in chunks */
+};
+
+struct archive_record {
+	uint8_t kind; /* enum archive_kind */
+	struct span data;
+};
+
+/* ---- Blocks ------------------------------------------------------------------------------ */
+
+struct archive_writer;
+
+/* Starts a block that will have at most `limit` bytes, which must be at least 1024. */
+struct archive_writer *archive_begin(size_t limit);
+/* Adds a record. Returns false, without adding it, if it might not fit. */
+bool archive_add(struct archive_writer *w, enum archive_kind kind, struct span data);
+/* Appends the block to `out`, which the caller wipes, and frees the writer. */
+void archive_finish(struct archive_writer *w, struct buf *out);
+
+/* Replaces the content of `records`, which the caller wipes, with the decompressed block. Returns
+ * ERR_FORMAT if the block or the framing of its records is malformed, or if it is too large. */
+int archive_unpack(struct span block, struct buf *records);
+/* Decodes the next record of an unpacked block. Returns false at the end. */
+bool archive_next(struct cursor *c, struct archive_record *r);
+
+/* ---- Chunks ------------------------------------------------------------------------------ */
 
 struct archive_header {
-	uint32_t device;	  /* the newly linked device */
-	uint32_t index, n_chunks; /* position of this chunk, from 0, and the total */
-};
-struct archive_message {
-	uint64_t conversation;	      /* the other account, or the group */
-	uint64_t author, seq;	      /* sending account, and its device's sequence number */
-	uint64_t lamport, time_ms;    /* Lamport timestamp and Unix time */
-	uint32_t device;	      /* sending device */
-	uint8_t mid[CONTENT_MID_LEN]; /* message ID */
-	uint8_t cls;		      /* CLASS_MESSAGE or CLASS_CONTROL */
-	uint8_t flags;		      /* ARCHIVE_PLAIN and so on */
-	struct span content;	      /* points into the input */
+	uint32_t device;   /* the device that the chunk is for */
+	uint64_t transfer; /* random; the same in all chunks of a transfer */
+	uint32_t index;	   /* from 0 */
+	bool last;
 };
 
-/* Append a chunk header and a message, respectively. */
 void archive_encode_header(const struct archive_header *h, struct buf *out);
-void archive_encode_message(const struct archive_message *m, struct buf *out);
 
-/* Decodes a chunk header and positions `c` at the first message. Returns 0 or ERR_FORMAT. */
+/* Decodes a chunk's header and positions `c` at its block. Returns 0 or ERR_FORMAT. */
 int archive_open(struct cursor *c, struct archive_header *h, const void *p, size_t n);
-
-/* Decodes the next message. Returns false at the end, or with c->bad set on malformed input. */
-bool archive_next(struct cursor *c, struct archive_message *m);
 
 #endif

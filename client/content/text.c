@@ -286,3 +286,18 @@ size_t text_prefix(struct span text, size_t max)
 	}
 	return boundary;
 }
+
+void text_compose(struct buf *out, struct span text)
+{
+	utf8proc_ssize_t n = utf8proc_decompose(text.p, (utf8proc_ssize_t)text.n, NULL, 0, NFC);
+	int32_t *points;
+
+	buf_clear(out);
+	if (n <= 0) {
+		buf_put(out, text.p, text.n);
+		return;
+	}
+	points = (void *)buf_reserve(out, ((size_t)n + 1) * sizeof *points);
+	utf8proc_decompose(text.p, (utf8proc_ssize_t)text.n, points, n, NFC);
+	out->len = (size_t)utf8proc_reencode(points, n, NFC);
+}

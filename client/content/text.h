@@ -23,6 +23,10 @@ bool text_contains(struct span text, const struct buf *needle, struct buf *scrat
  * breaks or bidirectional overrides. */
 int text_normalize_name(struct buf *out, struct span name, size_t max, struct err *e);
 
+/* Replaces the content of `out` with `text` in NFC, or with a copy if it is not UTF-8. Leaves no
+ * other copy in memory, so it suits passphrases. */
+void text_compose(struct buf *out, struct span text);
+
 /* Returns the length of the longest prefix of at most `max` bytes that ends between two grapheme
  * clusters (Unicode Standard Annex #29). */
 size_t text_prefix(struct span text, size_t max);

@@ -58,7 +58,8 @@ static void on_event(struct quipu *q, const struct quipu_event *ev, void *arg)
 		set_online(dev, ev->state == QUIPU_STATE_ONLINE);
 	else if (ev->type == QUIPU_EVENT_MESSAGE)
 		count_message(dev, ev->message);
-	else if (ev->type == QUIPU_EVENT_SETTLED && ev->message->delivery == QUIPU_DELIVERY_REJECTED)
+	else if (ev->type == QUIPU_EVENT_SETTLED &&
+		 ev->message->delivery == QUIPU_DELIVERY_REJECTED)
 		count_fault(pool, "a message was rejected: ", ev->message->problem);
 	else if (ev->type == QUIPU_EVENT_SETTLED)
 		pool->sent++;
@@ -173,7 +174,8 @@ void pool_open(struct device_pool *pool)
 	setrlimit(RLIMIT_NOFILE, &files);
 	for (t = strtok_r(copy, ",", &save); t && pool->n_urls < QUIPU_GATEWAYS_MAX;
 	     t = strtok_r(NULL, ",", &save))
-		pool->urls[pool->n_urls++] = xasprintf("%s%s", strncmp(t, "ws://", 5) ? "ws://" : "", t);
+		pool->urls[pool->n_urls++] = xasprintf("%s%s",
+						       strncmp(t, "ws://", 5) ? "ws://" : "", t);
 	free(copy);
 	pool->devices = xcalloc(pool->n, sizeof *pool->devices);
 	AZ(uv_loop_init(&pool->loop));

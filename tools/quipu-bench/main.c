@@ -159,12 +159,13 @@ static const struct cli_command commands[] = {
 
 	{ "client", "[CORPUS]", "Measure the client library against its targets", RUN(bench_client),
 	  .section = "Client library", .options = "messages stored seconds stall seed" CLUSTER,
-	  .description = "Uses devices on disk, in a temporary directory under --data, and texts "
-			 "from CORPUS (see the corpus command). --messages sets the size of the "
-			 "backlog that is sent, received, searched and transferred to a linked "
-			 "device, 100,000 by default. An idle device is observed throughout the "
-			 "run, and for at least --seconds. A missed target is reported, but does "
-			 "not change the exit status. The servers need registration.provider = log.",
+	  .description =
+		  "Uses devices on disk, in a temporary directory under --data, and texts "
+		  "from CORPUS (see the corpus command). --messages sets the size of the "
+		  "backlog that is sent, received, searched and transferred to a linked "
+		  "device, 100,000 by default. An idle device is observed throughout the "
+		  "run, and for at least --seconds. A missed target is reported, but does "
+		  "not change the exit status. The servers need registration.provider = log.",
 	  .example = "quipu-bench client --messages 10000 --stored 50000 sms.tsv.gz" },
 	{ "open", "DIRECTORY", "Measure opening a device and reading its last messages",
 	  RUN(bench_open),
@@ -178,8 +179,9 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-bench keys --connections 500" },
 	{ "e2ee", "", "Measure a device's CPU time per encrypted message", RUN(bench_e2ee),
 	  .options = "seconds bytes stall" CLUSTER,
-	  .description = "Distinguishes the first message of a session, the first after a change "
-			 "of direction, and later ones. The servers need registration.provider = log.",
+	  .description =
+		  "Distinguishes the first message of a session, the first after a change "
+		  "of direction, and later ones. The servers need registration.provider = log.",
 	  .example = "quipu-bench e2ee --bytes 1024" },
 
 	{ "failover", "", "Measure recovery after a node is killed or stopped", RUN(bench_failover),

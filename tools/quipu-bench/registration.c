@@ -33,7 +33,8 @@ static void sms_open(struct sms_logs *logs, const char *admins)
 	     t = strtok_r(NULL, ",", &save)) {
 		const char *slash = strrchr(t, '/');
 
-		logs->path[logs->n++] = xasprintf("%.*ssms.log", slash ? (int)(slash + 1 - t) : 0, t);
+		logs->path[logs->n++] = xasprintf("%.*ssms.log", slash ? (int)(slash + 1 - t) : 0,
+						  t);
 	}
 	free(copy);
 }
@@ -259,10 +260,11 @@ int pool_register(struct device_pool *pool, const uint8_t *devices, size_t accou
 			rv = advance_slot(r, &r->signups[i], e);
 		most_online = pool->online > most_online ? pool->online : most_online;
 		if (!rv && !is_progressing(pool->o, &stall, r->done + most_online))
-			rv = err_set(e, ERR_TIMEOUT,
-				     "only %zu of %zu accounts were registered, and %zu devices are "
-				     "online; the servers need registration.provider = log: %s",
-				     r->done, accounts, pool->online, pool->last_error);
+			rv = err_set(
+				e, ERR_TIMEOUT,
+				"only %zu of %zu accounts were registered, and %zu devices are "
+				"online; the servers need registration.provider = log: %s",
+				r->done, accounts, pool->online, pool->last_error);
 		if (bench_now_us() - logged_us > 2000000) {
 			logged_us = bench_now_us();
 			log_progress(pool->o, "registered %zu of %zu accounts; %zu devices online",

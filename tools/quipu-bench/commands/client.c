@@ -349,7 +349,8 @@ static int measure_small_history(struct client_run *run, struct err *e)
 static int measure_backlog(struct client_run *run, struct err *e)
 {
 	struct person *alice = &run->people[ALICE], *bob = &run->people[BOB];
-	uint64_t alice_empty = close_and_measure(alice), bob_empty = close_and_measure(bob), begin_us;
+	uint64_t alice_empty = close_and_measure(alice), bob_empty = close_and_measure(bob),
+		 begin_us;
 	double n = (double)run->backlog;
 
 	if (reopen(alice, e))
@@ -361,8 +362,8 @@ static int measure_backlog(struct client_run *run, struct err *e)
 	if (e->code)
 		return e->code;
 	report_target(run, "sent_per_s", n / seconds_since(begin_us), OVER, 5000);
-	report_target(run, "sender_disk_bytes", ((double)close_and_measure(alice) - (double)alice_empty) / n,
-		      UNDER, 600);
+	report_target(run, "sender_disk_bytes",
+		      ((double)close_and_measure(alice) - (double)alice_empty) / n, UNDER, 600);
 
 	begin_us = bench_now_us();
 	if (pool_open_device(&bob->pool, 0, e))
@@ -372,8 +373,8 @@ static int measure_backlog(struct client_run *run, struct err *e)
 	    sync_device(bob, e))
 		return e->code;
 	report_target(run, "received_per_s", n / seconds_since(begin_us), OVER, 10000);
-	report_target(run, "recipient_disk_bytes", ((double)close_and_measure(bob) - (double)bob_empty) / n,
-		      UNDER, 600);
+	report_target(run, "recipient_disk_bytes",
+		      ((double)close_and_measure(bob) - (double)bob_empty) / n, UNDER, 600);
 	return 0;
 }
 
@@ -415,8 +416,9 @@ static int receive_history(struct client_run *run, uint64_t begin_us, struct err
 	report_target(run, "link_complete_s", seconds_since(begin_us), UNDER, 20);
 	report_u64(&run->report, "link_wire_bytes_per_message",
 		   byte_counter_take(tablet->wire) / run->backlog);
-	if (pool_check(quipu_get_conversation(tablet->device->q, run->people[ALICE].peer, &c, &error),
-		       &error, e))
+	if (pool_check(
+		    quipu_get_conversation(tablet->device->q, run->people[ALICE].peer, &c, &error),
+		    &error, e))
 		return e->code;
 	n = c->n_sent;
 	quipu_free(c);

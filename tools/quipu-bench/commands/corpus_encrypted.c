@@ -94,8 +94,9 @@ static void on_event(void *arg, size_t device, const struct quipu_event *ev)
 		return;
 	msg = map_get(&run->by_mid, get_u64(ev->message->mid));
 	if (!msg)
-		report_fail(&run->report, "device %zu: message %" PRIu64 " was not sent by this run",
-			    device, ev->message->id);
+		report_fail(&run->report,
+			    "device %zu: message %" PRIu64 " was not sent by this run", device,
+			    ev->message->id);
 	else if (ev->type == QUIPU_EVENT_SETTLED)
 		on_settled(run, device, msg, ev->message);
 	else
@@ -149,7 +150,8 @@ static void send_next(struct encrypted_run *run)
 	msg->start_us = bench_now_us();
 	if (pool_send(&run->pool, device, destination(run, msg),
 		      run->plan.traffic->bytes.data + text->offset, text->len, &id, &e) ||
-	    pool_check(quipu_get_message(run->pool.devices[device].q, id, &m, &error), &error, &e)) {
+	    pool_check(quipu_get_message(run->pool.devices[device].q, id, &m, &error), &error,
+		       &e)) {
 		report_fail(&run->report, "cannot send message %u: %s", run->sent - 1, e.msg);
 		return;
 	}

@@ -17,8 +17,8 @@ static int start_sessions(struct device_pool *pool, uint64_t *sessions, struct e
 	*sessions = 0;
 	for (k = 1; k <= max_u64(per_account, 1) && !rv; k++) {
 		for (i = 0; i < pool->n && !rv; i++, ++*sessions)
-			rv = pool_send(pool, i, pool->devices[(i + k) % pool->n].account, "Hello", 5,
-				       NULL, e);
+			rv = pool_send(pool, i, pool->devices[(i + k) % pool->n].account, "Hello",
+				       5, NULL, e);
 		if (!rv)
 			rv = pool_wait(pool, &pool->received, *sessions, "first messages", e);
 	}
