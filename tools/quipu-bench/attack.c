@@ -115,11 +115,9 @@ static int open_connection(struct attacker *a, const struct flood *f, size_t i,
 {
 	/* Thousands of full default buffers would exhaust this machine's TCP memory. */
 	const int buffer = 64 << 10;
-	struct http_client socket;
 
-	if (http_client_open(&socket, a->fleet.names[i % a->fleet.n_gateways], &a->err))
+	if (tcp_connect(a->fleet.names[i % a->fleet.n_gateways], &c->fd, &a->err))
 		return a->err.code;
-	c->fd = socket.fd;
 	c->at = c->start;
 	c->connect_us = bench_now_us() + RECONNECT_US;
 	setsockopt(c->fd, SOL_SOCKET, SO_SNDBUF, &buffer, sizeof buffer);

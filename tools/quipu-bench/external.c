@@ -50,10 +50,9 @@ static int spawn(struct external_server *server, char *const argv[], int capture
 static int wait_until_listening(struct external_server *server, const char *name, struct err *e)
 {
 	uint64_t end = bench_now_us() + READY_MS * 1000ull;
-	struct http_client http;
-	int status;
+	int status, fd;
 
-	while (http_client_open(&http, server->address, e)) {
+	while (tcp_connect(server->address, &fd, e)) {
 		if (waitpid(server->pid, &status, WNOHANG) == server->pid) {
 			server->pid = 0;
 			return err_set(e, ERR_UNAVAILABLE, "cannot start %s%s", name,
@@ -65,7 +64,7 @@ static int wait_until_listening(struct external_server *server, const char *name
 			return err_set(e, ERR_TIMEOUT, "timed out waiting for %s to listen", name);
 		usleep(20000);
 	}
-	http_client_close(&http);
+	close(fd);
 	return 0;
 }
 

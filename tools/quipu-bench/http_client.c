@@ -1,173 +1,158 @@
-/* A minimal blocking HTTP/1.1 client. */
+/* Blocking HTTP requests with libcurl's easy interface. */
 #include "tools/quipu-bench/http_client.h"
-#include "base/alloc.h"
-#include "base/buf.h"
+#include "base/assert.h"
+#include "base/os/addr.h"
 
 #include <arpa/inet.h>
+#include <curl/curl.h>
 #include <errno.h>
-#include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <strings.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
-#define IO_TIMEOUT_S 60
-#define DISCARD_BYTES (256u << 10)
+#define IDLE_TIMEOUT_S 60L
+#define BUFFER_BYTES (256L << 10)
 
-int http_client_open(struct http_client *client, const char *address, struct err *e)
+struct request_body {
+	const char *pattern;
+	size_t pattern_len;
+	uint64_t sent, len;
+};
+
+static size_t read_body(char *to, size_t size, size_t count, void *arg)
 {
-	const char *colon = strchr(address, ':');
-	struct sockaddr_in to = { .sin_family = AF_INET };
-	const struct timeval timeout = { IO_TIMEOUT_S, 0 };
-	char ip[INET_ADDRSTRLEN] = "";
-	int one = 1;
+	struct request_body *b = arg;
+	size_t n = size * count, at;
 
-	memset(client, 0, sizeof *client);
-	client->fd = -1;
-	if (colon && (size_t)(colon - address) < sizeof ip)
-		memcpy(ip, address, (size_t)(colon - address));
-	if (!colon || inet_pton(AF_INET, ip, &to.sin_addr) != 1)
-		return err_set(e, ERR_CONFIG,
-			       "invalid address %s: expected an IPv4 address and a port", address);
-	to.sin_port = htons((uint16_t)strtoul(colon + 1, NULL, 10));
-	snprintf(client->host, sizeof client->host, "%s", address);
-	client->fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-	if (client->fd < 0 || connect(client->fd, (struct sockaddr *)&to, sizeof to)) {
-		int rv = err_errno(e, errno, "cannot connect to %s", address);
+	if (b->sent == b->len)
+		return 0;
+	at = b->sent % b->pattern_len;
+	if (n > b->pattern_len - at)
+		n = b->pattern_len - at;
+	if (n > b->len - b->sent)
+		n = (size_t)(b->len - b->sent);
+	memcpy(to, b->pattern + at, n);
+	b->sent += n;
+	return n;
+}
 
-		http_client_close(client);
-		return rv;
+static size_t discard_body(char *p, size_t size, size_t count, void *arg)
+{
+	struct http_client *client = arg;
+	size_t n = size * count, kept = n < sizeof client->body ? n : sizeof client->body - 1;
+
+	if (!client->length) {
+		memcpy(client->body, p, kept);
+		client->body[kept] = 0;
 	}
-	setsockopt(client->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-	setsockopt(client->fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
-	setsockopt(client->fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
-	return 0;
+	client->length += n;
+	return n;
+}
+
+void http_client_open(struct http_client *client, const char *address)
+{
+	CURL *c = curl_easy_init();
+
+	AN(c);
+	*client = (struct http_client){ .curl = c };
+	snprintf(client->host, sizeof client->host, "%s", address);
+	curl_easy_setopt(c, CURLOPT_PROXY, "");
+	curl_easy_setopt(c, CURLOPT_NOSIGNAL, 1L);
+	curl_easy_setopt(c, CURLOPT_LOW_SPEED_LIMIT, 1L);
+	curl_easy_setopt(c, CURLOPT_LOW_SPEED_TIME, IDLE_TIMEOUT_S);
+	curl_easy_setopt(c, CURLOPT_BUFFERSIZE, BUFFER_BYTES);
+	curl_easy_setopt(c, CURLOPT_UPLOAD_BUFFERSIZE, BUFFER_BYTES);
+	curl_easy_setopt(c, CURLOPT_READFUNCTION, read_body);
+	curl_easy_setopt(c, CURLOPT_WRITEFUNCTION, discard_body);
+	curl_easy_setopt(c, CURLOPT_WRITEDATA, client);
 }
 
 void http_client_close(struct http_client *client)
 {
-	if (client->fd >= 0)
-		close(client->fd);
-	client->fd = -1;
+	curl_easy_cleanup(client->curl);
+	client->curl = NULL;
 }
 
-int http_client_write(struct http_client *client, const void *p, size_t n, struct err *e)
+static struct curl_slist *split_headers(const char *headers)
 {
-	const char *at = p;
+	struct curl_slist *list = curl_slist_append(NULL, "Expect:");
+	const char *end;
+	char line[4096];
 
-	while (n) {
-		ssize_t sent = send(client->fd, at, n, MSG_NOSIGNAL);
-
-		if (sent < 0 && errno != EINTR)
-			return err_errno(e, errno, "cannot write to %s", client->host);
-		at += sent < 0 ? 0 : sent;
-		n -= sent < 0 ? 0 : (size_t)sent;
+	for (; (end = strstr(headers, "\r\n")); headers = end + 2) {
+		snprintf(line, sizeof line, "%.*s", (int)(end - headers), headers);
+		list = curl_slist_append(list, line);
 	}
+	return list;
+}
+
+int http_client_upload(struct http_client *client, const char *method, const char *path,
+		       const char *headers, const void *pattern, size_t pattern_len, uint64_t len,
+		       struct err *e)
+{
+	struct request_body body = { pattern, pattern_len, 0, len };
+	struct curl_slist *list = split_headers(headers);
+	CURL *c = client->curl;
+	CURLcode result;
+	long status = 0;
+	char url[512];
+
+	snprintf(url, sizeof url, "http://%s%s", client->host, path);
+	client->length = 0;
+	client->body[0] = 0;
+	curl_easy_setopt(c, CURLOPT_URL, url);
+	curl_easy_setopt(c, CURLOPT_CUSTOMREQUEST, method);
+	curl_easy_setopt(c, CURLOPT_HTTPHEADER, list);
+	curl_easy_setopt(c, CURLOPT_UPLOAD, (long)(strcmp(method, "GET") != 0));
+	curl_easy_setopt(c, CURLOPT_INFILESIZE_LARGE, (curl_off_t)len);
+	curl_easy_setopt(c, CURLOPT_READDATA, &body);
+	result = curl_easy_perform(c);
+	curl_slist_free_all(list);
+	curl_easy_getinfo(c, CURLINFO_RESPONSE_CODE, &status);
+	if (result)
+		return err_set(e, ERR_IO, "%s %s failed: %s", method, url,
+			       curl_easy_strerror(result));
+	if (status / 100 != 2)
+		return err_set(e, ERR_UNAVAILABLE, "%s %s failed with status %ld: %s", method, path,
+			       status, client->body);
 	return 0;
-}
-
-static void format_header(struct buf *b, const struct http_client *client, const char *method,
-			  const char *path, const char *headers, uint64_t len)
-{
-	buf_printf(b, "%s %s HTTP/1.1\r\nHost: %s\r\n%sContent-Length: %llu\r\n\r\n", method, path,
-		   client->host, headers, (unsigned long long)len);
-}
-
-int http_client_send_header(struct http_client *client, const char *method, const char *path,
-			    const char *headers, uint64_t len, struct err *e)
-{
-	struct buf b = BUF_INIT;
-	int rv;
-
-	format_header(&b, client, method, path, headers, len);
-	rv = http_client_write(client, b.data, b.len, e);
-	buf_release(&b);
-	return rv;
-}
-
-void http_client_get_header(const struct http_client *client, const char *name, char *out,
-			    size_t size)
-{
-	const char *line = client->in, *end = client->in + client->header_len;
-	size_t n = strlen(name);
-
-	out[0] = 0;
-	while ((line = memchr(line, '\n', (size_t)(end - line))) && ++line < end) {
-		if (strncasecmp(line, name, n) || line[n] != ':')
-			continue;
-		line += n + 1;
-		line += strspn(line, " ");
-		snprintf(out, size, "%.*s", (int)strcspn(line, "\r\n"), line);
-		return;
-	}
-}
-
-int http_client_read_header(struct http_client *client, struct err *e)
-{
-	char length[24];
-	char *end = NULL;
-
-	client->header_len = client->in_len = 0;
-	do {
-		ssize_t n = recv(client->fd, client->in + client->in_len,
-				 HTTP_CLIENT_HEADER_MAX - client->in_len, 0);
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n <= 0)
-			return n ? err_errno(e, errno, "cannot read from %s", client->host) :
-				   err_set(e, ERR_CLOSED, "%s closed the connection", client->host);
-		client->in_len += (size_t)n;
-		client->in[client->in_len] = 0;
-		end = strstr(client->in, "\r\n\r\n");
-	} while (!end && client->in_len < HTTP_CLIENT_HEADER_MAX);
-	if (!end || sscanf(client->in, "HTTP/1.%*d %d", &client->status) != 1)
-		return err_set(e, ERR_PROTOCOL, "%s sent an invalid HTTP response", client->host);
-	client->header_len = (size_t)(end - client->in) + 4;
-	http_client_get_header(client, "Content-Length", length, sizeof length);
-	client->length = strtoull(length, NULL, 10);
-	return 0;
-}
-
-int http_client_discard_body(struct http_client *client, struct err *e)
-{
-	uint64_t left = client->length - (client->in_len - client->header_len);
-	char *to = left ? xmalloc(DISCARD_BYTES) : NULL;
-	int rv = 0;
-
-	while (left && !rv) {
-		ssize_t n = recv(client->fd, to,
-				 left < DISCARD_BYTES ? (size_t)left : DISCARD_BYTES, 0);
-
-		if (n > 0)
-			left -= (size_t)n;
-		else if (!n || errno != EINTR)
-			rv = err_set(e, ERR_CLOSED, "cannot read the response body from %s: %s",
-				     client->host, n ? strerror(errno) : "closed");
-	}
-	free(to);
-	return rv;
 }
 
 int http_client_request(struct http_client *client, const char *method, const char *path,
 			const char *headers, const void *body, size_t len, struct err *e)
 {
-	struct buf b = BUF_INIT;
-	int rv;
+	return http_client_upload(client, method, path, headers, body, len, len, e);
+}
 
-	format_header(&b, client, method, path, headers, len);
-	buf_put(&b, body, len);
-	rv = http_client_write(client, b.data, b.len, e);
-	buf_release(&b);
-	if (!rv)
-		rv = http_client_read_header(client, e);
-	if (!rv && client->status / 100 != 2)
-		rv = err_set(e, ERR_UNAVAILABLE, "%s %s failed: %.300s", method, path, client->in);
-	/* A 204 response has no body, regardless of Content-Length (RFC 9112, section 6.3). */
-	if (!rv && client->status != 204)
-		rv = http_client_discard_body(client, e);
+void http_client_get_header(const struct http_client *client, const char *name, char *out,
+			    size_t size)
+{
+	struct curl_header *h;
+
+	snprintf(out, size, "%s",
+		 curl_easy_header(client->curl, name, 0, CURLH_HEADER, -1, &h) ? "" : h->value);
+}
+
+int tcp_connect(const char *address, int *fd, struct err *e)
+{
+	struct sockaddr_in to = { .sin_family = AF_INET };
+	struct addr a;
+	int one = 1, rv;
+
+	*fd = -1;
+	if (addr_parse(&a, address, NULL) || inet_pton(AF_INET, a.host, &to.sin_addr) != 1)
+		return err_set(e, ERR_CONFIG,
+			       "invalid address %s: expected an IPv4 address and a port", address);
+	to.sin_port = htons(a.port);
+	*fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	if (*fd >= 0 && connect(*fd, (struct sockaddr *)&to, sizeof to) == 0) {
+		setsockopt(*fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+		return 0;
+	}
+	rv = err_errno(e, errno, "cannot connect to %s", address);
+	if (*fd >= 0)
+		close(*fd);
+	*fd = -1;
 	return rv;
 }

@@ -15,10 +15,10 @@ static int send_json(const char *gateway, const struct user *u, const char *meth
 	char *headers = xasprintf("Authorization: Bearer %s\r\nContent-Type: application/json\r\n",
 				  u->token);
 	struct http_client http;
-	int rv = http_client_open(&http, gateway, e);
+	int rv;
 
-	if (!rv)
-		rv = http_client_request(&http, method, path, headers, body, len, e);
+	http_client_open(&http, gateway);
+	rv = http_client_request(&http, method, path, headers, body, len, e);
 	http_client_close(&http);
 	free(headers);
 	return rv;

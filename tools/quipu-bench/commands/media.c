@@ -17,6 +17,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -30,6 +31,7 @@
 #define ACTIVE 200		  /* default number of uploads in the memory test */
 #define ACTIVE_MS 5000		  /* duration of the memory test */
 #define TRICKLE_BYTES (16u << 10) /* size of one write in the memory test */
+#define PATCH_HEADERS "Upload-Offset: 0\r\nContent-Type: application/offset+octet-stream\r\n"
 
 enum transfer_kind { UP_NGINX, UP, DOWN_NGINX, DOWN, KINDS };
 
@@ -77,24 +79,6 @@ static void prepare_content(struct media *m, uint64_t size)
 	buf_release(&text);
 }
 
-static int send_body(const struct media *m, struct http_client *http, struct err *e)
-{
-	uint64_t at;
-	int rv = 0;
-
-	for (at = 0; at < m->size && !rv; at += CHUNK_BYTES)
-		rv = http_client_write(http, m->pool + at % POOL_BYTES, chunk_size(m, at), e);
-	return rv ? rv : http_client_read_header(http, e);
-}
-
-static int expect_status(const struct http_client *http, int status, struct err *e)
-{
-	return http->status == status ?
-		       0 :
-		       err_set(e, ERR_UNAVAILABLE, "%s: expected status %d, received %.300s",
-			       http->host, status, http->in);
-}
-
 static void format_headers(char *out, size_t size, const struct user *u, const char *extra)
 {
 	snprintf(out, size, "Authorization: Bearer %s\r\nTus-Resumable: 1.0.0\r\n%s", u->token,
@@ -119,17 +103,6 @@ static int create_upload(const struct media *m, struct http_client *http, const 
 	return rv;
 }
 
-static int begin_patch(const struct media *m, struct http_client *http, const struct user *u,
-		       const char *path, struct err *e)
-{
-	char headers[1000];
-
-	format_headers(headers, sizeof headers, u,
-		       "Upload-Offset: 0\r\n"
-		       "Content-Type: application/offset+octet-stream\r\n");
-	return http_client_send_header(http, "PATCH", path, headers, m->size, e);
-}
-
 static int run_transfer(struct transfer *xfer, struct http_client *http)
 {
 	const struct media *m = xfer->m;
@@ -141,17 +114,14 @@ static int run_transfer(struct transfer *xfer, struct http_client *http)
 	switch (xfer->kind) {
 	case UP_NGINX:
 		snprintf(xfer->path, sizeof xfer->path, "/%u", xfer->index);
-		rv = http_client_send_header(http, "PUT", xfer->path, "", m->size, e);
-		if (!rv)
-			rv = send_body(m, http, e);
-		return rv ? rv : expect_status(http, 201, e);
+		return http_client_upload(http, "PUT", xfer->path, "", m->pool, POOL_BYTES, m->size,
+					  e);
 	case UP:
 		rv = create_upload(m, http, u, xfer->path, sizeof xfer->path, e);
-		if (!rv)
-			rv = begin_patch(m, http, u, xfer->path, e);
-		if (!rv)
-			rv = send_body(m, http, e);
-		return rv ? rv : expect_status(http, 204, e);
+		format_headers(headers, sizeof headers, u, PATCH_HEADERS);
+		return rv ? rv :
+			    http_client_upload(http, "PATCH", xfer->path, headers, m->pool,
+					       POOL_BYTES, m->size, e);
 	case DOWN:
 		format_headers(headers, sizeof headers, u, "");
 		/* fall through */
@@ -172,10 +142,9 @@ static void *transfer_thread(void *arg)
 	const struct media *m = xfer->m;
 	struct http_client http;
 
-	if (http_client_open(&http,
-			     xfer->kind == UP || xfer->kind == DOWN ? m->gateway : m->nginx.address,
-			     &xfer->err) == 0)
-		run_transfer(xfer, &http);
+	http_client_open(&http,
+			 xfer->kind == UP || xfer->kind == DOWN ? m->gateway : m->nginx.address);
+	run_transfer(xfer, &http);
 	http_client_close(&http);
 	return NULL;
 }
@@ -240,13 +209,13 @@ static int delete_files(struct media *m, const struct transfer *quipu_files,
 	char headers[1000];
 	struct http_client http;
 	unsigned i;
-	int rv = http_client_open(&http, m->nginx.address, e);
+	int rv = 0;
 
+	http_client_open(&http, m->nginx.address);
 	for (i = 0; i < n && !rv; i++)
 		rv = http_client_request(&http, "DELETE", nginx_files[i].path, "", NULL, 0, e);
 	http_client_close(&http);
-	if (!rv)
-		rv = http_client_open(&http, m->gateway, e);
+	http_client_open(&http, m->gateway);
 	for (i = 0; i < n && !rv; i++) {
 		format_headers(headers, sizeof headers, &m->users[i], "");
 		rv = http_client_request(&http, "DELETE", quipu_files[i].path, headers, NULL, 0, e);
@@ -331,16 +300,30 @@ static int measure_throughput(struct media *m, const char *name, unsigned n, uns
 
 /* ---- Memory per upload ------------------------------------------------------------------- */
 
+/* Sends only the header of a PATCH request. */
+static int begin_patch(const struct media *m, const struct user *u, const char *path, int *fd,
+		       struct err *e)
+{
+	char headers[1000];
+	int rv = tcp_connect(m->gateway, fd, e);
+
+	format_headers(headers, sizeof headers, u, PATCH_HEADERS);
+	if (!rv &&
+	    dprintf(*fd, "PATCH %s HTTP/1.1\r\nHost: %s\r\n%sContent-Length: %" PRIu64 "\r\n\r\n",
+		    path, m->gateway, headers, m->size) < 0)
+		rv = err_errno(e, errno, "cannot write to %s", m->gateway);
+	return rv;
+}
+
 /* Keeps all uploads sending, so that each holds its buffers, and records the peak memory. */
-static void trickle_uploads(struct media *m, struct http_client *http, unsigned n, uint64_t *peak)
+static void trickle_uploads(struct media *m, const int *fds, unsigned n, uint64_t *peak)
 {
 	uint64_t end = bench_now_us() + ACTIVE_MS * 1000ull, next = 0, rss, anon;
 	unsigned i;
 
 	while (bench_now_us() < end) {
 		for (i = 0; i < n; i++)
-			if (send(http[i].fd, m->pool, TRICKLE_BYTES, MSG_NOSIGNAL | MSG_DONTWAIT) <
-			    0)
+			if (send(fds[i], m->pool, TRICKLE_BYTES, MSG_NOSIGNAL | MSG_DONTWAIT) < 0)
 				usleep(100);
 		if (bench_now_us() < next)
 			continue;
@@ -354,7 +337,8 @@ static void trickle_uploads(struct media *m, struct http_client *http, unsigned 
 static int measure_memory(struct media *m)
 {
 	unsigned n = m->o->connections ? m->o->connections : ACTIVE, i;
-	struct http_client *a = xcalloc(n, sizeof *a);
+	int *fds = xcalloc(n, sizeof *fds);
+	struct http_client http;
 	uint64_t rss, before, peak = 0;
 	struct err e = { 0 };
 	struct report r;
@@ -366,23 +350,23 @@ static int measure_memory(struct media *m)
 	prepare_content(m, PARALLEL_MIB << 20); /* large enough that no upload completes */
 	servers_memory(&m->servers, &rss, &before);
 	for (i = 0; i < n; i++)
-		a[i].fd = -1;
+		fds[i] = -1;
+	http_client_open(&http, m->gateway);
 	for (i = 0; i < n && !rv; i++) {
 		const struct user *u = &m->users[i % PARALLEL_FILES];
 
-		rv = http_client_open(&a[i], m->gateway, &e);
+		rv = create_upload(m, &http, u, path, sizeof path, &e);
 		if (!rv)
-			rv = create_upload(m, &a[i], u, path, sizeof path, &e);
-		if (!rv)
-			rv = begin_patch(m, &a[i], u, path, &e);
+			rv = begin_patch(m, u, path, &fds[i], &e);
 	}
+	http_client_close(&http);
 	if (rv)
 		report_fail(&r, "%s", e.msg);
 	else
-		trickle_uploads(m, a, n, &peak);
-	for (i = 0; i < n; i++)
-		http_client_close(&a[i]);
-	free(a);
+		trickle_uploads(m, fds, n, &peak);
+	for (i = 0; i < n && fds[i] >= 0; i++)
+		close(fds[i]);
+	free(fds);
 	report_u64(&r, "uploads", n);
 	report_real(&r, "kib_per_upload", peak > before ? (double)(peak - before) / 1024 / n : 0);
 	return report_end(&r);

@@ -193,10 +193,9 @@ static int run_latency(struct push_run *run, struct user *u, size_t n, uint64_t 
 
 	snprintf(address, sizeof address, "%.*s", (int)strcspn(gateway, ","), gateway);
 	rv = users_create(run->o, u, n, e);
-	if (!rv)
-		rv = http_client_open(&http, address, e);
 	if (rv)
 		return rv;
+	http_client_open(&http, address);
 	for (i = 0; i < n && !rv; i++)
 		rv = register_endpoint(&http, &u[i], i, e);
 	usleep(SETTLE_MS * 1000);
