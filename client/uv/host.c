@@ -282,6 +282,7 @@ static int open_core(struct host *h, const struct quipu_options *options, struct
 		.rand = &rand_real,
 		.gateways = (const char *const *)d->gateways,
 		.n_gateways = d->n_gateways,
+		.ca_file = d->ca,
 		.token = d->profile.token,
 		.name = d->profile.name,
 		.module = &transfers_module,

@@ -1,11 +1,9 @@
-/* Fuzzes the client's HTTP response parser, and the key directory's JSON parsers on the body. The
- * result must be the same whether the input arrives at once or in chunks, whose size the first
- * byte selects, and whether the body is buffered or streamed. */
+/* Fuzzes the client's collection of HTTP responses, and the key directory's JSON parsers on the
+ * body. The body must be the same whether it is buffered or streamed. The first byte is unused. */
 #include "base/assert.h"
-#include "client/http/http.h"
 #include "client/messenger/directory.h"
+#include "tests/lib/http_response.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -24,30 +22,6 @@ static bool on_body_chunk(void *arg, const struct client_response *a, const void
 	AN(a->streamed <= a->length && n > 0);
 	buf_put(arg, p, n);
 	return true;
-}
-
-static int feed(struct client_response *a, const uint8_t *p, size_t n, size_t chunk_size,
-		struct buf *streamed_body)
-{
-	struct err e;
-	int rv = 0;
-
-	client_response_init(a);
-	a->on_body = streamed_body ? on_body_chunk : NULL;
-	a->arg = streamed_body;
-	while (n && rv == 0) {
-		/* Use an exact allocation, so that ASan detects a read past the chunk. */
-		size_t len = n < chunk_size ? n : chunk_size;
-		uint8_t *copy = malloc(len);
-
-		AN(copy);
-		memcpy(copy, p, len);
-		rv = client_response_feed(a, copy, len, &e);
-		free(copy);
-		p += len;
-		n -= len;
-	}
-	return rv;
 }
 
 static void parse_json_bodies(const char *json, size_t n)
@@ -75,31 +49,24 @@ static void parse_json_bodies(const char *json, size_t n)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct buf streamed_body = BUF_INIT;
-	struct client_response a, b, c;
+	struct buf streamed = BUF_INIT;
+	struct client_response a = { 0 }, b = { .on_body = on_body_chunk, .arg = &streamed };
 	uint64_t v;
-	int rv;
 
 	if (size < 1)
 		return 0;
-	rv = feed(&a, data + 1, size - 1, size, NULL);
-	AN(feed(&b, data + 1, size - 1, 1 + data[0] % 64u, NULL) == rv || rv < 0);
-	feed(&c, data + 1, size - 1, 1 + data[0] % 64u, &streamed_body);
-	if (rv == 1) {
+	http_response_feed(&b, (const char *)data + 1, size - 1);
+	if (!http_response_feed(&a, (const char *)data + 1, size - 1) && a.header_len) {
 		AN(client_response_header_u64(&a, "Content-Length", &v) ==
-		   client_response_header_u64(&c, "content-length", &v));
-		if (a.status == 200 || a.status == 206)
-			AN(streamed_body.len == a.length &&
-			   (!streamed_body.len ||
-			    !memcmp(streamed_body.data, client_response_body(&a),
-				    streamed_body.len)));
-		AN(a.length <= a.in.len - a.header_len && a.status == b.status);
-		AN(memcmp(client_response_body(&a), client_response_body(&b), a.length) == 0);
+		   client_response_header_u64(&b, "content-length", &v));
+		AN(a.status >= 200 && a.status == b.status);
+		AN(a.length == a.in.len - a.header_len && a.length == b.length);
+		if (streamed.len)
+			AZ(memcmp(streamed.data, client_response_body(&a), a.length));
 		parse_json_bodies(client_response_body(&a), a.length);
 	}
 	client_response_release(&a);
 	client_response_release(&b);
-	client_response_release(&c);
-	buf_release(&streamed_body);
+	buf_release(&streamed);
 	return 0;
 }

@@ -13,11 +13,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static void start(struct client_upgrade *u)
 {
 	struct buf request = BUF_INIT;
+	struct gateway_url url;
 	struct rand rand;
 
+	AZ(gateway_url_parse(&url, "ws://localhost/prefix", NULL));
 	rand_seeded(&rand, 3);
 	upgrade_init(u);
-	upgrade_request(u, "localhost:80", WIRE_SUBPROTOCOL_CBOR, &rand, &request);
+	upgrade_request(u, &url, WIRE_SUBPROTOCOL_CBOR, &rand, &request);
 	AN(request.len > 0);
 	buf_release(&request);
 }

@@ -19,6 +19,8 @@ SECTIONS = re.findall(r"^SECTION\((\w+),", (testenv.ROOT / "base/conf.tbl").read
 for variable in list(os.environ):
     if re.match(rf"QUIPU_({'|'.join(SECTIONS)})_", variable, re.I):
         del os.environ[variable]
+    elif variable.lower().endswith("_proxy"):    # a proxy cannot reach this machine's loopback
+        del os.environ[variable]
 # Most tests send many messages to accounts that never reply, so these limits are disabled.
 # Regression tests also run against older builds (QUIPU_BUILD), which reject unknown settings,
 # so each setting is probed first.

@@ -1,7 +1,7 @@
 """A man-in-the-middle proxy between a client and its gateway, for key transparency tests.
 
-A connection whose first request is GET /v1/transparency/... is intercepted, so that a test can
-reroute the request or forge the response. All other connections are forwarded unchanged.
+A GET /v1/transparency/... request is intercepted, so that a test can reroute it or forge the
+response. All other requests are forwarded. Each connection carries only one request.
 """
 
 import http.client
@@ -65,6 +65,8 @@ class Proxy:
             return
         host, port = self.to.rsplit(":", 1)
         server = socket.create_connection((host, int(port)))
+        if b"\r\nupgrade:" not in header.lower():
+            header = header.replace(b"\r\n", b"\r\nConnection: close\r\n", 1)
         server.sendall(header)
         client.settimeout(None)
         threading.Thread(target=_forward, args=(server, client), daemon=True).start()

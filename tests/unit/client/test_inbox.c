@@ -582,6 +582,8 @@ static void malformed_frame_causes_a_reconnect(void **state)
 	"Connection: keep-alive, Upgrade\r\nSec-WebSocket-Accept: %s\r\n" \
 	"Sec-WebSocket-Protocol: quipu.v1.cbor\r\n\r\n"
 
+static const struct gateway_url test_url = { .authority = "h:1" };
+
 static void upgrade_response_is_validated(void **state)
 {
 	static const struct {
@@ -589,6 +591,8 @@ static void upgrade_response_is_validated(void **state)
 		int rv;
 	} cases[] = {
 		{ UPGRADE_RESPONSE, 1 },
+		{ "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 x\r\nLink: a\r\n\r\n" UPGRADE_RESPONSE,
+		  1 },
 		{ "HTTP/1.1 503 Unavailable\r\nRetry-After: 7\r\n\r\n", ERR_UNAVAILABLE },
 		{ "SSH-2.0-x\r\n\r\n", ERR_PROTOCOL },
 		{ "HTTP/1.1 101 x\r\nConnection: upgrade\r\nSec-WebSocket-Accept: %s\r\n"
@@ -618,7 +622,7 @@ static void upgrade_response_is_validated(void **state)
 			int rv;
 
 			upgrade_init(&u);
-			upgrade_request(&u, "h:1", "quipu.v1.cbor", &rand_real, &out);
+			upgrade_request(&u, &test_url, "quipu.v1.cbor", &rand_real, &out);
 			buf_release(&out);
 			ws_accept(u.key, 24, accept);
 #pragma GCC diagnostic push
@@ -653,9 +657,9 @@ static void oversized_upgrade_header_is_rejected(void **state)
 
 	(void)state;
 	upgrade_init(&u);
-	upgrade_request(&u, "h:1", "p", &rand_real, &out);
+	upgrade_request(&u, &test_url, "p", &rand_real, &out);
 	buf_release(&out);
-	while (rv == 0 && n++ < 10000)
+	while (rv == 0 && n++ < UPGRADE_HEADER_MAX)
 		rv = upgrade_feed(&u, "x: y\r\n", 6, &used, "p", NULL);
 	assert_int_equal(rv, ERR_PROTOCOL);
 	assert_in_range(n, UPGRADE_HEADER_MAX / 6, UPGRADE_HEADER_MAX / 6 + 2);
@@ -678,7 +682,11 @@ static void gateway_urls_are_parsed_and_validated(void **state)
 	assert_int_equal(gateway_url_parse(&u, "https://chat.example", NULL), 0);
 	assert_int_equal(u.port, 443);
 	assert_int_equal(gateway_url_parse(&u, "ftp://a:1", NULL), ERR_CONFIG);
-	assert_int_equal(gateway_url_parse(&u, "ws://a:1/path", NULL), ERR_CONFIG);
+	assert_string_equal(u.prefix, "");
+	assert_int_equal(gateway_url_parse(&u, "ws://a:1/some/path/", NULL), 0);
+	assert_string_equal(u.prefix, "/some/path");
+	assert_int_equal(gateway_url_parse(&u, "ws://a:1/path?query", NULL), ERR_CONFIG);
+	assert_int_equal(gateway_url_parse(&u, "ws://a:1/a b", NULL), ERR_CONFIG);
 	assert_int_equal(gateway_url_parse(&u, "ws://a:0", NULL), ERR_CONFIG);
 	assert_int_equal(gateway_url_parse(&u, "ws://a:70000", NULL), ERR_CONFIG);
 	assert_int_equal(gateway_url_parse(&u, "ws://a\r\nb:1", NULL), ERR_CONFIG);

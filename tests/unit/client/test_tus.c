@@ -2,6 +2,7 @@
  * a randomized run against a mock server that loses requests and responses, expires uploads and
  * accepts partial writes. */
 #include "client/transfer/tus.h"
+#include "tests/lib/http_response.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -17,11 +18,9 @@ static const uint8_t digest[SHA256_LEN] = { 1, 2, 3 };
 static void feed_response(struct tus *t, const char *text)
 {
 	struct client_response response;
-	struct err e;
 
 	client_response_init(&response);
-	response.bodyless = t->state == TUS_QUERY;
-	assert_int_equal(client_response_feed(&response, text, strlen(text), &e), 1);
+	assert_int_equal(http_response_feed(&response, text, strlen(text)), 0);
 	tus_on_response(t, &response);
 	client_response_release(&response);
 }
