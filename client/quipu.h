@@ -218,6 +218,7 @@ struct quipu_account {
 	const char *const *gateways;
 	unsigned n_gateways;
 	const char *ca_file; /* empty if there is none */
+	bool operator_token; /* it was set up by quipu_login(), rather than registered or linked */
 };
 /* Describes this device. The result is borrowed until the next call into the library. */
 const struct quipu_account *quipu_account(struct quipu *q);

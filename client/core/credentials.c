@@ -168,7 +168,8 @@ const struct quipu_account *quipu_account(struct quipu *q)
 					     .gateway = c->n_gateways ? c->gateways[0] : "",
 					     .gateways = c->gateways,
 					     .n_gateways = c->n_gateways,
-					     .ca_file = c->ca_file ? c->ca_file : "" };
+					     .ca_file = c->ca_file ? c->ca_file : "",
+					     .operator_token = !c->credentials.renewable };
 	return &c->account;
 }
 

@@ -55,6 +55,13 @@ def requires_subcommand(program, command):
     return "] COMMAND" in output(program, *command, "--help").splitlines()[0]
 
 
+def with_option(program, command, option):
+    """Return the command with an option, which must come first if free text follows the name."""
+    if "[OPTIONS]" in output(program, *command, "--help").splitlines()[0]:
+        return [*command, option]
+    return [option, *command]
+
+
 def options(program, command):
     """Map each option in a command's help to the name of its value, or to "" for a flag."""
     text = output(program, *command, "--help")
@@ -118,7 +125,8 @@ def test_mistyped_option_gets_a_suggestion(program):
     owners = {option: command for command in [[], *commands(program)]
               for option in options(program, command)}
     for option, command in owners.items():
-        assert f"did you mean {option}?" in usage_error(program, *command, "--x" + option[2:])
+        typo = with_option(program, command, "--x" + option[2:])
+        assert f"did you mean {option}?" in usage_error(program, *typo)
 
 
 @pytest.mark.parametrize("program", PROGRAMS_WITH_COMMANDS)
@@ -128,7 +136,8 @@ def test_option_of_another_command_is_rejected(program):
     for command in commands(program):
         if not requires_subcommand(program, command):
             option = min(known.keys() - options(program, command).keys())
-            error = usage_error(program, *command, option + ("=1" if known[option] else ""))
+            given = option + ("=1" if known[option] else "")
+            error = usage_error(program, *with_option(program, command, given))
             assert f"{option} does not apply" in error
 
 

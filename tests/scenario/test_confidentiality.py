@@ -80,8 +80,8 @@ def test_plaintext_appears_neither_on_the_wire_nor_on_disk(fresh_node, work_dir)
     # The clients' own files are encrypted too, and unreadable without the master key.
     assert not found_in(users.home, needle)
     (users.home / "bob" / "master.key").unlink()
-    history = users.json("bob", "history")
-    assert history and not any(SECRET in json.dumps(m) for m in history)
+    result = users.run("bob", "history", want=1)
+    assert "master.key" in result.stderr and SECRET not in result.stdout
     tap.close()
 
 
@@ -168,17 +168,9 @@ def test_accounts_registered_by_phone_number_exchange_messages(work_dir):
         users.run("alice", "send", "bob", SECRET)
         users.run("bob", "--sync", "-q", "follow")
         assert SECRET in users.run("bob", "history", "alice").stdout
-        # An expired token is refreshed during a download.
-        (work_dir / "plan.txt").write_text("plan")
-        users.run("alice", "--file", work_dir / "plan.txt", "send", "bob")
-        users.run("bob", "--sync", "get")
-        path = homes / "bob" / "profile.json"
-        profile = json.loads(path.read_text())
-        expired = profile["token"] = "e30.eyJleHAiOjF9.AA"
-        path.write_text(json.dumps(profile))
-        users.run("bob", "--output", work_dir / "output", "get", 1)
-        assert (work_dir / "output" / "plan.txt").read_text() == "plan"
-        assert json.loads(path.read_text())["token"] != expired
+        # A renewable token is a secret, so it is not in the profile file.
+        assert not {"token", "refresh"} & set(json.loads((homes / "bob/profile.json").read_text()))
+        assert not found_in(homes, users.token("bob").encode())
     finally:
         node.kill()
 
@@ -215,8 +207,6 @@ def test_two_devices_of_one_account(node, work_dir):
     assert phone.events[1]["digits"] == tablet.events[1]["digits"]
     assert tablet.events[-1] == {"event": "history", "messages": 1, "complete": True}
     assert [d["current"] for d in users.json("tablet", "devices")] == [False, True]
-    users.run("tablet", "contacts", "add", "bob",
-              json.loads((users.home / "bob" / "profile.json").read_text())["account"])
     # Bob's copy of Alice's device list is stale: he gets 409 and retries with the same seq.
     users.run("bob", "send", "alice", SECRET)
     users.run("alice", "send", "bob", "from the phone")

@@ -30,8 +30,6 @@ def test_offline_changes_converge(users, node):
     assert muted["muted"] and muted["muted_until"] > 0
     users.run("alice", "label", "bob", "an unusual word")
     link(users, node, "alice", "tablet")
-    for name in ("bob", "carol"):       # a new device has no contacts of its own
-        users.run("tablet", "contacts", "add", name, users.json(name, "whoami")[0]["account"])
     # The new device gets the existing state from the server, without the old device's help.
     bob = chats(users, "tablet")["bob"]
     assert (bob["muted"], bob["labels"]) == (True, ["an unusual word"])
@@ -68,7 +66,6 @@ def test_offline_changes_converge(users, node):
 
 def test_read_position_is_shared_between_devices(users, node):
     link(users, node, "alice", "tablet")
-    users.run("tablet", "contacts", "add", "bob", users.json("bob", "whoami")[0]["account"])
     users.run("bob", "send", "alice", stdin="one\ntwo\nthree")
     users.run("carol", "send", "alice", "hello")
     assert [synced_state(users, name)["bob"]["unread"] for name in ("alice", "tablet")] == [3, 3]

@@ -32,12 +32,9 @@ def test_group_messages_reach_all_linked_devices(node, work_dir):
     users.run("alice", "send", "friends", "1 alice")
     users.run("bob", "--sync", "-q", "follow")
     sent = ["1 alice"]
-    group = users.json("alice", "contacts")[0]["contacts"]["friends"]
     for name, new in (("alice", "tablet"), ("bob", "laptop")):
         result = link(users, node, name, new)
         assert result["complete"] and result["messages"] >= 1
-        # A new device has no contacts, and Bob's ignores a group name chosen by a non-contact.
-        users.run(new, "contacts", "add", "friends", group)
         assert texts(users, new) == sent
     devices = ["alice", "bob", "tablet", "laptop"]
     for i, name in enumerate(devices, 2):

@@ -16,29 +16,33 @@ def texts(users, name, *args):
     return [m["text"] for m in users.json(name, *args, "history") if m["event"] == "message"]
 
 
-def log_size(users, name):
-    return (users.home / name / "device.log").stat().st_size
+def stored_bytes(users, name):
+    """Counts the nonzero bytes of the database and its journal. Deleted data is overwritten with
+    zeros, so the count drops although the files do not shrink."""
+    return sum(len(path.read_bytes().replace(b"\0", b""))
+               for path in (users.home / name).glob("device.db*"))
 
 
 def test_conversation_timer_applies_to_both_sides(users, node):
     link(users, node, "alice", "tablet")
-    long = "burn " * 2000
+    long = "burn " * 6000
     users.run("alice", "send", "bob", "before")
     (event,) = users.json("alice", "timer", "bob", "3s")
     assert (event["name"], event["timer"]) == ("bob", 3)
     users.run("bob", "--sync", "-q", "follow")
     assert "3 seconds" in users.run("bob", "timer", "alice").stdout
+    empty = stored_bytes(users, "bob")
     users.run("bob", "send", "alice", long)
     # The message is still unread, so only the sender's copy expires.
     until(lambda: texts(users, "bob") == ["before"], "expiry on bob's device")
-    assert log_size(users, "bob") < 10000 + len(long)
+    assert stored_bytes(users, "bob") < empty + len(long) // 2
     assert texts(users, "alice", "--sync") == ["before", long]
     assert texts(users, "tablet", "--sync") == ["before", long]
-    before = {name: log_size(users, name) for name in ("alice", "tablet")}
+    before = {name: stored_bytes(users, name) for name in ("alice", "tablet")}
     users.run("tablet", "read", users.json("bob", "whoami")[0]["account"])
     for name in ("tablet", "alice"):
         until(lambda n=name: texts(users, n, "--sync") == ["before"], f"expiry on {name}")
-        assert log_size(users, name) < before[name] - len(long) // 2
+        assert stored_bytes(users, name) < before[name] - len(long) // 2
     users.run("bob", "timer", "alice", "off")
     users.run("alice", "--sync", "-q", "follow")
     users.run("alice", "send", "bob", "after")

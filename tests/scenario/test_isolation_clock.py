@@ -1,7 +1,6 @@
 """Neither a client's Lamport timestamp nor one wrong wall clock harms other users."""
 
 import asyncio
-import json
 import os
 import struct
 import subprocess
@@ -15,7 +14,6 @@ from lib.device import RequestError, device_of, new_accounts
 from lib.group import CREATE, Group, publish_devices
 from lib.phones import Phone, call, code_reader
 from lib.server import Cluster, Node, until
-from lib.terminal import Terminal
 from test_quipu import Users
 
 DAY_S = 86400
@@ -200,12 +198,8 @@ def test_a_single_node_recovers_when_its_clock_is_corrected(single_node, days):
 def test_the_terminal_client_renews_its_token_after_each_step(single_node, work_dir):
     node, clock = single_node
     users, number = Users(node, work_dir, names=("alice", "carol")), "+46705570001"
-    terminal = Terminal(users.args("bob", "--name", "bob", "--gateway", f"ws://{node.address}",
-                                   "register", number))
-    terminal.expect("Enter the code sent to ")
-    terminal.type(code_reader(node)(number))
-    terminal.end()
-    alice = json.loads((work_dir / "alice" / "profile.json").read_text())["account"]
+    users.register("bob", number)
+    alice = users.account("alice")
     clock.set(days=2)
     users.run("bob", "send", alice, "while the clock is ahead")
     clock.set(days=0)

@@ -12,6 +12,7 @@ import pytest
 
 from lib.testenv import BUILD, ROOT, WAIT_S
 from lib.server import Node, Process
+from test_quipu import Users
 
 SMALL = ["shards.count=1", "journal.file_size=1MiB"]
 
@@ -38,7 +39,7 @@ def workdir(node):
 
 
 @pytest.mark.parametrize("command, status, message", [
-    ("quipu -H new -N a -g ws://@/chat register +4915100000001", 2, "--gateway .*path is not"),
+    ("quipu -H new -N a -g ws://@/chat?x register +4915100000001", 2, "--gateway .*ws://"),
     ("quipu -H new -N a -g @ register +4915100000001", 2, "--gateway .*ws://HOST:PORT"),
     ("quipu -H new -N a -g ws://h:65536 link " + "A" * 54, 2, "--gateway .*port must be"),
     ("quipu-audit ws://", 2, "gateway .*malformed host"),
@@ -121,7 +122,8 @@ def test_a_truncated_state_file_is_reported_as_corrupt(work_dir):
 
 
 class HostileGateway(http.server.BaseHTTPRequestHandler):
-    """Redirects each GET to an invalid URL, and issues an oversized token for each POST."""
+    """Rejects the token of a settings request, redirects any other GET to an invalid URL, and
+    issues an oversized token for each POST."""
 
     protocol_version = "HTTP/1.1"
 
@@ -133,7 +135,7 @@ class HostileGateway(http.server.BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def do_GET(self):
-        self.respond(302, b"")
+        self.respond(401 if self.path == "/v1/settings" else 302, b"")
 
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))
@@ -153,9 +155,15 @@ def test_a_redirect_to_an_invalid_url_fails_the_request(work_dir, hostile_url):
 
 
 def test_an_oversized_token_is_not_stored(work_dir, hostile_url):
-    (work_dir / "profile.json").write_text(json.dumps({
-        "version": 1, "name": "ann", "account": "1" * 16, "device": 1, "token": "expired",
-        "refresh": "A" * 43, "gateways": [hostile_url]}))
-    _, output = run("quipu -H . flush", work_dir)
-    assert json.loads((work_dir / "profile.json").read_text())["token"] == "expired"
-    assert "missing or longer than 2048 bytes" in output
+    node = Node(work_dir / "data", [*SMALL, "registration.provider=log"]).start()
+    try:
+        users = Users(node, work_dir, names=())
+        users.register("ann", "+4915100000001")
+        users.gateways("ann", [hostile_url])
+        status, output = run("quipu -H ann settings", work_dir)
+        assert status == 1 and "longer than 2048 bytes" in output
+        users.gateways("ann", [f"ws://{node.address}"])
+        assert "aaaa" not in users.token("ann")
+        users.run("ann", "settings")
+    finally:
+        node.finish()

@@ -2,7 +2,6 @@
 the PIN, the new holder loses the previous role and may need an admin's approval."""
 
 import itertools
-import json
 import shutil
 
 import pytest
@@ -12,7 +11,6 @@ from lib.group import REMOVE, Group
 from lib.keyring import unb64, rest, b64
 from lib.phones import Phone, code_reader
 from lib.server import Node
-from lib.terminal import Terminal
 from lib.waiting import until
 from test_quipu import GroupUsers
 from test_quipu_groups import group_command, assert_refused, roles, texts
@@ -42,18 +40,9 @@ class Friends(GroupUsers):
         for name in "alice", "carol":
             self.wait_for_change(name, "role")
 
-    def account(self, name):
-        return json.loads((self.home / name / "profile.json").read_text())["account"]
-
     def register_bob(self, *options):
         shutil.rmtree(self.home / "bob", ignore_errors=True)
-        terminal = Terminal(self.args("bob", "--name", "bob", "--gateway",
-                                      f"ws://{self.node.address}", *options,
-                                      "register", self.number))
-        terminal.expect("Enter the code sent to ")
-        terminal.type(code_reader(self.node)(self.number))
-        terminal.end()
-        assert "list-epoch" not in terminal.text()
+        assert "list-epoch" not in self.register("bob", self.number, *options)
         for name in "alice", "carol":
             self.run("bob", "accept", self.account(name), name)
 
@@ -145,8 +134,7 @@ def test_a_group_that_was_declined_but_not_left_demotes_the_new_holder(friends, 
     friends.group = group = group_command(friends, "dave", "create", "club", "bob")["group"]
     group_command(friends, "dave", "promote", group, "bob")
     group_command(friends, "dave", "approval", group, "on")
-    token = json.loads((friends.home / "bob" / "profile.json").read_text())["token"]
-    bob = Device(friends.account("bob"), 1, token)
+    bob = Device(friends.account("bob"), 1, friends.token("bob"))
     until(lambda: rest(node, bob, "DELETE", f"/v1/invitations/{group}")[0] == 204, "the decline")
     friends.register_bob()
     friends.wait_for_change("dave", "reregistered")

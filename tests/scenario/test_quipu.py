@@ -1,19 +1,24 @@
 """Tests the terminal client (quipu) and quipuctl as subprocesses against a real server,
 including recovery after SIGKILL. Other test modules import the Users fixture class from here."""
 
+import contextlib
 import json
 import os
 import pty
 import random
 import re
 import select
+import shutil
 import signal
+import sqlite3
 import subprocess
 import time
 
 import pytest
 
 from lib import certs
+from lib.phones import call, code_reader
+from lib.terminal import Terminal
 from lib.testenv import BUILD, SLOW, WAIT_S
 from lib.server import Node, until
 
@@ -47,8 +52,8 @@ class Users:
 
     def __init__(self, node, home, names=("alice", "bob"), gateways=None, introduce=True):
         """With `introduce`, the users are each other's contacts on the server. Without it,
-        only their local profiles contain each other's names."""
-        self.home = home
+        they only have names for each other."""
+        self.node, self.home = node, home
         for name in names:
             urls = gateways or [f"ws://{node.address}"]
             ctl(node, "--home", home, *[a for url in urls for a in ("-g", url)],
@@ -61,11 +66,29 @@ class Users:
                     self.add_name(first, other)
                     self.add_name(other, first)
 
+    def account(self, name):
+        return json.loads((self.home / name / "profile.json").read_text())["account"]
+
+    def token(self, name):
+        return self.run(name, "token").stdout.strip()
+
     def add_name(self, owner, other):
-        paths = [self.home / name / "profile.json" for name in (owner, other)]
-        own, theirs = (json.loads(path.read_text()) for path in paths)
-        own["contacts"][other] = theirs["account"]
-        paths[0].write_text(json.dumps(own))
+        """Names an account without leaving it accepted on the server."""
+        account = self.account(other)
+        self.run(owner, "contacts", "add", other, account)
+        response = call(self.node.address, "DELETE", f"/v1/contacts/{account}",
+                        token=self.token(owner))
+        assert response.status == 204, response
+
+    def register(self, name, number, *options):
+        """Registers by phone number, which needs a node with registration.provider=log.
+        Returns the output."""
+        terminal = Terminal(self.args(name, "--name", name, "--gateway",
+                                      f"ws://{self.node.address}", *options, "register", number))
+        terminal.expect("Enter the code sent to ")
+        terminal.type(code_reader(self.node)(number))
+        terminal.end()
+        return terminal.text()
 
     def args(self, name, *args):
         return [str(a) for a in (QUIPU, "--home", self.home / name, *args)]
@@ -97,10 +120,6 @@ class GroupUsers(Users):
     The server acknowledges those before it copies them to the members' inboxes, so a command
     that starts immediately after the sender has exited could otherwise miss them.
     """
-
-    def __init__(self, node, *args, **kwargs):
-        super().__init__(node, *args, **kwargs)
-        self.node = node
 
     def run(self, name, *args, **kwargs):
         until(lambda: self.node.admin("stats")["stats"]["fanout_backlog"] == 0, "group fan-out")
@@ -198,21 +217,15 @@ def test_two_users_chat_and_get_read_receipts(users):
 def test_earlier_message_gets_exactly_one_read_receipt(users):
     users.run("alice", "send", "bob", "are you there?")
     users.run("bob", "--sync", "-q", "follow")
-    alice = users.start("alice", "--json", "--all", "follow")
     for _ in range(2):
         bob = users.start("bob", "--json", "chat", "alice")
         bob.wait_event(event="message", text="are you there?")
-        bob.type("yes")     # a duplicate receipt would arrive before this message
+        bob.type("yes")
         bob.wait_event(event="message", text="yes", state="acked")
-        alice.wait_event(event="message", text="yes")
-        alice.wait_event(event="message", **{"class": 2})
         bob.end()
-    users.run("bob", "send", "alice", "bye")
-    alice.wait_event(event="message", text="bye")
-    assert len([e for e in alice.events if e.get("class") == 2]) == 1
-    alice.process.send_signal(signal.SIGTERM)
-    alice.end()
-    (sent,) = [m for m in users.json("alice", "history") if m.get("to")]
+    inbox = call(users.node.address, "GET", "/v1/sync", token=users.token("alice"))["items"]
+    assert [item["class"] for item in inbox].count(2) == 1
+    (sent,) = [m for m in users.json("alice", "--sync", "history") if m.get("to")]
     assert sent["read"]
 
 
@@ -452,13 +465,13 @@ def test_without_a_server_messages_wait_in_the_outbox(users, node):
     assert [t for _, t in users.texts("bob")] == ["later"]
 
 
-def test_device_can_be_used_by_only_one_process(users, work_dir):
+def test_processes_share_a_device_but_a_copy_displaces_it(users, work_dir):
     chat = users.start("alice", "--json", "chat", "bob")
     # Wait until it is connected. If it connected after the copy, it would displace the copy.
     chat.type("first")
     chat.wait_event(event="message", text="first", state="acked")
-    result = users.run("alice", "send", "bob", "x", want=1)
-    assert "another program is using this device" in result.stderr
+    users.run("alice", "send", "bob", "second")
+    chat.wait_event(event="message", text="second", state="acked")
     # A copy of the profile connects as the same device and displaces the first connection.
     (work_dir / "copy").mkdir()
     profile = (users.home / "alice" / "profile.json").read_text()
@@ -472,34 +485,42 @@ def test_device_can_be_used_by_only_one_process(users, work_dir):
     copy.end()
 
 
-def test_rolled_back_device_log_is_rejected(users, work_dir):
-    """A log that was restored from a backup would reuse sequence numbers."""
+def test_rolled_back_database_is_rejected(users, work_dir):
+    """A database that was restored from a backup would reuse sequence numbers."""
+    home = users.home / "alice"
     users.run("alice", "send", "bob", "first")
-    backup = (users.home / "alice" / "device.log").read_bytes()
+    shutil.copytree(home, work_dir / "backup")
     users.run("alice", "send", "bob", "second")
-    (users.home / "alice" / "device.log").write_bytes(backup)
-    result = users.run("alice", "send", "bob", "third", want=1)
-    assert "restored from an older copy" in result.stderr
+    shutil.rmtree(home)
+    shutil.move(work_dir / "backup", home)
+    for text in ("third", "fourth"):
+        result = users.run("alice", "send", "bob", text, want=1)
+        assert "restored from an older copy" in result.stderr and "to recover" in result.stderr
+        assert "quipu flush" not in result.stderr
+    assert "to recover" in users.run("alice", "history").stderr
     users.run("bob", "--sync", "-q", "follow")
     assert [t for _, t in users.texts("bob")] == ["first", "second"]
 
 
-def test_corrupt_device_log_is_reported_and_not_modified(users):
+def test_corrupt_database_is_reported_and_not_modified(users):
     users.run("alice", "send", "bob", "one")
     users.run("alice", "send", "bob", "two")
-    path = users.home / "alice" / "device.log"
-    data = bytearray(path.read_bytes())
-    data[120] ^= 1
+    path = users.home / "alice" / "device.db"
+    good = path.read_bytes()
+    data = b"damaged" + good[7:]
     path.write_bytes(data)
     for command in (["flush"], ["history"]):
         result = users.run("alice", *command, want=1)
-        assert "corrupt" in result.stderr
+        assert re.search("corrupt|not a database", result.stderr) and "device.db" in result.stderr
     assert path.read_bytes() == data
-    # A truncated tail is the normal result of a crash and is tolerated.
-    data[120] ^= 1
-    path.write_bytes(data[:-9])
-    assert len(users.json("alice", "history")) == 2
+    # A damaged message is shown as such, and does not affect the others.
+    path.write_bytes(good)
+    with contextlib.closing(sqlite3.connect(path)) as db, db:
+        db.execute("UPDATE messages SET body = randomblob(length(body))"
+                   " WHERE id = (SELECT min(id) FROM messages)")
     users.run("alice", "send", "bob", "three")
+    assert [m.get("corrupt") or m["text"] for m in users.json("alice", "history")] == [
+        True, "two", "three"]
 
 
 # ---- TLS -------------------------------------------------------------------------

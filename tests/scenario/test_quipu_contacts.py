@@ -2,14 +2,11 @@
 client."""
 
 import json
-import threading
-import time
-from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
 from lib.testenv import BUILD
-from lib.phones import Phone, code_reader, b64
+from lib.phones import Phone, call, code_reader, b64
 from lib.server import Node, until
 from lib.terminal import Terminal
 from test_quipu import GroupUsers, Users, run
@@ -78,11 +75,10 @@ def test_messages_from_a_blocked_account_are_dropped(contacts):
     received = users.json("alice", "--sync", "history", eve)
     assert [m["text"] for m in received] == ["one", "three"]
     assert received[-1]["request"]
-    # --sync fetches the block list. Remove it from the profile to imitate another device.
-    users.run("alice", "block", "bob")
-    path = users.home / "alice/profile.json"
-    path.write_text(path.read_text().replace('"blocked"', '"forgotten"'))
+    # --sync fetches the block list, which another device may have changed.
     bob = account(users, "bob")
+    assert call(users.node.address, "PUT", f"/v1/contacts/{bob}", {"blocked": True},
+                users.token("alice")).status == 204
     assert not conversations(users, "alice")[bob]["blocked"]
     assert conversations(users, "alice", "--sync")[bob]["blocked"]
 
@@ -96,13 +92,17 @@ def test_group_name_cannot_shadow_a_contact_name(contacts):
     # A group of her contact Bob may use the name until she adds a contact called carol.
     users.run("bob", "group", "create", "carol", "alice")
     users.run("alice", "-q", "--sync", "follow")
-    before = users.json("alice", "contacts")[0]["contacts"]
+
+    def groups():
+        return {g["name"]: g["group"] for g in users.json("alice", "group", "list")}
+    before = groups()
+    assert set(before) == {"carol", "carol-group"}
     users.run("alice", "contacts", "add", "carol", eve)
-    after = users.json("alice", "contacts")[0]["contacts"]
-    assert after == before | {"carol": eve, "carol-group-2": before["carol"]}
-    users.run("alice", "contacts", "add", "carol-group", eve)
-    assert users.json("alice", "contacts")[0]["contacts"] == after | {
-        "carol-group": eve, "carol-group-3": after["carol-group"]}
+    assert groups() == {"carol-group": before["carol-group"], "carol-group-2": before["carol"]}
+    users.run("alice", "contacts", "add", "carol-group", "00000000000000aa")
+    assert set(groups()) == {"carol-group-2", "carol-group-3"}
+    assert users.json("alice", "contacts")[0]["contacts"] == {
+        "bob": account(users, "bob"), "carol": eve, "carol-group": "00000000000000aa"}
 
 
 def test_group_of_a_non_contact_gets_no_read_receipts(contacts):
@@ -163,32 +163,14 @@ def test_block_and_accept_inside_a_chat(contacts):
         "bob": account(users, "bob"), "evelyn": eve, "someone": "00000000000000aa"}
 
 
-def test_profile_update_keeps_a_concurrently_renewed_refresh_token(work_dir):
-    """A refresh token is valid only once, so writing an old one back would lock the device out."""
-    path = work_dir / "profile.json"
-    claims = b64(json.dumps({"exp": int(time.time()) + 600}).encode())
-
-    class Gateway(BaseHTTPRequestHandler):
-        def do_PUT(self):
-            path.write_text(path.read_text().replace("first", "second"))
-            self.send_response(204)
-            self.end_headers()
-
-        def log_message(self, *_):
-            pass
-    server = HTTPServer(("127.0.0.1", 0), Gateway)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    try:
-        path.write_text(json.dumps({
-            "version": 1, "name": "alice", "account": "0000000000000001", "device": 1,
-            "token": f"x.{claims}.x", "refresh": "first", "contacts": {},
-            "gateways": [f"ws://127.0.0.1:{server.server_port}"]}))
-        run([str(BUILD / "quipu"), "--home", str(work_dir), "block", "00000000000000aa"])
-    finally:
-        server.shutdown()
-        server.server_close()
-    after = json.loads(path.read_text())
-    assert after["blocked"] == ["00000000000000aa"] and after["refresh"] == "second"
+def test_contact_changes_do_not_rewrite_the_profile_file(contacts):
+    """Writing back an old copy would undo a concurrent change, such as a new token."""
+    users, _, _, eve = contacts
+    path = users.home / "alice/profile.json"
+    before = path.stat().st_ino, path.read_text()
+    users.run("alice", "contacts", "add", "evelyn", eve)
+    users.run("alice", "block", "evelyn")
+    assert (path.stat().st_ino, path.read_text()) == before
 
 
 def test_reply_quotes_the_original_message(node, work_dir):
@@ -233,7 +215,7 @@ def test_registering_a_locked_number_requires_the_pin(work_dir):
         terminal = Terminal(quipu("new", "register", phone.number))
         terminal.expect("Enter the code sent to ")
         terminal.type(code(phone.number))
-        terminal.expect("PIN: ", terminal.expect("This number has a registration lock"))
+        terminal.expect("PIN: ", terminal.expect("registration lock"))
         terminal.type("0852")
         terminal.expect("PIN: ", terminal.expect("Incorrect PIN"))
         terminal.type("2580")

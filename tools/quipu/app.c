@@ -96,22 +96,25 @@ static bool is_stopped(struct app *a, struct quipu_error *reason)
  * the command has failed because of it. */
 static void report_stop(struct app *a, const struct quipu_error *reason, bool failed)
 {
-	const char *alternative = "";
-
 	if (a->stop_reported)
 		return;
 	a->stop_reported = true;
-	if (strcmp(reason->name, "token") == 0)
-		alternative =
-			". If you logged in with a token, run `quipu login --token` with a new one";
-	else if (strcmp(reason->name, "elsewhere") == 0)
-		alternative = ". If the other copy is no longer in use, just repeat the command";
 	app_fail(a, failed ? reason->name : NULL, "%s", reason->message);
-	app_fail(a, NULL,
-		 "to recover, run `quipu register` or `quipu link` again in the same directory "
-		 "(%s), "
-		 "which keeps your messages%s",
-		 a->opt.home, alternative);
+	if (strcmp(reason->name, "elsewhere") == 0)
+		app_fail(a, NULL, "if the other copy is no longer in use, repeat the command");
+	if (quipu_account(a->q)->operator_token)
+		app_fail(
+			a, NULL,
+			"to recover, ask the server's operator for %s and run `quipu login --token "
+			"TOKEN`, or run `quipu link` in the same directory (%s); your messages are "
+			"kept",
+			strcmp(reason->name, "token") ? "a replacement device" : "a new token",
+			a->opt.home);
+	else
+		app_fail(a, NULL,
+			 "to recover, run `quipu register` or `quipu link` again in the same "
+			 "directory (%s); your messages are kept",
+			 a->opt.home);
 }
 
 int app_report(struct app *a, const struct quipu_error *error)
