@@ -8,24 +8,14 @@ enum { ENTRY_LEN = 24 }; /* 16-byte tag, then the masked account ID */
 
 int discovery_begin(struct discovery *d, const char *number, struct rand *r, struct err *e)
 {
-	size_t n = 0;
+	struct phone_number parsed;
+	const char *cause = phone_number_parse(&parsed, number);
 
 	memset(d, 0, sizeof *d);
-	for (; *number; number++) {
-		bool digit = *number >= '0' && *number <= '9';
-
-		if (!n && *number == '+')
-			d->number[n++] = '+';
-		else if (n && digit && (n > 1 || *number != '0') && n < sizeof d->number - 1)
-			d->number[n++] = *number;
-		else if (digit || !strchr(" -.()", *number))
-			return err_set(e, ERR_FORMAT,
-				       "invalid phone number: expected + and up to 15 digits, "
-				       "starting with the country code");
-	}
-	if (n < 3)
-		return err_set(e, ERR_FORMAT, "invalid phone number: too short");
-	if (!oprf_blind(d->number, n, r, d->blind, d->element))
+	if (cause)
+		return err_set(e, ERR_FORMAT, "%s", cause);
+	memcpy(d->number, parsed.e164, strlen(parsed.e164));
+	if (!oprf_blind(d->number, strlen(d->number), r, d->blind, d->element))
 		return err_set(e, ERR_FORMAT, "cannot look up phone number: OPRF blinding failed");
 	return 0;
 }

@@ -15,19 +15,19 @@
 
 #include "base/err.h"
 #include "base/crypto/oprf.h"
+#include "base/proto/phone_number.h"
 
 #define DISCOVERY_MAX 200    /* phone numbers per evaluation request */
 #define DISCOVERY_BITS_MIN 4 /* prefix length of the first request */
 #define DISCOVERY_BITS_MAX 32
 
 struct discovery {
-	char number[17]; /* E.164, for example "+4915112345678" */
+	char number[PHONE_E164_SIZE]; /* E.164, for example "+4915112345678" */
 	uint8_t blind[OPRF_KEY], element[OPRF_ELEMENT];
 	uint8_t tag[16], mask[8]; /* directory key, and XOR mask of the account ID */
 };
 
-/* Normalizes and blinds a phone number, ignoring spaces, dashes, dots and parentheses. Returns
- * ERR_FORMAT if the number is not in international format. */
+/* Normalizes and blinds a phone number. Returns ERR_FORMAT if phone_number_parse() rejects it. */
 int discovery_begin(struct discovery *d, const char *number, struct rand *r, struct err *e);
 
 /* Derives the tag and mask from the server's evaluated element. Returns ERR_FORMAT if the

@@ -14,7 +14,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "gateway/auth/phone.h"
+#include "base/proto/phone_number.h"
 
 #define SMS_SOLUTION_MAX 2048 /* characters */
 
@@ -26,11 +26,11 @@ enum sms_outcome {
 };
 
 struct sms {
-	char to[PHONE_MAX]; /* in E.164 format */
-	char locale[16];    /* such as "pt-BR"; empty if unknown */
-	char code[8];	    /* the verification code */
-	char text[120];	    /* the message, which contains the code */
-	char ref[33];	    /* verification ID, unchanged when the code is resent */
+	char to[PHONE_E164_SIZE]; /* in E.164 format */
+	char locale[16];	  /* such as "pt-BR"; empty if unknown */
+	char code[8];		  /* the verification code */
+	char text[120];		  /* the message, which contains the code */
+	char ref[33];		  /* verification ID, unchanged when the code is resent */
 	/* Solution to a challenge, without spaces, quotes or backslashes. */
 	char solution[SMS_SOLUTION_MAX + 1];
 	const struct buf *response; /* the provider's response; valid during done() */

@@ -8,10 +8,12 @@
 #include "base/codec/base64.h"
 #include "base/bytes.h"
 #include "base/crypto/oprf.h"
-#include "gateway/auth/phone.h"
+#include "base/proto/phone_number.h"
 #include "base/crypto/secret.h"
 
 #include <sodium.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -67,9 +69,9 @@ void verification_oprf_key(const struct verification_key *k, uint8_t out[32])
 static void derive_number_tag(const struct verification_key *k, struct verification_token *t)
 {
 	uint8_t out[OPRF_OUTPUT];
-	char text[PHONE_MAX];
+	char text[PHONE_E164_SIZE];
 
-	phone_format(t->digits, text);
+	snprintf(text, sizeof text, "+%" PRIu64, t->digits);
 	AN(oprf(k->number, text, strlen(text), out));
 	memcpy(t->tag, out, sizeof t->tag);
 	memcpy(t->mask, out + sizeof t->tag, sizeof t->mask);

@@ -74,21 +74,31 @@ static bool parse_verification(struct http_req *r, const char *text, struct veri
 
 /* ---- starting a verification ------------------------------------------------------------- */
 
+/* Codes are sent only to numbers that can be mobile ones, as a defense against toll fraud. */
+static bool parse_mobile_number(struct http_req *r, const char *text, struct phone_number *number)
+{
+	const char *cause = phone_number_parse(number, text);
+
+	if (!cause && !number->mobile_length)
+		cause = "the phone number has an invalid length for a mobile number of its country";
+	if (cause)
+		rest_bad_request(r, cause);
+	return !cause;
+}
+
 static void post_verification(struct http_req *r)
 {
 	const struct registration *reg = r->state;
 	char id[VERIFICATION_TOKEN_LEN + 1];
-	const char *text, *reason;
-	struct phone p;
+	struct phone_number p;
+	const char *text;
 	json_t *o;
 
 	if (!require_registration(r) || !rest_limit_address(r, &start_limit))
 		return;
 	o = rest_parse_body(r);
-	text = o ? rest_get_string(r, o, "number", 40, true) : NULL;
-	if (text && !phone_parse(&p, text, &reason)) {
-		rest_bad_request(r, reason);
-	} else if (text) {
+	text = o ? rest_get_string(r, o, "number", PHONE_INPUT_MAX, true) : NULL;
+	if (text && parse_mobile_number(r, text, &p)) {
 		verification_token_create(reg->key, p.digits, http_wall_ms(r) / 1000,
 					  r->env->io->rand, id);
 		buf_printf(&r->reply,
@@ -168,21 +178,17 @@ static void on_sms_done(struct sms *m, enum sms_outcome outcome)
 	}
 }
 
-/* Toll fraud concentrates on a few countries, so each prefix has an hourly limit. */
+/* Toll fraud concentrates on a few countries, so each country has an hourly limit. */
 static bool country_allowed(struct http_req *r, const char *to)
 {
 	uint64_t per_hour = r->env->conf->registration.country_hourly_limit;
 	struct rate_limit limit = { "codes-country", (uint32_t)per_hour,
 				    per_hour ? 3600000 / per_hour + 1 : 0 };
-	const char *reason;
-	struct phone p;
+	struct phone_number p;
 
-	/* Another gateway, with a newer country table, may have accepted the number. */
-	if (!phone_parse(&p, to, &reason)) {
-		rest_bad_request(r, reason);
-		return false;
-	}
-	return rest_limit(r, &limit, p.prefix, strlen(p.prefix));
+	/* Another gateway, with newer metadata, may have accepted the number. */
+	return parse_mobile_number(r, to, &p) &&
+	       rest_limit(r, &limit, p.country, strlen(p.country));
 }
 
 static void on_code_stored(struct router_call *c, int err, const struct result *res)
@@ -261,7 +267,7 @@ static void post_code(struct http_req *r)
 	r->cleanup = free_sms;
 	m->done = on_sms_done;
 	m->arg = r;
-	phone_format(t.digits, m->to);
+	snprintf(m->to, sizeof m->to, "+%" PRIu64, t.digits);
 	copy_locale(m->locale, sizeof m->locale, locale);
 	valid = copy_solution(r, o, m->solution);
 	json_decref(o);

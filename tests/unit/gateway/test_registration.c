@@ -4,7 +4,7 @@
 #include "base/rand.h"
 #include "base/os/fetch.h"
 #include "gateway/rate_limit.h"
-#include "gateway/auth/phone.h"
+#include "base/proto/phone_number.h"
 #include "gateway/auth/verification_token.h"
 
 #include <arpa/inet.h>
@@ -20,45 +20,6 @@
 #include <cmocka.h>
 
 /* Checks that `text` parses to `digits` and `prefix`, or is rejected if `digits` is 0. */
-static void check_number(const char *text, uint64_t digits, const char *prefix)
-{
-	struct phone p;
-	const char *reason;
-	char out[PHONE_MAX];
-	bool valid = phone_parse(&p, text, &reason);
-
-	assert_int_equal(valid, digits != 0);
-	if (!valid)
-		return;
-	assert_int_equal(p.digits, digits);
-	assert_string_equal(p.prefix, prefix);
-	phone_format(p.digits, out);
-	assert_true(phone_parse(&p, out, &reason));
-	assert_int_equal(p.digits, digits);
-}
-
-static void test_phone_numbers_are_parsed_and_validated(void **state)
-{
-	(void)state;
-	check_number("+46 70-123 45 67", 46701234567, "46");
-	check_number("+1 (650) 253.0000", 16502530000, "1");
-	check_number("+1 876 253 0000", 18762530000, "1876"); /* Jamaica, which shares +1 */
-	check_number("+77012345678", 77012345678, "77");
-	check_number("+79012345678", 79012345678, "7");
-	check_number("+4670123456", 0, NULL);
-	check_number("+467012345678", 0, NULL);
-	check_number("46701234567", 0, NULL);
-	check_number("0046701234567", 0, NULL);
-	check_number("+046701234567", 0, NULL);
-	check_number("+", 0, NULL);
-	check_number("", 0, NULL);
-	check_number("+46701234567;ext=1", 0, NULL);
-	check_number("+46\t701234567", 0, NULL);
-	check_number("+99999999999999999999999999999999999999", 0, NULL);
-	check_number("+881612345678", 0, NULL); /* satellite network */
-	check_number("+210123456789", 0, NULL); /* unassigned country code */
-}
-
 static char dir[] = "/tmp/quipu-registration-XXXXXX";
 
 static struct verification_key *open_key(const char *name)
@@ -220,7 +181,6 @@ static void test_private_addresses_are_detected(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_phone_numbers_are_parsed_and_validated),
 		cmocka_unit_test(test_verification_tokens_are_authenticated_and_expire),
 		cmocka_unit_test(test_bad_key_files_are_rejected),
 		cmocka_unit_test(test_rate_limits_refill_and_survive_table_overflow),

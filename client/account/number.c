@@ -1,0 +1,18 @@
+/* Implements quipu_normalize_number() with the parser that the server uses. */
+#include "base/proto/phone_number.h"
+#include "client/core/core.h"
+
+_Static_assert(QUIPU_NUMBER_SIZE == PHONE_E164_SIZE, "both hold a number in E.164 format");
+
+int quipu_normalize_number(const char *number, char e164[QUIPU_NUMBER_SIZE],
+			   struct quipu_error *error)
+{
+	struct phone_number parsed;
+	const char *cause = phone_number_parse(&parsed, number);
+
+	*e164 = 0;
+	if (cause)
+		return core_fail(error, QUIPU_ERR_INVALID, "number", "%s", cause);
+	memcpy(e164, parsed.e164, strlen(parsed.e164) + 1);
+	return QUIPU_OK;
+}
