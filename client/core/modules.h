@@ -48,6 +48,9 @@ int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *dra
 int timeline_queue(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s, uint64_t *id,
 		   struct quipu_error *error);
 
+/* Returns the ID of this account's message with this message ID in a conversation, or 0. */
+uint64_t timeline_find_own(struct quipu *q, uint64_t conversation, const uint8_t mid[16]);
+
 /* Decodes an attachment's pointer, whose spans then point into `storage`, which the caller wipes.
  * Returns false if there is no such attachment. */
 bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,

@@ -15,8 +15,8 @@
 
 /* ---- rows ----------------------------------------------------------------- */
 
-static struct vault_context row_context(uint8_t key[12], enum messenger_table t, uint64_t id,
-					uint32_t sub)
+struct vault_context messenger_row_context(uint8_t key[12], enum messenger_table t, uint64_t id,
+					   uint32_t sub)
 {
 	put_be64(key, id);
 	put_be32(key + 8, sub);
@@ -32,7 +32,7 @@ int messenger_row_put(struct messenger *m, enum messenger_table t, uint64_t id, 
 	uint8_t key[12];
 	int rv;
 
-	context = row_context(key, t, id, sub);
+	context = messenger_row_context(key, t, id, sub);
 	if (n)
 		vault_encrypt(m->cfg.vault, &context, p, n, m->cfg.rand, &stored);
 	AN(stored.len <= CLIENT_ROW_MAX);
@@ -53,7 +53,7 @@ int messenger_decrypt_row(const struct vault *v, const struct client_row *row,
 
 	if (row->table != table || !row->len)
 		return ERR_NOT_FOUND;
-	context = row_context(key, table, row->id, row->sub);
+	context = messenger_row_context(key, table, row->id, row->sub);
 	buf_reserve(out, row->len);
 	return vault_decrypt(v, &context, row->value, row->len, out);
 }

@@ -205,6 +205,10 @@ struct messenger {
 
 /* messenger.c */
 
+/* Returns the context with which a row is encrypted. It points to `key`. */
+struct vault_context messenger_row_context(uint8_t key[12], enum messenger_table t, uint64_t id,
+					   uint32_t sub);
+
 /* Encrypts and writes a row of the key store, without syncing. n = 0 deletes the row. */
 int messenger_row_put(struct messenger *m, enum messenger_table t, uint64_t id, uint32_t sub,
 		      const void *p, size_t n);

@@ -1,90 +1,93 @@
-/* Persists messages whose attachments are still being uploaded (client/transfer/upload.h). */
+/* Persists messages whose attachments are still being uploaded (client/transfer/upload.h).
+ *
+ * These are the only key store rows that any process may write, so they bypass the messenger's
+ * copy of the key store. */
 #include "client/messenger/messenger_impl.h"
 #include "client/transfer/upload.h"
-#include "base/alloc.h"
 
-#include <stdlib.h>
-
-#define TREE_HEAD_RESERVE 64 /* bytes reserved for the gossiped tree head */
-
-struct upload_visitor {
-	const struct messenger *messenger;
-	void (*each)(void *arg, uint64_t id, struct buf *bytes);
-	void *arg;
+struct id_scan {
+	uint64_t after, next, count;
 };
 
-static void on_row(void *arg, const struct client_row *r)
+static void scan_id(void *arg, const struct client_row *r)
 {
-	struct upload_visitor *visitor = arg;
-	struct buf b = BUF_INIT;
+	struct id_scan *scan = arg;
 
-	if (r->table != KEYSTORE_UPLOAD)
-		return;
-	if (messenger_row_get(visitor->messenger, KEYSTORE_UPLOAD, r->id, 0, &b) == 0)
-		visitor->each(visitor->arg, r->id, &b);
-	prim_wipe_buf(&b);
+	scan->count++;
+	if (r->id > scan->after && (!scan->next || r->id < scan->next))
+		scan->next = r->id;
 }
 
-void pending_upload_each(const struct messenger *m,
-			 void (*each)(void *arg, uint64_t id, struct buf *bytes), void *arg)
+static struct id_scan scan_ids(struct db *db, uint64_t id, uint64_t after)
 {
-	struct upload_visitor visitor = { m, each, arg };
+	struct id_scan scan = { .after = after };
 
-	key_rows_each(&m->rows, on_row, &visitor);
+	db_store_rows(db, KEYSTORE_UPLOAD, id, scan_id, &scan);
+	return scan;
 }
 
-/* Validates the message before its attachments are uploaded, so that it fails early. */
-static int validate_message(const struct pending_upload *upload, struct err *e)
+uint64_t pending_upload_next(struct db *db, uint64_t after)
 {
-	struct content *c = xmalloc(sizeof *c);
-	struct buf b = BUF_INIT;
+	return scan_ids(db, DB_ANY_ID, after).next;
+}
+
+uint64_t pending_upload_count(struct db *db)
+{
+	return scan_ids(db, DB_ANY_ID, 0).count;
+}
+
+bool pending_upload_exists(struct db *db, uint64_t id)
+{
+	return scan_ids(db, id, 0).count > 0;
+}
+
+static void copy_value(void *arg, const struct client_row *r)
+{
+	buf_put(arg, r->value, r->len);
+}
+
+int pending_upload_load(struct db *db, const struct vault *v, uint64_t id,
+			struct pending_upload *upload, struct buf *storage)
+{
+	uint8_t key[12];
+	struct vault_context context = messenger_row_context(key, KEYSTORE_UPLOAD, id, 0);
+	struct buf stored = BUF_INIT;
 	int rv;
 
-	pending_upload_content(c, upload);
-	rv = content_encode(c, &b, e);
-	if (!rv && b.len > CLIENT_BODY_MAX - 256 - TREE_HEAD_RESERVE)
-		rv = err_set(e, ERR_TOO_LARGE,
-			     "cannot send: the text and the attachment previews are too "
-			     "long for one message");
-	prim_wipe_buf(&b);
-	free(c);
-	return rv;
+	prim_wipe_buf(storage);
+	db_store_rows(db, KEYSTORE_UPLOAD, id, copy_value, &stored);
+	rv = vault_decrypt(v, &context, stored.data, stored.len, storage);
+	buf_release(&stored);
+	return rv ? rv : pending_upload_decode(upload, id, storage->data, storage->len);
 }
 
-int pending_upload_store(struct messenger *m, const struct pending_upload *upload, struct err *e)
+static void put_row(struct db *db, uint64_t id, const struct buf *value)
 {
-	struct buf b = BUF_INIT;
-	int rv = validate_message(upload, e);
+	const struct client_row row = { .table = KEYSTORE_UPLOAD,
+					.id = id,
+					.value = value->data,
+					.len = (uint32_t)value->len };
+	struct client_store *store = db_store(db);
 
-	if (rv)
-		return rv;
-	pending_upload_encode(&b, upload);
-	messenger_row_put(m, KEYSTORE_UPLOAD, upload->id, 0, b.data, b.len);
-	prim_wipe_buf(&b);
-	return m->cfg.store->ops->sync(m->cfg.store, e);
+	store->ops->row(store, &row, NULL);
 }
 
-int pending_upload_delete(struct messenger *m, uint64_t id, struct err *e)
+void pending_upload_store(struct db *db, const struct vault *v, struct rand *rand,
+			  const struct pending_upload *upload)
 {
-	messenger_row_put(m, KEYSTORE_UPLOAD, id, 0, NULL, 0);
-	return m->cfg.store->ops->sync(m->cfg.store, e);
+	uint8_t key[12];
+	struct vault_context context = messenger_row_context(key, KEYSTORE_UPLOAD, upload->id, 0);
+	struct buf plain = BUF_INIT, stored = BUF_INIT;
+
+	buf_reserve(&plain, 2 * CONTENT_MAX); /* growing would leave unwiped copies */
+	pending_upload_encode(&plain, upload);
+	vault_encrypt(v, &context, plain.data, plain.len, rand, &stored);
+	put_row(db, upload->id, &stored);
+	prim_wipe_buf(&plain);
+	buf_release(&stored);
 }
 
-int pending_upload_send(struct messenger *m, const struct pending_upload *upload, uint64_t *seq,
-			struct err *e)
+void pending_upload_delete(struct db *db, uint64_t id)
 {
-	struct client_store *store = m->cfg.store;
-	struct content *c = xmalloc(sizeof *c);
-	int rv, commit_rv;
-
-	pending_upload_content(c, upload);
-	store->ops->begin(store);
-	rv = messenger_send_in_transaction(m, upload->to, c, 0, seq, e);
-	if (!rv)
-		messenger_row_put(m, KEYSTORE_UPLOAD, upload->id, 0, NULL, 0);
-	commit_rv = store->ops->commit(store, rv ? NULL : e);
-	free(c);
-	if (!rv)
-		rv = commit_rv ? commit_rv : store->ops->sync(store, e);
-	return rv;
+	put_row(db, id, &(struct buf)BUF_INIT);
 }

@@ -1,14 +1,13 @@
 /* Builds the requests of a tus resumable upload and interprets the responses. See tus.h. */
 #include "client/transfer/tus.h"
 #include "base/assert.h"
+#include "base/backoff.h"
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-
-#define VERSION_HEADER "Tus-Resumable: 1.0.0\r\n"
 
 void tus_object_path(char path[64], const uint8_t object[16])
 {
@@ -38,7 +37,8 @@ static void build_create_request(struct tus *t, struct client_request *request)
 
 	base64_put(&digest, t->digest, sizeof t->digest);
 	snprintf(t->headers, sizeof t->headers,
-		 VERSION_HEADER "Upload-Length: %" PRIu64 "\r\nUpload-Metadata: digest %.*s\r\n",
+		 TUS_VERSION_HEADER "Upload-Length: %" PRIu64
+				    "\r\nUpload-Metadata: digest %.*s\r\n",
 		 t->len, (int)digest.len, (const char *)digest.data);
 	buf_release(&digest);
 	/* The server combines this key with the digest. A restart needs a new key, or it would
@@ -62,29 +62,30 @@ void tus_next_request(struct tus *t, struct client_request *request)
 	*request = (struct client_request){ .path = t->path, .headers = t->headers };
 	if (t->state == TUS_QUERY) {
 		request->method = "HEAD";
-		snprintf(t->headers, sizeof t->headers, VERSION_HEADER);
+		snprintf(t->headers, sizeof t->headers, TUS_VERSION_HEADER);
 		return;
 	}
 	request->method = "PATCH";
 	request->body_len = t->len - t->offset;
 	snprintf(t->headers, sizeof t->headers,
-		 VERSION_HEADER "Upload-Offset: %" PRIu64 "\r\n"
-				"Content-Type: application/offset+octet-stream\r\n",
+		 TUS_VERSION_HEADER "Upload-Offset: %" PRIu64 "\r\n"
+				    "Content-Type: application/offset+octet-stream\r\n",
 		 t->offset);
 }
 
 /* ---- responses --------------------------------------------------------------------------- */
 
+uint64_t tus_retry_delay_ms(unsigned retry, uint64_t retry_after_s, struct rand *rand)
+{
+	uint64_t ms = backoff_jitter_down(backoff_delay(TUS_RETRY_MIN_MS, TUS_RETRY_MAX_MS, retry),
+					  rand);
+
+	return retry_after_s < 3600 && ms < retry_after_s * 1000 ? retry_after_s * 1000 : ms;
+}
+
 static void schedule_retry(struct tus *t, uint64_t retry_s)
 {
-	uint64_t ms = (uint64_t)TUS_RETRY_MIN_MS << (t->tries < 8 ? t->tries : 8);
-
-	t->tries++;
-	if (ms > TUS_RETRY_MAX_MS)
-		ms = TUS_RETRY_MAX_MS;
-	t->wait_ms = ms / 2 + rand_below(t->rand, ms / 2 + 1);
-	if (retry_s < 3600 && t->wait_ms < retry_s * 1000)
-		t->wait_ms = retry_s * 1000;
+	t->wait_ms = tus_retry_delay_ms(t->tries++, retry_s, t->rand);
 }
 
 void tus_problem(char *name, size_t size, const struct client_response *response)

@@ -20,6 +20,7 @@
 #include "client/http/http.h"
 
 #define TUS_PATH "/v1/media"
+#define TUS_VERSION_HEADER "Tus-Resumable: 1.0.0\r\n"
 #define TUS_RETRY_MIN_MS 500   /* first backoff after a failed request */
 #define TUS_RETRY_MAX_MS 30000 /* limit of the backoff, which doubles until progress */
 #define TUS_RESTARTS_MAX 3     /* restarts after the server discarded the upload */
@@ -50,6 +51,10 @@ void tus_next_request(struct tus *t, struct client_request *request);
 /* Advances the state machine. `response` is NULL if none was received. The caller must wait
  * t->wait_ms before the next request. */
 void tus_on_response(struct tus *t, const struct client_response *response);
+
+/* Returns the delay before retry number `retry`, counted from 0. It honors a plausible Retry-After
+ * value, which is 0 if there is none. */
+uint64_t tus_retry_delay_ms(unsigned retry, uint64_t retry_after_s, struct rand *rand);
 
 /* Formats "/v1/media/" followed by the object ID in hex. */
 void tus_object_path(char path[64], const uint8_t object[16]);

@@ -1,21 +1,34 @@
-/* Serializes pending uploads, and encrypts attachments into staging files. See upload.h. */
+/* Serializes, validates and compares pending uploads. See upload.h. */
 #include "client/transfer/upload.h"
-#include "base/alloc.h"
-#include "base/os/file.h"
+#include "client/store/store.h"
 
-#include <errno.h>
-#include <fcntl.h>
-#include <inttypes.h>
-#include <stdlib.h>
-#include <unistd.h>
+/* Bytes reserved for what is added later: file lengths, the time, the gossiped tree head, the
+ * profile key and the encryption overhead. */
+#define BODY_RESERVE 512
 
-/* ---- serialization ----------------------------------------------------------------------- */
+static void encode_options(struct buf *out, const struct pending_upload *upload)
+{
+	if (upload->reply_author) {
+		fields_put_uint(out, 5, upload->reply_author);
+		fields_put_bytes(out, 6, upload->reply_mid, sizeof upload->reply_mid);
+	}
+	if (upload->mentions.n)
+		fields_put_bytes(out, 7, upload->mentions.p, upload->mentions.n);
+	if (upload->timer_s)
+		fields_put_uint(out, 8, upload->timer_s);
+	if (upload->ttl_s)
+		fields_put_uint(out, 9, upload->ttl_s);
+	if (upload->original)
+		fields_put_uint(out, 10, 1);
+}
 
 void pending_upload_encode(struct buf *out, const struct pending_upload *upload)
 {
 	unsigned i;
 
-	cbor_put_head(out, CBOR_MAP, 4);
+	cbor_put_head(out, CBOR_MAP,
+		      4 + 2 * !!upload->reply_author + !!upload->mentions.n + !!upload->timer_s +
+			      !!upload->ttl_s + upload->original);
 	fields_put_uint(out, 1, upload->to);
 	fields_put_bytes(out, 2, upload->mid, sizeof upload->mid);
 	fields_put_text(out, 3, upload->text);
@@ -32,6 +45,7 @@ void pending_upload_encode(struct buf *out, const struct pending_upload *upload)
 		fields_put_uint(out, 4, f->size);
 		fields_put_uint(out, 5, f->mtime_ns);
 	}
+	encode_options(out, upload);
 }
 
 static void decode_file(struct cursor *c, struct pending_upload_file *f)
@@ -49,6 +63,34 @@ static void decode_file(struct cursor *c, struct pending_upload_file *f)
 	fields_require(&m, 5);
 	f->mtime_ns = fields_uint(&m, UINT64_MAX);
 	fields_end(&m);
+}
+
+/* Reads an optional integer, which must not be zero if it is present. */
+static uint64_t decode_option(struct fields *m, unsigned key, uint64_t max)
+{
+	uint64_t value;
+
+	if (!fields_take(m, key))
+		return 0;
+	value = fields_uint(m, max);
+	m->c->bad |= value == 0;
+	return value;
+}
+
+static void decode_options(struct fields *m, struct pending_upload *upload)
+{
+	upload->reply_author = decode_option(m, 5, UINT64_MAX);
+	if (upload->reply_author) {
+		fields_require(m, 6);
+		fields_exact(m, upload->reply_mid, sizeof upload->reply_mid);
+	}
+	if (fields_take(m, 7)) {
+		upload->mentions = fields_bytes(m, 8 * CONTENT_MENTIONS_MAX);
+		m->c->bad |= upload->mentions.n == 0 || upload->mentions.n % 8;
+	}
+	upload->timer_s = (uint32_t)decode_option(m, 8, UINT32_MAX);
+	upload->ttl_s = (uint32_t)decode_option(m, 9, UINT32_MAX);
+	upload->original = decode_option(m, 10, 1);
 }
 
 int pending_upload_decode(struct pending_upload *upload, uint64_t id, const void *p, size_t n)
@@ -71,6 +113,7 @@ int pending_upload_decode(struct pending_upload *upload, uint64_t id, const void
 		c.bad = true;
 	for (; upload->n < files && !c.bad; upload->n++)
 		decode_file(&c, &upload->file[upload->n]);
+	decode_options(&m, upload);
 	fields_end(&m);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
@@ -84,85 +127,51 @@ void pending_upload_content(struct content *c, const struct pending_upload *uplo
 	c->conversation = upload->to;
 	memcpy(c->mid, upload->mid, sizeof c->mid);
 	c->text = upload->text;
+	c->mentions = upload->mentions;
+	c->ref.sender = upload->reply_author;
+	memcpy(c->ref.mid, upload->reply_mid, sizeof c->ref.mid);
+	c->timer_s = upload->timer_s;
 	c->attachments_n = upload->n;
 	for (i = 0; i < upload->n; i++)
 		c->attachments[i] = upload->file[i].attachment;
 }
 
-/* ---- staging files ----------------------------------------------------------------------- */
-
-char *pending_upload_path(const char *dir, uint64_t id, unsigned index)
+int pending_upload_check(const struct pending_upload *upload, struct err *e)
 {
-	return xasprintf("%s/%" PRIu64 "-%u", dir, id, index);
+	struct buf b = BUF_INIT;
+	struct content c;
+	int rv;
+
+	pending_upload_content(&c, upload);
+	rv = content_encode(&c, &b, e);
+	if (!rv && b.len > CLIENT_BODY_MAX - BODY_RESERVE)
+		rv = err_set(e, ERR_TOO_LARGE,
+			     "cannot send: the text and the attachment previews are too "
+			     "long for one message");
+	prim_wipe_buf(&b);
+	prim_wipe(&c, sizeof c);
+	return rv;
 }
 
-struct staging_buffers {
-	struct attachment_encryptor encryptor;
-	uint8_t in[ATTACHMENT_CHUNK], out[ATTACHMENT_ENCRYPTED_CHUNK];
-};
-
-/* Reads and encrypts one block. Sets *eof at the end of the input. */
-static int encrypt_block(struct staging_job *job, struct staging_buffers *buffers, int out_fd,
-			 bool *eof, struct err *e)
+static bool same_bytes(struct span a, struct span b)
 {
-	ssize_t n_read = read(job->fd, buffers->in, sizeof buffers->in);
-	size_t offset = 0, consumed, n;
-	int rv = 0;
+	return a.n == b.n && (a.n == 0 || memcmp(a.p, b.p, a.n) == 0);
+}
 
-	if (n_read < 0 && errno == EINTR)
-		return 0;
-	if (n_read < 0)
-		return err_errno(e, errno, "cannot read attachment");
-	*eof = n_read == 0;
-	while (!rv && offset < (size_t)n_read) {
-		n = attachment_encrypt_update(&buffers->encryptor, buffers->in + offset,
-					      (size_t)n_read - offset, &consumed, buffers->out);
-		if (consumed == 0 && n == 0)
-			return err_set(e, ERR_TOO_LARGE,
-				       "cannot attach file: it exceeds %llu bytes",
-				       ATTACHMENT_LEN_MAX);
-		offset += consumed;
-		rv = file_write_all(out_fd, buffers->out, n, job->path, e);
+bool pending_upload_same(const struct pending_upload *a, const struct pending_upload *b)
+{
+	if (a->to != b->to || a->n != b->n || a->ttl_s != b->ttl_s || a->original != b->original ||
+	    !same_bytes(a->text, b->text) || !same_bytes(a->mentions, b->mentions) ||
+	    a->reply_author != b->reply_author ||
+	    memcmp(a->reply_mid, b->reply_mid, sizeof a->reply_mid) != 0)
+		return false;
+	for (unsigned i = 0; i < a->n; i++) {
+		const struct pending_upload_file *x = &a->file[i], *y = &b->file[i];
+
+		/* A pipe has no source path, and never delivers the same data twice. */
+		if (!x->source.n || !same_bytes(x->source, y->source) || x->size != y->size ||
+		    x->mtime_ns != y->mtime_ns)
+			return false;
 	}
-	__atomic_fetch_add(&job->done, (uint64_t)n_read, __ATOMIC_RELAXED);
-	return rv;
-}
-
-static int encrypt_file(struct staging_job *job, struct staging_buffers *buffers, int out_fd,
-			struct err *e)
-{
-	bool eof = false;
-	size_t n;
-	int rv = 0;
-
-	attachment_encrypt_init(&buffers->encryptor, job->attachment, job->rand);
-	while (!rv && !eof) {
-		if (__atomic_load_n(&job->stop, __ATOMIC_RELAXED))
-			return err_set(e, ERR_CLOSED, "the upload was canceled");
-		rv = encrypt_block(job, buffers, out_fd, &eof, e);
-	}
-	while (!rv && (n = attachment_encrypt_final(&buffers->encryptor, buffers->out)) > 0)
-		rv = file_write_all(out_fd, buffers->out, n, job->path, e);
-	if (!rv && fsync(out_fd))
-		rv = err_errno(e, errno, "cannot sync %s", job->path);
-	return rv;
-}
-
-int staging_job_run(struct staging_job *job, struct err *e)
-{
-	struct staging_buffers *buffers;
-	int rv, out_fd;
-
-	unlink(job->path); /* a crashed process may have left the file */
-	out_fd = open(job->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (out_fd < 0)
-		return err_errno(e, errno, "cannot create %s", job->path);
-	buffers = xmalloc(sizeof *buffers);
-	rv = encrypt_file(job, buffers, out_fd, e);
-	close(out_fd);
-	if (rv)
-		unlink(job->path);
-	prim_wipe(buffers, sizeof *buffers);
-	free(buffers);
-	return rv;
+	return true;
 }

@@ -3,18 +3,20 @@
  *   1. Each file is encrypted under its own key into the staging file DIR/ID-INDEX.
  *   2. The message and its attachment pointers are stored in a key store row.
  *   3. The staging files are uploaded (tus.h).
- *   4. One transaction moves the message to the outbox. The staging files are deleted.
+ *   4. One transaction deletes the row and queues the message. The staging files are deleted.
  *
  * Staging ensures that a key never encrypts different bytes, even if the source file changes or
- * is deleted. A staging file without a row was left by a crash and can be removed.
+ * is deleted. client/uv/staging.h manages the files.
  *
  * The row is CBOR (notation in client/e2ee/fields.h): {1 to u, 2 message ID b16, 3 text s, 4
- * files [{1 attachment pointer, 2 created u, 3 source path b, 4 size u, 5 mtime in ns u}]}. The
- * text and the path may be empty. */
+ * files [{1 attachment pointer, 2 created u, 3 source path b, 4 size u, 5 mtime in ns u}], 5
+ * author replied to u, 6 message replied to b16, 7 mentions b, 8 timer u, 9 TTL u, 10 original
+ * u}. The text and the path may be empty. Fields 5 to 10 are omitted when zero or empty. */
 #ifndef QUIPU_CLIENT_TRANSFER_UPLOAD_H
 #define QUIPU_CLIENT_TRANSFER_UPLOAD_H
 
-#include "client/messenger/messenger.h"
+#include "client/content/content.h"
+#include "client/store/db.h"
 
 #define UPLOAD_SOURCE_PATH_MAX 4096
 
@@ -26,11 +28,15 @@ struct pending_upload_file {
 };
 
 struct pending_upload {
-	uint64_t id;		      /* row ID, increasing from 1 */
+	uint64_t id;		      /* row ID; older uploads have lower ones */
 	uint64_t to;		      /* account or group */
 	uint8_t mid[CONTENT_MID_LEN]; /* message ID */
-	struct span text;
-	unsigned n; /* number of files, 1 to CONTENT_ATTACHMENTS_MAX */
+	struct span text, mentions;   /* as in struct content */
+	uint64_t reply_author;	      /* 0 unless the message is a reply */
+	uint8_t reply_mid[CONTENT_MID_LEN];
+	uint32_t timer_s, ttl_s;
+	bool original; /* the files keep their metadata */
+	unsigned n;    /* number of files, 1 to CONTENT_ATTACHMENTS_MAX */
 	struct pending_upload_file file[CONTENT_ATTACHMENTS_MAX];
 };
 
@@ -42,37 +48,27 @@ int pending_upload_decode(struct pending_upload *upload, uint64_t id, const void
 /* Builds the message content, which borrows from the upload. */
 void pending_upload_content(struct content *c, const struct pending_upload *upload);
 
-/* Returns the path of a staging file, which the caller frees. */
-char *pending_upload_path(const char *dir, uint64_t id, unsigned index);
+/* Returns ERR_INVALID or ERR_TOO_LARGE if the message could not be sent after its upload. */
+int pending_upload_check(const struct pending_upload *upload, struct err *e);
 
-/* The arguments of staging_job_run(). Another thread may access `done` and `stop` atomically. */
-struct staging_job {
-	int fd;
-	const char *path;
-	struct attachment *attachment;
-	struct rand *rand;
-	uint64_t done; /* bytes read so far */
-	bool stop;     /* set to cancel the job */
-};
+/* Returns true if two uploads result from the same draft and the same, unchanged source files. */
+bool pending_upload_same(const struct pending_upload *a, const struct pending_upload *b);
 
-/* Encrypts the rest of `fd` into a new, synced file at `path`, and sets the attachment's object
- * ID, key, length and digest. Returns ERR_CLOSED if canceled, ERR_TOO_LARGE or an I/O error. */
-int staging_job_run(struct staging_job *job, struct err *e);
+/* ---- Persistence (client/messenger/pending_uploads.c), in any process -------------------- */
 
-/* ---- persistence (client/messenger/pending_uploads.c) ------------------------------------ */
+/* Returns the lowest ID above `after`, or 0. */
+uint64_t pending_upload_next(struct db *db, uint64_t after);
+uint64_t pending_upload_count(struct db *db);
+bool pending_upload_exists(struct db *db, uint64_t id);
 
-/* Calls `each` for every row, in unspecified order. The callback may take over `bytes`, and
- * must then wipe it. */
-void pending_upload_each(const struct messenger *m,
-			 void (*each)(void *arg, uint64_t id, struct buf *bytes), void *arg);
+/* Reads a row. The spans point into `storage`, which the caller wipes. Returns ERR_CHECKSUM or
+ * ERR_FORMAT if the row is missing or corrupt. */
+int pending_upload_load(struct db *db, const struct vault *v, uint64_t id,
+			struct pending_upload *upload, struct buf *storage);
 
-/* Inserts or replaces the row and syncs. Returns ERR_INVALID or ERR_TOO_LARGE, storing nothing,
- * if the message is malformed or too large to send. */
-int pending_upload_store(struct messenger *m, const struct pending_upload *upload, struct err *e);
-int pending_upload_delete(struct messenger *m, uint64_t id, struct err *e);
-
-/* Atomically moves the message to the outbox and syncs. On ERR_FULL, retry later. */
-int pending_upload_send(struct messenger *m, const struct pending_upload *upload, uint64_t *seq,
-			struct err *e);
+/* Insert or replace, and delete, a row in the open transaction. */
+void pending_upload_store(struct db *db, const struct vault *v, struct rand *rand,
+			  const struct pending_upload *upload);
+void pending_upload_delete(struct db *db, uint64_t id);
 
 #endif

@@ -25,7 +25,7 @@
 #include "media/tus.h"
 #include "media/upload.h"
 #include "gateway/rest/routes.h"
-#include "media/image.h"
+#include "base/os/image_job.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,7 +1,7 @@
 /* Fuzzes the detection of a file's media type from its leading bytes. The input after the first
  * NUL also serves as the type that the sender declared. */
 #include "base/assert.h"
-#include "tools/lib/sniff.h"
+#include "base/codec/sniff.h"
 
 #include <stdint.h>
 #include <stdlib.h>

@@ -2,7 +2,7 @@
  * the same bytes if it is accepted. Attachment names must be sanitized into safe file names. */
 #include "base/assert.h"
 #include "base/codec/utf8.h"
-#include "client/transfer/download.h"
+#include "client/uv/download_file.h"
 #include "client/transfer/upload.h"
 
 #include <stdlib.h>

@@ -6,7 +6,7 @@
  *   4. The decoded pixels are encoded as the output image, the BlurHash and the thumbnail. */
 #include "tools/quipu-image/transcode.h"
 #include "base/bytes.h"
-#include "tools/lib/sniff.h"
+#include "base/codec/sniff.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,5 +1,6 @@
 /* Opens an untrusted video with a restricted set of FFmpeg demuxers and decoders. */
 #include "tools/quipu-video/input.h"
+#include "base/os/video_job.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -126,7 +127,7 @@ static int validate_streams(const struct input *in, struct err *e)
 	for (i = 0; i < in->f->nb_streams; i++)
 		if (in->f->streams[i]->codecpar->codec_type == AVMEDIA_TYPE_VIDEO)
 			return 0;
-	return err_set(e, ERR_INVALID, "the file has no video stream");
+	return err_set(e, ERR_INVALID, VIDEO_NO_STREAM);
 }
 
 int input_open(struct input *in, int fd, struct err *e)

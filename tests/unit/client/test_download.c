@@ -1,6 +1,6 @@
 /* Tests attachment files on disk: encryption into a staging file for upload, and decryption of a
  * download. Covers resuming after a restart, corruption, a full disk and malicious file names. */
-#include "client/transfer/download.h"
+#include "client/uv/download_file.h"
 #include "client/transfer/upload.h"
 
 #include <setjmp.h>

@@ -1,5 +1,5 @@
 /* Runs quipu-image as a child process and validates its output. */
-#include "media/image.h"
+#include "base/os/image_job.h"
 #include "base/assert.h"
 #include "base/os/helper_program.h"
 

@@ -1,8 +1,8 @@
 /* Extracts a preview frame from an untrusted video, or strips its metadata. The work runs
  * asynchronously in quipu-video, a sandboxed child process without file system or network
  * access. */
-#ifndef QUIPU_TOOLS_LIB_VIDEO_H
-#define QUIPU_TOOLS_LIB_VIDEO_H
+#ifndef QUIPU_BASE_OS_VIDEO_JOB_H
+#define QUIPU_BASE_OS_VIDEO_JOB_H
 
 #include "base/os/child.h"
 
@@ -10,6 +10,8 @@
 
 #define VIDEO_FRAME_MAX (4u << 20)     /* bytes; enough for a PNG of 640 by 640 pixels */
 #define VIDEO_PREVIEW_TIMEOUT_MS 60000 /* the child also limits itself to 20 s of CPU time */
+/* The message of the ERR_INVALID that reports a valid file with, at most, sound. */
+#define VIDEO_NO_STREAM "the file has no video stream"
 
 struct video_job {
 	/* Input, borrowed until done() is called or the job is canceled. */
@@ -28,7 +30,7 @@ struct video_job {
 	const uint8_t *frame;	/* PNG */
 	size_t frame_len;	/* 0 if no frame could be decoded; see `reason` */
 	char reason[200];
-	/* Private to video.c. */
+	/* Private to video_job.c. */
 	struct child child;
 	const char *argv[3];
 	char *path;

@@ -1,8 +1,8 @@
 /* Sanitizes untrusted images by re-encoding them in quipu-image (tools/quipu-image/main.c), a
  * sandboxed process without file or network access. The result is rotated upright, converted to
  * sRGB and stripped of metadata such as location, time and camera. */
-#ifndef QUIPU_MEDIA_IMAGE_H
-#define QUIPU_MEDIA_IMAGE_H
+#ifndef QUIPU_BASE_OS_IMAGE_JOB_H
+#define QUIPU_BASE_OS_IMAGE_JOB_H
 
 #include "base/os/child.h"
 
@@ -45,7 +45,7 @@ struct image_job {
 	char blurhash[65];
 	const uint8_t *bytes, *thumbnail;
 	size_t len, thumbnail_len; /* the thumbnail is WebP; its length is 0 if there is none */
-	/* Private to image.c. */
+	/* Private to image_job.c. */
 	struct child child;
 	const char *argv[IMAGE_ARGS_MAX];
 	char edge_text[12];

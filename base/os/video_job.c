@@ -1,5 +1,5 @@
 /* Runs quipu-video as a child process and validates its output. */
-#include "tools/lib/video.h"
+#include "base/os/video_job.h"
 #include "base/os/helper_program.h"
 
 #include <jansson.h>

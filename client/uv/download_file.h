@@ -3,8 +3,8 @@
  * The plaintext is written to DIR/quipu-OBJECT.part, from which a later attempt can resume.
  * Once the digest is verified, the file is renamed atomically to DIR/NAME, or to "NAME (2)" and
  * so on if that exists. The caller performs the network I/O. These functions block on the disk. */
-#ifndef QUIPU_CLIENT_TRANSFER_DOWNLOAD_H
-#define QUIPU_CLIENT_TRANSFER_DOWNLOAD_H
+#ifndef QUIPU_CLIENT_UV_DOWNLOAD_FILE_H
+#define QUIPU_CLIENT_UV_DOWNLOAD_FILE_H
 
 #include "client/content/attachment.h"
 

@@ -1,5 +1,5 @@
 /* Decrypts an attachment into a resumable partial file, then verifies and renames it. */
-#include "client/transfer/download.h"
+#include "client/uv/download_file.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"

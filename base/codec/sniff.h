@@ -2,8 +2,8 @@
  * unrecognized input never reaches one. The signatures come from
  * https://mimesniff.spec.whatwg.org, ISO/IEC 14496-12 section 4.3, and the formats'
  * specifications. */
-#ifndef QUIPU_TOOLS_LIB_SNIFF_H
-#define QUIPU_TOOLS_LIB_SNIFF_H
+#ifndef QUIPU_BASE_CODEC_SNIFF_H
+#define QUIPU_BASE_CODEC_SNIFF_H
 
 #include <stdbool.h>
 #include <stddef.h>
