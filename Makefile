@@ -31,7 +31,8 @@
 #   make clean          delete build outputs
 #
 # MODE=release|debug|asan|tsan selects the build directory build/MODE; assertions are always
-# enabled. V=1 prints commands, and WERROR=1 makes warnings fatal.
+# enabled. V=1 prints commands, and WERROR=1 makes warnings fatal. NO_MEDIA_TOOLS=1 omits
+# quipu-image and quipu-video, which need libvips and FFmpeg; sending photos then fails.
 
 MODE ?= release
 B := build/$(MODE)
@@ -63,13 +64,9 @@ MODULES := base log consensus services push media gateway client
 # MODULE/ becomes libMODULE.a, tools/NAME/ becomes the program NAME, and each C file under
 # tests/unit/ becomes a test program.
 #
-# quipu-image is built only if libvips is installed, and not under TSan, which cannot see that
-# library's locks.
-IMAGE_TOOL := $(if $(and $(wildcard /usr/include/vips/vips.h),$(wildcard \
-	/usr/include/seccomp.h),$(filter-out tsan,$(MODE))),quipu-image)
-# quipu-video also needs the FFmpeg libraries.
-VIDEO_TOOL    := $(if $(and $(IMAGE_TOOL),$(wildcard /usr/include/*/libavformat/avformat.h)),quipu-video)
-PROGRAMS := $(IMAGE_TOOL) $(VIDEO_TOOL) $(filter-out quipu-image quipu-video, \
+# quipu-image and quipu-video are not built under TSan, which cannot see their libraries' locks.
+MEDIA_TOOLS := $(if $(NO_MEDIA_TOOLS)$(filter tsan,$(MODE)),,quipu-image quipu-video)
+PROGRAMS := $(MEDIA_TOOLS) $(filter-out quipu-image quipu-video, \
 	$(patsubst tools/%/main.c,%,$(wildcard tools/*/main.c)))
 UNITS   := $(patsubst %.c,%,$(wildcard tests/unit/*/*.c))
 SIM     := $(wildcard tests/sim/*.c)
@@ -168,21 +165,8 @@ $(B)/obj/tools/quipu-image/transcode.o: ALL_CFLAGS += \
 LIBS_quipu-video = $(shell pkg-config --libs libavformat libavcodec libswscale libavutil libseccomp)
 $(B)/quipu-video: $(B)/obj/tools/quipu-image/sandbox.o
 
-# After installing the media libraries, a recursive make is needed to detect them.
-.PHONY: media-tools
-ifeq ($(MODE),tsan)
-media-tools:
-else ifeq ($(and $(IMAGE_TOOL),$(VIDEO_TOOL)),)
-media-tools: setup-media-tools $(MODULE_LIBS) $(B)/libtools.a $(IMAGE_TOOL:%=$(B)/%)
-	$(Q)$(MAKE) --no-print-directory $(B)/quipu-image $(B)/quipu-video
-programs: no-media-tools
-.PHONY: no-media-tools
-no-media-tools:
-	@echo "  No $(if $(IMAGE_TOOL),,quipu-image, no )quipu-video: libvips or ffmpeg's libraries" \
-		"are missing; tools/dev/setup media-tools installs them"
-else
-media-tools: setup-media-tools $(B)/quipu-image $(B)/quipu-video
-endif
+$(call objects,$(call sources,tools/quipu-image) $(call sources,tools/quipu-video),$(B)): \
+	| build/.setup-media
 
 # C programs that the interoperability tests drive.
 $(B)/tests/interop/%: $(B)/obj/tests/interop/%.o $(B)/libclient.a $(B)/libpush.a $(B)/libbase.a \
@@ -246,13 +230,16 @@ build/.setup: tools/dev/setup tools/dev/packages
 	@mkdir -p build
 	$(Q)tools/dev/setup build test
 	@touch $@
+build/.setup-media: tools/dev/packages | build/.setup
+	$(Q)tools/dev/setup media-tools
+	@touch $@
 build/deps/.done: tools/dev/deps | build/.setup
 	$(Q)CC='$(lastword $(CC))' tools/dev/deps # CC may be "ccache gcc"
 	@touch $@
 $(DEPS_LIBS): build/deps/.done ;
 
 # This must be a static pattern rule, because make skips implicit rules for phony targets.
-SETUPS = setup-media-tools setup-fuzz setup-format setup-tidy setup-fresh setup-interop setup-torture
+SETUPS = setup-media-tests setup-fuzz setup-format setup-tidy setup-fresh setup-interop setup-torture
 .PHONY: $(SETUPS)
 $(SETUPS): setup-%:
 	$(Q)tools/dev/setup $*
@@ -260,6 +247,7 @@ $(SETUPS): setup-%:
 # ---- Test suites -------------------------------------------------------------------------
 
 .PHONY: check test unit sim scenario sanitize fuzz fuzz-api fuzz-smoke mutants interop replays torture
+MEDIA_TESTS = $(if $(MEDIA_TOOLS),setup-media-tests)
 RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' \
 	PYTHON=$(PYTHON) tools/dev/tests
 
@@ -271,7 +259,7 @@ replays: | build/.setup build/deps/.done
 	$(Q)$(MAKE) --no-print-directory MODE=asan replays
 endif
 
-test: programs media-tools $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) replays
+test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(if $(SIM),$(B)/quipu-sim) replays
 	$(RUN_TESTS) unit fuzz-smoke sim scenario
 check: SEEDS = 4
 check: programs tests setup-format
@@ -281,7 +269,7 @@ unit: $(UNITS:%=$(B)/%)
 	$(RUN_TESTS) unit
 sim: $(B)/quipu-sim
 	$(RUN_TESTS) sim
-scenario: programs media-tools $(B)/torture-shim.so
+scenario: programs $(MEDIA_TESTS) $(B)/torture-shim.so
 	$(RUN_TESTS) scenario
 # Runs both modes even if the first one fails.
 sanitize:
@@ -290,14 +278,14 @@ sanitize:
 		$(MAKE) --no-print-directory -k MODE=$$mode tested || rc=1; \
 	done; exit $$rc
 .PHONY: tested
-tested: programs media-tools $(UNITS:%=$(B)/%) $(B)/quipu-sim
+tested: programs $(MEDIA_TESTS) $(UNITS:%=$(B)/%) $(B)/quipu-sim
 	$(RUN_TESTS) unit sim scenario
 fuzz-smoke: replays
 	$(RUN_TESTS) fuzz-smoke
 fuzz: $(FUZZERS:%=build/fuzz/fuzz_%)
 	$(Q)ONLY='$(ONLY)' FUZZ_SECONDS=$(FUZZ_SECONDS) tools/dev/fuzz
 fuzz-api: | build/.setup build/deps/.done
-	$(Q)$(MAKE) --no-print-directory MODE=asan build/asan/quipud $(IMAGE_TOOL:%=build/asan/%)
+	$(Q)$(MAKE) --no-print-directory MODE=asan build/asan/quipud $(MEDIA_TOOLS:%=build/asan/%)
 	$(Q)QUIPU_BUILD=$(CURDIR)/build/asan $(PYTHON) tests/apifuzz/run.py \
 		--minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 mutants: $(B)/quipu-sim
@@ -330,7 +318,7 @@ fresh: setup-fresh
 # ---- Maintenance -------------------------------------------------------------------------
 
 .PHONY: tidy fmt docs install install-library clean help
-tidy: programs setup-format setup-tidy setup-media-tools | build/.setup build/deps/.done
+tidy: programs setup-format setup-tidy | build/.setup build/deps/.done
 	$(Q)tools/dev/tidy
 fmt: setup-format
 	$(Q)tools/dev/format

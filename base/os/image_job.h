@@ -51,7 +51,7 @@ struct image_job {
 	char edge_text[12];
 };
 
-/* Returns true if the helper is installed. It is built only where libvips is available. */
+/* Returns true if the helper is installed. */
 bool image_helper_installed(void);
 
 /* Queues a job. Returns 0 and calls done() once, later; or returns ERR_FULL if the queue is

@@ -36,7 +36,7 @@ struct video_job {
 	char *path;
 };
 
-/* Returns true if quipu-video is installed. It is built only if FFmpeg is available. */
+/* Returns true if quipu-video is installed. */
 bool video_available(void);
 
 /* Queues the job. Returns 0 and calls done() later, never from within this call. Returns
