@@ -1,6 +1,7 @@
 /* Encodes, decodes and validates message content. content.h describes the format. */
 #include "client/content/content.h"
 #include "base/assert.h"
+#include "base/codec/utf8.h"
 #include "base/proto/message_class.h"
 
 #define F(name) (1u << CONTENT_F_##name)
@@ -157,6 +158,8 @@ int content_encode(const struct content *c, struct buf *out, struct err *e)
 
 	AN(c->kind > 0 && c->kind < CONTENT_KINDS);
 	error = validation_error(c);
+	if (!error && !utf8_valid(c->text.p, c->text.n))
+		error = "the text is not valid UTF-8";
 	if (error)
 		return err_set(e, ERR_INVALID, "cannot encode message: %s", error);
 	for (i = 0; i < c->attachments_n; i++)

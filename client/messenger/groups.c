@@ -10,7 +10,8 @@
  * A deleted account has no device lists, and the server can claim this of any account. Its changes
  * are therefore provisional ("unverified") until a later change, signed by an earlier member,
  * confirms them through the hash chain. Until then the state is not stored, nothing is encrypted
- * for it, and the fetch continues. If the fetch ends first, the changes are rejected. */
+ * for it, and the fetch continues. If the fetch ends first, the changes are rejected, until such a
+ * member confirms them in a message (messenger_group_confirm()). */
 #include "client/messenger/groups.h"
 #include "base/alloc.h"
 #include "client/messenger/directory.h"
@@ -128,6 +129,49 @@ void groups_request_changes(struct messenger_group *g)
 	g->tries = 0;
 }
 
+enum { ROW_BEHIND = 2 };
+
+static void set_behind(struct messenger *m, struct messenger_group *g, bool behind)
+{
+	if (g->behind != behind)
+		messenger_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, ROW_BEHIND, "\1", behind);
+	g->behind = behind;
+}
+
+void groups_load_behind(struct messenger *m, const struct client_row *row)
+{
+	struct messenger_group *g;
+
+	if (row->sub != ROW_BEHIND)
+		return;
+	g = groups_find_or_add(m, row->id);
+	g->behind = true;
+	groups_request_changes(g);
+}
+
+void groups_schedule_recheck(struct messenger *m, struct messenger_group *g)
+{
+	if (!g->recheck_us)
+		g->recheck_us = clock_us(m->cfg.clock) + GROUP_RECHECK_US;
+}
+
+static void outdate_fetch(struct messenger *m, const struct messenger_group *g)
+{
+	if (m->call == CALL_GET_GROUP_CHANGES && m->call_account == g->group)
+		m->call_outdated = true;
+}
+
+void groups_on_hint(struct messenger *m, struct messenger_group *g)
+{
+	if (g->hints >= GROUP_HINTS_MAX) {
+		groups_schedule_recheck(m, g);
+		return;
+	}
+	g->hints++;
+	groups_request_changes(g);
+	outdate_fetch(m, g);
+}
+
 /* ---- changes -------------------------------------------------------------- */
 
 enum change_result { CHANGE_OK, CHANGE_DEFERRED, CHANGE_INVALID };
@@ -169,12 +213,12 @@ static void record_confirmers(struct messenger_group *g)
 
 /* Returns true if a signed change confirms the unverified changes before it. A member that those
  * changes added cannot confirm them, because the server may have forged them to add an account of
- * its own. A join confirms nothing, because it is signed over a hash that the server supplies. A
- * device that reads the group's history for the first time accepts any signer, because the earlier
- * members of an old group may all have left. */
+ * its own. A join confirms nothing, because it is signed over a hash that the server supplies. Up to
+ * this account's admission any signer is accepted, because the earlier members of an old group may
+ * all have left, and the member that admitted this account signed that part of the history. */
 static bool confirms_changes(const struct messenger_group *g, const struct groupchange *c)
 {
-	return !g->established ||
+	return !(g->established || g->admitted) ||
 	       (c->action != GROUPCHANGE_JOIN && map_get(&g->confirmers, c->actor));
 }
 
@@ -188,11 +232,8 @@ static enum change_result verify_signature(struct messenger *m, struct messenger
 	const uint8_t *key = find_signing_key(g, contact, c->device);
 
 	/* Server statements need no signature, because they only revoke access. */
-	if (groupchange_is_server_issued(c)) {
-		if (c->actor != m->cfg.account)
-			messenger_lookup(m, c->actor);
+	if (groupchange_is_server_issued(c))
 		return CHANGE_OK;
-	}
 	if (key && groupchange_verify(c, key, NULL))
 		return CHANGE_INVALID;
 	if (key) {
@@ -255,6 +296,42 @@ static void mark_readable_from_now(struct messenger *m, struct messenger_group *
 	messenger_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, 1, row, sizeof row);
 }
 
+/* Confirms the history up to the applied change `c` if its hash is known from a source other than
+ * the server: the invitation that this device holds, or a message from an earlier member. */
+static void confirm_by_hash(const struct messenger *m, struct messenger_group *g,
+			    const struct groupchange *c)
+{
+	uint64_t member = g->confirmation.account;
+
+	if (c->action == GROUPCHANGE_INVITE &&
+	    !prim_is_zero(g->invite.seed, sizeof g->invite.seed) &&
+	    memcmp(c->hash, g->invite.change_hash, sizeof g->invite.change_hash) == 0) {
+		g->unverified = false;
+		g->admitted = true;
+	}
+	if (member && c->epoch == g->confirmation.epoch &&
+	    memcmp(c->hash, g->confirmation.hash, sizeof c->hash) == 0 &&
+	    (member == m->cfg.account || map_get(&g->confirmers, member)))
+		g->unverified = g->invalid_history = false;
+}
+
+/* From this account's admission on, only the members of that time can confirm changes. */
+static void check_admission(const struct messenger *m, struct messenger_group *g)
+{
+	if (g->established || g->admitted || !groupstate_role(&g->state, m->cfg.account))
+		return;
+	g->admitted = true;
+	if (g->unverified)
+		record_confirmers(g);
+}
+
+/* Returns true if the change can be the next one. Its signer's keys are fetched only then. */
+static bool may_follow(const struct messenger_group *g, const struct groupchange *c)
+{
+	return c->epoch == g->state.epoch + 1 &&
+	       memcmp(c->previous, g->state.hash, sizeof c->previous) == 0;
+}
+
 static enum change_result apply_change(struct messenger *m, struct messenger_group *g,
 				       const void *bytes, size_t n)
 {
@@ -268,7 +345,7 @@ static enum change_result apply_change(struct messenger *m, struct messenger_gro
 		return CHANGE_INVALID;
 	if (c.epoch <= g->state.epoch)
 		return CHANGE_OK;
-	result = verify_signature(m, g, &c, &unverified);
+	result = may_follow(g, &c) ? verify_signature(m, g, &c, &unverified) : CHANGE_INVALID;
 	if (result != CHANGE_OK)
 		return result;
 	if (unverified && !g->unverified)
@@ -279,6 +356,14 @@ static enum change_result apply_change(struct messenger *m, struct messenger_gro
 	/* Any later signature of this account may come from the server. */
 	if (c.action == GROUPCHANGE_REREGISTERED || c.action == GROUPCHANGE_ERASED)
 		map_del(&g->confirmers, c.actor);
+	confirm_by_hash(m, g, &c);
+	check_admission(m, g);
+	if (groupchange_is_server_issued(&c) && c.actor != m->cfg.account)
+		messenger_lookup(m, c.actor);
+	if (!g->unverified && !groupchange_is_server_issued(&c))
+		g->invalid_history = false;
+	if (!g->unverified)
+		g->hints = g->rechecks = 0;
 	g->lookup_account = 0;
 	if (groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE)
 		g->not_found = false;
@@ -330,6 +415,7 @@ static void reject_history(struct messenger *m, struct messenger_group *g)
 		memset(&g->state, 0, sizeof g->state);
 		load_state(m, g);
 		g->unverified = false;
+		g->admitted = groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE;
 	}
 	messenger_emit(m, MESSENGER_EV_ALARM, g->group,
 		       "the server returned a group change that failed verification");
@@ -347,6 +433,11 @@ enum messenger_call groups_next_request(struct messenger *m, struct messenger_gr
 							  contacts_find(m, g->lookup_account) :
 							  NULL;
 
+	if (g->recheck_us && clock_us(m->cfg.clock) >= g->recheck_us) {
+		g->recheck_us = 0;
+		g->rechecks++;
+		groups_request_changes(g);
+	}
 	if (clock_us(m->cfg.clock) < g->retry_us ||
 	    (contact && (lookup_pending(contact) || contact->want_history)))
 		return CALL_NONE;
@@ -380,6 +471,14 @@ static void on_change(void *arg, const void *p, size_t n)
 		batch->result = apply_change(batch->messenger, batch->group, p, n);
 }
 
+static void finish_fetch(struct messenger *m, struct messenger_group *g)
+{
+	g->want_changes = false;
+	g->checked_n = m->call_last_deferred;
+	if (!g->recheck_us)
+		set_behind(m, g, false);
+}
+
 static void on_changes_response(struct messenger *m, struct messenger_group *g, unsigned status,
 				const char *body, size_t n)
 {
@@ -393,7 +492,7 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 		return;
 	}
 	if (status == 404) {
-		g->want_changes = false;
+		finish_fetch(m, g);
 		g->not_found = true;
 		if (g->pending && g->pending->change.action != GROUPCHANGE_JOIN)
 			groups_finish_change(m, g, "not-member");
@@ -410,7 +509,7 @@ static void on_changes_response(struct messenger *m, struct messenger_group *g, 
 		reject_history(m, g);
 	} else if (batch.result == CHANGE_OK && batch.n == 0) {
 		/* An empty page means that the state is current. */
-		g->want_changes = false;
+		finish_fetch(m, g);
 		g->established = g->state.epoch != 0;
 		resume_messages(m, g);
 	}
@@ -445,17 +544,63 @@ void groups_on_response(struct messenger *m, enum messenger_call call, struct me
 
 /* ---- application interface --------------------------------------------------------------- */
 
+/* Returns true if applying the change would start a device list lookup. */
+static bool needs_lookup(struct messenger *m, const struct messenger_group *g, const void *change,
+			 size_t n)
+{
+	const struct messenger_contact *contact;
+	struct groupchange c;
+
+	if (groupchange_decode(&c, change, n, NULL) || groupchange_is_server_issued(&c))
+		return false;
+	contact = contacts_find(m, c.actor);
+	return !contact || !find_signing_key(g, contact, c.device);
+}
+
 void messenger_on_group_notice(struct messenger *m, uint64_t group, const void *change, size_t n)
 {
 	struct messenger_group *g = groups_find_or_add(m, group);
+	uint32_t epoch = g->state.epoch;
 
 	/* Use the change in the notice if possible, because a removed member cannot fetch it. */
-	if (n && apply_change(m, g, change, n) == CHANGE_OK && g->state.epoch && !g->unverified)
+	if (n && (g->hints < GROUP_HINTS_MAX || !needs_lookup(m, g, change, n)) &&
+	    apply_change(m, g, change, n) == CHANGE_OK && g->state.epoch && !g->unverified) {
 		g->want_decrypt = true;
-	else
+		if (g->state.epoch != epoch)
+			outdate_fetch(m, g);
+		return;
+	}
+	set_behind(m, g, true);
+	groups_on_hint(m, g);
+	if (g->unverified)
 		groups_request_changes(g);
-	if (m->call == CALL_GET_GROUP_CHANGES && m->call_account == group)
-		m->call_outdated = true;
+}
+
+enum messenger_group_status messenger_group_status(const struct messenger *m, uint64_t group)
+{
+	const struct messenger_group *g = groups_find(m, group);
+
+	if (g && (g->want_changes || g->unverified))
+		return MESSENGER_GROUP_FETCHING;
+	return g && g->invalid_history ? MESSENGER_GROUP_REJECTED : MESSENGER_GROUP_CURRENT;
+}
+
+void messenger_group_confirm(struct messenger *m, uint64_t group, uint64_t account, uint32_t epoch,
+			     const uint8_t hash[SHA256_LEN])
+{
+	struct messenger_group *g = groups_find(m, group);
+
+	if (!g)
+		return;
+	if (epoch == g->state.epoch && memcmp(hash, g->state.hash, SHA256_LEN) != 0)
+		messenger_emit(m, MESSENGER_EV_ALARM, group,
+			       "another member reports a different history of this group");
+	if (epoch <= g->state.epoch || !g->invalid_history)
+		return;
+	g->confirmation.account = account;
+	g->confirmation.epoch = epoch;
+	memcpy(g->confirmation.hash, hash, SHA256_LEN);
+	groups_on_hint(m, g);
 }
 
 const struct groupstate *messenger_group_state(const struct messenger *m, uint64_t group)

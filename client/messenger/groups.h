@@ -46,6 +46,7 @@ struct messenger_group {
 	struct invitation invite;
 	/* Messages of earlier group epochs were not encrypted for this account. */
 	uint32_t readable_from;
+	bool behind; /* a notice could not be applied, and no fetch has completed since */
 	/* The remaining fields are not persisted. */
 	struct pending_group_change *pending; /* may be NULL */
 	bool want_changes;		      /* newer changes must be fetched */
@@ -57,12 +58,23 @@ struct messenger_group {
 	bool unverified;	 /* the latest changes have no verifiable signature */
 	struct map confirmers;	 /* while unverified: the accounts that may confirm them */
 	bool established;	 /* this device has finished its first read of the history */
+	bool admitted;		 /* that first read has reached this account's admission */
+	struct {
+		uint64_t account; /* 0 if there is none */
+		uint32_t epoch;
+		uint8_t hash[SHA256_LEN];
+	} confirmation;	     /* see messenger_group_confirm() */
+	unsigned hints;	     /* calls of groups_on_hint() since the last applied change */
+	unsigned rechecks;   /* delayed fetches since then */
+	uint64_t recheck_us; /* time of the next delayed fetch, or 0 */
+	uint64_t checked_n;  /* a complete fetch began after this inbox number was deferred */
 	struct group_pointers pointers;
-	unsigned tries;		 /* failed HTTP requests */
-	uint64_t retry_us;	 /* end of the backoff after a failed request */
-	uint64_t key_request_us; /* when to request missing sender keys, or 0 */
-	unsigned key_requests;	 /* rounds of such requests so far */
-	bool requesting_keys;	 /* a round is in progress */
+	unsigned tries;		   /* failed HTTP requests */
+	uint64_t retry_us;	   /* end of the backoff after a failed request */
+	uint64_t key_request_us;   /* when to request missing sender keys, or 0 */
+	unsigned key_requests;	   /* rounds of such requests so far */
+	uint64_t key_request_from; /* the sender whose message started those rounds */
+	bool requesting_keys;	   /* a round is in progress */
 };
 
 /* groups.c */
@@ -72,6 +84,17 @@ int groups_load(struct messenger *m, uint64_t group);
 void groups_store(struct messenger *m, const struct messenger_group *g);
 void groups_free(struct messenger_group *g);
 void groups_request_changes(struct messenger_group *g);
+/* Resumes the fetch that a KEYSTORE_GROUP_EPOCHS row shows to be unfinished. */
+void groups_load_behind(struct messenger *m, const struct client_row *row);
+
+/* Fetches the changes after an unverified hint, such as a notice or a message, that there are new
+ * ones. Sends wait for a fetch, so after GROUP_HINTS_MAX hints that led to no change, further ones
+ * only call groups_schedule_recheck(). */
+#define GROUP_HINTS_MAX 8
+void groups_on_hint(struct messenger *m, struct messenger_group *g);
+/* Fetches the changes after GROUP_RECHECK_US, unless that is already scheduled. */
+#define GROUP_RECHECK_US 5000000ull
+void groups_schedule_recheck(struct messenger *m, struct messenger_group *g);
 
 /* Returns the request that is due for this group, after filling in m->path and m->body. */
 enum messenger_call groups_next_request(struct messenger *m, struct messenger_group *g);

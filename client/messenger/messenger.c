@@ -143,6 +143,8 @@ static void load_row(void *arg, const struct client_row *r)
 {
 	struct load_state *l = arg;
 
+	if (r->table == KEYSTORE_GROUP_EPOCHS)
+		groups_load_behind(l->messenger, r);
 	if (l->rv == 0 && r->table == KEYSTORE_GROUP) {
 		l->rv = groups_load(l->messenger, r->id);
 		if (l->rv)

@@ -224,8 +224,23 @@ int messenger_group_change(struct messenger *m, uint64_t group,
  * none or if this device does not know its seed. */
 bool messenger_group_invite(const struct messenger *m, uint64_t group, struct invitation *out);
 
-/* Handles the server's "group-changed" event. n is 0 if the change was not included. */
+/* Handles the server's "group-changed" event, or any other sign that the group has newer changes.
+ * n is 0 if the change is not included. */
 void messenger_on_group_notice(struct messenger *m, uint64_t group, const void *change, size_t n);
+
+enum messenger_group_status {
+	MESSENGER_GROUP_CURRENT,  /* no newer change is known to exist */
+	MESSENGER_GROUP_FETCHING, /* changes are being fetched or verified */
+	MESSENGER_GROUP_REJECTED, /* the server's history failed verification */
+};
+enum messenger_group_status messenger_group_status(const struct messenger *m, uint64_t group);
+
+/* Reports the epoch and hash of the history that a member has verified, as received from that
+ * member in an encrypted message. If this device has rejected the history because it lacks the keys
+ * of an erased account, this has the effect of a change signed by that member. If this device has
+ * another history of the same length, it raises MESSENGER_EV_ALARM. */
+void messenger_group_confirm(struct messenger *m, uint64_t group, uint64_t account, uint32_t epoch,
+			     const uint8_t hash[SHA256_LEN]);
 
 /* Returns the group's state, which is valid until the group changes, or NULL if it is unknown. */
 const struct groupstate *messenger_group_state(const struct messenger *m, uint64_t group);

@@ -45,7 +45,7 @@ enum messenger_table {
 	/* Two fields of struct messenger_group (groups.h). (group, 0) holds list_epochs, as pairs
 	 * of account ID (u64) and the latest device list epoch that the group recorded for it
 	 * (u32). (group, 1) holds readable_from, the first group epoch whose messages were
-	 * encrypted for this account (u32). */
+	 * encrypted for this account (u32). (group, 2) exists while `behind` is set. */
 	KEYSTORE_GROUP_EPOCHS,
 	KEYSTORE_KEY_LOG,    /* (shard, 0): pinned tree head */
 	KEYSTORE_UPLOAD,     /* (upload ID, 0): message awaiting its attachments */

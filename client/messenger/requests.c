@@ -598,6 +598,8 @@ uint64_t messenger_deadline_us(const struct messenger *m)
 
 		if ((g->want_changes || g->pending || g->pointers.n) && g->retry_us < deadline)
 			deadline = g->retry_us;
+		if (g->recheck_us && g->recheck_us < deadline && m->call == CALL_NONE)
+			deadline = g->recheck_us;
 		if (g->key_request_us && g->key_request_us < deadline)
 			deadline = g->key_request_us;
 	}

@@ -385,6 +385,24 @@ static bool retention_expired(const struct messenger *m, const struct client_in_
 	return messenger_now_ms(m) > envelope->record.time_ms + 30ull * 86400000;
 }
 
+#define RECHECKS_MAX 3 /* delayed fetches for a message's epoch, in case a replica is lagging */
+
+/* Fetches the group changes that inbox record n depends on. Returns false if they do not exist:
+ * the sender chooses the epoch that its message claims. */
+static bool await_changes(struct messenger *m, struct messenger_group *g, uint64_t n)
+{
+	bool checked = m->retrying_deferred && n <= g->checked_n;
+
+	if ((m->retrying_deferred && (g->not_found || g->invalid_history)) ||
+	    (checked && g->rechecks >= RECHECKS_MAX))
+		return false;
+	if (checked)
+		groups_schedule_recheck(m, g);
+	else
+		groups_on_hint(m, g);
+	return true;
+}
+
 enum client_decrypt_result groups_decrypt(struct messenger *m,
 					  const struct client_in_envelope *envelope,
 					  struct buf *content, struct buf *stored)
@@ -407,10 +425,8 @@ enum client_decrypt_result groups_decrypt(struct messenger *m,
 	if (from.gepoch == 0)
 		return handle_decrypt_failure(m, envelope, ERR_FORMAT);
 	if (from.gepoch > g->state.epoch) {
-		/* The message depends on group changes that this device has not fetched. */
-		if (m->retrying_deferred && (g->not_found || g->invalid_history))
+		if (!await_changes(m, g, rec->n))
 			return handle_decrypt_failure(m, envelope, ERR_PERM);
-		groups_request_changes(g);
 		messenger_defer_envelope(m, envelope);
 		return CLIENT_DECRYPT_DEFERRED;
 	}
@@ -435,6 +451,12 @@ enum client_decrypt_result groups_decrypt(struct messenger *m,
 	if (rv == ERR_NO_SESSION && !retention_expired(m, envelope)) {
 		const struct messenger_task t = { .type = TASK_REQUEST_KEY, .account = rec->from };
 
+		/* Earlier rounds must not use up or delay those for another missing key. */
+		if (!m->retrying_deferred && g->key_requests &&
+		    (!g->key_request_us || g->key_request_from != rec->from))
+			g->key_request_us = g->key_requests = 0;
+		if (!g->key_requests)
+			g->key_request_from = rec->from;
 		/* The delay has already elapsed, for example before a restart. */
 		if (m->retrying_deferred && !g->key_requests &&
 		    messenger_now_ms(m) > rec->time_ms + KEY_DELAY_US / 1000)

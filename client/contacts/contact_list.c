@@ -1,0 +1,329 @@
+/* Blocks and accepts accounts on the server, and keeps a copy of the result. See contact_list.h.
+ *
+ * DB_VALUE_CONTACT holds one byte of STATUS_* bits per account. ID 0 holds the identity key of the
+ * device for which the copy was made. */
+#include "client/contacts/contact_list.h"
+#include "base/map.h"
+#include "client/contacts/if_match.h"
+#include "client/core/modules.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define CONTACTS_MAX 5000 /* the server's limit */
+
+enum {
+	STATUS_ACCEPTED = 1,
+	STATUS_BLOCKED = 2,
+	STATUS_REFUSED = 4, /* the server has refused to accept the account */
+};
+
+/* ---- The local copy ---------------------------------------------------------------------- */
+
+static uint8_t get_status(struct quipu *q, uint64_t account)
+{
+	struct buf b = BUF_INIT;
+	int rv = db_value_get(q->db, DB_VALUE_CONTACT, account, &b);
+	uint8_t status = rv == 0 && b.len == 1 ? b.data[0] : 0;
+
+	buf_release(&b);
+	return status;
+}
+
+static void set_status(struct quipu *q, uint64_t account, uint8_t status)
+{
+	if (status != get_status(q, account))
+		db_value_put(q->db, DB_VALUE_CONTACT, account, &status, status != 0);
+	contacts_list(q)->checked = false;
+}
+
+struct selection {
+	uint8_t mask;
+	struct buf *ids;
+};
+
+static void select_account(void *arg, uint64_t id, struct span value)
+{
+	const struct selection *s = arg;
+
+	if (value.n == 1 && value.p[0] & s->mask)
+		buf_u64(s->ids, id);
+}
+
+static void select_accounts(struct quipu *q, uint8_t mask, struct buf *ids)
+{
+	db_value_each(q->db, DB_VALUE_CONTACT, select_account, &(struct selection){ mask, ids });
+}
+
+/* Forgets the accounts that have a bit of `mask` and are not in `keep`. */
+static void forget_accounts(struct quipu *q, uint8_t mask, const struct map *keep)
+{
+	struct buf ids = BUF_INIT;
+	size_t at;
+
+	select_accounts(q, mask, &ids);
+	for (at = 0; at < ids.len; at += 8)
+		if (!keep || !map_get(keep, get_u64(ids.data + at)))
+			set_status(q, get_u64(ids.data + at), 0);
+	buf_release(&ids);
+}
+
+/* Replaces the copy with a response to GET /v1/contacts. Returns false if that is malformed. */
+static bool store_list(struct quipu *q, const json_t *response)
+{
+	const json_t *list = json_object_get(response, "contacts"), *item;
+	struct map listed;
+	size_t i;
+
+	if (!json_is_array(list) || json_array_size(list) > CONTACTS_MAX)
+		return false;
+	map_init(&listed);
+	json_array_foreach(list, i, item) {
+		const char *id = json_string_value(json_object_get(item, "account"));
+		uint64_t account;
+
+		if (!id || !core_parse_id(id, &account) || is_group_id(account))
+			continue;
+		map_put(&listed, account, q);
+		if (json_is_true(json_object_get(item, "blocked")))
+			set_status(q, account, STATUS_BLOCKED);
+		else if (json_is_true(json_object_get(item, "accepted")))
+			set_status(q, account, STATUS_ACCEPTED);
+	}
+	forget_accounts(q, STATUS_ACCEPTED | STATUS_BLOCKED, &listed);
+	map_release(&listed);
+	return true;
+}
+
+bool contacts_is_blocked(struct quipu *q, uint64_t account)
+{
+	return !is_group_id(account) && get_status(q, account) & STATUS_BLOCKED;
+}
+
+void contact_list_blocked(struct quipu *q, struct buf *ids)
+{
+	select_accounts(q, STATUS_BLOCKED, ids);
+}
+
+void contact_list_recheck(struct quipu *q, uint64_t account)
+{
+	set_status(q, account, get_status(q, account) & STATUS_BLOCKED);
+}
+
+void contact_list_started(struct quipu *q)
+{
+	const uint8_t *key = messenger_identity(q->messenger)->ik.public;
+	struct buf b = BUF_INIT;
+
+	if (db_value_get(q->db, DB_VALUE_CONTACT, 0, &b) || b.len != SIGN_PUBLIC_LEN ||
+	    memcmp(b.data, key, b.len) != 0) {
+		forget_accounts(q, STATUS_ACCEPTED | STATUS_REFUSED, NULL);
+		db_value_put(q->db, DB_VALUE_CONTACT, 0, key, SIGN_PUBLIC_LEN);
+	}
+	contacts_list(q)->checked = false;
+	buf_release(&b);
+}
+
+/* ---- Requests ---------------------------------------------------------------------------- */
+
+struct contact_op {
+	struct core_op op;
+	uint64_t account;
+	uint8_t status; /* to be set */
+	unsigned conflicts;
+	char headers[IF_MATCH_SIZE]; /* empty for an unconditional request */
+};
+
+typedef void response_cb(struct core_op *op, const struct core_response *r);
+
+static void request_list(struct core_op *op, response_cb *done)
+{
+	core_op_request(op, &(struct core_request){ .method = "GET", .path = "/v1/contacts" },
+			done);
+}
+
+static void request_status(struct contact_op *c, response_cb *done)
+{
+	char path[40];
+	struct core_request r = { .method = c->status ? "PUT" : "DELETE",
+				  .path = path,
+				  .headers = *c->headers ? c->headers : NULL };
+
+	snprintf(path, sizeof path, "/v1/contacts/%016" PRIx64, c->account);
+	if (c->status)
+		r.json = json_pack("{s:b}", c->status == STATUS_BLOCKED ? "blocked" : "accepted",
+				   1);
+	core_op_request(&c->op, &r, done);
+}
+
+static const struct core_op_type contact_op_type = { .size = sizeof(struct contact_op),
+						     .needs = CORE_ACTIVE };
+
+static void on_refreshed(struct core_op *op, const struct core_response *r)
+{
+	if (!r->ok)
+		core_op_fail_response(op, r, "cannot fetch the block list");
+	else if (!store_list(op->q, r->json))
+		core_op_fail(op, QUIPU_ERR_SERVER, "contacts",
+			     "cannot fetch the block list: the response is malformed");
+	else
+		core_op_succeed(op);
+}
+
+int quipu_refresh_contacts(struct quipu *q, struct quipu_op *user)
+{
+	struct contact_op *c = core_op_start(q, &contact_op_type, user);
+
+	if (!c)
+		return user->error.code;
+	request_list(&c->op, on_refreshed);
+	return QUIPU_OK;
+}
+
+static void on_block_response(struct core_op *op, const struct core_response *r)
+{
+	const struct contact_op *c = (struct contact_op *)op;
+
+	if (!r->ok) {
+		core_op_fail_response(op, r, "cannot update the contact");
+		return;
+	}
+	set_status(op->q, c->account, c->status);
+	core_op_succeed(op);
+}
+
+int quipu_block(struct quipu *q, uint64_t account, bool blocked, struct quipu_op *user)
+{
+	struct contact_op *c;
+
+	if (!account || is_group_id(account) || account == q->account)
+		return core_op_reject(user, QUIPU_ERR_INVALID, "contacts",
+				      "cannot block or unblock %s",
+				      is_group_id(account) ? "a group" : "your own account");
+	c = core_op_start(q, &contact_op_type, user);
+	if (!c)
+		return user->error.code;
+	c->account = account;
+	c->status = blocked ? STATUS_BLOCKED : contacts_is_named(q, account) ? STATUS_ACCEPTED : 0;
+	request_status(c, on_block_response);
+	return QUIPU_OK;
+}
+
+/* ---- Accepting named accounts ------------------------------------------------------------ */
+
+/* Returns the lowest named account above `after` that has no status, or 0. */
+static uint64_t next_to_accept(struct quipu *q, uint64_t after)
+{
+	const struct crdt *state = core_account_state(q);
+	size_t i;
+
+	for (i = crdt_first(state, CRDT_NAME); i < state->n; i++) {
+		const struct crdt_entry *entry = state->entries[i];
+		uint64_t id;
+
+		if (entry->table != CRDT_NAME)
+			break;
+		id = get_be64(entry->key.p);
+		if (entry->value.n && id > after && !is_group_id(id) && id != q->account &&
+		    !get_status(q, id))
+			return id;
+	}
+	return 0;
+}
+
+static void retry_later(struct core_op *op, const struct core_response *r)
+{
+	struct backoff *backoff = &contacts_list(op->q)->backoff;
+
+	if (r->status && !backoff->failures)
+		core_warn(op->q, QUIPU_ERR_SERVER, "contacts",
+			  "cannot add a contact on the server: HTTP status %u %s", r->status,
+			  r->problem);
+	backoff_fail(backoff, op->q);
+	core_op_succeed(op);
+}
+
+static void on_accepted(struct core_op *op, const struct core_response *r);
+
+/* The write is conditional, so that it cannot undo a block that another device has just made. */
+static void accept_next(struct contact_op *c, const struct core_response *r)
+{
+	c->account = next_to_accept(c->op.q, c->account);
+	c->status = STATUS_ACCEPTED;
+	if (r->ok)
+		if_match_headers(c->headers, r);
+	if (c->account) {
+		request_status(c, on_accepted);
+	} else {
+		contacts_list(c->op.q)->backoff = (struct backoff){ 0 };
+		core_op_succeed(&c->op);
+	}
+}
+
+static void on_list_fetched(struct core_op *op, const struct core_response *r)
+{
+	struct contact_op *c = (struct contact_op *)op;
+
+	c->account = 0;
+	if (r->ok && store_list(op->q, r->json))
+		accept_next(c, r);
+	else
+		retry_later(op, r);
+}
+
+static void on_accepted(struct core_op *op, const struct core_response *r)
+{
+	struct contact_op *c = (struct contact_op *)op;
+
+	if (r->status == 412 && ++c->conflicts < IF_MATCH_CONFLICTS_MAX) {
+		request_list(op, on_list_fetched);
+		return;
+	}
+	if (r->status == 412 || response_is_transient(r)) {
+		retry_later(op, r);
+		return;
+	}
+	if (!r->ok)
+		core_warn(op->q, QUIPU_ERR_SERVER, "contacts",
+			  "cannot add contact %016" PRIx64 " on the server: %s", c->account,
+			  *r->detail ? r->detail : r->problem);
+	c->conflicts = 0;
+	if (!contacts_is_blocked(op->q, c->account))
+		set_status(op->q, c->account, r->ok ? STATUS_ACCEPTED : STATUS_REFUSED);
+	accept_next(c, r);
+}
+
+static void release_accept(struct core_op *op)
+{
+	struct contact_list *list = contacts_list(op->q);
+
+	if (list) {
+		list->running = list->checked = false;
+		core_wake(op->q);
+	}
+}
+
+void contact_list_poll(struct quipu *q)
+{
+	static const struct core_op_type type = { .size = sizeof(struct contact_op),
+						  .needs = CORE_ACTIVE,
+						  .release = release_accept };
+	struct contact_list *list = contacts_list(q);
+	struct core_op *op;
+	uint64_t checksum;
+
+	if (list->running || !core_wants_connection(q))
+		return;
+	checksum = core_account_state(q)->checksums[CRDT_NAME];
+	if (!list->checked || list->checksum != checksum) {
+		list->checked = true;
+		list->checksum = checksum;
+		list->pending = next_to_accept(q, 0) != 0;
+	}
+	if (!list->pending || !backoff_elapsed(&list->backoff, q))
+		return;
+	op = core_op_start(q, &type, NULL);
+	list->running = op != NULL;
+	if (op)
+		request_list(op, on_list_fetched);
+}

@@ -1,0 +1,255 @@
+/* The contacts module: the names that the user gives to accounts. They are kept in the table
+ * CRDT_NAME of the account state, which all devices of the account share. */
+#include "base/alloc.h"
+#include "client/contacts/contact_list.h"
+#include "client/contacts/names.h"
+#include "client/contacts/timer_recovery.h"
+#include "client/content/text.h"
+#include "client/core/modules.h"
+#include "client/messenger/account_state.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define NAME_RESULTS 8 /* results of quipu_name() that are valid at once */
+
+struct contacts {
+	struct names *names;
+	struct contact_list list;
+	struct timer_recovery timers;
+	char results[NAME_RESULTS][NAME_SIZE];
+	unsigned next_result;
+};
+
+struct names *contacts_names(struct quipu *q)
+{
+	return q->contacts->names;
+}
+
+struct contact_list *contacts_list(struct quipu *q)
+{
+	return q->contacts ? &q->contacts->list : NULL;
+}
+
+/* ---- Names ------------------------------------------------------------------------------- */
+
+bool contacts_is_named(struct quipu *q, uint64_t account)
+{
+	uint8_t key[8];
+	const struct crdt_entry *entry = crdt_find(core_account_state(q), CRDT_NAME,
+						   crdt_conversation_key(key, account));
+
+	return entry && entry->value.n;
+}
+
+const char *quipu_name(struct quipu *q, uint64_t id)
+{
+	struct contacts *c = q->contacts;
+	char *result = c->results[c->next_result++ % NAME_RESULTS];
+	bool entered = core_enter(q, CORE_ACCOUNT, NULL) == QUIPU_OK;
+	const char *name = !entered ? NULL : id == q->account ? "me" : names_get(q, c->names, id);
+
+	if (name)
+		memcpy(result, name, strlen(name) + 1);
+	else
+		snprintf(result, NAME_SIZE, "%016" PRIx64, id);
+	if (entered)
+		core_leave(q, QUIPU_OK, NULL);
+	return result;
+}
+
+int quipu_resolve(struct quipu *q, const char *name, uint64_t *id, struct quipu_error *error)
+{
+	int rv = core_enter(q, CORE_ACCOUNT, error);
+
+	if (rv)
+		return rv;
+	*id = names_resolve(q, q->contacts->names, name);
+	if (!*id)
+		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+			       "%s has no contact named \"%s\"", quipu_account(q)->name, name);
+	return core_leave(q, rv, error);
+}
+
+/* `name` is normalized, or empty to remove the name. */
+static int write_name(struct quipu *q, uint64_t account, const char *name,
+		      struct quipu_error *error)
+{
+	uint64_t previous = *name ? names_resolve(q, q->contacts->names, name) : 0;
+	struct crdt delta;
+	uint8_t key[8];
+	struct err e;
+	int rv;
+
+	crdt_init(&delta);
+	if (previous && contacts_is_named(q, previous))
+		crdt_write(&delta, CRDT_NAME, crdt_conversation_key(key, previous), span_text(""));
+	if (*name || contacts_is_named(q, account))
+		crdt_write(&delta, CRDT_NAME, crdt_conversation_key(key, account), span_text(name));
+	rv = account_state_update(q->messenger, &delta, &e);
+	crdt_release(&delta);
+	if (rv)
+		return core_fail_err(error, &e);
+	if (*name)
+		contact_list_recheck(q, account);
+	return QUIPU_OK;
+}
+
+int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
+		      struct quipu_error *error)
+{
+	struct buf text = BUF_INIT;
+	struct err e;
+	int rv;
+
+	if (!account || account == q->account)
+		rv = core_fail(error, QUIPU_ERR_INVALID, "name", "cannot name %s",
+			       account ? "your own account" : "the account ID 0");
+	else if (name && text_normalize_name(&text, span_text(name), QUIPU_NAME_MAX, &e))
+		rv = core_fail(error, QUIPU_ERR_INVALID, "name", "invalid contact name: %s", e.msg);
+	else if (name && name_is_reserved((const char *)text.data))
+		rv = core_fail(error, QUIPU_ERR_INVALID, "name",
+			       "invalid contact name \"%s\": \"me\" and account IDs are reserved",
+			       (const char *)text.data);
+	else if ((rv = core_enter(q, CORE_ACCOUNT | CORE_DEVICE, error)) == QUIPU_OK)
+		rv = core_leave(q, write_name(q, account, name ? (char *)text.data : "", error),
+				error);
+	prim_wipe_buf(&text);
+	return rv;
+}
+
+/* ---- Listing ----------------------------------------------------------------------------- */
+
+static void append_named(struct quipu *q, struct buf *ids)
+{
+	const struct crdt *state = core_account_state(q);
+	size_t i;
+
+	for (i = crdt_first(state, CRDT_NAME); i < state->n; i++) {
+		const struct crdt_entry *entry = state->entries[i];
+
+		if (entry->table != CRDT_NAME)
+			break;
+		if (entry->value.n && !is_group_id(get_be64(entry->key.p)))
+			buf_u64(ids, get_be64(entry->key.p));
+	}
+}
+
+/* Orders by folded name, and puts unnamed accounts last. */
+static int compare_contacts(const void *left, const void *right)
+{
+	const struct quipu_contact *a = left, *b = right;
+	struct buf x = BUF_INIT, y = BUF_INIT;
+	int order;
+
+	if (!*a->name != !*b->name)
+		return *a->name ? -1 : 1;
+	text_fold(&x, span_text(a->name));
+	text_fold(&y, span_text(b->name));
+	order = strcmp((const char *)x.data, (const char *)y.data);
+	prim_wipe_buf(&x);
+	prim_wipe_buf(&y);
+	return order ? order : (a->account > b->account) - (a->account < b->account);
+}
+
+static struct quipu_contacts *list_contacts(struct quipu *q)
+{
+	struct quipu_contacts *list = result_new(sizeof *list);
+	struct quipu_contact *items;
+	struct buf ids = BUF_INIT;
+	size_t at, named_len;
+
+	append_named(q, &ids);
+	named_len = ids.len;
+	contact_list_blocked(q, &ids);
+	items = result_alloc(list, (ids.len / 8 + 1) * sizeof *items);
+	for (at = 0; at < ids.len; at += 8) {
+		uint64_t id = get_u64(ids.data + at);
+		const char *name;
+
+		if (at >= named_len && contacts_is_named(q, id))
+			continue;
+		name = names_get(q, q->contacts->names, id);
+		items[list->n++] = (struct quipu_contact){
+			.account = id,
+			.name = name ? result_copy(list, name, strlen(name)) : "",
+			.blocked = contacts_is_blocked(q, id),
+		};
+	}
+	qsort(items, list->n, sizeof *items, compare_contacts);
+	list->items = items;
+	buf_release(&ids);
+	return list;
+}
+
+int quipu_get_contacts(struct quipu *q, struct quipu_contacts **contacts, struct quipu_error *error)
+{
+	int rv = core_enter(q, CORE_ACCOUNT, error);
+	struct quipu_contacts *list;
+
+	*contacts = NULL;
+	if (rv)
+		return rv;
+	list = list_contacts(q);
+	rv = core_leave(q, QUIPU_OK, error);
+	if (rv)
+		quipu_free(list);
+	else
+		*contacts = list;
+	return rv;
+}
+
+/* ---- Module ------------------------------------------------------------------------------ */
+
+static void on_open(struct quipu *q)
+{
+	q->contacts = xcalloc(1, sizeof *q->contacts);
+	q->contacts->names = names_new();
+}
+
+static void on_close(struct quipu *q)
+{
+	names_free(q->contacts->names);
+	timer_recovery_release(&q->contacts->timers);
+	prim_wipe(q->contacts, sizeof *q->contacts);
+	free(q->contacts);
+	q->contacts = NULL;
+}
+
+static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *c)
+{
+	if (ev->type == CLIENT_EV_RECORD && c)
+		timer_recovery_on_record(q, &q->contacts->timers, ev->record, c);
+	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE)
+		q->contacts->list.backoff = (struct backoff){ 0 };
+}
+
+static void on_poll(struct quipu *q)
+{
+	contact_list_poll(q);
+	timer_recovery_poll(q, &q->contacts->timers);
+}
+
+static uint64_t deadline_us(struct quipu *q)
+{
+	return backoff_deadline_us(&q->contacts->list.backoff, q);
+}
+
+static bool is_busy(struct quipu *q)
+{
+	const struct contacts *c = q->contacts;
+
+	return c->timers.pending ||
+	       (!c->list.backoff.failures && (c->list.running || c->list.pending));
+}
+
+const struct core_module contacts_module = {
+	.open = on_open,
+	.close = on_close,
+	.started = contact_list_started,
+	.on_engine = on_engine,
+	.poll = on_poll,
+	.deadline_us = deadline_us,
+	.busy = is_busy,
+};

@@ -1,0 +1,219 @@
+/* Stores and verifies the titles and pictures of groups. See group_info.h.
+ *
+ * DB_VALUE_GROUP_INFO holds flags u8, suffix u8, queries u8, query_ms u64, source u64, author u64,
+ * key (32), picture hash (32) and the title. DB_VALUE_GROUP_PICTURE holds the picture. */
+#include "client/contacts/group_info.h"
+#include "base/alloc.h"
+#include "client/contacts/names.h"
+#include "client/content/text.h"
+#include "client/e2ee/title.h"
+
+#include <stdlib.h>
+
+/* ---- The table --------------------------------------------------------------------------- */
+
+/* Returns the index of the group's record, or its insertion point. */
+static size_t find_index(const struct group_table *t, uint64_t group)
+{
+	size_t from = 0, to = t->n;
+
+	while (from < to) {
+		size_t mid = from + (to - from) / 2;
+
+		if (t->items[mid]->id < group)
+			from = mid + 1;
+		else
+			to = mid;
+	}
+	return from;
+}
+
+static struct group_info *insert(struct group_table *t, uint64_t group)
+{
+	size_t at = find_index(t, group);
+
+	if (t->n == t->cap) {
+		t->cap = t->cap ? 2 * t->cap : 8;
+		t->items = xrealloc(t->items, t->cap * sizeof *t->items);
+	}
+	memmove(t->items + at + 1, t->items + at, (t->n++ - at) * sizeof *t->items);
+	t->items[at] = xcalloc(1, sizeof **t->items);
+	t->items[at]->id = group;
+	return t->items[at];
+}
+
+static void normalize_title(char title[QUIPU_NAME_MAX + 1], struct span text)
+{
+	struct buf b = BUF_INIT;
+
+	*title = 0;
+	if (text_normalize_name(&b, text, QUIPU_NAME_MAX, NULL) == 0)
+		memcpy(title, b.data, b.len + 1);
+	prim_wipe_buf(&b);
+}
+
+static void set_title(struct group_info *info, struct span text)
+{
+	info->signed_len = text.n;
+	if (text.n)
+		memmove(info->signed_title, text.p, text.n);
+	normalize_title(info->title, span_of(info->signed_title, text.n));
+}
+
+static void load_record(void *arg, uint64_t id, struct span value)
+{
+	enum { FIXED_LEN = 3 + 3 * 8 + PRIM_KEY + SHA256_LEN };
+	struct cursor c = cursor_of(value.p, value.n);
+	struct group_info *info;
+
+	if (!is_group_id(id) || value.n < FIXED_LEN || value.n > FIXED_LEN + CONTENT_TITLE_MAX)
+		return;
+	info = insert(arg, id);
+	info->flags = cursor_u8(&c);
+	info->suffix = cursor_u8(&c);
+	info->queries = cursor_u8(&c);
+	info->query_ms = cursor_u64(&c);
+	info->source = cursor_u64(&c);
+	info->author = cursor_u64(&c);
+	memcpy(info->key, c.p, PRIM_KEY);
+	memcpy(info->picture_hash, c.p + PRIM_KEY, SHA256_LEN);
+	set_title(info, span_of(value.p + FIXED_LEN, value.n - FIXED_LEN));
+}
+
+void group_info_save(struct quipu *q, struct group_info *info)
+{
+	struct buf b = BUF_INIT;
+
+	buf_reserve(&b, sizeof *info);
+	buf_u8(&b, info->flags);
+	buf_u8(&b, info->suffix);
+	buf_u8(&b, info->queries);
+	buf_u64(&b, info->query_ms);
+	buf_u64(&b, info->source);
+	buf_u64(&b, info->author);
+	buf_put(&b, info->key, sizeof info->key);
+	buf_put(&b, info->picture_hash, sizeof info->picture_hash);
+	buf_put(&b, info->signed_title, info->signed_len);
+	db_value_put(q->db, DB_VALUE_GROUP_INFO, info->id, b.data, b.len);
+	prim_wipe_buf(&b);
+	info->checked = false;
+}
+
+void group_table_load(struct quipu *q, struct group_table *t)
+{
+	if (t->loaded)
+		return;
+	t->loaded = true;
+	t->generation++;
+	db_value_each(q->db, DB_VALUE_GROUP_INFO, load_record, t);
+}
+
+void group_table_clear(struct group_table *t)
+{
+	while (t->n--) {
+		prim_wipe(t->items[t->n], sizeof **t->items);
+		free(t->items[t->n]);
+	}
+	free(t->items);
+	*t = (struct group_table){ .generation = t->generation };
+}
+
+struct group_info *group_info_find(struct quipu *q, uint64_t group)
+{
+	const struct group_table *t = group_table(q);
+	size_t at = find_index(t, group);
+
+	return at < t->n && t->items[at]->id == group ? t->items[at] : NULL;
+}
+
+struct group_info *group_info_find_or_add(struct quipu *q, uint64_t group)
+{
+	struct group_info *info = group_info_find(q, group);
+
+	return info ? info : insert(group_table(q), group);
+}
+
+/* ---- Title and picture ------------------------------------------------------------------- */
+
+static const uint8_t *hash_picture(uint8_t hash[SHA256_LEN], struct span picture)
+{
+	if (!picture.n)
+		return NULL;
+	sha256(picture.p, picture.n, hash);
+	return hash;
+}
+
+bool group_info_is_current(const struct group_info *info, const struct groupstate *s)
+{
+	const struct span key = span_of(info->key, info->flags & GROUP_HAS_KEY ? PRIM_KEY : 0);
+
+	return title_matches(s->title, s->title_len, &key, info->id,
+			     span_of(info->signed_title, info->signed_len),
+			     info->flags & GROUP_HAS_PICTURE ? info->picture_hash : NULL);
+}
+
+bool group_details_match(const struct group_details *d, const struct groupstate *s)
+{
+	uint8_t hash[SHA256_LEN];
+
+	return title_matches(s->title, s->title_len, &d->key, s->group, d->title,
+			     hash_picture(hash, d->picture));
+}
+
+void group_details_encrypt(const struct group_details *d, uint64_t group, struct buf *out)
+{
+	uint8_t hash[SHA256_LEN];
+
+	title_encrypt(d->key.p, group, d->title, hash_picture(hash, d->picture), out);
+}
+
+void group_info_set(struct quipu *q, struct group_info *info, const struct group_details *d,
+		    unsigned min_suffix)
+{
+	char title[QUIPU_NAME_MAX + 1];
+
+	normalize_title(title, d->title);
+	if (strcmp(title, info->title) != 0)
+		info->suffix = names_pick_suffix(q, contacts_names(q), info->id, title, min_suffix);
+	set_title(info, d->title);
+	group_table(q)->generation++;
+	info->flags &= (uint8_t)~(GROUP_HAS_KEY | GROUP_HAS_PICTURE);
+	if (d->key.n == PRIM_KEY) {
+		info->flags |= GROUP_HAS_KEY;
+		memcpy(info->key, d->key.p, PRIM_KEY);
+	}
+	if (hash_picture(info->picture_hash, d->picture))
+		info->flags |= GROUP_HAS_PICTURE;
+	db_value_put(q->db, DB_VALUE_GROUP_PICTURE, info->id, d->picture.p, d->picture.n);
+	group_info_save(q, info);
+	core_emit(q, &(struct quipu_event){ .type = QUIPU_EVENT_PROFILE, .id = info->id });
+}
+
+void group_info_get(struct quipu *q, const struct group_info *info, struct group_details *d,
+		    struct buf *picture)
+{
+	memset(d, 0, sizeof *d);
+	if (info->flags & GROUP_HAS_KEY)
+		d->key = span_of(info->key, PRIM_KEY);
+	d->title = span_of(info->signed_title, info->signed_len);
+	if (info->flags & GROUP_HAS_PICTURE &&
+	    db_value_get(q->db, DB_VALUE_GROUP_PICTURE, info->id, picture) == 0)
+		d->picture = span_of(picture->data, picture->len);
+}
+
+void group_details_encode(const struct group_details *d, struct buf *out)
+{
+	buf_lv(out, d->key.p, d->key.n);
+	buf_lv(out, d->title.p, d->title.n);
+	buf_lv(out, d->picture.p, d->picture.n);
+}
+
+bool group_details_decode(struct group_details *d, struct span bytes)
+{
+	struct cursor c = cursor_of(bytes.p, bytes.n);
+
+	d->key.p = cursor_lv(&c, PRIM_KEY, &d->key.n);
+	d->title.p = cursor_lv(&c, CONTENT_TITLE_MAX, &d->title.n);
+	d->picture.p = cursor_lv(&c, CONTENT_PICTURE_MAX, &d->picture.n);
+	return cursor_done(&c) && (d->key.n == 0 || d->key.n == PRIM_KEY);
+}

@@ -1,0 +1,80 @@
+/* The titles and pictures of groups, together called their info, as stored in the database.
+ *
+ * The signed group state holds only a ciphertext that commits to the info (client/e2ee/title.h).
+ * The info itself arrives in encrypted messages, and is accepted if it matches that ciphertext. A
+ * device keeps the last info that it knew until it obtains the current one. */
+#ifndef QUIPU_CLIENT_CONTACTS_GROUP_INFO_H
+#define QUIPU_CLIENT_CONTACTS_GROUP_INFO_H
+
+#include "client/core/core.h"
+
+/* Info as it is sent. The spans are borrowed. */
+struct group_details {
+	struct span key; /* PRIM_KEY bytes, or empty for the title of an invitation */
+	struct span title, picture;
+};
+
+enum group_info_flags {
+	GROUP_HAS_KEY = 1,
+	GROUP_HAS_PICTURE = 2,
+	GROUP_ANNOUNCE = 4, /* this device must send the info to the group */
+	GROUP_REFETCH = 8,  /* this device may have missed changes */
+};
+
+/* The record of a group that this account is or was a member of. The picture is stored apart. */
+struct group_info {
+	uint64_t id;
+	uint8_t flags;	   /* enum group_info_flags */
+	uint8_t suffix;	   /* see names_pick_suffix() */
+	uint8_t queries;   /* rounds of queries for the current info so far */
+	uint64_t query_ms; /* Unix time of the next round, or 0 */
+	uint64_t source;   /* the member that is most likely to answer, or 0 */
+	uint64_t author;   /* the member that set the info or added this account; 0 if unknown */
+	uint8_t key[PRIM_KEY], picture_hash[SHA256_LEN];
+	size_t signed_len;
+	uint8_t signed_title[CONTENT_TITLE_MAX];
+	/* The remaining fields are not stored. */
+	char title[QUIPU_NAME_MAX + 1]; /* normalized; empty if unknown or not a valid name */
+	bool checked;			/* the groups module has nothing to do before query_ms */
+	bool refetching;		/* the fetch for GROUP_REFETCH has started */
+};
+
+/* All records, sorted by ID. They are cached until the database changes externally. */
+struct group_table {
+	struct group_info **items;
+	size_t n, cap;
+	bool loaded;
+	uint64_t generation; /* changes with any title; not 0 once loaded */
+};
+
+/* Returns the device's table, which groups.c owns, after calling group_table_load(). */
+struct group_table *group_table(struct quipu *q);
+void group_table_load(struct quipu *q, struct group_table *t);
+void group_table_clear(struct group_table *t);
+
+/* The results are valid until the cache is dropped, which core_enter() may do. */
+struct group_info *group_info_find(struct quipu *q, uint64_t group);
+struct group_info *group_info_find_or_add(struct quipu *q, uint64_t group);
+/* Stores a record, and clears `checked`. */
+void group_info_save(struct quipu *q, struct group_info *info);
+
+/* Return true if the stored or the given info is the one that the signed state commits to. */
+bool group_info_is_current(const struct group_info *info, const struct groupstate *s);
+bool group_details_match(const struct group_details *d, const struct groupstate *s);
+/* Appends the ciphertext for a group change. */
+void group_details_encrypt(const struct group_details *d, uint64_t group, struct buf *out);
+
+/* Replaces and stores the info, and emits QUIPU_EVENT_PROFILE. A new title gets a suffix of at
+ * least `min_suffix`. */
+void group_info_set(struct quipu *q, struct group_info *info, const struct group_details *d,
+		    unsigned min_suffix);
+/* The spans of *d point into `info` and into `picture`, which the caller wipes. */
+void group_info_get(struct quipu *q, const struct group_info *info, struct group_details *d,
+		    struct buf *picture);
+
+/* The encoding is the three spans, each with a varint length. The decoder returns false if the
+ * input is malformed or exceeds a limit. */
+void group_details_encode(const struct group_details *d, struct buf *out);
+bool group_details_decode(struct group_details *d, struct span bytes);
+
+#endif

@@ -1,0 +1,234 @@
+/* The index of contact and group names. names.h gives the rules. */
+#include "client/contacts/names.h"
+#include "base/alloc.h"
+#include "base/map.h"
+#include "client/contacts/group_info.h"
+#include "client/content/text.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#define SUFFIX_MAX 255
+
+struct name {
+	uint64_t id;
+	uint64_t lamport; /* when the user chose it; 0 for a title */
+	char text[];
+};
+
+struct name_table {
+	struct map by_id;  /* owns the entries */
+	struct map by_key; /* see name_key() */
+};
+
+struct names {
+	struct name_table chosen, titles;
+	uint64_t checksum;   /* of CRDT_NAME when `chosen` was built */
+	uint64_t generation; /* of the group records when `titles` was built; 0 if it is stale */
+};
+
+static void table_clear(struct name_table *t)
+{
+	MAP_FOREACH(slot, &t->by_id) {
+		struct name *name = slot->val;
+
+		prim_wipe(name->text, strlen(name->text));
+		free(name);
+	}
+	map_release(&t->by_id);
+	map_release(&t->by_key);
+	map_init(&t->by_id);
+	map_init(&t->by_key);
+}
+
+static void table_add(struct name_table *t, uint64_t key, uint64_t id, uint64_t lamport,
+		      const char *text)
+{
+	size_t size = strlen(text) + 1;
+	struct name *name = xmalloc(sizeof *name + size);
+
+	name->id = id;
+	name->lamport = lamport;
+	memcpy(name->text, text, size);
+	map_put(&t->by_id, id, name);
+	map_put(&t->by_key, key, name);
+}
+
+struct names *names_new(void)
+{
+	return xcalloc(1, sizeof(struct names));
+}
+
+void names_free(struct names *names)
+{
+	table_clear(&names->chosen);
+	table_clear(&names->titles);
+	free(names);
+}
+
+/* Returns a hash of the folded name, or 0 if the name is reserved. A collision only makes two names
+ * count as the same. */
+static uint64_t name_key(const char *name)
+{
+	struct buf folded = BUF_INIT;
+	uint8_t hash[SHA256_LEN];
+	const char *text;
+	bool reserved;
+
+	text_fold(&folded, span_text(name));
+	text = (const char *)folded.data;
+	reserved = strcmp(text, "me") == 0 ||
+		   (folded.len == 16 && strspn(text, "0123456789abcdef") == 16);
+	sha256(folded.data, folded.len, hash);
+	prim_wipe_buf(&folded);
+	return reserved ? 0 : get_u64(hash) | 1;
+}
+
+bool name_is_reserved(const char *name)
+{
+	return name_key(name) == 0;
+}
+
+/* Two devices may give the same name to different accounts at once. The later one keeps it. */
+static void add_chosen(struct name_table *t, const struct crdt_entry *entry, const char *text)
+{
+	uint64_t key = name_key(text);
+	struct name *other = map_get(&t->by_key, key);
+
+	if (!key || (other && other->lamport >= entry->number))
+		return;
+	if (other)
+		free(map_del(&t->by_id, other->id));
+	table_add(t, key, get_be64(entry->key.p), entry->number, text);
+}
+
+static void update_chosen(struct quipu *q, struct names *names)
+{
+	const struct crdt *state = core_account_state(q);
+	struct buf text = BUF_INIT;
+	size_t i;
+
+	if (names->checksum == state->checksums[CRDT_NAME])
+		return;
+	names->checksum = state->checksums[CRDT_NAME];
+	names->generation = 0;
+	table_clear(&names->chosen);
+	for (i = crdt_first(state, CRDT_NAME); i < state->n; i++) {
+		const struct crdt_entry *entry = state->entries[i];
+
+		if (entry->table != CRDT_NAME)
+			break;
+		if (text_normalize_name(&text, entry->value, QUIPU_NAME_MAX, NULL) == 0)
+			add_chosen(&names->chosen, entry, (const char *)text.data);
+	}
+	prim_wipe_buf(&text);
+}
+
+static const struct name *find_key(const struct names *names, uint64_t key)
+{
+	const struct name *name = map_get(&names->chosen.by_key, key);
+
+	return name ? name : map_get(&names->titles.by_key, key);
+}
+
+/* Formats a title with a suffix. Returns the key of that name if the group may use it, or 0. */
+static uint64_t try_suffix(const struct names *names, uint64_t group, const char *title,
+			   unsigned suffix, char text[NAME_SIZE])
+{
+	const struct name *owner;
+	uint64_t key;
+
+	if (suffix > 1)
+		snprintf(text, NAME_SIZE, "%s-group-%u", title, suffix);
+	else
+		snprintf(text, NAME_SIZE, "%s%s", title, suffix ? "-group" : "");
+	key = name_key(text);
+	owner = find_key(names, key);
+	return !owner || owner->id == group ? key : 0;
+}
+
+/* Names a group with its recorded suffix, or else with the first free one up to `last`. */
+static void add_title(struct names *names, const struct group_info *info, unsigned last)
+{
+	char text[NAME_SIZE];
+	unsigned suffix;
+
+	if (!*info->title || map_get(&names->chosen.by_id, info->id) ||
+	    map_get(&names->titles.by_id, info->id))
+		return;
+	for (suffix = info->suffix; suffix <= last; suffix++) {
+		uint64_t key = try_suffix(names, info->id, info->title, suffix, text);
+
+		if (key) {
+			table_add(&names->titles, key, info->id, 0, text);
+			return;
+		}
+	}
+}
+
+/* The second pass handles the groups whose names contacts have taken, so that they cannot in turn
+ * displace other groups. */
+static void update_titles(struct quipu *q, struct names *names)
+{
+	const struct group_table *groups = group_table(q);
+	size_t i;
+
+	if (names->generation == groups->generation)
+		return;
+	names->generation = groups->generation;
+	table_clear(&names->titles);
+	for (i = 0; i < groups->n; i++)
+		add_title(names, groups->items[i], groups->items[i]->suffix);
+	for (i = 0; i < groups->n; i++)
+		add_title(names, groups->items[i], SUFFIX_MAX);
+}
+
+const char *names_get(struct quipu *q, struct names *names, uint64_t id)
+{
+	const struct name *name;
+
+	update_chosen(q, names);
+	name = map_get(&names->chosen.by_id, id);
+	if (!name && is_group_id(id)) {
+		update_titles(q, names);
+		name = map_get(&names->titles.by_id, id);
+	}
+	return name ? name->text : NULL;
+}
+
+static uint64_t resolve_reserved(const struct quipu *q, const char *text)
+{
+	struct buf folded = BUF_INIT;
+	uint64_t id;
+
+	text_fold(&folded, span_text(text));
+	if (!core_parse_id((const char *)folded.data, &id))
+		id = strcmp((const char *)folded.data, "me") == 0 ? q->account : 0;
+	buf_release(&folded);
+	return id;
+}
+
+uint64_t names_resolve(struct quipu *q, struct names *names, const char *text)
+{
+	uint64_t key = name_key(text);
+	const struct name *name;
+
+	if (!key)
+		return resolve_reserved(q, text);
+	update_chosen(q, names);
+	update_titles(q, names);
+	name = find_key(names, key);
+	return name ? name->id : 0;
+}
+
+uint8_t names_pick_suffix(struct quipu *q, struct names *names, uint64_t group, const char *title,
+			  unsigned first)
+{
+	char text[NAME_SIZE];
+
+	update_chosen(q, names);
+	update_titles(q, names);
+	while (first < SUFFIX_MAX && !try_suffix(names, group, title, first, text))
+		first++;
+	return (uint8_t)first;
+}

@@ -1,0 +1,40 @@
+/* Assigns a unique name to each contact and group, and finds the owner of a name.
+ *
+ * Two names are the same if they differ only in case or Unicode normalization. A name that the user
+ * has chosen always wins. A group title comes from other users, so it must never capture a name
+ * that the user might type for a person: it gets the suffix "-group", "-group-2" and so on if the
+ * name is taken or reserved, or if a non-contact chose it. Profile names are never used.
+ *
+ * The index is a cache of the account state and of the group records, and rebuilds itself when
+ * either has changed. */
+#ifndef QUIPU_CLIENT_CONTACTS_NAMES_H
+#define QUIPU_CLIENT_CONTACTS_NAMES_H
+
+#include "client/core/core.h"
+
+#define NAME_SIZE (QUIPU_NAME_MAX + sizeof "-group-255")
+
+struct names;
+
+struct names *names_new(void);
+void names_free(struct names *names);
+
+/* Returns the name of an account or group, or NULL if it has none. The result is valid until the
+ * next call of a function of this header. */
+const char *names_get(struct quipu *q, struct names *names, uint64_t id);
+
+/* Returns the account or group that a name, "me" or a hex ID refers to, or 0. */
+uint64_t names_resolve(struct quipu *q, struct names *names, const char *name);
+
+/* Returns true for "me" and for hex IDs, in any spelling. */
+bool name_is_reserved(const char *name);
+
+/* Returns the first suffix number, from `first`, that gives a group an unused name. 0 stands for no
+ * suffix, and 1 for "-group". */
+uint8_t names_pick_suffix(struct quipu *q, struct names *names, uint64_t group, const char *title,
+			  unsigned first);
+
+/* Returns the device's index, which contacts.c owns. */
+struct names *contacts_names(struct quipu *q);
+
+#endif

@@ -1,0 +1,625 @@
+/* The profiles module: publishes this account's profile and fetches those of other accounts.
+ *
+ * Each outgoing chat message announces the profile's key and version, and a recipient fetches the
+ * profile if it has an older one. A stored profile is replaced only by a higher version, so the
+ * server cannot roll it back. It is deleted when the account's identity key changes.
+ *
+ * This account's profile is synchronized in both directions: the device fetches it, keeps the
+ * newer version, and publishes that if the server lacks it. This happens after registration,
+ * which changes the key, and when CRDT_PROFILE shows that another device has made a change. */
+#include "client/contacts/profiles.h"
+#include "base/alloc.h"
+#include "base/map.h"
+#include "client/contacts/backoff.h"
+#include "client/contacts/if_match.h"
+#include "client/content/text.h"
+#include "client/core/modules.h"
+#include "client/messenger/account_state.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define PEERS_MAX 16384		      /* cached announcements */
+#define RECHECK_US (600 * 1000000ull) /* before the same announcement causes another fetch */
+#define FETCH_TRIES 4		      /* fetches that find no profile or an old one */
+
+_Static_assert(QUIPU_NAME_MAX == PROFILE_NAME_LEN_MAX && QUIPU_PICTURE_MAX == CONTENT_PICTURE_MAX,
+	       "the API and the format must have the same limits");
+
+/* The last announcement of an account. */
+struct peer {
+	uint64_t version, recheck_us;
+	bool pending;		/* as in struct profile_key */
+	struct backoff backoff; /* after a fetch that did not find that version */
+};
+
+struct profiles {
+	struct map peers;
+	size_t n_pending;
+	bool scanned;		/* the pending fetches have been read from the database */
+	bool running;		/* a background operation is in progress */
+	struct backoff backoff; /* after a failed request */
+	struct {
+		bool loaded; /* the next three fields are up to date */
+		uint8_t key[PROFILE_KEY_LEN];
+		uint64_t version;   /* of the local profile, or 0 */
+		uint64_t published; /* the version that the server is known to have, or 0 */
+		uint64_t fetched;   /* the value of CRDT_PROFILE that caused the last fetch */
+		bool due;	    /* it must be synchronized */
+	} own;
+};
+
+/* ---- This account ------------------------------------------------------------------------ */
+
+static void derive_own_key(struct quipu *q, uint8_t key[PROFILE_KEY_LEN])
+{
+	uint8_t state_key[PRIM_KEY];
+
+	messenger_state_key(q->messenger, state_key);
+	profile_derive_key(key, state_key);
+	prim_wipe(state_key, sizeof state_key);
+}
+
+static void load_own(struct quipu *q)
+{
+	struct profiles *p = q->profiles;
+	struct profile_key k;
+
+	if (p->own.loaded)
+		return;
+	p->own.loaded = true;
+	p->own.version = profile_version(q, q->account);
+	p->own.published = 0;
+	if (!p->own.version)
+		return;
+	derive_own_key(q, p->own.key);
+	profile_key_get(q, q->account, &k);
+	if (memcmp(k.key, p->own.key, sizeof k.key) == 0)
+		p->own.published = k.version;
+	prim_wipe(&k, sizeof k);
+}
+
+static uint64_t next_version(struct quipu *q, uint64_t previous)
+{
+	uint64_t now = clock_wall_ms(q->clock) / 1000;
+
+	return now > previous ? now : previous + 1;
+}
+
+/* Its version is 1, so that any profile on the server or in a backup replaces it. */
+void profiles_set_initial_name(struct quipu *q, const char *name)
+{
+	struct buf text = BUF_INIT;
+
+	if (name && !profile_version(q, q->account) &&
+	    text_normalize_name(&text, span_text(name), QUIPU_NAME_MAX, NULL) == 0)
+		profile_put(
+			q, q->account,
+			&(struct user_profile){ .version = 1, .name = { text.data, text.len } });
+	q->profiles->own.loaded = false;
+	prim_wipe_buf(&text);
+}
+
+/* ---- Operations -------------------------------------------------------------------------- */
+
+struct profile_op {
+	struct core_op op;
+	uint64_t account;
+	uint8_t key[PROFILE_KEY_LEN];
+	uint64_t wanted; /* the version that was announced when the operation started */
+	/* The remaining fields are for this account. */
+	bool set_name, set_picture;
+	struct buf name, picture;
+	struct buf sent; /* the encoded profile that is being published */
+	unsigned conflicts;
+};
+
+static void release_op(struct core_op *op)
+{
+	struct profile_op *o = (struct profile_op *)op;
+
+	prim_wipe_buf(&o->name);
+	prim_wipe_buf(&o->picture);
+	prim_wipe_buf(&o->sent);
+	if (!op->user && op->q->profiles) {
+		op->q->profiles->running = false;
+		core_wake(op->q);
+	}
+}
+
+static void fail_request(struct core_op *op, const struct core_response *r, const char *action)
+{
+	if (!op->user)
+		backoff_fail(&op->q->profiles->backoff, op->q);
+	core_op_fail_response(op, r, action);
+}
+
+/* Decrypts the response, and stores the profile if it is newer than the local one. Returns its
+ * version, or 0 if the server has no profile that this key decrypts. */
+static uint64_t merge_response(const struct profile_op *o, const struct core_response *r)
+{
+	struct buf blob = BUF_INIT, storage = BUF_INIT;
+	struct user_profile remote = { 0 };
+	struct quipu *q = o->op.q;
+
+	if (r->ok && json_get_buf(json_object_get(r->json, "profile"), &blob) &&
+	    !profile_decrypt(o->key, o->account, span_of(blob.data, blob.len), &remote, &storage) &&
+	    remote.version > profile_version(q, o->account))
+		profile_put(q, o->account, &remote);
+	q->profiles->backoff = (struct backoff){ 0 };
+	buf_release(&blob);
+	prim_wipe_buf(&storage);
+	return remote.version;
+}
+
+static void finish_own(struct profile_op *o, uint64_t published)
+{
+	struct profile_key k = { .version = published };
+	struct quipu *q = o->op.q;
+
+	memcpy(k.key, o->key, sizeof k.key);
+	if (published)
+		profile_key_put(q, q->account, &k);
+	prim_wipe(&k, sizeof k);
+	q->profiles->own.loaded = false;
+	q->profiles->own.fetched = o->wanted;
+	core_op_succeed(&o->op);
+}
+
+static void fetch(struct profile_op *o);
+
+static void on_published(struct core_op *op, const struct core_response *r)
+{
+	struct profile_op *o = (struct profile_op *)op;
+	struct user_profile p;
+
+	if (r->status == 412 && ++o->conflicts < IF_MATCH_CONFLICTS_MAX) {
+		fetch(o);
+	} else if (!r->ok) {
+		fail_request(op, r, "cannot publish the profile");
+	} else {
+		profile_decode(&p, span_of(o->sent.data, o->sent.len));
+		if (p.version > profile_version(op->q, o->account))
+			profile_put(op->q, o->account, &p);
+		finish_own(o, p.version);
+	}
+}
+
+static void publish(struct profile_op *o, struct user_profile *p, const struct core_response *r)
+{
+	struct buf blob = BUF_INIT;
+	char headers[IF_MATCH_SIZE];
+	struct core_request request = { .method = "PUT",
+					.path = "/v1/profile",
+					.headers = headers };
+
+	p->version = next_version(o->op.q, p->version);
+	if (o->set_name)
+		p->name = span_of(o->name.data, o->name.len);
+	if (o->set_picture)
+		p->picture = span_of(o->picture.data, o->picture.len);
+	prim_wipe_buf(&o->sent);
+	profile_encode(p, &o->sent);
+	profile_encrypt(o->key, o->account, p, o->op.q->rand, &blob);
+	if_match_headers(headers, r);
+	request.json = json_pack("{s:o}", "profile", json_bytes(blob.data, blob.len));
+	core_op_request(&o->op, &request, on_published);
+	buf_release(&blob);
+}
+
+static void on_own_fetched(struct profile_op *o, const struct core_response *r)
+{
+	uint64_t remote = merge_response(o, r);
+	struct buf storage = BUF_INIT;
+	struct user_profile local;
+
+	o->op.q->profiles->own.loaded = false;
+	profile_get(o->op.q, o->account, &local, &storage);
+	if (o->set_name || o->set_picture || local.version > remote)
+		publish(o, &local, r);
+	else
+		finish_own(o, remote);
+	prim_wipe_buf(&storage);
+}
+
+static void set_pending(struct profiles *p, struct peer *peer, bool pending)
+{
+	p->n_pending = p->n_pending - peer->pending + pending;
+	peer->pending = pending;
+}
+
+/* A missing version is fetched a few more times, because a message can overtake its profile. */
+static void on_other_fetched(struct profile_op *o, const struct core_response *r)
+{
+	struct quipu *q = o->op.q;
+	struct peer *peer = map_get(&q->profiles->peers, o->account);
+	struct profile_key k;
+	uint64_t version = 0;
+
+	db_write(q->db);
+	profile_key_get(q, o->account, &k);
+	if (memcmp(k.key, o->key, sizeof k.key) == 0)
+		version = merge_response(o, r);
+	if (peer && k.version == o->wanted && version < o->wanted)
+		backoff_fail(&peer->backoff, q);
+	if (k.pending &&
+	    (version >= k.version || (peer && peer->backoff.failures >= FETCH_TRIES))) {
+		k.pending = false;
+		profile_key_put(q, o->account, &k);
+	}
+	if (peer)
+		set_pending(q->profiles, peer, k.pending);
+	prim_wipe(&k, sizeof k);
+	if (version)
+		core_op_succeed(&o->op);
+	else
+		core_op_fail(&o->op, QUIPU_ERR_NOT_FOUND, "not-found",
+			     "cannot fetch the profile of %016" PRIx64
+			     ": the server has none that this device can decrypt",
+			     o->account);
+}
+
+static void on_fetched(struct core_op *op, const struct core_response *r)
+{
+	struct profile_op *o = (struct profile_op *)op;
+
+	if (!r->ok && r->status != 404)
+		fail_request(op, r, "cannot fetch the profile");
+	else if (o->account == op->q->account)
+		on_own_fetched(o, r);
+	else
+		on_other_fetched(o, r);
+}
+
+static void fetch(struct profile_op *o)
+{
+	char path[40];
+
+	snprintf(path, sizeof path, "/v1/profile/%016" PRIx64, o->account);
+	core_op_request(&o->op, &(struct core_request){ .method = "GET", .path = path },
+			on_fetched);
+}
+
+static uint64_t shared_version(struct quipu *q)
+{
+	uint8_t key[8];
+	const struct crdt_entry *entry = crdt_find(core_account_state(q), CRDT_PROFILE,
+						   crdt_conversation_key(key, q->account));
+
+	return entry ? entry->number : 0;
+}
+
+/* Starts to fetch a profile. `user` is NULL for background work in the holder. */
+static struct profile_op *start_op(struct quipu *q, uint64_t account, struct quipu_op *user)
+{
+	static const struct core_op_type plain = { .size = sizeof(struct profile_op),
+						   .needs = CORE_ACTIVE,
+						   .release = release_op },
+					 with_keys = { .size = sizeof(struct profile_op),
+						       .needs = CORE_ACTIVE | CORE_DEVICE,
+						       .release = release_op };
+	bool own = account == q->account;
+	struct profile_op *o = core_op_start(q, own && user ? &with_keys : &plain, user);
+	struct profile_key k;
+
+	if (!o)
+		return NULL;
+	o->account = account;
+	profile_key_get(q, account, &k);
+	memcpy(o->key, k.key, sizeof o->key);
+	o->wanted = own ? shared_version(q) : k.version;
+	prim_wipe(&k, sizeof k);
+	if (own)
+		derive_own_key(q, o->key);
+	if (own && messenger_unlisted(q->messenger))
+		core_op_fail(&o->op, QUIPU_ERR_DENIED, "not-linked",
+			     "cannot access the profile: this device is not linked");
+	else if (!own && !o->wanted && user)
+		core_op_fail(&o->op, QUIPU_ERR_NOT_FOUND, "not-found",
+			     "cannot fetch the profile of %016" PRIx64
+			     ": its key arrives with the account's next message",
+			     account);
+	else
+		fetch(o);
+	return o;
+}
+
+int quipu_refresh_profile(struct quipu *q, uint64_t account, struct quipu_op *user)
+{
+	return start_op(q, account, user) ? QUIPU_OK : user->error.code;
+}
+
+int quipu_set_profile(struct quipu *q, const char *name, const struct quipu_picture *picture,
+		      struct quipu_op *user)
+{
+	struct buf text = BUF_INIT;
+	struct profile_op *o = NULL;
+	struct err e;
+
+	if (name && text_normalize_name(&text, span_text(name), QUIPU_NAME_MAX, &e))
+		core_op_reject(user, QUIPU_ERR_INVALID, "name", "invalid profile name: %s", e.msg);
+	else if (picture && picture->size > QUIPU_PICTURE_MAX)
+		core_op_reject(user, QUIPU_ERR_INVALID, "picture",
+			       "cannot set the profile: the picture is %zu bytes, the limit is %d",
+			       picture->size, QUIPU_PICTURE_MAX);
+	else
+		o = start_op(q, q->account, user);
+	if (!o) {
+		prim_wipe_buf(&text);
+		return user->error.code;
+	}
+	o->set_name = name != NULL;
+	o->name = text;
+	o->set_picture = picture != NULL;
+	if (picture && picture->size)
+		buf_put(&o->picture, picture->data, picture->size);
+	return QUIPU_OK;
+}
+
+int quipu_get_profile(struct quipu *q, uint64_t account, struct quipu_profile **profile,
+		      struct quipu_error *error)
+{
+	struct buf storage = BUF_INIT, name = BUF_INIT;
+	int rv = core_enter(q, CORE_ACCOUNT, error);
+	struct quipu_profile *result;
+	struct user_profile p;
+
+	*profile = NULL;
+	if (rv)
+		return rv;
+	profile_get(q, account, &p, &storage);
+	if (!p.version)
+		rv = core_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+			       "no profile of %016" PRIx64 " is known", account);
+	rv = core_leave(q, rv, error);
+	if (!rv) {
+		*profile = result = result_new(sizeof *result);
+		result->name = text_normalize_name(&name, p.name, QUIPU_NAME_MAX, NULL) ?
+				       "" :
+				       result_copy(result, name.data, name.len);
+		if (p.picture.n)
+			result->picture = (struct quipu_picture){
+				result_copy(result, p.picture.p, p.picture.n), p.picture.n
+			};
+	}
+	prim_wipe_buf(&storage);
+	prim_wipe_buf(&name);
+	return rv;
+}
+
+/* ---- Announcements ----------------------------------------------------------------------- */
+
+static void clear_peers(struct profiles *p)
+{
+	MAP_FOREACH(slot, &p->peers)
+		free(slot->val);
+	map_release(&p->peers);
+	map_init(&p->peers);
+	p->n_pending = 0;
+	p->scanned = false;
+}
+
+static struct peer *find_peer(struct profiles *p, uint64_t account)
+{
+	struct peer *peer = map_get(&p->peers, account);
+
+	if (!peer) {
+		peer = xcalloc(1, sizeof *peer);
+		map_put(&p->peers, account, peer);
+	}
+	return peer;
+}
+
+/* A delayed message can announce an old version, which must not replace the key. */
+static void on_announcement(struct quipu *q, uint64_t account, const struct content *c)
+{
+	struct profiles *p = q->profiles;
+	struct profile_key k;
+	struct peer *peer;
+	uint64_t stored;
+
+	if (p->peers.len - p->n_pending >= PEERS_MAX)
+		clear_peers(p);
+	peer = find_peer(p, account);
+	if (peer->version == c->profile_version && clock_us(q->clock) < peer->recheck_us)
+		return;
+	peer->version = c->profile_version;
+	peer->recheck_us = clock_us(q->clock) + RECHECK_US;
+	stored = profile_version(q, account);
+	profile_key_get(q, account, &k);
+	if (c->profile_version > stored || !k.version) {
+		memcpy(k.key, c->profile_key, sizeof k.key);
+		k.version = c->profile_version;
+		k.pending = c->profile_version > stored;
+		profile_key_put(q, account, &k);
+		peer->backoff = (struct backoff){ 0 };
+		set_pending(p, peer, k.pending);
+	}
+	prim_wipe(&k, sizeof k);
+}
+
+void profiles_import(struct quipu *q, uint64_t account, const struct user_profile *p,
+		     const uint8_t *key)
+{
+	struct profile_key k;
+
+	profile_key_get(q, account, &k);
+	/* A known key may be that of a later holder of the account. */
+	if (p->version > profile_version(q, account) &&
+	    (account == q->account || !k.version || (key && !memcmp(key, k.key, sizeof k.key))))
+		profile_put(q, account, p);
+	if (account != q->account && key && !k.version) {
+		memcpy(k.key, key, sizeof k.key);
+		k.version = p->version;
+		profile_key_put(q, account, &k);
+	}
+	prim_wipe(&k, sizeof k);
+	q->profiles->own.loaded = false;
+}
+
+/* ---- Module ------------------------------------------------------------------------------ */
+
+static void on_open(struct quipu *q)
+{
+	q->profiles = xcalloc(1, sizeof *q->profiles);
+}
+
+static void on_close(struct quipu *q)
+{
+	clear_peers(q->profiles);
+	prim_wipe(q->profiles, sizeof *q->profiles);
+	free(q->profiles);
+	q->profiles = NULL;
+}
+
+static void on_started(struct quipu *q)
+{
+	clear_peers(q->profiles);
+	q->profiles->own.loaded = false;
+	q->profiles->own.fetched = 0;
+}
+
+static void on_invalidate(struct quipu *q)
+{
+	q->profiles->own.loaded = false;
+}
+
+static void on_engine(struct quipu *q, const struct client_event *ev, const struct content *c)
+{
+	if (ev->type == CLIENT_EV_RECORD && c && c->profile_version &&
+	    ev->record->from != q->account)
+		on_announcement(q, ev->record->from, c);
+	if (ev->type == CLIENT_EV_STATE && ev->state == CLIENT_LIVE)
+		q->profiles->backoff = (struct backoff){ 0 };
+}
+
+/* The account may now belong to another person. */
+static void on_messenger(struct quipu *q, const struct messenger_event *ev)
+{
+	struct peer *peer;
+
+	if (ev->type != MESSENGER_EV_IDENTITY || ev->account == q->account)
+		return;
+	profile_forget(q, ev->account);
+	peer = map_del(&q->profiles->peers, ev->account);
+	if (peer)
+		set_pending(q->profiles, peer, false);
+	free(peer);
+}
+
+static void on_outgoing(struct quipu *q, uint64_t to, struct content *c)
+{
+	(void)to;
+	if (c->kind != CONTENT_TEXT && c->kind != CONTENT_REPLY)
+		return;
+	load_own(q);
+	c->profile_version = q->profiles->own.version;
+	memcpy(c->profile_key, q->profiles->own.key, sizeof c->profile_key);
+}
+
+static void share_version(struct quipu *q, uint64_t version)
+{
+	struct messenger_contact_info self;
+	struct crdt delta;
+	uint8_t key[8];
+
+	messenger_get_contact(q->messenger, q->account, &self);
+	if (self.devices < 2)
+		return;
+	crdt_init(&delta);
+	crdt_raise(&delta, CRDT_PROFILE, crdt_conversation_key(key, q->account), version);
+	account_state_update(q->messenger, &delta, NULL);
+	crdt_release(&delta);
+}
+
+static void check_own(struct quipu *q)
+{
+	struct profiles *p = q->profiles;
+	uint64_t shared = shared_version(q);
+
+	load_own(q);
+	if (p->own.published > shared)
+		share_version(q, p->own.published);
+	p->own.due = !messenger_unlisted(q->messenger) &&
+		     (p->own.version > p->own.published ||
+		      (shared > p->own.version && shared > p->own.fetched));
+}
+
+static void scan_key(void *arg, uint64_t account, struct span value)
+{
+	struct profile_key k;
+
+	profile_key_decode(&k, value);
+	if (k.pending)
+		set_pending(arg, find_peer(arg, account), true);
+	prim_wipe(&k, sizeof k);
+}
+
+/* Returns an account whose profile can be fetched now, or 0. */
+static uint64_t next_to_fetch(struct quipu *q, bool first_try_only)
+{
+	if (!q->profiles->n_pending)
+		return 0;
+	MAP_FOREACH(slot, &q->profiles->peers) {
+		const struct peer *peer = slot->val;
+
+		if (peer->pending &&
+		    (first_try_only ? !peer->backoff.failures : backoff_elapsed(&peer->backoff, q)))
+			return slot->key;
+	}
+	return 0;
+}
+
+static void on_poll(struct quipu *q)
+{
+	struct profiles *p = q->profiles;
+	uint64_t account;
+
+	check_own(q);
+	if (!core_wants_connection(q))
+		return;
+	if (!p->scanned)
+		db_value_each(q->db, DB_VALUE_PROFILE_KEY, scan_key, p);
+	p->scanned = true;
+	if (p->running || !backoff_elapsed(&p->backoff, q))
+		return;
+	account = p->own.due ? q->account : next_to_fetch(q, false);
+	if (account)
+		p->running = start_op(q, account, NULL) != NULL;
+}
+
+static uint64_t deadline_us(struct quipu *q)
+{
+	uint64_t deadline = backoff_deadline_us(&q->profiles->backoff, q);
+
+	if (!q->profiles->n_pending)
+		return deadline;
+	MAP_FOREACH(slot, &q->profiles->peers) {
+		const struct peer *peer = slot->val;
+		uint64_t at = peer->pending ? backoff_deadline_us(&peer->backoff, q) : UINT64_MAX;
+
+		deadline = at < deadline ? at : deadline;
+	}
+	return deadline;
+}
+
+static bool is_busy(struct quipu *q)
+{
+	const struct profiles *p = q->profiles;
+
+	return !p->backoff.failures && (p->own.due || next_to_fetch(q, true));
+}
+
+const struct core_module profiles_module = {
+	.open = on_open,
+	.close = on_close,
+	.started = on_started,
+	.invalidate = on_invalidate,
+	.on_engine = on_engine,
+	.on_messenger = on_messenger,
+	.on_outgoing = on_outgoing,
+	.poll = on_poll,
+	.deadline_us = deadline_us,
+	.busy = is_busy,
+};

@@ -1,0 +1,11 @@
+/* The functions of the profiles module (profiles.c) that other files of this directory use. */
+#ifndef QUIPU_CLIENT_CONTACTS_PROFILES_H
+#define QUIPU_CLIENT_CONTACTS_PROFILES_H
+
+#include "client/contacts/profile_store.h"
+
+/* Merges a profile from a backup or from another device of this account. `key` may be NULL. */
+void profiles_import(struct quipu *q, uint64_t account, const struct user_profile *p,
+		     const uint8_t *key);
+
+#endif

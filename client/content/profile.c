@@ -1,0 +1,80 @@
+/* Encodes and encrypts profiles. profile.h describes the format. */
+#include "client/content/profile.h"
+#include "client/content/blob.h"
+
+enum { FIELD_VERSION = 1, FIELD_NAME, FIELD_PICTURE };
+
+#define VERSION_MAX ((1ull << 53) - 1) /* leaves room to count on, also in JavaScript */
+
+void profile_encode(const struct user_profile *p, struct buf *out)
+{
+	cbor_put_head(out, CBOR_MAP, 1u + (p->name.n != 0) + (p->picture.n != 0));
+	fields_put_uint(out, FIELD_VERSION, p->version);
+	if (p->name.n)
+		fields_put_text(out, FIELD_NAME, p->name);
+	if (p->picture.n)
+		fields_put_bytes(out, FIELD_PICTURE, p->picture.p, p->picture.n);
+}
+
+int profile_decode(struct user_profile *p, struct span bytes)
+{
+	struct cursor c = cursor_of(bytes.p, bytes.n);
+	struct fields f = fields_begin(&c);
+
+	memset(p, 0, sizeof *p);
+	fields_require(&f, FIELD_VERSION);
+	p->version = fields_uint(&f, VERSION_MAX);
+	if (fields_take(&f, FIELD_NAME)) {
+		p->name = fields_text(&f, PROFILE_NAME_LEN_MAX);
+		c.bad |= p->name.n == 0;
+	}
+	if (fields_take(&f, FIELD_PICTURE)) {
+		p->picture = fields_bytes(&f, CONTENT_PICTURE_MAX);
+		c.bad |= p->picture.n == 0;
+	}
+	fields_end(&f);
+	if (cursor_done(&c) && p->version)
+		return 0;
+	memset(p, 0, sizeof *p);
+	return ERR_FORMAT;
+}
+
+void profile_derive_key(uint8_t key[PROFILE_KEY_LEN], const uint8_t state_key[PRIM_KEY])
+{
+	uint8_t derived[PRIM_KEY];
+
+	blob_derive_key(derived, BLOB_PROFILE, state_key);
+	memcpy(key, derived, PROFILE_KEY_LEN);
+	prim_wipe(derived, sizeof derived);
+}
+
+static void derive_blob_key(uint8_t blob_key[PRIM_KEY], const uint8_t key[PROFILE_KEY_LEN])
+{
+	prim_derive(blob_key, PRIM_KEY, key, PROFILE_KEY_LEN, "quipu/1 profile");
+}
+
+void profile_encrypt(const uint8_t key[PROFILE_KEY_LEN], uint64_t account,
+		     const struct user_profile *p, struct rand *r, struct buf *out)
+{
+	struct buf plain = BUF_INIT;
+	uint8_t blob_key[PRIM_KEY];
+
+	derive_blob_key(blob_key, key);
+	profile_encode(p, &plain);
+	blob_encrypt(blob_key, account, plain.data, plain.len, r, out);
+	prim_wipe(blob_key, sizeof blob_key);
+	prim_wipe_buf(&plain);
+}
+
+int profile_decrypt(const uint8_t key[PROFILE_KEY_LEN], uint64_t account, struct span blob,
+		    struct user_profile *p, struct buf *storage)
+{
+	uint8_t blob_key[PRIM_KEY];
+	int rv;
+
+	memset(p, 0, sizeof *p);
+	derive_blob_key(blob_key, key);
+	rv = blob_decrypt(blob_key, account, blob.p, blob.n, storage);
+	prim_wipe(blob_key, sizeof blob_key);
+	return rv ? rv : profile_decode(p, span_of(storage->data, storage->len));
+}
